@@ -13,6 +13,6 @@ func (w *Watch) Isolated() bool {
 func (w *Watch) Returning(node string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	h := w.table.hosts[w.addrs[node]]
-	return h != nil && !h.returnedAt.IsZero()
+	h := w.table.hosts[w.addrByNodeName[node]]
+	return h != nil && !h.repliesResumedAt.IsZero()
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestWatch_IsolatedUntilAReturningHostCounts(t *testing.T) {
+func TestWatch_IsolatedUntilAnotherHostRecovers(t *testing.T) {
 	w, err := New(Config{Self: one})
 	if err != nil {
 		t.Fatal(err)
@@ -24,7 +24,7 @@ func TestWatch_IsolatedUntilAReturningHostCounts(t *testing.T) {
 		{"when the host has settled", podStatusDelay, true, false, false},
 	} {
 		for end := now.Add(step.lasts); now.Before(end); now = now.Add(pingInterval) {
-			if w.table.round(now); step.answers {
+			if w.table.evaluateRound(now); step.answers {
 				w.table.onReply(two, now)
 				w.table.onDialResponse(two, true, now)
 			}

@@ -17,9 +17,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// hintPrefix starts the payload of a ping that asks the receiver to check a host, whose 16-byte address follows. Other
+// hintPayloadPrefix starts the payload of a ping that asks the receiver to check a host, whose 16-byte address follows. Other
 // programs' pings do not start with it by chance.
-var hintPrefix = []byte("tripod: look at ")
+var hintPayloadPrefix = []byte("tripod: look at ")
 
 const (
 	echoHeaderLen = 8 // length of an ICMP echo header
@@ -30,20 +30,20 @@ const (
 
 // socket sends and receives pings of one family. It never blocks.
 type socket struct {
-	conn        *net.IPConn
-	raw         syscall.RawConn
-	v6          bool
-	echo, reply byte // ICMP message types
-	id          uint16
-	seq         uint16
-	buf         [512]byte
+	conn                           *net.IPConn
+	raw                            syscall.RawConn
+	v6                             bool
+	echoRequestType, echoReplyType byte // ICMP message types
+	id                             uint16
+	seq                            uint16
+	buf                            [512]byte
 }
 
 // openSocket opens a raw ICMP socket bound to this host's address.
 func openSocket(self netip.Addr) (*socket, error) {
-	s, network := &socket{echo: 8, reply: 0}, "ip4:icmp"
+	s, network := &socket{echoRequestType: 8, echoReplyType: 0}, "ip4:icmp"
 	if self.Is6() {
-		s, network = &socket{v6: true, echo: 128, reply: 129}, "ip6:ipv6-icmp"
+		s, network = &socket{v6: true, echoRequestType: 128, echoReplyType: 129}, "ip6:ipv6-icmp"
 	}
 	c, err := net.ListenIP(network, &net.IPAddr{IP: self.AsSlice()})
 	if err != nil {
@@ -71,12 +71,12 @@ func (s *socket) configure() error {
 	filter, err := bpf.Assemble([]bpf.Instruction{
 		skip,
 		bpf.LoadIndirect{Off: 0, Size: 1},
-		bpf.JumpIf{Cond: bpf.JumpEqual, Val: uint32(s.reply), SkipFalse: 2},
+		bpf.JumpIf{Cond: bpf.JumpEqual, Val: uint32(s.echoReplyType), SkipFalse: 2},
 		bpf.LoadIndirect{Off: 4, Size: 2},
 		bpf.JumpIf{Cond: bpf.JumpEqual, Val: uint32(s.id), SkipTrue: 3, SkipFalse: 4},
-		bpf.JumpIf{Cond: bpf.JumpEqual, Val: uint32(s.echo), SkipFalse: 3},
+		bpf.JumpIf{Cond: bpf.JumpEqual, Val: uint32(s.echoRequestType), SkipFalse: 3},
 		bpf.LoadIndirect{Off: echoHeaderLen, Size: 4},
-		bpf.JumpIf{Cond: bpf.JumpEqual, Val: binary.BigEndian.Uint32(hintPrefix), SkipFalse: 1},
+		bpf.JumpIf{Cond: bpf.JumpEqual, Val: binary.BigEndian.Uint32(hintPayloadPrefix), SkipFalse: 1},
 		bpf.RetConstant{Val: 0xffff},
 		bpf.RetConstant{Val: 0},
 	})
@@ -112,7 +112,7 @@ func (s *socket) ping(hosts []netip.Addr) (unsent map[netip.Addr]error, err erro
 // sendHint asks hosts to check the host about. A hint that cannot be sent is dropped like any lost packet.
 func (s *socket) sendHint(hosts []netip.Addr, about netip.Addr) error {
 	a := about.As16()
-	_, err := s.send(hosts, append(bytes.Clone(hintPrefix), a[:]...))
+	_, err := s.send(hosts, append(bytes.Clone(hintPayloadPrefix), a[:]...))
 	return err
 }
 
@@ -167,9 +167,9 @@ func (s *socket) receive(onReply func(from netip.Addr), onHint func(from, at net
 			if !a.IsValid() || n < ihl+echoHeaderLen {
 				continue
 			}
-			if data := s.buf[ihl+echoHeaderLen : n]; s.buf[ihl] == s.reply {
+			if data := s.buf[ihl+echoHeaderLen : n]; s.buf[ihl] == s.echoReplyType {
 				onReply(a)
-			} else if rest, ok := bytes.CutPrefix(data, hintPrefix); ok && len(rest) == 16 {
+			} else if rest, ok := bytes.CutPrefix(data, hintPayloadPrefix); ok && len(rest) == 16 {
 				onHint(a, netip.AddrFrom16([16]byte(rest)).Unmap())
 			}
 		}

@@ -40,7 +40,7 @@ func (w *Watch) saveLoop(ctx context.Context) {
 	for saved := w.loadState(); ; {
 		select {
 		case <-ctx.Done():
-		case <-w.save:
+		case <-w.saveRequested:
 		}
 		if current := w.deadNodes(); !slices.Equal(current, saved) {
 			b, err := json.Marshal(current)

@@ -14,8 +14,8 @@ const (
 	// After suspectThreshold missed pings a hint is sent, and after silentThreshold the host is marked silent. A
 	// receiver of a hint needs one miss less, so every host detects a failure within 1.5 s.
 	suspectThreshold, silentThreshold = 3, 5
-	// roundsPerHint is the number of rounds for which a host is pinged after a hint.
-	roundsPerHint = silentThreshold + 3
+	// pingRoundsAfterHint is the number of rounds for which a host is pinged after a hint.
+	pingRoundsAfterHint = silentThreshold + 3
 	// recheckInterval is how often an unmonitored host is pinged while it is silent or has never answered.
 	recheckInterval = time.Minute
 	// isolationGrace is how long this host assumes that it is itself partitioned when no host answers. After that the
@@ -40,22 +40,22 @@ type host struct {
 	hintRoundsLeft int  // remaining rounds in which to ping it after a hint
 	hintsToSend    int  // remaining hints to send about it
 
-	blocked int // pings since its last answer that this host's own firewall dropped
+	firewallDroppedPings int // pings since its last answer that this host's own firewall dropped
 
 	silentSince time.Time // zero if the host is not silent
 	recheckAt   time.Time // when to ping an unmonitored host without a hint
 
 	// These fields track the recovery from an outage that may have been a reboot.
-	returnedAt  time.Time // time of the first reply, or zero
-	nodedSeenAt time.Time // when its noded became reachable
+	repliesResumedAt time.Time // time of the first reply, or zero
+	nodedSeenAt      time.Time // when its noded became reachable
 }
 
 // table is the detector's state for all other hosts.
 type table struct {
-	self   netip.Addr
-	fanout int // number of hosts that each host monitors
-	hosts  map[netip.Addr]*host
-	sorted []*host
+	self        netip.Addr
+	fanout      int // number of hosts that each host monitors
+	hosts       map[netip.Addr]*host
+	sortedHosts []*host
 
 	noRepliesSince   time.Time // zero if some host answers, or none ever did
 	maybePartitioned bool      // true during isolationGrace
@@ -63,10 +63,10 @@ type table struct {
 
 // roundActions lists the work that results from a round.
 type roundActions struct {
-	ping             []netip.Addr
-	hint             []netip.Addr // hosts to send hints about
-	dial             []netip.Addr // hosts whose noded port must be dialed
-	changed          []netip.Addr // hosts that became silent or recovered
+	hostsToPing      []netip.Addr
+	hostsToHintAbout []netip.Addr // hosts to send hints about
+	hostsToDial      []netip.Addr // hosts whose noded port must be dialed
+	changedHosts     []netip.Addr // hosts that became silent or recovered
 	partitionChanged bool         // whether table.maybePartitioned changed
 }
 
@@ -88,16 +88,16 @@ func (t *table) setHosts(addrs []netip.Addr) {
 			t.hosts[a] = &host{addr: a}
 		}
 	}
-	t.sorted = t.sorted[:0]
+	t.sortedHosts = t.sortedHosts[:0]
 	for a, h := range t.hosts {
 		if !present[a] {
 			delete(t.hosts, a)
 			continue
 		}
 		h.monitored = false
-		t.sorted = append(t.sorted, h)
+		t.sortedHosts = append(t.sortedHosts, h)
 	}
-	slices.SortFunc(t.sorted, func(a, b *host) int { return a.addr.Compare(b.addr) })
+	slices.SortFunc(t.sortedHosts, func(a, b *host) int { return a.addr.Compare(b.addr) })
 	// Order the ring by hash, so that a host's monitors are not all in its rack, which may lose power as a whole.
 	slices.SortFunc(ring, func(a, b netip.Addr) int { return cmp.Or(cmp.Compare(ringPosition(a), ringPosition(b)), a.Compare(b)) })
 	me := slices.Index(ring, t.self)
@@ -122,18 +122,18 @@ func (t *table) onReply(a netip.Addr, now time.Time) bool {
 	if h == nil {
 		return false
 	}
-	if h.monitored && (h.missedPings > suspectThreshold || !h.silentSince.IsZero() && h.returnedAt.IsZero()) {
+	if h.monitored && (h.missedPings > suspectThreshold || !h.silentSince.IsZero() && h.repliesResumedAt.IsZero()) {
 		h.hintsToSend = 2
 	}
-	h.everReplied, h.missedPings, h.blocked = true, 0, 0
-	if h.silentSince.IsZero() || !h.returnedAt.IsZero() {
+	h.everReplied, h.missedPings, h.firewallDroppedPings = true, 0, 0
+	if h.silentSince.IsZero() || !h.repliesResumedAt.IsZero() {
 		return false
 	}
 	if now.Sub(h.silentSince) <= maxBriefOutage {
 		h.silentSince = time.Time{}
 		return true
 	}
-	h.returnedAt = now
+	h.repliesResumedAt = now
 	return false
 }
 
@@ -144,11 +144,11 @@ func (t *table) onSendFailure(a netip.Addr) {
 	}
 }
 
-// onBlocked records that the local firewall dropped the last ping to a host. That does not make the other host silent,
+// onFirewallDrop records that the local firewall dropped the last ping to a host. That does not make the other host silent,
 // but this host is isolated if it can reach no host.
-func (t *table) onBlocked(a netip.Addr) {
+func (t *table) onFirewallDrop(a netip.Addr) {
 	if h := t.hosts[a]; h != nil {
-		h.blocked++
+		h.firewallDroppedPings++
 	}
 }
 
@@ -159,28 +159,28 @@ func (t *table) onDialResponse(a netip.Addr, noded bool, now time.Time) bool {
 	switch {
 	case h == nil:
 		return false
-	case !h.returnedAt.IsZero():
+	case !h.repliesResumedAt.IsZero():
 		if noded && h.nodedSeenAt.IsZero() {
 			h.nodedSeenAt = now
 		}
 		return false
-	case !h.everReplied || h.missedPings < suspectThreshold && h.blocked < suspectThreshold: // The host answers pings again.
+	case !h.everReplied || h.missedPings < suspectThreshold && h.firewallDroppedPings < suspectThreshold: // The host answers pings again.
 		return false
 	}
-	return t.exempt(h)
+	return t.exemptFromDetection(h)
 }
 
-// exempt resets a host that is up although its pings are dropped. It cannot become silent until it has answered a ping
+// exemptFromDetection resets a host that is up although its pings are dropped. It cannot become silent until it has answered a ping
 // again. exempt reports whether the host was silent.
-func (t *table) exempt(h *host) bool {
+func (t *table) exemptFromDetection(h *host) bool {
 	was := !h.silentSince.IsZero()
 	*h = host{addr: h.addr, monitored: h.monitored}
 	return was
 }
 
-// restore marks a host that the previous process considered dead. If it has recovered since, its first reply clears the
+// restoreDeadHost marks a host that the previous process considered dead. If it has recovered since, its first reply clears the
 // mark.
-func (t *table) restore(a netip.Addr, now time.Time) {
+func (t *table) restoreDeadHost(a netip.Addr, now time.Time) {
 	if h := t.hosts[a]; h != nil && !h.everReplied {
 		h.everReplied, h.silentSince = true, now
 		t.noRepliesSince = now.Add(-isolationGrace) // The previous process already waited for isolationGrace.
@@ -190,7 +190,7 @@ func (t *table) restore(a netip.Addr, now time.Time) {
 // onHint schedules pings to a host that another host sent a hint about.
 func (t *table) onHint(a netip.Addr) {
 	if h := t.hosts[a]; h != nil {
-		h.hintRoundsLeft = roundsPerHint
+		h.hintRoundsLeft = pingRoundsAfterHint
 	}
 }
 
@@ -201,13 +201,13 @@ func (t *table) onHeartbeat(a netip.Addr, at time.Time) bool {
 	if h == nil || h.silentSince.IsZero() || at.Sub(h.silentSince) < podStatusDelay {
 		return false
 	}
-	if !h.returnedAt.IsZero() { // A heartbeat counts like a successful dial.
-		if h.nodedSeenAt.IsZero() && at.After(h.returnedAt) {
+	if !h.repliesResumedAt.IsZero() { // A heartbeat counts like a successful dial.
+		if h.nodedSeenAt.IsZero() && at.After(h.repliesResumedAt) {
 			h.nodedSeenAt = at
 		}
 		return false
 	}
-	return t.exempt(h)
+	return t.exemptFromDetection(h)
 }
 
 // isSilent reports whether a host is marked as not answering.
@@ -222,10 +222,10 @@ func (t *table) isDead(a netip.Addr) bool { return t.isSilent(a) && !t.maybePart
 // updatePartitioned recomputes maybePartitioned and reports whether it changed.
 func (t *table) updatePartitioned(now time.Time) bool {
 	asked, answer := 0, 0
-	for _, h := range t.sorted {
+	for _, h := range t.sortedHosts {
 		if h.monitored && h.everReplied {
 			asked++
-			if h.silentSince.IsZero() && h.blocked < silentThreshold {
+			if h.silentSince.IsZero() && h.firewallDroppedPings < silentThreshold {
 				answer++
 			}
 		}
@@ -241,44 +241,44 @@ func (t *table) updatePartitioned(now time.Time) bool {
 	return t.maybePartitioned != was
 }
 
-// round evaluates the replies so far and returns the next actions. A reply is on time if it arrives before the next
+// evaluateRound evaluates the replies so far and returns the next actions. A reply is on time if it arrives before the next
 // round.
-func (t *table) round(now time.Time) roundActions {
+func (t *table) evaluateRound(now time.Time) roundActions {
 	var actions roundActions
 	rechecks := 0
-	for _, h := range t.sorted {
+	for _, h := range t.sortedHosts {
 		lost := h.missedPings >= silentThreshold || h.missedPings == silentThreshold-1 && h.hintRoundsLeft > 0
 		if lost {
-			h.returnedAt, h.nodedSeenAt = time.Time{}, time.Time{}
+			h.repliesResumedAt, h.nodedSeenAt = time.Time{}, time.Time{}
 		}
-		returned := !h.returnedAt.IsZero() && (!h.nodedSeenAt.IsZero() && now.Sub(h.nodedSeenAt) >= podStatusDelay || now.Sub(h.returnedAt) >= nodedTimeout)
+		returned := !h.repliesResumedAt.IsZero() && (!h.nodedSeenAt.IsZero() && now.Sub(h.nodedSeenAt) >= podStatusDelay || now.Sub(h.repliesResumedAt) >= nodedTimeout)
 		switch {
 		case lost && h.everReplied && h.silentSince.IsZero():
 			h.silentSince, h.recheckAt = now, now.Add(recheckInterval)
-			actions.changed = append(actions.changed, h.addr)
+			actions.changedHosts = append(actions.changedHosts, h.addr)
 		case returned:
-			h.silentSince, h.returnedAt, h.nodedSeenAt = time.Time{}, time.Time{}, time.Time{}
-			actions.changed = append(actions.changed, h.addr)
-		case !h.returnedAt.IsZero() && h.nodedSeenAt.IsZero(), h.returnedAt.IsZero() && h.everReplied && h.missedPings == suspectThreshold:
-			actions.dial = append(actions.dial, h.addr)
-		case h.everReplied && h.silentSince.IsZero() && h.blocked%silentThreshold == suspectThreshold: // The firewall may drop only pings.
-			actions.dial = append(actions.dial, h.addr)
+			h.silentSince, h.repliesResumedAt, h.nodedSeenAt = time.Time{}, time.Time{}, time.Time{}
+			actions.changedHosts = append(actions.changedHosts, h.addr)
+		case !h.repliesResumedAt.IsZero() && h.nodedSeenAt.IsZero(), h.repliesResumedAt.IsZero() && h.everReplied && h.missedPings == suspectThreshold:
+			actions.hostsToDial = append(actions.hostsToDial, h.addr)
+		case h.everReplied && h.silentSince.IsZero() && h.firewallDroppedPings%silentThreshold == suspectThreshold: // The firewall may drop only pings.
+			actions.hostsToDial = append(actions.hostsToDial, h.addr)
 		}
 		if h.monitored && h.everReplied && (h.missedPings == suspectThreshold || h.missedPings == silentThreshold) {
 			h.hintsToSend = 1
 		}
 		if h.hintsToSend > 0 {
 			h.hintsToSend--
-			actions.hint = append(actions.hint, h.addr)
+			actions.hostsToHintAbout = append(actions.hostsToHintAbout, h.addr)
 		}
 		if !h.monitored && (!h.everReplied || !h.silentSince.IsZero()) && rechecks < maxRechecksPerRound && !now.Before(h.recheckAt) {
 			rechecks++
 			h.hintRoundsLeft, h.recheckAt = max(h.hintRoundsLeft, suspectThreshold), now.Add(recheckInterval)
 		}
-		if h.monitored || h.hintRoundsLeft > 0 || !h.returnedAt.IsZero() {
+		if h.monitored || h.hintRoundsLeft > 0 || !h.repliesResumedAt.IsZero() {
 			h.hintRoundsLeft = max(0, h.hintRoundsLeft-1)
 			h.missedPings++
-			actions.ping = append(actions.ping, h.addr)
+			actions.hostsToPing = append(actions.hostsToPing, h.addr)
 		}
 	}
 	actions.partitionChanged = t.updatePartitioned(now)

@@ -11,16 +11,16 @@ import (
 
 // simulation holds the tables of all hosts of a cluster, connected by a lossy network.
 type simulation struct {
-	t          *testing.T
-	now        time.Time
-	addrs      []netip.Addr
-	tables     map[netip.Addr]*table
-	poweredOff map[netip.Addr]bool // hosts without power
-	nodedDown  map[netip.Addr]bool // hosts whose noded is unreachable
-	drops      func(a, b netip.Addr) bool
-	loss       float64
-	rand       *rand.Rand
-	pings      int
+	t              *testing.T
+	now            time.Time
+	addrs          []netip.Addr
+	tables         map[netip.Addr]*table
+	poweredOff     map[netip.Addr]bool // hosts without power
+	nodedDown      map[netip.Addr]bool // hosts whose noded is unreachable
+	dropsPacket    func(a, b netip.Addr) bool
+	packetLossRate float64
+	rand           *rand.Rand
+	pingCount      int
 }
 
 func newSimulation(t *testing.T, n, fanout int) *simulation {
@@ -38,7 +38,7 @@ func newSimulation(t *testing.T, n, fanout int) *simulation {
 
 // reaches reports whether a packet from a is delivered to b.
 func (c *simulation) reaches(a, b netip.Addr) bool {
-	return !c.poweredOff[a] && !c.poweredOff[b] && (c.drops == nil || !c.drops(a, b)) && c.rand.Float64() >= c.loss
+	return !c.poweredOff[a] && !c.poweredOff[b] && (c.dropsPacket == nil || !c.dropsPacket(a, b)) && c.rand.Float64() >= c.packetLossRate
 }
 
 func (c *simulation) run(d time.Duration) {
@@ -47,21 +47,21 @@ func (c *simulation) run(d time.Duration) {
 			if c.poweredOff[a] {
 				continue
 			}
-			actions := c.tables[a].round(c.now)
-			c.pings += len(actions.ping)
-			for _, b := range actions.ping {
+			actions := c.tables[a].evaluateRound(c.now)
+			c.pingCount += len(actions.hostsToPing)
+			for _, b := range actions.hostsToPing {
 				if c.reaches(a, b) && c.reaches(b, a) {
 					c.tables[a].onReply(b, c.now.Add(pingInterval/2))
 				}
 			}
-			for _, about := range actions.hint {
+			for _, about := range actions.hostsToHintAbout {
 				for _, b := range c.addrs {
 					if c.reaches(a, b) {
 						c.tables[b].onHint(about)
 					}
 				}
 			}
-			for _, b := range actions.dial {
+			for _, b := range actions.hostsToDial {
 				if c.reaches(a, b) && !c.nodedDown[b] {
 					c.tables[a].onDialResponse(b, true, c.now)
 				}
@@ -95,10 +95,10 @@ func TestTable_DetectsFailureWithinTwoSeconds(t *testing.T) {
 			c := newSimulation(t, n, 8)
 			c.run(2 * time.Second)
 			c.expectSilent("at first")
-			c.pings = 0
+			c.pingCount = 0
 			c.run(time.Second)
-			if most := n * 8 * int(time.Second/pingInterval+1); c.pings > most {
-				t.Errorf("%d pings a second, want at most %d", c.pings, most)
+			if most := n * 8 * int(time.Second/pingInterval+1); c.pingCount > most {
+				t.Errorf("%d pings a second, want at most %d", c.pingCount, most)
 			}
 			dead := c.addrs[n/2]
 			c.poweredOff[dead] = true
@@ -129,19 +129,19 @@ func TestTable_BriefOutageRecoversImmediately(t *testing.T) {
 	c := newSimulation(t, 100, 8)
 	c.run(2 * time.Second)
 	dead := c.addrs[7]
-	c.drops = func(a, b netip.Addr) bool { return a == dead || b == dead }
+	c.dropsPacket = func(a, b netip.Addr) bool { return a == dead || b == dead }
 	c.run(2 * time.Second)
 	if !c.tables[c.addrs[1]].isSilent(dead) {
 		t.Fatal("a host without a link is not silent")
 	}
-	c.drops = nil
+	c.dropsPacket = nil
 	c.run(time.Second)
 	c.expectSilent("1 s after the link was back")
 }
 
 func TestTable_ToleratesPacketLoss(t *testing.T) {
 	c := newSimulation(t, 30, 8)
-	c.loss = 0.01
+	c.packetLossRate = 0.01
 	for range 12 {
 		c.run(10 * time.Second)
 		c.expectSilent("with one packet of a hundred lost")
@@ -169,7 +169,7 @@ func TestTable_MonitorsSpanRacks(t *testing.T) {
 
 func TestTable_IgnoresHostThatNeverReplied(t *testing.T) {
 	c := newSimulation(t, 3, 8)
-	c.drops = func(_, b netip.Addr) bool { return b == c.addrs[0] } // A firewall drops all packets to this host.
+	c.dropsPacket = func(_, b netip.Addr) bool { return b == c.addrs[0] } // A firewall drops all packets to this host.
 	c.run(time.Minute)
 	for _, a := range c.addrs[1:] {
 		if c.tables[a].isSilent(c.addrs[0]) {
@@ -182,7 +182,7 @@ func TestTable_HeartbeatOverridesDroppedPings(t *testing.T) {
 	c := newSimulation(t, 3, 8)
 	c.run(2 * time.Second)
 	firewalled, other := c.addrs[0], c.tables[c.addrs[1]]
-	c.drops = func(a, b netip.Addr) bool { return b == firewalled }
+	c.dropsPacket = func(a, b netip.Addr) bool { return b == firewalled }
 	c.run(2 * time.Second)
 	if other.onHeartbeat(firewalled, c.now.Add(-2*time.Second)) {
 		t.Error("a heartbeat from before the outage cleared the silent state")
@@ -195,7 +195,7 @@ func TestTable_HeartbeatOverridesDroppedPings(t *testing.T) {
 	if other.isSilent(firewalled) {
 		t.Error("the host became silent again, want it exempt")
 	}
-	c.drops = nil
+	c.dropsPacket = nil
 	c.run(2 * time.Second)
 	c.poweredOff[firewalled] = true
 	c.run(2 * time.Second)
@@ -210,7 +210,7 @@ func TestTable_PartitionedHostDelaysFailover(t *testing.T) {
 	c := newSimulation(t, 4, 8)
 	c.run(2 * time.Second)
 	me, other := c.addrs[0], c.addrs[1]
-	c.drops = func(a, b netip.Addr) bool { return (a == me) != (b == me) }
+	c.dropsPacket = func(a, b netip.Addr) bool { return (a == me) != (b == me) }
 	c.run(2 * time.Second)
 	if !c.tables[me].isSilent(other) || c.tables[me].isDead(other) {
 		t.Error("want the partitioned host to consider the others silent but not dead")
@@ -222,7 +222,7 @@ func TestTable_PartitionedHostDelaysFailover(t *testing.T) {
 	if !c.tables[me].isDead(other) {
 		t.Error("want the other hosts considered dead after isolationGrace")
 	}
-	c.drops = nil
+	c.dropsPacket = nil
 	c.run(podStatusDelay + 2*time.Second)
 	if c.tables[me].isDead(other) || c.tables[other].isDead(me) {
 		t.Error("a host is still considered dead after the partition healed")
@@ -242,7 +242,7 @@ func TestTable_RestoreInTwoNodeCluster(t *testing.T) {
 	}
 	c.tables[me] = newTable(me, 8)
 	c.tables[me].setHosts(c.addrs)
-	c.tables[me].restore(dead, c.now)
+	c.tables[me].restoreDeadHost(dead, c.now)
 	for range 20 {
 		if !c.tables[me].isDead(dead) {
 			t.Fatal("after a restart the powered-off host is alive, want dead")

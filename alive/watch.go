@@ -39,12 +39,12 @@ type Watch struct {
 
 	mu             sync.Mutex
 	table          *table
-	names          map[netip.Addr]string
-	addrs          map[string]netip.Addr
+	nodeNameByAddr map[netip.Addr]string
+	addrByNodeName map[string]netip.Addr
 	dialing        map[netip.Addr]bool // dials under way
 	listeners      []func()
 	previouslyDead []string // nodes that the previous process considered dead; nil after Set
-	save           chan struct{}
+	saveRequested  chan struct{}
 }
 
 // New checks the configuration; nothing is sent before Run.
@@ -58,7 +58,7 @@ func New(cfg Config) (*Watch, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
 	}
-	w := &Watch{cfg: cfg, log: cfg.Logger, table: newTable(cfg.Self, defaultFanout), dialing: map[netip.Addr]bool{}, save: make(chan struct{}, 1)}
+	w := &Watch{cfg: cfg, log: cfg.Logger, table: newTable(cfg.Self, defaultFanout), dialing: map[netip.Addr]bool{}, saveRequested: make(chan struct{}, 1)}
 	w.previouslyDead = w.loadState()
 	return w, nil
 }
@@ -67,21 +67,21 @@ func New(cfg Config) (*Watch, error) {
 func (w *Watch) Set(nodes map[string]netip.Addr) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.addrs != nil && maps.Equal(w.addrs, nodes) {
+	if w.addrByNodeName != nil && maps.Equal(w.addrByNodeName, nodes) {
 		return
 	}
-	w.addrs, w.names = maps.Clone(nodes), map[netip.Addr]string{}
+	w.addrByNodeName, w.nodeNameByAddr = maps.Clone(nodes), map[netip.Addr]string{}
 	var list []netip.Addr
 	for name, a := range nodes {
 		if a.BitLen() == w.cfg.Self.BitLen() {
-			w.names[a] = name
+			w.nodeNameByAddr[a] = name
 			list = append(list, a)
 		}
 	}
 	w.table.setHosts(list)
 	now := time.Now()
 	for _, name := range w.previouslyDead {
-		w.table.restore(nodes[name], now)
+		w.table.restoreDeadHost(nodes[name], now)
 	}
 	w.previouslyDead = nil
 }
@@ -91,7 +91,7 @@ func (w *Watch) Silent() []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	out := slices.Clone(w.previouslyDead)
-	for name, a := range w.addrs { // Several Nodes share an address if a host rejoined under another name.
+	for name, a := range w.addrByNodeName { // Several Nodes share an address if a host rejoined under another name.
 		if w.table.isSilent(a) {
 			out = append(out, name)
 		}
@@ -105,7 +105,7 @@ func (w *Watch) Silent() []string {
 func (w *Watch) Alive(node string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return !w.table.isDead(w.addrs[node]) && !slices.Contains(w.previouslyDead, node)
+	return !w.table.isDead(w.addrByNodeName[node]) && !slices.Contains(w.previouslyDead, node)
 }
 
 // Notify registers f to be called whenever Silent or Alive may have changed. f must not block.
@@ -118,7 +118,7 @@ func (w *Watch) Notify(f func()) {
 // Reported records that a node's noded wrote to the API at a given time, which proves that a silent node is up.
 func (w *Watch) Reported(node string, at time.Time) {
 	w.mu.Lock()
-	changed := w.table.onHeartbeat(w.addrs[node], at)
+	changed := w.table.onHeartbeat(w.addrByNodeName[node], at)
 	w.mu.Unlock()
 	if changed {
 		w.log.Info("node does not answer pings but still reports to the API; sending connections to its pods again", "node", node)
@@ -165,14 +165,14 @@ func (w *Watch) pingLoop(ctx context.Context, dials *sync.WaitGroup) error {
 			return nil
 		case <-t.C:
 		}
-		if err := w.round(ctx, s, dials); err != nil {
+		if err := w.runPingRound(ctx, s, dials); err != nil {
 			return err
 		}
 		t.Reset(pingInterval) // Unlike a ticker, this always gives replies a full interval.
 	}
 }
 
-func (w *Watch) round(ctx context.Context, s *socket, dials *sync.WaitGroup) error {
+func (w *Watch) runPingRound(ctx context.Context, s *socket, dials *sync.WaitGroup) error {
 	w.mu.Lock()
 	now := time.Now()
 	var changed []netip.Addr
@@ -181,18 +181,18 @@ func (w *Watch) round(ctx context.Context, s *socket, dials *sync.WaitGroup) err
 			changed = append(changed, from)
 		}
 	}, func(from, at netip.Addr) {
-		if w.names[from] != "" {
+		if w.nodeNameByAddr[from] != "" {
 			w.table.onHint(at)
 		}
 	})
-	actions := w.table.round(now)
-	changed = append(changed, actions.changed...)
+	actions := w.table.evaluateRound(now)
+	changed = append(changed, actions.changedHosts...)
 	w.logChanges(changed)
 	var all []netip.Addr
-	if len(actions.hint) > 0 && len(w.names) > defaultFanout { // In a smaller cluster, every host already monitors all others.
-		all = slices.Collect(maps.Keys(w.names))
+	if len(actions.hostsToHintAbout) > 0 && len(w.nodeNameByAddr) > defaultFanout { // In a smaller cluster, every host already monitors all others.
+		all = slices.Collect(maps.Keys(w.nodeNameByAddr))
 	}
-	for _, a := range actions.dial {
+	for _, a := range actions.hostsToDial {
 		if !w.dialing[a] {
 			w.dialing[a] = true
 			dials.Go(func() { w.dial(ctx, a) })
@@ -200,7 +200,7 @@ func (w *Watch) round(ctx context.Context, s *socket, dials *sync.WaitGroup) err
 	}
 	w.mu.Unlock()
 
-	unsent, pingErr := s.ping(actions.ping)
+	unsent, pingErr := s.ping(actions.hostsToPing)
 	if err := errors.Join(err, pingErr); err != nil {
 		return err
 	}
@@ -209,12 +209,12 @@ func (w *Watch) round(ctx context.Context, s *socket, dials *sync.WaitGroup) err
 		for a, why := range unsent {
 			w.table.onSendFailure(a)
 			if errors.Is(why, syscall.EPERM) {
-				w.table.onBlocked(a)
+				w.table.onFirewallDrop(a)
 			}
 		}
 		w.mu.Unlock()
 	}
-	for _, a := range actions.hint {
+	for _, a := range actions.hostsToHintAbout {
 		if err := s.sendHint(all, a); err != nil {
 			return err
 		}
@@ -231,9 +231,9 @@ func (w *Watch) logChanges(changed []netip.Addr) {
 	var gone, back []string
 	for _, a := range changed {
 		if w.table.isSilent(a) {
-			gone = append(gone, w.names[a])
+			gone = append(gone, w.nodeNameByAddr[a])
 		} else {
-			back = append(back, w.names[a])
+			back = append(back, w.nodeNameByAddr[a])
 		}
 	}
 	if len(gone) > 0 {
@@ -246,7 +246,7 @@ func (w *Watch) logChanges(changed []netip.Addr) {
 
 func (w *Watch) notifyChanged() {
 	select {
-	case w.save <- struct{}{}:
+	case w.saveRequested <- struct{}{}:
 	default:
 	}
 	w.mu.Lock()
@@ -268,7 +268,7 @@ func (w *Watch) dial(ctx context.Context, a netip.Addr) {
 	w.mu.Lock()
 	delete(w.dialing, a)
 	changed := (err == nil || errors.Is(err, syscall.ECONNREFUSED)) && w.table.onDialResponse(a, err == nil, time.Now())
-	name := w.names[a]
+	name := w.nodeNameByAddr[a]
 	w.mu.Unlock()
 	if changed {
 		w.log.Info("node does not answer pings but responds on TCP; sending connections to its pods again", "node", name)

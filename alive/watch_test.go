@@ -192,10 +192,10 @@ func TestWatch_FullSendBuffer(t *testing.T) {
 	t.Cleanup(dials.Wait)
 	// Run the rounds without a delay, because loopback replies arrive immediately.
 	for range 3 * silentThreshold {
-		for _, h := range w.table.sorted {
-			h.hintRoundsLeft = roundsPerHint // Simulate hints about the whole rack.
+		for _, h := range w.table.sortedHosts {
+			h.hintRoundsLeft = pingRoundsAfterHint // Simulate hints about the whole rack.
 		}
-		if err := w.round(t.Context(), s, &dials); err != nil {
+		if err := w.runPingRound(t.Context(), s, &dials); err != nil {
 			t.Fatal(err)
 		}
 		if got := w.Silent(); len(got) > 0 {
@@ -313,7 +313,7 @@ func TestWatch_NodesSharingAnAddress(t *testing.T) {
 	now := time.Now()
 	w.table.onReply(two, now)
 	for range 2 * silentThreshold {
-		w.table.round(now)
+		w.table.evaluateRound(now)
 	}
 	if got := w.Silent(); !slices.Equal(got, []string{"new", "old"}) {
 		t.Errorf("%q are silent, want both", got)

@@ -86,7 +86,7 @@ func Has(link netlink.Link, addr netip.Addr) (put, own bool, err error) {
 		if !a.IP.Equal(addr.AsSlice()) {
 			continue
 		}
-		if wasPut(*a.IPNet, a.ValidLft, a.Flags) {
+		if isManagedVIP(*a.IPNet, a.ValidLft, a.Flags) {
 			put = true
 		} else { // It has a subnet prefix, is permanent, or is a DHCP lease.
 			own = true

@@ -27,7 +27,7 @@ func arpProbe(a netip.Addr, mac net.HardwareAddr) frame {
 	binary.BigEndian.PutUint16(p[6:], 1) // request
 	copy(p[8:], mac)
 	copy(p[24:], a.AsSlice())
-	return frame{to: [8]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}, packet: p}
+	return frame{destMAC: [8]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff}, packet: p}
 }
 
 func readARP(p []byte) Advertisement {

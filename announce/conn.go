@@ -35,8 +35,8 @@ type protocol struct {
 }
 
 type frame struct {
-	to     [8]byte // destination MAC address, padded as in packet(7)
-	packet []byte
+	destMAC [8]byte // destination MAC address, padded as in packet(7)
+	packet  []byte
 }
 
 // Conn is a packet socket that sends and receives ARP or NDP on one interface. Reuse it, because the kernel takes
@@ -101,7 +101,7 @@ func (w *Conn) currentMAC(fd uintptr) net.HardwareAddr {
 func (w *Conn) send(build func(netip.Addr, net.HardwareAddr) frame, addr netip.Addr) (err error) {
 	closed := w.raw.Control(func(fd uintptr) {
 		f, to := build(addr.Unmap(), w.currentMAC(fd)), w.sockaddr
-		to.Addr = f.to
+		to.Addr = f.destMAC
 		err = unix.Sendto(int(fd), f.packet, 0, &to)
 	})
 	if err = cmp.Or(closed, err); err != nil {

@@ -165,7 +165,7 @@ func (h *Holder) release(link netlink.Link) error {
 		return err
 	}
 	if !own { // Also reset clients that reconnected immediately, or were connected when the address expired.
-		resetErr = errors.Join(resetErr, resetIfGone(h.addr))
+		resetErr = errors.Join(resetErr, resetConnectionsIfAddrRemoved(h.addr))
 	}
 	if resetErr != nil {
 		h.log.Warn("cannot reset connections to the released virtual IP; clients wait until they time out", "error", resetErr)

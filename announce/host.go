@@ -31,7 +31,7 @@ type Host struct {
 	// addresses.
 	Addresses []netip.Addr
 
-	ipvsIndex int
+	ipvsLinkIndex int
 }
 
 // Running reports whether an interface was up and had a link when it was read.
@@ -56,7 +56,7 @@ func readHost(ipv6Routes bool) (*Host, error) {
 	h, links := &Host{}, map[int]netlink.Link{}
 	for _, l := range list {
 		if l.Attrs().Name == ipvsDevice {
-			h.ipvsIndex = l.Attrs().Index
+			h.ipvsLinkIndex = l.Attrs().Index
 			continue
 		}
 		links[l.Attrs().Index] = l
@@ -76,7 +76,7 @@ func readHost(ipv6Routes bool) (*Host, error) {
 	}
 	for _, a := range addrs {
 		ip, _ := netip.AddrFromSlice(a.IP)
-		if ip = ip.Unmap(); links[a.LinkIndex] == nil || wasPut(*a.IPNet, a.ValidLft, a.Flags) {
+		if ip = ip.Unmap(); links[a.LinkIndex] == nil || isManagedVIP(*a.IPNet, a.ValidLft, a.Flags) {
 			continue
 		}
 		attach(a.LinkIndex, a.IPNet)
@@ -121,8 +121,8 @@ func (h *Host) Interface(addr netip.Addr) (netlink.Link, error) {
 	return best.Link, nil
 }
 
-// wasPut reports whether an address of an interface looks like one that Put added.
-func wasPut(a net.IPNet, validSeconds, flags int) bool {
+// isManagedVIP reports whether an address of an interface looks like one that Put added.
+func isManagedVIP(a net.IPNet, validSeconds, flags int) bool {
 	ones, bits := a.Mask.Size()
 	brief := time.Duration(validSeconds)*time.Second <= maxLifetime
 	return ones == bits && brief && (a.IP.To4() != nil || flags&unix.IFA_F_NODAD != 0)
@@ -130,14 +130,14 @@ func wasPut(a net.IPNet, validSeconds, flags int) bool {
 
 // HostWatcher reads the host's network configuration and signals changes of it. The zero value is ready to use.
 type HostWatcher struct {
-	last atomic.Pointer[Host]
+	lastSnapshot atomic.Pointer[Host]
 }
 
 // Read is ReadHost. Watch ignores interfaces that had no network at the last Read, such as those of pods.
 func (w *HostWatcher) Read() (*Host, error) {
 	h, err := ReadHost()
 	if err == nil {
-		w.last.Store(h)
+		w.lastSnapshot.Store(h)
 	}
 	return h, err
 }
@@ -147,14 +147,14 @@ func (w *HostWatcher) Watch(ctx context.Context, changed func()) {
 	rtnetlink.Watch(ctx, rtnetlink.Watcher{
 		Began: changed,
 		Link: func(u netlink.LinkUpdate) {
-			h := w.last.Load()
+			h := w.lastSnapshot.Load()
 			if h == nil || slices.ContainsFunc(h.Networks, func(n Network) bool { return n.Link.Attrs().Index == int(u.Index) }) {
 				changed()
 			}
 		},
 		Addr: func(u netlink.AddrUpdate) {
-			h := w.last.Load()
-			ofServices := h != nil && u.LinkIndex == h.ipvsIndex || wasPut(u.LinkAddress, u.ValidLft, u.Flags)
+			h := w.lastSnapshot.Load()
+			ofServices := h != nil && u.LinkIndex == h.ipvsLinkIndex || isManagedVIP(u.LinkAddress, u.ValidLft, u.Flags)
 			if !ofServices && !u.LinkAddress.IP.IsLinkLocalUnicast() {
 				changed()
 			}

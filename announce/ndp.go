@@ -59,7 +59,7 @@ func multicastFrame(from netip.Addr, group [16]byte, message []byte) frame {
 		sum = sum&0xffff + sum>>16
 	}
 	binary.BigEndian.PutUint16(p[ipv6HeaderLen+2:], ^uint16(sum))
-	return frame{to: [8]byte{0x33, 0x33, group[12], group[13], group[14], group[15]}, packet: p}
+	return frame{destMAC: [8]byte{0x33, 0x33, group[12], group[13], group[14], group[15]}, packet: p}
 }
 
 func readNDP(p []byte) Advertisement {

@@ -12,18 +12,18 @@ import (
 	"github.com/vishvananda/netns"
 )
 
-// pausingLog blocks the holder right after it has acquired the address, for longer than the address's lifetime. It
+// blockingLogWriter blocks the holder right after it has acquired the address, for longer than the address's lifetime. It
 // cancels the holder's context at the next log message.
-type pausingLog struct {
+type blockingLogWriter struct {
 	logBuffer
-	endTerm context.CancelFunc
+	cancelLeadership context.CancelFunc
 }
 
-func (l *pausingLog) Write(p []byte) (int, error) {
+func (l *blockingLogWriter) Write(p []byte) (int, error) {
 	if strings.Contains(string(p), "virtual IP acquired") {
 		<-time.After(Lifetime + renewInterval)
 	} else {
-		l.endTerm()
+		l.cancelLeadership()
 	}
 	return l.logBuffer.Write(p)
 }
@@ -33,7 +33,7 @@ func TestHold_PausedWhileAnotherPeerTookOver(t *testing.T) {
 	forEachFamily(t, "192.0.2.2", "2001:db8::2", func(t *testing.T, addr string, self, _ netns.NsHandle) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		log := &pausingLog{endTerm: cancel}
+		log := &blockingLogWriter{cancelLeadership: cancel}
 		done := make(chan error, 1)
 		go func() {
 			runtime.LockOSThread()

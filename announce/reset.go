@@ -33,7 +33,7 @@ func resetConnections(addr netip.Addr) error {
 				continue
 			}
 			req := nl.NewNetlinkRequest(nl.SOCK_DESTROY, unix.NLM_F_ACK)
-			req.AddRawData(diagRequest(s))
+			req.AddRawData(inetDiagRequest(s))
 			req.Sockets = sockets
 			switch _, err := req.Execute(unix.NETLINK_SOCK_DIAG, 0); {
 			case errors.Is(err, unix.EOPNOTSUPP): // Older kernels also return this for a connection that is closing.
@@ -46,16 +46,16 @@ func resetConnections(addr netip.Addr) error {
 	return lastErr
 }
 
-// resetIfGone resets the connections on addr, unless another interface of this host still has the address.
-func resetIfGone(addr netip.Addr) error {
+// resetConnectionsIfAddrRemoved resets the connections on addr, unless another interface of this host still has the address.
+func resetConnectionsIfAddrRemoved(addr netip.Addr) error {
 	if put, own, err := Has(nil, addr); put || own || err != nil {
 		return err
 	}
 	return resetConnections(addr)
 }
 
-// diagRequest encodes the kernel's inet_diag_req_v2 for one socket. The netlink library does so only for IPv4.
-func diagRequest(s *netlink.Socket) []byte {
+// inetDiagRequest encodes the kernel's inet_diag_req_v2 for one socket. The netlink library does so only for IPv4.
+func inetDiagRequest(s *netlink.Socket) []byte {
 	b := binary.NativeEndian.AppendUint32([]byte{s.Family, unix.IPPROTO_TCP, 0, 0}, 1<<s.State)
 	b = binary.BigEndian.AppendUint16(binary.BigEndian.AppendUint16(b, s.ID.SourcePort), s.ID.DestinationPort)
 	for _, ip := range []net.IP{s.ID.Source, s.ID.Destination} {

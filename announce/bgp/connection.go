@@ -13,11 +13,11 @@ import (
 
 // connection is the state machine of one connection to a router, starting in OpenSent (RFC 4271 section 8.2.2).
 type connection struct {
-	session             *Session
-	conn                net.Conn
-	params              sessionParams
-	opened, established bool
-	sent                Routes
+	session                   *Session
+	conn                      net.Conn
+	params                    sessionParams
+	openReceived, established bool
+	sentRoutes                Routes
 }
 
 type readResult struct {
@@ -32,7 +32,7 @@ func (x *connection) run(ctx context.Context) error {
 	defer stop()
 	in := make(chan readResult)
 	go x.readLoop(ctx, in)
-	x.params.offer(x.conn.LocalAddr().(*net.TCPAddr).AddrPort().Addr().Unmap())
+	x.params.initLocalOffer(x.conn.LocalAddr().(*net.TCPAddr).AddrPort().Addr().Unmap())
 	err := x.send(x.params.openMessage(x.session.cfg.Restarted && x.session.State().Drops == 0))
 	holdTimer := time.NewTimer(ioTimeout)
 	var keepalive <-chan time.Time
@@ -46,7 +46,7 @@ func (x *connection) run(ctx context.Context) error {
 			err = x.send(gobgp.NewBGPKeepAliveMessage())
 		case <-x.session.routesChanged:
 			if x.established {
-				err = x.announce(false)
+				err = x.sendRouteUpdates(false)
 			}
 		case m := <-in:
 			if m.err != nil {
@@ -83,8 +83,8 @@ func (x *connection) handle(body gobgp.BGPBody) error {
 	case *gobgp.BGPNotification:
 		return fmt.Errorf("the router closed the session (%v): compare its settings with the BGPPeer", gobgp.NewNotificationErrorCode(m.ErrorCode, m.ErrorSubcode))
 	case *gobgp.BGPOpen:
-		if !x.opened {
-			x.opened = true
+		if !x.openReceived {
+			x.openReceived = true
 			if err := x.params.negotiate(m); err != nil {
 				return fmt.Errorf("the router's OPEN message was rejected (%w): compare its settings with the BGPPeer", err)
 			}
@@ -94,16 +94,16 @@ func (x *connection) handle(body gobgp.BGPBody) error {
 		if x.established {
 			return nil
 		}
-		if x.opened {
+		if x.openReceived {
 			x.established = true
-			if err := x.announce(true); err != nil {
+			if err := x.sendRouteUpdates(true); err != nil {
 				return err
 			}
 			return x.send(x.params.endOfRIB()...)
 		}
 	case *gobgp.BGPRouteRefresh:
 		if x.established {
-			return x.announce(true)
+			return x.sendRouteUpdates(true)
 		}
 	case *gobgp.BGPUpdate:
 		if x.established {
@@ -113,32 +113,32 @@ func (x *connection) handle(body gobgp.BGPBody) error {
 	return gobgp.NewMessageError(gobgp.BGP_ERROR_FSM_ERROR, 0, nil, "the router sent an unexpected message for the session's state")
 }
 
-// announce sends new and changed routes, or every route if all is true, and withdraws removed routes.
-func (x *connection) announce(all bool) error {
+// sendRouteUpdates sends new and changed routes, or every route if all is true, and withdraws removed routes.
+func (x *connection) sendRouteUpdates(all bool) error {
 	want, problem := x.session.desiredRoutes(), ""
 	var out []*gobgp.BGPMessage
-	for a := range x.sent {
+	for a := range x.sentRoutes {
 		if _, ok := want[a]; !ok {
 			out = append(out, withdrawal(a))
-			delete(x.sent, a)
+			delete(x.sentRoutes, a)
 		}
 	}
 	for a, r := range want {
 		if !x.params.nextHops[familyOf(a)].IsValid() {
 			continue
 		}
-		if had, ok := x.sent[a]; all || !ok || !reflect.DeepEqual(had, r) {
+		if had, ok := x.sentRoutes[a]; all || !ok || !reflect.DeepEqual(had, r) {
 			out = append(out, x.params.updateMessage(a, r))
-			x.sent[a] = r
+			x.sentRoutes[a] = r
 		}
 	}
-	if len(x.sent) < len(want) {
+	if len(x.sentRoutes) < len(want) {
 		problem = "addresses of one IP family are not announced: enable that family for this session on the router and give the node an InternalIP of that family, or exclude it with the BGPPeer's ipFamilies"
 	}
 	if err := x.send(out...); err != nil {
 		return err
 	}
-	x.session.setState(true, len(x.sent), problem)
+	x.session.setState(true, len(x.sentRoutes), problem)
 	return nil
 }
 

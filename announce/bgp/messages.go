@@ -28,7 +28,7 @@ func familyOf(a netip.Addr) gobgp.RouteFamily {
 	return gobgp.RF_IPv4_UC
 }
 
-func (t *sessionParams) offer(local netip.Addr) {
+func (t *sessionParams) initLocalOffer(local netip.Addr) {
 	t.nextHops = map[gobgp.RouteFamily]netip.Addr{familyOf(local): local}
 	if t.OtherHop.IsValid() {
 		hop := t.OtherHop

@@ -134,7 +134,7 @@ func (s *Session) connect(ctx context.Context) error {
 		return fmt.Errorf("cannot connect: %w; check the router's address and port and the password, and set multihop if the router is on another subnet", unwrapOpError(err))
 	}
 	defer conn.Close()
-	x := &connection{session: s, conn: conn, params: sessionParams{Peering: s.cfg.Peering}, sent: Routes{}}
+	x := &connection{session: s, conn: conn, params: sessionParams{Peering: s.cfg.Peering}, sentRoutes: Routes{}}
 	err = x.run(ctx)
 	if fault, ok := errors.AsType[*gobgp.MessageError](err); ok {
 		_ = x.send(gobgp.NewBGPNotificationMessage(fault.TypeCode, fault.SubTypeCode, fault.Data)) // The connection closes either way.

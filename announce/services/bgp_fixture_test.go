@@ -32,28 +32,28 @@ import (
 	"github.com/tripod-cluster/tripod/internal/rtnetlink"
 )
 
-const routed4, routed6 = "198.51.100.7", "2001:db8:7::7"
+const bgpServiceIPv4, bgpServiceIPv6 = "198.51.100.7", "2001:db8:7::7"
 
 // withBGPAddresses allocates one address per IP family to a Service, from the BGP pool "rack".
 func withBGPAddresses(s *corev1.Service) {
-	s.Annotations[pool.GivenKey] = routed4 + "@rack/bgp," + routed6 + "@rack/bgp"
-	s.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: routed4}, {IP: routed6}}
+	s.Annotations[pool.GivenKey] = bgpServiceIPv4 + "@rack/bgp," + bgpServiceIPv6 + "@rack/bgp"
+	s.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: bgpServiceIPv4}, {IP: bgpServiceIPv6}}
 }
 
 // bgpFixture has the nodes a and b and a BIRD router, which also acts as their client.
 type bgpFixture struct {
 	*testing.T
-	nodes         map[string]*host
-	router        *host
-	bird          *birdtest.Router
-	api           *fake.Clientset
-	dynamicClient *dynamicfake.FakeDynamicClient
-	events        *record.FakeRecorder
-	dir           string
-	hostStops     atomic.Bool
+	nodes            map[string]*host
+	router           *host
+	bird             *birdtest.Router
+	api              *fake.Clientset
+	dynamicClient    *dynamicfake.FakeDynamicClient
+	events           *record.FakeRecorder
+	dir              string
+	hostShuttingDown atomic.Bool
 }
 
-func object(t *testing.T, text string) *unstructured.Unstructured {
+func parseUnstructured(t *testing.T, text string) *unstructured.Unstructured {
 	u := &unstructured.Unstructured{}
 	must(t, yaml.Unmarshal([]byte(text), &u.Object))
 	return u
@@ -67,9 +67,9 @@ func newBGPFixture(t *testing.T, peer, neighbour string) *bgpFixture {
 	r := &bgpFixture{T: t, nodes: map[string]*host{"a": hosts[0], "b": hosts[1]}, router: hosts[2], dir: t.TempDir(), events: record.NewFakeRecorder(1000),
 		api: fake.NewClientset(node("a"), node("b"), loadBalancer("web", withBGPAddresses)),
 		dynamicClient: dynamicfake.NewSimpleDynamicClient(apiruntime.NewScheme(),
-			object(t, header+"BGPPeer, metadata: {name: top}, spec: {port: 179, "+peer+"}}"),
-			object(t, header+`AddressPool, metadata: {name: rack}, spec: {addresses: [198.51.100.0/24, "2001:db8:7::/64"], announce: [BGP], bgp: {localPreference: 150, communities: ["64512:100", "4200000000:1:2"]}}}`),
-			object(t, "{apiVersion: v1, kind: Secret, metadata: {namespace: kube-system, name: bgp-passwords}, data: {top: c2VzYW1lCg==}}"))} // The password is "sesame".
+			parseUnstructured(t, header+"BGPPeer, metadata: {name: top}, spec: {port: 179, "+peer+"}}"),
+			parseUnstructured(t, header+`AddressPool, metadata: {name: rack}, spec: {addresses: [198.51.100.0/24, "2001:db8:7::/64"], announce: [BGP], bgp: {localPreference: 150, communities: ["64512:100", "4200000000:1:2"]}}}`),
+			parseUnstructured(t, "{apiVersion: v1, kind: Secret, metadata: {namespace: kube-system, name: bgp-passwords}, data: {top: c2VzYW1lCg==}}"))} // The password is "sesame".
 	r.router.sh(t, "sysctl net.ipv4.fib_multipath_hash_policy=1 net.ipv6.fib_multipath_hash_policy=1")
 	protocols := ""
 	for i, name := range []string{"a", "b"} {
@@ -105,10 +105,10 @@ func (r *bgpFixture) startSpeaker(name string, controlPlane bool) (s *Speaker, s
 	if controlPlane {
 		f.Start(ctx.Done())
 	}
-	s = NewSpeaker(SpeakerConfig{Cluster: c, Client: r.dynamicClient, Serves: func() bool { return true }, HostStops: r.hostStops.Load,
+	s = NewSpeaker(SpeakerConfig{Cluster: c, Client: r.dynamicClient, Serves: func() bool { return true }, HostStops: r.hostShuttingDown.Load,
 		StateFile: filepath.Join(r.dir, name), Dial: r.nodes[name].dial})
 	done := make(chan error)
-	go func() { done <- r.nodes[name].do(func() error { return s.Run(ctx) }) }()
+	go func() { done <- r.nodes[name].runInNetns(func() error { return s.Run(ctx) }) }()
 	stop = sync.OnceFunc(func() { cancel(); must(r.T, <-done) })
 	r.Cleanup(stop)
 	return s, stop
@@ -152,7 +152,7 @@ func (r *bgpFixture) request(network, addr, port string) (string, error) {
 // awaitRoutes waits until both addresses are routed to exactly these nodes and each node has responded.
 func (r *bgpFixture) awaitRoutes(nodes string) {
 	r.Helper()
-	for _, addr := range []string{routed4, routed6} {
+	for _, addr := range []string{bgpServiceIPv4, bgpServiceIPv6} {
 		poll.Until(r.T, time.Minute, addr+" is routed to "+nodes, func() bool { return r.nextHops(addr) == nodes })
 		for _, n := range nodes {
 			poll.Until(r.T, time.Minute, string(n)+" answers at "+addr, func() bool { who, _ := r.request("tcp", addr, "80"); return who == string(n) })
@@ -160,7 +160,7 @@ func (r *bgpFixture) awaitRoutes(nodes string) {
 	}
 }
 
-func (r *bgpFixture) patch(service string) {
+func (r *bgpFixture) patchService(service string) {
 	_, err := r.api.CoreV1().Services("default").Patch(r.Context(), "web", types.MergePatchType, []byte(service), metav1.PatchOptions{})
 	must(r.T, err)
 }

@@ -56,8 +56,8 @@ func (s *Speaker) Healthy() error {
 	return errors.Join(errs...)
 }
 
-// report logs a change of a session's state and records an event on its BGPPeer.
-func (s *Speaker) report(name string, uid types.UID, state bgp.State) {
+// reportSessionState logs a change of a session's state and records an event on its BGPPeer.
+func (s *Speaker) reportSessionState(name string, uid types.UID, state bgp.State) {
 	level, kind, reason := slog.LevelWarn, corev1.EventTypeWarning, "SessionDown"
 	if state.Problem == "" {
 		level, kind, reason = slog.LevelInfo, corev1.EventTypeNormal, "SessionEstablished"
@@ -69,33 +69,33 @@ func (s *Speaker) report(name string, uid types.UID, state bgp.State) {
 	s.recordPeerEvent(name, uid, kind, reason, message)
 }
 
-// reportRoutes records events on Services. Only the owner of an address does so, because an event from every
+// recordRouteEvents records events on Services. Only the owner of an address does so, because an event from every
 // advertising node would fill the store of a large cluster.
-func (s *Speaker) reportRoutes(snap clusterSnapshot, had, has map[netip.Addr]bool) {
+func (s *Speaker) recordRouteEvents(snap clusterSnapshot, had, has map[netip.Addr]bool) {
 	reports, speakers := map[netip.Addr]bool{}, speakerCache{}
 	for a := range has {
 		c, claimed := snap.addresses[a]
 		p := snap.bgpPoolFor(c.allocation)
 		if !claimed || p == nil { // The Service is waiting for its allocation annotation.
-			reports[a] = s.reports[a]
+			reports[a] = s.emitsEventsFor[a]
 			continue
 		}
-		name, _ := chooseOwner(c, speakers.of(snap, a, p))
-		if reports[a] = name == s.cfg.NodeName; reports[a] && (!had[a] || s.reports != nil && !s.reports[a]) {
+		name, _ := chooseOwner(c, speakers.speakersFor(snap, a, p))
+		if reports[a] = name == s.cfg.NodeName; reports[a] && (!had[a] || s.emitsEventsFor != nil && !s.emitsEventsFor[a]) {
 			s.cfg.recordEvent(c.svc, corev1.EventTypeNormal, "Announced", fmt.Sprintf("node %s announces %s by BGP (other eligible nodes do not record this event)", s.cfg.NodeName, a))
 		}
 	}
-	for a, reported := range s.reports {
+	for a, reported := range s.emitsEventsFor {
 		if !reported || has[a] {
 			continue
 		}
-		if svc := snap.overdue[a]; svc != nil {
+		if svc := snap.annotationGraceExpired[a]; svc != nil {
 			s.cfg.recordEvent(svc, corev1.EventTypeWarning, "Withdrawn", fmt.Sprintf("node %s stopped announcing %s by BGP because annotation %s is missing: add the Service's addresses to an AddressPool, or recreate the Service", s.cfg.NodeName, a, pool.GivenKey))
 		} else if c, ok := snap.addresses[a]; ok {
 			s.cfg.recordEvent(c.svc, corev1.EventTypeNormal, "Withdrawn", fmt.Sprintf("node %s stopped announcing %s by BGP", s.cfg.NodeName, a))
 		}
 	}
-	s.reports = reports
+	s.emitsEventsFor = reports
 }
 
 // reportPeerErrors records an event for each new error and returns all errors joined. A missing password affects all
@@ -103,7 +103,7 @@ func (s *Speaker) reportRoutes(snap clusterSnapshot, had, has map[netip.Addr]boo
 func (s *Speaker) reportPeerErrors(snap clusterSnapshot, peerErrors []peerError) error {
 	var errs []error
 	for _, f := range peerErrors {
-		if !slices.Contains(s.peerErrors, f) && (f.reason != noPassword || snap.isFirstFor(snap.routers[f.peer])) {
+		if !slices.Contains(s.peerErrors, f) && (f.reason != reasonNoPassword || snap.isFirstReadyNodeFor(snap.routers[f.peer])) {
 			s.recordPeerEvent(f.peer, f.uid, corev1.EventTypeWarning, f.reason, f.Error())
 		}
 		errs = append(errs, f)

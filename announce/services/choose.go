@@ -20,15 +20,15 @@ type nodeInfo struct {
 	// cordoned or being deleted, and is chosen only as a last resort.
 	alive, excluded, draining bool
 	ready                     bool          // the Node's Ready condition, ignoring the failure detector
-	addrs                     [2]netip.Addr // its first InternalIP of each family
+	internalIPs               [2]netip.Addr // its first InternalIP of each family
 	// report is nil if the node publishes none. Only L2Announcer sets it, because BGP routes do not depend on L2
 	// reachability.
 	report *pool.NodeReport
 }
 
-// penalty is 0 if the node's report says that it can serve the address on the L2 network, and higher for less suitable
+// l2ReachabilityPenalty is 0 if the node's report says that it can serve the address on the L2 network, and higher for less suitable
 // nodes.
-func (m nodeInfo) penalty(a netip.Addr) (h int) {
+func (m nodeInfo) l2ReachabilityPenalty(a netip.Addr) (h int) {
 	if m.report != nil && !m.report.Serving {
 		h++
 	}
@@ -39,11 +39,11 @@ func (m nodeInfo) penalty(a netip.Addr) (h int) {
 }
 
 // internalIP returns the node's InternalIP in the IP family of like, or an invalid address if it has none.
-func (m nodeInfo) internalIP(like netip.Addr) netip.Addr { return m.addrs[familyIndex(like)] }
+func (m nodeInfo) internalIP(like netip.Addr) netip.Addr { return m.internalIPs[familyIndex(like)] }
 
-// rank orders the nodes for an address; lower is better. A node without the IP family ranks last but remains eligible,
+// ownershipRank orders the nodes for an address; lower is better. A node without the IP family ranks last but remains eligible,
 // so that some node reports why the address cannot be announced.
-func (m nodeInfo) rank(a netip.Addr) (r int) {
+func (m nodeInfo) ownershipRank(a netip.Addr) (r int) {
 	if m.draining {
 		r++
 	}
@@ -60,7 +60,7 @@ func newNodeInfo(n *corev1.Node, reachable bool) nodeInfo {
 	for _, a := range n.Status.Addresses {
 		ip, err := netip.ParseAddr(a.Address)
 		if ip = ip.Unmap(); err == nil && a.Type == corev1.NodeInternalIP && !m.internalIP(ip).IsValid() {
-			m.addrs[familyIndex(ip)] = ip
+			m.internalIPs[familyIndex(ip)] = ip
 		}
 	}
 	return m
@@ -80,13 +80,13 @@ func ready(n *corev1.Node) bool {
 type serviceAddress struct {
 	addr       netip.Addr
 	allocation pool.Allocation
-	// sticky is true for ClientIP session affinity, which each node tracks separately.
-	sticky bool
-	// localPolicy is true for externalTrafficPolicy Local: only nodes with endpoints are eligible, and there may be
+	// clientIPAffinity is true for ClientIP session affinity, which each node tracks separately.
+	clientIPAffinity bool
+	// localTrafficPolicy is true for externalTrafficPolicy Local: only nodes with endpoints are eligible, and there may be
 	// none.
-	localPolicy   bool
-	endpointNodes map[string]bool // nodes with endpoints
-	svc           *corev1.Service // one of the Services that share the address
+	localTrafficPolicy bool
+	endpointNodes      map[string]bool // nodes with endpoints
+	svc                *corev1.Service // one of the Services that share the address
 }
 
 // chooseOwner returns the node that owns an address. known is false if no eligible node is available; the address then
@@ -96,7 +96,7 @@ type serviceAddress struct {
 // cannot serve the address does it go to the best node that publishes a report. If no node can serve it, one is still
 // chosen and reports the reason.
 func chooseOwner(c serviceAddress, nodes []nodeInfo) (name string, known bool) {
-	var first, fittest candidate
+	var first, fittest ownerCandidate
 	allowed, addrHash := false, hashAddr(c.addr)
 	for i := range nodes {
 		n := &nodes[i]
@@ -104,15 +104,15 @@ func chooseOwner(c serviceAddress, nodes []nodeInfo) (name string, known bool) {
 			continue
 		}
 		allowed = true
-		if !n.alive || c.localPolicy && !c.endpointNodes[n.name] {
+		if !n.alive || c.localTrafficPolicy && !c.endpointNodes[n.name] {
 			continue
 		}
-		x := candidate{node: n, rank: n.rank(c.addr), score: score(n.name, addrHash)}
-		if x.beats(first) {
+		x := ownerCandidate{node: n, rank: n.ownershipRank(c.addr), score: score(n.name, addrHash)}
+		if x.preferredOver(first) {
 			first = x
 		}
 		if n.report != nil {
-			if x.penalty = n.penalty(c.addr); x.beats(fittest) {
+			if x.penalty = n.l2ReachabilityPenalty(c.addr); x.preferredOver(fittest) {
 				fittest = x
 			}
 		}
@@ -126,14 +126,14 @@ func chooseOwner(c serviceAddress, nodes []nodeInfo) (name string, known bool) {
 	return fittest.node.name, true
 }
 
-// candidate is a node with its sort keys for one address.
-type candidate struct {
+// ownerCandidate is a node with its sort keys for one address.
+type ownerCandidate struct {
 	node          *nodeInfo
 	penalty, rank int
 	score         uint64
 }
 
-func (a candidate) beats(b candidate) bool {
+func (a ownerCandidate) preferredOver(b ownerCandidate) bool {
 	return b.node == nil || cmp.Or(a.penalty-b.penalty, a.rank-b.rank, cmp.Compare(b.score, a.score), cmp.Compare(a.node.name, b.node.name)) < 0
 }
 
@@ -141,7 +141,7 @@ func (a candidate) beats(b candidate) bool {
 // is a cheap one: FNV-1a and the finalizer of splitmix64.
 func hashAddr(a netip.Addr) uint64 {
 	b := a.As16()
-	return mix(binary.BigEndian.Uint64(b[:8]) ^ mix(binary.BigEndian.Uint64(b[8:])))
+	return mixHashBits(binary.BigEndian.Uint64(b[:8]) ^ mixHashBits(binary.BigEndian.Uint64(b[8:])))
 }
 
 func score(name string, addrHash uint64) uint64 {
@@ -149,10 +149,10 @@ func score(name string, addrHash uint64) uint64 {
 	for i := range len(name) {
 		v = (v ^ uint64(name[i])) * 1099511628211
 	}
-	return mix(v ^ addrHash)
+	return mixHashBits(v ^ addrHash)
 }
 
-func mix(v uint64) uint64 {
+func mixHashBits(v uint64) uint64 {
 	v = (v ^ v>>30) * 0xbf58476d1ce4e5b9
 	v = (v ^ v>>27) * 0x94d049bb133111eb
 	return v ^ v>>31
@@ -179,12 +179,12 @@ func allocatedAddresses(services []*corev1.Service, slicesOf func(*corev1.Servic
 			if localPolicy {
 				endpointNodes = nodesWithEndpoints(slicesOf(s), a)
 			}
-			c := serviceAddress{addr: a, allocation: allocation[a], localPolicy: localPolicy, endpointNodes: endpointNodes, svc: s}
+			c := serviceAddress{addr: a, allocation: allocation[a], localTrafficPolicy: localPolicy, endpointNodes: endpointNodes, svc: s}
 			have, shared := out[a] // Services that share it have the same pods, so the first by name represents all.
 			if shared && have.svc.Namespace+"/"+have.svc.Name < s.Namespace+"/"+s.Name {
 				c = have
 			}
-			c.sticky = have.sticky || s.Spec.SessionAffinity == corev1.ServiceAffinityClientIP
+			c.clientIPAffinity = have.clientIPAffinity || s.Spec.SessionAffinity == corev1.ServiceAffinityClientIP
 			out[a] = c
 		}
 	}

@@ -76,7 +76,7 @@ func TestChooseOwner_Eligibility(t *testing.T) {
 		if x.change != nil {
 			x.change(m)
 		}
-		c := serviceAddress{addr: address(7), localPolicy: x.on != nil, endpointNodes: map[string]bool{}}
+		c := serviceAddress{addr: address(7), localTrafficPolicy: x.on != nil, endpointNodes: map[string]bool{}}
 		for _, n := range x.on {
 			c.endpointNodes[n] = true
 		}

@@ -36,9 +36,9 @@ func (b trigger) notify() {
 	}
 }
 
-// handler returns an informer handler that notifies for relevant changes. old is nil for an addition and new for a
+// informerHandler returns an informer handler that notifies for relevant changes. old is nil for an addition and new for a
 // deletion.
-func (b trigger) handler(relevant func(old, new any) bool) cache.ResourceEventHandler {
+func (b trigger) informerHandler(relevant func(old, new any) bool) cache.ResourceEventHandler {
 	changed := func(o, n any) {
 		if t, ok := o.(cache.DeletedFinalStateUnknown); ok {
 			o = t.Obj
@@ -56,7 +56,7 @@ func (c Cluster) watch(ctx context.Context, wake trigger) (synced chan struct{},
 	ctx, stop = context.WithCancel(ctx)
 	services, endpoints, nodes := c.Services.Informer(), c.Slices.Informer(), c.Nodes.Informer()
 	for inf, relevant := range map[cache.SharedIndexInformer]func(old, new any) bool{services: isLoadBalancerChange, endpoints: c.isRelevantSliceChange, nodes: isRelevantNodeChange} {
-		reg, err := inf.AddEventHandler(wake.handler(relevant))
+		reg, err := inf.AddEventHandler(wake.informerHandler(relevant))
 		if err != nil {
 			stop()
 			return nil, nil, fmt.Errorf("watch for changes to load balancer addresses: %w", err)
@@ -104,8 +104,8 @@ func isRelevantNodeChange(o, n any) bool {
 	return !ok1 || !ok2 || newNodeInfo(a, true) != newNodeInfo(b, true) || !maps.Equal(a.Labels, b.Labels) || reportChanged(a, b)
 }
 
-// slicesOf returns a function that looks up a Service's EndpointSlices. Its first call builds the index.
-func (c Cluster) slicesOf() func(*corev1.Service) []*discoveryv1.EndpointSlice {
+// endpointSliceLookup returns a function that looks up a Service's EndpointSlices. Its first call builds the index.
+func (c Cluster) endpointSliceLookup() func(*corev1.Service) []*discoveryv1.EndpointSlice {
 	var byService map[string][]*discoveryv1.EndpointSlice
 	return func(s *corev1.Service) []*discoveryv1.EndpointSlice {
 		if byService == nil {

@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	// defendDelay is how long this node waits before it announces an address that another machine claims. It is longer
+	// addressDefenseDelay is how long this node waits before it announces an address that another machine claims. It is longer
 	// than two nodes disagree about the owner during a move.
-	defendDelay = 2 * time.Second
-	// defendInterval is the minimum time between two such announcements, so that two conflicting machines do not flood
+	addressDefenseDelay = 2 * time.Second
+	// addressDefenseInterval is the minimum time between two such announcements, so that two conflicting machines do not flood
 	// the network (RFC 5227 section 2.4, DEFEND_INTERVAL).
-	defendInterval = 10 * time.Second
+	addressDefenseInterval = 10 * time.Second
 	// failoverProbeInterval is how often a node that took over from an unreachable node probes whether that node still
 	// has the address. probeReplyTTL is how long a reply remains valid.
 	failoverProbeInterval = 400 * time.Millisecond
@@ -30,8 +30,8 @@ const (
 
 // connKey identifies an ARP or NDP socket by interface and IP family.
 type connKey struct {
-	link int
-	v6   bool
+	linkIndex int
+	v6        bool
 }
 
 // connFor returns the ARP or NDP socket for an interface and address, opening it if necessary.
@@ -42,7 +42,7 @@ func (k *L2Announcer) connFor(link netlink.Link, a netip.Addr) (*announce.Conn, 
 	}
 	w, err := announce.Open(link, a, func(w announce.Advertisement) {
 		k.mu.Lock()
-		relevant := slices.Contains(k.heldAddrs, w.Addr) || k.failovers[w.Addr] != nil || k.probing[w.Addr]
+		relevant := slices.Contains(k.heldAddrs, w.Addr) || k.failovers[w.Addr] != nil || k.addrsBeingProbed[w.Addr]
 		k.mu.Unlock()
 		if relevant {
 			select {
@@ -69,17 +69,17 @@ func (k *L2Announcer) send(link netlink.Link, a netip.Addr, sendPacket func(*ann
 // unreachable for a few more seconds, since it may have rebooted. If it was only partitioned, it still has the address
 // and replies to probes.
 type failover struct {
-	link         netlink.Link
-	probeAt      time.Time
-	holder       string // the unreachable node that still has the address, if any
-	holderExpiry time.Time
-	// primary is the owner when all nodes are reachable. Its replies are ignored until ignoreUntil; see
+	link              netlink.Link
+	nextProbeAt       time.Time
+	unreachableHolder string // the unreachable node that still has the address, if any
+	holderExpiry      time.Time
+	// primaryOwner is the owner when all nodes are reachable. Its replies are ignored until ignorePrimaryUntil; see
 	// onAdvertisement.
-	primary     string
-	ignoreUntil time.Time
-	// freeAt is when the address counts as unused if no machine replies; zero means that it already does. A node that
+	primaryOwner       string
+	ignorePrimaryUntil time.Time
+	// assumeUnusedAt is when the address counts as unused if no machine replies; zero means that it already does. A node that
 	// reaches no other node may itself be partitioned, so it probes first.
-	freeAt time.Time
+	assumeUnusedAt time.Time
 }
 
 // resolveFailover is called for an address that this node was chosen for. It returns the effective owner, and the
@@ -93,7 +93,7 @@ func (k *L2Announcer) resolveFailover(c serviceAddress, nodes []nodeInfo, now ti
 		name, _ := chooseOwner(c, all)
 		return name
 	}
-	if len(k.unreachable) == 0 {
+	if len(k.unreachableNodes) == 0 {
 		return k.cfg.NodeName, nil
 	}
 	primary := ownerAssuming(func(string) bool { return true })
@@ -108,33 +108,33 @@ func (k *L2Announcer) resolveFailover(c serviceAddress, nodes []nodeInfo, now ti
 		}
 		s = &failover{link: link}
 		if !k.lastIsolated.IsZero() && now.Sub(k.lastIsolated) < isolationCooldown {
-			s.freeAt = now.Add(probeReplyTTL)
+			s.assumeUnusedAt = now.Add(probeReplyTTL)
 		}
 	}
-	s.primary = primary
-	return ownerAssuming(func(name string) bool { return name == s.holder }), s
+	s.primaryOwner = primary
+	return ownerAssuming(func(name string) bool { return name == s.unreachableHolder }), s
 }
 
 // probeFailovers sends the probes that are due for failed-over addresses. It returns the next deadline, no later than
 // next.
 func (k *L2Announcer) probeFailovers(now, next time.Time) time.Time {
 	for a, s := range k.failovers {
-		if !now.Before(s.probeAt) {
+		if !now.Before(s.nextProbeAt) {
 			_ = k.send(s.link, a, (*announce.Conn).Probe) // A failed send counts as no reply.
-			s.probeAt = now.Add(failoverProbeInterval)
-			if !s.freeAt.IsZero() && !announce.HasLink(s.link) { // Without a link, no machine received the probe.
-				s.freeAt = now.Add(probeReplyTTL)
+			s.nextProbeAt = now.Add(failoverProbeInterval)
+			if !s.assumeUnusedAt.IsZero() && !announce.HasLink(s.link) { // Without a link, no machine received the probe.
+				s.assumeUnusedAt = now.Add(probeReplyTTL)
 			}
 		}
-		if !s.freeAt.IsZero() && !now.Before(s.freeAt) {
-			s.freeAt = time.Time{}
+		if !s.assumeUnusedAt.IsZero() && !now.Before(s.assumeUnusedAt) {
+			s.assumeUnusedAt = time.Time{}
 			k.wake.notify()
 		}
-		if s.holder != "" && !now.Before(s.holderExpiry) {
-			s.holder = ""
+		if s.unreachableHolder != "" && !now.Before(s.holderExpiry) {
+			s.unreachableHolder = ""
 			k.wake.notify()
 		}
-		next = earlier(next, s.probeAt)
+		next = earlier(next, s.nextProbeAt)
 	}
 	return next
 }
@@ -192,9 +192,9 @@ func (k *L2Announcer) onAdvertisement(w announce.Advertisement, now time.Time) {
 		if h != nil && h.releaseAt.IsZero() {
 			h.announcementsSent, h.announceAt = min(h.announcementsSent, announceCount-1), earlier(h.announceAt, now.Add(announceInterval))
 		}
-		if h != nil && s != nil && k.unreachableNodeByMAC(s.link, w.From) == s.primary {
+		if h != nil && s != nil && k.unreachableNodeByMAC(s.link, w.From) == s.primaryOwner {
 			// The primary owner is isolated and will yield on this kernel's reply. This node must not yield as well.
-			s.holder, s.ignoreUntil = "", now.Add(failoverProbeInterval)
+			s.unreachableHolder, s.ignorePrimaryUntil = "", now.Add(failoverProbeInterval)
 			k.wake.notify()
 		}
 		return
@@ -203,17 +203,17 @@ func (k *L2Announcer) onAdvertisement(w announce.Advertisement, now time.Time) {
 		k.onProbeReply(p, w, now)
 	}
 	if s != nil {
-		if !s.freeAt.IsZero() {
-			s.freeAt = now.Add(probeReplyTTL)
+		if !s.assumeUnusedAt.IsZero() {
+			s.assumeUnusedAt = now.Add(probeReplyTTL)
 		}
 		if name := k.unreachableNodeByMAC(s.link, w.From); name != "" {
-			if now.Before(s.ignoreUntil) {
+			if now.Before(s.ignorePrimaryUntil) {
 				return
 			}
-			if s.holder != name {
+			if s.unreachableHolder != name {
 				k.wake.notify()
 			}
-			s.holder, s.holderExpiry = name, now.Add(probeReplyTTL)
+			s.unreachableHolder, s.holderExpiry = name, now.Add(probeReplyTTL)
 			return
 		}
 	}
@@ -230,42 +230,42 @@ func (k *L2Announcer) onConflict(w announce.Advertisement, now time.Time) {
 	}
 	if !k.cfg.Heard() {
 		k.log.Warn("another machine claims a load balancer address while the control plane is unreachable; yielding the address", "address", w.Addr.String(), "ethernet", w.From.String())
-		k.yield(w.Addr, h, now)
+		k.yieldAddress(w.Addr, h, now)
 		return
 	}
 	if k.cfg.Isolated() && k.failovers[w.Addr] == nil {
 		if other, _ := k.nodeByMAC(h.link, w.From); other.ready && other.name != k.cfg.NodeName {
 			k.log.Warn("another node took over a load balancer address while this node was isolated; yielding the address", "address", w.Addr.String(), "node", other.name)
-			k.yield(w.Addr, h, now)
+			k.yieldAddress(w.Addr, h, now)
 			return
 		}
 	}
 	if h.announcementsSent < announceCount { // An announcement is already scheduled.
 		return
 	}
-	if h.link != nil && !h.conflict.same(w.From, now) {
+	if h.link != nil && !h.conflict.isActiveForMAC(w.From, now) {
 		if other, _ := k.nodeByMAC(h.link, w.From); other.name == "" {
 			h.conflict.mac = w.From.String()
 			k.wake.notify()
 		}
 	}
 	if h.conflict.mac == w.From.String() {
-		h.conflict.until = now.Add(2 * conflictCheckInterval)
+		h.conflict.expiresAt = now.Add(2 * conflictCheckInterval)
 	}
-	if now.Sub(h.warnedAt) > time.Minute {
-		h.warnedAt = now
+	if now.Sub(h.conflictLoggedAt) > time.Minute {
+		h.conflictLoggedAt = now
 		k.log.Warn("another machine claims a load balancer address of this node; if this repeats, find that machine by its MAC address and remove the IP from it", "address", w.Addr.String(), "ethernet", w.From.String())
 	}
-	h.announcementsSent, h.announceAt = announceCount-1, now.Add(defendDelay)
-	if next := h.defendedAt.Add(defendInterval); h.announceAt.Before(next) {
+	h.announcementsSent, h.announceAt = announceCount-1, now.Add(addressDefenseDelay)
+	if next := h.defendedAt.Add(addressDefenseInterval); h.announceAt.Before(next) {
 		h.announceAt = next
 	}
 	h.defendedAt = h.announceAt
 }
 
-// yield removes an address at once. It is probed before it is taken again.
-func (k *L2Announcer) yield(a netip.Addr, h *heldAddress, now time.Time) {
-	k.yielded[a], h.releaseAt = true, now
-	delete(k.probes.trusted, a)
+// yieldAddress removes an address at once. It is probed before it is taken again.
+func (k *L2Announcer) yieldAddress(a netip.Addr, h *heldAddress, now time.Time) {
+	k.yieldedAddrs[a], h.releaseAt = true, now
+	delete(k.probes.skipProbeAfter, a)
 	k.wake.notify() // reconcile then retries until the control plane is reachable.
 }

@@ -6,9 +6,9 @@ import "testing"
 // exist by then, or the node resets the connections that began at the previous holder.
 func TestL2_ForwardsOpenConnectionsAsSoonAsAProbeEnds(t *testing.T) {
 	h := newL2Network(t, 1)[0]
-	first, second := byPreference(web)
+	first, second := nodesByOwnerPreference(web)
 	k := h.manualAnnouncer(t, second, nil, loadBalancer("web", nil), "a", "b")
-	k.advance(t, 0) // less than trustAfter, so the move needs a probe
+	k.advance(t, 0) // less than minOwnershipToSkipProbe, so the move needs a probe
 	cordoned := node(first)
 	cordoned.Spec.Unschedulable = true
 	must(t, k.cfg.Nodes.Informer().GetStore().Update(cordoned))

@@ -24,13 +24,13 @@ type heldAddress struct {
 	announceAt        time.Time
 	renewAt           time.Time // when the next renewal is due
 	expiresAt         time.Time // when the kernel removes it, if it is not renewed
-	// warnedAt is when a conflict was last logged, and defendedAt when the address was last announced in response to
+	// conflictLoggedAt is when a conflict was last logged, and defendedAt when the address was last announced in response to
 	// one.
-	warnedAt, defendedAt time.Time
+	conflictLoggedAt, defendedAt time.Time
 	// releaseAt is when the address will be removed. It is zero if no removal is scheduled.
 	releaseAt time.Time
-	// fault is why the last renewal found the address unreachable.
-	fault error
+	// unreachableErr is why the last renewal found the address unreachable.
+	unreachableErr error
 	// probedAt is when the address was last probed for a conflict, and conflict is the result.
 	probedAt time.Time
 	conflict conflict
@@ -42,10 +42,10 @@ func (k *L2Announcer) forEachHeld(f func(netip.Addr, *heldAddress)) {
 	}
 }
 
-// problem explains why clients may not reach a held address, or returns "".
-func (h *heldAddress) problem(a netip.Addr, now time.Time) string {
-	if h.fault != nil {
-		return h.fault.Error()
+// unreachableReason explains why clients may not reach a held address, or returns "".
+func (h *heldAddress) unreachableReason(a netip.Addr, now time.Time) string {
+	if h.unreachableErr != nil {
+		return h.unreachableErr.Error()
 	}
 	if h.conflict.active(now) {
 		return h.conflict.describe(a)
@@ -80,10 +80,10 @@ func (k *L2Announcer) acquire(readHost func() (*announce.Host, error), c service
 	if slices.Contains(host.Addresses, c.addr) && isHostAddress(link, c.addr) {
 		return nil, fmt.Errorf("%s is an address of this machine itself: remove it from the AddressPool", c.addr)
 	}
-	if owner := k.reports.owners[c.addr]; owner != "" {
+	if owner := k.reports.nodeNameByHostAddr[c.addr]; owner != "" {
 		return nil, fmt.Errorf("%s is an address of node %s itself: remove it from the AddressPool", c.addr, owner)
 	}
-	p := k.probes.needed(c, link, previousOwner, now)
+	p := k.probes.probeIfNeeded(c, link, previousOwner, now)
 	if p == nil {
 		return nil, k.assign(c.addr, link, c.svc, previousOwner, now)
 	}
@@ -105,8 +105,8 @@ func (k *L2Announcer) assign(a netip.Addr, link netlink.Link, svc *corev1.Servic
 		return err
 	}
 	k.held[a] = &heldAddress{link: link, previousOwner: previousOwner, announceAt: now, renewAt: now.Add(renewInterval), expiresAt: now.Add(Lifetime),
-		probedAt: now.Add(defendDelay - conflictCheckInterval)} // The previous owner has released it by then.
-	k.probes.trusted[a] = now
+		probedAt: now.Add(addressDefenseDelay - conflictCheckInterval)} // The previous owner has released it by then.
+	k.probes.skipProbeAfter[a] = now
 	k.saveState()
 	k.log.Info("load balancer address acquired", "address", a.String(), "service", svc.Namespace+"/"+svc.Name, "interface", link.Attrs().Name)
 	k.cfg.recordEvent(svc, corev1.EventTypeNormal, "Announced", fmt.Sprintf("node %s announces %s", k.cfg.NodeName, a))
@@ -121,7 +121,7 @@ func (k *L2Announcer) runTimers(now time.Time) time.Time {
 			// This process was paused for so long that a node with newer information may have taken the address over.
 			k.log.Warn("load balancer address lost: it was not renewed in time", "address", a.String())
 			delete(k.held, a)
-			k.yielded[a] = true
+			k.yieldedAddrs[a] = true
 			k.saveState()
 			k.wake.notify()
 			return
@@ -192,12 +192,12 @@ func (k *L2Announcer) renew(readHost func() (*announce.Host, error), a netip.Add
 	if putErr != nil {
 		k.log.Error("load balancer address not renewed", "address", a.String(), "err", fault)
 	}
-	if (fault == nil) != (h.fault == nil) {
+	if (fault == nil) != (h.unreachableErr == nil) {
 		k.wake.notify()
 		if fault == nil { // Announce again, because switches and neighbours may have learned another location.
 			h.announcementsSent = 0
 		}
 	}
-	h.fault = fault
+	h.unreachableErr = fault
 	return putErr == nil
 }

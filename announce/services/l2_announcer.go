@@ -30,9 +30,9 @@ const (
 	// releaseDelay is how long this node keeps an address after ownership moves to another node. It ends while the new
 	// owner is still announcing, so that neighbours end up with the new owner's MAC address.
 	releaseDelay = 500 * time.Millisecond
-	// annotationGrace is how long an address is kept after its Service was replaced without the allocation annotation.
+	// missingAnnotationGrace is how long an address is kept after its Service was replaced without the allocation annotation.
 	// The control plane restores the annotation, but may need a leader election first.
-	annotationGrace = 20 * time.Second
+	missingAnnotationGrace = 20 * time.Second
 )
 
 // Config configures an L2Announcer.
@@ -67,23 +67,23 @@ type L2Announcer struct {
 	received chan announce.Advertisement
 
 	// Only Run's goroutine uses these fields.
-	held          map[netip.Addr]*heldAddress
-	yielded       map[netip.Addr]bool // addresses given up to a node with newer information
-	conns         map[connKey]*announce.Conn
-	lastOwner     map[netip.Addr]string // the node last chosen for each address
-	unreachable   map[string]nodeInfo   // nodes that were not alive at the last reconcile
-	lastIsolated  time.Time             // the last time that no other node was alive
-	handoverRules tables
-	nodes         []nodeInfo // as of the last reconcile
-	reports       nodeReports
-	probes        prober
-	state         stateWriter
+	held             map[netip.Addr]*heldAddress
+	yieldedAddrs     map[netip.Addr]bool // addresses given up to a node with newer information
+	conns            map[connKey]*announce.Conn
+	lastOwner        map[netip.Addr]string // the node last chosen for each address
+	unreachableNodes map[string]nodeInfo   // nodes that were not alive at the last reconcile
+	lastIsolated     time.Time             // the last time that no other node was alive
+	handoverRules    dualStackNFTables
+	nodes            []nodeInfo // as of the last reconcile
+	reports          nodeReports
+	probes           prober
+	state            stateWriter
 
-	mu        sync.Mutex
-	problems  map[netip.Addr]string // why an owned address is not announced
-	heldAddrs []netip.Addr
-	failovers map[netip.Addr]*failover // only Run writes the map and accesses the values' fields
-	probing   map[netip.Addr]bool
+	mu                 sync.Mutex
+	unannouncedReasons map[netip.Addr]string // why an owned address is not announced
+	heldAddrs          []netip.Addr
+	failovers          map[netip.Addr]*failover // only Run writes the map and accesses the values' fields
+	addrsBeingProbed   map[netip.Addr]bool
 
 	local localStatus
 }
@@ -105,10 +105,10 @@ func New(cfg Config) *L2Announcer {
 	if cfg.Serves == nil {
 		cfg.Serves = func() bool { return true }
 	}
-	return &L2Announcer{cfg: cfg, log: cfg.Logger, wake: make(trigger, 1), received: make(chan announce.Advertisement, 256), handoverRules: tables{name: handoverTable}, held: map[netip.Addr]*heldAddress{},
-		yielded: map[netip.Addr]bool{}, conns: map[connKey]*announce.Conn{}, lastOwner: map[netip.Addr]string{}, problems: map[netip.Addr]string{},
-		probes: prober{trusted: map[netip.Addr]time.Time{}}, local: localStatus{changed: make(trigger, 1)},
-		state: stateWriter{file: cfg.StateFile, failed: func(err error) {
+	return &L2Announcer{cfg: cfg, log: cfg.Logger, wake: make(trigger, 1), received: make(chan announce.Advertisement, 256), handoverRules: dualStackNFTables{name: handoverTable}, held: map[netip.Addr]*heldAddress{},
+		yieldedAddrs: map[netip.Addr]bool{}, conns: map[connKey]*announce.Conn{}, lastOwner: map[netip.Addr]string{}, unannouncedReasons: map[netip.Addr]string{},
+		probes: prober{skipProbeAfter: map[netip.Addr]time.Time{}}, local: localStatus{changed: make(trigger, 1)},
+		state: stateWriter{file: cfg.StateFile, onError: func(err error) {
 			cfg.Logger.Warn("cannot save the held load balancer addresses; they will move when noded restarts", "err", err)
 		}}}
 }
@@ -125,8 +125,8 @@ func (k *L2Announcer) Healthy() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	var out []string
-	for _, a := range slices.SortedFunc(maps.Keys(k.problems), netip.Addr.Compare) {
-		out = append(out, k.problems[a])
+	for _, a := range slices.SortedFunc(maps.Keys(k.unannouncedReasons), netip.Addr.Compare) {
+		out = append(out, k.unannouncedReasons[a])
 	}
 	if len(out) == 0 {
 		return nil
@@ -143,7 +143,7 @@ func (k *L2Announcer) Run(ctx context.Context) error {
 	}
 	defer stop()
 	defer k.close()
-	k.adopt()
+	k.adoptPreviousAddresses()
 	k.local.setServing(len(k.held) > 0 || k.cfg.Serves()) // If a previous process left addresses, it also left its Service rules.
 	synced, due := false, false
 	timer := time.NewTimer(0)
@@ -218,22 +218,22 @@ func (k *L2Announcer) reconcile(ctx context.Context, now time.Time) bool {
 	for _, m := range nodes {
 		if !m.alive {
 			unreachable[m.name] = m
-		} else if _, was := k.unreachable[m.name]; was {
+		} else if _, was := k.unreachableNodes[m.name]; was {
 			nodeReturned = true
 		}
 	}
-	k.unreachable = unreachable
+	k.unreachableNodes = unreachable
 	if len(unreachable) > 0 && !slices.ContainsFunc(nodes, func(m nodeInfo) bool { return m.alive && m.name != k.cfg.NodeName }) {
 		k.lastIsolated = now
 	}
-	wanted := allocatedAddresses(svcs, k.cfg.slicesOf())
-	// An address that switched to BGP is kept for annotationGrace, which gives the routers time to learn it.
+	wanted := allocatedAddresses(svcs, k.cfg.endpointSliceLookup())
+	// An address that switched to BGP is kept for missingAnnotationGrace, which gives the routers time to learn it.
 	maps.DeleteFunc(wanted, func(_ netip.Addr, c serviceAddress) bool { return !c.allocation.Way.OnSegment() })
 	problems, failovers := map[netip.Addr]string{}, map[netip.Addr]*failover{}
 	probes, serving, host := map[netip.Addr]*probe{}, k.local.isServing() || k.cfg.Serves(), sync.OnceValues(announce.ReadHost)
 	for _, a := range slices.SortedFunc(maps.Keys(wanted), netip.Addr.Compare) {
 		name, known := chooseOwner(wanted[a], nodes)
-		k.probes.observe(a, name != "" && name != k.cfg.NodeName, k.reports.conflicts[a], now)
+		k.probes.recordOwnership(a, name != "" && name != k.cfg.NodeName, k.reports.conflicts[a], now)
 		if name == k.cfg.NodeName {
 			var s *failover
 			if name, s = k.resolveFailover(wanted[a], nodes, now); s != nil {
@@ -242,13 +242,13 @@ func (k *L2Announcer) reconcile(ctx context.Context, now time.Time) bool {
 		}
 		h := k.held[a]
 		switch {
-		case h != nil && k.yielded[a]: // The address is about to be removed.
-		case name == k.cfg.NodeName && h == nil && k.yielded[a] && !k.cfg.Heard():
+		case h != nil && k.yieldedAddrs[a]: // The address is about to be removed.
+		case name == k.cfg.NodeName && h == nil && k.yieldedAddrs[a] && !k.cfg.Heard():
 			problems[a] = a.String() + " was yielded to another machine that announces it, and the control plane is unreachable to confirm the owner"
-		case name == k.cfg.NodeName && h == nil && failovers[a] != nil && now.Before(failovers[a].freeAt):
+		case name == k.cfg.NodeName && h == nil && failovers[a] != nil && now.Before(failovers[a].assumeUnusedAt):
 		case name == k.cfg.NodeName && h == nil && !serving:
 		case name == k.cfg.NodeName && h == nil:
-			delete(k.yielded, a)
+			delete(k.yieldedAddrs, a)
 			p, err := k.acquire(host, wanted[a], k.previousOwner(wanted[a], nodes), now)
 			if p != nil {
 				probes[a] = p
@@ -258,16 +258,16 @@ func (k *L2Announcer) reconcile(ctx context.Context, now time.Time) bool {
 			}
 		case h == nil:
 			if known && k.cfg.Heard() { // Another node is the confirmed owner. Having yielded must not prevent a later failover.
-				delete(k.yielded, a)
+				delete(k.yieldedAddrs, a)
 			}
 		case name == k.cfg.NodeName || !known:
 			if !h.releaseAt.IsZero() || nodeReturned { // Announce again, because another node may have announced the address.
 				h.releaseAt, h.announcementsSent, h.announceAt = time.Time{}, 0, now
 			}
-			if why := h.problem(a, now); why != "" {
+			if why := h.unreachableReason(a, now); why != "" {
 				problems[a] = why
 			}
-		case h.releaseAt.IsZero() || h.releaseAt.After(now.Add(releaseDelay)): // This also cuts annotationGrace short.
+		case h.releaseAt.IsZero() || h.releaseAt.After(now.Add(releaseDelay)): // This also cuts missingAnnotationGrace short.
 			h.releaseAt = now.Add(releaseDelay)
 			k.log.Info("load balancer address is moving to another node", "address", a.String(), "node", name)
 		}
@@ -276,7 +276,7 @@ func (k *L2Announcer) reconcile(ctx context.Context, now time.Time) bool {
 		}
 	}
 	maps.DeleteFunc(k.lastOwner, func(a netip.Addr, _ string) bool { _, ok := wanted[a]; return !ok })
-	maps.DeleteFunc(k.probes.trusted, func(a netip.Addr, _ time.Time) bool { _, ok := wanted[a]; return !ok })
+	maps.DeleteFunc(k.probes.skipProbeAfter, func(a netip.Addr, _ time.Time) bool { _, ok := wanted[a]; return !ok })
 	k.probes.active = probes
 	k.local.setConflicts(k.conflicts(now))
 	k.forEachHeld(func(a netip.Addr, h *heldAddress) {
@@ -285,7 +285,7 @@ func (k *L2Announcer) reconcile(ctx context.Context, now time.Time) bool {
 		}
 		releaseAt := now.Add(releaseDelay) // The address is no longer allocated.
 		if slices.ContainsFunc(svcs, func(s *corev1.Service) bool { return hasIngressIP(s, a) }) {
-			releaseAt = now.Add(annotationGrace)
+			releaseAt = now.Add(missingAnnotationGrace)
 		}
 		if h.releaseAt.IsZero() || releaseAt.Before(h.releaseAt) {
 			h.releaseAt = releaseAt
@@ -296,13 +296,13 @@ func (k *L2Announcer) reconcile(ctx context.Context, now time.Time) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for a, why := range problems {
-		if k.problems[a] != why {
+		if k.unannouncedReasons[a] != why {
 			k.cfg.recordEvent(wanted[a].svc, corev1.EventTypeWarning, "NotAnnounced", fmt.Sprintf("node %s cannot serve %s: %s", k.cfg.NodeName, a, why))
 		}
 	}
-	k.problems, k.failovers, k.probing = problems, failovers, map[netip.Addr]bool{}
+	k.unannouncedReasons, k.failovers, k.addrsBeingProbed = problems, failovers, map[netip.Addr]bool{}
 	for a := range probes {
-		k.probing[a] = true
+		k.addrsBeingProbed[a] = true
 	}
 	return len(problems) == 0
 }

@@ -42,7 +42,7 @@ func TestL2Announcer_MovesOnDrain(t *testing.T) {
 func testMovesOnDrain(t *testing.T, web string) {
 	hosts := newL2Network(t, 3)
 	client := hosts[2]
-	api := fake.NewClientset(node("a"), node("b"), loadBalancer("web", dualStack))
+	api := fake.NewClientset(node("a"), node("b"), loadBalancer("web", makeDualStack))
 	dir := t.TempDir()
 	hosts[0].startAnnouncer(t, "a", filepath.Join(dir, "a"), api)
 	hosts[1].startAnnouncer(t, "b", filepath.Join(dir, "b"), api)
@@ -118,7 +118,7 @@ func TestL2Announcer_YieldsWithoutControlPlane(t *testing.T) {
 
 func testYieldsWithoutControlPlane(t *testing.T, web string) {
 	hosts := newL2Network(t, 2)
-	hosts[0].startAnnouncer(t, "a", filepath.Join(t.TempDir(), "a"), fake.NewClientset(node("a"), loadBalancer("web", dualStack)))
+	hosts[0].startAnnouncer(t, "a", filepath.Join(t.TempDir(), "a"), fake.NewClientset(node("a"), loadBalancer("web", makeDualStack)))
 	mine := hosts[0].link.Attrs().HardwareAddr.String()
 	poll.Until(t, time.Minute, "the node holds the address", func() bool { return hosts[0].lifetimeOf(t, web) > 0 })
 	var otherConn *announce.Conn
@@ -221,7 +221,7 @@ func TestL2Announcer_ConnectionsSurviveMove(t *testing.T) {
 func testConnectionsSurviveMove(t *testing.T, web string) {
 	hosts := newL2Network(t, 3)
 	client := hosts[2]
-	api := fake.NewClientset(node("a"), node("b"), loadBalancer("web", dualStack))
+	api := fake.NewClientset(node("a"), node("b"), loadBalancer("web", makeDualStack))
 	dir := t.TempDir()
 	stops := map[string]func(){}
 	names := []string{"a", "b"}
@@ -353,7 +353,7 @@ func TestL2Announcer_PartitionHeals(t *testing.T) {
 func testPartitionHeals(t *testing.T, web string) {
 	hosts := newL2Network(t, 3)
 	client := hosts[2]
-	api := fake.NewClientset(node("a"), node("b"), loadBalancer("web", dualStack))
+	api := fake.NewClientset(node("a"), node("b"), loadBalancer("web", makeDualStack))
 	first, _ := chooseOwner(serviceAddress{addr: netip.MustParseAddr(web)}, []nodeInfo{{name: "a", alive: true}, {name: "b", alive: true}})
 	names := []string{"a", "b"}
 	i := slices.Index(names, first)
@@ -403,7 +403,7 @@ func TestL2Announcer_NoTakeoverAfterLinkReturns(t *testing.T) {
 	}
 	forEachFamily(t, func(t *testing.T, web string) {
 		hosts := newL2Network(t, 2)
-		api := fake.NewClientset(node("a"), node("b"), loadBalancer("web", dualStack))
+		api := fake.NewClientset(node("a"), node("b"), loadBalancer("web", makeDualStack))
 		first, _ := chooseOwner(serviceAddress{addr: netip.MustParseAddr(web)}, []nodeInfo{{name: "a", alive: true}, {name: "b", alive: true}})
 		second := map[string]string{"a": "b", "b": "a"}[first]
 		stop := hosts[0].startAnnouncer(t, first, filepath.Join(t.TempDir(), first), api)
@@ -461,9 +461,9 @@ func TestL2Announcer_ReannouncesWhenNodeReturns(t *testing.T) {
 func TestL2Announcer_ReannouncesAfterConflict(t *testing.T) {
 	forEachFamily(t, func(t *testing.T, web string) {
 		hosts := newL2Network(t, 2)
-		k := hosts[0].manualAnnouncer(t, "a", nil, loadBalancer("web", dualStack), "a")
+		k := hosts[0].manualAnnouncer(t, "a", nil, loadBalancer("web", makeDualStack), "a")
 		k.advance(t, renewInterval)
-		for asks, within := range map[bool]time.Duration{true: releaseDelay, false: 2 * defendDelay} {
+		for asks, within := range map[bool]time.Duration{true: releaseDelay, false: 2 * addressDefenseDelay} {
 			hosts[1].setStaleNeighbour(t, web)
 			k.onAdvertisement(announce.Advertisement{Addr: netip.MustParseAddr(web), Asks: asks}, k.now)
 			k.advance(t, within)
@@ -511,7 +511,7 @@ func TestL2Announcer_ReplacedServiceKeepsAddress(t *testing.T) {
 	k.advance(t, renewInterval)
 	unannotated := loadBalancer("web", func(s *corev1.Service) { s.Annotations = nil })
 	must(t, k.cfg.Services.Informer().GetStore().Update(unannotated))
-	if k.advance(t, annotationGrace/2); h.lifetimeOf(t, web) == 0 {
+	if k.advance(t, missingAnnotationGrace/2); h.lifetimeOf(t, web) == 0 {
 		t.Fatal("the address was released within the grace period")
 	}
 	must(t, k.cfg.Services.Informer().GetStore().Delete(unannotated))
@@ -542,7 +542,7 @@ func TestL2Announcer_DefenceIsRateLimited(t *testing.T) {
 func TestL2Announcer_AnnouncesCurrentMAC(t *testing.T) {
 	forEachFamily(t, func(t *testing.T, web string) {
 		hosts, next := newL2Network(t, 2), net.HardwareAddr{2, 0, 0, 0, 0, 7}
-		k := hosts[0].manualAnnouncer(t, "a", nil, loadBalancer("web", dualStack), "a")
+		k := hosts[0].manualAnnouncer(t, "a", nil, loadBalancer("web", makeDualStack), "a")
 		k.advance(t, announceInterval)
 		must(t, hosts[0].net.LinkSetHardwareAddr(hosts[0].link, next))
 		hosts[1].setStaleNeighbour(t, web)

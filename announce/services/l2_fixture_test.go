@@ -182,7 +182,7 @@ const web, web6 = "192.0.2.100", "2001:db8::100"
 // inNetns runs f in a host's network namespace.
 func (h *host) inNetns(t *testing.T, f func() error) {
 	t.Helper()
-	must(t, h.do(f))
+	must(t, h.runInNetns(f))
 }
 
 func (h *host) sh(t *testing.T, script string) {
@@ -195,8 +195,8 @@ func (h *host) sh(t *testing.T, script string) {
 	})
 }
 
-// do runs f in the host's network namespace. Any goroutine may call it.
-func (h *host) do(f func() error) error {
+// runInNetns runs f in the host's network namespace. Any goroutine may call it.
+func (h *host) runInNetns(f func() error) error {
 	done := make(chan error)
 	go func() {
 		runtime.LockOSThread() // never unlocked: the thread ends with the goroutine
@@ -210,7 +210,7 @@ func (h *host) do(f func() error) error {
 }
 
 func (h *host) dial(d *net.Dialer, ctx context.Context, network, address string) (c net.Conn, err error) {
-	err = h.do(func() (err error) { c, err = d.DialContext(ctx, network, address); return err })
+	err = h.runInNetns(func() (err error) { c, err = d.DialContext(ctx, network, address); return err })
 	return c, err
 }
 
@@ -221,8 +221,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// dualStack adds an IPv6 address to a Service.
-func dualStack(s *corev1.Service) {
+// makeDualStack adds an IPv6 address to a Service.
+func makeDualStack(s *corev1.Service) {
 	s.Annotations[pool.GivenKey] += "," + web6 + "@office"
 	s.Status.LoadBalancer.Ingress = append(s.Status.LoadBalancer.Ingress, corev1.LoadBalancerIngress{IP: web6})
 }

@@ -76,7 +76,7 @@ func (s *lazyInformer[T, P]) watch(ctx context.Context) {
 		}
 	}).Informer()
 	// These two calls cannot fail before the informer runs.
-	_, _ = informer.AddEventHandler(s.wake.handler(func(_, _ any) bool { return true }))
+	_, _ = informer.AddEventHandler(s.wake.informerHandler(func(_, _ any) bool { return true }))
 	_ = informer.SetWatchErrorHandler(func(_ *cache.Reflector, err error) {
 		s.failure.Store(&err)
 		s.wake.notify()

@@ -24,28 +24,28 @@ func reportChanged(a, b *corev1.Node) bool {
 
 // nodeReports indexes what the nodes publish about themselves.
 type nodeReports struct {
-	parsed map[*corev1.Node]*pool.NodeReport // by the cache's object, which changes with every update
+	reportByNode map[*corev1.Node]*pool.NodeReport // by the cache's object, which changes with every update
 
-	byMAC     map[string]*nodeInfo
-	byIP      map[netip.Addr]*nodeInfo // by InternalIP
-	owners    map[netip.Addr]string    // the nodes whose hosts have an address as their own
-	conflicts map[netip.Addr]bool      // addresses that a Ready node found in use outside the cluster
+	byMAC              map[string]*nodeInfo
+	byIP               map[netip.Addr]*nodeInfo // by InternalIP
+	nodeNameByHostAddr map[netip.Addr]string    // the nodes whose hosts have an address as their own
+	conflicts          map[netip.Addr]bool      // addresses that a Ready node found in use outside the cluster
 }
 
 // update attaches the report of nodes[i] to infos[i] and rebuilds the indexes.
 func (r *nodeReports) update(nodes []*corev1.Node, infos []nodeInfo) {
-	was := r.parsed
-	*r = nodeReports{parsed: make(map[*corev1.Node]*pool.NodeReport, len(nodes)), byMAC: map[string]*nodeInfo{}, byIP: map[netip.Addr]*nodeInfo{},
-		owners: map[netip.Addr]string{}, conflicts: map[netip.Addr]bool{}}
+	was := r.reportByNode
+	*r = nodeReports{reportByNode: make(map[*corev1.Node]*pool.NodeReport, len(nodes)), byMAC: map[string]*nodeInfo{}, byIP: map[netip.Addr]*nodeInfo{},
+		nodeNameByHostAddr: map[netip.Addr]string{}, conflicts: map[netip.Addr]bool{}}
 	for i, n := range nodes {
 		m := &infos[i]
 		report, ok := was[n]
 		if !ok {
 			report = pool.ReadNodeReport(n.Annotations[pool.NodeReportKey], n.Status.DeclaredFeatures, n.Status.NodeInfo.BootID)
 		}
-		m.report, r.parsed[n] = report, report
+		m.report, r.reportByNode[n] = report, report
 		// A host that joined again under another name has two Nodes, of which one is Ready.
-		for _, a := range m.addrs {
+		for _, a := range m.internalIPs {
 			if a.IsValid() && (m.ready || r.byIP[a] == nil) {
 				r.byIP[a] = m
 			}
@@ -59,7 +59,7 @@ func (r *nodeReports) update(nodes []*corev1.Node, infos []nodeInfo) {
 			}
 		}
 		for _, a := range report.Addresses {
-			r.owners[a] = m.name
+			r.nodeNameByHostAddr[a] = m.name
 		}
 		for a := range report.Conflicts {
 			r.conflicts[a] = r.conflicts[a] || m.ready

@@ -21,22 +21,22 @@ const (
 	probeInterval = 200 * time.Millisecond
 	// reprobeAfter is the pause in probing after a machine outside the cluster has answered.
 	reprobeAfter = 2 * time.Second
-	// trustAfter is how long another node must have owned an address without reporting a conflict before this node may
+	// minOwnershipToSkipProbe is how long another node must have owned an address without reporting a conflict before this node may
 	// take the address over without a probe.
-	trustAfter = 2 * time.Second
+	minOwnershipToSkipProbe = 2 * time.Second
 	// conflictCheckInterval is how often the holder of an address probes whether another machine has begun to use it.
 	conflictCheckInterval = 30 * time.Second
 )
 
 // conflict records that a machine outside the cluster uses an address.
 type conflict struct {
-	mac   string
-	until time.Time // when the conflict expires, unless the machine replies again
+	mac       string
+	expiresAt time.Time // when the conflict expires, unless the machine replies again
 }
 
-func (c conflict) active(now time.Time) bool { return c.mac != "" && now.Before(c.until) }
+func (c conflict) active(now time.Time) bool { return c.mac != "" && now.Before(c.expiresAt) }
 
-func (c conflict) same(mac net.HardwareAddr, now time.Time) bool {
+func (c conflict) isActiveForMAC(mac net.HardwareAddr, now time.Time) bool {
 	return c.active(now) && c.mac == mac.String()
 }
 
@@ -51,36 +51,36 @@ type probe struct {
 	svc           *corev1.Service
 	previousOwner string // the node that had the address before
 
-	unanswered int
-	next       time.Time
-	conflict   conflict
-	err        error // the error of the last attempt to assign the address
+	unansweredProbes int
+	nextProbeAt      time.Time
+	conflict         conflict
+	err              error // the error of the last attempt to assign the address
 }
 
 // prober decides which addresses must be probed. An address that is taken over from another node is not probed, so that
 // failover is not delayed.
 type prober struct {
 	active map[netip.Addr]*probe
-	// trusted holds the time from which each address may be acquired without a probe.
-	trusted map[netip.Addr]time.Time
+	// skipProbeAfter holds the time from which each address may be acquired without a probe.
+	skipProbeAfter map[netip.Addr]time.Time
 }
 
-// observe notes whether another node is chosen for an address, and whether any node reports a conflict.
-func (p *prober) observe(a netip.Addr, ownedByOtherNode, hasConflict bool, now time.Time) {
-	if _, ok := p.trusted[a]; hasConflict {
-		delete(p.trusted, a)
+// recordOwnership notes whether another node is chosen for an address, and whether any node reports a conflict.
+func (p *prober) recordOwnership(a netip.Addr, ownedByOtherNode, hasConflict bool, now time.Time) {
+	if _, ok := p.skipProbeAfter[a]; hasConflict {
+		delete(p.skipProbeAfter, a)
 	} else if ownedByOtherNode && !ok {
-		p.trusted[a] = now.Add(trustAfter)
+		p.skipProbeAfter[a] = now.Add(minOwnershipToSkipProbe)
 	}
 }
 
-// needed returns the running or a new probe for an address, or nil if it may be taken now.
-func (p *prober) needed(c serviceAddress, link netlink.Link, previousOwner string, now time.Time) *probe {
+// probeIfNeeded returns the running or a new probe for an address, or nil if it may be taken now.
+func (p *prober) probeIfNeeded(c serviceAddress, link netlink.Link, previousOwner string, now time.Time) *probe {
 	x := p.active[c.addr]
-	if at, ok := p.trusted[c.addr]; ok && !now.Before(at) {
+	if at, ok := p.skipProbeAfter[c.addr]; ok && !now.Before(at) {
 		return nil
 	}
-	delete(p.trusted, c.addr) // from now on, only the probe's result counts
+	delete(p.skipProbeAfter, c.addr) // from now on, only the probe's result counts
 	if x == nil || x.link.Attrs().Index != link.Attrs().Index {
 		x = &probe{link: link, previousOwner: previousOwner}
 	}
@@ -93,10 +93,10 @@ func (p *prober) needed(c serviceAddress, link netlink.Link, previousOwner strin
 func (k *L2Announcer) runProbes(now, next time.Time) time.Time {
 	for a, p := range k.probes.active {
 		switch {
-		case now.Before(p.next):
-		case p.unanswered < probeCount:
+		case now.Before(p.nextProbeAt):
+		case p.unansweredProbes < probeCount:
 			_ = k.send(p.link, a, (*announce.Conn).Probe) // A failed send counts as no reply.
-			p.unanswered, p.next = p.unanswered+1, now.Add(probeInterval)
+			p.unansweredProbes, p.nextProbeAt = p.unansweredProbes+1, now.Add(probeInterval)
 		case !announce.HasLink(p.link): // Without a link, no machine received the probes.
 			delete(k.probes.active, a)
 			k.wake.notify()
@@ -109,9 +109,9 @@ func (k *L2Announcer) runProbes(now, next time.Time) time.Time {
 				delete(k.probes.active, a)
 				continue
 			}
-			p.unanswered, p.next = 0, now.Add(reprobeAfter)
+			p.unansweredProbes, p.nextProbeAt = 0, now.Add(reprobeAfter)
 		}
-		next = earlier(next, p.next)
+		next = earlier(next, p.nextProbeAt)
 	}
 	return next
 }
@@ -121,15 +121,15 @@ func (k *L2Announcer) onProbeReply(p *probe, w announce.Advertisement, now time.
 	node, _ := k.nodeByMAC(p.link, w.From)
 	switch {
 	case node.name == "":
-		if !p.conflict.same(w.From, now) {
+		if !p.conflict.isActiveForMAC(w.From, now) {
 			k.wake.notify()
 		}
-		p.unanswered, p.next = 0, now.Add(reprobeAfter)
+		p.unansweredProbes, p.nextProbeAt = 0, now.Add(reprobeAfter)
 		p.conflict = conflict{w.From.String(), now.Add(reprobeAfter + conflictCheckInterval)}
 	case k.cfg.Isolated(): // That node has taken over from this one and is better connected.
-		p.unanswered = 0
+		p.unansweredProbes = 0
 	case !p.conflict.active(now): // That node is handing the address over.
-		p.unanswered, p.next = probeCount, now
+		p.unansweredProbes, p.nextProbeAt = probeCount, now
 	}
 }
 

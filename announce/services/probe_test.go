@@ -15,14 +15,14 @@ import (
 	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
-func TestL2_LeavesAddressThatAnotherMachineUses(t *testing.T) {
+func TestL2_SkipsAddressUsedByAnotherMachine(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
 	hosts := newL2Network(t, 2)
 	h, other := hosts[0], hosts[1]
 	other.sh(t, "ip address add "+web+"/32 dev eth0; ip address add "+web6+"/128 dev eth0 nodad")
-	api := fake.NewClientset(reportingNode("a"), loadBalancer("web", dualStack))
+	api := fake.NewClientset(reportingNode("a"), loadBalancer("web", makeDualStack))
 	h.startWithReporter(t, "a", api)
 	mac := other.link.Attrs().HardwareAddr.String()
 	awaitReport(t, api, "a", "both conflicts", func(r *pool.NodeReport) bool { return len(r.Conflicts) == 2 })
@@ -51,9 +51,9 @@ func TestL2_ReportsMachineThatBeginsToUseAnAddress(t *testing.T) {
 	})
 }
 
-func TestL2_FailoverWaitsForNoProbe(t *testing.T) {
+func TestL2_FailoverDoesNotWaitForProbe(t *testing.T) {
 	h := newL2Network(t, 1)[0]
-	first, second := byPreference(web)
+	first, second := nodesByOwnerPreference(web)
 	dead := false
 	k := h.manualAnnouncer(t, second, func(n string) bool { return n != first || !dead }, loadBalancer("web", nil), "a", "b", "c")
 	c := node("c")
@@ -68,7 +68,7 @@ func TestL2_FailoverWaitsForNoProbe(t *testing.T) {
 
 func TestL2_AnnouncesAndRenewsWhileTheDiskHangs(t *testing.T) {
 	h := newL2Network(t, 1)[0]
-	k := h.manualAnnouncer(t, "a", nil, loadBalancer("web", dualStack), "a")
+	k := h.manualAnnouncer(t, "a", nil, loadBalancer("web", makeDualStack), "a")
 	var hung atomic.Bool
 	k.state.write = func(file string, state any) error {
 		<-t.Context().Done()
@@ -106,7 +106,7 @@ func TestL2_OneHolderWhileClusterNetworkIsPartitioned(t *testing.T) {
 		return
 	}
 	hosts := newL2Network(t, 2)
-	first, second := byPreference(web)
+	first, second := nodesByOwnerPreference(web)
 	a, b, c := reportingNode("a"), reportingNode("b"), reportingNode("c")
 	a.Status.Addresses[0].Address, b.Status.Addresses[0].Address, c.Spec.Unschedulable = "10.0.0.1", "10.0.0.2", true
 	a.Status.Addresses, b.Status.Addresses = a.Status.Addresses[:1], b.Status.Addresses[:1]

@@ -37,16 +37,16 @@ const (
 type localStatus struct {
 	changed trigger
 
-	mu        sync.Mutex
-	known     bool // the L2Announcer has started
-	serving   bool
-	conflicts map[netip.Addr]string // replaced, never changed
+	mu               sync.Mutex
+	announcerStarted bool // the L2Announcer has started
+	serving          bool
+	conflicts        map[netip.Addr]string // replaced, never changed
 }
 
 func (s *localStatus) setServing(serving bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.known, s.serving = true, serving
+	s.announcerStarted, s.serving = true, serving
 	s.changed.notify()
 }
 
@@ -65,12 +65,12 @@ func (s *localStatus) setConflicts(conflicts map[netip.Addr]string) {
 	}
 }
 
-// fill copies the status into a report, and returns false if the L2Announcer has not started yet.
-func (s *localStatus) fill(r *pool.NodeReport) bool {
+// copyToReport copies the status into a report, and returns false if the L2Announcer has not started yet.
+func (s *localStatus) copyToReport(r *pool.NodeReport) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r.Serving, r.Conflicts = s.serving, s.conflicts
-	return s.known
+	return s.announcerStarted
 }
 
 // ReporterConfig configures a Reporter.
@@ -103,7 +103,7 @@ func (r *Reporter) Watch(ctx context.Context) { r.host.Watch(ctx, r.wake.notify)
 func (r *Reporter) Run(ctx context.Context) error {
 	cluster := r.cfg.Keeper.cfg.Cluster
 	informer := cluster.Nodes.Informer()
-	reg, err := informer.AddEventHandler(r.wake.handler(func(before, after any) bool {
+	reg, err := informer.AddEventHandler(r.wake.informerHandler(func(before, after any) bool {
 		n, ok := after.(*corev1.Node)
 		old, existed := before.(*corev1.Node)
 		return ok && n.Name == cluster.NodeName && (!existed || reportChanged(old, n))
@@ -149,14 +149,14 @@ func (r *Reporter) Run(ctx context.Context) error {
 // publish writes the report if it differs from the Node's annotation, and reports whether it did.
 func (r *Reporter) publish(ctx context.Context, cluster Cluster) (sent bool, err error) {
 	report := pool.NodeReport{BootID: r.cfg.BootID}
-	if !r.cfg.Keeper.local.fill(&report) {
+	if !r.cfg.Keeper.local.copyToReport(&report) {
 		return false, nil
 	}
 	host, err := r.host.Read()
 	if err != nil {
 		return false, err
 	}
-	r.describe(host, &report)
+	r.addHostNetworks(host, &report)
 	value, err := json.Marshal(report)
 	if err != nil {
 		return false, err
@@ -177,8 +177,8 @@ func (r *Reporter) publish(ctx context.Context, cluster Cluster) (sent bool, err
 	return true, nil
 }
 
-// describe adds the host's networks and addresses to a report, sorted so that the same host gives the same text.
-func (r *Reporter) describe(host *announce.Host, report *pool.NodeReport) {
+// addHostNetworks adds the host's networks and addresses to a report, sorted so that the same host gives the same text.
+func (r *Reporter) addHostNetworks(host *announce.Host, report *pool.NodeReport) {
 	ignored := func(a netip.Addr) bool {
 		return slices.ContainsFunc(r.cfg.Ignore, func(p netip.Prefix) bool { return p.Contains(a) })
 	}

@@ -36,7 +36,7 @@ func (h *host) startWithReporter(t *testing.T, name string, api *fake.Clientset)
 	var running sync.WaitGroup
 	for _, part := range []func(context.Context) error{r.Run, func(ctx context.Context) error { r.Watch(ctx); return nil }} {
 		running.Go(func() {
-			if err := h.do(func() error { return part(t.Context()) }); err != nil {
+			if err := h.runInNetns(func() error { return part(t.Context()) }); err != nil {
 				t.Error(err)
 			}
 		})
@@ -56,16 +56,16 @@ func awaitReport(t *testing.T, api *fake.Clientset, name, what string, ok func(*
 	return r
 }
 
-// byPreference returns the names of nodes a and b, starting with the one that owns addr when both can serve it.
-func byPreference(addr string) (first, second string) {
+// nodesByOwnerPreference returns the names of nodes a and b, starting with the one that owns addr when both can serve it.
+func nodesByOwnerPreference(addr string) (first, second string) {
 	if name, _ := chooseOwner(serviceAddress{addr: netip.MustParseAddr(addr)}, []nodeInfo{{name: "a", alive: true}, {name: "b", alive: true}}); name == "a" {
 		return "a", "b"
 	}
 	return "b", "a"
 }
 
-// setCable connects or disconnects a host of newL2Network.
-func setCable(t *testing.T, index int, plugged bool) {
+// setLinkConnected connects or disconnects a host of newL2Network.
+func setLinkConnected(t *testing.T, index int, plugged bool) {
 	t.Helper()
 	cable, err := netlink.LinkByName(fmt.Sprintf("port%d", index))
 	must(t, err)
@@ -87,7 +87,7 @@ func TestL2_FailsOverWhenOnlyTheAddressLinkFails(t *testing.T) {
 		return
 	}
 	hosts := newL2Network(t, 2)
-	first, second := byPreference(web)
+	first, second := nodesByOwnerPreference(web)
 	api := fake.NewClientset(reportingNode("a"), reportingNode("b"), loadBalancer("web", nil))
 	hosts[0].startWithReporter(t, first, api)
 	hosts[1].startWithReporter(t, second, api)
@@ -95,9 +95,9 @@ func TestL2_FailsOverWhenOnlyTheAddressLinkFails(t *testing.T) {
 		return func() bool { return hosts[i].lifetimeOf(t, web) > 0 && hosts[1-i].lifetimeOf(t, web) == 0 }
 	}
 	poll.Until(t, time.Minute, "the first choice has the address", only(0))
-	setCable(t, 0, false)
+	setLinkConnected(t, 0, false)
 	poll.Until(t, time.Minute, "the node with a link has the address", only(1))
-	setCable(t, 0, true)
+	setLinkConnected(t, 0, true)
 	poll.Until(t, time.Minute, "the address is back", only(0))
 }
 
@@ -106,7 +106,7 @@ func TestL2_ReportsLostLinkOfHeldAddress(t *testing.T) {
 	k := h.manualAnnouncer(t, "a", nil, loadBalancer("web", nil), "a")
 	k.advance(t, renewInterval)
 	for _, plugged := range []bool{false, true} {
-		setCable(t, 0, plugged)
+		setLinkConnected(t, 0, plugged)
 		poll.Until(t, time.Minute, "the kernel has noticed", func() bool {
 			l, err := h.net.LinkByName("eth0")
 			return err == nil && announce.Running(l) == plugged
@@ -119,12 +119,12 @@ func TestL2_ReportsLostLinkOfHeldAddress(t *testing.T) {
 	}
 }
 
-func TestL2_StandInKeepsAddressUntilRebootedNodeServes(t *testing.T) {
+func TestL2_NoFailbackUntilRebootedNodeIsServing(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
 	hosts := newL2Network(t, 2)
-	first, second := byPreference(web)
+	first, second := nodesByOwnerPreference(web)
 	api := fake.NewClientset(reportingNode("a"), reportingNode("b"), loadBalancer("web", nil))
 	var serves atomic.Bool
 	hosts[0].configure = func(c *Config) { c.Serves = serves.Load }
@@ -135,7 +135,7 @@ func TestL2_StandInKeepsAddressUntilRebootedNodeServes(t *testing.T) {
 	poll.Until(t, time.Minute, "only the first choice has the address", func() bool { return hosts[0].lifetimeOf(t, web) > 0 && hosts[1].lifetimeOf(t, web) == 0 })
 }
 
-func TestL2_OnlyNodeTakesNothingBeforeItServes(t *testing.T) {
+func TestL2_SingleNodeAcquiresNoAddressUntilServing(t *testing.T) {
 	h := newL2Network(t, 1)[0]
 	k := h.manualAnnouncer(t, "a", nil, loadBalancer("web", nil), "a")
 	for _, serves := range []bool{false, true} {
@@ -153,7 +153,7 @@ func TestReporter_ListsOnlyTheHostsOwnAddresses(t *testing.T) {
 	}
 	h := newL2Network(t, 1)[0]
 	h.sh(t, "ip link add kube-ipvs0 type bridge; ip address add 192.0.2.101/32 dev kube-ipvs0; ip link add pods type bridge; ip address add 10.244.1.1/24 dev pods")
-	api := fake.NewClientset(reportingNode("a"), loadBalancer("web", dualStack))
+	api := fake.NewClientset(reportingNode("a"), loadBalancer("web", makeDualStack))
 	h.startWithReporter(t, "a", api)
 	poll.Until(t, time.Minute, "the node has the Service's addresses", func() bool { return h.lifetimeOf(t, web) > 0 && h.lifetimeOf(t, web6) > 0 })
 	h.sh(t, "ip link add eth1 type veth peer name far; ip address add 198.51.100.13/24 dev eth1")

@@ -29,16 +29,16 @@ type router struct {
 		Multihop        bool                 `json:"multihop"`
 		PasswordKey     string               `json:"passwordKey"`
 	} `json:"spec"`
-	nodes labels.Selector
+	nodeSelector labels.Selector
 }
 
 func (r *router) complete() (err error) {
-	r.nodes, err = metav1.LabelSelectorAsSelector(&r.Spec.NodeSelector)
+	r.nodeSelector, err = metav1.LabelSelectorAsSelector(&r.Spec.NodeSelector)
 	return err
 }
 
 func (r *router) selects(n *corev1.Node) bool {
-	return n != nil && r.nodes.Matches(labels.Set(n.Labels))
+	return n != nil && r.nodeSelector.Matches(labels.Set(n.Labels))
 }
 
 // acceptsAddress reports whether an address of a pool is advertised to this router.
@@ -49,14 +49,14 @@ func (r *router) acceptsAddress(a netip.Addr, p *addressPool) bool {
 
 // peering returns a node's session settings for this router, without the password.
 func (r *router) peering(self nodeInfo) bgp.Peering {
-	id := self.addrs[0]
+	id := self.internalIPs[0]
 	if !id.IsValid() { // Any number is a valid router ID (RFC 6286), but some routers require a unicast address.
 		v := score(self.name, 0)
 		id = netip.AddrFrom4([4]byte{1 + byte(v>>24)%126, byte(v >> 16), byte(v >> 8), byte(v)})
 	}
 	s := r.Spec
 	return bgp.Peering{Router: netip.AddrPortFrom(s.Address, s.Port), Source: s.SourceAddress, PeerASN: s.PeerASN, LocalASN: s.LocalASN,
-		ID: id, OtherHop: self.addrs[1-familyIndex(s.Address)], Hold: time.Duration(s.HoldTimeSeconds) * time.Second, Multihop: s.Multihop}
+		ID: id, OtherHop: self.internalIPs[1-familyIndex(s.Address)], Hold: time.Duration(s.HoldTimeSeconds) * time.Second, Multihop: s.Multihop}
 }
 
 // addressPool holds the fields of an AddressPool that affect BGP routes.
@@ -96,12 +96,12 @@ func (p *addressPool) complete() error {
 	return nil
 }
 
-// secret is the Secret with the BGP passwords.
-type secret struct {
+// bgpPasswordSecret is the Secret with the BGP passwords.
+type bgpPasswordSecret struct {
 	Data map[string][]byte `json:"data"`
 }
 
-func (s *secret) complete() error {
+func (s *bgpPasswordSecret) complete() error {
 	for key, b := range s.Data {
 		s.Data[key] = bytes.TrimRight(b, "\r\n") // A Secret created from a file often ends with a newline.
 	}

@@ -43,20 +43,20 @@ type peerError struct {
 	reason, message string
 }
 
-const noPassword = "NoPassword"
+const reasonNoPassword = "NoPassword"
 
 func (f peerError) Error() string { return "BGPPeer " + f.peer + " " + f.message }
 
 // clusterSnapshot holds all inputs of a routePlan.
 type clusterSnapshot struct {
-	self      *corev1.Node // nil if this node's Node does not exist
-	nodes     []*corev1.Node
-	services  []*corev1.Service
-	overdue   map[netip.Addr]*corev1.Service // addresses whose allocation annotation was not restored in time
-	addresses map[netip.Addr]serviceAddress
-	routers   map[string]*router
-	pools     map[string]*addressPool
-	passwords map[string][]byte
+	self                   *corev1.Node // nil if this node's Node does not exist
+	nodes                  []*corev1.Node
+	services               []*corev1.Service
+	annotationGraceExpired map[netip.Addr]*corev1.Service // addresses whose allocation annotation was not restored in time
+	addresses              map[netip.Addr]serviceAddress
+	routers                map[string]*router
+	pools                  map[string]*addressPool
+	passwords              map[string][]byte
 }
 
 // plan computes the routes for each router and the errors of misconfigured BGPPeers. It is pure.
@@ -77,7 +77,7 @@ func (s clusterSnapshot) plan(previous routePlan) (routePlan, []peerError) {
 		first[p.Router] = name
 		if key := r.Spec.PasswordKey; key != "" {
 			if len(s.passwords[key]) == 0 {
-				peerErrors = append(peerErrors, peerError{name, r.UID, noPassword, fmt.Sprintf("has no password: put it at key %s of Secret %s/%s", key, metav1.NamespaceSystem, pool.Passwords)})
+				peerErrors = append(peerErrors, peerError{name, r.UID, reasonNoPassword, fmt.Sprintf("has no password: put it at key %s of Secret %s/%s", key, metav1.NamespaceSystem, pool.Passwords)})
 			}
 			// Fall back to the previous password, so that recreating the Secret does not close the session.
 			if p.Password = cmp.Or(string(s.passwords[key]), previous[name].Peering.Password); p.Password == "" {
@@ -97,14 +97,14 @@ func (s clusterSnapshot) routes(r *router, previous bgp.Routes) bgp.Routes {
 		if p == nil || !r.acceptsAddress(a, p) {
 			continue
 		}
-		if advertise, first := shouldAdvertise(c, self, speakers.of(s, a, p)); advertise {
+		if advertise, first := shouldAdvertise(c, self, speakers.speakersFor(s, a, p)); advertise {
 			route := p.route
-			route.Standby = c.sticky && !first
+			route.Standby = c.clientIPAffinity && !first
 			out[a] = route
 		}
 	}
 	for a, route := range previous { // Keep the routes of a replaced Service while the control plane restores its annotation.
-		if s.unannotatedService(a) != nil && s.overdue[a] == nil {
+		if s.unannotatedService(a) != nil && s.annotationGraceExpired[a] == nil {
 			out[a] = route
 		}
 	}
@@ -142,8 +142,8 @@ func (s clusterSnapshot) bgpPoolFor(g pool.Allocation) *addressPool {
 	return p
 }
 
-// isFirstFor reports whether this node sorts before all other Ready nodes that peer with the router.
-func (s clusterSnapshot) isFirstFor(r *router) bool {
+// isFirstReadyNodeFor reports whether this node sorts before all other Ready nodes that peer with the router.
+func (s clusterSnapshot) isFirstReadyNodeFor(r *router) bool {
 	return !slices.ContainsFunc(s.nodes, func(n *corev1.Node) bool { return n.Name < s.self.Name && ready(n) && r.selects(n) })
 }
 
@@ -155,7 +155,7 @@ type poolFamily struct {
 	family int
 }
 
-func (c speakerCache) of(s clusterSnapshot, a netip.Addr, p *addressPool) []nodeInfo {
+func (c speakerCache) speakersFor(s clusterSnapshot, a netip.Addr, p *addressPool) []nodeInfo {
 	k := poolFamily{p.Name, familyIndex(a)}
 	if c[k] == nil {
 		c[k] = s.speakers(a, p)
@@ -179,7 +179,7 @@ func (s clusterSnapshot) speakers(a netip.Addr, p *addressPool) (out []nodeInfo)
 // shouldAdvertise reports whether a node advertises an address, and whether it is the owner. Every node that ranks as
 // high as the owner advertises it.
 func shouldAdvertise(c serviceAddress, self nodeInfo, nodes []nodeInfo) (advertise, first bool) {
-	if self.excluded || c.localPolicy && !c.endpointNodes[self.name] {
+	if self.excluded || c.localTrafficPolicy && !c.endpointNodes[self.name] {
 		return false, false
 	}
 	name, _ := chooseOwner(c, nodes)
@@ -187,5 +187,5 @@ func shouldAdvertise(c serviceAddress, self nodeInfo, nodes []nodeInfo) (adverti
 	if i < 0 { // No node is Ready, which more likely indicates a control plane problem.
 		return true, true
 	}
-	return self.alive && self.rank(c.addr) == nodes[i].rank(c.addr), name == self.name
+	return self.alive && self.ownershipRank(c.addr) == nodes[i].ownershipRank(c.addr), name == self.name
 }

@@ -13,12 +13,12 @@ import (
 	"github.com/tripod-cluster/tripod/announce/pool"
 )
 
-// twoNodes returns a snapshot with two nodes, one router for both, and a Service with BGP addresses.
-func twoNodes() clusterSnapshot {
+// twoNodeSnapshot returns a snapshot with two nodes, one router for both, and a Service with BGP addresses.
+func twoNodeSnapshot() clusterSnapshot {
 	rack := &addressPool{}
 	rack.Spec.Announce = []string{"BGP"}
 	return clusterSnapshot{nodes: []*corev1.Node{node("a"), node("b")}, services: []*corev1.Service{loadBalancer("web", withBGPAddresses)},
-		routers: map[string]*router{"top": {ObjectMeta: metav1.ObjectMeta{Name: "top"}, nodes: labels.Everything()}}, pools: map[string]*addressPool{"rack": rack}}
+		routers: map[string]*router{"top": {ObjectMeta: metav1.ObjectMeta{Name: "top"}, nodeSelector: labels.Everything()}}, pools: map[string]*addressPool{"rack": rack}}
 }
 
 func TestPlan_AdvertisingNodes(t *testing.T) {
@@ -45,22 +45,22 @@ func TestPlan_AdvertisingNodes(t *testing.T) {
 		"pool limited to other routers":   {func(s clusterSnapshot) { s.pools["rack"].Spec.BGP.Peers = []string{"other"} }, ""},
 		"the pool is gone":                {func(s clusterSnapshot) { clear(s.pools) }, ""},
 		"a router for IPv6":               {func(s clusterSnapshot) { s.routers["top"].Spec.IPFamilies = []corev1.IPFamily{corev1.IPv6Protocol} }, ""},
-		"L2 only":                         {func(s clusterSnapshot) { s.services[0].Annotations[pool.GivenKey] = routed4 + "@rack" }, ""},
-		"L2 and BGP":                      {func(s clusterSnapshot) { s.services[0].Annotations[pool.GivenKey] = routed4 + "@rack/both" }, "ab"},
+		"L2 only":                         {func(s clusterSnapshot) { s.services[0].Annotations[pool.GivenKey] = bgpServiceIPv4 + "@rack" }, ""},
+		"L2 and BGP":                      {func(s clusterSnapshot) { s.services[0].Annotations[pool.GivenKey] = bgpServiceIPv4 + "@rack/both" }, "ab"},
 		"replaced without the annotation": {func(s clusterSnapshot) { s.services[0].Annotations = nil }, "ab"},
 		"no load balancer any more":       {func(s clusterSnapshot) { s.services[0].Spec.Type = corev1.ServiceTypeClusterIP }, ""},
 		"annotation forged to claim BGP":  {func(s clusterSnapshot) { s.pools["rack"].Spec.Announce = []string{"Segment"} }, ""},
 		"annotation forged to claim this pool": {func(s clusterSnapshot) {
-			a := netip.MustParseAddr(routed4)
+			a := netip.MustParseAddr(bgpServiceIPv4)
 			s.pools["office"] = &addressPool{ranges: []pool.Range{{First: a, Last: a}}}
 		}, ""},
 		"the only one with a router is drained": {func(s clusterSnapshot) {
 			drain(s)
 			s.nodes[0].Labels = labels.Set{"rack": "one"}
-			s.routers["top"].nodes = labels.SelectorFromSet(s.nodes[0].Labels)
+			s.routers["top"].nodeSelector = labels.SelectorFromSet(s.nodes[0].Labels)
 		}, "a"},
 	} {
-		s, a, got := twoNodes(), netip.MustParseAddr(routed4), ""
+		s, a, got := twoNodeSnapshot(), netip.MustParseAddr(bgpServiceIPv4), ""
 		x.change(s)
 		s.addresses = allocatedAddresses(s.services, podOnA)
 		for _, s.self = range s.nodes {
@@ -79,7 +79,7 @@ func TestPlan_AdvertisingNodes(t *testing.T) {
 }
 
 func TestPlan_MissingPassword(t *testing.T) {
-	s := twoNodes()
+	s := twoNodeSnapshot()
 	s.self, s.routers["top"].Spec.PasswordKey = s.nodes[0], "top"
 	if plan, err := s.plan(nil); len(plan) > 0 || err == nil {
 		t.Errorf("got %v, %v; want no session and an error", plan, err)
@@ -92,7 +92,7 @@ func TestPlan_MissingPassword(t *testing.T) {
 func TestL2Announcer_SkipsBGPOnlyAddress(t *testing.T) {
 	h := newL2Network(t, 1)[0]
 	h.manualAnnouncer(t, "a", nil, loadBalancer("web", func(s *corev1.Service) {
-		dualStack(s)
+		makeDualStack(s)
 		s.Annotations[pool.GivenKey] = web + "@rack/bgp," + web6 + "@office/both"
 	}), "a").advance(t, renewInterval)
 	if h.lifetimeOf(t, web) > 0 || h.lifetimeOf(t, web6) == 0 {

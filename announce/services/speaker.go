@@ -48,15 +48,15 @@ type Speaker struct {
 	wake trigger
 
 	// Only Run's goroutine uses these fields.
-	routers    lazyInformer[router, *router]
-	pools      lazyInformer[addressPool, *addressPool]
-	secrets    lazyInformer[secret, *secret]
-	rules      tables
-	serves     bool
-	peerErrors []peerError
-	withdrawAt map[netip.Addr]time.Time // deadlines for routes whose Service lost its allocation annotation
-	reports    map[netip.Addr]bool      // addresses for which this node writes the Service's events
-	state      stateWriter
+	routers           lazyInformer[router, *router]
+	pools             lazyInformer[addressPool, *addressPool]
+	secrets           lazyInformer[bgpPasswordSecret, *bgpPasswordSecret]
+	rules             dualStackNFTables
+	serviceRulesReady bool
+	peerErrors        []peerError
+	withdrawAt        map[netip.Addr]time.Time // deadlines for routes whose Service lost its allocation annotation
+	emitsEventsFor    map[netip.Addr]bool      // addresses for which this node writes the Service's events
+	state             stateWriter
 
 	mu         sync.Mutex // guards the fields below, which only Run writes
 	advertised routePlan
@@ -67,13 +67,13 @@ type Speaker struct {
 // NewSpeaker returns a Speaker. It does not change the host.
 func NewSpeaker(cfg SpeakerConfig) *Speaker {
 	wake, groupVersion := make(trigger, 1), schema.GroupVersion{Group: pool.Group, Version: "v1"}
-	return &Speaker{cfg: cfg, wake: wake, rules: tables{name: rejectTable},
-		state: stateWriter{file: cfg.StateFile, failed: func(err error) {
+	return &Speaker{cfg: cfg, wake: wake, rules: dualStackNFTables{name: rejectTable},
+		state: stateWriter{file: cfg.StateFile, onError: func(err error) {
 			cfg.Logger.Warn("cannot save the BGP state; after a restart of noded, routes may be wrong until the control plane is reachable", "err", err)
 		}},
 		routers: lazyInformer[router, *router]{client: cfg.Client, wake: wake, resource: groupVersion.WithResource("bgppeers")},
 		pools:   lazyInformer[addressPool, *addressPool]{client: cfg.Client, wake: wake, resource: groupVersion.WithResource("addresspools")},
-		secrets: lazyInformer[secret, *secret]{client: cfg.Client, wake: wake, resource: corev1.SchemeGroupVersion.WithResource("secrets"),
+		secrets: lazyInformer[bgpPasswordSecret, *bgpPasswordSecret]{client: cfg.Client, wake: wake, resource: corev1.SchemeGroupVersion.WithResource("secrets"),
 			namespace: metav1.NamespaceSystem, name: pool.Passwords},
 	}
 }
@@ -88,7 +88,7 @@ func (s *Speaker) Run(ctx context.Context) error {
 	defer stop()
 	defer s.rules.close()
 	defer s.closeSessions()
-	s.adopt()
+	s.adoptPreviousRoutes()
 	var requeue <-chan time.Time
 	for {
 		select {
@@ -135,7 +135,7 @@ func (s *Speaker) snapshot(ctx context.Context) (snap clusterSnapshot, known boo
 	if hasRouter {
 		snap.nodes, _ = s.cfg.Nodes.Lister().List(labels.Everything()) // Listing a cache cannot fail.
 		snap.services, _ = s.cfg.Services.Lister().List(labels.Everything())
-		snap.pools, snap.addresses = pools, allocatedAddresses(snap.services, s.cfg.slicesOf())
+		snap.pools, snap.addresses = pools, allocatedAddresses(snap.services, s.cfg.endpointSliceLookup())
 	}
 	return snap, poolsKnown && secretsKnown, errors.Join(err, poolsErr, secretsErr)
 }
@@ -146,12 +146,12 @@ func (s *Speaker) reconcile(ctx context.Context, now time.Time) (requeueAfter ti
 	if !known {
 		return 0, readErr
 	}
-	snap.overdue, requeueAfter = s.checkAnnotationDeadlines(snap, now)
+	snap.annotationGraceExpired, requeueAfter = s.checkAnnotationDeadlines(snap, now)
 	next, peerErrors := snap.plan(s.advertised)
 	if problem = errors.Join(readErr, s.reportPeerErrors(snap, peerErrors)); len(next) == 0 && len(s.advertised) == 0 {
 		return 0, problem
 	}
-	if s.serves = s.serves || s.cfg.Serves(); !s.serves {
+	if s.serviceRulesReady = s.serviceRulesReady || s.cfg.Serves(); !s.serviceRulesReady {
 		return servingPollInterval, problem
 	}
 	had, has := s.advertised.addresses(), next.addresses()
@@ -162,7 +162,7 @@ func (s *Speaker) reconcile(ctx context.Context, now time.Time) (requeueAfter ti
 		s.applyPlan(next, false)
 		s.state.save(next)
 	}
-	s.reportRoutes(snap, had, has)
+	s.recordRouteEvents(snap, had, has)
 	return requeueAfter, problem
 }
 
@@ -177,7 +177,7 @@ func (s *Speaker) checkAnnotationDeadlines(snap clusterSnapshot, now time.Time) 
 		if svc == nil {
 			continue
 		}
-		withdrawAt[a] = cmp.Or(s.withdrawAt[a], now.Add(annotationGrace))
+		withdrawAt[a] = cmp.Or(s.withdrawAt[a], now.Add(missingAnnotationGrace))
 		if left := withdrawAt[a].Sub(now); left > 0 {
 			requeueAfter = min(requeueAfter, left)
 		} else {
@@ -205,7 +205,7 @@ func (s *Speaker) applyPlan(next routePlan, restarted bool) {
 	for name, t := range next {
 		if sessions[name] == nil {
 			sessions[name] = bgp.Start(bgp.Config{Peering: t.Peering, Restarted: restarted, Dial: s.cfg.Dial,
-				Changed: func(state bgp.State) { s.report(name, t.UID, state) }}, t.Routes)
+				Changed: func(state bgp.State) { s.reportSessionState(name, t.UID, state) }}, t.Routes)
 		}
 	}
 	s.mu.Lock()
@@ -213,9 +213,9 @@ func (s *Speaker) applyPlan(next routePlan, restarted bool) {
 	s.advertised, s.sessions = next, sessions
 }
 
-// adopt advertises the previous process's routes again if its nftables rules still exist, which they do not after a
+// adoptPreviousRoutes advertises the previous process's routes again if its nftables rules still exist, which they do not after a
 // reboot.
-func (s *Speaker) adopt() {
+func (s *Speaker) adoptPreviousRoutes() {
 	was, err := readState[routePlan](s.cfg.StateFile)
 	if err != nil {
 		s.cfg.Logger.Warn("cannot read the saved BGP state; no routes are advertised until the control plane is reachable", "err", err)

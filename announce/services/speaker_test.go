@@ -24,9 +24,9 @@ import (
 )
 
 const (
-	channels       = "ipv4 { import all; export all; }; ipv6 { import all; export all; };"
-	plainPeer      = "address: 192.0.2.3, peerASN: 64500, localASN: 64512, holdTimeSeconds: "
-	plainNeighbour = "local as 64500; neighbor 192.0.2.%d as 64512; "
+	birdChannelConfig  = "ipv4 { import all; export all; }; ipv6 { import all; export all; };"
+	basicPeerSpec      = "address: 192.0.2.3, peerASN: 64500, localASN: 64512, holdTimeSeconds: "
+	basicBIRDNeighbour = "local as 64500; neighbor 192.0.2.%d as 64512; "
 )
 
 func TestSpeaker_ECMP(t *testing.T) {
@@ -39,15 +39,15 @@ func TestSpeaker_ECMP(t *testing.T) {
 		"iBGP over IPv6": {`address: "2001:db8::3", peerASN: 64512, localASN: 64512, passwordKey: top`,
 			`local as 64512; neighbor 2001:db8::%d as 64512; password "sesame";`, "local_pref: 150"},
 		"two-byte ASNs and TTL security": {"address: 192.0.2.3, peerASN: 64500, localASN: 64512, multihop: true",
-			plainNeighbour + "enable as4 off; ttl security on;", "as_path: 64512\n"},
+			basicBIRDNeighbour + "enable as4 off; ttl security on;", "as_path: 64512\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newBGPFixture(t, x.peer+", holdTimeSeconds: 90", x.neighbour+channels)
+			r := newBGPFixture(t, x.peer+", holdTimeSeconds: 90", x.neighbour+birdChannelConfig)
 			a, _ := r.startSpeaker("a", true)
 			r.startSpeaker("b", true)
 			r.awaitRoutes("ab")
-			r.awaitEvent(" announces " + routed4)
-			for _, addr := range []string{routed4, routed6} {
+			r.awaitEvent(" announces " + bgpServiceIPv4)
+			for _, addr := range []string{bgpServiceIPv4, bgpServiceIPv6} {
 				r.bird.Shows(t, "show route all for "+addr, x.shows, "(64512,100)", "(4200000000, 1, 2)")
 				for _, network := range []string{"tcp", "udp"} {
 					if _, err := r.request(network, addr, "22"); !errors.Is(err, unix.ECONNREFUSED) {
@@ -55,10 +55,10 @@ func TestSpeaker_ECMP(t *testing.T) {
 					}
 				}
 			}
-			r.patch(`{"spec":{"sessionAffinity":"ClientIP"}}`)
-			poll.Until(t, time.Minute, "each address has a single next hop", func() bool { return len(r.nextHops(routed4)) == 1 && len(r.nextHops(routed6)) == 1 })
-			r.bird.Shows(t, "show route for "+routed4, "[a ", "[b ")
-			r.patch(`{"spec":{"sessionAffinity":"None"}}`)
+			r.patchService(`{"spec":{"sessionAffinity":"ClientIP"}}`)
+			poll.Until(t, time.Minute, "each address has a single next hop", func() bool { return len(r.nextHops(bgpServiceIPv4)) == 1 && len(r.nextHops(bgpServiceIPv6)) == 1 })
+			r.bird.Shows(t, "show route for "+bgpServiceIPv4, "[a ", "[b ")
+			r.patchService(`{"spec":{"sessionAffinity":"None"}}`)
 			r.awaitRoutes("ab")
 
 			_, err := r.api.CoreV1().Nodes().Patch(t.Context(), "b", types.MergePatchType, []byte(`{"spec":{"unschedulable":true}}`), metav1.PatchOptions{})
@@ -79,7 +79,7 @@ func TestSpeaker_GracefulRestartAndShutdown(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
-	r := newBGPFixture(t, plainPeer+"90, passwordKey: top", plainNeighbour+`password "sesame";`+channels)
+	r := newBGPFixture(t, basicPeerSpec+"90, passwordKey: top", basicBIRDNeighbour+`password "sesame";`+birdChannelConfig)
 	_, stop := r.startSpeaker("a", true)
 	r.awaitRoutes("a")
 	changes := make(chan netlink.RouteUpdate, 100)
@@ -100,7 +100,7 @@ func TestSpeaker_GracefulRestartAndShutdown(t *testing.T) {
 		}
 	}
 
-	r.hostStops.Store(true)
+	r.hostShuttingDown.Store(true)
 	stop()
 	r.bird.Shows(t, "show protocols a", "Peer de-configured")
 	r.awaitRoutes("")
@@ -115,7 +115,7 @@ func TestSpeaker_HoldTimerExpires(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
-	r := newBGPFixture(t, plainPeer+"3", plainNeighbour+channels)
+	r := newBGPFixture(t, basicPeerSpec+"3", basicBIRDNeighbour+birdChannelConfig)
 	r.startSpeaker("a", true)
 	r.startSpeaker("b", true)
 	r.awaitRoutes("ab")
@@ -123,7 +123,7 @@ func TestSpeaker_HoldTimerExpires(t *testing.T) {
 	must(t, err)
 	must(t, netlink.LinkSetNoMaster(cable))
 	cut := time.Now()
-	poll.Until(t, time.Minute, "the routes through node a are gone", func() bool { return r.nextHops(routed4) == "b" })
+	poll.Until(t, time.Minute, "the routes through node a are gone", func() bool { return r.nextHops(bgpServiceIPv4) == "b" })
 	t.Logf("gone %v after the cut", time.Since(cut).Round(10*time.Millisecond))
 	r.bird.Shows(t, "show protocols a", "Hold timer expired")
 	r.awaitEvent("SessionDown node a: the hold timer expired")
@@ -136,12 +136,12 @@ func TestSpeaker_ReportsRouterMismatch(t *testing.T) {
 		return
 	}
 	for want, neighbour := range map[string]string{
-		"expected 64500, received 64501":  "local as 64501; neighbor 192.0.2.%d as 64512;" + channels,
-		"bad peer as":                     "local as 64500; neighbor 192.0.2.%d as 64513;" + channels,
-		"one IP family are not announced": plainNeighbour + "ipv4 { import all; export none; };",
+		"expected 64500, received 64501":  "local as 64501; neighbor 192.0.2.%d as 64512;" + birdChannelConfig,
+		"bad peer as":                     "local as 64500; neighbor 192.0.2.%d as 64513;" + birdChannelConfig,
+		"one IP family are not announced": basicBIRDNeighbour + "ipv4 { import all; export none; };",
 	} {
 		t.Run(want, func(t *testing.T) {
-			r := newBGPFixture(t, plainPeer+"90", neighbour)
+			r := newBGPFixture(t, basicPeerSpec+"90", neighbour)
 			s, _ := r.startSpeaker("a", true)
 			r.awaitEvent(want)
 			if s.Healthy() == nil {
@@ -151,9 +151,9 @@ func TestSpeaker_ReportsRouterMismatch(t *testing.T) {
 	}
 }
 
-func TestSpeaker_NoRouterWatchesOnlyBGPPeers(t *testing.T) {
+func TestSpeaker_WatchesOnlyBGPPeersWhenNoRouter(t *testing.T) {
 	custom := dynamicfake.NewSimpleDynamicClient(apiruntime.NewScheme(),
-		object(t, "{apiVersion: network.tripod.dev/v1, kind: BGPPeer, metadata: {name: top}, spec: {passwordKey: top, nodeSelector: {matchLabels: {rack: two}}}}"))
+		parseUnstructured(t, "{apiVersion: network.tripod.dev/v1, kind: BGPPeer, metadata: {name: top}, spec: {passwordKey: top, nodeSelector: {matchLabels: {rack: two}}}}"))
 	c := cluster(informers.NewSharedInformerFactory(fake.NewClientset(), 0), "a")
 	must(t, c.Nodes.Informer().GetStore().Add(node("a")))
 	s := NewSpeaker(SpeakerConfig{Cluster: c, Client: custom})
@@ -181,9 +181,9 @@ func newOfflineSpeaker(t *testing.T, peer string) (s *Speaker, events func() str
 			return nil, ctx.Err()
 		},
 		Client: dynamicfake.NewSimpleDynamicClient(apiruntime.NewScheme(),
-			object(t, header+"BGPPeer, metadata: {name: top}, spec: {"+peer+"}}"),
-			object(t, header+"AddressPool, metadata: {name: rack}, spec: {addresses: [198.51.100.1], announce: [BGP]}}"),
-			object(t, "{apiVersion: v1, kind: Secret, metadata: {namespace: kube-system, name: another}}"))})
+			parseUnstructured(t, header+"BGPPeer, metadata: {name: top}, spec: {"+peer+"}}"),
+			parseUnstructured(t, header+"AddressPool, metadata: {name: rack}, spec: {addresses: [198.51.100.1], announce: [BGP]}}"),
+			parseUnstructured(t, "{apiVersion: v1, kind: Secret, metadata: {namespace: kube-system, name: another}}"))})
 	t.Cleanup(func() { s.closeSessions(); s.rules.close() })
 	poll.Until(t, time.Minute, "the caches have synced", func() bool { _, known, _ := s.snapshot(t.Context()); return known })
 	return s, func() (all string) {
@@ -195,7 +195,7 @@ func newOfflineSpeaker(t *testing.T, peer string) (s *Speaker, events func() str
 }
 
 func TestSpeaker_MissingSecretReportedOnce(t *testing.T) {
-	s, events := newOfflineSpeaker(t, plainPeer+"90, passwordKey: top")
+	s, events := newOfflineSpeaker(t, basicPeerSpec+"90, passwordKey: top")
 	for range 2 {
 		if _, err := s.reconcile(t.Context(), time.Now()); err == nil {
 			t.Error("reconcile succeeded, want an error")
@@ -208,19 +208,19 @@ func TestSpeaker_MissingSecretReportedOnce(t *testing.T) {
 
 func TestSpeaker_WithdrawsAfterAnnotationGrace(t *testing.T) {
 	h, start := newL2Network(t, 1)[0], time.Now()
-	s, events := newOfflineSpeaker(t, plainPeer+"90")
+	s, events := newOfflineSpeaker(t, basicPeerSpec+"90")
 	for i, step := range []struct {
 		at, requeueAfter time.Duration
 		annotated        bool
 		routes           int
 	}{
 		{0, resyncInterval, true, 2},
-		{0, annotationGrace, false, 2},
+		{0, missingAnnotationGrace, false, 2},
 		{time.Second, resyncInterval, true, 2},
-		{annotationGrace, annotationGrace, false, 2}, // The grace period restarts.
-		{2*annotationGrace - time.Second, time.Second, false, 2},
-		{2 * annotationGrace, resyncInterval, false, 0},
-		{3 * annotationGrace, resyncInterval, false, 0},
+		{missingAnnotationGrace, missingAnnotationGrace, false, 2}, // The grace period restarts.
+		{2*missingAnnotationGrace - time.Second, time.Second, false, 2},
+		{2 * missingAnnotationGrace, resyncInterval, false, 0},
+		{3 * missingAnnotationGrace, resyncInterval, false, 0},
 	} {
 		svc := loadBalancer("web", withBGPAddresses)
 		if !step.annotated {
@@ -235,7 +235,7 @@ func TestSpeaker_WithdrawsAfterAnnotationGrace(t *testing.T) {
 			return err
 		})
 	}
-	if got := events(); strings.Count(got, "Warning Withdrawn node a stopped announcing "+routed4) != 1 {
+	if got := events(); strings.Count(got, "Warning Withdrawn node a stopped announcing "+bgpServiceIPv4) != 1 {
 		t.Errorf("got events %q, want one Withdrawn warning", got)
 	}
 }

@@ -31,9 +31,9 @@ func (k *L2Announcer) saveState() {
 
 // stateWriter writes a state file in the background, so that a slow or hung disk delays no announcement or renewal.
 type stateWriter struct {
-	file   string
-	failed func(error)
-	write  func(file string, state any) error // nil: writeState
+	file    string
+	onError func(error)
+	write   func(file string, state any) error // nil: writeState
 
 	writing sync.WaitGroup
 	mu      sync.Mutex
@@ -66,7 +66,7 @@ func (w *stateWriter) flush() {
 			return
 		}
 		if err := write(w.file, state); err != nil {
-			w.failed(err)
+			w.onError(err)
 		}
 	}
 }
@@ -74,8 +74,8 @@ func (w *stateWriter) flush() {
 // wait returns when the last state has been written.
 func (w *stateWriter) wait() { w.writing.Wait() }
 
-// adopt takes over the addresses of the previous process that have not expired. Other nodes hold the rest by now.
-func (k *L2Announcer) adopt() {
+// adoptPreviousAddresses takes over the addresses of the previous process that have not expired. Other nodes hold the rest by now.
+func (k *L2Announcer) adoptPreviousAddresses() {
 	all, err := readState[map[netip.Addr]string](k.cfg.StateFile)
 	if err != nil {
 		k.log.Warn("cannot read which load balancer addresses this node held before the restart", "err", err)
@@ -90,7 +90,7 @@ func (k *L2Announcer) adopt() {
 			continue
 		}
 		k.held[a] = &heldAddress{link: link, previousOwner: from, announcementsSent: announceCount, renewAt: now, expiresAt: now.Add(Lifetime), probedAt: now}
-		k.probes.trusted[a] = now
+		k.probes.skipProbeAfter[a] = now
 		_, _ = k.connFor(link, a) // Listen for conflicts. The next announcement reports a failure.
 	}
 	k.saveState()

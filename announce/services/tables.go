@@ -20,26 +20,26 @@ func familyIndex(a netip.Addr) int {
 	return 0
 }
 
-// tables manages one nftables table per IP family. A table exists only while it has chains.
-type tables struct {
-	name string
-	open [2]*netrules.Table
+// dualStackNFTables manages one nftables table per IP family. A table exists only while it has chains.
+type dualStackNFTables struct {
+	name     string
+	byFamily [2]*netrules.Table
 }
 
 // apply writes the content, which is indexed like families.
-func (t *tables) apply(ctx context.Context, content [2]netrules.Content) error {
+func (t *dualStackNFTables) apply(ctx context.Context, content [2]netrules.Content) error {
 	var errs []error
 	for i, c := range content {
 		var err error
-		if t.open[i] == nil {
-			if t.open[i], err = netrules.OpenTable(families[i], t.name); err != nil {
+		if t.byFamily[i] == nil {
+			if t.byFamily[i], err = netrules.OpenTable(families[i], t.name); err != nil {
 				return fmt.Errorf("open nf_tables: %w", err)
 			}
 		}
 		if len(c.Chains) == 0 {
-			err = t.open[i].Delete()
-		} else if _, err = t.open[i].Intact(); err == nil { // Intact makes Apply rewrite a table that was removed externally.
-			err = t.open[i].Apply(ctx, c)
+			err = t.byFamily[i].Delete()
+		} else if _, err = t.byFamily[i].Intact(); err == nil { // Intact makes Apply rewrite a table that was removed externally.
+			err = t.byFamily[i].Apply(ctx, c)
 		}
 		errs = append(errs, err)
 	}
@@ -47,7 +47,7 @@ func (t *tables) apply(ctx context.Context, content [2]netrules.Content) error {
 }
 
 // exist reports whether the kernel has either table, even if another process wrote it.
-func (t *tables) exist() bool {
+func (t *dualStackNFTables) exist() bool {
 	return slices.ContainsFunc(families[:], func(f netrules.Family) bool {
 		table, err := netrules.OpenTable(f, t.name)
 		if err != nil {
@@ -59,8 +59,8 @@ func (t *tables) exist() bool {
 	})
 }
 
-func (t *tables) close() {
-	for _, table := range t.open {
+func (t *dualStackNFTables) close() {
+	for _, table := range t.byFamily {
 		if table != nil {
 			_ = table.Close()
 		}
@@ -68,7 +68,7 @@ func (t *tables) close() {
 }
 
 func removeTables(name string) error {
-	t := tables{name: name}
+	t := dualStackNFTables{name: name}
 	defer t.close()
 	return t.apply(context.Background(), [2]netrules.Content{})
 }
