@@ -36,8 +36,8 @@ func (a Applier) Run(ctx context.Context) {
 			}
 			again = time.After(2 * time.Second)
 		} else if len(c.attempts) > 0 {
-			first := slices.MinFunc(slices.Collect(maps.Values(c.attempts)), func(x, y *attempt) int { return x.next.Compare(y.next) })
-			again = time.After(time.Until(first.next))
+			first := slices.MinFunc(slices.Collect(maps.Values(c.attempts)), func(x, y *attempt) int { return x.nextAttemptAt.Compare(y.nextAttemptAt) })
+			again = time.After(time.Until(first.nextAttemptAt))
 		}
 		select {
 		case <-ctx.Done():
@@ -64,10 +64,10 @@ type parsedManifests struct {
 
 // attempt is this leader's work on one Stamp of an application.
 type attempt struct {
-	stamp   string
-	applied map[*unstructured.Unstructured]bool
-	next    time.Time
-	backoff time.Duration
+	stamp         string
+	applied       map[*unstructured.Unstructured]bool
+	nextAttemptAt time.Time
+	backoff       time.Duration
 	// waitingFor is what the attempt has been waiting for since waitingSince.
 	waitingFor   string
 	waitingSince time.Time
@@ -81,13 +81,13 @@ func (a *attempt) waited(reason string) time.Duration {
 	return time.Since(a.waitingSince)
 }
 
-// waiting is the error of a step that cannot finish yet, although nothing is wrong.
-type waiting string
+// waitingError is the error of a step that cannot finish yet, although nothing is wrong.
+type waitingError string
 
-func (w waiting) Error() string { return string(w) }
+func (w waitingError) Error() string { return string(w) }
 
-// settled reports whether there is nothing to do for a record until it changes.
-func settled(r *Record) bool {
+// needsNoReconcile reports whether there is nothing to do for a record until it changes.
+func needsNoReconcile(r *Record) bool {
 	return r == nil || r.applied() || r.hookFailed() || r.checkFormat() != nil
 }
 
@@ -96,18 +96,20 @@ func (c *controller) reconcileAll(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	maps.DeleteFunc(c.attempts, func(name string, a *attempt) bool { return settled(records[name]) || records[name].Stamp != a.stamp })
+	maps.DeleteFunc(c.attempts, func(name string, a *attempt) bool {
+		return needsNoReconcile(records[name]) || records[name].Stamp != a.stamp
+	})
 	var changes, removals []*Record
 	for _, name := range slices.Sorted(maps.Keys(records)) {
 		r := records[name]
-		if settled(r) {
+		if needsNoReconcile(r) {
 			continue
 		}
 		if c.attempts[name] == nil {
 			c.attempts[name] = &attempt{stamp: r.Stamp, applied: map[*unstructured.Unstructured]bool{}, backoff: time.Second}
 		}
 		switch {
-		case time.Now().Before(c.attempts[name].next):
+		case time.Now().Before(c.attempts[name].nextAttemptAt):
 		case r.Stamp == "":
 			removals = append(removals, r)
 		default:
@@ -125,7 +127,7 @@ func (c *controller) reconcileAll(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	objects.claims = c.claims(objects, records)
+	objects.claims = c.claimsByObject(objects, records)
 	for _, r := range append(changes, removals...) { // A renamed application adopts its objects before the old name is removed.
 		a := c.attempts[r.Name]
 		result := c.parsed[r.Name].err
@@ -136,19 +138,19 @@ func (c *controller) reconcileAll(ctx context.Context) error {
 		if ctx.Err() != nil { // Losing leadership is not a failure of the application.
 			return ctx.Err()
 		}
-		c.report(r, a, result)
+		c.recordAttemptResult(r, a, result)
 		err = errors.Join(err, r.save(ctx, c.Kube.CoreV1()))
 	}
 	return err
 }
 
-// report puts the result of an attempt into the record, and schedules the next attempt.
-func (c *controller) report(r *Record, a *attempt, result error) {
+// recordAttemptResult puts the result of an attempt into the record, and schedules the next attempt.
+func (c *controller) recordAttemptResult(r *Record, a *attempt, result error) {
 	r.Problem, r.Waiting = "", ""
-	var reason waiting
+	var reason waitingError
 	if errors.As(result, &reason) {
 		r.Waiting = string(reason)
-		a.next = time.Now().Add(min(200*time.Millisecond+a.waited(r.Waiting)/10, 5*time.Second))
+		a.nextAttemptAt = time.Now().Add(min(200*time.Millisecond+a.waited(r.Waiting)/10, 5*time.Second))
 		return
 	}
 	if result != nil {
@@ -156,7 +158,7 @@ func (c *controller) report(r *Record, a *attempt, result error) {
 			c.Log.Warn("cannot apply an application", "application", r.Name, "err", result)
 		}
 	}
-	a.next, a.backoff = time.Now().Add(a.backoff), min(2*a.backoff, 30*time.Second)
+	a.nextAttemptAt, a.backoff = time.Now().Add(a.backoff), min(2*a.backoff, 30*time.Second)
 	if r.hookFailed() {
 		delete(c.attempts, r.Name)
 	}
@@ -177,16 +179,16 @@ func (c *controller) parse(records map[string]*Record) {
 	c.parsed = parsed
 }
 
-// claim says that an application has an object among its manifests.
-type claim struct {
+// objectClaim says that an application has an object among its manifests.
+type objectClaim struct {
 	record *Record
 	object *unstructured.Unstructured // nil if the application's manifests cannot be read
 }
 
-// claims returns the applications that want each object.
-func (c *controller) claims(objects *objectClient, records map[string]*Record) map[Ref][]claim {
-	claims := map[Ref][]claim{}
-	add := func(ref Ref, cl claim) {
+// claimsByObject returns the applications that want each object.
+func (c *controller) claimsByObject(objects *objectClient, records map[string]*Record) map[Ref][]objectClaim {
+	claims := map[Ref][]objectClaim{}
+	add := func(ref Ref, cl objectClaim) {
 		ref = objects.normalize(ref)
 		claims[ref] = append(claims[ref], cl)
 	}
@@ -196,15 +198,15 @@ func (c *controller) claims(objects *objectClient, records map[string]*Record) m
 		case r.Stamp == "":
 		case p.err != nil || r.checkFormat() != nil:
 			for _, ref := range r.Objects {
-				add(ref, claim{record: r})
+				add(ref, objectClaim{record: r})
 			}
 		default:
 			op := r.release.Operation
-			if op == nil || op.Stamp != r.Stamp && !r.release.resumes(p.digest) {
-				op = r.release.next(p.digest, r.Version)
+			if op == nil || op.Stamp != r.Stamp && !r.release.hasUnfinishedOperationFor(p.digest) {
+				op = r.release.nextOperation(p.digest, r.Version)
 			}
 			for _, o := range p.chart.objects(op.Rendering) {
-				add(refOf(o), claim{record: r, object: o})
+				add(refOf(o), objectClaim{record: r, object: o})
 			}
 		}
 	}

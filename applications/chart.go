@@ -116,13 +116,15 @@ func (c *Chart) objects(rendering Rendering) (objects []*unstructured.Unstructur
 			objects = append(objects, o.Object)
 		}
 	}
-	slices.SortStableFunc(objects, func(a, b *unstructured.Unstructured) int { return cmp.Compare(rank(a.GetKind()), rank(b.GetKind())) })
+	slices.SortStableFunc(objects, func(a, b *unstructured.Unstructured) int {
+		return cmp.Compare(kindApplyOrder(a.GetKind()), kindApplyOrder(b.GetKind()))
+	})
 	return objects
 }
 
-// rank orders kinds: first those that others need, then those that others refer to, then the rest, and last those that
+// kindApplyOrder orders kinds: first those that others need, then those that others refer to, then the rest, and last those that
 // intercept API requests.
-func rank(kind string) int {
+func kindApplyOrder(kind string) int {
 	switch kind {
 	case "Namespace", "CustomResourceDefinition":
 		return -2

@@ -35,19 +35,19 @@ import (
 // synctest bubble.
 type testCluster struct {
 	*testing.T
-	kube    *fake.Clientset
-	watcher *ManifestWatcher
-	peers   map[string]string
-	changed chan struct{}
-	stop    func() // ends the leader's term
+	kube       *fake.Clientset
+	watcher    *ManifestWatcher
+	peers      map[string]string
+	changed    chan struct{}
+	stopLeader func() // ends the leader's term
 
 	mu      sync.Mutex
 	objects map[string]*unstructured.Unstructured // by kind/name
 	serial  int
 	// history has "+kind/name" for each creation by the applier, and "-kind/name" for each deletion.
 	history []string
-	// intercept, if set, is called before each write to an object or a record, and may refuse it.
-	intercept func(key string) error
+	// beforeWrite, if set, is called before each write to an object or a record, and may refuse it.
+	beforeWrite func(key string) error
 }
 
 var testKinds = map[string]schema.GroupVersionKind{
@@ -56,7 +56,7 @@ var testKinds = map[string]schema.GroupVersionKind{
 	"customresourcedefinitions": {Group: "apiextensions.k8s.io", Version: "v1", Kind: "CustomResourceDefinition"},
 }
 
-func inCluster(t *testing.T, test func(c *testCluster)) {
+func withTestCluster(t *testing.T, test func(c *testCluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := &testCluster{T: t, kube: fake.NewSimpleClientset(), peers: map[string]string{"1": "one"}, changed: make(chan struct{}, 1), objects: map[string]*unstructured.Unstructured{}}
@@ -71,8 +71,8 @@ func inCluster(t *testing.T, test func(c *testCluster)) {
 			lists[gv].APIResources = append(lists[gv].APIResources, metav1.APIResource{Name: resource, Kind: kind.Kind, Namespaced: kind.Kind != "Namespace" && kind.Kind != "CustomResourceDefinition"})
 		}
 		c.kube.PrependReactor("*", "secrets", c.onRecord)
-		c.lead()
-		defer func() { c.stop() }()
+		c.startLeader()
+		defer func() { c.stopLeader() }()
 		test(c)
 	})
 }
@@ -88,8 +88,8 @@ func (c *testCluster) onRecord(action clienttesting.Action) (bool, runtime.Objec
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.intercept != nil {
-		if err := c.intercept("record"); err != nil {
+	if c.beforeWrite != nil {
+		if err := c.beforeWrite("record"); err != nil {
 			return true, nil, err
 		}
 	}
@@ -108,23 +108,23 @@ func (c *testCluster) onRecord(action clienttesting.Action) (bool, runtime.Objec
 	return false, nil, nil
 }
 
-// lead starts a leader that knows only what the records say.
-func (c *testCluster) lead() {
+// startLeader starts a leader that knows only what the records say.
+func (c *testCluster) startLeader() {
 	ctx, cancel := context.WithCancel(c.Context())
 	var running sync.WaitGroup
 	running.Go(func() {
 		Applier{Kube: c.kube, Dynamic: testAPI{c: c}, Changed: c.changed, Log: slog.New(slog.DiscardHandler)}.Run(ctx)
 	})
-	c.stop = func() { cancel(); running.Wait() }
+	c.stopLeader = func() { cancel(); running.Wait() }
 }
 
-// pass advances the bubble's clock, and waits until the leader is idle.
-func (c *testCluster) pass(d time.Duration) {
+// advanceClock advances the bubble's clock, and waits until the leader is idle.
+func (c *testCluster) advanceClock(d time.Duration) {
 	<-time.After(d)
 	synctest.Wait()
 }
 
-func (c *testCluster) settle() { c.pass(40 * time.Second) }
+func (c *testCluster) settle() { c.advanceClock(40 * time.Second) }
 
 func (c *testCluster) path(name string) string { return filepath.Join(c.watcher.Dir, name) }
 
@@ -132,7 +132,7 @@ func (c *testCluster) path(name string) string { return filepath.Join(c.watcher.
 func (c *testCluster) write(name string, documents ...string) {
 	c.Helper()
 	must(c.T, os.WriteFile(c.path(name), []byte(strings.Join(documents, "\n---\n")), 0o600))
-	c.pass(time.Second)
+	c.advanceClock(time.Second)
 	must(c.T, os.Chtimes(c.path(name), time.Now(), time.Now()))
 }
 
@@ -210,7 +210,7 @@ func (c *testCluster) takeHistory() string {
 func (c *testCluster) setIntercept(f func(key string) error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.intercept = f
+	c.beforeWrite = f
 }
 
 // applyAs applies a manifest as someone else. With recreate, the object gets a new UID.
@@ -258,13 +258,13 @@ func (r testResource) Get(_ context.Context, name string, _ metav1.GetOptions, _
 	return nil, apierrors.NewNotFound(schema.GroupResource{}, name)
 }
 
-// change replaces an object with the result of f; nil stands for an absent object.
-func (r testResource) change(name string, f func(live *unstructured.Unstructured) (*unstructured.Unstructured, error)) (*unstructured.Unstructured, error) {
+// mutateObject replaces an object with the result of f; nil stands for an absent object.
+func (r testResource) mutateObject(name string, f func(live *unstructured.Unstructured) (*unstructured.Unstructured, error)) (*unstructured.Unstructured, error) {
 	r.c.mu.Lock()
 	defer r.c.mu.Unlock()
 	key := r.kind.Kind + "/" + name
-	if r.c.intercept != nil {
-		if err := r.c.intercept(key); err != nil {
+	if r.c.beforeWrite != nil {
+		if err := r.c.beforeWrite(key); err != nil {
 			return nil, err
 		}
 	}
@@ -284,7 +284,7 @@ func (r testResource) change(name string, f func(live *unstructured.Unstructured
 }
 
 func (r testResource) Apply(_ context.Context, name string, o *unstructured.Unstructured, options metav1.ApplyOptions, _ ...string) (*unstructured.Unstructured, error) {
-	return r.change(name, func(live *unstructured.Unstructured) (*unstructured.Unstructured, error) {
+	return r.mutateObject(name, func(live *unstructured.Unstructured) (*unstructured.Unstructured, error) {
 		if live == nil {
 			live = &unstructured.Unstructured{}
 			live.SetGroupVersionKind(r.kind)
@@ -321,7 +321,7 @@ func validateJobUpdate(live, o *unstructured.Unstructured) error {
 
 // Patch merges the fields below metadata and spec.
 func (r testResource) Patch(_ context.Context, name string, _ types.PatchType, body []byte, _ metav1.PatchOptions, _ ...string) (*unstructured.Unstructured, error) {
-	return r.change(name, func(live *unstructured.Unstructured) (*unstructured.Unstructured, error) {
+	return r.mutateObject(name, func(live *unstructured.Unstructured) (*unstructured.Unstructured, error) {
 		var patch map[string]map[string]any
 		err := json.Unmarshal(body, &patch)
 		for section, fields := range patch {
@@ -334,7 +334,7 @@ func (r testResource) Patch(_ context.Context, name string, _ types.PatchType, b
 }
 
 func (r testResource) Delete(_ context.Context, name string, options metav1.DeleteOptions, _ ...string) error {
-	_, err := r.change(name, func(live *unstructured.Unstructured) (*unstructured.Unstructured, error) {
+	_, err := r.mutateObject(name, func(live *unstructured.Unstructured) (*unstructured.Unstructured, error) {
 		if live != nil && live.GetUID() != *options.Preconditions.UID {
 			return nil, apierrors.NewConflict(schema.GroupResource{}, name, errors.New("another UID"))
 		}

@@ -23,11 +23,11 @@ import (
 type entry struct {
 	files []string
 	dirs  []string
-	// modified is the latest modification time of the files, in nanoseconds since 1970.
-	modified int64
-	// stamp is a hash of the files' names, sizes and modification times, so a touched or reinstalled file is applied
+	// modTimeNanos is the latest modification time of the files, in nanoseconds since 1970.
+	modTimeNanos int64
+	// fileMetadataHash is a hash of the files' names, sizes and modification times, so a touched or reinstalled file is applied
 	// again.
-	stamp string
+	fileMetadataHash string
 	// permissions lists the files' modes and owners, so that fixing them triggers a new sync.
 	permissions string
 	err         error
@@ -80,11 +80,11 @@ func (e *entry) add(path string, depth int) error {
 		return fmt.Errorf("%s is nested too deeply", path)
 	case fi.Mode().IsRegular() && isManifest(path):
 		e.files = append(e.files, path)
-		e.modified = max(e.modified, fi.ModTime().UnixNano())
+		e.modTimeNanos = max(e.modTimeNanos, fi.ModTime().UnixNano())
 		if st, ok := fi.Sys().(*syscall.Stat_t); ok {
 			e.permissions += fmt.Sprintln(st.Mode, st.Uid, st.Gid)
 		}
-		e.stamp = fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, e.stamp, path, fi.Size(), " ", fi.ModTime().UnixNano())))
+		e.fileMetadataHash = fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, e.fileMetadataHash, path, fi.Size(), " ", fi.ModTime().UnixNano())))
 	case fi.IsDir():
 		e.dirs = append(e.dirs, path)
 		names, err := os.ReadDir(path)
@@ -158,7 +158,7 @@ func (e entry) read() ([]byte, error) {
 func fingerprint(entries map[string]entry, err error) string {
 	state := fmt.Sprint(err)
 	for _, name := range slices.Sorted(maps.Keys(entries)) {
-		state += fmt.Sprint(name, entries[name].stamp, entries[name].permissions, entries[name].err)
+		state += fmt.Sprint(name, entries[name].fileMetadataHash, entries[name].permissions, entries[name].err)
 	}
 	return state
 }

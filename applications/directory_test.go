@@ -17,7 +17,7 @@ import (
 func TestDirectory_RenameKeepsObjects(t *testing.T) {
 	for name, text := range map[string]string{"store.yaml": configMap("keys", ""), "shop_v2.yaml": configMap("keys", ""), "typo.yaml": "{", "empty.yaml": "\n"} {
 		t.Run(name, func(t *testing.T) {
-			inCluster(t, func(c *testCluster) {
+			withTestCluster(t, func(c *testCluster) {
 				c.install("shop.yaml", configMap("keys", ""))
 				c.write(name, text)
 				c.uninstall("shop.yaml")
@@ -37,7 +37,7 @@ func TestDirectory_RenameKeepsObjects(t *testing.T) {
 }
 
 func TestDirectory_ObjectMovesToBrokenFile(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
+	withTestCluster(t, func(c *testCluster) {
 		c.install("a.yaml", configMap("stays", "v: '1'"), configMap("moves", ""), configMap("goes", ""))
 		c.takeHistory()
 		c.write("a.yaml", configMap("stays", "v: '2'"))
@@ -51,13 +51,13 @@ func TestDirectory_ObjectMovesToBrokenFile(t *testing.T) {
 }
 
 func TestDirectory_ObjectsSwapWhileOneRecordCannotBeWritten(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
+	withTestCluster(t, func(c *testCluster) {
 		c.install("a.yaml", configMap("x", ""))
 		c.install("b.yaml", configMap("z", ""))
 		c.takeHistory()
 		c.write("a.yaml", configMap("z", ""))
 		c.write("b.yaml", configMap("x", ""))
-		c.stop()
+		c.stopLeader()
 		writes := 0
 		c.setIntercept(func(string) error {
 			if writes++; writes == 2 {
@@ -68,7 +68,7 @@ func TestDirectory_ObjectsSwapWhileOneRecordCannotBeWritten(t *testing.T) {
 		if c.watcher.SyncAll(c.Context(), "") == nil {
 			c.Error("got no error, want the failed write")
 		}
-		c.lead()
+		c.startLeader()
 		c.settle()
 		c.sync()
 		c.wantHistory("")
@@ -78,7 +78,7 @@ func TestDirectory_ObjectsSwapWhileOneRecordCannotBeWritten(t *testing.T) {
 }
 
 func TestDirectory_BlankFileInSubdirectoryPrunesNothing(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
+	withTestCluster(t, func(c *testCluster) {
 		must(c.T, os.Mkdir(c.path("shop"), 0o700))
 		c.write("shop/a.yaml", configMap("a", ""))
 		c.install("shop/b.yaml", configMap("b", ""))
@@ -89,7 +89,7 @@ func TestDirectory_BlankFileInSubdirectoryPrunesNothing(t *testing.T) {
 }
 
 func TestDirectory_MissingIsReported(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
+	withTestCluster(t, func(c *testCluster) {
 		c.install("shop.yaml", configMap("a", ""))
 		must(c.T, os.RemoveAll(c.watcher.Dir))
 		if c.watcher.SyncAll(c.Context(), "") == nil {
@@ -100,7 +100,7 @@ func TestDirectory_MissingIsReported(t *testing.T) {
 }
 
 func TestDirectory_UnmountedTwice(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
+	withTestCluster(t, func(c *testCluster) {
 		c.install("shop.yaml", configMap("a", ""))
 		mounted, mountPoint := c.watcher.Dir, c.TempDir()
 		for _, dir := range []string{mountPoint, mounted, mountPoint} {
@@ -113,7 +113,7 @@ func TestDirectory_UnmountedTwice(t *testing.T) {
 }
 
 func TestDirectory_StalledWriterPrunesNothing(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
+	withTestCluster(t, func(c *testCluster) {
 		c.write("shop.yaml", configMap("a", ""), configMap("b", ""), configMap("c", ""))
 		ctx, cancel := context.WithCancel(c.Context())
 		defer cancel()
@@ -140,7 +140,7 @@ func (c *testCluster) snapshot() (restore func()) {
 	saved, err := secrets.List(c.Context(), metav1.ListOptions{})
 	must(c.T, err)
 	return func() {
-		c.stop()
+		c.stopLeader()
 		now, err := secrets.List(c.Context(), metav1.ListOptions{})
 		must(c.T, err)
 		for _, s := range now.Items {
@@ -150,12 +150,12 @@ func (c *testCluster) snapshot() (restore func()) {
 			_, err := secrets.Create(c.Context(), &v1.Secret{ObjectMeta: s.ObjectMeta, Type: s.Type, Data: s.Data}, metav1.CreateOptions{})
 			must(c.T, err)
 		}
-		c.lead()
+		c.startLeader()
 	}
 }
 
 func TestDirectory_RestoreBringsBackRemovedApplication(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
+	withTestCluster(t, func(c *testCluster) {
 		c.install("shop.yaml", configMap("a", ""))
 		restore, object := c.snapshot(), c.object("ConfigMap/a")
 		c.uninstall("shop.yaml")
@@ -175,7 +175,7 @@ func TestDirectory_RestoreBringsBackRemovedApplication(t *testing.T) {
 func TestDirectory_OldFileDoesNotRollBack(t *testing.T) {
 	for _, cause := range []string{"new peer ID", "restore"} {
 		t.Run(cause, func(t *testing.T) {
-			inCluster(t, func(c *testCluster) {
+			withTestCluster(t, func(c *testCluster) {
 				c.peers["2"] = "two"
 				restore, old, current := c.snapshot(), c.watcher, c.newWatcher("2", c.TempDir())
 				c.install("shop.yaml", configMap("a", "v: '1'"))
@@ -198,7 +198,7 @@ func TestDirectory_OldFileDoesNotRollBack(t *testing.T) {
 }
 
 func TestDirectory_FilePutBackAfterFailedChange(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
+	withTestCluster(t, func(c *testCluster) {
 		c.install("shop.yaml", configMap("a", "v: good"))
 		backup := filepath.Join(c.TempDir(), "shop.yaml")
 		must(c.T, os.Rename(c.path("shop.yaml"), backup))
@@ -206,13 +206,13 @@ func TestDirectory_FilePutBackAfterFailedChange(t *testing.T) {
 		c.wantState("shop", Failing, "Unknown")
 		must(c.T, os.Rename(backup, c.path("shop.yaml")))
 		c.sync()
-		c.pass(time.Minute)
+		c.advanceClock(time.Minute)
 		c.wantField("ConfigMap/a", "data.v", "good")
 	})
 }
 
 func TestDirectory_MissingManifestsAreReportedBeforeSharedObjects(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
+	withTestCluster(t, func(c *testCluster) {
 		c.install("shop.yaml", configMap("a", ""))
 		c.watcher = c.newWatcher("1", c.TempDir())
 		c.install("store.yaml", configMap("a", ""))
@@ -222,7 +222,7 @@ func TestDirectory_MissingManifestsAreReportedBeforeSharedObjects(t *testing.T) 
 }
 
 func TestDirectory_AppliedFileBecomesUnreadable(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
+	withTestCluster(t, func(c *testCluster) {
 		c.install("shop.yaml", configMap("a", ""))
 		must(c.T, os.Chmod(c.path("shop.yaml"), 0))
 		must(c.T, withoutPermissionOverride(func() error { return c.watcher.SyncAll(c.Context(), "") }))

@@ -23,13 +23,13 @@ func mergeDuplicates(value any) {
 			}
 			return
 		}
-		rewriteList(v, "imagePullSecrets", withoutRepeats)
+		rewriteList(v, "imagePullSecrets", deduplicate)
 		rewriteList(v, "hostAliases", uniqueHostAliases)
 		initContainers, _ := v["initContainers"].([]any)
 		for _, container := range slices.Concat(initContainers, containers) {
 			container, _ := container.(map[string]any)
 			rewriteList(container, "env", uniqueEnv)
-			rewriteList(container, "ports", withoutRepeats)
+			rewriteList(container, "ports", deduplicate)
 		}
 	}
 }
@@ -40,7 +40,7 @@ func rewriteList(fields map[string]any, key string, rewrite func([]any) []any) {
 	}
 }
 
-func withoutRepeats(list []any) (unique []any) {
+func deduplicate(list []any) (unique []any) {
 	for _, item := range list {
 		if !slices.ContainsFunc(unique, func(other any) bool { return reflect.DeepEqual(item, other) }) {
 			unique = append(unique, item)

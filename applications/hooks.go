@@ -43,7 +43,7 @@ func (r *reconciler) runHooks(ctx context.Context, op *operation) error {
 	if err == nil && op.Failure != "" {
 		err = errors.New(op.Failure)
 	}
-	var reason waiting
+	var reason waitingError
 	switch {
 	case err == nil || errors.As(err, &reason):
 		return err
@@ -56,7 +56,7 @@ func (r *reconciler) runHooks(ctx context.Context, op *operation) error {
 }
 
 func (r *reconciler) advanceHooks(ctx context.Context, op *operation) error {
-	hooks := r.hooks(op, op.event())
+	hooks := r.hooks(op, op.hookEvent())
 	if len(hooks) > 0 { // The phase is stored before its first hook starts.
 		if err := r.save(ctx); err != nil {
 			return err
@@ -71,13 +71,13 @@ func (r *reconciler) advanceHooks(ctx context.Context, op *operation) error {
 		}
 		hook := hooks[len(op.Hooks)]
 		if err := r.startHook(ctx, op, hook); err != nil {
-			return fmt.Errorf("%s hook %s: %w", op.event(), refOf(hook.Object), err)
+			return fmt.Errorf("%s hook %s: %w", op.hookEvent(), refOf(hook.Object), err)
 		}
 	}
 }
 
 func (r *reconciler) startHook(ctx context.Context, op *operation, hook ChartObject) error {
-	o, mark := hook.Object.DeepCopy(), fmt.Sprintf("%s/%s/%d", op.ID, op.event(), len(op.Hooks))
+	o, mark := hook.Object.DeepCopy(), fmt.Sprintf("%s/%s/%d", op.ID, op.hookEvent(), len(op.Hooks))
 	run := hookRun{Ref: refOf(o), DeletePolicies: hook.Hook.DeletePolicies}
 	if ttl, found, _ := unstructured.NestedInt64(o.Object, "spec", "ttlSecondsAfterFinished"); found && isJob(run.Ref) {
 		run.TTL = &ttl
@@ -90,7 +90,7 @@ func (r *reconciler) startHook(ctx context.Context, op *operation, hook ChartObj
 	if live == nil || live.GetAnnotations()[hookRunAnnotation] != mark {
 		// The Job or Pod of an earlier run is replaced whatever the policy says: its outcome must not count for this run.
 		replace := len(run.DeletePolicies) == 0 || slices.Contains(run.DeletePolicies, beforeHookCreation) || runsToCompletion(run.Ref)
-		if live != nil && replace && r.mayDeleteHook(live) && !holdsData(run.Ref) {
+		if live != nil && replace && r.mayDeleteHook(live) && !deletionLosesData(run.Ref) {
 			if err := r.deleteAndWait(ctx, run.Ref, live); err != nil {
 				return err
 			}
@@ -101,7 +101,7 @@ func (r *reconciler) startHook(ctx context.Context, op *operation, hook ChartObj
 		if live, err = r.apply(ctx, r.record, o); err != nil {
 			return err
 		}
-		r.Log.Info("started a hook", "application", r.record.Name, "event", op.event(), "object", run.String())
+		r.Log.Info("started a hook", "application", r.record.Name, "event", op.hookEvent(), "object", run.String())
 	}
 	run.UID, run.Succeeded = live.GetUID(), !runsToCompletion(run.Ref)
 	op.Hooks = append(op.Hooks, run)
@@ -117,27 +117,27 @@ func (r *reconciler) awaitHook(ctx context.Context, op *operation) error {
 	run := &op.Hooks[len(op.Hooks)-1]
 	live, err := r.get(ctx, run.Ref)
 	if err != nil {
-		return fmt.Errorf("%s hook %s: %w", op.event(), run, err)
+		return fmt.Errorf("%s hook %s: %w", op.hookEvent(), run, err)
 	}
 	failure := "it was deleted before it finished"
 	if live != nil && live.GetUID() == run.UID {
-		run.Succeeded, failure = outcome(live)
+		run.Succeeded, failure = hookOutcome(live)
 	}
 	if !run.Succeeded && failure == "" {
-		reason := fmt.Sprintf("waiting for %s hook %s", op.event(), run)
+		reason := fmt.Sprintf("waiting for %s hook %s", op.hookEvent(), run)
 		if r.attempt.waited(reason) <= r.timeout() {
-			return waiting(reason)
+			return waitingError(reason)
 		}
 		failure = fmt.Sprintf("it did not finish within %s (tripod-pack's --hook-timeout)", r.timeout())
 	}
 	if failure != "" {
-		op.Failure = fmt.Sprintf("%s hook %s failed: %.500s", op.event(), run, failure)
+		op.Failure = fmt.Sprintf("%s hook %s failed: %.500s", op.hookEvent(), run, failure)
 	}
 	return r.save(ctx)
 }
 
-// outcome reads the status of a Job or a Pod. Both results are zero while it runs.
-func outcome(o *unstructured.Unstructured) (succeeded bool, failure string) {
+// hookOutcome reads the status of a Job or a Pod. Both results are zero while it runs.
+func hookOutcome(o *unstructured.Unstructured) (succeeded bool, failure string) {
 	phase, _, _ := unstructured.NestedString(o.Object, "status", "phase")
 	if _, complete := trueCondition(o, "Complete"); complete || phase == "Succeeded" {
 		return true, ""
@@ -180,7 +180,7 @@ func (r *reconciler) cleanUpHooks(ctx context.Context, op *operation) error {
 				metav1.PatchOptions{FieldManager: fieldManager(r.record.Name)})
 		}
 		if err != nil {
-			return fmt.Errorf("clean up %s hook %s: %w", op.event(), run, err)
+			return fmt.Errorf("clean up %s hook %s: %w", op.hookEvent(), run, err)
 		}
 	}
 	op.Hooks = nil
@@ -189,7 +189,7 @@ func (r *reconciler) cleanUpHooks(ctx context.Context, op *operation) error {
 
 // mayDeleteHook reports whether an object under a hook's name is neither the operator's nor another application's.
 func (r *reconciler) mayDeleteHook(live *unstructured.Unstructured) bool {
-	return isManaged(live) && !slices.ContainsFunc(r.claims[refOf(live)], func(cl claim) bool { return cl.record != r.record })
+	return isManaged(live) && !slices.ContainsFunc(r.claims[refOf(live)], func(cl objectClaim) bool { return cl.record != r.record })
 }
 
 // deleteAndWait deletes an object, and returns a waiting error until it is gone.
@@ -202,5 +202,5 @@ func (r *reconciler) deleteAndWait(ctx context.Context, ref Ref, live *unstructu
 	if now, err := r.get(ctx, ref); err != nil || now == nil || now.GetUID() != live.GetUID() {
 		return err
 	}
-	return r.wait("waiting for %s to be deleted", ref)
+	return r.waitingOrTimeoutError("waiting for %s to be deleted", ref)
 }

@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
-func ordinary(only Rendering, manifest string) ChartObject {
+func nonHookObject(only Rendering, manifest string) ChartObject {
 	objects, err := Parse([]byte(manifest))
 	if err != nil {
 		panic(err)
@@ -21,7 +21,7 @@ func ordinary(only Rendering, manifest string) ChartObject {
 }
 
 func hookOf(manifest, events string, weight int, policies ...string) ChartObject {
-	o := ordinary("", manifest)
+	o := nonHookObject("", manifest)
 	o.Hook = &Hook{Events: strings.Split(events, ","), Weight: weight, DeletePolicies: policies}
 	return o
 }
@@ -58,7 +58,7 @@ func (c *testCluster) setCondition(key, condition string) bool {
 	return true
 }
 
-func (c *testCluster) finish(name, condition string) {
+func (c *testCluster) finishJob(name, condition string) {
 	c.Helper()
 	if !c.setCondition("Job/"+name, condition) {
 		c.Fatalf("got no running Job %s, want one; history: %s; status: %+v", name, c.takeHistory(), c.status("shop"))
@@ -66,18 +66,18 @@ func (c *testCluster) finish(name, condition string) {
 	c.settle()
 }
 
-// everyEvent has a hook for each event, which its delete policy removes, and an object that says how it was rendered.
-func everyEvent(version string) (objects []ChartObject) {
+// hooksForEveryEvent has a hook for each event, which its delete policy removes, and an object that says how it was rendered.
+func hooksForEveryEvent(version string) (objects []ChartObject) {
 	for _, operation := range []string{"install", "upgrade", "rollback", "delete"} {
 		for _, event := range []string{"pre-" + operation, "post-" + operation} {
 			objects = append(objects, hookOf(configMap(event, ""), event, 0, hookSucceeded))
 		}
 	}
-	return append(objects, ordinary(ForInstall, configMap("mode", "v: install")), ordinary(ForUpgrade, configMap("mode", "v: upgrade")), ordinary("", configMap("v"+version, "")))
+	return append(objects, nonHookObject(ForInstall, configMap("mode", "v: install")), nonHookObject(ForUpgrade, configMap("mode", "v: upgrade")), nonHookObject("", configMap("v"+version, "")))
 }
 
 func TestHooks_RunAtTheirEvents(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
+	withTestCluster(t, func(c *testCluster) {
 		around := func(operation, changes string) string {
 			return fmt.Sprintf("+ConfigMap/pre-%s -ConfigMap/pre-%[1]s %s +ConfigMap/post-%[1]s -ConfigMap/post-%[1]s", operation, changes)
 		}
@@ -89,7 +89,7 @@ func TestHooks_RunAtTheirEvents(t *testing.T) {
 			{"10", around("rollback", "+ConfigMap/v10 -ConfigMap/v11"), "upgrade"},
 			{"9", around("rollback", "+ConfigMap/v9 -ConfigMap/v10"), "install"},
 		} {
-			c.installChart(step.version, everyEvent(step.version)...)
+			c.installChart(step.version, hooksForEveryEvent(step.version)...)
 			c.wantHistory(step.history)
 			c.wantField("ConfigMap/mode", "data.v", step.mode)
 			if s := c.status("shop"); s.State != Applied || s.Version != step.version {
@@ -103,43 +103,43 @@ func TestHooks_RunAtTheirEvents(t *testing.T) {
 }
 
 func TestHooks_OrderAndDeletePolicies(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
+	withTestCluster(t, func(c *testCluster) {
 		const events = "pre-install,pre-upgrade"
-		chart := []ChartObject{ordinary("", configMap("main", "")), ordinary("", namespace("")),
+		chart := []ChartObject{nonHookObject("", configMap("main", "")), nonHookObject("", namespace("")),
 			hookOf(job("b"), events, 5), hookOf(job("a"), events, 5, hookSucceeded), hookOf(configMap("rbac", ""), events, -1, hookSucceeded)}
 		c.installChart("1", chart...)
 		c.wantHistory("+Namespace/shop +ConfigMap/rbac +Job/a")
 		if s := c.status("shop"); s.State != Applying || !strings.Contains(s.Waiting, "pre-install hook Job a") {
 			c.Errorf("got %+v, want it to wait for Job a", s)
 		}
-		c.finish("a", "Complete")
+		c.finishJob("a", "Complete")
 		c.wantHistory("+Job/b")
-		c.finish("b", "Complete")
+		c.finishJob("b", "Complete")
 		c.wantHistory("-Job/a -ConfigMap/rbac +ConfigMap/main")
 
 		c.installChart("2", chart...)
-		c.finish("a", "Complete")
+		c.finishJob("a", "Complete")
 		c.wantHistory("+ConfigMap/rbac +Job/a -Job/b +Job/b")
 	})
 }
 
 func TestHooks_FailureStopsUntilRetried(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
-		chart := []ChartObject{ordinary("", configMap("main", "")), hookOf(job("seed"), "pre-install", 0),
+	withTestCluster(t, func(c *testCluster) {
+		chart := []ChartObject{nonHookObject("", configMap("main", "")), hookOf(job("seed"), "pre-install", 0),
 			hookOf(configMap("rbac", ""), "post-install", 0, hookSucceeded), hookOf(job("check"), "post-install", 1, hookFailed)}
 		c.installChart("1", chart...)
-		c.finish("seed", "Complete")
-		c.finish("check", "Failed")
-		c.stop()
-		c.lead()
-		c.pass(time.Hour)
+		c.finishJob("seed", "Complete")
+		c.finishJob("check", "Failed")
+		c.stopLeader()
+		c.startLeader()
+		c.advanceClock(time.Hour)
 		c.wantHistory("+Job/seed +ConfigMap/main +ConfigMap/rbac +Job/check -Job/check -ConfigMap/rbac")
 		c.wantState("shop", Failing, "post-install hook Job check failed: BackoffLimitExceeded")
 		if got := c.status("shop").FailedHook; got != "post-install" {
 			c.Errorf("failed hook: got %q, want post-install", got)
 		}
 		c.installChart("1", chart...)
-		c.finish("check", "Complete")
+		c.finishJob("check", "Complete")
 		c.wantHistory("+ConfigMap/rbac +Job/check -ConfigMap/rbac")
 		c.wantState("shop", Applied, "")
 	})
@@ -147,19 +147,19 @@ func TestHooks_FailureStopsUntilRetried(t *testing.T) {
 
 func TestHooks_FailedPreUpgradeChangesNothing(t *testing.T) {
 	for want, fail := range map[string]func(c *testCluster){
-		"BackoffLimitExceeded": func(c *testCluster) { c.finish("migrate", "Failed") },
-		"did not finish":       func(c *testCluster) { c.pass(DefaultHookTimeout) },
+		"BackoffLimitExceeded": func(c *testCluster) { c.finishJob("migrate", "Failed") },
+		"did not finish":       func(c *testCluster) { c.advanceClock(DefaultHookTimeout) },
 		"was deleted":          func(c *testCluster) { c.applyAs("kubectl", job("migrate"), true); c.settle() },
 	} {
 		t.Run(want, func(t *testing.T) {
-			inCluster(t, func(c *testCluster) {
-				c.installChart("1", everyEvent("1")...)
-				c.installChart("2", append(everyEvent("2"), hookOf(job("migrate"), "pre-upgrade", 1))...)
+			withTestCluster(t, func(c *testCluster) {
+				c.installChart("1", hooksForEveryEvent("1")...)
+				c.installChart("2", append(hooksForEveryEvent("2"), hookOf(job("migrate"), "pre-upgrade", 1))...)
 				fail(c)
 				c.wantState("shop", Failing, want)
 				c.wantField("ConfigMap/mode", "data.v", "install")
 				c.takeHistory()
-				c.installChart("1", everyEvent("1")...)
+				c.installChart("1", hooksForEveryEvent("1")...)
 				c.wantHistory("+ConfigMap/pre-rollback -ConfigMap/pre-rollback +ConfigMap/post-rollback -ConfigMap/post-rollback")
 			})
 		})
@@ -170,9 +170,9 @@ func TestHooks_FailedPreUpgradeChangesNothing(t *testing.T) {
 func TestHooks_LeaderChangeNeitherSkipsNorRepeats(t *testing.T) {
 	const want = "+ConfigMap/rbac +Job/a -Job/a -ConfigMap/rbac +ConfigMap/main +Job/b -Job/b"
 	for cut, reached := 1, true; reached; cut++ {
-		inCluster(t, func(c *testCluster) {
-			c.stop()
-			c.writeChart("shop.yaml", "1", Chart{Objects: []ChartObject{ordinary("", configMap("main", "")), hookOf(configMap("rbac", ""), "pre-install", 0, hookSucceeded),
+		withTestCluster(t, func(c *testCluster) {
+			c.stopLeader()
+			c.writeChart("shop.yaml", "1", Chart{Objects: []ChartObject{nonHookObject("", configMap("main", "")), hookOf(configMap("rbac", ""), "pre-install", 0, hookSucceeded),
 				hookOf(job("a"), "pre-install", 1, hookSucceeded), hookOf(job("b"), "post-install", 0, hookSucceeded)}})
 			must(c.T, c.watcher.SyncAll(c.Context(), ""))
 			writes := 0
@@ -183,13 +183,13 @@ func TestHooks_LeaderChangeNeitherSkipsNorRepeats(t *testing.T) {
 				return nil
 			})
 			for range 2 {
-				c.lead()
+				c.startLeader()
 				for range 3 {
-					c.pass(3 * time.Second)
+					c.advanceClock(3 * time.Second)
 					c.setCondition("Job/a", "Complete")
 					c.setCondition("Job/b", "Complete")
 				}
-				c.stop()
+				c.stopLeader()
 				c.setIntercept(nil)
 			}
 			reached = writes >= cut
@@ -201,39 +201,39 @@ func TestHooks_LeaderChangeNeitherSkipsNorRepeats(t *testing.T) {
 }
 
 func TestHooks_TTLStartsAfterOutcomeIsStored(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
+	withTestCluster(t, func(c *testCluster) {
 		c.installChart("1", hookOf(strings.Replace(job("a"), "spec: {", "spec: {ttlSecondsAfterFinished: 0, ", 1), "post-install", 0))
 		c.wantField("Job/a", "spec.ttlSecondsAfterFinished", "<nil>")
-		c.finish("a", "Complete")
+		c.finishJob("a", "Complete")
 		c.wantField("Job/a", "spec.ttlSecondsAfterFinished", "0")
 	})
 }
 
 func TestHooks_NewVersionWaitsForRunningHook(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
-		c.installChart("1", ordinary("", configMap("main", "")))
+	withTestCluster(t, func(c *testCluster) {
+		c.installChart("1", nonHookObject("", configMap("main", "")))
 		c.installChart("2", hookOf(job("migrate"), "pre-upgrade", 0))
 		c.installChart("3", hookOf(job("migrate"), "pre-upgrade", 0))
 		c.wantHistory("+ConfigMap/main +Job/migrate")
-		c.finish("migrate", "Complete")
+		c.finishJob("migrate", "Complete")
 		c.wantHistory("-Job/migrate +Job/migrate")
 	})
 }
 
 func TestHooks_FailedPreDeleteKeepsApplication(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
-		chart := append(everyEvent("1"), hookOf(job("bye"), "pre-delete", -1))
+	withTestCluster(t, func(c *testCluster) {
+		chart := append(hooksForEveryEvent("1"), hookOf(job("bye"), "pre-delete", -1))
 		c.installChart("1", chart...)
 		c.takeHistory()
 		c.uninstall("shop.yaml")
-		c.finish("bye", "Failed")
+		c.finishJob("bye", "Failed")
 		c.wantState("shop", Failing, "--no-hooks")
 		c.installChart("1", chart...) // as dpkg does with abort-remove
 		c.wantState("shop", Applied, "")
 		c.wantHistory("+Job/bye")
 
 		c.uninstall("shop.yaml")
-		c.finish("bye", "Failed")
+		c.finishJob("bye", "Failed")
 		must(c.T, c.watcher.Remove(c.Context(), "shop", false))
 		c.settle()
 		c.wantHistory("-Job/bye +Job/bye -Job/bye +Job/bye")
@@ -244,11 +244,11 @@ func TestHooks_FailedPreDeleteKeepsApplication(t *testing.T) {
 	})
 }
 
-func TestHooks_RefusedInstallationRunsNone(t *testing.T) {
+func TestHooks_NotRunWhenInstallIsRejected(t *testing.T) {
 	for _, foreign := range []string{"mode", "post-install"} {
-		inCluster(t, func(c *testCluster) {
+		withTestCluster(t, func(c *testCluster) {
 			c.applyAs("helm", configMap(foreign, ""), false)
-			c.installChart("1", everyEvent("1")...)
+			c.installChart("1", hooksForEveryEvent("1")...)
 			c.wantState("shop", Failing, "belong to no application")
 			c.uninstall("shop.yaml")
 			c.wantHistory("")
@@ -257,8 +257,8 @@ func TestHooks_RefusedInstallationRunsNone(t *testing.T) {
 }
 
 func TestHooks_RenamedPackageIsNotUninstalled(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
-		c.installChart("1", everyEvent("1")...)
+	withTestCluster(t, func(c *testCluster) {
+		c.installChart("1", hooksForEveryEvent("1")...)
 		c.takeHistory()
 		must(c.T, os.Rename(c.path("shop.yaml"), c.path("store.yaml")))
 		c.sync()
@@ -269,10 +269,10 @@ func TestHooks_RenamedPackageIsNotUninstalled(t *testing.T) {
 }
 
 func TestChart_CRDsAreCreatedOnce(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
+	withTestCluster(t, func(c *testCluster) {
 		const key = "CustomResourceDefinition/ws"
 		install := func(version string) {
-			crd := ordinary("", "{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: ws}, spec: {v: '"+version+"'}}")
+			crd := nonHookObject("", "{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: ws}, spec: {v: '"+version+"'}}")
 			c.writeChart("shop.yaml", version, Chart{CRDs: []*unstructured.Unstructured{crd.Object}, Objects: []ChartObject{hookOf(configMap("hook", ""), "pre-install", 0)}})
 			c.sync()
 		}
@@ -289,9 +289,9 @@ func TestChart_CRDsAreCreatedOnce(t *testing.T) {
 }
 
 func TestChart_WithoutUpgradeRenderingRefusesUpgrade(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
+	withTestCluster(t, func(c *testCluster) {
 		for version, state := range []string{Applied, Failing} {
-			c.writeChart("shop.yaml", fmt.Sprint(version), Chart{UpgradeError: "give the password", Objects: []ChartObject{ordinary("", configMap("db", fmt.Sprintf("password: p%d", version)))}})
+			c.writeChart("shop.yaml", fmt.Sprint(version), Chart{UpgradeError: "give the password", Objects: []ChartObject{nonHookObject("", configMap("db", fmt.Sprintf("password: p%d", version)))}})
 			c.sync()
 			c.wantState("shop", state, "")
 		}
@@ -300,12 +300,12 @@ func TestChart_WithoutUpgradeRenderingRefusesUpgrade(t *testing.T) {
 }
 
 func TestChart_UpgradesPackageOfFormat1(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
+	withTestCluster(t, func(c *testCluster) {
 		c.installFormat1("shop", configMap("main", ""), configMap("password", ""), job("migrate"))
-		c.installChart("2", ordinary("", configMap("main", "")), hookOf(configMap("password", ""), "pre-install", 0), hookOf(job("migrate"), "pre-upgrade", 0))
+		c.installChart("2", nonHookObject("", configMap("main", "")), hookOf(configMap("password", ""), "pre-install", 0), hookOf(job("migrate"), "pre-upgrade", 0))
 
 		// A peer of that release rewrites the record without the fields that it does not know.
-		c.stop()
+		c.stopLeader()
 		secrets := c.kube.CoreV1().Secrets(metav1.NamespaceSystem)
 		records, err := List(c.Context(), c.kube.CoreV1())
 		must(c.T, err)
@@ -313,16 +313,16 @@ func TestChart_UpgradesPackageOfFormat1(t *testing.T) {
 		r.secret.Data["record"] = fmt.Appendf(nil, `{"stamp": %q, "holders": {"1": %[1]q}, "objects": [{"kind": "ConfigMap", "name": "password"}]}`, r.Stamp)
 		_, err = secrets.Update(c.Context(), r.secret, metav1.UpdateOptions{})
 		must(c.T, err)
-		c.lead()
+		c.startLeader()
 
-		c.finish("migrate", "Complete")
+		c.finishJob("migrate", "Complete")
 		c.wantHistory("-Job/migrate +Job/migrate")
 		c.wantState("shop", Applied, "")
 	})
 }
 
 func TestManifestWatcher_InstallLeavesOtherEntriesAlone(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
+	withTestCluster(t, func(c *testCluster) {
 		c.install("notes.yaml", configMap("notes", ""))
 		must(c.T, os.Rename(c.path("notes.yaml"), c.path("notes.yaml~"))) // An editor is saving it.
 		c.write("shop.yaml", configMap("shop", ""))

@@ -35,10 +35,10 @@ type ManifestWatcher struct {
 	Jobs batchv1.JobsGetter
 	Log  *slog.Logger
 
-	mu       sync.Mutex
-	writes   *writeTracker     // nil unless Run is running
-	broken   map[string]string // reasons by application, or by Dir for the directory itself
-	deferred map[string]string // reasons why an application whose file is gone is not removed yet
+	mu                     sync.Mutex
+	writes                 *writeTracker     // nil unless Run is running
+	errorsByApplication    map[string]string // reasons by application, or by Dir for the directory itself
+	deferredRemovalReasons map[string]string // reasons why an application whose file is gone is not removed yet
 }
 
 // Run scans the directory until ctx ends. It does not call the API while the directory is unchanged.
@@ -60,7 +60,7 @@ func (t *ManifestWatcher) Run(ctx context.Context) {
 		t.mu.Unlock()
 		if state == seen && state != stored {
 			stored = ""
-			if err := t.sync(ctx, syncRequest{expect: state}); err == nil {
+			if err := t.sync(ctx, syncRequest{expectedFingerprint: state}); err == nil {
 				stored = state
 			} else if ctx.Err() == nil && !errors.Is(err, errDirectoryChanged) {
 				t.Log.Warn("cannot store this peer's applications in the cluster; retrying", "err", err)
@@ -106,35 +106,37 @@ func (t *ManifestWatcher) scan() (map[string]entry, error) {
 func (t *ManifestWatcher) Broken() map[string]string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return maps.Clone(t.broken)
+	return maps.Clone(t.errorsByApplication)
 }
 
 // SyncAll stores the whole directory now. remove names an application to delete if no peer has it, even if this peer
 // never had it.
 func (t *ManifestWatcher) SyncAll(ctx context.Context, remove string) error {
-	return t.sync(ctx, syncRequest{remove: remove})
+	return t.sync(ctx, syncRequest{removeApplication: remove})
 }
 
 // Install stores one application of the directory now. Other entries, which may be in the middle of a change, are left to Run.
 func (t *ManifestWatcher) Install(ctx context.Context, name string) error {
-	return t.sync(ctx, syncRequest{only: name})
+	return t.sync(ctx, syncRequest{onlyApplication: name})
 }
 
 // Remove deletes an application now, unless this or another peer has it in its directory. It retries a failed delete
 // hook, or with skipHooks runs no more hooks.
 func (t *ManifestWatcher) Remove(ctx context.Context, name string, skipHooks bool) error {
-	return t.sync(ctx, syncRequest{only: name, remove: name, skipHooks: skipHooks})
+	return t.sync(ctx, syncRequest{onlyApplication: name, removeApplication: name, skipHooks: skipHooks})
 }
 
 // syncRequest says what a sync covers. The zero value is the whole directory as it is now.
 type syncRequest struct {
-	expect    string // if set, the fingerprint that the directory must still have
-	only      string // if set, the one application to store
-	remove    string // an application that the operator removes by name
-	skipHooks bool
+	expectedFingerprint string // if set, the fingerprint that the directory must still have
+	onlyApplication     string // if set, the one application to store
+	removeApplication   string // an application that the operator removes by name
+	skipHooks           bool
 }
 
-func (r syncRequest) covers(name string) bool { return r.only == "" || r.only == name }
+func (r syncRequest) covers(name string) bool {
+	return r.onlyApplication == "" || r.onlyApplication == name
+}
 
 func (t *ManifestWatcher) sync(ctx context.Context, request syncRequest) error {
 	t.mu.Lock()
@@ -142,7 +144,7 @@ func (t *ManifestWatcher) sync(ctx context.Context, request syncRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	raced := func(err error) bool {
-		return apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err) || request.expect == "" && errors.Is(err, errDirectoryChanged)
+		return apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err) || request.expectedFingerprint == "" && errors.Is(err, errDirectoryChanged)
 	}
 	return retry.OnError(retry.DefaultBackoff, raced, func() error {
 		s := directorySync{ManifestWatcher: t, syncRequest: request}

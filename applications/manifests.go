@@ -101,15 +101,15 @@ func yamlToJSON(document []byte) ([]byte, error) {
 	if err := decoder.Decode(new(any)); !errors.Is(err, io.EOF) {
 		return nil, errors.Join(errors.New("text follows the end of its object: check the syntax and the indentation, and put a line --- between objects"), err)
 	}
-	if mergesObjects(fields) {
+	if hasConcatenatedObjects(fields) {
 		return nil, errors.New("it has kind or items twice: a line ---, or the dash of a list item, is missing between two objects")
 	}
 	return sigsyaml.YAMLToJSON(document)
 }
 
-// mergesObjects reports whether a mapping, or an item of a List, is two objects that ran together. Other repeated keys
+// hasConcatenatedObjects reports whether a mapping, or an item of a List, is two objects that ran together. Other repeated keys
 // are common in charts, and kubectl accepts them.
-func mergesObjects(fields goyaml.MapSlice) bool {
+func hasConcatenatedObjects(fields goyaml.MapSlice) bool {
 	kinds, lists := 0, 0
 	for _, field := range fields {
 		switch field.Key {
@@ -119,7 +119,7 @@ func mergesObjects(fields goyaml.MapSlice) bool {
 			lists++
 			items, _ := field.Value.([]any)
 			for _, item := range items {
-				if item, ok := item.(goyaml.MapSlice); ok && mergesObjects(item) {
+				if item, ok := item.(goyaml.MapSlice); ok && hasConcatenatedObjects(item) {
 					return true
 				}
 			}
@@ -157,8 +157,8 @@ func Format(objects []*unstructured.Unstructured) (text []byte, err error) {
 // The version of a package is a comment among the first lines of its manifests, which earlier releases ignore.
 var versionComment = regexp.MustCompile(`^(?:#.*\n)*?# Package version: ([!-~]+)\r?\n`)
 
-// maxHeader is the number of bytes that are searched for the version comment.
-const maxHeader = 1024
+// maxHeaderBytes is the number of bytes that are searched for the version comment.
+const maxHeaderBytes = 1024
 
 // WithVersion puts the version of a package in front of its manifests. An empty version changes nothing.
 func WithVersion(manifests []byte, version string) []byte {
@@ -170,7 +170,7 @@ func WithVersion(manifests []byte, version string) []byte {
 
 // VersionOf returns the version that WithVersion put in front of manifests, or "".
 func VersionOf(manifests []byte) string {
-	if match := versionComment.FindSubmatch(manifests[:min(len(manifests), maxHeader)]); match != nil {
+	if match := versionComment.FindSubmatch(manifests[:min(len(manifests), maxHeaderBytes)]); match != nil {
 		return string(match[1])
 	}
 	return ""

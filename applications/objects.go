@@ -24,9 +24,9 @@ import (
 // objectClient reads, applies and prunes objects of any kind during one round over all applications.
 type objectClient struct {
 	Applier
-	kinds       meta.RESTMapper
-	unavailable []string        // API groups whose discovery failed
-	claims      map[Ref][]claim // by normalized Ref
+	kinds                meta.RESTMapper
+	unavailableAPIGroups []string              // API groups whose discovery failed
+	claims               map[Ref][]objectClaim // by normalized Ref
 }
 
 func newObjectClient(a Applier) (*objectClient, error) {
@@ -39,7 +39,7 @@ func newObjectClient(a Applier) (*objectClient, error) {
 	if _, _, err := known.ServerGroupsAndResources(); err != nil {
 		failed, _ := discovery.GroupDiscoveryFailedErrorGroups(err)
 		for gv := range failed {
-			c.unavailable = append(c.unavailable, gv.Group)
+			c.unavailableAPIGroups = append(c.unavailableAPIGroups, gv.Group)
 		}
 	}
 	return c, nil
@@ -66,7 +66,7 @@ func (c *objectClient) resource(r Ref, versions ...string) (dynamic.ResourceInte
 // get returns nil if the object does not exist, or its kind does not.
 func (c *objectClient) get(ctx context.Context, r Ref) (*unstructured.Unstructured, error) {
 	resource, err := c.resource(r)
-	if meta.IsNoMatchError(err) && !slices.Contains(c.unavailable, r.Group) {
+	if meta.IsNoMatchError(err) && !slices.Contains(c.unavailableAPIGroups, r.Group) {
 		return nil, nil
 	}
 	if err != nil {
@@ -139,7 +139,7 @@ func (c *objectClient) apply(ctx context.Context, r *Record, manifest *unstructu
 		if err := setAnnotation(o, Annotation, r.Name); err != nil {
 			return nil, err
 		}
-	} else if !isShared(ref) {
+	} else if !allowsSharedOwnership(ref) {
 		return nil, notOwnedError(r.Name, []Ref{refOf(live)})
 	}
 	if live != nil {
@@ -153,7 +153,7 @@ func (c *objectClient) apply(ctx context.Context, r *Record, manifest *unstructu
 	}
 	options := metav1.ApplyOptions{FieldManager: fieldManager(r.Name), Force: owns && live != nil}
 	applied, err := resource.Apply(ctx, o.GetName(), o, options)
-	if live != nil && isJob(ref) && onlyImmutable(err) && !isKept(live) {
+	if live != nil && isJob(ref) && isImmutableFieldError(err) && !isExemptFromPruning(live) {
 		// A Job cannot be changed, and the Job of a new version must run.
 		if err := c.delete(ctx, live); err != nil {
 			return nil, err
@@ -178,9 +178,9 @@ func setAnnotation(o *unstructured.Unstructured, key, value string) error {
 	return unstructured.SetNestedField(o.Object, value, "metadata", "annotations", key)
 }
 
-// onlyImmutable reports whether an update was refused only for changing immutable fields. If the manifest has another
+// isImmutableFieldError reports whether an update was refused only for changing immutable fields. If the manifest has another
 // fault as well, its object could be deleted but not created again.
-func onlyImmutable(err error) bool {
+func isImmutableFieldError(err error) bool {
 	var status apierrors.APIStatus
 	if !apierrors.IsInvalid(err) || !errors.As(err, &status) || status.Status().Details == nil {
 		return false
@@ -198,12 +198,12 @@ func (c *objectClient) prune(ctx context.Context, r *Record, ref Ref) error {
 		return err
 	}
 	if claims := c.claims[c.normalize(ref)]; len(claims) > 0 {
-		return c.handOver(ctx, r, live, claims)
+		return c.transferToOtherApplication(ctx, r, live, claims)
 	}
 	switch {
 	case !r.owns(ref, live):
 		c.Log.Info("not pruning an object that the application does not own", "application", r.Name, "object", ref.String())
-	case holdsData(ref) || isKept(live):
+	case deletionLosesData(ref) || isExemptFromPruning(live):
 		c.Log.Info("not pruning an object that may hold data; delete it when nobody needs it", "application", r.Name, "object", ref.String())
 	default:
 		return c.delete(ctx, live)
@@ -211,11 +211,11 @@ func (c *objectClient) prune(ctx context.Context, r *Record, ref Ref) error {
 	return nil
 }
 
-// handOver applies another application's version of an object. An application that is not fully applied does that
+// transferToOtherApplication applies another application's version of an object. An application that is not fully applied does that
 // itself later, after its hooks.
-func (c *objectClient) handOver(ctx context.Context, from *Record, live *unstructured.Unstructured, claims []claim) error {
+func (c *objectClient) transferToOtherApplication(ctx context.Context, from *Record, live *unstructured.Unstructured, claims []objectClaim) error {
 	owner := live.GetAnnotations()[Annotation]
-	i := slices.IndexFunc(claims, func(cl claim) bool {
+	i := slices.IndexFunc(claims, func(cl objectClaim) bool {
 		return cl.object != nil && cl.record.applied() && (owner == from.Name || owner == cl.record.Name && hasManager(live, fieldManager(from.Name)))
 	})
 	if i < 0 || live.GetDeletionTimestamp() != nil || isNamespace(refOf(live)) {
@@ -231,11 +231,11 @@ func isJob(r Ref) bool { return r.Group == "batch" && r.Kind == "Job" }
 
 func isNamespace(r Ref) bool { return r.Group == "" && r.Kind == "Namespace" }
 
-// holdsData reports whether deleting an object of this kind destroys something that no manifest can bring back.
-func holdsData(r Ref) bool {
+// deletionLosesData reports whether deleting an object of this kind destroys something that no manifest can bring back.
+func deletionLosesData(r Ref) bool {
 	return slices.Contains([]string{"Namespace", "PersistentVolumeClaim", "PersistentVolume", "CustomResourceDefinition", "VolumeSnapshot", "VolumeSnapshotContent"}, r.Kind)
 }
 
-func isKept(live *unstructured.Unstructured) bool {
+func isExemptFromPruning(live *unstructured.Unstructured) bool {
 	return strings.EqualFold(strings.TrimSpace(live.GetAnnotations()["helm.sh/resource-policy"]), "keep")
 }

@@ -60,7 +60,7 @@ type operation struct {
 	Failure string `json:"failure,omitempty"`
 }
 
-func (op *operation) event() string { return string(op.Phase) + "-" + string(op.Type) }
+func (op *operation) hookEvent() string { return string(op.Phase) + "-" + string(op.Type) }
 
 // retry restarts the phase in which a hook failed, and only that phase. It starts with the first hook, because the delete
 // policies may have removed objects that the failed hook needs.
@@ -76,8 +76,8 @@ func (r *Record) hookFailed() bool {
 	return op != nil && op.Stamp == r.Stamp && op.Failure != "" && len(op.Hooks) == 0 && r.Problem != ""
 }
 
-// resumes reports whether the unfinished operation leads to the manifests with this digest; "" stands for a removal.
-func (s releaseState) resumes(digest string) bool {
+// hasUnfinishedOperationFor reports whether the unfinished operation leads to the manifests with this digest; "" stands for a removal.
+func (s releaseState) hasUnfinishedOperationFor(digest string) bool {
 	op := s.Operation
 	if op == nil || op.Phase == phaseDone {
 		return false
@@ -88,9 +88,9 @@ func (s releaseState) resumes(digest string) bool {
 	return digest == op.Digest
 }
 
-// next returns the operation that leads to the manifests with this digest and package version; the digest "" stands for a
+// nextOperation returns the operation that leads to the manifests with this digest and package version; the digest "" stands for a
 // removal.
-func (s releaseState) next(digest, version string) *operation {
+func (s releaseState) nextOperation(digest, version string) *operation {
 	op := &operation{ID: rand.Text(), Phase: phasePrepare, revision: revision{Digest: digest, Version: version, Rendering: ForUpgrade}}
 	// The last revision that touched the cluster differs from the deployed one after a failed upgrade.
 	last := s.Deployed

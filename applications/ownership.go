@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// sharedManager is the field manager that all applications used with records of format 1.
-	sharedManager = "tripod-applications"
-	managerPrefix = sharedManager + "/"
+	// legacyFieldManager is the field manager that all applications used with records of format 1.
+	legacyFieldManager = "tripod-applications"
+	fieldManagerPrefix = legacyFieldManager + "/"
 	// maxManagerLength is the API's limit.
 	maxManagerLength = 128
 )
@@ -25,7 +25,7 @@ const (
 // fieldManager returns an application's own field manager. Server-side apply removes the fields that a manager no longer
 // sends, so applications that shared one would remove each other's fields.
 func fieldManager(application string) string {
-	manager := managerPrefix + application
+	manager := fieldManagerPrefix + application
 	if len(manager) > maxManagerLength {
 		return fmt.Sprintf("%.*s-%.8x", maxManagerLength-17, manager, sha256.Sum256([]byte(application)))
 	}
@@ -35,19 +35,19 @@ func fieldManager(application string) string {
 // isManaged reports whether an application created the object, or the operator gave it to one.
 func isManaged(live *unstructured.Unstructured) bool { return live.GetAnnotations()[Annotation] != "" }
 
-// isShared reports whether an application may add fields to an object of others. Several applications live in one
+// allowsSharedOwnership reports whether an application may add fields to an object of others. Several applications live in one
 // namespace, and the cluster creates the default ServiceAccount before an application can.
-func isShared(r Ref) bool {
+func allowsSharedOwnership(r Ref) bool {
 	return isNamespace(r) || r.Group == "" && r.Kind == "ServiceAccount" && r.Name == "default"
 }
 
 // mayTakeOver reports whether an application may overwrite the fields of an existing object, and become its owner.
 func (c *objectClient) mayTakeOver(application string, live *unstructured.Unstructured) bool {
 	owner := live.GetAnnotations()[Annotation]
-	if owner == "" || owner == application || !isShared(refOf(live)) {
+	if owner == "" || owner == application || !allowsSharedOwnership(refOf(live)) {
 		return owner != ""
 	}
-	return !slices.ContainsFunc(c.claims[refOf(live)], func(cl claim) bool { return cl.record.Name == owner })
+	return !slices.ContainsFunc(c.claims[refOf(live)], func(cl objectClaim) bool { return cl.record.Name == owner })
 }
 
 // checkOwnership fails if any of the objects exists and belongs to no application.
@@ -58,7 +58,7 @@ func (c *objectClient) checkOwnership(ctx context.Context, application string, o
 		if err != nil {
 			continue // The API of this kind may be one that the application itself repairs. Applying checks again.
 		}
-		if live != nil && !isManaged(live) && !isShared(refOf(o)) && !slices.Contains(foreign, refOf(live)) {
+		if live != nil && !isManaged(live) && !allowsSharedOwnership(refOf(o)) && !slices.Contains(foreign, refOf(live)) {
 			foreign = append(foreign, refOf(live))
 		}
 	}
@@ -92,7 +92,7 @@ func (r *Record) owns(ref Ref, live *unstructured.Unstructured) bool {
 		return uid == live.GetUID()
 	}
 	// The record has format 1, or its leader stopped before it stored the UID. A copy has other field managers.
-	return len(live.GetManagedFields()) == 0 || hasManager(live, sharedManager) || hasManager(live, fieldManager(r.Name))
+	return len(live.GetManagedFields()) == 0 || hasManager(live, legacyFieldManager) || hasManager(live, fieldManager(r.Name))
 }
 
 func hasManager(live *unstructured.Unstructured, manager string) bool {
@@ -105,13 +105,13 @@ func hasManager(live *unstructured.Unstructured, manager string) bool {
 func (c *objectClient) transferFields(ctx context.Context, application string, live *unstructured.Unstructured) error {
 	o := live.DeepCopy()
 	if owner := o.GetAnnotations()[Annotation]; owner != "" {
-		if err := mergeManager(o, sharedManager, fieldManager(owner)); err != nil {
+		if err := mergeManager(o, legacyFieldManager, fieldManager(owner)); err != nil {
 			return err
 		}
 	}
 	for _, e := range o.GetManagedFields() {
-		claimed := slices.ContainsFunc(c.claims[refOf(o)], func(cl claim) bool { return fieldManager(cl.record.Name) == e.Manager })
-		if strings.HasPrefix(e.Manager, managerPrefix) && e.Manager != fieldManager(application) && !claimed && !isNamespace(refOf(o)) {
+		claimed := slices.ContainsFunc(c.claims[refOf(o)], func(cl objectClaim) bool { return fieldManager(cl.record.Name) == e.Manager })
+		if strings.HasPrefix(e.Manager, fieldManagerPrefix) && e.Manager != fieldManager(application) && !claimed && !isNamespace(refOf(o)) {
 			if err := mergeManager(o, e.Manager, fieldManager(application)); err != nil {
 				return err
 			}

@@ -20,7 +20,7 @@ func annotated(manifest, application string) string {
 }
 
 func TestApplier_SharedNamespaceKeepsLabels(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
+	withTestCluster(t, func(c *testCluster) {
 		c.install("db.yaml", namespace("enforce: restricted"))
 		c.install("shop.yaml", namespace(""))
 		c.wantField("Namespace/shop", "metadata.labels.enforce", "restricted")
@@ -33,8 +33,8 @@ func TestApplier_SharedNamespaceKeepsLabels(t *testing.T) {
 	})
 }
 
-func TestApplier_AddsToNamespaceAndDefaultAccountOfOthers(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
+func TestApplier_ExtendsUnmanagedNamespaceAndServiceAccount(t *testing.T) {
+	withTestCluster(t, func(c *testCluster) {
 		const account = "{apiVersion: v1, kind: ServiceAccount, metadata: {name: default}"
 		c.applyAs("kubectl", namespace("team: a"), false)
 		c.applyAs("controller", account+"}", false)
@@ -46,8 +46,8 @@ func TestApplier_AddsToNamespaceAndDefaultAccountOfOthers(t *testing.T) {
 	})
 }
 
-func TestApplier_RefusesObjectOfOthers(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
+func TestApplier_RefusesToOverwriteUnmanagedObject(t *testing.T) {
+	withTestCluster(t, func(c *testCluster) {
 		c.applyAs("helm", configMap("db", "password: theirs"), false)
 		c.install("trial.yaml", configMap("new", ""), configMap("db", "password: trial"))
 		c.wantState("trial", Failing, "kubectl annotate configmap db -n default tripod.dev/application=trial")
@@ -63,7 +63,7 @@ func TestApplier_RefusesObjectOfOthers(t *testing.T) {
 }
 
 func TestApplier_KeepsObjectThatOthersRecreated(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
+	withTestCluster(t, func(c *testCluster) {
 		c.install("shop.yaml", configMap("db", ""))
 		c.applyAs("kubectl", annotated(configMap("db", "by: hand"), "shop"), true)
 		c.uninstall("shop.yaml")
@@ -73,7 +73,7 @@ func TestApplier_KeepsObjectThatOthersRecreated(t *testing.T) {
 }
 
 func TestApplier_ObjectOfTwoApplicationsReverts(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
+	withTestCluster(t, func(c *testCluster) {
 		c.install("a.yaml", configMap("x", "v: a"))
 		c.install("b.yaml", configMap("x", "v: b, extra: b"))
 		c.wantState("a", Applied, "is in each of a, b")
@@ -85,7 +85,7 @@ func TestApplier_ObjectOfTwoApplicationsReverts(t *testing.T) {
 }
 
 func TestApplier_TerminatingObjectIsNotApplied(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
+	withTestCluster(t, func(c *testCluster) {
 		c.install("shop.yaml", configMap("a", ""))
 		c.mu.Lock()
 		c.objects["ConfigMap/a"].SetDeletionTimestamp(new(metav1.Now()))
@@ -96,7 +96,7 @@ func TestApplier_TerminatingObjectIsNotApplied(t *testing.T) {
 }
 
 func TestApplier_JobIsReplacedOnlyByValidOne(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
+	withTestCluster(t, func(c *testCluster) {
 		for _, step := range [][2]string{{"one", "+Job/j"}, {"two", "-Job/j +Job/j"}, {"invalid", ""}} {
 			c.install("shop.yaml", "{apiVersion: batch/v1, kind: Job, metadata: {name: j}, spec: {template: "+step[0]+"}}")
 			c.wantHistory(step[1])
@@ -105,7 +105,7 @@ func TestApplier_JobIsReplacedOnlyByValidOne(t *testing.T) {
 }
 
 func TestApplier_DuplicateEnvName(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
+	withTestCluster(t, func(c *testCluster) {
 		c.install("shop.yaml", `{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {containers: [{env: [
 			{name: A, value: first}, {name: PATH, value: /bin}, {name: B, value: "$$(A)"}, {name: A, value: last}, {name: PATH, value: "$(PATH):/opt"}]}]}}`)
 		c.wantField("Pod/p", "spec.containers", "[map[env:[map[name:PATH_SHADOWED_1 value:/bin] map[name:B value:$$(A)] map[name:A value:last] map[name:PATH value:$(PATH_SHADOWED_1):/opt]]]]")
@@ -113,7 +113,7 @@ func TestApplier_DuplicateEnvName(t *testing.T) {
 }
 
 func TestApplier_OtherDuplicatesInPodSpec(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
+	withTestCluster(t, func(c *testCluster) {
 		c.install("shop.yaml", `{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {imagePullSecrets: [{name: a}, {name: b}, {name: a}],
 			hostAliases: [{ip: 192.0.2.1, hostnames: [a]}, {ip: 192.0.2.1, hostnames: [b]}],
 			containers: [{ports: [{containerPort: 53}, {containerPort: 53, protocol: UDP}, {containerPort: 53}]}]}}`)
@@ -124,7 +124,7 @@ func TestApplier_OtherDuplicatesInPodSpec(t *testing.T) {
 }
 
 func TestApplier_NamespaceTwiceInOneApplication(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
+	withTestCluster(t, func(c *testCluster) {
 		c.install("shop.yaml", namespace("enforce: restricted"), namespace(""))
 		c.wantField("Namespace/shop", "metadata.labels.enforce", "restricted")
 	})
@@ -144,7 +144,7 @@ func (c *testCluster) installFormat1(name string, documents ...string) {
 		refs = append(refs, refOf(o))
 		c.applyAs("tripod-applications", annotated(documents[i], name), false)
 	}
-	stamp := entries[name].stamp
+	stamp := entries[name].fileMetadataHash
 	record, err := json.Marshal(map[string]any{"name": name, "stamp": stamp, "applied": stamp, "holders": map[string]string{"1": stamp}, "objects": refs})
 	must(c.T, err)
 	manifests, err := compress([]byte(text))
@@ -155,7 +155,7 @@ func (c *testCluster) installFormat1(name string, documents ...string) {
 }
 
 func TestApplier_Format1Migrates(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
+	withTestCluster(t, func(c *testCluster) {
 		c.installFormat1("db", namespace("enforce: restricted, old: label"), configMap("a", "stays: x, goes: x"), configMap("b", ""), configMap("copied", ""))
 		c.installFormat1("gone", configMap("gone", ""))
 		c.applyAs("kubectl", annotated(configMap("copied", ""), "db"), true)
@@ -172,7 +172,7 @@ func TestApplier_Format1Migrates(t *testing.T) {
 }
 
 func TestApplier_LaterFormatIsLeftAlone(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
+	withTestCluster(t, func(c *testCluster) {
 		_, err := c.kube.CoreV1().Secrets(metav1.NamespaceSystem).Create(c.Context(), &v1.Secret{ObjectMeta: metav1.ObjectMeta{Name: "application-shop"},
 			Type: secretType, Data: map[string][]byte{"record": []byte(`{"format": 3, "stamp": "x"}`)}}, metav1.CreateOptions{})
 		must(c.T, err)

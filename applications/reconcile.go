@@ -29,17 +29,17 @@ func (r *reconciler) timeout() time.Duration {
 	return cmp.Or(r.chart.HookTimeout.Duration, DefaultHookTimeout)
 }
 
-// wait returns a waiting error, or an ordinary error once the same reason has lasted for the hook timeout.
-func (r *reconciler) wait(format string, args ...any) error {
+// waitingOrTimeoutError returns a waiting error, or an ordinary error once the same reason has lasted for the hook timeout.
+func (r *reconciler) waitingOrTimeoutError(format string, args ...any) error {
 	reason := fmt.Sprintf(format, args...)
 	if r.attempt.waited(reason) > r.timeout() {
 		return fmt.Errorf("%s for more than %s", reason, r.timeout())
 	}
-	return waiting(reason)
+	return waitingError(reason)
 }
 
 func (r *reconciler) reconcile(ctx context.Context) error {
-	if err := r.begin(ctx); err != nil {
+	if err := r.beginOperation(ctx); err != nil {
 		return err
 	}
 	record, op := r.record, r.record.release.Operation
@@ -74,8 +74,8 @@ func (r *reconciler) reconcile(ctx context.Context) error {
 	return nil
 }
 
-// begin makes the record's operation the one that its Stamp asks for.
-func (r *reconciler) begin(ctx context.Context) error {
+// beginOperation makes the record's operation the one that its Stamp asks for.
+func (r *reconciler) beginOperation(ctx context.Context) error {
 	record, state := r.record, &r.record.release
 	// From here on the cluster may differ from the applied manifests, even if their file is put back.
 	record.Applied = ""
@@ -83,7 +83,7 @@ func (r *reconciler) begin(ctx context.Context) error {
 	if record.Stamp == "" {
 		digest = ""
 	}
-	if op := state.Operation; state.resumes(digest) {
+	if op := state.Operation; state.hasUnfinishedOperationFor(digest) {
 		if op.Stamp != record.Stamp && op.Failure != "" {
 			if err := r.cleanUpHooks(ctx, op); err != nil {
 				return err
@@ -102,18 +102,18 @@ func (r *reconciler) begin(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, other := range r.sameRelease() {
+	for _, other := range r.recordsWithSameHelmRelease() {
 		if state.Deployed == nil && digest != "" {
 			state.Deployed, state.InstallDigest = other.release.Deployed, other.release.InstallDigest
 		}
 	}
-	state.Operation = state.next(digest, record.Version)
+	state.Operation = state.nextOperation(digest, record.Version)
 	state.Operation.Stamp = record.Stamp
 	return r.save(ctx)
 }
 
-// sameRelease returns the other applications that have this one's Helm release, as after a package was renamed.
-func (r *reconciler) sameRelease() (others []*Record) {
+// recordsWithSameHelmRelease returns the other applications that have this one's Helm release, as after a package was renamed.
+func (r *reconciler) recordsWithSameHelmRelease() (others []*Record) {
 	for name, p := range r.parsed {
 		if name != r.record.Name && p.err == nil && r.chart.Release != "" && p.chart.Release == r.chart.Release && p.chart.Namespace == r.chart.Namespace {
 			others = append(others, r.records[name])
@@ -124,7 +124,7 @@ func (r *reconciler) sameRelease() (others []*Record) {
 
 // hooks returns the hooks that an operation runs at an event.
 func (r *reconciler) hooks(op *operation, event string) []ChartObject {
-	if op.Type == opDelete && slices.ContainsFunc(r.sameRelease(), func(other *Record) bool { return other.Stamp != "" }) {
+	if op.Type == opDelete && slices.ContainsFunc(r.recordsWithSameHelmRelease(), func(other *Record) bool { return other.Stamp != "" }) {
 		return nil // The release lives on under another name.
 	}
 	return r.chart.hooks(op.Rendering, event)
@@ -167,7 +167,7 @@ func (r *reconciler) prepare(ctx context.Context, op *operation) error {
 			return fmt.Errorf("%s: %w", refOf(o), err)
 		}
 		if _, established := trueCondition(live, "Established"); o.GetKind() == "CustomResourceDefinition" && !established && pending == nil {
-			pending = r.wait("waiting for %s to be established", refOf(live))
+			pending = r.waitingOrTimeoutError("waiting for %s to be established", refOf(live))
 		}
 	}
 	return pending
@@ -202,7 +202,7 @@ func (r *reconciler) applyAndPrune(ctx context.Context, op *operation) error {
 	if len(errs) > 0 { // Keep the old objects, which may be the only working ones.
 		return errors.Join(errs...)
 	}
-	obsolete := r.obsolete(op, current)
+	obsolete := r.obsoleteObjects(op, current)
 	if len(obsolete) > 0 {
 		if err := r.checkPruneAllowed(ctx); err != nil {
 			return err
@@ -219,8 +219,8 @@ func (r *reconciler) applyAndPrune(ctx context.Context, op *operation) error {
 	return errors.Join(errs...)
 }
 
-// obsolete returns the recorded objects that the application no longer has, the last first.
-func (r *reconciler) obsolete(op *operation, current []Ref) (obsolete []Ref) {
+// obsoleteObjects returns the recorded objects that the application no longer has, the last first.
+func (r *reconciler) obsoleteObjects(op *operation, current []Ref) (obsolete []Ref) {
 	keep := map[Ref]bool{}
 	for _, ref := range current {
 		keep[r.normalize(ref)] = true
@@ -246,7 +246,7 @@ func (r *reconciler) obsolete(op *operation, current []Ref) (obsolete []Ref) {
 // checkPruneAllowed confirms, just before anything is deleted, that no application has changed since the list of this round.
 func (r *reconciler) checkPruneAllowed(ctx context.Context) error {
 	if reason := r.record.Hold.Reason; reason != "" {
-		return waiting(reason)
+		return waitingError(reason)
 	}
 	now, err := List(ctx, r.Kube.CoreV1())
 	if err != nil {
@@ -257,7 +257,7 @@ func (r *reconciler) checkPruneAllowed(ctx context.Context) error {
 		changed = changed || r.records[name] == nil || r.records[name].Stamp != record.Stamp
 	}
 	if changed {
-		return waiting("pruning waits for the latest change of the applications")
+		return waitingError("pruning waits for the latest change of the applications")
 	}
 	return nil
 }

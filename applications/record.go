@@ -72,15 +72,15 @@ type Record struct {
 	// and for manifests that were stored in format 1.
 	Version string `json:"version,omitempty"`
 
-	extension
+	format2Fields
 	uids      map[Ref]types.UID // the UIDs that the objects had when they were applied
 	release   releaseState
 	secret    *v1.Secret
 	manifests []byte // compressed; during a removal they are kept for the delete hooks
 }
 
-// extension has the fields that format 2 added for the use of this package. Each may be absent.
-type extension struct {
+// format2Fields has the fields that format 2 added for the use of this package. Each may be absent.
+type format2Fields struct {
 	Format int `json:"format,omitempty"`
 	// UIDs is the stored form of Record.uids, in the order of Record.Objects.
 	UIDs []types.UID `json:"uids,omitempty"`
@@ -127,7 +127,7 @@ func decompress(compressed []byte, limit int64) ([]byte, error) {
 }
 
 func (r *Record) setManifests(compressed []byte) {
-	header, _ := decompress(compressed, maxHeader) // The applier reports manifests that cannot be read.
+	header, _ := decompress(compressed, maxHeaderBytes) // The applier reports manifests that cannot be read.
 	r.manifests, r.Version = compressed, VersionOf(header)
 }
 

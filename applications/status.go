@@ -48,7 +48,7 @@ func (t *ManifestWatcher) Status(ctx context.Context) ([]Status, error) {
 		return nil, err
 	}
 	t.mu.Lock()
-	broken, deferred := maps.Clone(t.broken), maps.Clone(t.deferred)
+	broken, deferred := maps.Clone(t.errorsByApplication), maps.Clone(t.deferredRemovalReasons)
 	t.mu.Unlock()
 	peers := t.Peers()
 	for name := range broken {
@@ -131,7 +131,7 @@ func (r *Record) status(peers map[string]string) Status {
 		s.State = Applying
 	}
 	if r.hookFailed() {
-		s.FailedHook = r.release.Operation.event()
+		s.FailedHook = r.release.Operation.hookEvent()
 	}
 	for id := range r.Holders {
 		if peers[id] != "" {

@@ -10,7 +10,7 @@ import (
 )
 
 func TestStatus_ReportsFailedJobs(t *testing.T) {
-	inCluster(t, func(c *testCluster) {
+	withTestCluster(t, func(c *testCluster) {
 		c.watcher.Jobs = c.kube.BatchV1()
 		c.install("shop.yaml", job("failed"), job("complete"), job("recreated"), job("deleted"))
 		jobs := c.kube.BatchV1().Jobs("default")

@@ -22,14 +22,14 @@ type directorySync struct {
 }
 
 func (s *directorySync) run(ctx context.Context) (err error) {
-	if s.broken == nil {
-		s.broken, s.deferred = map[string]string{}, map[string]string{}
+	if s.errorsByApplication == nil {
+		s.errorsByApplication, s.deferredRemovalReasons = map[string]string{}, map[string]string{}
 	}
 	if s.entries, err = s.scan(); err != nil { // A directory that cannot be read is not an empty one.
-		s.broken[s.Dir] = fmt.Sprintf("%v: no application changes until the user controld can read the directory", err)
+		s.errorsByApplication[s.Dir] = fmt.Sprintf("%v: no application changes until the user controld can read the directory", err)
 		return err
 	}
-	if s.expect != "" && fingerprint(s.entries, nil) != s.expect {
+	if s.expectedFingerprint != "" && fingerprint(s.entries, nil) != s.expectedFingerprint {
 		return errDirectoryChanged
 	}
 	if s.records, err = List(ctx, s.API); err != nil {
@@ -37,8 +37,8 @@ func (s *directorySync) run(ctx context.Context) (err error) {
 	}
 	s.ledger, s.peers = readLedger(s.Dir, s.ID, s.records), s.Peers()
 	covered := func(name, _ string) bool { return s.covers(name) || name == s.Dir }
-	maps.DeleteFunc(s.broken, covered)
-	maps.DeleteFunc(s.deferred, covered)
+	maps.DeleteFunc(s.errorsByApplication, covered)
+	maps.DeleteFunc(s.deferredRemovalReasons, covered)
 
 	changes := s.readChanges()
 	if err := s.checkUnchanged(); err != nil {
@@ -49,7 +49,7 @@ func (s *directorySync) run(ctx context.Context) (err error) {
 		err = s.storeRemovals(ctx)
 	}
 	if err := s.ledger.write(s.Dir); err != nil {
-		s.broken[s.Dir] = fmt.Sprintf("%v: removed files may go unnoticed until the user controld can write to the directory", err)
+		s.errorsByApplication[s.Dir] = fmt.Sprintf("%v: removed files may go unnoticed until the user controld can write to the directory", err)
 	}
 	return err
 }
@@ -68,8 +68,8 @@ func (s *directorySync) readChanges() map[string][]byte {
 		if err == nil {
 			err = e.checkReadable()
 		}
-		if err == nil && r != nil && e.stamp != "" && r.Holders[s.ID] == e.stamp {
-			s.ledger[name] = e.stamp
+		if err == nil && r != nil && e.fileMetadataHash != "" && r.Holders[s.ID] == e.fileMetadataHash {
+			s.ledger[name] = e.fileMetadataHash
 			continue
 		}
 		var manifests []byte
@@ -77,7 +77,7 @@ func (s *directorySync) readChanges() map[string][]byte {
 			manifests, err = e.read()
 		}
 		if err != nil {
-			s.broken[name] = err.Error()
+			s.errorsByApplication[name] = err.Error()
 			s.Log.Error("cannot read an application; it stays as it was", "application", name, "err", err)
 			continue
 		}
@@ -102,10 +102,10 @@ func (s *directorySync) checkUnchanged() error {
 // pruneBlocker returns why nothing may be pruned on account of this directory, or "". The objects may have moved to a
 // broken entry.
 func (s *directorySync) pruneBlocker() string {
-	if s.only != "" || len(s.broken) == 0 {
+	if s.onlyApplication != "" || len(s.errorsByApplication) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("nothing is pruned while %s on peer %s is broken", slices.Min(slices.Collect(maps.Keys(s.broken))), s.peers[s.ID])
+	return fmt.Sprintf("nothing is pruned while %s on peer %s is broken", slices.Min(slices.Collect(maps.Keys(s.errorsByApplication))), s.peers[s.ID])
 }
 
 func (s *directorySync) storeChanges(ctx context.Context, changes map[string][]byte) error {
@@ -130,17 +130,17 @@ func (s *directorySync) storeChanges(ctx context.Context, changes map[string][]b
 		}
 		if !s.isSuperseded(r, e) {
 			r.setManifests(changes[name])
-			r.Stamp, r.Modified, r.Hold, r.Problem, r.Waiting = e.stamp, e.modified, firstHold, "", ""
+			r.Stamp, r.Modified, r.Hold, r.Problem, r.Waiting = e.fileMetadataHash, e.modTimeNanos, firstHold, "", ""
 		}
-		maps.DeleteFunc(r.Holders, func(id, stamp string) bool { return stamp == e.stamp && s.peers[id] == "" })
-		r.Holders[s.ID] = e.stamp
+		maps.DeleteFunc(r.Holders, func(id, stamp string) bool { return stamp == e.fileMetadataHash && s.peers[id] == "" })
+		r.Holders[s.ID] = e.fileMetadataHash
 		if err := r.save(ctx, s.API); err != nil {
 			if errs = append(errs, err); !apierrors.IsConflict(err) {
-				s.broken[name] = err.Error()
+				s.errorsByApplication[name] = err.Error()
 			}
 			continue
 		}
-		s.ledger[name] = e.stamp
+		s.ledger[name] = e.fileMetadataHash
 	}
 	if len(errs) > 0 {
 		return errors.Join(errs...)
@@ -162,11 +162,11 @@ func (s *directorySync) isSuperseded(r *Record, e entry) bool {
 		return false
 	}
 	for id, stamp := range r.Holders {
-		if stamp == e.stamp && s.peers[id] == "" { // This peer stored it under an earlier ID.
+		if stamp == e.fileMetadataHash && s.peers[id] == "" { // This peer stored it under an earlier ID.
 			return true
 		}
 	}
-	return s.ledger[r.Name] == e.stamp && r.Holders[s.ID] != r.Stamp && r.Modified > e.modified
+	return s.ledger[r.Name] == e.fileMetadataHash && r.Holders[s.ID] != r.Stamp && r.Modified > e.modTimeNanos
 }
 
 func (s *directorySync) storeRemovals(ctx context.Context) error {
@@ -174,7 +174,7 @@ func (s *directorySync) storeRemovals(ctx context.Context) error {
 	blocker := s.pruneBlocker()
 	for name, r := range s.records {
 		_, present := s.entries[name]
-		explicit := name == s.remove
+		explicit := name == s.removeApplication
 		if present || !s.covers(name) || r.Holders[s.ID] == "" && !explicit {
 			continue
 		}
@@ -182,7 +182,7 @@ func (s *directorySync) storeRemovals(ctx context.Context) error {
 		// record came back with a snapshot.
 		removed := explicit || s.ledger[name] != ""
 		if removed && !explicit && blocker != "" {
-			s.deferred[name] = "its file is gone, but " + blocker
+			s.deferredRemovalReasons[name] = "its file is gone, but " + blocker
 			continue
 		}
 		delete(r.Holders, s.ID)
@@ -202,7 +202,7 @@ func (s *directorySync) storeRemovals(ctx context.Context) error {
 	}
 	maps.DeleteFunc(s.ledger, func(name, _ string) bool {
 		_, present := s.entries[name]
-		return s.covers(name) && !present && s.deferred[name] == ""
+		return s.covers(name) && !present && s.deferredRemovalReasons[name] == ""
 	})
 	return nil
 }

@@ -12,14 +12,14 @@ import (
 // writeTracker knows which files a process has written to and not yet closed. A copy that stalls between two documents
 // leaves a valid file, and the documents that are still missing would be pruned.
 type writeTracker struct {
-	fd    int
-	dirs  map[int]string // by inotify watch descriptor
-	files map[string]openFile
+	inotifyFD int
+	dirs      map[int]string // by inotify watch descriptor
+	files     map[string]openFile
 }
 
 type openFile struct {
-	opens   int
-	written bool
+	openCount int
+	written   bool
 }
 
 func newWriteTracker() (*writeTracker, error) {
@@ -27,14 +27,14 @@ func newWriteTracker() (*writeTracker, error) {
 	if err != nil {
 		return nil, os.NewSyscallError("inotify_init1", err)
 	}
-	return &writeTracker{fd: fd, dirs: map[int]string{}, files: map[string]openFile{}}, nil
+	return &writeTracker{inotifyFD: fd, dirs: map[int]string{}, files: map[string]openFile{}}, nil
 }
 
-func (w *writeTracker) close() { _ = unix.Close(w.fd) }
+func (w *writeTracker) close() { _ = unix.Close(w.inotifyFD) }
 
 // watch adds a directory, or does nothing if it is watched already or cannot be.
 func (w *writeTracker) watch(dir string) {
-	if wd, err := unix.InotifyAddWatch(w.fd, dir, unix.IN_OPEN|unix.IN_MODIFY|unix.IN_CLOSE|unix.IN_MOVE|unix.IN_DELETE); err == nil {
+	if wd, err := unix.InotifyAddWatch(w.inotifyFD, dir, unix.IN_OPEN|unix.IN_MODIFY|unix.IN_CLOSE|unix.IN_MOVE|unix.IN_DELETE); err == nil {
 		w.dirs[wd] = dir
 	}
 }
@@ -43,7 +43,7 @@ func (w *writeTracker) watch(dir string) {
 func (w *writeTracker) update() {
 	buffer := make([]byte, 16<<10)
 	for {
-		n, err := unix.Read(w.fd, buffer)
+		n, err := unix.Read(w.inotifyFD, buffer)
 		if err != nil || n <= 0 {
 			return
 		}
@@ -70,15 +70,15 @@ func (w *writeTracker) handle(wd int, mask uint32, name string) {
 	case mask&unix.IN_ISDIR != 0:
 		return
 	case mask&unix.IN_OPEN != 0:
-		file.opens++
+		file.openCount++
 	case mask&unix.IN_MODIFY != 0: // Setting the modification time causes this event too, without an open file.
-		file.written = file.opens > 0
+		file.written = file.openCount > 0
 	case mask&unix.IN_CLOSE_NOWRITE != 0:
-		file.opens--
+		file.openCount--
 	default: // The writer closed the file, or the name now belongs to another file or to none.
 		file = openFile{}
 	}
-	if w.files[path] = file; file.opens <= 0 {
+	if w.files[path] = file; file.openCount <= 0 {
 		delete(w.files, path)
 	}
 }

@@ -12,9 +12,9 @@ import (
 // attributes holds the labels and fields of a version, for selectors. They live as long as the version, so they are
 // packed: maps would take five times the memory.
 type attributes struct {
-	labels  unique.Handle[packedMap] // interned, because replicas have the same labels
-	fields  packedMap
-	trigger string // the value of the indexed field
+	labels            unique.Handle[packedMap] // interned, because replicas have the same labels
+	fields            packedMap
+	indexedFieldValue string // the value of the indexed field
 }
 
 // attributes returns the attributes of v. It decodes v if they are not cached or the last decoding failed.
@@ -31,8 +31,8 @@ func (r *Resource) attributes(v *version) (*attributes, error) {
 		return nil, fmt.Errorf("labels and fields of %s: %w", v.kv.Key, err)
 	}
 	a := &attributes{labels: unique.Make(pack(labels)), fields: pack(fields)}
-	if r.trigger != nil {
-		a.trigger = r.trigger(f.object)
+	if r.indexerFunc != nil {
+		a.indexedFieldValue = r.indexerFunc(f.object)
 	}
 	v.attributes.Store(a)
 	return a, nil
@@ -73,8 +73,8 @@ func pack(m map[string]string) packedMap {
 	return packedMap(b)
 }
 
-// cut returns the first string and the rest.
-func (p packedMap) cut() (string, packedMap) {
+// cutFirstString returns the first string and the rest.
+func (p packedMap) cutFirstString() (string, packedMap) {
 	n, i := 0, 0
 	for more := true; more; i++ {
 		n |= int(p[i]&0x7f) << (7 * i)
@@ -86,8 +86,8 @@ func (p packedMap) cut() (string, packedMap) {
 func (p packedMap) Lookup(key string) (string, bool) {
 	for p != "" {
 		var k, v string
-		k, p = p.cut()
-		if v, p = p.cut(); k == key {
+		k, p = p.cutFirstString()
+		if v, p = p.cutFirstString(); k == key {
 			return v, true
 		}
 	}

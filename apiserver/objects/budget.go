@@ -11,51 +11,51 @@ import (
 // because with eviction a list that is larger than the budget would never get a cache hit. A periodic sweep frees
 // unused entries.
 type Budget struct {
-	limit  int64
-	unused time.Duration
+	limitBytes  int64
+	idleTimeout time.Duration
 
 	mu             sync.Mutex
-	spent          atomic.Int64 // changed under mu
-	pinned         atomic.Int64 // the part of spent that no sweep frees; changed under mu
-	holders        map[*version]struct{}
+	usedBytes      atomic.Int64 // changed under mu
+	pinnedBytes    atomic.Int64 // the part of spent that no sweep frees; changed under mu
+	cachedVersions map[*version]struct{}
 	sweepScheduled bool // a sweep timer is running
 }
 
 // NewBudget returns a budget of limit bytes. An entry is freed after it has been idle for one to two times the duration
 // unused.
 func NewBudget(limit int64, unused time.Duration) *Budget {
-	return &Budget{limit: limit, unused: unused, holders: map[*version]struct{}{}}
+	return &Budget{limitBytes: limit, idleTimeout: unused, cachedVersions: map[*version]struct{}{}}
 }
 
 // Spent returns the size of the cached representations, in bytes.
-func (b *Budget) Spent() int64 { return b.spent.Load() }
+func (b *Budget) Spent() int64 { return b.usedBytes.Load() }
 
-// overhead is the size of a cache entry without its content, in bytes.
-const overhead = 256
+// cacheEntryOverhead is the size of a cache entry without its content, in bytes.
+const cacheEntryOverhead = 256
 
 // cache caches f, which takes size bytes, on v if the budget allows it.
 func (b *Budget) cache(v *version, f *representation, size int) {
-	cost := int64(size + overhead)
-	if f.owner == nil || b.Spent()+cost > b.limit { // lock-free fast path for the items of a list that exceeds the budget
+	cost := int64(size + cacheEntryOverhead)
+	if f.owner == nil || b.Spent()+cost > b.limitBytes { // lock-free fast path for the items of a list that exceeds the budget
 		return
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.Spent()+cost > b.limit || !v.addCached(f, cost, false) {
+	if b.Spent()+cost > b.limitBytes || !v.addCached(f, cost, false) {
 		return
 	}
-	b.spent.Add(cost)
-	b.holders[v] = struct{}{}
+	b.usedBytes.Add(cost)
+	b.cachedVersions[v] = struct{}{}
 	if !b.sweepScheduled {
 		b.sweepScheduled = true
-		time.AfterFunc(b.unused, b.sweep)
+		time.AfterFunc(b.idleTimeout, b.sweepIdleEntries)
 	}
 }
 
 // canPin reports whether size more bytes can be pinned. Pinned entries may use half of the budget.
 func (b *Budget) canPin(size int) bool {
-	cost := int64(size + overhead)
-	return b.pinned.Load()+cost <= b.limit/2 && b.Spent()+cost <= b.limit
+	cost := int64(size + cacheEntryOverhead)
+	return b.pinnedBytes.Load()+cost <= b.limitBytes/2 && b.Spent()+cost <= b.limitBytes
 }
 
 // pin is like cache, but f stays until the version is superseded, even if it is not used.
@@ -65,9 +65,9 @@ func (b *Budget) pin(v *version, f *representation, size int) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if cost := int64(size + overhead); b.canPin(size) && v.addCached(f, cost, true) {
-		b.spent.Add(cost)
-		b.pinned.Add(cost)
+	if cost := int64(size + cacheEntryOverhead); b.canPin(size) && v.addCached(f, cost, true) {
+		b.usedBytes.Add(cost)
+		b.pinnedBytes.Add(cost)
 	}
 }
 
@@ -78,8 +78,8 @@ func (v *version) addCached(f *representation, cost int64, pinned bool) bool {
 	if v.superseded || findByName(v.cached, f.name) != nil {
 		return false
 	}
-	cached := &representation{name: f.name, bytes: f.bytes, object: f.object, cost: cost, pinned: pinned}
-	cached.used.Store(true)
+	cached := &representation{name: f.name, bytes: f.bytes, object: f.object, chargedBytes: cost, pinned: pinned}
+	cached.usedSinceSweep.Store(true)
 	v.cached = append(v.cached, cached)
 	return true
 }
@@ -96,34 +96,34 @@ func (b *Budget) release(v *version) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, f := range cached {
-		b.spent.Add(-f.cost)
+		b.usedBytes.Add(-f.chargedBytes)
 		if f.pinned {
-			b.pinned.Add(-f.cost)
+			b.pinnedBytes.Add(-f.chargedBytes)
 		}
 	}
-	delete(b.holders, v)
+	delete(b.cachedVersions, v)
 }
 
-func (b *Budget) sweep() {
+func (b *Budget) sweepIdleEntries() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for v := range b.holders {
+	for v := range b.cachedVersions {
 		sweepAgain := false
 		v.mu.Lock()
 		v.cached = slices.DeleteFunc(v.cached, func(f *representation) bool {
-			if f.pinned || f.used.Swap(false) {
+			if f.pinned || f.usedSinceSweep.Swap(false) {
 				sweepAgain = sweepAgain || !f.pinned
 				return false
 			}
-			b.spent.Add(-f.cost)
+			b.usedBytes.Add(-f.chargedBytes)
 			return true
 		})
 		v.mu.Unlock()
 		if !sweepAgain {
-			delete(b.holders, v)
+			delete(b.cachedVersions, v)
 		}
 	}
-	if b.sweepScheduled = len(b.holders) > 0; b.sweepScheduled {
-		time.AfterFunc(b.unused, b.sweep)
+	if b.sweepScheduled = len(b.cachedVersions) > 0; b.sweepScheduled {
+		time.AfterFunc(b.idleTimeout, b.sweepIdleEntries)
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"k8s.io/apiserver/pkg/storage/value"
 )
 
-// decodedName is the name of the representation that holds the decoded object.
-const decodedName = "decoded"
+// decodedRepresentationName is the name of the representation that holds the decoded object.
+const decodedRepresentationName = "decoded"
 
 var errPanicked = errors.New("decoding or encoding the object panicked")
 
@@ -31,7 +31,7 @@ func (r *Resource) decode(v *version) (o runtime.Object, err error) {
 
 // decoded returns the representation with the decoded object, which is shared and must not be modified.
 func (r *Resource) decoded(v *version) (*representation, error) {
-	return v.representation(decodedName, func(f *representation) (err error) {
+	return v.representation(decodedRepresentationName, func(f *representation) (err error) {
 		if f.object, err = r.decode(v); err == nil && costlyToDecode(v.kv.Value, f.object) {
 			r.c.Budget.pin(v, f, decodedSize(v, f.object))
 		}
@@ -67,20 +67,20 @@ func decodedSize(v *version, o runtime.Object) int {
 // mutableCopy returns an object that the caller may modify.
 func (r *Resource) mutableCopy(v *version) (runtime.Object, error) {
 	v.mu.Lock()
-	f := findByName(v.cached, decodedName)
+	f := findByName(v.cached, decodedRepresentationName)
 	v.mu.Unlock()
 	if f != nil {
 		return f.object.DeepCopyObject(), nil
 	}
 	o, err := r.decode(v)
 	if size := decodedSize(v, o); err == nil && costlyToDecode(v.kv.Value, o) && r.c.Budget.canPin(size) {
-		r.c.Budget.pin(v, &representation{name: decodedName, object: o.DeepCopyObject()}, size)
+		r.c.Budget.pin(v, &representation{name: decodedRepresentationName, object: o.DeepCopyObject()}, size)
 	}
 	return o, err
 }
 
-// forEncoder returns a copy whose GroupVersionKind may be set, which is the only thing that an encoder changes.
-func (r *Resource) forEncoder(v *version) (runtime.Object, error) {
+// copyForEncoder returns a copy whose GroupVersionKind may be set, which is the only thing that an encoder changes.
+func (r *Resource) copyForEncoder(v *version) (runtime.Object, error) {
 	f, err := r.decoded(v)
 	if err != nil {
 		return nil, err

@@ -17,8 +17,8 @@ import (
 type eventObject struct {
 	r *Resource
 	v *version
-	// initial is true for the initial events of a watch, which the next client will request too.
-	initial bool
+	// isInitialEvent is true for the initial events of a watch, which the next client will request too.
+	isInitialEvent bool
 }
 
 var _ runtime.CacheableObject = (*eventObject)(nil)
@@ -47,7 +47,7 @@ func (e *eventObject) CacheEncode(id runtime.Identifier, encode func(runtime.Obj
 	if err != nil {
 		return err
 	}
-	if e.initial && (e.v.asStored.Load() == nil || !strings.Contains(name, protobufEncoderID)) {
+	if e.isInitialEvent && (e.v.verifiedAPIVersion.Load() == nil || !strings.Contains(name, protobufEncoderID)) {
 		e.r.c.Budget.cache(e.v, f, cap(f.bytes))
 	}
 	_, err = w.Write(f.bytes)
@@ -66,18 +66,18 @@ func (e *eventObject) encodeObject(encoder string, encode func(runtime.Object, i
 			return err
 		}
 	}
-	o, err := e.r.forEncoder(e.v)
+	o, err := e.r.copyForEncoder(e.v)
 	if err != nil {
 		return err
 	}
 	if !canSplice {
 		return encode(o, w)
 	}
-	equal := comparingWriter{w: w, rest: spliced}
+	equal := comparingWriter{w: w, remainingExpected: spliced}
 	if err := encode(o, &equal); err != nil {
 		return err
 	}
-	if !equal.differs && len(equal.rest) == 0 {
+	if !equal.differs && len(equal.remainingExpected) == 0 {
 		apiVersion := e.r.markVerified(e.v, &s)
 		if _, known := e.r.verifiedEncoders.Load(encoder); !known {
 			e.r.verifiedEncoders.Store(encoder, apiVersion)
@@ -88,14 +88,14 @@ func (e *eventObject) encodeObject(encoder string, encode func(runtime.Object, i
 
 // comparingWriter passes writes on to w and checks whether they equal the expected bytes.
 type comparingWriter struct {
-	w       io.Writer
-	rest    []byte
-	differs bool
+	w                 io.Writer
+	remainingExpected []byte
+	differs           bool
 }
 
 func (c *comparingWriter) Write(p []byte) (int, error) {
-	rest, equal := bytes.CutPrefix(c.rest, p)
-	c.rest, c.differs = rest, c.differs || !equal
+	rest, equal := bytes.CutPrefix(c.remainingExpected, p)
+	c.remainingExpected, c.differs = rest, c.differs || !equal
 	return c.w.Write(p)
 }
 

@@ -21,7 +21,7 @@ func (r *Resource) buildIndex() error {
 		return nil
 	}
 	r.index = map[string]map[*version]struct{}{}
-	for _, v := range r.current {
+	for _, v := range r.currentByKey {
 		if err := r.reindex(nil, v); err != nil {
 			r.index = nil
 			return err
@@ -33,14 +33,14 @@ func (r *Resource) buildIndex() error {
 // reindex replaces one version with another in the index. Either may be nil.
 func (r *Resource) reindex(before, after *version) error {
 	if before != nil {
-		removeFromSet(r.index, before.attributes.Load().trigger, before)
+		removeFromSet(r.index, before.attributes.Load().indexedFieldValue, before)
 	}
 	if after != nil {
 		a, err := r.attributes(after)
 		if err != nil {
 			return err
 		}
-		addToSet(r.index, a.trigger, after)
+		addToSet(r.index, a.indexedFieldValue, after)
 	}
 	return nil
 }
@@ -49,9 +49,9 @@ func (r *Resource) reindex(before, after *version) error {
 // that selects by the field ends with an error.
 func (r *Resource) dropIndex(err error) {
 	r.index = nil
-	for _, watchers := range r.byValue {
+	for _, watchers := range r.watchersByIndexValue {
 		for w := range watchers {
-			r.end(w, unreadable(err))
+			r.endWatch(w, undecodableChangeError(err))
 		}
 	}
 }

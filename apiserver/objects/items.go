@@ -22,7 +22,7 @@ func (l listItems) Len() int { return len(l.versions) }
 
 func (l listItems) Size(i int, format *splice.Format) (int, error) {
 	v := l.versions[i]
-	if storedAs(v, format) {
+	if isStoredInFormat(v, format) {
 		return int(v.size.Load()), nil
 	}
 	b, err := l.r.encodeItem(v, format)
@@ -31,7 +31,7 @@ func (l listItems) Size(i int, format *splice.Format) (int, error) {
 
 func (l listItems) Append(b []byte, i int, format *splice.Format) ([]byte, error) {
 	v := l.versions[i]
-	if storedAs(v, format) {
+	if isStoredInFormat(v, format) {
 		s, _ := splitStored(v.kv.Value) // cannot fail, because it succeeded before
 		return s.appendObject(b, v.rev), nil
 	}
@@ -39,15 +39,15 @@ func (l listItems) Append(b []byte, i int, format *splice.Format) ([]byte, error
 	return append(b, item...), err
 }
 
-// storedAs reports whether the stored bytes of v are known to be in the given format.
-func storedAs(v *version, format *splice.Format) bool {
+// isStoredInFormat reports whether the stored bytes of v are known to be in the given format.
+func isStoredInFormat(v *version, format *splice.Format) bool {
 	return format.MediaType == runtime.ContentTypeProtobuf && v.storedIn(format.APIVersion)
 }
 
 // encodeItem returns v encoded as a list item in the given format.
 func (r *Resource) encodeItem(v *version, format *splice.Format) ([]byte, error) {
 	f, err := v.representation(format.Name, func(f *representation) error {
-		o, err := r.versioned(v, format.Version)
+		o, err := r.itemForAPIVersion(v, format.Version)
 		if err != nil {
 			return err
 		}
@@ -64,14 +64,14 @@ func (r *Resource) encodeItem(v *version, format *splice.Format) ([]byte, error)
 	if err != nil {
 		return nil, err
 	}
-	if !storedAs(v, format) {
+	if !isStoredInFormat(v, format) {
 		r.c.Budget.cache(v, f, cap(f.bytes))
 	}
 	return f.bytes, nil
 }
 
-// versioned returns the value to marshal for a list item in an API version. It shares memory with the decoded object.
-func (r *Resource) versioned(v *version, gv schema.GroupVersion) (any, error) {
+// itemForAPIVersion returns the value to marshal for a list item in an API version. It shares memory with the decoded object.
+func (r *Resource) itemForAPIVersion(v *version, gv schema.GroupVersion) (any, error) {
 	if _, custom := r.example.(runtime.Unstructured); custom {
 		f, err := r.decoded(v) // no conversion: each version of a custom resource has its own storage
 		if err != nil {
@@ -79,7 +79,7 @@ func (r *Resource) versioned(v *version, gv schema.GroupVersion) (any, error) {
 		}
 		return f.object.(runtime.Unstructured).UnstructuredContent(), nil
 	}
-	o, err := r.forEncoder(v)
+	o, err := r.copyForEncoder(v)
 	if err != nil {
 		return nil, err
 	}

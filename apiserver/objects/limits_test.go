@@ -53,7 +53,7 @@ func TestWatch_SlowClientFallsBehindCompaction(t *testing.T) {
 	}
 }
 
-func TestWatch_PeerIsCutOff(t *testing.T) {
+func TestWatch_OnPartitionedPeer(t *testing.T) {
 	r := podRig(t)
 	watchable, cutOff := context.WithCancel(t.Context())
 	r.config.Watchable = func() context.Context { return watchable }
@@ -63,22 +63,22 @@ func TestWatch_PeerIsCutOff(t *testing.T) {
 	if _, err := pods.Watch(t.Context(), root, podListOptions("", "", from)); !apierrors.IsTooManyRequests(err) {
 		t.Fatalf("a new watch: got %v, want 429", err)
 	}
-	expect(t, w, ended)
+	expect(t, w, watchEndedMarker)
 	if err := pods.GetList(t.Context(), root, podListOptions("", "", from), &core.PodList{}); err != nil {
 		t.Errorf("a list that accepts old data: got %v, want it served", err)
 	}
 }
 
-func TestWatch_DefinitionChangedBeforeTheStorageWasBuilt(t *testing.T) {
+func TestWatch_CRDChangedBeforeStorageWasBuilt(t *testing.T) {
 	r := podRig(t)
 	r.config.Defined, r.config.StopsOnRedefinition = func() int64 { return 1 }, true
 	pods := r.newResource()
 	w := startWatch(t.Context(), t, pods, root, podListOptions("", "", r.store.Revision()))
 	pods.Stop()
-	expect(t, w, "ERROR 410", ended)
+	expect(t, w, "ERROR 410", watchEndedMarker)
 }
 
-func TestWatch_ResumesFromAListUnderTheOldDefinition(t *testing.T) {
+func TestWatch_ResumesFromListUnderOldCRD(t *testing.T) {
 	for name, c := range map[string]struct {
 		builtIn, compacted bool
 		want               string
@@ -89,11 +89,11 @@ func TestWatch_ResumesFromAListUnderTheOldDefinition(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := podRig(t)
-			defined := r.apply(putOutside)
+			defined := r.apply(putToOtherResource)
 			if !c.builtIn {
 				r.config.Defined = func() int64 { return defined }
 			}
-			listed := r.apply(putOutside) // the storage of the old definition still serves
+			listed := r.apply(putToOtherResource) // the storage of the old definition still serves
 			r.putPod("here", "late", "", nil)
 			if c.compacted {
 				r.compact(listed)
@@ -116,7 +116,7 @@ func TestBudget_CountsDecryptedObjects(t *testing.T) {
 	}
 	pods := r.newResource()
 	for range 2 {
-		r.codec.decoded.Store(0)
+		r.codec.decodeCalls.Store(0)
 		for i := range count {
 			if err := pods.Get(t.Context(), fmt.Sprint(root, "/here/", i), kstorage.GetOptions{ResourceVersion: "0"}, &core.Pod{}); err != nil {
 				t.Fatal(err)
@@ -124,7 +124,7 @@ func TestBudget_CountsDecryptedObjects(t *testing.T) {
 		}
 	}
 	// Each kept object is charged at least 256 bytes.
-	if kept, spent := count-r.codec.decoded.Load(), r.config.Budget.Spent(); kept == 0 || kept > limit/256 || spent > limit {
+	if kept, spent := count-r.codec.decodeCalls.Load(), r.config.Budget.Spent(); kept == 0 || kept > limit/256 || spent > limit {
 		t.Errorf("got %d objects kept for %d bytes, want some, within %d bytes", kept, spent, limit)
 	}
 	for i := range count {

@@ -11,11 +11,11 @@ import (
 
 // cacheMetrics holds a resource's series of upstream's watch cache metrics, so that existing dashboards work.
 type cacheMetrics struct {
-	name                 schema.GroupResource
-	received, dispatched base.CounterMetric
-	initial              base.CounterMetric
-	terminated, failed   lazyCounter
-	history              base.GaugeMetric
+	name                             schema.GroupResource
+	eventsReceived, eventsDispatched base.CounterMetric
+	initialEvents                    base.CounterMetric
+	terminatedWatchers, failed       lazyCounter
+	historySize                      base.GaugeMetric
 }
 
 // lazyCounter creates its series on the first increment.
@@ -30,9 +30,9 @@ func newCacheMetrics(name schema.GroupResource) cacheMetrics {
 	metrics.Register() // a series that is created before registration records nothing
 	g, r := name.Group, name.Resource
 	return cacheMetrics{
-		name: name, received: metrics.EventsReceivedCounter.WithLabelValues(g, r), dispatched: metrics.EventsCounter.WithLabelValues(g, r),
-		initial: metrics.InitCounter.WithLabelValues(g, r), history: metrics.WatchCacheCapacity.WithLabelValues(g, r),
-		terminated: lazyCounter{metrics.TerminatedWatchersCounter, name}, failed: lazyCounter{metrics.WatchCacheInitializationErrors, name},
+		name: name, eventsReceived: metrics.EventsReceivedCounter.WithLabelValues(g, r), eventsDispatched: metrics.EventsCounter.WithLabelValues(g, r),
+		initialEvents: metrics.InitCounter.WithLabelValues(g, r), historySize: metrics.WatchCacheCapacity.WithLabelValues(g, r),
+		terminatedWatchers: lazyCounter{metrics.TerminatedWatchersCounter, name}, failed: lazyCounter{metrics.WatchCacheInitializationErrors, name},
 	}
 }
 
@@ -43,9 +43,9 @@ func (m *cacheMetrics) recordLoad(took time.Duration, rev int64) {
 }
 
 func (m *cacheMetrics) recordEvents(events int, rev int64, history int) {
-	m.received.Add(float64(events))
-	m.dispatched.Add(float64(events))
-	m.history.Set(float64(history))
+	m.eventsReceived.Add(float64(events))
+	m.eventsDispatched.Add(float64(events))
+	m.historySize.Set(float64(history))
 	metrics.RecordResourceVersion(m.name, uint64(rev))
 	for range events {
 		etcdmetrics.RecordEtcdEvent(m.name)

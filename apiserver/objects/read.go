@@ -24,12 +24,12 @@ import (
 const (
 	// revisionTimeout is how long a read waits for a revision that this peer has not reached, as upstream does.
 	revisionTimeout = 3 * time.Second
-	// retrySeconds is the Retry-After value for clients.
-	retrySeconds = 1
+	// retryAfterSeconds is the Retry-After value for clients.
+	retryAfterSeconds = 1
 )
 
-// inProcess reports whether a request comes from the loopback client.
-func inProcess(ctx context.Context) bool {
+// isLoopbackRequest reports whether a request comes from the loopback client.
+func isLoopbackRequest(ctx context.Context) bool {
 	u, ok := request.UserFrom(ctx)
 	return ok && u.GetName() == user.APIServerUser
 }
@@ -37,10 +37,10 @@ func inProcess(ctx context.Context) bool {
 // checkLeader rejects a request while this peer has no leader and cannot know how stale its state is. In-process
 // clients are exempt, because they cannot use another peer.
 func (r *Resource) checkLeader(ctx context.Context) error {
-	if inProcess(ctx) || r.c.Led().Err() == nil {
+	if isLoopbackRequest(ctx) || r.c.Led().Err() == nil {
 		return nil
 	}
-	return apierrors.NewTooManyRequests("the store has had no leader for a while; see controld status", retrySeconds)
+	return apierrors.NewTooManyRequests("the store has had no leader for a while; see controld status", retryAfterSeconds)
 }
 
 // waitForVersion waits until the store has reached resourceVersion, or the cluster's latest revision if it is empty.
@@ -64,7 +64,7 @@ func (r *Resource) waitForRevision(ctx context.Context, rev uint64) error {
 		_ = r.c.Fresh(ctx) // afterwards every existing revision has arrived; on failure the client gets the error below
 	}
 	if have := uint64(r.c.Store.Revision()); have < rev {
-		return storage.NewTooLargeResourceVersionError(rev, have, retrySeconds)
+		return storage.NewTooLargeResourceVersionError(rev, have, retryAfterSeconds)
 	}
 	return nil
 }
@@ -73,8 +73,8 @@ func (r *Resource) waitForRevision(ctx context.Context, rev uint64) error {
 func (r *Resource) lookup(key string) (*version, int64, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	err := r.advance()
-	return r.current[key], r.rev, err
+	err := r.catchUpWithStore()
+	return r.currentByKey[key], r.rev, err
 }
 
 // Get serves requests with a resource version from memory, and passes the others to upstream's storage.
@@ -104,9 +104,9 @@ func (r *Resource) Get(ctx context.Context, key string, o storage.GetOptions, in
 	return r.Interface.Get(ctx, key, o, into)
 }
 
-// suggestion returns the object that a write may assume to be current, which saves a read index. If it is stale, the
+// cachedExistingObject returns the object that a write may assume to be current, which saves a read index. If it is stale, the
 // write detects the conflict.
-func (r *Resource) suggestion(key string) runtime.Object {
+func (r *Resource) cachedExistingObject(key string) runtime.Object {
 	full, err := r.storeKey(key, false)
 	if err != nil {
 		return nil
@@ -123,44 +123,44 @@ func (r *Resource) suggestion(key string) runtime.Object {
 }
 
 func (r *Resource) GuaranteedUpdate(ctx context.Context, key string, into runtime.Object, ignoreNotFound bool, pre *storage.Preconditions, update storage.UpdateFunc, _ runtime.Object) error {
-	return r.Interface.GuaranteedUpdate(ctx, key, into, ignoreNotFound, pre, update, r.suggestion(key))
+	return r.Interface.GuaranteedUpdate(ctx, key, into, ignoreNotFound, pre, update, r.cachedExistingObject(key))
 }
 
 func (r *Resource) Delete(ctx context.Context, key string, into runtime.Object, pre *storage.Preconditions, validate storage.ValidateObjectFunc, _ runtime.Object, o storage.DeleteOptions) error {
-	return r.Interface.Delete(ctx, key, into, pre, validate, r.suggestion(key), o)
+	return r.Interface.Delete(ctx, key, into, pre, validate, r.cachedExistingObject(key), o)
 }
 
 // keyRange selects the keys of a list, or of the initial state of a watch.
 type keyRange struct {
-	key       string // a key or prefix in the store
-	recursive bool
-	from      string // the key from a continue token, or empty
-	rev       int64  // 0: the newest
-	limit     int64  // 0: none
+	key         string // a key or prefix in the store
+	recursive   bool
+	continueKey string // the key from a continue token, or empty
+	rev         int64  // 0: the newest
+	limit       int64  // 0: none
 }
 
 // rangeResult holds the versions in a keyRange, sorted by key.
 type rangeResult struct {
-	versions []*version
-	count    int64 // includes the versions beyond the limit
-	rev      int64
-	index    string // the index that was used, if any
+	versions   []*version
+	totalCount int64 // includes the versions beyond the limit
+	rev        int64
+	usedIndex  string // the index that was used, if any
 }
 
 // find returns the versions in s that may match p. The caller still has to filter them.
 func (r *Resource) find(s keyRange, p *storage.SelectionPredicate) (rangeResult, error) {
-	if value, ok := r.indexValue(p); ok && s.recursive && s.rev == 0 && s.from == "" {
+	if value, ok := r.indexValue(p); ok && s.recursive && s.rev == 0 && s.continueKey == "" {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if err := r.advance(); err != nil {
+		if err := r.catchUpWithStore(); err != nil {
 			return rangeResult{}, err
 		}
 		all, err := r.lookupIndex(value, s.key)
-		return rangeResult{versions: all, count: int64(len(all)), rev: r.rev, index: storage.FieldIndex(r.indexField)}, err
+		return rangeResult{versions: all, totalCount: int64(len(all)), rev: r.rev, usedIndex: storage.FieldIndex(r.indexField)}, err
 	}
 	q := &pb.RangeRequest{Key: []byte(s.key), Revision: s.rev}
 	if s.recursive {
-		q.Key, q.RangeEnd = []byte(max(s.key, s.from)), []byte(clientv3.GetPrefixRangeEnd(s.key))
+		q.Key, q.RangeEnd = []byte(max(s.key, s.continueKey)), []byte(clientv3.GetPrefixRangeEnd(s.key))
 	}
 	if p.Empty() {
 		q.Limit = s.limit
@@ -169,17 +169,17 @@ func (r *Resource) find(s keyRange, p *storage.SelectionPredicate) (rangeResult,
 	if err != nil {
 		return rangeResult{}, err
 	}
-	f := rangeResult{versions: make([]*version, len(resp.Kvs)), count: resp.Count, rev: resp.Header.Revision}
+	f := rangeResult{versions: make([]*version, len(resp.Kvs)), totalCount: resp.Count, rev: resp.Header.Revision}
 	if s.rev != 0 {
 		f.rev = s.rev
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if err := r.advance(); err != nil {
+	if err := r.catchUpWithStore(); err != nil {
 		return rangeResult{}, err
 	}
 	for i, kv := range resp.Kvs {
-		if f.versions[i] = r.current[keyOf(kv)]; f.versions[i] == nil || f.versions[i].kv != kv {
+		if f.versions[i] = r.currentByKey[keyOf(kv)]; f.versions[i] == nil || f.versions[i].kv != kv {
 			f.versions[i] = r.historicalVersion(kv)
 		}
 	}
@@ -196,12 +196,12 @@ func (r *Resource) historicalVersion(kv *mvccpb.KeyValue) *version {
 	return v
 }
 
-// errDelegate passes a list to upstream's storage, which returns the proper errors for compacted revisions and
+// errDelegateToEtcd3 passes a list to upstream's storage, which returns the proper errors for compacted revisions and
 // unreadable objects.
-var errDelegate = errors.New("the list is delegated to the etcd3 storage")
+var errDelegateToEtcd3 = errors.New("the list is delegated to the etcd3 storage")
 
 func (r *Resource) GetList(ctx context.Context, key string, o storage.ListOptions, list runtime.Object) error {
-	if err := r.list(ctx, key, o, list); !errors.Is(err, errDelegate) {
+	if err := r.list(ctx, key, o, list); !errors.Is(err, errDelegateToEtcd3) {
 		return err
 	}
 	return r.Interface.GetList(ctx, key, o, list)
@@ -215,9 +215,9 @@ func (r *Resource) list(ctx context.Context, key string, o storage.ListOptions, 
 	}
 	f, err := r.find(s, p)
 	if err != nil {
-		return errDelegate
+		return errDelegateToEtcd3
 	}
-	fetched, more := len(f.versions), f.count > int64(len(f.versions))
+	fetched, more := len(f.versions), f.totalCount > int64(len(f.versions))
 	selected := f.versions[:0]
 	for i, v := range f.versions {
 		if v.attributes.Load() == nil && ctx.Err() != nil {
@@ -225,7 +225,7 @@ func (r *Resource) list(ctx context.Context, key string, o storage.ListOptions, 
 		}
 		ok, err := r.matches(p, v)
 		if err != nil {
-			return errDelegate
+			return errDelegateToEtcd3
 		}
 		if ok {
 			selected = append(selected, v)
@@ -239,15 +239,15 @@ func (r *Resource) list(ctx context.Context, key string, o storage.ListOptions, 
 	if more {
 		last = keyOf(selected[len(selected)-1].kv)
 	}
-	next, remaining, err := storage.PrepareContinueToken(last, r.base+key, f.rev, f.count, more, o)
+	next, remaining, err := storage.PrepareContinueToken(last, r.storePrefix+key, f.rev, f.totalCount, more, o)
 	if err != nil {
 		return err
 	}
-	r.metrics.recordList(f.index, fetched, len(selected), o.ResourceVersion == "" && s.rev == 0)
+	r.metrics.recordList(f.usedIndex, fetched, len(selected), o.ResourceVersion == "" && s.rev == 0)
 	if len(selected) > 0 && r.canEncodeItems() && splice.SetItems(ctx, r.c.Name, listItems{r, selected}) {
 		selected = nil
 	}
-	if err := r.fill(ctx, list, selected); err != nil {
+	if err := r.setListItems(ctx, list, selected); err != nil {
 		return err
 	}
 	p.SetShardInfoOnList(list)
@@ -260,17 +260,17 @@ func (r *Resource) prepareList(ctx context.Context, key string, o storage.ListOp
 		return s, err
 	}
 	s.recursive = o.Recursive
-	if s.rev, s.from, err = storage.ValidateListOptions(s.key, r.Versioner(), o); err != nil {
+	if s.rev, s.continueKey, err = storage.ValidateListOptions(s.key, r.Versioner(), o); err != nil {
 		return s, err
 	}
 	// As in upstream's watch cache, resourceVersion=0 ignores the limit.
-	if o.ResourceVersion != "0" || s.from != "" {
+	if o.ResourceVersion != "0" || s.continueKey != "" {
 		s.limit = max(o.Predicate.Limit, 0)
 	}
 	switch {
 	case s.rev != 0:
 		return s, r.waitForRevision(ctx, uint64(s.rev))
-	case s.from != "" || o.ResourceVersion == "":
+	case s.continueKey != "" || o.ResourceVersion == "":
 		return s, r.waitForVersion(ctx, "")
 	}
 	if err := r.checkLeader(ctx); err != nil {
@@ -279,9 +279,9 @@ func (r *Resource) prepareList(ctx context.Context, key string, o storage.ListOp
 	return s, r.waitForVersion(ctx, o.ResourceVersion)
 }
 
-// fill puts decoded objects into a list. As in upstream's watch cache, they are shallow copies that share memory with
+// setListItems puts decoded objects into a list. As in upstream's watch cache, they are shallow copies that share memory with
 // other readers.
-func (r *Resource) fill(ctx context.Context, list runtime.Object, versions []*version) error {
+func (r *Resource) setListItems(ctx context.Context, list runtime.Object, versions []*version) error {
 	p, err := meta.GetItemsPtr(list)
 	if err != nil {
 		return err
@@ -296,7 +296,7 @@ func (r *Resource) fill(ctx context.Context, list runtime.Object, versions []*ve
 			return storage.NewTimeoutError(keyOf(v.kv), "request did not complete within requested timeout")
 		}
 		if decoded[i], err = r.decoded(v); err != nil {
-			return errDelegate
+			return errDelegateToEtcd3
 		}
 		r.cacheDecoded(v, decoded[i])
 		items.Index(i).Set(reflect.ValueOf(decoded[i].object).Elem())

@@ -70,16 +70,16 @@ type Config struct {
 type Resource struct {
 	storage.Interface
 	c                  Config
-	base               string // prefix that turns a registry key into a store key
-	root               string // prefix of this resource's store keys, with a trailing slash
+	storePrefix        string // prefix that turns a registry key into a store key
+	resourceKeyPrefix  string // prefix of this resource's store keys, with a trailing slash
 	indexField         string // empty if there is no index
-	trigger            storage.IndexerFunc
+	indexerFunc        storage.IndexerFunc
 	initialCRDRevision int64 // the CRD's revision when New was called
-	// oldestResumable is the oldest revision from which a watch may resume under the current CRD.
-	oldestResumable int64
-	metrics         cacheMetrics
-	example         runtime.Object
-	scheme          *runtime.Scheme // the scheme that knows the resource's type, or nil
+	// oldestResumableRev is the oldest revision from which a watch may resume under the current CRD.
+	oldestResumableRev int64
+	metrics            cacheMetrics
+	example            runtime.Object
+	scheme             *runtime.Scheme // the scheme that knows the resource's type, or nil
 	// verifiedEncoders maps the identifier of each encoder whose output matched the stored bytes to its API version.
 	verifiedEncoders sync.Map
 	// apiVersions interns the API version strings that versions point to.
@@ -90,19 +90,19 @@ type Resource struct {
 	ready *store.ReadyList
 	done  chan struct{}
 
-	mu       sync.Mutex
-	source   *store.Watcher // nil if the fields below have to be loaded
-	restores uint64         // the store's restore count at the last load
-	rev      int64          // the last revision that was applied here
-	current  map[string]*version
-	size     int64 // total size of the current values, in bytes
-	history  []*change
-	oldest   int64 // history has all changes after this revision
+	mu              sync.Mutex
+	source          *store.Watcher // nil if the fields below have to be loaded
+	restoreCount    uint64         // the store's restore count at the last load
+	rev             int64          // the last revision that was applied here
+	currentByKey    map[string]*version
+	totalValueBytes int64 // total size of the current values, in bytes
+	history         []*change
+	historyStartRev int64 // history has all changes after this revision
 	// index holds the current versions by the value of indexField. It is nil until a client selects by that field,
 	// because maintaining it decodes every write.
 	index map[string]map[*version]struct{}
-	// byKey holds the watchers of a key or prefix, and byValue the watchers of one value of indexField.
-	byKey, byValue map[string]map[*watcher]struct{}
+	// watchersByKey holds the watchers of a key or prefix, and registeredByIndexValue the watchers of one value of indexField.
+	watchersByKey, watchersByIndexValue map[string]map[*watcher]struct{}
 }
 
 // change is one write. after is nil for a deletion, before is nil for a creation, and both are nil for a bookmark.
@@ -131,20 +131,20 @@ func New(c Config) (*Resource, error) {
 		return nil, fmt.Errorf("%s has %d watch trigger fields, but only one is supported", c.Name, len(c.Triggers))
 	}
 	r := &Resource{
-		Interface: c.Storage, c: c, base: strings.TrimSuffix(path.Join("/", c.Prefix), "/"), metrics: newCacheMetrics(c.Name),
+		Interface: c.Storage, c: c, storePrefix: strings.TrimSuffix(path.Join("/", c.Prefix), "/"), metrics: newCacheMetrics(c.Name),
 		example: c.New(), ready: store.NewReadyList(), done: make(chan struct{}),
-		byKey: map[string]map[*watcher]struct{}{}, byValue: map[string]map[*watcher]struct{}{},
+		watchersByKey: map[string]map[*watcher]struct{}{}, watchersByIndexValue: map[string]map[*watcher]struct{}{},
 	}
 	r.initialCRDRevision = r.crdRevision()
 	// The previous definition is served for a moment after a change, on any peer, so a client can hold objects of that
 	// definition at a later revision. Like upstream's watch cache, refuse every revision from before this storage was built.
 	// That is unnecessary once the change has been compacted, and would only make clients list again after each failover.
-	if r.oldestResumable = r.initialCRDRevision; r.initialCRDRevision > c.Store.CompactRevision() && r.initialCRDRevision > 0 {
-		r.oldestResumable = max(r.initialCRDRevision, c.Store.Revision())
+	if r.oldestResumableRev = r.initialCRDRevision; r.initialCRDRevision > c.Store.CompactRevision() && r.initialCRDRevision > 0 {
+		r.oldestResumableRev = max(r.initialCRDRevision, c.Store.Revision())
 	}
-	r.root = r.base + strings.TrimSuffix(c.ResourcePrefix, "/") + "/"
+	r.resourceKeyPrefix = r.storePrefix + strings.TrimSuffix(c.ResourcePrefix, "/") + "/"
 	for field, trigger := range c.Triggers {
-		r.indexField, r.trigger = field, trigger
+		r.indexField, r.indexerFunc = field, trigger
 	}
 	for _, s := range c.Schemes {
 		if _, _, err := s.ObjectKinds(r.example); err == nil && r.scheme == nil {
@@ -152,7 +152,7 @@ func New(c Config) (*Resource, error) {
 		}
 	}
 	r.ctx, r.stop = context.WithCancel(context.Background())
-	go r.follow()
+	go r.dispatchLoop()
 	return r, nil
 }
 
@@ -165,17 +165,17 @@ func (r *Resource) Stop() {
 // storeKey converts a registry key to a store key.
 func (r *Resource) storeKey(key string, recursive bool) (string, error) {
 	key, err := storage.PrepareKey(r.c.ResourcePrefix, key, recursive)
-	return r.base + key, err
+	return r.storePrefix + key, err
 }
 
-// follow dispatches changes to the watchers as the store applies them.
-func (r *Resource) follow() {
+// dispatchLoop dispatches changes to the watchers as the store applies them.
+func (r *Resource) dispatchLoop() {
 	defer close(r.done)
 	var spare []*store.Watcher
 	for {
 		spare = r.ready.Take(spare)
 		r.mu.Lock()
-		err := r.advance()
+		err := r.catchUpWithStore()
 		r.mu.Unlock()
 		var retry <-chan time.Time
 		if err != nil && !errors.Is(err, errStopped) {
@@ -192,15 +192,15 @@ func (r *Resource) follow() {
 			// Upstream keeps serving an old CRD for a while, so clients may hold revisions from after the change. Make
 			// them relist.
 			if now := r.crdRevision(); now > r.initialCRDRevision || now > 0 && r.c.StopsOnRedefinition {
-				r.endAll(expired(r.initialCRDRevision, now))
+				r.endAllWatches(revisionExpiredError(r.initialCRDRevision, now))
 			}
-			r.endAll(nil)
+			r.endAllWatches(nil)
 			return
 		}
 	}
 }
 
-func (r *Resource) watchable() context.Context {
+func (r *Resource) watchContext() context.Context {
 	if r.c.Watchable == nil {
 		return context.Background()
 	}
@@ -216,30 +216,30 @@ func (r *Resource) crdRevision() int64 {
 
 var errStopped = errors.New("the resource is no longer served")
 
-// advance catches up with the writes that the store has applied. The caller holds mu.
-func (r *Resource) advance() error {
+// catchUpWithStore catches up with the writes that the store has applied. The caller holds mu.
+func (r *Resource) catchUpWithStore() error {
 	if r.ctx.Err() != nil {
 		return errStopped
 	}
 	for {
 		// After a snapshot restore, the old versions would keep a second copy of the data alive, so reload.
-		if r.source == nil || r.restores != r.c.Store.Restores() {
+		if r.source == nil || r.restoreCount != r.c.Store.Restores() {
 			if err := r.load(); err != nil {
 				r.metrics.failed.Inc()
-				r.endAll(nil)
+				r.endAllWatches(nil)
 				return err
 			}
 		}
-		if err := r.drain(true); err == nil {
-			r.trim()
+		if err := r.applyPendingChanges(true); err == nil {
+			r.trimCompactedHistory()
 			return nil
 		}
 		r.unload()
 	}
 }
 
-// drain applies the source's pending changes. If notify is true, it also dispatches them to the watchers.
-func (r *Resource) drain(notify bool) error {
+// applyPendingChanges applies the source's pending changes. If notify is true, it also dispatches them to the watchers.
+func (r *Resource) applyPendingChanges(notify bool) error {
 	until := r.c.Store.Revision() // a fixed target, so that continuous writes cannot block a reader
 	for r.rev < until {
 		batch, err := r.source.NextUntil(until)
@@ -263,10 +263,10 @@ func (r *Resource) unload() {
 	if r.source != nil {
 		r.source.Close()
 	}
-	for _, v := range r.current {
+	for _, v := range r.currentByKey {
 		r.c.Budget.release(v)
 	}
-	r.source, r.current, r.size, r.history, r.index = nil, nil, 0, nil, nil
+	r.source, r.currentByKey, r.totalValueBytes, r.history, r.index = nil, nil, 0, nil, nil
 }
 
 // load reads the resource from the store's oldest revision on, so that any watch from another peer can resume here.
@@ -274,33 +274,33 @@ func (r *Resource) load() error {
 	began, dispatched := time.Now(), r.rev
 	for {
 		r.unload()
-		r.restores, r.oldest = r.c.Store.Restores(), max(r.c.Store.CompactRevision(), 1)
-		key, end := []byte(r.root), []byte(clientv3.GetPrefixRangeEnd(r.root))
-		all, err := r.c.Store.Range(&pb.RangeRequest{Key: key, RangeEnd: end, Revision: r.oldest})
-		if err != nil && (r.oldest < r.c.Store.CompactRevision() || r.restores != r.c.Store.Restores()) {
+		r.restoreCount, r.historyStartRev = r.c.Store.Restores(), max(r.c.Store.CompactRevision(), 1)
+		key, end := []byte(r.resourceKeyPrefix), []byte(clientv3.GetPrefixRangeEnd(r.resourceKeyPrefix))
+		all, err := r.c.Store.Range(&pb.RangeRequest{Key: key, RangeEnd: end, Revision: r.historyStartRev})
+		if err != nil && (r.historyStartRev < r.c.Store.CompactRevision() || r.restoreCount != r.c.Store.Restores()) {
 			continue
 		}
 		if err != nil {
-			return fmt.Errorf("read %s: %w", r.root, err)
+			return fmt.Errorf("read %s: %w", r.resourceKeyPrefix, err)
 		}
-		r.rev, r.current = r.oldest, make(map[string]*version, len(all.Kvs))
+		r.rev, r.currentByKey = r.historyStartRev, make(map[string]*version, len(all.Kvs))
 		for _, kv := range all.Kvs {
-			r.current[keyOf(kv)] = newVersion(kv)
-			r.size += int64(len(kv.Value))
+			r.currentByKey[keyOf(kv)] = newVersion(kv)
+			r.totalValueBytes += int64(len(kv.Value))
 		}
-		if r.source, err = r.c.Store.Watch(store.WatchOptions{Key: key, RangeEnd: end, StartRevision: r.oldest + 1, Ready: r.ready}); err != nil {
-			return fmt.Errorf("watch %s: %w", r.root, err)
+		if r.source, err = r.c.Store.Watch(store.WatchOptions{Key: key, RangeEnd: end, StartRevision: r.historyStartRev + 1, Ready: r.ready}); err != nil {
+			return fmt.Errorf("watch %s: %w", r.resourceKeyPrefix, err)
 		}
-		if r.drain(false) == nil {
+		if r.applyPendingChanges(false) == nil {
 			break
 		}
 	}
 	r.metrics.recordLoad(time.Since(began), r.rev)
-	if dispatched < r.oldest || dispatched > r.rev {
-		r.endAll(expired(dispatched, r.oldest))
+	if dispatched < r.historyStartRev || dispatched > r.rev {
+		r.endAllWatches(revisionExpiredError(dispatched, r.historyStartRev))
 		return nil
 	}
-	if len(r.byValue) > 0 {
+	if len(r.watchersByIndexValue) > 0 {
 		if err := r.buildIndex(); err != nil {
 			r.dropIndex(err)
 		}
@@ -314,16 +314,16 @@ func (r *Resource) load() error {
 // apply applies a store event and appends it to the history.
 func (r *Resource) apply(e *mvccpb.Event) *change {
 	key := keyOf(e.Kv)
-	c := &change{rev: e.Kv.ModRevision, before: r.current[key]}
+	c := &change{rev: e.Kv.ModRevision, before: r.currentByKey[key]}
 	if c.before != nil {
-		delete(r.current, key) // the map key also points into the old version's bytes
-		r.size -= int64(len(c.before.kv.Value))
+		delete(r.currentByKey, key) // the map key also points into the old version's bytes
+		r.totalValueBytes -= int64(len(c.before.kv.Value))
 		r.c.Budget.release(c.before)
 	}
 	if e.Type == mvccpb.Event_PUT {
 		c.after = newVersion(e.Kv)
-		r.current[key] = c.after
-		r.size += int64(len(e.Kv.Value))
+		r.currentByKey[key] = c.after
+		r.totalValueBytes += int64(len(e.Kv.Value))
 	} else if c.before == nil {
 		return nil
 	}
@@ -342,14 +342,14 @@ func (r *Resource) changesSince(rev int64) []*change {
 	return r.history[sort.Search(n, func(i int) bool { return r.history[i].rev > rev }):n:n]
 }
 
-// trim drops the history that the store has compacted.
-func (r *Resource) trim() {
+// trimCompactedHistory drops the history that the store has compacted.
+func (r *Resource) trimCompactedHistory() {
 	compacted := r.c.Store.CompactRevision()
 	if len(r.history) == 0 || r.history[0].rev > compacted {
 		return
 	}
 	rest := r.changesSince(compacted)
-	r.oldest = r.history[len(r.history)-len(rest)-1].rev
+	r.historyStartRev = r.history[len(r.history)-len(rest)-1].rev
 	r.history = append([]*change(nil), rest...)
 }
 
@@ -358,9 +358,9 @@ func (r *Resource) trim() {
 func (r *Resource) Stats(context.Context) (storage.Stats, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if err := r.advance(); err != nil {
+	if err := r.catchUpWithStore(); err != nil {
 		return storage.Stats{}, err
 	}
-	n := int64(len(r.current))
-	return storage.Stats{ObjectCount: n, EstimatedAverageObjectSizeBytes: r.size / max(n, 1)}, nil
+	n := int64(len(r.currentByKey))
+	return storage.Stats{ObjectCount: n, EstimatedAverageObjectSizeBytes: r.totalValueBytes / max(n, 1)}, nil
 }

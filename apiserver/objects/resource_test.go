@@ -35,8 +35,8 @@ func TestResource_DoesNotDecodeUnreadObjects(t *testing.T) {
 	for i := range 20 {
 		r.putPod("other", fmt.Sprint(i), "", nil)
 	}
-	if s := must(pods.Stats(t.Context())); s.ObjectCount != 20 || s.EstimatedAverageObjectSizeBytes == 0 || r.codec.decoded.Load() != 0 {
-		t.Errorf("%+v, and %d objects were decoded; want 20 objects with a size, and none", s, r.codec.decoded.Load())
+	if s := must(pods.Stats(t.Context())); s.ObjectCount != 20 || s.EstimatedAverageObjectSizeBytes == 0 || r.codec.decodeCalls.Load() != 0 {
+		t.Errorf("%+v, and %d objects were decoded; want 20 objects with a size, and none", s, r.codec.decodeCalls.Load())
 	}
 	expect(t, w, fmt.Sprint("ADDED one ", r.putPod("watched", "one", "", nil)))
 }
@@ -50,12 +50,12 @@ func TestList_RepeatedListDecodesNothing(t *testing.T) {
 				r.putPod("here", fmt.Sprint(i), "", map[string]string{"app": "a"})
 			}
 			f := podEndpoint(r)
-			first := f.get(t.Context(), query, events, accepting(mediaType))
+			first := f.get(t.Context(), query, events, acceptHeader(mediaType))
 			goruntime.GC()
-			r.codec.decoded.Store(0)
-			again := f.get(t.Context(), query, events, accepting(mediaType))
-			if first.Code != http.StatusOK || !bytes.Equal(first.Body.Bytes(), again.Body.Bytes()) || r.codec.decoded.Load() != 0 {
-				t.Errorf("?%s as %s: got status %d and %d objects decoded again, want 200, the same body and none", query, mediaType, first.Code, r.codec.decoded.Load())
+			r.codec.decodeCalls.Store(0)
+			again := f.get(t.Context(), query, events, acceptHeader(mediaType))
+			if first.Code != http.StatusOK || !bytes.Equal(first.Body.Bytes(), again.Body.Bytes()) || r.codec.decodeCalls.Load() != 0 {
+				t.Errorf("?%s as %s: got status %d and %d objects decoded again, want 200, the same body and none", query, mediaType, first.Code, r.codec.decodeCalls.Load())
 			}
 			if spent := r.config.Budget.Spent(); spent > 0 != kept {
 				t.Errorf("?%s as %s: got %d cached bytes, want cached = %t", query, mediaType, spent, kept)
@@ -105,13 +105,13 @@ func TestWatch_ResumesOnNewlyStartedPeer(t *testing.T) {
 	r.compact(seen)
 	pods := r.newResource()
 	expect(t, startWatch(t.Context(), t, pods, root, podListOptions("", "spec.nodeName=1", seen)), fmt.Sprint("DELETED a ", moved), fmt.Sprint("DELETED b ", removed))
-	expect(t, startWatch(t.Context(), t, pods, root, podListOptions("", "", old)), "ERROR 410", ended)
+	expect(t, startWatch(t.Context(), t, pods, root, podListOptions("", "", old)), "ERROR 410", watchEndedMarker)
 
 	// Compacting the writes of other resources does not expire watches of this one.
-	r.compact(r.apply(putOutside))
+	r.compact(r.apply(putToOtherResource))
 	w := startWatch(t.Context(), t, pods, root, podListOptions("", "", r.store.Revision()-1))
 	expect(t, w, fmt.Sprint("ADDED c ", r.putPod("here", "c", "", nil)))
-	expect(t, startWatch(t.Context(), t, pods, root, podListOptions("", "", moved)), "ERROR 410", ended)
+	expect(t, startWatch(t.Context(), t, pods, root, podListOptions("", "", moved)), "ERROR 410", watchEndedMarker)
 }
 
 // Watches survive when a lagging peer restores a snapshot, unless events are missing from it.
@@ -137,8 +137,8 @@ func TestWatch_SurvivesSnapshotRestore(t *testing.T) {
 	leader.putPod("here", "b", "1", nil)
 	leader.compact(leader.putPod("here", "c", "1", nil))
 	restore()
-	expect(t, all, "ERROR 410", ended)
-	expect(t, ofNode, "ERROR 410", ended)
+	expect(t, all, "ERROR 410", watchEndedMarker)
+	expect(t, ofNode, "ERROR 410", watchEndedMarker)
 	var list core.PodList
 	if err := pods.GetList(t.Context(), root, podListOptions("", "spec.nodeName=1", 0), &list); err != nil || len(list.Items) != 2 {
 		t.Errorf("%d pods are on the node, want 2: %v", len(list.Items), err)
@@ -152,10 +152,10 @@ func TestUndecodableObject_IsNeverOmitted(t *testing.T) {
 	pods := r.newResource()
 	all, ofNode := startWatch(t.Context(), t, pods, root, podListOptions("", "", from)), startWatch(t.Context(), t, pods, root, podListOptions("", "spec.nodeName=1", from))
 	r.put("there/broken", []byte("no pod"))
-	expect(t, all, "ERROR 410", ended)
-	expect(t, ofNode, "ERROR 410", ended)
+	expect(t, all, "ERROR 410", watchEndedMarker)
+	expect(t, ofNode, "ERROR 410", watchEndedMarker)
 	// A 410 here would make an informer retry immediately.
-	expect(t, startWatch(t.Context(), t, pods, root+"/there", podListOptions("", "", 0)), "ERROR 500", ended)
+	expect(t, startWatch(t.Context(), t, pods, root+"/there", podListOptions("", "", 0)), "ERROR 500", watchEndedMarker)
 	list := func(key, field string) error {
 		return pods.GetList(t.Context(), key, podListOptions("", field, 0), &core.PodList{})
 	}
@@ -175,12 +175,12 @@ func TestUndecodableObject_PreviouslyReadable(t *testing.T) {
 	from := r.putPod("here", "a", "", nil)
 	f := podEndpoint(r)
 	expect(t, startWatch(t.Context(), t, f.storage, root, podListOptions("", "", 0)), fmt.Sprint("ADDED a ", from))
-	r.codec.broken.Store(true)
+	r.codec.failDecode.Store(true)
 	goruntime.GC()
 	f.get(t.Context(), "resourceVersion=0", 1, nil)
-	expect(t, startWatch(t.Context(), t, f.storage, root, podListOptions("", "", 0)), "ERROR 500", ended)
+	expect(t, startWatch(t.Context(), t, f.storage, root, podListOptions("", "", 0)), "ERROR 500", watchEndedMarker)
 	r.remove("here/a")
-	expect(t, startWatch(t.Context(), t, f.storage, root, podListOptions("", "", from)), "ERROR 410", ended)
+	expect(t, startWatch(t.Context(), t, f.storage, root, podListOptions("", "", from)), "ERROR 410", watchEndedMarker)
 }
 
 // An encrypted object stays readable without its key until the peer restarts, which gives an operator time to restore
@@ -195,7 +195,7 @@ func TestEncryptedObject_ReadableAfterKeyLoss(t *testing.T) {
 		if err := pods.Get(t.Context(), root+"/here/a", kstorage.GetOptions{ResourceVersion: "0"}, &core.Pod{}); err != nil {
 			t.Fatal(err)
 		}
-		r.codec.broken.Store(true)
+		r.codec.failDecode.Store(true)
 		goruntime.GC()
 	}
 	if err := pods.GetList(t.Context(), root, podListOptions("", "", 0), &core.PodList{}); err != nil {
@@ -212,7 +212,7 @@ func TestNoLeader_RejectsOnlyExternalClients(t *testing.T) {
 	inside := startWatch(request.WithUser(t.Context(), &user.DefaultInfo{Name: user.APIServerUser}), t, pods, root, podListOptions("", "", from))
 	outside := startWatch(t.Context(), t, pods, root, podListOptions("", "", from))
 	loseLeader()
-	expect(t, outside, ended)
+	expect(t, outside, watchEndedMarker)
 	if _, err := pods.Watch(t.Context(), root, podListOptions("", "", from)); !apierrors.IsTooManyRequests(err) {
 		t.Errorf("new watch: got %v, want TooManyRequests", err)
 	}
@@ -244,7 +244,7 @@ func TestWatch_BookmarksAndStallTimeouts(t *testing.T) {
 		}
 		time.Sleep(39 * time.Second)
 		expect(t, quiet, fmt.Sprint("BOOKMARK  ", r.store.Revision()))
-		expect(t, quiet, fmt.Sprint("BOOKMARK  ", r.apply(putOutside)), ended) // just before the deadline
+		expect(t, quiet, fmt.Sprint("BOOKMARK  ", r.apply(putToOtherResource)), watchEndedMarker) // just before the deadline
 
 		// A watch that is closed for not reading has delivered a prefix without gaps, so the client can resume.
 		n := int64(0)
@@ -259,12 +259,12 @@ func TestWatch_BookmarksAndStallTimeouts(t *testing.T) {
 		for n = 50; len(slow.ResultChan()) > 0; n++ {
 			expect(t, slow, fmt.Sprintf("ADDED %02d %d", n, n+2))
 		}
-		expect(t, slow, ended)
+		expect(t, slow, watchEndedMarker)
 	})
 }
 
 func TestWatch_ExpiresWhenCRDChanges(t *testing.T) {
-	for then, want := range map[int64][]string{1: {ended}, 0: {ended}, 2: {"ERROR 410", ended}} {
+	for then, want := range map[int64][]string{1: {watchEndedMarker}, 0: {watchEndedMarker}, 2: {"ERROR 410", watchEndedMarker}} {
 		r := podRig(t)
 		var defined atomic.Int64
 		defined.Store(1)

@@ -37,22 +37,22 @@ const root = "/things"
 
 // rig is a store, with upstream's etcd3 storage for one resource on top of it.
 type rig struct {
-	t      *testing.T
-	store  *store.Store
-	config objects.Config
-	codec  *countingCodec
-	list   func() runtime.Object
+	t       *testing.T
+	store   *store.Store
+	config  objects.Config
+	codec   *countingCodec
+	newList func() runtime.Object
 }
 
 // countingCodec counts Decode calls, and fails them while broken is set.
 type countingCodec struct {
 	runtime.Codec
-	decoded atomic.Int64
-	broken  atomic.Bool
+	decodeCalls atomic.Int64
+	failDecode  atomic.Bool
 }
 
 func (c *countingCodec) Decode(data []byte, kind *schema.GroupVersionKind, into runtime.Object) (runtime.Object, *schema.GroupVersionKind, error) {
-	if c.decoded.Add(1); c.broken.Load() {
+	if c.decodeCalls.Add(1); c.failDecode.Load() {
 		return nil, nil, errors.New("it is broken")
 	}
 	return c.Codec.Decode(data, kind, into)
@@ -73,10 +73,10 @@ func newRig(t *testing.T, scheme *runtime.Scheme, codecs runtime.NegotiatedSeria
 	inner := schema.GroupVersion{Group: kind.Group, Version: runtime.APIVersionInternal}
 	info, _ := runtime.SerializerInfoForMediaType(codecs.SupportedMediaTypes(), runtime.ContentTypeProtobuf)
 	codec := runtime.NewCodec(codecs.EncoderForVersion(info.Serializer, kind.GroupVersion()), codecs.DecoderToVersion(info.Serializer, inner))
-	r := &rig{t: t, store: s, codec: &countingCodec{Codec: codec}, list: func() runtime.Object { return must(scheme.New(inner.WithKind(kind.Kind + "List"))) }}
+	r := &rig{t: t, store: s, codec: &countingCodec{Codec: codec}, newList: func() runtime.Object { return must(scheme.New(inner.WithKind(kind.Kind + "List"))) }}
 	one := func() runtime.Object { return must(scheme.New(inner.WithKind(kind.Kind))) }
 	name := schema.GroupResource{Group: kind.Group, Resource: "things"}
-	raw, destroy, err := b.Storage(&storagebackend.ConfigForResource{Config: storagebackend.Config{Codec: codec, Prefix: "/registry"}, GroupResource: name}, one, r.list, root)
+	raw, destroy, err := b.Storage(&storagebackend.ConfigForResource{Config: storagebackend.Config{Codec: codec, Prefix: "/registry"}, GroupResource: name}, one, r.newList, root)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -101,13 +101,13 @@ func (r *rig) newResource() *objects.Resource {
 	return resource
 }
 
-// upstream starts upstream's watch cache as the reference implementation.
-func (r *rig) upstream() kstorage.Interface {
+// startUpstreamCacher starts upstream's watch cache as the reference implementation.
+func (r *rig) startUpstreamCacher() kstorage.Interface {
 	c := r.config
 	watchCache := must(cacher.NewCacherFromConfig(cacher.Config{
 		Storage: c.Storage, Versioner: kstorage.APIObjectVersioner{}, GroupResource: c.Name, EventsHistoryWindow: cacher.DefaultEventFreshDuration,
 		ResourcePrefix: root, KeyFunc: func(o runtime.Object) (string, error) { return kstorage.NamespaceKeyFunc(root+"/", o) },
-		GetAttrsFunc: c.Attrs, IndexerFuncs: c.Triggers, NewFunc: c.New, NewListFunc: r.list, Codec: r.codec.Codec,
+		GetAttrsFunc: c.Attrs, IndexerFuncs: c.Triggers, NewFunc: c.New, NewListFunc: r.newList, Codec: r.codec.Codec,
 	}))
 	delegator := cacher.NewCacheDelegator(watchCache, c.Storage)
 	r.t.Cleanup(func() { delegator.Stop(); watchCache.Stop() })
@@ -142,8 +142,8 @@ func (r *rig) remove(name string) int64 {
 	return r.apply(&pb.InternalRaftRequest{DeleteRange: &pb.DeleteRangeRequest{Key: []byte("/registry" + root + "/" + name)}})
 }
 
-// putOutside is a write to another resource.
-var putOutside = &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte("/registry/others/a")}}
+// putToOtherResource is a write to another resource.
+var putToOtherResource = &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte("/registry/others/a")}}
 
 func (r *rig) compact(rev int64) {
 	r.apply(&pb.InternalRaftRequest{Compaction: &pb.CompactionRequest{Revision: rev}})
@@ -208,15 +208,15 @@ func next(w watch.Interface) (string, error) {
 	}
 }
 
-// ended stands for the end of a watch in expect.
-const ended = "the end"
+// watchEndedMarker stands for the end of a watch in expect.
+const watchEndedMarker = "the end"
 
 func expect(t *testing.T, w watch.Interface, want ...string) {
 	t.Helper()
 	for i, want := range want {
 		got, err := next(w)
 		if errors.Is(err, errEnded) {
-			got, err = ended, nil
+			got, err = watchEndedMarker, nil
 		}
 		if err != nil || got != want {
 			t.Fatalf("event %d is %q, %v; want %q", i+1, got, err, want)

@@ -11,15 +11,15 @@ import (
 //
 //	k8s\0  1: {1: apiVersion, 2: kind}  2: {1: {metadata … 6: resourceVersion …} spec and status}  3, 4: empty
 type storedProto struct {
-	apiVersion []byte
-	head, tail []byte // the envelope before and after its field 2
-	metaBefore []byte // metadata before the resource version
-	metaAfter  []byte // metadata after the resource version
-	rest       []byte // the object after its metadata
+	apiVersion                     []byte
+	envelopePrefix, envelopeSuffix []byte // the envelope before and after its field 2
+	metadataBeforeRV               []byte // metadata before the resource version
+	metadataAfterRV                []byte // metadata after the resource version
+	afterMetadata                  []byte // the object after its metadata
 }
 
 const (
-	magic                = "k8s\x00"
+	protobufMagic        = "k8s\x00"
 	resourceVersionField = 6
 )
 
@@ -39,26 +39,26 @@ func consumeField(b []byte, want protowire.Number) (content, rest []byte, ok boo
 // splitStored splits a stored value. It returns false for anything but upstream's protobuf encoding, such as JSON or
 // encrypted data.
 func splitStored(value []byte) (s storedProto, ok bool) {
-	b, ok := bytes.CutPrefix(value, []byte(magic))
+	b, ok := bytes.CutPrefix(value, []byte(protobufMagic))
 	if !ok {
 		return s, false
 	}
 	kind, b, ok1 := consumeField(b, 1)
-	s.head = value[:len(value)-len(b)]
+	s.envelopePrefix = value[:len(value)-len(b)]
 	object, tail, ok2 := consumeField(b, 2)
 	metadata, rest, ok3 := consumeField(object, 1)
 	apiVersion, _, ok4 := consumeField(kind, 1)
 	if !ok1 || !ok2 || !ok3 || !ok4 {
 		return s, false
 	}
-	s.apiVersion, s.tail, s.rest = apiVersion, tail, rest
+	s.apiVersion, s.envelopeSuffix, s.afterMetadata = apiVersion, tail, rest
 	for b = metadata; len(b) > 0; {
 		number, _, n := protowire.ConsumeField(b)
 		if n < 0 {
 			break
 		}
 		if number == resourceVersionField {
-			s.metaBefore, s.metaAfter = metadata[:len(metadata)-len(b)], b[n:]
+			s.metadataBeforeRV, s.metadataAfterRV = metadata[:len(metadata)-len(b)], b[n:]
 			return s, true
 		}
 		b = b[n:]
@@ -74,15 +74,15 @@ func (r *Resource) markVerified(v *version, s *storedProto) string {
 		shared, _ = r.apiVersions.LoadOrStore(string(s.apiVersion), new(string(s.apiVersion)))
 	}
 	v.size.Store(int32(s.objectSize(v.rev)))
-	v.asStored.Store(shared.(*string))
+	v.verifiedAPIVersion.Store(shared.(*string))
 	return *shared.(*string)
 }
 
 // sizes returns the encoded sizes of the metadata and the object, for a resource version with the given number of
 // digits.
 func (s *storedProto) sizes(digits int) (metadata, object int) {
-	metadata = len(s.metaBefore) + 2 + digits + len(s.metaAfter)
-	return metadata, 1 + protowire.SizeBytes(metadata) + len(s.rest)
+	metadata = len(s.metadataBeforeRV) + 2 + digits + len(s.metadataAfterRV)
+	return metadata, 1 + protowire.SizeBytes(metadata) + len(s.afterMetadata)
 }
 
 func (s *storedProto) objectSize(rev int64) int {
@@ -97,12 +97,12 @@ func (s *storedProto) appendObject(b []byte, rev int64) []byte {
 	version := strconv.AppendInt(digits[:0], rev, 10)
 	metadata, _ := s.sizes(len(version))
 	b = protowire.AppendVarint(protowire.AppendTag(b, 1, protowire.BytesType), uint64(metadata))
-	b = protowire.AppendBytes(protowire.AppendTag(append(b, s.metaBefore...), resourceVersionField, protowire.BytesType), version)
-	return append(append(b, s.metaAfter...), s.rest...)
+	b = protowire.AppendBytes(protowire.AppendTag(append(b, s.metadataBeforeRV...), resourceVersionField, protowire.BytesType), version)
+	return append(append(b, s.metadataAfterRV...), s.afterMetadata...)
 }
 
 // appendEnvelope appends the object with resource version rev, in the envelope of a standalone object.
 func (s *storedProto) appendEnvelope(b []byte, rev int64) []byte {
-	b = protowire.AppendVarint(protowire.AppendTag(append(b, s.head...), 2, protowire.BytesType), uint64(s.objectSize(rev)))
-	return append(s.appendObject(b, rev), s.tail...)
+	b = protowire.AppendVarint(protowire.AppendTag(append(b, s.envelopePrefix...), 2, protowire.BytesType), uint64(s.objectSize(rev)))
+	return append(s.appendObject(b, rev), s.envelopeSuffix...)
 }

@@ -41,12 +41,12 @@ import (
 // registry is the minimal REST storage that upstream's list and watch handler needs.
 type registry struct {
 	rest.TableConvertor
-	storage kstorage.Interface
-	rig     *rig
-	events  int // number of events after which a watch ends
+	storage        kstorage.Interface
+	rig            *rig
+	maxWatchEvents int // number of events after which a watch ends
 }
 
-func (r registry) NewList() runtime.Object { return r.rig.list() }
+func (r registry) NewList() runtime.Object { return r.rig.newList() }
 
 func (r registry) options(o *internalversion.ListOptions) kstorage.ListOptions {
 	p := kstorage.SelectionPredicate{Label: labels.Everything(), Field: fields.Everything(), GetAttrs: r.rig.config.Attrs, Limit: o.Limit, Continue: o.Continue, AllowWatchBookmarks: o.AllowWatchBookmarks}
@@ -67,8 +67,8 @@ func (r registry) Watch(ctx context.Context, o *internalversion.ListOptions) (wa
 		return nil, err
 	}
 	defer w.Stop()
-	some := make(chan watch.Event, r.events)
-	for range r.events {
+	some := make(chan watch.Event, r.maxWatchEvents)
+	for range r.maxWatchEvents {
 		some <- <-w.ResultChan()
 	}
 	close(some)
@@ -112,7 +112,7 @@ func (f endpoint) serve(ctx context.Context, w http.ResponseWriter, query string
 	splice.Middleware(handlers.ListResource(both, both, f.scope, false, 0)).ServeHTTP(w, r)
 }
 
-func accepting(mediaType string) http.Header { return http.Header{"Accept": {mediaType}} }
+func acceptHeader(mediaType string) http.Header { return http.Header{"Accept": {mediaType}} }
 
 // forEachBuiltInKind calls f for every version of every stored kind that has a list type.
 func forEachBuiltInKind(f func(scheme *runtime.Scheme, codecs serializer.CodecFactory, kind schema.GroupVersionKind)) {
@@ -151,7 +151,7 @@ func TestResponses_MatchUpstreamForAllKinds(t *testing.T) {
 			}
 			scope := scopeOf(scheme, codecs, kind)
 			write("a", "odd", true)
-			ours, upstream := endpoint{scope, r.newResource(), r}, endpoint{scope, r.upstream(), r}
+			ours, upstream := endpoint{scope, r.newResource(), r}, endpoint{scope, r.startUpstreamCacher(), r}
 			waitForUpstream := r.upstreamBarrier(upstream.storage)
 			first := write("b", "even", false) // without defaults, as an older release would have stored it
 			write("c", "odd", true)
@@ -182,12 +182,12 @@ func TestResponses_MatchUpstreamForAllKinds(t *testing.T) {
 					runtime.ContentTypeProtobuf, runtime.ContentTypeJSON, runtime.ContentTypeCBOR, "*/*",
 					runtime.ContentTypeProtobuf + partial, runtime.ContentTypeJSON + ";as=Table;g=meta.k8s.io;v=v1",
 				} {
-					want := upstream.get(t.Context(), q.query, q.events, accepting(mediaType))
+					want := upstream.get(t.Context(), q.query, q.events, acceptHeader(mediaType))
 					if want.Code != http.StatusOK {
 						t.Fatalf("?%s as %s: upstream says %d: %s", q.query, mediaType, want.Code, want.Body)
 					}
 					for range 2 {
-						got := ours.get(t.Context(), q.query, q.events, accepting(mediaType))
+						got := ours.get(t.Context(), q.query, q.events, acceptHeader(mediaType))
 						if got.Code != want.Code || !reflect.DeepEqual(got.Header(), want.Header()) || !bytes.Equal(got.Body.Bytes(), want.Body.Bytes()) {
 							t.Fatalf("?%s as %s:\n got %d %v %.400q\nwant %d %v %.400q", q.query, mediaType, got.Code, got.Header(), got.Body, want.Code, want.Header(), want.Body)
 						}
@@ -208,7 +208,7 @@ func TestLongLists_MatchUpstream(t *testing.T) {
 	for i := range 300 {
 		r.putPod("here", fmt.Sprint(i), "node", map[string]string{"fill": strings.Repeat("x", 10*i)})
 	}
-	ours, upstream := endpoint{scope, r.newResource(), r}, endpoint{scope, r.upstream(), r}
+	ours, upstream := endpoint{scope, r.newResource(), r}, endpoint{scope, r.startUpstreamCacher(), r}
 	for _, limit := range []int{1, 23, 24, 100, 200, 255, 256, 300} {
 		for _, mediaType := range []string{runtime.ContentTypeProtobuf, runtime.ContentTypeJSON, runtime.ContentTypeCBOR} {
 			read := func(f endpoint) (http.Header, []byte) {
@@ -231,7 +231,7 @@ func TestLongLists_MatchUpstream(t *testing.T) {
 func TestSelectors_MatchUpstream(t *testing.T) {
 	for seed := range uint64(5) {
 		r, rng := podRig(t), rand.New(rand.NewPCG(seed, 0))
-		ours, upstream := r.newResource(), r.upstream()
+		ours, upstream := r.newResource(), r.startUpstreamCacher()
 		waitForUpstream := r.upstreamBarrier(upstream)
 		type view struct{ key, label, field string }
 		views := []view{
@@ -302,6 +302,6 @@ func TestList_ClientDisconnectDoesNotPanic(t *testing.T) {
 		}
 	}()
 	for _, mediaType := range []string{runtime.ContentTypeProtobuf, runtime.ContentTypeJSON, runtime.ContentTypeCBOR} {
-		f.serve(t.Context(), disconnectedWriter{httptest.NewRecorder()}, "", 0, accepting(mediaType))
+		f.serve(t.Context(), disconnectedWriter{httptest.NewRecorder()}, "", 0, acceptHeader(mediaType))
 	}
 }

@@ -20,29 +20,29 @@ type version struct {
 	// unreadable is true if the last decoding failed. Earlier ones may have succeeded, for example before an encryption
 	// key was removed.
 	unreadable atomic.Bool
-	// asStored is the API version in which decoding and re-encoding the value changed only the resource version, or nil
+	// verifiedAPIVersion is the API version in which decoding and re-encoding the value changed only the resource version, or nil
 	// if that is not verified. size is the encoded size in that case, so that a list's length can be computed without
 	// reading the bytes.
-	asStored atomic.Pointer[string]
-	size     atomic.Int32
+	verifiedAPIVersion atomic.Pointer[string]
+	size               atomic.Int32
 
 	mu         sync.Mutex
 	superseded bool // a newer version exists, so nothing is cached for this one
 	cached     []*representation
-	uncached   weak.Pointer[scratch]
+	uncached   weak.Pointer[uncachedRepresentations]
 }
 
 func newVersion(kv *mvccpb.KeyValue) *version { return &version{kv: kv, rev: kv.ModRevision} }
 
 // storedIn reports whether the stored bytes are verified to be the encoding in apiVersion.
 func (v *version) storedIn(apiVersion string) bool {
-	in := v.asStored.Load()
+	in := v.verifiedAPIVersion.Load()
 	return in != nil && *in == apiVersion
 }
 
-// scratch holds the uncached representations of a version. It lives until the next garbage collection, or for as long
+// uncachedRepresentations holds the uncached representations of a version. It lives until the next garbage collection, or for as long
 // as one of them is referenced.
-type scratch struct{ entries []*representation }
+type uncachedRepresentations struct{ entries []*representation }
 
 // representation is a version in encoded or decoded form. It is computed once and is immutable.
 type representation struct {
@@ -50,13 +50,13 @@ type representation struct {
 	bytes  []byte
 	object runtime.Object
 
-	owner *scratch // nil if the representation is cached
+	owner *uncachedRepresentations // nil if the representation is cached
 	once  sync.Once
 	err   error
 
-	cost   int64       // bytes charged to the budget
-	pinned bool        // no sweep frees it
-	used   atomic.Bool // used since the last sweep
+	chargedBytes   int64       // bytes charged to the budget
+	pinned         bool        // no sweep frees it
+	usedSinceSweep atomic.Bool // used since the last sweep
 }
 
 // representation returns the named representation, and calls fill to compute it if it does not exist.
@@ -64,12 +64,12 @@ func (v *version) representation(name string, fill func(*representation) error) 
 	v.mu.Lock()
 	if f := findByName(v.cached, name); f != nil {
 		v.mu.Unlock()
-		f.used.Store(true)
+		f.usedSinceSweep.Store(true)
 		return f, nil
 	}
 	s := v.uncached.Value()
 	if s == nil {
-		s = &scratch{}
+		s = &uncachedRepresentations{}
 		v.uncached = weak.Make(s)
 	}
 	f := findByName(s.entries, name)

@@ -26,8 +26,8 @@ func (r *Resource) Watch(ctx context.Context, key string, o storage.ListOptions)
 	if err := r.checkLeader(ctx); err != nil {
 		return nil, err
 	}
-	if !inProcess(ctx) && r.watchable().Err() != nil {
-		return nil, apierrors.NewTooManyRequests("this peer is cut off from the others; see controld status", retrySeconds)
+	if !isLoopbackRequest(ctx) && r.watchContext().Err() != nil {
+		return nil, apierrors.NewTooManyRequests("this peer is cut off from the others; see controld status", retryAfterSeconds)
 	}
 	if !utilfeature.DefaultFeatureGate.Enabled(features.WatchList) {
 		o.SendInitialEvents = nil
@@ -48,7 +48,7 @@ func (r *Resource) register(ctx context.Context, w *watcher, rev int64, o storag
 		if err := r.waitForVersion(ctx, o.ResourceVersion); err != nil {
 			return err
 		}
-	} else if err := r.checkExists(ctx, rev); err != nil {
+	} else if err := r.checkRevisionExists(ctx, rev); err != nil {
 		return err
 	}
 	if sendState {
@@ -56,38 +56,38 @@ func (r *Resource) register(ctx context.Context, w *watcher, rev int64, o storag
 		if err != nil {
 			return err
 		}
-		rev, w.state, w.bookmarkAfterState = f.rev, f.versions, initialEventsRequested && o.Predicate.AllowWatchBookmarks
+		rev, w.initialState, w.bookmarkAfterState = f.rev, f.versions, initialEventsRequested && o.Predicate.AllowWatchBookmarks
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if err := r.advance(); err != nil {
+	if err := r.catchUpWithStore(); err != nil {
 		return err
 	}
-	switch oldest := max(r.oldest, r.oldestResumable); {
+	switch oldest := max(r.historyStartRev, r.oldestResumableRev); {
 	case rev == 0:
 		rev = r.rev
 	case rev < oldest:
-		w.state, w.bookmarkAfterState = nil, false
-		return expired(rev, oldest)
+		w.initialState, w.bookmarkAfterState = nil, false
+		return revisionExpiredError(rev, oldest)
 	}
-	w.after, w.missed = rev, r.changesSince(rev)
-	if w.value, w.byValue = r.indexValue(&w.selector); w.byValue && w.keys.recursive {
+	w.startAfterRev, w.missedChanges = rev, r.changesSince(rev)
+	if w.indexValue, w.registeredByIndexValue = r.indexValue(&w.selector); w.registeredByIndexValue && w.keys.recursive {
 		if err := r.buildIndex(); err != nil {
-			w.missed = nil
-			return unreadable(err)
+			w.missedChanges = nil
+			return undecodableChangeError(err)
 		}
-		addToSet(r.byValue, w.value, w)
+		addToSet(r.watchersByIndexValue, w.indexValue, w)
 	} else {
-		w.byValue = false
-		addToSet(r.byKey, w.keys.key, w)
+		w.registeredByIndexValue = false
+		addToSet(r.watchersByKey, w.keys.key, w)
 	}
 	return nil
 }
 
-// checkExists fails if the cluster has not reached a revision. Such a revision comes from a history that the cluster
+// checkRevisionExists fails if the cluster has not reached a revision. Such a revision comes from a history that the cluster
 // has abandoned, as with `controld follow`, and the watch would receive no events. Upstream lets such a watch wait;
 // status 410 makes every client relist. A peer without a quorum cannot check, and lets the watch wait.
-func (r *Resource) checkExists(ctx context.Context, rev int64) error {
+func (r *Resource) checkRevisionExists(ctx context.Context, rev int64) error {
 	if rev <= r.c.Store.Revision() {
 		return nil
 	}
@@ -100,26 +100,26 @@ func (r *Resource) checkExists(ctx context.Context, rev int64) error {
 	return nil
 }
 
-func expired(rev, oldest int64) error {
+func revisionExpiredError(rev, oldest int64) error {
 	return apierrors.NewResourceExpired(fmt.Sprintf("too old resource version: %d (%d)", rev, oldest))
 }
 
-// unreadable returns the error for a change that cannot be decoded. Resuming the watch before that change would fail
+// undecodableChangeError returns the error for a change that cannot be decoded. Resuming the watch before that change would fail
 // again, but a relist may succeed.
-func unreadable(err error) error {
+func undecodableChangeError(err error) error {
 	return apierrors.NewResourceExpired("list again: " + err.Error())
 }
 
 // dispatch queues c for the watchers that it may match. The caller holds mu, as for all functions below.
 func (r *Resource) dispatch(c *change) {
 	key := c.key()
-	r.pushToAll(r.byKey[key], c)
-	for i := len(r.root) - 1; i < len(key)-1; i++ {
+	r.pushToAll(r.watchersByKey[key], c)
+	for i := len(r.resourceKeyPrefix) - 1; i < len(key)-1; i++ {
 		if key[i] == '/' {
-			r.pushToAll(r.byKey[key[:i+1]], c)
+			r.pushToAll(r.watchersByKey[key[:i+1]], c)
 		}
 	}
-	if len(r.byValue) == 0 {
+	if len(r.watchersByIndexValue) == 0 {
 		return
 	}
 	var values []string
@@ -132,18 +132,18 @@ func (r *Resource) dispatch(c *change) {
 			r.dropIndex(err)
 			return
 		}
-		if len(values) == 0 || values[0] != a.trigger {
-			values = append(values, a.trigger)
-			r.pushToAll(r.byValue[a.trigger], c)
+		if len(values) == 0 || values[0] != a.indexedFieldValue {
+			values = append(values, a.indexedFieldValue)
+			r.pushToAll(r.watchersByIndexValue[a.indexedFieldValue], c)
 		}
 	}
 }
 
 func (r *Resource) pushToAll(watchers map[*watcher]struct{}, c *change) {
 	for w := range watchers {
-		if c.rev > w.after && !w.push(c) {
-			r.metrics.terminated.Inc()
-			r.end(w, nil)
+		if c.rev > w.startAfterRev && !w.push(c) {
+			r.metrics.terminatedWatchers.Inc()
+			r.endWatch(w, nil)
 			w.cancel()
 		}
 	}
@@ -151,24 +151,24 @@ func (r *Resource) pushToAll(watchers map[*watcher]struct{}, c *change) {
 
 // unregister stops dispatching changes to w.
 func (r *Resource) unregister(w *watcher) {
-	if w.byValue {
-		removeFromSet(r.byValue, w.value, w)
+	if w.registeredByIndexValue {
+		removeFromSet(r.watchersByIndexValue, w.indexValue, w)
 	} else {
-		removeFromSet(r.byKey, w.keys.key, w)
+		removeFromSet(r.watchersByKey, w.keys.key, w)
 	}
 }
 
-// end unregisters w. The watch closes after it has sent its queued events, and err if that is not nil.
-func (r *Resource) end(w *watcher, err error) {
+// endWatch unregisters w. The watch closes after it has sent its queued events, and err if that is not nil.
+func (r *Resource) endWatch(w *watcher, err error) {
 	r.unregister(w)
 	w.finish(err)
 }
 
-func (r *Resource) endAll(err error) {
-	for _, sets := range []map[string]map[*watcher]struct{}{r.byKey, r.byValue} {
+func (r *Resource) endAllWatches(err error) {
+	for _, sets := range []map[string]map[*watcher]struct{}{r.watchersByKey, r.watchersByIndexValue} {
 		for _, watchers := range sets {
 			for w := range watchers {
-				r.end(w, err)
+				r.endWatch(w, err)
 			}
 		}
 	}

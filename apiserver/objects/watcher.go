@@ -14,12 +14,12 @@ import (
 )
 
 const (
-	// A watch is closed when its client has read no event for stallTimeout, or when it is behind by maxBehind changes
+	// A watch is closed when its client has read no event for stallTimeout, or when it is behind by maxQueuedChanges changes
 	// or by more than the store's history. The client then resumes from its last event. During the initial events it
 	// would have to start over, so the timeout is longer there.
 	stallTimeout        = 5 * time.Second
 	initialStallTimeout = 30 * time.Second
-	maxBehind           = 1 << 17
+	maxQueuedChanges    = 1 << 17
 	// eventBufferSize lets the handler flush several events at a time.
 	eventBufferSize = 16
 	// As upstream does, a watch sends a bookmark every bookmarkInterval, and one finalBookmarkLead before its deadline.
@@ -29,23 +29,23 @@ const (
 
 // watcher is one watch. It has a goroutine only while it has something to send.
 type watcher struct {
-	r        *Resource
-	keys     keyRange
-	selector storage.SelectionPredicate
-	external bool // the client is not the loopback client
-	ctx      context.Context
-	cancel   context.CancelFunc
-	out      chan watch.Event
+	r              *Resource
+	keys           keyRange
+	selector       storage.SelectionPredicate
+	externalClient bool // the client is not the loopback client
+	ctx            context.Context
+	cancel         context.CancelFunc
+	out            chan watch.Event
 
 	// Set before start.
-	after              int64 // changes up to this revision are skipped
-	value              string
-	byValue            bool       // registered in Resource.byValue rather than byKey
-	state              []*version // the initial state, which is sent first
-	bookmarkAfterState bool       // send a bookmark after the initial state
-	missed             []*change  // sent next; not yet filtered for this watch
+	startAfterRev          int64 // changes up to this revision are skipped
+	indexValue             string
+	registeredByIndexValue bool       // registered in Resource.registeredByIndexValue rather than watchersByKey
+	initialState           []*version // the initial state, which is sent first
+	bookmarkAfterState     bool       // send a bookmark after the initial state
+	missedChanges          []*change  // sent next; not yet filtered for this watch
 
-	sending int64 // revision of the change that run is sending; 0 during the initial state
+	sendingRev int64 // revision of the change that run is sending; 0 during the initial state
 
 	mu       sync.Mutex
 	queue    []*change
@@ -56,7 +56,7 @@ type watcher struct {
 }
 
 func newWatcher(ctx context.Context, r *Resource, s keyRange, p storage.SelectionPredicate) *watcher {
-	w := &watcher{r: r, keys: s, selector: p, external: !inProcess(ctx), out: make(chan watch.Event, eventBufferSize), running: true}
+	w := &watcher{r: r, keys: s, selector: p, externalClient: !isLoopbackRequest(ctx), out: make(chan watch.Event, eventBufferSize), running: true}
 	w.ctx, w.cancel = context.WithCancel(ctx)
 	return w
 }
@@ -67,9 +67,9 @@ func (w *watcher) Stop()                          { w.cancel() }
 func (w *watcher) start() {
 	stopLeaderHook := func() bool { return false }
 	stopPartitionHook := stopLeaderHook
-	if w.external {
+	if w.externalClient {
 		stopLeaderHook = context.AfterFunc(w.r.c.Led(), w.cancel)
-		stopPartitionHook = context.AfterFunc(w.r.watchable(), w.cancel)
+		stopPartitionHook = context.AfterFunc(w.r.watchContext(), w.cancel)
 	}
 	w.scheduleBookmark()
 	context.AfterFunc(w.ctx, func() {
@@ -77,7 +77,7 @@ func (w *watcher) start() {
 		stopPartitionHook()
 		w.r.mu.Lock()
 		defer w.r.mu.Unlock()
-		w.r.end(w, nil)
+		w.r.endWatch(w, nil)
 	})
 	go w.run(w.sendBacklog)
 }
@@ -94,7 +94,7 @@ func (w *watcher) scheduleBookmark() {
 	}
 	w.bookmark = time.AfterFunc(delay, func() {
 		w.r.mu.Lock()
-		if w.r.advance() == nil && w.r.rev >= w.after {
+		if w.r.catchUpWithStore() == nil && w.r.rev >= w.startAfterRev {
 			w.push(&change{rev: w.r.rev})
 		}
 		w.r.mu.Unlock()
@@ -109,7 +109,7 @@ func (w *watcher) push(c *change) bool {
 	if w.finished {
 		return true
 	}
-	if len(w.queue) >= maxBehind {
+	if len(w.queue) >= maxQueuedChanges {
 		return false
 	}
 	w.queue = append(w.queue, c)
@@ -190,9 +190,9 @@ func (w *watcher) run(first func() error) {
 // sendBacklog sends the initial state and the changes from before the watch was registered.
 func (w *watcher) sendBacklog() error {
 	defer flowcontrol.WatchInitialized(w.ctx)
-	state, missed := w.state, w.missed
-	w.state, w.missed = nil, nil
-	w.r.metrics.initial.Add(float64(len(state)))
+	state, missed := w.initialState, w.missedChanges
+	w.initialState, w.missedChanges = nil, nil
+	w.r.metrics.initialEvents.Add(float64(len(state)))
 	for _, v := range state {
 		ok, err := w.selects(v)
 		if err == nil && ok {
@@ -203,7 +203,7 @@ func (w *watcher) sendBacklog() error {
 		}
 	}
 	if w.bookmarkAfterState {
-		if err := w.sendBookmark(w.after, true); err != nil {
+		if err := w.sendBookmark(w.startAfterRev, true); err != nil {
 			return err
 		}
 	}
@@ -220,7 +220,7 @@ func (w *watcher) selects(v *version) (bool, error) {
 	if v == nil || !w.keys.contains(keyOf(v.kv)) {
 		return false, nil
 	}
-	if a := v.attributes.Load(); a != nil && w.byValue && a.trigger != w.value {
+	if a := v.attributes.Load(); a != nil && w.registeredByIndexValue && a.indexedFieldValue != w.indexValue {
 		return false, nil
 	}
 	if w.ctx.Err() != nil {
@@ -230,13 +230,13 @@ func (w *watcher) selects(v *version) (bool, error) {
 }
 
 func (w *watcher) sendChange(c *change, backlog bool) (err error) {
-	w.sending = c.rev
+	w.sendingRev = c.rev
 	if c.after == nil && c.before == nil {
 		return w.sendBookmark(c.rev, false)
 	}
 	defer func() {
 		if err != nil && !errors.Is(err, errClosed) {
-			err = unreadable(err)
+			err = undecodableChangeError(err)
 		}
 	}()
 	matchesNow, err := w.selects(c.after)
@@ -257,9 +257,9 @@ func (w *watcher) sendChange(c *change, backlog bool) (err error) {
 	case matchedBefore:
 		c.once.Do(func() {
 			c.deleted = &version{kv: c.before.kv, rev: c.rev, superseded: true}
-			c.deleted.asStored.Store(c.before.asStored.Load()) // size is not copied, because only lists use it
+			c.deleted.verifiedAPIVersion.Store(c.before.verifiedAPIVersion.Load()) // size is not copied, because only lists use it
 		})
-		if c.deleted.asStored.Load() == nil { // decode now, because a failure in the encoder cannot be reported to the client
+		if c.deleted.verifiedAPIVersion.Load() == nil { // decode now, because a failure in the encoder cannot be reported to the client
 			if _, err := w.r.decoded(c.deleted); err != nil {
 				return err
 			}
@@ -271,14 +271,14 @@ func (w *watcher) sendChange(c *change, backlog bool) (err error) {
 
 func (w *watcher) sendVersion(kind watch.EventType, v *version, backlog, initial bool) error {
 	if !backlog || !w.r.c.Decorated {
-		return w.send(kind, &eventObject{r: w.r, v: v, initial: initial && w.external}, initial)
+		return w.send(kind, &eventObject{r: w.r, v: v, isInitialEvent: initial && w.externalClient}, initial)
 	}
 	// A registry's decorator only changes objects that were written long ago, so upstream skips it for live events too.
 	f, err := w.r.decoded(v)
 	if err != nil {
 		return err
 	}
-	if w.external {
+	if w.externalClient {
 		w.r.cacheDecoded(v, f)
 	}
 	return w.send(kind, f.object.DeepCopyObject(), initial)
@@ -300,7 +300,7 @@ func (w *watcher) sendBookmark(rev int64, endsState bool) error {
 // behindCompaction tells whether the oldest change that has not been sent is compacted. The store no longer holds its bytes,
 // so a slow client would keep memory alive that no quota counts.
 func (w *watcher) behindCompaction() bool {
-	oldest := w.sending
+	oldest := w.sendingRev
 	if oldest == 0 {
 		w.mu.Lock()
 		if len(w.queue) > 0 {
@@ -322,7 +322,7 @@ func (w *watcher) send(kind watch.EventType, o runtime.Object, initial bool) err
 	default:
 	}
 	if kind != watch.Error && w.behindCompaction() {
-		w.r.metrics.terminated.Inc()
+		w.r.metrics.terminatedWatchers.Inc()
 		return errClosed
 	}
 	timeout := stallTimeout
@@ -335,7 +335,7 @@ func (w *watcher) send(kind watch.EventType, o runtime.Object, initial bool) err
 	case w.out <- e:
 		return nil
 	case <-stalled.C:
-		w.r.metrics.terminated.Inc()
+		w.r.metrics.terminatedWatchers.Inc()
 	case <-w.ctx.Done():
 	}
 	return errClosed

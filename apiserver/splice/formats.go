@@ -13,26 +13,26 @@ import (
 
 // layout describes how a media type encodes a list.
 type layout struct {
-	// complete reports whether all of the encoded empty list has been written.
-	complete func(empty []byte) bool
-	// cut returns the bytes that go before and after the items.
-	cut func(empty []byte, items Items, format *Format) (head, end []byte, err error)
+	// isComplete reports whether all of the encoded empty list has been written.
+	isComplete func(empty []byte) bool
+	// splitAroundItems returns the bytes that go before and after the items.
+	splitAroundItems func(empty []byte, items Items, format *Format) (head, end []byte, err error)
 	// itemPrefix appends the bytes that go before item i.
 	itemPrefix func(b []byte, items Items, i int, format *Format) ([]byte, error)
 }
 
 var layouts = map[string]layout{
-	runtime.ContentTypeJSON:     {completeJSON, cutJSON, itemPrefixJSON},
-	runtime.ContentTypeProtobuf: {completeProtobuf, cutProtobuf, itemPrefixProtobuf},
-	runtime.ContentTypeCBOR:     {completeCBOR, cutCBOR, itemPrefixCBOR},
+	runtime.ContentTypeJSON:     {isCompleteJSON, splitAroundItemsJSON, itemPrefixJSON},
+	runtime.ContentTypeProtobuf: {isCompleteProtobuf, splitAroundItemsProtobuf, itemPrefixProtobuf},
+	runtime.ContentTypeCBOR:     {isCompleteCBOR, splitAroundItemsCBOR, itemPrefixCBOR},
 }
 
 var errNotEmptyList = errors.New("the handler's response is not an empty list")
 
-func completeJSON(empty []byte) bool { return bytes.HasSuffix(empty, []byte("\n")) }
+func isCompleteJSON(empty []byte) bool { return bytes.HasSuffix(empty, []byte("\n")) }
 
-// cutJSON cannot match inside a string, because quotes are escaped there.
-func cutJSON(empty []byte, _ Items, _ *Format) (head, end []byte, err error) {
+// splitAroundItemsJSON cannot match inside a string, because quotes are escaped there.
+func splitAroundItemsJSON(empty []byte, _ Items, _ *Format) (head, end []byte, err error) {
 	const open = `"items":[`
 	i := bytes.Index(empty, []byte(open+"]"))
 	if i < 0 {
@@ -50,15 +50,15 @@ func itemPrefixJSON(b []byte, _ Items, i int, _ *Format) ([]byte, error) {
 
 // In protobuf, the list is field 2 of a four-field envelope, and the items are field 2 of the list.
 const (
-	magic      = "k8s\x00"
-	listField  = 2
-	lastField  = 4
-	itemsField = 2
+	protobufMagic           = "k8s\x00"
+	envelopeListFieldNumber = 2
+	envelopeLastFieldNumber = 4
+	itemsFieldNumber        = 2
 )
 
 // findField returns the start and end offsets of an envelope field, or 0 and 0.
 func findField(envelope []byte, want protowire.Number) (from, to int) {
-	for from = len(magic); from < len(envelope); {
+	for from = len(protobufMagic); from < len(envelope); {
 		number, _, n := protowire.ConsumeField(envelope[from:])
 		if n < 0 {
 			break
@@ -71,13 +71,13 @@ func findField(envelope []byte, want protowire.Number) (from, to int) {
 	return 0, 0
 }
 
-func completeProtobuf(empty []byte) bool {
-	_, to := findField(empty, lastField)
+func isCompleteProtobuf(empty []byte) bool {
+	_, to := findField(empty, envelopeLastFieldNumber)
 	return to > 0
 }
 
-func cutProtobuf(empty []byte, items Items, format *Format) (head, end []byte, err error) {
-	from, to := findField(empty, listField)
+func splitAroundItemsProtobuf(empty []byte, items Items, format *Format) (head, end []byte, err error) {
+	from, to := findField(empty, envelopeListFieldNumber)
 	if to == 0 {
 		return nil, nil, errNotEmptyList
 	}
@@ -95,13 +95,13 @@ func cutProtobuf(empty []byte, items Items, format *Format) (head, end []byte, e
 
 func itemPrefixProtobuf(b []byte, items Items, i int, format *Format) ([]byte, error) {
 	n, err := items.Size(i, format)
-	return protowire.AppendVarint(protowire.AppendTag(b, itemsField, protowire.BytesType), uint64(n)), err
+	return protowire.AppendVarint(protowire.AppendTag(b, itemsFieldNumber, protowire.BytesType), uint64(n)), err
 }
 
-func completeCBOR(empty []byte) bool { return cbor.Wellformed(empty) == nil }
+func isCompleteCBOR(empty []byte) bool { return cbor.Wellformed(empty) == nil }
 
-// cutCBOR cannot match inside a string, because in UTF-8 the byte for an empty array never follows an ASCII letter.
-func cutCBOR(empty []byte, items Items, _ *Format) (head, end []byte, err error) {
+// splitAroundItemsCBOR cannot match inside a string, because in UTF-8 the byte for an empty array never follows an ASCII letter.
+func splitAroundItemsCBOR(empty []byte, items Items, _ *Format) (head, end []byte, err error) {
 	const key, array = "\x45items", 0x80 // RFC 8949, 3.1
 	i := bytes.Index(empty, append([]byte(key), array))
 	if i < 0 {

@@ -37,8 +37,8 @@ type writer struct {
 	info    *request.RequestInfo
 	items   Items
 
-	buffering bool   // the response is an empty list that is not complete yet
-	empty     []byte // the part of the empty list that has been written
+	buffering        bool   // the response is an empty list that is not complete yet
+	encodedEmptyList []byte // the part of the empty list that has been written
 }
 
 func (w *writer) Unwrap() http.ResponseWriter { return w.ResponseWriter }
@@ -61,7 +61,7 @@ func (w *writer) Write(p []byte) (int, error) {
 	if !known {
 		w.abort(fmt.Errorf("cannot splice list items into media type %s", mediaType))
 	}
-	if w.empty = append(w.empty, p...); !l.complete(w.empty) {
+	if w.encodedEmptyList = append(w.encodedEmptyList, p...); !l.isComplete(w.encodedEmptyList) {
 		return len(p), nil
 	}
 	w.buffering = false
@@ -77,7 +77,7 @@ func (w *writer) Write(p []byte) (int, error) {
 	if mediaType == runtime.ContentTypeCBOR {
 		return len(p), nil
 	}
-	return max(len(p), out.n-(len(w.empty)-len(p))), nil
+	return max(len(p), out.n-(len(w.encodedEmptyList)-len(p))), nil
 }
 
 // abort resets the stream, so that no client mistakes a partial list for a complete one.
@@ -87,7 +87,7 @@ func (w *writer) abort(err error) {
 }
 
 func (w *writer) send(out io.Writer, l layout, format *Format) error {
-	head, end, err := l.cut(w.empty, w.items, format)
+	head, end, err := l.splitAroundItems(w.encodedEmptyList, w.items, format)
 	if err != nil {
 		return err
 	}
