@@ -26,12 +26,12 @@ type AccountKeys struct {
 	dir    pki.Dir
 	issuer string
 
-	mu        sync.Mutex
-	lastCheck time.Time
-	pub, key  []byte // the file contents at the last load
-	verify    serviceaccount.PublicKeysGetter
-	sign      serviceaccount.TokenGenerator
-	listeners []serviceaccount.Listener
+	mu               sync.Mutex
+	lastCheck        time.Time
+	pub, key         []byte // the file contents at the last load
+	verificationKeys serviceaccount.PublicKeysGetter
+	tokenGenerator   serviceaccount.TokenGenerator
+	listeners        []serviceaccount.Listener
 }
 
 // NewAccountKeys loads the keys in dir. Tokens are signed with the given issuer.
@@ -70,7 +70,7 @@ func (k *AccountKeys) load() (changed bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("create the ServiceAccount token generator: %w", err)
 	}
-	k.pub, k.key, k.verify, k.sign = pub, key, verify, sign
+	k.pub, k.key, k.verificationKeys, k.tokenGenerator = pub, key, verify, sign
 	return true, nil
 }
 
@@ -87,7 +87,7 @@ func (k *AccountKeys) current() (serviceaccount.PublicKeysGetter, serviceaccount
 			notify = slices.Clone(k.listeners)
 		}
 	}
-	verify, sign := k.verify, k.sign
+	verify, sign := k.verificationKeys, k.tokenGenerator
 	k.mu.Unlock()
 	for _, l := range notify {
 		l.Enqueue() // calls back for the keys immediately, so mu must not be held

@@ -24,8 +24,8 @@ func newInternalUsers() internalUsers { return internalUsers{secret: rand.Text()
 
 func (u internalUsers) token(name string) string { return u.secret + name }
 
-// before returns an authenticator that accepts the internal users' tokens and leaves all other requests to next.
-func (u internalUsers) before(next authenticator.Request) authenticator.Request {
+// wrapAuthenticator returns an authenticator that accepts the internal users' tokens and leaves all other requests to next.
+func (u internalUsers) wrapAuthenticator(next authenticator.Request) authenticator.Request {
 	return authenticator.RequestFunc(func(r *http.Request) (*authenticator.Response, bool, error) {
 		token, _ := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
 		n := len(u.secret)

@@ -31,12 +31,12 @@ const metricsGroupPriority = 100
 // to another server. In that case all built-in versions are hidden, or kubectl and the autoscaler could read from
 // different sources.
 type metricsDiscovery struct {
-	versions []schema.GroupVersion    // the preferred one first
-	external atomic.Pointer[[]string] // versions that another server provides
+	versions                 []schema.GroupVersion    // the preferred one first
+	externallyServedVersions atomic.Pointer[[]string] // versions that another server provides
 }
 
 func (s *metricsDiscovery) externalVersions() []string {
-	if p := s.external.Load(); p != nil {
+	if p := s.externallyServedVersions.Load(); p != nil {
 		return *p
 	}
 	return nil
@@ -55,7 +55,7 @@ func (s *metricsDiscovery) watchAPIServices(aggregator *aggregatorapiserver.APIA
 			}
 		}
 		previous := s.externalVersions()
-		s.external.Store(&external)
+		s.externallyServedVersions.Store(&external)
 		switch {
 		case previous == nil && external != nil:
 			for _, v := range s.versions {

@@ -29,22 +29,22 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// streamNode is a mock node with one pod. Each of its streams sends "first\n" and then waits for a value from end. A
+// mockStreamingNode is a mock node with one pod. Each of its streams sends "first\n" and then waits for a value from end. A
 // stream with input echoes it instead.
-type streamNode struct {
-	name    string
-	cluster *cluster
-	admin   *rest.Config
-	client  *kubernetes.Clientset
-	end     chan string // "exit 0", "exit 3", "close" (an orderly close without a status) or "cut"
-	serials chan string // of the client certificate of each request
+type mockStreamingNode struct {
+	name              string
+	cluster           *cluster
+	admin             *rest.Config
+	client            *kubernetes.Clientset
+	terminationMode   chan string // "exit 0", "exit 3", "close" (an orderly close without a status) or "cut"
+	clientCertSerials chan string // of the client certificate of each request
 }
 
 type rawConnKey struct{}
 
-func newStreamNode(t *testing.T, name string) *streamNode {
+func newMockStreamingNode(t *testing.T, name string) *mockStreamingNode {
 	c, ctx := start(t), testContext(t)
-	n := &streamNode{name: name, cluster: c, admin: c.as(t, "admin", "system:masters"), end: make(chan string), serials: make(chan string, 100)}
+	n := &mockStreamingNode{name: name, cluster: c, admin: c.as(t, "admin", "system:masters"), terminationMode: make(chan string), clientCertSerials: make(chan string, 100)}
 	n.client = client(t, n.admin)
 	ca, err := c.dir.Authority()
 	if err != nil {
@@ -62,7 +62,7 @@ func newStreamNode(t *testing.T, name string) *streamNode {
 	server.TLS = &tls.Config{Certificates: []tls.Certificate{pair}, ClientAuth: tls.RequireAnyClientCert}
 	server.Config.ConnContext = func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, rawConnKey{}, c) }
 	server.StartTLS()
-	t.Cleanup(func() { close(n.end); server.Close() })
+	t.Cleanup(func() { close(n.terminationMode); server.Close() })
 
 	core := n.client.CoreV1()
 	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: name}, Status: corev1.NodeStatus{
@@ -86,13 +86,13 @@ func newStreamNode(t *testing.T, name string) *streamNode {
 	return n
 }
 
-func (n *streamNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	n.serials <- r.TLS.PeerCertificates[0].SerialNumber.String()
+func (n *mockStreamingNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	n.clientCertSerials <- r.TLS.PeerCertificates[0].SerialNumber.String()
 	raw := r.Context().Value(rawConnKey{}).(net.Conn)
 	if strings.HasPrefix(r.URL.Path, "/containerLogs/") {
 		_, _ = io.WriteString(w, "first\n")
 		_ = http.NewResponseController(w).Flush()
-		if r.URL.Query().Has("follow") && <-n.end == "cut" {
+		if r.URL.Query().Has("follow") && <-n.terminationMode == "cut" {
 			_ = raw.Close()
 		}
 		return
@@ -123,7 +123,7 @@ func (n *streamNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	_, _ = io.WriteString(streams[corev1.StreamTypeStdout], "first\n")
-	switch <-n.end {
+	switch <-n.terminationMode {
 	case "exit 0":
 		_, _ = io.WriteString(streams[corev1.StreamTypeError], `{"status":"Success"}`)
 	case "exit 3":
@@ -135,7 +135,7 @@ func (n *streamNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // open starts a stream of a kind such as "exec websocket" or "logs", waits for its first line, and returns a function that
 // waits for its result: "exit N" or "error".
-func (n *streamNode) open(t *testing.T, kind string) func() string {
+func (n *mockStreamingNode) open(t *testing.T, kind string) func() string {
 	t.Helper()
 	ctx := testContext(t)
 	output, stdout := io.Pipe()
@@ -162,7 +162,7 @@ func (n *streamNode) open(t *testing.T, kind string) func() string {
 	}
 }
 
-func (n *streamNode) stream(ctx context.Context, kind string, stdin io.Reader, stdout io.Writer) error {
+func (n *mockStreamingNode) stream(ctx context.Context, kind string, stdin io.Reader, stdout io.Writer) error {
 	subresource, protocol, _ := strings.Cut(kind, " ")
 	if subresource == "logs" {
 		log, err := n.client.CoreV1().Pods("default").GetLogs(n.name, &corev1.PodLogOptions{Follow: true}).Stream(ctx)
@@ -185,14 +185,14 @@ func (n *streamNode) stream(ctx context.Context, kind string, stdin io.Reader, s
 }
 
 func TestStreams_ResultReachesTheClient(t *testing.T) {
-	n := newStreamNode(t, "stream-results")
+	n := newMockStreamingNode(t, "stream-results")
 	for _, kind := range []string{"exec websocket", "exec spdy", "attach websocket", "attach spdy", "logs"} {
 		for end, want := range map[string]string{"exit 0": "exit 0", "exit 3": "exit 3", "close": "error", "cut": "error"} {
 			if kind == "logs" && end != "exit 0" && end != "cut" {
 				continue
 			}
 			result := n.open(t, kind)
-			n.end <- end
+			n.terminationMode <- end
 			if got := result(); got != want {
 				t.Errorf("%s, ended by %q: got %s, want %s", kind, end, got, want)
 			}
@@ -202,7 +202,7 @@ func TestStreams_ResultReachesTheClient(t *testing.T) {
 
 // The client's connection ends without a word from the API server, as it does when that process is killed.
 func TestStreams_ConnectionToThePeerIsCut(t *testing.T) {
-	n := newStreamNode(t, "stream-peer-cut")
+	n := newMockStreamingNode(t, "stream-peer-cut")
 	peer := strings.TrimPrefix(n.admin.Host, "https://")
 	relay, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -239,7 +239,7 @@ func TestStreams_ConnectionToThePeerIsCut(t *testing.T) {
 }
 
 func TestStreams_LargeInputIsEchoedWhole(t *testing.T) {
-	n := newStreamNode(t, "stream-echo")
+	n := newMockStreamingNode(t, "stream-echo")
 	want := bytes.Repeat([]byte("0123456789abcde"), 1<<20)
 	for _, kind := range []string{"exec websocket", "exec spdy"} {
 		var got bytes.Buffer
@@ -250,7 +250,7 @@ func TestStreams_LargeInputIsEchoedWhole(t *testing.T) {
 }
 
 func TestStreams_RefusalIsAnHTTPError(t *testing.T) {
-	n := newStreamNode(t, "stream-refusal")
+	n := newMockStreamingNode(t, "stream-refusal")
 	missing := *n
 	missing.name = "no-such-pod"
 	if err := missing.stream(testContext(t), "exec websocket", nil, io.Discard); err == nil || !strings.Contains(err.Error(), `"no-such-pod" not found`) {
@@ -259,12 +259,12 @@ func TestStreams_RefusalIsAnHTTPError(t *testing.T) {
 }
 
 func TestStreams_OutliveRenewalOfTheClientCertificate(t *testing.T) {
-	n := newStreamNode(t, "stream-renewal")
+	n := newMockStreamingNode(t, "stream-renewal")
 	results := map[string]func() string{}
 	var before string
 	for _, kind := range []string{"exec websocket", "exec spdy", "logs"} {
 		results[kind] = n.open(t, kind)
-		before = <-n.serials
+		before = <-n.clientCertSerials
 	}
 
 	ca, err := n.cluster.dir.Authority()
@@ -280,14 +280,14 @@ func TestStreams_OutliveRenewalOfTheClientCertificate(t *testing.T) {
 		if _, err := n.client.CoreV1().Pods("default").GetLogs(n.name, &corev1.PodLogOptions{}).DoRaw(testContext(t)); err != nil {
 			t.Fatalf("a request after the renewal: %v", err)
 		}
-		if <-n.serials == before {
+		if <-n.clientCertSerials == before {
 			return errors.New("it used the old one")
 		}
 		return nil
 	})
 
 	for range results {
-		n.end <- "exit 0"
+		n.terminationMode <- "exit 0"
 	}
 	for kind, result := range results {
 		if got := result(); got != "exit 0" {

@@ -46,8 +46,8 @@ func (p *preinstalledCRDs) filter(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		info, ok := request.RequestInfoFrom(r.Context())
 		if ok && info.Verb == "create" && info.APIGroup == apiextensions.GroupName && info.Resource == "customresourcedefinitions" && info.Name == "" {
-			if update := p.asUpdate(r, *info); update != nil {
-				next.ServeHTTP(responsewriter.WrapForHTTP1Or2(createdWriter{w}), update)
+			if update := p.convertCreateToUpdate(r, *info); update != nil {
+				next.ServeHTTP(responsewriter.WrapForHTTP1Or2(statusCreatedWriter{w}), update)
 				return
 			}
 		}
@@ -55,9 +55,9 @@ func (p *preinstalledCRDs) filter(next http.Handler) http.Handler {
 	})
 }
 
-// asUpdate returns the update that replaces a preinstalled CRD, or nil. In that case r can still be served, and its
+// convertCreateToUpdate returns the update that replaces a preinstalled CRD, or nil. In that case r can still be served, and its
 // handler reports whatever is wrong with it.
-func (p *preinstalledCRDs) asUpdate(r *http.Request, info request.RequestInfo) *http.Request {
+func (p *preinstalledCRDs) convertCreateToUpdate(r *http.Request, info request.RequestInfo) *http.Request {
 	body, err := io.ReadAll(io.LimitReader(r.Body, p.config.MaxRequestBodyBytes))
 	r.Body = struct {
 		io.Reader
@@ -119,12 +119,12 @@ func decodeCRD(body []byte) (*unstructured.Unstructured, error) {
 	return u, nil
 }
 
-// createdWriter gives a successful update the status of a successful create.
-type createdWriter struct{ http.ResponseWriter }
+// statusCreatedWriter gives a successful update the status of a successful create.
+type statusCreatedWriter struct{ http.ResponseWriter }
 
-func (w createdWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+func (w statusCreatedWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-func (w createdWriter) WriteHeader(status int) {
+func (w statusCreatedWriter) WriteHeader(status int) {
 	if status == http.StatusOK {
 		status = http.StatusCreated
 	}

@@ -37,7 +37,7 @@ type cluster struct {
 	done     chan error
 	joined   chan string // users that the join handler has seen
 	outside  *outside
-	early    *earlyClient
+	early    *startupPollingClient
 }
 
 var (
@@ -126,7 +126,7 @@ func newCluster(temp string) (*cluster, error) {
 		return nil, err
 	}
 	c.address = net.JoinHostPort("127.0.0.1", fmt.Sprint(port))
-	if c.early, err = newEarlyClient(c, proposer); err != nil {
+	if c.early, err = newStartupPollingClient(c, proposer); err != nil {
 		return nil, err
 	}
 	begin := time.Now()

@@ -96,7 +96,7 @@ func (s *Server) build() error {
 		return err
 	}
 	front := &config.Aggregator.GenericConfig.Config
-	front.Authentication.Authenticator = s.internal.before(recordCSRSource(front.Authentication.Authenticator, s.settings.AdvertiseAddress))
+	front.Authentication.Authenticator = s.internal.wrapAuthenticator(recordCSRSource(front.Authentication.Authenticator, s.settings.AdvertiseAddress))
 	usage := newMetricsAPI(config)
 	if err := installPreinstalledCRDs(front, s.settings.PreinstalledCRDs); err != nil {
 		return fmt.Errorf("client of CRDs: %w", err)

@@ -16,16 +16,16 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// earlyClient sends requests from the moment the server starts. Its RBAC objects are already in the store.
-type earlyClient struct {
+// startupPollingClient sends requests from the moment the server starts. Its RBAC objects are already in the store.
+type startupPollingClient struct {
 	client *http.Client
 	url    string
 
-	answered int
-	refused  []string
+	responseCount int
+	rejections    []string
 }
 
-func newEarlyClient(c *cluster, p store.Proposer) (*earlyClient, error) {
+func newStartupPollingClient(c *cluster, p store.Proposer) (*startupPollingClient, error) {
 	for key, value := range map[string]string{
 		"clusterroles/early":        `{"kind":"ClusterRole","apiVersion":"rbac.authorization.k8s.io/v1","metadata":{"name":"early"},"rules":[{"apiGroups":[""],"resources":["configmaps"],"verbs":["list"]}]}`,
 		"clusterrolebindings/early": `{"kind":"ClusterRoleBinding","apiVersion":"rbac.authorization.k8s.io/v1","metadata":{"name":"early"},"subjects":[{"kind":"User","apiGroup":"rbac.authorization.k8s.io","name":"early"}],"roleRef":{"apiGroup":"rbac.authorization.k8s.io","kind":"ClusterRole","name":"early"}}`,
@@ -44,11 +44,11 @@ func newEarlyClient(c *cluster, p store.Proposer) (*earlyClient, error) {
 		return nil, err
 	}
 	client, err := rest.HTTPClientFor(cfg)
-	return &earlyClient{client: client, url: cfg.Host + "/api/v1/configmaps?limit=1"}, err
+	return &startupPollingClient{client: client, url: cfg.Host + "/api/v1/configmaps?limit=1"}, err
 }
 
 // poll sends requests until stop is called.
-func (e *earlyClient) poll() (stop func()) {
+func (e *startupPollingClient) poll() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -63,8 +63,8 @@ func (e *earlyClient) poll() (stop func()) {
 			}
 			body, _ := io.ReadAll(resp.Body)
 			resp.Body.Close()
-			if e.answered++; resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden {
-				e.refused = append(e.refused, string(body))
+			if e.responseCount++; resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden {
+				e.rejections = append(e.rejections, string(body))
 			}
 		}
 	})
@@ -74,7 +74,7 @@ func (e *earlyClient) poll() (stop func()) {
 // A starting server has not loaded its roles yet, and must not reject clients because of that.
 func TestStartup_NoRejectionsBeforeCachesSync(t *testing.T) {
 	c := start(t)
-	if c.early.answered == 0 || len(c.early.refused) > 0 {
-		t.Errorf("got %d responses during startup with %d rejections, want responses and no rejections: %.300q", c.early.answered, len(c.early.refused), c.early.refused)
+	if c.early.responseCount == 0 || len(c.early.rejections) > 0 {
+		t.Errorf("got %d responses during startup with %d rejections, want responses and no rejections: %.300q", c.early.responseCount, len(c.early.rejections), c.early.rejections)
 	}
 }

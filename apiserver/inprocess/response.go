@@ -9,16 +9,16 @@ import (
 	"sync"
 )
 
-// window is how many bytes a handler may write ahead of the reader.
-const window = 64 << 10
+// maxBufferedBytes is how many bytes a handler may write ahead of the reader.
+const maxBufferedBytes = 64 << 10
 
 // responsePipe is both the handler's ResponseWriter and the body that the client reads. As on a connection, the client
 // receives data when the handler flushes, fills the window or returns.
 type responsePipe struct {
-	ctx    context.Context // the handler's context
-	cancel context.CancelFunc
-	caller context.Context
-	header http.Header
+	ctx       context.Context // the handler's context
+	cancel    context.CancelFunc
+	callerCtx context.Context
+	header    http.Header
 
 	readable, writable chan struct{} // signals, with capacity one
 
@@ -30,7 +30,7 @@ type responsePipe struct {
 }
 
 func newResponsePipe(ctx context.Context, cancel context.CancelFunc, caller context.Context) *responsePipe {
-	return &responsePipe{ctx: ctx, cancel: cancel, caller: caller, header: http.Header{}, readable: make(chan struct{}, 1), writable: make(chan struct{}, 1)}
+	return &responsePipe{ctx: ctx, cancel: cancel, callerCtx: caller, header: http.Header{}, readable: make(chan struct{}, 1), writable: make(chan struct{}, 1)}
 }
 
 func signal(c chan struct{}) {
@@ -57,7 +57,7 @@ func (a *responsePipe) Write(p []byte) (int, error) {
 			return 0, err
 		}
 		a.mu.Lock()
-		hasSpace := a.buffer.Len() < window
+		hasSpace := a.buffer.Len() < maxBufferedBytes
 		if hasSpace {
 			a.buffer.Write(p)
 		}
@@ -112,8 +112,8 @@ func (a *responsePipe) waitReadable() error {
 	switch {
 	case a.err != nil:
 		return nil
-	case a.caller.Err() != nil:
-		return a.caller.Err()
+	case a.callerCtx.Err() != nil:
+		return a.callerCtx.Err()
 	}
 	return fmt.Errorf("the request was aborted: %w", io.ErrUnexpectedEOF)
 }
@@ -140,8 +140,8 @@ func (b body) Read(p []byte) (int, error) {
 	for {
 		b.mu.Lock()
 		n, _ := b.buffer.Read(p) // the only possible error is an empty buffer
-		err, full := b.err, b.buffer.Len() >= window
-		if b.buffer.Len() == 0 && b.buffer.Cap() > window && n == 0 { // free a large buffer: a watch stays open long after its initial events
+		err, full := b.err, b.buffer.Len() >= maxBufferedBytes
+		if b.buffer.Len() == 0 && b.buffer.Cap() > maxBufferedBytes && n == 0 { // free a large buffer: a watch stays open long after its initial events
 			b.buffer = bytes.Buffer{}
 		}
 		b.mu.Unlock()

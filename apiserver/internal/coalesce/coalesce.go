@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	// maxPending is how many bytes may be buffered, besides the write in progress, before Write blocks.
-	maxPending = 128 << 10
-	// linger is how long a client has to receive the buffered data after Close.
-	linger = time.Minute
+	// maxPendingBytes is how many bytes may be buffered, besides the write in progress, before Write blocks.
+	maxPendingBytes = 128 << 10
+	// closeLingerTimeout is how long a client has to receive the buffered data after Close.
+	closeLingerTimeout = time.Minute
 )
 
 var buffers = sync.Pool{New: func() any { return new([]byte) }}
@@ -72,7 +72,7 @@ func (c *conn) Write(p []byte) (int, error) {
 			return 0, c.writeError(os.ErrDeadlineExceeded)
 		case c.pending == nil:
 			c.pending = buffers.Get().(*[]byte)
-		case len(*c.pending) >= maxPending:
+		case len(*c.pending) >= maxPendingBytes:
 			c.wait()
 			continue
 		}
@@ -145,7 +145,7 @@ func (c *conn) Close() error {
 		return c.Conn.Close()
 	}
 	_ = c.Conn.SetReadDeadline(time.Unix(1, 0)) // if this fails, reads fail too
-	return c.Conn.SetWriteDeadline(time.Now().Add(linger))
+	return c.Conn.SetWriteDeadline(time.Now().Add(closeLingerTimeout))
 }
 
 func (c *conn) SetReadDeadline(t time.Time) error {

@@ -77,14 +77,14 @@ func TestConn_ClientDoesNotRead(t *testing.T) {
 			n, err = c.Write(make([]byte, 1000))
 			taken += n
 		}
-		if !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(began) != time.Second || taken > 3*maxPending {
+		if !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(began) != time.Second || taken > 3*maxPendingBytes {
 			t.Errorf("got %v after %v and %d bytes, want a timeout after 1s and a bounded buffer", err, time.Since(began), taken)
 		}
 		go c.Close()
 		if _, err := c.Read(make([]byte, 1)); err == nil || time.Since(began) != time.Second {
 			t.Errorf("Read returned %v, %v after Close; want an error immediately", err, time.Since(began)-time.Second)
 		}
-		time.Sleep(linger + time.Second)
+		time.Sleep(closeLingerTimeout + time.Second)
 		if n, err := far.Read(make([]byte, 1)); err != io.EOF {
 			t.Errorf("read after the linger time: got %d, %v; want EOF", n, err)
 		}

@@ -22,11 +22,11 @@ const (
 type errorStreamFinder struct {
 	id atomic.Uint32 // 0 until the client has opened the stream
 
-	done    bool
-	scanned int
-	pending []byte       // an incomplete frame
-	frames  bytes.Buffer // the input of framer
-	framer  *spdy.Framer // keeps the state of the header compression
+	done         bool
+	scannedBytes int
+	partialFrame []byte       // an incomplete frame
+	frames       bytes.Buffer // the input of framer
+	framer       *spdy.Framer // keeps the state of the header compression
 }
 
 // scan takes the next bytes of the client's input.
@@ -34,20 +34,20 @@ func (f *errorStreamFinder) scan(p []byte) {
 	if f.done {
 		return
 	}
-	f.scanned += len(p)
-	f.pending = append(f.pending, p...)
+	f.scannedBytes += len(p)
+	f.partialFrame = append(f.partialFrame, p...)
 	for !f.done {
-		frame, ok := nextFrame(f.pending)
+		frame, ok := nextFrame(f.partialFrame)
 		if !ok {
 			break
 		}
-		f.pending = f.pending[len(frame):]
-		if isControl(frame, typeSynStream) {
+		f.partialFrame = f.partialFrame[len(frame):]
+		if isControlFrame(frame, typeSynStream) {
 			f.done = f.decode(frame) != nil || f.id.Load() != 0
 		}
 	}
-	if f.done = f.done || f.scanned > maxSetupBytes; f.done {
-		f.pending, f.framer = nil, nil
+	if f.done = f.done || f.scannedBytes > maxSetupBytes; f.done {
+		f.partialFrame, f.framer = nil, nil
 	}
 }
 
@@ -66,6 +66,6 @@ func (f *errorStreamFinder) decode(synStream []byte) (err error) {
 	return err
 }
 
-func isControl(frame []byte, frameType uint16) bool {
+func isControlFrame(frame []byte, frameType uint16) bool {
 	return frame[0]&controlBit != 0 && binary.BigEndian.Uint16(frame[2:]) == frameType
 }

@@ -7,12 +7,12 @@ import (
 	"sync/atomic"
 )
 
-type cutKey struct{}
+type truncatedContextKey struct{}
 
 // serveLogs aborts the response if the node's response was cut off, so that the client sees an unexpected EOF.
 func serveLogs(w http.ResponseWriter, r *http.Request, next http.Handler) {
 	var cut atomic.Bool
-	next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), cutKey{}, &cut)))
+	next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), truncatedContextKey{}, &cut)))
 	if cut.Load() && r.Context().Err() == nil {
 		_ = http.NewResponseController(w).Flush() // deliver what has arrived; the abort follows either way
 		panic(http.ErrAbortHandler)
@@ -21,8 +21,8 @@ func serveLogs(w http.ResponseWriter, r *http.Request, next http.Handler) {
 
 // detectTruncation wraps a connection that was dialed for serveLogs, to detect an incomplete response.
 func detectTruncation(ctx context.Context, conn net.Conn) net.Conn {
-	if cut, ok := ctx.Value(cutKey{}).(*atomic.Bool); ok {
-		return &logConn{Conn: conn, cut: cut}
+	if cut, ok := ctx.Value(truncatedContextKey{}).(*atomic.Bool); ok {
+		return &logConn{Conn: conn, truncated: cut}
 	}
 	return conn
 }
@@ -31,19 +31,19 @@ func detectTruncation(ctx context.Context, conn net.Conn) net.Conn {
 // in the middle means that the response is incomplete.
 type logConn struct {
 	net.Conn
-	cut     *atomic.Bool
-	started bool // a failure before the response is reported by upstream
-	closed  atomic.Bool
+	truncated       *atomic.Bool
+	responseStarted bool // a failure before the response is reported by upstream
+	closed          atomic.Bool
 }
 
 func (c *logConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if n > 0 {
-		c.started = true
+		c.responseStarted = true
 		return n, nil // TLS can return the last bytes together with EOF, and repeats the error on the next call
 	}
-	if err != nil && c.started && !c.closed.Load() {
-		c.cut.Store(true)
+	if err != nil && c.responseStarted && !c.closed.Load() {
+		c.truncated.Store(true)
 	}
 	return 0, err
 }

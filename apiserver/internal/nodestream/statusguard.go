@@ -27,15 +27,15 @@ const (
 )
 
 const (
-	cutStatus = `{"kind":"Status","apiVersion":"v1","status":"Failure","code":503,"reason":"ServiceUnavailable",` +
+	connectionLostStatus = `{"kind":"Status","apiVersion":"v1","status":"Failure","code":503,"reason":"ServiceUnavailable",` +
 		`"message":"the connection to the container was lost before the command's exit status arrived; its output may be incomplete"}`
 	// statusPrefix is sent on the error stream as soon as that is open. client-go takes an error stream that ends empty for
 	// a success, and cannot tell a lost connection from a closed stream. A space before the status is valid JSON and a
 	// space alone is not, so the client fails even if this process is killed and can send nothing more.
 	statusPrefix = " "
-	// linger is how long a client may take to read the end of a stream. Closing a socket with unread input resets it, which
+	// closeLingerTimeout is how long a client may take to read the end of a stream. Closing a socket with unread input resets it, which
 	// discards output that has not been sent yet.
-	linger = time.Minute
+	closeLingerTimeout = time.Minute
 )
 
 // statusGuard is the connection to the client of an exec or attach over SPDY. The node's response is written to it. If
@@ -46,10 +46,10 @@ type statusGuard struct {
 	finished    atomic.Bool
 	errorStream errorStreamFinder
 
-	mu        sync.Mutex
-	pending   []byte // an incomplete HTTP header or frame; the client gets only whole ones
-	upgraded  bool   // the HTTP header has been passed on
-	statusDue bool   // the protocol promises an exit status, and none has been sent
+	mu                sync.Mutex
+	pending           []byte // an incomplete HTTP header or frame; the client gets only whole ones
+	upgraded          bool   // the HTTP header has been passed on
+	exitStatusPending bool   // the protocol promises an exit status, and none has been sent
 }
 
 func newStatusGuard(stopping context.Context, conn net.Conn) *statusGuard {
@@ -71,7 +71,7 @@ func (g *statusGuard) Read(p []byte) (int, error) {
 func (g *statusGuard) Write(p []byte) (int, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.upgraded && !g.statusDue && len(g.pending) == 0 {
+	if g.upgraded && !g.exitStatusPending && len(g.pending) == 0 {
 		return g.Conn.Write(p)
 	}
 	g.pending = append(g.pending, p...)
@@ -82,11 +82,11 @@ func (g *statusGuard) Write(p []byte) (int, error) {
 			return len(p), nil
 		}
 		// Before version 4, a command that succeeds sends no status.
-		g.statusDue = bytes.HasPrefix(header, []byte("HTTP/1.1 101")) &&
+		g.exitStatusPending = bytes.HasPrefix(header, []byte("HTTP/1.1 101")) &&
 			(bytes.Contains(header, []byte(remotecommand.StreamProtocolV4Name)) || bytes.Contains(header, []byte(remotecommand.StreamProtocolV5Name)))
 		g.upgraded, whole = true, len(header)+4
 	}
-	for g.statusDue {
+	for g.exitStatusPending {
 		frame, ok := nextFrame(g.pending[whole:])
 		if !ok {
 			break
@@ -94,19 +94,19 @@ func (g *statusGuard) Write(p []byte) (int, error) {
 		size := len(frame)
 		switch id := g.errorStream.id.Load(); {
 		case id == 0: // the client has not opened the error stream yet
-		case isStatus(frame, id):
-			g.statusDue = false
+		case isExitStatusFrame(frame, id):
+			g.exitStatusPending = false
 		case endsStream(frame, id):
-			g.pending = slices.Insert(g.pending, whole, dataFrame(id, flagFin, cutStatus)...)
-			g.statusDue = false
-		case isControl(frame, typeSynReply) && controlStreamID(frame) == id:
+			g.pending = slices.Insert(g.pending, whole, dataFrame(id, flagFin, connectionLostStatus)...)
+			g.exitStatusPending = false
+		case isControlFrame(frame, typeSynReply) && controlStreamID(frame) == id:
 			prefix := dataFrame(id, 0, statusPrefix)
 			g.pending = slices.Insert(g.pending, whole+size, prefix...)
 			size += len(prefix)
 		}
 		whole += size
 	}
-	if !g.statusDue {
+	if !g.exitStatusPending {
 		whole = len(g.pending)
 	}
 	if whole == 0 {
@@ -140,11 +140,11 @@ func (g *statusGuard) finish() {
 	}()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if id := g.errorStream.id.Load(); g.statusDue && id != 0 {
-		_, _ = g.Conn.Write(dataFrame(id, flagFin, cutStatus)) // it fails only if the client has gone
+	if id := g.errorStream.id.Load(); g.exitStatusPending && id != 0 {
+		_, _ = g.Conn.Write(dataFrame(id, flagFin, connectionLostStatus)) // it fails only if the client has gone
 	}
-	g.statusDue, g.pending = false, nil
-	if half, ok := g.Conn.(interface{ CloseWrite() error }); !ok || half.CloseWrite() != nil || g.SetReadDeadline(time.Now().Add(linger)) != nil {
+	g.exitStatusPending, g.pending = false, nil
+	if half, ok := g.Conn.(interface{ CloseWrite() error }); !ok || half.CloseWrite() != nil || g.SetReadDeadline(time.Now().Add(closeLingerTimeout)) != nil {
 		_ = g.Conn.Close()
 	}
 }
@@ -161,7 +161,7 @@ func nextFrame(b []byte) ([]byte, bool) {
 	return b[:size], true
 }
 
-func isStatus(frame []byte, errorStreamID uint32) bool {
+func isExitStatusFrame(frame []byte, errorStreamID uint32) bool {
 	return binary.BigEndian.Uint32(frame) == errorStreamID && len(frame) > frameHeaderSize
 }
 
@@ -169,7 +169,7 @@ func endsStream(frame []byte, id uint32) bool {
 	if frame[0]&controlBit == 0 {
 		return binary.BigEndian.Uint32(frame) == id && frame[4]&flagFin != 0
 	}
-	return isControl(frame, typeGoAway) || isControl(frame, typeResetStream) && controlStreamID(frame) == id
+	return isControlFrame(frame, typeGoAway) || isControlFrame(frame, typeResetStream) && controlStreamID(frame) == id
 }
 
 // controlStreamID returns the stream that a SYN_REPLY or RST_STREAM frame is about, or 0 if the frame is too short.

@@ -49,7 +49,7 @@ func TestStatusGuard_WhatTheClientReceives(t *testing.T) {
 		reply     = "\x80\x03\x00\x02\x00\x00\x00\x04\x00\x00\x00\x01"
 		prefix    = "\x00\x00\x00\x01\x00\x00\x00\x01 "
 	)
-	failure := string(dataFrame(1, flagFin, cutStatus))
+	failure := string(dataFrame(1, flagFin, connectionLostStatus))
 	for name, c := range map[string]struct{ fromNode, want string }{
 		"a complete stream":           {upgradeV4 + reply + stdoutFrame + status + reset, upgradeV4 + reply + prefix + stdoutFrame + status + reset},
 		"cut between frames":          {upgradeV4 + stdoutFrame, upgradeV4 + stdoutFrame + failure},
@@ -84,7 +84,7 @@ func TestStatusGuard_ClientOpensStdoutFirst(t *testing.T) {
 		_, _ = io.WriteString(g, replies+output) // a failure shows in what the client gets
 		_ = g.Close()
 	}()
-	want := replies + string(dataFrame(3, 0, " ")) + output + string(dataFrame(3, flagFin, cutStatus))
+	want := replies + string(dataFrame(3, 0, " ")) + output + string(dataFrame(3, flagFin, connectionLostStatus))
 	if got, err := io.ReadAll(client); err != nil || string(got) != want {
 		t.Errorf("got %q, %v, want %q", got, err, want)
 	}
@@ -98,7 +98,7 @@ func TestStatusGuard_ServerStops(t *testing.T) {
 			_, _ = io.WriteString(g, upgradeV4+stdoutFrame) // a failure shows in what the client gets
 			stop()
 		}()
-		if got, err := io.ReadAll(client); err != nil || string(got) != upgradeV4+stdoutFrame+string(dataFrame(1, flagFin, cutStatus)) {
+		if got, err := io.ReadAll(client); err != nil || string(got) != upgradeV4+stdoutFrame+string(dataFrame(1, flagFin, connectionLostStatus)) {
 			t.Errorf("got %q, %v, want the output and then a failure status", got, err)
 		}
 	})

@@ -41,7 +41,7 @@ func AdaptTransports(files Files) (Transports, error) {
 		if err != nil {
 			return nil, fmt.Errorf("transport to nodes: %w", err)
 		}
-		if err := adapt(shared, files); err != nil {
+		if err := configureNodeTransport(shared, files); err != nil {
 			return nil, err
 		}
 		all = append(all, shared)
@@ -49,11 +49,11 @@ func AdaptTransports(files Files) (Transports, error) {
 	return all, nil
 }
 
-func adapt(rt http.RoundTripper, files Files) error {
+func configureNodeTransport(rt http.RoundTripper, files Files) error {
 	t, ok := rt.(*http.Transport)
 	if !ok {
 		if wrapper, ok := rt.(utilnet.RoundTripperWrapper); ok {
-			return adapt(wrapper.WrappedRoundTripper(), files)
+			return configureNodeTransport(wrapper.WrappedRoundTripper(), files)
 		}
 		return fmt.Errorf("transport to nodes: unknown type %T", rt)
 	}
