@@ -42,7 +42,7 @@ func (s *metricsDiscovery) externalVersions() []string {
 	return nil
 }
 
-// watchAPIServices keeps external and kube's discovery information in sync with the APIServices.
+// watchAPIServices keeps externallyServedVersions and kube's discovery information in sync with the APIServices.
 func (s *metricsDiscovery) watchAPIServices(aggregator *aggregatorapiserver.APIAggregator, kube *genericapiserver.GenericAPIServer) error {
 	s.addToDiscovery(kube)
 	kube.Handler.Director = s.wrapOpenAPIIndex(kube.Handler.Director)

@@ -29,8 +29,8 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// mockStreamingNode is a mock node with one pod. Each of its streams sends "first\n" and then waits for a value from end. A
-// stream with input echoes it instead.
+// mockStreamingNode is a mock node with one pod. Each of its streams sends "first\n" and then waits for a value
+// from terminationMode. A stream with input echoes it instead.
 type mockStreamingNode struct {
 	name              string
 	cluster           *cluster

@@ -109,7 +109,7 @@ func (r *reconciler) startHook(ctx context.Context, op *operation, hook ChartObj
 	return r.save(ctx)
 }
 
-// awaitHook stores the outcome of the hook that was started last. It returns a waiting error while the hook runs.
+// awaitHook stores the outcome of the hook that was started last. It returns a waitingError while the hook runs.
 func (r *reconciler) awaitHook(ctx context.Context, op *operation) error {
 	if len(op.Hooks) == 0 || op.Failure != "" || op.Hooks[len(op.Hooks)-1].Succeeded {
 		return nil
@@ -192,7 +192,7 @@ func (r *reconciler) mayDeleteHook(live *unstructured.Unstructured) bool {
 	return isManaged(live) && !slices.ContainsFunc(r.claims[refOf(live)], func(cl objectClaim) bool { return cl.record != r.record })
 }
 
-// deleteAndWait deletes an object, and returns a waiting error until it is gone.
+// deleteAndWait deletes an object, and returns a waitingError until it is gone.
 func (r *reconciler) deleteAndWait(ctx context.Context, ref Ref, live *unstructured.Unstructured) error {
 	if live.GetDeletionTimestamp() == nil {
 		if err := r.delete(ctx, live); err != nil {

@@ -29,7 +29,7 @@ func (r *reconciler) timeout() time.Duration {
 	return cmp.Or(r.chart.HookTimeout.Duration, DefaultHookTimeout)
 }
 
-// waitingOrTimeoutError returns a waiting error, or an ordinary error once the same reason has lasted for the hook timeout.
+// waitingOrTimeoutError returns a waitingError, or an ordinary error once the same reason has lasted for the hook timeout.
 func (r *reconciler) waitingOrTimeoutError(format string, args ...any) error {
 	reason := fmt.Sprintf(format, args...)
 	if r.attempt.waited(reason) > r.timeout() {

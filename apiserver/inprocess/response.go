@@ -13,7 +13,7 @@ import (
 const maxBufferedBytes = 64 << 10
 
 // responsePipe is both the handler's ResponseWriter and the body that the client reads. As on a connection, the client
-// receives data when the handler flushes, fills the window or returns.
+// receives data when the handler flushes, fills the buffer or returns.
 type responsePipe struct {
 	ctx       context.Context // the handler's context
 	cancel    context.CancelFunc

@@ -16,7 +16,7 @@ type Budget struct {
 
 	mu             sync.Mutex
 	usedBytes      atomic.Int64 // changed under mu
-	pinnedBytes    atomic.Int64 // the part of spent that no sweep frees; changed under mu
+	pinnedBytes    atomic.Int64 // the part of usedBytes that no sweep frees; changed under mu
 	cachedVersions map[*version]struct{}
 	sweepScheduled bool // a sweep timer is running
 }

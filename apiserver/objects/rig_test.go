@@ -44,7 +44,7 @@ type rig struct {
 	newList func() runtime.Object
 }
 
-// countingCodec counts Decode calls, and fails them while broken is set.
+// countingCodec counts Decode calls, and fails them while failDecode is set.
 type countingCodec struct {
 	runtime.Codec
 	decodeCalls atomic.Int64
