@@ -120,7 +120,7 @@ func TestOlderOnesMakeRoom(t *testing.T) {
 	for h := range 4 {
 		touch(t, d.path, FileName(Auto, at(h), int64(h), one))
 	}
-	free := int64(reservedBytes)
+	free := int64(reservedDiskBytes)
 	if err := d.ensureSpace(one, 100, func(string) (int64, error) { free += 60; return free, nil }); err != nil {
 		t.Fatal(err)
 	}
@@ -134,7 +134,7 @@ func TestOlderOnesMakeRoom(t *testing.T) {
 }
 
 func TestSaveIsWhole(t *testing.T) {
-	d := directory{path: filepath.Join(t.TempDir(), "snapshots"), peer: "p1", owners: &Owners{}}
+	d := directory{path: filepath.Join(t.TempDir(), "snapshots"), peerID: "p1", owners: &Owners{}}
 	s := sample(t, 3)
 	f, err := d.save(Manual, s, etcddb.Origin{Taken: at(1), Program: "x", Cluster: 0xa1})
 	if err != nil || f.Revision != 4 || f.Kind != Manual || f.Bytes == 0 || f.Cluster != one {
@@ -147,7 +147,7 @@ func TestSaveIsWhole(t *testing.T) {
 	// long ago that nobody will finish.
 	mine, theirs, dead := tmpPrefix+"p1-x", tmpPrefix+"p2-x", tmpPrefix+"auto-20261130T050000Z-r42.db"
 	touch(t, d.path, mine, theirs, dead)
-	long := time.Now().Add(-2 * abandonedAfter)
+	long := time.Now().Add(-2 * partialFileMaxAge)
 	if err := os.Chtimes(filepath.Join(d.path, dead), long, long); err != nil {
 		t.Fatal(err)
 	}
@@ -312,7 +312,7 @@ func TestFetch(t *testing.T) {
 	}
 	done()
 	// What a command that was killed left goes with a later one.
-	for name, age := range map[string]time.Duration{"killed": 2 * abandonedAfter, "runs": time.Minute} {
+	for name, age := range map[string]time.Duration{"killed": 2 * partialFileMaxAge, "runs": time.Minute} {
 		path := filepath.Join(tmp, tmpPrefix+name)
 		if err := errors.Join(os.Mkdir(path, 0o700), os.Chtimes(path, time.Time{}, time.Now().Add(-age))); err != nil {
 			t.Fatal(err)

@@ -43,7 +43,7 @@ type partial struct {
 // clock is known: then others' stay.
 func (p partial) dead(cluster string, now time.Time) bool {
 	f, ok := ParseName(p.name)
-	return ok && (cluster != "" && f.Cluster == cluster || !now.IsZero() && now.Sub(p.began) > abandonedAfter)
+	return ok && (cluster != "" && f.Cluster == cluster || !now.IsZero() && now.Sub(p.began) > partialFileMaxAge)
 }
 
 // told tells when it is written to.
@@ -129,7 +129,7 @@ func forgotten(tmp, fresh string) error {
 	if err != nil {
 		return fmt.Errorf("create a directory for the snapshot: %w", err)
 	}
-	return directory{path: tmp}.removePartial(func(_ string, written time.Time) bool { return fi.ModTime().Sub(written) > abandonedAfter })
+	return directory{path: tmp}.removePartialFiles(func(_ string, written time.Time) bool { return fi.ModTime().Sub(written) > partialFileMaxAge })
 }
 
 // fetch writes a snapshot to a new file, and calls moved as bytes come.

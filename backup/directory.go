@@ -15,16 +15,16 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// reservedBytes is the disk space that snapshots leave free for the store.
-const reservedBytes = 1 << 30
+// reservedDiskBytes is the disk space that snapshots leave free for the store.
+const reservedDiskBytes = 1 << 30
 
-// abandonedAfter is how long after its last write a partial file counts as abandoned.
-const abandonedAfter = 24 * time.Hour
+// partialFileMaxAge is how long after its last write a partial file counts as abandoned.
+const partialFileMaxAge = 24 * time.Hour
 
 // directory is a peer's snapshot directory. Peers of the same or another cluster may share it over NFS.
 type directory struct {
 	path   string
-	peer   string // identifies this peer in the names of partial files
+	peerID string // identifies this peer in the names of partial files
 	owners *Owners
 
 	keepAll bool // save never deletes snapshots to free space
@@ -43,8 +43,8 @@ func (d directory) save(kind Kind, s *store.Store, o etcddb.Origin) (File, error
 	if err := os.MkdirAll(d.path, 0o700); err != nil {
 		return File{}, fmt.Errorf("create the snapshot directory: %w", err)
 	}
-	ownPrefix := tmpPrefix + d.peer + "-"
-	if err := d.removePartial(func(name string, _ time.Time) bool { return strings.HasPrefix(name, ownPrefix) }); err != nil {
+	ownPrefix := tmpPrefix + d.peerID + "-"
+	if err := d.removePartialFiles(func(name string, _ time.Time) bool { return strings.HasPrefix(name, ownPrefix) }); err != nil {
 		return File{}, err
 	}
 	sn := s.Snapshot()
@@ -70,8 +70,8 @@ func (d directory) save(kind Kind, s *store.Store, o etcddb.Origin) (File, error
 	return f, nil
 }
 
-// removePartial removes the partial files for which abandoned returns true.
-func (d directory) removePartial(abandoned func(name string, written time.Time) bool) error {
+// removePartialFiles removes the partial files for which abandoned returns true.
+func (d directory) removePartialFiles(abandoned func(name string, written time.Time) bool) error {
 	ents, err := os.ReadDir(d.path)
 	if err != nil {
 		return fmt.Errorf("list unfinished snapshots: %w", err)
@@ -91,7 +91,7 @@ func (d directory) removePartial(abandoned func(name string, written time.Time) 
 	return nil
 }
 
-// ensureSpace deletes the cluster's oldest scheduled snapshots until need bytes plus reservedBytes are free. It keeps
+// ensureSpace deletes the cluster's oldest scheduled snapshots until need bytes plus reservedDiskBytes are free. It keeps
 // the newest one and those of other clusters.
 func (d directory) ensureSpace(cluster string, need int64, free func(string) (int64, error)) error {
 	for {
@@ -99,7 +99,7 @@ func (d directory) ensureSpace(cluster string, need int64, free func(string) (in
 		if err != nil {
 			return err
 		}
-		if have >= need+reservedBytes {
+		if have >= need+reservedDiskBytes {
 			return nil
 		}
 		all, err := d.list()
@@ -109,7 +109,7 @@ func (d directory) ensureSpace(cluster string, need int64, free func(string) (in
 		old := surplus(filterByCluster(cluster, all), 1, "")
 		if len(old) == 0 || d.keepAll {
 			return fmt.Errorf("the file system of %s has %d MiB free; a snapshot needs about %d MiB, and %d MiB are reserved for the store: free some space, or set snapshotDirectory to another file system%s",
-				d.path, have>>20, need>>20, int64(reservedBytes)>>20, unprunedUsageHint(cluster, all))
+				d.path, have>>20, need>>20, int64(reservedDiskBytes)>>20, unprunedUsageHint(cluster, all))
 		}
 		if err := os.Remove(filepath.Join(d.path, old[len(old)-1].Name)); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("free space for a snapshot: %w", err)
@@ -152,5 +152,5 @@ func (d directory) prune(cluster string, keep int, saved File) error {
 		}
 	}
 	// Modification times are comparable across peers, because one clock stamps all files of a file system.
-	return d.removePartial(func(_ string, written time.Time) bool { return saved.stored.Sub(written) > abandonedAfter })
+	return d.removePartialFiles(func(_ string, written time.Time) bool { return saved.stored.Sub(written) > partialFileMaxAge })
 }

@@ -17,20 +17,20 @@ import (
 // Owners determines the cluster of snapshots whose file names do not include it, by reading their content. It caches
 // the results, because snapshots never change. The zero value is ready to use.
 type Owners struct {
-	mu    sync.Mutex
-	cache map[string]string // cluster by location, file name and size
+	mu            sync.Mutex
+	clusterByFile map[string]string // cluster by location, file name and size
 }
 
-// maxReadsPerCall limits how many files one call reads, because each remote file takes several requests. The next call
+// maxFileReadsPerCall limits how many files one call reads, because each remote file takes several requests. The next call
 // continues with the rest.
-const maxReadsPerCall = 100
+const maxFileReadsPerCall = 100
 
 // readAtFunc gives f random access to the named snapshot.
 type readAtFunc func(ctx context.Context, name string, f func(r io.ReaderAt, size int64) error) error
 
-// resolve fills in the missing Cluster of files, oldest first. It stays empty for files that are unreadable or name no
+// resolveClusters fills in the missing Cluster of files, oldest first. It stays empty for files that are unreadable or name no
 // cluster.
-func (o *Owners) resolve(ctx context.Context, location string, files []File, readAt readAtFunc) {
+func (o *Owners) resolveClusters(ctx context.Context, location string, files []File, readAt readAtFunc) {
 	var unresolved []*File
 	for i := range files {
 		if files[i].Cluster == "" {
@@ -42,9 +42,9 @@ func (o *Owners) resolve(ctx context.Context, location string, files []File, rea
 	for _, f := range unresolved {
 		key := fmt.Sprint(location, "/", f.Name, "/", f.Bytes)
 		o.mu.Lock()
-		cluster, ok := o.cache[key]
+		cluster, ok := o.clusterByFile[key]
 		o.mu.Unlock()
-		if !ok && reads < maxReadsPerCall && ctx.Err() == nil {
+		if !ok && reads < maxFileReadsPerCall && ctx.Err() == nil {
 			reads++
 			err := readAt(ctx, f.Name, func(r io.ReaderAt, size int64) error {
 				origin, err := etcddb.ReadOrigin(r, size, f.Name)
@@ -55,10 +55,10 @@ func (o *Owners) resolve(ctx context.Context, location string, files []File, rea
 				continue // The error may be temporary, so do not cache it.
 			}
 			o.mu.Lock()
-			if o.cache == nil {
-				o.cache = map[string]string{}
+			if o.clusterByFile == nil {
+				o.clusterByFile = map[string]string{}
 			}
-			o.cache[key] = cluster
+			o.clusterByFile[key] = cluster
 			o.mu.Unlock()
 		}
 		f.Cluster = cluster
@@ -67,7 +67,7 @@ func (o *Owners) resolve(ctx context.Context, location string, files []File, rea
 
 // ResolveIn fills in the missing Cluster of files, which List returned for the local directory dir.
 func (o *Owners) ResolveIn(ctx context.Context, dir string, files []File) {
-	o.resolve(ctx, dir, files, func(_ context.Context, name string, f func(io.ReaderAt, int64) error) error {
+	o.resolveClusters(ctx, dir, files, func(_ context.Context, name string, f func(io.ReaderAt, int64) error) error {
 		file, err := os.Open(filepath.Join(dir, name))
 		if err != nil {
 			return err
@@ -83,7 +83,7 @@ func (o *Owners) ResolveIn(ctx context.Context, dir string, files []File) {
 
 // ResolveAt fills in the missing Cluster of files, which d.List returned.
 func (o *Owners) ResolveAt(ctx context.Context, d Destination, files []File) {
-	o.resolve(ctx, d.Name(), files, d.Look)
+	o.resolveClusters(ctx, d.Name(), files, d.Look)
 }
 
 // filterByCluster returns the snapshots of a cluster, or none if cluster is empty.

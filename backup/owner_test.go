@@ -153,7 +153,7 @@ func TestOwners_RetriesAndCaches(t *testing.T) {
 	}
 	files[0].Cluster = ""
 	errReread := errors.New("the file was read again, want the cached result")
-	o.resolve(t.Context(), dir, files, func(context.Context, string, func(r io.ReaderAt, size int64) error) error {
+	o.resolveClusters(t.Context(), dir, files, func(context.Context, string, func(r io.ReaderAt, size int64) error) error {
 		t.Error(errReread)
 		return errReread
 	})

@@ -16,8 +16,8 @@ const (
 	recheckInterval = 7 * 24 * time.Hour
 	// firstRecheckDelay postpones the first verification, so that it does not compete with startup.
 	firstRecheckDelay = 10 * time.Minute
-	// recheckRetry is the delay after a failed verification.
-	recheckRetry = time.Hour
+	// recheckRetryDelay is the delay after a failed verification.
+	recheckRetryDelay = time.Hour
 )
 
 // Check is the result of reading back the newest snapshot at a location, as a restore would.
@@ -59,12 +59,12 @@ func (s *Schedule) recheckLoop(ctx context.Context) {
 		if time.Since(s.began) < firstRecheckDelay {
 			continue
 		}
-		s.recheck(ctx, Local, func(context.Context) ([]File, error) { return s.dir.list() }, func(_ context.Context, name string) (string, func(), error) {
+		s.verifyNewestIfDue(ctx, Local, func(context.Context) ([]File, error) { return s.dir.list() }, func(_ context.Context, name string) (string, func(), error) {
 			return filepath.Join(s.cfg.Dir, name), func() {}, nil
 		})
 		for _, d := range s.cfg.Destinations {
 			if s.cfg.Uploads() {
-				s.recheck(ctx, d.Name(), func(ctx context.Context) ([]File, error) {
+				s.verifyNewestIfDue(ctx, d.Name(), func(ctx context.Context) ([]File, error) {
 					all, err := d.List(ctx)
 					s.owners.ResolveAt(ctx, d, all)
 					return all, err
@@ -74,9 +74,9 @@ func (s *Schedule) recheckLoop(ctx context.Context) {
 	}
 }
 
-// recheck verifies the newest snapshot at a location if a check is due. list returns the snapshots there, and get
+// verifyNewestIfDue verifies the newest snapshot at a location if a check is due. list returns the snapshots there, and get
 // provides one as a local file.
-func (s *Schedule) recheck(ctx context.Context, location string, list func(context.Context) ([]File, error), get func(ctx context.Context, name string) (string, func(), error)) {
+func (s *Schedule) verifyNewestIfDue(ctx context.Context, location string, list func(context.Context) ([]File, error), get func(ctx context.Context, name string) (string, func(), error)) {
 	s.mu.Lock()
 	p := s.places[location]
 	due := p.checked.IsZero() || time.Since(p.checked) >= p.recheck
@@ -111,11 +111,11 @@ func (s *Schedule) recheck(ctx context.Context, location string, list func(conte
 	}
 	delay, good := recheckInterval, 1.0
 	if err != nil {
-		c.Error, delay, good = err.Error(), recheckRetry, 0
+		c.Error, delay, good = err.Error(), recheckRetryDelay, 0
 		s.cfg.Log.Error("a snapshot could not be read back", "place", location, "name", name, "error", err)
 	} else {
 		if c.Unreadable > 0 {
-			delay = recheckRetry // a KMS plugin may have been down
+			delay = recheckRetryDelay // a KMS plugin may have been down
 		}
 		s.cfg.Log.Info("a snapshot was read back", "place", location, "name", name, "keys", c.Keys, "unreadable", c.Unreadable, "took", time.Since(began))
 	}
@@ -159,8 +159,8 @@ func (s *Schedule) download(ctx context.Context, d Destination, name string) (pa
 	err = s.withWatchdog(ctx, func(ctx context.Context, progress func()) error {
 		if err := d.Look(ctx, name, func(_ io.ReaderAt, size int64) error {
 			have, err := freeBytes(s.cfg.Dir)
-			if err == nil && have < size+reservedBytes {
-				err = fmt.Errorf("not enough space to download the snapshot: it has %d MiB, %s has %d MiB free, and %d MiB are reserved for the store", size>>20, s.cfg.Dir, have>>20, int64(reservedBytes)>>20)
+			if err == nil && have < size+reservedDiskBytes {
+				err = fmt.Errorf("not enough space to download the snapshot: it has %d MiB, %s has %d MiB free, and %d MiB are reserved for the store", size>>20, s.cfg.Dir, have>>20, int64(reservedDiskBytes)>>20)
 			}
 			return err
 		}); err != nil {

@@ -118,7 +118,7 @@ func New(c Config) (*Schedule, error) {
 	}
 	label := []string{"place"}
 	owners := &Owners{}
-	s := &Schedule{cfg: c, dir: directory{path: c.Dir, peer: c.Peer, owners: owners}, owners: owners, began: time.Now(), rhythm: snapshotTimer{interval: c.Interval}, places: map[string]*placed{Local: {PlaceStatus: PlaceStatus{Place: Local}}}, metrics: metrics{
+	s := &Schedule{cfg: c, dir: directory{path: c.Dir, peerID: c.Peer, owners: owners}, owners: owners, began: time.Now(), rhythm: snapshotTimer{interval: c.Interval}, places: map[string]*placed{Local: {PlaceStatus: PlaceStatus{Place: Local}}}, metrics: metrics{
 		last:     prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_last_success_timestamp_seconds", Help: "When the last snapshot was stored at a location, in Unix time."}, label),
 		bytes:    prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_size_bytes", Help: "Size of the last snapshot that was stored at a location."}, label),
 		took:     prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "controld_snapshot_duration_seconds", Help: "Time taken to store the last snapshot at a location."}, label),
@@ -289,7 +289,7 @@ func (s *Schedule) Status() []PlaceStatus {
 	if len(own) > 0 {
 		local.Newest, local.Revision = own[0].Taken, own[0].Revision
 	}
-	local.Late, local.Ahead = late(s.rhythm.last), ahead(host, own)
+	local.Late, local.Ahead = late(s.rhythm.lastSnapshot), ahead(host, own)
 	out := []PlaceStatus{local}
 	for _, d := range s.cfg.Destinations {
 		p := s.places[d.Name()]

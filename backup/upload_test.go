@@ -124,7 +124,7 @@ func TestUpload_RemovesAbandonedS3Parts(t *testing.T) {
 	if got := left(); !sameNames(got, []string{theirs, "film.mkv"}) {
 		t.Errorf("got unfinished uploads %v, want the other cluster's and film.mkv", got)
 	}
-	if err := d.Sweep(t.Context(), one, time.Now().Add(2*abandonedAfter)); err != nil {
+	if err := d.Sweep(t.Context(), one, time.Now().Add(2*partialFileMaxAge)); err != nil {
 		t.Fatal(err)
 	}
 	if got := left(); !sameNames(got, []string{"film.mkv"}) {
@@ -153,12 +153,12 @@ func TestS3_MultipartRoundTrip(t *testing.T) {
 // failingDestination is a destination whose Put fails or hangs. It records the time of each call.
 type failingDestination struct {
 	place
-	puts []time.Time
-	hang bool
+	putTimes []time.Time
+	hang     bool
 }
 
 func (h *failingDestination) Put(ctx context.Context, _ string, _ func()) error {
-	h.puts = append(h.puts, time.Now())
+	h.putTimes = append(h.putTimes, time.Now())
 	if !h.hang {
 		return errors.New("unreachable")
 	}
@@ -173,11 +173,11 @@ func TestUpload_BoundedRetries(t *testing.T) {
 			h := &failingDestination{place: place{have: map[string]bool{}}, hang: hang}
 			s, f := scheduleWithSnapshot(t, h, 1)
 			s.uploadWithRetry(t.Context(), h, f)
-			if len(h.puts) != maxUploadAttempts {
-				t.Fatalf("hang=%t: got %d attempts, want maxUploadAttempts", hang, len(h.puts))
+			if len(h.putTimes) != maxUploadAttempts {
+				t.Fatalf("hang=%t: got %d attempts, want maxUploadAttempts", hang, len(h.putTimes))
 			}
-			for i := 2; i < len(h.puts); i++ {
-				if a, b := h.puts[i-1].Sub(h.puts[i-2]), h.puts[i].Sub(h.puts[i-1]); b <= a || b > 20*time.Minute {
+			for i := 2; i < len(h.putTimes); i++ {
+				if a, b := h.putTimes[i-1].Sub(h.putTimes[i-2]), h.putTimes[i].Sub(h.putTimes[i-1]); b <= a || b > 20*time.Minute {
 					t.Errorf("hang=%t: got delays %s and %s, want them to grow up to 20m", hang, a, b)
 				}
 			}

@@ -96,7 +96,7 @@ func verify(ctx context.Context, path string, skipHash bool, c Checks, maxKeysPe
 		r.Document.Found = true
 	}
 	for shards := uint64(1); ; shards *= 2 {
-		t := objectCounter{ctx: ctx, keys: keys, compacted: info.CompactRevision, maxKeysPerPass: maxKeysPerPass, seed: maphash.MakeSeed(), shards: shards, report: r}
+		t := objectCounter{ctx: ctx, decrypters: keys, compactedRevision: info.CompactRevision, maxKeysPerPass: maxKeysPerPass, seed: maphash.MakeSeed(), shards: shards, report: r}
 		t.report.Kinds = map[string]int64{}
 		err := t.count(path)
 		if errors.Is(err, errTooManyKeys) {
@@ -114,37 +114,37 @@ var errTooManyKeys = errors.New("too many keys")
 
 // objectCounter counts the objects in a snapshot, one shard of the keys per pass.
 type objectCounter struct {
-	ctx            context.Context
-	keys           []Decrypt // the current keys, then the keys from the sealed document
-	compacted      int64
-	maxKeysPerPass int
-	seed           maphash.Seed
-	shard, shards  uint64
-	report         Report
-	live           map[uint64]keyState // by a hash of the key
-	kinds          []string
-	kindIndexes    map[string]uint16
+	ctx               context.Context
+	decrypters        []Decrypt // the current keys, then the keys from the sealed document
+	compactedRevision int64
+	maxKeysPerPass    int
+	seed              maphash.Seed
+	shard, shards     uint64
+	report            Report
+	liveKeysByHash    map[uint64]keyState // by a hash of the key
+	kinds             []string
+	kindIndexes       map[string]uint16
 }
 
 // keyState describes the latest version of a key.
 type keyState struct {
-	kind                        uint16
+	kindIndex                   uint16
 	encrypted, unreadable, lost bool
 }
 
 func (t *objectCounter) count(path string) error {
 	t.kindIndexes = map[string]uint16{}
 	for t.shard = 0; t.shard < t.shards; t.shard++ {
-		t.live = map[uint64]keyState{}
+		t.liveKeysByHash = map[uint64]keyState{}
 		if _, err := etcddb.Scan(path, etcddb.Options{SkipHashCheck: true}, t.addVersion); err != nil {
-			if len(t.live) > t.maxKeysPerPass {
+			if len(t.liveKeysByHash) > t.maxKeysPerPass {
 				return errTooManyKeys
 			}
 			return err
 		}
-		for _, s := range t.live {
+		for _, s := range t.liveKeysByHash {
 			t.report.Keys++
-			t.report.Kinds[t.kinds[s.kind]]++
+			t.report.Kinds[t.kinds[s.kindIndex]]++
 			for n, is := range map[*int64]bool{&t.report.Encrypted: s.encrypted, &t.report.Unreadable: s.unreadable, &t.report.Lost: s.lost} {
 				if is {
 					*n++
@@ -160,20 +160,20 @@ func (t *objectCounter) addVersion(kv *mvccpb.KeyValue) error {
 	if h%t.shards != t.shard {
 		return nil
 	}
-	_, known := t.live[h]
+	_, known := t.liveKeysByHash[h]
 	if kv.Version == 0 {
-		if !known && kv.ModRevision > t.compacted {
+		if !known && kv.ModRevision > t.compactedRevision {
 			return fmt.Errorf("key %q is deleted at revision %d and was never written", kv.Key, kv.ModRevision)
 		}
-		delete(t.live, h)
+		delete(t.liveKeysByHash, h)
 		return nil
 	}
-	if !known && len(t.live) >= t.maxKeysPerPass {
-		t.live[h] = keyState{}
+	if !known && len(t.liveKeysByHash) >= t.maxKeysPerPass {
+		t.liveKeysByHash[h] = keyState{}
 		return errTooManyKeys
 	}
 	key := string(kv.Key)
-	s := keyState{kind: t.kindIndex(key)}
+	s := keyState{kindIndex: t.kindIndex(key)}
 	if bytes.HasPrefix(kv.Value, []byte(encryptedPrefix)) && strings.HasPrefix(key, registryPrefix) {
 		s.encrypted = true
 		present, sealed := t.decrypt(0, key, kv.Value), error(nil)
@@ -185,17 +185,17 @@ func (t *objectCounter) addVersion(kv *mvccpb.KeyValue) error {
 			}
 		}
 	}
-	t.live[h] = s
+	t.liveKeysByHash[h] = s
 	return t.ctx.Err()
 }
 
-var errNoKeys = errors.New("no encryption-at-rest keys are configured (encryptionConfig)")
+var errNoEncryptionKeys = errors.New("no encryption-at-rest keys are configured (encryptionConfig)")
 
 func (t *objectCounter) decrypt(which int, key string, value []byte) error {
-	if t.keys[which] == nil {
-		return errNoKeys
+	if t.decrypters[which] == nil {
+		return errNoEncryptionKeys
 	}
-	return t.keys[which](t.ctx, key, value)
+	return t.decrypters[which](t.ctx, key, value)
 }
 
 // registryPrefix is the key prefix of Kubernetes objects.

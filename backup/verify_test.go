@@ -19,7 +19,7 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-const documentKey = "/tripod/cluster"
+const sealedDocumentKey = "/tripod/cluster"
 
 // sampleKubernetesStore returns a store with a few objects, some of them deleted or updated.
 func sampleKubernetesStore(t *testing.T) *store.Store {
@@ -41,7 +41,7 @@ func sampleKubernetesStore(t *testing.T) *store.Store {
 	put("/registry/secrets/default/again", encryptedPrefix+"aescbc:v1:gone:x")
 	put("/registry/secrets/default/again", encryptedPrefix+"aescbc:v1:new:x")
 	put("/registry/secrets/default/plain", "x")
-	put(documentKey, "an older one")
+	put(sealedDocumentKey, "an older one")
 	put("/registry/pods/default/a", "x")
 	put("/registry/pods/default/b", "x")
 	apply(&pb.InternalRaftRequest{Compaction: &pb.CompactionRequest{Revision: s.Revision()}})
@@ -52,7 +52,7 @@ func sampleKubernetesStore(t *testing.T) *store.Store {
 	put("/registry/services/specs/default/s", "x")
 	put("/registry/example.org/widgets/default/w", "x")
 	put("mine", encryptedPrefix)
-	put(documentKey, "sealed")
+	put(sealedDocumentKey, "sealed")
 	return s
 }
 
@@ -79,7 +79,7 @@ func TestVerify_Report(t *testing.T) {
 	if err := etcddb.Write(path, sn, etcddb.Origin{Cluster: 0xa1, Taken: at(1)}); err != nil {
 		t.Fatal(err)
 	}
-	checks := Checks{Document: documentKey, Decrypt: decryptWithKey("new"), Open: func(b []byte) (Document, Decrypt) {
+	checks := Checks{Document: sealedDocumentKey, Decrypt: decryptWithKey("new"), Open: func(b []byte) (Document, Decrypt) {
 		if string(b) != "sealed" {
 			t.Errorf("got document %q, want sealed", b)
 		}
@@ -126,7 +126,7 @@ func TestSchedule_WeeklyVerification(t *testing.T) {
 		s, err := New(Config{Log: slog.New(slog.DiscardHandler), Dir: dir, Peer: "p", Interval: 6 * time.Hour, Keep: 2, Store: sampleKubernetesStore(t),
 			Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: 0xa1} }, Ready: func() bool { return true }, Uploads: func() bool { return true }, Destinations: []Destination{remote},
 			Verify: func(ctx context.Context, path string) (Report, error) {
-				return Verify(ctx, path, false, Checks{Document: documentKey, Decrypt: func(context.Context, string, []byte) error { return nil }})
+				return Verify(ctx, path, false, Checks{Document: sealedDocumentKey, Decrypt: func(context.Context, string, []byte) error { return nil }})
 			}})
 		if err != nil {
 			t.Fatal(err)

@@ -11,11 +11,11 @@ import (
 // countingReader counts the calls of ReadAt.
 type countingReader struct {
 	io.ReaderAt
-	n int
+	reads int
 }
 
 func (c *countingReader) ReadAt(p []byte, off int64) (int, error) {
-	c.n++
+	c.reads++
 	return c.ReaderAt.ReadAt(p, off)
 }
 
@@ -29,7 +29,7 @@ func TestReadOrigin_FewReads(t *testing.T) {
 	got, err := ReadOrigin(r, int64(len(b)), "x")
 	want := origin
 	want.Index, want.Term = 0, 0 // ReadOrigin does not read the bucket that holds these.
-	if err != nil || !reflect.DeepEqual(got, want) || r.n > 10 {
-		t.Errorf("got %+v, %v after %d reads; want %+v after at most 10", got, err, r.n, want)
+	if err != nil || !reflect.DeepEqual(got, want) || r.reads > 10 {
+		t.Errorf("got %+v, %v after %d reads; want %+v after at most 10", got, err, r.reads, want)
 	}
 }

@@ -136,7 +136,7 @@ func installApplication(ctx context.Context, api applicationsAPI, out io.Writer,
 	if err != nil {
 		return err
 	}
-	if calledByPackage(name) && applications.VersionOf(text) == "" { // An earlier tripod-pack made the package.
+	if calledByMaintainerScript(name) && applications.VersionOf(text) == "" { // An earlier tripod-pack made the package.
 		text = applications.WithVersion(text, dpkgField(ctx, name, "Version"))
 	}
 	if err := checkInstalledByPackage(file); err != nil {
@@ -146,7 +146,7 @@ func installApplication(ctx context.Context, api applicationsAPI, out io.Writer,
 		return fmt.Errorf("applications can only be installed on a peer that is serving: %w", err)
 	}
 	if images, _ := filepath.Glob(filepath.Join(dir, "images", "*.tar")); len(images) > 0 {
-		if err := addSupply(ctx, out, true, images...); err != nil { // apt has verified the package's signature
+		if err := addFilesToSupply(ctx, out, true, images...); err != nil { // apt has verified the package's signature
 			return err
 		}
 	}
@@ -173,7 +173,7 @@ func installApplication(ctx context.Context, api applicationsAPI, out io.Writer,
 
 func removeApplication(ctx context.Context, api applicationsAPI, out io.Writer, name, file string, noHooks bool) error {
 	// None of the early returns below is an error, because dpkg must be able to remove the package.
-	if calledByPackage(name) && controldIsBeingRemoved(ctx) {
+	if calledByMaintainerScript(name) && controldIsBeingRemoved(ctx) {
 		fmt.Fprintf(out, "application %s keeps running, because its package is removed together with controld; to delete it, run `controld applications remove %[1]s` on a peer\n", name)
 		return nil
 	}
@@ -200,7 +200,7 @@ func removeApplication(ctx context.Context, api applicationsAPI, out io.Writer, 
 	}
 	s, err := awaitApplication(ctx, api, out, name, query)
 	switch {
-	case err != nil && s.FailedHook == "post-delete" && calledByPackage(name):
+	case err != nil && s.FailedHook == "post-delete" && calledByMaintainerScript(name):
 		// The objects are gone. If the script failed, dpkg would install them again.
 		fmt.Fprintf(out, "warning: %v\n", err)
 		return nil

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// calledByPackage reports whether a maintainer script of the named Debian package is running this command.
-func calledByPackage(name string) bool { return os.Getenv("DPKG_MAINTSCRIPT_PACKAGE") == name }
+// calledByMaintainerScript reports whether a maintainer script of the named Debian package is running this command.
+func calledByMaintainerScript(name string) bool { return os.Getenv("DPKG_MAINTSCRIPT_PACKAGE") == name }
 
 // dpkgField returns a field of a package in dpkg's database, or "" if it cannot be read.
 func dpkgField(ctx context.Context, name, field string) string {

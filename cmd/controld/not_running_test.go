@@ -10,7 +10,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
-func TestNotRunningError_NamesTheCause(t *testing.T) {
+func TestNotRunningError_ReportsCause(t *testing.T) {
 	emptyDir, peerDir := t.TempDir(), t.TempDir()
 	if err := os.WriteFile(filepath.Join(peerDir, "peer.json"), nil, 0o600); err != nil {
 		t.Fatal(err)

@@ -189,7 +189,7 @@ func printStatus(out io.Writer, st peer.Status) error {
 	}
 	printSnapshots(out, st.Snapshots)
 	if s := st.Supply; s != nil && s.Packages+s.Images > 0 {
-		fmt.Fprintf(out, "supply: %s, %s, %s; room for %s\n", plural(s.Packages, "package"), plural(s.Images, "image"), mebibytes(s.Used), mebibytes(s.Room))
+		fmt.Fprintf(out, "supply: %s, %s, %s; room for %s\n", plural(s.Packages, "package"), plural(s.Images, "image"), formatMebibytes(s.Used), formatMebibytes(s.Room))
 	}
 	if st.Encryption != nil {
 		for _, r := range st.Encryption.Rules {

@@ -18,9 +18,9 @@ import (
 	"github.com/tripod-cluster/tripod/upkeep"
 )
 
-// keyrings holds the signing keys that `supply add` trusts: Tripod's release key, the site's own keys, and those that
+// trustedKeyringPaths holds the signing keys that `supply add` trusts: Tripod's release key, the site's own keys, and those that
 // this host's apt trusts.
-var keyrings = []string{"/usr/share/keyrings/tripod-archive-keyring.gpg", "/etc/controld/keyrings", "/etc/apt/trusted.gpg.d"}
+var trustedKeyringPaths = []string{"/usr/share/keyrings/tripod-archive-keyring.gpg", "/etc/controld/keyrings", "/etc/apt/trusted.gpg.d"}
 
 // supplyClient returns a client for the local peer's supply. It fails if controld is not running on this host.
 func supplyClient(ctx context.Context) (supply.Client, error) {
@@ -105,7 +105,7 @@ func supplyKeepCommand() *cobra.Command {
 	return c
 }
 
-func mebibytes(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }
+func formatMebibytes(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }
 
 func printSupply(w io.Writer, s supply.Status) error {
 	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
@@ -114,14 +114,14 @@ func printSupply(w io.Writer, s supply.Status) error {
 		if i.HoursLeft > 0 {
 			i.NeededBy = fmt.Sprintf("nobody; deleted in %d h", i.HoursLeft)
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\n", i.Kind, i.Name, mebibytes(i.Size), i.NeededBy)
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\n", i.Kind, i.Name, formatMebibytes(i.Size), i.NeededBy)
 	}
 	fmt.Fprintln(t, "\nPEER\tHAS\tROOM\tLACKS")
 	for _, p := range s.Peers {
 		if p.Error != "" {
 			fmt.Fprintf(t, "%s\t?\t?\t%s\n", p.Name, p.Error)
 		} else {
-			fmt.Fprintf(t, "%s\t%s\t%s\t%d\n", p.Name, mebibytes(p.Used), mebibytes(p.Room), len(p.Lacks))
+			fmt.Fprintf(t, "%s\t%s\t%s\t%d\n", p.Name, formatMebibytes(p.Used), formatMebibytes(p.Room), len(p.Lacks))
 		}
 	}
 	return t.Flush()
@@ -144,29 +144,29 @@ If the command is interrupted, run it again.`,
   controld supply add --unsigned web.tar`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			return addSupply(c.Context(), c.OutOrStdout(), unsigned, args...)
+			return addFilesToSupply(c.Context(), c.OutOrStdout(), unsigned, args...)
 		},
 	}
 	c.Flags().BoolVar(&unsigned, "unsigned", false, "also accept packages and image archives that are not signed")
 	return c
 }
 
-// codename returns this host's Debian release codename, or "" if it is unknown.
-func codename() string {
+// debianCodename returns this host's Debian release codename, or "" if it is unknown.
+func debianCodename() string {
 	b, _ := os.ReadFile("/etc/os-release") // a missing file yields ""
 	_, rest, _ := strings.Cut(string(b), "VERSION_CODENAME=")
 	name, _, _ := strings.Cut(rest, "\n")
 	return strings.Trim(name, `"`)
 }
 
-func addSupply(ctx context.Context, out io.Writer, unsigned bool, paths ...string) error {
+func addFilesToSupply(ctx context.Context, out io.Writer, unsigned bool, paths ...string) error {
 	client, err := supplyClient(ctx)
 	if err != nil {
 		return err
 	}
-	d := intake.Batch{Unsigned: unsigned, Codename: codename()}
+	d := intake.Batch{Unsigned: unsigned, Codename: debianCodename()}
 	defer d.Close()
-	d.Trust(keyrings...)
+	d.Trust(trustedKeyringPaths...)
 	if own, err := client.BlobStoreStatus(ctx); err == nil && own.Error == "" {
 		d.Limit = 2*(own.Used+own.Room) + 1<<30 // a compressed bundle may hold compressed archives, and both are expanded
 	}
@@ -197,7 +197,7 @@ func addSupply(ctx context.Context, out io.Writer, unsigned bool, paths ...strin
 	if err := client.Add(ctx, d.Items); err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "stored on a quorum of the peers: %s, %s, %s\n", plural(packages, "package"), plural(len(d.Items)-packages, "image"), mebibytes(all))
+	fmt.Fprintf(out, "stored on a quorum of the peers: %s, %s, %s\n", plural(packages, "package"), plural(len(d.Items)-packages, "image"), formatMebibytes(all))
 	if packages > 0 && !upkeep.AwaitApt(ctx) { // apt-get update may be the next command
 		fmt.Fprintln(out, "apt on this host is not configured for the supply yet: see `journalctl -u controld-upkeep`; if you ran a bundle's setup script, restart controld")
 	}

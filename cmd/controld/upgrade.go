@@ -60,7 +60,7 @@ command again to resume an unfinished upgrade.`,
 			switch {
 			case err != nil:
 				return err
-			case p.Open() && c.Flags().NFlag() > 0 && !sameRequest(c, q, p.Request):
+			case p.Open() && c.Flags().NFlag() > 0 && !flagsMatchRunningUpgrade(c, q, p.Request):
 				return errors.New("another upgrade is in progress: run `controld upgrade` without flags to resume it; see `controld upgrade status`")
 			case p.Open():
 				return postAndWatchUpgrade(c, "/resume?"+url.Values{"skip": q.Skip}.Encode(), nil)
@@ -108,7 +108,7 @@ that it has now.`,
 		sub.Args = cobra.NoArgs
 		sub.RunE = func(c *cobra.Command, _ []string) error {
 			err := postAndWatchUpgrade(c, "/"+action+"?"+url.Values{"skip": q.Skip}.Encode(), nil)
-			if action == "pause" && errors.Is(err, errStopped) {
+			if action == "pause" && errors.Is(err, errUpgradeStopped) {
 				return nil
 			}
 			return err
@@ -121,8 +121,8 @@ that it has now.`,
 	return c
 }
 
-// sameRequest reports whether the given flags match those of the upgrade in progress.
-func sameRequest(c *cobra.Command, q, running upgrade.Request) bool {
+// flagsMatchRunningUpgrade reports whether the given flags match those of the upgrade in progress.
+func flagsMatchRunningUpgrade(c *cobra.Command, q, running upgrade.Request) bool {
 	for flag, same := range map[string]bool{"to": q.To == running.To, "check": q.Check == running.Check, "drain": q.Drain == running.Drain, "no-reboot": !running.Reboot} {
 		if c.Flags().Changed(flag) && !same {
 			return false
@@ -224,7 +224,7 @@ func watchUpgrade(ctx context.Context, out io.Writer, p upgrade.Progress) error 
 	return printOutcome(out, p.Plan)
 }
 
-var errStopped = errors.New("the upgrade has stopped")
+var errUpgradeStopped = errors.New("the upgrade has stopped")
 
 // printOutcome prints the result of an upgrade. It returns an error if the upgrade stopped before completion.
 func printOutcome(out io.Writer, p upgrade.Plan) error {
@@ -238,11 +238,11 @@ func printOutcome(out io.Writer, p upgrade.Plan) error {
 	switch {
 	case p.Runs():
 	case p.StoppedByRestore():
-		return codeError{fmt.Errorf("%w:%s\nA restore does not change installed packages, so hosts may already have the new version", errStopped, why), exitDegraded}
+		return codeError{fmt.Errorf("%w:%s\nA restore does not change installed packages, so hosts may already have the new version", errUpgradeStopped, why), exitDegraded}
 	case p.Stopped != nil && p.Stage == upgrade.Preflight:
 		return codeError{fmt.Errorf("the preflight check failed, and nothing has been changed:%s", why), exitDegraded}
 	case p.Stopped != nil:
-		return codeError{fmt.Errorf("%w after %d of %d steps; the remaining hosts are unchanged:%s\n`controld upgrade` retries, `controld upgrade back` rolls back", errStopped, p.At, len(p.Hosts), why), exitDegraded}
+		return codeError{fmt.Errorf("%w after %d of %d steps; the remaining hosts are unchanged:%s\n`controld upgrade` retries, `controld upgrade back` rolls back", errUpgradeStopped, p.At, len(p.Hosts), why), exitDegraded}
 	case slices.Contains(p.Notes, upgrade.CancelledNote):
 	case len(p.Hosts) == 0:
 		fmt.Fprintf(out, "nothing to do: the hosts have %s\n", describeTarget(p))

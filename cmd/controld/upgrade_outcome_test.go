@@ -9,7 +9,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/upgrade"
 )
 
-func TestPrintOutcome_CallsHostsUnchangedOnlyWithoutRestore(t *testing.T) {
+func TestPrintOutcome_ReportsHostsUnchangedOnlyWithoutRestore(t *testing.T) {
 	for reason, want := range map[string]bool{
 		"the disk is full": true,
 		"the cluster has been restored or recovered since the upgrade began: run `controld upgrade cancel`": false,
