@@ -37,24 +37,24 @@ const gib = 1 << 30
 
 // fakeNodes implements diskprovisioner.Nodes for nodes with one pool each.
 type fakeNodes struct {
-	mu      sync.Mutex
-	free    map[string]int64
-	volumes map[string]map[string]int64 // by node and handle
+	mu              sync.Mutex
+	freeBytesByNode map[string]int64
+	volumes         map[string]map[string]int64 // by node and handle
 	// An unreachable node receives no requests. A node that drops responses performs the request, but the caller gets
 	// an error.
 	unreachable, dropsResponses map[string]bool
 	// poolDown nodes refuse to create or delete volumes, as if the pool's disk were missing.
-	poolDown map[string]bool
-	created  int
+	poolDown     map[string]bool
+	createdCount int
 	// owners holds the owner of each created volume, used marks volumes that were written to, and listCalls counts the
 	// calls of Volumes for each node.
-	owners    map[string]disks.Owner
-	used      map[string]bool
-	listCalls map[string]int
+	owners         map[string]disks.Owner
+	writtenVolumes map[string]bool
+	listCalls      map[string]int
 }
 
 func newFakeNodes(free map[string]int64) *fakeNodes {
-	h := &fakeNodes{free: free, volumes: map[string]map[string]int64{}, unreachable: map[string]bool{}, dropsResponses: map[string]bool{}, poolDown: map[string]bool{}, owners: map[string]disks.Owner{}, used: map[string]bool{}, listCalls: map[string]int{}}
+	h := &fakeNodes{freeBytesByNode: free, volumes: map[string]map[string]int64{}, unreachable: map[string]bool{}, dropsResponses: map[string]bool{}, poolDown: map[string]bool{}, owners: map[string]disks.Owner{}, writtenVolumes: map[string]bool{}, listCalls: map[string]int{}}
 	for n := range free {
 		h.volumes[n] = map[string]int64{}
 	}
@@ -67,8 +67,8 @@ func (h *fakeNodes) withLock(f func()) {
 	f()
 }
 
-// onDisk lists all volumes as NODE:HANDLE.
-func (h *fakeNodes) onDisk() (all []string) {
+// volumesOnDisk lists all volumes as NODE:HANDLE.
+func (h *fakeNodes) volumesOnDisk() (all []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for n, vs := range h.volumes {
@@ -86,7 +86,7 @@ func (h *fakeNodes) Pools(_ context.Context, node string) ([]disks.Pool, error) 
 	if h.unreachable[node] {
 		return nil, errors.New("connection refused")
 	}
-	return []disks.Pool{{Name: disks.DefaultPool, Method: disks.Image, Capacity: 100 * gib, Free: h.free[node], Largest: h.free[node]}}, nil
+	return []disks.Pool{{Name: disks.DefaultPool, Method: disks.Image, Capacity: 100 * gib, Free: h.freeBytesByNode[node], Largest: h.freeBytesByNode[node]}}, nil
 }
 
 func (h *fakeNodes) Volumes(_ context.Context, node string) (all []disks.VolumeInfo, err error) {
@@ -97,7 +97,7 @@ func (h *fakeNodes) Volumes(_ context.Context, node string) (all []disks.VolumeI
 	}
 	h.listCalls[node]++
 	for handle, size := range h.volumes[node] {
-		all = append(all, disks.VolumeInfo{Handle: handle, Size: size, FSType: "ext4", Owner: h.owners[node+":"+handle], Blank: !h.used[node+":"+handle]})
+		all = append(all, disks.VolumeInfo{Handle: handle, Size: size, FSType: "ext4", Owner: h.owners[node+":"+handle], Blank: !h.writtenVolumes[node+":"+handle]})
 	}
 	return all, nil
 }
@@ -120,10 +120,10 @@ func (h *fakeNodes) Call(_ context.Context, node, method string, request, answer
 			return status.Errorf(codes.FailedPrecondition, "pool default of node %s: its disk is away", node)
 		}
 		if _, ok := has[handle]; !ok {
-			if size > h.free[node] {
-				return status.Errorf(codes.ResourceExhausted, "pool default of node %s has %d GiB left, %d GiB are asked for", node, h.free[node]/gib, size/gib)
+			if size > h.freeBytesByNode[node] {
+				return status.Errorf(codes.ResourceExhausted, "pool default of node %s has %d GiB left, %d GiB are asked for", node, h.freeBytesByNode[node]/gib, size/gib)
 			}
-			has[handle], h.free[node], h.created = size, h.free[node]-size, h.created+1
+			has[handle], h.freeBytesByNode[node], h.createdCount = size, h.freeBytesByNode[node]-size, h.createdCount+1
 			h.owners[node+":"+handle] = disks.Owner{Cluster: r.Parameters[disks.ParameterCluster], Claim: r.Parameters[disks.ParameterNamespace] + "/" + r.Parameters[disks.ParameterClaim]}
 		}
 		answer.(*csi.CreateVolumeResponse).Volume = &csi.Volume{VolumeId: handle, CapacityBytes: size}
@@ -140,17 +140,17 @@ func (h *fakeNodes) Call(_ context.Context, node, method string, request, answer
 		if h.poolDown[node] {
 			return status.Errorf(codes.FailedPrecondition, "pool default of node %s: its disk is away", node)
 		}
-		if method == disks.DeleteUntouched && h.used[node+":"+r.VolumeId] {
+		if method == disks.DeleteUntouched && h.writtenVolumes[node+":"+r.VolumeId] {
 			return status.Errorf(codes.AlreadyExists, "volume %s may have been written to since it was made", r.VolumeId)
 		}
-		h.free[node] += has[r.VolumeId]
+		h.freeBytesByNode[node] += has[r.VolumeId]
 		delete(has, r.VolumeId)
 	case *csi.ControllerExpandVolumeRequest:
 		more := r.CapacityRange.RequiredBytes - has[r.VolumeId]
-		if more > h.free[node] {
-			return status.Errorf(codes.ResourceExhausted, "pool default of node %s has %d GiB left, %d GiB are asked for", node, h.free[node]/gib, more/gib)
+		if more > h.freeBytesByNode[node] {
+			return status.Errorf(codes.ResourceExhausted, "pool default of node %s has %d GiB left, %d GiB are asked for", node, h.freeBytesByNode[node]/gib, more/gib)
 		}
-		has[r.VolumeId], h.free[node] = has[r.VolumeId]+more, h.free[node]-more
+		has[r.VolumeId], h.freeBytesByNode[node] = has[r.VolumeId]+more, h.freeBytesByNode[node]-more
 		a := answer.(*csi.ControllerExpandVolumeResponse)
 		a.CapacityBytes, a.NodeExpansionRequired = has[r.VolumeId], true
 	default:
@@ -168,8 +168,8 @@ type diskCluster struct {
 	*fakeNodes
 	t     *testing.T
 	group *runtime.Group
-	// custom serves the snapshot resources, or is nil.
-	custom dynamic.Interface
+	// snapshotClient serves the snapshot resources, or is nil.
+	snapshotClient dynamic.Interface
 }
 
 func nodeObjects(name string) []apiruntime.Object {
@@ -188,10 +188,10 @@ func newDiskCluster(t *testing.T, h *fakeNodes, objects ...apiruntime.Object) *d
 
 func newDiskClusterWith(t *testing.T, h *fakeNodes, custom dynamic.Interface, objects ...apiruntime.Object) *diskCluster {
 	t.Helper()
-	for _, n := range slices.Sorted(maps.Keys(h.free)) {
+	for _, n := range slices.Sorted(maps.Keys(h.freeBytesByNode)) {
 		objects = append(objects, nodeObjects(n)...)
 	}
-	s := &diskCluster{Cluster: runtimetest.New(t, objects...), fakeNodes: h, t: t, custom: custom}
+	s := &diskCluster{Cluster: runtimetest.New(t, objects...), fakeNodes: h, t: t, snapshotClient: custom}
 	s.Clock = runtimetest.NewClock(time.Now())
 	s.run()
 	return s
@@ -201,7 +201,7 @@ func (s *diskCluster) run() {
 	s.group = s.Run(s.t, map[string]runtime.Builder{
 		"persistentvolume": func(q runtime.Queue) (runtime.Controller, error) { return persistentvolume.New(s.Deps(), q) },
 		"diskprovisioner": func(q runtime.Queue) (runtime.Controller, error) {
-			return diskprovisioner.New(s.Deps(), q, s.fakeNodes, s.custom)
+			return diskprovisioner.New(s.Deps(), q, s.fakeNodes, s.snapshotClient)
 		},
 	})
 }
@@ -240,7 +240,7 @@ func (s *diskCluster) claim(name string) *corev1.PersistentVolumeClaim {
 	return c
 }
 
-func (s *diskCluster) create(c *corev1.PersistentVolumeClaim) {
+func (s *diskCluster) createClaim(c *corev1.PersistentVolumeClaim) {
 	s.t.Helper()
 	if _, err := s.CoreV1().PersistentVolumeClaims("default").Create(s.t.Context(), c, metav1.CreateOptions{}); err != nil {
 		s.t.Fatal(err)
@@ -260,7 +260,7 @@ func (s *diskCluster) updateClaim(name string, f func(*corev1.PersistentVolumeCl
 	})
 }
 
-func (s *diskCluster) remove(name string) {
+func (s *diskCluster) deleteClaim(name string) {
 	s.t.Helper()
 	if err := s.CoreV1().PersistentVolumeClaims("default").Delete(s.t.Context(), name, metav1.DeleteOptions{}); err != nil {
 		s.t.Fatal(err)
@@ -297,8 +297,8 @@ func (s *diskCluster) waitBound(name string) *corev1.PersistentVolume {
 	return v
 }
 
-// waitUnselected waits until a PVC has no selected node.
-func (s *diskCluster) waitUnselected(name string) {
+// waitSelectedNodeCleared waits until a PVC has no selected node.
+func (s *diskCluster) waitSelectedNodeCleared(name string) {
 	s.t.Helper()
 	runtimetest.Eventually(s.t, func() string {
 		if n := s.claim(name).Annotations[selectedNodeKey]; n != "" {
@@ -316,7 +316,7 @@ func (s *diskCluster) waitVolumes(want ...string) {
 		if err != nil {
 			return err.Error()
 		}
-		if got := s.onDisk(); !slices.Equal(got, want) || len(all.Items) != len(want) {
+		if got := s.volumesOnDisk(); !slices.Equal(got, want) || len(all.Items) != len(want) {
 			return fmt.Sprintf("on the disks: %q, want %q; %d volumes in the API; events: %q", got, want, len(all.Items), s.Events.All())
 		}
 		return ""
@@ -373,7 +373,7 @@ func TestProvision_OnSelectedNode(t *testing.T) {
 		return ""
 	})
 	// The PVC names no class, so the default class is assigned retroactively.
-	s.create(newClaim("data", "1Gi", func(c *corev1.PersistentVolumeClaim) { c.Spec.StorageClassName = nil }))
+	s.createClaim(newClaim("data", "1Gi", func(c *corev1.PersistentVolumeClaim) { c.Spec.StorageClassName = nil }))
 	s.updateClaim("data", withSelectedNode("b"))
 	v := s.waitBound("data")
 	if got := v.Spec.NodeAffinity.Required.NodeSelectorTerms[0].MatchExpressions[0].Values; !slices.Equal(got, []string{"b"}) {
@@ -383,7 +383,7 @@ func TestProvision_OnSelectedNode(t *testing.T) {
 		t.Errorf("got %+v, want 1 GiB, policy Delete and a finalizer", v)
 	}
 	s.waitVolumes("b:default/pvc-of-data")
-	s.remove("data")
+	s.deleteClaim("data")
 	s.waitVolumes()
 }
 
@@ -391,9 +391,9 @@ func TestProvision_FullNodeIsUnselected(t *testing.T) {
 	t.Parallel()
 	h := newFakeNodes(map[string]int64{"a": 10 * gib, "b": 20 * gib})
 	s := newDiskCluster(t, h)
-	h.withLock(func() { h.free["a"] = 3 * gib }) // the space shrinks after the last poll
-	s.create(newClaim("data", "8Gi", withSelectedNode("a")))
-	s.waitUnselected("data")
+	h.withLock(func() { h.freeBytesByNode["a"] = 3 * gib }) // the space shrinks after the last poll
+	s.createClaim(newClaim("data", "8Gi", withSelectedNode("a")))
+	s.waitSelectedNodeCleared("data")
 	s.waitEvent("ProvisioningFailed", "pool default of node a has 3 GiB left, 8 GiB are asked for")
 	runtimetest.Eventually(t, func() string {
 		all, err := s.StorageV1().CSIStorageCapacities("").List(t.Context(), metav1.ListOptions{})
@@ -416,12 +416,12 @@ func TestProvision_LostResponseCreatesOneVolume(t *testing.T) {
 	h := newFakeNodes(map[string]int64{"a": 10 * gib})
 	h.dropsResponses["a"] = true
 	s := newDiskCluster(t, h)
-	s.create(newClaim("data", "1Gi", withSelectedNode("a")))
+	s.createClaim(newClaim("data", "1Gi", withSelectedNode("a")))
 	s.waitEvent("ProvisioningFailed", "connection reset")
 	h.withLock(func() { h.dropsResponses["a"] = false })
 	s.waitBound("data")
-	if s.created != 1 {
-		t.Errorf("got %d created volumes, want 1", s.created)
+	if s.createdCount != 1 {
+		t.Errorf("got %d created volumes, want 1", s.createdCount)
 	}
 }
 
@@ -444,7 +444,7 @@ func TestProvision_ResumesAfterLeaderChange(t *testing.T) {
 	h.unreachable["a"] = true
 	class := &storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Name: "local"}, Provisioner: disks.Driver, VolumeBindingMode: ptr.To(storagev1.VolumeBindingWaitForFirstConsumer)}
 	s := newDiskCluster(t, h, class, newClaim("made", "1Gi", withSelectedNode("a")), newClaim("left", "1Gi", withSelectedNode("a")), old)
-	s.waitUnselected("left")
+	s.waitSelectedNodeCleared("left")
 	h.withLock(func() { h.unreachable["a"] = false })
 	s.waitBound("made")
 	s.updateClaim("left", withSelectedNode("a"))
@@ -457,12 +457,12 @@ func TestProvision_NodeFailsDuringRequest(t *testing.T) {
 	h := newFakeNodes(map[string]int64{"a": 10 * gib, "b": 10 * gib})
 	h.dropsResponses["a"] = true
 	s := newDiskCluster(t, h)
-	s.create(newClaim("data", "1Gi", withSelectedNode("a")))
+	s.createClaim(newClaim("data", "1Gi", withSelectedNode("a")))
 	s.waitEvent("connection reset")
 	h.withLock(func() { h.unreachable["a"] = true })
 	s.setReady("a", corev1.ConditionUnknown)
 	s.Clock.(*runtimetest.Clock).Step(2 * time.Minute)
-	s.waitUnselected("data")
+	s.waitSelectedNodeCleared("data")
 	s.updateClaim("data", withSelectedNode("b"))
 	v := s.waitBound("data")
 	if v.Name != "pvc-of-data-1" {
@@ -480,9 +480,9 @@ func TestProvision_PVCDeletedDuringRequest(t *testing.T) {
 	h := newFakeNodes(map[string]int64{"a": 10 * gib})
 	h.dropsResponses["a"] = true
 	s := newDiskCluster(t, h)
-	s.create(newClaim("data", "1Gi", withSelectedNode("a")))
+	s.createClaim(newClaim("data", "1Gi", withSelectedNode("a")))
 	s.waitEvent("connection reset")
-	s.remove("data")
+	s.deleteClaim("data")
 	h.withLock(func() { h.dropsResponses["a"] = false })
 	s.waitVolumes()
 }
@@ -490,13 +490,13 @@ func TestProvision_PVCDeletedDuringRequest(t *testing.T) {
 func TestDeleteVolume_NodeDeleted(t *testing.T) {
 	h := newFakeNodes(map[string]int64{"a": 10 * gib})
 	s := newDiskCluster(t, h)
-	s.create(newClaim("data", "1Gi", withSelectedNode("a")))
+	s.createClaim(newClaim("data", "1Gi", withSelectedNode("a")))
 	v := s.waitBound("data")
 	if err := s.CoreV1().Nodes().Delete(t.Context(), "a", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	s.waitExplanation("data", "node a, which is gone and has its data")
-	s.remove("data")
+	s.deleteClaim("data")
 	s.waitEvent("VolumeFailedDelete", "node a is gone", "kubectl delete pv "+v.Name)
 	s.Clock.(*runtimetest.Clock).Step(25 * time.Hour)
 	// An update requeues the PV immediately. In production a timer does that.
@@ -518,7 +518,7 @@ func TestDeleteVolume_NodeDeleted(t *testing.T) {
 func TestDeleteVolume_NodeRejoins(t *testing.T) {
 	h := newFakeNodes(map[string]int64{"a": 10 * gib})
 	s := newDiskCluster(t, h)
-	s.create(newClaim("data", "1Gi", withSelectedNode("a")))
+	s.createClaim(newClaim("data", "1Gi", withSelectedNode("a")))
 	v := s.waitBound("data")
 	node, err := s.CoreV1().Nodes().Get(t.Context(), "a", metav1.GetOptions{})
 	if err != nil {
@@ -527,7 +527,7 @@ func TestDeleteVolume_NodeRejoins(t *testing.T) {
 	if err := s.CoreV1().Nodes().Delete(t.Context(), "a", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	s.remove("data")
+	s.deleteClaim("data")
 	s.waitEvent("VolumeFailedDelete", "node a is gone", v.Name)
 	node.ResourceVersion = ""
 	if _, err := s.CoreV1().Nodes().Create(t.Context(), node, metav1.CreateOptions{}); err != nil {
@@ -548,10 +548,10 @@ func TestProvision_ImmediateBindingPicksMostFreeSpace(t *testing.T) {
 		}
 		return ""
 	})
-	s.create(newClaim("data", "1Gi", now))
+	s.createClaim(newClaim("data", "1Gi", now))
 	s.waitBound("data")
 	s.waitVolumes("b:default/pvc-of-data")
-	s.create(newClaim("large", "12Gi", now))
+	s.createClaim(newClaim("large", "12Gi", now))
 	s.waitEvent("ProvisioningFailed", "no node has 12 GiB in its pool default", "c has 5 GiB, 7 GiB too little", "a has 2 GiB, 10 GiB too little")
 	s.waitExplanation("large", "no node has 12 GiB in its pool default")
 }
@@ -571,19 +571,19 @@ func TestProvision_ReportsMissingSpaceOnPod(t *testing.T) {
 		}
 		return ""
 	})
-	s.create(newClaim("data", "8Gi"))
+	s.createClaim(newClaim("data", "8Gi"))
 	s.waitExplanation("data", "no node has 8 GiB in its pool default: a has 3 GiB, 5 GiB too little")
 	s.waitEvent("claim data: no node has 8 GiB in its pool default: a has 3 GiB, 5 GiB too little")
 }
 
 func TestProvision_RejectsUnsupportedPVCs(t *testing.T) {
 	s := newDiskCluster(t, newFakeNodes(map[string]int64{"a": 10 * gib}))
-	s.create(newClaim("shared", "1Gi", withSelectedNode("a"), func(c *corev1.PersistentVolumeClaim) {
+	s.createClaim(newClaim("shared", "1Gi", withSelectedNode("a"), func(c *corev1.PersistentVolumeClaim) {
 		c.Spec.AccessModes = []corev1.PersistentVolumeAccessMode{corev1.ReadWriteMany}
 	}))
 	s.waitEvent("ProvisioningFailed", "ReadWriteMany is not possible", "disk of one host")
 	s.waitExplanation("shared", "ReadWriteMany is not possible")
-	s.create(newClaim("labelled", "1Gi", withSelectedNode("a"), func(c *corev1.PersistentVolumeClaim) { c.Spec.Selector = &metav1.LabelSelector{} }))
+	s.createClaim(newClaim("labelled", "1Gi", withSelectedNode("a"), func(c *corev1.PersistentVolumeClaim) { c.Spec.Selector = &metav1.LabelSelector{} }))
 	s.waitEvent("ProvisioningFailed", "a claim with a selector")
 	// A pod that is created later gets the events too, because users check the pod first.
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web", Namespace: "default", UID: "of-web"}, Status: corev1.PodStatus{Phase: corev1.PodPending}}
@@ -601,21 +601,21 @@ func TestProvision_RejectsUnsupportedPVCs(t *testing.T) {
 			metav1.SetMetaDataAnnotation(&c.ObjectMeta, "looked", rand.Text())
 		})
 	}
-	s.create(newClaim("last", "1Gi", withSelectedNode("a")))
+	s.createClaim(newClaim("last", "1Gi", withSelectedNode("a")))
 	s.waitBound("last")
 	if all := s.Events.All(); len(slices.DeleteFunc(all, func(e string) bool {
 		return !strings.Contains(e, "claim shared: ") && !strings.Contains(e, "claim labelled: ")
 	})) != 2 {
 		t.Errorf("got events %q, want one pod event for each PVC", s.Events.All())
 	}
-	if s.created != 1 {
-		t.Errorf("got %d created volumes, want 1", s.created)
+	if s.createdCount != 1 {
+		t.Errorf("got %d created volumes, want 1", s.createdCount)
 	}
 }
 
 func TestRetainedVolume_ManualRebind(t *testing.T) {
 	s := newDiskCluster(t, newFakeNodes(map[string]int64{"a": 10 * gib}))
-	s.create(newClaim("data", "1Gi", withSelectedNode("a")))
+	s.createClaim(newClaim("data", "1Gi", withSelectedNode("a")))
 	v := s.waitBound("data")
 	v.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
 	update := func(f func(*corev1.PersistentVolume)) {
@@ -649,17 +649,17 @@ func TestRetainedVolume_ManualRebind(t *testing.T) {
 		v.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
 	})
 	is(corev1.VolumeBound, false)
-	s.remove("data")
+	s.deleteClaim("data")
 	is(corev1.VolumeReleased, false)
 	update(func(v *corev1.PersistentVolume) { v.Spec.ClaimRef = nil })
-	s.create(newClaim("again", "1Gi", func(c *corev1.PersistentVolumeClaim) { c.Spec.VolumeName = v.Name }))
+	s.createClaim(newClaim("again", "1Gi", func(c *corev1.PersistentVolumeClaim) { c.Spec.VolumeName = v.Name }))
 	s.waitBound("again")
 	update(func(v *corev1.PersistentVolume) {
 		v.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimDelete
 	})
 	is(corev1.VolumeBound, true)
 	s.waitVolumes("a:default/pvc-of-data")
-	s.remove("again")
+	s.deleteClaim("again")
 	s.waitVolumes()
 }
 
@@ -675,7 +675,7 @@ func TestReleasedVolume_RebindWithDeletePolicy(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newDiskCluster(t, newFakeNodes(map[string]int64{"a": 10 * gib}))
-			s.create(newClaim("data", "1Gi", withSelectedNode("a")))
+			s.createClaim(newClaim("data", "1Gi", withSelectedNode("a")))
 			v := s.waitBound("data")
 			update := func(f func(*corev1.PersistentVolume)) {
 				t.Helper()
@@ -694,7 +694,7 @@ func TestReleasedVolume_RebindWithDeletePolicy(t *testing.T) {
 			update(func(v *corev1.PersistentVolume) {
 				v.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
 			})
-			s.remove("data")
+			s.deleteClaim("data")
 			runtimetest.Eventually(t, func() string {
 				now, err := s.CoreV1().PersistentVolumes().Get(t.Context(), v.Name, metav1.GetOptions{})
 				if err != nil || now.Status.Phase != corev1.VolumeReleased {
@@ -703,7 +703,7 @@ func TestReleasedVolume_RebindWithDeletePolicy(t *testing.T) {
 				return ""
 			})
 			again := newClaim("again", "1Gi", func(c *corev1.PersistentVolumeClaim) { c.Spec.VolumeName = v.Name })
-			s.create(again)
+			s.createClaim(again)
 			update(func(v *corev1.PersistentVolume) {
 				save(v, again)
 				v.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimDelete
@@ -718,25 +718,25 @@ func TestReleasedVolume_RebindWithDeletePolicy(t *testing.T) {
 func TestDeleteVolume_SharedByTwoPVs(t *testing.T) {
 	t.Parallel()
 	s := newDiskCluster(t, newFakeNodes(map[string]int64{"a": 10 * gib}))
-	s.create(newClaim("data", "1Gi", withSelectedNode("a")))
+	s.createClaim(newClaim("data", "1Gi", withSelectedNode("a")))
 	v := s.waitBound("data")
 	other := &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "saved", UID: "saved"}, Spec: *v.Spec.DeepCopy()}
 	other.Spec.ClaimRef = nil
 	if _, err := s.CoreV1().PersistentVolumes().Create(t.Context(), other, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	s.create(newClaim("again", "1Gi", func(c *corev1.PersistentVolumeClaim) { c.Spec.VolumeName = "saved" }))
+	s.createClaim(newClaim("again", "1Gi", func(c *corev1.PersistentVolumeClaim) { c.Spec.VolumeName = "saved" }))
 	s.waitBound("again")
-	s.remove("data")
+	s.deleteClaim("data")
 	s.waitVolumes("a:default/pvc-of-data")
-	s.remove("again")
+	s.deleteClaim("again")
 	s.waitVolumes()
 }
 
 func TestExpandVolume_RetriesWithSmallerSize(t *testing.T) {
 	t.Parallel()
 	s := newDiskCluster(t, newFakeNodes(map[string]int64{"a": 10 * gib}))
-	s.create(newClaim("data", "1Gi", withSelectedNode("a")))
+	s.createClaim(newClaim("data", "1Gi", withSelectedNode("a")))
 	s.waitBound("data")
 	ask := func(size string) {
 		s.updateClaim("data", func(c *corev1.PersistentVolumeClaim) {

@@ -15,9 +15,9 @@ import (
 func TestExplainPod_IncludesPVCProblems(t *testing.T) {
 	h := newFakeNodes(map[string]int64{"a": 10 * gib})
 	s := newDiskCluster(t, h)
-	s.create(newClaim("data", "1Gi", withSelectedNode("a")))
+	s.createClaim(newClaim("data", "1Gi", withSelectedNode("a")))
 	v := s.waitBound("data")
-	s.create(newClaim("shared", "1Gi", func(c *corev1.PersistentVolumeClaim) {
+	s.createClaim(newClaim("shared", "1Gi", func(c *corev1.PersistentVolumeClaim) {
 		c.Spec.AccessModes = []corev1.PersistentVolumeAccessMode{corev1.ReadWriteMany}
 	}))
 	for name, node := range map[string]string{"data": "a", "shared": ""} {

@@ -41,14 +41,14 @@ func TestOrphans_EmptyLeftoverIsDeleted(t *testing.T) {
 	h := newFakeNodes(map[string]int64{"a": 10 * gib, "b": 10 * gib})
 	h.dropsResponses["a"] = true
 	s := newDiskCluster(t, h, kubeSystem())
-	s.create(newClaim("data", "1Gi", withSelectedNode("a")))
+	s.createClaim(newClaim("data", "1Gi", withSelectedNode("a")))
 	s.waitEvent("connection reset")
 	h.withLock(func() { h.dropsResponses["a"], h.poolDown["a"] = false, true })
-	s.waitUnselected("data")
+	s.waitSelectedNodeCleared("data")
 	s.scanOrphans("a")
 	s.updateClaim("data", withSelectedNode("b"))
 	s.waitBound("data")
-	if got := s.onDisk(); !slices.Equal(got, []string{"a:default/pvc-of-data", "b:default/pvc-of-data-1"}) {
+	if got := s.volumesOnDisk(); !slices.Equal(got, []string{"a:default/pvc-of-data", "b:default/pvc-of-data-1"}) {
 		t.Errorf("got %q, want both volumes: the first must be kept while its PVC is unbound", got)
 	}
 	h.withLock(func() { h.poolDown["a"] = false })
@@ -66,7 +66,7 @@ func TestOrphans_PossibleDataGetsRetainedPV(t *testing.T) {
 	} {
 		h.volumes["a"][handle], h.owners["a:"+handle] = gib, owner
 	}
-	h.used["a:default/pvc-used"] = true
+	h.writtenVolumes["a:default/pvc-used"] = true
 	s := newDiskCluster(t, h, kubeSystem())
 	s.scanOrphans("a")
 	s.waitVolumes("a:default/By_Hand", "a:default/pvc-new", "a:default/pvc-others", "a:default/pvc-used")
@@ -89,7 +89,7 @@ func TestOrphans_PossibleDataGetsRetainedPV(t *testing.T) {
 	if _, err := s.CoreV1().PersistentVolumes().Update(t.Context(), v, metav1.UpdateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	s.create(newClaim("db", "1Gi", func(c *corev1.PersistentVolumeClaim) { c.Spec.VolumeName = "pvc-used" }))
+	s.createClaim(newClaim("db", "1Gi", func(c *corev1.PersistentVolumeClaim) { c.Spec.VolumeName = "pvc-used" }))
 	s.waitBound("db")
 	other, err := s.CoreV1().PersistentVolumes().Get(t.Context(), "pvc-others", metav1.GetOptions{})
 	if err != nil {
@@ -107,11 +107,11 @@ func TestOrphans_PossibleDataGetsRetainedPV(t *testing.T) {
 func TestOrphans_RestoredPVCLosesNoData(t *testing.T) {
 	t.Parallel()
 	h := newFakeNodes(map[string]int64{"a": 9 * gib, "b": 10 * gib})
-	h.volumes["a"]["default/pvc-of-data"], h.used["a:default/pvc-of-data"], h.unreachable["a"] = gib, true, true
+	h.volumes["a"]["default/pvc-of-data"], h.writtenVolumes["a:default/pvc-of-data"], h.unreachable["a"] = gib, true, true
 	s := newDiskCluster(t, h, kubeSystem())
 	s.setReady("a", corev1.ConditionUnknown)
-	s.create(newClaim("data", "1Gi", withSelectedNode("a")))
-	s.waitUnselected("data")
+	s.createClaim(newClaim("data", "1Gi", withSelectedNode("a")))
+	s.waitSelectedNodeCleared("data")
 	s.updateClaim("data", withSelectedNode("b"))
 	s.waitBound("data")
 	h.withLock(func() { h.unreachable["a"] = false })
@@ -119,7 +119,7 @@ func TestOrphans_RestoredPVCLosesNoData(t *testing.T) {
 	runtimetest.Eventually(t, func() string {
 		v, err := s.CoreV1().PersistentVolumes().Get(t.Context(), "pvc-of-data", metav1.GetOptions{})
 		if err != nil {
-			t.Fatalf("%v; on the disks: %q", err, s.onDisk())
+			t.Fatalf("%v; on the disks: %q", err, s.volumesOnDisk())
 		}
 		if v.Spec.PersistentVolumeReclaimPolicy != corev1.PersistentVolumeReclaimRetain || v.Labels["disks.tripod.dev/found"] != "a" || len(v.Finalizers) > 0 {
 			return fmt.Sprintf("%+v", v)

@@ -40,7 +40,7 @@ func TestSnapshotAndClone_StayOnSourceNode(t *testing.T) {
 		snapshotResource("volumesnapshotclasses"): "VolumeSnapshotClassList",
 	})
 	s := newDiskClusterWith(t, newFakeNodes(map[string]int64{"a": 10 * gib, "b": 50 * gib}), custom)
-	s.create(newClaim("data", "1Gi", withSelectedNode("a")))
+	s.createClaim(newClaim("data", "1Gi", withSelectedNode("a")))
 	v := s.waitBound("data")
 	contents := custom.Resource(snapshotResource("volumesnapshotcontents"))
 	read := func() *unstructured.Unstructured {
@@ -82,13 +82,13 @@ func TestSnapshotAndClone_StayOnSourceNode(t *testing.T) {
 			c.Spec.DataSource = &corev1.TypedLocalObjectReference{APIGroup: group, Kind: kind, Name: name}
 		}
 	}
-	s.create(newClaim("restored", "1Gi", withSelectedNode("b"), from(ptr.To("snapshot.storage.k8s.io"), "VolumeSnapshot", "snap")))
-	s.create(newClaim("clone", "2Gi", from(nil, "PersistentVolumeClaim", "data")))
-	s.create(newClaim("small", "1Mi", from(nil, "PersistentVolumeClaim", "data")))
+	s.createClaim(newClaim("restored", "1Gi", withSelectedNode("b"), from(ptr.To("snapshot.storage.k8s.io"), "VolumeSnapshot", "snap")))
+	s.createClaim(newClaim("clone", "2Gi", from(nil, "PersistentVolumeClaim", "data")))
+	s.createClaim(newClaim("small", "1Mi", from(nil, "PersistentVolumeClaim", "data")))
 	s.waitBound("restored")
 	s.waitBound("clone")
 	s.waitEvent("the requested size 1 MiB is smaller than the data source, which has 1 GiB")
-	if got, want := fmt.Sprint(s.onDisk()), "[a:default/pvc-of-clone a:default/pvc-of-data a:default/pvc-of-restored a:default/snapshot-s1]"; got != want {
+	if got, want := fmt.Sprint(s.volumesOnDisk()), "[a:default/pvc-of-clone a:default/pvc-of-data a:default/pvc-of-restored a:default/snapshot-s1]"; got != want {
 		t.Errorf("on the disks: %s, want %s", got, want)
 	}
 
@@ -108,7 +108,7 @@ func TestSnapshotAndClone_StayOnSourceNode(t *testing.T) {
 		}
 		return ""
 	})
-	if got, want := fmt.Sprint(s.onDisk()), "[a:default/pvc-of-clone a:default/pvc-of-data a:default/pvc-of-restored]"; got != want {
+	if got, want := fmt.Sprint(s.volumesOnDisk()), "[a:default/pvc-of-clone a:default/pvc-of-data a:default/pvc-of-restored]"; got != want {
 		t.Errorf("on the disks: %s, want %s", got, want)
 	}
 }

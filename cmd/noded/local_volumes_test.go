@@ -90,7 +90,7 @@ func TestPodsHaveVolumes_FromLocalPool(t *testing.T) {
 					if _, err := volumes.Mount(t.Context(), v); err != nil {
 						t.Fatalf("second Mount, as on a container restart: %v", err)
 					}
-					fillOrVerify(t, place.Path, mode, uid == "first")
+					fillOrVerifyVolume(t, place.Path, mode, uid == "first")
 					if err := volumes.Release(t.Context(), v.Pod.UID); err != nil {
 						t.Fatal(err)
 					}
@@ -106,8 +106,8 @@ func TestPodsHaveVolumes_FromLocalPool(t *testing.T) {
 	}
 }
 
-// fillOrVerify fills a fresh volume and checks its size, or verifies the data on a used one.
-func fillOrVerify(t *testing.T, at string, mode v1.PersistentVolumeMode, fresh bool) {
+// fillOrVerifyVolume fills a fresh volume and checks its size, or verifies the data on a used one.
+func fillOrVerifyVolume(t *testing.T, at string, mode v1.PersistentVolumeMode, fresh bool) {
 	t.Helper()
 	if mode == v1.PersistentVolumeFilesystem {
 		at = filepath.Join(at, "file")

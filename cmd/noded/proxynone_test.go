@@ -10,7 +10,7 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane/modes"
 )
 
-func TestProxyModeNone_RemovesRulesAndFreesPortsButAnswersNames(t *testing.T) {
+func TestProxyModeNone_RemovesRulesAndFreesPortsButServesDNS(t *testing.T) {
 	open := func(addr string) bool {
 		c, err := net.Dial("tcp", addr)
 		if err == nil {

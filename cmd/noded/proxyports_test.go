@@ -12,7 +12,7 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
 )
 
-func TestProxyPorts_ServedOnceFree(t *testing.T) {
+func TestProxyPorts_ServedWhenPortBecomesFree(t *testing.T) {
 	responds := func(url, want string) bool {
 		c := http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
 		r, err := c.Get("http://" + url)

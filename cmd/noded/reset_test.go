@@ -15,7 +15,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes"
 )
 
-func mustAll(t *testing.T, errs ...error) {
+func requireNoErrors(t *testing.T, errs ...error) {
 	t.Helper()
 	for _, err := range errs {
 		if err != nil {
@@ -26,7 +26,7 @@ func mustAll(t *testing.T, errs ...error) {
 
 func createFile(t *testing.T, path string) {
 	t.Helper()
-	mustAll(t, os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte("x"), 0o600))
+	requireNoErrors(t, os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte("x"), 0o600))
 }
 
 // A reset deletes noded's own files by name. It keeps the operator's image archives, any other file in stateDir, and
@@ -35,7 +35,7 @@ func TestReset_RemovesOnlyOwnFiles(t *testing.T) {
 	for name, state := range map[string]func(top string) string{
 		"directory": func(top string) string { return top + "/state" },
 		"link": func(top string) string {
-			mustAll(t, os.Mkdir(top+"/big", 0o755), os.Symlink("big", top+"/link"))
+			requireNoErrors(t, os.Mkdir(top+"/big", 0o755), os.Symlink("big", top+"/link"))
 			return top + "/link"
 		},
 		"blank": func(top string) string { return top + "/a state" },
@@ -50,13 +50,13 @@ func TestReset_RemovesOnlyOwnFiles(t *testing.T) {
 			}
 			host := t.TempDir()
 			createFile(t, host+"/precious")
-			mustAll(t, os.Mkdir(host+"/db", 0o755), unix.Mount("tmpfs", host+"/db", "tmpfs", 0, ""))
+			requireNoErrors(t, os.Mkdir(host+"/db", 0o755), unix.Mount("tmpfs", host+"/db", "tmpfs", 0, ""))
 			t.Cleanup(func() { _ = unix.Unmount(host+"/db", unix.MNT_DETACH) })
 			createFile(t, host+"/db/precious")
 			at := filepath.Join(c.StateDir, "pods/x/volumes/pv")
-			mustAll(t, os.Mkdir(at, 0o750), unix.Mount(host, at, "", unix.MS_BIND|unix.MS_REC, ""))
+			requireNoErrors(t, os.Mkdir(at, 0o750), unix.Mount(host, at, "", unix.MS_BIND|unix.MS_REC, ""))
 
-			mustAll(t, removeVolumes(c))
+			requireNoErrors(t, removeVolumes(c))
 			if uids := volumes.New(filepath.Join(c.StateDir, "pods"), nil, nil, nil, slog.Default()).Pods(); len(uids) > 0 {
 				t.Errorf("got pods %v, want none", uids)
 			}
@@ -82,7 +82,7 @@ func TestReset_KeepsPodsDiskMounted(t *testing.T) {
 	c := config.Default()
 	c.StateDir = t.TempDir()
 	pods := c.StateDir + "/pods"
-	mustAll(t, os.Mkdir(pods, 0o755), unix.Mount("tmpfs", pods, "tmpfs", 0, ""))
+	requireNoErrors(t, os.Mkdir(pods, 0o755), unix.Mount("tmpfs", pods, "tmpfs", 0, ""))
 	t.Cleanup(func() { _ = unix.Unmount(pods, unix.MNT_DETACH) })
 	createFile(t, pods+"/stray")
 	if left, err := removeState(c); err != nil || len(left) > 0 {
@@ -99,7 +99,7 @@ func TestReset_KeepsPodsDiskMounted(t *testing.T) {
 // Purging the package must remove the same state files as a reset.
 func TestPurge_RemovesSameFilesAsReset(t *testing.T) {
 	b, err := os.ReadFile("../../packaging/deb/noded.postrm")
-	mustAll(t, err)
+	requireNoErrors(t, err)
 	if want := strings.Join(ownState, " "); !strings.Contains(string(b), want) {
 		t.Errorf("noded.postrm does not remove %s", want)
 	}

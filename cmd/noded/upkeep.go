@@ -21,14 +21,14 @@ assigned to this host. noded-upkeep.service runs this command automatically.`,
 		Example: "  noded upkeep",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return upkeep.Agent{Place: noded.Upkeep, Log: journal.New(nil), Serves: checkServing}.Run(c.Context())
+			return upkeep.Agent{Place: noded.Upkeep, Log: journal.New(nil), Serves: checkHealthAfterUpgrade}.Run(c.Context())
 		},
 	}
 }
 
-// checkServing is the health check after an upgrade. It requires only that noded can run pods and that the Node is
+// checkHealthAfterUpgrade is the health check after an upgrade. It requires only that noded can run pods and that the Node is
 // Ready.
-func checkServing(ctx context.Context) error {
+func checkHealthAfterUpgrade(ctx context.Context) error {
 	s, err := noded.GetStatus(ctx)
 	if err != nil {
 		return err

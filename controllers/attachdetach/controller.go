@@ -99,7 +99,7 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 				Update: func(o, n *corev1.Node) { c.seeNode(o, n) },
 				Delete: func(n *corev1.Node) {
 					q.Add(n.Name)
-					if blocksOthers(n) {
+					if mayHaveUntrackedMounts(n) {
 						c.queueAll()
 					}
 				},
@@ -155,11 +155,11 @@ func (c *controller) seePod(pod *corev1.Pod) {
 
 // seeNode leaves out the many changes of a node that say nothing of volumes.
 func (c *controller) seeNode(o, n *corev1.Node) {
-	if blocksOthers(o) != blocksOthers(n) {
+	if mayHaveUntrackedMounts(o) != mayHaveUntrackedMounts(n) {
 		c.queueAll()
 	}
 	if o.Annotations[managed] != n.Annotations[managed] || o.Annotations[keepTerminated] != n.Annotations[keepTerminated] ||
-		unverified(o) != unverified(n) || ready(o) != ready(n) || outOfService(o) != outOfService(n) ||
+		hasUnverifiedAttachments(o) != hasUnverifiedAttachments(n) || ready(o) != ready(n) || outOfService(o) != outOfService(n) ||
 		!slices.Equal(o.Status.VolumesInUse, n.Status.VolumesInUse) || !slices.Equal(o.Status.VolumesAttached, n.Status.VolumesAttached) {
 		c.queue.Add(n.Name)
 	}
@@ -195,8 +195,8 @@ func (c *controller) reconcile(ctx context.Context, name string) (time.Duration,
 		}
 		want = c.wanted(node)
 	}
-	if unverified(node) {
-		return 0, c.verify(ctx, node, c.held(name, want))
+	if hasUnverifiedAttachments(node) {
+		return 0, c.reconcileRestoredAttachments(ctx, node, c.held(name, want))
 	}
 	// Nodes are read before attachments: a verified node's attachments are in the cache by then.
 	waitFor, err := c.waitFor(node, want)
@@ -256,7 +256,7 @@ func (c *controller) wanted(node *corev1.Node) map[string]attachable {
 				continue
 			}
 			driver, handle := source(v)
-			if driver == "" || !c.needsAttach(driver) || driver == iscsi && forSeveral(v.Spec.AccessModes) {
+			if driver == "" || !c.needsAttach(driver) || driver == iscsiAttacherName && forSeveral(v.Spec.AccessModes) {
 				continue
 			}
 			want[attachmentName(handle, driver, node.Name)] = attachable{v.Name, driver, handle, forSeveral(v.Spec.AccessModes), pod}
@@ -269,7 +269,7 @@ func (c *controller) wanted(node *corev1.Node) map[string]attachable {
 // moved to a CSI driver; empty for others but iSCSI.
 func source(v *corev1.PersistentVolume) (driver, handle string) {
 	if v.Spec.ISCSI != nil {
-		return iscsi, iscsiHandle(v.Spec.ISCSI)
+		return iscsiAttacherName, iscsiHandle(v.Spec.ISCSI)
 	}
 	if v.Spec.CSI == nil && translator.IsPVMigratable(v) {
 		moved, err := translator.TranslateInTreePVToCSI(klog.Background(), v)

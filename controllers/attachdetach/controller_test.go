@@ -54,7 +54,7 @@ func movesFromNodeToNode(t *testing.T, source corev1.PersistentVolumeSource, dri
 	// attacher plays the driver's part, kubelet the node's.
 	attacher := func(node string) {
 		t.Helper()
-		if driver == iscsi {
+		if driver == iscsiAttacherName {
 			return // it has none
 		}
 		runtimetest.Eventually(t, func() string {

@@ -9,10 +9,10 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// iscsi is the attacher name in the VolumeAttachments of iSCSI volumes. Every node can reach a target, so attaching
+// iscsiAttacherName is the attacher name in the VolumeAttachments of iSCSI volumes. Every node can reach a target, so attaching
 // needs no action there. But two nodes that mounted the same disk would corrupt its file system, so a node still waits
 // until the disk is attached to it, as kubelet does.
-const iscsi = "iscsi.tripod.dev"
+const iscsiAttacherName = "iscsi.tripod.dev"
 
 // iscsiHandle identifies a disk independently of its target's portals. It must match nodeagent/volumes/iscsi.
 func iscsiHandle(s *corev1.ISCSIPersistentVolumeSource) string {
@@ -22,7 +22,7 @@ func iscsiHandle(s *corev1.ISCSIPersistentVolumeSource) string {
 // markISCSIAttached marks the iSCSI VolumeAttachments of a node as attached, because no CSI driver does it for them.
 func (c *controller) markISCSIAttached(ctx context.Context, node string) error {
 	for _, va := range c.onNode.Get(node) {
-		if va.Spec.Attacher != iscsi || va.Status.Attached || va.DeletionTimestamp != nil {
+		if va.Spec.Attacher != iscsiAttacherName || va.Status.Attached || va.DeletionTimestamp != nil {
 			continue
 		}
 		next := va.DeepCopy()

@@ -15,10 +15,10 @@ import (
 const (
 	// unverifiedAnnotation is on a Node from a restore until its VolumeAttachments agree with what the node reports.
 	unverifiedAnnotation = "tripod.dev/attachments-unverified"
-	// unreportedVolumes is the only entry of a restored Node's volumesInUse. The node agent owns that list and always
+	// volumesNotReportedMarker is the only entry of a restored Node's volumesInUse. The node agent owns that list and always
 	// writes it as a whole, so the entry disappears exactly when the node reports to the restored cluster. That holds
 	// for every release of noded and for kubelet.
-	unreportedVolumes corev1.UniqueVolumeName = "tripod.dev/not-reported-since-restore"
+	volumesNotReportedMarker corev1.UniqueVolumeName = "tripod.dev/not-reported-since-restore"
 )
 
 // MarkRestored changes a Node from a snapshot so that nothing relies on what the snapshot says about its volumes. It
@@ -30,22 +30,22 @@ func MarkRestored(node *corev1.Node) bool {
 	}
 	node.Annotations[unverifiedAnnotation] = "true"
 	node.Status.VolumesAttached = nil
-	node.Status.VolumesInUse = []corev1.UniqueVolumeName{unreportedVolumes}
+	node.Status.VolumesInUse = []corev1.UniqueVolumeName{volumesNotReportedMarker}
 	return true
 }
 
-func unverified(node *corev1.Node) bool {
+func hasUnverifiedAttachments(node *corev1.Node) bool {
 	return node != nil && node.Annotations[unverifiedAnnotation] != ""
 }
 
-func unreported(node *corev1.Node) bool {
-	return slices.Contains(node.Status.VolumesInUse, unreportedVolumes)
+func awaitsVolumesInUseReport(node *corev1.Node) bool {
+	return slices.Contains(node.Status.VolumesInUse, volumesNotReportedMarker)
 }
 
-// blocksOthers reports whether the node may have mounted volumes that no VolumeAttachment shows. No timeout ends that:
+// mayHaveUntrackedMounts reports whether the node may have mounted volumes that no VolumeAttachment shows. No timeout ends that:
 // a node that is cut off from the API still writes to its disks.
-func blocksOthers(node *corev1.Node) bool {
-	return unverified(node) && node.Annotations[managed] == "true" && !outOfService(node)
+func mayHaveUntrackedMounts(node *corev1.Node) bool {
+	return hasUnverifiedAttachments(node) && node.Annotations[managed] == "true" && !outOfService(node)
 }
 
 // unverifiedNodes returns the sorted names of the nodes for which single-node volumes wait.
@@ -56,7 +56,7 @@ func (c *controller) unverifiedNodes() ([]string, error) {
 	}
 	var names []string
 	for _, n := range all {
-		if blocksOthers(n) {
+		if mayHaveUntrackedMounts(n) {
 			names = append(names, n.Name)
 		}
 	}
@@ -64,11 +64,11 @@ func (c *controller) unverifiedNodes() ([]string, error) {
 	return names, nil
 }
 
-// verify makes the VolumeAttachments of a restored node match the volumes that it reports, and then removes
+// reconcileRestoredAttachments makes the VolumeAttachments of a restored node match the volumes that it reports, and then removes
 // unverifiedAnnotation. An attachment that the node does not use is deleted even if a pod needs it: the storage system
 // may have moved the volume since the snapshot, so the driver has to attach it again.
-func (c *controller) verify(ctx context.Context, node *corev1.Node, have []held) error {
-	if unreported(node) && !outOfService(node) {
+func (c *controller) reconcileRestoredAttachments(ctx context.Context, node *corev1.Node, have []held) error {
+	if awaitsVolumesInUseReport(node) && !outOfService(node) {
 		return nil
 	}
 	var errs []error
@@ -80,7 +80,7 @@ func (c *controller) verify(ctx context.Context, node *corev1.Node, have []held)
 	if outOfService(node) {
 		return errors.Join(errs...)
 	}
-	missing, err := c.unattached(node, have)
+	missing, err := c.volumesInUseWithoutAttachment(node, have)
 	if err != nil {
 		return err
 	}
@@ -99,9 +99,9 @@ func (c *controller) verify(ctx context.Context, node *corev1.Node, have []held)
 	return nil
 }
 
-// unattached returns the volumes that the node reports in use and has no VolumeAttachment for. A volume without a
+// volumesInUseWithoutAttachment returns the volumes that the node reports in use and has no VolumeAttachment for. A volume without a
 // PersistentVolume is left out, because no pod of the restored cluster can name it.
-func (c *controller) unattached(node *corev1.Node, have []held) ([]attachable, error) {
+func (c *controller) volumesInUseWithoutAttachment(node *corev1.Node, have []held) ([]attachable, error) {
 	names := slices.DeleteFunc(slices.Clone(node.Status.VolumesInUse), func(name corev1.UniqueVolumeName) bool {
 		return slices.ContainsFunc(have, func(h held) bool { return h.is(name, node.Name) })
 	})

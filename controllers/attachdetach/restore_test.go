@@ -79,13 +79,13 @@ func (c testCluster) changeNode(name string, change func(*corev1.Node)) {
 	})
 }
 
-func (c testCluster) report(node string, inUse ...corev1.UniqueVolumeName) {
+func (c testCluster) reportVolumesInUse(node string, inUse ...corev1.UniqueVolumeName) {
 	c.t.Helper()
 	c.changeNode(node, func(n *corev1.Node) { n.Status.VolumesInUse = inUse })
 }
 
-// state simulates the CSI attacher, and returns the nodes with an attachment and those that may mount the volume.
-func (c testCluster) state() string {
+// attachmentState simulates the CSI attacher, and returns the nodes with an attachment and those that may mount the volume.
+func (c testCluster) attachmentState() string {
 	ctx := c.t.Context()
 	attachments, err := c.StorageV1().VolumeAttachments().List(ctx, metav1.ListOptions{})
 	if err != nil {
@@ -114,17 +114,17 @@ func (c testCluster) state() string {
 	return fmt.Sprintf("attached %v, may mount %v", attached, mayMount)
 }
 
-// expect waits for a state, and checks that the controller stays in it.
-func (c testCluster) expect(want string) {
+// expectAttachmentState waits for a state, and checks that the controller stays in it.
+func (c testCluster) expectAttachmentState(want string) {
 	c.t.Helper()
 	runtimetest.Eventually(c.t, func() string {
-		if got := c.state(); got != want {
+		if got := c.attachmentState(); got != want {
 			return fmt.Sprintf("got %q, want %q", got, want)
 		}
 		return ""
 	})
 	c.Settle(c.t)
-	if got := c.state(); got != want {
+	if got := c.attachmentState(); got != want {
 		c.t.Fatalf("got %q, want %q", got, want)
 	}
 }
@@ -132,27 +132,27 @@ func (c testCluster) expect(want string) {
 func TestRestore_VolumeMovedAfterTheSnapshot(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, true)
-	c.report("a")
-	c.expect("attached [], may mount []") // b is cut off, though its restored status says Ready
+	c.reportVolumesInUse("a")
+	c.expectAttachmentState("attached [], may mount []") // b is cut off, though its restored status says Ready
 	if got := fmt.Sprint(c.Events.All()); !strings.Contains(got, "have not reported which volumes they have mounted: b.") {
 		t.Errorf("got events %s, want one that names node b", got)
 	}
-	c.report("b", testVolume.unique())
-	c.expect("attached [b], may mount []")
-	c.report("b")
-	c.expect("attached [a], may mount [a]")
+	c.reportVolumesInUse("b", testVolume.unique())
+	c.expectAttachmentState("attached [b], may mount []")
+	c.reportVolumesInUse("b")
+	c.expectAttachmentState("attached [a], may mount [a]")
 }
 
 // Earlier releases of noded also report a volume as in use while they are still waiting for it.
 func TestRestore_BothNodesReportTheVolume(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, true)
-	c.report("a", testVolume.unique())
-	c.expect("attached [a], may mount []")
-	c.report("b", testVolume.unique())
-	c.expect("attached [a b], may mount []")
-	c.report("b")
-	c.expect("attached [a], may mount [a]")
+	c.reportVolumesInUse("a", testVolume.unique())
+	c.expectAttachmentState("attached [a], may mount []")
+	c.reportVolumesInUse("b", testVolume.unique())
+	c.expectAttachmentState("attached [a b], may mount []")
+	c.reportVolumesInUse("b")
+	c.expectAttachmentState("attached [a], may mount [a]")
 }
 
 func TestRestore_NodeThatNeverReports(t *testing.T) {
@@ -172,10 +172,10 @@ func TestRestore_NodeThatNeverReports(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := startCluster(t, true)
-			c.report("a")
-			c.expect("attached [], may mount []")
+			c.reportVolumesInUse("a")
+			c.expectAttachmentState("attached [], may mount []")
 			giveUp(c)
-			c.expect("attached [a], may mount [a]")
+			c.expectAttachmentState("attached [a], may mount [a]")
 		})
 	}
 }
@@ -184,13 +184,13 @@ func TestRestore_NodeThatNeverReports(t *testing.T) {
 func TestPodUpdate_ReplacedOnAnotherNode(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, false)
-	c.expect("attached [a], may mount [a]")
+	c.expectAttachmentState("attached [a], may mount [a]")
 	replacement := podOn("b")
 	replacement.UID = "replacement"
 	if err := c.Tracker().Update(corev1.SchemeGroupVersion.WithResource("pods"), replacement, "default"); err != nil {
 		t.Fatal(err)
 	}
-	c.expect("attached [b], may mount [b]")
+	c.expectAttachmentState("attached [b], may mount [b]")
 }
 
 func TestCSIDriverDeletion_VolumeIsAttachedAgain(t *testing.T) {
@@ -201,9 +201,9 @@ func TestCSIDriverDeletion_VolumeIsAttachedAgain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.expect("attached [], may mount []")
+	c.expectAttachmentState("attached [], may mount []")
 	if err := c.StorageV1().CSIDrivers().Delete(t.Context(), driver.Name, metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	c.expect("attached [a], may mount [a]")
+	c.expectAttachmentState("attached [a], may mount [a]")
 }

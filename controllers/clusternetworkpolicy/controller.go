@@ -53,7 +53,7 @@ func New(d runtime.Deps, q runtime.Queue, custom dynamic.Interface) (runtime.Con
 		}},
 		Reconcile: func(ctx context.Context, key string) (time.Duration, error) {
 			if key == crdQueueKey {
-				return crdCheckInterval, c.ensureDefinition(ctx)
+				return crdCheckInterval, c.ensureCRD(ctx)
 			}
 			return 0, c.syncCondition(ctx, c.policies.Get(key))
 		},

@@ -52,25 +52,25 @@ func TestCRD_IsValidAndCoversEveryField(t *testing.T) {
 	walk("spec", reflect.TypeFor[v1alpha2.ClusterNetworkPolicySpec](), d.Spec.Versions[1].Schema.OpenAPIV3Schema.Properties["spec"])
 }
 
-func TestEnsureDefinition_ReplacesOnlyOwnOlderCRD(t *testing.T) {
+func TestEnsureCRD_ReplacesOnlyOwnOlderCRD(t *testing.T) {
 	for name, x := range map[string]struct {
 		annotations map[string]string // nil if the CRD does not exist
 		written     bool
 	}{
 		"none":                          {nil, true},
-		"older":                         {map[string]string{definitionKey: "0"}, true},
-		"newer":                         {map[string]string{definitionKey: "1000"}, false},
+		"older":                         {map[string]string{crdSchemaVersionAnnotation: "0"}, true},
+		"newer":                         {map[string]string{crdSchemaVersionAnnotation: "1000"}, false},
 		"the operator's":                {map[string]string{}, false},
-		"upstream's, applied over ours": {map[string]string{definitionKey: "0", bundleKey: "v0.3.1"}, false},
+		"upstream's, applied over ours": {map[string]string{crdSchemaVersionAnnotation: "0", upstreamBundleVersionAnnotation: "v0.3.1"}, false},
 	} {
 		var existing []apiruntime.Object
 		if x.annotations != nil {
-			d := definition()
+			d := embeddedCRD()
 			d.SetAnnotations(x.annotations)
 			existing = append(existing, d)
 		}
 		client := dynamicfake.NewSimpleDynamicClient(apiruntime.NewScheme(), existing...)
-		if err := (&controller{client: client}).ensureDefinition(t.Context()); err != nil || (len(client.Actions()) > 1) != x.written {
+		if err := (&controller{client: client}).ensureCRD(t.Context()); err != nil || (len(client.Actions()) > 1) != x.written {
 			t.Errorf("%s: got %v after %d requests, want no error and written = %t", name, err, len(client.Actions()), x.written)
 		}
 	}

@@ -19,41 +19,41 @@ import (
 const DefinitionName = "clusternetworkpolicies.policy.networking.k8s.io"
 
 const (
-	// definitionVersion increases with every schema change in definition.yaml, so that peers of different releases do not
+	// crdSchemaVersion increases with every schema change in definition.yaml, so that peers of different releases do not
 	// overwrite each other's CRD.
-	definitionVersion = 1
-	definitionKey     = "network.tripod.dev/definition"
-	// bundleKey is the annotation on upstream's CRDs. When upstream's CRD is applied over ours, it has both
+	crdSchemaVersion           = 1
+	crdSchemaVersionAnnotation = "network.tripod.dev/definition"
+	// upstreamBundleVersionAnnotation is the annotation on upstream's CRDs. When upstream's CRD is applied over ours, it has both
 	// annotations.
-	bundleKey = "policy.networking.k8s.io/bundle-version"
+	upstreamBundleVersionAnnotation = "policy.networking.k8s.io/bundle-version"
 )
 
 //go:embed definition.yaml
 var definitionYAML []byte
 
-func definition() *unstructured.Unstructured {
+func embeddedCRD() *unstructured.Unstructured {
 	u := &unstructured.Unstructured{}
 	if err := yaml.Unmarshal(definitionYAML, &u.Object); err != nil {
 		panic(err) // the YAML is embedded, and a test parses it
 	}
 	annotations := u.GetAnnotations()
-	annotations[definitionKey] = strconv.Itoa(definitionVersion)
+	annotations[crdSchemaVersionAnnotation] = strconv.Itoa(crdSchemaVersion)
 	u.SetAnnotations(annotations)
 	return u
 }
 
-// ensureDefinition creates the CRD, or updates an older one that this controller installed.
-func (c *controller) ensureDefinition(ctx context.Context) error {
-	want, client := definition(), c.client.Resource(kube.Definitions)
+// ensureCRD creates the CRD, or updates an older one that this controller installed.
+func (c *controller) ensureCRD(ctx context.Context) error {
+	want, client := embeddedCRD(), c.client.Resource(kube.Definitions)
 	have, err := client.Get(ctx, want.GetName(), metav1.GetOptions{})
 	switch {
 	case apierrors.IsNotFound(err):
 		have, err = client.Create(ctx, want, metav1.CreateOptions{})
-	case err == nil && outdated(have.GetAnnotations()):
+	case err == nil && isOwnOutdatedCRD(have.GetAnnotations()):
 		want.SetResourceVersion(have.GetResourceVersion())
 		have, err = client.Update(ctx, want, metav1.UpdateOptions{})
 	}
-	if err == nil && releaseFields(have) {
+	if err == nil && releaseManagedFields(have) {
 		_, err = client.Update(ctx, have, metav1.UpdateOptions{})
 	}
 	if err != nil {
@@ -62,10 +62,10 @@ func (c *controller) ensureDefinition(ctx context.Context) error {
 	return nil
 }
 
-// releaseFields gives up our ownership of all fields but our annotation, and reports whether it changed u. Server-side
+// releaseManagedFields gives up our ownership of all fields but our annotation, and reports whether it changed u. Server-side
 // apply of another version of the definition, such as the one in Calico's manifest, then meets no conflict.
-func releaseFields(u *unstructured.Unstructured) (changed bool) {
-	const annotation = `"f:` + definitionKey + `"`
+func releaseManagedFields(u *unstructured.Unstructured) (changed bool) {
+	const annotation = `"f:` + crdSchemaVersionAnnotation + `"`
 	entries := u.GetManagedFields()
 	for i, e := range entries {
 		if e.FieldsV1 == nil || e.Operation != metav1.ManagedFieldsOperationUpdate {
@@ -85,10 +85,10 @@ func releaseFields(u *unstructured.Unstructured) (changed bool) {
 // replaces the one that this controller installed.
 func Replaces(stored, created metav1.Object) bool {
 	have := stored.GetAnnotations()
-	return have[definitionKey] != "" && have[bundleKey] == "" && created.GetAnnotations()[bundleKey] != ""
+	return have[crdSchemaVersionAnnotation] != "" && have[upstreamBundleVersionAnnotation] == "" && created.GetAnnotations()[upstreamBundleVersionAnnotation] != ""
 }
 
-func outdated(annotations map[string]string) bool {
-	version, err := strconv.Atoi(annotations[definitionKey])
-	return err == nil && version < definitionVersion && annotations[bundleKey] == ""
+func isOwnOutdatedCRD(annotations map[string]string) bool {
+	version, err := strconv.Atoi(annotations[crdSchemaVersionAnnotation])
+	return err == nil && version < crdSchemaVersion && annotations[upstreamBundleVersionAnnotation] == ""
 }

@@ -16,9 +16,9 @@ import (
 )
 
 // Calico's manifest has its own version of the definition.
-func TestDefinition_CanBeReplacedByServerSideApply(t *testing.T) {
+func TestCRD_CanBeReplacedByServerSideApply(t *testing.T) {
 	for name, installed := range map[string]bool{"a new cluster": false, "installed by an earlier release": true} {
-		fields := managedfieldstest.NewTestFieldManager(managedfields.NewDeducedTypeConverter(), definition().GroupVersionKind())
+		fields := managedfieldstest.NewTestFieldManager(managedfields.NewDeducedTypeConverter(), embeddedCRD().GroupVersionKind())
 		client := dynamicfake.NewSimpleDynamicClient(apiruntime.NewScheme())
 		for _, verb := range []string{"create", "update"} { // as the API server records managers
 			client.PrependReactor(verb, "*", func(a clienttesting.Action) (bool, apiruntime.Object, error) {
@@ -29,20 +29,20 @@ func TestDefinition_CanBeReplacedByServerSideApply(t *testing.T) {
 			})
 		}
 		if installed {
-			if _, err := client.Resource(kube.Definitions).Create(t.Context(), definition(), metav1.CreateOptions{}); err != nil {
+			if _, err := client.Resource(kube.Definitions).Create(t.Context(), embeddedCRD(), metav1.CreateOptions{}); err != nil {
 				t.Fatal(err)
 			}
 		}
 		c := &controller{client: client}
-		if err := c.ensureDefinition(t.Context()); err != nil {
+		if err := c.ensureCRD(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		client.ClearActions()
-		if err := c.ensureDefinition(t.Context()); err != nil || len(client.Actions()) != 1 {
+		if err := c.ensureCRD(t.Context()); err != nil || len(client.Actions()) != 1 {
 			t.Errorf("%s: the second time: got %v and %d requests, want one read", name, err, len(client.Actions()))
 		}
-		theirs := definition()
-		theirs.SetAnnotations(map[string]string{bundleKey: "v0.2.0"})
+		theirs := embeddedCRD()
+		theirs.SetAnnotations(map[string]string{upstreamBundleVersionAnnotation: "v0.2.0"})
 		spec := theirs.Object["spec"].(map[string]any)
 		spec["versions"] = spec["versions"].([]any)[:1]
 		if err := fields.Apply(theirs, "kubectl", false); err != nil {
@@ -51,7 +51,7 @@ func TestDefinition_CanBeReplacedByServerSideApply(t *testing.T) {
 	}
 }
 
-func TestDefinition_IsCheckedAgain(t *testing.T) {
+func TestCRD_IsRecheckedPeriodically(t *testing.T) {
 	ctl, err := New(runtime.Deps{}, nil, dynamicfake.NewSimpleDynamicClient(apiruntime.NewScheme()))
 	if err != nil {
 		t.Fatal(err)
@@ -61,11 +61,11 @@ func TestDefinition_IsCheckedAgain(t *testing.T) {
 	}
 }
 
-func TestReplaces_OnlyThePreinstalledDefinitionByUpstreams(t *testing.T) {
+func TestReplaces_OnlyPreinstalledCRDWithUpstreamCRD(t *testing.T) {
 	annotated := func(annotations map[string]string) metav1.Object {
 		return &metav1.ObjectMeta{Annotations: annotations}
 	}
-	ours, upstream := definition(), annotated(map[string]string{bundleKey: "v0.2.0"})
+	ours, upstream := embeddedCRD(), annotated(map[string]string{upstreamBundleVersionAnnotation: "v0.2.0"})
 	if ours.GetName() != DefinitionName {
 		t.Errorf("got the name %s, want %s", ours.GetName(), DefinitionName)
 	}
@@ -76,7 +76,7 @@ func TestReplaces_OnlyThePreinstalledDefinitionByUpstreams(t *testing.T) {
 		"upstream's over ours":        {ours, upstream, true},
 		"another peer's over ours":    {ours, ours, false},
 		"over upstream's":             {upstream, upstream, false},
-		"over upstream's applied one": {annotated(map[string]string{bundleKey: "v0.3.1", definitionKey: "1"}), upstream, false},
+		"over upstream's applied one": {annotated(map[string]string{upstreamBundleVersionAnnotation: "v0.3.1", crdSchemaVersionAnnotation: "1"}), upstream, false},
 		"over an operator's own":      {annotated(nil), upstream, false},
 	} {
 		if got := Replaces(c.stored, c.created); got != c.want {

@@ -9,9 +9,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// simulate runs a CronJob from noon for the given duration. wallClock returns the host's clock reading after a real
+// simulateCronJob runs a CronJob from noon for the given duration. wallClock returns the host's clock reading after a real
 // duration. The result lists the real times, as HH:MM, at which Jobs started.
-func simulate(cj *batchv1.CronJob, duration time.Duration, wallClock func(time.Duration) time.Time) (started []string) {
+func simulateCronJob(cj *batchv1.CronJob, duration time.Duration, wallClock func(time.Duration) time.Time) (started []string) {
 	for passed := time.Duration(0); passed < duration; {
 		p := state{cj: cj, now: wallClock(passed)}.decide()
 		cj.Status = p.status
@@ -42,7 +42,7 @@ func TestSchedule_ContinuesAfterClockJump(t *testing.T) {
 		{"a year behind for an hour", -year, 25 * time.Minute, 85 * time.Minute, []string{"14:00", "15:00", "16:00", "17:00"}},
 	} {
 		cj := cronJob(last("2026-01-01T12:00:00Z"))
-		got := simulate(cj, 6*time.Hour, func(passed time.Duration) time.Time {
+		got := simulateCronJob(cj, 6*time.Hour, func(passed time.Duration) time.Time {
 			now := noon.Add(passed)
 			if passed >= c.from && passed < c.to {
 				now = now.Add(c.off)
@@ -59,7 +59,7 @@ func TestSchedule_ContinuesAfterClockJump(t *testing.T) {
 		}
 	}
 	// The clock is set forward permanently: the overdue run starts within minutes.
-	got := simulate(cronJob(last("2026-01-01T12:00:00Z")), 30*time.Minute, func(passed time.Duration) time.Time {
+	got := simulateCronJob(cronJob(last("2026-01-01T12:00:00Z")), 30*time.Minute, func(passed time.Duration) time.Time {
 		if passed == 0 {
 			return noon
 		}

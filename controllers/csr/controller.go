@@ -165,7 +165,7 @@ func (c *controller) approveServing(ctx context.Context, csr *certv1.Certificate
 	if err != nil {
 		return 0, err
 	}
-	if err := c.controlPlane.checkReserved(req, services); err != nil {
+	if err := c.controlPlane.rejectReservedSANs(req, services); err != nil {
 		return 0, c.decide(ctx, csr, certv1.CertificateDenied, "ReservedNameOrAddress", fmt.Sprintf("A node cannot get a serving certificate for this name or address: %v. Give the node another name or address.", err))
 	}
 	others, err := c.nodes.List(labels.Everything())
@@ -180,7 +180,7 @@ func (c *controller) approveServing(ctx context.Context, csr *certv1.Certificate
 		err = covered(req, node)
 	}
 	if err == nil {
-		err = c.controlPlane.checkOtherHosts(csr, req, name, others)
+		err = c.controlPlane.rejectSANsOfOtherHosts(csr, req, name, others)
 	}
 	if err != nil {
 		// The node may register or report the address in a moment, and another host may give it up.

@@ -37,9 +37,9 @@ func (cp ControlPlane) peers() []Peer {
 	return cp.Peers()
 }
 
-// source returns the address from which a request was created. recorded is false if the request was received by a peer of
+// requestSourceAddr returns the address from which a request was created. recorded is false if the request was received by a peer of
 // an earlier release.
-func (cp ControlPlane) source(csr *certv1.CertificateSigningRequest) (addr netip.Addr, recorded bool) {
+func (cp ControlPlane) requestSourceAddr(csr *certv1.CertificateSigningRequest) (addr netip.Addr, recorded bool) {
 	values := csr.Spec.Extra[cp.SourceKey]
 	if len(values) == 0 {
 		return netip.Addr{}, false
@@ -48,10 +48,10 @@ func (cp ControlPlane) source(csr *certv1.CertificateSigningRequest) (addr netip
 	return addr, true
 }
 
-// checkNodeName refuses the name of a peer to a node that joins from another host. Because of this check, checkOtherHosts
+// checkNodeName refuses the name of a peer to a node that joins from another host. Because of this check, rejectSANsOfOtherHosts
 // can take a node with a peer's name for that peer's host.
 func (cp ControlPlane) checkNodeName(csr *certv1.CertificateSigningRequest, name string) error {
-	source, recorded := cp.source(csr)
+	source, recorded := cp.requestSourceAddr(csr)
 	for _, p := range cp.peers() {
 		if recorded && strings.EqualFold(p.Name, name) && source != p.Address && (source != cp.VIP || !source.IsValid()) { // the leader may connect from the virtual IP
 			return fmt.Errorf("%s is the name of the peer at %s, but the request came from %s; on that peer's host, join through its own address (noded join TOKEN@%s); on any other host, choose another name with --node-name",
@@ -61,8 +61,8 @@ func (cp ControlPlane) checkNodeName(csr *certv1.CertificateSigningRequest, name
 	return nil
 }
 
-// checkReserved returns an error if the request names something that no node may serve. services are the Service ranges.
-func (cp ControlPlane) checkReserved(req *x509.CertificateRequest, services []netip.Prefix) error {
+// rejectReservedSANs returns an error if the request names something that no node may serve. services are the Service ranges.
+func (cp ControlPlane) rejectReservedSANs(req *x509.CertificateRequest, services []netip.Prefix) error {
 	for _, name := range req.DNSNames {
 		n := canonicalName(name)
 		switch {
@@ -89,10 +89,10 @@ func (cp ControlPlane) checkReserved(req *x509.CertificateRequest, services []ne
 	return nil
 }
 
-// checkOtherHosts returns an error if the request of the node called name has a name or address of another host. Such a
+// rejectSANsOfOtherHosts returns an error if the request of the node called name has a name or address of another host. Such a
 // conflict can end: addresses move between hosts, and Nodes are deleted.
-func (cp ControlPlane) checkOtherHosts(csr *certv1.CertificateSigningRequest, req *x509.CertificateRequest, name string, nodes []*corev1.Node) error {
-	source, _ := cp.source(csr)
+func (cp ControlPlane) rejectSANsOfOtherHosts(csr *certv1.CertificateSigningRequest, req *x509.CertificateRequest, name string, nodes []*corev1.Node) error {
+	source, _ := cp.requestSourceAddr(csr)
 	addresses := requestedAddresses(req)
 	hasName := func(other string) bool {
 		return slices.ContainsFunc(req.DNSNames, func(n string) bool { return canonicalName(n) == canonicalName(other) })

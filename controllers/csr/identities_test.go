@@ -26,7 +26,7 @@ var testControlPlane = ControlPlane{
 	SourceKey:    "source",
 }
 
-func from(address string) option {
+func withSourceAddress(address string) option {
 	return func(c *certv1.CertificateSigningRequest, _ *x509.CertificateRequest) {
 		if address != "" {
 			c.Spec.Extra = map[string]certv1.ExtraValue{testControlPlane.SourceKey: {address}}
@@ -34,8 +34,8 @@ func from(address string) option {
 	}
 }
 
-// decision runs the approver once on a request and returns "approved", "denied" or "pending".
-func decision(t *testing.T, csr *certv1.CertificateSigningRequest, nodes ...*corev1.Node) string {
+// approverDecision runs the approver once on a request and returns "approved", "denied" or "pending".
+func approverDecision(t *testing.T, csr *certv1.CertificateSigningRequest, nodes ...*corev1.Node) string {
 	t.Helper()
 	client := fake.NewClientset(csr, &networkingv1.ServiceCIDR{ObjectMeta: metav1.ObjectMeta{Name: "more"}, Spec: networkingv1.ServiceCIDRSpec{CIDRs: []string{"10.97.0.0/16"}}})
 	client.PrependReactor("create", "subjectaccessreviews", func(clienttesting.Action) (bool, apiruntime.Object, error) {
@@ -71,7 +71,7 @@ func decision(t *testing.T, csr *certv1.CertificateSigningRequest, nodes ...*cor
 	return "pending"
 }
 
-func TestServingRequest_NodeReportsWhatItAsksFor(t *testing.T) {
+func TestServingRequest_SANsListedInNodeStatus(t *testing.T) {
 	ip := func(a string) corev1.NodeAddress { return corev1.NodeAddress{Type: corev1.NodeInternalIP, Address: a} }
 	host := func(a string) corev1.NodeAddress { return corev1.NodeAddress{Type: corev1.NodeHostName, Address: a} }
 	up := node("up", corev1.ConditionTrue, ip("192.0.2.20"), host("up.example"), host("squatted"))
@@ -109,17 +109,17 @@ func TestServingRequest_NodeReportsWhatItAsksFor(t *testing.T) {
 		{"n", "n", "192.0.2.30", "192.0.2.30", "approved"}, // the address of a dead node was reassigned
 	} {
 		t.Run(fmt.Sprintf("%s asks for %s and %s from %s", c.node, c.name, c.address, c.source), func(t *testing.T) {
-			csr := request(t, "r", user(nodePrefix+c.node, nodesGroup), subject(nodePrefix+c.node, nodesGroup), serving([]string{c.name}, c.address), from(c.source))
-			if got := decision(t, csr, up, down, node(c.node, corev1.ConditionTrue, ip(c.address), host(c.name))); got != c.want {
+			csr := request(t, "r", user(nodePrefix+c.node, nodesGroup), subject(nodePrefix+c.node, nodesGroup), serving([]string{c.name}, c.address), withSourceAddress(c.source))
+			if got := approverDecision(t, csr, up, down, node(c.node, corev1.ConditionTrue, ip(c.address), host(c.name))); got != c.want {
 				t.Errorf("got %s, want %s", got, c.want)
 			}
 		})
 	}
 }
 
-func TestJoinRequest_NameOfAPeer(t *testing.T) {
+func TestJoinRequest_NodeUsesPeerName(t *testing.T) {
 	for source, want := range map[string]string{"192.0.2.1": "approved", "192.0.2.10": "denied", "unknown": "denied", "192.0.2.100": "approved", "": "approved"} {
-		if got := decision(t, request(t, "r", subject(nodePrefix+"peer1", nodesGroup), from(source))); got != want {
+		if got := approverDecision(t, request(t, "r", subject(nodePrefix+"peer1", nodesGroup), withSourceAddress(source))); got != want {
 			t.Errorf("from %q: got %s, want %s", source, got, want)
 		}
 	}

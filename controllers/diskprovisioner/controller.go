@@ -36,7 +36,7 @@ const nodeKeyPrefix = "node:"
 type controller struct {
 	client        kubernetes.Interface
 	dynamic       dynamic.Interface // nil disables snapshots
-	disks         Nodes
+	nodeClient    Nodes
 	claims        corelisters.PersistentVolumeClaimLister
 	volumes       corelisters.PersistentVolumeLister
 	nodes         corelisters.NodeLister
@@ -52,26 +52,26 @@ type controller struct {
 	elapsed       *elapsed.Record
 
 	mu sync.Mutex
-	// attempts holds the CreateVolume calls whose outcome is not known yet, by the PVC's key.
-	attempts map[string]attempt
-	// pools holds the storage pools that each node last reported.
-	pools map[string][]disks.Pool
-	// backoffs records, for each PVC, when a node refused to create its volume or an expansion was refused.
-	backoffs map[types.UID]map[string]time.Time
-	// orphans holds the volumes that have no PV, by node.
-	orphans    map[string]nodeOrphans
-	clusterUID string // empty until it has been read
+	// attemptsByClaim holds the CreateVolume calls whose outcome is not known yet, by the PVC's key.
+	attemptsByClaim map[string]provisionAttempt
+	// poolsByNode holds the storage pools that each node last reported.
+	poolsByNode map[string][]disks.Pool
+	// backoffsByClaim records, for each PVC, when a node refused to create its volume or an expansion was refused.
+	backoffsByClaim map[types.UID]map[string]time.Time
+	// orphansByNode holds the volumes that have no PV, by node.
+	orphansByNode map[string]nodeOrphans
+	clusterUID    string // empty until it has been read
 
 	refusals        snapshotRefusals
 	orphanSnapshots orphanSnapshots
 }
 
-// attempt is a request to a node to create the volume of a PVC.
-type attempt struct {
-	claim *corev1.PersistentVolumeClaim
-	class *storagev1.StorageClass
-	node  string
-	since time.Time
+// provisionAttempt is a request to a node to create the volume of a PVC.
+type provisionAttempt struct {
+	claim     *corev1.PersistentVolumeClaim
+	class     *storagev1.StorageClass
+	node      string
+	startedAt time.Time
 	// pvCreated is true once the volume's PV has been created.
 	pvCreated bool
 }
@@ -82,10 +82,10 @@ func New(d runtime.Deps, q runtime.Queue, nodes Nodes, custom dynamic.Interface)
 	core, storage := d.Informers.Core().V1(), d.Informers.Storage().V1()
 	claims, volumes, classes, csiNodes := core.PersistentVolumeClaims(), core.PersistentVolumes(), storage.StorageClasses(), storage.CSINodes()
 	c := &controller{
-		client: d.Client, dynamic: custom, disks: nodes, claims: claims.Lister(), volumes: volumes.Lister(), nodes: core.Nodes().Lister(),
+		client: d.Client, dynamic: custom, nodeClient: nodes, claims: claims.Lister(), volumes: volumes.Lister(), nodes: core.Nodes().Lister(),
 		classes: classes.Lister(), drivers: storage.CSIDrivers().Lister(), csiNodes: csiNodes.Lister(),
 		queue: q, events: runtime.NewDedupRecorder(d.Recorder), clock: d.Clock, elapsed: d.Elapsed,
-		attempts: map[string]attempt{}, pools: map[string][]disks.Pool{}, backoffs: map[types.UID]map[string]time.Time{}, orphans: map[string]nodeOrphans{},
+		attemptsByClaim: map[string]provisionAttempt{}, poolsByNode: map[string][]disks.Pool{}, backoffsByClaim: map[types.UID]map[string]time.Time{}, orphansByNode: map[string]nodeOrphans{},
 	}
 	var err error
 	if c.pods, err = runtime.NewPodIndex(core.Pods().Informer()); err != nil {
@@ -155,7 +155,7 @@ func New(d runtime.Deps, q runtime.Queue, nodes Nodes, custom dynamic.Interface)
 					}
 				},
 				Update: func(o, n *corev1.Node) {
-					if ready(o) != ready(n) {
+					if isNodeReady(o) != isNodeReady(n) {
 						enqueueNode(n.Name)
 					}
 				},
@@ -212,7 +212,7 @@ func (c *controller) onClassChange(class *storagev1.StorageClass) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for node := range c.pools {
+	for node := range c.poolsByNode {
 		c.queue.Add(nodeKeyPrefix + node)
 	}
 }
@@ -291,36 +291,36 @@ func (c *controller) recordEvent(claim *corev1.PersistentVolumeClaim, kind, reas
 func (c *controller) forgetAttempt(key string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.attempts, key)
+	delete(c.attemptsByClaim, key)
 }
 
-// closeAttempt records that the PV of an attempt has been created.
-func (c *controller) closeAttempt(key string) {
+// markAttemptPVCreated records that the PV of an attempt has been created.
+func (c *controller) markAttemptPVCreated(key string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	a := c.attempts[key]
+	a := c.attemptsByClaim[key]
 	a.pvCreated = true
-	c.attempts[key] = a
+	c.attemptsByClaim[key] = a
 }
 
-// openAttempt records that a node is being asked to create a PVC's volume. It returns when the attempt began, whether
+// startProvisionAttempt records that a node is being asked to create a PVC's volume. It returns when the attempt began, whether
 // it is new, and whether its PV has already been created.
-func (c *controller) openAttempt(key string, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, node string) (since time.Time, fresh, pvCreated bool) {
+func (c *controller) startProvisionAttempt(key string, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, node string) (since time.Time, fresh, pvCreated bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	a, ok := c.attempts[key]
+	a, ok := c.attemptsByClaim[key]
 	if !ok || a.claim.UID != claim.UID || a.node != node {
-		a = attempt{claim: claim, class: class, node: node, since: c.clock.Now()}
-		c.attempts[key] = a
-		return a.since, true, false
+		a = provisionAttempt{claim: claim, class: class, node: node, startedAt: c.clock.Now()}
+		c.attemptsByClaim[key] = a
+		return a.startedAt, true, false
 	}
-	return a.since, false, a.pvCreated
+	return a.startedAt, false, a.pvCreated
 }
 
 // abandonAttempt schedules the deletion of the volume that a node may have created for a PVC that was since deleted.
 func (c *controller) abandonAttempt(ctx context.Context, key string, current *corev1.PersistentVolumeClaim) error {
 	c.mu.Lock()
-	a, ok := c.attempts[key]
+	a, ok := c.attemptsByClaim[key]
 	c.mu.Unlock()
 	if !ok || current != nil && current.UID == a.claim.UID {
 		return nil
@@ -329,7 +329,7 @@ func (c *controller) abandonAttempt(ctx context.Context, key string, current *co
 		c.forgetAttempt(key)
 		return nil
 	}
-	if err := c.createPlaceholder(ctx, a.claim, a.class, a.node); err != nil {
+	if err := c.createPlaceholderPV(ctx, a.claim, a.class, a.node); err != nil {
 		return err
 	}
 	c.forgetAttempt(key)
@@ -340,21 +340,21 @@ func (c *controller) abandonAttempt(ctx context.Context, key string, current *co
 func (c *controller) startBackoff(claim *corev1.PersistentVolumeClaim, target string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.backoffs[claim.UID] == nil {
-		c.backoffs[claim.UID] = map[string]time.Time{}
+	if c.backoffsByClaim[claim.UID] == nil {
+		c.backoffsByClaim[claim.UID] = map[string]time.Time{}
 	}
-	c.backoffs[claim.UID][target] = c.clock.Now()
+	c.backoffsByClaim[claim.UID][target] = c.clock.Now()
 }
 
 func (c *controller) inBackoff(claim *corev1.PersistentVolumeClaim, target string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	at, ok := c.backoffs[claim.UID][target]
+	at, ok := c.backoffsByClaim[claim.UID][target]
 	return ok && c.clock.Since(at) < recheckInterval
 }
 
 func (c *controller) clearBackoff(claim *corev1.PersistentVolumeClaim) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.backoffs, claim.UID)
+	delete(c.backoffsByClaim, claim.UID)
 }

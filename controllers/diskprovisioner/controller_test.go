@@ -17,10 +17,10 @@ import (
 
 // The parameters of a class are immutable, so an operator changes them by deleting and recreating it.
 func TestPendingClaim_IsProvisionedWhenItsClassIsCreated(t *testing.T) {
-	claim := claimOf("1", "")
+	claim := newTestPVC("1", "")
 	claim.Spec.StorageClassName, claim.Annotations = new("standard"), map[string]string{volume.AnnSelectedNode: "a"}
 	k := runtimetest.New(t, claim, readyNode(corev1.ConditionTrue))
-	nodes := &fixture{call: func(_ string, answer proto.Message) error {
+	nodes := &fixture{onCSICall: func(_ string, answer proto.Message) error {
 		answer.(*csi.CreateVolumeResponse).Volume = &csi.Volume{VolumeId: "default/pvc-1", CapacityBytes: gib}
 		return nil
 	}}

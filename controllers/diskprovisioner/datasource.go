@@ -74,23 +74,23 @@ func (c *controller) resolveSource(ctx context.Context, claim *corev1.Persistent
 	if err != nil {
 		return nil, err
 	}
-	o := &dataSource{node: nodeOf(v), size: v.Spec.Capacity.Storage().Value(), requested: source.Spec.Resources.Requests.Storage().Value()}
+	o := &dataSource{node: nodeOf(v), size: v.Spec.Capacity.Storage().Value(), requestedBytes: source.Spec.Resources.Requests.Storage().Value()}
 	if !isLocalVolume(v) || o.node == "" {
 		return nil, sourceErrorf("the volume of source PVC %s does not belong to driver %s: copy the files with a pod that mounts both PVCs", ref.Name, disks.Driver)
 	}
-	o.volume = v.Spec.CSI.VolumeHandle
+	o.volumeHandle = v.Spec.CSI.VolumeHandle
 	return o, o.checkCompatible(claim, v.Spec.VolumeMode)
 }
 
-// extent is LVM's default allocation unit, and a multiple of that of a directory pool.
-const extent = 4 << 20
+// lvmExtentBytes is LVM's default allocation unit, and a multiple of that of a directory pool.
+const lvmExtentBytes = 4 << 20
 
 // checkCompatible rejects a PVC that is smaller than its source or has another volume mode. The source's size was
 // rounded up, so the source's own request is enough: the node never makes a copy smaller than its source.
 func (o *dataSource) checkCompatible(claim *corev1.PersistentVolumeClaim, mode *corev1.PersistentVolumeMode) error {
-	minSize := o.size - extent + 1
-	if o.requested > 0 {
-		minSize = min(minSize, o.requested)
+	minSize := o.size - lvmExtentBytes + 1
+	if o.requestedBytes > 0 {
+		minSize = min(minSize, o.requestedBytes)
 	}
 	if want := claim.Spec.Resources.Requests.Storage().Value(); want < minSize {
 		return sourceErrorf("the requested size %s is smaller than the data source, which has %s", disks.Bytes(want), disks.Bytes(o.size))

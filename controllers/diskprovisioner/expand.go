@@ -69,7 +69,7 @@ func (c *controller) expand(ctx context.Context, claim *corev1.PersistentVolumeC
 		return 0, nil
 	}
 	name := nodeOf(v)
-	if node, err := c.nodes.Get(name); err != nil || !ready(node) {
+	if node, err := c.nodes.Get(name); err != nil || !isNodeReady(node) {
 		c.recordEvent(claim, corev1.EventTypeWarning, "VolumeResizeFailed", fmt.Sprintf("the volume is on node %s, which is not ready: it will be expanded when the node is ready again", name))
 		return recheckInterval, nil
 	}
@@ -85,10 +85,10 @@ func (c *controller) expand(ctx context.Context, claim *corev1.PersistentVolumeC
 		c.events.Record(claim, corev1.EventTypeNormal, "Resizing", fmt.Sprintf("node %s is expanding volume %s to %s", name, v.Name, disks.Bytes(to.Value())))
 	}
 	claim = marked
-	callCtx, cancel := context.WithTimeout(ctx, callTimeout)
+	callCtx, cancel := context.WithTimeout(ctx, nodeRequestTimeout)
 	defer cancel()
 	response := &csi.ControllerExpandVolumeResponse{}
-	err = c.disks.Call(callCtx, name, "ControllerExpandVolume", &csi.ControllerExpandVolumeRequest{
+	err = c.nodeClient.Call(callCtx, name, "ControllerExpandVolume", &csi.ControllerExpandVolumeRequest{
 		VolumeId: v.Spec.CSI.VolumeHandle, CapacityRange: &csi.CapacityRange{RequiredBytes: to.Value()},
 		VolumeCapability: capability(v.Spec.VolumeMode, v.Spec.CSI.FSType, v.Spec.MountOptions),
 	}, response)
@@ -103,7 +103,7 @@ func (c *controller) expand(ctx context.Context, claim *corev1.PersistentVolumeC
 		_, err = c.setResizeStatus(ctx, claim, corev1.PersistentVolumeClaimControllerResizeInfeasible, nil, corev1.PersistentVolumeClaimControllerResizeError, errorMessage(err))
 		return recheckInterval, err
 	}
-	c.queue.AddAfter(nodeKeyPrefix+name, refreshDelay)
+	c.queue.AddAfter(nodeKeyPrefix+name, poolRefreshDebounce)
 	return 0, c.recordExpansion(ctx, claim, v, max(response.GetCapacityBytes(), to.Value()), response.GetNodeExpansionRequired())
 }
 

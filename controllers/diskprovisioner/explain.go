@@ -20,7 +20,7 @@ func (c *controller) explain(namespace, name string) ([]runtime.Wait, error) {
 		return nil, err
 	}
 	if claim.Spec.VolumeName != "" {
-		return c.explainBound(claim), nil
+		return c.explainBoundClaim(claim), nil
 	}
 	a, err := c.readClaimState(context.Background(), claim)
 	if _, ok := err.(sourceError); ok {
@@ -54,16 +54,16 @@ func (c *controller) explain(namespace, name string) ([]runtime.Wait, error) {
 // explainTimeout limits the requests that explain sends to a node.
 const explainTimeout = 5 * time.Second
 
-// explainMissing asks a node whether it has a volume, and returns advice if it does not. It returns "" if the volume
+// explainMissingVolume asks a node whether it has a volume, and returns advice if it does not. It returns "" if the volume
 // exists or the node cannot be queried.
-func (c *controller) explainMissing(node, handle string) string {
+func (c *controller) explainMissingVolume(node, handle string) string {
 	ctx, cancel := context.WithTimeout(context.Background(), explainTimeout)
 	defer cancel()
 	poolName, _, err := disks.ParseHandle(handle)
 	if err != nil {
 		return ""
 	}
-	pools, err := c.disks.Pools(ctx, node)
+	pools, err := c.nodeClient.Pools(ctx, node)
 	if err != nil {
 		return ""
 	}
@@ -74,15 +74,15 @@ func (c *controller) explainMissing(node, handle string) string {
 	case pools[i].Method == disks.None:
 		return fmt.Sprintf("on node %s, %s", node, pools[i].Message)
 	}
-	volumes, err := c.disks.Volumes(ctx, node)
+	volumes, err := c.nodeClient.Volumes(ctx, node)
 	if err != nil || slices.ContainsFunc(volumes, func(v disks.VolumeInfo) bool { return v.Handle == handle }) {
 		return ""
 	}
 	return disks.MissingVolumeMessage(handle, node, pools[i].Where)
 }
 
-// explainBound reports why the volume of a bound PVC is unavailable or cannot be expanded.
-func (c *controller) explainBound(claim *corev1.PersistentVolumeClaim) []runtime.Wait {
+// explainBoundClaim reports why the volume of a bound PVC is unavailable or cannot be expanded.
+func (c *controller) explainBoundClaim(claim *corev1.PersistentVolumeClaim) []runtime.Wait {
 	v, err := c.volumes.Get(claim.Spec.VolumeName)
 	if err != nil || !isLocalVolume(v) {
 		return nil
@@ -92,10 +92,10 @@ func (c *controller) explainBound(claim *corev1.PersistentVolumeClaim) []runtime
 	switch {
 	case apierrors.IsNotFound(err):
 		return []runtime.Wait{{For: fmt.Sprintf("node %s, which is gone and has its data: rejoin the host under this name, or delete the PVC and its pod to start with an empty volume", name), By: "you"}}
-	case err == nil && !ready(node):
+	case err == nil && !isNodeReady(node):
 		return []runtime.Wait{{For: fmt.Sprintf("node %s, which is not ready and has its data", name), By: "node " + name}}
 	case err == nil:
-		if why := c.explainMissing(name, v.Spec.CSI.VolumeHandle); why != "" {
+		if why := c.explainMissingVolume(name, v.Spec.CSI.VolumeHandle); why != "" {
 			return []runtime.Wait{{For: "its data: " + why, By: "you"}}
 		}
 	}

@@ -20,37 +20,37 @@ func TestExplain_TwoClaimsFitNoNodeTogether(t *testing.T) {
 	f := newFixture(t, map[string]int64{"a": 700 * mib})
 	f.addClaim("data", "400Mi")
 	f.addClaim("log", "400Mi")
-	f.add(unschedulablePod("of-data", "of-log"))
-	f.wantWait("of-log", "pod db needs the volumes of claims of-data, of-log on one node, and for it no node has 800 MiB")
+	f.addToCaches(unschedulablePod("of-data", "of-log"))
+	f.expectClaimExplanation("of-log", "pod db needs the volumes of claims of-data, of-log on one node, and for it no node has 800 MiB")
 }
 
 func TestExplain_PodIsPinnedToAFullNode(t *testing.T) {
 	f := newFixture(t, map[string]int64{"a": 300 * mib, "b": 1500 * mib})
 	f.addBoundClaim("data", "400Mi", "a", 400*mib)
 	f.addClaim("log", "400Mi")
-	f.add(unschedulablePod("of-data", "of-log"))
-	f.wantWait("of-log", "must run on node a, which has the volume of its claim of-data; it needs 400 MiB more in pool default, and the node has 300 MiB")
+	f.addToCaches(unschedulablePod("of-data", "of-log"))
+	f.expectClaimExplanation("of-log", "must run on node a, which has the volume of its claim of-data; it needs 400 MiB more in pool default, and the node has 300 MiB")
 }
 
 func TestExplain_NodeSelectorExcludesNodesWithSpace(t *testing.T) {
 	f := newFixture(t, map[string]int64{"a": 300 * mib, "b": 1500 * mib})
 	f.addClaim("data", "400Mi")
 	pod := unschedulablePod("of-data")
-	f.add(pod)
-	f.wantWait("of-data", "")
+	f.addToCaches(pod)
+	f.expectClaimExplanation("of-data", "")
 	pod.Spec.NodeSelector = map[string]string{corev1.LabelHostname: "a"}
-	f.wantWait("of-data", "by its node selector or affinity")
+	f.expectClaimExplanation("of-data", "by its node selector or affinity")
 }
 
-func TestExplain_NoSpaceNamesOvercommit(t *testing.T) {
+func TestExplain_MentionsOvercommitWhenOutOfSpace(t *testing.T) {
 	f := newFixture(t, map[string]int64{"a": gib})
 	f.addClaim("data", "8Gi")
-	f.add(unschedulablePod("of-data"))
-	f.wantWait("of-data", "overcommitRatio")
+	f.addToCaches(unschedulablePod("of-data"))
+	f.expectClaimExplanation("of-data", "overcommitRatio")
 }
 
 func TestExplain_ClaimWaitsForAPopulator(t *testing.T) {
 	f := newFixture(t, map[string]int64{"a": gib})
 	f.addClaim("data", "1Mi").Spec.DataSourceRef = &corev1.TypedObjectReference{APIGroup: new("example.com"), Kind: "Image", Name: "debian"}
-	f.wantWait("of-data", "a volume populator to fill it from Image debian")
+	f.expectClaimExplanation("of-data", "a volume populator to fill it from Image debian")
 }

@@ -29,21 +29,21 @@ const mib = 1 << 20
 // for the nodes too.
 type fixture struct {
 	runtime.Controller
-	t       *testing.T
-	cluster *runtimetest.Cluster
-	clock   *runtimetest.Clock
-	custom  *fake.FakeDynamicClient
-	pools   []disks.Pool
-	call    func(method string, answer proto.Message) error
+	t              *testing.T
+	cluster        *runtimetest.Cluster
+	clock          *runtimetest.Clock
+	snapshotClient *fake.FakeDynamicClient
+	pools          []disks.Pool
+	onCSICall      func(method string, answer proto.Message) error
 }
 
 func (f *fixture) Pools(context.Context, string) ([]disks.Pool, error)       { return f.pools, nil }
 func (*fixture) Volumes(context.Context, string) ([]disks.VolumeInfo, error) { return nil, nil }
 func (f *fixture) Call(_ context.Context, _, method string, _, answer proto.Message) error {
-	if f.call == nil {
+	if f.onCSICall == nil {
 		return errors.New("unexpected call of " + method)
 	}
-	return f.call(method, answer)
+	return f.onCSICall(method, answer)
 }
 
 // newFixture has the class "local", and nodes with so many free bytes.
@@ -51,24 +51,24 @@ func newFixture(t *testing.T, free map[string]int64) *fixture {
 	t.Helper()
 	f := &fixture{t: t, cluster: runtimetest.New(t), clock: runtimetest.NewClock(time.Now())}
 	f.cluster.Clock = f.clock
-	f.custom = fake.NewSimpleDynamicClientWithCustomListKinds(apiruntime.NewScheme(), map[schema.GroupVersionResource]string{
-		snapshots: "VolumeSnapshotList", contents: "VolumeSnapshotContentList", snapshotClasses: "VolumeSnapshotClassList"})
+	f.snapshotClient = fake.NewSimpleDynamicClientWithCustomListKinds(apiruntime.NewScheme(), map[schema.GroupVersionResource]string{
+		snapshotsGVR: "VolumeSnapshotList", snapshotContentsGVR: "VolumeSnapshotContentList", snapshotClassesGVR: "VolumeSnapshotClassList"})
 	var err error
-	if f.Controller, err = New(f.cluster.Deps(), noQueue{}, f, f.custom); err != nil {
+	if f.Controller, err = New(f.cluster.Deps(), noopQueue{}, f, f.snapshotClient); err != nil {
 		t.Fatal(err)
 	}
-	f.add(storageClass("local", disks.DefaultPool))
+	f.addToCaches(storageClass("local", disks.DefaultPool))
 	for name, bytes := range free {
 		node := readyNode(corev1.ConditionTrue)
 		node.Name, node.Labels = name, map[string]string{corev1.LabelHostname: name}
-		f.add(node, capacity("local", name, disks.Pool{Free: bytes, Largest: bytes}),
+		f.addToCaches(node, capacity("local", name, disks.Pool{Free: bytes, Largest: bytes}),
 			&storagev1.CSINode{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: storagev1.CSINodeSpec{Drivers: []storagev1.CSINodeDriver{{Name: disks.Driver}}}})
 	}
 	return f
 }
 
-// add puts objects into the caches.
-func (f *fixture) add(objects ...any) {
+// addToCaches puts objects into the caches.
+func (f *fixture) addToCaches(objects ...any) {
 	f.t.Helper()
 	core, storage := f.cluster.Informers.Core().V1(), f.cluster.Informers.Storage().V1()
 	for _, o := range objects {
@@ -97,20 +97,20 @@ func (f *fixture) add(objects ...any) {
 
 // addClaim adds a pending claim named "of-" + uid.
 func (f *fixture) addClaim(uid, size string) *corev1.PersistentVolumeClaim {
-	c := claimOf(uid, "")
+	c := newTestPVC(uid, "")
 	c.Spec.StorageClassName = new("local")
 	c.Spec.Resources.Requests = corev1.ResourceList{corev1.ResourceStorage: resource.MustParse(size)}
-	f.add(c)
+	f.addToCaches(c)
 	return c
 }
 
 // addBoundClaim adds a claim that is bound to the volume "pvc-" + uid.
 func (f *fixture) addBoundClaim(uid, request, node string, size int64) {
-	c, v := f.addClaim(uid, request), volumeOn(node, "pvc-"+uid, uid)
+	c, v := f.addClaim(uid, request), newPVOnNode(node, "pvc-"+uid, uid)
 	c.Spec.VolumeName, c.Status.Phase = v.Name, corev1.ClaimBound
 	v.Spec.ClaimRef.Namespace, v.Spec.ClaimRef.Name = c.Namespace, c.Name
 	v.Spec.Capacity = corev1.ResourceList{corev1.ResourceStorage: *resource.NewQuantity(size, resource.BinarySI)}
-	f.add(c, v)
+	f.addToCaches(c, v)
 }
 
 func (f *fixture) reconcile(key string) {
@@ -120,8 +120,8 @@ func (f *fixture) reconcile(key string) {
 	}
 }
 
-// wantWait checks that the explanation of a claim has the text, or is empty for "".
-func (f *fixture) wantWait(claim, want string) {
+// expectClaimExplanation checks that the explanation of a claim has the text, or is empty for "".
+func (f *fixture) expectClaimExplanation(claim, want string) {
 	f.t.Helper()
 	waits, err := f.Explain("default", claim)
 	if err != nil {
@@ -145,14 +145,14 @@ func (f *fixture) addSnapshot(volume string) {
 			"volumeSnapshotRef": map[string]any{"namespace": "default", "name": "snap", "uid": "s1"}}}}
 	snapshot := &unstructured.Unstructured{Object: map[string]any{"apiVersion": snapshotGroup + "/v1", "kind": "VolumeSnapshot",
 		"metadata": map[string]any{"namespace": "default", "name": "snap", "uid": "s1"}, "status": map[string]any{"boundVolumeSnapshotContentName": "content"}}}
-	if err := errors.Join(f.custom.Tracker().Add(content), f.custom.Tracker().Add(snapshot)); err != nil {
+	if err := errors.Join(f.snapshotClient.Tracker().Add(content), f.snapshotClient.Tracker().Add(snapshot)); err != nil {
 		f.t.Fatal(err)
 	}
 }
 
-func (f *fixture) contents() (all []*snapshotContent) {
+func (f *fixture) snapshotContents() (all []*snapshotContent) {
 	f.t.Helper()
-	list, err := f.custom.Resource(contents).List(f.t.Context(), metav1.ListOptions{})
+	list, err := f.snapshotClient.Resource(snapshotContentsGVR).List(f.t.Context(), metav1.ListOptions{})
 	if err != nil {
 		f.t.Fatal(err)
 	}

@@ -30,23 +30,23 @@ type Nodes interface {
 }
 
 // Proxy returns a client that reaches the nodes through the API server's node proxy.
-func Proxy(api rest.Interface) Nodes { return proxy{api} }
+func Proxy(api rest.Interface) Nodes { return nodeProxyClient{api} }
 
-type proxy struct{ api rest.Interface }
+type nodeProxyClient struct{ api rest.Interface }
 
-func (p proxy) Pools(ctx context.Context, node string) ([]disks.Pool, error) {
+func (p nodeProxyClient) Pools(ctx context.Context, node string) ([]disks.Pool, error) {
 	var all disks.Pools
 	err := p.get(ctx, node, "pools", &all)
 	return all.Pools, err
 }
 
-func (p proxy) Volumes(ctx context.Context, node string) ([]disks.VolumeInfo, error) {
+func (p nodeProxyClient) Volumes(ctx context.Context, node string) ([]disks.VolumeInfo, error) {
 	var all disks.Volumes
 	err := p.get(ctx, node, "volumes", &all)
 	return all.Volumes, err
 }
 
-func (p proxy) get(ctx context.Context, node, what string, into any) error {
+func (p nodeProxyClient) get(ctx context.Context, node, what string, into any) error {
 	raw, err := readResponse(node, p.api.Get().Resource("nodes").Name(node).SubResource("proxy").Suffix("disks", what).Do(ctx))
 	if err != nil {
 		return err
@@ -57,7 +57,7 @@ func (p proxy) get(ctx context.Context, node, what string, into any) error {
 	return nil
 }
 
-func (p proxy) Call(ctx context.Context, node, method string, request, response proto.Message) error {
+func (p nodeProxyClient) Call(ctx context.Context, node, method string, request, response proto.Message) error {
 	body, err := protojson.Marshal(request)
 	if err != nil {
 		return fmt.Errorf("%s for node %s: %w", method, node, err)
@@ -82,7 +82,7 @@ func readResponse(node string, r rest.Result) ([]byte, error) {
 	}
 	var driverErr disks.Error
 	if json.Unmarshal(raw, &driverErr) == nil {
-		if code, ok := codeNames[string(driverErr.Code)]; ok {
+		if code, ok := grpcCodesByName[string(driverErr.Code)]; ok {
 			return nil, status.Error(code, driverErr.Message)
 		}
 	}
@@ -97,7 +97,7 @@ func readResponse(node string, r rest.Result) ([]byte, error) {
 	return nil, fmt.Errorf("request to node %s: %w", node, err)
 }
 
-var codeNames = func() map[string]codes.Code {
+var grpcCodesByName = func() map[string]codes.Code {
 	m := map[string]codes.Code{}
 	for c := codes.Canceled; c <= codes.Unauthenticated; c++ {
 		m[c.String()] = c

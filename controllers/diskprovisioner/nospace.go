@@ -37,23 +37,23 @@ func (c *controller) explainNoSpace(a claimState) string {
 	return ""
 }
 
-// podDemand is what a pod needs from one pool.
-type podDemand struct {
+// podStorageDemand is what a pod needs from one pool.
+type podStorageDemand struct {
 	claims []string // the pod's PVCs that have no volume yet
 	bytes  int64    // their total size
-	// node is the only node on which the pod can run, because it holds the volume of the PVC pinnedBy. It is empty if
+	// node is the only node on which the pod can run, because it holds the volume of the PVC pinnedByClaim. It is empty if
 	// no PVC pins the pod.
-	node, pinnedBy string
+	node, pinnedByClaim string
 }
 
-func (c *controller) demandOf(pod *corev1.Pod, in string) (d podDemand) {
+func (c *controller) storageDemandOf(pod *corev1.Pod, in string) (d podStorageDemand) {
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(runtime.ClaimNames(pod)))) {
 		claim, err := c.claims.PersistentVolumeClaims(pod.Namespace).Get(name)
 		if err != nil {
 			continue // the scheduler reports a missing claim
 		}
 		if v, err := c.volumes.Get(claim.Spec.VolumeName); err == nil && isLocalVolume(v) && nodeOf(v) != "" {
-			d.node, d.pinnedBy = nodeOf(v), name
+			d.node, d.pinnedByClaim = nodeOf(v), name
 		}
 		if class, err := c.classes.Get(volume.GetPersistentVolumeClaimClass(claim)); err == nil && shouldProvision(claim, class) && poolOf(class) == in {
 			d.claims = append(d.claims, name)
@@ -67,7 +67,7 @@ func (c *controller) demandOf(pod *corev1.Pod, in string) (d podDemand) {
 // node affinity may rule those nodes out.
 func (c *controller) explainNoSpaceForPod(pod *corev1.Pod, a claimState, rooms []nodeSpace) string {
 	in := poolOf(a.class)
-	d, affinity := c.demandOf(pod, in), nodeaffinity.GetRequiredNodeAffinity(pod)
+	d, affinity := c.storageDemandOf(pod, in), nodeaffinity.GetRequiredNodeAffinity(pod)
 	usable := slices.DeleteFunc(slices.Clone(rooms), func(r nodeSpace) bool {
 		node, err := c.nodes.Get(r.node)
 		if err != nil || d.node != "" && r.node != d.node {
@@ -81,12 +81,12 @@ func (c *controller) explainNoSpaceForPod(pod *corev1.Pod, a claimState, rooms [
 	}
 	if d.node != "" {
 		lack := "has just refused it"
-		if left := usable[0].free; left < d.bytes {
+		if left := usable[0].freeBytes; left < d.bytes {
 			lack = "has " + disks.Bytes(left)
 		}
 		return fmt.Sprintf("pod %s must run on node %s, which has the volume of its claim %s; it needs %s more in pool %s, and the node %s. "+
 			"Free space there, or delete the pod and claim %s, with its data, so that another node can be selected",
-			pod.Name, d.node, d.pinnedBy, disks.Bytes(d.bytes), in, lack, d.pinnedBy)
+			pod.Name, d.node, d.pinnedByClaim, disks.Bytes(d.bytes), in, lack, d.pinnedByClaim)
 	}
 	var why []string
 	if len(d.claims) > 1 {

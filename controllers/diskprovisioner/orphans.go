@@ -34,8 +34,8 @@ const (
 	orphanGracePeriod = 15 * time.Minute
 	// orphanScanInterval is the time between two scans of a node.
 	orphanScanInterval = 5 * time.Minute
-	// foundKey is the label on the PVs of orphans. Its value is the node's name.
-	foundKey = disks.Driver + "/found"
+	// orphanFoundOnNodeLabel is the label on the PVs of orphans. Its value is the node's name.
+	orphanFoundOnNodeLabel = disks.Driver + "/found"
 	// maxOrphanPVs limits how many PVs one node's reports can cause to be created.
 	maxOrphanPVs = 1000
 )
@@ -49,14 +49,14 @@ type nodeOrphans struct {
 // scanOrphans finds a node's volumes that have no PV, and handles those whose grace period has passed.
 func (c *controller) scanOrphans(ctx context.Context, node *corev1.Node) error {
 	c.mu.Lock()
-	previous, ok := c.orphans[node.Name]
+	previous, ok := c.orphansByNode[node.Name]
 	c.mu.Unlock()
 	if ok && c.clock.Since(previous.lastScan) < orphanScanInterval {
 		return nil
 	}
-	callCtx, cancel := context.WithTimeout(ctx, callTimeout)
+	callCtx, cancel := context.WithTimeout(ctx, nodeRequestTimeout)
 	defer cancel()
-	all, err := c.disks.Volumes(callCtx, node.Name)
+	all, err := c.nodeClient.Volumes(callCtx, node.Name)
 	if status.Code(err) == codes.Unimplemented {
 		return nil // the node runs an older release
 	}
@@ -83,7 +83,7 @@ func (c *controller) scanOrphans(ctx context.Context, node *corev1.Node) error {
 		}
 	}
 	c.mu.Lock()
-	c.orphans[node.Name] = current
+	c.orphansByNode[node.Name] = current
 	c.mu.Unlock()
 	if len(due) == 0 {
 		return nil
@@ -113,17 +113,17 @@ func (c *controller) handleOrphans(ctx context.Context, node *corev1.Node, due [
 	found, taken := 0, map[string]bool{}
 	for _, v := range volumes.Items {
 		taken[v.Name] = true
-		if v.Labels[foundKey] == node.Name {
+		if v.Labels[orphanFoundOnNodeLabel] == node.Name {
 			found++
 		}
 	}
 	var errs []error // one failing volume must not block the others
 	for _, v := range due {
 		switch classifyOrphan(v, node.Name, cluster, volumes.Items, claims.Items) {
-		case orphanExpected:
+		case orphanHasOrAwaitsPV:
 			continue
 		case orphanSuperseded:
-			gone, err := c.deleteUntouched(ctx, node.Name, v.Handle)
+			gone, err := c.deleteVolumeIfNeverUsed(ctx, node.Name, v.Handle)
 			if err != nil {
 				errs = append(errs, fmt.Errorf("delete orphaned volume %s on node %s: %w", v.Handle, node.Name, err))
 			}
@@ -152,15 +152,15 @@ func (c *controller) handleOrphans(ctx context.Context, node *corev1.Node, due [
 const orphanFoundMessage = "the volume was found on node %s and may hold data that this cluster has no record of. It is kept until you set its reclaim policy to Delete; " +
 	"to use it again, remove uid from its claimRef and name it in a PVC's spec.volumeName"
 
-// deleteUntouched asks a node to delete a volume. It returns false if the node reports that the volume may have been
+// deleteVolumeIfNeverUsed asks a node to delete a volume. It returns false if the node reports that the volume may have been
 // written to. The node checks at the time of the deletion, because its earlier listing may be stale.
-func (c *controller) deleteUntouched(ctx context.Context, node, handle string) (gone bool, err error) {
-	callCtx, cancel := context.WithTimeout(ctx, callTimeout)
+func (c *controller) deleteVolumeIfNeverUsed(ctx context.Context, node, handle string) (gone bool, err error) {
+	callCtx, cancel := context.WithTimeout(ctx, nodeRequestTimeout)
 	defer cancel()
-	err = c.disks.Call(callCtx, node, disks.DeleteUntouched, &csi.DeleteVolumeRequest{VolumeId: handle}, &csi.DeleteVolumeResponse{})
+	err = c.nodeClient.Call(callCtx, node, disks.DeleteUntouched, &csi.DeleteVolumeRequest{VolumeId: handle}, &csi.DeleteVolumeResponse{})
 	switch status.Code(err) {
 	case codes.OK, codes.NotFound:
-		c.queue.AddAfter(nodeKeyPrefix+node, refreshDelay)
+		c.queue.AddAfter(nodeKeyPrefix+node, poolRefreshDebounce)
 		return true, nil
 	case codes.AlreadyExists:
 		return false, nil
@@ -172,16 +172,16 @@ func (c *controller) deleteUntouched(ctx context.Context, node, handle string) (
 type orphanKind int
 
 const (
-	orphanMayHoldData orphanKind = iota // it may hold user data
-	orphanExpected                      // it has a PV, or may still get one
-	orphanSuperseded                    // it is empty, and the PVC that it was created for has another volume
+	orphanMayHoldData   orphanKind = iota // it may hold user data
+	orphanHasOrAwaitsPV                   // it has a PV, or may still get one
+	orphanSuperseded                      // it is empty, and the PVC that it was created for has another volume
 )
 
 // classifyOrphan classifies a volume on a node, given all PVs and PVCs of the cluster.
 func classifyOrphan(v disks.VolumeInfo, node, cluster string, volumes []corev1.PersistentVolume, claims []corev1.PersistentVolumeClaim) orphanKind {
 	for i := range volumes {
 		if pv := &volumes[i]; isLocalVolume(pv) && pv.Spec.CSI.VolumeHandle == v.Handle && (nodeOf(pv) == node || nodeOf(pv) == "") {
-			return orphanExpected
+			return orphanHasOrAwaitsPV
 		}
 	}
 	_, name, _ := strings.Cut(v.Handle, "/")
@@ -195,7 +195,7 @@ func classifyOrphan(v disks.VolumeInfo, node, cluster string, volumes []corev1.P
 		// backup, or the other side of a split brain, may still have it.
 		return orphanMayHoldData
 	case claims[i].Spec.VolumeName == "":
-		return orphanExpected // the PVC may still get this volume
+		return orphanHasOrAwaitsPV // the PVC may still get this volume
 	case v.Blank && cluster != "" && v.Owner.Cluster == cluster && hasOtherVolume(&claims[i], v.Handle, volumes):
 		return orphanSuperseded
 	}
@@ -247,20 +247,20 @@ func (c *controller) orphanPV(v disks.VolumeInfo, node string, taken map[string]
 	}
 	a := claimState{
 		claim: &corev1.PersistentVolumeClaim{
-			ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: claimed, UID: types.UID(placeholderUID)},
+			ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: claimed, UID: types.UID(placeholderClaimUID)},
 			Spec: corev1.PersistentVolumeClaimSpec{AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce}, VolumeMode: &mode,
 				Resources: corev1.VolumeResourceRequirements{Requests: corev1.ResourceList{corev1.ResourceStorage: *resource.NewQuantity(v.Size, resource.BinarySI)}}},
 		},
-		class: &storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Name: c.classOf(poolName)}, ReclaimPolicy: ptr.To(corev1.PersistentVolumeReclaimRetain)},
+		class: &storagev1.StorageClass{ObjectMeta: metav1.ObjectMeta{Name: c.storageClassForPool(poolName)}, ReclaimPolicy: ptr.To(corev1.PersistentVolumeReclaimRetain)},
 	}
 	object := persistentVolume(a, node, &csi.Volume{VolumeId: v.Handle, CapacityBytes: v.Size})
-	object.Name, object.Labels, object.Spec.CSI.FSType = name, map[string]string{foundKey: node}, v.FSType
+	object.Name, object.Labels, object.Spec.CSI.FSType = name, map[string]string{orphanFoundOnNodeLabel: node}, v.FSType
 	return object
 }
 
-// classOf returns the StorageClass for a pool's volumes. It prefers the class that this controller creates for the
+// storageClassForPool returns the StorageClass for a pool's volumes. It prefers the class that this controller creates for the
 // pool.
-func (c *controller) classOf(poolName string) string {
+func (c *controller) storageClassForPool(poolName string) string {
 	own := "local-" + poolName
 	if poolName == disks.DefaultPool {
 		own = "local"

@@ -24,12 +24,12 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 )
 
-// claimOf returns a PVC that is bound to the named volume, or unbound if the name is empty.
-func claimOf(uid, volume string) *corev1.PersistentVolumeClaim {
+// newTestPVC returns a PVC that is bound to the named volume, or unbound if the name is empty.
+func newTestPVC(uid, volume string) *corev1.PersistentVolumeClaim {
 	return &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "of-" + uid, UID: types.UID(uid)}, Spec: corev1.PersistentVolumeClaimSpec{VolumeName: volume}}
 }
 
-func volumeOn(node, name, claim string) *corev1.PersistentVolume {
+func newPVOnNode(node, name, claim string) *corev1.PersistentVolume {
 	v := &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.PersistentVolumeSpec{
 		ClaimRef:               &corev1.ObjectReference{UID: types.UID(claim)},
 		PersistentVolumeSource: corev1.PersistentVolumeSource{CSI: &corev1.CSIPersistentVolumeSource{Driver: disks.Driver, VolumeHandle: "default/" + name}},
@@ -45,26 +45,26 @@ func TestClassifyOrphan_SupersededOnlyIfPVCHasAnother(t *testing.T) {
 	type all = []apiruntime.Object
 	blank := disks.VolumeInfo{Handle: "default/pvc-1", Size: 1 << 30, FSType: "ext4", Owner: disks.Owner{Cluster: "here", Claim: "default/of-1"}, Blank: true}
 	with := func(f func(*disks.VolumeInfo)) disks.VolumeInfo { v := blank; f(&v); return v }
-	elsewhere := all{claimOf("1", "pvc-1-1"), volumeOn("b", "pvc-1-1", "1")}
+	elsewhere := all{newTestPVC("1", "pvc-1-1"), newPVOnNode("b", "pvc-1-1", "1")}
 	for name, c := range map[string]struct {
 		v        disks.VolumeInfo
 		existing all
 		want     orphanKind
 	}{
 		"PVC has another volume":            {blank, elsewhere, orphanSuperseded},
-		"PVC has another driver's volume":   {blank, all{claimOf("1", "nfs"), &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "nfs"}, Spec: corev1.PersistentVolumeSpec{ClaimRef: &corev1.ObjectReference{UID: "1"}}}}, orphanSuperseded},
+		"PVC has another driver's volume":   {blank, all{newTestPVC("1", "nfs"), &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "nfs"}, Spec: corev1.PersistentVolumeSpec{ClaimRef: &corev1.ObjectReference{UID: "1"}}}}, orphanSuperseded},
 		"a later attempt":                   {with(func(v *disks.VolumeInfo) { v.Handle = "default/pvc-1-2" }), elsewhere, orphanSuperseded},
 		"written to":                        {with(func(v *disks.VolumeInfo) { v.Blank = false }), elsewhere, orphanMayHoldData},
 		"of another cluster":                {with(func(v *disks.VolumeInfo) { v.Owner.Cluster = "there" }), elsewhere, orphanMayHoldData},
 		"no owner cluster":                  {with(func(v *disks.VolumeInfo) { v.Owner.Cluster = "" }), elsewhere, orphanMayHoldData},
-		"PVC is pending":                    {blank, all{claimOf("1", "")}, orphanExpected},
-		"PVC is pending, volume written to": {with(func(v *disks.VolumeInfo) { v.Blank = false }), all{claimOf("1", "")}, orphanExpected},
-		"its claim is gone, or newer":       {blank, all{claimOf("2", "")}, orphanMayHoldData},
-		"PVC lost its PV":                   {blank, all{claimOf("1", "pvc-1")}, orphanMayHoldData},
-		"PVC's PV is bound to another PVC":  {blank, all{claimOf("1", "pvc-9"), volumeOn("b", "pvc-9", "9")}, orphanMayHoldData},
-		"its host has a new name":           {blank, all{claimOf("1", "pvc-1"), volumeOn("old", "pvc-1", "1")}, orphanMayHoldData},
-		"has a PV":                          {blank, all{volumeOn("a", "pvc-1", "1")}, orphanExpected},
-		"has a PV without node affinity":    {blank, all{volumeOn("", "pvc-1", "1")}, orphanExpected},
+		"PVC is pending":                    {blank, all{newTestPVC("1", "")}, orphanHasOrAwaitsPV},
+		"PVC is pending, volume written to": {with(func(v *disks.VolumeInfo) { v.Blank = false }), all{newTestPVC("1", "")}, orphanHasOrAwaitsPV},
+		"its claim is gone, or newer":       {blank, all{newTestPVC("2", "")}, orphanMayHoldData},
+		"PVC lost its PV":                   {blank, all{newTestPVC("1", "pvc-1")}, orphanMayHoldData},
+		"PVC's PV is bound to another PVC":  {blank, all{newTestPVC("1", "pvc-9"), newPVOnNode("b", "pvc-9", "9")}, orphanMayHoldData},
+		"its host has a new name":           {blank, all{newTestPVC("1", "pvc-1"), newPVOnNode("old", "pvc-1", "1")}, orphanMayHoldData},
+		"has a PV":                          {blank, all{newPVOnNode("a", "pvc-1", "1")}, orphanHasOrAwaitsPV},
+		"has a PV without node affinity":    {blank, all{newPVOnNode("", "pvc-1", "1")}, orphanHasOrAwaitsPV},
 		"made by hand":                      {disks.VolumeInfo{Handle: "default/db", Blank: true}, nil, orphanMayHoldData},
 	} {
 		var volumes []corev1.PersistentVolume
@@ -113,17 +113,17 @@ func (d *fakeDisk) Call(_ context.Context, _, method string, request, _ proto.Me
 	return nil
 }
 
-type noQueue struct{}
+type noopQueue struct{}
 
-func (noQueue) Add(string)                     {}
-func (noQueue) AddAfter(string, time.Duration) {}
+func (noopQueue) Add(string)                     {}
+func (noopQueue) AddAfter(string, time.Duration) {}
 
 // newOrphanScanner builds the part of the controller that scans node a for orphans. Its caches are empty.
 func newOrphanScanner(t *testing.T, d *fakeDisk, existing ...apiruntime.Object) (*controller, *runtimetest.Cluster, *runtimetest.Clock) {
 	t.Helper()
 	k := runtimetest.New(t, append(existing, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: metav1.NamespaceSystem, UID: "here"}})...)
 	now := runtimetest.NewClock(time.Now())
-	c := &controller{client: k.Clientset, disks: d, queue: noQueue{}, events: runtime.NewDedupRecorder(k.Events), clock: now, orphans: map[string]nodeOrphans{},
+	c := &controller{client: k.Clientset, nodeClient: d, queue: noopQueue{}, events: runtime.NewDedupRecorder(k.Events), clock: now, orphansByNode: map[string]nodeOrphans{},
 		classes: k.Informers.Storage().V1().StorageClasses().Lister()}
 	var err error
 	if c.volumesByNode, err = runtime.NewIndex(k.Informers.Core().V1().PersistentVolumes().Informer(), "disks-node", func(*corev1.PersistentVolume) []string { return nil }); err != nil {
@@ -153,9 +153,9 @@ func checkVolumes(t *testing.T, k *runtimetest.Cluster, d *fakeDisk, wantOnDisk,
 	}
 	var names []string
 	for _, v := range list.(*corev1.PersistentVolumeList).Items {
-		if v.Labels[foundKey] != "" {
+		if v.Labels[orphanFoundOnNodeLabel] != "" {
 			names = append(names, v.Name)
-			if v.Spec.PersistentVolumeReclaimPolicy != corev1.PersistentVolumeReclaimRetain || v.Labels[foundKey] != "a" || nodeOf(&v) != "a" {
+			if v.Spec.PersistentVolumeReclaimPolicy != corev1.PersistentVolumeReclaimRetain || v.Labels[orphanFoundOnNodeLabel] != "a" || nodeOf(&v) != "a" {
 				t.Errorf("%s: got %+v, want a retained PV on node a", v.Name, v)
 			}
 		}
@@ -173,7 +173,7 @@ func diskWithVolume(handle string, blank bool) *fakeDisk {
 }
 
 func claimBoundElsewhere() []apiruntime.Object {
-	return []apiruntime.Object{claimOf("1", "pvc-1-1"), volumeOn("b", "pvc-1-1", "1")}
+	return []apiruntime.Object{newTestPVC("1", "pvc-1-1"), newPVOnNode("b", "pvc-1-1", "1")}
 }
 
 func TestScanOrphans_WaitsForGracePeriod(t *testing.T) {
@@ -227,14 +227,14 @@ func TestScanOrphans_PVCBoundDuringScan(t *testing.T) {
 	for _, blank := range []bool{true, false} {
 		for _, before := range []string{"persistentvolumeclaims", "persistentvolumes", "namespaces"} {
 			d := diskWithVolume("default/pvc-1", blank)
-			c, k, now := newOrphanScanner(t, d, claimOf("1", ""))
+			c, k, now := newOrphanScanner(t, d, newTestPVC("1", ""))
 			done := false
 			k.PrependReactor("*", before, func(a clienttesting.Action) (bool, apiruntime.Object, error) {
 				if a.GetVerb() == "list" || a.GetVerb() == "get" {
 					if !done {
 						done = true
-						if err := errors.Join(k.Tracker().Create(corev1.SchemeGroupVersion.WithResource("persistentvolumes"), volumeOn("a", "pvc-1", "1"), ""),
-							k.Tracker().Update(corev1.SchemeGroupVersion.WithResource("persistentvolumeclaims"), claimOf("1", "pvc-1"), "default")); err != nil {
+						if err := errors.Join(k.Tracker().Create(corev1.SchemeGroupVersion.WithResource("persistentvolumes"), newPVOnNode("a", "pvc-1", "1"), ""),
+							k.Tracker().Update(corev1.SchemeGroupVersion.WithResource("persistentvolumeclaims"), newTestPVC("1", "pvc-1"), "default")); err != nil {
 							t.Error(err)
 						}
 					}
@@ -310,7 +310,7 @@ func TestScanOrphans_ContinuesAfterFailure(t *testing.T) {
 	if err := scanPastGracePeriod(t, c, now); err == nil || !strings.Contains(err.Error(), "orphaned volume default/pvc-1 on node") {
 		t.Error(err)
 	}
-	list, err := k.CoreV1().PersistentVolumes().List(t.Context(), metav1.ListOptions{LabelSelector: foundKey})
+	list, err := k.CoreV1().PersistentVolumes().List(t.Context(), metav1.ListOptions{LabelSelector: orphanFoundOnNodeLabel})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,44 +15,44 @@ import (
 )
 
 const (
-	// attemptKey is the PVC annotation that counts earlier attempts, each of which may have left a volume on a node.
-	attemptKey = disks.Driver + "/attempt"
+	// attemptCountAnnotation is the PVC annotation that counts earlier attempts, each of which may have left a volume on a node.
+	attemptCountAnnotation = disks.Driver + "/attempt"
 	// finalizer keeps a PV until its volume has been deleted from the disk. external-provisioner uses the same name.
 	finalizer = "external-provisioner.volume.kubernetes.io/finalizer"
-	// placeholderUID is the claimRef UID of a volume that may have been left on a node. No PVC has this UID.
-	placeholderUID = "left-behind"
+	// placeholderClaimUID is the claimRef UID of a volume that may have been left on a node. No PVC has this UID.
+	placeholderClaimUID = "left-behind"
 )
 
 // volumeName returns the name of the current attempt's volume and PV.
 func volumeName(claim *corev1.PersistentVolumeClaim) string {
 	name := "pvc-" + string(claim.UID)
-	if n := claim.Annotations[attemptKey]; n != "" {
+	if n := claim.Annotations[attemptCountAnnotation]; n != "" {
 		name += "-" + n
 	}
 	return name
 }
 
 func nextAttempt(claim *corev1.PersistentVolumeClaim) string {
-	n, _ := strconv.Atoi(claim.Annotations[attemptKey]) // an invalid value counts as 0
+	n, _ := strconv.Atoi(claim.Annotations[attemptCountAnnotation]) // an invalid value counts as 0
 	return strconv.Itoa(n + 1)
 }
 
 // dataSource is the volume or snapshot from which a new volume is copied.
 type dataSource struct {
-	node     string
-	volume   string // volume handle; empty for a snapshot
-	snapshot string // snapshot handle; empty for a volume
-	size     int64
-	// requested is the request of the source's PVC, before the node rounded it up to size. It is 0 if unknown.
-	requested int64
+	node           string
+	volumeHandle   string // volume handle; empty for a snapshot
+	snapshotHandle string // snapshot handle; empty for a volume
+	size           int64
+	// requestedBytes is the request of the source's PVC, before the node rounded it up to size. It is 0 if unknown.
+	requestedBytes int64
 }
 
 // nodeSpace is the size of the largest volume of a StorageClass that a node can create.
 type nodeSpace struct {
-	node string
-	free int64
-	// refused is true if the node recently refused the PVC, regardless of its free space.
-	refused bool
+	node      string
+	freeBytes int64
+	// recentlyRefusedClaim is true if the node recently refused the PVC, regardless of its free space.
+	recentlyRefusedClaim bool
 }
 
 // claimState is the input of the decision about an unbound PVC.
@@ -63,8 +63,8 @@ type claimState struct {
 	pv *corev1.PersistentVolume
 	// source is the data to copy, or nil for an empty volume.
 	source *dataSource
-	// selected is the PVC's selected node, or nil if that node does not exist.
-	selected *corev1.Node
+	// selectedNode is the PVC's selected node, or nil if that node does not exist.
+	selectedNode *corev1.Node
 	// freeSpace returns the free space of the schedulable nodes. It iterates over all nodes.
 	freeSpace func() []nodeSpace
 }
@@ -82,8 +82,8 @@ const (
 	actionCreate
 )
 
-// step is an action, with its node or its reason.
-type step struct {
+// provisionStep is an action, with its node or its reason.
+type provisionStep struct {
 	action action
 	node   string
 	reason string
@@ -99,50 +99,50 @@ func waitsForConsumer(class *storagev1.StorageClass) bool {
 }
 
 // decide returns the next provisioning step for a PVC.
-func decide(a claimState) step {
+func decide(a claimState) provisionStep {
 	if !shouldProvision(a.claim, a.class) {
-		return step{}
+		return provisionStep{}
 	}
 	if a.pv != nil {
-		if ref := a.pv.Spec.ClaimRef; ref != nil && ref.UID == placeholderUID {
-			return step{action: actionNewAttempt, reason: "the leftover volume on node " + nodeOf(a.pv) + " is being deleted"}
+		if ref := a.pv.Spec.ClaimRef; ref != nil && ref.UID == placeholderClaimUID {
+			return provisionStep{action: actionNewAttempt, reason: "the leftover volume on node " + nodeOf(a.pv) + " is being deleted"}
 		}
-		return step{} // the PV is being bound
+		return provisionStep{} // the PV is being bound
 	}
 	if usesPopulator(a.claim) {
-		return step{}
+		return provisionStep{}
 	}
 	if why := unsupportedReason(a.claim); why != "" {
-		return step{action: actionReject, reason: why}
+		return provisionStep{action: actionReject, reason: why}
 	}
 	selected := a.claim.Annotations[volume.AnnSelectedNode]
 	if a.source != nil && selected != a.source.node {
-		return step{action: actionSelectNode, node: a.source.node} // a copy can only be made on the source's node
+		return provisionStep{action: actionSelectNode, node: a.source.node} // a copy can only be made on the source's node
 	}
 	if selected == "" {
 		if waitsForConsumer(a.class) {
-			return step{} // the scheduler selects the node
+			return provisionStep{} // the scheduler selects the node
 		}
 		want := a.claim.Spec.Resources.Requests.Storage().Value()
 		freeSpace := a.freeSpace()
 		if node := pickNode(want, freeSpace); node != "" {
-			return step{action: actionSelectNode, node: node}
+			return provisionStep{action: actionSelectNode, node: node}
 		}
-		return step{action: actionWait, reason: noSpaceMessage(a.class, want, freeSpace)}
+		return provisionStep{action: actionWait, reason: noSpaceMessage(a.class, want, freeSpace)}
 	}
 	unavailable := ""
 	switch {
-	case a.selected == nil:
+	case a.selectedNode == nil:
 		unavailable = "node " + selected + " is gone"
-	case !ready(a.selected):
+	case !isNodeReady(a.selectedNode):
 		unavailable = "node " + selected + " is not ready"
 	default:
-		return step{action: actionCreate, node: selected}
+		return provisionStep{action: actionCreate, node: selected}
 	}
 	if a.source != nil {
-		return step{action: actionWait, reason: unavailable + ", and the data source is on its disks"}
+		return provisionStep{action: actionWait, reason: unavailable + ", and the data source is on its disks"}
 	}
-	return step{action: actionReschedule, node: selected, reason: unavailable}
+	return provisionStep{action: actionReschedule, node: selected, reason: unavailable}
 }
 
 // unsupportedReason returns why no node could provision the PVC, or "".
@@ -163,9 +163,9 @@ func unsupportedReason(claim *corev1.PersistentVolumeClaim) string {
 
 // pickNode returns the node with the most free space, or "" if no node has enough.
 func pickNode(want int64, freeSpace []nodeSpace) string {
-	best := nodeSpace{free: want - 1}
+	best := nodeSpace{freeBytes: want - 1}
 	for _, r := range freeSpace {
-		if !r.refused && (r.free > best.free || r.free == best.free && r.node < best.node) {
+		if !r.recentlyRefusedClaim && (r.freeBytes > best.freeBytes || r.freeBytes == best.freeBytes && r.node < best.node) {
 			best = r
 		}
 	}
@@ -182,12 +182,12 @@ func noSpaceMessage(class *storagev1.StorageClass, want int64, freeSpace []nodeS
 		return text + ": no node has a working pool of that name. Run `noded status` on a host to see the state of its pools"
 	}
 	freeSpace = slices.SortedFunc(slices.Values(freeSpace), func(a, b nodeSpace) int {
-		return cmp.Or(cmp.Compare(b.free, a.free), cmp.Compare(a.node, b.node))
+		return cmp.Or(cmp.Compare(b.freeBytes, a.freeBytes), cmp.Compare(a.node, b.node))
 	})
 	for i, r := range freeSpace[:min(len(freeSpace), maxNodesListed)] {
 		text += []string{": ", ", "}[min(i, 1)] + r.node
-		if r.free < want {
-			text += fmt.Sprintf(" has %s, %s too little", disks.Bytes(r.free), disks.Bytes(want-r.free))
+		if r.freeBytes < want {
+			text += fmt.Sprintf(" has %s, %s too little", disks.Bytes(r.freeBytes), disks.Bytes(want-r.freeBytes))
 		} else {
 			text += " refused it a moment ago"
 		}
@@ -203,7 +203,7 @@ func poolOf(class *storagev1.StorageClass) string {
 	return cmp.Or(class.Parameters[disks.ParameterPool], disks.DefaultPool)
 }
 
-func ready(node *corev1.Node) bool {
+func isNodeReady(node *corev1.Node) bool {
 	return slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
 		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
 	})

@@ -31,8 +31,8 @@ func TestDecide_ProvisioningSteps(t *testing.T) {
 					Resources:   corev1.VolumeResourceRequirements{Requests: corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("8Gi")}},
 				},
 			},
-			class:    &storagev1.StorageClass{Provisioner: disks.Driver, VolumeBindingMode: first},
-			selected: readyNode(corev1.ConditionTrue),
+			class:        &storagev1.StorageClass{Provisioner: disks.Driver, VolumeBindingMode: first},
+			selectedNode: readyNode(corev1.ConditionTrue),
 			freeSpace: func() []nodeSpace {
 				return []nodeSpace{{"a", 3 * gib, false}, {"b", 9 * gib, false}, {"c", 20 * gib, true}}
 			},
@@ -40,7 +40,7 @@ func TestDecide_ProvisioningSteps(t *testing.T) {
 		change(&a)
 		return a
 	}
-	unselected := func(a *claimState) { a.claim.Annotations, a.selected = nil, nil }
+	unselected := func(a *claimState) { a.claim.Annotations, a.selectedNode = nil, nil }
 	for name, c := range map[string]struct {
 		state claimState
 		do    action
@@ -57,10 +57,10 @@ func TestDecide_ProvisioningSteps(t *testing.T) {
 			a.pv = &corev1.PersistentVolume{Spec: corev1.PersistentVolumeSpec{ClaimRef: &corev1.ObjectReference{UID: "1"}}}
 		}), actionNone, "", ""},
 		"placeholder PV exists": {with(func(a *claimState) {
-			a.pv = &corev1.PersistentVolume{Spec: corev1.PersistentVolumeSpec{ClaimRef: &corev1.ObjectReference{UID: placeholderUID}}}
+			a.pv = &corev1.PersistentVolume{Spec: corev1.PersistentVolumeSpec{ClaimRef: &corev1.ObjectReference{UID: placeholderClaimUID}}}
 		}), actionNewAttempt, "", "being deleted"},
-		"its node is gone":      {with(func(a *claimState) { a.selected = nil }), actionReschedule, "a", "node a is gone"},
-		"its node is not ready": {with(func(a *claimState) { a.selected = readyNode(corev1.ConditionUnknown) }), actionReschedule, "a", "not ready"},
+		"its node is gone":      {with(func(a *claimState) { a.selectedNode = nil }), actionReschedule, "a", "node a is gone"},
+		"its node is not ready": {with(func(a *claimState) { a.selectedNode = readyNode(corev1.ConditionUnknown) }), actionReschedule, "a", "not ready"},
 		"ReadWriteMany":         {with(func(a *claimState) { a.claim.Spec.AccessModes = append(a.claim.Spec.AccessModes, corev1.ReadWriteMany) }), actionReject, "", "ReadWriteMany is not possible"},
 		"ReadWriteOncePod": {with(func(a *claimState) {
 			a.claim.Spec.AccessModes = []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOncePod}
@@ -69,7 +69,7 @@ func TestDecide_ProvisioningSteps(t *testing.T) {
 		"immediate binding":           {with(func(a *claimState) { unselected(a); a.class.VolumeBindingMode = now }), actionSelectNode, "b", ""},
 		"source on another node":      {with(func(a *claimState) { a.source = &dataSource{node: "b"} }), actionSelectNode, "b", ""},
 		"source on the selected node": {with(func(a *claimState) { a.source = &dataSource{node: "a"} }), actionCreate, "a", ""},
-		"source's node is gone":       {with(func(a *claimState) { a.source, a.selected = &dataSource{node: "a"}, nil }), actionWait, "", "the data source is on its disks"},
+		"source's node is gone":       {with(func(a *claimState) { a.source, a.selectedNode = &dataSource{node: "a"}, nil }), actionWait, "", "the data source is on its disks"},
 		"volume populator": {with(func(a *claimState) {
 			a.claim.Spec.DataSourceRef = &corev1.TypedObjectReference{APIGroup: ptr.To("example.com"), Kind: "Image", Name: "i"}
 		}), actionNone, "", ""},

@@ -25,17 +25,17 @@ const (
 	// driverLabel names the driver on a CSIStorageCapacity, as external-provisioner does.
 	driverLabel = "csi.storage.k8s.io/drivername"
 	// capacityNamespace holds the CSIStorageCapacity objects.
-	capacityNamespace = metav1.NamespaceSystem
-	defaultClassKey   = "storageclass.kubernetes.io/is-default-class"
-	defaultClassBeta  = "storageclass.beta.kubernetes.io/is-default-class"
+	capacityNamespace          = metav1.NamespaceSystem
+	defaultClassAnnotation     = "storageclass.kubernetes.io/is-default-class"
+	betaDefaultClassAnnotation = "storageclass.beta.kubernetes.io/is-default-class"
 
 	// pollInterval is how often each node is polled for its pools.
 	pollInterval = time.Minute
-	// pollSpacing is the minimum average time between polls of different nodes. It limits the load with thousands of
+	// minGapBetweenNodePolls is the minimum average time between polls of different nodes. It limits the load with thousands of
 	// nodes.
-	pollSpacing = 20 * time.Millisecond
-	// refreshDelay batches several changes to a node's pools into one poll.
-	refreshDelay = 2 * time.Second
+	minGapBetweenNodePolls = 20 * time.Millisecond
+	// poolRefreshDebounce batches several changes to a node's pools into one poll.
+	poolRefreshDebounce = 2 * time.Second
 )
 
 var everything = labels.Everything()
@@ -48,9 +48,9 @@ func hasDriver(n *storagev1.CSINode) bool {
 // nextPollDelay returns the time until a node's next poll, with jitter to spread the nodes out.
 func (c *controller) nextPollDelay() time.Duration {
 	c.mu.Lock()
-	n := len(c.pools)
+	n := len(c.poolsByNode)
 	c.mu.Unlock()
-	d := max(pollInterval, time.Duration(n)*pollSpacing)
+	d := max(pollInterval, time.Duration(n)*minGapBetweenNodePolls)
 	return d - d/4 + rand.N(d/2)
 }
 
@@ -70,7 +70,7 @@ func (c *controller) reconcileNode(ctx context.Context, name string) (time.Durat
 	if apierrors.IsNotFound(err) || !hasDriver(driver) {
 		return 0, c.forgetNode(ctx, name)
 	}
-	if !ready(node) {
+	if !isNodeReady(node) {
 		return 0, nil // the scheduler skips the node, and it is polled when it is ready again
 	}
 	if err := c.refreshPools(ctx, name, false); err != nil {
@@ -83,8 +83,8 @@ func (c *controller) reconcileNode(ctx context.Context, name string) (time.Durat
 
 func (c *controller) forgetNode(ctx context.Context, name string) error {
 	c.mu.Lock()
-	delete(c.pools, name)
-	delete(c.orphans, name)
+	delete(c.poolsByNode, name)
+	delete(c.orphansByNode, name)
 	c.mu.Unlock()
 	c.orphanSnapshots.forget(name)
 	return c.writeCapacities(ctx, name, nil, true)
@@ -92,24 +92,24 @@ func (c *controller) forgetNode(ctx context.Context, name string) error {
 
 // refreshPools polls a node for its pools and publishes significant capacity changes, or all changes if exact is true.
 func (c *controller) refreshPools(ctx context.Context, name string, exact bool) error {
-	callCtx, cancel := context.WithTimeout(ctx, callTimeout)
+	callCtx, cancel := context.WithTimeout(ctx, nodeRequestTimeout)
 	defer cancel()
-	pools, err := c.disks.Pools(callCtx, name)
+	pools, err := c.nodeClient.Pools(callCtx, name)
 	if err != nil {
 		return err
 	}
 	c.mu.Lock()
-	c.pools[name] = pools
+	c.poolsByNode[name] = pools
 	c.mu.Unlock()
-	if err := c.ensureObjects(ctx, pools); err != nil {
+	if err := c.ensureDriverAndStorageClasses(ctx, pools); err != nil {
 		return err
 	}
 	return c.writeCapacities(ctx, name, pools, exact)
 }
 
-// ensureObjects creates the CSIDriver and the pools' StorageClasses if they are missing. Existing objects belong to the
+// ensureDriverAndStorageClasses creates the CSIDriver and the pools' StorageClasses if they are missing. Existing objects belong to the
 // operator and are not changed.
-func (c *controller) ensureObjects(ctx context.Context, pools []disks.Pool) error {
+func (c *controller) ensureDriverAndStorageClasses(ctx context.Context, pools []disks.Pool) error {
 	working := slices.DeleteFunc(slices.Clone(pools), func(p disks.Pool) bool { return p.Method == disks.None })
 	if len(working) == 0 {
 		return nil
@@ -132,12 +132,12 @@ func (c *controller) ensureObjects(ctx context.Context, pools []disks.Pool) erro
 		}
 		class := storageClass(name, p.Name)
 		if p.Name == disks.DefaultPool {
-			isDefault, err := c.wantsDefault(ctx)
+			isDefault, err := c.mayCreateDefaultClass(ctx)
 			if err != nil {
 				return err
 			}
 			if isDefault {
-				class.Annotations = map[string]string{defaultClassKey: "true"}
+				class.Annotations = map[string]string{defaultClassAnnotation: "true"}
 			}
 		}
 		if _, err := c.client.StorageV1().StorageClasses().Create(ctx, class, metav1.CreateOptions{}); err != nil && !apierrors.IsAlreadyExists(err) {
@@ -165,15 +165,15 @@ func className(pool string, get func(string) *storagev1.StorageClass) string {
 	return ""
 }
 
-// wantsDefault reports whether a new StorageClass may become the default. That requires that there is no other default,
+// mayCreateDefaultClass reports whether a new StorageClass may become the default. That requires that there is no other default,
 // and no static PV without a class, because PVCs without a class would no longer bind to it.
-func (c *controller) wantsDefault(ctx context.Context) (bool, error) {
+func (c *controller) mayCreateDefaultClass(ctx context.Context) (bool, error) {
 	classes, err := c.client.StorageV1().StorageClasses().List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return false, fmt.Errorf("list storage classes: %w", err)
 	}
 	for _, class := range classes.Items {
-		if class.Annotations[defaultClassKey] == "true" || class.Annotations[defaultClassBeta] == "true" {
+		if class.Annotations[defaultClassAnnotation] == "true" || class.Annotations[betaDefaultClassAnnotation] == "true" {
 			return false, nil
 		}
 	}
@@ -276,7 +276,7 @@ func (c *controller) freeSpace(class *storagev1.StorageClass, claim *corev1.Pers
 		return nil // listing a cache cannot fail
 	}
 	for _, n := range nodes {
-		if !ready(n) || n.Spec.Unschedulable || !topologyAllowed(class.AllowedTopologies, n.Labels) {
+		if !isNodeReady(n) || n.Spec.Unschedulable || !topologyAllowed(class.AllowedTopologies, n.Labels) {
 			continue
 		}
 		for _, k := range c.capacities.Get(n.Name) {

@@ -23,11 +23,11 @@ import (
 )
 
 const (
-	// callTimeout limits one request to a node. The node may continue after the timeout, and the next request with the
+	// nodeRequestTimeout limits one request to a node. The node may continue after the timeout, and the next request with the
 	// same name then finds the result.
-	callTimeout = 30 * time.Second
-	// unresponsiveTimeout is how long a Ready node may fail to respond before another node is tried.
-	unresponsiveTimeout = time.Minute
+	nodeRequestTimeout = 30 * time.Second
+	// unresponsiveNodeTimeout is how long a Ready node may fail to respond before another node is tried.
+	unresponsiveNodeTimeout = time.Minute
 	// recheckInterval is the retry delay for conditions that only an operator or a deletion can change.
 	recheckInterval = time.Minute
 )
@@ -57,7 +57,7 @@ func (c *controller) provision(ctx context.Context, key string, claim *corev1.Pe
 	case actionReschedule:
 		return 0, c.reschedule(ctx, key, a, s.reason)
 	case actionCreate:
-		return c.create(ctx, key, a, s.node)
+		return c.createVolumeAndPV(ctx, key, a, s.node)
 	case actionNone:
 		c.forgetAttempt(key)
 		if why := c.explainNoSpace(a); why != "" {
@@ -88,8 +88,8 @@ func (c *controller) readClaimState(ctx context.Context, claim *corev1.Persisten
 		return a, err
 	}
 	if name := claim.Annotations[volume.AnnSelectedNode]; name != "" {
-		if a.selected, err = c.nodes.Get(name); apierrors.IsNotFound(err) {
-			a.selected = nil
+		if a.selectedNode, err = c.nodes.Get(name); apierrors.IsNotFound(err) {
+			a.selectedNode = nil
 		} else if err != nil {
 			return a, err
 		}
@@ -97,9 +97,9 @@ func (c *controller) readClaimState(ctx context.Context, claim *corev1.Persisten
 	return a, nil
 }
 
-// create asks a node to create the PVC's volume, and then creates the PV.
-func (c *controller) create(ctx context.Context, key string, a claimState, node string) (time.Duration, error) {
-	since, fresh, written := c.openAttempt(key, a.claim, a.class, node)
+// createVolumeAndPV asks a node to create the PVC's volume, and then creates the PV.
+func (c *controller) createVolumeAndPV(ctx context.Context, key string, a claimState, node string) (time.Duration, error) {
+	since, fresh, written := c.startProvisionAttempt(key, a.claim, a.class, node)
 	if written {
 		return time.Second, nil // wait until the PV appears in the cache
 	}
@@ -111,9 +111,9 @@ func (c *controller) create(ctx context.Context, key string, a claimState, node 
 		return 0, err
 	}
 	request, response := createRequest(a, node, cluster), &csi.CreateVolumeResponse{}
-	callCtx, cancel := context.WithTimeout(ctx, callTimeout)
+	callCtx, cancel := context.WithTimeout(ctx, nodeRequestTimeout)
 	defer cancel()
-	err = c.disks.Call(callCtx, node, "CreateVolume", request, response)
+	err = c.nodeClient.Call(callCtx, node, "CreateVolume", request, response)
 	if err == nil && response.GetVolume().GetVolumeId() == "" {
 		err = fmt.Errorf("the response of node %s has no volume ID", node)
 	}
@@ -125,7 +125,7 @@ func (c *controller) create(ctx context.Context, key string, a claimState, node 
 	case isRefusal(err):
 		c.forgetAttempt(key)
 		return c.handleRefusal(ctx, a, node, err)
-	case c.clock.Since(since) < unresponsiveTimeout || a.source != nil:
+	case c.clock.Since(since) < unresponsiveNodeTimeout || a.source != nil:
 		if status.Code(err) != codes.Aborted { // Aborted means that the creation is in progress
 			c.recordEvent(a.claim, corev1.EventTypeWarning, "ProvisioningFailed", errorMessage(err)+"; retrying")
 		}
@@ -142,7 +142,7 @@ func (c *controller) create(ctx context.Context, key string, a claimState, node 
 		// The PV exists already, possibly as a placeholder. The next reconcile finds it in the cache.
 		return time.Second, nil
 	}
-	c.closeAttempt(key)
+	c.markAttemptPVCreated(key)
 	c.recordEvent(a.claim, corev1.EventTypeNormal, "ProvisioningSucceeded", fmt.Sprintf("volume %s is on node %s, in its pool %s", v.Name, node, poolOf(a.class)))
 	c.queue.Add(nodeKeyPrefix + node) // the scheduler stops counting the claim once it is bound
 	return 0, nil
@@ -168,8 +168,8 @@ func (c *controller) handleRefusal(ctx context.Context, a claimState, node strin
 func (c *controller) reschedule(ctx context.Context, key string, a claimState, why string) error {
 	node := a.claim.Annotations[volume.AnnSelectedNode]
 	c.recordEvent(a.claim, corev1.EventTypeWarning, "ProvisioningFailed", why+"; selecting another node")
-	if a.selected != nil {
-		if err := c.createPlaceholder(ctx, a.claim, a.class, node); err != nil {
+	if a.selectedNode != nil {
+		if err := c.createPlaceholderPV(ctx, a.claim, a.class, node); err != nil {
 			return err
 		}
 	}
@@ -180,11 +180,11 @@ func (c *controller) reschedule(ctx context.Context, key string, a claimState, w
 	return nil
 }
 
-// createPlaceholder creates a PV without a PVC for a volume that a node may have created, so that the volume is deleted
+// createPlaceholderPV creates a PV without a PVC for a volume that a node may have created, so that the volume is deleted
 // as soon as the node responds.
-func (c *controller) createPlaceholder(ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, node string) error {
+func (c *controller) createPlaceholderPV(ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, node string) error {
 	v := persistentVolume(claimState{claim: claim, class: class}, node, &csi.Volume{VolumeId: disks.Handle(poolOf(class), volumeName(claim))})
-	v.Spec.ClaimRef.UID = placeholderUID
+	v.Spec.ClaimRef.UID = placeholderClaimUID
 	v.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimDelete
 	if _, err := c.client.CoreV1().PersistentVolumes().Create(ctx, v, metav1.CreateOptions{}); err != nil && !apierrors.IsAlreadyExists(err) {
 		return fmt.Errorf("create a placeholder PV for the possible leftover volume of PVC %s/%s on node %s: %w", claim.Namespace, claim.Name, node, err)
@@ -202,7 +202,7 @@ func (c *controller) selectNode(ctx context.Context, claim *corev1.PersistentVol
 		metav1.SetMetaDataAnnotation(&next.ObjectMeta, volume.AnnSelectedNode, node)
 	}
 	if newAttempt {
-		metav1.SetMetaDataAnnotation(&next.ObjectMeta, attemptKey, nextAttempt(claim))
+		metav1.SetMetaDataAnnotation(&next.ObjectMeta, attemptCountAnnotation, nextAttempt(claim))
 	}
 	_, err := c.client.CoreV1().PersistentVolumeClaims(claim.Namespace).Update(ctx, next, metav1.UpdateOptions{})
 	if err != nil && !apierrors.IsNotFound(err) {
@@ -231,14 +231,14 @@ func createRequest(a claimState, node, cluster string) *csi.CreateVolumeRequest 
 			r.Parameters[k] = v
 		}
 	}
-	r.Parameters[disks.ParameterPool] = poolOf(a.class) // must match the pool in createPlaceholder
+	r.Parameters[disks.ParameterPool] = poolOf(a.class) // must match the pool in createPlaceholderPV
 	r.Parameters[disks.ParameterCluster], r.Parameters[disks.ParameterNamespace], r.Parameters[disks.ParameterClaim] = cluster, a.claim.Namespace, a.claim.Name
 	switch {
 	case a.source == nil:
-	case a.source.snapshot != "":
-		r.VolumeContentSource = &csi.VolumeContentSource{Type: &csi.VolumeContentSource_Snapshot{Snapshot: &csi.VolumeContentSource_SnapshotSource{SnapshotId: a.source.snapshot}}}
+	case a.source.snapshotHandle != "":
+		r.VolumeContentSource = &csi.VolumeContentSource{Type: &csi.VolumeContentSource_Snapshot{Snapshot: &csi.VolumeContentSource_SnapshotSource{SnapshotId: a.source.snapshotHandle}}}
 	default:
-		r.VolumeContentSource = &csi.VolumeContentSource{Type: &csi.VolumeContentSource_Volume{Volume: &csi.VolumeContentSource_VolumeSource{VolumeId: a.source.volume}}}
+		r.VolumeContentSource = &csi.VolumeContentSource{Type: &csi.VolumeContentSource_Volume{Volume: &csi.VolumeContentSource_VolumeSource{VolumeId: a.source.volumeHandle}}}
 	}
 	return r
 }

@@ -34,24 +34,24 @@ import (
 const snapshotGroup = "snapshot.storage.k8s.io"
 
 var (
-	snapshots       = schema.GroupVersionResource{Group: snapshotGroup, Version: "v1", Resource: "volumesnapshots"}
-	contents        = schema.GroupVersionResource{Group: snapshotGroup, Version: "v1", Resource: "volumesnapshotcontents"}
-	snapshotClasses = schema.GroupVersionResource{Group: snapshotGroup, Version: "v1", Resource: "volumesnapshotclasses"}
+	snapshotsGVR        = schema.GroupVersionResource{Group: snapshotGroup, Version: "v1", Resource: "volumesnapshots"}
+	snapshotContentsGVR = schema.GroupVersionResource{Group: snapshotGroup, Version: "v1", Resource: "volumesnapshotcontents"}
+	snapshotClassesGVR  = schema.GroupVersionResource{Group: snapshotGroup, Version: "v1", Resource: "volumesnapshotclasses"}
 )
 
 const (
 	contentKeyPrefix = "snapshot:"
 
-	// snapshotNode is the VolumeSnapshotContent annotation that names the snapshot's node.
-	snapshotNode            = disks.Driver + "/node"
-	beingCreated            = "snapshot.storage.kubernetes.io/volumesnapshot-being-created"
-	beingDeleted            = "snapshot.storage.kubernetes.io/volumesnapshot-being-deleted"
+	// snapshotNodeAnnotation is the VolumeSnapshotContent annotation that names the snapshot's node.
+	snapshotNodeAnnotation  = disks.Driver + "/node"
+	beingCreatedAnnotation  = "snapshot.storage.kubernetes.io/volumesnapshot-being-created"
+	beingDeletedAnnotation  = "snapshot.storage.kubernetes.io/volumesnapshot-being-deleted"
 	contentFinalizer        = "snapshot.storage.kubernetes.io/volumesnapshotcontent-bound-protection"
 	defaultSnapshotClassKey = "snapshot.storage.kubernetes.io/is-default-class"
-	// sourceRequest is the VolumeSnapshotContent annotation with the source PVC's request in bytes. It is set if the
+	// sourceRequestBytesAnnotation is the VolumeSnapshotContent annotation with the source PVC's request in bytes. It is set if the
 	// volume is larger than that request.
-	sourceRequest      = disks.Driver + "/source-request"
-	allowModeChangeKey = "snapshot.storage.kubernetes.io/allow-volume-mode-change"
+	sourceRequestBytesAnnotation = disks.Driver + "/source-request"
+	allowModeChangeKey           = "snapshot.storage.kubernetes.io/allow-volume-mode-change"
 )
 
 // snapshotContent holds the fields of a VolumeSnapshotContent that this controller reads.
@@ -90,7 +90,7 @@ func readContent(u *unstructured.Unstructured) (*snapshotContent, error) {
 // VolumeSnapshotContents.
 func (c *controller) watchSnapshots(ctx context.Context) error {
 	for {
-		if _, err := c.dynamic.Resource(contents).List(ctx, metav1.ListOptions{Limit: 1}); err == nil && c.ensureSnapshotClass(ctx) == nil {
+		if _, err := c.dynamic.Resource(snapshotContentsGVR).List(ctx, metav1.ListOptions{Limit: 1}); err == nil && c.ensureSnapshotClass(ctx) == nil {
 			break
 		}
 		select {
@@ -99,7 +99,7 @@ func (c *controller) watchSnapshots(ctx context.Context) error {
 		case <-time.After(30 * time.Second):
 		}
 	}
-	informer := dynamicinformer.NewFilteredDynamicInformer(c.dynamic, contents, "", 0, cache.Indexers{}, nil).Informer()
+	informer := dynamicinformer.NewFilteredDynamicInformer(c.dynamic, snapshotContentsGVR, "", 0, cache.Indexers{}, nil).Informer()
 	enqueue := func(o any) {
 		if u, ok := o.(*unstructured.Unstructured); ok {
 			c.queue.Add(contentKeyPrefix + u.GetName())
@@ -114,7 +114,7 @@ func (c *controller) watchSnapshots(ctx context.Context) error {
 
 // ensureSnapshotClass creates a VolumeSnapshotClass for this driver if there is none.
 func (c *controller) ensureSnapshotClass(ctx context.Context) error {
-	all, err := c.dynamic.Resource(snapshotClasses).List(ctx, metav1.ListOptions{})
+	all, err := c.dynamic.Resource(snapshotClassesGVR).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return fmt.Errorf("list VolumeSnapshotClasses: %w", err)
 	}
@@ -128,54 +128,54 @@ func (c *controller) ensureSnapshotClass(ctx context.Context) error {
 		"metadata": map[string]any{"name": "local", "annotations": map[string]any{defaultSnapshotClassKey: "true"}},
 		"driver":   disks.Driver, "deletionPolicy": "Delete",
 	}}
-	if _, err := c.dynamic.Resource(snapshotClasses).Create(ctx, class, metav1.CreateOptions{}); err != nil && !apierrors.IsAlreadyExists(err) {
+	if _, err := c.dynamic.Resource(snapshotClassesGVR).Create(ctx, class, metav1.CreateOptions{}); err != nil && !apierrors.IsAlreadyExists(err) {
 		return fmt.Errorf("create the VolumeSnapshotClass: %w", err)
 	}
 	return nil
 }
 
-// contentStep is what to do about a snapshot.
-type contentStep int
+// snapshotAction is what to do about a snapshot.
+type snapshotAction int
 
 const (
-	contentIdle            contentStep = iota
-	contentTake                        // ask the node to take the snapshot
-	contentFind                        // look up a pre-provisioned snapshot on its node
-	contentDelete                      // ask the node to delete the snapshot
-	contentRemoveFinalizer             // the snapshot is deleted or retained on the node
+	snapshotActionNone               snapshotAction = iota
+	snapshotActionCreate                            // ask the node to take the snapshot
+	snapshotActionFindPreProvisioned                // look up a pre-provisioned snapshot on its node
+	snapshotActionDelete                            // ask the node to delete the snapshot
+	snapshotActionRemoveFinalizer                   // the snapshot is deleted or retained on the node
 )
 
-// decideContent returns the next step of a snapshot.
-func decideContent(s *snapshotContent) contentStep {
-	_, creating := s.Annotations[beingCreated]
-	_, deleting := s.Annotations[beingDeleted]
+// decideSnapshotAction returns the next step of a snapshot.
+func decideSnapshotAction(s *snapshotContent) snapshotAction {
+	_, creating := s.Annotations[beingCreatedAnnotation]
+	_, deleting := s.Annotations[beingDeletedAnnotation]
 	if s.DeletionTimestamp != nil {
 		unbound := s.Spec.Source.SnapshotHandle != "" && s.Spec.VolumeSnapshotRef.UID == ""
 		switch {
 		case creating && !s.Status.ReadyToUse && !unbound:
-			return contentTake // finish the creation first, to learn what has to be deleted
+			return snapshotActionCreate // finish the creation first, to learn what has to be deleted
 		case !deleting && !unbound:
-			return contentIdle
+			return snapshotActionNone
 		case s.Spec.DeletionPolicy == "Delete" && s.Status.SnapshotHandle != "":
-			return contentDelete
+			return snapshotActionDelete
 		case slices.Contains(s.Finalizers, contentFinalizer):
-			return contentRemoveFinalizer
+			return snapshotActionRemoveFinalizer
 		}
-		return contentIdle
+		return snapshotActionNone
 	}
 	switch {
 	case s.Status.ReadyToUse && !creating:
-		return contentIdle
+		return snapshotActionNone
 	case s.Spec.Source.VolumeHandle != "":
-		return contentTake
+		return snapshotActionCreate
 	case s.Spec.Source.SnapshotHandle != "":
-		return contentFind
+		return snapshotActionFindPreProvisioned
 	}
-	return contentIdle
+	return snapshotActionNone
 }
 
 func (c *controller) reconcileSnapshot(ctx context.Context, name string) (time.Duration, error) {
-	u, err := c.dynamic.Resource(contents).Get(ctx, name, metav1.GetOptions{})
+	u, err := c.dynamic.Resource(snapshotContentsGVR).Get(ctx, name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		c.refusals.forget(name)
 		return 0, nil
@@ -187,22 +187,22 @@ func (c *controller) reconcileSnapshot(ctx context.Context, name string) (time.D
 	if err != nil || s.Spec.Driver != disks.Driver {
 		return 0, err
 	}
-	switch decideContent(s) {
-	case contentTake:
-		if wait, hold, err := c.holdRefused(ctx, s); hold {
+	switch decideSnapshotAction(s) {
+	case snapshotActionCreate:
+		if wait, hold, err := c.refusedSnapshotBackoff(ctx, s); hold {
 			return wait, err
 		}
 		return c.takeSnapshot(ctx, s)
-	case contentFind:
+	case snapshotActionFindPreProvisioned:
 		return c.findSnapshot(ctx, s)
-	case contentDelete:
+	case snapshotActionDelete:
 		return c.deleteSnapshot(ctx, s)
-	case contentRemoveFinalizer:
+	case snapshotActionRemoveFinalizer:
 		return 0, c.patchContent(ctx, s, "", map[string]any{"metadata": map[string]any{
 			"resourceVersion": s.ResourceVersion,
 			"finalizers":      slices.DeleteFunc(slices.Clone(s.Finalizers), func(f string) bool { return f == contentFinalizer }),
 		}})
-	case contentIdle:
+	case snapshotActionNone:
 	}
 	return 0, nil
 }
@@ -216,18 +216,18 @@ func (c *controller) patchContent(ctx context.Context, s *snapshotContent, subre
 	if subresource != "" {
 		subresources = []string{subresource}
 	}
-	if _, err := c.dynamic.Resource(contents).Patch(ctx, s.Name, types.MergePatchType, body, metav1.PatchOptions{}, subresources...); err != nil && !apierrors.IsNotFound(err) {
+	if _, err := c.dynamic.Resource(snapshotContentsGVR).Patch(ctx, s.Name, types.MergePatchType, body, metav1.PatchOptions{}, subresources...); err != nil && !apierrors.IsNotFound(err) {
 		return fmt.Errorf("write VolumeSnapshotContent %s: %w", s.Name, err)
 	}
 	return nil
 }
 
-func annotate(kv map[string]any) map[string]any {
+func annotationsPatch(kv map[string]any) map[string]any {
 	return map[string]any{"metadata": map[string]any{"annotations": kv}}
 }
 
-// volumeOf returns this driver's PV with the given handle, or nil.
-func (c *controller) volumeOf(handle string) *corev1.PersistentVolume {
+// pvByHandle returns this driver's PV with the given handle, or nil.
+func (c *controller) pvByHandle(handle string) *corev1.PersistentVolume {
 	_, name, _ := strings.Cut(handle, "/")
 	// After a host was renamed, an object on the old node and one on the new node have the same handle.
 	live := func(v *corev1.PersistentVolume) bool {
@@ -251,8 +251,8 @@ func (c *controller) volumeOf(handle string) *corev1.PersistentVolume {
 	return nil
 }
 
-// requestOf returns the bytes that the claim of a volume asks for, or 0 if it has none.
-func (c *controller) requestOf(v *corev1.PersistentVolume) int64 {
+// claimRequestBytes returns the bytes that the claim of a volume asks for, or 0 if it has none.
+func (c *controller) claimRequestBytes(v *corev1.PersistentVolume) int64 {
 	ref := v.Spec.ClaimRef
 	if ref == nil {
 		return 0
@@ -267,20 +267,20 @@ func (c *controller) requestOf(v *corev1.PersistentVolume) int64 {
 // takeSnapshot asks the volume's node to take a snapshot. It records the node first, because the snapshot may outlive
 // its volume and this process.
 func (c *controller) takeSnapshot(ctx context.Context, s *snapshotContent) (time.Duration, error) {
-	node, annotations := s.Annotations[snapshotNode], map[string]any{beingCreated: "yes"}
+	node, annotations := s.Annotations[snapshotNodeAnnotation], map[string]any{beingCreatedAnnotation: "yes"}
 	if node == "" {
-		v := c.volumeOf(s.Spec.Source.VolumeHandle)
+		v := c.pvByHandle(s.Spec.Source.VolumeHandle)
 		if v == nil {
 			return recheckInterval, c.markSnapshotFailed(ctx, s, fmt.Sprintf("volume %s or its node no longer exists", s.Spec.Source.VolumeHandle))
 		}
 		node = nodeOf(v)
-		annotations[snapshotNode] = node
-		if requested := c.requestOf(v); requested > 0 && requested < v.Spec.Capacity.Storage().Value() {
-			annotations[sourceRequest] = strconv.FormatInt(requested, 10)
+		annotations[snapshotNodeAnnotation] = node
+		if requested := c.claimRequestBytes(v); requested > 0 && requested < v.Spec.Capacity.Storage().Value() {
+			annotations[sourceRequestBytesAnnotation] = strconv.FormatInt(requested, 10)
 		}
 	}
-	if _, creating := s.Annotations[beingCreated]; !creating || s.Annotations[snapshotNode] == "" {
-		if err := c.patchContent(ctx, s, "", annotate(annotations)); err != nil {
+	if _, creating := s.Annotations[beingCreatedAnnotation]; !creating || s.Annotations[snapshotNodeAnnotation] == "" {
+		if err := c.patchContent(ctx, s, "", annotationsPatch(annotations)); err != nil {
 			return 0, err
 		}
 	}
@@ -288,10 +288,10 @@ func (c *controller) takeSnapshot(ctx context.Context, s *snapshotContent) (time
 	if err != nil {
 		return 0, err
 	}
-	callCtx, cancel := context.WithTimeout(ctx, callTimeout)
+	callCtx, cancel := context.WithTimeout(ctx, nodeRequestTimeout)
 	defer cancel()
 	response := &csi.CreateSnapshotResponse{}
-	err = c.disks.Call(callCtx, node, "CreateSnapshot", &csi.CreateSnapshotRequest{
+	err = c.nodeClient.Call(callCtx, node, "CreateSnapshot", &csi.CreateSnapshotRequest{
 		SourceVolumeId: s.Spec.Source.VolumeHandle, Name: "snapshot-" + string(s.Spec.VolumeSnapshotRef.UID), Parameters: parameters,
 	}, response)
 	if err != nil {
@@ -301,14 +301,14 @@ func (c *controller) takeSnapshot(ctx context.Context, s *snapshotContent) (time
 		if !isRefusal(err) {
 			return 0, runtime.Silent(fmt.Errorf("snapshot %s on node %s: %w", s.Name, node, err))
 		}
-		c.refusals.note(s.Name, c.clock.Now())
-		return retryInterval, c.patchContent(ctx, s, "", annotate(map[string]any{beingCreated: nil}))
+		c.refusals.recordRefusal(s.Name, c.clock.Now())
+		return retryInterval, c.patchContent(ctx, s, "", annotationsPatch(map[string]any{beingCreatedAnnotation: nil}))
 	}
 	if err := c.markSnapshotCreated(ctx, s, response.GetSnapshot()); err != nil {
 		return 0, err
 	}
-	c.queue.AddAfter(nodeKeyPrefix+node, refreshDelay)
-	return 0, c.patchContent(ctx, s, "", annotate(map[string]any{beingCreated: nil}))
+	c.queue.AddAfter(nodeKeyPrefix+node, poolRefreshDebounce)
+	return 0, c.patchContent(ctx, s, "", annotationsPatch(map[string]any{beingCreatedAnnotation: nil}))
 }
 
 // snapshotParameters returns the parameters of a VolumeSnapshotClass that are passed to the driver.
@@ -316,7 +316,7 @@ func (c *controller) snapshotParameters(ctx context.Context, class string) (map[
 	if class == "" {
 		return nil, nil
 	}
-	u, err := c.dynamic.Resource(snapshotClasses).Get(ctx, class, metav1.GetOptions{})
+	u, err := c.dynamic.Resource(snapshotClassesGVR).Get(ctx, class, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return nil, nil // the class was deleted after the snapshot was requested
 	}
@@ -354,14 +354,14 @@ func (c *controller) markSnapshotFailed(ctx context.Context, s *snapshotContent,
 
 // findSnapshot looks up a pre-provisioned snapshot on its node.
 func (c *controller) findSnapshot(ctx context.Context, s *snapshotContent) (time.Duration, error) {
-	node := s.Annotations[snapshotNode]
+	node := s.Annotations[snapshotNodeAnnotation]
 	if node == "" {
-		return recheckInterval, c.markSnapshotFailed(ctx, s, "set the snapshot's node in the annotation "+snapshotNode)
+		return recheckInterval, c.markSnapshotFailed(ctx, s, "set the snapshot's node in the annotation "+snapshotNodeAnnotation)
 	}
-	callCtx, cancel := context.WithTimeout(ctx, callTimeout)
+	callCtx, cancel := context.WithTimeout(ctx, nodeRequestTimeout)
 	defer cancel()
 	response := &csi.ListSnapshotsResponse{}
-	if err := c.disks.Call(callCtx, node, "ListSnapshots", &csi.ListSnapshotsRequest{SnapshotId: s.Spec.Source.SnapshotHandle}, response); err != nil {
+	if err := c.nodeClient.Call(callCtx, node, "ListSnapshots", &csi.ListSnapshotsRequest{SnapshotId: s.Spec.Source.SnapshotHandle}, response); err != nil {
 		return recheckInterval, c.markSnapshotFailed(ctx, s, errorMessage(err))
 	}
 	if len(response.GetEntries()) == 0 {
@@ -372,19 +372,19 @@ func (c *controller) findSnapshot(ctx context.Context, s *snapshotContent) (time
 
 // deleteSnapshot asks the node to delete a snapshot. If the node no longer exists, it only clears the status.
 func (c *controller) deleteSnapshot(ctx context.Context, s *snapshotContent) (time.Duration, error) {
-	node := s.Annotations[snapshotNode]
+	node := s.Annotations[snapshotNodeAnnotation]
 	_, err := c.nodes.Get(node)
 	if err == nil {
-		callCtx, cancel := context.WithTimeout(ctx, callTimeout)
+		callCtx, cancel := context.WithTimeout(ctx, nodeRequestTimeout)
 		defer cancel()
-		err = c.disks.Call(callCtx, node, "DeleteSnapshot", &csi.DeleteSnapshotRequest{SnapshotId: s.Status.SnapshotHandle}, &csi.DeleteSnapshotResponse{})
+		err = c.nodeClient.Call(callCtx, node, "DeleteSnapshot", &csi.DeleteSnapshotRequest{SnapshotId: s.Status.SnapshotHandle}, &csi.DeleteSnapshotResponse{})
 		if err != nil && status.Code(err) != codes.NotFound {
 			if failed := c.markSnapshotFailed(ctx, s, errorMessage(err)); failed != nil {
 				return 0, failed
 			}
 			return 0, runtime.Silent(fmt.Errorf("delete snapshot %s on node %s: %w", s.Status.SnapshotHandle, node, err))
 		}
-		c.queue.AddAfter(nodeKeyPrefix+node, refreshDelay)
+		c.queue.AddAfter(nodeKeyPrefix+node, poolRefreshDebounce)
 	} else if !apierrors.IsNotFound(err) {
 		return 0, err
 	}
@@ -398,7 +398,7 @@ func (c *controller) snapshotSource(ctx context.Context, claim *corev1.Persisten
 	if c.dynamic == nil {
 		return nil, sourceErrorf("the snapshot %s cannot be read", name)
 	}
-	u, err := c.dynamic.Resource(snapshots).Namespace(claim.Namespace).Get(ctx, name, metav1.GetOptions{})
+	u, err := c.dynamic.Resource(snapshotsGVR).Namespace(claim.Namespace).Get(ctx, name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return nil, sourceErrorf("the source VolumeSnapshot %s does not exist", name)
 	}
@@ -410,7 +410,7 @@ func (c *controller) snapshotSource(ctx context.Context, claim *corev1.Persisten
 	if u.GetDeletionTimestamp() != nil || bound == "" {
 		return nil, sourceErrorf("the source VolumeSnapshot %s is not bound yet or is being deleted", name)
 	}
-	if u, err = c.dynamic.Resource(contents).Get(ctx, bound, metav1.GetOptions{}); err != nil {
+	if u, err = c.dynamic.Resource(snapshotContentsGVR).Get(ctx, bound, metav1.GetOptions{}); err != nil {
 		if apierrors.IsNotFound(err) {
 			return nil, sourceErrorf("the VolumeSnapshotContent %s of snapshot %s does not exist", bound, name)
 		}
@@ -429,8 +429,8 @@ func (c *controller) snapshotSource(ctx context.Context, claim *corev1.Persisten
 	case !s.Status.ReadyToUse || s.Status.SnapshotHandle == "":
 		return nil, sourceErrorf("the snapshot %s is not ready: %s", name, cmp.Or(s.Status.Error.Message, "it is being taken"))
 	}
-	o := &dataSource{node: s.Annotations[snapshotNode], snapshot: s.Status.SnapshotHandle, size: s.Status.RestoreSize}
-	o.requested, _ = strconv.ParseInt(s.Annotations[sourceRequest], 10, 64) // 0 without the annotation
+	o := &dataSource{node: s.Annotations[snapshotNodeAnnotation], snapshotHandle: s.Status.SnapshotHandle, size: s.Status.RestoreSize}
+	o.requestedBytes, _ = strconv.ParseInt(s.Annotations[sourceRequestBytesAnnotation], 10, 64) // 0 without the annotation
 	mode := s.Spec.SourceVolumeMode
 	if mode == nil || s.Annotations[allowModeChangeKey] == "true" {
 		mode = claim.Spec.VolumeMode

@@ -13,50 +13,50 @@ const (
 	retryWindow = 10 * time.Minute
 	// retryInterval is the pause between those attempts.
 	retryInterval = 10 * time.Second
-	// abandonedPrefix begins the error message of a snapshot that is no longer retried.
-	abandonedPrefix = "the snapshot was not taken in time and is not retried; delete the VolumeSnapshot and create a new one: "
+	// abandonedSnapshotMessagePrefix begins the error message of a snapshot that is no longer retried.
+	abandonedSnapshotMessagePrefix = "the snapshot was not taken in time and is not retried; delete the VolumeSnapshot and create a new one: "
 )
 
 // snapshotRefusals remembers when nodes last refused snapshots, by the name of the VolumeSnapshotContent.
 // The zero value is ready to use.
 type snapshotRefusals struct {
-	mu   sync.Mutex
-	last map[string]time.Time
+	mu                   sync.Mutex
+	lastRefusalByContent map[string]time.Time
 }
 
-func (r *snapshotRefusals) note(name string, now time.Time) {
+func (r *snapshotRefusals) recordRefusal(name string, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.last == nil {
-		r.last = map[string]time.Time{}
+	if r.lastRefusalByContent == nil {
+		r.lastRefusalByContent = map[string]time.Time{}
 	}
-	r.last[name] = now
+	r.lastRefusalByContent[name] = now
 }
 
 func (r *snapshotRefusals) get(name string) (at time.Time, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	at, ok = r.last[name]
+	at, ok = r.lastRefusalByContent[name]
 	return at, ok
 }
 
 func (r *snapshotRefusals) forget(name string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	delete(r.last, name)
+	delete(r.lastRefusalByContent, name)
 }
 
-// holdRefused reports whether a snapshot that was refused must not be requested now, and when to look
+// refusedSnapshotBackoff reports whether a snapshot that was refused must not be requested now, and when to look
 // at it again (0: never). Each attempt changes the object, which queues it again at once.
-func (c *controller) holdRefused(ctx context.Context, s *snapshotContent) (wait time.Duration, hold bool, err error) {
-	if _, underWay := s.Annotations[beingCreated]; underWay || s.Status.Error.Message == "" {
+func (c *controller) refusedSnapshotBackoff(ctx context.Context, s *snapshotContent) (wait time.Duration, hold bool, err error) {
+	if _, underWay := s.Annotations[beingCreatedAnnotation]; underWay || s.Status.Error.Message == "" {
 		return 0, false, nil
 	}
-	if strings.HasPrefix(s.Status.Error.Message, abandonedPrefix) {
+	if strings.HasPrefix(s.Status.Error.Message, abandonedSnapshotMessagePrefix) {
 		return 0, true, nil
 	}
 	if created := s.CreationTimestamp; !created.IsZero() && c.elapsed.Lasted(created.Time) >= retryWindow {
-		return 0, true, c.markSnapshotFailed(ctx, s, abandonedPrefix+s.Status.Error.Message)
+		return 0, true, c.markSnapshotFailed(ctx, s, abandonedSnapshotMessagePrefix+s.Status.Error.Message)
 	}
 	if at, ok := c.refusals.get(s.Name); ok {
 		wait = retryInterval - c.clock.Since(at)

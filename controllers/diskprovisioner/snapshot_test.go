@@ -14,7 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 )
 
-func TestCopy_SameRequestAsItsRoundedSource(t *testing.T) {
+func TestDataSource_AcceptsSameRequestWhenSourceWasRoundedUp(t *testing.T) {
 	for _, c := range []struct {
 		name, source string
 		size         int64
@@ -29,16 +29,16 @@ func TestCopy_SameRequestAsItsRoundedSource(t *testing.T) {
 			f := newFixture(t, map[string]int64{"a": gib})
 			f.addBoundClaim("source", c.source, "a", c.size)
 			f.addClaim("clone", c.copy).Spec.DataSource = &corev1.TypedLocalObjectReference{Kind: "PersistentVolumeClaim", Name: "of-source"}
-			f.wantWait("of-clone", c.want)
+			f.expectClaimExplanation("of-clone", c.want)
 
 			f.addSnapshot("pvc-source")
-			f.call = func(_ string, answer proto.Message) error {
+			f.onCSICall = func(_ string, answer proto.Message) error {
 				answer.(*csi.CreateSnapshotResponse).Snapshot = &csi.Snapshot{SnapshotId: "default/snapshot-s1", SizeBytes: c.size, ReadyToUse: true}
 				return nil
 			}
 			f.reconcile(contentKeyPrefix + "content")
 			f.addClaim("restored", c.copy).Spec.DataSource = &corev1.TypedLocalObjectReference{APIGroup: new(snapshotGroup), Kind: "VolumeSnapshot", Name: "snap"}
-			f.wantWait("of-restored", c.want)
+			f.expectClaimExplanation("of-restored", c.want)
 		})
 	}
 }
@@ -48,7 +48,7 @@ func TestSnapshot_RefusalIsRetriedSlowlyAndNotForEver(t *testing.T) {
 	f.addBoundClaim("source", "1Gi", "a", gib)
 	f.addSnapshot("pvc-source")
 	calls := 0
-	f.call = func(string, proto.Message) error {
+	f.onCSICall = func(string, proto.Message) error {
 		calls++
 		return status.Error(codes.FailedPrecondition, "volume pvc-source is in use")
 	}
@@ -64,7 +64,7 @@ func TestSnapshot_RefusalIsRetriedSlowlyAndNotForEver(t *testing.T) {
 			t.Errorf("after another %v: got %d requests to the node, want %d", step.after, calls, step.want)
 		}
 	}
-	if got := f.contents()[0].Status.Error.Message; !strings.Contains(got, "create a new one: volume pvc-source is in use") {
+	if got := f.snapshotContents()[0].Status.Error.Message; !strings.Contains(got, "create a new one: volume pvc-source is in use") {
 		t.Errorf("got the error %q, want the next step and the node's reason", got)
 	}
 }
@@ -74,7 +74,7 @@ func TestOrphanSnapshot_GetsARetainedObject(t *testing.T) {
 	f.addBoundClaim("source", "1Gi", "a", gib)
 	f.addSnapshot("pvc-source")
 	f.pools = []disks.Pool{{Name: disks.DefaultPool, Method: disks.Image, Free: gib, Largest: gib, SnapshotCount: 2}}
-	f.call = func(method string, answer proto.Message) error {
+	f.onCSICall = func(method string, answer proto.Message) error {
 		list, ok := answer.(*csi.ListSnapshotsResponse)
 		if !ok {
 			t.Fatalf("got a call of %s, want only lists", method)
@@ -90,14 +90,14 @@ func TestOrphanSnapshot_GetsARetainedObject(t *testing.T) {
 		if passed >= orphanGracePeriod {
 			want = 2
 		}
-		if got := len(f.contents()); got != want {
+		if got := len(f.snapshotContents()); got != want {
 			t.Fatalf("after %v: got %d VolumeSnapshotContents, want %d", passed, got, want)
 		}
 		f.clock.Step(orphanScanInterval)
 	}
-	found := f.contents()[1]
-	if found.Spec.Source.SnapshotHandle != "default/snapshot-newer" || found.Spec.DeletionPolicy != "Retain" || found.Labels[foundKey] != "a" ||
-		found.Annotations[snapshotNode] != "a" || found.Spec.VolumeSnapshotRef.Namespace != "default" {
+	found := f.snapshotContents()[1]
+	if found.Spec.Source.SnapshotHandle != "default/snapshot-newer" || found.Spec.DeletionPolicy != "Retain" || found.Labels[orphanFoundOnNodeLabel] != "a" ||
+		found.Annotations[snapshotNodeAnnotation] != "a" || found.Spec.VolumeSnapshotRef.Namespace != "default" {
 		t.Errorf("got %+v, want snapshot-newer of node a, retained, for the namespace of its source", found)
 	}
 }

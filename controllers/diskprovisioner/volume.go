@@ -19,9 +19,9 @@ import (
 )
 
 const (
-	// nodeGoneKey is the annotation, on a PV that is due for deletion, that records since when its node has been
+	// nodeGoneSinceAnnotation is the annotation, on a PV that is due for deletion, that records since when its node has been
 	// missing.
-	nodeGoneKey = "disks.tripod.dev/node-gone-since"
+	nodeGoneSinceAnnotation = "disks.tripod.dev/node-gone-since"
 	// nodeGoneTimeout is how long such a PV waits for its node to rejoin.
 	nodeGoneTimeout = 24 * time.Hour
 )
@@ -67,10 +67,10 @@ func (c *controller) deleteVolume(ctx context.Context, v *corev1.PersistentVolum
 	node, err := c.nodes.Get(name)
 	switch {
 	case apierrors.IsNotFound(err):
-		return c.deleteWithoutNode(ctx, v, name)
+		return c.deletePVOfMissingNode(ctx, v, name)
 	case err != nil:
 		return 0, err
-	case !ready(node):
+	case !isNodeReady(node):
 		c.events.Record(v, corev1.EventTypeWarning, "VolumeFailedDelete", fmt.Sprintf("node %s is not ready: the volume will be deleted when the node is ready again. If the host is permanently lost, delete the node", name))
 		return 0, nil // the PV is queued again when the node becomes ready
 	}
@@ -83,7 +83,7 @@ func (c *controller) deleteVolume(ctx context.Context, v *corev1.PersistentVolum
 		return 0, c.deletePV(ctx, v)
 	}
 	if isPlaceholder(v) {
-		gone, err := c.deleteUntouched(ctx, name, v.Spec.CSI.VolumeHandle)
+		gone, err := c.deleteVolumeIfNeverUsed(ctx, name, v.Spec.CSI.VolumeHandle)
 		switch {
 		case err != nil:
 			c.events.Record(v, corev1.EventTypeWarning, "VolumeFailedDelete", errorMessage(err))
@@ -93,9 +93,9 @@ func (c *controller) deleteVolume(ctx context.Context, v *corev1.PersistentVolum
 		}
 		return 0, c.deletePV(ctx, v)
 	}
-	callCtx, cancel := context.WithTimeout(ctx, callTimeout)
+	callCtx, cancel := context.WithTimeout(ctx, nodeRequestTimeout)
 	defer cancel()
-	err = c.disks.Call(callCtx, name, "DeleteVolume", &csi.DeleteVolumeRequest{VolumeId: v.Spec.CSI.VolumeHandle}, &csi.DeleteVolumeResponse{})
+	err = c.nodeClient.Call(callCtx, name, "DeleteVolume", &csi.DeleteVolumeRequest{VolumeId: v.Spec.CSI.VolumeHandle}, &csi.DeleteVolumeResponse{})
 	if status.Code(err) == codes.FailedPrecondition {
 		kind, reason := corev1.EventTypeNormal, "VolumeInUse" // the volume is being unmounted, or a snapshot depends on it
 		if !c.poolAvailable(name, v.Spec.CSI.VolumeHandle) {
@@ -108,7 +108,7 @@ func (c *controller) deleteVolume(ctx context.Context, v *corev1.PersistentVolum
 		c.events.Record(v, corev1.EventTypeWarning, "VolumeFailedDelete", errorMessage(err))
 		return 0, runtime.Silent(fmt.Errorf("delete volume %s on node %s: %w", v.Name, name, err))
 	}
-	c.queue.AddAfter(nodeKeyPrefix+name, refreshDelay)
+	c.queue.AddAfter(nodeKeyPrefix+name, poolRefreshDebounce)
 	return 0, c.deletePV(ctx, v)
 }
 
@@ -118,20 +118,20 @@ func (c *controller) poolAvailable(node, handle string) bool {
 	poolName, _, _ := strings.Cut(handle, "/")
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	pools, ok := c.pools[node]
+	pools, ok := c.poolsByNode[node]
 	return !ok || slices.ContainsFunc(pools, func(p disks.Pool) bool { return p.Name == poolName && p.Method != disks.None })
 }
 
-// isPlaceholder reports whether a PV was created by createPlaceholder.
+// isPlaceholder reports whether a PV was created by createPlaceholderPV.
 func isPlaceholder(v *corev1.PersistentVolume) bool {
-	return v.Spec.ClaimRef != nil && v.Spec.ClaimRef.UID == placeholderUID && v.Labels[foundKey] == ""
+	return v.Spec.ClaimRef != nil && v.Spec.ClaimRef.UID == placeholderClaimUID && v.Labels[orphanFoundOnNodeLabel] == ""
 }
 
 // retainPlaceholder switches a placeholder PV to Retain because its volume unexpectedly holds data. That happens after
 // a restore from a backup in which the PVC had no volume yet.
 func (c *controller) retainPlaceholder(ctx context.Context, v *corev1.PersistentVolume, node string) error {
 	next := v.DeepCopy()
-	metav1.SetMetaDataLabel(&next.ObjectMeta, foundKey, node)
+	metav1.SetMetaDataLabel(&next.ObjectMeta, orphanFoundOnNodeLabel, node)
 	next.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
 	runtime.DropFinalizer(next, finalizer)
 	if err := c.updateVolume(ctx, next); err != nil {
@@ -152,7 +152,7 @@ func (c *controller) confirmDeletion(ctx context.Context, v *corev1.PersistentVo
 		return false, fmt.Errorf("read volume %s: %w", v.Name, err)
 	}
 	ref := current.Spec.ClaimRef
-	if ref == nil || ref.UID == placeholderUID {
+	if ref == nil || ref.UID == placeholderClaimUID {
 		return true, nil
 	}
 	claim, err := c.client.CoreV1().PersistentVolumeClaims(ref.Namespace).Get(ctx, ref.Name, metav1.GetOptions{})
@@ -168,13 +168,13 @@ func sameVolume(a, b *corev1.PersistentVolume) bool {
 	return a.UID != b.UID && a.Name != b.Name && a.Spec.CSI.VolumeHandle == b.Spec.CSI.VolumeHandle
 }
 
-// deleteWithoutNode deletes a PV whose node no longer exists: immediately if a user deleted the PV, otherwise after
+// deletePVOfMissingNode deletes a PV whose node no longer exists: immediately if a user deleted the PV, otherwise after
 // nodeGoneTimeout.
-func (c *controller) deleteWithoutNode(ctx context.Context, v *corev1.PersistentVolume, node string) (time.Duration, error) {
-	since, err := time.Parse(time.RFC3339, v.Annotations[nodeGoneKey])
+func (c *controller) deletePVOfMissingNode(ctx context.Context, v *corev1.PersistentVolume, node string) (time.Duration, error) {
+	since, err := time.Parse(time.RFC3339, v.Annotations[nodeGoneSinceAnnotation])
 	if err != nil && v.DeletionTimestamp == nil {
 		next := v.DeepCopy()
-		metav1.SetMetaDataAnnotation(&next.ObjectMeta, nodeGoneKey, c.clock.Now().UTC().Format(time.RFC3339))
+		metav1.SetMetaDataAnnotation(&next.ObjectMeta, nodeGoneSinceAnnotation, c.clock.Now().UTC().Format(time.RFC3339))
 		c.events.Record(v, corev1.EventTypeWarning, "VolumeFailedDelete", fmt.Sprintf("node %s is gone, and with it the disk of this volume. If the host joins again within a day, the volume is deleted there; "+
 			"run `kubectl delete pv %s` to stop waiting", node, v.Name))
 		return nodeGoneTimeout, c.updateVolume(ctx, next)

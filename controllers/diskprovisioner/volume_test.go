@@ -8,7 +8,7 @@ import (
 
 // A volume that a node refuses to delete counts as in use, unless its pool is unavailable, which needs an operator.
 func TestPoolAvailable_FollowsLastPoll(t *testing.T) {
-	c := &controller{pools: map[string][]disks.Pool{"a": {{Name: "default", Method: disks.Image}, {Name: "fast", Message: "its disk is away"}}}}
+	c := &controller{poolsByNode: map[string][]disks.Pool{"a": {{Name: "default", Method: disks.Image}, {Name: "fast", Message: "its disk is away"}}}}
 	for of, want := range map[[2]string]bool{
 		{"a", "default/v"}: true, {"a", "fast/v"}: false, {"a", "gone/v"}: false, {"b", "fast/v"}: true,
 	} {

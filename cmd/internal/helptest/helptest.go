@@ -23,7 +23,7 @@ var imperativeSummary = regexp.MustCompile(`^[A-Z][a-z]*[a-rt-z],? .*[^.\n]$`)
 // each call. Examples are parsed and validated, but not run.
 func CheckCommands(t *testing.T, newRoot func() *cobra.Command) {
 	t.Helper()
-	walk(newRoot(), func(c *cobra.Command) {
+	walkCommands(newRoot(), func(c *cobra.Command) {
 		if err := checkCommand(c, newRoot); err != nil {
 			t.Errorf("%s: %v", c.CommandPath(), err)
 		}
@@ -48,10 +48,10 @@ func CheckVersion(t *testing.T, newRoot func() *cobra.Command) {
 	}
 }
 
-func walk(c *cobra.Command, visit func(*cobra.Command)) {
+func walkCommands(c *cobra.Command, visit func(*cobra.Command)) {
 	visit(c)
 	for _, sub := range c.Commands() {
-		walk(sub, visit)
+		walkCommands(sub, visit)
 	}
 }
 
@@ -86,7 +86,7 @@ func checkCommand(c *cobra.Command, newRoot func() *cobra.Command) error {
 
 // dryRun validates the subcommand, flags and arguments in args. It replaces the action of every command with a no-op.
 func dryRun(root *cobra.Command, args []string) error {
-	walk(root, func(c *cobra.Command) {
+	walkCommands(root, func(c *cobra.Command) {
 		if c.Runnable() {
 			c.RunE = func(*cobra.Command, []string) error { return nil }
 		}
