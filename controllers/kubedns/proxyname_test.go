@@ -11,7 +11,7 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime/runtimetest"
 )
 
-func TestProxyName_IsSetOnlyWhileNodedAnswers(t *testing.T) {
+func TestProxyNameLabel_IsSetOnlyWhileNodedServesDNS(t *testing.T) {
 	if got := plan(cidr("10.96.0.0/16"), nil).Labels[proxyNameLabel]; got != "noded" {
 		t.Errorf("a new Service: got proxy name %q, want noded", got)
 	}

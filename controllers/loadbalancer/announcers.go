@@ -25,13 +25,13 @@ type nodeState struct {
 	report *pool.NodeReport
 }
 
-// nodeStates caches the parsed reports between reconciliations, keyed by the informer's Node object.
-type nodeStates struct {
+// nodeReportCache caches the parsed reports between reconciliations, keyed by the informer's Node object.
+type nodeReportCache struct {
 	reports map[*corev1.Node]*pool.NodeReport
 }
 
 // update returns the states of the nodes, in the order of their names.
-func (c *nodeStates) update(nodes []*corev1.Node) []nodeState {
+func (c *nodeReportCache) update(nodes []*corev1.Node) []nodeState {
 	out, reports := make([]nodeState, len(nodes)), make(map[*corev1.Node]*pool.NodeReport, len(nodes))
 	for i, n := range nodes {
 		report, ok := c.reports[n]
@@ -59,14 +59,14 @@ func isReady(n *corev1.Node) bool {
 	})
 }
 
-func isLocal(s *corev1.Service) bool {
+func hasLocalTrafficPolicy(s *corev1.Service) bool {
 	return s.Spec.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal
 }
 
 // endpointNodes returns the nodes with endpoints that accept connections. It returns nil unless the Service's external
 // traffic policy is Local.
 func (c *controller) endpointNodes(s *corev1.Service) map[string]bool {
-	if !isLocal(s) {
+	if !hasLocalTrafficPolicy(s) {
 		return nil
 	}
 	on := map[string]bool{}
@@ -83,12 +83,12 @@ func (c *controller) endpointNodes(s *corev1.Service) map[string]bool {
 
 // bgpPeer is the part of a BGPPeer that says which nodes announce which families to it.
 type bgpPeer struct {
-	name     string
-	nodes    labels.Selector
-	families []string
+	name         string
+	nodeSelector labels.Selector
+	families     []string
 }
 
-func readPeers(objects []any) (out []bgpPeer) {
+func parseBGPPeers(objects []any) (out []bgpPeer) {
 	for _, o := range objects {
 		var doc struct {
 			Spec struct {
@@ -126,21 +126,21 @@ func (x announcers) explain(given []pool.Allocation, endpoints map[string]bool) 
 	}
 	var out []string
 	for _, g := range given {
-		if why := x.obstacle(g, endpoints); why != "" {
+		if why := x.whyNotAnnounced(g, endpoints); why != "" {
 			out = append(out, why)
 		}
 	}
 	return strings.Join(out, "; ")
 }
 
-// requirement is a condition that an announcing node must meet, with the message to report if no node does.
-type requirement struct {
-	met       func(nodeState) bool
-	otherwise string
+// announcerRequirement is a condition that an announcing node must meet, with the message to report if no node does.
+type announcerRequirement struct {
+	met          func(nodeState) bool
+	unmetMessage string
 }
 
-func (x announcers) obstacle(g pool.Allocation, endpoints map[string]bool) string {
-	needs := []requirement{
+func (x announcers) whyNotAnnounced(g pool.Allocation, endpoints map[string]bool) string {
+	needs := []announcerRequirement{
 		{func(n nodeState) bool { return isReady(n.Node) }, "no node is Ready: see `kubectl get nodes`"},
 		{func(n nodeState) bool { return len(endpoints) == 0 || endpoints[n.Name] }, "externalTrafficPolicy is Local, and no Ready node has a pod of the Service"},
 		{func(n nodeState) bool { return !labels.Set(n.Labels).Has(corev1.LabelNodeExcludeBalancers) },
@@ -154,9 +154,9 @@ func (x announcers) obstacle(g pool.Allocation, endpoints map[string]bool) strin
 					n.Name, n.report.Conflicts[g.Addr], g.Addr, pool.AddressesKey)
 			}
 		}
-		onSegment := requirement{func(n nodeState) bool { return n.report == nil || n.report.Reaches(g.Addr) },
+		onSegment := announcerRequirement{func(n nodeState) bool { return n.report == nil || n.report.Reaches(g.Addr) },
 			"no eligible node has a link to its network: check cables and switch ports, and that the AddressPool's addresses are in a network of the nodes"}
-		if why := x.unmet(append(slices.Clip(needs), onSegment)); why != "" {
+		if why := x.firstUnmetRequirement(append(slices.Clip(needs), onSegment)); why != "" {
 			return fmt.Sprintf("no node announces %s: %s", g.Addr, why)
 		}
 	}
@@ -164,30 +164,30 @@ func (x announcers) obstacle(g pool.Allocation, endpoints map[string]bool) strin
 	if !g.Way.Routed() || i < 0 || len(x.pools[i].bgpProblems) > 0 { // a missing pool or BGPPeer is reported as such
 		return ""
 	}
-	peered := requirement{func(n nodeState) bool { return x.hasPeer(n, x.pools[i], g.Addr) },
+	peered := announcerRequirement{func(n nodeState) bool { return x.hasBGPPeer(n, x.pools[i], g.Addr) },
 		"no eligible node has a BGPPeer for it: check the BGPPeers' nodeSelector and ipFamilies"}
-	if why := x.unmet(append(needs, peered)); why != "" {
+	if why := x.firstUnmetRequirement(append(needs, peered)); why != "" {
 		return fmt.Sprintf("no node announces %s by BGP: %s", g.Addr, why)
 	}
 	return ""
 }
 
-// unmet returns "" if a node meets all requirements, and else describes the first one that the best node fails.
-func (x announcers) unmet(needs []requirement) string {
+// firstUnmetRequirement returns "" if a node meets all requirements, and else describes the first one that the best node fails.
+func (x announcers) firstUnmetRequirement(needs []announcerRequirement) string {
 	furthest := 0
 	for _, n := range x.nodes {
-		i := slices.IndexFunc(needs, func(r requirement) bool { return !r.met(n) })
+		i := slices.IndexFunc(needs, func(r announcerRequirement) bool { return !r.met(n) })
 		if i < 0 {
 			return ""
 		}
 		furthest = max(furthest, i)
 	}
-	return needs[furthest].otherwise
+	return needs[furthest].unmetMessage
 }
 
-func (x announcers) hasPeer(n nodeState, p *addressPool, a netip.Addr) bool {
+func (x announcers) hasBGPPeer(n nodeState, p *addressPool, a netip.Addr) bool {
 	return slices.ContainsFunc(x.peers, func(peer bgpPeer) bool {
-		return (len(p.peers) == 0 || slices.Contains(p.peers, peer.name)) &&
-			(len(peer.families) == 0 || slices.Contains(peer.families, familyName(a.BitLen()))) && peer.nodes.Matches(labels.Set(n.Labels))
+		return (len(p.bgpPeerNames) == 0 || slices.Contains(p.bgpPeerNames, peer.name)) &&
+			(len(peer.families) == 0 || slices.Contains(peer.families, familyName(a.BitLen()))) && peer.nodeSelector.Matches(labels.Set(n.Labels))
 	})
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime/runtimetest"
 )
 
-// reportingNode is a Ready node that reports a link to 192.0.2.0/24, unless change alters the report.
-func reportingNode(t *testing.T, name string, change func(*pool.NodeReport)) *corev1.Node {
+// nodeWithLinkReport is a Ready node that reports a link to 192.0.2.0/24, unless change alters the report.
+func nodeWithLinkReport(t *testing.T, name string, change func(*pool.NodeReport)) *corev1.Node {
 	t.Helper()
 	report := &pool.NodeReport{Serving: true, Networks: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}}
 	if change != nil {
@@ -36,7 +36,7 @@ func updateNode(t *testing.T, c *runtimetest.Cluster, name string, change func(*
 	t.Helper()
 	n, err := c.CoreV1().Nodes().Get(t.Context(), name, metav1.GetOptions{})
 	if err == nil {
-		n.Annotations = reportingNode(t, name, change).Annotations
+		n.Annotations = nodeWithLinkReport(t, name, change).Annotations
 		_, err = c.CoreV1().Nodes().Update(t.Context(), n, metav1.UpdateOptions{})
 	}
 	if err != nil {
@@ -44,9 +44,9 @@ func updateNode(t *testing.T, c *runtimetest.Cluster, name string, change func(*
 	}
 }
 
-func TestPool_SparesAddressesOnSecondInterfaces(t *testing.T) {
-	c := runtimetest.New(t, newLoadBalancer("web", nil), reportingNode(t, "a", func(r *pool.NodeReport) { r.Addresses = addrs("192.0.2.100") }))
-	run(t, c, fakePoolClient(map[string]string{"office": "192.0.2.100-192.0.2.109"}), Config{})
+func TestPool_SkipsNodeAddressesOnSecondaryInterfaces(t *testing.T) {
+	c := runtimetest.New(t, newLoadBalancer("web", nil), nodeWithLinkReport(t, "a", func(r *pool.NodeReport) { r.Addresses = addrs("192.0.2.100") }))
+	startController(t, c, fakePoolClient(map[string]string{"office": "192.0.2.100-192.0.2.109"}), Config{})
 	waitAddresses(t, c, map[string]string{"web": "192.0.2.101"})
 	updateNode(t, c, "a", func(r *pool.NodeReport) { r.Addresses = addrs("192.0.2.100", "192.0.2.101") })
 	waitAddresses(t, c, map[string]string{"web": "192.0.2.102"})
@@ -54,8 +54,8 @@ func TestPool_SparesAddressesOnSecondInterfaces(t *testing.T) {
 }
 
 func TestExplain_LastNodeLosesItsLink(t *testing.T) {
-	c := runtimetest.New(t, newLoadBalancer("web", nil), reportingNode(t, "a", nil))
-	g := run(t, c, fakePoolClient(map[string]string{"office": "192.0.2.100"}), Config{})
+	c := runtimetest.New(t, newLoadBalancer("web", nil), nodeWithLinkReport(t, "a", nil))
+	g := startController(t, c, fakePoolClient(map[string]string{"office": "192.0.2.100"}), Config{})
 	waitAddresses(t, c, map[string]string{"web": "192.0.2.100"})
 	updateNode(t, c, "a", linkDown)
 	const want = "no node announces 192.0.2.100: no eligible node has a link to its network"
@@ -69,7 +69,7 @@ func TestAnnouncers_ExplainWhyNoNodeAnnounces(t *testing.T) {
 	addr := addrs("192.0.2.100")[0]
 	altered := func(n *corev1.Node, change func(*corev1.Node)) *corev1.Node { change(n); return n }
 	exclude := func(n *corev1.Node) { n.Labels = labels.Set{corev1.LabelNodeExcludeBalancers: ""} }
-	good, down := reportingNode(t, "good", nil), reportingNode(t, "down", linkDown)
+	good, down := nodeWithLinkReport(t, "good", nil), nodeWithLinkReport(t, "down", linkDown)
 	for name, x := range map[string]struct {
 		nodes     []*corev1.Node
 		endpoints map[string]bool
@@ -85,12 +85,12 @@ func TestAnnouncers_ExplainWhyNoNodeAnnounces(t *testing.T) {
 		"pod without a link":  {nodes: []*corev1.Node{down, good}, endpoints: map[string]bool{"down": true}, want: "has a link"},
 		"pod on a lost node":  {nodes: []*corev1.Node{good}, endpoints: map[string]bool{"lost": true}, want: "no Ready node has a pod"},
 		"address in use": {want: "02:00:00:00:00:09 uses 192.0.2.100", nodes: []*corev1.Node{good,
-			reportingNode(t, "a", func(r *pool.NodeReport) { r.Conflicts = map[netip.Addr]string{addr: "02:00:00:00:00:09"} })}},
-		"routed":                 {nodes: []*corev1.Node{down}, way: pool.BGP, peers: []bgpPeer{{nodes: labels.Everything()}}},
-		"peer selects no node":   {nodes: []*corev1.Node{good}, way: pool.BGP, peers: []bgpPeer{{nodes: labels.Nothing()}}, want: "nodeSelector"},
-		"peer of another family": {nodes: []*corev1.Node{good}, way: pool.BGP, peers: []bgpPeer{{nodes: labels.Everything(), families: []string{"IPv6"}}}, want: "ipFamilies"},
+			nodeWithLinkReport(t, "a", func(r *pool.NodeReport) { r.Conflicts = map[netip.Addr]string{addr: "02:00:00:00:00:09"} })}},
+		"routed":                 {nodes: []*corev1.Node{down}, way: pool.BGP, peers: []bgpPeer{{nodeSelector: labels.Everything()}}},
+		"peer selects no node":   {nodes: []*corev1.Node{good}, way: pool.BGP, peers: []bgpPeer{{nodeSelector: labels.Nothing()}}, want: "nodeSelector"},
+		"peer of another family": {nodes: []*corev1.Node{good}, way: pool.BGP, peers: []bgpPeer{{nodeSelector: labels.Everything(), families: []string{"IPv6"}}}, want: "ipFamilies"},
 	} {
-		all := announcers{nodes: new(nodeStates).update(x.nodes), pools: []*addressPool{{name: "office"}}, peers: x.peers}
+		all := announcers{nodes: new(nodeReportCache).update(x.nodes), pools: []*addressPool{{name: "office"}}, peers: x.peers}
 		got := all.explain([]pool.Allocation{{Addr: addr, Pool: "office", Way: x.way}}, x.endpoints)
 		if !strings.Contains(got, x.want) || (got == "") != (x.want == "") {
 			t.Errorf("%s: got %q, want %q", name, got, x.want)

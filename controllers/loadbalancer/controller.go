@@ -42,20 +42,20 @@ type controller struct {
 	services         corelisters.ServiceLister
 	nodes            corelisters.NodeLister
 	slices           discoverylisters.EndpointSliceLister
-	pools            atomic.Pointer[stores] // nil until the caches have synced
+	pools            atomic.Pointer[informerStores] // nil until the caches have synced
 	queue            runtime.Queue
 	events           record.EventRecorder
 	log              *slog.Logger
 	configuredRanges []pool.Range
-	reserved         []netip.Addr
-	networks         []netip.Prefix
+	reservedAddrs    []netip.Addr
+	clusterCIDRs     []netip.Prefix
 
-	// written tracks the writes to Services that the cache does not show yet. Only the worker accesses it.
-	written map[types.UID]writeState
-	states  nodeStates // only the worker accesses it
+	// uncachedWrites tracks the writes to Services that the cache does not show yet. Only the worker accesses it.
+	uncachedWrites map[types.UID]writeState
+	nodeReports    nodeReportCache // only the worker accesses it
 
-	mu       sync.Mutex
-	reported map[types.UID]allocation // the last reported allocation of each Service that has a problem
+	mu               sync.Mutex
+	reportedProblems map[types.UID]allocation // the last reported allocation of each Service that has a problem
 }
 
 // New builds the controller. It reads and writes AddressPools through the dynamic client custom.
@@ -63,7 +63,7 @@ func New(d runtime.Deps, q runtime.Queue, custom dynamic.Interface, cfg Config) 
 	core, endpoints := d.Informers.Core().V1(), d.Informers.Discovery().V1().EndpointSlices()
 	c := &controller{
 		client: d.Client, dynamic: custom, services: core.Services().Lister(), nodes: core.Nodes().Lister(), queue: q, events: d.Recorder, log: d.Log,
-		configuredRanges: cfg.Addresses, reserved: cfg.Reserved, networks: cfg.Networks, written: map[types.UID]writeState{}, reported: map[types.UID]allocation{},
+		configuredRanges: cfg.Addresses, reservedAddrs: cfg.Reserved, clusterCIDRs: cfg.Networks, uncachedWrites: map[types.UID]writeState{}, reportedProblems: map[types.UID]allocation{},
 		slices: endpoints.Lister(),
 	}
 	isRelevant := func(s *corev1.Service) bool {
@@ -86,7 +86,7 @@ func New(d runtime.Deps, q runtime.Queue, custom dynamic.Interface, cfg Config) 
 				},
 				Delete: func(s *corev1.Service) {
 					c.mu.Lock()
-					delete(c.reported, s.UID)
+					delete(c.reportedProblems, s.UID)
 					c.mu.Unlock()
 					if isRelevant(s) {
 						q.Add(queueKey)
@@ -103,7 +103,7 @@ func New(d runtime.Deps, q runtime.Queue, custom dynamic.Interface, cfg Config) 
 				Delete: func(*corev1.Node) { q.Add(queueKey) },
 			}),
 			runtime.Each(endpoints.Informer(), func(e *discoveryv1.EndpointSlice) {
-				if s, err := c.services.Services(e.Namespace).Get(e.Labels[discoveryv1.LabelServiceName]); err == nil && isRelevant(s) && isLocal(s) {
+				if s, err := c.services.Services(e.Namespace).Get(e.Labels[discoveryv1.LabelServiceName]); err == nil && isRelevant(s) && hasLocalTrafficPolicy(s) {
 					q.Add(queueKey)
 				}
 			}),
@@ -118,7 +118,7 @@ func (c *controller) reconcile(ctx context.Context) error {
 	if known == nil {
 		return nil // watchPools requeues once the caches have synced
 	}
-	all, pools := readPools(known, c.networks)
+	all, pools := readPools(known, c.clusterCIDRs)
 	list, err := c.services.List(labels.Everything())
 	if err != nil {
 		return err
@@ -127,17 +127,17 @@ func (c *controller) reconcile(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	announcers := announcers{nodes: c.states.update(nodes), pools: pools, peers: readPeers(known.peers.List())}
-	taken := hostAddresses(announcers.nodes, c.reserved)
+	announcers := announcers{nodes: c.nodeReports.update(nodes), pools: pools, peers: parseBGPPeers(known.peers.List())}
+	taken := hostAddresses(announcers.nodes, c.reservedAddrs)
 	objects, ours := map[string]*corev1.Service{}, map[string]*service{}
 	var toPlan []*service
 	var errs []error
 	for _, o := range list {
-		o, unconfirmed, err := c.latest(ctx, o)
+		o, unconfirmed, err := c.latestService(ctx, o)
 		errs = append(errs, err)
 		s := readService(o, unconfirmed, pools)
 		if s == nil {
-			errs = append(errs, c.release(ctx, o))
+			errs = append(errs, c.stopManagingService(ctx, o))
 			for _, in := range o.Status.LoadBalancer.Ingress { // assigned by another load balancer
 				if a, err := netip.ParseAddr(in.IP); err == nil {
 					taken[a.Unmap()] = "Service " + o.Namespace + "/" + o.Name
@@ -151,7 +151,7 @@ func (c *controller) reconcile(ctx context.Context) error {
 	c.forgetDeleted(list)
 	allocations := plan(toPlan, pools, taken)
 	for _, s := range toPlan {
-		if len(s.unconfirmed) == 0 {
+		if len(s.unconfirmedAddrs) == 0 {
 			o, a := objects[s.uid], allocations[s.uid]
 			a.announceProblem = announcers.explain(a.addresses, c.endpointNodes(o))
 			errs = append(errs, c.applyAllocation(ctx, o, s, a))

@@ -40,10 +40,10 @@ func fakePoolClient(all map[string]string) *fake.FakeDynamicClient {
 			"metadata": map[string]any{"name": name}, "spec": map[string]any{"addresses": []any{addresses}}}})
 	}
 	return fake.NewSimpleDynamicClientWithCustomListKinds(apiruntime.NewScheme(), map[schema.GroupVersionResource]string{
-		resource: kind + "List", bgpPeers: "BGPPeerList", definitions: "CustomResourceDefinitionList"}, objects...)
+		addressPoolsGVR: kind + "List", bgpPeersGVR: "BGPPeerList", crdsGVR: "CustomResourceDefinitionList"}, objects...)
 }
 
-func run(t *testing.T, c *runtimetest.Cluster, custom *fake.FakeDynamicClient, cfg Config) *runtime.Group {
+func startController(t *testing.T, c *runtimetest.Cluster, custom *fake.FakeDynamicClient, cfg Config) *runtime.Group {
 	t.Helper()
 	return c.Run(t, map[string]runtime.Builder{"loadbalancer": func(q runtime.Queue) (runtime.Controller, error) { return New(c.Deps(), q, custom, cfg) }})
 }
@@ -83,7 +83,7 @@ func TestController_AssignsAndKeepsAddresses(t *testing.T) {
 		&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "a"}, Status: corev1.NodeStatus{Addresses: []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: "192.0.2.100"}}}},
 	)
 	custom := fakePoolClient(map[string]string{"office": "192.0.2.100-192.0.2.109"})
-	g := run(t, c, custom, Config{Reserved: addrs("192.0.2.101")})
+	g := startController(t, c, custom, Config{Reserved: addrs("192.0.2.101")})
 	waitAddresses(t, c, map[string]string{"web": "192.0.2.103", "theirs": "", "elsewhere": "198.51.100.7", "replaced": "192.0.2.102"})
 	c.Settle(t)
 	for name, want := range map[string]string{"web": "192.0.2.103@office", "replaced": "192.0.2.102@office", "elsewhere": "", "theirs": ""} {
@@ -96,7 +96,7 @@ func TestController_AssignsAndKeepsAddresses(t *testing.T) {
 		t.Errorf("got events %v, want AddressAssigned for 192.0.2.103", c.Events.All())
 	}
 	runtimetest.Eventually(t, func() string {
-		u, err := custom.Resource(resource).Get(t.Context(), "office", metav1.GetOptions{})
+		u, err := custom.Resource(addressPoolsGVR).Get(t.Context(), "office", metav1.GetOptions{})
 		if err != nil {
 			return err.Error()
 		}
@@ -117,7 +117,7 @@ func TestController_NoWritesWithoutPools(t *testing.T) {
 	c := runtimetest.New(t, newLoadBalancer("web", nil), newLoadBalancer("elsewhere", func(s *corev1.Service) {
 		s.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{Hostname: "lb.example.com"}}
 	}))
-	run(t, c, fakePoolClient(nil), Config{})
+	startController(t, c, fakePoolClient(nil), Config{})
 	c.Settle(t)
 	if n := c.Writes(); n != 0 || len(c.Events.All()) != 0 {
 		t.Errorf("got %d writes and events %v, want none", n, c.Events.All())
@@ -127,9 +127,9 @@ func TestController_NoWritesWithoutPools(t *testing.T) {
 func TestDefaultPool_CreatedFromConfig(t *testing.T) {
 	c := runtimetest.New(t, newLoadBalancer("web", nil))
 	custom := fakePoolClient(nil)
-	run(t, c, custom, Config{Addresses: ranges(t, "192.0.2.128/28")})
+	startController(t, c, custom, Config{Addresses: ranges(t, "192.0.2.128/28")})
 	waitAddresses(t, c, map[string]string{"web": "192.0.2.128"})
-	if _, err := custom.Resource(definitions).Get(t.Context(), "addresspools.network.tripod.dev", metav1.GetOptions{}); err != nil {
+	if _, err := custom.Resource(crdsGVR).Get(t.Context(), "addresspools.network.tripod.dev", metav1.GetOptions{}); err != nil {
 		t.Error(err)
 	}
 }
@@ -140,7 +140,7 @@ func TestDefaultPool_UnchangedWithoutAnnotation(t *testing.T) {
 	if err := c.ensureDefaultPool(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	u, err := custom.Resource(resource).Get(t.Context(), defaultPoolName, metav1.GetOptions{})
+	u, err := custom.Resource(addressPoolsGVR).Get(t.Context(), defaultPoolName, metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -164,21 +164,21 @@ func TestController_UnconfirmedWriteReservesAddress(t *testing.T) {
 		}
 		return true, nil, apierrors.NewInternalError(errors.New("the answer was lost"))
 	})
-	run(t, c, fakePoolClient(map[string]string{"office": "192.0.2.100-192.0.2.101"}), Config{})
+	startController(t, c, fakePoolClient(map[string]string{"office": "192.0.2.100-192.0.2.101"}), Config{})
 	waitAddresses(t, c, map[string]string{"first": "192.0.2.100", "second": "192.0.2.101"})
 }
 
 func TestController_NewLeaderKeepsAddresses(t *testing.T) {
 	custom := fakePoolClient(map[string]string{"office": "192.0.2.100-192.0.2.120"})
 	c := runtimetest.New(t, newLoadBalancer("b", nil))
-	run(t, c, custom, Config{})
+	startController(t, c, custom, Config{})
 	waitAddresses(t, c, map[string]string{"b": "192.0.2.100"})
 	c.Informers = c.NewInformers()
 	older := newLoadBalancer("a", func(s *corev1.Service) { s.CreationTimestamp = metav1.Unix(1, 0) })
 	if _, err := c.CoreV1().Services("default").Create(context.Background(), older, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	run(t, c, custom, Config{})
+	startController(t, c, custom, Config{})
 	waitAddresses(t, c, map[string]string{"a": "192.0.2.101", "b": "192.0.2.100"})
 }
 
@@ -186,7 +186,7 @@ func TestPlan_RejectsInvalidRequest(t *testing.T) {
 	office := []*addressPool{{name: "office", ranges: ranges(t, "192.0.2.100", "2001:db8::7")}}
 	for requested, want := range map[string]string{"192.0.2.1OO": "is not a valid IP address", "2001:db8::7": "is not in an IP family of the Service"} {
 		s := readService(newLoadBalancer("web", func(s *corev1.Service) { s.Spec.LoadBalancerIP = requested }), nil, office)
-		if a := plan([]*service{s}, office, nil)[s.uid]; len(a.addresses) > 0 || !strings.Contains(a.reason, want) {
+		if a := plan([]*service{s}, office, nil)[s.uid]; len(a.addresses) > 0 || !strings.Contains(a.missingAddrReason, want) {
 			t.Errorf("%s: got %+v, want no address and a reason with %q", requested, a, want)
 		}
 	}
@@ -210,7 +210,7 @@ func TestController_MaintainsAnnotationAndFinalizers(t *testing.T) {
 			s.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: "192.0.2.101"}}
 		}))
 	custom := fakePoolClient(map[string]string{"office": "192.0.2.100-192.0.2.101"})
-	run(t, c, custom, Config{})
+	startController(t, c, custom, Config{})
 	waitMetadata := func(name, annotation string, finalizers ...string) {
 		t.Helper()
 		runtimetest.Eventually(t, func() string {
@@ -224,7 +224,7 @@ func TestController_MaintainsAnnotationAndFinalizers(t *testing.T) {
 	waitMetadata("web", "192.0.2.100@office", finalizer, ownFinalizer)
 	waitMetadata("deleted", "192.0.2.101@office", "example.com/other")
 	runtimetest.Eventually(t, func() string { // the fake client has no resource versions, so a late status write can undo the patch
-		u, err := custom.Resource(resource).Patch(t.Context(), "office", types.MergePatchType, []byte(`{"spec":{"announce":["BGP"]}}`), metav1.PatchOptions{})
+		u, err := custom.Resource(addressPoolsGVR).Patch(t.Context(), "office", types.MergePatchType, []byte(`{"spec":{"announce":["BGP"]}}`), metav1.PatchOptions{})
 		if s, _ := c.CoreV1().Services("default").Get(t.Context(), "web", metav1.GetOptions{}); s.Annotations[pool.GivenKey] != "192.0.2.100@office/bgp" {
 			return fmt.Sprint(s.Annotations, u, err)
 		}

@@ -14,8 +14,8 @@ import (
 	"github.com/tripod-cluster/tripod/announce/pool"
 )
 
-// definitionKey is the annotation that holds the version of a CRD.
-const definitionKey = pool.Group + "/definition"
+// crdVersionAnnotation is the annotation that holds the version of a CRD.
+const crdVersionAnnotation = pool.Group + "/definition"
 
 var (
 	//go:embed addresspools.yaml
@@ -34,13 +34,13 @@ func definition(text []byte) *unstructured.Unstructured {
 }
 
 func version(definition *unstructured.Unstructured) int {
-	v, _ := strconv.Atoi(definition.GetAnnotations()[definitionKey]) // a missing annotation counts as the oldest version
+	v, _ := strconv.Atoi(definition.GetAnnotations()[crdVersionAnnotation]) // a missing annotation counts as the oldest version
 	return v
 }
 
-// ensureDefinitions creates the CRDs, or updates older versions of them.
-func (c *controller) ensureDefinitions(ctx context.Context) error {
-	client := c.dynamic.Resource(definitions)
+// ensureCRDs creates the CRDs, or updates older versions of them.
+func (c *controller) ensureCRDs(ctx context.Context) error {
+	client := c.dynamic.Resource(crdsGVR)
 	for _, text := range [][]byte{poolsDefinition, peersDefinition} {
 		want := definition(text)
 		have, err := client.Get(ctx, want.GetName(), metav1.GetOptions{})
@@ -55,10 +55,10 @@ func (c *controller) ensureDefinitions(ctx context.Context) error {
 			return fmt.Errorf("install the CRD %s: %w", want.GetName(), err)
 		}
 	}
-	if _, err := c.dynamic.Resource(resource).List(ctx, metav1.ListOptions{Limit: 1}); err != nil {
+	if _, err := c.dynamic.Resource(addressPoolsGVR).List(ctx, metav1.ListOptions{Limit: 1}); err != nil {
 		return fmt.Errorf("list AddressPools: %w", err)
 	}
-	if _, err := c.dynamic.Resource(bgpPeers).List(ctx, metav1.ListOptions{Limit: 1}); err != nil {
+	if _, err := c.dynamic.Resource(bgpPeersGVR).List(ctx, metav1.ListOptions{Limit: 1}); err != nil {
 		return fmt.Errorf("list BGPPeers: %w", err)
 	}
 	return nil

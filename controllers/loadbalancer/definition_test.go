@@ -97,13 +97,13 @@ func TestBGPPeerCRD_Validation(t *testing.T) {
 	})
 }
 
-func TestEnsureDefinitions_ReplacesOnlyOlderCRDs(t *testing.T) {
+func TestEnsureCRDs_ReplacesOnlyOlderCRDs(t *testing.T) {
 	for had, want := range map[string]int{"1": version(definition(poolsDefinition)), "99": 99} {
 		c, old := &controller{dynamic: fakePoolClient(nil)}, definition(poolsDefinition)
-		old.SetAnnotations(map[string]string{definitionKey: had})
-		client := c.dynamic.Resource(definitions)
+		old.SetAnnotations(map[string]string{crdVersionAnnotation: had})
+		client := c.dynamic.Resource(crdsGVR)
 		_, err := client.Create(t.Context(), old, metav1.CreateOptions{})
-		if err = errors.Join(err, c.ensureDefinitions(t.Context())); err != nil {
+		if err = errors.Join(err, c.ensureCRDs(t.Context())); err != nil {
 			t.Fatal(err)
 		}
 		if now, err := client.Get(t.Context(), old.GetName(), metav1.GetOptions{}); err != nil || version(now) != want {

@@ -13,13 +13,13 @@ import (
 // problems describes what is wrong with a Service's addresses, or returns "".
 func (a allocation) problems() string {
 	var out []string
-	if a.reason != "" {
-		out = append(out, a.reason)
+	if a.missingAddrReason != "" {
+		out = append(out, a.missingAddrReason)
 	}
-	for _, addr := range a.outside {
+	for _, addr := range a.addrsOutsidePools {
 		out = append(out, fmt.Sprintf("%s is no longer in an AddressPool for this Service; the Service keeps the address until it requests another (annotation %s) or is recreated", addr, pool.AddressesKey))
 	}
-	for _, addr := range a.unrouted {
+	for _, addr := range a.unadvertisedAddrs {
 		out = append(out, fmt.Sprintf("%s is not advertised over BGP until it is in a pool again", addr))
 	}
 	return strings.Join(out, "; ")
@@ -29,9 +29,9 @@ func (a allocation) problems() string {
 func (c *controller) reportProblems(o *corev1.Service, a allocation) {
 	problem := a.problems()
 	c.mu.Lock()
-	previous := c.reported[o.UID]
-	if c.reported[o.UID] = a; problem == "" && a.bgpProblems == "" && a.announceProblem == "" {
-		delete(c.reported, o.UID)
+	previous := c.reportedProblems[o.UID]
+	if c.reportedProblems[o.UID] = a; problem == "" && a.bgpProblems == "" && a.announceProblem == "" {
+		delete(c.reportedProblems, o.UID)
 	}
 	c.mu.Unlock()
 	if a.bgpProblems != "" && a.bgpProblems != previous.bgpProblems {
@@ -44,7 +44,7 @@ func (c *controller) reportProblems(o *corev1.Service, a allocation) {
 		return
 	}
 	reason := "NoAddress"
-	if a.reason == "" {
+	if a.missingAddrReason == "" {
 		reason = "AddressOutsidePools"
 	}
 	c.events.Event(o, corev1.EventTypeWarning, reason, problem)
@@ -61,7 +61,7 @@ func (c *controller) explain(namespace, name string) ([]runtime.Wait, error) {
 		return waits, nil
 	}
 	c.mu.Lock()
-	reported := c.reported[o.UID]
+	reported := c.reportedProblems[o.UID]
 	c.mu.Unlock()
 	problem := reported.problems()
 	if problem == "" && len(o.Status.LoadBalancer.Ingress) == 0 {

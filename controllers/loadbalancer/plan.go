@@ -13,15 +13,15 @@ import (
 
 // addressPool holds the parts of an AddressPool that affect allocation.
 type addressPool struct {
-	name          string
-	ranges        []pool.Range
-	manual        bool     // only for Services that request the pool or one of its addresses
-	namespaces    []string // empty means all namespaces
-	class         string   // loadBalancerClass; empty matches Services without a class
-	announceMode  pool.Way
-	peers         []string // the BGPPeers to advertise to; empty means all
-	rangeProblems []string // why some addresses of the spec are not in ranges
-	bgpProblems   []string // why the pool is not advertised over BGP
+	name                string
+	ranges              []pool.Range
+	assignOnlyOnRequest bool     // only for Services that request the pool or one of its addresses
+	namespaces          []string // empty means all namespaces
+	class               string   // loadBalancerClass; empty matches Services without a class
+	announceMode        pool.Way
+	bgpPeerNames        []string // the BGPPeers to advertise to; empty means all
+	rangeProblems       []string // why some addresses of the spec are not in ranges
+	bgpProblems         []string // why the pool is not advertised over BGP
 }
 
 // withPoolName prefixes each problem with the pool's name, for reporting on a Service.
@@ -40,7 +40,7 @@ func (p *addressPool) contains(a netip.Addr) bool {
 	return slices.ContainsFunc(p.ranges, func(r pool.Range) bool { return r.Contains(a) })
 }
 
-func (p *addressPool) serves(s *service) bool {
+func (p *addressPool) acceptsService(s *service) bool {
 	return p.class == s.class && (len(p.namespaces) == 0 || slices.Contains(p.namespaces, s.namespace))
 }
 
@@ -59,37 +59,37 @@ type service struct {
 	preferDualStack      bool  // an address of one family is enough
 	requested            []netip.Addr
 	invalidRequest       string            // why the requested addresses are invalid
-	pool                 string            // the requested pool
+	requestedPool        string            // the requested pool
 	assigned             []pool.Allocation // addresses that were assigned earlier
-	unconfirmed          []pool.Allocation // addresses of a write whose outcome is unknown
+	unconfirmedAddrs     []pool.Allocation // addresses of a write whose outcome is unknown
 	shareKey             string            // sharing key; empty disables sharing
 	ports                []port
-	// endpoints is equal for Services whose traffic the same nodes can accept. It is empty if all nodes can.
-	endpoints string
-	// granted holds the sharing terms under which the Service got its addresses, or "" if none are recorded.
-	granted string
-	// displaced lists shared addresses that the Service lost after an edit. It gets them back when it can share them
+	// endpointsKey is equal for Services whose traffic the same nodes can accept. It is empty if all nodes can.
+	endpointsKey string
+	// grantedSharingDigest holds the sharing terms under which the Service got its addresses, or "" if none are recorded.
+	grantedSharingDigest string
+	// lostSharedAddrs lists shared addresses that the Service lost after an edit. It gets them back when it can share them
 	// again.
-	displaced []netip.Addr
+	lostSharedAddrs []netip.Addr
 }
 
 func (s *service) key() string { return s.namespace + "/" + s.name }
 
 // allocation is the result of a plan for one Service.
 type allocation struct {
-	addresses []pool.Allocation
-	reason    string // why an address is missing
-	// outside lists addresses that the Service keeps although no pool would assign them now.
-	outside []netip.Addr
-	// unrouted lists the outside addresses that are no longer advertised, because their pool is gone or does not use
+	addresses         []pool.Allocation
+	missingAddrReason string // why an address is missing
+	// addrsOutsidePools lists addresses that the Service keeps although no pool would assign them now.
+	addrsOutsidePools []netip.Addr
+	// unadvertisedAddrs lists the outside addresses that are no longer advertised, because their pool is gone or does not use
 	// BGP.
-	unrouted []netip.Addr
+	unadvertisedAddrs []netip.Addr
 	// bgpProblems describes the BGPPeers that are missing for the pools of the Service's addresses.
 	bgpProblems string
-	// lost describes the addresses that the Service has to give up without having requested others, and who holds them.
-	lost []string
-	// displaced lists the shared addresses that the Service gets back when it can share them again.
-	displaced []netip.Addr
+	// lostAddrMessages describes the addresses that the Service has to give up without having requested others, and who holds them.
+	lostAddrMessages []string
+	// lostSharedAddrs lists the shared addresses that the Service gets back when it can share them again.
+	lostSharedAddrs []netip.Addr
 	// announceProblem explains why no node announces one of the addresses. It is set after planning.
 	announceProblem string
 }
@@ -109,18 +109,18 @@ func plan(services []*service, pools []*addressPool, taken map[netip.Addr]string
 	slices.SortFunc(pools, func(a, b *addressPool) int { // namespace-restricted pools first, or they would never be used
 		return cmp.Or(cmp.Compare(boolInt(len(a.namespaces) == 0), boolInt(len(b.namespaces) == 0)), strings.Compare(a.name, b.name))
 	})
-	p := &planner{pools: pools, taken: taken, users: map[netip.Addr][]*service{}, leaving: map[netip.Addr][]*service{}}
+	p := &planner{pools: pools, reservedAddrOwners: taken, servicesByAddr: map[netip.Addr][]*service{}, releasingServicesByAddr: map[netip.Addr][]*service{}}
 	out := map[string]allocation{}
 	for _, s := range services {
-		for _, g := range s.unconfirmed {
-			p.leaving[g.Addr] = append(p.leaving[g.Addr], s)
+		for _, g := range s.unconfirmedAddrs {
+			p.releasingServicesByAddr[g.Addr] = append(p.releasingServicesByAddr[g.Addr], s)
 		}
 	}
-	for _, s := range slices.SortedStableFunc(slices.Values(services), func(a, b *service) int { return a.editRank() - b.editRank() }) {
+	for _, s := range slices.SortedStableFunc(slices.Values(services), func(a, b *service) int { return a.sharedAddrRetentionRank() - b.sharedAddrRetentionRank() }) {
 		out[s.uid] = p.keepAssigned(s)
 	}
 	for _, s := range services {
-		out[s.uid] = p.rejoin(s, out[s.uid])
+		out[s.uid] = p.restoreSharedAddress(s, out[s.uid])
 	}
 	// Serve explicit requests first, so that automatic assignment does not take a requested address.
 	slices.SortStableFunc(services, func(a, b *service) int { return boolInt(len(a.requested) == 0) - boolInt(len(b.requested) == 0) })
@@ -140,11 +140,11 @@ func boolInt(b bool) int {
 }
 
 type planner struct {
-	pools []*addressPool
-	taken map[netip.Addr]string
-	users map[netip.Addr][]*service
-	// leaving lists, by address, the Services that are releasing it or have an unconfirmed write of it.
-	leaving map[netip.Addr][]*service
+	pools              []*addressPool
+	reservedAddrOwners map[netip.Addr]string
+	servicesByAddr     map[netip.Addr][]*service
+	// releasingServicesByAddr lists, by address, the Services that are releasing it or have an unconfirmed write of it.
+	releasingServicesByAddr map[netip.Addr][]*service
 }
 
 // keepAssigned returns an allocation with the addresses that s has and may keep.
@@ -154,28 +154,28 @@ func (p *planner) keepAssigned(s *service) (a allocation) {
 		if from != nil {
 			g = from.assignment(g.Addr)
 		}
-		wants := s.requestedIn(g.Addr.BitLen())
-		another := len(wants) > 0 && !slices.Contains(wants, g.Addr) || s.pool != "" && g.Pool != s.pool
+		wants := s.requestedAddrsInFamily(g.Addr.BitLen())
+		another := len(wants) > 0 && !slices.Contains(wants, g.Addr) || s.requestedPool != "" && g.Pool != s.requestedPool
 		if another || !slices.Contains(s.families, g.Addr.BitLen()) || a.hasFamily(g.Addr.BitLen()) {
-			p.leaving[g.Addr] = append(p.leaving[g.Addr], s)
+			p.releasingServicesByAddr[g.Addr] = append(p.releasingServicesByAddr[g.Addr], s)
 			continue
 		}
-		if holder := p.conflictingHolder(g.Addr, s, p.users); holder != "" {
-			p.leaving[g.Addr] = append(p.leaving[g.Addr], s)
-			a.lost = append(a.lost, fmt.Sprintf("the Service gives up %s, which is the address of %s", g.Addr, holder))
-			if s.shareKey != "" && len(wants) == 0 && len(p.users[g.Addr]) > 0 {
-				a.displaced = append(a.displaced, g.Addr)
+		if holder := p.conflictingHolder(g.Addr, s, p.servicesByAddr); holder != "" {
+			p.releasingServicesByAddr[g.Addr] = append(p.releasingServicesByAddr[g.Addr], s)
+			a.lostAddrMessages = append(a.lostAddrMessages, fmt.Sprintf("the Service gives up %s, which is the address of %s", g.Addr, holder))
+			if s.shareKey != "" && len(wants) == 0 && len(p.servicesByAddr[g.Addr]) > 0 {
+				a.lostSharedAddrs = append(a.lostSharedAddrs, g.Addr)
 			}
 			continue
 		}
 		if from == nil {
-			a.outside = append(a.outside, g.Addr)
+			a.addrsOutsidePools = append(a.addrsOutsidePools, g.Addr)
 			if g.Way.Routed() && !slices.ContainsFunc(p.pools, func(q *addressPool) bool { return q.name == g.Pool && q.announceMode.Routed() }) {
-				a.unrouted = append(a.unrouted, g.Addr)
+				a.unadvertisedAddrs = append(a.unadvertisedAddrs, g.Addr)
 			}
 		}
 		a.addresses = append(a.addresses, g)
-		p.users[g.Addr] = append(p.users[g.Addr], s)
+		p.servicesByAddr[g.Addr] = append(p.servicesByAddr[g.Addr], s)
 	}
 	return a
 }
@@ -199,15 +199,15 @@ func (a allocation) hasFamily(family int) bool {
 // address came from.
 func (p *planner) poolOf(g pool.Allocation, s *service) (found *addressPool) {
 	for _, q := range p.pools {
-		if q.serves(s) && q.contains(g.Addr) && (found == nil || q.name == cmp.Or(s.pool, g.Pool)) {
+		if q.acceptsService(s) && q.contains(g.Addr) && (found == nil || q.name == cmp.Or(s.requestedPool, g.Pool)) {
 			found = q
 		}
 	}
 	return found
 }
 
-// requestedIn returns the requested addresses of one IP family.
-func (s *service) requestedIn(family int) (out []netip.Addr) {
+// requestedAddrsInFamily returns the requested addresses of one IP family.
+func (s *service) requestedAddrsInFamily(family int) (out []netip.Addr) {
 	for _, a := range s.requested {
 		if a.BitLen() == family {
 			out = append(out, a)
@@ -219,7 +219,7 @@ func (s *service) requestedIn(family int) (out []netip.Addr) {
 // assignMissing assigns s an address for each IP family that has none.
 func (p *planner) assignMissing(s *service, a allocation) allocation {
 	if s.invalidRequest != "" {
-		a.reason = s.invalidRequest
+		a.missingAddrReason = s.invalidRequest
 		return a
 	}
 	var missing []string
@@ -228,22 +228,22 @@ func (p *planner) assignMissing(s *service, a allocation) allocation {
 		if a.hasFamily(family) {
 			continue
 		}
-		g, why := p.find(s, family)
+		g, why := p.findAddress(s, family)
 		if why != "" {
 			missing = append(missing, why)
-			partialOK = partialOK && len(s.requestedIn(family)) == 0
+			partialOK = partialOK && len(s.requestedAddrsInFamily(family)) == 0
 			continue
 		}
 		a.addresses = append(a.addresses, g)
-		p.users[g.Addr] = append(p.users[g.Addr], s)
+		p.servicesByAddr[g.Addr] = append(p.servicesByAddr[g.Addr], s)
 	}
 	if len(missing) > 0 && (!partialOK || len(a.addresses) == 0) {
 		for _, q := range p.pools {
-			if q.serves(s) && (s.pool == "" || s.pool == q.name) {
+			if q.acceptsService(s) && (s.requestedPool == "" || s.requestedPool == q.name) {
 				missing = append(missing, q.withPoolName(q.rangeProblems)...)
 			}
 		}
-		a.reason = strings.Join(missing, "; ")
+		a.missingAddrReason = strings.Join(missing, "; ")
 	}
 	slices.SortStableFunc(a.addresses, func(x, y pool.Allocation) int {
 		return cmp.Compare(slices.Index(s.families, x.Addr.BitLen()), slices.Index(s.families, y.Addr.BitLen()))
@@ -254,7 +254,7 @@ func (p *planner) assignMissing(s *service, a allocation) allocation {
 // conflictingHolder describes a holder of the address with which s cannot share it, or returns "". It checks p.taken
 // and the given maps.
 func (p *planner) conflictingHolder(a netip.Addr, s *service, by ...map[netip.Addr][]*service) string {
-	if holder, ok := p.taken[a]; ok {
+	if holder, ok := p.reservedAddrOwners[a]; ok {
 		return holder
 	}
 	for _, users := range by {
@@ -272,7 +272,7 @@ func sharingConflict(a, b *service) string {
 	switch {
 	case a.shareKey == "" || a.shareKey != b.shareKey:
 		return "they have no common sharing key: annotation " + pool.ShareKey
-	case a.endpoints != b.endpoints:
+	case a.endpointsKey != b.endpointsKey:
 		return "with externalTrafficPolicy Local, only Services that select the same pods can share an address"
 	}
 	for _, q := range a.ports {
@@ -290,22 +290,22 @@ func familyName(bits int) string {
 	return "IPv4"
 }
 
-// find returns an address of one IP family for s, or the reason why there is none.
-func (p *planner) find(s *service, family int) (g pool.Allocation, why string) {
+// findAddress returns an address of one IP family for s, or the reason why there is none.
+func (p *planner) findAddress(s *service, family int) (g pool.Allocation, why string) {
 	var candidates []*addressPool
 	for _, q := range p.pools {
-		if q.serves(s) && (s.pool == "" || s.pool == q.name) {
+		if q.acceptsService(s) && (s.requestedPool == "" || s.requestedPool == q.name) {
 			candidates = append(candidates, q)
 		}
 	}
-	if wants := s.requestedIn(family); len(wants) > 0 {
+	if wants := s.requestedAddrsInFamily(family); len(wants) > 0 {
 		return p.findRequested(s, candidates, wants)
 	}
-	if s.pool != "" && len(candidates) == 0 {
-		return g, fmt.Sprintf("there is no AddressPool %s for this Service: see its namespaces and loadBalancerClass", s.pool)
+	if s.requestedPool != "" && len(candidates) == 0 {
+		return g, fmt.Sprintf("there is no AddressPool %s for this Service: see its namespaces and loadBalancerClass", s.requestedPool)
 	}
-	if s.pool == "" {
-		candidates = slices.DeleteFunc(candidates, func(q *addressPool) bool { return q.manual })
+	if s.requestedPool == "" {
+		candidates = slices.DeleteFunc(candidates, func(q *addressPool) bool { return q.assignOnlyOnRequest })
 	}
 	candidates = slices.DeleteFunc(candidates, func(q *addressPool) bool {
 		return !slices.ContainsFunc(q.ranges, func(r pool.Range) bool { return r.First.BitLen() == family })
@@ -328,7 +328,7 @@ func (p *planner) find(s *service, family int) (g pool.Allocation, why string) {
 				continue
 			}
 			for a := r.First; a.IsValid() && r.Contains(a); a = a.Next() {
-				if !requestOnly(a) && len(p.users[a]) == 0 && p.conflictingHolder(a, s, p.leaving) == "" {
+				if !excludedFromAutoAssign(a) && len(p.servicesByAddr[a]) == 0 && p.conflictingHolder(a, s, p.releasingServicesByAddr) == "" {
 					return q.assignment(a), ""
 				}
 			}
@@ -346,7 +346,7 @@ func (p *planner) findRequested(s *service, candidates []*addressPool, wants []n
 			reasons = append(reasons, fmt.Sprintf("the requested address %s is in no AddressPool for this Service", a))
 			continue
 		}
-		if holder := p.conflictingHolder(a, s, p.users, p.leaving); holder != "" {
+		if holder := p.conflictingHolder(a, s, p.servicesByAddr, p.releasingServicesByAddr); holder != "" {
 			reasons = append(reasons, fmt.Sprintf("the requested address %s is in use by %s", a, holder))
 			continue
 		}
@@ -357,18 +357,18 @@ func (p *planner) findRequested(s *service, candidates []*addressPool, wants []n
 
 // findShared returns the lowest address of a pool that is in use and that s can share.
 func (p *planner) findShared(s *service, q *addressPool, family int) (best netip.Addr) {
-	for a, users := range p.users {
-		if a.BitLen() == family && len(users) > 0 && q.contains(a) && (!best.IsValid() || a.Less(best)) && p.conflictingHolder(a, s, p.users, p.leaving) == "" {
+	for a, users := range p.servicesByAddr {
+		if a.BitLen() == family && len(users) > 0 && q.contains(a) && (!best.IsValid() || a.Less(best)) && p.conflictingHolder(a, s, p.servicesByAddr, p.releasingServicesByAddr) == "" {
 			best = a
 		}
 	}
 	return best
 }
 
-// requestOnly reports whether an address is excluded from automatic assignment. The first and last address of a /24 are
+// excludedFromAutoAssign reports whether an address is excluded from automatic assignment. The first and last address of a /24 are
 // often the network and broadcast addresses, and some devices always treat them that way. The first address of a /64 is
 // the subnet-router anycast address, which every router and thus every node answers (RFC 4291 section 2.6.1).
-func requestOnly(a netip.Addr) bool {
+func excludedFromAutoAssign(a netip.Addr) bool {
 	if a.Is6() {
 		return netip.PrefixFrom(a, 64).Masked().Addr() == a
 	}

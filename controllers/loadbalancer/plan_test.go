@@ -32,7 +32,7 @@ func addrs(all ...string) (out []netip.Addr) {
 	return out
 }
 
-func given(all ...string) (out []pool.Allocation) {
+func parseAllocations(all ...string) (out []pool.Allocation) {
 	for _, a := range addrs(all...) {
 		out = append(out, pool.Allocation{Addr: a, Pool: "office"})
 	}
@@ -59,7 +59,7 @@ func TestPlan_Allocation(t *testing.T) {
 	}
 	share := func(s *service) { s.shareKey = "x" }
 	shareLocal := func(of string, port_ int32) func(*service) {
-		return func(s *service) { s.shareKey, s.endpoints, s.ports = "x", of, []port{{"TCP", port_}} }
+		return func(s *service) { s.shareKey, s.endpointsKey, s.ports = "x", of, []port{{"TCP", port_}} }
 	}
 	for name, x := range map[string]struct {
 		services []*service
@@ -69,29 +69,29 @@ func TestPlan_Allocation(t *testing.T) {
 	}{
 		"creation order": {services: []*service{svc(1, nil), svc(2, nil), svc(3, nil)},
 			want: []string{"192.0.2.100", "192.0.2.101", "!every IPv4 address of AddressPool office is in use"}},
-		"keeps its address": {services: []*service{svc(1, nil), svc(2, func(s *service) { s.assigned = given("192.0.2.100") })},
+		"keeps its address": {services: []*service{svc(1, nil), svc(2, func(s *service) { s.assigned = parseAllocations("192.0.2.100") })},
 			want: []string{"192.0.2.101", "192.0.2.100"}},
-		"keeps an address outside the pools": {services: []*service{svc(1, func(s *service) { s.assigned = given("198.51.100.7") })},
+		"keeps an address outside the pools": {services: []*service{svc(1, func(s *service) { s.assigned = parseAllocations("198.51.100.7") })},
 			want: []string{"198.51.100.7"}},
-		"duplicate address stays with the older Service": {services: []*service{svc(2, func(s *service) { s.assigned = given("192.0.2.100") }), svc(1, func(s *service) { s.assigned = given("192.0.2.100") })},
+		"duplicate address stays with the older Service": {services: []*service{svc(2, func(s *service) { s.assigned = parseAllocations("192.0.2.100") }), svc(1, func(s *service) { s.assigned = parseAllocations("192.0.2.100") })},
 			want: []string{"192.0.2.101", "192.0.2.100"}},
 		"requested address":               {services: []*service{svc(1, func(s *service) { s.requested = addrs("192.0.2.101") })}, want: []string{"192.0.2.101"}},
-		"requests a different address":    {services: []*service{svc(1, func(s *service) { s.assigned, s.requested = given("192.0.2.100"), addrs("192.0.2.101") })}, want: []string{"192.0.2.101"}},
+		"requests a different address":    {services: []*service{svc(1, func(s *service) { s.assigned, s.requested = parseAllocations("192.0.2.100"), addrs("192.0.2.101") })}, want: []string{"192.0.2.101"}},
 		"requested address is in no pool": {services: []*service{svc(1, func(s *service) { s.requested = addrs("192.0.2.9") })}, want: []string{"!requested address 192.0.2.9 is in no AddressPool"}},
-		"requested address is in use":     {services: []*service{svc(1, func(s *service) { s.assigned = given("192.0.2.100") }), svc(2, func(s *service) { s.requested = addrs("192.0.2.100") })}, want: []string{"192.0.2.100", "!is in use by Service default/s1"}},
+		"requested address is in use":     {services: []*service{svc(1, func(s *service) { s.assigned = parseAllocations("192.0.2.100") }), svc(2, func(s *service) { s.requested = addrs("192.0.2.100") })}, want: []string{"192.0.2.100", "!is in use by Service default/s1"}},
 		"explicit requests come first":    {services: []*service{svc(1, nil), svc(2, func(s *service) { s.requested = addrs("192.0.2.100") })}, want: []string{"192.0.2.101", "192.0.2.100"}},
-		"requested pool has shrunk":       {services: []*service{svc(1, func(s *service) { s.assigned, s.pool = given("192.0.2.150"), "office" })}, want: []string{"192.0.2.150"}},
+		"requested pool has shrunk":       {services: []*service{svc(1, func(s *service) { s.assigned, s.requestedPool = parseAllocations("192.0.2.150"), "office" })}, want: []string{"192.0.2.150"}},
 		"PreferDualStack with an unmet request": {services: []*service{svc(1, func(s *service) {
 			s.families, s.preferDualStack, s.requested = []int{32, 128}, true, addrs("2001:db8::7")
 		})}, want: []string{"192.0.2.100!requested address 2001:db8::7"}},
-		"released address is not reused yet":      {services: []*service{svc(1, func(s *service) { s.assigned, s.requested = given("192.0.2.100"), addrs("192.0.2.101") }), svc(2, nil)}, want: []string{"192.0.2.101", "!every IPv4 address"}},
-		"unconfirmed address is reserved":         {services: []*service{svc(1, nil), svc(2, func(s *service) { s.unconfirmed = given("192.0.2.100") })}, want: []string{"192.0.2.101", "192.0.2.100"}},
+		"released address is not reused yet":      {services: []*service{svc(1, func(s *service) { s.assigned, s.requested = parseAllocations("192.0.2.100"), addrs("192.0.2.101") }), svc(2, nil)}, want: []string{"192.0.2.101", "!every IPv4 address"}},
+		"unconfirmed address is reserved":         {services: []*service{svc(1, nil), svc(2, func(s *service) { s.unconfirmedAddrs = parseAllocations("192.0.2.100") })}, want: []string{"192.0.2.101", "192.0.2.100"}},
 		"skips a node's address":                  {services: []*service{svc(1, nil)}, taken: map[netip.Addr]string{addrs("192.0.2.100")[0]: "node a"}, want: []string{"192.0.2.101"}},
 		"requests a node's address":               {services: []*service{svc(1, func(s *service) { s.requested = addrs("192.0.2.100") })}, taken: map[netip.Addr]string{addrs("192.0.2.100")[0]: "node a"}, want: []string{"!is in use by node a"}},
-		"pool without autoAssign":                 {services: []*service{svc(1, nil), svc(2, func(s *service) { s.pool = "office" }), svc(3, func(s *service) { s.requested = addrs("192.0.2.101") })}, pools: []*addressPool{office(func(p *addressPool) { p.manual = true })}, want: []string{"!no AddressPool has IPv4 addresses for it", "192.0.2.100", "192.0.2.101"}},
+		"pool without autoAssign":                 {services: []*service{svc(1, nil), svc(2, func(s *service) { s.requestedPool = "office" }), svc(3, func(s *service) { s.requested = addrs("192.0.2.101") })}, pools: []*addressPool{office(func(p *addressPool) { p.assignOnlyOnRequest = true })}, want: []string{"!no AddressPool has IPv4 addresses for it", "192.0.2.100", "192.0.2.101"}},
 		"a pool for another namespace":            {services: []*service{svc(1, nil)}, pools: []*addressPool{office(func(p *addressPool) { p.namespaces = []string{"shop"} })}, want: []string{"!no AddressPool has"}},
 		"a pool for this namespace goes first":    {services: []*service{svc(1, nil)}, pools: []*addressPool{office(nil), {name: "own", namespaces: []string{"default"}, ranges: ranges(t, "192.0.2.200")}}, want: []string{"192.0.2.200"}},
-		"requested pool does not exist":           {services: []*service{svc(1, func(s *service) { s.pool = "lab" })}, want: []string{"!there is no AddressPool lab"}},
+		"requested pool does not exist":           {services: []*service{svc(1, func(s *service) { s.requestedPool = "lab" })}, want: []string{"!there is no AddressPool lab"}},
 		"loadBalancerClass":                       {services: []*service{svc(1, func(s *service) { s.class = "a/b" })}, pools: []*addressPool{office(nil), {name: "b", class: "a/b", ranges: ranges(t, "192.0.2.200")}}, want: []string{"192.0.2.200"}},
 		"both families":                           {services: []*service{svc(1, func(s *service) { s.families = []int{128, 32} })}, pools: []*addressPool{office(nil), {name: "six", ranges: ranges(t, "2001:db8::/64")}}, want: []string{"2001:db8::1 192.0.2.100"}},
 		"dual-stack with an IPv4 pool":            {services: []*service{svc(1, func(s *service) { s.families = []int{32, 128} })}, want: []string{"192.0.2.100!no AddressPool has IPv6"}},
@@ -99,7 +99,7 @@ func TestPlan_Allocation(t *testing.T) {
 		".0 and .255 only on request":             {services: []*service{svc(1, nil), svc(2, func(s *service) { s.requested = addrs("192.0.2.255") })}, pools: []*addressPool{{name: "p", ranges: ranges(t, "192.0.2.255-192.0.3.1")}}, want: []string{"192.0.3.1", "192.0.2.255"}},
 		"shared, with other ports":                {services: []*service{svc(1, share), svc(2, func(s *service) { share(s); s.ports = []port{{"UDP", 80}} })}, want: []string{"192.0.2.100", "192.0.2.100"}},
 		"shared, with the same port":              {services: []*service{svc(1, share), svc(2, share)}, want: []string{"192.0.2.100", "192.0.2.101"}},
-		"only one Service has a sharing key":      {services: []*service{svc(1, func(s *service) { share(s); s.assigned = given("192.0.2.100") }), svc(2, func(s *service) { s.ports, s.requested = []port{{"TCP", 81}}, addrs("192.0.2.100") })}, want: []string{"192.0.2.100", "!they have no common sharing key"}},
+		"only one Service has a sharing key":      {services: []*service{svc(1, func(s *service) { share(s); s.assigned = parseAllocations("192.0.2.100") }), svc(2, func(s *service) { s.ports, s.requested = []port{{"TCP", 81}}, addrs("192.0.2.100") })}, want: []string{"192.0.2.100", "!they have no common sharing key"}},
 		"shared, policy Local, the same pods":     {services: []*service{svc(1, shareLocal("a", 1)), svc(2, shareLocal("a", 2))}, want: []string{"192.0.2.100", "192.0.2.100"}},
 		"shared, policy Local, other pods":        {services: []*service{svc(1, shareLocal("a", 1)), svc(2, shareLocal("b", 2))}, want: []string{"192.0.2.100", "192.0.2.101"}},
 		"shared, policy Local and policy Cluster": {services: []*service{svc(1, shareLocal("a", 1)), svc(2, shareLocal("", 2))}, want: []string{"192.0.2.100", "192.0.2.101"}},
@@ -115,17 +115,17 @@ func TestPlan_Allocation(t *testing.T) {
 				have = append(have, g.Addr.String())
 			}
 			want, why, wantReason := strings.Cut(x.want[i], "!")
-			if strings.Join(have, " ") != want || wantReason != (a.reason != "") || !strings.Contains(a.reason, why) {
-				t.Errorf("%s: %s has %v (%q), want %s", name, s.name, have, a.reason, x.want[i])
+			if strings.Join(have, " ") != want || wantReason != (a.missingAddrReason != "") || !strings.Contains(a.missingAddrReason, why) {
+				t.Errorf("%s: %s has %v (%q), want %s", name, s.name, have, a.missingAddrReason, x.want[i])
 			}
 		}
 	}
 }
 
 func TestPlan_ReportsAddressOutsideShrunkPool(t *testing.T) {
-	s := svc(1, func(s *service) { s.assigned = given("192.0.2.150") })
+	s := svc(1, func(s *service) { s.assigned = parseAllocations("192.0.2.150") })
 	a := plan([]*service{s}, []*addressPool{{name: "office", ranges: ranges(t, "192.0.2.100-192.0.2.101")}}, nil)[s.uid]
-	if !reflect.DeepEqual(a.outside, addrs("192.0.2.150")) || !strings.Contains(a.problems(), "192.0.2.150 is no longer in an AddressPool") {
+	if !reflect.DeepEqual(a.addrsOutsidePools, addrs("192.0.2.150")) || !strings.Contains(a.problems(), "192.0.2.150 is no longer in an AddressPool") {
 		t.Errorf("got %+v, want 192.0.2.150 reported as outside the pools", a)
 	}
 }
@@ -139,14 +139,14 @@ func TestPlan_InvariantsUnderRandomChanges(t *testing.T) {
 		var pools []*addressPool
 		for _, name := range []string{"a", "b", "c"} {
 			first := 100 + r.IntN(12)
-			pools = append(pools, &addressPool{name: name, manual: r.IntN(4) == 0, class: pick("", "", "x"),
+			pools = append(pools, &addressPool{name: name, assignOnlyOnRequest: r.IntN(4) == 0, class: pick("", "", "x"),
 				ranges: ranges(t, fmt.Sprintf("192.0.2.%d-192.0.2.%d", first, first+r.IntN(6)), fmt.Sprintf("2001:db8::%d/126", r.IntN(4)*4))})
 		}
 		for step := range 60 {
 			switch r.IntN(6) {
 			case 0, 1, 2:
 				services = append(services, svc(step, func(s *service) {
-					s.class, s.shareKey, s.endpoints = pick("", "", "x"), pick("", "k", "k"), pick("", "", "p")
+					s.class, s.shareKey, s.endpointsKey = pick("", "", "x"), pick("", "k", "k"), pick("", "", "p")
 					s.ports = []port{{pick("TCP", "UDP"), int32(80 + r.IntN(3))}}
 					s.families = [][]int{{32}, {32}, {128}, {32, 128}}[r.IntN(4)]
 				}))
@@ -199,7 +199,7 @@ func planAndCheck(t *testing.T, at string, services []*service, pools []*address
 		}
 		for _, g := range a.addresses {
 			had := slices.ContainsFunc(s.assigned, func(h pool.Allocation) bool { return h.Addr == g.Addr })
-			if in := slices.ContainsFunc(pools, func(p *addressPool) bool { return p.serves(s) && p.contains(g.Addr) }); !in && !had {
+			if in := slices.ContainsFunc(pools, func(p *addressPool) bool { return p.acceptsService(s) && p.contains(g.Addr) }); !in && !had {
 				t.Errorf("%s: %s gets %s, which no pool has for it", at, s.name, g.Addr)
 			}
 		}

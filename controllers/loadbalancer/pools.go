@@ -23,9 +23,9 @@ import (
 )
 
 var (
-	definitions = schema.GroupVersionResource{Group: "apiextensions.k8s.io", Version: "v1", Resource: "customresourcedefinitions"}
-	resource    = schema.GroupVersionResource{Group: pool.Group, Version: "v1", Resource: "addresspools"}
-	bgpPeers    = schema.GroupVersionResource{Group: pool.Group, Version: "v1", Resource: "bgppeers"}
+	crdsGVR         = schema.GroupVersionResource{Group: "apiextensions.k8s.io", Version: "v1", Resource: "customresourcedefinitions"}
+	addressPoolsGVR = schema.GroupVersionResource{Group: pool.Group, Version: "v1", Resource: "addresspools"}
+	bgpPeersGVR     = schema.GroupVersionResource{Group: pool.Group, Version: "v1", Resource: "bgppeers"}
 )
 
 const (
@@ -36,8 +36,8 @@ const (
 	fromConfigKey   = pool.Group + "/from-configuration"
 )
 
-// stores holds the informer caches of AddressPools and BGPPeers.
-type stores struct{ pools, peers cache.Store }
+// informerStores holds the informer caches of AddressPools and BGPPeers.
+type informerStores struct{ pools, peers cache.Store }
 
 // poolObject is an AddressPool from the API, in parsed and in unstructured form.
 type poolObject struct {
@@ -84,7 +84,7 @@ func readPool(o any) (*poolObject, error) {
 
 // forPlanner converts the pool to the planner's type. It omits invalid ranges and the cluster's pod and Service CIDRs.
 func (c *poolObject) forPlanner(networks []netip.Prefix) *addressPool {
-	p := &addressPool{name: c.Name, manual: c.Spec.AutoAssign != nil && !*c.Spec.AutoAssign, namespaces: c.Spec.Namespaces, class: c.Spec.LoadBalancerClass}
+	p := &addressPool{name: c.Name, assignOnlyOnRequest: c.Spec.AutoAssign != nil && !*c.Spec.AutoAssign, namespaces: c.Spec.Namespaces, class: c.Spec.LoadBalancerClass}
 	if slices.Contains(c.Spec.Announce, "BGP") {
 		if p.announceMode = pool.BGP; slices.Contains(c.Spec.Announce, "Segment") {
 			p.announceMode = pool.Both
@@ -126,7 +126,7 @@ func (c *poolObject) missingPeers(peers []string) []string {
 // watchPools installs the CRDs and the default pool, and then watches AddressPools and BGPPeers until ctx ends.
 func (c *controller) watchPools(ctx context.Context) error {
 	for lastError := ""; ; {
-		err := c.ensureDefinitions(ctx)
+		err := c.ensureCRDs(ctx)
 		if err == nil {
 			err = c.ensureDefaultPool(ctx)
 		}
@@ -148,7 +148,7 @@ func (c *controller) watchPools(ctx context.Context) error {
 	}
 	factory := dynamicinformer.NewDynamicSharedInformerFactory(c.dynamic, 0)
 	defer factory.Shutdown()
-	pools, peers := factory.ForResource(resource).Informer(), factory.ForResource(bgpPeers).Informer()
+	pools, peers := factory.ForResource(addressPoolsGVR).Informer(), factory.ForResource(bgpPeersGVR).Informer()
 	enqueue := func(any) { c.queue.Add(queueKey) } // including our own status updates, which may be outdated when they arrive
 	if _, err := pools.AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: enqueue, UpdateFunc: func(_, n any) { enqueue(n) }, DeleteFunc: enqueue}); err != nil {
 		return fmt.Errorf("watch AddressPools: %w", err)
@@ -158,7 +158,7 @@ func (c *controller) watchPools(ctx context.Context) error {
 	}
 	factory.Start(ctx.Done())
 	if cache.WaitForCacheSync(ctx.Done(), pools.HasSynced, peers.HasSynced) {
-		c.pools.Store(&stores{pools.GetStore(), peers.GetStore()})
+		c.pools.Store(&informerStores{pools.GetStore(), peers.GetStore()})
 		c.queue.Add(queueKey)
 	}
 	<-ctx.Done()
@@ -174,11 +174,11 @@ func (c *controller) ensureDefaultPool(ctx context.Context) error {
 	for i, r := range c.configuredRanges {
 		addresses[i] = r.String()
 	}
-	client := c.dynamic.Resource(resource)
+	client := c.dynamic.Resource(addressPoolsGVR)
 	have, err := client.Get(ctx, defaultPoolName, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		_, err = client.Create(ctx, &unstructured.Unstructured{Object: map[string]any{
-			"apiVersion": resource.GroupVersion().String(), "kind": kind,
+			"apiVersion": addressPoolsGVR.GroupVersion().String(), "kind": kind,
 			"metadata": map[string]any{"name": defaultPoolName, "annotations": map[string]any{fromConfigKey: "controld.yaml"}},
 			"spec":     map[string]any{"addresses": addresses},
 		}}, metav1.CreateOptions{})
@@ -212,7 +212,7 @@ func (c *controller) updatePoolStatuses(ctx context.Context, pools []*poolObject
 	used, outside := map[string]map[netip.Addr]bool{}, map[string][]string{}
 	for uid, a := range allocations {
 		for _, g := range a.addresses {
-			if slices.Contains(a.outside, g.Addr) {
+			if slices.Contains(a.addrsOutsidePools, g.Addr) {
 				outside[g.Pool] = append(outside[g.Pool], services[uid].key()+" "+g.Addr.String())
 				continue
 			}
@@ -235,7 +235,7 @@ func (c *controller) updatePoolStatuses(ctx context.Context, pools []*poolObject
 		}
 		u := p.object.DeepCopy()
 		u.Object["status"] = status
-		if _, err := c.dynamic.Resource(resource).UpdateStatus(ctx, u, metav1.UpdateOptions{}); err != nil && !apierrors.IsNotFound(err) {
+		if _, err := c.dynamic.Resource(addressPoolsGVR).UpdateStatus(ctx, u, metav1.UpdateOptions{}); err != nil && !apierrors.IsNotFound(err) {
 			errs = append(errs, fmt.Errorf("update the status of AddressPool %s: %w", p.Name, err))
 		}
 	}
@@ -265,7 +265,7 @@ func hostAddresses(nodes []nodeState, reserved []netip.Addr) map[netip.Addr]stri
 
 // readPools returns all pools with their problems, sorted by name, and the planner's view of those that are not being
 // deleted.
-func readPools(known *stores, networks []netip.Prefix) (all []*poolObject, usable []*addressPool) {
+func readPools(known *informerStores, networks []netip.Prefix) (all []*poolObject, usable []*addressPool) {
 	for _, o := range known.pools.List() {
 		p, err := readPool(o)
 		if err != nil {
@@ -273,7 +273,7 @@ func readPools(known *stores, networks []netip.Prefix) (all []*poolObject, usabl
 		}
 		d := p.forPlanner(networks)
 		if d.announceMode.Routed() {
-			d.peers, d.bgpProblems = p.Spec.BGP.Peers, p.missingPeers(known.peers.ListKeys())
+			d.bgpPeerNames, d.bgpProblems = p.Spec.BGP.Peers, p.missingPeers(known.peers.ListKeys())
 		}
 		p.problems = slices.Concat(d.rangeProblems, d.bgpProblems)
 		all = append(all, p)

@@ -21,7 +21,7 @@ import (
 func waitProblem(t *testing.T, custom dynamic.Interface, g *runtime.Group, name, service, want string) {
 	t.Helper()
 	runtimetest.Eventually(t, func() string {
-		u, err := custom.Resource(resource).Get(t.Context(), name, metav1.GetOptions{})
+		u, err := custom.Resource(addressPoolsGVR).Get(t.Context(), name, metav1.GetOptions{})
 		if err != nil {
 			return err.Error()
 		}
@@ -46,7 +46,7 @@ func TestPools_ExcludePodAndServiceCIDRs(t *testing.T) {
 			s.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: "10.96.7.7"}}
 		}))
 	custom := fakePoolClient(map[string]string{"across": "10.95.255.254-10.97.0.9", "within": "fd00:10:244:7::/64"})
-	g := run(t, c, custom, Config{Networks: []netip.Prefix{netip.MustParsePrefix("10.96.0.0/16"), netip.MustParsePrefix("fd00:10:244::/48")}})
+	g := startController(t, c, custom, Config{Networks: []netip.Prefix{netip.MustParsePrefix("10.96.0.0/16"), netip.MustParsePrefix("fd00:10:244::/48")}})
 	waitProblem(t, custom, g, "across", "inside", "addresses in 10.96.0.0/16")
 	waitProblem(t, custom, g, "within", "six", "addresses in fd00:10:244::/48")
 	waitAddresses(t, c, map[string]string{"below": "10.95.255.254", "inside": "", "any": "10.97.0.1", "six": "", "had": "10.96.7.7"})
@@ -62,7 +62,7 @@ func TestPools_ReportMissingBGPPeer(t *testing.T) {
 				}
 			}
 			add("kind: AddressPool, metadata: {name: rack}, spec: {addresses: [198.51.100.7], announce: [BGP], bgp: {peers: " + peers + "}}")
-			g := run(t, c, custom, Config{})
+			g := startController(t, c, custom, Config{})
 			waitAddresses(t, c, map[string]string{"web": "198.51.100.7"})
 			waitProblem(t, custom, g, "rack", "web", want)
 			runtimetest.Eventually(t, func() string { return runtimetest.Watching(custom.Actions()) })

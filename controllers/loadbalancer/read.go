@@ -19,7 +19,7 @@ func readService(o *corev1.Service, unconfirmed []pool.Allocation, pools []*addr
 		return nil
 	}
 	s := &service{uid: string(o.UID), namespace: o.Namespace, name: o.Name, created: o.CreationTimestamp.Time,
-		pool: strings.TrimSpace(o.Annotations[pool.PoolKey]), shareKey: strings.TrimSpace(o.Annotations[pool.ShareKey])}
+		requestedPool: strings.TrimSpace(o.Annotations[pool.PoolKey]), shareKey: strings.TrimSpace(o.Annotations[pool.ShareKey])}
 	if o.Spec.LoadBalancerClass != nil {
 		s.class = *o.Spec.LoadBalancerClass
 	}
@@ -49,8 +49,8 @@ func readService(o *corev1.Service, unconfirmed []pool.Allocation, pools []*addr
 	if foreign || len(s.assigned) == 0 && len(ofClass) == 0 {
 		return nil
 	}
-	s.unconfirmed = unconfirmed
-	s.granted, s.displaced = grantedTerms(o), displacedFrom(o)
+	s.unconfirmedAddrs = unconfirmed
+	s.grantedSharingDigest, s.lostSharedAddrs = recordedSharingDigest(o), parseLostSharedAddrs(o)
 	for _, f := range o.Spec.IPFamilies {
 		s.families = append(s.families, map[corev1.IPFamily]int{corev1.IPv4Protocol: 32, corev1.IPv6Protocol: 128}[f])
 	}
@@ -78,9 +78,9 @@ func readService(o *corev1.Service, unconfirmed []pool.Allocation, pools []*addr
 		s.ports = append(s.ports, port{string(p.Protocol), p.Port})
 	}
 	if o.Spec.ExternalTrafficPolicy == corev1.ServiceExternalTrafficPolicyLocal {
-		s.endpoints = o.Namespace + "/" + labels.Set(o.Spec.Selector).String()
+		s.endpointsKey = o.Namespace + "/" + labels.Set(o.Spec.Selector).String()
 		if len(o.Spec.Selector) == 0 {
-			s.endpoints += o.Name // without a selector, the endpoints are managed manually
+			s.endpointsKey += o.Name // without a selector, the endpoints are managed manually
 		}
 	}
 	return s

@@ -19,73 +19,73 @@ const (
 	// It shows which of two conflicting Services was edited. It is in the status because a Service's owner cannot write
 	// that.
 	sharingCondition = pool.Group + "/AddressSharing"
-	// displacedKey is the annotation that lists the shared addresses that a Service lost and may get back. The owner
+	// lostSharedAddrsAnnotation is the annotation that lists the shared addresses that a Service lost and may get back. The owner
 	// may edit it, because that grants no more than requesting an address does.
-	displacedKey = pool.Group + "/displaced-from"
+	lostSharedAddrsAnnotation = pool.Group + "/displaced-from"
 )
 
-// terms is a digest of everything that decides with whom a Service can share an address.
-func (s *service) terms() string {
+// sharingDigest is a digest of everything that decides with whom a Service can share an address.
+func (s *service) sharingDigest() string {
 	var ports []string
 	for _, p := range s.ports {
 		ports = append(ports, fmt.Sprintf("%d/%s", p.number, p.protocol))
 	}
 	slices.Sort(ports)
-	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q", s.shareKey, s.endpoints, ports))
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q", s.shareKey, s.endpointsKey, ports))
 	return fmt.Sprintf("granted for the share key, ports and traffic policy with digest %x", sum[:16])
 }
 
-// editRank ranks the Services that share an address for keeping it: unchanged Services first, and edited ones last.
-func (s *service) editRank() int {
+// sharedAddrRetentionRank ranks the Services that share an address for keeping it: unchanged Services first, and edited ones last.
+func (s *service) sharedAddrRetentionRank() int {
 	switch {
-	case s.granted == "":
+	case s.grantedSharingDigest == "":
 		return 1
-	case s.granted == s.terms():
+	case s.grantedSharingDigest == s.sharingDigest():
 		return 0
 	}
 	return 2
 }
 
-// rejoin moves a Service back to a shared address that it had to leave, once it can share it again. Services that are
+// restoreSharedAddress moves a Service back to a shared address that it had to leave, once it can share it again. Services that are
 // edited to match one after the other thus end up with the address that they had.
-func (p *planner) rejoin(s *service, a allocation) allocation {
-	for _, addr := range s.displaced {
+func (p *planner) restoreSharedAddress(s *service, a allocation) allocation {
+	for _, addr := range s.lostSharedAddrs {
 		family := addr.BitLen()
 		from := p.poolOf(pool.Allocation{Addr: addr}, s)
-		inUse := slices.ContainsFunc(p.users[addr], func(o *service) bool { return o.shareKey == s.shareKey })
-		if s.shareKey == "" || !inUse || slices.Contains(p.users[addr], s) || len(s.requestedIn(family)) > 0 || !slices.Contains(s.families, family) ||
-			from == nil || s.pool != "" && s.pool != from.name {
+		inUse := slices.ContainsFunc(p.servicesByAddr[addr], func(o *service) bool { return o.shareKey == s.shareKey })
+		if s.shareKey == "" || !inUse || slices.Contains(p.servicesByAddr[addr], s) || len(s.requestedAddrsInFamily(family)) > 0 || !slices.Contains(s.families, family) ||
+			from == nil || s.requestedPool != "" && s.requestedPool != from.name {
 			continue
 		}
-		if p.conflictingHolder(addr, s, p.users, p.leaving) != "" {
-			a.displaced = append(slices.DeleteFunc(a.displaced, func(d netip.Addr) bool { return d.BitLen() == family }), addr)
+		if p.conflictingHolder(addr, s, p.servicesByAddr, p.releasingServicesByAddr) != "" {
+			a.lostSharedAddrs = append(slices.DeleteFunc(a.lostSharedAddrs, func(d netip.Addr) bool { return d.BitLen() == family }), addr)
 			continue
 		}
 		if i := slices.IndexFunc(a.addresses, func(g pool.Allocation) bool { return g.Addr.BitLen() == family }); i >= 0 {
 			interim := a.addresses[i].Addr
-			p.users[interim] = slices.DeleteFunc(p.users[interim], func(o *service) bool { return o == s })
-			p.leaving[interim] = append(p.leaving[interim], s)
+			p.servicesByAddr[interim] = slices.DeleteFunc(p.servicesByAddr[interim], func(o *service) bool { return o == s })
+			p.releasingServicesByAddr[interim] = append(p.releasingServicesByAddr[interim], s)
 			a.addresses = slices.Delete(a.addresses, i, i+1)
 			isInterim := func(x netip.Addr) bool { return x == interim }
-			a.outside, a.unrouted = slices.DeleteFunc(a.outside, isInterim), slices.DeleteFunc(a.unrouted, isInterim)
+			a.addrsOutsidePools, a.unadvertisedAddrs = slices.DeleteFunc(a.addrsOutsidePools, isInterim), slices.DeleteFunc(a.unadvertisedAddrs, isInterim)
 		}
-		a.displaced = slices.DeleteFunc(a.displaced, func(d netip.Addr) bool { return d.BitLen() == family })
+		a.lostSharedAddrs = slices.DeleteFunc(a.lostSharedAddrs, func(d netip.Addr) bool { return d.BitLen() == family })
 		a.addresses = append(a.addresses, from.assignment(addr))
-		p.users[addr] = append(p.users[addr], s)
+		p.servicesByAddr[addr] = append(p.servicesByAddr[addr], s)
 	}
-	slices.SortFunc(a.displaced, netip.Addr.Compare)
+	slices.SortFunc(a.lostSharedAddrs, netip.Addr.Compare)
 	return a
 }
 
-func grantedTerms(o *corev1.Service) string {
+func recordedSharingDigest(o *corev1.Service) string {
 	if c := meta.FindStatusCondition(o.Status.Conditions, sharingCondition); c != nil {
 		return c.Message
 	}
 	return ""
 }
 
-// withTerms returns a Service's conditions with these terms recorded, or with none if they are empty.
-func withTerms(o *corev1.Service, terms string) []metav1.Condition {
+// conditionsWithSharingDigest returns a Service's conditions with these terms recorded, or with none if they are empty.
+func conditionsWithSharingDigest(o *corev1.Service, terms string) []metav1.Condition {
 	conditions := slices.Clone(o.Status.Conditions)
 	if terms == "" {
 		meta.RemoveStatusCondition(&conditions, sharingCondition)
@@ -95,8 +95,8 @@ func withTerms(o *corev1.Service, terms string) []metav1.Condition {
 	return conditions
 }
 
-func displacedFrom(o *corev1.Service) (out []netip.Addr) {
-	for item := range strings.SplitSeq(o.Annotations[displacedKey], ",") {
+func parseLostSharedAddrs(o *corev1.Service) (out []netip.Addr) {
+	for item := range strings.SplitSeq(o.Annotations[lostSharedAddrsAnnotation], ",") {
 		if a, err := netip.ParseAddr(item); err == nil {
 			out = append(out, a)
 		}

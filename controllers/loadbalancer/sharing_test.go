@@ -14,8 +14,8 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime/runtimetest"
 )
 
-// sharingPair starts the controller with the Services "older" (port 80) and "younger" (port 443) at 192.0.2.100.
-func sharingPair(t *testing.T, pinned string) *runtimetest.Cluster {
+// startWithTwoServicesSharingAddress starts the controller with the Services "older" (port 80) and "younger" (port 443) at 192.0.2.100.
+func startWithTwoServicesSharingAddress(t *testing.T, pinned string) *runtimetest.Cluster {
 	t.Helper()
 	sharing := func(created int64, port int32) func(*corev1.Service) {
 		return func(s *corev1.Service) {
@@ -24,12 +24,12 @@ func sharingPair(t *testing.T, pinned string) *runtimetest.Cluster {
 		}
 	}
 	c := runtimetest.New(t, newLoadBalancer("older", sharing(1, 80)), newLoadBalancer("younger", sharing(2, 443)))
-	run(t, c, fakePoolClient(map[string]string{"office": "192.0.2.100-192.0.2.109"}), Config{})
+	startController(t, c, fakePoolClient(map[string]string{"office": "192.0.2.100-192.0.2.109"}), Config{})
 	waitAddresses(t, c, map[string]string{"older": "192.0.2.100", "younger": "192.0.2.100"})
 	return c
 }
 
-func edit(t *testing.T, c *runtimetest.Cluster, name, patch string) {
+func patchService(t *testing.T, c *runtimetest.Cluster, name, patch string) {
 	t.Helper()
 	if _, err := c.CoreV1().Services("default").Patch(t.Context(), name, types.MergePatchType, []byte(patch), metav1.PatchOptions{}); err != nil {
 		t.Fatal(err)
@@ -46,19 +46,19 @@ func awaitEvent(t *testing.T, c *runtimetest.Cluster, want string) {
 	})
 }
 
-const toLocal = `{"spec":{"externalTrafficPolicy":"Local"}}`
+const localTrafficPolicyPatch = `{"spec":{"externalTrafficPolicy":"Local"}}`
 
-func TestSharedAddress_EditedServiceGivesWay(t *testing.T) {
+func TestSharedAddress_EditedServiceLosesAddress(t *testing.T) {
 	for name, patch := range map[string]string{
 		"same port":           `{"spec":{"ports":[{"protocol":"TCP","port":80},{"protocol":"TCP","port":443}]}}`,
-		"policy Local":        toLocal,
+		"policy Local":        localTrafficPolicyPatch,
 		"share key removed":   `{"metadata":{"annotations":{"` + pool.ShareKey + `":null}}}`,
 		"annotations removed": `{"metadata":{"annotations":null}}`,
 	} {
 		for pinned, want := range map[string]string{"": "192.0.2.101", "192.0.2.100": ""} {
 			t.Run(name+"/pinned="+pinned, func(t *testing.T) {
-				c := sharingPair(t, pinned)
-				edit(t, c, "older", patch)
+				c := startWithTwoServicesSharingAddress(t, pinned)
+				patchService(t, c, "older", patch)
 				waitAddresses(t, c, map[string]string{"older": want, "younger": "192.0.2.100"})
 				awaitEvent(t, c, "AddressLost: the Service gives up 192.0.2.100, which is the address of Service default/younger")
 			})
@@ -67,12 +67,12 @@ func TestSharedAddress_EditedServiceGivesWay(t *testing.T) {
 }
 
 func TestSharedAddress_ReturnsWhenEditsMatchAgain(t *testing.T) {
-	c := sharingPair(t, "")
-	edit(t, c, "older", toLocal)
+	c := startWithTwoServicesSharingAddress(t, "")
+	patchService(t, c, "older", localTrafficPolicyPatch)
 	waitAddresses(t, c, map[string]string{"older": "192.0.2.101", "younger": "192.0.2.100"})
-	edit(t, c, "younger", toLocal)
+	patchService(t, c, "younger", localTrafficPolicyPatch)
 	waitAddresses(t, c, map[string]string{"older": "192.0.2.100", "younger": "192.0.2.100"})
-	edit(t, c, "older", `{"spec":{"type":"ClusterIP"}}`)
+	patchService(t, c, "older", `{"spec":{"type":"ClusterIP"}}`)
 	runtimetest.Eventually(t, func() string {
 		s, err := c.CoreV1().Services("default").Get(t.Context(), "older", metav1.GetOptions{})
 		if err != nil || len(s.Status.Conditions) > 0 || len(s.Annotations) != 1 {

@@ -33,7 +33,7 @@ func isManaged(o *corev1.Service) bool {
 
 // writeState is what the controller knows about a Service beyond the cache.
 type writeState struct {
-	last *corev1.Service // a version that the cache may not have yet
+	latestKnownService *corev1.Service // a version that the cache may not have yet
 	// pendingPatch is a patch whose outcome is unknown. It is conditional on baseVersion, so it can no longer take
 	// effect once the Service has another resource version.
 	pendingPatch []byte
@@ -41,55 +41,55 @@ type writeState struct {
 	addresses    []pool.Allocation
 }
 
-// latest returns the newest known version of a Service. It retries a patch whose outcome is unknown. If the outcome is
+// latestService returns the newest known version of a Service. It retries a patch whose outcome is unknown. If the outcome is
 // still unknown, unconfirmed lists the addresses in that patch.
-func (c *controller) latest(ctx context.Context, s *corev1.Service) (_ *corev1.Service, unconfirmed []pool.Allocation, err error) {
-	w, ok := c.written[s.UID]
+func (c *controller) latestService(ctx context.Context, s *corev1.Service) (_ *corev1.Service, unconfirmed []pool.Allocation, err error) {
+	w, ok := c.uncachedWrites[s.UID]
 	if !ok {
 		return s, nil, nil
 	}
-	if w.last != nil && older(s, w.last) {
-		s = w.last
+	if w.latestKnownService != nil && isOlderVersion(s, w.latestKnownService) {
+		s = w.latestKnownService
 	}
 	if w.pendingPatch != nil && s.ResourceVersion == w.baseVersion {
-		if s, err = c.patchStatus(ctx, s, w.pendingPatch, w.addresses); err != nil && c.written[s.UID].pendingPatch != nil {
+		if s, err = c.patchStatus(ctx, s, w.pendingPatch, w.addresses); err != nil && c.uncachedWrites[s.UID].pendingPatch != nil {
 			return s, w.addresses, err
 		}
 		return s, nil, err
 	}
-	if s != w.last {
-		delete(c.written, s.UID)
+	if s != w.latestKnownService {
+		delete(c.uncachedWrites, s.UID)
 	}
 	return s, nil, nil
 }
 
-// older reports whether a is an earlier version of b.
-func older(a, b *corev1.Service) bool {
+// isOlderVersion reports whether a is an earlier version of b.
+func isOlderVersion(a, b *corev1.Service) bool {
 	order, err := resourceversion.CompareResourceVersion(a.ResourceVersion, b.ResourceVersion)
 	return err == nil && order < 0
 }
 
 // patchStatus patches a Service's status and returns the newest known version of the Service.
 func (c *controller) patchStatus(ctx context.Context, o *corev1.Service, patch []byte, addresses []pool.Allocation) (*corev1.Service, error) {
-	w := c.written[o.UID]
+	w := c.uncachedWrites[o.UID]
 	next, err := c.client.CoreV1().Services(o.Namespace).Patch(ctx, o.Name, types.MergePatchType, patch, metav1.PatchOptions{}, "status")
 	switch {
 	case err == nil:
-		c.written[o.UID] = writeState{last: next}
+		c.uncachedWrites[o.UID] = writeState{latestKnownService: next}
 		return next, nil
 	case apierrors.IsNotFound(err):
-		delete(c.written, o.UID)
+		delete(c.uncachedWrites, o.UID)
 		return o, nil
 	case apierrors.IsInvalid(err) || apierrors.IsForbidden(err) || apierrors.IsBadRequest(err):
-		c.written[o.UID] = writeState{last: w.last}
+		c.uncachedWrites[o.UID] = writeState{latestKnownService: w.latestKnownService}
 	case apierrors.IsConflict(err): // another client's change, or an earlier attempt of this patch
 		if now, gerr := c.client.CoreV1().Services(o.Namespace).Get(ctx, o.Name, metav1.GetOptions{}); gerr == nil && now.UID == o.UID {
-			c.written[o.UID] = writeState{last: now}
+			c.uncachedWrites[o.UID] = writeState{latestKnownService: now}
 			return now, runtime.Silent(err)
 		}
-		c.written[o.UID] = writeState{last: w.last, pendingPatch: patch, baseVersion: o.ResourceVersion, addresses: addresses}
+		c.uncachedWrites[o.UID] = writeState{latestKnownService: w.latestKnownService, pendingPatch: patch, baseVersion: o.ResourceVersion, addresses: addresses}
 	default:
-		c.written[o.UID] = writeState{last: w.last, pendingPatch: patch, baseVersion: o.ResourceVersion, addresses: addresses}
+		c.uncachedWrites[o.UID] = writeState{latestKnownService: w.latestKnownService, pendingPatch: patch, baseVersion: o.ResourceVersion, addresses: addresses}
 	}
 	return o, fmt.Errorf("assign an address to Service %s/%s: %w", o.Namespace, o.Name, err)
 }
@@ -99,9 +99,9 @@ func (c *controller) forgetDeleted(list []*corev1.Service) {
 	for _, s := range list {
 		exists[s.UID] = true
 	}
-	for uid := range c.written {
+	for uid := range c.uncachedWrites {
 		if !exists[uid] {
-			delete(c.written, uid)
+			delete(c.uncachedWrites, uid)
 		}
 	}
 }
@@ -120,22 +120,22 @@ func (c *controller) applyAllocation(ctx context.Context, o *corev1.Service, s *
 	upToDate := needsFinalizers == slices.Contains(o.Finalizers, ownFinalizer) && (annotation == "" || needsFinalizers == slices.Contains(o.Finalizers, finalizer))
 	terms := ""
 	if annotation != "" && s.shareKey != "" {
-		terms = s.terms()
+		terms = s.sharingDigest()
 	}
-	upToDate = upToDate && terms == s.granted && slices.Equal(a.displaced, s.displaced)
+	upToDate = upToDate && terms == s.grantedSharingDigest && slices.Equal(a.lostSharedAddrs, s.lostSharedAddrs)
 	if o.Annotations[pool.GivenKey] == annotation && reflect.DeepEqual(o.Status.LoadBalancer.Ingress, ingress) && upToDate {
 		return nil
 	}
 	// Write the annotation and the status in one request, because nodes only announce addresses that are in both.
-	status := map[string]any{"loadBalancer": map[string]any{"ingress": ingress}, "conditions": withTerms(o, terms)}
-	patch, err := json.Marshal(map[string]any{"metadata": metadataPatch(o, annotation, a.displaced, needsFinalizers), "status": status})
+	status := map[string]any{"loadBalancer": map[string]any{"ingress": ingress}, "conditions": conditionsWithSharingDigest(o, terms)}
+	patch, err := json.Marshal(map[string]any{"metadata": metadataPatch(o, annotation, a.lostSharedAddrs, needsFinalizers), "status": status})
 	if err != nil {
 		return err
 	}
 	if _, err := c.patchStatus(ctx, o, patch, a.addresses); err != nil {
 		return err
 	}
-	for _, why := range a.lost {
+	for _, why := range a.lostAddrMessages {
 		c.events.Event(o, corev1.EventTypeWarning, "AddressLost", why)
 	}
 	for _, g := range a.addresses {
@@ -146,14 +146,14 @@ func (c *controller) applyAllocation(ctx context.Context, o *corev1.Service, s *
 	return nil
 }
 
-// release removes the annotation and finalizers from a Service that changed its type or now belongs to another load
+// stopManagingService removes the annotation and finalizers from a Service that changed its type or now belongs to another load
 // balancer.
-func (c *controller) release(ctx context.Context, o *corev1.Service) error {
+func (c *controller) stopManagingService(ctx context.Context, o *corev1.Service) error {
 	c.reportProblems(o, allocation{})
 	if !isManaged(o) {
 		return nil
 	}
-	patch, err := json.Marshal(map[string]any{"metadata": metadataPatch(o, "", nil, false), "status": map[string]any{"conditions": withTerms(o, "")}})
+	patch, err := json.Marshal(map[string]any{"metadata": metadataPatch(o, "", nil, false), "status": map[string]any{"conditions": conditionsWithSharingDigest(o, "")}})
 	if err == nil {
 		_, err = c.patchStatus(ctx, o, patch, nil)
 	}
@@ -162,9 +162,9 @@ func (c *controller) release(ctx context.Context, o *corev1.Service) error {
 
 // metadataPatch builds the metadata of a patch that is conditional on this version of the Service.
 func metadataPatch(o *corev1.Service, annotation string, displaced []netip.Addr, needsFinalizers bool) map[string]any {
-	annotations := map[string]any{pool.GivenKey: nil, displacedKey: nil}
+	annotations := map[string]any{pool.GivenKey: nil, lostSharedAddrsAnnotation: nil}
 	if len(displaced) > 0 {
-		annotations[displacedKey] = joinAddrs(displaced)
+		annotations[lostSharedAddrsAnnotation] = joinAddrs(displaced)
 	}
 	if annotation != "" {
 		annotations[pool.GivenKey] = annotation

@@ -15,7 +15,7 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime/runtimetest"
 )
 
-func terminating(name string) *corev1.Namespace {
+func terminatingNamespace(name string) *corev1.Namespace {
 	return &corev1.Namespace{
 		ObjectMeta: metav1.ObjectMeta{Name: name, UID: "first", DeletionTimestamp: new(metav1.Now())},
 		Spec:       corev1.NamespaceSpec{Finalizers: []corev1.FinalizerName{corev1.FinalizerKubernetes}},
@@ -23,34 +23,34 @@ func terminating(name string) *corev1.Namespace {
 	}
 }
 
-// delayQueue records the delay of the latest key, and -1 for a key without one.
-type delayQueue struct{ delay atomic.Int64 }
+// delayRecordingQueue records the delay of the latest key, and -1 for a key without one.
+type delayRecordingQueue struct{ delay atomic.Int64 }
 
-func (q *delayQueue) Add(string)                         { q.delay.Store(-1) }
-func (q *delayQueue) AddAfter(_ string, d time.Duration) { q.delay.Store(int64(d)) }
+func (q *delayRecordingQueue) Add(string)                         { q.delay.Store(-1) }
+func (q *delayRecordingQueue) AddAfter(_ string, d time.Duration) { q.delay.Store(int64(d)) }
 
 func TestDeletion_StartsAfterFiveSeconds(t *testing.T) {
-	c, q := runtimetest.New(t, terminating("shop")), &delayQueue{}
+	c, q := runtimetest.New(t, terminatingNamespace("shop")), &delayRecordingQueue{}
 	c.Run(t, map[string]runtime.Builder{"namespace": func(runtime.Queue) (runtime.Controller, error) { return New(c.Deps(), q, nil, nil) }})
 	if got := time.Duration(q.delay.Load()); got != 5*time.Second {
 		t.Errorf("got a delay of %v, want 5s", got)
 	}
 }
 
-func TestDeletion_SparesANewNamespaceOfTheSameName(t *testing.T) {
+func TestDeletion_KeepsRecreatedNamespaceWithSameName(t *testing.T) {
 	c := runtimetest.New(t, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop", UID: "second"}})
 	scheme := metadatafake.NewTestScheme()
 	if err := metav1.AddMetaToScheme(scheme); err != nil {
 		t.Fatal(err)
 	}
 	content := metadatafake.NewSimpleMetadataClient(scheme, object("Secret", "shop", "keys"))
-	ctl, err := New(c.Deps(), &delayQueue{}, content, &discoveryfake.FakeDiscovery{Fake: &clienttesting.Fake{Resources: []*metav1.APIResourceList{
+	ctl, err := New(c.Deps(), &delayRecordingQueue{}, content, &discoveryfake.FakeDiscovery{Fake: &clienttesting.Fake{Resources: []*metav1.APIResourceList{
 		{GroupVersion: "v1", APIResources: []metav1.APIResource{{Name: "secrets", Kind: "Secret", Namespaced: true, Verbs: metav1.Verbs{"delete", "list"}}}},
 	}}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := c.Informers.Core().V1().Namespaces().Informer().GetStore().Add(terminating("shop")); err != nil { // a cache that lags
+	if err := c.Informers.Core().V1().Namespaces().Informer().GetStore().Add(terminatingNamespace("shop")); err != nil { // a cache that lags
 		t.Fatal(err)
 	}
 	if _, err := ctl.Reconcile(t.Context(), "shop"); err != nil {

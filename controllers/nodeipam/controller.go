@@ -71,7 +71,7 @@ func New(d runtime.Deps, q runtime.Queue, pods networks.Ranges, add AddBlock) (r
 			Delete: func(n *corev1.Node) { q.Add(n.Name) },
 		})},
 		Reconcile:  c.reconcile,
-		Background: []func(context.Context) error{func(ctx context.Context) error { return c.keepPublished(ctx, pods) }},
+		Background: []func(context.Context) error{func(ctx context.Context) error { return c.syncKubeadmConfigMapLoop(ctx, pods) }},
 	}, nil
 }
 

@@ -15,23 +15,23 @@ import (
 )
 
 const (
-	// kubeadmConfig is the ConfigMap from which CNI add-ons read the pod network. Kubernetes has no API for it, and
+	// kubeadmConfigMapName is the ConfigMap from which CNI add-ons read the pod network. Kubernetes has no API for it, and
 	// Calico falls back to 192.168.0.0/16.
-	kubeadmConfig = "kubeadm-config"
+	kubeadmConfigMapName = "kubeadm-config"
 
 	managedByLabel, managedBy = "app.kubernetes.io/managed-by", "controld"
 
-	republishEvery, retryPublish = 5 * time.Minute, 2 * time.Second
+	configMapSyncInterval, configMapRetryDelay = 5 * time.Minute, 2 * time.Second
 )
 
-// keepPublished keeps the pod networks in the ConfigMap until ctx ends.
-func (c *controller) keepPublished(ctx context.Context, pods networks.Ranges) error {
-	retry := retryPublish
+// syncKubeadmConfigMapLoop keeps the pod networks in the ConfigMap until ctx ends.
+func (c *controller) syncKubeadmConfigMapLoop(ctx context.Context, pods networks.Ranges) error {
+	retry := configMapRetryDelay
 	for {
-		wait := republishEvery
-		if err := c.publish(ctx, pods); err != nil && ctx.Err() == nil {
-			c.log.Warn("cannot publish the pod network for CNI add-ons; retrying", "configmap", kubeadmConfig, "err", err)
-			wait, retry = retry, min(2*retry, republishEvery)
+		wait := configMapSyncInterval
+		if err := c.syncKubeadmConfigMap(ctx, pods); err != nil && ctx.Err() == nil {
+			c.log.Warn("cannot publish the pod network for CNI add-ons; retrying", "configmap", kubeadmConfigMapName, "err", err)
+			wait, retry = retry, min(2*retry, configMapSyncInterval)
 		}
 		select {
 		case <-ctx.Done():
@@ -41,8 +41,8 @@ func (c *controller) keepPublished(ctx context.Context, pods networks.Ranges) er
 	}
 }
 
-// publish creates or updates the ConfigMap. One without our label is the operator's, and is left alone.
-func (c *controller) publish(ctx context.Context, pods networks.Ranges) error {
+// syncKubeadmConfigMap creates or updates the ConfigMap. One without our label is the operator's, and is left alone.
+func (c *controller) syncKubeadmConfigMap(ctx context.Context, pods networks.Ranges) error {
 	var cidrs []string
 	for _, p := range pods {
 		cidrs = append(cidrs, p.String())
@@ -51,11 +51,11 @@ func (c *controller) publish(ctx context.Context, pods networks.Ranges) error {
 	data := map[string]string{"ClusterConfiguration": fmt.Sprintf(
 		"apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\nnetworking:\n  podSubnet: %s\n", strings.Join(cidrs, ","))}
 	client := c.client.CoreV1().ConfigMaps(metav1.NamespaceSystem)
-	have, err := client.Get(ctx, kubeadmConfig, metav1.GetOptions{})
+	have, err := client.Get(ctx, kubeadmConfigMapName, metav1.GetOptions{})
 	switch {
 	case apierrors.IsNotFound(err):
 		_, err = client.Create(ctx, &corev1.ConfigMap{Data: data, ObjectMeta: metav1.ObjectMeta{
-			Name: kubeadmConfig, Labels: map[string]string{managedByLabel: managedBy},
+			Name: kubeadmConfigMapName, Labels: map[string]string{managedByLabel: managedBy},
 			Annotations: map[string]string{"kubernetes.io/description": "The pod network, where CNI add-ons look for it. This cluster is not managed by kubeadm."},
 		}}, metav1.CreateOptions{})
 	case err == nil && have.Labels[managedByLabel] == managedBy && !maps.Equal(have.Data, data):

@@ -39,7 +39,7 @@ func TestPodNetwork_IsPublishedWhereCalicoReadsIt(t *testing.T) {
 		})
 	}
 	c := runtimetest.New(t, existing(nil)...)
-	if err := (&controller{client: c.Deps().Client}).publish(t.Context(), pods); err != nil || c.Writes() != 0 {
+	if err := (&controller{client: c.Deps().Client}).syncKubeadmConfigMap(t.Context(), pods); err != nil || c.Writes() != 0 {
 		t.Errorf("the operator's ConfigMap: got %v and %d writes, want it left alone", err, c.Writes())
 	}
 }

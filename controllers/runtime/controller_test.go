@@ -30,7 +30,7 @@ func TestOn_ReplacedObjectIsDeletedAndAdded(t *testing.T) {
 	}
 }
 
-func TestExplain_NamesAFailingReconcile(t *testing.T) {
+func TestExplain_ReportsFailingReconcile(t *testing.T) {
 	var fixed atomic.Bool
 	g := run(t, Options{}, map[string]Builder{"a": func(q Queue) (Controller, error) {
 		q.Add("shop/db")

@@ -15,15 +15,15 @@ import (
 type DedupRecorder struct {
 	events record.EventRecorder
 
-	mu   sync.Mutex
-	last map[types.UID]map[string]recordedEvent // by object, then by topic
+	mu                 sync.Mutex
+	lastEventsByObject map[types.UID]map[string]recordedEvent // by object, then by topic
 }
 
 type recordedEvent struct{ kind, reason, message string }
 
 // NewDedupRecorder returns a DedupRecorder that writes to events.
 func NewDedupRecorder(events record.EventRecorder) *DedupRecorder {
-	return &DedupRecorder{events: events, last: map[types.UID]map[string]recordedEvent{}}
+	return &DedupRecorder{events: events, lastEventsByObject: map[types.UID]map[string]recordedEvent{}}
 }
 
 // Object is an API object on which events can be recorded.
@@ -41,11 +41,11 @@ func (n *DedupRecorder) Record(object Object, kind, reason, message string) bool
 func (n *DedupRecorder) RecordTopic(object Object, topic, kind, reason, message string) bool {
 	n.mu.Lock()
 	event := recordedEvent{kind, reason, message}
-	if n.last[object.GetUID()] == nil {
-		n.last[object.GetUID()] = map[string]recordedEvent{}
+	if n.lastEventsByObject[object.GetUID()] == nil {
+		n.lastEventsByObject[object.GetUID()] = map[string]recordedEvent{}
 	}
-	duplicate := n.last[object.GetUID()][topic] == event
-	n.last[object.GetUID()][topic] = event
+	duplicate := n.lastEventsByObject[object.GetUID()][topic] == event
+	n.lastEventsByObject[object.GetUID()][topic] = event
 	n.mu.Unlock()
 	if !duplicate {
 		n.events.Event(object, kind, reason, message)
@@ -57,7 +57,7 @@ func (n *DedupRecorder) RecordTopic(object Object, topic, kind, reason, message 
 func (n *DedupRecorder) Warning(uid types.UID) string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if last := n.last[uid][""]; last.kind == corev1.EventTypeWarning {
+	if last := n.lastEventsByObject[uid][""]; last.kind == corev1.EventTypeWarning {
 		return last.message
 	}
 	return ""
@@ -67,5 +67,5 @@ func (n *DedupRecorder) Warning(uid types.UID) string {
 func (n *DedupRecorder) Forget(uid types.UID) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	delete(n.last, uid)
+	delete(n.lastEventsByObject, uid)
 }

@@ -5,20 +5,20 @@ import (
 	"sync"
 )
 
-// silentRetries is how many consecutive Silent errors are treated as a transient race.
-const silentRetries = 5
+// maxSilentRetries is how many consecutive Silent errors are treated as a transient race.
+const maxSilentRetries = 5
 
-// keyFailures remembers the error of each key whose latest reconcile failed. The zero value is ready for use.
-type keyFailures struct {
+// reconcileFailures remembers the error of each key whose latest reconcile failed. The zero value is ready for use.
+type reconcileFailures struct {
 	mu     sync.Mutex
 	errors map[string]error
 }
 
 // record notes the result of a reconcile that had failed retries times before.
-func (f *keyFailures) record(key string, err error, retries int) {
+func (f *reconcileFailures) record(key string, err error, retries int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err == nil || isSilent(err) && retries < silentRetries {
+	if err == nil || isSilent(err) && retries < maxSilentRetries {
 		delete(f.errors, key)
 		return
 	}
@@ -28,8 +28,8 @@ func (f *keyFailures) record(key string, err error, retries int) {
 	f.errors[key] = err
 }
 
-// waits reports the object's failing reconcile, if there is one.
-func (f *keyFailures) waits(controller, namespace, name string) []Wait {
+// explainFailure reports the object's failing reconcile, if there is one.
+func (f *reconcileFailures) explainFailure(controller, namespace, name string) []Wait {
 	key := name
 	if namespace != "" {
 		key = namespace + "/" + name

@@ -311,7 +311,7 @@ func (g *Group) Explain(controller, namespace, name string) (waits []Wait, err e
 			waits = append(waits, Wait{For: (&HangError{Key: wait.key, For: time.Since(wait.since)}).Error(), By: "controller " + controller})
 		}
 		more, err := in.ctl.Explain(namespace, name)
-		return slices.Concat(waits, more, in.failing.waits(controller, namespace, name)), err
+		return slices.Concat(waits, more, in.failing.explainFailure(controller, namespace, name)), err
 	}
 	return nil, fmt.Errorf("controller %s is not running on this peer", controller)
 }

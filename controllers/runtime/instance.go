@@ -44,7 +44,7 @@ type instance struct {
 
 	failed  chan error // the first failure
 	workers sync.WaitGroup
-	failing keyFailures
+	failing reconcileFailures
 
 	mu   sync.Mutex
 	busy map[int]work

@@ -8,7 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 )
 
-func TestPodEvents_PodReleasedByAnotherKindIsOffered(t *testing.T) {
+func TestPodEvents_PodOrphanedByAnotherKindCanBeAdopted(t *testing.T) {
 	offered := false
 	e := PodEvents{
 		Kind: schema.GroupKind{Group: "apps", Kind: "ReplicaSet"},

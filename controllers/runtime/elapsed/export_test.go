@@ -12,11 +12,11 @@ import (
 func Save(r *Record, ctx context.Context, client kubernetes.Interface) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.advance()
+	r.advanceToNow()
 	return save(ctx, client, r.spans)
 }
 
 // Stored is the ConfigMap with the given text.
 func Stored(text string) *corev1.ConfigMap {
-	return &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: Name, Namespace: metav1.NamespaceSystem}, Data: map[string]string{spansKey: text}}
+	return &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: Name, Namespace: metav1.NamespaceSystem}, Data: map[string]string{clockSpansConfigMapKey: text}}
 }

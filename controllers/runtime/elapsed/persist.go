@@ -16,12 +16,12 @@ import (
 
 const (
 	// Name is the name of the ConfigMap in kube-system that stores the record.
-	Name     = "controld-clock"
-	spansKey = "spans"
+	Name                   = "controld-clock"
+	clockSpansConfigMapKey = "spans"
 	// saveInterval is how often the record is written.
 	saveInterval = time.Minute
-	// maxLeaderGap is the longest time without a leader that still counts as elapsed.
-	maxLeaderGap = 3 * saveInterval
+	// maxCountedLeaderlessTime is the longest time without a leader that still counts as elapsed.
+	maxCountedLeaderlessTime = 3 * saveInterval
 )
 
 // Resume continues the record that a previous leader stored, if there is one. It retries until the read succeeds or ctx
@@ -51,15 +51,15 @@ func (r *Record) load(ctx context.Context, client kubernetes.Interface) error {
 	if err != nil {
 		return fmt.Errorf("read the clock history (config map %s/%s): %w", metav1.NamespaceSystem, Name, err)
 	}
-	var spans []span
-	if err := json.Unmarshal([]byte(m.Data[spansKey]), &spans); err != nil || len(spans) == 0 {
+	var spans []steadyClockSpan
+	if err := json.Unmarshal([]byte(m.Data[clockSpansConfigMapKey]), &spans); err != nil || len(spans) == 0 {
 		return nil //nolint:nilerr // the record is corrupt; starting a new one makes nothing look older
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.advance()
+	r.advanceToNow()
 	own, last := r.spans[0], &spans[len(spans)-1]
-	if gap := own.From.Sub(last.To); gap >= -jumpThreshold && gap <= maxLeaderGap {
+	if gap := own.From.Sub(last.To); gap >= -clockJumpThreshold && gap <= maxCountedLeaderlessTime {
 		last.To = own.To
 		r.spans = spans
 		return nil
@@ -77,7 +77,7 @@ func (r *Record) Keep(ctx context.Context, client kubernetes.Interface, log *slo
 	known := 0
 	for {
 		r.mu.Lock()
-		r.advance()
+		r.advanceToNow()
 		spans := slices.Clone(r.spans)
 		r.mu.Unlock()
 		if last := spans[len(spans)-1]; known != 0 && len(spans) != known {
@@ -95,12 +95,12 @@ func (r *Record) Keep(ctx context.Context, client kubernetes.Interface, log *slo
 	}
 }
 
-func save(ctx context.Context, client kubernetes.Interface, spans []span) error {
+func save(ctx context.Context, client kubernetes.Interface, spans []steadyClockSpan) error {
 	b, err := json.Marshal(spans)
 	if err != nil {
 		return err
 	}
-	m := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: Name, Namespace: metav1.NamespaceSystem}, Data: map[string]string{spansKey: string(b)}}
+	m := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: Name, Namespace: metav1.NamespaceSystem}, Data: map[string]string{clockSpansConfigMapKey: string(b)}}
 	api := client.CoreV1().ConfigMaps(m.Namespace)
 	if _, err = api.Update(ctx, m, metav1.UpdateOptions{}); apierrors.IsNotFound(err) {
 		_, err = api.Create(ctx, m, metav1.CreateOptions{})

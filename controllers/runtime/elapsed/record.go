@@ -9,45 +9,45 @@ import (
 )
 
 const (
-	// jumpThreshold is how far the wall clock may drift from the monotonic clock between two readings before it counts
+	// clockJumpThreshold is how far the wall clock may drift from the monotonic clock between two readings before it counts
 	// as a jump.
-	jumpThreshold = 10 * time.Second
+	clockJumpThreshold = 10 * time.Second
 	// maxSkew is how much the clocks of healthy hosts may differ.
 	maxSkew = time.Minute
-	// trustAfter is how long the clock must run without a jump before a deadline that it jumped over counts as passed.
-	trustAfter = time.Hour
-	// maxSpans limits the size of the record. Older timestamps count from the start of the first span.
-	maxSpans = 64
+	// trustClockAfterStableFor is how long the clock must run without a jump before a deadline that it jumped over counts as passed.
+	trustClockAfterStableFor = time.Hour
+	// maxClockSpans limits the size of the record. Older timestamps count from the start of the first span.
+	maxClockSpans = 64
 	// maxFutureDates limits how many future timestamps are remembered.
 	maxFutureDates = 10000
 )
 
 // Record is the history of the wall clock. It is safe for concurrent use.
 type Record struct {
-	clock clock.PassiveClock
-	begin time.Time // includes a monotonic reading
+	clock     clock.PassiveClock
+	startedAt time.Time // includes a monotonic reading
 
-	mu        sync.Mutex
-	monotonic time.Duration // monotonic time from begin to the last advance
-	spans     []span        // never empty; the last span is the current one
-	// futureDates holds the cluster uptime at which each future timestamp was first queried. Its age counts from then.
-	futureDates map[int64]time.Duration
+	mu                     sync.Mutex
+	monotonicAtLastAdvance time.Duration     // monotonic time from begin to the last advance
+	spans                  []steadyClockSpan // never empty; the last span is the current one
+	// futureDateFirstSeen holds the cluster uptime at which each future timestamp was first queried. Its age counts from then.
+	futureDateFirstSeen map[int64]time.Duration
 }
 
-// span is a period in which the wall clock ran without a jump.
-type span struct {
+// steadyClockSpan is a period in which the wall clock ran without a jump.
+type steadyClockSpan struct {
 	From time.Time `json:"from"`
 	To   time.Time `json:"to"`
 	// At is the cluster's total uptime at From.
 	At time.Duration `json:"at"`
 }
 
-func (s span) end() time.Duration { return s.At + max(0, s.To.Sub(s.From)) }
+func (s steadyClockSpan) end() time.Duration { return s.At + max(0, s.To.Sub(s.From)) }
 
 // New starts a record. c.Since must be monotonic for times that c.Now returned, as it is for clock.RealClock.
 func New(c clock.PassiveClock) *Record {
 	now := c.Now()
-	return &Record{clock: c, begin: now, spans: []span{{From: now.Round(0), To: now.Round(0)}}, futureDates: map[int64]time.Duration{}}
+	return &Record{clock: c, startedAt: now, spans: []steadyClockSpan{{From: now.Round(0), To: now.Round(0)}}, futureDateFirstSeen: map[int64]time.Duration{}}
 }
 
 // Even starts a record in which the clock has never jumped. It is for tests that do not involve clock jumps.
@@ -57,24 +57,24 @@ func Even(c clock.PassiveClock) *Record {
 	return r
 }
 
-// advance extends the record to the current time and returns the cluster's total uptime. The caller holds mu.
-func (r *Record) advance() time.Duration {
-	wall, monotonic := r.clock.Now().Round(0), r.clock.Since(r.begin)
-	passed := monotonic - r.monotonic
-	r.monotonic = monotonic
+// advanceToNow extends the record to the current time and returns the cluster's total uptime. The caller holds mu.
+func (r *Record) advanceToNow() time.Duration {
+	wall, monotonic := r.clock.Now().Round(0), r.clock.Since(r.startedAt)
+	passed := monotonic - r.monotonicAtLastAdvance
+	r.monotonicAtLastAdvance = monotonic
 	last := &r.spans[len(r.spans)-1]
-	if off := wall.Sub(last.To) - passed; off.Abs() <= jumpThreshold {
+	if off := wall.Sub(last.To) - passed; off.Abs() <= clockJumpThreshold {
 		last.To = wall
 		return last.end()
 	}
 	last.To = last.To.Add(passed)
-	r.add(span{From: wall, To: wall, At: last.end()})
+	r.add(steadyClockSpan{From: wall, To: wall, At: last.end()})
 	return r.spans[len(r.spans)-1].At
 }
 
-func (r *Record) add(s span) {
+func (r *Record) add(s steadyClockSpan) {
 	r.spans = append(r.spans, s)
-	if n := len(r.spans) - maxSpans; n > 0 {
+	if n := len(r.spans) - maxClockSpans; n > 0 {
 		r.spans = slices.Delete(r.spans, 0, n)
 	}
 }
@@ -84,7 +84,7 @@ func (r *Record) add(s span) {
 func (r *Record) Since(date time.Time) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	now := r.advance()
+	now := r.advanceToNow()
 	return max(0, now-r.uptimeAt(date, now))
 }
 
@@ -94,7 +94,7 @@ func (r *Record) Since(date time.Time) time.Duration {
 func (r *Record) Lasted(date time.Time) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	now := r.advance()
+	now := r.advanceToNow()
 	if first := r.spans[0]; date.Before(first.From) && r.spanAt(date) == nil {
 		return now - first.At + first.From.Sub(date)
 	}
@@ -103,17 +103,17 @@ func (r *Record) Lasted(date time.Time) time.Duration {
 
 // uptimeAt returns the cluster's total uptime at date.
 func (r *Record) uptimeAt(date time.Time, now time.Duration) time.Duration {
-	if at, ok := r.futureDates[date.Unix()]; ok {
+	if at, ok := r.futureDateFirstSeen[date.Unix()]; ok {
 		return at
 	}
 	if s := r.spanAt(date); s != nil {
 		return min(max(s.At, s.At+date.Sub(s.From)), s.end())
 	}
 	if date.After(r.spans[len(r.spans)-1].To) {
-		if len(r.futureDates) >= maxFutureDates {
-			clear(r.futureDates)
+		if len(r.futureDateFirstSeen) >= maxFutureDates {
+			clear(r.futureDateFirstSeen)
 		}
-		r.futureDates[date.Unix()] = now
+		r.futureDateFirstSeen[date.Unix()] = now
 		return now
 	}
 	// No controller was running at that time, so the age counts from the next span.
@@ -127,7 +127,7 @@ func (r *Record) uptimeAt(date time.Time, now time.Duration) time.Duration {
 }
 
 // spanAt returns the latest span that contains date, or nil.
-func (r *Record) spanAt(date time.Time) *span {
+func (r *Record) spanAt(date time.Time) *steadyClockSpan {
 	for i := len(r.spans) - 1; i >= 0; i-- {
 		if s := &r.spans[i]; !date.Before(s.From.Add(-maxSkew)) && !date.After(s.To.Add(maxSkew)) {
 			return s
@@ -141,7 +141,7 @@ func (r *Record) spanAt(date time.Time) *span {
 func (r *Record) Passed(end time.Time) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.advance()
+	r.advanceToNow()
 	last := r.spans[len(r.spans)-1]
 	if left := end.Sub(last.To); left > 0 {
 		return left
@@ -149,5 +149,5 @@ func (r *Record) Passed(end time.Time) time.Duration {
 	if r.spanAt(end) != nil {
 		return 0
 	}
-	return max(0, trustAfter-last.To.Sub(last.From))
+	return max(0, trustClockAfterStableFor-last.To.Sub(last.From))
 }
