@@ -46,7 +46,7 @@ type fakeNodes struct {
 	// poolDown nodes refuse to create or delete volumes, as if the pool's disk were missing.
 	poolDown     map[string]bool
 	createdCount int
-	// owners holds the owner of each created volume, used marks volumes that were written to, and listCalls counts the
+	// owners holds the owner of each created volume, writtenVolumes marks those written to, and listCalls counts the
 	// calls of Volumes for each node.
 	owners         map[string]disks.Owner
 	writtenVolumes map[string]bool

@@ -81,7 +81,7 @@ type allocation struct {
 	missingAddrReason string // why an address is missing
 	// addrsOutsidePools lists addresses that the Service keeps although no pool would assign them now.
 	addrsOutsidePools []netip.Addr
-	// unadvertisedAddrs lists the outside addresses that are no longer advertised, because their pool is gone or does not use
+	// unadvertisedAddrs lists the addrsOutsidePools that are no longer advertised, because their pool is gone or does not use
 	// BGP.
 	unadvertisedAddrs []netip.Addr
 	// bgpProblems describes the BGPPeers that are missing for the pools of the Service's addresses.

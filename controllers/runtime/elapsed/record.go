@@ -28,7 +28,7 @@ type Record struct {
 	startedAt time.Time // includes a monotonic reading
 
 	mu                     sync.Mutex
-	monotonicAtLastAdvance time.Duration     // monotonic time from begin to the last advance
+	monotonicAtLastAdvance time.Duration     // monotonic time from startedAt to the last advance
 	spans                  []steadyClockSpan // never empty; the last span is the current one
 	// futureDateFirstSeen holds the cluster uptime at which each future timestamp was first queried. Its age counts from then.
 	futureDateFirstSeen map[int64]time.Duration
