@@ -7,13 +7,13 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
-// drillConfig returns the configuration for a restore drill, without the settings that act on other machines.
+// restoreDrillConfig returns the configuration for a restore drill, without the settings that act on other machines.
 //
 // A drill restores a snapshot on a spare host to test the backup. The host holds production's objects and certificates,
 // so it must not act on anything that they refer to. For the same reason its leader runs neither the scheduler nor the
 // controllers. Only API users can still cause outgoing requests: pod logs and exec go to the nodes, and aggregated APIs
 // to their Services.
-func drillConfig(c peer.Config) peer.Config {
+func restoreDrillConfig(c peer.Config) peer.Config {
 	c.SnapshotS3, c.SnapshotSSH = backup.S3Config{}, backup.SSHConfig{}
 	c.AuditWebhook = ""
 	for _, name := range []string{"MutatingAdmissionWebhook", "ValidatingAdmissionWebhook"} {

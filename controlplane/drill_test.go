@@ -15,7 +15,7 @@ func TestDrill_ContactsNoOtherHost(t *testing.T) {
 	c.SnapshotSSH = backup.SSHConfig{Address: "backup.example.com:22"}
 	c.AuditWebhook = "/etc/controld/audit.kubeconfig"
 	c.EnableAdmissionPlugins = []string{"AlwaysPullImages", "ValidatingAdmissionWebhook"}
-	d := drillConfig(c)
+	d := restoreDrillConfig(c)
 	if len(d.SnapshotDestinations()) != 0 || d.AuditWebhook != "" {
 		t.Errorf("got %+v, want no snapshot destinations and no audit webhook", d)
 	}

@@ -20,13 +20,13 @@ import (
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
-// errJoin rejects MemberAdd requests of the etcd API, because a new peer needs certificates first.
-var errJoin = status.Error(codes.Unimplemented, "etcdserver: peers are added by controld: run 'controld token' on a peer and 'controld join' on the new one")
+// errMemberAddUnsupported rejects MemberAdd requests of the etcd API, because a new peer needs certificates first.
+var errMemberAddUnsupported = status.Error(codes.Unimplemented, "etcdserver: peers are added by controld: run 'controld token' on a peer and 'controld join' on the new one")
 
 // serveEtcd serves the etcd API over gRPC and HTTP. The TCP port requires client certificates. The Unix socket, which
 // is for this process, does not.
 func (p *Peer) serveEtcd(socket string, metrics prometheus.Gatherer, startComponent func(string, func(context.Context) error)) (stop func(), err error) {
-	cluster := members.New(p.node, p.store, members.Options{Rules: raftfsm.Rules{Strict: true}, AddRefused: errJoin})
+	cluster := members.New(p.node, p.store, members.Options{Rules: raftfsm.Rules{Strict: true}, AddRefused: errMemberAddUnsupported})
 	srv := etcdapi.New(etcdapi.Config{
 		SnapshotOrigin: p.snapshots.Origin,
 		Store:          p.store, Proposer: p.writes, Leaser: p.node, Cluster: cluster, Members: cluster, Logger: p.log, QuotaBytes: storeQuota, Metrics: metrics,

@@ -105,7 +105,7 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 		return err
 	}
 	if id.Alone {
-		cfg = drillConfig(cfg)
+		cfg = restoreDrillConfig(cfg)
 	}
 	// A mistake is told before this peer takes part in anything.
 	profiles, err := checked(cfg)

@@ -16,8 +16,8 @@ const maxListedNames = 20
 // ReportReruns tells the operator which pods, Jobs and CronJobs of a snapshot may repeat their work after a restore.
 func ReportReruns(ctx context.Context, restored *store.Store, encryptionConfig string, out io.Writer) {
 	found, err := restorestate.FindReruns(ctx, restored, encryptionConfig)
-	lists := nameList("Unscheduled pods that run to completion, unless this host's present state shows them as finished", found.Pods) +
-		nameList("Unfinished Jobs", found.Jobs) + nameList("CronJobs, for their latest scheduled run", found.CronJobs)
+	lists := formatNameList("Unscheduled pods that run to completion, unless this host's present state shows them as finished", found.Pods) +
+		formatNameList("Unfinished Jobs", found.Jobs) + formatNameList("CronJobs, for their latest scheduled run", found.CronJobs)
 	if err != nil {
 		lists += fmt.Sprintf("  Pods, Jobs or CronJobs that cannot be read now, such as %s\n", firstError(err))
 	}
@@ -33,15 +33,15 @@ func ReportReruns(ctx context.Context, restored *store.Store, encryptionConfig s
 func keepFinishedPods(ctx context.Context, restored, replaced *store.Store, encryptionConfig string, out io.Writer) {
 	kept, err := restorestate.KeepFinishedPods(ctx, restored, replaced, encryptionConfig)
 	if len(kept) > 0 {
-		_, _ = fmt.Fprint(out, "Some pods do not run again:\n", nameList("Unfinished in the snapshot and finished since", kept))
+		_, _ = fmt.Fprint(out, "Some pods do not run again:\n", formatNameList("Unfinished in the snapshot and finished since", kept))
 	}
 	if err != nil {
 		_, _ = fmt.Fprintf(out, "Warning: some pods could not be checked and may run again, such as %s\n", firstError(err))
 	}
 }
 
-// nameList formats an indented list with a title, or nothing if there are no names.
-func nameList(title string, names []string) string {
+// formatNameList formats an indented list with a title, or nothing if there are no names.
+func formatNameList(title string, names []string) string {
 	if len(names) == 0 {
 		return ""
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 // The message names the affected hosts and the command that helps. A full disk on a single follower blocks nothing.
-func TestStoreProblem_NamesTheNextStep(t *testing.T) {
+func TestStoreProblem_MessageIncludesNextStep(t *testing.T) {
 	disk := func(name string, full bool) raftfsm.PeerStatus {
 		return raftfsm.PeerStatus{Member: raftfsm.Member{Name: name, Voter: true}, DiskFull: full}
 	}

@@ -22,11 +22,11 @@ import (
 func VerifySnapshot(ctx context.Context, cfg peer.Config, path string, skipHash bool, recovery age.Identity) (backup.Report, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // stops the KMS plugin clients
-	checks := backup.Checks{Document: seal.Key, Open: func(b []byte) (backup.Document, backup.Decrypt) { return openDocument(ctx, cfg, b, recovery) }}
+	checks := backup.Checks{Document: seal.Key, Open: func(b []byte) (backup.Document, backup.Decrypt) { return openSealedDocument(ctx, cfg, b, recovery) }}
 	if cfg.EncryptionConfig != "" {
 		config, err := os.ReadFile(cfg.EncryptionConfig)
 		if err == nil {
-			checks.Decrypt, err = decrypter(ctx, config)
+			checks.Decrypt, err = newValueDecrypter(ctx, config)
 		}
 		if err != nil {
 			checks.Decrypt = func(context.Context, string, []byte) error { return fmt.Errorf("encryption configuration: %w", err) }
@@ -35,14 +35,14 @@ func VerifySnapshot(ctx context.Context, cfg peer.Config, path string, skipHash 
 	return backup.Verify(ctx, path, skipHash, checks)
 }
 
-func decrypter(ctx context.Context, config []byte) (backup.Decrypt, error) {
+func newValueDecrypter(ctx context.Context, config []byte) (backup.Decrypt, error) {
 	d, err := apiserver.Decrypter(ctx, config)
 	return backup.Decrypt(d), err
 }
 
-// openDocument describes a snapshot's sealed document, and returns a function that decrypts objects with the encryption
+// openSealedDocument describes a snapshot's sealed document, and returns a function that decrypts objects with the encryption
 // keys in it.
-func openDocument(ctx context.Context, cfg peer.Config, b []byte, recovery age.Identity) (backup.Document, backup.Decrypt) {
+func openSealedDocument(ctx context.Context, cfg peer.Config, b []byte, recovery age.Identity) (backup.Document, backup.Decrypt) {
 	id, err := recovery, error(nil)
 	if id == nil {
 		id, err = seal.PeerIdentity(pki.Dir(filepath.Join(cfg.StateDir, "pki")))
@@ -63,7 +63,7 @@ func openDocument(ctx context.Context, cfg peer.Config, b []byte, recovery age.I
 	if !d.Encryption {
 		return d, nil
 	}
-	read, err := decrypter(ctx, c.Encryption)
+	read, err := newValueDecrypter(ctx, c.Encryption)
 	if err != nil {
 		d.Error = "its encryption keys cannot be used: " + err.Error()
 	}

@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	// rotateBefore is the remaining CA lifetime at which an automatic rotation starts.
-	rotateBefore = pki.AuthorityLifetime / 5
-	// retireAfter is how long a generation stays trusted after its successor was created, unless an operator retires it
+	// rotateBeforeExpiry is the remaining CA lifetime at which an automatic rotation starts.
+	rotateBeforeExpiry = pki.AuthorityLifetime / 5
+	// oldCARetention is how long a generation stays trusted after its successor was created, unless an operator retires it
 	// earlier. By then all certificates that it signed have expired.
-	retireAfter = pki.LeafLifetime + 30*24*time.Hour
-	// repeatWindow is the time after a rotation in which another request counts as a repetition and is ignored. All
+	oldCARetention = pki.LeafLifetime + 30*24*time.Hour
+	// duplicateRotationWindow is the time after a rotation in which another request counts as a repetition and is ignored. All
 	// hosts switch to the new CAs within it.
-	repeatWindow = time.Hour
+	duplicateRotationWindow = time.Hour
 )
 
 // Observation is the state from which a peer decides its next step.
@@ -94,10 +94,10 @@ func Next(s Observation) Step {
 		}
 		return Step{What: "updated the sealed document", Write: &doc}
 	}
-	if newest.Ends().Sub(s.Now) < rotateBefore && len(s.Behind) == 0 {
+	if newest.Ends().Sub(s.Now) < rotateBeforeExpiry && len(s.Behind) == 0 {
 		return Step{What: fmt.Sprintf("the CAs expire on %s: created the next generation", newest.Ends().Format(time.DateOnly)), Write: &doc, Rotate: true}
 	}
-	if keep, retired := partitionByUse(doc.Authorities, s); len(retired) > 0 && s.Patient {
+	if keep, retired := partitionCAsByUse(doc.Authorities, s); len(retired) > 0 && s.Patient {
 		// This fails only for an unparsable key, which would have been rejected earlier.
 		if first, err := pki.InheritTokenKeys(keep[0], retired); err == nil {
 			doc.Authorities = append([]pki.Generation{first}, keep[1:]...)
@@ -117,14 +117,14 @@ func containsGeneration(all []pki.Generation, g pki.Generation) bool {
 	return slices.ContainsFunc(all, func(o pki.Generation) bool { return o.ID() == g.ID() })
 }
 
-// partitionByUse splits the generations into those that may still be in use and those that can be retired.
-func partitionByUse(all []pki.Generation, s Observation) (keep, retired []pki.Generation) {
+// partitionCAsByUse splits the generations into those that may still be in use and those that can be retired.
+func partitionCAsByUse(all []pki.Generation, s Observation) (keep, retired []pki.Generation) {
 	if s.Unasked != nil {
 		return all, nil
 	}
 	keep = all[:1:1]
 	for i, g := range all[1:] {
-		if s.Now.Sub(all[i].Made) < retireAfter || len(s.Users[g.Number]) > 0 {
+		if s.Now.Sub(all[i].Made) < oldCARetention || len(s.Users[g.Number]) > 0 {
 			keep = append(keep, g)
 		} else {
 			retired = append(retired, g)
@@ -140,7 +140,7 @@ func Rotation(s Observation) (*seal.Contents, error) {
 		return nil, fmt.Errorf("these peers are down or run a version without CA rotation: %s: upgrade and start them, or remove them, then run this again", strings.Join(s.Behind, ", "))
 	}
 	doc := *s.Document
-	if age := s.Now.Sub(doc.Authorities[0].Made); len(doc.Authorities) > 1 && age >= 0 && age < repeatWindow {
+	if age := s.Now.Sub(doc.Authorities[0].Made); len(doc.Authorities) > 1 && age >= 0 && age < duplicateRotationWindow {
 		return &doc, nil
 	}
 	next, err := pki.NextGeneration(doc.Authorities, s.Now)

@@ -13,8 +13,8 @@ import (
 
 const day = 24 * time.Hour
 
-// generationsAged returns CA generations of the given ages, newest first.
-func generationsAged(t *testing.T, now time.Time, ago ...time.Duration) []pki.Generation {
+// caGenerationsWithAges returns CA generations of the given ages, newest first.
+func caGenerationsWithAges(t *testing.T, now time.Time, ago ...time.Duration) []pki.Generation {
 	t.Helper()
 	var all []pki.Generation
 	for i := len(ago) - 1; i >= 0; i-- {
@@ -35,11 +35,11 @@ func generationsAged(t *testing.T, now time.Time, ago ...time.Duration) []pki.Ge
 
 func TestNext_StepForEachState(t *testing.T) {
 	now := time.Now()
-	one := generationsAged(t, now, day)
-	two := generationsAged(t, now, day, 300*day)
-	old := generationsAged(t, now, 8*365*day+day)
-	done := generationsAged(t, now, 400*day, 500*day)
-	restored := generationsAged(t, now, day, 2*day)
+	one := caGenerationsWithAges(t, now, day)
+	two := caGenerationsWithAges(t, now, day, 300*day)
+	old := caGenerationsWithAges(t, now, 8*365*day+day)
+	done := caGenerationsWithAges(t, now, 400*day, 500*day)
+	restored := caGenerationsWithAges(t, now, day, 2*day)
 	alone, err := pki.RetireOlder(two, now.Add(-day))
 	if err != nil || len(alone.Bundle.SAPub) == 0 {
 		t.Fatalf("got no old token keys (%v), want them kept for pods", err)
@@ -67,7 +67,7 @@ func TestNext_StepForEachState(t *testing.T) {
 		{"other peers have rotated", Observation{Known: two[1:], Document: doc(two, "")}, "generation 2 issues"},
 		{"other peers have retired the first", Observation{Known: two, Document: doc(two[:1], "")}, "generation 2 issues"},
 		{"restored snapshot predates the rotation", Observation{Known: restored, Document: doc(restored[1:], "")}, "CAs that are newer"},
-		{"a different second generation was created after the restore", Observation{Known: restored, Document: doc(append(generationsAged(t, now, time.Hour, day)[:1:1], restored[1]), "")}, "CAs that are newer"},
+		{"a different second generation was created after the restore", Observation{Known: restored, Document: doc(append(caGenerationsWithAges(t, now, time.Hour, day)[:1:1], restored[1]), "")}, "CAs that are newer"},
 		{"the encryption keys changed", Observation{Leading: true, Known: one, Document: doc(one, "a"), Encryption: []byte("b")}, "updated the sealed document"},
 		{"this leader has no encryption keys", Observation{Leading: true, Known: one, Document: doc(one, "a")}, ""},
 		{"the virtual IP changed", Observation{Leading: true, Known: one, Document: doc(one, ""), Cluster: moved}, "updated the sealed document"},

@@ -13,8 +13,8 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// reportsPrefix is the store prefix under which each peer publishes its Report, by peer ID. Reports contain no secrets.
-const reportsPrefix = "/tripod/peers/"
+// peerReportsKeyPrefix is the store prefix under which each peer publishes its Report, by peer ID. Reports contain no secrets.
+const peerReportsKeyPrefix = "/tripod/peers/"
 
 // Report describes the certificates and CIDRs that a peer uses.
 type Report struct {
@@ -29,7 +29,7 @@ type Report struct {
 
 // Reports returns the reports of the current members, sorted by name.
 func (k *CARotator) Reports() ([]Report, error) {
-	r, err := k.Store.Range(&pb.RangeRequest{Key: []byte(reportsPrefix), RangeEnd: []byte(reportsPrefix[:len(reportsPrefix)-1] + "0")})
+	r, err := k.Store.Range(&pb.RangeRequest{Key: []byte(peerReportsKeyPrefix), RangeEnd: []byte(peerReportsKeyPrefix[:len(peerReportsKeyPrefix)-1] + "0")})
 	if err != nil {
 		return nil, fmt.Errorf("read the peers' certificate reports: %w", err)
 	}
@@ -46,8 +46,8 @@ func (k *CARotator) Reports() ([]Report, error) {
 	return out, nil
 }
 
-// report publishes this peer's report if it differs from the stored one.
-func (k *CARotator) report(ctx context.Context, known []pki.Generation) error {
+// publishPeerReport publishes this peer's report if it differs from the stored one.
+func (k *CARotator) publishPeerReport(ctx context.Context, known []pki.Generation) error {
 	if k.Members()[k.Peer] == "" {
 		return nil // the cluster would not accept a write from a non-member
 	}
@@ -55,8 +55,8 @@ func (k *CARotator) report(ctx context.Context, known []pki.Generation) error {
 	if err != nil {
 		return err
 	}
-	key := []byte(reportsPrefix + k.Peer)
-	old, err := k.read(string(key))
+	key := []byte(peerReportsKeyPrefix + k.Peer)
+	old, err := k.readStoreKey(string(key))
 	if err != nil {
 		return err
 	}

@@ -26,9 +26,9 @@ const (
 	syncTimeout = 15 * time.Second
 	// clockSettleTime is how long a peer must have been the leader before it trusts its clock to retire CAs.
 	clockSettleTime = time.Hour
-	// replacedKey preserves a sealed document that this cluster could not decrypt and has overwritten. That happens
+	// sealedDocumentBackupKey preserves a sealed document that this cluster could not decrypt and has overwritten. That happens
 	// after a snapshot of another cluster is restored.
-	replacedKey = seal.Key + ".replaced"
+	sealedDocumentBackupKey = seal.Key + ".replaced"
 )
 
 // Config holds the dependencies of a CARotator. All fields except Serves, Nodes and Now are required.
@@ -57,11 +57,11 @@ type Config struct {
 // CARotator keeps one peer's CAs in sync with the cluster. On the leader it also rotates and retires them.
 type CARotator struct {
 	Config
-	syncMu      sync.Mutex // serializes reconciliation
-	familyAdded chan peer.Cluster
+	syncMu        sync.Mutex // serializes reconciliation
+	ipFamilyAdded chan peer.Cluster
 
 	mu             sync.Mutex
-	cached         *seal.Contents // the decrypted document at cachedRevision
+	cachedDocument *seal.Contents // the decrypted document at cachedRevision
 	cachedRevision int64
 }
 
@@ -70,12 +70,12 @@ func New(c Config) *CARotator {
 	if c.Now == nil {
 		c.Now = time.Now
 	}
-	return &CARotator{Config: c, familyAdded: make(chan peer.Cluster)}
+	return &CARotator{Config: c, ipFamilyAdded: make(chan peer.Cluster)}
 }
 
 // Grown signals that the sealed document has an IP family that Config.Cluster lacks. Each reconciliation offers the
 // extended Cluster on the channel for as long as that is true.
-func (k *CARotator) Grown() <-chan peer.Cluster { return k.familyAdded }
+func (k *CARotator) Grown() <-chan peer.Cluster { return k.ipFamilyAdded }
 
 // Run reconciles the CAs periodically until ctx is cancelled.
 func (k *CARotator) Run(ctx context.Context) error {
@@ -112,22 +112,22 @@ func (k *CARotator) Settle(ctx context.Context, clockTrusted bool) error {
 	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
 	for {
-		done, err := k.step(ctx, clockTrusted)
+		done, err := k.reconcileStep(ctx, clockTrusted)
 		if done || err != nil {
 			return err
 		}
 	}
 }
 
-// step performs one step. done is true if there was nothing to do.
-func (k *CARotator) step(ctx context.Context, clockTrusted bool) (done bool, err error) {
+// reconcileStep performs one step. done is true if there was nothing to do.
+func (k *CARotator) reconcileStep(ctx context.Context, clockTrusted bool) (done bool, err error) {
 	seen, rev, err := k.observe(ctx, false)
 	if err != nil {
 		return false, err
 	}
 	if seen.Patient = clockTrusted; clockTrusted {
-		if _, gone := partitionByUse(seen.Known, seen); len(gone) > 0 {
-			k.addNodeUsers(ctx, &seen) // this lists all nodes, so do it only before a retirement
+		if _, gone := partitionCAsByUse(seen.Known, seen); len(gone) > 0 {
+			k.addNodesByCAGeneration(ctx, &seen) // this lists all nodes, so do it only before a retirement
 		}
 	}
 	s := Next(seen)
@@ -138,7 +138,7 @@ func (k *CARotator) step(ctx context.Context, clockTrusted bool) (done bool, err
 				return false, err
 			}
 		}
-		ok, err := k.write(ctx, s.Write, rev)
+		ok, err := k.writeSealedDocument(ctx, s.Write, rev)
 		if ok {
 			k.Log.Info(s.What)
 		}
@@ -153,12 +153,12 @@ func (k *CARotator) step(ctx context.Context, clockTrusted bool) (done bool, err
 	if seen.Document != nil {
 		if c := k.Cluster.WithAddedFamily(seen.Document.Cluster); c != k.Cluster {
 			select {
-			case k.familyAdded <- c:
+			case k.ipFamilyAdded <- c:
 			default:
 			}
 		}
 	}
-	return true, k.report(ctx, seen.Known)
+	return true, k.publishPeerReport(ctx, seen.Known)
 }
 
 // observe returns the current state and the revision of the document's last change. If nodes is set, it includes the
@@ -170,7 +170,7 @@ func (k *CARotator) observe(ctx context.Context, nodes bool) (Observation, int64
 		return s, 0, err
 	}
 	var rev int64
-	if s.Document, rev, err = k.open(s.Known); err != nil && (errors.Is(err, seal.ErrNewer) || !s.Leading) {
+	if s.Document, rev, err = k.readSealedDocument(s.Known); err != nil && (errors.Is(err, seal.ErrNewer) || !s.Leading) {
 		return s, rev, err
 	}
 	rs, err := k.Reports()
@@ -180,13 +180,13 @@ func (k *CARotator) observe(ctx context.Context, nodes bool) (Observation, int64
 	s.Behind = membersWithoutReport(k.Members(), rs)
 	s.Users = peersByGeneration(rs)
 	if nodes {
-		k.addNodeUsers(ctx, &s)
+		k.addNodesByCAGeneration(ctx, &s)
 	}
 	return s, rev, nil
 }
 
-// addNodeUsers adds to s.Users the nodes that hold certificates of each CA generation.
-func (k *CARotator) addNodeUsers(ctx context.Context, s *Observation) {
+// addNodesByCAGeneration adds to s.Users the nodes that hold certificates of each CA generation.
+func (k *CARotator) addNodesByCAGeneration(ctx context.Context, s *Observation) {
 	if k.Nodes == nil {
 		return
 	}
@@ -212,7 +212,7 @@ func peersByGeneration(rs []Report) map[int][]string {
 	return out
 }
 
-func (k *CARotator) read(key string) (*mvccpb.KeyValue, error) {
+func (k *CARotator) readStoreKey(key string) (*mvccpb.KeyValue, error) {
 	r, err := k.Store.Range(&pb.RangeRequest{Key: []byte(key)})
 	if err != nil || len(r.Kvs) == 0 {
 		return nil, err
@@ -220,16 +220,16 @@ func (k *CARotator) read(key string) (*mvccpb.KeyValue, error) {
 	return r.Kvs[0], nil
 }
 
-// open returns the decrypted document, or nil if there is none, and the revision of its last change.
-func (k *CARotator) open(known []pki.Generation) (*seal.Contents, int64, error) {
-	kv, err := k.read(seal.Key)
+// readSealedDocument returns the decrypted document, or nil if there is none, and the revision of its last change.
+func (k *CARotator) readSealedDocument(known []pki.Generation) (*seal.Contents, int64, error) {
+	kv, err := k.readStoreKey(seal.Key)
 	if err != nil || kv == nil {
 		return nil, 0, err
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.cachedRevision == kv.ModRevision && k.cached != nil {
-		return k.cached, k.cachedRevision, nil
+	if k.cachedRevision == kv.ModRevision && k.cachedDocument != nil {
+		return k.cachedDocument, k.cachedRevision, nil
 	}
 	bundles := make([]*pki.Bundle, 0, len(known))
 	for i := range known {
@@ -239,12 +239,12 @@ func (k *CARotator) open(known []pki.Generation) (*seal.Contents, int64, error) 
 	if err != nil {
 		return nil, kv.ModRevision, err
 	}
-	k.cached, k.cachedRevision = &c, kv.ModRevision
-	return k.cached, k.cachedRevision, nil
+	k.cachedDocument, k.cachedRevision = &c, kv.ModRevision
+	return k.cachedDocument, k.cachedRevision, nil
 }
 
-// write replaces the document if it is still at revision rev. It returns false if another peer has changed it.
-func (k *CARotator) write(ctx context.Context, c *seal.Contents, rev int64) (bool, error) {
+// writeSealedDocument replaces the document if it is still at revision rev. It returns false if another peer has changed it.
+func (k *CARotator) writeSealedDocument(ctx context.Context, c *seal.Contents, rev int64) (bool, error) {
 	b, err := seal.Seal(*c)
 	if err != nil {
 		return false, err
@@ -257,7 +257,7 @@ func (k *CARotator) write(ctx context.Context, c *seal.Contents, rev int64) (boo
 		Success: []*pb.RequestOp{put(seal.Key, b)},
 	}
 	if rev != 0 {
-		old, err := k.read(seal.Key)
+		old, err := k.readStoreKey(seal.Key)
 		if err != nil {
 			return false, err
 		}
@@ -265,7 +265,7 @@ func (k *CARotator) write(ctx context.Context, c *seal.Contents, rev int64) (boo
 		undecryptable := k.cachedRevision != rev
 		k.mu.Unlock()
 		if old != nil && old.ModRevision == rev && undecryptable {
-			t.Success = append(t.Success, put(replacedKey, slices.Clone(old.Value)))
+			t.Success = append(t.Success, put(sealedDocumentBackupKey, slices.Clone(old.Value)))
 		}
 	}
 	res, err := k.Proposer.Propose(ctx, &pb.InternalRaftRequest{Txn: t})
@@ -306,7 +306,7 @@ func (k *CARotator) Change(ctx context.Context, f func(Observation) (*seal.Conte
 		if err != nil {
 			return err
 		}
-		if ok, err := k.write(ctx, c, rev); ok || err != nil {
+		if ok, err := k.writeSealedDocument(ctx, c, rev); ok || err != nil {
 			if err == nil {
 				err = k.Settle(ctx, false)
 			}
@@ -330,6 +330,6 @@ func (k *CARotator) Document() (*seal.Contents, error) {
 	if err != nil {
 		return nil, err
 	}
-	c, _, err := k.open(known)
+	c, _, err := k.readSealedDocument(known)
 	return c, err
 }

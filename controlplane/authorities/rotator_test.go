@@ -25,46 +25,46 @@ import (
 
 // cluster simulates peers that share one store, as if replication were instant.
 type cluster struct {
-	t       *testing.T
-	store   *store.Store
-	writes  store.Proposer
-	now     time.Time
-	leader  string
-	members map[string]string
-	dirs    map[string]pki.Dir
-	keys    []byte // the encryption configuration
+	t                *testing.T
+	store            *store.Store
+	proposer         store.Proposer
+	now              time.Time
+	leader           string
+	members          map[string]string
+	pkiDirByPeer     map[string]pki.Dir
+	encryptionConfig []byte // the encryption configuration
 }
 
 func newCluster(t *testing.T, names ...string) *cluster {
-	c := &cluster{t: t, store: store.New(store.Options{}), now: time.Now(), leader: names[0], members: map[string]string{}, dirs: map[string]pki.Dir{}}
-	c.writes = store.NewLocal(c.store)
+	c := &cluster{t: t, store: store.New(store.Options{}), now: time.Now(), leader: names[0], members: map[string]string{}, pkiDirByPeer: map[string]pki.Dir{}}
+	c.proposer = store.NewLocal(c.store)
 	b, err := pki.NewBundle(c.now)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, n := range names {
-		c.members[n], c.dirs[n] = n, pki.Dir(filepath.Join(t.TempDir(), n))
-		if err := b.Write(c.dirs[n]); err != nil {
+		c.members[n], c.pkiDirByPeer[n] = n, pki.Dir(filepath.Join(t.TempDir(), n))
+		if err := b.Write(c.pkiDirByPeer[n]); err != nil {
 			t.Fatal(err)
 		}
-		c.certificates(n)
+		c.issueCertificates(n)
 	}
 	return c
 }
 
-func (c *cluster) certificates(name string) {
+func (c *cluster) issueCertificates(name string) {
 	c.t.Helper()
-	if _, err := pki.EnsureHost(c.dirs[name], pki.Host{Name: name, ID: name, ServiceIP: net.IPv4(10, 96, 0, 1)}, c.now); err != nil {
+	if _, err := pki.EnsureHost(c.pkiDirByPeer[name], pki.Host{Name: name, ID: name, ServiceIP: net.IPv4(10, 96, 0, 1)}, c.now); err != nil {
 		c.t.Fatal(err)
 	}
 }
 
-// peer returns a new CARotator for the named peer, as after a restart.
-func (c *cluster) peer(name string) *CARotator {
+// newRotator returns a new CARotator for the named peer, as after a restart.
+func (c *cluster) newRotator(name string) *CARotator {
 	return New(Config{
-		Store: c.store, Proposer: c.writes, Dir: c.dirs[name], Peer: name, Name: name, Cluster: peer.DefaultCluster(),
-		Encryption: func() []byte { return c.keys }, Leading: func() bool { return c.leader == name }, Members: func() map[string]string { return c.members },
-		Adopted: func() error { c.certificates(name); return nil },
+		Store: c.store, Proposer: c.proposer, Dir: c.pkiDirByPeer[name], Peer: name, Name: name, Cluster: peer.DefaultCluster(),
+		Encryption: func() []byte { return c.encryptionConfig }, Leading: func() bool { return c.leader == name }, Members: func() map[string]string { return c.members },
+		Adopted: func() error { c.issueCertificates(name); return nil },
 		Log:     slog.New(slog.DiscardHandler), Now: func() time.Time { return c.now },
 	})
 }
@@ -72,29 +72,29 @@ func (c *cluster) peer(name string) *CARotator {
 func (c *cluster) reconcile(names ...string) {
 	c.t.Helper()
 	for _, n := range names {
-		if err := c.peer(n).Settle(c.t.Context(), false); err != nil {
+		if err := c.newRotator(n).Settle(c.t.Context(), false); err != nil {
 			c.t.Fatal(err)
 		}
 	}
 }
 
-// document returns the sealed document as the named peer decrypts it.
-func (c *cluster) document(name string) *seal.Contents {
+// decryptedDocument returns the sealed document as the named peer decrypts it.
+func (c *cluster) decryptedDocument(name string) *seal.Contents {
 	c.t.Helper()
-	d, err := c.peer(name).Document()
+	d, err := c.newRotator(name).Document()
 	if err != nil || d == nil {
 		c.t.Fatalf("got %v, %v, want a document", d, err)
 	}
 	return d
 }
 
-// trustEachOther checks that every peer accepts the certificates of every other peer.
-func (c *cluster) trustEachOther(when string) {
+// assertMutualTrust checks that every peer accepts the certificates of every other peer.
+func (c *cluster) assertMutualTrust(when string) {
 	c.t.Helper()
-	for a, server := range c.dirs {
-		for b, client := range c.dirs {
+	for a, server := range c.pkiDirByPeer {
+		for b, client := range c.pkiDirByPeer {
 			for _, f := range []struct{ cert, ca string }{{server.Peer().Cert, client.PeerCACert()}, {server.APIServer().Cert, client.CACert()}} {
-				if err := verify(f.cert, f.ca, c.now); err != nil {
+				if err := verifyCertificate(f.cert, f.ca, c.now); err != nil {
 					c.t.Fatalf("%s: %s refuses %s: %v", when, b, a, err)
 				}
 			}
@@ -102,7 +102,7 @@ func (c *cluster) trustEachOther(when string) {
 	}
 }
 
-func verify(certFile, caFile string, now time.Time) error {
+func verifyCertificate(certFile, caFile string, now time.Time) error {
 	chain, err := os.ReadFile(certFile)
 	if err != nil {
 		return err
@@ -133,7 +133,7 @@ func TestRotation_CrashAfterEveryStep(t *testing.T) {
 		c.reconcile("a", "b", "c", "a")
 		c.now = c.now.Add(pki.AuthorityLifetime / 100 * 81) // the CAs are now due for rotation
 		for _, n := range names {
-			c.certificates(n)
+			c.issueCertificates(n)
 		}
 		r := rand.New(rand.NewPCG(seed, 0))
 		idle := map[string]bool{}
@@ -146,8 +146,8 @@ func TestRotation_CrashAfterEveryStep(t *testing.T) {
 				clear(idle)
 			}
 			n := names[r.IntN(len(names))]
-			c.certificates(n) // as a peer does at startup
-			done, err := c.peer(n).step(t.Context(), false)
+			c.issueCertificates(n) // as a peer does at startup
+			done, err := c.newRotator(n).reconcileStep(t.Context(), false)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -156,13 +156,13 @@ func TestRotation_CrashAfterEveryStep(t *testing.T) {
 			} else {
 				clear(idle)
 			}
-			c.trustEachOther(fmt.Sprintf("seed %d, step %d of %s", seed, steps, n))
+			c.assertMutualTrust(fmt.Sprintf("seed %d, step %d of %s", seed, steps, n))
 		}
 		for _, n := range names {
-			if g, err := c.dirs[n].Generations(); err != nil || len(g) != 2 || g[0].Number != 2 {
+			if g, err := c.pkiDirByPeer[n].Generations(); err != nil || len(g) != 2 || g[0].Number != 2 {
 				t.Errorf("seed %d: %s: got %d generations, %v, want 2", seed, n, len(g), err)
 			}
-			certs, err := c.dirs[n].Certificates()
+			certs, err := c.pkiDirByPeer[n].Certificates()
 			if err != nil || len(certs) != 6 {
 				t.Fatal(certs, err)
 			}
@@ -185,12 +185,12 @@ func TestRotation_RepeatedRequest(t *testing.T) {
 		want   int // the generation that issues
 	}{{0, Rotation, 2}, {time.Minute, Rotation, 2}, {time.Hour, Rotation, 3}, {0, Retirement, 3}, {0, Rotation, 4}} {
 		c.now = c.now.Add(step.after)
-		c.certificates("a")
+		c.issueCertificates("a")
 		c.reconcile("a")
-		if err := c.peer("a").Change(t.Context(), step.change); err != nil {
+		if err := c.newRotator("a").Change(t.Context(), step.change); err != nil {
 			t.Fatal(err)
 		}
-		if got := c.document("a").Authorities[0].Number; got != step.want {
+		if got := c.decryptedDocument("a").Authorities[0].Number; got != step.want {
 			t.Errorf("step %d: generation %d issues, want %d", i, got, step.want)
 		}
 		c.reconcile("a")
@@ -200,26 +200,26 @@ func TestRotation_RepeatedRequest(t *testing.T) {
 func TestRotation_OfflinePeerCatchesUp(t *testing.T) {
 	c := newCluster(t, "a", "b", "c")
 	c.reconcile("a", "b", "c", "a")
-	if err := c.peer("a").Change(t.Context(), Rotation); err != nil {
+	if err := c.newRotator("a").Change(t.Context(), Rotation); err != nil {
 		t.Fatal(err)
 	}
 	c.reconcile("b")
-	c.trustEachOther("c is down")
-	if _, err := c.peer("a").Reports(); err != nil {
+	c.assertMutualTrust("c is down")
+	if _, err := c.newRotator("a").Reports(); err != nil {
 		t.Fatal(err)
 	}
-	err := c.peer("b").Change(t.Context(), Retirement)
+	err := c.newRotator("b").Change(t.Context(), Retirement)
 	if err == nil || !strings.Contains(err.Error(), "peer c") || strings.Contains(err.Error(), "peer a") {
 		t.Errorf("got %v, want only peer c to block the retirement", err)
 	}
 	c.reconcile("c")
-	c.trustEachOther("c is back")
-	if err := c.peer("b").Change(t.Context(), Retirement); err != nil {
+	c.assertMutualTrust("c is back")
+	if err := c.newRotator("b").Change(t.Context(), Retirement); err != nil {
 		t.Fatal(err)
 	}
 	c.reconcile("a", "c")
-	c.trustEachOther("the first generation is retired")
-	if d := c.document("c"); len(d.Authorities) != 1 || d.Authorities[0].Number != 2 {
+	c.assertMutualTrust("the first generation is retired")
+	if d := c.decryptedDocument("c"); len(d.Authorities) != 1 || d.Authorities[0].Number != 2 {
 		t.Errorf("got %d generations, want only generation 2", len(d.Authorities))
 	}
 }
@@ -229,39 +229,39 @@ func TestRotation_OfflinePeerCatchesUp(t *testing.T) {
 func TestTokenKeys_RetiredOnlyManually(t *testing.T) {
 	c := newCluster(t, "a")
 	c.reconcile("a")
-	first, err := os.ReadFile(c.dirs["a"].SAPub())
+	first, err := os.ReadFile(c.pkiDirByPeer["a"].SAPub())
 	if err != nil {
 		t.Fatal(err)
 	}
 	rotate := func() {
 		t.Helper()
-		if err := c.peer("a").Change(t.Context(), Rotation); err != nil {
+		if err := c.newRotator("a").Change(t.Context(), Rotation); err != nil {
 			t.Fatal(err)
 		}
 		c.reconcile("a")
 	}
 	trusted := func() bool {
 		t.Helper()
-		keys, err := os.ReadFile(c.dirs["a"].SAPub())
+		keys, err := os.ReadFile(c.pkiDirByPeer["a"].SAPub())
 		if err != nil {
 			t.Fatal(err)
 		}
 		return bytes.Contains(keys, first)
 	}
 	rotate()
-	c.now = c.now.Add(retireAfter + time.Hour)
-	c.certificates("a")
-	if err := c.peer("a").Settle(t.Context(), true); err != nil {
+	c.now = c.now.Add(oldCARetention + time.Hour)
+	c.issueCertificates("a")
+	if err := c.newRotator("a").Settle(t.Context(), true); err != nil {
 		t.Fatal(err)
 	}
-	if d := c.document("a"); len(d.Authorities) != 1 || !trusted() {
+	if d := c.decryptedDocument("a"); len(d.Authorities) != 1 || !trusted() {
 		t.Fatalf("got %d generations and first token key trusted=%t, want 1 and true", len(d.Authorities), trusted())
 	}
 	rotate()
 	if !trusted() {
 		t.Error("the rotation invalidated tokens signed by the first key")
 	}
-	if err := c.peer("a").Change(t.Context(), Retirement); err != nil {
+	if err := c.newRotator("a").Change(t.Context(), Retirement); err != nil {
 		t.Fatal(err)
 	}
 	c.reconcile("a")
@@ -275,11 +275,11 @@ func TestTokenKeys_RetiredOnlyManually(t *testing.T) {
 func TestRetirement_PodTokensStayValid(t *testing.T) {
 	c := newCluster(t, "a", "b")
 	c.reconcile("a", "b", "a")
-	old, err := os.ReadFile(c.dirs["a"].SAPub())
+	old, err := os.ReadFile(c.pkiDirByPeer["a"].SAPub())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := c.peer("a").Change(t.Context(), Rotation); err != nil {
+	if err := c.newRotator("a").Change(t.Context(), Rotation); err != nil {
 		t.Fatal(err)
 	}
 	c.reconcile("b")
@@ -287,26 +287,26 @@ func TestRetirement_PodTokensStayValid(t *testing.T) {
 		t.Helper()
 		c.now = c.now.Add(d)
 		for _, n := range []string{"a", "b"} {
-			c.certificates(n)
-			if err := c.peer(n).Settle(t.Context(), true); err != nil {
+			c.issueCertificates(n)
+			if err := c.newRotator(n).Settle(t.Context(), true); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
 	trusted := func(want bool, when string) {
 		t.Helper()
-		for n, d := range c.dirs {
+		for n, d := range c.pkiDirByPeer {
 			if keys, err := os.ReadFile(d.SAPub()); err != nil || bytes.Contains(keys, old) != want {
 				t.Errorf("%s: %s trusts the old token key: %t, %v", when, n, !want, err)
 			}
 		}
 	}
 	advance(time.Hour)
-	if err := c.peer("b").Change(t.Context(), Retirement); err != nil {
+	if err := c.newRotator("b").Change(t.Context(), Retirement); err != nil {
 		t.Fatal(err)
 	}
 	advance(0)
-	if d := c.document("a"); len(d.Authorities) != 1 {
+	if d := c.decryptedDocument("a"); len(d.Authorities) != 1 {
 		t.Errorf("got %d generations, want 1", len(d.Authorities))
 	}
 	trusted(true, "just retired")
@@ -319,7 +319,7 @@ func TestRetirement_PodTokensStayValid(t *testing.T) {
 func TestRotation_BlockedByOlderPeer(t *testing.T) {
 	c := newCluster(t, "a", "b")
 	c.reconcile("a") // b reports nothing
-	if err := c.peer("a").Change(t.Context(), Rotation); err == nil || !strings.Contains(err.Error(), ": b: ") {
+	if err := c.newRotator("a").Change(t.Context(), Rotation); err == nil || !strings.Contains(err.Error(), ": b: ") {
 		t.Fatalf("got %v, want an error that names peer b", err)
 	}
 }
@@ -334,19 +334,19 @@ func TestRestore_KeepsNewerCAs(t *testing.T) {
 		t.Fatal(err)
 	}
 	sn.Close()
-	if err := c.peer("a").Change(t.Context(), Rotation); err != nil {
+	if err := c.newRotator("a").Change(t.Context(), Rotation); err != nil {
 		t.Fatal(err)
 	}
 	c.reconcile("b")
 	if err := c.store.Restore(&snapshot); err != nil {
 		t.Fatal(err)
 	}
-	if d := c.document("a"); len(d.Authorities) != 1 {
+	if d := c.decryptedDocument("a"); len(d.Authorities) != 1 {
 		t.Fatal("the snapshot does not predate the rotation")
 	}
 	c.reconcile("b", "a")
-	c.trustEachOther("after the restore")
-	if d := c.document("a"); len(d.Authorities) != 2 || d.Authorities[0].Number != 2 {
+	c.assertMutualTrust("after the restore")
+	if d := c.decryptedDocument("a"); len(d.Authorities) != 2 || d.Authorities[0].Number != 2 {
 		t.Errorf("got %d generations, want 2", len(d.Authorities))
 	}
 }
@@ -354,29 +354,29 @@ func TestRestore_KeepsNewerCAs(t *testing.T) {
 func TestForeignDocument_ReplacedAndPreserved(t *testing.T) {
 	other := newCluster(t, "x")
 	other.reconcile("x")
-	kv, err := other.peer("x").read(seal.Key)
+	kv, err := other.newRotator("x").readStoreKey(seal.Key)
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := newCluster(t, "a", "b")
-	if _, err := c.writes.Propose(t.Context(), &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte(seal.Key), Value: kv.Value}}); err != nil {
+	if _, err := c.proposer.Propose(t.Context(), &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte(seal.Key), Value: kv.Value}}); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.peer("b").Settle(t.Context(), false); !errors.Is(err, seal.ErrNoKey) {
+	if err := c.newRotator("b").Settle(t.Context(), false); !errors.Is(err, seal.ErrNoKey) {
 		t.Errorf("a follower with the document of another cluster: got %v, want %v", err, seal.ErrNoKey)
 	}
 	c.reconcile("a", "b")
-	if d := c.document("b"); len(d.Authorities) != 1 {
+	if d := c.decryptedDocument("b"); len(d.Authorities) != 1 {
 		t.Error("this cluster did not write its own document")
 	}
-	if kept, err := c.peer("a").read(replacedKey); err != nil || kept == nil || !bytes.Equal(kept.Value, kv.Value) {
+	if kept, err := c.newRotator("a").readStoreKey(sealedDocumentBackupKey); err != nil || kept == nil || !bytes.Equal(kept.Value, kv.Value) {
 		t.Errorf("the other cluster's document was not preserved: %v", err)
 	}
 }
 
 func TestSetRecovery_ReplacesPreviousKey(t *testing.T) {
 	c := newCluster(t, "a")
-	c.keys = []byte("encryption")
+	c.encryptionConfig = []byte("encryption")
 	var opens []bool
 	var secrets []string
 	for range 2 {
@@ -385,11 +385,11 @@ func TestSetRecovery_ReplacesPreviousKey(t *testing.T) {
 			t.Fatal(err)
 		}
 		secrets = append(secrets, secret)
-		if err := c.peer("a").SetRecovery(t.Context(), public); err != nil {
+		if err := c.newRotator("a").SetRecovery(t.Context(), public); err != nil {
 			t.Fatal(err)
 		}
 	}
-	kv, err := c.peer("a").read(seal.Key)
+	kv, err := c.newRotator("a").readStoreKey(seal.Key)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -412,7 +412,7 @@ func TestChange_WaitsForDocument(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	changed := make(chan error, 1)
-	go func() { changed <- c.peer("b").SetRecovery(ctx, "age1nobody") }()
+	go func() { changed <- c.newRotator("b").SetRecovery(ctx, "age1nobody") }()
 	c.reconcile("a")
 	if err := <-changed; err == nil || !strings.Contains(err.Error(), "age1nobody") {
 		t.Errorf("got %v, want an error about the invalid key", err)
@@ -423,32 +423,32 @@ func TestChange_WaitsForDocument(t *testing.T) {
 func TestRetirement_BlockedByNode(t *testing.T) {
 	c := newCluster(t, "a")
 	c.reconcile("a")
-	k := c.peer("a")
+	k := c.newRotator("a")
 	nodes, down := map[int][]string{1: {"node n"}}, error(nil)
 	k.Nodes = func(context.Context) (map[int][]string, error) { return nodes, down }
 	if err := k.Change(t.Context(), Rotation); err != nil {
 		t.Fatal(err)
 	}
-	c.now = c.now.Add(retireAfter + day)
-	c.certificates("a")
+	c.now = c.now.Add(oldCARetention + day)
+	c.issueCertificates("a")
 	if err := k.Settle(t.Context(), true); err != nil {
 		t.Fatal(err)
 	}
-	if err := k.Change(t.Context(), Retirement); err == nil || !strings.Contains(err.Error(), "node n") || len(c.document("a").Authorities) != 2 {
+	if err := k.Change(t.Context(), Retirement); err == nil || !strings.Contains(err.Error(), "node n") || len(c.decryptedDocument("a").Authorities) != 2 {
 		t.Errorf("got %v, want node n to block the retirement", err)
 	}
 	nodes, down = nil, errors.New("the API does not answer")
 	if err := k.Settle(t.Context(), true); err != nil {
 		t.Fatal(err)
 	}
-	if err := k.Change(t.Context(), Retirement); !errors.Is(err, down) || len(c.document("a").Authorities) != 2 {
+	if err := k.Change(t.Context(), Retirement); !errors.Is(err, down) || len(c.decryptedDocument("a").Authorities) != 2 {
 		t.Errorf("got %v, want the retirement to fail while nodes cannot be listed", err)
 	}
 	down = nil
 	if err := k.Settle(t.Context(), true); err != nil {
 		t.Fatal(err)
 	}
-	if n := len(c.document("a").Authorities); n != 1 {
+	if n := len(c.decryptedDocument("a").Authorities); n != 1 {
 		t.Errorf("got %d generations after the old certificates expired, want 1", n)
 	}
 }

@@ -162,7 +162,7 @@ func joinRequest(c peer.Config, id peer.Identity) peer.JoinRequest {
 // joinEncryption gives a host without keys of encryption at rest those of the cluster: it
 // could read no Secret without them.
 func joinEncryption(o JoinOptions, keys []byte) error {
-	_, err := os.Stat(first(o.Config.EncryptionConfig, encryptionFile))
+	_, err := os.Stat(first(o.Config.EncryptionConfig, defaultEncryptionConfigPath))
 	if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestWait_NamesReadinessChecksOnlyOnTimeout(t *testing.T) {
+func TestWait_PrintsReadinessChecksOnlyOnTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 7*time.Second)
 		defer cancel()

@@ -18,9 +18,9 @@ import (
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
-// askOthers returns a function that queries the state of the other members of a stopped peer's cluster. It
+// otherPeersStatusFunc returns a function that queries the state of the other members of a stopped peer's cluster. It
 // authenticates with that peer's certificate.
-func askOthers(c peer.Config, local *raftfsm.Offline) func(context.Context) []raftfsm.MemberState {
+func otherPeersStatusFunc(c peer.Config, local *raftfsm.Offline) func(context.Context) []raftfsm.MemberState {
 	dir := pki.Dir(filepath.Join(c.StateDir, "pki"))
 	clientTLS := func() (*tls.Config, error) {
 		pair, err := tls.LoadX509KeyPair(dir.Peer().Cert, dir.Peer().Key)

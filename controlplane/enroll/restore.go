@@ -92,7 +92,7 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 	case r.id.Alone:
 		return errors.New("this host is running a test restore: end it with `controld reset --yes`, or pass --alone for another test restore")
 	}
-	if r.newHost {
+	if r.isNewHost {
 		if err := preflight(o.Config, active); err != nil {
 			return err
 		}
@@ -104,7 +104,7 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 	if r.id, err = o.Place.resolve(o.Config, r.id, say); err != nil {
 		return err
 	}
-	if v := r.id.Cluster.VIP; v != "" && (r.newHost || o.Place.VIP != "") {
+	if v := r.id.Cluster.VIP; v != "" && (r.isNewHost || o.Place.VIP != "") {
 		if err := vipFree(ctx, v); err != nil {
 			return fmt.Errorf("%w, with --vip; if the original cluster still holds this virtual IP, use --alone for a test restore", err)
 		}
@@ -112,7 +112,7 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 	led := svc.leader(ctx, o.Config, o.Out) != ""
 	o.announce(info, s.Revision(), r, led, say)
 	if o.Preview != nil && !o.Alone {
-		o.Preview(ctx, s, cmp.Or(o.Config.EncryptionConfig, encryptionFile), o.Out)
+		o.Preview(ctx, s, cmp.Or(o.Config.EncryptionConfig, defaultEncryptionConfigPath), o.Out)
 	}
 	if !o.Yes {
 		return fmt.Errorf("%w: run it with --yes", ErrNotConfirmed)
@@ -127,14 +127,14 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 		return err
 	}
 	again := svc.again(ctx, o.Config, active, o.Out)
-	if err := r.install(o.Config); err != nil {
+	if err := r.installPeerIDAndCAs(o.Config); err != nil {
 		return again(err)
 	}
-	if err := o.restoreEncryptionConfig(r.doc, say); err != nil {
+	if err := o.restoreEncryptionConfig(r.sealedDocument, say); err != nil {
 		return again(err)
 	}
 	old := &raftfsm.Offline{}
-	if r.newHost && !o.Alone { // looking for a state would make files that are then put aside
+	if r.isNewHost && !o.Alone { // looking for a state would make files that are then put aside
 		old = fromOrigin(info.Origin)
 	} else if !o.Alone {
 		if old, err = raftfsm.ReadOffline(raftDir(o.Config), nil); err != nil {
@@ -145,7 +145,7 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 		}
 	}
 	if o.Amend != nil && !o.Alone {
-		o.Amend(ctx, s, old.Store, cmp.Or(o.Config.EncryptionConfig, encryptionFile), o.Out)
+		o.Amend(ctx, s, old.Store, cmp.Or(o.Config.EncryptionConfig, defaultEncryptionConfigPath), o.Out)
 	}
 	held := raftfsm.Contained{Cluster: info.Origin.Cluster, Index: info.Origin.Index}
 	n := old.Successor(held, led)
@@ -172,12 +172,12 @@ func (o *RestoreOptions) announce(info etcddb.Info, revision int64, r restoreTar
 	switch {
 	case o.Alone:
 		say("This is a test restore on %s alone. It contacts no other peer or node, has no virtual IP, uploads no snapshots,\ncalls no webhooks, and runs neither the scheduler nor the controllers.\n", r.id.Name)
-	case r.newHost:
+	case r.isNewHost:
 		say("This host becomes %s, the first peer of a new cluster with the snapshot's data, at revision %d. The cluster keeps\nthe CAs, networks and virtual IP of the snapshot.\n", r.id.Name, revision)
 	default:
 		say("A restore replaces this host's cluster with a new one that has the snapshot's data, at revision %d, and %s as its first peer.\nEverything written since the snapshot will be lost. %s\n", revision, r.id.Name, others(led))
 	}
-	if !o.Alone && o.RecoveryKey == "" && r.doc != nil && len(r.doc.Recovery) > 0 {
+	if !o.Alone && o.RecoveryKey == "" && r.sealedDocument != nil && len(r.sealedDocument.Recovery) > 0 {
 		say("The recovery key from the time of the snapshot becomes valid again. If you no longer have that key, run `controld recovery-key` afterwards.\n")
 	}
 	if info.LeasesMissing > 0 {
@@ -269,7 +269,7 @@ func Recover(ctx context.Context, o RecoverOptions) error {
 		return again(err)
 	}
 	fmt.Fprint(o.Out, RecoverNotice(old))
-	if err := checkQuorumLost(ctx, old, electionTime(o.Config), o.Out, askOthers(o.Config, old)); err != nil {
+	if err := checkQuorumLost(ctx, old, electionTime(o.Config), o.Out, otherPeersStatusFunc(o.Config, old)); err != nil {
 		return again(err)
 	}
 	if !o.AcceptDataLoss {

@@ -24,8 +24,8 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// errNotSealed means that a snapshot contains only data, without the cluster's CAs and settings.
-var errNotSealed = errors.New("the snapshot holds no sealed document with the cluster's CAs, because an earlier controld or an etcd server took it: copy pki and peer.json from a former peer to /var/lib/controld, or run `controld init`, and then restore without the recovery key")
+// errNoSealedDocument means that a snapshot contains only data, without the cluster's CAs and settings.
+var errNoSealedDocument = errors.New("the snapshot holds no sealed document with the cluster's CAs, because an earlier controld or an etcd server took it: copy pki and peer.json from a former peer to /var/lib/controld, or run `controld init`, and then restore without the recovery key")
 
 // openSealedDocument decrypts a snapshot's sealed document with the first matching key.
 func openSealedDocument(s *store.Store, ids ...age.Identity) (seal.Contents, error) {
@@ -34,7 +34,7 @@ func openSealedDocument(s *store.Store, ids ...age.Identity) (seal.Contents, err
 		return seal.Contents{}, fmt.Errorf("look for the sealed document in the snapshot: %w", err)
 	}
 	if len(r.Kvs) == 0 {
-		return seal.Contents{}, errNotSealed
+		return seal.Contents{}, errNoSealedDocument
 	}
 	return seal.Open(r.Kvs[0].Value, ids...)
 }
@@ -42,10 +42,10 @@ func openSealedDocument(s *store.Store, ids ...age.Identity) (seal.Contents, err
 // restoreTarget describes the peer that this host will be after a restore. It is computed before anything is changed.
 type restoreTarget struct {
 	id peer.Identity
-	// doc is the snapshot's sealed document, or nil if no key on this host decrypts it.
-	doc *seal.Contents
-	// newHost is true if this host was not a peer. Its CAs then come from doc.
-	newHost bool
+	// sealedDocument is the snapshot's sealed document, or nil if no key on this host decrypts it.
+	sealedDocument *seal.Contents
+	// isNewHost is true if this host was not a peer. Its CAs then come from doc.
+	isNewHost bool
 }
 
 // resolveTarget decides the host's identity after the restore. An existing peer keeps its identity. With the recovery
@@ -53,17 +53,17 @@ type restoreTarget struct {
 func (o *RestoreOptions) resolveTarget(s *store.Store) (restoreTarget, error) {
 	dir := pki.Dir(filepath.Join(o.Config.StateDir, "pki"))
 	id, err := peer.ReadIdentity(o.Config.StateDir)
-	r := restoreTarget{id: id, newHost: errors.Is(err, peer.NoIdentity)}
-	if err != nil && !r.newHost {
+	r := restoreTarget{id: id, isNewHost: errors.Is(err, peer.NoIdentity)}
+	if err != nil && !r.isNewHost {
 		return r, err
 	}
 	if o.RecoveryKey == "" {
-		if r.newHost {
+		if r.isNewHost {
 			return r, errors.New("this host is not a peer of any cluster: give the cluster's recovery key with --recovery-key FILE; or put pki and peer.json of a former peer into /var/lib/controld; or run `controld init` first")
 		}
 		if own, err := seal.PeerIdentity(dir); err == nil {
 			if doc, err := openSealedDocument(s, own); err == nil {
-				r.doc = &doc
+				r.sealedDocument = &doc
 			}
 		}
 		return r, nil
@@ -79,8 +79,8 @@ func (o *RestoreOptions) resolveTarget(s *store.Store) (restoreTarget, error) {
 	if err != nil {
 		return r, err
 	}
-	r.doc = &doc
-	if !r.newHost {
+	r.sealedDocument = &doc
+	if !r.isNewHost {
 		own, err := dir.Generations()
 		if err != nil {
 			return r, err
@@ -114,9 +114,9 @@ func (o *RestoreOptions) isolateForDrill(r *restoreTarget, active bool) error {
 	return nil
 }
 
-// install writes the peer ID and the CAs if the host lacks them. The caller writes the identity file last. Until then
+// installPeerIDAndCAs writes the peer ID and the CAs if the host lacks them. The caller writes the identity file last. Until then
 // an interrupted run has no lasting effect, except for the new ID, which the next run reuses.
-func (r *restoreTarget) install(c peer.Config) error {
+func (r *restoreTarget) installPeerIDAndCAs(c peer.Config) error {
 	if r.id.ID == "" {
 		id, err := raftfsm.EnsureID(raftDir(c))
 		if err != nil {
@@ -124,14 +124,14 @@ func (r *restoreTarget) install(c peer.Config) error {
 		}
 		r.id.ID = id.String()
 	}
-	if !r.newHost {
+	if !r.isNewHost {
 		return nil
 	}
 	dir := pki.Dir(filepath.Join(c.StateDir, "pki"))
 	if err := os.RemoveAll(string(dir)); err != nil { // left by an interrupted run
 		return fmt.Errorf("clear %s: %w", dir, err)
 	}
-	if _, err := dir.Adopt(r.doc.Authorities, time.Now()); err != nil {
+	if _, err := dir.Adopt(r.sealedDocument.Authorities, time.Now()); err != nil {
 		return fmt.Errorf("write the cluster's CAs: %w", err)
 	}
 	return nil
@@ -164,8 +164,8 @@ func ReadRecoveryKey(in io.Reader, file string) (string, error) {
 	return string(b), nil
 }
 
-// encryptionFile is the default path of a restored EncryptionConfiguration.
-const encryptionFile = "/etc/controld/encryption.yaml"
+// defaultEncryptionConfigPath is the default path of a restored EncryptionConfiguration.
+const defaultEncryptionConfigPath = "/etc/controld/encryption.yaml"
 
 // restoreEncryptionConfig writes the snapshot's EncryptionConfiguration to this host and prints its path. It never
 // overwrites existing keys.
@@ -175,19 +175,19 @@ func (o *RestoreOptions) restoreEncryptionConfig(doc *seal.Contents, printf func
 	}
 	path := o.Config.EncryptionConfig
 	if path == "" {
-		path = encryptionFile
+		path = defaultEncryptionConfigPath
 	}
 	have, err := os.ReadFile(path)
 	switch {
 	case err == nil && bytes.Equal(have, doc.Encryption):
 	case err == nil:
 		snapshotCopy := path + ".snapshot"
-		if err := writeOwned(snapshotCopy, doc.Encryption); err != nil {
+		if err := writeSecretFile(snapshotCopy, doc.Encryption); err != nil {
 			return err
 		}
 		printf("The snapshot's encryption keys differ from those in %s and were written to %s.\nAdd the missing keys, or the objects that they encrypted cannot be read.\n", path, snapshotCopy)
 	case errors.Is(err, fs.ErrNotExist):
-		if err := writeOwned(path, doc.Encryption); err != nil {
+		if err := writeSecretFile(path, doc.Encryption); err != nil {
 			return err
 		}
 		printf("The keys for encryption at rest were written to %s.\n", path)
@@ -204,8 +204,8 @@ func (o *RestoreOptions) restoreEncryptionConfig(doc *seal.Contents, printf func
 	return nil
 }
 
-// writeOwned writes a secret file that only the service user can read.
-func writeOwned(path string, b []byte) error {
+// writeSecretFile writes a secret file that only the service user can read.
+func writeSecretFile(path string, b []byte) error {
 	if err := pki.WriteFile(path, b, 0o600); err != nil {
 		return err
 	}

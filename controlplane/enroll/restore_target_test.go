@@ -53,10 +53,10 @@ func TestRestore_NewHostBecomesPeer(t *testing.T) {
 	if ents, err := os.ReadDir(o.Config.StateDir); err != nil || len(ents) != 0 {
 		t.Errorf("got %v, %v, want an empty state directory before confirmation", ents, err)
 	}
-	if !r.newHost || r.id.Name != "new" || r.id.Cluster != c.Cluster {
+	if !r.isNewHost || r.id.Name != "new" || r.id.Cluster != c.Cluster {
 		t.Errorf("got %+v, want a new peer of the snapshot's cluster", r.id)
 	}
-	if err := r.install(o.Config); err != nil {
+	if err := r.installPeerIDAndCAs(o.Config); err != nil {
 		t.Fatal(err)
 	}
 	dir := pki.Dir(filepath.Join(o.Config.StateDir, "pki"))
@@ -67,7 +67,7 @@ func TestRestore_NewHostBecomesPeer(t *testing.T) {
 	// After an interruption at this point, the next run reuses the ID.
 	again, err := o.resolveTarget(s)
 	if err == nil {
-		err = again.install(o.Config)
+		err = again.installPeerIDAndCAs(o.Config)
 	}
 	if err != nil || again.id.ID != r.id.ID || r.id.ID == "" {
 		t.Errorf("got IDs %q and %q, %v, want the same ID twice", r.id.ID, again.id.ID, err)
@@ -76,13 +76,13 @@ func TestRestore_NewHostBecomesPeer(t *testing.T) {
 	if err := peer.WriteIdentity(o.Config.StateDir, r.id); err != nil {
 		t.Fatal(err)
 	}
-	if r, err := o.resolveTarget(s); err != nil || r.newHost {
-		t.Errorf("on the peer: got newHost=%t, %v, want false", r.newHost, err)
+	if r, err := o.resolveTarget(s); err != nil || r.isNewHost {
+		t.Errorf("on the peer: got newHost=%t, %v, want false", r.isNewHost, err)
 	}
 	// Without the recovery key, the peer's own CA key decrypts the document.
 	o.RecoveryKey = ""
-	if r, err := o.resolveTarget(s); err != nil || r.doc == nil || string(r.doc.Encryption) != "keys\n" {
-		t.Errorf("without the key: got %v, %v, want the document", r.doc, err)
+	if r, err := o.resolveTarget(s); err != nil || r.sealedDocument == nil || string(r.sealedDocument.Encryption) != "keys\n" {
+		t.Errorf("without the key: got %v, %v, want the document", r.sealedDocument, err)
 	}
 }
 
@@ -95,7 +95,7 @@ func TestRestore_RejectsWrongKeyOrHost(t *testing.T) {
 	o.Config.StateDir, o.Config.Name = member, "here"
 	r, err := o.resolveTarget(other)
 	if err == nil {
-		err = r.install(o.Config)
+		err = r.installPeerIDAndCAs(o.Config)
 	}
 	if err == nil {
 		err = peer.WriteIdentity(member, r.id)

@@ -78,7 +78,7 @@ func TestARestoreSaysThatAnOldRecoveryKeyIsBack(t *testing.T) {
 		"a drill":                  {RestoreOptions{Alone: true}, with, false},
 	} {
 		var text strings.Builder
-		c.o.announce(etcddb.Info{}, 1, restoreTarget{doc: c.doc}, true, func(f string, a ...any) { fmt.Fprintf(&text, f, a...) })
+		c.o.announce(etcddb.Info{}, 1, restoreTarget{sealedDocument: c.doc}, true, func(f string, a ...any) { fmt.Fprintf(&text, f, a...) })
 		if strings.Contains(text.String(), "controld recovery-key") != c.says {
 			t.Errorf("%s: %s", what, text.String())
 		}

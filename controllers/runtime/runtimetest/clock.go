@@ -14,13 +14,13 @@ type Clock struct {
 
 	mu     sync.Mutex
 	offset time.Duration
-	// readings maps each time that Now returned to its monotonic time, like the monotonic reading in a time.Time.
-	readings map[time.Time]time.Time
+	// monotonicByWallTime maps each time that Now returned to its monotonic time, like the monotonic reading in a time.Time.
+	monotonicByWallTime map[time.Time]time.Time
 }
 
 // NewClock returns a clock that is set to now.
 func NewClock(now time.Time) *Clock {
-	return &Clock{FakeClock: testingclock.NewFakeClock(now), readings: map[time.Time]time.Time{}}
+	return &Clock{FakeClock: testingclock.NewFakeClock(now), monotonicByWallTime: map[time.Time]time.Time{}}
 }
 
 // Now returns the wall clock time.
@@ -29,7 +29,7 @@ func (c *Clock) Now() time.Time {
 	defer c.mu.Unlock()
 	monotonic := c.FakeClock.Now()
 	wall := monotonic.Add(c.offset)
-	c.readings[wall] = monotonic
+	c.monotonicByWallTime[wall] = monotonic
 	return wall
 }
 
@@ -37,7 +37,7 @@ func (c *Clock) Now() time.Time {
 func (c *Clock) Since(t time.Time) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if monotonic, ok := c.readings[t]; ok {
+	if monotonic, ok := c.monotonicByWallTime[t]; ok {
 		return c.FakeClock.Now().Sub(monotonic)
 	}
 	return c.FakeClock.Now().Add(c.offset).Sub(t)

@@ -39,8 +39,8 @@ func (p patchTracker) Patch(gvr schema.GroupVersionResource, o apiruntime.Object
 	return p.ObjectTracker.Patch(gvr, o, ns, opts...)
 }
 
-// patch is a reactor; server-side apply is left to the fake client.
-func (c *Cluster) patch(a clienttesting.Action) (bool, apiruntime.Object, error) {
+// patchReactor is a reactor; server-side apply is left to the fake client.
+func (c *Cluster) patchReactor(a clienttesting.Action) (bool, apiruntime.Object, error) {
 	c.writes.Add(1)
 	if a.(clienttesting.PatchAction).GetPatchType() == types.ApplyPatchType {
 		return false, nil, nil

@@ -68,7 +68,7 @@ func New(t *testing.T, objects ...apiruntime.Object) *Cluster {
 		}
 		return false, nil, nil
 	})
-	c.PrependReactor("patch", "*", c.patch)
+	c.PrependReactor("patch", "*", c.patchReactor)
 	for _, verb := range []string{"delete", "delete-collection"} {
 		c.PrependReactor(verb, "*", func(clienttesting.Action) (bool, apiruntime.Object, error) {
 			c.writes.Add(1)

@@ -84,7 +84,7 @@ func vipCandidates(ctx context.Context, client *http.Client, self raftfsm.PeerID
 	var wg sync.WaitGroup
 	for i, s := range peers {
 		if s.Member.ID != self && s.Member.Voter && s.Reachable && s.DiskFree >= vipMinDiskFree && len(s.Member.APIURLs) > 0 {
-			wg.Go(func() { linked[i] = askVIPLink(ctx, client, s.Member.APIURLs[0]) })
+			wg.Go(func() { linked[i] = peerHasVIPLink(ctx, client, s.Member.APIURLs[0]) })
 		}
 	}
 	wg.Wait()
@@ -97,9 +97,9 @@ func vipCandidates(ctx context.Context, client *http.Client, self raftfsm.PeerID
 	return names
 }
 
-// askVIPLink asks a peer whether its interface for the virtual IP has a link. It returns false for a peer that does not
+// peerHasVIPLink asks a peer whether its interface for the virtual IP has a link. It returns false for a peer that does not
 // serve the API, or runs a release without LinkPath.
-func askVIPLink(ctx context.Context, client *http.Client, url string) bool {
+func peerHasVIPLink(ctx context.Context, client *http.Client, url string) bool {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url+LinkPath, nil)
 	if err != nil {
 		return false

@@ -65,7 +65,7 @@ func (c *aptConfigurator) signingKey() (apt.Key, error) {
 	return apt.NewKey(aptKeyName, secrets[len(secrets)-1])
 }
 
-func (c *aptConfigurator) isPassword(purpose, given string) bool {
+func (c *aptConfigurator) passwordMatches(purpose, given string) bool {
 	secrets, _ := c.deriveSecrets(purpose) // on error there are no secrets, so the password is rejected
 	return slices.ContainsFunc(secrets, func(s []byte) bool { return hmac.Equal([]byte(hex.EncodeToString(s)), []byte(given)) })
 }
@@ -116,8 +116,8 @@ func (c *aptConfigurator) withPeerPassword(common upkeep.Apt) (*upkeep.Apt, erro
 	return &common, nil
 }
 
-// serveSetup returns the script that configures apt on a new host. The host has authenticated with a join token.
-func (c *aptConfigurator) serveSetup(w http.ResponseWriter, _ *http.Request) {
+// serveSetupScript returns the script that configures apt on a new host. The host has authenticated with a join token.
+func (c *aptConfigurator) serveSetupScript(w http.ResponseWriter, _ *http.Request) {
 	a, err := c.settings()
 	if err != nil {
 		http.Error(w, fmt.Sprint("cannot read the apt settings: ", err), http.StatusServiceUnavailable)

@@ -16,23 +16,23 @@ import (
 	"github.com/tripod-cluster/tripod/upkeep"
 )
 
-// desiredStates provides each host's upgrade agent with its desired state. The parts that all hosts share are computed once
+// desiredStateProvider provides each host's upgrade agent with its desired state. The parts that all hosts share are computed once
 // per change.
-type desiredStates struct {
+type desiredStateProvider struct {
 	supply   *supply.Replicator
 	upgrades *upgrade.Coordinator
 	apt      *aptConfigurator
 	raft     Raft
 
-	mu      sync.Mutex
-	common  upkeep.DesiredState
-	peerApt *upkeep.Apt // replaces common.Apt for this peer's own host; never sent to other hosts
-	plan    upgrade.Plan
-	known   bool          // whether update has succeeded at least once
-	changed chan struct{} // closed by the next update
+	mu          sync.Mutex
+	sharedState upkeep.DesiredState
+	peerApt     *upkeep.Apt // replaces common.Apt for this peer's own host; never sent to other hosts
+	plan        upgrade.Plan
+	initialized bool          // whether update has succeeded at least once
+	changed     chan struct{} // closed by the next update
 }
 
-func (d *desiredStates) update() error {
+func (d *desiredStateProvider) update() error {
 	c, err := d.supply.Catalog()
 	if err != nil {
 		return err
@@ -53,7 +53,7 @@ func (d *desiredStates) update() error {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.common, d.peerApt, d.plan, d.known = common, peerApt, plan, true
+	d.sharedState, d.peerApt, d.plan, d.initialized = common, peerApt, plan, true
 	if d.changed != nil {
 		close(d.changed)
 		d.changed = nil
@@ -61,14 +61,14 @@ func (d *desiredStates) update() error {
 	return nil
 }
 
-// next waits until the desired state of host h has a tag other than after, and returns it.
-func (d *desiredStates) next(ctx context.Context, h upgrade.Host, after string) (upkeep.DesiredState, error) {
+// waitForChange waits until the desired state of host h has a tag other than after, and returns it.
+func (d *desiredStateProvider) waitForChange(ctx context.Context, h upgrade.Host, after string) (upkeep.DesiredState, error) {
 	for {
 		d.mu.Lock()
 		if d.changed == nil {
 			d.changed = make(chan struct{})
 		}
-		state, known, changed := d.common, d.known, d.changed
+		state, known, changed := d.sharedState, d.initialized, d.changed
 		if h.Role == upgrade.Peer {
 			state.Apt = d.peerApt
 		}
@@ -86,11 +86,11 @@ func (d *desiredStates) next(ctx context.Context, h upgrade.Host, after string) 
 	}
 }
 
-// nextConfirmed is like next, but confirms any upgrade task with a linearizable read, so that a lagging peer never hands out
+// waitForConfirmedChange is like next, but confirms any upgrade task with a linearizable read, so that a lagging peer never hands out
 // an obsolete task.
-func (d *desiredStates) nextConfirmed(ctx context.Context, h upgrade.Host, after string) (upkeep.DesiredState, error) {
+func (d *desiredStateProvider) waitForConfirmedChange(ctx context.Context, h upgrade.Host, after string) (upkeep.DesiredState, error) {
 	for {
-		state, err := d.next(ctx, h, after)
+		state, err := d.waitForChange(ctx, h, after)
 		if err != nil || state.Order == nil {
 			return state, err
 		}
@@ -108,9 +108,9 @@ func (d *desiredStates) nextConfirmed(ctx context.Context, h upgrade.Host, after
 	}
 }
 
-// serveAgent serves a node's upgrade agent: GET waits for the node's desired state, and other methods store its
+// serveUpgradeAgent serves a node's upgrade agent: GET waits for the node's desired state, and other methods store its
 // report.
-func (d *desiredStates) serveAgent(w http.ResponseWriter, r *http.Request) {
+func (d *desiredStateProvider) serveUpgradeAgent(w http.ResponseWriter, r *http.Request) {
 	name, err := peerhttp.NodeName(r)
 	if err != nil {
 		peer.WriteRefusal(w, http.StatusForbidden, fmt.Errorf("%s is not a node", peerhttp.UserName(r)))
@@ -118,7 +118,7 @@ func (d *desiredStates) serveAgent(w http.ResponseWriter, r *http.Request) {
 	}
 	h := upgrade.Host{Role: upgrade.Node, Name: name}
 	if r.Method == http.MethodGet {
-		state, err := d.nextConfirmed(r.Context(), h, r.URL.Query().Get("after"))
+		state, err := d.waitForConfirmedChange(r.Context(), h, r.URL.Query().Get("after"))
 		peerhttp.Reply(w, state, err)
 		return
 	}

@@ -34,8 +34,8 @@ func (s *Server) RegisterAPI(ctx context.Context, c *apiserver.Config) {
 	for path, h := range map[string]http.Handler{
 		registry.Path:       &registry.Server{Keeper: s.Supply, Port: s.APIPort, Relay: s.relayURL, User: peerhttp.UserName, Log: s.Log},
 		supply.Path:         s.Supply.Handler(),
-		upkeep.Path:         http.HandlerFunc(s.desired.serveAgent),
-		apiserver.PathSetup: http.HandlerFunc(s.apt.serveSetup),
+		upkeep.Path:         http.HandlerFunc(s.desired.serveUpgradeAgent),
+		apiserver.PathSetup: http.HandlerFunc(s.apt.serveSetupScript),
 	} {
 		c.Handlers[path], c.Streams = cancelOnStop(h), append(c.Streams, path)
 	}
@@ -49,9 +49,9 @@ func (s *Server) RegisterAPI(ctx context.Context, c *apiserver.Config) {
 			}
 			_, password, basic := r.BasicAuth()
 			switch isApt := strings.HasPrefix(r.URL.Path, upkeep.AptPath); {
-			case isApt && s.apt.isPassword(purposePassword, password):
+			case isApt && s.apt.passwordMatches(purposePassword, password):
 				packages.ServeHTTP(w, r)
-			case isApt && s.apt.isPassword(purposePeerPassword, password):
+			case isApt && s.apt.passwordMatches(purposePeerPassword, password):
 				peerPackages.ServeHTTP(w, r)
 			case isApt, r.Header.Get("Authorization") == "" && (r.TLS == nil || len(r.TLS.PeerCertificates) == 0):
 				w.Header().Set("WWW-Authenticate", `Basic realm="tripod"`)

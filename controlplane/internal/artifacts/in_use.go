@@ -28,15 +28,15 @@ func (s *Server) artifactsInUse(ctx context.Context) (supply.Needs, error) {
 	if err != nil {
 		return nil, err
 	}
-	needs, err := workloadNeeds(ctx, kube, pods)
+	needs, err := artifactsUsedByWorkloads(ctx, kube, pods)
 	if err != nil {
 		return nil, err
 	}
 	return needs, s.Upgrades.Needs(ctx, needs)
 }
 
-// workloadNeeds returns what applications, pods and pod templates need. It fails unless it has read all of them.
-func workloadNeeds(ctx context.Context, kube kubernetes.Interface, pods []*v1.Pod) (supply.Needs, error) {
+// artifactsUsedByWorkloads returns what applications, pods and pod templates need. It fails unless it has read all of them.
+func artifactsUsedByWorkloads(ctx context.Context, kube kubernetes.Interface, pods []*v1.Pod) (supply.Needs, error) {
 	needs := supply.Needs{}
 	apps, err := applications.List(ctx, kube.CoreV1())
 	for name, r := range apps {
@@ -52,7 +52,7 @@ func workloadNeeds(ctx context.Context, kube kubernetes.Interface, pods []*v1.Po
 	visit := func(kind string, o metav1.Object, spec *v1.PodSpec) {
 		images := imagesOf(spec)
 		if kind != "pod" { // pods are numerous and only repeat their templates
-			images = append(images, operandImages(spec)...)
+			images = append(images, imagesInArgsAndEnv(spec)...)
 		}
 		for _, image := range images {
 			needs.Image(image, fmt.Sprintf("%s %s/%s", kind, o.GetNamespace(), o.GetName()))
@@ -98,9 +98,9 @@ func imagesOf(spec *v1.PodSpec) (images []string) {
 	return images
 }
 
-// operandImages returns the words in arguments and environment variables that may be images. Kubernetes operators are
+// imagesInArgsAndEnv returns the words in arguments and environment variables that may be images. Kubernetes operators are
 // configured this way with the images that they will run later.
-func operandImages(spec *v1.PodSpec) (images []string) {
+func imagesInArgsAndEnv(spec *v1.PodSpec) (images []string) {
 	for _, c := range slices.Concat(spec.InitContainers, spec.Containers) {
 		words := slices.Concat(c.Command, c.Args)
 		for _, e := range c.Env {

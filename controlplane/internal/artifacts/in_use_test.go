@@ -16,7 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/applications"
 )
 
-func TestWorkloadNeeds_IncludeWhatDoesNotRunNow(t *testing.T) {
+func TestArtifactsInUse_IncludesIdleWorkloads(t *testing.T) {
 	meta := metav1.ObjectMeta{Namespace: "ns", Name: "x"}
 	template := func(image string, env ...v1.EnvVar) v1.PodTemplateSpec {
 		return v1.PodTemplateSpec{Spec: v1.PodSpec{Containers: []v1.Container{{Image: "shop.test/" + image, Env: env}}}}
@@ -28,7 +28,7 @@ func TestWorkloadNeeds_IncludeWhatDoesNotRunNow(t *testing.T) {
 		&batchv1.CronJob{ObjectMeta: meta, Spec: batchv1.CronJobSpec{JobTemplate: batchv1.JobTemplateSpec{Spec: batchv1.JobSpec{Template: template("yearly:1")}}}},
 		&v1.PodTemplate{ObjectMeta: meta, Template: template("pod-template:1")},
 	)
-	needs, err := workloadNeeds(t.Context(), kube, nil)
+	needs, err := artifactsUsedByWorkloads(t.Context(), kube, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,7 +39,7 @@ func TestWorkloadNeeds_IncludeWhatDoesNotRunNow(t *testing.T) {
 	}
 }
 
-func TestWorkloadNeeds_IncludeThePackageOfAnInstalledApplication(t *testing.T) {
+func TestArtifactsInUse_IncludesApplicationPackage(t *testing.T) {
 	var manifests bytes.Buffer
 	z := gzip.NewWriter(&manifests)
 	_, err := z.Write(applications.WithVersion([]byte("{apiVersion: v1, kind: Namespace, metadata: {name: shop}}"), "1.0"))
@@ -48,7 +48,7 @@ func TestWorkloadNeeds_IncludeThePackageOfAnInstalledApplication(t *testing.T) {
 	}
 	record := &v1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceSystem, Name: "application-shop"}, Type: "tripod.dev/application",
 		Data: map[string][]byte{"record": []byte(`{"stamp":"a"}`), "manifests": manifests.Bytes()}}
-	needs, err := workloadNeeds(t.Context(), fake.NewClientset(record), nil)
+	needs, err := artifactsUsedByWorkloads(t.Context(), fake.NewClientset(record), nil)
 	if got, want := needs["shop_1.0"], "application shop"; got != want || err != nil {
 		t.Errorf("got %v and %v, want shop_1.0 to be needed by %s", needs, err, want)
 	}

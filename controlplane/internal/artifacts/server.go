@@ -54,7 +54,7 @@ type Server struct {
 	Upgrades *upgrade.Coordinator
 
 	apt     *aptConfigurator
-	desired *desiredStates
+	desired *desiredStateProvider
 }
 
 // Open opens the blob directory and returns a Server. A failure is only logged, because keeping the peer running
@@ -65,12 +65,12 @@ func Open(c Config) *Server {
 		c.Log.Error("cannot use the supply directory", "err", err)
 	}
 	s := &Server{Config: c}
-	cluster := upgradeCluster{raft: c.Raft, api: c.API, peerClient: c.PeerClient, snapshot: c.Snapshot}
+	cluster := upgradeClusterAdapter{raft: c.Raft, api: c.API, peerClient: c.PeerClient, takeSnapshot: c.Snapshot}
 	s.Supply = &supply.Replicator{Name: c.Identity.Name, Shelf: blobs, Records: c.Records, Others: s.otherPeers, Needs: s.artifactsInUse, Keep: c.Keep,
 		ClusterID: cluster.ID, Log: c.Log}
 	s.Upgrades = &upgrade.Coordinator{Records: c.Records, Supply: s.Supply, Cluster: cluster, Log: c.Log}
 	s.apt = &aptConfigurator{pki: c.PKI, peerName: c.Identity.Name, raft: c.Raft, upgrades: s.Upgrades}
-	s.desired = &desiredStates{supply: s.Supply, upgrades: s.Upgrades, apt: s.apt, raft: c.Raft}
+	s.desired = &desiredStateProvider{supply: s.Supply, upgrades: s.Upgrades, apt: s.apt, raft: c.Raft}
 	return s
 }
 
@@ -113,7 +113,7 @@ func (s *Server) RelayToLocalAgent(ctx context.Context) error {
 	h := upgrade.Host{Role: upgrade.Peer, Name: s.Identity.Name}
 	upkeep.TaskRelay{Place: upkeep.Place{Daemon: "controld"}, Log: s.Log,
 		Next: func(ctx context.Context, after string) (upkeep.DesiredState, error) {
-			return s.desired.nextConfirmed(ctx, h, after)
+			return s.desired.waitForConfirmedChange(ctx, h, after)
 		},
 		Tell: func(ctx context.Context, r upkeep.Report) error { return s.Upgrades.StoreReport(ctx, h, r) }}.Run(ctx)
 	return nil

@@ -15,26 +15,26 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/upgrade"
 )
 
-// upgradeCluster implements upgrade.Cluster.
-type upgradeCluster struct {
-	raft       Raft
-	api        *localapi.Handle
-	peerClient *http.Client
-	snapshot   func() (string, error)
+// upgradeClusterAdapter implements upgrade.Cluster.
+type upgradeClusterAdapter struct {
+	raft         Raft
+	api          *localapi.Handle
+	peerClient   *http.Client
+	takeSnapshot func() (string, error)
 }
 
-func (u upgradeCluster) ID() uint64 { return u.raft.ClusterID() }
+func (u upgradeClusterAdapter) ID() uint64 { return u.raft.ClusterID() }
 
-func (u upgradeCluster) Kube() (kubernetes.Interface, []*v1.Node, []*v1.Pod, error) {
+func (u upgradeClusterAdapter) Kube() (kubernetes.Interface, []*v1.Node, []*v1.Pod, error) {
 	return u.api.Cached()
 }
 
-func (u upgradeCluster) Snapshot() (string, error) { return u.snapshot() }
+func (u upgradeClusterAdapter) Snapshot() (string, error) { return u.takeSnapshot() }
 
-// maxHealthyLag is the number of Raft entries by which a peer may lag under load and still count as healthy.
-const maxHealthyLag = 1000
+// maxHealthyRaftLag is the number of Raft entries by which a peer may lag under load and still count as healthy.
+const maxHealthyRaftLag = 1000
 
-func (u upgradeCluster) Peers(ctx context.Context) (members []upgrade.Member) {
+func (u upgradeClusterAdapter) Peers(ctx context.Context) (members []upgrade.Member) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	s := u.raft.Status(ctx)
@@ -43,12 +43,12 @@ func (u upgradeCluster) Peers(ctx context.Context) (members []upgrade.Member) {
 		switch {
 		case !o.Reachable:
 			m.Unwell = "is unreachable"
-		case !o.Member.Voter || o.Behind != "" || o.Lag > maxHealthyLag:
+		case !o.Member.Voter || o.Behind != "" || o.Lag > maxHealthyRaftLag:
 			m.Unwell = "has not caught up"
 		case o.DiskFull:
 			m.Unwell = "has a full disk"
 		default:
-			if _, err := u.get(ctx, m.Name, "/readyz"); err != nil {
+			if _, err := u.getFromPeer(ctx, m.Name, "/readyz"); err != nil {
 				m.Unwell = "is not ready: " + err.Error()
 			}
 		}
@@ -57,11 +57,11 @@ func (u upgradeCluster) Peers(ctx context.Context) (members []upgrade.Member) {
 	return members
 }
 
-func (u upgradeCluster) Metrics(ctx context.Context, name string) (string, error) {
-	return u.get(ctx, name, "/metrics")
+func (u upgradeClusterAdapter) Metrics(ctx context.Context, name string) (string, error) {
+	return u.getFromPeer(ctx, name, "/metrics")
 }
 
-func (u upgradeCluster) get(ctx context.Context, name, path string) (string, error) {
+func (u upgradeClusterAdapter) getFromPeer(ctx context.Context, name, path string) (string, error) {
 	for _, m := range u.raft.Members() {
 		if m.Name != name || len(m.APIURLs) == 0 {
 			continue

@@ -48,10 +48,10 @@ type Manager struct {
 	// Rotator maintains the CAs in the sealed document and in the PKI directory.
 	Rotator *authorities.CARotator
 
-	// loadedEncryption is the encryption configuration that the API server last accepted. Only Rotator accesses it,
+	// loadedEncryptionConfig is the encryption configuration that the API server last accepted. Only Rotator accesses it,
 	// through encryptionFile, and it serializes those calls.
-	loadedEncryption []byte
-	caChanged        atomic.Pointer[chan struct{}]
+	loadedEncryptionConfig []byte
+	caChanged              atomic.Pointer[chan struct{}]
 }
 
 // NewManager returns a Manager. The caller runs its Rotator.
@@ -62,7 +62,7 @@ func NewManager(c Config) *Manager {
 	m.Rotator = authorities.New(authorities.Config{
 		Store: c.Store, Proposer: c.Proposer, Dir: c.PKI, Peer: c.Identity.ID, Name: c.Identity.Name, Cluster: c.Identity.Cluster,
 		Encryption: m.encryptionFile, Leading: c.Raft.IsLeader, Serves: c.Ready, Members: c.MemberNames,
-		Nodes: m.nodeGenerations, Adopted: m.onCAChange, Log: c.Log,
+		Nodes: m.nodesByCAGeneration, Adopted: m.onCAChange, Log: c.Log,
 	})
 	return m
 }
@@ -108,9 +108,9 @@ func (m *Manager) NodeCertificates(ctx context.Context) ([]peer.Certificates, er
 	return out, nil
 }
 
-// nodeGenerations maps each CA generation to the nodes that hold certificates issued by it. A node that does not report
+// nodesByCAGeneration maps each CA generation to the nodes that hold certificates issued by it. A node that does not report
 // its certificates is listed under every generation.
-func (m *Manager) nodeGenerations(ctx context.Context) (map[int][]string, error) {
+func (m *Manager) nodesByCAGeneration(ctx context.Context) (map[int][]string, error) {
 	nodes, err := m.NodeCertificates(ctx)
 	if err != nil {
 		return nil, err
@@ -140,11 +140,11 @@ func (m *Manager) encryptionFile() []byte {
 		return nil // `controld status` reports this error
 	}
 	// Asking the API server gathers all metrics of the process, so ask only after the file has changed.
-	if !bytes.Equal(b, m.loadedEncryption) {
+	if !bytes.Equal(b, m.loadedEncryptionConfig) {
 		if s := m.API.Encryption(); s == nil || s.Problem != "" {
 			return nil
 		}
-		m.loadedEncryption = b
+		m.loadedEncryptionConfig = b
 	}
 	return b
 }

@@ -62,7 +62,7 @@ func (m *Manager) RegisterAdmin(mux *http.ServeMux) {
 			peer.WriteRefusal(w, http.StatusBadRequest, fmt.Errorf("read request: %w", err))
 			return
 		}
-		peerhttp.Reply(w, struct{}{}, m.addFamily(r.Context(), q))
+		peerhttp.Reply(w, struct{}{}, m.addIPFamily(r.Context(), q))
 	})
 }
 
@@ -93,9 +93,9 @@ func (m *Manager) currentNetworks(ctx context.Context) (networks.Networks, error
 
 // peerState is a peer's reachability and the CIDRs that it serves.
 type peerState struct {
-	name     string
-	up       bool
-	networks networks.Networks // empty if the peer's version cannot add an IP family
+	name      string
+	reachable bool
+	networks  networks.Networks // empty if the peer's version cannot add an IP family
 }
 
 // peerStates returns the state of every peer, sorted by name.
@@ -108,7 +108,7 @@ func (m *Manager) peerStates(ctx context.Context) ([]peerState, error) {
 	}
 	var out []peerState
 	for _, status := range m.Raft.Status(ctx).Peers {
-		s := peerState{name: status.Member.Name, up: status.Reachable}
+		s := peerState{name: status.Member.Name, reachable: status.Reachable}
 		if i := slices.IndexFunc(reports, func(r authorities.Report) bool { return r.ID == status.Member.ID.String() }); i >= 0 {
 			s.networks = reports[i].Networks
 		}
@@ -127,7 +127,7 @@ func mayRestart(name string, all []peerState, n networks.Networks) bool {
 		if s.name < name && !s.networks.Equal(n) {
 			return false
 		}
-		if s.name != name && s.up {
+		if s.name != name && s.reachable {
 			others++
 		}
 	}
@@ -212,8 +212,8 @@ func (m *Manager) networksStatus(ctx context.Context) (s peer.NetworksStatus, er
 	return s, nil
 }
 
-// addFamily adds a second IP family to the sealed document. It is idempotent.
-func (m *Manager) addFamily(ctx context.Context, q peer.FamilyRequest) error {
+// addIPFamily adds a second IP family to the sealed document. It is idempotent.
+func (m *Manager) addIPFamily(ctx context.Context, q peer.FamilyRequest) error {
 	if m.Identity.Alone {
 		return peerhttp.ErrDrill
 	}
@@ -247,7 +247,7 @@ func (m *Manager) validateNewCIDRs(ctx context.Context, added networks.Networks)
 	}
 	var behind []string
 	for _, s := range peers {
-		if !s.up || s.networks.CheckComplete() != nil {
+		if !s.reachable || s.networks.CheckComplete() != nil {
 			behind = append(behind, "peer "+s.name)
 		}
 	}

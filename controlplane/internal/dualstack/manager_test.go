@@ -15,7 +15,7 @@ func TestMayRestart_OnePeerAtATime(t *testing.T) {
 	} {
 		var all []peerState
 		for i, c := range peers {
-			s := peerState{name: string(rune('a' + i)), up: c >= 'a', networks: one}
+			s := peerState{name: string(rune('a' + i)), reachable: c >= 'a', networks: one}
 			if c == 'n' || c == 'N' {
 				s.networks = both
 			}
@@ -23,7 +23,7 @@ func TestMayRestart_OnePeerAtATime(t *testing.T) {
 		}
 		got := ""
 		for _, s := range all {
-			if s.up && !s.networks.Equal(both) && mayRestart(s.name, all, both) {
+			if s.reachable && !s.networks.Equal(both) && mayRestart(s.name, all, both) {
 				got += s.name
 			}
 		}

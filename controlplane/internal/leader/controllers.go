@@ -62,7 +62,7 @@ func (t *Term) runControllers(ctx context.Context, ready func()) error {
 	if err != nil {
 		return err
 	}
-	check, err := policyCheck(conf)
+	check, err := newAdmissionPolicyTypeChecker(conf)
 	if err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func (t *Term) runControllers(ctx context.Context, ready func()) error {
 	if qps := r.Config.ControllerQPS; qps > 0 {
 		limited.QPS, limited.Burst = qps, cmp.Or(r.Config.ControllerBurst, max(1, int(2*qps)))
 	}
-	balancer, err := r.loadBalancer()
+	balancer, err := r.loadBalancerConfig()
 	if err != nil {
 		return err
 	}
@@ -79,7 +79,7 @@ func (t *Term) runControllers(ctx context.Context, ready func()) error {
 		Signer: ca.Key, CACert: ca.Chain(), RootCA: ca.TrustPEM(), ClusterCIDRs: nets.Pods, AddPodCIDR: api.AddPodCIDR,
 		NodeMonitorGracePeriod: time.Duration(r.Config.NodeMonitorGracePeriod),
 		LoadBalancer:           balancer,
-		ControlPlane:           r.apiIdentities(nets.Services),
+		ControlPlane:           r.apiServerNamesAndIPs(nets.Services),
 		Workers:                r.Config.Workers, Log: r.Log, Registerer: t.reg,
 	})
 	if err != nil {
@@ -158,9 +158,9 @@ func (t *Term) restartOnCAChange(f func(context.Context, func()) error) func(con
 	}
 }
 
-// loadBalancer returns the configuration of the LoadBalancer controller: the address pool, and the addresses that it
+// loadBalancerConfig returns the configuration of the LoadBalancer controller: the address pool, and the addresses that it
 // must not assign, which are the virtual IP and the pod and Service CIDRs.
-func (r *Runner) loadBalancer() (c loadbalancer.Config, err error) {
+func (r *Runner) loadBalancerConfig() (c loadbalancer.Config, err error) {
 	if c.Addresses, err = r.Config.LoadBalancerRanges(); err != nil {
 		return c, err
 	}
@@ -179,8 +179,8 @@ func (r *Runner) loadBalancer() (c loadbalancer.Config, err error) {
 	return c, nil
 }
 
-// apiIdentities tells the CSR approver which names and addresses belong to the API.
-func (r *Runner) apiIdentities(services []netip.Prefix) controllers.ControlPlane {
+// apiServerNamesAndIPs tells the CSR approver which names and addresses belong to the API.
+func (r *Runner) apiServerNamesAndIPs(services []netip.Prefix) controllers.ControlPlane {
 	vip, _ := netip.ParseAddr(r.Identity.Cluster.VIP) // the zero value if there is none
 	return controllers.ControlPlane{ServiceCIDRs: services, VIP: vip, SourceKey: apiserver.SourceAddressKey, Peers: func() []controllers.ControlPlanePeer {
 		var peers []controllers.ControlPlanePeer

@@ -16,9 +16,9 @@ import (
 	"k8s.io/kubernetes/pkg/generated/openapi"
 )
 
-// policyCheck returns a type checker for the expressions of admission policies. It uses the built-in schemas and those
+// newAdmissionPolicyTypeChecker returns a type checker for the expressions of admission policies. It uses the built-in schemas and those
 // that the API server publishes.
-func policyCheck(conf *rest.Config) (func(*admissionv1.ValidatingAdmissionPolicy) []admissionv1.ExpressionWarning, error) {
+func newAdmissionPolicyTypeChecker(conf *rest.Config) (func(*admissionv1.ValidatingAdmissionPolicy) []admissionv1.ExpressionWarning, error) {
 	client, err := discovery.NewDiscoveryClientForConfig(conf)
 	if err != nil {
 		return nil, fmt.Errorf("discovery client of the policy check: %w", err)

@@ -14,9 +14,9 @@ import (
 	"github.com/tripod-cluster/tripod/controllers"
 )
 
-// evaluatedResources are the resources whose quota usage needs an evaluator. For all other resources, the controller
+// resourcesWithQuotaEvaluator are the resources whose quota usage needs an evaluator. For all other resources, the controller
 // only counts the objects.
-var evaluatedResources = map[schema.GroupResource]bool{
+var resourcesWithQuotaEvaluator = map[schema.GroupResource]bool{
 	{Resource: "pods"}:                                     true,
 	{Resource: "services"}:                                 true,
 	{Resource: "persistentvolumeclaims"}:                   true,
@@ -38,7 +38,7 @@ func quotaUsage(f informers.SharedInformerFactory) (controllers.QuotaUsage, erro
 	}
 	var selected []quota.Evaluator
 	for _, e := range all {
-		if evaluatedResources[e.GroupResource()] {
+		if resourcesWithQuotaEvaluator[e.GroupResource()] {
 			selected = append(selected, e)
 		}
 	}
