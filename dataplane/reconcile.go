@@ -54,7 +54,7 @@ func (d *Dataplane) step(ctx context.Context) time.Duration {
 	next := d.nextDue(time.Now())
 	if d.first && len(d.stale) > 0 { // before the upkeep, which puts back the kernel settings that they take along
 		if !d.retireAt.After(now) {
-			d.retire(ctx)
+			d.cleanUpUnusedProxyModes(ctx)
 		}
 		next = min(next, time.Until(d.retireAt))
 	}
@@ -305,8 +305,8 @@ func (d *Dataplane) switchTo(ctx context.Context, to Backend) error {
 	d.mu.Unlock()
 	d.settle(all, gone, perService)
 	d.stale, d.retireTry = append(d.stale, from), 0
-	d.cancelRetirement(to.Name())
-	d.retire(ctx)
+	d.cancelProxyModeCleanup(to.Name())
+	d.cleanUpUnusedProxyModes(ctx)
 	// What the old mode translated would keep going where it went; the new mode decides anew.
 	d.cleanFlows(ctx, udpOnly(all))
 	d.log.Info("dataplane mode switched", "from", from.Name(), "mode", to.Name(), "services", len(all), "took", time.Since(start).Round(time.Millisecond))

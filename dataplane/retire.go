@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// drainInterval is how often a previous proxy mode is checked for open connections.
-const drainInterval = 5 * time.Second
+// connectionDrainCheckInterval is how often a previous proxy mode is checked for open connections.
+const connectionDrainCheckInterval = 5 * time.Second
 
-// retire removes the kernel state of unused proxy modes, except what open connections still need.
-func (d *Dataplane) retire(ctx context.Context) {
-	wait := drainInterval
+// cleanUpUnusedProxyModes removes the kernel state of unused proxy modes, except what open connections still need.
+func (d *Dataplane) cleanUpUnusedProxyModes(ctx context.Context) {
+	wait := connectionDrainCheckInterval
 	d.stale = slices.DeleteFunc(d.stale, func(b Backend) bool {
 		var open bool
 		var err error
@@ -30,23 +30,23 @@ func (d *Dataplane) retire(ctx context.Context) {
 		if err != nil || open {
 			return false
 		}
-		d.close(b)
+		d.closeBackend(b)
 		return true
 	})
 	d.retireAt = time.Now().Add(wait)
 }
 
-// cancelRetirement cancels the cleanup of a mode that is in use again.
-func (d *Dataplane) cancelRetirement(mode string) {
+// cancelProxyModeCleanup cancels the cleanup of a mode that is in use again.
+func (d *Dataplane) cancelProxyModeCleanup(mode string) {
 	d.stale = slices.DeleteFunc(d.stale, func(b Backend) bool {
 		if b.Name() == mode {
-			d.close(b)
+			d.closeBackend(b)
 		}
 		return b.Name() == mode
 	})
 }
 
-func (d *Dataplane) close(b Backend) {
+func (d *Dataplane) closeBackend(b Backend) {
 	if err := b.Close(); err != nil {
 		d.log.Debug("closing dataplane backend", "mode", b.Name(), "err", err)
 	}

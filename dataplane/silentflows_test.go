@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestStaleFlows_TCPOnlyWhenAHostFallsSilent(t *testing.T) {
+func TestStaleFlows_IncludeTCPOnlyForUnreachableHost(t *testing.T) {
 	service := func(second Endpoint) *Service {
 		second.Addr = netip.MustParseAddrPort("10.244.2.2:80")
 		return &Service{ID: ID{Protocol: TCP}, Endpoints: []Endpoint{{Addr: netip.MustParseAddrPort("10.244.1.2:80"), Ready: true}, second}}

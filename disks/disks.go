@@ -113,13 +113,13 @@ type Pool struct {
 }
 
 var (
-	poolName   = regexp.MustCompile(`^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$`)
-	volumeName = regexp.MustCompile(`^[A-Za-z0-9_][-A-Za-z0-9_.]{0,119}$`)
+	poolNamePattern   = regexp.MustCompile(`^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$`)
+	volumeNamePattern = regexp.MustCompile(`^[A-Za-z0-9_][-A-Za-z0-9_.]{0,119}$`)
 )
 
 // CheckPool validates a pool name, which becomes part of a StorageClass name.
 func CheckPool(name string) error {
-	if !poolName.MatchString(name) {
+	if !poolNamePattern.MatchString(name) {
 		return fmt.Errorf("invalid pool name %q: use at most 63 lower case letters, digits and -", name)
 	}
 	return nil
@@ -131,7 +131,7 @@ func Handle(pool, name string) string { return pool + "/" + name }
 // ParseHandle splits a handle into its pool and name.
 func ParseHandle(h string) (pool, name string, err error) {
 	pool, name, _ = strings.Cut(h, "/")
-	if CheckPool(pool) != nil || !volumeName.MatchString(name) {
+	if CheckPool(pool) != nil || !volumeNamePattern.MatchString(name) {
 		return "", "", fmt.Errorf("invalid volume handle %q for %s: it must have the form POOL/NAME", h, Driver)
 	}
 	return pool, name, nil

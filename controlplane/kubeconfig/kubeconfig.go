@@ -23,8 +23,8 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// minLifetime is the shortest certificate lifetime that is accepted.
-const minLifetime = time.Minute
+// minCertLifetime is the shortest certificate lifetime that is accepted.
+const minCertLifetime = time.Minute
 
 // Peer issues kubeconfigs with the CA of the peer on this host.
 type Peer struct {
@@ -53,8 +53,8 @@ func (p *Peer) New(user string, groups []string, lifetime time.Duration, now tim
 	switch {
 	case user == "":
 		return nil, errors.New("a user needs a name: --user")
-	case lifetime < minLifetime || lifetime > pki.LeafLifetime:
-		return nil, fmt.Errorf("the certificate lifetime must be between %v and 365d, not %v", minLifetime, lifetime)
+	case lifetime < minCertLifetime || lifetime > pki.LeafLifetime:
+		return nil, fmt.Errorf("the certificate lifetime must be between %v and 365d, not %v", minCertLifetime, lifetime)
 	case slices.Contains(groups, ""):
 		return nil, errors.New("a group needs a name: --group")
 	}
@@ -126,7 +126,7 @@ func (p *Peer) Renew(file []byte, now time.Time) ([]byte, error) {
 			return nil
 		}
 		replaced[string(old)] = true
-		out, err = replace(out, old, to)
+		out, err = replaceBase64Value(out, old, to)
 		return err
 	}
 	var signers []*x509.Certificate
@@ -181,8 +181,8 @@ func (p *Peer) Renew(file []byte, now time.Time) ([]byte, error) {
 // base64Char matches one character of a base64 value.
 var base64Char = regexp.MustCompile(`[A-Za-z0-9+/=]`)
 
-// replace replaces each complete occurrence of the base64 encoding of old with that of to.
-func replace(file, old, to []byte) ([]byte, error) {
+// replaceBase64Value replaces each complete occurrence of the base64 encoding of old with that of to.
+func replaceBase64Value(file, old, to []byte) ([]byte, error) {
 	o, n := []byte(base64.StdEncoding.EncodeToString(old)), []byte(base64.StdEncoding.EncodeToString(to))
 	var out []byte
 	done := 0 // file[:done] has been copied to out

@@ -205,11 +205,11 @@ func TestReplace_WholeValuesOnly(t *testing.T) {
 	b64 := base64.StdEncoding.EncodeToString
 	ca, chain, to := []byte("author"), []byte("leafer"+"author"), []byte("another")
 	file := "ca: " + b64(ca) + "\ncert: " + b64(chain) + "\njson: \"" + b64(ca) + "\""
-	got, err := replace([]byte(file), ca, to)
+	got, err := replaceBase64Value([]byte(file), ca, to)
 	if want := "ca: " + b64(to) + "\ncert: " + b64(chain) + "\njson: \"" + b64(to) + "\""; err != nil || string(got) != want {
 		t.Errorf("got\n%s\nwant\n%s\n%v", got, want, err)
 	}
-	if _, err := replace([]byte("cert: "+b64(chain)), ca, to); err == nil {
+	if _, err := replaceBase64Value([]byte("cert: "+b64(chain)), ca, to); err == nil {
 		t.Error("a value that is not there was replaced")
 	}
 }

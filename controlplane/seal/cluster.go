@@ -16,17 +16,17 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// clusterStanza is the type of the age stanzas that peers decrypt. The arguments are the hash of the CA, as in join
+// ageStanzaType is the type of the age stanzas that peers decrypt. The arguments are the hash of the CA, as in join
 // tokens, and a salt. The body is the age file key, encrypted with ChaCha20-Poly1305 under a key that HKDF-SHA256
 // derives from the CA's private key and the salt.
 const (
-	clusterStanza = "tripod"
-	clusterInfo   = "tripod sealed document"
+	ageStanzaType = "tripod"
+	hkdfInfo      = "tripod sealed document"
 )
 
 // clusterKey encrypts and decrypts file keys with the private key of one cluster CA.
 type clusterKey struct {
-	hash   string
+	caHash string
 	secret []byte
 }
 
@@ -35,7 +35,7 @@ func clusterKeyOf(b *pki.Bundle) (*clusterKey, error) {
 	if err != nil {
 		return nil, err
 	}
-	k := &clusterKey{hash: pki.HashCA(a.Cert)}
+	k := &clusterKey{caHash: pki.HashCA(a.Cert)}
 	if e, ok := a.Key.(*ecdsa.PrivateKey); ok {
 		k.secret, err = e.Bytes()
 	} else { // an externally supplied CA
@@ -49,7 +49,7 @@ func clusterKeyOf(b *pki.Bundle) (*clusterKey, error) {
 
 // stanzaCipher returns the cipher for one stanza. Its key is used only once, so the nonce can be zero.
 func (k *clusterKey) stanzaCipher(salt []byte) (func(dst, text []byte, seal bool) ([]byte, error), error) {
-	key, err := hkdf.Key(sha256.New, k.secret, salt, clusterInfo, chacha20poly1305.KeySize)
+	key, err := hkdf.Key(sha256.New, k.secret, salt, hkdfInfo, chacha20poly1305.KeySize)
 	if err != nil {
 		return nil, fmt.Errorf("derive key: %w", err)
 	}
@@ -77,13 +77,13 @@ func (k *clusterKey) Wrap(fileKey []byte) ([]*age.Stanza, error) {
 		return nil, err
 	}
 	body, err := wrap(nil, fileKey, true)
-	return []*age.Stanza{{Type: clusterStanza, Args: []string{k.hash, base64.RawStdEncoding.EncodeToString(salt)}, Body: body}}, err
+	return []*age.Stanza{{Type: ageStanzaType, Args: []string{k.caHash, base64.RawStdEncoding.EncodeToString(salt)}, Body: body}}, err
 }
 
 // Unwrap implements age.Identity.
 func (k *clusterKey) Unwrap(stanzas []*age.Stanza) ([]byte, error) {
 	for _, s := range stanzas {
-		if s.Type != clusterStanza || len(s.Args) != 2 || s.Args[0] != k.hash {
+		if s.Type != ageStanzaType || len(s.Args) != 2 || s.Args[0] != k.caHash {
 			continue
 		}
 		salt, err := base64.RawStdEncoding.DecodeString(s.Args[1])

@@ -9,8 +9,8 @@ import (
 	"filippo.io/age"
 )
 
-// secretPrefix is the prefix of every age private key.
-const secretPrefix = "AGE-SECRET-KEY-1"
+// ageSecretKeyPrefix is the prefix of every age private key.
+const ageSecretKeyPrefix = "AGE-SECRET-KEY-1"
 
 // NewRecoveryKey generates a key pair. Only the operator keeps the secret key. The public key goes into
 // Contents.Recovery.
@@ -34,16 +34,16 @@ func ParseRecoveryKey(text string) (age.Identity, error) {
 			}
 		}
 	}
-	keys := strings.Split(b.String(), secretPrefix)
+	keys := strings.Split(b.String(), ageSecretKeyPrefix)
 	if len(keys) < 2 {
 		if strings.HasPrefix(keys[0], "AGE1") {
-			return nil, errors.New("this is the public half of a recovery key, which cannot decrypt; the secret key begins with " + secretPrefix)
+			return nil, errors.New("this is the public half of a recovery key, which cannot decrypt; the secret key begins with " + ageSecretKeyPrefix)
 		}
-		return nil, errors.New("no recovery key found: it begins with " + secretPrefix)
+		return nil, errors.New("no recovery key found: it begins with " + ageSecretKeyPrefix)
 	}
 	var ids identities
 	for _, k := range keys[1:] {
-		id, err := age.ParseX25519Identity(secretPrefix + k)
+		id, err := age.ParseX25519Identity(ageSecretKeyPrefix + k)
 		if err != nil {
 			return nil, errors.New("the recovery key is mistyped or incomplete: compare it character by character with the key that was printed")
 		}

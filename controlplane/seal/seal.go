@@ -16,8 +16,8 @@ import (
 // Key is the document's key in the store. It is not visible through the Kubernetes API.
 const Key = "/tripod/cluster"
 
-// format is the version of Contents. A higher version is rejected, because writing it back would drop its new fields.
-const format = 1
+// formatVersion is the version of Contents. A higher version is rejected, because writing it back would drop its new fields.
+const formatVersion = 1
 
 // Contents is the decrypted document. It contains private keys.
 type Contents struct {
@@ -50,7 +50,7 @@ var (
 
 // Seal encrypts c for each of its CA generations and recovery keys. The ciphertext differs on every call.
 func Seal(c Contents) ([]byte, error) {
-	c.Format = format
+	c.Format = formatVersion
 	var to []age.Recipient
 	for _, g := range c.Authorities {
 		k, err := clusterKeyOf(&g.Bundle)
@@ -110,7 +110,7 @@ func Open(b []byte, ids ...age.Identity) (Contents, error) {
 		return Contents{}, ErrDamaged // the JSON error could contain secrets
 	}
 	switch {
-	case c.Format > format:
+	case c.Format > formatVersion:
 		return Contents{}, ErrNewer
 	case c.Format < 1 || len(c.Authorities) == 0:
 		return Contents{}, ErrDamaged

@@ -16,7 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-func contents(t *testing.T) (c Contents, secret string) {
+func newTestContents(t *testing.T) (c Contents, secret string) {
 	t.Helper()
 	secret, public, err := NewRecoveryKey()
 	if err != nil {
@@ -29,7 +29,7 @@ func contents(t *testing.T) (c Contents, secret string) {
 	return Contents{Format: 1, Cluster: peer.DefaultCluster(), Authorities: []pki.Generation{g}, Encryption: []byte("keys"), Recovery: []string{public}}, secret
 }
 
-func sealed(t *testing.T, c Contents) []byte {
+func mustSeal(t *testing.T, c Contents) []byte {
 	t.Helper()
 	b, err := Seal(c)
 	if err != nil {
@@ -39,14 +39,14 @@ func sealed(t *testing.T, c Contents) []byte {
 }
 
 func TestOpen_WithCAOrRecoveryKey(t *testing.T) {
-	c, secret := contents(t)
+	c, secret := newTestContents(t)
 	old := c.Authorities[0]
 	next, err := pki.NextGeneration(c.Authorities, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
 	c.Authorities = []pki.Generation{next, old}
-	doc := sealed(t, c)
+	doc := mustSeal(t, c)
 	recovery, err := ParseRecoveryKey(secret)
 	if err != nil {
 		t.Fatal(err)
@@ -77,9 +77,9 @@ func TestOpen_WithCAOrRecoveryKey(t *testing.T) {
 }
 
 func TestOpen_RejectsOtherKeys(t *testing.T) {
-	c, _ := contents(t)
-	other, otherSecret := contents(t)
-	doc := sealed(t, c)
+	c, _ := newTestContents(t)
+	other, otherSecret := newTestContents(t)
+	doc := mustSeal(t, c)
 	otherKey, err := ParseRecoveryKey(otherSecret)
 	if err != nil {
 		t.Fatal(err)
@@ -101,8 +101,8 @@ func TestOpen_RejectsOtherKeys(t *testing.T) {
 }
 
 func TestOpen_CorruptDocument(t *testing.T) {
-	c, _ := contents(t)
-	doc := sealed(t, c)
+	c, _ := newTestContents(t)
+	doc := mustSeal(t, c)
 	id := ClusterIdentity(&c.Authorities[0].Bundle)
 	for name, b := range map[string][]byte{
 		"nothing":       nil,
@@ -120,9 +120,9 @@ func TestOpen_CorruptDocument(t *testing.T) {
 }
 
 func TestParseRecoveryKey_AcceptedFormats(t *testing.T) {
-	c, secret := contents(t)
-	_, another := contents(t)
-	doc := sealed(t, c)
+	c, secret := newTestContents(t)
+	_, another := newTestContents(t)
+	doc := mustSeal(t, c)
 	wrapped := secret[:20] + "\n" + secret[20:40] + " " + secret[40:]
 	for name, text := range map[string]string{
 		"as printed":        secret + "\n",

@@ -24,11 +24,11 @@ import (
 // Keys of the store.
 const (
 	// Dir is the prefix of all keys that the hosts' tasks depend on.
-	Dir        = "/tripod/upgrade/"
-	planKey    = Dir + "plan"
-	lastKey    = "/tripod/upgraded" // the last plan that changed hosts, kept while a newer plan is in preflight
-	waitsKey   = "/tripod/upgrading"
-	reportsDir = "/tripod/upkeep/" // one key per host, named by Host.String
+	Dir                  = "/tripod/upgrade/"
+	planKey              = Dir + "plan"
+	lastEffectivePlanKey = "/tripod/upgraded" // the last plan that changed hosts, kept while a newer plan is in preflight
+	waitReasonsKey       = "/tripod/upgrading"
+	hostReportsKeyPrefix = "/tripod/upkeep/" // one key per host, named by Host.String
 )
 
 // Cluster is the Coordinator's access to the cluster.
@@ -62,12 +62,12 @@ type Progress struct {
 
 // Plan returns the latest plan in the local store. Its ID is empty if there has been no upgrade.
 func (k *Coordinator) Plan() (Plan, error) {
-	p, _, err := k.read()
+	p, _, err := k.readPlan()
 	return p, err
 }
 
-func (k *Coordinator) read() (Plan, records.Version, error) {
-	var s stored
+func (k *Coordinator) readPlan() (Plan, records.Version, error) {
+	var s storedPlan
 	v, err := k.Records.Get(planKey, &s)
 	return s.plan().stopIfRestored(k.Cluster.ID()), v, err
 }
@@ -75,8 +75,8 @@ func (k *Coordinator) read() (Plan, records.Version, error) {
 // Installed returns the version of a host's daemon according to its last report.
 func (k *Coordinator) Installed(h Host) string {
 	var r upkeep.Report
-	_, _ = k.Records.Get(reportsDir+h.String(), &r) // on error the version is unknown
-	return r.Installed[h.Role.daemon()]
+	_, _ = k.Records.Get(hostReportsKeyPrefix+h.String(), &r) // on error the version is unknown
+	return r.Installed[h.Role.daemonName()]
 }
 
 // Progress returns a plan and what it is waiting for. If id names the latest plan, it returns that plan. Otherwise a
@@ -86,7 +86,7 @@ func (k *Coordinator) Progress(id string) (p Progress, err error) {
 		p.Plan, err = k.lastEffectivePlan(p.Plan)
 	}
 	if err == nil && p.Runs() {
-		_, err = k.Records.Get(waitsKey, &p.Waits)
+		_, err = k.Records.Get(waitReasonsKey, &p.Waits)
 	}
 	return p, err
 }
@@ -114,24 +114,24 @@ func (k *Coordinator) updatePlan(ctx context.Context, decide func(p Plan, more m
 		if err := k.Records.ReadIndex(ctx); err != nil {
 			return Plan{}, fmt.Errorf("read the upgrade: %w: see `controld status`", err)
 		}
-		p, v, err := k.read()
+		p, v, err := k.readPlan()
 		if err != nil {
 			return p, err
 		}
-		values := map[string]any{waitsKey: nil}
+		values := map[string]any{waitReasonsKey: nil}
 		if p, err = decide(p, values); err != nil {
 			return p, err
 		}
 		p.Cluster = k.Cluster.ID()
-		values[planKey] = p.stored()
+		values[planKey] = p.storedPlan()
 		if err := k.Records.Write(ctx, values, v); !errors.Is(err, records.ErrChanged) {
 			return p, err
 		}
 	}
 }
 
-// changedHosts reports whether the plan has changed any host, or may have.
-func (p Plan) changedHosts() bool { return p.Stage != Preflight && !p.Check && len(p.Hosts) > 0 }
+// mayHaveChangedHosts reports whether the plan has changed any host, or may have.
+func (p Plan) mayHaveChangedHosts() bool { return p.Stage != Preflight && !p.Check && len(p.Hosts) > 0 }
 
 // Begin starts an upgrade. It fails if another one is in progress.
 func (k *Coordinator) Begin(ctx context.Context, q Request) (Plan, error) {
@@ -139,8 +139,8 @@ func (k *Coordinator) Begin(ctx context.Context, q Request) (Plan, error) {
 		if previous.Open() {
 			return previous, errors.New("another upgrade is under way: see `controld upgrade status`")
 		}
-		if previous.changedHosts() {
-			more[lastKey] = previous.stored()
+		if previous.mayHaveChangedHosts() {
+			more[lastEffectivePlanKey] = previous.storedPlan()
 		}
 		members, _, err := k.members(ctx)
 		if err != nil {
@@ -156,11 +156,11 @@ func (k *Coordinator) Begin(ctx context.Context, q Request) (Plan, error) {
 
 // lastEffectivePlan returns the plan that a rollback would undo. A preflight check that changed nothing does not count.
 func (k *Coordinator) lastEffectivePlan(p Plan) (Plan, error) {
-	if p.Open() || p.changedHosts() || p.Back {
+	if p.Open() || p.mayHaveChangedHosts() || p.Back {
 		return p, nil
 	}
-	var last stored
-	_, err := k.Records.Get(lastKey, &last)
+	var last storedPlan
+	_, err := k.Records.Get(lastEffectivePlanKey, &last)
 	return last.plan(), err
 }
 
@@ -180,7 +180,7 @@ func (k *Coordinator) Command(ctx context.Context, command string, skip []string
 		// The health is checked here too, because a leader of an earlier release would never clear Held.
 		var s Observation
 		if _, err := k.observe(ctx, p, &s, &stageState{}); err == nil {
-			p.Held = len(p.blockers(s)) > 0
+			p.Held = len(p.otherUnhealthyPeers(s)) > 0
 		}
 		return p, nil
 	})
@@ -189,12 +189,12 @@ func (k *Coordinator) Command(ctx context.Context, command string, skip []string
 // StoreReport stores a host's report if it has changed.
 func (k *Coordinator) StoreReport(ctx context.Context, h Host, r upkeep.Report) error {
 	var previous upkeep.Report
-	if _, err := k.Records.Get(reportsDir+h.String(), &previous); err == nil && reflect.DeepEqual(previous, r) {
+	if _, err := k.Records.Get(hostReportsKeyPrefix+h.String(), &previous); err == nil && reflect.DeepEqual(previous, r) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
-	return k.Records.Write(ctx, map[string]any{reportsDir + h.String(): r})
+	return k.Records.Write(ctx, map[string]any{hostReportsKeyPrefix + h.String(): r})
 }
 
 // Needs adds to needs the packages that hosts have installed, are about to install, or may roll back to.
@@ -224,7 +224,7 @@ func (k *Coordinator) members(ctx context.Context) ([]Member, map[string]upkeep.
 	if err != nil {
 		return nil, nil, err
 	}
-	all, err := records.List[upkeep.Report](k.Records, reportsDir)
+	all, err := records.List[upkeep.Report](k.Records, hostReportsKeyPrefix)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -235,7 +235,7 @@ func (k *Coordinator) members(ctx context.Context) ([]Member, map[string]upkeep.
 	reports := map[string]upkeep.Report{}
 	for i, m := range members {
 		r := all[m.String()]
-		reports[m.String()], members[i].Package = r, r.Installed[m.Role.daemon()]
+		reports[m.String()], members[i].Package = r, r.Installed[m.Role.daemonName()]
 	}
 	return members, reports, nil
 }
@@ -251,9 +251,9 @@ func nodeMember(n *v1.Node) Member {
 	return m
 }
 
-// errNoCurrentState means that the store is still opening or has no quorum. The peer reports that itself, and it does
+// errStoreUnavailable means that the store is still opening or has no quorum. The peer reports that itself, and it does
 // not imply that an upgrade is in progress.
-var errNoCurrentState = errors.New("read the upgrade")
+var errStoreUnavailable = errors.New("read the upgrade")
 
 // Lead executes plans until ctx is cancelled. While no plan is running, it only watches the store.
 func (k *Coordinator) Lead(ctx context.Context) error {
@@ -261,13 +261,13 @@ func (k *Coordinator) Lead(ctx context.Context) error {
 	var t stageState
 	for lastError := ""; ; {
 		var again <-chan time.Time
-		more, err := k.step(ctx, &t)
+		more, err := k.reconcileStep(ctx, &t)
 		if more || err != nil {
 			again = time.After(500 * time.Millisecond)
 		}
 		if err == nil {
 			lastError = ""
-		} else if ctx.Err() == nil && err.Error() != lastError && !errors.Is(err, records.ErrChanged) && !errors.Is(err, errNoCurrentState) {
+		} else if ctx.Err() == nil && err.Error() != lastError && !errors.Is(err, records.ErrChanged) && !errors.Is(err, errStoreUnavailable) {
 			lastError = err.Error()
 			k.Log.Warn("the next upgrade step failed; retrying", "err", err)
 		}
@@ -282,27 +282,27 @@ func (k *Coordinator) Lead(ctx context.Context) error {
 
 // stageState is the leader's in-memory state for the current stage. A new leader starts with an empty one.
 type stageState struct {
-	taskID              string
-	began, healthySince time.Time
-	obstacles           []string
-	warnings            []string
-	preflightDone       bool
+	taskID                  string
+	startedAt, healthySince time.Time
+	blockingProblems        []string
+	warnings                []string
+	preflightDone           bool
 }
 
-func (k *Coordinator) step(ctx context.Context, t *stageState) (more bool, err error) {
+func (k *Coordinator) reconcileStep(ctx context.Context, t *stageState) (more bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	if err := k.Records.ReadIndex(ctx); err != nil { // an outdated plan would cordon and drain the wrong node
-		return false, fmt.Errorf("%w: %w", errNoCurrentState, err)
+		return false, fmt.Errorf("%w: %w", errStoreUnavailable, err)
 	}
-	p, v, err := k.read()
+	p, v, err := k.readPlan()
 	if err != nil || p.ID == "" {
 		return false, err
 	}
 	if id := p.taskID(); id != t.taskID {
-		*t = stageState{taskID: id, began: time.Now(), healthySince: time.Now()}
+		*t = stageState{taskID: id, startedAt: time.Now(), healthySince: time.Now()}
 	}
-	s := Observation{Waited: time.Since(t.began)}
+	s := Observation{Waited: time.Since(t.startedAt)}
 	if s.Failure = k.runStage(ctx, p, &s, t); !p.Runs() {
 		return false, s.Failure
 	}
@@ -312,11 +312,11 @@ func (k *Coordinator) step(ctx context.Context, t *stageState) (more bool, err e
 	if !reflect.DeepEqual(next, p) {
 		h, _ := next.Current()
 		k.Log.Info("upgrade", "id", next.ID, "stage", next.Stage, "host", h.Name, "stopped", next.Stopped)
-		values[planKey], values[waitsKey] = next.stored(), nil
+		values[planKey], values[waitReasonsKey] = next.storedPlan(), nil
 	} else {
 		var published []string // read from the store: a write may have failed, or a command may have cleared it
-		if _, err := k.Records.Get(waitsKey, &published); err != nil || !slices.Equal(waits, published) {
-			values[waitsKey] = waits
+		if _, err := k.Records.Get(waitReasonsKey, &published); err != nil || !slices.Equal(waits, published) {
+			values[waitReasonsKey] = waits
 		}
 	}
 	if len(values) == 0 {
@@ -343,8 +343,8 @@ func (k *Coordinator) runStage(ctx context.Context, p Plan, s *Observation, t *s
 	if err != nil {
 		return err
 	}
-	drained, blocked := p.DrainedNode(), p.Stage == Drain && len(p.blockers(*s)) > 0
-	if blocked && !slices.ContainsFunc(nodes, func(n *v1.Node) bool { return n.Name == drained && isMarked(n) }) {
+	drained, blocked := p.DrainedNode(), p.Stage == Drain && len(p.otherUnhealthyPeers(*s)) > 0
+	if blocked && !slices.ContainsFunc(nodes, func(n *v1.Node) bool { return n.Name == drained && hasUpgradeTaintOrCordon(n) }) {
 		drained = "" // a drain that cannot begin does not cordon either
 	}
 	since, err := syncCordons(ctx, kube, nodes, drained)
@@ -356,7 +356,7 @@ func (k *Coordinator) runStage(ctx context.Context, p Plan, s *Observation, t *s
 	case p.Stage == Drain && p.Then == "" && !blocked && drained != "":
 		s.Staying, err = drain(ctx, kube, drained, since)
 	}
-	s.Obstacles, s.Warnings = t.obstacles, t.warnings
+	s.Obstacles, s.Warnings = t.blockingProblems, t.warnings
 	return err
 }
 
@@ -383,7 +383,7 @@ func (k *Coordinator) observe(ctx context.Context, p Plan, s *Observation, t *st
 	peers := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.Role != Peer })
 	s.PeerOfNode = map[string]string{}
 	for _, m := range members {
-		if i := onSameHost(peers, m, Peer); i >= 0 && m.Role == Node {
+		if i := indexOfMemberOnSameHost(peers, m, Peer); i >= 0 && m.Role == Node {
 			s.PeerOfNode[m.Name] = peers[i].Name
 		}
 		switch {
@@ -412,7 +412,7 @@ func (k *Coordinator) preflight(ctx context.Context, p Plan, members []Member, k
 		problems, t.warnings = checkDrain(pods, budgets.Items, func(node string) bool { return !slices.Contains(p.Skip, node) })
 	}
 	incompatible, err := k.checkVersions(ctx, p, members)
-	t.obstacles = append(problems, incompatible...)
+	t.blockingProblems = append(problems, incompatible...)
 	return err
 }
 
@@ -425,8 +425,8 @@ func (k *Coordinator) checkVersions(ctx context.Context, p Plan, members []Membe
 	if err != nil {
 		return nil, err
 	}
-	control, _ := targetControl(c, p.To)
-	kubernetes, err := version.ParseGeneric(control.Get(kubernetesField))
+	control, _ := targetPackageControlFields(c, p.To)
+	kubernetes, err := version.ParseGeneric(control.Get(kubernetesVersionControlField))
 	if err != nil {
 		return append(problems, fmt.Sprintf("controld %s does not declare its Kubernetes version (the first release does not): install it manually", p.To)), nil
 	}

@@ -33,20 +33,20 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// databaseCluster has the peers a and b, and the node "worker" on the host of a. The node runs a database primary whose
+// fakeClusterWithDatabase has the peers a and b, and the node "worker" on the host of a. The node runs a database primary whose
 // operator keeps a disruption budget at zero, and allows the eviction once the node is cordoned.
-type databaseCluster struct {
+type fakeClusterWithDatabase struct {
 	*fake.Clientset
-	t           *testing.T
-	coordinator *Coordinator
-	unhealthy   map[string]string // health problems by peer name
-	cached      *v1.Node          // what the cache shows instead of the node, if set
-	evicted     bool
+	t                   *testing.T
+	coordinator         *Coordinator
+	healthProblemByPeer map[string]string // health problems by peer name
+	cachedNode          *v1.Node          // what the cache shows instead of the node, if set
+	evicted             bool
 }
 
-func newDatabaseCluster(t *testing.T, p Plan) *databaseCluster {
+func newFakeClusterWithDatabase(t *testing.T, p Plan) *fakeClusterWithDatabase {
 	labels := map[string]string{"role": "primary"}
-	c := &databaseCluster{t: t, unhealthy: map[string]string{}, Clientset: fake.NewClientset(
+	c := &fakeClusterWithDatabase{t: t, healthProblemByPeer: map[string]string{}, Clientset: fake.NewClientset(
 		&v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "worker"}, Status: v1.NodeStatus{Addresses: []v1.NodeAddress{{Address: "a"}},
 			Conditions: []v1.NodeCondition{{Type: v1.NodeReady, Status: v1.ConditionTrue}}}},
 		&v1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "db", Name: "pg-1", Labels: labels, OwnerReferences: []metav1.OwnerReference{{Kind: "Cluster", Controller: new(true)}}},
@@ -55,23 +55,23 @@ func newDatabaseCluster(t *testing.T, p Plan) *databaseCluster {
 	s := store.New(store.Options{})
 	c.coordinator = &Coordinator{Records: records.Store{Local: s, Proposer: store.NewLocal(s)}, Supply: &supply.Replicator{}, Cluster: c, Log: slog.New(slog.DiscardHandler)}
 	p.ID, p.Request, p.Hosts = "id", Request{System: true, Drain: true}, []Host{{Role: Node, Name: "worker", Before: upkeep.Versions{"libc": "1"}}}
-	must(t, c.coordinator.Records.Write(t.Context(), map[string]any{planKey: p.stored()}))
+	must(t, c.coordinator.Records.Write(t.Context(), map[string]any{planKey: p.storedPlan()}))
 	return c
 }
 
-func (c *databaseCluster) ID() uint64                                      { return 0 }
-func (c *databaseCluster) Metrics(context.Context, string) (string, error) { return "", nil }
-func (c *databaseCluster) Snapshot() (string, error)                       { return "taken", nil }
+func (c *fakeClusterWithDatabase) ID() uint64                                      { return 0 }
+func (c *fakeClusterWithDatabase) Metrics(context.Context, string) (string, error) { return "", nil }
+func (c *fakeClusterWithDatabase) Snapshot() (string, error)                       { return "taken", nil }
 
-func (c *databaseCluster) Peers(context.Context) (peers []Member) {
+func (c *fakeClusterWithDatabase) Peers(context.Context) (peers []Member) {
 	for _, name := range []string{"a", "b"} {
-		peers = append(peers, Member{Host: Host{Role: Peer, Name: name}, Addresses: []string{name}, Unwell: c.unhealthy[name]})
+		peers = append(peers, Member{Host: Host{Role: Peer, Name: name}, Addresses: []string{name}, Unwell: c.healthProblemByPeer[name]})
 	}
 	return peers
 }
 
-func (c *databaseCluster) Kube() (kubernetes.Interface, []*v1.Node, []*v1.Pod, error) {
-	node := c.cached
+func (c *fakeClusterWithDatabase) Kube() (kubernetes.Interface, []*v1.Node, []*v1.Pod, error) {
+	node := c.cachedNode
 	if node == nil {
 		node = c.node()
 	}
@@ -82,16 +82,16 @@ func (c *databaseCluster) Kube() (kubernetes.Interface, []*v1.Node, []*v1.Pod, e
 	return c, []*v1.Node{node}, pods, nil
 }
 
-type coreWithEvictions struct {
+type coreClientWithEvictions struct {
 	corev1.CoreV1Interface
-	cluster *databaseCluster
+	cluster *fakeClusterWithDatabase
 }
 
-func (c *databaseCluster) CoreV1() corev1.CoreV1Interface {
-	return coreWithEvictions{c.Clientset.CoreV1(), c}
+func (c *fakeClusterWithDatabase) CoreV1() corev1.CoreV1Interface {
+	return coreClientWithEvictions{c.Clientset.CoreV1(), c}
 }
 
-func (c coreWithEvictions) RESTClient() rest.Interface {
+func (c coreClientWithEvictions) RESTClient() rest.Interface {
 	return &restfake.RESTClient{NegotiatedSerializer: scheme.Codecs.WithoutConversion(), GroupVersion: v1.SchemeGroupVersion,
 		Client: restfake.CreateHTTPClient(func(r *http.Request) (*http.Response, error) {
 			resp := &http.Response{StatusCode: http.StatusTooManyRequests, Body: io.NopCloser(strings.NewReader(""))}
@@ -103,30 +103,30 @@ func (c coreWithEvictions) RESTClient() rest.Interface {
 		})}
 }
 
-func (c *databaseCluster) node() *v1.Node {
+func (c *fakeClusterWithDatabase) node() *v1.Node {
 	n, err := c.CoreV1().Nodes().Get(c.t.Context(), "worker", metav1.GetOptions{})
 	must(c.t, err)
 	return n
 }
 
-// kubectl changes the node as an administrator.
-func (c *databaseCluster) kubectl(change func(*v1.Node)) {
+// updateNodeAsAdmin changes the node as an administrator.
+func (c *fakeClusterWithDatabase) updateNodeAsAdmin(change func(*v1.Node)) {
 	n := c.node()
 	change(n)
 	_, err := c.CoreV1().Nodes().Update(c.t.Context(), n, metav1.UpdateOptions{FieldManager: "kubectl"})
 	must(c.t, err)
 }
 
-// steps runs each step on a new leader, with no in-memory state. The node reports only the result of the preflight
+// runSteps runs each step on a new leader, with no in-memory state. The node reports only the result of the preflight
 // check.
-func (c *databaseCluster) steps(n int) Progress {
+func (c *fakeClusterWithDatabase) runSteps(n int) Progress {
 	for range n {
 		p, err := c.coordinator.Plan()
 		must(c.t, err)
 		if p.Stage == Preflight {
 			must(c.t, c.coordinator.StoreReport(c.t.Context(), p.Hosts[0], upkeep.Report{Installed: upkeep.Versions{}, Order: p.taskID(), Before: p.Hosts[0].Before}))
 		}
-		_, err = c.coordinator.step(c.t.Context(), &stageState{})
+		_, err = c.coordinator.reconcileStep(c.t.Context(), &stageState{})
 		must(c.t, err)
 	}
 	p, err := c.coordinator.Progress("id")
@@ -134,18 +134,18 @@ func (c *databaseCluster) steps(n int) Progress {
 	return p
 }
 
-// cancel stops the plan, as a failure would, and cancels it.
-func (c *databaseCluster) cancel() {
+// cancelUpgrade stops the plan, as a failure would, and cancels it.
+func (c *fakeClusterWithDatabase) cancelUpgrade() {
 	p, err := c.coordinator.Plan()
 	must(c.t, err)
 	p.Stopped = []string{"it failed"}
-	must(c.t, c.coordinator.Records.Write(c.t.Context(), map[string]any{planKey: command(c.t, p, "cancel").stored()}))
-	c.steps(1)
+	must(c.t, c.coordinator.Records.Write(c.t.Context(), map[string]any{planKey: mustApplyCommand(c.t, p, "cancel").storedPlan()}))
+	c.runSteps(1)
 }
 
 func TestDrain_WithADatabaseOperator(t *testing.T) {
-	c := newDatabaseCluster(t, Plan{Stage: Preflight})
-	p := c.steps(5)
+	c := newFakeClusterWithDatabase(t, Plan{Stage: Preflight})
+	p := c.runSteps(5)
 	if !p.Runs() || p.Stage != Install || !c.evicted || !c.node().Spec.Unschedulable {
 		t.Errorf("got %+v, evicted %t, cordoned %t; want the node cordoned, drained and installing", p, c.evicted, c.node().Spec.Unschedulable)
 	}
@@ -173,20 +173,20 @@ func TestCordon_IsLiftedOnlyIfTheUpgradeSetIt(t *testing.T) {
 		"the same, and cordoned before":     {before: []func(*v1.Node){releasedTaint, cordon}, wantCordoned: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := newDatabaseCluster(t, Plan{Stage: Drain})
+			c := newFakeClusterWithDatabase(t, Plan{Stage: Drain})
 			for _, change := range tc.before {
-				c.kubectl(change)
+				c.updateNodeAsAdmin(change)
 			}
 			if tc.staleCache {
-				c.cached = c.node()
+				c.cachedNode = c.node()
 			}
-			if c.steps(3); !c.node().Spec.Unschedulable {
+			if c.runSteps(3); !c.node().Spec.Unschedulable {
 				t.Error("the node is schedulable during its turn, want it cordoned")
 			}
 			for _, change := range tc.during {
-				c.kubectl(change)
+				c.updateNodeAsAdmin(change)
 			}
-			c.cancel()
+			c.cancelUpgrade()
 			if n := c.node(); n.Spec.Unschedulable != tc.wantCordoned || len(n.Spec.Taints)+len(n.Annotations) > 0 {
 				t.Errorf("got %+v with the annotations %v, want cordoned %t and no marks", n.Spec, n.Annotations, tc.wantCordoned)
 			}
@@ -195,25 +195,25 @@ func TestCordon_IsLiftedOnlyIfTheUpgradeSetIt(t *testing.T) {
 }
 
 func TestDrain_WaitsWhileAnotherPeerIsDown(t *testing.T) {
-	c := newDatabaseCluster(t, Plan{Stage: Drain})
-	c.unhealthy["b"] = "does not answer"
-	if p := c.steps(3); p.Stage != Drain || isMarked(c.node()) || c.evicted || !slices.EqualFunc(p.Waits, []string{"peer b does not answer"}, strings.Contains) {
+	c := newFakeClusterWithDatabase(t, Plan{Stage: Drain})
+	c.healthProblemByPeer["b"] = "does not answer"
+	if p := c.runSteps(3); p.Stage != Drain || hasUpgradeTaintOrCordon(c.node()) || c.evicted || !slices.EqualFunc(p.Waits, []string{"peer b does not answer"}, strings.Contains) {
 		t.Errorf("got %+v and the node %+v, want it untouched and waiting for peer b", p, c.node().Spec)
 	}
-	c.unhealthy = map[string]string{"a": "does not answer"} // the node's own host
-	if p := c.steps(3); p.OrderFor(Node, "worker") == nil {
+	c.healthProblemByPeer = map[string]string{"a": "does not answer"} // the node's own host
+	if p := c.runSteps(3); p.OrderFor(Node, "worker") == nil {
 		t.Errorf("got %+v, want an install task", p)
 	}
 }
 
-type withoutQuorum struct{ store.Proposer }
+type noQuorumProposer struct{ store.Proposer }
 
-func (withoutQuorum) ReadIndex(context.Context) error { return errors.New("no leader") }
+func (noQuorumProposer) ReadIndex(context.Context) error { return errors.New("no leader") }
 
 func TestProgress_WithoutAQuorum(t *testing.T) {
-	k := newDatabaseCluster(t, Plan{Stage: Install}).coordinator
+	k := newFakeClusterWithDatabase(t, Plan{Stage: Install}).coordinator
 	k.Supply.Records = k.Records
-	k.Records.Proposer = withoutQuorum{k.Records.Proposer}
+	k.Records.Proposer = noQuorumProposer{k.Records.Proposer}
 	if p, err := k.CurrentProgress(t.Context(), ""); err == nil {
 		t.Errorf("on a peer that has never caught up: got %+v, want an error", p)
 	}
@@ -224,7 +224,7 @@ func TestProgress_WithoutAQuorum(t *testing.T) {
 	}
 }
 
-func TestOrder_OfAOneWayPlan(t *testing.T) {
+func TestUpgradeTask_IrreversiblePlan(t *testing.T) {
 	p := Plan{ID: "id", Stage: Install, OneWay: "the store format changes", Hosts: []Host{{Role: Peer, Name: "a"}, {Role: Node, Name: "a"}}}
 	for at, want := range []bool{true, false} {
 		p.At = at
@@ -235,13 +235,13 @@ func TestOrder_OfAOneWayPlan(t *testing.T) {
 }
 
 // A leader of an earlier release does not know Plan.Held and never clears it, so this test runs no step of the leader.
-func TestCommand_OrderDoesNotDependOnTheLeader(t *testing.T) {
+func TestCommand_TaskDoesNotDependOnLeaderVersion(t *testing.T) {
 	for _, word := range []string{"resume", "back"} {
 		for _, problem := range []string{"", "does not answer"} {
-			c := newDatabaseCluster(t, Plan{})
-			c.unhealthy["b"] = problem
+			c := newFakeClusterWithDatabase(t, Plan{})
+			c.healthProblemByPeer["b"] = problem
 			stopped := Plan{ID: "id", Stage: Install, Stopped: []string{"it failed"}, Hosts: []Host{{Role: Peer, Name: "a", Before: upkeep.Versions{"controld": "1"}}}}
-			must(t, c.coordinator.Records.Write(t.Context(), map[string]any{planKey: stopped.stored()}))
+			must(t, c.coordinator.Records.Write(t.Context(), map[string]any{planKey: stopped.storedPlan()}))
 			p, err := c.coordinator.Command(t.Context(), word, nil)
 			must(t, err)
 			if got, want := p.OrderFor(Peer, "a") != nil, problem == ""; got != want {

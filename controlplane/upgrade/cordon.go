@@ -24,16 +24,16 @@ const (
 
 func isUpgradeTaint(t v1.Taint) bool { return t.Key == TaintKey }
 
-// drainedSince returns when an upgrade began to drain the node, or nil.
-func drainedSince(n *v1.Node) *metav1.Time {
+// drainStartTime returns when an upgrade began to drain the node, or nil.
+func drainStartTime(n *v1.Node) *metav1.Time {
 	if i := slices.IndexFunc(n.Spec.Taints, isUpgradeTaint); i >= 0 {
 		return n.Spec.Taints[i].TimeAdded
 	}
 	return nil
 }
 
-// isMarked reports whether an upgrade has left its taint or its cordon on the node.
-func isMarked(n *v1.Node) bool {
+// hasUpgradeTaintOrCordon reports whether an upgrade has left its taint or its cordon on the node.
+func hasUpgradeTaintOrCordon(n *v1.Node) bool {
 	return slices.ContainsFunc(n.Spec.Taints, isUpgradeTaint) || metav1.HasAnnotation(n.ObjectMeta, CordonAnnotation)
 }
 
@@ -52,7 +52,7 @@ func cordonedByOthers(n *v1.Node) bool {
 // cordon taints and cordons the node. The annotation is written in the same update as the cordon, so that every later leader
 // knows whose cordon it is.
 func cordon(n *v1.Node) {
-	if drainedSince(n) == nil {
+	if drainStartTime(n) == nil {
 		now := metav1.Now().Rfc3339Copy()
 		n.Spec.Taints = append(slices.DeleteFunc(n.Spec.Taints, isUpgradeTaint), v1.Taint{Key: TaintKey, Effect: v1.TaintEffectNoSchedule, TimeAdded: &now})
 	}
@@ -76,7 +76,7 @@ func uncordon(n *v1.Node) {
 func syncCordons(ctx context.Context, kube kubernetes.Interface, nodes []*v1.Node, name string) (since metav1.Time, err error) {
 	for _, n := range nodes {
 		drained := n.Name == name
-		if drained && (drainedSince(n) == nil || !n.Spec.Unschedulable) || !drained && isMarked(n) {
+		if drained && (drainStartTime(n) == nil || !n.Spec.Unschedulable) || !drained && hasUpgradeTaintOrCordon(n) {
 			change := uncordon
 			if drained {
 				change = cordon
@@ -87,7 +87,7 @@ func syncCordons(ctx context.Context, kube kubernetes.Interface, nodes []*v1.Nod
 				return since, err
 			}
 		}
-		if at := drainedSince(n); drained && at != nil {
+		if at := drainStartTime(n); drained && at != nil {
 			since = *at
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// advanceTo runs a plan in a healthy cluster until the named host is in the given stage.
+// advanceToHost runs a plan in a healthy cluster until the named host is in the given stage.
 func advanceTo(t *testing.T, s *fakeHosts, p Plan, host string, stage Stage) Plan {
 	t.Helper()
 	for range 100 {
@@ -22,7 +22,7 @@ func advanceTo(t *testing.T, s *fakeHosts, p Plan, host string, stage Stage) Pla
 	return p
 }
 
-func command(t *testing.T, p Plan, word string) Plan {
+func mustApplyCommand(t *testing.T, p Plan, word string) Plan {
 	t.Helper()
 	p, err := Command(p, word)
 	if err != nil {
@@ -31,11 +31,11 @@ func command(t *testing.T, p Plan, word string) Plan {
 	return p
 }
 
-func TestOrder_WaitsWhileAnotherPeerIsDown(t *testing.T) {
+func TestUpgradeTask_WaitsWhileAnotherPeerIsDown(t *testing.T) {
 	system := Request{System: true, Reboot: true}
 	for name, prepare := range map[string]func(*testing.T, *fakeHosts) Plan{
 		"resume after a pause": func(t *testing.T, s *fakeHosts) Plan {
-			p := command(t, s.finish(command(t, advanceTo(t, s, mustPlan(t, system), "peer b", Settle), "pause"), ""), "resume")
+			p := mustApplyCommand(t, s.runPlanToEnd(mustApplyCommand(t, advanceTo(t, s, mustPlan(t, system), "peer b", Settle), "pause"), ""), "resume")
 			if o := p.OrderFor(Peer, "c"); o != nil {
 				t.Errorf("got the task %+v before any health check, want none", o)
 			}
@@ -49,7 +49,7 @@ func TestOrder_WaitsWhileAnotherPeerIsDown(t *testing.T) {
 		"order that the host has not taken": func(t *testing.T, s *fakeHosts) Plan { return advanceTo(t, s, mustPlan(t, system), "peer c", Reboot) },
 		"node on a peer's host":             func(t *testing.T, s *fakeHosts) Plan { return advanceTo(t, s, mustPlan(t, system), "node a", Reboot) },
 		"rollback": func(t *testing.T, s *fakeHosts) Plan {
-			return command(t, s.finish(mustPlan(t, Request{}), "peer c"), "back")
+			return mustApplyCommand(t, s.runPlanToEnd(mustPlan(t, Request{}), "peer c"), "back")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -66,7 +66,7 @@ func TestOrder_WaitsWhileAnotherPeerIsDown(t *testing.T) {
 			if len(waits) != 1 || !strings.Contains(waits[0], "peer b does not answer") {
 				t.Errorf("got the waits %q, want peer b", waits)
 			}
-			if paused, _ := Next(command(t, p, "pause"), down); paused.Runs() {
+			if paused, _ := Next(mustApplyCommand(t, p, "pause"), down); paused.Runs() {
 				t.Errorf("got %+v, want a pause to take effect while it waits", paused)
 			}
 			// The host's own health must not block its task, because a host is unhealthy while it restarts.

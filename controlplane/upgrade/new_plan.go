@@ -16,8 +16,8 @@ import (
 // Control fields of the controld Debian package. The running version reads them to check that it can upgrade to the
 // package.
 const (
-	kubernetesField = "Tripod-Kubernetes"
-	formatField     = "Tripod-Store-Format"
+	kubernetesVersionControlField = "Tripod-Kubernetes"
+	storeFormatControlField       = "Tripod-Store-Format"
 )
 
 // storeFormat is the store format of this version; see docs/store.md.
@@ -37,8 +37,8 @@ type Member struct {
 	Unwell string
 }
 
-// targetControl returns the control fields of the controld package with the given version.
-func targetControl(c *supply.Catalog, to string) (apt.Paragraph, bool) {
+// targetPackageControlFields returns the control fields of the controld package with the given version.
+func targetPackageControlFields(c *supply.Catalog, to string) (apt.Paragraph, bool) {
 	for _, i := range c.Items {
 		if name, v, _ := i.Package(); i.IsPackage() && name == "controld" && v == to {
 			return i.Control, true
@@ -47,8 +47,8 @@ func targetControl(c *supply.Catalog, to string) (apt.Paragraph, bool) {
 	return "", false
 }
 
-// onSameHost returns the index of the member with the given role that shares a name or an address with m, or -1.
-func onSameHost(members []Member, m Member, role Role) int {
+// indexOfMemberOnSameHost returns the index of the member with the given role that shares a name or an address with m, or -1.
+func indexOfMemberOnSameHost(members []Member, m Member, role Role) int {
 	return slices.IndexFunc(members, func(o Member) bool {
 		return o.Role == role && (o.Name == m.Name || slices.ContainsFunc(o.Addresses, func(a string) bool { return slices.Contains(m.Addresses, a) }))
 	})
@@ -65,11 +65,11 @@ func newPlan(id string, q Request, members []Member, c *supply.Catalog) (Plan, e
 		return p, errors.New("--system cannot be combined with --to: it installs the newest versions of the hosts' other packages")
 	case !q.System:
 		p.To = cmp.Or(q.To, c.Newest("controld"))
-		control, ok := targetControl(c, p.To)
+		control, ok := targetPackageControlFields(c, p.To)
 		if !ok {
 			return p, fmt.Errorf("the supply has no controld %s: add its bundle with `controld supply add`", p.To)
 		}
-		if f := control.Get(formatField); f != "" && f != storeFormat {
+		if f := control.Get(storeFormatControlField); f != "" && f != storeFormat {
 			p.OneWay = fmt.Sprintf("controld %s uses store format %s, which this version cannot read: the only rollback is to install the earlier packages and run `controld snapshot restore`", p.To, f)
 			p.Notes = append(p.Notes, p.OneWay)
 		}
@@ -81,8 +81,8 @@ func newPlan(id string, q Request, members []Member, c *supply.Catalog) (Plan, e
 	}
 	var groups [3][]Host
 	for _, m := range slices.SortedFunc(slices.Values(members), func(a, b Member) int { return strings.Compare(a.Name, b.Name) }) {
-		peer, rank := onSameHost(members, m, Peer), 2
-		if p.skips(m.Host) || q.System && m.Role == Peer && onSameHost(members, m, Node) >= 0 {
+		peer, rank := indexOfMemberOnSameHost(members, m, Peer), 2
+		if p.skipsHost(m.Host) || q.System && m.Role == Peer && indexOfMemberOnSameHost(members, m, Node) >= 0 {
 			continue
 		}
 		if m.Role == Peer || q.System && peer >= 0 {

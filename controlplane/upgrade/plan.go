@@ -34,7 +34,7 @@ const (
 	Node Role = "node"
 )
 
-func (r Role) daemon() string { return map[Role]string{Peer: "controld", Node: "noded"}[r] }
+func (r Role) daemonName() string { return map[Role]string{Peer: "controld", Node: "noded"}[r] }
 
 // Host is one entry in a plan's sequence of hosts.
 type Host struct {
@@ -99,22 +99,22 @@ func (p Plan) Open() bool {
 // Runs reports whether the plan is open and not stopped.
 func (p Plan) Runs() bool { return p.Open() && p.Stopped == nil }
 
-const restoredReason = "the cluster has been restored or recovered since the upgrade began: run `controld upgrade cancel`"
+const stoppedAfterRestoreReason = "the cluster has been restored or recovered since the upgrade began: run `controld upgrade cancel`"
 
 // StoppedByRestore reports whether a restore or recovery stopped the plan. The plan then lacks the steps that were
 // taken after its state was saved.
-func (p Plan) StoppedByRestore() bool { return slices.Contains(p.Stopped, restoredReason) }
+func (p Plan) StoppedByRestore() bool { return slices.Contains(p.Stopped, stoppedAfterRestoreReason) }
 
 // stopIfRestored stops a running plan that belongs to another cluster ID. A restored cluster must not resume an upgrade
 // from its snapshot without an operator.
 func (p Plan) stopIfRestored(cluster uint64) Plan {
 	if p.Runs() && p.Cluster != cluster {
-		p.Then, p.Stopped = "", []string{restoredReason}
+		p.Then, p.Stopped = "", []string{stoppedAfterRestoreReason}
 	}
 	return p
 }
 
-func (p Plan) skips(h Host) bool { return h.Role == Node && slices.Contains(p.Skip, h.Name) }
+func (p Plan) skipsHost(h Host) bool { return h.Role == Node && slices.Contains(p.Skip, h.Name) }
 
 // Current returns the host that is being upgraded, if any.
 func (p Plan) Current() (Host, bool) {
@@ -126,18 +126,18 @@ func (p Plan) Current() (Host, bool) {
 
 // DrainedNode returns the name of the node that must currently be drained, or "".
 func (p Plan) DrainedNode() string {
-	if h, ok := p.Current(); ok && p.Drain && h.Role == Node && !p.skips(h) {
+	if h, ok := p.Current(); ok && p.Drain && h.Role == Node && !p.skipsHost(h) {
 		return h.Name
 	}
 	return ""
 }
 
-// disrupts reports whether the present stage may take a host's daemons down.
-func (p Plan) disrupts() bool { return p.Stage == Install || p.Stage == Reboot }
+// stageIsDisruptive reports whether the present stage may take a host's daemons down.
+func (p Plan) stageIsDisruptive() bool { return p.Stage == Install || p.Stage == Reboot }
 
-// blockers describes the unhealthy peers on hosts other than the current one. While there are any, the current host is
+// otherUnhealthyPeers describes the unhealthy peers on hosts other than the current one. While there are any, the current host is
 // not drained, upgraded or rebooted, because the cluster could lose its quorum.
-func (p Plan) blockers(s Observation) (blockers []string) {
+func (p Plan) otherUnhealthyPeers(s Observation) (blockers []string) {
 	h, ok := p.Current()
 	if !ok {
 		return nil
@@ -165,7 +165,7 @@ func (p Plan) OrderFor(role Role, name string) *upkeep.Task {
 		i = p.At
 	}
 	act, ok := map[Stage]upkeep.Action{Preflight: upkeep.Preflight, Install: upkeep.Install, Reboot: upkeep.Reboot}[p.Stage]
-	if !ok || !p.Runs() || p.Held && p.disrupts() || i < 0 || p.skips(p.Hosts[i]) {
+	if !ok || !p.Runs() || p.Held && p.stageIsDisruptive() || i < 0 || p.skipsHost(p.Hosts[i]) {
 		return nil
 	}
 	o := &upkeep.Task{ID: p.taskID(), Act: act}
@@ -175,7 +175,7 @@ func (p Plan) OrderFor(role Role, name string) *upkeep.Task {
 	case p.System:
 		o.System = true
 	default:
-		o.Packages = upkeep.Versions{role.daemon(): p.To, "kubectl": p.To}
+		o.Packages = upkeep.Versions{role.daemonName(): p.To, "kubectl": p.To}
 		o.OneWay = p.OneWay != "" && role == Peer
 	}
 	return o
@@ -211,8 +211,8 @@ const (
 	// unhealthyGracePeriod is how long the preflight check waits for an unhealthy host, whose daemon may just be
 	// restarting.
 	unhealthyGracePeriod = 20 * time.Second
-	// maxMessages limits the number of problems that a plan lists, so that it fits in the store.
-	maxMessages = 50
+	// maxListedProblems limits the number of problems that a plan lists, so that it fits in the store.
+	maxListedProblems = 50
 )
 
 // Next returns the plan that follows from an observation, and what that plan is waiting for.
@@ -232,11 +232,11 @@ func Next(p Plan, s Observation) (next Plan, waits []string) {
 		p, waits = p.evaluatePreflight(s)
 	case p.Stage == Snapshot:
 		p.Snapshot = s.Snapshot
-		p = p.advanceTo(0)
-	case !isMember || p.skips(h): // a host without a report entry has been removed from the cluster
-		p = p.advanceTo(p.At + 1)
+		p = p.advanceToHost(0)
+	case !isMember || p.skipsHost(h): // a host without a report entry has been removed from the cluster
+		p = p.advanceToHost(p.At + 1)
 	case p.Stage == Drain:
-		if waits = slices.Concat(p.blockers(s), s.Staying); len(waits) == 0 {
+		if waits = slices.Concat(p.otherUnhealthyPeers(s), s.Staying); len(waits) == 0 {
 			p.Stage = Install
 		}
 	case p.Stage == Settle:
@@ -245,10 +245,10 @@ func Next(p Plan, s Observation) (next Plan, waits []string) {
 			waits = slices.Concat(s.Peers, s.Nodes)
 		}
 		if len(waits) == 0 && (p.Back || s.Well >= minHealthyTime) {
-			p = p.advanceTo(p.At + 1)
+			p = p.advanceToHost(p.At + 1)
 		}
 	case r.Order != p.taskID():
-		if waits = p.blockers(s); len(waits) == 0 {
+		if waits = p.otherUnhealthyPeers(s); len(waits) == 0 {
 			waits = []string{noReportMessage(h)}
 		} else if p.Then == "pause" {
 			p = p.applyPendingCommand()
@@ -262,13 +262,13 @@ func Next(p Plan, s Observation) (next Plan, waits []string) {
 	}
 	// Checked at every step, so that a task that a host has not started yet is withdrawn when another peer fails.
 	if s.Failure == nil {
-		p.Held = p.Runs() && p.disrupts() && len(p.blockers(s)) > 0
+		p.Held = p.Runs() && p.stageIsDisruptive() && len(p.otherUnhealthyPeers(s)) > 0
 	}
 	if len(waits) > 0 && s.Waited > stageTimeouts[p.Stage] {
 		p.Stopped = append([]string{fmt.Sprintf("the stage %q did not finish within %s", p.Stage, stageTimeouts[p.Stage])}, waits...)
 	}
-	if n := len(p.Stopped); n > maxMessages {
-		p.Stopped = append(p.Stopped[:maxMessages:maxMessages], fmt.Sprintf("and %d more", n-maxMessages))
+	if n := len(p.Stopped); n > maxListedProblems {
+		p.Stopped = append(p.Stopped[:maxListedProblems:maxListedProblems], fmt.Sprintf("and %d more", n-maxListedProblems))
 	}
 	if p.Stopped != nil && p.Then != "" {
 		p = p.applyPendingCommand()
@@ -277,19 +277,19 @@ func Next(p Plan, s Observation) (next Plan, waits []string) {
 }
 
 func noReportMessage(h Host) string {
-	return fmt.Sprintf("%s has not answered yet: see `journalctl -u %s-upkeep` there", h, h.Role.daemon())
+	return fmt.Sprintf("%s has not answered yet: see `journalctl -u %s-upkeep` there", h, h.Role.daemonName())
 }
 
 // evaluatePreflight waits until all hosts have reported, so that one preflight check lists every problem.
 func (p Plan) evaluatePreflight(s Observation) (_ Plan, waits []string) {
 	problems := slices.Concat(s.Obstacles, s.Peers, s.Nodes)
 	var hosts []Host
-	warnings := s.Warnings[:min(len(s.Warnings), maxMessages)]
+	warnings := s.Warnings[:min(len(s.Warnings), maxListedProblems)]
 	notes := slices.Clone(warnings)
 	oneWay := 0
 	for _, h := range p.Hosts {
 		switch r, isMember := s.Reports[h.String()]; {
-		case !isMember || p.skips(h):
+		case !isMember || p.skipsHost(h):
 		case r.Installed == nil:
 			problems = append(problems, h.String()+" has no upgrade agent (the first release has none): upgrade it manually once")
 		case r.Order != p.taskID():
@@ -302,16 +302,16 @@ func (p Plan) evaluatePreflight(s Observation) (_ Plan, waits []string) {
 			if hosts = append(hosts, Host{h.Role, h.Name, r.Before}); len(r.OneWay) == 0 {
 				continue
 			}
-			if oneWay++; oneWay <= maxMessages {
+			if oneWay++; oneWay <= maxListedProblems {
 				notes = append(notes, fmt.Sprintf("a rollback would not undo these packages on %s, because they are new or the supply lacks their earlier version: %s", h, strings.Join(r.OneWay, ", ")))
 			}
 		}
 	}
-	if oneWay > maxMessages {
-		notes = append(notes, fmt.Sprintf("a rollback would be incomplete on %d more hosts", oneWay-maxMessages))
+	if oneWay > maxListedProblems {
+		notes = append(notes, fmt.Sprintf("a rollback would be incomplete on %d more hosts", oneWay-maxListedProblems))
 	}
 	if len(waits) == 0 {
-		problems = append(Plan{Hosts: hosts}.tooLarge(), problems...) // put this first, because a long list is truncated
+		problems = append(Plan{Hosts: hosts}.sizeLimitProblems(), problems...) // put this first, because a long list is truncated
 	}
 	switch unhealthy := slices.Concat(s.Peers, s.Nodes); {
 	case len(unhealthy) > 0 && s.Waited < unhealthyGracePeriod:
@@ -328,8 +328,8 @@ func (p Plan) evaluatePreflight(s Observation) (_ Plan, waits []string) {
 	return p, nil
 }
 
-// advanceTo moves on to the host at the given index, and then applies any pending command.
-func (p Plan) advanceTo(at int) Plan {
+// advanceToHost moves on to the host at the given index, and then applies any pending command.
+func (p Plan) advanceToHost(at int) Plan {
 	switch p.At, p.Try, p.Held = at, 0, false; {
 	case at >= len(p.Hosts):
 		p.Stage = Done
@@ -368,7 +368,7 @@ func (p Plan) rollbackPlan() Plan {
 	p.Hosts = slices.DeleteFunc(slices.Clone(p.Hosts[:touched]), func(h Host) bool { return len(h.Before) == 0 })
 	slices.Reverse(p.Hosts)
 	p.ID, p.Back, p.Stopped, p.Notes = p.ID+"-back", true, nil, nil
-	return p.advanceTo(0)
+	return p.advanceToHost(0)
 }
 
 var errNoUpgrade = errors.New("no upgrade is under way")
@@ -390,7 +390,7 @@ func Command(p Plan, command string) (Plan, error) {
 		return p, errNoUpgrade
 	case command == "resume" || command == "back":
 		if p.Then = ""; p.Stopped != nil {
-			p.Stopped, p.Try, p.Held = nil, p.Try+1, p.disrupts()
+			p.Stopped, p.Try, p.Held = nil, p.Try+1, p.stageIsDisruptive()
 		}
 	case command == "pause" && p.Runs():
 		p.Then = command

@@ -53,12 +53,12 @@ func (s *fakeHosts) runTask(p Plan, h Host, fails bool) {
 	if o == nil || s.reports[name].Order == o.ID {
 		return
 	}
-	r, to := upkeep.Report{Installed: upkeep.Versions{}, Order: o.ID}, o.Packages[h.Role.daemon()]
+	r, to := upkeep.Report{Installed: upkeep.Versions{}, Order: o.ID}, o.Packages[h.Role.daemonName()]
 	if o.System {
 		to = "2"
 	}
 	if s.versions[name] != to {
-		r.Before = upkeep.Versions{h.Role.daemon(): s.versions[name]}
+		r.Before = upkeep.Versions{h.Role.daemonName(): s.versions[name]}
 	}
 	if o.Act != upkeep.Preflight {
 		s.actions = append(s.actions, fmt.Sprint(o.Act, " ", h))
@@ -71,7 +71,7 @@ func (s *fakeHosts) runTask(p Plan, h Host, fails bool) {
 	s.reports[name] = r
 }
 
-func (s *fakeHosts) finish(p Plan, broken string) Plan {
+func (s *fakeHosts) runPlanToEnd(p Plan, broken string) Plan {
 	for i := 0; p.Runs() && i < 100; i++ {
 		for _, m := range members {
 			s.runTask(p, m.Host, m.String() == broken && p.Stage == Install && !p.Back)
@@ -89,7 +89,7 @@ func TestPlan_HostOrder(t *testing.T) {
 		"": {Check: true},
 	} {
 		s := newFakeHosts()
-		if p := s.finish(mustPlan(t, q), ""); p.Stage != Done || strings.Join(s.actions, ", ") != want {
+		if p := s.runPlanToEnd(mustPlan(t, q), ""); p.Stage != Done || strings.Join(s.actions, ", ") != want {
 			t.Errorf("%+v: got stage %s after %v, want done after %s", q, p.Stage, s.actions, want)
 		}
 	}
@@ -97,13 +97,13 @@ func TestPlan_HostOrder(t *testing.T) {
 
 func TestPlan_RollbackAfterFailure(t *testing.T) {
 	s := newFakeHosts()
-	p := s.finish(mustPlan(t, Request{}), "node a")
+	p := s.runPlanToEnd(mustPlan(t, Request{}), "node a")
 	if !p.Open() || p.Runs() || s.versions["node d"] != "1" || s.versions["peer a"] != "2" || !strings.Contains(p.Stopped[0], "node a: it does not start") {
 		t.Fatalf("got plan %+v and versions %v, want a stop at node a", p, s.versions)
 	}
 	s.actions = nil
 	p, err := Command(p, "back")
-	if p = s.finish(p, ""); err != nil || p.Open() || strings.Join(s.actions, ", ") != "install node a, install peer a, install peer c, install peer b" {
+	if p = s.runPlanToEnd(p, ""); err != nil || p.Open() || strings.Join(s.actions, ", ") != "install node a, install peer a, install peer c, install peer b" {
 		t.Errorf("got %v, %+v after %v, want a finished rollback in reverse order", err, p, s.actions)
 	}
 	if _, err := Command(p, "back"); err == nil {
@@ -144,7 +144,7 @@ func TestPlan_InvariantsUnderRandomEvents(t *testing.T) {
 			continue // the rollback was cancelled
 		}
 		p, _ = Command(p, "back")
-		if p = s.finish(p, ""); p.Open() {
+		if p = s.runPlanToEnd(p, ""); p.Open() {
 			t.Fatalf("seed %d: got %+v, want a finished rollback", seed, p)
 		}
 		for host, v := range s.versions {
@@ -170,7 +170,7 @@ func TestPlan_StopsOnUnresponsiveHost(t *testing.T) {
 func TestPlan_StopsAfterRestore(t *testing.T) {
 	s, p := newFakeHosts(), mustPlan(t, Request{})
 	p.Stage, p.Cluster = Snapshot, 1
-	if p = s.finish(p.stopIfRestored(2), ""); !p.Open() || len(s.actions) > 0 {
+	if p = s.runPlanToEnd(p.stopIfRestored(2), ""); !p.Open() || len(s.actions) > 0 {
 		t.Errorf("got %+v after %v, want an open plan and no actions", p, s.actions)
 	}
 }
@@ -188,10 +188,10 @@ func TestRollback_RefusedAfterRestoreOfPreUpgradeSnapshot(t *testing.T) {
 
 func TestRollback_IgnoresSkippedNode(t *testing.T) {
 	s := newFakeHosts()
-	p := s.finish(mustPlan(t, Request{Drain: true}), "node d")
+	p := s.runPlanToEnd(mustPlan(t, Request{Drain: true}), "node d")
 	p.Skip, s.actions = []string{"d"}, nil
 	p, _ = Command(p, "back")
-	if p = s.finish(p, ""); p.Open() || len(s.actions) != 4 || s.versions["peer b"] != "1" {
+	if p = s.runPlanToEnd(p, ""); p.Open() || len(s.actions) != 4 || s.versions["peer b"] != "1" {
 		t.Errorf("got %+v after %v, want the four other hosts rolled back", p, s.actions)
 	}
 }
@@ -236,19 +236,19 @@ func TestPlan_SizeLimitWithThousandsOfHosts(t *testing.T) {
 		}
 		seen := Observation{Reports: reports}
 		if want != "" { // the size error must survive the truncation of many other problems
-			seen.Obstacles = slices.Repeat([]string{"a pod has no owner"}, 2*maxMessages)
+			seen.Obstacles = slices.Repeat([]string{"a pod has no owner"}, 2*maxListedProblems)
 		}
 		p, _ = Next(p, seen)
 		asked, got := CompactProgress{p, []string{"a host"}}, CompactProgress{}
-		if b, err := json.Marshal(asked); err != nil || len(b) > maxStoredBytes || json.Unmarshal(b, &got) != nil || !reflect.DeepEqual(got, asked) {
+		if b, err := json.Marshal(asked); err != nil || len(b) > maxStoredPlanBytes || json.Unmarshal(b, &got) != nil || !reflect.DeepEqual(got, asked) {
 			t.Errorf("%d package sets: the response has %d bytes or does not round-trip: %v", kinds, len(b), err)
 		}
 		if b, err := json.Marshal(Progress(got)); err != nil || strings.Contains(string(b), `"befores"`) {
 			t.Errorf("%d package sets: the command's output uses the compact format: %v", kinds, err)
 		}
-		b, err := json.Marshal(p.stored())
-		var back stored
-		if err != nil || len(b) > maxStoredBytes || json.Unmarshal(b, &back) != nil || !reflect.DeepEqual(back.plan(), p) {
+		b, err := json.Marshal(p.storedPlan())
+		var back storedPlan
+		if err != nil || len(b) > maxStoredPlanBytes || json.Unmarshal(b, &back) != nil || !reflect.DeepEqual(back.plan(), p) {
 			t.Errorf("%d package sets: the stored plan has %d bytes or does not round-trip: %v", kinds, len(b), err)
 		}
 		if p.Runs() != (want == "") || !strings.Contains(fmt.Sprint(p.Stopped), want) || p.Runs() && len(p.Hosts[4999].Before) != 60 {

@@ -8,26 +8,26 @@ import (
 	"github.com/tripod-cluster/tripod/upkeep"
 )
 
-// maxStoredBytes is the maximum size of a stored plan. A store request is limited to 2 MiB and may contain the previous
+// maxStoredPlanBytes is the maximum size of a stored plan. A store request is limited to 2 MiB and may contain the previous
 // plan too.
-const maxStoredBytes = 900 << 10
+const maxStoredPlanBytes = 900 << 10
 
-// maxPlainBytes is the size up to which a plan is stored without deduplication, so that versions without the Befores
+// deduplicationThresholdBytes is the size up to which a plan is stored without deduplication, so that versions without the Befores
 // field can read it.
-const maxPlainBytes = 128 << 10
+const deduplicationThresholdBytes = 128 << 10
 
-// stored is the storage format of a Plan. Most hosts change the same packages, so identical package lists are stored
+// storedPlan is the storage format of a Plan. Most hosts change the same packages, so identical package lists are stored
 // once.
-type stored struct {
+type storedPlan struct {
 	Plan
 	Befores []upkeep.Versions `json:"befores,omitempty"`
 	// Of holds, for each of Hosts, the index of its package list in Befores.
 	Of []int `json:"of,omitempty"`
 }
 
-func (p Plan) stored() stored {
-	s, indexes := stored{Plan: p}, map[string]int{}
-	if b, err := json.Marshal(p); err == nil && len(b) <= maxPlainBytes {
+func (p Plan) storedPlan() storedPlan {
+	s, indexes := storedPlan{Plan: p}, map[string]int{}
+	if b, err := json.Marshal(p); err == nil && len(b) <= deduplicationThresholdBytes {
 		return s
 	}
 	s.Hosts = slices.Clone(p.Hosts)
@@ -42,7 +42,7 @@ func (p Plan) stored() stored {
 	return s
 }
 
-func (s stored) plan() Plan {
+func (s storedPlan) plan() Plan {
 	for i, at := range s.Of {
 		if i < len(s.Hosts) && at >= 0 && at < len(s.Befores) {
 			s.Hosts[i].Before = s.Befores[at]
@@ -56,13 +56,13 @@ func (s stored) plan() Plan {
 type CompactProgress Progress
 
 type progressJSON struct {
-	stored
+	storedPlan
 	Waits []string `json:"waits,omitempty"`
 }
 
 // MarshalJSON encodes the plan in its storage format.
 func (p CompactProgress) MarshalJSON() ([]byte, error) {
-	return json.Marshal(progressJSON{p.stored(), p.Waits})
+	return json.Marshal(progressJSON{p.storedPlan(), p.Waits})
 }
 
 // UnmarshalJSON reads what MarshalJSON wrote.
@@ -73,9 +73,9 @@ func (p *CompactProgress) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// tooLarge returns a message if the plan does not fit in the store, and nil otherwise.
-func (p Plan) tooLarge() []string {
-	if b, err := json.Marshal(p.stored()); err == nil && len(b) <= maxStoredBytes {
+// sizeLimitProblems returns a message if the plan does not fit in the store, and nil otherwise.
+func (p Plan) sizeLimitProblems() []string {
+	if b, err := json.Marshal(p.storedPlan()); err == nil && len(b) <= maxStoredPlanBytes {
 		return nil
 	}
 	return []string{fmt.Sprintf("the packages of %d hosts differ too much for one upgrade: --skip some of them, and upgrade those next", len(p.Hosts))}

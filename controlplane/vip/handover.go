@@ -7,10 +7,10 @@ import (
 )
 
 const (
-	checkInterval = time.Second
-	// stableChecks is how many checks in a row must find a link on another peer and none on the leader. Links that come up
+	linkCheckInterval = time.Second
+	// linkChecksBeforeHandover is how many checks in a row must find a link on another peer and none on the leader. Links that come up
 	// one after the other, as after a restart of the switch, then cause no handover.
-	stableChecks = 3
+	linkChecksBeforeHandover = 3
 	// retryInterval spaces failed transfers, because the leader accepts no writes during an attempt.
 	retryInterval = 10 * time.Second
 )
@@ -30,19 +30,19 @@ type Handover struct {
 // Run checks the link until ctx ends, which must be when this peer stops leading.
 func (h Handover) Run(ctx context.Context) {
 	var streaks map[string]int // for each candidate, the checks in a row that found it
-	for pause := checkInterval; ; {
+	for pause := linkCheckInterval; ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(pause):
 		}
 		previous := streaks
-		pause, streaks = checkInterval, map[string]int{}
+		pause, streaks = linkCheckInterval, map[string]int{}
 		if h.HasLink() {
 			continue
 		}
 		for _, name := range h.Candidates(ctx) {
-			if streaks[name] = previous[name] + 1; streaks[name] < stableChecks {
+			if streaks[name] = previous[name] + 1; streaks[name] < linkChecksBeforeHandover {
 				continue
 			}
 			pause = retryInterval

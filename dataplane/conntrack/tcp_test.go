@@ -14,7 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane"
 )
 
-func TestClean_DeletesOnlyUnansweredTCPAttemptsToASilentHost(t *testing.T) {
+func TestClean_DeletesOnlyUnrepliedTCPToUnreachableHost(t *testing.T) {
 	runtime.LockOSThread() // the thread, and its namespace, end with the test
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		t.Fatalf("make a network namespace (the test needs root): %v", err)

@@ -18,11 +18,11 @@ func TestIPVS_KernelDefaults(t *testing.T) {
 		return // as TestDraining, which fails if the guest lacks the mode
 	}
 	w := newWorld(t, modes.IPVS)
-	t.Run("source hashing avoids a draining endpoint", func(t *testing.T) { sourceHashAvoidsDrainingEndpoint(t, w.in(t)) })
-	t.Run("idle connections last a day unless configured", func(t *testing.T) { idleTimeoutIsRaised(t, w.in(t)) })
+	t.Run("source hashing avoids a draining endpoint", func(t *testing.T) { testSourceHashAvoidsDrainingEndpoint(t, w.in(t)) })
+	t.Run("idle connections last a day unless configured", func(t *testing.T) { testIdleTimeoutIsRaised(t, w.in(t)) })
 }
 
-func sourceHashAvoidsDrainingEndpoint(t *testing.T, w *world) {
+func testSourceHashAvoidsDrainingEndpoint(t *testing.T, w *world) {
 	o := options(modes.IPVS)
 	o.Scheduler = "sh"
 	hashing, err := modes.Open(o)
@@ -42,7 +42,7 @@ func sourceHashAvoidsDrainingEndpoint(t *testing.T, w *world) {
 	w.expect(w.A, dataplane.TCP, w.cluster(s), "", rest)
 }
 
-func idleTimeoutIsRaised(t *testing.T, w *world) {
+func testIdleTimeoutIsRaised(t *testing.T, w *world) {
 	h, err := ipvs.New("")
 	if err != nil {
 		t.Fatal(err)

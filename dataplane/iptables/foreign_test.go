@@ -19,8 +19,8 @@ func manyServices() (out []*dataplane.Service) {
 	return out
 }
 
-// foreignWriter returns a function that adds and removes a table with a chain, in two transactions.
-func foreignWriter(t *testing.T) func() {
+// newUnrelatedTableWriter returns a function that adds and removes a table with a chain, in two transactions.
+func newUnrelatedTableWriter(t *testing.T) func() {
 	c, err := nftables.New(nftables.AsLasting())
 	if err != nil {
 		t.Fatal(err)
@@ -52,7 +52,7 @@ func TestMaintain_WritesToOtherTablesCauseNoFullRead(t *testing.T) {
 		return b.Mended()
 	}
 	sync(t, b, services...) // the rest begins here
-	foreignWriter(t)()
+	newUnrelatedTableWriter(t)()
 	maintain()
 	if drifted, err := b.families[0].w.Drifted(); err != nil || !drifted {
 		t.Errorf("got drifted %v, %v; want true, since only a full read clears it", drifted, err)
@@ -72,7 +72,7 @@ func TestSync_SucceedsWhileOtherTablesChange(t *testing.T) {
 	b, services := open(t), manyServices()
 	sync(t, b, services...)
 	want := saved(t)
-	write, done := foreignWriter(t), make(chan struct{})
+	write, done := newUnrelatedTableWriter(t), make(chan struct{})
 	ctx, stop := context.WithCancel(t.Context())
 	go func() {
 		defer close(done)

@@ -37,7 +37,7 @@ func (b *Backend) Drain(ctx context.Context) (open bool, err error) {
 }
 
 func (b *Backend) drainFamily(ctx context.Context, f *family) error {
-	busy, err := busyServers()
+	busy, err := virtualServersWithConnections()
 	if err != nil {
 		return err
 	}
@@ -82,9 +82,9 @@ func (b *Backend) drainFamily(ctx context.Context, f *family) error {
 	return nil
 }
 
-// busyServers returns the virtual servers that have open connections. It reads the connection table, because the
+// virtualServersWithConnections returns the virtual servers that have open connections. It reads the connection table, because the
 // servers' counters do not distinguish opening or half-closed connections from closed ones.
-func busyServers() (map[serverKey]bool, error) {
+func virtualServersWithConnections() (map[serverKey]bool, error) {
 	file, err := os.Open("/proc/net/ip_vs_conn")
 	if err != nil {
 		return nil, fmt.Errorf("list IPVS connections: %w", err)

@@ -14,7 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane"
 )
 
-func TestTranslate_ProgramsServicesThatNameNoded(t *testing.T) {
+func TestTranslate_IncludesServicesWithNodedProxyName(t *testing.T) {
 	for proxy, want := range map[string]int{"noded": 1, "other": 0} {
 		svc := service(func(s *corev1.Service) { s.Labels = map[string]string{proxyNameLabel: proxy} })
 		if got := len(translate(svc, nil, place{node: "n1"})); got != want {
@@ -34,7 +34,7 @@ func TestWatch_LeavesHealthCheckPortsToAnotherProxy(t *testing.T) {
 		s.Spec.Type, s.Spec.ExternalTrafficPolicy = corev1.ServiceTypeLoadBalancer, corev1.ServiceExternalTrafficPolicyLocal
 		s.Spec.HealthCheckNodePort = int32(l.Addr().(*net.TCPAddr).Port)
 	})))
-	var other switchableProxy
+	var other fakeProxySettings
 	changed := make(chan struct{})
 	cfg.Proxy, cfg.ProxyChanged = &other, changed
 	out := &sink{svcs: map[dataplane.ID]*dataplane.Service{}}
@@ -55,9 +55,9 @@ func TestWatch_LeavesHealthCheckPortsToAnotherProxy(t *testing.T) {
 	}
 }
 
-// switchableProxy is a ProxySettings whose value says whether another program implements Services.
-type switchableProxy struct{ atomic.Bool }
+// fakeProxySettings is a ProxySettings whose value says whether another program implements Services.
+type fakeProxySettings struct{ atomic.Bool }
 
-func (p *switchableProxy) OtherProxy() bool { return p.Load() }
+func (p *fakeProxySettings) OtherProxy() bool { return p.Load() }
 
-func (*switchableProxy) NodePortAddresses() []netip.Prefix { return nil }
+func (*fakeProxySettings) NodePortAddresses() []netip.Prefix { return nil }

@@ -41,7 +41,7 @@ type Options struct {
 func Open(o Options) (dataplane.Backend, error) {
 	switch o.Mode {
 	case None:
-		return noRules{}, nil
+		return noopBackend{}, nil
 	case NFTables:
 		return nftables.New(nftables.Config{ClusterCIDRs: o.ClusterCIDRs, MasqueradeBit: o.MasqueradeBit,
 			MasqueradeAll: o.MasqueradeAll, NodePortAddresses: o.NodePortAddresses, LocalhostNodePorts: o.LocalhostNodePorts, Logger: o.Logger})

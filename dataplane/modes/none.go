@@ -10,12 +10,12 @@ import (
 // removed as in any change of mode. It is not in All.
 const None = "none"
 
-// noRules is the backend of mode None.
-type noRules struct{}
+// noopBackend is the backend of mode None.
+type noopBackend struct{}
 
-func (noRules) Name() string                                       { return None }
-func (noRules) Update(context.Context, []*dataplane.Service) error { return nil }
-func (noRules) Delete(context.Context, []dataplane.ID) error       { return nil }
-func (noRules) Sync(context.Context, []*dataplane.Service) error   { return nil }
-func (noRules) Cleanup(context.Context) error                      { return nil }
-func (noRules) Close() error                                       { return nil }
+func (noopBackend) Name() string                                       { return None }
+func (noopBackend) Update(context.Context, []*dataplane.Service) error { return nil }
+func (noopBackend) Delete(context.Context, []dataplane.ID) error       { return nil }
+func (noopBackend) Sync(context.Context, []*dataplane.Service) error   { return nil }
+func (noopBackend) Cleanup(context.Context) error                      { return nil }
+func (noopBackend) Close() error                                       { return nil }

@@ -11,7 +11,7 @@ import (
 
 func TestMain(m *testing.M) { Main(m) }
 
-var outcome = flag.String("outcome", "pass", "how the child processes of TestParallelProcess_OwnNamespace end: pass, fail or skip")
+var childOutcome = flag.String("outcome", "pass", "how the child processes of TestParallelProcess_OwnNamespace end: pass, fail or skip")
 
 // Both subtests create the same link, which fails if they share a network namespace.
 func TestParallelProcess_OwnNamespace(t *testing.T) {
@@ -23,7 +23,7 @@ func TestParallelProcess_OwnNamespace(t *testing.T) {
 			if err := netlink.LinkAdd(&netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "shared"}}); err != nil {
 				t.Fatal(err)
 			}
-			switch *outcome {
+			switch *childOutcome {
 			case "fail":
 				t.Error("outcome is fail")
 			case "skip":
@@ -37,15 +37,15 @@ func TestParallelProcess_OwnNamespace(t *testing.T) {
 
 func TestParallelProcess_ReportsTheOutcome(t *testing.T) {
 	const test = "TestParallelProcess_OwnNamespace"
-	for _, outcome := range []string{"fail", "skip"} {
-		output, err := exec.Command("/proc/self/exe", "-test.v", "-test.run", test, "-outcome", outcome).CombinedOutput()
-		if got, want := err != nil, outcome == "fail"; got != want {
-			t.Errorf("outcome %s: got error %v, want a failure: %v", outcome, err, want)
+	for _, childOutcome := range []string{"fail", "skip"} {
+		output, err := exec.Command("/proc/self/exe", "-test.v", "-test.run", test, "-outcome", childOutcome).CombinedOutput()
+		if got, want := err != nil, childOutcome == "fail"; got != want {
+			t.Errorf("outcome %s: got error %v, want a failure: %v", childOutcome, err, want)
 		}
 		// The parent's result is indented less than the quoted output of the child.
-		for _, want := range []string{"\n    --- " + strings.ToUpper(outcome) + ": " + test + "/first", "outcome is " + outcome} {
+		for _, want := range []string{"\n    --- " + strings.ToUpper(childOutcome) + ": " + test + "/first", "outcome is " + childOutcome} {
 			if !strings.Contains(string(output), want) {
-				t.Errorf("outcome %s: got\n%s\nwant %q in it", outcome, output, want)
+				t.Errorf("outcome %s: got\n%s\nwant %q in it", childOutcome, output, want)
 			}
 		}
 	}

@@ -38,11 +38,11 @@ func (c Config) loopbackNodePorts() bool {
 
 // Backend implements dataplane.Backend, dataplane.Maintainer and dataplane.Mender.
 type Backend struct {
-	cfg       Config
-	families  []*family // IPv4, IPv6
-	sysctls   sysctl.Enforcer
-	lastCheck time.Time // when Maintain last checked the tables
-	count     atomic.Int64
+	cfg            Config
+	families       []*familyRuleset // IPv4, IPv6
+	sysctls        sysctl.Enforcer
+	lastDriftCheck time.Time // when Maintain last checked the tables
+	ruleCount      atomic.Int64
 }
 
 // New opens the sockets, in the network namespace of the calling thread, and writes nothing.
@@ -69,10 +69,10 @@ func New(cfg Config) (*Backend, error) {
 func (b *Backend) Name() string { return "nftables" }
 
 // Rules counts the elements and chains in the kernel.
-func (b *Backend) Rules() int { return int(b.count.Load()) }
+func (b *Backend) Rules() int { return int(b.ruleCount.Load()) }
 
 // forEachFamily calls do for both IP families, even if the first call fails.
-func (b *Backend) forEachFamily(ctx context.Context, do func(*family) error) error {
+func (b *Backend) forEachFamily(ctx context.Context, do func(*familyRuleset) error) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -80,24 +80,24 @@ func (b *Backend) forEachFamily(ctx context.Context, do func(*family) error) err
 	n := 0
 	for _, f := range b.families {
 		if err := do(f); err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", f.f, err))
+			errs = append(errs, fmt.Errorf("%s: %w", f.ipFamily, err))
 		}
-		if f.active {
+		if f.rulesWritten {
 			n += f.table.Size()
 		}
 	}
-	b.count.Store(int64(n))
+	b.ruleCount.Store(int64(n))
 	return errors.Join(errs...)
 }
 
 // splitByFamily calls do for each IP family with its Services. Invalid Services are skipped and reported as
 // ServiceErrors.
-func (b *Backend) splitByFamily(ctx context.Context, services []*dataplane.Service, do func(*family, map[dataplane.ID]*dataplane.Service) error) error {
+func (b *Backend) splitByFamily(ctx context.Context, services []*dataplane.Service, do func(*familyRuleset, map[dataplane.ID]*dataplane.Service) error) error {
 	errs := dataplane.ServiceErrors{}
-	err := b.forEachFamily(ctx, func(f *family) error {
+	err := b.forEachFamily(ctx, func(f *familyRuleset) error {
 		byID := map[dataplane.ID]*dataplane.Service{}
 		for _, s := range services {
-			if s.Family != f.f {
+			if s.Family != f.ipFamily {
 				continue
 			}
 			if err := s.Check(); err != nil {
@@ -116,11 +116,11 @@ func (b *Backend) splitByFamily(ctx context.Context, services []*dataplane.Servi
 
 // Update implements dataplane.Backend: one transaction for each family concerned.
 func (b *Backend) Update(ctx context.Context, services []*dataplane.Service) error {
-	return b.splitByFamily(ctx, services, func(f *family, byID map[dataplane.ID]*dataplane.Service) error {
+	return b.splitByFamily(ctx, services, func(f *familyRuleset, byID map[dataplane.ID]*dataplane.Service) error {
 		switch {
 		case len(byID) == 0:
 			return nil
-		case !f.active: // These are the first Services of this IP family.
+		case !f.rulesWritten: // These are the first Services of this IP family.
 			return f.sync(ctx, byID)
 		}
 		return f.update(ctx, byID)
@@ -129,8 +129,8 @@ func (b *Backend) Update(ctx context.Context, services []*dataplane.Service) err
 
 // Delete implements dataplane.Backend.
 func (b *Backend) Delete(ctx context.Context, ids []dataplane.ID) error {
-	return b.forEachFamily(ctx, func(f *family) error {
-		if !f.active {
+	return b.forEachFamily(ctx, func(f *familyRuleset) error {
+		if !f.rulesWritten {
 			return nil
 		}
 		deleted := map[dataplane.ID]*dataplane.Service{}
@@ -144,11 +144,11 @@ func (b *Backend) Delete(ctx context.Context, ids []dataplane.ID) error {
 // Sync implements dataplane.Backend.
 func (b *Backend) Sync(ctx context.Context, all []*dataplane.Service) error {
 	defer b.ensureSysctls()
-	return b.splitByFamily(ctx, all, func(f *family, byID map[dataplane.ID]*dataplane.Service) error {
+	return b.splitByFamily(ctx, all, func(f *familyRuleset, byID map[dataplane.ID]*dataplane.Service) error {
 		switch {
-		case len(byID) > 0 || f.active || f.f == dataplane.IPv4:
+		case len(byID) > 0 || f.rulesWritten || f.ipFamily == dataplane.IPv4:
 			return f.sync(ctx, byID)
-		case !f.clean: // An earlier process may have left rules of this IP family.
+		case !f.kernelHasNoRules: // An earlier process may have left rules of this IP family.
 			return f.cleanup(ctx)
 		}
 		return nil
@@ -162,12 +162,12 @@ const driftCheckInterval = time.Second
 // Maintain implements dataplane.Maintainer. It reverts changes that other programs made to the rules.
 func (b *Backend) Maintain(ctx context.Context) (time.Duration, error) {
 	defer b.ensureSysctls()
-	if wait := driftCheckInterval - time.Since(b.lastCheck); wait > 0 {
+	if wait := driftCheckInterval - time.Since(b.lastDriftCheck); wait > 0 {
 		return wait, nil
 	}
-	b.lastCheck = time.Now()
-	return driftCheckInterval, b.forEachFamily(ctx, func(f *family) error {
-		if !f.active {
+	b.lastDriftCheck = time.Now()
+	return driftCheckInterval, b.forEachFamily(ctx, func(f *familyRuleset) error {
+		if !f.rulesWritten {
 			return nil
 		}
 		return f.repair(ctx)
@@ -186,7 +186,7 @@ func (b *Backend) Mended() (repaired bool) {
 // for every written element as long as anyone subscribes to nf_tables events.
 func (b *Backend) Changed() <-chan struct{} { return nil }
 
-const routeLocalnet = "net.ipv4.conf.all.route_localnet"
+const routeLocalnetSysctl = "net.ipv4.conf.all.route_localnet"
 
 // ensureSysctls sets the sysctls that the rules need. A failure is not fatal, because the operator may have made
 // /proc/sys read-only, as in a container.
@@ -194,11 +194,11 @@ func (b *Backend) ensureSysctls() {
 	on := func(name string) sysctl.Setting { return sysctl.Setting{Name: name, Value: "1", Optional: true} }
 	// Without this sysctl, replies between pods on the same bridge bypass reverse NAT.
 	settings := []sysctl.Setting{on("net.bridge.bridge-nf-call-iptables")}
-	if b.families[1].active {
+	if b.families[1].rulesWritten {
 		settings = append(settings, on("net.bridge.bridge-nf-call-ip6tables"))
 	}
-	if b.families[0].active && b.cfg.loopbackNodePorts() { // only after the rule that protects loopback is installed
-		settings = append(settings, on(routeLocalnet))
+	if b.families[0].rulesWritten && b.cfg.loopbackNodePorts() { // only after the rule that protects loopback is installed
+		settings = append(settings, on(routeLocalnetSysctl))
 	}
 	if _, err := b.sysctls.Enforce(settings...); err != nil {
 		b.cfg.Logger.Warn("cannot set a sysctl that the Service rules need", "err", err)
@@ -207,13 +207,13 @@ func (b *Backend) ensureSysctls() {
 
 // Cleanup implements dataplane.Backend.
 func (b *Backend) Cleanup(ctx context.Context) error {
-	return b.forEachFamily(ctx, func(f *family) (err error) {
-		if f.f == dataplane.IPv4 {
+	return b.forEachFamily(ctx, func(f *familyRuleset) (err error) {
+		if f.ipFamily == dataplane.IPv4 {
 			// Disable route_localnet before removing the rule that protects loopback. If the table does not exist, this
 			// backend did not enable the sysctl.
 			var exists bool
 			if exists, err = f.table.Exists(); exists {
-				_, err = b.sysctls.Enforce(sysctl.Setting{Name: routeLocalnet, Value: "0", Optional: true})
+				_, err = b.sysctls.Enforce(sysctl.Setting{Name: routeLocalnetSysctl, Value: "0", Optional: true})
 			}
 		}
 		return errors.Join(err, f.cleanup(ctx))
@@ -224,7 +224,7 @@ func (b *Backend) Cleanup(ctx context.Context) error {
 func (b *Backend) Close() error {
 	var errs []error
 	for _, f := range b.families {
-		errs = append(errs, f.table.Close(), f.filter.Close())
+		errs = append(errs, f.table.Close(), f.filterWriter.Close())
 	}
 	return errors.Join(errs...)
 }

@@ -15,62 +15,64 @@ const Table = "tripod_services"
 
 // The sets that are not part of a frontendKind. The comments use nft notation: "." concatenates and ":" maps.
 const (
-	setCluster         = "cluster-ips"      // ClusterIP frontends
-	setSourceRanges    = "source-ranges"    // frontend : chain that enforces loadBalancerSourceRanges
-	setReserved        = "reserved-ips"     // addresses that expose only Service ports
-	setHairpin         = "hairpins"         // endpoint IP . the same IP, for endpoints that may be on this node
-	setAffinityClients = "affinity-clients" // client IP . affinity ID, until the affinity expires
-	setAffinityIDs     = "affinity-tickets" // ClusterIP frontend . endpoint : affinity ID; stored for restarts, not used by rules
+	clusterIPsSet      = "cluster-ips"      // ClusterIP frontends
+	sourceRangesSet    = "source-ranges"    // frontend : chain that enforces loadBalancerSourceRanges
+	reservedIPsSet     = "reserved-ips"     // addresses that expose only Service ports
+	hairpinSet         = "hairpins"         // endpoint IP . the same IP, for endpoints that may be on this node
+	affinityClientsSet = "affinity-clients" // client IP . affinity ID, until the affinity expires
+	affinityIDsSet     = "affinity-tickets" // ClusterIP frontend . endpoint : affinity ID; stored for restarts, not used by rules
 
-	// maxClients limits kernel memory use. Additional clients get no affinity and go to one of the first 16 endpoints.
-	maxClients = 1 << 20
+	// maxAffinityClients limits kernel memory use. Additional clients get no affinity and go to one of the first 16 endpoints.
+	maxAffinityClients = 1 << 20
 )
 
 // frontendKind names the sets for one kind of frontend: IP addresses or node ports. Packets that match the set external
 // or local jump to a chain of the same name.
 type frontendKind struct {
-	external       string // frontends with externalTrafficPolicy Cluster
-	local          string // frontends with externalTrafficPolicy Local
-	refused        string // frontends without endpoints
-	allEndpoints   endpointPool
-	localEndpoints endpointPool // for external clients under externalTrafficPolicy Local
+	clusterPolicySet string // frontends with externalTrafficPolicy Cluster
+	localPolicySet   string // frontends with externalTrafficPolicy Local
+	noEndpointsSet   string // frontends without endpoints
+	allEndpoints     endpointPool
+	localEndpoints   endpointPool // for external clients under externalTrafficPolicy Local
 }
 
 // endpointPool names a map of endpoint slots. A chain with the same name as the map picks a slot.
 type endpointPool struct {
-	slots     string // frontend . slot : endpoint
-	overrides string // frontend : chain that replaces the default endpoint selection
+	endpointSlotMap      string // frontend . slot : endpoint
+	selectionOverrideMap string // frontend : chain that replaces the default endpoint selection
 }
 
 var (
-	addresses = frontendKind{"external-ips", "external-ips-local", "refused-ips",
+	ipFrontends = frontendKind{"external-ips", "external-ips-local", "refused-ips",
 		endpointPool{"endpoints", "special"}, endpointPool{"local-endpoints", "local-special"}}
-	nodePorts = frontendKind{"nodeports", "nodeports-local", "refused-nodeports",
+	nodePortFrontends = frontendKind{"nodeports", "nodeports-local", "refused-nodeports",
 		endpointPool{"nodeport-endpoints", "nodeport-special"}, endpointPool{"nodeport-local-endpoints", "nodeport-local-special"}}
 )
 
 // key returns the packet fields that identify a frontend of this kind.
 func (kind *frontendKind) key(f netrules.Family) netrules.Key {
-	if kind == &nodePorts {
+	if kind == &nodePortFrontends {
 		return netrules.Key{netrules.ProtocolField(), netrules.PortField()}
 	}
 	return netrules.Key{netrules.DestinationField(f), netrules.ProtocolField(), netrules.PortField()}
 }
 
-// defaultSlots is the most endpoints that the shared selection chain supports. Each of its rules picks a random slot
+// defaultEndpointSlots is the most endpoints that the shared selection chain supports. Each of its rules picks a random slot
 // below a modulus. A modulus of at least the endpoint count either picks uniformly or finds an empty slot and falls
 // through. A smaller modulus always succeeds but skips the last endpoints. Fewer than 0.2% of a frontend's connections
 // reach such a rule.
-const defaultSlots = 16
+const defaultEndpointSlots = 16
 
-var defaultModuli = []uint32{16, 16, 16, 16, 16, 16, 16, 16, 8, 8, 8, 8, 4, 4, 2, 1}
+var defaultSelectionModuli = []uint32{16, 16, 16, 16, 16, 16, 16, 16, 8, 8, 8, 8, 4, 4, 2, 1}
 
-// largeModuli returns the moduli for a frontend whose endpoints fill more than half of the given slots.
-func largeModuli(slots uint32) []uint32 { return append(slices.Repeat([]uint32{slots}, 9), slots/2) }
+// selectionModuliForSlots returns the moduli for a frontend whose endpoints fill more than half of the given slots.
+func selectionModuliForSlots(slots uint32) []uint32 {
+	return append(slices.Repeat([]uint32{slots}, 9), slots/2)
+}
 
 func selectionRules(f netrules.Family, kind *frontendKind, p endpointPool, moduli []uint32) (rules []netrules.TableRule) {
 	for _, n := range moduli {
-		rules = append(rules, rule(netrules.TranslateBy(f, append(kind.key(f), netrules.RandomField(0, n)), p.slots)))
+		rules = append(rules, rule(netrules.TranslateBy(f, append(kind.key(f), netrules.RandomField(0, n)), p.endpointSlotMap)))
 	}
 	return rules
 }
@@ -88,41 +90,41 @@ var (
 
 // schemaBuilder builds the fixed part of one IP family's table.
 type schemaBuilder struct {
-	schema  netrules.Schema
-	f       netrules.Family
-	cfg     Config
-	mark    uint32       // the bit that asks for masquerading
-	podCIDR netip.Prefix // the zero value if unknown
+	schema         netrules.Schema
+	ipFamily       netrules.Family
+	cfg            Config
+	masqueradeMark uint32       // the bit that asks for masquerading
+	podCIDR        netip.Prefix // the zero value if unknown
 }
 
 func buildSchema(f dataplane.Family, cfg Config, mark uint32) netrules.Schema {
-	b := &schemaBuilder{schema: netrules.Schema{Chains: map[string]netrules.TableChain{}, Witness: "services"}, f: netrules.Family(f), cfg: cfg, mark: mark}
-	if podCIDR := ofFamily(cfg.ClusterCIDRs, f); len(podCIDR) > 0 {
+	b := &schemaBuilder{schema: netrules.Schema{Chains: map[string]netrules.TableChain{}, Witness: "services"}, ipFamily: netrules.Family(f), cfg: cfg, masqueradeMark: mark}
+	if podCIDR := prefixesOfFamily(cfg.ClusterCIDRs, f); len(podCIDR) > 0 {
 		b.podCIDR = podCIDR[0]
 	}
 	b.addServiceLookup()
-	b.addEndpointSelection(&addresses)
-	b.addEndpointSelection(&nodePorts)
+	b.addEndpointSelection(&ipFrontends)
+	b.addEndpointSelection(&nodePortFrontends)
 	b.addAffinitySets()
 	b.addMasqueradeRules()
 	b.addRejectRules()
 	return b.schema
 }
 
-func ofFamily(all []netip.Prefix, f dataplane.Family) []netip.Prefix {
+func prefixesOfFamily(all []netip.Prefix, f dataplane.Family) []netip.Prefix {
 	return slices.DeleteFunc(slices.Clone(all), func(p netip.Prefix) bool { return dataplane.FamilyOf(p.Addr()) != f })
 }
 
-// add appends a rule to a chain.
-func (b *schemaBuilder) add(chain string, m ...netrules.Match) {
+// addRule appends a rule to a chain.
+func (b *schemaBuilder) addRule(chain string, m ...netrules.Match) {
 	c := b.schema.Chains[chain]
 	c.Rules = append(c.Rules, rule(m...))
 	b.schema.Chains[chain] = c
 }
 
-// hook adds a base chain that runs just before the iptables chain of the given priority. This mirrors iptables mode,
+// addBaseChain adds a base chain that runs just before the iptables chain of the given priority. This mirrors iptables mode,
 // which inserts its rules at the head of that chain.
-func (b *schemaBuilder) hook(chain, typ string, hook uint32, priority int32) {
+func (b *schemaBuilder) addBaseChain(chain, typ string, hook uint32, priority int32) {
 	b.schema.Chains[chain] = netrules.TableChain{Hook: &netrules.Hook{Type: typ, Hook: hook, Priority: priority - 10}}
 }
 
@@ -132,98 +134,100 @@ func (b *schemaBuilder) matchSet(key netrules.Key, set string) netrules.Match {
 	return key.In(set)
 }
 
-// dispatch declares a verdict map and returns a lookup in it.
-func (b *schemaBuilder) dispatch(key netrules.Key, set string) netrules.Match {
+// verdictMapLookup declares a verdict map and returns a lookup in it.
+func (b *schemaBuilder) verdictMapLookup(key netrules.Key, set string) netrules.Match {
 	b.schema.Sets = append(b.schema.Sets, netrules.SetType{Name: set, Key: key, Verdicts: true})
 	return key.Dispatch(set)
 }
 
-func (b *schemaBuilder) masquerade() netrules.Match { return netrules.ChangeMark(b.mark, b.mark) }
+func (b *schemaBuilder) masquerade() netrules.Match {
+	return netrules.ChangeMark(b.masqueradeMark, b.masqueradeMark)
+}
 
-func (b *schemaBuilder) endpoint() netrules.Key {
-	return netrules.Key{netrules.DestinationField(b.f), netrules.PortField()}
+func (b *schemaBuilder) endpointKey() netrules.Key {
+	return netrules.Key{netrules.DestinationField(b.ipFamily), netrules.PortField()}
 }
 
 // addServiceLookup adds the NAT rules that find the frontend for a connection's first packet.
 func (b *schemaBuilder) addServiceLookup() {
 	for chain, hook := range map[string]uint32{"nat-prerouting": unix.NF_INET_PRE_ROUTING, "nat-output": unix.NF_INET_LOCAL_OUT} {
-		b.hook(chain, "nat", hook, -100)
-		b.add(chain, jump("services"))
+		b.addBaseChain(chain, "nat", hook, -100)
+		b.addRule(chain, jump("services"))
 	}
 	external := func(chain string, kind *frontendKind) {
-		b.add(chain, b.matchSet(kind.key(b.f), kind.external), jump(kind.external))
-		b.add(chain, b.matchSet(kind.key(b.f), kind.local), jump(kind.local))
+		b.addRule(chain, b.matchSet(kind.key(b.ipFamily), kind.clusterPolicySet), jump(kind.clusterPolicySet))
+		b.addRule(chain, b.matchSet(kind.key(b.ipFamily), kind.localPolicySet), jump(kind.localPolicySet))
 	}
-	b.add("services", b.matchSet(addresses.key(b.f), setCluster), jump(setCluster))
-	b.add("services", b.dispatch(addresses.key(b.f), setSourceRanges))
-	external("services", &addresses)
+	b.addRule("services", b.matchSet(ipFrontends.key(b.ipFamily), clusterIPsSet), jump(clusterIPsSet))
+	b.addRule("services", b.verdictMapLookup(ipFrontends.key(b.ipFamily), sourceRangesSet))
+	external("services", &ipFrontends)
 	// Reserved IPs must not expose node ports or other programs' host ports.
-	b.add("services", b.matchSet(netrules.Key{netrules.DestinationField(b.f)}, setReserved), netrules.KeepDestination(b.f))
-	b.atNodePortAddresses("services", jump("node"))
-	external("node", &nodePorts)
+	b.addRule("services", b.matchSet(netrules.Key{netrules.DestinationField(b.ipFamily)}, reservedIPsSet), netrules.KeepDestination(b.ipFamily))
+	b.addNodePortAddressRules("services", jump("node"))
+	external("node", &nodePortFrontends)
 
 	switch {
 	case b.cfg.MasqueradeAll:
-		b.add(setCluster, b.masquerade())
+		b.addRule(clusterIPsSet, b.masquerade())
 	case b.podCIDR.IsValid(): // Replies to a client that is not a pod might otherwise bypass this node.
-		b.add(setCluster, netrules.FromOutside(b.f, b.podCIDR), b.masquerade())
+		b.addRule(clusterIPsSet, netrules.FromOutside(b.ipFamily, b.podCIDR), b.masquerade())
 	}
-	b.add(setCluster, jump(addresses.allEndpoints.slots))
+	b.addRule(clusterIPsSet, jump(ipFrontends.allEndpoints.endpointSlotMap))
 }
 
-// atNodePortAddresses ends a chain with rules that apply do to packets for the addresses that serve node ports.
-func (b *schemaBuilder) atNodePortAddresses(chain string, do netrules.Match) {
-	if b.f == netrules.IPv6 {
-		b.add(chain, netrules.Toward(b.f, loopback6), returnVerdict)
+// addNodePortAddressRules ends a chain with rules that apply do to packets for the addresses that serve node ports.
+func (b *schemaBuilder) addNodePortAddressRules(chain string, do netrules.Match) {
+	if b.ipFamily == netrules.IPv6 {
+		b.addRule(chain, netrules.Toward(b.ipFamily, loopback6), returnVerdict)
 	} else if !b.cfg.LocalhostNodePorts {
-		b.add(chain, netrules.Toward(b.f, loopback), returnVerdict)
+		b.addRule(chain, netrules.Toward(b.ipFamily, loopback), returnVerdict)
 	}
 	if len(b.cfg.NodePortAddresses) == 0 {
-		b.add(chain, netrules.ToThisHost(), do)
+		b.addRule(chain, netrules.ToThisHost(), do)
 	}
-	for _, p := range ofFamily(b.cfg.NodePortAddresses, dataplane.Family(b.f)) {
-		b.add(chain, netrules.Toward(b.f, p), netrules.ToThisHost(), do)
+	for _, p := range prefixesOfFamily(b.cfg.NodePortAddresses, dataplane.Family(b.ipFamily)) {
+		b.addRule(chain, netrules.Toward(b.ipFamily, p), netrules.ToThisHost(), do)
 	}
 }
 
 // addEndpointSelection adds the chains that send connections from one kind of frontend to its endpoints.
 func (b *schemaBuilder) addEndpointSelection(kind *frontendKind) {
-	b.add(kind.external, b.masquerade(), jump(kind.allEndpoints.slots))
+	b.addRule(kind.clusterPolicySet, b.masquerade(), jump(kind.allEndpoints.endpointSlotMap))
 	// Policy Local preserves the client IP and uses only local endpoints. It does not apply to traffic from pods or
 	// from the node itself.
 	if b.podCIDR.IsValid() {
-		b.add(kind.local, netrules.From(b.f, b.podCIDR), jump(kind.allEndpoints.slots))
+		b.addRule(kind.localPolicySet, netrules.From(b.ipFamily, b.podCIDR), jump(kind.allEndpoints.endpointSlotMap))
 	}
-	b.add(kind.local, netrules.FromThisHost(), b.masquerade(), jump(kind.allEndpoints.slots))
-	b.add(kind.local, jump(kind.localEndpoints.slots))
+	b.addRule(kind.localPolicySet, netrules.FromThisHost(), b.masquerade(), jump(kind.allEndpoints.endpointSlotMap))
+	b.addRule(kind.localPolicySet, jump(kind.localEndpoints.endpointSlotMap))
 	for _, p := range []endpointPool{kind.allEndpoints, kind.localEndpoints} {
-		b.schema.Sets = append(b.schema.Sets, netrules.SetType{Name: p.slots, Key: append(kind.key(b.f), netrules.RandomField(0, 1)), Value: b.endpoint()})
-		b.add(p.slots, b.dispatch(kind.key(b.f), p.overrides))
-		for _, r := range selectionRules(b.f, kind, p, defaultModuli) {
-			b.add(p.slots, r.Matches...)
+		b.schema.Sets = append(b.schema.Sets, netrules.SetType{Name: p.endpointSlotMap, Key: append(kind.key(b.ipFamily), netrules.RandomField(0, 1)), Value: b.endpointKey()})
+		b.addRule(p.endpointSlotMap, b.verdictMapLookup(kind.key(b.ipFamily), p.selectionOverrideMap))
+		for _, r := range selectionRules(b.ipFamily, kind, p, defaultSelectionModuli) {
+			b.addRule(p.endpointSlotMap, r.Matches...)
 		}
-		b.add(p.slots, drop) // All endpoints are on other nodes, so the load balancer should try one of those.
+		b.addRule(p.endpointSlotMap, drop) // All endpoints are on other nodes, so the load balancer should try one of those.
 	}
 }
 
 func (b *schemaBuilder) addAffinitySets() {
 	b.schema.Sets = append(b.schema.Sets,
-		netrules.SetType{Name: setAffinityClients, Key: affinityKey(b.f, 0), Timed: maxClients},
-		netrules.SetType{Name: setAffinityIDs, Key: slices.Concat(addresses.key(b.f), b.endpoint()), Value: netrules.Key{netrules.RandomField(0, 1)}})
+		netrules.SetType{Name: affinityClientsSet, Key: affinityKey(b.ipFamily, 0), Timed: maxAffinityClients},
+		netrules.SetType{Name: affinityIDsSet, Key: slices.Concat(ipFrontends.key(b.ipFamily), b.endpointKey()), Value: netrules.Key{netrules.RandomField(0, 1)}})
 }
 
-// affinityKey returns a packet's key in setAffinityClients.
+// affinityKey returns a packet's key in affinityClientsSet.
 func affinityKey(f netrules.Family, affinityID uint32) netrules.Key {
 	return netrules.Key{netrules.SourceField(f), netrules.RandomField(affinityID, 1)}
 }
 
 func (b *schemaBuilder) addMasqueradeRules() {
 	const chain = "nat-postrouting"
-	b.hook(chain, "nat", unix.NF_INET_POST_ROUTING, 100)
+	b.addBaseChain(chain, "nat", unix.NF_INET_POST_ROUTING, 100)
 	// Clear the mark, so that a packet that passes again after encapsulation is not masqueraded twice.
-	b.add(chain, netrules.HasMark(b.mark), netrules.ChangeMark(b.mark, 0), netrules.MasqueradeFully())
+	b.addRule(chain, netrules.HasMark(b.masqueradeMark), netrules.ChangeMark(b.masqueradeMark, 0), netrules.MasqueradeFully())
 	// Masquerade hairpin traffic: a pod that reaches itself through a Service must not see its own IP as the source.
-	b.add(chain, netrules.FlowTranslated(), b.matchSet(netrules.Key{netrules.SourceField(b.f), netrules.DestinationField(b.f)}, setHairpin), netrules.MasqueradeFully())
+	b.addRule(chain, netrules.FlowTranslated(), b.matchSet(netrules.Key{netrules.SourceField(b.ipFamily), netrules.DestinationField(b.ipFamily)}, hairpinSet), netrules.MasqueradeFully())
 }
 
 // addRejectRules adds the filter rules for packets that were not sent to an endpoint.
@@ -231,26 +235,26 @@ func (b *schemaBuilder) addRejectRules() {
 	isNew, reject := netrules.FlowState(netrules.New), jump("refuse")
 	// Reject TCP with a reset, because the kernel rate-limits ICMP errors and TCP over IPv6 may ignore the first one.
 	// Pings are allowed.
-	b.add("refuse", netrules.ProtocolField().Is(byte(dataplane.TCP)), netrules.RefuseTCP())
+	b.addRule("refuse", netrules.ProtocolField().Is(byte(dataplane.TCP)), netrules.RefuseTCP())
 	for _, p := range []dataplane.Protocol{dataplane.UDP, dataplane.SCTP} {
-		b.add("refuse", netrules.ProtocolField().Is(byte(p)), netrules.RefusePort(b.f))
+		b.addRule("refuse", netrules.ProtocolField().Is(byte(p)), netrules.RefusePort(b.ipFamily))
 	}
-	refused := b.matchSet(addresses.key(b.f), addresses.refused)
+	refused := b.matchSet(ipFrontends.key(b.ipFamily), ipFrontends.noEndpointsSet)
 	for chain, hook := range map[string]uint32{"filter-input": unix.NF_INET_LOCAL_IN, "filter-forward": unix.NF_INET_FORWARD, "filter-output": unix.NF_INET_LOCAL_OUT} {
-		b.hook(chain, "filter", hook, 0)
-		b.add(chain, isNew, refused, reject)
+		b.addBaseChain(chain, "filter", hook, 0)
+		b.addRule(chain, isNew, refused, reject)
 	}
-	b.add("filter-input", isNew, b.matchSet(nodePorts.key(b.f), nodePorts.refused), jump(nodePorts.refused))
-	b.schema.Chains[nodePorts.refused] = netrules.TableChain{}
-	b.atNodePortAddresses(nodePorts.refused, reject)
-	b.add("filter-input", isNew, netrules.Key{netrules.DestinationField(b.f)}.In(setReserved), reject)
-	if b.f == netrules.IPv4 {
+	b.addRule("filter-input", isNew, b.matchSet(nodePortFrontends.key(b.ipFamily), nodePortFrontends.noEndpointsSet), jump(nodePortFrontends.noEndpointsSet))
+	b.schema.Chains[nodePortFrontends.noEndpointsSet] = netrules.TableChain{}
+	b.addNodePortAddressRules(nodePortFrontends.noEndpointsSet, reject)
+	b.addRule("filter-input", isNew, netrules.Key{netrules.DestinationField(b.ipFamily)}.In(reservedIPsSet), reject)
+	if b.ipFamily == netrules.IPv4 {
 		// Node ports on loopback need route_localnet, which would let other hosts on the L2 network reach servers bound
 		// to loopback (CVE-2020-8558). These rules are always installed, because the sysctl stays set after the option
 		// is disabled.
-		b.add("filter-input", netrules.Toward(b.f, loopback), netrules.FromOutside(b.f, loopback), jump("localnet"))
-		b.add("localnet", netrules.FlowState(netrules.Established|netrules.Related), returnVerdict)
-		b.add("localnet", netrules.FlowTranslated(), returnVerdict)
-		b.add("localnet", drop)
+		b.addRule("filter-input", netrules.Toward(b.ipFamily, loopback), netrules.FromOutside(b.ipFamily, loopback), jump("localnet"))
+		b.addRule("localnet", netrules.FlowState(netrules.Established|netrules.Related), returnVerdict)
+		b.addRule("localnet", netrules.FlowTranslated(), returnVerdict)
+		b.addRule("localnet", drop)
 	}
 }

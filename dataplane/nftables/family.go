@@ -9,34 +9,34 @@ import (
 	"github.com/tripod-cluster/tripod/netrules"
 )
 
-// family manages the rules of one IP family. IPv6 rules are written only once an IPv6 Service exists.
-type family struct {
+// familyRuleset manages the rules of one IP family. IPv6 rules are written only once an IPv6 Service exists.
+type familyRuleset struct {
 	frontendIndex
-	f             dataplane.Family
-	filter        *netrules.Writer
-	active        bool      // the rules have been written
-	clean         bool      // the kernel is known to have no rules of this backend
-	repaired      bool      // the table was repaired since the last call of Backend.Mended
-	cooldownUntil time.Time // the earliest time for the next speculative full read
+	ipFamily         dataplane.Family
+	filterWriter     *netrules.Writer
+	rulesWritten     bool      // the rules have been written
+	kernelHasNoRules bool      // the kernel is known to have no rules of this backend
+	repaired         bool      // the table was repaired since the last call of Backend.Mended
+	nextFullReadAt   time.Time // the earliest time for the next speculative full read
 }
 
-// cooldownFactor limits speculative reads, which a write to any table can trigger, to 1% of the time.
-const cooldownFactor = 100
+// fullReadCooldownFactor limits speculative reads, which a write to any table can trigger, to 1% of the time.
+const fullReadCooldownFactor = 100
 
-func openFamily(f dataplane.Family, cfg Config, mark uint32) (*family, error) {
+func openFamily(f dataplane.Family, cfg Config, mark uint32) (*familyRuleset, error) {
 	table, err := netrules.OpenIncrementalTable(netrules.Family(f), Table, buildSchema(f, cfg, mark))
 	if err != nil {
 		return nil, err
 	}
-	filter, err := netrules.Open(netrules.Family(f), filterBase(mark))
+	filter, err := netrules.Open(netrules.Family(f), baseFilterRules(mark))
 	if err != nil {
 		return nil, errors.Join(err, table.Close())
 	}
-	return &family{frontendIndex: newFrontendIndex(table), f: f, filter: filter}, nil
+	return &familyRuleset{frontendIndex: newFrontendIndex(table), ipFamily: f, filterWriter: filter}, nil
 }
 
 // update writes the given Services, and removes those whose value is nil.
-func (f *family) update(ctx context.Context, services map[dataplane.ID]*dataplane.Service) error {
+func (f *familyRuleset) update(ctx context.Context, services map[dataplane.ID]*dataplane.Service) error {
 	healthPort := func(s *dataplane.Service) uint16 {
 		if s == nil {
 			return 0
@@ -50,7 +50,7 @@ func (f *family) update(ctx context.Context, services map[dataplane.ID]*dataplan
 		case 0:
 			closed = append(closed, id.String())
 		default:
-			opened[id.String()] = filterPlan(s)
+			opened[id.String()] = healthCheckPortRules(s)
 		}
 		f.put(id, s)
 	}
@@ -63,26 +63,26 @@ func (f *family) update(ctx context.Context, services map[dataplane.ID]*dataplan
 	case len(opened)+len(closed) == 0:
 		return nil
 	}
-	return f.filter.Apply(ctx, opened, closed)
+	return f.filterWriter.Apply(ctx, opened, closed)
 }
 
 // sync reads the kernel's state and reconciles it to exactly these Services.
-func (f *family) sync(ctx context.Context, all map[dataplane.ID]*dataplane.Service) error {
-	f.clean = false
+func (f *familyRuleset) sync(ctx context.Context, all map[dataplane.ID]*dataplane.Service) error {
+	f.kernelHasNoRules = false
 	opened := map[string]*netrules.Plan{}
 	for id, s := range all {
 		if s.HealthCheckNodePort != 0 {
-			opened[id.String()] = filterPlan(s)
+			opened[id.String()] = healthCheckPortRules(s)
 		}
 	}
-	if err := f.filter.Sync(ctx, opened); err != nil {
+	if err := f.filterWriter.Sync(ctx, opened); err != nil {
 		return err
 	}
 	start := time.Now()
 	if err := f.table.Read(); err != nil {
 		return err
 	}
-	f.cooldownUntil = time.Now().Add(cooldownFactor * time.Since(start))
+	f.nextFullReadAt = time.Now().Add(fullReadCooldownFactor * time.Since(start))
 	for id := range f.services {
 		if all[id] == nil {
 			f.put(id, nil)
@@ -94,13 +94,13 @@ func (f *family) sync(ctx context.Context, all map[dataplane.ID]*dataplane.Servi
 	if err := f.table.Commit(); err != nil {
 		return err
 	}
-	f.active, f.repaired = true, f.table.Mended() || f.repaired
+	f.rulesWritten, f.repaired = true, f.table.Mended() || f.repaired
 	return nil
 }
 
 // repair reverts changes by other programs. It restores a deleted or flushed table immediately, and individual elements
 // after the cooldown.
-func (f *family) repair(ctx context.Context) error {
+func (f *familyRuleset) repair(ctx context.Context) error {
 	if drifted, err := f.table.Drifted(); err != nil || !drifted {
 		return err
 	}
@@ -108,25 +108,25 @@ func (f *family) repair(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if gone || time.Now().After(f.cooldownUntil) {
+	if gone || time.Now().After(f.nextFullReadAt) {
 		return f.sync(ctx, f.services)
 	}
-	if drifted, err := f.filter.NeedsRepair(); err != nil || !drifted {
+	if drifted, err := f.filterWriter.NeedsRepair(); err != nil || !drifted {
 		return err
 	}
-	return f.filter.Repair(ctx)
+	return f.filterWriter.Repair(ctx)
 }
 
-func (f *family) cleanup(ctx context.Context) error {
-	f.frontendIndex, f.active = newFrontendIndex(f.table), false
+func (f *familyRuleset) cleanup(ctx context.Context) error {
+	f.frontendIndex, f.rulesWritten = newFrontendIndex(f.table), false
 	// Cleaning up the filter chains reads all iptables rules, which is slow in iptables mode. Skip it unless there is a
 	// sign that this backend was in use.
 	existed, existsErr := f.table.Exists()
-	rules, countErr := netrules.CountRules(netrules.Family(f.f), "filter", forwardChain)
+	rules, countErr := netrules.CountRules(netrules.Family(f.ipFamily), "filter", forwardChain)
 	err := errors.Join(existsErr, countErr, f.table.Delete())
 	if existed || rules > 0 {
-		err = errors.Join(err, f.filter.Cleanup(ctx))
+		err = errors.Join(err, f.filterWriter.Cleanup(ctx))
 	}
-	f.clean = err == nil
+	f.kernelHasNoRules = err == nil
 	return err
 }

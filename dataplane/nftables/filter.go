@@ -13,8 +13,8 @@ const (
 
 var accept = netrules.Action{Verb: netrules.Accept}
 
-// filterBase returns rules that accept the same traffic as iptables mode, for hosts whose filter policy is DROP.
-func filterBase(mark uint32) netrules.Base {
+// baseFilterRules returns rules that accept the same traffic as iptables mode, for hosts whose filter policy is DROP.
+func baseFilterRules(mark uint32) netrules.Base {
 	jumpEntry := func(from, comment, to string) netrules.Entry {
 		return netrules.Entry{Table: "filter", Chain: from, Rule: netrules.Rule{Comment: comment, Do: netrules.Action{Verb: netrules.Jump, Chain: to}}}
 	}
@@ -31,8 +31,8 @@ func filterBase(mark uint32) netrules.Base {
 	}
 }
 
-// filterPlan opens a service's health check node port.
-func filterPlan(s *dataplane.Service) *netrules.Plan {
+// healthCheckPortRules opens a service's health check node port.
+func healthCheckPortRules(s *dataplane.Service) *netrules.Plan {
 	return &netrules.Plan{Shared: []netrules.Entry{{Table: "filter", Chain: healthChain,
 		Rule: netrules.Rule{Proto: uint8(dataplane.TCP), DPort: s.HealthCheckNodePort, Comment: s.String(), Do: accept}}}}
 }

@@ -34,8 +34,8 @@ func (f frontend) key() netrules.Tuple {
 // frontendState lists the Services that use a frontend, and its table items. There can be several Services: two may
 // specify the same external IP, and a reassigned address may be observed on its new Service first.
 type frontendState struct {
-	services []*dataplane.Service
-	items    []*netrules.Item
+	services   []*dataplane.Service
+	tableItems []*netrules.Item
 }
 
 // owner returns the Service that gets the frontend's traffic. A ClusterIP takes precedence, then a LoadBalancer IP,
@@ -96,13 +96,13 @@ func (x *frontendIndex) put(id dataplane.ID, s *dataplane.Service) {
 	}
 	for _, f := range touched {
 		c := x.frontends[f]
-		for _, it := range c.items {
+		for _, it := range c.tableItems {
 			it.Release()
 		}
 		if len(c.services) == 0 {
 			delete(x.frontends, f)
 		} else {
-			c.items = plan(x.table, f, c.owner(f))
+			c.tableItems = planFrontend(x.table, f, c.owner(f))
 		}
 	}
 }

@@ -24,8 +24,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// start creates a Backend and runs its first Sync, as a new process does.
-func start(t *testing.T, all ...*dataplane.Service) *Backend {
+// startBackend creates a Backend and runs its first Sync, as a new process does.
+func startBackend(t *testing.T, all ...*dataplane.Service) *Backend {
 	t.Helper()
 	b, err := New(Config{ClusterCIDRs: []netip.Prefix{netip.MustParsePrefix(nettest.ClusterCIDR)}})
 	must(t, err)
@@ -48,14 +48,14 @@ func nft(t *testing.T, script string) string {
 	return string(out)
 }
 
-func tables(t *testing.T) string {
+func dumpTables(t *testing.T) string {
 	return nft(t, "list table ip "+Table) + nft(t, "list table ip6 "+Table)
 }
 
 // normalizedTables returns the lines of the tables without the details that depend on history: order, slots and
 // affinity IDs.
 func normalizedTables(t *testing.T) []string {
-	text := regexp.MustCompile(`\. \d+ :|0x\w{8}|offset \d+|elements = |[{}\t]`).ReplaceAllString(tables(t), "")
+	text := regexp.MustCompile(`\. \d+ :|0x\w{8}|offset \d+|elements = |[{}\t]`).ReplaceAllString(dumpTables(t), "")
 	lines := strings.FieldsFunc(strings.ReplaceAll(text, " ", ""), func(r rune) bool { return r == '\n' || r == ',' })
 	slices.Sort(lines)
 	return lines
@@ -100,7 +100,7 @@ func randomServices() (all []*dataplane.Service) {
 
 func TestUpdate_MatchesFullSyncAndSurvivesRestart(t *testing.T) {
 	r := rand.New(rand.NewPCG(2, 2))
-	b, now := start(t), map[dataplane.ID]*dataplane.Service{}
+	b, now := startBackend(t), map[dataplane.ID]*dataplane.Service{}
 	for range 200 {
 		if s := randomService(r, r.IntN(24)); r.IntN(4) == 0 {
 			delete(now, s.ID)
@@ -111,11 +111,11 @@ func TestUpdate_MatchesFullSyncAndSurvivesRestart(t *testing.T) {
 		}
 	}
 	all, incremental := slices.Collect(maps.Values(now)), normalizedTables(t)
-	if w := countWrites(t, func() { start(t, all...) }); w != (writes{}) {
+	if w := countWrites(t, func() { startBackend(t, all...) }); w != (kernelWriteCounts{}) {
 		t.Errorf("restart: got writes %+v, want none", w)
 	}
 	must(t, b.Cleanup(t.Context()))
-	start(t, all...)
+	startBackend(t, all...)
 	if fresh := normalizedTables(t); !slices.Equal(incremental, fresh) {
 		i := 0
 		for i < min(len(incremental), len(fresh))-1 && incremental[i] == fresh[i] {
@@ -126,15 +126,15 @@ func TestUpdate_MatchesFullSyncAndSurvivesRestart(t *testing.T) {
 }
 
 func TestTables_NftSaveAndRestore(t *testing.T) {
-	start(t, randomServices()...)
+	startBackend(t, randomServices()...)
 	if out := nft(t, "list ruleset"); !strings.Contains(out, `comment "shop/s7"`) || strings.Contains(out, "invalid type") {
 		t.Errorf("nft printed:\n%s", out)
 	}
-	nft(t, "flush ruleset\n"+tables(t))
+	nft(t, "flush ruleset\n"+dumpTables(t))
 }
 
 func TestMaintain_RevertsExternalChanges(t *testing.T) {
-	b := start(t, randomServices()...)
+	b := startBackend(t, randomServices()...)
 	want := normalizedTables(t)
 	for change, immediate := range map[string]bool{
 		"flush ruleset":                                  true,
@@ -149,10 +149,10 @@ func TestMaintain_RevertsExternalChanges(t *testing.T) {
 		"add rule ip T node tcp dport { 1, 2 } drop":     false,
 	} {
 		nft(t, strings.Replace(change, "T", Table, 1))
-		b.lastCheck = time.Time{}
+		b.lastDriftCheck = time.Time{}
 		for _, f := range b.families {
-			if f.cooldownUntil = (time.Time{}); immediate {
-				f.cooldownUntil = time.Now().Add(time.Hour)
+			if f.nextFullReadAt = (time.Time{}); immediate {
+				f.nextFullReadAt = time.Now().Add(time.Hour)
 			}
 		}
 		_, err := b.Maintain(t.Context())
@@ -164,7 +164,7 @@ func TestMaintain_RevertsExternalChanges(t *testing.T) {
 }
 
 func TestUpdate_RestoresFlushedRules(t *testing.T) {
-	b := start(t, webService(1, 1))
+	b := startBackend(t, webService(1, 1))
 	b.Mended()
 	must(t, b.Update(t.Context(), []*dataplane.Service{webService(1, 2)}))
 	must(t, b.Sync(t.Context(), []*dataplane.Service{webService(1, 2)}))

@@ -16,10 +16,10 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
 )
 
-type writes struct{ elements, others int }
+type kernelWriteCounts struct{ elements, others int }
 
 // countWrites counts the additions and deletions that the kernel reports while f runs.
-func countWrites(t *testing.T, f func()) (w writes) {
+func countWrites(t *testing.T, f func()) (w kernelWriteCounts) {
 	t.Helper()
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, unix.NETLINK_NETFILTER)
 	must(t, err)
@@ -58,13 +58,13 @@ func webService(first, last uint16) *dataplane.Service {
 
 func TestUpdate_EndpointChangeWritesFewElements(t *testing.T) {
 	for _, n := range []uint16{10, 5000} {
-		b := start(t, webService(2, n))
+		b := startBackend(t, webService(2, n))
 		for _, c := range []struct {
 			what     string
 			s        *dataplane.Service
 			elements int
 		}{{"is added", webService(1, n), 1}, {"is replaced", webService(2, n+1), 2}, {"is removed", webService(3, n+1), 3}} {
-			if w := countWrites(t, func() { must(t, b.Update(t.Context(), []*dataplane.Service{c.s})) }); w != (writes{elements: c.elements}) {
+			if w := countWrites(t, func() { must(t, b.Update(t.Context(), []*dataplane.Service{c.s})) }); w != (kernelWriteCounts{elements: c.elements}) {
 				t.Errorf("one of %d endpoints %s: got writes %+v, want %d elements", n, c.what, w, c.elements)
 			}
 		}
@@ -73,9 +73,9 @@ func TestUpdate_EndpointChangeWritesFewElements(t *testing.T) {
 
 func TestSelection_UniformForAnyEndpointCount(t *testing.T) {
 	for n := uint32(1); n < 5000; n++ {
-		moduli := defaultModuli
-		if n > defaultSlots {
-			moduli = largeModuli(1 << bits.Len32(n-1))
+		moduli := defaultSelectionModuli
+		if n > defaultEndpointSlots {
+			moduli = selectionModuliForSlots(1 << bits.Len32(n-1))
 		}
 		left, last := 1.0, 0.0 // the probabilities of no hit so far, and of the last slot
 		for _, slots := range moduli {
@@ -110,7 +110,7 @@ func startServers(t *testing.T, n int) (ask func(to string, times int) map[strin
 }
 
 func TestSelection_ReachesEveryEndpoint(t *testing.T) {
-	ask, b := startServers(t, 33), start(t)
+	ask, b := startServers(t, 33), startBackend(t)
 	for _, n := range []int{16, 17, 33, 5} {
 		must(t, b.Update(t.Context(), []*dataplane.Service{webService(1, uint16(n))}))
 		if responders := ask("10.96.0.7:80", 25*n); len(responders) != n { // fails by chance once in 10⁹ runs
@@ -122,9 +122,9 @@ func TestSelection_ReachesEveryEndpoint(t *testing.T) {
 func TestAffinity_SpansFrontendsAndRestartThenExpires(t *testing.T) {
 	ask, s := startServers(t, 30), webService(1, 30)
 	s.NodePort, s.AffinityTimeout = 30080, time.Hour
-	start(t, s)
+	startBackend(t, s)
 	before := ask("10.96.0.7:80", 5)
-	start(t, s)
+	startBackend(t, s)
 	if after := ask(nettest.NodeIP+":30080", 5); len(before) != 1 || fmt.Sprint(before) != fmt.Sprint(after) {
 		t.Errorf("got endpoints %v before the restart and %v after it, want the same single endpoint", before, after)
 	}
@@ -133,7 +133,7 @@ func TestAffinity_SpansFrontendsAndRestartThenExpires(t *testing.T) {
 	}
 	short := *s
 	short.AffinityTimeout = 10 * time.Millisecond
-	start(t, &short)
+	startBackend(t, &short)
 	for end := time.Now().Add(time.Minute); fmt.Sprint(ask("10.96.0.7:80", 1)) == fmt.Sprint(before); <-time.After(3 * short.AffinityTimeout) {
 		if time.Now().After(end) {
 			t.Fatal("the session affinity did not expire")
@@ -144,7 +144,7 @@ func TestAffinity_SpansFrontendsAndRestartThenExpires(t *testing.T) {
 func TestFrontend_ClusterIPWinsOverExternalIP(t *testing.T) {
 	ask, s, other := startServers(t, 2), webService(1, 1), webService(2, 2)
 	other.Name, other.ClusterIP, other.ExternalIPs = "another", s.ClusterIP.Next(), []netip.Addr{s.ClusterIP}
-	b := start(t, s, other)
+	b := startBackend(t, s, other)
 	if responders := ask("10.96.0.7:80", 5); responders["2"] {
 		t.Error("got a reply from the Service with the external IP, want only the ClusterIP's owner")
 	}
@@ -161,7 +161,7 @@ func TestReservedIP_BlocksHostPorts(t *testing.T) {
 	defer nft(t, "delete table ip theirs")
 	s.LoadBalancerIPs = []netip.Addr{netip.MustParseAddr(nettest.NodeIP)}
 	for _, want := range []string{"", "refused"} {
-		start(t, s)
+		startBackend(t, s)
 		if a := stage.Client.Ask("tcp", nettest.NodeIP+":81"); a.Fail != want {
 			t.Errorf("with %v reserved: got %+v, want failure %q", s.Reserved, a, want)
 		}

@@ -18,16 +18,16 @@ import (
 // Disk mounts a new file system of the given type and size and returns its mount point.
 func Disk(t testing.TB, fs string, size int64) string {
 	t.Helper()
-	return mountNew(t, fs, size, func(path string) error { return filesystem.Make(context.Background(), fs, path, true) })
+	return mountNewFileSystem(t, fs, size, func(path string) error { return filesystem.Make(context.Background(), fs, path, true) })
 }
 
 // Seconds is like Disk for an ext4 file system with one-second timestamps, as small or old disks have.
 func Seconds(t testing.TB, size int64) string {
 	t.Helper()
-	return mountNew(t, "ext4", size, func(path string) error { return exec.Command("mkfs.ext4", "-q", "-F", "-I", "128", path).Run() })
+	return mountNewFileSystem(t, "ext4", size, func(path string) error { return exec.Command("mkfs.ext4", "-q", "-F", "-I", "128", path).Run() })
 }
 
-func mountNew(t testing.TB, fs string, size int64, mkfs func(path string) error) string {
+func mountNewFileSystem(t testing.TB, fs string, size int64, mkfs func(path string) error) string {
 	t.Helper()
 	must := func(err error) {
 		t.Helper()

@@ -20,7 +20,7 @@ import (
 // jsonMethod implements one of disks.Methods with a JSON request and a JSON response.
 type jsonMethod func(context.Context, []byte) ([]byte, error)
 
-func wrapJSON[Q, S any, Req interface {
+func jsonHandler[Q, S any, Req interface {
 	*Q
 	proto.Message
 }, Res interface {
@@ -40,12 +40,12 @@ func wrapJSON[Q, S any, Req interface {
 	}
 }
 
-func (d *Driver) methods() map[string]jsonMethod {
+func (d *Driver) jsonMethods() map[string]jsonMethod {
 	return map[string]jsonMethod{
-		"CreateVolume": wrapJSON(d.CreateVolume), "DeleteVolume": wrapJSON(d.DeleteVolume), "ControllerExpandVolume": wrapJSON(d.ControllerExpandVolume),
-		"CreateSnapshot": wrapJSON(d.CreateSnapshot), "DeleteSnapshot": wrapJSON(d.DeleteSnapshot), "ListSnapshots": wrapJSON(d.ListSnapshots),
-		"GetCapacity": wrapJSON(d.GetCapacity), "ValidateVolumeCapabilities": wrapJSON(d.ValidateVolumeCapabilities),
-		disks.DeleteUntouched: wrapJSON(d.deleteUntouched),
+		"CreateVolume": jsonHandler(d.CreateVolume), "DeleteVolume": jsonHandler(d.DeleteVolume), "ControllerExpandVolume": jsonHandler(d.ControllerExpandVolume),
+		"CreateSnapshot": jsonHandler(d.CreateSnapshot), "DeleteSnapshot": jsonHandler(d.DeleteSnapshot), "ListSnapshots": jsonHandler(d.ListSnapshots),
+		"GetCapacity": jsonHandler(d.GetCapacity), "ValidateVolumeCapabilities": jsonHandler(d.ValidateVolumeCapabilities),
+		disks.DeleteUntouched: jsonHandler(d.deleteIfNeverWritten),
 	}
 }
 
@@ -99,38 +99,38 @@ func (d *Driver) Handler() http.Handler {
 	m := http.NewServeMux()
 	m.HandleFunc("GET "+disks.Path+"pools", func(w http.ResponseWriter, r *http.Request) {
 		b, err := json.Marshal(d.Pools(r.Context()))
-		reply(w, b, err)
+		writeResponse(w, b, err)
 	})
 	m.HandleFunc("GET "+disks.Path+"volumes", func(w http.ResponseWriter, _ *http.Request) {
 		b, err := json.Marshal(d.Volumes())
-		reply(w, b, err)
+		writeResponse(w, b, err)
 	})
-	methods := d.methods()
+	methods := d.jsonMethods()
 	m.HandleFunc("POST "+disks.Path+"{method}", func(w http.ResponseWriter, r *http.Request) {
 		call, ok := methods[r.PathValue("method")]
 		if !ok {
-			reply(w, nil, disks.Errorf(disks.Unimplemented, "unknown method %s: use one of %s", r.URL.Path, strings.Join(disks.Methods, ", ")))
+			writeResponse(w, nil, disks.Errorf(disks.Unimplemented, "unknown method %s: use one of %s", r.URL.Path, strings.Join(disks.Methods, ", ")))
 			return
 		}
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 1<<20))
 		if err != nil {
-			reply(w, nil, disks.Errorf(disks.InvalidArgument, "read the request: %w", err))
+			writeResponse(w, nil, disks.Errorf(disks.InvalidArgument, "read the request: %w", err))
 			return
 		}
 		b, err := call(r.Context(), body)
-		reply(w, b, err)
+		writeResponse(w, b, err)
 	})
 	return m
 }
 
-var httpStatuses = map[disks.Code]int{
+var httpStatusByCode = map[disks.Code]int{
 	disks.InvalidArgument: http.StatusBadRequest, disks.OutOfRange: http.StatusBadRequest, disks.NotFound: http.StatusNotFound,
 	disks.AlreadyExists: http.StatusConflict, disks.Aborted: http.StatusConflict, disks.FailedPrecondition: http.StatusConflict,
 	disks.ResourceExhausted: http.StatusInsufficientStorage, disks.Unimplemented: http.StatusNotImplemented, disks.Unavailable: http.StatusServiceUnavailable,
 	disks.Internal: http.StatusInternalServerError,
 }
 
-func reply(w http.ResponseWriter, body []byte, err error) {
+func writeResponse(w http.ResponseWriter, body []byte, err error) {
 	code := http.StatusOK
 	if err != nil {
 		var e *disks.Error
@@ -138,7 +138,7 @@ func reply(w http.ResponseWriter, body []byte, err error) {
 		if errors.As(err, &e) {
 			out.Code = e.Code
 		}
-		code = httpStatuses[out.Code]
+		code = httpStatusByCode[out.Code]
 		body, _ = json.Marshal(out) // encoding two strings cannot fail
 	}
 	w.Header().Set("Content-Type", "application/json")

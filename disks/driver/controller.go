@@ -31,8 +31,8 @@ func (d *Driver) ControllerGetCapabilities(context.Context, *csi.ControllerGetCa
 
 // accessType is the volume mode and file system that a request's capabilities specify.
 type accessType struct {
-	raw bool
-	fs  string // empty if any file system is acceptable
+	rawBlock bool
+	fsType   string // empty if any file system is acceptable
 }
 
 func accessTypeOf(caps []*csi.VolumeCapability) (s accessType, err error) {
@@ -53,10 +53,10 @@ func accessTypeOf(caps []*csi.VolumeCapability) (s accessType, err error) {
 			return s, disks.Errorf(disks.InvalidArgument, "the access type is missing: specify mount or block")
 		}
 		fs := c.GetMount().GetFsType()
-		if i > 0 && (raw != s.raw || fs != "" && s.fs != "" && fs != s.fs) {
+		if i > 0 && (raw != s.rawBlock || fs != "" && s.fsType != "" && fs != s.fsType) {
 			return s, disks.Errorf(disks.InvalidArgument, "the volume capabilities conflict: specify either one file system or block access")
 		}
-		s = accessType{raw: raw, fs: cmp.Or(fs, s.fs)}
+		s = accessType{rawBlock: raw, fsType: cmp.Or(fs, s.fsType)}
 	}
 	return s, nil
 }
@@ -143,8 +143,8 @@ func (d *Driver) CreateVolume(ctx context.Context, r *csi.CreateVolumeRequest) (
 	if err != nil {
 		return nil, err
 	}
-	if !want.raw {
-		if spec.FSType, err = fsType(b, spec, cmp.Or(want.fs, fs)); err != nil {
+	if !want.rawBlock {
+		if spec.FSType, err = fsType(b, spec, cmp.Or(want.fsType, fs)); err != nil {
 			return nil, err
 		}
 	}
@@ -181,7 +181,7 @@ func (d *Driver) DeleteVolume(ctx context.Context, r *csi.DeleteVolumeRequest) (
 	return d.delete(ctx, r, disks.Backend.Delete)
 }
 
-func (d *Driver) deleteUntouched(ctx context.Context, r *csi.DeleteVolumeRequest) (*csi.DeleteVolumeResponse, error) {
+func (d *Driver) deleteIfNeverWritten(ctx context.Context, r *csi.DeleteVolumeRequest) (*csi.DeleteVolumeResponse, error) {
 	return d.delete(ctx, r, disks.Backend.DeleteUntouched)
 }
 
@@ -233,8 +233,8 @@ func (d *Driver) ValidateVolumeCapabilities(_ context.Context, r *csi.ValidateVo
 		return nil, err
 	}
 	want, err := accessTypeOf(r.GetVolumeCapabilities())
-	if err == nil && (want.raw != (v.FSType == "") || want.fs != "" && want.fs != v.FSType) {
-		err = disks.Errorf(disks.InvalidArgument, "the volume has %s", describeContents(v.FSType))
+	if err == nil && (want.rawBlock != (v.FSType == "") || want.fsType != "" && want.fsType != v.FSType) {
+		err = disks.Errorf(disks.InvalidArgument, "the volume has %s", describeVolumeFormat(v.FSType))
 	}
 	if err != nil {
 		return &csi.ValidateVolumeCapabilitiesResponse{Message: err.Error()}, nil
@@ -243,7 +243,7 @@ func (d *Driver) ValidateVolumeCapabilities(_ context.Context, r *csi.ValidateVo
 		VolumeContext: r.GetVolumeContext(), VolumeCapabilities: r.GetVolumeCapabilities(), Parameters: r.GetParameters()}}, nil
 }
 
-func describeContents(fs string) string {
+func describeVolumeFormat(fs string) string {
 	if fs == "" {
 		return "raw blocks"
 	}
@@ -264,7 +264,7 @@ func (d *Driver) GetCapacity(ctx context.Context, r *csi.GetCapacityRequest) (*c
 		if err != nil {
 			return nil, err
 		}
-		fs = cmp.Or(want.fs, fs)
+		fs = cmp.Or(want.fsType, fs)
 	}
 	b, err := d.pool(pool)
 	if err != nil {
@@ -277,9 +277,9 @@ func (d *Driver) GetCapacity(ctx context.Context, r *csi.GetCapacityRequest) (*c
 	return &csi.GetCapacityResponse{AvailableCapacity: p.Free, MaximumVolumeSize: wrapperspb.Int64(p.Largest), MinimumVolumeSize: wrapperspb.Int64(filesystem.Smallest(fs))}, nil
 }
 
-// page implements CSI pagination over sorted handles. It returns the bounds of at most maxEntries entries after token,
+// paginate implements CSI pagination over sorted handles. It returns the bounds of at most maxEntries entries after token,
 // and the next token.
-func page(handles []string, token string, maxEntries int32) (from, to int, next string, err error) {
+func paginate(handles []string, token string, maxEntries int32) (from, to int, next string, err error) {
 	if token != "" {
 		if _, _, err := disks.ParseHandle(token); err != nil {
 			return 0, 0, "", disks.Errorf(disks.Aborted, "invalid starting token %q: restart the listing", token)
@@ -313,7 +313,7 @@ func (d *Driver) ListVolumes(_ context.Context, r *csi.ListVolumesRequest) (*csi
 		}
 	}
 	handles := sortedKeys(all)
-	from, to, next, err := page(handles, r.GetStartingToken(), r.GetMaxEntries())
+	from, to, next, err := paginate(handles, r.GetStartingToken(), r.GetMaxEntries())
 	if err != nil {
 		return nil, err
 	}
@@ -356,10 +356,10 @@ func (d *Driver) CreateSnapshot(ctx context.Context, r *csi.CreateSnapshotReques
 	if err != nil {
 		return nil, err
 	}
-	return &csi.CreateSnapshotResponse{Snapshot: snapshot(pool, s)}, nil
+	return &csi.CreateSnapshotResponse{Snapshot: toCSISnapshot(pool, s)}, nil
 }
 
-func snapshot(pool string, s disks.Snapshot) *csi.Snapshot {
+func toCSISnapshot(pool string, s disks.Snapshot) *csi.Snapshot {
 	return &csi.Snapshot{SnapshotId: disks.Handle(pool, s.Name), SourceVolumeId: disks.Handle(pool, s.Volume), SizeBytes: s.Size, CreationTime: timestamppb.New(s.Created), ReadyToUse: true}
 }
 
@@ -374,7 +374,7 @@ func (d *Driver) GetSnapshot(_ context.Context, r *csi.GetSnapshotRequest) (*csi
 		return nil, err
 	}
 	pool, _, _ := disks.ParseHandle(r.GetSnapshotId())
-	return &csi.GetSnapshotResponse{Snapshot: snapshot(pool, s)}, nil
+	return &csi.GetSnapshotResponse{Snapshot: toCSISnapshot(pool, s)}, nil
 }
 
 // DeleteSnapshot deletes a snapshot.
@@ -398,14 +398,14 @@ func (d *Driver) ListSnapshots(_ context.Context, r *csi.ListSnapshotsRequest) (
 			return nil, err
 		}
 		for _, s := range list {
-			got := snapshot(pool, s)
+			got := toCSISnapshot(pool, s)
 			if id, sourceID := r.GetSnapshotId(), r.GetSourceVolumeId(); (id == "" || id == got.SnapshotId) && (sourceID == "" || sourceID == got.SourceVolumeId) {
 				all[got.SnapshotId] = got
 			}
 		}
 	}
 	handles := sortedKeys(all)
-	from, to, next, err := page(handles, r.GetStartingToken(), r.GetMaxEntries())
+	from, to, next, err := paginate(handles, r.GetStartingToken(), r.GetMaxEntries())
 	if err != nil {
 		return nil, err
 	}

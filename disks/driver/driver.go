@@ -48,8 +48,8 @@ type Driver struct {
 	cfg   Config
 	locks disks.NameLocks // serializes staging and publishing per volume
 
-	mu      sync.Mutex
-	missing map[string]missingVolume // by handle
+	mu                     sync.Mutex
+	missingVolumesByHandle map[string]missingVolume // by handle
 }
 
 // New returns a driver for the configured pools.

@@ -38,7 +38,7 @@ func capability(fs string) *csi.VolumeCapability {
 	return c
 }
 
-func create(t *testing.T, d *Driver, name, fs string) *csi.Volume {
+func createVolume(t *testing.T, d *Driver, name, fs string) *csi.Volume {
 	t.Helper()
 	r, err := d.CreateVolume(t.Context(), &csi.CreateVolumeRequest{Name: name, VolumeCapabilities: []*csi.VolumeCapability{capability(fs)}, CapacityRange: &csi.CapacityRange{RequiredBytes: 16 * mib}})
 	if err != nil {
@@ -47,8 +47,8 @@ func create(t *testing.T, d *Driver, name, fs string) *csi.Volume {
 	return r.Volume
 }
 
-// stage stages and publishes a volume. It repeats each call on a new driver, as a retry after a crash would.
-func stage(t *testing.T, dir, id, fs, staging, target string, readOnly bool) {
+// stageAndPublish stages and publishes a volume. It repeats each call on a new driver, as a retry after a crash would.
+func stageAndPublish(t *testing.T, dir, id, fs, staging, target string, readOnly bool) {
 	t.Helper()
 	for range 2 {
 		if _, err := newDriver(dir).NodeStageVolume(t.Context(), &csi.NodeStageVolumeRequest{VolumeId: id, StagingTargetPath: staging, VolumeCapability: capability(fs)}); err != nil {
@@ -85,8 +85,8 @@ func TestVolumeLifecycle_IdempotentAcrossRestarts(t *testing.T) {
 				t.Fatal(err)
 			}
 			staging, target := filepath.Join(at, "link", "staging"), filepath.Join(at, "link", "pod", "mount")
-			v := create(t, newDriver(dir), "v", fs)
-			stage(t, dir, v.VolumeId, fs, staging, target, false)
+			v := createVolume(t, newDriver(dir), "v", fs)
+			stageAndPublish(t, dir, v.VolumeId, fs, staging, target, false)
 			file := target // the device node of a raw block volume
 			if fs != "" {
 				file = filepath.Join(target, "f")
@@ -115,7 +115,7 @@ func TestVolumeLifecycle_IdempotentAcrossRestarts(t *testing.T) {
 				t.Fatalf("target path after unpublishing: got %v, want it removed", err)
 			}
 
-			stage(t, dir, v.VolumeId, fs, staging, target, true)
+			stageAndPublish(t, dir, v.VolumeId, fs, staging, target, true)
 			b := make([]byte, 4)
 			f, err = os.Open(file)
 			if err != nil {
@@ -141,7 +141,7 @@ func TestVolumeLifecycle_IdempotentAcrossRestarts(t *testing.T) {
 // Reformatting a volume with a damaged superblock would destroy the data that is still recoverable.
 func TestNodeStage_DoesNotReformatDamagedVolume(t *testing.T) {
 	dir := t.TempDir()
-	v := create(t, newDriver(dir), "v", "ext4")
+	v := createVolume(t, newDriver(dir), "v", "ext4")
 	disk := filepath.Join(dir, "volumes", "v", "disk")
 	f, err := os.OpenFile(disk, os.O_RDWR, 0)
 	if err != nil {

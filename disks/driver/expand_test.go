@@ -29,7 +29,7 @@ func dropSysResource(t *testing.T) {
 func TestNodeExpand_OfflineWithoutSysResource(t *testing.T) {
 	dropSysResource(t)
 	d, staging := newDriver(t.TempDir()), filepath.Join(t.TempDir(), "staging")
-	v := create(t, d, "v", "ext4")
+	v := createVolume(t, d, "v", "ext4")
 	stage := func() {
 		t.Helper()
 		if _, err := d.NodeStageVolume(t.Context(), &csi.NodeStageVolumeRequest{VolumeId: v.VolumeId, StagingTargetPath: staging, VolumeCapability: capability("ext4")}); err != nil {

@@ -28,7 +28,7 @@ func TestPublish_SingleWriterBelowASharedBindMount(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	id, staging, single := create(t, d, "v", "ext4").VolumeId, filepath.Join(kubelet, "staged", "mount"), capability("ext4")
+	id, staging, single := createVolume(t, d, "v", "ext4").VolumeId, filepath.Join(kubelet, "staged", "mount"), capability("ext4")
 	single.AccessMode.Mode = csi.VolumeCapability_AccessMode_SINGLE_NODE_SINGLE_WRITER
 	if _, err := d.NodeStageVolume(t.Context(), &csi.NodeStageVolumeRequest{VolumeId: id, StagingTargetPath: staging, VolumeCapability: single}); err != nil {
 		t.Fatal(err)
@@ -47,7 +47,7 @@ func TestPublish_SingleWriterBelowASharedBindMount(t *testing.T) {
 
 func TestStage_WhileProgramsAreStarted(t *testing.T) {
 	d, at := newDriver(t.TempDir()), t.TempDir()
-	create(t, d, "v", "ext4")
+	createVolume(t, d, "v", "ext4")
 	v := disks.Volume{Name: "v", FSType: "ext4", Size: 16 * mib}
 	dev, err := d.cfg.Pools[disks.DefaultPool].Open(t.Context(), v.Name)
 	if err != nil {
@@ -85,11 +85,11 @@ func TestStage_WhileProgramsAreStarted(t *testing.T) {
 // slowPool is a backend whose Pool method blocks until the channel is closed.
 type slowPool struct {
 	disks.Backend
-	answer <-chan struct{}
+	unblock <-chan struct{}
 }
 
 func (p slowPool) Pool(context.Context) disks.Pool {
-	<-p.answer
+	<-p.unblock
 	return disks.Pool{Method: disks.Image}
 }
 
@@ -98,7 +98,7 @@ func TestPools_OneHangsAndOthersAreHealthy(t *testing.T) {
 		never, atOnce := make(chan struct{}), make(chan struct{})
 		close(atOnce)
 		defer close(never)
-		d := New(Config{Pools: map[string]disks.Backend{"a": slowPool{answer: never}, "b": slowPool{answer: atOnce}, "c": slowPool{answer: never}}})
+		d := New(Config{Pools: map[string]disks.Backend{"a": slowPool{unblock: never}, "b": slowPool{unblock: atOnce}, "c": slowPool{unblock: never}}})
 		for range 40 {
 			if got := d.Pools(t.Context()).Pools; got[0].Message == "" || got[1].Method != disks.Image || got[2].Message == "" {
 				t.Fatalf("got %+v, want only a and c reported as hung", got)
@@ -107,17 +107,17 @@ func TestPools_OneHangsAndOthersAreHealthy(t *testing.T) {
 	})
 }
 
-// inspectOnly is a backend that implements Inspect and fails the test if the more expensive Volume method is called.
-type inspectOnly struct {
+// inspectOnlyBackend is a backend that implements Inspect and fails the test if the more expensive Volume method is called.
+type inspectOnlyBackend struct {
 	disks.Backend
 	t *testing.T
 }
 
-func (p inspectOnly) Inspect(name string) (disks.Device, error) {
+func (p inspectOnlyBackend) Inspect(name string) (disks.Device, error) {
 	return p.Open(p.t.Context(), name)
 }
 
-func (p inspectOnly) Volume(name string) (disks.Volume, error) {
+func (p inspectOnlyBackend) Volume(name string) (disks.Volume, error) {
 	p.t.Error("a usage reading looks the volume up, which runs LVM commands")
 	return p.Backend.Volume(name)
 }
@@ -126,9 +126,9 @@ func TestVolumeStats_UseInspectWhereTheBackendHasIt(t *testing.T) {
 	for _, fs := range []string{"", "ext4"} {
 		dir, at := t.TempDir(), t.TempDir()
 		d, staging, target := newDriver(dir), filepath.Join(at, "staging"), filepath.Join(at, "pod")
-		v := create(t, d, "v", fs)
-		stage(t, dir, v.VolumeId, fs, staging, target, false)
-		d.cfg.Pools[disks.DefaultPool] = inspectOnly{d.cfg.Pools[disks.DefaultPool], t}
+		v := createVolume(t, d, "v", fs)
+		stageAndPublish(t, dir, v.VolumeId, fs, staging, target, false)
+		d.cfg.Pools[disks.DefaultPool] = inspectOnlyBackend{d.cfg.Pools[disks.DefaultPool], t}
 		got, err := d.NodeGetVolumeStats(t.Context(), &csi.NodeGetVolumeStatsRequest{VolumeId: v.VolumeId, VolumePath: target})
 		if err != nil || got.Usage[0].Total > v.CapacityBytes || got.Usage[0].Total < v.CapacityBytes/2 || (len(got.Usage) == 1) != (fs == "") {
 			t.Errorf("file system %q: got %v, %v, want the usage of %d bytes", fs, got, err, v.CapacityBytes)

@@ -9,13 +9,13 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 )
 
-// missingTTL is how long a volume is reported as missing after a pod last requested it. The node agent retries every 15
+// missingVolumeTTL is how long a volume is reported as missing after a pod last requested it. The node agent retries every 15
 // seconds, so an entry expires only after its pod is gone.
-const missingTTL = 2 * time.Minute
+const missingVolumeTTL = 2 * time.Minute
 
-// volume looks up a volume that a pod needs, and its pool. It records the volume as missing if it does not exist or its
+// lookUpVolume looks up a volume that a pod needs, and its pool. It records the volume as missing if it does not exist or its
 // pool is no longer configured. A pool whose disk is unavailable reports that in its own status.
-func (d *Driver) volume(ctx context.Context, handle string) (b disks.Backend, v disks.Volume, err error) {
+func (d *Driver) lookUpVolume(ctx context.Context, handle string) (b disks.Backend, v disks.Volume, err error) {
 	b, name, err := d.resolveHandle(handle)
 	missing := err != nil
 	if err == nil {
@@ -26,20 +26,20 @@ func (d *Driver) volume(ctx context.Context, handle string) (b disks.Backend, v 
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if missing {
-		if d.missing == nil {
-			d.missing = map[string]missingVolume{}
+		if d.missingVolumesByHandle == nil {
+			d.missingVolumesByHandle = map[string]missingVolume{}
 		}
-		d.missing[handle] = missingVolume{err.Error(), time.Now()}
+		d.missingVolumesByHandle[handle] = missingVolume{err.Error(), time.Now()}
 	} else {
-		delete(d.missing, handle)
+		delete(d.missingVolumesByHandle, handle)
 	}
 	return b, v, err
 }
 
 // missingVolume records a failed lookup of a volume that a pod needs.
 type missingVolume struct {
-	text string
-	at   time.Time
+	message       string
+	lastRequested time.Time
 }
 
 func (d *Driver) missingVolumeError(ctx context.Context, b disks.Backend, handle string) error {
@@ -50,9 +50,9 @@ func (d *Driver) missingVolumeError(ctx context.Context, b disks.Backend, handle
 func (d *Driver) Missing() (out []string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	maps.DeleteFunc(d.missing, func(_ string, m missingVolume) bool { return time.Since(m.at) > missingTTL })
-	for _, handle := range slices.Sorted(maps.Keys(d.missing)) {
-		out = append(out, d.missing[handle].text)
+	maps.DeleteFunc(d.missingVolumesByHandle, func(_ string, m missingVolume) bool { return time.Since(m.lastRequested) > missingVolumeTTL })
+	for _, handle := range slices.Sorted(maps.Keys(d.missingVolumesByHandle)) {
+		out = append(out, d.missingVolumesByHandle[handle].message)
 	}
 	return out
 }

@@ -44,7 +44,7 @@ func TestMissingVolume_ReportedWithRemedy(t *testing.T) {
 			t.Fatalf("got missing volumes %q, want one", m)
 		}
 		checkMessage("the node", d.Missing()[0])
-		time.Sleep(missingTTL + time.Second) // no more requests, as after the pod's deletion
+		time.Sleep(missingVolumeTTL + time.Second) // no more requests, as after the pod's deletion
 		if m := d.Missing(); len(m) > 0 {
 			t.Fatalf("got missing volumes %q, want none after the TTL", m)
 		}
@@ -56,8 +56,8 @@ func TestMissingVolume_ReportedWithRemedy(t *testing.T) {
 	if _, _, _, err := d.lockAndOpen(t.Context(), "staged", "fast/v", capability(""), nil); err == nil || len(d.Missing()) != 2 || !strings.Contains(d.Missing()[1], "has no pool fast") {
 		t.Fatalf("got %v and missing volumes %q, want an error and an entry for pool fast", err, d.Missing()) // the pool is no longer configured
 	}
-	delete(d.missing, "fast/v")
-	create(t, d, "v", "")
+	delete(d.missingVolumesByHandle, "fast/v")
+	createVolume(t, d, "v", "")
 	_, dev, done, err := d.lockAndOpen(t.Context(), "staged", "default/v", capability(""), nil)
 	if err != nil || len(d.Missing()) > 0 {
 		t.Fatalf("got %v and missing volumes %q, want neither once the volume exists", err, d.Missing())

@@ -67,7 +67,7 @@ func otherMountPoint(dev disks.Device, staged string) (string, error) {
 		return "", fmt.Errorf("read the mount table: %w", err)
 	}
 	for _, m := range all {
-		if stagingMount != nil && sameEntry(m.Mountpoint, stagingMount.Mountpoint) {
+		if stagingMount != nil && sameDirEntry(m.Mountpoint, stagingMount.Mountpoint) {
 			continue
 		}
 		if is, err := isMountOf(m, dev); err == nil && is { // a mount that cannot be inspected is not one of this driver's
@@ -77,9 +77,9 @@ func otherMountPoint(dev disks.Device, staged string) (string, error) {
 	return "", nil
 }
 
-// sameEntry reports whether two paths name the same directory entry. Below a shared bind mount, the
+// sameDirEntry reports whether two paths name the same directory entry. Below a shared bind mount, the
 // kernel lists each mount once for every path that leads to it.
-func sameEntry(a, b string) bool {
+func sameDirEntry(a, b string) bool {
 	if a == b || filepath.Base(a) != filepath.Base(b) {
 		return a == b
 	}
@@ -107,8 +107,8 @@ func createMountPoint(at string, dir bool) error {
 	return f.Close()
 }
 
-// bind creates a bind mount, optionally read-only. It leaves nothing mounted if it fails.
-func bind(from, to string, ro bool) error {
+// bindMount creates a bind mount, optionally read-only. It leaves nothing mounted if it fails.
+func bindMount(from, to string, ro bool) error {
 	if err := unix.Mount(from, to, "", unix.MS_BIND, ""); err != nil {
 		return fmt.Errorf("bind %s to %s: %w", from, to, err)
 	}
@@ -142,16 +142,16 @@ func unmount(path string) error {
 }
 
 var (
-	setFlags = map[string]uintptr{"ro": unix.MS_RDONLY, "nosuid": unix.MS_NOSUID, "nodev": unix.MS_NODEV, "noexec": unix.MS_NOEXEC, "sync": unix.MS_SYNCHRONOUS,
+	flagsSetByOption = map[string]uintptr{"ro": unix.MS_RDONLY, "nosuid": unix.MS_NOSUID, "nodev": unix.MS_NODEV, "noexec": unix.MS_NOEXEC, "sync": unix.MS_SYNCHRONOUS,
 		"dirsync": unix.MS_DIRSYNC, "noatime": unix.MS_NOATIME, "nodiratime": unix.MS_NODIRATIME, "relatime": unix.MS_RELATIME, "strictatime": unix.MS_STRICTATIME, "lazytime": unix.MS_LAZYTIME,
 		"nosymfollow": unix.MS_NOSYMFOLLOW, "iversion": unix.MS_I_VERSION, "silent": unix.MS_SILENT,
 		"user": unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC, "users": unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC,
 		"owner": unix.MS_NOSUID | unix.MS_NODEV, "group": unix.MS_NOSUID | unix.MS_NODEV}
-	clearFlags = map[string]uintptr{"rw": unix.MS_RDONLY, "suid": unix.MS_NOSUID, "dev": unix.MS_NODEV, "exec": unix.MS_NOEXEC, "async": unix.MS_SYNCHRONOUS,
+	flagsClearedByOption = map[string]uintptr{"rw": unix.MS_RDONLY, "suid": unix.MS_NOSUID, "dev": unix.MS_NODEV, "exec": unix.MS_NOEXEC, "async": unix.MS_SYNCHRONOUS,
 		"atime": unix.MS_NOATIME, "diratime": unix.MS_NODIRATIME, "norelatime": unix.MS_RELATIME, "nostrictatime": unix.MS_STRICTATIME, "nolazytime": unix.MS_LAZYTIME, "defaults": 0,
 		"symfollow": unix.MS_NOSYMFOLLOW, "noiversion": unix.MS_I_VERSION, "loud": unix.MS_SILENT}
-	// fstabOnly lists options that mount(8) does not pass to the kernel, which would reject them.
-	fstabOnly = []string{"auto", "noauto", "nofail", "_netdev", "nouser", "nousers", "noowner", "nogroup"}
+	// fstabOnlyOptions lists options that mount(8) does not pass to the kernel, which would reject them.
+	fstabOnlyOptions = []string{"auto", "noauto", "nofail", "_netdev", "nouser", "nousers", "noowner", "nogroup"}
 )
 
 // mountOptions splits mount(8) options into mount flags and file system data.
@@ -159,8 +159,8 @@ func mountOptions(options []string, always string) (flags uintptr, data string, 
 	var rest []string
 	for _, o := range strings.Split(strings.Join(append(slices.Clone(options), always), ","), ",") {
 		o = strings.TrimSpace(o)
-		f, on := setFlags[o]
-		c, off := clearFlags[o]
+		f, on := flagsSetByOption[o]
+		c, off := flagsClearedByOption[o]
 		switch {
 		case on:
 			flags |= f
@@ -169,7 +169,7 @@ func mountOptions(options []string, always string) (flags uintptr, data string, 
 		case o == "discard": // ignored, because it would free blocks that are reserved for the volume
 		case o == "bind", o == "rbind", o == "remount", o == "loop", strings.HasPrefix(strings.ToLower(o), "x-mount."):
 			return 0, "", disks.Errorf(disks.InvalidArgument, "mount option %q is not supported for volumes of %s", o, disks.Driver)
-		case slices.Contains(fstabOnly, o), strings.HasPrefix(o, "comment="), strings.HasPrefix(strings.ToLower(o), "x-"):
+		case slices.Contains(fstabOnlyOptions, o), strings.HasPrefix(o, "comment="), strings.HasPrefix(strings.ToLower(o), "x-"):
 		case o != "" && !slices.Contains(rest, o):
 			rest = append(rest, o)
 		}

@@ -49,12 +49,12 @@ func (d *Driver) lockAndOpen(ctx context.Context, action, handle string, c *csi.
 	if err != nil {
 		return fail(err)
 	}
-	b, v, err := d.volume(ctx, handle)
+	b, v, err := d.lookUpVolume(ctx, handle)
 	if err != nil {
 		return fail(err)
 	}
-	if want.raw != (v.FSType == "") { // the requested file system type is ignored, because the volume is already formatted
-		return fail(disks.Errorf(disks.InvalidArgument, "volume %s has %s", handle, describeContents(v.FSType)))
+	if want.rawBlock != (v.FSType == "") { // the requested file system type is ignored, because the volume is already formatted
+		return fail(disks.Errorf(disks.InvalidArgument, "volume %s has %s", handle, describeVolumeFormat(v.FSType)))
 	}
 	unlock, err := d.locks.Take(ctx, action, "", handle)
 	if err != nil {
@@ -221,7 +221,7 @@ func (d *Driver) NodePublishVolume(ctx context.Context, r *csi.NodePublishVolume
 	if err := createMountPoint(at, v.FSType != ""); err != nil {
 		return nil, err
 	}
-	if err := bind(from, at, r.GetReadonly()); err != nil {
+	if err := bindMount(from, at, r.GetReadonly()); err != nil {
 		return nil, fmt.Errorf("publish volume %s: %w", r.GetVolumeId(), err)
 	}
 	return &csi.NodePublishVolumeResponse{}, nil
@@ -296,16 +296,16 @@ func (d *Driver) NodeExpandVolume(ctx context.Context, r *csi.NodeExpandVolumeRe
 	return &csi.NodeExpandVolumeResponse{CapacityBytes: v.Size}, nil
 }
 
-// inspector is a backend that can open an active volume read-only, much more cheaply than by Open.
-type inspector interface {
+// volumeInspector is a backend that can open an active volume read-only, much more cheaply than by Open.
+type volumeInspector interface {
 	Inspect(name string) (disks.Device, error)
 }
 
-// inspect is the fast path for the frequent volume stats requests. ok is true if the backend implements inspector and
+// inspectMountedVolume is the fast path for the frequent volume stats requests. ok is true if the backend implements inspector and
 // the volume is mounted on path. size is then the size of the volume's device.
-func (d *Driver) inspect(handle, path string) (raw bool, size int64, ok bool) {
+func (d *Driver) inspectMountedVolume(handle, path string) (raw bool, size int64, ok bool) {
 	b, name, err := d.resolveHandle(handle)
-	cheap, has := b.(inspector)
+	cheap, has := b.(volumeInspector)
 	if err != nil || !has || !filepath.IsAbs(path) {
 		return false, 0, false
 	}
@@ -329,7 +329,7 @@ func (d *Driver) inspect(handle, path string) (raw bool, size int64, ok bool) {
 
 // NodeGetVolumeStats returns the capacity and usage of a volume.
 func (d *Driver) NodeGetVolumeStats(ctx context.Context, r *csi.NodeGetVolumeStatsRequest) (*csi.NodeGetVolumeStatsResponse, error) {
-	raw, size, ok := d.inspect(r.GetVolumeId(), r.GetVolumePath())
+	raw, size, ok := d.inspectMountedVolume(r.GetVolumeId(), r.GetVolumePath())
 	if !ok {
 		v, dev, err := d.openMountedAt(ctx, r.GetVolumeId(), r.GetVolumePath())
 		if err != nil {

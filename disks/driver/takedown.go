@@ -18,9 +18,9 @@ import (
 const stagingRoot = "/var/lib/kubelet/plugins/kubernetes.io/csi/" + disks.Driver
 
 // TakeDown removes every mount of every volume that is staged on this host. The pods and noded must already be stopped.
-func TakeDown() error { return takeDown(stagingRoot) }
+func TakeDown() error { return unmountStagedVolumes(stagingRoot) }
 
-func takeDown(stagingRoot string) error {
+func unmountStagedVolumes(stagingRoot string) error {
 	real, err := filepath.EvalSymlinks(stagingRoot)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil

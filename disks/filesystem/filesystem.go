@@ -19,18 +19,18 @@ import (
 type fsProperties struct {
 	minSize int64 // minimum size in bytes that allows a journal and expansion
 	mkfs    hosttool.Tool
-	// options are the mkfs options, chosen so that the disk's blocks stay reserved. Blocks and sectors of 4096 bytes
+	// mkfsOptions are the mkfs options, chosen so that the disk's blocks stay reserved. Blocks and sectors of 4096 bytes
 	// work on every disk, so the volume can be moved to another one.
-	options []string
-	mount   string // mount options that always apply
+	mkfsOptions  []string
+	mountOptions string // mount options that always apply
 }
 
-var supported = map[string]fsProperties{
+var supportedFileSystems = map[string]fsProperties{
 	// Only the pod writes to the volume, so no blocks are reserved for root.
-	"ext4": {minSize: 16 << 20, mkfs: hosttool.Tool{Name: "mkfs.ext4", Package: "e2fsprogs"}, options: []string{"-q", "-F", "-b", "4096", "-m", "0", "-e", "remount-ro"}},
+	"ext4": {minSize: 16 << 20, mkfs: hosttool.Tool{Name: "mkfs.ext4", Package: "e2fsprogs"}, mkfsOptions: []string{"-q", "-F", "-b", "4096", "-m", "0", "-e", "remount-ro"}},
 	// nouuid allows mounting a clone together with its source, which has the same UUID.
-	"xfs":   {minSize: 300 << 20, mkfs: hosttool.Tool{Name: "mkfs.xfs", Package: "xfsprogs"}, options: []string{"-q", "-f", "-K", "-s", "size=4096"}, mount: "nouuid"},
-	"btrfs": {minSize: 256 << 20, mkfs: hosttool.Tool{Name: "mkfs.btrfs", Package: "btrfs-progs"}, options: []string{"-q", "-f", "-K"}},
+	"xfs":   {minSize: 300 << 20, mkfs: hosttool.Tool{Name: "mkfs.xfs", Package: "xfsprogs"}, mkfsOptions: []string{"-q", "-f", "-K", "-s", "size=4096"}, mountOptions: "nouuid"},
+	"btrfs": {minSize: 256 << 20, mkfs: hosttool.Tool{Name: "mkfs.btrfs", Package: "btrfs-progs"}, mkfsOptions: []string{"-q", "-f", "-K"}},
 }
 
 // Types returns the file systems that this host can create.
@@ -40,7 +40,7 @@ func Types() []string {
 
 // Usable returns an error if the file system is unsupported or its mkfs is not installed.
 func Usable(fs string) error {
-	k, ok := supported[fs]
+	k, ok := supportedFileSystems[fs]
 	if !ok {
 		return disks.Errorf(disks.InvalidArgument, "file system %q is not supported: use one of %s", fs, strings.Join(disks.FileSystems, ", "))
 	}
@@ -62,15 +62,15 @@ func Default(size int64) string {
 }
 
 // Smallest returns the minimum size in bytes of a volume with the given file system.
-func Smallest(fs string) int64 { return supported[fs].minSize }
+func Smallest(fs string) int64 { return supportedFileSystems[fs].minSize }
 
 // Make formats a file or device. Set zeros if it already reads as zeros, so that mkfs can skip zeroing.
 func Make(ctx context.Context, fs, path string, zeros bool) error {
 	if err := Usable(fs); err != nil {
 		return err
 	}
-	k := supported[fs]
-	options := slices.Clone(k.options)
+	k := supportedFileSystems[fs]
+	options := slices.Clone(k.mkfsOptions)
 	if zeros && fs == "ext4" {
 		options = append(options, "-E", "nodiscard,assume_storage_prezeroed=1")
 	} else if fs == "ext4" {
@@ -109,7 +109,7 @@ func AssignNewUUID(ctx context.Context, fs, path string) error {
 // Repair prepares an unmounted file system for mounting. It fixes recorded errors, and resizes the file system to fill
 // its device if that is not possible online.
 func (s State) Repair(ctx context.Context, dev string, size int64) error {
-	grow := s.Size/ext4Block < size/ext4Block && CanGrow(s.FSType) != nil
+	grow := s.Size/ext4BlockSize < size/ext4BlockSize && CanGrow(s.FSType) != nil
 	if s.FSType != "ext4" || !s.Faults && !grow { // xfs and btrfs recover when they are mounted
 		return nil
 	}
@@ -134,7 +134,7 @@ func (s State) Repair(ctx context.Context, dev string, size int64) error {
 }
 
 // Options returns the mount options that always apply to a file system.
-func Options(fs string) string { return supported[fs].mount }
+func Options(fs string) string { return supportedFileSystems[fs].mountOptions }
 
 // State is the information in a file system's superblock.
 type State struct {

@@ -15,13 +15,13 @@ import (
 // The ioctls that resize a mounted file system, from the kernel's include/uapi/linux/btrfs.h, fs/ext4/ext4.h and
 // fs/xfs/libxfs/xfs_fs.h.
 const (
-	ext4Resize  = 0x40086610 // uint64, blocks
-	btrfsResize = 0x50009403 // 4096 bytes: int64, then text
-	xfsGeometry = 0x80705864 // 112 bytes
-	xfsGrow     = 0x4010586e // uint64 blocks, uint32 maximum percentage for inodes
+	ioctlExt4Resize  = 0x40086610 // uint64, blocks
+	ioctlBtrfsResize = 0x50009403 // 4096 bytes: int64, then text
+	ioctlXFSGeometry = 0x80705864 // 112 bytes
+	ioctlXFSGrow     = 0x4010586e // uint64 blocks, uint32 maximum percentage for inodes
 )
 
-const ext4Block = 4096 // the block size that Make uses
+const ext4BlockSize = 4096 // the block size that Make uses
 
 // CanGrow returns an error if this process is not allowed to resize the file system while it is mounted.
 func CanGrow(fs string) error {
@@ -42,7 +42,7 @@ func Grow(fs, dir string, dev io.ReaderAt, size int64) error {
 	if err := CanGrow(fs); err != nil {
 		// The file system may have been resized just before it was mounted. The kernel caches the superblock of a
 		// mounted ext4 in the device's page cache, so this read is current.
-		if state, lerr := ReadState(dev); lerr == nil && state.FSType == fs && state.Size/ext4Block >= size/ext4Block {
+		if state, lerr := ReadState(dev); lerr == nil && state.FSType == fs && state.Size/ext4BlockSize >= size/ext4BlockSize {
 			return nil
 		}
 		return err
@@ -61,14 +61,14 @@ func Grow(fs, dir string, dev io.ReaderAt, size int64) error {
 	ne := binary.NativeEndian
 	switch fs {
 	case "ext4":
-		err = ioctl(ext4Resize, ne.AppendUint64(nil, uint64(size/ext4Block)))
+		err = ioctl(ioctlExt4Resize, ne.AppendUint64(nil, uint64(size/ext4BlockSize)))
 	case "btrfs":
 		arg := make([]byte, 4096)
 		copy(arg[8:], "max")
-		err = ioctl(btrfsResize, arg)
+		err = ioctl(ioctlBtrfsResize, arg)
 	case "xfs":
 		geo := make([]byte, 112)
-		if err = ioctl(xfsGeometry, geo); err != nil {
+		if err = ioctl(ioctlXFSGeometry, geo); err != nil {
 			break
 		}
 		blocks := uint64(size) / uint64(ne.Uint32(geo))
@@ -78,7 +78,7 @@ func Grow(fs, dir string, dev io.ReaderAt, size int64) error {
 		arg := make([]byte, 16)
 		ne.PutUint64(arg, blocks)
 		ne.PutUint32(arg[8:], ne.Uint32(geo[28:]))
-		err = ioctl(xfsGrow, arg)
+		err = ioctl(ioctlXFSGrow, arg)
 	default:
 		return disks.Errorf(disks.InvalidArgument, "file system %q cannot be resized", fs)
 	}

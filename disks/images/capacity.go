@@ -17,12 +17,12 @@ const (
 	sizeUnit = 1 << 20 // volume sizes are multiples of this
 	// ext4MaxFileSize is the largest file size on ext4 with 4096-byte blocks.
 	ext4MaxFileSize = 16<<40 - sizeUnit
-	// lowSpace is the least free space at which an overcommitted pool reports no problem.
-	lowSpace = 64 << 20
+	// lowSpaceThreshold is the least free space at which an overcommitted pool reports no problem.
+	lowSpaceThreshold = 64 << 20
 )
 
-// reserve allocates disk blocks for a range of the file, extending the file if necessary. Existing data is preserved.
-func reserve(f *os.File, from, to int64) error {
+// reserveBlocks allocates disk blocks for a range of the file, extending the file if necessary. Existing data is preserved.
+func reserveBlocks(f *os.File, from, to int64) error {
 	for {
 		err := unix.Fallocate(int(f.Fd()), 0, from, to-from)
 		if !errors.Is(err, unix.EINTR) {
@@ -31,13 +31,13 @@ func reserve(f *os.File, from, to int64) error {
 	}
 }
 
-// space is the pool's usage and free space, in bytes.
-type space struct {
+// poolSpace is the pool's usage and free space, in bytes.
+type poolSpace struct {
 	usage
-	free, largest int64 // for new volumes
-	reservable    int64 // for volumes that are not sparse; less than free in an overcommitted pool
-	diskAvailable int64 // available on the file system
-	hostReserve   int64 // kept free for other users of the disk
+	free, maxNewVolumeSize int64 // for new volumes
+	reservable             int64 // for volumes that are not sparse; less than free in an overcommitted pool
+	diskAvailable          int64 // available on the file system
+	hostReserve            int64 // kept free for other users of the disk
 }
 
 func (p *Pool) statfs() (st unix.Statfs_t, err error) {
@@ -57,21 +57,21 @@ func (p *Pool) checkWritable() error {
 	return err
 }
 
-func (p *Pool) overcommits() bool { return p.cfg.OvercommitRatio > 1 }
+func (p *Pool) allowsOvercommit() bool { return p.cfg.OvercommitRatio > 1 }
 
 // usage is the space that a pool's files occupy and have been promised, in bytes.
 type usage struct {
-	sizes int64 // the sum of all file sizes
-	// reserved is the space that non-sparse files occupy. shortfall is the space that they still need: holes, and
+	totalFileSize int64 // the sum of all file sizes
+	// reserved is the space that non-sparse files occupy. reservationShortfall is the space that they still need: holes, and
 	// shared blocks, which are reallocated when they are written to.
-	reserved, shortfall int64
-	// sparseSizes is the total size of the sparse files, and sparseHeld is the space that their unshared blocks occupy.
-	sparseSizes, sparseHeld int64
-	volumes, snapshots      int
+	reserved, reservationShortfall int64
+	// sparseSizes is the total size of the sparse files, and sparseAllocated is the space that their unshared blocks occupy.
+	sparseSizes, sparseAllocated int64
+	volumes, snapshots           int
 }
 
-// measure returns the usage of the pool's files. It accounts for shared blocks only if withShared is set.
-func (p *Pool) measure(withShared bool) (u usage, err error) {
+// measureUsage returns the usage of the pool's files. It accounts for shared blocks only if withShared is set.
+func (p *Pool) measureUsage(withShared bool) (u usage, err error) {
 	for _, kind := range []string{"volumes", "snapshots", ""} {
 		pattern := p.path(kind, "*", "disk")
 		if kind == "" {
@@ -82,7 +82,7 @@ func (p *Pool) measure(withShared bool) (u usage, err error) {
 			return usage{}, err
 		}
 		for _, name := range files {
-			if err := u.add(kind, name, withShared); err != nil && !errors.Is(err, os.ErrNotExist) { // deleted concurrently, or not created by this pool
+			if err := u.addFile(kind, name, withShared); err != nil && !errors.Is(err, os.ErrNotExist) { // deleted concurrently, or not created by this pool
 				return usage{}, fmt.Errorf("pool %s: %s: %w", p.cfg.Name, name, err)
 			}
 		}
@@ -90,8 +90,8 @@ func (p *Pool) measure(withShared bool) (u usage, err error) {
 	return u, nil
 }
 
-// add counts one file. An empty kind stands for a file that is still being created.
-func (u *usage) add(kind, name string, withShared bool) error {
+// addFile counts one file. An empty kind stands for a file that is still being created.
+func (u *usage) addFile(kind, name string, withShared bool) error {
 	var f unix.Stat_t
 	if err := unix.Stat(name, &f); err != nil {
 		return err
@@ -112,11 +112,11 @@ func (u *usage) add(kind, name string, withShared bool) error {
 		}
 		held = max(held-n, 0)
 	}
-	u.sizes += f.Size
+	u.totalFileSize += f.Size
 	if m.Sparse {
-		u.sparseSizes, u.sparseHeld = u.sparseSizes+f.Size, u.sparseHeld+held
+		u.sparseSizes, u.sparseAllocated = u.sparseSizes+f.Size, u.sparseAllocated+held
 	} else {
-		u.reserved, u.shortfall = u.reserved+held, u.shortfall+f.Size-held
+		u.reserved, u.reservationShortfall = u.reserved+held, u.reservationShortfall+f.Size-held
 	}
 	switch kind {
 	case "volumes":
@@ -134,45 +134,45 @@ func (p *Pool) Reserved() (device uint64, bytes int64, err error) {
 	if err := unix.Stat(p.cfg.Dir, &st); err != nil {
 		return 0, 0, fmt.Errorf("pool %s: stat %s: %w", p.cfg.Name, p.cfg.Dir, err)
 	}
-	u, err := p.measure(false)
+	u, err := p.measureUsage(false)
 	return st.Dev, u.reserved, err
 }
 
 // computeSpace calculates the free space for volumes. It excludes the space kept for other users of the disk and the
 // space that is promised to volumes but not yet allocated.
-func (p *Pool) computeSpace() (space, error) {
+func (p *Pool) computeSpace() (poolSpace, error) {
 	st, err := p.statfs()
 	if err != nil {
-		return space{}, err
+		return poolSpace{}, err
 	}
-	u, err := p.measure(p.checkReflink() == nil)
+	u, err := p.measureUsage(p.checkReflink() == nil)
 	if err != nil {
-		return space{}, err
+		return poolSpace{}, err
 	}
-	s := space{usage: u, diskAvailable: int64(st.Bavail) * st.Bsize, hostReserve: p.cfg.Spare(int64(st.Blocks) * st.Bsize)}
-	usable := max(s.diskAvailable-u.shortfall-s.hostReserve, 0)
-	s.reservable = max(usable-(u.sparseSizes-u.sparseHeld), 0) / sizeUnit * sizeUnit
+	s := poolSpace{usage: u, diskAvailable: int64(st.Bavail) * st.Bsize, hostReserve: p.cfg.Spare(int64(st.Blocks) * st.Bsize)}
+	usable := max(s.diskAvailable-u.reservationShortfall-s.hostReserve, 0)
+	s.reservable = max(usable-(u.sparseSizes-u.sparseAllocated), 0) / sizeUnit * sizeUnit
 	s.free = s.reservable
-	if ratio := int64(p.cfg.OvercommitRatio); p.overcommits() {
+	if ratio := int64(p.cfg.OvercommitRatio); p.allowsOvercommit() {
 		s.reservable = usable / sizeUnit * sizeUnit
-		s.free = max(min(ratio*(usable+u.sparseHeld)-u.sparseSizes, ratio*usable), 0) / sizeUnit * sizeUnit
+		s.free = max(min(ratio*(usable+u.sparseAllocated)-u.sparseSizes, ratio*usable), 0) / sizeUnit * sizeUnit
 	}
-	s.largest = s.free
+	s.maxNewVolumeSize = s.free
 	if st.Type == unix.EXT4_SUPER_MAGIC {
-		s.largest = min(s.largest, ext4MaxFileSize)
+		s.maxNewVolumeSize = min(s.maxNewVolumeSize, ext4MaxFileSize)
 	}
 	return s, nil
 }
 
 // spaceWarning explains why writes to volumes that are not full can fail. It returns "" if they cannot.
-func (p *Pool) spaceWarning(s space) string {
-	switch unwritten := s.sparseSizes - s.sparseHeld; {
-	case s.shortfall > s.diskAvailable:
+func (p *Pool) spaceWarning(s poolSpace) string {
+	switch unwritten := s.sparseSizes - s.sparseAllocated; {
+	case s.reservationShortfall > s.diskAvailable:
 		return fmt.Sprintf("pool %s: its volumes lack %s of their reserved blocks, as after fstrim or a snapshot, and the disk of %s has only %s free: "+
-			"writes in volumes can fail; free space on that disk", p.cfg.Name, disks.Bytes(s.shortfall), p.cfg.Dir, disks.Bytes(s.diskAvailable))
-	case s.diskAvailable-s.shortfall < min(unwritten, max(s.hostReserve, lowSpace)):
+			"writes in volumes can fail; free space on that disk", p.cfg.Name, disks.Bytes(s.reservationShortfall), p.cfg.Dir, disks.Bytes(s.diskAvailable))
+	case s.diskAvailable-s.reservationShortfall < min(unwritten, max(s.hostReserve, lowSpaceThreshold)):
 		return fmt.Sprintf("pool %s is overcommitted and the disk of %s has only %s free: writes in its volumes fail when the disk is full; free space on that disk",
-			p.cfg.Name, p.cfg.Dir, disks.Bytes(s.diskAvailable-s.shortfall))
+			p.cfg.Name, p.cfg.Dir, disks.Bytes(s.diskAvailable-s.reservationShortfall))
 	}
 	return ""
 }
@@ -195,9 +195,9 @@ func (p *Pool) Pool(context.Context) disks.Pool {
 		return out
 	}
 	out.Method, out.FSTypes, out.Volumes = disks.Image, filesystem.Types(), s.volumes
-	out.Capacity, out.Free, out.Largest = s.sizes+s.free, s.free, s.largest
+	out.Capacity, out.Free, out.Largest = s.totalFileSize+s.free, s.free, s.maxNewVolumeSize
 	out.SnapshotCount, out.Message = s.snapshots, p.spaceWarning(s)
-	if p.overcommits() {
+	if p.allowsOvercommit() {
 		out.OvercommitRatio = p.cfg.OvercommitRatio
 	}
 	if err := p.checkReflink(); err != nil {

@@ -23,16 +23,16 @@ import (
 // not be written to in the meantime.
 
 // createFromSource creates a volume from a snapshot or another volume.
-func (p *Pool) createFromSource(ctx context.Context, spec disks.VolumeSpec, m meta, done func()) (disks.Volume, error) {
+func (p *Pool) createFromSource(ctx context.Context, spec disks.VolumeSpec, m imageMetadata, done func()) (disks.Volume, error) {
 	kind, from := "volumes", spec.From.Volume
 	if spec.From.Snapshot != "" {
 		kind, from = "snapshots", spec.From.Snapshot
 	}
-	src, size, err := p.read(kind, from)
+	src, size, err := p.readMetadataAndSize(kind, from)
 	switch {
 	case err != nil:
 	case src.FSType != spec.FSType:
-		err = disks.Errorf(disks.InvalidArgument, "source %s has %s, so its copy cannot have %s", from, describeContents(src.FSType), describeContents(spec.FSType))
+		err = disks.Errorf(disks.InvalidArgument, "source %s has %s, so its copy cannot have %s", from, describeVolumeFormat(src.FSType), describeVolumeFormat(spec.FSType))
 	case spec.Limit > 0 && size > spec.Limit:
 		err = disks.Errorf(disks.OutOfRange, "source %s has %s, and its copy cannot be smaller", from, disks.Bytes(size))
 	default:
@@ -42,26 +42,26 @@ func (p *Pool) createFromSource(ctx context.Context, spec disks.VolumeSpec, m me
 		done()
 		return disks.Volume{}, err
 	}
-	m = p.inherit(m, src)
-	return m.volume(spec.Name, size), p.copy(ctx, kind, from, "volumes", spec.Name, m, size, done)
+	m = p.inheritSourceMetadata(m, src)
+	return m.toVolume(spec.Name, size), p.copyImage(ctx, kind, from, "volumes", spec.Name, m, size, done)
 }
 
-// inherit gives a copy the properties of its source. Only a copy of a sparse file may be sparse, because a sparse copy
+// inheritSourceMetadata gives a copy the properties of its source. Only a copy of a sparse file may be sparse, because a sparse copy
 // keeps sharing blocks, which would break the space reservation of a non-sparse source.
-func (p *Pool) inherit(m, src meta) meta {
-	m.Sparse, m.SectorSize = src.Sparse && p.overcommits(), src.SectorSize
+func (p *Pool) inheritSourceMetadata(m, src imageMetadata) imageMetadata {
+	m.Sparse, m.SectorSize = src.Sparse && p.allowsOvercommit(), src.SectorSize
 	return m
 }
 
-func describeContents(fs string) string {
+func describeVolumeFormat(fs string) string {
 	if fs == "" {
 		return "raw blocks"
 	}
 	return "the file system " + fs
 }
 
-// copy copies a volume or snapshot. It calls done when the copy has finished, which may be after it returns.
-func (p *Pool) copy(ctx context.Context, kind, from, to, name string, m meta, size int64, done func()) error {
+// copyImage copies a volume or snapshot. It calls done when the copy has finished, which may be after it returns.
+func (p *Pool) copyImage(ctx context.Context, kind, from, to, name string, m imageMetadata, size int64, done func()) error {
 	f, err := os.Open(p.path(kind, from, "disk"))
 	if err != nil {
 		done()
@@ -89,7 +89,7 @@ func (p *Pool) copy(ctx context.Context, kind, from, to, name string, m meta, si
 		return p.jobs.Run(ctx, "copied", to, name, func(ctx context.Context) error {
 			defer cleanup()
 			return p.createImage(ctx, to, name, m, reflink, func(ctx context.Context, dst *os.File) error {
-				if err := unshare(ctx, dst); err != nil {
+				if err := unshareBlocks(ctx, dst); err != nil {
 					return err
 				}
 				return assignUUID(ctx, dst)
@@ -104,7 +104,7 @@ func (p *Pool) copy(ctx context.Context, kind, from, to, name string, m meta, si
 			return err
 		}
 		var unregister func()
-		sourceCtx, unregister = p.sources.register(from)
+		sourceCtx, unregister = p.runningCopies.register(from)
 		previous := cleanup
 		cleanup = func() { unregister(); unlock(); previous() }
 		d, err := loop.Find(f)
@@ -146,7 +146,7 @@ func (p *Pool) growForCopy(dst, src *os.File, size int64, sparse bool) error {
 			return err
 		}
 	}
-	return p.grow(dst, 0, size, sparse)
+	return p.growIfSpaceAllows(dst, 0, size, sparse)
 }
 
 // reflink makes dst share the blocks of src. A write to either file needs new blocks, so the pool must have space for
@@ -165,13 +165,13 @@ func (p *Pool) reflink(dst, src *os.File, size int64, sparse bool) error {
 	if err := errors.Join(err, thaw()); err != nil {
 		return fmt.Errorf("reflink %s: %w", src.Name(), err)
 	}
-	return p.extend(dst, 0, size, sparse)
+	return p.extendFile(dst, 0, size, sparse)
 }
 
 // From the kernel's include/uapi/linux/fs.h.
 const (
-	fiFreeze = 0xc0045877
-	fiThaw   = 0xc0045878
+	ioctlFreeze = 0xc0045877
+	ioctlThaw   = 0xc0045878
 )
 
 // freeze blocks writes to the btrfs in the image file, if it is mounted on this host, until thaw is called. Freezing
@@ -182,13 +182,13 @@ func freeze(f *os.File) (thaw func() error, err error) {
 	if dir == nil {
 		return none, err
 	}
-	if err := unix.IoctlSetPointerInt(int(dir.Fd()), fiFreeze, 0); err != nil {
+	if err := unix.IoctlSetPointerInt(int(dir.Fd()), ioctlFreeze, 0); err != nil {
 		dir.Close()
 		return none, fmt.Errorf("freeze %s: %w", dir.Name(), err)
 	}
 	return func() error {
 		defer dir.Close()
-		if err := unix.IoctlSetPointerInt(int(dir.Fd()), fiThaw, 0); err != nil {
+		if err := unix.IoctlSetPointerInt(int(dir.Fd()), ioctlThaw, 0); err != nil {
 			return fmt.Errorf("thaw %s (run `fsfreeze -u` to do it manually): %w", dir.Name(), err)
 		}
 		return nil
@@ -197,7 +197,7 @@ func freeze(f *os.File) (thaw func() error, err error) {
 
 // thawOnce thaws file systems that a crash left frozen. Copy operations wait until it has finished.
 func (p *Pool) thawOnce() (err error) {
-	p.thaw.Do(func() {
+	p.thawAfterCrash.Do(func() {
 		p.spaceMu.Lock()
 		defer p.spaceMu.Unlock()
 		files, _ := filepath.Glob(p.path("volumes", "*", "disk"))
@@ -208,7 +208,7 @@ func (p *Pool) thawOnce() (err error) {
 			}
 			dir, e := openMountRoot(f, "btrfs")
 			if dir != nil {
-				if e = unix.IoctlSetPointerInt(int(dir.Fd()), fiThaw, 0); errors.Is(e, unix.EINVAL) {
+				if e = unix.IoctlSetPointerInt(int(dir.Fd()), ioctlThaw, 0); errors.Is(e, unix.EINVAL) {
 					e = nil // the file system is not frozen
 				}
 				dir.Close()
@@ -313,11 +313,11 @@ func mountsOf(d *loop.Device) ([]*mountinfo.Info, error) {
 
 // Snapshots lists the pool's snapshots.
 func (p *Pool) Snapshots() (out []disks.Snapshot, err error) {
-	err = p.list("snapshots", func(name string, m meta, size int64) { out = append(out, m.snapshot(name, size)) })
+	err = p.forEachImage("snapshots", func(name string, m imageMetadata, size int64) { out = append(out, m.toSnapshot(name, size)) })
 	return out, err
 }
 
-func (m meta) snapshot(name string, size int64) disks.Snapshot {
+func (m imageMetadata) toSnapshot(name string, size int64) disks.Snapshot {
 	return disks.Snapshot{Name: name, Volume: m.From.Volume, Size: size, FSType: m.FSType, Created: m.Created}
 }
 
@@ -328,13 +328,13 @@ func (p *Pool) Snapshot(name string) (disks.Snapshot, error) {
 		return disks.Snapshot{}, err
 	}
 	defer lock.unlock()
-	m, size, err := p.read("snapshots", name)
-	return m.snapshot(name, size), err
+	m, size, err := p.readMetadataAndSize("snapshots", name)
+	return m.toSnapshot(name, size), err
 }
 
 // Snap creates a snapshot of a volume.
 func (p *Pool) Snap(ctx context.Context, name, volume string) (disks.Snapshot, error) {
-	done, err := p.begin(ctx, "created", "snapshots", name)
+	done, err := p.lockNameAndDir(ctx, "created", "snapshots", name)
 	if err != nil {
 		return disks.Snapshot{}, err
 	}
@@ -342,32 +342,32 @@ func (p *Pool) Snap(ctx context.Context, name, volume string) (disks.Snapshot, e
 		done()
 		return disks.Snapshot{}, err
 	}
-	if m, size, err := p.read("snapshots", name); disks.CodeOf(err) != disks.NotFound || err == nil {
+	if m, size, err := p.readMetadataAndSize("snapshots", name); disks.CodeOf(err) != disks.NotFound || err == nil {
 		defer done()
 		if err == nil && m.From.Volume != volume {
 			err = disks.Errorf(disks.AlreadyExists, "pool %s has a snapshot %s of another volume, %s", p.cfg.Name, name, m.From.Volume)
 		}
-		return m.snapshot(name, size), err
+		return m.toSnapshot(name, size), err
 	}
-	src, size, err := p.read("volumes", volume)
+	src, size, err := p.readMetadataAndSize("volumes", volume)
 	if err != nil {
 		done()
 		return disks.Snapshot{}, err
 	}
-	m := meta{Format: formatVersion, FSType: src.FSType, From: disks.Source{Volume: volume}, Created: time.Now().UTC().Truncate(time.Second)}
-	m = p.inherit(m, src)
-	if err := p.copy(ctx, "volumes", volume, "snapshots", name, m, size, done); err != nil {
-		return m.snapshot(name, size), err
+	m := imageMetadata{Format: formatVersion, FSType: src.FSType, From: disks.Source{Volume: volume}, Created: time.Now().UTC().Truncate(time.Second)}
+	m = p.inheritSourceMetadata(m, src)
+	if err := p.copyImage(ctx, "volumes", volume, "snapshots", name, m, size, done); err != nil {
+		return m.toSnapshot(name, size), err
 	}
 	p.unshareSnapshot(ctx, name)
-	return m.snapshot(name, size), nil
+	return m.toSnapshot(name, size), nil
 }
 
 // Unsnap deletes a snapshot. Volumes that were restored from it are not affected.
 func (p *Pool) Unsnap(ctx context.Context, name string) error {
 	p.jobs.End("snapshots", name)
-	p.jobs.End(unshareJob, name)
-	done, err := p.begin(ctx, "deleted", "snapshots", name)
+	p.jobs.End(unshareJobKind, name)
+	done, err := p.lockNameAndDir(ctx, "deleted", "snapshots", name)
 	if err != nil {
 		return err
 	}
@@ -375,5 +375,5 @@ func (p *Pool) Unsnap(ctx context.Context, name string) error {
 	if _, err := os.Stat(p.path("snapshots", name)); errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	return p.remove("snapshots", name)
+	return p.removeImage("snapshots", name)
 }

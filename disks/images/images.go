@@ -51,27 +51,27 @@ type Config struct {
 
 // Pool implements disks.Backend with image files in a directory.
 type Pool struct {
-	cfg       Config
-	spaceMu   sync.Mutex      // held from the free-space check until the space is allocated
-	locks     disks.NameLocks // serializes operations per volume and snapshot
-	mkfsSlots chan struct{}
-	jobs      disks.Jobs
-	thaw      sync.Once // thaws file systems that a crash left frozen
+	cfg            Config
+	spaceMu        sync.Mutex      // held from the free-space check until the space is allocated
+	locks          disks.NameLocks // serializes operations per volume and snapshot
+	mkfsSlots      chan struct{}
+	jobs           disks.Jobs
+	thawAfterCrash sync.Once // thaws file systems that a crash left frozen
 
-	sources   sourceCopies
-	unsharing unsharer
+	runningCopies    runningCopies
+	snapshotUnsharer snapshotUnsharer
 
-	mu         sync.Mutex
-	probedID   string // the ID of the pool that was last probed
-	probeErr   error  // why the disk cannot store volumes, or nil
-	reflinkErr error  // why the disk does not support reflinks, or nil
+	mu               sync.Mutex
+	lastProbedPoolID string // the ID of the pool that was last probed
+	probeErr         error  // why the disk cannot store volumes, or nil
+	reflinkErr       error  // why the disk does not support reflinks, or nil
 }
 
 var _ disks.Backend = (*Pool)(nil)
 
 // New returns a pool for a directory, which need not exist yet.
 func New(c Config) *Pool {
-	return &Pool{cfg: c, mkfsSlots: make(chan struct{}, 8), unsharing: unsharer{slot: make(chan struct{}, 1)}}
+	return &Pool{cfg: c, mkfsSlots: make(chan struct{}, 8), snapshotUnsharer: snapshotUnsharer{semaphore: make(chan struct{}, 1)}}
 }
 
 const formatVersion = 1
@@ -116,7 +116,7 @@ func (p *Pool) lockDir() (dirLock, error) {
 		err = p.cfg.Known(id)
 	}
 	if err == nil {
-		err = p.probe(id)
+		err = p.probeDiskFeatures(id)
 	}
 	if err != nil {
 		dir.Close()
@@ -154,15 +154,15 @@ func (p *Pool) readOrCreateID(dir *os.File) (string, error) {
 	return i.ID, nil
 }
 
-// probe tests whether the disk supports the features that volumes need. A successful result is cached per pool ID.
-func (p *Pool) probe(id string) error {
+// probeDiskFeatures tests whether the disk supports the features that volumes need. A successful result is cached per pool ID.
+func (p *Pool) probeDiskFeatures(id string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.probedID == id && p.probeErr == nil {
+	if p.lastProbedPoolID == id && p.probeErr == nil {
 		return nil
 	}
 	p.probeErr, p.reflinkErr = p.testFeatures()
-	p.probedID = id
+	p.lastProbedPoolID = id
 	return p.probeErr
 }
 
@@ -198,7 +198,7 @@ func (p *Pool) testFeatures() (probeErr, reflinkErr error) {
 		defer f[i].Close()
 		defer os.Remove(f[i].Name())
 	}
-	if err := reserve(f[0], 0, 1<<20); err != nil {
+	if err := reserveBlocks(f[0], 0, 1<<20); err != nil {
 		return fmt.Errorf("the file system of %s cannot reserve blocks: %w", p.cfg.Dir, err), nil
 	}
 	if err := unix.IoctlFileClone(int(f[1].Fd()), int(f[0].Fd())); err != nil {
@@ -211,8 +211,8 @@ func (p *Pool) path(parts ...string) string {
 	return filepath.Join(append([]string{p.cfg.Dir}, parts...)...)
 }
 
-// begin locks a volume or snapshot name and the pool's directory.
-func (p *Pool) begin(ctx context.Context, action, kind, name string) (done func(), err error) {
+// lockNameAndDir locks a volume or snapshot name and the pool's directory.
+func (p *Pool) lockNameAndDir(ctx context.Context, action, kind, name string) (done func(), err error) {
 	free, err := p.locks.Take(ctx, action, kind, name)
 	if err != nil {
 		return nil, err

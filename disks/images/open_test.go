@@ -83,7 +83,7 @@ func TestOpen_CancelsACopyOfTheVolume(t *testing.T) {
 		}
 	}()
 	<-started
-	if _, err := p.Open(expired(t), "v"); disks.CodeOf(err) != disks.Aborted {
+	if _, err := p.Open(expiredContext(t), "v"); disks.CodeOf(err) != disks.Aborted {
 		t.Errorf("open during the copy: got %v, want to be asked to retry", err)
 	}
 	close(resume)
@@ -98,18 +98,18 @@ func TestOpen_CancelsACopyOfTheVolume(t *testing.T) {
 	}
 }
 
-func expired(t *testing.T) context.Context {
+func expiredContext(t *testing.T) context.Context {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	return ctx
 }
 
-func TestDescribeUse_NamesADeviceStackedOnTheVolume(t *testing.T) {
+func TestDescribeDeviceHolders_ReportsStackedDevice(t *testing.T) {
 	sys := t.TempDir()
 	if err := os.MkdirAll(filepath.Join(sys, "loop7", "holders", "dm-3"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if got, want := describeUse(sys, "/dev/loop7"), "activated dm-3 on top of /dev/loop7"; !strings.Contains(got, want) {
+	if got, want := describeDeviceHolders(sys, "/dev/loop7"), "activated dm-3 on top of /dev/loop7"; !strings.Contains(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -61,7 +61,7 @@ func overwriteFile(path string, b byte) error {
 func waitForUnshare(t *testing.T, p *Pool, snapshot string) {
 	t.Helper()
 	retryAborted[disks.Snapshot](t)(func() (disks.Snapshot, error) {
-		if _, running := p.unsharing.pending.Load(snapshot); running {
+		if _, running := p.snapshotUnsharer.pendingSnapshots.Load(snapshot); running {
 			return disks.Snapshot{}, disks.Errorf(disks.Aborted, "still running")
 		}
 		return p.Snapshot(snapshot)
@@ -195,7 +195,7 @@ func TestMaintenance_UnsharesOnceAndOnlyWithFreeSpace(t *testing.T) {
 	must[disks.Volume](t)(p.Create(t.Context(), disks.VolumeSpec{Name: "v", Size: 16 * mib}))
 	source, snapshot := p.path("volumes", "v", "disk"), p.path("snapshots", "s", "disk")
 	if err := errors.Join(overwriteFile(source, 1), os.Mkdir(filepath.Dir(snapshot), 0o700),
-		writeMeta(filepath.Dir(snapshot), meta{Format: formatVersion, From: disks.Source{Volume: "v"}})); err != nil {
+		writeMeta(filepath.Dir(snapshot), imageMetadata{Format: formatVersion, From: disks.Source{Volume: "v"}})); err != nil {
 		t.Fatal(err)
 	}
 	cloneFile(t, source, snapshot)

@@ -13,7 +13,7 @@ import (
 // The file systems that the pool creates work with any sector size, but the data that a pod writes to a raw block
 // volume may depend on it. The kernel's choice varies with the disk and with whether the file shares blocks, so the
 // size is recorded when a raw block volume is first opened.
-func (p *Pool) sectorSize(ctx context.Context, name string, m meta, f *os.File) (int, error) {
+func (p *Pool) sectorSize(ctx context.Context, name string, m imageMetadata, f *os.File) (int, error) {
 	if m.FSType != "" || m.SectorSize != 0 {
 		return m.SectorSize, nil
 	}

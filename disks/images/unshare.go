@@ -76,9 +76,9 @@ func sharedBytes(path string) (sum int64, err error) {
 	return sum, err
 }
 
-// unshare replaces the shared blocks of a file with private ones. Nothing else may write to the file. Its content never
+// unshareBlocks replaces the shared blocks of a file with private ones. Nothing else may write to the file. Its content never
 // changes, even after a crash.
-func unshare(ctx context.Context, f *os.File) error {
+func unshareBlocks(ctx context.Context, f *os.File) error {
 	const step = 8 << 20
 	fd := int(f.Fd())
 	if err := f.Sync(); err != nil { // data in the page cache would look unwritten
@@ -102,7 +102,7 @@ func unshare(ctx context.Context, f *os.File) error {
 		if e.unwritten {
 			err := unix.Fallocate(fd, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, e.offset, e.length)
 			if err == nil {
-				err = reserve(f, e.offset, e.offset+e.length)
+				err = reserveBlocks(f, e.offset, e.offset+e.length)
 			}
 			if err != nil {
 				return fmt.Errorf("reserve blocks for %s: %w", f.Name(), err)
@@ -130,30 +130,30 @@ func unshare(ctx context.Context, f *os.File) error {
 	return flush()
 }
 
-// unshareJob is the kind of the jobs that rewrite snapshots.
-const unshareJob = "unshare"
+// unshareJobKind is the kind of the jobs that rewrite snapshots.
+const unshareJobKind = "unshare"
 
-// unsharer runs the jobs that rewrite a pool's snapshots, one at a time.
-type unsharer struct {
-	slot    chan struct{}
-	pending sync.Map // names of the snapshots that have a job
+// snapshotUnsharer runs the jobs that rewrite a pool's snapshots, one at a time.
+type snapshotUnsharer struct {
+	semaphore        chan struct{}
+	pendingSnapshots sync.Map // names of the snapshots that have a job
 }
 
 // unshareSnapshot starts rewriting a snapshot if necessary, and waits a few seconds for that to finish. The snapshot is
 // usable in the meantime. Keep retries after a failure or a restart.
 func (p *Pool) unshareSnapshot(ctx context.Context, name string) {
-	if m, _, err := p.read("snapshots", name); err != nil || m.Sparse || m.Unshared || p.checkReflink() != nil {
+	if m, _, err := p.readMetadataAndSize("snapshots", name); err != nil || m.Sparse || m.Unshared || p.checkReflink() != nil {
 		return
 	}
-	if _, running := p.unsharing.pending.LoadOrStore(name, true); running {
+	if _, running := p.snapshotUnsharer.pendingSnapshots.LoadOrStore(name, true); running {
 		return
 	}
 	// Run's error only means that the job is still running. The job logs its own errors.
-	_ = p.jobs.Run(ctx, "copied", unshareJob, name, func(ctx context.Context) error {
-		defer p.unsharing.pending.Delete(name)
+	_ = p.jobs.Run(ctx, "copied", unshareJobKind, name, func(ctx context.Context) error {
+		defer p.snapshotUnsharer.pendingSnapshots.Delete(name)
 		select {
-		case p.unsharing.slot <- struct{}{}:
-			defer func() { <-p.unsharing.slot }()
+		case p.snapshotUnsharer.semaphore <- struct{}{}:
+			defer func() { <-p.snapshotUnsharer.semaphore }()
 		case <-ctx.Done():
 			return nil
 		}
@@ -172,14 +172,14 @@ func (p *Pool) rewriteSnapshot(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	if err := p.unshareIfRoom(ctx, filepath.Join(dir, "disk")); err != nil {
+	if err := p.unshareBlocksIfSpaceAllows(ctx, filepath.Join(dir, "disk")); err != nil {
 		return err
 	}
 	m.Unshared = true
 	return writeMeta(dir, m)
 }
 
-func (p *Pool) unshareIfRoom(ctx context.Context, path string) error {
+func (p *Pool) unshareBlocksIfSpaceAllows(ctx context.Context, path string) error {
 	need, err := sharedBytes(path)
 	if err != nil || need == 0 {
 		return err
@@ -196,7 +196,7 @@ func (p *Pool) unshareIfRoom(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(unshare(ctx, f), f.Close())
+	return errors.Join(unshareBlocks(ctx, f), f.Close())
 }
 
 // unshareSnapshots is unshareSnapshot for all snapshots of the pool.

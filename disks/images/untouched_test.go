@@ -14,11 +14,11 @@ import (
 
 // Every kind of write must be detected, even immediately after the volume's creation.
 func TestDeleteUntouched_DetectsWrites(t *testing.T) {
-	device := func(write func(*testing.T, disks.Device)) func(*testing.T, *Pool) {
+	device := func(writeToVolume func(*testing.T, disks.Device)) func(*testing.T, *Pool) {
 		return func(t *testing.T, p *Pool) {
 			d := must[disks.Device](t)(p.Open(t.Context(), "v"))
 			defer d.Close()
-			write(t, d)
+			writeToVolume(t, d)
 		}
 	}
 	openImage := func(t *testing.T, p *Pool) *os.File {
@@ -36,9 +36,9 @@ func TestDeleteUntouched_DetectsWrites(t *testing.T) {
 		"device opened without a write": {"", device(func(*testing.T, disks.Device) {}), false},
 		"after maintenance":             {"xfs", func(t *testing.T, p *Pool) { noError(t, p.Keep(t.Context())) }, false},
 		"after a noded restart":         {"btrfs", func(t *testing.T, p *Pool) { noError(t, newPool(t, p.cfg.Dir).Keep(t.Context())) }, false},
-		"a file":                        {"ext4", write, true},
-		"a file on xfs":                 {"xfs", write, true},
-		"a file on btrfs":               {"btrfs", write, true},
+		"a file":                        {"ext4", writeToVolume, true},
+		"a file on xfs":                 {"xfs", writeToVolume, true},
+		"a file on btrfs":               {"btrfs", writeToVolume, true},
 		"mounted only":                  {"ext4", func(t *testing.T, p *Pool) { _, end := mount(t, p, "v"); end() }, true},
 		"write to the device": {"", device(func(t *testing.T, d disks.Device) {
 			f := must[*os.File](t)(os.OpenFile(d.Name(), os.O_RDWR|unix.O_SYNC, 0))
@@ -73,7 +73,7 @@ func TestDeleteUntouched_DetectsWrites(t *testing.T) {
 	}
 }
 
-func write(t *testing.T, p *Pool) {
+func writeToVolume(t *testing.T, p *Pool) {
 	dir, end := mount(t, p, "v")
 	noError(t, os.WriteFile(filepath.Join(dir, "f"), []byte("data"), 0o600))
 	end()
@@ -107,7 +107,7 @@ func TestDeleteUntouched_Clone(t *testing.T) {
 			t.Errorf("got %+v, want a clone that is not blank", v)
 		}
 	}
-	write(t, p)
+	writeToVolume(t, p)
 	if err := p.DeleteUntouched(t.Context(), "v"); disks.CodeOf(err) != disks.AlreadyExists {
 		t.Error(err)
 	}

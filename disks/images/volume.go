@@ -20,8 +20,8 @@ import (
 	"github.com/tripod-cluster/tripod/internal/atomicfile"
 )
 
-// meta is the content of volume.json, for volumes and snapshots. The size is taken from the image file.
-type meta struct {
+// imageMetadata is the content of volume.json, for volumes and snapshots. The size is taken from the image file.
+type imageMetadata struct {
 	Format  int          `json:"format"`
 	FSType  string       `json:"fsType,omitempty"` // empty for a raw block volume
 	From    disks.Source `json:"from"`
@@ -36,15 +36,15 @@ type meta struct {
 	// Written is the modification time that the image file was given at creation, in nanoseconds: initialModTime, as
 	// the host's file system stores it. Any later write, through a loop device or directly, changes the file's time,
 	// and the change is flushed together with the data.
-	Written   int64 `json:"written,omitempty"`
-	untouched bool  // the file's modification time still equals Written
+	Written      int64 `json:"written,omitempty"`
+	neverWritten bool  // the file's modification time still equals Written
 }
 
 // initialModTime is so far in the past that a write cannot produce it, even if the clock is set back or the file system
 // stores whole seconds. It is not 0 or 1, because tools that strip timestamps use those.
 var initialModTime = time.Unix(500_000_000, 0)
 
-func readMeta(dir string) (m meta, err error) {
+func readMeta(dir string) (m imageMetadata, err error) {
 	path := filepath.Join(dir, "volume.json")
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -60,7 +60,7 @@ func readMeta(dir string) (m meta, err error) {
 }
 
 // writeMeta replaces volume.json atomically, and flushes the directory too.
-func writeMeta(dir string, m meta) error {
+func writeMeta(dir string, m imageMetadata) error {
 	b, err := json.Marshal(m)
 	if err != nil {
 		return err
@@ -68,8 +68,8 @@ func writeMeta(dir string, m meta) error {
 	return atomicfile.Write(filepath.Join(dir, "volume.json"), strings.NewReader(string(b)+"\n"), 0o600)
 }
 
-// read returns the metadata and size of a volume or snapshot. It fails with NotFound if there is none.
-func (p *Pool) read(kind, name string) (m meta, size int64, err error) {
+// readMetadataAndSize returns the metadata and size of a volume or snapshot. It fails with NotFound if there is none.
+func (p *Pool) readMetadataAndSize(kind, name string) (m imageMetadata, size int64, err error) {
 	i, err := os.Stat(p.path(kind, name, "disk"))
 	if err == nil {
 		m, err = readMeta(p.path(kind, name))
@@ -80,11 +80,11 @@ func (p *Pool) read(kind, name string) (m meta, size int64, err error) {
 	if err != nil {
 		return m, 0, fmt.Errorf("pool %s: %w", p.cfg.Name, err)
 	}
-	m.untouched = m.Written != 0 && m.Written == i.ModTime().UnixNano()
+	m.neverWritten = m.Written != 0 && m.Written == i.ModTime().UnixNano()
 	return m, i.Size(), nil
 }
 
-func (p *Pool) list(kind string, add func(name string, m meta, size int64)) error {
+func (p *Pool) forEachImage(kind string, add func(name string, m imageMetadata, size int64)) error {
 	dir, err := p.lockDir()
 	if err != nil {
 		return err
@@ -95,7 +95,7 @@ func (p *Pool) list(kind string, add func(name string, m meta, size int64)) erro
 		return fmt.Errorf("pool %s: %w", p.cfg.Name, err)
 	}
 	for _, e := range entries {
-		m, size, err := p.read(kind, e.Name())
+		m, size, err := p.readMetadataAndSize(kind, e.Name())
 		if disks.CodeOf(err) == disks.NotFound {
 			continue // deleted concurrently, or not created by this pool
 		}
@@ -109,7 +109,7 @@ func (p *Pool) list(kind string, add func(name string, m meta, size int64)) erro
 
 // Volumes lists the pool's volumes.
 func (p *Pool) Volumes() (out []disks.Volume, err error) {
-	err = p.list("volumes", func(name string, m meta, size int64) { out = append(out, m.volume(name, size)) })
+	err = p.forEachImage("volumes", func(name string, m imageMetadata, size int64) { out = append(out, m.toVolume(name, size)) })
 	return out, err
 }
 
@@ -120,17 +120,17 @@ func (p *Pool) Volume(name string) (disks.Volume, error) {
 		return disks.Volume{}, err
 	}
 	defer dir.unlock()
-	m, size, err := p.read("volumes", name)
-	return m.volume(name, size), err
+	m, size, err := p.readMetadataAndSize("volumes", name)
+	return m.toVolume(name, size), err
 }
 
-func (m meta) volume(name string, size int64) disks.Volume {
-	return disks.Volume{Name: name, Size: size, FSType: m.FSType, From: m.From, Created: m.Created, Owner: m.Owner, Blank: m.untouched && m.From == (disks.Source{})}
+func (m imageMetadata) toVolume(name string, size int64) disks.Volume {
+	return disks.Volume{Name: name, Size: size, FSType: m.FSType, From: m.From, Created: m.Created, Owner: m.Owner, Blank: m.neverWritten && m.From == (disks.Source{})}
 }
 
 // Create creates a volume.
 func (p *Pool) Create(ctx context.Context, spec disks.VolumeSpec) (disks.Volume, error) {
-	done, err := p.begin(ctx, "created", "volumes", spec.Name)
+	done, err := p.lockNameAndDir(ctx, "created", "volumes", spec.Name)
 	if err != nil {
 		return disks.Volume{}, err
 	}
@@ -138,22 +138,22 @@ func (p *Pool) Create(ctx context.Context, spec disks.VolumeSpec) (disks.Volume,
 		done()
 		return disks.Volume{}, err
 	}
-	if m, size, err := p.read("volumes", spec.Name); disks.CodeOf(err) != disks.NotFound || err == nil {
+	if m, size, err := p.readMetadataAndSize("volumes", spec.Name); disks.CodeOf(err) != disks.NotFound || err == nil {
 		defer done()
 		if err == nil && (size < spec.Size || spec.Limit > 0 && size > spec.Limit || m.FSType != spec.FSType || m.From != spec.From) {
 			err = disks.Errorf(disks.AlreadyExists, "pool %s already has a volume %s of %s that does not match the request", p.cfg.Name, spec.Name, disks.Bytes(size))
 		}
-		return m.volume(spec.Name, size), err
+		return m.toVolume(spec.Name, size), err
 	}
-	m := meta{Format: formatVersion, FSType: spec.FSType, From: spec.From, Owner: spec.Owner, Created: time.Now().UTC().Truncate(time.Second)}
+	m := imageMetadata{Format: formatVersion, FSType: spec.FSType, From: spec.From, Owner: spec.Owner, Created: time.Now().UTC().Truncate(time.Second)}
 	if spec.From == (disks.Source{}) {
 		defer done()
-		m.untouched, m.Sparse = true, p.overcommits()
+		m.neverWritten, m.Sparse = true, p.allowsOvercommit()
 		size, err := disks.Fit(spec.Size, spec.Limit, filesystem.Smallest(spec.FSType), sizeUnit)
 		if err != nil {
 			return disks.Volume{}, err
 		}
-		err = p.createImage(ctx, "volumes", spec.Name, m, func(f *os.File) error { return p.grow(f, 0, size, m.Sparse) }, func(ctx context.Context, f *os.File) error {
+		err = p.createImage(ctx, "volumes", spec.Name, m, func(f *os.File) error { return p.growIfSpaceAllows(f, 0, size, m.Sparse) }, func(ctx context.Context, f *os.File) error {
 			if spec.FSType == "" {
 				return nil
 			}
@@ -164,14 +164,14 @@ func (p *Pool) Create(ctx context.Context, spec disks.VolumeSpec) (disks.Volume,
 			defer end()
 			return filesystem.Make(ctx, spec.FSType, f.Name(), true)
 		})
-		return m.volume(spec.Name, size), err
+		return m.toVolume(spec.Name, size), err
 	}
 	return p.createFromSource(ctx, spec, m, done)
 }
 
 // createImage creates a volume or snapshot atomically. allocate provides the image file's blocks, and fill writes its
 // content.
-func (p *Pool) createImage(ctx context.Context, kind, name string, m meta, allocate func(*os.File) error, fill func(context.Context, *os.File) error) (err error) {
+func (p *Pool) createImage(ctx context.Context, kind, name string, m imageMetadata, allocate func(*os.File) error, fill func(context.Context, *os.File) error) (err error) {
 	if err := p.checkWritable(); err != nil {
 		return err
 	}
@@ -230,14 +230,14 @@ func disableCopyOnWrite(f *os.File) {
 	}
 }
 
-// grow extends the file if the pool has enough space, and reserves the new blocks unless the file is sparse.
-func (p *Pool) grow(f *os.File, from, to int64, sparse bool) error {
+// growIfSpaceAllows extends the file if the pool has enough space, and reserves the new blocks unless the file is sparse.
+func (p *Pool) growIfSpaceAllows(f *os.File, from, to int64, sparse bool) error {
 	p.spaceMu.Lock()
 	defer p.spaceMu.Unlock()
 	if err := p.checkSpace(to-from, sparse); err != nil {
 		return err
 	}
-	return p.extend(f, from, to, sparse)
+	return p.extendFile(f, from, to, sparse)
 }
 
 // checkSpace returns an error unless the pool has size bytes free.
@@ -251,19 +251,19 @@ func (p *Pool) checkSpace(size int64, sparse bool) error {
 		return err
 	}
 	why := disks.OvercommitHint
-	if sparse && p.overcommits() {
+	if sparse && p.allowsOvercommit() {
 		why = fmt.Sprintf("its overcommitRatio in noded.yaml is %d", p.cfg.OvercommitRatio)
 	}
 	return disks.Errorf(disks.ResourceExhausted, "pool %s has %s left, but %s were requested; %s of its disk are reserved for the host; %s",
 		p.cfg.Name, disks.Bytes(free), disks.Bytes(size), disks.Bytes(s.hostReserve), why)
 }
 
-// extend grows the file. If the allocation fails, it restores the previous size.
-func (p *Pool) extend(f *os.File, from, to int64, sparse bool) (err error) {
+// extendFile grows the file. If the allocation fails, it restores the previous size.
+func (p *Pool) extendFile(f *os.File, from, to int64, sparse bool) (err error) {
 	if sparse {
 		err = f.Truncate(to)
 	} else {
-		err = reserve(f, from, to)
+		err = reserveBlocks(f, from, to)
 	}
 	if err == nil {
 		return nil
@@ -282,7 +282,7 @@ func (p *Pool) extend(f *os.File, from, to int64, sparse bool) (err error) {
 
 // lockAndOpen locks a volume and opens its image file until done is called. f is nil if the volume does not exist.
 func (p *Pool) lockAndOpen(ctx context.Context, action, name string) (f *os.File, done func(), err error) {
-	end, err := p.begin(ctx, action, "volumes", name)
+	end, err := p.lockNameAndDir(ctx, action, "volumes", name)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -305,8 +305,8 @@ func (p *Pool) Delete(ctx context.Context, name string) error {
 // DeleteUntouched deletes a volume that is not in use and has not been written to since its creation.
 func (p *Pool) DeleteUntouched(ctx context.Context, name string) error {
 	return p.delete(ctx, name, func() error {
-		m, _, err := p.read("volumes", name)
-		if err == nil && !m.untouched {
+		m, _, err := p.readMetadataAndSize("volumes", name)
+		if err == nil && !m.neverWritten {
 			err = disks.Errorf(disks.AlreadyExists, "volume %s may have been written to since it was created", name)
 		}
 		return err
@@ -344,16 +344,16 @@ func (p *Pool) delete(ctx context.Context, name string, precondition func() erro
 		case <-timeout:
 		case <-ctx.Done():
 		}
-		return disks.Errorf(disks.FailedPrecondition, "volume %s is in use: %s", name, describeUse("/sys/block", d.Name()))
+		return disks.Errorf(disks.FailedPrecondition, "volume %s is in use: %s", name, describeDeviceHolders("/sys/block", d.Name()))
 	}
 	if err := precondition(); err != nil {
 		return err
 	}
-	return p.remove("volumes", name)
+	return p.removeImage("volumes", name)
 }
 
-// describeUse says what keeps a device busy, or how to find out. sysBlock is /sys/block.
-func describeUse(sysBlock, device string) string {
+// describeDeviceHolders says what keeps a device busy, or how to find out. sysBlock is /sys/block.
+func describeDeviceHolders(sysBlock, device string) string {
 	holders, _ := os.ReadDir(filepath.Join(sysBlock, filepath.Base(device), "holders")) // none if it cannot be read
 	if len(holders) == 0 {
 		return fmt.Sprintf("%s is mounted or open (`grep %s /proc/*/mountinfo` finds by whom)", device, device)
@@ -362,8 +362,8 @@ func describeUse(sysBlock, device string) string {
 		holders[0].Name(), device, device)
 }
 
-// remove atomically renames a volume or snapshot out of the pool and then frees its blocks.
-func (p *Pool) remove(kind, name string) error {
+// removeImage atomically renames a volume or snapshot out of the pool and then frees its blocks.
+func (p *Pool) removeImage(kind, name string) error {
 	tmp := p.path(".gone-" + rand.Text())
 	if err := atomicfile.Rename(p.path(kind, name), tmp); err != nil {
 		return fmt.Errorf("pool %s: delete %s: %w", p.cfg.Name, name, err)
@@ -387,12 +387,12 @@ func (p *Pool) removeImageDir(dir string) error {
 
 // Grow expands a volume and, if it is attached, its loop device.
 func (p *Pool) Grow(ctx context.Context, name string, size, limit int64) (disks.Volume, error) {
-	done, err := p.begin(ctx, "expanded", "volumes", name)
+	done, err := p.lockNameAndDir(ctx, "expanded", "volumes", name)
 	if err != nil {
 		return disks.Volume{}, err
 	}
 	defer done()
-	m, oldSize, err := p.read("volumes", name)
+	m, oldSize, err := p.readMetadataAndSize("volumes", name)
 	if err != nil {
 		return disks.Volume{}, err
 	}
@@ -400,7 +400,7 @@ func (p *Pool) Grow(ctx context.Context, name string, size, limit int64) (disks.
 		if limit > 0 && oldSize > limit {
 			return disks.Volume{}, disks.Errorf(disks.OutOfRange, "volume %s has %s, and volumes do not shrink", name, disks.Bytes(oldSize))
 		}
-		return m.volume(name, oldSize), nil
+		return m.toVolume(name, oldSize), nil
 	}
 	if size, err = disks.Fit(size, limit, 0, sizeUnit); err != nil {
 		return disks.Volume{}, err
@@ -410,7 +410,7 @@ func (p *Pool) Grow(ctx context.Context, name string, size, limit int64) (disks.
 		return disks.Volume{}, fmt.Errorf("pool %s: %w", p.cfg.Name, err)
 	}
 	defer f.Close()
-	if err := p.grow(f, oldSize, size, m.Sparse); err != nil {
+	if err := p.growIfSpaceAllows(f, oldSize, size, m.Sparse); err != nil {
 		return disks.Volume{}, err
 	}
 	if err := f.Sync(); err != nil {
@@ -426,18 +426,18 @@ func (p *Pool) Grow(ctx context.Context, name string, size, limit int64) (disks.
 			return disks.Volume{}, err
 		}
 	}
-	return m.volume(name, size), nil
+	return m.toVolume(name, size), nil
 }
 
 // Open returns the volume's loop device, attaching one if necessary.
 func (p *Pool) Open(ctx context.Context, name string) (disks.Device, error) {
-	p.sources.cancel(name)
-	done, err := p.begin(ctx, "opened", "volumes", name)
+	p.runningCopies.cancel(name)
+	done, err := p.lockNameAndDir(ctx, "opened", "volumes", name)
 	if err != nil {
 		return nil, err
 	}
 	defer done()
-	m, _, err := p.read("volumes", name)
+	m, _, err := p.readMetadataAndSize("volumes", name)
 	if err != nil {
 		return nil, err
 	}
@@ -489,7 +489,7 @@ func (p *Pool) Release(ctx context.Context, name string) error {
 }
 
 // reserveHoles reallocates blocks that the file has lost. The kernel may free blocks that hold only zeros.
-func (p *Pool) reserveHoles(f *os.File, m meta) error {
+func (p *Pool) reserveHoles(f *os.File, m imageMetadata) error {
 	if m.Sparse {
 		return nil
 	}
@@ -497,7 +497,7 @@ func (p *Pool) reserveHoles(f *os.File, m meta) error {
 	if err := unix.Fstat(int(f.Fd()), &st); err != nil || st.Blocks*512 >= st.Size {
 		return err
 	}
-	return reserve(f, 0, st.Size)
+	return reserveBlocks(f, 0, st.Size)
 }
 
 // Keep removes volumes that a crash left partly created or deleted, and reallocates blocks that volumes have lost.
@@ -522,7 +522,7 @@ func (p *Pool) Keep(ctx context.Context) error {
 	files, err := filepath.Glob(p.path("volumes", "*", "disk"))
 	errs = append(errs, err)
 	for _, name := range files {
-		m, _, err := p.read("volumes", filepath.Base(filepath.Dir(name)))
+		m, _, err := p.readMetadataAndSize("volumes", filepath.Base(filepath.Dir(name)))
 		if err != nil && disks.CodeOf(err) == disks.NotFound {
 			continue // deleted concurrently, or another program's file, which may be sparse on purpose
 		}

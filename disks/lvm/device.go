@@ -44,30 +44,30 @@ func (p *Pool) Inspect(name string) (disks.Device, error) {
 
 // markUsed removes the untouched tag before a volume is first opened, because it may be written to from then on.
 func (p *Pool) markUsed(ctx context.Context, name string) error {
-	if _, ok := p.used.Load(name); ok {
+	if _, ok := p.volumesMarkedUsed.Load(name); ok {
 		return nil
 	}
-	v, err := p.get(ctx, name)
+	v, err := p.getLV(ctx, name)
 	if err != nil {
 		return err
 	}
-	if v.untouched {
-		if _, err := p.lvm(ctx, "lvchange", "--deltag", tagUntouched, p.path(name)); err != nil {
+	if v.neverOpened {
+		if _, err := p.lvm(ctx, "lvchange", "--deltag", tagNeverOpened, p.path(name)); err != nil {
 			return err
 		}
 	}
-	p.used.Store(name, true)
+	p.volumesMarkedUsed.Store(name, true)
 	return nil
 }
 
 func (p *Pool) openDevice(ctx context.Context, name string) (*device, error) {
 	path := "/dev/" + p.path(name)
-	f, err := p.open(path)
+	f, err := p.openDeviceFile(path)
 	if errors.Is(err, fs.ErrNotExist) { // activation at boot depends on the host's configuration, and LVM snapshots are never activated automatically
 		if _, err := p.lvm(ctx, "lvchange", "-ay", "-K", p.path(name)); err != nil {
 			return nil, err
 		}
-		f, err = p.open(path)
+		f, err = p.openDeviceFile(path)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("pool %s: %w", p.cfg.Name, err)

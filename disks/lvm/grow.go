@@ -26,7 +26,7 @@ func (p *Pool) Grow(ctx context.Context, name string, size, limit int64) (disks.
 	}
 	p.spaceMu.Lock()
 	v, added, err := p.planGrowth(ctx, name, size, limit)
-	needsZeroing := added > 0 && v.fs == "" && p.cfg.Thin == "" && !v.otherPool
+	needsZeroing := added > 0 && v.fs == "" && p.cfg.Thin == "" && !v.inOtherPool
 	if added > 0 && !needsZeroing {
 		err = p.extend(ctx, v)
 	}
@@ -83,11 +83,11 @@ func (p *Pool) extendZeroed(ctx context.Context, v logicalVolume, added int64) e
 	}
 	extents, err := p.extentRanges(ctx, scratch.name)
 	if err == nil {
-		err = p.initialize(ctx, scratch)
+		err = p.formatOrZero(ctx, scratch)
 	}
 	p.spaceMu.Lock()
 	defer p.spaceMu.Unlock()
-	if err := errors.Join(err, p.remove(context.WithoutCancel(ctx), scratch.name)); err != nil {
+	if err := errors.Join(err, p.removeLV(context.WithoutCancel(ctx), scratch.name)); err != nil {
 		return err
 	}
 	_, err = p.lvm(ctx, append([]string{"lvextend", "-L", strconv.FormatInt(v.size, 10) + "b", p.path(v.name)}, extents...)...)
@@ -96,7 +96,7 @@ func (p *Pool) extendZeroed(ctx context.Context, v logicalVolume, added int64) e
 
 // extentRanges returns the physical extents of a logical volume, each range as DEVICE:FIRST-LAST.
 func (p *Pool) extentRanges(ctx context.Context, name string) ([]string, error) {
-	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+	ctx, cancel := context.WithTimeout(ctx, lvmReportTimeout)
 	defer cancel()
 	out, err := p.lvm(ctx, "lvs", "--reportformat", "basic", "--noheadings", "-o", "seg_pe_ranges", p.path(name))
 	ranges := strings.Fields(out)

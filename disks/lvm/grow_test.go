@@ -14,7 +14,7 @@ func TestVolumeGroup_GrownRawVolumeHasNoOldData(t *testing.T) {
 	p, _ := newPools(t)
 	const size = 4 * mib
 	for _, name := range []string{"a", "b", "c", "d"} {
-		create(t, p, disks.VolumeSpec{Name: name, Size: size})
+		createVolume(t, p, disks.VolumeSpec{Name: name, Size: size})
 		d := must[*device](t)(p.openDevice(t.Context(), volumePrefix+name))
 		must[int](t)(d.Write(bytes.Repeat([]byte(name), size)))
 		d.Close()

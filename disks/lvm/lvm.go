@@ -33,20 +33,20 @@ type Config struct {
 	Thin  string // an optional thin pool in the group
 }
 
-// reportTimeout limits vgs and lvs, which hang if any disk that LVM scans is unresponsive.
-const reportTimeout = 30 * time.Second
+// lvmReportTimeout limits vgs and lvs, which hang if any disk that LVM scans is unresponsive.
+const lvmReportTimeout = 30 * time.Second
 
 // Pool implements disks.Backend with the logical volumes of a volume group.
 type Pool struct {
-	cfg     Config
-	locks   disks.NameLocks
-	jobs    disks.Jobs
-	spaceMu sync.Mutex // held from the free-space check until the space is allocated
-	used    sync.Map   // names of volumes whose untouched tag is known to be removed
-	run     func(ctx context.Context, args ...string) (string, error)
-	open    func(path string) (*os.File, error)
-	// siblings are the Thin values of the host's other pools in this volume group.
-	siblings []string
+	cfg               Config
+	locks             disks.NameLocks
+	jobs              disks.Jobs
+	spaceMu           sync.Mutex // held from the free-space check until the space is allocated
+	volumesMarkedUsed sync.Map   // names of volumes whose untouched tag is known to be removed
+	runCommand        func(ctx context.Context, args ...string) (string, error)
+	openDeviceFile    func(path string) (*os.File, error)
+	// siblingThinPools are the Thin values of the host's other pools in this volume group.
+	siblingThinPools []string
 }
 
 var _ disks.Backend = (*Pool)(nil)
@@ -58,18 +58,18 @@ func New(c Config) *Pool {
 		// safely.
 		return hosttool.Tool{Name: "lvm", Package: "lvm2", Leave: args[0] != "vgs" && args[0] != "lvs"}.Run(ctx, args...)
 	}
-	return &Pool{cfg: c, run: run, open: func(path string) (*os.File, error) { return os.OpenFile(path, os.O_RDWR, 0) }}
+	return &Pool{cfg: c, runCommand: run, openDeviceFile: func(path string) (*os.File, error) { return os.OpenFile(path, os.O_RDWR, 0) }}
 }
 
 // ShareGroup records that another pool of this host uses the same volume group. thin is the other pool's thin pool, or
 // "" if it has none. This pool then neither lists nor deletes the other pool's volumes. Call ShareGroup before any
 // other method.
-func (p *Pool) ShareGroup(thin string) { p.siblings = append(p.siblings, thin) }
+func (p *Pool) ShareGroup(thin string) { p.siblingThinPools = append(p.siblingThinPools, thin) }
 
 const (
 	tagManaged        = disks.Driver // marks every logical volume of this driver
 	tagIncomplete     = tagManaged + "/making"
-	tagUntouched      = tagManaged + "/untouched" // removed when the volume is first opened
+	tagNeverOpened    = tagManaged + "/untouched" // removed when the volume is first opened
 	tagFS             = tagManaged + "/fs="
 	tagSourceVolume   = tagManaged + "/volume="
 	tagSourceSnapshot = tagManaged + "/snapshot="
@@ -82,29 +82,29 @@ const (
 
 // logicalVolume is a logical volume that this driver manages.
 type logicalVolume struct {
-	name        string // including the prefix
-	size        int64
-	fs          string
-	from        disks.Source
-	created     time.Time
-	owner       disks.Owner
-	incomplete  bool
-	untouched   bool
-	otherPool   bool // its thin pool, or lack of one, differs from this pool's
-	siblingPool bool // belongs to a pool that was passed to ShareGroup
+	name          string // including the prefix
+	size          int64
+	fs            string
+	source        disks.Source
+	created       time.Time
+	owner         disks.Owner
+	incomplete    bool
+	neverOpened   bool
+	inOtherPool   bool // its thin pool, or lack of one, differs from this pool's
+	inSiblingPool bool // belongs to a pool that was passed to ShareGroup
 }
 
 func (p *Pool) lvm(ctx context.Context, args ...string) (string, error) {
-	out, err := p.run(ctx, args...)
+	out, err := p.runCommand(ctx, args...)
 	if err != nil {
 		return out, fmt.Errorf("pool %s: %w", p.cfg.Name, err)
 	}
 	return out, nil
 }
 
-// report runs lvs or vgs and returns the rows of one section of the JSON report.
-func (p *Pool) report(ctx context.Context, command, kind, columns string) ([]map[string]string, error) {
-	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+// runLVMReport runs lvs or vgs and returns the rows of one section of the JSON report.
+func (p *Pool) runLVMReport(ctx context.Context, command, kind, columns string) ([]map[string]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, lvmReportTimeout)
 	defer cancel()
 	out, err := p.lvm(ctx, command, "--reportformat", "json", "--units", "b", "--nosuffix", "-o", columns, p.cfg.Group)
 	if err != nil {
@@ -124,16 +124,16 @@ func parseBytes(s string) int64 {
 	return n
 }
 
-// groupState is the state of the volume group at one point in time.
-type groupState struct {
+// volumeGroupState is the state of the volume group at one point in time.
+type volumeGroupState struct {
 	lvs                        []logicalVolume
 	capacity, free, extentSize int64
 	hostTagged                 bool // the group has this host's tag
 	zeroingDisabled            bool // the thin pool does not zero newly allocated blocks
 }
 
-func (p *Pool) readState(ctx context.Context) (s groupState, err error) {
-	groups, err := p.report(ctx, "vgs", "vg", "vg_size,vg_free,vg_extent_size,vg_tags")
+func (p *Pool) readState(ctx context.Context) (s volumeGroupState, err error) {
+	groups, err := p.runLVMReport(ctx, "vgs", "vg", "vg_size,vg_free,vg_extent_size,vg_tags")
 	if err != nil {
 		return s, err
 	}
@@ -149,7 +149,7 @@ func (p *Pool) readState(ctx context.Context) (s groupState, err error) {
 		s.hostTagged = s.hostTagged || ok
 	}
 	s.free, s.extentSize = parseBytes(groups[0]["vg_free"]), parseBytes(groups[0]["vg_extent_size"])
-	rows, err := p.report(ctx, "lvs", "lv", "lv_name,lv_size,lv_tags,lv_time,pool_lv,lv_attr")
+	rows, err := p.runLVMReport(ctx, "lvs", "lv", "lv_name,lv_size,lv_tags,lv_time,pool_lv,lv_attr")
 	if err != nil {
 		return s, err
 	}
@@ -165,8 +165,8 @@ func (p *Pool) readState(ctx context.Context) (s groupState, err error) {
 		}
 		v := logicalVolume{name: r["lv_name"], size: parseBytes(r["lv_size"])}
 		inThin := strings.HasPrefix(r["lv_attr"], "V") // lvs(8): the first attribute is the volume type
-		v.otherPool = inThin != (p.cfg.Thin != "") || inThin && r["pool_lv"] != p.cfg.Thin
-		v.siblingPool = v.otherPool && slices.Contains(p.siblings, r["pool_lv"])
+		v.inOtherPool = inThin != (p.cfg.Thin != "") || inThin && r["pool_lv"] != p.cfg.Thin
+		v.inSiblingPool = v.inOtherPool && slices.Contains(p.siblingThinPools, r["pool_lv"])
 		ours := false
 		for _, t := range strings.Split(r["lv_tags"], ",") {
 			switch {
@@ -174,8 +174,8 @@ func (p *Pool) readState(ctx context.Context) (s groupState, err error) {
 				ours = true
 			case t == tagIncomplete:
 				v.incomplete = true
-			case t == tagUntouched:
-				v.untouched = true
+			case t == tagNeverOpened:
+				v.neverOpened = true
 			case strings.HasPrefix(t, tagFS):
 				v.fs = strings.TrimPrefix(t, tagFS)
 			case strings.HasPrefix(t, tagOwner):
@@ -183,15 +183,15 @@ func (p *Pool) readState(ctx context.Context) (s groupState, err error) {
 			case strings.HasPrefix(t, tagClaim):
 				v.owner.Claim = strings.TrimPrefix(t, tagClaim)
 			case strings.HasPrefix(t, tagSourceVolume):
-				v.from.Volume = strings.TrimPrefix(t, tagSourceVolume)
+				v.source.Volume = strings.TrimPrefix(t, tagSourceVolume)
 			case strings.HasPrefix(t, tagSourceSnapshot):
-				v.from.Snapshot = strings.TrimPrefix(t, tagSourceSnapshot)
+				v.source.Snapshot = strings.TrimPrefix(t, tagSourceSnapshot)
 			}
 		}
 		v.created, _ = time.Parse("2006-01-02 15:04:05 -0700", r["lv_time"])
 		if ours && (strings.HasPrefix(v.name, volumePrefix) || strings.HasPrefix(v.name, snapshotPrefix)) {
 			s.lvs = append(s.lvs, v)
-			if !v.siblingPool {
+			if !v.inSiblingPool {
 				s.capacity += v.size
 			}
 		}
@@ -207,7 +207,7 @@ func (p *Pool) readState(ctx context.Context) (s groupState, err error) {
 	return s, nil
 }
 
-func (s groupState) find(name string) (logicalVolume, bool) {
+func (s volumeGroupState) find(name string) (logicalVolume, bool) {
 	for _, v := range s.lvs {
 		if v.name == name {
 			return v, true
@@ -217,11 +217,11 @@ func (s groupState) find(name string) (logicalVolume, bool) {
 }
 
 func (v logicalVolume) toVolume() disks.Volume {
-	return disks.Volume{Name: strings.TrimPrefix(v.name, volumePrefix), Size: v.size, FSType: v.fs, From: v.from, Created: v.created, Owner: v.owner}
+	return disks.Volume{Name: strings.TrimPrefix(v.name, volumePrefix), Size: v.size, FSType: v.fs, From: v.source, Created: v.created, Owner: v.owner}
 }
 
 func (v logicalVolume) toSnapshot() disks.Snapshot {
-	return disks.Snapshot{Name: strings.TrimPrefix(v.name, snapshotPrefix), Volume: v.from.Volume, Size: v.size, FSType: v.fs, Created: v.created}
+	return disks.Snapshot{Name: strings.TrimPrefix(v.name, snapshotPrefix), Volume: v.source.Volume, Size: v.size, FSType: v.fs, Created: v.created}
 }
 
 // Pool returns the pool's status.
@@ -234,7 +234,7 @@ func (p *Pool) Pool(ctx context.Context) disks.Pool {
 	}
 	for _, v := range s.lvs {
 		switch {
-		case v.siblingPool:
+		case v.inSiblingPool:
 		case strings.HasPrefix(v.name, volumePrefix):
 			out.Volumes++
 		default:
@@ -248,9 +248,9 @@ func (p *Pool) Pool(ctx context.Context) disks.Pool {
 	return out
 }
 
-// tagGroup tags the volume group with this host's name before anything is created in it. If two hosts do so at once,
+// tagVolumeGroupWithHost tags the volume group with this host's name before anything is created in it. If two hosts do so at once,
 // each then sees the other's tag.
-func (p *Pool) tagGroup(ctx context.Context) error {
+func (p *Pool) tagVolumeGroupWithHost(ctx context.Context) error {
 	s, err := p.readState(ctx)
 	if err != nil || s.hostTagged || p.cfg.Host == "" {
 		return err
@@ -261,7 +261,7 @@ func (p *Pool) tagGroup(ctx context.Context) error {
 
 // Keep removes volumes whose creation was interrupted by a crash.
 func (p *Pool) Keep(ctx context.Context) error {
-	if err := p.tagGroup(ctx); err != nil {
+	if err := p.tagVolumeGroupWithHost(ctx); err != nil {
 		return err
 	}
 	s, err := p.readState(ctx)
@@ -270,7 +270,7 @@ func (p *Pool) Keep(ctx context.Context) error {
 	}
 	var errs []error
 	for _, v := range s.lvs {
-		if !v.incomplete || v.otherPool { // only the owning pool knows whether the creation is still in progress
+		if !v.incomplete || v.inOtherPool { // only the owning pool knows whether the creation is still in progress
 			continue
 		}
 		unlock, err := p.locks.Take(ctx, "removed", "", v.name)
@@ -281,7 +281,7 @@ func (p *Pool) Keep(ctx context.Context) error {
 		if now, err := p.readState(ctx); err != nil {
 			errs = append(errs, err)
 		} else if v, ok := now.find(v.name); ok && v.incomplete {
-			errs = append(errs, p.remove(ctx, v.name))
+			errs = append(errs, p.removeLV(ctx, v.name))
 		}
 		unlock()
 	}
@@ -290,7 +290,7 @@ func (p *Pool) Keep(ctx context.Context) error {
 
 func (p *Pool) path(name string) string { return p.cfg.Group + "/" + name }
 
-func (p *Pool) remove(ctx context.Context, name string) error {
+func (p *Pool) removeLV(ctx context.Context, name string) error {
 	_, err := p.lvm(ctx, "lvremove", "-y", p.path(name))
 	return err
 }
@@ -299,7 +299,7 @@ func (p *Pool) remove(ctx context.Context, name string) error {
 func (p *Pool) Volumes() (out []disks.Volume, err error) {
 	s, err := p.readState(context.Background())
 	for _, v := range s.lvs {
-		if !v.incomplete && !v.siblingPool && strings.HasPrefix(v.name, volumePrefix) {
+		if !v.incomplete && !v.inSiblingPool && strings.HasPrefix(v.name, volumePrefix) {
 			out = append(out, v.toVolume())
 		}
 	}
@@ -308,11 +308,11 @@ func (p *Pool) Volumes() (out []disks.Volume, err error) {
 
 // Volume returns the volume with the given name.
 func (p *Pool) Volume(name string) (disks.Volume, error) {
-	v, err := p.get(context.Background(), volumePrefix+name)
+	v, err := p.getLV(context.Background(), volumePrefix+name)
 	return v.toVolume(), err
 }
 
-func (p *Pool) get(ctx context.Context, name string) (logicalVolume, error) {
+func (p *Pool) getLV(ctx context.Context, name string) (logicalVolume, error) {
 	s, err := p.readState(ctx)
 	if err != nil {
 		return logicalVolume{}, err
@@ -335,7 +335,7 @@ func (p *Pool) Create(ctx context.Context, spec disks.VolumeSpec) (disks.Volume,
 		unlock()
 		return disks.Volume{}, err
 	}
-	v, args, err := p.plan(ctx, name, spec)
+	v, args, err := p.planLVCreate(ctx, name, spec)
 	if err != nil || args == nil {
 		unlock()
 		return v.toVolume(), err
@@ -346,19 +346,19 @@ func (p *Pool) Create(ctx context.Context, spec disks.VolumeSpec) (disks.Volume,
 	})
 }
 
-// plan returns the volume to create and the lvcreate arguments. The arguments are nil if the volume already exists.
-func (p *Pool) plan(ctx context.Context, name string, spec disks.VolumeSpec) (logicalVolume, []string, error) {
+// planLVCreate returns the volume to create and the lvcreate arguments. The arguments are nil if the volume already exists.
+func (p *Pool) planLVCreate(ctx context.Context, name string, spec disks.VolumeSpec) (logicalVolume, []string, error) {
 	s, err := p.readState(ctx)
 	if err != nil {
 		return logicalVolume{}, nil, err
 	}
 	if v, ok := s.find(name); ok && !v.incomplete {
-		if v.size < spec.Size || spec.Limit > 0 && v.size > spec.Limit || v.fs != spec.FSType || v.from != spec.From {
+		if v.size < spec.Size || spec.Limit > 0 && v.size > spec.Limit || v.fs != spec.FSType || v.source != spec.From {
 			return v, nil, disks.Errorf(disks.AlreadyExists, "pool %s already has a volume %s of %s that does not match the request", p.cfg.Name, spec.Name, disks.Bytes(v.size))
 		}
 		return v, nil, nil
 	} else if ok {
-		if err := p.remove(ctx, name); err != nil {
+		if err := p.removeLV(ctx, name); err != nil {
 			return logicalVolume{}, nil, err
 		}
 	}
@@ -370,7 +370,7 @@ func (p *Pool) plan(ctx context.Context, name string, spec disks.VolumeSpec) (lo
 		if from = volumePrefix + spec.From.Volume; spec.From.Snapshot != "" {
 			from = snapshotPrefix + spec.From.Snapshot
 		}
-		src, err := p.get(ctx, from)
+		src, err := p.getLV(ctx, from)
 		switch {
 		case err != nil:
 			return logicalVolume{}, nil, err
@@ -388,7 +388,7 @@ func (p *Pool) plan(ctx context.Context, name string, spec disks.VolumeSpec) (lo
 	if size > s.free {
 		return logicalVolume{}, nil, disks.Errorf(disks.ResourceExhausted, "pool %s has %s left, but %s were requested", p.cfg.Name, disks.Bytes(s.free), disks.Bytes(size))
 	}
-	v := logicalVolume{name: name, size: size, fs: spec.FSType, from: spec.From, owner: spec.Owner, created: time.Now().UTC()}
+	v := logicalVolume{name: name, size: size, fs: spec.FSType, source: spec.From, owner: spec.Owner, created: time.Now().UTC()}
 	switch {
 	case from != "":
 		return v, []string{"-s", "-kn", p.path(from)}, nil
@@ -399,8 +399,8 @@ func (p *Pool) plan(ctx context.Context, name string, spec disks.VolumeSpec) (lo
 }
 
 func (v logicalVolume) tags() []string {
-	out := []string{"--addtag", tagManaged, "--addtag", tagIncomplete, "--addtag", tagUntouched}
-	for tag, value := range map[string]string{tagFS: v.fs, tagSourceVolume: v.from.Volume, tagSourceSnapshot: v.from.Snapshot, tagOwner: v.owner.Cluster, tagClaim: v.owner.Claim} {
+	out := []string{"--addtag", tagManaged, "--addtag", tagIncomplete, "--addtag", tagNeverOpened}
+	for tag, value := range map[string]string{tagFS: v.fs, tagSourceVolume: v.source.Volume, tagSourceSnapshot: v.source.Snapshot, tagOwner: v.owner.Cluster, tagClaim: v.owner.Claim} {
 		if value != "" {
 			out = append(out, "--addtag", tag+value)
 		}
@@ -409,16 +409,16 @@ func (v logicalVolume) tags() []string {
 }
 
 func (p *Pool) createLV(ctx context.Context, v logicalVolume, args []string) (err error) {
-	p.used.Delete(v.name) // a deleted volume may have had the same name
+	p.volumesMarkedUsed.Delete(v.name) // a deleted volume may have had the same name
 	if err := p.allocate(ctx, v, args); err != nil {
 		return err
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, p.remove(context.WithoutCancel(ctx), v.name))
+			err = errors.Join(err, p.removeLV(context.WithoutCancel(ctx), v.name))
 		}
 	}()
-	if v.from != (disks.Source{}) {
+	if v.source != (disks.Source{}) {
 		if strings.HasPrefix(v.name, volumePrefix) {
 			d, err := p.openDevice(ctx, v.name)
 			if err == nil {
@@ -428,7 +428,7 @@ func (p *Pool) createLV(ctx context.Context, v logicalVolume, args []string) (er
 				return err
 			}
 		}
-	} else if err := p.initialize(ctx, v); err != nil {
+	} else if err := p.formatOrZero(ctx, v); err != nil {
 		return err
 	}
 	_, err = p.lvm(ctx, "lvchange", "--deltag", tagIncomplete, p.path(v.name))
@@ -439,7 +439,7 @@ func (p *Pool) createLV(ctx context.Context, v logicalVolume, args []string) (er
 func (p *Pool) allocate(ctx context.Context, v logicalVolume, args []string) error {
 	p.spaceMu.Lock()
 	defer p.spaceMu.Unlock()
-	if err := p.tagGroup(ctx); err != nil {
+	if err := p.tagVolumeGroupWithHost(ctx); err != nil {
 		return err
 	}
 	s, err := p.readState(ctx)
@@ -449,17 +449,17 @@ func (p *Pool) allocate(ctx context.Context, v logicalVolume, args []string) err
 	if err != nil {
 		return err
 	}
-	if _, err = p.lvm(ctx, append(append([]string{"lvcreate", "-y", "-n", v.name}, v.tags()...), args...)...); err != nil || v.from == (disks.Source{}) {
+	if _, err = p.lvm(ctx, append(append([]string{"lvcreate", "-y", "-n", v.name}, v.tags()...), args...)...); err != nil || v.source == (disks.Source{}) {
 		return err
 	}
 	if err := p.extend(ctx, v); err != nil { // a copy begins with the size of its source
-		return errors.Join(err, p.remove(context.WithoutCancel(ctx), v.name))
+		return errors.Join(err, p.removeLV(context.WithoutCancel(ctx), v.name))
 	}
 	return nil
 }
 
-// initialize formats the volume, or zeroes a raw block volume, whose extents may hold old data.
-func (p *Pool) initialize(ctx context.Context, v logicalVolume) error {
+// formatOrZero formats the volume, or zeroes a raw block volume, whose extents may hold old data.
+func (p *Pool) formatOrZero(ctx context.Context, v logicalVolume) error {
 	d, err := p.openDevice(ctx, v.name)
 	if err != nil {
 		return err
@@ -519,13 +519,13 @@ func (p *Pool) delete(ctx context.Context, name string, untouched bool) error {
 		return err
 	}
 	v, ok := s.find(name)
-	if !ok || v.siblingPool {
+	if !ok || v.inSiblingPool {
 		return nil
 	}
-	if untouched && !v.untouched && !v.incomplete {
+	if untouched && !v.neverOpened && !v.incomplete {
 		return disks.Errorf(disks.AlreadyExists, "volume %s may have been written to since it was created", strings.TrimPrefix(name, volumePrefix))
 	}
-	if err := p.remove(ctx, name); err != nil {
+	if err := p.removeLV(ctx, name); err != nil {
 		return disks.Errorf(disks.FailedPrecondition, "cannot delete %s: %w", name, err)
 	}
 	return nil
@@ -535,7 +535,7 @@ func (p *Pool) delete(ctx context.Context, name string, untouched bool) error {
 func (p *Pool) Snapshots() (out []disks.Snapshot, err error) {
 	s, err := p.readState(context.Background())
 	for _, v := range s.lvs {
-		if !v.incomplete && !v.siblingPool && strings.HasPrefix(v.name, snapshotPrefix) {
+		if !v.incomplete && !v.inSiblingPool && strings.HasPrefix(v.name, snapshotPrefix) {
 			out = append(out, v.toSnapshot())
 		}
 	}
@@ -544,7 +544,7 @@ func (p *Pool) Snapshots() (out []disks.Snapshot, err error) {
 
 // Snapshot returns the snapshot with the given name.
 func (p *Pool) Snapshot(name string) (disks.Snapshot, error) {
-	v, err := p.get(context.Background(), snapshotPrefix+name)
+	v, err := p.getLV(context.Background(), snapshotPrefix+name)
 	return v.toSnapshot(), err
 }
 
@@ -555,17 +555,17 @@ func (p *Pool) Snap(ctx context.Context, name, source string) (disks.Snapshot, e
 		return disks.Snapshot{}, err
 	}
 	defer unlock()
-	if v, err := p.get(ctx, snapshotPrefix+name); err == nil {
-		if v.from.Volume != source {
-			err = disks.Errorf(disks.AlreadyExists, "pool %s has a snapshot %s of another volume, %s", p.cfg.Name, name, v.from.Volume)
+	if v, err := p.getLV(ctx, snapshotPrefix+name); err == nil {
+		if v.source.Volume != source {
+			err = disks.Errorf(disks.AlreadyExists, "pool %s has a snapshot %s of another volume, %s", p.cfg.Name, name, v.source.Volume)
 		}
 		return v.toSnapshot(), err
 	}
-	src, err := p.get(ctx, volumePrefix+source)
+	src, err := p.getLV(ctx, volumePrefix+source)
 	if err != nil {
 		return disks.Snapshot{}, err
 	}
-	v, args, err := p.plan(ctx, snapshotPrefix+name, disks.VolumeSpec{Name: name, FSType: src.fs, From: disks.Source{Volume: source}})
+	v, args, err := p.planLVCreate(ctx, snapshotPrefix+name, disks.VolumeSpec{Name: name, FSType: src.fs, From: disks.Source{Volume: source}})
 	if err != nil {
 		return disks.Snapshot{}, err
 	}

@@ -28,18 +28,18 @@ func newPools(t *testing.T) (thick, thin *Pool) {
 	t.Helper()
 	if f, err := os.OpenFile("/dev/mapper/control", os.O_RDWR, 0); err == nil {
 		f.Close()
-		createRealGroup(t)
+		createRealVolumeGroup(t)
 		return New(Config{Name: "thick", Group: "tripodtest"}), New(Config{Name: "thin", Group: "tripodtest", Thin: "thin"})
 	}
 	r := &fakeLVM{dir: t.TempDir(), free: 508 * mib, lvs: []map[string]string{{"lv_name": "thin", "lv_size": strconv.Itoa(512 * mib), "lv_tags": "", "lv_time": "2026-12-20 15:41:08 +0000", "pool_lv": "", "lv_attr": "twi-aotz--"}}}
 	thick, thin = New(Config{Name: "thick", Group: "tripodtest"}), New(Config{Name: "thin", Group: "tripodtest", Thin: "thin"})
 	for _, p := range []*Pool{thick, thin} {
-		p.run, p.open = r.run, r.open
+		p.runCommand, p.openDeviceFile = r.run, r.open
 	}
 	return thick, thin
 }
 
-func createRealGroup(t *testing.T) {
+func createRealVolumeGroup(t *testing.T) {
 	t.Helper()
 	f, err := os.Create(filepath.Join(t.TempDir(), "disk"))
 	if err == nil {
@@ -214,8 +214,8 @@ func must[T any](t *testing.T) func(T, error) T {
 	}
 }
 
-// create creates a volume, retrying while the creation is in progress.
-func create(t *testing.T, p *Pool, w disks.VolumeSpec) disks.Volume {
+// createVolume creates a volume, retrying while the creation is in progress.
+func createVolume(t *testing.T, p *Pool, w disks.VolumeSpec) disks.Volume {
 	t.Helper()
 	for {
 		v, err := p.Create(t.Context(), w)
@@ -234,15 +234,15 @@ func TestVolumeGroup_VolumeLifecycle(t *testing.T) {
 				t.Fatalf("got %+v, want a healthy, empty pool with at least 256 MiB free", before)
 			}
 			w := disks.VolumeSpec{Name: "pvc-1", Size: 62 * mib, FSType: "ext4"}
-			v := create(t, p, w)
-			if again := create(t, p, w); v.Size != 64*mib || again.Size != v.Size || again.FSType != "ext4" {
+			v := createVolume(t, p, w)
+			if again := createVolume(t, p, w); v.Size != 64*mib || again.Size != v.Size || again.FSType != "ext4" {
 				t.Fatalf("got %+v and then %+v, want the same ext4 volume of 64 MiB", v, again)
 			}
 			w.FSType = ""
 			if _, err := p.Create(t.Context(), w); disks.CodeOf(err) != disks.AlreadyExists {
 				t.Fatal(err)
 			}
-			create(t, p, disks.VolumeSpec{Name: "raw"})
+			createVolume(t, p, disks.VolumeSpec{Name: "raw"})
 			if _, err := p.Create(t.Context(), disks.VolumeSpec{Name: "big", Size: 2000 * mib}); disks.CodeOf(err) != disks.ResourceExhausted {
 				t.Fatal(err)
 			}
@@ -263,12 +263,12 @@ func TestVolumeGroup_VolumeLifecycle(t *testing.T) {
 				if s.Volume != "pvc-1" || s.Size != 100*mib || len(must[[]disks.Snapshot](t)(p.Snapshots())) != 1 {
 					t.Fatalf("got %+v, want a single snapshot of pvc-1 with 100 MiB", s)
 				}
-				c := create(t, p, disks.VolumeSpec{Name: "copy", Size: 120 * mib, FSType: "ext4", From: disks.Source{Snapshot: "s"}})
+				c := createVolume(t, p, disks.VolumeSpec{Name: "copy", Size: 120 * mib, FSType: "ext4", From: disks.Source{Snapshot: "s"}})
 				if c.Size != 120*mib || must[disks.Volume](t)(p.Volume("copy")).From.Snapshot != "s" {
 					t.Fatalf("got %+v, want 120 MiB restored from snapshot s", c)
 				}
 				// The thin pool must not be overcommitted. 324 of its 512 MiB are allocated so far.
-				create(t, p, disks.VolumeSpec{Name: "last", Size: 100 * mib})
+				createVolume(t, p, disks.VolumeSpec{Name: "last", Size: 100 * mib})
 				if _, err := p.Snap(t.Context(), "s2", "pvc-1"); disks.CodeOf(err) != disks.ResourceExhausted {
 					t.Fatal(err)
 				}
@@ -302,7 +302,7 @@ func TestMaintenance_RemovesIncompleteVolumeAfterCrash(t *testing.T) {
 	if err := p.Keep(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if s := must[groupState](t)(p.readState(t.Context())); len(s.lvs) != 0 {
+	if s := must[volumeGroupState](t)(p.readState(t.Context())); len(s.lvs) != 0 {
 		t.Fatalf("got %+v, want no logical volumes", s.lvs)
 	}
 }
@@ -319,7 +319,7 @@ func TestMaintenance_KeepsIncompleteVolumeOfOtherPool(t *testing.T) {
 		if err := other.Keep(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if s := must[groupState](t)(p.readState(t.Context())); len(s.lvs) != 1 {
+		if s := must[volumeGroupState](t)(p.readState(t.Context())); len(s.lvs) != 1 {
 			t.Fatalf("pool %s removed a volume that pool %s was still creating", other.cfg.Name, p.cfg.Name)
 		}
 		if err := p.Keep(t.Context()); err != nil {
@@ -332,8 +332,8 @@ func TestMaintenance_KeepsIncompleteVolumeOfOtherPool(t *testing.T) {
 // free-space check and lvextend.
 func TestGrow_HoldsSpaceLock(t *testing.T) {
 	_, p := newPools(t)
-	run, grown := p.run, 0
-	p.run = func(ctx context.Context, args ...string) (string, error) {
+	run, grown := p.runCommand, 0
+	p.runCommand = func(ctx context.Context, args ...string) (string, error) {
 		if args[0] == "lvextend" {
 			grown++
 			if p.spaceMu.TryLock() {
@@ -343,9 +343,9 @@ func TestGrow_HoldsSpaceLock(t *testing.T) {
 		}
 		return run(ctx, args...)
 	}
-	create(t, p, disks.VolumeSpec{Name: "v", Size: 16 * mib})
+	createVolume(t, p, disks.VolumeSpec{Name: "v", Size: 16 * mib})
 	must[disks.Volume](t)(p.Grow(t.Context(), "v", 32*mib, 0))
-	create(t, p, disks.VolumeSpec{Name: "copy", Size: 64 * mib, From: disks.Source{Volume: "v"}})
+	createVolume(t, p, disks.VolumeSpec{Name: "copy", Size: 64 * mib, From: disks.Source{Volume: "v"}})
 	for _, name := range []string{"copy", "v"} {
 		if err := p.Delete(t.Context(), name); err != nil {
 			t.Error(err)
@@ -359,8 +359,8 @@ func TestGrow_HoldsSpaceLock(t *testing.T) {
 // Without zeroing, a new volume would expose the data of deleted ones.
 func TestCreate_RejectsThinPoolWithoutZeroing(t *testing.T) {
 	_, p := newPools(t)
-	run := p.run
-	p.run = func(ctx context.Context, args ...string) (string, error) {
+	run := p.runCommand
+	p.runCommand = func(ctx context.Context, args ...string) (string, error) {
 		out, err := run(ctx, args...)
 		return regexp.MustCompile(`"twi-(..)tz`).ReplaceAllString(out, `"twi-${1}t-`), err
 	}
@@ -374,11 +374,11 @@ func TestVolumeGroup_ExclusiveToOneHost(t *testing.T) {
 	_, first := newPools(t)
 	first.cfg.Host = "n1"
 	second := New(Config{Name: "thin", Host: "n2", Group: first.cfg.Group, Thin: first.cfg.Thin})
-	second.run, second.open = first.run, first.open
+	second.runCommand, second.openDeviceFile = first.runCommand, first.openDeviceFile
 	if err := first.Keep(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	create(t, first, disks.VolumeSpec{Name: "v", Size: 16 * mib, FSType: "ext4"})
+	createVolume(t, first, disks.VolumeSpec{Name: "v", Size: 16 * mib, FSType: "ext4"})
 	if p := second.Pool(t.Context()); p.Method != disks.None || !strings.Contains(p.Message, "belongs to host n1") {
 		t.Errorf("got %+v, want an unavailable pool that names host n1", p)
 	}
@@ -388,7 +388,7 @@ func TestVolumeGroup_ExclusiveToOneHost(t *testing.T) {
 	if err := second.Delete(t.Context(), "v"); err == nil || !strings.Contains(err.Error(), "belongs to host n1") {
 		t.Errorf("deleting the other host's volume: got %v, want an error with \"belongs to host n1\"", err)
 	}
-	if _, err := first.run(t.Context(), "vgchange", "--deltag", tagHost+"n1", first.cfg.Group); err != nil {
+	if _, err := first.runCommand(t.Context(), "vgchange", "--deltag", tagHost+"n1", first.cfg.Group); err != nil {
 		t.Fatal(err)
 	}
 	if err := second.Delete(t.Context(), "v"); err != nil {

@@ -17,7 +17,7 @@ func TestSharedGroup_PoolNeitherListsNorDeletesTheOthersVolumes(t *testing.T) {
 	thick.ShareGroup(thin.cfg.Thin)
 	thin.ShareGroup("")
 	for _, p := range []*Pool{thick, thin} {
-		create(t, p, disks.VolumeSpec{Name: p.cfg.Name, Size: 16 * mib})
+		createVolume(t, p, disks.VolumeSpec{Name: p.cfg.Name, Size: 16 * mib})
 	}
 	if err := errors.Join(thick.Delete(t.Context(), "thin"), thin.Delete(t.Context(), "thick")); err != nil {
 		t.Fatal(err)
@@ -29,10 +29,10 @@ func TestSharedGroup_PoolNeitherListsNorDeletesTheOthersVolumes(t *testing.T) {
 	}
 }
 
-func TestReports_HaveADeadline(t *testing.T) {
+func TestLVMReportCommands_HaveDeadline(t *testing.T) {
 	p := New(Config{Name: "p", Group: "g"})
 	limited := false
-	p.run = func(ctx context.Context, _ ...string) (string, error) {
+	p.runCommand = func(ctx context.Context, _ ...string) (string, error) {
 		_, limited = ctx.Deadline()
 		return "", context.DeadlineExceeded
 	}
@@ -43,8 +43,8 @@ func TestReports_HaveADeadline(t *testing.T) {
 
 func TestInspect_OpensReadOnlyWithoutLVMCommands(t *testing.T) {
 	p, _ := newPools(t)
-	create(t, p, disks.VolumeSpec{Name: "v", Size: 16 * mib, FSType: "ext4"})
-	p.run = func(_ context.Context, args ...string) (string, error) {
+	createVolume(t, p, disks.VolumeSpec{Name: "v", Size: 16 * mib, FSType: "ext4"})
+	p.runCommand = func(_ context.Context, args ...string) (string, error) {
 		t.Errorf("got the command %q, want none", args)
 		return "", nil
 	}

@@ -11,9 +11,9 @@ func TestDeleteUntouched_KeepsOpenedVolume(t *testing.T) {
 	thick, thin := newPools(t)
 	for _, p := range []*Pool{thick, thin} {
 		restarted := New(p.cfg)
-		restarted.run, restarted.open = p.run, p.open
+		restarted.runCommand, restarted.openDeviceFile = p.runCommand, p.openDeviceFile
 		for _, name := range []string{"used", "made"} {
-			create(t, p, disks.VolumeSpec{Name: name, Size: 16 * mib})
+			createVolume(t, p, disks.VolumeSpec{Name: name, Size: 16 * mib})
 		}
 		for range 2 {
 			d := must[disks.Device](t)(p.Open(t.Context(), "used"))
@@ -36,7 +36,7 @@ func TestDeleteUntouched_KeepsOpenedVolume(t *testing.T) {
 		if err := restarted.Delete(t.Context(), "used"); err != nil {
 			t.Fatal(err)
 		}
-		create(t, p, disks.VolumeSpec{Name: "used", Size: 16 * mib})
+		createVolume(t, p, disks.VolumeSpec{Name: "used", Size: 16 * mib})
 		d := must[disks.Device](t)(p.Open(t.Context(), "used"))
 		d.Close()
 		if err := restarted.DeleteUntouched(t.Context(), "used"); disks.CodeOf(err) != disks.AlreadyExists {

@@ -86,7 +86,8 @@ func (d *desiredStateProvider) waitForChange(ctx context.Context, h upgrade.Host
 	}
 }
 
-// waitForConfirmedChange is like next, but confirms any upgrade task with a linearizable read, so that a lagging peer never hands out
+// waitForConfirmedChange is like waitForChange, but confirms any upgrade task with a linearizable read,
+// so that a lagging peer never hands out
 // an obsolete task.
 func (d *desiredStateProvider) waitForConfirmedChange(ctx context.Context, h upgrade.Host, after string) (upkeep.DesiredState, error) {
 	for {

@@ -80,17 +80,17 @@ func (t *Term) runControllers(ctx context.Context, ready func()) error {
 		NodeMonitorGracePeriod: time.Duration(r.Config.NodeMonitorGracePeriod),
 		LoadBalancer:           balancer,
 		ControlPlane:           r.apiServerNamesAndIPs(nets.Services),
-		Workers:                r.Config.Workers, Log: r.Log, Registerer: t.reg,
+		Workers:                r.Config.Workers, Log: r.Log, Registerer: t.metricsRegistry,
 	})
 	if err != nil {
 		return err
 	}
-	s, err := scheduling.New(scheduling.Config{Client: client, Informers: factory, Profiles: r.Profiles, Log: r.Log, Registerer: t.reg})
+	s, err := scheduling.New(scheduling.Config{Client: client, Informers: factory, Profiles: r.Profiles, Log: r.Log, Registerer: t.metricsRegistry})
 	if err != nil {
 		return err
 	}
 	r.mu.Lock()
-	t.manager, t.sched = m, s
+	t.controllerManager, t.scheduler = m, s
 	r.mu.Unlock()
 	ready()
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -134,8 +134,8 @@ func (t *Term) restartOnCAChange(f func(context.Context, func()) error) func(con
 	return func(ctx context.Context, ready func()) error {
 		for {
 			changed := t.runner.CAChanged()
-			t.reg = prometheus.NewRegistry() // the scheduler cannot register its metrics twice in one registry
-			t.runner.Metrics.current.Store(t.reg)
+			t.metricsRegistry = prometheus.NewRegistry() // the scheduler cannot register its metrics twice in one registry
+			t.runner.Metrics.current.Store(t.metricsRegistry)
 			runCtx, cancel := context.WithCancel(ctx)
 			go func() {
 				defer cancel()

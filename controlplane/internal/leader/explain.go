@@ -18,7 +18,7 @@ func (r *Runner) Explain(ctx context.Context, kind, namespace, name string) (pee
 	var m *controllers.Manager
 	var s *scheduling.Scheduler
 	if r.term != nil {
-		m, s = r.term.manager, r.term.sched
+		m, s = r.term.controllerManager, r.term.scheduler
 	}
 	r.mu.Unlock()
 	if m == nil {

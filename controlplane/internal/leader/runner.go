@@ -59,13 +59,13 @@ type Runner struct {
 
 // Term is the state of one leadership term.
 type Term struct {
-	runner *Runner
-	reg    *prometheus.Registry
-	tasks  []*Task
+	runner          *Runner
+	metricsRegistry *prometheus.Registry
+	tasks           []*Task
 
 	// These are guarded by runner.mu.
-	manager *controllers.Manager
-	sched   *scheduling.Scheduler
+	controllerManager *controllers.Manager
+	scheduler         *scheduling.Scheduler
 }
 
 // createTasks creates the tasks of the term. A restore drill has none, because it must not act on production's objects.
@@ -92,19 +92,19 @@ func (r *Runner) Status() []peer.DutyStatus {
 	return nil
 }
 
-// lead runs the tasks of one term until ctx is cancelled, and returns when all of them have stopped.
-func (r *Runner) lead(ctx context.Context, term uint64) {
+// runTerm runs the tasks of one term until ctx is cancelled, and returns when all of them have stopped.
+func (r *Runner) runTerm(ctx context.Context, term uint64) {
 	log := r.Log.With("term", term)
 	log.Info("leading: starting the scheduler and the controllers")
 	reg := prometheus.NewRegistry()
 	r.Metrics.current.Store(reg)
-	t := &Term{runner: r, reg: reg}
+	t := &Term{runner: r, metricsRegistry: reg}
 	tasks := t.createTasks()
 	r.setTerm(t)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		runAll(ctx, log, tasks)
+		superviseTasks(ctx, log, tasks)
 	}()
 	<-ctx.Done()
 	select {
@@ -125,7 +125,7 @@ func (t *Term) Status() []peer.DutyStatus {
 	}
 	r := t.runner
 	r.mu.Lock()
-	m, s := t.manager, t.sched
+	m, s := t.controllerManager, t.scheduler
 	r.mu.Unlock()
 	if s != nil {
 		d := peer.DutyStatus{Name: "scheduler", Healthy: true}
@@ -164,7 +164,7 @@ func (r *Runner) Run(ctx context.Context) error {
 			done := make(chan struct{})
 			go func() {
 				defer close(done)
-				r.lead(lctx, l.Term)
+				r.runTerm(lctx, l.Term)
 			}()
 			stop = func() { cancel(); <-done }
 		}

@@ -96,8 +96,8 @@ func (t *Task) status() peer.DutyStatus {
 	return s
 }
 
-// runAll supervises every task until ctx is cancelled, and returns when all have ended.
-func runAll(ctx context.Context, log *slog.Logger, tasks []*Task) {
+// superviseTasks supervises every task until ctx is cancelled, and returns when all have ended.
+func superviseTasks(ctx context.Context, log *slog.Logger, tasks []*Task) {
 	var wg sync.WaitGroup
 	for _, t := range tasks {
 		wg.Go(func() { t.supervise(ctx, log) })

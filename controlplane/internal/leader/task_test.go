@@ -24,7 +24,7 @@ func TestTask_FailureDoesNotStopOtherTasks(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan struct{})
-		go func() { runAll(ctx, log, tasks); close(done) }()
+		go func() { superviseTasks(ctx, log, tasks); close(done) }()
 		time.Sleep(16 * time.Second) // fake time: starts at 0, 1, 3, 7, 15 s
 		synctest.Wait()
 		if panics != 5 || fails != 5 || goodStarts != 1 {

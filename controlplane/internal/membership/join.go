@@ -42,7 +42,7 @@ func (m *Manager) ServeJoin(w http.ResponseWriter, r *http.Request) {
 		resp.Peers = append(resp.Peers, member.APIURLs...)
 	}
 	if q.Ready {
-		resp.Voter, err = m.admit(r.Context(), q)
+		resp.Voter, err = m.admitPeer(r.Context(), q)
 	} else {
 		m.Log.Info("received a request to join as a peer", "peer", q.Name, "address", q.Address)
 		resp.Bundle, err = pki.ReadBundle(m.PKI)
@@ -86,9 +86,9 @@ func (m *Manager) checkJoin(q peer.JoinRequest) (int, error) {
 	return 0, nil
 }
 
-// admit makes the host a non-voter, and a voter as soon as it has caught up. The
+// admitPeer makes the host a non-voter, and a voter as soon as it has caught up. The
 // joining host repeats its request until admit returns true.
-func (m *Manager) admit(ctx context.Context, q peer.JoinRequest) (voter bool, err error) {
+func (m *Manager) admitPeer(ctx context.Context, q peer.JoinRequest) (voter bool, err error) {
 	for _, member := range m.Raft.Members() {
 		if member.ID.String() == q.ID {
 			if member.Voter {

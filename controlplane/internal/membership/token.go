@@ -26,10 +26,10 @@ import (
 const (
 	defaultTokenTTL = 24 * time.Hour
 	maxTokenTTL     = 365 * 24 * time.Hour
-	// tokenTimeout is how long storing a token is retried.
-	tokenTimeout = 20 * time.Second
-	// tokenUser is the user name under which the audit log records new join tokens.
-	tokenUser = "system:tripod:join-tokens"
+	// tokenWriteTimeout is how long storing a token is retried.
+	tokenWriteTimeout = 20 * time.Second
+	// tokenAuditUser is the user name under which the audit log records new join tokens.
+	tokenAuditUser = "system:tripod:join-tokens"
 )
 
 // TokenIssuer creates join tokens. All fields are required.
@@ -57,7 +57,7 @@ func (i *TokenIssuer) Create(ctx context.Context, q peer.TokenRequest) (peer.Tok
 	if _, err := i.API.Client(); err != nil {
 		return out, err
 	}
-	conf := i.API.Server().LoopbackConfigAs(tokenUser)
+	conf := i.API.Server().LoopbackConfigAs(tokenAuditUser)
 	client, err := kubernetes.NewForConfig(conf)
 	if err != nil {
 		return out, fmt.Errorf("make client: %w", err)
@@ -100,7 +100,7 @@ func (i *TokenIssuer) issueToken(ctx context.Context, client kubernetes.Interfac
 		StringData: data,
 	}
 	// Retry during startup and elections. The Secret has a unique name, so creating it again is safe.
-	ctx, cancel := context.WithTimeout(ctx, tokenTimeout)
+	ctx, cancel := context.WithTimeout(ctx, tokenWriteTimeout)
 	defer cancel()
 	for {
 		_, err = client.CoreV1().Secrets(s.Namespace).Create(ctx, s, metav1.CreateOptions{})

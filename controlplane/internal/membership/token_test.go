@@ -14,7 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-func TestAptLine_NeverCarriesAPeerToken(t *testing.T) {
+func TestAptSetupCommand_OmitsPeerToken(t *testing.T) {
 	issuer := &TokenIssuer{APIPort: peer.Default().APIPort, Identity: peer.Identity{Address: "192.0.2.1"}, PKI: pki.Dir(filepath.Join(t.TempDir(), "pki"))}
 	bundle, err := pki.NewBundle(time.Now())
 	if err != nil {

@@ -94,16 +94,16 @@ func (r *Reporter) OfOtherPeers(ctx context.Context, peers []peer.PeerStatus) []
 	var wg sync.WaitGroup
 	for i, m := range members {
 		if m.ID != r.Raft.ID() && len(m.APIURLs) > 0 && slices.ContainsFunc(peers, func(s peer.PeerStatus) bool { return s.Name == m.Name && s.Reachable && s.Voter }) {
-			wg.Go(func() { found[i] = askProblems(ctx, r.PeerClient, m.Name, m.APIURLs[0]) })
+			wg.Go(func() { found[i] = fetchPeerProblems(ctx, r.PeerClient, m.Name, m.APIURLs[0]) })
 		}
 	}
 	wg.Wait()
 	return slices.Concat(found...)
 }
 
-// askProblems fetches the problems of one peer. It returns nil if the peer is slow or runs a release without Path,
+// fetchPeerProblems fetches the problems of one peer. It returns nil if the peer is slow or runs a release without Path,
 // because neither proves a problem.
-func askProblems(ctx context.Context, client *http.Client, name, url string) []string {
+func fetchPeerProblems(ctx context.Context, client *http.Client, name, url string) []string {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url+Path, nil)
 	if err != nil {
 		return nil

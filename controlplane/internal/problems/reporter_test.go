@@ -36,7 +36,7 @@ func TestProblems_OfAnotherPeer(t *testing.T) {
 	down := httptest.NewServer(nil)
 	down.Close()
 	for url, want := range map[string]string{leader.URL: "virtual-address is not healthy", older.URL: "", down.URL: "does not serve"} {
-		got := askProblems(t.Context(), leader.Client(), "a", url)
+		got := fetchPeerProblems(t.Context(), leader.Client(), "a", url)
 		if want == "" && len(got) != 0 || want != "" && (len(got) != 1 || !strings.Contains(got[0], want)) {
 			t.Errorf("got %q, want %q", got, want)
 		}

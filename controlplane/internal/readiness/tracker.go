@@ -26,20 +26,20 @@ type Tracker struct {
 	peerPort  int
 	log       *slog.Logger
 
-	mu      sync.Mutex
-	waiting string
+	mu         sync.Mutex
+	waitingFor string
 }
 
 // NewTracker returns the tracker of a peer that is not ready yet. peerPort is the Raft port, for messages.
 func NewTracker(raft Raft, storeSync *StoreSync, peerPort int, log *slog.Logger) *Tracker {
-	return &Tracker{raft: raft, storeSync: storeSync, peerPort: peerPort, log: log, waiting: "the store to open"}
+	return &Tracker{raft: raft, storeSync: storeSync, peerPort: peerPort, log: log, waitingFor: "the store to open"}
 }
 
 // Waiting returns a phrase that follows "waiting for", or "" if the peer is ready.
 func (t *Tracker) Waiting() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.waiting
+	return t.waitingFor
 }
 
 // Ready reports whether both the store and the Kubernetes API are serving.
@@ -49,8 +49,8 @@ func (t *Tracker) Ready() bool { return t.Waiting() == "" }
 // is ready.
 func (t *Tracker) SetWaiting(what string) {
 	t.mu.Lock()
-	before := t.waiting
-	t.waiting = what
+	before := t.waitingFor
+	t.waitingFor = what
 	t.mu.Unlock()
 	if before == what {
 		return

@@ -43,10 +43,10 @@ var (
 func InvalidateAttachments(ctx context.Context, restored, replaced *store.Store, encryptionConfig string) (int, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the connections to KMS plugins
-	c := &codec{config: encryptionConfig}
+	c := &storageCodec{encryptionConfig: encryptionConfig}
 	var errs []error
 	if replaced != nil {
-		errs = append(errs, copyNewer(ctx, c, restored, replaced))
+		errs = append(errs, copyNewerAttachmentsAndNodes(ctx, c, restored, replaced))
 	}
 	marked := 0
 	errs = append(errs, forEachKey(restored, nodePrefix, func(kv *mvccpb.KeyValue) error {
@@ -67,9 +67,9 @@ func InvalidateAttachments(ctx context.Context, restored, replaced *store.Store,
 	return marked, errors.Join(errs...)
 }
 
-// copyNewer copies the attachments of restored PersistentVolumes, and the nodes with attached volumes, that only
+// copyNewerAttachmentsAndNodes copies the attachments of restored PersistentVolumes, and the nodes with attached volumes, that only
 // replaced has.
-func copyNewer(ctx context.Context, c *codec, restored, replaced *store.Store) error {
+func copyNewerAttachmentsAndNodes(ctx context.Context, c *storageCodec, restored, replaced *store.Store) error {
 	return errors.Join(
 		forEachKey(replaced, attachmentPrefix, func(kv *mvccpb.KeyValue) error {
 			va := &storagev1.VolumeAttachment{}
@@ -120,15 +120,15 @@ func put(s *store.Store, key, data []byte) error {
 	return s.Apply(&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: bytes.Clone(key), Value: bytes.Clone(data)}}).Err
 }
 
-// codec reads and writes objects as the API server stores them.
-type codec struct {
-	config       string
-	transformers encryptionconfig.StaticTransformers // loaded for the first encrypted object
+// storageCodec reads and writes objects as the API server stores them.
+type storageCodec struct {
+	encryptionConfig string
+	transformers     encryptionconfig.StaticTransformers // loaded for the first encrypted object
 }
 
-func encrypted(kv *mvccpb.KeyValue) bool { return bytes.HasPrefix(kv.Value, []byte("k8s:enc:")) }
+func isEncrypted(kv *mvccpb.KeyValue) bool { return bytes.HasPrefix(kv.Value, []byte("k8s:enc:")) }
 
-func (c *codec) decode(ctx context.Context, resource schema.GroupResource, kv *mvccpb.KeyValue, into runtime.Object) error {
+func (c *storageCodec) decode(ctx context.Context, resource schema.GroupResource, kv *mvccpb.KeyValue, into runtime.Object) error {
 	data, err := c.decrypt(ctx, resource, kv)
 	if err == nil {
 		_, _, err = scheme.Codecs.UniversalDeserializer().Decode(data, nil, into)
@@ -136,14 +136,14 @@ func (c *codec) decode(ctx context.Context, resource schema.GroupResource, kv *m
 	return err
 }
 
-func (c *codec) decrypt(ctx context.Context, resource schema.GroupResource, kv *mvccpb.KeyValue) ([]byte, error) {
-	if !encrypted(kv) {
+func (c *storageCodec) decrypt(ctx context.Context, resource schema.GroupResource, kv *mvccpb.KeyValue) ([]byte, error) {
+	if !isEncrypted(kv) {
 		return kv.Value, nil
 	}
 	if c.transformers == nil {
-		loaded, err := encryptionconfig.LoadEncryptionConfig(ctx, c.config, false, "")
+		loaded, err := encryptionconfig.LoadEncryptionConfig(ctx, c.encryptionConfig, false, "")
 		if err != nil { // not wrapped: it may quote keys
-			return nil, fmt.Errorf("it is encrypted, and the encryption configuration %q cannot be loaded", c.config)
+			return nil, fmt.Errorf("it is encrypted, and the encryption configuration %q cannot be loaded", c.encryptionConfig)
 		}
 		c.transformers = loaded.Transformers
 	}
@@ -155,9 +155,9 @@ func (c *codec) decrypt(ctx context.Context, resource schema.GroupResource, kv *
 }
 
 // encode returns the new value for kv, encrypted if the old one was. The object's kind must be set.
-func (c *codec) encode(ctx context.Context, resource schema.GroupResource, kv *mvccpb.KeyValue, object runtime.Object) ([]byte, error) {
+func (c *storageCodec) encode(ctx context.Context, resource schema.GroupResource, kv *mvccpb.KeyValue, object runtime.Object) ([]byte, error) {
 	data, err := runtime.Encode(protobuf.NewSerializer(scheme.Scheme, scheme.Scheme), object)
-	if err != nil || !encrypted(kv) {
+	if err != nil || !isEncrypted(kv) {
 		return data, err
 	}
 	return c.transformers.TransformerForResource(resource).TransformToStorage(ctx, data, value.DefaultContext(kv.Key))

@@ -24,7 +24,7 @@ import (
 
 const volume = "kubernetes.io/csi/csi.example.com^h"
 
-func stored(t *testing.T, o runtime.Object) []byte {
+func encodeObject(t *testing.T, o runtime.Object) []byte {
 	t.Helper()
 	data, err := runtime.Encode(protobuf.NewSerializer(scheme.Scheme, scheme.Scheme), o)
 	if err != nil {
@@ -33,13 +33,13 @@ func stored(t *testing.T, o runtime.Object) []byte {
 	return data
 }
 
-func node(t *testing.T, name string, attached ...corev1.AttachedVolume) []byte {
-	return stored(t, &corev1.Node{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Node"}, Status: corev1.NodeStatus{VolumesAttached: attached},
+func encodedNode(t *testing.T, name string, attached ...corev1.AttachedVolume) []byte {
+	return encodeObject(t, &corev1.Node{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Node"}, Status: corev1.NodeStatus{VolumesAttached: attached},
 		ObjectMeta: metav1.ObjectMeta{Name: name, Annotations: map[string]string{"volumes.kubernetes.io/controller-managed-attach-detach": "true"}}})
 }
 
-func attachment(t *testing.T, pv string) []byte {
-	return stored(t, &storagev1.VolumeAttachment{TypeMeta: metav1.TypeMeta{APIVersion: "storage.k8s.io/v1", Kind: "VolumeAttachment"},
+func encodedAttachment(t *testing.T, pv string) []byte {
+	return encodeObject(t, &storagev1.VolumeAttachment{TypeMeta: metav1.TypeMeta{APIVersion: "storage.k8s.io/v1", Kind: "VolumeAttachment"},
 		Spec: storagev1.VolumeAttachmentSpec{Source: storagev1.VolumeAttachmentSource{PersistentVolumeName: &pv}}})
 }
 
@@ -54,15 +54,15 @@ func storeOf(t *testing.T, values map[string][]byte) *store.Store {
 	return s
 }
 
-// expectMarked checks that a stored Node is marked so that no volume can be mounted, and returns its key and value.
-func expectMarked(t *testing.T, s *store.Store, name, config string) *mvccpb.KeyValue {
+// expectAttachmentsInvalidated checks that a stored Node is marked so that no volume can be mounted, and returns its key and value.
+func expectAttachmentsInvalidated(t *testing.T, s *store.Store, name, config string) *mvccpb.KeyValue {
 	t.Helper()
 	found, err := s.Range(&pb.RangeRequest{Key: []byte(nodePrefix + name)})
 	if err != nil || len(found.Kvs) != 1 {
 		t.Fatalf("node %s: got %v, %v, want one object", name, found, err)
 	}
 	n := &corev1.Node{}
-	if err := (&codec{config: config}).decode(t.Context(), nodeResource, found.Kvs[0], n); err != nil {
+	if err := (&storageCodec{encryptionConfig: config}).decode(t.Context(), nodeResource, found.Kvs[0], n); err != nil {
 		t.Fatal(err)
 	}
 	if n.Name != name || len(n.Status.VolumesAttached) > 0 || len(n.Status.VolumesInUse) != 1 || n.Status.VolumesInUse[0] == volume {
@@ -71,20 +71,20 @@ func expectMarked(t *testing.T, s *store.Store, name, config string) *mvccpb.Key
 	return found.Kvs[0]
 }
 
-func TestInvalidate_KeepsWhatOnlyTheReplacedStateKnows(t *testing.T) {
-	restored := storeOf(t, map[string][]byte{nodePrefix + "a": node(t, "a", corev1.AttachedVolume{Name: volume}), volumePrefix + "v": []byte("x")})
+func TestInvalidate_KeepsAttachmentsNewerThanSnapshot(t *testing.T) {
+	restored := storeOf(t, map[string][]byte{nodePrefix + "a": encodedNode(t, "a", corev1.AttachedVolume{Name: volume}), volumePrefix + "v": []byte("x")})
 	replaced := storeOf(t, map[string][]byte{
-		nodePrefix + "a":            node(t, "a"),
-		nodePrefix + "joined-later": node(t, "joined-later", corev1.AttachedVolume{Name: volume}),
-		nodePrefix + "no-volumes":   node(t, "no-volumes"),
-		attachmentPrefix + "moved":  attachment(t, "v"),
-		attachmentPrefix + "new-pv": attachment(t, "created-later"),
+		nodePrefix + "a":            encodedNode(t, "a"),
+		nodePrefix + "joined-later": encodedNode(t, "joined-later", corev1.AttachedVolume{Name: volume}),
+		nodePrefix + "no-volumes":   encodedNode(t, "no-volumes"),
+		attachmentPrefix + "moved":  encodedAttachment(t, "v"),
+		attachmentPrefix + "new-pv": encodedAttachment(t, "created-later"),
 	})
 	if marked, err := InvalidateAttachments(t.Context(), restored, replaced, ""); marked != 2 || err != nil {
 		t.Fatalf("got %d marked nodes, %v, want 2", marked, err)
 	}
-	expectMarked(t, restored, "a", "")
-	expectMarked(t, restored, "joined-later", "")
+	expectAttachmentsInvalidated(t, restored, "a", "")
+	expectAttachmentsInvalidated(t, restored, "joined-later", "")
 	var got []string
 	if err := forEachKey(restored, "/registry/", func(kv *mvccpb.KeyValue) error { got = append(got, string(kv.Key)); return nil }); err != nil {
 		t.Fatal(err)
@@ -106,7 +106,7 @@ func TestInvalidate_EncryptedNodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	sealed, err := encryptionconfig.StaticTransformers(loaded.Transformers).TransformerForResource(nodeResource).
-		TransformToStorage(t.Context(), node(t, "b", corev1.AttachedVolume{Name: volume}), value.DefaultContext(nodePrefix+"b"))
+		TransformToStorage(t.Context(), encodedNode(t, "b", corev1.AttachedVolume{Name: volume}), value.DefaultContext(nodePrefix+"b"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -115,7 +115,7 @@ func TestInvalidate_EncryptedNodes(t *testing.T) {
 	if marked != 1 || err == nil || !strings.Contains(err.Error(), nodePrefix+"a") {
 		t.Errorf("got %d marked nodes and error %v, want 1 and an error that names node a", marked, err)
 	}
-	if kv := expectMarked(t, s, "b", config); !encrypted(kv) {
+	if kv := expectAttachmentsInvalidated(t, s, "b", config); !isEncrypted(kv) {
 		t.Error("the node was encrypted and is stored in plain text now")
 	}
 }

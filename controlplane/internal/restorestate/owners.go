@@ -20,9 +20,9 @@ import (
 // protobufMagic begins every object that the API server stores as protobuf.
 var protobufMagic = []byte("k8s\x00")
 
-// awaitsCollection reports whether the garbage collector would delete a PVC because all of its owners are deleted or
+// awaitsGarbageCollection reports whether the garbage collector would delete a PVC because all of its owners are deleted or
 // terminating. An owner that cannot be found or read counts as deleted, so that the volume is retained.
-func awaitsCollection(ctx context.Context, c *codec, s *store.Store, claim *corev1.PersistentVolumeClaim) bool {
+func awaitsGarbageCollection(ctx context.Context, c *storageCodec, s *store.Store, claim *corev1.PersistentVolumeClaim) bool {
 	for _, ref := range claim.OwnerReferences {
 		if ref.APIVersion == "v1" && ref.Kind == "Pod" {
 			// A generic ephemeral volume is meant to go with its pod. A StatefulSet makes a pod the owner of its PVCs only
@@ -32,16 +32,16 @@ func awaitsCollection(ctx context.Context, c *codec, s *store.Store, claim *core
 			}
 			continue
 		}
-		if owner := c.owner(ctx, s, claim.Namespace, ref); owner != nil && owner.DeletionTimestamp == nil {
+		if owner := c.ownerMetadata(ctx, s, claim.Namespace, ref); owner != nil && owner.DeletionTimestamp == nil {
 			return false
 		}
 	}
 	return len(claim.OwnerReferences) > 0
 }
 
-// owner returns the metadata of the object that ref names, or nil. Without a running API server, the name of the resource
+// ownerMetadata returns the metadata of the object that ref names, or nil. Without a running API server, the name of the resource
 // has to be derived from the kind.
-func (c *codec) owner(ctx context.Context, s *store.Store, namespace string, ref metav1.OwnerReference) *metav1.PartialObjectMetadata {
+func (c *storageCodec) ownerMetadata(ctx context.Context, s *store.Store, namespace string, ref metav1.OwnerReference) *metav1.PartialObjectMetadata {
 	resource, _ := meta.UnsafeGuessKindToResource(schema.FromAPIVersionAndKind(ref.APIVersion, ref.Kind))
 	for _, group := range []string{"", resource.Group} { // only the keys of custom resources have the group
 		for _, scope := range []string{namespace, ""} {

@@ -43,7 +43,7 @@ type Reruns struct {
 func FindReruns(ctx context.Context, restored *store.Store, encryptionConfig string) (Reruns, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the connections to KMS plugins
-	c := &codec{config: encryptionConfig}
+	c := &storageCodec{encryptionConfig: encryptionConfig}
 	var found Reruns
 	err := errors.Join(
 		forEachKey(restored, podPrefix, func(kv *mvccpb.KeyValue) error {
@@ -87,7 +87,7 @@ func KeepFinishedPods(ctx context.Context, restored, replaced *store.Store, encr
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the connections to KMS plugins
-	c := &codec{config: encryptionConfig}
+	c := &storageCodec{encryptionConfig: encryptionConfig}
 	var kept []string
 	err := forEachKey(restored, podPrefix, func(kv *mvccpb.KeyValue) error {
 		pod, latest := &corev1.Pod{}, &corev1.Pod{}

@@ -31,7 +31,7 @@ var (
 func RetainVolumes(ctx context.Context, restored, replaced *store.Store, encryptionConfig string) ([]string, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the connections to KMS plugins
-	c := &codec{config: encryptionConfig}
+	c := &storageCodec{encryptionConfig: encryptionConfig}
 	var retained []string
 	err := forEachKey(restored, volumePrefix, func(kv *mvccpb.KeyValue) error {
 		pv := &corev1.PersistentVolume{}
@@ -60,7 +60,7 @@ func RetainVolumes(ctx context.Context, restored, replaced *store.Store, encrypt
 
 // deletionPending reports whether controllers would reclaim the volume without any further request. A claim or
 // namespace that cannot be read counts as deleted, which keeps the data.
-func deletionPending(ctx context.Context, c *codec, s *store.Store, pv *corev1.PersistentVolume) bool {
+func deletionPending(ctx context.Context, c *storageCodec, s *store.Store, pv *corev1.PersistentVolume) bool {
 	ref := pv.Spec.ClaimRef
 	if pv.DeletionTimestamp != nil || pv.Status.Phase == corev1.VolumeReleased {
 		return true
@@ -74,11 +74,11 @@ func deletionPending(ctx context.Context, c *codec, s *store.Store, pv *corev1.P
 	}
 	boundElsewhere := claim.Spec.VolumeName != "" && claim.Spec.VolumeName != pv.Name
 	return claim.UID != ref.UID || boundElsewhere || claim.DeletionTimestamp != nil || namespace.DeletionTimestamp != nil ||
-		awaitsCollection(ctx, c, s, claim)
+		awaitsGarbageCollection(ctx, c, s, claim)
 }
 
 // get reads one object, and reports whether it exists and could be read.
-func (c *codec) get(ctx context.Context, s *store.Store, resource schema.GroupResource, key string, into runtime.Object) bool {
+func (c *storageCodec) get(ctx context.Context, s *store.Store, resource schema.GroupResource, key string, into runtime.Object) bool {
 	found, err := s.Range(&pb.RangeRequest{Key: []byte(key)})
 	return err == nil && len(found.Kvs) == 1 && c.decode(ctx, resource, found.Kvs[0], into) == nil
 }

@@ -33,7 +33,7 @@ func TestRetainVolumes_PendingDeletions(t *testing.T) {
 	}
 	statefulSet := func(object metav1.ObjectMeta) func(*state) {
 		return ownedBy("apps/v1", "StatefulSet", "db", "statefulsets/shop/db",
-			stored(t, &appsv1.StatefulSet{TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: "StatefulSet"}, ObjectMeta: object}))
+			encodeObject(t, &appsv1.StatefulSet{TypeMeta: metav1.TypeMeta{APIVersion: "apps/v1", Kind: "StatefulSet"}, ObjectMeta: object}))
 	}
 	custom := func(key, metadata string) func(*state) {
 		return ownedBy("db.example/v1", "Cluster", "db", key, []byte(`{"metadata":{"uid":"o"`+metadata+`}}`))
@@ -74,16 +74,16 @@ func TestRetainVolumes_PendingDeletions(t *testing.T) {
 				namespace: corev1.Namespace{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Namespace"}},
 			}
 			c.change(s)
-			values := map[string][]byte{"/registry/persistentvolumes/v": stored(t, &s.pv), "/registry/namespaces/shop": stored(t, &s.namespace)}
+			values := map[string][]byte{"/registry/persistentvolumes/v": encodeObject(t, &s.pv), "/registry/namespaces/shop": encodeObject(t, &s.namespace)}
 			if !s.noClaim {
-				values["/registry/persistentvolumeclaims/shop/data-db-1"] = stored(t, &s.claim)
+				values["/registry/persistentvolumeclaims/shop/data-db-1"] = encodeObject(t, &s.claim)
 			}
 			maps.Copy(values, s.owners)
 			restored := storeOf(t, values)
 			var replaced *store.Store
 			if s.latest != "" {
 				s.pv.Spec.PersistentVolumeReclaimPolicy = s.latest
-				replaced = storeOf(t, map[string][]byte{"/registry/persistentvolumes/v": stored(t, &s.pv)})
+				replaced = storeOf(t, map[string][]byte{"/registry/persistentvolumes/v": encodeObject(t, &s.pv)})
 			}
 
 			names, err := RetainVolumes(t.Context(), restored, replaced, "")
@@ -91,7 +91,7 @@ func TestRetainVolumes_PendingDeletions(t *testing.T) {
 				t.Fatal(err)
 			}
 			got := &corev1.PersistentVolume{}
-			if !(&codec{}).get(t.Context(), restored, volumeResource, "/registry/persistentvolumes/v", got) {
+			if !(&storageCodec{}).get(t.Context(), restored, volumeResource, "/registry/persistentvolumes/v", got) {
 				t.Fatal("the volume cannot be read any more")
 			}
 			if policy := got.Spec.PersistentVolumeReclaimPolicy; policy != c.want {

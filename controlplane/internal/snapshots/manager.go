@@ -39,7 +39,7 @@ type Manager struct {
 // New returns a Manager. It fills in the Origin, Ready and Uploads fields of schedule.
 func New(c Config, schedule backup.Config) (*Manager, error) {
 	m := &Manager{Config: c}
-	schedule.Origin, schedule.Ready, schedule.Uploads = m.Origin, m.caughtUp, c.Raft.IsLeader
+	schedule.Origin, schedule.Ready, schedule.Uploads = m.Origin, m.storeCaughtUp, c.Raft.IsLeader
 	var err error
 	if m.schedule, err = backup.New(schedule); err != nil {
 		return nil, err
@@ -61,11 +61,11 @@ func (m *Manager) SaveCurrent(ctx context.Context) (backup.File, error) {
 // Origin returns the cluster metadata to record in a snapshot that is taken now.
 func (m *Manager) Origin() etcddb.Origin {
 	term, _, applied := m.Raft.Indexes()
-	return m.originOf(&raftfsm.Offline{Cluster: m.Raft.ClusterID(), LastIndex: applied, LastTerm: term, Replaced: m.Raft.Replaced(), Members: m.Raft.Members(), Removed: m.Raft.Removed()})
+	return m.snapshotOrigin(&raftfsm.Offline{Cluster: m.Raft.ClusterID(), LastIndex: applied, LastTerm: term, Replaced: m.Raft.Replaced(), Members: m.Raft.Members(), Removed: m.Raft.Removed()})
 }
 
-// originOf describes a state of this peer for a snapshot that is taken now.
-func (m *Manager) originOf(s *raftfsm.Offline) etcddb.Origin {
+// snapshotOrigin describes a state of this peer for a snapshot that is taken now.
+func (m *Manager) snapshotOrigin(s *raftfsm.Offline) etcddb.Origin {
 	o := etcddb.Origin{Cluster: s.Cluster, Taken: time.Now(), Program: m.Version, Index: s.LastIndex, Term: s.LastTerm, Replaced: s.Replaced}
 	for _, member := range s.Members {
 		o.Members = append(o.Members, etcddb.Member{ID: uint64(member.ID), Name: member.Name, PeerURLs: []string{"https://" + member.PeerAddr}, ClientURLs: member.ClientURLs, Learner: !member.Voter})
@@ -76,9 +76,9 @@ func (m *Manager) originOf(s *raftfsm.Offline) etcddb.Origin {
 	return o
 }
 
-// caughtUp reports whether the local store holds every acknowledged write. Comparing indexes is not enough: a
+// storeCaughtUp reports whether the local store holds every acknowledged write. Comparing indexes is not enough: a
 // follower's commit index never exceeds the end of its own log, however far behind that is.
-func (m *Manager) caughtUp() bool {
+func (m *Manager) storeCaughtUp() bool {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second) // short, because shutdown waits for this call
 	defer cancel()
 	return m.Sync.Current(ctx) == nil && m.Raft.ClusterID() != 0
@@ -101,7 +101,7 @@ func (m *Manager) Save(ctx context.Context, allowStale bool) (peer.SavedSnapshot
 	}
 	// An entry that was never committed can be replaced by another with the same index, so this snapshot must not claim
 	// to contain the log up to any index: peers would give up their state for it after a restore.
-	origin := m.originOf(local)
+	origin := m.snapshotOrigin(local)
 	origin.Index = 0
 	f, err := m.schedule.SaveStale(local.Store, origin)
 	return peer.SavedSnapshot{File: f, Stale: true}, err

@@ -9,10 +9,10 @@ import (
 )
 
 const (
-	// extendEvery is how often systemd is asked to extend the start timeout, and extendBy is the time granted from that
-	// moment. A hung start is killed after extendBy, or after the unit's TimeoutStartSec if that is later.
-	extendEvery = 10 * time.Second
-	extendBy    = 2 * time.Minute
+	// timeoutExtensionInterval is how often systemd is asked to extend the start timeout, and timeoutExtension is the time granted from that
+	// moment. A hung start is killed after timeoutExtension, or after the unit's TimeoutStartSec if that is later.
+	timeoutExtensionInterval = 10 * time.Second
+	timeoutExtension         = 2 * time.Minute
 	// idleCPUShare is the share of one CPU below which a process that reads nothing counts as idle. The Go runtime
 	// alone uses that much.
 	idleCPUShare = 0.02
@@ -24,8 +24,8 @@ func ExtendStartTimeout(ctx context.Context) { extendWhileBusy(ctx, readUsage, N
 
 // resourceUsage is the CPU time and disk reads of the process so far.
 type resourceUsage struct {
-	cpu  time.Duration
-	read int64 // blocks read from disk
+	cpuTime    time.Duration
+	blocksRead int64 // blocks read from disk
 }
 
 // readUsage returns the resource usage of this process.
@@ -34,13 +34,13 @@ func readUsage() (resourceUsage, error) {
 	if err := unix.Getrusage(unix.RUSAGE_SELF, &u); err != nil {
 		return resourceUsage{}, err
 	}
-	return resourceUsage{cpu: time.Duration(u.Utime.Nano() + u.Stime.Nano()), read: u.Inblock}, nil
+	return resourceUsage{cpuTime: time.Duration(u.Utime.Nano() + u.Stime.Nano()), blocksRead: u.Inblock}, nil
 }
 
 // extendWhileBusy calls notify to extend the start timeout after each interval in which the process has read from disk or used
 // the CPU.
 func extendWhileBusy(ctx context.Context, readUsage func() (resourceUsage, error), notify func(state string)) {
-	t := time.NewTicker(extendEvery)
+	t := time.NewTicker(timeoutExtensionInterval)
 	defer t.Stop()
 	last, _ := readUsage()
 	for {
@@ -53,8 +53,8 @@ func extendWhileBusy(ctx context.Context, readUsage func() (resourceUsage, error
 		if err != nil {
 			return
 		}
-		if now.read != last.read || now.cpu-last.cpu > time.Duration(idleCPUShare*float64(extendEvery)) {
-			notify(fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", extendBy.Microseconds()))
+		if now.blocksRead != last.blocksRead || now.cpuTime-last.cpuTime > time.Duration(idleCPUShare*float64(timeoutExtensionInterval)) {
+			notify(fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", timeoutExtension.Microseconds()))
 		}
 		last = now
 	}

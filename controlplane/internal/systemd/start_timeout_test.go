@@ -32,8 +32,8 @@ func TestStartTimeout_ExtendedOnlyWhileBusy(t *testing.T) {
 		} {
 			sent = nil
 			for range 600 {
-				w.cpu += phase.cpu
-				w.read += phase.read
+				w.cpuTime += phase.cpu
+				w.blocksRead += phase.read
 				time.Sleep(time.Second)
 				synctest.Wait()
 			}
@@ -55,8 +55,8 @@ func TestReadUsage_CPUTimeIncreases(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for until := before.cpu + 20*time.Millisecond; ; {
-		if now, err := readUsage(); err != nil || now.cpu >= until {
+	for until := before.cpuTime + 20*time.Millisecond; ; {
+		if now, err := readUsage(); err != nil || now.cpuTime >= until {
 			if err != nil {
 				t.Fatal(err)
 			}
