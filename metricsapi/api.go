@@ -28,12 +28,12 @@ type Config struct {
 // New returns the two resources as REST storage for k8s.io/apiserver. Destroying either one stops scraping for both.
 func New(c Config) (*Nodes, *Pods) {
 	ctx, cancel := context.WithCancel(context.Background())
-	s := source{c.Nodes, c.Pods, newScraper(ctx, c.Transport), cancel}
+	s := metricsSource{c.Nodes, c.Pods, newScraper(ctx, c.Transport), cancel}
 	return &Nodes{s}, &Pods{s}
 }
 
-// source holds the state that both resources share.
-type source struct {
+// metricsSource holds the state that both resources share.
+type metricsSource struct {
 	nodes   corelisters.NodeLister
 	pods    corelisters.PodLister
 	scraper *scraper
@@ -41,7 +41,7 @@ type source struct {
 }
 
 // Destroy implements rest.Storage.
-func (s source) Destroy() { s.cancel() }
+func (s metricsSource) Destroy() { s.cancel() }
 
 // listMatching lists the objects that match o. The only selectable fields are the name and namespace; the API server
 // rejects others.
@@ -70,7 +70,7 @@ func noMetricsError(resource, name string, why error) error {
 	return err
 }
 
-func missingReason(node string, f nodeUsage) error {
+func missingMetricsReason(node string, f nodeUsage) error {
 	if f.err != nil {
 		return fmt.Errorf("cannot scrape node %s: %w", node, f.err)
 	}
@@ -87,6 +87,6 @@ func newTable() *metav1.Table {
 	}}
 }
 
-func cells(name string, window time.Duration, usage v1.ResourceList) []any {
+func tableCells(name string, window time.Duration, usage v1.ResourceList) []any {
 	return []any{name, usage.Cpu().String(), usage.Memory().String(), window.String()}
 }

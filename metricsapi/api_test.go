@@ -28,20 +28,20 @@ import (
 	"k8s.io/client-go/tools/cache"
 )
 
-// process has used a constant number of cores since it started, and 1 MiB of memory.
-type process struct {
+// fakeProcess has used a constant number of cores since it started, and 1 MiB of memory.
+type fakeProcess struct {
 	started time.Time
 	cores   float64
 }
 
 // fakeNode serves /metrics/resource.
 type fakeNode struct {
-	processes   map[containerKey]process
-	clockOffset time.Duration // how far the node's clock is ahead
-	latency     time.Duration
-	respond     func(http.ResponseWriter) // if set, replaces the metrics response
-	down        bool
-	scrapes     int
+	processes        map[containerKey]fakeProcess
+	clockOffset      time.Duration // how far the node's clock is ahead
+	latency          time.Duration
+	responseOverride func(http.ResponseWriter) // if set, replaces the metrics response
+	down             bool
+	scrapeCount      int
 }
 
 // testCluster is a cluster in synctest's fake time. It is also the transport to its nodes.
@@ -65,14 +65,14 @@ func withCluster(t *testing.T, f func(*testCluster)) {
 		s.nodeAPI, s.podAPI = New(Config{Nodes: corelisters.NewNodeLister(s.nodes), Pods: corelisters.NewPodLister(s.pods), Transport: s})
 		f(s)
 		s.nodeAPI.Destroy()
-		time.Sleep(minWindow)
+		time.Sleep(minCPURateWindow)
 	})
 }
 
 func (s *testCluster) RoundTrip(r *http.Request) (*http.Response, error) {
 	s.mu.Lock()
 	h := s.hosts[r.URL.Hostname()]
-	h.scrapes++
+	h.scrapeCount++
 	latency := h.latency
 	s.mu.Unlock()
 	select {
@@ -86,8 +86,8 @@ func (s *testCluster) RoundTrip(r *http.Request) (*http.Response, error) {
 	switch {
 	case h.down || r.URL.Port() != "10250" || r.URL.Path != "/metrics/resource":
 		return nil, errors.New("connection refused")
-	case h.respond != nil:
-		h.respond(w)
+	case h.responseOverride != nil:
+		h.responseOverride(w)
 	default:
 		promhttp.HandlerFor(h, promhttp.HandlerOpts{}).ServeHTTP(w, r)
 	}
@@ -130,7 +130,7 @@ func (s *testCluster) updateNode(node string, f func(*fakeNode)) {
 // addNode adds a node that uses two cores.
 func (s *testCluster) addNode(name string, ready v1.ConditionStatus) {
 	s.mu.Lock()
-	s.hosts[name] = &fakeNode{processes: map[containerKey]process{{}: {time.Now().Add(-time.Hour), 2}}}
+	s.hosts[name] = &fakeNode{processes: map[containerKey]fakeProcess{{}: {time.Now().Add(-time.Hour), 2}}}
 	s.mu.Unlock()
 	s.must(s.nodes.Add(&v1.Node{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"is": name}}, Status: v1.NodeStatus{
 		Addresses: []v1.NodeAddress{{Type: v1.NodeHostName, Address: name}}, Conditions: []v1.NodeCondition{{Type: v1.NodeReady, Status: ready}}}}))
@@ -142,17 +142,17 @@ func (s *testCluster) addPod(namespace, name, node string, cores ...float64) {
 	for i, n := range cores {
 		c := fmt.Sprint("c", i)
 		p.Status.ContainerStatuses = append(p.Status.ContainerStatuses, v1.ContainerStatus{Name: c, State: v1.ContainerState{Running: &v1.ContainerStateRunning{StartedAt: metav1.Now()}}})
-		s.updateNode(node, func(h *fakeNode) { h.processes[containerKey{namespace, name, c}] = process{time.Now(), n} })
+		s.updateNode(node, func(h *fakeNode) { h.processes[containerKey{namespace, name, c}] = fakeProcess{time.Now(), n} })
 	}
 	s.must(s.pods.Add(p))
 }
 
-func (s *testCluster) scrapes(node string) (n int) {
-	s.updateNode(node, func(h *fakeNode) { n = h.scrapes })
+func (s *testCluster) scrapeCount(node string) (n int) {
+	s.updateNode(node, func(h *fakeNode) { n = h.scrapeCount })
 	return n
 }
 
-func (s *testCluster) rows(r rest.TableConvertor, o runtime.Object) string {
+func (s *testCluster) tableRows(r rest.TableConvertor, o runtime.Object) string {
 	table, err := r.ConvertToTable(s.t.Context(), o, nil)
 	s.must(err)
 	var out []string
@@ -168,7 +168,7 @@ func (s *testCluster) checkList(r rest.Lister, namespace string, o metainternalv
 	began := time.Now()
 	l, err := r.List(request.WithNamespace(s.t.Context(), namespace), &o)
 	s.must(err)
-	if got := s.rows(r, l); got != want || time.Since(began) != latency {
+	if got := s.tableRows(r, l); got != want || time.Since(began) != latency {
 		s.t.Errorf("after %s: %q\nwant after %s: %q", time.Since(began), got, latency, want)
 	}
 }
@@ -180,7 +180,7 @@ func (s *testCluster) checkNotFound(r rest.Getter, name, why string) {
 	}
 }
 
-var all metainternalversion.ListOptions
+var listAllOptions metainternalversion.ListOptions
 
 func TestScrape_OnlyOnDemand(t *testing.T) {
 	withCluster(t, func(s *testCluster) {
@@ -190,7 +190,7 @@ func TestScrape_OnlyOnDemand(t *testing.T) {
 		s.addPod("shop", "db", "b", 1)
 		s.addPod("shop", "done", "b")
 		s.addPod("other", "web", "b", 0.125)
-		s.updateNode("b", func(h *fakeNode) { h.processes[containerKey{"shop", "web", "c0"}] = process{time.Now(), 99} }) // b reports a pod of another node, which must be ignored
+		s.updateNode("b", func(h *fakeNode) { h.processes[containerKey{"shop", "web", "c0"}] = fakeProcess{time.Now(), 99} }) // b reports a pod of another node, which must be ignored
 
 		web := metainternalversion.ListOptions{LabelSelector: labels.SelectorFromSet(labels.Set{"is": "web"})}
 		var wg sync.WaitGroup
@@ -199,23 +199,23 @@ func TestScrape_OnlyOnDemand(t *testing.T) {
 		}
 		wg.Wait()
 		s.checkList(s.podAPI, "shop", web, 0, "web 750m 2Mi 1s")
-		if a, b := s.scrapes("a"), s.scrapes("b"); a != 2 || b != 0 {
+		if a, b := s.scrapeCount("a"), s.scrapeCount("b"); a != 2 || b != 0 {
 			t.Errorf("got %d scrapes of the pod's node and %d of the other, want 2 and 0", a, b)
 		}
 		time.Sleep(15 * time.Second)
 		s.checkList(s.podAPI, "shop", web, 0, "web 750m 2Mi 15s")
-		s.checkList(s.podAPI, "", all, time.Second, "web 125m 1Mi 1s, db 1 1Mi 1s, web 750m 2Mi 15s")
+		s.checkList(s.podAPI, "", listAllOptions, time.Second, "web 125m 1Mi 1s, db 1 1Mi 1s, web 750m 2Mi 15s")
 		s.checkList(s.podAPI, "", metainternalversion.ListOptions{FieldSelector: fields.OneTermEqualSelector("metadata.namespace", "other")}, 0, "web 125m 1Mi 1s")
 		s.checkList(s.nodeAPI, "", metainternalversion.ListOptions{FieldSelector: fields.OneTermEqualSelector("metadata.name", "b")}, 0, "b 2 1Mi 1s")
 		db, err := s.podAPI.Get(request.WithNamespace(s.t.Context(), "shop"), "db", nil)
-		if s.must(err); s.rows(s.podAPI, db) != "db 1 1Mi 1s" {
+		if s.must(err); s.tableRows(s.podAPI, db) != "db 1 1Mi 1s" {
 			t.Errorf("got %+v, want 1 core and 1Mi over 1s", db)
 		}
 		s.checkNotFound(s.podAPI, "done", "the pod has no running container")
 		s.checkNotFound(s.podAPI, "none", `pods.metrics.k8s.io "none" not found`)
 
 		time.Sleep(time.Hour)
-		if a, b, known := s.scrapes("a"), s.scrapes("b"), len(s.nodeAPI.scraper.nodes); a != 3 || b != 2 || known != 0 {
+		if a, b, known := s.scrapeCount("a"), s.scrapeCount("b"), len(s.nodeAPI.scraper.nodes); a != 3 || b != 2 || known != 0 {
 			t.Errorf("after an idle hour: got %d and %d scrapes and %d cached nodes, want 3, 2 and 0", a, b, known)
 		}
 	})
@@ -228,14 +228,16 @@ func TestList_OmitsFailingNodes(t *testing.T) {
 			"dead":    func(h *fakeNode) { h.latency = time.Hour },
 			"slow":    func(h *fakeNode) { h.latency = 3 * time.Second },
 			"stopped": func(h *fakeNode) { h.down = true },
-			"refuses": func(h *fakeNode) { h.respond = func(w http.ResponseWriter) { w.WriteHeader(http.StatusForbidden) } },
-			"blind":   func(h *fakeNode) { clear(h.processes) },
-			"absurd":  func(h *fakeNode) { h.processes[containerKey{}] = process{time.Now(), math.NaN()} },
+			"refuses": func(h *fakeNode) {
+				h.responseOverride = func(w http.ResponseWriter) { w.WriteHeader(http.StatusForbidden) }
+			},
+			"blind":  func(h *fakeNode) { clear(h.processes) },
+			"absurd": func(h *fakeNode) { h.processes[containerKey{}] = fakeProcess{time.Now(), math.NaN()} },
 			"garbled": func(h *fakeNode) {
-				h.respond = func(w http.ResponseWriter) { fmt.Fprint(w, "\xff\xff\xff\xff\xff\x7f") }
+				h.responseOverride = func(w http.ResponseWriter) { fmt.Fprint(w, "\xff\xff\xff\xff\xff\x7f") }
 			},
 			"endless": func(h *fakeNode) {
-				h.respond = func(w http.ResponseWriter) { _, _ = w.Write(make([]byte, maxResponseBytes+1)) }
+				h.responseOverride = func(w http.ResponseWriter) { _, _ = w.Write(make([]byte, maxResponseBytes+1)) }
 			},
 		} {
 			s.addNode(name, v1.ConditionTrue)
@@ -244,15 +246,15 @@ func TestList_OmitsFailingNodes(t *testing.T) {
 		s.addNode("lost", v1.ConditionUnknown)
 		s.addPod("shop", "web", "stopped", 1)
 
-		s.checkList(s.nodeAPI, "", all, slowAfter, "well 2 1Mi 1s")
-		s.checkList(s.nodeAPI, "", all, 0, "well 2 1Mi 1s")
+		s.checkList(s.nodeAPI, "", listAllOptions, slowScrapeThreshold, "well 2 1Mi 1s")
+		s.checkList(s.nodeAPI, "", listAllOptions, 0, "well 2 1Mi 1s")
 		for name, why := range map[string]string{"dead": "did not respond", "refuses": "status 403", "blind": "reported no CPU usage", "endless": "too large", "lost": "unreachable"} {
 			s.checkNotFound(s.nodeAPI, name, why)
 		}
 		s.checkNotFound(s.podAPI, "web", "cannot scrape node stopped: connection refused")
 		time.Sleep(19 * time.Second)
-		s.checkList(s.nodeAPI, "", all, 0, "slow 2 1Mi 4s, well 2 1Mi 20s")
-		if n := s.scrapes("lost"); n != 0 {
+		s.checkList(s.nodeAPI, "", listAllOptions, 0, "slow 2 1Mi 4s, well 2 1Mi 20s")
+		if n := s.scrapeCount("lost"); n != 0 {
 			t.Errorf("got %d scrapes of an unreachable node, want 0", n)
 		}
 	})
@@ -261,27 +263,27 @@ func TestList_OmitsFailingNodes(t *testing.T) {
 func TestList_ServesStaleMetricsForAMinute(t *testing.T) {
 	withCluster(t, func(s *testCluster) {
 		s.addNode("a", v1.ConditionTrue)
-		s.checkList(s.nodeAPI, "", all, time.Second, "a 2 1Mi 1s")
+		s.checkList(s.nodeAPI, "", listAllOptions, time.Second, "a 2 1Mi 1s")
 		s.updateNode("a", func(h *fakeNode) { h.down = true })
 		time.Sleep(40 * time.Second)
-		s.checkList(s.nodeAPI, "", all, 0, "a 2 1Mi 1s")
+		s.checkList(s.nodeAPI, "", listAllOptions, 0, "a 2 1Mi 1s")
 		time.Sleep(40 * time.Second)
-		s.checkList(s.nodeAPI, "", all, 0, "")
+		s.checkList(s.nodeAPI, "", listAllOptions, 0, "")
 		synctest.Wait()
 		s.updateNode("a", func(h *fakeNode) { h.down = false })
 		time.Sleep(cacheTTL)
-		s.checkList(s.nodeAPI, "", all, 0, "")
+		s.checkList(s.nodeAPI, "", listAllOptions, 0, "")
 		time.Sleep(2 * time.Second)
-		s.checkList(s.nodeAPI, "", all, 0, "a 2 1Mi 1m30s")
+		s.checkList(s.nodeAPI, "", listAllOptions, 0, "a 2 1Mi 1m30s")
 	})
 }
 
 func TestList_WindowSpansPollInterval(t *testing.T) {
 	withCluster(t, func(s *testCluster) {
 		s.addNode("a", v1.ConditionTrue)
-		s.checkList(s.nodeAPI, "", all, time.Second, "a 2 1Mi 1s")
+		s.checkList(s.nodeAPI, "", listAllOptions, time.Second, "a 2 1Mi 1s")
 		time.Sleep(61 * time.Second)
-		s.checkList(s.nodeAPI, "", all, 0, "a 2 1Mi 1m1s")
+		s.checkList(s.nodeAPI, "", listAllOptions, 0, "a 2 1Mi 1m1s")
 	})
 }
 
@@ -289,30 +291,30 @@ func TestPodMetrics_IgnorePreviousPodOfSameName(t *testing.T) {
 	withCluster(t, func(s *testCluster) {
 		s.addNode("a", v1.ConditionTrue)
 		s.addPod("shop", "db", "a", 0.125)
-		s.checkList(s.podAPI, "shop", all, time.Second, "db 125m 1Mi 1s")
+		s.checkList(s.podAPI, "shop", listAllOptions, time.Second, "db 125m 1Mi 1s")
 		time.Sleep(5 * time.Second)
 		s.addPod("shop", "db", "a", 1)
 		s.checkNotFound(s.podAPI, "db", "has not measured it yet")
 		time.Sleep(10 * time.Second)
-		s.checkList(s.podAPI, "shop", all, 0, "db 1 1Mi 10s")
+		s.checkList(s.podAPI, "shop", listAllOptions, 0, "db 1 1Mi 10s")
 
 		time.Sleep(10 * time.Second)
 		s.updateNode("a", func(h *fakeNode) { delete(h.processes, containerKey{"shop", "db", "c0"}) })
 		s.addPod("shop", "web", "a", 1, 1)
 		s.updateNode("a", func(h *fakeNode) { delete(h.processes, containerKey{"shop", "web", "c1"}) })
 		time.Sleep(5 * time.Second)
-		s.checkList(s.podAPI, "shop", all, 0, "") // a pod with incomplete metrics is omitted
+		s.checkList(s.podAPI, "shop", listAllOptions, 0, "") // a pod with incomplete metrics is omitted
 	})
 }
 
 func TestCPURate_IgnoresNodeClockJump(t *testing.T) {
 	withCluster(t, func(s *testCluster) {
 		s.addNode("a", v1.ConditionTrue)
-		s.checkList(s.nodeAPI, "", all, time.Second, "a 2 1Mi 1s")
+		s.checkList(s.nodeAPI, "", listAllOptions, time.Second, "a 2 1Mi 1s")
 		for _, by := range []time.Duration{time.Hour, -time.Hour} {
 			s.updateNode("a", func(h *fakeNode) { h.clockOffset = by })
 			time.Sleep(20 * time.Second)
-			s.checkList(s.nodeAPI, "", all, 0, "a 2 1Mi 20s")
+			s.checkList(s.nodeAPI, "", listAllOptions, 0, "a 2 1Mi 20s")
 		}
 	})
 }
@@ -327,11 +329,11 @@ func TestScrape_RateLimitedWithThousandsOfNodes(t *testing.T) {
 			}
 		}
 		began := time.Now()
-		l, err := s.nodeAPI.List(s.t.Context(), &all)
+		l, err := s.nodeAPI.List(s.t.Context(), &listAllOptions)
 		s.must(err)
 		const readings = dead + 2*(nodes-dead)
 		least := (readings - scrapeBurst) * time.Second / scrapesPerSecond
-		if got, took := strings.Count(s.rows(s.nodeAPI, l), "Mi"), time.Since(began); got != nodes-dead || took < least-time.Millisecond || took > least+slowAfter {
+		if got, took := strings.Count(s.tableRows(s.nodeAPI, l), "Mi"), time.Since(began); got != nodes-dead || took < least-time.Millisecond || took > least+slowScrapeThreshold {
 			t.Errorf("%d nodes after %s, want %d after %s", got, took, nodes-dead, least)
 		}
 	})

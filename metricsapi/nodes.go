@@ -14,7 +14,7 @@ import (
 )
 
 // Nodes is the REST storage of NodeMetrics.
-type Nodes struct{ source }
+type Nodes struct{ metricsSource }
 
 // New implements rest.Storage.
 func (*Nodes) New() runtime.Object { return &metrics.NodeMetrics{} }
@@ -40,7 +40,7 @@ func (r *Nodes) Get(ctx context.Context, name string, _ *metav1.GetOptions) (run
 	}
 	m, ok := nodeMetrics(n, all[name])
 	if !ok {
-		return nil, noMetricsError("nodes", name, missingReason(name, all[name]))
+		return nil, noMetricsError("nodes", name, missingMetricsReason(name, all[name]))
 	}
 	return &m, nil
 }
@@ -67,7 +67,7 @@ func (r *Nodes) List(ctx context.Context, o *metainternalversion.ListOptions) (r
 
 func nodeMetrics(n *v1.Node, f nodeUsage) (metrics.NodeMetrics, bool) {
 	u, ok := f.byContainer[containerKey{}]
-	return metrics.NodeMetrics{ObjectMeta: objectMeta(n), Timestamp: metav1.NewTime(f.at), Window: metav1.Duration{Duration: u.window}, Usage: u.resourceList()}, ok
+	return metrics.NodeMetrics{ObjectMeta: objectMeta(n), Timestamp: metav1.NewTime(f.measuredAt), Window: metav1.Duration{Duration: u.window}, Usage: u.resourceList()}, ok
 }
 
 // ConvertToTable implements rest.TableConvertor.
@@ -82,7 +82,7 @@ func (*Nodes) ConvertToTable(_ context.Context, o, _ runtime.Object) (*metav1.Ta
 	t := newTable()
 	for i := range all {
 		m := &all[i]
-		t.Rows = append(t.Rows, metav1.TableRow{Cells: cells(m.Name, m.Window.Duration, m.Usage), Object: runtime.RawExtension{Object: m}})
+		t.Rows = append(t.Rows, metav1.TableRow{Cells: tableCells(m.Name, m.Window.Duration, m.Usage), Object: runtime.RawExtension{Object: m}})
 	}
 	return t, nil
 }

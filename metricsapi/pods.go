@@ -18,7 +18,7 @@ import (
 )
 
 // Pods is the REST storage of PodMetrics.
-type Pods struct{ source }
+type Pods struct{ metricsSource }
 
 // New implements rest.Storage.
 func (*Pods) New() runtime.Object { return &metrics.PodMetrics{} }
@@ -47,7 +47,7 @@ func (r *Pods) Get(ctx context.Context, name string, _ *metav1.GetOptions) (runt
 	}
 	m, ok := podMetrics(p, all[p.Spec.NodeName])
 	if !ok {
-		return nil, noMetricsError("pods", name, missingReason(p.Spec.NodeName, all[p.Spec.NodeName]))
+		return nil, noMetricsError("pods", name, missingMetricsReason(p.Spec.NodeName, all[p.Spec.NodeName]))
 	}
 	return &m, nil
 }
@@ -102,11 +102,11 @@ func runningContainers(p *v1.Pod) (out []*v1.ContainerStatus) {
 // podMetrics returns false unless every running container has metrics, because an autoscaler would mistake a partial
 // sum for the total.
 func podMetrics(p *v1.Pod, f nodeUsage) (metrics.PodMetrics, bool) {
-	m := metrics.PodMetrics{ObjectMeta: objectMeta(p), Timestamp: metav1.NewTime(f.at)}
+	m := metrics.PodMetrics{ObjectMeta: objectMeta(p), Timestamp: metav1.NewTime(f.measuredAt)}
 	for _, c := range runningContainers(p) {
 		u, ok := f.byContainer[containerKey{p.Namespace, p.Name, c.Name}]
 		// Metrics with an earlier start time belong to a previous container or pod of the same name.
-		if !ok || !u.started.IsZero() && u.started.Unix() < c.State.Running.StartedAt.Unix() {
+		if !ok || !u.startedAt.IsZero() && u.startedAt.Unix() < c.State.Running.StartedAt.Unix() {
 			return metrics.PodMetrics{}, false
 		}
 		m.Containers = append(m.Containers, metrics.ContainerMetrics{Name: c.Name, Usage: u.resourceList()})
@@ -133,7 +133,7 @@ func (*Pods) ConvertToTable(_ context.Context, o, _ runtime.Object) (*metav1.Tab
 				sum[name] = q
 			}
 		}
-		t.Rows = append(t.Rows, metav1.TableRow{Cells: cells(m.Name, m.Window.Duration, sum), Object: runtime.RawExtension{Object: m}})
+		t.Rows = append(t.Rows, metav1.TableRow{Cells: tableCells(m.Name, m.Window.Duration, sum), Object: runtime.RawExtension{Object: m}})
 	}
 	return t, nil
 }

@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// format is Prometheus' protobuf format. Every noded serves it, and it is much cheaper to parse than text.
-	format = "application/vnd.google.protobuf; proto=io.prometheus.client.MetricFamily; encoding=delimited"
+	// protobufMediaType is Prometheus' protobuf format. Every noded serves it, and it is much cheaper to parse than text.
+	protobufMediaType = "application/vnd.google.protobuf; proto=io.prometheus.client.MetricFamily; encoding=delimited"
 	// maxResponseBytes is enough for several thousand containers.
 	maxResponseBytes = 4 << 20
 	defaultPort      = 10250
@@ -30,19 +30,19 @@ type containerKey struct{ namespace, pod, container string }
 
 // counters holds the raw metrics of a container or node. The times come from the node's clock.
 type counters struct {
-	at, started       time.Time // started is zero if the node does not report it
-	cpu, memory       float64   // seconds, bytes
-	hasCPU, hasMemory bool
+	measuredAt, startedAt time.Time // started is zero if the node does not report it
+	cpu, memory           float64   // seconds, bytes
+	hasCPU, hasMemory     bool
 }
 
 // sample is the result of one scrape. It was taken between requested and received, on this process's clock.
 type sample struct {
-	requested, received time.Time
-	byContainer         map[containerKey]counters
+	requestedAt, receivedAt time.Time
+	byContainer             map[containerKey]counters
 }
 
-// address returns the node's endpoint, the same one that the API server uses for logs.
-func address(n *v1.Node) (string, error) {
+// kubeletAddress returns the node's endpoint, the same one that the API server uses for logs.
+func kubeletAddress(n *v1.Node) (string, error) {
 	port := int(n.Status.DaemonEndpoints.KubeletEndpoint.Port)
 	if port <= 0 {
 		port = defaultPort
@@ -59,7 +59,7 @@ func address(n *v1.Node) (string, error) {
 
 // scrapeNode fetches a node's metrics. It does not follow redirects.
 func scrapeNode(ctx context.Context, t http.RoundTripper, n *v1.Node) (*sample, error) {
-	host, err := address(n)
+	host, err := kubeletAddress(n)
 	if err != nil {
 		return nil, err
 	}
@@ -68,8 +68,8 @@ func scrapeNode(ctx context.Context, t http.RoundTripper, n *v1.Node) (*sample, 
 		return nil, err
 	}
 	req.URL.Host = host // set separately, so that a node cannot inject a path through its address
-	req.Header = http.Header{"Accept": {format}, "Accept-Encoding": {"identity"}}
-	r := &sample{requested: time.Now()}
+	req.Header = http.Header{"Accept": {protobufMediaType}, "Accept-Encoding": {"identity"}}
+	r := &sample{requestedAt: time.Now()}
 	resp, err := t.RoundTrip(req)
 	if err != nil {
 		return nil, err
@@ -79,9 +79,9 @@ func scrapeNode(ctx context.Context, t http.RoundTripper, n *v1.Node) (*sample, 
 		return nil, fmt.Errorf("%s returned status %d", req.URL, resp.StatusCode)
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(nil, resp.Body, maxResponseBytes))
-	r.received = time.Now()
+	r.receivedAt = time.Now()
 	if err == nil {
-		r.byContainer, err = parse(body)
+		r.byContainer, err = parseResourceMetrics(body)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", req.URL, err)
@@ -89,9 +89,9 @@ func scrapeNode(ctx context.Context, t http.RoundTripper, n *v1.Node) (*sample, 
 	return r, nil
 }
 
-// parse extracts the required series, which https://kubernetes.io/docs/reference/instrumentation/node-metrics
+// parseResourceMetrics extracts the required series, which https://kubernetes.io/docs/reference/instrumentation/node-metrics
 // describes.
-func parse(body []byte) (map[containerKey]counters, error) {
+func parseResourceMetrics(body []byte) (map[containerKey]counters, error) {
 	out := map[containerKey]counters{}
 	for in := bytes.NewReader(body); in.Len() > 0; {
 		var f dto.MetricFamily
@@ -107,11 +107,11 @@ func parse(body []byte) (map[containerKey]counters, error) {
 			c := out[s]
 			switch f.GetName() {
 			case "node_cpu_usage_seconds_total", "container_cpu_usage_seconds_total":
-				c.cpu, c.hasCPU, c.at = v, true, time.UnixMilli(m.GetTimestampMs())
+				c.cpu, c.hasCPU, c.measuredAt = v, true, time.UnixMilli(m.GetTimestampMs())
 			case "node_memory_working_set_bytes", "container_memory_working_set_bytes":
 				c.memory, c.hasMemory = v, true
 			case "container_start_time_seconds":
-				c.started = time.Unix(int64(v), 0) // whole seconds, as in a pod's status
+				c.startedAt = time.Unix(int64(v), 0) // whole seconds, as in a pod's status
 			default:
 				continue
 			}

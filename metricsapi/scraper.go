@@ -14,11 +14,11 @@ import (
 )
 
 const (
-	cacheTTL      = 10 * time.Second // how long results are served without a new scrape; below the autoscaler's period
-	maxStaleness  = time.Minute      // how long results are served if there are no newer ones
-	maxWindow     = 90 * time.Second // maximum age of a rate's first sample, so that polling every minute gives that minute's mean
-	slowAfter     = 2 * time.Second  // how long a request waits for one scrape
-	scrapeTimeout = 10 * time.Second // when a scrape is canceled
+	cacheTTL            = 10 * time.Second // how long results are served without a new scrape; below the autoscaler's period
+	maxStaleness        = time.Minute      // how long results are served if there are no newer ones
+	maxCPURateWindow    = 90 * time.Second // maximum age of a rate's first sample, so that polling every minute gives that minute's mean
+	slowScrapeThreshold = 2 * time.Second  // how long a request waits for one scrape
+	scrapeTimeout       = 10 * time.Second // when a scrape is canceled
 	// The rate limit bounds what scraping costs a peer. A concurrency limit would not work, because dead nodes would
 	// occupy every slot.
 	scrapesPerSecond, scrapeBurst = 1000, 100
@@ -28,7 +28,7 @@ var errUnreachable = errors.New("the node is unreachable")
 
 // nodeUsage holds the usage of a node and its containers, or the reason why it is unknown.
 type nodeUsage struct {
-	at          time.Time
+	measuredAt  time.Time
 	byContainer map[containerKey]usage
 	err         error
 }
@@ -43,14 +43,14 @@ type scraper struct {
 	nodes map[string]*nodeState
 }
 
-// nodeState is the cache entry of a node. It is dropped when the node has not been scraped for maxWindow.
+// nodeState is the cache entry of a node. It is dropped when the node has not been scraped for maxCPURateWindow.
 type nodeState struct {
-	last    *sample
-	usage   nodeUsage
-	lastErr error         // set if the last round failed or was slow
-	round   chan struct{} // nil unless a round is running; closed when requests should stop waiting for it
-	ended   time.Time     // when the last round ended
-	expiry  *time.Timer
+	lastSample        *sample
+	usage             nodeUsage
+	lastErr           error         // set if the last round failed or was slow
+	scrapeRoundDone   chan struct{} // nil unless a round is running; closed when requests should stop waiting for it
+	lastScrapeEndedAt time.Time     // when the last round ended
+	expiryTimer       *time.Timer
 }
 
 func newScraper(ctx context.Context, t http.RoundTripper) *scraper {
@@ -59,7 +59,7 @@ func newScraper(ctx context.Context, t http.RoundTripper) *scraper {
 
 // usageByNode returns the usage of each node, by name. It fails only when ctx ends.
 func (r *scraper) usageByNode(ctx context.Context, nodes []*v1.Node) (map[string]nodeUsage, error) {
-	for _, round := range r.startRounds(nodes) {
+	for _, round := range r.startScrapeRounds(nodes) {
 		select {
 		case <-round:
 		case <-ctx.Done():
@@ -73,7 +73,7 @@ func (r *scraper) usageByNode(ctx context.Context, nodes []*v1.Node) (map[string
 		switch k := r.nodes[n.Name]; {
 		case k == nil || isUnreachable(n):
 			out[n.Name] = nodeUsage{err: errUnreachable}
-		case time.Since(k.usage.at) > maxStaleness:
+		case time.Since(k.usage.measuredAt) > maxStaleness:
 			out[n.Name] = nodeUsage{err: k.lastErr}
 		default:
 			out[n.Name] = k.usage
@@ -92,8 +92,8 @@ func isUnreachable(n *v1.Node) bool {
 	return false
 }
 
-// startRounds starts scraping the nodes whose results are stale, and returns the rounds that a request should wait for.
-func (r *scraper) startRounds(nodes []*v1.Node) (rounds []chan struct{}) {
+// startScrapeRounds starts scraping the nodes whose results are stale, and returns the rounds that a request should wait for.
+func (r *scraper) startScrapeRounds(nodes []*v1.Node) (rounds []chan struct{}) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, n := range nodes {
@@ -105,36 +105,36 @@ func (r *scraper) startRounds(nodes []*v1.Node) (rounds []chan struct{}) {
 			k = &nodeState{}
 			r.nodes[n.Name] = k
 		}
-		if k.round == nil && time.Since(k.ended) >= cacheTTL {
-			k.round = make(chan struct{})
-			go r.runRound(n, k, k.last, k.round)
+		if k.scrapeRoundDone == nil && time.Since(k.lastScrapeEndedAt) >= cacheTTL {
+			k.scrapeRoundDone = make(chan struct{})
+			go r.runScrapeRound(n, k, k.lastSample, k.scrapeRoundDone)
 		}
-		if k.round != nil && k.lastErr == nil {
-			rounds = append(rounds, k.round)
+		if k.scrapeRoundDone != nil && k.lastErr == nil {
+			rounds = append(rounds, k.scrapeRoundDone)
 		}
 	}
 	return rounds
 }
 
-// runRound scrapes a node once, or twice if there is no recent sample to compute a rate from.
-func (r *scraper) runRound(n *v1.Node, k *nodeState, before *sample, round chan struct{}) {
+// runScrapeRound scrapes a node once, or twice if there is no recent sample to compute a rate from.
+func (r *scraper) runScrapeRound(n *v1.Node, k *nodeState, before *sample, round chan struct{}) {
 	release := sync.OnceFunc(func() { close(round) })
 	defer release()
 	var slow error // under r.mu
 	onSlow := func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if k.round == round {
-			slow = fmt.Errorf("the node did not respond within %s", slowAfter)
+		if k.scrapeRoundDone == round {
+			slow = fmt.Errorf("the node did not respond within %s", slowScrapeThreshold)
 			k.recordFailure(n, slow)
 			release()
 		}
 	}
 	var now *sample
 	var err error
-	if before == nil || time.Since(before.requested) > maxWindow {
+	if before == nil || time.Since(before.requestedAt) > maxCPURateWindow {
 		if before, err = r.scrape(n, onSlow); err == nil {
-			time.Sleep(minWindow)
+			time.Sleep(minCPURateWindow)
 		}
 	}
 	if err == nil {
@@ -142,24 +142,24 @@ func (r *scraper) runRound(n *v1.Node, k *nodeState, before *sample, round chan 
 	}
 	var got nodeUsage
 	if err == nil {
-		got = nodeUsage{at: now.received, byContainer: usageBetween(before, now)}
+		got = nodeUsage{measuredAt: now.receivedAt, byContainer: usageBetween(before, now)}
 	}
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err == nil {
-		k.last, k.usage, k.lastErr = now, got, slow
+		k.lastSample, k.usage, k.lastErr = now, got, slow
 	} else if r.ctx.Err() == nil {
 		k.recordFailure(n, err)
 	}
-	k.round, k.ended = nil, time.Now()
-	if k.expiry != nil {
-		k.expiry.Stop()
+	k.scrapeRoundDone, k.lastScrapeEndedAt = nil, time.Now()
+	if k.expiryTimer != nil {
+		k.expiryTimer.Stop()
 	}
-	k.expiry = time.AfterFunc(maxWindow, func() {
+	k.expiryTimer = time.AfterFunc(maxCPURateWindow, func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		if k.round == nil && time.Since(k.ended) >= maxWindow {
+		if k.scrapeRoundDone == nil && time.Since(k.lastScrapeEndedAt) >= maxCPURateWindow {
 			delete(r.nodes, n.Name)
 		}
 	})
@@ -173,12 +173,12 @@ func (k *nodeState) recordFailure(n *v1.Node, err error) {
 	k.lastErr = err
 }
 
-// scrape waits for the rate limiter and scrapes a node. It calls onSlow if the scrape takes longer than slowAfter.
+// scrape waits for the rate limiter and scrapes a node. It calls onSlow if the scrape takes longer than slowScrapeThreshold.
 func (r *scraper) scrape(n *v1.Node, onSlow func()) (*sample, error) {
 	if err := r.limiter.Wait(r.ctx); err != nil {
 		return nil, err
 	}
-	defer time.AfterFunc(slowAfter, onSlow).Stop()
+	defer time.AfterFunc(slowScrapeThreshold, onSlow).Stop()
 	ctx, cancel := context.WithTimeout(r.ctx, scrapeTimeout)
 	defer cancel()
 	return scrapeNode(ctx, r.transport, n)

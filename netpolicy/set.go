@@ -51,8 +51,8 @@ func (m Member) compare(o Member) int {
 	return int(m.Protocol)<<16 + int(m.Port) - int(o.Protocol)<<16 - int(o.Port)
 }
 
-// runLength is the size of the pieces into which a run is split once it exceeds twice this size.
-const runLength = 64
+// membersPerSortedRun is the size of the pieces into which a run is split once it exceeds twice this size.
+const membersPerSortedRun = 64
 
 // Set is a set of addresses, or of addresses with protocol and port. It is immutable; nil is empty.
 //
@@ -69,7 +69,7 @@ type SetChange struct {
 // NewSet makes a Set.
 func NewSet(members ...Member) *Set { return (*Set)(nil).After(SetChange{Add: members}) }
 
-func (s *Set) allRuns() [][]Member {
+func (s *Set) sortedRuns() [][]Member {
 	if s == nil {
 		return nil
 	}
@@ -77,11 +77,11 @@ func (s *Set) allRuns() [][]Member {
 }
 
 // Members returns the members in sorted order.
-func (s *Set) Members() []Member { return slices.Concat(s.allRuns()...) }
+func (s *Set) Members() []Member { return slices.Concat(s.sortedRuns()...) }
 
 // Has says whether m is a member.
 func (s *Set) Has(m Member) bool {
-	runs := s.allRuns()
+	runs := s.sortedRuns()
 	i, _ := slices.BinarySearchFunc(runs, m, func(run []Member, m Member) int { return run[len(run)-1].compare(m) })
 	return i < len(runs) && sortedContains(runs[i], m)
 }
@@ -94,7 +94,7 @@ func sortedContains(sorted []Member, m Member) bool {
 // After returns a new Set with the change applied. A member that is both removed and added is kept.
 func (s *Set) After(c SetChange) *Set {
 	add, remove := slices.SortedFunc(slices.Values(c.Add), Member.compare), slices.SortedFunc(slices.Values(c.Remove), Member.compare)
-	runs := s.allRuns()
+	runs := s.sortedRuns()
 	if len(runs) == 0 {
 		runs = [][]Member{nil}
 	}
@@ -110,8 +110,8 @@ func (s *Set) After(c SetChange) *Set {
 			slices.SortFunc(run, Member.compare)
 			run, add, remove = slices.Compact(run), add[a:], remove[r:]
 		}
-		if len(run) > 2*runLength {
-			out.runs = slices.AppendSeq(out.runs, slices.Chunk(run, runLength))
+		if len(run) > 2*membersPerSortedRun {
+			out.runs = slices.AppendSeq(out.runs, slices.Chunk(run, membersPerSortedRun))
 		} else if len(run) > 0 {
 			out.runs = append(out.runs, run)
 		}
@@ -121,7 +121,7 @@ func (s *Set) After(c SetChange) *Set {
 
 // Since returns the change that turns was into s.
 func (s *Set) Since(was *Set) (c SetChange) {
-	olds, news := was.allRuns(), s.allRuns()
+	olds, news := was.sortedRuns(), s.sortedRuns()
 	var old, now []Member // the unprocessed rest of each set's current run
 	for {
 		if len(old) == 0 && len(olds) > 0 {

@@ -56,7 +56,7 @@ type Config struct {
 // Open returns the backends by pool name. It does not access any disk: a pool whose disk is unavailable returns errors,
 // and recovers when the disk is back.
 func Open(c Config) map[string]disks.Backend {
-	r := &idStore{path: filepath.Join(c.StateDir, Record)}
+	r := &poolIDStore{path: filepath.Join(c.StateDir, Record)}
 	out := map[string]disks.Backend{}
 	var before []poolDir
 	for _, s := range c.Pools {
@@ -79,10 +79,10 @@ func Open(c Config) map[string]disks.Backend {
 		before = append(before, poolDir{s.Name, dir})
 		out[s.Name] = images.New(images.Config{Name: s.Name, Dir: dir, MakeDir: isDefault, OvercommitRatio: s.OvercommitRatio, Log: c.Log,
 			Known: func(id string) error {
-				if err := checkDistinct(dir, others); err != nil {
+				if err := checkDirNotShared(dir, others); err != nil {
 					return err
 				}
-				return r.check(s.Name, dir, id)
+				return r.verifyOrRecordID(s.Name, dir, id)
 			},
 			Spare: func(size int64) int64 {
 				if sharesFileSystem(dir, append(slices.Clone(c.Others), c.StateDir)) {
@@ -97,9 +97,9 @@ func Open(c Config) map[string]disks.Backend {
 // poolDir is the name and directory of a pool.
 type poolDir struct{ pool, dir string }
 
-// checkDistinct rejects a directory that another pool also uses, because both would promise the same space. A symlink
+// checkDirNotShared rejects a directory that another pool also uses, because both would promise the same space. A symlink
 // or a mount can cause this at any time.
-func checkDistinct(dir string, others []poolDir) error {
+func checkDirNotShared(dir string, others []poolDir) error {
 	own, err := os.Stat(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -124,17 +124,17 @@ func sharesFileSystem(dir string, others []string) bool {
 	return slices.ContainsFunc(others, func(o string) bool { return syscall.Stat(o, &b) == nil && a.Dev == b.Dev })
 }
 
-// idStore persists the ID of each pool, so that an empty mount point or a different disk is not mistaken for the pool.
-type idStore struct {
-	path string
-	mu   sync.Mutex
-	ids  map[string]string // by pool name
+// poolIDStore persists the ID of each pool, so that an empty mount point or a different disk is not mistaken for the pool.
+type poolIDStore struct {
+	path     string
+	mu       sync.Mutex
+	idByPool map[string]string // by pool name
 }
 
-func (r *idStore) check(pool, dir, id string) error {
+func (r *poolIDStore) verifyOrRecordID(pool, dir, id string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.ids == nil {
+	if r.idByPool == nil {
 		b, err := os.ReadFile(r.path)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
@@ -145,9 +145,9 @@ func (r *idStore) check(pool, dir, id string) error {
 				return fmt.Errorf("%s is damaged: %w: delete it when the disks of all pools are mounted", r.path, err)
 			}
 		}
-		r.ids = ids
+		r.idByPool = ids
 	}
-	recorded := r.ids[pool]
+	recorded := r.idByPool[pool]
 	switch {
 	case id == recorded, recorded == "" && id == "":
 		return nil
@@ -156,7 +156,7 @@ func (r *idStore) check(pool, dir, id string) error {
 	case recorded != "":
 		return fmt.Errorf("%s contains another pool: mount the correct disk, or, to use this one, delete the pool's line in %s and restart noded", dir, r.path)
 	}
-	ids := maps.Clone(r.ids)
+	ids := maps.Clone(r.idByPool)
 	ids[pool] = id
 	b, err := json.MarshalIndent(ids, "", "  ")
 	if err != nil {
@@ -165,7 +165,7 @@ func (r *idStore) check(pool, dir, id string) error {
 	if err := atomicfile.Write(r.path, strings.NewReader(string(b)+"\n"), 0o600); err != nil {
 		return err
 	}
-	r.ids = ids
+	r.idByPool = ids
 	return nil
 }
 

@@ -11,14 +11,14 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 )
 
-func open(state string, specs ...Spec) map[string]disks.Backend {
+func openPools(state string, specs ...Spec) map[string]disks.Backend {
 	return Open(Config{Pools: specs, StateDir: state, Spare: func(int64) int64 { return 1 << 30 }, Log: slog.New(slog.DiscardHandler)})
 }
 
 func TestOpen_DetectsWrongDisk(t *testing.T) {
 	state, data := t.TempDir(), filepath.Join(t.TempDir(), "data")
 	spec := Spec{Name: "fast", Directory: data}
-	poolMessage := func() string { return open(state, spec)["fast"].Pool(t.Context()).Message }
+	poolMessage := func() string { return openPools(state, spec)["fast"].Pool(t.Context()).Message }
 	if m := poolMessage(); !strings.Contains(m, "mount its disk, or make the directory") {
 		t.Fatal(m)
 	}
@@ -48,7 +48,7 @@ func TestOpen_DetectsWrongDisk(t *testing.T) {
 	}
 	must(os.Mkdir(data, 0o700))
 	// Initialize a different pool, with its own ID, in the directory.
-	if m := open(t.TempDir(), spec)["fast"].Pool(t.Context()).Message; m != "" {
+	if m := openPools(t.TempDir(), spec)["fast"].Pool(t.Context()).Message; m != "" {
 		t.Fatal(m)
 	}
 	if m := poolMessage(); !strings.Contains(m, "another pool") {
@@ -68,13 +68,13 @@ func TestOpen_StateDirectoryMoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	spec := Spec{Name: disks.DefaultPool}
-	if _, err := open(state, spec)[disks.DefaultPool].Create(t.Context(), disks.VolumeSpec{Name: "v"}); err != nil {
+	if _, err := openPools(state, spec)[disks.DefaultPool].Create(t.Context(), disks.VolumeSpec{Name: "v"}); err != nil {
 		t.Fatal(err)
 	}
 	if err := errors.Join(os.Rename(state, state+".new"), os.Symlink(state+".new", state)); err != nil {
 		t.Fatal(err)
 	}
-	b := open(state, spec)[disks.DefaultPool]
+	b := openPools(state, spec)[disks.DefaultPool]
 	if p := b.Pool(t.Context()); p.Volumes != 1 || p.Message != "" {
 		t.Fatalf("got %+v, want a healthy pool with one volume", p)
 	}

@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	// remeasureAfter is how long a pool's measurement is cached.
-	remeasureAfter = 5 * time.Second
-	// measureWait is how long a caller waits for a measurement. After that the previous one is used, so
+	// measurementCacheTTL is how long a pool's measurement is cached.
+	measurementCacheTTL = 5 * time.Second
+	// measurementWaitTimeout is how long a caller waits for a measurement. After that the previous one is used, so
 	// that a pool whose disk hangs does not stop the node from watching its other disks.
-	measureWait = time.Second
+	measurementWaitTimeout = time.Second
 )
 
 // Reservations knows how much of each file system the directory pools have reserved for volumes.
@@ -50,20 +50,20 @@ func (r *Reservations) On(dir string) (bytes uint64) {
 type reservation struct {
 	pool *images.Pool
 
-	mu      sync.Mutex
-	started time.Time     // when the last measurement began
-	running chan struct{} // closed when the measurement finishes; nil if none is running
-	device  uint64
-	bytes   int64
+	mu                   sync.Mutex
+	measurementStartedAt time.Time     // when the last measurement began
+	measurementDone      chan struct{} // closed when the measurement finishes; nil if none is running
+	device               uint64
+	reservedBytes        int64
 }
 
 func (r *reservation) get() (device uint64, bytes int64) {
 	r.mu.Lock()
-	if r.running == nil && time.Since(r.started) >= remeasureAfter {
-		r.started, r.running = time.Now(), make(chan struct{})
+	if r.measurementDone == nil && time.Since(r.measurementStartedAt) >= measurementCacheTTL {
+		r.measurementStartedAt, r.measurementDone = time.Now(), make(chan struct{})
 		go r.measure()
 	}
-	running, wait := r.running, measureWait-time.Since(r.started)
+	running, wait := r.measurementDone, measurementWaitTimeout-time.Since(r.measurementStartedAt)
 	r.mu.Unlock()
 	if running != nil {
 		select {
@@ -73,7 +73,7 @@ func (r *reservation) get() (device uint64, bytes int64) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.device, r.bytes
+	return r.device, r.reservedBytes
 }
 
 func (r *reservation) measure() {
@@ -81,8 +81,8 @@ func (r *reservation) measure() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err == nil { // the pool reports its own errors
-		r.device, r.bytes = device, bytes
+		r.device, r.reservedBytes = device, bytes
 	}
-	close(r.running)
-	r.running = nil
+	close(r.measurementDone)
+	r.measurementDone = nil
 }

@@ -21,8 +21,8 @@ import (
 
 func main() {
 	a := apiClient{
-		url:     "https://" + net.JoinHostPort(os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT")),
-		account: "/var/run/secrets/kubernetes.io/serviceaccount",
+		url:               "https://" + net.JoinHostPort(os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT")),
+		serviceAccountDir: "/var/run/secrets/kubernetes.io/serviceaccount",
 	}
 	server := http.Server{Addr: "127.0.0.1:9091", Handler: a.handler(), ReadHeaderTimeout: 10 * time.Second}
 	log.Fatal(server.ListenAndServe())
@@ -78,7 +78,7 @@ func (l *nodeList) groups() (all []targetGroup) {
 }
 
 // apiClient calls the Kubernetes API with the credentials in a ServiceAccount directory.
-type apiClient struct{ url, account string }
+type apiClient struct{ url, serviceAccountDir string }
 
 func (a apiClient) handler() http.Handler {
 	mux := http.NewServeMux()
@@ -104,11 +104,11 @@ func (a apiClient) serveTargets(w http.ResponseWriter, r *http.Request, path str
 // get decodes an API response. It rereads the token and the CA bundle, because both rotate while the pod runs. It opens
 // a new connection, because the previous peer may be down.
 func (a apiClient) get(ctx context.Context, path string, answer any) error {
-	token, err := os.ReadFile(filepath.Join(a.account, "token"))
+	token, err := os.ReadFile(filepath.Join(a.serviceAccountDir, "token"))
 	if err != nil {
 		return err
 	}
-	caBundle, err := os.ReadFile(filepath.Join(a.account, "ca.crt"))
+	caBundle, err := os.ReadFile(filepath.Join(a.serviceAccountDir, "ca.crt"))
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-var objects = map[string]string{
+var apiResponses = map[string]string{
 	"/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes": `{"endpoints": [{"addresses": ["192.0.2.1"]}, {"addresses": ["192.0.2.2"]}], "ports": [{"port": 6443}]}`,
 	"/api/v1/nodes": `{"items": [{"metadata": {"name": "new"}}, {"metadata": {"name": "n"}, "status": {"daemonEndpoints": {"kubeletEndpoint": {"Port": 10250}},
 		"addresses": [{"type": "Hostname", "address": "n"}, {"type": "InternalIP", "address": "2001:db8::1"}, {"type": "InternalIP", "address": "192.0.2.1"}]}}]}`,
@@ -22,12 +22,12 @@ func TestHandler_TargetsAndErrors(t *testing.T) {
 		if r.Header.Get("Authorization") != "Bearer good" {
 			w.WriteHeader(http.StatusUnauthorized)
 		}
-		_, _ = io.WriteString(w, objects[r.URL.Path])
+		_, _ = io.WriteString(w, apiResponses[r.URL.Path])
 	}))
 	defer cluster.Close()
 	authority := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cluster.Certificate().Raw}))
 	account := t.TempDir()
-	handler := apiClient{url: cluster.URL, account: account}.handler()
+	handler := apiClient{url: cluster.URL, serviceAccountDir: account}.handler()
 	// All cases share one handler, so it has to reread the files. A failure must not yield an empty list, which would
 	// stop all scraping.
 	for _, c := range []struct {

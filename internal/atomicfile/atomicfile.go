@@ -47,7 +47,7 @@ func Replace(path string, r io.Reader) error {
 	if err != nil {
 		return err
 	}
-	return osOps.writeAs(path, r, func(f *os.File) error {
+	return osOps.writeWithPermissions(path, r, func(f *os.File) error {
 		if err := f.Chmod(i.Mode().Perm()); err != nil {
 			return err
 		}
@@ -67,7 +67,7 @@ func Replace(path string, r io.Reader) error {
 func Rename(from, to string) error { return osOps.renameAndSync(from, to) }
 
 func (d fileOps) write(path string, r io.Reader, mode fs.FileMode) error {
-	return d.writeAs(path, r, func(f *os.File) error { return f.Chmod(mode) })
+	return d.writeWithPermissions(path, r, func(f *os.File) error { return f.Chmod(mode) })
 }
 
 func (d fileOps) writeTogether(files []File) error {
@@ -79,7 +79,7 @@ func (d fileOps) writeTogether(files []File) error {
 	}()
 	for i, f := range files {
 		var err error
-		if staged[i], err = d.stage(f.Path, bytes.NewReader(f.Data), func(o *os.File) error { return o.Chmod(f.Mode) }); err != nil {
+		if staged[i], err = d.writeTempFile(f.Path, bytes.NewReader(f.Data), func(o *os.File) error { return o.Chmod(f.Mode) }); err != nil {
 			return fmt.Errorf("write %s: %w", f.Path, err)
 		}
 	}
@@ -95,8 +95,8 @@ func (d fileOps) writeTogether(files []File) error {
 	return nil
 }
 
-func (d fileOps) writeAs(path string, r io.Reader, setPermissions func(*os.File) error) error {
-	tmp, err := d.stage(path, r, setPermissions)
+func (d fileOps) writeWithPermissions(path string, r io.Reader, setPermissions func(*os.File) error) error {
+	tmp, err := d.writeTempFile(path, r, setPermissions)
 	if err == nil {
 		err = d.renameAndSync(tmp, path)
 	}
@@ -120,8 +120,8 @@ func withoutTempName(err error, tmp string) error {
 	return err
 }
 
-// stage writes and syncs a temporary file next to path. It returns the file's name even if writing fails.
-func (d fileOps) stage(path string, r io.Reader, setPermissions func(*os.File) error) (string, error) {
+// writeTempFile writes and syncs a temporary file next to path. It returns the file's name even if writing fails.
+func (d fileOps) writeTempFile(path string, r io.Reader, setPermissions func(*os.File) error) (string, error) {
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
 	if err != nil {
 		return "", err

@@ -13,10 +13,10 @@ import (
 // nothing.
 func Explain(root *cobra.Command) {
 	root.SetFlagErrorFunc(withUsage)
-	wrapArgs(root)
+	wrapArgValidators(root)
 }
 
-func wrapArgs(c *cobra.Command) {
+func wrapArgValidators(c *cobra.Command) {
 	switch check := c.Args; {
 	case check != nil:
 		c.Args = func(c *cobra.Command, args []string) error {
@@ -30,7 +30,7 @@ func wrapArgs(c *cobra.Command) {
 		c.RunE = func(c *cobra.Command, _ []string) error { return c.Help() }
 	}
 	for _, sub := range c.Commands() {
-		wrapArgs(sub)
+		wrapArgValidators(sub)
 	}
 }
 

@@ -38,7 +38,7 @@ func TestRun_OutputAndExitCode(t *testing.T) {
 	}
 }
 
-func TestRun_MissingProgramNamesPackage(t *testing.T) {
+func TestRun_MissingProgramErrorMentionsPackage(t *testing.T) {
 	_, err := Tool{Name: "mount.none-such", Package: "none-common"}.Run(t.Context())
 	if m := (*NotInstalledError)(nil); !errors.As(err, &m) || !strings.Contains(err.Error(), "apt-get install none-common") {
 		t.Error(err)

@@ -26,7 +26,7 @@ const (
 
 const containerdNameAnnotation = "io.containerd.image.name"
 
-var errNoNames = errors.New("the archive has no names for its images, so pods cannot refer to them: save them by name, as in `docker save NAME:TAG`, not by ID")
+var errNoImageNames = errors.New("the archive has no names for its images, so pods cannot refer to them: save them by name, as in `docker save NAME:TAG`, not by ID")
 
 // Name is one name of an image in an archive.
 type Name struct {
@@ -125,7 +125,7 @@ func parseOCIIndex(content []byte, policy SingleWordPolicy) ([]Image, error) {
 	case bareTag != "":
 		return nil, fmt.Errorf("the archive has no image with a name, only the tag %.200q: save it with a full name, as in `skopeo copy … oci-archive:FILE:NAME:TAG`", bareTag)
 	}
-	return nil, errNoNames
+	return nil, errNoImageNames
 }
 
 // isQualified reports whether name has a registry, path, tag or digest separator, and so cannot be a bare tag.
@@ -154,7 +154,7 @@ func parseDockerManifest(content []byte) ([]Image, error) {
 		}
 	}
 	if len(images) == 0 {
-		return nil, errNoNames
+		return nil, errNoImageNames
 	}
 	return images, nil
 }

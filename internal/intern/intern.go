@@ -19,18 +19,18 @@ import (
 // is ready to use.
 type Objects struct {
 	mu sync.Mutex
-	// newest holds the latest version of each object and the latest dependent of each owner. The key with an empty UID
+	// latestObjects holds the latest version of each object and the latest dependent of each owner. The key with an empty UID
 	// holds the latest object that has no owner.
-	newest  map[key]entry
-	pruneAt int // the table size that triggers the next prune
+	latestObjects map[objectKey]weakObjectRef
+	pruneAtSize   int // the table size that triggers the next prune
 }
 
-type key struct {
+type objectKey struct {
 	kind reflect.Type
 	uid  types.UID
 }
 
-type entry = weak.Pointer[byte]
+type weakObjectRef = weak.Pointer[byte]
 
 // Transform is an informer transform for built-in types. It takes ownership of a freshly decoded object. If that
 // resource version is already interned, it returns the interned object. Otherwise it drops the managed fields, which no
@@ -47,11 +47,11 @@ func (s *Objects) Transform(o any) (any, error) {
 	}
 	m.SetManagedFields([]metav1.ManagedFieldsEntry{})
 	v := reflect.ValueOf(o)
-	self := key{v.Type(), m.GetUID()}
+	self := objectKey{v.Type(), m.GetUID()}
 	if self.uid == "" {
 		return o, nil
 	}
-	siblingKey := key{kind: self.kind}
+	siblingKey := objectKey{kind: self.kind}
 	if owner := metav1.GetControllerOfNoCopy(m); owner != nil {
 		siblingKey.uid = "of " + owner.UID
 	}
@@ -61,16 +61,16 @@ func (s *Objects) Transform(o any) (any, error) {
 		return known.Interface(), nil
 	}
 	if sibling := s.get(siblingKey); sibling.IsValid() {
-		share(v.Elem(), sibling.Elem())
+		shareEqualMemory(v.Elem(), sibling.Elem())
 	}
 	e := weak.Make((*byte)(v.UnsafePointer()))
 	s.prune()
-	s.newest[self], s.newest[siblingKey] = e, e
+	s.latestObjects[self], s.latestObjects[siblingKey] = e, e
 	return o, nil
 }
 
-func (s *Objects) get(k key) reflect.Value {
-	p := s.newest[k].Value()
+func (s *Objects) get(k objectKey) reflect.Value {
+	p := s.latestObjects[k].Value()
 	if p == nil {
 		return reflect.Value{}
 	}
@@ -79,14 +79,14 @@ func (s *Objects) get(k key) reflect.Value {
 
 // prune removes the entries of garbage-collected objects whenever the table has doubled in size.
 func (s *Objects) prune() {
-	if len(s.newest) < s.pruneAt {
+	if len(s.latestObjects) < s.pruneAtSize {
 		return
 	}
-	live := map[key]entry{}
-	for k, e := range s.newest {
+	live := map[objectKey]weakObjectRef{}
+	for k, e := range s.latestObjects {
 		if e.Value() != nil {
 			live[k] = e
 		}
 	}
-	s.newest, s.pruneAt = live, 2*len(live)+1024
+	s.latestObjects, s.pruneAtSize = live, 2*len(live)+1024
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/tripod-cluster/tripod/internal/intern"
 )
 
-// decoded returns a copy of pod that shares no memory, as if it came from the API server.
-func decoded(t *testing.T, pod *corev1.Pod) *corev1.Pod {
+// decodedCopy returns a copy of pod that shares no memory, as if it came from the API server.
+func decodedCopy(t *testing.T, pod *corev1.Pod) *corev1.Pod {
 	t.Helper()
 	b, err := pod.Marshal()
 	out := &corev1.Pod{}
@@ -30,7 +30,7 @@ func decoded(t *testing.T, pod *corev1.Pod) *corev1.Pod {
 	return out
 }
 
-func transformed(t *testing.T, s *intern.Objects, pod *corev1.Pod) *corev1.Pod {
+func internPod(t *testing.T, s *intern.Objects, pod *corev1.Pod) *corev1.Pod {
 	t.Helper()
 	o, err := s.Transform(pod)
 	if err != nil {
@@ -39,7 +39,7 @@ func transformed(t *testing.T, s *intern.Objects, pod *corev1.Pod) *corev1.Pod {
 	return o.(*corev1.Pod)
 }
 
-func replica(name, version, image string) *corev1.Pod {
+func newReplicaPod(name, version, image string) *corev1.Pod {
 	return &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Name: name, UID: types.UID(name), ResourceVersion: version, ManagedFields: []metav1.ManagedFieldsEntry{{Manager: "somebody"}},
 			OwnerReferences: []metav1.OwnerReference{{UID: types.UID(image), Controller: new(true)}}},
@@ -49,27 +49,27 @@ func replica(name, version, image string) *corev1.Pod {
 
 func TestTransform_SharesObjectsAndFields(t *testing.T) {
 	var s intern.Objects
-	a := transformed(t, &s, decoded(t, replica("a", "1", "web")))
-	other := transformed(t, &s, decoded(t, replica("x", "2", "database")))
-	b := transformed(t, &s, decoded(t, replica("b", "3", "web")))
-	if again := transformed(t, &s, decoded(t, replica("a", "1", "web"))); again != a || len(a.ManagedFields) > 0 {
+	a := internPod(t, &s, decodedCopy(t, newReplicaPod("a", "1", "web")))
+	other := internPod(t, &s, decodedCopy(t, newReplicaPod("x", "2", "database")))
+	b := internPod(t, &s, decodedCopy(t, newReplicaPod("b", "3", "web")))
+	if again := internPod(t, &s, decodedCopy(t, newReplicaPod("a", "1", "web"))); again != a || len(a.ManagedFields) > 0 {
 		t.Errorf("got %v, want the interned object without managed fields", again)
 	}
 	if &a.Spec.Containers[0] != &b.Spec.Containers[0] || other.Spec.Containers[0].Image != "database" {
 		t.Error("want only replicas of the same owner to share their containers")
 	}
-	if later := transformed(t, &s, decoded(t, replica("a", "4", "web"))); later.ResourceVersion != "4" || transformed(t, &s, a) != a {
+	if later := internPod(t, &s, decodedCopy(t, newReplicaPod("a", "4", "web"))); later.ResourceVersion != "4" || internPod(t, &s, a) != a {
 		t.Error("want each resource version to keep its own object")
 	}
 }
 
 func TestTransform_ReleasesUnusedObjects(t *testing.T) {
 	var s intern.Objects
-	held := weak.Make(transformed(t, &s, decoded(t, replica("a", "1", "web"))))
+	held := weak.Make(internPod(t, &s, decodedCopy(t, newReplicaPod("a", "1", "web"))))
 	if runtime.GC(); held.Value() != nil {
 		t.Error("the pod is still referenced, want it garbage-collected")
 	}
-	if pod := transformed(t, &s, decoded(t, replica("a", "1", "web"))); pod.Name != "a" {
+	if pod := internPod(t, &s, decodedCopy(t, newReplicaPod("a", "1", "web"))); pod.Name != "a" {
 		t.Errorf("got %v, want pod a", pod)
 	}
 }
@@ -88,7 +88,7 @@ func TestTransform_PreservesValues(t *testing.T) {
 		}
 		fill.Fill(fields[int(seed)%len(fields)])
 		pod.UID = types.UID(fmt.Sprint(seed))
-		got, want = append(got, transformed(t, &s, decoded(t, pod))), append(want, decoded(t, pod))
+		got, want = append(got, internPod(t, &s, decodedCopy(t, pod))), append(want, decodedCopy(t, pod))
 	}
 	for i := range got {
 		if want[i].ManagedFields = got[i].ManagedFields; !reflect.DeepEqual(got[i], want[i]) {

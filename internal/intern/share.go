@@ -7,9 +7,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// share makes v reuse the memory of sibling wherever their values are equal, and reports whether they are entirely
+// shareEqualMemory makes v reuse the memory of sibling wherever their values are equal, and reports whether they are entirely
 // equal. The caller must own all of v.
-func share(v, sibling reflect.Value) bool {
+func shareEqualMemory(v, sibling reflect.Value) bool {
 	switch v.Kind() {
 	case reflect.String:
 		if v.String() != sibling.String() {
@@ -19,11 +19,11 @@ func share(v, sibling reflect.Value) bool {
 		if v.IsNil() || sibling.IsNil() || v.UnsafePointer() == sibling.UnsafePointer() {
 			return v.UnsafePointer() == sibling.UnsafePointer()
 		}
-		if !share(v.Elem(), sibling.Elem()) {
+		if !shareEqualMemory(v.Elem(), sibling.Elem()) {
 			return false
 		}
 	case reflect.Slice:
-		if !shareSlice(v, sibling) {
+		if !shareSliceMemory(v, sibling) {
 			return false
 		}
 	case reflect.Map:
@@ -31,7 +31,7 @@ func share(v, sibling reflect.Value) bool {
 			return false
 		}
 	case reflect.Struct:
-		return shareStruct(v, sibling)
+		return shareStructMemory(v, sibling)
 	case reflect.Interface:
 		return v.IsNil() && sibling.IsNil()
 	default:
@@ -41,7 +41,7 @@ func share(v, sibling reflect.Value) bool {
 	return true
 }
 
-func shareSlice(v, sibling reflect.Value) bool {
+func shareSliceMemory(v, sibling reflect.Value) bool {
 	if v.Len() == 0 || sibling.Len() == 0 {
 		return v.IsNil() && sibling.IsNil()
 	}
@@ -50,19 +50,19 @@ func shareSlice(v, sibling reflect.Value) bool {
 	}
 	all := v.Len() == sibling.Len()
 	for i := range min(v.Len(), sibling.Len()) {
-		all = share(v.Index(i), sibling.Index(i)) && all
+		all = shareEqualMemory(v.Index(i), sibling.Index(i)) && all
 	}
 	return all
 }
 
-func shareStruct(v, sibling reflect.Value) bool {
+func shareStructMemory(v, sibling reflect.Value) bool {
 	all := true
 	for i := range v.NumField() {
 		f := v.Field(i)
 		if !f.CanSet() { // A struct with unexported fields, such as a time or a quantity, is compared as a whole.
 			return v.Comparable() && v.Equal(sibling)
 		}
-		all = share(f, sibling.Field(i)) && all
+		all = shareEqualMemory(f, sibling.Field(i)) && all
 	}
 	return all
 }

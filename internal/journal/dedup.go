@@ -21,8 +21,8 @@ const (
 	// burstWindow. The rest are summarized at the end of the window.
 	burstLimit  = 10
 	burstWindow = time.Minute
-	// maxTracked limits the number of distinct messages that are tracked.
-	maxTracked = 2000
+	// maxTrackedMessages limits the number of distinct messages that are tracked.
+	maxTrackedMessages = 2000
 )
 
 // Deduplicate returns a handler that passes a warning or error to next when it first occurs, and periodically while it
@@ -40,10 +40,10 @@ func WithoutDeduplication(ctx context.Context) context.Context {
 }
 
 type dedupHandler struct {
-	next      slog.Handler
-	history   *history // shared by all derived loggers
-	attrs     string   // fingerprint of the logger's attributes
-	component string   // fingerprint of the attributes in componentKeys
+	next                 slog.Handler
+	history              *history // shared by all derived loggers
+	attrsFingerprint     string   // fingerprint of the logger's attributes
+	componentFingerprint string   // fingerprint of the attributes in componentKeys
 }
 
 // componentKeys are the attributes that name a component of the program, rather than an object such as a pod.
@@ -52,30 +52,30 @@ var componentKeys = map[string]bool{"component": true, "controller": true, "from
 func (h dedupHandler) Enabled(ctx context.Context, l slog.Level) bool { return h.next.Enabled(ctx, l) }
 
 func (h dedupHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	next := dedupHandler{h.next.WithAttrs(attrs), h.history, h.attrs, h.component}
+	next := dedupHandler{h.next.WithAttrs(attrs), h.history, h.attrsFingerprint, h.componentFingerprint}
 	for _, a := range attrs {
-		next.attrs += fingerprint(a)
+		next.attrsFingerprint += fingerprint(a)
 		if componentKeys[a.Key] {
-			next.component += fingerprint(a)
+			next.componentFingerprint += fingerprint(a)
 		}
 	}
 	return next
 }
 
 func (h dedupHandler) WithGroup(name string) slog.Handler {
-	return dedupHandler{h.next.WithGroup(name), h.history, h.attrs + " " + name + ".", h.component}
+	return dedupHandler{h.next.WithGroup(name), h.history, h.attrsFingerprint + " " + name + ".", h.componentFingerprint}
 }
 
 func (h dedupHandler) Handle(ctx context.Context, r slog.Record) error {
 	if r.Level < slog.LevelWarn || ctx.Value(noDedupKey{}) != nil {
 		return h.next.Handle(ctx, r)
 	}
-	key := r.Level.String() + " " + maskVolatile(r.Message) + h.attrs
+	key := r.Level.String() + " " + maskVolatile(r.Message) + h.attrsFingerprint
 	r.Attrs(func(a slog.Attr) bool {
 		key += fingerprint(a)
 		return true
 	})
-	emit, repeated := h.history.record(key, r.Message+h.component, func(others int) {
+	emit, repeated := h.history.record(key, r.Message+h.componentFingerprint, func(others int) {
 		r := r.Clone()
 		r.Time = time.Now()
 		if others > 0 {
@@ -132,19 +132,19 @@ type history struct {
 // messageState tracks the occurrences of one distinct message.
 type messageState struct {
 	lastLogged, lastSeen time.Time
-	interval             time.Duration // between the last two occurrences
-	suppressed           int           // occurrences since the message was last logged
+	lastRepeatInterval   time.Duration // between the last two occurrences
+	suppressedCount      int           // occurrences since the message was last logged
 }
 
 func (f *messageState) expired(now time.Time) bool {
-	return now.Sub(f.lastSeen) > max(quietPeriod, backoffFactor*f.interval)
+	return now.Sub(f.lastSeen) > max(quietPeriod, backoffFactor*f.lastRepeatInterval)
 }
 
 // burst counts the records with one message and component in a burstWindow.
 type burst struct {
-	since          time.Time
-	logged, others int
-	summarize      func(others int) // logs the last suppressed record
+	windowStart                  time.Time
+	loggedCount, suppressedCount int
+	logSummary                   func(suppressedCount int) // logs the last suppressed record
 }
 
 // record notes an occurrence of a message. It returns whether to log it, and how often it occurred since it was last
@@ -160,38 +160,38 @@ func (m *history) record(key, kind string, summarize func(others int)) (emit boo
 		m.evict(now)
 		m.messages[key] = &messageState{lastLogged: now, lastSeen: now}
 	case now.Sub(f.lastLogged) < repeatInterval:
-		f.interval, f.lastSeen = now.Sub(f.lastSeen), now
-		f.suppressed++
+		f.lastRepeatInterval, f.lastSeen = now.Sub(f.lastSeen), now
+		f.suppressedCount++
 		return false, 0
 	default:
-		repeated = f.suppressed + 1
-		f.interval, f.lastSeen, f.lastLogged, f.suppressed = now.Sub(f.lastSeen), now, now, 0
+		repeated = f.suppressedCount + 1
+		f.lastRepeatInterval, f.lastSeen, f.lastLogged, f.suppressedCount = now.Sub(f.lastSeen), now, now, 0
 	}
 	g := m.bursts[kind]
-	if g == nil || now.Sub(g.since) >= burstWindow {
-		g = &burst{since: now}
+	if g == nil || now.Sub(g.windowStart) >= burstWindow {
+		g = &burst{windowStart: now}
 		m.bursts[kind] = g
 	}
-	if g.logged < burstLimit {
-		g.logged++
+	if g.loggedCount < burstLimit {
+		g.loggedCount++
 		return true, repeated
 	}
-	if g.others++; g.others == 1 {
-		time.AfterFunc(burstWindow-now.Sub(g.since), func() {
+	if g.suppressedCount++; g.suppressedCount == 1 {
+		time.AfterFunc(burstWindow-now.Sub(g.windowStart), func() {
 			m.mu.Lock()
-			others, summarize := g.others-1, g.summarize
+			others, summarize := g.suppressedCount-1, g.logSummary
 			m.mu.Unlock()
 			summarize(others)
 		})
 	}
-	g.summarize = summarize
+	g.logSummary = summarize
 	return false, 0
 }
 
-// evict drops expired entries once maxTracked is reached. If none has expired it drops all, so some messages are logged
+// evict drops expired entries once maxTrackedMessages is reached. If none has expired it drops all, so some messages are logged
 // again.
 func (m *history) evict(now time.Time) {
-	if len(m.messages) < maxTracked {
+	if len(m.messages) < maxTrackedMessages {
 		return
 	}
 	for key, f := range m.messages {
@@ -199,11 +199,11 @@ func (m *history) evict(now time.Time) {
 			delete(m.messages, key)
 		}
 	}
-	if len(m.messages) >= maxTracked {
+	if len(m.messages) >= maxTrackedMessages {
 		clear(m.messages)
 	}
 	for kind, g := range m.bursts {
-		if now.Sub(g.since) >= burstWindow {
+		if now.Sub(g.windowStart) >= burstWindow {
 			delete(m.bursts, kind)
 		}
 	}

@@ -156,10 +156,10 @@ func TestDeduplicate_RepeatsAtDebugLevel(t *testing.T) {
 
 func TestDeduplicate_BoundedMemory(t *testing.T) {
 	h := Deduplicate(slog.DiscardHandler).(dedupHandler)
-	for i := range 3 * maxTracked {
+	for i := range 3 * maxTrackedMessages {
 		h.history.record(fmt.Sprint(i), "x", func(int) {})
 	}
-	if n := len(h.history.messages); n > maxTracked {
+	if n := len(h.history.messages); n > maxTrackedMessages {
 		t.Errorf("got %d tracked messages, want at most maxTracked", n)
 	}
 }

@@ -18,19 +18,19 @@ func TestPagesSpeakOfWhatIsThere(t *testing.T) {
 }
 
 var pageRules = map[string]func(tree) []string{
-	"headings": checkHeadings, "flags": checkFlags, "keys": checkKeys, "metrics": checkMetrics, "files": checkFiles,
-	"index": checkIndex, "decisions": checkDecisions, "nodeagent": checkBelow, "versions": checkVersions,
+	"headings": checkHeadingLinks, "flags": checkFlags, "keys": checkConfigKeys, "metrics": checkMetrics, "files": checkFiles,
+	"index": checkIndex, "decisions": checkDecisions, "nodeagent": checkSubpackageList, "versions": checkKubernetesVersions,
 }
 
 var (
-	fenced  = regexp.MustCompile("(?ms)^```.*?^```$")
-	heading = regexp.MustCompile(`(?m)^#+ +(.+)$`)
-	noSlug  = regexp.MustCompile(`[^\p{L}\p{N} _-]`)
-	span    = regexp.MustCompile("`([^`\n]+)`")
+	codeBlockPattern   = regexp.MustCompile("(?ms)^```.*?^```$")
+	headingPattern     = regexp.MustCompile(`(?m)^#+ +(.+)$`)
+	nonSlugCharPattern = regexp.MustCompile(`[^\p{L}\p{N} _-]`)
+	inlineCodePattern  = regexp.MustCompile("`([^`\n]+)`")
 )
 
-// checkHeadings finds links to a part of a page that has no such heading.
-func checkHeadings(tr tree) []string {
+// checkHeadingLinks finds links to a part of a page that has no such heading.
+func checkHeadingLinks(tr tree) []string {
 	var bad []string
 	for _, n := range tr.names(".md") {
 		for _, m := range link.FindAllStringSubmatch(tr[n], -1) {
@@ -42,8 +42,8 @@ func checkHeadings(tr tree) []string {
 			if to != "" {
 				page = path.Join(path.Dir(n), to)
 			}
-			there := slices.ContainsFunc(heading.FindAllStringSubmatch(fenced.ReplaceAllString(tr[page], ""), -1), func(h []string) bool {
-				return strings.ReplaceAll(noSlug.ReplaceAllString(strings.ToLower(h[1]), ""), " ", "-") == part
+			there := slices.ContainsFunc(headingPattern.FindAllStringSubmatch(codeBlockPattern.ReplaceAllString(tr[page], ""), -1), func(h []string) bool {
+				return strings.ReplaceAll(nonSlugCharPattern.ReplaceAllString(strings.ToLower(h[1]), ""), " ", "-") == part
 			})
 			if !there {
 				bad = append(bad, fmt.Sprintf("%s links to %s, and %s has no such heading", n, m[1], page))
@@ -73,7 +73,7 @@ func checkFlags(tr tree) []string {
 				if inFence || strings.HasPrefix(line, "    ") {
 					code = append(code, line)
 				} else {
-					for _, m := range span.FindAllStringSubmatch(line, -1) {
+					for _, m := range inlineCodePattern.FindAllStringSubmatch(line, -1) {
 						code = append(code, m[1])
 					}
 				}
@@ -94,11 +94,11 @@ func checkFlags(tr tree) []string {
 	return bad
 }
 
-var plainKey = regexp.MustCompile(`^[a-z][A-Za-z0-9]+$`)
+var configKeyPattern = regexp.MustCompile(`^[a-z][A-Za-z0-9]+$`)
 
-// checkKeys finds keys in the first column of tables headed "key" that the packaged
+// checkConfigKeys finds keys in the first column of tables headed "key" that the packaged
 // configuration files do not have.
-func checkKeys(tr tree) []string {
+func checkConfigKeys(tr tree) []string {
 	var bad []string
 	for _, n := range tr.names(".md") {
 		keys := false
@@ -112,8 +112,8 @@ func checkKeys(tr tree) []string {
 				keys = true
 				continue
 			}
-			for _, m := range span.FindAllStringSubmatch(cells[1], -1) {
-				if k := m[1]; keys && plainKey.MatchString(k) && !strings.Contains(tr["packaging/deb/controld.yaml"]+tr["packaging/deb/noded.yaml"], "\n#"+k+":") {
+			for _, m := range inlineCodePattern.FindAllStringSubmatch(cells[1], -1) {
+				if k := m[1]; keys && configKeyPattern.MatchString(k) && !strings.Contains(tr["packaging/deb/controld.yaml"]+tr["packaging/deb/noded.yaml"], "\n#"+k+":") {
 					bad = append(bad, fmt.Sprintf("%s explains the key %s, which neither controld.yaml nor noded.yaml has", n, k))
 				}
 			}
@@ -122,7 +122,7 @@ func checkKeys(tr tree) []string {
 	return bad
 }
 
-var ownMetric = regexp.MustCompile("`((?:tripod_(?:raft|controller)_|tripod_dataplane_|noded_|controld_)([a-z_]*[a-z]))(?:\\{[^`]*)?`")
+var tripodMetricPattern = regexp.MustCompile("`((?:tripod_(?:raft|controller)_|tripod_dataplane_|noded_|controld_)([a-z_]*[a-z]))(?:\\{[^`]*)?`")
 
 // checkMetrics finds metrics of this tree that no program has. Some are put together of
 // a prefix and a name.
@@ -136,7 +136,7 @@ func checkMetrics(tr tree) []string {
 	there := source.String()
 	var bad []string
 	for _, n := range tr.names(".md") {
-		for _, m := range ownMetric.FindAllStringSubmatch(tr[n], -1) {
+		for _, m := range tripodMetricPattern.FindAllStringSubmatch(tr[n], -1) {
 			if !strings.Contains(there, `"`+m[1]+`"`) && !strings.Contains(there, `"`+m[2]+`"`) {
 				bad = append(bad, fmt.Sprintf("%s speaks of the metric %s, which is not there", n, m[1]))
 			}
@@ -145,9 +145,9 @@ func checkMetrics(tr tree) []string {
 	return bad
 }
 
-var ownPath = regexp.MustCompile("`([a-z]+(?:/[a-zA-Z0-9_.-]+)+|[a-z/]+\\.go)/?`")
+var repoPathPattern = regexp.MustCompile("`([a-z]+(?:/[a-zA-Z0-9_.-]+)+|[a-z/]+\\.go)/?`")
 
-var nameInPackage = regexp.MustCompile(`\.[A-Z][A-Za-z0-9]*$`) // as in store/x.Name
+var symbolSuffixPattern = regexp.MustCompile(`\.[A-Z][A-Za-z0-9]*$`) // as in store/x.Name
 
 // checkFiles finds files and folders, in code, below a top folder of this tree, that are not there.
 func checkFiles(tr tree) []string {
@@ -159,10 +159,10 @@ func checkFiles(tr tree) []string {
 	}
 	var bad []string
 	for _, n := range tr.names(".md") {
-		for _, m := range ownPath.FindAllStringSubmatch(tr[n], -1) {
-			top, _, below := strings.Cut(m[1], "/")
-			file := nameInPackage.ReplaceAllString(m[1], "")
-			if _, ok := tr[file]; below && dirs[top] && !ok && !dirs[file] {
+		for _, m := range repoPathPattern.FindAllStringSubmatch(tr[n], -1) {
+			top, _, subpackageLinePattern := strings.Cut(m[1], "/")
+			file := symbolSuffixPattern.ReplaceAllString(m[1], "")
+			if _, ok := tr[file]; subpackageLinePattern && dirs[top] && !ok && !dirs[file] {
 				bad = append(bad, fmt.Sprintf("%s names %s, which is not there", n, m[1]))
 			}
 		}
@@ -182,13 +182,13 @@ func checkIndex(tr tree) []string {
 	return bad
 }
 
-var row = regexp.MustCompile(`(?m)^\| \[(\d+)\]\(([^)]+)\) \| (.+) \|$`)
+var decisionRowPattern = regexp.MustCompile(`(?m)^\| \[(\d+)\]\(([^)]+)\) \| (.+) \|$`)
 
 // checkDecisions compares the titles of the index of decisions with the pages'.
 func checkDecisions(tr tree) []string {
 	var bad []string
 	listed := map[string]bool{"docs/decisions/README.md": true}
-	for _, m := range row.FindAllStringSubmatch(tr["docs/decisions/README.md"], -1) {
+	for _, m := range decisionRowPattern.FindAllStringSubmatch(tr["docs/decisions/README.md"], -1) {
 		page := "docs/decisions/" + m[2]
 		listed[page] = true
 		title, _, _ := strings.Cut(tr[page], "\n")
@@ -204,12 +204,12 @@ func checkDecisions(tr tree) []string {
 	return bad
 }
 
-var below = regexp.MustCompile(`(?m)^//\t([a-z]+) `)
+var subpackageLinePattern = regexp.MustCompile(`(?m)^//\t([a-z]+) `)
 
-// checkBelow compares the list in nodeagent's package comment with the packages below it.
-func checkBelow(tr tree) []string {
+// checkSubpackageList compares the list in nodeagent's package comment with the packages below it.
+func checkSubpackageList(tr tree) []string {
 	said, there := map[string]bool{}, map[string]bool{}
-	for _, m := range below.FindAllStringSubmatch(tr["nodeagent/doc.go"], -1) {
+	for _, m := range subpackageLinePattern.FindAllStringSubmatch(tr["nodeagent/doc.go"], -1) {
 		said[m[1]] = true
 	}
 	for _, n := range tr.names(".go") {
@@ -232,13 +232,13 @@ func checkBelow(tr tree) []string {
 }
 
 var (
-	required = regexp.MustCompile(`(?m)^\s*k8s\.io/kubernetes (v(\d+\.\d+)\S*)`)
-	agent    = regexp.MustCompile(`"kube-[a-z]+/(\d[0-9.]*)"`) // as a client calls itself
+	kubernetesRequirePattern = regexp.MustCompile(`(?m)^\s*k8s\.io/kubernetes (v(\d+\.\d+)\S*)`)
+	userAgentVersionPattern  = regexp.MustCompile(`"kube-[a-z]+/(\d[0-9.]*)"`) // as a client calls itself
 )
 
-// checkVersions finds those who say by hand that they are another Kubernetes than go.mod requires.
-func checkVersions(tr tree) []string {
-	m := required.FindStringSubmatch(tr["go.mod"])
+// checkKubernetesVersions finds those who say by hand that they are another Kubernetes than go.mod requires.
+func checkKubernetesVersions(tr tree) []string {
+	m := kubernetesRequirePattern.FindStringSubmatch(tr["go.mod"])
 	if m == nil {
 		return []string{"go.mod requires no k8s.io/kubernetes"}
 	}
@@ -249,7 +249,7 @@ func checkVersions(tr tree) []string {
 		}
 	}
 	for _, n := range tr.names(".go") {
-		for _, a := range agent.FindAllStringSubmatch(tr[n], -1) {
+		for _, a := range userAgentVersionPattern.FindAllStringSubmatch(tr[n], -1) {
 			if a[1] != m[2] && !strings.HasSuffix(n, "_test.go") {
 				bad = append(bad, fmt.Sprintf("%s calls itself %s, and go.mod requires Kubernetes %s", n, a[0], m[2]))
 			}

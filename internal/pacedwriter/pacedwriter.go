@@ -14,18 +14,18 @@ const Step = 8 << 20
 func Writer(w io.Writer, sync func() error) io.Writer { return &writer{w: w, sync: sync} }
 
 type writer struct {
-	w        io.Writer
-	sync     func() error
-	unsynced int
+	w             io.Writer
+	sync          func() error
+	unsyncedBytes int
 }
 
 func (s *writer) Write(p []byte) (written int, err error) {
 	for len(p) > 0 && err == nil {
 		var n int
-		n, err = s.w.Write(p[:min(len(p), Step-s.unsynced)])
-		p, written, s.unsynced = p[n:], written+n, s.unsynced+n
-		if err == nil && s.unsynced == Step {
-			s.unsynced, err = 0, s.sync()
+		n, err = s.w.Write(p[:min(len(p), Step-s.unsyncedBytes)])
+		p, written, s.unsyncedBytes = p[n:], written+n, s.unsyncedBytes+n
+		if err == nil && s.unsyncedBytes == Step {
+			s.unsyncedBytes, err = 0, s.sync()
 		}
 	}
 	return written, err

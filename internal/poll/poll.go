@@ -18,20 +18,20 @@ import (
 )
 
 const (
-	scaleVariable = "TRIPOD_TEST_TIMEOUT_SCALE"
-	maxScale      = 1000
+	timeoutScaleEnvVar = "TRIPOD_TEST_TIMEOUT_SCALE"
+	maxTimeoutScale    = 1000
 )
 
 // An Option changes how often a condition is checked.
-type Option func(*schedule)
+type Option func(*backoff)
 
-// schedule is the pause between two checks. It starts at first and doubles up to limit.
-type schedule struct{ first, limit time.Duration }
+// backoff is the pause between two checks. It starts at first and doubles up to limit.
+type backoff struct{ first, limit time.Duration }
 
 // Every pauses for interval between two checks. Use it for a condition that is expensive,
 // such as one that starts a process. Without it, the pause grows from 1 ms to 20 ms.
 func Every(interval time.Duration) Option {
-	return func(s *schedule) { *s = schedule{interval, interval} }
+	return func(s *backoff) { *s = backoff{interval, interval} }
 }
 
 // Until waits until condition returns true, and fails the test after timeout. The failure
@@ -40,13 +40,13 @@ func Until(t testing.TB, timeout time.Duration, what string, condition func() bo
 	t.Helper()
 	UntilNoError(t, timeout, what, func() error {
 		if !condition() {
-			return errFalse
+			return errConditionFalse
 		}
 		return nil
 	}, options...)
 }
 
-var errFalse = errors.New("the condition is still false")
+var errConditionFalse = errors.New("the condition is still false")
 
 // UntilNoError waits until check returns nil, and fails the test with the last error
 // after timeout.
@@ -73,11 +73,11 @@ func UntilEqual[T comparable](t testing.TB, timeout time.Duration, what string, 
 // the last error of check. It is for callers that must not call t.Fatal, such as other
 // goroutines. Wait calls check at least once and never interrupts it.
 func Wait(timeout time.Duration, check func() error, options ...Option) error {
-	timeout, err := scaled(timeout)
+	timeout, err := scaleTimeout(timeout)
 	if err != nil {
 		return err
 	}
-	s := schedule{time.Millisecond, 20 * time.Millisecond}
+	s := backoff{time.Millisecond, 20 * time.Millisecond}
 	for _, option := range options {
 		option(&s)
 	}
@@ -94,14 +94,14 @@ func Wait(timeout time.Duration, check func() error, options ...Option) error {
 	}
 }
 
-// scaled multiplies timeout by the factor in the environment.
-func scaled(timeout time.Duration) (time.Duration, error) {
-	value := os.Getenv(scaleVariable)
+// scaleTimeout multiplies timeout by the factor in the environment.
+func scaleTimeout(timeout time.Duration) (time.Duration, error) {
+	value := os.Getenv(timeoutScaleEnvVar)
 	if value == "" {
 		return timeout, nil
 	}
-	if factor, err := strconv.ParseFloat(value, 64); err == nil && factor > 0 && factor <= maxScale {
+	if factor, err := strconv.ParseFloat(value, 64); err == nil && factor > 0 && factor <= maxTimeoutScale {
 		return time.Duration(float64(timeout) * factor), nil
 	}
-	return 0, fmt.Errorf("%s is %q: set it to a number above 0 and at most %d, or unset it", scaleVariable, value, maxScale)
+	return 0, fmt.Errorf("%s is %q: set it to a number above 0 and at most %d, or unset it", timeoutScaleEnvVar, value, maxTimeoutScale)
 }

@@ -21,10 +21,10 @@ func (r *failureRecorder) Fatalf(format string, args ...any) {
 	r.message = fmt.Sprintf(format, args...)
 }
 
-// withScale runs f on a fake clock, with the given value of the scale variable.
-func withScale(t *testing.T, scale string, f func(*testing.T)) {
+// withTimeoutScale runs f on a fake clock, with the given value of the scale variable.
+func withTimeoutScale(t *testing.T, scale string, f func(*testing.T)) {
 	t.Helper()
-	t.Setenv(scaleVariable, scale)
+	t.Setenv(timeoutScaleEnvVar, scale)
 	synctest.Test(t, f)
 }
 
@@ -38,7 +38,7 @@ func TestUntil_ReturnsWhenTheConditionHolds(t *testing.T) {
 		"fixed interval":   {[]Option{Every(time.Second)}, []int64{0, 1000, 2000}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withScale(t, "", func(t *testing.T) {
+			withTimeoutScale(t, "", func(t *testing.T) {
 				start := time.Now()
 				var got []int64
 				Until(t, time.Minute, "the last check", func() bool {
@@ -54,7 +54,7 @@ func TestUntil_ReturnsWhenTheConditionHolds(t *testing.T) {
 }
 
 func TestUntil_FailureReportsTheLastResult(t *testing.T) {
-	withScale(t, "", func(t *testing.T) {
+	withTimeoutScale(t, "", func(t *testing.T) {
 		calls := 0
 		count := func() int { calls++; return calls }
 		const timeout = 2 * time.Second
@@ -83,7 +83,7 @@ func TestUntil_FailureReportsTheLastResult(t *testing.T) {
 
 func TestWait_ScalesTheTimeout(t *testing.T) {
 	for scale, want := range map[string]time.Duration{"": 10 * time.Second, "3": 30 * time.Second, "0.5": 5 * time.Second} {
-		withScale(t, scale, func(t *testing.T) {
+		withTimeoutScale(t, scale, func(t *testing.T) {
 			start := time.Now()
 			err := Wait(10*time.Second, func() error { return io.EOF }, Every(time.Second))
 			if got := time.Since(start); got != want || !errors.Is(err, io.EOF) {
@@ -95,9 +95,9 @@ func TestWait_ScalesTheTimeout(t *testing.T) {
 
 func TestWait_RefusesAnInvalidScale(t *testing.T) {
 	for _, scale := range []string{"slow", "0", "-1", "NaN", "Inf", "1001"} {
-		t.Setenv(scaleVariable, scale)
-		if err := Wait(time.Second, func() error { return nil }); err == nil || !strings.Contains(err.Error(), scaleVariable) {
-			t.Errorf("scale %q: got %v, want an error that names %s", scale, err, scaleVariable)
+		t.Setenv(timeoutScaleEnvVar, scale)
+		if err := Wait(time.Second, func() error { return nil }); err == nil || !strings.Contains(err.Error(), timeoutScaleEnvVar) {
+			t.Errorf("scale %q: got %v, want an error that names %s", scale, err, timeoutScaleEnvVar)
 		}
 	}
 }

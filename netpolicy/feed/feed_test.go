@@ -14,14 +14,14 @@ import (
 
 // fakeSource serves the same State to all nodes.
 type fakeSource struct {
-	mu    sync.Mutex
-	state *netpolicy.State
-	wake  chan struct{}
+	mu           sync.Mutex
+	state        *netpolicy.State
+	stateChanged chan struct{}
 }
 
 func (s *fakeSource) Watch(string) (<-chan struct{}, func()) {
-	s.wake <- struct{}{}
-	return s.wake, func() {}
+	s.stateChanged <- struct{}{}
+	return s.stateChanged, func() {}
 }
 
 func (s *fakeSource) State(node string) *netpolicy.State {
@@ -33,7 +33,7 @@ func (s *fakeSource) State(node string) *netpolicy.State {
 }
 
 func TestFeed_FullStateThenDeltas(t *testing.T) {
-	src := &fakeSource{state: &netpolicy.State{}, wake: make(chan struct{}, 1)}
+	src := &fakeSource{state: &netpolicy.State{}, stateChanged: make(chan struct{}, 1)}
 	done := make(chan struct{})
 	lags := make(chan error, 1)
 	lags <- errors.New("no leader")
@@ -78,7 +78,7 @@ func TestFeed_FullStateThenDeltas(t *testing.T) {
 	src.mu.Lock()
 	src.state.Any = true
 	src.mu.Unlock()
-	src.wake <- struct{}{}
+	src.stateChanged <- struct{}{}
 	if u := <-updates; u.Whole || !u.Any || len(u.Pods) != 0 {
 		t.Errorf("second update: got %+v, want a delta that only sets Any", u)
 	}

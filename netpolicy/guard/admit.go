@@ -21,24 +21,24 @@ func (g *Guard) Admit(ctx context.Context, uid string, addrs []netip.Addr) error
 	initialSync := time.NewTimer(initialSyncTimeout - time.Since(g.startedAt))
 	defer initialSync.Stop()
 	g.mu.Lock()
-	if !slices.Equal(g.addrs[uid], addrs) {
-		for other, has := range g.addrs { // Drop any pod that had these addresses and terminated unnoticed.
+	if !slices.Equal(g.podIPsByUID[uid], addrs) {
+		for other, has := range g.podIPsByUID { // Drop any pod that had these addresses and terminated unnoticed.
 			if other != uid && slices.ContainsFunc(has, func(a netip.Addr) bool { return slices.Contains(addrs, a) }) {
-				delete(g.addrs, other)
+				delete(g.podIPsByUID, other)
 				delete(g.deletedPods, other)
 			}
 		}
-		g.addrs[uid] = slices.Clone(addrs)
-		delete(g.admitted, uid)
+		g.podIPsByUID[uid] = slices.Clone(addrs)
+		delete(g.admittedPods, uid)
 		if g.state != nil && g.state.Any {
 			g.markDirty()
 		}
 	}
 	need := uint64(0)
 	for {
-		why := g.waitReason(uid, &need)
+		why := g.podAdmissionWaitReason(uid, &need)
 		if why == nil {
-			g.admitted[uid] = true
+			g.admittedPods[uid] = true
 			g.mu.Unlock()
 			return nil
 		}
@@ -56,16 +56,16 @@ func (g *Guard) Admit(ctx context.Context, uid string, addrs []netip.Addr) error
 	}
 }
 
-// waitReason returns why a pod cannot start yet, or nil. need records the generation that must be applied first. The
+// podAdmissionWaitReason returns why a pod cannot start yet, or nil. need records the generation that must be applied first. The
 // caller holds g.mu.
-func (g *Guard) waitReason(uid string, need *uint64) error {
+func (g *Guard) podAdmissionWaitReason(uid string, need *uint64) error {
 	switch {
-	case g.admitted[uid], g.cfg.Off, g.cfg.Leave() != "":
+	case g.admittedPods[uid], g.cfg.Off, g.cfg.Leave() != "":
 		return nil
 	case !g.synced && g.feedErr == nil && time.Since(g.startedAt) < initialSyncTimeout:
 		// The saved state may be stale, so give a peer time to send the current one.
 		return errors.New("waiting for the policies from the control plane")
-	case g.state == nil && g.denied:
+	case g.state == nil && g.feedAccessDenied:
 		return fmt.Errorf("this node is not authorized to read them: %w", g.feedErr)
 	case g.state == nil: // This node has never received any policy state.
 		// Containers must be able to restart without a reachable peer, as in releases without policy support. Wait only
@@ -99,9 +99,9 @@ func (g *Guard) waitReason(uid string, need *uint64) error {
 func (g *Guard) Forget(uid string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	_, known := g.addrs[uid]
-	delete(g.addrs, uid)
-	delete(g.admitted, uid)
+	_, known := g.podIPsByUID[uid]
+	delete(g.podIPsByUID, uid)
+	delete(g.admittedPods, uid)
 	delete(g.deletedPods, uid)
 	if known && g.state != nil && g.state.Any {
 		g.markDirty()
@@ -112,5 +112,5 @@ func (g *Guard) Forget(uid string) {
 func (g *Guard) Pods() []string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return slices.Collect(maps.Keys(g.addrs))
+	return slices.Collect(maps.Keys(g.podIPsByUID))
 }

@@ -24,7 +24,7 @@ func (g *Guard) load() {
 			g.state, g.savedPods = st, st.Pods
 			for uid, p := range st.Pods {
 				if len(p.Addrs) > 0 {
-					g.addrs[uid] = p.Addrs
+					g.podIPsByUID[uid] = p.Addrs
 				}
 			}
 			g.markDirty()
@@ -38,7 +38,7 @@ func (g *Guard) load() {
 // saveIfChanged saves the current State unless it is already on disk.
 func (g *Guard) saveIfChanged() {
 	g.mu.Lock()
-	st, generation := g.current(), g.generation
+	st, generation := g.stateToEnforce(), g.generation
 	g.mu.Unlock()
 	if st != nil && generation != g.savedGeneration {
 		g.save(st, generation)

@@ -44,9 +44,9 @@ type Config struct {
 
 // Guard enforces network policies for the pods of one node. It is safe for concurrent use.
 type Guard struct {
-	cfg       Config
-	tables    []*table
-	startedAt time.Time
+	cfg        Config
+	ruleTables []*ruleTable
+	startedAt  time.Time
 
 	mu                sync.Mutex
 	state             *netpolicy.State        // from the control plane or the disk; nil if none was ever received
@@ -54,32 +54,32 @@ type Guard struct {
 	feedErr           error                   // why no updates arrive; nil while the feed works
 	feedErrSince      time.Time               // when the feed started failing
 	peerTooOld        bool                    // the peer's release has no policy support
-	denied            bool                    // the peer denies this node access
-	addrs             map[string][]netip.Addr // pod IPs from the runtime, by UID
+	feedAccessDenied  bool                    // the peer denies this node access
+	podIPsByUID       map[string][]netip.Addr // pod IPs from the runtime, by UID
 	deletedPods       map[string]deletedPod   // pods in addrs that were deleted from the API
-	admitted          map[string]bool         // pods that Admit has already let start
+	admittedPods      map[string]bool         // pods that Admit has already let start
 	generation        uint64                  // incremented on every change
 	appliedGeneration uint64                  // the generation that the kernel has
 	applyErr          error                   // the error of the last rule write
 	changed           chan struct{}           // closed and replaced when a field above changes
-	kick              chan struct{}
+	syncRequested     chan struct{}
 
-	tunnels tunnelSources
+	tunnels tunnelIPBlockRewriter
 
 	// Only Run's goroutine uses these fields.
-	savedPods       map[string]*netpolicy.Pod
-	savedAt         time.Time
-	savedGeneration uint64 // the generation that is on disk
-	delegated       bool   // enforcement is left to a third-party CNI
-	inheritedRules  bool   // the kernel has rules of an earlier process
-	lastProblem     string // the problem found by the last periodic check
-	lastWarning     string
-	warnedAt        time.Time
+	savedPods               map[string]*netpolicy.Pod
+	savedAt                 time.Time
+	savedGeneration         uint64 // the generation that is on disk
+	delegatedToOtherCNI     bool   // enforcement is left to a third-party CNI
+	hasRulesFromPreviousRun bool   // the kernel has rules of an earlier process
+	lastProblem             string // the problem found by the last periodic check
+	lastWarning             string
+	warnedAt                time.Time
 }
 
 // New loads the saved state. It opens its sockets in the network namespace of the calling thread.
 func New(cfg Config) (*Guard, error) {
-	g := &Guard{cfg: cfg, startedAt: time.Now(), addrs: map[string][]netip.Addr{}, deletedPods: map[string]deletedPod{}, admitted: map[string]bool{}, changed: make(chan struct{}), kick: make(chan struct{}, 1)}
+	g := &Guard{cfg: cfg, startedAt: time.Now(), podIPsByUID: map[string][]netip.Addr{}, deletedPods: map[string]deletedPod{}, admittedPods: map[string]bool{}, changed: make(chan struct{}), syncRequested: make(chan struct{}, 1)}
 	if g.cfg.Leave == nil {
 		g.cfg.Leave = func() string { return "" }
 	}
@@ -101,8 +101,8 @@ func New(cfg Config) (*Guard, error) {
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("network policies: %w", err), t.Close(), g.close())
 		}
-		g.tables = append(g.tables, &table{planner: rules.Planner{Family: f, Bridge: g.cfg.Bridge}, t: t, exists: exists})
-		g.inheritedRules = g.inheritedRules || exists
+		g.ruleTables = append(g.ruleTables, &ruleTable{planner: rules.Planner{Family: f, Bridge: g.cfg.Bridge}, kernelTable: t, existsInKernel: exists})
+		g.hasRulesFromPreviousRun = g.hasRulesFromPreviousRun || exists
 	}
 	return g, nil
 }
@@ -112,7 +112,7 @@ func (g *Guard) markDirty() {
 	g.generation++
 	g.wakeWaiters()
 	select {
-	case g.kick <- struct{}{}:
+	case g.syncRequested <- struct{}{}:
 	default:
 	}
 }

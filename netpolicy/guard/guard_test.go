@@ -46,16 +46,16 @@ func (b *logBuffer) String() string {
 // runningGuard is a Guard for one simulated run of noded.
 type runningGuard struct {
 	*Guard
-	log    *logBuffer
-	warned chan string
-	stop   func()
+	log      *logBuffer
+	warnings chan string
+	stop     func()
 }
 
-func start(t *testing.T, file string, otherCNI func() string) *runningGuard {
+func startGuard(t *testing.T, file string, otherCNI func() string) *runningGuard {
 	t.Helper()
-	l := &runningGuard{log: &logBuffer{}, warned: make(chan string, 10)}
+	l := &runningGuard{log: &logBuffer{}, warnings: make(chan string, 10)}
 	var err error
-	if l.Guard, err = New(Config{File: file, Bridge: "cni0", Leave: otherCNI, Warn: func(why string) { l.warned <- why }, Log: slog.New(slog.NewTextHandler(l.log, nil))}); err != nil {
+	if l.Guard, err = New(Config{File: file, Bridge: "cni0", Leave: otherCNI, Warn: func(why string) { l.warnings <- why }, Log: slog.New(slog.NewTextHandler(l.log, nil))}); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -114,7 +114,7 @@ func TestAdmit_WaitsForRules(t *testing.T) {
 		h.Serve("tcp", 80)
 	}
 	file := filepath.Join(t.TempDir(), "policies.json")
-	l := start(t, file, nil)
+	l := startGuard(t, file, nil)
 
 	// Without policies, the State lists no pods and no rules are written.
 	l.Update(&netpolicy.Update{Whole: true})
@@ -130,7 +130,7 @@ func TestAdmit_WaitsForRules(t *testing.T) {
 	poll.Until(t, time.Minute, "pod b to wait", func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		return l.addrs["b"] != nil
+		return l.podIPsByUID["b"] != nil
 	})
 	select {
 	case err := <-admitted:
@@ -170,7 +170,7 @@ func TestGuard_RulesSurviveRestartAndReboot(t *testing.T) {
 	}
 	file := filepath.Join(t.TempDir(), "policies.json")
 	a := []netip.Addr{netip.MustParseAddr("10.244.1.2")}
-	l := start(t, file, nil)
+	l := startGuard(t, file, nil)
 	l.Update(defaultDeny("a"))
 	admit(t, l, "a", a)
 	l.stop()
@@ -182,7 +182,7 @@ func TestGuard_RulesSurviveRestartAndReboot(t *testing.T) {
 	if err := Remove(); err != nil {
 		t.Fatal(err)
 	}
-	l = start(t, file, nil)
+	l = startGuard(t, file, nil)
 	l.Disconnected(errors.New("no peer answers"), false)
 	admit(t, l, "a", []netip.Addr{netip.MustParseAddr("10.244.1.9")})
 	if !hasRules(t) {
@@ -205,7 +205,7 @@ func TestGuard_RulesSurviveRestartAndReboot(t *testing.T) {
 }
 
 func TestGuard_OlderControlPlane(t *testing.T) {
-	l := start(t, filepath.Join(t.TempDir(), "policies.json"), nil)
+	l := startGuard(t, filepath.Join(t.TempDir(), "policies.json"), nil)
 	l.Disconnected(errors.New("the server could not find the requested resource"), true)
 	admit(t, l, "a", []netip.Addr{netip.MustParseAddr("10.244.1.2")})
 	if s := l.Status(); s.Problem != "" || !strings.Contains(s.Note, "upgrade controld") {
@@ -219,7 +219,7 @@ func TestGuard_DefersToThirdPartyCNI(t *testing.T) {
 	}
 	var mu sync.Mutex
 	other := ""
-	l := start(t, filepath.Join(t.TempDir(), "policies.json"), func() string { mu.Lock(); defer mu.Unlock(); return other })
+	l := startGuard(t, filepath.Join(t.TempDir(), "policies.json"), func() string { mu.Lock(); defer mu.Unlock(); return other })
 	l.Update(defaultDeny("a"))
 	admit(t, l, "a", []netip.Addr{netip.MustParseAddr("10.244.1.2")})
 	mu.Lock()
@@ -229,7 +229,7 @@ func TestGuard_DefersToThirdPartyCNI(t *testing.T) {
 	if s := l.Status(); !strings.Contains(s.Note, "10-calico.conflist") {
 		t.Errorf("got status %+v, want a note that names the CNI", s)
 	}
-	if why := <-l.warned; !strings.Contains(why, "10-calico.conflist") {
+	if why := <-l.warnings; !strings.Contains(why, "10-calico.conflist") {
 		t.Errorf("got warning %q, want it to name the CNI", why)
 	}
 }
@@ -246,7 +246,7 @@ func TestAdmit_NewNodeWaitsForReachablePeer(t *testing.T) {
 	waits := func() error {
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		return g.waitReason("a", new(uint64))
+		return g.podAdmissionWaitReason("a", new(uint64))
 	}
 	if waits() == nil {
 		t.Error("a pod starts before the peer has answered")
@@ -262,20 +262,20 @@ func TestGuard_CorruptStateFile(t *testing.T) {
 	if err := os.WriteFile(file, []byte(`{"any": tr`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	l := start(t, file, nil)
+	l := startGuard(t, file, nil)
 	if !strings.Contains(l.log.String(), "cannot be read") {
 		t.Errorf("got log %q, want a warning about the unreadable file", l.log)
 	}
 	l.Update(defaultDeny("a"))
 	admit(t, l, "a", []netip.Addr{netip.MustParseAddr("10.244.1.2")})
 	l.stop()
-	if l = start(t, file, nil); l.snapshot() == nil {
+	if l = startGuard(t, file, nil); l.snapshot() == nil {
 		t.Error("got no state after a restart, want the rewritten file loaded")
 	}
 }
 
 func TestAdmit_UnisolatedPodDespiteRuleError(t *testing.T) {
-	l := start(t, filepath.Join(t.TempDir(), "policies.json"), nil)
+	l := startGuard(t, filepath.Join(t.TempDir(), "policies.json"), nil)
 	u := defaultDeny("isolated")
 	u.Pods["free"] = &netpolicy.Pod{Name: "test/free"}
 	// An element of the wrong type makes the kernel reject the rules, as a kernel that lacks a feature would.
@@ -308,7 +308,7 @@ func TestGuard_DeletedPodKeepsPolicies(t *testing.T) {
 	s := nettest.NewStage(t)
 	s.B.Serve("tcp", 80)
 	s.B.Serve("tcp", 81)
-	l := start(t, filepath.Join(t.TempDir(), "policies.json"), nil)
+	l := startGuard(t, filepath.Join(t.TempDir(), "policies.json"), nil)
 	u := defaultDeny("b")
 	u.Policies["test/deny"] = &netpolicy.Policy{Ingress: []netpolicy.Rule{{Peers: "a", Ports: []netpolicy.Ports{{Protocol: netpolicy.TCP, First: 80, Last: 80}}}}}
 	u.Sets = map[string]*netpolicy.SetChange{"a": {Add: []netpolicy.Member{{Addr: addrs(s.A)[0]}}}}
@@ -330,20 +330,20 @@ func TestAdmit_PrefersPeerOverSavedState(t *testing.T) {
 		return
 	}
 	file := filepath.Join(t.TempDir(), "policies.json")
-	l := start(t, file, nil)
+	l := startGuard(t, file, nil)
 	l.Update(&netpolicy.Update{Whole: true})
 	l.stop()
 	if _, err := os.Stat(file); err != nil {
 		t.Fatal(err)
 	}
 	a := []netip.Addr{netip.MustParseAddr("10.244.1.2")}
-	l = start(t, file, nil)
+	l = startGuard(t, file, nil)
 	admitted := make(chan error, 1)
 	go func() { admitted <- l.Admit(t.Context(), "a", a) }()
 	poll.Until(t, time.Minute, "pod a to call Admit", func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		return l.addrs["a"] != nil
+		return l.podIPsByUID["a"] != nil
 	})
 	l.Update(defaultDeny("a"))
 	if err := <-admitted; err != nil {
@@ -354,7 +354,7 @@ func TestAdmit_PrefersPeerOverSavedState(t *testing.T) {
 	}
 	l.stop()
 
-	l = start(t, file, nil)
+	l = startGuard(t, file, nil)
 	l.Disconnected(errors.New("connection refused"), false)
 	admit(t, l, "a", a) // With no reachable peer, the saved state applies.
 }
@@ -369,7 +369,7 @@ func TestAdmit_CoversAllPodAddresses(t *testing.T) {
 	for _, h := range s.Pods {
 		h.Serve("tcp", 80)
 	}
-	l := start(t, filepath.Join(t.TempDir(), "policies.json"), nil)
+	l := startGuard(t, filepath.Join(t.TempDir(), "policies.json"), nil)
 	u := defaultDeny("b")
 	u.Pods["b"].Addrs = addrs(s.B)
 	u.Pods["a"], u.Pods["c"] = &netpolicy.Pod{Name: "test/a"}, &netpolicy.Pod{Name: "test/c"}
@@ -394,7 +394,7 @@ func TestAdmit_CoversAllPodAddresses(t *testing.T) {
 func TestGuard_Disabled(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "policies.json")
 	a := []netip.Addr{netip.MustParseAddr("10.244.1.2")}
-	l := start(t, file, nil)
+	l := startGuard(t, file, nil)
 	l.Update(defaultDeny("a"))
 	admit(t, l, "a", a)
 	l.stop()
@@ -417,7 +417,7 @@ func TestGuard_RemovesRestoredStaleTable(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
-	l := start(t, filepath.Join(t.TempDir(), "policies.json"), nil)
+	l := startGuard(t, filepath.Join(t.TempDir(), "policies.json"), nil)
 	l.Update(&netpolicy.Update{Whole: true})
 	c := &nftables.Conn{}
 	c.AddTable(&nftables.Table{Family: nftables.TableFamilyIPv4, Name: rules.Name})

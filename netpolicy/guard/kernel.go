@@ -18,10 +18,10 @@ const (
 	maxRetryDelay      = 10 * time.Second
 )
 
-type table struct {
-	planner rules.Planner
-	t       *netrules.Table
-	exists  bool
+type ruleTable struct {
+	planner        rules.Planner
+	kernelTable    *netrules.Table
+	existsInKernel bool
 }
 
 // Run maintains the rules until ctx is done, and leaves them in place on exit.
@@ -42,7 +42,7 @@ func (g *Guard) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			g.saveIfChanged()
 			return nil
-		case <-g.kick:
+		case <-g.syncRequested:
 		case <-retry:
 		case <-driftCheck.C:
 			write = g.checkDrift()
@@ -63,44 +63,44 @@ func (g *Guard) Run(ctx context.Context) error {
 // checkDrift reports whether the rules must be rewritten: they were removed, stale ones were restored, or the CNI
 // changed. It also issues warnings and saves the state.
 func (g *Guard) checkDrift() bool {
-	g.warn()
-	drifted := g.delegated != (g.cfg.Leave() != "")
-	for _, t := range g.tables {
-		if ok, err := t.t.Intact(); err == nil && !ok {
+	g.warnIfProblemPersists()
+	drifted := g.delegatedToOtherCNI != (g.cfg.Leave() != "")
+	for _, t := range g.ruleTables {
+		if ok, err := t.kernelTable.Intact(); err == nil && !ok {
 			g.cfg.Log.Warn("the network policy rules were removed by another program; restoring them")
 			drifted = true
 		}
-		if !t.exists { // Loading a saved ruleset may restore a table with rules for earlier pods at these addresses.
-			t.exists, _ = t.t.Exists() // On error, the next check retries.
-			drifted = drifted || t.exists
+		if !t.existsInKernel { // Loading a saved ruleset may restore a table with rules for earlier pods at these addresses.
+			t.existsInKernel, _ = t.kernelTable.Exists() // On error, the next check retries.
+			drifted = drifted || t.existsInKernel
 		}
 	}
 	if time.Since(g.savedAt) >= saveInterval {
 		g.saveIfChanged()
 	}
-	return drifted || g.inheritedRules
+	return drifted || g.hasRulesFromPreviousRun
 }
 
 // sync writes the rules for the current State.
 func (g *Guard) sync(ctx context.Context) error {
 	g.mu.Lock()
-	st, generation := g.current(), g.generation
-	synced := g.synced && (g.tunnels.known || !g.cfg.WaitForTunnelSources)
+	st, generation := g.stateToEnforce(), g.generation
+	synced := g.synced && (g.tunnels.tunnelAddrsKnown || !g.cfg.WaitForTunnelSources)
 	g.mu.Unlock()
 	// The previous process's rules may be newer than its saved state, so keep them until the first update arrives.
-	if st == nil || g.inheritedRules && !synced && time.Since(g.startedAt) < initialSyncTimeout {
+	if st == nil || g.hasRulesFromPreviousRun && !synced && time.Since(g.startedAt) < initialSyncTimeout {
 		return nil
 	}
-	g.inheritedRules, g.delegated = false, g.cfg.Leave() != ""
-	if g.delegated {
+	g.hasRulesFromPreviousRun, g.delegatedToOtherCNI = false, g.cfg.Leave() != ""
+	if g.delegatedToOtherCNI {
 		st = &netpolicy.State{}
 	}
 	var errs []error
-	for _, t := range g.tables {
+	for _, t := range g.ruleTables {
 		errs = append(errs, t.write(ctx, st))
 	}
 	// Save before a pod starts. If noded exits right after, the next process must know which pod has these addresses.
-	if !g.delegated && !maps.EqualFunc(g.savedPods, st.Pods, (*netpolicy.Pod).Equal) {
+	if !g.delegatedToOtherCNI && !maps.EqualFunc(g.savedPods, st.Pods, (*netpolicy.Pod).Equal) {
 		g.save(st, generation)
 	}
 	err := errors.Join(errs...)
@@ -117,17 +117,17 @@ func (g *Guard) sync(ctx context.Context) error {
 	return err
 }
 
-func (t *table) write(ctx context.Context, st *netpolicy.State) error {
+func (t *ruleTable) write(ctx context.Context, st *netpolicy.State) error {
 	c := t.planner.Plan(st)
 	if len(c.Chains) > 0 {
-		t.exists = true
-		return t.t.Apply(ctx, c)
+		t.existsInKernel = true
+		return t.kernelTable.Apply(ctx, c)
 	}
-	if !t.exists {
+	if !t.existsInKernel {
 		return nil
 	}
-	err := t.t.Delete()
-	t.exists = err != nil
+	err := t.kernelTable.Delete()
+	t.existsInKernel = err != nil
 	return err
 }
 
@@ -138,7 +138,7 @@ func (g *Guard) disable(ctx context.Context) {
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
-	for _, t := range g.tables {
+	for _, t := range g.ruleTables {
 		err = errors.Join(err, t.write(ctx, &netpolicy.State{}))
 	}
 	if err != nil {
@@ -148,8 +148,8 @@ func (g *Guard) disable(ctx context.Context) {
 
 func (g *Guard) close() error {
 	var errs []error
-	for _, t := range g.tables {
-		errs = append(errs, t.t.Close())
+	for _, t := range g.ruleTables {
+		errs = append(errs, t.kernelTable.Close())
 	}
 	return errors.Join(errs...)
 }

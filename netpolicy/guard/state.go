@@ -21,11 +21,11 @@ func (g *Guard) Update(u *netpolicy.Update) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	previous := g.state
-	g.state, g.synced, g.feedErr, g.peerTooOld, g.denied = g.state.After(u), true, nil, false, false
+	g.state, g.synced, g.feedErr, g.peerTooOld, g.feedAccessDenied = g.state.After(u), true, nil, false, false
 	if !g.state.Any {
 		clear(g.deletedPods)
 	} else if previous != nil {
-		for uid := range g.addrs {
+		for uid := range g.podIPsByUID {
 			if g.state.Pods[uid] != nil {
 				delete(g.deletedPods, uid)
 			} else if p := previous.Pods[uid]; p != nil {
@@ -43,7 +43,7 @@ func (g *Guard) Disconnected(err error, peerTooOld bool) {
 	if g.feedErr == nil {
 		g.feedErrSince = time.Now()
 	}
-	g.feedErr, g.peerTooOld, g.denied = err, peerTooOld, g.denied && !peerTooOld
+	g.feedErr, g.peerTooOld, g.feedAccessDenied = err, peerTooOld, g.feedAccessDenied && !peerTooOld
 	g.wakeWaiters()
 }
 
@@ -52,15 +52,15 @@ func (g *Guard) Disconnected(err error, peerTooOld bool) {
 func (g *Guard) Denied(err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if !g.denied {
+	if !g.feedAccessDenied {
 		g.feedErrSince = time.Now()
 	}
-	g.feedErr, g.peerTooOld, g.denied = err, false, true
+	g.feedErr, g.peerTooOld, g.feedAccessDenied = err, false, true
 	g.wakeWaiters()
 }
 
-// current returns the State to enforce, with the pod addresses reported by the runtime. The caller holds g.mu.
-func (g *Guard) current() *netpolicy.State {
+// stateToEnforce returns the State to enforce, with the pod addresses reported by the runtime. The caller holds g.mu.
+func (g *Guard) stateToEnforce() *netpolicy.State {
 	if g.state == nil {
 		return nil
 	}
@@ -70,18 +70,18 @@ func (g *Guard) current() *netpolicy.State {
 		st.Policies, st.Sets = maps.Clone(g.state.Policies), maps.Clone(g.state.Sets)
 		for uid, k := range g.deletedPods {
 			st.Pods[uid] = k.pod
-			k.restore(&st)
+			k.restorePolicies(&st)
 		}
 	}
-	st.Policies = g.tunnels.apply(st.Policies)
+	st.Policies = g.tunnels.rewritePolicies(st.Policies)
 	taken := map[netip.Addr]bool{}
-	for _, addrs := range g.addrs {
+	for _, addrs := range g.podIPsByUID {
 		for _, a := range addrs {
 			taken[a] = true
 		}
 	}
 	for uid, p := range st.Pods {
-		addrs, ok := g.addrs[uid]
+		addrs, ok := g.podIPsByUID[uid]
 		if !ok { // Its addresses may be stale and belong to another pod by now.
 			addrs = slices.DeleteFunc(slices.Clone(p.Addrs), func(a netip.Addr) bool { return taken[a] })
 		}
@@ -94,8 +94,8 @@ func (g *Guard) current() *netpolicy.State {
 	return &st
 }
 
-// restore adds the pod's policies and their sets to st if they are missing.
-func (k deletedPod) restore(st *netpolicy.State) {
+// restorePolicies adds the pod's policies and their sets to st if they are missing.
+func (k deletedPod) restorePolicies(st *netpolicy.State) {
 	for _, name := range slices.Concat(k.pod.Ingress, k.pod.Egress, k.pod.Cluster) {
 		p := k.lastState.Policies[name]
 		if st.Policies[name] != nil || p == nil {
@@ -125,5 +125,5 @@ func (g *Guard) Decide(c netpolicy.Conn) *netpolicy.Decision {
 func (g *Guard) snapshot() *netpolicy.State {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.current()
+	return g.stateToEnforce()
 }

@@ -29,7 +29,7 @@ func (g *Guard) Status() Status {
 	var s Status
 	var hasIPv4, hasIPv6 bool // the IP families of the pods that a policy selects
 	g.mu.Lock()
-	if st := g.current(); st != nil {
+	if st := g.stateToEnforce(); st != nil {
 		for _, p := range st.Pods {
 			if p.Guarded() {
 				s.Pods++
@@ -39,7 +39,7 @@ func (g *Guard) Status() Status {
 		}
 		s.Policies = len(st.Policies)
 	}
-	err, feedErr, since, peerTooOld, denied := g.applyErr, g.feedErr, g.feedErrSince, g.peerTooOld, g.denied
+	err, feedErr, since, peerTooOld, denied := g.applyErr, g.feedErr, g.feedErrSince, g.peerTooOld, g.feedAccessDenied
 	g.mu.Unlock()
 	otherCNI := g.cfg.Leave()
 	switch {
@@ -65,8 +65,8 @@ func (g *Guard) Status() Status {
 	return s
 }
 
-// warn calls Config.Warn for a problem that two consecutive checks found, and repeats it every warnInterval.
-func (g *Guard) warn() {
+// warnIfProblemPersists calls Config.Warn for a problem that two consecutive checks found, and repeats it every warnInterval.
+func (g *Guard) warnIfProblemPersists() {
 	g.mu.Lock()
 	none := g.state == nil || !g.state.Any
 	g.mu.Unlock()

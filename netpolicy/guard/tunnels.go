@@ -8,14 +8,14 @@ import (
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 
-// tunnelSources makes the ipBlocks of ingress rules treat a node's tunnel address like its node IP. Traffic from a host
+// tunnelIPBlockRewriter makes the ipBlocks of ingress rules treat a node's tunnel address like its node IP. Traffic from a host
 // through the tunnel has a source address in that host's pod CIDR, which an ipBlock for the nodes' subnet would not
 // match.
-type tunnelSources struct {
-	known  bool
-	byNode map[netip.Addr]netip.Addr
-	// rewritten caches the result for each policy: the planner recognizes an unchanged policy by its pointer.
-	rewritten map[*netpolicy.Policy]*netpolicy.Policy
+type tunnelIPBlockRewriter struct {
+	tunnelAddrsKnown     bool
+	tunnelAddrByNodeAddr map[netip.Addr]netip.Addr
+	// rewrittenPolicies caches the result for each policy: the planner recognizes an unchanged policy by its pointer.
+	rewrittenPolicies map[*netpolicy.Policy]*netpolicy.Policy
 }
 
 // SetTunnelSources sets the map from the IP of each node that is reached through a tunnel to the source address, of the
@@ -23,8 +23,8 @@ type tunnelSources struct {
 func (g *Guard) SetTunnelSources(byNode map[netip.Addr]netip.Addr) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if !g.tunnels.known || !maps.Equal(g.tunnels.byNode, byNode) {
-		g.tunnels = tunnelSources{known: true, byNode: byNode}
+	if !g.tunnels.tunnelAddrsKnown || !maps.Equal(g.tunnels.tunnelAddrByNodeAddr, byNode) {
+		g.tunnels = tunnelIPBlockRewriter{tunnelAddrsKnown: true, tunnelAddrByNodeAddr: byNode}
 		g.markDirty()
 	}
 }
@@ -33,44 +33,44 @@ func (g *Guard) SetTunnelSources(byNode map[netip.Addr]netip.Addr) {
 func (g *Guard) TunnelSource(node netip.Addr) (netip.Addr, bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	source, ok := g.tunnels.byNode[node]
+	source, ok := g.tunnels.tunnelAddrByNodeAddr[node]
 	return source, ok
 }
 
-// apply returns the policies with rewritten blocks. It does not modify its argument.
-func (t *tunnelSources) apply(policies map[string]*netpolicy.Policy) map[string]*netpolicy.Policy {
-	if len(t.byNode) == 0 {
+// rewritePolicies returns the policies with rewritten blocks. It does not modify its argument.
+func (t *tunnelIPBlockRewriter) rewritePolicies(policies map[string]*netpolicy.Policy) map[string]*netpolicy.Policy {
+	if len(t.tunnelAddrByNodeAddr) == 0 {
 		return policies
 	}
 	out := make(map[string]*netpolicy.Policy, len(policies))
 	rewritten := make(map[*netpolicy.Policy]*netpolicy.Policy, len(policies))
 	for name, p := range policies {
-		r := t.rewritten[p]
+		r := t.rewrittenPolicies[p]
 		if r == nil {
 			r = t.rewrite(p)
 		}
 		out[name], rewritten[p] = r, r
 	}
-	t.rewritten = rewritten
+	t.rewrittenPolicies = rewritten
 	return out
 }
 
-func (t *tunnelSources) rewrite(p *netpolicy.Policy) *netpolicy.Policy {
+func (t *tunnelIPBlockRewriter) rewrite(p *netpolicy.Policy) *netpolicy.Policy {
 	out := *p
 	out.Ingress = slices.Clone(p.Ingress)
 	for i, rule := range p.Ingress {
 		out.Ingress[i].Blocks = nil
 		for _, b := range rule.Blocks {
-			out.Ingress[i].Blocks = append(out.Ingress[i].Blocks, t.expand(b)...)
+			out.Ingress[i].Blocks = append(out.Ingress[i].Blocks, t.expandIPBlock(b)...)
 		}
 	}
 	return &out
 }
 
-// expand adds the tunnel addresses of the nodes that a block contains, and excludes those of the nodes that it excepts.
-func (t *tunnelSources) expand(b netpolicy.Block) []netpolicy.Block {
+// expandIPBlock adds the tunnel addresses of the nodes that a block contains, and excludes those of the nodes that it excepts.
+func (t *tunnelIPBlockRewriter) expandIPBlock(b netpolicy.Block) []netpolicy.Block {
 	out := []netpolicy.Block{{CIDR: b.CIDR, Except: slices.Clone(b.Except)}}
-	for node, source := range t.byNode {
+	for node, source := range t.tunnelAddrByNodeAddr {
 		single := netip.PrefixFrom(source, source.BitLen())
 		switch {
 		case !b.CIDR.Contains(node):

@@ -21,9 +21,9 @@ func ingressFrom(cidr string, except ...string) *netpolicy.Update {
 	return u
 }
 
-func TestTunnelSources_FollowTheNodeAddressInBlocks(t *testing.T) {
+func TestIPBlock_TunnelAddressIsTreatedAsNodeAddress(t *testing.T) {
 	node, tunnel, pod := netip.MustParseAddr("192.0.2.12"), netip.MustParseAddr("10.244.2.0"), netip.MustParseAddr("10.244.1.2")
-	l := start(t, filepath.Join(t.TempDir(), "policies.json"), nil)
+	l := startGuard(t, filepath.Join(t.TempDir(), "policies.json"), nil)
 	l.SetTunnelSources(map[netip.Addr]netip.Addr{node: tunnel})
 	l.Update(defaultDeny("b"))
 	admit(t, l, "b", []netip.Addr{pod})
@@ -48,13 +48,13 @@ func TestTunnelSources_FollowTheNodeAddressInBlocks(t *testing.T) {
 }
 
 // Pod A stands in for the tunnel address of a node.
-func TestTunnelSources_ReachTheKernel(t *testing.T) {
+func TestIPBlock_TunnelAddressesAreInKernelRules(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
 	s := nettest.NewStage(t)
 	s.B.Serve("tcp", 80)
-	l := start(t, filepath.Join(t.TempDir(), "policies.json"), nil)
+	l := startGuard(t, filepath.Join(t.TempDir(), "policies.json"), nil)
 	l.Update(ingressFrom("198.51.100.0/24"))
 	admit(t, l, "b", addrs(s.B))
 	l.SetTunnelSources(map[netip.Addr]netip.Addr{netip.MustParseAddr("198.51.100.12"): addrs(s.A)[0]})

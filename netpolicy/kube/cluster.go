@@ -13,8 +13,8 @@ import (
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 
-// clusterWide is the namespace of ClusterNetworkPolicies.
-const clusterWide = ""
+// clusterScopeNamespace is the namespace of ClusterNetworkPolicies.
+const clusterScopeNamespace = ""
 
 var (
 	tiers   = map[v1alpha2.Tier]netpolicy.Tier{v1alpha2.AdminTier: netpolicy.Admin, v1alpha2.BaselineTier: netpolicy.Baseline}
@@ -27,18 +27,18 @@ var (
 
 // Flaws describes each part of a ClusterNetworkPolicy that cannot be enforced as written, and what happens instead.
 func Flaws(u *unstructured.Unstructured) []string {
-	_, flaws := translateCluster(u)
+	_, flaws := translateClusterPolicy(u)
 	return flaws
 }
 
-// translateCluster converts a ClusterNetworkPolicy. It validates every field, because the CRD may be third-party or
+// translateClusterPolicy converts a ClusterNetworkPolicy. It validates every field, because the CRD may be third-party or
 // newer than this program.
-func translateCluster(u *unstructured.Unstructured) (p *policy, flaws []string) {
-	p = &policy{name: u.GetName(), rules: &netpolicy.Policy{}, sets: map[string]*setQuery{}}
+func translateClusterPolicy(u *unstructured.Unstructured) (p *policy, flaws []string) {
+	p = &policy{name: u.GetName(), rules: &netpolicy.Policy{}, sets: map[string]*addressSetQuery{}}
 	var o v1alpha2.ClusterNetworkPolicy
 	err := apiruntime.DefaultUnstructuredConverter.FromUnstructured(u.Object, &o)
 	if err == nil {
-		p.subject, err = clusterSelector(o.Spec.Subject.Namespaces, o.Spec.Subject.Pods)
+		p.subject, err = translateClusterSelector(o.Spec.Subject.Namespaces, o.Spec.Subject.Pods)
 	}
 	tier, ok := tiers[o.Spec.Tier]
 	if err == nil && !ok {
@@ -50,9 +50,9 @@ func translateCluster(u *unstructured.Unstructured) (p *policy, flaws []string) 
 	}
 	p.rules.Tier, p.rules.Priority = tier, o.Spec.Priority
 	add := func(to *[]netpolicy.Rule, direction string, spec v1alpha2.ClusterNetworkPolicyEgressRule, portOwners []selector) {
-		r, err := p.clusterRule(spec, portOwners)
+		r, err := p.translateClusterRule(spec, portOwners)
 		if err != nil {
-			r = failClosed(spec, err)
+			r = failClosedRule(spec, err)
 			flaws = append(flaws, fmt.Sprintf("%s rule %d %s", direction, len(*to)+1, r.Flaw))
 		}
 		*to = append(*to, r)
@@ -70,28 +70,28 @@ func translateCluster(u *unstructured.Unstructured) (p *policy, flaws []string) 
 	return p, flaws
 }
 
-// failClosed returns the replacement for an unsupported rule, as the documentation of ClusterNetworkPolicyEgressPeer
+// failClosedRule returns the replacement for an unsupported rule, as the documentation of ClusterNetworkPolicyEgressPeer
 // prescribes.
-func failClosed(r v1alpha2.ClusterNetworkPolicyEgressRule, why error) netpolicy.Rule {
+func failClosedRule(r v1alpha2.ClusterNetworkPolicyEgressRule, why error) netpolicy.Rule {
 	if r.Action == v1alpha2.ClusterNetworkPolicyRuleActionAccept {
 		return netpolicy.Rule{Name: r.Name, Flaw: "accepts nothing: " + why.Error()}
 	}
 	return netpolicy.Rule{Name: r.Name, Action: netpolicy.Deny, Anyone: true, AnyPort: true, Flaw: "denies everything: " + why.Error()}
 }
 
-// clusterRule converts one rule. portOwners selects the pods on which named ports are resolved; nil means the rule's
+// translateClusterRule converts one rule. portOwners selects the pods on which named ports are resolved; nil means the rule's
 // peers.
-func (p *policy) clusterRule(spec v1alpha2.ClusterNetworkPolicyEgressRule, portOwners []selector) (netpolicy.Rule, error) {
+func (p *policy) translateClusterRule(spec v1alpha2.ClusterNetworkPolicyEgressRule, portOwners []selector) (netpolicy.Rule, error) {
 	action, ok := actions[spec.Action]
 	r := netpolicy.Rule{Name: spec.Name, Action: action, AnyPort: len(spec.Protocols) == 0}
 	if !ok {
 		return r, fmt.Errorf("action %q is not Accept, Deny or Pass", spec.Action)
 	}
-	peers, blocks, err := clusterPeers(spec.To)
+	peers, blocks, err := translateClusterPeers(spec.To)
 	if err != nil {
 		return r, err
 	}
-	if r.Blocks = blocks; len(peers.selectors)+len(peers.nodes) > 0 {
+	if r.Blocks = blocks; len(peers.selectors)+len(peers.nodeSelectors) > 0 {
 		r.Peers = p.addSet(peers)
 	}
 	if len(blocks) > 0 { // A CIDR may contain any pod.
@@ -101,10 +101,10 @@ func (p *policy) clusterRule(spec v1alpha2.ClusterNetworkPolicyEgressRule, portO
 	}
 	for _, proto := range spec.Protocols {
 		if name := proto.DestinationNamedPort; name != "" {
-			r.Named = append(r.Named, p.addSet(&setQuery{selectors: portOwners, port: name}))
+			r.Named = append(r.Named, p.addSet(&addressSetQuery{selectors: portOwners, portName: name}))
 			continue
 		}
-		ports, err := clusterPorts(proto)
+		ports, err := translateClusterPorts(proto)
 		if err != nil {
 			return r, err
 		}
@@ -113,8 +113,8 @@ func (p *policy) clusterRule(spec v1alpha2.ClusterNetworkPolicyEgressRule, portO
 	return r, nil
 }
 
-func clusterPeers(peers []v1alpha2.ClusterNetworkPolicyEgressPeer) (f *setQuery, blocks []netpolicy.Block, err error) {
-	f = &setQuery{}
+func translateClusterPeers(peers []v1alpha2.ClusterNetworkPolicyEgressPeer) (f *addressSetQuery, blocks []netpolicy.Block, err error) {
+	f = &addressSetQuery{}
 	for _, peer := range peers {
 		switch {
 		case len(peer.DomainNames) > 0:
@@ -132,9 +132,9 @@ func clusterPeers(peers []v1alpha2.ClusterNetworkPolicyEgressPeer) (f *setQuery,
 			if err != nil {
 				return nil, nil, err
 			}
-			f.nodes = append(f.nodes, s)
+			f.nodeSelectors = append(f.nodeSelectors, s)
 		default:
-			s, err := clusterSelector(peer.Namespaces, peer.Pods)
+			s, err := translateClusterSelector(peer.Namespaces, peer.Pods)
 			if err != nil {
 				return nil, nil, err
 			}
@@ -144,7 +144,7 @@ func clusterPeers(peers []v1alpha2.ClusterNetworkPolicyEgressPeer) (f *setQuery,
 	return f, blocks, nil
 }
 
-func clusterSelector(namespaces *metav1.LabelSelector, pods *v1alpha2.NamespacedPod) (s selector, err error) {
+func translateClusterSelector(namespaces *metav1.LabelSelector, pods *v1alpha2.NamespacedPod) (s selector, err error) {
 	if namespaces != nil {
 		pods = &v1alpha2.NamespacedPod{NamespaceSelector: *namespaces}
 	}
@@ -157,7 +157,7 @@ func clusterSelector(namespaces *metav1.LabelSelector, pods *v1alpha2.Namespaced
 	return s, err
 }
 
-func clusterPorts(p v1alpha2.ClusterNetworkPolicyProtocol) (out netpolicy.Ports, err error) {
+func translateClusterPorts(p v1alpha2.ClusterNetworkPolicyProtocol) (out netpolicy.Ports, err error) {
 	var port *v1alpha2.Port
 	switch {
 	case p.TCP != nil:

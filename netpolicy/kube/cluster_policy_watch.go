@@ -83,7 +83,7 @@ func (c *ClusterPolicies) servedVersion() (version string) {
 	return version
 }
 
-// reached reports whether the watch has caught up. It does not wait for stored objects that the API does not serve.
-func (c *ClusterPolicies) reached(m Mark) bool {
-	return c.policies.reached(m) || c.servedVersion() == ""
+// reachedWatermark reports whether the watch has caught up. It does not wait for stored objects that the API does not serve.
+func (c *ClusterPolicies) reachedWatermark(m Mark) bool {
+	return c.policies.reachedWatermark(m) || c.servedVersion() == ""
 }

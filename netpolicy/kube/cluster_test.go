@@ -10,7 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/yaml"
 )
 
-func object(t *testing.T, text string) *unstructured.Unstructured {
+func parseObject(t *testing.T, text string) *unstructured.Unstructured {
 	t.Helper()
 	u := &unstructured.Unstructured{}
 	if err := yaml.Unmarshal([]byte(text), &u.Object); err != nil {
@@ -21,7 +21,7 @@ func object(t *testing.T, text string) *unstructured.Unstructured {
 
 // clusterPolicy returns a ClusterNetworkPolicy whose subject is the namespace shop.
 func clusterPolicy(t *testing.T, name, spec string) *unstructured.Unstructured {
-	return object(t, `{apiVersion: policy.networking.k8s.io/v1alpha2, kind: ClusterNetworkPolicy, metadata: {name: `+name+`}, spec: {subject: {namespaces: {matchLabels: {team: shop}}}, `+spec+`}}`)
+	return parseObject(t, `{apiVersion: policy.networking.k8s.io/v1alpha2, kind: ClusterNetworkPolicy, metadata: {name: `+name+`}, spec: {subject: {namespaces: {matchLabels: {team: shop}}}, `+spec+`}}`)
 }
 
 const (
@@ -78,8 +78,8 @@ func TestClusterNetworkPolicy_Semantics(t *testing.T) {
 				c.SetClusterPolicy(u)
 				flaws = append(flaws, Flaws(u)...)
 			}
-			c.policy(`{metadata: {namespace: shop, name: p}, spec: {podSelector: {matchLabels: {app: db}}, ingress: [{ports: [{port: 1}]}]}}`)
-			if c.expect(x.expect); len(flaws) != x.flaws {
+			c.applyPolicy(`{metadata: {namespace: shop, name: p}, spec: {podSelector: {matchLabels: {app: db}}, ingress: [{ports: [{port: 1}]}]}}`)
+			if c.expectConnectivity(x.expect); len(flaws) != x.flaws {
 				t.Errorf("got flaws %q, want %d", flaws, x.flaws)
 			}
 		})
@@ -93,19 +93,19 @@ func TestClusterNetworkPolicy_NodeAndNamespaceChanges(t *testing.T) {
 	}
 	node("old", "peer")
 	c.SetClusterPolicy(clusterPolicy(t, "c", `tier: Admin, egress: [{action: Deny, to: [{nodes: {matchLabels: {role: peer}}}]}]`))
-	c.expect("shop/web 192.0.2.1:1/6 no\nshop/web shop/db:1/6 yes\nwatch/web 192.0.2.1:1/6 yes")
+	c.expectConnectivity("shop/web 192.0.2.1:1/6 no\nshop/web shop/db:1/6 yes\nwatch/web 192.0.2.1:1/6 yes")
 	node("new", "peer") // The new Node gets the address before the old Node is deleted.
 	c.DeleteNode("old")
-	c.expect("shop/web 192.0.2.1:1/6 no")
+	c.expectConnectivity("shop/web 192.0.2.1:1/6 no")
 
-	c.pod("late/web", "10.0.0.9", "app=web")
+	c.setPod("late/web", "10.0.0.9", "app=web")
 	if st := c.State("node-10.0.0.9"); len(st.Pods) > 0 {
 		t.Error("a pod may start before the labels of its namespace are known")
 	}
 	for _, name := range []string{"late", "watch"} {
 		c.SetNamespace(&v1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"team": "shop"}}})
-		c.expect(name + "/web 192.0.2.1:1/6 no")
+		c.expectConnectivity(name + "/web 192.0.2.1:1/6 no")
 	}
 	node("new", "worker")
-	c.expect("shop/web 192.0.2.1:1/6 yes")
+	c.expectConnectivity("shop/web 192.0.2.1:1/6 yes")
 }

@@ -20,19 +20,19 @@ import (
 // Follower is an Index that informers keep up to date.
 type Follower struct {
 	*Index
-	marks   Marks
-	cluster *ClusterPolicies
-	watches []*watchedResource
+	watermarks      Marks
+	clusterPolicies *ClusterPolicies
+	watches         []*watchedResource
 
-	checkMu   sync.Mutex
-	checkedAt time.Time // the Index reflects all writes committed before this time
+	catchUpMu  sync.Mutex
+	caughtUpAt time.Time // the Index reflects all writes committed before this time
 }
 
 // watchedResource tracks the progress of one informer.
 type watchedResource struct {
 	resource schema.GroupResource
 	synced   cache.InformerSynced
-	progress
+	watchProgress
 }
 
 // Follow returns a Follower whose informers the caller must start afterwards. ClusterNetworkPolicies are watched by
@@ -40,11 +40,11 @@ type watchedResource struct {
 func Follow(shared informers.SharedInformerFactory, custom dynamic.Interface, marks Marks) (*Follower, error) {
 	core := shared.Core().V1()
 	pods := core.Pods().Lister()
-	f := &Follower{marks: marks, Index: NewIndex(func() []*v1.Pod {
+	f := &Follower{watermarks: marks, Index: NewIndex(func() []*v1.Pod {
 		all, _ := pods.List(labels.Everything()) // Listing a cache cannot fail.
 		return all
 	})}
-	f.cluster = NewClusterPolicies(custom, f.SetClusterPolicy, f.DeleteClusterPolicy)
+	f.clusterPolicies = NewClusterPolicies(custom, f.SetClusterPolicy, f.DeleteClusterPolicy)
 	err := errors.Join(
 		addHandlers(f, networkingv1.Resource("networkpolicies"), shared.Networking().V1().NetworkPolicies().Informer(), f.SetPolicy, func(o *networkingv1.NetworkPolicy) { f.DeletePolicy(o.Namespace, o.Name) }),
 		addHandlers(f, v1.Resource("namespaces"), core.Namespaces().Informer(), f.SetNamespace, func(o *v1.Namespace) { f.DeleteNamespace(o.Name) }),
@@ -58,7 +58,7 @@ func Follow(shared informers.SharedInformerFactory, custom dynamic.Interface, ma
 }
 
 // Run watches ClusterNetworkPolicies until ctx is done.
-func (f *Follower) Run(ctx context.Context) { f.cluster.Run(ctx) }
+func (f *Follower) Run(ctx context.Context) { f.clusterPolicies.Run(ctx) }
 
 func addHandlers[T metav1.Object](f *Follower, resource schema.GroupResource, informer cache.SharedIndexInformer, onUpdate, onDelete func(T)) error {
 	w := &watchedResource{resource: resource}

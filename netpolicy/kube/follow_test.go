@@ -76,7 +76,7 @@ func TestClusterPolicies_WatchesServedVersion(t *testing.T) {
 		alpha bool
 		want  string
 	}{{watch.Added, true, "v1alpha2"}, {watch.Modified, false, "v1beta1"}, {watch.Deleted, false, "gone"}, {watch.Added, false, "v1beta1"}} {
-		events.Action(x.event, object(t, fmt.Sprintf(`{kind: CustomResourceDefinition, metadata: {name: %s}, status: {conditions: [{type: Established, status: "True"}]},
+		events.Action(x.event, parseObject(t, fmt.Sprintf(`{kind: CustomResourceDefinition, metadata: {name: %s}, status: {conditions: [{type: Established, status: "True"}]},
   spec: {versions: [{name: v1beta1, served: true}, {name: v1alpha2, served: %v}]}}`, ClusterResource, x.alpha)))
 		for was := last; last == was; {
 			last = <-received

@@ -18,12 +18,12 @@ type Index struct {
 	listPods func() []*v1.Pod
 
 	mu                          sync.Mutex
-	namespaces                  map[string]labels.Set
+	namespaceLabels             map[string]labels.Set
 	nodes                       map[string]*v1.Node
-	watchers                    map[string]*watcher // by node
-	policies                    nestedMap[policy]   // by namespace and name; if empty, so are the fields below
-	podsByNode, podsByNamespace nestedMap[pod]      // by node or namespace, then by UID
-	sets, populatedSets         map[string]*set
+	watchersByNode              map[string]*nodeSubscription // by node
+	policies                    nestedMap[policy]            // by namespace and name; if empty, so are the fields below
+	podsByNode, podsByNamespace nestedMap[pod]               // by node or namespace, then by UID
+	sets, populatedSets         map[string]*addressSet
 }
 
 // nestedMap is a map with two levels of keys. It contains no empty inner map.
@@ -46,8 +46,8 @@ func (s nestedMap[T]) put(outer, key string, v *T) {
 // NewIndex returns an empty Index. listPods must return only pods that the caller has passed or will pass to SetPod.
 func NewIndex(listPods func() []*v1.Pod) *Index {
 	return &Index{
-		listPods: listPods, namespaces: map[string]labels.Set{}, nodes: map[string]*v1.Node{}, watchers: map[string]*watcher{}, policies: nestedMap[policy]{},
-		podsByNode: nestedMap[pod]{}, podsByNamespace: nestedMap[pod]{}, sets: map[string]*set{}, populatedSets: map[string]*set{},
+		listPods: listPods, namespaceLabels: map[string]labels.Set{}, nodes: map[string]*v1.Node{}, watchersByNode: map[string]*nodeSubscription{}, policies: nestedMap[policy]{},
+		podsByNode: nestedMap[pod]{}, podsByNamespace: nestedMap[pod]{}, sets: map[string]*addressSet{}, populatedSets: map[string]*addressSet{},
 	}
 }
 
@@ -68,12 +68,12 @@ func (x *Index) DeletePolicy(namespace, name string) { x.putPolicy(namespace, na
 
 // SetClusterPolicy adds or updates a ClusterNetworkPolicy.
 func (x *Index) SetClusterPolicy(u *unstructured.Unstructured) {
-	p, _ := translateCluster(u)
-	x.putPolicy(clusterWide, u.GetName(), p)
+	p, _ := translateClusterPolicy(u)
+	x.putPolicy(clusterScopeNamespace, u.GetName(), p)
 }
 
 // DeleteClusterPolicy removes a ClusterNetworkPolicy.
-func (x *Index) DeleteClusterPolicy(name string) { x.putPolicy(clusterWide, name, nil) }
+func (x *Index) DeleteClusterPolicy(name string) { x.putPolicy(clusterScopeNamespace, name, nil) }
 
 func (x *Index) putPolicy(namespace, name string, updated *policy) {
 	x.mu.Lock()
@@ -82,11 +82,11 @@ func (x *Index) putPolicy(namespace, name string, updated *policy) {
 	x.policies.put(namespace, name, updated)
 	if updated != nil {
 		x.retainSets(updated)
-		x.invalidateSubjects(updated)
+		x.invalidateSelectedPods(updated)
 	}
 	if old != nil {
 		x.releaseSets(old)
-		x.invalidateSubjects(old)
+		x.invalidateSelectedPods(old)
 	}
 	switch {
 	case len(x.policies) == 0:
@@ -94,31 +94,31 @@ func (x *Index) putPolicy(namespace, name string, updated *policy) {
 		clear(x.podsByNamespace)
 	case first:
 		for _, o := range x.listPods() {
-			x.putPod(o, podOf(o))
+			x.putPod(o, convertPod(o))
 		}
 	default:
 		return
 	}
-	for node := range x.watchers { // State.Any has changed
+	for node := range x.watchersByNode { // State.Any has changed
 		x.notify(node)
 	}
 }
 
-// invalidateSubjects marks the pods that a policy selects for recomputation and wakes their nodes.
-func (x *Index) invalidateSubjects(pol *policy) {
-	for p := range x.candidates(pol.subject) {
+// invalidateSelectedPods marks the pods that a policy selects for recomputation and wakes their nodes.
+func (x *Index) invalidateSelectedPods(pol *policy) {
+	for p := range x.podsInMatchingNamespaces(pol.subject) {
 		if pol.subject.pods.Matches(p.labels) {
-			p.record = nil
+			p.cachedStateEntry = nil
 			x.notify(p.node)
 		}
 	}
 }
 
-// candidates iterates over the pods in the namespaces that the selectors match, with each namespace's labels.
-func (x *Index) candidates(selectors ...selector) iter.Seq2[*pod, labels.Set] {
+// podsInMatchingNamespaces iterates over the pods in the namespaces that the selectors match, with each namespace's labels.
+func (x *Index) podsInMatchingNamespaces(selectors ...selector) iter.Seq2[*pod, labels.Set] {
 	return func(yield func(*pod, labels.Set) bool) {
 		for name, pods := range x.podsByNamespace {
-			nsLabels := x.namespaces[name]
+			nsLabels := x.namespaceLabels[name]
 			if !slices.ContainsFunc(selectors, func(s selector) bool { return s.matchesNamespace(name, nsLabels) }) {
 				continue
 			}
@@ -136,7 +136,7 @@ func (x *Index) SetPod(o *v1.Pod) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if len(x.policies) > 0 {
-		x.putPod(o, podOf(o))
+		x.putPod(o, convertPod(o))
 	}
 }
 
@@ -155,7 +155,7 @@ func (x *Index) putPod(o *v1.Pod, updated *pod) {
 	x.podsByNode.put(o.Spec.NodeName, string(o.UID), updated)
 	x.podsByNamespace.put(o.Namespace, string(o.UID), updated)
 	x.notify(o.Spec.NodeName)
-	nsLabels := x.namespaces[o.Namespace]
+	nsLabels := x.namespaceLabels[o.Namespace]
 	for _, s := range x.populatedSets {
 		x.replaceMembers(s, s.podMembers(old, nsLabels), s.podMembers(updated, nsLabels))
 	}
@@ -165,9 +165,9 @@ func (x *Index) putPod(o *v1.Pod, updated *pod) {
 func (x *Index) SetNamespace(o *v1.Namespace) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if old, ok := x.namespaces[o.Name]; !ok || !maps.Equal(old, o.Labels) {
-		x.relabel(o.Name, o.Labels)
-		x.namespaces[o.Name] = o.Labels
+	if old, ok := x.namespaceLabels[o.Name]; !ok || !maps.Equal(old, o.Labels) {
+		x.updateNamespaceLabels(o.Name, o.Labels)
+		x.namespaceLabels[o.Name] = o.Labels
 	}
 }
 
@@ -175,14 +175,14 @@ func (x *Index) SetNamespace(o *v1.Namespace) {
 func (x *Index) DeleteNamespace(name string) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.relabel(name, nil)
-	delete(x.namespaces, name)
+	x.updateNamespaceLabels(name, nil)
+	delete(x.namespaceLabels, name)
 }
 
-func (x *Index) relabel(namespace string, updated labels.Set) {
-	old := x.namespaces[namespace]
+func (x *Index) updateNamespaceLabels(namespace string, updated labels.Set) {
+	old := x.namespaceLabels[namespace]
 	for _, p := range x.podsByNamespace[namespace] {
-		p.record = nil
+		p.cachedStateEntry = nil
 		x.notify(p.node)
 		for _, s := range x.populatedSets {
 			x.replaceMembers(s, s.podMembers(p, old), s.podMembers(p, updated))
@@ -194,7 +194,7 @@ func (x *Index) relabel(namespace string, updated labels.Set) {
 func (x *Index) SetNode(o *v1.Node) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.updateNodeMembers(x.nodes[o.Name], o)
+	x.updateNodeInAddressSets(x.nodes[o.Name], o)
 	x.nodes[o.Name] = o
 }
 
@@ -202,12 +202,12 @@ func (x *Index) SetNode(o *v1.Node) {
 func (x *Index) DeleteNode(name string) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.updateNodeMembers(x.nodes[name], nil)
+	x.updateNodeInAddressSets(x.nodes[name], nil)
 	delete(x.nodes, name)
 }
 
-func (x *Index) updateNodeMembers(old, updated *v1.Node) {
-	if len(x.policies[clusterWide]) == 0 { // Only ClusterNetworkPolicies select nodes.
+func (x *Index) updateNodeInAddressSets(old, updated *v1.Node) {
+	if len(x.policies[clusterScopeNamespace]) == 0 { // Only ClusterNetworkPolicies select nodes.
 		return
 	}
 	for _, s := range x.populatedSets {

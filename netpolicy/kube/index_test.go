@@ -32,14 +32,14 @@ func newCluster(t *testing.T) *cluster {
 	})
 	c.SetNamespace(&v1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop", Labels: map[string]string{"team": "shop"}}})
 	c.SetNamespace(&v1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "watch", Labels: map[string]string{"team": "ops"}}})
-	c.pod("shop/web", "10.0.0.1", "app=web")
-	c.pod("shop/db", "10.0.0.2", "app=db")
-	c.pod("watch/web", "10.0.0.3", "app=web")
-	c.pod("watch/probe", "10.0.0.4", "app=probe")
+	c.setPod("shop/web", "10.0.0.1", "app=web")
+	c.setPod("shop/db", "10.0.0.2", "app=db")
+	c.setPod("watch/web", "10.0.0.3", "app=web")
+	c.setPod("watch/probe", "10.0.0.4", "app=probe")
 	return c
 }
 
-func (c *cluster) pod(name, ip, label string) {
+func (c *cluster) setPod(name, ip, label string) {
 	ns, short, _ := strings.Cut(name, "/")
 	k, v, _ := strings.Cut(label, "=")
 	p := &v1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: ns, Name: short, UID: types.UID(name), Labels: map[string]string{k: v}}}
@@ -50,7 +50,7 @@ func (c *cluster) pod(name, ip, label string) {
 	c.SetPod(p)
 }
 
-func (c *cluster) policy(text string) *networkingv1.NetworkPolicy {
+func (c *cluster) applyPolicy(text string) *networkingv1.NetworkPolicy {
 	c.t.Helper()
 	np := &networkingv1.NetworkPolicy{}
 	if err := yaml.UnmarshalStrict([]byte(text), np); err != nil {
@@ -78,8 +78,8 @@ func (c *cluster) allowed(from, to string) bool {
 	return c.State("node-"+conn.From.String()).Decide(conn).Allowed() && c.State("node-"+conn.To.String()).Decide(conn).Allowed()
 }
 
-// expect takes lines of "FROM TO yes|no".
-func (c *cluster) expect(lines string) {
+// expectConnectivity takes lines of "FROM TO yes|no".
+func (c *cluster) expectConnectivity(lines string) {
 	c.t.Helper()
 	for line := range strings.Lines(lines) {
 		f := strings.Fields(line)
@@ -95,7 +95,7 @@ func TestIndex_MirrorPodUsesStaticPodUID(t *testing.T) {
 	for _, name := range []string{"shop/web", "shop/db"} { // The second pod's annotation is forged.
 		c.pods[name].Annotations = map[string]string{v1.MirrorPodAnnotationKey: uid}
 	}
-	c.policy(`{metadata: {namespace: shop, name: p}, spec: {podSelector: {}, policyTypes: [Ingress]}}`)
+	c.applyPolicy(`{metadata: {namespace: shop, name: p}, spec: {podSelector: {}, policyTypes: [Ingress]}}`)
 	if web, db := c.State("node-10.0.0.1").Pods, c.State("node-10.0.0.2").Pods; web[uid] == nil || db["shop/db"] == nil {
 		t.Errorf("got %v and %v, want web under its static pod UID and db under its API UID", web, db)
 	}
@@ -154,15 +154,15 @@ func TestNetworkPolicy_Semantics(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t)
-			c.policy(x.policy)
-			c.expect(x.expect)
+			c.applyPolicy(x.policy)
+			c.expectConnectivity(x.expect)
 		})
 	}
 }
 
 func TestIndex_LabelAndPodChanges(t *testing.T) {
 	c := newCluster(t)
-	c.policy(`{metadata: {namespace: shop, name: p}, spec: {podSelector: {matchLabels: {app: db}}, policyTypes: [Ingress], ingress: [{from: [{namespaceSelector: {matchLabels: {team: ops}}, podSelector: {matchLabels: {app: probe}}}]}]}}`)
+	c.applyPolicy(`{metadata: {namespace: shop, name: p}, spec: {podSelector: {matchLabels: {app: db}}, policyTypes: [Ingress], ingress: [{from: [{namespaceSelector: {matchLabels: {team: ops}}, podSelector: {matchLabels: {app: probe}}}]}]}}`)
 	wake, stop := c.Watch("node-10.0.0.2")
 	defer stop()
 	<-wake
@@ -175,15 +175,15 @@ func TestIndex_LabelAndPodChanges(t *testing.T) {
 		default:
 			t.Errorf("%s: the node was not notified", what)
 		}
-		c.expect(expect)
+		c.expectConnectivity(expect)
 	}
-	c.expect("watch/probe shop/db:1/6 yes")
-	step("a pod's labels", "watch/probe shop/db:1/6 no", func() { c.pod("watch/probe", "10.0.0.4", "app=other") })
-	step("and back", "watch/probe shop/db:1/6 yes", func() { c.pod("watch/probe", "10.0.0.4", "app=probe") })
+	c.expectConnectivity("watch/probe shop/db:1/6 yes")
+	step("a pod's labels", "watch/probe shop/db:1/6 no", func() { c.setPod("watch/probe", "10.0.0.4", "app=other") })
+	step("and back", "watch/probe shop/db:1/6 yes", func() { c.setPod("watch/probe", "10.0.0.4", "app=probe") })
 	step("a namespace's labels", "watch/probe shop/db:1/6 no", func() { c.SetNamespace(&v1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "watch"}}) })
 	step("a new pod", "shop/probe shop/db:1/6 yes", func() {
 		c.SetNamespace(&v1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop", Labels: map[string]string{"team": "ops"}}})
-		c.pod("shop/probe", "10.0.0.5", "app=probe")
+		c.setPod("shop/probe", "10.0.0.5", "app=probe")
 	})
 	step("a pod terminates", "10.0.0.5 shop/db:1/6 no", func() {
 		p := c.pods["shop/probe"].DeepCopy()
@@ -195,7 +195,7 @@ func TestIndex_LabelAndPodChanges(t *testing.T) {
 		t.Error("got a notification without a change, want none")
 	default:
 	}
-	c.pod("watch/far", "10.0.0.9", "app=nobody")
+	c.setPod("watch/far", "10.0.0.9", "app=nobody")
 	select {
 	case <-wake:
 		t.Error("got a notification for an unrelated pod, want none")

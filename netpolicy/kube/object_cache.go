@@ -19,7 +19,7 @@ type objectCache struct {
 	onUpdate func(*unstructured.Unstructured)
 	onDelete func(name string)
 	objects  sync.Map // by name
-	progress
+	watchProgress
 }
 
 // startWatch fills the cache until stop is called. stop waits for the watch to end and is idempotent.

@@ -17,15 +17,15 @@ type pod struct {
 	uid, namespace, name, node string
 	labels                     labels.Set
 	addrs                      []netip.Addr
-	ports                      map[string][]netpolicy.Ports // by name
+	namedPorts                 map[string][]netpolicy.Ports // by name
 
-	record   *netpolicy.Pod // the entry sent to the pod's node; nil if it must be recomputed
-	policies []*policy      // the policies listed in record
+	cachedStateEntry *netpolicy.Pod // the entry sent to the pod's node; nil if it must be recomputed
+	policies         []*policy      // the policies listed in record
 }
 
-// podOf converts a Pod. It returns nil if policies do not apply: the pod uses hostNetwork, is unscheduled or has
+// convertPod converts a Pod. It returns nil if policies do not apply: the pod uses hostNetwork, is unscheduled or has
 // terminated.
-func podOf(o *v1.Pod) *pod {
+func convertPod(o *v1.Pod) *pod {
 	if o.Spec.HostNetwork || o.Spec.NodeName == "" || o.Status.Phase == v1.PodSucceeded || o.Status.Phase == v1.PodFailed {
 		return nil
 	}
@@ -41,11 +41,11 @@ func podOf(o *v1.Pod) *pod {
 	addNamedPorts := func(c *v1.Container) {
 		for _, port := range c.Ports {
 			if port.Name != "" {
-				if p.ports == nil {
-					p.ports = map[string][]netpolicy.Ports{}
+				if p.namedPorts == nil {
+					p.namedPorts = map[string][]netpolicy.Ports{}
 				}
 				n := uint16(port.ContainerPort)
-				p.ports[port.Name] = append(p.ports[port.Name], netpolicy.Ports{Protocol: protocolNumber(port.Protocol), First: n, Last: n})
+				p.namedPorts[port.Name] = append(p.namedPorts[port.Name], netpolicy.Ports{Protocol: protocolNumber(port.Protocol), First: n, Last: n})
 			}
 		}
 	}
@@ -62,7 +62,7 @@ func podOf(o *v1.Pod) *pod {
 
 // matchPolicies rebuilds the pod's record from the policies that select it.
 func (p *pod) matchPolicies(nsLabels labels.Set, among ...map[string]*policy) {
-	p.record, p.policies = &netpolicy.Pod{Name: p.namespace + "/" + p.name, Addrs: p.addrs}, nil
+	p.cachedStateEntry, p.policies = &netpolicy.Pod{Name: p.namespace + "/" + p.name, Addrs: p.addrs}, nil
 	for _, policies := range among {
 		for _, pol := range policies {
 			if pol.subject.selects(p, nsLabels) {
@@ -74,14 +74,14 @@ func (p *pod) matchPolicies(nsLabels labels.Set, among ...map[string]*policy) {
 		return cmp.Or(cmp.Compare(a.rules.Tier, b.rules.Tier), cmp.Compare(a.rules.Priority, b.rules.Priority), cmp.Compare(a.name, b.name))
 	})
 	for _, pol := range p.policies {
-		if pol.namespace == clusterWide {
-			p.record.Cluster = append(p.record.Cluster, pol.name)
+		if pol.namespace == clusterScopeNamespace {
+			p.cachedStateEntry.Cluster = append(p.cachedStateEntry.Cluster, pol.name)
 		}
-		if pol.ingress {
-			p.record.Ingress = append(p.record.Ingress, pol.name)
+		if pol.isolatesIngress {
+			p.cachedStateEntry.Ingress = append(p.cachedStateEntry.Ingress, pol.name)
 		}
-		if pol.egress {
-			p.record.Egress = append(p.record.Egress, pol.name)
+		if pol.isolatesEgress {
+			p.cachedStateEntry.Egress = append(p.cachedStateEntry.Egress, pol.name)
 		}
 	}
 }

@@ -11,29 +11,29 @@ import (
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 
-// setQuery defines an address set: the pods that match one of the selectors and, if port is set, have that named port.
-type setQuery struct {
-	selectors []selector
-	nodes     []labels.Selector // selects nodes whose addresses are also members
-	protocol  uint8             // protocol of the named port; 0 matches any
-	port      string
+// addressSetQuery defines an address set: the pods that match one of the selectors and, if port is set, have that named port.
+type addressSetQuery struct {
+	selectors     []selector
+	nodeSelectors []labels.Selector // selects nodes whose addresses are also members
+	protocol      uint8             // protocol of the named port; 0 matches any
+	portName      string
 }
 
 // name returns a canonical name, so that equivalent queries share a set.
-func (f *setQuery) name() string {
+func (f *addressSetQuery) name() string {
 	keys := make([]string, len(f.selectors))
 	for i, s := range f.selectors {
 		keys[i] = s.key()
 	}
-	for _, s := range f.nodes {
+	for _, s := range f.nodeSelectors {
 		keys = append(keys, "nodes: "+selectorString(s))
 	}
 	slices.Sort(keys)
 	of := "pods " + strings.Join(slices.Compact(keys), " or ")
-	if f.port == "" {
+	if f.portName == "" {
 		return of
 	}
-	return "port " + f.port + "/" + netpolicy.ProtocolName(f.protocol) + " of " + of
+	return "port " + f.portName + "/" + netpolicy.ProtocolName(f.protocol) + " of " + of
 }
 
 // selector selects pods.
@@ -74,19 +74,19 @@ func selectorString(s labels.Selector) string {
 }
 
 // podMembers returns the members that a pod contributes to the set.
-func (f *setQuery) podMembers(p *pod, namespace labels.Set) (out []netpolicy.Member) {
-	if p == nil || len(p.addrs) == 0 || f.port != "" && len(p.ports[f.port]) == 0 {
+func (f *addressSetQuery) podMembers(p *pod, namespace labels.Set) (out []netpolicy.Member) {
+	if p == nil || len(p.addrs) == 0 || f.portName != "" && len(p.namedPorts[f.portName]) == 0 {
 		return nil
 	}
 	if !slices.ContainsFunc(f.selectors, func(s selector) bool { return s.selects(p, namespace) }) {
 		return nil
 	}
 	for _, a := range p.addrs {
-		if f.port == "" {
+		if f.portName == "" {
 			out = append(out, netpolicy.Member{Addr: a})
 			continue
 		}
-		for _, port := range p.ports[f.port] {
+		for _, port := range p.namedPorts[f.portName] {
 			if f.protocol == 0 || port.Protocol == f.protocol {
 				out = append(out, netpolicy.Member{Addr: a, Protocol: port.Protocol, Port: port.First})
 			}
@@ -96,8 +96,8 @@ func (f *setQuery) podMembers(p *pod, namespace labels.Set) (out []netpolicy.Mem
 }
 
 // nodeMembers returns the members that a node contributes to the set.
-func (f *setQuery) nodeMembers(n *v1.Node) (out []netpolicy.Member) {
-	if n == nil || !slices.ContainsFunc(f.nodes, func(s labels.Selector) bool { return s.Matches(labels.Set(n.Labels)) }) {
+func (f *addressSetQuery) nodeMembers(n *v1.Node) (out []netpolicy.Member) {
+	if n == nil || !slices.ContainsFunc(f.nodeSelectors, func(s labels.Selector) bool { return s.Matches(labels.Set(n.Labels)) }) {
 		return nil
 	}
 	for _, at := range n.Status.Addresses {

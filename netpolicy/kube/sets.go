@@ -6,31 +6,31 @@ import (
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 
-// set is an address set that rules refer to. It is populated when a node first needs it, and then updated
+// addressSet is an address set that rules refer to. It is populated when a node first needs it, and then updated
 // incrementally.
-type set struct {
-	*setQuery
-	policyRefs int             // number of policies that refer to the set
-	watchers   map[string]bool // the nodes whose States contain the set
+type addressSet struct {
+	*addressSetQuery
+	policyRefCount  int             // number of policies that refer to the set
+	subscribedNodes map[string]bool // the nodes whose States contain the set
 
-	memberRefs map[netpolicy.Member]int // counted, because an IP may be reused before the old pod's deletion arrives
-	published  *netpolicy.Set
-	changed    map[netpolicy.Member]struct{} // members added or removed since published was built
+	memberRefCounts map[netpolicy.Member]int // counted, because an IP may be reused before the old pod's deletion arrives
+	lastSnapshot    *netpolicy.Set
+	changedMembers  map[netpolicy.Member]struct{} // members added or removed since published was built
 }
 
 // retainSets takes a reference on each of a policy's sets, creating it if necessary.
 func (x *Index) retainSets(p *policy) {
 	for name, f := range p.sets {
 		if x.sets[name] == nil {
-			x.sets[name] = &set{setQuery: f, watchers: map[string]bool{}}
+			x.sets[name] = &addressSet{addressSetQuery: f, subscribedNodes: map[string]bool{}}
 		}
-		x.sets[name].policyRefs++
+		x.sets[name].policyRefCount++
 	}
 }
 
 func (x *Index) releaseSets(p *policy) {
 	for name := range p.sets {
-		if x.sets[name].policyRefs--; x.sets[name].policyRefs == 0 {
+		if x.sets[name].policyRefCount--; x.sets[name].policyRefCount == 0 {
 			delete(x.sets, name)
 			delete(x.populatedSets, name)
 		}
@@ -40,68 +40,68 @@ func (x *Index) releaseSets(p *policy) {
 // currentSet returns an up-to-date immutable version of a set.
 func (x *Index) currentSet(name string) *netpolicy.Set {
 	s := x.sets[name]
-	if s.published == nil {
+	if s.lastSnapshot == nil {
 		x.populate(s)
 		x.populatedSets[name] = s
 	}
-	if len(s.changed) > 0 {
+	if len(s.changedMembers) > 0 {
 		var c netpolicy.SetChange
-		for m := range s.changed {
-			if s.memberRefs[m] > 0 {
+		for m := range s.changedMembers {
+			if s.memberRefCounts[m] > 0 {
 				c.Add = append(c.Add, m)
 			} else {
 				c.Remove = append(c.Remove, m)
 			}
 		}
-		s.published, s.changed = s.published.After(c), nil
+		s.lastSnapshot, s.changedMembers = s.lastSnapshot.After(c), nil
 	}
-	return s.published
+	return s.lastSnapshot
 }
 
-func (x *Index) populate(s *set) {
+func (x *Index) populate(s *addressSet) {
 	var all []netpolicy.Member
-	for p, nsLabels := range x.candidates(s.selectors...) {
+	for p, nsLabels := range x.podsInMatchingNamespaces(s.selectors...) {
 		all = append(all, s.podMembers(p, nsLabels)...)
 	}
 	for _, n := range x.nodes {
 		all = append(all, s.nodeMembers(n)...)
 	}
-	s.published, s.memberRefs = netpolicy.NewSet(all...), make(map[netpolicy.Member]int, len(all))
+	s.lastSnapshot, s.memberRefCounts = netpolicy.NewSet(all...), make(map[netpolicy.Member]int, len(all))
 	for _, m := range all {
-		s.memberRefs[m]++
+		s.memberRefCounts[m]++
 	}
 }
 
 // replaceMembers replaces the members that one pod or node contributes to a set.
-func (x *Index) replaceMembers(s *set, old, updated []netpolicy.Member) {
+func (x *Index) replaceMembers(s *addressSet, old, updated []netpolicy.Member) {
 	if slices.Equal(old, updated) {
 		return
 	}
 	for _, m := range updated {
-		if s.memberRefs[m]++; s.memberRefs[m] == 1 {
+		if s.memberRefCounts[m]++; s.memberRefCounts[m] == 1 {
 			s.toggleChanged(m)
 		}
 	}
 	for _, m := range old {
-		if s.memberRefs[m]--; s.memberRefs[m] == 0 {
-			delete(s.memberRefs, m)
+		if s.memberRefCounts[m]--; s.memberRefCounts[m] == 0 {
+			delete(s.memberRefCounts, m)
 			s.toggleChanged(m)
 		}
 	}
-	for node := range s.watchers {
+	for node := range s.subscribedNodes {
 		x.notify(node)
 	}
 }
 
 // toggleChanged records that a member was added or removed. The two cancel out, so the map stays small even if no node
 // reads the set.
-func (s *set) toggleChanged(m netpolicy.Member) {
-	if _, ok := s.changed[m]; ok {
-		delete(s.changed, m)
+func (s *addressSet) toggleChanged(m netpolicy.Member) {
+	if _, ok := s.changedMembers[m]; ok {
+		delete(s.changedMembers, m)
 		return
 	}
-	if s.changed == nil {
-		s.changed = map[netpolicy.Member]struct{}{}
+	if s.changedMembers == nil {
+		s.changedMembers = map[netpolicy.Member]struct{}{}
 	}
-	s.changed[m] = struct{}{}
+	s.changedMembers[m] = struct{}{}
 }

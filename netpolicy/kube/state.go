@@ -2,8 +2,8 @@ package kube
 
 import "github.com/tripod-cluster/tripod/netpolicy"
 
-// watcher is a node's subscription to changes.
-type watcher struct {
+// nodeSubscription is a node's subscription to changes.
+type nodeSubscription struct {
 	wake     chan struct{}
 	setNames map[string]bool // names of the sets in the node's State
 }
@@ -12,26 +12,26 @@ type watcher struct {
 func (x *Index) Watch(node string) (wake <-chan struct{}, stop func()) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	w := &watcher{wake: make(chan struct{}, 1), setNames: map[string]bool{}}
-	if was := x.watchers[node]; was != nil { // The node reconnected before its old connection timed out.
+	w := &nodeSubscription{wake: make(chan struct{}, 1), setNames: map[string]bool{}}
+	if was := x.watchersByNode[node]; was != nil { // The node reconnected before its old connection timed out.
 		close(was.wake)
 		w.setNames = was.setNames
 	}
-	x.watchers[node] = w
+	x.watchersByNode[node] = w
 	w.wake <- struct{}{}
 	return w.wake, func() {
 		x.mu.Lock()
 		defer x.mu.Unlock()
-		if x.watchers[node] == w {
+		if x.watchersByNode[node] == w {
 			x.subscribeToSets(node, w, nil)
-			delete(x.watchers, node)
+			delete(x.watchersByNode, node)
 		}
 	}
 }
 
 // notify wakes a node's watcher, if it has one.
 func (x *Index) notify(node string) {
-	if w := x.watchers[node]; w != nil {
+	if w := x.watchersByNode[node]; w != nil {
 		select {
 		case w.wake <- struct{}{}:
 		default:
@@ -40,18 +40,18 @@ func (x *Index) notify(node string) {
 }
 
 // subscribeToSets records which sets a node's State refers to.
-func (x *Index) subscribeToSets(node string, w *watcher, sets map[string]*netpolicy.Set) {
+func (x *Index) subscribeToSets(node string, w *nodeSubscription, sets map[string]*netpolicy.Set) {
 	for name := range w.setNames {
 		if sets[name] == nil {
 			delete(w.setNames, name)
 			if s := x.sets[name]; s != nil {
-				delete(s.watchers, node)
+				delete(s.subscribedNodes, node)
 			}
 		}
 	}
 	for name := range sets {
 		w.setNames[name] = true
-		x.sets[name].watchers[node] = true
+		x.sets[name].subscribedNodes[node] = true
 	}
 }
 
@@ -61,12 +61,12 @@ func (x *Index) State(node string) *netpolicy.State {
 	defer x.mu.Unlock()
 	st := &netpolicy.State{Any: len(x.policies) > 0, Pods: map[string]*netpolicy.Pod{}, Policies: map[string]*netpolicy.Policy{}, Sets: map[string]*netpolicy.Set{}}
 	for _, p := range x.podsByNode[node] {
-		nsLabels, known := x.namespaces[p.namespace]
-		if !known && len(x.policies[clusterWide]) > 0 {
+		nsLabels, known := x.namespaceLabels[p.namespace]
+		if !known && len(x.policies[clusterScopeNamespace]) > 0 {
 			continue // The pod waits until its namespace's labels are known, because they determine its policies.
 		}
-		if p.record == nil {
-			p.matchPolicies(nsLabels, x.policies[clusterWide], x.policies[p.namespace])
+		if p.cachedStateEntry == nil {
+			p.matchPolicies(nsLabels, x.policies[clusterScopeNamespace], x.policies[p.namespace])
 		}
 		for _, pol := range p.policies {
 			if _, ok := st.Policies[pol.name]; ok {
@@ -77,9 +77,9 @@ func (x *Index) State(node string) *netpolicy.State {
 				st.Sets[set] = x.currentSet(set)
 			}
 		}
-		st.Pods[p.uid] = p.record
+		st.Pods[p.uid] = p.cachedStateEntry
 	}
-	if w := x.watchers[node]; w != nil {
+	if w := x.watchersByNode[node]; w != nil {
 		x.subscribeToSets(node, w, st.Sets)
 	}
 	return st

@@ -16,33 +16,33 @@ import (
 
 // policy is a parsed NetworkPolicy or ClusterNetworkPolicy.
 type policy struct {
-	name, namespace string // name is its key in a State
-	subject         selector
-	ingress, egress bool // the directions in which it isolates pods
-	rules           *netpolicy.Policy
-	sets            map[string]*setQuery // the sets that its rules refer to
+	name, namespace                 string // name is its key in a State
+	subject                         selector
+	isolatesIngress, isolatesEgress bool // the directions in which it isolates pods
+	rules                           *netpolicy.Policy
+	sets                            map[string]*addressSetQuery // the sets that its rules refer to
 }
 
 // translate converts a NetworkPolicy. Invalid parts, which the API server normally rejects, allow nothing.
 func translate(np *networkingv1.NetworkPolicy) *policy {
-	p := &policy{name: np.Namespace + "/" + np.Name, namespace: np.Namespace, subject: selector{namespace: np.Namespace, pods: selectorOf(&np.Spec.PodSelector)}, rules: &netpolicy.Policy{}, sets: map[string]*setQuery{}}
-	p.ingress = len(np.Spec.PolicyTypes) == 0 || slices.Contains(np.Spec.PolicyTypes, networkingv1.PolicyTypeIngress)
-	p.egress = len(np.Spec.PolicyTypes) == 0 && len(np.Spec.Egress) > 0 || slices.Contains(np.Spec.PolicyTypes, networkingv1.PolicyTypeEgress)
-	if p.ingress {
+	p := &policy{name: np.Namespace + "/" + np.Name, namespace: np.Namespace, subject: selector{namespace: np.Namespace, pods: selectorOf(&np.Spec.PodSelector)}, rules: &netpolicy.Policy{}, sets: map[string]*addressSetQuery{}}
+	p.isolatesIngress = len(np.Spec.PolicyTypes) == 0 || slices.Contains(np.Spec.PolicyTypes, networkingv1.PolicyTypeIngress)
+	p.isolatesEgress = len(np.Spec.PolicyTypes) == 0 && len(np.Spec.Egress) > 0 || slices.Contains(np.Spec.PolicyTypes, networkingv1.PolicyTypeEgress)
+	if p.isolatesIngress {
 		for _, r := range np.Spec.Ingress {
-			p.rules.Ingress = append(p.rules.Ingress, p.rule(r.From, r.Ports, []selector{p.subject}))
+			p.rules.Ingress = append(p.rules.Ingress, p.translateRule(r.From, r.Ports, []selector{p.subject}))
 		}
 	}
-	if p.egress {
+	if p.isolatesEgress {
 		for _, r := range np.Spec.Egress {
-			p.rules.Egress = append(p.rules.Egress, p.rule(r.To, r.Ports, nil))
+			p.rules.Egress = append(p.rules.Egress, p.translateRule(r.To, r.Ports, nil))
 		}
 	}
 	return p
 }
 
-// rule converts one rule. portOwners selects the pods on which named ports are resolved; nil means the rule's peers.
-func (p *policy) rule(peers []networkingv1.NetworkPolicyPeer, ports []networkingv1.NetworkPolicyPort, portOwners []selector) netpolicy.Rule {
+// translateRule converts one rule. portOwners selects the pods on which named ports are resolved; nil means the rule's peers.
+func (p *policy) translateRule(peers []networkingv1.NetworkPolicyPeer, ports []networkingv1.NetworkPolicyPort, portOwners []selector) netpolicy.Rule {
 	r := netpolicy.Rule{Anyone: len(peers) == 0, AnyPort: len(ports) == 0}
 	var found []selector
 	for _, peer := range peers {
@@ -62,7 +62,7 @@ func (p *policy) rule(peers []networkingv1.NetworkPolicyPeer, ports []networking
 		found = append(found, s)
 	}
 	if len(found) > 0 {
-		r.Peers = p.addSet(&setQuery{selectors: found})
+		r.Peers = p.addSet(&addressSetQuery{selectors: found})
 	}
 	if portOwners == nil && len(r.Blocks) == 0 { // An ipBlock may contain any pod.
 		portOwners = found
@@ -76,7 +76,7 @@ func (p *policy) rule(peers []networkingv1.NetworkPolicyPeer, ports []networking
 		case port.Port == nil:
 			r.Ports = append(r.Ports, netpolicy.Ports{Protocol: proto})
 		case port.Port.StrVal != "":
-			r.Named = append(r.Named, p.addSet(&setQuery{selectors: portOwners, protocol: proto, port: port.Port.StrVal}))
+			r.Named = append(r.Named, p.addSet(&addressSetQuery{selectors: portOwners, protocol: proto, portName: port.Port.StrVal}))
 		default:
 			first := uint16(port.Port.IntVal)
 			last := first
@@ -90,7 +90,7 @@ func (p *policy) rule(peers []networkingv1.NetworkPolicyPeer, ports []networking
 }
 
 // addSet records that a rule needs a set, and returns the set's name.
-func (p *policy) addSet(f *setQuery) string {
+func (p *policy) addSet(f *addressSetQuery) string {
 	name := f.name()
 	p.sets[name] = f
 	return name

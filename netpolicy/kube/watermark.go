@@ -24,27 +24,27 @@ type Mark struct {
 // Marks reads from the store the Mark of a whole resource, or of one object if name is not empty.
 type Marks func(ctx context.Context, resource schema.GroupResource, name string) (Mark, error)
 
-// progress tracks how far the events of one watch have been processed.
-type progress struct {
-	mu       sync.Mutex
-	count    int
-	revision int64
+// watchProgress tracks how far the events of one watch have been processed.
+type watchProgress struct {
+	mu          sync.Mutex
+	objectCount int
+	revision    int64
 }
 
 // observe records an event that changed the object count by delta.
-func (p *progress) observe(version string, delta int) {
+func (p *watchProgress) observe(version string, delta int) {
 	revision, _ := strconv.ParseInt(version, 10, 64) // In this API server, resource versions are store revisions.
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.count, p.revision = p.count+delta, max(p.revision, revision)
+	p.objectCount, p.revision = p.objectCount+delta, max(p.revision, revision)
 }
 
-// reached reports whether all events up to a watermark were processed. An idle watch never reaches the store's
+// reachedWatermark reports whether all events up to a watermark were processed. An idle watch never reaches the store's
 // revision. But after the newest object's event only deletions can be missing, and the count reveals those.
-func (p *progress) reached(m Mark) bool {
+func (p *watchProgress) reachedWatermark(m Mark) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.revision >= m.Revision || p.revision >= m.Newest && p.count == m.Count
+	return p.revision >= m.Revision || p.revision >= m.Newest && p.objectCount == m.Count
 }
 
 // Current blocks until the Index reflects all writes committed before the call. On timeout, the error names the lagging
@@ -53,36 +53,36 @@ func (f *Follower) Current(ctx context.Context) error {
 	calledAt := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
-	f.checkMu.Lock() // The holder started earlier, so it also times out earlier.
-	defer f.checkMu.Unlock()
-	if f.checkedAt.After(calledAt) { // Share one check, because all nodes of a failed peer reconnect at once.
+	f.catchUpMu.Lock() // The holder started earlier, so it also times out earlier.
+	defer f.catchUpMu.Unlock()
+	if f.caughtUpAt.After(calledAt) { // Share one check, because all nodes of a failed peer reconnect at once.
 		return nil
 	}
 	began := time.Now()
-	if err := f.check(ctx); err != nil {
+	if err := f.waitForAllWatermarks(ctx); err != nil {
 		return err
 	}
-	f.checkedAt = began
+	f.caughtUpAt = began
 	return nil
 }
 
-func (f *Follower) check(ctx context.Context) error {
-	if err := f.await(ctx, Definitions.GroupResource(), ClusterResource.String(), f.cluster.crd.reached); err != nil {
+func (f *Follower) waitForAllWatermarks(ctx context.Context) error {
+	if err := f.waitForWatermark(ctx, Definitions.GroupResource(), ClusterResource.String(), f.clusterPolicies.crd.reachedWatermark); err != nil {
 		return err
 	}
-	if err := f.await(ctx, ClusterResource, "", f.cluster.reached); err != nil {
+	if err := f.waitForWatermark(ctx, ClusterResource, "", f.clusterPolicies.reachedWatermark); err != nil {
 		return err
 	}
 	for _, w := range f.watches { // NetworkPolicies come first. Without any policy, the other resources do not matter.
-		if err := f.await(ctx, w.resource, "", func(m Mark) bool { return w.synced() && w.reached(m) }); err != nil || !f.Any() {
+		if err := f.waitForWatermark(ctx, w.resource, "", func(m Mark) bool { return w.synced() && w.reachedWatermark(m) }); err != nil || !f.Any() {
 			return err
 		}
 	}
 	return nil
 }
 
-func (f *Follower) await(ctx context.Context, resource schema.GroupResource, name string, reached func(Mark) bool) error {
-	m, err := f.marks(ctx, resource, name)
+func (f *Follower) waitForWatermark(ctx context.Context, resource schema.GroupResource, name string, reached func(Mark) bool) error {
+	m, err := f.watermarks(ctx, resource, name)
 	if err != nil {
 		return fmt.Errorf("read the revision of %s from the store: %w", resource, err)
 	}
