@@ -21,7 +21,7 @@ func CountRules(f Family, table, chain string) (int, error) {
 		if err == nil {
 			return len(rules), nil
 		}
-		if !errors.Is(err, errInterrupted) {
+		if !errors.Is(err, errDumpInterrupted) {
 			return 0, fmt.Errorf("list chain %s of nf_tables table %s %s: %w", chain, f.nftName(), table, err)
 		}
 	}
@@ -29,12 +29,12 @@ func CountRules(f Family, table, chain string) (int, error) {
 
 // listRules returns the rules of one chain. A missing chain is not an error.
 func (c *conn) listRules(f Family, key chainKey) (rules []kernelRule, err error) {
-	var sel buffer
+	var sel attrEncoder
 	sel.str(unix.NFTA_RULE_TABLE, key.table)
 	sel.str(unix.NFTA_RULE_CHAIN, key.name)
 	err = c.dump(unix.NFT_MSG_GETRULE, f, sel.b, func(b []byte) {
 		_, r := parseRule(b)
-		r.unconditional = unconditionalVerdict(attributeAt(b, unix.NFTA_RULE_EXPRESSIONS))
+		r.unconditionalVerdict = unconditionalVerdict(attributeAt(b, unix.NFTA_RULE_EXPRESSIONS))
 		rules = append(rules, r)
 	})
 	return rules, err

@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	subsys           = unix.NFNL_SUBSYS_NFTABLES << 8
-	socketBufferSize = 64 << 20 // large enough to send a whole rule set in one transaction
-	replyTimeout     = 30 * time.Second
+	nftablesSubsystem = unix.NFNL_SUBSYS_NFTABLES << 8
+	socketBufferSize  = 64 << 20 // large enough to send a whole rule set in one transaction
+	replyTimeout      = 30 * time.Second
 )
 
 // conn is a netfilter netlink socket, bound to the network namespace of the thread that opened it.
@@ -154,14 +154,14 @@ func cstring(b []byte) string {
 	return string(b)
 }
 
-// errInterrupted means that the rule set changed during a dump, so the result may be inconsistent.
-var errInterrupted = errors.New("nf_tables changed during a listing")
+// errDumpInterrupted means that the rule set changed during a dump, so the result may be inconsistent.
+var errDumpInterrupted = errors.New("nf_tables changed during a listing")
 
 // dump lists objects: f is called with each reply's attributes.
 func (c *conn) dump(typ uint16, family Family, attrs []byte, f func(attrs []byte)) error {
 	c.seq++
 	seq := c.seq
-	b := appendHeader(nil, subsys|typ, unix.NLM_F_REQUEST|unix.NLM_F_DUMP, seq, uint8(family), 0)
+	b := appendHeader(nil, nftablesSubsystem|typ, unix.NLM_F_REQUEST|unix.NLM_F_DUMP, seq, uint8(family), 0)
 	b = append(b, attrs...)
 	setMessageLength(b, 0)
 	if err := c.send(b); err != nil {
@@ -174,7 +174,7 @@ func (c *conn) dump(typ uint16, family Family, attrs []byte, f func(attrs []byte
 				return // a late reply to an earlier request
 			}
 			if m.flags&unix.NLM_F_DUMP_INTR != 0 {
-				result = errInterrupted
+				result = errDumpInterrupted
 			}
 			switch m.typ {
 			case unix.NLMSG_DONE, unix.NLMSG_ERROR:
@@ -197,11 +197,11 @@ func (c *conn) dump(typ uint16, family Family, attrs []byte, f func(attrs []byte
 
 // transaction is a batch under construction.
 type transaction struct {
-	b            []byte
-	first        uint32 // sequence number of the first operation
-	descriptions []func() string
-	owners       []string
-	last         int // offset of the last message in b
+	encoded           []byte
+	firstSeq          uint32 // sequence number of the first operation
+	opDescriptions    []func() string
+	opOwners          []string
+	lastMessageOffset int // offset of the last message in b
 }
 
 // opError reports that the kernel rejected one operation of a transaction.
@@ -219,13 +219,13 @@ func (e *opError) Unwrap() error { return e.err }
 func (c *conn) begin(generation uint32) *transaction {
 	const batchGenID = 1 // NFNL_BATCH_GENID
 	c.seq++
-	t := &transaction{first: c.seq + 1}
-	w := buffer{b: appendHeader(nil, unix.NFNL_MSG_BATCH_BEGIN, unix.NLM_F_REQUEST, c.seq, unix.AF_UNSPEC, unix.NFNL_SUBSYS_NFTABLES)}
+	t := &transaction{firstSeq: c.seq + 1}
+	w := attrEncoder{b: appendHeader(nil, unix.NFNL_MSG_BATCH_BEGIN, unix.NLM_F_REQUEST, c.seq, unix.AF_UNSPEC, unix.NFNL_SUBSYS_NFTABLES)}
 	if generation != 0 {
 		w.u32(batchGenID, generation)
 	}
-	t.b = w.b
-	setMessageLength(t.b, 0)
+	t.encoded = w.b
+	setMessageLength(t.encoded, 0)
 	return t
 }
 
@@ -233,7 +233,7 @@ func (c *conn) begin(generation uint32) *transaction {
 func (c *conn) generation() (uint32, error) {
 	c.seq++
 	seq := c.seq
-	b := appendHeader(nil, subsys|unix.NFT_MSG_GETGEN, unix.NLM_F_REQUEST, seq, unix.AF_UNSPEC, 0)
+	b := appendHeader(nil, nftablesSubsystem|unix.NFT_MSG_GETGEN, unix.NLM_F_REQUEST, seq, unix.AF_UNSPEC, 0)
 	setMessageLength(b, 0)
 	if err := c.send(b); err != nil {
 		return 0, err
@@ -266,46 +266,46 @@ func (c *conn) generation() (uint32, error) {
 	return gen, result
 }
 
-// op appends one operation to the transaction. owner and describe are used only to report an error.
-func (c *conn) op(t *transaction, typ, flags uint16, f Family, owner string, describe func() string, attrs func(*buffer)) (seq uint32) {
+// appendOp appends one operation to the transaction. owner and describe are used only to report an error.
+func (c *conn) appendOp(t *transaction, typ, flags uint16, f Family, owner string, describe func() string, attrs func(*attrEncoder)) (seq uint32) {
 	c.seq++
-	t.last = len(t.b)
-	w := buffer{b: appendHeader(t.b, subsys|typ, unix.NLM_F_REQUEST|flags, c.seq, uint8(f), 0)}
+	t.lastMessageOffset = len(t.encoded)
+	w := attrEncoder{b: appendHeader(t.encoded, nftablesSubsystem|typ, unix.NLM_F_REQUEST|flags, c.seq, uint8(f), 0)}
 	attrs(&w)
-	t.b = w.b
-	setMessageLength(t.b, t.last)
-	t.descriptions = append(t.descriptions, describe)
-	t.owners = append(t.owners, owner)
+	t.encoded = w.b
+	setMessageLength(t.encoded, t.lastMessageOffset)
+	t.opDescriptions = append(t.opDescriptions, describe)
+	t.opOwners = append(t.opOwners, owner)
 	return c.seq
 }
 
 // commit sends the batch and waits for the result. If the kernel rejects operations, nothing is applied and the error
 // joins one *opError for each of them. echo receives the rules created by operations with NLM_F_ECHO.
 func (c *conn) commit(t *transaction, echo func(seq uint32, attrs []byte)) error {
-	if len(t.descriptions) == 0 {
+	if len(t.opDescriptions) == 0 {
 		return nil
 	}
 	// The kernel always reports rejected operations. Request an acknowledgement only for the last operation: its reply
 	// marks the end of the replies.
-	flags := binary.NativeEndian.Uint16(t.b[t.last+6:])
-	binary.NativeEndian.PutUint16(t.b[t.last+6:], flags|unix.NLM_F_ACK)
+	flags := binary.NativeEndian.Uint16(t.encoded[t.lastMessageOffset+6:])
+	binary.NativeEndian.PutUint16(t.encoded[t.lastMessageOffset+6:], flags|unix.NLM_F_ACK)
 	end := c.seq
 	c.seq++
-	at := len(t.b)
-	t.b = appendHeader(t.b, unix.NFNL_MSG_BATCH_END, unix.NLM_F_REQUEST, c.seq, unix.AF_UNSPEC, unix.NFNL_SUBSYS_NFTABLES)
-	setMessageLength(t.b, at)
-	if err := c.send(t.b); err != nil {
-		return fmt.Errorf("send %d nf_tables operations: %w", len(t.descriptions), err)
+	at := len(t.encoded)
+	t.encoded = appendHeader(t.encoded, unix.NFNL_MSG_BATCH_END, unix.NLM_F_REQUEST, c.seq, unix.AF_UNSPEC, unix.NFNL_SUBSYS_NFTABLES)
+	setMessageLength(t.encoded, at)
+	if err := c.send(t.encoded); err != nil {
+		return fmt.Errorf("send %d nf_tables operations: %w", len(t.opDescriptions), err)
 	}
 	var errs []error
 	for done := false; !done; {
 		err := c.receive(func(m message) {
 			switch {
-			case m.seq < t.first-1 || m.seq > c.seq:
+			case m.seq < t.firstSeq-1 || m.seq > c.seq:
 			case m.typ == unix.NLMSG_ERROR:
-				i := int(m.seq) - int(t.first)
-				if e := m.errno(); e != 0 && i >= 0 && i < len(t.descriptions) {
-					errs = append(errs, &opError{owner: t.owners[i], description: t.descriptions[i](), err: e})
+				i := int(m.seq) - int(t.firstSeq)
+				if e := m.errno(); e != 0 && i >= 0 && i < len(t.opDescriptions) {
+					errs = append(errs, &opError{owner: t.opOwners[i], description: t.opDescriptions[i](), err: e})
 				} else if e != 0 { // The whole batch failed, for example with ENOMEM or EPERM.
 					errs = append(errs, e)
 					done = true
@@ -313,7 +313,7 @@ func (c *conn) commit(t *transaction, echo func(seq uint32, attrs []byte)) error
 				if m.seq == end {
 					done = true
 				}
-			case m.typ == subsys|unix.NFT_MSG_NEWRULE && len(m.data) >= 4: // skips the NEWGEN notification
+			case m.typ == nftablesSubsystem|unix.NFT_MSG_NEWRULE && len(m.data) >= 4: // skips the NEWGEN notification
 				echo(m.seq, m.data[4:])
 			}
 		})

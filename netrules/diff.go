@@ -33,18 +33,18 @@ type op struct {
 // diff collects the operations that turn the kernel's state into the desired state. Their order keeps traffic flowing
 // at every step: new chains, their rules, the rules that jump to them, and finally removals.
 type diff struct {
-	w                                                     *Writer
+	writer                                                *Writer
 	tables, chains, chainRules, addEntries, deleteEntries []op
 	flushes, deletions                                    []op
 	releasedChains                                        []chainKey
-	wanted                                                map[chainKey]bool
-	refs                                                  map[sharedRef]bool
+	desiredChains                                         map[chainKey]bool
+	desiredSharedRules                                    map[sharedChainRuleRef]bool
 	onCommit                                              []func() // updates of the Writer's cache, run after a successful write
-	current                                               map[chainKey]*cachedChain
+	cachedChains                                          map[chainKey]*cachedChain
 }
 
 func newDiff(w *Writer) *diff {
-	return &diff{w: w, wanted: map[chainKey]bool{}, refs: map[sharedRef]bool{}, current: w.current}
+	return &diff{writer: w, desiredChains: map[chainKey]bool{}, desiredSharedRules: map[sharedChainRuleRef]bool{}, cachedChains: w.cachedChains}
 }
 
 func (d *diff) ops() []op {
@@ -54,14 +54,14 @@ func (d *diff) ops() []op {
 // ensureChain adds the operations that give a chain exactly these rules, in order.
 func (d *diff) ensureChain(owner string, c Chain) {
 	key := chainKey{c.Table, c.Name}
-	d.wanted[key] = true
+	d.desiredChains[key] = true
 	enc := make([]encodedRule, len(c.Rules))
 	fingerprints := make([]fingerprint, len(c.Rules))
 	for i := range c.Rules {
-		enc[i] = c.Rules[i].encode(d.w.family)
+		enc[i] = c.Rules[i].encode(d.writer.family)
 		fingerprints[i] = enc[i].hash
 	}
-	h := d.current[key]
+	h := d.cachedChains[key]
 	if h != nil && slices.Equal(h.fingerprints, fingerprints) {
 		return
 	}
@@ -73,7 +73,7 @@ func (d *diff) ensureChain(owner string, c Chain) {
 	for i := range enc {
 		d.chainRules = append(d.chainRules, op{verb: opAppend, key: key, rule: enc[i], owner: owner, text: c.Rules[i].String})
 	}
-	d.onCommit = append(d.onCommit, func() { d.w.current[key] = &cachedChain{fingerprints: fingerprints} })
+	d.onCommit = append(d.onCommit, func() { d.writer.cachedChains[key] = &cachedChain{fingerprints: fingerprints} })
 }
 
 // setPlan adds the operations that install an owner's plan in place of its previous one.
@@ -85,35 +85,35 @@ func (d *diff) setPlan(owner string, p *Plan) {
 	}
 	for _, e := range p.Shared {
 		key := chainKey{e.Table, e.Chain}
-		enc := e.Rule.encode(d.w.family)
-		ref := sharedRef{key, enc.hash}
-		if slices.Contains(next.shared, ref) {
+		enc := e.Rule.encode(d.writer.family)
+		ref := sharedChainRuleRef{key, enc.hash}
+		if slices.Contains(next.sharedChainRules, ref) {
 			continue
 		}
-		next.shared = append(next.shared, ref)
-		d.refs[ref] = true
-		if h := d.current[key]; h == nil || h.handles[enc.hash] == 0 {
+		next.sharedChainRules = append(next.sharedChainRules, ref)
+		d.desiredSharedRules[ref] = true
+		if h := d.cachedChains[key]; h == nil || h.handles[enc.hash] == 0 {
 			d.addEntries = append(d.addEntries, op{verb: opInsert, key: key, rule: enc, owner: owner, needHandle: true, text: e.Rule.String})
 		}
 	}
-	if previous := d.w.owners[owner]; previous != nil {
-		d.release(previous, next.shared)
+	if previous := d.writer.appliedByOwner[owner]; previous != nil {
+		d.releaseOwnerRules(previous, next.sharedChainRules)
 	}
-	d.onCommit = append(d.onCommit, func() { d.w.owners[owner] = next })
+	d.onCommit = append(d.onCommit, func() { d.writer.appliedByOwner[owner] = next })
 }
 
 // removePlan adds the operations that remove an owner's plan.
 func (d *diff) removePlan(owner string) {
-	if previous := d.w.owners[owner]; previous != nil {
-		d.release(previous, nil)
-		d.onCommit = append(d.onCommit, func() { delete(d.w.owners, owner) })
+	if previous := d.writer.appliedByOwner[owner]; previous != nil {
+		d.releaseOwnerRules(previous, nil)
+		d.onCommit = append(d.onCommit, func() { delete(d.writer.appliedByOwner, owner) })
 	}
 }
 
-// release schedules an owner's previous chains and shared entries for removal, except the entries in keep.
-func (d *diff) release(previous *ownerState, keep []sharedRef) {
-	for _, ref := range previous.shared {
-		h := d.current[ref.key]
+// releaseOwnerRules schedules an owner's previous chains and shared entries for removal, except the entries in keep.
+func (d *diff) releaseOwnerRules(previous *ownerState, keep []sharedChainRuleRef) {
+	for _, ref := range previous.sharedChainRules {
+		h := d.cachedChains[ref.key]
 		if slices.Contains(keep, ref) || h == nil || h.handles[ref.hash] == 0 {
 			continue
 		}
@@ -127,14 +127,14 @@ func (d *diff) release(previous *ownerState, keep []sharedRef) {
 func (d *diff) dropChain(key chainKey) {
 	d.flushes = append(d.flushes, op{verb: opFlush, key: key})
 	d.deletions = append(d.deletions, op{verb: opDelChain, key: key})
-	d.onCommit = append(d.onCommit, func() { delete(d.w.current, key) })
+	d.onCommit = append(d.onCommit, func() { delete(d.writer.cachedChains, key) })
 }
 
 // dropUnusedChains removes the released chains that no plan in this diff uses.
 func (d *diff) dropUnusedChains() {
 	for _, key := range d.releasedChains {
-		if !d.wanted[key] && d.current[key] != nil {
-			d.wanted[key] = true // avoids deleting the chain twice
+		if !d.desiredChains[key] && d.cachedChains[key] != nil {
+			d.desiredChains[key] = true // avoids deleting the chain twice
 			d.dropChain(key)
 		}
 	}
@@ -156,21 +156,21 @@ var builtinChains = map[chainKey]struct {
 	{"filter", "OUTPUT"}:   {"filter", 3, 0},
 }
 
-// adopt caches the owned chains that exist in the kernel, and adds the operations that install the Base.
-func (d *diff) adopt(k *kernelState) {
-	w := d.w
+// adoptKernelChains caches the owned chains that exist in the kernel, and adds the operations that install the Base.
+func (d *diff) adoptKernelChains(k *kernelState) {
+	w := d.writer
 	for key, c := range k.chains {
-		if !w.owned(key) || c.base {
+		if !w.ownsChain(key) || c.isBaseChain {
 			continue
 		}
 		h := &cachedChain{fingerprints: make([]fingerprint, len(c.rules))}
 		for i, r := range c.rules {
 			h.fingerprints[i] = r.hash
 		}
-		if w.shared[key] {
+		if w.sharedChains[key] {
 			h.handles = map[fingerprint]uint64{}
 		}
-		d.current[key] = h
+		d.cachedChains[key] = h
 	}
 	for _, t := range []string{"nat", "filter"} {
 		if !k.tables[t] {
@@ -181,7 +181,7 @@ func (d *diff) adopt(k *kernelState) {
 		d.ensureChain("", c)
 	}
 	for _, c := range w.base.Shared {
-		d.adoptShared(k, c)
+		d.adoptSharedChain(k, c)
 	}
 	hooked := map[chainKey]bool{}
 	for _, j := range slices.Backward(w.base.Jumps) { // in reverse, because each is inserted at the head
@@ -210,16 +210,16 @@ func (d *diff) adopt(k *kernelState) {
 	}
 }
 
-// adoptShared caches the entries of a shared chain and repairs its fixed trailing rules. prune later removes the
+// adoptSharedChain caches the entries of a shared chain and repairs its fixed trailing rules. prune later removes the
 // entries that no plan uses.
-func (d *diff) adoptShared(k *kernelState, c Chain) {
+func (d *diff) adoptSharedChain(k *kernelState, c Chain) {
 	key := chainKey{c.Table, c.Name}
-	d.wanted[key] = true
-	h := d.current[key]
+	d.desiredChains[key] = true
+	h := d.cachedChains[key]
 	if h == nil {
 		d.chains = append(d.chains, op{verb: opNewChain, key: key})
 		h = &cachedChain{handles: map[fingerprint]uint64{}}
-		d.current[key] = h
+		d.cachedChains[key] = h
 	}
 	var rules []kernelRule
 	if kc := k.chains[key]; kc != nil {
@@ -229,7 +229,7 @@ func (d *diff) adoptShared(k *kernelState, c Chain) {
 	tailMatches := n >= 0
 	enc := make([]encodedRule, len(c.Rules))
 	for i := range c.Rules {
-		enc[i] = c.Rules[i].encode(d.w.family)
+		enc[i] = c.Rules[i].encode(d.writer.family)
 		tailMatches = tailMatches && rules[n+i].hash == enc[i].hash
 	}
 	if tailMatches {
@@ -250,13 +250,13 @@ func (d *diff) adoptShared(k *kernelState, c Chain) {
 
 // prune removes the owned chains and shared entries that this diff does not use.
 func (d *diff) prune() {
-	for key, h := range d.current {
-		if !d.wanted[key] {
+	for key, h := range d.cachedChains {
+		if !d.desiredChains[key] {
 			d.dropChain(key)
 			continue
 		}
 		for hash, handle := range h.handles {
-			if !d.refs[sharedRef{key, hash}] {
+			if !d.desiredSharedRules[sharedChainRuleRef{key, hash}] {
 				d.deleteEntries = append(d.deleteEntries, op{verb: opDelRule, key: key, handle: handle})
 				delete(h.handles, hash)
 			}
@@ -267,25 +267,25 @@ func (d *diff) prune() {
 // removeAll removes all chains and jumps that the Writer owns.
 func (d *diff) removeAll(k *kernelState) {
 	jumps := map[fingerprint]bool{}
-	for _, j := range d.w.base.Jumps {
+	for _, j := range d.writer.base.Jumps {
 		r := j.Rule
-		jumps[r.encode(d.w.family).hash] = true
+		jumps[r.encode(d.writer.family).hash] = true
 	}
 	inUse := map[string]bool{} // tables that other programs still use
 	for key, c := range k.chains {
-		if d.w.owned(key) && !c.base {
+		if d.writer.ownsChain(key) && !c.isBaseChain {
 			d.flushes = append(d.flushes, op{verb: opFlush, key: key})
 			d.deletions = append(d.deletions, op{verb: opDelChain, key: key})
 			continue
 		}
 		ours := 0
 		for _, r := range c.rules {
-			if jumps[r.hash] || (r.jump != "" && d.w.owned(chainKey{key.table, r.jump})) {
+			if jumps[r.hash] || (r.jumpTarget != "" && d.writer.ownsChain(chainKey{key.table, r.jumpTarget})) {
 				d.deleteEntries = append(d.deleteEntries, op{verb: opDelRule, key: key, handle: r.handle})
 				ours++
 			}
 		}
-		if ours < len(c.rules) || !c.base || !c.accept {
+		if ours < len(c.rules) || !c.isBaseChain || !c.hasAcceptPolicy {
 			inUse[key.table] = true
 		}
 	}

@@ -14,20 +14,20 @@ func (s *Set) Put(key string, present bool) {
 	} else {
 		delete(s.Elements, key)
 	}
-	if _, undone := s.edited[key]; undone {
-		delete(s.edited, key)
+	if _, undone := s.pendingEdits[key]; undone {
+		delete(s.pendingEdits, key)
 		return
 	}
-	if s.edited == nil {
-		s.edited = map[string]bool{}
+	if s.pendingEdits == nil {
+		s.pendingEdits = map[string]bool{}
 	}
-	s.edited[key] = present
+	s.pendingEdits[key] = present
 }
 
-// writeEdits adds the changes recorded by Put to the transaction.
-func (t *Table) writeEdits(tx *transaction, name string, s *Set) {
+// writeSetEdits adds the changes recorded by Put to the transaction.
+func (t *Table) writeSetEdits(tx *transaction, name string, s *Set) {
 	keys := map[bool][]string{}
-	for key, present := range s.edited {
+	for key, present := range s.pendingEdits {
 		keys[present] = append(keys[present], key)
 	}
 	t.writeElements(tx, unix.NFT_MSG_DELSETELEM, name, s, keys[false])

@@ -24,44 +24,44 @@ const (
 	udataFingerprint = 0x54
 )
 
-// buffer builds netlink attributes.
-type buffer struct{ b []byte }
+// attrEncoder builds netlink attributes.
+type attrEncoder struct{ b []byte }
 
 // attr appends one attribute.
-func (w *buffer) attr(typ uint16, data []byte) {
+func (w *attrEncoder) attr(typ uint16, data []byte) {
 	w.b = binary.NativeEndian.AppendUint16(w.b, uint16(4+len(data)))
 	w.b = binary.NativeEndian.AppendUint16(w.b, typ)
 	w.b = append(w.b, data...)
 	w.pad()
 }
 
-func (w *buffer) pad() {
+func (w *attrEncoder) pad() {
 	for len(w.b)%4 != 0 {
 		w.b = append(w.b, 0)
 	}
 }
 
-func (w *buffer) str(typ uint16, s string) {
+func (w *attrEncoder) str(typ uint16, s string) {
 	w.b = binary.NativeEndian.AppendUint16(w.b, uint16(5+len(s)))
 	w.b = binary.NativeEndian.AppendUint16(w.b, typ)
 	w.b = append(append(w.b, s...), 0)
 	w.pad()
 }
 
-func (w *buffer) u32(typ uint16, v uint32) {
+func (w *attrEncoder) u32(typ uint16, v uint32) {
 	w.b = binary.NativeEndian.AppendUint16(w.b, 8)
 	w.b = binary.NativeEndian.AppendUint16(w.b, typ)
 	w.b = binary.BigEndian.AppendUint32(w.b, v)
 }
 
-func (w *buffer) u64(typ uint16, v uint64) {
+func (w *attrEncoder) u64(typ uint16, v uint64) {
 	w.b = binary.NativeEndian.AppendUint16(w.b, 12)
 	w.b = binary.NativeEndian.AppendUint16(w.b, typ)
 	w.b = binary.BigEndian.AppendUint64(w.b, v)
 }
 
-// nest opens a nested attribute; the returned function closes it.
-func (w *buffer) nest(typ uint16) func() {
+// beginNested opens a nested attribute; the returned function closes it.
+func (w *attrEncoder) beginNested(typ uint16) func() {
 	at := len(w.b)
 	w.b = append(w.b, 0, 0, 0, 0)
 	binary.NativeEndian.PutUint16(w.b[at+2:], typ|unix.NLA_F_NESTED)
@@ -69,17 +69,17 @@ func (w *buffer) nest(typ uint16) func() {
 }
 
 // expr appends one expression of a rule.
-func (w *buffer) expr(name string, data func()) {
-	elem := w.nest(unix.NFTA_LIST_ELEM)
+func (w *attrEncoder) expr(name string, data func()) {
+	elem := w.beginNested(unix.NFTA_LIST_ELEM)
 	w.str(unix.NFTA_EXPR_NAME, name)
-	end := w.nest(unix.NFTA_EXPR_DATA)
+	end := w.beginNested(unix.NFTA_EXPR_DATA)
 	data()
 	end()
 	elem()
 }
 
-// xt appends an iptables match or target. info is padded to 8 bytes, as XT_ALIGN requires.
-func (w *buffer) xt(kind, name string, rev uint32, info []byte) {
+// xtablesExpr appends an iptables match or target. info is padded to 8 bytes, as XT_ALIGN requires.
+func (w *attrEncoder) xtablesExpr(kind, name string, rev uint32, info []byte) {
 	for len(info)%8 != 0 {
 		info = append(info, 0)
 	}
@@ -90,18 +90,18 @@ func (w *buffer) xt(kind, name string, rev uint32, info []byte) {
 	})
 }
 
-func (w *buffer) cmp(op uint32, data []byte) {
+func (w *attrEncoder) cmp(op uint32, data []byte) {
 	w.expr("cmp", func() {
 		w.u32(unix.NFTA_CMP_SREG, unix.NFT_REG_1)
 		w.u32(unix.NFTA_CMP_OP, op)
-		end := w.nest(unix.NFTA_CMP_DATA)
+		end := w.beginNested(unix.NFTA_CMP_DATA)
 		w.attr(unix.NFTA_DATA_VALUE, data)
 		end()
 	})
 }
 
-// addr compares the packet's source or destination with a prefix.
-func (w *buffer) addr(f Family, dst bool, p netip.Prefix, not bool) {
+// matchAddr compares the packet's source or destination with a prefix.
+func (w *attrEncoder) matchAddr(f Family, dst bool, p netip.Prefix, not bool) {
 	size, off := uint32(4), uint32(12)
 	if f == IPv6 {
 		size, off = 16, 8
@@ -124,10 +124,10 @@ func (w *buffer) addr(f Family, dst bool, p netip.Prefix, not bool) {
 			w.u32(unix.NFTA_BITWISE_SREG, unix.NFT_REG_1)
 			w.u32(unix.NFTA_BITWISE_DREG, unix.NFT_REG_1)
 			w.u32(unix.NFTA_BITWISE_LEN, size)
-			end := w.nest(unix.NFTA_BITWISE_MASK)
+			end := w.beginNested(unix.NFTA_BITWISE_MASK)
 			w.attr(unix.NFTA_DATA_VALUE, mask)
 			end()
-			end = w.nest(unix.NFTA_BITWISE_XOR)
+			end = w.beginNested(unix.NFTA_BITWISE_XOR)
 			w.attr(unix.NFTA_DATA_VALUE, make([]byte, size))
 			end()
 		})
@@ -139,11 +139,11 @@ func (w *buffer) addr(f Family, dst bool, p netip.Prefix, not bool) {
 	w.cmp(op, p.Masked().Addr().AsSlice())
 }
 
-func (w *buffer) verdict(code int32, chain string) {
+func (w *attrEncoder) verdict(code int32, chain string) {
 	w.expr("immediate", func() {
 		w.u32(unix.NFTA_IMMEDIATE_DREG, unix.NFT_REG_VERDICT)
-		data := w.nest(unix.NFTA_IMMEDIATE_DATA)
-		v := w.nest(unix.NFTA_DATA_VERDICT)
+		data := w.beginNested(unix.NFTA_IMMEDIATE_DATA)
+		v := w.beginNested(unix.NFTA_DATA_VERDICT)
 		w.u32(unix.NFTA_VERDICT_CODE, uint32(code))
 		if chain != "" {
 			w.str(unix.NFTA_VERDICT_CHAIN, chain)
@@ -155,16 +155,16 @@ func (w *buffer) verdict(code int32, chain string) {
 
 // encode serializes a rule for an IP family. The matches are ordered so that iptables prints them readably.
 func (r *Rule) encode(f Family) encodedRule {
-	w := buffer{b: make([]byte, 0, 768)}
-	list := w.nest(unix.NFTA_RULE_EXPRESSIONS)
+	w := attrEncoder{b: make([]byte, 0, 768)}
+	list := w.beginNested(unix.NFTA_RULE_EXPRESSIONS)
 	if r.Src.IsValid() {
-		w.addr(f, false, r.Src, r.NotSrc)
+		w.matchAddr(f, false, r.Src, r.NotSrc)
 	}
 	if r.Dst.IsValid() {
-		w.addr(f, true, r.Dst, false)
+		w.matchAddr(f, true, r.Dst, false)
 	}
 	if r.NotDstNet.IsValid() {
-		w.addr(f, true, r.NotDstNet, true)
+		w.matchAddr(f, true, r.NotDstNet, true)
 	}
 	if r.Proto != 0 {
 		w.expr("meta", func() {
@@ -173,15 +173,15 @@ func (r *Rule) encode(f Family) encodedRule {
 		})
 		w.cmp(unix.NFT_CMP_EQ, []byte{r.Proto})
 	}
-	r.matches(&w)
+	r.encodeMatches(&w)
 	w.expr("counter", func() {
 		w.u64(unix.NFTA_COUNTER_BYTES, 0)
 		w.u64(unix.NFTA_COUNTER_PACKETS, 0)
 	})
-	r.action(f, &w)
+	r.encodeAction(f, &w)
 	list()
 	if r.Proto != 0 {
-		end := w.nest(unix.NFTA_RULE_COMPAT)
+		end := w.beginNested(unix.NFTA_RULE_COMPAT)
 		w.u32(unix.NFTA_RULE_COMPAT_PROTO, uint32(r.Proto))
 		w.u32(unix.NFTA_RULE_COMPAT_FLAGS, 0)
 		end()

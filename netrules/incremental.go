@@ -30,17 +30,17 @@ type Schema struct {
 // proportional to the number of changed items. Read adopts the state that an earlier process wrote. It is not safe for
 // concurrent use.
 type IncrementalTable struct {
-	t      *Table // provides the socket and the message builders
+	table  *Table // provides the socket and the message builders
 	schema Schema
 	sets   map[string]*itemStore
 	chains *itemStore          // a chain's value is the concatenated fingerprints of its rules
 	rules  map[string][][]byte // encoded rules of the referenced chains
 
-	cacheValid      bool   // the items reflect the kernel's state
-	schemaInstalled bool   // the kernel has the table, with the schema's sets and hooks
-	gen             uint32 // the expected generation if no other program has written
-	reread          bool   // the next write is the first after a Read
-	repaired        bool
+	cacheValid          bool   // the items reflect the kernel's state
+	schemaInstalled     bool   // the kernel has the table, with the schema's sets and hooks
+	expectedGeneration  uint32 // the expected generation if no other program has written
+	firstWriteAfterRead bool   // the next write is the first after a Read
+	repairedDrift       bool
 }
 
 // itemStore tracks the elements of one set, or the chains of the table.
@@ -51,12 +51,12 @@ type itemStore struct {
 
 // Item is a reference-counted set element or chain.
 type Item struct {
-	store      *itemStore
-	key        string
-	want, have string // the desired value (if refs > 0) and the kernel's value (if inKernel)
-	refs       int32
-	inKernel   bool
-	dirty      bool
+	store                     *itemStore
+	key                       string
+	desiredValue, kernelValue string // the desired value (if refs > 0) and the kernel's value (if inKernel)
+	refCount                  int32
+	inKernel                  bool
+	dirty                     bool
 }
 
 func (a *itemStore) item(key []byte) *Item {
@@ -76,27 +76,31 @@ func (it *Item) markDirty() {
 }
 
 func (it *Item) addRef(value string) *Item {
-	it.refs++
-	it.want = value
+	it.refCount++
+	it.desiredValue = value
 	return it
 }
 
 // Release drops one reference. The next Commit deletes an item that has none left.
 func (it *Item) Release() {
-	it.refs--
+	it.refCount--
 	it.markDirty()
 }
 
-// stale reports whether the kernel's copy must be deleted, and missing whether the item must be written. Both are true
+// staleInKernel reports whether the kernel's copy must be deleted, and missing whether the item must be written. Both are true
 // when the value has changed.
-func (it *Item) stale() bool   { return it.inKernel && (it.refs == 0 || it.have != it.want) }
-func (it *Item) missing() bool { return it.refs > 0 && (!it.inKernel || it.have != it.want) }
+func (it *Item) staleInKernel() bool {
+	return it.inKernel && (it.refCount == 0 || it.kernelValue != it.desiredValue)
+}
+func (it *Item) missingFromKernel() bool {
+	return it.refCount > 0 && (!it.inKernel || it.kernelValue != it.desiredValue)
+}
 
 // markCommitted records that the dirty items have been written to the kernel.
 func (a *itemStore) markCommitted() {
 	for _, it := range a.dirty {
-		it.dirty, it.inKernel, it.have = false, true, it.want
-		if it.refs == 0 {
+		it.dirty, it.inKernel, it.kernelValue = false, true, it.desiredValue
+		if it.refCount == 0 {
 			delete(a.items, it.key)
 		}
 	}
@@ -109,7 +113,7 @@ func OpenIncrementalTable(f Family, name string, schema Schema) (*IncrementalTab
 	if err != nil {
 		return nil, err
 	}
-	l := &IncrementalTable{t: t, schema: schema}
+	l := &IncrementalTable{table: t, schema: schema}
 	l.reset()
 	return l, nil
 }
@@ -136,7 +140,7 @@ func (l *IncrementalTable) HoldChain(name string, rules []TableRule) *Item {
 	var fingerprints []byte
 	encoded := make([][]byte, len(rules))
 	for i, r := range rules {
-		w := buffer{b: (&TableRule{Matches: r.Matches}).encode()}
+		w := attrEncoder{b: (&TableRule{Matches: r.Matches}).encode()}
 		sum := sha256.Sum256(append([]byte(r.Comment), w.b...))
 		p := fingerprint(sum[:])
 		w.attr(unix.NFTA_RULE_USERDATA, userData(r.Comment, p))
@@ -151,10 +155,10 @@ func (l *IncrementalTable) Value(set string, key Tuple) (string, bool) {
 	switch it := l.sets[set].items[string(key)]; {
 	case it == nil:
 		return "", false
-	case it.refs > 0:
-		return it.want, true
+	case it.refCount > 0:
+		return it.desiredValue, true
 	default:
-		return it.have, it.inKernel
+		return it.kernelValue, it.inKernel
 	}
 }
 
@@ -188,24 +192,24 @@ func (l *IncrementalTable) Commit() error {
 	if errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EOPNOTSUPP) {
 		err = fmt.Errorf("%w: the kernel may lack one of the modules nft_*", err)
 	}
-	return fmt.Errorf("write nf_tables table %s %s: %w", l.t.family.nftName(), l.t.name, err)
+	return fmt.Errorf("write nf_tables table %s %s: %w", l.table.family.nftName(), l.table.name, err)
 }
 
 // Mended reports whether, since the last call, a Commit had changes to write after a Read. That includes a Read made
 // by Commit itself.
 func (l *IncrementalTable) Mended() (repaired bool) {
-	repaired, l.repaired = l.repaired, false
+	repaired, l.repairedDrift = l.repairedDrift, false
 	return repaired
 }
 
 // Exists reports whether the kernel has a table of this name, regardless of who created it.
-func (l *IncrementalTable) Exists() (bool, error) { return l.t.Exists() }
+func (l *IncrementalTable) Exists() (bool, error) { return l.table.Exists() }
 
 // Delete removes the table, regardless of who created it, and drops all references.
 func (l *IncrementalTable) Delete() error {
 	l.reset()
-	return l.t.Delete()
+	return l.table.Delete()
 }
 
 // Close closes the socket; the table stays.
-func (l *IncrementalTable) Close() error { return l.t.Close() }
+func (l *IncrementalTable) Close() error { return l.table.Close() }

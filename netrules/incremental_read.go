@@ -13,32 +13,32 @@ import (
 func (l *IncrementalTable) Read() (err error) {
 	const attempts = 20
 	for range attempts {
-		if err = l.read(); !errors.Is(err, errInterrupted) && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.EAGAIN) {
+		if err = l.read(); !errors.Is(err, errDumpInterrupted) && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.EAGAIN) {
 			break
 		}
 	}
 	if l.cacheValid = err == nil; err != nil {
-		return fmt.Errorf("read nf_tables table %s %s: %w", l.t.family.nftName(), l.t.name, err)
+		return fmt.Errorf("read nf_tables table %s %s: %w", l.table.family.nftName(), l.table.name, err)
 	}
 	return nil
 }
 
 // Drifted reports whether another program has written to any table since Read. It costs one small request.
 func (l *IncrementalTable) Drifted() (bool, error) {
-	gen, err := l.t.c.generation()
+	gen, err := l.table.conn.generation()
 	if err != nil {
 		return false, fmt.Errorf("get the nf_tables generation: %w", err)
 	}
-	return gen != l.gen, nil
+	return gen != l.expectedGeneration, nil
 }
 
 // Gone reports whether the table was deleted, flushed or replaced by a saved copy. It reads one chain.
 func (l *IncrementalTable) Gone() (bool, error) {
 	fingerprints, err := l.readRules(l.schema.Witness)
 	if err != nil && !errors.Is(err, unix.ENOENT) {
-		return false, fmt.Errorf("look up nf_tables table %s: %w", l.t.name, err)
+		return false, fmt.Errorf("look up nf_tables table %s: %w", l.table.name, err)
 	}
-	return string(fingerprints[l.schema.Witness]) != l.chains.items[l.schema.Witness].want, nil
+	return string(fingerprints[l.schema.Witness]) != l.chains.items[l.schema.Witness].desiredValue, nil
 }
 
 // assumeEmpty marks the table and all its items as absent from the kernel.
@@ -60,16 +60,16 @@ func (a *itemStore) assumeEmpty() {
 func (a *itemStore) recordKernelValue(key, value []byte) (alreadyRecorded bool) {
 	it := a.item(key)
 	alreadyRecorded = it.inKernel
-	if it.inKernel = true; it.have != string(value) {
-		it.have = string(value)
+	if it.inKernel = true; it.kernelValue != string(value) {
+		it.kernelValue = string(value)
 	}
 	return alreadyRecorded
 }
 
 func (l *IncrementalTable) read() (err error) {
 	l.assumeEmpty()
-	l.reread = true
-	if l.gen, err = l.t.c.generation(); err != nil {
+	l.firstWriteAfterRead = true
+	if l.expectedGeneration, err = l.table.conn.generation(); err != nil {
 		return err
 	}
 	chains, matches, err := l.readSchema()
@@ -97,24 +97,24 @@ func (l *IncrementalTable) read() (err error) {
 // readSchema lists the table's chains. It also reports whether the table is active, has exactly the schema's sets, and
 // has no hooks other than the schema's.
 func (l *IncrementalTable) readSchema() (chains []string, matches bool, err error) {
-	t := l.t
-	err = t.c.dump(unix.NFT_MSG_GETTABLE, t.family, nil, func(b []byte) {
+	t := l.table
+	err = t.conn.dump(unix.NFT_MSG_GETTABLE, t.family, nil, func(b []byte) {
 		if cstring(attributeAt(b, unix.NFTA_TABLE_NAME)) == t.name {
-			matches = numberAt(b, unix.NFTA_TABLE_FLAGS)&unix.NFT_TABLE_F_DORMANT == 0
+			matches = uint32Attribute(b, unix.NFTA_TABLE_FLAGS)&unix.NFT_TABLE_F_DORMANT == 0
 		}
 	})
 	if err != nil || !matches {
 		return nil, false, err
 	}
-	err = t.c.dump(unix.NFT_MSG_GETCHAIN, t.family, nil, func(b []byte) {
+	err = t.conn.dump(unix.NFT_MSG_GETCHAIN, t.family, nil, func(b []byte) {
 		if cstring(attributeAt(b, unix.NFTA_CHAIN_TABLE)) != t.name {
 			return
 		}
 		name, hook := cstring(attributeAt(b, unix.NFTA_CHAIN_NAME)), attributeAt(b, unix.NFTA_CHAIN_HOOK)
 		chains = append(chains, name)
 		if want := l.schema.Chains[name].Hook; want != nil || hook != nil {
-			have := Hook{cstring(attributeAt(b, unix.NFTA_CHAIN_TYPE)), numberAt(hook, unix.NFTA_HOOK_HOOKNUM), int32(numberAt(hook, unix.NFTA_HOOK_PRIORITY))}
-			matches = matches && want != nil && *want == have && numberAt(b, unix.NFTA_CHAIN_POLICY) == 1 // NF_ACCEPT
+			have := Hook{cstring(attributeAt(b, unix.NFTA_CHAIN_TYPE)), uint32Attribute(hook, unix.NFTA_HOOK_HOOKNUM), int32(uint32Attribute(hook, unix.NFTA_HOOK_PRIORITY))}
+			matches = matches && want != nil && *want == have && uint32Attribute(b, unix.NFTA_CHAIN_POLICY) == 1 // NF_ACCEPT
 		}
 	})
 	if err != nil {
@@ -124,18 +124,18 @@ func (l *IncrementalTable) readSchema() (chains []string, matches bool, err erro
 	for _, s := range l.schema.Sets {
 		want[s.Name] = s.signature()
 	}
-	var selector buffer
+	var selector attrEncoder
 	selector.str(unix.NFTA_SET_TABLE, t.name)
-	err = t.c.dump(unix.NFT_MSG_GETSET, t.family, selector.b, func(b []byte) {
-		have[cstring(attributeAt(b, unix.NFTA_SET_NAME))] = setSignature{numberAt(b, unix.NFTA_SET_FLAGS), numberAt(b, unix.NFTA_SET_KEY_TYPE), numberAt(b, unix.NFTA_SET_DATA_TYPE)}
+	err = t.conn.dump(unix.NFT_MSG_GETSET, t.family, selector.b, func(b []byte) {
+		have[cstring(attributeAt(b, unix.NFTA_SET_NAME))] = setSignature{uint32Attribute(b, unix.NFTA_SET_FLAGS), uint32Attribute(b, unix.NFTA_SET_KEY_TYPE), uint32Attribute(b, unix.NFTA_SET_DATA_TYPE)}
 	})
 	return chains, matches && maps.Equal(want, have), err
 }
 
 // list dumps objects of the table. It ignores interruptions by concurrent writes, because a long dump might otherwise
 // never succeed. Drifted reports such writes afterwards.
-func (l *IncrementalTable) list(msg uint16, selector buffer, f func([]byte)) error {
-	if err := l.t.c.dump(msg, l.t.family, selector.b, f); !errors.Is(err, errInterrupted) {
+func (l *IncrementalTable) list(msg uint16, selector attrEncoder, f func([]byte)) error {
+	if err := l.table.conn.dump(msg, l.table.family, selector.b, f); !errors.Is(err, errDumpInterrupted) {
 		return err
 	}
 	return nil
@@ -143,8 +143,8 @@ func (l *IncrementalTable) list(msg uint16, selector buffer, f func([]byte)) err
 
 // readRules returns the rule fingerprints of one chain, or of all chains if chain is empty.
 func (l *IncrementalTable) readRules(chain string) (map[string][]byte, error) {
-	var selector buffer
-	selector.str(unix.NFTA_RULE_TABLE, l.t.name)
+	var selector attrEncoder
+	selector.str(unix.NFTA_RULE_TABLE, l.table.name)
 	if chain != "" {
 		selector.str(unix.NFTA_RULE_CHAIN, chain)
 	}
@@ -156,11 +156,11 @@ func (l *IncrementalTable) readRules(chain string) (map[string][]byte, error) {
 	})
 }
 
-// readElements returns errInterrupted if the dump repeats an element. The kernel resumes a dump by position, so a
+// readElements returns errDumpInterrupted if the dump repeats an element. The kernel resumes a dump by position, so a
 // background resize of the set's hash table makes it repeat some elements and omit others, without any flag.
 func (l *IncrementalTable) readElements(s SetType) error {
-	var selector buffer
-	selector.str(unix.NFTA_SET_ELEM_LIST_TABLE, l.t.name)
+	var selector attrEncoder
+	selector.str(unix.NFTA_SET_ELEM_LIST_TABLE, l.table.name)
 	selector.str(unix.NFTA_SET_ELEM_LIST_SET, s.Name)
 	a := l.sets[s.Name]
 	repeated := false
@@ -180,12 +180,12 @@ func (l *IncrementalTable) readElements(s SetType) error {
 		})
 	})
 	if err == nil && repeated {
-		return errInterrupted
+		return errDumpInterrupted
 	}
 	return err
 }
 
-func numberAt(b []byte, typ uint16) uint32 {
+func uint32Attribute(b []byte, typ uint16) uint32 {
 	if data := attributeAt(b, typ); len(data) == 4 {
 		return binary.BigEndian.Uint32(data)
 	}

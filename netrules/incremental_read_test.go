@@ -9,7 +9,7 @@ func TestRead_FindsAllElementsAfterLargeWrite(t *testing.T) {
 	table, err := OpenIncrementalTable(IPv4, benchTable, Schema{Sets: []SetType{benchMap}})
 	noError(t, err)
 	defer table.Close()
-	write := openOwnClient(t)
+	write := openNetrulesClient(t)
 	for round := range 20 {
 		noError(t, table.Commit())
 		noError(t, write(benchBatch{elements: elements}))

@@ -10,8 +10,8 @@ import (
 
 // write sends the dirty items that differ from the kernel's state.
 func (l *IncrementalTable) write() error {
-	t := l.t
-	tx := t.c.begin(0)
+	t := l.table
+	tx := t.conn.begin(0)
 	if !l.schemaInstalled {
 		t.tableOp(tx, unix.NFT_MSG_NEWTABLE)
 		t.tableOp(tx, unix.NFT_MSG_DELTABLE) // created first, because deleting a missing table fails the transaction
@@ -23,41 +23,41 @@ func (l *IncrementalTable) write() error {
 	chains := l.chains.dirty
 	slices.SortFunc(chains, func(a, b *Item) int { return strings.Compare(a.key, b.key) })
 	for _, c := range chains {
-		if c.stale() {
+		if c.staleInKernel() {
 			t.flush(tx, c.key)
-		} else if c.missing() {
+		} else if c.missingFromKernel() {
 			t.newChain(tx, c.key, l.schema.Chains[c.key].Hook)
 		}
 	}
 	for _, c := range chains { // Rules precede elements, because the kernel walks a map for each chain that starts to use it.
-		if c.missing() {
+		if c.missingFromKernel() {
 			l.writeRules(tx, c.key)
 		}
 	}
 	for _, s := range l.schema.Sets {
-		l.writeElements(tx, unix.NFT_MSG_DELSETELEM, s, (*Item).stale)
-		l.writeElements(tx, unix.NFT_MSG_NEWSETELEM, s, (*Item).missing)
+		l.writeElements(tx, unix.NFT_MSG_DELSETELEM, s, (*Item).staleInKernel)
+		l.writeElements(tx, unix.NFT_MSG_NEWSETELEM, s, (*Item).missingFromKernel)
 	}
 	for _, c := range chains {
-		if c.refs > 0 {
+		if c.refCount > 0 {
 			continue
 		}
 		delete(l.rules, c.key)
 		if c.inKernel {
-			t.c.op(tx, unix.NFT_MSG_DELCHAIN, 0, t.family, "", func() string { return "delete chain " + c.key }, func(b *buffer) {
+			t.conn.appendOp(tx, unix.NFT_MSG_DELCHAIN, 0, t.family, "", func() string { return "delete chain " + c.key }, func(b *attrEncoder) {
 				b.str(unix.NFTA_CHAIN_TABLE, t.name)
 				b.str(unix.NFTA_CHAIN_NAME, c.key)
 			})
 		}
 	}
-	if err := t.c.commit(tx, func(uint32, []byte) {}); err != nil {
+	if err := t.conn.commit(tx, func(uint32, []byte) {}); err != nil {
 		return asOpErrors(err)
 	}
-	if len(tx.descriptions) > 0 {
-		l.gen++
-		l.repaired = l.repaired || l.reread
+	if len(tx.opDescriptions) > 0 {
+		l.expectedGeneration++
+		l.repairedDrift = l.repairedDrift || l.firstWriteAfterRead
 	}
-	l.schemaInstalled, l.reread = true, false
+	l.schemaInstalled, l.firstWriteAfterRead = true, false
 	l.chains.markCommitted()
 	for _, a := range l.sets {
 		a.markCommitted()
@@ -68,8 +68,8 @@ func (l *IncrementalTable) write() error {
 func (l *IncrementalTable) writeRules(tx *transaction, chain string) {
 	for i, rule := range l.rules[chain] {
 		describe := func() string { return fmt.Sprintf("rule %d of chain %s", i+1, chain) }
-		l.t.c.op(tx, unix.NFT_MSG_NEWRULE, unix.NLM_F_CREATE|unix.NLM_F_APPEND, l.t.family, "", describe, func(b *buffer) {
-			b.str(unix.NFTA_RULE_TABLE, l.t.name)
+		l.table.conn.appendOp(tx, unix.NFT_MSG_NEWRULE, unix.NLM_F_CREATE|unix.NLM_F_APPEND, l.table.family, "", describe, func(b *attrEncoder) {
+			b.str(unix.NFTA_RULE_TABLE, l.table.name)
 			b.str(unix.NFTA_RULE_CHAIN, chain)
 			b.b = append(b.b, rule...)
 		})
@@ -94,12 +94,12 @@ func (s SetType) signature() (sig setSignature) {
 }
 
 func (l *IncrementalTable) newSet(tx *transaction, s SetType) {
-	l.t.c.op(tx, unix.NFT_MSG_NEWSET, unix.NLM_F_CREATE, l.t.family, "", func() string { return "set " + s.Name }, func(b *buffer) {
+	l.table.conn.appendOp(tx, unix.NFT_MSG_NEWSET, unix.NLM_F_CREATE, l.table.family, "", func() string { return "set " + s.Name }, func(b *attrEncoder) {
 		sig := s.signature()
 		_, size := s.Key.datatype()
-		b.str(unix.NFTA_SET_TABLE, l.t.name)
+		b.str(unix.NFTA_SET_TABLE, l.table.name)
 		b.str(unix.NFTA_SET_NAME, s.Name)
-		b.u32(unix.NFTA_SET_ID, uint32(len(tx.descriptions)+1))
+		b.u32(unix.NFTA_SET_ID, uint32(len(tx.opDescriptions)+1))
 		b.u32(unix.NFTA_SET_FLAGS, sig.flags)
 		b.u32(unix.NFTA_SET_KEY_TYPE, sig.key)
 		b.u32(unix.NFTA_SET_KEY_LEN, size)
@@ -109,11 +109,11 @@ func (l *IncrementalTable) newSet(tx *transaction, s SetType) {
 		if _, size := s.Value.datatype(); size != 0 {
 			b.u32(unix.NFTA_SET_DATA_LEN, size)
 		}
-		if u := s.typeof(); u != nil {
+		if u := s.typeofUserData(); u != nil {
 			b.attr(unix.NFTA_SET_USERDATA, u)
 		}
 		if s.Timed != 0 {
-			end := b.nest(unix.NFTA_SET_DESC)
+			end := b.beginNested(unix.NFTA_SET_DESC)
 			b.u32(unix.NFTA_SET_DESC_SIZE, s.Timed)
 			end()
 		}
@@ -133,17 +133,17 @@ func (l *IncrementalTable) writeElements(tx *transaction, msg uint16, s SetType,
 	if msg == unix.NFT_MSG_NEWSETELEM {
 		flags = unix.NLM_F_CREATE
 	}
-	tx.b = slices.Grow(tx.b, 48*len(items))
+	tx.encoded = slices.Grow(tx.encoded, 48*len(items))
 	for part := range slices.Chunk(items, 150) { // An attribute holds 64 KiB, and a chain name can take 250 bytes.
-		l.t.c.op(tx, msg, flags, l.t.family, "", func() string { return fmt.Sprintf("%d elements of set %s", len(part), s.Name) }, func(b *buffer) {
-			b.str(unix.NFTA_SET_ELEM_LIST_TABLE, l.t.name)
+		l.table.conn.appendOp(tx, msg, flags, l.table.family, "", func() string { return fmt.Sprintf("%d elements of set %s", len(part), s.Name) }, func(b *attrEncoder) {
+			b.str(unix.NFTA_SET_ELEM_LIST_TABLE, l.table.name)
 			b.str(unix.NFTA_SET_ELEM_LIST_SET, s.Name)
-			list := b.nest(unix.NFTA_SET_ELEM_LIST_ELEMENTS)
+			list := b.beginNested(unix.NFTA_SET_ELEM_LIST_ELEMENTS)
 			for _, it := range part {
 				if msg == unix.NFT_MSG_DELSETELEM {
 					appendElement(b, it.key, 0, "")
 				} else {
-					s.encodeElement(b, it.key, it.want)
+					s.encodeElement(b, it.key, it.desiredValue)
 				}
 			}
 			list()
@@ -151,15 +151,15 @@ func (l *IncrementalTable) writeElements(tx *transaction, msg uint16, s SetType,
 	}
 }
 
-func (s *SetType) encodeElement(b *buffer, key, value string) {
+func (s *SetType) encodeElement(b *attrEncoder, key, value string) {
 	if s.Verdicts || value == "" {
 		appendElement(b, key, 0, value)
 		return
 	}
-	end := b.nest(unix.NFTA_LIST_ELEM)
-	b.value(unix.NFTA_SET_ELEM_KEY, []byte(key))
+	end := b.beginNested(unix.NFTA_LIST_ELEM)
+	b.dataValueAttr(unix.NFTA_SET_ELEM_KEY, []byte(key))
 	if s.Value != nil {
-		b.value(unix.NFTA_SET_ELEM_DATA, []byte(value))
+		b.dataValueAttr(unix.NFTA_SET_ELEM_DATA, []byte(value))
 	} else {
 		b.attr(unix.NFTA_SET_ELEM_USERDATA, append(append([]byte{udataComment, byte(len(value) + 1)}, value...), 0))
 	}

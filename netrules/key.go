@@ -11,17 +11,17 @@ import (
 
 // Field is one component of a Key: a packet field or a generated number.
 type Field struct {
-	text string
-	typ  Datatype
-	expr []uint32 // nft's encoding of the expression; see typeof.go
-	load func(w *buffer, reg uint32)
+	text             string
+	typ              Datatype
+	typeofExpr       []uint32 // nft's encoding of the expression; see typeof.go
+	loadIntoRegister func(w *attrEncoder, reg uint32)
 }
 
-// typeNumber is nft's "mark" type, its only named 32-bit type in host byte order.
-const typeNumber Datatype = 19
+// datatypeMark is nft's "mark" type, its only named 32-bit type in host byte order.
+const datatypeMark Datatype = 19
 
 func payloadField(text string, typ Datatype, base, offset, size, header, field uint32) Field {
-	return Field{text, typ, []uint32{exprPayload, header, field}, func(w *buffer, reg uint32) {
+	return Field{text, typ, []uint32{exprPayload, header, field}, func(w *attrEncoder, reg uint32) {
 		w.expr("payload", func() {
 			w.u32(unix.NFTA_PAYLOAD_DREG, reg)
 			w.u32(unix.NFTA_PAYLOAD_BASE, base)
@@ -32,7 +32,7 @@ func payloadField(text string, typ Datatype, base, offset, size, header, field u
 }
 
 func metaField(text string, typ Datatype, key uint32) Field {
-	return Field{text, typ, []uint32{exprMeta, key}, func(w *buffer, reg uint32) {
+	return Field{text, typ, []uint32{exprMeta, key}, func(w *attrEncoder, reg uint32) {
 		w.expr("meta", func() {
 			w.u32(unix.NFTA_META_DREG, reg)
 			w.u32(unix.NFTA_META_KEY, key)
@@ -67,7 +67,7 @@ func PortField() Field {
 // RandomField is a random number in [first, first+n), generated on each evaluation. With n = 1 it is a constant, in the
 // only form that nft 1.0 can print within a key.
 func RandomField(first, n uint32) Field {
-	return Field{fmt.Sprintf("numgen random mod %d offset %d", n, first), typeNumber, []uint32{exprNumgen, unix.NFT_NG_RANDOM, n, first}, func(w *buffer, reg uint32) {
+	return Field{fmt.Sprintf("numgen random mod %d offset %d", n, first), datatypeMark, []uint32{exprNumgen, unix.NFT_NG_RANDOM, n, first}, func(w *attrEncoder, reg uint32) {
 		w.expr("numgen", func() {
 			w.u32(unix.NFTA_NG_DREG, reg)
 			w.u32(unix.NFTA_NG_MODULUS, n)
@@ -79,8 +79,8 @@ func RandomField(first, n uint32) Field {
 
 // Is matches packets in which the field equals value.
 func (f Field) Is(value ...byte) Match {
-	return Match{fmt.Sprintf("%s %#x", f.text, value), func(w *buffer) {
-		f.load(w, unix.NFT_REG_1)
+	return Match{fmt.Sprintf("%s %#x", f.text, value), func(w *attrEncoder) {
+		f.loadIntoRegister(w, unix.NFT_REG_1)
 		w.cmp(unix.NFT_CMP_EQ, value)
 	}}
 }
@@ -104,40 +104,40 @@ func (k Key) datatype() (typ, size uint32) {
 	return typ, size
 }
 
-func (k Key) load(w *buffer) {
-	reg := uint32(reg32)
+func (k Key) loadIntoRegisters(w *attrEncoder) {
+	reg := uint32(firstRegister32)
 	for _, f := range k {
-		f.load(w, reg)
+		f.loadIntoRegister(w, reg)
 		reg += f.typ.size() / 4
 	}
 }
 
 // In matches packets whose key is in a set.
 func (k Key) In(set string) Match {
-	return Match{k.String() + " @" + set, func(w *buffer) {
-		k.load(w)
-		lookup(w, set, false, false)
+	return Match{k.String() + " @" + set, func(w *attrEncoder) {
+		k.loadIntoRegisters(w)
+		encodeSetLookup(w, set, false, false)
 	}}
 }
 
 // Dispatch looks the key up in a verdict map and jumps to the resulting chain. The rule does not match if the key is
 // missing.
 func (k Key) Dispatch(set string) Match {
-	return Match{k.String() + " vmap @" + set, func(w *buffer) {
-		k.load(w)
-		lookup(w, set, true, false)
+	return Match{k.String() + " vmap @" + set, func(w *attrEncoder) {
+		k.loadIntoRegisters(w)
+		encodeSetLookup(w, set, true, false)
 	}}
 }
 
 // Remember adds the key to a dynamic set with timeout d, or refreshes its timeout. The rule does not match if the set
 // is full.
 func (k Key) Remember(set string, d time.Duration) Match {
-	return Match{fmt.Sprintf("update @%s { %s timeout %s }", set, k, d), func(w *buffer) {
-		k.load(w)
+	return Match{fmt.Sprintf("update @%s { %s timeout %s }", set, k, d), func(w *attrEncoder) {
+		k.loadIntoRegisters(w)
 		w.expr("dynset", func() {
 			w.str(unix.NFTA_DYNSET_SET_NAME, set)
 			w.u32(unix.NFTA_DYNSET_OP, unix.NFT_DYNSET_OP_UPDATE)
-			w.u32(unix.NFTA_DYNSET_SREG_KEY, reg32)
+			w.u32(unix.NFTA_DYNSET_SREG_KEY, firstRegister32)
 			w.u64(unix.NFTA_DYNSET_TIMEOUT, uint64(d.Milliseconds()))
 		})
 	}}
@@ -156,4 +156,4 @@ func (t Tuple) Protocol(p uint8) Tuple { return append(t, p, 0, 0, 0) }
 func (t Tuple) Port(p uint16) Tuple { return append(t, byte(p>>8), byte(p), 0, 0) }
 
 // Number appends a number in the format of a RandomField.
-func (t Tuple) Number(n uint32) Tuple { return native.AppendUint32(t, n) }
+func (t Tuple) Number(n uint32) Tuple { return nativeEndian.AppendUint32(t, n) }

@@ -43,12 +43,12 @@ func (t TailChain) writeLegacy(ipt *iptables.IPTables) error {
 	if err != nil {
 		return err
 	}
-	at, surplus := t.placeJump(parseLegacy(lines), func(chain string) []kernelRule {
+	at, surplus := t.findJumpPosition(parseLegacy(lines), func(chain string) []kernelRule {
 		lines, _ := ipt.List("filter", chain) // fails for a target such as LOG, which is not a chain
 		return parseLegacy(lines)
 	})
 	if at >= 0 {
-		if err := ipt.Insert("filter", t.Hook, at+1, t.jump().arguments()...); err != nil {
+		if err := ipt.Insert("filter", t.Hook, at+1, t.jumpRule().iptablesArgs()...); err != nil {
 			return err
 		}
 	}
@@ -77,14 +77,14 @@ func (t TailChain) writeLegacyRules(ipt *iptables.IPTables) error {
 	}
 	old := len(parseLegacy(lines))
 	missing := func(r Rule) bool {
-		exists, err := ipt.Exists("filter", t.Chain, r.arguments()...)
+		exists, err := ipt.Exists("filter", t.Chain, r.iptablesArgs()...)
 		return err != nil || !exists
 	}
 	if old == len(t.Rules) && !slices.ContainsFunc(t.Rules, missing) {
 		return nil
 	}
 	for _, r := range t.Rules {
-		if err := ipt.Append("filter", t.Chain, r.arguments()...); err != nil {
+		if err := ipt.Append("filter", t.Chain, r.iptablesArgs()...); err != nil {
 			return err
 		}
 	}
@@ -96,28 +96,28 @@ func (t TailChain) writeLegacyRules(ipt *iptables.IPTables) error {
 	return nil
 }
 
-// withModules adds the -m options that Rule.String omits.
-var withModules = strings.NewReplacer("! --mark", "-m mark ! --mark", "--mark", "-m mark --mark",
+// matchModuleReplacer adds the -m options that Rule.String omits.
+var matchModuleReplacer = strings.NewReplacer("! --mark", "-m mark ! --mark", "--mark", "-m mark --mark",
 	"! --ctstate", "-m conntrack ! --ctstate", "--ctstate", "-m conntrack --ctstate")
 
-// arguments returns the iptables command-line arguments for a rule of a TailChain.
-func (r Rule) arguments() []string {
+// iptablesArgs returns the iptables command-line arguments for a rule of a TailChain.
+func (r Rule) iptablesArgs() []string {
 	comment := r.Comment
 	r.Comment = ""
-	args := strings.Fields(withModules.Replace(r.String()))
+	args := strings.Fields(matchModuleReplacer.Replace(r.String()))
 	if comment != "" {
 		args = append(args, "-m", "comment", "--comment", comment)
 	}
 	return args
 }
 
-// printedComment matches a comment in the output of iptables -S.
-var printedComment = regexp.MustCompile(`-m comment --comment ("(?:[^"\\]|\\.)*"|\S+) `)
+// iptablesCommentPattern matches a comment in the output of iptables -S.
+var iptablesCommentPattern = regexp.MustCompile(`-m comment --comment ("(?:[^"\\]|\\.)*"|\S+) `)
 
 // parseLegacy reads the lines of iptables -S CHAIN.
 func parseLegacy(lines []string) (rules []kernelRule) {
 	for _, line := range lines {
-		w := strings.Fields(printedComment.ReplaceAllString(line, ""))
+		w := strings.Fields(iptablesCommentPattern.ReplaceAllString(line, ""))
 		if len(w) < 2 || w[0] != "-A" {
 			continue
 		}
@@ -125,10 +125,10 @@ func parseLegacy(lines []string) (rules []kernelRule) {
 		if j := slices.IndexFunc(w[:len(w)-1], func(s string) bool { return s == "-j" || s == "-g" }); j >= 0 {
 			verb, ok := map[string]Verb{"ACCEPT": Accept, "DROP": Drop, "REJECT": Reject, "RETURN": Return}[w[j+1]]
 			if !ok {
-				verb, r.jump = Jump, w[j+1]
+				verb, r.jumpTarget = Jump, w[j+1]
 			}
 			if j == 2 {
-				r.unconditional = verb
+				r.unconditionalVerdict = verb
 			}
 		}
 		rules = append(rules, r)

@@ -5,7 +5,7 @@ import "golang.org/x/sys/unix"
 // AcrossBridge matches packets forwarded between two ports of a bridge. IP rules see such packets only if
 // net.bridge.bridge-nf-call-iptables (or -ip6tables) is enabled.
 func AcrossBridge(name string) Match {
-	return Match{"iifname " + name + " oifname " + name, func(w *buffer) {
+	return Match{"iifname " + name + " oifname " + name, func(w *attrEncoder) {
 		matchInterface(w, unix.NFT_META_IIFNAME, name)
 		matchInterface(w, unix.NFT_META_OIFNAME, name)
 	}}
@@ -13,10 +13,10 @@ func AcrossBridge(name string) Match {
 
 // FromBridge matches packets that arrived on a port of a bridge.
 func FromBridge(name string) Match {
-	return Match{"iifname " + name, func(w *buffer) { matchInterface(w, unix.NFT_META_IIFNAME, name) }}
+	return Match{"iifname " + name, func(w *attrEncoder) { matchInterface(w, unix.NFT_META_IIFNAME, name) }}
 }
 
-func matchInterface(w *buffer, key uint32, name string) {
+func matchInterface(w *attrEncoder, key uint32, name string) {
 	w.expr("meta", func() {
 		w.u32(unix.NFTA_META_DREG, unix.NFT_REG_1)
 		w.u32(unix.NFTA_META_KEY, key)
@@ -29,7 +29,7 @@ func matchInterface(w *buffer, key uint32, name string) {
 // NeighbourDiscovery matches IPv6 neighbor solicitations and advertisements that have not crossed a router (RFC 4861,
 // 7.1).
 func NeighbourDiscovery() Match {
-	return Match{"icmpv6 type 135-136 ip6 hoplimit 255", func(w *buffer) {
+	return Match{"icmpv6 type 135-136 ip6 hoplimit 255", func(w *attrEncoder) {
 		byteAt := func(header, offset uint32) {
 			w.expr("payload", func() {
 				w.u32(unix.NFTA_PAYLOAD_DREG, unix.NFT_REG_1)
@@ -57,8 +57,8 @@ func AddrNotIn(f Family, dst bool, set string) Match {
 	if dst {
 		name = " daddr"
 	}
-	return Match{f.nftName() + name + " != @" + set, func(w *buffer) {
+	return Match{f.nftName() + name + " != @" + set, func(w *attrEncoder) {
 		loadAddr(w, f, dst)
-		lookup(w, set, false, true)
+		encodeSetLookup(w, set, false, true)
 	}}
 }

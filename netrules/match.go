@@ -11,14 +11,14 @@ import (
 // rule does not match.
 type Match struct {
 	text   string
-	encode func(*buffer)
+	encode func(*attrEncoder)
 }
 
 // String returns the match in approximate nft syntax.
 func (m Match) String() string { return m.text }
 
-// reg32 is NFT_REG32_00, the first of the consecutively numbered 32-bit registers.
-const reg32 = 8
+// firstRegister32 is NFT_REG32_00, the first of the consecutively numbered 32-bit registers.
+const firstRegister32 = 8
 
 // The keys of connection tracking that rules read (enum nft_ct_keys).
 const (
@@ -37,7 +37,7 @@ const (
 	Reply    Direction = 1 // server to client; the source is the real server, after DNAT
 )
 
-func ctLoad(w *buffer, key, reg uint32, dir int) {
+func loadConntrackKey(w *attrEncoder, key, reg uint32, dir int) {
 	w.expr("ct", func() {
 		w.u32(unix.NFTA_CT_DREG, reg)
 		w.u32(unix.NFTA_CT_KEY, key)
@@ -47,12 +47,12 @@ func ctLoad(w *buffer, key, reg uint32, dir int) {
 	})
 }
 
-func ctAddr(w *buffer, f Family, d Direction, reg uint32) {
+func loadConntrackAddr(w *attrEncoder, f Family, d Direction, reg uint32) {
 	key := uint32(ctSource)
 	if f == IPv6 {
 		key += 2
 	}
-	ctLoad(w, key, reg, int(d))
+	loadConntrackKey(w, key, reg, int(d))
 }
 
 func (f Family) nftName() string {
@@ -62,18 +62,18 @@ func (f Family) nftName() string {
 	return "ip"
 }
 
-// size returns the length of an address in bytes.
-func (f Family) size() uint32 {
+// addrLen returns the length of an address in bytes.
+func (f Family) addrLen() uint32 {
 	if f == IPv6 {
 		return 16
 	}
 	return 4
 }
 
-func lookup(w *buffer, set string, verdict, not bool) {
+func encodeSetLookup(w *attrEncoder, set string, verdict, not bool) {
 	w.expr("lookup", func() {
 		w.str(unix.NFTA_LOOKUP_SET, set)
-		w.u32(unix.NFTA_LOOKUP_SREG, reg32)
+		w.u32(unix.NFTA_LOOKUP_SREG, firstRegister32)
 		if verdict {
 			w.u32(unix.NFTA_LOOKUP_DREG, unix.NFT_REG_VERDICT)
 		}
@@ -85,44 +85,44 @@ func lookup(w *buffer, set string, verdict, not bool) {
 
 // FlowSourceIn matches connections whose source address in direction d is in a set.
 func FlowSourceIn(f Family, d Direction, set string) Match {
-	return Match{fmt.Sprintf("ct %s %s saddr @%s", dirName(d), f.nftName(), set), func(w *buffer) {
-		ctAddr(w, f, d, reg32)
-		lookup(w, set, false, false)
+	return Match{fmt.Sprintf("ct %s %s saddr @%s", directionName(d), f.nftName(), set), func(w *attrEncoder) {
+		loadConntrackAddr(w, f, d, firstRegister32)
+		encodeSetLookup(w, set, false, false)
 	}}
 }
 
 // FlowSourceMap looks up the connection's source address in direction d in a verdict map. The rule does not match if
 // the address is missing.
 func FlowSourceMap(f Family, d Direction, set string) Match {
-	return Match{fmt.Sprintf("ct %s %s saddr vmap @%s", dirName(d), f.nftName(), set), func(w *buffer) {
-		ctAddr(w, f, d, reg32)
-		lookup(w, set, true, false)
+	return Match{fmt.Sprintf("ct %s %s saddr vmap @%s", directionName(d), f.nftName(), set), func(w *attrEncoder) {
+		loadConntrackAddr(w, f, d, firstRegister32)
+		encodeSetLookup(w, set, true, false)
 	}}
 }
 
 // FlowEndsIn matches connections whose pair of client address and server address (after DNAT) is in a set.
 func FlowEndsIn(f Family, set string) Match {
-	return Match{fmt.Sprintf("ct original %s saddr . ct reply %s saddr @%s", f.nftName(), f.nftName(), set), func(w *buffer) {
-		ctAddr(w, f, Original, reg32)
-		ctAddr(w, f, Reply, reg32+f.size()/4)
-		lookup(w, set, false, false)
+	return Match{fmt.Sprintf("ct original %s saddr . ct reply %s saddr @%s", f.nftName(), f.nftName(), set), func(w *attrEncoder) {
+		loadConntrackAddr(w, f, Original, firstRegister32)
+		loadConntrackAddr(w, f, Reply, firstRegister32+f.addrLen()/4)
+		encodeSetLookup(w, set, false, false)
 	}}
 }
 
 // ServedAtIn matches connections whose tuple of server address, protocol and port (after DNAT) is in a set.
 func ServedAtIn(f Family, set string) Match {
-	return Match{fmt.Sprintf("ct reply %s saddr . ct protocol . ct reply proto-src @%s", f.nftName(), set), func(w *buffer) {
-		ctAddr(w, f, Reply, reg32)
-		ctLoad(w, ctProtocol, reg32+f.size()/4, int(Original))
-		ctLoad(w, ctPort, reg32+f.size()/4+1, int(Reply))
-		lookup(w, set, false, false)
+	return Match{fmt.Sprintf("ct reply %s saddr . ct protocol . ct reply proto-src @%s", f.nftName(), set), func(w *attrEncoder) {
+		loadConntrackAddr(w, f, Reply, firstRegister32)
+		loadConntrackKey(w, ctProtocol, firstRegister32+f.addrLen()/4, int(Original))
+		loadConntrackKey(w, ctPort, firstRegister32+f.addrLen()/4+1, int(Reply))
+		encodeSetLookup(w, set, false, false)
 	}}
 }
 
 // FlowProtocol matches connections of a protocol. An ICMP error counts as part of the connection that caused it.
 func FlowProtocol(p uint8) Match {
-	return Match{"ct protocol " + protoName(p), func(w *buffer) {
-		ctLoad(w, ctProtocol, unix.NFT_REG_1, int(Original))
+	return Match{"ct protocol " + protoName(p), func(w *attrEncoder) {
+		loadConntrackKey(w, ctProtocol, unix.NFT_REG_1, int(Original))
 		w.cmp(unix.NFT_CMP_EQ, []byte{p})
 	}}
 }
@@ -133,8 +133,8 @@ func ServedPort(first, last uint16) Match {
 	if last != first {
 		text += fmt.Sprintf("-%d", last)
 	}
-	return Match{text, func(w *buffer) {
-		ctLoad(w, ctPort, unix.NFT_REG_1, int(Reply))
+	return Match{text, func(w *attrEncoder) {
+		loadConntrackKey(w, ctPort, unix.NFT_REG_1, int(Reply))
 		if first == last {
 			w.cmp(unix.NFT_CMP_EQ, []byte{byte(first >> 8), byte(first)})
 			return
@@ -146,16 +146,16 @@ func ServedPort(first, last uint16) Match {
 
 // Untracked matches packets whose conntrack state is invalid or untracked.
 func Untracked() Match {
-	return Match{"ct state invalid,untracked", func(w *buffer) {
-		ctLoad(w, ctState, unix.NFT_REG_1, -1)
+	return Match{"ct state invalid,untracked", func(w *attrEncoder) {
+		loadConntrackKey(w, ctState, unix.NFT_REG_1, -1)
 		w.expr("bitwise", func() {
 			w.u32(unix.NFTA_BITWISE_SREG, unix.NFT_REG_1)
 			w.u32(unix.NFTA_BITWISE_DREG, unix.NFT_REG_1)
 			w.u32(unix.NFTA_BITWISE_LEN, 4)
-			end := w.nest(unix.NFTA_BITWISE_MASK)
-			w.attr(unix.NFTA_DATA_VALUE, native.AppendUint32(nil, 1|1<<6))
+			end := w.beginNested(unix.NFTA_BITWISE_MASK)
+			w.attr(unix.NFTA_DATA_VALUE, nativeEndian.AppendUint32(nil, 1|1<<6))
 			end()
-			end = w.nest(unix.NFTA_BITWISE_XOR)
+			end = w.beginNested(unix.NFTA_BITWISE_XOR)
 			w.attr(unix.NFTA_DATA_VALUE, make([]byte, 4))
 			end()
 		})
@@ -169,48 +169,48 @@ func AddrMap(f Family, dst bool, set string) Match {
 	if dst {
 		name = "daddr"
 	}
-	return Match{fmt.Sprintf("%s %s vmap @%s", f.nftName(), name, set), func(w *buffer) {
+	return Match{fmt.Sprintf("%s %s vmap @%s", f.nftName(), name, set), func(w *attrEncoder) {
 		loadAddr(w, f, dst)
-		lookup(w, set, true, false)
+		encodeSetLookup(w, set, true, false)
 	}}
 }
 
-func loadAddr(w *buffer, f Family, dst bool) {
+func loadAddr(w *attrEncoder, f Family, dst bool) {
 	off := uint32(12)
 	if f == IPv6 {
 		off = 8
 	}
 	if dst {
-		off += f.size()
+		off += f.addrLen()
 	}
 	w.expr("payload", func() {
-		w.u32(unix.NFTA_PAYLOAD_DREG, reg32)
+		w.u32(unix.NFTA_PAYLOAD_DREG, firstRegister32)
 		w.u32(unix.NFTA_PAYLOAD_BASE, unix.NFT_PAYLOAD_NETWORK_HEADER)
 		w.u32(unix.NFTA_PAYLOAD_OFFSET, off)
-		w.u32(unix.NFTA_PAYLOAD_LEN, f.size())
+		w.u32(unix.NFTA_PAYLOAD_LEN, f.addrLen())
 	})
 }
 
 // From matches packets whose source is in a prefix.
 func From(f Family, p netip.Prefix) Match {
-	return Match{f.nftName() + " saddr " + p.Masked().String(), func(w *buffer) { w.addr(f, false, p, false) }}
+	return Match{f.nftName() + " saddr " + p.Masked().String(), func(w *attrEncoder) { w.matchAddr(f, false, p, false) }}
 }
 
 // FromOutside matches packets whose source is not in a prefix.
 func FromOutside(f Family, p netip.Prefix) Match {
-	return Match{f.nftName() + " saddr != " + p.Masked().String(), func(w *buffer) { w.addr(f, false, p, true) }}
+	return Match{f.nftName() + " saddr != " + p.Masked().String(), func(w *attrEncoder) { w.matchAddr(f, false, p, true) }}
 }
 
 // Toward matches packets whose destination is in a prefix.
 func Toward(f Family, p netip.Prefix) Match {
-	return Match{f.nftName() + " daddr " + p.Masked().String(), func(w *buffer) { w.addr(f, true, p, false) }}
+	return Match{f.nftName() + " daddr " + p.Masked().String(), func(w *attrEncoder) { w.matchAddr(f, true, p, false) }}
 }
 
 // NotTo matches packets whose destination address is not in a set.
 func NotTo(f Family, set string) Match {
-	return Match{f.nftName() + " daddr != @" + set, func(w *buffer) {
+	return Match{f.nftName() + " daddr != @" + set, func(w *attrEncoder) {
 		loadAddr(w, f, true)
-		lookup(w, set, false, true)
+		encodeSetLookup(w, set, false, true)
 	}}
 }
 
@@ -221,20 +221,20 @@ func FromThisHost() Match { return matchLocalAddress("saddr", unix.NFTA_FIB_F_SA
 func ToThisHost() Match { return matchLocalAddress("daddr", unix.NFTA_FIB_F_DADDR) }
 
 func matchLocalAddress(name string, flags uint32) Match {
-	return Match{"fib " + name + " type local", func(w *buffer) {
+	return Match{"fib " + name + " type local", func(w *attrEncoder) {
 		const resultType, local = 3, 2 // NFT_FIB_RESULT_ADDRTYPE, RTN_LOCAL
 		w.expr("fib", func() {
 			w.u32(1, unix.NFT_REG_1) // NFTA_FIB_DREG
 			w.u32(2, resultType)     // NFTA_FIB_RESULT
 			w.u32(3, flags)          // NFTA_FIB_FLAGS
 		})
-		w.cmp(unix.NFT_CMP_EQ, native.AppendUint32(nil, local))
+		w.cmp(unix.NFT_CMP_EQ, nativeEndian.AppendUint32(nil, local))
 	}}
 }
 
 // Count adds a packet and byte counter to the rule.
 func Count() Match {
-	return Match{"counter", func(w *buffer) {
+	return Match{"counter", func(w *attrEncoder) {
 		w.expr("counter", func() {
 			w.u64(unix.NFTA_COUNTER_BYTES, 0)
 			w.u64(unix.NFTA_COUNTER_PACKETS, 0)
@@ -246,18 +246,18 @@ func Count() Match {
 func Verdict(v Verb, chain string) Match {
 	code := map[Verb]int32{Accept: 1, Drop: 0, Return: unix.NFT_RETURN, Jump: unix.NFT_JUMP}[v]
 	text := map[Verb]string{Accept: "accept", Drop: "drop", Return: "return", Jump: "jump " + chain}[v]
-	return Match{text, func(w *buffer) { w.verdict(code, chain) }}
+	return Match{text, func(w *attrEncoder) { w.verdict(code, chain) }}
 }
 
 // MasqueradeFully rewrites the source to the outgoing interface's address and a fully random port.
 func MasqueradeFully() Match {
-	return Match{"masquerade fully-random", func(w *buffer) {
+	return Match{"masquerade fully-random", func(w *attrEncoder) {
 		const fullyRandom = 1 << 4 // NF_NAT_RANGE_PROTO_RANDOM_FULLY
 		w.expr("masq", func() { w.u32(unix.NFTA_MASQ_FLAGS, fullyRandom) })
 	}}
 }
 
-func dirName(d Direction) string {
+func directionName(d Direction) string {
 	if d == Reply {
 		return "reply"
 	}

@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	benchTable     = "nat" // the kernel accepts the xt DNAT target only in a table of this name
-	benchServices  = 10_000
-	benchEndpoints = 5   // per Service
-	benchChunk     = 150 // elements per message, as in the product
+	benchTable              = "nat" // the kernel accepts the xt DNAT target only in a table of this name
+	benchServices           = 10_000
+	benchEndpoints          = 5   // per Service
+	benchElementsPerMessage = 150 // elements per message, as in the product
 )
 
 var benchMap = SetType{
@@ -82,7 +82,7 @@ func measureWrites(b *testing.B, write benchWriter, initial, batch benchBatch) {
 	table, err := OpenIncrementalTable(IPv4, benchTable, Schema{Sets: []SetType{benchMap}})
 	noError(b, err)
 	defer table.Close()
-	populate := openOwnClient(b)
+	populate := openNetrulesClient(b)
 	reset := func() {
 		noError(b, table.Delete())
 		noError(b, table.Commit())

@@ -22,14 +22,14 @@ var benchClients = []struct {
 	name string
 	open func(testing.TB) benchWriter
 }{
-	{"netrules", openOwnClient},
+	{"netrules", openNetrulesClient},
 	{"google", openGoogleClient},
 	{"mdlayher", openMdlayherClient},
 }
 
 const benchComment = "default/web:http"
 
-func openOwnClient(b testing.TB) benchWriter {
+func openNetrulesClient(b testing.TB) benchWriter {
 	c, err := dial()
 	noError(b, err)
 	b.Cleanup(func() { noError(b, c.close()) })
@@ -39,12 +39,12 @@ func openOwnClient(b testing.TB) benchWriter {
 // encodeBatch encodes a batch with this package's encoder.
 func encodeBatch(c *conn, batch benchBatch) *transaction {
 	tx := c.begin(0)
-	tx.b = slices.Grow(tx.b, 48*len(batch.elements)) // as in the product
+	tx.encoded = slices.Grow(tx.encoded, 48*len(batch.elements)) // as in the product
 	elements := func(msg, flags uint16, part []benchElement) {
-		c.op(tx, msg, flags, IPv4, "", func() string { return "elements" }, func(w *buffer) {
+		c.appendOp(tx, msg, flags, IPv4, "", func() string { return "elements" }, func(w *attrEncoder) {
 			w.str(unix.NFTA_SET_ELEM_LIST_TABLE, benchTable)
 			w.str(unix.NFTA_SET_ELEM_LIST_SET, benchMap.Name)
-			end := w.nest(unix.NFTA_SET_ELEM_LIST_ELEMENTS)
+			end := w.beginNested(unix.NFTA_SET_ELEM_LIST_ELEMENTS)
 			for _, e := range part {
 				if msg == unix.NFT_MSG_DELSETELEM {
 					e.value = nil
@@ -54,22 +54,22 @@ func encodeBatch(c *conn, batch benchBatch) *transaction {
 			end()
 		})
 	}
-	for part := range slices.Chunk(batch.elements, benchChunk) {
+	for part := range slices.Chunk(batch.elements, benchElementsPerMessage) {
 		if batch.replace {
 			elements(unix.NFT_MSG_DELSETELEM, 0, part)
 		}
 		elements(unix.NFT_MSG_NEWSETELEM, unix.NLM_F_CREATE, part)
 	}
-	w := Writer{c: c, family: IPv4}
+	w := Writer{conn: c, family: IPv4}
 	for _, chain := range batch.chains {
 		key, verb := chainKey{benchTable, chain.name}, opNewChain
 		if batch.replace {
 			verb = opFlush
 		}
-		w.add(tx, &op{verb: verb, key: key})
+		w.encodeOp(tx, &op{verb: verb, key: key})
 		for _, to := range chain.endpoints {
 			rule := Rule{Proto: unix.IPPROTO_TCP, Comment: benchComment, Do: Action{Verb: DNAT, To: to}}
-			w.add(tx, &op{verb: opAppend, key: key, rule: rule.encode(IPv4)})
+			w.encodeOp(tx, &op{verb: opAppend, key: key, rule: rule.encode(IPv4)})
 		}
 	}
 	return tx
@@ -88,9 +88,9 @@ func openGoogleClient(b testing.TB) benchWriter {
 	table := &nftables.Table{Name: benchTable, Family: nftables.TableFamilyIPv4}
 	set := &nftables.Set{Table: table, Name: benchMap.Name, IsMap: true}
 	comment := userData(benchComment, fingerprint{})
-	elements := make([]nftables.SetElement, benchChunk)
+	elements := make([]nftables.SetElement, benchElementsPerMessage)
 	return func(batch benchBatch) error {
-		for part := range slices.Chunk(batch.elements, benchChunk) {
+		for part := range slices.Chunk(batch.elements, benchElementsPerMessage) {
 			if batch.replace {
 				for i, e := range part {
 					elements[i] = nftables.SetElement{Key: e.key}
@@ -140,8 +140,8 @@ func openMdlayherClient(b testing.TB) benchWriter {
 	var encoder conn
 	return func(batch benchBatch) error {
 		tx := encodeBatch(&encoder, batch)
-		messages := make([]netlink.Message, 0, len(tx.descriptions)+2)
-		for rest := tx.b; len(rest) > 0; {
+		messages := make([]netlink.Message, 0, len(tx.opDescriptions)+2)
+		for rest := tx.encoded; len(rest) > 0; {
 			size := binary.NativeEndian.Uint32(rest)
 			messages = append(messages, netlink.Message{Data: rest[unix.SizeofNlMsghdr:size], Header: netlink.Header{
 				Type:  netlink.HeaderType(binary.NativeEndian.Uint16(rest[4:])),

@@ -15,23 +15,23 @@ type kernelState struct {
 }
 
 type kernelChain struct {
-	base   bool // the chain is attached to a hook
-	accept bool // the chain's policy is ACCEPT
-	rules  []kernelRule
+	isBaseChain     bool // the chain is attached to a hook
+	hasAcceptPolicy bool // the chain's policy is ACCEPT
+	rules           []kernelRule
 }
 
 type kernelRule struct {
-	handle        uint64
-	hash          fingerprint // zero for another program's rule
-	jump          string      // the chain it jumps to
-	unconditional Verb        // the verdict of a rule without conditions; not set by a full read
+	handle               uint64
+	hash                 fingerprint // zero for another program's rule
+	jumpTarget           string      // the chain it jumps to
+	unconditionalVerdict Verb        // the verdict of a rule without conditions; not set by a full read
 }
 
 // list dumps objects and ignores interruptions. The kernel flags a dump as interrupted when any table changes, so a
 // long dump might otherwise never succeed. If the listed table changed, objects may be missing or duplicated. The
 // generation has then advanced, and the next read corrects the result.
 func (w *Writer) list(msg uint16, attrs []byte, f func([]byte)) error {
-	if err := w.c.dump(msg, w.family, attrs, f); !errors.Is(err, errInterrupted) {
+	if err := w.conn.dump(msg, w.family, attrs, f); !errors.Is(err, errDumpInterrupted) {
 		return err
 	}
 	return nil
@@ -41,7 +41,7 @@ func (w *Writer) list(msg uint16, attrs []byte, f func([]byte)) error {
 func (w *Writer) read() (*kernelState, error) {
 	k := &kernelState{tables: map[string]bool{}, chains: map[chainKey]*kernelChain{}}
 	var err error
-	if k.generation, err = w.c.generation(); err != nil {
+	if k.generation, err = w.conn.generation(); err != nil {
 		return nil, err
 	}
 	err = w.list(unix.NFT_MSG_GETTABLE, nil, func(b []byte) {
@@ -56,7 +56,7 @@ func (w *Writer) read() (*kernelState, error) {
 	}
 	err = w.list(unix.NFT_MSG_GETCHAIN, nil, func(b []byte) {
 		var key chainKey
-		c := &kernelChain{accept: true}
+		c := &kernelChain{hasAcceptPolicy: true}
 		forEachAttribute(b, func(typ uint16, data []byte) {
 			switch typ {
 			case unix.NFTA_CHAIN_TABLE:
@@ -64,9 +64,9 @@ func (w *Writer) read() (*kernelState, error) {
 			case unix.NFTA_CHAIN_NAME:
 				key.name = cstring(data)
 			case unix.NFTA_CHAIN_HOOK:
-				c.base = true
+				c.isBaseChain = true
 			case unix.NFTA_CHAIN_POLICY:
-				c.accept = len(data) == 4 && binary.BigEndian.Uint32(data) == 1
+				c.hasAcceptPolicy = len(data) == 4 && binary.BigEndian.Uint32(data) == 1
 			}
 		})
 		k.chains[key] = c
@@ -78,7 +78,7 @@ func (w *Writer) read() (*kernelState, error) {
 		if !k.tables[t] {
 			continue
 		}
-		var sel buffer
+		var sel attrEncoder
 		sel.str(unix.NFTA_RULE_TABLE, t)
 		seen := map[uint64]bool{}
 		err := w.list(unix.NFT_MSG_GETRULE, sel.b, func(b []byte) {
@@ -98,7 +98,7 @@ func (k *kernelState) addRule(key chainKey, r kernelRule) {
 	c := k.chains[key]
 	if c == nil { // One dump lists the chains of all tables, so a change to another table can make it skip a chain.
 		_, base := builtinChains[key]
-		c = &kernelChain{base: base}
+		c = &kernelChain{isBaseChain: base}
 		k.chains[key] = c
 	}
 	c.rules = append(c.rules, r)
@@ -116,7 +116,7 @@ func parseRule(b []byte) (key chainKey, r kernelRule) {
 		case unix.NFTA_RULE_USERDATA:
 			r.hash, _ = parseFingerprint(data)
 		case unix.NFTA_RULE_EXPRESSIONS:
-			r.jump = jumpTarget(data)
+			r.jumpTarget = jumpTarget(data)
 		}
 	})
 	return key, r

@@ -4,7 +4,7 @@ import "golang.org/x/sys/unix"
 
 // RefuseTCP rejects a TCP packet with a reset.
 func RefuseTCP() Match {
-	return Match{"reject with tcp reset", func(w *buffer) {
+	return Match{"reject with tcp reset", func(w *attrEncoder) {
 		w.expr("reject", func() { w.u32(unix.NFTA_REJECT_TYPE, unix.NFT_REJECT_TCP_RST) })
 	}}
 }
@@ -15,7 +15,7 @@ func RefusePort(f Family) Match {
 	if f == IPv6 {
 		code = 4 // RFC 4443
 	}
-	return Match{"reject", func(w *buffer) {
+	return Match{"reject", func(w *attrEncoder) {
 		w.expr("reject", func() {
 			w.u32(unix.NFTA_REJECT_TYPE, unix.NFT_REJECT_ICMP_UNREACH)
 			w.attr(unix.NFTA_REJECT_ICMP_CODE, []byte{code})

@@ -9,12 +9,12 @@ import (
 
 // Outside matches packets whose destination is not in a prefix.
 func Outside(f Family, p netip.Prefix) Match {
-	return Match{f.nftName() + " daddr != " + p.Masked().String(), func(w *buffer) { w.addr(f, true, p, true) }}
+	return Match{f.nftName() + " daddr != " + p.Masked().String(), func(w *attrEncoder) { w.matchAddr(f, true, p, true) }}
 }
 
 // ICMPv6From matches ICMPv6 messages of a type that arrive on an interface or one of its bridge ports.
 func ICMPv6From(link string, typ uint8) Match {
-	return Match{fmt.Sprintf("iifname %s icmpv6 type %d", link, typ), func(w *buffer) {
+	return Match{fmt.Sprintf("iifname %s icmpv6 type %d", link, typ), func(w *attrEncoder) {
 		matchMeta := func(key uint32, value []byte) {
 			w.expr("meta", func() {
 				w.u32(unix.NFTA_META_DREG, unix.NFT_REG_1)

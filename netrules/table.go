@@ -75,7 +75,7 @@ type Set struct {
 	// the range in an interval set.
 	Elements map[string]string
 
-	edited map[string]bool // keys that Put added (true) or removed (false) since the last write
+	pendingEdits map[string]bool // keys that Put added (true) or removed (false) since the last write
 }
 
 func (s *Set) sameType(o *Set) bool {
@@ -90,7 +90,7 @@ type Content struct {
 
 // Table manages one native nftables table, which it owns exclusively. It is not safe for concurrent use.
 type Table struct {
-	c      *conn
+	conn   *conn
 	family Family
 	name   string
 
@@ -111,11 +111,11 @@ func OpenTable(f Family, name string) (*Table, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Table{c: c, family: f, name: name}, nil
+	return &Table{conn: c, family: f, name: name}, nil
 }
 
 // Close closes the socket; the rules stay.
-func (t *Table) Close() error { return t.c.close() }
+func (t *Table) Close() error { return t.conn.close() }
 
 // Apply sets the table's content in one transaction. It writes the difference from the last call, or recreates the
 // table if the kernel's state is unknown. After an error nothing has changed.
@@ -136,7 +136,7 @@ func (t *Table) Apply(ctx context.Context, want Content) error {
 }
 
 func (t *Table) apply(want Content) error {
-	tx := t.c.begin(0)
+	tx := t.conn.begin(0)
 	have := t.applied
 	if have == nil {
 		t.tableOp(tx, unix.NFT_MSG_NEWTABLE)
@@ -186,7 +186,7 @@ func (t *Table) apply(want Content) error {
 			t.flush(tx, name)
 		}
 		for i := range enc {
-			t.c.op(tx, unix.NFT_MSG_NEWRULE, unix.NLM_F_CREATE|unix.NLM_F_APPEND, t.family, "", func() string { return "rule of " + name + ": " + c.Rules[i].String() }, func(b *buffer) {
+			t.conn.appendOp(tx, unix.NFT_MSG_NEWRULE, unix.NLM_F_CREATE|unix.NLM_F_APPEND, t.family, "", func() string { return "rule of " + name + ": " + c.Rules[i].String() }, func(b *attrEncoder) {
 				b.str(unix.NFTA_RULE_TABLE, t.name)
 				b.str(unix.NFTA_RULE_CHAIN, name)
 				b.b = append(b.b, enc[i]...)
@@ -215,21 +215,21 @@ func (t *Table) apply(want Content) error {
 		}
 	}
 	for _, name := range obsoleteSets { // Delete maps first, because they refer to chains.
-		t.c.op(tx, unix.NFT_MSG_DELSET, 0, t.family, "", func() string { return "delete set " + name }, func(b *buffer) {
+		t.conn.appendOp(tx, unix.NFT_MSG_DELSET, 0, t.family, "", func() string { return "delete set " + name }, func(b *attrEncoder) {
 			b.str(unix.NFTA_SET_TABLE, t.name)
 			b.str(unix.NFTA_SET_NAME, name)
 		})
 	}
 	for _, name := range obsoleteChains {
-		t.c.op(tx, unix.NFT_MSG_DELCHAIN, 0, t.family, "", func() string { return "delete chain " + name }, func(b *buffer) {
+		t.conn.appendOp(tx, unix.NFT_MSG_DELCHAIN, 0, t.family, "", func() string { return "delete chain " + name }, func(b *attrEncoder) {
 			b.str(unix.NFTA_CHAIN_TABLE, t.name)
 			b.str(unix.NFTA_CHAIN_NAME, name)
 		})
 	}
-	if len(tx.descriptions) == 0 {
+	if len(tx.opDescriptions) == 0 {
 		return nil
 	}
-	if err := t.c.commit(tx, func(uint32, []byte) {}); err != nil {
+	if err := t.conn.commit(tx, func(uint32, []byte) {}); err != nil {
 		return asOpErrors(err)
 	}
 	if t.applied == nil {
@@ -258,8 +258,8 @@ func (t *Table) Intact() (bool, error) {
 		return false, nil
 	}
 	for _, name := range t.applied.baseChains { // A flushed table keeps its handle, so count the rules too.
-		rules, err := t.c.listRules(t.family, chainKey{t.name, name})
-		if errors.Is(err, errInterrupted) {
+		rules, err := t.conn.listRules(t.family, chainKey{t.name, name})
+		if errors.Is(err, errDumpInterrupted) {
 			return t.Intact()
 		}
 		if err != nil {
@@ -287,10 +287,10 @@ func (t *Table) Delete() error {
 	t.applied = nil
 	h, err := t.lookupHandle()
 	if err == nil && h != 0 {
-		tx := t.c.begin(0)
+		tx := t.conn.begin(0)
 		t.tableOp(tx, unix.NFT_MSG_NEWTABLE)
 		t.tableOp(tx, unix.NFT_MSG_DELTABLE)
-		err = t.c.commit(tx, func(uint32, []byte) {})
+		err = t.conn.commit(tx, func(uint32, []byte) {})
 	}
 	if err != nil {
 		return fmt.Errorf("delete nf_tables table %s: %w", t.name, err)
@@ -300,7 +300,7 @@ func (t *Table) Delete() error {
 
 // lookupHandle returns the table's handle, or 0 if the table does not exist.
 func (t *Table) lookupHandle() (handle uint64, err error) {
-	err = t.c.dump(unix.NFT_MSG_GETTABLE, t.family, nil, func(b []byte) {
+	err = t.conn.dump(unix.NFT_MSG_GETTABLE, t.family, nil, func(b []byte) {
 		var name string
 		var h uint64
 		forEachAttribute(b, func(typ uint16, data []byte) {
@@ -315,7 +315,7 @@ func (t *Table) lookupHandle() (handle uint64, err error) {
 			handle = h
 		}
 	})
-	if errors.Is(err, errInterrupted) {
+	if errors.Is(err, errDumpInterrupted) {
 		return t.lookupHandle()
 	}
 	return handle, err
@@ -326,17 +326,17 @@ func (t *Table) tableOp(tx *transaction, msg uint16) {
 	if msg == unix.NFT_MSG_NEWTABLE {
 		flags = unix.NLM_F_CREATE
 	}
-	t.c.op(tx, msg, flags, t.family, "", func() string { return "table " + t.name }, func(b *buffer) { b.str(unix.NFTA_TABLE_NAME, t.name) })
+	t.conn.appendOp(tx, msg, flags, t.family, "", func() string { return "table " + t.name }, func(b *attrEncoder) { b.str(unix.NFTA_TABLE_NAME, t.name) })
 }
 
 func (t *Table) newChain(tx *transaction, name string, h *Hook) {
-	t.c.op(tx, unix.NFT_MSG_NEWCHAIN, unix.NLM_F_CREATE, t.family, "", func() string { return "chain " + name }, func(b *buffer) {
+	t.conn.appendOp(tx, unix.NFT_MSG_NEWCHAIN, unix.NLM_F_CREATE, t.family, "", func() string { return "chain " + name }, func(b *attrEncoder) {
 		b.str(unix.NFTA_CHAIN_TABLE, t.name)
 		b.str(unix.NFTA_CHAIN_NAME, name)
 		if h == nil {
 			return
 		}
-		end := b.nest(unix.NFTA_CHAIN_HOOK)
+		end := b.beginNested(unix.NFTA_CHAIN_HOOK)
 		b.u32(unix.NFTA_HOOK_HOOKNUM, h.Hook)
 		b.u32(unix.NFTA_HOOK_PRIORITY, uint32(h.Priority))
 		end()
@@ -346,7 +346,7 @@ func (t *Table) newChain(tx *transaction, name string, h *Hook) {
 }
 
 func (t *Table) flush(tx *transaction, chain string) {
-	t.c.op(tx, unix.NFT_MSG_DELRULE, 0, t.family, "", func() string { return "flush chain " + chain }, func(b *buffer) {
+	t.conn.appendOp(tx, unix.NFT_MSG_DELRULE, 0, t.family, "", func() string { return "flush chain " + chain }, func(b *attrEncoder) {
 		b.str(unix.NFTA_RULE_TABLE, t.name)
 		b.str(unix.NFTA_RULE_CHAIN, chain)
 	})
@@ -354,7 +354,7 @@ func (t *Table) flush(tx *transaction, chain string) {
 
 func (t *Table) newSet(tx *transaction, name string, s *Set) {
 	const isInterval, isMap = 4, 8 // NFT_SET_INTERVAL, NFT_SET_MAP
-	t.c.op(tx, unix.NFT_MSG_NEWSET, unix.NLM_F_CREATE, t.family, "", func() string { return "set " + name }, func(b *buffer) {
+	t.conn.appendOp(tx, unix.NFT_MSG_NEWSET, unix.NLM_F_CREATE, t.family, "", func() string { return "set " + name }, func(b *attrEncoder) {
 		b.str(unix.NFTA_SET_TABLE, t.name)
 		b.str(unix.NFTA_SET_NAME, name)
 		var flags, typ, size uint32
@@ -371,15 +371,15 @@ func (t *Table) newSet(tx *transaction, name string, s *Set) {
 		b.u32(unix.NFTA_SET_FLAGS, flags)
 		b.u32(unix.NFTA_SET_KEY_TYPE, typ)
 		b.u32(unix.NFTA_SET_KEY_LEN, size)
-		b.u32(unix.NFTA_SET_ID, uint32(len(tx.descriptions)+1))
+		b.u32(unix.NFTA_SET_ID, uint32(len(tx.opDescriptions)+1))
 	})
 }
 
 // updateSet adds and deletes the elements that differ between two versions of a set.
 func (t *Table) updateSet(tx *transaction, name string, previous, desired *Set) {
-	defer func() { desired.edited = nil }() // safe on failure too, because the table is then recreated
+	defer func() { desired.pendingEdits = nil }() // safe on failure too, because the table is then recreated
 	if previous == desired {
-		t.writeEdits(tx, name, desired)
+		t.writeSetEdits(tx, name, desired)
 		return
 	}
 	if previous == nil {
@@ -406,12 +406,12 @@ func (t *Table) writeElements(tx *transaction, msg uint16, name string, s *Set, 
 		flags = unix.NLM_F_CREATE
 	}
 	for part := range slices.Chunk(keys, 150) { // An attribute holds 64 KiB, and a chain name can take 250 bytes.
-		t.c.op(tx, msg, flags, t.family, "", func() string { return fmt.Sprintf("%d elements of set %s", len(part), name) }, func(b *buffer) {
+		t.conn.appendOp(tx, msg, flags, t.family, "", func() string { return fmt.Sprintf("%d elements of set %s", len(part), name) }, func(b *attrEncoder) {
 			b.str(unix.NFTA_SET_ELEM_LIST_TABLE, t.name)
 			b.str(unix.NFTA_SET_ELEM_LIST_SET, name)
-			list := b.nest(unix.NFTA_SET_ELEM_LIST_ELEMENTS)
+			list := b.beginNested(unix.NFTA_SET_ELEM_LIST_ELEMENTS)
 			for _, k := range part {
-				appendElement(b, k, 0, s.chain(k))
+				appendElement(b, k, 0, s.targetChain(k))
 				if s.Interval {
 					if end := nextKey(s.Elements[k]); end != "" {
 						const intervalEnd = 1 // NFT_SET_ELEM_INTERVAL_END
@@ -424,24 +424,24 @@ func (t *Table) writeElements(tx *transaction, msg uint16, name string, s *Set, 
 	}
 }
 
-func (s *Set) chain(k string) string {
+func (s *Set) targetChain(k string) string {
 	if !s.Verdicts {
 		return ""
 	}
 	return s.Elements[k]
 }
 
-func appendElement(b *buffer, key string, flags uint32, chain string) {
-	elem := b.nest(unix.NFTA_LIST_ELEM)
-	k := b.nest(unix.NFTA_SET_ELEM_KEY)
+func appendElement(b *attrEncoder, key string, flags uint32, chain string) {
+	elem := b.beginNested(unix.NFTA_LIST_ELEM)
+	k := b.beginNested(unix.NFTA_SET_ELEM_KEY)
 	b.attr(unix.NFTA_DATA_VALUE, []byte(key))
 	k()
 	if flags != 0 {
 		b.u32(unix.NFTA_SET_ELEM_FLAGS, flags)
 	}
 	if chain != "" {
-		data := b.nest(unix.NFTA_SET_ELEM_DATA)
-		v := b.nest(unix.NFTA_DATA_VERDICT)
+		data := b.beginNested(unix.NFTA_SET_ELEM_DATA)
+		v := b.beginNested(unix.NFTA_DATA_VERDICT)
 		code := int32(unix.NFT_JUMP)
 		b.u32(unix.NFTA_VERDICT_CODE, uint32(code))
 		b.str(unix.NFTA_VERDICT_CHAIN, chain)
@@ -463,8 +463,8 @@ func nextKey(k string) string {
 }
 
 func (r *TableRule) encode() []byte {
-	w := buffer{b: make([]byte, 0, 512)}
-	list := w.nest(unix.NFTA_RULE_EXPRESSIONS)
+	w := attrEncoder{b: make([]byte, 0, 512)}
+	list := w.beginNested(unix.NFTA_RULE_EXPRESSIONS)
 	for _, m := range r.Matches {
 		m.encode(&w)
 	}

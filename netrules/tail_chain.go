@@ -28,7 +28,7 @@ type TailChain struct {
 // them there too, because every packet must pass both rule sets.
 func (t TailChain) Ensure() error {
 	err := t.withRetry(func(w *Writer) error {
-		d, generation, err := t.changes(w)
+		d, generation, err := t.diffFromKernel(w)
 		if err != nil {
 			return err
 		}
@@ -41,7 +41,7 @@ func (t TailChain) Ensure() error {
 // Service chains.
 func (t TailChain) Intact() (intact bool, err error) {
 	err = t.withRetry(func(w *Writer) error {
-		d, _, err := t.changes(w)
+		d, _, err := t.diffFromKernel(w)
 		intact = err == nil && len(d.ops()) == 0
 		return err
 	})
@@ -56,7 +56,7 @@ func (t TailChain) withRetry(f func(*Writer) error) error {
 	}
 	defer w.Close()
 	for range 10 {
-		if err = f(w); !errors.Is(err, errInterrupted) && !errors.Is(err, unix.ERESTART) && !errors.Is(err, unix.ENOENT) {
+		if err = f(w); !errors.Is(err, errDumpInterrupted) && !errors.Is(err, unix.ERESTART) && !errors.Is(err, unix.ENOENT) {
 			break
 		}
 	}
@@ -66,29 +66,29 @@ func (t TailChain) withRetry(f func(*Writer) error) error {
 	return nil
 }
 
-func (t TailChain) jump() Rule {
+func (t TailChain) jumpRule() Rule {
 	return Rule{Comment: t.Comment, Do: Action{Verb: Jump, Chain: t.Chain}}
 }
 
-// changes computes the diff from the kernel's state to the desired state. If generation is not 0, the diff is valid
+// diffFromKernel computes the diff from the kernel's state to the desired state. If generation is not 0, the diff is valid
 // only for that generation.
-func (t TailChain) changes(w *Writer) (d *diff, generation uint32, err error) {
+func (t TailChain) diffFromKernel(w *Writer) (d *diff, generation uint32, err error) {
 	hook, own := chainKey{"filter", t.Hook}, chainKey{"filter", t.Chain}
 	list := func(chain string) []kernelRule {
-		rules, e := w.c.listRules(t.Family, chainKey{"filter", chain})
+		rules, e := w.conn.listRules(t.Family, chainKey{"filter", chain})
 		err = errors.Join(err, e)
 		return rules
 	}
 	exists := func(key chainKey) bool {
-		found, e := w.c.chainExists(t.Family, key)
+		found, e := w.conn.chainExists(t.Family, key)
 		err = errors.Join(err, e)
 		return found
 	}
-	now, err := w.c.generation()
-	w.current = map[chainKey]*cachedChain{}
+	now, err := w.conn.generation()
+	w.cachedChains = map[chainKey]*cachedChain{}
 	d = newDiff(w)
 	rules, have := list(t.Hook), list(t.Chain)
-	at, surplus := t.placeJump(rules, list)
+	at, surplus := t.findJumpPosition(rules, list)
 	for _, i := range surplus {
 		d.deleteEntries = append(d.deleteEntries, op{verb: opDelRule, key: hook, handle: rules[i].handle})
 	}
@@ -107,10 +107,10 @@ func (t TailChain) changes(w *Writer) (d *diff, generation uint32, err error) {
 		for _, r := range have {
 			h.fingerprints = append(h.fingerprints, r.hash)
 		}
-		w.current[own] = h
+		w.cachedChains[own] = h
 	}
 	d.ensureChain("", Chain{Table: own.table, Name: own.name, Rules: t.Rules})
-	if jump := t.jump(); at >= 0 {
+	if jump := t.jumpRule(); at >= 0 {
 		o := op{verb: opAppend, key: hook, rule: jump.encode(t.Family), text: jump.String}
 		if at < len(rules) {
 			o.verb, o.handle = opInsert, rules[at].handle
@@ -120,43 +120,43 @@ func (t TailChain) changes(w *Writer) (d *diff, generation uint32, err error) {
 	return d, generation, err
 }
 
-// placeJump returns the index in the built-in chain at which to insert the jump (-1 if no insertion is needed), and the
+// findJumpPosition returns the index in the built-in chain at which to insert the jump (-1 if no insertion is needed), and the
 // indexes of the jumps to delete.
-func (t TailChain) placeJump(rules []kernelRule, list func(chain string) []kernelRule) (at int, surplus []int) {
+func (t TailChain) findJumpPosition(rules []kernelRule, list func(chain string) []kernelRule) (at int, surplus []int) {
 	at, correct := -1, -1
 	if len(t.Rules) > 0 {
 		if at = slices.IndexFunc(rules, func(r kernelRule) bool { return isCatchAllDeny(r, list, 0) }); at < 0 {
 			at = len(rules)
 		}
-		for i := at - 1; i >= 0 && strings.HasPrefix(rules[i].jump, "TRIPOD-"); i-- { // Any order among Tripod's jumps is fine.
-			if rules[i].jump == t.Chain {
+		for i := at - 1; i >= 0 && strings.HasPrefix(rules[i].jumpTarget, "TRIPOD-"); i-- { // Any order among Tripod's jumps is fine.
+			if rules[i].jumpTarget == t.Chain {
 				at, correct = -1, i
 			}
 		}
 	}
 	for i, r := range rules {
-		if r.jump == t.Chain && i != correct {
+		if r.jumpTarget == t.Chain && i != correct {
 			surplus = append(surplus, i)
 		}
 	}
 	return at, surplus
 }
 
-// passThroughPrefixes are name prefixes of chains that are known not to be catch-all drops. ufw-not-local ends with a
+// passThroughChainPrefixes are name prefixes of chains that are known not to be catch-all drops. ufw-not-local ends with a
 // DROP, but packets for this host never reach it.
-var passThroughPrefixes = []string{"KUBE-", "TRIPOD-", "CNI-", "ufw-not-local"}
+var passThroughChainPrefixes = []string{"KUBE-", "TRIPOD-", "CNI-", "ufw-not-local"}
 
 // isCatchAllDeny reports whether a rule, or the chain that it jumps to, drops or rejects all packets that no specific
 // rule matches.
 func isCatchAllDeny(r kernelRule, list func(chain string) []kernelRule, depth int) bool {
-	if r.unconditional != Jump {
-		return r.unconditional == Drop || r.unconditional == Reject
+	if r.unconditionalVerdict != Jump {
+		return r.unconditionalVerdict == Drop || r.unconditionalVerdict == Reject
 	}
-	if depth > 4 || slices.ContainsFunc(passThroughPrefixes, func(p string) bool { return strings.HasPrefix(r.jump, p) }) {
+	if depth > 4 || slices.ContainsFunc(passThroughChainPrefixes, func(p string) bool { return strings.HasPrefix(r.jumpTarget, p) }) {
 		return false
 	}
-	for _, r := range list(r.jump) {
-		if r.unconditional == Accept || r.unconditional == Return {
+	for _, r := range list(r.jumpTarget) {
+		if r.unconditionalVerdict == Accept || r.unconditionalVerdict == Return {
 			return false
 		}
 		if isCatchAllDeny(r, list, depth+1) {

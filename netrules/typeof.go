@@ -19,33 +19,33 @@ const (
 	udataValueTypeof = 4
 )
 
-func udata(typ int, value []byte) []byte {
+func encodeUserDataAttr(typ int, value []byte) []byte {
 	return append([]byte{byte(typ), byte(len(value))}, value...)
 }
 
-func udataNumbers(numbers ...uint32) (b []byte) {
+func encodeUserDataNumbers(numbers ...uint32) (b []byte) {
 	for i, n := range numbers {
-		b = append(b, udata(i, native.AppendUint32(nil, n))...)
+		b = append(b, encodeUserDataAttr(i, nativeEndian.AppendUint32(nil, n))...)
 	}
 	return b
 }
 
-func (k Key) typeof() []byte {
+func (k Key) typeofUserData() []byte {
 	var parts []byte
 	for i, f := range k {
-		parts = append(parts, udata(i, append(udataNumbers(f.expr[0]), udata(1, udataNumbers(f.expr[1:]...))...))...)
+		parts = append(parts, encodeUserDataAttr(i, append(encodeUserDataNumbers(f.typeofExpr[0]), encodeUserDataAttr(1, encodeUserDataNumbers(f.typeofExpr[1:]...))...))...)
 	}
-	return append(udataNumbers(exprConcat), udata(1, parts)...)
+	return append(encodeUserDataNumbers(exprConcat), encodeUserDataAttr(1, parts)...)
 }
 
-// typeof returns the set's user data, or nil if it needs none.
-func (s SetType) typeof() []byte {
-	if !slices.ContainsFunc(s.Key, func(f Field) bool { return f.typ == typeNumber }) {
+// typeofUserData returns the set's user data, or nil if it needs none.
+func (s SetType) typeofUserData() []byte {
+	if !slices.ContainsFunc(s.Key, func(f Field) bool { return f.typ == datatypeMark }) {
 		return nil
 	}
-	b := udata(udataKeyTypeof, s.Key.typeof())
+	b := encodeUserDataAttr(udataKeyTypeof, s.Key.typeofUserData())
 	if s.Value != nil {
-		b = append(b, udata(udataValueTypeof, s.Value.typeof())...)
+		b = append(b, encodeUserDataAttr(udataValueTypeof, s.Value.typeofUserData())...)
 	}
 	return b
 }

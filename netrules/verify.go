@@ -8,10 +8,10 @@ import (
 )
 
 const (
-	// A full read takes about 20 µs per rule and blocks updates. A cooldown of cooldownPerRule limits speculative reads
-	// to 1% of the time. The first rulesWithoutCooldown rules do not count.
-	cooldownPerRule      = 2 * time.Millisecond
-	rulesWithoutCooldown = 500
+	// A full read takes about 20 µs per rule and blocks updates. A cooldown of fullReadCooldownPerRule limits speculative reads
+	// to 1% of the time. The first maxRulesWithoutReadCooldown rules do not count.
+	fullReadCooldownPerRule     = 2 * time.Millisecond
+	maxRulesWithoutReadCooldown = 500
 )
 
 // NeedsRepair reports whether Repair should be called. The kernel has one generation counter for all tables, so most
@@ -22,45 +22,45 @@ func (w *Writer) NeedsRepair() (bool, error) {
 	if !w.cacheValid {
 		return false, nil
 	}
-	gen, err := w.c.generation()
+	gen, err := w.conn.generation()
 	if err != nil {
 		return false, fmt.Errorf("get the nf_tables generation: %w", err)
 	}
 	switch {
-	case gen == w.gen:
+	case gen == w.expectedGeneration:
 		return false, nil
-	case !time.Now().Before(w.cooldownUntil):
+	case !time.Now().Before(w.fullReadCooldownUntil):
 		return true, nil
-	case gen-w.gen == w.checkedLag: // nobody else has written since the last check
+	case gen-w.expectedGeneration == w.externalWritesAtLastCheck: // nobody else has written since the last check
 		return false, nil
 	}
-	intact, err := w.baseIntact()
+	intact, err := w.baseRulesIntact()
 	if err != nil {
 		return false, fmt.Errorf("check the fixed iptables chains: %w", err)
 	}
 	if intact {
-		w.checkedLag = gen - w.gen
+		w.externalWritesAtLastCheck = gen - w.expectedGeneration
 	}
 	return !intact, nil
 }
 
-// startCooldown starts the pause after a full read.
-func (w *Writer) startCooldown(k *kernelState) {
+// startFullReadCooldown starts the pause after a full read.
+func (w *Writer) startFullReadCooldown(k *kernelState) {
 	rules := 0
 	for _, c := range k.chains {
 		rules += len(c.rules)
 	}
-	w.cooldownUntil, w.checkedLag = time.Now().Add(time.Duration(max(rules, w.Rules())-rulesWithoutCooldown)*cooldownPerRule), 0
+	w.fullReadCooldownUntil, w.externalWritesAtLastCheck = time.Now().Add(time.Duration(max(rules, w.Rules())-maxRulesWithoutReadCooldown)*fullReadCooldownPerRule), 0
 }
 
-// baseIntact compares the fixed chains and the jumps to them with the kernel's. It reads no chain of a plan.
-func (w *Writer) baseIntact() (bool, error) {
+// baseRulesIntact compares the fixed chains and the jumps to them with the kernel's. It reads no chain of a plan.
+func (w *Writer) baseRulesIntact() (bool, error) {
 	read := map[chainKey][]fingerprint{}
 	var failed error
 	fingerprints := func(key chainKey) []fingerprint {
 		if _, ok := read[key]; !ok {
-			rules, err := w.c.listRules(w.family, key)
-			if err != nil && !errors.Is(err, errInterrupted) {
+			rules, err := w.conn.listRules(w.family, key)
+			if err != nil && !errors.Is(err, errDumpInterrupted) {
 				failed = err
 			}
 			read[key] = nil
@@ -72,7 +72,7 @@ func (w *Writer) baseIntact() (bool, error) {
 	}
 	for _, c := range w.base.Chains {
 		key := chainKey{c.Table, c.Name}
-		if h := w.current[key]; h == nil || !slices.Equal(fingerprints(key), h.fingerprints) {
+		if h := w.cachedChains[key]; h == nil || !slices.Equal(fingerprints(key), h.fingerprints) {
 			return false, failed
 		}
 	}

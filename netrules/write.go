@@ -8,9 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxTransaction is the size limit of a transaction in bytes. A larger diff is split into several transactions, ordered
+// maxTransactionBytes is the size limit of a transaction in bytes. A larger diff is split into several transactions, ordered
 // so that the rules are valid after each one.
-const maxTransaction = 32 << 20
+const maxTransactionBytes = 32 << 20
 
 // write applies a diff and updates the cache. If generation is not 0, the write fails unless the rule set is still at
 // that generation.
@@ -34,38 +34,38 @@ func (w *Writer) write(ctx context.Context, d *diff, generation uint32) error {
 		})
 	}
 	if generation != 0 {
-		w.gen = generation
+		w.expectedGeneration = generation
 	}
-	t := w.c.begin(generation)
+	t := w.conn.begin(generation)
 	for i := range ops {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
 		o := &ops[i]
-		seq := w.add(t, o)
+		seq := w.encodeOp(t, o)
 		if o.needHandle {
 			awaited[seq] = ref{o.key, o.rule.hash}
 		}
-		if len(t.b) < maxTransaction {
+		if len(t.encoded) < maxTransactionBytes {
 			continue
 		}
-		if err := w.c.commit(t, echo); err != nil {
+		if err := w.conn.commit(t, echo); err != nil {
 			return asOpErrors(err)
 		}
-		w.gen++
-		t = w.c.begin(0)
+		w.expectedGeneration++
+		t = w.conn.begin(0)
 	}
-	if err := w.c.commit(t, echo); err != nil {
+	if err := w.conn.commit(t, echo); err != nil {
 		return asOpErrors(err)
 	}
-	if len(t.descriptions) > 0 {
-		w.gen++
+	if len(t.opDescriptions) > 0 {
+		w.expectedGeneration++
 	}
 	for _, f := range d.onCommit {
 		f()
 	}
 	for r, h := range handles {
-		cached := w.current[r.key]
+		cached := w.cachedChains[r.key]
 		if cached == nil || h == 0 {
 			return fmt.Errorf("nf_tables returned no handle for a rule in chain %s", r.key.name)
 		}
@@ -80,13 +80,13 @@ func (w *Writer) write(ctx context.Context, d *diff, generation uint32) error {
 
 func (w *Writer) updateRuleCount() {
 	n := 0
-	for _, h := range w.current {
+	for _, h := range w.cachedChains {
 		n += len(h.fingerprints)
 		if h.handles != nil {
 			n += len(h.handles) - len(h.fingerprints)
 		}
 	}
-	w.rules.Store(int64(n))
+	w.ruleCount.Store(int64(n))
 }
 
 // asOpErrors converts a commit's joined error to opErrors if every part is an *opError.
@@ -109,29 +109,29 @@ func asOpErrors(err error) error {
 	return ops
 }
 
-// add renders one op as a netlink message.
-func (w *Writer) add(t *transaction, o *op) uint32 {
+// encodeOp renders one op as a netlink message.
+func (w *Writer) encodeOp(t *transaction, o *op) uint32 {
 	const create, appendTo, echo = unix.NLM_F_CREATE, unix.NLM_F_APPEND, unix.NLM_F_ECHO
 	f := w.family
 	describe := func() string { return o.String() }
 	switch o.verb {
 	case opNewTable:
-		return w.c.op(t, unix.NFT_MSG_NEWTABLE, create, f, o.owner, describe, func(b *buffer) {
+		return w.conn.appendOp(t, unix.NFT_MSG_NEWTABLE, create, f, o.owner, describe, func(b *attrEncoder) {
 			b.str(unix.NFTA_TABLE_NAME, o.key.table)
 		})
 	case opDelTable:
-		return w.c.op(t, unix.NFT_MSG_DELTABLE, 0, f, o.owner, describe, func(b *buffer) {
+		return w.conn.appendOp(t, unix.NFT_MSG_DELTABLE, 0, f, o.owner, describe, func(b *attrEncoder) {
 			b.str(unix.NFTA_TABLE_NAME, o.key.table)
 		})
 	case opNewBaseChain, opNewChain:
-		return w.c.op(t, unix.NFT_MSG_NEWCHAIN, create, f, o.owner, describe, func(b *buffer) {
+		return w.conn.appendOp(t, unix.NFT_MSG_NEWCHAIN, create, f, o.owner, describe, func(b *attrEncoder) {
 			b.str(unix.NFTA_CHAIN_TABLE, o.key.table)
 			b.str(unix.NFTA_CHAIN_NAME, o.key.name)
 			if o.verb == opNewChain {
 				return
 			}
 			h := builtinChains[o.key]
-			end := b.nest(unix.NFTA_CHAIN_HOOK)
+			end := b.beginNested(unix.NFTA_CHAIN_HOOK)
 			b.u32(unix.NFTA_HOOK_HOOKNUM, h.hook)
 			b.u32(unix.NFTA_HOOK_PRIORITY, uint32(h.priority))
 			end()
@@ -139,12 +139,12 @@ func (w *Writer) add(t *transaction, o *op) uint32 {
 			b.str(unix.NFTA_CHAIN_TYPE, h.typ)
 		})
 	case opDelChain:
-		return w.c.op(t, unix.NFT_MSG_DELCHAIN, 0, f, o.owner, describe, func(b *buffer) {
+		return w.conn.appendOp(t, unix.NFT_MSG_DELCHAIN, 0, f, o.owner, describe, func(b *attrEncoder) {
 			b.str(unix.NFTA_CHAIN_TABLE, o.key.table)
 			b.str(unix.NFTA_CHAIN_NAME, o.key.name)
 		})
 	case opFlush, opDelRule:
-		return w.c.op(t, unix.NFT_MSG_DELRULE, 0, f, o.owner, describe, func(b *buffer) {
+		return w.conn.appendOp(t, unix.NFT_MSG_DELRULE, 0, f, o.owner, describe, func(b *attrEncoder) {
 			b.str(unix.NFTA_RULE_TABLE, o.key.table)
 			b.str(unix.NFTA_RULE_CHAIN, o.key.name)
 			if o.verb == opDelRule {
@@ -159,7 +159,7 @@ func (w *Writer) add(t *transaction, o *op) uint32 {
 	if o.needHandle {
 		flags |= echo
 	}
-	return w.c.op(t, unix.NFT_MSG_NEWRULE, flags, f, o.owner, describe, func(b *buffer) {
+	return w.conn.appendOp(t, unix.NFT_MSG_NEWRULE, flags, f, o.owner, describe, func(b *attrEncoder) {
 		b.str(unix.NFTA_RULE_TABLE, o.key.table)
 		b.str(unix.NFTA_RULE_CHAIN, o.key.name)
 		if o.handle != 0 {

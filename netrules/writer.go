@@ -61,35 +61,35 @@ type cachedChain struct {
 	handles      map[fingerprint]uint64 // set only for shared chains
 }
 
-// sharedRef is one owner's entry in a shared chain.
-type sharedRef struct {
+// sharedChainRuleRef is one owner's entry in a shared chain.
+type sharedChainRuleRef struct {
 	key  chainKey
 	hash fingerprint
 }
 
 // ownerState is what was written for one owner.
 type ownerState struct {
-	chains []chainKey
-	shared []sharedRef
+	chains           []chainKey
+	sharedChainRules []sharedChainRuleRef
 }
 
 // Writer manages the iptables rules of one IP family. Only Rules is safe for concurrent use.
 type Writer struct {
-	c      *conn
-	family Family
-	base   Base
-	shared map[chainKey]bool
+	conn         *conn
+	family       Family
+	base         Base
+	sharedChains map[chainKey]bool
 
-	plans      map[string]*Plan // desired state, by owner
-	current    map[chainKey]*cachedChain
-	owners     map[string]*ownerState
-	cacheValid bool   // current reflects the kernel's state
-	gen        uint32 // the expected generation if no other program has written
-	repaired   bool
-	rules      atomic.Int64
+	plansByOwner       map[string]*Plan // desired state, by owner
+	cachedChains       map[chainKey]*cachedChain
+	appliedByOwner     map[string]*ownerState
+	cacheValid         bool   // current reflects the kernel's state
+	expectedGeneration uint32 // the expected generation if no other program has written
+	repairedDrift      bool
+	ruleCount          atomic.Int64
 
-	cooldownUntil time.Time // the earliest time for the next speculative full read
-	checkedLag    uint32    // the number of external transactions when the Base was last found intact
+	fullReadCooldownUntil     time.Time // the earliest time for the next speculative full read
+	externalWritesAtLastCheck uint32    // the number of external transactions when the Base was last found intact
 }
 
 // Open makes a Writer for the network namespace of the calling thread. Nothing is written before Sync.
@@ -98,36 +98,36 @@ func Open(f Family, base Base) (*Writer, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &Writer{c: c, family: f, plans: map[string]*Plan{}}
+	w := &Writer{conn: c, family: f, plansByOwner: map[string]*Plan{}}
 	w.SetBase(base)
 	return w, nil
 }
 
 // SetBase replaces the Base; the next Sync writes it.
 func (w *Writer) SetBase(base Base) {
-	w.base, w.cacheValid, w.shared = base, false, map[chainKey]bool{}
+	w.base, w.cacheValid, w.sharedChains = base, false, map[chainKey]bool{}
 	for _, s := range base.Shared {
-		w.shared[chainKey{s.Table, s.Name}] = true
+		w.sharedChains[chainKey{s.Table, s.Name}] = true
 	}
 }
 
 // Close closes the socket; the rules stay.
-func (w *Writer) Close() error { return w.c.close() }
+func (w *Writer) Close() error { return w.conn.close() }
 
 // Rules returns the number of installed rules in plans and fixed chains.
-func (w *Writer) Rules() int { return int(w.rules.Load()) }
+func (w *Writer) Rules() int { return int(w.ruleCount.Load()) }
 
 // Empty reports whether the Writer has no plans.
-func (w *Writer) Empty() bool { return len(w.plans) == 0 }
+func (w *Writer) Empty() bool { return len(w.plansByOwner) == 0 }
 
 // Apply replaces the plans of the owners in set and removes those in del, in one transaction. After an error nothing
 // has been written, but the new plans remain the desired state, and the caller must call Sync.
 func (w *Writer) Apply(ctx context.Context, set map[string]*Plan, del []string) error {
 	for o, p := range set {
-		w.plans[o] = p
+		w.plansByOwner[o] = p
 	}
 	for _, o := range del {
-		delete(w.plans, o)
+		delete(w.plansByOwner, o)
 	}
 	if !w.cacheValid {
 		return errors.New("iptables rules have not been read yet: sync first")
@@ -160,7 +160,7 @@ func keys[V any](m map[string]V) func(func(string) bool) {
 // Sync replaces all plans. It reads the kernel's rules, writes the differences, and removes owned chains that belong to
 // no plan. Plans that the kernel rejects are skipped and reported as OwnerErrors.
 func (w *Writer) Sync(ctx context.Context, all map[string]*Plan) error {
-	w.plans = all
+	w.plansByOwner = all
 	w.cacheValid = false
 	rejected := OwnerErrors{}
 	const attempts = 10
@@ -218,41 +218,41 @@ func (w *Writer) syncOnce(ctx context.Context, rejected OwnerErrors) error {
 	if err != nil {
 		return err
 	}
-	w.current, w.owners = map[chainKey]*cachedChain{}, map[string]*ownerState{}
+	w.cachedChains, w.appliedByOwner = map[chainKey]*cachedChain{}, map[string]*ownerState{}
 	d := newDiff(w)
-	d.adopt(k)
-	for _, o := range slices.Sorted(keys(w.plans)) {
+	d.adoptKernelChains(k)
+	for _, o := range slices.Sorted(keys(w.plansByOwner)) {
 		if rejected[o] == nil {
-			d.setPlan(o, w.plans[o])
+			d.setPlan(o, w.plansByOwner[o])
 		}
 	}
 	d.prune()
 	d.dropUnusedChains()
 	// The write is not tied to the generation: on a busy host, some table changes during every long read.
-	w.gen = k.generation
+	w.expectedGeneration = k.generation
 	if err := w.write(ctx, d, 0); err != nil {
 		return err
 	}
-	w.cacheValid, w.repaired = true, w.repaired || w.gen != k.generation
-	w.startCooldown(k)
+	w.cacheValid, w.repairedDrift = true, w.repairedDrift || w.expectedGeneration != k.generation
+	w.startFullReadCooldown(k)
 	return nil
 }
 
 // generationChanged reports whether another program has written to any table since the last read.
 func (w *Writer) generationChanged() bool {
-	gen, err := w.c.generation()
-	return err == nil && gen != w.gen
+	gen, err := w.conn.generation()
+	return err == nil && gen != w.expectedGeneration
 }
 
 // Mended reports whether a Sync has had to change rules since the last call.
 func (w *Writer) Mended() (repaired bool) {
-	repaired, w.repaired = w.repaired, false
+	repaired, w.repairedDrift = w.repairedDrift, false
 	return repaired
 }
 
-// owned reports whether the Writer manages the whole chain.
-func (w *Writer) owned(k chainKey) bool {
-	if w.shared[k] || w.fixed(k) {
+// ownsChain reports whether the Writer manages the whole chain.
+func (w *Writer) ownsChain(k chainKey) bool {
+	if w.sharedChains[k] || w.isFixedChain(k) {
 		return true
 	}
 	if k.table != "nat" && k.table != "filter" {
@@ -261,7 +261,7 @@ func (w *Writer) owned(k chainKey) bool {
 	return slices.ContainsFunc(w.base.Prefixes, func(p string) bool { return strings.HasPrefix(k.name, p) })
 }
 
-func (w *Writer) fixed(k chainKey) bool {
+func (w *Writer) isFixedChain(k chainKey) bool {
 	return slices.ContainsFunc(w.base.Chains, func(c Chain) bool { return c.Table == k.table && c.Name == k.name })
 }
 
@@ -272,15 +272,15 @@ func (w *Writer) Drifted() (bool, error) {
 	if !w.cacheValid {
 		return false, nil
 	}
-	g, err := w.c.generation()
+	g, err := w.conn.generation()
 	if err != nil {
 		return false, fmt.Errorf("get the nf_tables generation: %w", err)
 	}
-	return g != w.gen, nil
+	return g != w.expectedGeneration, nil
 }
 
 // Repair calls Sync with the current plans.
-func (w *Writer) Repair(ctx context.Context) error { return w.Sync(ctx, w.plans) }
+func (w *Writer) Repair(ctx context.Context) error { return w.Sync(ctx, w.plansByOwner) }
 
 // Has reports whether a chain exists in the kernel.
 func (w *Writer) Has(table, chain string) (bool, error) {
@@ -293,7 +293,7 @@ func (w *Writer) Has(table, chain string) (bool, error) {
 
 // Cleanup removes the Writer's chains and jumps, and any table that this leaves empty.
 func (w *Writer) Cleanup(ctx context.Context) error {
-	w.cacheValid, w.plans = false, map[string]*Plan{}
+	w.cacheValid, w.plansByOwner = false, map[string]*Plan{}
 	const attempts = 10
 	for try := 0; ; try++ {
 		if err := ctx.Err(); err != nil {
@@ -311,7 +311,7 @@ func (w *Writer) Cleanup(ctx context.Context) error {
 			}
 		}
 		if err == nil {
-			w.rules.Store(0)
+			w.ruleCount.Store(0)
 			return nil
 		}
 		if try < attempts && errors.Is(err, unix.ERESTART) {

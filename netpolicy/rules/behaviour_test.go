@@ -17,8 +17,8 @@ import (
 	"github.com/tripod-cluster/tripod/netrules"
 )
 
-// isolate returns a State in which the named policies isolate each host for ingress or egress.
-func isolate(policies map[string]*netpolicy.Policy, ingress, egress map[*nettest.Host][]string) *netpolicy.State {
+// stateWithIsolatedPods returns a State in which the named policies isolate each host for ingress or egress.
+func stateWithIsolatedPods(policies map[string]*netpolicy.Policy, ingress, egress map[*nettest.Host][]string) *netpolicy.State {
 	st := &netpolicy.State{Any: true, Pods: map[string]*netpolicy.Pod{}, Policies: policies, Sets: map[string]*netpolicy.Set{}}
 	pod := func(h *nettest.Host) *netpolicy.Pod {
 		if st.Pods[h.Name] == nil {
@@ -39,15 +39,15 @@ var denyAll = netpolicy.Rule{Action: netpolicy.Deny, Anyone: true, AnyPort: true
 
 // adminEgressState returns a State in which an Admin policy applies egress rules to a host.
 func adminEgressState(h *nettest.Host, egress ...netpolicy.Rule) *netpolicy.State {
-	st := isolate(map[string]*netpolicy.Policy{"c": {Tier: netpolicy.Admin, Egress: egress}}, map[*nettest.Host][]string{h: nil}, nil)
+	st := stateWithIsolatedPods(map[string]*netpolicy.Policy{"c": {Tier: netpolicy.Admin, Egress: egress}}, map[*nettest.Host][]string{h: nil}, nil)
 	st.Pods[h.Name].Cluster = []string{"c"}
 	return st
 }
 
-// expect checks a connection in the background, so that the timeouts of dropped connections overlap. The next apply
+// expectConnection checks a connection in the background, so that the timeouts of dropped connections overlap. The next apply
 // waits for the result.
-func (s *fixture) expect(from *nettest.Host, to string, pass bool) {
-	s.pending.Go(func() {
+func (s *fixture) expectConnection(from *nettest.Host, to string, pass bool) {
+	s.pendingChecks.Go(func() {
 		if a := from.Ask("tcp", to); (a.Fail == "") != pass {
 			s.t.Errorf("%s to %s: got failure %q, responder %q; want allowed: %v", from.Name, to, a.Fail, a.Who, pass)
 		}
@@ -61,8 +61,8 @@ func TestRules_ApplyToOpenConnections(t *testing.T) {
 	s := newFixture(t)
 	deny := map[string]*netpolicy.Policy{"test/deny": {}}
 	for name, st := range map[string]*netpolicy.State{
-		"server ingress": isolate(deny, map[*nettest.Host][]string{s.B: {"test/deny"}}, nil),
-		"client egress":  isolate(deny, nil, map[*nettest.Host][]string{s.A: {"test/deny"}}),
+		"server ingress": stateWithIsolatedPods(deny, map[*nettest.Host][]string{s.B: {"test/deny"}}, nil),
+		"client egress":  stateWithIsolatedPods(deny, nil, map[*nettest.Host][]string{s.A: {"test/deny"}}),
 	} {
 		for _, proto := range []string{"tcp", "udp"} {
 			c := s.A.Open(proto, s.B.IP+":80")
@@ -90,15 +90,15 @@ func TestRules_AllowRepliesAndNodeTraffic(t *testing.T) {
 		"test/deny":  {},
 		"test/b-may": {Ingress: []netpolicy.Rule{{Blocks: []netpolicy.Block{{CIDR: netip.PrefixFrom(addr(s.B.IP), 32)}}, AnyPort: true}}},
 	}
-	s.apply(isolate(policies, map[*nettest.Host][]string{s.A: {"test/b-may", "test/deny"}}, map[*nettest.Host][]string{s.A: {"test/deny"}}))
-	s.expect(s.B, s.A.IP+":80", true) // Replies pass although all egress of a is denied.
-	s.expect(s.A, s.B.IP+":80", false)
-	s.expect(s.C, s.A.IP+":80", false)
-	s.expect(s.Far, s.A.IP+":80", false)
-	s.expect(s.Node, s.A.IP+":80", true) // The node's probes pass.
+	s.apply(stateWithIsolatedPods(policies, map[*nettest.Host][]string{s.A: {"test/b-may", "test/deny"}}, map[*nettest.Host][]string{s.A: {"test/deny"}}))
+	s.expectConnection(s.B, s.A.IP+":80", true) // Replies pass although all egress of a is denied.
+	s.expectConnection(s.A, s.B.IP+":80", false)
+	s.expectConnection(s.C, s.A.IP+":80", false)
+	s.expectConnection(s.Far, s.A.IP+":80", false)
+	s.expectConnection(s.Node, s.A.IP+":80", true) // The node's probes pass.
 	s.Node.Serve("tcp", 90)
-	s.expect(s.A, nettest.NodeIP+":90", true)
-	s.expect(s.C, s.B.IP+":80", true) // No policy selects these pods.
+	s.expectConnection(s.A, nettest.NodeIP+":90", true)
+	s.expectConnection(s.C, s.B.IP+":80", true) // No policy selects these pods.
 }
 
 // Policies apply to the endpoint's address, not the Service's. A pod can always reach itself.
@@ -134,26 +134,26 @@ func TestRules_MatchServiceEndpoints(t *testing.T) {
 			to := func(h *nettest.Host) netpolicy.Rule {
 				return netpolicy.Rule{Blocks: []netpolicy.Block{{CIDR: netip.PrefixFrom(addr(h.IP), 32)}}, Ports: []netpolicy.Ports{{Protocol: netpolicy.TCP, First: 80, Last: 80}}}
 			}
-			s.apply(isolate(map[string]*netpolicy.Policy{"test/to-b": {Egress: []netpolicy.Rule{to(s.B)}}, "test/from-c": {Ingress: []netpolicy.Rule{to(s.C)}}},
+			s.apply(stateWithIsolatedPods(map[string]*netpolicy.Policy{"test/to-b": {Egress: []netpolicy.Rule{to(s.B)}}, "test/from-c": {Ingress: []netpolicy.Rule{to(s.C)}}},
 				map[*nettest.Host][]string{s.A: {"test/from-c"}}, map[*nettest.Host][]string{s.A: {"test/to-b"}}))
-			s.expect(s.A, "10.96.0.2:8000", true)
-			s.expect(s.A, "10.96.0.3:8000", false)
-			s.expect(s.C, "10.96.0.1:8000", true)
-			s.expect(s.B, "10.96.0.1:8000", false)
-			s.expect(s.A, "10.96.0.1:8000", true)              // hairpin
-			s.expect(s.Node, "10.96.0.1:8000", true)           // from the node
-			s.expect(s.Client, nettest.NodeIP+":30001", false) // through a NodePort
-			s.expect(s.Client, nettest.NodeIP+":30002", true)
+			s.expectConnection(s.A, "10.96.0.2:8000", true)
+			s.expectConnection(s.A, "10.96.0.3:8000", false)
+			s.expectConnection(s.C, "10.96.0.1:8000", true)
+			s.expectConnection(s.B, "10.96.0.1:8000", false)
+			s.expectConnection(s.A, "10.96.0.1:8000", true)              // hairpin
+			s.expectConnection(s.Node, "10.96.0.1:8000", true)           // from the node
+			s.expectConnection(s.Client, nettest.NodeIP+":30001", false) // through a NodePort
+			s.expectConnection(s.Client, nettest.NodeIP+":30002", true)
 
 			// IPVS assigns Service addresses to the node, but traffic to them must not count as traffic to the node.
 			s.Node.Serve("tcp", 53)
 			s.apply(adminEgressState(s.A, to(s.B), denyAll))
-			s.expect(s.A, "10.96.0.2:8000", true)
-			s.expect(s.A, "10.96.0.3:8000", false)
-			s.expect(s.A, nettest.NodeIP+":80", false)
-			s.expect(s.A, nettest.NodeIP+":53", true)
-			s.expect(s.Node, s.A.IP+":80", true)
-			s.pending.Wait()
+			s.expectConnection(s.A, "10.96.0.2:8000", true)
+			s.expectConnection(s.A, "10.96.0.3:8000", false)
+			s.expectConnection(s.A, nettest.NodeIP+":80", false)
+			s.expectConnection(s.A, nettest.NodeIP+":53", true)
+			s.expectConnection(s.Node, s.A.IP+":80", true)
+			s.pendingChecks.Wait()
 		})
 	}
 }
@@ -163,7 +163,7 @@ func TestRules_PoliciesAreAdditive(t *testing.T) {
 		return
 	}
 	s := newFixture(t)
-	st := isolate(map[string]*netpolicy.Policy{}, map[*nettest.Host][]string{s.B: nil}, nil)
+	st := stateWithIsolatedPods(map[string]*netpolicy.Policy{}, map[*nettest.Host][]string{s.B: nil}, nil)
 	allow := func(n int, h *nettest.Host) {
 		st = st.After(&netpolicy.Update{Any: true, Sets: map[string]*netpolicy.SetChange{fmt.Sprint("peers", n): {Add: []netpolicy.Member{{Addr: addr(h.IP)}}}}})
 		s.apply(st)
@@ -176,19 +176,19 @@ func TestRules_PoliciesAreAdditive(t *testing.T) {
 		st.Pods[s.B.Name].Ingress = append(st.Pods[s.B.Name].Ingress, name)
 	}
 	s.apply(st)
-	s.expect(s.A, s.B.IP+":80", false)
+	s.expectConnection(s.A, s.B.IP+":80", false)
 	allow(42, s.A)
-	s.expect(s.A, s.B.IP+":80", true)
-	s.expect(s.A, s.B.IP+":81", false)
-	s.expect(s.C, s.B.IP+":80", false)
+	s.expectConnection(s.A, s.B.IP+":80", true)
+	s.expectConnection(s.A, s.B.IP+":81", false)
+	s.expectConnection(s.C, s.B.IP+":80", false)
 	allow(43, s.C)
-	s.expect(s.C, s.B.IP+":80", false)
-	s.expect(s.C, s.B.IP+":81", true)
+	s.expectConnection(s.C, s.B.IP+":80", false)
+	s.expectConnection(s.C, s.B.IP+":81", true)
 	allow(44, s.A)
 	for _, n := range []int{42, 44} { // Pod a is allowed as long as any set contains it.
 		st = st.After(&netpolicy.Update{Any: true, Sets: map[string]*netpolicy.SetChange{fmt.Sprint("peers", n): {Remove: []netpolicy.Member{{Addr: addr(s.A.IP)}}}}})
 		s.apply(st)
-		s.expect(s.A, s.B.IP+":80", n == 42)
+		s.expectConnection(s.A, s.B.IP+":80", n == 42)
 	}
 	if c := (&Planner{Family: netrules.IPv4}).Plan(st); len(c.Chains) != 3 || len(c.Chains["pods/ingress-"+digest(strings.Join(st.Pods[s.B.Name].Ingress, " "))].Rules) > 4 {
 		t.Errorf("got %d chains, want 3 with at most 4 rules for the pod: %+v", len(c.Chains), c.Chains)

@@ -45,7 +45,9 @@ func BenchmarkWrite1000Policies(b *testing.B) {
 	deleteTable(b)
 }
 
-func BenchmarkChangeAmong1000Policies(b *testing.B) { benchmarkUpdates(b, largeState(1000), newPeer) }
+func BenchmarkChangeAmong1000Policies(b *testing.B) {
+	benchmarkUpdates(b, largeState(1000), addPeerUpdate)
+}
 
 func BenchmarkChangeAmong30000Pods(b *testing.B) {
 	var all []netpolicy.Member
@@ -54,10 +56,10 @@ func BenchmarkChangeAmong30000Pods(b *testing.B) {
 	}
 	st := largeState(1)
 	st.Sets["test/p0000"] = netpolicy.NewSet(all...)
-	benchmarkUpdates(b, st, newPeer)
+	benchmarkUpdates(b, st, addPeerUpdate)
 }
 
-func newPeer(i int) *netpolicy.Update {
+func addPeerUpdate(i int) *netpolicy.Update {
 	return &netpolicy.Update{Any: true, Sets: map[string]*netpolicy.SetChange{"test/p0000": {Add: []netpolicy.Member{{Addr: netip.AddrFrom4([4]byte{10, 246, byte(i >> 8), byte(i)})}}}}}
 }
 

@@ -24,13 +24,13 @@ import (
 // fixture is a test network whose node has the rules of a State.
 type fixture struct {
 	*nettest.Stage
-	t       *testing.T
-	tables  map[*Planner]*netrules.Table
-	pending *sync.WaitGroup // connection checks running in the background
+	t             *testing.T
+	tables        map[*Planner]*netrules.Table
+	pendingChecks *sync.WaitGroup // connection checks running in the background
 }
 
 func newFixture(t *testing.T) *fixture {
-	s := &fixture{Stage: nettest.NewStage(t), t: t, tables: map[*Planner]*netrules.Table{}, pending: &sync.WaitGroup{}}
+	s := &fixture{Stage: nettest.NewStage(t), t: t, tables: map[*Planner]*netrules.Table{}, pendingChecks: &sync.WaitGroup{}}
 	if b, err := os.ReadFile("/proc/sys/net/bridge/bridge-nf-call-iptables"); err != nil || strings.TrimSpace(string(b)) != "1" {
 		t.Fatalf("bridge-nf-call-iptables is %q (%v), want 1", b, err)
 	}
@@ -50,7 +50,7 @@ func newFixture(t *testing.T) *fixture {
 		}
 		s.tables[&Planner{Family: f, Bridge: "cni0"}] = table
 		t.Cleanup(func() {
-			s.pending.Wait()
+			s.pendingChecks.Wait()
 			if err := errors.Join(table.Delete(), table.Close()); err != nil {
 				t.Error(err)
 			}
@@ -61,7 +61,7 @@ func newFixture(t *testing.T) *fixture {
 
 func (s *fixture) apply(st *netpolicy.State) {
 	s.t.Helper()
-	s.pending.Wait()
+	s.pendingChecks.Wait()
 	for plan, table := range s.tables {
 		if err := table.Apply(context.Background(), plan.Plan(st)); err != nil {
 			s.t.Fatal(err)
@@ -69,9 +69,9 @@ func (s *fixture) apply(st *netpolicy.State) {
 	}
 }
 
-// await retries until a connection succeeds. Link-local addresses, which IPv6 routing needs, take a moment to become
+// waitForConnection retries until a connection succeeds. Link-local addresses, which IPv6 routing needs, take a moment to become
 // usable.
-func (s *fixture) await(from *nettest.Host, to string) nettest.Answer {
+func (s *fixture) waitForConnection(from *nettest.Host, to string) nettest.Answer {
 	s.t.Helper()
 	var a nettest.Answer
 	poll.UntilEqual(s.t, time.Minute, "the error of "+from.Name+" connecting to "+to, "", func() string {
@@ -96,8 +96,8 @@ func (s *fixture) addrs(st *netpolicy.State, h *nettest.Host) []netip.Addr {
 	return []netip.Addr{addr(h.IP), addr(h.IP6)}
 }
 
-// conns returns the test connections between two hosts, in the IP families that both have.
-func (s *fixture) conns(st *netpolicy.State, from, to *nettest.Host) (out []netpolicy.Conn) {
+// connectionsBetween returns the test connections between two hosts, in the IP families that both have.
+func (s *fixture) connectionsBetween(st *netpolicy.State, from, to *nettest.Host) (out []netpolicy.Conn) {
 	for _, src := range s.addrs(st, from) {
 		if from == s.Far { // The remote pod's address is a secondary one, so it is not the source.
 			src = addr(nettest.RemoteIP)
@@ -113,15 +113,15 @@ func (s *fixture) conns(st *netpolicy.State, from, to *nettest.Host) (out []netp
 	return out
 }
 
-// compare connects between all pairs of hosts and fails if the kernel disagrees with Decide. It counts the kinds of
+// compareKernelWithModel connects between all pairs of hosts and fails if the kernel disagrees with Decide. It counts the kinds of
 // outcome in seen.
-func (s *fixture) compare(st *netpolicy.State, seen map[string]int) {
+func (s *fixture) compareKernelWithModel(st *netpolicy.State, seen map[string]int) {
 	for _, from := range s.hosts() {
 		for _, to := range s.hosts() {
 			if from == to || from == s.Node || st.Pods[from.Name] == nil && st.Pods[to.Name] == nil {
 				continue
 			}
-			for _, c := range s.conns(st, from, to) {
+			for _, c := range s.connectionsBetween(st, from, to) {
 				d := st.Decide(c)
 				seen[fmt.Sprintf("IPv6 %v, to the node %v, allowed %v", c.To.Is6(), c.ToNode, d.Allowed())]++
 				for _, v := range []netpolicy.Verdict{d.Egress, d.Ingress} {
@@ -132,7 +132,7 @@ func (s *fixture) compare(st *netpolicy.State, seen map[string]int) {
 						seen[fmt.Sprintf("%q %q", r.Tier, r.Action)]++
 					}
 				}
-				s.pending.Go(func() {
+				s.pendingChecks.Go(func() {
 					if a := from.Ask(netpolicy.ProtocolName(c.Protocol), netip.AddrPortFrom(c.To, c.Port).String()); d.Allowed() != (a.Fail == "") {
 						s.t.Errorf("%+v: got failure %q from the kernel, want %+v", c, a.Fail, d)
 					}
@@ -140,7 +140,7 @@ func (s *fixture) compare(st *netpolicy.State, seen map[string]int) {
 			}
 		}
 	}
-	s.pending.Wait()
+	s.pendingChecks.Wait()
 }
 
 func addr(s string) netip.Addr { return netip.MustParseAddr(s) }
@@ -223,7 +223,7 @@ func (s *fixture) randomState(r *rand.Rand) *netpolicy.State {
 	return st
 }
 
-var seeds = flag.Uint64("seeds", 10, "how many random States the kernel is compared with")
+var seedCount = flag.Uint64("seeds", 10, "how many random States the kernel is compared with")
 
 // The kernel agrees with Decide for random rules and IP families, regardless of the previous rules.
 func TestRules_KernelMatchesModel(t *testing.T) {
@@ -231,12 +231,12 @@ func TestRules_KernelMatchesModel(t *testing.T) {
 		return
 	}
 	s := newFixture(t)
-	s.await(s.Client, "["+s.A.IP6+"]:80")
+	s.waitForConnection(s.Client, "["+s.A.IP6+"]:80")
 	seen := map[string]int{}
-	for seed := range *seeds {
+	for seed := range *seedCount {
 		st := s.randomState(rand.New(rand.NewPCG(seed, 14)))
 		s.apply(st)
-		if s.compare(st, seen); t.Failed() {
+		if s.compareKernelWithModel(st, seen); t.Failed() {
 			t.Fatalf("with seed %d", seed)
 		}
 	}

@@ -30,7 +30,7 @@ func TestRules_BlockLinkLocalBypass(t *testing.T) {
 	const node = "[fe80::1%eth0]:90"
 	linkLocalAddr := func(h *nettest.Host) string {
 		for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
-			if a := s.await(h, node).Saw.Addr(); a.IsLinkLocalUnicast() {
+			if a := s.waitForConnection(h, node).Saw.Addr(); a.IsLinkLocalUnicast() {
 				return netip.AddrPortFrom(a.WithZone("eth0"), 90).String()
 			}
 		}
@@ -40,19 +40,19 @@ func TestRules_BlockLinkLocalBypass(t *testing.T) {
 	linkLocalAddr(s.A)
 	b := linkLocalAddr(s.B)
 	deny := map[string]*netpolicy.Policy{"test/deny": {}}
-	dual := isolate(deny, map[*nettest.Host][]string{s.A: nil, s.B: {"test/deny"}}, nil)
+	dual := stateWithIsolatedPods(deny, map[*nettest.Host][]string{s.A: nil, s.B: {"test/deny"}}, nil)
 	for _, h := range []*nettest.Host{s.A, s.B} {
 		dual.Pods[h.Name].Addrs = append(dual.Pods[h.Name].Addrs, addr(h.IP6))
 	}
-	for st, reachesNode := range map[*netpolicy.State]bool{dual: true, isolate(deny, nil, map[*nettest.Host][]string{s.A: {"test/deny"}}): true, adminEgressState(s.A, denyAll): false} {
+	for st, reachesNode := range map[*netpolicy.State]bool{dual: true, stateWithIsolatedPods(deny, nil, map[*nettest.Host][]string{s.A: {"test/deny"}}): true, adminEgressState(s.A, denyAll): false} {
 		s.apply(st)
-		s.expect(s.A, s.B.IP+":80", false)
-		s.expect(s.A, "["+s.B.IP6+"]:80", false)
-		s.expect(s.A, b, false)
-		s.expect(s.A, node, reachesNode)
-		s.expect(s.C, s.A.IP+":80", true)
+		s.expectConnection(s.A, s.B.IP+":80", false)
+		s.expectConnection(s.A, "["+s.B.IP6+"]:80", false)
+		s.expectConnection(s.A, b, false)
+		s.expectConnection(s.A, node, reachesNode)
+		s.expectConnection(s.C, s.A.IP+":80", true)
 		s.apply(&netpolicy.State{Any: true})
-		s.expect(s.A, b, true)
+		s.expectConnection(s.A, b, true)
 	}
 }
 
@@ -68,8 +68,8 @@ func TestRules_AllowNeighbourDiscovery(t *testing.T) {
 		st.Pods[h.Name] = &netpolicy.Pod{Addrs: []netip.Addr{addr(h.IP6)}, Ingress: []string{"test/web"}, Egress: []string{"test/web"}}
 	}
 	s.apply(st)
-	s.await(s.A, "["+s.B.IP6+"]:80")
-	s.await(s.Client, "["+s.C.IP6+"]:80")
-	s.await(s.Node, "["+s.B.IP6+"]:81")
-	s.expect(s.A, "["+s.B.IP6+"]:81", false)
+	s.waitForConnection(s.A, "["+s.B.IP6+"]:80")
+	s.waitForConnection(s.Client, "["+s.C.IP6+"]:80")
+	s.waitForConnection(s.Node, "["+s.B.IP6+"]:81")
+	s.expectConnection(s.A, "["+s.B.IP6+"]:81", false)
 }

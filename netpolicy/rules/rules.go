@@ -38,13 +38,13 @@ const (
 
 // direction describes one kind of filtered traffic: a pod's egress, its ingress, or its egress to its own node.
 type direction struct {
-	name     string             // name of the verdict map
-	podSide  netrules.Direction // the conntrack direction whose source is the pod
-	peerSide netrules.Direction // the conntrack direction whose source is the peer
-	dst      bool               // for untracked packets, whether the pod is the destination
-	toNode   bool
-	isolated func(*netpolicy.Pod) []string
-	rules    func(*netpolicy.Policy) []netpolicy.Rule
+	name                   string             // name of the verdict map
+	podConntrackDirection  netrules.Direction // the conntrack direction whose source is the pod
+	peerConntrackDirection netrules.Direction // the conntrack direction whose source is the peer
+	podIsDestination       bool               // for untracked packets, whether the pod is the destination
+	toNode                 bool
+	isolatingPolicies      func(*netpolicy.Pod) []string
+	rules                  func(*netpolicy.Policy) []netpolicy.Rule
 }
 
 var directions = func() []direction {
@@ -60,10 +60,10 @@ type Planner struct {
 	Family netrules.Family
 	Bridge string // name of the pod bridge, or empty if there is none
 
-	planned *netpolicy.State
-	content netrules.Content
-	unions  map[string]*union // by name in the kernel
-	chains  map[string]*chain
+	lastPlannedState *netpolicy.State
+	content          netrules.Content
+	unionSets        map[string]*unionSet // by name in the kernel
+	chains           map[string]*chain
 }
 
 func (p *Planner) inFamily(a netip.Addr) bool { return a.Is4() == (p.Family == netrules.IPv4) }
@@ -78,22 +78,22 @@ func (p *Planner) addrType() netrules.Datatype {
 // Plan returns the table's desired content, which is empty if no policy selects a pod. The next call modifies the
 // returned sets.
 func (p *Planner) Plan(s *netpolicy.State) netrules.Content {
-	if was := p.planned; was == nil || !maps.Equal(was.Policies, s.Policies) || !maps.EqualFunc(was.Pods, s.Pods, (*netpolicy.Pod).Equal) {
+	if was := p.lastPlannedState; was == nil || !maps.Equal(was.Policies, s.Policies) || !maps.EqualFunc(was.Pods, s.Pods, (*netpolicy.Pod).Equal) {
 		p.content = p.build(s)
 	}
-	p.planned = s
-	for _, u := range p.unions {
-		p.syncUnion(u, s)
+	p.lastPlannedState = s
+	for _, u := range p.unionSets {
+		p.syncUnionSet(u, s)
 	}
 	return p.content
 }
 
 // build compiles everything except the members of the address sets.
 func (p *Planner) build(s *netpolicy.State) netrules.Content {
-	if p.planned == nil {
-		p.unions, p.chains = map[string]*union{}, map[string]*chain{}
+	if p.lastPlannedState == nil {
+		p.unionSets, p.chains = map[string]*unionSet{}, map[string]*chain{}
 	}
-	b := &builder{p: p, s: s, c: netrules.Content{Sets: map[string]*netrules.Set{}, Chains: map[string]netrules.TableChain{}}}
+	b := &builder{planner: p, state: s, content: netrules.Content{Sets: map[string]*netrules.Set{}, Chains: map[string]netrules.TableChain{}}}
 	self := &netrules.Set{Key: []netrules.Datatype{p.addrType(), p.addrType()}, Elements: map[string]string{}}
 	for _, d := range directions {
 		pods := &netrules.Set{Key: []netrules.Datatype{p.addrType()}, Verdicts: true, Elements: map[string]string{}}
@@ -102,28 +102,28 @@ func (p *Planner) build(s *netpolicy.State) netrules.Content {
 				if !p.inFamily(a) {
 					continue
 				}
-				if chain := b.podChain(d, pod); chain != "" {
+				if chain := b.addPodChain(d, pod); chain != "" {
 					key := string(a.AsSlice())
 					pods.Elements[key], self.Elements[key+key] = chain, ""
 				}
 			}
 		}
 		if len(pods.Elements) > 0 {
-			b.c.Sets[d.name], b.c.Sets["self"] = pods, self
+			b.content.Sets[d.name], b.content.Sets["self"] = pods, self
 			b.addEntryChains(d)
 		}
 	}
-	maps.DeleteFunc(p.unions, func(name string, _ *union) bool { return b.c.Sets[name] == nil })
-	maps.DeleteFunc(p.chains, func(name string, _ *chain) bool { return b.c.Chains[name].Rules == nil })
+	maps.DeleteFunc(p.unionSets, func(name string, _ *unionSet) bool { return b.content.Sets[name] == nil })
+	maps.DeleteFunc(p.chains, func(name string, _ *chain) bool { return b.content.Chains[name].Rules == nil })
 	b.blockLinkLocal()
-	return b.c
+	return b.content
 }
 
 type builder struct {
-	p    *Planner
-	s    *netpolicy.State
-	c    netrules.Content
-	sets map[string]*netrules.Set // the sets of the chain being built
+	planner *Planner
+	state   *netpolicy.State
+	content netrules.Content
+	sets    map[string]*netrules.Set // the sets of the chain being built
 }
 
 // addBaseChain adds a chain on a netfilter hook. Each direction has its own, so a packet that one accepts still
@@ -133,22 +133,22 @@ func (b *builder) addBaseChain(name string, hook uint32, rules ...netrules.Table
 	if hook == netrules.HookInput {
 		h.Priority = priorityAfterIPVS
 	}
-	if b.p.Family == netrules.IPv6 { // IPv4 needs no such rule, because ARP bypasses these hooks.
-		rules = slices.Insert(rules, 0, rule("neighbours find each other", netrules.Accept, netrules.NeighbourDiscovery()))
+	if b.planner.Family == netrules.IPv6 { // IPv4 needs no such rule, because ARP bypasses these hooks.
+		rules = slices.Insert(rules, 0, verdictRule("neighbours find each other", netrules.Accept, netrules.NeighbourDiscovery()))
 	}
-	b.c.Chains[name] = netrules.TableChain{Hook: h, Rules: rules}
+	b.content.Chains[name] = netrules.TableChain{Hook: h, Rules: rules}
 }
 
 // addEntryChains adds the base chains that send a direction's packets to its verdict map.
 func (b *builder) addEntryChains(d direction) {
-	tracked := netrules.TableRule{Matches: []netrules.Match{netrules.FlowSourceMap(b.p.Family, d.podSide, d.name)}}
+	tracked := netrules.TableRule{Matches: []netrules.Match{netrules.FlowSourceMap(b.planner.Family, d.podConntrackDirection, d.name)}}
 	if d.toNode {
-		dnsRules := b.groupRules(d, &peerGroup{ports: netpolicy.Rule{Ports: netpolicy.DNS}, anyone: true, comment: "the cluster's DNS"}, netrules.Accept)
+		dnsRules := b.peerGroupRules(d, &peerGroup{ports: netpolicy.Rule{Ports: netpolicy.DNS}, matchesAnyPeer: true, comment: "the cluster's DNS"}, netrules.Accept)
 		b.addBaseChain("input-"+d.name, netrules.HookInput, append(dnsRules, tracked)...)
 		return
 	}
-	untracked := netrules.TableRule{Matches: []netrules.Match{netrules.Untracked(), netrules.AddrMap(b.p.Family, d.dst, d.name)}}
+	untracked := netrules.TableRule{Matches: []netrules.Match{netrules.Untracked(), netrules.AddrMap(b.planner.Family, d.podIsDestination, d.name)}}
 	b.addBaseChain("forward-"+d.name, netrules.HookForward, tracked, untracked)
 	// IPVS sends translated packets through the output hook, like locally generated ones.
-	b.addBaseChain("output-"+d.name, netrules.HookOutput, rule("the node reaches its pods", netrules.Accept, netrules.FromThisHost()), tracked, untracked)
+	b.addBaseChain("output-"+d.name, netrules.HookOutput, verdictRule("the node reaches its pods", netrules.Accept, netrules.FromThisHost()), tracked, untracked)
 }

@@ -11,43 +11,43 @@ import (
 	"github.com/tripod-cluster/tripod/netrules"
 )
 
-// union is an nftables set with the members of one or more State sets. It is updated element by element.
-type union struct {
-	names    []string
-	versions []*netpolicy.Set // the versions of the State sets that it currently reflects
-	set      *netrules.Set
+// unionSet is an nftables set with the members of one or more State sets. It is updated element by element.
+type unionSet struct {
+	sourceSetNames []string
+	sourceSets     []*netpolicy.Set // the versions of the State sets that it currently reflects
+	set            *netrules.Set
 }
 
-// addUnion adds the union of the named sets and returns its nftables name. A set that the State lacks counts as empty.
-func (b *builder) addUnion(names []string, key ...netrules.Datatype) string {
+// addUnionSet adds the union of the named sets and returns its nftables name. A set that the State lacks counts as empty.
+func (b *builder) addUnionSet(names []string, key ...netrules.Datatype) string {
 	name := "set-" + digest(strings.Join(names, "\n"))
-	u := b.p.unions[name]
+	u := b.planner.unionSets[name]
 	if u == nil {
-		u = &union{names: names, versions: make([]*netpolicy.Set, len(names)), set: &netrules.Set{Key: key, Elements: map[string]string{}}}
+		u = &unionSet{sourceSetNames: names, sourceSets: make([]*netpolicy.Set, len(names)), set: &netrules.Set{Key: key, Elements: map[string]string{}}}
 	}
-	b.p.unions[name], b.sets[name] = u, u.set
+	b.planner.unionSets[name], b.sets[name] = u, u.set
 	return name
 }
 
-// syncUnion updates a union's elements to match a State.
-func (p *Planner) syncUnion(u *union, s *netpolicy.State) {
-	for i, name := range u.names {
+// syncUnionSet updates a union's elements to match a State.
+func (p *Planner) syncUnionSet(u *unionSet, s *netpolicy.State) {
+	for i, name := range u.sourceSetNames {
 		now := s.Sets[name]
-		if now == u.versions[i] {
+		if now == u.sourceSets[i] {
 			continue
 		}
-		change := now.Since(u.versions[i])
-		u.versions[i] = now
+		change := now.Since(u.sourceSets[i])
+		u.sourceSets[i] = now
 		for _, m := range change.Add {
 			p.setElement(u, m, true)
 		}
 		for _, m := range change.Remove {
-			p.setElement(u, m, slices.ContainsFunc(u.versions, func(other *netpolicy.Set) bool { return other.Has(m) }))
+			p.setElement(u, m, slices.ContainsFunc(u.sourceSets, func(other *netpolicy.Set) bool { return other.Has(m) }))
 		}
 	}
 }
 
-func (p *Planner) setElement(u *union, m netpolicy.Member, in bool) {
+func (p *Planner) setElement(u *unionSet, m netpolicy.Member, in bool) {
 	if !p.inFamily(m.Addr) {
 		return
 	}
@@ -60,13 +60,13 @@ func (p *Planner) setElement(u *union, m netpolicy.Member, in bool) {
 
 // addRangeSet adds an interval set for the blocks. It is named by a hash of its content, so it never changes.
 func (b *builder) addRangeSet(blocks []netpolicy.Block) string {
-	ranges := netpolicy.Ranges(blocks, b.p.Family == netrules.IPv4)
+	ranges := netpolicy.Ranges(blocks, b.planner.Family == netrules.IPv4)
 	if len(ranges) == 0 {
 		return ""
 	}
 	name := "range-" + digest(fmt.Sprint(ranges))
 	if b.sets[name] == nil {
-		set := &netrules.Set{Key: []netrules.Datatype{b.p.addrType()}, Interval: true, Elements: map[string]string{}}
+		set := &netrules.Set{Key: []netrules.Datatype{b.planner.addrType()}, Interval: true, Elements: map[string]string{}}
 		for _, r := range ranges {
 			set.Elements[string(r.First.AsSlice())] = string(r.Last.AsSlice())
 		}
