@@ -20,7 +20,7 @@ func Choose(primary Family, dualStack bool, requested Networks) (Networks, error
 		n = Default(primary, primary.Other())
 	}
 	n = n.With(requested)
-	return n, n.check()
+	return n, n.validateCIDRs()
 }
 
 // AddFamily returns n with the requested or default CIDRs of an IP family added. If n already has them, it is returned
@@ -36,14 +36,14 @@ func (n Networks) AddFamily(f Family, requested Networks) (Networks, error) {
 		return n, nil
 	}
 	more := Default(f).With(requested)
-	if err := more.check(); err != nil {
+	if err := more.validateCIDRs(); err != nil {
 		return n, err
 	}
 	return Networks{slices.Concat(n.Pods, more.Pods), slices.Concat(n.Services, more.Services)}, nil
 }
 
-// check rejects CIDRs with which the API server would not start or nodes would get no pod CIDR.
-func (n Networks) check() error {
+// validateCIDRs rejects CIDRs with which the API server would not start or nodes would get no pod CIDR.
+func (n Networks) validateCIDRs() error {
 	for _, p := range n.All() {
 		if !p.Addr().IsGlobalUnicast() {
 			return fmt.Errorf("%s is not a routable unicast range: choose a private range, as in %s", p, Default(FamilyOf(p.Addr())))

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// outcome parses the two flag values, applies f, and returns the resulting CIDRs or the error as text.
-func outcome(pods, services string, f func(Networks) (Networks, error)) string {
+// cidrsOrError parses the two flag values, applies f, and returns the resulting CIDRs or the error as text.
+func cidrsOrError(pods, services string, f func(Networks) (Networks, error)) string {
 	n, err := Parse(pods, services)
 	if err == nil {
 		n, err = f(n)
@@ -49,7 +49,7 @@ func TestChoose(t *testing.T) {
 		{IPv6, false, "", "fd00::/48", "refused: a /64 at most"},
 		{IPv6, false, "fe80::/56", "", "refused: not a routable unicast range"},
 	} {
-		expect(t, c, outcome(c.pods, c.services, func(n Networks) (Networks, error) { return Choose(c.first, c.both, n) }), c.want)
+		expect(t, c, cidrsOrError(c.pods, c.services, func(n Networks) (Networks, error) { return Choose(c.first, c.both, n) }), c.want)
 	}
 }
 
@@ -67,7 +67,7 @@ func TestAddFamily(t *testing.T) {
 		{one, "10.1.0.0/16,fd01::/56", "", "refused: only CIDRs of IPv6"},
 		{one, "fd01::/80", "", "refused: too small"},
 	} {
-		expect(t, c, outcome(c.pods, c.services, func(n Networks) (Networks, error) { return c.from.AddFamily(IPv6, n) }), c.want)
+		expect(t, c, cidrsOrError(c.pods, c.services, func(n Networks) (Networks, error) { return c.from.AddFamily(IPv6, n) }), c.want)
 	}
 	if !both.Extends(one) || one.Extends(both) || both.Extends(both) || both.Extends(Default(IPv6)) {
 		t.Error("want Extends true only if a secondary family was added to the same primary one")

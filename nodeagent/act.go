@@ -176,7 +176,7 @@ func (w *worker) runSandbox(ctx context.Context, pod *v1.Pod, attempt int) (stri
 		return "", err
 	}
 	living, cancel := w.whilePodLives(ctx)
-	done, err := w.deps.sandboxCreates.acquire(living)
+	done, err := w.deps.sandboxCreationLimiter.acquire(living)
 	cancel()
 	if err != nil {
 		return "", err

@@ -19,16 +19,16 @@ import (
 
 // admitter allocates the node's resources to new pods and to in-place resizes.
 type admitter struct {
-	nodeName    string
-	client      kubernetes.Interface
-	node        *node.Manager
-	workers     *podWorkers
-	allocations *allocations
-	features    *featureChecker
-	parts       parts.List
-	podsListed  func() bool
-	events      *eventRecorder
-	log         *slog.Logger
+	nodeName               string
+	client                 kubernetes.Interface
+	node                   *node.Manager
+	workers                *podWorkers
+	allocations            *allocations
+	features               *featureChecker
+	parts                  parts.List
+	initialPodListReceived func() bool
+	events                 *eventRecorder
+	log                    *slog.Logger
 
 	mu sync.Mutex // held from checking the free resources until they are allocated
 }
@@ -52,9 +52,9 @@ func (ad *admitter) admitPod(p *v1.Pod) *refusal {
 	if why := eviction.RejectReason(p, ad.node.ActivePressures()); why != "" {
 		return &refusal{eviction.Reason, why}
 	}
-	r := admit(p, ad.workers.allocatedExcept(p.UID), ad.nodeForAdmission())
+	r := admit(p, ad.workers.allocatedPodsExcept(p.UID), ad.nodeForAdmission())
 	if r != nil && ad.refreshNode() {
-		r = admit(p, ad.workers.allocatedExcept(p.UID), ad.nodeForAdmission())
+		r = admit(p, ad.workers.allocatedPodsExcept(p.UID), ad.nodeForAdmission())
 	}
 	if r != nil && !ad.preempt(p) {
 		return r

@@ -26,9 +26,9 @@ func (pn *podNetwork) admitSandbox() error {
 	return nil
 }
 
-// retireOutdatedSandboxes marks the sandboxes of the previous CNI as not ready. The pod's containers are then stopped
+// markOldCNISandboxesNotReady marks the sandboxes of the previous CNI as not ready. The pod's containers are then stopped
 // with their grace period, and started in a new sandbox according to their restart policy.
-func (pn *podNetwork) retireOutdatedSandboxes(sandboxes []pods.Sandbox) {
+func (pn *podNetwork) markOldCNISandboxesNotReady(sandboxes []pods.Sandbox) {
 	n, ok := pn.cni.(SwitchingNetwork)
 	for i := range sandboxes {
 		if ok && n.SandboxOutdated(sandboxes[i].ID) {

@@ -9,18 +9,18 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// switchingNetwork has one outdated sandbox, and admits no new one.
-type switchingNetwork struct{ outdated string }
+// fakeNetworkDuringCNISwitch has one outdated sandbox, and admits no new one.
+type fakeNetworkDuringCNISwitch struct{ outdatedSandboxID string }
 
-func (switchingNetwork) Ready() error                     { return nil }
-func (switchingNetwork) Withhold([]string) error          { return nil }
-func (switchingNetwork) AdmitSandbox() error              { return errors.New("the node is switching") }
-func (n switchingNetwork) SandboxOutdated(id string) bool { return id == n.outdated }
+func (fakeNetworkDuringCNISwitch) Ready() error                     { return nil }
+func (fakeNetworkDuringCNISwitch) Withhold([]string) error          { return nil }
+func (fakeNetworkDuringCNISwitch) AdmitSandbox() error              { return errors.New("the node is switching") }
+func (n fakeNetworkDuringCNISwitch) SandboxOutdated(id string) bool { return id == n.outdatedSandboxID }
 
 func TestWorker_RecreatesASandboxOfThePreviousCNI(t *testing.T) {
 	h, old, current := newHost(t), podOf("old", "-/-/-/-"), podOf("current", "-/-/-/-")
 	n := agentOn(t, h, t.TempDir())
-	n.network.cni = switchingNetwork{outdated: "sb-old"}
+	n.network.cni = fakeNetworkDuringCNISwitch{outdatedSandboxID: "sb-old"}
 	for _, p := range []*v1.Pod{old, current} {
 		p.Spec.RestartPolicy = v1.RestartPolicyAlways
 		h.run(p)

@@ -22,25 +22,25 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/images"
 )
 
-// importedImages has every image once imported is closed, and no registry.
-type importedImages struct {
+// fakeImportingImageService has every image once imported is closed, and no registry.
+type fakeImportingImageService struct {
 	internalapi.ImageManagerService
-	imported chan struct{}
-	asked    chan struct{} // receives a value for each ImageStatus call before imported is closed
+	importDone       chan struct{}
+	imageStatusCalls chan struct{} // receives a value for each ImageStatus call before imported is closed
 }
 
-func (s importedImages) ImageStatus(context.Context, *runtimeapi.ImageSpec, bool) (*runtimeapi.ImageStatusResponse, error) {
+func (s fakeImportingImageService) ImageStatus(context.Context, *runtimeapi.ImageSpec, bool) (*runtimeapi.ImageStatusResponse, error) {
 	select {
-	case <-s.imported:
+	case <-s.importDone:
 		return &runtimeapi.ImageStatusResponse{Image: &runtimeapi.Image{Id: "app"}}, nil
-	case s.asked <- struct{}{}:
+	case s.imageStatusCalls <- struct{}{}:
 		return &runtimeapi.ImageStatusResponse{}, nil
 	}
 }
 
 func TestEnsureImage_WaitsForARunningImport(t *testing.T) {
 	n, p := agentOn(t, newHost(t), t.TempDir()), podOf("p", "-/-/-/-")
-	store, dir, began := importedImages{imported: make(chan struct{}), asked: make(chan struct{})}, t.TempDir(), make(chan struct{})
+	store, dir, began := fakeImportingImageService{importDone: make(chan struct{}), imageStatusCalls: make(chan struct{})}, t.TempDir(), make(chan struct{})
 	archive := filepath.Join(dir, "app.tar")
 	if err := os.WriteFile(archive, nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -52,10 +52,10 @@ func TestEnsureImage_WaitsForARunningImport(t *testing.T) {
 	n.images.importer.Import = func(ctx context.Context, _ string) ([]string, error) {
 		close(began)
 		select { // The import ends after the pod has found its image missing.
-		case <-store.asked:
+		case <-store.imageStatusCalls:
 		case <-ctx.Done():
 		}
-		close(store.imported)
+		close(store.importDone)
 		return []string{"app:1"}, nil
 	}
 	ctx, cancel := context.WithCancel(t.Context())

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-func TestCreateLimiter_HungSlotExpires(t *testing.T) {
+func TestCreationLimiter_SlotOfHungCallIsReleased(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		limiter := make(createLimiter, 1)
+		limiter := make(creationLimiter, 1)
 		releaseHung, err := limiter.acquire(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -22,7 +22,7 @@ func TestCreateLimiter_HungSlotExpires(t *testing.T) {
 		}
 		began := time.Now()
 		done, err := limiter.acquire(t.Context())
-		if err != nil || time.Since(began) > slotTimeout {
+		if err != nil || time.Since(began) > maxSlotHoldTime {
 			t.Fatalf("got a slot after %v with error %v, want one within slotTimeout", time.Since(began), err)
 		}
 		releaseHung() // Releasing an expired slot must not release another one.

@@ -20,13 +20,13 @@ import (
 type fakeHardware struct {
 	parts.List
 	prepareErr, resizeErr error
-	pin                   parts.Pinning
+	cpuPinning            parts.Pinning
 	health                v1.ResourceHealthStatus
 }
 
 func (m *fakeHardware) Prepare(context.Context, *v1.Pod) error { return m.prepareErr }
-func (m *fakeHardware) Pinning(*v1.Pod, string) parts.Pinning  { return m.pin }
-func (m *fakeHardware) Exclusive(*v1.Pod) bool                 { return m.pin.Exclusive }
+func (m *fakeHardware) Pinning(*v1.Pod, string) parts.Pinning  { return m.cpuPinning }
+func (m *fakeHardware) Exclusive(*v1.Pod) bool                 { return m.cpuPinning.Exclusive }
 func (m *fakeHardware) Resizable(_, _ *v1.Pod) error           { return m.resizeErr }
 func (m *fakeHardware) Supplies(n v1.ResourceName) bool        { return n == "a/gpu" }
 
@@ -52,25 +52,25 @@ func agentWithHardware(t *testing.T, m *fakeHardware) (*rig, *host, *v1.Pod) {
 }
 
 func TestPinning_UpdatesRunningContainers(t *testing.T) {
-	m := &fakeHardware{pin: parts.Pinning{CPUs: "0-1"}}
+	m := &fakeHardware{cpuPinning: parts.Pinning{CPUs: "0-1"}}
 	n, h, p := agentWithHardware(t, m)
 	expectCalls := func(want string) {
 		t.Helper()
 		p = n.tell(p)
 		if got := h.took(); got != want {
-			t.Errorf("pinning %+v: got calls %q, want %q", m.pin, got, want)
+			t.Errorf("pinning %+v: got calls %q, want %q", m.cpuPinning, got, want)
 		}
 	}
 	expectCalls("p-a 1024/100000/64 on 0-1, pod p 1024/100000/64")
 	expectCalls("")
-	m.pin.CPUs = "0"
+	m.cpuPinning.CPUs = "0"
 	expectCalls("p-a 1024/100000/64 on 0")
-	m.pin = parts.Pinning{CPUs: "1", Exclusive: true}
+	m.cpuPinning = parts.Pinning{CPUs: "1", Exclusive: true}
 	expectCalls("p-a 1024/-1/64 on 1, pod p 1024/0/64")
 	p = asks(p, "1/1/128Mi/128Mi")
 	expectCalls("pod p 1024/0/128, p-a 1024/-1/128 on 1")
 
-	m.pin.CPUs, h.refuse = "0", errors.New("busy")
+	m.cpuPinning.CPUs, h.refuse = "0", errors.New("busy")
 	expectCalls("")
 	h.refuse = nil
 	w := n.workers.get(p.UID)
@@ -83,7 +83,7 @@ func TestPinning_UpdatesRunningContainers(t *testing.T) {
 }
 
 func TestPinning_AppliedAtCreation(t *testing.T) {
-	n, _, p := agentWithHardware(t, &fakeHardware{pin: parts.Pinning{CPUs: "1", Memory: "0", Exclusive: true}})
+	n, _, p := agentWithHardware(t, &fakeHardware{cpuPinning: parts.Pinning{CPUs: "1", Memory: "0", Exclusive: true}})
 	p.Spec.EnableServiceLinks, p.Spec.Containers[0].Args = new(bool), []string{"$(GPUS)"}
 	n.tell(p)
 	cfg, err := n.workers.get(p.UID).containerConfig(t.Context(), p, &p.Spec.Containers[0], &runtimeapi.Image{}, &pods.Sandbox{}, pods.Input{}, 0)
@@ -115,7 +115,7 @@ func TestDeviceHealth_ReportedInStatus(t *testing.T) {
 }
 
 // The Node lists no devices while their plugin is down. That must not cause a rejection.
-func TestPrepare_FailureWaitsAndRefusalFails(t *testing.T) {
+func TestPrepare_PodWaitsOnErrorAndFailsOnRejection(t *testing.T) {
 	m := &fakeHardware{prepareErr: &parts.Failure{Reason: "FailedAllocation", Err: errors.New("away")}}
 	n, _, p := agentWithHardware(t, m)
 	n.node.Told(&v1.Node{Status: v1.NodeStatus{Allocatable: v1.ResourceList{"a/gpu": resource.MustParse("0")}}})

@@ -14,7 +14,7 @@ import (
 
 // StaticProblems describes invalid static pod manifests and mirror pods that cannot be synced.
 func (a *Agent) StaticProblems() []string {
-	return slices.Concat(a.statics.problems(), a.mirrors.Problems())
+	return slices.Concat(a.statics.manifestErrors(), a.mirrors.Problems())
 }
 
 // OfflinePodCount returns how many pods run from their checkpoints because the control plane has not been reached.

@@ -25,28 +25,28 @@ import (
 
 // The checkpoint keys of a pod's linked Services and RuntimeClass handler.
 var (
-	servicesKey       = recall.ObjectKey{Kind: "services"}
-	runtimeHandlerKey = recall.ObjectKey{Kind: "handler"}
+	servicesCheckpointKey       = recall.ObjectKey{Kind: "services"}
+	runtimeHandlerCheckpointKey = recall.ObjectKey{Kind: "handler"}
 )
 
 // envResolver reads the ConfigMaps, Secrets, Services and RuntimeClass that a pod needs in order to start. It
 // checkpoints them, so that the pod can start again without the API server.
 type envResolver struct {
-	nodeName    string
-	client      kubernetes.Interface
-	services    coreinformers.ServiceInformer
-	objects     *objects
-	checkpoints *checkpoint.Store
-	hostIPs     func() []string
-	allocatable func() v1.ResourceList
-	podDir      func(types.UID) string
-	activePods  func() []*v1.Pod
-	podsListed  func() bool
+	nodeName               string
+	client                 kubernetes.Interface
+	services               coreinformers.ServiceInformer
+	objectCache            *objects
+	checkpoints            *checkpoint.Store
+	hostIPs                func() []string
+	allocatable            func() v1.ResourceList
+	podDir                 func(types.UID) string
+	activePods             func() []*v1.Pod
+	initialPodListReceived func() bool
 }
 
 // facts returns the inputs for a pod's environment variables and downward API.
 func (r *envResolver) facts(pod *v1.Pod) env.Facts {
-	f := env.Facts{NodeName: r.nodeName, HostIPs: r.hostIPs(), Allocatable: r.allocatable(), Objects: podObjects{r.objects, r.checkpoints, pod},
+	f := env.Facts{NodeName: r.nodeName, HostIPs: r.hostIPs(), Allocatable: r.allocatable(), Objects: podConfigMapSecretReader{r.objectCache, r.checkpoints, pod},
 		VolumesDir: filepath.Join(r.podDir(pod.UID), "volumes")}
 	if r.servicesSynced() {
 		f.Services, _ = r.services.Lister().List(labels.Everything()) // Listing from the cache cannot fail.
@@ -62,7 +62,7 @@ func (r *envResolver) runtimeHandler(ctx context.Context, pod *v1.Pod) (string, 
 	if pod.Spec.RuntimeClassName == nil || *pod.Spec.RuntimeClassName == "" {
 		return "", nil
 	}
-	return checkpoint.Fetch(r.checkpoints, pod, runtimeHandlerKey, func() (string, error) {
+	return checkpoint.Fetch(r.checkpoints, pod, runtimeHandlerCheckpointKey, func() (string, error) {
 		rc, err := r.client.NodeV1().RuntimeClasses().Get(ctx, *pod.Spec.RuntimeClassName, metav1.GetOptions{})
 		if err != nil {
 			return "", fmt.Errorf("runtime class %s: %w", *pod.Spec.RuntimeClassName, err)
@@ -74,7 +74,7 @@ func (r *envResolver) runtimeHandler(ctx context.Context, pod *v1.Pod) (string, 
 // linkedServices selects the Services that get environment variables in a pod.
 func (r *envResolver) linkedServices(pod *v1.Pod, all []*v1.Service) ([]*v1.Service, error) {
 	links := pod.Spec.EnableServiceLinks == nil || *pod.Spec.EnableServiceLinks
-	return checkpoint.Fetch(r.checkpoints, pod, servicesKey, func() (out []*v1.Service, err error) {
+	return checkpoint.Fetch(r.checkpoints, pod, servicesCheckpointKey, func() (out []*v1.Service, err error) {
 		if len(all) == 0 && !pods.Static(pod) {
 			if all, err = r.servicesBeforeSync(links); err != nil {
 				return nil, err
@@ -116,7 +116,7 @@ func (r *envResolver) servicesBeforeSync(links bool) ([]*v1.Service, error) {
 // backfillCheckpoints waits for the API server and then fetches every object that the running pods needed at their
 // start. They may have been started by a noded that checkpointed less.
 func (r *envResolver) backfillCheckpoints(ctx context.Context) {
-	if r.checkpoints.Policy == checkpoint.StaticOnly || !cache.WaitForCacheSync(ctx.Done(), r.podsListed, r.servicesSynced) {
+	if r.checkpoints.Policy == checkpoint.StaticOnly || !cache.WaitForCacheSync(ctx.Done(), r.initialPodListReceived, r.servicesSynced) {
 		return
 	}
 	for _, p := range r.activePods() {
@@ -133,14 +133,14 @@ func (r *envResolver) backfillCheckpoints(ctx context.Context) {
 	}
 }
 
-// podObjects reads the ConfigMaps and Secrets of one pod through its checkpoint.
-type podObjects struct {
+// podConfigMapSecretReader reads the ConfigMaps and Secrets of one pod through its checkpoint.
+type podConfigMapSecretReader struct {
 	cache       *objects
 	checkpoints *checkpoint.Store
 	pod         *v1.Pod
 }
 
-func (o podObjects) ConfigMap(ctx context.Context, namespace, name string) (*v1.ConfigMap, error) {
+func (o podConfigMapSecretReader) ConfigMap(ctx context.Context, namespace, name string) (*v1.ConfigMap, error) {
 	return checkpoint.Fetch(o.checkpoints, o.pod, recall.ObjectKey{Kind: "configmap", Name: name}, func() (*v1.ConfigMap, error) {
 		c, err := o.cache.ConfigMap(ctx, namespace, name)
 		if err != nil {
@@ -150,7 +150,7 @@ func (o podObjects) ConfigMap(ctx context.Context, namespace, name string) (*v1.
 	})
 }
 
-func (o podObjects) Secret(ctx context.Context, namespace, name string) (*v1.Secret, error) {
+func (o podConfigMapSecretReader) Secret(ctx context.Context, namespace, name string) (*v1.Secret, error) {
 	return checkpoint.Fetch(o.checkpoints, o.pod, recall.ObjectKey{Kind: checkpoint.SecretKind, Name: name}, func() (*v1.Secret, error) {
 		s, err := o.cache.Secret(ctx, namespace, name)
 		if err != nil {

@@ -63,7 +63,7 @@ func (e *eventRecorder) probed(pod *v1.Pod, k probes.Kind, r probes.Result, mess
 }
 
 func (a *Agent) imported(string, []string) {
-	a.workers.each((*worker).imagesArrived)
+	a.workers.forEach((*worker).imagesArrived)
 	a.node.Kick()
 }
 

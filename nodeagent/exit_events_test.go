@@ -26,8 +26,8 @@ import (
 type eventRuntime struct {
 	runtimeapi.UnimplementedRuntimeServiceServer
 	eventsapi.UnimplementedEventsServer
-	exited atomic.Bool
-	send   chan bool // true sends an exit event; false breaks the stream
+	exited               atomic.Bool
+	sendExitOrDisconnect chan bool // true sends an exit event; false breaks the stream
 }
 
 func (*eventRuntime) ListPodSandbox(context.Context, *runtimeapi.ListPodSandboxRequest) (*runtimeapi.ListPodSandboxResponse, error) {
@@ -47,7 +47,7 @@ func (r *eventRuntime) Subscribe(_ *eventsapi.SubscribeRequest, s eventsapi.Even
 		select {
 		case <-s.Context().Done():
 			return nil
-		case ended := <-r.send:
+		case ended := <-r.sendExitOrDisconnect:
 			if !ended {
 				return status.Error(codes.Unavailable, "restarting")
 			}
@@ -60,7 +60,7 @@ func (r *eventRuntime) Subscribe(_ *eventsapi.SubscribeRequest, s eventsapi.Even
 }
 
 func TestLister_ExitEventsReplacePolling(t *testing.T) {
-	r, socket := &eventRuntime{send: make(chan bool)}, t.TempDir()+"/cri.sock"
+	r, socket := &eventRuntime{sendExitOrDisconnect: make(chan bool)}, t.TempDir()+"/cri.sock"
 	listener, err := net.Listen("unix", socket)
 	if err != nil {
 		t.Fatal(err)
@@ -106,7 +106,7 @@ func TestLister_ExitEventsReplacePolling(t *testing.T) {
 		t.Fatalf("no exit: got woken %v and idle %v, want false and true", woken, idle)
 	}
 
-	r.send <- true
+	r.sendExitOrDisconnect <- true
 	expectNotification("the exit")
 	if woken, idle := relist(); woken || idle {
 		t.Fatalf("before CRI shows the exit: got woken %v and idle %v, want both false", woken, idle)
@@ -116,7 +116,7 @@ func TestLister_ExitEventsReplacePolling(t *testing.T) {
 		t.Fatalf("after CRI shows the exit: got woken %v and idle %v, want both true", woken, idle)
 	}
 
-	r.send <- false
+	r.sendExitOrDisconnect <- false
 	expectNotification("the broken stream")
 	if _, idle := relist(); idle {
 		t.Fatal("got the maximum delay after the stream broke, want polling")
@@ -152,7 +152,7 @@ func TestLister_FailureRetriedAtSyncInterval(t *testing.T) {
 	go func() { _ = s.Serve(listener) }()
 	defer s.Stop()
 	n := agentOn(t, &host{socket: socket}, t.TempDir())
-	n.watch.sources.listed.Store(true)
+	n.watch.sources.initialPodListReceived.Store(true)
 	if got, want := n.loop.lister.look(t.Context()), n.cfg.SyncInterval; got != want {
 		t.Errorf("got the next listing after %v, want %v", got, want)
 	}

@@ -20,25 +20,25 @@ const runtimeFeaturesTimeout = 5 * time.Second
 
 // featureChecker compares a pod's settings with the features of the host and its runtime.
 type featureChecker struct {
-	apparmor bool
-	sysctls  unmet.Sysctls
-	runtime  *cri.Client
-	node     *node.Manager
-	events   *eventRecorder
+	appArmorEnabled bool
+	sysctls         unmet.Sysctls
+	runtime         *cri.Client
+	node            *node.Manager
+	events          *eventRecorder
 }
 
 // check returns a refusal if the pod needs a feature that this node does not support.
 func (fc *featureChecker) check(p *v1.Pod) *refusal {
-	r := unmet.Refuse(p, unmet.Host{AppArmor: fc.apparmor, Declared: node.DeclaredFeatures(), GroupsPolicy: fc.supportsGroupsPolicy, Sysctls: fc.sysctls})
+	r := unmet.Refuse(p, unmet.Host{AppArmor: fc.appArmorEnabled, Declared: node.DeclaredFeatures(), GroupsPolicy: fc.supportsSupplementalGroupsPolicy, Sysctls: fc.sysctls})
 	if r == nil {
 		return nil
 	}
 	return &refusal{r.Reason, r.Message}
 }
 
-// supportsGroupsPolicy reports whether the runtime supports supplementalGroupsPolicy. If the runtime is unreachable, it
+// supportsSupplementalGroupsPolicy reports whether the runtime supports supplementalGroupsPolicy. If the runtime is unreachable, it
 // uses the last value in the Node's status.
-func (fc *featureChecker) supportsGroupsPolicy() bool {
+func (fc *featureChecker) supportsSupplementalGroupsPolicy() bool {
 	ctx, cancel := context.WithTimeout(context.Background(), runtimeFeaturesTimeout)
 	defer cancel()
 	if st, err := fc.runtime.Status(ctx, false); err == nil {
@@ -67,9 +67,9 @@ func (fc *featureChecker) warnNotEnforced(p *v1.Pod, refused *refusal) {
 	}
 }
 
-// enforceUnlessLegacy returns err, which describes an unsupported pod setting. If the pod was admitted by an older
+// ignoreErrorIfAdmittedByOlderNoded returns err, which describes an unsupported pod setting. If the pod was admitted by an older
 // noded that did not check its settings, it records a warning and returns nil instead.
-func (w *worker) enforceUnlessLegacy(pod *v1.Pod, err error) error {
+func (w *worker) ignoreErrorIfAdmittedByOlderNoded(pod *v1.Pod, err error) error {
 	if err == nil || w.deps.allocations.judged(pod.UID) {
 		return err
 	}
@@ -84,13 +84,13 @@ func (w *worker) checkEphemeralContainer(pod *v1.Pod, c *v1.Container) error {
 		return nil
 	}
 	if r := w.deps.checkFeatures(pod); r != nil {
-		return w.enforceUnlessLegacy(pod, errors.New(r.message))
+		return w.ignoreErrorIfAdmittedByOlderNoded(pod, errors.New(r.message))
 	}
 	return nil
 }
 
 func (w *worker) recursiveReadOnly(ctx context.Context, pod *v1.Pod, c *v1.Container, mounts []*runtimeapi.Mount) error {
-	return w.enforceUnlessLegacy(pod, cri.RecursiveReadOnly(c, mounts, func() (bool, error) {
+	return w.ignoreErrorIfAdmittedByOlderNoded(pod, cri.RecursiveReadOnly(c, mounts, func() (bool, error) {
 		handler, err := w.deps.env.runtimeHandler(ctx, pod)
 		if err != nil {
 			return false, err

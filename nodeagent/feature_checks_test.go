@@ -99,7 +99,7 @@ func TestSandbox_UserNamespaceUnsupported(t *testing.T) {
 func TestFeatureCheck_EphemeralContainer(t *testing.T) {
 	profile := &v1.AppArmorProfile{Type: v1.AppArmorProfileTypeRuntimeDefault}
 	n, p := agentOn(t, newHost(t), t.TempDir()), podOf("p", "-/-/-/-")
-	n.apparmor = false
+	n.appArmorEnabled = false
 	n.rewire()
 	n.watch.onPod(p)
 	p = p.DeepCopy()

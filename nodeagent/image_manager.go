@@ -21,17 +21,17 @@ import (
 
 // imageManager imports, pulls and garbage-collects container images.
 type imageManager struct {
-	importer *images.Importer
-	puller   *images.Puller
-	garbage  *images.Collector
-	runtime  *cri.Client
-	events   *eventRecorder
-	log      *slog.Logger
+	importer         *images.Importer
+	puller           *images.Puller
+	garbageCollector *images.Collector
+	runtime          *cri.Client
+	events           *eventRecorder
+	log              *slog.Logger
 
 	// The sources of registry credentials.
-	client  kubernetes.Interface
-	objects *objects
-	tokens  *tokens.Source
+	client      kubernetes.Interface
+	secretCache *objects
+	tokens      *tokens.Source
 
 	// Garbage collection keeps the images that these fields refer to.
 	sandboxImage        string
@@ -39,8 +39,8 @@ type imageManager struct {
 	allPods, activePods func() []*v1.Pod
 }
 
-// importHeadStart is how long a pull waits for a running archive import to provide the image.
-const importHeadStart = time.Minute
+// importWaitBeforePull is how long a pull waits for a running archive import to provide the image.
+const importWaitBeforePull = time.Minute
 
 // ensure makes an image available according to its pull policy, and waits for a running import that may provide it.
 // sandbox returns the sandbox configuration for a pull.
@@ -52,7 +52,7 @@ func (m *imageManager) ensure(ctx context.Context, pod *v1.Pod, im v1.ImageVolum
 	}
 	importable := images.Policy(im.Reference, im.PullPolicy) != v1.PullAlways
 	if importable {
-		headStart, cancel := context.WithTimeout(ctx, importHeadStart)
+		headStart, cancel := context.WithTimeout(ctx, importWaitBeforePull)
 		m.importer.Await(headStart, im.Reference)
 		cancel()
 	}
@@ -89,7 +89,7 @@ func (m *imageManager) pullSecrets(ctx context.Context, pod *v1.Pod) (out images
 		return sa, token.Token, err
 	}
 	for _, r := range pod.Spec.ImagePullSecrets {
-		s, err := m.objects.Secret(ctx, pod.Namespace, r.Name)
+		s, err := m.secretCache.Secret(ctx, pod.Namespace, r.Name)
 		if err != nil {
 			m.events.pod(pod, v1.EventTypeWarning, "FailedToRetrieveImagePullSecret", fmt.Sprintf("Unable to retrieve some image pull secrets (%s); attempting to pull the image may not succeed.", r.Name))
 			if !apierrors.IsNotFound(err) && !apierrors.IsForbidden(err) {
@@ -122,9 +122,9 @@ func (m *imageManager) collectGarbage(ctx context.Context, all bool) {
 			keep[images.NameOf(c.Image)] = true
 		}
 	}
-	collect := m.garbage.Collect
+	collect := m.garbageCollector.Collect
 	if all {
-		collect = m.garbage.CollectAll
+		collect = m.garbageCollector.CollectAll
 	}
 	n, err := collect(ctx, list, keep)
 	if err != nil && ctx.Err() == nil {

@@ -48,8 +48,8 @@ func TestWorker_PreStopRunsAfterAFailedPostStart(t *testing.T) {
 	}
 }
 
-// securityOf returns the security context that the runtime would get for a pod's first container.
-func (n *rig) securityOf(p *v1.Pod) *runtimeapi.LinuxContainerSecurityContext {
+// securityContextOf returns the security context that the runtime would get for a pod's first container.
+func (n *rig) securityContextOf(p *v1.Pod) *runtimeapi.LinuxContainerSecurityContext {
 	n.t.Helper()
 	p.Spec.EnableServiceLinks = new(false)
 	n.watch.onPod(p)
@@ -78,7 +78,7 @@ func TestContainerConfig_SeccompProfileInKubeletsDirectory(t *testing.T) {
 		n.cfg.KubeletPods = kubelet + "/pods"
 		n.rewire()
 		p.Spec.SecurityContext = &v1.PodSecurityContext{SeccompProfile: &v1.SeccompProfile{Type: v1.SeccompProfileTypeLocalhost, LocalhostProfile: &profile}}
-		if got, want := n.securityOf(p).Seccomp.LocalhostRef, root+"/seccomp/"+profile; got != want {
+		if got, want := n.securityContextOf(p).Seccomp.LocalhostRef, root+"/seccomp/"+profile; got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}

@@ -69,10 +69,10 @@ func TestAddMountOptions_ChangesOnlyTheNamedMount(t *testing.T) {
 	}
 }
 
-// claimStorage stands in for the storage of every PersistentVolume, and mounts nothing.
-type claimStorage struct{ loggedStorage }
+// fakePVStorage stands in for the storage of every PersistentVolume, and mounts nothing.
+type fakePVStorage struct{ loggedStorage }
 
-func (claimStorage) Is(v *kind.Volume) bool { return v.PV != nil }
+func (fakePVStorage) Is(v *kind.Volume) bool { return v.PV != nil }
 
 func TestWorker_NoexecOfAPersistentVolumeReachesTheContainer(t *testing.T) {
 	h, p := newHost(t), podOf("db", "-/-/-/-")
@@ -95,7 +95,7 @@ func TestWorker_NoexecOfAPersistentVolumeReachesTheContainer(t *testing.T) {
 		&v1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "pv"}, Spec: v1.PersistentVolumeSpec{MountOptions: []string{"noexec"},
 			ClaimRef: &v1.ObjectReference{UID: "claim"}, PersistentVolumeSource: v1.PersistentVolumeSource{CSI: &v1.CSIPersistentVolumeSource{Driver: "csi.example.com"}}}})
 	n := agentOn(t, h, t.TempDir())
-	n.volumes = volumes.New(n.cfg.RootDir+"/pods", api, nil, n.env.facts, n.cfg.Logger, claimStorage{loggedStorage{h: h}})
+	n.volumes = volumes.New(n.cfg.RootDir+"/pods", api, nil, n.env.facts, n.cfg.Logger, fakePVStorage{loggedStorage{h: h}})
 	n.parts[0] = n.volumes
 	n.rewire()
 	p.Spec.EnableServiceLinks = new(false)

@@ -23,14 +23,14 @@ import (
 const OutcomesDir = "finished-pods"
 
 const (
-	outcomeFormat = 1
+	outcomeFormatVersion = 1
 	// The records are limited by number and not by age, because a host's clock may be wrong.
-	maxOutcomes = 5000
-	pruneEvery  = 100 // the number of saved records between prunes
+	maxPodOutcomeRecords = 5000
+	savesBetweenPrunes   = 100 // the number of saved records between prunes
 )
 
-// outcome is the final status of a pod that ran on this node.
-type outcome struct {
+// finalPodStatus is the final status of a pod that ran on this node.
+type finalPodStatus struct {
 	Format         int                  `json:"format"`
 	Phase          v1.PodPhase          `json:"phase"`
 	Reason         string               `json:"reason,omitempty"`
@@ -42,26 +42,26 @@ type outcome struct {
 // outcomeStore keeps the outcomes of pods, also after their deletion. A restored snapshot can bring a pod back as
 // Pending or Running. Without the record, the node would run it again, or report a failure for work that succeeded.
 type outcomeStore struct {
-	dir   string
-	limit int
+	dir        string
+	maxRecords int
 
-	mu    sync.Mutex
-	saved int // the number of records that this process has saved
+	mu        sync.Mutex
+	saveCount int // the number of records that this process has saved
 }
 
 func (s *outcomeStore) path(uid types.UID) string { return filepath.Join(s.dir, string(uid)+".json") }
 
 // load returns the outcome of a pod, or nil if there is no usable record.
-func (s *outcomeStore) load(uid types.UID) *outcome {
-	var o outcome
+func (s *outcomeStore) load(uid types.UID) *finalPodStatus {
+	var o finalPodStatus
 	b, err := os.ReadFile(s.path(uid))
-	if err != nil || json.Unmarshal(b, &o) != nil || o.Format != outcomeFormat {
+	if err != nil || json.Unmarshal(b, &o) != nil || o.Format != outcomeFormatVersion {
 		return nil
 	}
 	return &o
 }
 
-func (s *outcomeStore) save(uid types.UID, o *outcome) error {
+func (s *outcomeStore) save(uid types.UID, o *finalPodStatus) error {
 	b, err := json.Marshal(o)
 	if err != nil {
 		return err
@@ -70,10 +70,10 @@ func (s *outcomeStore) save(uid types.UID, o *outcome) error {
 		return err
 	}
 	s.mu.Lock()
-	if s.saved%pruneEvery == 0 {
+	if s.saveCount%savesBetweenPrunes == 0 {
 		err = s.prune()
 	}
-	s.saved++
+	s.saveCount++
 	s.mu.Unlock()
 	return errors.Join(err, atomicfile.Write(s.path(uid), bytes.NewReader(b), 0o600))
 }
@@ -81,7 +81,7 @@ func (s *outcomeStore) save(uid types.UID, o *outcome) error {
 // prune removes the oldest records beyond the limit.
 func (s *outcomeStore) prune() error {
 	entries, err := os.ReadDir(s.dir)
-	if err != nil || len(entries) <= s.limit {
+	if err != nil || len(entries) <= s.maxRecords {
 		return err
 	}
 	written := map[string]time.Time{}
@@ -92,7 +92,7 @@ func (s *outcomeStore) prune() error {
 	}
 	slices.SortFunc(entries, func(a, b fs.DirEntry) int { return written[b.Name()].Compare(written[a.Name()]) })
 	var errs []error
-	for _, e := range entries[s.limit:] {
+	for _, e := range entries[s.maxRecords:] {
 		if err := os.Remove(filepath.Join(s.dir, e.Name())); !errors.Is(err, fs.ErrNotExist) {
 			errs = append(errs, err)
 		}
@@ -102,14 +102,14 @@ func (s *outcomeStore) prune() error {
 
 // outcomeOf returns what to record of a pod that will start no more containers. It returns nil while the pod has a
 // process, and for a pod that may run again if it comes back.
-func outcomeOf(in pods.Input, now time.Time) *outcome {
+func outcomeOf(in pods.Input, now time.Time) *finalPodStatus {
 	pod := in.Pod
 	if pod == nil || pods.Static(pod) || pods.Lasting(pod) || in.Live() || len(in.Starting) > 0 || len(in.Containers) == 0 {
 		return nil
 	}
 	st := status.Compute(status.Input{Pod: pod, Observed: in.Observed, Done: true, Stop: in.Stop, Now: now})
-	o := &outcome{Format: outcomeFormat, Phase: st.Phase, Reason: st.Reason, Message: st.Message,
-		InitContainers: withoutDetails(st.InitContainerStatuses), Containers: withoutDetails(st.ContainerStatuses)}
+	o := &finalPodStatus{Format: outcomeFormatVersion, Phase: st.Phase, Reason: st.Reason, Message: st.Message,
+		InitContainers: terminationStatesOnly(st.InitContainerStatuses), Containers: terminationStatesOnly(st.ContainerStatuses)}
 	if deleted := in.Gone || in.Stop != nil && in.Stop.Reason == ""; deleted && !pods.Terminal(pod) {
 		if pod.Spec.RestartPolicy != v1.RestartPolicyNever {
 			return nil
@@ -120,9 +120,9 @@ func outcomeOf(in pods.Input, now time.Time) *outcome {
 	return o
 }
 
-// withoutDetails reduces each status to how the container terminated. Termination messages are dropped: they are the
+// terminationStatesOnly reduces each status to how the container terminated. Termination messages are dropped: they are the
 // workload's data, and must not outlive the pod's deletion.
-func withoutDetails(all []v1.ContainerStatus) []v1.ContainerStatus {
+func terminationStatesOnly(all []v1.ContainerStatus) []v1.ContainerStatus {
 	var out []v1.ContainerStatus
 	for _, s := range all {
 		if s.State.Terminated != nil {
@@ -133,8 +133,8 @@ func withoutDetails(all []v1.ContainerStatus) []v1.ContainerStatus {
 	return out
 }
 
-// apply returns pod with the outcome in its status. A nil outcome, or a pod whose status is final, changes nothing.
-func (o *outcome) apply(pod *v1.Pod) *v1.Pod {
+// applyToPod returns pod with the outcome in its status. A nil outcome, or a pod whose status is final, changes nothing.
+func (o *finalPodStatus) applyToPod(pod *v1.Pod) *v1.Pod {
 	if o == nil || pod == nil || pods.Terminal(pod) {
 		return pod
 	}

@@ -15,20 +15,20 @@ import (
 
 const (
 	pinningRetryInterval = 2 * time.Second
-	noQuota              = -1 // With 0, a running container would keep its current quota.
+	unlimitedCPUQuota    = -1 // With 0, a running container would keep its current quota.
 )
 
 // pinningState tracks the cpusets applied to a pod's containers. It is not persisted: after a restart, noded applies
 // all of them again.
 type pinningState struct {
-	applied sync.Map // container name to appliedPinning
+	appliedByContainer sync.Map // container name to appliedPinning
 
 	// Only the worker's goroutine uses failedAt.
 	failedAt time.Time // zero after a success
 }
 
 type appliedPinning struct {
-	id string // container ID
+	containerID string // container ID
 	parts.Pinning
 }
 
@@ -37,14 +37,14 @@ func (lc *limitCalculator) resources(pod *v1.Pod, c *v1.Container, pin parts.Pin
 	r := cri.ContainerResources(pod, c, lc.host)
 	r.CpusetCpus, r.CpusetMems = pin.CPUs, pin.Memory
 	if pin.Exclusive {
-		r.CpuQuota = noQuota // A quota could only throttle the container, which has no more CPUs than its limit.
+		r.CpuQuota = unlimitedCPUQuota // A quota could only throttle the container, which has no more CPUs than its limit.
 	}
 	return r
 }
 
-// updatePinning updates the cpusets of running containers, because the shared CPU pool shrinks and grows while they
+// updateCPUPinning updates the cpusets of running containers, because the shared CPU pool shrinks and grows while they
 // run. A failure does not block the pod's other steps.
-func (w *worker) updatePinning(ctx context.Context, in pods.Input) {
+func (w *worker) updateCPUPinning(ctx context.Context, in pods.Input) {
 	if in.Pod == nil || time.Since(w.pins.failedAt) < pinningRetryInterval {
 		return
 	}
@@ -54,7 +54,7 @@ func (w *worker) updatePinning(ctx context.Context, in pods.Input) {
 			continue
 		}
 		want := appliedPinning{c.ID, w.deps.parts.Pinning(in.Pod, c.Name)}
-		if applied, _ := w.pins.applied.Load(c.Name); want.Pinning == (parts.Pinning{}) || applied == want {
+		if applied, _ := w.pins.appliedByContainer.Load(c.Name); want.Pinning == (parts.Pinning{}) || applied == want {
 			continue
 		}
 		pod := in.AsRuns(in.Pod) // Keep the current resources. A resize is a separate step.
@@ -66,7 +66,7 @@ func (w *worker) updatePinning(ctx context.Context, in pods.Input) {
 			failure = err
 			continue
 		}
-		w.pins.applied.Store(c.Name, want)
+		w.pins.appliedByContainer.Store(c.Name, want)
 	}
 	if failure == nil || ctx.Err() != nil {
 		w.pins.failedAt = time.Time{}

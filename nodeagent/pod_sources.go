@@ -19,28 +19,28 @@ type podSources struct {
 	workers       *podWorkers
 	pods          *podCache
 	admitter      *admitter
-	objects       *objects
+	objectCache   *objects
 	outcomes      *outcomeStore
 	terminations  *terminationStore
 	events        *eventRecorder
 	releasePodIPs func() // ends the reservation of the checkpointed pods' IPs
 
-	// listed is set once the API server has listed the node's pods, just before finishInitialList is called.
-	listed atomic.Bool
+	// initialPodListReceived is set once the API server has listed the node's pods, just before finishInitialList is called.
+	initialPodListReceived atomic.Bool
 
 	// mu serializes the changes from all sources, and guards the fields below.
 	mu              sync.Mutex
 	initialListDone bool
-	// deferred has the new API pods that wait for finishInitialList. It is nil unless pods run from checkpoints.
-	deferred map[types.UID]*v1.Pod
+	// podsAwaitingInitialList has the new API pods that wait for finishInitialList. It is nil unless pods run from checkpoints.
+	podsAwaitingInitialList map[types.UID]*v1.Pod
 }
 
 // updateFromAPI handles a pod that was added or changed in the API.
 func (s *podSources) updateFromAPI(p *v1.Pod) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.deferred != nil && s.workers.get(p.UID) == nil {
-		s.deferred[p.UID] = p
+	if s.podsAwaitingInitialList != nil && s.workers.get(p.UID) == nil {
+		s.podsAwaitingInitialList[p.UID] = p
 		return
 	}
 	s.dispatchLocked(p)
@@ -58,15 +58,15 @@ func (s *podSources) dispatchLocked(p *v1.Pod) {
 	if !created {
 		return
 	}
-	s.objects.expire(p.Namespace)
+	s.objectCache.expire(p.Namespace)
 	w.outcome = s.outcomes.load(p.UID)
 	if stop, ok := s.terminations.load(p.UID); ok {
 		w.end(stop)
-	} else if r := s.admitter.admitPod(w.outcome.apply(p)); r != nil {
+	} else if r := s.admitter.admitPod(w.outcome.applyToPod(p)); r != nil {
 		s.events.pod(p, v1.EventTypeWarning, r.reason, r.message)
 		w.fail(r.reason, "Pod was rejected: "+r.message, 0)
 	}
-	w.waitsFor = s.workers.displaced()
+	w.waitsFor = s.workers.displacedWorkers()
 	s.workers.start(w)
 }
 
@@ -74,20 +74,20 @@ func (s *podSources) dispatchLocked(p *v1.Pod) {
 func (s *podSources) removeFromAPI(p *v1.Pod) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.deferred, p.UID)
+	delete(s.podsAwaitingInitialList, p.UID)
 	s.workers.remove(p)
 }
 
-// addCheckpointed runs a pod from its checkpoint, unless the pod has a worker or the API server's list has arrived. It
+// addCheckpointedPod runs a pod from its checkpoint, unless the pod has a worker or the API server's list has arrived. It
 // reports whether it did.
-func (s *podSources) addCheckpointed(p *v1.Pod) bool {
+func (s *podSources) addCheckpointedPod(p *v1.Pod) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.workers.get(p.UID) != nil || s.initialListDone {
 		return false
 	}
-	if s.deferred == nil {
-		s.deferred = map[types.UID]*v1.Pod{}
+	if s.podsAwaitingInitialList == nil {
+		s.podsAwaitingInitialList = map[types.UID]*v1.Pod{}
 	}
 	s.dispatchLocked(p)
 	return true
@@ -106,14 +106,14 @@ func (s *podSources) finishInitialList() {
 			s.workers.markDisplaced(p.UID)
 		}
 	}
-	for _, p := range s.deferred {
+	for _, p := range s.podsAwaitingInitialList {
 		s.dispatchLocked(p)
 	}
-	s.deferred = nil
+	s.podsAwaitingInitialList = nil
 }
 
-// syncStatic starts and stops static pods to match the manifests. checkpointed has the pods that a previous noded ran.
-func (s *podSources) syncStatic(manifests static.Manifests, checkpointed []*v1.Pod) {
+// syncStaticPods starts and stops static pods to match the manifests. checkpointed has the pods that a previous noded ran.
+func (s *podSources) syncStaticPods(manifests static.Manifests, checkpointed []*v1.Pod) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range checkpointed {
@@ -128,7 +128,7 @@ func (s *podSources) syncStatic(manifests static.Manifests, checkpointed []*v1.P
 	// A new static pod waits while another pod has its name. The other pod is either terminating and still has its
 	// ports and files, or keeps running because its manifest is invalid.
 	nameInUse := map[string]bool{}
-	s.workers.each(func(w *worker) {
+	s.workers.forEach(func(w *worker) {
 		p := s.pods.get(w.UID())
 		isStatic := p != nil && pods.Static(p)
 		if isStatic && !w.isGone() && !manifests.Keeps(p) {

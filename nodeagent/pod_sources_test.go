@@ -38,7 +38,7 @@ func TestOfflineStart_RunsCheckpointsUntilListed(t *testing.T) {
 	n = agentOn(t, h, dir)
 	n.cfg.Remember = RememberWithoutSecrets
 	n.rewire()
-	n.watch.sources.listed.Store(false)
+	n.watch.sources.initialPodListReceived.Store(false)
 	n.offline.start(t.Context(), n.offline.checkpoints.LoadAll())
 	if n.OfflinePodCount() != 2 || n.workers.get(stays.UID) == nil || n.workers.get(deleted.UID) == nil {
 		t.Fatalf("got offline workers %v, want stays and deleted", n.workers.byUID)
@@ -100,7 +100,7 @@ func TestCheckpoint_SecretsOnlyWithRememberAll(t *testing.T) {
 		next := agentOn(t, h, dir)
 		next.cfg.Remember = c.policy
 		next.rewire()
-		next.watch.sources.listed.Store(false)
+		next.watch.sources.initialPodListReceived.Store(false)
 		next.offline.start(ctx, next.offline.checkpoints.LoadAll())
 		if got, stored := read(next); got != c.want || stored != (c.policy == RememberAll) {
 			t.Errorf("policy %d: got %q and Secret on disk %v, want %q and %v", c.policy, got, stored, c.want, c.policy == RememberAll)
@@ -129,7 +129,7 @@ func TestCheckpoint_BackfilledAfterUpgrade(t *testing.T) {
 	n = agentOn(t, h, dir)
 	n.cfg.Remember = RememberWithoutSecrets
 	n.rewire()
-	n.watch.sources.listed.Store(false)
+	n.watch.sources.initialPodListReceived.Store(false)
 	n.offline.start(t.Context(), n.offline.checkpoints.LoadAll())
 	p = n.workers.pods.get(p.UID)
 	_, err := n.env.linkedServices(p, nil)

@@ -22,21 +22,21 @@ type podWorkers struct {
 	events      *eventRecorder
 	log         *slog.Logger
 
-	woken          atomic.Bool // a worker was woken since the QoS cgroups were last updated
-	orphansAdopted atomic.Bool // every pod that the runtime had at startup has been given a worker
+	wokenSinceQoSUpdate atomic.Bool // a worker was woken since the QoS cgroups were last updated
+	orphansAdopted      atomic.Bool // every pod that the runtime had at startup has been given a worker
 
 	mu    sync.Mutex
 	byUID map[types.UID]*worker
-	// recreated has the pods that reappeared while their worker was removing them, for example after a snapshot
+	// podsRecreatedDuringRemoval has the pods that reappeared while their worker was removing them, for example after a snapshot
 	// restore. They start again when that worker has finished.
-	recreated map[types.UID]*v1.Pod
-	spawn     func(*worker) // starts a worker's goroutine; nil while the agent is not running
+	podsRecreatedDuringRemoval map[types.UID]*v1.Pod
+	spawn                      func(*worker) // starts a worker's goroutine; nil while the agent is not running
 }
 
 func newPodWorkers(allocations *allocations, events *eventRecorder, log *slog.Logger) *podWorkers {
 	return &podWorkers{
 		pods: newPodCache(), allocations: allocations, events: events, log: log,
-		byUID: map[types.UID]*worker{}, recreated: map[types.UID]*v1.Pod{},
+		byUID: map[types.UID]*worker{}, podsRecreatedDuringRemoval: map[types.UID]*v1.Pod{},
 	}
 }
 
@@ -54,7 +54,7 @@ func (ws *podWorkers) getOrCreate(p *v1.Pod) (w *worker, created bool) {
 	defer ws.mu.Unlock()
 	switch w = ws.byUID[p.UID]; {
 	case w != nil && w.isGone():
-		ws.recreated[p.UID] = p
+		ws.podsRecreatedDuringRemoval[p.UID] = p
 		return nil, false
 	case w != nil:
 		return w, false
@@ -97,7 +97,7 @@ func (ws *podWorkers) adoptOrphan(ref cri.Ref) {
 // pod was removed, and must not bring it back.
 func (ws *podWorkers) onStatusResponse(p *v1.Pod) {
 	if w := ws.get(p.UID); w != nil && !w.isGone() {
-		w.updatePod(ws.pods.update(fromAPI(p)))
+		w.updatePod(ws.pods.update(withoutSourceAnnotation(p)))
 	}
 }
 
@@ -105,7 +105,7 @@ func (ws *podWorkers) onStatusResponse(p *v1.Pod) {
 func (ws *podWorkers) remove(p *v1.Pod) {
 	ws.mu.Lock()
 	w := ws.byUID[p.UID]
-	delete(ws.recreated, p.UID)
+	delete(ws.podsRecreatedDuringRemoval, p.UID)
 	ws.mu.Unlock()
 	if w != nil {
 		w.removed(p)
@@ -131,9 +131,9 @@ func (ws *podWorkers) releasePod(uid types.UID) {
 func (ws *podWorkers) unregister(uid types.UID) *v1.Pod {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	p := ws.recreated[uid]
+	p := ws.podsRecreatedDuringRemoval[uid]
 	delete(ws.byUID, uid)
-	delete(ws.recreated, uid)
+	delete(ws.podsRecreatedDuringRemoval, uid)
 	return p
 }
 
@@ -164,9 +164,9 @@ func (ws *podWorkers) count() int {
 	return len(ws.byUID)
 }
 
-// hasAll reports whether the runtime has pods and all of them have a worker. Without the API server, that is the
+// hasWorkersForAll reports whether the runtime has pods and all of them have a worker. Without the API server, that is the
 // case if they are all static or checkpointed.
-func (ws *podWorkers) hasAll(seen map[types.UID]uint64) bool {
+func (ws *podWorkers) hasWorkersForAll(seen map[types.UID]uint64) bool {
 	for uid := range seen {
 		if ws.get(uid) == nil {
 			return false
@@ -175,8 +175,8 @@ func (ws *podWorkers) hasAll(seen map[types.UID]uint64) bool {
 	return len(seen) > 0
 }
 
-// each calls f for every worker, without holding the lock.
-func (ws *podWorkers) each(f func(*worker)) {
+// forEach calls f for every worker, without holding the lock.
+func (ws *podWorkers) forEach(f func(*worker)) {
 	ws.mu.Lock()
 	all := make([]*worker, 0, len(ws.byUID))
 	for _, w := range ws.byUID {
@@ -203,15 +203,15 @@ func (ws *podWorkers) onResizeAccepted(uid types.UID) {
 }
 
 // WakeAll makes every worker sync its pod. It does not block.
-func (ws *podWorkers) WakeAll() { ws.each((*worker).poke) }
+func (ws *podWorkers) WakeAll() { ws.forEach((*worker).poke) }
 
 // Active returns the pods that hold resources on the node.
-func (ws *podWorkers) Active() []*v1.Pod { return ws.activeExcept("") }
+func (ws *podWorkers) Active() []*v1.Pod { return ws.activePodsExcept("") }
 
-// activeExcept returns the pods that hold resources on the node, without the given pod.
-func (ws *podWorkers) activeExcept(except types.UID) []*v1.Pod {
+// activePodsExcept returns the pods that hold resources on the node, without the given pod.
+func (ws *podWorkers) activePodsExcept(except types.UID) []*v1.Pod {
 	var out []*v1.Pod
-	ws.each(func(w *worker) {
+	ws.forEach(func(w *worker) {
 		if w.UID() == except || w.ended() {
 			return
 		}
@@ -222,9 +222,9 @@ func (ws *podWorkers) activeExcept(except types.UID) []*v1.Pod {
 	return out
 }
 
-// allocatedExcept is like activeExcept, but each pod has its allocated resources in place of its desired ones.
-func (ws *podWorkers) allocatedExcept(except types.UID) []*v1.Pod {
-	out := ws.activeExcept(except)
+// allocatedPodsExcept is like activePodsExcept, but each pod has its allocated resources in place of its desired ones.
+func (ws *podWorkers) allocatedPodsExcept(except types.UID) []*v1.Pod {
+	out := ws.activePodsExcept(except)
 	for i, p := range out {
 		out[i], _, _ = ws.allocations.of(p)
 	}
@@ -234,7 +234,7 @@ func (ws *podWorkers) allocatedExcept(except types.UID) []*v1.Pod {
 // Evictable returns the active pods that may be evicted. It excludes a pod that has completed, which must keep its
 // result even if the API server has not received it yet.
 func (ws *podWorkers) Evictable() []*v1.Pod {
-	return slices.DeleteFunc(ws.allocatedExcept(""), func(p *v1.Pod) bool {
+	return slices.DeleteFunc(ws.allocatedPodsExcept(""), func(p *v1.Pod) bool {
 		w := ws.get(p.UID)
 		return w == nil || w.done.Load() && p.DeletionTimestamp == nil
 	})

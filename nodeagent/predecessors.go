@@ -13,23 +13,23 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 )
 
-// predecessor is a pod that should not run on this node any more, and may still have processes.
+// predecessorPod is a pod that should not run on this node any more, and may still have processes.
 //
 // A pod does not start while a predecessor has its name, one of its PVCs or one of its host ports. The API cannot
 // guarantee this: a forced deletion or a snapshot restore removes a pod from it while the processes go on.
-type predecessor struct {
+type predecessorPod struct {
 	ref cri.Ref
 	pod *v1.Pod // nil if only the runtime knows the pod
-	// inAPI is set for a pod that terminates in the ordinary way, so that its controller knows of the overlap.
-	inAPI bool
+	// existsInAPI is set for a pod that terminates in the ordinary way, so that its controller knows of the overlap.
+	existsInAPI bool
 }
 
-// mustWait reports whether the pod may not start yet, and records the reason in an event.
-func (w *worker) mustWait(ctx context.Context, in pods.Input) (bool, error) {
+// mustWaitForOtherPods reports whether the pod may not start yet, and records the reason in an event.
+func (w *worker) mustWaitForOtherPods(ctx context.Context, in pods.Input) (bool, error) {
 	if in.Pod == nil || in.Stop != nil || in.Gone || in.Prepared || in.Live() || pods.Terminal(in.Pod) {
 		return false, nil
 	}
-	if w.deps.predecessors.dropped(in.Pod) {
+	if w.deps.predecessors.isGoneFromInformer(in.Pod) {
 		return true, nil // It is about to be stopped, and its successor may run already.
 	}
 	all, err := w.deps.predecessors.find(ctx, in.Pod)
@@ -37,7 +37,7 @@ func (w *worker) mustWait(ctx context.Context, in pods.Input) (bool, error) {
 		return false, err
 	}
 	for _, p := range all {
-		if shared := w.deps.predecessors.conflict(in.Pod, p); shared != "" {
+		if shared := w.deps.predecessors.describeConflict(in.Pod, p); shared != "" {
 			w.warn(in.Pod, "WaitingForPreviousPod", fmt.Sprintf("The pod starts when pod %s/%s (UID %s), which %s, has stopped on this node", p.ref.Namespace, p.ref.Name, p.ref.UID, shared))
 			return true, nil
 		}
@@ -47,15 +47,15 @@ func (w *worker) mustWait(ctx context.Context, in pods.Input) (bool, error) {
 
 // predecessorFinder finds the pods that a new pod must wait for.
 type predecessorFinder struct {
-	runtime       *cri.Client
-	workers       *podWorkers
-	dropped       func(*v1.Pod) bool // see apiWatch.dropped
-	mountedClaims func(types.UID) []*v1.PersistentVolumeClaim
+	runtime            *cri.Client
+	workers            *podWorkers
+	isGoneFromInformer func(*v1.Pod) bool // see apiWatch.dropped
+	mountedClaims      func(types.UID) []*v1.PersistentVolumeClaim
 }
 
 // find lists the pods on this node, other than pod, that are ending or unknown and may have processes.
-func (f *predecessorFinder) find(ctx context.Context, pod *v1.Pod) ([]predecessor, error) {
-	var out []predecessor
+func (f *predecessorFinder) find(ctx context.Context, pod *v1.Pod) ([]predecessorPod, error) {
+	var out []predecessorPod
 	// Until the first sweep, a pod that was removed while noded was down has no worker.
 	if !f.workers.orphansAdopted.Load() {
 		seen, err := listRuntime(ctx, f.runtime)
@@ -68,28 +68,28 @@ func (f *predecessorFinder) find(ctx context.Context, pod *v1.Pod) ([]predecesso
 			case pods.Static(pod) && ref.Namespace == pod.Namespace && ref.Name == pod.Name:
 				f.workers.adoptOrphan(ref) // The manifest now defines a newer pod, and a static pod must not wait for the API server.
 			default:
-				out = append(out, predecessor{ref: ref})
+				out = append(out, predecessorPod{ref: ref})
 			}
 		}
 	}
-	f.workers.each(func(w *worker) {
+	f.workers.forEach(func(w *worker) {
 		if w.UID() == pod.UID || w.stopped.Load() {
 			return
 		}
-		var p predecessor
+		var p predecessorPod
 		var gone, stopping bool
-		w.lock(func() { p, gone, stopping = predecessor{ref: w.ref, pod: w.pod}, w.gone, w.stop != nil })
-		p.inAPI = !gone && !f.dropped(p.pod)
-		if !p.inAPI || stopping || w.done.Load() || pods.Terminal(p.pod) {
+		w.lock(func() { p, gone, stopping = predecessorPod{ref: w.ref, pod: w.pod}, w.gone, w.stop != nil })
+		p.existsInAPI = !gone && !f.isGoneFromInformer(p.pod)
+		if !p.existsInAPI || stopping || w.done.Load() || pods.Terminal(p.pod) {
 			out = append(out, p)
 		}
 	})
 	return out, nil
 }
 
-// conflict describes the name, PVC or host port that both pod and the predecessor use. It returns "" if they do not
+// describeConflict describes the name, PVC or host port that both pod and the predecessor use. It returns "" if they do not
 // conflict.
-func (f *predecessorFinder) conflict(pod *v1.Pod, p predecessor) string {
+func (f *predecessorFinder) describeConflict(pod *v1.Pod, p predecessorPod) string {
 	if p.ref.Namespace == pod.Namespace && p.ref.Name == pod.Name {
 		return "has the same name"
 	}
@@ -110,7 +110,7 @@ func (f *predecessorFinder) conflict(pod *v1.Pod, p predecessor) string {
 		forMany := slices.ContainsFunc(mounted, func(c *v1.PersistentVolumeClaim) bool {
 			return c.Name == name && (slices.Contains(c.Spec.AccessModes, v1.ReadWriteMany) || slices.Contains(c.Spec.AccessModes, v1.ReadOnlyMany))
 		})
-		if slices.Contains(used, name) && (!p.inAPI || !forMany) {
+		if slices.Contains(used, name) && (!p.existsInAPI || !forMany) {
 			return "uses PVC " + name
 		}
 	}

@@ -17,7 +17,7 @@ const predecessorPollInterval = 200 * time.Millisecond
 // preempt evicts other pods to make room for a critical pod. It reports whether the pod now fits.
 func (ad *admitter) preempt(p *v1.Pod) bool {
 	n := ad.nodeForAdmission()
-	victims := eviction.PreemptionVictims(p, ad.workers.allocatedExcept(p.UID), func(others []*v1.Pod) bool { return admit(p, others, n) == nil })
+	victims := eviction.PreemptionVictims(p, ad.workers.allocatedPodsExcept(p.UID), func(others []*v1.Pod) bool { return admit(p, others, n) == nil })
 	for _, victim := range victims {
 		ad.workers.Evict(victim, pods.Stop{Grace: grace(victim), Reason: "Preempting", Message: "Preempted in order to admit critical pod " + p.Namespace + "/" + p.Name, Disrupted: true})
 		ad.workers.markDisplaced(victim.UID)
@@ -33,9 +33,9 @@ func (ws *podWorkers) markDisplaced(uid types.UID) {
 	}
 }
 
-// displaced returns the workers that markDisplaced has marked.
-func (ws *podWorkers) displaced() (out []*worker) {
-	ws.each(func(w *worker) {
+// displacedWorkers returns the workers that markDisplaced has marked.
+func (ws *podWorkers) displacedWorkers() (out []*worker) {
+	ws.forEach(func(w *worker) {
 		if w.displaced.Load() {
 			out = append(out, w)
 		}
@@ -45,6 +45,6 @@ func (ws *podWorkers) displaced() (out []*worker) {
 
 // waitsForDisplacedPods reports whether a pod whose resources were given to this pod still has a process.
 func (w *worker) waitsForDisplacedPods() bool {
-	w.waitsFor = slices.DeleteFunc(w.waitsFor, func(o *worker) bool { return !o.hasProcesses() })
+	w.waitsFor = slices.DeleteFunc(w.waitsFor, func(o *worker) bool { return !o.hasRunningContainers() })
 	return len(w.waitsFor) > 0
 }

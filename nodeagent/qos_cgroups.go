@@ -18,7 +18,7 @@ type qosCgroups struct {
 	workers *podWorkers
 	log     *slog.Logger
 
-	failing bool // the last update failed, and the failure was logged
+	lastUpdateFailed bool // the last update failed, and the failure was logged
 }
 
 // update sets the limits of the cgroup of all pods and of the Burstable QoS cgroup from the resources allocated to
@@ -26,7 +26,7 @@ type qosCgroups struct {
 // go and a previous noded may have set other values.
 func (q *qosCgroups) update() {
 	var burstableMilliCPU, memoryMin, memoryLow int64
-	for _, p := range q.workers.allocatedExcept("") {
+	for _, p := range q.workers.allocatedPodsExcept("") {
 		if q.host.Protect { // The kernel caps a pod's memory protection at that of its parent cgroups.
 			l := q.host.PodLimits(p)
 			memoryMin, memoryLow = memoryMin+l.MemoryMin, memoryLow+l.MemoryLow
@@ -42,8 +42,8 @@ func (q *qosCgroups) update() {
 		All:       cgroups.Limits{CPUShares: cri.Shares(cpu.MilliValue()), MemoryBytes: memory.Value(), SwapBytes: q.host.Swap, Pids: q.node.PIDsForPods(), MemoryMin: memoryMin, MemoryLow: memoryMin + memoryLow},
 		Burstable: cgroups.Limits{CPUShares: cri.Shares(burstableMilliCPU), SwapBytes: q.host.Swap, MemoryLow: memoryLow},
 	})
-	if err != nil && !q.failing {
+	if err != nil && !q.lastUpdateFailed {
 		q.log.Warn("cannot update the QoS cgroups; retrying", "err", err)
 	}
-	q.failing = err != nil
+	q.lastUpdateFailed = err != nil
 }

@@ -37,7 +37,7 @@ func (ad *admitter) granted(pod *v1.Pod) (*v1.Pod, status.Resize) {
 // granted. Pods that do not ask for more come first, then those that matter
 // more, then those that have waited longer.
 func (ad *admitter) resizes() {
-	if !ad.podsListed() {
+	if !ad.initialPodListReceived() {
 		return
 	}
 	ad.mu.Lock()
@@ -58,7 +58,7 @@ func (ad *admitter) resizes() {
 	})
 	have := ad.nodeForAdmission().Status.Allocatable
 	for _, c := range asked {
-		r := resize(c.pod, c.granted, ad.workers.allocatedExcept(c.pod.UID), have)
+		r := resize(c.pod, c.granted, ad.workers.allocatedPodsExcept(c.pod.UID), have)
 		if err := ad.parts.Resizable(c.pod, c.granted); err != nil {
 			r = &refusal{v1.PodReasonInfeasible, err.Error()}
 		}
@@ -207,7 +207,7 @@ func (w *worker) resize(ctx context.Context, in pods.Input, name string) {
 		return
 	}
 	w.log.Info("container resized", "container", name, "id", c.ID)
-	w.pins.applied.Store(name, appliedPinning{c.ID, pin})
+	w.pins.appliedByContainer.Store(name, appliedPinning{c.ID, pin})
 	w.deps.allocations.hold(w.ref.UID, c.ID, want)
 	w.accepted(pods.Resize, name)
 }

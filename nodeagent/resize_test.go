@@ -61,7 +61,7 @@ func asks(p *v1.Pod, all ...string) *v1.Pod {
 // rig is an agent on a host, whose workers go on when they are told to.
 type rig struct {
 	*Agent
-	*backends
+	*hostDependencies
 	t      *testing.T
 	events *record.FakeRecorder
 }
@@ -78,7 +78,7 @@ func agentOn(t *testing.T, h *host, dir string) *rig {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = a.runtime.Close(context.Background()) })
-	n := &rig{Agent: a, backends: b, t: t, events: record.NewFakeRecorder(1000)}
+	n := &rig{Agent: a, hostDependencies: b, t: t, events: record.NewFakeRecorder(1000)}
 	b.cgroups, a.events.recorder = hostCgroups{h}, n.events
 	n.rewire()
 	return n
@@ -87,9 +87,9 @@ func agentOn(t *testing.T, h *host, dir string) *rig {
 // rewire creates the agent's components again, after a test has replaced a backend or changed the configuration. It
 // must be called before the agent gets a pod.
 func (n *rig) rewire() {
-	n.wire(n.backends)
+	n.wire(n.hostDependencies)
 	n.workers.setSpawn(func(*worker) {})
-	n.watch.sources.listed.Store(true)
+	n.watch.sources.initialPodListReceived.Store(true)
 }
 
 // tell tells the agent of a pod and returns the pod as the API has it after.
@@ -343,13 +343,13 @@ func TestResizeOutlivesTheAgent(t *testing.T) {
 
 	h.refuse = nil
 	n = agentOn(t, h, dir)
-	n.watch.sources.listed.Store(false)
+	n.watch.sources.initialPodListReceived.Store(false)
 	p = n.tell(deferred) // the others are not known yet: nothing is decided
 	if p.Status.ObservedGeneration != deferred.Status.ObservedGeneration {
 		t.Errorf("observed generation %d", p.Status.ObservedGeneration)
 	}
 	n.tell(big)
-	n.watch.sources.listed.Store(true)
+	n.watch.sources.initialPodListReceived.Store(true)
 	p = n.goOn(p)
 	n.want(p, "PodResizePending Deferred", granted, granted)
 	if got := h.took(); got != "pod p 307/0/0, p-a 204/0/64, pod big 1536/0/0" {

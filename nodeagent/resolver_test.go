@@ -12,7 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-func TestDNSConfig_FromTheHostsFile(t *testing.T) {
+func TestDNSConfig_FromHostResolvConf(t *testing.T) {
 	const cluster = "ns.svc.cluster.local svc.cluster.local cluster.local"
 	var long []string
 	for i := range 9 {
@@ -47,7 +47,7 @@ func TestDNSConfig_FromTheHostsFile(t *testing.T) {
 	}
 }
 
-func TestDNSConfig_KeepsClusterDNSWhenTheHostsFileIsUnreadable(t *testing.T) {
+func TestDNSConfig_KeepsClusterDNSWhenResolvConfIsUnreadable(t *testing.T) {
 	a := &podNetwork{resolvConf: t.TempDir(), clusterDomain: "cluster.local", clusterDNS: []string{"10.96.0.10"}}
 	if c, err := a.dnsConfig(&v1.Pod{}); err == nil || !slices.Equal(c.GetServers(), a.clusterDNS) {
 		t.Errorf("got %v, %v, want the cluster's DNS and an error", c, err)

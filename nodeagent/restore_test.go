@@ -24,7 +24,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/status"
 )
 
-func TestWatch_PodReplacedUnderItsNameIsStopped(t *testing.T) {
+func TestWatch_OldPodIsStoppedWhenNameIsReused(t *testing.T) {
 	n := agentOn(t, newHost(t), t.TempDir())
 	newer, restored := podOf("db", "-/-/-/-"), podOf("db", "-/-/-/-")
 	newer.UID, restored.UID = "newer", "restored"
@@ -57,8 +57,8 @@ func TestWatch_PodReplacedUnderItsNameIsStopped(t *testing.T) {
 	}
 }
 
-// withClaim gives a pod a volume of PVC data, and creates that PVC and its PV.
-func (n *rig) withClaim(p *v1.Pod, mode v1.PersistentVolumeAccessMode) {
+// addPVCVolume gives a pod a volume of PVC data, and creates that PVC and its PV.
+func (n *rig) addPVCVolume(p *v1.Pod, mode v1.PersistentVolumeAccessMode) {
 	n.t.Helper()
 	p.Spec.Volumes = []v1.Volume{{Name: "v", VolumeSource: v1.VolumeSource{PersistentVolumeClaim: &v1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}}}}
 	p.Spec.Containers[0].VolumeMounts = []v1.VolumeMount{{Name: "v", MountPath: "/v"}}
@@ -111,7 +111,7 @@ func TestWorker_WaitsForConflictingPredecessor(t *testing.T) {
 				case "port":
 					p.Spec.Containers[0].Ports = []v1.ContainerPort{{HostPort: 80, ContainerPort: 80}}
 				case "ReadWriteOnce", "ReadWriteMany":
-					n.withClaim(p, v1.PersistentVolumeAccessMode(c.shares))
+					n.addPVCVolume(p, v1.PersistentVolumeAccessMode(c.shares))
 				}
 			}
 			h.run(old)
@@ -217,10 +217,10 @@ func TestOutcomeOf_InterruptedPodThatMayRestartIsNotRecorded(t *testing.T) {
 }
 
 func TestOutcomeStore_OldestRecordsArePruned(t *testing.T) {
-	s := &outcomeStore{dir: t.TempDir(), limit: 2}
+	s := &outcomeStore{dir: t.TempDir(), maxRecords: 2}
 	for i := range 4 {
 		uid := types.UID(fmt.Sprint(i))
-		if err := s.save(uid, &outcome{Format: outcomeFormat}); err != nil {
+		if err := s.save(uid, &finalPodStatus{Format: outcomeFormatVersion}); err != nil {
 			t.Fatal(err)
 		}
 		if err := os.Chtimes(s.path(uid), time.Time{}, time.Unix(int64(1000+i), 0)); err != nil {
@@ -247,7 +247,7 @@ func TestOnPodUpdate_StatusIsSentAgainAfterARestore(t *testing.T) {
 	snapshot.ResourceVersion = "100"
 	client := fake.NewClientset(snapshot)
 	n.status = status.NewManager(client, n.cfg.Logger, nil)
-	n.watch.status, n.workers.deps.status.api = n.status, n.status
+	n.watch.status, n.workers.deps.status.statusManager = n.status, n.status
 	report := func() *v1.Pod {
 		t.Helper()
 		n.goOn(p)
@@ -331,7 +331,7 @@ func TestOfflineStart_SkipsPodsWithDuplicateName(t *testing.T) {
 	n = agentOn(t, h, dir) // The power failed before the newer one was forgotten.
 	n.cfg.Remember = RememberWithoutSecrets
 	n.rewire()
-	n.watch.sources.listed.Store(false)
+	n.watch.sources.initialPodListReceived.Store(false)
 	last := n.offline.checkpoints.LoadAll()
 	n.offline.start(t.Context(), last)
 	if got := n.OfflinePodCount(); len(last) != 2 || got != 0 {

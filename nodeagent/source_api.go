@@ -21,14 +21,14 @@ import (
 
 // apiWatch watches this node's Node and pods in the API, and passes pod changes to podSources.
 type apiWatch struct {
-	nodeName string
-	client   kubernetes.Interface
-	sources  *podSources
-	mirrors  *mirrorpods.Manager
-	node     *node.Manager
-	pods     *podCache
-	status   interface{ Forget(types.UID) }
-	log      *slog.Logger
+	nodeName   string
+	client     kubernetes.Interface
+	sources    *podSources
+	mirrorPods *mirrorpods.Manager
+	node       *node.Manager
+	pods       *podCache
+	status     interface{ Forget(types.UID) }
+	log        *slog.Logger
 
 	informer atomic.Pointer[cache.SharedIndexInformer] // the pod informer; nil before start
 }
@@ -43,7 +43,7 @@ func (aw *apiWatch) start(ctx context.Context, wg *sync.WaitGroup) func() bool {
 	}
 	podFactory := informers.NewSharedInformerFactoryWithOptions(aw.client, 0, onThisNode("spec.nodeName"))
 	podInformer := podFactory.Core().V1().Pods().Informer()
-	_ = podInformer.SetTransform(slimPod) // fails only for a running informer
+	_ = podInformer.SetTransform(stripManagedFields) // fails only for a running informer
 	aw.informer.Store(&podInformer)
 	reg, err := podInformer.AddEventHandler(cache.ResourceEventHandlerFuncs{
 		AddFunc:    func(o any) { aw.onPod(o.(*v1.Pod)) },
@@ -84,10 +84,10 @@ func (aw *apiWatch) start(ctx context.Context, wg *sync.WaitGroup) func() bool {
 
 // onPod handles a pod that was added or changed.
 func (aw *apiWatch) onPod(p *v1.Pod) {
-	if p.Spec.NodeName != aw.nodeName || aw.mirrors.Observe(p, true) {
+	if p.Spec.NodeName != aw.nodeName || aw.mirrorPods.Observe(p, true) {
 		return
 	}
-	aw.sources.updateFromAPI(fromAPI(p))
+	aw.sources.updateFromAPI(withoutSourceAnnotation(p))
 }
 
 // onPodUpdate handles an update of the informer. After a relist, a pod that was deleted and created again under the
@@ -106,15 +106,15 @@ func (aw *apiWatch) onPodUpdate(old, p *v1.Pod) {
 }
 
 func (aw *apiWatch) onPodDelete(p *v1.Pod) {
-	if aw.mirrors.Observe(p, false) {
+	if aw.mirrorPods.Observe(p, false) {
 		return
 	}
-	aw.sources.removeFromAPI(fromAPI(p))
+	aw.sources.removeFromAPI(withoutSourceAnnotation(p))
 }
 
-// dropped reports whether an API pod is no longer in the informer's store. After a relist the store changes atomically,
+// isGoneFromInformer reports whether an API pod is no longer in the informer's store. After a relist the store changes atomically,
 // while the event handlers are called for one pod at a time.
-func (aw *apiWatch) dropped(pod *v1.Pod) bool {
+func (aw *apiWatch) isGoneFromInformer(pod *v1.Pod) bool {
 	informer := aw.informer.Load()
 	if informer == nil || pod == nil || pods.Static(pod) || !(*informer).HasSynced() {
 		return false
@@ -123,16 +123,16 @@ func (aw *apiWatch) dropped(pod *v1.Pod) bool {
 	return !ok || current.(*v1.Pod).UID != pod.UID
 }
 
-// slimPod drops managedFields, which the agent does not read and which make up a third of a pod.
-func slimPod(o any) (any, error) {
+// stripManagedFields drops managedFields, which the agent does not read and which make up a third of a pod.
+func stripManagedFields(o any) (any, error) {
 	if p, ok := o.(*v1.Pod); ok {
 		p.ManagedFields = nil
 	}
 	return o, nil
 }
 
-// fromAPI removes the source annotation from a pod of the API, so that it cannot pose as a static or checkpointed pod.
-func fromAPI(p *v1.Pod) *v1.Pod {
+// withoutSourceAnnotation removes the source annotation from a pod of the API, so that it cannot pose as a static or checkpointed pod.
+func withoutSourceAnnotation(p *v1.Pod) *v1.Pod {
 	if _, says := p.Annotations[pods.SourceAnnotation]; says {
 		p = p.DeepCopy()
 		delete(p.Annotations, pods.SourceAnnotation)

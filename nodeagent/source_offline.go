@@ -52,7 +52,7 @@ func (s *offlineSource) load() []*v1.Pod {
 func (s *offlineSource) start(ctx context.Context, checkpointed []*v1.Pod) {
 	n := 0
 	for _, p := range checkpointed {
-		if pods.Static(p) || s.sources.listed.Load() {
+		if pods.Static(p) || s.sources.initialPodListReceived.Load() {
 			continue
 		}
 		if slices.ContainsFunc(checkpointed, func(o *v1.Pod) bool { return o.UID != p.UID && o.Namespace == p.Namespace && o.Name == p.Name }) {
@@ -68,7 +68,7 @@ func (s *offlineSource) start(ctx context.Context, checkpointed []*v1.Pod) {
 			s.log.Warn("pod waits for the control plane: cannot resolve its PVCs from local records", "pod", p.Namespace+"/"+p.Name, "err", err)
 		}
 		checkpoint.MarkOffline(p)
-		if s.sources.addCheckpointed(p) {
+		if s.sources.addCheckpointedPod(p) {
 			n++
 		}
 	}

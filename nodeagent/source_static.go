@@ -18,8 +18,8 @@ type staticSource struct {
 	events  *eventRecorder
 	log     *slog.Logger
 
-	mu      sync.Mutex
-	invalid []string // one message per invalid manifest
+	mu                      sync.Mutex
+	invalidManifestMessages []string // one message per invalid manifest
 }
 
 // sync scans the directory and applies its manifests. At startup, checkpointed has the pods that a previous noded ran.
@@ -28,7 +28,7 @@ func (s *staticSource) sync(checkpointed []*v1.Pod) {
 	if changed {
 		s.reportInvalid(manifests)
 	}
-	s.sources.syncStatic(manifests, checkpointed)
+	s.sources.syncStaticPods(manifests, checkpointed)
 }
 
 func (s *staticSource) reportInvalid(manifests static.Manifests) {
@@ -37,8 +37,8 @@ func (s *staticSource) reportInvalid(manifests static.Manifests) {
 		invalid = append(invalid, "invalid static pod manifest; running pods are left unchanged: "+manifests.Broken[name].Error())
 	}
 	s.mu.Lock()
-	previous := s.invalid
-	s.invalid = invalid
+	previous := s.invalidManifestMessages
+	s.invalidManifestMessages = invalid
 	s.mu.Unlock()
 	for _, problem := range invalid {
 		if !slices.Contains(previous, problem) {
@@ -48,9 +48,9 @@ func (s *staticSource) reportInvalid(manifests static.Manifests) {
 	}
 }
 
-// problems describes the invalid manifests. The caller must not modify the result.
-func (s *staticSource) problems() []string {
+// manifestErrors describes the invalid manifests. The caller must not modify the result.
+func (s *staticSource) manifestErrors() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.invalid
+	return s.invalidManifestMessages
 }

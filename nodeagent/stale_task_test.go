@@ -20,10 +20,10 @@ import (
 // staleTaskRuntime is a fake containerd that refuses to remove a container until its task is deleted.
 type staleTaskRuntime struct {
 	runtimeapi.UnimplementedRuntimeServiceServer
-	tasks *staleTasks
+	tasks *fakeTaskService
 }
 
-type staleTasks struct {
+type fakeTaskService struct {
 	tasksapi.UnimplementedTasksServer
 	state   task.Status
 	deleted bool
@@ -36,14 +36,14 @@ func (s staleTaskRuntime) RemoveContainer(context.Context, *runtimeapi.RemoveCon
 	return &runtimeapi.RemoveContainerResponse{}, nil
 }
 
-func (s *staleTasks) Get(ctx context.Context, _ *tasksapi.GetRequest) (*tasksapi.GetResponse, error) {
+func (s *fakeTaskService) Get(ctx context.Context, _ *tasksapi.GetRequest) (*tasksapi.GetResponse, error) {
 	if md, _ := metadata.FromIncomingContext(ctx); len(md["containerd-namespace"]) != 1 {
 		return nil, status.Error(codes.FailedPrecondition, "namespace is required")
 	}
 	return &tasksapi.GetResponse{Process: &task.Process{Status: s.state}}, nil
 }
 
-func (s *staleTasks) Delete(context.Context, *tasksapi.DeleteTaskRequest) (*tasksapi.DeleteResponse, error) {
+func (s *fakeTaskService) Delete(context.Context, *tasksapi.DeleteTaskRequest) (*tasksapi.DeleteResponse, error) {
 	s.deleted = true
 	return &tasksapi.DeleteResponse{}, nil
 }
@@ -51,7 +51,7 @@ func (s *staleTasks) Delete(context.Context, *tasksapi.DeleteTaskRequest) (*task
 // A container with a leftover task is removed if the task has stopped, and kept if it is running.
 func TestRemoveContainer_DeletesStoppedTask(t *testing.T) {
 	for state, gone := range map[task.Status]bool{task.Status_STOPPED: true, task.Status_RUNNING: false} {
-		s, socket := &staleTasks{state: state}, t.TempDir()+"/s"
+		s, socket := &fakeTaskService{state: state}, t.TempDir()+"/s"
 		l, err := net.Listen("unix", socket)
 		if err != nil {
 			t.Fatal(err)

@@ -121,7 +121,7 @@ func (w *worker) start(ctx context.Context, pod *v1.Pod, c *v1.Container, img *r
 	if err != nil {
 		return "", failed("CreateContainerError", "Error: ", err)
 	}
-	done, err := w.deps.containerCreates.acquire(living)
+	done, err := w.deps.containerCreationLimiter.acquire(living)
 	if err != nil {
 		return "", fmt.Errorf("pod is terminating: %w", err)
 	}
@@ -131,7 +131,7 @@ func (w *worker) start(ctx context.Context, pod *v1.Pod, c *v1.Container, img *r
 		return "", failed("CreateContainerError", "Error: ", err)
 	}
 	r := cfg.Linux.Resources
-	w.pins.applied.Store(c.Name, appliedPinning{id, parts.Pinning{CPUs: r.CpusetCpus, Memory: r.CpusetMems, Exclusive: r.CpuQuota == noQuota}})
+	w.pins.appliedByContainer.Store(c.Name, appliedPinning{id, parts.Pinning{CPUs: r.CpusetCpus, Memory: r.CpusetMems, Exclusive: r.CpuQuota == unlimitedCPUQuota}})
 	w.deps.allocations.hold(pod.UID, id, pods.Resources(pod, c))
 	w.deps.events.pod(pod, v1.EventTypeNormal, "Created", "Container created")
 	if err := w.restrictMounts(ctx, pod, c, id); err != nil {

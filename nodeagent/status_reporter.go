@@ -12,10 +12,10 @@ import (
 
 // statusReporter publishes the pod statuses that workers compute.
 type statusReporter struct {
-	pods        *podCache
-	api         *status.Manager
-	syncMirrors func()
-	metrics     *metrics
+	pods           *podCache
+	statusManager  *status.Manager
+	syncMirrorPods func()
+	metrics        *metrics
 }
 
 // report caches a pod's new status and sends it to the API server. No watch returns the status of a static pod, so
@@ -26,14 +26,14 @@ func (r *statusReporter) report(pod *v1.Pod, st v1.PodStatus, onStaticUpdate fun
 	switch {
 	case checkpoint.Offline(pod): // The pod's status in the API is unknown, so nothing is sent.
 	case !pods.Static(pod):
-		r.api.Set(pod, st)
+		r.statusManager.Set(pod, st)
 	case !status.Equal(pod.Status, st):
 		onStaticUpdate(r.pods.update(withStatus(pod, st)))
-		r.syncMirrors()
+		r.syncMirrorPods()
 	}
 }
 
 // deletePod removes a pod that has finished terminating from the API.
 func (r *statusReporter) deletePod(ctx context.Context, pod *v1.Pod) error {
-	return r.api.Delete(ctx, pod)
+	return r.statusManager.Delete(ctx, pod)
 }

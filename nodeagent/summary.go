@@ -9,7 +9,7 @@ import (
 )
 
 // newMeter makes what measures this node when somebody asks.
-func (a *Agent) newMeter(b *backends) *stats.Meter {
+func (a *Agent) newMeter(b *hostDependencies) *stats.Meter {
 	return &stats.Meter{
 		Node: a.cfg.NodeName, Tree: b.cgroupTree, Runtime: a.runtime, StateDir: a.cfg.RootDir, LogsDir: a.cfg.PodLogsDir, SandboxImage: a.cfg.SandboxImage,
 		Pods: a.workers.pods.all, Volumes: b.volumeStats.Stats,

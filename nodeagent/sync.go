@@ -82,16 +82,16 @@ func (s *syncLoop) run(ctx context.Context, synced func() bool) {
 // chores follows the static pods' files, and shares the host out anew. seen are the pods that the runtime has.
 func (s *syncLoop) chores(synced bool, seen map[types.UID]uint64) {
 	s.statics.sync(nil)
-	if synced && !s.sources.listed.Swap(true) {
+	if synced && !s.sources.initialPodListReceived.Swap(true) {
 		s.sources.finishInitialList()
 		s.syncMirrors()
-		s.workers.woken.Store(true)
+		s.workers.wokenSinceQoSUpdate.Store(true)
 	}
-	if !synced && !s.workers.hasAll(seen) {
+	if !synced && !s.workers.hasWorkersForAll(seen) {
 		return
 	}
 	// While no pod stirs, only somebody else can have changed the control groups.
-	if s.workers.woken.Swap(false) || time.Since(s.sharedAt) >= longestPause {
+	if s.workers.wokenSinceQoSUpdate.Swap(false) || time.Since(s.sharedAt) >= longestPause {
 		s.sharedAt = time.Now()
 		s.admitter.resizes() // room may have come
 		s.qos.update()

@@ -26,9 +26,9 @@ func (w *worker) allocateUserNamespace(ctx context.Context, pod *v1.Pod, handler
 	}
 	// A runtime without support may ignore the ID mappings and run the pod as the host's root.
 	if err := unmet.UserNamespace(st, handler); err != nil {
-		return userns.Range{}, w.enforceUnlessLegacy(pod, err)
+		return userns.Range{}, w.ignoreErrorIfAdmittedByOlderNoded(pod, err)
 	}
-	return w.deps.users.Grant(string(pod.UID))
+	return w.deps.userNamespaceRanges.Grant(string(pod.UID))
 }
 
 // userNamespaceOf returns the ID range of the pod's existing sandbox.
@@ -38,7 +38,7 @@ func (w *worker) userNamespaceOf(pod *v1.Pod) (userns.Range, error) {
 	}
 	r, err := userns.Of(w.deps.volumes.PodDir(pod.UID))
 	if err == nil && r == (userns.Range{}) {
-		err = w.enforceUnlessLegacy(pod, errors.New("`spec.hostUsers: false`, but this node has no IDs allocated for the pod's sandbox: delete and recreate the pod"))
+		err = w.ignoreErrorIfAdmittedByOlderNoded(pod, errors.New("`spec.hostUsers: false`, but this node has no IDs allocated for the pod's sandbox: delete and recreate the pod"))
 	}
 	return r, err
 }

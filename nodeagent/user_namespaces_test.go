@@ -41,7 +41,7 @@ func TestUserNamespace_IDsSurviveRestart(t *testing.T) {
 		t.Cleanup(func() { _ = first.Close(context.Background()) })
 		n.runtime = rt
 		n.rewire()
-		n.workers.deps.users.Etc = t.TempDir()
+		n.workers.deps.userNamespaceRanges.Etc = t.TempDir()
 		services := n.cfg.Services.Informer()
 		go services.RunWithContext(t.Context())
 		cache.WaitForCacheSync(t.Context().Done(), services.HasSynced)

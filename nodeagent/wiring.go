@@ -30,18 +30,18 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes"
 )
 
-// backends holds the host facilities that several components share. Only the wiring uses this type.
-type backends struct {
-	cgroups     podCgroups
-	cgroupTree  cgroups.Tree
-	volumes     *volumes.Manager   // also owns the pod directories
-	volumeStats *volumestats.Cache // set by wire
-	parts       parts.List         // volumes, followed by Config.Parts
-	network     *podNetwork
-	metrics     *metrics
-	host        cri.Host
-	apparmor    bool
-	sysctls     unmet.Sysctls
+// hostDependencies holds the host facilities that several components share. Only the wiring uses this type.
+type hostDependencies struct {
+	cgroups         podCgroups
+	cgroupTree      cgroups.Tree
+	volumes         *volumes.Manager   // also owns the pod directories
+	volumeStats     *volumestats.Cache // set by wire
+	parts           parts.List         // volumes, followed by Config.Parts
+	network         *podNetwork
+	metrics         *metrics
+	host            cri.Host
+	appArmorEnabled bool
+	sysctls         unmet.Sysctls
 }
 
 // podsDir returns the directory that has one subdirectory per pod.
@@ -49,12 +49,12 @@ func (c Config) podsDir() string { return filepath.Join(c.RootDir, "pods") }
 
 // newUnwiredAgent does the part of New that inspects the host and can fail. The agent is usable after wire, which creates
 // the components that the callbacks here refer to.
-func newUnwiredAgent(cfg Config) (*Agent, *backends, error) {
+func newUnwiredAgent(cfg Config) (*Agent, *hostDependencies, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
 		return nil, nil, err
 	}
-	a, b := &Agent{cfg: cfg}, &backends{metrics: newMetrics()}
+	a, b := &Agent{cfg: cfg}, &hostDependencies{metrics: newMetrics()}
 	if a.runtime, err = cri.Dial(cfg.CRIEndpoint, b.metrics.countCalls()); err != nil {
 		return nil, nil, fmt.Errorf("node agent: %w", err)
 	}
@@ -93,7 +93,7 @@ func newUnwiredAgent(cfg Config) (*Agent, *backends, error) {
 		b.host.Swap = node.Swap()
 	}
 	_, err = os.Stat("/sys/kernel/security/apparmor/profiles")
-	b.apparmor = err == nil
+	b.appArmorEnabled = err == nil
 	if b.sysctls, err = unmet.AllowSysctls(cfg.Sysctls); err != nil {
 		return nil, nil, fmt.Errorf("node agent: %w", err)
 	}
@@ -115,7 +115,7 @@ func (a *Agent) newVolumeManager() *volumes.Manager {
 }
 
 // wire creates the agent's components and connects them. Each step uses only the components of earlier steps.
-func (a *Agent) wire(b *backends) {
+func (a *Agent) wire(b *hostDependencies) {
 	cfg := a.cfg
 	a.workers = newPodWorkers(newAllocations(b.volumes.PodDir, cfg.Logger), a.events, cfg.Logger)
 	a.probes = &probes.Manager{Exec: a.runtime, Changed: a.workers.wake, Tell: a.events.probed}
@@ -126,18 +126,18 @@ func (a *Agent) wire(b *backends) {
 	checkpoints := &checkpoint.Store{Policy: checkpoint.Policy(cfg.Remember), NodeName: cfg.NodeName, Dirs: b.volumes, Logger: cfg.Logger}
 	sources := a.wireSources(b, checkpoints)
 	a.env = &envResolver{
-		nodeName: cfg.NodeName, client: cfg.Client, services: cfg.Services, objects: sources.objects, checkpoints: checkpoints,
+		nodeName: cfg.NodeName, client: cfg.Client, services: cfg.Services, objectCache: sources.objectCache, checkpoints: checkpoints,
 		hostIPs: b.network.hostIPs, allocatable: a.node.Allocatable, podDir: b.volumes.PodDir,
-		activePods: a.workers.Active, podsListed: sources.listed.Load,
+		activePods: a.workers.Active, initialPodListReceived: sources.initialPodListReceived.Load,
 	}
-	a.images = a.newImageManager(b, sources.objects)
+	a.images = a.newImageManager(b, sources.objectCache)
 	a.evictions = evictor.New(evictor.Config{
 		Pods: a.workers, Node: a.node, Cgroups: b.cgroups, Runtime: a.runtime, Volumes: b.volumeStats,
 		PodDir: b.volumes.PodDir, PodLogsDir: cfg.PodLogsDir, GracePeriod: grace, SoftEvictionGrace: cfg.SoftEvictionGrace,
 		RemoveUnusedImages: a.images.removeAllUnused, NodeEvent: a.events.node, Evictions: b.metrics.evictions, Logger: cfg.Logger,
 	})
 	a.shutdown = nodeshutdown.New(nodeshutdown.Config{
-		EachWorker: func(f func(nodeshutdown.Worker)) { a.workers.each(func(w *worker) { f(w) }) },
+		EachWorker: func(f func(nodeshutdown.Worker)) { a.workers.forEach(func(w *worker) { f(w) }) },
 		Pod:        a.workers.pods.get, SetNotReady: a.node.SetNotReady, FlushStatus: a.status.Flush, NodeEvent: a.events.node, Logger: cfg.Logger,
 	})
 	a.loop = a.newSyncLoop(b, sources)
@@ -146,25 +146,25 @@ func (a *Agent) wire(b *backends) {
 }
 
 // wireSources creates the three pod sources, admission and the mirror pod manager.
-func (a *Agent) wireSources(b *backends, checkpoints *checkpoint.Store) *podSources {
+func (a *Agent) wireSources(b *hostDependencies, checkpoints *checkpoint.Store) *podSources {
 	cfg := a.cfg
 	sources := &podSources{
-		workers: a.workers, pods: a.workers.pods, objects: newObjects(cfg.Client), events: a.events,
-		outcomes:      &outcomeStore{dir: filepath.Join(cfg.RootDir, OutcomesDir), limit: maxOutcomes},
+		workers: a.workers, pods: a.workers.pods, objectCache: newObjects(cfg.Client), events: a.events,
+		outcomes:      &outcomeStore{dir: filepath.Join(cfg.RootDir, OutcomesDir), maxRecords: maxPodOutcomeRecords},
 		terminations:  &terminationStore{dir: cfg.podsDir()},
 		releasePodIPs: func() { b.network.reservePodIPs(nil) },
 	}
 	sources.admitter = &admitter{
 		nodeName: cfg.NodeName, client: cfg.Client, node: a.node, workers: a.workers, allocations: a.workers.allocations,
-		parts: b.parts, podsListed: sources.listed.Load, events: a.events, log: cfg.Logger,
-		features: &featureChecker{apparmor: b.apparmor, sysctls: b.sysctls, runtime: a.runtime, node: a.node, events: a.events},
+		parts: b.parts, initialPodListReceived: sources.initialPodListReceived.Load, events: a.events, log: cfg.Logger,
+		features: &featureChecker{appArmorEnabled: b.appArmorEnabled, sysctls: b.sysctls, runtime: a.runtime, node: a.node, events: a.events},
 	}
 	a.mirrors = mirrorpods.New(mirrorpods.Config{
 		Client: cfg.Client, Status: a.status, Node: a.node.Node, Pod: a.workers.pods.get, Pods: a.workers.pods.all,
-		Desired: a.workers.isDesired, PodsListed: sources.listed.Load, Logger: cfg.Logger,
+		Desired: a.workers.isDesired, PodsListed: sources.initialPodListReceived.Load, Logger: cfg.Logger,
 	})
 	a.watch = &apiWatch{
-		nodeName: cfg.NodeName, client: cfg.Client, sources: sources, mirrors: a.mirrors, node: a.node,
+		nodeName: cfg.NodeName, client: cfg.Client, sources: sources, mirrorPods: a.mirrors, node: a.node,
 		pods: a.workers.pods, status: a.status, log: cfg.Logger,
 	}
 	a.statics = &staticSource{dir: static.Dir{Path: cfg.StaticPods, Node: cfg.NodeName}, sources: sources, events: a.events, log: cfg.Logger}
@@ -175,7 +175,7 @@ func (a *Agent) wireSources(b *backends, checkpoints *checkpoint.Store) *podSour
 	return sources
 }
 
-func (a *Agent) newImageManager(b *backends, secrets *objects) *imageManager {
+func (a *Agent) newImageManager(b *hostDependencies, secrets *objects) *imageManager {
 	cfg := a.cfg
 	importer := &images.Importer{
 		Dirs: []string{cfg.SystemImages, cfg.ImagesDir}, StateFile: filepath.Join(cfg.RootDir, "imported-images.json"),
@@ -187,13 +187,13 @@ func (a *Agent) newImageManager(b *backends, secrets *objects) *imageManager {
 		Imported: importer.Holds, Logins: "/var/lib/kubelet/config.json", Providers: cfg.Providers,
 	}
 	return &imageManager{
-		importer: importer, puller: puller, garbage: &images.Collector{Images: a.runtime, VolumeSpace: cfg.Eviction.VolumeSpace},
-		runtime: a.runtime, events: a.events, log: cfg.Logger, client: cfg.Client, objects: secrets, tokens: b.volumes.Tokens(),
+		importer: importer, puller: puller, garbageCollector: &images.Collector{Images: a.runtime, VolumeSpace: cfg.Eviction.VolumeSpace},
+		runtime: a.runtime, events: a.events, log: cfg.Logger, client: cfg.Client, secretCache: secrets, tokens: b.volumes.Tokens(),
 		sandboxImage: cfg.SandboxImage, volumeImages: b.parts.UsedImages, allPods: a.workers.pods.all, activePods: a.workers.Active,
 	}
 }
 
-func (a *Agent) newSyncLoop(b *backends, sources *podSources) *syncLoop {
+func (a *Agent) newSyncLoop(b *hostDependencies, sources *podSources) *syncLoop {
 	cfg := a.cfg
 	return &syncLoop{
 		statics: a.statics, sources: sources, workers: a.workers, admitter: sources.admitter,
@@ -201,28 +201,28 @@ func (a *Agent) newSyncLoop(b *backends, sources *podSources) *syncLoop {
 		qos: &qosCgroups{host: b.host, cgroups: b.cgroups, node: a.node, workers: a.workers, log: cfg.Logger},
 		lister: &lister{
 			runtime: a.runtime, endpoint: cfg.CRIEndpoint, exits: exitevents.New(), workers: a.workers, parts: b.parts, cgroups: b.cgroups,
-			podsListed: sources.listed.Load, updateNode: a.node.Kick, syncInterval: cfg.SyncInterval, metrics: b.metrics, log: cfg.Logger,
+			podsListed: sources.initialPodListReceived.Load, updateNode: a.node.Kick, syncInterval: cfg.SyncInterval, metrics: b.metrics, log: cfg.Logger,
 		},
 	}
 }
 
-func (a *Agent) newWorkerDeps(b *backends, sources *podSources, checkpoints *checkpoint.Store) *workerDeps {
+func (a *Agent) newWorkerDeps(b *hostDependencies, sources *podSources, checkpoints *checkpoint.Store) *workerDeps {
 	cfg := a.cfg
 	return &workerDeps{
-		runtime: a.runtime, sandboxCreates: newCreateLimiter(), containerCreates: newCreateLimiter(),
+		runtime: a.runtime, sandboxCreationLimiter: newCreationLimiter(), containerCreationLimiter: newCreationLimiter(),
 		cgroups: b.cgroups, parts: b.parts, volumes: b.volumes, images: a.images, env: a.env, network: b.network, logs: a.logs, probes: a.probes,
-		users:    &userns.Ranges{Pods: cfg.podsDir(), Etc: "/etc", PerPod: max(cfg.IDsPerPod, userns.Unit)},
-		limits:   &limitCalculator{host: b.host, hasExclusiveCPUs: b.parts.Exclusive},
-		security: &securityProfiles{seccompRoot: filepath.Join(cfg.RootDir, "seccomp"), kubeletPods: cfg.KubeletPods, apparmor: b.apparmor},
+		userNamespaceRanges: &userns.Ranges{Pods: cfg.podsDir(), Etc: "/etc", PerPod: max(cfg.IDsPerPod, userns.Unit)},
+		limits:              &limitCalculator{host: b.host, hasExclusiveCPUs: b.parts.Exclusive},
+		security:            &securityProfiles{seccompRoot: filepath.Join(cfg.RootDir, "seccomp"), kubeletPods: cfg.KubeletPods, apparmor: b.appArmorEnabled},
 
-		granted: sources.admitter.granted, checkFeatures: sources.admitter.features.check,
+		podWithAllocatedResources: sources.admitter.granted, checkFeatures: sources.admitter.features.check,
 		shuttingDown: a.shutdown.InProgress, diskPressure: a.evictions.DiskPressure,
-		predecessors: &predecessorFinder{runtime: a.runtime, workers: a.workers, dropped: a.watch.dropped, mountedClaims: b.volumes.MountedClaims},
+		predecessors: &predecessorFinder{runtime: a.runtime, workers: a.workers, isGoneFromInformer: a.watch.isGoneFromInformer, mountedClaims: b.volumes.MountedClaims},
 
 		allocations: a.workers.allocations, checkpoints: checkpoints, outcomes: sources.outcomes, terminations: sources.terminations,
 
-		status: &statusReporter{pods: a.workers.pods, api: a.status, syncMirrors: a.mirrors.Trigger, metrics: b.metrics},
-		onWake: func() { a.workers.woken.Store(true) },
+		status: &statusReporter{pods: a.workers.pods, statusManager: a.status, syncMirrorPods: a.mirrors.Trigger, metrics: b.metrics},
+		onWake: func() { a.workers.wokenSinceQoSUpdate.Store(true) },
 		events: a.events, metrics: b.metrics, log: cfg.Logger, now: cfg.Now,
 	}
 }

@@ -54,8 +54,8 @@ type worker struct {
 	userNamespaceCounted atomic.Bool // see countUserNamespaceFailure
 
 	// For run's goroutine alone.
-	waitsFor     []*worker // see waitsForDisplacedPods
-	outcome      *outcome  // nil until the pod has finished on this node
+	waitsFor     []*worker       // see waitsForDisplacedPods
+	outcome      *finalPodStatus // nil until the pod has finished on this node
 	times        pods.Timeline
 	limits       cgroups.Limits // of the pod's cgroup, once it is prepared
 	checkpointed **v1.Pod       // the last checkpointed pod, or a nil pod after deletion; nil before the first update
@@ -309,24 +309,24 @@ func (w *worker) advance(ctx context.Context) (until time.Time, finished bool, e
 		if in.Observed, err = w.obs.Observe(ctx); err != nil {
 			return time.Time{}, false, err
 		}
-		w.deps.network.retireOutdatedSandboxes(in.Sandboxes)
+		w.deps.network.markOldCNISandboxesNotReady(in.Sandboxes)
 		retireDisconnectedSandboxes(in.Pod, in.Sandboxes)
 		w.lock(func() { w.runs = in.Live() })
 		w.times.Date(&in.Observed, in.Now)
 		var change status.Resize
 		if in.Pod != nil {
-			in.Pod, change = w.deps.granted(in.Pod)
+			in.Pod, change = w.deps.podWithAllocatedResources(in.Pod)
 			w.deps.allocations.held(in.Pod, &in.Observed)
 			in.LimitsChanged = in.Prepared && !w.deps.limits.limited(in.Pod, in.Observed, w.limits)
 		}
 		inAPI := in.Pod
 		if len(in.Containers) == 0 {
-			in.Pod = w.outcome.apply(in.Pod)
+			in.Pod = w.outcome.applyToPod(in.Pod)
 		}
 		w.updateCheckpoint(in)
-		w.updatePinning(ctx, in)
+		w.updateCPUPinning(ctx, in)
 		w.watchProbes(ctx, &in)
-		if wait, err := w.mustWait(ctx, in); err != nil {
+		if wait, err := w.mustWaitForOtherPods(ctx, in); err != nil {
 			return time.Time{}, false, err
 		} else if wait {
 			in.PrepareAfter = in.Now.Add(predecessorPollInterval)
@@ -430,7 +430,7 @@ func (w *worker) watchProbes(ctx context.Context, in *pods.Input) {
 	}
 }
 
-// publish tells the pod's status. inAPI is in.Pod with the status that the API has.
+// publish tells the pod's status. existsInAPI is in.Pod with the status that the API has.
 func (w *worker) publish(inAPI *v1.Pod, in pods.Input, d pods.Decision, change status.Resize) {
 	if in.Pod == nil || in.Gone {
 		return

@@ -23,26 +23,26 @@ import (
 // workerDeps lists everything that a pod worker may use. All workers share one value, which does not change after New.
 type workerDeps struct {
 	// Creating and running sandboxes and containers.
-	runtime                          *cri.Client
-	sandboxCreates, containerCreates createLimiter
-	cgroups                          podCgroups
-	parts                            parts.List
-	volumes                          podVolumes
-	images                           podImages
-	env                              podEnvironment
-	network                          *podNetwork
-	logs                             *containerLogs
-	probes                           *probes.Manager
-	users                            *userns.Ranges
-	limits                           *limitCalculator
-	security                         *securityProfiles
+	runtime                                          *cri.Client
+	sandboxCreationLimiter, containerCreationLimiter creationLimiter
+	cgroups                                          podCgroups
+	parts                                            parts.List
+	volumes                                          podVolumes
+	images                                           podImages
+	env                                              podEnvironment
+	network                                          *podNetwork
+	logs                                             *containerLogs
+	probes                                           *probes.Manager
+	userNamespaceRanges                              *userns.Ranges
+	limits                                           *limitCalculator
+	security                                         *securityProfiles
 
 	// Node-wide decisions. granted and predecessors lock other workers, so the caller must not hold worker.mu.
-	granted       func(*v1.Pod) (*v1.Pod, status.Resize) // see admitter.granted
-	predecessors  *predecessorFinder
-	checkFeatures func(*v1.Pod) *refusal
-	shuttingDown  func() bool
-	diskPressure  func() bool
+	podWithAllocatedResources func(*v1.Pod) (*v1.Pod, status.Resize) // see admitter.granted
+	predecessors              *predecessorFinder
+	checkFeatures             func(*v1.Pod) *refusal
+	shuttingDown              func() bool
+	diskPressure              func() bool
 
 	// State that survives a restart of noded.
 	allocations  *allocations

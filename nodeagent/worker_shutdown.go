@@ -28,7 +28,7 @@ func (w *worker) StopForShutdown(within time.Duration) {
 	switch {
 	case terminating:
 		w.ShortenGrace(within)
-	case w.hasProcesses():
+	case w.hasRunningContainers():
 		// Fail the pod explicitly. Otherwise a container that exits with 0 on SIGTERM would count as succeeded.
 		w.terminateAndRecord(pods.Stop{Grace: within, Reason: "Terminated", Message: "Pod was terminated in response to imminent node shutdown.", Disrupted: true})
 	default:
@@ -39,12 +39,12 @@ func (w *worker) StopForShutdown(within time.Duration) {
 // UnmountWhenStopped waits until the pod has no process or the deadline passes, and then flushes and unmounts the
 // volumes of a stopped pod. The next shutdown stage may stop their CSI driver or storage server.
 func (w *worker) UnmountWhenStopped(ctx context.Context, deadline time.Time) {
-	for w.hasProcesses() && time.Now().Before(deadline) {
+	for w.hasRunningContainers() && time.Now().Before(deadline) {
 		if !delay.Sleep(ctx, 50*time.Millisecond) {
 			return
 		}
 	}
-	if w.hasProcesses() {
+	if w.hasRunningContainers() {
 		w.log.Warn("the pod did not stop in time for the shutdown, so its volumes stay mounted")
 		return
 	}
@@ -61,8 +61,8 @@ func (w *worker) ResumeAfterShutdown() {
 	w.poke()
 }
 
-// hasProcesses reports whether a container was running when the runtime was last queried, or is being started.
-func (w *worker) hasProcesses() bool {
+// hasRunningContainers reports whether a container was running when the runtime was last queried, or is being started.
+func (w *worker) hasRunningContainers() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.runs || len(w.known.Starting) > 0

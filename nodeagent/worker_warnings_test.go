@@ -118,11 +118,11 @@ func TestWorker_FailedVolumeRefreshCausesEvent(t *testing.T) {
 	p.Spec.Volumes = []v1.Volume{{Name: "v", VolumeSource: v1.VolumeSource{ConfigMap: &v1.ConfigMapVolumeSource{LocalObjectReference: v1.LocalObjectReference{Name: "cm"}}}}}
 	p.Spec.Containers[0].VolumeMounts = []v1.VolumeMount{{Name: "v", MountPath: "/v"}}
 	n := agentOn(t, h, t.TempDir())
-	n.env.objects.client = fake.NewClientset(&v1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "cm"}, Data: map[string]string{"a": "1"}})
+	n.env.objectCache.client = fake.NewClientset(&v1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "cm"}, Data: map[string]string{"a": "1"}})
 	n.tell(p)
 	w := n.workers.get(p.UID)
 	w.refreshed = time.Time{} // Make the refresh due.
-	n.env.objects.client, n.env.objects.have = fake.NewClientset(), map[string]object{}
+	n.env.objectCache.client, n.env.objectCache.have = fake.NewClientset(), map[string]object{}
 	n.runUntilEvent(p, `Warning FailedMount volume "v": configmap "cm" not found`)
 }
 
