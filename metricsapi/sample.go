@@ -30,12 +30,12 @@ type containerKey struct{ namespace, pod, container string }
 
 // counters holds the raw metrics of a container or node. The times come from the node's clock.
 type counters struct {
-	measuredAt, startedAt time.Time // started is zero if the node does not report it
+	measuredAt, startedAt time.Time // startedAt is zero if the node does not report it
 	cpu, memory           float64   // seconds, bytes
 	hasCPU, hasMemory     bool
 }
 
-// sample is the result of one scrape. It was taken between requested and received, on this process's clock.
+// sample is the result of one scrape. It was taken between requestedAt and receivedAt, on this process's clock.
 type sample struct {
 	requestedAt, receivedAt time.Time
 	byContainer             map[containerKey]counters

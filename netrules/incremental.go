@@ -53,7 +53,7 @@ type itemStore struct {
 type Item struct {
 	store                     *itemStore
 	key                       string
-	desiredValue, kernelValue string // the desired value (if refs > 0) and the kernel's value (if inKernel)
+	desiredValue, kernelValue string // the desired value (if refCount > 0) and the kernel's value (if inKernel)
 	refCount                  int32
 	inKernel                  bool
 	dirty                     bool
@@ -87,7 +87,8 @@ func (it *Item) Release() {
 	it.markDirty()
 }
 
-// staleInKernel reports whether the kernel's copy must be deleted, and missing whether the item must be written. Both are true
+// staleInKernel reports whether the kernel's copy must be deleted, and missingFromKernel whether the item
+// must be written. Both are true
 // when the value has changed.
 func (it *Item) staleInKernel() bool {
 	return it.inKernel && (it.refCount == 0 || it.kernelValue != it.desiredValue)

@@ -83,7 +83,7 @@ type Writer struct {
 	plansByOwner       map[string]*Plan // desired state, by owner
 	cachedChains       map[chainKey]*cachedChain
 	appliedByOwner     map[string]*ownerState
-	cacheValid         bool   // current reflects the kernel's state
+	cacheValid         bool   // cachedChains reflects the kernel's state
 	expectedGeneration uint32 // the expected generation if no other program has written
 	repairedDrift      bool
 	ruleCount          atomic.Int64

@@ -22,11 +22,11 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/images"
 )
 
-// fakeImportingImageService has every image once imported is closed, and no registry.
+// fakeImportingImageService has every image once importDone is closed, and no registry.
 type fakeImportingImageService struct {
 	internalapi.ImageManagerService
 	importDone       chan struct{}
-	imageStatusCalls chan struct{} // receives a value for each ImageStatus call before imported is closed
+	imageStatusCalls chan struct{} // receives a value for each ImageStatus call before importDone is closed
 }
 
 func (s fakeImportingImageService) ImageStatus(context.Context, *runtimeapi.ImageSpec, bool) (*runtimeapi.ImageStatusResponse, error) {

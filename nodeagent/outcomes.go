@@ -29,8 +29,8 @@ const (
 	savesBetweenPrunes   = 100 // the number of saved records between prunes
 )
 
-// finalPodStatus is the final status of a pod that ran on this node.
-type finalPodStatus struct {
+// podOutcome is the final status of a pod that ran on this node.
+type podOutcome struct {
 	Format         int                  `json:"format"`
 	Phase          v1.PodPhase          `json:"phase"`
 	Reason         string               `json:"reason,omitempty"`
@@ -52,8 +52,8 @@ type outcomeStore struct {
 func (s *outcomeStore) path(uid types.UID) string { return filepath.Join(s.dir, string(uid)+".json") }
 
 // load returns the outcome of a pod, or nil if there is no usable record.
-func (s *outcomeStore) load(uid types.UID) *finalPodStatus {
-	var o finalPodStatus
+func (s *outcomeStore) load(uid types.UID) *podOutcome {
+	var o podOutcome
 	b, err := os.ReadFile(s.path(uid))
 	if err != nil || json.Unmarshal(b, &o) != nil || o.Format != outcomeFormatVersion {
 		return nil
@@ -61,7 +61,7 @@ func (s *outcomeStore) load(uid types.UID) *finalPodStatus {
 	return &o
 }
 
-func (s *outcomeStore) save(uid types.UID, o *finalPodStatus) error {
+func (s *outcomeStore) save(uid types.UID, o *podOutcome) error {
 	b, err := json.Marshal(o)
 	if err != nil {
 		return err
@@ -102,13 +102,13 @@ func (s *outcomeStore) prune() error {
 
 // outcomeOf returns what to record of a pod that will start no more containers. It returns nil while the pod has a
 // process, and for a pod that may run again if it comes back.
-func outcomeOf(in pods.Input, now time.Time) *finalPodStatus {
+func outcomeOf(in pods.Input, now time.Time) *podOutcome {
 	pod := in.Pod
 	if pod == nil || pods.Static(pod) || pods.Lasting(pod) || in.Live() || len(in.Starting) > 0 || len(in.Containers) == 0 {
 		return nil
 	}
 	st := status.Compute(status.Input{Pod: pod, Observed: in.Observed, Done: true, Stop: in.Stop, Now: now})
-	o := &finalPodStatus{Format: outcomeFormatVersion, Phase: st.Phase, Reason: st.Reason, Message: st.Message,
+	o := &podOutcome{Format: outcomeFormatVersion, Phase: st.Phase, Reason: st.Reason, Message: st.Message,
 		InitContainers: terminationStatesOnly(st.InitContainerStatuses), Containers: terminationStatesOnly(st.ContainerStatuses)}
 	if deleted := in.Gone || in.Stop != nil && in.Stop.Reason == ""; deleted && !pods.Terminal(pod) {
 		if pod.Spec.RestartPolicy != v1.RestartPolicyNever {
@@ -134,7 +134,7 @@ func terminationStatesOnly(all []v1.ContainerStatus) []v1.ContainerStatus {
 }
 
 // applyToPod returns pod with the outcome in its status. A nil outcome, or a pod whose status is final, changes nothing.
-func (o *finalPodStatus) applyToPod(pod *v1.Pod) *v1.Pod {
+func (o *podOutcome) applyToPod(pod *v1.Pod) *v1.Pod {
 	if o == nil || pod == nil || pods.Terminal(pod) {
 		return pod
 	}

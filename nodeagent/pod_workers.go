@@ -48,7 +48,8 @@ func (ws *podWorkers) setSpawn(spawn func(*worker)) {
 }
 
 // getOrCreate returns the pod's worker. If it created the worker, the caller must call start. It returns nil if the agent
-// is not running, or if the pod's worker is still removing it; in that case the pod is queued in recreated.
+// is not running, or if the pod's worker is still removing it; in that case the pod is queued in
+// podsRecreatedDuringRemoval.
 func (ws *podWorkers) getOrCreate(p *v1.Pod) (w *worker, created bool) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()

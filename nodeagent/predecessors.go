@@ -49,7 +49,7 @@ func (w *worker) mustWaitForOtherPods(ctx context.Context, in pods.Input) (bool,
 type predecessorFinder struct {
 	runtime            *cri.Client
 	workers            *podWorkers
-	isGoneFromInformer func(*v1.Pod) bool // see apiWatch.dropped
+	isGoneFromInformer func(*v1.Pod) bool // see apiWatch.isGoneFromInformer
 	mountedClaims      func(types.UID) []*v1.PersistentVolumeClaim
 }
 

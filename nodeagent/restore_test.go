@@ -220,7 +220,7 @@ func TestOutcomeStore_OldestRecordsArePruned(t *testing.T) {
 	s := &outcomeStore{dir: t.TempDir(), maxRecords: 2}
 	for i := range 4 {
 		uid := types.UID(fmt.Sprint(i))
-		if err := s.save(uid, &finalPodStatus{Format: outcomeFormatVersion}); err != nil {
+		if err := s.save(uid, &podOutcome{Format: outcomeFormatVersion}); err != nil {
 			t.Fatal(err)
 		}
 		if err := os.Chtimes(s.path(uid), time.Time{}, time.Unix(int64(1000+i), 0)); err != nil {

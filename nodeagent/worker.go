@@ -54,8 +54,8 @@ type worker struct {
 	userNamespaceCounted atomic.Bool // see countUserNamespaceFailure
 
 	// For run's goroutine alone.
-	waitsFor     []*worker       // see waitsForDisplacedPods
-	outcome      *finalPodStatus // nil until the pod has finished on this node
+	waitsFor     []*worker   // see waitsForDisplacedPods
+	outcome      *podOutcome // nil until the pod has finished on this node
 	times        pods.Timeline
 	limits       cgroups.Limits // of the pod's cgroup, once it is prepared
 	checkpointed **v1.Pod       // the last checkpointed pod, or a nil pod after deletion; nil before the first update
@@ -108,7 +108,7 @@ func (w *worker) updatePod(pod *v1.Pod) {
 	if start := pod.Status.StartTime; start != nil && w.active.IsZero() {
 		w.active = w.activeSince(start.Time)
 	}
-	w.pod = pod // gone stays: one that is back begins anew, see podWorkers.recreated
+	w.pod = pod // gone stays: one that is back begins anew, see podWorkers.podsRecreatedDuringRemoval
 	if changed {
 		w.refreshed = time.Time{} // the downward API shows them
 	}

@@ -37,7 +37,8 @@ type workerDeps struct {
 	limits                                           *limitCalculator
 	security                                         *securityProfiles
 
-	// Node-wide decisions. granted and predecessors lock other workers, so the caller must not hold worker.mu.
+	// Node-wide decisions. podWithAllocatedResources and predecessors lock other workers, so the caller
+	// must not hold worker.mu.
 	podWithAllocatedResources func(*v1.Pod) (*v1.Pod, status.Resize) // see admitter.granted
 	predecessors              *predecessorFinder
 	checkFeatures             func(*v1.Pod) *refusal

@@ -11,7 +11,7 @@ import (
 
 // What pages say that a test can look up is looked up here: headings that links lead to,
 // flags, keys of the configuration, metrics and files.
-func TestPagesSpeakOfWhatIsThere(t *testing.T) {
+func TestDocs_ReferencesAreValid(t *testing.T) {
 	for name, rule := range pageRules {
 		t.Run(name, func(t *testing.T) { holds(t, rule(checkout(t)), nil) })
 	}
@@ -258,7 +258,7 @@ func checkKubernetesVersions(tr tree) []string {
 	return bad
 }
 
-func TestPageRulesCanFail(t *testing.T) {
+func TestDocChecks_DetectInvalidReferences(t *testing.T) {
 	for name, c := range map[string]struct {
 		rule string
 		tree tree

@@ -56,7 +56,7 @@ type Guard struct {
 	peerTooOld        bool                    // the peer's release has no policy support
 	feedAccessDenied  bool                    // the peer denies this node access
 	podIPsByUID       map[string][]netip.Addr // pod IPs from the runtime, by UID
-	deletedPods       map[string]deletedPod   // pods in addrs that were deleted from the API
+	deletedPods       map[string]deletedPod   // pods in podIPsByUID that were deleted from the API
 	admittedPods      map[string]bool         // pods that Admit has already let start
 	generation        uint64                  // incremented on every change
 	appliedGeneration uint64                  // the generation that the kernel has

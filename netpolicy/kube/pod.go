@@ -20,7 +20,7 @@ type pod struct {
 	namedPorts                 map[string][]netpolicy.Ports // by name
 
 	cachedStateEntry *netpolicy.Pod // the entry sent to the pod's node; nil if it must be recomputed
-	policies         []*policy      // the policies listed in record
+	policies         []*policy      // the policies listed in cachedStateEntry
 }
 
 // convertPod converts a Pod. It returns nil if policies do not apply: the pod uses hostNetwork, is unscheduled or has

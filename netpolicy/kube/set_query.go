@@ -11,7 +11,8 @@ import (
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 
-// addressSetQuery defines an address set: the pods that match one of the selectors and, if port is set, have that named port.
+// addressSetQuery defines an address set: the pods that match one of the selectors and, if portName is set,
+// have that named port.
 type addressSetQuery struct {
 	selectors     []selector
 	nodeSelectors []labels.Selector // selects nodes whose addresses are also members

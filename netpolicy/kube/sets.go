@@ -15,7 +15,7 @@ type addressSet struct {
 
 	memberRefCounts map[netpolicy.Member]int // counted, because an IP may be reused before the old pod's deletion arrives
 	lastSnapshot    *netpolicy.Set
-	changedMembers  map[netpolicy.Member]struct{} // members added or removed since published was built
+	changedMembers  map[netpolicy.Member]struct{} // members added or removed since lastSnapshot was built
 }
 
 // retainSets takes a reference on each of a policy's sets, creating it if necessary.
