@@ -19,14 +19,14 @@ type podSources struct {
 	workers       *podWorkers
 	pods          *podCache
 	admitter      *admitter
-	objects       *objects
+	objectCache   *objects
 	outcomes      *outcomeStore
 	terminations  *terminationStore
 	events        *eventRecorder
 	releasePodIPs func() // ends the reservation of the checkpointed pods' IPs
 
-	// listed is set once the API server has listed the node's pods, just before finishInitialList is called.
-	listed atomic.Bool
+	// initialPodListReceived is set once the API server has listed the node's pods, just before finishInitialList is called.
+	initialPodListReceived atomic.Bool
 
 	// mu serializes the changes from all sources, and guards the fields below.
 	mu              sync.Mutex
@@ -58,15 +58,15 @@ func (s *podSources) dispatchLocked(p *v1.Pod) {
 	if !created {
 		return
 	}
-	s.objects.expire(p.Namespace)
+	s.objectCache.expire(p.Namespace)
 	w.outcome = s.outcomes.load(p.UID)
 	if stop, ok := s.terminations.load(p.UID); ok {
 		w.end(stop)
-	} else if r := s.admitter.admitPod(w.outcome.apply(p)); r != nil {
+	} else if r := s.admitter.admitPod(w.outcome.applyToPod(p)); r != nil {
 		s.events.pod(p, v1.EventTypeWarning, r.reason, r.message)
 		w.fail(r.reason, "Pod was rejected: "+r.message, 0)
 	}
-	w.waitsFor = s.workers.displaced()
+	w.waitsFor = s.workers.displacedWorkers()
 	s.workers.start(w)
 }
 
@@ -78,9 +78,9 @@ func (s *podSources) removeFromAPI(p *v1.Pod) {
 	s.workers.remove(p)
 }
 
-// addCheckpointed runs a pod from its checkpoint, unless the pod has a worker or the API server's list has arrived. It
+// addCheckpointedPod runs a pod from its checkpoint, unless the pod has a worker or the API server's list has arrived. It
 // reports whether it did.
-func (s *podSources) addCheckpointed(p *v1.Pod) bool {
+func (s *podSources) addCheckpointedPod(p *v1.Pod) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.workers.get(p.UID) != nil || s.initialListDone {
@@ -112,8 +112,8 @@ func (s *podSources) finishInitialList() {
 	s.deferred = nil
 }
 
-// syncStatic starts and stops static pods to match the manifests. checkpointed has the pods that a previous noded ran.
-func (s *podSources) syncStatic(manifests static.Manifests, checkpointed []*v1.Pod) {
+// syncStaticPods starts and stops static pods to match the manifests. checkpointed has the pods that a previous noded ran.
+func (s *podSources) syncStaticPods(manifests static.Manifests, checkpointed []*v1.Pod) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range checkpointed {
@@ -128,7 +128,7 @@ func (s *podSources) syncStatic(manifests static.Manifests, checkpointed []*v1.P
 	// A new static pod waits while another pod has its name. The other pod is either terminating and still has its
 	// ports and files, or keeps running because its manifest is invalid.
 	nameInUse := map[string]bool{}
-	s.workers.each(func(w *worker) {
+	s.workers.forEach(func(w *worker) {
 		p := s.pods.get(w.UID())
 		isStatic := p != nil && pods.Static(p)
 		if isStatic && !w.isGone() && !manifests.Keeps(p) {
