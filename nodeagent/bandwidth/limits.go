@@ -23,7 +23,7 @@ const (
 var minRate, maxRate = resource.MustParse("1k"), resource.MustParse("1P")
 
 // limits holds a pod's ingress and egress rates in bytes per second. 0 means unlimited.
-type limits struct{ in, out uint64 }
+type limits struct{ ingress, egress uint64 }
 
 // Check validates a pod's bandwidth annotations.
 func Check(pod *v1.Pod) error {

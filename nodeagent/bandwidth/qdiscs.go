@@ -13,14 +13,14 @@ import (
 	"github.com/tripod-cluster/tripod/internal/rtnetlink"
 )
 
-// shape applies the limits to the host end of a pod's veth pair. A failure in one direction does not affect the other.
-func shape(l netlink.Link, pod types.UID, want limits) error {
+// applyLimitsToLink applies the limits to the host end of a pod's veth pair. A failure in one direction does not affect the other.
+func applyLimitsToLink(l netlink.Link, pod types.UID, want limits) error {
 	if err := setPodAlias(l, pod); err != nil {
 		return err
 	}
-	errs := []error{setTokenBucket(l, want.in)}
-	if want.out > 0 {
-		err := limitEgress(l, pod, want.out)
+	errs := []error{setTokenBucket(l, want.ingress)}
+	if want.egress > 0 {
+		err := limitEgress(l, pod, want.egress)
 		if err == nil {
 			return errs[0]
 		}

@@ -115,7 +115,7 @@ func (s *Shaper) apply(pod *v1.Pod, hasSandbox bool) error {
 	case err != nil:
 		return fmt.Errorf("%w; until then the previous limits apply", err)
 	}
-	return shape(link, pod.UID, want)
+	return applyLimitsToLink(link, pod.UID, want)
 }
 
 // Prepare implements parts.Part. It does nothing, because the pod has no interface yet.

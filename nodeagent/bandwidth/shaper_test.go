@@ -23,7 +23,7 @@ import (
 
 func TestMain(m *testing.M) { nettest.Main(m) }
 
-func annotated(in, out string) *v1.Pod {
+func podWithBandwidthLimits(in, out string) *v1.Pod {
 	a := map[string]string{ingressAnnotation: in, egressAnnotation: out}
 	maps.DeleteFunc(a, func(_, v string) bool { return v == "" })
 	return &v1.Pod{ObjectMeta: metav1.ObjectMeta{UID: "uid-1", Annotations: a}}
@@ -32,8 +32,8 @@ func annotated(in, out string) *v1.Pod {
 func TestLimitsOf_ParsesBitsPerSecond(t *testing.T) {
 	for text, want := range map[string]uint64{"1k": 125, "10M": 1250000, "1Mi": 131072, "0.8G": 1e8, "8e6": 1e6, "1P": 125e12,
 		"999": 0, "10m": 0, "-1M": 0, "2P": 0, "10Mbit": 0, "10MB": 0, " ": 0, "1e999999999": 0} {
-		got, err := limitsOf(annotated("", text))
-		if got != (limits{out: want}) || strings.Contains(fmt.Sprint(err), egressAnnotation) != (want == 0) {
+		got, err := limitsOf(podWithBandwidthLimits("", text))
+		if got != (limits{egress: want}) || strings.Contains(fmt.Sprint(err), egressAnnotation) != (want == 0) {
 			t.Errorf("%q: got %v, %v; want %d bytes per second (0 means an error)", text, got, err, want)
 		}
 	}
@@ -42,10 +42,10 @@ func TestLimitsOf_ParsesBitsPerSecond(t *testing.T) {
 // fixture is a pod whose host is the test's network namespace.
 type fixture struct {
 	*Shaper
-	t         *testing.T
-	host, pod net.Conn
-	other     string
-	warned    []string
+	t                 *testing.T
+	hostConn, podConn net.Conn
+	other             string
+	warnings          []string
 }
 
 func (r *fixture) must(err error) {
@@ -61,7 +61,7 @@ func linkAttrs(name string) netlink.LinkAttrs {
 	return a
 }
 
-func up(name string, last byte) error {
+func bringLinkUp(name string, last byte) error {
 	l, err := netlink.LinkByName(name)
 	if err != nil {
 		return err
@@ -80,31 +80,31 @@ func newFixture(t *testing.T) *fixture {
 		done <- unix.Unshare(unix.CLONE_NEWNET)
 		thread <- unix.Gettid()
 		<-thread
-		err := up("eth0", 2)
+		err := bringLinkUp("eth0", 2)
 		if err == nil {
-			r.pod, err = net.DialTimeout("tcp4", "192.0.2.1:8080", time.Minute)
+			r.podConn, err = net.DialTimeout("tcp4", "192.0.2.1:8080", time.Minute)
 		}
 		done <- err
 	}()
 	r.must(<-done)
 	bridge, veth := &netlink.Bridge{LinkAttrs: linkAttrs("cni0")}, &netlink.Veth{LinkAttrs: linkAttrs("veth1"), PeerName: "eth0", PeerNamespace: netlink.NsPid(<-thread)}
-	r.must(errors.Join(netlink.LinkAdd(bridge), netlink.LinkAdd(veth), netlink.LinkSetMaster(veth, bridge), netlink.LinkSetUp(veth), up("cni0", 1)))
+	r.must(errors.Join(netlink.LinkAdd(bridge), netlink.LinkAdd(veth), netlink.LinkSetMaster(veth, bridge), netlink.LinkSetUp(veth), bringLinkUp("cni0", 1)))
 	close(thread)
 	r.must(<-done)
-	r.host, err = l.Accept()
+	r.hostConn, err = l.Accept()
 	r.must(err)
 	t.Cleanup(func() {
-		r.must(errors.Join(netlink.LinkDel(veth), netlink.LinkDel(bridge), r.host.Close(), r.pod.Close(), Reset()))
+		r.must(errors.Join(netlink.LinkDel(veth), netlink.LinkDel(bridge), r.hostConn.Close(), r.podConn.Close(), Reset()))
 	})
 	link := func(pod types.UID) netlink.Link {
 		l, _ := netlink.LinkByName(strings.Replace(string(pod), "uid-", "veth", 1)) // l is nil on error.
 		return l
 	}
-	r.start(Config{Link: link, Other: func() string { return r.other }, Warn: func(_ *v1.Pod, why string) { r.warned = append(r.warned, why) }})
+	r.startShaper(Config{Link: link, Other: func() string { return r.other }, Warn: func(_ *v1.Pod, why string) { r.warnings = append(r.warnings, why) }})
 	return r
 }
 
-func (r *fixture) start(cfg Config) {
+func (r *fixture) startShaper(cfg Config) {
 	var err error
 	r.Shaper, err = New(cfg)
 	r.must(err)
@@ -136,10 +136,10 @@ func (r *fixture) expectUnlimited(from, to net.Conn) {
 
 func (r *fixture) expectWarning(what string) {
 	r.t.Helper()
-	if len(r.warned) != min(len(what), 1) || !strings.Contains(fmt.Sprint(r.warned), what) {
-		r.t.Errorf("got warnings %q, want %q", r.warned, what)
+	if len(r.warnings) != min(len(what), 1) || !strings.Contains(fmt.Sprint(r.warnings), what) {
+		r.t.Errorf("got warnings %q, want %q", r.warnings, what)
 	}
-	r.warned = nil
+	r.warnings = nil
 }
 
 func (r *fixture) expectNoIFB() {
@@ -151,35 +151,35 @@ func (r *fixture) expectNoIFB() {
 
 func TestShaper_FollowsAnnotations(t *testing.T) {
 	r := newFixture(t)
-	r.must(r.Admit(t.Context(), annotated("1M", ""), nil))
-	r.expectLimited(r.host, r.pod)
-	r.expectUnlimited(r.pod, r.host)
-	r.must(r.Refresh(t.Context(), annotated("1P", "1M")))
-	r.expectUnlimited(r.host, r.pod)
-	r.expectLimited(r.pod, r.host)
+	r.must(r.Admit(t.Context(), podWithBandwidthLimits("1M", ""), nil))
+	r.expectLimited(r.hostConn, r.podConn)
+	r.expectUnlimited(r.podConn, r.hostConn)
+	r.must(r.Refresh(t.Context(), podWithBandwidthLimits("1P", "1M")))
+	r.expectUnlimited(r.hostConn, r.podConn)
+	r.expectLimited(r.podConn, r.hostConn)
 
 	r.must(Reset()) // Simulate the external removal of the ifb device.
-	r.must(r.Refresh(t.Context(), annotated("1k", "1M")))
-	r.send(r.host, r.pod, 1500)
-	r.must(r.Refresh(t.Context(), annotated("1M", "1M")))
+	r.must(r.Refresh(t.Context(), podWithBandwidthLimits("1k", "1M")))
+	r.send(r.hostConn, r.podConn, 1500)
+	r.must(r.Refresh(t.Context(), podWithBandwidthLimits("1M", "1M")))
 	for range 2 {
-		r.must(r.Refresh(t.Context(), annotated("1M", "fast")))
+		r.must(r.Refresh(t.Context(), podWithBandwidthLimits("1M", "fast")))
 	}
 	r.expectWarning(`"fast"`)
-	r.expectLimited(r.pod, r.host)
+	r.expectLimited(r.podConn, r.hostConn)
 
-	r.start(r.cfg) // The annotations were removed while noded was down.
-	r.must(r.Refresh(t.Context(), annotated("", "")))
-	r.expectUnlimited(r.host, r.pod)
-	r.expectUnlimited(r.pod, r.host)
+	r.startShaper(r.cfg) // The annotations were removed while noded was down.
+	r.must(r.Refresh(t.Context(), podWithBandwidthLimits("", "")))
+	r.expectUnlimited(r.hostConn, r.podConn)
+	r.expectUnlimited(r.podConn, r.hostConn)
 	r.expectNoIFB()
 	r.expectWarning("")
 }
 
 func TestShaper_ReleaseAfterRestart(t *testing.T) {
 	r := newFixture(t)
-	r.must(r.Admit(t.Context(), annotated("", "1M"), nil))
-	r.start(r.cfg)
+	r.must(r.Admit(t.Context(), podWithBandwidthLimits("", "1M"), nil))
+	r.startShaper(r.cfg)
 	if got := r.Pods(); !slices.Equal(got, []types.UID{"uid-1"}) {
 		t.Errorf("Pods = %v, want uid-1", got)
 	}
@@ -190,20 +190,20 @@ func TestShaper_ReleaseAfterRestart(t *testing.T) {
 func TestShaper_FailureOnlyWarns(t *testing.T) {
 	r := newFixture(t)
 	r.other = "10-calico.conflist"
-	r.must(r.Admit(t.Context(), annotated("1M", "1M"), nil))
+	r.must(r.Admit(t.Context(), podWithBandwidthLimits("1M", "1M"), nil))
 	r.expectWarning(r.other)
-	r.expectUnlimited(r.host, r.pod)
+	r.expectUnlimited(r.hostConn, r.podConn)
 
 	r.other = ""
 	taken := &netlink.Bridge{LinkAttrs: linkAttrs(ifbName("uid-1"))} // Occupy the name, so that creating the ifb fails.
 	r.must(netlink.LinkAdd(taken))
-	r.must(r.Admit(t.Context(), annotated("1M", "1M"), nil))
+	r.must(r.Admit(t.Context(), podWithBandwidthLimits("1M", "1M"), nil))
 	r.expectWarning("module ifb")
-	r.expectLimited(r.host, r.pod)
-	r.expectUnlimited(r.pod, r.host)
+	r.expectLimited(r.hostConn, r.podConn)
+	r.expectUnlimited(r.podConn, r.hostConn)
 	r.must(errors.Join(r.Release(t.Context(), "uid-1"), netlink.LinkDel(taken)))
 
-	unknown := annotated("1M", "")
+	unknown := podWithBandwidthLimits("1M", "")
 	unknown.UID = "uid-2"
 	r.must(r.Admit(t.Context(), unknown, nil))
 	r.expectWarning("not in the runtime's CNI results")

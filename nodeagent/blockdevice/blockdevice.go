@@ -123,8 +123,8 @@ func prepareFileSystem(ctx context.Context, s Spec) error {
 	return fsck(ctx, s)
 }
 
-// probeSize is how many bytes at the start of a device must be zero for it to count as empty.
-const probeSize = 1 << 20
+// dataProbeBytes is how many bytes at the start of a device must be zero for it to count as empty.
+const dataProbeBytes = 1 << 20
 
 // Content returns the type of a device's content as blkid reports it, or a description of other data. It returns "" if
 // the device is empty.
@@ -163,7 +163,7 @@ func probeForData(ctx context.Context, device string) (string, error) {
 			return
 		}
 		defer f.Close()
-		b := make([]byte, probeSize)
+		b := make([]byte, dataProbeBytes)
 		n, err := f.ReadAt(b, 0)
 		switch {
 		case n == 0:

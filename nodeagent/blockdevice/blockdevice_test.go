@@ -101,8 +101,8 @@ func TestMount_FormatsEmptyDeviceOnce(t *testing.T) {
 	}
 }
 
-// flush writes the device's cached data to its backing file.
-func flush(t *testing.T, dev string) {
+// flushDevice writes the device's cached data to its backing file.
+func flushDevice(t *testing.T, dev string) {
 	t.Helper()
 	f, err := os.Open(dev)
 	if err == nil {
@@ -126,7 +126,7 @@ func TestMount_PreservesExistingData(t *testing.T) {
 			if out, err := exec.Command("sh", "-c", c.fill, dev).CombinedOutput(); err != nil {
 				t.Fatalf("%v: %s", err, out)
 			}
-			flush(t, dev)
+			flushDevice(t, dev)
 			before, err := os.ReadFile(file)
 			if err != nil {
 				t.Fatal(err)
@@ -134,7 +134,7 @@ func TestMount_PreservesExistingData(t *testing.T) {
 			if _, err := mountOn(t, Spec{Device: dev}); err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("got %v, want an error that mentions %s", err, c.want)
 			}
-			flush(t, dev)
+			flushDevice(t, dev)
 			if after, _ := os.ReadFile(file); string(after) != string(before) {
 				t.Error("the device's content changed")
 			}

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestCheckNotInUse_ForkedChildrenKeepNoClaim(t *testing.T) {
+func TestCheckNotInUse_ForkDoesNotKeepDeviceBusy(t *testing.T) {
 	device, _ := newLoopDevice(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup

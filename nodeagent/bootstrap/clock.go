@@ -2,9 +2,9 @@ package bootstrap
 
 import "time"
 
-// jumpThreshold is how far the wall clock may diverge from the monotonic clock between two checks before it counts as a
+// clockJumpThreshold is how far the wall clock may diverge from the monotonic clock between two checks before it counts as a
 // jump.
-const jumpThreshold = 30 * time.Second
+const clockJumpThreshold = 30 * time.Second
 
 // ClockJumpDetector detects changes to the wall clock by comparing it with the monotonic clock. The zero value is ready
 // to use. It is not safe for concurrent use.
@@ -19,7 +19,7 @@ func (j *ClockJumpDetector) Check(now time.Time) time.Duration {
 	if last.mono.IsZero() {
 		return 0
 	}
-	if jump := wall.Sub(last.wall) - mono.Sub(last.mono); jump.Abs() > jumpThreshold {
+	if jump := wall.Sub(last.wall) - mono.Sub(last.mono); jump.Abs() > clockJumpThreshold {
 		return jump
 	}
 	return 0

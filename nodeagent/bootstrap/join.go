@@ -196,9 +196,9 @@ func (j *joiner) joined() (bool, error) {
 // stateless refuses to make a node anew of one whose disk may not be mounted: its volumes would be hidden below the new ones.
 func (j *joiner) stateless() error {
 	if j.Force {
-		return checkReachable(j.Root)
+		return checkNoDanglingSymlink(j.Root)
 	}
-	if err := misplacedStateError(j.Root, j.Config); err != nil {
+	if err := misplacedStateDirError(j.Root, j.Config); err != nil {
 		return err
 	}
 	if j.Unit != "-" && j.Host.ServiceEnabled(j.Unit) { // as join leaves it, and the first release noted nothing else
@@ -335,8 +335,8 @@ func (j *joiner) enroll(ctx context.Context) error {
 	pair, err := j.renew(actx, what)
 	ask := func() ([]byte, error) { return request(actx, boot, what, func(s string) { j.say("%s", s) }) }
 	if err != nil && j.Force {
-		pair, err = retryWhileNameTaken(actx, func() {
-			j.say("node %s still counts as Ready: waiting up to %s for the cluster to notice that it has stopped", j.NodeName, nameTakenTimeout)
+		pair, err = retryOnNodeNameConflict(actx, func() {
+			j.say("node %s still counts as Ready: waiting up to %s for the cluster to notice that it has stopped", j.NodeName, nodeNameConflictTimeout)
 		}, ask)
 	} else if err != nil {
 		pair, err = ask()

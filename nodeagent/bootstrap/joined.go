@@ -21,30 +21,30 @@ type Joined struct {
 	StateDir string `json:"stateDir"`
 }
 
-// joinedFile is the name of the marker file in the directory of noded.yaml.
-const joinedFile = "joined.json"
+// joinMarkerFile is the name of the marker file in the directory of noded.yaml.
+const joinMarkerFile = "joined.json"
 
-func readJoined(dir string) (j Joined, ok bool) {
-	b, err := os.ReadFile(filepath.Join(dir, joinedFile))
+func readJoinMarker(dir string) (j Joined, ok bool) {
+	b, err := os.ReadFile(filepath.Join(dir, joinMarkerFile))
 	return j, dir != "" && err == nil && json.Unmarshal(b, &j) == nil && j.Node != ""
 }
 
 // Save writes the marker to dir, the directory of noded.yaml, unless it is up to date.
 func (j Joined) Save(dir string) error {
 	j.Format = 1
-	if existing, ok := readJoined(dir); dir == "" || ok && existing == j {
+	if existing, ok := readJoinMarker(dir); dir == "" || ok && existing == j {
 		return nil
 	}
 	b, err := json.Marshal(j)
 	if err != nil {
 		return err
 	}
-	return atomicfile.Write(filepath.Join(dir, joinedFile), strings.NewReader(string(b)+"\n"), 0o644)
+	return atomicfile.Write(filepath.Join(dir, joinMarkerFile), strings.NewReader(string(b)+"\n"), 0o644)
 }
 
 // ForgetJoined removes the marker when the host leaves its cluster.
 func ForgetJoined(dir string) error {
-	if err := os.Remove(filepath.Join(dir, joinedFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(filepath.Join(dir, joinMarkerFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
@@ -53,20 +53,20 @@ func ForgetJoined(dir string) error {
 // MissingStateError explains why the state directory root has no node certificate, for example because its disk is not
 // mounted, and what to do. dir is the directory of noded.yaml.
 func MissingStateError(root, dir string) error {
-	if err := misplacedStateError(root, dir); err != nil {
+	if err := misplacedStateDirError(root, dir); err != nil {
 		return err
 	}
 	return fmt.Errorf("this host has not joined a cluster: run `noded join TOKEN@HOST` (`controld token --role node` on a peer prints the argument). "+
 		"If it is a node already, the disk that belongs in %s is not mounted: mount it", root)
 }
 
-// misplacedStateError returns an error if the missing node state appears to be elsewhere: behind a dangling symlink, in
+// misplacedStateDirError returns an error if the missing node state appears to be elsewhere: behind a dangling symlink, in
 // another directory or on an unmounted disk. It returns nil if there is no sign of earlier state.
-func misplacedStateError(root, dir string) error {
-	if err := checkReachable(root); err != nil {
+func misplacedStateDirError(root, dir string) error {
+	if err := checkNoDanglingSymlink(root); err != nil {
 		return err
 	}
-	j, ok := readJoined(dir)
+	j, ok := readJoinMarker(dir)
 	switch {
 	case !ok:
 		return nil
@@ -77,8 +77,8 @@ func misplacedStateError(root, dir string) error {
 		"Only if the disk and its volumes are lost, join again with `noded join --force TOKEN@HOST`", j.Node, root)
 }
 
-// checkReachable returns an error if the state directory is behind a dangling symlink.
-func checkReachable(root string) error {
+// checkNoDanglingSymlink returns an error if the state directory is behind a dangling symlink.
+func checkNoDanglingSymlink(root string) error {
 	if link, to := findDanglingLink(root); link != "" {
 		return fmt.Errorf("the state directory %s cannot be reached: %s is a link to %s, which does not exist: mount its disk, or create the directory if it never existed", root, link, to)
 	}

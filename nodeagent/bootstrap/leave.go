@@ -22,10 +22,10 @@ import (
 const (
 	bootIDFile   = "/proc/sys/kernel/random/boot_id"
 	leaveTimeout = 5 * time.Second
-	// nameTakenTimeout is how long a join is retried while the node name is in use. It is longer than the cluster takes to
+	// nodeNameConflictTimeout is how long a join is retried while the node name is in use. It is longer than the cluster takes to
 	// notice that a node has stopped.
-	nameTakenTimeout = 75 * time.Second
-	nameTakenRetry   = 5 * time.Second
+	nodeNameConflictTimeout    = 75 * time.Second
+	nodeNameConflictRetryDelay = 5 * time.Second
 )
 
 // ReportStopped sets the Ready condition of this host's Node to False, with the credentials in paths. The cluster
@@ -77,19 +77,19 @@ func ReportStopped(ctx context.Context, paths Paths) error {
 	return nil
 }
 
-// retryWhileNameTaken repeats a request that fails because the node name is in use, for as long as a node that has just
+// retryOnNodeNameConflict repeats a request that fails because the node name is in use, for as long as a node that has just
 // stopped can still count as Ready.
-func retryWhileNameTaken(ctx context.Context, waiting func(), ask func() ([]byte, error)) ([]byte, error) {
+func retryOnNodeNameConflict(ctx context.Context, waiting func(), ask func() ([]byte, error)) ([]byte, error) {
 	began := time.Now()
 	for first := true; ; first = false {
 		pair, err := ask()
-		if !errors.Is(err, ErrDenied) || !strings.Contains(err.Error(), "NodeNameTaken") || time.Since(began) >= nameTakenTimeout {
+		if !errors.Is(err, ErrDenied) || !strings.Contains(err.Error(), "NodeNameTaken") || time.Since(began) >= nodeNameConflictTimeout {
 			return pair, err
 		}
 		if first {
 			waiting()
 		}
-		if !sleep(ctx, nameTakenRetry) {
+		if !sleep(ctx, nodeNameConflictRetryDelay) {
 			return nil, err
 		}
 	}

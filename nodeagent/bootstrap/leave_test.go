@@ -50,7 +50,7 @@ func TestReportStopped_MarksOnlyThisHostsNodeNotReady(t *testing.T) {
 	}
 }
 
-func TestWhileNameTaken_WaitsForAStoppedNode(t *testing.T) {
+func TestRetryOnNodeNameConflict_WaitsForStoppedNode(t *testing.T) {
 	for _, c := range []struct {
 		reason     string
 		deniedFor  time.Duration
@@ -63,7 +63,7 @@ func TestWhileNameTaken_WaitsForAStoppedNode(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
-			_, err := retryWhileNameTaken(t.Context(), func() {}, func() ([]byte, error) {
+			_, err := retryOnNodeNameConflict(t.Context(), func() {}, func() ([]byte, error) {
 				if time.Since(began) < c.deniedFor {
 					return nil, fmt.Errorf("%w: %s", ErrDenied, c.reason)
 				}
@@ -80,7 +80,7 @@ type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
-func TestJoin_OnlyForceWaitsForATakenName(t *testing.T) {
+func TestJoin_RetriesNameConflictOnlyWithForce(t *testing.T) {
 	t.Parallel()
 	for _, force := range []bool{true, false} {
 		s := newSite(t)

@@ -71,7 +71,7 @@ func NewManager(c ManagerConfig) (*Manager, error) {
 	if c.Names != nil {
 		m.signer = certificatesv1.KubeletServingSignerName
 	}
-	m.loadedVersion = statVersion(c.Path)
+	m.certFileVersion = statVersion(c.Path)
 	pair, err := LoadPair(c.Path)
 	switch {
 	case err == nil:

@@ -10,8 +10,8 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// firstReleaseBuild is the suffix of the version that the first release, 0.1.0~362, reports.
-const firstReleaseBuild = "+tripod.0.1.0-362"
+// firstReleaseVersionSuffix is the suffix of the version that the first release, 0.1.0~362, reports.
+const firstReleaseVersionSuffix = "+tripod.0.1.0-362"
 
 // PeerIsFirstRelease reports whether the peer runs the first release, which serves neither network policies nor the
 // cluster's networks. That release answers 403 for these paths, and so does a newer peer that denies the node access.
@@ -27,5 +27,5 @@ func PeerIsFirstRelease(ctx context.Context, c rest.Interface) (bool, error) {
 	if err != nil {
 		return false, fmt.Errorf("read the peer's version: %w", err)
 	}
-	return strings.HasSuffix(version.GitVersion, firstReleaseBuild), nil
+	return strings.HasSuffix(version.GitVersion, firstReleaseVersionSuffix), nil
 }

@@ -19,22 +19,22 @@ const (
 	requestTimeout = 5 * time.Minute
 	minBackoff     = 5 * time.Second
 	maxBackoff     = 5 * time.Minute
-	// clockSkewRetry is the delay after receiving a certificate that this host's clock already considers due for
+	// clockSkewRetryDelay is the delay after receiving a certificate that this host's clock already considers due for
 	// renewal. An immediate retry would give the same result.
-	clockSkewRetry = time.Hour
-	// maxPendingWait is the longest time to wait for a pending certificate to become valid.
-	maxPendingWait = 24 * time.Hour
+	clockSkewRetryDelay = time.Hour
+	// maxWaitForCertValidity is the longest time to wait for a pending certificate to become valid.
+	maxWaitForCertValidity = 24 * time.Hour
 )
 
 // renewal is the state of the Run loop. Delays use the monotonic clock.
 type renewal struct {
-	jumps          ClockJumpDetector
-	jitter         float64
-	lastRequest    time.Time     // when the last request ended
-	retryDelay     time.Duration // delay until the next request
-	pending        *issuedCert   // issued but not yet valid, while the current certificate still is
-	loadedVersion  fileVersion   // the certificate file when it was last read or written
-	expiryLoggedAt time.Time     // when the expiry of the certificate was last logged
+	clockJumps      ClockJumpDetector
+	jitter          float64
+	lastRequest     time.Time     // when the last request ended
+	retryDelay      time.Duration // delay until the next request
+	notYetValidCert *issuedCert   // issued but not yet valid, while the current certificate still is
+	certFileVersion fileVersion   // the certificate file when it was last read or written
+	expiryLoggedAt  time.Time     // when the expiry of the certificate was last logged
 }
 
 // issuedCert is a certificate with the PEM content for its file.
@@ -100,12 +100,12 @@ func (m *Manager) Run(ctx context.Context, client kubernetes.Interface) {
 
 // reconcile reloads the certificate and renews it if it is due.
 func (m *Manager) reconcile(ctx context.Context, client kubernetes.Interface) {
-	if by := m.jumps.Check(m.now()); by != 0 {
+	if by := m.clockJumps.Check(m.now()); by != 0 {
 		m.log.Info("the host's clock jumped; checking the certificate again", "signer", m.signer, "by", by.Round(time.Second))
 		m.retryDelay, m.expiryLoggedAt = 0, time.Time{}
 	}
 	m.reload()
-	m.activatePending()
+	m.activatePendingCert()
 	if !m.needsRenewal() {
 		m.retryDelay = 0
 		return
@@ -122,9 +122,9 @@ func (m *Manager) reconcile(ctx context.Context, client kubernetes.Interface) {
 		m.Failures.Add(1)
 		m.logRenewalError(ctx, err)
 	case m.issuerChanged():
-		m.retryDelay = trustRetry // the leader has not loaded the new CA yet
+		m.retryDelay = caBundleRetryDelay // the leader has not loaded the new CA yet
 	case m.needsRenewal():
-		m.retryDelay = clockSkewRetry
+		m.retryDelay = clockSkewRetryDelay
 		if c, err := m.Certificate(); m.names != nil && err == nil && validityAt(c, m.now()) == certNotYetValid {
 			// Clients may be rejecting this serving certificate, so retry sooner. A client certificate is known to
 			// work, because it authenticated this request.
@@ -146,7 +146,7 @@ func (m *Manager) needsRenewal() bool {
 		return true
 	case validityAt(cur, now) != certValid || m.issuerChanged():
 		return true
-	case m.pending != nil && m.pending.Leaf.NotBefore.Sub(now) < maxPendingWait:
+	case m.notYetValidCert != nil && m.notYetValidCert.Leaf.NotBefore.Sub(now) < maxWaitForCertValidity:
 		return false
 	}
 	return !now.Before(renewAt(cur.Leaf.NotBefore, cur.Leaf.NotAfter, m.jitter))
@@ -182,10 +182,10 @@ func (m *Manager) logRenewalError(ctx context.Context, err error) {
 // reload loads a certificate that another process wrote, such as `noded join` after the previous certificate expired.
 func (m *Manager) reload() {
 	s := statVersion(m.path)
-	if s == m.loadedVersion || s == (fileVersion{}) {
+	if s == m.certFileVersion || s == (fileVersion{}) {
 		return
 	}
-	m.loadedVersion = s
+	m.certFileVersion = s
 	c, err := LoadPair(m.path)
 	if err != nil {
 		m.log.Warn("the certificate file changed and cannot be read; keeping the previous certificate", "err", err)
@@ -201,22 +201,22 @@ func (m *Manager) reload() {
 	if cur != nil && (cur.Leaf.Equal(c.Leaf) || !shouldReplace(c, cur, m.now())) {
 		return
 	}
-	m.use(c)
+	m.setCurrentCert(c)
 	m.log.Info("reloaded the certificate", "signer", m.signer, "path", m.path, "expires", c.Leaf.NotAfter)
 }
 
-// activatePending switches to the pending certificate once it is valid.
-func (m *Manager) activatePending() {
-	if m.pending == nil {
+// activatePendingCert switches to the pending certificate once it is valid.
+func (m *Manager) activatePendingCert() {
+	if m.notYetValidCert == nil {
 		return
 	}
 	m.mu.Lock()
 	cur := m.cur
 	m.mu.Unlock()
-	if !shouldReplace(m.pending.Certificate, cur, m.now()) {
+	if !shouldReplace(m.notYetValidCert.Certificate, cur, m.now()) {
 		return
 	}
-	if err := m.saveAndUse(m.pending); err != nil {
+	if err := m.saveAndUse(m.notYetValidCert); err != nil {
 		m.log.Warn("cannot save the certificate; retrying", "signer", m.signer, "err", err)
 	}
 }
@@ -249,8 +249,8 @@ func (m *Manager) renew(ctx context.Context, client kubernetes.Interface) error 
 	cur := m.cur
 	m.mu.Unlock()
 	if cur != nil && m.covers(cur) && !shouldReplace(c, cur, m.now()) {
-		if m.pending == nil || c.Leaf.NotBefore.Before(m.pending.Leaf.NotBefore) {
-			m.pending = &issuedCert{c, pair}
+		if m.notYetValidCert == nil || c.Leaf.NotBefore.Before(m.notYetValidCert.Leaf.NotBefore) {
+			m.notYetValidCert = &issuedCert{c, pair}
 		}
 		m.log.Warn("the new certificate is not valid by this host's clock; keeping the previous certificate", "signer", m.signer, "from", c.Leaf.NotBefore, "until", c.Leaf.NotAfter)
 		return nil
@@ -267,16 +267,16 @@ func (m *Manager) saveAndUse(s *issuedCert) error {
 	if err := writePair(m.path, s.pem); err != nil {
 		return err
 	}
-	m.loadedVersion = statVersion(m.path)
-	m.use(s.Certificate)
+	m.certFileVersion = statVersion(m.path)
+	m.setCurrentCert(s.Certificate)
 	return nil
 }
 
-func (m *Manager) use(c *tls.Certificate) {
+func (m *Manager) setCurrentCert(c *tls.Certificate) {
 	m.mu.Lock()
 	m.cur = c
 	m.mu.Unlock()
-	m.pending, m.jitter = nil, rand.Float64()
+	m.notYetValidCert, m.jitter = nil, rand.Float64()
 	if m.change != nil {
 		m.change()
 	}

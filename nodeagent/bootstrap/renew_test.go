@@ -28,9 +28,9 @@ import (
 
 const day = 24 * time.Hour
 
-// skewFixture is a node and a signer with separate clocks. It runs in a synctest bubble, whose time counts as the true
+// clockSkewFixture is a node and a signer with separate clocks. It runs in a synctest bubble, whose time counts as the true
 // time.
-type skewFixture struct {
+type clockSkewFixture struct {
 	mu                       sync.Mutex
 	nodeOffset, signerOffset time.Duration // how far the node's and the signer's clocks are ahead
 	signErr                  error
@@ -40,29 +40,29 @@ type skewFixture struct {
 	m                        *Manager
 }
 
-func (c *skewFixture) set(f func()) {
+func (c *clockSkewFixture) withLock(f func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	f()
 }
 
-func (c *skewFixture) requests() int {
+func (c *clockSkewFixture) requests() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.requestCount
 }
 
-func (c *skewFixture) now() time.Time {
+func (c *clockSkewFixture) now() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return time.Now().Add(c.nodeOffset)
 }
 
-// newSkewFixture creates a Manager with a client certificate of the given age or, if serving is true, with a serving
+// newClockSkewFixture creates a Manager with a client certificate of the given age or, if serving is true, with a serving
 // certificate that is not issued yet.
-func newSkewFixture(t *testing.T, serving bool, age time.Duration) *skewFixture {
+func newClockSkewFixture(t *testing.T, serving bool, age time.Duration) *clockSkewFixture {
 	t.Helper()
-	c := &skewFixture{client: fake.NewClientset()}
+	c := &clockSkewFixture{client: fake.NewClientset()}
 	var err error
 	if c.ca, err = pki.NewAuthority("tripod-ca", time.Now().Add(-age)); err != nil {
 		t.Fatal(err)
@@ -110,7 +110,7 @@ func newSkewFixture(t *testing.T, serving bool, age time.Duration) *skewFixture 
 	return c
 }
 
-func (c *skewFixture) run(t *testing.T) {
+func (c *clockSkewFixture) run(t *testing.T) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
@@ -119,7 +119,7 @@ func (c *skewFixture) run(t *testing.T) {
 }
 
 // requireValid fails the test unless the certificate, in memory and on disk, is valid at the true time.
-func (c *skewFixture) requireValid(t *testing.T, when string) {
+func (c *clockSkewFixture) requireValid(t *testing.T, when string) {
 	t.Helper()
 	pair, err := c.m.Certificate()
 	if err != nil {
@@ -139,7 +139,7 @@ func (c *skewFixture) requireValid(t *testing.T, when string) {
 func TestManager_RenewsForYears(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newSkewFixture(t, false, 0)
+		c := newClockSkewFixture(t, false, 0)
 		c.m.every = time.Hour
 		c.run(t)
 		for range 40 {
@@ -158,14 +158,14 @@ func TestManager_ClockJump(t *testing.T) {
 	t.Parallel()
 	for _, by := range []time.Duration{2 * time.Hour, 30 * time.Hour, 300 * day, 5 * 365 * day} {
 		for _, sign := range []time.Duration{1, -1} {
-			for name, set := range map[string]func(*skewFixture, time.Duration){
-				"node":    func(c *skewFixture, d time.Duration) { c.nodeOffset = d },
-				"cluster": func(c *skewFixture, d time.Duration) { c.signerOffset = d },
+			for name, set := range map[string]func(*clockSkewFixture, time.Duration){
+				"node":    func(c *clockSkewFixture, d time.Duration) { c.nodeOffset = d },
+				"cluster": func(c *clockSkewFixture, d time.Duration) { c.signerOffset = d },
 			} {
 				for when, age := range map[string]time.Duration{"running, fresh": 0, "running, just renewed": 300 * day, "boot, fresh": 0, "boot, to be renewed": 300 * day} {
 					t.Run(fmt.Sprintf("%s %v, %s", name, sign*by, when), func(t *testing.T) {
 						synctest.Test(t, func(t *testing.T) {
-							c := newSkewFixture(t, false, age)
+							c := newClockSkewFixture(t, false, age)
 							c.m.every = 30 * time.Second
 							if strings.HasPrefix(when, "boot") {
 								set(c, sign*by)
@@ -173,7 +173,7 @@ func TestManager_ClockJump(t *testing.T) {
 							c.run(t)
 							time.Sleep(time.Minute)
 							before := c.requests()
-							c.set(func() { set(c, sign*by) })
+							c.withLock(func() { set(c, sign*by) })
 							for range 12 {
 								time.Sleep(time.Hour)
 								c.requireValid(t, "while the clock is wrong")
@@ -181,7 +181,7 @@ func TestManager_ClockJump(t *testing.T) {
 							if n := c.requests() - before; n > 14 {
 								t.Errorf("%d requests in 12 hours", n)
 							}
-							c.set(func() { set(c, 0) })
+							c.withLock(func() { set(c, 0) })
 							time.Sleep(time.Minute)
 							c.requireValid(t, "a minute after the clock was set right")
 							time.Sleep(2 * day)
@@ -198,7 +198,7 @@ func TestManager_ClockJump(t *testing.T) {
 func TestManager_ClockStaysBehind(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newSkewFixture(t, false, 0)
+		c := newClockSkewFixture(t, false, 0)
 		c.nodeOffset, c.m.every = -3*time.Hour, time.Hour
 		c.run(t)
 		for range 40 {
@@ -215,11 +215,11 @@ func TestManager_ClockStaysBehind(t *testing.T) {
 // clock is corrected.
 func TestManager_ReplacesFutureCertificate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newSkewFixture(t, true, 0)
+		c := newClockSkewFixture(t, true, 0)
 		c.signerOffset = 365 * day
 		c.run(t)
 		time.Sleep(time.Hour)
-		c.set(func() { c.signerOffset = 0 })
+		c.withLock(func() { c.signerOffset = 0 })
 		time.Sleep(maxBackoff + checkInterval)
 		c.requireValid(t, "after the clock was set right")
 	})
@@ -229,7 +229,7 @@ func TestManager_ReplacesFutureCertificate(t *testing.T) {
 func TestManager_ReloadsCertificateFile(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newSkewFixture(t, false, 364*day)
+		c := newClockSkewFixture(t, false, 364*day)
 		c.signErr = errors.New("unauthorized")
 		c.run(t)
 		time.Sleep(2 * day)

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestSwaps(t *testing.T) {
+func TestParseSwaps(t *testing.T) {
 	const head = "Filename\t\t\t\tType\t\tSize\t\tUsed\t\tPriority\n"
 	for table, want := range map[string][]string{
 		"":   nil,

@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	// trustRefreshInterval is how often the CA bundle is fetched. trustRetry is the delay after a failure.
-	trustRefreshInterval = time.Hour
-	trustRetry           = time.Minute
+	// caBundleRefreshInterval is how often the CA bundle is fetched. caBundleRetryDelay is the delay after a failure.
+	caBundleRefreshInterval = time.Hour
+	caBundleRetryDelay      = time.Minute
 )
 
 // Trust is the node's copy of the cluster's CA bundle. In a CA rotation the old CA cross-signs the new one, so a node
@@ -106,13 +106,13 @@ func (t *Trust) Run(ctx context.Context, c rest.Interface) {
 			if err == nil {
 				err = t.Update(bundle)
 			}
-			lastFetch, pause = time.Now(), trustRefreshInterval
+			lastFetch, pause = time.Now(), caBundleRefreshInterval
 			switch {
 			case ctx.Err() != nil:
 				return
 			case apierrors.IsNotFound(err): // an older peer; others may be newer
 			case err != nil:
-				pause = trustRetry
+				pause = caBundleRetryDelay
 				if !warned {
 					t.log.Warn("cannot refresh the cluster's CA bundle; keeping the previous one", "err", err)
 				}

@@ -33,8 +33,8 @@ type ContainerEdits struct {
 	// the devices still work.
 	Without []string
 
-	env    []*runtimeapi.KeyValue
-	groups []int64
+	env            []*runtimeapi.KeyValue
+	additionalGIDs []int64
 }
 
 // Apply resolves the CDI devices of a container into a form that the runtime supports. The caller must call Finish on
@@ -59,15 +59,15 @@ func Apply(ctx context.Context, rt Runtime, dirs []string, in parts.ContainerEdi
 		if err != nil {
 			return ContainerEdits{}, err
 		}
-		if !seen[d.path] {
-			seen[d.path] = true
+		if !seen[d.specPath] {
+			seen[d.specPath] = true
 			err = g.addEdits(d.sharedEdits)
 		}
 		if err == nil {
 			err = g.addEdits(d.edits)
 		}
 		if err != nil {
-			return ContainerEdits{}, fmt.Errorf("CDI device %s of %s: %w", name, d.path, err)
+			return ContainerEdits{}, fmt.Errorf("CDI device %s of %s: %w", name, d.specPath, err)
 		}
 	}
 	return g, nil
@@ -98,7 +98,7 @@ func (g ContainerEdits) Finish(cfg *runtimeapi.ContainerConfig) {
 	for _, e := range g.env {
 		cfg.Envs = append(slices.DeleteFunc(cfg.Envs, func(o *runtimeapi.KeyValue) bool { return o.Key == e.Key }), e)
 	}
-	for _, gid := range g.groups {
+	for _, gid := range g.additionalGIDs {
 		if sc := cfg.Linux.SecurityContext; !slices.Contains(sc.SupplementalGroups, gid) {
 			sc.SupplementalGroups = append(slices.Clip(sc.SupplementalGroups), gid)
 		}

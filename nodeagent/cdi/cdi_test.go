@@ -32,7 +32,7 @@ func (c fakeRuntime) Status(_ context.Context, verbose bool) (*runtimeapi.Status
 	return &runtimeapi.StatusResponse{Info: map[string]string{"config": c.config}}, nil
 }
 
-var bookworm = fakeRuntime{"1.6.20~ds1", "{}"}
+var debian12Containerd = fakeRuntime{"1.6.20~ds1", "{}"}
 
 // writeSpecDirs writes files to a temporary directory and returns its spec directories, etc and run.
 func writeSpecDirs(t *testing.T, files map[string]string) []string {
@@ -54,7 +54,7 @@ func specWith(edits string) string {
 func TestApply_DetectsNativeSupport(t *testing.T) {
 	dirs := writeSpecDirs(t, map[string]string{"etc/a.yaml": specWith("env: [A=1]")})
 	for rt, native := range map[fakeRuntime]bool{
-		bookworm:                              false,
+		debian12Containerd:                    false,
 		{"v1.7.1", `{"enableCDI":true}`}:      false,
 		{"1.7.24~ds1", `{"enableCDI":false}`}: false,
 		{"1.7.24~ds1", `{}`}:                  false,
@@ -98,7 +98,7 @@ devices:
 - {name: e, containerEdits: {deviceNodes: [{path: /dev/e, hostPath: /dev/zero, permissions: r}]}}
 - {name: others, containerEdits: {hooks: [{hookName: prestart, path: /h}]}}
 `})
-	g, err := Apply(t.Context(), bookworm, dirs, parts.ContainerEdits{CDI: []string{"v.com/c=d"}, Annotations: map[string]string{"cdi.k8s.io/x": "v.com/c=e,v.com/c=d", "other": "1"},
+	g, err := Apply(t.Context(), debian12Containerd, dirs, parts.ContainerEdits{CDI: []string{"v.com/c=d"}, Annotations: map[string]string{"cdi.k8s.io/x": "v.com/c=e,v.com/c=d", "other": "1"},
 		Mounts: []*runtimeapi.Mount{{HostPath: "/volume", ContainerPath: "/v"}, {HostPath: "/volume", ContainerPath: "/taken/"}}})
 	if err != nil {
 		t.Fatal(err)
@@ -146,7 +146,7 @@ func TestApply_RejectsUnusableDevices(t *testing.T) {
 		"remove one":                   {"run/a.yaml": specWith("env: [A=1]"), "run/b.yaml": specWith("env: [A=2]")},
 		"the driver's log":             nil,
 	} {
-		_, err := Apply(t.Context(), bookworm, writeSpecDirs(t, files), parts.ContainerEdits{CDI: []string{"v.com/c=d"}})
+		_, err := Apply(t.Context(), debian12Containerd, writeSpecDirs(t, files), parts.ContainerEdits{CDI: []string{"v.com/c=d"}})
 		if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "v.com/c=d") {
 			t.Errorf("got %v, want %q", err, want)
 		}

@@ -53,7 +53,7 @@ func (g *ContainerEdits) addEdits(e *specs.ContainerEdits) error {
 	}
 	for _, gid := range e.AdditionalGIDs {
 		if gid != 0 { // the CDI specification says to ignore GID 0
-			g.groups = append(g.groups, int64(gid))
+			g.additionalGIDs = append(g.additionalGIDs, int64(gid))
 		}
 	}
 	return nil

@@ -14,10 +14,10 @@ import (
 
 // device is the definition of one CDI device.
 type device struct {
-	path         string                // the spec file
-	sharedEdits  *specs.ContainerEdits // applied once for all devices of the spec
-	edits        *specs.ContainerEdits
-	conflictPath string // another spec file in the same directory that defines the device
+	specPath            string                // the spec file
+	sharedEdits         *specs.ContainerEdits // applied once for all devices of the spec
+	edits               *specs.ContainerEdits
+	conflictingSpecPath string // another spec file in the same directory that defines the device
 }
 
 // specSet holds the CDI devices of a host.
@@ -72,9 +72,9 @@ func (s specSet) loadFile(path string) error {
 	}
 	for _, entry := range spec.Devices {
 		name := spec.Kind + "=" + entry.Name
-		d := device{path: path, sharedEdits: &spec.ContainerEdits, edits: &entry.ContainerEdits}
-		if other, ok := s.devices[name]; ok && filepath.Dir(other.path) == filepath.Dir(path) {
-			d.conflictPath = other.path
+		d := device{specPath: path, sharedEdits: &spec.ContainerEdits, edits: &entry.ContainerEdits}
+		if other, ok := s.devices[name]; ok && filepath.Dir(other.specPath) == filepath.Dir(path) {
+			d.conflictingSpecPath = other.specPath
 		}
 		s.devices[name] = d
 	}
@@ -88,8 +88,8 @@ func hasNullEntry(e specs.ContainerEdits) bool {
 // find returns the device with the fully qualified name VENDOR/CLASS=NAME.
 func (s specSet) find(name string) (*device, error) {
 	if d, ok := s.devices[name]; ok {
-		if d.conflictPath != "" {
-			return nil, fmt.Errorf("CDI device %s is defined in both %s and %s: remove one", name, d.conflictPath, d.path)
+		if d.conflictingSpecPath != "" {
+			return nil, fmt.Errorf("CDI device %s is defined in both %s and %s: remove one", name, d.conflictingSpecPath, d.specPath)
 		}
 		return &d, nil
 	}

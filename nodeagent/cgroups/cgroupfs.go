@@ -113,8 +113,8 @@ func (m *Manager) ensureV2(p string, l Limits) error {
 			return err
 		}
 	}
-	if exists(dir, swapFile) {
-		return write(dir, swapFile, strconv.FormatInt(l.SwapBytes, 10))
+	if exists(dir, swapLimitFile) {
+		return write(dir, swapLimitFile, strconv.FormatInt(l.SwapBytes, 10))
 	}
 	return nil
 }

@@ -101,14 +101,14 @@ func TestLibrary_WeightScaleDiffers(t *testing.T) {
 	}
 }
 
-var usageOnly = &libcgroups.StatsOptions{Controllers: libcgroups.CPU | libcgroups.Memory}
+var usageStatsOptions = &libcgroups.StatsOptions{Controllers: libcgroups.CPU | libcgroups.Memory}
 
 func TestLibrary_MissingFilesReadAsZero(t *testing.T) {
 	root := writeStatsFixture(t) + "/two"
 	read := func(group string) libcgroups.MemoryStats {
 		manager, err := fs2.NewManager(&libcgroups.Cgroup{}, root+group)
 		must(t, err)
-		stats, err := manager.Stats(usageOnly)
+		stats, err := manager.Stats(usageStatsOptions)
 		must(t, err)
 		return stats.MemoryStats
 	}
@@ -162,9 +162,9 @@ func benchmarkRead(b *testing.B, tree Tree, group string) {
 			b.ReportMetric(float64(end.Nano()-start.Nano())/float64(b.N), "cpu-ns/op")
 		})
 	}
-	full := &libcgroups.StatsOptions{Controllers: usageOnly.Controllers | libcgroups.IO | libcgroups.Pids}
+	full := &libcgroups.StatsOptions{Controllers: usageStatsOptions.Controllers | libcgroups.IO | libcgroups.Pids}
 	run("usage/tripod", func() error { _, err := tree.Read(group, false); return err })
-	run("usage/library", func() error { _, err := manager.Stats(usageOnly); return err })
+	run("usage/library", func() error { _, err := manager.Stats(usageStatsOptions); return err })
 	run("full/tripod", func() error { _, err := tree.Read(group, true); return err })
 	run("full/library", func() error { _, err := manager.Stats(full); return err })
 }

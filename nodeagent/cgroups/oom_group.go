@@ -17,7 +17,7 @@ const oomGroupFile = "memory.oom.group"
 //
 // A reload affects all containers, so in the steady state only one sample container is checked.
 func (m *Manager) restoreOOMGroup() error {
-	if m.driver != Systemd || !m.v2 || cgroupDir(m.oomGroupSample).text(oomGroupFile) == "1" {
+	if m.driver != Systemd || !m.v2 || cgroupDir(m.oomGroupSample).readText(oomGroupFile) == "1" {
 		return nil
 	}
 	var errs []error
@@ -25,7 +25,7 @@ func (m *Manager) restoreOOMGroup() error {
 	for _, class := range m.Tree().Classes() {
 		scopes, _ := filepath.Glob(filepath.Join(m.root, m.Tree().Container(class+"/*-pod*.slice", "*"))) // fails only on a malformed pattern
 		for _, dir := range scopes {
-			if sample = dir; cgroupDir(dir).text(oomGroupFile) != "0" {
+			if sample = dir; cgroupDir(dir).readText(oomGroupFile) != "0" {
 				continue
 			}
 			restored = true

@@ -28,12 +28,12 @@ func (m *Manager) EnsureClasses(c Classes) error {
 		path string
 		l    Limits
 	}{{"/kubepods", c.All}, {"/kubepods/burstable", c.Burstable}, {"/kubepods/besteffort", Limits{}}} {
-		if m.otherLimitsMatch(g.path, g.l) && m.memoryLimitMatches(g.path, g.l) {
+		if m.limitsMatchExceptMemory(g.path, g.l) && m.memoryLimitMatches(g.path, g.l) {
 			continue
 		}
 		if used, err := m.workingSet(m.place(g.path)); err == nil && !m.memoryLimitMatches(g.path, g.l) && used >= g.l.MemoryBytes {
 			errs = append(errs, fmt.Errorf("pods use %d MiB of memory, so their total limit of %d MiB is not enforced until usage drops; see capacity and systemReserved in noded.yaml", used>>20, g.l.MemoryBytes>>20))
-			if g.l.MemoryBytes = 0; m.otherLimitsMatch(g.path, g.l) {
+			if g.l.MemoryBytes = 0; m.limitsMatchExceptMemory(g.path, g.l) {
 				continue
 			}
 		}
@@ -44,8 +44,8 @@ func (m *Manager) EnsureClasses(c Classes) error {
 	return errors.Join(errs...)
 }
 
-// otherLimitsMatch reports whether a QoS cgroup has all desired settings other than the memory limit.
-func (m *Manager) otherLimitsMatch(p string, l Limits) bool {
+// limitsMatchExceptMemory reports whether a QoS cgroup has all desired settings other than the memory limit.
+func (m *Manager) limitsMatchExceptMemory(p string, l Limits) bool {
 	if l.Pids > 0 && (m.v2 || m.v1["pids"] != "") && !m.fileEquals(p, "pids", "pids.max", uint64(l.Pids)) {
 		return false
 	}

@@ -101,7 +101,7 @@ func TestEnsureClasses_SwapLimit(t *testing.T) {
 			t.Fatal(err)
 		}
 		for group, want := range map[string]int64{"kubepods": swap, "kubepods/burstable": swap, "kubepods/besteffort": 0, "kubepods/podu": 0} {
-			at := filepath.Join(m.root, group, swapFile)
+			at := filepath.Join(m.root, group, swapLimitFile)
 			if !m.v2 {
 				at, want = filepath.Join(m.v1["memory"], group, swappinessFile), 0
 			}

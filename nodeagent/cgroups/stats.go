@@ -57,17 +57,17 @@ type DiskFigures struct {
 // docs/decisions/0032-cgroups-library.md explains why Read does not use opencontainers/cgroups.
 func (t Tree) Read(group string, full bool) (Figures, error) {
 	f := Figures{At: time.Now()}
-	unified := t.files(t.Unified, group)
-	f.CPUPressure, f.MemoryPressure = unified.pressure("cpu.pressure"), unified.pressure("memory.pressure")
+	unified := t.cgroupDirOf(t.Unified, group)
+	f.CPUPressure, f.MemoryPressure = unified.readPressure("cpu.pressure"), unified.readPressure("memory.pressure")
 	if full {
-		f.IOPressure = unified.pressure("io.pressure")
+		f.IOPressure = unified.readPressure("io.pressure")
 	}
 	memory := unified
 	if t.V1 == nil {
 		f.readV2(unified, full)
 	} else {
-		memory = t.files(t.V1["memory"], group)
-		f.readV1(func(controller string) cgroupDir { return t.files(t.V1[controller], group) }, full)
+		memory = t.cgroupDirOf(t.V1["memory"], group)
+		f.readV1(func(controller string) cgroupDir { return t.cgroupDirOf(t.V1[controller], group) }, full)
 	}
 	// Check for existence last, so that a cgroup removed during the read is not reported with zero counters.
 	if _, err := os.Stat(filepath.Join(string(memory), "memory.stat")); err != nil {
@@ -92,17 +92,17 @@ func (t Tree) CreationTime(group string) time.Time {
 
 // readV2 reads the files described in https://docs.kernel.org/admin-guide/cgroup-v2.html.
 func (f *Figures) readV2(g cgroupDir, full bool) {
-	cpu, mem := g.keyValues("cpu.stat"), g.keyValues("memory.stat")
+	cpu, mem := g.readKeyValues("cpu.stat"), g.readKeyValues("memory.stat")
 	micro := func(key string) time.Duration { return time.Duration(cpu[key]) * time.Microsecond }
 	f.CPU = micro("usage_usec")
 	f.RSS, f.Cache, f.Mapped, f.Faults, f.MajorFaults = mem["anon"], mem["file"], mem["file_mapped"], mem["pgfault"], mem["pgmajfault"]
 	var counted bool
-	if f.Memory, counted = g.limit("memory.current"); !counted { // the root has no such file
+	if f.Memory, counted = g.readLimit("memory.current"); !counted { // the root has no such file
 		f.Memory = f.RSS + f.Cache
 	}
 	f.WorkingSet = f.Memory - min(f.Memory, mem["inactive_file"])
-	f.MemoryLimit, f.Swap = g.number("memory.max"), g.number("memory.swap.current")
-	if n, ok := g.limit("memory.swap.max"); ok {
+	f.MemoryLimit, f.Swap = g.readUint("memory.max"), g.readUint("memory.swap.current")
+	if n, ok := g.readLimit("memory.swap.max"); ok {
 		f.SwapLimit = &n
 	}
 	if !full {
@@ -110,15 +110,15 @@ func (f *Figures) readV2(g cgroupDir, full bool) {
 	}
 	f.User, f.System, f.Throttled = micro("user_usec"), micro("system_usec"), micro("throttled_usec")
 	f.Periods, f.ThrottledPeriods = cpu["nr_periods"], cpu["nr_throttled"]
-	if w := g.number("cpu.weight"); w > 0 {
+	if w := g.readUint("cpu.weight"); w > 0 {
 		f.Shares = minShares + (w-1)*(maxShares-minShares)/9999
 	}
-	quota, period, _ := strings.Cut(g.text("cpu.max"), " ")
+	quota, period, _ := strings.Cut(g.readText("cpu.max"), " ")
 	f.Quota, f.Period = uintOrZero(quota), uintOrZero(period)
-	events := g.keyValues("memory.events")
-	f.Peak, f.Reserved, f.LimitHits, f.OOMKills = g.number("memory.peak"), g.number("memory.min"), events["max"], events["oom_kill"]
-	f.Threads, f.ThreadLimit, f.Processes = g.number("pids.current"), g.number("pids.max"), cgroupPIDs(string(g))
-	for l := range strings.Lines(g.text("io.stat")) {
+	events := g.readKeyValues("memory.events")
+	f.Peak, f.Reserved, f.LimitHits, f.OOMKills = g.readUint("memory.peak"), g.readUint("memory.min"), events["max"], events["oom_kill"]
+	f.Threads, f.ThreadLimit, f.Processes = g.readUint("pids.current"), g.readUint("pids.max"), cgroupPIDs(string(g))
+	for l := range strings.Lines(g.readText("io.stat")) {
 		device, values := parseNestedKeys(l)
 		if values["rios"] != "" {
 			f.Disks = append(f.Disks, DiskFigures{device, uintOrZero(values["rios"]), uintOrZero(values["wios"]), uintOrZero(values["rbytes"]), uintOrZero(values["wbytes"])})
@@ -126,19 +126,19 @@ func (f *Figures) readV2(g cgroupDir, full bool) {
 	}
 }
 
-// userTick is USER_HZ, which is 100 on every architecture that Linux exports it for.
-const userTick = time.Second / 100
+// userHZTick is USER_HZ, which is 100 on every architecture that Linux exports it for.
+const userHZTick = time.Second / 100
 
 // readV1 reads the files described in https://docs.kernel.org/admin-guide/cgroup-v1/.
 func (f *Figures) readV1(dirOf func(controller string) cgroupDir, full bool) {
 	cpuacct, memory := dirOf("cpuacct"), dirOf("memory")
-	mem := memory.keyValues("memory.stat")
-	f.CPU = time.Duration(cpuacct.number("cpuacct.usage"))
+	mem := memory.readKeyValues("memory.stat")
+	f.CPU = time.Duration(cpuacct.readUint("cpuacct.usage"))
 	f.RSS, f.Cache, f.Mapped, f.Faults, f.MajorFaults = mem["total_rss"], mem["total_cache"], mem["total_mapped_file"], mem["total_pgfault"], mem["total_pgmajfault"]
-	f.Memory = memory.number("memory.usage_in_bytes")
+	f.Memory = memory.readUint("memory.usage_in_bytes")
 	f.WorkingSet = f.Memory - min(f.Memory, mem["total_inactive_file"])
-	f.MemoryLimit, f.Swap = memory.number("memory.limit_in_bytes"), mem["total_swap"]
-	if memoryAndSwap, ok := memory.limit("memory.memsw.limit_in_bytes"); ok {
+	f.MemoryLimit, f.Swap = memory.readUint("memory.limit_in_bytes"), mem["total_swap"]
+	if memoryAndSwap, ok := memory.readLimit("memory.memsw.limit_in_bytes"); ok {
 		n := memoryAndSwap - min(memoryAndSwap, f.MemoryLimit)
 		f.SwapLimit = &n
 	}
@@ -146,15 +146,15 @@ func (f *Figures) readV1(dirOf func(controller string) cgroupDir, full bool) {
 		return
 	}
 	cpu, pids := dirOf("cpu"), dirOf("pids")
-	ticks, periods := cpuacct.keyValues("cpuacct.stat"), cpu.keyValues("cpu.stat")
-	f.User, f.System = time.Duration(ticks["user"])*userTick, time.Duration(ticks["system"])*userTick
+	ticks, periods := cpuacct.readKeyValues("cpuacct.stat"), cpu.readKeyValues("cpu.stat")
+	f.User, f.System = time.Duration(ticks["user"])*userHZTick, time.Duration(ticks["system"])*userHZTick
 	f.Periods, f.ThrottledPeriods, f.Throttled = periods["nr_periods"], periods["nr_throttled"], time.Duration(periods["throttled_time"])
-	f.Shares, f.Quota, f.Period = cpu.number("cpu.shares"), cpu.number("cpu.cfs_quota_us"), cpu.number("cpu.cfs_period_us")
-	f.Peak, f.Reserved = memory.number("memory.max_usage_in_bytes"), memory.number("memory.soft_limit_in_bytes")
-	f.LimitHits, f.OOMKills = memory.number("memory.failcnt"), memory.keyValues("memory.oom_control")["oom_kill"]
-	f.Threads, f.ThreadLimit, f.Processes = pids.number("pids.current"), pids.number("pids.max"), cgroupPIDs(string(memory))
+	f.Shares, f.Quota, f.Period = cpu.readUint("cpu.shares"), cpu.readUint("cpu.cfs_quota_us"), cpu.readUint("cpu.cfs_period_us")
+	f.Peak, f.Reserved = memory.readUint("memory.max_usage_in_bytes"), memory.readUint("memory.soft_limit_in_bytes")
+	f.LimitHits, f.OOMKills = memory.readUint("memory.failcnt"), memory.readKeyValues("memory.oom_control")["oom_kill"]
+	f.Threads, f.ThreadLimit, f.Processes = pids.readUint("pids.current"), pids.readUint("pids.max"), cgroupPIDs(string(memory))
 	// Lines have the form "MAJOR:MINOR Read 12", so the keys consist of the device and the operation.
-	operations, size := dirOf("blkio").keyValues("blkio.throttle.io_serviced_recursive"), dirOf("blkio").keyValues("blkio.throttle.io_service_bytes_recursive")
+	operations, size := dirOf("blkio").readKeyValues("blkio.throttle.io_serviced_recursive"), dirOf("blkio").readKeyValues("blkio.throttle.io_service_bytes_recursive")
 	for key, reads := range operations {
 		if d, ok := strings.CutSuffix(key, " Read"); ok {
 			f.Disks = append(f.Disks, DiskFigures{d, reads, operations[d+" Write"], size[key], size[d+" Write"]})
@@ -167,14 +167,14 @@ func (f *Figures) readV1(dirOf func(controller string) cgroupDir, full bool) {
 // unreadable files as empty, because the set of files depends on the kernel.
 type cgroupDir string
 
-func (Tree) files(root, group string) cgroupDir {
+func (Tree) cgroupDirOf(root, group string) cgroupDir {
 	if root == "" {
 		return ""
 	}
 	return cgroupDir(filepath.Join(root, group))
 }
 
-func (g cgroupDir) text(file string) string {
+func (g cgroupDir) readText(file string) string {
 	if g == "" {
 		return ""
 	}
@@ -182,25 +182,25 @@ func (g cgroupDir) text(file string) string {
 	return strings.TrimSpace(string(b))
 }
 
-// limit reads a numeric file. It returns false for every spelling of unlimited: "max", -1 and the maximum value of
+// readLimit reads a numeric file. It returns false for every spelling of unlimited: "max", -1 and the maximum value of
 // cgroup v1.
-func (g cgroupDir) limit(file string) (uint64, bool) {
-	n, err := strconv.ParseUint(g.text(file), 10, 64)
+func (g cgroupDir) readLimit(file string) (uint64, bool) {
+	n, err := strconv.ParseUint(g.readText(file), 10, 64)
 	if err != nil || n >= 1<<62 {
 		return 0, false
 	}
 	return n, true
 }
 
-func (g cgroupDir) number(file string) uint64 {
-	n, _ := g.limit(file)
+func (g cgroupDir) readUint(file string) uint64 {
+	n, _ := g.readLimit(file)
 	return n
 }
 
-// keyValues parses a file whose lines consist of a key and a number.
-func (g cgroupDir) keyValues(file string) map[string]uint64 {
+// readKeyValues parses a file whose lines consist of a key and a number.
+func (g cgroupDir) readKeyValues(file string) map[string]uint64 {
 	out := map[string]uint64{}
-	for l := range strings.SplitSeq(g.text(file), "\n") {
+	for l := range strings.SplitSeq(g.readText(file), "\n") {
 		if i := strings.LastIndexByte(l, ' '); i > 0 {
 			out[l[:i]] = uintOrZero(l[i+1:])
 		}
@@ -208,7 +208,7 @@ func (g cgroupDir) keyValues(file string) map[string]uint64 {
 	return out
 }
 
-func (g cgroupDir) pressure(file string) *Pressure { return ParsePressure(g.text(file)) }
+func (g cgroupDir) readPressure(file string) *Pressure { return ParsePressure(g.readText(file)) }
 
 // ParsePressure parses a PSI file from a cgroup or /proc/pressure. It returns nil for empty input.
 func ParsePressure(text string) *Pressure {

@@ -3,13 +3,13 @@ package cgroups
 import "path/filepath"
 
 const (
-	swapFile       = "memory.swap.max"   // cgroup v2; absent without swap accounting
+	swapLimitFile  = "memory.swap.max"   // cgroup v2; absent without swap accounting
 	swappinessFile = "memory.swappiness" // cgroup v1
 )
 
 // LimitsSwap reports whether this host supports swap limits per cgroup.
 func LimitsSwap() bool {
-	matches, _ := filepath.Glob("/sys/fs/cgroup/*/" + swapFile) // the root cgroup lacks the file; Glob fails only on a malformed pattern
+	matches, _ := filepath.Glob("/sys/fs/cgroup/*/" + swapLimitFile) // the root cgroup lacks the file; Glob fails only on a malformed pattern
 	return Unified() && len(matches) > 0
 }
 
@@ -24,7 +24,7 @@ func (m *Manager) minimizeSwappiness(p string) error {
 
 // swapMatches reports whether a QoS cgroup has the desired swap setting, or the kernel does not support the setting.
 func (m *Manager) swapMatches(p string, l Limits) bool {
-	root, file, want := m.root, swapFile, uint64(l.SwapBytes)
+	root, file, want := m.root, swapLimitFile, uint64(l.SwapBytes)
 	if !m.v2 {
 		root, file, want = m.v1["memory"], swappinessFile, 0
 	}

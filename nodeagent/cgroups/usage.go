@@ -10,16 +10,16 @@ import (
 
 // Tasks returns how many processes and threads a pod has.
 func (m *Manager) Tasks(uid types.UID, qos v1.PodQOSClass) (int64, error) {
-	return m.tasks(m.dir(uid, qos))
+	return m.countTasks(m.dir(uid, qos))
 }
 
 // AllTasks returns the number of processes and threads in all pods.
-func (m *Manager) AllTasks() (int64, error) { return m.tasks(m.place("/kubepods")) }
+func (m *Manager) AllTasks() (int64, error) { return m.countTasks(m.place("/kubepods")) }
 
 // AllWorkingSet returns the total memory working set of all pods in bytes.
 func (m *Manager) AllWorkingSet() (int64, error) { return m.workingSet(m.place("/kubepods")) }
 
-func (m *Manager) tasks(dir string) (int64, error) {
+func (m *Manager) countTasks(dir string) (int64, error) {
 	root := m.root
 	if !m.v2 {
 		root = m.v1["pids"]

@@ -10,14 +10,14 @@ import (
 	"github.com/miekg/dns"
 )
 
-// noEDNSTTL is how long a server is assumed not to support EDNS. It expires because the server may be replaced.
-const noEDNSTTL = time.Hour
+// ednsDisabledDuration is how long a server is assumed not to support EDNS. It expires because the server may be replaced.
+const ednsDisabledDuration = time.Hour
 
 // ednsTracker records which upstream servers support EDNS (RFC 6891). The zero value is ready to use.
 type ednsTracker struct {
-	mu            sync.Mutex
-	supported     map[string]bool      // servers that have responded with EDNS
-	disabledUntil map[string]time.Time // servers to query without EDNS, and until when
+	mu                sync.Mutex
+	supportedByServer map[string]bool      // servers that have responded with EDNS
+	disabledUntil     map[string]time.Time // servers to query without EDNS, and until when
 }
 
 func (d *ednsTracker) isDisabled(server string) bool {
@@ -26,16 +26,16 @@ func (d *ednsTracker) isDisabled(server string) bool {
 	return time.Now().Before(d.disabledUntil[server])
 }
 
-func (d *ednsTracker) record(server string, edns bool) {
+func (d *ednsTracker) recordSupport(server string, edns bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.supported == nil {
-		d.supported, d.disabledUntil = map[string]bool{}, map[string]time.Time{}
+	if d.supportedByServer == nil {
+		d.supportedByServer, d.disabledUntil = map[string]bool{}, map[string]time.Time{}
 	}
 	if edns {
-		d.supported[server] = true
+		d.supportedByServer[server] = true
 	} else {
-		d.disabledUntil[server] = time.Now().Add(noEDNSTTL)
+		d.disabledUntil[server] = time.Now().Add(ednsDisabledDuration)
 	}
 }
 
@@ -44,7 +44,7 @@ func (d *ednsTracker) mayDropEDNS(server string, err error) bool {
 	var timeout net.Error
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return errors.As(err, &timeout) && timeout.Timeout() && !d.supported[server]
+	return errors.As(err, &timeout) && timeout.Timeout() && !d.supportedByServer[server]
 }
 
 // query queries one server, and retries without EDNS if the server rejects it. m has an EDNS record and is not
@@ -57,32 +57,32 @@ func (d *ednsTracker) query(ctx context.Context, m *dns.Msg, server string) (*dn
 	if err != nil {
 		return nil, err
 	}
-	if rejectsFormat(r) {
+	if isFormatRejection(r) {
 		if plain, err := d.queryWithoutEDNS(ctx, m, server); err == nil {
 			return plain, nil
 		}
 	} else if r.IsEdns0() != nil {
-		d.record(server, true)
+		d.recordSupport(server, true)
 	}
 	return r, nil
 }
 
-var errStillRefused = errors.New("the server also rejects the query without EDNS")
+var errRejectedWithoutEDNS = errors.New("the server also rejects the query without EDNS")
 
 // queryWithoutEDNS queries a server without EDNS and, on success, records that the server needs that.
 func (d *ednsTracker) queryWithoutEDNS(ctx context.Context, m *dns.Msg, server string) (*dns.Msg, error) {
 	r, err := exchange(ctx, stripEDNS(m), server)
-	if err == nil && rejectsFormat(r) {
-		err = errStillRefused
+	if err == nil && isFormatRejection(r) {
+		err = errRejectedWithoutEDNS
 	}
 	if err != nil {
 		return nil, err
 	}
-	d.record(server, false)
+	d.recordSupport(server, false)
 	return r, nil
 }
 
-func rejectsFormat(m *dns.Msg) bool {
+func isFormatRejection(m *dns.Msg) bool {
 	return m.Rcode == dns.RcodeFormatError || m.Rcode == dns.RcodeNotImplemented
 }
 

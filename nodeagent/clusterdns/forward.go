@@ -87,7 +87,7 @@ func (f *forwarder) ask(ctx context.Context, q dns.Question, req *dns.Msg) (m *d
 	}
 	var giveUp <-chan time.Time
 	if f.outage.affects(servers) {
-		giveUp = time.After(outageWait)
+		giveUp = time.After(clientWaitDuringOutage)
 	}
 	type result struct {
 		m   *dns.Msg
@@ -98,7 +98,7 @@ func (f *forwarder) ask(ctx context.Context, q dns.Question, req *dns.Msg) (m *d
 		defer func() { <-f.waiting }()
 		sent := time.Now()
 		m, err := f.query(ctx, out, servers)
-		if err != nil && f.outage.unanswered(servers, sent, time.Now()) {
+		if err != nil && f.outage.recordUnansweredQuery(servers, sent, time.Now()) {
 			f.log.Warn("cluster DNS: the host's name servers do not respond", "servers", servers, "err", err)
 		}
 		done <- result{m, err}
@@ -117,7 +117,7 @@ func (f *forwarder) query(ctx context.Context, out *dns.Msg, servers []string) (
 	var silent []int // servers that may have dropped the question for its EDNS
 	try := func(n int, how func(context.Context, *dns.Msg, string) (*dns.Msg, error)) *dns.Msg {
 		m, e := how(ctx, out, servers[n])
-		if e == nil && f.outage.responded(time.Now()) {
+		if e == nil && f.outage.recordResponse(time.Now()) {
 			f.log.Info("cluster DNS: a name server of the host responds again", "server", servers[n])
 		}
 		if e == nil && m.Rcode != dns.RcodeServerFailure && m.Rcode != dns.RcodeRefused {

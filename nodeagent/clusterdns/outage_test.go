@@ -24,7 +24,7 @@ func TestForward_RemembersAndReportsSilentServers(t *testing.T) {
 	})
 	r := run(t, nil)
 	fill(r.Server, 1)
-	r.forward.speaks.record("192.0.2.71:53", true) // saves the retry without EDNS
+	r.forward.speaks.recordSupport("192.0.2.71:53", true) // saves the retry without EDNS
 	if err := os.WriteFile(r.conf, []byte("nameserver 192.0.2.71\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -49,16 +49,16 @@ func TestForward_RemembersAndReportsSilentServers(t *testing.T) {
 	}
 }
 
-func TestOutage_EndsWithOtherServersOrTime(t *testing.T) {
+func TestOutage_EndsOnServerChangeOrExpiry(t *testing.T) {
 	servers, start := []string{"192.0.2.1:53"}, time.Now()
 	var o outage
-	o.responded(start.Add(time.Second))
-	if o.unanswered(servers, start, start.Add(2*time.Second)); o.affects(servers) {
+	o.recordResponse(start.Add(time.Second))
+	if o.recordUnansweredQuery(servers, start, start.Add(2*time.Second)); o.affects(servers) {
 		t.Error("got an outage of a server that answered another query meanwhile, want none")
 	}
 	failed := start.Add(time.Minute)
-	for range outageQueries {
-		o.unanswered(servers, failed, failed)
+	for range outageFailureThreshold {
+		o.recordUnansweredQuery(servers, failed, failed)
 	}
 	for _, tc := range []struct {
 		name    string
@@ -70,7 +70,7 @@ func TestOutage_EndsWithOtherServersOrTime(t *testing.T) {
 		{"corrected servers", []string{"192.0.2.2:53"}, failed, false},
 		{"long after the last query", servers, failed.Add(time.Hour), false},
 	} {
-		if got := o.problem(tc.servers, "resolv.conf", tc.at); (got != nil) != tc.want {
+		if got := o.asError(tc.servers, "resolv.conf", tc.at); (got != nil) != tc.want {
 			t.Errorf("%s: got %v, want a problem: %v", tc.name, got, tc.want)
 		}
 	}

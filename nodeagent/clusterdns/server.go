@@ -114,7 +114,7 @@ func (s *Server) Healthy() error {
 		if err := *s.problem.Load(); err != nil {
 			return err
 		}
-		return s.forward.outage.problem(s.forward.servers(), s.cfg.ResolvConf, time.Now())
+		return s.forward.outage.asError(s.forward.servers(), s.cfg.ResolvConf, time.Now())
 	default:
 		return errors.New("cluster DNS: waiting for the list of Services from the API")
 	}

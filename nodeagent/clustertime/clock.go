@@ -27,14 +27,14 @@ func (c *Clock) Now() time.Time {
 }
 
 // Watch wraps next in a transport that updates the clock from each response.
-func (c *Clock) Watch(next http.RoundTripper) http.RoundTripper { return &dateTransport{c, next} }
+func (c *Clock) Watch(next http.RoundTripper) http.RoundTripper { return &dateHeaderTransport{c, next} }
 
-type dateTransport struct {
+type dateHeaderTransport struct {
 	clock *Clock
 	next  http.RoundTripper
 }
 
-func (w *dateTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+func (w *dateHeaderTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := w.next.RoundTrip(r)
 	if err != nil {
 		return resp, err
@@ -48,4 +48,4 @@ func (w *dateTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // WrappedRoundTripper lets client-go reach the transport below.
-func (w *dateTransport) WrappedRoundTripper() http.RoundTripper { return w.next }
+func (w *dateHeaderTransport) WrappedRoundTripper() http.RoundTripper { return w.next }

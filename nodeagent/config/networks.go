@@ -60,11 +60,11 @@ func (c Config) validateNetworks(bad func(key, format string, args ...any)) {
 		}
 	}
 	if own := c.Networks(); len(own.Services) > 0 && len(c.ClusterDNS) == 0 && !c.DNSAddress(own).IsValid() {
-		bad("serviceCIDR", noDNSAddressFormat, own.Services[0])
+		bad("serviceCIDR", noDNSAddressErrorFormat, own.Services[0])
 	}
 }
 
-const noDNSAddressFormat = "%s has no tenth address, which noded uses for cluster DNS: list other DNS servers in clusterDNS"
+const noDNSAddressErrorFormat = "%s has no tenth address, which noded uses for cluster DNS: list other DNS servers in clusterDNS"
 
 // NetworkWarnings returns a warning for each setting that conflicts with the cluster's networks or has no effect with
 // them.
@@ -78,7 +78,7 @@ func (c Config) NetworkWarnings(cluster networks.Networks) (warnings []error) {
 	}
 	n := cluster.With(own)
 	if len(c.ClusterDNS) == 0 && !c.DNSAddress(n).IsValid() {
-		warn("the cluster's service CIDR "+noDNSAddressFormat, n.Services[0])
+		warn("the cluster's service CIDR "+noDNSAddressErrorFormat, n.Services[0])
 	}
 	for i, p := range cluster.Services {
 		if !n.Services[i].Overlaps(p) {

@@ -6,9 +6,9 @@ import (
 	"slices"
 )
 
-// withPlausibleThresholds returns c without the eviction thresholds that make no sense on any host, and why each was
+// withoutInvalidEvictionThresholds returns c without the eviction thresholds that make no sense on any host, and why each was
 // dropped. They are not fatal, because a node that ran with them under an earlier release must still start.
-func (c Config) withPlausibleThresholds() (Config, []error) {
+func (c Config) withoutInvalidEvictionThresholds() (Config, []error) {
 	var doubts []error
 	for _, key := range []struct {
 		name   string

@@ -55,7 +55,7 @@ func (c Config) normalize(warnings ...error) Config {
 			delete(c.Labels, k)
 		}
 	}
-	c, implausible := c.withPlausibleThresholds()
+	c, implausible := c.withoutInvalidEvictionThresholds()
 	c.Doubts = errors.Join(append(warnings, implausible...)...)
 	return c
 }
