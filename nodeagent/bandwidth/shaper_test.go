@@ -44,7 +44,7 @@ type fixture struct {
 	*Shaper
 	t                 *testing.T
 	hostConn, podConn net.Conn
-	other             string
+	otherCNIConfig    string
 	warnings          []string
 }
 
@@ -100,7 +100,7 @@ func newFixture(t *testing.T) *fixture {
 		l, _ := netlink.LinkByName(strings.Replace(string(pod), "uid-", "veth", 1)) // l is nil on error.
 		return l
 	}
-	r.startShaper(Config{Link: link, Other: func() string { return r.other }, Warn: func(_ *v1.Pod, why string) { r.warnings = append(r.warnings, why) }})
+	r.startShaper(Config{Link: link, Other: func() string { return r.otherCNIConfig }, Warn: func(_ *v1.Pod, why string) { r.warnings = append(r.warnings, why) }})
 	return r
 }
 
@@ -189,12 +189,12 @@ func TestShaper_ReleaseAfterRestart(t *testing.T) {
 
 func TestShaper_FailureOnlyWarns(t *testing.T) {
 	r := newFixture(t)
-	r.other = "10-calico.conflist"
+	r.otherCNIConfig = "10-calico.conflist"
 	r.must(r.Admit(t.Context(), podWithBandwidthLimits("1M", "1M"), nil))
-	r.expectWarning(r.other)
+	r.expectWarning(r.otherCNIConfig)
 	r.expectUnlimited(r.hostConn, r.podConn)
 
-	r.other = ""
+	r.otherCNIConfig = ""
 	taken := &netlink.Bridge{LinkAttrs: linkAttrs(ifbName("uid-1"))} // Occupy the name, so that creating the ifb fails.
 	r.must(netlink.LinkAdd(taken))
 	r.must(r.Admit(t.Context(), podWithBandwidthLimits("1M", "1M"), nil))

@@ -18,10 +18,10 @@ import (
 // fakeContainerd has one container, whose checkpoint never completes.
 type fakeContainerd struct {
 	runtimeapi.UnimplementedRuntimeServiceServer
-	config       string                                // reported in the verbose status
-	linux        *runtimeapi.LinuxRuntimeConfiguration // nil simulates a version without RuntimeConfig
-	frozen       atomic.Bool
-	onCheckpoint func()
+	config             string                                // reported in the verbose status
+	linuxRuntimeConfig *runtimeapi.LinuxRuntimeConfiguration // nil simulates a version without RuntimeConfig
+	containerFrozen    atomic.Bool
+	onCheckpoint       func()
 }
 
 func (c *fakeContainerd) serve(t *testing.T) *Client {
@@ -33,7 +33,7 @@ func (c *fakeContainerd) serve(t *testing.T) *Client {
 	}
 	s := grpc.NewServer()
 	runtimeapi.RegisterRuntimeServiceServer(s, c)
-	tasksapi.RegisterTasksServer(s, fakeTasks{c: c})
+	tasksapi.RegisterTasksServer(s, fakeTasks{containerd: c})
 	go func() { _ = s.Serve(l) }()
 	t.Cleanup(s.Stop)
 	client, err := Dial(socket)
@@ -49,14 +49,14 @@ func (c *fakeContainerd) Status(context.Context, *runtimeapi.StatusRequest) (*ru
 }
 
 func (c *fakeContainerd) RuntimeConfig(ctx context.Context, r *runtimeapi.RuntimeConfigRequest) (*runtimeapi.RuntimeConfigResponse, error) {
-	if c.linux == nil {
+	if c.linuxRuntimeConfig == nil {
 		return c.UnimplementedRuntimeServiceServer.RuntimeConfig(ctx, r)
 	}
-	return &runtimeapi.RuntimeConfigResponse{Linux: c.linux}, nil
+	return &runtimeapi.RuntimeConfigResponse{Linux: c.linuxRuntimeConfig}, nil
 }
 
 func (c *fakeContainerd) CheckpointContainer(ctx context.Context, _ *runtimeapi.CheckpointContainerRequest) (*runtimeapi.CheckpointContainerResponse, error) {
-	c.frozen.Store(true)
+	c.containerFrozen.Store(true)
 	c.onCheckpoint()
 	<-ctx.Done()
 	return nil, ctx.Err()
@@ -64,15 +64,15 @@ func (c *fakeContainerd) CheckpointContainer(ctx context.Context, _ *runtimeapi.
 
 type fakeTasks struct {
 	tasksapi.UnimplementedTasksServer
-	c *fakeContainerd
+	containerd *fakeContainerd
 }
 
 func (t fakeTasks) Get(context.Context, *tasksapi.GetRequest) (*tasksapi.GetResponse, error) {
-	return &tasksapi.GetResponse{Process: &task.Process{Status: map[bool]task.Status{true: task.Status_PAUSED, false: task.Status_RUNNING}[t.c.frozen.Load()]}}, nil
+	return &tasksapi.GetResponse{Process: &task.Process{Status: map[bool]task.Status{true: task.Status_PAUSED, false: task.Status_RUNNING}[t.containerd.containerFrozen.Load()]}}, nil
 }
 
 func (t fakeTasks) Resume(context.Context, *tasksapi.ResumeTaskRequest) (*emptypb.Empty, error) {
-	t.c.frozen.Store(false)
+	t.containerd.containerFrozen.Store(false)
 	return &emptypb.Empty{}, nil
 }
 
@@ -80,8 +80,8 @@ func TestCheckpointContainer_ResumesAfterCancel(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	c := &fakeContainerd{onCheckpoint: cancel}
-	if err := c.serve(t).CheckpointContainer(ctx, &runtimeapi.CheckpointContainerRequest{ContainerId: "c"}); err == nil || c.frozen.Load() {
-		t.Errorf("frozen: %v, after %v", c.frozen.Load(), err)
+	if err := c.serve(t).CheckpointContainer(ctx, &runtimeapi.CheckpointContainerRequest{ContainerId: "c"}); err == nil || c.containerFrozen.Load() {
+		t.Errorf("frozen: %v, after %v", c.containerFrozen.Load(), err)
 	}
 }
 
@@ -93,8 +93,8 @@ func TestCgroupDriver_ContainerdVersions(t *testing.T) {
 		rt   *fakeContainerd
 		want string
 	}{
-		"2, systemd":      {&fakeContainerd{linux: &runtimeapi.LinuxRuntimeConfiguration{}}, "systemd"},
-		"2, cgroupfs":     {&fakeContainerd{linux: &runtimeapi.LinuxRuntimeConfiguration{CgroupDriver: runtimeapi.CgroupDriver_CGROUPFS}}, "cgroupfs"},
+		"2, systemd":      {&fakeContainerd{linuxRuntimeConfig: &runtimeapi.LinuxRuntimeConfiguration{}}, "systemd"},
+		"2, cgroupfs":     {&fakeContainerd{linuxRuntimeConfig: &runtimeapi.LinuxRuntimeConfiguration{CgroupDriver: runtimeapi.CgroupDriver_CGROUPFS}}, "cgroupfs"},
 		"1, systemd":      {old(`{"runtimeType":"io.containerd.runc.v2","options":{"SystemdCgroup":true}}`), "systemd"},
 		"1, by default":   {old(`{"runtimeType":"io.containerd.runc.v2","options":null}`), "cgroupfs"},
 		"1, another shim": {old(`{"runtimeType":"io.containerd.kata.v2"}`), ""},

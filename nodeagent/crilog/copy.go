@@ -132,7 +132,7 @@ func (c *copier) run(ctx context.Context) error {
 			return c.entry(pending)
 		}
 		if after == nil {
-			if after, lost, err = openNext(c.path, c.f); err != nil {
+			if after, lost, err = openNextLogFile(c.path, c.f); err != nil {
 				return err
 			}
 		}

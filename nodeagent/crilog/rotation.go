@@ -19,10 +19,10 @@ const (
 	writerPollInterval = 5 * time.Millisecond
 )
 
-// openNext opens the file that follows f in the log at path, or returns nil if f is the newest. Rotated files are named
+// openNextLogFile opens the file that follows f in the log at path, or returns nil if f is the newest. Rotated files are named
 // path.SUFFIX, with suffixes that sort by time. lost is true if f was deleted, in which case later files may be gone
 // too.
-func openNext(path string, f *os.File) (n *os.File, lost bool, err error) {
+func openNextLogFile(path string, f *os.File) (n *os.File, lost bool, err error) {
 	cur, err := f.Stat()
 	if err != nil {
 		return nil, false, fmt.Errorf("container log: %w", err)
@@ -33,7 +33,7 @@ func openNext(path string, f *os.File) (n *os.File, lost bool, err error) {
 			return nil, false, nil // not rotated, not reopened yet, or deleted with the pod: keep reading f
 		}
 		// path is already known to be a different file, so f is either in this listing or deleted.
-		after, lost, err := rotatedAfter(path, cur)
+		after, lost, err := listNewerRotatedFiles(path, cur)
 		if err != nil {
 			return nil, false, err
 		}
@@ -49,7 +49,7 @@ func openNext(path string, f *os.File) (n *os.File, lost bool, err error) {
 			return nil, false, fmt.Errorf("container log: %w", err)
 		}
 		if name == path { // it may have been rotated since
-			again, _, err := rotatedAfter(path, cur)
+			again, _, err := listNewerRotatedFiles(path, cur)
 			if err != nil || len(again) > 0 {
 				n.Close()
 				if err != nil {
@@ -62,8 +62,8 @@ func openNext(path string, f *os.File) (n *os.File, lost bool, err error) {
 	}
 }
 
-// rotatedAfter lists the rotated files that are newer than cur, oldest first. If cur was deleted, it lists all of them.
-func rotatedAfter(path string, cur os.FileInfo) (names []string, lost bool, err error) {
+// listNewerRotatedFiles lists the rotated files that are newer than cur, oldest first. If cur was deleted, it lists all of them.
+func listNewerRotatedFiles(path string, cur os.FileInfo) (names []string, lost bool, err error) {
 	names, err = filepath.Glob(path + ".*")
 	if err != nil {
 		return nil, false, fmt.Errorf("rotated container logs: %w", err)

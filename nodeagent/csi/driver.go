@@ -23,13 +23,13 @@ type Driver struct {
 	version *version.Version
 	conn    *grpc.ClientConn
 
-	mu           sync.Mutex
-	capabilities []csi.NodeServiceCapability_RPC_Type
-	fetched      bool // whether capabilities has been fetched
+	mu                  sync.Mutex
+	capabilities        []csi.NodeServiceCapability_RPC_Type
+	capabilitiesFetched bool // whether capabilities has been fetched
 
-	callsMu  sync.Mutex
-	inFlight int  // the number of calls in progress
-	closed   bool // close conn when inFlight reaches 0
+	callsMu       sync.Mutex
+	callsInFlight int  // the number of calls in progress
+	closed        bool // close conn when callsInFlight reaches 0
 }
 
 func dial(p plugins.Plugin, v *version.Version) (*Driver, error) {
@@ -45,12 +45,12 @@ func dial(p plugins.Plugin, v *version.Version) (*Driver, error) {
 // trackCall is the gRPC interceptor that counts the calls in progress.
 func (d *Driver) trackCall(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, o ...grpc.CallOption) error {
 	d.callsMu.Lock()
-	d.inFlight++
+	d.callsInFlight++
 	d.callsMu.Unlock()
 	defer func() {
 		d.callsMu.Lock()
 		defer d.callsMu.Unlock()
-		if d.inFlight--; d.inFlight == 0 && d.closed {
+		if d.callsInFlight--; d.callsInFlight == 0 && d.closed {
 			_ = d.conn.Close()
 		}
 	}()
@@ -62,7 +62,7 @@ func (d *Driver) trackCall(ctx context.Context, method string, req, reply any, c
 func (d *Driver) close() {
 	d.callsMu.Lock()
 	defer d.callsMu.Unlock()
-	if d.closed = true; d.inFlight == 0 {
+	if d.closed = true; d.callsInFlight == 0 {
 		_ = d.conn.Close()
 	}
 }
@@ -74,7 +74,7 @@ func (d *Driver) Name() string { return d.plugin.Name }
 func (d *Driver) Can(ctx context.Context, c csi.NodeServiceCapability_RPC_Type) (bool, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if !d.fetched {
+	if !d.capabilitiesFetched {
 		r, err := d.NodeGetCapabilities(ctx, &csi.NodeGetCapabilitiesRequest{})
 		if err != nil {
 			return false, fmt.Errorf("get the capabilities of CSI driver %s: %w", d.Name(), err)
@@ -83,7 +83,7 @@ func (d *Driver) Can(ctx context.Context, c csi.NodeServiceCapability_RPC_Type) 
 		for _, c := range r.GetCapabilities() {
 			d.capabilities = append(d.capabilities, c.GetRpc().GetType())
 		}
-		d.fetched = true
+		d.capabilitiesFetched = true
 	}
 	return slices.Contains(d.capabilities, c), nil
 }

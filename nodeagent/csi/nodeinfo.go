@@ -36,30 +36,30 @@ const (
 // nodeInfoManager publishes the registered drivers in this node's CSINode, and their topology labels and node IDs on
 // its Node.
 type nodeInfoManager struct {
-	node    string
-	client  kubernetes.Interface
-	log     *slog.Logger
-	trigger chan struct{}
+	node         string
+	client       kubernetes.Interface
+	log          *slog.Logger
+	syncRequests chan struct{}
 
-	mu           sync.Mutex
-	desired      map[string]nodeInfo // by the driver's name
-	unregistered map[string]bool     // drivers that unregistered
-	startedAt    time.Time
+	mu                  sync.Mutex
+	infoByDriver        map[string]nodeInfo // by the driver's name
+	unregisteredDrivers map[string]bool     // drivers that unregistered
+	startedAt           time.Time
 
 	syncMu sync.Mutex // serializes sync
 }
 
 func newNodeInfoManager(node string, client kubernetes.Interface, log *slog.Logger) *nodeInfoManager {
-	return &nodeInfoManager{node: node, client: client, log: log, trigger: make(chan struct{}, 1), desired: map[string]nodeInfo{}, unregistered: map[string]bool{}, startedAt: time.Now()}
+	return &nodeInfoManager{node: node, client: client, log: log, syncRequests: make(chan struct{}, 1), infoByDriver: map[string]nodeInfo{}, unregisteredDrivers: map[string]bool{}, startedAt: time.Now()}
 }
 
-// errTopology means that a driver's topology conflicts with the Node's labels.
-var errTopology = errors.New("detected topology value collision")
+// errTopologyConflict means that a driver's topology conflicts with the Node's labels.
+var errTopologyConflict = errors.New("detected topology value collision")
 
 func topologyConflict(labels map[string]string, driver string, info nodeInfo) error {
 	for _, k := range slices.Sorted(maps.Keys(info.topology)) {
 		if cur, ok := labels[k]; ok && cur != info.topology[k] {
-			return fmt.Errorf("%w: driver %s reported %q:%q but existing label is %q:%q", errTopology, driver, k, info.topology[k], k, cur)
+			return fmt.Errorf("%w: driver %s reported %q:%q but existing label is %q:%q", errTopologyConflict, driver, k, info.topology[k], k, cur)
 		}
 	}
 	return nil
@@ -79,15 +79,15 @@ func (c *nodeInfoManager) checkTopology(ctx context.Context, driver string, info
 func (c *nodeInfoManager) set(driver string, info nodeInfo) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.desired[driver] = info
-	delete(c.unregistered, driver)
+	c.infoByDriver[driver] = info
+	delete(c.unregisteredDrivers, driver)
 }
 
 // syncNow syncs immediately and schedules a retry if that fails.
 func (c *nodeInfoManager) syncNow(ctx context.Context) {
 	if err := c.sync(ctx); err != nil {
 		c.log.Warn("cannot publish all CSI drivers of this node; will retry", "err", err)
-		c.wake()
+		c.requestSync()
 	}
 }
 
@@ -103,15 +103,15 @@ func (c *nodeInfoManager) getNode(ctx context.Context) (*v1.Node, error) {
 
 func (c *nodeInfoManager) remove(driver string) {
 	c.mu.Lock()
-	delete(c.desired, driver)
-	c.unregistered[driver] = true
+	delete(c.infoByDriver, driver)
+	c.unregisteredDrivers[driver] = true
 	c.mu.Unlock()
-	c.wake()
+	c.requestSync()
 }
 
-func (c *nodeInfoManager) wake() {
+func (c *nodeInfoManager) requestSync() {
 	select {
-	case c.trigger <- struct{}{}:
+	case c.syncRequests <- struct{}{}:
 	default:
 	}
 }
@@ -129,7 +129,7 @@ func (c *nodeInfoManager) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-c.trigger:
+		case <-c.syncRequests:
 		case <-time.After(next):
 		}
 	}
@@ -142,7 +142,7 @@ func (c *nodeInfoManager) sync(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	c.mu.Lock()
-	desired, unregistered, graceOver := maps.Clone(c.desired), maps.Clone(c.unregistered), time.Since(c.startedAt) > registrationGrace
+	desired, unregistered, graceOver := maps.Clone(c.infoByDriver), maps.Clone(c.unregisteredDrivers), time.Since(c.startedAt) > registrationGrace
 	c.mu.Unlock()
 	keep := func(driver string) bool { // also keep drivers that may still register
 		_, known := desired[driver]
@@ -153,7 +153,7 @@ func (c *nodeInfoManager) sync(ctx context.Context) error {
 		return err
 	}
 	conflict := c.syncNode(ctx, node, desired, keep)
-	if conflict != nil && !errors.Is(conflict, errTopology) {
+	if conflict != nil && !errors.Is(conflict, errTopologyConflict) {
 		return conflict // update the Node first, because the CSINode's topology keys refer to its labels
 	}
 	return errors.Join(conflict, c.syncCSINode(ctx, node, desired, keep))

@@ -44,12 +44,12 @@ type Config struct {
 
 // Plugins are the device plugins of this node, by the resource that each serves. It is a plugins.Handler.
 type Plugins struct {
-	cfg     Config
-	streams sync.WaitGroup
+	cfg            Config
+	deviceWatchers sync.WaitGroup
 
 	mu        sync.Mutex
 	resources map[string]*resourceState
-	connected []*plugin // in registration order
+	connected []*pluginConnection // in registration order
 	closed    bool
 }
 
@@ -60,8 +60,8 @@ type resourceState struct {
 	// set by another component.
 	Withdrawn bool `json:"withdrawn,omitempty"`
 
-	plugin         *plugin   // the active plugin, or nil
-	disconnectedAt time.Time // when plugin became nil
+	plugin         *pluginConnection // the active plugin, or nil
+	disconnectedAt time.Time         // when plugin became nil
 }
 
 type device struct {
@@ -69,7 +69,7 @@ type device struct {
 	Nodes   placement.Nodes `json:"nodes,omitempty"`
 }
 
-func (r *resourceState) gone() bool {
+func (r *resourceState) gracePeriodExpired() bool {
 	return r.plugin == nil && (r.Withdrawn || time.Since(r.disconnectedAt) >= Grace)
 }
 
@@ -108,7 +108,7 @@ func (p *Plugins) startGracePeriod(r *resourceState) {
 	r.plugin, r.disconnectedAt = nil, time.Now()
 	time.AfterFunc(Grace, func() {
 		p.mu.Lock()
-		changed := !p.closed && r.gone()
+		changed := !p.closed && r.gracePeriodExpired()
 		p.mu.Unlock()
 		if changed {
 			p.cfg.Changed()
@@ -116,8 +116,8 @@ func (p *Plugins) startGracePeriod(r *resourceState) {
 	})
 }
 
-// save writes the state file. The caller holds mu.
-func (p *Plugins) save() {
+// saveStateFile writes the state file. The caller holds mu.
+func (p *Plugins) saveStateFile() {
 	b, err := json.Marshal(p.resources)
 	if err == nil {
 		err = atomicfile.Write(p.cfg.StateFile, bytes.NewReader(b), 0o600)
@@ -137,16 +137,16 @@ func (p *Plugins) Offer(reported v1.ResourceList) (capacity, allocatable v1.Reso
 		var all, healthy int
 		switch q, present := reported[v1.ResourceName(name)]; {
 		case r.plugin != nil:
-			all, healthy = len(r.Devices), len(r.list(true))
-		case !r.gone():
+			all, healthy = len(r.Devices), len(r.listDevices(true))
+		case !r.gracePeriodExpired():
 			all = len(r.Devices)
 		case r.Withdrawn && !q.IsZero():
 			delete(p.resources, name)
-			p.save()
+			p.saveStateFile()
 			continue
 		case !r.Withdrawn && present && q.IsZero():
 			r.Withdrawn, r.Devices = true, nil
-			p.save()
+			p.saveStateFile()
 		}
 		capacity[v1.ResourceName(name)] = *resource.NewQuantity(int64(all), resource.DecimalSI)
 		allocatable[v1.ResourceName(name)] = *resource.NewQuantity(int64(healthy), resource.DecimalSI)
@@ -161,7 +161,7 @@ func (p *Plugins) Supplies(name v1.ResourceName) bool {
 	return p.resources[string(name)] != nil
 }
 
-func (r *resourceState) list(healthy bool) (out []placement.Device) {
+func (r *resourceState) listDevices(healthy bool) (out []placement.Device) {
 	for _, id := range slices.Sorted(maps.Keys(r.Devices)) {
 		if d := r.Devices[id]; d.Healthy == healthy {
 			out = append(out, placement.Device{ID: id, Nodes: d.Nodes})
@@ -177,7 +177,7 @@ func (p *Plugins) Allocatable() map[string][]placement.Device {
 	out := map[string][]placement.Device{}
 	for name, r := range p.resources {
 		if r.plugin != nil {
-			out[name] = r.list(true)
+			out[name] = r.listDevices(true)
 		}
 	}
 	return out
@@ -188,7 +188,7 @@ func (p *Plugins) Health(resource, id string) v1.ResourceHealthStatus {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	r := p.resources[resource]
-	if r == nil || r.gone() {
+	if r == nil || r.gracePeriodExpired() {
 		return v1.ResourceHealthStatusUnknown
 	}
 	switch d, listed := r.Devices[id]; {
@@ -205,19 +205,19 @@ func (p *Plugins) Get(resource string) (Plugin, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch r := p.resources[resource]; {
-	case r == nil || r.gone():
+	case r == nil || r.gracePeriodExpired():
 		return Plugin{}, fmt.Errorf("the device plugin of %s %w", resource, ErrGone)
 	case r.plugin == nil:
 		return Plugin{}, fmt.Errorf("the device plugin of %s %w", resource, ErrDisconnected)
 	default:
-		return Plugin{r.plugin, r.list(true), r.list(false)}, nil
+		return Plugin{r.plugin, r.listDevices(true), r.listDevices(false)}, nil
 	}
 }
 
 // selectActivePlugin activates the newest plugin of the resource that has sent a device list. Two plugins are connected
 // during a rolling update. It reports whether anything changed. The caller holds mu.
 func (p *Plugins) selectActivePlugin(name string) bool {
-	var newest *plugin
+	var newest *pluginConnection
 	for _, c := range p.connected {
 		if c.resource == name && c.devices != nil {
 			newest = c
@@ -244,6 +244,6 @@ func (p *Plugins) selectActivePlugin(name string) bool {
 		return reconnected
 	}
 	r.Devices, r.Withdrawn = newest.devices, false
-	p.save()
+	p.saveStateFile()
 	return true
 }

@@ -18,8 +18,8 @@ const (
 	preStartTimeout = api.KubeletPreStartContainerRPCTimeoutInSecs * time.Second
 )
 
-// plugin is the connection to one registered plugin.
-type plugin struct {
+// pluginConnection is the connection to one registered plugin.
+type pluginConnection struct {
 	resource string
 	socket   string // the registration socket
 	conn     *grpc.ClientConn
@@ -28,32 +28,32 @@ type plugin struct {
 	devices  map[string]device // nil before the first list; guarded by Plugins.mu
 }
 
-func (c *plugin) disconnect() { _ = c.conn.Close() } // fails only if already closed
+func (c *pluginConnection) disconnect() { _ = c.conn.Close() } // fails only if already closed
 
 // Plugin is a device plugin with a snapshot of its devices. If the plugin disconnects during a call, the error wraps
 // ErrDisconnected.
 type Plugin struct {
-	c                  *plugin
+	connection         *pluginConnection
 	Healthy, Unhealthy []placement.Device
 }
 
 func (p Plugin) wrapError(call string, err error) error {
 	if code := status.Code(err); code == codes.Unavailable || code == codes.Canceled {
-		return fmt.Errorf("%s: %v: the device plugin of %s %w", call, err, p.c.resource, ErrDisconnected)
+		return fmt.Errorf("%s: %v: the device plugin of %s %w", call, err, p.connection.resource, ErrDisconnected)
 	}
-	return fmt.Errorf("%s of the device plugin of %s: %w", call, p.c.resource, err)
+	return fmt.Errorf("%s of the device plugin of %s: %w", call, p.connection.resource, err)
 }
 
 // Stock returns the plugin's devices as input for placement. ctx bounds the GetPreferredAllocation calls.
 func (p Plugin) Stock(ctx context.Context) placement.DeviceInventory {
 	s := placement.DeviceInventory{Healthy: p.Healthy, Unhealthy: p.Unhealthy}
-	if !p.c.options.GetPreferredAllocationAvailable {
+	if !p.connection.options.GetPreferredAllocationAvailable {
 		return s
 	}
 	s.Prefer = func(available, must []string, size int) ([]string, error) {
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
 		defer cancel()
-		got, err := p.c.api.GetPreferredAllocation(ctx, &api.PreferredAllocationRequest{ContainerRequests: []*api.ContainerPreferredAllocationRequest{
+		got, err := p.connection.api.GetPreferredAllocation(ctx, &api.PreferredAllocationRequest{ContainerRequests: []*api.ContainerPreferredAllocationRequest{
 			{AvailableDeviceIDs: available, MustIncludeDeviceIDs: must, AllocationSize: int32(size)}}})
 		if err != nil {
 			return nil, p.wrapError("GetPreferredAllocation", err)
@@ -70,18 +70,18 @@ func (p Plugin) Stock(ctx context.Context) placement.DeviceInventory {
 func (p Plugin) Allocate(ctx context.Context, ids []string) (*api.ContainerAllocateResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	got, err := p.c.api.Allocate(ctx, &api.AllocateRequest{ContainerRequests: []*api.ContainerAllocateRequest{{DevicesIds: ids}}})
+	got, err := p.connection.api.Allocate(ctx, &api.AllocateRequest{ContainerRequests: []*api.ContainerAllocateRequest{{DevicesIds: ids}}})
 	if err != nil {
 		return nil, p.wrapError("Allocate", err)
 	}
 	if len(got.ContainerResponses) == 0 {
-		return nil, fmt.Errorf("the device plugin of %s returned no container response from Allocate", p.c.resource)
+		return nil, fmt.Errorf("the device plugin of %s returned no container response from Allocate", p.connection.resource)
 	}
 	return got.ContainerResponses[0], nil
 }
 
 // WantsPreStart reports whether the plugin requires PreStartContainer before each container start.
-func (p Plugin) WantsPreStart() bool { return p.c.options.PreStartRequired }
+func (p Plugin) WantsPreStart() bool { return p.connection.options.PreStartRequired }
 
 // PreStart calls PreStartContainer for the devices if the plugin requires it.
 func (p Plugin) PreStart(ctx context.Context, ids []string) error {
@@ -90,7 +90,7 @@ func (p Plugin) PreStart(ctx context.Context, ids []string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, preStartTimeout)
 	defer cancel()
-	if _, err := p.c.api.PreStartContainer(ctx, &api.PreStartContainerRequest{DevicesIds: ids}); err != nil {
+	if _, err := p.connection.api.PreStartContainer(ctx, &api.PreStartContainerRequest{DevicesIds: ids}); err != nil {
 		return p.wrapError("PreStartContainer", err)
 	}
 	return nil

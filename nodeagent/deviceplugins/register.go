@@ -51,24 +51,24 @@ func (p *Plugins) Serve(ctx context.Context) error {
 	s := grpc.NewServer(grpc.WaitForHandlers(true))
 	defer s.Stop()
 	defer context.AfterFunc(ctx, s.Stop)()
-	api.RegisterRegistrationServer(s, registrationServer{p: p})
+	api.RegisterRegistrationServer(s, registrationServer{plugins: p})
 	return s.Serve(l)
 }
 
 type registrationServer struct {
 	api.UnimplementedRegistrationServer
-	p *Plugins
+	plugins *Plugins
 }
 
 func (r registrationServer) Register(ctx context.Context, req *api.RegisterRequest) (*api.Empty, error) {
-	dir := filepath.Clean(r.p.cfg.Dir)
+	dir := filepath.Clean(r.plugins.cfg.Dir)
 	socket := filepath.Join(dir, req.Endpoint)
 	err := fmt.Errorf("the endpoint %q of the device plugin of %s is not a socket in %s", req.Endpoint, req.ResourceName, dir)
 	if strings.HasPrefix(socket, dir+"/") {
-		err = r.p.Register(ctx, plugins.Plugin{Name: req.ResourceName, Endpoint: socket, Socket: socket, Versions: []string{req.Version}})
+		err = r.plugins.Register(ctx, plugins.Plugin{Name: req.ResourceName, Endpoint: socket, Socket: socket, Versions: []string{req.Version}})
 	}
 	if err != nil {
-		r.p.cfg.Log.Warn("device plugin not registered", "resource", req.ResourceName, "err", err)
+		r.plugins.cfg.Log.Warn("device plugin not registered", "resource", req.ResourceName, "err", err)
 		return nil, err
 	}
 	return &api.Empty{}, nil
@@ -92,7 +92,7 @@ func (p *Plugins) Register(ctx context.Context, info plugins.Plugin) error {
 	if err != nil {
 		return err
 	}
-	c := &plugin{resource: info.Name, socket: info.Socket, conn: conn, api: api.NewDevicePluginClient(conn)}
+	c := &pluginConnection{resource: info.Name, socket: info.Socket, conn: conn, api: api.NewDevicePluginClient(conn)}
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	if c.options, err = c.api.GetDevicePluginOptions(ctx, &api.Empty{}, grpc.WaitForReady(true)); err != nil {
@@ -107,7 +107,7 @@ func (p *Plugins) Register(ctx context.Context, info plugins.Plugin) error {
 		return errors.New("noded is shutting down: register again after it restarts")
 	}
 	p.connected = append(p.connected, c)
-	p.streams.Go(func() { p.watchDevices(c) })
+	p.deviceWatchers.Go(func() { p.watchDevices(c) })
 	p.cfg.Log.Info("device plugin registered", "resource", info.Name, "socket", info.Endpoint)
 	return nil
 }
@@ -131,26 +131,26 @@ func (p *Plugins) Close() {
 		c.disconnect()
 	}
 	p.mu.Unlock()
-	p.streams.Wait()
+	p.deviceWatchers.Wait()
 }
 
 // watchDevices receives a plugin's device lists. The plugin counts as disconnected when the stream ends.
-func (p *Plugins) watchDevices(c *plugin) {
+func (p *Plugins) watchDevices(c *pluginConnection) {
 	stream, err := c.api.ListAndWatch(context.Background(), &api.Empty{})
 	for err == nil {
 		var list *api.ListAndWatchResponse
 		if list, err = stream.Recv(); err == nil {
-			p.update(c, func() { c.devices = devicesByID(list) })
+			p.updatePluginState(c, func() { c.devices = devicesByID(list) })
 		}
 	}
 	c.disconnect()
-	p.update(c, func() {
-		p.connected = slices.DeleteFunc(p.connected, func(other *plugin) bool { return other == c })
+	p.updatePluginState(c, func() {
+		p.connected = slices.DeleteFunc(p.connected, func(other *pluginConnection) bool { return other == c })
 		p.cfg.Log.Info("device plugin disconnected", "resource", c.resource, "err", err)
 	})
 }
 
-func (p *Plugins) update(c *plugin, f func()) {
+func (p *Plugins) updatePluginState(c *pluginConnection, f func()) {
 	p.mu.Lock()
 	changed := false
 	if !p.closed {

@@ -38,9 +38,9 @@ type Claims struct {
 	checkpoints checkpointDir
 	metrics     *metrics
 
-	mu      sync.Mutex
-	records map[types.NamespacedName]*record       // mirrors the checkpoints on disk
-	locks   map[types.NamespacedName]chan struct{} // per-claim locks; the channel is closed on unlock
+	mu         sync.Mutex
+	records    map[types.NamespacedName]*claimRecord  // mirrors the checkpoints on disk
+	claimLocks map[types.NamespacedName]chan struct{} // per-claim locks; the channel is closed on unlock
 }
 
 var _ parts.Part = (*Claims)(nil)
@@ -50,7 +50,7 @@ func New(cfg Config) (*Claims, error) {
 	if cfg.Boot == "" {
 		return nil, errors.New("resource claims: the host's boot ID is empty")
 	}
-	c := &Claims{cfg: cfg, checkpoints: checkpointDir(cfg.Dir), locks: map[types.NamespacedName]chan struct{}{}}
+	c := &Claims{cfg: cfg, checkpoints: checkpointDir(cfg.Dir), claimLocks: map[types.NamespacedName]chan struct{}{}}
 	var err error
 	if c.records, err = c.checkpoints.read(cfg.Log); err != nil {
 		return nil, err
@@ -70,24 +70,24 @@ func (c *Claims) Pods() []types.UID {
 	return slices.Compact(out)
 }
 
-func (c *Claims) allRecords() []*record {
+func (c *Claims) allRecords() []*claimRecord {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	out := make([]*record, 0, len(c.records))
+	out := make([]*claimRecord, 0, len(c.records))
 	for _, r := range c.records {
 		out = append(out, r)
 	}
 	return out
 }
 
-func (c *Claims) get(claim types.NamespacedName) *record {
+func (c *Claims) recordForClaim(claim types.NamespacedName) *claimRecord {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.records[claim]
 }
 
 // saveRecord stores a record on disk and then in memory. The caller holds the claim's lock.
-func (c *Claims) saveRecord(r *record) error {
+func (c *Claims) saveRecord(r *claimRecord) error {
 	if err := c.checkpoints.write(r); err != nil {
 		return err
 	}
@@ -98,7 +98,7 @@ func (c *Claims) saveRecord(r *record) error {
 }
 
 // deleteRecord removes a record from disk and then from memory. The caller holds the claim's lock.
-func (c *Claims) deleteRecord(r *record) error {
+func (c *Claims) deleteRecord(r *claimRecord) error {
 	if err := c.checkpoints.remove(r); err != nil {
 		return err
 	}
@@ -126,7 +126,7 @@ func (c *Claims) lockClaims(ctx context.Context, claims []types.NamespacedName) 
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		for _, name := range claims {
-			delete(c.locks, name)
+			delete(c.claimLocks, name)
 		}
 		close(done)
 	}, nil
@@ -137,12 +137,12 @@ func (c *Claims) tryLockClaims(claims []types.NamespacedName, done chan struct{}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, name := range claims {
-		if other := c.locks[name]; other != nil {
+		if other := c.claimLocks[name]; other != nil {
 			return other
 		}
 	}
 	for _, name := range claims {
-		c.locks[name] = done
+		c.claimLocks[name] = done
 	}
 	return nil
 }

@@ -22,7 +22,7 @@ import (
 )
 
 func TestContainer_GetsRequestedDevices(t *testing.T) {
-	n, p := newNode(t, nil), podWith("p", "all", "unused")
+	n, p := newNode(t, nil), podWithClaims("p", "all", "unused")
 	a, b := n.startDriver("a", ""), n.startDriver("b", "", drabeta.DRAPluginService)
 	p.Spec.ResourceClaims = append(p.Spec.ResourceClaims, v1.PodResourceClaim{Name: "own", ResourceClaimTemplateName: new("t")},
 		v1.PodResourceClaim{Name: "needless", ResourceClaimTemplateName: new("t")}, v1.PodResourceClaim{Name: "twice", ResourceClaimName: new("all")})
@@ -57,7 +57,7 @@ func TestContainer_GetsRequestedDevices(t *testing.T) {
 			t.Errorf("the pod resources API has %q of container %s, want %q", reported, container, want)
 		}
 	}
-	families, err := n.gather.Gather()
+	families, err := n.metricsRegistry.Gather()
 	n.expectError(err, "")
 	var metrics []string
 	for _, f := range families {
@@ -99,7 +99,7 @@ func TestPrepare_UnusableClaim(t *testing.T) {
 			c.Status.Allocation.Devices.Results[0].SkipNodeOperations = []resourceapi.SkipNodeOperation{resourceapi.SkipNodeOperationAll}
 		},
 	} {
-		p := podWith("p", "good", "bad")
+		p := podWithClaims("p", "good", "bad")
 		n.addClaim("good", []*v1.Pod{p}, "r a 1")
 		mutate(p, n.addClaim("bad", []*v1.Pod{p}, "r a 2"))
 		err := n.Prepare(t.Context(), p)
@@ -119,7 +119,7 @@ func TestClaims_SharedClaimLifecycle(t *testing.T) {
 	a := n.startDriver("a", "")
 	var pods []*v1.Pod
 	for i := range 6 {
-		pods = append(pods, podWith(fmt.Sprint("p", i), []string{"x", "y"}[i%2], []string{"y", "x"}[i%2], "empty"))
+		pods = append(pods, podWithClaims(fmt.Sprint("p", i), []string{"x", "y"}[i%2], []string{"y", "x"}[i%2], "empty"))
 	}
 	n.addClaim("x", pods, "r a 1")
 	n.addClaim("y", pods, "r a 2")
@@ -142,7 +142,7 @@ func TestClaims_SharedClaimLifecycle(t *testing.T) {
 	}
 	a.calls = nil
 	a.mu.Unlock()
-	n.expectPrepare(podWith("stranger", "x"), "reserved for")
+	n.expectPrepare(podWithClaims("stranger", "x"), "reserved for")
 	concurrently(pods[1:], func(p *v1.Pod) error { return n.Release(t.Context(), p.UID) })
 	n.restart()
 	a.waitUntilActive().expectCalls()
@@ -153,22 +153,22 @@ func TestClaims_SharedClaimLifecycle(t *testing.T) {
 }
 
 func TestClaims_RetriesOnlyFailedClaims(t *testing.T) {
-	n, p := newNode(t, nil), podWith("p", "x", "y", "z")
+	n, p := newNode(t, nil), podWithClaims("p", "x", "y", "z")
 	a, b := n.startDriver("a", ""), n.startDriver("b", "")
 	n.addClaim("x", []*v1.Pod{p}, "r a 1", "r b 4")
 	n.addClaim("y", []*v1.Pod{p}, "r a 2")
 	n.addClaim("z", []*v1.Pod{p}, "r a 3")
-	a.fail(map[string]string{"y": "too hot", "z": "omit"})
+	a.injectFaults(map[string]string{"y": "too hot", "z": "omit"})
 	n.expectPrepare(p, "driver a failed for ResourceClaim y: too hot\nNodePrepareResources of driver a left ResourceClaim z out")
-	a.fail(nil)
+	a.injectFaults(nil)
 	n.expectPrepare(p, "")
 	a.expectCalls("prepare x y z", "prepare y z")
 	b.expectCalls("prepare x")
 	n.expectDevices(p, "c", "a/dev=1 b/dev=4 a/dev=2 a/dev=3")
 
-	a.fail(map[string]string{"x": "busy", "z": "omit"})
+	a.injectFaults(map[string]string{"x": "busy", "z": "omit"})
 	n.expectRelease(p, "driver a failed for ResourceClaim x: busy")
-	a.fail(nil)
+	a.injectFaults(nil)
 	n.expectRelease(p, "")
 	a.expectCalls("unprepare x y z", "unprepare x z")
 	b.expectCalls("unprepare x")
@@ -176,10 +176,10 @@ func TestClaims_RetriesOnlyFailedClaims(t *testing.T) {
 }
 
 func TestRelease_AfterCrashDuringPrepare(t *testing.T) {
-	n, p := newNode(t, nil), podWith("p", "x")
+	n, p := newNode(t, nil), podWithClaims("p", "x")
 	a := n.startDriver("a", "")
 	n.addClaim("x", []*v1.Pod{p}, "r a 1")
-	a.fail(map[string]string{"x": "hang"})
+	a.injectFaults(map[string]string{"x": "hang"})
 	ended, old := make(chan error), n.Claims
 	go func() { ended <- old.Prepare(t.Context(), p) }()
 	poll.Until(t, time.Minute, "the driver is asked", func() bool { a.mu.Lock(); defer a.mu.Unlock(); return len(a.calls) > 0 })
@@ -188,7 +188,7 @@ func TestRelease_AfterCrashDuringPrepare(t *testing.T) {
 	if !slices.Equal(n.Pods(), []types.UID{p.UID}) {
 		t.Fatalf("pods %v", n.Pods())
 	}
-	a.waitUntilActive().fail(nil)
+	a.waitUntilActive().injectFaults(nil)
 	n.setAPIDown(true)
 	n.expectRelease(p, "")
 	a.expectCalls("prepare x", "unprepare x")
@@ -196,15 +196,15 @@ func TestRelease_AfterCrashDuringPrepare(t *testing.T) {
 }
 
 func TestClaims_DriverTimeout(t *testing.T) {
-	n, p := newNode(t, func(d *Drivers) { d.callTimeout = 20 * time.Millisecond }), podWith("p", "x")
-	n.startDriver("a", "").fail(map[string]string{"x": "hang"})
+	n, p := newNode(t, func(d *Drivers) { d.callTimeout = 20 * time.Millisecond }), podWithClaims("p", "x")
+	n.startDriver("a", "").injectFaults(map[string]string{"x": "hang"})
 	n.addClaim("x", []*v1.Pod{p}, "r a 1")
 	n.expectPrepare(p, "NodePrepareResources of driver a")
 	n.expectRelease(p, "NodeUnprepareResources of driver a")
 }
 
 func TestPrepare_CheckpointValidUntilReboot(t *testing.T) {
-	n, p := newNode(t, nil), podWith("p", "x")
+	n, p := newNode(t, nil), podWithClaims("p", "x")
 	a := n.startDriver("a", "")
 	n.addClaim("x", []*v1.Pod{p}, "r a 1")
 	n.expectPrepare(p, "")
@@ -215,7 +215,7 @@ func TestPrepare_CheckpointValidUntilReboot(t *testing.T) {
 	n.expectPrepare(p, "")
 	n.expectDevices(p, "c", "a/dev=1")
 
-	n.boot = "second"
+	n.bootID = "second"
 	n.restart()
 	n.setAPIDown(false)
 	n.expectPrepare(p, "not registered")
@@ -227,7 +227,7 @@ func TestPrepare_CheckpointValidUntilReboot(t *testing.T) {
 
 // Force-deleting a pod frees its ResourceClaim in the API before the node has unprepared it.
 func TestPrepare_WaitsForPreviousPod(t *testing.T) {
-	n, old, p := newNode(t, nil), podWith("old", "x"), podWith("new", "x")
+	n, old, p := newNode(t, nil), podWithClaims("old", "x"), podWithClaims("new", "x")
 	a := n.startDriver("a", "")
 	n.addClaim("x", []*v1.Pod{old}, "r a 1")
 	n.expectPrepare(old, "")
@@ -236,10 +236,10 @@ func TestPrepare_WaitsForPreviousPod(t *testing.T) {
 	n.addClaim("x", []*v1.Pod{p}, "r a 2")
 	n.expectPrepare(p, "is now allocated different devices")
 	n.addClaim("x", []*v1.Pod{p}, "r a 1")
-	a.fail(map[string]string{"x": "busy"})
+	a.injectFaults(map[string]string{"x": "busy"})
 	n.expectRelease(old, "busy")
 	n.restart()
-	a.waitUntilActive().fail(nil)
+	a.waitUntilActive().injectFaults(nil)
 	n.expectPrepare(p, "is being unprepared")
 	n.expectRelease(old, "")
 	n.expectPrepare(p, "")
@@ -247,13 +247,13 @@ func TestPrepare_WaitsForPreviousPod(t *testing.T) {
 }
 
 func TestPrepare_AfterPartialUnprepare(t *testing.T) {
-	n, p := newNode(t, nil), podWith("p", "x")
+	n, p := newNode(t, nil), podWithClaims("p", "x")
 	a, b := n.startDriver("a", ""), n.startDriver("b", "")
 	n.addClaim("x", []*v1.Pod{p}, "r a 1", "r b 2")
 	n.expectPrepare(p, "")
-	b.fail(map[string]string{"x": "busy"})
+	b.injectFaults(map[string]string{"x": "busy"})
 	n.expectRelease(p, "busy")
-	b.fail(nil)
+	b.injectFaults(nil)
 	n.expectPrepare(p, "")
 	a.expectCalls("prepare x", "unprepare x", "prepare x")
 	b.expectCalls("prepare x", "unprepare x", "prepare x")

@@ -22,23 +22,23 @@ type Drivers struct {
 	metrics        *metrics
 	onHealthChange func(driver string, devices []deviceID) // called when the health of devices changes
 
-	callTimeout      time.Duration
-	wipeDelay        time.Duration // how long a driver may be disconnected before its ResourceSlices are deleted
-	startupWipeDelay time.Duration // replaces wipeDelay at startup, when running drivers register immediately
-	retryInterval    time.Duration // between health stream attempts; also the initial backoff for deleting slices
+	callTimeout           time.Duration
+	sliceWipeDelay        time.Duration // how long a driver may be disconnected before its ResourceSlices are deleted
+	startupSliceWipeDelay time.Duration // replaces sliceWipeDelay at startup, when running drivers register immediately
+	retryInterval         time.Duration // between health stream attempts; also the initial backoff for deleting slices
 
-	wake chan struct{} // signals a change to wipeAt
-	wg   sync.WaitGroup
+	wipeScheduleChanged chan struct{} // signals a change to sliceWipeTimeByDriver
+	wg                  sync.WaitGroup
 
 	mu        sync.Mutex
-	instances []*instance // in registration order
-	// wipeAt maps each driver without a connected instance to the time when its ResourceSlices are deleted.
-	wipeAt  map[string]time.Time
-	stopped bool
+	instances []*driverInstance // in registration order
+	// sliceWipeTimeByDriver maps each driver without a connected instance to the time when its ResourceSlices are deleted.
+	sliceWipeTimeByDriver map[string]time.Time
+	stopped               bool
 }
 
-// instance is one registration of a driver. A driver has two during a rolling update.
-type instance struct {
+// driverInstance is one registration of a driver. A driver has two during a rolling update.
+type driverInstance struct {
 	plugin plugins.Plugin
 	conn   *grpc.ClientConn
 	client drapb.DRAPluginClient
@@ -50,9 +50,9 @@ type instance struct {
 }
 
 func newDrivers(cfg Config, m *metrics, onHealthChange func(string, []deviceID)) *Drivers {
-	return &Drivers{cfg: cfg, metrics: m, onHealthChange: onHealthChange, wake: make(chan struct{}, 1), wipeAt: map[string]time.Time{},
-		callTimeout: 45 * time.Second, wipeDelay: 30 * time.Second, // kubelet's values, which drivers rely on
-		startupWipeDelay: 5 * time.Second, retryInterval: 5 * time.Second}
+	return &Drivers{cfg: cfg, metrics: m, onHealthChange: onHealthChange, wipeScheduleChanged: make(chan struct{}, 1), sliceWipeTimeByDriver: map[string]time.Time{},
+		callTimeout: 45 * time.Second, sliceWipeDelay: 30 * time.Second, // kubelet's values, which drivers rely on
+		startupSliceWipeDelay: 5 * time.Second, retryInterval: 5 * time.Second}
 }
 
 // Register adds a driver instance and connects to it.
@@ -70,7 +70,7 @@ func (d *Drivers) Register(_ context.Context, p plugins.Plugin) error {
 		return err
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	in := &instance{plugin: p, conn: conn, client: drapb.NewDRAPluginClient(conn), stop: stop}
+	in := &driverInstance{plugin: p, conn: conn, client: drapb.NewDRAPluginClient(conn), stop: stop}
 	if !current {
 		in.client = drabeta.V1Beta1ClientWrapper{DRAPluginClient: drabeta.NewDRAPluginClient(conn)}
 	}
@@ -82,7 +82,7 @@ func (d *Drivers) Register(_ context.Context, p plugins.Plugin) error {
 	}
 	d.removeInstance(p.Socket)
 	d.instances = append(d.instances, in)
-	d.updateWipeTime(p.Name)
+	d.updateSliceWipeTime(p.Name)
 	d.wg.Go(func() { d.monitorConnection(ctx, in) })
 	d.wg.Go(func() { d.watchHealth(ctx, in) })
 	return nil
@@ -97,21 +97,21 @@ func (d *Drivers) Unregister(_ context.Context, p plugins.Plugin) {
 
 // removeInstance removes the instance that registered from socket. The caller holds d.mu.
 func (d *Drivers) removeInstance(socket string) {
-	if i := slices.IndexFunc(d.instances, func(in *instance) bool { return in.plugin.Socket == socket }); i >= 0 {
+	if i := slices.IndexFunc(d.instances, func(in *driverInstance) bool { return in.plugin.Socket == socket }); i >= 0 {
 		in := d.instances[i]
 		d.instances = slices.Delete(d.instances, i, i+1)
 		in.close()
-		d.updateWipeTime(in.plugin.Name)
+		d.updateSliceWipeTime(in.plugin.Name)
 	}
 }
 
-func (in *instance) close() {
+func (in *driverInstance) close() {
 	in.stop()
 	_ = in.conn.Close() // fails if it is closed
 }
 
 // monitorConnection keeps an instance connected and records its connection state.
-func (d *Drivers) monitorConnection(ctx context.Context, in *instance) {
+func (d *Drivers) monitorConnection(ctx context.Context, in *driverInstance) {
 	for {
 		state := in.conn.GetState()
 		if state == connectivity.Idle {
@@ -120,7 +120,7 @@ func (d *Drivers) monitorConnection(ctx context.Context, in *instance) {
 		d.mu.Lock()
 		if up := state == connectivity.Ready; up != in.connected {
 			in.connected = up
-			d.updateWipeTime(in.plugin.Name)
+			d.updateSliceWipeTime(in.plugin.Name)
 		}
 		d.mu.Unlock()
 		if !in.conn.WaitForStateChange(ctx, state) {
@@ -131,27 +131,27 @@ func (d *Drivers) monitorConnection(ctx context.Context, in *instance) {
 
 // isConnected reports whether any instance of the driver is connected. The caller holds d.mu.
 func (d *Drivers) isConnected(driver string) bool {
-	return slices.ContainsFunc(d.instances, func(in *instance) bool { return in.plugin.Name == driver && in.connected })
+	return slices.ContainsFunc(d.instances, func(in *driverInstance) bool { return in.plugin.Name == driver && in.connected })
 }
 
-// updateWipeTime schedules or cancels the deletion of a driver's ResourceSlices. The caller holds d.mu.
-func (d *Drivers) updateWipeTime(driver string) {
+// updateSliceWipeTime schedules or cancels the deletion of a driver's ResourceSlices. The caller holds d.mu.
+func (d *Drivers) updateSliceWipeTime(driver string) {
 	if d.isConnected(driver) {
-		delete(d.wipeAt, driver)
-	} else if _, scheduled := d.wipeAt[driver]; !scheduled {
-		d.wipeAt[driver] = time.Now().Add(d.wipeDelay)
+		delete(d.sliceWipeTimeByDriver, driver)
+	} else if _, scheduled := d.sliceWipeTimeByDriver[driver]; !scheduled {
+		d.sliceWipeTimeByDriver[driver] = time.Now().Add(d.sliceWipeDelay)
 	}
 	select {
-	case d.wake <- struct{}{}:
+	case d.wipeScheduleChanged <- struct{}{}:
 	default:
 	}
 }
 
 // pickInstance returns the driver's newest connected instance, or else one that is still connecting.
-func (d *Drivers) pickInstance(driver string) (*instance, error) {
+func (d *Drivers) pickInstance(driver string) (*driverInstance, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	var untried, dead *instance
+	var untried, dead *driverInstance
 	for _, in := range slices.Backward(d.instances) {
 		if in.plugin.Name != driver {
 			continue

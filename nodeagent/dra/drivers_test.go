@@ -18,13 +18,13 @@ import (
 )
 
 func TestRegister_UnsupportedVersion(t *testing.T) {
-	if why := receive(t, newNode(t, nil).start("a", "", "v1alpha4.Node").registrationErrs); !strings.Contains(why, "this node calls v1.DRAPlugin or v1beta1.DRAPlugin") {
+	if why := receive(t, newNode(t, nil).startDriverWithoutWaiting("a", "", "v1alpha4.Node").registrationErrs); !strings.Contains(why, "this node calls v1.DRAPlugin or v1beta1.DRAPlugin") {
 		t.Errorf("got registration error %q, want the supported versions", why)
 	}
 }
 
 func TestDrivers_UsesNewestConnectedInstance(t *testing.T) {
-	n, p := newNode(t, nil), podWith("p", "x")
+	n, p := newNode(t, nil), podWithClaims("p", "x")
 	n.addClaim("x", []*v1.Pod{p}, "r a 1")
 	old, newer := n.startDriver("a", "-old"), n.startDriver("a", "-new")
 	n.expectPrepare(p, "")
@@ -44,16 +44,16 @@ func TestDrivers_UsesNewestConnectedInstance(t *testing.T) {
 	n.expectPrepare(p, "")
 }
 
-func (n *testNode) expectWipe(driver string) {
+func (n *testNode) expectResourceSlicesDeleted(driver string) {
 	n.t.Helper()
-	if got := receive(n.t, n.wiped); got != "spec.driver="+driver+",spec.nodeName=n1" {
+	if got := receive(n.t, n.deletedSliceSelectors); got != "spec.driver="+driver+",spec.nodeName=n1" {
 		n.t.Errorf("deleted slices with selector %s, want driver %s", got, driver)
 	}
 }
 
 func TestWipeSlices_DriverDisconnects(t *testing.T) {
 	const delay = time.Second
-	n := newNode(t, func(d *Drivers) { d.wipeDelay, d.retryInterval = delay, 10*time.Millisecond })
+	n := newNode(t, func(d *Drivers) { d.sliceWipeDelay, d.retryInterval = delay, 10*time.Millisecond })
 	replaced, restarted, ends, dies := n.startDriver("replaced", "-old"), n.startDriver("restarted", ""), n.startDriver("ends", ""), n.startDriver("dies", "")
 	n.startDriver("replaced", "-new")
 	replaced.shutdown()
@@ -61,7 +61,7 @@ func TestWipeSlices_DriverDisconnects(t *testing.T) {
 	n.startDriver("restarted", "")
 	began := time.Now()
 	ends.shutdown()
-	n.expectWipe("ends") // a wrong deletion for the other drivers would have come first
+	n.expectResourceSlicesDeleted("ends") // a wrong deletion for the other drivers would have come first
 	if took := time.Since(began); took < delay {
 		t.Errorf("deleted after %s", took)
 	}
@@ -70,30 +70,30 @@ func TestWipeSlices_DriverDisconnects(t *testing.T) {
 	dies.server.Stop()
 	poll.Until(t, time.Minute, "the failed deletion is retried", func() bool { return len(n.api.Actions()) > 1 })
 	n.setAPIDown(false)
-	n.expectWipe("dies")
+	n.expectResourceSlicesDeleted("dies")
 }
 
 func TestWipeSlices_AtStartup(t *testing.T) {
 	slice := func(driver string) *resourceapi.ResourceSlice {
 		return &resourceapi.ResourceSlice{ObjectMeta: metav1.ObjectMeta{Name: driver}, Spec: resourceapi.ResourceSliceSpec{Driver: driver, NodeName: new("n1")}}
 	}
-	n := newNode(t, func(d *Drivers) { d.startupWipeDelay = time.Hour }, slice("a-stays"), slice("b-went"))
+	n := newNode(t, func(d *Drivers) { d.startupSliceWipeDelay = time.Hour }, slice("a-stays"), slice("b-went"))
 	a := n.startDriver("a-stays", "")
 	n.setAPIDown(true)
-	n.tune = func(d *Drivers) { d.startupWipeDelay = 10 * time.Millisecond }
+	n.configureDrivers = func(d *Drivers) { d.startupSliceWipeDelay = 10 * time.Millisecond }
 	n.restart()
 	a.waitUntilActive()
 	n.setAPIDown(false)
-	n.expectWipe("b-went")
+	n.expectResourceSlicesDeleted("b-went")
 	n.stop()
-	if len(n.wiped) > 0 || len(n.Drivers.wipeAt) > 0 && !n.Drivers.wipeAt["a-stays"].After(time.Now()) {
-		t.Errorf("unexpected deletions: %v", n.Drivers.wipeAt)
+	if len(n.deletedSliceSelectors) > 0 || len(n.Drivers.sliceWipeTimeByDriver) > 0 && !n.Drivers.sliceWipeTimeByDriver["a-stays"].After(time.Now()) {
+		t.Errorf("unexpected deletions: %v", n.Drivers.sliceWipeTimeByDriver)
 	}
 }
 
 func TestHealth_NotifiesPods(t *testing.T) {
 	for _, version := range []string{healthpb.DRAResourceHealthService, healthalpha.DRAResourceHealthService} {
-		n, p, other := newNode(t, func(d *Drivers) { d.retryInterval = 10 * time.Millisecond }), podWith("p", "x"), podWith("other", "y")
+		n, p, other := newNode(t, func(d *Drivers) { d.retryInterval = 10 * time.Millisecond }), podWithClaims("p", "x"), podWithClaims("other", "y")
 		a := n.startDriver("a", "", drapb.DRAPluginService, version)
 		p.Spec.Containers[0].Resources.Claims[0].Request = "r"
 		n.addClaim("x", []*v1.Pod{p}, "r a 1", "s a 2")
@@ -105,7 +105,7 @@ func TestHealth_NotifiesPods(t *testing.T) {
 		}
 		expectHealth := func(want string) {
 			t.Helper()
-			if pod := receive(t, n.changes); pod != p.UID {
+			if pod := receive(t, n.changedPods); pod != p.UID {
 				t.Errorf("got a notification for unrelated pod %s", pod)
 			}
 			all := n.Health(p, "c")

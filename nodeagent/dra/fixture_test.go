@@ -36,15 +36,15 @@ import (
 // testNode is a host with a state directory, a fake API server and a running Claims.
 type testNode struct {
 	*Claims
-	t       *testing.T
-	dir     string
-	api     *fake.Clientset
-	boot    string
-	tune    func(*Drivers)
-	gather  *prometheus.Registry
-	changes chan types.UID
-	wiped   chan string // field selectors
-	stop    func()
+	t                     *testing.T
+	dir                   string
+	api                   *fake.Clientset
+	bootID                string
+	configureDrivers      func(*Drivers)
+	metricsRegistry       *prometheus.Registry
+	changedPods           chan types.UID
+	deletedSliceSelectors chan string // field selectors
+	stop                  func()
 
 	mu      sync.Mutex
 	apiDown bool // makes all API requests fail
@@ -56,7 +56,7 @@ func newNode(t *testing.T, tune func(*Drivers), objects ...runtime.Object) *test
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &testNode{t: t, dir: dir, api: fake.NewClientset(objects...), boot: "first", tune: tune, changes: make(chan types.UID, 100), wiped: make(chan string, 100),
+	n := &testNode{t: t, dir: dir, api: fake.NewClientset(objects...), bootID: "first", configureDrivers: tune, changedPods: make(chan types.UID, 100), deletedSliceSelectors: make(chan string, 100),
 		claims: map[string]*resourceapi.ResourceClaim{}, stop: func() {}}
 	n.api.PrependReactor("*", "*", func(a ktesting.Action) (bool, runtime.Object, error) {
 		n.mu.Lock()
@@ -65,7 +65,7 @@ func newNode(t *testing.T, tune func(*Drivers), objects ...runtime.Object) *test
 		case n.apiDown:
 			return true, nil, errors.New("no peer answers")
 		case a.GetVerb() == "delete-collection":
-			n.wiped <- a.(ktesting.DeleteCollectionAction).GetListRestrictions().Fields.String()
+			n.deletedSliceSelectors <- a.(ktesting.DeleteCollectionAction).GetListRestrictions().Fields.String()
 			return true, nil, nil
 		case a.GetVerb() == "get" && n.claims[a.(ktesting.GetAction).GetName()] != nil:
 			return true, n.claims[a.(ktesting.GetAction).GetName()].DeepCopy(), nil
@@ -82,13 +82,13 @@ func (n *testNode) restart() {
 	n.t.Helper()
 	n.stop()
 	log := slog.New(slog.DiscardHandler)
-	n.gather = prometheus.NewRegistry()
-	c, err := New(Config{Node: "n1", Client: n.api, Dir: filepath.Join(n.dir, Folder), Boot: n.boot, Log: log, Registerer: n.gather, Changed: func(pod types.UID) { n.changes <- pod }})
+	n.metricsRegistry = prometheus.NewRegistry()
+	c, err := New(Config{Node: "n1", Client: n.api, Dir: filepath.Join(n.dir, Folder), Boot: n.bootID, Log: log, Registerer: n.metricsRegistry, Changed: func(pod types.UID) { n.changedPods <- pod }})
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	if n.tune != nil {
-		n.tune(c.Drivers)
+	if n.configureDrivers != nil {
+		n.configureDrivers(c.Drivers)
 	}
 	registry := plugins.New(filepath.Join(n.dir, "registry"), nil, log)
 	registry.Handle(registration.DRAPlugin, c.Drivers)
@@ -122,8 +122,8 @@ func (n *testNode) addClaim(name string, pods []*v1.Pod, devices ...string) *res
 	return c
 }
 
-// podWith returns a pod whose container "c" uses all the claims.
-func podWith(name string, claims ...string) *v1.Pod {
+// podWithClaims returns a pod whose container "c" uses all the claims.
+func podWithClaims(name string, claims ...string) *v1.Pod {
 	p := &v1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: name, UID: types.UID(name)}, Spec: v1.PodSpec{Containers: []v1.Container{{Name: "c"}}}}
 	for _, c := range claims {
 		p.Spec.ResourceClaims = append(p.Spec.ResourceClaims, v1.PodResourceClaim{Name: c, ResourceClaimName: &c})
@@ -181,7 +181,7 @@ type fakeDriver struct {
 	registration.UnimplementedRegistrationServer
 	healthpb.UnimplementedDRAResourceHealthServer
 
-	n                *testNode
+	node             *testNode
 	name             string
 	socket           string
 	versions         []string
@@ -189,18 +189,18 @@ type fakeDriver struct {
 	registrationErrs chan string // receives the error text of each registration
 	health           chan *healthpb.DeviceHealth
 
-	mu     sync.Mutex
-	calls  []string
-	faults map[string]string // by claim: "error", "omit", or "hang" until the caller gives up
+	mu            sync.Mutex
+	calls         []string
+	faultsByClaim map[string]string // by claim: "error", "omit", or "hang" until the caller gives up
 }
 
-// start runs a driver instance that serves the given API versions, by default v1.
-func (n *testNode) start(name, instance string, versions ...string) *fakeDriver {
+// startDriverWithoutWaiting runs a driver instance that serves the given API versions, by default v1.
+func (n *testNode) startDriverWithoutWaiting(name, instance string, versions ...string) *fakeDriver {
 	n.t.Helper()
 	if len(versions) == 0 {
 		versions = []string{drapb.DRAPluginService}
 	}
-	d := &fakeDriver{n: n, name: name, socket: filepath.Join(n.dir, "registry", name+instance), versions: versions, server: grpc.NewServer(),
+	d := &fakeDriver{node: n, name: name, socket: filepath.Join(n.dir, "registry", name+instance), versions: versions, server: grpc.NewServer(),
 		registrationErrs: make(chan string, 100), health: make(chan *healthpb.DeviceHealth, 10)}
 	registration.RegisterRegistrationServer(d.server, d)
 	for _, v := range versions {
@@ -229,15 +229,15 @@ func (n *testNode) start(name, instance string, versions ...string) *fakeDriver 
 // startDriver starts an instance and waits until it is the active one.
 func (n *testNode) startDriver(name, instance string, versions ...string) *fakeDriver {
 	n.t.Helper()
-	return n.start(name, instance, versions...).waitUntilActive()
+	return n.startDriverWithoutWaiting(name, instance, versions...).waitUntilActive()
 }
 
 func (d *fakeDriver) waitUntilActive() *fakeDriver {
-	d.n.t.Helper()
-	poll.Until(d.n.t, time.Minute, d.socket+" is called", func() bool {
-		in, err := d.n.Drivers.pickInstance(d.name)
-		d.n.Drivers.mu.Lock()
-		defer d.n.Drivers.mu.Unlock()
+	d.node.t.Helper()
+	poll.Until(d.node.t, time.Minute, d.socket+" is called", func() bool {
+		in, err := d.node.Drivers.pickInstance(d.name)
+		d.node.Drivers.mu.Lock()
+		defer d.node.Drivers.mu.Unlock()
 		return err == nil && in.plugin.Socket == d.socket && in.connected
 	})
 	return d
@@ -246,22 +246,22 @@ func (d *fakeDriver) waitUntilActive() *fakeDriver {
 // shutdown stops the driver cleanly and removes its socket, which a crash would leave behind.
 func (d *fakeDriver) shutdown() {
 	d.server.Stop()
-	d.n.expectError(os.Remove(d.socket), "")
+	d.node.expectError(os.Remove(d.socket), "")
 }
 
-func (d *fakeDriver) fail(faults map[string]string) {
+func (d *fakeDriver) injectFaults(faults map[string]string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.faults = faults
+	d.faultsByClaim = faults
 }
 
 // expectCalls checks and clears the recorded calls.
 func (d *fakeDriver) expectCalls(want ...string) {
-	d.n.t.Helper()
+	d.node.t.Helper()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !slices.Equal(d.calls, want) {
-		d.n.t.Errorf("driver %s got calls %q, want %q", d.name, d.calls, want)
+		d.node.t.Errorf("driver %s got calls %q, want %q", d.name, d.calls, want)
 	}
 	d.calls = nil
 }
@@ -272,13 +272,13 @@ func (d *fakeDriver) recordCall(ctx context.Context, call string, claims []*drap
 	d.mu.Lock()
 	for _, c := range claims {
 		call += " " + c.Name
-		hang = hang || d.faults[c.Name] == "hang"
-		if _, err := os.Stat(filepath.Join(d.n.dir, Folder, c.Uid+".json")); err != nil {
+		hang = hang || d.faultsByClaim[c.Name] == "hang"
+		if _, err := os.Stat(filepath.Join(d.node.dir, Folder, c.Uid+".json")); err != nil {
 			call += fmt.Sprintf("(not noted: %v)", err)
 		}
 	}
 	d.calls = append(d.calls, call)
-	faults := d.faults
+	faults := d.faultsByClaim
 	d.mu.Unlock()
 	if hang {
 		<-ctx.Done()
@@ -288,14 +288,14 @@ func (d *fakeDriver) recordCall(ctx context.Context, call string, claims []*drap
 
 func (d *fakeDriver) NodePrepareResources(ctx context.Context, r *drapb.NodePrepareResourcesRequest) (*drapb.NodePrepareResourcesResponse, error) {
 	faults, out := d.recordCall(ctx, "prepare", r.Claims), map[string]*drapb.NodePrepareResourceResponse{}
-	d.n.mu.Lock()
-	defer d.n.mu.Unlock()
+	d.node.mu.Lock()
+	defer d.node.mu.Unlock()
 	for _, c := range r.Claims {
 		if faults[c.Name] == "omit" {
 			continue
 		}
 		one := &drapb.NodePrepareResourceResponse{Error: faults[c.Name]}
-		for _, a := range d.n.claims[c.Name].Status.Allocation.Devices.Results {
+		for _, a := range d.node.claims[c.Name].Status.Allocation.Devices.Results {
 			if a.Driver == d.name {
 				one.Devices = append(one.Devices, &drapb.Device{PoolName: a.Pool, DeviceName: a.Device, RequestNames: []string{a.Request}, CdiDeviceIds: []string{d.name + "/dev=" + a.Device}})
 			}

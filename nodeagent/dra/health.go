@@ -81,7 +81,7 @@ func (old healthReports) changedDevices(next healthReports) []deviceID {
 }
 
 // watchHealth watches an instance's device health until ctx is done, if the instance supports it.
-func (d *Drivers) watchHealth(ctx context.Context, in *instance) {
+func (d *Drivers) watchHealth(ctx context.Context, in *driverInstance) {
 	var client healthpb.DRAResourceHealthClient
 	switch {
 	case slices.Contains(in.plugin.Versions, healthpb.DRAResourceHealthService):
@@ -107,7 +107,7 @@ func (d *Drivers) watchHealth(ctx context.Context, in *instance) {
 }
 
 // readHealthStream keeps an instance's reports up to date until its stream ends.
-func (d *Drivers) readHealthStream(ctx context.Context, in *instance, client healthpb.DRAResourceHealthClient) error {
+func (d *Drivers) readHealthStream(ctx context.Context, in *driverInstance, client healthpb.DRAResourceHealthClient) error {
 	stream, err := client.NodeWatchResources(ctx, &healthpb.NodeWatchResourcesRequest{})
 	if err != nil {
 		return err
@@ -142,7 +142,7 @@ func (d *Drivers) readHealthStream(ctx context.Context, in *instance, client hea
 	}
 }
 
-func (d *Drivers) setReports(in *instance, next healthReports) {
+func (d *Drivers) setReports(in *driverInstance, next healthReports) {
 	d.mu.Lock()
 	old := in.reports
 	in.reports = next
@@ -188,7 +188,7 @@ func (c *Claims) healthChanged(driver string, ids []deviceID) {
 func (c *Claims) Health(pod *v1.Pod, container string) []v1.ResourceStatus {
 	var out []v1.ResourceStatus
 	for _, u := range containerClaims(pod, container) {
-		r := c.get(u.claim)
+		r := c.recordForClaim(u.claim)
 		if u.specName == "" || !r.preparedFor(pod.UID, c.cfg.Boot) {
 			continue
 		}

@@ -12,30 +12,30 @@ import (
 
 // metrics have kubelet's names, labels and buckets.
 type metrics struct {
-	claims     *Claims
-	inUse      *prometheus.Desc
-	operations *prometheus.HistogramVec
-	calls      *prometheus.HistogramVec
+	claims            *Claims
+	claimsInUse       *prometheus.Desc
+	operationDuration *prometheus.HistogramVec
+	grpcCallDuration  *prometheus.HistogramVec
 }
 
 func newMetrics(c *Claims, r prometheus.Registerer) *metrics {
 	buckets := prometheus.ExponentialBucketsRange(0.1, 40, 15)
 	m := &metrics{
-		claims: c,
-		inUse:  prometheus.NewDesc("dra_resource_claims_in_use", "ResourceClaims that are prepared on this node, by driver; <any> counts each once.", []string{"driver_name"}, nil),
-		operations: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "dra_operations_duration_seconds",
+		claims:      c,
+		claimsInUse: prometheus.NewDesc("dra_resource_claims_in_use", "ResourceClaims that are prepared on this node, by driver; <any> counts each once.", []string{"driver_name"}, nil),
+		operationDuration: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "dra_operations_duration_seconds",
 			Help: "Time taken to prepare or unprepare all ResourceClaims of a pod.", Buckets: buckets}, []string{"operation_name", "is_error"}),
-		calls: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "dra_grpc_operations_duration_seconds",
+		grpcCallDuration: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "dra_grpc_operations_duration_seconds",
 			Help: "How long calls to DRA drivers took.", Buckets: buckets}, []string{"driver_name", "method_name", "grpc_status_code"}),
 	}
 	if r != nil {
-		r.MustRegister(m, m.operations, m.calls)
+		r.MustRegister(m, m.operationDuration, m.grpcCallDuration)
 	}
 	return m
 }
 
 func (m *metrics) observeOperation(name string, began time.Time, err error) {
-	m.operations.WithLabelValues(name, strconv.FormatBool(err != nil)).Observe(time.Since(began).Seconds())
+	m.operationDuration.WithLabelValues(name, strconv.FormatBool(err != nil)).Observe(time.Since(began).Seconds())
 }
 
 // latencyInterceptor records the duration of calls to a driver.
@@ -43,12 +43,12 @@ func (m *metrics) latencyInterceptor(driver string) grpc.UnaryClientInterceptor 
 	return func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 		began := time.Now()
 		err := call(ctx, method, req, reply, conn, opts...)
-		m.calls.WithLabelValues(driver, method, status.Code(err).String()).Observe(time.Since(began).Seconds())
+		m.grpcCallDuration.WithLabelValues(driver, method, status.Code(err).String()).Observe(time.Since(began).Seconds())
 		return err
 	}
 }
 
-func (m *metrics) Describe(ch chan<- *prometheus.Desc) { ch <- m.inUse }
+func (m *metrics) Describe(ch chan<- *prometheus.Desc) { ch <- m.claimsInUse }
 
 func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	const anyDriver = "<any>"
@@ -63,6 +63,6 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 		}
 	}
 	for driver, n := range counts {
-		ch <- prometheus.MustNewConstMetric(m.inUse, prometheus.GaugeValue, float64(n), driver)
+		ch <- prometheus.MustNewConstMetric(m.claimsInUse, prometheus.GaugeValue, float64(n), driver)
 	}
 }

@@ -82,7 +82,7 @@ func containerClaims(pod *v1.Pod, container string) []containerClaim {
 }
 
 // devices yields the driver name and device for one request of the claim, or for all if request is empty.
-func (r *record) devices(request string) iter.Seq2[string, device] {
+func (r *claimRecord) devices(request string) iter.Seq2[string, device] {
 	// A driver may name the alternative that was chosen (request/subrequest); containers name the request.
 	matches := func(name string) bool {
 		return resourceclaim.BaseRequestRef(name) == resourceclaim.BaseRequestRef(request)
@@ -102,7 +102,7 @@ func (r *record) devices(request string) iter.Seq2[string, device] {
 func (c *Claims) Container(_ context.Context, pod *v1.Pod, container *v1.Container, _ func(string) (string, bool)) (parts.ContainerEdits, error) {
 	var edits parts.ContainerEdits
 	for _, u := range containerClaims(pod, container.Name) {
-		r := c.get(u.claim)
+		r := c.recordForClaim(u.claim)
 		if !r.preparedFor(pod.UID, c.cfg.Boot) {
 			return parts.ContainerEdits{}, fmt.Errorf("ResourceClaim %s is not prepared for this pod: delete the pod", u.claim.Name)
 		}
@@ -121,7 +121,7 @@ func (c *Claims) Container(_ context.Context, pod *v1.Pod, container *v1.Contain
 func (c *Claims) DynamicResources(pod *v1.Pod, container string) []*podresourcesv1.DynamicResource {
 	var out []*podresourcesv1.DynamicResource
 	for _, u := range containerClaims(pod, container) {
-		r := c.get(u.claim)
+		r := c.recordForClaim(u.claim)
 		if !r.preparedFor(pod.UID, c.cfg.Boot) {
 			continue
 		}

@@ -25,7 +25,7 @@ const apiTimeout = 30 * time.Second
 func (c *Claims) Prepare(ctx context.Context, pod *v1.Pod) error {
 	wanted, err := claimsOf(pod)
 	if err == nil {
-		wanted = slices.DeleteFunc(wanted, func(w podClaim) bool { return c.get(w.claim).preparedFor(pod.UID, c.cfg.Boot) })
+		wanted = slices.DeleteFunc(wanted, func(w podClaim) bool { return c.recordForClaim(w.claim).preparedFor(pod.UID, c.cfg.Boot) })
 		if len(wanted) == 0 {
 			return nil
 		}
@@ -52,14 +52,14 @@ func (c *Claims) prepare(ctx context.Context, pod *v1.Pod, wanted []podClaim) er
 
 	// Validate everything before writing checkpoints, so that deleting a pod does not wait for a driver that never ran
 	// on this node.
-	var records []*record
-	batches, drivers := map[string][]*record{}, map[string]*instance{}
+	var records []*claimRecord
+	batches, drivers := map[string][]*claimRecord{}, map[string]*driverInstance{}
 	for _, w := range wanted {
-		claim, err := c.fetch(ctx, pod, w)
+		claim, err := c.fetchReservedClaim(ctx, pod, w)
 		if err != nil {
 			return err
 		}
-		r, err := addPod(c.get(w.claim), newRecord(claim), pod.UID)
+		r, err := addPodToClaimRecord(c.recordForClaim(w.claim), newClaimRecord(claim), pod.UID)
 		if err != nil {
 			return err
 		}
@@ -80,15 +80,15 @@ func (c *Claims) prepare(ctx context.Context, pod *v1.Pod, wanted []podClaim) er
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if err := c.prepareWith(ctx, drivers[name], batches[name]); err != nil {
+		if err := c.prepareWithDriver(ctx, drivers[name], batches[name]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// fetch reads a claim from the API and checks that it is allocated and reserved for the pod.
-func (c *Claims) fetch(ctx context.Context, pod *v1.Pod, w podClaim) (*resourceapi.ResourceClaim, error) {
+// fetchReservedClaim reads a claim from the API and checks that it is allocated and reserved for the pod.
+func (c *Claims) fetchReservedClaim(ctx context.Context, pod *v1.Pod, w podClaim) (*resourceapi.ResourceClaim, error) {
 	ctx, cancel := context.WithTimeout(ctx, apiTimeout)
 	defer cancel()
 	claim, err := c.cfg.Client.ResourceV1().ResourceClaims(w.claim.Namespace).Get(ctx, w.claim.Name, metav1.GetOptions{})
@@ -111,8 +111,8 @@ func (c *Claims) fetch(ctx context.Context, pod *v1.Pod, w podClaim) (*resourcea
 	return claim, nil
 }
 
-// prepareWith calls one driver and checkpoints each claim that it prepared, even if others failed.
-func (c *Claims) prepareWith(ctx context.Context, driver *instance, batch []*record) error {
+// prepareWithDriver calls one driver and checkpoints each claim that it prepared, even if others failed.
+func (c *Claims) prepareWithDriver(ctx context.Context, driver *driverInstance, batch []*claimRecord) error {
 	// Pod deletion does not cancel the call, because the unprepare call could then overtake it in the driver.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.Drivers.callTimeout)
 	defer cancel()
@@ -132,14 +132,14 @@ func (c *Claims) prepareWith(ctx context.Context, driver *instance, batch []*rec
 		for _, d := range result.GetDevices() {
 			a.Devices = append(a.Devices, device{Pool: d.PoolName, Name: d.DeviceName, Share: d.ShareId, Requests: d.RequestNames, CDI: d.CdiDeviceIds})
 		}
-		next := c.get(r.key()).clone()
+		next := c.recordForClaim(r.key()).clone()
 		next.Drivers[name] = a
 		errs = append(errs, c.saveRecord(next))
 	}
 	return errors.Join(errs...)
 }
 
-func toProtoClaims(batch []*record) []*drapb.Claim {
+func toProtoClaims(batch []*claimRecord) []*drapb.Claim {
 	out := make([]*drapb.Claim, len(batch))
 	for i, r := range batch {
 		out[i] = &drapb.Claim{Namespace: r.Namespace, Name: r.Name, Uid: string(r.UID)}
@@ -148,7 +148,7 @@ func toProtoClaims(batch []*record) []*drapb.Claim {
 }
 
 // claimError returns an error if a driver's response omits the claim or reports a failure for it.
-func claimError(method, driver string, r *record, answered bool, message string) error {
+func claimError(method, driver string, r *claimRecord, answered bool, message string) error {
 	switch {
 	case !answered:
 		return fmt.Errorf("%s of driver %s left ResourceClaim %s out", method, driver, r.Name)

@@ -18,9 +18,9 @@ import (
 	"github.com/tripod-cluster/tripod/internal/atomicfile"
 )
 
-// record is the checkpoint of a claim that drivers may have prepared on this node. It is immutable once shared: updates
+// claimRecord is the checkpoint of a claim that drivers may have prepared on this node. It is immutable once shared: updates
 // replace it with a clone.
-type record struct {
+type claimRecord struct {
 	Namespace string    `json:"namespace"`
 	Name      string    `json:"name"`
 	UID       types.UID `json:"uid"`
@@ -48,9 +48,9 @@ type device struct {
 	CDI      []string `json:"cdi,omitempty"`
 }
 
-// newRecord returns the record of an allocated claim, without pods.
-func newRecord(claim *resourceapi.ResourceClaim) *record {
-	r := &record{Namespace: claim.Namespace, Name: claim.Name, UID: claim.UID, Drivers: map[string]prepareResult{}}
+// newClaimRecord returns the record of an allocated claim, without pods.
+func newClaimRecord(claim *resourceapi.ResourceClaim) *claimRecord {
+	r := &claimRecord{Namespace: claim.Namespace, Name: claim.Name, UID: claim.UID, Drivers: map[string]prepareResult{}}
 	for _, d := range claim.Status.Allocation.Devices.Results {
 		r.Drivers[d.Driver] = prepareResult{}
 		id := []string{d.Request, d.Driver, d.Pool, d.Device}
@@ -63,29 +63,29 @@ func newRecord(claim *resourceapi.ResourceClaim) *record {
 	return r
 }
 
-func (r *record) key() types.NamespacedName {
+func (r *claimRecord) key() types.NamespacedName {
 	return types.NamespacedName{Namespace: r.Namespace, Name: r.Name}
 }
 
-func (r *record) clone() *record {
+func (r *claimRecord) clone() *claimRecord {
 	c := *r
 	c.Pods, c.Drivers = slices.Clone(r.Pods), maps.Clone(r.Drivers)
 	return &c
 }
 
 // pendingDrivers returns the drivers that have not prepared the claim in this boot.
-func (r *record) pendingDrivers(boot string) []string {
+func (r *claimRecord) pendingDrivers(boot string) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.Drivers)), func(name string) bool { return r.Drivers[name].Boot == boot })
 }
 
 // preparedFor reports whether the pod's containers can use the claim's devices. r may be nil.
-func (r *record) preparedFor(pod types.UID, boot string) bool {
+func (r *claimRecord) preparedFor(pod types.UID, boot string) bool {
 	return r != nil && !r.Leaving && slices.Contains(r.Pods, pod) && len(r.pendingDrivers(boot)) == 0
 }
 
-// addPod returns the claim's record with pod added. fresh reflects the claim in the API. existing is this node's record
+// addPodToClaimRecord returns the claim's record with pod added. fresh reflects the claim in the API. existing is this node's record
 // of the same name, or nil.
-func addPod(existing, fresh *record, pod types.UID) (*record, error) {
+func addPodToClaimRecord(existing, fresh *claimRecord, pod types.UID) (*claimRecord, error) {
 	switch {
 	case existing == nil:
 		existing = fresh
@@ -108,11 +108,13 @@ func addPod(existing, fresh *record, pod types.UID) (*record, error) {
 // checkpointDir is a directory with one file per record.
 type checkpointDir string
 
-func (f checkpointDir) path(r *record) string { return filepath.Join(string(f), string(r.UID)+".json") }
+func (f checkpointDir) path(r *claimRecord) string {
+	return filepath.Join(string(f), string(r.UID)+".json")
+}
 
 // read returns all records. It skips damaged files, so that they do not affect other pods.
-func (f checkpointDir) read(log *slog.Logger) (map[types.NamespacedName]*record, error) {
-	out := map[types.NamespacedName]*record{}
+func (f checkpointDir) read(log *slog.Logger) (map[types.NamespacedName]*claimRecord, error) {
+	out := map[types.NamespacedName]*claimRecord{}
 	entries, err := os.ReadDir(string(f))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("read ResourceClaim checkpoints: %w", err)
@@ -121,7 +123,7 @@ func (f checkpointDir) read(log *slog.Logger) (map[types.NamespacedName]*record,
 		if filepath.Ext(e.Name()) != ".json" { // an incomplete temporary file
 			continue
 		}
-		path, r := filepath.Join(string(f), e.Name()), &record{}
+		path, r := filepath.Join(string(f), e.Name()), &claimRecord{}
 		b, err := os.ReadFile(path)
 		if err == nil {
 			err = json.Unmarshal(b, r)
@@ -138,7 +140,7 @@ func (f checkpointDir) read(log *slog.Logger) (map[types.NamespacedName]*record,
 	return out, nil
 }
 
-func (f checkpointDir) write(r *record) error {
+func (f checkpointDir) write(r *claimRecord) error {
 	b, err := json.Marshal(r)
 	if err == nil {
 		err = os.MkdirAll(string(f), 0o700)
@@ -154,7 +156,7 @@ func (f checkpointDir) write(r *record) error {
 
 // remove deletes a record's file durably. If the file reappeared after a power failure, it would conflict with a later
 // claim of the same name.
-func (f checkpointDir) remove(r *record) error {
+func (f checkpointDir) remove(r *claimRecord) error {
 	dir, err := os.Open(string(f))
 	if err == nil {
 		defer dir.Close()

@@ -41,9 +41,9 @@ func (c *Claims) release(ctx context.Context, pod types.UID, names []types.Names
 	}
 	defer release()
 	var errs []error
-	batches := map[string][]*record{}
+	batches := map[string][]*claimRecord{}
 	for _, name := range names {
-		r, err := c.removePod(c.get(name), pod)
+		r, err := c.removePodFromClaimRecord(c.recordForClaim(name), pod)
 		errs = append(errs, err)
 		if r != nil {
 			for driver := range r.Drivers {
@@ -52,13 +52,13 @@ func (c *Claims) release(ctx context.Context, pod types.UID, names []types.Names
 		}
 	}
 	for _, driver := range slices.Sorted(maps.Keys(batches)) {
-		errs = append(errs, c.unprepareWith(ctx, driver, batches[driver]))
+		errs = append(errs, c.unprepareWithDriver(ctx, driver, batches[driver]))
 	}
 	return errors.Join(errs...)
 }
 
-// removePod records that a pod no longer uses a claim. It returns the record if the claim must be unprepared.
-func (c *Claims) removePod(r *record, pod types.UID) (*record, error) {
+// removePodFromClaimRecord records that a pod no longer uses a claim. It returns the record if the claim must be unprepared.
+func (c *Claims) removePodFromClaimRecord(r *claimRecord, pod types.UID) (*claimRecord, error) {
 	if r.Leaving {
 		return r, nil
 	}
@@ -77,8 +77,8 @@ func (c *Claims) removePod(r *record, pod types.UID) (*record, error) {
 	return r, nil
 }
 
-// unprepareWith calls one driver and updates the checkpoint of each claim that it unprepared.
-func (c *Claims) unprepareWith(ctx context.Context, name string, batch []*record) error {
+// unprepareWithDriver calls one driver and updates the checkpoint of each claim that it unprepared.
+func (c *Claims) unprepareWithDriver(ctx context.Context, name string, batch []*claimRecord) error {
 	driver, err := c.Drivers.pickInstance(name)
 	if err != nil {
 		return err
@@ -96,7 +96,7 @@ func (c *Claims) unprepareWith(ctx context.Context, name string, batch []*record
 			errs = append(errs, err)
 			continue
 		}
-		next := c.get(r.key()).clone()
+		next := c.recordForClaim(r.key()).clone()
 		delete(next.Drivers, name)
 		if len(next.Drivers) == 0 {
 			errs = append(errs, c.deleteRecord(next))

@@ -17,7 +17,7 @@ const maxBackoff = time.Minute
 // drivers keep their slices, so that a restart of noded causes no disruption.
 func (d *Drivers) findOrphanedSlices(ctx context.Context) {
 	ours := metav1.ListOptions{FieldSelector: fields.Set{resourceapi.ResourceSliceSelectorNodeName: d.cfg.Node}.String()}
-	for backoff := d.startupWipeDelay; ; backoff = min(2*backoff, maxBackoff) {
+	for backoff := d.startupSliceWipeDelay; ; backoff = min(2*backoff, maxBackoff) {
 		select {
 		case <-ctx.Done():
 			return
@@ -36,9 +36,9 @@ func (d *Drivers) findOrphanedSlices(ctx context.Context) {
 		d.mu.Lock()
 		for i := range list.Items {
 			driver := list.Items[i].Spec.Driver
-			if _, known := d.wipeAt[driver]; !known {
-				d.wipeAt[driver] = time.Now()
-				d.updateWipeTime(driver)
+			if _, known := d.sliceWipeTimeByDriver[driver]; !known {
+				d.sliceWipeTimeByDriver[driver] = time.Now()
+				d.updateSliceWipeTime(driver)
 			}
 		}
 		d.mu.Unlock()
@@ -51,7 +51,7 @@ func (d *Drivers) findOrphanedSlices(ctx context.Context) {
 func (d *Drivers) wipeSlices(ctx context.Context) {
 	backoff := d.retryInterval
 	for ctx.Err() == nil {
-		driver, at := d.nextWipe()
+		driver, at := d.nextSliceWipe()
 		if driver == "" || time.Now().Before(at) {
 			var due <-chan time.Time
 			if driver != "" {
@@ -59,7 +59,7 @@ func (d *Drivers) wipeSlices(ctx context.Context) {
 			}
 			select {
 			case <-ctx.Done():
-			case <-d.wake:
+			case <-d.wipeScheduleChanged:
 			case <-due:
 			}
 			continue
@@ -70,10 +70,10 @@ func (d *Drivers) wipeSlices(ctx context.Context) {
 		cancel()
 		failed := err != nil && !apierrors.IsNotFound(err)
 		d.mu.Lock()
-		if d.wipeAt[driver].Equal(at) { // otherwise the driver reconnected during the request
-			delete(d.wipeAt, driver)
+		if d.sliceWipeTimeByDriver[driver].Equal(at) { // otherwise the driver reconnected during the request
+			delete(d.sliceWipeTimeByDriver, driver)
 			if failed {
-				d.wipeAt[driver] = time.Now().Add(backoff)
+				d.sliceWipeTimeByDriver[driver] = time.Now().Add(backoff)
 			}
 		}
 		d.mu.Unlock()
@@ -88,11 +88,11 @@ func (d *Drivers) wipeSlices(ctx context.Context) {
 	}
 }
 
-// nextWipe returns the driver whose slices are deleted next, and when. driver is empty if there is none.
-func (d *Drivers) nextWipe() (driver string, at time.Time) {
+// nextSliceWipe returns the driver whose slices are deleted next, and when. driver is empty if there is none.
+func (d *Drivers) nextSliceWipe() (driver string, at time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for name, t := range d.wipeAt {
+	for name, t := range d.sliceWipeTimeByDriver {
 		if driver == "" || t.Before(at) {
 			driver, at = name, t
 		}

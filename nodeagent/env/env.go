@@ -145,7 +145,7 @@ func valueFrom(ctx context.Context, pod *v1.Pod, c *v1.Container, from *v1.EnvVa
 		}
 		return missingKey(r.Optional, r.Key, "Secret", pod.Namespace, r.Name)
 	case from.FileKeyRef != nil:
-		return fromFile(pod, f.VolumesDir, from.FileKeyRef)
+		return resolveFileKeyRef(pod, f.VolumesDir, from.FileKeyRef)
 	}
 	return "", false, nil
 }

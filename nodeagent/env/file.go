@@ -17,9 +17,9 @@ import (
 // maxFileSize limits the size of an environment file in bytes, because a pod controls its content.
 const maxFileSize = 1 << 20
 
-// fromFile resolves a fileKeyRef, which names a variable in a file in an emptyDir volume. dir contains the pod's
+// resolveFileKeyRef resolves a fileKeyRef, which names a variable in a file in an emptyDir volume. dir contains the pod's
 // volumes by name. Symlinks cannot escape the volume.
-func fromFile(pod *v1.Pod, dir string, ref *v1.FileKeySelector) (value string, ok bool, err error) {
+func resolveFileKeyRef(pod *v1.Pod, dir string, ref *v1.FileKeySelector) (value string, ok bool, err error) {
 	if !slices.ContainsFunc(pod.Spec.Volumes, func(v v1.Volume) bool { return v.Name == ref.VolumeName && v.EmptyDir != nil }) {
 		return "", false, fmt.Errorf("fileKeyRef names volume %q, which is not an emptyDir of the pod", ref.VolumeName)
 	}

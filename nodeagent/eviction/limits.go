@@ -47,11 +47,11 @@ func SizeLimit(v *v1.Volume) (resource.Quantity, bool) {
 
 // HasContainerStorageLimit reports whether a container of the pod has an ephemeral storage limit.
 func HasContainerStorageLimit(pod *v1.Pod) bool {
-	_, limited := podLimit(pod)
+	_, limited := podEphemeralStorageLimit(pod)
 	return limited
 }
 
-func podLimit(pod *v1.Pod) (resource.Quantity, bool) {
+func podEphemeralStorageLimit(pod *v1.Pod) (resource.Quantity, bool) {
 	l, ok := resourcehelper.PodLimits(pod, resourcehelper.PodResourcesOptions{})[v1.ResourceEphemeralStorage]
 	return l, ok
 }
@@ -72,7 +72,7 @@ func OverLimit(pod *v1.Pod, use Disk) string {
 	for _, bytes := range use.Containers {
 		total += bytes
 	}
-	if l, limited := podLimit(pod); limited && total > l.Value() {
+	if l, limited := podEphemeralStorageLimit(pod); limited && total > l.Value() {
 		return fmt.Sprintf("Pod ephemeral local storage usage exceeds the total limit of containers %s. ", l.String())
 	}
 	for _, c := range longRunningContainers(pod) {

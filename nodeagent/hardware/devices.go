@@ -19,15 +19,15 @@ import (
 // Container prepares a container's devices and returns the settings that their plugins specified.
 func (p *Part) Container(ctx context.Context, pod *v1.Pod, c *v1.Container, _ func(string) (string, bool)) (parts.ContainerEdits, error) {
 	// Since the pod was prepared, a plugin may have registered for a resource that had been patched into the Node.
-	if slices.ContainsFunc(p.unallocated(pod, p.record(pod.UID), false, true), func(w placement.ContainerRequest) bool { return w.Container == c.Name && len(w.Devices) > 0 }) {
-		if err := p.grant(ctx, pod, false, true); err != nil {
+	if slices.ContainsFunc(p.unallocatedRequests(pod, p.recordForPod(pod.UID), false, true), func(w placement.ContainerRequest) bool { return w.Container == c.Name && len(w.Devices) > 0 }) {
+		if err := p.allocateMissingResources(ctx, pod, false, true); err != nil {
 			return parts.ContainerEdits{}, err
 		}
 	}
 	if err := p.reallocateAfterReboot(ctx, pod.UID); err != nil {
 		return parts.ContainerEdits{}, err
 	}
-	r := p.record(pod.UID)
+	r := p.recordForPod(pod.UID)
 	var all api.ContainerAllocateResponse
 	for _, a := range r.Answers {
 		if a.Container != c.Name {
@@ -47,11 +47,11 @@ func (p *Part) Container(ctx context.Context, pod *v1.Pod, c *v1.Container, _ fu
 // loaded until the plugin lists them, their device numbers may have changed, and files that Allocate left in /run for
 // the pod's network are gone.
 func (p *Part) reallocateAfterReboot(ctx context.Context, uid types.UID) error {
-	r := p.record(uid)
+	r := p.recordForPod(uid)
 	if !slices.ContainsFunc(r.Answers, func(a allocateResult) bool { return a.Boot != p.cfg.Boot }) {
 		return nil
 	}
-	p.setWaiting(uid, true) // set before checking, so that no change is missed
+	p.setWaitingForAllocation(uid, true) // set before checking, so that no change is missed
 	r.Answers = slices.Clone(r.Answers)
 	for i, a := range r.Answers {
 		plugin, err := p.cfg.Plugins.Get(a.Resource)
@@ -67,10 +67,10 @@ func (p *Part) reallocateAfterReboot(ctx context.Context, uid types.UID) error {
 			return retryableError(err)
 		}
 	}
-	if err := p.save(uid, r); err != nil {
+	if err := p.saveRecord(uid, r); err != nil {
 		return retryableError(err)
 	}
-	p.setWaiting(uid, false)
+	p.setWaitingForAllocation(uid, false)
 	return nil
 }
 

@@ -24,31 +24,31 @@ func (p *Part) Prepare(ctx context.Context, pod *v1.Pod) error {
 	if err := p.reallocateAfterReboot(ctx, pod.UID); err != nil {
 		return err
 	}
-	if !hasRun(pod) {
-		return p.grant(ctx, pod, true, true)
+	if !anyContainerCreated(pod) {
+		return p.allocateMissingResources(ctx, pod, true, true)
 	}
-	if err := p.grant(ctx, pod, true, false); err != nil && ctx.Err() == nil {
-		p.setWaiting(pod.UID, false)
+	if err := p.allocateMissingResources(ctx, pod, true, false); err != nil && ctx.Err() == nil {
+		p.setWaitingForAllocation(pod.UID, false)
 		p.cfg.Warn(pod, "NotEnforced", "The pod started before this node's policy or hardware changed, and keeps running without exclusive CPUs or memory: "+err.Error())
 	}
 	return ctx.Err()
 }
 
-func (p *Part) setWaiting(uid types.UID, waiting bool) {
+func (p *Part) setWaitingForAllocation(uid types.UID, waiting bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if waiting {
-		p.waiting[uid] = true
+		p.podsWaitingForAllocation[uid] = true
 	} else {
-		delete(p.waiting, uid)
+		delete(p.podsWaitingForAllocation, uid)
 	}
 }
 
-// grant allocates the pod's missing resources and adds them to its record. The error is a *parts.Failure or a
+// allocateMissingResources allocates the pod's missing resources and adds them to its record. The error is a *parts.Failure or a
 // *parts.Refusal.
-func (p *Part) grant(ctx context.Context, pod *v1.Pod, cpusAndMemory, devices bool) error {
-	r := p.record(pod.UID)
-	wants := p.unallocated(pod, r, cpusAndMemory, devices)
+func (p *Part) allocateMissingResources(ctx context.Context, pod *v1.Pod, cpusAndMemory, devices bool) error {
+	r := p.recordForPod(pod.UID)
+	wants := p.unallocatedRequests(pod, r, cpusAndMemory, devices)
 	if wants == nil {
 		return nil
 	}
@@ -58,7 +58,7 @@ func (p *Part) grant(ctx context.Context, pod *v1.Pod, cpusAndMemory, devices bo
 	case <-ctx.Done():
 		return retryableError(ctx.Err())
 	}
-	p.setWaiting(pod.UID, true) // set before checking, so that no change is missed
+	p.setWaitingForAllocation(pod.UID, true) // set before checking, so that no change is missed
 	plugins := map[string]deviceplugins.Plugin{}
 	req := placement.Request{Wants: wants, Stock: map[string]placement.DeviceInventory{}}
 	for _, w := range wants {
@@ -70,18 +70,18 @@ func (p *Part) grant(ctx context.Context, pod *v1.Pod, cpusAndMemory, devices bo
 			plugins[name], req.Stock[name] = plugin, plugin.Stock(ctx)
 		}
 	}
-	grants, err := p.plan(pod.UID, req)
+	grants, err := p.planAllocation(pod.UID, req)
 	if err != nil {
 		return err
 	}
-	answers, err := p.allocate(ctx, grants, plugins)
+	answers, err := p.allocateDevices(ctx, grants, plugins)
 	if err != nil {
 		return admissionError(err)
 	}
-	if err := p.save(pod.UID, r.merge(grants, answers)); err != nil {
+	if err := p.saveRecord(pod.UID, r.merge(grants, answers)); err != nil {
 		return retryableError(err)
 	}
-	p.setWaiting(pod.UID, false)
+	p.setWaitingForAllocation(pod.UID, false)
 	return nil
 }
 
@@ -99,9 +99,9 @@ func admissionError(err error) error {
 	return o
 }
 
-// plan computes the pod's allocation. The pod waits instead of failing if it needs resources of terminating pods, which
+// planAllocation computes the pod's allocation. The pod waits instead of failing if it needs resources of terminating pods, which
 // the scheduler counts as free before their last process exits.
-func (p *Part) plan(uid types.UID, req placement.Request) ([]placement.Grant, error) {
+func (p *Part) planAllocation(uid types.UID, req placement.Request) ([]placement.Grant, error) {
 	p.mu.Lock()
 	others := maps.Clone(p.records)
 	p.mu.Unlock()
@@ -132,7 +132,7 @@ func (p *Part) plan(uid types.UID, req placement.Request) ([]placement.Grant, er
 	return nil, retryableError(errors.New("the pod is waiting for devices, CPUs or memory held by terminating pods"))
 }
 
-func (p *Part) allocate(ctx context.Context, grants []placement.Grant, plugins map[string]deviceplugins.Plugin) ([]allocateResult, error) {
+func (p *Part) allocateDevices(ctx context.Context, grants []placement.Grant, plugins map[string]deviceplugins.Plugin) ([]allocateResult, error) {
 	var out []allocateResult
 	for _, g := range grants {
 		for _, name := range slices.Sorted(maps.Keys(g.Devices)) {
@@ -157,8 +157,8 @@ func (p *Part) callAllocate(ctx context.Context, plugin deviceplugins.Plugin, co
 }
 
 // merge returns a copy of the record with new allocations added. more has one entry per container.
-func (r record) merge(more []placement.Grant, answers []allocateResult) record {
-	out := record{Answers: slices.Concat(r.Answers, answers)}
+func (r allocationRecord) merge(more []placement.Grant, answers []allocateResult) allocationRecord {
+	out := allocationRecord{Answers: slices.Concat(r.Answers, answers)}
 	for _, g := range more {
 		existing := r.forContainer(g.Container)
 		if len(existing.CPUs) > 0 {

@@ -39,11 +39,11 @@ type Part struct {
 	cfg            Config
 	allocationLock chan struct{} // held from reading the free resources until the allocation is saved
 
-	mu      sync.Mutex
-	records map[types.UID]record
-	waiting map[types.UID]bool     // pods that wait for a plugin or for another pod's resources
-	marked  map[types.UID]pinScope // pods whose directory contains pinnedFile
-	shared  string                 // the shared CPU pool
+	mu                       sync.Mutex
+	records                  map[types.UID]allocationRecord
+	podsWaitingForAllocation map[types.UID]bool     // pods that wait for a plugin or for another pod's resources
+	pinScopeByPod            map[types.UID]pinScope // pods whose directory contains pinScopeFile
+	sharedCPUs               string                 // the shared CPU pool
 }
 
 var _ interface {
@@ -55,13 +55,13 @@ var _ interface {
 
 // New restores the checkpointed allocations that are still valid for this host and policy.
 func New(cfg Config) *Part {
-	p := &Part{cfg: cfg, allocationLock: make(chan struct{}, 1), records: map[types.UID]record{}, waiting: map[types.UID]bool{}, marked: map[types.UID]pinScope{}}
-	p.load()
-	p.updateSharedPool()
+	p := &Part{cfg: cfg, allocationLock: make(chan struct{}, 1), records: map[types.UID]allocationRecord{}, podsWaitingForAllocation: map[types.UID]bool{}, pinScopeByPod: map[types.UID]pinScope{}}
+	p.loadRecords()
+	p.updateSharedCPUPool()
 	return p
 }
 
-func (p *Part) record(uid types.UID) record {
+func (p *Part) recordForPod(uid types.UID) allocationRecord {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.records[uid]
@@ -71,7 +71,7 @@ func (p *Part) record(uid types.UID) record {
 func (p *Part) updateRecords(f func()) {
 	p.mu.Lock()
 	f()
-	moved := p.updateSharedPool()
+	moved := p.updateSharedCPUPool()
 	p.mu.Unlock()
 	if moved {
 		for _, pod := range p.cfg.Pods() {
@@ -80,39 +80,41 @@ func (p *Part) updateRecords(f func()) {
 	}
 }
 
-// updateSharedPool recomputes the shared CPU pool and reports whether it changed. The caller holds mu.
-func (p *Part) updateSharedPool() bool {
+// updateSharedCPUPool recomputes the shared CPU pool and reports whether it changed. The caller holds mu.
+func (p *Part) updateSharedCPUPool() bool {
 	var all []placement.Grant
 	for _, r := range p.records {
 		all = append(all, r.Grants...)
 	}
-	prev := p.shared
-	p.shared = p.cfg.Host.Shared(all).String()
-	return p.shared != prev
+	prev := p.sharedCPUs
+	p.sharedCPUs = p.cfg.Host.Shared(all).String()
+	return p.sharedCPUs != prev
 }
 
 // Release frees a pod's allocations.
 func (p *Part) Release(_ context.Context, uid types.UID) error {
 	p.mu.Lock()
 	_, had := p.records[uid]
-	delete(p.waiting, uid)
-	delete(p.marked, uid)
+	delete(p.podsWaitingForAllocation, uid)
+	delete(p.pinScopeByPod, uid)
 	p.mu.Unlock()
-	if err := p.remove(uid, had); err != nil || !had {
+	if err := p.removePodFiles(uid, had); err != nil || !had {
 		return err
 	}
 	p.updateRecords(func() { delete(p.records, uid) })
-	p.wake(func(record) bool { return false })
+	p.wakePods(func(allocationRecord) bool { return false })
 	return nil
 }
 
 // DevicesChanged wakes the pods that have devices or are waiting for an allocation.
-func (p *Part) DevicesChanged() { p.wake(func(r record) bool { return len(r.Answers) > 0 }) }
+func (p *Part) DevicesChanged() {
+	p.wakePods(func(r allocationRecord) bool { return len(r.Answers) > 0 })
+}
 
-// wake wakes the waiting pods and those whose record matches.
-func (p *Part) wake(matches func(record) bool) {
+// wakePods wakes the waiting pods and those whose record matches.
+func (p *Part) wakePods(matches func(allocationRecord) bool) {
 	p.mu.Lock()
-	uids := slices.Collect(maps.Keys(p.waiting))
+	uids := slices.Collect(maps.Keys(p.podsWaitingForAllocation))
 	for uid, r := range p.records {
 		if matches(r) {
 			uids = append(uids, uid)
@@ -133,7 +135,7 @@ func (p *Part) Pods() []types.UID {
 
 // Granted returns a container's exclusive resources. The caller must not modify the result.
 func (p *Part) Granted(uid types.UID, container string) placement.Grant {
-	return p.record(uid).forContainer(container)
+	return p.recordForPod(uid).forContainer(container)
 }
 
 // Allocatable returns all resources that can be allocated, including those in use.

@@ -22,7 +22,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/placement"
 )
 
-const gpu = plugintest.Resource
+const gpuResource = plugintest.Resource
 
 var staticPolicy = placement.Policy{StaticCPUs: true, ReservedCPUs: cpuset.New(0), StaticMemory: true}
 
@@ -32,14 +32,14 @@ type fixture struct {
 	t   *testing.T
 	dir string
 
-	lock   sync.Mutex
-	pods   []*v1.Pod
-	woken  map[types.UID]bool
-	warned []string
+	lock      sync.Mutex
+	pods      []*v1.Pod
+	wokenPods map[types.UID]bool
+	warnings  []string
 }
 
 func newFixture(t *testing.T, policy placement.Policy) *fixture {
-	r := &fixture{t: t, dir: plugintest.Dir(t), woken: map[types.UID]bool{}}
+	r := &fixture{t: t, dir: plugintest.Dir(t), wokenPods: map[types.UID]bool{}}
 	r.restart("first", policy)
 	return r
 }
@@ -65,16 +65,16 @@ func (r *fixture) restart(boot string, policy placement.Policy) {
 	r.t.Cleanup(plugins.Close)
 	r.Part = New(Config{Dir: r.dir + "/pods", Boot: boot, Host: host, Plugins: plugins, Log: log,
 		Pods: func() []*v1.Pod { return r.pods },
-		Wake: func(uid types.UID) { r.lock.Lock(); defer r.lock.Unlock(); r.woken[uid] = true },
-		Warn: func(pod *v1.Pod, reason, _ string) { r.warned = append(r.warned, pod.Name+" "+reason) }})
+		Wake: func(uid types.UID) { r.lock.Lock(); defer r.lock.Unlock(); r.wokenPods[uid] = true },
+		Warn: func(pod *v1.Pod, reason, _ string) { r.warnings = append(r.warnings, pod.Name+" "+reason) }})
 }
 
-func (r *fixture) plugin(all bool, devices ...string) *plugintest.Plugin {
+func (r *fixture) startDevicePlugin(all bool, devices ...string) *plugintest.Plugin {
 	p := plugintest.Start(r.t, plugintest.Dir(r.t)+"/p.sock", all, devices...)
 	if err := r.cfg.Plugins.Register(r.t.Context(), p.Info()); err != nil {
 		r.t.Fatal(err)
 	}
-	plugintest.Eventually(r.t, true, func() bool { _, err := r.cfg.Plugins.Get(gpu); return err == nil })
+	plugintest.Eventually(r.t, true, func() bool { _, err := r.cfg.Plugins.Get(gpuResource); return err == nil })
 	return p
 }
 
@@ -82,10 +82,10 @@ func (r *fixture) plugin(all bool, devices ...string) *plugintest.Plugin {
 func (r *fixture) expectWake(pod *v1.Pod, do func()) {
 	r.t.Helper()
 	r.lock.Lock()
-	clear(r.woken)
+	clear(r.wokenPods)
 	r.lock.Unlock()
 	do()
-	plugintest.Eventually(r.t, true, func() bool { r.lock.Lock(); defer r.lock.Unlock(); return r.woken[pod.UID] })
+	plugintest.Eventually(r.t, true, func() bool { r.lock.Lock(); defer r.lock.Unlock(); return r.wokenPods[pod.UID] })
 }
 
 // newPod returns a pod with one container, "c", that has limits such as "cpu=1".
@@ -150,9 +150,9 @@ func (r *fixture) expectPinning(pod *v1.Pod, cpus, memory string, exclusive bool
 
 func TestContainer_GetsDevices(t *testing.T) {
 	r := newFixture(t, placement.Policy{})
-	plugin := r.plugin(true, "a", "b", "c")
-	pod := newPod("p", gpu+"=2", "example.com/patched=1")
-	pod.Spec.InitContainers = newPod("", gpu+"=1").Spec.Containers
+	plugin := r.startDevicePlugin(true, "a", "b", "c")
+	pod := newPod("p", gpuResource+"=2", "example.com/patched=1")
+	pod.Spec.InitContainers = newPod("", gpuResource+"=1").Spec.Containers
 	pod.Spec.InitContainers[0].Name = "init"
 	r.prepare(pod, "")
 	g, err := r.Container(t.Context(), pod, &pod.Spec.Containers[0], nil)
@@ -174,20 +174,20 @@ func TestContainer_GetsDevices(t *testing.T) {
 		h := r.Health(pod, "c")[0].Resources
 		return fmt.Sprintf("%s %s, %s %s", h[0].ResourceID, h[0].Health, h[1].ResourceID, h[1].Health)
 	})
-	r.prepare(newPod("more", gpu+"=1"), placement.ReasonUnexpected)
+	r.prepare(newPod("more", gpuResource+"=1"), placement.ReasonUnexpected)
 
-	byClaim := newPod("claim", gpu+"=1")
-	byClaim.Status.ExtendedResourceClaimStatus = &v1.PodExtendedResourceClaimStatus{RequestMappings: []v1.ContainerExtendedResourceRequest{{ContainerName: "c", ResourceName: gpu}}}
+	byClaim := newPod("claim", gpuResource+"=1")
+	byClaim.Status.ExtendedResourceClaimStatus = &v1.PodExtendedResourceClaimStatus{RequestMappings: []v1.ContainerExtendedResourceRequest{{ContainerName: "c", ResourceName: gpuResource}}}
 	r.expectStart(r.prepare(byClaim, ""), "none")
 }
 
 func TestPart_PluginErrors(t *testing.T) {
 	r := newFixture(t, staticPolicy)
-	plugin := r.plugin(true, "a")
+	plugin := r.startDevicePlugin(true, "a")
 	plugin.Fail(errors.New("on fire"))
-	r.prepare(newPod("refused", gpu+"=1", "cpu=3", "memory=1Mi"), placement.ReasonUnexpected)
+	r.prepare(newPod("refused", gpuResource+"=1", "cpu=3", "memory=1Mi"), placement.ReasonUnexpected)
 	plugin.Fail(nil)
-	pod := r.prepare(newPod("p", gpu+"=1", "cpu=3", "memory=1Mi"), "")
+	pod := r.prepare(newPod("p", gpuResource+"=1", "cpu=3", "memory=1Mi"), "")
 	plugin.Fail(errors.New("on fire"))
 	r.expectStart(pod, "on fire")
 	r.restart("first", staticPolicy)
@@ -196,10 +196,10 @@ func TestPart_PluginErrors(t *testing.T) {
 
 func TestPrepare_WaitsForTerminatingPod(t *testing.T) {
 	r := newFixture(t, placement.Policy{})
-	r.plugin(false, "a")
-	old := r.prepare(newPod("old", gpu+"=1"), "")
+	r.startDevicePlugin(false, "a")
+	old := r.prepare(newPod("old", gpuResource+"=1"), "")
 	r.pods = nil
-	next := r.prepare(newPod("next", gpu+"=1"), "waits")
+	next := r.prepare(newPod("next", gpuResource+"=1"), "waits")
 	r.expectWake(next, func() { r.release(old) })
 	r.expectStart(r.prepare(next, ""), "a")
 	if left, err := os.ReadDir(r.dir + "/pods/old"); err != nil || len(left) > 0 || !slices.Equal(r.Pods(), []types.UID{"next"}) {
@@ -209,20 +209,20 @@ func TestPrepare_WaitsForTerminatingPod(t *testing.T) {
 
 func TestPart_AllocationsSurviveRestartAndReboot(t *testing.T) {
 	r := newFixture(t, placement.Policy{})
-	r.plugin(false, "a", "b")
-	pod := r.prepare(newPod("p", gpu+"=1"), "")
+	r.startDevicePlugin(false, "a", "b")
+	pod := r.prepare(newPod("p", gpuResource+"=1"), "")
 
 	r.restart("first", placement.Policy{})
 	r.expectStart(r.prepare(pod, ""), "a")
 
 	r.restart("second", placement.Policy{})
 	r.expectStart(r.prepare(pod, "waits"), "is not registered") // the sandbox waits too, because Allocate may set up its network
-	next := r.prepare(newPod("next", gpu+"=1"), "waits")
+	next := r.prepare(newPod("next", gpuResource+"=1"), "waits")
 	var plugin *plugintest.Plugin
-	r.expectWake(next, func() { plugin = r.plugin(false, "a!", "b") })
+	r.expectWake(next, func() { plugin = r.startDevicePlugin(false, "a!", "b") })
 	r.expectStart(pod, "device a as healthy")
 	plugin.List("a", "b")
-	plugintest.Eventually(t, v1.ResourceHealthStatusHealthy, func() v1.ResourceHealthStatus { return r.cfg.Plugins.Health(gpu, "a") })
+	plugintest.Eventually(t, v1.ResourceHealthStatusHealthy, func() v1.ResourceHealthStatus { return r.cfg.Plugins.Health(gpuResource, "a") })
 	r.expectStart(r.prepare(pod, ""), "a")
 	r.expectStart(r.prepare(next, ""), "b")
 	if got := plugin.Calls(); got != "allocate[a], allocate[b]" {
@@ -235,20 +235,20 @@ func TestPart_AllocationsSurviveRestartAndReboot(t *testing.T) {
 
 func TestPrepare_WaitsForPluginAfterReinstall(t *testing.T) {
 	r := newFixture(t, placement.Policy{})
-	r.Offered([]v1.ResourceName{gpu})
-	if _, allocatable := r.Offer(v1.ResourceList{gpu: resource.MustParse("8")}); len(allocatable) != 1 || !allocatable.Name(gpu, "").IsZero() {
+	r.Offered([]v1.ResourceName{gpuResource})
+	if _, allocatable := r.Offer(v1.ResourceList{gpuResource: resource.MustParse("8")}); len(allocatable) != 1 || !allocatable.Name(gpuResource, "").IsZero() {
 		t.Errorf("allocatable: %v", allocatable)
 	}
-	pod := r.prepare(newPod("p", gpu+"=1"), "waits")
-	r.expectWake(pod, func() { r.plugin(false, "a") })
+	pod := r.prepare(newPod("p", gpuResource+"=1"), "waits")
+	r.expectWake(pod, func() { r.startDevicePlugin(false, "a") })
 	r.expectStart(r.prepare(pod, ""), "a")
 }
 
 func TestContainer_PluginRegistersLate(t *testing.T) {
 	r := newFixture(t, staticPolicy)
-	pod := r.prepare(newPod("p", gpu+"=1", "cpu=1", "memory=1Mi"), "")
+	pod := r.prepare(newPod("p", gpuResource+"=1", "cpu=1", "memory=1Mi"), "")
 	r.expectStart(pod, "none")
-	r.plugin(false, "a")
+	r.startDevicePlugin(false, "a")
 	r.expectStart(pod, "a")
 	r.expectPinning(pod, "1", "0", true)
 }
@@ -282,8 +282,8 @@ func TestPinning_PolicyChange(t *testing.T) {
 	r.restart("first", staticPolicy)
 	r.expectPinning(r.prepare(a, ""), "2-3", "0", true)
 	r.expectPinning(r.prepare(b, ""), "0-1", "", false)
-	if !slices.Equal(r.warned, []string{"b NotEnforced"}) {
-		t.Errorf("events: %q", r.warned)
+	if !slices.Equal(r.warnings, []string{"b NotEnforced"}) {
+		t.Errorf("events: %q", r.warnings)
 	}
 
 	r.restart("first", placement.Policy{StaticCPUs: true, ReservedCPUs: cpuset.New(3)})

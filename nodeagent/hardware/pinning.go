@@ -29,7 +29,7 @@ func (p *Part) Pinning(pod *v1.Pod, container string) parts.Pinning {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	g := p.records[pod.UID].forContainer(container)
-	switch prev := p.marked[pod.UID]; {
+	switch prev := p.pinScopeByPod[pod.UID]; {
 	case g.Nodes != 0 && prev != pinCPUsAndMemory:
 		p.markPinned(pod.UID, pinCPUsAndMemory)
 	case prev == "" && p.cfg.Host.Pins():
@@ -37,21 +37,21 @@ func (p *Part) Pinning(pod *v1.Pod, container string) parts.Pinning {
 	case prev == "":
 		return parts.Pinning{}
 	}
-	pin := parts.Pinning{CPUs: p.shared}
+	pin := parts.Pinning{CPUs: p.sharedCPUs}
 	if len(g.CPUs) > 0 {
 		pin.CPUs, pin.Exclusive = cpuset.New(g.CPUs...).String(), true
 	}
-	if p.marked[pod.UID] == pinCPUsAndMemory {
+	if p.pinScopeByPod[pod.UID] == pinCPUsAndMemory {
 		pin.Memory = cmp.Or(g.Nodes, p.cfg.Host.MemoryNodes()).String()
 	}
 	return pin
 }
 
-// markPinned writes the pod's pinnedFile. It does not fsync, because no container survives a power failure. The caller
+// markPinned writes the pod's pinScopeFile. It does not fsync, because no container survives a power failure. The caller
 // holds mu.
 func (p *Part) markPinned(uid types.UID, m pinScope) {
-	p.marked[uid] = m
-	path := p.file(uid, pinnedFile)
+	p.pinScopeByPod[uid] = m
+	path := p.podFilePath(uid, pinScopeFile)
 	err := os.MkdirAll(filepath.Dir(path), 0o750)
 	if err == nil {
 		err = os.WriteFile(path, []byte(m), 0o600)
@@ -66,5 +66,5 @@ func (p *Part) Exclusive(pod *v1.Pod) bool {
 	if !p.cfg.Host.StaticCPUs {
 		return false
 	}
-	return p.record(pod.UID).hasCPUs() || !hasRun(pod) && slices.ContainsFunc(p.containerRequests(pod), func(w placement.ContainerRequest) bool { return w.CPUs > 0 })
+	return p.recordForPod(pod.UID).hasCPUs() || !anyContainerCreated(pod) && slices.ContainsFunc(p.containerRequests(pod), func(w placement.ContainerRequest) bool { return w.CPUs > 0 })
 }

@@ -19,12 +19,12 @@ import (
 // Files in a pod's directory.
 const (
 	recordFile = "hardware.json"
-	// pinnedFile contains a pinScope, so that noded can unpin the pod's containers after the policy is disabled.
-	pinnedFile = "pinned"
+	// pinScopeFile contains a pinScope, so that noded can unpin the pod's containers after the policy is disabled.
+	pinScopeFile = "pinned"
 )
 
-// record is the checkpoint of a pod's allocations. Values in Part.records are replaced, never modified.
-type record struct {
+// allocationRecord is the checkpoint of a pod's allocations. Values in Part.records are replaced, never modified.
+type allocationRecord struct {
 	Grants  []placement.Grant `json:"grants"` // in the order in which the containers start
 	Answers []allocateResult  `json:"answers,omitempty"`
 }
@@ -38,7 +38,7 @@ type allocateResult struct {
 	Boot      string `json:"boot"` // the boot ID at the time of the call
 }
 
-func (r record) forContainer(container string) placement.Grant {
+func (r allocationRecord) forContainer(container string) placement.Grant {
 	if i := slices.IndexFunc(r.Grants, func(g placement.Grant) bool { return g.Container == container }); i >= 0 {
 		return r.Grants[i]
 	}
@@ -46,45 +46,45 @@ func (r record) forContainer(container string) placement.Grant {
 }
 
 // deviceIDs returns the devices that the result applies to.
-func (r record) deviceIDs(a allocateResult) []string {
+func (r allocationRecord) deviceIDs(a allocateResult) []string {
 	return placement.DeviceIDs(r.forContainer(a.Container).Devices[a.Resource])
 }
 
-func (r record) hasCPUs() bool {
+func (r allocationRecord) hasCPUs() bool {
 	return slices.ContainsFunc(r.Grants, func(g placement.Grant) bool { return len(g.CPUs) > 0 })
 }
 
-func (r record) hasMemory() bool {
+func (r allocationRecord) hasMemory() bool {
 	return slices.ContainsFunc(r.Grants, func(g placement.Grant) bool { return g.Nodes != 0 })
 }
 
-func (p *Part) file(uid types.UID, name string) string {
+func (p *Part) podFilePath(uid types.UID, name string) string {
 	return filepath.Join(p.cfg.Dir, string(uid), name)
 }
 
-func (p *Part) load() {
+func (p *Part) loadRecords() {
 	entries, err := os.ReadDir(p.cfg.Dir)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		p.cfg.Log.Warn("cannot read the pods' device, CPU and memory allocations", "err", err)
 	}
 	for _, e := range entries {
 		if uid := types.UID(e.Name()); e.IsDir() {
-			if err := p.restore(uid); err != nil {
+			if err := p.restorePodRecord(uid); err != nil {
 				p.cfg.Log.Warn("cannot restore a pod's device, CPU and memory allocations, so they may be given to another pod: delete the pod", "uid", uid, "err", err)
 			}
 		}
 	}
 }
 
-func (p *Part) restore(uid types.UID) error {
-	if b, err := os.ReadFile(p.file(uid, pinnedFile)); err == nil {
-		p.marked[uid] = cmp.Or(pinScope(b), pinCPUs)
+func (p *Part) restorePodRecord(uid types.UID) error {
+	if b, err := os.ReadFile(p.podFilePath(uid, pinScopeFile)); err == nil {
+		p.pinScopeByPod[uid] = cmp.Or(pinScope(b), pinCPUs)
 	}
-	b, err := os.ReadFile(p.file(uid, recordFile))
+	b, err := os.ReadFile(p.podFilePath(uid, recordFile))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	var r record
+	var r allocationRecord
 	if err == nil {
 		err = json.Unmarshal(b, &r)
 	}
@@ -98,11 +98,11 @@ func (p *Part) restore(uid types.UID) error {
 		return nil
 	}
 	p.cfg.Log.Info("a pod lost its exclusive CPUs or memory because the policy or the hardware changed", "uid", uid)
-	return p.write(uid, r) // otherwise, reverting the policy would restore resources that another pod has by then
+	return p.writeRecordFile(uid, r) // otherwise, reverting the policy would restore resources that another pod has by then
 }
 
-func (p *Part) write(uid types.UID, r record) error {
-	path := p.file(uid, recordFile)
+func (p *Part) writeRecordFile(uid types.UID, r allocationRecord) error {
+	path := p.podFilePath(uid, recordFile)
 	b, err := json.Marshal(r)
 	if err == nil {
 		err = os.MkdirAll(filepath.Dir(path), 0o750)
@@ -116,25 +116,25 @@ func (p *Part) write(uid types.UID, r record) error {
 	return nil
 }
 
-// save stores the pod's record on disk and then in memory.
-func (p *Part) save(uid types.UID, r record) error {
-	if err := p.write(uid, r); err != nil {
+// saveRecord stores the pod's record on disk and then in memory.
+func (p *Part) saveRecord(uid types.UID, r allocationRecord) error {
+	if err := p.writeRecordFile(uid, r); err != nil {
 		return err
 	}
 	p.updateRecords(func() { p.records[uid] = r })
 	return nil
 }
 
-// remove deletes a pod's files. It first writes an empty record durably, because a record that reappeared after a power
+// removePodFiles deletes a pod's files. It first writes an empty record durably, because a record that reappeared after a power
 // failure would list resources of another pod. A full disk does not block the pod's termination.
-func (p *Part) remove(uid types.UID, recorded bool) error {
+func (p *Part) removePodFiles(uid types.UID, recorded bool) error {
 	if recorded {
-		if err := p.write(uid, record{}); err != nil {
+		if err := p.writeRecordFile(uid, allocationRecord{}); err != nil {
 			p.cfg.Log.Warn("cannot clear a pod's allocations durably; removing them without fsync", "uid", uid, "err", err)
 		}
 	}
-	for _, name := range []string{recordFile, pinnedFile} {
-		if err := os.Remove(p.file(uid, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
+	for _, name := range []string{recordFile, pinScopeFile} {
+		if err := os.Remove(p.podFilePath(uid, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("release the pod's allocations: %w", err)
 		}
 	}

@@ -48,8 +48,8 @@ func backedByClaim(pod *v1.Pod, container string, name v1.ResourceName) bool {
 	})
 }
 
-// unallocated returns the pod's requests that are not allocated yet, or nil.
-func (p *Part) unallocated(pod *v1.Pod, r record, cpusAndMemory, devices bool) []placement.ContainerRequest {
+// unallocatedRequests returns the pod's requests that are not allocated yet, or nil.
+func (p *Part) unallocatedRequests(pod *v1.Pod, r allocationRecord, cpusAndMemory, devices bool) []placement.ContainerRequest {
 	wants, anyMissing := p.containerRequests(pod), false
 	for i := range wants {
 		w := &wants[i]
@@ -68,8 +68,8 @@ func (p *Part) unallocated(pod *v1.Pod, r record, cpusAndMemory, devices bool) [
 	return wants
 }
 
-// hasRun reports whether any container of the pod was ever created.
-func hasRun(pod *v1.Pod) bool {
+// anyContainerCreated reports whether any container of the pod was ever created.
+func anyContainerCreated(pod *v1.Pod) bool {
 	return slices.ContainsFunc(slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses), func(s v1.ContainerStatus) bool {
 		return s.ContainerID != "" || s.LastTerminationState.Terminated != nil
 	})

@@ -78,15 +78,15 @@ fi
 	return dir
 }
 
-const layer = "blobs/sha256/0000"
+const layerBlobPath = "blobs/sha256/0000"
 
 func TestImport_ArchiveFormats(t *testing.T) {
 	big := strings.Repeat("layer ", 100_000)
 	docker := tarOf(t, "0000/layer.tar", big, "manifest.json", `[{"Config":"c.json","RepoTags":["web:1","registry.example:5000/team/web:1"],"Layers":["0000/layer.tar"]}]`)
-	docker25 := tarOf(t, layer, big, "index.json", `{"manifests":[{"annotations":{"io.containerd.image.name":"docker.io/library/web:1","org.opencontainers.image.ref.name":"1"}}]}`,
+	docker25 := tarOf(t, layerBlobPath, big, "index.json", `{"manifests":[{"annotations":{"io.containerd.image.name":"docker.io/library/web:1","org.opencontainers.image.ref.name":"1"}}]}`,
 		"manifest.json", `[{"RepoTags":["web:1"]}]`, "oci-layout", "{}")
 	podman := tarOf(t, "manifest.json", `[{"RepoTags":["localhost/web:1"]}]`, "0000.tar", big)
-	skopeo := tarOf(t, layer, big, "./index.json", `{"manifests":[{"annotations":{"org.opencontainers.image.ref.name":"web:1"}}]}`)
+	skopeo := tarOf(t, layerBlobPath, big, "./index.json", `{"manifests":[{"annotations":{"org.opencontainers.image.ref.name":"web:1"}}]}`)
 	mixed := tarOf(t, "index.json", `{"manifests":[{"annotations":{"io.containerd.image.name":"stable"}},{"annotations":{"io.containerd.image.name":"r.example/web:1"}}]}`)
 	for name, tc := range map[string]struct {
 		tar   []byte

@@ -11,7 +11,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-const awaitPoll = 250 * time.Millisecond
+const importPollInterval = 250 * time.Millisecond
 
 // Await blocks while the runtime lacks an image and archives are being imported, or until ctx ends. It reports whether
 // an archive has brought the image.
@@ -29,7 +29,7 @@ func (im *Importer) Await(ctx context.Context, image string) bool {
 		select {
 		case <-ctx.Done():
 			return false
-		case <-time.After(awaitPoll):
+		case <-time.After(importPollInterval):
 		}
 	}
 }

@@ -25,7 +25,7 @@ func TestImporter_UnreadableDirectoryKeepsItsImages(t *testing.T) {
 	}
 }
 
-func TestImporter_RefusedArchiveIsAProblemUntilRemoved(t *testing.T) {
+func TestImporter_ReportsRejectedArchiveUntilRemoved(t *testing.T) {
 	r := newRig(t)
 	old(t, r.write(t, "a.tar", "bad"))
 	r.load()

@@ -36,8 +36,8 @@ type secretRef struct {
 	Hash      string `json:"hash"` // SHA-256 of the credential
 }
 
-// dockerHub lists the host names of Docker Hub, the default registry. Normalized references use the first.
-var dockerHub = []string{"docker.io", "index.docker.io", "registry-1.docker.io"}
+// dockerHubHosts lists the host names of Docker Hub, the default registry. Normalized references use the first.
+var dockerHubHosts = []string{"docker.io", "index.docker.io", "registry-1.docker.io"}
 
 type dockerAuth struct {
 	Username string `json:"username"`
@@ -134,8 +134,8 @@ func normalizeServer(s string) string {
 			break
 		}
 	}
-	if slices.Contains(dockerHub, host) {
-		host = dockerHub[0]
+	if slices.Contains(dockerHubHosts, host) {
+		host = dockerHubHosts[0]
 	}
 	return strings.TrimRight(host+"/"+rest, "/")
 }
@@ -144,7 +144,7 @@ func normalizeServer(s string) string {
 // one DNS label, and its path must be a prefix of the image's path.
 func serverMatches(server, host, image string) bool {
 	pattern, prefix, _ := strings.Cut(server, "/")
-	if pattern == dockerHub[0] && slices.Contains(dockerHub, host) { // normalizeServer has already replaced Docker Hub aliases in server
+	if pattern == dockerHubHosts[0] && slices.Contains(dockerHubHosts, host) { // normalizeServer has already replaced Docker Hub aliases in server
 		host = pattern
 	}
 	pattern, port := splitPort(pattern)

@@ -16,9 +16,9 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/providers"
 )
 
-// accountRef returns the name that represents a ServiceAccount in a pull record. It is not a valid Secret name, so the
+// serviceAccountRefName returns the name that represents a ServiceAccount in a pull record. It is not a valid Secret name, so the
 // two cannot collide.
-func accountRef(name string) string { return "serviceaccount:" + name }
+func serviceAccountRefName(name string) string { return "serviceaccount:" + name }
 
 // fileCredentials returns the credentials for an image from the node's Docker configuration file. The file is read on
 // every pull, so edits apply immediately.
@@ -64,7 +64,7 @@ func (p *Puller) nodeCredentials(ctx context.Context, image string, secrets Secr
 		for server, l := range logins.ByServer {
 			c := credential{auth: &runtimeapi.AuthConfig{Username: l.Username, Password: l.Password}, server: normalizeServer(server), provider: "credential provider " + provider.Name()}
 			if sa := logins.For; sa != nil {
-				c.secret = secretRef{Namespace: sa.Namespace, Name: accountRef(sa.Name), UID: string(sa.UID), Hash: accountRef(string(sa.UID))}
+				c.secret = secretRef{Namespace: sa.Namespace, Name: serviceAccountRefName(sa.Name), UID: string(sa.UID), Hash: serviceAccountRefName(string(sa.UID))}
 			}
 			if matches(server) {
 				found = append(found, c)

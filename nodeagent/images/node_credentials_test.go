@@ -52,11 +52,11 @@ func pullerWithProvider(t *testing.T, extraConfig string) (*Puller, func() []str
 
 func TestProvider_NodeCredentials(t *testing.T) {
 	p, requests := pullerWithProvider(t, "")
-	got := ensure(p, privateImage, "") + " " + ensure(p, "r.example/team/y:1", "") + " " + ensure(p, "r.example/others/z:1", "")
+	got := ensureImage(p, privateImage, "") + " " + ensureImage(p, "r.example/team/y:1", "") + " " + ensureImage(p, "r.example/others/z:1", "")
 	if got != "pulled pulled ErrImagePull" || len(requests()) != 1 || !strings.Contains(requests()[0], `"image":"r.example/team/x"`) {
 		t.Errorf("got %s with provider requests %v, want two pulls, one failure and one request", got, requests())
 	}
-	if p.Providers = nil; ensure(p, privateImage, v1.PullNever) != "" {
+	if p.Providers = nil; ensureImage(p, privateImage, v1.PullNever) != "" {
 		t.Error("an image pulled with node credentials is not available to all pods")
 	}
 }
@@ -75,7 +75,7 @@ func TestProvider_HangDoesNotBlockOtherPulls(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer w.Close()
-	if got := ensure(p, "r.example/team/hangs:1", "", pullSecret("s", "r.example", "u")) + " " + ensure(p, privateImage, ""); got != "pulled pulled" || len(requests()) != 2 {
+	if got := ensureImage(p, "r.example/team/hangs:1", "", pullSecret("s", "r.example", "u")) + " " + ensureImage(p, privateImage, ""); got != "pulled pulled" || len(requests()) != 2 {
 		t.Errorf("got %s with provider requests %v, want two pulls and two requests", got, requests())
 	}
 	if cancel(); !errors.Is(<-done, context.Canceled) {
@@ -107,7 +107,7 @@ func TestProvider_AccessIsPerServiceAccount(t *testing.T) {
 		secrets Secrets
 		want    string
 	}{{as("owner", nil), "pulled"}, {as("owner", nil), ""}, {as("owner", context.DeadlineExceeded), ""}, {as("stranger", nil), "ErrImagePull"}, {as("friend", nil), "pulled"}} {
-		if got := ensureWith(p, privateImage, "", c.secrets); got != c.want {
+		if got := ensureImageWithSecrets(p, privateImage, "", c.secrets); got != c.want {
 			t.Errorf("pod %d: %q, want %q", i, got, c.want)
 		}
 	}

@@ -22,30 +22,30 @@ const testDigest = "sha256:00000000000000000000000000000000000000000000000000000
 type fakeImageService struct {
 	internalapi.ImageManagerService
 	imagesapi.ImagesClient
-	have    map[string]*imagesapi.Image
-	queries map[string]int
+	imagesByName      map[string]*imagesapi.Image
+	queryCountByImage map[string]int
 }
 
 func (n *fakeImageService) Get(_ context.Context, r *imagesapi.GetImageRequest, _ ...grpc.CallOption) (*imagesapi.GetImageResponse, error) {
-	if n.have[r.Name] == nil {
+	if n.imagesByName[r.Name] == nil {
 		return nil, status.Error(codes.NotFound, r.Name)
 	}
-	return &imagesapi.GetImageResponse{Image: n.have[r.Name]}, nil
+	return &imagesapi.GetImageResponse{Image: n.imagesByName[r.Name]}, nil
 }
 
 func (n *fakeImageService) Create(_ context.Context, r *imagesapi.CreateImageRequest, _ ...grpc.CallOption) (*imagesapi.CreateImageResponse, error) {
-	if n.have[r.Image.Name] != nil {
+	if n.imagesByName[r.Image.Name] != nil {
 		return nil, status.Error(codes.AlreadyExists, r.Image.Name)
 	}
-	n.have[r.Image.Name] = r.Image
+	n.imagesByName[r.Image.Name] = r.Image
 	return &imagesapi.CreateImageResponse{Image: r.Image}, nil
 }
 
 func (n *fakeImageService) ImageStatus(_ context.Context, i *runtimeapi.ImageSpec, _ bool) (*runtimeapi.ImageStatusResponse, error) {
-	if n.queries[i.Image]++; n.have[i.Image] == nil || n.queries[i.Image] < 2 {
+	if n.queryCountByImage[i.Image]++; n.imagesByName[i.Image] == nil || n.queryCountByImage[i.Image] < 2 {
 		return &runtimeapi.ImageStatusResponse{}, nil
 	}
-	return &runtimeapi.ImageStatusResponse{Image: &runtimeapi.Image{Id: "id of " + n.have[i.Image].Target.Digest}}, nil
+	return &runtimeapi.ImageStatusResponse{Image: &runtimeapi.Image{Id: "id of " + n.imagesByName[i.Image].Target.Digest}}, nil
 }
 
 func TestPinner_AddsDigestReference(t *testing.T) {
@@ -54,16 +54,16 @@ func TestPinner_AddsDigestReference(t *testing.T) {
 		"docker.io/library/web:latest": "docker.io/library/web@" + testDigest,
 		"r.example/web@" + testDigest:  "r.example/web@" + testDigest,
 	} {
-		n := &fakeImageService{have: map[string]*imagesapi.Image{name: {Name: name, Labels: map[string]string{"containerd.io/gc.expire": "soon"}, Target: &types.Descriptor{Digest: testDigest}}}, queries: map[string]int{}}
+		n := &fakeImageService{imagesByName: map[string]*imagesapi.Image{name: {Name: name, Labels: map[string]string{"containerd.io/gc.expire": "soon"}, Target: &types.Descriptor{Digest: testDigest}}}, queryCountByImage: map[string]int{}}
 		p := &Pinner{images: n, svc: n}
 		for range 2 {
 			id, err := p.Pin(context.Background(), name)
-			if err != nil || id != "id of "+testDigest || n.queries[name] < 2 {
+			if err != nil || id != "id of "+testDigest || n.queryCountByImage[name] < 2 {
 				t.Fatalf("%s: got %q, %v; want the image ID after CRI reports it", name, id, err)
 			}
 		}
-		if got := n.have[pinned]; got == nil || got.Target.Digest != testDigest || name != pinned && len(got.Labels) > 0 {
-			t.Errorf("%s is not known as %s: %v", name, pinned, n.have)
+		if got := n.imagesByName[pinned]; got == nil || got.Target.Digest != testDigest || name != pinned && len(got.Labels) > 0 {
+			t.Errorf("%s is not known as %s: %v", name, pinned, n.imagesByName)
 		}
 	}
 	n := &fakeImageService{}

@@ -94,7 +94,7 @@ func (p *Puller) Ensure(ctx context.Context, image string, policy v1.PullPolicy,
 	}
 	with, unread := credentials(secrets.Read, image)
 	if st.GetImage() != nil && policy != v1.PullAlways {
-		if p.Imported(st.Image.Id) || p.Pulled.allows(image, st.Image.Id, with, secrets.Away) {
+		if p.Imported(st.Image.Id) || p.Pulled.allowsCachedImage(image, st.Image.Id, with, secrets.Away) {
 			return Outcome{Image: st.Image, Present: true}, nil
 		}
 	}
@@ -104,9 +104,9 @@ func (p *Puller) Ensure(ctx context.Context, image string, policy v1.PullPolicy,
 		more, failed := nodes()
 		var away []types.NamespacedName
 		if failed != nil {
-			away = append(away, types.NamespacedName{Namespace: secrets.AccountName.Namespace, Name: accountRef(secrets.AccountName.Name)})
+			away = append(away, types.NamespacedName{Namespace: secrets.AccountName.Namespace, Name: serviceAccountRefName(secrets.AccountName.Name)})
 		}
-		if p.Pulled.allows(image, st.Image.Id, more, away) {
+		if p.Pulled.allowsCachedImage(image, st.Image.Id, more, away) {
 			return Outcome{Image: st.Image, Present: true}, nil
 		}
 	}
@@ -117,7 +117,7 @@ func (p *Puller) Ensure(ctx context.Context, image string, policy v1.PullPolicy,
 	if pulling != nil {
 		pulling()
 	}
-	if err := p.Pulled.begin(image); err != nil {
+	if err := p.Pulled.recordPullStart(image); err != nil {
 		return Outcome{}, fmt.Errorf("%w: image %q: %w", ErrPull, image, err)
 	}
 	id, by, err := p.pull(ctx, spec, sandbox, func(try func(credential) bool) {
@@ -131,7 +131,7 @@ func (p *Puller) Ensure(ctx context.Context, image string, policy v1.PullPolicy,
 		slices.Values(more)(try)
 	})
 	if err != nil {
-		p.Pulled.failed(image)
+		p.Pulled.recordPullFailure(image)
 		if unread != nil {
 			err = fmt.Errorf("%w; %w", err, unread)
 		}
@@ -141,7 +141,7 @@ func (p *Puller) Ensure(ctx context.Context, image string, policy v1.PullPolicy,
 	if st.GetImage() != nil {
 		id = st.Image.Id
 	}
-	p.Pulled.succeeded(image, id, by)
+	p.Pulled.recordPullSuccess(image, id, by)
 	if err != nil || st.GetImage() == nil {
 		return Outcome{}, fmt.Errorf("%w: image %q is missing after the pull: %w", ErrInspect, image, errors.Join(err))
 	}

@@ -31,8 +31,8 @@ type PullRecords struct {
 
 	mu sync.Mutex
 	pullRecordsFile
-	inFlight   map[string]int // number of running pulls by requested reference
-	generation int            // incremented each time Prune lists the images
+	activePullsByImage map[string]int // number of running pulls by requested reference
+	pruneGeneration    int            // incremented each time Prune lists the images
 }
 
 // pullRecordsFile is the on-disk format of PullRecords.
@@ -46,23 +46,23 @@ type pullRecordsFile struct {
 }
 
 type pulledImage struct {
-	generation int // PullRecords.generation at the last pull
+	pruneGenerationAtPull int // PullRecords.generation at the last pull
 	// Repositories holds a separate access rule for each repository that the image was pulled from.
-	Repositories map[string]access `json:"repositories"`
+	Repositories map[string]imageAccessList `json:"repositories"`
 }
 
-// access lists who may use an image under one repository name.
-type access struct {
+// imageAccessList lists who may use an image under one repository name.
+type imageAccessList struct {
 	Everyone bool        `json:"everyone,omitempty"`
 	Secrets  []secretRef `json:"secrets,omitempty"`
 }
 
-// maxSecrets limits how many secrets with the same credential are recorded.
-const maxSecrets = 100
+// maxSecretsPerCredential limits how many secrets with the same credential are recorded.
+const maxSecretsPerCredential = 100
 
 // OpenPullRecords loads the records from path. The file is created on the first pull.
 func OpenPullRecords(path string, log *slog.Logger) *PullRecords {
-	p := &PullRecords{path: path, log: log, inFlight: map[string]int{}}
+	p := &PullRecords{path: path, log: log, activePullsByImage: map[string]int{}}
 	b, err := os.ReadFile(path)
 	if err == nil {
 		err = json.Unmarshal(b, &p.pullRecordsFile)
@@ -86,10 +86,10 @@ func repository(image string) string {
 	return named.Name()
 }
 
-// allows reports whether a pod with the given credentials may use the cached image id under the reference image.
+// allowsCachedImage reports whether a pod with the given credentials may use the cached image id under the reference image.
 // Secrets that are currently unavailable are assumed to be unchanged since the pull, so that containers can restart
 // without the API server.
-func (p *PullRecords) allows(image, id string, creds []credential, unavailable []types.NamespacedName) bool {
+func (p *PullRecords) allowsCachedImage(image, id string, creds []credential, unavailable []types.NamespacedName) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	im := p.Images[id]
@@ -97,11 +97,11 @@ func (p *PullRecords) allows(image, id string, creds []credential, unavailable [
 		if !slices.Contains(p.Pulling, image) {
 			return !p.Lost
 		}
-		if p.inFlight[image] > 0 {
+		if p.activePullsByImage[image] > 0 {
 			return false
 		}
 		// The pull was interrupted before its result was recorded, so every pod must prove its access.
-		p.Images[id] = &pulledImage{generation: p.generation, Repositories: map[string]access{}}
+		p.Images[id] = &pulledImage{pruneGenerationAtPull: p.pruneGeneration, Repositories: map[string]imageAccessList{}}
 		return false
 	}
 	a, ok := im.Repositories[repository(image)]
@@ -117,7 +117,7 @@ func (p *PullRecords) allows(image, id string, creds []credential, unavailable [
 			if s != c.secret { // a secret that was changed, or another one with the same credential
 				if sameSecret {
 					a.Secrets[i] = c.secret
-				} else if len(a.Secrets) < maxSecrets && !slices.Contains(a.Secrets, c.secret) {
+				} else if len(a.Secrets) < maxSecretsPerCredential && !slices.Contains(a.Secrets, c.secret) {
 					a.Secrets = append(a.Secrets, c.secret)
 				}
 				im.Repositories[repository(image)] = a
@@ -131,57 +131,57 @@ func (p *PullRecords) allows(image, id string, creds []credential, unavailable [
 	})
 }
 
-// begin durably records a pull before it starts.
-func (p *PullRecords) begin(image string) error {
+// recordPullStart durably records a pull before it starts.
+func (p *PullRecords) recordPullStart(image string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.inFlight[image]++
+	p.activePullsByImage[image]++
 	if slices.Contains(p.Pulling, image) {
 		return nil
 	}
 	p.Pulling = append(p.Pulling, image)
 	if err := p.save(); err != nil {
-		p.done(image)
+		p.endActivePull(image)
 		return err
 	}
 	return nil
 }
 
-// failed records that a pull has failed.
-func (p *PullRecords) failed(image string) {
+// recordPullFailure records that a pull has failed.
+func (p *PullRecords) recordPullFailure(image string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.done(image)
+	p.endActivePull(image)
 	p.warn(p.save())
 }
 
-// succeeded records a successful pull and grants access to pods that have the secret, or to all pods if secret is nil.
-func (p *PullRecords) succeeded(image, id string, secret *secretRef) {
+// recordPullSuccess records a successful pull and grants access to pods that have the secret, or to all pods if secret is nil.
+func (p *PullRecords) recordPullSuccess(image, id string, secret *secretRef) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	im := p.Images[id]
 	if im == nil {
-		im = &pulledImage{Repositories: map[string]access{}}
+		im = &pulledImage{Repositories: map[string]imageAccessList{}}
 		p.Images[id] = im
 	}
-	im.generation = p.generation
+	im.pruneGenerationAtPull = p.pruneGeneration
 	a := im.Repositories[repository(image)]
 	switch {
 	case secret == nil:
-		a = access{Everyone: true}
+		a = imageAccessList{Everyone: true}
 	case !a.Everyone && !slices.Contains(a.Secrets, *secret):
 		a.Secrets = append(slices.DeleteFunc(a.Secrets, func(s secretRef) bool {
 			return s.UID == secret.UID && s.Name == secret.Name && s.Namespace == secret.Namespace
 		}), *secret)
 	}
 	im.Repositories[repository(image)] = a
-	p.done(image)
+	p.endActivePull(image)
 	p.warn(p.save())
 }
 
-func (p *PullRecords) done(image string) {
-	if p.inFlight[image]--; p.inFlight[image] <= 0 {
-		delete(p.inFlight, image)
+func (p *PullRecords) endActivePull(image string) {
+	if p.activePullsByImage[image]--; p.activePullsByImage[image] <= 0 {
+		delete(p.activePullsByImage, image)
 		p.Pulling = slices.DeleteFunc(p.Pulling, func(s string) bool { return s == image })
 	}
 }
@@ -189,8 +189,8 @@ func (p *PullRecords) done(image string) {
 // Prune deletes the records of images that are no longer in the runtime.
 func (p *PullRecords) Prune(ctx context.Context, svc internalapi.ImageManagerService) error {
 	p.mu.Lock()
-	p.generation++ // images pulled from now on may be missing from the list
-	current := p.generation
+	p.pruneGeneration++ // images pulled from now on may be missing from the list
+	current := p.pruneGeneration
 	p.mu.Unlock()
 	list, err := svc.ListImages(ctx, nil)
 	if err != nil {
@@ -203,13 +203,13 @@ func (p *PullRecords) Prune(ctx context.Context, svc internalapi.ImageManagerSer
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	n := len(p.Images)
-	maps.DeleteFunc(p.Images, func(id string, im *pulledImage) bool { return !present[id] && im.generation < current })
+	maps.DeleteFunc(p.Images, func(id string, im *pulledImage) bool { return !present[id] && im.pruneGenerationAtPull < current })
 	if len(p.Images) == n && !p.Lost {
 		return nil
 	}
 	for id := range present {
 		if p.Lost && p.Images[id] == nil {
-			p.Images[id] = &pulledImage{Repositories: map[string]access{}}
+			p.Images[id] = &pulledImage{Repositories: map[string]imageAccessList{}}
 		}
 	}
 	p.Lost = false

@@ -16,13 +16,13 @@ import (
 
 const privateImage = "r.example/team/x:1"
 
-// ensure requests an image with the given pull secrets. It returns "" if the cached image was used, "pulled", or the
+// ensureImage requests an image with the given pull secrets. It returns "" if the cached image was used, "pulled", or the
 // failure reason that kubectl shows.
-func ensure(p *Puller, image string, policy v1.PullPolicy, secrets ...*v1.Secret) string {
-	return ensureWith(p, image, policy, Secrets{Read: secrets})
+func ensureImage(p *Puller, image string, policy v1.PullPolicy, secrets ...*v1.Secret) string {
+	return ensureImageWithSecrets(p, image, policy, Secrets{Read: secrets})
 }
 
-func ensureWith(p *Puller, image string, policy v1.PullPolicy, secrets Secrets) string {
+func ensureImageWithSecrets(p *Puller, image string, policy v1.PullPolicy, secrets Secrets) string {
 	out, err := p.Ensure(context.Background(), image, policy, secrets, nil, nil)
 	for _, reason := range []error{ErrNeverPull, ErrPull, ErrInspect, ErrInvalidName} {
 		if errors.Is(err, reason) {
@@ -48,24 +48,24 @@ func TestPullRecords_RequireMatchingCredential(t *testing.T) {
 			t.Errorf("%s: %q, want %q", desc, got, want)
 		}
 	}
-	expect("the first pod", "pulled", ensure(p, privateImage, "", mine))
-	expect("the same secret", "", ensure(p, privateImage, "", mine))
-	expect("another secret with the same credential", "", ensure(p, privateImage, "", same))
-	expect("no secret", "ErrImagePull", ensure(p, privateImage, ""))
-	expect("no secret, never pulled", "ErrImageNeverPull", ensure(p, privateImage, v1.PullNever))
-	expect("a secret with the wrong credential", "ErrImagePull", ensure(p, privateImage, "", other))
-	expect("the first pod with Never", "", ensure(p, privateImage, v1.PullNever, mine))
+	expect("the first pod", "pulled", ensureImage(p, privateImage, "", mine))
+	expect("the same secret", "", ensureImage(p, privateImage, "", mine))
+	expect("another secret with the same credential", "", ensureImage(p, privateImage, "", same))
+	expect("no secret", "ErrImagePull", ensureImage(p, privateImage, ""))
+	expect("no secret, never pulled", "ErrImageNeverPull", ensureImage(p, privateImage, v1.PullNever))
+	expect("a secret with the wrong credential", "ErrImagePull", ensureImage(p, privateImage, "", other))
+	expect("the first pod with Never", "", ensureImage(p, privateImage, v1.PullNever, mine))
 
 	// noded restarts while the registry is unreachable.
 	s.fail = errors.New("no route")
 	p.Pulled = OpenPullRecords(p.Pulled.path, slog.New(slog.DiscardHandler))
-	expect("the same secret, after a restart", "", ensure(p, privateImage, "", mine))
-	expect("the other secret, after a restart", "", ensure(p, privateImage, "", same))
-	expect("no secret, after a restart", "ErrImagePull", ensure(p, privateImage, ""))
+	expect("the same secret, after a restart", "", ensureImage(p, privateImage, "", mine))
+	expect("the other secret, after a restart", "", ensureImage(p, privateImage, "", same))
+	expect("no secret, after a restart", "ErrImagePull", ensureImage(p, privateImage, ""))
 	changed := pullSecret("mine", "r.example", "u2")
-	expect("the same secret with a new password", "", ensure(p, privateImage, "", changed))
+	expect("the same secret with a new password", "", ensureImage(p, privateImage, "", changed))
 	ensureOffline := func(namespace, name string) string {
-		return ensureWith(p, privateImage, "", Secrets{Away: []types.NamespacedName{{Namespace: namespace, Name: name}}})
+		return ensureImageWithSecrets(p, privateImage, "", Secrets{Away: []types.NamespacedName{{Namespace: namespace, Name: name}}})
 	}
 	expect("the same secret, API server unreachable", "", ensureOffline(changed.Namespace, "mine"))
 	expect("another secret, API server unreachable", "ErrImagePull", ensureOffline(changed.Namespace, "other"))
@@ -73,23 +73,23 @@ func TestPullRecords_RequireMatchingCredential(t *testing.T) {
 	s.fail = nil
 
 	s.user = ""
-	expect("no secret, after the image became public", "pulled", ensure(p, privateImage, ""))
-	expect("any secret, after an anonymous pull", "", ensure(p, privateImage, "", other))
+	expect("no secret, after the image became public", "pulled", ensureImage(p, privateImage, ""))
+	expect("any secret, after an anonymous pull", "", ensureImage(p, privateImage, "", other))
 }
 
 func TestPullRecords_PreloadedImagesArePublic(t *testing.T) {
 	s := &store{have: map[string]bool{privateImage: true}, fail: errors.New("no route")}
 	p := s.puller(t)
-	if got := ensure(p, privateImage, ""); got != "" {
+	if got := ensureImage(p, privateImage, ""); got != "" {
 		t.Errorf("preloaded image: got %s, want the cached image", got)
 	}
 	s = &store{have: map[string]bool{}, user: "u"}
 	p = s.puller(t)
-	if got := ensure(p, privateImage, v1.PullAlways, pullSecret("s", "r.example", "u")); got != "pulled" {
+	if got := ensureImage(p, privateImage, v1.PullAlways, pullSecret("s", "r.example", "u")); got != "pulled" {
 		t.Fatal(got)
 	}
 	p.Imported = func(id string) bool { return id == "sha256:"+privateImage }
-	if got := ensure(p, privateImage, ""); got != "" {
+	if got := ensureImage(p, privateImage, ""); got != "" {
 		t.Errorf("image that was both imported and pulled: got %s, want the cached image", got)
 	}
 }
@@ -110,16 +110,16 @@ func TestPullRecords_InterruptedPullGrantsNoAccess(t *testing.T) {
 	func() {
 		defer func() { _ = recover() }()
 		p.Images = crashAfterPull{s}
-		ensure(p, privateImage, "", pullSecret("s", "r.example", "u"))
+		ensureImage(p, privateImage, "", pullSecret("s", "r.example", "u"))
 	}()
 	p.Images, p.Pulled = s, OpenPullRecords(p.Pulled.path, slog.New(slog.DiscardHandler))
 	if !s.have[privateImage] {
 		t.Fatal("the image was not pulled")
 	}
-	if got := ensure(p, privateImage, ""); got != "ErrImagePull" {
+	if got := ensureImage(p, privateImage, ""); got != "ErrImagePull" {
 		t.Errorf("without a secret: got %q, want ErrImagePull", got)
 	}
-	if got := ensure(p, privateImage, "", pullSecret("s", "r.example", "u")); got != "pulled" {
+	if got := ensureImage(p, privateImage, "", pullSecret("s", "r.example", "u")); got != "pulled" {
 		t.Errorf("with the secret: got %q, want pulled", got)
 	}
 }
@@ -127,7 +127,7 @@ func TestPullRecords_InterruptedPullGrantsNoAccess(t *testing.T) {
 func TestPullRecords_PruneAndCorruptFile(t *testing.T) {
 	s := &store{have: map[string]bool{}, user: "u"}
 	p := s.puller(t)
-	if got := ensure(p, privateImage, "", pullSecret("s", "r.example", "u")); got != "pulled" {
+	if got := ensureImage(p, privateImage, "", pullSecret("s", "r.example", "u")); got != "pulled" {
 		t.Fatal(got)
 	}
 	b, err := os.ReadFile(p.Pulled.path)
@@ -150,7 +150,7 @@ func TestPullRecords_PruneAndCorruptFile(t *testing.T) {
 	}
 	p.Pulled, s.have[privateImage], s.fail = OpenPullRecords(bad, slog.New(slog.DiscardHandler)), true, errors.New("no route")
 	for range 2 {
-		if got := ensure(p, privateImage, ""); got != "ErrImagePull" {
+		if got := ensureImage(p, privateImage, ""); got != "ErrImagePull" {
 			t.Errorf("unreadable records: got %q, want ErrImagePull", got)
 		}
 		if err := p.Pulled.Prune(context.Background(), s); err != nil {
@@ -158,12 +158,12 @@ func TestPullRecords_PruneAndCorruptFile(t *testing.T) {
 		}
 		p.Pulled = OpenPullRecords(bad, slog.New(slog.DiscardHandler))
 	}
-	if s.have["later:1"] = true; ensure(p, "later:1", "") != "" {
+	if s.have["later:1"] = true; ensureImage(p, "later:1", "") != "" {
 		t.Error("an image loaded after the records were rebuilt is not available to all pods")
 	}
 }
 
-func TestPuller_ErrorNamesSecrets(t *testing.T) {
+func TestPuller_ErrorMentionsSecrets(t *testing.T) {
 	s := &store{have: map[string]bool{}, user: "u"}
 	bad := pullSecret("bad", "r.example", "u")
 	bad.Data[v1.DockerConfigJsonKey] = []byte(`{"auths":{"r.example":{"auth":"u:p"}}}`)

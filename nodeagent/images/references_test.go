@@ -7,7 +7,7 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-func TestCredentials_ImageNamesDockerHubsRegistryHost(t *testing.T) {
+func TestCredentials_ImageWithDockerHubRegistryHost(t *testing.T) {
 	for server, want := range map[string]int{"registry-1.docker.io": 1, "https://index.docker.io/v1/": 1, "*.docker.io": 1, "registry.example": 0} {
 		got, err := credentials([]*v1.Secret{pullSecret("s", server, "u")}, "registry-1.docker.io/team/app:1")
 		if err != nil || len(got) != want {
@@ -29,7 +29,7 @@ func TestEnsure_InvalidReference(t *testing.T) {
 	id := strings.Repeat("a", 64)
 	for image, want := range map[string]string{"Team/App:1": "InvalidImageName", "http://registry.example/app": "InvalidImageName", "app@sha256:short": "InvalidImageName", id: ""} {
 		s := &store{have: map[string]bool{id: true}}
-		if got := ensure(s.puller(t), image, v1.PullIfNotPresent); got != want || len(s.pulled) > 0 {
+		if got := ensureImage(s.puller(t), image, v1.PullIfNotPresent); got != want || len(s.pulled) > 0 {
 			t.Errorf("%s: got %q after %d pulls, want %q and no pull", image, got, len(s.pulled), want)
 		}
 	}

@@ -30,8 +30,8 @@ type Plugin struct {
 	Socket string
 	Stop   func()
 
-	options *api.DevicePluginOptions
-	lists   chan []string
+	options           *api.DevicePluginOptions
+	deviceListUpdates chan []string
 
 	mu      sync.Mutex
 	calls   []string
@@ -57,7 +57,7 @@ func Start(t *testing.T, socket string, optionalCalls bool, devices ...string) *
 		t.Fatal(err)
 	}
 	s := grpc.NewServer()
-	p := &Plugin{Socket: socket, Stop: s.Stop, lists: make(chan []string, 10), options: &api.DevicePluginOptions{PreStartRequired: optionalCalls, GetPreferredAllocationAvailable: optionalCalls}}
+	p := &Plugin{Socket: socket, Stop: s.Stop, deviceListUpdates: make(chan []string, 10), options: &api.DevicePluginOptions{PreStartRequired: optionalCalls, GetPreferredAllocationAvailable: optionalCalls}}
 	api.RegisterDevicePluginServer(s, p)
 	registration.RegisterRegistrationServer(s, p)
 	go func() { _ = s.Serve(l) }()
@@ -85,7 +85,7 @@ func (p *Plugin) Info() plugins.Plugin {
 }
 
 // List sends a list of devices, all on NUMA node 0. One that ends in ! is unhealthy.
-func (p *Plugin) List(devices ...string) { p.lists <- devices }
+func (p *Plugin) List(devices ...string) { p.deviceListUpdates <- devices }
 
 // Fail sets the error that Allocate and PreStartContainer return. nil makes them succeed again.
 func (p *Plugin) Fail(err error) {
@@ -128,7 +128,7 @@ func (p *Plugin) ListAndWatch(_ *api.Empty, s grpc.ServerStreamingServer[api.Lis
 		select {
 		case <-s.Context().Done():
 			return nil
-		case ids := <-p.lists:
+		case ids := <-p.deviceListUpdates:
 			list := &api.ListAndWatchResponse{}
 			for _, id := range ids {
 				d := &api.Device{ID: strings.TrimSuffix(id, "!"), Health: api.Healthy, Topology: &api.TopologyInfo{Nodes: []*api.NUMANode{{ID: 0}}}}
