@@ -69,7 +69,7 @@ type device struct {
 	Nodes   placement.Nodes `json:"nodes,omitempty"`
 }
 
-func (r *resourceState) gracePeriodExpired() bool {
+func (r *resourceState) isWithdrawnOrExpired() bool {
 	return r.plugin == nil && (r.Withdrawn || time.Since(r.disconnectedAt) >= Grace)
 }
 
@@ -108,7 +108,7 @@ func (p *Plugins) startGracePeriod(r *resourceState) {
 	r.plugin, r.disconnectedAt = nil, time.Now()
 	time.AfterFunc(Grace, func() {
 		p.mu.Lock()
-		changed := !p.closed && r.gracePeriodExpired()
+		changed := !p.closed && r.isWithdrawnOrExpired()
 		p.mu.Unlock()
 		if changed {
 			p.cfg.Changed()
@@ -138,7 +138,7 @@ func (p *Plugins) Offer(reported v1.ResourceList) (capacity, allocatable v1.Reso
 		switch q, present := reported[v1.ResourceName(name)]; {
 		case r.plugin != nil:
 			all, healthy = len(r.Devices), len(r.listDevices(true))
-		case !r.gracePeriodExpired():
+		case !r.isWithdrawnOrExpired():
 			all = len(r.Devices)
 		case r.Withdrawn && !q.IsZero():
 			delete(p.resources, name)
@@ -188,7 +188,7 @@ func (p *Plugins) Health(resource, id string) v1.ResourceHealthStatus {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	r := p.resources[resource]
-	if r == nil || r.gracePeriodExpired() {
+	if r == nil || r.isWithdrawnOrExpired() {
 		return v1.ResourceHealthStatusUnknown
 	}
 	switch d, listed := r.Devices[id]; {
@@ -205,7 +205,7 @@ func (p *Plugins) Get(resource string) (Plugin, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch r := p.resources[resource]; {
-	case r == nil || r.gracePeriodExpired():
+	case r == nil || r.isWithdrawnOrExpired():
 		return Plugin{}, fmt.Errorf("the device plugin of %s %w", resource, ErrGone)
 	case r.plugin == nil:
 		return Plugin{}, fmt.Errorf("the device plugin of %s %w", resource, ErrDisconnected)

@@ -24,7 +24,7 @@ import (
 // Is reports whether path is a mount point. Symlinks in its parent directories are resolved, and a missing path is not
 // a mount point. It does not access the mounted file system, because a network file system may hang.
 func Is(path string) (bool, error) {
-	real, err := resolve(path)
+	real, err := resolveParentSymlinks(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
@@ -54,7 +54,7 @@ func Below(path string) ([]string, error) {
 
 // Table returns the mount table entries at and below path, in the kernel's order.
 func Table(path string) ([]*mountinfo.Info, error) {
-	real, err := resolve(path)
+	real, err := resolveParentSymlinks(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -97,8 +97,8 @@ func BindMountsOf(path string) ([]string, error) {
 	return out, nil
 }
 
-// resolve makes path absolute and resolves symlinks in all but its last element.
-func resolve(path string) (string, error) {
+// resolveParentSymlinks makes path absolute and resolves symlinks in all but its last element.
+func resolveParentSymlinks(path string) (string, error) {
 	path, err := filepath.Abs(path)
 	if err != nil {
 		return "", err
@@ -113,7 +113,7 @@ func resolve(path string) (string, error) {
 // Remove recursively deletes path without crossing into other mounts. Mounts at or below path are detached and keep
 // their content, and the unmounts do not propagate. It requires root. A missing path is not an error.
 func Remove(path string) error {
-	real, err := resolve(path)
+	real, err := resolveParentSymlinks(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

@@ -15,7 +15,7 @@ import (
 // The result is empty if nothing is mounted on path or the file system has no device, because unrelated mounts of one
 // NFS export cannot be told apart.
 func References(path string) ([]string, error) {
-	real, err := resolve(path)
+	real, err := resolveParentSymlinks(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -38,13 +38,13 @@ func References(path string) ([]string, error) {
 	}
 	var out []string
 	for _, m := range all {
-		if m.Major == top.Major && m.Minor == top.Minor && within(m.Root, top.Root) && !within(m.Mountpoint, real) {
+		if m.Major == top.Major && m.Minor == top.Minor && isWithinDir(m.Root, top.Root) && !isWithinDir(m.Mountpoint, real) {
 			out = append(out, m.Mountpoint)
 		}
 	}
 	return out, nil
 }
 
-func within(path, dir string) bool {
+func isWithinDir(path, dir string) bool {
 	return strings.HasPrefix(path+"/", strings.TrimSuffix(dir, "/")+"/")
 }

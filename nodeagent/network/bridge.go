@@ -18,7 +18,7 @@ var bridgeLinkLocal = netip.MustParsePrefix("fe80::1/64")
 // for a second or two during duplicate address detection. A host that lacks an IP family also needs the bridge's
 // address as its source address.
 func applyBridge(p plan) error {
-	block := prefixIn(ipv6, p.blocks)
+	block := firstPrefixOfFamily(ipv6, p.blocks)
 	if !block.IsValid() {
 		return nil
 	}

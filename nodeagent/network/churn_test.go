@@ -21,12 +21,12 @@ func TestSync_DuringLinkChurn(t *testing.T) {
 		attrs.Name = fmt.Sprintf("veth%d", n)
 		return &netlink.Veth{LinkAttrs: attrs, PeerName: fmt.Sprintf("vpeer%d", n)}
 	}
-	a.do(func() error { // Add enough interfaces for a dump to span several messages.
+	a.mustRunInside(func() error { // Add enough interfaces for a dump to span several messages.
 		for n := range 60 {
 			if err := netlink.LinkAdd(veth(100 + n)); err != nil {
 				return err
 			}
-			if err := up(fmt.Sprintf("veth%d", 100+n), fmt.Sprintf("10.9.%d.1/24", n)); err != nil {
+			if err := bringLinkUp(fmt.Sprintf("veth%d", 100+n), fmt.Sprintf("10.9.%d.1/24", n)); err != nil {
 				return err
 			}
 		}
@@ -44,7 +44,7 @@ func TestSync_DuringLinkChurn(t *testing.T) {
 		}
 		ended <- err
 	}()
-	err := a.try(func() error {
+	err := a.runInside(func() error {
 		for n := range 50 { // Repeat the part of Sync that reads netlink dumps.
 			ups, _, err := a.net.uplinks()
 			if err == nil {

@@ -13,10 +13,10 @@ import (
 	"sync/atomic"
 )
 
-// switchMarker is a file that exists in the CNI configuration directory while the node switches between the built-in
+// cniSwitchMarkerFile is a file that exists in the CNI configuration directory while the node switches between the built-in
 // network and another CNI, so that the switch continues after a noded restart. The runtime ignores files with this
 // extension.
-const switchMarker = "10-tripod.switching"
+const cniSwitchMarkerFile = "10-tripod.switching"
 
 // cniSwitch is the state of a switch between the built-in network and another CNI. The two allocate addresses
 // independently, so no sandbox is created while a sandbox of the previous network could have the same address.
@@ -28,18 +28,18 @@ const switchMarker = "10-tripod.switching"
 // missing only for a moment. Sandboxes that are compatible with the built-in network keep their addresses, and the
 // operator is asked to delete the other pods.
 type cniSwitch struct {
-	outdated atomic.Pointer[[]string] // IDs of the sandboxes to recreate
-	// leftovers is true while sandboxes of a network without a configuration exist. Only the sync goroutine uses it.
-	leftovers bool
+	sandboxesToRecreate atomic.Pointer[[]string] // IDs of the sandboxes to recreate
+	// hasLeftoverSandboxes is true while sandboxes of a network without a configuration exist. Only the sync goroutine uses it.
+	hasLeftoverSandboxes bool
 }
 
-func (n *Network) hasFile(name string) bool {
+func (n *Network) existsInConfDir(name string) bool {
 	_, err := os.Stat(filepath.Join(n.cfg.CNIConfDir, name))
 	return err == nil
 }
 
-func (n *Network) beginSwitch() error {
-	if err := os.WriteFile(filepath.Join(n.cfg.CNIConfDir, switchMarker), nil, 0o600); err != nil {
+func (n *Network) beginCNISwitch() error {
+	if err := os.WriteFile(filepath.Join(n.cfg.CNIConfDir, cniSwitchMarkerFile), nil, 0o600); err != nil {
 		return fmt.Errorf("record the change of CNI: %w", err)
 	}
 	return nil
@@ -55,17 +55,17 @@ func removeIfExists(path string) error {
 // AdmitSandbox returns an error if no sandbox may be created on the pod network now. It reads the host's current state,
 // because the runtime uses a new CNI configuration immediately. It is safe for concurrent use.
 func (n *Network) AdmitSandbox() error {
-	foreign, _, err := foreignConfig(n.cfg.CNIConfDir)
+	foreign, _, err := findThirdPartyCNIConfig(n.cfg.CNIConfDir)
 	switch {
 	case err != nil:
 		return err
-	case foreign != "" && (n.hasFile(switchMarker) || n.hasFile(cniFile)):
+	case foreign != "" && (n.existsInConfDir(cniSwitchMarkerFile) || n.existsInConfDir(cniFile)):
 		if old, _ := n.splitByNetwork(foreign); len(old) > 0 {
 			return fmt.Errorf("the node is switching to the CNI configuration %s, and pods still have addresses of the built-in network (%s): see `noded status` on the node", foreign, podNames(old))
 		}
-	case foreign == "" && n.hasFile(switchMarker):
-		if old := n.strandedSandboxes(); len(old) > 0 {
-			return errors.New(strandedAdvice(old))
+	case foreign == "" && n.existsInConfDir(cniSwitchMarkerFile):
+		if old := n.orphanedSandboxes(); len(old) > 0 {
+			return errors.New(orphanedSandboxAdvice(old))
 		}
 	}
 	return nil
@@ -74,16 +74,16 @@ func (n *Network) AdmitSandbox() error {
 // SandboxOutdated reports whether a sandbox must be recreated because the node has switched to another CNI. Any
 // goroutine may call it.
 func (n *Network) SandboxOutdated(id string) bool {
-	ids := n.change.outdated.Load()
+	ids := n.change.sandboxesToRecreate.Load()
 	return ids != nil && slices.Contains(*ids, id)
 }
 
-func (n *Network) setOutdated(list []sandbox) {
+func (n *Network) setSandboxesToRecreate(list []sandbox) {
 	var ids []string
 	for _, s := range list {
 		ids = append(ids, s.ContainerID)
 	}
-	if was := n.change.outdated.Swap(&ids); len(ids) > 0 && (was == nil || !slices.Equal(*was, ids)) {
+	if was := n.change.sandboxesToRecreate.Swap(&ids); len(ids) > 0 && (was == nil || !slices.Equal(*was, ids)) {
 		n.log.Info("recreating pod sandboxes on the new CNI", "pods", podNames(list))
 		n.cfg.OnOutdatedSandboxes()
 	}
@@ -91,8 +91,8 @@ func (n *Network) setOutdated(list []sandbox) {
 
 // switchToForeignCNI hands the pod network over to another CNI. The Service routes and the DNS address are kept.
 func (n *Network) switchToForeignCNI(ctx context.Context, ups uplinks, foreign string) (hints []string, err error) {
-	if n.hasFile(cniFile) {
-		if err := n.beginSwitch(); err != nil {
+	if n.existsInConfDir(cniFile) {
+		if err := n.beginCNISwitch(); err != nil {
 			return nil, err
 		}
 		n.log.Info("built-in pod network disabled in favour of another CNI", "for", foreign)
@@ -102,15 +102,15 @@ func (n *Network) switchToForeignCNI(ctx context.Context, ups uplinks, foreign s
 		err = errors.Join(err, fmt.Errorf("pod network: network.mode is none and %s holds no CNI configuration: install a network, or set network.mode to auto", n.cfg.CNIConfDir))
 	}
 	old, others := n.splitByNetwork(foreign)
-	ready := foreign != "" && (len(others) > 0 || diagnoseCNI(n.cfg.CNIConfDir, foreign, n.plugins.searched()) == "")
-	if ready && len(others) == 0 && len(old) > 0 && n.hasFile(switchMarker) && awaitsFelix(n.cfg.CNIConfDir, foreign) {
+	ready := foreign != "" && (len(others) > 0 || diagnoseCNI(n.cfg.CNIConfDir, foreign, n.plugins.runtimeSearchDirs()) == "")
+	if ready && len(others) == 0 && len(old) > 0 && n.existsInConfDir(cniSwitchMarkerFile) && isWaitingForCalicoFelix(n.cfg.CNIConfDir, foreign) {
 		ready = false
 		hints = append(hints, fmt.Sprintf("the switch to %s waits until Calico's Felix has started and written %s: check the calico-node pod on this node", foreign, calicoMTUFile))
 	}
-	refusal := whyNoRestart(n.cfg.CNIConfDir, foreign)
+	refusal := podRestartBlockedReason(n.cfg.CNIConfDir, foreign)
 	var outdated []sandbox
 	switch {
-	case !n.hasFile(switchMarker):
+	case !n.existsInConfDir(cniSwitchMarkerFile):
 		if len(old) > 0 { // an earlier release switched the CNI without recreating these sandboxes
 			hints = append(hints, fmt.Sprintf("pods still have addresses of the built-in network, which %s may assign again: delete them (%s)", foreign, podNames(old)))
 		}
@@ -119,27 +119,27 @@ func (n *Network) switchToForeignCNI(ctx context.Context, ups uplinks, foreign s
 		hints = append(hints, fmt.Sprintf("new pods wait because of the CNI configuration %s, and noded does not restart the running ones on it: %s. "+
 			"To keep the built-in network, remove that file. To switch, run `kubectl drain --ignore-daemonsets %s`, delete the pods that remain (now: %s), and uncordon the node",
 			filepath.Join(n.cfg.CNIConfDir, foreign), refusal, n.cfg.NodeName, podNames(old)))
-		return hints, errors.Join(err, n.serveRunningPods(ctx, ups, true))
+		return hints, errors.Join(err, n.keepRunningPodsConnected(ctx, ups, true))
 	case !ready && (foreign != "" || len(old) > 0):
 		// The tunnel must go: Flannel cannot start while its VXLAN port and ID are taken, and Calico would detect the
 		// tunnel's address as the node's.
-		return hints, errors.Join(err, removeLink(tunnelName), n.serveRunningPods(ctx, ups, false))
+		return hints, errors.Join(err, removeLink(tunnelName), n.keepRunningPodsConnected(ctx, ups, false))
 	case len(old) > 0:
 		outdated = old
 		hints = append(hints, fmt.Sprintf("the node is switching to %s: new pods wait until these have been restarted on it: %s", foreign, podNames(old)))
 	default:
 		// Remove the bridge only at this point. After the switch, a bridge with this name belongs to the other CNI.
-		err = errors.Join(err, removeIdleBridge(), removeIfExists(filepath.Join(n.cfg.CNIConfDir, switchMarker)))
+		err = errors.Join(err, removeIdleBridge(), removeIfExists(filepath.Join(n.cfg.CNIConfDir, cniSwitchMarkerFile)))
 		n.setOther(foreign)
 	}
-	n.setOutdated(outdated)
+	n.setSandboxesToRecreate(outdated)
 	return hints, errors.Join(err, n.apply(ctx, plan{}))
 }
 
-// serveRunningPods keeps the routes and masquerading of the built-in network while a switch waits. Without the tunnel,
+// keepRunningPodsConnected keeps the routes and masquerading of the built-in network while a switch waits. Without the tunnel,
 // only the direct routes stay.
-func (n *Network) serveRunningPods(ctx context.Context, ups uplinks, tunnel bool) error {
-	n.setOutdated(nil)
+func (n *Network) keepRunningPodsConnected(ctx context.Context, ups uplinks, tunnel bool) error {
+	n.setSandboxesToRecreate(nil)
 	if !n.cfg.Nodes.Informer().HasSynced() {
 		return nil
 	}
@@ -148,7 +148,7 @@ func (n *Network) serveRunningPods(ctx context.Context, ups uplinks, tunnel bool
 	case unknown != nil:
 		return n.apply(ctx, plan{})
 	case tunnel:
-		return n.apply(ctx, n.planOnHost(self, ups, others))
+		return n.apply(ctx, n.planWithHostRoutes(self, ups, others))
 	}
 	p, _ := makePlan(self, ups, others, VXLANNever, n.cfg.MTU) // the problems are the nodes that need the tunnel
 	if n.cfg.VXLAN == VXLANAlways {                            // the operator has ruled out direct routes
@@ -160,35 +160,35 @@ func (n *Network) serveRunningPods(ctx context.Context, ups uplinks, tunnel bool
 // adoptSandboxes reserves the addresses of compatible sandboxes that another CNI left, and returns a hint about the
 // others. It must run before the built-in configuration is written.
 func (n *Network) adoptSandboxes(p plan) (hints []string, err error) {
-	n.setOutdated(nil)
+	n.setSandboxesToRecreate(nil)
 	bridge := indexes{}.of(cniBridge)
-	for _, s := range n.strandedSandboxes() {
+	for _, s := range n.orphanedSandboxes() {
 		a := s.attachment()
-		outside := func(ip netip.Addr) bool { return !prefixIn(familyOf(ip), p.blocks).Contains(ip) }
-		if a.link != nil && a.link.Attrs().MasterIndex == bridge && !slices.ContainsFunc(a.ips, outside) {
-			err = errors.Join(err, n.reserve(s))
+		outside := func(ip netip.Addr) bool { return !firstPrefixOfFamily(familyOf(ip), p.blocks).Contains(ip) }
+		if a.hostVeth != nil && a.hostVeth.Attrs().MasterIndex == bridge && !slices.ContainsFunc(a.ips, outside) {
+			err = errors.Join(err, n.reserveSandboxIPs(s))
 		}
 	}
-	old := n.strandedSandboxes()
+	old := n.orphanedSandboxes()
 	if len(old) == 0 {
-		return nil, errors.Join(err, removeIfExists(filepath.Join(n.cfg.CNIConfDir, switchMarker)))
+		return nil, errors.Join(err, removeIfExists(filepath.Join(n.cfg.CNIConfDir, cniSwitchMarkerFile)))
 	}
-	if !n.hasFile(cniFile) {
-		err = errors.Join(err, n.beginSwitch())
+	if !n.existsInConfDir(cniFile) {
+		err = errors.Join(err, n.beginCNISwitch())
 	}
-	return []string{strandedAdvice(old)}, err
+	return []string{orphanedSandboxAdvice(old)}, err
 }
 
-func strandedAdvice(old []sandbox) string {
+func orphanedSandboxAdvice(old []sandbox) string {
 	return fmt.Sprintf("pods still have addresses of the network %s, whose CNI configuration is gone, and the built-in network cannot serve them: "+
 		"restore that configuration, or delete these pods and those of the other nodes with `kubectl delete pod`: %s", old[0].NetworkName, podNames(old))
 }
 
 // splitByNetwork returns the running sandboxes that have addresses of the built-in network, and the others.
 func (n *Network) splitByNetwork(foreign string) (builtIn, others []sandbox) {
-	conf, _ := readConfig(filepath.Join(n.cfg.CNIConfDir, foreign)) // an unreadable one has no name, and diagnoseCNI reports it
+	conf, _ := readCNIConfig(filepath.Join(n.cfg.CNIConfDir, foreign)) // an unreadable one has no name, and diagnoseCNI reports it
 	for _, s := range n.runningSandboxes() {
-		if s.NetworkName == cniName || s.NetworkName != conf.Name && n.leased(s) {
+		if s.NetworkName == cniName || s.NetworkName != conf.Name && n.hasIPLease(s) {
 			builtIn = append(builtIn, s)
 		} else {
 			others = append(others, s)
@@ -197,51 +197,51 @@ func (n *Network) splitByNetwork(foreign string) (builtIn, others []sandbox) {
 	return builtIn, others
 }
 
-// strandedSandboxes returns the running sandboxes that belong to no configured network and have no lease of the built-in one.
-func (n *Network) strandedSandboxes() []sandbox {
+// orphanedSandboxes returns the running sandboxes that belong to no configured network and have no lease of the built-in one.
+func (n *Network) orphanedSandboxes() []sandbox {
 	running, names := n.runningSandboxes(), append(n.networkNames(), cniName)
 	served := map[string]bool{} // with Multus, a sandbox has a result for each delegate too
 	for _, s := range running {
-		served[s.ContainerID] = served[s.ContainerID] || slices.Contains(names, s.NetworkName) || n.leased(s)
+		served[s.ContainerID] = served[s.ContainerID] || slices.Contains(names, s.NetworkName) || n.hasIPLease(s)
 	}
 	return slices.DeleteFunc(running, func(s sandbox) bool { return served[s.ContainerID] })
 }
 
 // networkNames lists the networks that have a configuration.
 func (n *Network) networkNames() (names []string) {
-	entries, _ := os.ReadDir(n.cfg.CNIConfDir) // foreignConfig reports the error
+	entries, _ := os.ReadDir(n.cfg.CNIConfDir) // findThirdPartyCNIConfig reports the error
 	for _, e := range entries {
-		if conf, err := readConfig(filepath.Join(n.cfg.CNIConfDir, e.Name())); err == nil && isConfig(e.Name()) {
+		if conf, err := readCNIConfig(filepath.Join(n.cfg.CNIConfDir, e.Name())); err == nil && isCNIConfigFile(e.Name()) {
 			names = append(names, conf.Name)
 		}
 	}
 	return names
 }
 
-func (n *Network) leasePath(ip netip.Addr) string {
+func (n *Network) ipLeasePath(ip netip.Addr) string {
 	return filepath.Join(n.cfg.ipamDir, cniName, ip.String())
 }
 
-// lease is the content of host-local's file for an address of the sandbox.
-func (s sandbox) lease() string { return s.ContainerID + "\r\neth0" }
+// ipLeaseContent is the content of host-local's file for an address of the sandbox.
+func (s sandbox) ipLeaseContent() string { return s.ContainerID + "\r\neth0" }
 
-// leased reports whether the built-in network holds an address for the sandbox.
-func (n *Network) leased(s sandbox) bool {
+// hasIPLease reports whether the built-in network holds an address for the sandbox.
+func (n *Network) hasIPLease(s sandbox) bool {
 	return slices.ContainsFunc(s.attachment().ips, func(ip netip.Addr) bool {
-		b, _ := os.ReadFile(n.leasePath(ip))
-		return string(b) == s.lease()
+		b, _ := os.ReadFile(n.ipLeasePath(ip))
+		return string(b) == s.ipLeaseContent()
 	})
 }
 
-// reserve writes host-local leases for the addresses of a sandbox, which are released when the sandbox is torn down. It
+// reserveSandboxIPs writes host-local leases for the addresses of a sandbox, which are released when the sandbox is torn down. It
 // skips an address that is already leased to a sandbox.
-func (n *Network) reserve(s sandbox) error {
+func (n *Network) reserveSandboxIPs(s sandbox) error {
 	for _, ip := range s.attachment().ips {
-		path := n.leasePath(ip)
+		path := n.ipLeasePath(ip)
 		if b, err := os.ReadFile(path); err == nil && string(b) != placeholderLease {
 			continue
 		}
-		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(s.lease()), 0o600)); err != nil {
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(s.ipLeaseContent()), 0o600)); err != nil {
 			return fmt.Errorf("reserve the address %s of a running pod: %w", ip, err)
 		}
 	}
@@ -252,27 +252,27 @@ func (n *Network) reserve(s sandbox) error {
 // runtime tore them down with the plugins of the current network, which leaves their host ports and leases in place.
 func (n *Network) cleanUpTerminatedSandboxes(ctx context.Context) {
 	names := n.networkNames()
-	n.change.leftovers = false
-	for _, s := range n.sandboxes(podUIDArg) {
+	n.change.hasLeftoverSandboxes = false
+	for _, s := range n.readCachedSandboxes(podUIDArg) {
 		if slices.Contains(names, s.NetworkName) {
 			continue
 		}
 		a := s.attachment()
-		if _, err := os.Stat(a.namespace); a.link != nil || err == nil {
-			n.change.leftovers = true
+		if _, err := os.Stat(a.netnsPath); a.hostVeth != nil || err == nil {
+			n.change.hasLeftoverSandboxes = true
 			continue
 		}
 		var err error
 		if len(s.CapabilityArgs.PortMappings) > 0 {
-			err = n.portmap(ctx, "DEL", s)
+			err = n.runPortmapPlugin(ctx, "DEL", s)
 		}
 		for _, ip := range a.ips {
-			if b, _ := os.ReadFile(n.leasePath(ip)); string(b) == s.lease() {
-				err = errors.Join(err, removeIfExists(n.leasePath(ip)))
+			if b, _ := os.ReadFile(n.ipLeasePath(ip)); string(b) == s.ipLeaseContent() {
+				err = errors.Join(err, removeIfExists(n.ipLeasePath(ip)))
 			}
 		}
 		if err == nil {
-			err = removeIfExists(s.file)
+			err = removeIfExists(s.cniCacheFile)
 		}
 		if err != nil {
 			n.log.Warn("cannot clean up after a pod of the previous CNI; retrying", "sandbox", s.ContainerID, "err", err)
@@ -284,10 +284,10 @@ func (n *Network) cleanUpTerminatedSandboxes(ctx context.Context) {
 // switch can make progress.
 func (n *Network) cniFingerprint(ctx context.Context) string {
 	var b strings.Builder
-	if n.cfg.RuntimeInfo != nil && !n.plugins.answered { // retry until the runtime has reported its plugin directories
+	if n.cfg.RuntimeInfo != nil && !n.plugins.runtimeResponded { // retry until the runtime has reported its plugin directories
 		_ = n.plugins.refresh(ctx, n.cfg.RuntimeInfo) // the next sync logs the error
 	}
-	fmt.Fprintln(&b, n.plugins.searched())
+	fmt.Fprintln(&b, n.plugins.runtimeSearchDirs())
 	for _, dir := range append([]string{n.cfg.CNIConfDir}, n.cfg.CNIBinDirs...) {
 		entries, _ := os.ReadDir(dir) // a missing directory counts as empty
 		for _, e := range entries {
@@ -296,14 +296,14 @@ func (n *Network) cniFingerprint(ctx context.Context) string {
 			}
 		}
 	}
-	if foreign, _, _ := foreignConfig(n.cfg.CNIConfDir); foreign != "" {
-		fmt.Fprintln(&b, diagnoseCNI(n.cfg.CNIConfDir, foreign, n.plugins.searched()), awaitsFelix(n.cfg.CNIConfDir, foreign))
+	if foreign, _, _ := findThirdPartyCNIConfig(n.cfg.CNIConfDir); foreign != "" {
+		fmt.Fprintln(&b, diagnoseCNI(n.cfg.CNIConfDir, foreign, n.plugins.runtimeSearchDirs()), isWaitingForCalicoFelix(n.cfg.CNIConfDir, foreign))
 	}
-	if n.change.leftovers || n.hasFile(switchMarker) {
-		for _, s := range n.sandboxes(podUIDArg) {
+	if n.change.hasLeftoverSandboxes || n.existsInConfDir(cniSwitchMarkerFile) {
+		for _, s := range n.readCachedSandboxes(podUIDArg) {
 			a := s.attachment()
-			_, err := os.Stat(a.namespace)
-			fmt.Fprintln(&b, s.ContainerID, a.link != nil, err == nil)
+			_, err := os.Stat(a.netnsPath)
+			fmt.Fprintln(&b, s.ContainerID, a.hostVeth != nil, err == nil)
 		}
 	}
 	return b.String()
@@ -314,7 +314,7 @@ func podNames(list []sandbox) string {
 	const maxNames = 5
 	var names []string
 	for _, s := range list {
-		names = append(names, s.arg("K8S_POD_NAMESPACE")+"/"+s.arg("K8S_POD_NAME"))
+		names = append(names, s.cniArg("K8S_POD_NAMESPACE")+"/"+s.cniArg("K8S_POD_NAME"))
 	}
 	slices.Sort(names)
 	if names = slices.Compact(names); len(names) > maxNames {

@@ -17,26 +17,26 @@ import (
 
 func (h *host) expectAdmission(want string) {
 	h.t.Helper()
-	err := h.try(h.net.AdmitSandbox)
+	err := h.runInside(h.net.AdmitSandbox)
 	if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 		h.t.Errorf("admission of a sandbox: got %v, want %q", err, want)
 	}
 }
 
-func (h *host) resultFile(network string, p *pod) string {
-	return filepath.Join(h.results, network+"-"+p.id()+"-eth0")
+func (h *host) cniResultFile(network string, p *pod) string {
+	return filepath.Join(h.cniResultsDir, network+"-"+p.id()+"-eth0")
 }
 
 // terminatePod simulates a teardown with another network's plugins, which removes only the pod's link and namespace.
 func (h *host) terminatePod(network string, p *pod) {
 	p.sh("ip link del eth0")
-	h.sh("sed -i 's|%s|/run/netns/gone|' %s", p.path(), h.resultFile(network, p))
+	h.sh("sed -i 's|%s|/run/netns/gone|' %s", p.path(), h.cniResultFile(network, p))
 }
 
-// moveTo makes a pod look as if another network had created it, by renaming its CNI result and removing its lease.
-func (h *host) moveTo(network string, p *pod) {
+// movePodToNetwork makes a pod look as if another network had created it, by renaming its CNI result and removing its lease.
+func (h *host) movePodToNetwork(network string, p *pod) {
 	h.sh(`sed 's|"networkName":"tripod"|"networkName":"%s"|' %s >%s; rm %[2]s %[4]s`,
-		network, h.resultFile(cniName, p), h.resultFile(network, p), filepath.Join(h.leases, cniName, p.ip[ipv4]))
+		network, h.cniResultFile(cniName, p), h.cniResultFile(network, p), filepath.Join(h.ipLeaseDir, cniName, p.ip[ipv4]))
 }
 
 func TestSwitch_ToAnotherCNIRecreatesSandboxesOnceItIsReady(t *testing.T) {
@@ -45,34 +45,34 @@ func TestSwitch_ToAnotherCNIRecreatesSandboxesOnceItIsReady(t *testing.T) {
 	}
 	s := newSite(t, VXLANAuto)
 	a := s.hosts[0]
-	subnetEnv, standard := filepath.Join(t.TempDir(), "subnet.env"), requiredFiles["flannel"]
-	requiredFiles["flannel"] = subnetEnv
-	t.Cleanup(func() { requiredFiles["flannel"] = standard })
+	subnetEnv, standard := filepath.Join(t.TempDir(), "subnet.env"), requiredFileByCNIPlugin["flannel"]
+	requiredFileByCNIPlugin["flannel"] = subnetEnv
+	t.Cleanup(func() { requiredFileByCNIPlugin["flannel"] = standard })
 	withPort := a.addPod(8088)
-	s.hosts[1].pod.serve(":8080")
+	s.hosts[1].pod.serveSourceAddress(":8080")
 
 	// Flannel's init containers have run. The runtime uses its configuration before noded has seen it.
-	writeFile(t, filepath.Join(a.bin, "flannel"), "")
-	writeFile(t, filepath.Join(a.conf, "10-flannel.conflist"), flannelConfig)
+	writeFile(t, filepath.Join(a.cniBinDir, "flannel"), "")
+	writeFile(t, filepath.Join(a.cniConfDir, "10-flannel.conflist"), flannelConfig)
 	a.expectAdmission("switching")
 
 	// Its daemon does not start: running pods are not harmed, and stay under noded's policies.
 	a.expectHint("flannel does not run here", "default route")
-	a.pod.expect("10.244.2.2:8080", a.pod.ip[ipv4])
+	a.pod.expectSourceAddress("10.244.2.2:8080", a.pod.ip[ipv4])
 	if a.net.SandboxOutdated(a.pod.id()) || a.net.Other() != "" {
 		t.Errorf("got outdated %v and other network %q, want neither", a.net.SandboxOutdated(a.pod.id()), a.net.Other())
 	}
 
 	// It starts, and noded restarts meanwhile.
 	var before, after string
-	a.do(func() error { before = a.net.cniFingerprint(t.Context()); return nil })
+	a.mustRunInside(func() error { before = a.net.cniFingerprint(t.Context()); return nil })
 	writeFile(t, subnetEnv, "")
-	a.do(func() error { after = a.net.cniFingerprint(t.Context()); return nil })
+	a.mustRunInside(func() error { after = a.net.cniFingerprint(t.Context()); return nil })
 	if before == after {
 		t.Error("got the same fingerprint after Flannel started, want a sync to be triggered")
 	}
 	a.net = nil
-	a.restart(only4)
+	a.restart(ipv4Only)
 	a.expectHint("switching to 10-flannel.conflist")
 	if !a.net.SandboxOutdated(a.pod.id()) || !a.net.SandboxOutdated(withPort.id()) {
 		t.Error("got a sandbox of the built-in network that stays, want all recreated")
@@ -83,7 +83,7 @@ func TestSwitch_ToAnotherCNIRecreatesSandboxesOnceItIsReady(t *testing.T) {
 	a.terminatePod(cniName, withPort)
 	a.expectHint()
 	a.expectAdmission("")
-	left := a.sh("iptables-save; ip link; ip route; ls %s %s %s/%s", a.conf, a.results, a.leases, cniName)
+	left := a.sh("iptables-save; ip link; ip route; ls %s %s %s/%s", a.cniConfDir, a.cniResultsDir, a.ipLeaseDir, cniName)
 	for _, word := range []string{"8088", cniBridge, "10.244.1.", "10.244.2.", "10-tripod", a.pod.id()} {
 		if strings.Contains(left, word) {
 			t.Errorf("got %q in the host's state, want it removed:\n%s", word, left)
@@ -100,25 +100,25 @@ func TestSwitch_ToCalicoWaitsForFelix(t *testing.T) {
 	}
 	s := newSite(t, VXLANAuto)
 	a, state := s.hosts[0], t.TempDir()
-	nodename, mtu := requiredFiles["calico"], calicoMTUFile
-	requiredFiles["calico"], calicoMTUFile = filepath.Join(state, "nodename"), filepath.Join(state, "mtu")
-	t.Cleanup(func() { requiredFiles["calico"], calicoMTUFile = nodename, mtu })
-	s.hosts[1].pod.serve(":8080")
+	nodename, mtu := requiredFileByCNIPlugin["calico"], calicoMTUFile
+	requiredFileByCNIPlugin["calico"], calicoMTUFile = filepath.Join(state, "nodename"), filepath.Join(state, "mtu")
+	t.Cleanup(func() { requiredFileByCNIPlugin["calico"], calicoMTUFile = nodename, mtu })
+	s.hosts[1].pod.serveSourceAddress(":8080")
 
 	// calico-node has registered the node, which it does before it starts Felix.
-	writeFile(t, filepath.Join(a.bin, "calico"), "")
-	writeFile(t, filepath.Join(a.conf, "10-calico.conflist"), `{"name": "k8s-pod-network", "plugins": [{"type": "calico"}]}`)
-	writeFile(t, requiredFiles["calico"], "a")
+	writeFile(t, filepath.Join(a.cniBinDir, "calico"), "")
+	writeFile(t, filepath.Join(a.cniConfDir, "10-calico.conflist"), `{"name": "k8s-pod-network", "plugins": [{"type": "calico"}]}`)
+	writeFile(t, requiredFileByCNIPlugin["calico"], "a")
 	a.sync()
 	if hints := strings.Join(a.net.Hints(), "\n"); a.net.SandboxOutdated(a.pod.id()) || !strings.Contains(hints, "Felix") {
 		t.Fatalf("got outdated %v and the hints %q, want the pod left running and a hint about Felix", a.net.SandboxOutdated(a.pod.id()), hints)
 	}
-	a.pod.expect("10.244.2.2:8080", a.pod.ip[ipv4])
+	a.pod.expectSourceAddress("10.244.2.2:8080", a.pod.ip[ipv4])
 
 	var before, after string
-	a.do(func() error { before = a.net.cniFingerprint(t.Context()); return nil })
+	a.mustRunInside(func() error { before = a.net.cniFingerprint(t.Context()); return nil })
 	writeFile(t, calicoMTUFile, "1450")
-	a.do(func() error { after = a.net.cniFingerprint(t.Context()); return nil })
+	a.mustRunInside(func() error { after = a.net.cniFingerprint(t.Context()); return nil })
 	if before == after {
 		t.Error("got the same fingerprint after Felix started, want a sync to be triggered")
 	}
@@ -134,9 +134,9 @@ func TestSwitch_StrayConfigurationRestartsNoPod(t *testing.T) {
 	}
 	s := newSite(t, VXLANAlways)
 	a := s.hosts[0]
-	s.hosts[1].pod.serve(":8080")
+	s.hosts[1].pod.serveSourceAddress(":8080")
 	for _, plugin := range []string{"multus", "addon"} {
-		if err := os.WriteFile(filepath.Join(a.bin, plugin), nil, 0o755); err != nil {
+		if err := os.WriteFile(filepath.Join(a.cniBinDir, plugin), nil, 0o755); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -146,29 +146,29 @@ func TestSwitch_StrayConfigurationRestartsNoPod(t *testing.T) {
 		"first file":    {"00-multus.conf": multusOverBuiltIn, "10-addon.conf": `{"name": "addon", "type": "addon"}`},
 	} {
 		for name, text := range files {
-			writeFile(t, filepath.Join(a.conf, name), text)
+			writeFile(t, filepath.Join(a.cniConfDir, name), text)
 		}
 		a.expectHint(cause, "remove that file", "kubectl drain")
 		a.expectAdmission("switching")
-		a.pod.expect("10.244.2.2:8080", a.pod.ip[ipv4])
+		a.pod.expectSourceAddress("10.244.2.2:8080", a.pod.ip[ipv4])
 		if a.net.SandboxOutdated(a.pod.id()) {
 			t.Errorf("%s: got a pod restarted, want it left running", cause)
 		}
 		for name := range files {
-			removeFile(t, filepath.Join(a.conf, name))
+			removeFile(t, filepath.Join(a.cniConfDir, name))
 		}
 		a.expectHint()
 		a.expectAdmission("")
 	}
 
-	writeFile(t, filepath.Join(a.conf, "00-empty.conf"), "{}")
+	writeFile(t, filepath.Join(a.cniConfDir, "00-empty.conf"), "{}")
 	a.expectHint("names no plugin")
 	if a.net.SandboxOutdated(a.pod.id()) {
 		t.Error("got a pod restarted on a configuration without a plugin, want it left running")
 	}
 
 	// The operator wants the configuration, and drains the node.
-	writeFile(t, filepath.Join(a.conf, "00-empty.conf"), customBridgeConfig)
+	writeFile(t, filepath.Join(a.cniConfDir, "00-empty.conf"), customBridgeConfig)
 	a.terminatePod(cniName, a.pod)
 	a.expectHint()
 	a.expectAdmission("")
@@ -179,7 +179,7 @@ func TestConfiguration_KeepsAChainedPluginWhileItIsInstalled(t *testing.T) {
 		return
 	}
 	a := newSite(t, VXLANAuto).hosts[0]
-	path, plugin := filepath.Join(a.conf, cniFile), filepath.Join(a.bin, "istio-cni")
+	path, plugin := filepath.Join(a.cniConfDir, cniFile), filepath.Join(a.cniBinDir, "istio-cni")
 	content := func() string {
 		a.sync()
 		return a.sh("cat %s", path)
@@ -208,18 +208,18 @@ func TestSwitch_FreesTheVXLANPortAtOnce(t *testing.T) {
 		return
 	}
 	a := newSite(t, VXLANAlways).hosts[0]
-	writeFile(t, filepath.Join(a.conf, "10-flannel.conflist"), flannelConfig)
+	writeFile(t, filepath.Join(a.cniConfDir, "10-flannel.conflist"), flannelConfig)
 	a.sync()
 	a.sh("ip link add flannel.1 up type vxlan id 1 dstport 8472 dev eth0 nolearning")
 }
 
-func TestSwitch_OfAnEarlierReleaseOnlyReportsOldPods(t *testing.T) {
+func TestSwitch_MadeByOlderReleaseOnlyReportsOldPods(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
 	a := newSite(t, VXLANAuto).hosts[0]
-	removeFile(t, filepath.Join(a.conf, cniFile))
-	writeFile(t, filepath.Join(a.conf, "10-other.conf"), customBridgeConfig)
+	removeFile(t, filepath.Join(a.cniConfDir, cniFile))
+	writeFile(t, filepath.Join(a.cniConfDir, "10-other.conf"), customBridgeConfig)
 	a.expectHint("built-in network", "delete them")
 	a.expectAdmission("")
 	if a.net.SandboxOutdated(a.pod.id()) {
@@ -227,20 +227,20 @@ func TestSwitch_OfAnEarlierReleaseOnlyReportsOldPods(t *testing.T) {
 	}
 }
 
-func TestSwitch_BackKeepsPodsThatFitAndRefusesUntilTheOthersAreGone(t *testing.T) {
+func TestSwitch_ToBuiltInCNIWaitsForIncompatiblePods(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
 	a := newSite(t, VXLANAuto).hosts[0]
 	routed := a.addPod()
-	a.moveTo("cbr0", a.pod)
-	a.moveTo("k8s-pod-network", routed)
-	a.do(func() error {
+	a.movePodToNetwork("cbr0", a.pod)
+	a.movePodToNetwork("k8s-pod-network", routed)
+	a.mustRunInside(func() error {
 		link := a.net.LinkOf(types.UID(routed.id()))
 		return exec.Command("ip", "link", "set", link.Attrs().Name, "nomaster").Run()
 	})
-	removeFile(t, filepath.Join(a.conf, cniFile))
-	removeFile(t, filepath.Join(a.leases, cniName, "last_reserved_ip.0"))
+	removeFile(t, filepath.Join(a.cniConfDir, cniFile))
+	removeFile(t, filepath.Join(a.ipLeaseDir, cniName, "last_reserved_ip.0"))
 
 	a.expectHint("k8s-pod-network", "kubectl delete pod")
 	a.expectAdmission("kubectl delete pod")
@@ -260,11 +260,11 @@ func TestSwitch_BackKeepsPodsThatFitAndRefusesUntilTheOthersAreGone(t *testing.T
 func TestInterfaces_DoNotMisleadAddressAutodetection(t *testing.T) {
 	a := newSite(t, VXLANAlways).hosts[0]
 	a.sh("ip address add %s/32 dev %s scope host", dnsIP, serviceBridge) // as earlier releases left it
-	writeFile(t, filepath.Join(a.conf, "10-calico.conflist"), `{"name": "k8s-pod-network", "plugins": [{"type": "calico"}]}`)
+	writeFile(t, filepath.Join(a.cniConfDir, "10-calico.conflist"), `{"name": "k8s-pod-network", "plugins": [{"type": "calico"}]}`)
 	a.sync()
 	skipped := regexp.MustCompile(`^(lo|cni|veth|dummy|kube-ipvs)`)
 	var detected []string
-	a.do(func() error {
+	a.mustRunInside(func() error {
 		links, err := net.Interfaces()
 		for _, l := range slices.Backward(links) {
 			addrs, err := l.Addrs()
@@ -282,8 +282,8 @@ func TestInterfaces_DoNotMisleadAddressAutodetection(t *testing.T) {
 	if want := []string{a.ip[ipv4]}; !slices.Equal(detected, want) {
 		t.Errorf("got candidates %v, want %v", detected, want)
 	}
-	a.serve(dnsIP + ":53")
-	a.pod.expect(dnsIP+":53", a.pod.ip[ipv4])
+	a.serveSourceAddress(dnsIP + ":53")
+	a.pod.expectSourceAddress(dnsIP+":53", a.pod.ip[ipv4])
 	if got := a.routes(); !strings.Contains(got, serviceNet[ipv4]) {
 		t.Errorf("got routes %s, want the one to Services", got)
 	}
@@ -294,9 +294,9 @@ func TestReset_KeepsABridgeThatAnotherNetworkUses(t *testing.T) {
 		return
 	}
 	a := newSite(t, VXLANAuto).hosts[0]
-	other := filepath.Join(a.conf, "10-other.conf")
+	other := filepath.Join(a.cniConfDir, "10-other.conf")
 	writeFile(t, other, customBridgeConfig)
-	a.do(func() error { return Reset(a.conf) })
+	a.mustRunInside(func() error { return Reset(a.cniConfDir) })
 	if _, err := os.Stat(other); err != nil || !strings.Contains(a.sh("ip link"), "master "+cniBridge) {
 		t.Errorf("got %v and links %s, want the other network's file and bridge", err, a.sh("ip link"))
 	}

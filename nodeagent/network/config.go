@@ -89,7 +89,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-func (c Config) check() error {
+func (c Config) validate() error {
 	if c.NodeName == "" || c.Nodes == nil || len(c.NodeIPs) == 0 || len(c.ClusterCIDRs) == 0 || len(c.ServiceCIDRs) == 0 {
 		return errors.New("NodeName, Nodes, NodeIPs, ClusterCIDRs and ServiceCIDRs are required")
 	}
@@ -118,8 +118,8 @@ func (c Config) check() error {
 	return nil
 }
 
-// whyNoIPv6 returns why pods on this host cannot use IPv6, or "" if they can.
-func (c Config) whyNoIPv6() string {
+// ipv6UnavailableReason returns why pods on this host cannot use IPv6, or "" if they can.
+func (c Config) ipv6UnavailableReason() string {
 	if _, err := os.Stat(ipv6Conf); err != nil {
 		return "this kernel has no IPv6: boot it without ipv6.disable=1"
 	}

@@ -24,8 +24,8 @@ func familyOf(a netip.Addr) family {
 	return ipv6
 }
 
-// addrIn returns the first address of an IP family, or an invalid address.
-func addrIn(f family, list []netip.Addr) netip.Addr {
+// firstAddrOfFamily returns the first address of an IP family, or an invalid address.
+func firstAddrOfFamily(f family, list []netip.Addr) netip.Addr {
 	for _, a := range list {
 		if a.IsValid() && familyOf(a) == f {
 			return a
@@ -34,8 +34,8 @@ func addrIn(f family, list []netip.Addr) netip.Addr {
 	return netip.Addr{}
 }
 
-// prefixIn returns the first prefix of an IP family, or an invalid prefix.
-func prefixIn(f family, list []netip.Prefix) netip.Prefix {
+// firstPrefixOfFamily returns the first prefix of an IP family, or an invalid prefix.
+func firstPrefixOfFamily(f family, list []netip.Prefix) netip.Prefix {
 	for _, p := range list {
 		if p.IsValid() && familyOf(p.Addr()) == f {
 			return p.Masked()

@@ -37,14 +37,14 @@ type firewall struct {
 
 func newFirewalls(cluster []netip.Prefix) (out []*firewall) {
 	for _, f := range families {
-		out = append(out, &firewall{family: f, cluster: prefixIn(f, cluster), tails: map[string]netrules.TailChain{}})
+		out = append(out, &firewall{family: f, cluster: firstPrefixOfFamily(f, cluster), tails: map[string]netrules.TailChain{}})
 	}
 	return out
 }
 
 // apply writes the rules of the built-in network; a plan without a block of the family has none.
 func (f *firewall) apply(ctx context.Context, p plan) error {
-	block := prefixIn(f.family, p.blocks)
+	block := firstPrefixOfFamily(f.family, p.blocks)
 	if f.tableLost() {
 		f.close() // a new one writes all of it
 	}

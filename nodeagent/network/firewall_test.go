@@ -53,9 +53,9 @@ func TestFirewall_CoexistsWithForeignRules(t *testing.T) {
 				if _, err := os.Stat("/proc/net/ip6_tables_names"); err != nil && variant == "legacy" {
 					t.Skip("this kernel has no legacy iptables loaded")
 				}
-				s := siteConfig{pods: dualStack, hosts: dualStack}.site(t)
+				s := siteConfig{podFamilies: dualStack, hostFamilies: dualStack}.buildSite(t)
 				a, b := s.hosts[0], s.hosts[1]
-				b.do(removeRules) // On host b, the foreign rules are written before noded's.
+				b.mustRunInside(removeRules) // On host b, the foreign rules are written before noded's.
 				for _, h := range s.hosts {
 					for _, f := range dualStack {
 						// Allow ICMPv6 for neighbour discovery between the hosts.
@@ -63,22 +63,22 @@ func TestFirewall_CoexistsWithForeignRules(t *testing.T) {
 					}
 					h.sync()
 				}
-				b.pod.serve(":8080")
-				b.serve(dnsIP + ":53")
-				b.pod.expect(dnsIP+":53", b.pod.ip[ipv4])
-				b.serve(":6443") // The kubernetes Service sends pods to the hosts' own addresses.
+				b.pod.serveSourceAddress(":8080")
+				b.serveSourceAddress(dnsIP + ":53")
+				b.pod.expectSourceAddress(dnsIP+":53", b.pod.ip[ipv4])
+				b.serveSourceAddress(":6443") // The kubernetes Service sends pods to the hosts' own addresses.
 				localPod := b.addPod()
 				for _, f := range dualStack {
 					for _, p := range []*pod{a.pod, localPod} {
-						p.expect(joinHostPort(b.pod.ip[f], 8080), p.ip[f])
-						p.expect(joinHostPort(b.ip[f], 6443), p.ip[f])
+						p.expectSourceAddress(joinHostPort(b.pod.ip[f], 8080), p.ip[f])
+						p.expectSourceAddress(joinHostPort(b.ip[f], 6443), p.ip[f])
 					}
 				}
 				counted := func() string { return a.sh("iptables-%s -w -v -S %s", variant, forwardChain) }
 				if a.sync(); strings.Contains(strings.Split(counted(), "\n")[1], "-c 0 0") {
 					t.Errorf("a sync without changes rewrote the rules:\n%s", counted())
 				}
-				a.do(removeRules)
+				a.mustRunInside(removeRules)
 				if left := a.sh("iptables-%s-save; ip6tables-%[1]s-save", variant); strings.Contains(left, "TRIPOD") {
 					t.Errorf("rules are left:\n%s", left)
 				}
@@ -88,10 +88,10 @@ func TestFirewall_CoexistsWithForeignRules(t *testing.T) {
 }
 
 func TestFirewall_RestoresFlushedOrShadowedRules(t *testing.T) {
-	s := siteConfig{pods: dualStack, hosts: dualStack}.site(t)
+	s := siteConfig{podFamilies: dualStack, hostFamilies: dualStack}.buildSite(t)
 	a := s.hosts[0]
 	lost := func() (is bool) {
-		a.do(func() error { is = slices.ContainsFunc(a.net.firewalls, (*firewall).lost); return nil })
+		a.mustRunInside(func() error { is = slices.ContainsFunc(a.net.firewalls, (*firewall).lost); return nil })
 		return is
 	}
 	expectRestored := func(what string) {
@@ -107,35 +107,35 @@ func TestFirewall_RestoresFlushedOrShadowedRules(t *testing.T) {
 		a.sh("%s", line)
 		expectRestored(line)
 	}
-	s.out.serve(":25")
-	if _, err := a.pod.observedSource(joinHostPort(hostIP(ipv4, outside), 25)); !errors.Is(err, syscall.ECONNREFUSED) {
+	s.externalHost.serveSourceAddress(":25")
+	if _, err := a.pod.observedSource(joinHostPort(hostIP(ipv4, externalHostNumber), 25)); !errors.Is(err, syscall.ECONNREFUSED) {
 		t.Errorf("port rejected by the operator's later rule: got %v, want ECONNREFUSED", err)
 	}
-	s.out.serve(":8080")
+	s.externalHost.serveSourceAddress(":8080")
 	for what, flush := range map[string]func(*nftables.Conn){
 		"nft flush ruleset": (*nftables.Conn).FlushRuleset, // Debian's nftables.service runs this first.
 		"nft flush table": func(c *nftables.Conn) {
 			c.FlushTable(&nftables.Table{Family: nftables.TableFamilyIPv6, Name: natTable})
 		},
 	} {
-		a.do(func() error { c := &nftables.Conn{}; flush(c); return c.Flush() })
+		a.mustRunInside(func() error { c := &nftables.Conn{}; flush(c); return c.Flush() })
 		expectRestored(what)
 		for _, f := range dualStack {
-			a.pod.expect(joinHostPort(hostIP(f, outside), 8080), a.ip[f])
+			a.pod.expectSourceAddress(joinHostPort(hostIP(f, externalHostNumber), 8080), a.ip[f])
 		}
 	}
 }
 
 // A UDP flow keeps the NAT decision of its first datagram for as long as it is active.
 func TestFirewall_FlushesUnmasqueradedUDPFlows(t *testing.T) {
-	s := siteConfig{pods: dualStack, hosts: dualStack}.site(t)
+	s := siteConfig{podFamilies: dualStack, hostFamilies: dualStack}.buildSite(t)
 	a := s.hosts[0]
 	a.sh("nft 'flush ruleset; table inet theirs { chain c { type filter hook input priority 0; ct state established accept; }; }'")
 	flow := func(to *netNS, ip string) (send func() (source string)) {
 		var l net.PacketConn
 		var c net.Conn
-		to.do(func() (err error) { l, err = net.ListenPacket("udp", joinHostPort(ip, 0)); return err })
-		a.pod.do(func() (err error) { c, err = net.Dial("udp", l.LocalAddr().String()); return err })
+		to.mustRunInside(func() (err error) { l, err = net.ListenPacket("udp", joinHostPort(ip, 0)); return err })
+		a.pod.mustRunInside(func() (err error) { c, err = net.Dial("udp", l.LocalAddr().String()); return err })
 		t.Cleanup(func() { l.Close(); c.Close() })
 		return func() string {
 			_, wrote := c.Write([]byte("x"))
@@ -149,8 +149,8 @@ func TestFirewall_FlushesUnmasqueradedUDPFlows(t *testing.T) {
 	}
 	leaving := map[family]func() string{}
 	for _, f := range dualStack {
-		s.out.sh("ip route add %s via %s", a.block(f), a.ip[f]) // Add a return route, in case rp_filter is on.
-		leaving[f] = flow(s.out, hostIP(f, outside))
+		s.externalHost.sh("ip route add %s via %s", a.podCIDR(f), a.ip[f]) // Add a return route, in case rp_filter is on.
+		leaving[f] = flow(s.externalHost, hostIP(f, externalHostNumber))
 		for _, send := range []func() string{leaving[f], flow(a.netNS, a.ip[f]), flow(s.hosts[1].netNS, s.hosts[1].ip[f]), flow(s.hosts[1].pod.netNS, s.hosts[1].pod.ip[f])} {
 			if got := send(); got != a.pod.ip[f] {
 				t.Fatalf("without rules: got source %s, want the pod's IP", got)
@@ -172,25 +172,25 @@ func TestFirewall_UpgradesFirstReleaseRules(t *testing.T) {
 	s := newSite(t, VXLANAuto)
 	a := s.hosts[0]
 	a.iptables("-P", "FORWARD", "DROP")
-	want := a.run("iptables", "-S")
-	a.do(removeRules)
+	want := a.runCommand("iptables", "-S")
+	a.mustRunInside(removeRules)
 	a.sh(`iptables -N TRIPOD-FORWARD
 		iptables -A TRIPOD-FORWARD -s 10.244.0.0/16 -m comment --comment "tripod: from pods" -j ACCEPT
 		iptables -A TRIPOD-FORWARD -d 10.244.0.0/16 -m comment --comment "tripod: to pods" -j ACCEPT
 		iptables -A FORWARD -m comment --comment "tripod: pod network" -j TRIPOD-FORWARD`)
-	a.do(func() error {
+	a.mustRunInside(func() error {
 		c := &nftables.Conn{}
 		tab := c.AddTable(&nftables.Table{Family: nftables.TableFamilyIPv4, Name: natTable})
 		ch := c.AddChain(&nftables.Chain{Name: natChain, Table: tab, Type: nftables.ChainTypeNAT, Hooknum: nftables.ChainHookPostrouting, Priority: nftables.ChainPriorityNATSource})
 		c.AddRule(&nftables.Rule{Table: tab, Chain: ch, Exprs: []expr.Any{&expr.Masq{FullyRandom: true}}})
 		return c.Flush()
 	})
-	talk := a.pod.openEcho(s.out, hostIP(ipv4, outside))
-	a.restart(only4)
+	talk := a.pod.openEchoConnection(s.externalHost, hostIP(ipv4, externalHostNumber))
+	a.restart(ipv4Only)
 	talk()
-	if got := a.run("iptables", "-S"); got != want {
+	if got := a.runCommand("iptables", "-S"); got != want {
 		t.Errorf("rules:\n%s\nwant:\n%s", got, want)
 	}
-	s.hosts[1].pod.serve(":8080")
-	a.pod.expect("10.244.2.2:8080", "10.244.1.2")
+	s.hosts[1].pod.serveSourceAddress(":8080")
+	a.pod.expectSourceAddress("10.244.2.2:8080", "10.244.1.2")
 }

@@ -65,9 +65,9 @@ func (n cniNetwork) extendsBuiltIn() bool {
 	})
 }
 
-// foreignConfig returns the file name of a third-party pod network, or "" if there is none. shadowing is a non-pod
+// findThirdPartyCNIConfig returns the file name of a third-party pod network, or "" if there is none. shadowing is a non-pod
 // configuration that sorts before ours, which the runtime would therefore use.
-func foreignConfig(dir string) (foreign, shadowing string, err error) {
+func findThirdPartyCNIConfig(dir string) (foreign, shadowing string, err error) {
 	entries, err := os.ReadDir(dir) // sorted, as the runtime does it
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", "", nil
@@ -76,14 +76,14 @@ func foreignConfig(dir string) (foreign, shadowing string, err error) {
 		return "", "", fmt.Errorf("look for CNI configurations: %w", err)
 	}
 	for _, e := range entries {
-		if e.IsDir() || e.Name() == cniFile || !isConfig(e.Name()) {
+		if e.IsDir() || e.Name() == cniFile || !isCNIConfigFile(e.Name()) {
 			continue
 		}
 		if to, err := os.Readlink(filepath.Join(dir, e.Name())); err == nil && filepath.Base(to) == cniFile {
 			continue // A symlink to our file keeps an add-on from writing its own.
 		}
 		// An unreadable file counts as foreign, because it may be in the middle of being written.
-		n, err := readConfig(filepath.Join(dir, e.Name()))
+		n, err := readCNIConfig(filepath.Join(dir, e.Name()))
 		switch {
 		case err == nil && n.extendsBuiltIn():
 		case err == nil && n.allPlugins()[0].Type == "" && e.Name() > cniFile: // Unrelated JSON that sorts after our file is never used.
@@ -98,10 +98,10 @@ func foreignConfig(dir string) (foreign, shadowing string, err error) {
 	return "", shadowing, nil
 }
 
-// whyNoRestart returns why running pods must not be moved to a foreign configuration without the operator, or "".
+// podRestartBlockedReason returns why running pods must not be moved to a foreign configuration without the operator, or "".
 // They are moved only to the plugin of a cluster network add-on, and only if the runtime is going to use it.
-func whyNoRestart(dir, foreign string) string {
-	n, err := readConfig(filepath.Join(dir, foreign))
+func podRestartBlockedReason(dir, foreign string) string {
+	n, err := readCNIConfig(filepath.Join(dir, foreign))
 	if err != nil {
 		return "" // diagnoseCNI reports it, and no pod is moved to a broken configuration.
 	}
@@ -113,21 +113,21 @@ func whyNoRestart(dir, foreign string) string {
 			return "it delegates to a network whose state noded cannot check"
 		}
 	}
-	entries, _ := os.ReadDir(dir) // foreignConfig reports the error
+	entries, _ := os.ReadDir(dir) // findThirdPartyCNIConfig reports the error
 	for _, e := range entries {
-		if !e.IsDir() && isConfig(e.Name()) && e.Name() != cniFile && e.Name() < foreign {
+		if !e.IsDir() && isCNIConfigFile(e.Name()) && e.Name() != cniFile && e.Name() < foreign {
 			return fmt.Sprintf("the runtime takes the first file by name, which is %s", e.Name())
 		}
 	}
 	return ""
 }
 
-// isConfig reports whether the runtime reads a file of this name.
-func isConfig(name string) bool {
+// isCNIConfigFile reports whether the runtime reads a file of this name.
+func isCNIConfigFile(name string) bool {
 	return slices.Contains([]string{".conf", ".conflist", ".json"}, filepath.Ext(name))
 }
 
-func readConfig(path string) (n cniNetwork, err error) {
+func readCNIConfig(path string) (n cniNetwork, err error) {
 	b, err := os.ReadFile(path)
 	if err != nil {
 		return n, fmt.Errorf("read CNI configuration: %w", err)

@@ -27,7 +27,7 @@ const (
 	customBridgeConfig    = `{"cniVersion": "0.3.1", "name": "bridge", "type": "bridge", "bridge": "cnio0", "ipam": {"type": "host-local", "subnet": "10.200.0.0/24"}}`
 )
 
-func TestForeignConfig_DetectsOnlyPodNetworks(t *testing.T) {
+func TestFindThirdPartyCNIConfig_DetectsOnlyPodNetworks(t *testing.T) {
 	for _, tc := range []struct {
 		file, text string
 		foreign    bool // the file replaces the built-in network
@@ -62,7 +62,7 @@ func TestForeignConfig_DetectsOnlyPodNetworks(t *testing.T) {
 		if tc.foreign {
 			want = tc.file
 		}
-		if got, shadowing, err := foreignConfig(dir); err != nil || got != want || shadowing != "" {
+		if got, shadowing, err := findThirdPartyCNIConfig(dir); err != nil || got != want || shadowing != "" {
 			t.Errorf("%s with %.60s…: found %q, %q, %v; want %q", tc.file, tc.text, got, shadowing, err, want)
 		}
 	}
@@ -70,10 +70,10 @@ func TestForeignConfig_DetectsOnlyPodNetworks(t *testing.T) {
 	if err := os.Symlink(cniFile, filepath.Join(dir, "10-kuberouter.conflist")); err != nil {
 		t.Fatal(err)
 	}
-	if got, shadowing, err := foreignConfig(dir); got+shadowing != "" || err != nil {
+	if got, shadowing, err := findThirdPartyCNIConfig(dir); got+shadowing != "" || err != nil {
 		t.Errorf("symlink to our file: got %q, %q, %v; want nothing", got, shadowing, err)
 	}
-	if got, shadowing, err := foreignConfig(filepath.Join(t.TempDir(), "none")); got+shadowing != "" || err != nil {
+	if got, shadowing, err := findThirdPartyCNIConfig(filepath.Join(t.TempDir(), "none")); got+shadowing != "" || err != nil {
 		t.Errorf("missing directory: got %q, %q, %v; want nothing", got, shadowing, err)
 	}
 }

@@ -37,8 +37,8 @@ func (n *Network) setHints(now []string) {
 	}
 }
 
-// unreachableHints reports the nodes that the plan had to leave out, except those that are still registering.
-func unreachableHints(problems []error) (hints []string) {
+// unreachableNodeHints reports the nodes that the plan had to leave out, except those that are still registering.
+func unreachableNodeHints(problems []error) (hints []string) {
 	const maxHints = 3
 	for _, p := range problems {
 		if !errors.Is(p, errNoAddress) {
@@ -51,9 +51,9 @@ func unreachableHints(problems []error) (hints []string) {
 	return hints
 }
 
-// misroutedHints compares the kernel's route to each remote pod CIDR with the planned one. They can differ because
+// misroutedPodCIDRHints compares the kernel's route to each remote pod CIDR with the planned one. They can differ because
 // noded does not remove foreign routes to the same CIDR, more specific routes, or policy routing rules.
-func misroutedHints(p plan) []string {
+func misroutedPodCIDRHints(p plan) []string {
 	links := indexes{}
 	var out []string
 	for _, r := range p.routes {
@@ -73,8 +73,8 @@ func misroutedHints(p plan) []string {
 	return out
 }
 
-// foreignTable is another program's nftables table.
-type foreignTable struct {
+// foreignNFTable is another program's nftables table.
+type foreignNFTable struct {
 	*nftables.Table
 	chains []*nftables.Chain
 	rules  map[string][]*nftables.Rule // by chain
@@ -89,7 +89,7 @@ func firewallHints(c *nftables.Conn, pods netip.Prefix) ([]string, error) {
 		return nil, fmt.Errorf("list nf_tables chains: %w", err)
 	}
 	own := nftables.TableFamily(familyOf(pods.Addr()))
-	tables := map[string]*foreignTable{}
+	tables := map[string]*foreignNFTable{}
 	for _, ch := range chains {
 		t := ch.Table
 		if t.Family != nftables.TableFamilyINet && t.Family != own || strings.HasPrefix(t.Name, "tripod") ||
@@ -98,7 +98,7 @@ func firewallHints(c *nftables.Conn, pods netip.Prefix) ([]string, error) {
 		}
 		key := fmt.Sprint(t.Family, t.Name)
 		if tables[key] == nil {
-			tables[key] = &foreignTable{Table: t, rules: map[string][]*nftables.Rule{}}
+			tables[key] = &foreignNFTable{Table: t, rules: map[string][]*nftables.Rule{}}
 		}
 		tables[key].chains = append(tables[key].chains, ch)
 	}
@@ -111,7 +111,7 @@ func firewallHints(c *nftables.Conn, pods netip.Prefix) ([]string, error) {
 			if err != nil {
 				continue // The chain was deleted in the meantime.
 			}
-			known = known || slices.ContainsFunc(rules, func(r *nftables.Rule) bool { return mentionsPods(r, pods) })
+			known = known || slices.ContainsFunc(rules, func(r *nftables.Rule) bool { return matchesPodTraffic(r, pods) })
 			if ch.Hooknum == nil || *ch.Hooknum != *nftables.ChainHookForward && *ch.Hooknum != *nftables.ChainHookInput {
 				continue
 			}
@@ -166,8 +166,8 @@ func dropsEverything(r *nftables.Rule) bool {
 	return false
 }
 
-// mentionsPods reports whether a rule matches on the cluster CIDR or the pod bridge.
-func mentionsPods(r *nftables.Rule, pods netip.Prefix) bool {
+// matchesPodTraffic reports whether a rule matches on the cluster CIDR or the pod bridge.
+func matchesPodTraffic(r *nftables.Rule, pods netip.Prefix) bool {
 	addr, bridge := pods.Masked().Addr().AsSlice(), []byte(cniBridge+"\x00")
 	return slices.ContainsFunc(r.Exprs, func(e expr.Any) bool {
 		c, ok := e.(*expr.Cmp)
@@ -175,8 +175,8 @@ func mentionsPods(r *nftables.Rule, pods netip.Prefix) bool {
 	})
 }
 
-// requiredFiles maps a CNI plugin to a file without which it fails for every pod. The CNI's own pods create the file.
-var requiredFiles = map[string]string{
+// requiredFileByCNIPlugin maps a CNI plugin to a file without which it fails for every pod. The CNI's own pods create the file.
+var requiredFileByCNIPlugin = map[string]string{
 	"flannel":    "/run/flannel/subnet.env",
 	"calico":     "/var/lib/calico/nodename",
 	"cilium-cni": "/run/cilium/cilium.sock",
@@ -185,7 +185,7 @@ var requiredFiles = map[string]string{
 // diagnoseCNI returns why a third-party CNI configuration cannot give pods an address, or "" if it finds no problem.
 func diagnoseCNI(dir, file string, bin []string) string {
 	path := filepath.Join(dir, file)
-	n, err := readConfig(path)
+	n, err := readCNIConfig(path)
 	if err == nil && n.allPlugins()[0].Type == "" {
 		err = fmt.Errorf("the CNI configuration %s names no plugin", path)
 	}
@@ -196,11 +196,11 @@ func diagnoseCNI(dir, file string, bin []string) string {
 		why := ""
 		if p.Type != "" && len(missing(bin, p.Type)) > 0 {
 			why = fmt.Sprintf("its plugin %s is in none of %s", p.Type, strings.Join(bin, ", "))
-		} else if need := requiredFiles[p.Type]; need != "" {
+		} else if need := requiredFileByCNIPlugin[p.Type]; need != "" {
 			if _, err := os.Stat(need); errors.Is(err, os.ErrNotExist) {
 				why = fmt.Sprintf("%s does not run here (no %s)", p.Type, need)
 				if p.Type == "flannel" && !hasDefaultRoute() {
-					why += ", and it exits on a host without a default route: " + addDefaultRoute
+					why += ", and it exits on a host without a default route: " + defaultRouteAdvice
 				}
 			}
 		}
@@ -211,28 +211,28 @@ func diagnoseCNI(dir, file string, bin []string) string {
 	return ""
 }
 
-const addDefaultRoute = "add one, such as `ip route add default dev INTERFACE metric 9999`"
+const defaultRouteAdvice = "add one, such as `ip route add default dev INTERFACE metric 9999`"
 
-// calicoWithoutRoute reports Calico on a host without a default route. Calico's pods find their gateway by proxy ARP,
+// calicoNoDefaultRouteHint reports Calico on a host without a default route. Calico's pods find their gateway by proxy ARP,
 // which the kernel answers only for an address that it has a route to.
-func calicoWithoutRoute(dir, file string) string {
-	n, _ := readConfig(filepath.Join(dir, file)) // diagnoseCNI reports the error.
+func calicoNoDefaultRouteHint(dir, file string) string {
+	n, _ := readCNIConfig(filepath.Join(dir, file)) // diagnoseCNI reports the error.
 	if !slices.ContainsFunc(n.allPlugins(), func(p cniPlugin) bool { return p.Type == "calico" }) {
 		return ""
 	}
 	if _, err := netlink.RouteGet(net.IPv4(169, 254, 1, 1)); err == nil {
 		return ""
 	}
-	return "Calico's IPv4 pods cannot reach their gateway 169.254.1.1 on a host without a default route: " + addDefaultRoute
+	return "Calico's IPv4 pods cannot reach their gateway 169.254.1.1 on a host without a default route: " + defaultRouteAdvice
 }
 
 // calicoMTUFile is where Calico's node agent, Felix, writes the MTU for pods when it starts.
 var calicoMTUFile = "/var/lib/calico/mtu"
 
-// awaitsFelix reports whether a configuration is Calico's and Felix has not started yet. Calico's plugin already
+// isWaitingForCalicoFelix reports whether a configuration is Calico's and Felix has not started yet. Calico's plugin already
 // creates sandboxes then, but they have no routes to other nodes, and keep an MTU that is too large for its tunnel.
-func awaitsFelix(dir, file string) bool {
-	n, _ := readConfig(filepath.Join(dir, file)) // diagnoseCNI reports the error.
+func isWaitingForCalicoFelix(dir, file string) bool {
+	n, _ := readCNIConfig(filepath.Join(dir, file)) // diagnoseCNI reports the error.
 	_, err := os.Stat(calicoMTUFile)
 	return errors.Is(err, os.ErrNotExist) && slices.ContainsFunc(n.allPlugins(), func(p cniPlugin) bool { return p.Type == "calico" })
 }

@@ -32,13 +32,13 @@ func TestHints_PreviousCNILeftovers(t *testing.T) {
 	a := s.hosts[0]
 	a.expectHint()
 	// flannel's device and route remain after its removal, until the next boot.
-	a.do(func() error {
+	a.mustRunInside(func() error {
 		attrs := netlink.NewLinkAttrs()
 		attrs.Name = "flannel.1"
 		if err := netlink.LinkAdd(&netlink.Bridge{LinkAttrs: attrs}); err != nil {
 			return err
 		}
-		if err := up("flannel.1", "10.244.1.0/32"); err != nil {
+		if err := bringLinkUp("flannel.1", "10.244.1.0/32"); err != nil {
 			return err
 		}
 		l, err := netlink.LinkByName("flannel.1")
@@ -52,7 +52,7 @@ func TestHints_PreviousCNILeftovers(t *testing.T) {
 		return netlink.RouteReplace(&netlink.Route{Dst: dst, LinkIndex: l.Attrs().Index, Gw: dst.IP, Flags: int(netlink.FLAG_ONLINK)})
 	})
 	a.expectHint("10.244.2.0/24", "to flannel.1", "ip route get 10.244.2.1")
-	a.do(func() error {
+	a.mustRunInside(func() error {
 		l, err := netlink.LinkByName("flannel.1")
 		if err != nil {
 			return err
@@ -62,12 +62,12 @@ func TestHints_PreviousCNILeftovers(t *testing.T) {
 	a.expectHint()
 
 	// Its CNI configuration remains too, even after `kubeadm reset`.
-	left := filepath.Join(a.conf, "10-flannel.conflist")
+	left := filepath.Join(a.cniConfDir, "10-flannel.conflist")
 	if err := os.WriteFile(left, []byte(flannelConfig), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	a.expectHint(left, "flannel is in none of", "remove it")
-	if err := os.WriteFile(filepath.Join(a.bin, "flannel"), []byte("#!/bin/true\n"), 0o755); err != nil {
+	if err := os.WriteFile(filepath.Join(a.cniBinDir, "flannel"), []byte("#!/bin/true\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	a.expectHint(left, "flannel does not run here")
@@ -81,15 +81,15 @@ func TestHints_PreviousCNILeftovers(t *testing.T) {
 	a.expectHint()
 
 	// A non-pod configuration does not replace the built-in network, but the runtime uses the first file by name.
-	first := filepath.Join(a.conf, "00-loopback.conf")
+	first := filepath.Join(a.cniConfDir, "00-loopback.conf")
 	if err := os.WriteFile(first, []byte(loopbackConfig), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	a.expectHint("00-loopback.conf", "rename it")
-	if _, err := os.Stat(filepath.Join(a.conf, cniFile)); err != nil {
+	if _, err := os.Stat(filepath.Join(a.cniConfDir, cniFile)); err != nil {
 		t.Error(err)
 	}
-	if err := os.Rename(first, filepath.Join(a.conf, "90-00-loopback.conf")); err != nil {
+	if err := os.Rename(first, filepath.Join(a.cniConfDir, "90-00-loopback.conf")); err != nil {
 		t.Fatal(err)
 	}
 	a.expectHint()

@@ -29,7 +29,7 @@ func (n *Network) restoreHostPorts(ctx context.Context) (hints []string) {
 	for _, f := range families {
 		rules[f] = sync.OnceValues(func() (string, error) { return hostPortRules(f) })
 	}
-	for _, s := range n.sandboxes("portMappings") {
+	for _, s := range n.readCachedSandboxes("portMappings") {
 		if s.NetworkName != cniName || len(s.CapabilityArgs.PortMappings) == 0 {
 			continue
 		}
@@ -37,9 +37,9 @@ func (n *Network) restoreHostPorts(ctx context.Context) (hints []string) {
 			have, err := rules[familyOf(ip)]()
 			return err == nil && !strings.Contains(have, s.ContainerID)
 		}
-		if a := s.attachment(); a.link != nil && slices.ContainsFunc(a.ips, lacks) {
+		if a := s.attachment(); a.hostVeth != nil && slices.ContainsFunc(a.ips, lacks) {
 			n.mended[s.ContainerID] = s
-			if err := n.portmap(ctx, "ADD", s); err != nil {
+			if err := n.runPortmapPlugin(ctx, "ADD", s); err != nil {
 				hints = append(hints, fmt.Sprintf("the hostPort rules of the pod at %s were removed and cannot be restored: %v: delete the pod so that it is recreated", a.ips[0], err))
 			}
 		}
@@ -47,11 +47,11 @@ func (n *Network) restoreHostPorts(ctx context.Context) (hints []string) {
 	return hints
 }
 
-// dropHostPorts removes the restored rules of sandboxes that no longer exist. Rules may have been restored while the
+// removeStaleHostPortRules removes the restored rules of sandboxes that no longer exist. Rules may have been restored while the
 // runtime was tearing a sandbox down, and would block the port for the next pod.
-func (n *Network) dropHostPorts(ctx context.Context) {
+func (n *Network) removeStaleHostPortRules(ctx context.Context) {
 	maps.DeleteFunc(n.mended, func(_ string, s sandbox) bool {
-		return s.attachment().link == nil && n.portmap(ctx, "DEL", s) == nil
+		return s.attachment().hostVeth == nil && n.runPortmapPlugin(ctx, "DEL", s) == nil
 	})
 }
 
@@ -68,8 +68,8 @@ func hostPortRules(f family) (string, error) {
 	return strings.Join(rules, "\n"), err
 }
 
-// portmap calls the plugin as the runtime did.
-func (n *Network) portmap(ctx context.Context, command string, s sandbox) error {
+// runPortmapPlugin calls the plugin as the runtime did.
+func (n *Network) runPortmapPlugin(ctx context.Context, command string, s sandbox) error {
 	dir := slices.IndexFunc(n.cfg.CNIBinDirs, func(d string) bool { return missing([]string{d}, "portmap") == nil })
 	if dir < 0 {
 		return errors.New("the CNI plugin portmap is missing")
@@ -89,7 +89,7 @@ func (n *Network) portmap(ctx context.Context, command string, s sandbox) error 
 	cmd := exec.CommandContext(ctx, filepath.Join(n.cfg.CNIBinDirs[dir], "portmap"))
 	cmd.Stdin, cmd.WaitDelay = bytes.NewReader(in), time.Second
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "CNI_COMMAND=" + command, "CNI_CONTAINERID=" + s.ContainerID,
-		"CNI_NETNS=" + s.attachment().namespace, "CNI_IFNAME=eth0", "CNI_PATH=" + n.cfg.CNIBinDirs[dir]}
+		"CNI_NETNS=" + s.attachment().netnsPath, "CNI_IFNAME=eth0", "CNI_PATH=" + n.cfg.CNIBinDirs[dir]}
 	if out, err := cmd.Output(); err != nil {
 		return fmt.Errorf("portmap: %w: %s", err, strings.Join(strings.Fields(string(out)), " "))
 	}

@@ -15,18 +15,18 @@ func TestHostPorts_RestoredAfterFlush(t *testing.T) {
 	if nettest.ParallelProcess(t) {
 		return
 	}
-	s := siteConfig{pods: dualStack, hosts: dualStack}.site(t)
+	s := siteConfig{podFamilies: dualStack, hostFamilies: dualStack}.buildSite(t)
 	a := s.hosts[0]
 	before := a.addPod(8088) // This pod's CNI result stays behind, as after a reboot.
 	before.sh("ip link del eth0")
 	p := a.addPod(8088)
-	p.serve(":8080")
+	p.serveSourceAddress(":8080")
 	for _, flush := range []string{"for t in iptables ip6tables; do $t -t nat -F; $t -t nat -X; done", "ip6tables -t nat -F"} {
 		a.sh("%s", flush)
 		a.expectHint()
-		a.do(func() error { a.net.dropHostPorts(t.Context()); return nil })
+		a.mustRunInside(func() error { a.net.removeStaleHostPortRules(t.Context()); return nil })
 		for _, f := range dualStack {
-			s.out.expect(joinHostPort(a.ip[f], 8088), hostIP(f, outside))
+			s.externalHost.expectSourceAddress(joinHostPort(a.ip[f], 8088), hostIP(f, externalHostNumber))
 		}
 	}
 	a.sync()
@@ -34,7 +34,7 @@ func TestHostPorts_RestoredAfterFlush(t *testing.T) {
 		t.Errorf("a sync without changes rewrote %s", rule)
 	}
 	p.sh("ip link del eth0") // Simulate a teardown that had already run portmap.
-	a.do(func() error { a.net.dropHostPorts(t.Context()); return nil })
+	a.mustRunInside(func() error { a.net.removeStaleHostPortRules(t.Context()); return nil })
 	if left := a.sh("iptables-save; ip6tables-save"); strings.Contains(left, "8088") {
 		t.Errorf("rules are left:\n%s", left)
 	}
@@ -45,11 +45,11 @@ func TestLinkOf(t *testing.T) {
 	for _, p := range []*pod{a.pod, a.addPod()} {
 		var l netlink.Link
 		find := func() error { l = a.net.LinkOf(types.UID(p.id())); return nil }
-		if a.do(find); l == nil || !strings.Contains(p.sh("ip link"), fmt.Sprintf("eth0@if%d:", l.Attrs().Index)) {
+		if a.mustRunInside(find); l == nil || !strings.Contains(p.sh("ip link"), fmt.Sprintf("eth0@if%d:", l.Attrs().Index)) {
 			t.Errorf("LinkOf = %v, want the pod's veth peer", l)
 		}
 		p.sh("ip link del eth0")
-		if a.do(find); l != nil {
+		if a.mustRunInside(find); l != nil {
 			t.Errorf("LinkOf of a deleted pod = %v, want nil", l)
 		}
 	}

@@ -26,8 +26,8 @@ func TestADropPolicyInForwardDoesNotStopPods(t *testing.T) {
 		h.iptables("-P", "FORWARD", "DROP")
 		h.sync()
 	}
-	s.hosts[1].pod.serve(":8080")
-	s.hosts[0].pod.expect("10.244.2.2:8080", "10.244.1.2")
+	s.hosts[1].pod.serveSourceAddress(":8080")
+	s.hosts[0].pod.expectSourceAddress("10.244.2.2:8080", "10.244.1.2")
 	// What an operator refuses stays refused: our rules come last.
 	s.hosts[0].iptables("-I", "FORWARD", "-p", "tcp", "--dport", "8080", "-j", "REJECT")
 	if src, err := s.hosts[0].pod.observedSource("10.244.2.2:8080"); err == nil {
@@ -42,18 +42,18 @@ func TestTheDNSAddressIsThePodsOwnNode(t *testing.T) {
 	s := newSite(t, VXLANAuto)
 	for _, h := range s.hosts {
 		h.iptables("-P", "INPUT", "DROP")
-		h.serve(dnsIP + ":53")
-		h.pod.expect(dnsIP+":53", h.pod.ip[ipv4]) // seen as itself: no way but the node's own
+		h.serveSourceAddress(dnsIP + ":53")
+		h.pod.expectSourceAddress(dnsIP+":53", h.pod.ip[ipv4]) // seen as itself: no way but the node's own
 	}
 	a := s.hosts[0]
 	a.iptables("-P", "INPUT", "ACCEPT") // a host that drops everything does not hear itself
-	a.expect(dnsIP+":53", dnsIP)
+	a.expectSourceAddress(dnsIP+":53", dnsIP)
 
 	// It stays with somebody else's pod network, and comes back with the bridge.
-	if err := os.WriteFile(filepath.Join(a.conf, "05-other.conflist"), []byte("{}"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(a.cniConfDir, "05-other.conflist"), []byte("{}"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	a.do(func() error {
+	a.mustRunInside(func() error {
 		l, err := netlink.LinkByName(serviceBridge)
 		if err != nil {
 			return err
@@ -61,7 +61,7 @@ func TestTheDNSAddressIsThePodsOwnNode(t *testing.T) {
 		return netlink.LinkDel(l)
 	})
 	a.sync()
-	a.pod.expect(dnsIP+":53", a.pod.ip[ipv4])
+	a.pod.expectSourceAddress(dnsIP+":53", a.pod.ip[ipv4])
 
 	// An operator's own server elsewhere: the address is the Services' again.
 	a.net.cfg.DNS, a.net.cfg.APIPort = netip.Addr{}, 0
@@ -69,7 +69,7 @@ func TestTheDNSAddressIsThePodsOwnNode(t *testing.T) {
 	if src, err := a.observedSource(dnsIP + ":53"); !errors.Is(err, syscall.EHOSTUNREACH) {
 		t.Errorf("the address is left: seen as %q, %v", src, err)
 	}
-	a.do(func() error {
+	a.mustRunInside(func() error {
 		b, err := exec.Command("iptables-save").CombinedOutput()
 		if strings.Contains(string(b), inputChain) {
 			return fmt.Errorf("rules are left:\n%s", b)
@@ -81,7 +81,7 @@ func TestTheDNSAddressIsThePodsOwnNode(t *testing.T) {
 // routes lists our routes on the host as text.
 func (h *host) routes() string {
 	var out []string
-	h.do(func() error {
+	h.mustRunInside(func() error {
 		rs, err := netlink.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Protocol: RouteProtocol}, netlink.RT_FILTER_PROTOCOL)
 		for _, r := range rs {
 			out = append(out, fmt.Sprintf("%s via %s", r.Dst, r.Gw))
@@ -94,9 +94,9 @@ func (h *host) routes() string {
 func TestWhatIsBrokenIsRepairedAndWhatIsGoneIsRemoved(t *testing.T) {
 	s := newSite(t, VXLANAuto)
 	a, b := s.hosts[0], s.hosts[1]
-	b.pod.serve(":8080")
+	b.pod.serveSourceAddress(":8080")
 	before := a.routes()
-	a.do(func() error {
+	a.mustRunInside(func() error {
 		d, _ := netlink.ParseIPNet("10.244.2.0/24")
 		l, err := netlink.LinkByName(serviceBridge)
 		if err != nil {
@@ -105,13 +105,13 @@ func TestWhatIsBrokenIsRepairedAndWhatIsGoneIsRemoved(t *testing.T) {
 		return errors.Join(netlink.RouteDel(&netlink.Route{Dst: d}), netlink.LinkDel(l))
 	})
 	a.iptables("-F", forwardChain)
-	a.do(removeRules)
-	a.do(func() error { return routeVia("10.55.0.0/16", "192.0.2.2") }) // an operator's
+	a.mustRunInside(removeRules)
+	a.mustRunInside(func() error { return routeVia("10.55.0.0/16", "192.0.2.2") }) // an operator's
 	a.sync()
 	if got := a.routes(); got != before {
 		t.Errorf("repaired to %q, was %q", got, before)
 	}
-	a.pod.expect("10.244.2.2:8080", "10.244.1.2")
+	a.pod.expectSourceAddress("10.244.2.2:8080", "10.244.1.2")
 
 	// A node that moved, one that left, one that is new.
 	moved := b.node()
@@ -137,7 +137,7 @@ func TestWhatIsBrokenIsRepairedAndWhatIsGoneIsRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.sync()
-	a.do(func() error {
+	a.mustRunInside(func() error {
 		if _, err := netlink.LinkByName(tunnelName); !errors.As(err, &netlink.LinkNotFoundError{}) {
 			return fmt.Errorf("a tunnel to nobody is left: %v", err)
 		}
@@ -151,9 +151,9 @@ func TestWhatIsBrokenIsRepairedAndWhatIsGoneIsRemoved(t *testing.T) {
 }
 
 func TestAnUnchangedTurnWritesNothing(t *testing.T) {
-	s := siteConfig{pods: dualStack, hosts: dualStack, vxlan: VXLANAlways}.site(t)
+	s := siteConfig{podFamilies: dualStack, hostFamilies: dualStack, vxlan: VXLANAlways}.buildSite(t)
 	a := s.hosts[0]
-	a.do(func() error {
+	a.mustRunInside(func() error {
 		ch, done := make(chan netlink.RouteUpdate, 16), make(chan struct{})
 		if err := netlink.RouteSubscribe(ch, done); err != nil {
 			return err
@@ -181,25 +181,25 @@ func TestAnUnchangedTurnWritesNothing(t *testing.T) {
 func TestAnOperatorsNetworkWins(t *testing.T) {
 	s := newSite(t, VXLANAlways)
 	a := s.hosts[0]
-	if _, err := os.Stat(filepath.Join(a.conf, cniFile)); err != nil {
+	if _, err := os.Stat(filepath.Join(a.cniConfDir, cniFile)); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(a.conf, "05-other.conflist"), []byte("{}"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(a.cniConfDir, "05-other.conflist"), []byte("{}"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	a.sync()
 	if got := a.routes(); got != "10.96.0.0/16 via <nil>" {
 		t.Errorf("routes left: %s", got)
 	}
-	if _, err := os.Stat(filepath.Join(a.conf, cniFile)); !errors.Is(err, os.ErrNotExist) {
+	if _, err := os.Stat(filepath.Join(a.cniConfDir, cniFile)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("our CNI configuration is left: %v", err)
 	}
-	if err := os.Remove(filepath.Join(a.conf, "05-other.conflist")); err != nil {
+	if err := os.Remove(filepath.Join(a.cniConfDir, "05-other.conflist")); err != nil {
 		t.Fatal(err)
 	}
 	a.sync()
-	s.hosts[1].pod.serve(":8080")
-	a.pod.expect("10.244.2.2:8080", "10.244.1.2")
+	s.hosts[1].pod.serveSourceAddress(":8080")
+	a.pod.expectSourceAddress("10.244.2.2:8080", "10.244.1.2")
 }
 
 func TestWhatIsMissingIsSaid(t *testing.T) {
@@ -207,7 +207,7 @@ func TestWhatIsMissingIsSaid(t *testing.T) {
 	a := s.hosts[0]
 	said := func(want string) {
 		t.Helper()
-		if err := a.try(func() error { return a.net.Sync(context.Background()) }); err == nil || !strings.Contains(err.Error(), want) {
+		if err := a.runInside(func() error { return a.net.Sync(context.Background()) }); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}
@@ -220,7 +220,7 @@ func TestWhatIsMissingIsSaid(t *testing.T) {
 	if err := s.store.Update(a.node()); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Remove(filepath.Join(a.bin, "portmap")); err != nil {
+	if err := os.Remove(filepath.Join(a.cniBinDir, "portmap")); err != nil {
 		t.Fatal(err)
 	}
 	said("apt install containernetworking-plugins")
@@ -241,12 +241,12 @@ func TestARestartWithoutTheAPIKeepsTheNodeReady(t *testing.T) {
 		}
 		return n
 	}
-	again := make(a.conf)
+	again := make(a.cniConfDir)
 	if err := again.Ready(); err != nil {
 		t.Errorf("after a restart: %v", err)
 	}
 	before := a.routes()
-	a.do(func() error { return again.Sync(context.Background()) })
+	a.mustRunInside(func() error { return again.Sync(context.Background()) })
 	if got := a.routes(); got != before {
 		t.Errorf("routes %q, were %q", got, before)
 	}
@@ -254,20 +254,20 @@ func TestARestartWithoutTheAPIKeepsTheNodeReady(t *testing.T) {
 	if err := first.Ready(); err == nil {
 		t.Error("a host that never had a network is ready")
 	}
-	if err := a.try(func() error { return first.Sync(context.Background()) }); err == nil || !strings.Contains(err.Error(), "list of nodes") {
+	if err := a.runInside(func() error { return first.Sync(context.Background()) }); err == nil || !strings.Contains(err.Error(), "list of nodes") {
 		t.Errorf("got %v", err)
 	}
 }
 
 func TestResetLeavesNothing(t *testing.T) {
-	s := siteConfig{pods: dualStack, hosts: dualStack, vxlan: VXLANAlways}.site(t)
+	s := siteConfig{podFamilies: dualStack, hostFamilies: dualStack, vxlan: VXLANAlways}.buildSite(t)
 	a := s.hosts[0]
-	a.do(func() error { return Reset(a.conf) })
-	a.do(func() error { return Reset(a.conf) }) // of nothing
+	a.mustRunInside(func() error { return Reset(a.cniConfDir) })
+	a.mustRunInside(func() error { return Reset(a.cniConfDir) }) // of nothing
 	if got := a.routes(); got != "" {
 		t.Errorf("routes left: %s", got)
 	}
-	a.do(func() error {
+	a.mustRunInside(func() error {
 		for _, name := range []string{tunnelName, serviceBridge, dnsBridge, cniBridge} {
 			if _, err := netlink.LinkByName(name); !errors.As(err, &netlink.LinkNotFoundError{}) {
 				return fmt.Errorf("%s is left: %v", name, err)

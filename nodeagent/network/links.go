@@ -120,7 +120,7 @@ func makeBridge(name string, mac net.HardwareAddr, v6 bool) (netlink.Link, error
 // setUp has a link of ours be up, and with v6 fit for IPv6.
 func setUp(l netlink.Link, v6 bool) error {
 	if v6 {
-		if _, err := new(sysctl.Enforcer).Enforce(linkSysctls(l.Attrs().Name)...); err != nil {
+		if _, err := new(sysctl.Enforcer).Enforce(linkIPv6Sysctls(l.Attrs().Name)...); err != nil {
 			return err
 		}
 	}

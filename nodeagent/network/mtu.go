@@ -8,20 +8,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// alignMTU gives the running pods and their bridge the MTU that new pods get. A bridge silently drops a frame that is
+// updateRunningPodMTU gives the running pods and their bridge the MTU that new pods get. A bridge silently drops a frame that is
 // too large for the receiving port, so pods with different MTUs would lose large datagrams. It returns hints.
-func (n *Network) alignMTU(mtu int) (hints []string) {
+func (n *Network) updateRunningPodMTU(mtu int) (hints []string) {
 	bridge, err := netlink.LinkByName(cniBridge)
 	if err != nil {
 		return nil // no pod has started yet
 	}
-	for _, s := range n.sandboxes(podUIDArg) {
+	for _, s := range n.readCachedSandboxes(podUIDArg) {
 		a := s.attachment()
-		if a.link == nil || a.link.Attrs().MasterIndex != bridge.Attrs().Index || a.link.Attrs().MTU == mtu {
+		if a.hostVeth == nil || a.hostVeth.Attrs().MasterIndex != bridge.Attrs().Index || a.hostVeth.Attrs().MTU == mtu {
 			continue
 		}
-		if err := a.setMTU(mtu); err != nil && s.attachment().link != nil {
-			hints = append(hints, fmt.Sprintf("pod %s keeps MTU %d while other pods have %d, and may lose large datagrams: %v: delete the pod", podNames([]sandbox{s}), a.link.Attrs().MTU, mtu, err))
+		if err := a.setMTU(mtu); err != nil && s.attachment().hostVeth != nil {
+			hints = append(hints, fmt.Sprintf("pod %s keeps MTU %d while other pods have %d, and may lose large datagrams: %v: delete the pod", podNames([]sandbox{s}), a.hostVeth.Attrs().MTU, mtu, err))
 		}
 	}
 	if bridge.Attrs().MTU != mtu {
@@ -35,7 +35,7 @@ func (n *Network) alignMTU(mtu int) (hints []string) {
 // setMTU sets the MTU on both ends of the pod's veth pair. It changes the host end last, so that an interrupted change
 // is retried. If the pod has set a smaller MTU itself, that is kept.
 func (a attachment) setMTU(mtu int) error {
-	ns, err := netns.GetFromPath(a.namespace)
+	ns, err := netns.GetFromPath(a.netnsPath)
 	if err != nil {
 		return fmt.Errorf("open its network namespace: %w", err)
 	}
@@ -45,14 +45,14 @@ func (a attachment) setMTU(mtu int) error {
 		return fmt.Errorf("enter its network namespace: %w", err)
 	}
 	defer inside.Close()
-	peer, err := inside.LinkByIndex(a.link.Attrs().ParentIndex)
+	peer, err := inside.LinkByIndex(a.hostVeth.Attrs().ParentIndex)
 	if err != nil {
 		return fmt.Errorf("find its interface: %w", err)
 	}
-	if have := peer.Attrs().MTU; have > mtu || have == a.link.Attrs().MTU {
+	if have := peer.Attrs().MTU; have > mtu || have == a.hostVeth.Attrs().MTU {
 		if err := inside.LinkSetMTU(peer, mtu); err != nil {
 			return err
 		}
 	}
-	return netlink.LinkSetMTU(a.link, mtu)
+	return netlink.LinkSetMTU(a.hostVeth, mtu)
 }

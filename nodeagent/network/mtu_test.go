@@ -13,9 +13,9 @@ import (
 func sendDatagram(t *testing.T, from, to *pod, size int) {
 	t.Helper()
 	var server net.PacketConn
-	to.do(func() (err error) { server, err = net.ListenPacket("udp", joinHostPort(to.ip[ipv4], 0)); return err })
+	to.mustRunInside(func() (err error) { server, err = net.ListenPacket("udp", joinHostPort(to.ip[ipv4], 0)); return err })
 	defer func() { _ = server.Close() }()
-	from.do(func() error {
+	from.mustRunInside(func() error {
 		c, err := net.Dial("udp", server.LocalAddr().String())
 		if err != nil {
 			return err
@@ -37,7 +37,7 @@ func TestMTU_FollowsTheTunnelUnderRunningPods(t *testing.T) {
 	a := s.hosts[0]
 	var sources map[netip.Addr]netip.Addr
 	a.net.cfg.OnTunnelSources = func(m map[netip.Addr]netip.Addr) { sources = m }
-	established := s.hosts[1].pod.openEcho(a.pod.netNS, a.pod.ip[ipv4])
+	established := s.hosts[1].pod.openEchoConnection(a.pod.netNS, a.pod.ip[ipv4])
 	far := a.node()
 	far.Name, far.Spec.PodCIDR, far.Spec.PodCIDRs = "far", "10.244.9.0/24", nil
 	far.Status.Addresses[0].Address = "203.0.113.9"

@@ -43,7 +43,7 @@ func newNetNS(t *testing.T) *netNS {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { unix.Close(s.fd) })
-	s.do(func() error {
+	s.mustRunInside(func() error {
 		lo, err := netlink.LinkByName("lo")
 		if err != nil {
 			return err
@@ -53,8 +53,8 @@ func newNetNS(t *testing.T) *netNS {
 	return s
 }
 
-// try runs f in the namespace.
-func (s *netNS) try(f func() error) error {
+// runInside runs f in the namespace.
+func (s *netNS) runInside(f func() error) error {
 	done := make(chan error)
 	go func() {
 		runtime.LockOSThread()
@@ -67,14 +67,14 @@ func (s *netNS) try(f func() error) error {
 	return <-done
 }
 
-func (s *netNS) do(f func() error) {
+func (s *netNS) mustRunInside(f func() error) {
 	s.t.Helper()
-	if err := s.try(f); err != nil {
+	if err := s.runInside(f); err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-func up(name, addr string) error {
+func bringLinkUp(name, addr string) error {
 	l, err := netlink.LinkByName(name)
 	if err != nil {
 		return err
@@ -99,10 +99,10 @@ func routeVia(dst, gw string) error {
 	return netlink.RouteAdd(&netlink.Route{Dst: d, Gw: net.ParseIP(gw)})
 }
 
-// serve answers every connection with the address it came from.
-func (s *netNS) serve(addr string) {
+// serveSourceAddress answers every connection with the address it came from.
+func (s *netNS) serveSourceAddress(addr string) {
 	s.t.Helper()
-	s.do(func() error {
+	s.mustRunInside(func() error {
 		l, err := net.Listen("tcp", addr)
 		if err != nil {
 			return err
@@ -124,7 +124,7 @@ func (s *netNS) serve(addr string) {
 
 // observedSource connects to addr and returns the source address that the server saw.
 func (s *netNS) observedSource(addr string) (src string, err error) {
-	err = s.try(func() error {
+	err = s.runInside(func() error {
 		// Dialing an IP literal stays on this thread, and so in this namespace.
 		d := net.Dialer{Timeout: 30 * time.Second, FallbackDelay: -1}
 		c, err := d.Dial("tcp", addr)
@@ -142,7 +142,7 @@ func (s *netNS) observedSource(addr string) (src string, err error) {
 	return src, err
 }
 
-func (s *netNS) expect(addr, src string) {
+func (s *netNS) expectSourceAddress(addr, src string) {
 	s.t.Helper()
 	got, err := s.observedSource(addr)
 	if err != nil || got != src {
@@ -150,10 +150,10 @@ func (s *netNS) expect(addr, src string) {
 	}
 }
 
-// run runs a program in the namespace, and returns what it printed.
-func (s *netNS) run(args ...string) (out string) {
+// runCommand runs a program in the namespace, and returns what it printed.
+func (s *netNS) runCommand(args ...string) (out string) {
 	s.t.Helper()
-	s.do(func() error {
+	s.mustRunInside(func() error {
 		b, err := exec.Command(args[0], args[1:]...).CombinedOutput()
 		if out = string(b); err != nil {
 			return fmt.Errorf("%q: %w: %s", args, err, b)
@@ -166,12 +166,12 @@ func (s *netNS) run(args ...string) (out string) {
 // sh runs a shell command line in the namespace.
 func (s *netNS) sh(format string, a ...any) string {
 	s.t.Helper()
-	return s.run("sh", "-ec", fmt.Sprintf(format, a...))
+	return s.runCommand("sh", "-ec", fmt.Sprintf(format, a...))
 }
 
 func (s *netNS) iptables(args ...string) {
 	s.t.Helper()
-	s.run(append([]string{"iptables", "-w"}, args...)...)
+	s.runCommand(append([]string{"iptables", "-w"}, args...)...)
 }
 
 // path returns the path by which other processes can enter the namespace.

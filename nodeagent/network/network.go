@@ -67,12 +67,12 @@ type Network struct {
 // New checks the configuration. Nothing of the host is touched before Run.
 func New(cfg Config) (*Network, error) {
 	cfg = cfg.withDefaults()
-	if err := cfg.check(); err != nil {
+	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("pod network: %w", err)
 	}
 	n := &Network{cfg: cfg, log: cfg.Logger, kick: make(chan struct{}, 1), said: map[string]bool{}, mended: map[string]sandbox{},
 		ready: errors.New("pod network: not set up yet")}
-	if why := cfg.whyNoIPv6(); why != "" && n.has(ipv6) {
+	if why := cfg.ipv6UnavailableReason(); why != "" && n.has(ipv6) {
 		if n.primary() == ipv6 {
 			return nil, fmt.Errorf("pod network: the cluster's pods have IPv6, and %s", why)
 		}
@@ -85,21 +85,21 @@ func New(cfg Config) (*Network, error) {
 	if n.configured() {
 		n.ready = nil // a restart must not make the node NotReady for a moment
 	}
-	foreign, _, _ := foreignConfig(cfg.CNIConfDir)       // Sync has the error
-	if !n.hasFile(cniFile) && !n.hasFile(switchMarker) { // otherwise pods may still run on the built-in network
+	foreign, _, _ := findThirdPartyCNIConfig(cfg.CNIConfDir)                    // Sync has the error
+	if !n.existsInConfDir(cniFile) && !n.existsInConfDir(cniSwitchMarkerFile) { // otherwise pods may still run on the built-in network
 		n.setOther(foreign)
 	}
 	return n, nil
 }
 
 // has tells whether pods have a family.
-func (n *Network) has(f family) bool { return prefixIn(f, n.cfg.ClusterCIDRs).IsValid() }
+func (n *Network) has(f family) bool { return firstPrefixOfFamily(f, n.cfg.ClusterCIDRs).IsValid() }
 
 func (n *Network) primary() family { return familyOf(n.cfg.ClusterCIDRs[0].Addr()) }
 
 // configured tells whether our CNI configuration is in place.
 func (n *Network) configured() bool {
-	return n.hasFile(cniFile) && n.cfg.Mode == ModeAuto
+	return n.existsInConfDir(cniFile) && n.cfg.Mode == ModeAuto
 }
 
 // Ready returns nil when pods can be given an address, and otherwise what is missing.
@@ -151,10 +151,10 @@ func (n *Network) Run(ctx context.Context) error {
 
 	tick := time.NewTicker(resyncEvery)
 	defer tick.Stop()
-	look := time.NewTicker(sysctlInterval)
+	look := time.NewTicker(sysctlCheckInterval)
 	defer look.Stop()
 	backoff := time.Second
-	n.scanResults()
+	n.cleanCNIResultCache()
 	var retry <-chan time.Time
 	var cni string
 	for {
@@ -163,9 +163,9 @@ func (n *Network) Run(ctx context.Context) error {
 			return nil
 		case <-look.C:
 			_ = n.syncSysctls() // the next turn has the error
-			n.dropHostPorts(ctx)
+			n.removeStaleHostPortRules(ctx)
 			if len(n.badResults) > 0 {
-				n.scanResults()
+				n.cleanCNIResultCache()
 			}
 			was := cni
 			cni = n.cniFingerprint(ctx)
@@ -184,7 +184,7 @@ func (n *Network) Run(ctx context.Context) error {
 			default:
 			}
 		case <-tick.C:
-			n.scanResults()
+			n.cleanCNIResultCache()
 		case <-retry:
 		}
 		retry = nil
@@ -264,7 +264,7 @@ func (n *Network) listen(ctx context.Context) {
 
 // needs tells whether an address of the host concerns the network.
 func (n *Network) needs(a netip.Addr) bool {
-	return a == n.cfg.DNS || slices.Contains(n.cfg.NodeIPs, a) || prefixIn(familyOf(a), n.cfg.ClusterCIDRs).Contains(a)
+	return a == n.cfg.DNS || slices.Contains(n.cfg.NodeIPs, a) || firstPrefixOfFamily(familyOf(a), n.cfg.ClusterCIDRs).Contains(a)
 }
 
 // owns tells whether a link's change can concern the network: pods' own links come and go.

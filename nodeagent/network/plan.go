@@ -31,7 +31,7 @@ type node struct {
 // tunnelEnd is the address at which a node takes VXLAN. Every node comes to the same one for it, also when the cluster
 // gains a family.
 func (n node) tunnelEnd(primary family) netip.Addr {
-	if a := addrIn(primary, n.ips); a.IsValid() || len(n.ips) == 0 {
+	if a := firstAddrOfFamily(primary, n.ips); a.IsValid() || len(n.ips) == 0 {
 		return a
 	}
 	return n.ips[0]
@@ -108,7 +108,7 @@ func makePlan(self node, ups uplinks, others []node, mode VXLANMode, mtu int) (p
 		f := familyOf(own.Addr())
 		taken, by := []netip.Prefix{own}, []string{self.name}
 		for _, o := range others {
-			block := prefixIn(f, o.blocks)
+			block := firstPrefixOfFamily(f, o.blocks)
 			if o.name == self.name || !block.IsValid() {
 				continue
 			}
@@ -139,7 +139,7 @@ func makePlan(self node, ups uplinks, others []node, mode VXLANMode, mtu int) (p
 // reach adds the way to a block of another node; up is the uplink of the block's family, if there is one.
 func (p *plan) reach(o node, block netip.Prefix, up uplink, mode VXLANMode) error {
 	f := familyOf(block.Addr())
-	ip, end := addrIn(f, o.ips), o.tunnelEnd(familyOf(p.blocks[0].Addr()))
+	ip, end := firstAddrOfFamily(f, o.ips), o.tunnelEnd(familyOf(p.blocks[0].Addr()))
 	switch {
 	case !end.IsValid():
 		return errNoAddress
@@ -163,7 +163,7 @@ func (p *plan) reach(o node, block netip.Prefix, up uplink, mode VXLANMode) erro
 		if ip.IsValid() {
 			p.tunnelSources[ip] = tunnelAddress(block)
 		}
-		p.routes = append(p.routes, route{dst: block, via: peer.ip, src: tunnelAddress(prefixIn(f, p.blocks)), link: tunnelName})
+		p.routes = append(p.routes, route{dst: block, via: peer.ip, src: tunnelAddress(firstPrefixOfFamily(f, p.blocks)), link: tunnelName})
 	}
 	return nil
 }

@@ -16,9 +16,9 @@ import (
 const (
 	// standardBinDir is where the manifests of CNI add-ons install their plugins.
 	standardBinDir = "/opt/cni/bin"
-	// linkMark separates the directory from the file name in the target of a plugin symlink. It distinguishes noded's
+	// ownedSymlinkMarker separates the directory from the file name in the target of a plugin symlink. It distinguishes noded's
 	// symlinks from an operator's.
-	linkMark = "/./"
+	ownedSymlinkMarker = "/./"
 	// runtimeTimeout bounds the query for the runtime's CNI settings.
 	runtimeTimeout = 2 * time.Second
 )
@@ -28,10 +28,10 @@ const (
 // Symlinks need no containerd restart, and also work with a configuration written by the operator or an earlier
 // release.
 type pluginDirs struct {
-	configured []string
-	answered   bool // the runtime has answered at least once
-	// runtime holds the settings that the runtime last reported, if any. The field names match containerd's CRI status.
-	runtime struct {
+	configured       []string
+	runtimeResponded bool // the runtime has answered at least once
+	// runtimeSettings holds the settings that the runtime last reported, if any. The field names match containerd's CRI status.
+	runtimeSettings struct {
 		PluginDirs    []string
 		PluginConfDir string
 	}
@@ -45,27 +45,27 @@ func (d *pluginDirs) refresh(ctx context.Context, info func(context.Context) (ma
 	ctx, cancel := context.WithTimeout(ctx, runtimeTimeout)
 	defer cancel()
 	status, err := info(ctx)
-	d.answered = d.answered || err == nil
+	d.runtimeResponded = d.runtimeResponded || err == nil
 	if err != nil || status["cniconfig"] == "" {
 		return err
 	}
-	return json.Unmarshal([]byte(status["cniconfig"]), &d.runtime)
+	return json.Unmarshal([]byte(status["cniconfig"]), &d.runtimeSettings)
 }
 
-// searched returns the runtime's plugin directories, or the configured ones if the runtime has not reported any.
-func (d *pluginDirs) searched() []string {
-	if len(d.runtime.PluginDirs) > 0 {
-		return d.runtime.PluginDirs
+// runtimeSearchDirs returns the runtime's plugin directories, or the configured ones if the runtime has not reported any.
+func (d *pluginDirs) runtimeSearchDirs() []string {
+	if len(d.runtimeSettings.PluginDirs) > 0 {
+		return d.runtimeSettings.PluginDirs
 	}
 	return d.configured
 }
 
-// link adds the missing links and removes those whose plugin is gone. It never replaces a file.
-func (d *pluginDirs) link() error {
-	if len(d.runtime.PluginDirs) == 0 {
+// syncSymlinks adds the missing links and removes those whose plugin is gone. It never replaces a file.
+func (d *pluginDirs) syncSymlinks() error {
+	if len(d.runtimeSettings.PluginDirs) == 0 {
 		return nil
 	}
-	err := linkPlugins(d.configured, d.runtime.PluginDirs)
+	err := linkPlugins(d.configured, d.runtimeSettings.PluginDirs)
 	if slices.Contains(d.configured, standardBinDir) { // the next noded join points containerd there
 		err = errors.Join(err, linkPlugins(d.configured, []string{standardBinDir}))
 	}
@@ -75,7 +75,7 @@ func (d *pluginDirs) link() error {
 // linkPlugins creates a symlink in searched[0] for each plugin in sources that is in none of the searched directories.
 func linkPlugins(sources, searched []string) error {
 	into := searched[0]
-	errs := []error{removeLinks(into, func(target string) bool {
+	errs := []error{removePluginSymlinks(into, func(target string) bool {
 		_, err := os.Stat(target)
 		return errors.Is(err, fs.ErrNotExist)
 	})}
@@ -88,7 +88,7 @@ func linkPlugins(sources, searched []string) error {
 			}
 			err := makeReadableDir(into)
 			if err == nil {
-				err = os.Symlink(filepath.Clean(dir)+linkMark+name, filepath.Join(into, name))
+				err = os.Symlink(filepath.Clean(dir)+ownedSymlinkMarker+name, filepath.Join(into, name))
 			}
 			if err != nil && !errors.Is(err, fs.ErrExist) {
 				errs = append(errs, fmt.Errorf("link the CNI plugin %s into %s: %w", name, into, err))
@@ -112,13 +112,13 @@ func makeReadableDir(dir string) error {
 	return os.Chmod(dir, 0o755)
 }
 
-// removeLinks removes those of noded's links in dir whose target is selected.
-func removeLinks(dir string, selected func(target string) bool) error {
+// removePluginSymlinks removes those of noded's links in dir whose target is selected.
+func removePluginSymlinks(dir string, selected func(target string) bool) error {
 	entries, _ := os.ReadDir(dir) // without the directory there are no links
 	var errs []error
 	for _, e := range entries {
 		path := filepath.Join(dir, e.Name())
-		if target, err := os.Readlink(path); err == nil && strings.HasSuffix(target, linkMark+e.Name()) && selected(target) {
+		if target, err := os.Readlink(path); err == nil && strings.HasSuffix(target, ownedSymlinkMarker+e.Name()) && selected(target) {
 			errs = append(errs, os.Remove(path))
 		}
 	}
@@ -130,7 +130,7 @@ func removeLinks(dir string, selected func(target string) bool) error {
 func RemovePluginLinks(cniBinDirs []string) error {
 	var errs []error
 	for _, dir := range cniBinDirs {
-		errs = append(errs, removeLinks(dir, func(string) bool { return true }))
+		errs = append(errs, removePluginSymlinks(dir, func(string) bool { return true }))
 	}
 	return errors.Join(errs...)
 }
@@ -141,10 +141,10 @@ func (n *Network) syncPlugins(ctx context.Context) (hints []string) {
 	if err := n.plugins.refresh(ctx, n.cfg.RuntimeInfo); err != nil {
 		n.log.Debug("pod network: cannot read the runtime's CNI settings", "err", err)
 	}
-	if err := n.plugins.link(); err != nil {
+	if err := n.plugins.syncSymlinks(); err != nil {
 		n.log.Warn("pod network: cannot link CNI plugins for the runtime", "err", err)
 	}
-	if dir := n.plugins.runtime.PluginConfDir; dir != "" && !sameDir(dir, n.cfg.CNIConfDir) {
+	if dir := n.plugins.runtimeSettings.PluginConfDir; dir != "" && !sameDir(dir, n.cfg.CNIConfDir) {
 		hints = append(hints, fmt.Sprintf("containerd reads CNI configurations from %s, but noded uses %s: make conf_dir in containerd's configuration and network.cniConfDir the same", dir, n.cfg.CNIConfDir))
 	}
 	return hints

@@ -23,8 +23,8 @@ func removeFile(t *testing.T, path string) {
 	}
 }
 
-// runtimeSearches makes the host's runtime report these directories, as containerd does.
-func (h *host) runtimeSearches(bin, conf string) {
+// setRuntimeCNIDirs makes the host's runtime report these directories, as containerd does.
+func (h *host) setRuntimeCNIDirs(bin, conf string) {
 	h.net.cfg.RuntimeInfo = func(context.Context) (map[string]string, error) {
 		return map[string]string{"cniconfig": fmt.Sprintf(`{"PluginDirs":[%q],"PluginConfDir":%q,"PluginMaxConfNum":1}`, bin, conf)}, nil
 	}
@@ -33,25 +33,25 @@ func (h *host) runtimeSearches(bin, conf string) {
 func TestPlugins_AreLinkedWhereTheRuntimeSearches(t *testing.T) {
 	a := newSite(t, VXLANAuto).hosts[0]
 	addOns := filepath.Join(t.TempDir(), "cni", "bin")
-	a.net.plugins.configured = []string{a.bin, addOns}
+	a.net.plugins.configured = []string{a.cniBinDir, addOns}
 
 	// A new host: the runtime searches the add-ons' directory, which does not exist yet.
-	a.runtimeSearches(addOns, a.conf)
+	a.setRuntimeCNIDirs(addOns, a.cniConfDir)
 	a.expectHint()
 	if got := missingPlugins([]string{addOns}); got != nil {
 		t.Errorf("got missing plugins %v, want none", got)
 	}
 
 	// An upgraded host: it searches the distribution's directory.
-	a.runtimeSearches(a.bin, a.conf)
+	a.setRuntimeCNIDirs(a.cniBinDir, a.cniConfDir)
 	writeFile(t, filepath.Join(addOns, "flannel"), "flannel")
 	removeFile(t, filepath.Join(addOns, "portmap"))
 	writeFile(t, filepath.Join(addOns, "portmap"), "an add-on's portmap")
-	if err := os.Symlink("/gone/tuning", filepath.Join(a.bin, "tuning")); err != nil { // an operator's
+	if err := os.Symlink("/gone/tuning", filepath.Join(a.cniBinDir, "tuning")); err != nil { // an operator's
 		t.Fatal(err)
 	}
 	a.expectHint()
-	if got := missing([]string{a.bin}, "flannel"); got != nil {
+	if got := missing([]string{a.cniBinDir}, "flannel"); got != nil {
 		t.Errorf("got missing plugins %v, want none", got)
 	}
 	removeFile(t, filepath.Join(addOns, "flannel"))
@@ -59,7 +59,7 @@ func TestPlugins_AreLinkedWhereTheRuntimeSearches(t *testing.T) {
 	if err := RemovePluginLinks([]string{addOns}); err != nil {
 		t.Fatal(err)
 	}
-	for dir, want := range map[string]string{a.bin: "bridge host-local loopback portmap tuning", addOns: "portmap"} {
+	for dir, want := range map[string]string{a.cniBinDir: "bridge host-local loopback portmap tuning", addOns: "portmap"} {
 		if got := strings.Join(strings.Fields(a.sh("ls %s", dir)), " "); got != want {
 			t.Errorf("%s: got %q, want %q", dir, got, want)
 		}
@@ -67,8 +67,8 @@ func TestPlugins_AreLinkedWhereTheRuntimeSearches(t *testing.T) {
 
 	// The health check looks where the runtime does.
 	blocked := filepath.Join(addOns, "portmap", "bin")
-	a.runtimeSearches(blocked, "/etc/other.d")
-	if err := a.try(func() error { return a.net.Sync(t.Context()) }); err == nil || !strings.Contains(err.Error(), "missing in "+blocked) {
+	a.setRuntimeCNIDirs(blocked, "/etc/other.d")
+	if err := a.runInside(func() error { return a.net.Sync(t.Context()) }); err == nil || !strings.Contains(err.Error(), "missing in "+blocked) {
 		t.Errorf("got %v, want the plugins reported missing in %s", err, blocked)
 	}
 	if got := strings.Join(a.net.Hints(), "\n"); !strings.Contains(got, "/etc/other.d") {

@@ -17,13 +17,13 @@ const placeholderLease = "withheld-by-noded\r\neth0"
 // reboot. Until the control plane updates the other nodes, their Services still route to these IPs and their policies
 // still trust them.
 func (n *Network) Withhold(addrs []string) error {
-	if err := withhold(filepath.Join(ipamDir, cniName), addrs); err != nil {
+	if err := syncPlaceholderIPLeases(filepath.Join(ipamDir, cniName), addrs); err != nil {
 		return fmt.Errorf("pod network: reserve the previous pod addresses: %w", err)
 	}
 	return nil
 }
 
-func withhold(dir string, addrs []string) error {
+func syncPlaceholderIPLeases(dir string, addrs []string) error {
 	var errs []error
 	leases, _ := os.ReadDir(dir) // The directory does not exist after a reboot.
 	for _, l := range leases {

@@ -15,7 +15,7 @@ func TestWithhold_KeepsPodLeases(t *testing.T) {
 		addrs  []string
 		leases int
 	}{{[]string{"10.0.0.2", "10.0.0.3", "fd00::3"}, 3}, {nil, 1}} {
-		err := withhold(dir, c.addrs)
+		err := syncPlaceholderIPLeases(dir, c.addrs)
 		if leases, _ := os.ReadDir(dir); err != nil || len(leases) != c.leases || leases[0].Name() != "10.0.0.2" {
 			t.Errorf("withhold(%v): got leases %v, %v; want %d including the pod's", c.addrs, leases, err, c.leases)
 		}

@@ -15,13 +15,13 @@ func Reset(cniConfDir string) error {
 		cniConfDir = "/etc/cni/net.d"
 	}
 	var errs []error
-	for _, name := range []string{cniFile, switchMarker} {
+	for _, name := range []string{cniFile, cniSwitchMarkerFile} {
 		if err := removeIfExists(filepath.Join(cniConfDir, name)); err != nil {
 			errs = append(errs, fmt.Errorf("remove CNI configuration: %w", err))
 		}
 	}
 	// Other networks name their bridge cni0 too, and containers that are not pods may be on it.
-	if foreign, _, err := foreignConfig(cniConfDir); err != nil || foreign != "" {
+	if foreign, _, err := findThirdPartyCNIConfig(cniConfDir); err != nil || foreign != "" {
 		errs = append(errs, err, removeIdleBridge())
 	} else {
 		errs = append(errs, removeLink(cniBridge))

@@ -12,10 +12,10 @@ import (
 // resultsDir is where the runtime's CNI library caches the plugin results for each pod.
 const resultsDir = "/var/lib/cni/results"
 
-// cleanResults removes cached CNI results that a power cut or a full disk left empty or truncated, because they block
+// removeCorruptCNIResults removes cached CNI results that a power cut or a full disk left empty or truncated, because they block
 // the teardown of their sandbox. The library writes in place, so a file is removed only if it is corrupt in two
 // consecutive scans. seen is the bad set that the previous call returned.
-func cleanResults(dir string, seen map[string]bool) (bad map[string]bool, removed int, err error) {
+func removeCorruptCNIResults(dir string, seen map[string]bool) (bad map[string]bool, removed int, err error) {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, 0, nil
@@ -44,9 +44,9 @@ func cleanResults(dir string, seen map[string]bool) (bad map[string]bool, remove
 	return bad, removed, errors.Join(errs...)
 }
 
-// scanResults runs cleanResults once and logs the outcome.
-func (n *Network) scanResults() {
-	bad, removed, err := cleanResults(n.cfg.resultsDir, n.badResults)
+// cleanCNIResultCache runs removeCorruptCNIResults once and logs the outcome.
+func (n *Network) cleanCNIResultCache() {
+	bad, removed, err := removeCorruptCNIResults(n.cfg.resultsDir, n.badResults)
 	n.badResults = bad
 	if err != nil {
 		n.log.Warn("cannot remove corrupt CNI results; their pods cannot be torn down", "err", err)

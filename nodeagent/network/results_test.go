@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestCleanResults_RemovesCorruptFiles(t *testing.T) {
+func TestCNIResultCache_CorruptFilesAreRemoved(t *testing.T) {
 	dir := t.TempDir()
 	good := `{"kind":"cniCacheV1","containerId":"a","networkName":"tripod","result":{"cniVersion":"0.4.0"}}`
 	files := map[string]string{"tripod-a-eth0": good, "tripod-b-eth0": "", "cni-loopback-b-lo": "\x00\x00\x00\x00", "tripod-c-eth0": good[:40]}
@@ -19,13 +19,13 @@ func TestCleanResults_RemovesCorruptFiles(t *testing.T) {
 	for name, text := range files {
 		write(name, text)
 	}
-	seen, removed, err := cleanResults(dir, nil)
+	seen, removed, err := removeCorruptCNIResults(dir, nil)
 	if err != nil || removed != 0 || len(seen) != 3 {
 		t.Fatalf("first scan: got corrupt files %v, %d removed, error %v; want 3 corrupt, 0 removed", seen, removed, err)
 	}
 	write("tripod-c-eth0", good) // This write has now completed.
 	write("tripod-d-eth0", "")   // This write is still in progress.
-	seen, removed, err = cleanResults(dir, seen)
+	seen, removed, err = removeCorruptCNIResults(dir, seen)
 	if err != nil || removed != 2 || len(seen) != 1 {
 		t.Errorf("second scan: got corrupt files %v, %d removed, error %v; want 1 corrupt, 2 removed", seen, removed, err)
 	}
@@ -34,7 +34,7 @@ func TestCleanResults_RemovesCorruptFiles(t *testing.T) {
 			t.Errorf("stat %s: got error %v, want exists: %v", name, err, want)
 		}
 	}
-	if _, _, err := cleanResults(filepath.Join(dir, "none"), nil); err != nil {
+	if _, _, err := removeCorruptCNIResults(filepath.Join(dir, "none"), nil); err != nil {
 		t.Error(err)
 	}
 }

@@ -23,8 +23,8 @@ func listRoutes(family int, filter *netlink.Route, mask uint64) ([]netlink.Route
 	return list, nil
 }
 
-// ourRoutes lists the IPv4 and IPv6 routes that have RouteProtocol.
-func ourRoutes() (toPods, toServices []netlink.Route, err error) {
+// listOwnedRoutes lists the IPv4 and IPv6 routes that have RouteProtocol.
+func listOwnedRoutes() (toPods, toServices []netlink.Route, err error) {
 	list, err := listRoutes(netlink.FAMILY_ALL, &netlink.Route{Protocol: RouteProtocol}, netlink.RT_FILTER_PROTOCOL)
 	services := indexes{}.of(serviceBridge)
 	for _, r := range list {
@@ -39,16 +39,16 @@ func ourRoutes() (toPods, toServices []netlink.Route, err error) {
 
 // applyRoutes adds the planned routes and removes our stale routes to pods.
 func applyRoutes(p plan) error {
-	have, _, err := ourRoutes()
+	have, _, err := listOwnedRoutes()
 	if err != nil {
 		return err
 	}
-	return changeRoutes(have, p.routes)
+	return reconcileRoutes(have, p.routes)
 }
 
-// changeRoutes reconciles our existing routes with the desired ones. A foreign route to the same destination is kept,
+// reconcileRoutes reconciles our existing routes with the desired ones. A foreign route to the same destination is kept,
 // because the operator's configuration takes precedence.
-func changeRoutes(have []netlink.Route, routes []route) error {
+func reconcileRoutes(have []netlink.Route, routes []route) error {
 	links := indexes{}
 	want := map[netip.Prefix]*netlink.Route{}
 	for _, r := range routes {

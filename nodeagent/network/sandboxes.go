@@ -20,14 +20,14 @@ type sandbox struct {
 	CapabilityArgs           struct{ PortMappings []json.RawMessage }
 	Result                   json.RawMessage
 
-	file string
+	cniCacheFile string
 }
 
 // podUIDArg is among the CNI arguments of every pod's sandbox, and of no other container.
 const podUIDArg = "K8S_POD_UID"
 
-// arg returns a CNI argument, or "".
-func (s sandbox) arg(name string) string {
+// cniArg returns a CNI argument, or "".
+func (s sandbox) cniArg(name string) string {
 	for _, a := range s.CNIArgs {
 		if a[0] == name {
 			return a[1]
@@ -38,14 +38,14 @@ func (s sandbox) arg(name string) string {
 
 // runningSandboxes returns the pods' sandboxes that still have a link on this host.
 func (n *Network) runningSandboxes() []sandbox {
-	return slices.DeleteFunc(n.sandboxes(podUIDArg), func(s sandbox) bool { return s.attachment().link == nil })
+	return slices.DeleteFunc(n.readCachedSandboxes(podUIDArg), func(s sandbox) bool { return s.attachment().hostVeth == nil })
 }
 
-// sandboxes reads the cache entries whose files contain substr. Some may date from before a reboot.
-func (n *Network) sandboxes(substr string) (out []sandbox) {
+// readCachedSandboxes reads the cache entries whose files contain substr. Some may date from before a reboot.
+func (n *Network) readCachedSandboxes(substr string) (out []sandbox) {
 	files, _ := filepath.Glob(filepath.Join(n.cfg.resultsDir, "*-eth0")) // The pattern is valid.
 	for _, file := range files {
-		s := sandbox{file: file}
+		s := sandbox{cniCacheFile: file}
 		if b, err := os.ReadFile(file); err == nil && bytes.Contains(b, []byte(substr)) && json.Unmarshal(b, &s) == nil {
 			out = append(out, s)
 		}
@@ -55,8 +55,8 @@ func (n *Network) sandboxes(substr string) (out []sandbox) {
 
 // attachment describes how a sandbox is connected to this host.
 type attachment struct {
-	link      netlink.Link // the host end of the veth pair; nil if the sandbox is gone
-	namespace string
+	hostVeth  netlink.Link // the host end of the veth pair; nil if the sandbox is gone
+	netnsPath string
 	ips       []netip.Addr
 }
 
@@ -70,9 +70,9 @@ func (s sandbox) attachment() (a attachment) {
 	}
 	for _, i := range result.Interfaces {
 		if i.Sandbox != "" {
-			a.namespace = i.Sandbox
+			a.netnsPath = i.Sandbox
 		} else if l, err := netlink.LinkByName(i.Name); err == nil && l.Type() == "veth" {
-			a.link = l
+			a.hostVeth = l
 		}
 	}
 	for _, ip := range result.IPs {
@@ -83,8 +83,8 @@ func (s sandbox) attachment() (a attachment) {
 
 // LinkOf returns the host end of a pod's veth pair, or nil. It is safe for concurrent use.
 func (n *Network) LinkOf(pod types.UID) netlink.Link {
-	for _, s := range n.sandboxes(string(pod)) {
-		if l := s.attachment().link; l != nil && slices.Contains(s.CNIArgs, [2]string{podUIDArg, string(pod)}) {
+	for _, s := range n.readCachedSandboxes(string(pod)) {
+		if l := s.attachment().hostVeth; l != nil && slices.Contains(s.CNIArgs, [2]string{podUIDArg, string(pod)}) {
 			return l
 		}
 	}

@@ -41,7 +41,7 @@ func (n *Network) routeServices(ups uplinks) error {
 	if err := onlyAddresses(l, nil); err != nil {
 		return err
 	}
-	_, have, err := ourRoutes()
+	_, have, err := listOwnedRoutes()
 	if err != nil {
 		return err
 	}
@@ -69,7 +69,7 @@ func (n *Network) routeServices(ups uplinks) error {
 			}
 		}
 	}
-	return changeRoutes(have, want)
+	return reconcileRoutes(have, want)
 }
 
 // assignDNSAddress assigns the cluster DNS address to this host if noded serves DNS, and removes it otherwise.
@@ -81,12 +81,12 @@ func (n *Network) assignDNSAddress() error {
 	if err != nil {
 		return err
 	}
-	return onlyAddresses(l, []netlink.Addr{nonSourceAddr(n.cfg.DNS)})
+	return onlyAddresses(l, []netlink.Addr{addrExcludedFromSourceSelection(n.cfg.DNS)})
 }
 
-// nonSourceAddr returns an address that the kernel does not select as a source. IPv4 uses host scope. IPv6 derives the
+// addrExcludedFromSourceSelection returns an address that the kernel does not select as a source. IPv4 uses host scope. IPv6 derives the
 // scope from the address, so it is marked deprecated instead (RFC 6724, rule 3).
-func nonSourceAddr(ip netip.Addr) netlink.Addr {
+func addrExcludedFromSourceSelection(ip netip.Addr) netlink.Addr {
 	a := address(hostPrefix(ip))
 	if ip.Is4() {
 		a.Scope = unix.RT_SCOPE_HOST

@@ -30,13 +30,13 @@ import (
 )
 
 const (
-	dnsIP     = "10.96.0.10"
-	pluginDir = "/usr/lib/cni" // installed by the package containernetworking-plugins
-	outside   = 100            // host number of the machine outside the cluster
+	dnsIP              = "10.96.0.10"
+	pluginDir          = "/usr/lib/cni" // installed by the package containernetworking-plugins
+	externalHostNumber = 100            // host number of the machine outside the cluster
 )
 
 var (
-	only4, only6                  = []family{ipv4}, []family{ipv6}
+	ipv4Only, ipv6Only            = []family{ipv4}, []family{ipv6}
 	dualStack, dualStackIPv6First = []family{ipv4, ipv6}, []family{ipv6, ipv4}
 
 	podNet          = map[family]string{ipv4: "10.244.0.0/16", ipv6: "fd00:244::/56"}
@@ -61,45 +61,45 @@ func prefixes(fs []family, of map[family]string) (out []netip.Prefix) {
 
 // siteConfig sets the IP families of a test site's pods and hosts.
 type siteConfig struct {
-	pods, hosts []family
-	vxlan       VXLANMode
-	prepare     func(*host) // optional; runs before the first sync
+	podFamilies, hostFamilies []family
+	vxlan                     VXLANMode
+	beforeFirstSync           func(*host) // optional; runs before the first sync
 }
 
 // site is two nodes and an outside host on one segment, without a default route.
 type site struct {
 	siteConfig
-	sw    *netNS
-	out   *netNS // an external host without routes to pods
-	hosts []*host
-	nodes coreinformers.NodeInformer
-	store cache.Store
+	switchNS     *netNS
+	externalHost *netNS // an external host without routes to pods
+	hosts        []*host
+	nodes        coreinformers.NodeInformer
+	store        cache.Store
 }
 
 // host is a node with one pod.
 type host struct {
 	*netNS
-	site            *site
-	number          int
-	name            string
-	ip              map[family]string
-	blocks          []family
-	pod             *pod
-	conf, bin       string
-	leases, results string
-	net             *Network
+	site                      *site
+	number                    int
+	name                      string
+	ip                        map[family]string
+	podCIDRFamilies           []family
+	pod                       *pod
+	cniConfDir, cniBinDir     string
+	ipLeaseDir, cniResultsDir string
+	net                       *Network
 }
 
 func newSite(t *testing.T, mode VXLANMode) *site {
 	t.Helper()
-	return siteConfig{pods: only4, hosts: only4, vxlan: mode}.site(t)
+	return siteConfig{podFamilies: ipv4Only, hostFamilies: ipv4Only, vxlan: mode}.buildSite(t)
 }
 
-func (k siteConfig) site(t *testing.T) *site {
+func (k siteConfig) buildSite(t *testing.T) *site {
 	t.Helper()
-	s := &site{siteConfig: k, sw: newNetNS(t), out: newNetNS(t)}
-	s.sw.sh("ip link add br0 up type bridge mcast_snooping 0")
-	s.attach(s.out, outside)
+	s := &site{siteConfig: k, switchNS: newNetNS(t), externalHost: newNetNS(t)}
+	s.switchNS.sh("ip link add br0 up type bridge mcast_snooping 0")
+	s.connectToSwitch(s.externalHost, externalHostNumber)
 	inf := informers.NewSharedInformerFactory(fake.NewClientset(), 0)
 	s.nodes = inf.Core().V1().Nodes()
 	s.store = s.nodes.Informer().GetStore()
@@ -107,31 +107,31 @@ func (k siteConfig) site(t *testing.T) *site {
 	inf.Start(t.Context().Done())
 	poll.Until(t, time.Minute, "the cache", s.nodes.Informer().HasSynced)
 	for i := 1; i <= 2; i++ {
-		h := &host{netNS: newNetNS(t), site: s, number: i, name: fmt.Sprintf("n%d", i), conf: t.TempDir(), bin: t.TempDir(), leases: t.TempDir(), results: t.TempDir()}
-		h.ip = s.attach(h.netNS, i)
+		h := &host{netNS: newNetNS(t), site: s, number: i, name: fmt.Sprintf("n%d", i), cniConfDir: t.TempDir(), cniBinDir: t.TempDir(), ipLeaseDir: t.TempDir(), cniResultsDir: t.TempDir()}
+		h.ip = s.connectToSwitch(h.netNS, i)
 		for _, p := range []string{"bridge", "host-local", "portmap", "loopback"} {
-			if err := os.Symlink(filepath.Join(pluginDir, p), filepath.Join(h.bin, p)); err != nil {
+			if err := os.Symlink(filepath.Join(pluginDir, p), filepath.Join(h.cniBinDir, p)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if k.prepare != nil {
-			k.prepare(h)
+		if k.beforeFirstSync != nil {
+			k.beforeFirstSync(h)
 		}
-		h.assignPodCIDRs(k.pods)
+		h.assignPodCIDRs(k.podFamilies)
 		s.hosts = append(s.hosts, h)
 	}
 	for _, h := range s.hosts {
-		h.restart(k.pods)
+		h.restart(k.podFamilies)
 		h.pod = h.addPod()
 	}
 	return s
 }
 
-// attach connects a namespace to the switch and returns its addresses.
-func (s *site) attach(m *netNS, i int) map[family]string {
-	s.sw.sh("ip link add p%d up master br0 type veth peer name eth0 netns %s", i, m.path())
+// connectToSwitch connects a namespace to the switch and returns its addresses.
+func (s *site) connectToSwitch(m *netNS, i int) map[family]string {
+	s.switchNS.sh("ip link add p%d up master br0 type veth peer name eth0 netns %s", i, m.path())
 	ips, line := map[family]string{}, "echo 0 >/proc/sys/net/ipv6/conf/eth0/accept_dad; ip link set eth0 up"
-	for _, f := range s.siteConfig.hosts {
+	for _, f := range s.siteConfig.hostFamilies {
 		ips[f] = hostIP(f, i)
 		line += "; ip address add dev eth0 " + ips[f] + map[family]string{ipv4: "/24", ipv6: "/64 nodad"}[f]
 	}
@@ -139,17 +139,17 @@ func (s *site) attach(m *netNS, i int) map[family]string {
 	return ips
 }
 
-func (h *host) block(f family) netip.Prefix {
+func (h *host) podCIDR(f family) netip.Prefix {
 	return netip.MustParsePrefix(formatForFamily(f, h.number, "10.244.%d.0/24", "fd00:244:0:%d::/64"))
 }
 
 func (h *host) node() *v1.Node {
 	n := &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: h.name}}
-	for _, f := range h.blocks {
-		n.Spec.PodCIDRs = append(n.Spec.PodCIDRs, h.block(f).String())
+	for _, f := range h.podCIDRFamilies {
+		n.Spec.PodCIDRs = append(n.Spec.PodCIDRs, h.podCIDR(f).String())
 	}
 	n.Spec.PodCIDR = n.Spec.PodCIDRs[0]
-	for _, f := range h.site.siteConfig.hosts {
+	for _, f := range h.site.siteConfig.hostFamilies {
 		n.Status.Addresses = append(n.Status.Addresses, v1.NodeAddress{Type: v1.NodeInternalIP, Address: h.ip[f]})
 	}
 	return n
@@ -158,7 +158,7 @@ func (h *host) node() *v1.Node {
 // assignPodCIDRs gives the Node a pod CIDR for each of the IP families.
 func (h *host) assignPodCIDRs(blocks []family) {
 	h.t.Helper()
-	h.blocks = blocks
+	h.podCIDRFamilies = blocks
 	if err := h.site.store.Update(h.node()); err != nil {
 		h.t.Fatal(err)
 	}
@@ -169,7 +169,7 @@ func (h *host) restart(cluster []family) {
 	h.t.Helper()
 	n, err := New(Config{NodeName: h.name, NodeIPs: toNode(h.node()).ips, VXLAN: h.site.vxlan,
 		ClusterCIDRs: prefixes(cluster, podNet), ServiceCIDRs: prefixes(cluster, serviceNet), DNS: netip.MustParseAddr(serviceIP(cluster[0], 10)),
-		APIPort: 6443, resultsDir: h.results, ipamDir: h.leases, CNIConfDir: h.conf, CNIBinDirs: []string{h.bin}, Nodes: h.site.nodes, Logger: slog.New(slog.DiscardHandler)})
+		APIPort: 6443, resultsDir: h.cniResultsDir, ipamDir: h.ipLeaseDir, CNIConfDir: h.cniConfDir, CNIBinDirs: []string{h.cniBinDir}, Nodes: h.site.nodes, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		h.t.Fatal(err)
 	}
@@ -185,15 +185,15 @@ func (h *host) restart(cluster []family) {
 
 func (h *host) sync() {
 	h.t.Helper()
-	h.do(func() error { return h.net.Sync(context.Background()) })
+	h.mustRunInside(func() error { return h.net.Sync(context.Background()) })
 }
 
 // pod is a network namespace set up by the real CNI plugins.
 type pod struct {
 	*netNS
-	ip     map[family]string
-	ports  []any
-	result json.RawMessage
+	ip           map[family]string
+	portMappings []any
+	cniResult    json.RawMessage
 }
 
 func (p *pod) id() string { return fmt.Sprintf("pod%06d", p.fd) }
@@ -203,13 +203,13 @@ func (h *host) addPod(hostPorts ...int) *pod {
 	h.t.Helper()
 	p := &pod{netNS: newNetNS(h.t), ip: map[family]string{}}
 	for _, port := range hostPorts {
-		p.ports = append(p.ports, map[string]any{"hostPort": port, "containerPort": 8080, "protocol": "tcp"})
+		p.portMappings = append(p.portMappings, map[string]any{"hostPort": port, "containerPort": 8080, "protocol": "tcp"})
 	}
-	h.do(func() error { return h.cni("ADD", p) })
+	h.mustRunInside(func() error { return h.runCNIPlugins("ADD", p) })
 	var result struct {
 		IPs []struct{ Address netip.Prefix }
 	}
-	if err := json.Unmarshal(p.result, &result); err != nil {
+	if err := json.Unmarshal(p.cniResult, &result); err != nil {
 		h.t.Fatal(err)
 	}
 	for _, ip := range result.IPs {
@@ -218,9 +218,9 @@ func (h *host) addPod(hostPorts ...int) *pod {
 	return p
 }
 
-// cni calls the plugins of the host's configuration as a runtime does.
-func (h *host) cni(command string, p *pod) error {
-	b, err := os.ReadFile(filepath.Join(h.conf, cniFile))
+// runCNIPlugins calls the plugins of the host's configuration as a runtime does.
+func (h *host) runCNIPlugins(command string, p *pod) error {
+	b, err := os.ReadFile(filepath.Join(h.cniConfDir, cniFile))
 	if err != nil {
 		return err
 	}
@@ -228,44 +228,44 @@ func (h *host) cni(command string, p *pod) error {
 		CNIVersion, Name string
 		Plugins          []map[string]any
 	}
-	if err := json.Unmarshal(bytes.ReplaceAll(b, []byte(ipamDir), []byte(h.leases)), &list); err != nil {
+	if err := json.Unmarshal(bytes.ReplaceAll(b, []byte(ipamDir), []byte(h.ipLeaseDir)), &list); err != nil {
 		return err
 	}
 	if command == "DEL" {
 		slices.Reverse(list.Plugins)
 	}
 	for _, conf := range list.Plugins {
-		maps.Copy(conf, map[string]any{"cniVersion": list.CNIVersion, "name": list.Name, "prevResult": p.result, "runtimeConfig": map[string]any{"portMappings": p.ports}})
+		maps.Copy(conf, map[string]any{"cniVersion": list.CNIVersion, "name": list.Name, "prevResult": p.cniResult, "runtimeConfig": map[string]any{"portMappings": p.portMappings}})
 		in, err := json.Marshal(conf)
 		if err != nil {
 			return err
 		}
-		cmd := exec.Command(filepath.Join(h.bin, conf["type"].(string)))
+		cmd := exec.Command(filepath.Join(h.cniBinDir, conf["type"].(string)))
 		cmd.Stdin = bytes.NewReader(in)
-		cmd.Env = append(os.Environ(), "CNI_COMMAND="+command, "CNI_CONTAINERID="+p.id(), "CNI_NETNS="+p.path(), "CNI_IFNAME=eth0", "CNI_PATH="+h.bin)
+		cmd.Env = append(os.Environ(), "CNI_COMMAND="+command, "CNI_CONTAINERID="+p.id(), "CNI_NETNS="+p.path(), "CNI_IFNAME=eth0", "CNI_PATH="+h.cniBinDir)
 		out, err := cmd.Output()
 		if err != nil {
 			return fmt.Errorf("%s of %s: %w: %s", command, conf["type"], err, out)
 		}
 		if command == "ADD" {
-			p.result = out
+			p.cniResult = out
 		}
 	}
-	file := filepath.Join(h.results, list.Name+"-"+p.id()+"-eth0")
+	file := filepath.Join(h.cniResultsDir, list.Name+"-"+p.id()+"-eth0")
 	if command == "DEL" {
 		return os.Remove(file)
 	}
-	b, err = json.Marshal(map[string]any{"kind": "cniCacheV1", "containerId": p.id(), "networkName": list.Name, "result": p.result,
-		"cniArgs": [][]string{{"K8S_POD_UID", p.id()}}, "capabilityArgs": map[string]any{"portMappings": p.ports}})
+	b, err = json.Marshal(map[string]any{"kind": "cniCacheV1", "containerId": p.id(), "networkName": list.Name, "result": p.cniResult,
+		"cniArgs": [][]string{{"K8S_POD_UID", p.id()}}, "capabilityArgs": map[string]any{"portMappings": p.portMappings}})
 	return errors.Join(err, os.WriteFile(file, b, 0o600))
 }
 
-// openEcho connects to an echo server in another namespace. Each call of the result sends full-size packets both ways.
-func (s *netNS) openEcho(to *netNS, ip string) func() {
+// openEchoConnection connects to an echo server in another namespace. Each call of the result sends full-size packets both ways.
+func (s *netNS) openEchoConnection(to *netNS, ip string) func() {
 	s.t.Helper()
 	var l net.Listener
 	var c net.Conn
-	to.do(func() (err error) { l, err = net.Listen("tcp", joinHostPort(ip, 0)); return err })
+	to.mustRunInside(func() (err error) { l, err = net.Listen("tcp", joinHostPort(ip, 0)); return err })
 	s.t.Cleanup(func() { l.Close() })
 	go func() {
 		if c, err := l.Accept(); err == nil {
@@ -273,7 +273,7 @@ func (s *netNS) openEcho(to *netNS, ip string) func() {
 			c.Close()
 		}
 	}()
-	s.do(func() (err error) { c, err = net.DialTimeout("tcp", l.Addr().String(), 30*time.Second); return err })
+	s.mustRunInside(func() (err error) { c, err = net.DialTimeout("tcp", l.Addr().String(), 30*time.Second); return err })
 	s.t.Cleanup(func() { c.Close() })
 	return func() {
 		s.t.Helper()

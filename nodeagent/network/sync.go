@@ -27,7 +27,7 @@ func (n *Network) Sync(ctx context.Context) error {
 		errs = append(errs, f.acceptInput(n.cfg.DNS, n.cfg.APIPort))
 	}
 	hints = append(hints, n.syncPlugins(ctx)...)
-	foreign, shadowing, err := foreignConfig(n.cfg.CNIConfDir)
+	foreign, shadowing, err := findThirdPartyCNIConfig(n.cfg.CNIConfDir)
 	if err != nil { // It is unknown which CNI is in use, so nothing is built or removed.
 		return errors.Join(append(errs, err, n.routeServices(ups))...)
 	}
@@ -37,7 +37,7 @@ func (n *Network) Sync(ctx context.Context) error {
 		more, err = n.switchToForeignCNI(ctx, ups, foreign)
 	} else {
 		n.setOther("")
-		if p, err = n.build(ctx, ups); len(p.blocks) > 0 {
+		if p, err = n.setUpBuiltInNetwork(ctx, ups); len(p.blocks) > 0 {
 			errs = append(errs, err)
 			more, err = n.adoptSandboxes(p)
 		}
@@ -45,8 +45,8 @@ func (n *Network) Sync(ctx context.Context) error {
 	}
 	errs = append(errs, err, n.routeServices(ups)) // The bridge's address may be the routes' source, so it must exist first.
 	if err = errors.Join(errs...); err == nil && len(p.blocks) > 0 {
-		if err = n.configure(p); err == nil {
-			more = append(more, n.alignMTU(p.podMTU)...)
+		if err = n.writePodCNIConfig(p); err == nil {
+			more = append(more, n.updateRunningPodMTU(p.podMTU)...)
 		}
 	}
 	n.cleanUpTerminatedSandboxes(ctx)
@@ -54,11 +54,11 @@ func (n *Network) Sync(ctx context.Context) error {
 	return err
 }
 
-// configure writes the CNI configuration for new pods.
-func (n *Network) configure(p plan) error {
+// writePodCNIConfig writes the CNI configuration for new pods.
+func (n *Network) writePodCNIConfig(p plan) error {
 	conf, err := cniConfig(p.blocks, p.podMTU)
 	if err == nil {
-		conf, err = keepChainedPlugins(conf, n.cfg.CNIConfDir, n.plugins.searched())
+		conf, err = keepChainedPlugins(conf, n.cfg.CNIConfDir, n.plugins.runtimeSearchDirs())
 	}
 	if err != nil {
 		return err
@@ -89,12 +89,12 @@ func (n *Network) uplinks() (ups uplinks, hints []string, err error) {
 	return ups, hints, nil
 }
 
-// build sets up the built-in network. The plan is empty if the node list or the pod CIDR is not known yet.
-func (n *Network) build(ctx context.Context, ups uplinks) (plan, error) {
+// setUpBuiltInNetwork sets up the built-in network. The plan is empty if the node list or the pod CIDR is not known yet.
+func (n *Network) setUpBuiltInNetwork(ctx context.Context, ups uplinks) (plan, error) {
 	var plugins error
-	if m := missingPlugins(n.plugins.searched()); len(m) > 0 {
+	if m := missingPlugins(n.plugins.runtimeSearchDirs()); len(m) > 0 {
 		plugins = fmt.Errorf("pod network: CNI plugins missing in %s: %s: install them with `apt install containernetworking-plugins`",
-			strings.Join(n.plugins.searched(), ", "), strings.Join(m, ", "))
+			strings.Join(n.plugins.runtimeSearchDirs(), ", "), strings.Join(m, ", "))
 	}
 	if !n.cfg.Nodes.Informer().HasSynced() {
 		if n.configured() {
@@ -106,14 +106,14 @@ func (n *Network) build(ctx context.Context, ups uplinks) (plan, error) {
 	if err != nil {
 		return plan{}, errors.Join(plugins, err)
 	}
-	p := n.planOnHost(self, ups, others)
+	p := n.planWithHostRoutes(self, ups, others)
 	return p, errors.Join(plugins, n.apply(ctx, p))
 }
 
-// planOnHost makes the plan for the host's present routes, and logs the nodes that it leaves out.
-func (n *Network) planOnHost(self node, ups uplinks, others []node) plan {
+// planWithHostRoutes makes the plan for the host's present routes, and logs the nodes that it leaves out.
+func (n *Network) planWithHostRoutes(self node, ups uplinks, others []node) plan {
 	p, problems := makePlan(self, ups, others, n.cfg.VXLAN, n.cfg.MTU)
-	if up := followRoutes(p.underlay, p.tunnel); up.routed {
+	if up := uplinkForPeerRoutes(p.underlay, p.tunnel); up.routed {
 		ups = maps.Clone(ups)
 		ups[familyOf(up.ip)] = up
 		p, problems = makePlan(self, ups, others, n.cfg.VXLAN, n.cfg.MTU)
@@ -125,14 +125,14 @@ func (n *Network) planOnHost(self node, ups uplinks, others []node) plan {
 
 // collectHints finds foreign routes, CNI configurations and firewalls that break the pod network.
 func (n *Network) collectHints(foreign, shadowing string, p plan) []string {
-	hints := append(unreachableHints(p.problems), misroutedHints(p)...)
+	hints := append(unreachableNodeHints(p.problems), misroutedPodCIDRHints(p)...)
 	if shadowing != "" {
 		hints = append(hints, fmt.Sprintf("new pods get unreachable addresses: the runtime uses the first file by name in %s, and %s is not a pod network: rename it to 90-%s", n.cfg.CNIConfDir, shadowing, shadowing))
 	}
 	if foreign != "" {
-		if why := diagnoseCNI(n.cfg.CNIConfDir, foreign, n.plugins.searched()); why != "" {
+		if why := diagnoseCNI(n.cfg.CNIConfDir, foreign, n.plugins.runtimeSearchDirs()); why != "" {
 			hints = append(hints, why)
-		} else if why := calicoWithoutRoute(n.cfg.CNIConfDir, foreign); why != "" && n.has(ipv4) {
+		} else if why := calicoNoDefaultRouteHint(n.cfg.CNIConfDir, foreign); why != "" && n.has(ipv4) {
 			hints = append(hints, why)
 		}
 	} else if c, err := nftables.New(); err == nil {
@@ -186,11 +186,11 @@ func (n *Network) nodes() (self node, others []node, err error) {
 	blocks := slices.Concat(n.cfg.PodCIDRs, self.blocks)
 	self = node{name: n.cfg.NodeName, ips: n.cfg.NodeIPs}
 	for _, pods := range n.cfg.ClusterCIDRs {
-		if b := prefixIn(familyOf(pods.Addr()), blocks); b.IsValid() {
+		if b := firstPrefixOfFamily(familyOf(pods.Addr()), blocks); b.IsValid() {
 			self.blocks = append(self.blocks, b)
 		}
 	}
-	if !prefixIn(n.primary(), self.blocks).IsValid() { // The secondary pod CIDR may be assigned later.
+	if !firstPrefixOfFamily(n.primary(), self.blocks).IsValid() { // The secondary pod CIDR may be assigned later.
 		return self, nil, fmt.Errorf("pod network: node %s has no pod CIDR yet: the cluster's leader assigns it after registration; see `controld status` on a peer if it does not", n.cfg.NodeName)
 	}
 	return self, others, nil

@@ -13,9 +13,9 @@ import (
 	"github.com/tripod-cluster/tripod/internal/sysctl"
 )
 
-// sysctlInterval is how often the sysctls are verified. A reset causes no notification, and without forwarding no pod
+// sysctlCheckInterval is how often the sysctls are verified. A reset causes no notification, and without forwarding no pod
 // reaches another host.
-const sysctlInterval = 2 * time.Second
+const sysctlCheckInterval = 2 * time.Second
 
 const bridgeNetfilter = "net.bridge.bridge-nf-call-iptables"
 
@@ -73,8 +73,8 @@ func linksAcceptingRA(last []string) (links []string) {
 	return links
 }
 
-// linkSysctls enables IPv6 on one of our links, even if the host disables it by default.
-func linkSysctls(link string) (out []sysctl.Setting) {
+// linkIPv6Sysctls enables IPv6 on one of our links, even if the host disables it by default.
+func linkIPv6Sysctls(link string) (out []sysctl.Setting) {
 	for _, key := range []string{"accept_ra", "accept_redirects", "accept_dad", "disable_ipv6"} {
 		out = append(out, sysctl.Setting{Name: ipv6SysctlName(link, key), Value: "0"})
 	}

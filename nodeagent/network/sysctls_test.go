@@ -32,7 +32,7 @@ func startNetwork(t *testing.T) {
 	if err := netlink.LinkAdd(&netlink.Bridge{LinkAttrs: attrs}); err != nil {
 		t.Fatal(err)
 	}
-	if err := up("uplink", "192.0.2.1/24"); err != nil {
+	if err := bringLinkUp("uplink", "192.0.2.1/24"); err != nil {
 		t.Fatal(err)
 	}
 	inf := informers.NewSharedInformerFactory(fake.NewClientset(), 0)
@@ -87,8 +87,8 @@ func TestSysctls_RestoredAfterReset(t *testing.T) {
 
 func TestSysctls_IPv6BridgeFilterInIPv4Cluster(t *testing.T) {
 	const file = "/proc/sys/net/bridge/bridge-nf-call-ip6tables"
-	a := siteConfig{pods: only4, hosts: only4, prepare: func(h *host) { h.sh("echo 0 >%s", file) }}.site(t).hosts[0]
-	if got := a.run("cat", file); got != "1\n" {
+	a := siteConfig{podFamilies: ipv4Only, hostFamilies: ipv4Only, beforeFirstSync: func(h *host) { h.sh("echo 0 >%s", file) }}.buildSite(t).hosts[0]
+	if got := a.runCommand("cat", file); got != "1\n" {
 		t.Errorf("%s is %q, want 1", file, got)
 	}
 }

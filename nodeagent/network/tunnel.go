@@ -17,10 +17,10 @@ const (
 	tunnelVNI  = 1
 )
 
-// followRoutes adapts an uplink to the interfaces through which the host reaches its tunnel peers. They differ from the
+// uplinkForPeerRoutes adapts an uplink to the interfaces through which the host reaches its tunnel peers. They differ from the
 // interface with the node IP if that IP is on a loopback interface, or if another interface has the route to other
 // subnets.
-func followRoutes(up uplink, peers []tunnelPeer) uplink {
+func uplinkForPeerRoutes(up uplink, peers []tunnelPeer) uplink {
 	used := map[int]bool{}
 	for _, p := range peers {
 		bound, err := netlink.RouteGetWithOptions(p.remote.AsSlice(), &netlink.RouteGetOptions{SrcAddr: up.ip.AsSlice(), Oif: up.name})

@@ -30,17 +30,17 @@ const (
 // SecretKind is the key kind of Secrets, which only the policy All saves.
 const SecretKind = "secret"
 
-// offlineSource is the value of pods.SourceAnnotation for a pod that runs from its checkpoint.
-const offlineSource = "recalled"
+// checkpointPodSource is the value of pods.SourceAnnotation for a pod that runs from its checkpoint.
+const checkpointPodSource = "recalled"
 
 var podKey = recall.ObjectKey{Kind: "pod"}
 
 // Offline reports whether a pod runs from its checkpoint, which means that the API server has not sent it since startup.
-func Offline(pod *v1.Pod) bool { return pod.Annotations[pods.SourceAnnotation] == offlineSource }
+func Offline(pod *v1.Pod) bool { return pod.Annotations[pods.SourceAnnotation] == checkpointPodSource }
 
 // MarkOffline annotates a pod as running from its checkpoint.
 func MarkOffline(pod *v1.Pod) {
-	metav1.SetMetaDataAnnotation(&pod.ObjectMeta, pods.SourceAnnotation, offlineSource)
+	metav1.SetMetaDataAnnotation(&pod.ObjectMeta, pods.SourceAnnotation, checkpointPodSource)
 }
 
 // PodDirs lists and locates the pod directories, in which the checkpoints are stored.
@@ -57,7 +57,9 @@ type Store struct {
 	Logger   *slog.Logger
 }
 
-func (s *Store) of(uid types.UID) recall.Checkpoint { return recall.Checkpoint(s.Dirs.PodDir(uid)) }
+func (s *Store) checkpointForPod(uid types.UID) recall.Checkpoint {
+	return recall.Checkpoint(s.Dirs.PodDir(uid))
+}
 
 // ShouldSave reports whether the pod's checkpoint should be kept up to date.
 func (s *Store) ShouldSave(pod *v1.Pod) bool {
@@ -69,15 +71,15 @@ func (s *Store) ShouldSave(pod *v1.Pod) bool {
 func (s *Store) SavePod(pod *v1.Pod) error {
 	saved := *pod
 	saved.ResourceVersion, saved.ManagedFields = "", nil
-	return s.of(pod.UID).Save(podKey, &saved)
+	return s.checkpointForPod(pod.UID).Save(podKey, &saved)
 }
 
 // DeletePod deletes a saved pod, so that it does not start again.
-func (s *Store) DeletePod(uid types.UID) error { return s.of(uid).Drop(podKey) }
+func (s *Store) DeletePod(uid types.UID) error { return s.checkpointForPod(uid).Drop(podKey) }
 
 // LoadPod returns a saved pod, or nil.
 func (s *Store) LoadPod(uid types.UID) *v1.Pod {
-	if pod := new(v1.Pod); s.of(uid).Get(podKey, pod) && pod.UID == uid {
+	if pod := new(v1.Pod); s.checkpointForPod(uid).Get(podKey, pod) && pod.UID == uid {
 		return pod
 	}
 	return nil
@@ -86,7 +88,7 @@ func (s *Store) LoadPod(uid types.UID) *v1.Pod {
 // LoadAll returns all checkpointed pods, and deletes the data that the policy no longer allows on disk.
 func (s *Store) LoadAll() (out []*v1.Pod) {
 	for _, uid := range s.Dirs.Pods() {
-		saved, p := s.of(uid), &v1.Pod{}
+		saved, p := s.checkpointForPod(uid), &v1.Pod{}
 		ok := saved.Get(podKey, p) && p.UID == uid && p.Spec.NodeName == s.NodeName
 		var err error
 		switch {
@@ -109,7 +111,7 @@ func (s *Store) LoadAll() (out []*v1.Pod) {
 // Fetch calls get to read an object that a pod needs from the API, and checkpoints the result. For an offline pod it
 // returns the checkpointed result instead. NotFound is checkpointed too, because the object may be optional.
 func Fetch[T any](s *Store, pod *v1.Pod, key recall.ObjectKey, get func() (T, error)) (v T, err error) {
-	saved, absent := s.of(pod.UID), recall.ObjectKey{Kind: "absent", Name: key.Kind + "/" + key.Name}
+	saved, absent := s.checkpointForPod(pod.UID), recall.ObjectKey{Kind: "absent", Name: key.Kind + "/" + key.Name}
 	if Offline(pod) {
 		switch {
 		case saved.Get(key, &v):

@@ -102,8 +102,8 @@ func New(cfg Config) *Manager { return &Manager{cfg: cfg, SettleTime: defaultSet
 func (m *Manager) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { m.watchStorageLimits(ctx) })
-	wg.Go(func() { m.watchPressure(ctx, v1.NodeMemoryPressure, memoryRate) })
-	wg.Go(func() { m.watchPressure(ctx, v1.NodePIDPressure, pidRate) })
+	wg.Go(func() { m.watchPressure(ctx, v1.NodeMemoryPressure, assumedMemoryBytesPerSecond) })
+	wg.Go(func() { m.watchPressure(ctx, v1.NodePIDPressure, assumedPIDsPerSecond) })
 	wg.Go(func() { m.watchPressure(ctx, v1.NodeDiskPressure, 1) })
 	wg.Wait()
 }

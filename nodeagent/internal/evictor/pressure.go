@@ -21,8 +21,8 @@ const (
 	maxCheckInterval = 10 * time.Second
 	// These are the bytes of memory and the PIDs that pods are assumed to consume per second at most. Disks have no
 	// such rate, because inodes and bytes are not comparable, and are checked as rarely as possible.
-	memoryRate = 1 << 30
-	pidRate    = 5000
+	assumedMemoryBytesPerSecond = 1 << 30
+	assumedPIDsPerSecond        = 5000
 
 	cleanupTimeout = 30 * time.Second // how long to wait for an evicted pod, after its grace period, before evicting the next
 )

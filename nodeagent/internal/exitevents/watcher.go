@@ -25,20 +25,20 @@ const eventFilter = `namespace=="k8s.io",topic=="/tasks/delete"`
 // Watcher receives exit events from containerd. An event is only a hint to list containers again. The source of truth
 // is CRI, which shows the exit a moment later.
 type Watcher struct {
-	changed chan struct{} // signals that containers should be listed
+	relistRequests chan struct{} // signals that containers should be listed
 
-	mu          sync.Mutex
-	connected   bool
-	unconfirmed map[string]time.Time // event time by container ID, until a listing confirms the exit
+	mu                   sync.Mutex
+	connected            bool
+	unconfirmedExitTimes map[string]time.Time // event time by container ID, until a listing confirms the exit
 }
 
 // New returns a Watcher that is not connected yet.
 func New() *Watcher {
-	return &Watcher{changed: make(chan struct{}, 1), unconfirmed: map[string]time.Time{}}
+	return &Watcher{relistRequests: make(chan struct{}, 1), unconfirmedExitTimes: map[string]time.Time{}}
 }
 
 // Changed receives a value when a container has exited, or the event stream has connected or disconnected.
-func (w *Watcher) Changed() <-chan struct{} { return w.changed }
+func (w *Watcher) Changed() <-chan struct{} { return w.relistRequests }
 
 // Run receives events until ctx is cancelled or the runtime turns out not to support them. After an error it waits for
 // pause and subscribes again.
@@ -64,7 +64,7 @@ func (w *Watcher) subscribe(ctx context.Context, conn grpc.ClientConnInterface) 
 		}
 		var id wrapperspb.StringValue                       // The first field of a TaskDelete is the container ID.
 		_ = proto.Unmarshal(got.GetEvent().GetValue(), &id) // An event without an ID still triggers one listing.
-		w.updateAndNotify(func() { w.unconfirmed[id.Value] = time.Now() })
+		w.updateAndNotify(func() { w.unconfirmedExitTimes[id.Value] = time.Now() })
 	}
 }
 
@@ -73,7 +73,7 @@ func (w *Watcher) updateAndNotify(f func()) {
 	f()
 	w.mu.Unlock()
 	select {
-	case w.changed <- struct{}{}:
+	case w.relistRequests <- struct{}{}:
 	default:
 	}
 }
@@ -84,8 +84,8 @@ func (w *Watcher) updateAndNotify(f func()) {
 func (w *Watcher) Confirm(began time.Time, live map[string]bool) (connected bool, latestUnconfirmed time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	maps.DeleteFunc(w.unconfirmed, func(id string, at time.Time) bool { return at.Before(began) && !live[id] })
-	for _, at := range w.unconfirmed {
+	maps.DeleteFunc(w.unconfirmedExitTimes, func(id string, at time.Time) bool { return at.Before(began) && !live[id] })
+	for _, at := range w.unconfirmedExitTimes {
 		if at.After(latestUnconfirmed) {
 			latestUnconfirmed = at
 		}

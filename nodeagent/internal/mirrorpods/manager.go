@@ -44,23 +44,23 @@ type Config struct {
 
 // Manager keeps exactly one mirror pod per static pod. It is safe for concurrent use.
 type Manager struct {
-	cfg     Config
-	trigger chan struct{}
+	cfg          Config
+	syncRequests chan struct{}
 
-	mu       sync.Mutex
-	mirrors  map[types.UID]*v1.Pod // from the watch, by the mirror pod's own UID
-	problems []string              // the failures of the last sync
+	mu             sync.Mutex
+	mirrors        map[types.UID]*v1.Pod // from the watch, by the mirror pod's own UID
+	lastSyncErrors []string              // the failures of the last sync
 }
 
 // New returns a Manager that knows no mirror pods yet.
 func New(cfg Config) *Manager {
-	return &Manager{cfg: cfg, trigger: make(chan struct{}, 1), mirrors: map[types.UID]*v1.Pod{}}
+	return &Manager{cfg: cfg, syncRequests: make(chan struct{}, 1), mirrors: map[types.UID]*v1.Pod{}}
 }
 
 // Trigger asks Run to sync the mirror pods. It does not block.
 func (m *Manager) Trigger() {
 	select {
-	case m.trigger <- struct{}{}:
+	case m.syncRequests <- struct{}{}:
 	default:
 	}
 }
@@ -69,7 +69,7 @@ func (m *Manager) Trigger() {
 func (m *Manager) Problems() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.problems
+	return m.lastSyncErrors
 }
 
 // Observe records a pod from the watch if it is a mirror pod, and reports whether it is one. exists is false for a
@@ -107,7 +107,7 @@ func (m *Manager) Run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-m.trigger:
+		case <-m.syncRequests:
 		case <-retry:
 		}
 		if retry = nil; !m.cfg.PodsListed() {
@@ -115,8 +115,8 @@ func (m *Manager) Run(ctx context.Context) {
 		}
 		problems := m.Sync(ctx)
 		m.mu.Lock()
-		previous := m.problems
-		m.problems = problems
+		previous := m.lastSyncErrors
+		m.lastSyncErrors = problems
 		m.mu.Unlock()
 		if len(problems) > 0 {
 			retry = time.After(retryInterval)

@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// minStageTime is reserved for each higher priority while lower-priority pods stop, if the total time allows.
-	minStageTime = 10 * time.Second
+	// minTimePerPriority is reserved for each higher priority while lower-priority pods stop, if the total time allows.
+	minTimePerPriority = 10 * time.Second
 	// statusFlushTimeout limits how long the shutdown waits for the final pod statuses to reach the API server.
 	statusFlushTimeout = 2 * time.Second
 )
@@ -82,7 +82,7 @@ func (m *Manager) Shutdown(ctx context.Context, within time.Duration) {
 	priorities = slices.Compact(priorities)
 	for i, priority := range priorities {
 		left, laterStages := time.Until(end), time.Duration(len(priorities)-1-i)
-		stageTime := max(left-laterStages*minStageTime, left/(laterStages+1))
+		stageTime := max(left-laterStages*minTimePerPriority, left/(laterStages+1))
 		if ctx.Err() != nil {
 			return
 		}

@@ -24,10 +24,10 @@ const (
 	// RefreshInterval is how often Refresh should be called, and how often a volume with a size limit is measured.
 	RefreshInterval = 10 * time.Second
 
-	unlimitedInterval = time.Minute      // between measurements of a volume without a size limit
-	pauseFactor       = 10               // the pause after a measurement is at least this multiple of its duration
-	measureTimeout    = 30 * time.Second // for a storage server to report the usage
-	maxConcurrent     = 4                // measurements in progress
+	measureIntervalWithoutSizeLimit = time.Minute      // between measurements of a volume without a size limit
+	pauseToMeasureTimeRatio         = 10               // the pause after a measurement is at least this multiple of its duration
+	measureTimeout                  = 30 * time.Second // for a storage server to report the usage
+	maxConcurrentMeasurements       = 4                // measurements in progress
 )
 
 // Source is the subset of volumes.Manager that a Cache uses.
@@ -39,10 +39,10 @@ type Source interface {
 // Cache holds the last measured usage of each volume, so that readers never wait for a disk. As a prometheus.Collector it
 // exports PVC usage under kubelet's metric names, which existing alerts and dashboards expect.
 type Cache struct {
-	source     Source
-	activePods func() []*v1.Pod
-	log        *slog.Logger
-	slots      chan struct{} // limits concurrent measurements
+	source           Source
+	activePods       func() []*v1.Pod
+	log              *slog.Logger
+	measureSemaphore chan struct{} // limits concurrent measurements
 
 	mu      sync.Mutex
 	volumes map[volumeID]*measurement
@@ -55,14 +55,14 @@ type volumeID struct {
 
 type measurement struct {
 	kind.Space
-	at         time.Time // zero if there is no valid measurement
-	next       time.Time
-	inProgress bool
+	measuredAt    time.Time // zero if there is no valid measurement
+	nextMeasureAt time.Time
+	inProgress    bool
 }
 
 // New returns an empty Cache for the volumes of the pods that activePods returns.
 func New(source Source, activePods func() []*v1.Pod, log *slog.Logger) *Cache {
-	return &Cache{source: source, activePods: activePods, log: log, slots: make(chan struct{}, maxConcurrent), volumes: map[volumeID]*measurement{}}
+	return &Cache{source: source, activePods: activePods, log: log, measureSemaphore: make(chan struct{}, maxConcurrentMeasurements), volumes: map[volumeID]*measurement{}}
 }
 
 // UsedBytes returns a volume's last measured usage, and false if there is none.
@@ -81,7 +81,7 @@ func (c *Cache) Stats(p *v1.Pod) []statsapi.VolumeStats {
 			continue
 		}
 		n := func(i int64) *uint64 { u := uint64(max(i, 0)); return &u }
-		s := statsapi.VolumeStats{Name: v.Name, FsStats: statsapi.FsStats{Time: metav1.NewTime(m.at), AvailableBytes: n(m.Available), CapacityBytes: n(m.Capacity), UsedBytes: n(m.Used),
+		s := statsapi.VolumeStats{Name: v.Name, FsStats: statsapi.FsStats{Time: metav1.NewTime(m.measuredAt), AvailableBytes: n(m.Available), CapacityBytes: n(m.Capacity), UsedBytes: n(m.Used),
 			InodesFree: n(m.InodesFree), Inodes: n(m.Inodes), InodesUsed: n(m.InodesUsed)}}
 		switch {
 		case v.PersistentVolumeClaim != nil:
@@ -98,7 +98,7 @@ func (c *Cache) get(uid types.UID, volume string) (measurement, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	m := c.volumes[volumeID{uid, volume}]
-	if m == nil || m.at.IsZero() {
+	if m == nil || m.measuredAt.IsZero() {
 		return measurement{}, false
 	}
 	return *m, true
@@ -116,19 +116,19 @@ func (c *Cache) Refresh(ctx context.Context, wg *sync.WaitGroup) {
 				continue
 			}
 			wg.Go(func() {
-				c.slots <- struct{}{}
-				defer func() { <-c.slots }()
+				c.measureSemaphore <- struct{}{}
+				defer func() { <-c.measureSemaphore }()
 				began := time.Now()
 				s, err := c.measure(ctx, p, v)
 				if err != nil && !errors.Is(err, volumes.ErrNotMeasured) {
 					c.log.Debug("cannot measure volume usage", "pod", p.Namespace+"/"+p.Name, "volume", v.Name, "err", err)
 				}
-				pause := unlimitedInterval
+				pause := measureIntervalWithoutSizeLimit
 				_, limited := eviction.SizeLimit(v)
 				if limited || err != nil && !errors.Is(err, volumes.ErrNotMeasured) { // The volume may not be mounted yet.
 					pause = RefreshInterval
 				}
-				c.endMeasurement(id, s, err, max(pause, pauseFactor*time.Since(began)))
+				c.endMeasurement(id, s, err, max(pause, pauseToMeasureTimeRatio*time.Since(began)))
 			})
 		}
 	}
@@ -154,7 +154,7 @@ func (c *Cache) beginMeasurement(id volumeID) bool {
 		m = &measurement{}
 		c.volumes[id] = m
 	}
-	if m.inProgress || time.Now().Before(m.next) {
+	if m.inProgress || time.Now().Before(m.nextMeasureAt) {
 		return false
 	}
 	m.inProgress = true
@@ -169,9 +169,9 @@ func (c *Cache) endMeasurement(id volumeID, s kind.Space, err error, pause time.
 		return
 	}
 	now := time.Now()
-	m.inProgress, m.next, m.at = false, now.Add(pause), time.Time{}
+	m.inProgress, m.nextMeasureAt, m.measuredAt = false, now.Add(pause), time.Time{}
 	if err == nil {
-		m.Space, m.at = s, now
+		m.Space, m.measuredAt = s, now
 	}
 }
 
