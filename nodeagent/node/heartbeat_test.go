@@ -16,8 +16,8 @@ import (
 	ktesting "k8s.io/client-go/testing"
 )
 
-// pass advances the time in a synctest bubble.
-func pass(d time.Duration) {
+// advanceTime advances the time in a synctest bubble.
+func advanceTime(d time.Duration) {
 	<-time.After(d)
 	synctest.Wait()
 }
@@ -30,7 +30,7 @@ func TestManager_UnknownNodeIsReportedReadyWithoutAWatchEvent(t *testing.T) {
 			return conflict.Swap(false), nil, apierrors.NewConflict(v1.Resource("leases"), "n1", errors.New("another cluster's version"))
 		})
 		run(t, manager(t, api, &runtimeFake{}, nil))
-		pass(time.Minute)
+		advanceTime(time.Minute)
 		nodes := api.CoreV1().Nodes()
 		n, err := nodes.Get(t.Context(), "n1", metav1.GetOptions{})
 		if err != nil {
@@ -41,7 +41,7 @@ func TestManager_UnknownNodeIsReportedReadyWithoutAWatchEvent(t *testing.T) {
 			t.Fatal(err)
 		}
 		conflict.Store(true)
-		pass(35 * time.Second)
+		advanceTime(35 * time.Second)
 		if n, err = nodes.Get(t.Context(), "n1", metav1.GetOptions{}); err != nil {
 			t.Fatal(err)
 		}
@@ -60,14 +60,14 @@ func TestManager_LastingLeaseFailureIsAProblem(t *testing.T) {
 		})
 		m := manager(t, api, &runtimeFake{}, nil)
 		run(t, m)
-		pass(time.Minute)
+		advanceTime(time.Minute)
 		for i, step := range []struct {
 			down    bool
 			lasts   time.Duration
 			problem bool
 		}{{true, 15 * time.Second, false}, {true, time.Minute, true}, {false, 2 * time.Second, false}} {
 			down.Store(step.down)
-			pass(step.lasts)
+			advanceTime(step.lasts)
 			if err := m.HeartbeatProblem(); (err != nil) != step.problem || err != nil && !strings.Contains(err.Error(), "no route to host") {
 				t.Errorf("step %d: got %v, want a problem: %v", i, err, step.problem)
 			}

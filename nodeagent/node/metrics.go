@@ -18,7 +18,7 @@ func (pressureMetrics) Describe(ch chan<- *prometheus.Desc) { ch <- pressureMetr
 // Collect implements prometheus.Collector.
 func (c pressureMetrics) Collect(ch chan<- prometheus.Metric) {
 	n := c.m.Node()
-	for _, p := range pressures {
+	for _, p := range pressureConditions {
 		value := 0.0
 		if reported := condition(&n.Status, p.condType); reported != nil && reported.Status == v1.ConditionTrue {
 			value = 1

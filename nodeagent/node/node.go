@@ -137,10 +137,10 @@ func (m *Manager) ForPods() v1.ResourceList {
 // pages is offered as those, and not once more.
 func (m *Manager) Allocatable() v1.ResourceList {
 	out := m.ForPods()
-	for name, signal := range map[v1.ResourceName]string{v1.ResourceMemory: memoryAvailable, v1.ResourceEphemeralStorage: "nodefs" + bytesAvailable} {
+	for name, signal := range map[v1.ResourceName]string{v1.ResourceMemory: memoryAvailable, v1.ResourceEphemeralStorage: "nodefs" + bytesAvailableSuffix} {
 		if all, ok := m.capacity[name]; ok {
 			forPods := out[name]
-			kept := m.cfg.EvictionHard.forTotal(signal, uint64(forPods.Value())).absolute(uint64(all.Value()))
+			kept := m.cfg.EvictionHard.thresholdForCapacity(signal, uint64(forPods.Value())).absoluteAmount(uint64(all.Value()))
 			out[name] = less(forPods, *resource.NewQuantity(int64(kept), resource.BinarySI))
 		}
 	}
@@ -281,7 +281,7 @@ func (m *Manager) enter(ctx context.Context) error {
 	m.status(ctx, want)
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	got, err := m.recreate(ctx, want)
+	got, err := m.recreateDeletedNode(ctx, want)
 	if got == nil && err == nil {
 		got, err = nodes.Create(ctx, want, metav1.CreateOptions{})
 	}

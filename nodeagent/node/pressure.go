@@ -8,27 +8,27 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-// pressure holds the reasons and messages of a node pressure condition.
-type pressure struct {
+// pressureCondition holds the reasons and messages of a node pressure condition.
+type pressureCondition struct {
 	condType                  v1.NodeConditionType
 	trueReason, falseReason   string
 	trueMessage, falseMessage string
 }
 
-var pressures = []pressure{
+var pressureConditions = []pressureCondition{
 	{v1.NodeMemoryPressure, "KubeletHasInsufficientMemory", "KubeletHasSufficientMemory", "node has insufficient memory available", "node has sufficient memory available"},
 	{v1.NodeDiskPressure, "KubeletHasDiskPressure", "KubeletHasNoDiskPressure", "node has disk pressure", "node has no disk pressure"},
 	{v1.NodePIDPressure, "KubeletHasInsufficientPID", "KubeletHasSufficientPID", "node has insufficient PID available", "node has sufficient PID available"},
 }
 
-func pressureOf(t v1.NodeConditionType) pressure {
-	return pressures[slices.IndexFunc(pressures, func(p pressure) bool { return p.condType == t })]
+func pressureConditionFor(t v1.NodeConditionType) pressureCondition {
+	return pressureConditions[slices.IndexFunc(pressureConditions, func(p pressureCondition) bool { return p.condType == t })]
 }
 
 // pressureObservation is the time and message of the last shortage of a resource.
 type pressureObservation struct {
-	at      time.Time
-	message string
+	observedAt time.Time
+	message    string
 }
 
 func (m *Manager) transitionPeriod() time.Duration {
@@ -55,14 +55,14 @@ func (m *Manager) pressureMessage(condType v1.NodeConditionType, reported *v1.No
 }
 
 func (m *Manager) inTransitionPeriod(p pressureObservation) bool {
-	return !p.at.IsZero() && time.Since(p.at) < m.transitionPeriod()
+	return !p.observedAt.IsZero() && time.Since(p.observedAt) < m.transitionPeriod()
 }
 
 // ActivePressures returns the pressure conditions that currently apply, even if they are not reported yet.
 func (m *Manager) ActivePressures() (out []v1.NodeConditionType) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, p := range pressures {
+	for _, p := range pressureConditions {
 		if m.inTransitionPeriod(m.pressed[p.condType]) {
 			out = append(out, p.condType)
 		}

@@ -18,16 +18,16 @@ func (m *Manager) Pressures() []string {
 		return nil
 	}
 	var out []string
-	for _, p := range pressures {
+	for _, p := range pressureConditions {
 		if c := condition(&n.Status, p.condType); c != nil && c.Status == v1.ConditionTrue {
-			out = append(out, fmt.Sprintf("%s: %s; now free: %s: new pods wait until the pressure has been gone for %s", p.condType, c.Message, cmp.Or(describeFree(m.readSignals(p.condType)), "not known"), m.transitionPeriod()))
+			out = append(out, fmt.Sprintf("%s: %s; now free: %s: new pods wait until the pressure has been gone for %s", p.condType, c.Message, cmp.Or(describeFreeResources(m.readSignals(p.condType)), "not known"), m.transitionPeriod()))
 		}
 	}
 	return out
 }
 
-// describeFree formats readings. A file system that holds several directories is listed once.
-func describeFree(readings []Reading) string {
+// describeFreeResources formats readings. A file system that holds several directories is listed once.
+func describeFreeResources(readings []Reading) string {
 	var out []string
 	seen := map[string]bool{}
 	for i, r := range readings {

@@ -37,7 +37,7 @@ func TestShortages_GracePeriodAndMinimumReclaim(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := manager(t, fake.NewClientset(), &runtimeFake{}, nil)
 		const signal = "nodefs.available"
-		m.cfg.Eviction = Eviction{Soft: Thresholds{signal: {percent: 30, text: "30%"}}, SoftFor: map[string]time.Duration{signal: time.Minute}, Reclaim: Thresholds{signal: {percent: 5}}}
+		m.cfg.Eviction = Eviction{Soft: Thresholds{signal: {percent: 30, configuredText: "30%"}}, SoftFor: map[string]time.Duration{signal: time.Minute}, Reclaim: Thresholds{signal: {percent: 5}}}
 		soft, hard := "less than 30% of the file system of "+m.cfg.RootDir+" is free", "less than 10% of the file system of "+m.cfg.RootDir+" is free"
 		for i, c := range []struct {
 			left uint64

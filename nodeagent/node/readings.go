@@ -63,9 +63,9 @@ func (m *Manager) readSignals(condType v1.NodeConditionType) []Reading {
 	case v1.NodePIDPressure:
 		return m.readPIDs()
 	}
-	out := m.readSpace("nodefs", m.cfg.RootDir)
+	out := m.readDiskSpace("nodefs", m.cfg.RootDir)
 	for _, d := range m.ImageDirs() {
-		out = append(out, m.readSpace("imagefs", d)...)
+		out = append(out, m.readDiskSpace("imagefs", d)...)
 	}
 	return out
 }
@@ -112,18 +112,18 @@ func (m *Manager) appendPodsReading(out []Reading, r Reading, use func() (int64,
 	return append(out, r)
 }
 
-// readSpace measures the file system of dir. fs is "nodefs" or "imagefs".
-func (m *Manager) readSpace(fs, dir string) []Reading {
+// readDiskSpace measures the file system of dir. fs is "nodefs" or "imagefs".
+func (m *Manager) readDiskSpace(fs, dir string) []Reading {
 	var st unix.Statfs_t
 	if err := m.statfs(dir, &st); err != nil {
 		return nil
 	}
 	block := uint64(st.Bsize)
 	left, all := st.Bavail*block, st.Blocks*block
-	all -= min(m.volumeSpace(dir), all-min(left, all))
-	out := []Reading{{Signal: fs + bytesAvailable, Resource: v1.ResourceEphemeralStorage, Dir: dir, Left: left, All: all}}
+	all -= min(m.bytesReservedForVolumes(dir), all-min(left, all))
+	out := []Reading{{Signal: fs + bytesAvailableSuffix, Resource: v1.ResourceEphemeralStorage, Dir: dir, Left: left, All: all}}
 	if st.Files > 0 { // some file systems do not count inodes
-		out = append(out, Reading{Signal: fs + inodesFree, Resource: Inodes, Dir: dir, Left: st.Ffree, All: st.Files})
+		out = append(out, Reading{Signal: fs + inodesFreeSuffix, Resource: Inodes, Dir: dir, Left: st.Ffree, All: st.Files})
 	}
 	return out
 }

@@ -9,9 +9,9 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// readyGrace is how long a Ready node may fail its checks before it reports NotReady, as in kubelet. NotReady removes
+// notReadyGracePeriod is how long a Ready node may fail its checks before it reports NotReady, as in kubelet. NotReady removes
 // its pods from their Services even if they are healthy, and the runtime may only be restarting for an upgrade.
-const readyGrace = 30 * time.Second
+const notReadyGracePeriod = 30 * time.Second
 
 // SetNotReady makes the node report NotReady immediately with the given reason. nil clears the override.
 func (m *Manager) SetNotReady(reason error) {
@@ -21,9 +21,9 @@ func (m *Manager) SetNotReady(reason error) {
 	m.Kick()
 }
 
-// readiness returns the error to report in the Ready condition, given the current check result. It suppresses the error
-// for readyGrace if the node was Ready, even across a restart of noded, but not after a reboot, which stops all pods.
-func (m *Manager) readiness(reported *v1.NodeCondition, booted bool, checkErr error) error {
+// readyConditionError returns the error to report in the Ready condition, given the current check result. It suppresses the error
+// for notReadyGracePeriod if the node was Ready, even across a restart of noded, but not after a reboot, which stops all pods.
+func (m *Manager) readyConditionError(reported *v1.NodeCondition, booted bool, checkErr error) error {
 	m.mu.Lock()
 	closed := m.closed
 	m.mu.Unlock()
@@ -34,7 +34,7 @@ func (m *Manager) readiness(reported *v1.NodeCondition, booted bool, checkErr er
 		m.fine = time.Now()
 		return nil
 	}
-	if !booted && reported != nil && reported.Status == v1.ConditionTrue && time.Since(m.fine) < readyGrace {
+	if !booted && reported != nil && reported.Status == v1.ConditionTrue && time.Since(m.fine) < notReadyGracePeriod {
 		return nil
 	}
 	return checkErr

@@ -14,8 +14,8 @@ import (
 	ktesting "k8s.io/client-go/testing"
 )
 
-// readyFor returns how long the Node stays Ready, up to d.
-func readyFor(t *testing.T, c *fake.Clientset, d time.Duration) time.Duration {
+// measureReadyDuration returns how long the Node stays Ready, up to d.
+func measureReadyDuration(t *testing.T, c *fake.Clientset, d time.Duration) time.Duration {
 	t.Helper()
 	for began := time.Now(); ; time.Sleep(time.Second) {
 		n, err := c.CoreV1().Nodes().Get(context.Background(), "n1", metav1.GetOptions{})
@@ -54,16 +54,16 @@ func TestReadiness_ToleratesShortOutage(t *testing.T) {
 			for range 3 {
 				fail(errors.New("connection refused"))
 				m.Kick()
-				if d := readyFor(t, c, 15*time.Second); d < 15*time.Second {
+				if d := measureReadyDuration(t, c, 15*time.Second); d < 15*time.Second {
 					t.Errorf("%s: not ready after %s", part, d)
 				}
 				fail(nil)
-				if d := readyFor(t, c, time.Minute); d < time.Minute {
+				if d := measureReadyDuration(t, c, time.Minute); d < time.Minute {
 					t.Errorf("%s: not ready %s after recovery", part, d)
 				}
 			}
 			fail(errors.New("connection refused"))
-			if d := readyFor(t, c, 2*time.Minute); d < 20*time.Second || d > 51*time.Second {
+			if d := measureReadyDuration(t, c, 2*time.Minute); d < 20*time.Second || d > 51*time.Second {
 				t.Errorf("%s permanently: got NotReady after %s, want 20s to 51s", part, d)
 			}
 		})
@@ -79,7 +79,7 @@ func TestReadiness_NodedAndRuntimeRestart(t *testing.T) {
 				Conditions: []v1.NodeCondition{{Type: v1.NodeReady, Status: v1.ConditionTrue}}}})
 			run(t, manager(t, c, &runtimeFake{err: errors.New("connection refused")}, nil))
 			synctest.Wait()
-			if d := readyFor(t, c, 10*time.Second); d != want {
+			if d := measureReadyDuration(t, c, 10*time.Second); d != want {
 				t.Errorf("boot %s: ready for %s, want %s", boot, d, want)
 			}
 		})
@@ -87,7 +87,7 @@ func TestReadiness_NodedAndRuntimeRestart(t *testing.T) {
 }
 
 // A Node that is deleted during a status update is registered again without extra delay.
-func TestDeleted_DuringStatusUpdate(t *testing.T) {
+func TestNodeDeletion_DuringStatusUpdate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := fake.NewClientset(&v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}})
 		m := manager(t, c, &runtimeFake{}, nil)

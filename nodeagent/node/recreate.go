@@ -22,9 +22,9 @@ func (m *Manager) Deleted() {
 	m.Kick()
 }
 
-// recreate restores a Node that was deleted while noded was running. To remove a node, an operator stops noded first.
+// recreateDeletedNode restores a Node that was deleted while noded was running. To remove a node, an operator stops noded first.
 // It returns nil if there is no deleted Node, or if the API does not let the node restore all of its settings.
-func (m *Manager) recreate(ctx context.Context, want *v1.Node) (*v1.Node, error) {
+func (m *Manager) recreateDeletedNode(ctx context.Context, want *v1.Node) (*v1.Node, error) {
 	m.mu.Lock()
 	prev := m.node
 	m.mu.Unlock()

@@ -67,7 +67,7 @@ func meminfo(field string) (int64, error) {
 // status fills in n's status from the host.
 func (m *Manager) status(ctx context.Context, n *v1.Node) {
 	s := &n.Status
-	capacity, allocatable := m.capacity.DeepCopy(), m.advertised()
+	capacity, allocatable := m.capacity.DeepCopy(), m.advertisedAllocatable()
 	for name, q := range s.Capacity {
 		if strings.Contains(string(name), "/") { // an extended resource, which someone else put there
 			capacity[name] = q
@@ -97,7 +97,7 @@ func (m *Manager) status(ctx context.Context, n *v1.Node) {
 		setRuntimeFeatures(st, s)
 		m.runtime(ctx, s)
 	}
-	m.conditions(s, m.readiness(condition(s, v1.NodeReady), booted, m.checkReady(st, err)))
+	m.conditions(s, m.readyConditionError(condition(s, v1.NodeReady), booted, m.checkReady(st, err)))
 }
 
 func hostname(fallback string) string {
@@ -194,7 +194,7 @@ func (m *Manager) conditions(s *v1.NodeStatus, unready error) {
 			*old = c
 		}
 	}
-	for _, p := range pressures {
+	for _, p := range pressureConditions {
 		if why := m.pressureMessage(p.condType, condition(s, p.condType)); why != "" {
 			set(p.condType, true, p.trueReason, why)
 		} else {

@@ -13,10 +13,10 @@ import (
 
 // Kubelet's eviction signals.
 const (
-	memoryAvailable = "memory.available"
-	pidAvailable    = "pid.available"
-	bytesAvailable  = ".available"  // suffix for nodefs or imagefs
-	inodesFree      = ".inodesFree" // suffix for nodefs or imagefs
+	memoryAvailable      = "memory.available"
+	pidAvailable         = "pid.available"
+	bytesAvailableSuffix = ".available"  // suffix for nodefs or imagefs
+	inodesFreeSuffix     = ".inodesFree" // suffix for nodefs or imagefs
 )
 
 // Thresholds maps eviction signals to the amount that must stay available. A missing signal uses its default.
@@ -24,19 +24,19 @@ type Thresholds map[string]Threshold
 
 // Threshold is an absolute amount or a percentage of capacity.
 type Threshold struct {
-	percent float64
-	amount  uint64
-	text    string
+	percent        float64
+	amount         uint64
+	configuredText string
 }
 
 // Kubelet's defaults; it has none for PIDs.
 var defaultThresholds = Thresholds{
-	memoryAvailable:      {amount: 100 << 20, text: "100Mi"},
-	"nodefs.available":   {percent: 10, text: "10%"},
-	"nodefs.inodesFree":  {percent: 5, text: "5%"},
-	"imagefs.available":  {percent: 15, text: "15%"},
-	"imagefs.inodesFree": {percent: 5, text: "5%"},
-	pidAvailable:         {percent: 5, text: "5%"},
+	memoryAvailable:      {amount: 100 << 20, configuredText: "100Mi"},
+	"nodefs.available":   {percent: 10, configuredText: "10%"},
+	"nodefs.inodesFree":  {percent: 5, configuredText: "5%"},
+	"imagefs.available":  {percent: 15, configuredText: "15%"},
+	"imagefs.inodesFree": {percent: 5, configuredText: "5%"},
+	pidAvailable:         {percent: 5, configuredText: "5%"},
 }
 
 // Eviction holds the eviction settings other than the hard thresholds. The zero value is valid.
@@ -60,8 +60,8 @@ func ParseThresholds(m map[string]string) (Thresholds, error) {
 		if _, ok := defaultThresholds[name]; !ok {
 			return nil, fmt.Errorf("%q is not one of %s", name, strings.Join(slices.Sorted(maps.Keys(defaultThresholds)), ", "))
 		}
-		t := Threshold{text: strings.TrimSpace(s)}
-		if p, ok := strings.CutSuffix(t.text, "%"); ok {
+		t := Threshold{configuredText: strings.TrimSpace(s)}
+		if p, ok := strings.CutSuffix(t.configuredText, "%"); ok {
 			f, err := strconv.ParseFloat(p, 64)
 			if err != nil || !(f >= 0 && f <= 100) {
 				return nil, fmt.Errorf("%s: %q is not a percentage from 0%% to 100%%", name, s)
@@ -70,7 +70,7 @@ func ParseThresholds(m map[string]string) (Thresholds, error) {
 				t.percent = f
 			}
 		} else {
-			q, err := resource.ParseQuantity(t.text)
+			q, err := resource.ParseQuantity(t.configuredText)
 			if err != nil || q.Sign() < 0 {
 				return nil, fmt.Errorf("%s: %q is not a quantity such as 1Gi, or a percentage such as 10%%", name, s)
 			}
@@ -81,8 +81,8 @@ func ParseThresholds(m map[string]string) (Thresholds, error) {
 	return out, nil
 }
 
-// absolute returns the threshold as an amount, given the resource's capacity.
-func (h Threshold) absolute(capacity uint64) uint64 {
+// absoluteAmount returns the threshold as an amount, given the resource's capacity.
+func (h Threshold) absoluteAmount(capacity uint64) uint64 {
 	return max(h.amount, uint64(float64(capacity)*h.percent/100))
 }
 
@@ -95,5 +95,5 @@ func (t Thresholds) get(signal string) Threshold {
 
 // Left returns the amount that must stay available for a signal, given the resource's capacity.
 func (t Thresholds) Left(signal string, capacity uint64) uint64 {
-	return t.forTotal(signal, capacity).absolute(capacity)
+	return t.thresholdForCapacity(signal, capacity).absoluteAmount(capacity)
 }

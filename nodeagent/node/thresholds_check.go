@@ -24,14 +24,14 @@ const (
 
 // Implausible returns why a threshold makes no sense on any host, or nil.
 func (h Threshold) Implausible(signal string) error {
-	q, err := resource.ParseQuantity(h.text)
+	q, err := resource.ParseQuantity(h.configuredText)
 	switch {
 	case h.percent > maxPercent:
-		return fmt.Errorf("%s is how much must stay free, so the node would almost always be under pressure: give at most %d%%", h.text, maxPercent)
-	case err == nil && q.Sign() > 0 && (strings.HasSuffix(h.text, "m") || q.CmpInt64(1) < 0):
-		return fmt.Errorf("%s is %s (the suffix m means a thousandth): write megabytes as Mi", h.text, q.AsDec())
+		return fmt.Errorf("%s is how much must stay free, so the node would almost always be under pressure: give at most %d%%", h.configuredText, maxPercent)
+	case err == nil && q.Sign() > 0 && (strings.HasSuffix(h.configuredText, "m") || q.CmpInt64(1) < 0):
+		return fmt.Errorf("%s is %s (the suffix m means a thousandth): write megabytes as Mi", h.configuredText, q.AsDec())
 	case signal == pidAvailable && h.amount > maxPIDs:
-		return fmt.Errorf("%s is more than the %d processes that Linux can have: give a number such as 1000, or a percentage", h.text, maxPIDs)
+		return fmt.Errorf("%s is more than the %d processes that Linux can have: give a number such as 1000, or a percentage", h.configuredText, maxPIDs)
 	}
 	return nil
 }
@@ -42,9 +42,9 @@ func (t Thresholds) Shadows(signal string, soft Threshold) bool {
 	return soft.percent > 0 && soft.percent < hard.percent || soft.amount > 0 && soft.amount < hard.amount
 }
 
-// forTotal returns the threshold of a signal, given the resource's capacity. A threshold that could never be satisfied
+// thresholdForCapacity returns the threshold of a signal, given the resource's capacity. A threshold that could never be satisfied
 // is replaced by the default, because it would evict every pod and keep the node under pressure permanently.
-func (t Thresholds) forTotal(signal string, all uint64) Threshold {
+func (t Thresholds) thresholdForCapacity(signal string, all uint64) Threshold {
 	if h := t.get(signal); h.amount <= all {
 		return h
 	}
@@ -62,17 +62,17 @@ func CheckThresholds(cfg Config, imageDirs []string) error {
 	maps.Copy(capacity, cfg.Capacity)
 	m := &Manager{cfg: cfg, capacity: capacity, statfs: unix.Statfs}
 	memory := m.ForPods()[v1.ResourceMemory]
-	readings := append(m.readSpace("nodefs", dir), Reading{Signal: memoryAvailable, Resource: v1.ResourceMemory, All: uint64(memory.Value())},
+	readings := append(m.readDiskSpace("nodefs", dir), Reading{Signal: memoryAvailable, Resource: v1.ResourceMemory, All: uint64(memory.Value())},
 		Reading{Signal: pidAvailable, Resource: PIDs, All: uint64(m.PIDsForPods())})
 	for _, d := range imageDirs {
-		readings = append(readings, m.readSpace("imagefs", d)...)
+		readings = append(readings, m.readDiskSpace("imagefs", d)...)
 	}
 	keys := map[string]Thresholds{"evictionHard": cfg.EvictionHard, "evictionSoft": cfg.Eviction.Soft, "evictionMinimumReclaim": cfg.Eviction.Reclaim}
 	var errs []error
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		for _, r := range readings {
 			if h := keys[key][r.Signal]; r.All > 0 && h.amount > r.All {
-				errs = append(errs, fmt.Errorf("%s: %s: %s is more than the %s that this node has for pods: lower it", key, r.Signal, h.text, r.Amount(r.All)))
+				errs = append(errs, fmt.Errorf("%s: %s: %s is more than the %s that this node has for pods: lower it", key, r.Signal, h.configuredText, r.Amount(r.All)))
 			}
 		}
 	}

@@ -5,18 +5,18 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// volumeSpace returns the bytes of dir's file system that are reserved for persistent volumes.
-func (m *Manager) volumeSpace(dir string) uint64 {
+// bytesReservedForVolumes returns the bytes of dir's file system that are reserved for persistent volumes.
+func (m *Manager) bytesReservedForVolumes(dir string) uint64 {
 	if m.cfg.Eviction.VolumeSpace == nil {
 		return 0
 	}
 	return m.cfg.Eviction.VolumeSpace(dir)
 }
 
-// advertised is Allocatable without the disk space that volumes have reserved, for the scheduler.
+// advertisedAllocatable is Allocatable without the disk space that volumes have reserved, for the scheduler.
 // Admission does not subtract that space: a refusal is final, and a pod's own volume is created
 // between its scheduling and its admission.
-func (m *Manager) advertised() v1.ResourceList {
+func (m *Manager) advertisedAllocatable() v1.ResourceList {
 	const name = v1.ResourceEphemeralStorage
 	out := m.Allocatable()
 	size, measured := m.capacity[name]
@@ -24,9 +24,9 @@ func (m *Manager) advertised() v1.ResourceList {
 		return out
 	}
 	all := uint64(size.Value())
-	rest := all - min(m.volumeSpace(m.cfg.RootDir), all)
+	rest := all - min(m.bytesReservedForVolumes(m.cfg.RootDir), all)
 	if rest < all {
-		taken := all - rest + m.cfg.EvictionHard.Left("nodefs"+bytesAvailable, rest)
+		taken := all - rest + m.cfg.EvictionHard.Left("nodefs"+bytesAvailableSuffix, rest)
 		out[name] = less(m.ForPods()[name], *resource.NewQuantity(int64(taken), resource.BinarySI))
 	}
 	return out

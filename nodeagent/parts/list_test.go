@@ -14,15 +14,15 @@ import (
 
 // fakePart is a Part that records its calls.
 type fakePart struct {
-	name  string
-	fails string // the call that fails
-	pods  []types.UID
-	log   *[]string
+	name        string
+	failingCall string // the call that fails
+	pods        []types.UID
+	callLog     *[]string
 }
 
 func (g fakePart) record(call string) error {
-	*g.log = append(*g.log, g.name+" "+call)
-	if g.fails == call {
+	*g.callLog = append(*g.callLog, g.name+" "+call)
+	if g.failingCall == call {
 		return errors.New(g.name + " fails")
 	}
 	return nil
@@ -39,7 +39,7 @@ func (g fakePart) Pods() []types.UID                        { return g.pods }
 
 func TestList_CombinesParts(t *testing.T) {
 	var log []string
-	a, b := fakePart{name: "a", pods: []types.UID{"2", "1"}, log: &log}, fakePart{name: "b", pods: []types.UID{"2", "3"}, log: &log}
+	a, b := fakePart{name: "a", pods: []types.UID{"2", "1"}, callLog: &log}, fakePart{name: "b", pods: []types.UID{"2", "3"}, callLog: &log}
 	l, ctx := List{a, b}, context.Background()
 	edits, err := l.Container(ctx, nil, nil, nil)
 	if err != nil || len(edits.Mounts) != 2 || edits.Mounts[0].HostPath != "a" || !slices.Equal(edits.CDI, []string{"a", "b"}) || edits.Annotations["a"]+edits.Annotations["b"] != "yesyes" {
@@ -60,7 +60,7 @@ func TestList_CombinesParts(t *testing.T) {
 // A failed Prepare skips the later parts. A failed Release does not skip the other parts.
 func TestList_OnePartFails(t *testing.T) {
 	var log []string
-	a, b := fakePart{name: "a", fails: "prepare", log: &log}, fakePart{name: "b", fails: "release", log: &log}
+	a, b := fakePart{name: "a", failingCall: "prepare", callLog: &log}, fakePart{name: "b", failingCall: "release", callLog: &log}
 	l, ctx := List{a, b}, context.Background()
 	if l.Prepare(ctx, nil) == nil || l.Release(ctx, "1") == nil {
 		t.Error("got no error from Prepare or Release, want errors from both")

@@ -31,8 +31,8 @@ func filterCPUs(cpus []CPU, set cpuset.CPUSet) []CPU {
 
 // availableCPUs returns the CPUs that can be reused from the pod's init containers, and the unallocated CPUs.
 func (p *planner) availableCPUs() (reusable, free []CPU) {
-	own := cpusOf(p.granted)
-	reusable = filterCPUs(p.cpus, own.Difference(cpusOf(p.runningGrants())))
+	own := cpusOf(p.earlierAllocations)
+	reusable = filterCPUs(p.cpus, own.Difference(cpusOf(p.runningAllocations())))
 	free = filterCPUs(p.cpus, p.Assignable().Difference(own).Difference(cpusOf(slices.Concat(p.Others...))))
 	if p.FullCores {
 		free = p.wholeCores(free)
@@ -46,11 +46,11 @@ func (h *Host) wholeCores(cpus []CPU) []CPU {
 	for _, c := range cpus {
 		have[c.Core]++
 	}
-	whole, _ := partition(cpus, func(c CPU) bool { return have[c.Core] == h.coreSize[c.Core] })
+	whole, _ := partition(cpus, func(c CPU) bool { return have[c.Core] == h.threadsByCore[c.Core] })
 	return whole
 }
 
-func countOn(cpus []CPU, set Nodes) (n int) {
+func countCPUsOnNUMANodes(cpus []CPU, set Nodes) (n int) {
 	for _, c := range cpus {
 		if set.has(c.Node) {
 			n++
@@ -59,25 +59,25 @@ func countOn(cpus []CPU, set Nodes) (n int) {
 	return n
 }
 
-func (p *planner) cpuConstraints(n int) []constraint {
+func (p *planner) cpuConstraints(n int) []numaConstraint {
 	if n == 0 {
 		return nil
 	}
 	reusable, free := p.availableCPUs()
-	return []constraint{{
+	return []numaConstraint{{
 		resource: "cpu",
 		fits: func(set Nodes) bool {
-			return countOn(reusable, set) == len(reusable) && len(reusable)+countOn(free, set) >= n
+			return countCPUsOnNUMANodes(reusable, set) == len(reusable) && len(reusable)+countCPUsOnNUMANodes(free, set) >= n
 		},
-		minNodes: p.bestNodeSet(func(set Nodes) bool { return countOn(p.cpus, set) >= n }).size(),
+		minNodes: p.bestNodeSet(func(set Nodes) bool { return countCPUsOnNUMANodes(p.cpus, set) >= n }).size(),
 	}}
 }
 
 func (p *planner) takeCPUs(n int, affinity Nodes) ([]int, error) {
 	reusable, free := p.availableCPUs()
 	switch available := len(reusable) + len(free); {
-	case p.FullCores && n%p.threads != 0:
-		return nil, admissionErrorf(ReasonSMT, "SMT Alignment Error: this node allocates whole cores of %d CPUs, and the request is %d: request a multiple of %[1]d", p.threads, n)
+	case p.FullCores && n%p.maxThreadsPerCore != 0:
+		return nil, admissionErrorf(ReasonSMT, "SMT Alignment Error: this node allocates whole cores of %d CPUs, and the request is %d: request a multiple of %[1]d", p.maxThreadsPerCore, n)
 	case p.FullCores && n > available:
 		return nil, admissionErrorf(ReasonSMT, "SMT Alignment Error: requested %d CPUs, but only %d are free in whole cores", n, available)
 	case n > available:
@@ -94,11 +94,11 @@ func (p *planner) takeCPUs(n int, affinity Nodes) ([]int, error) {
 
 func (h *Host) selectCPUs(from []CPU, n int) []CPU {
 	if h.SpreadNodes {
-		if got := h.spread(from, n); got != nil {
+		if got := h.spreadCPUsAcrossNUMANodes(from, n); got != nil {
 			return got
 		}
 	}
-	return h.pack(from, n, h.levels())
+	return h.packCPUs(from, n, h.topologyLevels())
 }
 
 // topologyLevel maps a CPU to its NUMA node, socket, cache or core.
@@ -109,8 +109,8 @@ func bySocket(c CPU) int { return c.Socket }
 func byCache(c CPU) int  { return c.Cache }
 func byCore(c CPU) int   { return c.Core }
 
-// levels returns the topology levels for packing CPUs, widest first.
-func (h *Host) levels() []topologyLevel {
+// topologyLevels returns the topology levels for packing CPUs, widest first.
+func (h *Host) topologyLevels() []topologyLevel {
 	out := []topologyLevel{byNode, bySocket}
 	if len(groupBy(h.cpus, byNode)) > len(groupBy(h.cpus, bySocket)) {
 		slices.Reverse(out)
@@ -130,10 +130,10 @@ func groupBy(cpus []CPU, by topologyLevel) [][]CPU {
 	return slices.SortedFunc(maps.Values(m), func(a, b []CPU) int { return cmp.Or(cmp.Compare(len(b), len(a)), cmp.Compare(by(a[0]), by(b[0]))) })
 }
 
-// pack selects n CPUs from as few groups as possible at each level. from must have at least n CPUs. A request that fits
+// packCPUs selects n CPUs from as few groups as possible at each level. from must have at least n CPUs. A request that fits
 // in one group goes to the fullest such group, which keeps empty groups for larger requests, unless only another group
 // has enough whole cores.
-func (h *Host) pack(from []CPU, n int, levels []topologyLevel) []CPU {
+func (h *Host) packCPUs(from []CPU, n int, levels []topologyLevel) []CPU {
 	if n == 0 || len(levels) == 0 {
 		return from[:n:n]
 	}
@@ -143,17 +143,17 @@ func (h *Host) pack(from []CPU, n int, levels []topologyLevel) []CPU {
 		got = append(got, all[0]...)
 		n -= len(all[0])
 	}
-	lacking := func(g []CPU) int { return max(n-n%h.threads-len(h.wholeCores(g)), 0) }
+	lacking := func(g []CPU) int { return max(n-n%h.maxThreadsPerCore-len(h.wholeCores(g)), 0) }
 	enough, _ := partition(all, func(g []CPU) bool { return len(g) >= n })
 	best := slices.MinFunc(enough, func(a, b []CPU) int { return cmp.Or(cmp.Compare(lacking(a), lacking(b)), cmp.Compare(len(a), len(b))) })
-	return append(got, h.pack(best, n, levels[1:])...)
+	return append(got, h.packCPUs(best, n, levels[1:])...)
 }
 
-// spread distributes n CPUs evenly across as few NUMA nodes as possible. It returns nil if that is impossible.
-func (h *Host) spread(from []CPU, n int) []CPU {
+// spreadCPUsAcrossNUMANodes distributes n CPUs evenly across as few NUMA nodes as possible. It returns nil if that is impossible.
+func (h *Host) spreadCPUsAcrossNUMANodes(from []CPU, n int) []CPU {
 	unit := 1
 	if h.FullCores {
-		unit = h.threads
+		unit = h.maxThreadsPerCore
 	}
 	if n%unit != 0 {
 		return nil
@@ -166,7 +166,7 @@ func (h *Host) spread(from []CPU, n int) []CPU {
 			if i < units%k {
 				part++
 			}
-			got = append(got, h.pack(cpus, min(part*unit, len(cpus)), h.levels())...)
+			got = append(got, h.packCPUs(cpus, min(part*unit, len(cpus)), h.topologyLevels())...)
 		}
 		if len(got) == n {
 			return got

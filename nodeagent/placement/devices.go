@@ -39,19 +39,19 @@ func devicesOf(grants []Grant, resource string) map[string]bool {
 // availableDevices returns the healthy devices that can be reused from the pod's init containers, and the unallocated
 // ones.
 func (p *planner) availableDevices(resource string) (reusable, free []Device) {
-	others, own, running := devicesOf(slices.Concat(p.Others...), resource), devicesOf(p.granted, resource), devicesOf(p.runningGrants(), resource)
+	others, own, running := devicesOf(slices.Concat(p.Others...), resource), devicesOf(p.earlierAllocations, resource), devicesOf(p.runningAllocations(), resource)
 	unused, _ := partition(p.Stock[resource].Healthy, func(d Device) bool { return !others[d.ID] && !running[d.ID] })
 	return partition(unused, func(d Device) bool { return own[d.ID] })
 }
 
 // splitByAffinity separates the devices that are local to a set of NUMA nodes from the rest.
 func (h *Host) splitByAffinity(devices []Device, set Nodes) (nearby, far []Device) {
-	return partition(devices, func(d Device) bool { return set == 0 || d.Nodes&h.nodes == 0 || d.Nodes&set != 0 })
+	return partition(devices, func(d Device) bool { return set == 0 || d.Nodes&h.numaNodes == 0 || d.Nodes&set != 0 })
 }
 
-func (p *planner) deviceConstraints(resource string, n int) []constraint {
+func (p *planner) deviceConstraints(resource string, n int) []numaConstraint {
 	all := slices.Concat(p.Stock[resource].Healthy, p.Stock[resource].Unhealthy)
-	if !slices.ContainsFunc(all, func(d Device) bool { return d.Nodes&p.nodes != 0 }) {
+	if !slices.ContainsFunc(all, func(d Device) bool { return d.Nodes&p.numaNodes != 0 }) {
 		return nil
 	}
 	count := func(devices []Device, set Nodes) int {
@@ -59,7 +59,7 @@ func (p *planner) deviceConstraints(resource string, n int) []constraint {
 		return len(nearby)
 	}
 	reusable, free := p.availableDevices(resource)
-	return []constraint{{
+	return []numaConstraint{{
 		resource: resource,
 		fits: func(set Nodes) bool {
 			return count(reusable, set) == len(reusable) && len(reusable)+count(free, set) >= n

@@ -58,38 +58,38 @@ func (p Policy) Used() bool {
 const (
 	// DefaultMaxNodes is kubelet's default for max-allowable-numa-nodes.
 	DefaultMaxNodes = 8
-	// maxSupportedNodes limits the exhaustive search to 65535 sets of NUMA nodes.
-	maxSupportedNodes = 16
+	// maxSupportedNUMANodes limits the exhaustive search to 65535 sets of NUMA nodes.
+	maxSupportedNUMANodes = 16
 )
 
 // Host is a Topology with a Policy applied. It is immutable.
 type Host struct {
 	Policy
-	cpus     []CPU
-	all      cpuset.CPUSet
-	reserved cpuset.CPUSet
-	coreSize map[int]int // threads, by core
-	threads  int         // threads of the largest core
+	cpus              []CPU
+	allCPUs           cpuset.CPUSet
+	reservedCPUs      cpuset.CPUSet
+	threadsByCore     map[int]int // threads, by core
+	maxThreadsPerCore int         // threads of the largest core
 
-	nodes      Nodes
-	withMemory Nodes
-	memory     map[int]Memory // allocatable memory by NUMA node
-	nodeSets   []Nodes        // all sets of NUMA nodes, in order of preference
+	numaNodes           Nodes
+	numaNodesWithMemory Nodes
+	memoryByNUMANode    map[int]Memory // allocatable memory by NUMA node
+	numaNodeSets        []Nodes        // all sets of NUMA nodes, in order of preference
 }
 
 // New returns a Host. If the policy does not fit the topology, the error names the key in noded.yaml.
 func New(t Topology, p Policy) (*Host, error) {
-	h := &Host{Policy: p, cpus: t.CPUs, coreSize: map[int]int{}, threads: 1, memory: map[int]Memory{}}
+	h := &Host{Policy: p, cpus: t.CPUs, threadsByCore: map[int]int{}, maxThreadsPerCore: 1, memoryByNUMANode: map[int]Memory{}}
 	for _, c := range t.CPUs {
-		h.coreSize[c.Core]++
-		h.threads = max(h.threads, h.coreSize[c.Core])
+		h.threadsByCore[c.Core]++
+		h.maxThreadsPerCore = max(h.maxThreadsPerCore, h.threadsByCore[c.Core])
 	}
-	h.all = toCPUSet(t.CPUs)
+	h.allCPUs = toCPUSet(t.CPUs)
 	for _, n := range t.Nodes {
-		h.nodes |= NodesOf(n.ID)
+		h.numaNodes |= NodesOf(n.ID)
 		if len(n.Memory) > 0 {
-			h.withMemory |= NodesOf(n.ID)
-			h.memory[n.ID] = maps.Clone(n.Memory)
+			h.numaNodesWithMemory |= NodesOf(n.ID)
+			h.memoryByNUMANode[n.ID] = maps.Clone(n.Memory)
 		}
 	}
 	if err := errors.Join(h.reserveCPUs(), h.reserveMemory(), h.enumerateNodeSets(t.Nodes)); err != nil {
@@ -99,37 +99,37 @@ func New(t Topology, p Policy) (*Host, error) {
 }
 
 func (h *Host) reserveCPUs() error {
-	h.reserved = h.ReservedCPUs
+	h.reservedCPUs = h.ReservedCPUs
 	switch {
-	case !h.reserved.IsSubsetOf(h.all):
-		return fmt.Errorf("reservedSystemCPUs: this host has no CPU %s: choose from %s", h.reserved.Difference(h.all), h.all)
-	case !h.StaticCPUs || !h.reserved.IsEmpty():
+	case !h.reservedCPUs.IsSubsetOf(h.allCPUs):
+		return fmt.Errorf("reservedSystemCPUs: this host has no CPU %s: choose from %s", h.reservedCPUs.Difference(h.allCPUs), h.allCPUs)
+	case !h.StaticCPUs || !h.reservedCPUs.IsEmpty():
 	case h.ReservedCount > len(h.cpus):
 		return fmt.Errorf("systemReserved: cpu: %d is more than the %d that this host has", h.ReservedCount, len(h.cpus))
 	default:
-		h.reserved = toCPUSet(h.pack(h.cpus, h.ReservedCount, h.levels()))
+		h.reservedCPUs = toCPUSet(h.packCPUs(h.cpus, h.ReservedCount, h.topologyLevels()))
 	}
 	return nil
 }
 
 func (h *Host) reserveMemory() error {
-	if h.StaticMemory && h.withMemory == 0 {
+	if h.StaticMemory && h.numaNodesWithMemory == 0 {
 		return errors.New("memoryManagerPolicy: this kernel reports no NUMA node with memory: set it to None")
 	}
 	for _, id := range slices.Sorted(maps.Keys(h.ReservedMemory)) {
-		if !h.withMemory.has(id) {
-			return fmt.Errorf("reservedMemory: this host has no memory on NUMA node %d: choose from %s", id, h.withMemory)
+		if !h.numaNodesWithMemory.has(id) {
+			return fmt.Errorf("reservedMemory: this host has no memory on NUMA node %d: choose from %s", id, h.numaNodesWithMemory)
 		}
 		for name, bytes := range h.ReservedMemory[id] {
-			if bytes > h.memory[id][name] {
-				return fmt.Errorf("reservedMemory: %d bytes of %s are more than the %d of NUMA node %d", bytes, name, h.memory[id][name], id)
+			if bytes > h.memoryByNUMANode[id][name] {
+				return fmt.Errorf("reservedMemory: %d bytes of %s are more than the %d of NUMA node %d", bytes, name, h.memoryByNUMANode[id][name], id)
 			}
-			h.memory[id][name] -= bytes
+			h.memoryByNUMANode[id][name] -= bytes
 		}
 	}
 	if len(h.ReservedMemory) == 0 {
-		for _, m := range h.memory {
-			m[v1.ResourceMemory] = max(m[v1.ResourceMemory]-h.ReservedBytes/int64(len(h.memory)), 0)
+		for _, m := range h.memoryByNUMANode {
+			m[v1.ResourceMemory] = max(m[v1.ResourceMemory]-h.ReservedBytes/int64(len(h.memoryByNUMANode)), 0)
 		}
 	}
 	return nil
@@ -139,14 +139,14 @@ func (h *Host) enumerateNodeSets(nodes []Node) error {
 	switch limit := cmp.Or(h.MaxNodes, DefaultMaxNodes); {
 	case h.Alignment == None && !h.StaticMemory:
 		return nil
-	case len(nodes) > maxSupportedNodes:
-		return fmt.Errorf("topologyManagerPolicy, memoryManagerPolicy: this host has %d NUMA nodes with CPUs or memory, and noded supports at most %d: disable both policies", len(nodes), maxSupportedNodes)
+	case len(nodes) > maxSupportedNUMANodes:
+		return fmt.Errorf("topologyManagerPolicy, memoryManagerPolicy: this host has %d NUMA nodes with CPUs or memory, and noded supports at most %d: disable both policies", len(nodes), maxSupportedNUMANodes)
 	case h.Alignment != None && len(nodes) > limit:
 		return fmt.Errorf("topologyManagerPolicy: this host has %d NUMA nodes, more than %d: raise max-allowable-numa-nodes in topologyManagerPolicyOptions", len(nodes), limit)
 	}
 	distance := map[Nodes]int{}
-	for set := h.nodes; set != 0; set = (set - 1) & h.nodes {
-		h.nodeSets = append(h.nodeSets, set)
+	for set := h.numaNodes; set != 0; set = (set - 1) & h.numaNodes {
+		h.numaNodeSets = append(h.numaNodeSets, set)
 		for _, n := range nodes {
 			if h.Closest && set.has(n.ID) {
 				for _, other := range set.IDs() {
@@ -155,7 +155,7 @@ func (h *Host) enumerateNodeSets(nodes []Node) error {
 			}
 		}
 	}
-	slices.SortFunc(h.nodeSets, func(a, b Nodes) int {
+	slices.SortFunc(h.numaNodeSets, func(a, b Nodes) int {
 		return cmp.Or(cmp.Compare(a.size(), b.size()), cmp.Compare(distance[a], distance[b]), cmp.Compare(a, b))
 	})
 	return nil
@@ -163,8 +163,8 @@ func (h *Host) enumerateNodeSets(nodes []Node) error {
 
 // bestNodeSet returns the most preferred set of NUMA nodes that fits, or 0.
 func (h *Host) bestNodeSet(fits func(Nodes) bool) Nodes {
-	if i := slices.IndexFunc(h.nodeSets, fits); i >= 0 {
-		return h.nodeSets[i]
+	if i := slices.IndexFunc(h.numaNodeSets, fits); i >= 0 {
+		return h.numaNodeSets[i]
 	}
 	return 0
 }
@@ -174,26 +174,26 @@ func (h *Host) Assignable() cpuset.CPUSet {
 	if !h.StaticCPUs {
 		return cpuset.New()
 	}
-	return h.all.Difference(h.reserved)
+	return h.allCPUs.Difference(h.reservedCPUs)
 }
 
 // Shared returns the shared CPU pool that remains after the given allocations.
 func (h *Host) Shared(grants []Grant) cpuset.CPUSet {
-	pool := h.all.Difference(cpusOf(grants))
-	if rest := pool.Difference(h.reserved); h.StrictReserve && !rest.IsEmpty() { // the shared pool must never be empty
+	pool := h.allCPUs.Difference(cpusOf(grants))
+	if rest := pool.Difference(h.reservedCPUs); h.StrictReserve && !rest.IsEmpty() { // the shared pool must never be empty
 		return rest
 	}
 	return pool
 }
 
 // MemoryNodes returns the NUMA nodes that have memory.
-func (h *Host) MemoryNodes() Nodes { return h.withMemory }
+func (h *Host) MemoryNodes() Nodes { return h.numaNodesWithMemory }
 
 // MemoryOn returns the total allocatable memory of the NUMA nodes.
 func (h *Host) MemoryOn(nodes Nodes) Memory {
 	out := Memory{}
 	for _, id := range nodes.IDs() {
-		out.add(h.memory[id])
+		out.add(h.memoryByNUMANode[id])
 	}
 	return out
 }
@@ -202,7 +202,7 @@ func (h *Host) MemoryOn(nodes Nodes) Memory {
 // granted. It reports whether everything was kept.
 func (h *Host) Revalidate(pod []Grant) ([]Grant, bool) {
 	cpus := cpusOf(pod).IsSubsetOf(h.Assignable())
-	memory := !slices.ContainsFunc(pod, func(g Grant) bool { return g.Nodes != 0 && (!h.StaticMemory || g.Nodes&^h.withMemory != 0) })
+	memory := !slices.ContainsFunc(pod, func(g Grant) bool { return g.Nodes != 0 && (!h.StaticMemory || g.Nodes&^h.numaNodesWithMemory != 0) })
 	out := slices.Clone(pod)
 	for i := range out {
 		if !cpus {

@@ -38,18 +38,18 @@ func (p *planner) memoryFits(want Memory) func(Nodes) bool {
 	for _, pod := range p.Others {
 		count(pod, func(Grant) bool { return true })
 	}
-	count(p.granted, func(g Grant) bool { return !g.Ends })
+	count(p.earlierAllocations, func(g Grant) bool { return !g.Ends })
 	return func(set Nodes) bool {
 		for other := range used {
 			if other != set && other&set != 0 {
 				return false
 			}
 		}
-		return set&^p.withMemory == 0 && p.MemoryOn(set).hasRoom(want, used[set])
+		return set&^p.numaNodesWithMemory == 0 && p.MemoryOn(set).hasRoom(want, used[set])
 	}
 }
 
-func (p *planner) memoryConstraints(want Memory) []constraint {
+func (p *planner) memoryConstraints(want Memory) []numaConstraint {
 	if len(want) == 0 {
 		return nil
 	}
@@ -57,7 +57,7 @@ func (p *planner) memoryConstraints(want Memory) []constraint {
 	if p.bestNodeSet(fits) == 0 {
 		return nil // not an alignment problem; takeMemory reports the error
 	}
-	return []constraint{{resource: "memory", fits: fits, minNodes: p.bestNodeSet(func(set Nodes) bool { return p.MemoryOn(set).hasRoom(want, nil) }).size()}}
+	return []numaConstraint{{resource: "memory", fits: fits, minNodes: p.bestNodeSet(func(set Nodes) bool { return p.MemoryOn(set).hasRoom(want, nil) }).size()}}
 }
 
 func (p *planner) takeMemory(want Memory, affinity Nodes) (Nodes, error) {

@@ -58,33 +58,33 @@ func (h *Host) Plan(r Request) ([]Grant, error) {
 	var affinity Nodes
 	var err error
 	if h.PodScope {
-		if affinity, err = p.align(peakRequest(r.Wants), "the pod"); err != nil {
+		if affinity, err = p.chooseNUMAAffinity(peakRequest(r.Wants), "the pod"); err != nil {
 			return nil, err
 		}
 	}
 	for _, w := range r.Wants {
 		if !h.PodScope {
-			if affinity, err = p.align(w, "container "+w.Container); err != nil {
+			if affinity, err = p.chooseNUMAAffinity(w, "container "+w.Container); err != nil {
 				return nil, err
 			}
 		}
-		g, err := p.grant(w, affinity)
+		g, err := p.allocateForContainer(w, affinity)
 		if err != nil {
 			return nil, fmt.Errorf("container %s: %w", w.Container, err)
 		}
-		p.granted = append(p.granted, g)
+		p.earlierAllocations = append(p.earlierAllocations, g)
 	}
-	return p.granted, nil
+	return p.earlierAllocations, nil
 }
 
 // planner holds the state of one Plan call.
 type planner struct {
 	*Host
 	Request
-	granted []Grant // allocations of the pod's earlier containers
+	earlierAllocations []Grant // allocations of the pod's earlier containers
 }
 
-func (p *planner) grant(w ContainerRequest, affinity Nodes) (g Grant, err error) {
+func (p *planner) allocateForContainer(w ContainerRequest, affinity Nodes) (g Grant, err error) {
 	g = Grant{Container: w.Container, Ends: w.Ends}
 	for _, name := range slices.Sorted(maps.Keys(w.Devices)) {
 		if g.Devices == nil {
@@ -106,16 +106,16 @@ func (p *planner) grant(w ContainerRequest, affinity Nodes) (g Grant, err error)
 	return g, err
 }
 
-// constraint is one resource's requirement on a container's NUMA nodes.
-type constraint struct {
+// numaConstraint is one resource's requirement on a container's NUMA nodes.
+type numaConstraint struct {
 	resource string
 	fits     func(Nodes) bool // given the current allocations
 	minNodes int              // number of NUMA nodes needed on an empty host
 }
 
-// align returns the NUMA nodes to allocate from, or 0 for any. As in kubelet, a set counts as minimal only if it is
+// chooseNUMAAffinity returns the NUMA nodes to allocate from, or 0 for any. As in kubelet, a set counts as minimal only if it is
 // minimal for each resource individually.
-func (p *planner) align(w ContainerRequest, subject string) (Nodes, error) {
+func (p *planner) chooseNUMAAffinity(w ContainerRequest, subject string) (Nodes, error) {
 	if p.Alignment == None {
 		return 0, nil
 	}
@@ -127,10 +127,10 @@ func (p *planner) align(w ContainerRequest, subject string) (Nodes, error) {
 		return 0, nil
 	}
 	fits := func(set Nodes) bool {
-		return !slices.ContainsFunc(constraints, func(n constraint) bool { return !n.fits(set) })
+		return !slices.ContainsFunc(constraints, func(n numaConstraint) bool { return !n.fits(set) })
 	}
 	fewest := p.bestNodeSet(func(set Nodes) bool {
-		return (p.Alignment != SingleNode || set.size() == 1) && !slices.ContainsFunc(constraints, func(n constraint) bool { return n.minNodes != set.size() }) && fits(set)
+		return (p.Alignment != SingleNode || set.size() == 1) && !slices.ContainsFunc(constraints, func(n numaConstraint) bool { return n.minNodes != set.size() }) && fits(set)
 	})
 	switch {
 	case fewest != 0:
@@ -168,9 +168,9 @@ func peakRequest(wants []ContainerRequest) ContainerRequest {
 	return maximum
 }
 
-// runningGrants returns the allocations of the earlier containers that keep running alongside the current one.
-func (p *planner) runningGrants() []Grant {
-	return slices.DeleteFunc(slices.Clone(p.granted), func(g Grant) bool { return g.Ends })
+// runningAllocations returns the allocations of the earlier containers that keep running alongside the current one.
+func (p *planner) runningAllocations() []Grant {
+	return slices.DeleteFunc(slices.Clone(p.earlierAllocations), func(g Grant) bool { return g.Ends })
 }
 
 // partition separates the elements that match from the rest.

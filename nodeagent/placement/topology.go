@@ -69,7 +69,7 @@ type Memory map[v1.ResourceName]int64
 // Read reads the topology from sysfs, the file system mounted at /sys.
 func Read(sysfs fs.FS) (Topology, error) {
 	r := &sysfsReader{fs: sysfs}
-	nodes, nodeOf := r.nodes()
+	nodes, nodeOf := r.readNUMANodes()
 	t := Topology{Nodes: nodes}
 	for _, id := range r.readList("devices/system/cpu/online").List() {
 		dir := "devices/system/cpu/cpu" + strconv.Itoa(id)
@@ -94,7 +94,7 @@ type sysfsReader struct {
 	err error
 }
 
-func (r *sysfsReader) nodes() (nodes []Node, ofCPU map[int]int) {
+func (r *sysfsReader) readNUMANodes() (nodes []Node, ofCPU map[int]int) {
 	const all = "devices/system/node/online"
 	if _, err := fs.Stat(r.fs, all); errors.Is(err, fs.ErrNotExist) {
 		return []Node{{}}, nil // a kernel without NUMA
@@ -103,7 +103,7 @@ func (r *sysfsReader) nodes() (nodes []Node, ofCPU map[int]int) {
 	ids := r.readList(all).List()
 	for _, id := range ids {
 		dir := "devices/system/node/node" + strconv.Itoa(id)
-		n := Node{ID: id, Memory: r.memory(dir), Distance: map[int]int{}}
+		n := Node{ID: id, Memory: r.readMemory(dir), Distance: map[int]int{}}
 		for i, d := range strings.Fields(r.readText(dir + "/distance")) {
 			if i < len(ids) {
 				n.Distance[ids[i]] = int(r.parseInt(dir, d))
@@ -124,7 +124,7 @@ func (r *sysfsReader) nodes() (nodes []Node, ofCPU map[int]int) {
 	return nodes, ofCPU
 }
 
-func (r *sysfsReader) memory(dir string) Memory {
+func (r *sysfsReader) readMemory(dir string) Memory {
 	_, rest, _ := strings.Cut(r.readText(dir+"/meminfo"), "MemTotal:")
 	total, _, _ := strings.Cut(rest, "kB")
 	left, out := r.parseInt(dir+"/meminfo", total)<<10, Memory{}
@@ -161,8 +161,8 @@ func (r *sysfsReader) glob(pattern string) []string {
 	return files
 }
 
-func (r *sysfsReader) parseInt(file, readText string) int64 {
-	n, err := strconv.ParseInt(strings.TrimSpace(readText), 10, 64)
+func (r *sysfsReader) parseInt(file, text string) int64 {
+	n, err := strconv.ParseInt(strings.TrimSpace(text), 10, 64)
 	r.recordErr(file, err)
 	return n
 }

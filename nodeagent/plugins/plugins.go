@@ -154,7 +154,7 @@ func (r *Registry) scan(ctx context.Context, wg *sync.WaitGroup, w *fsnotify.Wat
 	}
 	for path, s := range r.sockets {
 		if _, ok := found[path]; !ok {
-			close(s.created)
+			close(s.socketCreated)
 			delete(r.sockets, path)
 			r.unregistering[path] = s.done
 		}
@@ -162,7 +162,7 @@ func (r *Registry) scan(ctx context.Context, wg *sync.WaitGroup, w *fsnotify.Wat
 	for path, id := range found {
 		s := r.sockets[path]
 		if s == nil {
-			s = &socketWorker{r: r, path: path, created: make(chan struct{}, 1), done: make(chan struct{})}
+			s = &socketWorker{registry: r, path: path, socketCreated: make(chan struct{}, 1), done: make(chan struct{})}
 			r.sockets[path] = s
 			previous := r.unregistering[path]
 			wg.Go(func() {
@@ -176,7 +176,7 @@ func (r *Registry) scan(ctx context.Context, wg *sync.WaitGroup, w *fsnotify.Wat
 		if s.id != id {
 			s.id = id
 			select {
-			case s.created <- struct{}{}:
+			case s.socketCreated <- struct{}{}:
 			default: // a notification is already pending
 			}
 		}

@@ -21,13 +21,13 @@ const (
 
 // socketWorker handles the registrations on one socket path.
 type socketWorker struct {
-	r    *Registry
-	path string
-	id   socketID // the socket last seen at path; only Run's goroutine accesses it
+	registry *Registry
+	path     string
+	id       socketID // the socket last seen at path; only Run's goroutine accesses it
 
-	// created signals a new socket at path. It is closed when the socket is deleted.
-	created chan struct{}
-	done    chan struct{} // closed when the worker has stopped
+	// socketCreated signals a new socket at path. It is closed when the socket is deleted.
+	socketCreated chan struct{}
+	done          chan struct{} // closed when the worker has stopped
 }
 
 func socketIDOf(info os.FileInfo) socketID {
@@ -47,11 +47,11 @@ func (s *socketWorker) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return // the plugin stays registered for the next process
-		case _, exists := <-s.created:
+		case _, exists := <-s.socketCreated:
 			if !exists {
 				if registered != nil {
-					s.r.log.Info("plugin socket removed; unregistering the plugin", "plugin", registered.String())
-					s.r.handlers[registered.Type].Unregister(ctx, *registered)
+					s.registry.log.Info("plugin socket removed; unregistering the plugin", "plugin", registered.String())
+					s.registry.handlers[registered.Type].Unregister(ctx, *registered)
 				}
 				return
 			}
@@ -62,17 +62,17 @@ func (s *socketWorker) run(ctx context.Context) {
 		plugin, err := s.register(ctx)
 		if plugin != nil {
 			if registered != nil && (registered.Type != plugin.Type || registered.Name != plugin.Name) {
-				s.r.handlers[registered.Type].Unregister(ctx, *registered)
+				s.registry.handlers[registered.Type].Unregister(ctx, *registered)
 			}
 			registered = plugin
 		}
 		if err == nil {
 			pause = initialBackoff
-			s.r.log.Info("plugin registered", "plugin", plugin.String())
+			s.registry.log.Info("plugin registered", "plugin", plugin.String())
 			continue
 		}
 		if ctx.Err() == nil {
-			s.r.log.Warn("cannot register a plugin; will retry", "socket", s.path, "after", pause, "err", err)
+			s.registry.log.Warn("cannot register a plugin; will retry", "socket", s.path, "after", pause, "err", err)
 		}
 		retry = time.After(pause)
 		pause = min(2*pause, maxBackoff)
@@ -98,7 +98,7 @@ func (s *socketWorker) register(ctx context.Context) (*Plugin, error) {
 	if p.Endpoint == "" {
 		p.Endpoint = s.path
 	}
-	h := s.r.handlers[p.Type]
+	h := s.registry.handlers[p.Type]
 	if h == nil {
 		err = fmt.Errorf("plugin type %q is not supported by this node", p.Type)
 	} else {
@@ -122,7 +122,7 @@ func Dial(path string, options ...grpc.DialOption) (*grpc.ClientConn, error) {
 	conn, err := grpc.NewClient("passthrough:///"+path, append([]grpc.DialOption{
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithAuthority("localhost"), // some servers reject a path as the authority
-		grpc.WithConnectParams(reconnect),
+		grpc.WithConnectParams(reconnectParams),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 			return (&net.Dialer{}).DialContext(ctx, "unix", path)
 		})}, options...)...)

@@ -23,7 +23,7 @@ type FSGroupApplier struct {
 	// Roots lists the directories below which volumes are mounted, in one subdirectory per pod UID.
 	Roots []string
 
-	locks sync.Map // volume path to *sync.Mutex
+	locksByVolumePath sync.Map // volume path to *sync.Mutex
 }
 
 // ApplyAndMount applies the pod's fsGroup to the directory path, and then calls mount, which must mount the volume
@@ -34,7 +34,7 @@ func (o *FSGroupApplier) ApplyAndMount(v *kind.Volume, path string, mount func()
 	if err != nil {
 		return err
 	}
-	mu, _ := o.locks.LoadOrStore(path, &sync.Mutex{})
+	mu, _ := o.locksByVolumePath.LoadOrStore(path, &sync.Mutex{})
 	mu.(*sync.Mutex).Lock()
 	defer mu.(*sync.Mutex).Unlock()
 	if err := o.applyUnlessShared(v, path); err != nil {
@@ -80,10 +80,10 @@ func (o *FSGroupApplier) belongsToOtherPod(uid, at string) bool {
 // ApplyFSGroup applies the pod's fsGroup to the volume at path as SetVolumeOwnership does, even if other pods use the
 // volume. Files that cannot be changed are reported in an event.
 func ApplyFSGroup(v *kind.Volume, path string) error {
-	var w groupWalk
+	var w fsGroupWalker
 	err := w.run(path, v.Pod.Spec.SecurityContext)
-	if w.refused > 0 && v.Warn != nil {
-		v.Warn("FSGroupNotApplied", fmt.Sprintf("fsGroup %d was not applied to %d files or directories of volume %s, for example: %v", w.group, w.refused, v.Name, w.example))
+	if w.skippedFiles > 0 && v.Warn != nil {
+		v.Warn("FSGroupNotApplied", fmt.Sprintf("fsGroup %d was not applied to %d files or directories of volume %s, for example: %v", w.group, w.skippedFiles, v.Name, w.firstSkipError))
 	}
 	return err
 }
@@ -92,17 +92,17 @@ func ApplyFSGroup(v *kind.Volume, path string) error {
 // files that cannot be changed are skipped, because NFS servers squash root by default and a volume may hold read-only
 // directories.
 func SetVolumeOwnership(root string, sc *v1.PodSecurityContext) error {
-	return new(groupWalk).run(root, sc)
+	return new(fsGroupWalker).run(root, sc)
 }
 
-// groupWalk holds the state of one recursive group change.
-type groupWalk struct {
-	group   int
-	refused int   // how many files were skipped
-	example error // the error of the first skipped file
+// fsGroupWalker holds the state of one recursive group change.
+type fsGroupWalker struct {
+	group          int
+	skippedFiles   int   // how many files were skipped
+	firstSkipError error // the error of the first skipped file
 }
 
-func (w *groupWalk) run(root string, sc *v1.PodSecurityContext) error {
+func (w *fsGroupWalker) run(root string, sc *v1.PodSecurityContext) error {
 	w.group = int(*sc.FSGroup)
 	if sc.FSGroupChangePolicy != nil && *sc.FSGroupChangePolicy == v1.FSGroupChangeOnRootMismatch {
 		var st unix.Stat_t
@@ -118,66 +118,66 @@ func (w *groupWalk) run(root string, sc *v1.PodSecurityContext) error {
 		return err
 	}
 	if err != nil {
-		return w.tolerate(err)
+		return w.ignoreSkippableError(err)
 	}
 	defer r.Close()
-	return w.change(r, ".")
+	return w.applyGroup(r, ".")
 }
 
-// change applies the group to a file, or to a directory after its content. The volume's root thus comes last, so
+// applyGroup applies the group to a file, or to a directory after its content. The volume's root thus comes last, so
 // OnRootMismatch repeats an interrupted walk.
-func (w *groupWalk) change(r *os.Root, name string) error {
+func (w *fsGroupWalker) applyGroup(r *os.Root, name string) error {
 	info, err := r.Lstat(name)
 	if err != nil {
-		return w.tolerate(err)
+		return w.ignoreSkippableError(err)
 	}
 	mode := info.Mode() | 0o660
 	if info.IsDir() {
 		mode |= 0o110 | fs.ModeSetgid
-		if err := w.changeEntries(r, name); err != nil {
+		if err := w.applyGroupToEntries(r, name); err != nil {
 			return err
 		}
 	}
-	if err := w.tolerate(r.Lchown(name, -1, w.group)); err != nil || info.Mode()&fs.ModeSymlink != 0 {
+	if err := w.ignoreSkippableError(r.Lchown(name, -1, w.group)); err != nil || info.Mode()&fs.ModeSymlink != 0 {
 		return err
 	}
-	if err := r.Chmod(name, mode); !isRefusal(err) && !errors.Is(err, fs.ErrNotExist) { // a refusal was counted above
+	if err := r.Chmod(name, mode); !isChangeNotPermitted(err) && !errors.Is(err, fs.ErrNotExist) { // a refusal was counted above
 		return err
 	}
 	return nil
 }
 
-// changeEntries applies the group to a directory's entries. os.Root prevents a concurrent writer from redirecting the
+// applyGroupToEntries applies the group to a directory's entries. os.Root prevents a concurrent writer from redirecting the
 // walk with a symlink.
-func (w *groupWalk) changeEntries(parent *os.Root, name string) error {
+func (w *fsGroupWalker) applyGroupToEntries(parent *os.Root, name string) error {
 	r, err := parent.OpenRoot(name)
 	if err != nil {
-		return w.tolerate(err)
+		return w.ignoreSkippableError(err)
 	}
 	defer func() { _ = r.Close() }()
 	dir, err := r.Open(".")
 	if err != nil {
-		return w.tolerate(err)
+		return w.ignoreSkippableError(err)
 	}
 	names, err := dir.Readdirnames(-1)
 	if err = errors.Join(err, dir.Close()); err != nil {
-		return w.tolerate(err)
+		return w.ignoreSkippableError(err)
 	}
 	for _, name := range names {
-		if err := w.change(r, name); err != nil {
+		if err := w.applyGroup(r, name); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// tolerate returns nil for a file that refuses the change or was deleted meanwhile. Other errors, such as those of a
+// ignoreSkippableError returns nil for a file that refuses the change or was deleted meanwhile. Other errors, such as those of a
 // failing disk, end the walk, which is then tried again.
-func (w *groupWalk) tolerate(err error) error {
+func (w *fsGroupWalker) ignoreSkippableError(err error) error {
 	switch {
-	case isRefusal(err):
-		if w.refused++; w.example == nil {
-			w.example = err
+	case isChangeNotPermitted(err):
+		if w.skippedFiles++; w.firstSkipError == nil {
+			w.firstSkipError = err
 		}
 		return nil
 	case errors.Is(err, fs.ErrNotExist):
@@ -186,8 +186,8 @@ func (w *groupWalk) tolerate(err error) error {
 	return err
 }
 
-// isRefusal reports whether a file system does not allow a change, so that trying again is of no use. NFSv4 answers EINVAL
+// isChangeNotPermitted reports whether a file system does not allow a change, so that trying again is of no use. NFSv4 answers EINVAL
 // for a group that the server does not know.
-func isRefusal(err error) bool {
+func isChangeNotPermitted(err error) bool {
 	return slices.ContainsFunc([]error{fs.ErrPermission, errors.ErrUnsupported, unix.EROFS, unix.EINVAL, unix.EDQUOT}, func(e error) bool { return errors.Is(err, e) })
 }

@@ -9,9 +9,9 @@ import (
 // MissingExitCode is reported for a container that ran and that the runtime no longer has, as kubelet does.
 const MissingExitCode = 137
 
-// missing reports whether the pod's status says that a container has run while the runtime has no instance of it, and
+// containerMissingFromRuntime reports whether the pod's status says that a container has run while the runtime has no instance of it, and
 // returns the exit code to assume. That happens after a snapshot restore, a reinstallation of the host or `crictl rm`.
-func (m *machine) missing(name string) (exit int32, ok bool) {
+func (m *machine) containerMissingFromRuntime(name string) (exit int32, ok bool) {
 	if m.in.Newest(name) != nil {
 		return 0, false
 	}
@@ -40,7 +40,7 @@ func ReportedExit(s *v1.ContainerStatus) (exit int32, ok bool) {
 
 // permanentlyMissing reports whether a main container is missing and its policy forbids another start.
 func (m *machine) permanentlyMissing(c *v1.Container) bool {
-	exit, ok := m.missing(c.Name)
+	exit, ok := m.containerMissingFromRuntime(c.Name)
 	return ok && Final(m.in.Pod, c, exit)
 }
 
@@ -52,7 +52,7 @@ func (m *machine) mayRecreateSandbox() bool {
 	}
 	ran, restarts := false, false
 	for i, c := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
-		if exit, ok := m.missing(c.Name); ok {
+		if exit, ok := m.containerMissingFromRuntime(c.Name); ok {
 			// Neither a completed init container nor a sidecar is a reason to run the pod.
 			over := i < len(pod.Spec.InitContainers) && (Restartable(&c) || exit == 0)
 			ran, restarts = true, restarts || !over && byPolicy(pod, &c, exit)

@@ -43,7 +43,7 @@ func (o Observed) Round(pod *v1.Pod) int {
 		for i := range list {
 			c := o.Newest(list[i].Name)
 			if c != nil && c.Round == round && c.State == Exited && restartRuleAction(&list[i], c.ExitCode) == v1.ContainerRestartRuleActionRestartAllContainers &&
-				(!isSidecar(pod, c.Name) || !o.finishedBy(pod, round, c.FinishedAt)) {
+				(!isSidecar(pod, c.Name) || !o.podFinishedByTime(pod, round, c.FinishedAt)) {
 				return round + 1
 			}
 		}
@@ -55,9 +55,9 @@ func isSidecar(pod *v1.Pod, name string) bool {
 	return slices.ContainsFunc(pod.Spec.InitContainers, func(c v1.Container) bool { return c.Name == name && Restartable(&c) })
 }
 
-// finishedBy reports whether the pod had succeeded or failed by time t. A sidecar that exited after that was stopped by
+// podFinishedByTime reports whether the pod had succeeded or failed by time t. A sidecar that exited after that was stopped by
 // the agent, so its exit code must not trigger a rule.
-func (o Observed) finishedBy(pod *v1.Pod, round int, t time.Time) bool {
+func (o Observed) podFinishedByTime(pod *v1.Pod, round int, t time.Time) bool {
 	ended := func(c *v1.Container) *Container {
 		if k := o.Newest(c.Name); k != nil && k.Round == round && k.State == Exited && !k.FinishedAt.After(t) && !ShouldRestart(pod, c, k) {
 			return k
@@ -80,9 +80,9 @@ func (o Observed) InRounds(pod *v1.Pod) Observed {
 	return o
 }
 
-// killPreviousRound kills the containers that still run after a RestartAllContainers rule has matched. Like kubelet, it
+// killContainersForRestartAll kills the containers that still run after a RestartAllContainers rule has matched. Like kubelet, it
 // skips hooks and the grace period.
-func (m *machine) killPreviousRound() (Action, bool) {
+func (m *machine) killContainersForRestartAll() (Action, bool) {
 	var stops []StopOne
 	left := false
 	for _, c := range m.in.Containers {

@@ -229,7 +229,7 @@ func (m *machine) wantsSandbox() bool {
 // containers moves the containers in the current sandbox.
 func (m *machine) containers(cur *Sandbox) Action {
 	in, pod := m.in, m.in.Pod
-	if a, ok := m.killPreviousRound(); ok {
+	if a, ok := m.killContainersForRestartAll(); ok {
 		return a
 	}
 	// Sidecars end with the work, and so does what is to be started: it would be stopped at once.
@@ -257,7 +257,7 @@ func (m *machine) containers(cur *Sandbox) Action {
 	}
 	for i := range pod.Spec.EphemeralContainers {
 		c := v1.Container(pod.Spec.EphemeralContainers[i].EphemeralContainerCommon)
-		if _, ran := m.missing(c.Name); !ran && in.Newest(c.Name) == nil {
+		if _, ran := m.containerMissingFromRuntime(c.Name); !ran && in.Newest(c.Name) == nil {
 			if a, ok := m.start(cur, &c, nil); ok {
 				return a
 			}

@@ -7,8 +7,8 @@ import "time"
 // therefore clamped to the interval since the previous observation. At the first observation the wall clock is trusted,
 // except for times in the future. The zero value is ready for use.
 type Timeline struct {
-	lastObserved time.Time
-	began, ended map[string]time.Time // by container ID
+	lastObserved                                  time.Time
+	startTimeByContainerID, exitTimeByContainerID map[string]time.Time // by container ID
 }
 
 // Date sets Began and Ended of each container. now must come from time.Now and must not decrease between calls.
@@ -32,13 +32,13 @@ func (t *Timeline) Date(o *Observed, now time.Time) {
 	for i := range o.Containers {
 		c := &o.Containers[i]
 		if c.State != Created {
-			c.Began = date(began, t.began, c.ID, c.StartedAt)
+			c.Began = date(began, t.startTimeByContainerID, c.ID, c.StartedAt)
 		}
 		if c.State == Exited {
-			c.Ended = date(ended, t.ended, c.ID, c.FinishedAt)
+			c.Ended = date(ended, t.exitTimeByContainerID, c.ID, c.FinishedAt)
 		}
 	}
-	t.lastObserved, t.began, t.ended = now, began, ended
+	t.lastObserved, t.startTimeByContainerID, t.exitTimeByContainerID = now, began, ended
 }
 
 // exitTime returns when a container exited. The result is never in the future.

@@ -188,7 +188,7 @@ func (m *Manager) loop(ctx context.Context, pod *v1.Pod, in *instance, k Kind, p
 			return
 		}
 		tally.observe(res, time.Since(began))
-		next, extra := eager.next(res, began)
+		next, extra := eager.scheduleNextProbe(res, began)
 		if next > 0 {
 			timer.Reset(next)
 		}

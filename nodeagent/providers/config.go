@@ -47,7 +47,7 @@ func Load(path, bin string) ([]*Provider, error) {
 			return nil, fmt.Errorf("%s: its kind is %q, not CredentialProviderConfig", file, c.Kind)
 		}
 		for _, spec := range c.Providers {
-			p := &Provider{spec: spec, program: filepath.Join(bin, spec.Name), cache: map[cacheKey]cacheEntry{}}
+			p := &Provider{spec: spec, executablePath: filepath.Join(bin, spec.Name), cache: map[cacheKey]cacheEntry{}}
 			err := p.validate()
 			if slices.ContainsFunc(out, func(o *Provider) bool { return o.spec.Name == spec.Name }) {
 				err = errors.New("it is named twice")
@@ -82,6 +82,6 @@ func (p *Provider) validate() error {
 		t.CacheType != config.TokenServiceAccountTokenCacheType && t.CacheType != config.ServiceAccountServiceAccountTokenCacheType:
 		return errors.New("tokenAttributes need serviceAccountTokenAudience, requireServiceAccount, and the cacheType Token or ServiceAccount")
 	}
-	_, err := exec.LookPath(p.program)
+	_, err := exec.LookPath(p.executablePath)
 	return err
 }

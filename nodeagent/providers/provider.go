@@ -26,10 +26,10 @@ const execTimeout = time.Minute
 
 // Provider is one credential provider plugin. It is safe for concurrent use.
 type Provider struct {
-	spec    config.CredentialProvider
-	program string
+	spec           config.CredentialProvider
+	executablePath string
 
-	flights singleflight.Group // concurrent requests for one image run the plugin once
+	inFlightRequests singleflight.Group // concurrent requests for one image run the plugin once
 
 	mu    sync.Mutex
 	cache map[cacheKey]cacheEntry
@@ -37,14 +37,14 @@ type Provider struct {
 
 // cacheKey identifies the scope in which cached credentials are valid.
 type cacheKey struct {
-	scope    protocol.PluginCacheKeyType
-	target   string // image or registry
-	identity string
+	scope           protocol.PluginCacheKeyType
+	imageOrRegistry string // image or registry
+	identity        string
 }
 
 type cacheEntry struct {
-	logins    map[string]protocol.AuthConfig
-	expiresAt time.Time
+	credentials map[string]protocol.AuthConfig
+	expiresAt   time.Time
 }
 
 // Account returns a pod's ServiceAccount and a token for the audience. The ServiceAccount is nil if the pod has none.
@@ -98,10 +98,10 @@ func (p *Provider) Credentials(ctx context.Context, image string, account Accoun
 	registry, _, _ := strings.Cut(image, "/")
 	keys := []cacheKey{{protocol.ImagePluginCacheKeyType, image, identity}, {protocol.RegistryPluginCacheKeyType, registry, identity}, {protocol.GlobalPluginCacheKeyType, "", identity}}
 	// Concurrent identical requests share one execution, including its error. It continues if the first caller cancels.
-	flight := p.flights.DoChan(image+" "+identity, func() (any, error) { return p.getOrFetch(context.WithoutCancel(ctx), keys, req) })
+	flight := p.inFlightRequests.DoChan(image+" "+identity, func() (any, error) { return p.getOrFetch(context.WithoutCancel(ctx), keys, req) })
 	select {
 	case r := <-flight:
-		out.ByServer = r.Val.(cacheEntry).logins
+		out.ByServer = r.Val.(cacheEntry).credentials
 		return out, r.Err
 	case <-ctx.Done():
 		return Logins{}, ctx.Err()
@@ -161,7 +161,7 @@ func (p *Provider) run(ctx context.Context, req protocol.CredentialProviderReque
 	}
 	ctx, cancel := context.WithTimeout(ctx, execTimeout)
 	defer cancel()
-	c := exec.CommandContext(ctx, p.program, p.spec.Args...)
+	c := exec.CommandContext(ctx, p.executablePath, p.spec.Args...)
 	c.Stdin, c.Env, c.WaitDelay = bytes.NewReader(in), os.Environ(), time.Second
 	for _, e := range p.spec.Env {
 		c.Env = append(c.Env, e.Name+"="+e.Value)

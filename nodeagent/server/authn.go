@@ -39,7 +39,7 @@ type authenticator struct {
 	// refused is a cache of its own, so that a stream of bad tokens cannot push the good ones out.
 	refused *ttlCache[[sha256.Size]byte, struct{}]
 	pending singleflight.Group
-	limiter reviewLimiter
+	limiter tokenReviewLimiter
 }
 
 const tokenCacheSize = 4096

@@ -22,8 +22,8 @@ import (
 const (
 	// Checkpoints is the directory for container checkpoint archives in noded's state directory.
 	Checkpoints = "checkpoints"
-	// minCheckpointSeconds is the default and minimum timeout of a checkpoint, as in kubelet.
-	minCheckpointSeconds = 120
+	// minCheckpointTimeoutSeconds is the default and minimum timeout of a checkpoint, as in kubelet.
+	minCheckpointTimeoutSeconds = 120
 	// workDirPrefix, followed by the container ID, names the directory of a checkpoint in progress.
 	workDirPrefix = ".unfinished-"
 )
@@ -83,7 +83,7 @@ func (s *Server) writeCheckpoint(r *http.Request, seconds int64) (string, error)
 		return "", err
 	}
 	// A client disconnect does not cancel the call, because the container is already frozen.
-	req := &runtimeapi.CheckpointContainerRequest{ContainerId: c.Id, Location: filepath.Join(work, "archive.tar"), Timeout: max(seconds, minCheckpointSeconds)}
+	req := &runtimeapi.CheckpointContainerRequest{ContainerId: c.Id, Location: filepath.Join(work, "archive.tar"), Timeout: max(seconds, minCheckpointTimeoutSeconds)}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), time.Duration(req.Timeout)*time.Second)
 	defer cancel()
 	if err := s.cfg.Pods.Runtime().CheckpointContainer(ctx, req); err != nil {
@@ -134,15 +134,15 @@ func (s *Server) cleanUpCheckpoints(ctx context.Context) {
 			continue
 		}
 		var err error
-		if rt, ok := s.cfg.Pods.Runtime().(thawer); ok {
+		if rt, ok := s.cfg.Pods.Runtime().(containerUnpauser); ok {
 			err = rt.Thaw(ctx, id)
 		}
 		s.log.Warn("a checkpoint was interrupted when noded stopped", "container", id, "err", errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name()))))
 	}
 }
 
-// thawer is a runtime that can resume a frozen container.
-type thawer interface {
+// containerUnpauser is a runtime that can resume a frozen container.
+type containerUnpauser interface {
 	Thaw(ctx context.Context, id string) error
 }
 

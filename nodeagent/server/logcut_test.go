@@ -61,7 +61,7 @@ func TestFollowedLog_RuntimeRestarts(t *testing.T) {
 	}
 }
 
-func TestLog_ReadErrorIsNotTheEnd(t *testing.T) {
+func TestLog_ReadErrorIsNotReportedAsEOF(t *testing.T) {
 	n := newNode(t)
 	n.rt.logs["c2"] = t.TempDir() // opens, but cannot be read
 	if err := readLog(t, n, n.rt, "/containerLogs/default/web/main"); err == nil {

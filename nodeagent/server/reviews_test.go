@@ -22,13 +22,13 @@ type transportFunc func(*http.Request) (*http.Response, error)
 
 func (f transportFunc) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-// slowReviews is an API that answers reviews in memory, once answer is closed. It accepts only the token "good".
-type slowReviews struct {
-	answer chan struct{}
-	tokens atomic.Int32
+// blockingReviewAPI is an API that answers reviews in memory, once answer is closed. It accepts only the token "good".
+type blockingReviewAPI struct {
+	unblock          chan struct{}
+	tokenReviewCount atomic.Int32
 }
 
-func (s *slowReviews) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *blockingReviewAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var review authenticationv1.TokenReview
 	if err := json.NewDecoder(r.Body).Decode(&review); err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
@@ -39,15 +39,15 @@ func (s *slowReviews) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_ = json.NewEncoder(w).Encode(authorizationv1.SubjectAccessReview{Status: authorizationv1.SubjectAccessReviewStatus{Allowed: true}})
 		return
 	}
-	s.tokens.Add(1)
-	<-s.answer
+	s.tokenReviewCount.Add(1)
+	<-s.unblock
 	review.Status = authenticationv1.TokenReviewStatus{Authenticated: review.Spec.Token == "good", User: authenticationv1.UserInfo{Username: "scraper"}}
 	_ = json.NewEncoder(w).Encode(review)
 }
 
 func TestHandler_UnknownTokensCauseBoundedReviews(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		api := &slowReviews{answer: make(chan struct{})}
+		api := &blockingReviewAPI{unblock: make(chan struct{})}
 		client, err := kubernetes.NewForConfig(&rest.Config{Host: "http://api.invalid", QPS: -1, ContentConfig: rest.ContentConfig{ContentType: "application/json"},
 			Transport: transportFunc(func(r *http.Request) (*http.Response, error) {
 				w := httptest.NewRecorder()
@@ -78,8 +78,8 @@ func TestHandler_UnknownTokensCauseBoundedReviews(t *testing.T) {
 			})
 		}
 		synctest.Wait()
-		if got, refused := api.tokens.Load(), throttled.Load(); got != maxReviewsPerSource || refused != 100-maxReviewsPerSource {
-			t.Errorf("one source caused %d reviews and got %d times 429, want %d and %d", got, refused, maxReviewsPerSource, 100-maxReviewsPerSource)
+		if got, refused := api.tokenReviewCount.Load(), throttled.Load(); got != maxTokenReviewsPerSource || refused != 100-maxTokenReviewsPerSource {
+			t.Errorf("one source caused %d reviews and got %d times 429, want %d and %d", got, refused, maxTokenReviewsPerSource, 100-maxTokenReviewsPerSource)
 		}
 		// Requests with one token share a review, so that a scraper's parallel requests all pass.
 		for range 20 {
@@ -94,18 +94,18 @@ func TestHandler_UnknownTokensCauseBoundedReviews(t *testing.T) {
 			wg.Go(func() { get(fmt.Sprint("198.51.100.", i), fmt.Sprint("other", i)) })
 		}
 		synctest.Wait()
-		if got := api.tokens.Load(); got != maxReviews {
-			t.Errorf("many sources caused %d reviews, want %d", got, maxReviews)
+		if got := api.tokenReviewCount.Load(); got != maxInFlightTokenReviews {
+			t.Errorf("many sources caused %d reviews, want %d", got, maxInFlightTokenReviews)
 		}
-		close(api.answer)
+		close(api.unblock)
 		wg.Wait()
 
 		for i := range tokenCacheSize + 1 {
 			s.auth.refused.put([32]byte{byte(i), byte(i >> 8)}, struct{}{}, deniedTTL)
 		}
-		before := api.tokens.Load()
-		if got := get("192.0.2.2", "good"); got != http.StatusOK || api.tokens.Load() != before {
-			t.Errorf("after many refused tokens: got %d and %d more reviews, want 200 from the cache", got, api.tokens.Load()-before)
+		before := api.tokenReviewCount.Load()
+		if got := get("192.0.2.2", "good"); got != http.StatusOK || api.tokenReviewCount.Load() != before {
+			t.Errorf("after many refused tokens: got %d and %d more reviews, want 200 from the cache", got, api.tokenReviewCount.Load()-before)
 		}
 	})
 }

@@ -22,11 +22,11 @@ const (
 	managerInterface = logindService + ".Manager"
 	logindPath       = "/org/freedesktop/login1"
 
-	// dropIn is under /run, so it lasts until the next boot. Its name must sort last to override the 30 s that
+	// logindDropInPath is under /run, so it lasts until the next boot. Its name must sort last to override the 30 s that
 	// unattended-upgrades sets.
-	dropIn = "/run/systemd/logind.conf.d/zz-noded.conf"
-	// statusMargin is the part of logind's delay that is reserved for the final status updates.
-	statusMargin = 3 * time.Second
+	logindDropInPath = "/run/systemd/logind.conf.d/zz-noded.conf"
+	// statusUpdateMargin is the part of logind's delay that is reserved for the final status updates.
+	statusUpdateMargin = 3 * time.Second
 )
 
 // Config configures Run.
@@ -44,7 +44,7 @@ type Config struct {
 func Run(ctx context.Context, cfg Config) {
 	lastLogged := ""
 	for pause := time.Second; ; pause = min(2*pause, time.Minute) {
-		err := inhibit(ctx, cfg, func() { pause, lastLogged = time.Second, "" })
+		err := holdInhibitorLock(ctx, cfg, func() { pause, lastLogged = time.Second, "" })
 		if ctx.Err() != nil {
 			return
 		}
@@ -60,8 +60,8 @@ func Run(ctx context.Context, cfg Config) {
 	}
 }
 
-// inhibit holds the lock over one D-Bus connection, until the connection closes or ctx is cancelled.
-func inhibit(ctx context.Context, cfg Config, onLocked func()) error {
+// holdInhibitorLock holds the lock over one D-Bus connection, until the connection closes or ctx is cancelled.
+func holdInhibitorLock(ctx context.Context, cfg Config, onLocked func()) error {
 	bus, err := dbus.ConnectSystemBus(dbus.WithContext(ctx))
 	if err != nil {
 		return fmt.Errorf("connect to the system bus: %w", err)
@@ -73,22 +73,22 @@ func inhibit(ctx context.Context, cfg Config, onLocked func()) error {
 		return fmt.Errorf("subscribe to logind signals: %w", err)
 	}
 	l := logindClient{bus}
-	within, err := l.ensureDelay(ctx, cfg.Grace+statusMargin)
+	within, err := l.ensureShutdownDelay(ctx, cfg.Grace+statusUpdateMargin)
 	if err != nil {
 		return err
 	}
-	if within < cfg.Grace+statusMargin {
+	if within < cfg.Grace+statusUpdateMargin {
 		cfg.Log.Warn("logind's shutdown delay is shorter than shutdownGracePeriod: see InhibitDelayMaxSec in `systemd-analyze cat-config systemd/logind.conf`", "time", within)
 	}
-	within = max(min(within-statusMargin, cfg.Grace), time.Second)
+	within = max(min(within-statusUpdateMargin, cfg.Grace), time.Second)
 	for {
 		// logind grants no lock during a shutdown, which matters if noded restarts in the middle of one.
-		release, err := l.lock(ctx)
+		release, err := l.acquireInhibitorLock(ctx)
 		if err != nil && !l.isShuttingDown() {
 			return err
 		}
 		onLocked()
-		if !l.waitForState(signals, true) {
+		if !l.waitForShutdownState(signals, true) {
 			release()
 			return errors.New("lost the connection to the system bus")
 		}
@@ -99,7 +99,7 @@ func inhibit(ctx context.Context, cfg Config, onLocked func()) error {
 			defer release()
 			cfg.Close(closing, within)
 		}()
-		cancelled := l.waitForState(signals, false)
+		cancelled := l.waitForShutdownState(signals, false)
 		if cancelled {
 			cancel()
 		}
@@ -120,9 +120,9 @@ func (l logindClient) isShuttingDown() bool {
 	return err == nil && v.Value() == true
 }
 
-// waitForState returns true when logind's PreparingForShutdown property equals down, and false when the bus closes. A
+// waitForShutdownState returns true when logind's PreparingForShutdown property equals down, and false when the bus closes. A
 // signal only triggers a query, because any user can send one to this connection.
-func (l logindClient) waitForState(signals <-chan *dbus.Signal, down bool) bool {
+func (l logindClient) waitForShutdownState(signals <-chan *dbus.Signal, down bool) bool {
 	for {
 		v, err := l.bus.Object(logindService, logindPath).GetProperty(managerInterface + ".PreparingForShutdown")
 		if err == nil && v.Value() == down {
@@ -134,7 +134,7 @@ func (l logindClient) waitForState(signals <-chan *dbus.Signal, down bool) bool 
 	}
 }
 
-func (l logindClient) lock(ctx context.Context) (release func(), err error) {
+func (l logindClient) acquireInhibitorLock(ctx context.Context) (release func(), err error) {
 	var fd dbus.UnixFD
 	if err := l.bus.Object(logindService, logindPath).CallWithContext(ctx, managerInterface+".Inhibit", 0, "shutdown", "noded", "Stopping pods in priority order", "delay").Store(&fd); err != nil {
 		return func() {}, fmt.Errorf("acquire logind's inhibitor lock: %w", err)
@@ -151,22 +151,22 @@ func (l logindClient) maxDelay() (time.Duration, error) {
 	return time.Duration(min(micro, uint64(24*time.Hour/time.Microsecond))) * time.Microsecond, nil // The value may be "infinity".
 }
 
-// ensureDelay tries to raise logind's shutdown delay to at least want, and returns the delay in effect.
-func (l logindClient) ensureDelay(ctx context.Context, want time.Duration) (time.Duration, error) {
+// ensureShutdownDelay tries to raise logind's shutdown delay to at least want, and returns the delay in effect.
+func (l logindClient) ensureShutdownDelay(ctx context.Context, want time.Duration) (time.Duration, error) {
 	have, err := l.maxDelay()
 	if err != nil || have >= want {
 		return have, err
 	}
-	if err := os.MkdirAll(filepath.Dir(dropIn), 0o755); err != nil {
+	if err := os.MkdirAll(filepath.Dir(logindDropInPath), 0o755); err != nil {
 		return 0, err
 	}
 	text := fmt.Sprintf("# By noded, for shutdownGracePeriod in noded.yaml.\n[Login]\nInhibitDelayMaxSec=%d\n", (want+time.Second-1)/time.Second)
-	if err := atomicfile.Write(dropIn, strings.NewReader(text), 0o644); err != nil {
+	if err := atomicfile.Write(logindDropInPath, strings.NewReader(text), 0o644); err != nil {
 		return 0, err
 	}
 	reload := l.bus.Object("org.freedesktop.systemd1", "/org/freedesktop/systemd1").CallWithContext(ctx, "org.freedesktop.systemd1.Manager.KillUnit", 0, "systemd-logind.service", "main", int32(syscall.SIGHUP))
 	if reload.Err != nil {
-		return 0, fmt.Errorf("reload logind to apply %s: %w", dropIn, reload.Err)
+		return 0, fmt.Errorf("reload logind to apply %s: %w", logindDropInPath, reload.Err)
 	}
 	for end := time.Now().Add(2 * time.Second); err == nil && have < want && time.Now().Before(end); have, err = l.maxDelay() {
 		time.Sleep(50 * time.Millisecond) // logind does not signal the end of a reload.

@@ -34,17 +34,17 @@ type Dir struct {
 	Path string // empty if static pods are disabled
 	Node string
 
-	cached                    *Manifests
-	parsedState, scannedState string // the names, sizes and modification times of the files at the last parse and at the last scan
+	cached                                    *Manifests
+	lastParseFingerprint, lastScanFingerprint string // the names, sizes and modification times of the files at the last parse and at the last scan
 }
 
 // Scan returns the directory's manifests. It parses changed files only once they have been stable for two scans,
 // because a partly written file can look valid. changed reports whether it parsed them.
 func (d *Dir) Scan() (m Manifests, changed bool) {
 	files, state, err := d.list()
-	stable := state == d.scannedState
-	d.scannedState = state
-	if d.cached != nil && (state == d.parsedState || !stable) {
+	stable := state == d.lastScanFingerprint
+	d.lastScanFingerprint = state
+	if d.cached != nil && (state == d.lastParseFingerprint || !stable) {
 		return *d.cached, false
 	}
 	m = Manifests{Pods: map[types.UID]*v1.Pod{}, Broken: map[string]error{}}
@@ -66,7 +66,7 @@ func (d *Dir) Scan() (m Manifests, changed bool) {
 			m.Broken[name] = fmt.Errorf("%s: %w", filepath.Join(d.Path, name), err)
 		}
 	}
-	d.cached, d.parsedState = &m, state
+	d.cached, d.lastParseFingerprint = &m, state
 	return m, true
 }
 

@@ -50,7 +50,7 @@ func Parse(text []byte, file, node string) ([]*v1.Pod, error) {
 		}
 		pod, err := decode(document)
 		if err == nil {
-			err = complete(pod, file, node)
+			err = applyStaticPodDefaults(pod, file, node)
 		}
 		if err != nil {
 			return nil, err
@@ -76,8 +76,8 @@ func decode(document any) (*v1.Pod, error) {
 	return pod, errors.Join(append(unknown, err)...)
 }
 
-// complete turns a decoded manifest into the pod to run: it sets the name, UID and defaults, and validates the result.
-func complete(pod *v1.Pod, file, node string) error {
+// applyStaticPodDefaults turns a decoded manifest into the pod to run: it sets the name, UID and defaults, and validates the result.
+func applyStaticPodDefaults(pod *v1.Pod, file, node string) error {
 	if pod.Name == "" {
 		return errors.New("a pod has no metadata.name")
 	}
