@@ -10,8 +10,8 @@ import (
 
 // These metrics do not have the type that their suffix suggests.
 const (
-	inodesTotal = "container_fs_inodes_total"
-	failCount   = "container_memory_failcnt"
+	inodesTotalMetric     = "container_fs_inodes_total"
+	memoryFailCountMetric = "container_memory_failcnt"
 )
 
 // CAdvisor converts a full measurement to the /metrics/cadvisor format:
@@ -91,7 +91,7 @@ func (p *metricSet) addMemory(l labels, g Group) {
 	p.add("container_memory_cache", "Page cache, in bytes.", l, float64(g.Cache))
 	p.add("container_memory_mapped_file", "Mapped files in memory, in bytes.", l, float64(g.Mapped))
 	p.add("container_memory_swap", "Swap in use, in bytes.", l, float64(g.Swap))
-	p.add(failCount, "Times that memory reached its limit.", l, float64(g.LimitHits))
+	p.add(memoryFailCountMetric, "Times that memory reached its limit.", l, float64(g.LimitHits))
 	p.add("container_oom_events_total", "Number of processes killed by the OOM killer.", l, float64(g.OOMKills))
 	for _, scope := range []string{"container", "hierarchy"} {
 		p.add("container_memory_failures_total", "Page faults.", l.with("failure_type", "pgfault", "scope", scope), float64(g.Faults))
@@ -144,7 +144,7 @@ func (p *metricSet) addFileSystem(base labels, f *FileSystem, inodes bool) {
 		return
 	}
 	p.add("container_fs_inodes_free", "Free inodes of the file system.", l, float64(f.InodesFree))
-	p.add(inodesTotal, "Inodes of the file system.", l, float64(f.Inodes))
+	p.add(inodesTotalMetric, "Inodes of the file system.", l, float64(f.Inodes))
 }
 
 func (p *metricSet) addNetwork(base labels, links []Link) {

@@ -43,7 +43,7 @@ func (h hostFS) bootTime() time.Time {
 	return time.Unix(int64(parseUint(fieldValue(h.readFile("/proc/stat"), "btime "))), 0)
 }
 
-func (h hostFS) machine(full bool) Machine {
+func (h hostFS) readMachineInfo(full bool) Machine {
 	info := h.readFile("/proc/meminfo")
 	size := func(key string) uint64 { return parseUint(fieldValue(info, key)) << 10 }
 	m := Machine{Memory: size("MemTotal:"), Swap: size("SwapTotal:"), SwapFree: size("SwapFree:")}
@@ -74,8 +74,8 @@ func (h hostFS) machine(full bool) Machine {
 // ignoredLinkPrefixes match interfaces that carry only host-internal traffic or are the host end of a pod's interface.
 var ignoredLinkPrefixes = []string{"veth", "docker", "tripodb"}
 
-// links returns the interface counters in the network namespace of a process.
-func (h hostFS) links(pid string) []Link {
+// readNetworkInterfaces returns the interface counters in the network namespace of a process.
+func (h hostFS) readNetworkInterfaces(pid string) []Link {
 	var out []Link
 	for l := range strings.Lines(h.readFile("/proc/" + pid + "/net/dev")) {
 		name, rest, _ := strings.Cut(strings.TrimSpace(l), ":")

@@ -54,7 +54,7 @@ func (m *Meter) Measure(ctx context.Context, want Options) (*Node, error) {
 		if err != nil {
 			return nil, err
 		}
-		m.rates.fill(first)
+		m.rates.setCPURates(first)
 		select {
 		case <-time.After(minRateWindow):
 		case <-ctx.Done():
@@ -66,7 +66,7 @@ func (m *Meter) Measure(ctx context.Context, want Options) (*Node, error) {
 		return nil, err
 	}
 	if want.Rates {
-		m.rates.fill(n)
+		m.rates.setCPURates(n)
 	}
 	if want.Whole {
 		m.addNetworkAndStorage(ctx, n, pods)
@@ -83,7 +83,7 @@ func (m *Meter) readCgroups(ctx context.Context, full bool) (*Node, []*v1.Pod, e
 	if err != nil {
 		return nil, nil, err
 	}
-	n := &Node{Name: m.Node, Group: root, Machine: h.machine(full), Whole: full}
+	n := &Node{Name: m.Node, Group: root, Machine: h.readMachineInfo(full), Whole: full}
 	n.MemoryLimit, n.Swap, n.SwapLimit = n.Machine.Memory, n.Machine.Swap-min(n.Machine.Swap, n.Machine.SwapFree), &n.Machine.Swap
 	if n.CPUPressure == nil { // pure cgroup v1, or a kernel before 5.9
 		readPressure := func(resource string) *cgroups.Pressure {

@@ -33,7 +33,7 @@ func (p *metricSet) add(name, help string, l labels, v float64) *dto.Metric {
 	f := p.byName[name]
 	if f == nil {
 		f = &dto.MetricFamily{Name: new(name), Help: new(help), Type: dto.MetricType_GAUGE.Enum()}
-		if strings.HasSuffix(name, "_total") && name != inodesTotal || name == failCount {
+		if strings.HasSuffix(name, "_total") && name != inodesTotalMetric || name == memoryFailCountMetric {
 			f.Type = dto.MetricType_COUNTER.Enum()
 		}
 		if p.byName == nil {

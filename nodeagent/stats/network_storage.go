@@ -19,22 +19,22 @@ import (
 
 // runtimeInfo holds the data that only the runtime can provide.
 type runtimeInfo struct {
-	images    *FileSystem
-	sandboxes map[string]string                      // IDs by the UID of their pod
-	layers    map[string]*runtimeapi.FilesystemUsage // by the ID of their container
+	imageFS                    *FileSystem
+	sandboxIDByPodUID          map[string]string                      // IDs by the UID of their pod
+	writableLayerByContainerID map[string]*runtimeapi.FilesystemUsage // by the ID of their container
 }
 
 func (m *Meter) queryRuntime(ctx context.Context) (runtimeInfo, error) {
 	ctx, cancel := context.WithTimeout(ctx, runtimeTimeout)
 	defer cancel()
-	out := runtimeInfo{sandboxes: map[string]string{}, layers: map[string]*runtimeapi.FilesystemUsage{}}
+	out := runtimeInfo{sandboxIDByPodUID: map[string]string{}, writableLayerByContainerID: map[string]*runtimeapi.FilesystemUsage{}}
 	sandboxes, err := m.Runtime.ListPodSandbox(ctx, &runtimeapi.PodSandboxFilter{State: &runtimeapi.PodSandboxStateValue{State: runtimeapi.PodSandboxState_SANDBOX_READY}})
 	if err != nil {
 		return out, fmt.Errorf("list the runtime's sandboxes: %w", err)
 	}
 	cri.NewestFirst(sandboxes)
 	for _, b := range slices.Backward(sandboxes) {
-		out.sandboxes[b.Labels[ktypes.KubernetesPodUIDLabel]] = b.Id
+		out.sandboxIDByPodUID[b.Labels[ktypes.KubernetesPodUIDLabel]] = b.Id
 	}
 	info, err := m.Runtime.ImageFsInfo(ctx)
 	if err != nil {
@@ -45,14 +45,14 @@ func (m *Meter) queryRuntime(ctx context.Context) (runtimeInfo, error) {
 		if err != nil {
 			return out, err
 		}
-		out.images = fs.withUsage(all[0].GetUsedBytes().GetValue(), all[0].GetInodesUsed().GetValue())
+		out.imageFS = fs.withUsage(all[0].GetUsedBytes().GetValue(), all[0].GetInodesUsed().GetValue())
 	}
 	containers, err := m.Runtime.ListContainerStats(ctx, nil)
 	if err != nil {
 		return out, fmt.Errorf("get container statistics from the runtime: %w", err)
 	}
 	for _, c := range containers {
-		out.layers[c.GetAttributes().GetId()] = c.GetWritableLayer()
+		out.writableLayerByContainerID[c.GetAttributes().GetId()] = c.GetWritableLayer()
 	}
 	return out, nil
 }
@@ -62,18 +62,18 @@ func (m *Meter) addNetworkAndStorage(ctx context.Context, n *Node, pods []*v1.Po
 	h := hostFS(m.Root)
 	info, runtimeErr := m.queryRuntime(ctx)
 	state, err := h.fileSystem(m.StateDir)
-	n.Links, n.State, n.Images, n.Lack = h.links("self"), state, info.images, errors.Join(runtimeErr, err)
+	n.Links, n.State, n.Images, n.Lack = h.readNetworkInterfaces("self"), state, info.imageFS, errors.Join(runtimeErr, err)
 	logs, err := h.fileSystem(m.LogsDir)
 	if len(pods) > 0 { // the log directory is created with the first pod
 		n.Lack = errors.Join(n.Lack, err)
 	}
 	for i, pod := range pods {
 		p := &n.Pods[i]
-		if id := info.sandboxes[p.Ref.UID]; id != "" {
+		if id := info.sandboxIDByPodUID[p.Ref.UID]; id != "" {
 			if g, err := m.readCgroup(m.Tree.Container(p.Path, id), p.Started, true); err == nil {
 				p.Sandbox = &Container{ID: id, Image: m.SandboxImage, Group: g}
 				if len(g.Processes) > 0 {
-					p.Links = h.links(strconv.Itoa(g.Processes[0]))
+					p.Links = h.readNetworkInterfaces(strconv.Itoa(g.Processes[0]))
 				}
 			}
 		}
@@ -81,8 +81,8 @@ func (m *Meter) addNetworkAndStorage(ctx context.Context, n *Node, pods []*v1.Po
 		for j := range p.Containers {
 			c := &p.Containers[j]
 			c.Logs = logs.withUsage(diskUsage(ctx, filepath.Join(dir, c.Name)))
-			if l := info.layers[c.ID]; l != nil {
-				c.Layer = info.images.withUsage(l.GetUsedBytes().GetValue(), l.GetInodesUsed().GetValue())
+			if l := info.writableLayerByContainerID[c.ID]; l != nil {
+				c.Layer = info.imageFS.withUsage(l.GetUsedBytes().GetValue(), l.GetInodesUsed().GetValue())
 			}
 		}
 		p.Volumes = m.Volumes(pod)

@@ -19,19 +19,19 @@ type rateTracker struct {
 }
 
 type cpuSnapshot struct {
-	at     time.Time
-	groups map[string]cpuSample
+	takenAt         time.Time
+	samplesByCgroup map[string]cpuSample
 }
 
 type cpuSample struct {
-	at  time.Time
-	cpu time.Duration
+	takenAt time.Time
+	cpuTime time.Duration
 }
 
 // baseline returns the newest snapshot whose age is a valid rate window.
 func (r *rateTracker) baseline(now time.Time) (cpuSnapshot, bool) {
 	for _, m := range []cpuSnapshot{r.newer, r.older} {
-		if age := now.Sub(m.at); age >= minRateWindow && age <= maxRateWindow {
+		if age := now.Sub(m.takenAt); age >= minRateWindow && age <= maxRateWindow {
 			return m, true
 		}
 	}
@@ -43,24 +43,24 @@ func (r *rateTracker) hasBaseline() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	m, ok := r.baseline(time.Now())
-	return ok && time.Since(m.at) < maxRateWindow-runtimeTimeout
+	return ok && time.Since(m.takenAt) < maxRateWindow-runtimeTimeout
 }
 
-// fill sets the rates in n and saves its counters. A new cgroup gets the average over its lifetime.
-func (r *rateTracker) fill(n *Node) {
+// setCPURates sets the rates in n and saves its counters. A new cgroup gets the average over its lifetime.
+func (r *rateTracker) setCPURates(n *Node) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	base, _ := r.baseline(n.At)
-	now := cpuSnapshot{at: n.At, groups: map[string]cpuSample{}}
+	now := cpuSnapshot{takenAt: n.At, samplesByCgroup: map[string]cpuSample{}}
 	for g := range n.allCgroups {
-		prev, ok := base.groups[g.Path]
-		if !ok || prev.cpu > g.CPU {
-			prev = cpuSample{at: g.Started}
+		prev, ok := base.samplesByCgroup[g.Path]
+		if !ok || prev.cpuTime > g.CPU {
+			prev = cpuSample{takenAt: g.Started}
 		}
-		g.NanoCores = uint64(float64(g.CPU-prev.cpu) / max(g.At.Sub(prev.at), minRateWindow).Seconds())
-		now.groups[g.Path] = cpuSample{g.At, g.CPU}
+		g.NanoCores = uint64(float64(g.CPU-prev.cpuTime) / max(g.At.Sub(prev.takenAt), minRateWindow).Seconds())
+		now.samplesByCgroup[g.Path] = cpuSample{g.At, g.CPU}
 	}
-	if now.at.Sub(r.newer.at) >= minRateWindow {
+	if now.takenAt.Sub(r.newer.takenAt) >= minRateWindow {
 		r.older, r.newer = r.newer, now
 	}
 }

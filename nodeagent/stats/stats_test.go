@@ -25,28 +25,28 @@ import (
 )
 
 const (
-	podPath     = "/kubepods.slice/kubepods-burstable.slice/kubepods-burstable-podu1.slice"
-	mainPath    = podPath + "/cri-containerd-c1.scope"
-	sandboxPath = podPath + "/cri-containerd-s1.scope"
+	podCgroupPath       = "/kubepods.slice/kubepods-burstable.slice/kubepods-burstable-podu1.slice"
+	containerCgroupPath = podCgroupPath + "/cri-containerd-c1.scope"
+	sandboxCgroupPath   = podCgroupPath + "/cri-containerd-s1.scope"
 )
 
 // fixture is a fake cgroup v2 host and runtime with the pod shop/web.
 type fixture struct {
 	*Meter
-	t          *testing.T
-	pods       []*v1.Pod
-	runtimeErr error
-	calls      int
+	t            *testing.T
+	pods         []*v1.Pod
+	runtimeErr   error
+	runtimeCalls int
 }
 
 func (r *fixture) ListPodSandbox(context.Context, *runtimeapi.PodSandboxFilter) ([]*runtimeapi.PodSandbox, error) {
-	r.calls++
+	r.runtimeCalls++
 	return []*runtimeapi.PodSandbox{{Id: "s1", Labels: map[string]string{ktypes.KubernetesPodUIDLabel: "u1"}}}, r.runtimeErr
 }
 
 // ContainerStats knows a container "guest", which has no cgroup on the host.
 func (r *fixture) ContainerStats(_ context.Context, id string) (*runtimeapi.ContainerStats, error) {
-	r.calls++
+	r.runtimeCalls++
 	if id != "guest" {
 		return &runtimeapi.ContainerStats{}, nil
 	}
@@ -54,16 +54,16 @@ func (r *fixture) ContainerStats(_ context.Context, id string) (*runtimeapi.Cont
 }
 
 func (r *fixture) ListContainerStats(context.Context, *runtimeapi.ContainerStatsFilter) ([]*runtimeapi.ContainerStats, error) {
-	r.calls++
-	return []*runtimeapi.ContainerStats{{Attributes: &runtimeapi.ContainerAttributes{Id: "c1"}, WritableLayer: r.used(1 << 30)}}, nil
+	r.runtimeCalls++
+	return []*runtimeapi.ContainerStats{{Attributes: &runtimeapi.ContainerAttributes{Id: "c1"}, WritableLayer: r.filesystemUsage(1 << 30)}}, nil
 }
 
 func (r *fixture) ImageFsInfo(context.Context) (*runtimeapi.ImageFsInfoResponse, error) {
-	r.calls++
-	return &runtimeapi.ImageFsInfoResponse{ImageFilesystems: []*runtimeapi.FilesystemUsage{r.used(12345)}}, nil
+	r.runtimeCalls++
+	return &runtimeapi.ImageFsInfoResponse{ImageFilesystems: []*runtimeapi.FilesystemUsage{r.filesystemUsage(12345)}}, nil
 }
 
-func (r *fixture) used(bytes uint64) *runtimeapi.FilesystemUsage {
+func (r *fixture) filesystemUsage(bytes uint64) *runtimeapi.FilesystemUsage {
 	return &runtimeapi.FilesystemUsage{FsId: &runtimeapi.FilesystemIdentifier{Mountpoint: r.Root}, UsedBytes: &runtimeapi.UInt64Value{Value: bytes}}
 }
 
@@ -75,8 +75,8 @@ func (r *fixture) writeFile(name, text string) {
 	}
 }
 
-func (r *fixture) setCPUUsage(addCgroup string, used time.Duration) {
-	r.writeFile("cg"+addCgroup+"/cpu.stat", fmt.Sprintf("usage_usec %d\nnr_periods 40\nnr_throttled 4\n", used.Microseconds()))
+func (r *fixture) setCPUUsage(cgroup string, used time.Duration) {
+	r.writeFile("cg"+cgroup+"/cpu.stat", fmt.Sprintf("usage_usec %d\nnr_periods 40\nnr_throttled 4\n", used.Microseconds()))
 }
 
 func (r *fixture) addCgroup(path string, memory int) {
@@ -116,7 +116,7 @@ func newFixture(t *testing.T) *fixture {
 			used := statsapi.FsStats{UsedBytes: new(uint64(2 << 30)), InodesUsed: new(uint64(1))}
 			return []statsapi.VolumeStats{{Name: "disk", FsStats: used}, {Name: "memory", FsStats: used}}
 		}}
-	for path, memory := range map[string]int{"/": 500_000, "/kubepods.slice": 9000, "/system.slice/noded.service": 30, runtimeCgroup: 40, podPath: 8000, mainPath: 6000, sandboxPath: 100} {
+	for path, memory := range map[string]int{"/": 500_000, "/kubepods.slice": 9000, "/system.slice/noded.service": 30, runtimeCgroup: 40, podCgroupPath: 8000, containerCgroupPath: 6000, sandboxCgroupPath: 100} {
 		r.addCgroup(path, memory)
 	}
 	links := func(name string) string {
@@ -130,15 +130,15 @@ func newFixture(t *testing.T) *fixture {
 
 		"sys/devices/system/cpu/cpu0/topology/physical_package_id": "0\n", "sys/devices/system/cpu/cpu1/topology/physical_package_id": "0\n",
 
-		"logs/shop_web_u1/main/0.log":        strings.Repeat("x", 100_000),
-		"cg" + sandboxPath + "/cgroup.procs": "50\n",
-		"cg" + mainPath + "/cgroup.procs":    "51\n52\n",
-		"cg" + mainPath + "/cpu.max":         "50000 100000\n",
-		"cg" + mainPath + "/memory.max":      "10000\n",
-		"cg" + mainPath + "/memory.swap.max": "0\n",
-		"cg" + mainPath + "/memory.events":   "oom_kill 1\n",
-		"cg" + mainPath + "/io.stat":         "8:0 rbytes=4096 wbytes=8192 rios=1 wios=2\n",
-		"cg" + mainPath + "/io.pressure":     "some avg10=1.00 avg60=0 avg300=0 total=3000000\nfull avg10=0 avg60=0 avg300=0 total=1000000\n",
+		"logs/shop_web_u1/main/0.log":                   strings.Repeat("x", 100_000),
+		"cg" + sandboxCgroupPath + "/cgroup.procs":      "50\n",
+		"cg" + containerCgroupPath + "/cgroup.procs":    "51\n52\n",
+		"cg" + containerCgroupPath + "/cpu.max":         "50000 100000\n",
+		"cg" + containerCgroupPath + "/memory.max":      "10000\n",
+		"cg" + containerCgroupPath + "/memory.swap.max": "0\n",
+		"cg" + containerCgroupPath + "/memory.events":   "oom_kill 1\n",
+		"cg" + containerCgroupPath + "/io.stat":         "8:0 rbytes=4096 wbytes=8192 rios=1 wios=2\n",
+		"cg" + containerCgroupPath + "/io.pressure":     "some avg10=1.00 avg60=0 avg300=0 total=3000000\nfull avg10=0 avg60=0 avg300=0 total=1000000\n",
 	} {
 		r.writeFile(name, text)
 	}
@@ -227,18 +227,18 @@ func TestMeasure_CurrentCPURates(t *testing.T) {
 				t.Errorf("%s: %d nanocores after %s, want %d after %s", when, got, time.Since(began), want, takes)
 			}
 		}
-		time.AfterFunc(time.Second/2, func() { r.setCPUUsage(mainPath, 2250*time.Millisecond) })
+		time.AfterFunc(time.Second/2, func() { r.setCPUUsage(containerCgroupPath, 2250*time.Millisecond) })
 		expect("first", time.Second, 250e6)
 		expect("at once again", 0, 250e6)
 		time.Sleep(10 * time.Second)
-		r.setCPUUsage(mainPath, 7250*time.Millisecond)
+		r.setCPUUsage(containerCgroupPath, 7250*time.Millisecond)
 		expect("ten seconds later", 0, 500e6)
 
 		r.pods[0] = webPod("u1", runningStatus("main", "c2"))
-		r.addCgroup(podPath+"/cri-containerd-c2.scope", 1)
+		r.addCgroup(podCgroupPath+"/cri-containerd-c2.scope", 1)
 		time.Sleep(20 * time.Second)
 		expect("a new container", 0, 100e6)
-		r.setCPUUsage(podPath+"/cri-containerd-c2.scope", time.Hour)
+		r.setCPUUsage(podCgroupPath+"/cri-containerd-c2.scope", time.Hour)
 		time.Sleep(time.Hour)
 		expect("idle after a busy hour", time.Second, 0)
 	})
@@ -249,15 +249,15 @@ func TestResource_DoesNotCallRuntime(t *testing.T) {
 	older := webPod("u0", runningStatus("main", "c0"))
 	older.CreationTimestamp = metav1.NewTime(time.Now().Add(-time.Hour))
 	r.pods = append([]*v1.Pod{older}, r.pods...)
-	path := strings.Replace(podPath, "u1", "u0", 1)
+	path := strings.Replace(podCgroupPath, "u1", "u0", 1)
 	r.addCgroup(path, 1)
 	r.addCgroup(path+"/cri-containerd-c0.scope", 1)
 	expectSeries(t, Resource(r.measure(Options{})), map[string]float64{
 		"resource_scrape_error": 0, "node_cpu_usage_seconds_total": 2, "node_memory_working_set_bytes": 500_000, "node_swap_usage_bytes": 2048,
 		"pod_memory_working_set_bytes shop web": 8000, "container_memory_working_set_bytes main shop web": 6000, "container_swap_limit_bytes main shop web": 0,
 	})
-	if r.calls != 0 {
-		t.Errorf("the runtime was called %d times", r.calls)
+	if r.runtimeCalls != 0 {
+		t.Errorf("the runtime was called %d times", r.runtimeCalls)
 	}
 	expectSeries(t, Resource(nil), map[string]float64{"resource_scrape_error": 1})
 }
@@ -270,15 +270,15 @@ func TestMeasure_FallsBackToRuntime(t *testing.T) {
 
 func TestCAdvisor(t *testing.T) {
 	r := newFixture(t)
-	const main, sandbox = mainPath + " web:1 c1 shop web", sandboxPath + " pause:1"
+	const main, sandbox = containerCgroupPath + " web:1 c1 shop web", sandboxCgroupPath + " pause:1"
 	expectSeries(t, CAdvisor(r.measure(Options{Whole: true})), map[string]float64{
 		"container_scrape_error": 0, "machine_cpu_cores": 2, "machine_cpu_physical_cores": 1, "machine_memory_bytes": 1024000,
 		"container_cpu_usage_seconds_total main total " + main:                       2,
 		"container_cpu_cfs_throttled_periods_total main " + main:                     4,
-		"container_cpu_cfs_throttled_periods_total " + podPath + " shop web":         -1,
+		"container_cpu_cfs_throttled_periods_total " + podCgroupPath + " shop web":   -1,
 		"container_spec_cpu_quota main " + main:                                      50000,
 		"container_memory_working_set_bytes main " + main:                            6000,
-		"container_memory_working_set_bytes " + podPath + " shop web":                8000,
+		"container_memory_working_set_bytes " + podCgroupPath + " shop web":          8000,
 		"container_memory_working_set_bytes /":                                       500_000,
 		"container_oom_events_total main " + main:                                    1,
 		"container_processes main " + main:                                           2,

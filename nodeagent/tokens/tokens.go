@@ -23,9 +23,9 @@ const (
 )
 
 type cacheKey struct {
-	pod      types.UID
-	audience string
-	seconds  int64
+	pod               types.UID
+	audience          string
+	expirationSeconds int64
 }
 
 type token struct {

@@ -23,7 +23,7 @@ type Sysctls struct{ allowed []sysctlRule }
 
 type sysctlRule struct {
 	name      string // the full name, or the prefix if prefix is set
-	prefix    bool
+	isPrefix  bool
 	namespace sysctl.Namespace
 }
 
@@ -49,7 +49,7 @@ func AllowSysctls(unsafe []string) (Sysctls, error) {
 
 func (a Sysctls) check(name string, spec *v1.PodSpec) error {
 	name = sysctl.NormalizeName(name)
-	i := slices.IndexFunc(a.allowed, func(s sysctlRule) bool { return s.name == name || s.prefix && strings.HasPrefix(name, s.name) })
+	i := slices.IndexFunc(a.allowed, func(s sysctlRule) bool { return s.name == name || s.isPrefix && strings.HasPrefix(name, s.name) })
 	if i < 0 {
 		return fmt.Errorf("%q not allowlisted", name)
 	}

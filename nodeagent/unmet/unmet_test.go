@@ -141,7 +141,7 @@ func TestSysctls_Allowlist(t *testing.T) {
 	}
 }
 
-func TestUserNamespace_ErrorNamesTheFix(t *testing.T) {
+func TestUserNamespace_ErrorMentionsTheFix(t *testing.T) {
 	supported := &runtimeapi.RuntimeHandlerFeatures{UserNamespaces: true}
 	containerd2 := []*runtimeapi.RuntimeHandler{{Features: supported}, {Name: "runc", Features: supported}, {Name: "gpu"}}
 	for name, c := range map[string]struct {

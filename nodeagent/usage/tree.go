@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	batchSize   = 4096 // the number of files that are counted between pauses
-	pauseFactor = 4    // a pause lasts this many times as long as its batch, which limits a walk to 20% of one CPU
-	maxDepth    = 5000 // limits open file descriptors, of which each directory level holds one
+	filesPerBatch    = 4096 // the number of files that are counted between pauses
+	pauseToWorkRatio = 4    // a pause lasts this many times as long as its batch, which limits a walk to 20% of one CPU
+	maxDepth         = 5000 // limits open file descriptors, of which each directory level holds one
 )
 
 // Tree is the disk usage of a directory, including the directory itself.
@@ -27,12 +27,12 @@ type Tree struct {
 // Count returns the disk usage of dir, without following symlinks or crossing into other file systems. It stops once
 // the total exceeds maxBytes, unless that is 0. The result is approximate if files change during the walk.
 func Count(ctx context.Context, dir string, maxBytes int64) (Tree, error) {
-	c := counter{ctx: ctx, maxBytes: float64(maxBytes), batchStart: time.Now()}
+	c := diskUsageCounter{ctx: ctx, maxBytes: float64(maxBytes), batchStart: time.Now()}
 	var st unix.Stat_t
 	if err := unix.Lstat(dir, &st); err != nil {
 		return Tree{}, &os.PathError{Op: "lstat", Path: dir, Err: err}
 	}
-	c.dev = st.Dev
+	c.deviceID = st.Dev
 	c.add(&st)
 	err := c.countDir(unix.AT_FDCWD, dir, 0)
 	if errors.Is(err, errLimitExceeded) {
@@ -43,18 +43,18 @@ func Count(ctx context.Context, dir string, maxBytes int64) (Tree, error) {
 
 var errLimitExceeded = errors.New("size limit exceeded")
 
-type counter struct {
+type diskUsageCounter struct {
 	ctx           context.Context
-	dev           uint64
+	deviceID      uint64
 	maxBytes      float64
 	bytes, inodes float64
-	n             int
+	entryCount    int
 	batchStart    time.Time // when the current batch began
 }
 
 // add counts one directory entry. Each of a file's n hard links counts as 1/n of the file, so visited inodes need not
 // be tracked. All links are inside the tree, because hard links cannot cross mounts.
-func (c *counter) add(st *unix.Stat_t) {
+func (c *diskUsageCounter) add(st *unix.Stat_t) {
 	links := 1.0
 	if st.Mode&unix.S_IFMT != unix.S_IFDIR && st.Nlink > 1 {
 		links = float64(st.Nlink)
@@ -63,12 +63,12 @@ func (c *counter) add(st *unix.Stat_t) {
 	c.inodes += 1 / links
 }
 
-func (c *counter) countDir(parent int, name string, depth int) error {
+func (c *diskUsageCounter) countDir(parent int, name string, depth int) error {
 	if depth > maxDepth {
 		return nil
 	}
 	fd, err := unix.Openat(parent, name, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
-	if isGone(err) {
+	if isFileGone(err) {
 		return nil
 	}
 	if err != nil {
@@ -83,7 +83,7 @@ func (c *counter) countDir(parent int, name string, depth int) error {
 				return err
 			}
 		}
-		if errors.Is(err, io.EOF) || isGone(err) {
+		if errors.Is(err, io.EOF) || isFileGone(err) {
 			return nil
 		}
 		if err != nil {
@@ -92,23 +92,23 @@ func (c *counter) countDir(parent int, name string, depth int) error {
 	}
 }
 
-func (c *counter) countEntry(dir int, name string, depth int) error {
+func (c *diskUsageCounter) countEntry(dir int, name string, depth int) error {
 	var st unix.Stat_t
 	err := unix.Fstatat(dir, name, &st, unix.AT_SYMLINK_NOFOLLOW|unix.AT_NO_AUTOMOUNT)
-	if isGone(err) {
+	if isFileGone(err) {
 		return nil
 	}
 	if err != nil {
 		return &os.PathError{Op: "stat", Path: name, Err: err}
 	}
-	if st.Dev != c.dev {
+	if st.Dev != c.deviceID {
 		return nil // a mount point
 	}
 	c.add(&st)
 	if c.maxBytes > 0 && c.bytes > c.maxBytes {
 		return errLimitExceeded
 	}
-	if c.n++; c.n%batchSize == 0 {
+	if c.entryCount++; c.entryCount%filesPerBatch == 0 {
 		if err := c.throttle(); err != nil {
 			return err
 		}
@@ -119,8 +119,8 @@ func (c *counter) countEntry(dir int, name string, depth int) error {
 	return nil
 }
 
-func (c *counter) throttle() error {
-	t := time.NewTimer(pauseFactor * time.Since(c.batchStart))
+func (c *diskUsageCounter) throttle() error {
+	t := time.NewTimer(pauseToWorkRatio * time.Since(c.batchStart))
 	defer t.Stop()
 	select {
 	case <-c.ctx.Done():
@@ -131,7 +131,7 @@ func (c *counter) throttle() error {
 	}
 }
 
-// isGone reports whether err means that a file was deleted or replaced after its name was read.
-func isGone(err error) bool {
+// isFileGone reports whether err means that a file was deleted or replaced after its name was read.
+func isFileGone(err error) bool {
 	return errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENOTDIR) || errors.Is(err, unix.ELOOP)
 }

@@ -54,7 +54,7 @@ func TestCount_LinksHolesAndMounts(t *testing.T) {
 func TestCount_Cancelled(t *testing.T) {
 	dir := t.TempDir()
 	mountAt(t, dir, "")
-	for i := range batchSize + 10 {
+	for i := range filesPerBatch + 10 {
 		must(t, os.Mkdir(filepath.Join(dir, string(rune('a'+i%26))+time.Duration(i).String()), 0o700))
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -62,8 +62,8 @@ func TestCount_Cancelled(t *testing.T) {
 	if _, err := Count(ctx, dir, 0); !errors.Is(err, context.Canceled) {
 		t.Error(err)
 	}
-	if got, err := Count(t.Context(), dir, 0); err != nil || got.Inodes != batchSize+11 {
-		t.Errorf("got %+v, %v, want %d inodes", got, err, batchSize+11)
+	if got, err := Count(t.Context(), dir, 0); err != nil || got.Inodes != filesPerBatch+11 {
+		t.Errorf("got %+v, %v, want %d inodes", got, err, filesPerBatch+11)
 	}
 }
 

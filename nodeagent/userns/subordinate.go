@@ -43,8 +43,8 @@ func readSubordinateIDs(etc string) (pool Range, others []Range, err error) {
 				if parsed {
 					others = append(others, r)
 				}
-			case !parsed || r.First < Unit || r.end() > idLimit+1:
-				return Range{}, nil, fmt.Errorf("%s: %q is not %s:FIRST:COUNT with IDs from %d to %d: correct it", path, strings.Join(l[:], ":"), subIDUser, Unit, int64(idLimit))
+			case !parsed || r.First < Unit || r.end() > firstInvalidID+1:
+				return Range{}, nil, fmt.Errorf("%s: %q is not %s:FIRST:COUNT with IDs from %d to %d: correct it", path, strings.Join(l[:], ":"), subIDUser, Unit, int64(firstInvalidID))
 			default:
 				own[i] = append(own[i], r)
 			}
@@ -54,10 +54,10 @@ func readSubordinateIDs(etc string) (pool Range, others []Range, err error) {
 	case len(own[0]) > 1 || !slices.Equal(own[0], own[1]):
 		return Range{}, nil, fmt.Errorf("%s/subuid and subgid must have one line for the user %s, the same in both: correct them", etc, subIDUser)
 	case len(own[0]) == 0:
-		return Range{Unit, idLimit - Unit}, others, nil
+		return Range{Unit, firstInvalidID - Unit}, others, nil
 	}
 	pool = own[0][0]
-	pool.Count = min(pool.Count, idLimit-pool.First)
+	pool.Count = min(pool.Count, firstInvalidID-pool.First)
 	return pool, others, nil
 }
 

@@ -25,8 +25,8 @@ const (
 	// Unit is the default number of IDs per pod. Other counts are multiples of it. The first Unit IDs are reserved for
 	// the host.
 	Unit = 1 << 16
-	// idLimit is the first invalid ID. The kernel treats it as -1.
-	idLimit = 1<<32 - 1
+	// firstInvalidID is the first invalid ID. The kernel treats it as -1.
+	firstInvalidID = 1<<32 - 1
 
 	rangeFile = "userns.json"
 )
@@ -53,7 +53,7 @@ func Of(podDir string) (Range, error) {
 		return Range{}, fmt.Errorf("IDs of a pod's user namespace: %w", err)
 	}
 	var r Range
-	if json.Unmarshal(b, &r) != nil || r.First < Unit || r.First > idLimit || r.Count < Unit || r.Count > idLimit-r.First {
+	if json.Unmarshal(b, &r) != nil || r.First < Unit || r.First > firstInvalidID || r.Count < Unit || r.Count > firstInvalidID-r.First {
 		return Range{}, fmt.Errorf("%s is damaged, so the ID range of the pod with that UID is unknown: delete that pod", path)
 	}
 	return r, nil

@@ -26,7 +26,7 @@ func subIDFiles(lines string) map[string]string {
 	return map[string]string{"subuid": lines, "subgid": lines}
 }
 
-func grant(t *testing.T, g *Ranges, uid string) Range {
+func mustAllocateRange(t *testing.T, g *Ranges, uid string) Range {
 	t.Helper()
 	r, err := g.Grant(uid)
 	if err != nil {
@@ -41,7 +41,7 @@ func TestGrant_UniqueRanges(t *testing.T) {
 	got := make([]Range, pods)
 	var wg sync.WaitGroup
 	for i := range got {
-		wg.Go(func() { got[i] = grant(t, g, fmt.Sprint("p", i)) })
+		wg.Go(func() { got[i] = mustAllocateRange(t, g, fmt.Sprint("p", i)) })
 	}
 	wg.Wait()
 	for i := range int64(pods) {
@@ -58,14 +58,14 @@ func TestGrant_UniqueRanges(t *testing.T) {
 		t.Fatal(err)
 	}
 	g.PerPod = 2 * Unit
-	if r := grant(t, g, "p5"); r != got[5] {
+	if r := mustAllocateRange(t, g, "p5"); r != got[5] {
 		t.Errorf("got %v, want the pod's previous range %v", r, got[5])
 	}
 	if _, err := g.Grant("late"); err == nil || !strings.Contains(err.Error(), "IDs are free") {
 		t.Errorf("a range larger than the free one: got %v, want an error with \"IDs are free\"", err)
 	}
 	g.PerPod = Unit
-	if r := grant(t, g, "late"); r != got[3] {
+	if r := mustAllocateRange(t, g, "late"); r != got[3] {
 		t.Errorf("got %v, want the freed range %v", r, got[3])
 	}
 }
@@ -95,7 +95,7 @@ func TestGrant_SubordinateIDFiles(t *testing.T) {
 }
 
 func TestGrant_RangeDependsOnUID(t *testing.T) {
-	if a, b := grant(t, newRanges(t, nil), "a"), grant(t, newRanges(t, nil), "b"); a == b || a.First < Unit || a.Count != Unit {
+	if a, b := mustAllocateRange(t, newRanges(t, nil), "a"), mustAllocateRange(t, newRanges(t, nil), "b"); a == b || a.First < Unit || a.Count != Unit {
 		t.Errorf("%v and %v", a, b)
 	}
 }
@@ -103,7 +103,7 @@ func TestGrant_RangeDependsOnUID(t *testing.T) {
 func TestGrant_DamagedRangeFile(t *testing.T) {
 	for _, content := range []string{"", "{}", `{"first":0,"count":65536}`} {
 		g := newRanges(t, nil)
-		grant(t, g, "a")
+		mustAllocateRange(t, g, "a")
 		path := filepath.Join(g.Pods, "a", rangeFile)
 		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
 			t.Fatal(err)

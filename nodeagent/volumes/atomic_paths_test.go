@@ -29,7 +29,7 @@ func TestWriteAtomically_UncleanPaths(t *testing.T) {
 	}
 }
 
-func TestWriteAtomically_ReservedNameBehindADot(t *testing.T) {
+func TestWriteAtomically_ReservedNameAfterDotSlash(t *testing.T) {
 	for _, path := range []string{"./..data", "."} {
 		if err := writeAtomically(t.TempDir(), map[string]file{path: {}}, nil, nil); err == nil || !strings.Contains(err.Error(), "invalid path") {
 			t.Errorf("%s: got %v, want an error with \"invalid path\"", path, err)

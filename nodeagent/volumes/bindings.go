@@ -10,8 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// binding is a PVC and the PersistentVolume that it is bound to.
-type binding struct {
+// pvcBinding is a PVC and the PersistentVolume that it is bound to.
+type pvcBinding struct {
 	PV    *v1.PersistentVolume      `json:"volume"`
 	Claim *v1.PersistentVolumeClaim `json:"claim"`
 }
@@ -21,7 +21,7 @@ type binding struct {
 // reassigned, so the binding is read from the API server again.
 type bindingCheckpoint struct {
 	Boot string `json:"boot"`
-	binding
+	pvcBinding
 }
 
 func (m *Manager) checkpointFile(uid types.UID, volume string) string {
@@ -29,11 +29,11 @@ func (m *Manager) checkpointFile(uid types.UID, volume string) string {
 }
 
 // savedBinding returns the binding that was saved when a pod's volume was mounted during this boot.
-func (m *Manager) savedBinding(uid types.UID, volume string) (binding, bool) {
+func (m *Manager) savedBinding(uid types.UID, volume string) (pvcBinding, bool) {
 	if n, ok := m.readCheckpoint(uid, volume); ok && n.Boot == bootID() {
-		return n.binding, true
+		return n.pvcBinding, true
 	}
-	return binding{}, false
+	return pvcBinding{}, false
 }
 
 // readCheckpoint returns the saved binding of a pod's volume, even if it is from an earlier boot.
@@ -47,7 +47,7 @@ func (m *Manager) readCheckpoint(uid types.UID, volume string) (n bindingCheckpo
 func (m *Manager) ReuseSavedBindings(pod *v1.Pod) error {
 	for _, v := range pod.Spec.Volumes {
 		if n, ok := m.readCheckpoint(pod.UID, v.Name); ok {
-			if err := m.saveBinding(pod.UID, v.Name, n.binding); err != nil {
+			if err := m.saveBinding(pod.UID, v.Name, n.pvcBinding); err != nil {
 				return err
 			}
 		}
@@ -56,7 +56,7 @@ func (m *Manager) ReuseSavedBindings(pod *v1.Pod) error {
 }
 
 // saveBinding saves the binding of a pod's volume on disk.
-func (m *Manager) saveBinding(uid types.UID, volume string, b binding) error {
+func (m *Manager) saveBinding(uid types.UID, volume string, b pvcBinding) error {
 	b.PV, b.Claim = b.PV.DeepCopy(), b.Claim.DeepCopy()
 	b.PV.ManagedFields, b.Claim.ManagedFields = nil, nil
 	data, err := json.Marshal(bindingCheckpoint{bootID(), b})

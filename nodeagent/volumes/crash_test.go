@@ -15,10 +15,10 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
-// crashingKind simulates a noded crash after a volume has been partly set up.
-type crashingKind struct{ *fakeNFS }
+// crashingPlugin simulates a noded crash after a volume has been partly set up.
+type crashingPlugin struct{ *fakeNFS }
 
-func (e crashingKind) Mount(ctx context.Context, v *kind.Volume) (kind.Location, error) {
+func (e crashingPlugin) Mount(ctx context.Context, v *kind.Volume) (kind.Location, error) {
 	p, err := e.fakeNFS.Mount(ctx, v)
 	return p, errors.Join(err, errors.New("simulated crash"))
 }
@@ -53,7 +53,7 @@ func TestRelease_AfterCrashDuringSetup(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
-				r.kinds[len(r.kinds)-1] = crashingKind{s}
+				r.kinds[len(r.kinds)-1] = crashingPlugin{s}
 				err := r.Prepare(ctx, p)
 				if started {
 					_, err = r.Container(ctx, p, &p.Spec.Containers[0], noVariables)

@@ -63,8 +63,8 @@ var hostVolumeCases = map[string]func(t *testing.T, r *rig, dir string) *v1.Pod{
 	},
 }
 
-// start sets up the volumes as for a container start, and returns the host path of the container's only mount.
-func (r *rig) start(t *testing.T, p *v1.Pod) string {
+// setUpContainerVolumes sets up the volumes as for a container start, and returns the host path of the container's only mount.
+func (r *rig) setUpContainerVolumes(t *testing.T, p *v1.Pod) string {
 	t.Helper()
 	if err := r.Prepare(context.Background(), p); err != nil {
 		t.Fatal(err)
@@ -111,7 +111,7 @@ func TestRelease_PreservesHostFiles(t *testing.T) {
 				mountHostDisk(t, data+"/db")
 				p := volume(t, r, data)
 				for range 3 { // restarts of the container, and of noded
-					if at := r.start(t, p); read(t, at+"/precious") != "x" || read(t, at+"/db/precious") != "x" {
+					if at := r.setUpContainerVolumes(t, p); read(t, at+"/precious") != "x" || read(t, at+"/db/precious") != "x" {
 						t.Error("the pod does not see the volume")
 					}
 				}
@@ -161,10 +161,10 @@ func TestRelease_PreservesHostMounts(t *testing.T) {
 					t.Fatal(err)
 				}
 				p := volume(t, r, data)
-				r.start(t, p)
+				r.setUpContainerVolumes(t, p)
 				mountHostDisk(t, data+sub)
 				// A container restart recreates its mounts.
-				r.start(t, p)
+				r.setUpContainerVolumes(t, p)
 				read(t, data+sub+"/precious")
 				if err := r.Release(context.Background(), p.UID); err != nil {
 					t.Fatal(err)
@@ -221,7 +221,7 @@ func TestMounts_Propagation(t *testing.T) {
 					p.UID = "uid-2"
 					p.Spec.Containers[0].VolumeMounts[0].MountPropagation = &both
 				}
-				at := r.start(t, p)
+				at := r.setUpContainerVolumes(t, p)
 				mountHostDisk(t, data+"/later")
 				if read(t, at+"/later/precious") != "x" {
 					t.Error("the host's new mount is not in the volume")

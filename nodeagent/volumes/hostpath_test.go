@@ -25,7 +25,7 @@ func TestHostPath_CreatedModesIgnoreUmask(t *testing.T) {
 		if want != 0o644 {
 			path = top + "/above/data"
 		}
-		r.start(t, pod(hostPathVolume(path, kind)))
+		r.setUpContainerVolumes(t, pod(hostPathVolume(path, kind)))
 		for p := path; p != top; p = p[:strings.LastIndex(p, "/")] {
 			if fi, err := os.Stat(p); err != nil || fi.Mode().Perm() != want {
 				t.Errorf("%q: %s: got %v, %v, want %v", kind, p, fi.Mode(), err, want)
@@ -43,7 +43,7 @@ func TestHostPath_MissingSocket(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := pod(hostPathVolume(path, v1.HostPathSocket))
-	r.start(t, p)
+	r.setUpContainerVolumes(t, p)
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}

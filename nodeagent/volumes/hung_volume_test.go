@@ -17,11 +17,11 @@ import (
 // hungNFS is a volume plugin whose file system never responds.
 type hungNFS struct {
 	fakeNFS
-	at string
+	mountPoint string
 }
 
 func (s *hungNFS) Mount(context.Context, *kind.Volume) (kind.Location, error) {
-	return kind.Location{Path: s.at}, nil
+	return kind.Location{Path: s.mountPoint}, nil
 }
 
 // A pod must be able to terminate while its subPath setup is blocked on an unresponsive server.
@@ -31,11 +31,11 @@ func TestSubPath_CancelOnHungVolume(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer fuse.Close() // unblocks pending requests
-	s := &hungNFS{at: t.TempDir()}
-	if err := unix.Mount("silent", s.at, "fuse", 0, fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0", fuse.Fd())); err != nil {
+	s := &hungNFS{mountPoint: t.TempDir()}
+	if err := unix.Mount("silent", s.mountPoint, "fuse", 0, fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0", fuse.Fd())); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = unix.Unmount(s.at, unix.MNT_DETACH) })
+	t.Cleanup(func() { _ = unix.Unmount(s.mountPoint, unix.MNT_DETACH) })
 	r := newRig(t)
 	r.kinds = append(r.kinds, s)
 	p := pod(v1.Volume{Name: "v", VolumeSource: v1.VolumeSource{NFS: &nfsSource}})

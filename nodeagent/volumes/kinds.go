@@ -11,8 +11,8 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
-// kindOf returns the plugin that handles the volume, or nil if this node does not support its type.
-func (m *Manager) kindOf(v *kind.Volume) kind.Kind {
+// findPlugin returns the plugin that handles the volume, or nil if this node does not support its type.
+func (m *Manager) findPlugin(v *kind.Volume) kind.Kind {
 	for _, k := range m.kinds {
 		if k.Is(v) {
 			return k
@@ -40,11 +40,11 @@ func (m *Manager) describeVolume(pod *v1.Pod, v *v1.Volume) *kind.Volume {
 	return out
 }
 
-// refreshKind refreshes a volume if its plugin is a kind.Refresher.
-func (m *Manager) refreshKind(ctx context.Context, pod *v1.Pod, v *v1.Volume) error {
+// refreshPluginVolume refreshes a volume if its plugin is a kind.Refresher.
+func (m *Manager) refreshPluginVolume(ctx context.Context, pod *v1.Pod, v *v1.Volume) error {
 	vol := m.describeVolume(pod, v)
 	if claimed(v) {
-		if !m.anyRefresher() {
+		if !m.anyPluginSupportsRefresh() {
 			return nil
 		}
 		old, ok := m.savedBinding(pod.UID, v.Name)
@@ -58,7 +58,7 @@ func (m *Manager) refreshKind(ctx context.Context, pod *v1.Pod, v *v1.Volume) er
 		}
 		vol.PV, vol.Claim = fresh.PV, fresh.Claim
 	}
-	r, ok := m.kindOf(vol).(kind.Refresher)
+	r, ok := m.findPlugin(vol).(kind.Refresher)
 	if !ok {
 		return nil
 	}
@@ -66,12 +66,12 @@ func (m *Manager) refreshKind(ctx context.Context, pod *v1.Pod, v *v1.Volume) er
 		return err
 	}
 	if claimed(v) {
-		return m.saveBinding(pod.UID, v.Name, binding{PV: vol.PV, Claim: vol.Claim})
+		return m.saveBinding(pod.UID, v.Name, pvcBinding{PV: vol.PV, Claim: vol.Claim})
 	}
 	return nil
 }
 
-func (m *Manager) anyRefresher() bool {
+func (m *Manager) anyPluginSupportsRefresh() bool {
 	for _, k := range m.kinds {
 		if _, ok := k.(kind.Refresher); ok {
 			return true
@@ -80,8 +80,8 @@ func (m *Manager) anyRefresher() bool {
 	return false
 }
 
-// releaseKinds tears down a pod's volumes in every plugin.
-func (m *Manager) releaseKinds(ctx context.Context, uid types.UID) error {
+// releasePluginVolumes tears down a pod's volumes in every plugin.
+func (m *Manager) releasePluginVolumes(ctx context.Context, uid types.UID) error {
 	var errs []error
 	for _, k := range m.kinds {
 		if err := k.Release(ctx, uid); err != nil {

@@ -20,10 +20,10 @@ import (
 
 // fakeNFS is a volume plugin that backs NFS sources with local directories outside the pod's directory.
 type fakeNFS struct {
-	dir       string
-	block     bool
-	mounts    int
-	refreshed []*kind.Volume
+	dir        string
+	rawBlock   bool
+	mountCalls int
+	refreshed  []*kind.Volume
 }
 
 func (s *fakeNFS) Is(v *kind.Volume) bool {
@@ -31,9 +31,9 @@ func (s *fakeNFS) Is(v *kind.Volume) bool {
 }
 
 func (s *fakeNFS) Mount(_ context.Context, v *kind.Volume) (kind.Location, error) {
-	s.mounts++
+	s.mountCalls++
 	at := filepath.Join(s.dir, string(v.Pod.UID), v.Name)
-	return kind.Location{Path: at, Block: s.block}, os.MkdirAll(at, 0o755)
+	return kind.Location{Path: at, Block: s.rawBlock}, os.MkdirAll(at, 0o755)
 }
 
 func (s *fakeNFS) Release(_ context.Context, uid types.UID) error {
@@ -75,7 +75,7 @@ func TestPlugin_VolumeLifecycle(t *testing.T) {
 			r := newRig(t)
 			s := r.addFakeNFS(t)
 			p := pod(volume(r))
-			if at, want := r.start(t, p), filepath.Join(s.dir, "uid-1", "v"); at != want {
+			if at, want := r.setUpContainerVolumes(t, p), filepath.Join(s.dir, "uid-1", "v"); at != want {
 				t.Errorf("got host path %s, want %s", at, want)
 			}
 			if !r.Refreshable(p) {
@@ -87,9 +87,9 @@ func TestPlugin_VolumeLifecycle(t *testing.T) {
 			// A mounted volume needs no API requests, even after noded restarts.
 			r.client.ClearActions()
 			r.Manager = New(r.root, r.client, r.images, r.facts, r.log, s)
-			before := s.mounts
-			if r.start(t, p); len(r.client.Actions()) > 0 || s.mounts == before {
-				t.Errorf("container restart: got API requests %v and %d Mount calls, want no requests and at least one call", r.client.Actions(), s.mounts-before)
+			before := s.mountCalls
+			if r.setUpContainerVolumes(t, p); len(r.client.Actions()) > 0 || s.mountCalls == before {
+				t.Errorf("container restart: got API requests %v and %d Mount calls, want no requests and at least one call", r.client.Actions(), s.mountCalls-before)
 			}
 			if err := r.Release(context.Background(), p.UID); err != nil || len(r.Pods()) > 0 {
 				t.Errorf("got pods %v, %v, want none", r.Pods(), err)
@@ -117,7 +117,7 @@ func TestRefresh_PassesCurrentBinding(t *testing.T) {
 	s := r.addFakeNFS(t)
 	r.claim(t, "c", v1.PersistentVolumeSource{NFS: &nfsSource})
 	p := pod(claimVolume("c"))
-	r.start(t, p)
+	r.setUpContainerVolumes(t, p)
 	pv, err := r.client.CoreV1().PersistentVolumes().Get(ctx, "pv-c", metav1.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -171,7 +171,7 @@ func TestContainer_VolumeMode(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)
 			s := r.addFakeNFS(t)
-			s.block = c.mode != nil
+			s.rawBlock = c.mode != nil
 			r.claim(t, "c", v1.PersistentVolumeSource{NFS: &nfsSource})
 			pv, err := r.client.CoreV1().PersistentVolumes().Get(ctx, "pv-c", metav1.GetOptions{})
 			if err != nil {

@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// ownerMarker is a file in each kubeletDir that noded manages. packaging/deb/noded.postrm looks for it too.
-	ownerMarker = ".noded"
+	// ownerMarkerFile is a file in each kubeletDir that noded manages. packaging/deb/noded.postrm looks for it too.
+	ownerMarkerFile = ".noded"
 	// csiPlugin is the directory in which CSI drivers mount volumes themselves. The CSI plugin manages it.
 	csiPlugin = "kubernetes.io~csi"
 	// pluginPrefix is the prefix of every plugin directory. No valid volume name has this prefix.
@@ -52,12 +52,12 @@ func (d kubeletDir) has(name string) bool {
 	return err == nil
 }
 
-func (d kubeletDir) owned() bool { return d != "" && d.has(ownerMarker) }
+func (d kubeletDir) isManagedByNoded() bool { return d != "" && d.has(ownerMarkerFile) }
 
 // create creates the directory, unless a kubelet has left one for the same pod, which may hold data. podDir is noded's
 // own directory for the pod. The two are the same if /var/lib/kubelet is the state directory or a symlink to it.
 func (d kubeletDir) create(podDir string) error {
-	if d == "" || d.owned() {
+	if d == "" || d.isManagedByNoded() {
 		return nil
 	}
 	if (d.has("plugins") || d.has("etc-hosts")) && !sameFile(string(d), podDir) {
@@ -66,11 +66,11 @@ func (d kubeletDir) create(podDir string) error {
 	if err := os.MkdirAll(d.path("volumes"), 0o750); err != nil {
 		return err
 	}
-	return os.WriteFile(d.path(ownerMarker), nil, 0o600)
+	return os.WriteFile(d.path(ownerMarkerFile), nil, 0o600)
 }
 
-// add bind-mounts or links the volume at place into the directory, unless it is already there.
-func (d kubeletDir) add(plugin, name string, place kind.Location) error {
+// addVolume bind-mounts or links the volume at place into the directory, unless it is already there.
+func (d kubeletDir) addVolume(plugin, name string, place kind.Location) error {
 	if place.Block {
 		link := d.path("volumeDevices", plugin, name)
 		if old, err := os.Readlink(link); err == nil && old == place.Path {
@@ -119,7 +119,7 @@ func sameFile(a, b string) bool {
 
 // removeVolumes undoes every add. It deletes nothing through a mount.
 func (d kubeletDir) removeVolumes() error {
-	if !d.owned() {
+	if !d.isManagedByNoded() {
 		return nil
 	}
 	for _, top := range []string{"volumes", "volumeDevices"} {
@@ -141,10 +141,10 @@ func (d kubeletDir) removeVolumes() error {
 
 // remove undoes create. Files that other programs have put there stay.
 func (d kubeletDir) remove() error {
-	if !d.owned() {
+	if !d.isManagedByNoded() {
 		return nil
 	}
-	for _, name := range []string{"volumes", "volumeDevices", ownerMarker, ""} {
+	for _, name := range []string{"volumes", "volumeDevices", ownerMarkerFile, ""} {
 		if err := os.Remove(d.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ENOTEMPTY) {
 			return err
 		}
@@ -152,12 +152,12 @@ func (d kubeletDir) remove() error {
 	return nil
 }
 
-// kubeletDirs returns the pods that have a kubeletDir that noded manages.
-func (m *Manager) kubeletDirs() []types.UID {
+// podsWithKubeletDir returns the pods that have a kubeletDir that noded manages.
+func (m *Manager) podsWithKubeletDir() []types.UID {
 	entries, _ := os.ReadDir(m.KubeletPods) // a missing directory counts as empty
 	var out []types.UID
 	for _, e := range entries {
-		if uid := types.UID(e.Name()); m.kubeletDir(uid).owned() {
+		if uid := types.UID(e.Name()); m.kubeletDir(uid).isManagedByNoded() {
 			out = append(out, uid)
 		}
 	}
@@ -168,18 +168,18 @@ func (m *Manager) kubeletDirs() []types.UID {
 func (m *Manager) addToKubeletDir(ctx context.Context, pod *v1.Pod, v *v1.Volume, place kind.Location) error {
 	dir, plugin, name := m.kubeletDir(pod.UID), strings.TrimPrefix(m.Plugin(pod, v), "kubernetes.io/"), v.Name
 	// Kubelet has no directory for hostPath and image volumes, and CSI volumes are there already.
-	if !dir.owned() || plugin == "host-path" || plugin == "image" || plugin == "unknown" || strings.HasPrefix(plugin, "csi:") {
+	if !dir.isManagedByNoded() || plugin == "host-path" || plugin == "image" || plugin == "unknown" || strings.HasPrefix(plugin, "csi:") {
 		return nil
 	}
 	if b, ok := m.readCheckpoint(pod.UID, v.Name); ok {
 		name = b.PV.Name
 	}
-	return whileWanted(ctx, func() error { return dir.add(pluginPrefix+plugin, name, place) })
+	return whileWanted(ctx, func() error { return dir.addVolume(pluginPrefix+plugin, name, place) })
 }
 
-// warnKubeletDir reports a failure to maintain a kubeletDir. The failure does not block the pod, which does not use the
+// reportKubeletDirError reports a failure to maintain a kubeletDir. The failure does not block the pod, which does not use the
 // directory.
-func (m *Manager) warnKubeletDir(pod *v1.Pod, err error) {
+func (m *Manager) reportKubeletDirError(pod *v1.Pod, err error) {
 	if err == nil {
 		return
 	}

@@ -24,39 +24,39 @@ func check(t *testing.T, errs ...error) {
 	}
 }
 
-// remoteKind is a fake NFS and iSCSI plugin. Its Release fails the test if a volume is still mounted in kubelet's
+// fakeNetworkPlugin is a fake NFS and iSCSI plugin. Its Release fails the test if a volume is still mounted in kubelet's
 // directory.
-type remoteKind struct {
+type fakeNetworkPlugin struct {
 	t *testing.T
 	r *rig
 }
 
-func (remoteKind) Is(v *kind.Volume) bool {
+func (fakeNetworkPlugin) Is(v *kind.Volume) bool {
 	return v.Source != nil && v.Source.NFS != nil || v.PV != nil && v.PV.Spec.ISCSI != nil
 }
 
-func (remoteKind) Mount(_ context.Context, v *kind.Volume) (kind.Location, error) {
+func (fakeNetworkPlugin) Mount(_ context.Context, v *kind.Volume) (kind.Location, error) {
 	if v.Block() {
 		return kind.Location{Path: "/dev/sdx", Block: true}, nil
 	}
 	return kind.Location{Path: v.Dir}, errors.Join(os.MkdirAll(v.Dir, 0o750), mounts.Memory(v.Dir, 0))
 }
 
-func (k remoteKind) Release(context.Context, types.UID) error {
+func (k fakeNetworkPlugin) Release(context.Context, types.UID) error {
 	if got := must(mounts.Below(k.r.KubeletPods)); len(got) > 0 {
 		k.t.Errorf("got mounts %q when the volume is released, want none", got)
 	}
 	return nil
 }
 
-func (remoteKind) Pods() []types.UID { return nil }
+func (fakeNetworkPlugin) Pods() []types.UID { return nil }
 
 // newKubeletRig returns a rig with a kubelet directory.
 func newKubeletRig(t *testing.T) *rig {
 	top := t.TempDir() // removed after the rig has released its pods
 	r := newRig(t)
 	r.KubeletPods = filepath.Join(top, "pods")
-	r.kinds = append(r.kinds, remoteKind{t, r})
+	r.kinds = append(r.kinds, fakeNetworkPlugin{t, r})
 	return r
 }
 
@@ -74,7 +74,7 @@ func findVolume(t *testing.T, pods string, uid types.UID, name string) string {
 	return found[0]
 }
 
-func TestKubeletDir_EveryKindForBackupAndRestore(t *testing.T) {
+func TestKubeletDir_ExposesAllVolumeTypesForBackup(t *testing.T) {
 	r := newKubeletRig(t)
 	// A backup agent has the directory mounted with HostToContainer propagation before the pod starts.
 	agent := t.TempDir()
@@ -189,10 +189,10 @@ func TestKubeletDir_StateDirWasMoved(t *testing.T) {
 	if got := read(t, findVolume(t, r.KubeletPods, stays.UID, "v")+"/file"); got != "new" {
 		t.Errorf("got %q, want the volume in the new state directory", got)
 	}
-	r.kinds = r.kinds[:len(r.kinds)-1] // remoteKind expects one pod
+	r.kinds = r.kinds[:len(r.kinds)-1] // fakeNetworkPlugin expects one pod
 }
 
-func TestKubeletDir_OfAKubeletIsLeftAlone(t *testing.T) {
+func TestKubeletDir_UnchangedWhenOwnedByKubelet(t *testing.T) {
 	r := newKubeletRig(t)
 	var warnings []string
 	r.Warn = func(_ *v1.Pod, reason, _ string) { warnings = append(warnings, reason) }
@@ -207,7 +207,7 @@ func TestKubeletDir_OfAKubeletIsLeftAlone(t *testing.T) {
 }
 
 // An operator may have linked /var/lib/kubelet to the state directory, or set stateDir to it.
-func TestKubeletDir_IsThePodsOwnDirectory(t *testing.T) {
+func TestKubeletDir_SameAsPodStateDirectory(t *testing.T) {
 	r := newRig(t)
 	r.Warn = func(_ *v1.Pod, _, message string) { t.Errorf("got the warning %q, want none", message) }
 	p := pod(emptyDir("v", v1.StorageMediumDefault))

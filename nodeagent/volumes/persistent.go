@@ -39,7 +39,7 @@ func (m *Manager) persistent(ctx context.Context, vol *kind.Volume, v *v1.Volume
 	if err := checkVolumeMode(vol); err != nil {
 		return kind.Location{}, err
 	}
-	k := m.kindOf(vol)
+	k := m.findPlugin(vol)
 	if k == nil {
 		return kind.Location{}, fmt.Errorf("PersistentVolume %s: this kind of volume is not supported by this node", b.PV.Name)
 	}
@@ -57,7 +57,7 @@ func (m *Manager) persistent(ctx context.Context, vol *kind.Volume, v *v1.Volume
 // bound returns the PersistentVolume behind a pod's volume. That both sides name
 // each other is checked here too: a claim that was made anew under its old name
 // must not reach the data of the old one.
-func (m *Manager) bound(ctx context.Context, pod *v1.Pod, v *v1.Volume) (binding, error) {
+func (m *Manager) bound(ctx context.Context, pod *v1.Pod, v *v1.Volume) (pvcBinding, error) {
 	var name string
 	if v.PersistentVolumeClaim != nil {
 		name = v.PersistentVolumeClaim.ClaimName
@@ -66,30 +66,30 @@ func (m *Manager) bound(ctx context.Context, pod *v1.Pod, v *v1.Volume) (binding
 	}
 	claim, err := m.settled(ctx, pod.Namespace, name)
 	if err != nil {
-		return binding{}, fmt.Errorf("get PVC %s: %w", name, err)
+		return pvcBinding{}, fmt.Errorf("get PVC %s: %w", name, err)
 	}
 	if v.Ephemeral != nil {
 		if err := ephemeral.VolumeIsForPod(pod, claim); err != nil {
-			return binding{}, err
+			return pvcBinding{}, err
 		}
 	}
 	if claim.Status.Phase == v1.ClaimLost {
-		return binding{}, fmt.Errorf("PVC %s has lost its PersistentVolume %s: see `kubectl describe pvc -n %s %s`", name, claim.Spec.VolumeName, pod.Namespace, name)
+		return pvcBinding{}, fmt.Errorf("PVC %s has lost its PersistentVolume %s: see `kubectl describe pvc -n %s %s`", name, claim.Spec.VolumeName, pod.Namespace, name)
 	}
 	if claim.Status.Phase != v1.ClaimBound || claim.Spec.VolumeName == "" {
-		return binding{}, fmt.Errorf("PVC %s is not bound to a volume yet", name)
+		return pvcBinding{}, fmt.Errorf("PVC %s is not bound to a volume yet", name)
 	}
 	pv, err := m.client.CoreV1().PersistentVolumes().Get(ctx, claim.Spec.VolumeName, metav1.GetOptions{})
 	if err != nil {
-		return binding{}, fmt.Errorf("get the PersistentVolume of PVC %s: %w", name, err)
+		return pvcBinding{}, fmt.Errorf("get the PersistentVolume of PVC %s: %w", name, err)
 	}
 	if pv.Spec.ClaimRef == nil || pv.Spec.ClaimRef.UID != claim.UID {
-		return binding{}, fmt.Errorf("PersistentVolume %s is bound to a PVC other than %s", pv.Name, name)
+		return pvcBinding{}, fmt.Errorf("PersistentVolume %s is bound to a PVC other than %s", pv.Name, name)
 	}
 	if pv, err = translateToCSI(pv); err != nil {
-		return binding{}, err
+		return pvcBinding{}, err
 	}
-	return binding{PV: pv, Claim: claim}, nil
+	return pvcBinding{PV: pv, Claim: claim}, nil
 }
 
 // settled returns a claim. A pod is sent here as soon as its claim and the volume name each other, and the claim's status

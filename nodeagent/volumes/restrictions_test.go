@@ -9,7 +9,7 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-func TestMountRestrictions_ReadAsMountDoes(t *testing.T) {
+func TestMountRestrictions_ParsedLikeMountCommand(t *testing.T) {
 	for options, want := range map[string]string{
 		"noatime nofail":         "map[]",
 		"nosuid,noexec":          "map[/v:[noexec nosuid]]",

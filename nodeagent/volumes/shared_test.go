@@ -84,7 +84,7 @@ func TestMounts_RestoresRemovedVolume(t *testing.T) {
 	write(t, data+"/precious")
 	r.claim(t, "c", v1.PersistentVolumeSource{Local: &v1.LocalVolumeSource{Path: data}})
 	p := pod(claimVolume("c"))
-	at := r.start(t, p)
+	at := r.setUpContainerVolumes(t, p)
 	if err := unix.Unmount(at, 0); err != nil {
 		t.Fatal(err)
 	}
@@ -102,7 +102,7 @@ func TestMounts_RestoresRemovedVolume(t *testing.T) {
 	for kind, v := range map[string]v1.Volume{"configMap": configMap("cm"), "emptyDir": {Name: "v", VolumeSource: v1.VolumeSource{EmptyDir: &v1.EmptyDirVolumeSource{}}}} {
 		p = pod(v)
 		p.UID = types.UID(kind)
-		if err := os.RemoveAll(r.start(t, p)); err != nil {
+		if err := os.RemoveAll(r.setUpContainerVolumes(t, p)); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := os.Stat(restart()); err != nil {
@@ -132,7 +132,7 @@ func TestEmptyDir_MemorySizeLimit(t *testing.T) {
 			p.Spec.Containers[0].Resources.Limits = v1.ResourceList{v1.ResourceMemory: resource.MustParse(c.pod)}
 		}
 		var st unix.Statfs_t
-		if err := unix.Statfs(r.start(t, p), &st); err != nil {
+		if err := unix.Statfs(r.setUpContainerVolumes(t, p), &st); err != nil {
 			t.Fatal(err)
 		}
 		want := resource.MustParse(c.want)

@@ -26,7 +26,7 @@ func (m *Manager) Space(ctx context.Context, pod *v1.Pod, v *v1.Volume, maxBytes
 			vol.PV, vol.Claim = b.PV, b.Claim
 		}
 	}
-	if k, ok := m.kindOf(vol).(kind.Measurer); ok {
+	if k, ok := m.findPlugin(vol).(kind.Measurer); ok {
 		return k.Measure(ctx, vol)
 	}
 	mounted, err := mounts.Is(vol.Dir)

@@ -46,7 +46,7 @@ func (m *Manager) UnmountStorage(ctx context.Context, uid types.UID) error {
 	if err := m.removeBindMounts(uid); err != nil {
 		return errors.Join(append(errs, err)...)
 	}
-	errs = append(errs, m.releaseKinds(ctx, uid))
+	errs = append(errs, m.releasePluginVolumes(ctx, uid))
 	for _, s := range stagers {
 		errs = append(errs, s.UnstageUnused(ctx))
 	}

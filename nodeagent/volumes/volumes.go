@@ -104,7 +104,7 @@ func (m *Manager) Prepare(ctx context.Context, pod *v1.Pod) error {
 			return fmt.Errorf("directory of pod %s: %w", pod.UID, err)
 		}
 	}
-	m.warnKubeletDir(pod, m.kubeletDir(pod.UID).create(m.PodDir(pod.UID)))
+	m.reportKubeletDirError(pod, m.kubeletDir(pod.UID).create(m.PodDir(pod.UID)))
 	for i := range pod.Spec.Volumes {
 		v := &pod.Spec.Volumes[i]
 		if !used(pod, v.Name) {
@@ -116,7 +116,7 @@ func (m *Manager) Prepare(ctx context.Context, pod *v1.Pod) error {
 		if err != nil {
 			return fmt.Errorf("MountVolume.SetUp failed for volume %q: %w", v.Name, err)
 		}
-		m.warnKubeletDir(pod, m.addToKubeletDir(ctx, pod, v, place))
+		m.reportKubeletDirError(pod, m.addToKubeletDir(ctx, pod, v, place))
 	}
 	return nil
 }
@@ -181,7 +181,7 @@ func (m *Manager) prepare(ctx context.Context, pod *v1.Pod, c *v1.Container, v *
 	case claimed(v):
 		return m.persistent(ctx, vol, v)
 	}
-	if k := m.kindOf(vol); k != nil {
+	if k := m.findPlugin(vol); k != nil {
 		return k.Mount(ctx, vol)
 	}
 	return kind.Location{}, errors.New("this kind of volume is not supported by this node: use emptyDir, hostPath, configMap, secret, downwardAPI, projected, image, nfs, iscsi, or a PVC")
@@ -201,7 +201,7 @@ func (m *Manager) Refresh(ctx context.Context, pod *v1.Pod) error {
 		if !used(pod, v.Name) {
 			continue
 		}
-		refresh := m.refreshKind
+		refresh := m.refreshPluginVolume
 		if mirrors(v) {
 			refresh = m.mirror
 		}
@@ -216,9 +216,9 @@ func (m *Manager) Refresh(ctx context.Context, pod *v1.Pod) error {
 func (m *Manager) Refreshable(pod *v1.Pod) bool {
 	return slices.ContainsFunc(pod.Spec.Volumes, func(v v1.Volume) bool {
 		if claimed(&v) {
-			return m.anyRefresher()
+			return m.anyPluginSupportsRefresh()
 		}
-		_, ok := m.kindOf(m.describeVolume(pod, &v)).(kind.Refresher)
+		_, ok := m.findPlugin(m.describeVolume(pod, &v)).(kind.Refresher)
 		return ok || mirrors(&v)
 	})
 }
@@ -269,7 +269,7 @@ func (m *Manager) Release(ctx context.Context, uid types.UID) (err error) {
 	if err := m.removeBindMounts(uid); err != nil {
 		return err
 	}
-	if err := errors.Join(m.releaseImages(ctx, uid), m.releaseKinds(ctx, uid)); err != nil {
+	if err := errors.Join(m.releaseImages(ctx, uid), m.releasePluginVolumes(ctx, uid)); err != nil {
 		return err
 	}
 	if err := errors.Join(m.kubeletDir(uid).remove(), mounts.Remove(m.PodDir(uid))); err != nil {
@@ -287,7 +287,7 @@ func (m *Manager) Pods() []types.UID {
 			out = append(out, types.UID(e.Name()))
 		}
 	}
-	others := m.kubeletDirs()
+	others := m.podsWithKubeletDir()
 	for _, k := range m.kinds {
 		others = append(others, k.Pods()...)
 	}

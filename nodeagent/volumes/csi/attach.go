@@ -19,8 +19,8 @@ import (
 
 // attachment holds whether a volume must be attached to this node, and the metadata of its VolumeAttachment.
 type attachment struct {
-	needed   bool
-	metadata map[string]string
+	attachRequired bool
+	metadata       map[string]string
 }
 
 const (
@@ -41,7 +41,7 @@ func uniqueVolumeName(key string) v1.UniqueVolumeName {
 	return v1.UniqueVolumeName("kubernetes.io/csi/" + key)
 }
 
-func sorted(names map[v1.UniqueVolumeName]bool) []v1.UniqueVolumeName {
+func sortedVolumeNames(names map[v1.UniqueVolumeName]bool) []v1.UniqueVolumeName {
 	return slices.Sorted(maps.Keys(names))
 }
 
@@ -58,11 +58,11 @@ func (m *Volumes) waitForAttach(ctx context.Context, v volume, csiDriver *storag
 	}
 	m.mu.Lock()
 	var since time.Time
-	if w := m.desired[v.key()]; w != nil { // nil if the pod has terminated
-		if w.since.IsZero() {
-			w.since = time.Now()
+	if w := m.desiredByVolumeKey[v.key()]; w != nil { // nil if the pod has terminated
+		if w.attachWaitStart.IsZero() {
+			w.attachWaitStart = time.Now()
 		}
-		since = w.since
+		since = w.attachWaitStart
 	}
 	m.mu.Unlock()
 	waitCtx, cancel := context.WithTimeoutCause(ctx, attachTimeout, errors.New("timed out waiting for the attachment"))
@@ -88,8 +88,8 @@ var errAttachLimit = errors.New("node has reached its volume attachment limit")
 
 const (
 	// attachLimitTimeout is how long a pod waits for a free attachment slot, as in kubelet.
-	attachLimitTimeout = 2 * time.Minute
-	limitUpdateTimeout = 10 * time.Second
+	attachLimitTimeout       = 2 * time.Minute
+	attachLimitUpdateTimeout = 10 * time.Second
 )
 
 // failOnAttachLimit turns err into an error that fails the pod, if the driver updates its volume limit periodically. It
@@ -98,7 +98,7 @@ func (m *Volumes) failOnAttachLimit(ctx context.Context, v volume, csiDriver *st
 	if csiDriver == nil || csiDriver.Spec.NodeAllocatableUpdatePeriodSeconds == nil {
 		return err
 	}
-	updateCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), limitUpdateTimeout) // keep this short, because a terminating pod waits for it
+	updateCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), attachLimitUpdateTimeout) // keep this short, because a terminating pod waits for it
 	defer cancel()
 	if cerr := m.cfg.Drivers.UpdateVolumeLimit(updateCtx, v.driver); cerr != nil {
 		return errors.Join(err, cerr)
@@ -128,8 +128,8 @@ func (m *Volumes) allowDetach(v volume) error {
 		return err
 	}
 	m.mu.Lock()
-	if w := m.desired[v.key()]; w != nil {
-		w.attached = false
+	if w := m.desiredByVolumeKey[v.key()]; w != nil {
+		w.reportedInUse = false
 	}
 	m.mu.Unlock()
 	if m.cfg.Changed != nil {
@@ -163,7 +163,7 @@ func (m *Volumes) checkAttachment(ctx context.Context, v volume) (attachment, er
 			return attachment{}, err
 		}
 	}
-	return attachment{needed: true, metadata: va.Status.AttachmentMetadata}, nil
+	return attachment{attachRequired: true, metadata: va.Status.AttachmentMetadata}, nil
 }
 
 // checkVolumesAttached reports the volumes in use, and returns an error unless the Node then has v in volumesAttached.
@@ -182,9 +182,9 @@ func (m *Volumes) checkVolumesAttached(ctx context.Context, v volume) error {
 func (m *Volumes) markInUse(v volume) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	w := m.desired[v.key()]
+	w := m.desiredByVolumeKey[v.key()]
 	if w != nil {
-		w.attached = true
+		w.reportedInUse = true
 	}
 	return w != nil
 }

@@ -28,12 +28,16 @@ func (m *Volumes) deviceDir(parts ...string) string {
 	return filepath.Join(append([]string{m.pluginDir(), volumeDevicesDir}, parts...)...)
 }
 
-func (m *Volumes) deviceStaging(name string) string { return m.deviceDir("staging", escape(name)) }
+func (m *Volumes) deviceStagingPath(name string) string {
+	return m.deviceDir("staging", escapePathComponent(name))
+}
 
-func (m *Volumes) deviceData(name string) string { return m.deviceDir(escape(name), "data") }
+func (m *Volumes) deviceDataDir(name string) string {
+	return m.deviceDir(escapePathComponent(name), "data")
+}
 
-func (m *Volumes) devicePublished(name string, uid types.UID) string {
-	return m.deviceDir("publish", escape(name), string(uid))
+func (m *Volumes) devicePublishPath(name string, uid types.UID) string {
+	return m.deviceDir("publish", escapePathComponent(name), string(uid))
 }
 
 // removePodDevice removes the target path of an unpublished block volume, and the pod's record in dir.
@@ -55,12 +59,12 @@ func (m *Volumes) removePodDevice(dir, target string) error {
 
 // removeDevice removes the staging path and the record of an unstaged block volume.
 func (m *Volumes) removeDevice(name string) error {
-	data := m.deviceData(name)
-	return remove(m.deviceStaging(name), filepath.Join(data, "."+recordFile), filepath.Join(data, recordFile), data, filepath.Dir(data))
+	data := m.deviceDataDir(name)
+	return remove(m.deviceStagingPath(name), filepath.Join(data, "."+recordFile), filepath.Join(data, recordFile), data, filepath.Dir(data))
 }
 
-// removeLeftovers removes files that a driver left in the staging path of a block volume.
-func removeLeftovers(target string) error {
+// removeStagingLeftovers removes files that a driver left in the staging path of a block volume.
+func removeStagingLeftovers(target string) error {
 	if at, err := mounts.Below(target); err != nil {
 		return err
 	} else if len(at) > 0 {

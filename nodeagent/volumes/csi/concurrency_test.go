@@ -20,7 +20,7 @@ func TestMount_PodTerminatesDuringCall(t *testing.T) {
 			pod, cancel := context.WithCancel(t.Context())
 			mountErr := make(chan error, 1)
 			go func() { _, err := r.Mount(pod, v); mountErr <- err }()
-			poll.Until(r.t, 20*time.Second, "the driver has received the call", func() bool { return r.calls(method, "v") == 1 })
+			poll.Until(r.t, 20*time.Second, "the driver has received the call", func() bool { return r.callCount(method, "v") == 1 })
 			cancel()
 			if err := <-mountErr; err == nil {
 				t.Error("got no error, want Mount to fail for a terminated pod")
@@ -29,7 +29,7 @@ func TestMount_PodTerminatesDuringCall(t *testing.T) {
 			releaseErr := make(chan error, 1)
 			go func() { releaseErr <- r.Release(t.Context(), "a") }()
 			if method == "NodeStageVolume" {
-				poll.Until(r.t, 20*time.Second, "the volume is no longer desired", func() bool { r.mu.Lock(); defer r.mu.Unlock(); return len(r.desired) == 0 })
+				poll.Until(r.t, 20*time.Second, "the volume is no longer desired", func() bool { r.mu.Lock(); defer r.mu.Unlock(); return len(r.desiredByVolumeKey) == 0 })
 			}
 			if err := r.driver.Answer(method); err != nil {
 				t.Fatal(err)
@@ -38,7 +38,7 @@ func TestMount_PodTerminatesDuringCall(t *testing.T) {
 				t.Fatal(err)
 			}
 			r.expectCleanedUp()
-			if p, u := r.calls("NodePublishVolume", "v"), r.calls("NodeUnpublishVolume", "v"); method == "NodeStageVolume" && p+u > 0 {
+			if p, u := r.callCount("NodePublishVolume", "v"), r.callCount("NodeUnpublishVolume", "v"); method == "NodeStageVolume" && p+u > 0 {
 				t.Errorf("got %d publish and %d unpublish calls after the pod terminated, want none", p, u)
 			}
 		})
@@ -54,8 +54,8 @@ func TestMount_DriverReregistersDuringCall(t *testing.T) {
 	}
 	mounted := make(chan error, 1)
 	go func() { _, err := r.Mount(t.Context(), v); mounted <- err }()
-	poll.Until(r.t, 20*time.Second, "the driver has received the call", func() bool { return r.calls("NodeStageVolume", "v") == 1 })
-	if err := r.register(); err != nil {
+	poll.Until(r.t, 20*time.Second, "the driver has received the call", func() bool { return r.callCount("NodeStageVolume", "v") == 1 })
+	if err := r.registerDriver(); err != nil {
 		t.Fatal(err)
 	}
 	if err := r.driver.Answer("NodeStageVolume"); err != nil {

@@ -64,12 +64,12 @@ type Config struct {
 type Volumes struct {
 	cfg Config
 
-	mu           sync.Mutex
-	locks        map[string]*volumeLock    // by volume.key
-	desired      map[string]*desiredVolume // by volume.key
-	newTargets   map[string]bool           // targets that this process first recorded and whose call has not yet succeeded
-	mountless    map[string]bool           // targets where the driver succeeded without creating a mount
-	retryUnstage chan struct{}
+	mu                      sync.Mutex
+	locksByVolumeKey        map[string]*volumeLock    // by volume.key
+	desiredByVolumeKey      map[string]*desiredVolume // by volume.key
+	pendingNewTargetPaths   map[string]bool           // targets that this process first recorded and whose call has not yet succeeded
+	targetPathsWithoutMount map[string]bool           // targets where the driver succeeded without creating a mount
+	retryUnstage            chan struct{}
 }
 
 // New returns the CSI volume plugin.
@@ -78,7 +78,7 @@ func New(cfg Config) *Volumes {
 	if cfg.Own == nil {
 		cfg.Own = podfiles.ApplyFSGroup
 	}
-	return &Volumes{cfg: cfg, locks: map[string]*volumeLock{}, desired: map[string]*desiredVolume{}, newTargets: map[string]bool{}, mountless: map[string]bool{},
+	return &Volumes{cfg: cfg, locksByVolumeKey: map[string]*volumeLock{}, desiredByVolumeKey: map[string]*desiredVolume{}, pendingNewTargetPaths: map[string]bool{}, targetPathsWithoutMount: map[string]bool{},
 		retryUnstage: make(chan struct{}, 1)}
 }
 
@@ -92,8 +92,8 @@ type volume struct {
 	*kind.Volume
 	driver, handle string
 	name           string // the directory name: the PersistentVolume's name, or an inline volume's name in the pod
-	block          bool
-	label          string // the SELinux mount label, if any
+	rawBlock       bool
+	seLinuxLabel   string // the SELinux mount label, if any
 }
 
 func newVolume(v *kind.Volume) volume {
@@ -102,7 +102,7 @@ func newVolume(v *kind.Volume) volume {
 			handle: fmt.Sprintf("csi-%x", sha256.Sum256([]byte(string(v.Pod.UID)+v.Name)))}
 	}
 	return volume{Volume: v, driver: v.PV.Spec.CSI.Driver, handle: v.PV.Spec.CSI.VolumeHandle, name: v.PV.Name,
-		block: v.PV.Spec.VolumeMode != nil && *v.PV.Spec.VolumeMode == v1.PersistentVolumeBlock}
+		rawBlock: v.PV.Spec.VolumeMode != nil && *v.PV.Spec.VolumeMode == v1.PersistentVolumeBlock}
 }
 
 // key identifies a CSI volume on this node.
@@ -128,7 +128,7 @@ func (m *Volumes) Mount(ctx context.Context, kv *kind.Volume) (kind.Location, er
 	if err := checkLifecycleMode(csiDriver, v); err != nil {
 		return location, err
 	}
-	if v.label, err = seLinuxLabel(csiDriver, v); err != nil {
+	if v.seLinuxLabel, err = seLinuxLabel(csiDriver, v); err != nil {
 		return location, err
 	}
 	m.addDesired(v)
@@ -195,19 +195,19 @@ func (m *Volumes) checkReadWriteOncePod(v volume) error {
 
 // desiredVolume is a volume that pods need. It stays staged and in use until they are all released.
 type desiredVolume struct {
-	pods     map[types.UID]bool
-	attached bool      // whether InUse reports the volume
-	since    time.Time // when the wait for the attachment began
+	pods            map[types.UID]bool
+	reportedInUse   bool      // whether InUse reports the volume
+	attachWaitStart time.Time // when the wait for the attachment began
 }
 
 // addDesired records that a pod needs the volume.
 func (m *Volumes) addDesired(v volume) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.desired[v.key()] == nil {
-		m.desired[v.key()] = &desiredVolume{pods: map[types.UID]bool{}}
+	if m.desiredByVolumeKey[v.key()] == nil {
+		m.desiredByVolumeKey[v.key()] = &desiredVolume{pods: map[types.UID]bool{}}
 	}
-	m.desired[v.key()].pods[v.Pod.UID] = true
+	m.desiredByVolumeKey[v.key()].pods[v.Pod.UID] = true
 }
 
 // errPodTerminated means that the pod terminated before its volume was mounted.
@@ -215,7 +215,7 @@ var errPodTerminated = errors.New("the pod terminated before the volume was moun
 
 // isDesired reports whether the pod still needs the volume. The caller must hold m.mu.
 func (m *Volumes) isDesired(v volume) bool {
-	w := m.desired[v.key()]
+	w := m.desiredByVolumeKey[v.key()]
 	return w != nil && w.pods[v.Pod.UID]
 }
 
@@ -223,39 +223,39 @@ func (m *Volumes) isDesired(v volume) bool {
 func (m *Volumes) removeDesired(uid types.UID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for k, w := range m.desired {
+	for k, w := range m.desiredByVolumeKey {
 		if delete(w.pods, uid); len(w.pods) == 0 {
-			delete(m.desired, k)
+			delete(m.desiredByVolumeKey, k)
 		}
 	}
 }
 
 // volumeLock serializes the calls for one volume. It exists only while it is held or waited for.
 type volumeLock struct {
-	held  chan struct{}
-	users int
+	semaphore chan struct{}
+	refCount  int
 }
 
 // withVolumeLock runs f while holding the volume's lock. If ctx is cancelled first, it returns and f continues in the
 // background.
 func (m *Volumes) withVolumeLock(ctx context.Context, key string, f func(context.Context) error) error {
 	m.mu.Lock()
-	l := m.locks[key]
+	l := m.locksByVolumeKey[key]
 	if l == nil {
-		l = &volumeLock{held: make(chan struct{}, 1)}
-		m.locks[key] = l
+		l = &volumeLock{semaphore: make(chan struct{}, 1)}
+		m.locksByVolumeKey[key] = l
 	}
-	l.users++
+	l.refCount++
 	m.mu.Unlock()
 	unref := func() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		if l.users--; l.users == 0 {
-			delete(m.locks, key)
+		if l.refCount--; l.refCount == 0 {
+			delete(m.locksByVolumeKey, key)
 		}
 	}
 	select {
-	case l.held <- struct{}{}:
+	case l.semaphore <- struct{}{}:
 	case <-ctx.Done():
 		unref()
 		return fmt.Errorf("another CSI call for the volume is in progress: %w", context.Cause(ctx))
@@ -263,7 +263,7 @@ func (m *Volumes) withVolumeLock(ctx context.Context, key string, f func(context
 	done := make(chan error, 1)
 	go func() {
 		defer unref()
-		defer func() { <-l.held }()
+		defer func() { <-l.semaphore }()
 		done <- f(context.WithoutCancel(ctx))
 	}()
 	select {
@@ -289,10 +289,10 @@ func (m *Volumes) Release(ctx context.Context, uid types.UID) error {
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
-	if err := m.removePod(uid); err != nil {
+	if err := m.removePodDirs(uid); err != nil {
 		return err
 	}
-	waitCtx, cancel := context.WithTimeout(ctx, unstageWait)
+	waitCtx, cancel := context.WithTimeout(ctx, unstageWaitTimeout)
 	defer cancel()
 	if !m.unstageUnused(waitCtx) {
 		select {
@@ -304,9 +304,9 @@ func (m *Volumes) Release(ctx context.Context, uid types.UID) error {
 }
 
 const (
-	// unstageWait is how long a terminating pod waits for its volumes to be unstaged. After that, unstaging continues
+	// unstageWaitTimeout is how long a terminating pod waits for its volumes to be unstaged. After that, unstaging continues
 	// in the background.
-	unstageWait           = 10 * time.Second
+	unstageWaitTimeout    = 10 * time.Second
 	unstageInitialBackoff = time.Second
 	unstageMaxBackoff     = 2 * time.Minute
 )
@@ -330,6 +330,6 @@ func (m *Volumes) Run(ctx context.Context) {
 	}
 }
 
-func escape(name string) string { return strings.ReplaceAll(name, "/", "~") }
+func escapePathComponent(name string) string { return strings.ReplaceAll(name, "/", "~") }
 
 func (m *Volumes) podDir(uid types.UID) string { return filepath.Join(m.cfg.Root, "pods", string(uid)) }

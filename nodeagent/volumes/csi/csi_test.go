@@ -24,11 +24,11 @@ func TestMount_PodsShareStagedVolume(t *testing.T) {
 		t.Errorf("second pod: got %q, %v, want the first pod's data", got, err)
 	}
 	r.mount(a) // a container restart
-	if s, p := r.calls("NodeStageVolume", "v"), r.calls("NodePublishVolume", "v"); s != 1 || p != 2 {
+	if s, p := r.callCount("NodeStageVolume", "v"), r.callCount("NodePublishVolume", "v"); s != 1 || p != 2 {
 		t.Errorf("got %d stage and %d publish calls, want 1 and 2", s, p)
 	}
 	r.release("a")
-	if r.calls("NodeUnstageVolume", "v") != 0 {
+	if r.callCount("NodeUnstageVolume", "v") != 0 {
 		t.Error("the volume was unstaged while another pod used it")
 	}
 	r.release("b")
@@ -44,7 +44,7 @@ func TestMount_DriverWithoutStaging(t *testing.T) {
 	r.release("a")
 	r.expectCleanedUp()
 	r.expectDataIntact("v")
-	if r.calls("NodeStageVolume", "v")+r.calls("NodeUnstageVolume", "v") > 0 {
+	if r.callCount("NodeStageVolume", "v")+r.callCount("NodeUnstageVolume", "v") > 0 {
 		t.Error("got stage or unstage calls, want none")
 	}
 }
@@ -55,17 +55,17 @@ func TestMount_SurvivesRestarts(t *testing.T) {
 	v := r.volume("a", "v")
 	at := r.mount(v).Path
 	r.write(at + "/file")
-	r.restart()
+	r.restartNoded()
 	r.killDriver()
 	if place, err := r.Mount(t.Context(), v); err != nil || place.Path != at {
 		t.Fatalf("got %+v, %v, want the existing mount", place, err)
 	}
-	r.start()
-	if n := r.calls("NodePublishVolume", "v"); n != 1 {
+	r.startDriver()
+	if n := r.callCount("NodePublishVolume", "v"); n != 1 {
 		t.Errorf("got %d publish calls, want 1", n)
 	}
-	r.restart()
-	if !r.unstageUnused(t.Context()) || r.calls("NodeUnstageVolume", "v") > 0 {
+	r.restartNoded()
+	if !r.unstageUnused(t.Context()) || r.callCount("NodeUnstageVolume", "v") > 0 {
 		t.Error("a volume in use was unstaged after a restart")
 	}
 	r.release("a")
@@ -109,10 +109,10 @@ func testCallFailure(t *testing.T, method, fault string, restart bool) {
 			t.Error("got no error, want the injected failure")
 		}
 		if strings.HasPrefix(fault, "die") {
-			r.start()
+			r.startDriver()
 		}
 		if restart {
-			r.restart()
+			r.restartNoded()
 		}
 	}
 	if strings.HasSuffix(method, "StageVolume") || method == "NodePublishVolume" {
@@ -121,7 +121,7 @@ func testCallFailure(t *testing.T, method, fault string, restart bool) {
 	}
 	r.write(r.mount(v).Path + "/file")
 	r.mount(other)
-	for _, p := range []string{r.target(newVolume(v)), r.target(newVolume(other)), r.stagingTarget(newVolume(v))} {
+	for _, p := range []string{r.publishTargetPath(newVolume(v)), r.publishTargetPath(newVolume(other)), r.stagingTarget(newVolume(v))} {
 		if at, err := mounts.Below(p); err != nil || len(at) != 1 {
 			t.Errorf("got %d mounts at %s, %v, want 1", len(at), p, err)
 		}
@@ -130,7 +130,7 @@ func testCallFailure(t *testing.T, method, fault string, restart bool) {
 		recoverFrom(r.Release(t.Context(), "a"))
 	}
 	r.release("a")
-	if at, err := mounts.Is(r.target(newVolume(other))); err != nil || !at {
+	if at, err := mounts.Is(r.publishTargetPath(newVolume(other))); err != nil || !at {
 		t.Error("the other pod lost its volume")
 	}
 	if method == "NodeUnstageVolume" {
@@ -156,7 +156,7 @@ func TestRelease_AfterFailedStage(t *testing.T) {
 			}
 			r.release("a")
 			r.expectCleanedUp()
-			if n := r.calls("NodeUnstageVolume", "v"); n > 0 != strings.HasPrefix(fault, "+") {
+			if n := r.callCount("NodeUnstageVolume", "v"); n > 0 != strings.HasPrefix(fault, "+") {
 				t.Errorf("got %d unstage calls, want some only if staging had an effect", n)
 			}
 		})
@@ -186,7 +186,7 @@ func TestMount_RestagesAfterFailedUnstage(t *testing.T) {
 			}
 			r.release("a")
 			r.mount(r.volume("b", "v"))
-			if unstages, stages := r.calls("NodeUnstageVolume", "v"), r.calls("NodeStageVolume", "v"); unstages != 1 || stages != 2 {
+			if unstages, stages := r.callCount("NodeUnstageVolume", "v"), r.callCount("NodeStageVolume", "v"); unstages != 1 || stages != 2 {
 				t.Errorf("got %d unstage and %d stage calls, want 1 and 2", unstages, stages)
 			}
 			r.release("b")
@@ -211,7 +211,7 @@ func TestRelease_DiskFull(t *testing.T) {
 		t.Fatalf("filling the disk: got %v, want ENOSPC", err)
 	}
 	r.release("a")
-	if unstages := r.calls("NodeUnstageVolume", "v"); unstages != 1 {
+	if unstages := r.callCount("NodeUnstageVolume", "v"); unstages != 1 {
 		t.Errorf("got %d unstage calls, want 1", unstages)
 	}
 	if err := errors.Join(os.Remove(dir+"/full"), unix.Unmount(dir, 0)); err != nil {

@@ -116,18 +116,18 @@ func TestMount_RawBlockVolume(t *testing.T) {
 	if place.Path == r.mount(b).Path || !place.Block {
 		t.Errorf("got %+v, want a separate block device path for each pod", place)
 	}
-	r.restart()
+	r.restartNoded()
 	r.mount(a)
-	if n := r.calls("NodePublishVolume", "v"); n != 2 {
+	if n := r.callCount("NodePublishVolume", "v"); n != 2 {
 		t.Errorf("got %d publish calls, want 2", n)
 	}
 	r.release("a")
-	if r.calls("NodeUnstageVolume", "v") != 0 {
+	if r.callCount("NodeUnstageVolume", "v") != 0 {
 		t.Error("the volume was unstaged while another pod used it")
 	}
 	r.release("b")
 	r.expectCleanedUp()
-	if r.calls("NodeUnstageVolume", "v") != 1 {
+	if r.callCount("NodeUnstageVolume", "v") != 1 {
 		t.Error("the volume was not unstaged exactly once after the last pod")
 	}
 }
@@ -174,16 +174,16 @@ func TestRefresh_RequiresRepublish(t *testing.T) {
 	if err := r.Refresh(t.Context(), v); err == nil {
 		t.Error("got no error, want the injected failure")
 	}
-	if there, err := r.isPublished(newVolume(v)); !there || err != nil || r.calls("NodePublishVolume", "v") != 3 {
-		t.Errorf("got published %v, %v after %d calls, want true after 3", there, err, r.calls("NodePublishVolume", "v"))
+	if there, err := r.isPublished(newVolume(v)); !there || err != nil || r.callCount("NodePublishVolume", "v") != 3 {
+		t.Errorf("got published %v, %v after %d calls, want true after 3", there, err, r.callCount("NodePublishVolume", "v"))
 	}
 	r.release("a")
 	r.expectCleanedUp()
 	r.expectDataIntact("v")
 }
 
-// attach creates the VolumeAttachment, in place of the controller and the external-attacher.
-func (r *fixture) attach(volume string, attached bool) {
+// createVolumeAttachment creates the VolumeAttachment, in place of the controller and the external-attacher.
+func (r *fixture) createVolumeAttachment(volume string, attached bool) {
 	r.t.Helper()
 	ctx := context.Background()
 	va := &storagev1.VolumeAttachment{ObjectMeta: metav1.ObjectMeta{Name: attachmentName(volume, driver, "n1")},
@@ -193,8 +193,8 @@ func (r *fixture) attach(volume string, attached bool) {
 	}
 }
 
-// listAttached adds a volume to the Node's status.volumesAttached.
-func (r *fixture) listAttached(name v1.UniqueVolumeName) {
+// addToVolumesAttached adds a volume to the Node's status.volumesAttached.
+func (r *fixture) addToVolumesAttached(name v1.UniqueVolumeName) {
 	r.t.Helper()
 	r.statusMu.Lock()
 	defer r.statusMu.Unlock()
@@ -222,17 +222,17 @@ func TestMount_WaitsForAttachment(t *testing.T) {
 	if _, err := r.Mount(short, v); err == nil || !strings.Contains(err.Error(), "GET error for volume attachment") {
 		t.Errorf("without a VolumeAttachment: got %v, want a GET error", err)
 	}
-	r.attach("v", true)
+	r.createVolumeAttachment("v", true)
 	const name = v1.UniqueVolumeName("kubernetes.io/csi/csi.example.com^v")
 	short, cancel = context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	if _, err := r.Mount(short, v); err == nil || r.calls("NodeStageVolume", "v") > 0 {
+	if _, err := r.Mount(short, v); err == nil || r.callCount("NodeStageVolume", "v") > 0 {
 		t.Error("the volume was staged before it was in volumesAttached")
 	}
 	if got := r.node().Status.VolumesInUse; len(got) > 0 {
 		t.Errorf("volumesInUse is %v while the node only waits for the volume, want none", got)
 	}
-	r.listAttached(name)
+	r.addToVolumesAttached(name)
 	r.mount(v)
 	if got := r.node().Status.VolumesInUse; !slices.Contains(got, name) {
 		t.Errorf("volumesInUse is %v after the mount, want %s", got, name)
@@ -240,7 +240,7 @@ func TestMount_WaitsForAttachment(t *testing.T) {
 	if got := r.lastPublishRequest().PublishContext; got["lun"] != "7" {
 		t.Errorf("got publish context %v, want lun 7", got)
 	}
-	r.restart()
+	r.restartNoded()
 	if in, err := r.InUse(); err != nil || !slices.Equal(in, []v1.UniqueVolumeName{name}) {
 		t.Errorf("InUse after a restart: got %v, %v, want the mounted volume", in, err)
 	}
@@ -255,8 +255,8 @@ func TestMount_WaitsForAttachment(t *testing.T) {
 func TestRefresh_AttachNoLongerRequired(t *testing.T) {
 	r := newFixture(t, withCSIDriver(func(s *storagev1.CSIDriverSpec) { s.AttachRequired = nil }))
 	v := r.volume("a", "v")
-	r.attach("v", true)
-	r.listAttached("kubernetes.io/csi/csi.example.com^v")
+	r.createVolumeAttachment("v", true)
+	r.addToVolumesAttached("kubernetes.io/csi/csi.example.com^v")
 	r.mount(v)
 	inUse := func() int {
 		in, err := r.InUse()
@@ -304,7 +304,7 @@ func TestMount_AttachLimitReached(t *testing.T) {
 			}
 			r.driver.Fit(3)
 			r.addDesired(newVolume(v))
-			r.desired[newVolume(v).key()].since = time.Now().Add(-c.waited)
+			r.desiredByVolumeKey[newVolume(v).key()].attachWaitStart = time.Now().Add(-c.waited)
 			short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 			defer cancel()
 			_, err := r.Mount(short, v)

@@ -20,12 +20,12 @@ import (
 // noNodeExpansionAnnotation marks a PVC whose volume needs no expansion on the node.
 const noNodeExpansionAnnotation = "volume.kubernetes.io/node-expansion-not-required"
 
-// keySize is the record key for the volume's size after its last expansion on this node.
-const keySize = "size"
+// keyExpandedSize is the record key for the volume's size after its last expansion on this node.
+const keyExpandedSize = "size"
 
 // expansion is a pending expansion of a volume on this node.
 type expansion struct {
-	to resource.Quantity
+	targetSize resource.Quantity
 	// updatePVC is true if this node must update the PVC's status, and false if another node already has.
 	updatePVC bool
 }
@@ -40,7 +40,7 @@ func pendingExpansion(pv *v1.PersistentVolume, claim *v1.PersistentVolumeClaim, 
 		// node.
 		old, err := resource.ParseQuantity(recordedSize)
 		_, none := claim.Annotations[noNodeExpansionAnnotation]
-		return expansion{to: to}, err == nil && old.Cmp(to) < 0 && !none && slices.Contains(claim.Spec.AccessModes, v1.ReadWriteMany)
+		return expansion{targetSize: to}, err == nil && old.Cmp(to) < 0 && !none && slices.Contains(claim.Spec.AccessModes, v1.ReadWriteMany)
 	}
 	to, due := kind.NodeExpansionPending(pv, claim)
 	return expansion{to, true}, due
@@ -56,16 +56,16 @@ func (m *Volumes) expandIfNeeded(ctx context.Context, d *csi.Driver, v volume) e
 	if err != nil || r == nil {
 		return err
 	}
-	g, needed := pendingExpansion(v.PV, v.Claim, r[keySize])
+	g, needed := pendingExpansion(v.PV, v.Claim, r[keyExpandedSize])
 	if !needed {
 		now := v.PV.Spec.Capacity[v1.ResourceStorage]
-		if reported := v.Claim.Status.Capacity[v1.ResourceStorage]; r[keySize] == "" && reported.Cmp(now) >= 0 {
-			r[keySize] = now.String()
+		if reported := v.Claim.Status.Capacity[v1.ResourceStorage]; r[keyExpandedSize] == "" && reported.Cmp(now) >= 0 {
+			r[keyExpandedSize] = now.String()
 			return r.write(dir)
 		}
 		return nil
 	}
-	if r[keyRefusedSize] == g.to.String() {
+	if r[keyRefusedSize] == g.targetSize.String() {
 		return nil
 	}
 	if g.updatePVC {
@@ -77,10 +77,10 @@ func (m *Volumes) expandIfNeeded(ctx context.Context, d *csi.Driver, v volume) e
 			}
 		}
 	}
-	if err := m.expand(ctx, d, v, g.to); err != nil {
+	if err := m.expand(ctx, d, v, g.targetSize); err != nil {
 		return m.handleExpandError(ctx, v, r, g, err)
 	}
-	r[keySize] = g.to.String()
+	r[keyExpandedSize] = g.targetSize.String()
 	delete(r, keyRefusedSize)
 	if err := r.write(dir); err != nil {
 		return err
@@ -90,7 +90,7 @@ func (m *Volumes) expandIfNeeded(ctx context.Context, d *csi.Driver, v volume) e
 	}
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.Timeout)
 	defer cancel()
-	return v.MarkExpanded(ctx, m.cfg.Client, g.to)
+	return v.MarkExpanded(ctx, m.cfg.Client, g.targetSize)
 }
 
 // keyRefusedSize is the record key for a size to which the driver refused to expand the volume online.
@@ -103,7 +103,7 @@ func (m *Volumes) expand(ctx context.Context, d *csi.Driver, v volume, to resour
 	if err != nil || !can {
 		return err // without this capability, the controller's expansion is sufficient
 	}
-	req := &spec.NodeExpandVolumeRequest{VolumeId: v.handle, VolumePath: m.target(v), CapacityRange: &spec.CapacityRange{RequiredBytes: to.Value()}}
+	req := &spec.NodeExpandVolumeRequest{VolumeId: v.handle, VolumePath: m.publishTargetPath(v), CapacityRange: &spec.CapacityRange{RequiredBytes: to.Value()}}
 	if req.VolumeCapability, err = m.capability(ctx, d, v); err != nil {
 		return err
 	}
@@ -144,7 +144,7 @@ func (m *Volumes) handleExpandError(ctx context.Context, v volume, r record, g e
 	if status.Code(err) != codes.FailedPrecondition {
 		return errors.Join(expandErr, patchErr)
 	}
-	r[keyRefusedSize] = g.to.String()
+	r[keyRefusedSize] = g.targetSize.String()
 	if v.Warn != nil {
 		v.Warn("VolumeResizeFailed", expandErr.Error())
 	}

@@ -49,7 +49,7 @@ func TestPendingExpansion_ByPVCStatus(t *testing.T) {
 		}
 		got := ""
 		if g, ok := pendingExpansion(pv, claim, c.recordedSize); ok {
-			got = fmt.Sprint(g.to.String(), " ", g.updatePVC)
+			got = fmt.Sprint(g.targetSize.String(), " ", g.updatePVC)
 		}
 		if got != c.want {
 			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
@@ -112,10 +112,10 @@ func TestRefresh_ExpandsOnline(t *testing.T) {
 	if want := `FileSystemResizeSuccessful: MountVolume.NodeExpandVolume succeeded for volume "pv-v" n1`; len(events) != 1 || events[0] != want {
 		t.Errorf("got events %q, want %q", events, want)
 	}
-	if n := r.calls("NodeExpandVolume", "v"); n != 1 {
+	if n := r.callCount("NodeExpandVolume", "v"); n != 1 {
 		t.Errorf("got %d NodeExpandVolume calls, want 1", n)
 	}
-	if e := r.driver.Last("NodeExpandVolume").(*spec.NodeExpandVolumeRequest); e.VolumePath != r.target(newVolume(v)) || e.StagingTargetPath != r.stagingTarget(newVolume(v)) || e.CapacityRange.RequiredBytes != 2<<20 {
+	if e := r.driver.Last("NodeExpandVolume").(*spec.NodeExpandVolumeRequest); e.VolumePath != r.publishTargetPath(newVolume(v)) || e.StagingTargetPath != r.stagingTarget(newVolume(v)) || e.CapacityRange.RequiredBytes != 2<<20 {
 		t.Errorf("got request %v, want the volume's paths and 2 MiB", e)
 	}
 }
@@ -141,7 +141,7 @@ func TestRefresh_ExpansionFails(t *testing.T) {
 			if err := r.Refresh(t.Context(), v); err != nil {
 				t.Errorf("second Refresh: got %v, want nil", err)
 			}
-			if got := fmt.Sprintf("%s, %d calls", r.pvcStatus(), r.calls("NodeExpandVolume", "v")); got != want {
+			if got := fmt.Sprintf("%s, %d calls", r.pvcStatus(), r.callCount("NodeExpandVolume", "v")); got != want {
 				t.Errorf("got PVC status %q, want %q", got, want)
 			}
 		})

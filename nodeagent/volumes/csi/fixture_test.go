@@ -45,7 +45,7 @@ type fixture struct {
 	driver         *csidriver.Driver
 	csiDriver      *storagev1.CSIDriver
 	killDriver     func()        // stops the driver abruptly
-	ended          chan struct{} // closed when the most recently started driver has exited
+	driverExited   chan struct{} // closed when the most recently started driver has exited
 	callTimeout    time.Duration // for each driver call
 	fsGroupApplied sync.Map
 	statusMu       sync.Mutex // serializes Node status updates, because the fake client detects no conflicts
@@ -86,8 +86,8 @@ func newFixture(t *testing.T, options ...option) *fixture {
 			t.Error("CSI specification violation: ", v)
 		}
 	})
-	r.start()
-	r.restart()
+	r.startDriver()
+	r.restartNoded()
 	return r
 }
 
@@ -102,14 +102,14 @@ func (r *fixture) unmountAll() {
 
 func (r *fixture) socket() string { return filepath.Join(r.root, "plugins", driver, "csi.sock") }
 
-// start runs the driver until it is killed.
-func (r *fixture) start() {
-	if r.ended != nil {
-		<-r.ended // otherwise the old driver could remove the new driver's socket
+// startDriver runs the driver until it is killed.
+func (r *fixture) startDriver() {
+	if r.driverExited != nil {
+		<-r.driverExited // otherwise the old driver could remove the new driver's socket
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
-	r.ended = ended
+	r.driverExited = ended
 	go func() {
 		defer close(ended)
 		if err := r.driver.Serve(ctx, r.socket(), ""); !errors.Is(err, context.Canceled) {
@@ -121,12 +121,12 @@ func (r *fixture) start() {
 	poll.Until(r.t, 20*time.Second, "the driver serves", func() bool { _, err := os.Stat(r.socket()); return err == nil })
 }
 
-// restart simulates a noded restart, which keeps only the state on disk.
-func (r *fixture) restart() {
+// restartNoded simulates a noded restart, which keeps only the state on disk.
+func (r *fixture) restartNoded() {
 	r.t.Helper()
 	log := slog.New(slog.DiscardHandler)
 	r.drivers = csi.New("n1", r.client, log)
-	poll.Until(r.t, 20*time.Second, "the driver registers", func() bool { return r.register() == nil })
+	poll.Until(r.t, 20*time.Second, "the driver registers", func() bool { return r.registerDriver() == nil })
 	r.Volumes = New(Config{Root: r.root, Node: "n1", Client: r.client, Drivers: r.drivers, Log: log,
 		Describe: func(context.Context, string) (*storagev1.CSIDriver, error) { return r.csiDriver, nil },
 		Tell:     r.reportInUse, Timeout: r.callTimeout,
@@ -137,7 +137,7 @@ func (r *fixture) restart() {
 	})
 }
 
-func (r *fixture) register() error {
+func (r *fixture) registerDriver() error {
 	return r.drivers.Register(r.t.Context(), plugins.Plugin{Type: "CSIPlugin", Name: driver, Endpoint: r.socket(), Versions: []string{"1.0.0"}})
 }
 
@@ -207,8 +207,8 @@ func (r *fixture) release(pod string) {
 	r.t.Fatal(err)
 }
 
-// leftovers returns the volume files and mounts that remain below the root directory.
-func (r *fixture) leftovers() []string {
+// leftoverPaths returns the volume files and mounts that remain below the root directory.
+func (r *fixture) leftoverPaths() []string {
 	r.t.Helper()
 	var out []string
 	for _, top := range []string{"pods", "plugins/kubernetes.io"} {
@@ -231,19 +231,19 @@ func (r *fixture) leftovers() []string {
 
 func (r *fixture) expectCleanedUp() {
 	r.t.Helper()
-	poll.Until(r.t, 20*time.Second, "all volume files and mounts are removed", func() bool { return r.unstageUnused(r.t.Context()) && len(r.leftovers()) == 0 })
-	if l := r.leftovers(); len(l) > 0 {
+	poll.Until(r.t, 20*time.Second, "all volume files and mounts are removed", func() bool { return r.unstageUnused(r.t.Context()) && len(r.leftoverPaths()) == 0 })
+	if l := r.leftoverPaths(); len(l) > 0 {
 		r.t.Errorf("got leftovers %v, want none", l)
 	}
 	poll.Until(r.t, 20*time.Second, "the in-memory state is empty", func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		return len(r.locks)+len(r.desired)+len(r.newTargets)+len(r.mountless) == 0
+		return len(r.locksByVolumeKey)+len(r.desiredByVolumeKey)+len(r.pendingNewTargetPaths)+len(r.targetPathsWithoutMount) == 0
 	})
 }
 
-// calls counts the calls of a method for a volume.
-func (r *fixture) calls(method, volume string) int {
+// callCount counts the calls of a method for a volume.
+func (r *fixture) callCount(method, volume string) int {
 	n := 0
 	for _, c := range r.driver.Calls() {
 		if c == method+" "+volume {

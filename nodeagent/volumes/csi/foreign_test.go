@@ -26,7 +26,7 @@ func TestRelease_IgnoresKubeletVolumes(t *testing.T) {
 		if err := json.Unmarshal(b, &kubeletRecord); err != nil {
 			t.Fatal(err)
 		}
-		delete(kubeletRecord, keyDone)
+		delete(kubeletRecord, keyOperationDone)
 		if b, err = json.Marshal(kubeletRecord); err != nil {
 			t.Fatal(err)
 		}
@@ -34,7 +34,7 @@ func TestRelease_IgnoresKubeletVolumes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	r.restart()
+	r.restartNoded()
 	if pods := r.Pods(); len(pods) > 0 {
 		t.Errorf("got pods %v, want none", pods)
 	}
@@ -42,7 +42,7 @@ func TestRelease_IgnoresKubeletVolumes(t *testing.T) {
 	if !r.unstageUnused(t.Context()) {
 		t.Error("unstageUnused reported remaining work, want none")
 	}
-	if n := r.calls("NodeUnpublishVolume", "v") + r.calls("NodeUnstageVolume", "v"); n > 0 {
+	if n := r.callCount("NodeUnpublishVolume", "v") + r.callCount("NodeUnstageVolume", "v"); n > 0 {
 		t.Errorf("got %d unpublish and unstage calls, want none", n)
 	}
 	if is, err := mounts.Is(at); err != nil || !is {
@@ -53,7 +53,7 @@ func TestRelease_IgnoresKubeletVolumes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	r.restart()
+	r.restartNoded()
 	r.release("a")
 	r.expectCleanedUp()
 	r.expectDataIntact("v")

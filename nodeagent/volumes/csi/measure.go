@@ -29,13 +29,13 @@ func (m *Volumes) Measure(ctx context.Context, kv *kind.Volume) (kind.Space, err
 		return kind.Space{}, err
 	}
 	switch {
-	case !hasStats && v.block:
-		size, err := deviceSize(m.target(v))
+	case !hasStats && v.rawBlock:
+		size, err := deviceSize(m.publishTargetPath(v))
 		return kind.Space{Capacity: size}, err
 	case !hasStats:
-		return usage.Space(ctx, m.target(v))
+		return usage.Space(ctx, m.publishTargetPath(v))
 	}
-	r, err := d.NodeGetVolumeStats(ctx, &spec.NodeGetVolumeStatsRequest{VolumeId: v.handle, VolumePath: m.target(v)})
+	r, err := d.NodeGetVolumeStats(ctx, &spec.NodeGetVolumeStatsRequest{VolumeId: v.handle, VolumePath: m.publishTargetPath(v)})
 	if err != nil {
 		return kind.Space{}, fmt.Errorf("CSI driver %s: get the usage of volume %s: %w", v.driver, v.handle, err)
 	}

@@ -23,7 +23,7 @@ func TestMeasure_FileSystemVolume(t *testing.T) {
 			if err != nil || s.Capacity == 0 || s.Used > s.Capacity || s.Available > s.Capacity {
 				t.Errorf("got %+v, %v, want usage within a non-zero capacity", s, err)
 			}
-			if asked := r.calls("NodeGetVolumeStats", "v"); asked != 1 && options == nil || asked != 0 && options != nil {
+			if asked := r.callCount("NodeGetVolumeStats", "v"); asked != 1 && options == nil || asked != 0 && options != nil {
 				t.Errorf("got %d NodeGetVolumeStats calls, want 1 with the capability and 0 without", asked)
 			}
 			r.release("a")

@@ -20,16 +20,16 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
-// target returns the path at which the driver publishes the volume for the pod.
-func (m *Volumes) target(v volume) string {
-	if v.block {
-		return m.devicePublished(v.name, v.Pod.UID)
+// publishTargetPath returns the path at which the driver publishes the volume for the pod.
+func (m *Volumes) publishTargetPath(v volume) string {
+	if v.rawBlock {
+		return m.devicePublishPath(v.name, v.Pod.UID)
 	}
-	return filepath.Join(m.podDir(v.Pod.UID), "volumes", "kubernetes.io~csi", escape(v.name), "mount")
+	return filepath.Join(m.podDir(v.Pod.UID), "volumes", "kubernetes.io~csi", escapePathComponent(v.name), "mount")
 }
 
 func (m *Volumes) location(v volume) kind.Location {
-	return kind.Location{Path: m.target(v), Block: v.block, ReadOnly: v.readOnly(), Relabel: !v.block && !v.readOnly() && v.label == ""}
+	return kind.Location{Path: m.publishTargetPath(v), Block: v.rawBlock, ReadOnly: v.readOnly(), Relabel: !v.rawBlock && !v.readOnly() && v.seLinuxLabel == ""}
 }
 
 func (v volume) readOnly() bool {
@@ -41,21 +41,21 @@ func (v volume) readOnly() bool {
 
 // podRecordDir returns the directory that holds the pod's record of the volume.
 func (m *Volumes) podRecordDir(v volume) string {
-	if v.block {
-		return filepath.Join(m.podDir(v.Pod.UID), volumeDevicesDir, "kubernetes.io~csi", escape(v.name))
+	if v.rawBlock {
+		return filepath.Join(m.podDir(v.Pod.UID), volumeDevicesDir, "kubernetes.io~csi", escapePathComponent(v.name))
 	}
-	return filepath.Dir(m.target(v))
+	return filepath.Dir(m.publishTargetPath(v))
 }
 
 // isPublished reports whether the volume is published to the pod and its setup is complete.
 func (m *Volumes) isPublished(v volume) (bool, error) {
 	r, err := readRecord(m.podRecordDir(v))
-	return err == nil && r[keyDone] != "" && m.stillMounted(m.target(v)), err
+	return err == nil && r[keyOperationDone] != "" && m.stillMounted(m.publishTargetPath(v)), err
 }
 
 // publish calls NodePublishVolume, and then applies the fsGroup and any pending expansion.
 func (m *Volumes) publish(ctx context.Context, d *csi.Driver, csiDriver *storagev1.CSIDriver, v volume, at attachment) error {
-	dir, target := m.podRecordDir(v), m.target(v)
+	dir, target := m.podRecordDir(v), m.publishTargetPath(v)
 	old, err := readRecord(dir)
 	if err != nil {
 		return err
@@ -68,23 +68,23 @@ func (m *Volumes) publish(ctx context.Context, d *csi.Driver, csiDriver *storage
 	}
 	r := record{keySpecVolID: v.name, keyVolumeHandle: v.handle, keyDriverName: v.driver, keyNodeName: m.cfg.Node,
 		keyLifecycleMode: string(storagev1.VolumeLifecyclePersistent), keyAttachmentID: attachmentName(v.handle, v.driver, m.cfg.Node)}
-	if v.label != "" {
-		r[keySELinuxContext] = v.label
+	if v.seLinuxLabel != "" {
+		r[keySELinuxContext] = v.seLinuxLabel
 	}
 	if v.PV == nil {
 		r[keyLifecycleMode] = string(storagev1.VolumeLifecycleEphemeral)
 	}
-	if err := m.recordIntent(v, dir, target, r, old); err != nil {
+	if err := m.writeRecordBeforeDriverCall(v, dir, target, r, old); err != nil {
 		return err
 	}
-	if v.block {
+	if v.rawBlock {
 		if err := makeDirs(filepath.Dir(target)); err != nil {
 			return err
 		}
 	}
 	if _, err := d.NodePublishVolume(callCtx, req); err != nil {
-		if m.failedCleanly(target, err) {
-			err = errors.Join(err, m.forgetPublished(v.block, dir, target))
+		if m.failureLeftNothingAtTarget(target, err) {
+			err = errors.Join(err, m.removePublishTargetAndRecord(v.rawBlock, dir, target))
 		}
 		return fmt.Errorf("driver %s: %w", v.driver, err)
 	}
@@ -101,7 +101,7 @@ func (m *Volumes) publish(ctx context.Context, d *csi.Driver, csiDriver *storage
 
 // publishRequest builds the NodePublishVolume request for the volume.
 func (m *Volumes) publishRequest(ctx context.Context, d *csi.Driver, csiDriver *storagev1.CSIDriver, v volume, at attachment) (*spec.NodePublishVolumeRequest, error) {
-	req := &spec.NodePublishVolumeRequest{VolumeId: v.handle, PublishContext: at.metadata, TargetPath: m.target(v), Readonly: v.readOnly(), VolumeContext: map[string]string{}}
+	req := &spec.NodePublishVolumeRequest{VolumeId: v.handle, PublishContext: at.metadata, TargetPath: m.publishTargetPath(v), Readonly: v.readOnly(), VolumeContext: map[string]string{}}
 	var err error
 	if req.VolumeCapability, err = m.capability(ctx, d, v); err != nil {
 		return nil, err
@@ -138,8 +138,8 @@ func (m *Volumes) publishRequest(ctx context.Context, d *csi.Driver, csiDriver *
 			"csi.storage.k8s.io/ephemeral":           strconv.FormatBool(v.PV == nil),
 		})
 	}
-	if len(csiDriver.Spec.TokenRequests) > 0 && !v.block {
-		tokens, err := m.tokens(ctx, v.Pod, csiDriver.Spec.TokenRequests)
+	if len(csiDriver.Spec.TokenRequests) > 0 && !v.rawBlock {
+		tokens, err := m.serviceAccountTokensJSON(ctx, v.Pod, csiDriver.Spec.TokenRequests)
 		if err != nil {
 			return nil, err
 		}
@@ -155,8 +155,8 @@ func (m *Volumes) publishRequest(ctx context.Context, d *csi.Driver, csiDriver *
 	return req, nil
 }
 
-// tokens returns the service account tokens that the driver requests, as JSON keyed by audience.
-func (m *Volumes) tokens(ctx context.Context, pod *v1.Pod, requests []storagev1.TokenRequest) (string, error) {
+// serviceAccountTokensJSON returns the service account tokens that the driver requests, as JSON keyed by audience.
+func (m *Volumes) serviceAccountTokensJSON(ctx context.Context, pod *v1.Pod, requests []storagev1.TokenRequest) (string, error) {
 	out := map[string]authenticationv1.TokenRequestStatus{}
 	for _, r := range requests {
 		t, err := m.cfg.Token(ctx, pod, r.Audience, r.ExpirationSeconds)
@@ -171,7 +171,7 @@ func (m *Volumes) tokens(ctx context.Context, pod *v1.Pod, requests []storagev1.
 
 // shouldApplyFSGroup reports whether the driver's fsGroupPolicy requires the node to apply the pod's fsGroup.
 func (m *Volumes) shouldApplyFSGroup(csiDriver *storagev1.CSIDriver, v volume) bool {
-	if v.block || v.readOnly() || v.Pod.Spec.SecurityContext == nil || v.Pod.Spec.SecurityContext.FSGroup == nil {
+	if v.rawBlock || v.readOnly() || v.Pod.Spec.SecurityContext == nil || v.Pod.Spec.SecurityContext.FSGroup == nil {
 		return false
 	}
 	policy := storagev1.ReadWriteOnceWithFSTypeFSGroupPolicy
@@ -193,36 +193,36 @@ func (m *Volumes) shouldApplyFSGroup(csiDriver *storagev1.CSIDriver, v volume) b
 // unpublish calls NodeUnpublishVolume and removes the pod's record of the volume.
 func (m *Volumes) unpublish(ctx context.Context, h podVolume) error {
 	if h.record == nil {
-		return m.forgetPublished(h.block, h.dir, h.target)
+		return m.removePublishTargetAndRecord(h.rawBlock, h.recordDir, h.targetPath)
 	}
 	return m.withVolumeLock(ctx, h.key(), func(ctx context.Context) error {
 		if m.cfg.Drivers == nil {
-			return errors.Join(mounts.Unmount(ctx, h.target, m.cfg.Timeout), m.forgetPublished(h.block, h.dir, h.target))
+			return errors.Join(mounts.Unmount(ctx, h.targetPath, m.cfg.Timeout), m.removePublishTargetAndRecord(h.rawBlock, h.recordDir, h.targetPath))
 		}
 		d, err := m.cfg.Drivers.Get(h.record[keyDriverName])
 		if err != nil {
 			return err
 		}
-		if r, err := readRecord(h.dir); err != nil || r == nil { // an earlier call has finished meanwhile
+		if r, err := readRecord(h.recordDir); err != nil || r == nil { // an earlier call has finished meanwhile
 			return err
 		}
 		// Mark the record as incomplete, so that a pod that restarts after a cancelled shutdown waits for this call and
 		// publishes again. Continue even if the disk is too full to write the record.
 		unfinished := maps.Clone(h.record)
-		unfinished[keyDone] = ""
-		recordErr := unfinished.write(h.dir)
+		unfinished[keyOperationDone] = ""
+		recordErr := unfinished.write(h.recordDir)
 		ctx, cancel := context.WithTimeout(ctx, m.cfg.Timeout)
 		defer cancel()
-		if _, err := d.NodeUnpublishVolume(ctx, &spec.NodeUnpublishVolumeRequest{VolumeId: h.record[keyVolumeHandle], TargetPath: h.target}); err != nil {
+		if _, err := d.NodeUnpublishVolume(ctx, &spec.NodeUnpublishVolumeRequest{VolumeId: h.record[keyVolumeHandle], TargetPath: h.targetPath}); err != nil {
 			return errors.Join(fmt.Errorf("UnmountVolume.TearDown failed for volume %q: driver %s: %w", h.record[keySpecVolID], d.Name(), err), recordErr)
 		}
-		return m.forgetPublished(h.block, h.dir, h.target)
+		return m.removePublishTargetAndRecord(h.rawBlock, h.recordDir, h.targetPath)
 	})
 }
 
-// forgetPublished removes the target path and the record of an unpublished volume.
-func (m *Volumes) forgetPublished(block bool, dir, target string) error {
-	m.forget(target)
+// removePublishTargetAndRecord removes the target path and the record of an unpublished volume.
+func (m *Volumes) removePublishTargetAndRecord(block bool, dir, target string) error {
+	m.forgetTargetPath(target)
 	if !block {
 		return removeTarget(target)
 	}

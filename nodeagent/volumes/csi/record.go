@@ -31,19 +31,19 @@ const (
 	keyLifecycleMode  = "volumeLifecycleMode"
 	keySELinuxContext = "seLinuxMountContext"
 
-	// keyDone is non-empty once the operation is complete. Before that it is present but empty, so its presence
+	// keyOperationDone is non-empty once the operation is complete. Before that it is present but empty, so its presence
 	// identifies the records that noded wrote.
-	keyDone = "done"
+	keyOperationDone = "done"
 	// keyAttachable is set for a volume that must be attached to this node before it is mounted.
 	keyAttachable = "attachable"
 )
 
 func (r record) key() string { return key(r[keyDriverName], r[keyVolumeHandle]) }
 
-// foreign reports whether another node agent, such as a current or former kubelet on this host, wrote the record. noded
+// ownedByOtherAgent reports whether another node agent, such as a current or former kubelet on this host, wrote the record. noded
 // must not tear down such a volume.
-func (r record) foreign() bool {
-	_, own := r[keyDone]
+func (r record) ownedByOtherAgent() bool {
+	_, own := r[keyOperationDone]
 	return r != nil && !own
 }
 
@@ -67,7 +67,7 @@ func readRecord(dir string) (record, error) {
 // write atomically replaces the record in dir. It does not fsync, because the mounts that the record describes do not
 // survive a reboot either.
 func (r record) write(dir string) error {
-	r[keyDone] += "" // ensure that the key is present
+	r[keyOperationDone] += "" // ensure that the key is present
 	b, err := json.Marshal(r)
 	if err != nil {
 		return err
@@ -120,10 +120,10 @@ func listDir(dir string) ([]string, error) {
 
 // podVolume is a volume that is, or may be, published to a pod.
 type podVolume struct {
-	record        // nil if a power failure occurred before it reached the disk
-	dir    string // the directory of the record
-	target string
-	block  bool
+	record            // nil if a power failure occurred before it reached the disk
+	recordDir  string // the directory of the record
+	targetPath string
+	rawBlock   bool
 }
 
 // podVolumes returns the CSI volumes that are recorded for a pod.
@@ -139,14 +139,14 @@ func (m *Volumes) podVolumes(uid types.UID) ([]podVolume, error) {
 			return nil, err
 		}
 		for _, dir := range dirs {
-			h := podVolume{dir: dir, target: filepath.Join(dir, "mount"), block: block}
+			h := podVolume{recordDir: dir, targetPath: filepath.Join(dir, "mount"), rawBlock: block}
 			if block {
-				h.target = m.devicePublished(filepath.Base(dir), uid)
+				h.targetPath = m.devicePublishPath(filepath.Base(dir), uid)
 			}
 			if h.record, err = readRecord(dir); err != nil {
 				return nil, err
 			}
-			if !h.foreign() {
+			if !h.ownedByOtherAgent() {
 				out = append(out, h)
 			}
 		}
@@ -184,9 +184,9 @@ func (m *Volumes) Pods() []types.UID {
 	return slices.Sorted(maps.Keys(all))
 }
 
-// removePod removes the empty directories of a pod whose volumes are unpublished. Any other content belongs to another
+// removePodDirs removes the empty directories of a pod whose volumes are unpublished. Any other content belongs to another
 // program and is kept.
-func (m *Volumes) removePod(uid types.UID) error {
+func (m *Volumes) removePodDirs(uid types.UID) error {
 	dir := m.podDir(uid)
 	// Most pods have no directory here. Check first, because removing a missing path fails on a read-only file system.
 	if _, err := os.Lstat(dir); errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENOTDIR) {

@@ -12,7 +12,7 @@ import (
 // seLinuxLabel returns the label to mount a volume with, which avoids relabeling each file. It is empty if SELinux is
 // disabled, the driver does not set seLinuxMount, or the pod sets no level or requests recursive relabeling.
 func seLinuxLabel(csiDriver *storagev1.CSIDriver, v volume) (string, error) {
-	if v.block || csiDriver == nil || csiDriver.Spec.SELinuxMount == nil || !*csiDriver.Spec.SELinuxMount || !selinux.GetEnabled() {
+	if v.rawBlock || csiDriver == nil || csiDriver.Spec.SELinuxMount == nil || !*csiDriver.Spec.SELinuxMount || !selinux.GetEnabled() {
 		return "", nil
 	}
 	sc := v.Pod.Spec.SecurityContext

@@ -77,7 +77,7 @@ func TestSELinux_MountsWithTheLabelOfThePod(t *testing.T) {
 	v.Pod.Spec.Containers = []v1.Container{{Name: "c", VolumeMounts: []v1.VolumeMount{{Name: "data"}}}}
 	options := func() []string {
 		t.Helper()
-		if v.label, err = seLinuxLabel(r.csiDriver, v); err != nil {
+		if v.seLinuxLabel, err = seLinuxLabel(r.csiDriver, v); err != nil {
 			t.Fatal(err)
 		}
 		d, err := r.drivers.Get(driver)

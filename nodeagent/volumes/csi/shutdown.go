@@ -18,10 +18,10 @@ func (m *Volumes) Flush(ctx context.Context, uid types.UID) error {
 	volumes, err := m.podVolumes(uid)
 	errs := []error{err}
 	for _, h := range volumes {
-		if h.block || !m.stillMounted(h.target) {
+		if h.rawBlock || !m.stillMounted(h.targetPath) {
 			continue
 		}
-		if _, err := syncTool.Run(ctx, "--file-system", "--", h.target); err != nil {
+		if _, err := syncTool.Run(ctx, "--file-system", "--", h.targetPath); err != nil {
 			errs = append(errs, fmt.Errorf("flush volume %s: %w", h.record[keySpecVolID], err))
 		}
 	}

@@ -24,8 +24,8 @@ const keyNoStaging = "plain"
 
 // stagingTarget returns the path at which the driver stages the volume for all pods on the node.
 func (m *Volumes) stagingTarget(v volume) string {
-	if v.block {
-		return m.deviceStaging(v.name)
+	if v.rawBlock {
+		return m.deviceStagingPath(v.name)
 	}
 	return filepath.Join(m.pluginDir(), v.driver, fmt.Sprintf("%x", sha256.Sum256([]byte(v.handle))), "globalmount")
 }
@@ -36,8 +36,8 @@ func (m *Volumes) pluginDir() string {
 
 // stagingRecordDir returns the directory that holds the volume's staging record.
 func (m *Volumes) stagingRecordDir(v volume) string {
-	if v.block {
-		return m.deviceData(v.name)
+	if v.rawBlock {
+		return m.deviceDataDir(v.name)
 	}
 	return filepath.Dir(m.stagingTarget(v))
 }
@@ -53,9 +53,9 @@ func (m *Volumes) stage(ctx context.Context, d *csi.Driver, csiDriver *storagev1
 	if err != nil {
 		return err
 	}
-	if old[keyDone] != "" && (old[keyNoStaging] != "" || m.stillMounted(target)) {
-		if old[keySELinuxContext] != v.label && !v.block {
-			return fmt.Errorf("conflicting SELinux labels of volume %s: %q is requested, but another pod uses it with %q", v.name, v.label, old[keySELinuxContext])
+	if old[keyOperationDone] != "" && (old[keyNoStaging] != "" || m.stillMounted(target)) {
+		if old[keySELinuxContext] != v.seLinuxLabel && !v.rawBlock {
+			return fmt.Errorf("conflicting SELinux labels of volume %s: %q is requested, but another pod uses it with %q", v.name, v.seLinuxLabel, old[keySELinuxContext])
 		}
 		return nil
 	}
@@ -66,15 +66,15 @@ func (m *Volumes) stage(ctx context.Context, d *csi.Driver, csiDriver *storagev1
 		return err
 	}
 	r := record{keyVolumeHandle: v.handle, keyDriverName: v.driver, keySpecVolID: v.name}
-	if at.needed {
+	if at.attachRequired {
 		r[keyAttachable] = "true"
 	}
-	if v.label != "" {
-		r[keySELinuxContext] = v.label
+	if v.seLinuxLabel != "" {
+		r[keySELinuxContext] = v.seLinuxLabel
 	}
 	if !stages {
-		r[keyNoStaging], r[keyDone] = "true", "true"
-		return m.recordIntent(v, dir, target, r, r) // no driver call follows
+		r[keyNoStaging], r[keyOperationDone] = "true", "true"
+		return m.writeRecordBeforeDriverCall(v, dir, target, r, r) // no driver call follows
 	}
 	req := &spec.NodeStageVolumeRequest{VolumeId: v.handle, PublishContext: at.metadata, StagingTargetPath: target, VolumeContext: v.PV.Spec.CSI.VolumeAttributes}
 	if req.VolumeCapability, err = m.capability(ctx, d, v); err != nil {
@@ -83,24 +83,24 @@ func (m *Volumes) stage(ctx context.Context, d *csi.Driver, csiDriver *storagev1
 	if req.Secrets, err = m.secret(ctx, v.PV.Spec.CSI.NodeStageSecretRef, "nodeStageSecretRef"); err != nil {
 		return err
 	}
-	if err := m.recordIntent(v, dir, target, r, old); err != nil {
+	if err := m.writeRecordBeforeDriverCall(v, dir, target, r, old); err != nil {
 		return err
 	}
 	if err := makeDirs(target); err != nil {
 		return err
 	}
 	if _, err := d.NodeStageVolume(ctx, req); err != nil {
-		if m.failedCleanly(target, err) {
-			err = errors.Join(err, m.forgetStaging(v.block, v.name, target))
+		if m.failureLeftNothingAtTarget(target, err) {
+			err = errors.Join(err, m.removeStagingPathAndRecord(v.rawBlock, v.name, target))
 		}
 		return fmt.Errorf("MountDevice: driver %s: %w", v.driver, err)
 	}
 	return m.recordSuccess(dir, target, r)
 }
 
-// recordIntent writes the record before a call to the driver. old is the previous record, if any. A concurrent Release
+// writeRecordBeforeDriverCall writes the record before a call to the driver. old is the previous record, if any. A concurrent Release
 // either comes first and prevents the call, or comes later and finds the record.
-func (m *Volumes) recordIntent(v volume, dir, target string, r, old record) error {
+func (m *Volumes) writeRecordBeforeDriverCall(v volume, dir, target string, r, old record) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !m.isDesired(v) {
@@ -110,17 +110,17 @@ func (m *Volumes) recordIntent(v volume, dir, target string, r, old record) erro
 		return err
 	}
 	if old == nil {
-		m.newTargets[target] = true
+		m.pendingNewTargetPaths[target] = true
 	}
 	return r.write(dir)
 }
 
-// failedCleanly reports whether a failed call left nothing at the target, which is assumed if the error is final and
+// failureLeftNothingAtTarget reports whether a failed call left nothing at the target, which is assumed if the error is final and
 // this process created the record.
-func (m *Volumes) failedCleanly(target string, err error) bool {
+func (m *Volumes) failureLeftNothingAtTarget(target string, err error) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	isNew := m.newTargets[target]
+	isNew := m.pendingNewTargetPaths[target]
 	return isNew && csi.IsFinalError(err)
 }
 
@@ -131,10 +131,10 @@ func (m *Volumes) recordSuccess(dir, target string, r record) error {
 		return err
 	}
 	m.mu.Lock()
-	delete(m.newTargets, target)
-	m.mountless[target] = !mounted
+	delete(m.pendingNewTargetPaths, target)
+	m.targetPathsWithoutMount[target] = !mounted
 	m.mu.Unlock()
-	r[keyDone] = "true"
+	r[keyOperationDone] = "true"
 	return r.write(dir)
 }
 
@@ -142,7 +142,7 @@ func (m *Volumes) recordSuccess(dir, target string, r record) error {
 // mount.
 func (m *Volumes) stillMounted(target string) bool {
 	m.mu.Lock()
-	mountless := m.mountless[target]
+	mountless := m.targetPathsWithoutMount[target]
 	m.mu.Unlock()
 	if mountless {
 		return true
@@ -151,17 +151,17 @@ func (m *Volumes) stillMounted(target string) bool {
 	return mounted && err == nil
 }
 
-// forget drops the in-memory state of a target.
-func (m *Volumes) forget(target string) {
+// forgetTargetPath drops the in-memory state of a target.
+func (m *Volumes) forgetTargetPath(target string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	delete(m.newTargets, target)
-	delete(m.mountless, target)
+	delete(m.pendingNewTargetPaths, target)
+	delete(m.targetPathsWithoutMount, target)
 }
 
-// forgetStaging removes the staging path and the record of an unstaged volume.
-func (m *Volumes) forgetStaging(block bool, name, target string) error {
-	m.forget(target)
+// removeStagingPathAndRecord removes the staging path and the record of an unstaged volume.
+func (m *Volumes) removeStagingPathAndRecord(block bool, name, target string) error {
+	m.forgetTargetPath(target)
 	if block {
 		return m.removeDevice(name)
 	}
@@ -187,12 +187,12 @@ func (m *Volumes) capability(ctx context.Context, d *csi.Driver, v volume) (*spe
 		return nil, err
 	}
 	c := &spec.VolumeCapability{AccessMode: access}
-	if v.block {
+	if v.rawBlock {
 		c.AccessType = &spec.VolumeCapability_Block{Block: &spec.VolumeCapability_BlockVolume{}}
 		return c, nil
 	}
-	if v.label != "" {
-		options = append(slices.Clone(options), contextMountOption(v.label))
+	if v.seLinuxLabel != "" {
+		options = append(slices.Clone(options), contextMountOption(v.seLinuxLabel))
 	}
 	mount := &spec.VolumeCapability_MountVolume{FsType: fsType, MountFlags: options}
 	if sc := v.Pod.Spec.SecurityContext; sc != nil && sc.FSGroup != nil {
@@ -227,9 +227,9 @@ func (m *Volumes) secret(ctx context.Context, ref *v1.SecretReference, field str
 // stagedVolume is a staging record together with its directory and staging path.
 type stagedVolume struct {
 	record
-	dir    string
-	target string
-	block  bool
+	recordDir   string
+	stagingPath string
+	rawBlock    bool
 }
 
 // allStaged returns the volumes that are, or may be, staged on this node.
@@ -237,7 +237,7 @@ func (m *Volumes) allStaged() ([]stagedVolume, error) {
 	var out []stagedVolume
 	add := func(dir, target string, block bool) error {
 		r, err := readRecord(dir)
-		if err == nil && r != nil && !r.foreign() {
+		if err == nil && r != nil && !r.ownedByOtherAgent() {
 			out = append(out, stagedVolume{r, dir, target, block})
 		}
 		return err
@@ -257,7 +257,7 @@ func (m *Volumes) allStaged() ([]stagedVolume, error) {
 			case filepath.Base(driver) != volumeDevicesDir:
 				err = add(dir, filepath.Join(dir, "globalmount"), false)
 			case name != "publish" && name != "staging":
-				err = add(m.deviceData(name), m.deviceStaging(name), true)
+				err = add(m.deviceDataDir(name), m.deviceStagingPath(name), true)
 			}
 			if err != nil {
 				return nil, err
@@ -272,8 +272,8 @@ func (m *Volumes) allStaged() ([]stagedVolume, error) {
 func (m *Volumes) InUse() ([]v1.UniqueVolumeName, error) {
 	names := map[v1.UniqueVolumeName]bool{}
 	m.mu.Lock() // read memory before disk: a volume that is no longer desired already has its record or never will
-	for k, w := range m.desired {
-		if w.attached {
+	for k, w := range m.desiredByVolumeKey {
+		if w.reportedInUse {
 			names[uniqueVolumeName(k)] = true
 		}
 	}
@@ -287,7 +287,7 @@ func (m *Volumes) InUse() ([]v1.UniqueVolumeName, error) {
 			names[uniqueVolumeName(s.key())] = true
 		}
 	}
-	return sorted(names), nil
+	return sortedVolumeNames(names), nil
 }
 
 // unstageUnused unstages the volumes that no pod uses or needs. It reports whether all of them were unstaged.
@@ -314,7 +314,7 @@ func (m *Volumes) unstageUnused(ctx context.Context) bool {
 			if err != nil || used[s.key()] {
 				return err
 			}
-			if r, err := readRecord(s.dir); err != nil || r == nil {
+			if r, err := readRecord(s.recordDir); err != nil || r == nil {
 				return err
 			}
 			return m.unstage(ctx, s)
@@ -343,7 +343,7 @@ func (m *Volumes) usedVolumes() (map[string]bool, error) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for k := range m.desired {
+	for k := range m.desiredByVolumeKey {
 		out[k] = true
 	}
 	return out, nil
@@ -352,12 +352,12 @@ func (m *Volumes) usedVolumes() (map[string]bool, error) {
 // checkNoOtherMounts returns an error while the volume's file system is mounted anywhere but at its staging target. The driver's
 // unmount would not flush it then, and the driver may disconnect the device next.
 func (m *Volumes) checkNoOtherMounts(s stagedVolume) error {
-	others, err := mounts.References(s.target)
+	others, err := mounts.References(s.stagingPath)
 	if err != nil {
 		return err
 	}
 	// Below a bind mount, the staging mount is listed under two paths, and one unmount removes both.
-	own := strings.TrimPrefix(s.target, m.pluginDir())
+	own := strings.TrimPrefix(s.stagingPath, m.pluginDir())
 	if others = slices.DeleteFunc(others, func(at string) bool { return strings.Contains(at, own) }); len(others) > 0 {
 		return fmt.Errorf("volume %s is still mounted at %s: unmount it there", s.record[keySpecVolID], strings.Join(others, ", "))
 	}
@@ -387,7 +387,7 @@ func (m *Volumes) BlockedUnstages() (out []string) {
 
 func (m *Volumes) unstage(ctx context.Context, s stagedVolume) error {
 	if m.cfg.Drivers == nil {
-		if err := mounts.Unmount(ctx, s.target, m.cfg.Timeout); err != nil {
+		if err := mounts.Unmount(ctx, s.stagingPath, m.cfg.Timeout); err != nil {
 			return err
 		}
 	} else if s.record[keyNoStaging] == "" {
@@ -400,20 +400,20 @@ func (m *Volumes) unstage(ctx context.Context, s stagedVolume) error {
 		}
 		// Mark the record as incomplete, so that the next pod stages the volume again whatever the result is. Continue
 		// even if the disk is too full to write the record.
-		s.record[keyDone] = ""
-		recordErr := s.write(s.dir)
+		s.record[keyOperationDone] = ""
+		recordErr := s.write(s.recordDir)
 		ctx, cancel := context.WithTimeout(ctx, m.cfg.Timeout)
 		defer cancel()
-		if _, err := d.NodeUnstageVolume(ctx, &spec.NodeUnstageVolumeRequest{VolumeId: s.record[keyVolumeHandle], StagingTargetPath: s.target}); err != nil {
+		if _, err := d.NodeUnstageVolume(ctx, &spec.NodeUnstageVolumeRequest{VolumeId: s.record[keyVolumeHandle], StagingTargetPath: s.stagingPath}); err != nil {
 			return errors.Join(fmt.Errorf("UnmountDevice: driver %s: %w", d.Name(), err), recordErr)
 		}
 	}
-	if s.block {
-		if err := removeLeftovers(s.target); err != nil {
+	if s.rawBlock {
+		if err := removeStagingLeftovers(s.stagingPath); err != nil {
 			return err
 		}
 	}
-	if err := m.forgetStaging(s.block, s.record[keySpecVolID], s.target); err != nil {
+	if err := m.removeStagingPathAndRecord(s.rawBlock, s.record[keySpecVolID], s.stagingPath); err != nil {
 		return err
 	}
 	if s.record[keyAttachable] != "" && m.cfg.Changed != nil {

@@ -29,9 +29,9 @@ func (r *fixture) check(err error) {
 	}
 }
 
-// onExt4 puts a volume of the test driver on a file system of its own, and returns the image file. Nothing is written
+// putVolumeOnExt4 puts a volume of the test driver on a file system of its own, and returns the image file. Nothing is written
 // back to the image during a test unless someone flushes the file system.
-func (r *fixture) onExt4(name string) (image string) {
+func (r *fixture) putVolumeOnExt4(name string) (image string) {
 	r.t.Helper()
 	image = filepath.Join(r.t.TempDir(), "image")
 	r.check(errors.Join(os.WriteFile(image, nil, 0o600), os.Truncate(image, 8<<20)))
@@ -70,11 +70,11 @@ func (r *fixture) startContainer(m *volumes.Manager, pod *v1.Pod) string {
 // releaseSpy runs a hook before each Release.
 type releaseSpy struct {
 	*Volumes
-	before func()
+	beforeRelease func()
 }
 
 func (s *releaseSpy) Release(ctx context.Context, uid types.UID) error {
-	s.before()
+	s.beforeRelease()
 	return s.Volumes.Release(ctx, uid)
 }
 
@@ -83,13 +83,13 @@ func TestRelease_SubPathIsUnmountedBeforeTheDriverIsCalled(t *testing.T) {
 	spy := &releaseSpy{Volumes: r.Volumes}
 	m, pod := r.manager(spy, r.volume("a", "v"))
 	subPath := r.startContainer(m, pod)
-	spy.before = func() {
+	spy.beforeRelease = func() {
 		if got, err := mounts.Below(subPath); len(got) > 0 || err != nil {
 			t.Errorf("got mounts %q, %v when the driver is called, want none for the subPath", got, err)
 		}
 	}
 	r.check(m.Release(t.Context(), pod.UID))
-	if got := r.calls("NodeUnstageVolume", "v"); got != 1 {
+	if got := r.callCount("NodeUnstageVolume", "v"); got != 1 {
 		t.Errorf("got %d calls of NodeUnstageVolume, want 1", got)
 	}
 	r.expectCleanedUp()
@@ -102,7 +102,7 @@ func TestUnstage_RefusedWhileTheDeviceIsMountedElsewhere(t *testing.T) {
 	r.check(unix.Mount(r.root, twin, "", unix.MS_BIND, ""))
 	t.Cleanup(func() { r.check(mounts.Remove(twin)) })
 	v := r.volume("a", "v")
-	r.onExt4("v")
+	r.putVolumeOnExt4("v")
 	published, other := r.mount(v).Path, filepath.Join(r.disk, "other")
 	r.check(unix.Unmount(filepath.Join(r.disk, "volumes/v/data"), 0)) // a real driver has no mount but the staging one
 	r.check(errors.Join(os.Mkdir(published+"/sub", 0o700), os.Mkdir(other, 0o700)))
@@ -114,7 +114,7 @@ func TestUnstage_RefusedWhileTheDeviceIsMountedElsewhere(t *testing.T) {
 	if got := r.BlockedUnstages(); len(got) != 1 || !strings.Contains(got[0], other) {
 		t.Errorf("got the problems %q, want one that names %s", got, other)
 	}
-	if got := r.calls("NodeUnstageVolume", "v"); got != 0 {
+	if got := r.callCount("NodeUnstageVolume", "v"); got != 0 {
 		t.Errorf("got %d calls of NodeUnstageVolume while %s is mounted, want 0", got, other)
 	}
 	r.check(unix.Unmount(other, 0))
@@ -126,7 +126,7 @@ func TestUnmountStorage_UnstagesAndPrepareMountsAgain(t *testing.T) {
 	m, pod := r.manager(r.Volumes, r.volume("a", "v"))
 	r.write(r.startContainer(m, pod) + "/file")
 	r.check(m.UnmountStorage(t.Context(), pod.UID))
-	if got, err := mounts.Below(r.root); len(got) > 0 || err != nil || r.calls("NodeUnstageVolume", "v") != 1 {
+	if got, err := mounts.Below(r.root); len(got) > 0 || err != nil || r.callCount("NodeUnstageVolume", "v") != 1 {
 		t.Errorf("got mounts %q, %v and calls %q, want no mount and one NodeUnstageVolume", got, err, r.driver.Calls())
 	}
 	if got, err := os.ReadFile(r.startContainer(m, pod) + "/file"); string(got) != "precious" {
@@ -139,7 +139,7 @@ func TestUnmountStorage_UnstagesAndPrepareMountsAgain(t *testing.T) {
 func TestUnmountStorage_FlushesWithoutTheDriver(t *testing.T) {
 	r := newFixture(t)
 	v := r.volume("a", "v")
-	image := r.onExt4("v")
+	image := r.putVolumeOnExt4("v")
 	m, pod := r.manager(r.Volumes, v)
 	r.write(r.startContainer(m, pod) + "/file")
 	r.check(r.driver.Fail("NodeUnpublishVolume", "Unavailable"))
