@@ -34,22 +34,22 @@ func nodeIP(c config.Config, f networks.Family, peers []string) (netip.Addr, err
 	}
 	last := errors.New("no API peer is known")
 	for _, p := range peers {
-		local, err := routeSource(f, p)
+		local, err := sourceAddressForPeer(f, p)
 		if err != nil {
 			last = err
 			continue
 		}
 		addrs, err := interfaceAddresses(local, f)
 		if len(addrs) > 0 {
-			return ownAddress(addrs), nil
+			return firstNonVirtualAddress(addrs), nil
 		}
 		last = cmp.Or(err, fmt.Errorf("the interface of %s has no stable %s address", local, f))
 	}
 	return netip.Addr{}, fmt.Errorf("find this node's address: %w: set nodeIP in %s", last, config.Path)
 }
 
-// routeSource returns the source address that this host uses to reach peer (host:port) in an IP family.
-func routeSource(f networks.Family, peer string) (netip.Addr, error) {
+// sourceAddressForPeer returns the source address that this host uses to reach peer (host:port) in an IP family.
+func sourceAddressForPeer(f networks.Family, peer string) (netip.Addr, error) {
 	network := "udp4"
 	if f == networks.IPv6 {
 		network = "udp6"
@@ -100,10 +100,10 @@ func interfaceAddresses(ip netip.Addr, f networks.Family) ([]netip.Prefix, error
 	return addrs, nil
 }
 
-// ownAddress returns the first address that is not a /32 or /128. Those are usually virtual or LoadBalancer IPs, and
+// firstNonVirtualAddress returns the first address that is not a /32 or /128. Those are usually virtual or LoadBalancer IPs, and
 // can be at any position after the interface is reconfigured. On some sites the host's own address is a /32 too, so the
 // first address is the fallback.
-func ownAddress(all []netip.Prefix) netip.Addr {
+func firstNonVirtualAddress(all []netip.Prefix) netip.Addr {
 	i := slices.IndexFunc(all, func(p netip.Prefix) bool { return !p.IsSingleIP() })
 	return all[max(i, 0)].Addr()
 }

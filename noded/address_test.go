@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestOwnAddress_SkipsVirtualIPs(t *testing.T) {
+func TestFirstNonVirtualAddress_SkipsVirtualIPs(t *testing.T) {
 	for _, x := range []struct {
 		addrs []string
 		want  string
@@ -18,7 +18,7 @@ func TestOwnAddress_SkipsVirtualIPs(t *testing.T) {
 		for _, s := range x.addrs {
 			all = append(all, netip.MustParsePrefix(s))
 		}
-		if got := ownAddress(all); got.String() != x.want {
+		if got := firstNonVirtualAddress(all); got.String() != x.want {
 			t.Errorf("%v: got %s, want %s", x.addrs, got, x.want)
 		}
 	}

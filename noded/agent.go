@@ -16,7 +16,7 @@ import (
 func withPodSettings(cfg config.Config, c nodeagent.Config) nodeagent.Config {
 	c.EvictionHard, _ = cfg.Thresholds() // checked when the file was read
 	c.Eviction, _ = cfg.Eviction()
-	c.Eviction.VolumeSpace = volumeSpace(cfg)
+	c.Eviction.VolumeSpace = reservedVolumeBytesFunc(cfg)
 	c.SoftEvictionGrace = time.Duration(cfg.EvictionMaxPodGracePeriod) * time.Second
 	c.PodPIDs = int64(max(cfg.PodPidsLimit, 0))
 	c.IDsPerPod = int64(cfg.UserNamespaces.IDsPerPod)
@@ -24,12 +24,12 @@ func withPodSettings(cfg config.Config, c nodeagent.Config) nodeagent.Config {
 	c.ThrottleMemory, _ = cfg.ThrottlingFactor()
 	c.LimitedSwap = cfg.MemorySwap.SwapBehavior == "LimitedSwap"
 	c.SeccompDefault, c.StaticPods, c.LocalDriver = cfg.SeccompDefault, cfg.StaticPodPath, disks.Driver
-	c.Providers, _ = loadProviders(cfg) // Check reports the error; pods that need no credential provider still run
+	c.Providers, _ = loadCredentialProviders(cfg) // Check reports the error; pods that need no credential provider still run
 	c.Remember = map[string]nodeagent.Remember{"withoutSecrets": nodeagent.RememberWithoutSecrets, "all": nodeagent.RememberAll}[cfg.RememberPods]
 	return c
 }
 
-func loadProviders(cfg config.Config) ([]*providers.Provider, error) {
+func loadCredentialProviders(cfg config.Config) ([]*providers.Provider, error) {
 	list, err := providers.Load(cfg.ImageCredentialProviderConfig, cfg.ImageCredentialProviderBinDir)
 	if err != nil {
 		return nil, fmt.Errorf("imageCredentialProviderConfig: %w", err)
@@ -37,8 +37,8 @@ func loadProviders(cfg config.Config) ([]*providers.Provider, error) {
 	return list, nil
 }
 
-// awaitShutdown terminates pods gracefully when the host shuts down.
-func (d *daemon) awaitShutdown(ctx context.Context) {
+// handleHostShutdown terminates pods gracefully when the host shuts down.
+func (d *daemon) handleHostShutdown(ctx context.Context) {
 	if grace, _ := d.config().ShutdownGrace(); grace > 0 {
 		shutdown.Run(ctx, shutdown.Config{Grace: grace, Close: d.agent.Close, Open: d.agent.Open, Log: d.log})
 	}

@@ -26,28 +26,28 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 )
 
-// contactTimeout is how long the node trusts its view of the cluster after its last successful write, such as the
+// apiContactTimeout is how long the node trusts its view of the cluster after its last successful write, such as the
 // heartbeat every 10 s. It is shorter than the time after which the control plane marks the node unreachable.
-// slowContactTimeout gives the same margin when heartbeats are sent every 20 s, which they are if the control plane
+// slowHeartbeatContactTimeout gives the same margin when heartbeats are sent every 20 s, which they are if the control plane
 // waits 40 s or more.
-const contactTimeout, slowContactTimeout = 25 * time.Second, 35 * time.Second
+const apiContactTimeout, slowHeartbeatContactTimeout = 25 * time.Second, 35 * time.Second
 
-// writeTracker records when the control plane last accepted a write from this node. Reads prove less, because a peer
+// apiWriteTracker records when the control plane last accepted a write from this node. Reads prove less, because a peer
 // that is partitioned together with the node can still answer them.
-type writeTracker struct{ last atomic.Pointer[time.Time] }
+type apiWriteTracker struct{ lastWrite atomic.Pointer[time.Time] }
 
-func (t *writeTracker) wroteRecently(slowHeartbeat bool) bool {
-	last := t.last.Load()
-	return last != nil && (time.Since(*last) < contactTimeout || slowHeartbeat && time.Since(*last) < slowContactTimeout)
+func (t *apiWriteTracker) wroteRecently(slowHeartbeat bool) bool {
+	last := t.lastWrite.Load()
+	return last != nil && (time.Since(*last) < apiContactTimeout || slowHeartbeat && time.Since(*last) < slowHeartbeatContactTimeout)
 }
 
 // wrap returns a transport that records successful writes in t.
-func (t *writeTracker) wrap(next http.RoundTripper) http.RoundTripper {
+func (t *apiWriteTracker) wrap(next http.RoundTripper) http.RoundTripper {
 	return &writeTrackingTransport{t, next}
 }
 
 type writeTrackingTransport struct {
-	tracker *writeTracker
+	tracker *apiWriteTracker
 	next    http.RoundTripper
 }
 
@@ -55,7 +55,7 @@ func (w *writeTrackingTransport) RoundTrip(r *http.Request) (*http.Response, err
 	resp, err := w.next.RoundTrip(r)
 	if err == nil && r.Method != http.MethodGet && resp.StatusCode < 300 {
 		now := time.Now()
-		w.tracker.last.Store(&now)
+		w.tracker.lastWrite.Store(&now)
 	}
 	return resp, err //nolint:wrapcheck // client-go compares errors by value
 }
@@ -74,18 +74,18 @@ func ResetBalancers(cfg config.Config) error { return services.Reset(announcerSt
 func (d *daemon) initLoadBalancers(reg prometheus.Registerer) error {
 	d.events = record.NewBroadcaster()
 	changed := make(chan struct{}, 1)
-	d.hosts.Notify(func() {
+	d.failureDetector.Notify(func() {
 		select {
 		case changed <- struct{}{}:
 		default:
 		}
 	})
 	cluster := services.Cluster{
-		Services: d.svcs.Core().V1().Services(), Slices: d.svcs.Discovery().V1().EndpointSlices(), Nodes: d.nodes.Core().V1().Nodes(),
-		NodeName: d.name, Logger: d.log, Events: d.events.NewRecorder(scheme.Scheme, v1.EventSource{Component: "loadbalancer", Host: d.name}),
+		Services: d.serviceInformers.Core().V1().Services(), Slices: d.serviceInformers.Discovery().V1().EndpointSlices(), Nodes: d.nodeInformers.Core().V1().Nodes(),
+		NodeName: d.nodeName, Logger: d.log, Events: d.events.NewRecorder(scheme.Scheme, v1.EventSource{Component: "loadbalancer", Host: d.nodeName}),
 	}
-	d.lb = services.New(services.Config{Cluster: cluster, Alive: d.hosts.Alive, Changed: changed, StateFile: announcerStateFile(d.cfg),
-		Isolated: d.hosts.Isolated, Returning: d.hosts.Returning, Serves: settled(d.serviceRulesReady, podStatusDelay),
+	d.l2Announcer = services.New(services.Config{Cluster: cluster, Alive: d.failureDetector.Alive, Changed: changed, StateFile: announcerStateFile(d.cfg),
+		Isolated: d.failureDetector.Isolated, Returning: d.failureDetector.Returning, Serves: readyAfterDelay(d.serviceRulesReady, podStatusDelay),
 		Heard: func() bool { return d.apiWrites.wroteRecently(d.agent.Patient()) }})
 	custom, err := dynamic.NewForConfig(d.client.Config("noded/" + version.Get().GitVersion))
 	if err != nil {
@@ -99,16 +99,16 @@ func (d *daemon) initLoadBalancers(reg prometheus.Registerer) error {
 // serviceRulesReady reports whether the Service rules have been programmed. One programmed Service is enough, because
 // the first sync writes all of them.
 func (d *daemon) serviceRulesReady() bool {
-	return slices.ContainsFunc(d.plane.Status(), func(s dataplane.Status) bool { return s.State == dataplane.Done })
+	return slices.ContainsFunc(d.dataplane.Status(), func(s dataplane.Status) bool { return s.State == dataplane.Done })
 }
 
 // podStatusDelay is how long after the Service rules are programmed the API may still show pods from before a reboot as
 // ready.
 const podStatusDelay = 5 * time.Second
 
-// settled returns a function that reports true once delay has passed since ready first returned true. The function is
+// readyAfterDelay returns a function that reports true once delay has passed since ready first returned true. The function is
 // not safe for concurrent use.
-func settled(ready func() bool, delay time.Duration) func() bool {
+func readyAfterDelay(ready func() bool, delay time.Duration) func() bool {
 	var since time.Time
 	return func() bool {
 		if since.IsZero() && ready() {
@@ -132,11 +132,11 @@ func (d *daemon) runBalancers(ctx context.Context) error {
 	d.events.StartRecordingToSink(&typedcore.EventSinkImpl{Interface: d.kube.CoreV1().Events("")})
 	defer d.events.Shutdown()
 	bootID, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // if this fails, the Node status has no boot ID either
-	reporter := services.NewReporter(services.ReporterConfig{Keeper: d.lb, Nodes: d.kube.CoreV1().Nodes(),
-		BootID: strings.TrimSpace(string(bootID)), Ignore: d.nets.All()})
+	reporter := services.NewReporter(services.ReporterConfig{Keeper: d.l2Announcer, Nodes: d.kube.CoreV1().Nodes(),
+		BootID: strings.TrimSpace(string(bootID)), Ignore: d.startupCIDRs.All()})
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { reporter.Watch(ctx); return nil })
 	group.Go(func() error { return reporter.Run(ctx) })
-	group.Go(func() error { return d.lb.Run(ctx) })
+	group.Go(func() error { return d.l2Announcer.Run(ctx) })
 	return group.Wait()
 }

@@ -19,15 +19,15 @@ func TestNodeReport_IsDeclaredAndCached(t *testing.T) {
 		t.Errorf("got declared features %v, want a sorted list with %s", got, feature)
 	}
 	n := &v1.Node{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{key: "{}", "example.com/other": "x"}}}
-	if _, err := slimNode(n); err != nil || !maps.Equal(n.Annotations, map[string]string{key: "{}"}) {
+	if _, err := trimUnusedNodeFields(n); err != nil || !maps.Equal(n.Annotations, map[string]string{key: "{}"}) {
 		t.Errorf("got annotations %v, %v; want only the report", n.Annotations, err)
 	}
 }
 
-func TestSettled_CountsFromWhenItWasReady(t *testing.T) {
+func TestReadyAfterDelay_StartsWhenFirstReady(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ready := false
-		serves := settled(func() bool { return ready }, time.Minute)
+		serves := readyAfterDelay(func() bool { return ready }, time.Minute)
 		for i, step := range []struct{ ready, want bool }{{false, false}, {false, false}, {true, false}, {true, true}} {
 			if ready = step.ready; serves() != step.want {
 				t.Errorf("after %d minutes: got %v, want %v", i, !step.want, step.want)

@@ -32,12 +32,12 @@ func certificatesOf(client, serving *bootstrap.Manager) []pki.Certificate {
 func (d *daemon) reportCertificates(ctx context.Context) {
 	var reported string
 	for {
-		if n, err := d.nodes.Core().V1().Nodes().Lister().Get(d.name); err == nil {
-			b, err := json.Marshal(certificatesOf(d.certs, d.serving))
+		if n, err := d.nodeInformers.Core().V1().Nodes().Lister().Get(d.nodeName); err == nil {
+			b, err := json.Marshal(certificatesOf(d.clientCertManager, d.servingCertManager))
 			// The UID is part of the comparison, because a re-created Node has lost the annotation.
 			if now := string(n.UID) + string(b); err == nil && now != reported {
 				patch, _ := json.Marshal(map[string]any{"metadata": map[string]any{"uid": n.UID, "annotations": map[string]string{pki.CertificatesAnnotation: string(b)}}})
-				if _, err = d.kube.CoreV1().Nodes().Patch(ctx, d.name, types.MergePatchType, patch, metav1.PatchOptions{}); err == nil {
+				if _, err = d.kube.CoreV1().Nodes().Patch(ctx, d.nodeName, types.MergePatchType, patch, metav1.PatchOptions{}); err == nil {
 					reported = now
 				} else if ctx.Err() == nil {
 					d.log.Warn("cannot report the node's certificates; retrying", "err", err)

@@ -7,8 +7,8 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// sideClients are API clients with rate limiters of their own, so that one kind of request cannot delay another.
-type sideClients struct {
+// dedicatedAPIClients are API clients with rate limiters of their own, so that one kind of request cannot delay another.
+type dedicatedAPIClients struct {
 	// heartbeat renews the Lease and reports the Node's status. Its callers pace themselves.
 	heartbeat kubernetes.Interface
 	// tokenReviews sends TokenReviews, which any client of the node's API port can trigger.
@@ -17,7 +17,7 @@ type sideClients struct {
 	accessReviews kubernetes.Interface
 }
 
-func newSideClients(base *rest.Config) (c sideClients, err error) {
+func newDedicatedAPIClients(base *rest.Config) (c dedicatedAPIClients, err error) {
 	for client, qps := range map[*kubernetes.Interface]float32{&c.heartbeat: -1, &c.tokenReviews: 50, &c.accessReviews: 50} {
 		conf := rest.CopyConfig(base)
 		conf.QPS, conf.Burst = qps, 100

@@ -22,9 +22,9 @@ func (emptyAPI) RoundTrip(*http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: http.StatusOK, Header: http.Header{"Content-Type": {"application/json"}}, Body: io.NopCloser(strings.NewReader("{}"))}, nil
 }
 
-func TestSideClients_QueuedTokenReviewsDoNotDelayTheLease(t *testing.T) {
+func TestDedicatedAPIClients_TokenReviewsDoNotDelayLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, err := newSideClients(&rest.Config{Host: "http://api.invalid", Transport: emptyAPI{}, QPS: 200, Burst: 800})
+		c, err := newDedicatedAPIClients(&rest.Config{Host: "http://api.invalid", Transport: emptyAPI{}, QPS: 200, Burst: 800})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -27,8 +27,8 @@ func check(c config.Config, imageDirs []string) error {
 	if k.LimitedSwap && !cgroups.LimitsSwap() {
 		err = errors.Join(err, errors.New("memorySwap.swapBehavior: LimitedSwap needs cgroup v2 with swap accounting, which this host lacks: set NoSwap, or boot the host with both enabled"))
 	}
-	_, unusable := loadProviders(c)
-	return errors.Join(err, unusable, checkPlacement(c))
+	_, unusable := loadCredentialProviders(c)
+	return errors.Join(err, unusable, checkResourceManagerPolicies(c))
 }
 
 // checkNodeName rejects a configuration whose nodeName differs from the name that this host joined with.
@@ -42,7 +42,7 @@ func checkNodeName(c config.Config, name string) error {
 // checkNextStart reads the configuration file as the next start would. It returns the keys that differ from the running
 // configuration, warnings about settings that cannot be applied, and any error that would prevent the start.
 func (d *daemon) checkNextStart() (changed []string, warnings, err error) {
-	c, err := d.load()
+	c, err := d.loadConfig()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -51,8 +51,8 @@ func (d *daemon) checkNextStart() (changed []string, warnings, err error) {
 		imageDirs = d.agent.ImageDirs()
 	}
 	all := []error{c.Doubts, check(c, imageDirs)}
-	if nets := d.clusterNets.Load(); nets != nil {
+	if nets := d.lastReportedCIDRs.Load(); nets != nil {
 		all = append(all, c.NetworkWarnings(*nets)...)
 	}
-	return config.Changed(d.config(), c), errors.Join(all...), errors.Join(checkNodeName(c, d.name), modes.Usable(c.Proxy.Mode), checkPlacement(c))
+	return config.Changed(d.config(), c), errors.Join(all...), errors.Join(checkNodeName(c, d.nodeName), modes.Usable(c.Proxy.Mode), checkResourceManagerPolicies(c))
 }

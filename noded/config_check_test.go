@@ -29,7 +29,7 @@ func TestCheckNextStart_ChangedFile(t *testing.T) {
 		"nodeName: other\n":                      {changed: []string{"nodeName"}, problem: "joined as n1"},
 		"labels: {node-role.kubernetes.io/a: x}": {warning: "kubectl label node"},
 	} {
-		d := &daemon{name: "n1", cfg: running, load: func() (config.Config, error) { return parse(text) }}
+		d := &daemon{nodeName: "n1", cfg: running, loadConfig: func() (config.Config, error) { return parse(text) }}
 		changed, warnings, err := d.checkNextStart()
 		if !slices.Equal(changed, want.changed) || !errorMatches(warnings, want.warning) || !errorMatches(err, want.problem) {
 			t.Errorf("%q: got changed %v, warnings %v, error %v, want %+v", text, changed, warnings, err, want)

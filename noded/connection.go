@@ -40,21 +40,21 @@ func (d *daemon) explainConnection(from, to string) (c Connection, err error) {
 	}
 	dns := conn.Port == 53 && isLocalAddress(targets[0])
 	more, _ := d.serviceRanges()
-	if !dns && slices.ContainsFunc(append(more, d.nets.Services...), func(p netip.Prefix) bool { return p.Contains(targets[0]) }) {
+	if !dns && slices.ContainsFunc(append(more, d.startupCIDRs.Services...), func(p netip.Prefix) bool { return p.Contains(targets[0]) }) {
 		return c, fmt.Errorf("%s is a Service IP, but policies apply to the pods behind it: use the address and port of one of them (kubectl get endpointslices)", to)
 	}
-	st := d.policy.guard.Status()
-	if d.policy.off {
+	st := d.policy.enforcer.Status()
+	if d.policy.disabled {
 		return c, errors.New(st.Note)
 	}
 	var tunnelled []string
 	for i, from := range sources {
-		if tunnel, ok := d.policy.guard.TunnelSource(from); ok && d.nets.Pods.Contains(targets[0]) {
+		if tunnel, ok := d.policy.enforcer.TunnelSource(from); ok && d.startupCIDRs.Pods.Contains(targets[0]) {
 			sources[i] = tunnel
 			tunnelled = append(tunnelled, fmt.Sprintf("the node at %s reaches this node's pods over VXLAN, from its tunnel address %s", from, tunnel))
 		}
 	}
-	c, err = evaluateConnection(conn, sources, targets, isLocalAddress, d.policy.guard.Decide)
+	c, err = evaluateConnection(conn, sources, targets, isLocalAddress, d.policy.enforcer.Decide)
 	c.Why = append(c.Why, tunnelled...)
 	if st.Note != "" || st.Problem != "" {
 		c.Why = slices.Insert(c.Why, 0, strings.TrimSpace("network policies: "+st.Note+" "+st.Problem))
@@ -170,7 +170,7 @@ func (d *daemon) resolveEndpoint(s string) (addrs []netip.Addr, err error) {
 	return nil, fmt.Errorf("pod %s is not on this node: use its IP address (kubectl get pod -o wide)", s)
 }
 
-func (d *daemon) serveConnection(w http.ResponseWriter, r *http.Request) {
+func (d *daemon) serveConnectionVerdict(w http.ResponseWriter, r *http.Request) {
 	c, err := d.explainConnection(r.URL.Query().Get("from"), r.URL.Query().Get("to"))
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)

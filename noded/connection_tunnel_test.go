@@ -16,14 +16,14 @@ import (
 
 func TestConnection_UsesTunnelAddressOfNode(t *testing.T) {
 	client := fake.NewClientset()
-	p, err := openPolicies(config.Config{StateDir: t.TempDir()}, "n1", client, func() string { return "" }, slog.New(slog.DiscardHandler))
+	p, err := newNetworkPolicyGate(config.Config{StateDir: t.TempDir()}, "n1", client, func() string { return "" }, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := &daemon{policy: p, nets: networks.Default(networks.IPv4), nodes: informers.NewSharedInformerFactory(client, 0)}
-	p.guard.SetTunnelSources(map[netip.Addr]netip.Addr{netip.MustParseAddr("198.51.100.12"): netip.MustParseAddr("10.244.2.0")})
+	d := &daemon{policy: p, startupCIDRs: networks.Default(networks.IPv4), nodeInformers: informers.NewSharedInformerFactory(client, 0)}
+	p.enforcer.SetTunnelSources(map[netip.Addr]netip.Addr{netip.MustParseAddr("198.51.100.12"): netip.MustParseAddr("10.244.2.0")})
 	for block, want := range map[string]bool{"198.51.100.0/24": true, "10.244.2.0/32": true, "203.0.113.0/24": false} {
-		p.guard.Update(&netpolicy.Update{Any: true,
+		p.enforcer.Update(&netpolicy.Update{Any: true,
 			Pods: map[string]*netpolicy.Pod{"u": {Name: "shop/web", Addrs: []netip.Addr{netip.MustParseAddr("10.244.1.2")}, Ingress: []string{"shop/hosts"}}},
 			Policies: map[string]*netpolicy.Policy{"shop/hosts": {Ingress: []netpolicy.Rule{
 				{AnyPort: true, Blocks: []netpolicy.Block{{CIDR: netip.MustParsePrefix(block)}}}}}}})

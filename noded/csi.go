@@ -36,20 +36,20 @@ const KubeletPods = kubeletRoot + "/pods"
 
 // csiDrivers registers CSI drivers and mounts their volumes.
 type csiDrivers struct {
-	root    string
-	log     *slog.Logger
-	plugins *plugins.Registry
-	drivers *csi.Drivers
-	volumes *csivolumes.Volumes
-	objects informers.SharedInformerFactory // CSIDrivers
-	agent   *nodeagent.Agent                // set before run
+	kubeletDir         string
+	log                *slog.Logger
+	plugins            *plugins.Registry
+	drivers            *csi.Drivers
+	volumes            *csivolumes.Volumes
+	csiDriverInformers informers.SharedInformerFactory // CSIDrivers
+	agent              *nodeagent.Agent                // set before run
 }
 
 // newCSIDrivers creates the CSI support for a node. Drivers register under root, which need not exist yet. now returns
 // the cluster's time.
 func newCSIDrivers(root, node string, api kubernetes.Interface, now func() time.Time, log *slog.Logger) (*csiDrivers, error) {
-	c := &csiDrivers{root: root, log: log, drivers: csi.New(node, api, log), objects: informers.NewSharedInformerFactory(api, 0)}
-	c.objects.Storage().V1().CSIDrivers().Informer()
+	c := &csiDrivers{kubeletDir: root, log: log, drivers: csi.New(node, api, log), csiDriverInformers: informers.NewSharedInformerFactory(api, 0)}
+	c.csiDriverInformers.Storage().V1().CSIDrivers().Informer()
 	c.plugins = plugins.New(filepath.Join(root, "plugins_registry"), map[string]plugins.Handler{registration.CSIPlugin: c.drivers}, log)
 	accounts := tokens.New(api)
 	accounts.Now = now
@@ -64,14 +64,14 @@ func newCSIDrivers(root, node string, api kubernetes.Interface, now func() time.
 	return c, nil
 }
 
-// csiCleanup returns a volume plugin that unmounts CSI volumes whose drivers are no longer running.
-func csiCleanup(log *slog.Logger) *csivolumes.Volumes {
+// newCSICleanupPlugin returns a volume plugin that unmounts CSI volumes whose drivers are no longer running.
+func newCSICleanupPlugin(log *slog.Logger) *csivolumes.Volumes {
 	return csivolumes.New(csivolumes.Config{Root: kubeletRoot, Log: log})
 }
 
 // getCSIDriver returns a driver's CSIDriver object, or nil if there is none.
 func (c *csiDrivers) getCSIDriver(ctx context.Context, driver string) (*storagev1.CSIDriver, error) {
-	all := c.objects.Storage().V1().CSIDrivers()
+	all := c.csiDriverInformers.Storage().V1().CSIDrivers()
 	if driver == disks.Driver && !all.Informer().HasSynced() { // local volumes must work while the API is unreachable
 		return &storagev1.CSIDriver{Spec: storagev1.CSIDriverSpec{AttachRequired: ptr.To(false), FSGroupPolicy: ptr.To(storagev1.FileFSGroupPolicy),
 			VolumeLifecycleModes: []storagev1.VolumeLifecycleMode{storagev1.VolumeLifecyclePersistent}}}, nil
@@ -88,7 +88,7 @@ func (c *csiDrivers) getCSIDriver(ctx context.Context, driver string) (*storagev
 
 // allocatableUpdatePeriod returns how often to query a driver's volume limit for this node. Zero means only once.
 func (c *csiDrivers) allocatableUpdatePeriod(driver string) time.Duration {
-	d, err := c.objects.Storage().V1().CSIDrivers().Lister().Get(driver)
+	d, err := c.csiDriverInformers.Storage().V1().CSIDrivers().Lister().Get(driver)
 	if err != nil || d.Spec.NodeAllocatableUpdatePeriodSeconds == nil {
 		return 0
 	}
@@ -98,7 +98,7 @@ func (c *csiDrivers) allocatableUpdatePeriod(driver string) time.Duration {
 // makeDirs makes the directories that drivers' pods mount.
 func (c *csiDrivers) makeDirs() error {
 	for _, dir := range []string{"plugins_registry", "plugins", "pods"} {
-		if err := os.MkdirAll(filepath.Join(c.root, dir), 0o750); err != nil {
+		if err := os.MkdirAll(filepath.Join(c.kubeletDir, dir), 0o750); err != nil {
 			return fmt.Errorf("directories of CSI drivers: %w", err)
 		}
 	}
@@ -107,8 +107,8 @@ func (c *csiDrivers) makeDirs() error {
 
 // run handles driver registrations and volumes until ctx is cancelled.
 func (c *csiDrivers) run(ctx context.Context) {
-	c.objects.Start(ctx.Done())
-	defer c.objects.Shutdown()
+	c.csiDriverInformers.Start(ctx.Done())
+	defer c.csiDriverInformers.Shutdown()
 	if retryCSISetup(ctx, c.log, c.makeDirs) != nil {
 		return
 	}

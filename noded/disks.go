@@ -45,8 +45,8 @@ func openStorage(cfg config.Config, node string, log *slog.Logger) storage {
 	return storage{pools: all, log: log, driver: driver.New(driver.Config{Node: node, Version: version.Get().GitVersion, Pools: all, Log: log})}
 }
 
-// volumeSpace returns the function that tells the node agent how much of a file system the pools have reserved.
-func volumeSpace(cfg config.Config) func(dir string) uint64 {
+// reservedVolumeBytesFunc returns the function that tells the node agent how much of a file system the pools have reserved.
+func reservedVolumeBytesFunc(cfg config.Config) func(dir string) uint64 {
 	return pools.NewReservations(openStorage(cfg, "", slog.Default()).pools).On
 }
 
@@ -77,8 +77,8 @@ func poolProblems(all []disks.Pool) (out []string) {
 	return out
 }
 
-// formerNameFile has the name that the node had before a reset. It is in pools.Folder, which a reset keeps.
-const formerNameFile = "node-name"
+// formerNodeNameFile has the name that the node had before a reset. It is in pools.Folder, which a reset keeps.
+const formerNodeNameFile = "node-name"
 
 // nodeNameForReset returns the name with which this host's volume groups are tagged. The first reset
 // removes the certificate that has it, so the name is saved for a later `noded reset --delete-volumes`.
@@ -86,7 +86,7 @@ func nodeNameForReset(cfg config.Config) (string, error) {
 	if !slices.ContainsFunc(cfg.Storage.Pools, func(p config.Pool) bool { return p.VolumeGroup != "" }) {
 		return "", nil // only volume groups need it
 	}
-	saved := filepath.Join(cfg.StateDir, pools.Folder, formerNameFile)
+	saved := filepath.Join(cfg.StateDir, pools.Folder, formerNodeNameFile)
 	if pair, err := bootstrap.LoadPair(bootstrap.Paths{Root: cfg.StateDir}.ClientCert()); err == nil {
 		if name, _ := bootstrap.NodeName(pair); name != "" {
 			err := os.MkdirAll(filepath.Dir(saved), 0o700)

@@ -13,14 +13,14 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/dra"
 )
 
-// resourceClaims creates the Dynamic Resource Allocation (DRA) manager, which prepares the devices of ResourceClaims.
+// newDRAManager creates the Dynamic Resource Allocation (DRA) manager, which prepares the devices of ResourceClaims.
 // DRA drivers use the same plugin registry as CSI drivers.
-func (d *daemon) resourceClaims(reg prometheus.Registerer) (*dra.Claims, error) {
+func (d *daemon) newDRAManager(reg prometheus.Registerer) (*dra.Claims, error) {
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
 		return nil, fmt.Errorf("resource claims: %w", err)
 	}
-	claims, err := dra.New(dra.Config{Node: d.name, Client: d.kube, Dir: filepath.Join(d.cfg.StateDir, dra.Folder), Boot: strings.TrimSpace(string(boot)),
+	claims, err := dra.New(dra.Config{Node: d.nodeName, Client: d.kube, Dir: filepath.Join(d.cfg.StateDir, dra.Folder), Boot: strings.TrimSpace(string(boot)),
 		Changed: func(uid types.UID) { d.agent.PodChanged(uid) }, Log: d.log, Registerer: reg})
 	if err != nil {
 		return nil, err

@@ -30,8 +30,8 @@ const (
 	podResourcesDir  = "pod-resources"
 )
 
-// devices allocates device plugin devices, exclusive CPUs and NUMA memory to containers.
-type devices struct {
+// deviceManager allocates device plugin devices, exclusive CPUs and NUMA memory to containers.
+type deviceManager struct {
 	*hardware.Part
 	plugins      *deviceplugins.Plugins
 	podResources podresources.Config
@@ -49,15 +49,15 @@ func newPlacement(c config.Config) (*placement.Host, error) {
 	return placement.New(topology, policy)
 }
 
-// checkPlacement returns an error if the configured policies would prevent noded from starting on this host.
-func checkPlacement(c config.Config) error {
+// checkResourceManagerPolicies returns an error if the configured policies would prevent noded from starting on this host.
+func checkResourceManagerPolicies(c config.Config) error {
 	_, err := newPlacement(c)
 	return err
 }
 
-// openDevices creates the device manager, and must be called before the agent is created. claimed returns a container's
+// initDeviceManager creates the device manager, and must be called before the agent is created. claimed returns a container's
 // DRA resources and may be nil.
-func (d *daemon) openDevices(claimed func(*v1.Pod, string) []*podresourcesv1.DynamicResource) (*devices, error) {
+func (d *daemon) initDeviceManager(claimed func(*v1.Pod, string) []*podresourcesv1.DynamicResource) (*deviceManager, error) {
 	host, err := newPlacement(d.cfg)
 	if err != nil {
 		return nil, err
@@ -66,7 +66,7 @@ func (d *daemon) openDevices(claimed func(*v1.Pod, string) []*podresourcesv1.Dyn
 	if err != nil {
 		return nil, fmt.Errorf("devices: %w", err)
 	}
-	v := &devices{log: d.log}
+	v := &deviceManager{log: d.log}
 	v.plugins = deviceplugins.New(deviceplugins.Config{Dir: filepath.Join(kubeletRoot, devicePluginsDir), StateFile: filepath.Join(d.cfg.StateDir, "device-plugins.json"), Log: d.log,
 		Changed: func() {
 			d.agent.OfferChanged()
@@ -82,17 +82,17 @@ func (d *daemon) openDevices(claimed func(*v1.Pod, string) []*podresourcesv1.Dyn
 }
 
 // run serves device plugin registration and the pod resources API until ctx is cancelled.
-func (v *devices) run(ctx context.Context) {
+func (v *deviceManager) run(ctx context.Context) {
 	defer v.plugins.Close()
 	var wg sync.WaitGroup
-	wg.Go(func() { v.serve(ctx, "device plugins cannot register", v.plugins.Serve) })
-	v.serve(ctx, "cannot serve the pod resources API", func(ctx context.Context) error { return podresources.Serve(ctx, v.podResources) })
+	wg.Go(func() { v.runWithRestart(ctx, "device plugins cannot register", v.plugins.Serve) })
+	v.runWithRestart(ctx, "cannot serve the pod resources API", func(ctx context.Context) error { return podresources.Serve(ctx, v.podResources) })
 	wg.Wait()
 }
 
-// serve runs f and restarts it with backoff. A former kubelet may have left its directory as a dangling symlink, and
+// runWithRestart runs f and restarts it with backoff. A former kubelet may have left its directory as a dangling symlink, and
 // that must not stop pods that use no devices.
-func (v *devices) serve(ctx context.Context, failureMessage string, f func(context.Context) error) {
+func (v *deviceManager) runWithRestart(ctx context.Context, failureMessage string, f func(context.Context) error) {
 	for pause := time.Second; ; pause = min(2*pause, time.Minute) {
 		if err := f(ctx); ctx.Err() == nil {
 			v.log.Warn(failureMessage+"; retrying", "err", err)

@@ -13,13 +13,13 @@ import (
 	"github.com/tripod-cluster/tripod/alive"
 )
 
-// watchHosts creates the node failure detector and keeps its host list in sync with the Node objects.
-func (d *daemon) watchHosts() (*alive.Watch, error) {
-	w, err := alive.New(alive.Config{Self: d.ip, Port: d.cfg.Port, StateFile: filepath.Join(d.cfg.StateDir, "hosts.json"), Logger: d.log})
+// newNodeFailureDetector creates the node failure detector and keeps its host list in sync with the Node objects.
+func (d *daemon) newNodeFailureDetector() (*alive.Watch, error) {
+	w, err := alive.New(alive.Config{Self: d.primaryIP, Port: d.cfg.Port, StateFile: filepath.Join(d.cfg.StateDir, "hosts.json"), Logger: d.log})
 	if err != nil {
 		return nil, err
 	}
-	inf := d.nodes.Core().V1().Nodes().Informer()
+	inf := d.nodeInformers.Core().V1().Nodes().Informer()
 	var syncHosts func()
 	syncHosts = coalesce(func() {
 		if !inf.HasSynced() { // the detector needs the complete list
@@ -28,7 +28,7 @@ func (d *daemon) watchHosts() (*alive.Watch, error) {
 		}
 		nodes := map[string]netip.Addr{}
 		for _, o := range inf.GetStore().List() {
-			if n := o.(*v1.Node); n.Name != d.name {
+			if n := o.(*v1.Node); n.Name != d.nodeName {
 				nodes[n.Name] = internalIP(n)
 			}
 		}
@@ -42,7 +42,7 @@ func (d *daemon) watchHosts() (*alive.Watch, error) {
 			if internalIP(a) != internalIP(b) {
 				syncHosts()
 			}
-			if at := heartbeat(b); at.After(heartbeat(a)) {
+			if at := lastReadyHeartbeat(b); at.After(lastReadyHeartbeat(a)) {
 				w.Reported(b.Name, time.Now().Add(at.Sub(d.clock.Now()))) // converted to the local clock
 			}
 		},
@@ -77,8 +77,8 @@ func internalIP(n *v1.Node) netip.Addr {
 	return netip.Addr{}
 }
 
-// heartbeat returns when a node last reported itself Ready, or the zero time if it is not Ready.
-func heartbeat(n *v1.Node) time.Time {
+// lastReadyHeartbeat returns when a node last reported itself Ready, or the zero time if it is not Ready.
+func lastReadyHeartbeat(n *v1.Node) time.Time {
 	for _, c := range n.Status.Conditions {
 		if c.Type == v1.NodeReady && c.Status == v1.ConditionTrue { // Unknown is written by the control plane, not by the node
 			return c.LastHeartbeatTime.Time

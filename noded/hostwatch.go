@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	addressCheckEvery  = 5 * time.Second
-	capacityCheckEvery = 30 * time.Second
-	peerDialTimeout    = time.Second
-	// confirmations is how many checks in a row must see the same change. An interface that is being set up again
+	addressCheckInterval  = 5 * time.Second
+	capacityCheckInterval = 30 * time.Second
+	peerDialTimeout       = time.Second
+	// checksToConfirmChange is how many checks in a row must see the same change. An interface that is being set up again
 	// passes through states that must not restart noded.
-	confirmations = 3
+	checksToConfirmChange = 3
 )
 
 // restartOnChange calls changed every period, and returns errRestart once enough consecutive calls have described the
@@ -36,27 +36,27 @@ func (d *daemon) restartOnChange(ctx context.Context, period time.Duration, what
 		if now := changed(); now != last {
 			last, seen = now, 0
 		}
-		if seen++; last == "" || seen < confirmations {
+		if seen++; last == "" || seen < checksToConfirmChange {
 			continue
 		}
 		err := d.requestRestart(what+" has changed", "now", last)
 		if errors.Is(err, errRestart) {
 			return err
 		}
-		if seen == confirmations {
+		if seen == checksToConfirmChange {
 			d.log.Error(what+" has changed, and noded cannot restart to follow it; correct noded.yaml", "now", last, "err", err)
 		}
 	}
 }
 
-// followFirstAddress returns errRestart when the detected primary IP is no longer the address from which the host
+// watchPrimaryIP returns errRestart when the detected primary IP is no longer the address from which the host
 // reaches the API peers. The restart updates the Node, the serving certificate, the routes and the Service rules.
-func (d *daemon) followFirstAddress(ctx context.Context) error {
-	own, _ := interfaceAddresses(d.ip, networks.FamilyOf(d.ip)) // Without the list, the address counts as an ordinary one.
-	single := slices.Contains(own, netip.PrefixFrom(d.ip, d.ip.BitLen()))
-	return d.restartOnChange(ctx, addressCheckEvery, "this host's address", func() string {
+func (d *daemon) watchPrimaryIP(ctx context.Context) error {
+	own, _ := interfaceAddresses(d.primaryIP, networks.FamilyOf(d.primaryIP)) // Without the list, the address counts as an ordinary one.
+	single := slices.Contains(own, netip.PrefixFrom(d.primaryIP, d.primaryIP.BitLen()))
+	return d.restartOnChange(ctx, addressCheckInterval, "this host's address", func() string {
 		peers := d.apiPeers.Candidates()
-		if next := replacementAddress(d.config(), d.ip, single, peers); next.IsValid() && anyPeerAnswers(ctx, peers) {
+		if next := replacementAddress(d.config(), d.primaryIP, single, peers); next.IsValid() && anyPeerAnswers(ctx, peers) {
 			return next.String()
 		}
 		return ""
@@ -85,7 +85,7 @@ func replacementAddress(c config.Config, current netip.Addr, single bool, peers 
 	}
 	var sources []netip.Addr
 	for _, peer := range peers {
-		if source, err := routeSource(f, peer); err == nil {
+		if source, err := sourceAddressForPeer(f, peer); err == nil {
 			sources = append(sources, source)
 		}
 	}
@@ -101,14 +101,14 @@ func replacementAddress(c config.Config, current netip.Addr, single bool, peers 
 		// A virtual IP or a load balancer's address may be all that is left while the host has lost its own.
 		usable := single || slices.ContainsFunc(here, func(p netip.Prefix) bool { return !p.IsSingleIP() })
 		if !next.IsValid() && len(here) > 0 && usable {
-			next = ownAddress(here)
+			next = firstNonVirtualAddress(here)
 		}
 	}
 	return next
 }
 
-// followCapacity returns errRestart when the host has gained or lost CPUs, memory, huge pages or disk space. Admission,
+// watchHostCapacity returns errRestart when the host has gained or lost CPUs, memory, huge pages or disk space. Admission,
 // the cgroups and the Node's status all use the capacity measured at startup.
-func (d *daemon) followCapacity(ctx context.Context) error {
-	return d.restartOnChange(ctx, capacityCheckEvery, "this host's capacity", d.agent.CapacityChange)
+func (d *daemon) watchHostCapacity(ctx context.Context) error {
+	return d.restartOnChange(ctx, capacityCheckInterval, "this host's capacity", d.agent.CapacityChange)
 }

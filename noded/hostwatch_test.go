@@ -63,7 +63,7 @@ func TestRestartOnChange_NeedsALastingChange(t *testing.T) {
 		t.Fatal(err)
 	}
 	synctest.Test(t, func(t *testing.T) {
-		d := &daemon{cfg: cfg, load: func() (config.Config, error) { return cfg, nil }, log: slog.New(slog.DiscardHandler)}
+		d := &daemon{cfg: cfg, loadConfig: func() (config.Config, error) { return cfg, nil }, log: slog.New(slog.DiscardHandler)}
 		seen, checks := []string{"", "", "", "", "a", "a", "", "a", "b", "b", "b"}, 0
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
@@ -95,7 +95,7 @@ func TestAnyPeerAnswers_NeedsOneThatListens(t *testing.T) {
 	}
 }
 
-func TestFollowFirstAddress_RestartsOnlyIfAPeerAnswers(t *testing.T) {
+func TestWatchPrimaryIP_RestartsOnlyIfAPeerAnswers(t *testing.T) {
 	cfg, err := config.Parse([]byte("stateDir: " + t.TempDir()))
 	if err != nil {
 		t.Fatal(err)
@@ -119,10 +119,10 @@ func TestFollowFirstAddress_RestartsOnlyIfAPeerAnswers(t *testing.T) {
 	}
 	follow := func(when string, want error) {
 		synctest.Test(t, func(t *testing.T) {
-			d := &daemon{cfg: cfg, load: func() (config.Config, error) { return cfg, nil }, log: slog.New(slog.DiscardHandler), apiPeers: set, ip: netip.MustParseAddr("203.0.113.13")}
+			d := &daemon{cfg: cfg, loadConfig: func() (config.Config, error) { return cfg, nil }, log: slog.New(slog.DiscardHandler), apiPeers: set, primaryIP: netip.MustParseAddr("203.0.113.13")}
 			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 			defer cancel()
-			if got := d.followFirstAddress(ctx); !errors.Is(got, want) {
+			if got := d.watchPrimaryIP(ctx); !errors.Is(got, want) {
 				t.Errorf("%s: got %v, want %v", when, got, want)
 			}
 		})

@@ -56,8 +56,8 @@ func (d *daemon) clientMetrics() []prometheus.Collector {
 		manager     *bootstrap.Manager
 		ttl, errors string
 	}{
-		{d.certs, "kubelet_certificate_manager_client_ttl_seconds", "kubelet_certificate_manager_client_expiration_renew_errors"},
-		{d.serving, "kubelet_certificate_manager_server_ttl_seconds", "kubelet_server_expiration_renew_errors"},
+		{d.clientCertManager, "kubelet_certificate_manager_client_ttl_seconds", "kubelet_certificate_manager_client_expiration_renew_errors"},
+		{d.servingCertManager, "kubelet_certificate_manager_server_ttl_seconds", "kubelet_server_expiration_renew_errors"},
 	} {
 		out = append(out,
 			prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: c.ttl, Help: "Seconds until the certificate expires; +Inf if there is no certificate."}, func() float64 {

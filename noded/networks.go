@@ -95,8 +95,8 @@ func (d *daemon) refreshNetworks(ctx context.Context) error {
 			return err
 		}
 	}
-	d.clusterNets.Store(&fetched)
-	if fetched.With(cfg.Networks()).Equal(d.nets) {
+	d.lastReportedCIDRs.Store(&fetched)
+	if fetched.With(cfg.Networks()).Equal(d.startupCIDRs) {
 		return nil
 	}
 	return d.requestRestart("the cluster CIDRs have changed", "networks", fetched.String())
@@ -116,15 +116,15 @@ func (d *daemon) requestRestart(why string, args ...any) error {
 func (d *daemon) watchSecondaryIP(ctx context.Context) error {
 	t := time.NewTicker(10 * time.Second)
 	defer t.Stop()
-	second := secondaryIPTracker{ips: d.ips}
+	second := secondaryIPTracker{ips: d.nodeIPs}
 	for {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-t.C:
 		}
-		now, err := secondaryIPs(d.config(), d.ip)
-		if err != nil || !second.outdated(now) {
+		now, err := secondaryIPs(d.config(), d.primaryIP)
+		if err != nil || !second.nodeIPsOutdated(now) {
 			continue
 		}
 		if err := d.requestRestart("this host's secondary IP has changed", "addresses", now); errors.Is(err, errRestart) {
@@ -135,15 +135,15 @@ func (d *daemon) watchSecondaryIP(ctx context.Context) error {
 
 // secondaryIPTracker compares the node IPs in use with the host's current addresses in the secondary IP family.
 type secondaryIPTracker struct {
-	ips    []netip.Addr
-	misses int // consecutive checks that found no address
+	ips                  []netip.Addr
+	checksWithoutAddress int // consecutive checks that found no address
 }
 
-func (w *secondaryIPTracker) outdated(now []netip.Addr) bool {
+func (w *secondaryIPTracker) nodeIPsOutdated(now []netip.Addr) bool {
 	if len(now) > 0 {
-		w.misses = 0
+		w.checksWithoutAddress = 0
 		return !slices.Contains(now, w.ips[len(w.ips)-1])
 	}
-	w.misses++
-	return len(w.ips) > 1 && w.misses >= 3 // an interface loses its address briefly while it is reconfigured
+	w.checksWithoutAddress++
+	return len(w.ips) > 1 && w.checksWithoutAddress >= 3 // an interface loses its address briefly while it is reconfigured
 }

@@ -137,7 +137,7 @@ func TestSecondaryIPTracker_DetectsChanges(t *testing.T) {
 	for history, want := range map[string]bool{"-----": false, "-a": true, "aa": false, "ab": true, "a--a--": false, "a---": true} {
 		w, got := secondaryIPTracker{ips: append([]netip.Addr{first}, has[rune(history[0])]...)}, false
 		for _, c := range history[1:] {
-			got = got || w.outdated(has[c])
+			got = got || w.nodeIPsOutdated(has[c])
 		}
 		if got != want {
 			t.Errorf("%s: got restart=%t, want %t", history, got, want)

@@ -12,9 +12,9 @@ import (
 // reads and validates the configuration.
 const healthyStatusInterval = 30 * time.Second
 
-// notify sends readiness, status and watchdog notifications to systemd. Readiness and the watchdog depend only on the
+// notifySystemd sends readiness, status and watchdog notifications to systemd. Readiness and the watchdog depend only on the
 // sync loop, because a restart fixes a stuck loop but not an unreachable API or container runtime.
-func (d *daemon) notify(ctx context.Context) {
+func (d *daemon) notifySystemd(ctx context.Context) {
 	interval, err := systemd.SdWatchdogEnabled(false)
 	if err != nil {
 		d.log.Warn("systemd's watchdog setting is unreadable", "err", err)
@@ -41,7 +41,7 @@ func (d *daemon) notify(ctx context.Context) {
 			d.log.Error("the sync loop is unhealthy; not notifying the systemd watchdog", "err", err)
 		}
 		if time.Since(lastHealthy) >= healthyStatusInterval {
-			s, healthy := d.summaryLine()
+			s, healthy := d.systemdStatusLine()
 			if healthy {
 				lastHealthy = time.Now()
 			}
@@ -62,8 +62,8 @@ func notifyStopping() {
 	_, _ = systemd.SdNotify(false, systemd.SdNotifyStopping+"\nSTATUS=stopping; pods keep running")
 }
 
-// summaryLine is what `systemctl status` shows.
-func (d *daemon) summaryLine() (line string, healthy bool) {
+// systemdStatusLine is what `systemctl status` shows.
+func (d *daemon) systemdStatusLine() (line string, healthy bool) {
 	s := d.status()
 	line = fmt.Sprintf("node %s, %d pods, API %s, proxy mode %s", s.Node, s.Pods, s.Peer, s.ProxyMode)
 	if p := s.Problems(time.Now()); len(p) > 0 {

@@ -35,17 +35,17 @@ const (
 	feedDeniedDelay = 3 * time.Second
 )
 
-// policies enforces network policies, and delays a pod's containers until the pod's rules are in place.
-type policies struct {
-	guard *guard.Guard
-	off   bool // network.policies is "none"
+// networkPolicyGate enforces network policies, and delays a pod's containers until the pod's rules are in place.
+type networkPolicyGate struct {
+	enforcer *guard.Guard
+	disabled bool // network.policies is "none"
 }
 
-var _ parts.StartGate = policies{}
+var _ parts.StartGate = networkPolicyGate{}
 
-// openPolicies creates the node's network policy enforcer. otherCNI names the third-party CNI that provides the pod
+// newNetworkPolicyGate creates the node's network policy enforcer. otherCNI names the third-party CNI that provides the pod
 // network, if any.
-func openPolicies(cfg config.Config, node string, api kubernetes.Interface, otherCNI func() string, log *slog.Logger) (policies, error) {
+func newNetworkPolicyGate(cfg config.Config, node string, api kubernetes.Interface, otherCNI func() string, log *slog.Logger) (networkPolicyGate, error) {
 	events := record.NewBroadcaster()
 	events.StartRecordingToSink(&typedcore.EventSinkImpl{Interface: api.CoreV1().Events("")})
 	recorder := events.NewRecorder(scheme.Scheme, v1.EventSource{Component: "noded", Host: node})
@@ -54,28 +54,28 @@ func openPolicies(cfg config.Config, node string, api kubernetes.Interface, othe
 	g, err := guard.New(guard.Config{File: filepath.Join(cfg.StateDir, "policies.json"), Bridge: network.Bridge, Leave: otherCNI, Off: off, WaitForTunnelSources: true, Log: log, Warn: func(why string) {
 		recorder.Event(ref, v1.EventTypeWarning, "NetworkPoliciesNotEnforced", why)
 	}})
-	return policies{g, off}, err
+	return networkPolicyGate{g, off}, err
 }
 
-// watchFeed passes updates from the control plane's policy feed to the enforcer until ctx is cancelled.
-func (p policies) watchFeed(ctx context.Context, c rest.Interface) {
-	if p.off {
+// watchPolicyFeed passes updates from the control plane's policy feed to the enforcer until ctx is cancelled.
+func (p networkPolicyGate) watchPolicyFeed(ctx context.Context, c rest.Interface) {
+	if p.disabled {
 		<-ctx.Done()
 	}
 	for ctx.Err() == nil {
 		err := feed.Follow(ctx, func(ctx context.Context) (io.ReadCloser, error) {
 			return c.Get().AbsPath(feed.Path).SetHeader("Accept", "application/json").Stream(ctx)
-		}, p.guard.Update)
+		}, p.enforcer.Update)
 		pause := feedReconnectDelay
 		switch older := peerLacksPolicies(ctx, c, err); {
 		case older:
-			p.guard.Disconnected(err, true)
+			p.enforcer.Disconnected(err, true)
 			pause = feedUnsupportedDelay
 		case apierrors.IsForbidden(err):
-			p.guard.Denied(fmt.Errorf("%w: check the ClusterRole and ClusterRoleBinding tripod:node-policies, and any authorization webhook", err))
+			p.enforcer.Denied(fmt.Errorf("%w: check the ClusterRole and ClusterRoleBinding tripod:node-policies, and any authorization webhook", err))
 			pause = feedDeniedDelay
 		default:
-			p.guard.Disconnected(err, false)
+			p.enforcer.Disconnected(err, false)
 		}
 		select {
 		case <-ctx.Done():
@@ -94,7 +94,7 @@ func peerLacksPolicies(ctx context.Context, c rest.Interface, err error) bool {
 }
 
 // Admit waits until the network policies are enforced for the pod's IPs.
-func (p policies) Admit(ctx context.Context, pod *v1.Pod, ips []string) error {
+func (p networkPolicyGate) Admit(ctx context.Context, pod *v1.Pod, ips []string) error {
 	if pod.Spec.HostNetwork {
 		return nil
 	}
@@ -106,27 +106,27 @@ func (p policies) Admit(ctx context.Context, pod *v1.Pod, ips []string) error {
 		}
 		addrs = append(addrs, a.Unmap())
 	}
-	return p.guard.Admit(ctx, string(pod.UID), addrs)
+	return p.enforcer.Admit(ctx, string(pod.UID), addrs)
 }
 
 // Prepare implements parts.Part.
-func (policies) Prepare(context.Context, *v1.Pod) error { return nil }
+func (networkPolicyGate) Prepare(context.Context, *v1.Pod) error { return nil }
 
 // Container implements parts.Part. Network policies add nothing to a container.
-func (policies) Container(context.Context, *v1.Pod, *v1.Container, func(string) (string, bool)) (parts.ContainerEdits, error) {
+func (networkPolicyGate) Container(context.Context, *v1.Pod, *v1.Container, func(string) (string, bool)) (parts.ContainerEdits, error) {
 	return parts.ContainerEdits{}, nil
 }
 
 // Release implements parts.Part.
-func (p policies) Release(_ context.Context, pod types.UID) error {
-	p.guard.Forget(string(pod))
+func (p networkPolicyGate) Release(_ context.Context, pod types.UID) error {
+	p.enforcer.Forget(string(pod))
 	return nil
 }
 
 // Pods implements parts.Part.
-func (p policies) Pods() []types.UID {
+func (p networkPolicyGate) Pods() []types.UID {
 	var out []types.UID
-	for _, uid := range p.guard.Pods() {
+	for _, uid := range p.enforcer.Pods() {
 		out = append(out, types.UID(uid))
 	}
 	return out

@@ -62,22 +62,22 @@ func TestPolicies_ForbiddenFeedAdmitsPodsOnlyUnderTheFirstRelease(t *testing.T) 
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			peer := forbiddingPeer(t, tc.build)
-			p, err := openPolicies(config.Config{StateDir: t.TempDir()}, "n1", peer, func() string { return "" }, slog.New(slog.DiscardHandler))
+			p, err := newNetworkPolicyGate(config.Config{StateDir: t.TempDir()}, "n1", peer, func() string { return "" }, slog.New(slog.DiscardHandler))
 			if err != nil {
 				t.Fatal(err)
 			}
 			if tc.known != nil {
-				p.guard.Update(tc.known)
+				p.enforcer.Update(tc.known)
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			var running sync.WaitGroup
 			defer running.Wait()
 			defer cancel()
-			running.Go(func() { _ = p.guard.Run(ctx) })
-			running.Go(func() { p.watchFeed(ctx, peer.CoreV1().RESTClient()) })
+			running.Go(func() { _ = p.enforcer.Run(ctx) })
+			running.Go(func() { p.watchPolicyFeed(ctx, peer.CoreV1().RESTClient()) })
 			var status string
 			err = wait.PollUntilContextCancel(ctx, time.Millisecond, true, func(context.Context) (bool, error) {
-				s := p.guard.Status()
+				s := p.enforcer.Status()
 				status = s.Problem + s.Note
 				return status != "", nil
 			})

@@ -17,8 +17,8 @@ import (
 
 // proxyPort is one of kube-proxy's HTTP ports, which noded serves for compatibility.
 type proxyPort struct {
-	key, host string
-	handler   http.Handler
+	configKey, host string
+	handler         http.Handler
 
 	port int
 	srv  *http.Server // nil while the port is closed
@@ -27,14 +27,14 @@ type proxyPort struct {
 // serveProxyPorts serves the configured health and status ports. If another program uses a port, noded keeps running
 // and retries until the port is free.
 func (d *daemon) serveProxyPorts(ctx context.Context) {
-	health := &proxyPort{key: "proxy.healthPort", handler: kube.Healthz(d.plane, func() *v1.Node {
-		n, _ := d.nodes.Core().V1().Nodes().Lister().Get(d.name)
+	health := &proxyPort{configKey: "proxy.healthPort", handler: kube.Healthz(d.dataplane, func() *v1.Node {
+		n, _ := d.nodeInformers.Core().V1().Nodes().Lister().Get(d.nodeName)
 		return n
 	})}
 	mux := http.NewServeMux()
-	mux.HandleFunc("/proxyMode", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, d.plane.Mode()) })
+	mux.HandleFunc("/proxyMode", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, d.dataplane.Mode()) })
 	mux.HandleFunc("/healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "ok") })
-	status := &proxyPort{key: "proxy.statusPort", host: "127.0.0.1", handler: mux}
+	status := &proxyPort{configKey: "proxy.statusPort", host: "127.0.0.1", handler: mux}
 	defer health.close()
 	defer status.close()
 	for {
@@ -50,14 +50,14 @@ func (d *daemon) serveProxyPorts(ctx context.Context) {
 				retry = time.After(time.Second)
 			}
 			if err != nil && !alreadyTried {
-				d.log.Warn("cannot listen on a proxy port; retrying: find the program that uses it with `ss -ltnp`, or set the key to another port or to 0", "key", p.key, "err", err)
+				d.log.Warn("cannot listen on a proxy port; retrying: find the program that uses it with `ss -ltnp`, or set the key to another port or to 0", "key", p.configKey, "err", err)
 			}
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-retry:
-		case <-d.reloaded:
+		case <-d.configReloaded:
 		}
 	}
 }

@@ -10,14 +10,14 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 )
 
-// switchTimeout limits a change of the proxy mode. Traffic keeps flowing during the change.
-const switchTimeout = 2 * time.Minute
+// proxyModeSwitchTimeout limits a change of the proxy mode. Traffic keeps flowing during the change.
+const proxyModeSwitchTimeout = 2 * time.Minute
 
 // reload applies the settings that can change at runtime: the log level and the proxy settings. If the file cannot be
 // read, nothing changes.
 func (d *daemon) reload(ctx context.Context) {
 	ctx = journal.WithoutDeduplication(ctx)
-	next, err := d.load()
+	next, err := d.loadConfig()
 	if err != nil {
 		d.log.ErrorContext(ctx, "configuration not reloaded; the previous one stays in effect", "err", err)
 		return
@@ -30,38 +30,38 @@ func (d *daemon) reload(ctx context.Context) {
 		d.log.WarnContext(ctx, "these keys changed and need `systemctl restart noded` (pods keep running)", "keys", strings.Join(need, ", "))
 	}
 	if sameProxyConfig(old.Proxy, next.Proxy) {
-		d.setProxy(next)
+		d.storeReloadedSettings(next)
 		d.log.Info("configuration reloaded")
 		return
 	}
-	backend, err := modes.Open(PlaneOptions(next, d.nets.Pods, d.log))
+	backend, err := modes.Open(PlaneOptions(next, d.startupCIDRs.Pods, d.log))
 	if err != nil {
 		d.log.ErrorContext(ctx, "proxy mode not changed; the previous one stays in effect", "mode", next.Proxy.Mode, "err", err)
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, switchTimeout)
+	ctx, cancel := context.WithTimeout(ctx, proxyModeSwitchTimeout)
 	defer cancel()
-	if err := d.plane.SetBackend(ctx, backend); err != nil {
+	if err := d.dataplane.SetBackend(ctx, backend); err != nil {
 		d.log.ErrorContext(ctx, "proxy mode not changed; the previous one stays in effect", "mode", next.Proxy.Mode, "err", err)
 		return
 	}
-	d.setProxy(next)
+	d.storeReloadedSettings(next)
 	d.log.Info("configuration reloaded", "proxyMode", next.Proxy.Mode)
 }
 
-// setProxy stores the reloaded proxy settings and log level. All other settings keep their running values.
-func (d *daemon) setProxy(next config.Config) {
+// storeReloadedSettings stores the reloaded proxy settings and log level. All other settings keep their running values.
+func (d *daemon) storeReloadedSettings(next config.Config) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.cfg.Proxy.Mode != next.Proxy.Mode {
 		select {
-		case d.modeChanged <- struct{}{}:
+		case d.proxyModeChanged <- struct{}{}:
 		default:
 		}
 	}
 	d.cfg.Proxy, d.cfg.LogLevel = next.Proxy, next.LogLevel
 	select {
-	case d.reloaded <- struct{}{}:
+	case d.configReloaded <- struct{}{}:
 	default:
 	}
 }

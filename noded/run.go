@@ -67,56 +67,56 @@ func Run(ctx context.Context, cfg config.Config, load func() (config.Config, err
 
 // daemon is the wiring of one noded process.
 type daemon struct {
-	load  func() (config.Config, error)
-	log   *slog.Logger
-	level *slog.LevelVar
+	loadConfig func() (config.Config, error)
+	log        *slog.Logger
+	level      *slog.LevelVar
 
-	mu       sync.Mutex
-	cfg      config.Config
-	reloaded chan struct{} // tells serveProxyPorts that cfg has changed
-	// modeChanged tells the watch of Services that proxy.mode has changed.
-	modeChanged chan struct{}
+	mu             sync.Mutex
+	cfg            config.Config
+	configReloaded chan struct{} // tells serveProxyPorts that cfg has changed
+	// proxyModeChanged tells the watch of Services that proxy.mode has changed.
+	proxyModeChanged chan struct{}
 
-	name        string
-	nets        networks.Networks                 // the cluster CIDRs at startup, with overrides from noded.yaml
-	clusterNets atomic.Pointer[networks.Networks] // the cluster CIDRs that a peer last reported; nil until then
-	ips         []netip.Addr                      // the node IPs, at most one per IP family
-	ip          netip.Addr                        // the primary node IP
-	apiPeers    *peers.Set
-	client      *peers.Client
-	clock       clustertime.Clock
-	kube        kubernetes.Interface
-	side        sideClients
-	trust       *bootstrap.Trust   // the cluster's CAs
-	certs       *bootstrap.Manager // client certificate
-	serving     *bootstrap.Manager
-	nodes       informers.SharedInformerFactory
-	api         informers.SharedInformerFactory // the EndpointSlices of the API server
-	svcs        informers.SharedInformerFactory // Services and EndpointSlices, for pod environment variables, the proxy and DNS
-	net         *network.Network
-	hosts       *alive.Watch
-	csi         *csiDrivers
-	claims      *dra.Claims
-	devices     *devices
-	agent       *nodeagent.Agent
-	server      *server.Server
-	plane       *dataplane.Dataplane
-	lb          *services.L2Announcer
-	bgp         *services.Speaker
-	apiWrites   writeTracker
-	events      record.EventBroadcaster
-	dns         *clusterdns.Server // nil if another server provides cluster DNS
-	storage     storage
-	policy      policies
+	nodeName             string
+	startupCIDRs         networks.Networks                 // the cluster CIDRs at startup, with overrides from noded.yaml
+	lastReportedCIDRs    atomic.Pointer[networks.Networks] // the cluster CIDRs that a peer last reported; nil until then
+	nodeIPs              []netip.Addr                      // the node IPs, at most one per IP family
+	primaryIP            netip.Addr                        // the primary node IP
+	apiPeers             *peers.Set
+	client               *peers.Client
+	clock                clustertime.Clock
+	kube                 kubernetes.Interface
+	dedicatedClients     dedicatedAPIClients
+	clusterCAs           *bootstrap.Trust   // the cluster's CAs
+	clientCertManager    *bootstrap.Manager // client certificate
+	servingCertManager   *bootstrap.Manager
+	nodeInformers        informers.SharedInformerFactory
+	apiEndpointInformers informers.SharedInformerFactory // the EndpointSlices of the API server
+	serviceInformers     informers.SharedInformerFactory // Services and EndpointSlices, for pod environment variables, the proxy and DNS
+	podNetwork           *network.Network
+	failureDetector      *alive.Watch
+	csi                  *csiDrivers
+	claims               *dra.Claims
+	devices              *deviceManager
+	agent                *nodeagent.Agent
+	server               *server.Server
+	dataplane            *dataplane.Dataplane
+	l2Announcer          *services.L2Announcer
+	bgp                  *services.Speaker
+	apiWrites            apiWriteTracker
+	events               record.EventBroadcaster
+	dns                  *clusterdns.Server // nil if another server provides cluster DNS
+	storage              storage
+	policy               networkPolicyGate
 
 	supply supplyState
 
-	requests requestMetrics
-	renewals chan string // resource versions of the Lease, for followRevision
+	requests              requestMetrics
+	leaseResourceVersions chan string // resource versions of the Lease, for watchRevisionRollback
 }
 
 func newDaemon(cfg config.Config, load func() (config.Config, error)) (*daemon, error) {
-	d := &daemon{load: load, cfg: cfg, level: new(slog.LevelVar), reloaded: make(chan struct{}, 1), modeChanged: make(chan struct{}, 1), renewals: make(chan string, 1)}
+	d := &daemon{loadConfig: load, cfg: cfg, level: new(slog.LevelVar), configReloaded: make(chan struct{}, 1), proxyModeChanged: make(chan struct{}, 1), leaseResourceVersions: make(chan string, 1)}
 	level, err := cfg.Level()
 	if err != nil {
 		return nil, err
@@ -146,27 +146,27 @@ func (d *daemon) initIdentity() error {
 	if err != nil {
 		return err
 	}
-	if d.name, err = bootstrap.NodeName(pair); err != nil {
+	if d.nodeName, err = bootstrap.NodeName(pair); err != nil {
 		return err
 	}
-	if err := checkNodeName(d.cfg, d.name); err != nil {
+	if err := checkNodeName(d.cfg, d.nodeName); err != nil {
 		return err
 	}
-	if err := (bootstrap.Joined{Node: d.name, StateDir: d.cfg.StateDir}).Save(d.cfg.Dir); err != nil {
+	if err := (bootstrap.Joined{Node: d.nodeName, StateDir: d.cfg.StateDir}).Save(d.cfg.Dir); err != nil {
 		d.log.Warn("cannot record that this host has joined; noded will not detect an unmounted state directory", "err", err)
 	}
-	if d.trust, err = bootstrap.OpenTrust(paths, d.log); err != nil {
+	if d.clusterCAs, err = bootstrap.OpenTrust(paths, d.log); err != nil {
 		return err
 	}
 	if d.apiPeers, err = peers.Open(paths.Peers()); err != nil {
 		return err
 	}
-	d.certs, err = bootstrap.NewManager(bootstrap.ManagerConfig{Path: paths.ClientCert(), Node: d.name, Logger: d.log,
-		Issuer: d.trust.Issuer, Changed: func() { d.client.CloseConnections() }})
+	d.clientCertManager, err = bootstrap.NewManager(bootstrap.ManagerConfig{Path: paths.ClientCert(), Node: d.nodeName, Logger: d.log,
+		Issuer: d.clusterCAs.Issuer, Changed: func() { d.client.CloseConnections() }})
 	if err != nil {
 		return err
 	}
-	d.client = peers.NewClient(peers.ClientConfig{Set: d.apiPeers, Roots: d.trust.Roots, Certificate: d.certs.Certificate, Logger: d.log})
+	d.client = peers.NewClient(peers.ClientConfig{Set: d.apiPeers, Roots: d.clusterCAs.Roots, Certificate: d.clientCertManager.Certificate, Logger: d.log})
 	conf := d.client.Config("noded/" + version.Get().GitVersion)
 	// Starting a pod takes about seven requests, and a hundred pods should not be throttled on the client. API Priority
 	// and Fairness protects the server.
@@ -178,7 +178,7 @@ func (d *daemon) initIdentity() error {
 	if d.kube, err = kubernetes.NewForConfig(conf); err != nil {
 		return fmt.Errorf("create the API client: %w", err)
 	}
-	if d.side, err = newSideClients(conf); err != nil {
+	if d.dedicatedClients, err = newDedicatedAPIClients(conf); err != nil {
 		return err
 	}
 	known, err := knownNetworks(paths, d.apiPeers.Candidates(), func() (networks.Networks, error) {
@@ -189,14 +189,14 @@ func (d *daemon) initIdentity() error {
 	if err != nil {
 		return err
 	}
-	d.nets = known.With(d.cfg.Networks())
-	if d.ips, err = nodeIPs(d.cfg, d.nets, d.apiPeers.Candidates()); err != nil {
+	d.startupCIDRs = known.With(d.cfg.Networks())
+	if d.nodeIPs, err = nodeIPs(d.cfg, d.startupCIDRs, d.apiPeers.Candidates()); err != nil {
 		return err
 	}
-	d.ip = d.ips[0]
-	d.serving, err = bootstrap.NewManager(bootstrap.ManagerConfig{Path: paths.ServingCert(), Node: d.name, Logger: d.log,
-		Names: func() ([]string, []netip.Addr) { return []string{d.name}, d.ips },
-		Ready: d.awaitNodeAddresses, Issuer: d.trust.Issuer})
+	d.primaryIP = d.nodeIPs[0]
+	d.servingCertManager, err = bootstrap.NewManager(bootstrap.ManagerConfig{Path: paths.ServingCert(), Node: d.nodeName, Logger: d.log,
+		Names: func() ([]string, []netip.Addr) { return []string{d.nodeName}, d.nodeIPs },
+		Ready: d.awaitNodeAddresses, Issuer: d.clusterCAs.Issuer})
 	return err
 }
 
@@ -207,36 +207,36 @@ func (d *daemon) initComponents() error {
 	reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	reg.MustRegister(d.clientMetrics()...)
 
-	d.nodes = informers.NewSharedInformerFactory(d.kube, 0)
-	d.nodes.Networking().V1().ServiceCIDRs().Informer()
-	if err := d.nodes.Core().V1().Nodes().Informer().SetTransform(slimNode); err != nil {
+	d.nodeInformers = informers.NewSharedInformerFactory(d.kube, 0)
+	d.nodeInformers.Networking().V1().ServiceCIDRs().Informer()
+	if err := d.nodeInformers.Core().V1().Nodes().Informer().SetTransform(trimUnusedNodeFields); err != nil {
 		return err
 	}
-	d.api = informers.NewSharedInformerFactoryWithOptions(d.kube, 0, informers.WithNamespace(metav1.NamespaceDefault),
+	d.apiEndpointInformers = informers.NewSharedInformerFactoryWithOptions(d.kube, 0, informers.WithNamespace(metav1.NamespaceDefault),
 		informers.WithTweakListOptions(func(o *metav1.ListOptions) { o.LabelSelector = discoveryv1.LabelServiceName + "=kubernetes" }))
-	slices := d.api.Discovery().V1().EndpointSlices().Informer()
+	slices := d.apiEndpointInformers.Discovery().V1().EndpointSlices().Informer()
 	if _, err := slices.AddEventHandler(cache.ResourceEventHandlerFuncs{
 		AddFunc: func(o any) { d.updateAPIPeers(o) }, UpdateFunc: func(_, o any) { d.updateAPIPeers(o) }}); err != nil {
 		return err
 	}
 
-	d.svcs = informers.NewSharedInformerFactoryWithOptions(d.kube, 0, informers.WithTransform(kube.Slim))
-	d.svcs.Core().V1().Services().Informer() // a factory starts only the informers that were requested before Start
-	d.svcs.Discovery().V1().EndpointSlices().Informer()
+	d.serviceInformers = informers.NewSharedInformerFactoryWithOptions(d.kube, 0, informers.WithTransform(kube.Slim))
+	d.serviceInformers.Core().V1().Services().Informer() // a factory starts only the informers that were requested before Start
+	d.serviceInformers.Discovery().V1().EndpointSlices().Informer()
 
 	var err error
-	d.net, err = network.New(d.connectNetwork(network.Config{
-		NodeName: d.name, NodeIPs: d.ips, Mode: network.Mode(cfg.Network.Mode), VXLAN: network.VXLANMode(cfg.Network.VXLAN), VXLANPort: cfg.Network.VXLANPort,
-		MTU: cfg.Network.MTU, PodCIDRs: cfg.PodCIDRs(), ClusterCIDRs: d.nets.Pods, ServiceCIDRs: d.nets.Services,
-		DNS: cfg.DNSAddress(d.nets), APIPort: apiPort(d.apiPeers.Candidates()), CNIConfDir: cfg.Network.CNIConfDir, CNIBinDirs: cfg.Network.CNIBinDirs, Nodes: d.nodes.Core().V1().Nodes(), Logger: d.log,
+	d.podNetwork, err = network.New(d.withNetworkCallbacks(network.Config{
+		NodeName: d.nodeName, NodeIPs: d.nodeIPs, Mode: network.Mode(cfg.Network.Mode), VXLAN: network.VXLANMode(cfg.Network.VXLAN), VXLANPort: cfg.Network.VXLANPort,
+		MTU: cfg.Network.MTU, PodCIDRs: cfg.PodCIDRs(), ClusterCIDRs: d.startupCIDRs.Pods, ServiceCIDRs: d.startupCIDRs.Services,
+		DNS: cfg.DNSAddress(d.startupCIDRs), APIPort: apiPort(d.apiPeers.Candidates()), CNIConfDir: cfg.Network.CNIConfDir, CNIBinDirs: cfg.Network.CNIBinDirs, Nodes: d.nodeInformers.Core().V1().Nodes(), Logger: d.log,
 	}))
 	if err != nil {
 		return err
 	}
-	if d.hosts, err = d.watchHosts(); err != nil {
+	if d.failureDetector, err = d.newNodeFailureDetector(); err != nil {
 		return err
 	}
-	if d.policy, err = openPolicies(cfg, d.name, d.kube, d.net.Other, d.log); err != nil {
+	if d.policy, err = newNetworkPolicyGate(cfg, d.nodeName, d.kube, d.podNetwork.Other, d.log); err != nil {
 		return err
 	}
 	capacity, _ := cfg.CapacityList() // checked when the file was read
@@ -247,51 +247,51 @@ func (d *daemon) initComponents() error {
 		return err
 	}
 	if d.dns != nil {
-		resolvers = []string{cfg.DNSAddress(d.nets).String()}
+		resolvers = []string{cfg.DNSAddress(d.startupCIDRs).String()}
 	}
-	if d.csi, err = newCSIDrivers(kubeletRoot, d.name, d.kube, d.clock.Now, d.log); err != nil {
+	if d.csi, err = newCSIDrivers(kubeletRoot, d.nodeName, d.kube, d.clock.Now, d.log); err != nil {
 		return err
 	}
-	if d.claims, err = d.resourceClaims(reg); err != nil {
+	if d.claims, err = d.newDRAManager(reg); err != nil {
 		return err
 	}
 	shaper, err := d.newShaper()
 	if err != nil {
 		return err
 	}
-	if d.devices, err = d.openDevices(d.claims.DynamicResources); err != nil {
+	if d.devices, err = d.initDeviceManager(d.claims.DynamicResources); err != nil {
 		return err
 	}
-	kinds, inUse := d.volumeKinds(cfg)
+	kinds, inUse := d.additionalVolumePlugins(cfg)
 	d.agent, err = nodeagent.New(withPodSettings(cfg, nodeagent.Config{
-		NodeName: d.name, Client: d.kube, NodeIPs: d.ips, Services: d.svcs.Core().V1().Services(), CRIEndpoint: cfg.CRIEndpoint, RootDir: cfg.StateDir, ImagesDir: cfg.ImagesDir,
+		NodeName: d.nodeName, Client: d.kube, NodeIPs: d.nodeIPs, Services: d.serviceInformers.Core().V1().Services(), CRIEndpoint: cfg.CRIEndpoint, RootDir: cfg.StateDir, ImagesDir: cfg.ImagesDir,
 		CgroupDriver: cfg.CgroupDriver, SandboxImage: cfg.SandboxImage, Capacity: capacity, SystemReserved: reserved, NodeLabels: cfg.Labels, NodeTaints: taints,
 		ClusterDomain: cfg.ClusterDomain, ClusterDNS: resolvers, DaemonPort: int32(cfg.Port), MaxPods: cfg.MaxPods, Sysctls: cfg.AllowedUnsafeSysctls,
-		HeartbeatClient: d.side.heartbeat, LeaseRenewed: d.leaseRenewed,
-		Volumes: kinds, VolumesInUse: inUse, KubeletPods: KubeletPods, Parts: []parts.Part{d.devices, d.claims, d.policy, shaper}, Network: d.net, Now: d.clock.Now, Logger: d.log, Registerer: reg,
+		HeartbeatClient: d.dedicatedClients.heartbeat, LeaseRenewed: d.onLeaseRenewed,
+		Volumes: kinds, VolumesInUse: inUse, KubeletPods: KubeletPods, Parts: []parts.Part{d.devices, d.claims, d.policy, shaper}, Network: d.podNetwork, Now: d.clock.Now, Logger: d.log, Registerer: reg,
 	}))
 	if err != nil {
 		return err
 	}
-	d.storage = openStorage(cfg, d.name, d.log)
+	d.storage = openStorage(cfg, d.nodeName, d.log)
 	d.csi.agent = d.agent
 	d.csi.plugins.AddBuiltin(plugins.Plugin{Type: registration.CSIPlugin, Name: disks.Driver, Endpoint: driver.Socket, Versions: []string{"1.0.0"}})
 	handlers := d.storage.handlers()
 	handlers["GET "+relay.Path] = d.blobRelay()
 	d.server, err = server.New(server.Config{
-		NodeName: d.name, Address: cfg.APIAddress(), Pods: d.agent.Pods(), Client: d.side.accessReviews, TokenClient: d.side.tokenReviews,
-		Certificate: func() (*tls.Certificate, error) { return d.serving.Certificate() }, ClientCAs: d.trust.Roots,
+		NodeName: d.nodeName, Address: cfg.APIAddress(), Pods: d.agent.Pods(), Client: d.dedicatedClients.accessReviews, TokenClient: d.dedicatedClients.tokenReviews,
+		Certificate: func() (*tls.Certificate, error) { return d.servingCertManager.Certificate() }, ClientCAs: d.clusterCAs.Roots,
 		Healthy: d.agent.Healthy, Gatherer: reg, StateDir: cfg.StateDir, Handlers: handlers, Logger: d.log,
 		Configz: func() any { return d.config().Configz(string(d.agent.CgroupDriver()), d.agent.PodLogsDir()) },
 	})
 	if err != nil {
 		return err
 	}
-	backend, err := modes.Open(PlaneOptions(cfg, d.nets.Pods, d.log))
+	backend, err := modes.Open(PlaneOptions(cfg, d.startupCIDRs.Pods, d.log))
 	if err != nil {
 		return fmt.Errorf("service rules: %w", err)
 	}
-	stale, err := modes.Others(PlaneOptions(cfg, d.nets.Pods, d.log))
+	stale, err := modes.Others(PlaneOptions(cfg, d.startupCIDRs.Pods, d.log))
 	if err != nil {
 		d.log.Warn("cannot check for leftover rules of other proxy modes", "err", err)
 	}
@@ -302,25 +302,25 @@ func (d *daemon) initComponents() error {
 	if err := d.initLoadBalancers(reg); err != nil {
 		return err
 	}
-	d.plane, err = dataplane.New(dataplane.Config{Backend: backend, Stale: stale, Flows: flows, Logger: d.log, Registerer: reg})
+	d.dataplane, err = dataplane.New(dataplane.Config{Backend: backend, Stale: stale, Flows: flows, Logger: d.log, Registerer: reg})
 	return err
 }
 
 func (d *daemon) factories() []informers.SharedInformerFactory {
-	return []informers.SharedInformerFactory{d.nodes, d.api, d.svcs}
+	return []informers.SharedInformerFactory{d.nodeInformers, d.apiEndpointInformers, d.serviceInformers}
 }
 
 // newDNSServer creates the node's cluster DNS server. It returns nil if the configuration names other servers.
 func (d *daemon) newDNSServer(reg prometheus.Registerer) (*clusterdns.Server, error) {
 	cfg := d.cfg
-	at := cfg.DNSAddress(d.nets)
+	at := cfg.DNSAddress(d.startupCIDRs)
 	if !at.IsValid() {
 		sockets.Inherited("") // releases the sockets kept from the previous run
 		return nil, nil
 	}
 	prefix := "dns-" + at.String() + "-"
 	return clusterdns.New(clusterdns.Config{
-		Addr: at, Domain: cfg.ClusterDomain, Ranges: d.nets.All(),
+		Addr: at, Domain: cfg.ClusterDomain, Ranges: d.startupCIDRs.All(),
 		StateFile: filepath.Join(cfg.StateDir, "dns.json"), Logger: d.log, Registerer: reg,
 		Inherited: sockets.Inherited(prefix), Keep: func(name string, s syscall.Conn) {
 			if err := sockets.Keep(prefix+name, s); err != nil {
@@ -340,8 +340,8 @@ func PlaneOptions(c config.Config, pods networks.Ranges, log *slog.Logger) modes
 	return o
 }
 
-// slimNode drops the Node fields that noded does not read. This saves memory, because every node caches all Nodes.
-func slimNode(o any) (any, error) {
+// trimUnusedNodeFields drops the Node fields that noded does not read. This saves memory, because every node caches all Nodes.
+func trimUnusedNodeFields(o any) (any, error) {
 	n, ok := o.(*v1.Node)
 	if !ok {
 		return o, nil
@@ -372,16 +372,16 @@ func (d *daemon) config() config.Config {
 // awaitNodeAddresses blocks until the Node status lists the node IPs. The control plane compares them with the
 // addresses in the serving certificate request.
 func (d *daemon) awaitNodeAddresses(ctx context.Context) error {
-	inf := d.nodes.Core().V1().Nodes()
+	inf := d.nodeInformers.Core().V1().Nodes()
 	if !cache.WaitForCacheSync(ctx.Done(), inf.Informer().HasSynced) {
 		return ctx.Err()
 	}
 	t := time.NewTicker(time.Second)
 	defer t.Stop()
 	for {
-		if n, err := inf.Lister().Get(d.name); err == nil {
+		if n, err := inf.Lister().Get(d.nodeName); err == nil {
 			for _, a := range n.Status.Addresses {
-				if a.Address == d.ips[len(d.ips)-1].String() { // all addresses are written in one update
+				if a.Address == d.nodeIPs[len(d.nodeIPs)-1].String() { // all addresses are written in one update
 					return nil
 				}
 			}
@@ -416,7 +416,7 @@ func (d *daemon) run(ctx context.Context) error {
 	}
 	defer status.Close()
 
-	d.log.Info("noded starts", "node", d.name, "ip", d.ip.String(), "version", version.Get().GitVersion, "peers", strings.Join(d.apiPeers.Candidates(), " "))
+	d.log.Info("noded starts", "node", d.nodeName, "ip", d.primaryIP.String(), "version", version.Get().GitVersion, "peers", strings.Join(d.apiPeers.Candidates(), " "))
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var wg sync.WaitGroup
@@ -434,48 +434,48 @@ func (d *daemon) run(ctx context.Context) error {
 	forever := func(f func(context.Context)) func(context.Context) error {
 		return func(ctx context.Context) error { f(ctx); return ctx.Err() }
 	}
-	watch := kube.Config{Services: d.svcs.Core().V1().Services(), Slices: d.svcs.Discovery().V1().EndpointSlices(), NodeName: d.name,
-		Nodes: d.nodes.Core().V1().Nodes(), Hosts: d.hosts, Proxy: proxySettings{d}, ProxyChanged: d.modeChanged, Logger: d.log}
+	watch := kube.Config{Services: d.serviceInformers.Core().V1().Services(), Slices: d.serviceInformers.Discovery().V1().EndpointSlices(), NodeName: d.nodeName,
+		Nodes: d.nodeInformers.Core().V1().Nodes(), Hosts: d.failureDetector, Proxy: proxySettings{d}, ProxyChanged: d.proxyModeChanged, Logger: d.log}
 	if d.dns != nil {
-		watch.Names, watch.Own = d.dns, d.config().DNSAddress(d.nets)
+		watch.Names, watch.Own = d.dns, d.config().DNSAddress(d.startupCIDRs)
 		start("cluster DNS", d.dns.Run)
 	}
 	for _, f := range d.factories() {
 		f.Start(ctx.Done())
 	}
 	start("node agent", d.agent.Run)
-	start("graceful shutdown", forever(d.awaitShutdown))
+	start("graceful shutdown", forever(d.handleHostShutdown))
 	start("CSI drivers", forever(d.csi.run))
 	start("DRA drivers", forever(d.claims.Drivers.Run))
 	start("device plugins", forever(d.devices.run))
 	start("cluster CIDR watch", d.watchNetworks)
-	start("cluster revision watch", d.followRevision)
-	start("node IP watch", d.followFirstAddress)
-	start("node capacity watch", d.followCapacity)
-	if d.nets.Has(d.nets.First().Other()) {
+	start("cluster revision watch", d.watchRevisionRollback)
+	start("node IP watch", d.watchPrimaryIP)
+	start("node capacity watch", d.watchHostCapacity)
+	if d.startupCIDRs.Has(d.startupCIDRs.First().Other()) {
 		start("secondary node IP watch", d.watchSecondaryIP)
 	}
-	start("ServiceCIDR routes", d.routeServices)
-	start("pod network", d.net.Run)
-	start("node failure detector", d.hosts.Run)
-	start("network policies", d.policy.guard.Run)
-	start("network policy feed", forever(func(ctx context.Context) { d.policy.watchFeed(ctx, d.kube.CoreV1().RESTClient()) }))
+	start("ServiceCIDR routes", d.syncServiceCIDRRoutes)
+	start("pod network", d.podNetwork.Run)
+	start("node failure detector", d.failureDetector.Run)
+	start("network policies", d.policy.enforcer.Run)
+	start("network policy feed", forever(func(ctx context.Context) { d.policy.watchPolicyFeed(ctx, d.kube.CoreV1().RESTClient()) }))
 	start("local volumes", func(ctx context.Context) error { return d.storage.run(ctx, driver.Socket) })
 	start("node API", func(ctx context.Context) error { return d.server.Run(ctx, api) })
 	start("health", func(ctx context.Context) error { return d.server.RunHealth(ctx, health) })
 	start("status", func(ctx context.Context) error { return d.serveStatus(ctx, status) })
-	start("service rules", d.plane.Run)
+	start("service rules", d.dataplane.Run)
 	start("proxy health ports", forever(d.serveProxyPorts))
 	start("LoadBalancer IP announcer", d.runBalancers)
 	start("BGP", d.bgp.Run)
-	start("services", func(ctx context.Context) error { return kube.Watch(ctx, watch, d.plane) })
-	start("CA bundle", forever(func(ctx context.Context) { d.trust.Run(ctx, d.kube.CoreV1().RESTClient()) }))
+	start("services", func(ctx context.Context) error { return kube.Watch(ctx, watch, d.dataplane) })
+	start("CA bundle", forever(func(ctx context.Context) { d.clusterCAs.Run(ctx, d.kube.CoreV1().RESTClient()) }))
 	start("certificate report", forever(d.reportCertificates))
-	start("client certificate", forever(func(ctx context.Context) { d.certs.Run(ctx, d.kube) }))
-	start("serving certificate", forever(func(ctx context.Context) { d.serving.Run(ctx, d.kube) }))
+	start("client certificate", forever(func(ctx context.Context) { d.clientCertManager.Run(ctx, d.kube) }))
+	start("serving certificate", forever(func(ctx context.Context) { d.servingCertManager.Run(ctx, d.kube) }))
 	start("API peers", forever(func(ctx context.Context) { d.client.Run(ctx, 15*time.Second) }))
-	start("package upgrades", forever(d.runUpkeepRelay))
-	start("systemd", forever(d.notify))
+	start("package upgrades", forever(d.runPackageUpgradeRelay))
+	start("systemd", forever(d.notifySystemd))
 	start("reload", forever(func(ctx context.Context) {
 		for {
 			select {

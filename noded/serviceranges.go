@@ -16,21 +16,21 @@ import (
 	"github.com/tripod-cluster/tripod/networks"
 )
 
-// routeServices keeps the pod network's routes in sync with the ServiceCIDR objects, because an administrator can add
+// syncServiceCIDRRoutes keeps the pod network's routes in sync with the ServiceCIDR objects, because an administrator can add
 // more ranges.
-func (d *daemon) routeServices(ctx context.Context) error {
+func (d *daemon) syncServiceCIDRRoutes(ctx context.Context) error {
 	changed, err := d.watchServiceCIDRs(ctx)
 	if err != nil {
 		return err
 	}
-	if !cache.WaitForCacheSync(ctx.Done(), d.nodes.Core().V1().Nodes().Informer().HasSynced) {
+	if !cache.WaitForCacheSync(ctx.Done(), d.nodeInformers.Core().V1().Nodes().Informer().HasSynced) {
 		return ctx.Err()
 	}
 	t := time.NewTicker(10 * time.Second) // rechecks for overlaps with new hosts
 	defer t.Stop()
 	for {
 		ranges, _ := d.serviceRanges()
-		d.net.SetServiceRanges(ranges)
+		d.podNetwork.SetServiceRanges(ranges)
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -49,7 +49,7 @@ func (d *daemon) watchServiceCIDRs(ctx context.Context) (changed <-chan struct{}
 		default:
 		}
 	}
-	cidrs := d.nodes.Networking().V1().ServiceCIDRs().Informer()
+	cidrs := d.nodeInformers.Networking().V1().ServiceCIDRs().Informer()
 	_, err = cidrs.AddEventHandler(cache.ResourceEventHandlerFuncs{
 		AddFunc: notify, DeleteFunc: notify, UpdateFunc: func(_, o any) { notify(o) }})
 	if err == nil && !cache.WaitForCacheSync(ctx.Done(), cidrs.HasSynced) {
@@ -59,11 +59,11 @@ func (d *daemon) watchServiceCIDRs(ctx context.Context) (changed <-chan struct{}
 }
 
 func (d *daemon) serviceRanges() (ranges []netip.Prefix, refused []string) {
-	cidrs, _ := d.nodes.Networking().V1().ServiceCIDRs().Lister().List(labels.Everything()) // listing a cache cannot fail
-	return routableServiceCIDRs(cidrs, d.nets.Services, func() []usedPrefix {
-		nodes, _ := d.nodes.Core().V1().Nodes().Lister().List(labels.Everything())
+	cidrs, _ := d.nodeInformers.Networking().V1().ServiceCIDRs().Lister().List(labels.Everything()) // listing a cache cannot fail
+	return routableServiceCIDRs(cidrs, d.startupCIDRs.Services, func() []usedPrefix {
+		nodes, _ := d.nodeInformers.Core().V1().Nodes().Lister().List(labels.Everything())
 		local, _ := net.InterfaceAddrs() // on error, the addresses of peers and nodes are still protected
-		return usedPrefixes(d.nets.Pods, local, d.apiPeers.Candidates(), nodes)
+		return usedPrefixes(d.startupCIDRs.Pods, local, d.apiPeers.Candidates(), nodes)
 	})
 }
 

@@ -124,26 +124,26 @@ func (d *daemon) status() Status {
 		}
 		return err.Error()
 	}
-	s := Status{Running: true, Joined: true, Swaps: bootstrap.Swaps(), Version: version.Get().GitVersion, Node: d.name, IP: d.ip.String(), IPs: d.ips, Networks: d.nets,
+	s := Status{Running: true, Joined: true, Swaps: bootstrap.Swaps(), Version: version.Get().GitVersion, Node: d.nodeName, IP: d.primaryIP.String(), IPs: d.nodeIPs, Networks: d.startupCIDRs,
 		Peer: d.apiPeers.Current(), Peers: d.apiPeers.Candidates(), Ready: "Unknown",
-		SyncLoop: text(d.agent.Healthy()), Network: text(d.net.Ready()), Others: d.net.Hints(), Proxy: text(d.plane.Healthy()), ProxyMode: d.plane.Mode(),
-		Pools: d.storage.driver.Pools(context.Background()).Pools, ClientCert: d.certs.Expiry(), ServingCert: d.serving.Expiry()}
+		SyncLoop: text(d.agent.Healthy()), Network: text(d.podNetwork.Ready()), Others: d.podNetwork.Hints(), Proxy: text(d.dataplane.Healthy()), ProxyMode: d.dataplane.Mode(),
+		Pools: d.storage.driver.Pools(context.Background()).Pools, ClientCert: d.clientCertManager.Expiry(), ServingCert: d.servingCertManager.Expiry()}
 	_, refused := d.serviceRanges()
-	s.Others = slices.Concat(refused, addressConflicts(d.nets, d.ips), s.Others)
-	s.Silent, s.Supply = d.hosts.Silent(), d.supply.Problem()
+	s.Others = slices.Concat(refused, addressConflicts(d.startupCIDRs, d.nodeIPs), s.Others)
+	s.Silent, s.Supply = d.failureDetector.Silent(), d.supply.Problem()
 	s.Missing, s.Unstages = d.storage.driver.Missing(), d.csi.volumes.BlockedUnstages()
-	s.Policies = d.policy.guard.Status()
+	s.Policies = d.policy.enforcer.Status()
 	s.Pressures, s.Absent = d.agent.Pressures(), text(d.agent.RegistrationError())
 	s.Heartbeat, s.Archives = text(d.agent.HeartbeatProblem()), d.agent.ImageProblems()
 	s.Static, s.Alone = d.agent.StaticProblems(), d.agent.OfflinePodCount()
 	changed, warnings, err := d.checkNextStart()
 	s.Changed, s.Doubts, s.Configuration = changed, text(warnings), text(err)
-	s.Balancers, s.Balancing = d.lb.Addresses(), text(d.lb.Healthy())
+	s.Balancers, s.Balancing = d.l2Announcer.Addresses(), text(d.l2Announcer.Healthy())
 	s.Routers, s.Routing = d.bgp.Sessions(), strings.ReplaceAll(text(d.bgp.Healthy()), "\n", "; ")
 	if d.dns != nil {
 		s.DNS = text(d.dns.Healthy())
 	}
-	if n, err := d.nodes.Core().V1().Nodes().Lister().Get(d.name); err == nil {
+	if n, err := d.nodeInformers.Core().V1().Nodes().Lister().Get(d.nodeName); err == nil {
 		s.PodCIDR, s.PodCIDRs = n.Spec.PodCIDR, n.Spec.PodCIDRs
 		for _, c := range n.Status.Conditions {
 			if c.Type == v1.NodeReady {
@@ -161,7 +161,7 @@ func (d *daemon) status() Status {
 			s.PodsRunning++
 		}
 	}
-	for _, sv := range d.plane.Status() {
+	for _, sv := range d.dataplane.Status() {
 		s.Services++
 		if sv.State == dataplane.Error {
 			s.ServicesBad++
@@ -190,7 +190,7 @@ func listenStatus() (net.Listener, error) {
 
 func (d *daemon) serveStatus(ctx context.Context, l net.Listener) error {
 	mux := http.NewServeMux()
-	mux.HandleFunc("/connection", d.serveConnection)
+	mux.HandleFunc("/connection", d.serveConnectionVerdict)
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), 3*time.Second)
 		defer cancel()

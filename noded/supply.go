@@ -24,15 +24,15 @@ var Upkeep = upkeep.Place{Daemon: "noded"}
 
 // supplyState records whether the supply has images, and the last error in configuring containerd for it.
 type supplyState struct {
-	mu            sync.Mutex
-	known, images bool
-	problem       string
+	mu                         sync.Mutex
+	imageStateKnown, hasImages bool
+	mirrorConfigError          string
 }
 
 func (s *supplyState) Problem() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.problem
+	return s.mirrorConfigError
 }
 
 func mirrors(stateDir string) relay.Mirrors {
@@ -49,11 +49,11 @@ func (d *daemon) updateMirrors() {
 	s := &d.supply
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.known {
+	if !s.imageStateKnown {
 		return
 	}
 	var all []string
-	if s.images {
+	if s.hasImages {
 		var own []netip.Prefix
 		addresses, _ := net.InterfaceAddrs() // on error, no peer is preferred
 		for _, a := range addresses {
@@ -61,28 +61,28 @@ func (d *daemon) updateMirrors() {
 				own = append(own, p)
 			}
 		}
-		all = relay.Nearest(d.apiPeers.Serving(), own, d.name)
+		all = relay.Nearest(d.apiPeers.Serving(), own, d.nodeName)
 	}
-	s.problem = ""
+	s.mirrorConfigError = ""
 	m := mirrors(d.config().StateDir)
-	if n, err := d.nodes.Core().V1().Nodes().Lister().Get(d.name); err == nil {
+	if n, err := d.nodeInformers.Core().V1().Nodes().Lister().Get(d.nodeName); err == nil {
 		m.Runtime = n.Status.NodeInfo.ContainerRuntimeVersion
 	}
 	if err := m.Set(all); err != nil {
-		s.problem = err.Error()
+		s.mirrorConfigError = err.Error()
 		d.log.Warn("cannot configure the peers as containerd's registry mirrors", "err", err)
 	}
 }
 
-// runUpkeepRelay relays package tasks and reports between the cluster and this host's upgrade agent.
-func (d *daemon) runUpkeepRelay(ctx context.Context) {
+// runPackageUpgradeRelay relays package tasks and reports between the cluster and this host's upgrade agent.
+func (d *daemon) runPackageUpgradeRelay(ctx context.Context) {
 	onNodeUpdate := func(o any) { // the mirror file's format depends on the containerd version
-		if n, ok := o.(*v1.Node); ok && n.Name == d.name {
+		if n, ok := o.(*v1.Node); ok && n.Name == d.nodeName {
 			d.updateMirrors()
 		}
 	}
 	// AddEventHandler fails only while noded is stopping.
-	_, _ = d.nodes.Core().V1().Nodes().Informer().AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: onNodeUpdate, UpdateFunc: func(_, o any) { onNodeUpdate(o) }})
+	_, _ = d.nodeInformers.Core().V1().Nodes().Informer().AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: onNodeUpdate, UpdateFunc: func(_, o any) { onNodeUpdate(o) }})
 	api := d.kube.CoreV1().RESTClient()
 	upkeep.TaskRelay{Place: Upkeep, Log: d.log,
 		Next: func(ctx context.Context, after string) (w upkeep.DesiredState, err error) {
@@ -91,7 +91,7 @@ func (d *daemon) runUpkeepRelay(ctx context.Context) {
 				return w, err
 			}
 			d.supply.mu.Lock()
-			d.supply.known, d.supply.images = true, w.Images
+			d.supply.imageStateKnown, d.supply.hasImages = true, w.Images
 			d.supply.mu.Unlock()
 			d.updateMirrors()
 			return w, nil

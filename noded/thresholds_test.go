@@ -11,7 +11,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/node"
 )
 
-func TestCheck_SenselessEvictionThresholds(t *testing.T) {
+func TestCheck_ImplausibleEvictionThresholds(t *testing.T) {
 	const grace = "\nevictionSoftGracePeriod: {memory.available: 1m}"
 	for text, want := range map[string]string{
 		"evictionHard: {memory.available: 100Ti}":                                                "evictionHard: memory.available: 100Ti is more than",

@@ -15,9 +15,9 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/nfs"
 )
 
-// networkVolumeKinds returns the NFS and iSCSI volume plugins. It also returns the iSCSI plugin separately, because the
+// networkVolumePlugins returns the NFS and iSCSI volume plugins. It also returns the iSCSI plugin separately, because the
 // cluster attaches its disks. For cleanup, api is nil and the plugins must not use it.
-func networkVolumeKinds(cfg config.Config, api kubernetes.Interface, log *slog.Logger) ([]kind.Kind, *iscsi.Kind) {
+func networkVolumePlugins(cfg config.Config, api kubernetes.Interface, log *slog.Logger) ([]kind.Kind, *iscsi.Kind) {
 	pods := filepath.Join(cfg.StateDir, "pods")
 	disks := iscsi.New(pods, func(ctx context.Context, namespace, name string) (map[string][]byte, error) {
 		s, err := api.CoreV1().Secrets(namespace).Get(ctx, name, metav1.GetOptions{})
@@ -29,10 +29,10 @@ func networkVolumeKinds(cfg config.Config, api kubernetes.Interface, log *slog.L
 	return []kind.Kind{nfs.New(pods, log), disks}, disks
 }
 
-// volumeKinds returns the volume plugins that are not built into the node agent, and a function that lists the
+// additionalVolumePlugins returns the volume plugins that are not built into the node agent, and a function that lists the
 // attachable volumes in use.
-func (d *daemon) volumeKinds(cfg config.Config) (kinds []kind.Kind, inUse func() ([]v1.UniqueVolumeName, error)) {
-	kinds, disks := networkVolumeKinds(cfg, d.kube, d.log)
+func (d *daemon) additionalVolumePlugins(cfg config.Config) (kinds []kind.Kind, inUse func() ([]v1.UniqueVolumeName, error)) {
+	kinds, disks := networkVolumePlugins(cfg, d.kube, d.log)
 	disks.Cluster = iscsi.Cluster{
 		Tell:    func(ctx context.Context) (*v1.Node, error) { return d.agent.ReportVolumesInUse(ctx) },
 		Changed: func() { d.agent.VolumesChanged() },
@@ -45,6 +45,6 @@ func (d *daemon) volumeKinds(cfg config.Config) (kinds []kind.Kind, inUse func()
 
 // VolumeKindsForCleanup returns the volume plugins needed to unmount pod volumes while noded is not running.
 func VolumeKindsForCleanup(cfg config.Config, log *slog.Logger) []kind.Kind {
-	kinds, _ := networkVolumeKinds(cfg, nil, log)
-	return append(kinds, csiCleanup(log))
+	kinds, _ := networkVolumePlugins(cfg, nil, log)
+	return append(kinds, newCSICleanupPlugin(log))
 }

@@ -27,7 +27,7 @@ type checkpoint struct {
 }
 
 func (k *Kind) checkpointFile(uid types.UID, volume string) string {
-	return filepath.Join(k.root, string(uid), "iscsi", volume+".json")
+	return filepath.Join(k.podsDir, string(uid), "iscsi", volume+".json")
 }
 
 // saveCheckpoint records that a volume uses a LUN. known reports whether a checkpoint already existed.
@@ -63,9 +63,9 @@ func readCheckpoint(file string) (checkpoint, error) {
 
 // checkpointFiles returns the paths of a pod's checkpoints. The UID "*" matches all pods.
 func (k *Kind) checkpointFiles(uid types.UID) []string {
-	found, _ := fs.Glob(os.DirFS(k.root), string(uid)+"/iscsi/*.json") // the root may contain glob metacharacters
+	found, _ := fs.Glob(os.DirFS(k.podsDir), string(uid)+"/iscsi/*.json") // the root may contain glob metacharacters
 	for i, f := range found {
-		found[i] = filepath.Join(k.root, f)
+		found[i] = filepath.Join(k.podsDir, f)
 	}
 	return found
 }

@@ -24,10 +24,10 @@ type Cluster struct {
 }
 
 const (
-	grantInitialBackoff = 50 * time.Millisecond
-	grantMaxBackoff     = 2 * time.Second
-	// grantTimeout is how long one attempt waits. Between attempts the pod gets an event with the reason.
-	grantTimeout = 20 * time.Second
+	attachPollInitialBackoff = 50 * time.Millisecond
+	attachPollMaxBackoff     = 2 * time.Second
+	// controllerAttachTimeout is how long one attempt waits. Between attempts the pod gets an event with the reason.
+	controllerAttachTimeout = 20 * time.Second
 )
 
 // uniqueVolumeName returns the name of a single-node volume in a Node's status. It returns "" for multi-node and inline
@@ -39,13 +39,13 @@ func uniqueVolumeName(v *kind.Volume, d disk) v1.UniqueVolumeName {
 	return v1.UniqueVolumeName(fmt.Sprintf("kubernetes.io/csi/iscsi.tripod.dev^%s:%d", d.IQN, d.LUN))
 }
 
-// acquire waits until this node may mount the disk. The node adds the disk to volumesInUse first, and mounts it only if
+// acquireMountPermission waits until this node may mount the disk. The node adds the disk to volumesInUse first, and mounts it only if
 // it is then still in volumesAttached, because the controller reads volumesInUse before it reassigns a disk. A disk
 // that the node is merely waiting for is not in volumesInUse, because after a restore the controller assumes that
 // everything in that list may be mounted.
-func (k *Kind) acquire(ctx context.Context, file string, n checkpoint, name v1.UniqueVolumeName) error {
+func (k *Kind) acquireMountPermission(ctx context.Context, file string, n checkpoint, name v1.UniqueVolumeName) error {
 	if n.Claim != name {
-		if err := k.waitForGrant(ctx, name); err != nil {
+		if err := k.waitForControllerAttach(ctx, name); err != nil {
 			return err
 		}
 		n.Claim = name
@@ -53,18 +53,18 @@ func (k *Kind) acquire(ctx context.Context, file string, n checkpoint, name v1.U
 			return err
 		}
 	}
-	if err := k.waitForGrant(ctx, name); err != nil {
+	if err := k.waitForControllerAttach(ctx, name); err != nil {
 		return err
 	}
 	n.Granted = bootID()
 	return writeCheckpoint(file, n)
 }
 
-// waitForGrant repeatedly reports the volumes in use until the Node lists the disk in volumesAttached.
-func (k *Kind) waitForGrant(ctx context.Context, name v1.UniqueVolumeName) error {
-	waitCtx, cancel := context.WithTimeoutCause(ctx, grantTimeout, errors.New("timed out waiting for the attachment"))
+// waitForControllerAttach repeatedly reports the volumes in use until the Node lists the disk in volumesAttached.
+func (k *Kind) waitForControllerAttach(ctx context.Context, name v1.UniqueVolumeName) error {
+	waitCtx, cancel := context.WithTimeoutCause(ctx, controllerAttachTimeout, errors.New("timed out waiting for the attachment"))
 	defer cancel()
-	for pause := grantInitialBackoff; ; pause = min(pause*3/2, grantMaxBackoff) {
+	for pause := attachPollInitialBackoff; ; pause = min(pause*3/2, attachPollMaxBackoff) {
 		node, err := k.Cluster.Tell(waitCtx)
 		if err == nil && slices.ContainsFunc(node.Status.VolumesAttached, func(a v1.AttachedVolume) bool { return a.Name == name }) {
 			return nil

@@ -18,8 +18,8 @@ import (
 )
 
 // initiator accesses the host's iSCSI state in sysfs, /dev and open-iscsi's node database. The database is in db or
-// oldDB, depending on the version and build of open-iscsi; Debian moved it in 2.1.10-3.
-type initiator struct{ sys, dev, db, oldDB string }
+// legacyNodeDBDir, depending on the version and build of open-iscsi; Debian moved it in 2.1.10-3.
+type initiator struct{ sysfsDir, devDir, nodeDBDir, legacyNodeDBDir string }
 
 const (
 	multipathTimeout = 10 * time.Second // for multipathd to create a multipath device
@@ -39,7 +39,7 @@ const (
 func iscsiadm(ctx context.Context, args ...string) error {
 	for tries := 1; ; tries++ {
 		_, err := hosttool.Tool{Name: "iscsiadm", Package: "open-iscsi"}.Run(ctx, args...)
-		if hosttool.Code(err) != exitDatabaseError || tries == 10 || pollDelay(ctx) != nil {
+		if hosttool.Code(err) != exitDatabaseError || tries == 10 || sleepBetweenPolls(ctx) != nil {
 			return err
 		}
 	}
@@ -57,7 +57,7 @@ func readAttribute(path ...string) string {
 // sessions returns the sysfs directories of all sessions with a target, regardless of portal, interface and who logged
 // in. A second session would expose the same disk twice.
 func (h initiator) sessions(iqn string) ([]string, error) {
-	all, err := filepath.Glob(h.sys + "/class/iscsi_session/session*")
+	all, err := filepath.Glob(h.sysfsDir + "/class/iscsi_session/session*")
 	return slices.DeleteFunc(all, func(s string) bool { return readAttribute(s, "targetname") != iqn }), err
 }
 
@@ -97,7 +97,7 @@ func (h initiator) login(ctx context.Context, d disk, settings map[string]string
 		if failed != nil {
 			return nil, failed
 		}
-		if err := pollDelay(ctx); err != nil {
+		if err := sleepBetweenPolls(ctx); err != nil {
 			return nil, fmt.Errorf("the kernel shows no session after the login: %w", err)
 		}
 	}
@@ -127,7 +127,7 @@ func (h initiator) multipathDevice(lunPath string) string {
 // waitForDevice waits for a LUN to appear in the sessions and returns its device path.
 func (h initiator) waitForDevice(ctx context.Context, sessions []string, d disk) (string, error) {
 	lun := strconv.Itoa(int(d.LUN))
-	matching, err := d.atPortals(ctx, sessions)
+	matching, err := d.filterSessionsByPortal(ctx, sessions)
 	if err != nil {
 		return "", err
 	}
@@ -160,12 +160,12 @@ func (h initiator) waitForDevice(ctx context.Context, sessions []string, d disk)
 		case timedOut:
 			return "", fmt.Errorf("this host has %d paths to the LUN, but multipathd has not combined them: run `apt-get install multipath-tools`, or specify only one portal", len(paths))
 		}
-		if dev := filepath.Join(h.dev, name); name != "" {
+		if dev := filepath.Join(h.devDir, name); name != "" {
 			if _, err := os.Stat(dev); err == nil {
 				return dev, nil
 			}
 		}
-		if err := pollDelay(ctx); err != nil {
+		if err := sleepBetweenPolls(ctx); err != nil {
 			if up == 0 {
 				return "", fmt.Errorf("this host is logged in to the target, but the target no longer responds: %w", err)
 			}
@@ -182,7 +182,7 @@ func (h initiator) scan(session, lun string) error {
 	}
 	for dir := at; dir != "/" && dir != "."; dir = filepath.Dir(dir) {
 		if name := filepath.Base(dir); strings.HasPrefix(name, "host") {
-			return os.WriteFile(filepath.Join(h.sys, "class/scsi_host", name, "scan"), []byte("0 0 "+lun), 0)
+			return os.WriteFile(filepath.Join(h.sysfsDir, "class/scsi_host", name, "scan"), []byte("0 0 "+lun), 0)
 		}
 	}
 	return fmt.Errorf("no SCSI host in %s", at)
@@ -195,7 +195,7 @@ func (h initiator) deviceBusy(lunPath string) (dev string, busy bool) {
 	if name == "" {
 		name = filepath.Base(lunPath)
 	}
-	dev = filepath.Join(h.dev, name)
+	dev = filepath.Join(h.devDir, name)
 	fd, err := unix.Open(dev, unix.O_RDONLY|unix.O_EXCL|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err == nil {
 		_ = unix.Close(fd)
@@ -240,7 +240,7 @@ func (h initiator) logout(ctx context.Context, iqn string, sessions []string) er
 	return h.removeRecords(iqn)
 }
 
-func pollDelay(ctx context.Context) error {
+func sleepBetweenPolls(ctx context.Context) error {
 	t := time.NewTimer(100 * time.Millisecond)
 	defer t.Stop()
 	select {

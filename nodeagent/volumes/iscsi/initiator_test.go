@@ -66,7 +66,7 @@ mkdir -p $connection; echo "${3%:*}" >$connection/persistent_address; echo "${3#
 	}
 	t.Setenv("PATH", top+":"+os.Getenv("PATH"))
 	k = New(top+"/pods", func(context.Context, string, string) (map[string][]byte, error) { return validSecret, nil })
-	k.host = initiator{sys: top + "/sys", dev: top, db: top + "/db", oldDB: top + "/etc/nodes"}
+	k.initiator = initiator{sysfsDir: top + "/sys", devDir: top, nodeDBDir: top + "/db", legacyNodeDBDir: top + "/etc/nodes"}
 	return k, func() string {
 		b, _ := os.ReadFile(top + "/calls")
 		_ = os.WriteFile(top+"/calls", nil, 0o600)
@@ -74,10 +74,10 @@ mkdir -p $connection; echo "${3%:*}" >$connection/persistent_address; echo "${3#
 	}
 }
 
-// fakeLeftovers returns the sessions and node records that exist in the fake.
-func fakeLeftovers(k *Kind) (out []string) {
+// remainingFakeSessionsAndRecords returns the sessions and node records that exist in the fake.
+func remainingFakeSessionsAndRecords(k *Kind) (out []string) {
 	for _, p := range []string{"/class/iscsi_session/*", "/../db/*/*"} {
-		found, _ := filepath.Glob(k.host.sys + p)
+		found, _ := filepath.Glob(k.initiator.sysfsDir + p)
 		out = append(out, found...)
 	}
 	return out
@@ -86,7 +86,7 @@ func fakeLeftovers(k *Kind) (out []string) {
 func attach(t *testing.T, k *Kind, uid types.UID, src *v1.ISCSIVolumeSource) {
 	t.Helper()
 	v := volume(k, uid, src)
-	if dev, err := k.attach(t.Context(), v, source(v)); err != nil || dev != k.host.dev+"/sdx" {
+	if dev, err := k.attach(t.Context(), v, source(v)); err != nil || dev != k.initiator.devDir+"/sdx" {
 		t.Fatalf("got device %s, %v, want sdx", dev, err)
 	}
 }
@@ -111,7 +111,7 @@ func TestSession_LastsUntilLastPod(t *testing.T) {
 	if !strings.Contains(got, "-T "+iqn+" -p 192.0.2.9:3260 -I default --login\n") || strings.Contains(got, password) {
 		t.Errorf("got iscsiadm calls %s, want a login without the password in its arguments", got)
 	}
-	files, _ := filepath.Glob(k.host.db + "/*/*9,3260")
+	files, _ := filepath.Glob(k.initiator.nodeDBDir + "/*/*9,3260")
 	text, err := os.ReadFile(files[0])
 	if err != nil || !strings.Contains(string(text), "node.session.auth.password = "+password+"\n") || !strings.Contains(string(text), "node.session.scan = manual\n") {
 		t.Errorf("got error %v and record %s, want the password and manual scanning", err, text)
@@ -125,8 +125,8 @@ func TestSession_LastsUntilLastPod(t *testing.T) {
 	if attach(t, k, "b", src); calls() != "" {
 		t.Error("a container restart called iscsiadm, want no calls")
 	}
-	restarted := New(k.root, nil) // noded was restarted
-	restarted.host = k.host
+	restarted := New(k.podsDir, nil) // noded was restarted
+	restarted.initiator = k.initiator
 	if release(t, restarted, "a"); calls() != "" || len(restarted.Pods()) != 1 {
 		t.Error("releasing pod a affected the disk of pod b")
 	}
@@ -135,8 +135,8 @@ func TestSession_LastsUntilLastPod(t *testing.T) {
 		t.Errorf("after a logout timeout: got %v, want an error and the checkpoint kept", err)
 	}
 	restarted.timeouts = k.timeouts
-	if release(t, restarted, "b"); len(fakeLeftovers(k)) != 0 || len(restarted.Pods()) != 0 {
-		t.Errorf("got leftovers %q after the last pod, want none", fakeLeftovers(k))
+	if release(t, restarted, "b"); len(remainingFakeSessionsAndRecords(k)) != 0 || len(restarted.Pods()) != 0 {
+		t.Errorf("got leftovers %q after the last pod, want none", remainingFakeSessionsAndRecords(k))
 	}
 }
 
@@ -163,12 +163,12 @@ func TestSession_SharedAcrossPortalLists(t *testing.T) {
 	other := sourceAt("192.0.2.8") // unreachable
 	other.Portals, other.ISCSIInterface = []string{"192.0.2.9"}, "storage"
 	attach(t, k, "b", other)
-	if s, _ := filepath.Glob(k.host.sys + "/class/iscsi_session/*"); len(s) != 1 {
+	if s, _ := filepath.Glob(k.initiator.sysfsDir + "/class/iscsi_session/*"); len(s) != 1 {
 		t.Errorf("got sessions %q, want one", s)
 	}
 	release(t, k, "a")
-	if release(t, k, "b"); len(fakeLeftovers(k)) != 0 {
-		t.Errorf("got leftovers %q, want none", fakeLeftovers(k))
+	if release(t, k, "b"); len(remainingFakeSessionsAndRecords(k)) != 0 {
+		t.Errorf("got leftovers %q, want none", remainingFakeSessionsAndRecords(k))
 	}
 }
 
@@ -188,12 +188,12 @@ func TestRelease_KeepsSessionWithBusyLUN(t *testing.T) {
 	defer func() { _ = exec.Command("losetup", "--detach", disk).Run() }()
 	mounted, err := unix.Open(disk, unix.O_RDONLY|unix.O_EXCL|unix.O_CLOEXEC, 0) // a mount also opens the device exclusively
 	if err == nil {
-		err = errors.Join(os.Symlink(disk, k.host.dev+"/sdy"), os.MkdirAll(k.host.sys+"/class/iscsi_session/session9/device/target2:0:0/2:0:0:4/block/sdy", 0o755))
+		err = errors.Join(os.Symlink(disk, k.initiator.devDir+"/sdy"), os.MkdirAll(k.initiator.sysfsDir+"/class/iscsi_session/session9/device/target2:0:0/2:0:0:4/block/sdy", 0o755))
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	if release(t, k, "a"); len(fakeLeftovers(k)) == 0 {
+	if release(t, k, "a"); len(remainingFakeSessionsAndRecords(k)) == 0 {
 		t.Error("the session was closed while another program used one of its LUNs")
 	}
 	attach(t, k, "b", sourceAt("192.0.2.9"))
@@ -206,7 +206,7 @@ func TestRelease_KeepsSessionWithBusyLUN(t *testing.T) {
 // iscsid completes a login even if the pod that needed it has terminated.
 func TestRelease_LoginFinishesAfterPodTerminates(t *testing.T) {
 	k, _ := newFakeTarget(t)
-	top := k.host.dev
+	top := k.initiator.devDir
 	for _, pipe := range []string{"slow", "began", "ended"} {
 		if err := unix.Mkfifo(filepath.Join(top, pipe), 0o600); err != nil {
 			t.Fatal(err)
@@ -233,8 +233,8 @@ func TestRelease_LoginFinishesAfterPodTerminates(t *testing.T) {
 	if _, err := os.ReadFile(top + "/ended"); err != nil {
 		t.Fatal(err)
 	}
-	if release(t, k, "a"); len(fakeLeftovers(k)) != 0 {
-		t.Errorf("got leftovers %q, want none", fakeLeftovers(k))
+	if release(t, k, "a"); len(remainingFakeSessionsAndRecords(k)) != 0 {
+		t.Errorf("got leftovers %q, want none", remainingFakeSessionsAndRecords(k))
 	}
 }
 
@@ -243,9 +243,9 @@ func TestAttach_SkipsFailedSessions(t *testing.T) {
 	k, _ := newFakeTarget(t)
 	src := sourceAt("192.0.2.9")
 	src.Portals = []string{"192.0.2.10"}
-	sessions := k.host.sys + "/class/iscsi_session/"
+	sessions := k.initiator.sysfsDir + "/class/iscsi_session/"
 	for name, state := range map[string]string{"session9": "FAILED", "session10": "LOGGED_IN"} {
-		hba, deviceDir := k.host.sys+"/class/scsi_host/host"+name, k.host.sys+"/devices/host"+name+"/"+name
+		hba, deviceDir := k.initiator.sysfsDir+"/class/scsi_host/host"+name, k.initiator.sysfsDir+"/devices/host"+name+"/"+name
 		err := errors.Join(os.MkdirAll(hba, 0o755), os.MkdirAll(deviceDir, 0o755), os.MkdirAll(sessions+name, 0o755), os.Symlink(deviceDir, sessions+name+"/device"),
 			os.WriteFile(sessions+name+"/targetname", []byte(iqn+"\n"), 0o600), os.WriteFile(sessions+name+"/state", []byte(state+"\n"), 0o600))
 		connection := deviceDir + "/connection1:0/iscsi_connection/connection1:0"
@@ -263,7 +263,7 @@ func TestAttach_SkipsFailedSessions(t *testing.T) {
 	v := volume(k, "a", src)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	if dev, err := k.attach(ctx, v, source(v)); err != nil || dev != k.host.dev+"/sdx" {
+	if dev, err := k.attach(ctx, v, source(v)); err != nil || dev != k.initiator.devDir+"/sdx" {
 		t.Fatalf("got device %s, %v, want sdx", dev, err)
 	}
 }
@@ -272,7 +272,7 @@ func TestAttach_SkipsFailedSessions(t *testing.T) {
 func TestIscsiadm_RetriesDatabaseError(t *testing.T) {
 	k, _ := newFakeTarget(t)
 	failOnce := func() {
-		if err := os.WriteFile(k.host.dev+"/fails", nil, 0o600); err != nil {
+		if err := os.WriteFile(k.initiator.devDir+"/fails", nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -285,7 +285,7 @@ func TestIscsiadm_RetriesDatabaseError(t *testing.T) {
 func TestAttach_ReusesAndRestoresDiscoveredRecord(t *testing.T) {
 	k, _ := newFakeTarget(t)
 	found := strings.Replace(strings.Replace(sampleRecord, "= static", "= send_targets", 1), "tpgt = -1", "tpgt = 1", 1)
-	file := filepath.Join(k.host.db, iqn, "192.0.2.9,3260,1", "default")
+	file := filepath.Join(k.initiator.nodeDBDir, iqn, "192.0.2.9,3260,1", "default")
 	write := func(text string) {
 		t.Helper()
 		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(text), 0o600)); err != nil {
@@ -298,7 +298,7 @@ func TestAttach_ReusesAndRestoresDiscoveredRecord(t *testing.T) {
 		if b, _ := os.ReadFile(file); strings.Count(string(b), "password = "+password+"\n") != 1 {
 			t.Errorf("got record %s, want the password exactly once", b)
 		}
-		if err := os.RemoveAll(k.host.sys); err != nil { // a reboot drops the sessions
+		if err := os.RemoveAll(k.initiator.sysfsDir); err != nil { // a reboot drops the sessions
 			t.Fatal(err)
 		}
 	}
@@ -330,10 +330,10 @@ func TestCredentials_TrimsAndValidatesPassword(t *testing.T) {
 
 func TestRelease_RootWithGlobCharacters(t *testing.T) {
 	k, _ := newFakeTarget(t)
-	k.root = k.host.dev + "/disk[1]/pods"
+	k.podsDir = k.initiator.devDir + "/disk[1]/pods"
 	attach(t, k, "a", sourceAt("192.0.2.9"))
-	if release(t, k, "a"); len(fakeLeftovers(k)) != 0 {
-		t.Errorf("got leftovers %q, want none", fakeLeftovers(k))
+	if release(t, k, "a"); len(remainingFakeSessionsAndRecords(k)) != 0 {
+		t.Errorf("got leftovers %q, want none", remainingFakeSessionsAndRecords(k))
 	}
 }
 
@@ -352,16 +352,16 @@ func TestAttach_RejectsSlashInIQN(t *testing.T) {
 func TestRelease_RetriesMultipathRemoval(t *testing.T) {
 	k, _ := newFakeTarget(t)
 	attach(t, k, "a", sourceAt("192.0.2.9"))
-	m := k.host.sys + "/class/iscsi_session/session9/device/target2:0:0/2:0:0:3/block/sdx/holders/dm-0/dm/"
+	m := k.initiator.sysfsDir + "/class/iscsi_session/session9/device/target2:0:0/2:0:0:3/block/sdx/holders/dm-0/dm/"
 	script := `#!/bin/sh
-case "$*" in "remove --retry -- mpatha") echo gone >` + k.host.dev + `/removed ;; *) echo "device-mapper: remove ioctl on mpatha failed: Device or resource busy" >&2; exit 1 ;; esac
+case "$*" in "remove --retry -- mpatha") echo gone >` + k.initiator.devDir + `/removed ;; *) echo "device-mapper: remove ioctl on mpatha failed: Device or resource busy" >&2; exit 1 ;; esac
 `
 	if err := errors.Join(os.MkdirAll(m, 0o755), os.WriteFile(m+"uuid", []byte("mpath-3600\n"), 0o600), os.WriteFile(m+"name", []byte("mpatha\n"), 0o600),
-		os.WriteFile(k.host.dev+"/dmsetup", []byte(script), 0o755)); err != nil {
+		os.WriteFile(k.initiator.devDir+"/dmsetup", []byte(script), 0o755)); err != nil {
 		t.Fatal(err)
 	}
 	release(t, k, "a")
-	if _, err := os.Stat(k.host.dev + "/removed"); err != nil {
+	if _, err := os.Stat(k.initiator.devDir + "/removed"); err != nil {
 		t.Error("the multipath device was not removed")
 	}
 }

@@ -34,17 +34,17 @@ type Kind struct {
 	// Cluster must be set before the first use. It may be empty if Mount is never called.
 	Cluster Cluster
 
-	root        string // the parent of the pod directories
-	secret      Secret
-	owners      *podfiles.FSGroupApplier
-	host        initiator
-	targetLocks sync.Map // IQN to chan struct{}; keeps one pod's logout from racing with another pod's login
-	timeouts    struct{ attach, unmount, logout, release, cancelGrace time.Duration }
+	podsDir        string // the parent of the pod directories
+	secret         Secret
+	fsGroupApplier *podfiles.FSGroupApplier
+	initiator      initiator
+	targetLocks    sync.Map // IQN to chan struct{}; keeps one pod's logout from racing with another pod's login
+	timeouts       struct{ attach, unmount, logout, release, cancelGrace time.Duration }
 }
 
 // New returns the plugin for volumes below root/UID. secret may be nil if Mount is never called.
 func New(root string, secret Secret) *Kind {
-	k := &Kind{root: root, secret: secret, owners: &podfiles.FSGroupApplier{Roots: []string{root}}, host: initiator{sys: "/sys", dev: "/dev", db: "/var/lib/iscsi/nodes", oldDB: "/etc/iscsi/nodes"}}
+	k := &Kind{podsDir: root, secret: secret, fsGroupApplier: &podfiles.FSGroupApplier{Roots: []string{root}}, initiator: initiator{sysfsDir: "/sys", devDir: "/dev", nodeDBDir: "/var/lib/iscsi/nodes", legacyNodeDBDir: "/etc/iscsi/nodes"}}
 	k.timeouts.attach = time.Minute       // for the target to respond and the LUN to appear
 	k.timeouts.unmount = 30 * time.Second // for pending writes to reach the disk
 	k.timeouts.logout = 30 * time.Second
@@ -126,7 +126,7 @@ func (k *Kind) Mount(ctx context.Context, v *kind.Volume) (kind.Location, error)
 		if mounts.ReadOnly(path) {
 			return nil
 		}
-		return k.owners.ApplyAndMount(v, path, func() error { return nil })
+		return k.fsGroupApplier.ApplyAndMount(v, path, func() error { return nil })
 	})
 }
 
@@ -171,9 +171,9 @@ func (k *Kind) attach(ctx context.Context, v *kind.Volume, src *v1.ISCSIPersiste
 		if ctx.Err() != nil { // the pod may have terminated while waiting for the lock
 			return ctx.Err()
 		}
-		sessions, err := k.host.sessions(d.IQN)
+		sessions, err := k.initiator.sessions(d.IQN)
 		if err == nil {
-			_, err = d.atPortals(ctx, sessions) // check before the checkpoint is written, which would keep the other target's session open
+			_, err = d.filterSessionsByPortal(ctx, sessions) // check before the checkpoint is written, which would keep the other target's session open
 		}
 		if err == nil {
 			n, known, err = k.saveCheckpoint(file, d, len(sessions) > 0)
@@ -181,7 +181,7 @@ func (k *Kind) attach(ctx context.Context, v *kind.Volume, src *v1.ISCSIPersiste
 		return err
 	})
 	if err == nil && name != "" && n.Granted != bootID() {
-		err = k.acquire(ctx, file, n, name)
+		err = k.acquireMountPermission(ctx, file, n, name)
 	}
 	if err != nil {
 		return "", err
@@ -191,7 +191,7 @@ func (k *Kind) attach(ctx context.Context, v *kind.Volume, src *v1.ISCSIPersiste
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		sessions, err := k.host.sessions(d.IQN)
+		sessions, err := k.initiator.sessions(d.IQN)
 		if err != nil {
 			return err
 		}
@@ -201,11 +201,11 @@ func (k *Kind) attach(ctx context.Context, v *kind.Volume, src *v1.ISCSIPersiste
 			if err != nil {
 				return err
 			}
-			if sessions, err = k.host.login(ctx, d, settings); err != nil {
+			if sessions, err = k.initiator.login(ctx, d, settings); err != nil {
 				return err
 			}
 		}
-		device, err := k.host.waitForDevice(ctx, sessions, d)
+		device, err := k.initiator.waitForDevice(ctx, sessions, d)
 		found <- device
 		return err
 	})
@@ -286,13 +286,13 @@ func (k *Kind) release(ctx context.Context, file string, n checkpoint) error {
 		}
 	}
 	if n.Made && lunUsers == 1 {
-		sessions, err := k.host.sessions(n.Disk.IQN)
+		sessions, err := k.initiator.sessions(n.Disk.IQN)
 		if err == nil {
-			err = k.host.deleteDevices(ctx, sessions, n.Disk)
+			err = k.initiator.deleteDevices(ctx, sessions, n.Disk)
 		}
 		if err == nil && targetUsers == 1 {
 			timeoutCtx, cancel := context.WithTimeout(ctx, k.timeouts.logout)
-			err = k.host.logout(timeoutCtx, n.Disk.IQN, sessions)
+			err = k.initiator.logout(timeoutCtx, n.Disk.IQN, sessions)
 			cancel()
 		}
 		if err != nil {
@@ -311,7 +311,7 @@ func (k *Kind) release(ctx context.Context, file string, n checkpoint) error {
 // unmount unmounts a volume and its subPath mounts. A timeout is not an error here, because release keeps the session
 // while the device is busy.
 func (k *Kind) unmount(ctx context.Context, uid types.UID, volume string) error {
-	dir := filepath.Join(k.root, string(uid))
+	dir := filepath.Join(k.podsDir, string(uid))
 	if real, err := filepath.EvalSymlinks(dir); err == nil {
 		dir = real
 	}

@@ -43,10 +43,10 @@ func samePortal(ctx context.Context, a, b string) bool {
 	})
 }
 
-// atPortals returns the sessions that use one of the disk's portals. It fails if there are sessions but none matches.
+// filterSessionsByPortal returns the sessions that use one of the disk's portals. It fails if there are sessions but none matches.
 // IQNs are not unique, because appliances ship with the same default name, so such a session may lead to another
 // appliance's disk. A second login is unsafe too: if the target is the same, the host would see each disk twice.
-func (d disk) atPortals(ctx context.Context, sessions []string) ([]string, error) {
+func (d disk) filterSessionsByPortal(ctx context.Context, sessions []string) ([]string, error) {
 	var matching, others []string
 	for _, s := range sessions {
 		portals := sessionPortals(s)

@@ -30,9 +30,9 @@ func TestAttach_EitherRecordDirectory(t *testing.T) {
 	for _, name := range []string{"current", "old"} {
 		t.Run(name, func(t *testing.T) {
 			k, _ := newFakeTarget(t)
-			used, unused := k.host.db, k.host.oldDB
+			used, unused := k.initiator.nodeDBDir, k.initiator.legacyNodeDBDir
 			if name == "old" {
-				k.host.db, k.host.oldDB = unused, used
+				k.initiator.nodeDBDir, k.initiator.legacyNodeDBDir = unused, used
 			}
 			// A record that an earlier version of open-iscsi left, and that iscsiadm does not read.
 			stale := filepath.Join(unused, iqn, "192.0.2.9,3260")
@@ -42,8 +42,8 @@ func TestAttach_EitherRecordDirectory(t *testing.T) {
 				t.Errorf("got record %q, %v, want one with the password", got, err)
 			}
 			release(t, k, "a")
-			if got, err := os.ReadFile(stale); string(got) != sampleRecord || len(fakeLeftovers(k)) > 0 {
-				t.Errorf("got stale record %q, %v and leftovers %q, want the record unchanged and no leftovers", got, err, fakeLeftovers(k))
+			if got, err := os.ReadFile(stale); string(got) != sampleRecord || len(remainingFakeSessionsAndRecords(k)) > 0 {
+				t.Errorf("got stale record %q, %v and leftovers %q, want the record unchanged and no leftovers", got, err, remainingFakeSessionsAndRecords(k))
 			}
 		})
 	}

@@ -25,11 +25,11 @@ var defaultSettings = map[string]string{"node.startup": "manual", "node.session.
 // record, which then no longer belongs to noded.
 const ownerMarker = "# noded"
 
-// staticLine appears in records that were created with `-o new` rather than by discovery. noAuthLine appears in records
+// staticDiscoveryLine appears in records that were created with `-o new` rather than by discovery. noAuthLine appears in records
 // without a password.
 const (
-	staticLine = "\nnode.discovery_type = static\n"
-	noAuthLine = "\nnode.session.auth.authmethod = None\n"
+	staticDiscoveryLine = "\nnode.discovery_type = static\n"
+	noAuthLine          = "\nnode.session.auth.authmethod = None\n"
 )
 
 // chapKeys lists the settings that are read from a CHAP Secret.
@@ -42,7 +42,7 @@ var chapKeys = []string{"node.session.auth.username", "node.session.auth.passwor
 // the last pod releases the target.
 func (h initiator) prepareRecord(ctx context.Context, d disk, portal string, settings map[string]string) error {
 	file, text, err := h.findRecord(d, portal)
-	create := errors.Is(err, fs.ErrNotExist) || strings.Contains(text, ownerMarker) && strings.Contains(text, staticLine)
+	create := errors.Is(err, fs.ErrNotExist) || strings.Contains(text, ownerMarker) && strings.Contains(text, staticDiscoveryLine)
 	if err == nil && !create { // an upgrade of open-iscsi may have left the file in a directory that it no longer reads
 		create = hosttool.Code(iscsiadm(ctx, d.nodeArgs(portal, "-o", "show")...)) == exitNotFound
 	}
@@ -82,7 +82,7 @@ func (h initiator) writeRecord(iqn, file, text string) error {
 
 // removeRecords deletes the target's records that noded created, and removes noded's settings from the others.
 func (h initiator) removeRecords(iqn string) error {
-	return errors.Join(h.removeRecordsIn(h.db, iqn), h.removeRecordsIn(h.oldDB, iqn))
+	return errors.Join(h.removeRecordsIn(h.nodeDBDir, iqn), h.removeRecordsIn(h.legacyNodeDBDir, iqn))
 }
 
 func (h initiator) removeRecordsIn(db, iqn string) error {
@@ -96,7 +96,7 @@ func (h initiator) removeRecordsIn(db, iqn string) error {
 		switch {
 		case err != nil || !strings.Contains(text, ownerMarker):
 			return err
-		case strings.Contains(text, staticLine):
+		case strings.Contains(text, staticDiscoveryLine):
 			err = os.Remove(file)
 			_ = os.Remove(filepath.Dir(file)) // succeeds only if the directory is now empty
 			return err
@@ -118,7 +118,7 @@ func (h initiator) findRecord(d disk, portal string) (path, text string, err err
 	}
 	at := address + "," + port
 	var newest time.Time
-	for _, db := range []string{h.db, h.oldDB} {
+	for _, db := range []string{h.nodeDBDir, h.legacyNodeDBDir} {
 		dir := filepath.Join(db, d.IQN)
 		err := filepath.WalkDir(dir, func(p string, e fs.DirEntry, err error) error {
 			rel, _ := filepath.Rel(dir, p)
@@ -137,7 +137,7 @@ func (h initiator) findRecord(d disk, portal string) (path, text string, err err
 		}
 	}
 	if path == "" {
-		return "", "", fmt.Errorf("find open-iscsi's record of portal %s in %s or %s: %w", portal, h.db, h.oldDB, fs.ErrNotExist)
+		return "", "", fmt.Errorf("find open-iscsi's record of portal %s in %s or %s: %w", portal, h.nodeDBDir, h.legacyNodeDBDir, fs.ErrNotExist)
 	}
 	b, err := os.ReadFile(path)
 	return path, string(b), err

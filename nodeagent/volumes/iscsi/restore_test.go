@@ -23,11 +23,11 @@ import (
 // testNode is the iSCSI part of one node agent. The nodes of a test share the guest's kernel and its initiator.
 type testNode struct {
 	*Kind
-	t       *testing.T
-	name    string
-	cluster *runtimetest.Cluster
-	pv      *v1.PersistentVolume
-	refused func() // called when the node asks for the disk and the Node does not have it attached
+	t             *testing.T
+	name          string
+	cluster       *runtimetest.Cluster
+	pv            *v1.PersistentVolume
+	onNotAttached func() // called when the node asks for the disk and the Node does not have it attached
 }
 
 func check(t *testing.T, err error) {
@@ -37,7 +37,7 @@ func check(t *testing.T, err error) {
 	}
 }
 
-func (n *testNode) report(ctx context.Context) (node *v1.Node, err error) {
+func (n *testNode) reportVolumesInUse(ctx context.Context) (node *v1.Node, err error) {
 	err = retry.RetryOnConflict(retry.DefaultRetry, func() error {
 		if node, err = n.cluster.CoreV1().Nodes().Get(ctx, n.name, metav1.GetOptions{}); err != nil {
 			return err
@@ -48,8 +48,8 @@ func (n *testNode) report(ctx context.Context) (node *v1.Node, err error) {
 		}
 		return err
 	})
-	if err == nil && len(node.Status.VolumesAttached) == 0 && n.refused != nil {
-		n.refused()
+	if err == nil && len(node.Status.VolumesAttached) == 0 && n.onNotAttached != nil {
+		n.onNotAttached()
 	}
 	return node, err
 }
@@ -60,8 +60,8 @@ func (n *testNode) volume() *kind.Volume {
 	return v
 }
 
-// write appends the node's name to a file on the disk, which it mounts first if the cluster allows that.
-func (n *testNode) write(ctx context.Context) error {
+// appendNodeNameToDisk appends the node's name to a file on the disk, which it mounts first if the cluster allows that.
+func (n *testNode) appendNodeNameToDisk(ctx context.Context) error {
 	place, err := n.Mount(ctx, n.volume())
 	if err != nil {
 		return err
@@ -74,14 +74,14 @@ func (n *testNode) write(ctx context.Context) error {
 	return errors.Join(err, f.Close())
 }
 
-// expectRefused checks that the node cannot mount the disk, before and after the controller has done its work.
-func (n *testNode) expectRefused(when string) {
+// expectMountRefused checks that the node cannot mount the disk, before and after the controller has done its work.
+func (n *testNode) expectMountRefused(when string) {
 	n.t.Helper()
 	for range 2 {
 		ctx, cancel := context.WithCancel(n.t.Context())
-		n.refused = cancel
-		err := n.write(ctx)
-		n.refused = nil
+		n.onNotAttached = cancel
+		err := n.appendNodeNameToDisk(ctx)
+		n.onNotAttached = nil
 		cancel()
 		if err == nil || !strings.Contains(err.Error(), "is not attached to this node yet") {
 			n.t.Errorf("%s: node %s got %v, want to wait for the disk", when, n.name, err)
@@ -93,7 +93,7 @@ func (n *testNode) expectRefused(when string) {
 func (n *testNode) stop() {
 	n.t.Helper()
 	check(n.t, n.Release(n.t.Context(), types.UID(n.name)))
-	_, err := n.report(n.t.Context())
+	_, err := n.reportVolumesInUse(n.t.Context())
 	check(n.t, err)
 }
 
@@ -126,14 +126,14 @@ func TestKernelPodsAfterRestore_NeverTwoWriters(t *testing.T) {
 	a, b := &testNode{Kind: first, name: "a"}, &testNode{Kind: second, name: "b"}
 	objects := []apiruntime.Object{pv, claim, podOn("a")}
 	for _, n := range []*testNode{a, b} {
-		n.t, n.pv, n.Cluster = t, pv, Cluster{Tell: n.report}
+		n.t, n.pv, n.Cluster = t, pv, Cluster{Tell: n.reportVolumesInUse}
 		objects = append(objects, &v1.Node{
 			ObjectMeta: metav1.ObjectMeta{Name: n.name, Annotations: map[string]string{"volumes.kubernetes.io/controller-managed-attach-detach": "true"}},
 			Status:     v1.NodeStatus{Conditions: []v1.NodeCondition{{Type: v1.NodeReady, Status: v1.ConditionTrue}}}})
 	}
 	original := startCluster(t, objects...)
 	a.cluster, b.cluster = original, original
-	check(t, a.write(ctx))
+	check(t, a.appendNodeNameToDisk(ctx))
 
 	snapshot := []apiruntime.Object{pv, claim, podOn("a")}
 	attachments, err := original.StorageV1().VolumeAttachments().List(ctx, metav1.ListOptions{})
@@ -148,24 +148,24 @@ func TestKernelPodsAfterRestore_NeverTwoWriters(t *testing.T) {
 	a.stop()
 	_, err = original.CoreV1().Pods("ns").Create(ctx, podOn("b"), metav1.CreateOptions{})
 	check(t, err)
-	check(t, b.write(ctx))
+	check(t, b.appendNodeNameToDisk(ctx))
 
 	for i := range nodes.Items {
 		attachdetach.MarkRestored(&nodes.Items[i])
 		snapshot = append(snapshot, &nodes.Items[i])
 	}
 	a.cluster = startCluster(t, snapshot...)
-	a.expectRefused("while b is cut off")
-	check(t, b.write(ctx))
+	a.expectMountRefused("while b is cut off")
+	check(t, b.appendNodeNameToDisk(ctx))
 
 	b.cluster = a.cluster
-	_, err = b.report(ctx)
+	_, err = b.reportVolumesInUse(ctx)
 	check(t, err)
-	a.expectRefused("while the pod on b terminates")
-	check(t, b.write(ctx))
+	a.expectMountRefused("while the pod on b terminates")
+	check(t, b.appendNodeNameToDisk(ctx))
 
 	b.stop()
-	check(t, a.write(ctx))
+	check(t, a.appendNodeNameToDisk(ctx))
 	got, err := os.ReadFile(a.volume().Dir + "/writers")
 	if want := "abbba"; string(got) != want {
 		t.Errorf("got writers %q, %v, want %q", got, err, want)

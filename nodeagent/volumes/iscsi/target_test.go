@@ -146,7 +146,7 @@ func TestKernelPods_MountLUNs(t *testing.T) {
 	if len(records) != 1 {
 		t.Errorf("got records %q, want one", records)
 	}
-	restarted := New(k.root, nil) // noded was killed
+	restarted := New(k.podsDir, nil) // noded was killed
 	restarted.timeouts = k.timeouts
 	if _, err := restarted.Mount(t.Context(), volume(k, "a", chapSource(0))); err != nil {
 		t.Error(err)
@@ -238,8 +238,8 @@ func TestKernelTarget_Multipath(t *testing.T) {
 	if _, err := k.Mount(t.Context(), v); err == nil || !strings.Contains(err.Error(), "multipath-tools") {
 		t.Errorf("without multipathd: got %v, want advice to install multipath-tools", err)
 	}
-	sessions, _ := k.host.sessions(iqn)
-	paths := k.host.lunPaths(sessions, "1")
+	sessions, _ := k.initiator.sessions(iqn)
+	paths := k.initiator.lunPaths(sessions, "1")
 	if len(paths) != 2 {
 		t.Fatalf("got paths %q, want 2", paths)
 	}

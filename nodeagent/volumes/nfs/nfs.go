@@ -33,15 +33,15 @@ const (
 
 // Kind implements kind.Kind for NFS volumes.
 type Kind struct {
-	root     string // the parent of the pod directories
-	log      *slog.Logger
-	warn     sync.Map // pod UID to its kind.Volume.Warn function, for pods whose volumes this process mounted
-	timeouts struct{ mount, unmount time.Duration }
+	podsDir          string // the parent of the pod directories
+	log              *slog.Logger
+	warnFuncByPodUID sync.Map // pod UID to its kind.Volume.Warn function, for pods whose volumes this process mounted
+	timeouts         struct{ mount, unmount time.Duration }
 }
 
 // New returns the plugin for volumes below root/UID.
 func New(root string, log *slog.Logger) *Kind {
-	k := &Kind{root: root, log: log}
+	k := &Kind{podsDir: root, log: log}
 	k.timeouts.mount, k.timeouts.unmount = mountTimeout, unmountTimeout
 	return k
 }
@@ -63,7 +63,7 @@ func (k *Kind) Is(v *kind.Volume) bool { return source(v) != nil }
 func (k *Kind) Mount(ctx context.Context, v *kind.Volume) (kind.Location, error) {
 	src := source(v)
 	place := kind.Location{Path: v.Dir, ReadOnly: v.ReadOnly || src.ReadOnly}
-	k.warn.Store(v.Pod.UID, v.Warn)
+	k.warnFuncByPodUID.Store(v.Pod.UID, v.Warn)
 	if isMounted, err := mounts.Is(v.Dir); err != nil || isMounted {
 		return place, err
 	}
@@ -77,7 +77,7 @@ func (k *Kind) Mount(ctx context.Context, v *kind.Volume) (kind.Location, error)
 	if o := mountOptions(v, place.ReadOnly); len(o) > 0 {
 		args = append(args, "-o", strings.Join(o, ","))
 	}
-	from := export(src)
+	from := formatMountSource(src)
 	timeoutCtx, cancel := context.WithTimeout(ctx, k.timeouts.mount)
 	defer cancel()
 	_, err := hosttool.Tool{Name: "mount", Package: "mount"}.Run(timeoutCtx, append(args, "--", from, v.Dir)...)
@@ -94,8 +94,8 @@ func (k *Kind) Mount(ctx context.Context, v *kind.Volume) (kind.Location, error)
 	return place, fmt.Errorf("mount %s: %w", from, err)
 }
 
-// export formats a volume source as SERVER:PATH for mount.nfs.
-func export(src *v1.NFSVolumeSource) string {
+// formatMountSource formats a volume source as SERVER:PATH for mount.nfs.
+func formatMountSource(src *v1.NFSVolumeSource) string {
 	if a, err := netip.ParseAddr(src.Server); err == nil && a.Is6() {
 		return "[" + src.Server + "]:" + src.Path
 	}
@@ -122,13 +122,13 @@ func (k *Kind) Release(ctx context.Context, uid types.UID) error {
 	for {
 		all, err := k.nfsMounts(string(uid))
 		if err != nil || len(all) == 0 {
-			k.warn.Delete(uid)
+			k.warnFuncByPodUID.Delete(uid)
 			return err
 		}
 		for _, m := range slices.Backward(all) {
 			err := mounts.Unmount(ctx, m.Mountpoint, k.timeouts.unmount)
 			if err != nil && !errors.Is(err, mounts.ErrUnmountTimeout) {
-				err = k.unmountOuter(ctx, uid, m)
+				err = k.unmountEnclosingVolume(ctx, uid, m)
 			}
 			if errors.Is(err, mounts.ErrUnmountTimeout) {
 				k.warnUnmountTimeout(uid, m.Source)
@@ -141,10 +141,10 @@ func (k *Kind) Release(ctx context.Context, uid types.UID) error {
 	}
 }
 
-// unmountOuter unmounts the volume that contains a nested export. The nested mount cannot be unmounted directly while
+// unmountEnclosingVolume unmounts the volume that contains a nested export. The nested mount cannot be unmounted directly while
 // the server is down, because resolving its path needs the server.
-func (k *Kind) unmountOuter(ctx context.Context, uid types.UID, inner *mountinfo.Info) error {
-	all, err := mounts.Table(filepath.Join(k.root, string(uid)))
+func (k *Kind) unmountEnclosingVolume(ctx context.Context, uid types.UID, inner *mountinfo.Info) error {
+	all, err := mounts.Table(filepath.Join(k.podsDir, string(uid)))
 	if err != nil {
 		return err
 	}
@@ -163,14 +163,14 @@ func (k *Kind) unmountOuter(ctx context.Context, uid types.UID, inner *mountinfo
 func (k *Kind) warnUnmountTimeout(uid types.UID, from string) {
 	message := fmt.Sprintf("The NFS server of %s does not respond. The volume was unmounted anyway. The pod's pending writes will be sent when the server is back, unless this host shuts down first.", from)
 	k.log.Warn("unmounted the NFS volume of a terminated pod while its server was not responding", "uid", uid, "from", from)
-	if warn, ok := k.warn.Load(uid); ok && warn.(func(string, string)) != nil {
+	if warn, ok := k.warnFuncByPodUID.Load(uid); ok && warn.(func(string, string)) != nil {
 		warn.(func(string, string))("FailedUnMount", message)
 	}
 }
 
 // Pods implements kind.Kind.
 func (k *Kind) Pods() []types.UID {
-	root, err := filepath.EvalSymlinks(k.root)
+	root, err := filepath.EvalSymlinks(k.podsDir)
 	if err != nil {
 		return nil
 	}
@@ -188,7 +188,7 @@ func (k *Kind) Pods() []types.UID {
 // nfsMounts returns the NFS mounts in a pod's directory, or those of all pods if uid is empty. It omits mounts that
 // have child mounts, because a child may belong to the host, and the volume manager knows how to preserve it.
 func (k *Kind) nfsMounts(uid string) ([]*mountinfo.Info, error) {
-	all, err := mounts.Table(filepath.Join(k.root, uid))
+	all, err := mounts.Table(filepath.Join(k.podsDir, uid))
 	var out []*mountinfo.Info
 	for _, m := range all {
 		if strings.HasPrefix(m.FSType, "nfs") && !slices.ContainsFunc(all, func(o *mountinfo.Info) bool { return o.Parent == m.ID }) {

@@ -29,31 +29,31 @@ type server struct {
 	dir string // holds one directory per export
 }
 
-func serve(t *testing.T, exports map[string]string) *server {
+func startNFSServer(t *testing.T, exports map[string]string) *server {
 	t.Helper()
 	if os.Getenv("TRIPOD_GUEST") == "" {
 		return nil
 	}
 	s := &server{t: t, dir: t.TempDir()}
-	s.ok(unix.Mount("tmpfs", s.dir, "tmpfs", 0, "")) // the guest's root cannot be exported
+	s.requireNoError(unix.Mount("tmpfs", s.dir, "tmpfs", 0, "")) // the guest's root cannot be exported
 	t.Cleanup(func() { _ = unix.Unmount(s.dir, unix.MNT_DETACH) })
 	var lines strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(exports)) {
 		options := exports[name]
-		s.ok(os.Mkdir(s.path(name), 0o755))
+		s.requireNoError(os.Mkdir(s.path(name), 0o755))
 		if strings.Contains(name, "/") { // a nested export is a separate file system
-			s.ok(unix.Mount("tmpfs", s.path(name), "tmpfs", 0, ""))
+			s.requireNoError(unix.Mount("tmpfs", s.path(name), "tmpfs", 0, ""))
 		}
-		s.ok(os.WriteFile(s.path(name)+"/f", []byte(name), 0o644))
+		s.requireNoError(os.WriteFile(s.path(name)+"/f", []byte(name), 0o644))
 		lines.WriteString(s.path(name) + " *(no_subtree_check," + options + ")\n")
 	}
-	s.ok(os.MkdirAll("/var/lib/nfs/v4recovery", 0o755))
-	s.ok(os.WriteFile("/etc/exports", []byte(lines.String()), 0o644))
+	s.requireNoError(os.MkdirAll("/var/lib/nfs/v4recovery", 0o755))
+	s.requireNoError(os.WriteFile("/etc/exports", []byte(lines.String()), 0o644))
 	for _, f := range []string{"etab", "rmtab"} {
-		s.ok(os.WriteFile("/var/lib/nfs/"+f, nil, 0o644))
+		s.requireNoError(os.WriteFile("/var/lib/nfs/"+f, nil, 0o644))
 	}
 	if err := unix.Mount("nfsd", "/proc/fs/nfsd", "nfsd", 0, ""); !errors.Is(err, unix.EBUSY) {
-		s.ok(err)
+		s.requireNoError(err)
 		s.run("rpc.mountd", "--no-nfs-version", "3") // NFSv3 would need a portmapper
 	}
 	s.addAddress()
@@ -64,7 +64,7 @@ func serve(t *testing.T, exports map[string]string) *server {
 
 func (s *server) path(export string) string { return filepath.Join(s.dir, export) }
 
-func (s *server) ok(err error) {
+func (s *server) requireNoError(err error) {
 	s.t.Helper()
 	if err != nil {
 		s.t.Fatal(err)
@@ -81,9 +81,9 @@ func (s *server) run(program string, args ...string) {
 // disconnect drops all traffic to the server, as if it had lost power, until reconnect is called.
 func (s *server) disconnect() (reconnect func()) {
 	lo, err := netlink.LinkByName("lo")
-	s.ok(err)
-	s.ok(netlink.AddrDel(lo, serverAddress))
-	return func() { s.ok(netlink.AddrAdd(lo, serverAddress)) }
+	s.requireNoError(err)
+	s.requireNoError(netlink.AddrDel(lo, serverAddress))
+	return func() { s.requireNoError(netlink.AddrAdd(lo, serverAddress)) }
 }
 
 // serverAddress is on the loopback device. Its subnet is routed to a dummy device, so packets are dropped while the
@@ -92,13 +92,13 @@ var serverAddress = &netlink.Addr{IPNet: &net.IPNet{IP: net.IPv4(192, 0, 2, 1), 
 
 func (s *server) addAddress() {
 	dummy := &netlink.Dummy{LinkAttrs: netlink.LinkAttrs{Name: "void"}}
-	s.ok(netlink.LinkAdd(dummy))
+	s.requireNoError(netlink.LinkAdd(dummy))
 	s.t.Cleanup(func() { _ = netlink.LinkDel(dummy) })
-	s.ok(netlink.LinkSetUp(dummy))
-	s.ok(netlink.AddrAdd(dummy, &netlink.Addr{IPNet: &net.IPNet{IP: net.IPv4(192, 0, 2, 2), Mask: net.CIDRMask(24, 32)}}))
+	s.requireNoError(netlink.LinkSetUp(dummy))
+	s.requireNoError(netlink.AddrAdd(dummy, &netlink.Addr{IPNet: &net.IPNet{IP: net.IPv4(192, 0, 2, 2), Mask: net.CIDRMask(24, 32)}}))
 	lo, err := netlink.LinkByName("lo")
-	s.ok(err)
-	s.ok(netlink.AddrAdd(lo, serverAddress))
+	s.requireNoError(err)
+	s.requireNoError(netlink.AddrAdd(lo, serverAddress))
 	s.t.Cleanup(func() { _ = netlink.AddrDel(lo, serverAddress) })
 }
 
@@ -107,22 +107,22 @@ func (s *server) source(export string) *v1.NFSVolumeSource {
 }
 
 func TestKernelPods_ShareExport(t *testing.T) {
-	s := serve(t, map[string]string{"data": "rw,fsid=1,no_root_squash", "squashed": "rw,fsid=2,root_squash"})
+	s := startNFSServer(t, map[string]string{"data": "rw,fsid=1,no_root_squash", "squashed": "rw,fsid=2,root_squash"})
 	if s == nil {
 		return
 	}
-	s.ok(os.Chmod(s.path("squashed"), 0o700)) // inaccessible to a client's squashed root
-	s.ok(os.Chown(s.path("squashed"), 1000, 1000))
+	s.requireNoError(os.Chmod(s.path("squashed"), 0o700)) // inaccessible to a client's squashed root
+	s.requireNoError(os.Chown(s.path("squashed"), 1000, 1000))
 	k := New(t.TempDir(), slog.New(slog.DiscardHandler))
 	k.timeouts.mount = 10 * time.Minute // an emulated CPU on a busy machine is slow
 	group := int64(4242)
 	for i, uid := range []types.UID{"a", "b", "b"} { // b's container starts twice
-		v := volume(k.root, uid, s.source("data"))
+		v := volume(k.podsDir, uid, s.source("data"))
 		v.Pod.Spec.SecurityContext = &v1.PodSecurityContext{FSGroup: &group}
 		v.ReadOnly = uid == "b"
 		began := time.Now()
 		place, err := k.Mount(t.Context(), v)
-		s.ok(err)
+		s.requireNoError(err)
 		t.Logf("mounted for %s after %s", uid, time.Since(began).Round(time.Millisecond))
 		b, err := os.ReadFile(place.Path + "/f")
 		if err != nil || string(b) != "data" {
@@ -131,10 +131,10 @@ func TestKernelPods_ShareExport(t *testing.T) {
 		if err := os.WriteFile(place.Path+"/"+string(uid), nil, 0o644); errors.Is(err, unix.EROFS) != v.ReadOnly {
 			t.Errorf("write by pod %s: got %v, want EROFS only if the volume is read-only", uid, err)
 		}
-		w := volume(k.root, uid, s.source("squashed"))
+		w := volume(k.podsDir, uid, s.source("squashed"))
 		w.Dir += "-squashed"
 		_, err = k.Mount(t.Context(), w)
-		s.ok(err)
+		s.requireNoError(err)
 	}
 	var st unix.Stat_t
 	if err := unix.Stat(s.path("data"), &st); err != nil || st.Gid != 0 {
@@ -143,11 +143,11 @@ func TestKernelPods_ShareExport(t *testing.T) {
 	if all, err := k.nfsMounts(""); len(all) != 4 || err != nil {
 		t.Errorf("got %d mounts, %v, want 4", len(all), err)
 	}
-	s.ok(k.Release(t.Context(), "a"))
+	s.requireNoError(k.Release(t.Context(), "a"))
 	if got := k.Pods(); len(got) != 1 || got[0] != "b" {
 		t.Errorf("got pods %q after releasing a, want only b", got)
 	}
-	s.ok(k.Release(t.Context(), "b"))
+	s.requireNoError(k.Release(t.Context(), "b"))
 	if len(k.Pods()) != 0 {
 		t.Error("a volume is still mounted after both pods were released")
 	}
@@ -177,43 +177,43 @@ func writeAndKeepOpen(path string) {
 // An unreachable server must not block a mount or a release beyond its timeout, and pending writes must reach the
 // server when it returns.
 func TestKernelServer_Unreachable(t *testing.T) {
-	s := serve(t, map[string]string{"data": "rw,fsid=1,no_root_squash"})
+	s := startNFSServer(t, map[string]string{"data": "rw,fsid=1,no_root_squash"})
 	if s == nil {
 		return
 	}
 	k := New(t.TempDir(), slog.New(slog.DiscardHandler))
 	k.timeouts.mount, k.timeouts.unmount = 10*time.Minute, guestUnmountTimeout
 	event := ""
-	v := volume(k.root, "old", s.source("data"))
+	v := volume(k.podsDir, "old", s.source("data"))
 	v.Warn = func(reason, message string) { event = reason + ": " + message }
 	place, err := k.Mount(t.Context(), v)
-	s.ok(err)
+	s.requireNoError(err)
 	t.Log("mounted")
 	writer := exec.Command("/proc/self/exe")
 	writer.Env = append(os.Environ(), writerEnv+"="+place.Path+"/late")
 	out, err := writer.StdoutPipe()
-	s.ok(err)
-	s.ok(writer.Start())
+	s.requireNoError(err)
+	s.requireNoError(writer.Start())
 	_, err = out.Read(make([]byte, 1)) // the data is now in the client's page cache
-	s.ok(err)
+	s.requireNoError(err)
 	reconnect := s.disconnect()
 	t.Log("the server is disconnected")
 	k.timeouts.mount = 2 * time.Second
 	began := time.Now()
-	if _, err := k.Mount(t.Context(), volume(k.root, "new", s.source("data"))); err == nil || !strings.Contains(err.Error(), "192.0.2.1") {
+	if _, err := k.Mount(t.Context(), volume(k.podsDir, "new", s.source("data"))); err == nil || !strings.Contains(err.Error(), "192.0.2.1") {
 		t.Errorf("got %v, want an error that names the unreachable server", err)
 	}
 	t.Log("the new pod's mount timed out")
 	if _, err := k.Mount(t.Context(), v); err != nil {
 		t.Errorf("already mounted volume: got %v, want nil", err)
 	}
-	s.ok(writer.Process.Kill())
-	s.ok(k.Release(t.Context(), "old"))
+	s.requireNoError(writer.Process.Kill())
+	s.requireNoError(k.Release(t.Context(), "old"))
 	if there, err := mounts.Is(v.Dir); there || err != nil {
 		t.Errorf("got mounted %v, %v, want false", there, err)
 	}
 	t.Logf("got event %q after %s", event, time.Since(began))
-	if err := mounts.Remove(filepath.Join(k.root, "old")); err != nil {
+	if err := mounts.Remove(filepath.Join(k.podsDir, "old")); err != nil {
 		t.Error(err)
 	}
 	t.Log("the pod directory is removed")
@@ -226,30 +226,30 @@ func TestKernelServer_Unreachable(t *testing.T) {
 
 // The client mounts a nested export automatically on first access. Resolving its path requires the server.
 func TestKernelServer_NestedExport(t *testing.T) {
-	s := serve(t, map[string]string{"data": "rw,fsid=1,no_root_squash", "data/inner": "rw,fsid=2,no_root_squash,nohide"})
+	s := startNFSServer(t, map[string]string{"data": "rw,fsid=1,no_root_squash", "data/inner": "rw,fsid=2,no_root_squash,nohide"})
 	if s == nil {
 		return
 	}
 	k := New(t.TempDir(), slog.New(slog.DiscardHandler))
 	k.timeouts.mount, k.timeouts.unmount = 10*time.Minute, 10*time.Minute
 	for _, uid := range []types.UID{"a", "b"} {
-		v := volume(k.root, uid, nil)
+		v := volume(k.podsDir, uid, nil)
 		v.Source, v.PV = nil, &v1.PersistentVolume{Spec: v1.PersistentVolumeSpec{PersistentVolumeSource: v1.PersistentVolumeSource{NFS: s.source("data")},
 			MountOptions: []string{"noac"}}} // disable the attribute cache, which would hide the outage for a minute
 		place, err := k.Mount(t.Context(), v)
-		s.ok(err)
+		s.requireNoError(err)
 		if b, err := os.ReadFile(place.Path + "/inner/f"); string(b) != "data/inner" {
 			t.Fatalf("got %q, %v, want the nested export's file", b, err)
 		}
 	}
-	s.ok(k.Release(t.Context(), "a"))
+	s.requireNoError(k.Release(t.Context(), "a"))
 	defer s.disconnect()()
 	k.timeouts.unmount = guestUnmountTimeout
 	released := make(chan error, 1)
 	go func() { released <- k.Release(t.Context(), "b") }()
 	select {
 	case err := <-released:
-		s.ok(err)
+		s.requireNoError(err)
 	case <-time.After(10 * guestUnmountTimeout):
 		t.Error("Release is blocked on the unreachable server")
 	}
