@@ -22,7 +22,7 @@ type transportFunc func(*http.Request) (*http.Response, error)
 
 func (f transportFunc) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-// blockingReviewAPI is an API that answers reviews in memory, once answer is closed. It accepts only the token "good".
+// blockingReviewAPI is an API that answers reviews in memory, once unblock is closed. It accepts only the token "good".
 type blockingReviewAPI struct {
 	unblock          chan struct{}
 	tokenReviewCount atomic.Int32

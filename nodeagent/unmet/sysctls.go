@@ -22,7 +22,7 @@ var safeSysctls = []string{
 type Sysctls struct{ allowed []sysctlRule }
 
 type sysctlRule struct {
-	name      string // the full name, or the prefix if prefix is set
+	name      string // the full name, or the prefix if isPrefix is set
 	isPrefix  bool
 	namespace sysctl.Namespace
 }

@@ -117,7 +117,7 @@ func sameFile(a, b string) bool {
 		x.Ino == y.Ino && x.Dev_major == y.Dev_major && x.Dev_minor == y.Dev_minor
 }
 
-// removeVolumes undoes every add. It deletes nothing through a mount.
+// removeVolumes undoes every addVolume. It deletes nothing through a mount.
 func (d kubeletDir) removeVolumes() error {
 	if !d.isManagedByNoded() {
 		return nil
