@@ -29,33 +29,33 @@ const (
 
 // Bundle collects files to be signed together. Call Add for each input, then Write, and finally Close.
 type Bundle struct {
-	members map[string]member // keyed by path within the bundle
+	members map[string]bundleMember // keyed by path within the bundle
 	archive.Opened
 }
 
-// member is a package, an archive of images, or any other file.
-type member struct {
+// bundleMember is a package, an archive of images, or any other file.
+type bundleMember struct {
 	File
-	from    string
-	sum     digest.Digest
-	control apt.Paragraph
-	images  []oci.Image
+	sourcePath string
+	sum        digest.Digest
+	control    apt.Paragraph
+	images     []oci.Image
 }
 
 var (
-	// portableName matches file names that are safe in InRelease and on the file system of any USB drive.
-	portableName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._+~-]*$`)
-	// reservedName matches file names that apt or the supply would mistake for repository metadata.
-	reservedName = regexp.MustCompile(`(?i)^(images|Packages(\..*)?|.*Release(\.gpg)?)$`)
-	tarSuffix    = regexp.MustCompile(`(?i)\.(tar|tgz|tar\.(gz|zst|bz2))$`)
-	epoch        = regexp.MustCompile(`_[0-9]+:`)
+	// portableNamePattern matches file names that are safe in InRelease and on the file system of any USB drive.
+	portableNamePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._+~-]*$`)
+	// reservedNamePattern matches file names that apt or the supply would mistake for repository metadata.
+	reservedNamePattern = regexp.MustCompile(`(?i)^(images|Packages(\..*)?|.*Release(\.gpg)?)$`)
+	tarSuffix           = regexp.MustCompile(`(?i)\.(tar|tgz|tar\.(gz|zst|bz2))$`)
+	epochPattern        = regexp.MustCompile(`_[0-9]+:`)
 )
 
 // Add adds a Debian package, an image archive or any other file to the bundle.
 func (b *Bundle) Add(ctx context.Context, file string) error {
-	name, m, err := b.read(ctx, file)
+	name, m, err := b.readMember(ctx, file)
 	if err == nil {
-		err = b.put(name, m)
+		err = b.addMember(name, m)
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", file, err)
@@ -63,7 +63,7 @@ func (b *Bundle) Add(ctx context.Context, file string) error {
 	return nil
 }
 
-func (b *Bundle) read(ctx context.Context, file string) (name string, m member, err error) {
+func (b *Bundle) readMember(ctx context.Context, file string) (name string, m bundleMember, err error) {
 	fi, err := os.Stat(file)
 	if err != nil {
 		return "", m, errors.Unwrap(err)
@@ -75,22 +75,22 @@ func (b *Bundle) read(ctx context.Context, file string) (name string, m member, 
 	if err != nil {
 		return "", m, err
 	}
-	name, m = filepath.Base(file), member{File: File{f, 0o644}, from: file}
+	name, m = filepath.Base(file), bundleMember{File: File{f, 0o644}, sourcePath: file}
 	switch {
-	case isSecret(f):
+	case isSecretKeyFile(f):
 		return "", m, errors.New("this is a secret key, which must not be distributed: the public key is next to it, in FILE.gpg")
 	case strings.EqualFold(filepath.Ext(name), ".deb"):
 		if m.control, err = intake.Control(ctx, f); err != nil {
 			return "", m, err
 		}
 		id, err := m.control.ID()
-		return strings.ReplaceAll(epoch.ReplaceAllString(id, "_"), ":", "-") + ".deb", m, err
-	case !portableName.MatchString(name):
+		return strings.ReplaceAll(epochPattern.ReplaceAllString(id, "_"), ":", "-") + ".deb", m, err
+	case !portableNamePattern.MatchString(name):
 		return "", m, errors.New("the file name must begin with a letter or digit, and contain only letters, digits and . _ + ~ -: rename it")
 	case tarSuffix.MatchString(name):
 		m.File.File, m.images, err = ReadImages(&b.Opened, f)
 		return "images/" + tarSuffix.ReplaceAllString(name, "") + ".tar", m, err
-	case reservedName.MatchString(name):
+	case reservedNamePattern.MatchString(name):
 		return "", m, errors.New("the file name is reserved for a part of a repository: rename it")
 	case fi.Mode()&0o100 != 0:
 		m.Mode = 0o755
@@ -118,7 +118,7 @@ func ReadImages(o *archive.Opened, f archive.File) (archive.File, []oci.Image, e
 	return f, images, err
 }
 
-func (b *Bundle) put(name string, m member) (err error) {
+func (b *Bundle) addMember(name string, m bundleMember) (err error) {
 	if m.sum, err = m.Digest(); err != nil {
 		return err
 	}
@@ -126,22 +126,22 @@ func (b *Bundle) put(name string, m member) (err error) {
 		if at == name && other.sum == m.sum {
 			m.Mode |= other.Mode // so that the mode does not depend on the order of the inputs
 		} else if strings.EqualFold(at, name) { // USB drives often have case-insensitive file systems
-			return fmt.Errorf("its path in the bundle, %s, collides with the different file %s: leave one out", name, other.from)
+			return fmt.Errorf("its path in the bundle, %s, collides with the different file %s: leave one out", name, other.sourcePath)
 		}
 		for _, i := range m.images {
 			if slices.ContainsFunc(other.images, func(o oci.Image) bool { return o.Name == i.Name && o.Root != i.Root }) {
-				return fmt.Errorf("%s has a different image named %s: leave one out", other.from, i.Name)
+				return fmt.Errorf("%s has a different image named %s: leave one out", other.sourcePath, i.Name)
 			}
 		}
 	}
 	if b.members == nil {
-		b.members = map[string]member{}
+		b.members = map[string]bundleMember{}
 	}
 	b.members[name] = m
 	return nil
 }
 
-func (b *Bundle) names() []string { return slices.Sorted(maps.Keys(b.members)) }
+func (b *Bundle) memberNames() []string { return slices.Sorted(maps.Keys(b.members)) }
 
 // Count returns the number of packages and images in the bundle.
 func (b *Bundle) Count() (packages, images int) {
@@ -180,7 +180,7 @@ func (b *Bundle) signedFiles(key apt.Key) (map[string]File, error) {
 	files := map[string]File{}
 	var index []byte
 	var listed []apt.File
-	for _, name := range b.names() {
+	for _, name := range b.memberNames() {
 		m := b.members[name]
 		files[name] = m.File
 		if f := (apt.File{Path: name, Size: m.Size, SHA256: m.sum.Encoded()}); m.control != "" {

@@ -19,8 +19,8 @@ import (
 	"github.com/tripod-cluster/tripod/supply/intake"
 )
 
-// future is a date later than any host's clock.
-var future = time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)
+// futureDate is a date later than any host's clock.
+var futureDate = time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)
 
 func newKey(t *testing.T) string {
 	t.Helper()
@@ -41,10 +41,10 @@ func bundle(t *testing.T, keyFile, out string, inputs ...string) error {
 			return err
 		}
 	}
-	if err := b.AddSBOM(t.Context(), pack.Name(out), future); err != nil {
+	if err := b.AddSBOM(t.Context(), pack.Name(out), futureDate); err != nil {
 		return err
 	}
-	return b.Write(out, key, future)
+	return b.Write(out, key, futureDate)
 }
 
 func inputs(t *testing.T) []string {
@@ -66,8 +66,8 @@ func importBundle(t *testing.T, keyFile, bundle string) (names []string, err err
 	return names, err
 }
 
-// download fetches the package shop from a bundle, using an apt that is isolated from this machine's configuration.
-func download(t *testing.T, keyFile, bundle string) error {
+// downloadWithApt fetches the package shop from a bundle, using an apt that is isolated from this machine's configuration.
+func downloadWithApt(t *testing.T, keyFile, bundle string) error {
 	t.Helper()
 	root := pt.Dir(t, map[string]string{"status": "", "lists/partial/.keep": "", "etc/apt.conf.d/.keep": "", "etc/preferences.d/.keep": "",
 		"etc/sources.list.d/b.sources": "Types: deb\nURIs: file:" + bundle + "\nSuites: ./\nSigned-By: " + keyFile + ".gpg\n"})
@@ -114,8 +114,8 @@ func TestBundle_AcceptedOnlyWithSigningKey(t *testing.T) {
 			t.Errorf("%s: got %q (%v), want %q", form, names, err, want)
 		}
 	}
-	pt.Must(t, download(t, key, unpacked))
-	pt.Refused(t, download(t, otherKey, unpacked), "NO_PUBKEY")
+	pt.Must(t, downloadWithApt(t, key, unpacked))
+	pt.Refused(t, downloadWithApt(t, otherKey, unpacked), "NO_PUBKEY")
 	_, err := importBundle(t, otherKey, tar)
 	pt.Refused(t, err, "not signed by a trusted key")
 
@@ -137,7 +137,7 @@ func TestBundle_CorruptFileIsRejected(t *testing.T) {
 		_, err := importBundle(t, key, dir)
 		pt.Refused(t, err, name)
 		if byApt {
-			pt.Refused(t, download(t, key, dir), strings.Split(name, "+")[0])
+			pt.Refused(t, downloadWithApt(t, key, dir), strings.Split(name, "+")[0])
 		}
 	}
 }

@@ -15,12 +15,12 @@ import (
 	"github.com/tripod-cluster/tripod/supply/archive"
 )
 
-// A secret key file has one line: secretPrefix, followed by the secret in hex.
+// A secret key file has one line: secretKeyPrefix, followed by the secret in hex.
 const (
-	secretPrefix = "TRIPOD-SECRET-KEY-1 "
-	secretSize   = 32
-	// keyName is the OpenPGP user ID of every key. Keys are distinguished by their fingerprints.
-	keyName = "Tripod bundles"
+	secretKeyPrefix = "TRIPOD-SECRET-KEY-1 "
+	secretKeySize   = 32
+	// openPGPUserID is the OpenPGP user ID of every key. Keys are distinguished by their fingerprints.
+	openPGPUserID = "Tripod bundles"
 )
 
 // MakeKey writes a new secret key to file, and its public key to file.gpg. It fails if either exists.
@@ -30,9 +30,9 @@ func MakeKey(file string) (apt.Key, error) {
 			return apt.Key{}, fmt.Errorf("%s already exists, and a key is never overwritten: specify another file", name)
 		}
 	}
-	secret := make([]byte, secretSize)
+	secret := make([]byte, secretKeySize)
 	_, _ = rand.Read(secret) // it never fails
-	key, err := apt.NewKey(keyName, secret)
+	key, err := apt.NewKey(openPGPUserID, secret)
 	if err != nil {
 		return key, err
 	}
@@ -40,7 +40,7 @@ func MakeKey(file string) (apt.Key, error) {
 	if err != nil {
 		return key, err
 	}
-	_, err = fmt.Fprintf(f, "%s%x\n", secretPrefix, secret)
+	_, err = fmt.Fprintf(f, "%s%x\n", secretKeyPrefix, secret)
 	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
 		err = WritePublic(key, file+".gpg")
 	}
@@ -59,17 +59,17 @@ func ReadKey(file string) (apt.Key, error) {
 	if err != nil {
 		return apt.Key{}, err
 	}
-	text, marked := strings.CutPrefix(strings.TrimSpace(string(b)), secretPrefix)
+	text, marked := strings.CutPrefix(strings.TrimSpace(string(b)), secretKeyPrefix)
 	secret, err := hex.DecodeString(text)
-	if !marked || err != nil || len(secret) != secretSize {
+	if !marked || err != nil || len(secret) != secretKeySize {
 		return apt.Key{}, fmt.Errorf("%s is not a valid secret key: specify the file that `tripod-pack key FILE` created, not FILE.gpg", file)
 	}
-	return apt.NewKey(keyName, secret)
+	return apt.NewKey(openPGPUserID, secret)
 }
 
 // WritePublic writes the keyring that verifies what key signs.
 func WritePublic(key apt.Key, file string) error {
-	if old, _ := os.ReadFile(file); isSecret(archive.Bytes(old)) {
+	if old, _ := os.ReadFile(file); isSecretKeyFile(archive.Bytes(old)) {
 		return fmt.Errorf("%s is a secret key, which is never overwritten: name another file", file)
 	}
 	public, err := key.Public()
@@ -79,8 +79,8 @@ func WritePublic(key apt.Key, file string) error {
 	return atomicfile.Write(file, bytes.NewReader(public), 0o644)
 }
 
-func isSecret(f archive.File) bool {
-	head := make([]byte, len(secretPrefix))
+func isSecretKeyFile(f archive.File) bool {
+	head := make([]byte, len(secretKeyPrefix))
 	_, _ = f.ReadAt(head, 0) // a shorter file fails the comparison
-	return string(head) == secretPrefix
+	return string(head) == secretKeyPrefix
 }

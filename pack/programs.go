@@ -19,22 +19,22 @@ import (
 	"github.com/tripod-cluster/tripod/supply/oci"
 )
 
-// module is a Go module that is linked into a binary. The standard library has the path "stdlib".
-type module struct{ path, version string }
+// goModule is a Go module that is linked into a binary. The standard library has the path "stdlib".
+type goModule struct{ path, version string }
 
 // packageModules returns the modules of the Go binaries in a Debian package.
-func packageModules(ctx context.Context, deb archive.File) ([]module, error) {
+func packageModules(ctx context.Context, deb archive.File) ([]goModule, error) {
 	files := Stream(func(w io.Writer) error {
 		c := exec.CommandContext(ctx, "dpkg-deb", "--fsys-tarfile", "/dev/stdin")
 		c.Stdin, c.Stdout = deb.Reader(), w
 		return c.Run()
 	})
 	defer files.Close()
-	return modules(files)
+	return modulesInTar(files)
 }
 
 // imageModules returns the modules of the Go binaries in an image. d is the digest of a manifest or an index.
-func imageModules(image oci.Image, d digest.Digest) (all []module, err error) {
+func imageModules(image oci.Image, d digest.Digest) (all []goModule, err error) {
 	f, ok := image.Parts[d]
 	if !ok { // a platform that the archive leaves out
 		return nil, nil
@@ -60,8 +60,8 @@ func imageModules(image oci.Image, d digest.Digest) (all []module, err error) {
 		}
 		layer, err := archive.Decompressed(f)
 		if err == nil {
-			var found []module
-			found, err = modules(cmp.Or(layer, io.Reader(f.Reader())))
+			var found []goModule
+			found, err = modulesInTar(cmp.Or(layer, io.Reader(f.Reader())))
 			all = append(all, found...)
 		}
 		if err != nil {
@@ -71,8 +71,8 @@ func imageModules(image oci.Image, d digest.Digest) (all []module, err error) {
 	return all, nil
 }
 
-// modules returns the modules of all Go binaries in a tar stream.
-func modules(files io.Reader) (all []module, err error) {
+// modulesInTar returns the modules of all Go binaries in a tar stream.
+func modulesInTar(files io.Reader) (all []goModule, err error) {
 	for t := tar.NewReader(files); ; {
 		h, err := t.Next()
 		if errors.Is(err, io.EOF) {
@@ -85,14 +85,14 @@ func modules(files io.Reader) (all []module, err error) {
 		if magic, _ := r.Peek(4); h.Mode&0o111 == 0 || !bytes.Equal(magic, []byte("\x7fELF")) {
 			continue
 		}
-		found, err := programModules(r)
+		found, err := modulesInBinary(r)
 		if all = append(all, found...); err != nil {
 			return nil, fmt.Errorf("%s: %w", h.Name, err)
 		}
 	}
 }
 
-func programModules(program io.Reader) ([]module, error) {
+func modulesInBinary(program io.Reader) ([]goModule, error) {
 	var o archive.Opened
 	defer o.Close()
 	f, err := o.Spool(program)
@@ -104,12 +104,12 @@ func programModules(program io.Reader) ([]module, error) {
 		return nil, nil // not a Go binary
 	}
 	version, _, _ := strings.Cut(info.GoVersion, " ")
-	all := []module{{"stdlib", "v" + strings.TrimPrefix(version, "go")}}
+	all := []goModule{{"stdlib", "v" + strings.TrimPrefix(version, "go")}}
 	for _, m := range info.Deps {
 		if m.Replace != nil && strings.HasPrefix(m.Replace.Version, "v") { // a replacement by a local directory has no version
 			m = m.Replace
 		}
-		all = append(all, module{m.Path, m.Version})
+		all = append(all, goModule{m.Path, m.Version})
 	}
 	return all, nil
 }

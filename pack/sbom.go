@@ -62,7 +62,7 @@ func (s sbom) add(parent, kind string, p spdxPackage, purl string, sum digest.Di
 	return p.ID
 }
 
-func (s sbom) addModules(parent string, modules []module) {
+func (s sbom) addModules(parent string, modules []goModule) {
 	for _, m := range modules {
 		s.add(parent, "CONTAINS", spdxPackage{Name: m.path, Version: m.version, Purpose: "LIBRARY"}, "pkg:golang/"+m.path+"@"+url.QueryEscape(m.version), "")
 	}
@@ -70,7 +70,7 @@ func (s sbom) addModules(parent string, modules []module) {
 
 // addPackage records a Debian package. Packages do not state their vendor, so it assumes Debian for all except Tripod's
 // own packages and applications.
-func (s sbom) addPackage(ctx context.Context, file string, m member) error {
+func (s sbom) addPackage(ctx context.Context, file string, m bundleMember) error {
 	name, version, source := m.control.Get("Package"), m.control.Get("Version"), m.control.Get("Source")
 	vendor := "debian"
 	if source == "tripod" || m.control.Get(ApplicationField) != "" {
@@ -108,17 +108,17 @@ func (s sbom) addImage(file string, i oci.Image) error {
 func (b *Bundle) AddSBOM(ctx context.Context, name string, date time.Time) error {
 	s := sbom{map[string]spdxPackage{}, map[spdxRelation]bool{}}
 	all := digest.SHA256.Digester()
-	for _, file := range b.names() {
+	for _, file := range b.memberNames() {
 		m := b.members[file]
 		fmt.Fprintln(all.Hash(), file, m.sum)
 		if m.control != "" {
 			if err := s.addPackage(ctx, file, m); err != nil {
-				return fmt.Errorf("%s: %w", m.from, err)
+				return fmt.Errorf("%s: %w", m.sourcePath, err)
 			}
 		}
 		for _, i := range m.images {
 			if err := s.addImage(file, i); err != nil {
-				return fmt.Errorf("%s: image %s: %w", m.from, i.Name, err)
+				return fmt.Errorf("%s: image %s: %w", m.sourcePath, i.Name, err)
 			}
 		}
 	}
@@ -132,7 +132,7 @@ func (b *Bundle) AddSBOM(ctx context.Context, name string, date time.Time) error
 		}),
 	}, "", " ")
 	if err == nil {
-		err = b.put(sbomFile, member{File: File{archive.Bytes(append(text, '\n')), 0o644}})
+		err = b.addMember(sbomFile, bundleMember{File: File{archive.Bytes(append(text, '\n')), 0o644}})
 	}
 	if err != nil {
 		return fmt.Errorf("create the SBOM: %w", err)

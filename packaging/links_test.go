@@ -23,9 +23,9 @@ type document struct {
 }
 
 var (
-	notInAnchor = regexp.MustCompile(`[^\p{L}\p{M}\p{N} _-]`)
-	headingTag  = regexp.MustCompile(`^h[1-6]$`)
-	searchURL   = regexp.MustCompile(`"url":"([^"]*)"`)
+	invalidAnchorChars = regexp.MustCompile(`[^\p{L}\p{M}\p{N} _-]`)
+	headingTag         = regexp.MustCompile(`^h[1-6]$`)
+	searchURL          = regexp.MustCompile(`"url":"([^"]*)"`)
 )
 
 // readDocument shares no code with the generator, so that it can find the generator's mistakes.
@@ -73,7 +73,7 @@ func (d document) addHeading(heading *html.Node) {
 			text.WriteString(n.Data)
 		}
 	}
-	base := strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(text.String()), ""), " ", "-")
+	base := strings.ReplaceAll(invalidAnchorChars.ReplaceAllString(strings.ToLower(text.String()), ""), " ", "-")
 	anchor := base
 	for i := 1; d.anchors[anchor]; i++ {
 		anchor = fmt.Sprintf("%s-%d", base, i)

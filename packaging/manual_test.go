@@ -13,14 +13,14 @@ import (
 	"testing"
 )
 
-// releasedPages are the pages that release 0.1.0~991 installed in the docs directory of each daemon.
+// firstReleasePages are the pages that release 0.1.0~991 installed in the docs directory of each daemon.
 // The configuration files of both earlier releases point to some of them.
-var releasedPages = strings.Fields(`api backup certificates claims conformance development devices etcd-api failover
+var firstReleasePages = strings.Fields(`api backup certificates claims conformance development devices etcd-api failover
 	loadbalancers moving-from-etcd networks noded operating packing pods policies scale scheduling speed store supply
 	troubleshooting usage volumes`)
 
-// movedSubjects maps a page that a released file points to, to the page that has that subject now.
-var movedSubjects = map[string]string{
+// newPageByOldPage maps a page that a released file points to, to the page that has that subject now.
+var newPageByOldPage = map[string]string{
 	"operating.md": "api.md",
 	"devices.md":   "cpu-management.md",
 	"supply.md":    "supply-garbage-collection.md",
@@ -52,10 +52,10 @@ func TestInstalledManual_InEachPackage(t *testing.T) {
 		})
 		switch name {
 		case "tripod-pack":
-			t.Run(name+"/NamedPathsExist", func(t *testing.T) { checkNamedPaths(t, host, "man/tripod-pack.1") })
+			t.Run(name+"/NamedPathsExist", func(t *testing.T) { checkReferencedDocPaths(t, host, "man/tripod-pack.1") })
 		case "controld", "noded":
-			t.Run(name+"/NamedPathsExist", func(t *testing.T) { checkNamedPaths(t, host, "deb/"+name+".yaml", "man/"+name+".8") })
-			t.Run(name+"/Complete", func(t *testing.T) { checkComplete(t, host, "usr/share/doc/"+name) })
+			t.Run(name+"/NamedPathsExist", func(t *testing.T) { checkReferencedDocPaths(t, host, "deb/"+name+".yaml", "man/"+name+".8") })
+			t.Run(name+"/Complete", func(t *testing.T) { checkManualComplete(t, host, "usr/share/doc/"+name) })
 			t.Run(name+"/ReleasedPathsStillWork", func(t *testing.T) { checkReleasedPaths(t, host, "usr/share/doc/"+name) })
 		}
 	}
@@ -118,8 +118,8 @@ func mustRead(t *testing.T, fsys fs.FS, name string) []byte {
 	return content
 }
 
-// checkNamedPaths checks the paths below /usr/share/doc that the given files of this directory name.
-func checkNamedPaths(t *testing.T, host fs.FS, files ...string) {
+// checkReferencedDocPaths checks the paths below /usr/share/doc that the given files of this directory name.
+func checkReferencedDocPaths(t *testing.T, host fs.FS, files ...string) {
 	for _, file := range files {
 		text := strings.ReplaceAll(string(mustRead(t, os.DirFS("."), file)), `\-`, "-")
 		paths := documentationPath.FindAllString(text, -1)
@@ -134,8 +134,8 @@ func checkNamedPaths(t *testing.T, host fs.FS, files ...string) {
 	}
 }
 
-// checkComplete checks that dir has every file of the manual unchanged, and every page as HTML too.
-func checkComplete(t *testing.T, host fs.FS, dir string) {
+// checkManualComplete checks that dir has every file of the manual unchanged, and every page as HTML too.
+func checkManualComplete(t *testing.T, host fs.FS, dir string) {
 	source := os.DirFS("..")
 	for _, root := range []string{"README.md", "CHANGELOG.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "docs", "examples"} {
 		for _, name := range filesIn(t, source, root) {
@@ -152,10 +152,10 @@ func checkComplete(t *testing.T, host fs.FS, dir string) {
 }
 
 func checkReleasedPaths(t *testing.T, host fs.FS, dir string) {
-	for _, page := range releasedPages {
+	for _, page := range firstReleasePages {
 		mustRead(t, host, fmt.Sprintf("%s/docs/%s.md", dir, page))
 	}
-	for from, to := range movedSubjects {
+	for from, to := range newPageByOldPage {
 		if !bytes.Contains(mustRead(t, host, path.Join(dir, "docs", from)), []byte("]("+to)) {
 			t.Errorf("%s: got no link to %s, want one, because a released file points here for that subject", from, to)
 		}

@@ -48,7 +48,7 @@ type Recipe struct {
 	Notice func(text string)
 }
 
-func (r Recipe) notice(format string, args ...any) { r.Notice(fmt.Sprintf(format, args...)) }
+func (r Recipe) printNotice(format string, args ...any) { r.Notice(fmt.Sprintf(format, args...)) }
 
 const (
 	namePattern    = `[a-z0-9][a-z0-9+.-]+`
@@ -56,19 +56,19 @@ const (
 )
 
 var (
-	validName     = regexp.MustCompile(`^` + namePattern + `$`)
-	validVersion  = regexp.MustCompile(`^` + versionPattern + `$`)
-	validRelation = regexp.MustCompile(`^ *(` + namePattern + `) *(?:\( *(<<|<=|=|>=|>>) *(` + versionPattern + `) *\))? *$`)
-	// reservedNames are Tripod's own packages, which apt would replace with an application of the same name.
-	reservedNames = []string{"controld", "noded", "kubectl", "tripod-pack", "tripod-archive-keyring"}
+	validName         = regexp.MustCompile(`^` + namePattern + `$`)
+	validVersion      = regexp.MustCompile(`^` + versionPattern + `$`)
+	dependencyPattern = regexp.MustCompile(`^ *(` + namePattern + `) *(?:\( *(<<|<=|=|>=|>>) *(` + versionPattern + `) *\))? *$`)
+	// reservedPackageNames are Tripod's own packages, which apt would replace with an application of the same name.
+	reservedPackageNames = []string{"controld", "noded", "kubectl", "tripod-pack", "tripod-archive-keyring"}
 )
 
-// check validates the recipe. It rejects any value that could inject text into the control file or a maintainer script.
-func (r Recipe) check() error {
+// validate validates the recipe. It rejects any value that could inject text into the control file or a maintainer script.
+func (r Recipe) validate() error {
 	switch {
 	case !validName.MatchString(r.Name) || applications.ValidName(r.Name) != nil:
 		return fmt.Errorf("--name %q: a name has two or more lowercase letters, digits, dots and hyphens, and begins and ends with a letter or digit", r.Name)
-	case slices.Contains(reservedNames, r.Name):
+	case slices.Contains(reservedPackageNames, r.Name):
 		return fmt.Errorf("--name %s: this name is reserved for a Tripod package: choose another name", r.Name)
 	case !validVersion.MatchString(r.Version):
 		return fmt.Errorf("--version %q: a version begins with a digit, and has letters, digits and . + ~ -, such as 1.0 or 2.1~rc1-3", r.Version)
@@ -91,15 +91,15 @@ func (r Recipe) check() error {
 	return nil
 }
 
-// depends parses the dependencies and returns the normalized Depends field. It does not add controld, because apt would
+// dependsField parses the dependencies and returns the normalized Depends field. It does not add controld, because apt would
 // then remove the package, and so the application, when controld is removed from one peer.
-func (r Recipe) depends() (string, error) {
+func (r Recipe) dependsField() (string, error) {
 	var all []string
 	for _, given := range r.Depends {
 		for clause := range strings.SplitSeq(given, ",") {
 			var alternatives []string
 			for relation := range strings.SplitSeq(clause, "|") {
-				m := validRelation.FindStringSubmatch(relation)
+				m := dependencyPattern.FindStringSubmatch(relation)
 				if m == nil {
 					return "", fmt.Errorf("--depends %q: write NAME or 'NAME (>= VERSION)', with one of << <= = >= >>, and | between alternatives", given)
 				}
@@ -118,11 +118,11 @@ func (r Recipe) depends() (string, error) {
 
 // Make writes NAME_VERSION_all.deb into dir atomically, and returns its path.
 func Make(ctx context.Context, r Recipe, dir string) (string, error) {
-	depends, err := r.depends()
-	if err := errors.Join(r.check(), err); err != nil {
+	depends, err := r.dependsField()
+	if err := errors.Join(r.validate(), err); err != nil {
 		return "", err
 	}
-	source, err := r.read(ctx)
+	source, err := r.readSource(ctx)
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", r.Source, err)
 	}
@@ -137,19 +137,19 @@ func Make(ctx context.Context, r Recipe, dir string) (string, error) {
 	}
 	var o archive.Opened
 	defer o.Close()
-	images, err := r.images(ctx, &o, objects)
+	images, err := r.collectImageArchives(ctx, &o, objects)
 	if err != nil {
 		return "", err
 	}
 	mode := os.FileMode(0o644)
 	if slices.ContainsFunc(objects, func(o object) bool { return o.GetKind() == "Secret" }) {
 		mode = 0o600
-		r.notice("the package contains Secrets, which anyone who gets it can read: the file has mode 0600")
+		r.printNotice("the package contains Secrets, which anyone who gets it can read: the file has mode 0600")
 	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", err
 	}
 	// Debian file names omit the epoch.
 	file := filepath.Join(dir, r.Name+"_"+r.Version[strings.Index(r.Version, ":")+1:]+"_all.deb")
-	return file, r.deb(depends, manifests, images).write(&o, file, mode)
+	return file, r.buildDeb(depends, manifests, images).write(&o, file, mode)
 }

@@ -143,7 +143,7 @@ func TestMake_Kustomization(t *testing.T) {
 	}
 }
 
-func chartOf(name, more string) string {
+func chartYAML(name, more string) string {
 	return "apiVersion: v2\nname: " + name + "\nversion: 1.0.0\n" + more
 }
 
@@ -152,7 +152,7 @@ func TestMake_HelmChart(t *testing.T) {
 		return manifest(kind, name+", annotations: {helm.sh/hook: '"+events+"', helm.sh/hook-weight: '1'}", "")
 	}
 	dir := pt.Dir(t, map[string]string{
-		"c/Chart.yaml":  chartOf("c", "kubeVersion: '>=1.37.1'\ndependencies: [{name: db, version: 1.0.0}, {name: cache, version: 1.0.0, condition: cache.enabled}]"),
+		"c/Chart.yaml":  chartYAML("c", "kubeVersion: '>=1.37.1'\ndependencies: [{name: db, version: 1.0.0}, {name: cache, version: 1.0.0, condition: cache.enabled}]"),
 		"c/values.yaml": "a: chart\nb: chart\nc: chart\ncache: {enabled: true}",
 		"c/crds/w.yaml": "apiVersion: apiextensions.k8s.io/v1\nkind: CustomResourceDefinition\nmetadata: {name: ws.example.com}\nspec: {group: example.com, names: {kind: W}, versions: [{name: v1, served: true}]}",
 		"c/templates/map.yaml": manifest("ConfigMap", "'{{ .Release.Name }}'", `data:
@@ -162,14 +162,14 @@ func TestMake_HelmChart(t *testing.T) {
     a line`),
 		"c/templates/hooks.yaml": hook("Service", "migrate", "pre-upgrade,post-delete") + hook("Pod", "test", "test") + hook("Pod", "bye", "pre-delete,pre-rollback") + hook("ConfigMap", "shop", "pre-install"),
 		"c/templates/NOTES.txt":  "Thanks: {",
-		"c/charts/db/Chart.yaml": chartOf("db", ""), "c/charts/db/templates/s.yaml": manifest("Secret", "db", "stringData: {password: '{{ randAlphaNum 20 }}'}"),
-		"c/charts/cache/Chart.yaml": chartOf("cache", ""), "c/charts/cache/templates/s.yaml": manifest("Secret", "cache", ""),
+		"c/charts/db/Chart.yaml": chartYAML("db", ""), "c/charts/db/templates/s.yaml": manifest("Secret", "db", "stringData: {password: '{{ randAlphaNum 20 }}'}"),
+		"c/charts/cache/Chart.yaml": chartYAML("cache", ""), "c/charts/cache/templates/s.yaml": manifest("Secret", "cache", ""),
 	})
 	pt.Run(t, "tar", "-C", dir, "-czf", filepath.Join(dir, "c.tgz"), "c")
 	for _, source := range []string{"c", "c.tgz"} {
 		m := build(t, Recipe{Source: filepath.Join(dir, source), Namespace: "ns", APIVersions: []string{"theirs.example.com/v2/T"},
 			Values: []string{pt.File(t, "v.yaml", "b: file\nc: file")}, Set: []string{"c=set,cache.enabled=false"}})
-		m.hasChart(t, "crd ws.example.com", "Namespace /ns", "Secret ns/db only for install", "Secret ns/db only for upgrade", "ConfigMap ns/shop",
+		m.wantChartObjects(t, "crd ws.example.com", "Namespace /ns", "Secret ns/db only for install", "Secret ns/db only for upgrade", "ConfigMap ns/shop",
 			"ConfigMap ns/shop {[pre-install] 1 []}", "Service ns/migrate {[pre-upgrade post-delete] 1 []}", "Pod ns/bye {[pre-delete pre-rollback] 1 []}")
 		wantContains(t, m.manifests(t), "chart file set ns v1.37.2", "is true true true true false false", "file: |\n          a line\n")
 		wantContains(t, m.notices, "Pod test is left out", "Secret db changes each time")
@@ -202,7 +202,7 @@ spec: {template: {spec: {containers: [{image: "example.com/theirs:1"}, {image: "
 func TestMake_BadInputWritesNothing(t *testing.T) {
 	good := pt.File(t, "app.yaml", manifest("ConfigMap", "c", ""))
 	chart := func(more, template string) string {
-		return pt.Dir(t, map[string]string{"Chart.yaml": chartOf("c", more), "templates/t.yaml": template})
+		return pt.Dir(t, map[string]string{"Chart.yaml": chartYAML("c", more), "templates/t.yaml": template})
 	}
 	one, _ := pt.Archive(t, "web.tar", "example.com/web:1", "one")
 	other, _ := pt.Archive(t, "web.tar", "example.com/web:1", "another")

@@ -29,37 +29,37 @@ import (
 	"github.com/tripod-cluster/tripod/applications"
 )
 
-// rendered is a chart as Helm renders it for one kind of operation.
-type rendered struct {
+// renderedChart is a chart as Helm renders it for one kind of operation.
+type renderedChart struct {
 	crds    []object
 	objects []applications.ChartObject // ordinary objects, and then hooks
 }
 
-// chart renders a chart for an installation and for an upgrade. A chart that renders the same both times and has neither
+// chartContents renders a chart for an installation and for an upgrade. A chart that renders the same both times and has neither
 // hooks nor crds/ becomes plain manifests.
-func (r Recipe) chart(ctx context.Context, source string) (contents, error) {
+func (r Recipe) chartContents(ctx context.Context, source string) (sourceContents, error) {
 	install, err := r.render(ctx, source, applications.ForInstall)
 	if err != nil {
-		return contents{}, err
+		return sourceContents{}, err
 	}
 	quiet := r
 	quiet.Notice = func(string) {}
 	again, err := quiet.render(ctx, source, applications.ForInstall)
 	if err != nil {
-		return contents{}, err
+		return sourceContents{}, err
 	}
 	for _, o := range install.objects {
-		if !slices.ContainsFunc(again.objects, sameAs(o)) {
-			r.notice("%s changes each time the chart is rendered, so each package replaces its passwords or keys: set them as values", kindAndName(o.Object))
+		if !slices.ContainsFunc(again.objects, sameObjectAs(o)) {
+			r.printNotice("%s changes each time the chart is rendered, so each package replaces its passwords or keys: set them as values", kindAndName(o.Object))
 		}
 	}
 	c := applications.Chart{Release: r.releaseName(), Namespace: cmp.Or(r.Namespace, "default"), CRDs: install.crds, HookTimeout: metav1.Duration{Duration: r.HookTimeout}}
 	upgrade, err := quiet.render(ctx, source, applications.ForUpgrade)
 	if ctx.Err() != nil {
-		return contents{}, ctx.Err()
+		return sourceContents{}, ctx.Err()
 	}
 	if err != nil { // Some charts refuse an upgrade unless they are given the passwords of the installation.
-		r.notice("this package can be installed, but cannot upgrade an earlier version: %v", err)
+		r.printNotice("this package can be installed, but cannot upgrade an earlier version: %v", err)
 		c.UpgradeError, upgrade = err.Error(), install
 	}
 	c.Objects = mergeRenderings(install.objects, upgrade.objects)
@@ -69,15 +69,15 @@ func (r Recipe) chart(ctx context.Context, source string) (contents, error) {
 		all = append(all, o.Object)
 	}
 	if len(c.CRDs) == 0 && c.UpgradeError == "" && !slices.ContainsFunc(c.Objects, func(o applications.ChartObject) bool { return o.Hook != nil || o.Only != "" }) {
-		return contents{documents: all, objects: all}, nil
+		return sourceContents{documents: all, objects: all}, nil
 	}
 	document, err := c.Document()
-	return contents{documents: []object{document}, objects: all}, err
+	return sourceContents{documents: []object{document}, objects: all}, err
 }
 
 func (r Recipe) releaseName() string { return cmp.Or(r.ReleaseName, r.Name) }
 
-func sameAs(o applications.ChartObject) func(applications.ChartObject) bool {
+func sameObjectAs(o applications.ChartObject) func(applications.ChartObject) bool {
 	return func(other applications.ChartObject) bool {
 		return o.Object.GetName() == other.Object.GetName() && reflect.DeepEqual(o, other)
 	}
@@ -93,7 +93,7 @@ func mergeRenderings(install, upgrade []applications.ChartObject) (merged []appl
 		}
 	}
 	for _, o := range install {
-		i := slices.IndexFunc(upgrade, sameAs(o))
+		i := slices.IndexFunc(upgrade, sameObjectAs(o))
 		if i < 0 {
 			add(applications.ForInstall, o)
 			continue
@@ -106,8 +106,8 @@ func mergeRenderings(install, upgrade []applications.ChartObject) (merged []appl
 	return merged
 }
 
-func (r Recipe) render(ctx context.Context, source string, rendering applications.Rendering) (out rendered, err error) {
-	values, err := r.values()
+func (r Recipe) render(ctx context.Context, source string, rendering applications.Rendering) (out renderedChart, err error) {
+	values, err := r.loadValues()
 	if err != nil {
 		return out, err
 	}
@@ -116,7 +116,7 @@ func (r Recipe) render(ctx context.Context, source string, rendering application
 		return out, err
 	}
 	for _, crd := range c.CRDObjects() {
-		if out.crds, err = appendParsed(out.crds, crd.File.Data); err != nil {
+		if out.crds, err = appendParsedObjects(out.crds, crd.File.Data); err != nil {
 			return out, fmt.Errorf("%s: %w", crd.Filename, err)
 		}
 	}
@@ -144,7 +144,7 @@ func (r Recipe) render(ctx context.Context, source string, rendering application
 	}
 	var ordinary []object
 	for _, m := range manifests {
-		if ordinary, err = appendParsed(ordinary, []byte(m.Content+"\n")); err != nil {
+		if ordinary, err = appendParsedObjects(ordinary, []byte(m.Content+"\n")); err != nil {
 			return out, fmt.Errorf("%s: %w", m.Name, err)
 		}
 	}
@@ -170,7 +170,7 @@ func (r Recipe) render(ctx context.Context, source string, rendering application
 	return out, nil
 }
 
-func (r Recipe) values() (map[string]any, error) {
+func (r Recipe) loadValues() (map[string]any, error) {
 	all := map[string]any{}
 	for _, file := range r.Values {
 		text, err := os.ReadFile(file)
@@ -220,7 +220,7 @@ func (r Recipe) appendHook(all []applications.ChartObject, h *release.Hook) ([]a
 		}
 	}
 	if len(hook.Events) == 0 {
-		r.notice("%s %s is left out: it is a hook for %v", h.Kind, h.Name, h.Events)
+		r.printNotice("%s %s is left out: it is a hook for %v", h.Kind, h.Name, h.Events)
 		return all, nil
 	}
 	for _, policy := range h.DeletePolicies {
@@ -234,15 +234,15 @@ func (r Recipe) appendHook(all []applications.ChartObject, h *release.Hook) ([]a
 	return all, err
 }
 
-// stableVersion matches GA API versions, which are served by default. client-go also knows alpha and beta versions.
-var stableVersion = regexp.MustCompile(`^v[0-9]+$`)
+// stableAPIVersionPattern matches GA API versions, which are served by default. client-go also knows alpha and beta versions.
+var stableAPIVersionPattern = regexp.MustCompile(`^v[0-9]+$`)
 
 // servedAPIs returns the API versions and kinds that discovery would list once the chart's CRDs are installed.
 func (r Recipe) servedAPIs(crds []object) common.VersionSet {
 	all := slices.Clone(r.APIVersions)
 	add := func(groupVersion, kind string) { all = append(all, groupVersion, groupVersion+"/"+kind) }
 	for kind, t := range scheme.Scheme.AllKnownTypes() {
-		if _, isObject := t.FieldByName("ObjectMeta"); isObject && stableVersion.MatchString(kind.Version) {
+		if _, isObject := t.FieldByName("ObjectMeta"); isObject && stableAPIVersionPattern.MatchString(kind.Version) {
 			add(kind.GroupVersion().String(), kind.Kind)
 		}
 	}

@@ -29,8 +29,8 @@ func textFile(mode fs.FileMode, format string, args ...any) pack.File {
 	return pack.File{File: archive.Bytes(fmt.Appendf(nil, format, args...)), Mode: mode}
 }
 
-// deb lays out the package's files. It interpolates only user input that check and depends have validated.
-func (r Recipe) deb(depends string, manifests []byte, images archive.Tree) deb {
+// buildDeb lays out the package's files. It interpolates only user input that check and depends have validated.
+func (r Recipe) buildDeb(depends string, manifests []byte, images archive.Tree) deb {
 	appDir, doc := "usr/share/tripod/applications/"+r.Name, "usr/share/doc/"+r.Name
 	changelog := doc + "/changelog.gz"
 	if strings.Contains(r.Version, "-") {
@@ -109,8 +109,8 @@ if [ "$1" = remove ]; then
 fi
 `
 
-// maxMemberSize is the largest size that fits the ten digits of an ar header.
-const maxMemberSize = 9_999_999_999
+// maxArMemberSize is the largest size that fits the ten digits of an ar header.
+const maxArMemberSize = 9_999_999_999
 
 func (d deb) write(o *archive.Opened, file string, mode fs.FileMode) error {
 	var sums string // for dpkg --verify
@@ -122,26 +122,26 @@ func (d deb) write(o *archive.Opened, file string, mode fs.FileMode) error {
 		sums += fmt.Sprintf("%x  %s\n", h.Sum(nil), name)
 	}
 	d.control["md5sums"] = textFile(0o644, "%s", sums)
-	control, err := d.member(o, d.control)
+	control, err := d.buildTarball(o, d.control)
 	if err != nil {
 		return err
 	}
-	data, err := d.member(o, d.data)
+	data, err := d.buildTarball(o, d.data)
 	if err != nil {
 		return err
 	}
-	if data.Size > maxMemberSize {
+	if data.Size > maxArMemberSize {
 		return errors.New("the images exceed the 10 GB limit of a Debian package: add them to the bundle separately, and use --without-images")
 	}
 	return pack.Write(file, mode, func(w io.Writer) error {
 		_, err := io.Copy(w, io.MultiReader(strings.NewReader("!<arch>\n"),
-			d.entry("debian-binary", archive.Bytes([]byte("2.0\n"))), d.entry("control.tar.gz", control), d.entry("data.tar.gz", data)))
+			d.arMember("debian-binary", archive.Bytes([]byte("2.0\n"))), d.arMember("control.tar.gz", control), d.arMember("data.tar.gz", data)))
 		return err
 	})
 }
 
-// member builds a compressed tar file. It is spooled to disk, because the ar header needs its size first.
-func (d deb) member(o *archive.Opened, files map[string]pack.File) (archive.File, error) {
+// buildTarball builds a compressed tar file. It is spooled to disk, because the ar header needs its size first.
+func (d deb) buildTarball(o *archive.Opened, files map[string]pack.File) (archive.File, error) {
 	r := pack.Stream(func(w io.Writer) error {
 		z, _ := gzip.NewWriterLevel(w, gzip.BestSpeed) // most layers are compressed already
 		return errors.Join(pack.Tar(z, ".", files, d.date), z.Close())
@@ -150,8 +150,8 @@ func (d deb) member(o *archive.Opened, files map[string]pack.File) (archive.File
 	return o.Spool(r)
 }
 
-// entry returns f as an ar member, padded so that the next member starts at an even offset.
-func (d deb) entry(name string, f archive.File) io.Reader {
+// arMember returns f as an ar member, padded so that the next member starts at an even offset.
+func (d deb) arMember(name string, f archive.File) io.Reader {
 	header := fmt.Sprintf("%-16s%-12d%-6d%-6d%-8s%-10d`\n", name, d.date.Unix(), 0, 0, "100644", f.Size)
 	return io.MultiReader(strings.NewReader(header), f.Reader(), strings.NewReader("\n"[:f.Size%2]))
 }

@@ -99,8 +99,8 @@ func (s imageSet) has(name string) bool {
 	return false
 }
 
-// images returns the archives that go into the package.
-func (r Recipe) images(ctx context.Context, o *archive.Opened, objects []object) (archive.Tree, error) {
+// collectImageArchives returns the archives that go into the package.
+func (r Recipe) collectImageArchives(ctx context.Context, o *archive.Opened, objects []object) (archive.Tree, error) {
 	wanted, err := requiredImages(objects)
 	if err != nil {
 		return nil, err
@@ -120,9 +120,9 @@ func (r Recipe) images(ctx context.Context, o *archive.Opened, objects []object)
 		switch {
 		case s.has(name):
 		case r.WithoutImages:
-			r.notice("image %s of %s is not in the package: the cluster must already have it", name, wanted[name])
+			r.printNotice("image %s of %s is not in the package: the cluster must already have it", name, wanted[name])
 		case r.Pull:
-			r.notice("pulling %s", name)
+			r.printNotice("pulling %s", name)
 			f, err := pull(ctx, o, name, r.Architectures)
 			if err == nil {
 				err = s.add(o, f)
@@ -135,10 +135,10 @@ func (r Recipe) images(ctx context.Context, o *archive.Opened, objects []object)
 		}
 	}
 	if missing == "" {
-		mentioned := mentionedImages(objects)
+		mentioned := possibleImageReferences(objects)
 		for _, name := range slices.Sorted(maps.Keys(mentioned)) {
 			if wanted[name] == "" && !s.has(name) {
-				r.notice("%s in %s looks like an image, and is not in the package: if the application needs it, add it with --image ARCHIVE", name, mentioned[name])
+				r.printNotice("%s in %s looks like an image, and is not in the package: if the application needs it, add it with --image ARCHIVE", name, mentioned[name])
 			}
 		}
 		return s.files, nil

@@ -15,8 +15,8 @@ import (
 	pt "github.com/tripod-cluster/tripod/pack/packtest"
 )
 
-// hasChart compares the objects of a package that keeps a chart's lifecycle, and returns the chart.
-func (m builtPackage) hasChart(t *testing.T, want ...string) (chart applications.Chart) {
+// wantChartObjects compares the objects of a package that keeps a chart's lifecycle, and returns the chart.
+func (m builtPackage) wantChartObjects(t *testing.T, want ...string) (chart applications.Chart) {
 	t.Helper()
 	documents, err := applications.Parse([]byte(m.manifests(t)))
 	pt.Must(t, err)
@@ -46,36 +46,36 @@ func (m builtPackage) hasChart(t *testing.T, want ...string) (chart applications
 	return chart
 }
 
-func chartWith(t *testing.T, template string) string {
-	return pt.Dir(t, map[string]string{"Chart.yaml": chartOf("c", ""), "templates/t.yaml": template})
+func chartWithTemplate(t *testing.T, template string) string {
+	return pt.Dir(t, map[string]string{"Chart.yaml": chartYAML("c", ""), "templates/t.yaml": template})
 }
 
 func TestChart_KeepsHooksAndBothRenderings(t *testing.T) {
-	m := build(t, Recipe{ReleaseName: "web", HookTimeout: time.Hour, Version: "1:2.0", Source: chartWith(t, manifest("ConfigMap", "'{{ .Release.Name }}'", "")+
+	m := build(t, Recipe{ReleaseName: "web", HookTimeout: time.Hour, Version: "1:2.0", Source: chartWithTemplate(t, manifest("ConfigMap", "'{{ .Release.Name }}'", "")+
 		"{{ if .Release.IsInstall }}\n"+manifest("ConfigMap", "new", "")+"{{ end }}{{ if .Release.IsUpgrade }}\n"+manifest("ConfigMap", "existing", "")+"{{ end }}\n"+
 		manifest("Pod", "migrate, annotations: {helm.sh/hook: 'Pre-Upgrade, test', helm.sh/hook-weight: '-5', helm.sh/hook-delete-policy: 'hook-succeeded, hook-failed'}", ""))})
-	chart := m.hasChart(t, "ConfigMap /web", "ConfigMap /new only for install", "ConfigMap /existing only for upgrade", "Pod /migrate {[pre-upgrade] -5 [hook-succeeded hook-failed]}")
+	chart := m.wantChartObjects(t, "ConfigMap /web", "ConfigMap /new only for install", "ConfigMap /existing only for upgrade", "Pod /migrate {[pre-upgrade] -5 [hook-succeeded hook-failed]}")
 	if version := applications.VersionOf([]byte(m.manifests(t))); chart.Release != "web" || chart.HookTimeout.Duration != time.Hour || version != "1:2.0" {
 		t.Errorf("got release %q, timeout %s and version %q, want web, 1h and 1:2.0", chart.Release, chart.HookTimeout.Duration, version)
 	}
 }
 
-func TestChart_WithoutLifecycleIsPlain(t *testing.T) {
-	build(t, Recipe{Source: chartWith(t, manifest("ConfigMap", "'{{ .Release.Name }}'", "")), Namespace: "ns"}).wantObjects(t, "Namespace /ns", "ConfigMap ns/shop")
+func TestChart_WithoutHooksBecomesPlainManifests(t *testing.T) {
+	build(t, Recipe{Source: chartWithTemplate(t, manifest("ConfigMap", "'{{ .Release.Name }}'", "")), Namespace: "ns"}).wantObjects(t, "Namespace /ns", "ConfigMap ns/shop")
 }
 
-func TestChart_RefusingUpgradeCanStillBeInstalled(t *testing.T) {
-	m := build(t, Recipe{Source: chartWith(t, `{{ if .Release.IsUpgrade }}{{ fail "give the password" }}{{ end }}`+"\n"+manifest("ConfigMap", "c", ""))})
-	wantContains(t, m.hasChart(t, "ConfigMap /c").UpgradeError, "give the password")
+func TestChart_InstallableWhenUpgradeRenderFails(t *testing.T) {
+	m := build(t, Recipe{Source: chartWithTemplate(t, `{{ if .Release.IsUpgrade }}{{ fail "give the password" }}{{ end }}`+"\n"+manifest("ConfigMap", "c", ""))})
+	wantContains(t, m.wantChartObjects(t, "ConfigMap /c").UpgradeError, "give the password")
 	wantContains(t, m.notices, "cannot upgrade", "give the password")
 }
 
 func TestChart_ImagesOfHooksAreRequired(t *testing.T) {
-	_, err := tryBuild(t, Recipe{Source: chartWith(t, manifest("Pod", "bye, annotations: {helm.sh/hook: pre-delete}", "spec: {containers: [{image: 'example.com/bye:1'}]}"))})
+	_, err := tryBuild(t, Recipe{Source: chartWithTemplate(t, manifest("Pod", "bye, annotations: {helm.sh/hook: pre-delete}", "spec: {containers: [{image: 'example.com/bye:1'}]}"))})
 	pt.Refused(t, err, "example.com/bye:1 (Pod bye)")
 }
 
-func TestImages_WarnsOfOtherReferences(t *testing.T) {
+func TestImages_WarnsOfReferencesOutsidePodSpecs(t *testing.T) {
 	packed, _ := pt.Archive(t, "web.tar", "example.com/web:1", "a server")
 	m := build(t, Recipe{Images: []string{packed}, Source: pt.File(t, "app.yaml", manifest("Pod", "operator", `spec: {containers: [{image: "example.com/web:1",
   args: ["--reloader=quay.io/op/reloader:v1", "--engine-image", "longhornio/engine", "--listen=localhost:8080", "http://example.com:80/a:b", "/var/run:ro", "10.0.0.0/8", "apps/v1"],

@@ -10,25 +10,25 @@ import (
 	"github.com/tripod-cluster/tripod/supply/oci"
 )
 
-// mentionedImages returns the strings anywhere in the objects that look like image references, each with the first
+// possibleImageReferences returns the strings anywhere in the objects that look like image references, each with the first
 // object that has it. Operators get their images through arguments, environment variables and custom resources.
-func mentionedImages(objects []object) map[string]string {
+func possibleImageReferences(objects []object) map[string]string {
 	all := map[string]string{}
 	for _, o := range slices.Backward(objects) {
 		// The schema of a CRD has examples, and no part of a Secret may be printed.
 		if o.GetKind() != "CustomResourceDefinition" && o.GetKind() != "Secret" {
-			findMentions("", o.Object, func(name string) { all[name] = kindAndName(o) })
+			findImageReferences("", o.Object, func(name string) { all[name] = kindAndName(o) })
 		}
 	}
 	return all
 }
 
-// findMentions walks a value. key is the name of the field or environment variable that has it.
-func findMentions(key string, value any, found func(name string)) {
+// findImageReferences walks a value. key is the name of the field or environment variable that has it.
+func findImageReferences(key string, value any, found func(name string)) {
 	switch v := value.(type) {
 	case []any:
 		for _, item := range v {
-			findMentions(key, item, found)
+			findImageReferences(key, item, found)
 			if flag, ok := item.(string); ok && (strings.HasPrefix(flag, "-") || strings.HasPrefix(key, "-")) {
 				key = flag // The next argument may be this flag's value.
 			}
@@ -38,17 +38,17 @@ func findMentions(key string, value any, found func(name string)) {
 			if name, ok := v["name"].(string); ok && field == "value" {
 				field = name
 			}
-			findMentions(field, item, found)
+			findImageReferences(field, item, found)
 		}
 		// Charts and operators often split a reference into fields.
-		if repository, ok := v["repository"].(string); ok && namesImage(key) {
+		if repository, ok := v["repository"].(string); ok && isImageKey(key) {
 			if registry, _ := v["registry"].(string); registry != "" {
 				repository = registry + "/" + repository
 			}
 			if tag, _ := v["tag"].(string); tag != "" {
 				repository += ":" + tag
 			}
-			findMentions(key, repository, found)
+			findImageReferences(key, repository, found)
 		}
 	case string:
 		for _, word := range strings.FieldsFunc(v, func(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune(`="',;[]{}()`, r) }) {
@@ -60,7 +60,7 @@ func findMentions(key string, value any, found func(name string)) {
 	}
 }
 
-func namesImage(key string) bool {
+func isImageKey(key string) bool {
 	return strings.HasSuffix(strings.TrimSuffix(strings.ToLower(key), ":"), "image") || key == "imageName"
 }
 
@@ -72,5 +72,5 @@ func looksLikeImage(key, word string) bool {
 		return false
 	}
 	hasPath, hasVersion := strings.Contains(word, "/"), !reference.IsNameOnly(named)
-	return hasPath && hasVersion || namesImage(key) && (hasPath || hasVersion)
+	return hasPath && hasVersion || isImageKey(key) && (hasPath || hasVersion)
 }

@@ -32,29 +32,29 @@ func (r Recipe) objectKey(o object) string {
 	return fmt.Sprint(o.GroupVersionKind().GroupKind(), " ", cmp.Or(o.GetNamespace(), r.Namespace, "default"), " ", o.GetName())
 }
 
-// contents is the result of reading or rendering a source.
-type contents struct {
+// sourceContents is the result of reading or rendering a source.
+type sourceContents struct {
 	documents []object // the documents of the package's manifests.yaml
 	objects   []object // every object that can reach the cluster; they differ from documents for a chart with a lifecycle
 }
 
 var errNoObject = errors.New("no objects found: specify a chart, a kustomization, or files that end in .yaml, .yml or .json")
 
-// plain returns the contents of a source that is not a Helm chart.
-func (r Recipe) plain(read []object, err error) (contents, error) {
+// nonChartContents returns the contents of a source that is not a Helm chart.
+func (r Recipe) nonChartContents(read []object, err error) (sourceContents, error) {
 	if err != nil {
-		return contents{}, err
+		return sourceContents{}, err
 	}
 	if len(read) == 0 {
-		return contents{}, errNoObject
+		return sourceContents{}, errNoObject
 	}
 	for _, o := range read {
 		if events := o.GetAnnotations()[release.HookAnnotation]; events != "" {
-			r.notice("%s is a Helm hook for %s, but is applied as an ordinary object: pack the chart itself to keep its hooks", kindAndName(o), events)
+			r.printNotice("%s is a Helm hook for %s, but is applied as an ordinary object: pack the chart itself to keep its hooks", kindAndName(o), events)
 		}
 	}
 	all, err := r.normalize(read)
-	return contents{documents: all, objects: all}, err
+	return sourceContents{documents: all, objects: all}, err
 }
 
 // normalize removes duplicate objects, sets the default namespace, and prepends that Namespace if it is missing.
@@ -71,8 +71,8 @@ func (r Recipe) normalize(read []object) (all []object, err error) {
 		} else if twice {
 			continue
 		}
-		if kind := o.GroupVersionKind(); scheme.Scheme.Recognizes(kind) && !stableVersion.MatchString(kind.Version) {
-			r.notice("%s uses %s, which Kubernetes %s does not serve by default", kindAndName(o), o.GetAPIVersion(), r.Kubernetes)
+		if kind := o.GroupVersionKind(); scheme.Scheme.Recognizes(kind) && !stableAPIVersionPattern.MatchString(kind.Version) {
+			r.printNotice("%s uses %s, which Kubernetes %s does not serve by default", kindAndName(o), o.GetAPIVersion(), r.Kubernetes)
 		}
 		seen[r.objectKey(o)], all = o, append(all, o)
 	}
@@ -82,10 +82,10 @@ func (r Recipe) normalize(read []object) (all []object, err error) {
 	return all, nil
 }
 
-func (r Recipe) read(ctx context.Context) (contents, error) {
+func (r Recipe) readSource(ctx context.Context) (sourceContents, error) {
 	fi, err := os.Stat(r.Source)
 	if err != nil {
-		return contents{}, errors.Unwrap(err)
+		return sourceContents{}, errors.Unwrap(err)
 	}
 	dir := r.Source
 	if !fi.IsDir() {
@@ -98,21 +98,21 @@ func (r Recipe) read(ctx context.Context) (contents, error) {
 	}
 	switch {
 	case hasMarker("Chart.yaml"):
-		return r.chart(ctx, dir)
+		return r.chartContents(ctx, dir)
 	case !fi.IsDir() && (strings.HasSuffix(r.Source, ".tgz") || strings.HasSuffix(r.Source, ".tar.gz")):
-		return r.chart(ctx, r.Source)
+		return r.chartContents(ctx, r.Source)
 	case len(r.Values)+len(r.Set)+len(r.APIVersions) > 0 || r.ReleaseName != "" || r.HookTimeout != 0:
-		return contents{}, errors.New("the source is not a Helm chart, so --values, --set, --api-version, --release-name and --hook-timeout do not apply")
+		return sourceContents{}, errors.New("the source is not a Helm chart, so --values, --set, --api-version, --release-name and --hook-timeout do not apply")
 	case slices.ContainsFunc(konfig.RecognizedKustomizationFileNames(), hasMarker):
-		return r.plain(buildKustomization(dir))
+		return r.nonChartContents(buildKustomization(dir))
 	case fi.IsDir():
-		return r.plain(readDirectory(dir))
+		return r.nonChartContents(readDirectory(dir))
 	}
 	text, err := os.ReadFile(r.Source)
 	if err != nil {
-		return contents{}, errors.Unwrap(err)
+		return sourceContents{}, errors.Unwrap(err)
 	}
-	return r.plain(applications.Parse(text))
+	return r.nonChartContents(applications.Parse(text))
 }
 
 func buildKustomization(dir string) ([]object, error) {
@@ -140,7 +140,7 @@ func readDirectory(dir string) (all []object, err error) {
 		}
 		text, err := files[name].ReadAll(64 << 20)
 		if err == nil {
-			all, err = appendParsed(all, text)
+			all, err = appendParsedObjects(all, text)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
@@ -149,7 +149,7 @@ func readDirectory(dir string) (all []object, err error) {
 	return all, nil
 }
 
-func appendParsed(all []object, text []byte) ([]object, error) {
+func appendParsedObjects(all []object, text []byte) ([]object, error) {
 	objects, err := applications.Parse(text)
 	return append(all, objects...), err
 }

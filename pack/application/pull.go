@@ -39,7 +39,7 @@ func pull(ctx context.Context, o *archive.Opened, name string, archs []string) (
 	if len(archs) == 0 {
 		archs = architectures
 	}
-	from, root, err := resolve(ctx, name)
+	from, root, err := resolveImage(ctx, name)
 	if err != nil {
 		return archive.File{}, err
 	}
@@ -76,8 +76,8 @@ func pull(ctx context.Context, o *archive.Opened, name string, archs []string) (
 	return o.Spool(tar)
 }
 
-// resolve looks up an image's manifest, with the credentials that `docker login` stored.
-func resolve(ctx context.Context, name string) (*remote.Repository, v1.Descriptor, error) {
+// resolveImage looks up an image's manifest, with the credentials that `docker login` stored.
+func resolveImage(ctx context.Context, name string) (*remote.Repository, v1.Descriptor, error) {
 	from, err := remote.NewRepository(name)
 	if err != nil {
 		return nil, v1.Descriptor{}, err

@@ -56,7 +56,7 @@ func run(source, out string) error {
 
 // build returns the content of every file to install, by its path in the output directory.
 func build(source fs.FS) (map[string][]byte, error) {
-	m, err := load(source)
+	m, err := loadManual(source)
 	if err != nil {
 		return nil, err
 	}

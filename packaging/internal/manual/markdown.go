@@ -38,7 +38,7 @@ func parsePage(name string, source []byte) *page {
 	walk(p.root, func(n ast.Node) {
 		switch n := n.(type) {
 		case *ast.Heading:
-			heading := p.text(n)
+			heading := p.plainText(n)
 			if p.title == "" {
 				p.title = heading
 			}
@@ -63,11 +63,11 @@ func walk(n ast.Node, visit func(ast.Node)) {
 	}
 }
 
-var notInAnchor = regexp.MustCompile(`[^\p{L}\p{M}\p{N} _-]`)
+var invalidAnchorChars = regexp.MustCompile(`[^\p{L}\p{M}\p{N} _-]`)
 
 // newAnchor returns the anchor of a heading and adds it to used. A repeated anchor gets a number.
 func newAnchor(heading string, used map[string]bool) string {
-	base := strings.ReplaceAll(notInAnchor.ReplaceAllString(strings.ToLower(heading), ""), " ", "-")
+	base := strings.ReplaceAll(invalidAnchorChars.ReplaceAllString(strings.ToLower(heading), ""), " ", "-")
 	anchor := base
 	for i := 1; used[anchor]; i++ {
 		anchor = fmt.Sprintf("%s-%d", base, i)
@@ -82,8 +82,8 @@ func anchorOf(heading *ast.Heading) string {
 	return anchor
 }
 
-// text returns what a reader sees of n, as one line without markup.
-func (p *page) text(n ast.Node) string {
+// plainText returns what a reader sees of n, as one line without markup.
+func (p *page) plainText(n ast.Node) string {
 	var b bytes.Buffer
 	walk(n, func(n ast.Node) {
 		if n.Type() == ast.TypeBlock {

@@ -70,7 +70,7 @@ func renderSite(m *manual) (map[string][]byte, error) {
 		}
 		index = append(index, s.searchEntries(name)...)
 	}
-	for _, name := range slices.Sorted(maps.Keys(m.directories)) {
+	for _, name := range slices.Sorted(maps.Keys(m.entriesByDirectory)) {
 		if err := s.addDirectory(name); err != nil {
 			return nil, fmt.Errorf("render %s: %w", name, err)
 		}
@@ -134,12 +134,12 @@ func (s *site) readSidebar() {
 		switch n := n.(type) {
 		case *ast.Heading:
 			if n.Level == 2 {
-				s.sidebar = append(s.sidebar, sidebarSection{Title: index.text(n)})
+				s.sidebar = append(s.sidebar, sidebarSection{Title: index.plainText(n)})
 			}
 		case *ast.Link:
 			if l := newLink(indexPage, &n.Destination, false); !l.external && len(s.sidebar) > 0 {
 				section := &s.sidebar[len(s.sidebar)-1]
-				section.Links = append(section.Links, navLink{Title: index.text(n), URL: s.htmlPath(l.target)})
+				section.Links = append(section.Links, navLink{Title: index.plainText(n), URL: s.htmlPath(l.target)})
 			}
 		}
 	})
@@ -174,7 +174,7 @@ func (s *site) addDirectory(name string) error {
 	}
 	out := s.htmlPath(name)
 	data := pageData{Title: name}
-	for _, entry := range s.manual.directories[name] {
+	for _, entry := range s.manual.entriesByDirectory[name] {
 		data.Entries = append(data.Entries, navLink{Title: path.Base(entry), URL: relativeURL(out, s.htmlPath(entry), "")})
 	}
 	return s.addPage(out, data)
@@ -219,9 +219,9 @@ func (s *site) searchEntries(name string) []searchEntry {
 	for n := p.root.FirstChild(); n != nil; n = n.NextSibling() {
 		if heading, ok := n.(*ast.Heading); !ok {
 			last := &entries[len(entries)-1]
-			last.Text = strings.TrimSpace(last.Text + " " + p.text(n))
+			last.Text = strings.TrimSpace(last.Text + " " + p.plainText(n))
 		} else if heading.Level > 1 {
-			entries = append(entries, searchEntry{Page: p.title, Heading: p.text(n), URL: relativeURL("search.html", out, anchorOf(heading))})
+			entries = append(entries, searchEntry{Page: p.title, Heading: p.plainText(n), URL: relativeURL("search.html", out, anchorOf(heading))})
 		}
 	}
 	return entries

@@ -12,19 +12,19 @@ import (
 // indexPage lists the pages of the manual. It is the start page and the source of the sidebar.
 const indexPage = "docs/README.md"
 
-// roots are the files and directories that are installed whether or not a page links to them.
-var roots = []string{"README.md", "CHANGELOG.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "docs", "examples"}
+// alwaysInstalledPaths are the files and directories that are installed whether or not a page links to them.
+var alwaysInstalledPaths = []string{"README.md", "CHANGELOG.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "docs", "examples"}
 
 // manual is the part of the source tree that is installed. All keys are paths in the source tree.
 type manual struct {
-	files       map[string][]byte
-	pages       map[string]*page    // the Markdown files among files
-	directories map[string][]string // the entries of each directory that is installed as a whole
+	files              map[string][]byte
+	pages              map[string]*page    // the Markdown files among files
+	entriesByDirectory map[string][]string // the entries of each directory that is installed as a whole
 }
 
-// load reads the roots and every file that their pages link to, directly or through other pages.
-func load(source fs.FS) (*manual, error) {
-	m := &manual{files: map[string][]byte{}, pages: map[string]*page{}, directories: map[string][]string{}}
+// loadManual reads the roots and every file that their pages link to, directly or through other pages.
+func loadManual(source fs.FS) (*manual, error) {
+	m := &manual{files: map[string][]byte{}, pages: map[string]*page{}, entriesByDirectory: map[string][]string{}}
 	var unvisited []*page
 	add := func(name string) error {
 		content, err := fs.ReadFile(source, name)
@@ -38,16 +38,16 @@ func load(source fs.FS) (*manual, error) {
 		}
 		return nil
 	}
-	for _, root := range roots {
+	for _, root := range alwaysInstalledPaths {
 		err := fs.WalkDir(source, root, func(name string, entry fs.DirEntry, err error) error {
 			if err != nil {
 				return err
 			}
 			if name != root {
-				m.directories[path.Dir(name)] = append(m.directories[path.Dir(name)], name)
+				m.entriesByDirectory[path.Dir(name)] = append(m.entriesByDirectory[path.Dir(name)], name)
 			}
 			if entry.IsDir() {
-				m.directories[name] = nil
+				m.entriesByDirectory[name] = nil
 				return nil
 			}
 			return add(name)
@@ -64,7 +64,7 @@ func load(source fs.FS) (*manual, error) {
 	for ; len(unvisited) > 0; unvisited = unvisited[1:] {
 		p := unvisited[0]
 		for _, l := range p.links {
-			if l.external && l.image {
+			if l.external && l.isImage {
 				problems = append(problems, fmt.Errorf("%s shows the image %s, which needs a network; add the image to docs", p.name, *l.destination))
 			}
 			if l.external || m.has(l.target) {
@@ -86,14 +86,14 @@ func (m *manual) has(name string) bool {
 }
 
 func (m *manual) isDirectory(name string) bool {
-	_, ok := m.directories[name]
+	_, ok := m.entriesByDirectory[name]
 	return ok
 }
 
 // link is a link or an image on a page.
 type link struct {
 	destination *[]byte // the field of the syntax tree's node, which rendering rewrites
-	image       bool
+	isImage     bool
 	external    bool   // the destination is outside the source tree, and the fields below are empty
 	target      string // a path in the source tree
 	fragment    string
@@ -101,7 +101,7 @@ type link struct {
 
 // newLink resolves the destination of a link on the page from.
 func newLink(from string, destination *[]byte, image bool) link {
-	l := link{destination: destination, image: image}
+	l := link{destination: destination, isImage: image}
 	u, err := url.Parse(string(*destination))
 	switch {
 	case err != nil:
