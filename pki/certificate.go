@@ -21,8 +21,8 @@ type Certificate struct {
 // Certificates lists the peer's own certificates.
 func (d Dir) Certificates() ([]Certificate, error) {
 	var out []Certificate
-	for _, w := range (Host{}).certificates() {
-		b, err := os.ReadFile(d.pair(w.name).Cert)
+	for _, w := range (Host{}).certSpecs() {
+		b, err := os.ReadFile(d.keyPairFiles(w.name).Cert)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}

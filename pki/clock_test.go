@@ -30,7 +30,7 @@ func TestEnsureHost_WrongClock(t *testing.T) {
 				t.Fatal(err)
 			}
 			d := Dir(t.TempDir())
-			adopt(t, d, []Generation{first})
+			mustAdoptGenerations(t, d, []Generation{first})
 			h := Host{Name: "a", ID: "0123", ServiceIP: net.ParseIP("10.96.0.1")}
 			if _, err := EnsureHost(d, h, now); err != nil {
 				t.Fatal(err)
@@ -42,8 +42,8 @@ func TestEnsureHost_WrongClock(t *testing.T) {
 			if _, err := EnsureHost(d, h, now); err != nil {
 				t.Fatal(err)
 			}
-			for _, w := range h.certificates() {
-				b, err := os.ReadFile(d.pair(w.name).Cert)
+			for _, w := range h.certSpecs() {
+				b, err := os.ReadFile(d.keyPairFiles(w.name).Cert)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -60,8 +60,8 @@ func TestEnsureHost_ExpiringCA(t *testing.T) {
 	d, h := newDir(t)
 	files := func() string {
 		var all string
-		for _, w := range h.certificates() {
-			b, err := os.ReadFile(d.pair(w.name).Cert)
+		for _, w := range h.certSpecs() {
+			b, err := os.ReadFile(d.keyPairFiles(w.name).Cert)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -112,7 +112,7 @@ func TestPeerCertificate_UsableAfterCAExpiry(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := verify(chain, roots, Within(ca, back)); err != nil {
+	if err := verifyChain(chain, roots, Within(ca, back)); err != nil {
 		t.Error(err)
 	}
 }

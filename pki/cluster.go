@@ -69,7 +69,7 @@ func newBundle(number int, before *Bundle, now time.Time) (*Bundle, error) {
 			name += "-" + strconv.Itoa(number)
 		}
 		// A clock that is ahead now, by some hours of local time or by a year, is set back later.
-		from, to := now.Add(-clockTolerance), now.Add(AuthorityLifetime)
+		from, to := now.Add(-peerCertBackdate), now.Add(AuthorityLifetime)
 		var old *Authority
 		if before != nil {
 			var err error

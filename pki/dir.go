@@ -29,17 +29,19 @@ func (d Dir) FrontProxyCACert() string { return d.file("front-proxy-ca.crt") }
 func (d Dir) EtcdCACert() string       { return d.file("etcd/ca.crt") }
 func (d Dir) SAKey() string            { return d.file("sa.key") }
 func (d Dir) SAPub() string            { return d.file("sa.pub") }
-func (d Dir) APIServer() Files         { return d.pair("apiserver") }
-func (d Dir) KubeletClient() Files     { return d.pair("apiserver-kubelet-client") }
-func (d Dir) FrontProxyClient() Files  { return d.pair("front-proxy-client") }
-func (d Dir) Peer() Files              { return d.pair("peer") }
-func (d Dir) EtcdServer() Files        { return d.pair("etcd/server") }
-func (d Dir) EtcdClient() Files        { return d.pair("etcd/client") }
-func (d Dir) pair(name string) Files   { return Files{d.file(name + ".crt"), d.file(name + ".key")} }
-func (d Dir) generations() string      { return d.file("authorities.json") }
+func (d Dir) APIServer() Files         { return d.keyPairFiles("apiserver") }
+func (d Dir) KubeletClient() Files     { return d.keyPairFiles("apiserver-kubelet-client") }
+func (d Dir) FrontProxyClient() Files  { return d.keyPairFiles("front-proxy-client") }
+func (d Dir) Peer() Files              { return d.keyPairFiles("peer") }
+func (d Dir) EtcdServer() Files        { return d.keyPairFiles("etcd/server") }
+func (d Dir) EtcdClient() Files        { return d.keyPairFiles("etcd/client") }
+func (d Dir) keyPairFiles(name string) Files {
+	return Files{d.file(name + ".crt"), d.file(name + ".key")}
+}
+func (d Dir) generationsPath() string { return d.file("authorities.json") }
 
-// cross returns the path of a CA's cross certificates.
-func (d Dir) cross(authority string) string { return d.file(authority + "-cross.crt") }
+// crossCertsPath returns the path of a CA's cross certificates.
+func (d Dir) crossCertsPath(authority string) string { return d.file(authority + "-cross.crt") }
 
 // Files holds the paths of a certificate and its key.
 type Files struct{ Cert, Key string }
@@ -52,7 +54,7 @@ func (b *Bundle) Write(d Dir) error {
 		if _, err := p.authority(); err != nil {
 			return fmt.Errorf("CA %s: %w", k.file, err)
 		}
-		f := d.pair(k.file)
+		f := d.keyPairFiles(k.file)
 		old, err := os.ReadFile(f.Cert)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
@@ -60,7 +62,7 @@ func (b *Bundle) Write(d Dir) error {
 		if err != nil {
 			return fmt.Errorf("read CA: %w", err)
 		}
-		if !trusts(p.Cert, old) {
+		if !bundleContainsCert(p.Cert, old) {
 			return fmt.Errorf("%s already holds a different CA: this host belongs to another cluster; `controld reset --yes` removes it", f.Cert)
 		}
 	}
@@ -68,8 +70,8 @@ func (b *Bundle) Write(d Dir) error {
 	return err
 }
 
-// trusts reports whether the PEM bundle cert contains the first certificate of old.
-func trusts(cert, old []byte) bool {
+// bundleContainsCert reports whether the PEM bundle cert contains the first certificate of old.
+func bundleContainsCert(cert, old []byte) bool {
 	o, err := ParseCert(old)
 	if err != nil {
 		return false
@@ -92,11 +94,11 @@ func (b *Bundle) write(d Dir) (changed bool, err error) {
 		err = WriteFile(path, data, mode)
 	}
 	for _, k := range kinds {
-		p, f := k.of(b), d.pair(k.file)
+		p, f := k.of(b), d.keyPairFiles(k.file)
 		put(f.Key, p.Key, 0o600)
 		put(f.Cert, p.Cert, 0o644)
 		if len(p.Cross) > 0 {
-			put(d.cross(k.file), p.Cross, 0o644)
+			put(d.crossCertsPath(k.file), p.Cross, 0o644)
 		}
 	}
 	pub := b.SAPub
@@ -114,13 +116,13 @@ func (b *Bundle) write(d Dir) (changed bool, err error) {
 func (d Dir) Adopt(all []Generation, now time.Time) (changed bool, err error) {
 	writeMu.Lock()
 	defer writeMu.Unlock()
-	return d.adopt(all, now)
+	return d.adoptGenerations(all, now)
 }
 
 // writeMu serializes changes to PKI directories. Concurrent writers would leave a mix of their files.
 var writeMu sync.Mutex
 
-func (d Dir) adopt(all []Generation, now time.Time) (changed bool, err error) {
+func (d Dir) adoptGenerations(all []Generation, now time.Time) (changed bool, err error) {
 	b, err := Current(all, now)
 	if err != nil {
 		return false, err
@@ -134,12 +136,12 @@ func (d Dir) adopt(all []Generation, now time.Time) (changed bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("encode CAs: %w", err)
 	}
-	old, err := os.ReadFile(d.generations())
+	old, err := os.ReadFile(d.generationsPath())
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return false, fmt.Errorf("read CAs: %w", err)
 	}
 	if !bytes.Equal(old, data) {
-		if err := WriteFile(d.generations(), data, 0o600); err != nil {
+		if err := WriteFile(d.generationsPath(), data, 0o600); err != nil {
 			return false, err
 		}
 		changed = true
@@ -150,7 +152,7 @@ func (d Dir) adopt(all []Generation, now time.Time) (changed bool, err error) {
 
 // Generations returns the CA generations that this peer knows, newest first.
 func (d Dir) Generations() ([]Generation, error) {
-	b, err := os.ReadFile(d.generations())
+	b, err := os.ReadFile(d.generationsPath())
 	if errors.Is(err, fs.ErrNotExist) {
 		b, err := ReadBundle(d)
 		if err != nil {
@@ -164,21 +166,21 @@ func (d Dir) Generations() ([]Generation, error) {
 	}
 	var all []Generation
 	if err := json.Unmarshal(b, &all); err != nil || len(all) == 0 {
-		return nil, fmt.Errorf("%s is damaged: copy the directory from another peer, or run `controld join --reset`", d.generations())
+		return nil, fmt.Errorf("%s is damaged: copy the directory from another peer, or run `controld join --reset`", d.generationsPath())
 	}
 	return all, nil
 }
 
-// syncFiles regenerates the PEM files from authorities.json, if that file exists.
-func (d Dir) syncFiles(now time.Time) error {
-	if ok, err := exists(d.generations()); err != nil || !ok {
+// syncPEMFiles regenerates the PEM files from authorities.json, if that file exists.
+func (d Dir) syncPEMFiles(now time.Time) error {
+	if ok, err := exists(d.generationsPath()); err != nil || !ok {
 		return err
 	}
 	all, err := d.Generations()
 	if err != nil {
 		return err
 	}
-	_, err = d.adopt(all, now)
+	_, err = d.adoptGenerations(all, now)
 	return err
 }
 
@@ -186,7 +188,7 @@ func (d Dir) syncFiles(now time.Time) error {
 func ReadBundle(d Dir) (*Bundle, error) {
 	b := &Bundle{}
 	for _, k := range kinds {
-		f, to := d.pair(k.file), k.of(b)
+		f, to := d.keyPairFiles(k.file), k.of(b)
 		var err error
 		if to.Cert, err = os.ReadFile(f.Cert); err == nil {
 			to.Key, err = os.ReadFile(f.Key)
@@ -194,7 +196,7 @@ func ReadBundle(d Dir) (*Bundle, error) {
 		if err != nil {
 			return nil, fmt.Errorf("read CA: %w", err)
 		}
-		if to.Cross, err = os.ReadFile(d.cross(k.file)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if to.Cross, err = os.ReadFile(d.crossCertsPath(k.file)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, fmt.Errorf("read cross certificates: %w", err)
 		}
 	}
@@ -216,7 +218,7 @@ func (d Dir) FrontProxyAuthority() (*Authority, error) { return d.readAuthority(
 
 func (d Dir) readAuthority(name string) (*Authority, error) {
 	var p Pair
-	f := d.pair(name)
+	f := d.keyPairFiles(name)
 	var err error
 	if p.Cert, err = os.ReadFile(f.Cert); err != nil {
 		return nil, fmt.Errorf("read CA: %w", err)
@@ -224,7 +226,7 @@ func (d Dir) readAuthority(name string) (*Authority, error) {
 	if p.Key, err = os.ReadFile(f.Key); err != nil {
 		return nil, fmt.Errorf("read CA: %w", err)
 	}
-	if p.Cross, err = os.ReadFile(d.cross(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if p.Cross, err = os.ReadFile(d.crossCertsPath(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("read cross certificates: %w", err)
 	}
 	a, err := p.authority()

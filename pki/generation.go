@@ -101,9 +101,9 @@ func MergeGenerations(a, b []Generation) []Generation {
 	return out
 }
 
-// tokenKeyDelay is how long a new ServiceAccount key is published before it signs tokens. Verifiers that use OpenID
+// tokenKeyActivationDelay is how long a new ServiceAccount key is published before it signs tokens. Verifiers that use OpenID
 // discovery may cache the keys for an hour.
-const tokenKeyDelay = 70 * time.Minute
+const tokenKeyActivationDelay = 70 * time.Minute
 
 // podTokenMaxAge is how long a pod may use a token. Nodes refresh tokens within an hour.
 const podTokenMaxAge = 65 * time.Minute
@@ -124,10 +124,10 @@ func Current(all []Generation, now time.Time) (*Bundle, error) {
 		}
 	}
 	var err error
-	if b.SAPub, err = tokenKeys(all); err != nil {
+	if b.SAPub, err = serviceAccountPublicKeys(all); err != nil {
 		return nil, err
 	}
-	i := slices.IndexFunc(all, func(g Generation) bool { return !now.Before(g.Made.Add(tokenKeyDelay)) })
+	i := slices.IndexFunc(all, func(g Generation) bool { return !now.Before(g.Made.Add(tokenKeyActivationDelay)) })
 	if i < 0 { // the cluster is new or a clock was ahead; the oldest key is the most widely known
 		i = len(all) - 1
 	}
@@ -138,7 +138,7 @@ func Current(all []Generation, now time.Time) (*Bundle, error) {
 // InheritTokenKeys returns g with the ServiceAccount keys of the retired generations added as trusted. Their
 // certificates have expired, but legacy token Secrets never expire and may have been copied out of the cluster.
 func InheritTokenKeys(g Generation, retired []Generation) (Generation, error) {
-	keys, err := tokenKeys(retired)
+	keys, err := serviceAccountPublicKeys(retired)
 	g.Bundle.SAPub = append(slices.Clone(g.Bundle.SAPub), keys...)
 	return g, err
 }
@@ -149,7 +149,7 @@ func RetireOlder(all []Generation, now time.Time) (Generation, error) {
 	g := all[0]
 	g.Bundle.SAPub, g.Until = nil, time.Time{}
 	for i, old := range all[1:] {
-		until := earlier(now, all[i].Made.Add(tokenKeyDelay)).Add(podTokenMaxAge)
+		until := earlier(now, all[i].Made.Add(tokenKeyActivationDelay)).Add(podTokenMaxAge)
 		if !now.Before(until) {
 			continue
 		}
@@ -162,9 +162,9 @@ func RetireOlder(all []Generation, now time.Time) (Generation, error) {
 	return g, nil
 }
 
-// tokenKeys returns the public ServiceAccount keys of the generations, newest first, followed by the keys that they
+// serviceAccountPublicKeys returns the public ServiceAccount keys of the generations, newest first, followed by the keys that they
 // inherited.
-func tokenKeys(all []Generation) ([]byte, error) {
+func serviceAccountPublicKeys(all []Generation) ([]byte, error) {
 	var own, retired []byte
 	for _, g := range all {
 		pub, err := publicPEM(g.Bundle.SAKey)

@@ -15,8 +15,8 @@ import (
 	"time"
 )
 
-// generations creates n CA generations one year apart, newest first.
-func generations(t *testing.T, n int, first time.Time) []Generation {
+// newCAGenerations creates n CA generations one year apart, newest first.
+func newCAGenerations(t *testing.T, n int, first time.Time) []Generation {
 	t.Helper()
 	g, err := FirstGeneration(first)
 	if err != nil {
@@ -32,15 +32,15 @@ func generations(t *testing.T, n int, first time.Time) []Generation {
 	return all
 }
 
-func adopt(t *testing.T, d Dir, all []Generation) {
+func mustAdoptGenerations(t *testing.T, d Dir, all []Generation) {
 	t.Helper()
 	if _, err := d.Adopt(all, time.Now()); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// verify verifies the first certificate of a PEM chain against the CAs in roots.
-func verify(chain, roots []byte, now time.Time) error {
+// verifyChain verifies the first certificate of a PEM chain against the CAs in roots.
+func verifyChain(chain, roots []byte, now time.Time) error {
 	cs, err := ParseCerts(chain)
 	if err != nil {
 		return err
@@ -57,13 +57,13 @@ func verify(chain, roots []byte, now time.Time) error {
 // A client that trusts one CA generation accepts certificates from every later generation, with both Go and OpenSSL.
 func TestCrossSigning_OldCATrustsNewCertificates(t *testing.T) {
 	start := time.Now().AddDate(-2, 0, 0)
-	all := generations(t, 3, start)
+	all := newCAGenerations(t, 3, start)
 	slices.Reverse(all) // oldest first
 	for n := range all {
 		d := Dir(t.TempDir())
 		known := slices.Clone(all[:n+1])
 		slices.Reverse(known)
-		adopt(t, d, known)
+		mustAdoptGenerations(t, d, known)
 		for _, k := range kinds[:2] { // all kinds of CA are created by the same code
 			ca, err := d.readAuthority(k.file)
 			if err != nil {
@@ -75,8 +75,8 @@ func TestCrossSigning_OldCATrustsNewCertificates(t *testing.T) {
 			}
 			for o, old := range all {
 				roots := k.of(&old.Bundle).Cert
-				err := verify(chain, roots, time.Now())
-				serr := openssl(t, chain, roots)
+				err := verifyChain(chain, roots, time.Now())
+				serr := verifyWithOpenSSL(t, chain, roots)
 				if o > n { // a newer CA does not vouch for an older one
 					if !errors.As(err, new(x509.UnknownAuthorityError)) || serr == nil || !strings.Contains(serr.Error(), "signed certificate in certificate chain") {
 						t.Errorf("%s: a certificate of generation %d, verified with the CA of generation %d: got %v and %v, want an untrusted root", k.file, n+1, o+1, err, serr)
@@ -87,15 +87,15 @@ func TestCrossSigning_OldCATrustsNewCertificates(t *testing.T) {
 					t.Errorf("%s: certificate of generation %d, CA of generation %d: got %v and %v, want no errors", k.file, n+1, o+1, err, serr)
 				}
 			}
-			if err := openssl(t, chain, ca.TrustPEM()); err != nil {
+			if err := verifyWithOpenSSL(t, chain, ca.TrustPEM()); err != nil {
 				t.Errorf("%s: generation %d, verified with all trusted CAs: %v", k.file, n+1, err)
 			}
 		}
 	}
 }
 
-// openssl verifies a server's chain as an OpenSSL client would.
-func openssl(t *testing.T, chain, roots []byte) error {
+// verifyWithOpenSSL verifies a server's chain as an OpenSSL client would.
+func verifyWithOpenSSL(t *testing.T, chain, roots []byte) error {
 	t.Helper()
 	dir := t.TempDir()
 	write := func(name string, b []byte) string {
@@ -119,9 +119,9 @@ func openssl(t *testing.T, chain, roots []byte) error {
 
 func TestEnsureHost_ReissuesAfterRotation(t *testing.T) {
 	now := time.Now()
-	all := generations(t, 2, now.AddDate(-1, 0, 0))
+	all := newCAGenerations(t, 2, now.AddDate(-1, 0, 0))
 	d := Dir(t.TempDir())
-	adopt(t, d, all[1:])
+	mustAdoptGenerations(t, d, all[1:])
 	h := Host{Name: "a", ID: "0123", Addresses: []net.IP{net.ParseIP("192.0.2.1")}, ServiceIP: net.ParseIP("10.96.0.1")}
 	if made, err := EnsureHost(d, h, now); err != nil || len(made) != 6 {
 		t.Fatalf("got issued %v, %v, want 6 certificates", made, err)
@@ -143,14 +143,14 @@ func TestEnsureHost_ReissuesAfterRotation(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := verify(before, trust, now); err != nil {
+	if err := verifyChain(before, trust, now); err != nil {
 		t.Errorf("a certificate of the first CA is rejected before its retirement: %v", err)
 	}
 	if pub, err := os.ReadFile(d.SAPub()); err != nil || strings.Count(string(pub), "BEGIN PUBLIC KEY") != 2 {
 		t.Errorf("%s, %v: want the public keys of both generations", pub, err)
 	}
 	// After the retirement only the chains change, not the leaf certificates.
-	adopt(t, d, all[:1])
+	mustAdoptGenerations(t, d, all[:1])
 	after, err := os.ReadFile(d.APIServer().Cert)
 	if err != nil {
 		t.Fatal(err)
@@ -168,11 +168,11 @@ func TestEnsureHost_ReissuesAfterRotation(t *testing.T) {
 	if trust, err = os.ReadFile(d.CACert()); err != nil {
 		t.Fatal(err)
 	}
-	if err := verify(before, trust, now); !errors.As(err, new(x509.UnknownAuthorityError)) {
+	if err := verifyChain(before, trust, now); !errors.As(err, new(x509.UnknownAuthorityError)) {
 		t.Errorf("a certificate of the retired CA: got %v, want an unknown authority", err)
 	}
 	// A host that missed the rotation, or an old kubeconfig, still trusts the server.
-	if err := verify(chained, all[1].Bundle.CA.Cert, now); err != nil {
+	if err := verifyChain(chained, all[1].Bundle.CA.Cert, now); err != nil {
 		t.Errorf("a client with only the first CA rejects the server: %v", err)
 	}
 }
@@ -180,10 +180,10 @@ func TestEnsureHost_ReissuesAfterRotation(t *testing.T) {
 // The next start completes a CA change, whichever files were written before the crash.
 func TestAdopt_CompletedAfterCrash(t *testing.T) {
 	now := time.Now()
-	all := generations(t, 2, now.AddDate(-1, 0, 0))
+	all := newCAGenerations(t, 2, now.AddDate(-1, 0, 0))
 	h := Host{Name: "a", ID: "0123", ServiceIP: net.ParseIP("10.96.0.1")}
 	done := Dir(t.TempDir())
-	adopt(t, done, all)
+	mustAdoptGenerations(t, done, all)
 	want := map[string]string{}
 	var order []string
 	for _, p := range []string{"authorities.json", "ca.key", "ca.crt", "ca-cross.crt", "peer-ca.key", "peer-ca.crt", "peer-ca-cross.crt",
@@ -197,7 +197,7 @@ func TestAdopt_CompletedAfterCrash(t *testing.T) {
 	}
 	for written := 1; written <= len(order); written++ {
 		d := Dir(t.TempDir())
-		adopt(t, d, all[1:])
+		mustAdoptGenerations(t, d, all[1:])
 		if _, err := EnsureHost(d, h, now); err != nil {
 			t.Fatal(err)
 		}
@@ -225,7 +225,7 @@ func TestGenerations_FromPEMFilesOnly(t *testing.T) {
 		t.Fatalf("got %v, %v, want only generation 1", got, err)
 	}
 	// A peer that joined after a rotation has also received only the PEM files.
-	all := generations(t, 2, time.Now().AddDate(-1, 0, 0))
+	all := newCAGenerations(t, 2, time.Now().AddDate(-1, 0, 0))
 	b, err := Current(all, time.Now())
 	if err != nil {
 		t.Fatal(err)
@@ -245,9 +245,9 @@ func TestGenerations_FromPEMFilesOnly(t *testing.T) {
 
 // A join token from before a rotation pins the hash of the old CA.
 func TestJoinToken_ValidAfterRotation(t *testing.T) {
-	all := generations(t, 2, time.Now().AddDate(-1, 0, 0))
+	all := newCAGenerations(t, 2, time.Now().AddDate(-1, 0, 0))
 	d := Dir(t.TempDir())
-	adopt(t, d, all)
+	mustAdoptGenerations(t, d, all)
 	if _, err := EnsureHost(d, Host{Name: "a", ID: "1", ServiceIP: net.ParseIP("10.96.0.1")}, time.Now()); err != nil {
 		t.Fatal(err)
 	}
@@ -287,7 +287,7 @@ func TestJoinToken_ValidAfterRotation(t *testing.T) {
 // A new ServiceAccount key is published before it signs tokens.
 func TestTokenKey_PublishedBeforeSigning(t *testing.T) {
 	made := time.Now()
-	all := generations(t, 1, made.AddDate(-1, 0, 0))
+	all := newCAGenerations(t, 1, made.AddDate(-1, 0, 0))
 	next, err := NextGeneration(all, made)
 	if err != nil {
 		t.Fatal(err)
@@ -295,7 +295,7 @@ func TestTokenKey_PublishedBeforeSigning(t *testing.T) {
 	all = append([]Generation{next}, all...)
 	d := Dir(t.TempDir())
 	h := Host{Name: "a", ID: "0123", ServiceIP: net.ParseIP("10.96.0.1")}
-	adopt(t, d, all)
+	mustAdoptGenerations(t, d, all)
 	for _, c := range []struct {
 		after time.Duration
 		signs Generation
@@ -318,13 +318,13 @@ func TestTokenKey_PublishedBeforeSigning(t *testing.T) {
 func TestNextGeneration_WrongClock(t *testing.T) {
 	now := time.Now()
 	for _, years := range []int{11, 9, -1, -12} {
-		all := generations(t, 1, now)
+		all := newCAGenerations(t, 1, now)
 		next, err := NextGeneration(all, now.AddDate(years, 0, 0))
 		if err != nil {
 			t.Fatal(err)
 		}
 		d := Dir(t.TempDir())
-		adopt(t, d, append([]Generation{next}, all...))
+		mustAdoptGenerations(t, d, append([]Generation{next}, all...))
 		if made, err := EnsureHost(d, Host{Name: "a", ID: "0123", ServiceIP: net.ParseIP("10.96.0.1")}, now); err != nil || len(made) != 6 {
 			t.Errorf("%d years: got issued %v, %v, want 6 certificates", years, made, err)
 			continue
@@ -332,7 +332,7 @@ func TestNextGeneration_WrongClock(t *testing.T) {
 		for _, roots := range [][]byte{next.Bundle.CA.Cert, all[0].Bundle.CA.Cert} {
 			chain, err := os.ReadFile(d.APIServer().Cert)
 			if err == nil {
-				err = verify(chain, roots, now)
+				err = verifyChain(chain, roots, now)
 			}
 			if err != nil {
 				t.Errorf("%d years: %v", years, err)
@@ -357,7 +357,7 @@ func TestNewBundle_ClockAhead(t *testing.T) {
 	}
 	chain, err := os.ReadFile(d.APIServer().Cert)
 	if err == nil {
-		err = verify(chain, b.CA.Cert, now)
+		err = verifyChain(chain, b.CA.Cert, now)
 	}
 	if err != nil {
 		t.Error(err)
@@ -370,7 +370,7 @@ func TestNewBundle_ClockAhead(t *testing.T) {
 // In a new cluster no key has been published long enough, so the oldest one signs.
 func TestTokenKey_NewClusterUsesOldest(t *testing.T) {
 	now := time.Now()
-	all := generations(t, 1, now.Add(-time.Minute))
+	all := newCAGenerations(t, 1, now.Add(-time.Minute))
 	next, err := NextGeneration(all, now)
 	if err != nil {
 		t.Fatal(err)
@@ -382,9 +382,9 @@ func TestTokenKey_NewClusterUsesOldest(t *testing.T) {
 }
 
 func TestTrust_ListsAllGenerations(t *testing.T) {
-	all := generations(t, 2, time.Now().AddDate(-1, 0, 0))
+	all := newCAGenerations(t, 2, time.Now().AddDate(-1, 0, 0))
 	d := Dir(t.TempDir())
-	adopt(t, d, all)
+	mustAdoptGenerations(t, d, all)
 	got, err := d.Trust()
 	if err != nil || got.Generation != 2 || got.Issuer != all[0].ID() || got.Bundle != string(all[0].Bundle.CA.Cert)+string(all[1].Bundle.CA.Cert) {
 		t.Errorf("got %+v, %v, want generation 2 as the issuer and both CAs", got, err)
@@ -394,7 +394,7 @@ func TestTrust_ListsAllGenerations(t *testing.T) {
 // Retired CAs are removed from bundles that other components maintain. Unrelated CAs stay.
 func TestRemoveRetired_KeepsOtherCAs(t *testing.T) {
 	now := time.Now()
-	all := generations(t, 3, now.AddDate(-2, 0, 0))
+	all := newCAGenerations(t, 3, now.AddDate(-2, 0, 0))
 	foreign, err := NewAuthority("the operator's", now)
 	if err != nil {
 		t.Fatal(err)
@@ -407,7 +407,7 @@ func TestRemoveRetired_KeepsOtherCAs(t *testing.T) {
 		return b
 	}
 	d := Dir(t.TempDir())
-	adopt(t, d, all[:2])
+	mustAdoptGenerations(t, d, all[:2])
 	ca, err := d.Authority()
 	if err != nil {
 		t.Fatal(err)

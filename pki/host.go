@@ -25,12 +25,12 @@ type Host struct {
 const (
 	// renewBefore is the remaining lifetime at which a certificate is renewed.
 	renewBefore = LeafLifetime / 3
-	// minRenewalGain is how much later a renewed certificate must expire. In a CA's last months a renewal gains
+	// minExpiryExtension is how much later a renewed certificate must expire. In a CA's last months a renewal gains
 	// nothing.
-	minRenewalGain = 24 * time.Hour
-	// clockTolerance is how far a peer's certificates are backdated. They then work on a host that boots with a slow
+	minExpiryExtension = 24 * time.Hour
+	// peerCertBackdate is how far a peer's certificates are backdated. They then work on a host that boots with a slow
 	// clock, and on other hosts if they were issued under a fast clock.
-	clockTolerance = 365 * 24 * time.Hour
+	peerCertBackdate = 365 * 24 * time.Hour
 )
 
 // EnsureHost issues a peer's certificates if they are missing, lack a name or address in h, were not signed by the
@@ -43,12 +43,12 @@ const (
 func EnsureHost(d Dir, h Host, now time.Time) ([]string, error) {
 	writeMu.Lock()
 	defer writeMu.Unlock()
-	if err := d.syncFiles(now); err != nil {
+	if err := d.syncPEMFiles(now); err != nil {
 		return nil, err
 	}
 	var issued []string
 	var expiredErr error
-	for _, w := range h.certificates() {
+	for _, w := range h.certSpecs() {
 		ca, err := d.readAuthority(w.authority)
 		if err != nil {
 			return issued, err
@@ -62,7 +62,7 @@ func EnsureHost(d Dir, h Host, now time.Time) ([]string, error) {
 			}
 			at = ca.Cert.NotAfter.Add(-time.Hour)
 		}
-		f := d.pair(w.name)
+		f := d.keyPairFiles(w.name)
 		s, err := inspectCert(f, w.leaf, ca, at)
 		if err != nil {
 			return issued, err
@@ -73,7 +73,7 @@ func EnsureHost(d Dir, h Host, now time.Time) ([]string, error) {
 		if s == certChainOutdated {
 			err = updateChain(f, ca)
 		} else {
-			err = issue(f, w.leaf, ca, at)
+			err = issueCertFiles(f, w.leaf, ca, at)
 		}
 		if err != nil {
 			return issued, err
@@ -88,8 +88,8 @@ type certSpec struct {
 	leaf            Leaf
 }
 
-// certificates lists the certificates that a peer needs.
-func (h Host) certificates() []certSpec {
+// certSpecs lists the certificates that a peer needs.
+func (h Host) certSpecs() []certSpec {
 	ips := append(slices.Clone(h.Addresses), net.IPv4(127, 0, 0, 1).To4(), net.IPv6loopback)
 	dns := []string{h.Name, "localhost"}
 	return []certSpec{
@@ -104,8 +104,8 @@ func (h Host) certificates() []certSpec {
 	}
 }
 
-func issue(f Files, l Leaf, ca *Authority, now time.Time) error {
-	l.Backdate = clockTolerance
+func issueCertFiles(f Files, l Leaf, ca *Authority, now time.Time) error {
+	l.Backdate = peerCertBackdate
 	cert, key, err := ca.Issue(l, now)
 	if err != nil {
 		return err
@@ -180,7 +180,7 @@ func inspectCert(f Files, l Leaf, ca *Authority, now time.Time) (certState, erro
 	}
 	gain := earlier(now.Add(LeafLifetime), ca.Cert.NotAfter).Sub(c.NotAfter)
 	switch {
-	case now.Before(c.NotBefore), c.NotAfter.Sub(now) < renewBefore && gain > minRenewalGain:
+	case now.Before(c.NotBefore), c.NotAfter.Sub(now) < renewBefore && gain > minExpiryExtension:
 		return certRenewalDue, nil
 	case !bytes.Equal(certPEM, append(EncodeCert(c.Raw), ca.Chain()...)):
 		return certChainOutdated, nil

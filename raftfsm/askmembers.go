@@ -26,8 +26,8 @@ type MemberState struct {
 	CanVote bool
 }
 
-// askAll asks every member except self, concurrently.
-func askAll(members []Member, self PeerID, ask func(Member) (peerState, error)) []MemberState {
+// queryOtherMembers asks every member except self, concurrently.
+func queryOtherMembers(members []Member, self PeerID, ask func(Member) (peerState, error)) []MemberState {
 	members = slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.ID == self })
 	out := make([]MemberState, len(members))
 	var wg sync.WaitGroup
@@ -52,7 +52,7 @@ func (o *Offline) AskMembers(ctx context.Context, clientTLS func() (*tls.Config,
 	defer s.cancel()
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
-	return askAll(o.Members, o.ID, func(m Member) (st peerState, err error) {
+	return queryOtherMembers(o.Members, o.ID, func(m Member) (st peerState, err error) {
 		conn, err := s.dial(ctx, m.ID, m.PeerAddr, protoRPC)
 		if err != nil {
 			return st, err
@@ -83,7 +83,7 @@ func (n *Node) MayBePartitioned(ctx context.Context) bool {
 			voters++
 		}
 	}
-	for _, s := range askAll(members, n.env.id, func(m Member) (peerState, error) { return n.peers.askStatus(ctx, m.ID) }) {
+	for _, s := range queryOtherMembers(members, n.env.id, func(m Member) (peerState, error) { return n.peers.queryPeerState(ctx, m.ID) }) {
 		if s.Leader != 0 && s.Leader != n.env.id {
 			return true
 		}

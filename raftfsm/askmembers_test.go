@@ -29,7 +29,7 @@ func TestAskMembers_FromAStoppedPeer(t *testing.T) {
 	})
 }
 
-func TestMayBePartitioned_CutOffOrOthersDown(t *testing.T) {
+func TestMayBePartitioned_IsolatedOrOthersDown(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	p := c.followers()[0]
 	c.sameState()

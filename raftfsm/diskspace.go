@@ -13,25 +13,25 @@ import (
 // timing out. Both conditions clear automatically.
 
 const (
-	diskSpaceInterval = time.Second
-	// transferInterval is the minimum time between attempts to transfer the leadership.
-	transferInterval = 10 * time.Second
+	diskSpaceCheckInterval = time.Second
+	// leadershipTransferInterval is the minimum time between attempts to transfer the leadership.
+	leadershipTransferInterval = 10 * time.Second
 )
 
 // diskSpaceMonitor watches the free disk space of all voters while this peer is the leader.
 type diskSpaceMonitor struct {
-	env     *nodeEnv
-	storage *raftStorage
-	lead    *leadTracker
-	members *membership
-	status  func(context.Context) Status // queries all members
+	env           *nodeEnv
+	storage       *raftStorage
+	leadership    *leadTracker
+	members       *membership
+	clusterStatus func(context.Context) Status // queries all members
 
-	quorumFull atomic.Bool // too few voters have free space
+	quorumOutOfSpace atomic.Bool // too few voters have free space
 }
 
 // refusesWrites reports whether this peer, as the leader, refuses new writes for lack of disk space.
 func (r *diskSpaceMonitor) refusesWrites() bool {
-	return r.storage.disk.full.Load() || r.quorumFull.Load()
+	return r.storage.disk.full.Load() || r.quorumOutOfSpace.Load()
 }
 
 // quorumLacksSpace reports whether some voters have full disks and the remaining reachable voters are not a quorum. It
@@ -59,20 +59,20 @@ func (r *diskSpaceMonitor) run() {
 		select {
 		case <-r.env.stop:
 			return
-		case <-time.After(diskSpaceInterval):
+		case <-time.After(diskSpaceCheckInterval):
 		}
-		if r.lead.readyTerm() == 0 {
-			r.quorumFull.Store(false)
+		if r.leadership.readyTerm() == 0 {
+			r.quorumOutOfSpace.Store(false)
 			continue
 		}
-		peers := r.status(r.env.ctx).Peers
+		peers := r.clusterStatus(r.env.ctx).Peers
 		quorumFull, full := quorumLacksSpace(peers)
-		if was := r.quorumFull.Swap(quorumFull); quorumFull && !was {
+		if was := r.quorumOutOfSpace.Swap(quorumFull); quorumFull && !was {
 			r.env.log.Error("too few peers have disk space for the log: no writes are accepted; free some space", "full", strings.Join(full, ", "))
 		} else if was && !quorumFull {
 			r.env.log.Info("enough peers have disk space again: writes are accepted")
 		}
-		if r.storage.disk.full.Load() && time.Since(tried) >= transferInterval {
+		if r.storage.disk.full.Load() && time.Since(tried) >= leadershipTransferInterval {
 			if to := voterWithMostSpace(peers, r.env.id, r.env.cfg.MinFreeBytes); to != 0 {
 				tried = time.Now()
 				r.transferLeadership(to)

@@ -12,12 +12,12 @@ import (
 // nodeEnv is what all components of a Node share: the configuration, the peer's identity, logging, metrics and the stop
 // signal. Its fields are set before Raft starts.
 type nodeEnv struct {
-	cfg     Config
-	id      PeerID
-	boot    uint64 // identifies this run; see identity
-	began   time.Time
-	log     *slog.Logger
-	metrics *metrics
+	cfg       Config
+	id        PeerID
+	boot      uint64 // identifies this run; see identity
+	startTime time.Time
+	log       *slog.Logger
+	metrics   *metrics
 
 	stop      chan struct{}   // closed when the Node stops
 	ctx       context.Context // canceled when the Node stops
@@ -28,13 +28,13 @@ type nodeEnv struct {
 
 func newNodeEnv(cfg Config) *nodeEnv {
 	cfg.Logger = cfg.Logger.With("component", "raftfsm", "peer", cfg.Name)
-	e := &nodeEnv{cfg: cfg, began: time.Now(), log: cfg.Logger, metrics: newMetrics(), stop: make(chan struct{})}
+	e := &nodeEnv{cfg: cfg, startTime: time.Now(), log: cfg.Logger, metrics: newMetrics(), stop: make(chan struct{})}
 	e.ctx, e.cancel = context.WithCancel(context.Background())
 	return e
 }
 
-// raftDone waits for a Raft configuration change until ctx ends or the Node stops.
-func (e *nodeEnv) raftDone(ctx context.Context, f raft.Future) error {
+// awaitConfigChange waits for a Raft configuration change until ctx ends or the Node stops.
+func (e *nodeEnv) awaitConfigChange(ctx context.Context, f raft.Future) error {
 	done := make(chan error, 1)
 	go func() { done <- f.Error() }() // see await
 	select {

@@ -147,11 +147,11 @@ func (rc *recruiter) fetch(ctx context.Context, m Member) (string, error) {
 		return "", err
 	}
 	if a.Code != expectedAlive {
-		rc.splitBrain.forget(m.ID)
+		rc.splitBrain.forgetConflict(m.ID)
 	}
 	switch a.Code {
 	case expectedAlive:
-		rc.splitBrain.observe(m, a.clusterInfo, a.Quorum, a.Member, !a.Yields)
+		rc.splitBrain.recordConflict(m, a.clusterInfo, a.Quorum, a.Member, !a.Yields)
 		return fmt.Sprintf("still in cluster %016x, which is running or has data that this cluster lacks: resolve the split brain with `controld follow`", a.Cluster), nil
 	case expectedReplaced:
 		return "restarting with empty state", nil

@@ -40,8 +40,8 @@ func (l *capturedLog) lastLineWith(text string) (found string) {
 // dialIdentity is everything that a connection to the peer port says about both ends.
 type dialIdentity struct {
 	issuer     *testCA // signs the dialer's certificate; nil means no certificate
-	certFor    PeerID  // the ID in the dialer's certificate
-	trusted    *testCA // must have signed the listener's certificate
+	certPeerID PeerID  // the ID in the dialer's certificate
+	trustedCA  *testCA // must have signed the listener's certificate
 	serverName PeerID  // must be in the listener's certificate
 	cluster    uint64  // in the hello
 	from, to   PeerID  // in the hello
@@ -51,9 +51,9 @@ type dialIdentity struct {
 // its part of the TLS handshake, and nil if the listener accepted the connection.
 func (d dialIdentity) dial(t *testing.T, addr string) (local string, err error) {
 	t.Helper()
-	client := &tls.Config{RootCAs: d.trusted.pool}
+	client := &tls.Config{RootCAs: d.trustedCA.pool}
 	if d.issuer != nil {
-		_, issued, err := d.issuer.issue(t, d.certFor)()
+		_, issued, err := d.issuer.issue(t, d.certPeerID)()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -107,23 +107,23 @@ func TestStrangersAreRefused(t *testing.T) {
 			wantLogged: "didn't provide a certificate"},
 		{name: "certificate from another CA", change: func(d *dialIdentity) { d.issuer = otherCA },
 			wantLogged: "certificate signed by unknown authority"},
-		{name: "certificate for another ID", change: func(d *dialIdentity) { d.certFor = stranger },
+		{name: "certificate for another ID", change: func(d *dialIdentity) { d.certPeerID = stranger },
 			wantLogged: fmt.Sprintf("says that it is peer %v, but its certificate is for", member.id)},
 		{name: "hello for another peer", change: func(d *dialIdentity) { d.to = stranger },
 			wantError: "another peer answers at this address"},
 		{name: "hello from another cluster", change: func(d *dialIdentity) { d.cluster++ },
 			wantError: "it belongs to another cluster"},
-		{name: "not a member", change: func(d *dialIdentity) { d.from, d.certFor = stranger, stranger },
+		{name: "not a member", change: func(d *dialIdentity) { d.from, d.certPeerID = stranger, stranger },
 			wantError: "does not know this peer as a member"},
-		{name: "removed member", change: func(d *dialIdentity) { d.from, d.certFor = removed.id, removed.id },
+		{name: "removed member", change: func(d *dialIdentity) { d.from, d.certPeerID = removed.id, removed.id },
 			wantError: ErrRemoved.Error()},
-		{name: "listener signed by an untrusted CA", change: func(d *dialIdentity) { d.trusted = otherCA },
+		{name: "listener signed by an untrusted CA", change: func(d *dialIdentity) { d.trustedCA = otherCA },
 			wantError: "certificate signed by unknown authority"},
 		{name: "listener with another ID", change: func(d *dialIdentity) { d.serverName = stranger },
 			wantError: fmt.Sprintf("certificate is valid for %v, not %v", listener.id, stranger)},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			d := dialIdentity{issuer: c.ca, certFor: member.id, trusted: c.ca, serverName: listener.id, cluster: listener.ClusterID(), from: member.id, to: listener.id}
+			d := dialIdentity{issuer: c.ca, certPeerID: member.id, trustedCA: c.ca, serverName: listener.id, cluster: listener.ClusterID(), from: member.id, to: listener.id}
 			tc.change(&d)
 			local, err := d.dial(t, listener.cfg.AdvertisePeer)
 			if tc.wantError == "" && tc.wantLogged == "" {

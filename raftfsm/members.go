@@ -284,7 +284,7 @@ func (ms *membership) addHere(ctx context.Context, m Member) error {
 	default:
 		f = ms.raft.AddNonvoter(raft.ServerID(m.ID.String()), raft.ServerAddress(m.PeerAddr), 0, timeLeft(ctx, ms.env.cfg.RequestTimeout))
 	}
-	if err := ms.env.raftDone(ctx, f); err != nil {
+	if err := ms.env.awaitConfigChange(ctx, f); err != nil {
 		return fmt.Errorf("add peer %v at %s: %w", m.ID, m.PeerAddr, err)
 	}
 	return nil
@@ -298,7 +298,7 @@ func (ms *membership) promoteHere(ctx context.Context, id PeerID) error {
 	if s.Suffrage == raft.Voter {
 		return nil
 	}
-	st, err := ms.peers.askStatus(ctx, id)
+	st, err := ms.peers.queryPeerState(ctx, id)
 	if err != nil {
 		return fmt.Errorf("promote peer %v: %w: %v", id, ErrLagging, err)
 	}
@@ -309,7 +309,7 @@ func (ms *membership) promoteHere(ctx context.Context, id PeerID) error {
 	if lag := commit - min(st.Applied, commit); lag > ms.env.cfg.PromoteLag || st.Term != ms.raft.CurrentTerm() {
 		return fmt.Errorf("promote peer %v: %w: it has applied %d of %d entries", id, ErrLagging, st.Applied, commit)
 	}
-	if err := ms.env.raftDone(ctx, ms.raft.AddVoter(s.ID, s.Address, 0, timeLeft(ctx, ms.env.cfg.RequestTimeout))); err != nil {
+	if err := ms.env.awaitConfigChange(ctx, ms.raft.AddVoter(s.ID, s.Address, 0, timeLeft(ctx, ms.env.cfg.RequestTimeout))); err != nil {
 		return fmt.Errorf("promote peer %v: %w", id, err)
 	}
 	return nil
@@ -334,7 +334,7 @@ func (ms *membership) removeHere(ctx context.Context, id PeerID) error {
 			}
 			return raft.ErrNotLeader // the new leader removes it
 		}
-		if err := ms.env.raftDone(ctx, ms.raft.RemoveServer(s.ID, 0, timeLeft(ctx, ms.env.cfg.RequestTimeout))); err != nil {
+		if err := ms.env.awaitConfigChange(ctx, ms.raft.RemoveServer(s.ID, 0, timeLeft(ctx, ms.env.cfg.RequestTimeout))); err != nil {
 			return fmt.Errorf("remove peer %v: %w", id, err)
 		}
 	}
@@ -396,7 +396,7 @@ func (ms *membership) transferHere(ctx context.Context, to PeerID) error {
 		return fmt.Errorf("transfer the leadership to peer %v: %w: it is %d entries behind", best.Member.ID, ErrLagging, best.Lag)
 	}
 	f := ms.raft.LeadershipTransferToServer(raft.ServerID(best.Member.ID.String()), raft.ServerAddress(best.Member.PeerAddr))
-	if err := ms.env.raftDone(ctx, f); err != nil && ms.raft.State() == raft.Leader {
+	if err := ms.env.awaitConfigChange(ctx, f); err != nil && ms.raft.State() == raft.Leader {
 		return fmt.Errorf("transfer the leadership to peer %v: %w", best.Member.ID, err)
 	}
 	return nil
@@ -417,7 +417,7 @@ func (ms *membership) announce() {
 				}
 				cancel()
 			}
-		case ms.raft.sinceContact() > 4*ms.env.cfg.HeartbeatTimeout:
+		case ms.raft.sinceLeaderContact() > 4*ms.env.cfg.HeartbeatTimeout:
 			ms.seekLeader()
 			pause = time.Second
 		}
@@ -450,9 +450,9 @@ func (ms *membership) seekLeader() {
 		if err != nil || id == ms.env.id {
 			continue
 		}
-		st, err := ms.peers.askStatus(ctx, id)
+		st, err := ms.peers.queryPeerState(ctx, id)
 		if errors.Is(err, ErrRemoved) {
-			ms.peers.wasRemoved()
+			ms.peers.onRemovedFromCluster()
 			return
 		}
 		self, ok := ms.raft.server(ms.env.id)

@@ -127,7 +127,7 @@ func TestRemovedIsTold(t *testing.T) {
 	}
 	select {
 	case err := <-gone.fatal:
-		if missed := gone.raft.sinceContact(); !errors.Is(err, ErrRemoved) || missed > 4*heartbeat {
+		if missed := gone.raft.sinceLeaderContact(); !errors.Is(err, ErrRemoved) || missed > 4*heartbeat {
 			t.Fatalf("%v, %v after the last heartbeat", err, missed)
 		}
 	case <-time.After(patience):
@@ -196,7 +196,7 @@ func TestMembershipChange_SlowFollowerListsItOnReturn(t *testing.T) {
 			}()
 			c.until("the leader has finished the change", func() bool { return len(l.Members()) != before && len(l.members.changing) == 0 })
 			// The leader's answer to this call follows its answer to the change.
-			if _, err := f.peers.askStatus(c.ctx(), l.id); err != nil {
+			if _, err := f.peers.queryPeerState(c.ctx(), l.id); err != nil {
 				t.Fatal(err)
 			}
 			release()

@@ -94,7 +94,7 @@ func (m *metrics) register(n *Node, reg prometheus.Registerer) error {
 		gauge("commit_index", "The commit index that this peer knows.", func() float64 { return float64(n.raft.CommitIndex()) }),
 		gauge("applied_index", "The last index applied to the store.", func() float64 { i, _ := n.fsm.applied(); return float64(i) }),
 		gauge("last_index", "The last index of the local log.", func() float64 { return float64(n.raft.LastIndex()) }),
-		gauge("last_contact_seconds", "Time since the last contact with the leader; 0 on the leader.", func() float64 { return n.raft.sinceContact().Seconds() }),
+		gauge("last_contact_seconds", "Time since the last contact with the leader; 0 on the leader.", func() float64 { return n.raft.sinceLeaderContact().Seconds() }),
 		gauge("disk_free_bytes", "Free space of the raft directory.", func() float64 { return float64(n.storage.disk.freeNow.Load()) }),
 		gauge("disk_stalled", "1 while a call to the disk hangs.", func() float64 { return bit(n.storage.disk.stalled.Load()) }),
 		gauge("proposals_pending", "Proposals that wait for their apply.", func() float64 { return float64(n.prop.pendingCount()) }),

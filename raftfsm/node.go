@@ -201,10 +201,10 @@ func (n *Node) shutdown() {
 		}
 	case <-time.After(shutdownFor):
 		n.env.log.Error("raft did not shut down: a call to the disk hangs; the files stay open until the process ends", "waited", shutdownFor)
-		n.peers.release()
+		n.peers.closeAll()
 		return
 	}
-	n.peers.release()
+	n.peers.closeAll()
 	n.env.wg.Wait()
 	if !n.storage.logs.close(shutdownFor) {
 		n.env.log.Error("a write of the raft log hangs; the files stay open until the process ends", "waited", shutdownFor)

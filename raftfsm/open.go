@@ -32,7 +32,7 @@ func Open(cfg Config) (*Node, error) {
 	n := &Node{env: env, storage: &raftStorage{env: env, files: files}}
 	if err := n.open(); err != nil {
 		if n.peers != nil {
-			n.peers.abort()
+			n.peers.closeAfterFailedOpen()
 		}
 		n.env.cancel()
 		n.env.metrics.unregister(n.env.cfg.Registerer)
@@ -64,14 +64,14 @@ func (n *Node) open() error {
 	case cfg.ID != 0 && cfg.ID != id.ID:
 		return fmt.Errorf("directory %s belongs to peer %v, not %v: use the directory and the certificate of one peer", cfg.Dir, id.ID, cfg.ID)
 	}
-	had := dirState{id: id}
+	had := raftDirState{id: id}
 	n.env.id = id.ID
 	markFile, stored := readWatermark(n.env, files)
 	if stored.ID == id.ID {
 		id.Boot = max(id.Boot, stored.Boot)
 	}
 	n.env.boot = id.nextBoot(cfg.faults.clock()).Boot
-	n.wire(markFile, stored, id.Left)
+	n.wireComponents(markFile, stored, id.Left)
 	// The port comes before the log: a second daemon must not get to touch the files.
 	if err := n.peers.listen(id.Left, n.serve, n.splitBrain.handleReplaceRequest); err != nil {
 		return err
@@ -88,13 +88,13 @@ func (n *Node) open() error {
 	if had.term, err = stable.GetUint64([]byte(keyCurrentTerm)); err != nil && err.Error() != errNotFound.Error() {
 		return fmt.Errorf("read the raft term: %w", err)
 	}
-	if had.lastTerm, had.lastIndex, err = n.storage.lastOnDisk(); err != nil {
+	if had.lastTerm, had.lastIndex, err = n.storage.lastDurableEntry(); err != nil {
 		return fmt.Errorf("read the end of the raft log: %w", err)
 	}
-	had.cluster, had.incomplete = n.fsm.clusterID(), exists(incompleteMarkerPath(cfg.Dir))
+	had.clusterID, had.logIncomplete = n.fsm.clusterID(), exists(incompleteMarkerPath(cfg.Dir))
 	n.rejoin.setInitialState(had)
-	if s, _ := n.rejoin.current(); s == stateStale && !had.incomplete {
-		if err := n.storage.markIncomplete(); err != nil {
+	if s, _ := n.rejoin.currentState(); s == stateStale && !had.logIncomplete {
+		if err := n.storage.markLogIncomplete(); err != nil {
 			return diskHint(err)
 		}
 	}
@@ -128,7 +128,7 @@ func diskHint(err error) error {
 
 func (n *Node) startRaft(logs raft.LogStore, stable raft.StableStore) error {
 	cfg := &n.env.cfg
-	layer := &raftLayer{streams: n.peers.streams, peerAt: n.raft.peerAt}
+	layer := &raftLayer{streams: n.peers.streams, peerAt: n.raft.peerByAddress}
 	nt := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: layer, MaxPool: 4, MaxRPCsInFlight: raft.DefaultMaxRPCsInFlight,
 		Timeout: max(rpcTimeout, 2*cfg.ElectionTimeout), Logger: newHLog(n.env.log, "raft-net"),

@@ -16,10 +16,10 @@ type peerNetwork struct {
 	fsm  *fsm
 	raft *raftServer
 
-	rpc     *rpcPeers
-	streams *streams    // set by listen
-	trans   *transport  // set by Node.startRaft
-	removed atomic.Bool // another peer reported that this one was removed
+	rpc                *rpcPeers
+	streams            *streams    // set by listen
+	trans              *transport  // set by Node.startRaft
+	removedFromCluster atomic.Bool // another peer reported that this one was removed
 }
 
 func newPeerNetwork(env *nodeEnv, state *fsm, server *raftServer) *peerNetwork {
@@ -28,8 +28,8 @@ func newPeerNetwork(env *nodeEnv, state *fsm, server *raftServer) *peerNetwork {
 	return pn
 }
 
-// abort closes whatever a failed Open has opened.
-func (pn *peerNetwork) abort() {
+// closeAfterFailedOpen closes whatever a failed Open has opened.
+func (pn *peerNetwork) closeAfterFailedOpen() {
 	if pn.streams != nil {
 		pn.streams.close()
 	}
@@ -38,7 +38,7 @@ func (pn *peerNetwork) abort() {
 	}
 }
 
-func (pn *peerNetwork) askStatus(ctx context.Context, id PeerID) (peerState, error) {
+func (pn *peerNetwork) queryPeerState(ctx context.Context, id PeerID) (peerState, error) {
 	var st peerState
 	b, err := pn.rpc.call(ctx, id, classControl, rpcStatus, nil)
 	if err != nil {
@@ -63,14 +63,14 @@ func (pn *peerNetwork) listen(left []uint64, serve func(net.Conn, PeerID), onRep
 	}
 	pn.streams = &streams{
 		self: pn.env.id, tls: pn.env.cfg.TLS, faults: pn.env.cfg.faults, log: pn.env.log, ln: ln, advertise: pn.env.cfg.AdvertisePeer,
-		cluster: pn.fsm.clusterID, left: left, admit: pn.admit, removed: pn.wasRemoved, claimed: onReplace, rpc: serve, roster: pn.serveRoster, metrics: pn.env.metrics,
+		cluster: pn.fsm.clusterID, left: left, admit: pn.admitConnection, removed: pn.onRemovedFromCluster, claimed: onReplace, rpc: serve, roster: pn.serveRoster, metrics: pn.env.metrics,
 	}
 	pn.streams.prepare()
 	return nil
 }
 
-// admit returns the hello code for an incoming connection from a peer whose certificate is already verified.
-func (pn *peerNetwork) admit(from PeerID) byte {
+// admitConnection returns the hello code for an incoming connection from a peer whose certificate is already verified.
+func (pn *peerNetwork) admitConnection(from PeerID) byte {
 	if pn.fsm.isRemoved(from) {
 		return helloRemoved
 	}
@@ -97,15 +97,15 @@ func (pn *peerNetwork) dialRPC(ctx context.Context, id PeerID) (net.Conn, error)
 	return pn.streams.dial(ctx, id, string(s.Address), protoRPC)
 }
 
-// wasRemoved is called when another peer reports that this one is no longer a member.
-func (pn *peerNetwork) wasRemoved() {
-	if pn.removed.CompareAndSwap(false, true) {
+// onRemovedFromCluster is called when another peer reports that this one is no longer a member.
+func (pn *peerNetwork) onRemovedFromCluster() {
+	if pn.removedFromCluster.CompareAndSwap(false, true) {
 		pn.env.fatal(ErrRemoved)
 	}
 }
 
-// release closes the port and every connection.
-func (pn *peerNetwork) release() {
+// closeAll closes the port and every connection.
+func (pn *peerNetwork) closeAll() {
 	pn.trans.Close()
 	pn.rpc.close()
 	pn.streams.close()

@@ -250,9 +250,9 @@ func TestDiskNearlyFull(t *testing.T) {
 		t.Error("the status does not tell that the disk is full")
 	}
 	// The leader asks for the other peers' free space once a second.
-	c.until("the leader knows that too few peers have space", func() bool { return c.leader().diskSpace.quorumFull.Load() })
+	c.until("the leader knows that too few peers have space", func() bool { return c.leader().diskSpace.quorumOutOfSpace.Load() })
 	set(1 << 40)
-	c.until("the leader knows that there is space again", func() bool { return !c.leader().diskSpace.quorumFull.Load() })
+	c.until("the leader knows that there is space again", func() bool { return !c.leader().diskSpace.quorumOutOfSpace.Load() })
 	for _, p := range c.peers {
 		p.put(t, "a", p.cfg.Name)
 	}

@@ -15,17 +15,17 @@ type raftServer struct {
 	env *nodeEnv
 	fsm *fsm
 
-	voted atomic.Bool // this peer has been seen as a voter during this run
+	hasBeenVoter atomic.Bool // this peer has been seen as a voter during this run
 }
 
 // isLearner implements Node.Learner.
 func (srv *raftServer) isLearner() bool {
-	if srv.voted.Load() {
+	if srv.hasBeenVoter.Load() {
 		return false
 	}
 	s, ok := srv.server(srv.env.id)
 	if ok && s.Suffrage == raft.Voter {
-		srv.voted.Store(true)
+		srv.hasBeenVoter.Store(true)
 		return false
 	}
 	return ok
@@ -62,20 +62,20 @@ func (srv *raftServer) server(id PeerID) (raft.Server, bool) {
 	return raft.Server{}, false
 }
 
-// sinceContact returns the time since the last contact with a leader, or 0 on the leader.
-func (srv *raftServer) sinceContact() time.Duration {
+// sinceLeaderContact returns the time since the last contact with a leader, or 0 on the leader.
+func (srv *raftServer) sinceLeaderContact() time.Duration {
 	if srv.State() == raft.Leader {
 		return 0
 	}
 	last := srv.LastContact()
 	if last.IsZero() {
-		return time.Since(srv.env.began)
+		return time.Since(srv.env.startTime)
 	}
 	return time.Since(last)
 }
 
-// peerAt returns the member that has the given address.
-func (srv *raftServer) peerAt(addr string) (PeerID, bool) {
+// peerByAddress returns the member that has the given address.
+func (srv *raftServer) peerByAddress(addr string) (PeerID, bool) {
 	for _, s := range srv.GetConfiguration().Configuration().Servers {
 		if string(s.Address) == addr {
 			id, err := ParsePeerID(string(s.ID))

@@ -96,7 +96,7 @@ func (ms *membership) createHere(ctx context.Context, m Member, r Rules) error {
 		return fmt.Errorf("add peer %v: %w", m.ID, err)
 	}
 	f := ms.raft.AddNonvoter(raft.ServerID(m.ID.String()), raft.ServerAddress(m.PeerAddr), 0, timeLeft(ctx, ms.env.cfg.RequestTimeout))
-	if err := ms.env.raftDone(ctx, f); err != nil {
+	if err := ms.env.awaitConfigChange(ctx, f); err != nil {
 		return fmt.Errorf("add peer %v at %s: %w", m.ID, m.PeerAddr, err)
 	}
 	return nil
@@ -238,7 +238,7 @@ func (ms *membership) readdressHere(ctx context.Context, to Member) error {
 	if s.Suffrage == raft.Voter {
 		change = ms.raft.AddVoter
 	}
-	if err := ms.env.raftDone(ctx, change(s.ID, raft.ServerAddress(to.PeerAddr), 0, timeLeft(ctx, ms.env.cfg.RequestTimeout))); err != nil {
+	if err := ms.env.awaitConfigChange(ctx, change(s.ID, raft.ServerAddress(to.PeerAddr), 0, timeLeft(ctx, ms.env.cfg.RequestTimeout))); err != nil {
 		return fmt.Errorf("change the address of peer %v to %s: %w", to.ID, to.PeerAddr, err)
 	}
 	return nil
@@ -270,7 +270,7 @@ func (ms *membership) promoteIfReady(id PeerID) {
 	defer cancel()
 	// Asked before it counts as a change: one that is away must not hold up other changes.
 	ask, done := context.WithTimeout(ctx, time.Second)
-	_, err := ms.peers.askStatus(ask, id)
+	_, err := ms.peers.queryPeerState(ask, id)
 	done()
 	if err != nil {
 		return

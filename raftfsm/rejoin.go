@@ -44,8 +44,8 @@ const (
 	stateCatchingUp                    // admitted, but has not reached the index of its admission
 )
 
-// infiniteTimeout keeps Raft from starting an election.
-const infiniteTimeout = 100 * 365 * 24 * time.Hour
+// noElectionTimeout keeps Raft from starting an election.
+const noElectionTimeout = 100 * 365 * 24 * time.Hour
 
 // errNotAdmitted is the response to Raft RPCs until a leader has admitted this peer.
 var errNotAdmitted = errors.New("this peer is new or lost its log: it is waiting for a leader to admit it")
@@ -60,26 +60,26 @@ type rejoiner struct {
 	peers     *peerNetwork
 	watermark *watermarkStore
 
-	initial dirState // the directory as it was at startup
+	dirAtStartup raftDirState // the directory as it was at startup
 
 	active atomic.Bool // state == stateActive, readable without mu
 
-	mu          sync.Mutex
-	state       rejoinState
-	reason      string        // why the peer's state is stale
-	term        uint64        // while catching up, leaders of earlier terms are rejected
-	checked     chan struct{} // closed when stateChecking ends
-	lastError   string        // the last logged admission error
-	attemptDone chan struct{} // closed and replaced after each admission attempt
+	mu                   sync.Mutex
+	state                rejoinState
+	staleReason          string        // why the peer's state is stale
+	minLeaderTerm        uint64        // while catching up, leaders of earlier terms are rejected
+	startupCheckDone     chan struct{} // closed when stateChecking ends
+	lastError            string        // the last logged admission error
+	admissionAttemptDone chan struct{} // closed and replaced after each admission attempt
 
-	joinMu sync.Mutex          // held during an admission attempt or a bootstrap
-	leader chan raft.RPCHeader // a leader that contacted this peer and can admit it
+	joinMu         sync.Mutex          // held during an admission attempt or a bootstrap
+	leaderContacts chan raft.RPCHeader // a leader that contacted this peer and can admit it
 }
 
 // setInitialState compares the directory with the watermark. It must be called once, before Raft starts.
-func (p *rejoiner) setInitialState(initial dirState) {
-	p.initial = initial
-	reason, onlyMember := p.watermark.compare(initial)
+func (p *rejoiner) setInitialState(initial raftDirState) {
+	p.dirAtStartup = initial
+	reason, onlyMember := p.watermark.checkDirStale(initial)
 	if reason != "" && initial.lastIndex > 0 && onlyMember {
 		p.env.log.Error("this peer lost part of its state, but it is the only member and continues with the rest; check the disk, and compare with the newest snapshot", "why", reason)
 		reason = ""
@@ -87,7 +87,7 @@ func (p *rejoiner) setInitialState(initial dirState) {
 	empty := initial.lastIndex == 0
 	switch {
 	case reason != "":
-	case initial.incomplete:
+	case initial.logIncomplete:
 		reason = "its raft directory was stale or empty at an earlier start"
 	case empty && p.env.cfg.Member && len(initial.id.Left) == 0:
 		reason = "its raft directory is empty"
@@ -103,26 +103,26 @@ func (p *rejoiner) setInitialState(initial dirState) {
 // setState changes the state. The caller holds mu, unless Raft has not started yet.
 func (p *rejoiner) setState(s rejoinState, reason string) {
 	if p.state == stateChecking && s != stateChecking {
-		close(p.checked)
+		close(p.startupCheckDone)
 	}
-	p.state, p.reason = s, reason
+	p.state, p.staleReason = s, reason
 	p.active.Store(s == stateActive)
 }
 
-// current returns the state and, if the peer lost state, the reason.
-func (p *rejoiner) current() (rejoinState, string) {
+// currentState returns the state and, if the peer lost state, the reason.
+func (p *rejoiner) currentState() (rejoinState, string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.state, p.reason
+	return p.state, p.staleReason
 }
 
 // timeouts returns the Raft timeouts for the current state. With normal timeouts, a stale peer would start an election
 // with its old configuration.
 func (p *rejoiner) timeouts() (heartbeat, election time.Duration) {
-	if s, _ := p.current(); s == stateActive || s == stateChecking {
+	if s, _ := p.currentState(); s == stateActive || s == stateChecking {
 		return p.env.cfg.HeartbeatTimeout, p.env.cfg.ElectionTimeout
 	}
-	return infiniteTimeout, infiniteTimeout
+	return noElectionTimeout, noElectionTimeout
 }
 
 func (p *rejoiner) setTimeouts() {
@@ -136,7 +136,7 @@ func (p *rejoiner) setTimeouts() {
 // activate lets this peer take part in elections and quorums. Its first vote waits until this run's watermark is
 // written.
 func (p *rejoiner) activate() {
-	p.watermark.updateAfter(func() {
+	p.watermark.activateAndUpdate(func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.setState(stateActive, "")
@@ -148,7 +148,7 @@ func (p *rejoiner) activate() {
 func (p *rejoiner) bootstrap(c raft.Configuration) error {
 	p.joinMu.Lock()
 	defer p.joinMu.Unlock()
-	if s, _ := p.current(); s != stateNew {
+	if s, _ := p.currentState(); s != stateNew {
 		return raft.ErrCantBootstrap
 	}
 	if err := p.env.await(p.raft.BootstrapCluster(c)); err != nil {
@@ -164,7 +164,7 @@ func (p *rejoiner) waitActive() bool {
 		return true
 	}
 	select {
-	case <-p.checked:
+	case <-p.startupCheckDone:
 	case <-p.env.stop:
 	}
 	return p.active.Load()
@@ -205,11 +205,11 @@ func (p *rejoiner) filterRPC(r raft.RPC) bool {
 // asks that leader for admission.
 func (p *rejoiner) acceptsLeader(from raft.RPCHeader, term uint64) bool {
 	p.mu.Lock()
-	s, attemptDone := p.state, p.attemptDone
+	s, attemptDone := p.state, p.admissionAttemptDone
 	p.mu.Unlock()
 	if s == stateNew || s == stateStale {
 		select {
-		case p.leader <- from:
+		case p.leaderContacts <- from:
 		default:
 		}
 		select {
@@ -220,41 +220,41 @@ func (p *rejoiner) acceptsLeader(from raft.RPCHeader, term uint64) bool {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.state == stateActive || p.state == stateCatchingUp && term >= p.term
+	return p.state == stateActive || p.state == stateCatchingUp && term >= p.minLeaderTerm
 }
 
 // run checks this peer's state with the other peers, and then requests admission from leaders for as long as needed.
 func (p *rejoiner) run() {
-	if s, _ := p.current(); s == stateChecking {
-		if reason := p.checkWithPeers(); reason != "" {
+	if s, _ := p.currentState(); s == stateChecking {
+		if reason := p.staleReasonFromPeers(); reason != "" {
 			p.mu.Lock()
 			p.setState(stateStale, reason)
 			p.mu.Unlock()
 			p.setTimeouts()
-			if err := p.storage.markIncomplete(); err != nil {
+			if err := p.storage.markLogIncomplete(); err != nil {
 				p.env.fatal(err)
 			}
 		} else {
 			p.activate()
 		}
 	}
-	if s, reason := p.current(); s == stateStale {
+	if s, reason := p.currentState(); s == stateStale {
 		p.env.log.Error("this peer restarted with stale state: it cannot vote until a leader has brought it up to date", "why", reason)
 	}
 	for {
 		select {
 		case <-p.env.stop:
 			return
-		case h := <-p.leader:
+		case h := <-p.leaderContacts:
 			ok := p.requestAdmission(h)
 			p.mu.Lock()
-			close(p.attemptDone)
-			p.attemptDone = make(chan struct{})
+			close(p.admissionAttemptDone)
+			p.admissionAttemptDone = make(chan struct{})
 			p.mu.Unlock()
 			if !ok {
 				select {
 				case <-p.env.stop:
-				case <-time.After(admissionRetry):
+				case <-time.After(admissionRetryInterval):
 				}
 			}
 		}
@@ -265,17 +265,17 @@ func (p *rejoiner) run() {
 // moves with the log.
 func incompleteMarkerPath(dir string) string { return filepath.Join(dir, walDir, "behind") }
 
-// markIncomplete records that the log must not be trusted. If the correct directory was only missing and comes back, it
+// markLogIncomplete records that the log must not be trusted. If the correct directory was only missing and comes back, it
 // has no marker.
-func (rs *raftStorage) markIncomplete() error {
+func (rs *raftStorage) markLogIncomplete() error {
 	if err := replaceFile(rs.files, incompleteMarkerPath(rs.env.cfg.Dir), []byte("see raftfsm/rejoin.go\n")); err != nil {
 		return fmt.Errorf("mark the raft log as incomplete: %w", err)
 	}
 	return nil
 }
 
-// markComplete removes the marker that markIncomplete wrote.
-func (rs *raftStorage) markComplete() error {
+// markLogComplete removes the marker that markLogIncomplete wrote.
+func (rs *raftStorage) markLogComplete() error {
 	return rs.files.Delete(filepath.Split(incompleteMarkerPath(rs.env.cfg.Dir)))
 }
 
@@ -298,7 +298,7 @@ func (s peerProgress) merge(o peerProgress) peerProgress {
 
 // staleReason explains why the directory is behind the observed progress, or returns "" if it is not. boot identifies
 // the current run.
-func (s peerProgress) staleReason(h dirState, boot uint64) string {
+func (s peerProgress) staleReason(h raftDirState, boot uint64) string {
 	switch {
 	case s.Boot > h.id.Boot && s.Boot != boot:
 		return "its raft directory is from an earlier start, according to another peer"
@@ -310,9 +310,9 @@ func (s peerProgress) staleReason(h dirState, boot uint64) string {
 	return ""
 }
 
-// checkWithPeers asks the members what progress they observed of this peer, and returns a reason if its state is stale.
+// staleReasonFromPeers asks the members what progress they observed of this peer, and returns a reason if its state is stale.
 // It takes no longer than Raft waits before an election.
-func (p *rejoiner) checkWithPeers() (reason string) {
+func (p *rejoiner) staleReasonFromPeers() (reason string) {
 	ctx, cancel := context.WithTimeout(p.env.ctx, p.env.cfg.HeartbeatTimeout)
 	defer cancel()
 	answers := make(chan string)
@@ -325,9 +325,9 @@ func (p *rejoiner) checkWithPeers() (reason string) {
 		asked++
 		p.env.wg.Go(func() {
 			for {
-				st, err := p.peers.askStatus(ctx, id)
+				st, err := p.peers.queryPeerState(ctx, id)
 				if err == nil || errors.Is(err, errRefused) {
-					answers <- st.Seen.staleReason(p.initial, p.env.boot)
+					answers <- st.Seen.staleReason(p.dirAtStartup, p.env.boot)
 					return
 				}
 				select {
@@ -347,20 +347,20 @@ func (p *rejoiner) checkWithPeers() (reason string) {
 	return reason
 }
 
-// admission is the response to rpcTakeIn: the term and index that the admitted peer must reach.
-type admission struct {
+// admissionResponse is the response to rpcTakeIn: the term and index that the admitted peer must reach.
+type admissionResponse struct {
 	Term  uint64 `json:"term"`
 	Index uint64 `json:"index"`
 }
 
-// admissionRetry is the delay between admission attempts.
-const admissionRetry = 200 * time.Millisecond
+// admissionRetryInterval is the delay between admission attempts.
+const admissionRetryInterval = 200 * time.Millisecond
 
 // requestAdmission asks the leader that sent h to admit this peer. It returns false if the request should be retried.
 func (p *rejoiner) requestAdmission(h raft.RPCHeader) bool {
 	p.joinMu.Lock()
 	defer p.joinMu.Unlock()
-	s, reason := p.current()
+	s, reason := p.currentState()
 	if s != stateNew && s != stateStale {
 		return true
 	}
@@ -370,7 +370,7 @@ func (p *rejoiner) requestAdmission(h raft.RPCHeader) bool {
 	}
 	ctx, cancel := context.WithTimeout(p.env.ctx, p.env.cfg.RequestTimeout)
 	defer cancel()
-	var target admission
+	var target admissionResponse
 	b, err := p.sendAdmissionRPC(ctx, id, string(h.Addr))
 	if err == nil {
 		err = json.Unmarshal(b, &target)
@@ -390,12 +390,12 @@ func (p *rejoiner) requestAdmission(h raft.RPCHeader) bool {
 		}
 		return false
 	}
-	if err := p.storage.markIncomplete(); err != nil { // The log is incomplete until catchUp finishes.
+	if err := p.storage.markLogIncomplete(); err != nil { // The log is incomplete until catchUp finishes.
 		p.env.fatal(err)
 		return false
 	}
 	p.mu.Lock()
-	p.term = target.Term
+	p.minLeaderTerm = target.Term
 	p.setState(stateCatchingUp, reason)
 	p.mu.Unlock()
 	p.setTimeouts()
@@ -414,7 +414,7 @@ func (p *rejoiner) sendAdmissionRPC(ctx context.Context, id PeerID, addr string)
 }
 
 // catchUp waits until this peer reaches the term and index of its admission, and then activates it.
-func (p *rejoiner) catchUp(target admission) {
+func (p *rejoiner) catchUp(target admissionResponse) {
 	for p.raft.CommitIndex() < target.Index || p.raft.CurrentTerm() < target.Term {
 		select {
 		case <-time.After(10 * time.Millisecond):
@@ -422,9 +422,9 @@ func (p *rejoiner) catchUp(target admission) {
 			return
 		}
 	}
-	_, reason := p.current()
+	_, reason := p.currentState()
 	p.activate()
-	if err := p.storage.markComplete(); err != nil {
+	if err := p.storage.markLogComplete(); err != nil {
 		p.env.log.Warn("cannot remove the incomplete-log marker; this peer will need readmission at its next start", "error", err)
 	}
 	if reason != "" {
@@ -459,7 +459,7 @@ func (ms *membership) admitLearner(ctx context.Context, id PeerID) ([]byte, erro
 		if err := ms.prop.recordMember(ctx, m); err != nil {
 			return nil, fmt.Errorf("admit peer %v: %w", id, err)
 		}
-		if err := ms.env.raftDone(ctx, ms.raft.DemoteVoter(s.ID, 0, timeLeft(ctx, ms.env.cfg.RequestTimeout))); err != nil {
+		if err := ms.env.awaitConfigChange(ctx, ms.raft.DemoteVoter(s.ID, 0, timeLeft(ctx, ms.env.cfg.RequestTimeout))); err != nil {
 			return nil, fmt.Errorf("admit peer %v: %w", id, err)
 		}
 	}
@@ -467,7 +467,7 @@ func (ms *membership) admitLearner(ctx context.Context, id PeerID) ([]byte, erro
 	if err := ms.prop.recordMember(ctx, m); err != nil {
 		return nil, fmt.Errorf("admit peer %v: %w", id, err)
 	}
-	target := admission{Term: term}
+	target := admissionResponse{Term: term}
 	target.Index, _ = ms.fsm.applied()
 	if ms.lead.readyTerm() != term {
 		return nil, errNotReady

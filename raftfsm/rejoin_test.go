@@ -97,7 +97,7 @@ func TestRejoin_StaleVoterCannotVote(t *testing.T) {
 			// These two peers must not elect a leader.
 			c.start(late)
 			c.start(b)
-			c.until("the restarted peer waits for admission", func() bool { s, _ := b.rejoin.current(); return s == stateNew || s == stateStale })
+			c.until("the restarted peer waits for admission", func() bool { s, _ := b.rejoin.currentState(); return s == stateNew || s == stateStale })
 			if why := b.Status(c.ctx()).Behind; (why != "") != tc.detected {
 				t.Errorf("got Behind %q, want non-empty: %t", why, tc.detected)
 			}

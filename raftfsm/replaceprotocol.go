@@ -25,8 +25,8 @@ const protoReplaceV2 = "tripod-replaced/2"
 // its state if its cluster is listed, even if that cluster is still running.
 const protoReplaceV1 = "tripod-replaced/1"
 
-// maxReplaceMessage is the size limit of a request or response, in bytes.
-const maxReplaceMessage = 64 << 10
+// maxReplaceMessageBytes is the size limit of a request or response, in bytes.
+const maxReplaceMessageBytes = 64 << 10
 
 // clusterInfo describes one of the two clusters in a split brain.
 type clusterInfo struct {
@@ -65,7 +65,7 @@ type replaceResponse struct {
 	Yields bool `json:"yields,omitempty"`
 }
 
-func (sb *splitBrainResolver) localInfo() clusterInfo {
+func (sb *splitBrainResolver) localClusterInfo() clusterInfo {
 	s := clusterInfo{Cluster: sb.fsm.clusterID(), Replaced: sb.fsm.replacedList(), uptimeReport: sb.uptime.report()}
 	if y := sb.currentYield(); y != nil {
 		s.YieldsTo = y.To
@@ -79,17 +79,17 @@ func (sb *splitBrainResolver) localInfo() clusterInfo {
 }
 
 func (sb *splitBrainResolver) newReplaceRequest() replaceRequest {
-	agreed, contains := sb.fsm.replacementTerms()
-	return replaceRequest{clusterInfo: sb.localInfo(), Agreed: agreed, Contains: contains}
+	agreed, contains := sb.fsm.replacedClusterRecords()
+	return replaceRequest{clusterInfo: sb.localClusterInfo(), Agreed: agreed, Contains: contains}
 }
 
-// evaluate decides on a replacement request. A peer gives up its cluster automatically in two cases only:
+// evaluateReplaceRequest decides on a replacement request. A peer gives up its cluster automatically in two cases only:
 //   - Its cluster agreed. The agreement is in the peer's log or, if the peer has no quorum, in the request.
 //   - The peer has no quorum, and the other cluster contains its log.
 //
 // In all other cases an operator decides, on each peer that is to leave; see Node.Follow.
-func (sb *splitBrainResolver) evaluate(ctx context.Context, from PeerID, c replaceRequest) (replaceResponse, error) {
-	a := replaceResponse{clusterInfo: sb.localInfo()}
+func (sb *splitBrainResolver) evaluateReplaceRequest(ctx context.Context, from PeerID, c replaceRequest) (replaceResponse, error) {
+	a := replaceResponse{clusterInfo: sb.localClusterInfo()}
 	_, a.Member = sb.raft.server(from)
 	own := a.Cluster
 	switch {
@@ -102,7 +102,7 @@ func (sb *splitBrainResolver) evaluate(ctx context.Context, from PeerID, c repla
 	case own == c.Cluster:
 		a.Code = expectedMember
 		return a, nil
-	case !shareOrigin(a.clusterInfo, c.clusterInfo):
+	case !haveCommonAncestor(a.clusterInfo, c.clusterInfo):
 		a.Code = helloWrongCluster
 		return a, nil
 	case sb.fsm.isRemoved(from):
@@ -110,11 +110,11 @@ func (sb *splitBrainResolver) evaluate(ctx context.Context, from PeerID, c repla
 	}
 	a.Code = expectedReplaced // This applies to the early returns below.
 	replacesOwn := slices.Contains(c.Replaced, own)
-	if sb.leaving.Load() || replacesOwn && sb.agreedTo(c.clusterInfo) {
+	if sb.leavingCluster.Load() || replacesOwn && sb.agreedToReplacementBy(c.clusterInfo) {
 		return a, sb.leaveCluster(c.Cluster)
 	}
 	if a.Quorum = sb.hasQuorum(ctx); !a.Quorum && replacesOwn {
-		contained, err := sb.containedIn(c.Contains)
+		contained, err := sb.localLogCoveredBy(c.Contains)
 		if err != nil {
 			return a, err
 		}
@@ -123,17 +123,17 @@ func (sb *splitBrainResolver) evaluate(ctx context.Context, from PeerID, c repla
 		}
 	}
 	a.Code = expectedAlive
-	if a.Quorum && a.YieldsTo == 0 && c.YieldsTo == 0 && !sb.uptime.known() && time.Since(sb.env.began) < maxLeaderless {
+	if a.Quorum && a.YieldsTo == 0 && c.YieldsTo == 0 && !sb.uptime.isUptimeKnown() && time.Since(sb.env.startTime) < maxTimeWithoutLeader {
 		a.Quorum = false // This peer has just started and does not know its cluster's uptime, so neither cluster yields yet.
 		return a, nil
 	}
-	a.clusterInfo = sb.localInfo() // This peer may have learned the uptime during the quorum check.
+	a.clusterInfo = sb.localClusterInfo() // This peer may have learned the uptime during the quorum check.
 	a.Yields = shouldYield(a.clusterInfo, c.clusterInfo)
 	return a, nil
 }
 
-// shareOrigin reports whether one cluster replaced the other, or both descend from the same cluster.
-func shareOrigin(a, b clusterInfo) bool {
+// haveCommonAncestor reports whether one cluster replaced the other, or both descend from the same cluster.
+func haveCommonAncestor(a, b clusterInfo) bool {
 	lineage := append(slices.Clone(a.Replaced), a.Cluster)
 	return slices.ContainsFunc(append(slices.Clone(b.Replaced), b.Cluster), func(id uint64) bool { return slices.Contains(lineage, id) })
 }
@@ -142,7 +142,7 @@ func shareOrigin(a, b clusterInfo) bool {
 // election may be in progress. A peer that lost its log cannot vote and is not counted.
 func (sb *splitBrainResolver) hasQuorum(ctx context.Context) bool {
 	voters, live := 0, 0
-	for _, p := range sb.status(ctx).Peers {
+	for _, p := range sb.clusterStatus(ctx).Peers {
 		if p.Member.Voter {
 			voters++
 			if p.Reachable && p.Behind == "" {
@@ -153,8 +153,8 @@ func (sb *splitBrainResolver) hasQuorum(ctx context.Context) bool {
 	return voters > 0 && live > voters/2
 }
 
-// containedIn reports whether the given log ranges cover every local entry that may have been committed.
-func (sb *splitBrainResolver) containedIn(all []Contained) (bool, error) {
+// localLogCoveredBy reports whether the given log ranges cover every local entry that may have been committed.
+func (sb *splitBrainResolver) localLogCoveredBy(all []Contained) (bool, error) {
 	own := sb.fsm.clusterID()
 	at := slices.IndexFunc(all, func(c Contained) bool { return c.Cluster == own })
 	if at < 0 {
@@ -230,7 +230,7 @@ func (s *streams) serveReplaceRequest(conn *tls.Conn) error {
 	old := conn.ConnectionState().NegotiatedProtocol == protoReplaceV1
 	var c replaceRequest
 	if old {
-		c.Replaced, err = readReplaced(conn)
+		c.Replaced, err = readReplacedClusterIDs(conn)
 	} else {
 		err = readMessage(conn, &c)
 	}
@@ -254,7 +254,7 @@ func (s *streams) serveReplaceRequest(conn *tls.Conn) error {
 	return writeMessage(conn, a)
 }
 
-func readReplaced(r io.Reader) ([]uint64, error) {
+func readReplacedClusterIDs(r io.Reader) ([]uint64, error) {
 	var head [4]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return nil, err
@@ -282,7 +282,7 @@ func readMessage(r io.Reader, v any) error {
 		return err
 	}
 	size := binary.BigEndian.Uint32(head[:])
-	if size > maxReplaceMessage {
+	if size > maxReplaceMessageBytes {
 		return fmt.Errorf("a message of %d bytes exceeds the size limit", size)
 	}
 	b := make([]byte, size)
@@ -292,8 +292,8 @@ func readMessage(r io.Reader, v any) error {
 	return json.Unmarshal(b, v)
 }
 
-// replacementTerms returns the replaced clusters that agreed, and how much of each one's log this cluster contains.
-func (f *fsm) replacementTerms() (agreed []uint64, contains []Contained) {
+// replacedClusterRecords returns the replaced clusters that agreed, and how much of each one's log this cluster contains.
+func (f *fsm) replacedClusterRecords() (agreed []uint64, contains []Contained) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	return f.agreed, f.contains

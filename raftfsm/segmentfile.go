@@ -10,11 +10,11 @@ import (
 // On ext4, this halves the time of the following syncs. Large appends skip it, because they would only write everything
 // twice.
 const (
-	smallAppend = 16 << 10
-	zerosAhead  = 256 << 10
+	smallAppendBytes = 16 << 10
+	zeroFillBytes    = 256 << 10
 )
 
-var zeros [zerosAhead]byte
+var zeros [zeroFillBytes]byte
 
 // Create creates a file. A nonzero size means that the file is a log segment.
 func (f osFiles) Create(dir, name string, size uint64) (types.WritableFile, error) {
@@ -33,19 +33,19 @@ type descriptor interface {
 // segmentFile is a newly created log segment. It is not safe for concurrent writes and syncs.
 type segmentFile struct {
 	descriptor
-	size    int64
-	written int64 // end of the written data, including the zeros
-	synced  bool
+	size       int64
+	writtenEnd int64 // end of the written data, including the zeros
+	synced     bool
 }
 
 func (f *segmentFile) WriteAt(p []byte, at int64) (int, error) {
 	end := at + int64(len(p))
-	fresh := end > f.written
-	f.written = max(f.written, end)
+	fresh := end > f.writtenEnd
+	f.writtenEnd = max(f.writtenEnd, end)
 	n, err := f.descriptor.WriteAt(p, at)
-	if err == nil && fresh && len(p) <= smallAppend && end < f.size {
-		ahead, _ := f.descriptor.WriteAt(zeros[:min(zerosAhead, f.size-end)], end) // A failure only costs speed.
-		f.written += int64(ahead)
+	if err == nil && fresh && len(p) <= smallAppendBytes && end < f.size {
+		ahead, _ := f.descriptor.WriteAt(zeros[:min(zeroFillBytes, f.size-end)], end) // A failure only costs speed.
+		f.writtenEnd += int64(ahead)
 	}
 	return n, err
 }

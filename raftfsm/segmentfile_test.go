@@ -12,7 +12,7 @@ import (
 // and for an append past the preallocated size.
 func TestSegmentFile_ZeroFillPreservesData(t *testing.T) {
 	t.Parallel()
-	const size = 4 * zerosAhead
+	const size = 4 * zeroFillBytes
 	dir, rng := t.TempDir(), rand.New(rand.NewPCG(1, 1))
 	f, err := newOSFiles().Create(dir, "segment", size)
 	if err != nil {

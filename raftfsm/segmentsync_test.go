@@ -11,7 +11,7 @@ import (
 // A test cannot see that data is on the disk, but it can see the kernel refuse to sync a pipe.
 func TestSegmentFile_EverySyncReachesTheKernel(t *testing.T) {
 	t.Parallel()
-	created, err := newOSFiles().Create(t.TempDir(), "segment", zerosAhead)
+	created, err := newOSFiles().Create(t.TempDir(), "segment", zeroFillBytes)
 	if err != nil {
 		t.Fatal(err)
 	}

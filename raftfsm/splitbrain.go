@@ -21,9 +21,9 @@ import (
 // AgreementKey is the store key under which a cluster records that it agreed to be replaced.
 const AgreementKey = "/tripod/replaced"
 
-// agreement is the value of AgreementKey. It applies only to the cluster that it names, because a successor may inherit
+// replacementAgreement is the value of AgreementKey. It applies only to the cluster that it names, because a successor may inherit
 // the key.
-type agreement struct {
+type replacementAgreement struct {
 	Cluster string `json:"cluster"`
 	By      string `json:"by"`
 }
@@ -35,7 +35,7 @@ func NewClusterID() uint64 { return randomID() }
 // peer with BeginCluster. The other peers join the new cluster automatically. Agree needs a quorum and returns the
 // errors of Propose.
 func (n *Node) Agree(ctx context.Context, by uint64) error {
-	b, err := json.Marshal(agreement{Cluster: fmt.Sprintf("%016x", n.ClusterID()), By: fmt.Sprintf("%016x", by)})
+	b, err := json.Marshal(replacementAgreement{Cluster: fmt.Sprintf("%016x", n.ClusterID()), By: fmt.Sprintf("%016x", by)})
 	if err == nil {
 		b, err = proto.Marshal(&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte(AgreementKey), Value: b}})
 	}
@@ -67,13 +67,13 @@ func (n *Node) Agree(ctx context.Context, by uint64) error {
 	return nil
 }
 
-// agreedTo reports whether this cluster agreed to be replaced by the other cluster or by one of its predecessors.
-func (sb *splitBrainResolver) agreedTo(other clusterInfo) bool {
+// agreedToReplacementBy reports whether this cluster agreed to be replaced by the other cluster or by one of its predecessors.
+func (sb *splitBrainResolver) agreedToReplacementBy(other clusterInfo) bool {
 	r, err := sb.env.cfg.Store.Range(&pb.RangeRequest{Key: []byte(AgreementKey)})
 	if err != nil || len(r.Kvs) == 0 {
 		return false
 	}
-	var a agreement
+	var a replacementAgreement
 	if json.Unmarshal(r.Kvs[0].Value, &a) != nil || a.Cluster != fmt.Sprintf("%016x", sb.fsm.clusterID()) {
 		return false
 	}
@@ -104,35 +104,35 @@ var ErrNoConflictingCluster = errors.New("no other running cluster with the same
 // splitBrainResolver handles contact with other clusters of the same origin, which restores and recoveries create. It
 // answers their replacement requests, decides which cluster serves, and makes this peer leave its cluster.
 type splitBrainResolver struct {
-	env         *nodeEnv
-	fsm         *fsm
-	raft        *raftServer
-	peers       *peerNetwork
-	uptime      *uptimeTracker
-	status      func(context.Context) Status // queries all members
-	rejoinState func() (rejoinState, string)
+	env           *nodeEnv
+	fsm           *fsm
+	raft          *raftServer
+	peers         *peerNetwork
+	uptime        *uptimeTracker
+	clusterStatus func(context.Context) Status // queries all members
+	rejoinState   func() (rejoinState, string)
 
-	left    []uint64    // the clusters that this peer had left before this run
-	leaving atomic.Bool // this peer is giving up its cluster
+	formerClusterIDs []uint64    // the clusters that this peer had left before this run
+	leavingCluster   atomic.Bool // this peer is giving up its cluster
 
 	// mu guards the following fields, so that a contact and the decision that it causes are one step.
-	mu        sync.Mutex
-	conflicts map[PeerID]ConflictingCluster
-	yields    *yieldRecord // nil while this cluster serves
-	yieldFile sealedFile
+	mu            sync.Mutex
+	conflicts     map[PeerID]ConflictingCluster
+	yieldDecision *yieldRecord // nil while this cluster serves
+	yieldFile     sealedFile
 }
 
 // currentYield returns the decision to yield, or nil if this cluster serves.
 func (sb *splitBrainResolver) currentYield() *yieldRecord {
 	sb.mu.Lock()
 	defer sb.mu.Unlock()
-	return sb.yields
+	return sb.yieldDecision
 }
 
-// observe records contact with a peer of a conflicting cluster. otherWins means that the other cluster should serve,
+// recordConflict records contact with a peer of a conflicting cluster. otherWins means that the other cluster should serve,
 // provided it has a quorum.
-func (sb *splitBrainResolver) observe(m Member, theirs clusterInfo, serves, acceptsPeer, otherWins bool) {
-	own := sb.localInfo()
+func (sb *splitBrainResolver) recordConflict(m Member, theirs clusterInfo, serves, acceptsPeer, otherWins bool) {
+	own := sb.localClusterInfo()
 	now := ConflictingCluster{Cluster: theirs.Cluster, Peer: m.ID, Name: m.Name, Address: m.PeerAddr, Replaces: slices.Contains(theirs.Replaced, own.Cluster),
 		Serves: serves, Takes: acceptsPeer, Seen: time.Now()}
 	sb.mu.Lock()
@@ -146,18 +146,18 @@ func (sb *splitBrainResolver) observe(m Member, theirs clusterInfo, serves, acce
 	}
 	sb.conflicts[m.ID] = now
 	switch {
-	case !otherWins && sb.yields != nil && sb.yields.To == theirs.Cluster:
+	case !otherWins && sb.yieldDecision != nil && sb.yieldDecision.To == theirs.Cluster:
 		sb.yieldTo(nil)
 	case otherWins && serves:
 		sb.yieldTo(&yieldRecord{Cluster: own.Cluster, To: theirs.Cluster, Peer: m})
 	}
 }
 
-// forget drops a peer that no longer belongs to a conflicting cluster, and stops yielding to that cluster.
-func (sb *splitBrainResolver) forget(id PeerID) {
+// forgetConflict drops a peer that no longer belongs to a conflicting cluster, and stops yielding to that cluster.
+func (sb *splitBrainResolver) forgetConflict(id PeerID) {
 	sb.mu.Lock()
 	defer sb.mu.Unlock()
-	if was, ok := sb.conflicts[id]; ok && sb.yields != nil && sb.yields.To == was.Cluster || sb.yields != nil && sb.yields.Peer.ID == id {
+	if was, ok := sb.conflicts[id]; ok && sb.yieldDecision != nil && sb.yieldDecision.To == was.Cluster || sb.yieldDecision != nil && sb.yieldDecision.Peer.ID == id {
 		sb.yieldTo(nil)
 	}
 	delete(sb.conflicts, id)
@@ -203,7 +203,7 @@ func (sb *splitBrainResolver) conflictingClusters() []ConflictingCluster {
 			out = append(out, r)
 		}
 	}
-	if y := sb.yields; y != nil && !slices.ContainsFunc(out, func(r ConflictingCluster) bool { return r.Cluster == y.To }) {
+	if y := sb.yieldDecision; y != nil && !slices.ContainsFunc(out, func(r ConflictingCluster) bool { return r.Cluster == y.To }) {
 		out = append(out, ConflictingCluster{Cluster: y.To, Peer: y.Peer.ID, Name: y.Peer.Name, Address: y.Peer.PeerAddr})
 	}
 	slices.SortFunc(out, func(a, b ConflictingCluster) int {
@@ -223,10 +223,10 @@ func (n *Node) MustYield() (yield, checked bool) {
 //
 // A cluster ID of 0 selects the only conflicting cluster. The peer's own cluster ID makes its cluster serve again,
 // provided that the cluster it yielded to is gone.
-func (n *Node) Follow(cluster uint64) error { return n.splitBrain.follow(cluster) }
+func (n *Node) Follow(cluster uint64) error { return n.splitBrain.followCluster(cluster) }
 
-// follow implements Node.Follow.
-func (sb *splitBrainResolver) follow(cluster uint64) error {
+// followCluster implements Node.Follow.
+func (sb *splitBrainResolver) followCluster(cluster uint64) error {
 	if cluster != 0 && cluster == sb.fsm.clusterID() {
 		return sb.resumeServing()
 	}
@@ -254,7 +254,7 @@ func (sb *splitBrainResolver) follow(cluster uint64) error {
 func (sb *splitBrainResolver) handleReplaceRequest(from PeerID, at net.Addr, c replaceRequest) (replaceResponse, error) {
 	ctx, cancel := context.WithTimeout(sb.env.ctx, time.Second)
 	defer cancel()
-	a, err := sb.evaluate(ctx, from, c)
+	a, err := sb.evaluateReplaceRequest(ctx, from, c)
 	// A copy of a member's identity on another host is not that member.
 	host, _, _ := net.SplitHostPort(at.String())
 	m, known := sb.fsm.member(from)
@@ -263,7 +263,7 @@ func (sb *splitBrainResolver) handleReplaceRequest(from PeerID, at net.Addr, c r
 	}
 	if err == nil && a.Code == expectedAlive {
 		// The requester expects this peer, so its cluster would add it.
-		sb.observe(m, c.clusterInfo, true, true, a.Yields)
+		sb.recordConflict(m, c.clusterInfo, true, true, a.Yields)
 	}
 	return a, err
 }
@@ -271,20 +271,20 @@ func (sb *splitBrainResolver) handleReplaceRequest(from PeerID, at net.Addr, c r
 // leaveCluster records on disk that this peer gives up its cluster for cluster by, and reports ErrReplaced to OnFatal. At
 // the next Open, the peer archives its state and waits to be added.
 func (sb *splitBrainResolver) leaveCluster(by uint64) error {
-	if !sb.leaving.CompareAndSwap(false, true) {
+	if !sb.leavingCluster.CompareAndSwap(false, true) {
 		return nil
 	}
 	sb.env.log.Warn("this peer leaves its cluster for another one", "cluster", fmt.Sprintf("%016x", sb.fsm.clusterID()), "to", fmt.Sprintf("%016x", by))
 	files := newOSFiles()
 	// A peer may return to a cluster that it left earlier.
-	left := slices.DeleteFunc(append(slices.Clone(sb.left), sb.fsm.clusterID()), func(id uint64) bool { return id == by })
+	left := slices.DeleteFunc(append(slices.Clone(sb.formerClusterIDs), sb.fsm.clusterID()), func(id uint64) bool { return id == by })
 	left = left[max(0, len(left)-maxReplaced):]
 	err := writeIdentity(files, sb.env.cfg.Dir, identity{ID: sb.env.id, Boot: sb.env.boot, Left: left})
 	if err == nil {
 		err = markReplaced(files, sb.env.cfg.Dir, sb.fsm.clusterID(), false)
 	}
 	if err != nil {
-		sb.leaving.Store(false)
+		sb.leavingCluster.Store(false)
 		return fmt.Errorf("record that this cluster was replaced: %w", err)
 	}
 	sb.env.fatal(ErrReplaced)

@@ -35,14 +35,14 @@ func (sb *splitBrainResolver) loadYield() error {
 		return fmt.Errorf("read the split-brain decision: %w: remove %s if this cluster should serve", err, f.path)
 	}
 	if y.To != 0 && y.Cluster == sb.fsm.clusterID() {
-		sb.yields = &y
+		sb.yieldDecision = &y
 	}
 	return nil
 }
 
 // yieldTo makes this cluster yield to another one, or stop yielding if y is nil. The caller holds mu.
 func (sb *splitBrainResolver) yieldTo(y *yieldRecord) {
-	if y == nil && sb.yields == nil || y != nil && sb.yields != nil && sb.yields.To == y.To {
+	if y == nil && sb.yieldDecision == nil || y != nil && sb.yieldDecision != nil && sb.yieldDecision.To == y.To {
 		return
 	}
 	var next yieldRecord
@@ -52,7 +52,7 @@ func (sb *splitBrainResolver) yieldTo(y *yieldRecord) {
 	if err := sb.yieldFile.store(next); err != nil {
 		sb.env.log.Error("cannot store the split-brain decision; it will be made again after a restart", "error", err)
 	}
-	sb.yields = y
+	sb.yieldDecision = y
 }
 
 // resumeServing stops yielding. It fails if a conflicting cluster was seen recently.
@@ -71,7 +71,7 @@ func (sb *splitBrainResolver) resumeServing() error {
 // resumeIfPeerReturned stops yielding if the peer of the winning cluster has rejoined this cluster.
 func (sb *splitBrainResolver) resumeIfPeerReturned() {
 	sb.mu.Lock()
-	y := sb.yields
+	y := sb.yieldDecision
 	sb.mu.Unlock()
 	if y == nil {
 		return
@@ -81,7 +81,7 @@ func (sb *splitBrainResolver) resumeIfPeerReturned() {
 	}
 	ctx, cancel := context.WithTimeout(sb.env.ctx, time.Second)
 	defer cancel()
-	if _, err := sb.peers.askStatus(ctx, y.Peer.ID); err != nil { // A peer refuses requests from members of another cluster.
+	if _, err := sb.peers.queryPeerState(ctx, y.Peer.ID); err != nil { // A peer refuses requests from members of another cluster.
 		return
 	}
 	sb.mu.Lock()

@@ -15,7 +15,7 @@ import (
 // moment without a leader as a long outage and reset the uptime.
 func (c *cluster) setUptime(d time.Duration) {
 	for _, p := range c.peers {
-		c.until("the peer knows its cluster's uptime", p.uptime.known)
+		c.until("the peer knows its cluster's uptime", p.uptime.isUptimeKnown)
 		p.uptime.mu.Lock()
 		p.uptime.upSince = time.Now().Add(-d)
 		p.uptime.mu.Unlock()
@@ -56,7 +56,7 @@ func TestSplitBrain_RestartedPeerDoesNotYield(t *testing.T) {
 	c.stop(p)
 	c.start(p)
 	c.until("the peer has learned the cluster's uptime", func() bool {
-		a, err := p.splitBrain.evaluate(c.ctx(), 7, younger)
+		a, err := p.splitBrain.evaluateReplaceRequest(c.ctx(), 7, younger)
 		if err != nil || a.Code != expectedAlive || a.Yields {
 			t.Fatalf("got %+v, %v; want expectedAlive without yielding", a, err)
 		}
@@ -109,13 +109,13 @@ func TestHasQuorum_IgnoresPeerWithoutLog(t *testing.T) {
 
 // A peer with a new disk must return to its own cluster, even if a restored cluster that yields is still looking for
 // members.
-func TestSplitBrain_YieldingClusterCannotRecruit(t *testing.T) {
+func TestSplitBrain_YieldingClusterCannotAddPeer(t *testing.T) {
 	c := newCluster(t, 0, func(c *Config) { c.Member = true })
 	p := c.open()
-	if _, err := p.splitBrain.evaluate(c.ctx(), 7, replaceRequest{clusterInfo: clusterInfo{Cluster: 5, YieldsTo: 6}}); err == nil || !strings.Contains(err.Error(), "whose cluster does not serve") {
+	if _, err := p.splitBrain.evaluateReplaceRequest(c.ctx(), 7, replaceRequest{clusterInfo: clusterInfo{Cluster: 5, YieldsTo: 6}}); err == nil || !strings.Contains(err.Error(), "whose cluster does not serve") {
 		t.Errorf("request of a yielding cluster: got %v, want an error with \"whose cluster does not serve\"", err)
 	}
-	if a, err := p.splitBrain.evaluate(c.ctx(), 7, replaceRequest{clusterInfo: clusterInfo{Cluster: 5}}); err != nil || a.Code != expectedWaits {
+	if a, err := p.splitBrain.evaluateReplaceRequest(c.ctx(), 7, replaceRequest{clusterInfo: clusterInfo{Cluster: 5}}); err != nil || a.Code != expectedWaits {
 		t.Errorf("request of a serving cluster: got %+v, %v; want expectedWaits", a, err)
 	}
 }
@@ -157,7 +157,7 @@ func TestUptime_SurvivesShortOutage(t *testing.T) {
 			c.start(p)
 		}
 		for _, p := range c.peers {
-			c.until("the peer knows its cluster's uptime", p.uptime.known)
+			c.until("the peer knows its cluster's uptime", p.uptime.isUptimeKnown)
 			if a := p.uptime.report(); a.Continuous > time.Hour || (a.WithOutages > 48*time.Hour) != (stop < maxShortOutage) {
 				t.Errorf("after an outage of %v: got %+v, want a reset uptime that keeps the earlier one only after a short outage", stop, a)
 			}

@@ -71,7 +71,7 @@ type peerState struct {
 
 func (n *Node) state() peerState {
 	applied, _ := n.fsm.applied()
-	part, why := n.rejoin.current()
+	part, why := n.rejoin.currentState()
 	return peerState{
 		Behind: why, Apart: part != stateActive,
 		ID: n.env.id, Term: n.raft.CurrentTerm(), Leader: n.lead.current().id,
@@ -86,7 +86,7 @@ func (n *Node) Status(ctx context.Context) Status {
 	s := Status{
 		ID: n.env.id, Name: n.env.cfg.Name, Cluster: n.ClusterID(), Leader: self.Leader,
 		IsLeader: n.lead.readyTerm() != 0, Term: self.Term, Commit: self.Commit, Applied: self.Applied, Last: self.Last,
-		Removed: n.peers.removed.Load(), DiskFull: n.storage.disk.full.Load(), DiskStalled: n.storage.disk.stalled.Load(), DiskFree: self.DiskFree,
+		Removed: n.peers.removedFromCluster.Load(), DiskFull: n.storage.disk.full.Load(), DiskStalled: n.storage.disk.stalled.Load(), DiskFree: self.DiskFree,
 		Behind: self.Behind,
 	}
 	members := n.Members()
@@ -103,7 +103,7 @@ func (n *Node) Status(ctx context.Context) Status {
 				if leads {
 					p.LastContact = n.peers.trans.lastContact(m.ID)
 				}
-				st, err = n.peers.askStatus(ctx, m.ID)
+				st, err = n.peers.queryPeerState(ctx, m.ID)
 			}
 			if err != nil {
 				p.Error = err.Error()

@@ -64,8 +64,8 @@ func (rs *raftStorage) loadClusterID() error {
 	return nil
 }
 
-// lastOnDisk returns the last entry that is durable on this peer, in its log or its snapshot.
-func (rs *raftStorage) lastOnDisk() (term, index uint64, err error) {
+// lastDurableEntry returns the last entry that is durable on this peer, in its log or its snapshot.
+func (rs *raftStorage) lastDurableEntry() (term, index uint64, err error) {
 	last, err := rs.logs.LogStore.LastIndex()
 	if err != nil {
 		return 0, 0, err
@@ -155,7 +155,7 @@ func (rs *raftStorage) openFiles(state *fsm) (*voteStore, error) {
 	if rs.env.cfg.faults.stable != nil {
 		stable = rs.env.cfg.faults.stable(stable)
 	}
-	return newVoteStore(watchedStable{stable, rs.disk}, rs.env.fatal), nil
+	return newVoteStore(monitoredStableStore{stable, rs.disk}, rs.env.fatal), nil
 }
 
 // loadSnapshot restores the newest undamaged snapshot and returns its index, or 0 if there is none. Raft could do this
@@ -221,18 +221,18 @@ func (rs *raftStorage) closeFiles() {
 	rs.closers = nil
 }
 
-// watchedStable reports writes to the stable store to the diskWatch.
-type watchedStable struct {
+// monitoredStableStore reports writes to the stable store to the diskWatch.
+type monitoredStableStore struct {
 	raft.StableStore
 	disk *diskWatch
 }
 
-func (w watchedStable) Set(k, v []byte) error {
+func (w monitoredStableStore) Set(k, v []byte) error {
 	defer w.disk.begin("write the raft term or vote")()
 	return w.StableStore.Set(k, v)
 }
 
-func (w watchedStable) SetUint64(k []byte, v uint64) error {
+func (w monitoredStableStore) SetUint64(k []byte, v uint64) error {
 	defer w.disk.begin("write the raft term or vote")()
 	return w.StableStore.SetUint64(k, v)
 }

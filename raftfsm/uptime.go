@@ -17,20 +17,20 @@ import (
 // win after a reboot of all its hosts. The uptime before a short outage is therefore stored on disk, using this host's
 // clock.
 type uptimeTracker struct {
-	env     *nodeEnv
-	fsm     *fsm
-	storage *raftStorage
-	raft    *raftServer
-	peers   *peerNetwork
-	lead    *leadTracker
+	env        *nodeEnv
+	fsm        *fsm
+	storage    *raftStorage
+	raft       *raftServer
+	peers      *peerNetwork
+	leadership *leadTracker
 
-	mu         sync.Mutex
-	upSince    time.Time // start of the current uptime; zero while the cluster is down
-	leaderSeen time.Time // when this peer last knew a leader
-	synced     bool      // another peer has reported its uptime
-	// firstUp is the start of the uptime if short outages are ignored, and outageStart is the start of the last such
+	mu              sync.Mutex
+	upSince         time.Time // start of the current uptime; zero while the cluster is down
+	leaderLastSeen  time.Time // when this peer last knew a leader
+	learnedFromPeer bool      // another peer has reported its uptime
+	// upSinceIgnoringOutages is the start of the uptime if short outages are ignored, and outageStart is the start of the last such
 	// outage. Both are zero if there was none.
-	firstUp, outageStart time.Time
+	upSinceIgnoringOutages, outageStart time.Time
 
 	// After load, only the goroutine of run uses these fields.
 	file      sealedFile
@@ -38,8 +38,8 @@ type uptimeTracker struct {
 }
 
 const (
-	// maxLeaderless is how long a cluster may lack a leader before its uptime is reset.
-	maxLeaderless = time.Minute
+	// maxTimeWithoutLeader is how long a cluster may lack a leader before its uptime is reset.
+	maxTimeWithoutLeader = time.Minute
 	// maxShortOutage is the longest outage of the whole cluster that effectiveUptime can ignore.
 	maxShortOutage = time.Hour
 
@@ -78,19 +78,19 @@ func (l *uptimeTracker) report() (a uptimeReport) {
 		return a
 	}
 	a.Continuous = time.Since(l.upSince)
-	if !l.firstUp.IsZero() {
-		a.WithOutages, a.LastOutage = time.Since(l.firstUp), time.Since(l.outageStart)
+	if !l.upSinceIgnoringOutages.IsZero() {
+		a.WithOutages, a.LastOutage = time.Since(l.upSinceIgnoringOutages), time.Since(l.outageStart)
 	}
 	return a
 }
 
 func (l *uptimeTracker) current() time.Duration { return l.report().Continuous }
 
-// known reports whether this peer has learned how long the cluster was up before the peer started.
-func (l *uptimeTracker) known() bool {
+// isUptimeKnown reports whether this peer has learned how long the cluster was up before the peer started.
+func (l *uptimeTracker) isUptimeKnown() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.synced
+	return l.learnedFromPeer
 }
 
 // load reads the uptime that an earlier run stored. The value is only a hint, so errors do not prevent a start.
@@ -107,13 +107,13 @@ func (l *uptimeTracker) load() {
 	if r.Cluster == 0 || r.Cluster != l.fsm.clusterID() || r.Led.After(now) || r.Began.After(r.Led) {
 		return // The record belongs to another cluster, or the clock was set back.
 	}
-	l.firstUp, l.outageStart = time.Now().Add(-now.Sub(r.Began)), time.Now().Add(-now.Sub(r.Led))
+	l.upSinceIgnoringOutages, l.outageStart = time.Now().Add(-now.Sub(r.Began)), time.Now().Add(-now.Sub(r.Led))
 }
 
 // save stores the uptime, at most once per uptimeSaveInterval.
 func (l *uptimeTracker) save() {
 	a, cluster := l.report(), l.fsm.clusterID()
-	if cluster == 0 || a.Continuous == 0 || !l.known() || !l.lastSaved.IsZero() && time.Since(l.lastSaved) < uptimeSaveInterval {
+	if cluster == 0 || a.Continuous == 0 || !l.isUptimeKnown() || !l.lastSaved.IsZero() && time.Since(l.lastSaved) < uptimeSaveInterval {
 		return
 	}
 	defer l.storage.disk.begin("write the cluster uptime")()
@@ -130,7 +130,7 @@ func (l *uptimeTracker) run() {
 		l.update()
 		l.save()
 		pause := expectPause
-		if !l.known() {
+		if !l.isUptimeKnown() {
 			pause /= 10
 		}
 		select {
@@ -144,26 +144,26 @@ func (l *uptimeTracker) run() {
 }
 
 func (l *uptimeTracker) update() {
-	who := l.lead.current()
+	who := l.leadership.current()
 	l.mu.Lock()
 	if who.id == 0 {
-		if time.Since(l.leaderSeen) > maxLeaderless && !l.upSince.IsZero() {
-			if l.firstUp.IsZero() || l.upSince.Before(l.firstUp) {
-				l.firstUp = l.upSince
+		if time.Since(l.leaderLastSeen) > maxTimeWithoutLeader && !l.upSince.IsZero() {
+			if l.upSinceIgnoringOutages.IsZero() || l.upSince.Before(l.upSinceIgnoringOutages) {
+				l.upSinceIgnoringOutages = l.upSince
 			}
-			l.upSince, l.synced, l.outageStart = time.Time{}, false, l.leaderSeen
+			l.upSince, l.learnedFromPeer, l.outageStart = time.Time{}, false, l.leaderLastSeen
 		}
 		l.mu.Unlock()
 		return
 	}
-	l.leaderSeen = time.Now()
+	l.leaderLastSeen = time.Now()
 	if l.upSince.IsZero() {
-		l.upSince = l.leaderSeen
+		l.upSince = l.leaderLastSeen
 		if time.Since(l.outageStart) > maxShortOutage {
-			l.firstUp, l.outageStart = time.Time{}, time.Time{}
+			l.upSinceIgnoringOutages, l.outageStart = time.Time{}, time.Time{}
 		}
 	}
-	ask := !l.synced
+	ask := !l.learnedFromPeer
 	l.mu.Unlock()
 	if !ask {
 		return
@@ -178,29 +178,29 @@ func (l *uptimeTracker) update() {
 			continue
 		}
 		wg.Go(func() {
-			st, err := l.peers.askStatus(ctx, m.ID)
+			st, err := l.peers.queryPeerState(ctx, m.ID)
 			if err != nil {
 				return // The next update retries, unless another peer answers.
 			}
 			l.mu.Lock()
 			defer l.mu.Unlock()
-			l.synced = true
+			l.learnedFromPeer = true
 			now := time.Now()
 			if began := now.Add(-st.Continuous); began.Before(l.upSince) {
 				l.upSince = began
-				if began.Before(l.env.began) { // The cluster was up while this peer was down, so that was no outage.
-					l.firstUp, l.outageStart = time.Time{}, time.Time{}
+				if began.Before(l.env.startTime) { // The cluster was up while this peer was down, so that was no outage.
+					l.upSinceIgnoringOutages, l.outageStart = time.Time{}, time.Time{}
 				}
 			}
-			if began := now.Add(-st.WithOutages); st.WithOutages != 0 && (l.firstUp.IsZero() || began.Before(l.firstUp)) {
-				l.firstUp, l.outageStart = began, now.Add(-st.LastOutage)
+			if began := now.Add(-st.WithOutages); st.WithOutages != 0 && (l.upSinceIgnoringOutages.IsZero() || began.Before(l.upSinceIgnoringOutages)) {
+				l.upSinceIgnoringOutages, l.outageStart = began, now.Add(-st.LastOutage)
 			}
 		})
 	}
 	wg.Wait()
 	if len(members) == 1 {
 		l.mu.Lock()
-		l.synced = true
+		l.learnedFromPeer = true
 		l.mu.Unlock()
 	}
 }

@@ -37,14 +37,14 @@ func (m watermark) equal(o watermark) bool {
 // directory is then rolled back to a point in the same run.
 const watermarkInterval = 10 * time.Second
 
-// dirState describes a Raft directory at the time it was opened.
-type dirState struct {
-	id      identity // before this run updated it
-	cluster uint64   // 0 if unknown
-	term    uint64
+// raftDirState describes a Raft directory at the time it was opened.
+type raftDirState struct {
+	id        identity // before this run updated it
+	clusterID uint64   // 0 if unknown
+	term      uint64
 	// lastTerm and lastIndex identify the last entry in the log or snapshot.
 	lastTerm, lastIndex uint64
-	incomplete          bool // see raftStorage.markIncomplete
+	logIncomplete       bool // see raftStorage.markLogIncomplete
 }
 
 func entryBefore(termA, indexA, termB, indexB uint64) bool {
@@ -52,14 +52,14 @@ func entryBefore(termA, indexA, termB, indexB uint64) bool {
 }
 
 // unrelatedTo reports whether the watermark belongs to a different peer or cluster than the directory.
-func (h dirState) unrelatedTo(m watermark, self PeerID) bool {
+func (h raftDirState) unrelatedTo(m watermark, self PeerID) bool {
 	return m.ID != self ||
 		m.Cluster != 0 && slices.Contains(h.id.Left, m.Cluster) || // the state was archived on purpose
-		h.cluster != 0 && h.cluster != m.Cluster // a new cluster was created here
+		h.clusterID != 0 && h.clusterID != m.Cluster // a new cluster was created here
 }
 
 // staleReason explains why the directory is older than its watermark, or returns "" if it is not.
-func (h dirState) staleReason(m watermark) string {
+func (h raftDirState) staleReason(m watermark) string {
 	switch {
 	case h.lastIndex == 0:
 		return "its raft directory is empty"
@@ -75,19 +75,19 @@ func (h dirState) staleReason(m watermark) string {
 
 // watermarkStore maintains the watermark file. It writes nothing if Config.Mark is empty.
 type watermarkStore struct {
-	env     *nodeEnv
-	fsm     *fsm
-	storage *raftStorage
-	raft    *raftServer
-	peers   *peerNetwork
-	active  func() bool // reports whether this peer takes part in elections and quorums
+	env          *nodeEnv
+	fsm          *fsm
+	storage      *raftStorage
+	raft         *raftServer
+	peers        *peerNetwork
+	isPeerActive func() bool // reports whether this peer takes part in elections and quorums
 
 	file *sealedFile
 
-	mu      sync.Mutex
-	current watermark
-	written time.Time
-	failed  bool
+	mu              sync.Mutex
+	current         watermark
+	lastWriteTime   time.Time
+	lastWriteFailed bool
 }
 
 // readWatermark reads Config.Mark. The watermark only helps to detect a stale directory, so a read error does not
@@ -105,9 +105,9 @@ func readWatermark(env *nodeEnv, files fileSystem) (*sealedFile, watermark) {
 	return file, stored
 }
 
-// compare explains why the directory is older than the watermark, or returns "" if it is not. onlyMember is true if the
+// checkDirStale explains why the directory is older than the watermark, or returns "" if it is not. onlyMember is true if the
 // watermark lists no other peer. A watermark of a different peer or cluster is discarded.
-func (m *watermarkStore) compare(dir dirState) (reason string, onlyMember bool) {
+func (m *watermarkStore) checkDirStale(dir raftDirState) (reason string, onlyMember bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if dir.unrelatedTo(m.current, m.env.id) {
@@ -119,9 +119,9 @@ func (m *watermarkStore) compare(dir dirState) (reason string, onlyMember bool) 
 	return reason, len(m.current.Others) == 0
 }
 
-// updateAfter calls activate and then writes the watermark. It holds mu across both steps, so that a vote that activate
+// activateAndUpdate calls activate and then writes the watermark. It holds mu across both steps, so that a vote that activate
 // makes possible waits in recordVote until this run's watermark exists.
-func (m *watermarkStore) updateAfter(activate func()) {
+func (m *watermarkStore) activateAndUpdate(activate func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	activate()
@@ -130,7 +130,7 @@ func (m *watermarkStore) updateAfter(activate func()) {
 
 // write stores next as the watermark and logs only the first of consecutive failures. The caller holds mu.
 func (m *watermarkStore) write(next watermark) {
-	m.written = time.Now()
+	m.lastWriteTime = time.Now()
 	if m.file.path == "" || next.equal(m.current) {
 		return
 	}
@@ -139,8 +139,8 @@ func (m *watermarkStore) write(next watermark) {
 	if err == nil {
 		m.current = next
 	}
-	if failed := err != nil; failed != m.failed {
-		m.failed = failed
+	if failed := err != nil; failed != m.lastWriteFailed {
+		m.lastWriteFailed = failed
 		if failed {
 			m.env.log.Warn("cannot write the raft watermark; a stale raft directory may go undetected at the next start", "path", m.file.path, "error", err)
 		}
@@ -151,14 +151,14 @@ func (m *watermarkStore) write(next watermark) {
 func (m *watermarkStore) refresh() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.active() {
+	if m.isPeerActive() {
 		m.update()
 	}
 }
 
 // update writes the current state as the watermark. The caller holds mu.
 func (m *watermarkStore) update() {
-	term, index, err := m.storage.lastOnDisk()
+	term, index, err := m.storage.lastDurableEntry()
 	if err != nil || index == 0 {
 		return // The log was just truncated.
 	}
@@ -212,7 +212,7 @@ func (m *watermarkStore) run() {
 		case <-tick.C:
 		}
 		m.mu.Lock()
-		due := m.current.Boot != m.env.boot || m.current.Cluster != m.fsm.clusterID() || len(m.current.Others) != max(0, len(m.raft.members())-1) || time.Since(m.written) >= watermarkInterval
+		due := m.current.Boot != m.env.boot || m.current.Cluster != m.fsm.clusterID() || len(m.current.Others) != max(0, len(m.raft.members())-1) || time.Since(m.lastWriteTime) >= watermarkInterval
 		m.mu.Unlock()
 		if due {
 			m.refresh()

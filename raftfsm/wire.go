@@ -6,11 +6,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// wire creates the components in dependency order and connects the state machine to them. It does no I/O. A component
+// wireComponents creates the components in dependency order and connects the state machine to them. It does no I/O. A component
 // holds only components that were created before it, and reaches later ones through callbacks.
 //
 // markFile and stored come from readWatermark. left lists the clusters that this peer has left.
-func (n *Node) wire(markFile *sealedFile, stored watermark, left []uint64) {
+func (n *Node) wireComponents(markFile *sealedFile, stored watermark, left []uint64) {
 	onLead := func(term uint64) { n.leases.lead(term) }
 	noSpace := func() bool { return n.diskSpace.refusesWrites() }
 	active := func() bool { return n.rejoin.active.Load() }
@@ -46,21 +46,21 @@ func (n *Node) wire(markFile *sealedFile, stored watermark, left []uint64) {
 		changing: make(chan struct{}, 1), seek: make(chan struct{}, 1),
 	}
 	n.snapshots = &snapshotter{env: n.env, fsm: n.fsm, storage: n.storage, raft: n.raft}
-	n.diskSpace = &diskSpaceMonitor{env: n.env, storage: n.storage, lead: n.lead, members: n.members, status: n.Status}
+	n.diskSpace = &diskSpaceMonitor{env: n.env, storage: n.storage, leadership: n.lead, members: n.members, clusterStatus: n.Status}
 
 	n.watermark = &watermarkStore{
 		env: n.env, fsm: n.fsm, storage: n.storage, raft: n.raft, peers: n.peers,
-		active: active, file: markFile, current: stored,
+		isPeerActive: active, file: markFile, current: stored,
 	}
 	n.rejoin = &rejoiner{
 		env: n.env, storage: n.storage, raft: n.raft, peers: n.peers, watermark: n.watermark,
-		checked: make(chan struct{}), attemptDone: make(chan struct{}), leader: make(chan raft.RPCHeader, 1),
+		startupCheckDone: make(chan struct{}), admissionAttemptDone: make(chan struct{}), leaderContacts: make(chan raft.RPCHeader, 1),
 	}
 
-	n.uptime = &uptimeTracker{env: n.env, fsm: n.fsm, storage: n.storage, raft: n.raft, peers: n.peers, lead: n.lead}
+	n.uptime = &uptimeTracker{env: n.env, fsm: n.fsm, storage: n.storage, raft: n.raft, peers: n.peers, leadership: n.lead}
 	n.splitBrain = &splitBrainResolver{
-		env: n.env, fsm: n.fsm, raft: n.raft, peers: n.peers, uptime: n.uptime, status: n.Status,
-		rejoinState: n.rejoin.current, left: left,
+		env: n.env, fsm: n.fsm, raft: n.raft, peers: n.peers, uptime: n.uptime, clusterStatus: n.Status,
+		rejoinState: n.rejoin.currentState, formerClusterIDs: left,
 	}
 	n.recruiter = &recruiter{env: n.env, fsm: n.fsm, raft: n.raft, peers: n.peers, lead: n.lead, members: n.members, splitBrain: n.splitBrain}
 

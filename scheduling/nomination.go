@@ -15,33 +15,33 @@ import (
 // authoritative and the status lags behind it, so a watch event for one of the scheduler's own writes must not be
 // mistaken for an external change.
 type nominationStatus struct {
-	writing sync.Mutex // held during a status write, so that the latest decision is written last
+	writeMu sync.Mutex // held during a status write, so that the latest decision is written last
 
 	// The fields below are guarded by Scheduler.mu.
-	published string   // the value that the API has, or will have after the last write
-	uncertain bool     // the last write failed, so the API may have either value
-	unseen    []string // values that were written and that the watch has not shown yet
+	publishedNode    string   // the value that the API has, or will have after the last write
+	lastWriteFailed  bool     // the last write failed, so the API may have either value
+	unobservedWrites []string // values that were written and that the watch has not shown yet
 }
 
-// publish records that node is about to be written, and reports whether a write is needed.
-func (n *nominationStatus) publish(node string) bool {
-	if node == n.published && !n.uncertain {
+// recordPendingWrite records that node is about to be written, and reports whether a write is needed.
+func (n *nominationStatus) recordPendingWrite(node string) bool {
+	if node == n.publishedNode && !n.lastWriteFailed {
 		return false
 	}
-	if node != n.published {
-		n.unseen = append(n.unseen, node)
+	if node != n.publishedNode {
+		n.unobservedWrites = append(n.unobservedWrites, node)
 	}
-	n.published, n.uncertain = node, false
+	n.publishedNode, n.lastWriteFailed = node, false
 	return true
 }
 
 // observe takes a changed value from the watch, and reports whether another client wrote it.
 func (n *nominationStatus) observe(node string) (foreign bool) {
-	if i := slices.Index(n.unseen, node); i >= 0 {
-		n.unseen = n.unseen[i+1:]
+	if i := slices.Index(n.unobservedWrites, node); i >= 0 {
+		n.unobservedWrites = n.unobservedWrites[i+1:]
 		return false
 	}
-	n.published = node
+	n.publishedNode = node
 	return true
 }
 
@@ -73,8 +73,8 @@ func (s *Scheduler) releaseReservation(node string) {
 	}
 }
 
-// wakeNominated requeues the pods that are nominated on the node.
-func (s *Scheduler) wakeNominated(n *cluster.Node) {
+// requeueNominatedPods requeues the pods that are nominated on the node.
+func (s *Scheduler) requeueNominatedPods(n *cluster.Node) {
 	for _, p := range n.Nominated {
 		if e := s.queue.byUID[p.UID]; e != nil && e.at == waiting {
 			s.queue.wake(e, time.Now())
@@ -82,9 +82,9 @@ func (s *Scheduler) wakeNominated(n *cluster.Node) {
 	}
 }
 
-// promise nominates the pod on the node. Pods of lower priority lose their nomination
+// nominateOnNode nominates the pod on the node. Pods of lower priority lose their nomination
 // there and are scheduled again; they are returned. The caller holds the lock.
-func (s *Scheduler) promise(p *cluster.Pod, n *cluster.Node) (cleared []*pending) {
+func (s *Scheduler) nominateOnNode(p *cluster.Pod, n *cluster.Node) (cleared []*pending) {
 	for _, q := range slices.Clone(n.Nominated) {
 		if q.Priority >= p.Priority || q.UID == p.UID {
 			continue

@@ -122,7 +122,7 @@ func (p *placer) take(ctx context.Context, e *pending, prof *engine.Profile, n *
 func (p *placer) failed(ctx context.Context, e *pending, err error) action {
 	p.metrics.failed(e, time.Now())
 	p.queue.retry(e, time.Now())
-	return action{then: func() { p.explain(ctx, e, corev1.PodReasonSchedulerError, err.Error()) }}
+	return action{then: func() { p.reportUnschedulable(ctx, e, corev1.PodReasonSchedulerError, err.Error()) }}
 }
 
 // refuse puts a pod aside that fits nowhere until something changes: what free
@@ -143,7 +143,7 @@ func (p *placer) refuse(ctx context.Context, e *pending, prof *engine.Profile, r
 	switch {
 	case victims != nil:
 		promised = victims.Node.Name // read here: the node may change when the lock is gone
-		cleared = p.promise(pod, victims.Node)
+		cleared = p.nominateOnNode(pod, victims.Node)
 	case !p.engine.AwaitsVictims(pod, prof):
 		// Preemption cannot help any more, so the pod must not keep room from the others.
 		p.setNomination(pod, "")
@@ -161,7 +161,7 @@ func (p *placer) refuse(ctx context.Context, e *pending, prof *engine.Profile, r
 		if victims != nil {
 			p.evict(ctx, e, pod, victims, promised, cleared)
 		}
-		p.explain(ctx, e, corev1.PodReasonUnschedulable, why)
+		p.reportUnschedulable(ctx, e, corev1.PodReasonUnschedulable, why)
 	}}
 }
 
@@ -198,7 +198,7 @@ func (p *placer) bind(ctx context.Context, e *pending, pod *cluster.Pod, node st
 		return // deleted meanwhile
 	}
 	p.log.Warn("binding failed; retrying the pod", "pod", pod.Namespace+"/"+pod.Name, "node", node, "error", err)
-	p.explain(ctx, e, corev1.PodReasonSchedulerError, fmt.Sprintf("binding to node %s failed: %v", node, err))
+	p.reportUnschedulable(ctx, e, corev1.PodReasonSchedulerError, fmt.Sprintf("binding to node %s failed: %v", node, err))
 }
 
 // write binds the pod, or has the extender do so whose matter it is.

@@ -7,9 +7,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// explain reports why a pod is pending, in an event and in its PodScheduled condition.
+// reportUnschedulable reports why a pod is pending, in an event and in its PodScheduled condition.
 // reason is Unschedulable if the pod fits nowhere, and SchedulerError if a step failed.
-func (p *placer) explain(ctx context.Context, e *pending, reason, why string) {
+func (p *placer) reportUnschedulable(ctx context.Context, e *pending, reason, why string) {
 	p.mu.Lock()
 	pod := e.pod.Pod
 	p.mu.Unlock()
@@ -21,8 +21,8 @@ func (p *placer) explain(ctx context.Context, e *pending, reason, why string) {
 // reason and message of its PodScheduled condition unless condition is nil. Nothing is
 // written for a pod that has been placed or deleted since the decision.
 func (p *placer) writeStatus(ctx context.Context, e *pending, condition *corev1.PodCondition) {
-	e.nomination.writing.Lock()
-	defer e.nomination.writing.Unlock()
+	e.nomination.writeMu.Lock()
+	defer e.nomination.writeMu.Unlock()
 
 	p.mu.Lock()
 	pod, status := e.pod.Pod, map[string]any{}
@@ -31,7 +31,7 @@ func (p *placer) writeStatus(ctx context.Context, e *pending, condition *corev1.
 		return
 	}
 	node := p.cluster.NominatedOn(pod.UID)
-	nominates := e.nomination.publish(node)
+	nominates := e.nomination.recordPendingWrite(node)
 	p.mu.Unlock()
 
 	if nominates {
@@ -48,7 +48,7 @@ func (p *placer) writeStatus(ctx context.Context, e *pending, condition *corev1.
 	}
 	if len(status) > 0 && !p.patchStatus(ctx, pod, status) && nominates {
 		p.mu.Lock()
-		e.nomination.uncertain = true
+		e.nomination.lastWriteFailed = true
 		p.mu.Unlock()
 	}
 }

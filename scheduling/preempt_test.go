@@ -22,9 +22,9 @@ var podsResource = corev1.SchemeGroupVersion.WithResource("pods")
 
 func priority(n int32) func(*corev1.Pod) { return func(p *corev1.Pod) { p.Spec.Priority = &n } }
 
-// startGraceful starts a scheduler on virtual time. A pod that it deletes keeps terminating
+// startWithGracefulDeletion starts a scheduler on virtual time. A pod that it deletes keeps terminating
 // until the test removes it.
-func startGraceful(t *testing.T, objects ...runtime.Object) *rig {
+func startWithGracefulDeletion(t *testing.T, objects ...runtime.Object) *rig {
 	t.Helper()
 	r := start(t, objects...)
 	r.client.PrependReactor("delete", "pods", func(a k8stesting.Action) (bool, runtime.Object, error) {
@@ -48,14 +48,14 @@ func startGraceful(t *testing.T, objects ...runtime.Object) *rig {
 	return r
 }
 
-// advance lets virtual time pass.
-func advance(d time.Duration) {
+// advanceTime lets virtual time pass.
+func advanceTime(d time.Duration) {
 	<-time.After(d)
 	synctest.Wait()
 }
 
-// settle waits for every backoff, but not for the retry of all pods after five minutes.
-func settle() { advance(25 * time.Second) }
+// waitForBackoffs waits for every backoff, but not for the retry of all pods after five minutes.
+func waitForBackoffs() { advanceTime(25 * time.Second) }
 
 func (r *rig) pods(t *testing.T) []corev1.Pod {
 	t.Helper()
@@ -89,7 +89,7 @@ func (r *rig) finishTerminating(t *testing.T, pick func() bool) (terminating int
 
 func (r *rig) wantNode(t *testing.T, pod, want string) {
 	t.Helper()
-	settle()
+	waitForBackoffs()
 	if got := r.pod(t, pod).Spec.NodeName; got != want {
 		t.Fatalf("pod %s: got node %q, want %q", pod, got, want)
 	}
@@ -111,17 +111,17 @@ func TestPreemption_LeavesNoPodPendingThatFits(t *testing.T) {
 						objects = append(objects, schedtest.Pod(fmt.Sprint(name, "-low", i), "1", "", priority(1), schedtest.On(name)))
 					}
 				}
-				r := startGraceful(t, objects...)
+				r := startWithGracefulDeletion(t, objects...)
 				for wave, count := range []int{nodes * room, nodes * room / 2, rnd.IntN(3)} {
 					for i := range count {
 						cpu := 1 + rnd.IntN(1+int(seed%2))
 						r.create(t, schedtest.Pod(fmt.Sprint("w", wave, "-", i), fmt.Sprint(cpu), "", priority(int32(2+wave))))
 					}
-					advance(time.Duration(rnd.IntN(2000)) * time.Millisecond)
+					advanceTime(time.Duration(rnd.IntN(2000)) * time.Millisecond)
 					r.finishTerminating(t, func() bool { return seed > 1 && rnd.IntN(4) == 0 })
 				}
-				for settle(); r.finishTerminating(t, func() bool { return true }) > 0; {
-					settle()
+				for waitForBackoffs(); r.finishTerminating(t, func() bool { return true }) > 0; {
+					waitForBackoffs()
 				}
 
 				pods := r.pods(t)
@@ -149,9 +149,9 @@ func TestPreemption_LeavesNoPodPendingThatFits(t *testing.T) {
 	}
 }
 
-func TestNominatedPod_TakesRoomOnAnotherNode(t *testing.T) {
+func TestNominatedPod_UsesFreeCapacityOnAnotherNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := startGraceful(t, schedtest.Node("a", "1", "8Gi"), schedtest.Node("b", "1", "8Gi"),
+		r := startWithGracefulDeletion(t, schedtest.Node("a", "1", "8Gi"), schedtest.Node("b", "1", "8Gi"),
 			schedtest.Pod("stuck", "1", "", priority(1), schedtest.On("a")), schedtest.Pod("equal", "1", "", priority(5), schedtest.On("b")))
 		r.create(t, schedtest.Pod("p", "1", "", priority(5)))
 		r.wantNode(t, "p", "")
@@ -162,7 +162,7 @@ func TestNominatedPod_TakesRoomOnAnotherNode(t *testing.T) {
 
 func TestNominatedPod_PreemptsElsewhereWhenItsNodeIsCordoned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := startGraceful(t, schedtest.Node("a", "1", "8Gi"), schedtest.Node("b", "1", "8Gi"),
+		r := startWithGracefulDeletion(t, schedtest.Node("a", "1", "8Gi"), schedtest.Node("b", "1", "8Gi"),
 			schedtest.Pod("stuck", "1", "", priority(1), schedtest.On("a")), schedtest.Pod("other", "1", "", priority(2), schedtest.On("b")))
 		r.create(t, schedtest.Pod("p", "1", "", priority(5)))
 		r.wantNode(t, "p", "")
@@ -170,21 +170,21 @@ func TestNominatedPod_PreemptsElsewhereWhenItsNodeIsCordoned(t *testing.T) {
 		if _, err := r.client.CoreV1().Nodes().Update(t.Context(), cordoned, metav1.UpdateOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		settle()
+		waitForBackoffs()
 		if got := r.pod(t, "p").Status.NominatedNodeName; got != "b" {
 			t.Fatalf("got a nomination on %q, want b", got)
 		}
 	})
 }
 
-func TestPendingPod_PreemptsWhenThatBecomesEnough(t *testing.T) {
+func TestPendingPod_PreemptsOncePreemptionMakesItFit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := startGraceful(t, schedtest.Node("a", "2", "8Gi"),
+		r := startWithGracefulDeletion(t, schedtest.Node("a", "2", "8Gi"),
 			schedtest.Pod("low", "1", "", priority(1), schedtest.On("a")), schedtest.Pod("high", "1", "", priority(9), schedtest.On("a")))
 		r.create(t, schedtest.Pod("p", "2", "", priority(5)))
 		r.wantNode(t, "p", "")
 		r.remove(t, "high")
-		settle()
+		waitForBackoffs()
 		r.finishTerminating(t, func() bool { return true })
 		r.wantNode(t, "p", "a")
 	})
@@ -192,7 +192,7 @@ func TestPendingPod_PreemptsWhenThatBecomesEnough(t *testing.T) {
 
 func TestPreemption_SparesThePodThatStartedFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := startGraceful(t, schedtest.Node("a", "2", "8Gi"),
+		r := startWithGracefulDeletion(t, schedtest.Node("a", "2", "8Gi"),
 			schedtest.Pod("x-young", "1", "", schedtest.On("a")), schedtest.Pod("y-old", "1", "", schedtest.On("a")))
 		for _, name := range []string{"y-old", "x-young"} {
 			p, now := r.pod(t, name), metav1.Now()
@@ -200,25 +200,25 @@ func TestPreemption_SparesThePodThatStartedFirst(t *testing.T) {
 			if _, err := r.client.CoreV1().Pods("default").UpdateStatus(t.Context(), p, metav1.UpdateOptions{}); err != nil {
 				t.Fatal(err)
 			}
-			settle()
+			waitForBackoffs()
 		}
 		r.create(t, schedtest.Pod("p", "1", "", priority(5)))
-		settle()
+		waitForBackoffs()
 		if r.pod(t, "y-old").DeletionTimestamp != nil || r.pod(t, "x-young").DeletionTimestamp == nil {
 			t.Fatal("got the older pod preempted, want the younger one")
 		}
 	})
 }
 
-func termFor(app string) []corev1.PodAffinityTerm {
+func affinityTermsFor(app string) []corev1.PodAffinityTerm {
 	return []corev1.PodAffinityTerm{{TopologyKey: corev1.LabelHostname, LabelSelector: &metav1.LabelSelector{MatchLabels: map[string]string{"app": app}}}}
 }
 
-func TestPodAffinity_WakesWhenThePartnerIsScheduled(t *testing.T) {
+func TestPodAffinity_RequeuedWhenMatchingPodIsScheduled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := startGraceful(t, schedtest.Node("a", "2", "8Gi"))
+		r := startWithGracefulDeletion(t, schedtest.Node("a", "2", "8Gi"))
 		r.create(t, schedtest.Pod("web", "", "", func(p *corev1.Pod) {
-			p.Spec.Affinity = &corev1.Affinity{PodAffinity: &corev1.PodAffinity{RequiredDuringSchedulingIgnoredDuringExecution: termFor("db")}}
+			p.Spec.Affinity = &corev1.Affinity{PodAffinity: &corev1.PodAffinity{RequiredDuringSchedulingIgnoredDuringExecution: affinityTermsFor("db")}}
 		}))
 		r.wantNode(t, "web", "")
 		r.create(t, schedtest.Pod("db", "", "", schedtest.Labels(map[string]string{"app": "db"})))
@@ -226,11 +226,11 @@ func TestPodAffinity_WakesWhenThePartnerIsScheduled(t *testing.T) {
 	})
 }
 
-func TestPodAntiAffinity_WakesWhenTheLabelIsRemoved(t *testing.T) {
+func TestPodAntiAffinity_RequeuedWhenLabelIsRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := startGraceful(t, schedtest.Node("a", "2", "8Gi"), schedtest.Pod("db", "", "", schedtest.On("a"), schedtest.Labels(map[string]string{"app": "db"})))
+		r := startWithGracefulDeletion(t, schedtest.Node("a", "2", "8Gi"), schedtest.Pod("db", "", "", schedtest.On("a"), schedtest.Labels(map[string]string{"app": "db"})))
 		r.create(t, schedtest.Pod("web", "", "", func(p *corev1.Pod) {
-			p.Spec.Affinity = &corev1.Affinity{PodAntiAffinity: &corev1.PodAntiAffinity{RequiredDuringSchedulingIgnoredDuringExecution: termFor("db")}}
+			p.Spec.Affinity = &corev1.Affinity{PodAntiAffinity: &corev1.PodAntiAffinity{RequiredDuringSchedulingIgnoredDuringExecution: affinityTermsFor("db")}}
 		}))
 		r.wantNode(t, "web", "")
 		db := r.pod(t, "db")
@@ -243,16 +243,16 @@ func TestPodAntiAffinity_WakesWhenTheLabelIsRemoved(t *testing.T) {
 }
 
 // Pods of one shape wake by the latest reason for which one of them was refused.
-func TestEqualPods_WakeByTheLatestRefusal(t *testing.T) {
+func TestEquivalentPods_RequeuedByLatestRejection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tainted := schedtest.Node("a", "2", "8Gi", func(n *corev1.Node) {
 			n.Spec.Taints = []corev1.Taint{{Key: "x", Effect: corev1.TaintEffectNoSchedule}}
 		})
-		r := startGraceful(t, tainted, schedtest.Pod("big", "2", "", schedtest.On("a")))
+		r := startWithGracefulDeletion(t, tainted, schedtest.Pod("big", "2", "", schedtest.On("a")))
 		r.create(t, schedtest.Pod("first", "1", ""))
-		settle()
+		waitForBackoffs()
 		r.create(t, schedtest.Pod("second", "1", ""))
-		settle()
+		waitForBackoffs()
 		first := r.pod(t, "first")
 		first.Generation++ // judged again and so in backoff: the second pod is tried after the next change
 		if _, err := r.client.CoreV1().Pods("default").Update(t.Context(), first, metav1.UpdateOptions{}); err != nil {
@@ -262,7 +262,7 @@ func TestEqualPods_WakeByTheLatestRefusal(t *testing.T) {
 		if _, err := r.client.CoreV1().Nodes().Update(t.Context(), schedtest.Node("a", "2", "8Gi"), metav1.UpdateOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		settle()
+		waitForBackoffs()
 		r.remove(t, "big")
 		r.wantNode(t, "first", "a")
 		r.wantNode(t, "second", "a")

@@ -46,7 +46,7 @@ func (p *placer) commit(ctx context.Context, e *pending, held []plugin.Reservati
 			p.undo(ctx, e, held)
 			p.giveUp(e, held)
 			if ctx.Err() == nil {
-				p.explain(ctx, e, corev1.PodReasonSchedulerError, err.Error())
+				p.reportUnschedulable(ctx, e, corev1.PodReasonSchedulerError, err.Error())
 			}
 			return false
 		}

@@ -161,7 +161,7 @@ func (s *Scheduler) setNode(old, n *corev1.Node) {
 	s.cluster.SetNode(n)
 	s.tell(plugin.Change{Kind: ev, Node: s.cluster.Get(n.Name)})
 	if ev != 0 {
-		s.wakeNominated(s.cluster.Get(n.Name)) // the node may be of no use to them any more
+		s.requeueNominatedPods(s.cluster.Get(n.Name)) // the node may be of no use to them any more
 	}
 }
 
@@ -169,7 +169,7 @@ func (s *Scheduler) removeNode(n *corev1.Node) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if gone := s.cluster.Get(n.Name); gone != nil {
-		s.wakeNominated(gone) // they may preempt on another node
+		s.requeueNominatedPods(gone) // they may preempt on another node
 		for _, p := range slices.Clone(gone.Nominated) {
 			s.cluster.Nominate(p, "")
 		}

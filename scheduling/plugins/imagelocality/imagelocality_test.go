@@ -7,14 +7,14 @@ import (
 	"github.com/tripod-cluster/tripod/scheduling/plugin"
 )
 
-// viewWith is a cluster in which one node lists one image.
-type viewWith struct {
+// singleImageView is a cluster in which one node lists one image.
+type singleImageView struct {
 	plugin.View
-	listed string
+	imageName string
 }
 
-func (v viewWith) ImageNodes(image string) int {
-	if image == v.listed {
+func (v singleImageView) ImageNodes(image string) int {
+	if image == v.imageName {
 		return 1
 	}
 	return 0
@@ -29,7 +29,7 @@ func TestListedName_MatchesWhatTheRuntimeReports(t *testing.T) {
 		"shop.test/app:1" + sum: "shop.test/app" + sum,
 		"short":                 "short:latest",
 	} {
-		if got := listedName(viewWith{listed: listed}, image); got != listed {
+		if got := listedName(singleImageView{imageName: listed}, image); got != listed {
 			t.Errorf("%s: got %s, want %s", image, got, listed)
 		}
 	}
