@@ -82,7 +82,7 @@ func (d dialIdentity) dial(t *testing.T, addr string) (local string, err error) 
 }
 
 // Each case changes one part of a member's valid identity, so only one check can refuse it.
-func TestStrangersAreRefused(t *testing.T) {
+func TestPeerPort_RejectsInvalidIdentity(t *testing.T) {
 	t.Parallel()
 	var log capturedLog
 	c := newCluster(t, 3, func(cfg *Config) { cfg.Logger = slog.New(slog.NewTextHandler(&log, nil)) })

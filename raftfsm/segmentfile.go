@@ -19,20 +19,20 @@ var zeros [zeroFillBytes]byte
 // Create creates a file. A nonzero size means that the file is a log segment.
 func (f osFiles) Create(dir, name string, size uint64) (types.WritableFile, error) {
 	file, err := f.FS.Create(dir, name, size)
-	if d, ok := file.(descriptor); err == nil && ok && size > 0 {
-		return &segmentFile{descriptor: d, size: int64(size)}, nil
+	if d, ok := file.(writableFileWithFd); err == nil && ok && size > 0 {
+		return &segmentFile{writableFileWithFd: d, size: int64(size)}, nil
 	}
 	return file, err
 }
 
-type descriptor interface {
+type writableFileWithFd interface {
 	types.WritableFile
 	Fd() uintptr
 }
 
 // segmentFile is a newly created log segment. It is not safe for concurrent writes and syncs.
 type segmentFile struct {
-	descriptor
+	writableFileWithFd
 	size       int64
 	writtenEnd int64 // end of the written data, including the zeros
 	synced     bool
@@ -42,9 +42,9 @@ func (f *segmentFile) WriteAt(p []byte, at int64) (int, error) {
 	end := at + int64(len(p))
 	fresh := end > f.writtenEnd
 	f.writtenEnd = max(f.writtenEnd, end)
-	n, err := f.descriptor.WriteAt(p, at)
+	n, err := f.writableFileWithFd.WriteAt(p, at)
 	if err == nil && fresh && len(p) <= smallAppendBytes && end < f.size {
-		ahead, _ := f.descriptor.WriteAt(zeros[:min(zeroFillBytes, f.size-end)], end) // A failure only costs speed.
+		ahead, _ := f.writableFileWithFd.WriteAt(zeros[:min(zeroFillBytes, f.size-end)], end) // A failure only costs speed.
 		f.writtenEnd += int64(ahead)
 	}
 	return n, err
@@ -53,7 +53,7 @@ func (f *segmentFile) WriteAt(p []byte, at int64) (int, error) {
 // Sync uses fdatasync, except for the first call, which must also make the file name durable.
 func (f *segmentFile) Sync() error {
 	if !f.synced {
-		err := f.descriptor.Sync()
+		err := f.writableFileWithFd.Sync()
 		f.synced = err == nil
 		return err
 	}

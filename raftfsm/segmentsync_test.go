@@ -16,7 +16,7 @@ func TestSegmentFile_EverySyncReachesTheKernel(t *testing.T) {
 		t.Fatal(err)
 	}
 	segment := created.(*segmentFile)
-	file := segment.descriptor
+	file := segment.writableFileWithFd
 	r, pipe, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
@@ -24,11 +24,11 @@ func TestSegmentFile_EverySyncReachesTheKernel(t *testing.T) {
 	t.Cleanup(func() { _, _, _ = file.Close(), r.Close(), pipe.Close() })
 
 	for _, which := range []string{"first", "second", "third"} {
-		segment.descriptor = pipe
+		segment.writableFileWithFd = pipe
 		if err := segment.Sync(); !errors.Is(err, unix.EINVAL) {
 			t.Errorf("%s sync, of a pipe: got %v, want %v", which, err, unix.EINVAL)
 		}
-		segment.descriptor = file
+		segment.writableFileWithFd = file
 		if err := segment.Sync(); err != nil {
 			t.Errorf("%s sync, of the file: got %v, want no error", which, err)
 		}

@@ -22,9 +22,9 @@ const (
 	Reserve = 2 << 30
 	// pendingTTL is how long an unreferenced blob or an idle upload is retained.
 	pendingTTL = time.Hour
-	// startupGrace is how long unreferenced blobs found at startup are retained. The cluster may have been restored
+	// startupBlobRetention is how long unreferenced blobs found at startup are retained. The cluster may have been restored
 	// from the wrong snapshot, and snapshots do not contain blobs.
-	startupGrace = 24 * time.Hour
+	startupBlobRetention = 24 * time.Hour
 )
 
 // Errors returned by a BlobStore.
@@ -36,23 +36,23 @@ var (
 // BlobStore is a peer's content-addressed storage: a directory of complete blobs named by digest. It is safe for
 // concurrent use.
 type BlobStore struct {
-	dir   string
-	limit int64
-	lost  chan struct{} // signaled when a blob is removed or lost
+	dir        string
+	limitBytes int64
+	blobLost   chan struct{} // signaled when a blob is removed or lost
 
-	mu      sync.Mutex
-	sizes   map[digest.Digest]int64
-	used    int64                       // bytes in blobs and unfinished uploads
-	pending map[digest.Digest]time.Time // start of the pendingTTL of blobs that an item is expected to reference
-	held    map[digest.Digest]int       // number of running Add calls that use each blob
-	pushed  map[digest.Digest]bool      // uploaded through the registry
-	uploads map[string]*Upload
+	mu                     sync.Mutex
+	sizes                  map[digest.Digest]int64
+	usedBytes              int64                       // bytes in blobs and unfinished uploads
+	awaitingReferenceSince map[digest.Digest]time.Time // start of the pendingTTL of blobs that an item is expected to reference
+	inUseCounts            map[digest.Digest]int       // number of running Add calls that use each blob
+	pushedViaRegistry      map[digest.Digest]bool      // uploaded through the registry
+	uploads                map[string]*Upload
 }
 
 // OpenBlobStore opens the blob store in dir, which is created on first write. The store holds at most limit bytes. Even
 // on error it returns a usable store with the blobs that could be read.
 func OpenBlobStore(dir string, limit int64) (*BlobStore, error) {
-	s := &BlobStore{dir: dir, limit: limit, lost: make(chan struct{}, 1), sizes: map[digest.Digest]int64{}, pending: map[digest.Digest]time.Time{}, held: map[digest.Digest]int{}, pushed: map[digest.Digest]bool{}, uploads: map[string]*Upload{}}
+	s := &BlobStore{dir: dir, limitBytes: limit, blobLost: make(chan struct{}, 1), sizes: map[digest.Digest]int64{}, awaitingReferenceSince: map[digest.Digest]time.Time{}, inUseCounts: map[digest.Digest]int{}, pushedViaRegistry: map[digest.Digest]bool{}, uploads: map[string]*Upload{}}
 	var errs []error
 	for _, algorithm := range []digest.Algorithm{digest.SHA256, digest.SHA512} {
 		entries, err := os.ReadDir(s.blobDir(algorithm))
@@ -62,8 +62,8 @@ func OpenBlobStore(dir string, limit int64) (*BlobStore, error) {
 		for _, e := range entries {
 			d := digest.NewDigestFromEncoded(algorithm, e.Name())
 			if fi, err := e.Info(); err == nil && fi.Mode().IsRegular() && oci.Valid(d) == nil {
-				s.sizes[d], s.pending[d] = fi.Size(), time.Now().Add(startupGrace-pendingTTL)
-				s.used += fi.Size()
+				s.sizes[d], s.awaitingReferenceSince[d] = fi.Size(), time.Now().Add(startupBlobRetention-pendingTTL)
+				s.usedBytes += fi.Size()
 			}
 		}
 	}
@@ -103,7 +103,7 @@ func (s *BlobStore) Retain(d digest.Digest) (int64, bool) {
 	defer s.mu.Unlock()
 	size, ok := s.has(d)
 	if ok {
-		s.pending[d] = time.Now()
+		s.awaitingReferenceSince[d] = time.Now()
 	}
 	return size, ok
 }
@@ -113,7 +113,7 @@ func (s *BlobStore) MarkPushed(d digest.Digest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, ok := s.sizes[d]; ok {
-		s.pushed[d] = true
+		s.pushedViaRegistry[d] = true
 	}
 }
 
@@ -121,17 +121,17 @@ func (s *BlobStore) MarkPushed(d digest.Digest) {
 func (s *BlobStore) IsPushed(d digest.Digest) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.pushed[d]
+	return s.pushedViaRegistry[d]
 }
 
-// hold protects blobs from deletion until release is called.
-func (s *BlobStore) hold(blobs map[digest.Digest]int64) (release func()) {
+// protectFromDeletion protects blobs from deletion until release is called.
+func (s *BlobStore) protectFromDeletion(blobs map[digest.Digest]int64) (release func()) {
 	count := func(n int) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		for d := range blobs {
-			if s.held[d] += n; s.held[d] == 0 {
-				delete(s.held, d)
+			if s.inUseCounts[d] += n; s.inUseCounts[d] == 0 {
+				delete(s.inUseCounts, d)
 			}
 		}
 	}
@@ -141,17 +141,17 @@ func (s *BlobStore) hold(blobs map[digest.Digest]int64) (release func()) {
 
 func (s *BlobStore) drop(d digest.Digest) {
 	_ = os.Remove(s.path(d)) // a leftover file is found at the next startup
-	s.forget(d)
+	s.markMissing(d)
 }
 
-// forget marks a blob as missing so that it is fetched again. Its file stays until then.
-func (s *BlobStore) forget(d digest.Digest) {
-	s.used -= s.sizes[d]
+// markMissing marks a blob as missing so that it is fetched again. Its file stays until then.
+func (s *BlobStore) markMissing(d digest.Digest) {
+	s.usedBytes -= s.sizes[d]
 	delete(s.sizes, d)
-	delete(s.pending, d)
-	delete(s.pushed, d)
+	delete(s.awaitingReferenceSince, d)
+	delete(s.pushedViaRegistry, d)
 	select {
-	case s.lost <- struct{}{}:
+	case s.blobLost <- struct{}{}:
 	default:
 	}
 }
@@ -173,20 +173,20 @@ func (s *BlobStore) Put(d digest.Digest, r io.Reader) error {
 func (s *BlobStore) Space() (used, available int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.used, s.available()
+	return s.usedBytes, s.availableBytes()
 }
 
-func (s *BlobStore) available() int64 {
+func (s *BlobStore) availableBytes() int64 {
 	var st unix.Statfs_t
 	if unix.Statfs(s.dir, &st) != nil && unix.Statfs(filepath.Dir(s.dir), &st) != nil {
 		return 0
 	}
-	return max(0, min(s.limit-s.used, int64(st.Bavail)*st.Bsize-Reserve))
+	return max(0, min(s.limitBytes-s.usedBytes, int64(st.Bavail)*st.Bsize-Reserve))
 }
 
 func (s *BlobStore) fullError(more int64) error {
-	if s.used+more > s.limit {
-		return fmt.Errorf("%w: the supply uses %d MiB and needs %d MiB more, but is limited to %d MiB: remove items with `controld supply remove`, or raise supplyLimit in controld.yaml", ErrFull, s.used>>20, more>>20+1, s.limit>>20)
+	if s.usedBytes+more > s.limitBytes {
+		return fmt.Errorf("%w: the supply uses %d MiB and needs %d MiB more, but is limited to %d MiB: remove items with `controld supply remove`, or raise supplyLimit in controld.yaml", ErrFull, s.usedBytes>>20, more>>20+1, s.limitBytes>>20)
 	}
 	return fmt.Errorf("%w: less than %d GiB would be free on the disk of %s: free up space there, or remove items with `controld supply remove`", ErrFull, Reserve>>30, s.dir)
 }
@@ -195,25 +195,25 @@ func (s *BlobStore) fullError(more int64) error {
 func (s *BlobStore) Fits(more int64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if more > s.available() {
+	if more > s.availableBytes() {
 		return s.fullError(more)
 	}
 	return nil
 }
 
-func (s *BlobStore) reserve(n int64) error {
+func (s *BlobStore) reserveBytes(n int64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if n > s.available() {
+	if n > s.availableBytes() {
 		return s.fullError(n)
 	}
-	s.used += n
+	s.usedBytes += n
 	return nil
 }
 
-// sweep cancels idle uploads and deletes blobs that are not in the current catalog, held or pending. previous holds the
+// deleteUnreferenced cancels idle uploads and deletes blobs that are not in the current catalog, held or pending. previous holds the
 // catalog's blobs at the last sweep.
-func (s *BlobStore) sweep(previous, current map[digest.Digest]int64) {
+func (s *BlobStore) deleteUnreferenced(previous, current map[digest.Digest]int64) {
 	s.mu.Lock()
 	var stale []*Upload
 	for _, u := range s.uploads {
@@ -224,10 +224,10 @@ func (s *BlobStore) sweep(previous, current map[digest.Digest]int64) {
 	for d := range s.sizes {
 		_, had := previous[d]
 		_, has := current[d]
-		switch at, pending := s.pending[d]; {
+		switch at, pending := s.awaitingReferenceSince[d]; {
 		case has && !had:
-			delete(s.pending, d)
-		case !has && s.held[d] == 0 && (!pending || time.Since(at) > pendingTTL):
+			delete(s.awaitingReferenceSince, d)
+		case !has && s.inUseCounts[d] == 0 && (!pending || time.Since(at) > pendingTTL):
 			s.drop(d)
 		}
 	}
@@ -240,14 +240,14 @@ func (s *BlobStore) sweep(previous, current map[digest.Digest]int64) {
 // Blob is an open blob. A sequential read from start to end verifies the digest. If the blob is corrupt, the final read
 // fails without returning data and the blob is deleted.
 type Blob struct {
-	file  *os.File
-	store *BlobStore
-	want  digest.Digest
-	size  int64
+	file           *os.File
+	store          *BlobStore
+	expectedDigest digest.Digest
+	size           int64
 
-	offset int64
-	hash   digest.Digester
-	hashed int64
+	offset      int64
+	hash        digest.Digester
+	hashedBytes int64
 }
 
 // Open opens a blob. It returns fs.ErrNotExist if the blob is missing.
@@ -260,7 +260,7 @@ func (s *BlobStore) Open(d digest.Digest) (*Blob, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Blob{file: f, store: s, want: d, size: size, hash: d.Algorithm().Digester()}, nil
+	return &Blob{file: f, store: s, expectedDigest: d, size: size, hash: d.Algorithm().Digester()}, nil
 }
 
 // Size returns the total size of the blob in bytes.
@@ -278,10 +278,10 @@ func (b *Blob) Seek(offset int64, whence int) (_ int64, err error) {
 func (b *Blob) Read(p []byte) (int, error) {
 	n, err := b.file.Read(p)
 	corrupt, readFailed := false, err != nil && !errors.Is(err, io.EOF)
-	if b.offset == b.hashed && n > 0 {
+	if b.offset == b.hashedBytes && n > 0 {
 		_, _ = b.hash.Hash().Write(p[:n]) // writing to a hash never fails
-		b.hashed += int64(n)
-		corrupt = b.hashed == b.size && b.hash.Digest() != b.want
+		b.hashedBytes += int64(n)
+		corrupt = b.hashedBytes == b.size && b.hash.Digest() != b.expectedDigest
 	}
 	b.offset += int64(n)
 	if !corrupt && !readFailed {
@@ -290,10 +290,10 @@ func (b *Blob) Read(p []byte) (int, error) {
 	b.store.mu.Lock()
 	defer b.store.mu.Unlock()
 	if readFailed { // keep the file: the error may be transient, and this may be the only copy
-		b.store.forget(b.want)
+		b.store.markMissing(b.expectedDigest)
 		return 0, err
 	}
-	b.store.drop(b.want)
+	b.store.drop(b.expectedDigest)
 	return 0, fmt.Errorf("%s: %w", b.file.Name(), ErrDigestMismatch)
 }
 
@@ -308,7 +308,7 @@ func (s *BlobStore) commit(u *Upload, d digest.Digest) error {
 		return err
 	}
 	delete(s.uploads, u.ID)
-	s.used -= s.sizes[d]
-	s.sizes[d], s.pending[d] = u.size, time.Now()
+	s.usedBytes -= s.sizes[d]
+	s.sizes[d], s.awaitingReferenceSince[d] = u.size, time.Now()
 	return nil
 }

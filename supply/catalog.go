@@ -13,12 +13,12 @@ import (
 // Keys in the replicated store.
 const (
 	// Dir is the prefix of all supply keys.
-	Dir        = "/tripod/supply/"
-	itemsDir   = Dir + "items/"  // one Item per name
-	changedKey = Dir + "changed" // rewritten whenever an item changes
-	idleKey    = Dir + "idle"    // a map from item name to Idle counter
-	// idleClusterKey holds the ID of the cluster that wrote idleKey. A restore makes a new ID.
-	idleClusterKey = Dir + "idle-cluster"
+	Dir               = "/tripod/supply/"
+	itemsDir          = Dir + "items/"  // one Item per name
+	catalogChangedKey = Dir + "changed" // rewritten whenever an item changes
+	idleCountersKey   = Dir + "idle"    // a map from item name to Idle counter
+	// idleCountersClusterIDKey holds the ID of the cluster that wrote idleCountersKey. A restore makes a new ID.
+	idleCountersClusterIDKey = Dir + "idle-cluster"
 )
 
 // Item is a package or an image.
@@ -39,11 +39,11 @@ type Item struct {
 	Kept bool `json:"kept,omitempty"`
 }
 
-// applicationField is the control field that tripod-pack writes into every application package.
-const applicationField = "Tripod-Application"
+// applicationControlField is the control field that tripod-pack writes into every application package.
+const applicationControlField = "Tripod-Application"
 
 // IsApplication reports whether the item is an application package. Such a package may contain Secrets.
-func (i Item) IsApplication() bool { return i.Control.Get(applicationField) != "" }
+func (i Item) IsApplication() bool { return i.Control.Get(applicationControlField) != "" }
 
 // IsPackage reports whether the item is a Debian package rather than an image.
 func (i Item) IsPackage() bool { return i.Control != "" }
@@ -165,7 +165,7 @@ func (c *Catalog) planAdd(items []Item) (map[string]Item, error) {
 		case known && old.Root != i.Root && i.IsPackage():
 			return nil, fmt.Errorf("the supply already has %s with different content, and apt cannot distinguish the two: give the new package another version, or run `controld supply remove %[1]s`", i.Name)
 		case known && old.Root != i.Root: // the tag moves, but pods may still use its previous digest
-			old.Subject, old.Name = old.subject(), old.digestReference()
+			old.Subject, old.Name = old.subjectDigest(), old.digestReference()
 			untagged, _ := lookup(old.Name)
 			old.Kept = untagged.Kept
 			changes[old.Name] = old

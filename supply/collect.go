@@ -48,13 +48,13 @@ type Idle struct {
 // and a newer one supersedes it. It is removed after more than keep idle hours. Attachments and the children of an index
 // are removed with the last image that they belong to.
 func advanceIdleCounters(c *Catalog, previous map[string]Idle, needs Needs, keep int) (next map[string]Idle, removed []string) {
-	g := newGraph(c.Items)
-	needed := c.neededBy(g, needs)
+	g := newOwnershipGraph(c.Items)
+	needed := c.usersByNeededItem(g, needs)
 	retained := maps.Clone(needed)
-	for _, name := range slices.Concat(c.currentPackages(needed), c.currentImages(g)) {
+	for _, name := range slices.Concat(c.latestPackages(needed), c.latestImages(g)) {
 		retained[name] = "current"
 	}
-	g.inherit(retained)
+	g.propagateKeepReasons(retained)
 
 	next = map[string]Idle{}
 	expired := map[string]bool{}
@@ -76,7 +76,7 @@ func advanceIdleCounters(c *Catalog, previous map[string]Idle, needs Needs, keep
 			expired[name] = true
 		}
 	}
-	g.cascade(expired, retained)
+	g.cascadeRemoval(expired, retained)
 	maps.DeleteFunc(next, func(name string, _ Idle) bool { return expired[name] })
 	return next, slices.Sorted(maps.Keys(expired))
 }
@@ -90,7 +90,7 @@ func (k *Replicator) Collect(ctx context.Context) error {
 			return nil
 		case <-time.After(time.Hour):
 		}
-		if err := k.collect(ctx); err != nil && ctx.Err() == nil {
+		if err := k.collectGarbage(ctx); err != nil && ctx.Err() == nil {
 			k.Log.Warn("supply garbage collection failed; retrying in an hour", "err", err)
 		}
 	}
@@ -100,10 +100,10 @@ func (k *Replicator) Collect(ctx context.Context) error {
 // was taken. unrecorded reports that the store does not name this cluster as the one that counted.
 func (k *Replicator) idleCounters() (idle map[string]Idle, version records.Version, unrecorded bool, err error) {
 	var counted uint64
-	if _, err := k.Records.Get(idleClusterKey, &counted); err != nil {
+	if _, err := k.Records.Get(idleCountersClusterIDKey, &counted); err != nil {
 		return nil, version, false, err
 	}
-	version, err = k.Records.Get(idleKey, &idle)
+	version, err = k.Records.Get(idleCountersKey, &idle)
 	unrecorded = k.ClusterID != nil && counted != k.ClusterID()
 	if unrecorded && counted != 0 {
 		idle = nil
@@ -111,7 +111,7 @@ func (k *Replicator) idleCounters() (idle map[string]Idle, version records.Versi
 	return idle, version, unrecorded, err
 }
 
-func (k *Replicator) collect(ctx context.Context) error {
+func (k *Replicator) collectGarbage(ctx context.Context) error {
 	if err := k.catchUp(ctx, storeTimeout); err != nil {
 		return fmt.Errorf("read the supply's catalog: %w", err)
 	}
@@ -145,9 +145,9 @@ func (k *Replicator) collect(ctx context.Context) error {
 	if maps.Equal(previous, next) && !unrecorded {
 		return nil
 	}
-	values := map[string]any{idleKey: next}
+	values := map[string]any{idleCountersKey: next}
 	if unrecorded {
-		values[idleClusterKey] = k.ClusterID()
+		values[idleCountersClusterIDKey] = k.ClusterID()
 	}
 	return k.Records.Write(ctx, values, version)
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/tripod-cluster/tripod/supply/oci"
 )
 
-// currentPackages returns the highest version of each package. For a system package it returns the previous version too:
+// latestPackages returns the highest version of each package. For a system package it returns the previous version too:
 // hosts do not report which version they have, and a rollback of `controld upgrade --system` needs it.
-func (c *Catalog) currentPackages(needed map[string]string) (current []string) {
+func (c *Catalog) latestPackages(needed map[string]string) (current []string) {
 	lines := map[string][]Item{}
 	for _, i := range c.Items {
 		if name, _, architecture := i.Package(); i.IsPackage() {
@@ -35,34 +35,34 @@ func (c *Catalog) currentPackages(needed map[string]string) (current []string) {
 }
 
 var (
-	tagWord   = regexp.MustCompile(`[0-9A-Za-z]+`)
-	commitID  = regexp.MustCompile(`^g?[0-9a-f]{7,}$`)
-	tagNumber = regexp.MustCompile(`v?[0-9]+(\.[0-9]+)*`)
+	tagWordPattern    = regexp.MustCompile(`[0-9A-Za-z]+`)
+	commitIDPattern   = regexp.MustCompile(`^g?[0-9a-f]{7,}$`)
+	tagVersionPattern = regexp.MustCompile(`v?[0-9]+(\.[0-9]+)*`)
 )
 
 // tagSeries reduces a tag to its form, in which "*" stands for a version number and "#" for a commit ID. So 15 and v16.2
 // are of one series, while 16-alpine and latest are each of another.
 func tagSeries(tag string) string {
-	tag = tagWord.ReplaceAllStringFunc(tag, func(word string) string {
-		if commitID.MatchString(word) && strings.ContainsAny(word, "abcdefg") {
+	tag = tagWordPattern.ReplaceAllStringFunc(tag, func(word string) string {
+		if commitIDPattern.MatchString(word) && strings.ContainsAny(word, "abcdefg") {
 			return "#"
 		}
 		return word
 	})
-	return tagNumber.ReplaceAllString(tag, "*")
+	return tagVersionPattern.ReplaceAllString(tag, "*")
 }
 
-// currentImages returns the images that nothing supersedes. A tag is superseded by a tag of the same repository and series
+// latestImages returns the images that nothing supersedes. A tag is superseded by a tag of the same repository and series
 // that was added later and is not a lower version. An untagged image is superseded by any later image of its repository.
 // Attachments and the children of an index follow their owners, and supersede nothing.
-func (c *Catalog) currentImages(g graph) (current []string) {
+func (c *Catalog) latestImages(g ownershipGraph) (current []string) {
 	type image struct {
 		Item
 		repository, tag, series string
 	}
 	var images []image
 	for name, i := range c.Items {
-		if !i.IsPackage() && i.subject() == "" && len(g.owners[name]) == 0 {
+		if !i.IsPackage() && i.subjectDigest() == "" && len(g.owners[name]) == 0 {
 			tag := oci.Tag(name)
 			images = append(images, image{i, oci.Repository(name), strings.TrimPrefix(tag, "v"), tagSeries(tag)})
 		}

@@ -10,8 +10,8 @@ import (
 	"github.com/tripod-cluster/tripod/supply/oci"
 )
 
-// subject returns the digest of the manifest that the item is attached to, or "" if it is not an attachment.
-func (i Item) subject() digest.Digest {
+// subjectDigest returns the digest of the manifest that the item is attached to, or "" if it is not an attachment.
+func (i Item) subjectDigest() digest.Digest {
 	if i.Subject != "" || i.IsPackage() {
 		return i.Subject
 	}
@@ -25,14 +25,14 @@ func (i Item) subject() digest.Digest {
 	return d
 }
 
-// graph records which items exist only for the sake of others. An attachment (a signature, an SBOM or another referrer)
+// ownershipGraph records which items exist only for the sake of others. An attachment (a signature, an SBOM or another referrer)
 // belongs to the images that contain its subject, and an untagged manifest belongs to the indexes that list it.
-type graph struct {
+type ownershipGraph struct {
 	owners     map[string][]string // by the name of the dependent item
 	dependents map[string][]string // by the name of the owner
 }
 
-func newGraph(items map[string]Item) graph {
+func newOwnershipGraph(items map[string]Item) ownershipGraph {
 	containing := map[digest.Digest][]string{}
 	for name, i := range items {
 		if i.IsPackage() {
@@ -45,12 +45,12 @@ func newGraph(items map[string]Item) graph {
 			}
 		}
 	}
-	g := graph{owners: map[string][]string{}, dependents: map[string][]string{}}
+	g := ownershipGraph{owners: map[string][]string{}, dependents: map[string][]string{}}
 	for name, i := range items {
 		if i.IsPackage() {
 			continue
 		}
-		candidates := containing[i.subject()]
+		candidates := containing[i.subjectDigest()]
 		if oci.Tag(name) == "" {
 			candidates = slices.Concat(candidates, containing[i.Root])
 		}
@@ -64,8 +64,8 @@ func newGraph(items map[string]Item) graph {
 	return g
 }
 
-// inherit adds to reasons every item that belongs, directly or not, to an item in it. A dependent gets its owner's reason.
-func (g graph) inherit(reasons map[string]string) {
+// propagateKeepReasons adds to reasons every item that belongs, directly or not, to an item in it. A dependent gets its owner's reason.
+func (g ownershipGraph) propagateKeepReasons(reasons map[string]string) {
 	for queue := slices.Sorted(maps.Keys(reasons)); len(queue) > 0; queue = queue[1:] {
 		for _, name := range g.dependents[queue[0]] {
 			if _, ok := reasons[name]; !ok {
@@ -76,8 +76,8 @@ func (g graph) inherit(reasons map[string]string) {
 	}
 }
 
-// cascade adds to removed every item whose owners are all removed, except those in spared.
-func (g graph) cascade(removed map[string]bool, spared map[string]string) {
+// cascadeRemoval adds to removed every item whose owners are all removed, except those in spared.
+func (g ownershipGraph) cascadeRemoval(removed map[string]bool, spared map[string]string) {
 	remains := func(name string) bool { return !removed[name] }
 	for queue := slices.Collect(maps.Keys(removed)); len(queue) > 0; queue = queue[1:] {
 		for _, name := range g.dependents[queue[0]] {
@@ -96,7 +96,7 @@ func (c *Catalog) Referrers(repository string, subject digest.Digest) []digest.D
 	found := map[digest.Digest]bool{}
 	listed := c.Items[repository+":"+subject.Algorithm().String()+"-"+subject.Encoded()].Blobs
 	for name, i := range c.Items {
-		if _, ok := listed[i.Root]; (ok || i.subject() == subject) && oci.Repository(name) == repository {
+		if _, ok := listed[i.Root]; (ok || i.subjectDigest() == subject) && oci.Repository(name) == repository {
 			found[i.Root] = true
 		}
 	}

@@ -21,13 +21,13 @@ func image(name string, contains ...Item) Item {
 	return i
 }
 
-func untagged(seed string) Item {
+func untaggedImage(seed string) Item {
 	i := image(seed)
 	i.Name = app + "@" + i.Root.String()
 	return i
 }
 
-func tagFor(subject Item, suffix string) string {
+func attachmentTagFor(subject Item, suffix string) string {
 	return app + ":sha256-" + subject.Root.Encoded() + suffix
 }
 
@@ -35,8 +35,8 @@ func debianPackage(id string) Item {
 	return Item{Name: id, Root: digest.FromString(id), Control: "Package: x\n"}
 }
 
-// collectedInTime adds the items in order and returns those that 15 hourly collections remove when supplyKeep is 10 hours.
-func collectedInTime(items []Item, needsAt func(hour int) Needs) (collected []string) {
+// itemsEventuallyCollected adds the items in order and returns those that 15 hourly collections remove when supplyKeep is 10 hours.
+func itemsEventuallyCollected(items []Item, needsAt func(hour int) Needs) (collected []string) {
 	left := map[string]Item{}
 	for n, i := range items {
 		i.Serial = int64(n + 1)
@@ -55,9 +55,9 @@ func collectedInTime(items []Item, needsAt func(hour int) Needs) (collected []st
 	return collected
 }
 
-func TestCollection_KeepsWhatASiteStillNeeds(t *testing.T) {
-	one, two, child, sbom := image(app+":1"), image(app+":2"), untagged("child"), untagged("sbom")
-	signature, index := image(tagFor(one, ".sig")), image(app+":1", child)
+func TestGarbageCollection_KeepsNeededItems(t *testing.T) {
+	one, two, child, sbom := image(app+":1"), image(app+":2"), untaggedImage("child"), untaggedImage("sbom")
+	signature, index := image(attachmentTagFor(one, ".sig")), image(app+":1", child)
 	tags := func(tags ...string) (items []Item) {
 		for _, tag := range tags {
 			items = append(items, image(app+":"+tag))
@@ -70,16 +70,16 @@ func TestCollection_KeepsWhatASiteStillNeeds(t *testing.T) {
 		wantCollected []Item
 	}{
 		"signed image before its first pod":    {added: []Item{one, signature}},
-		"signed image without a tag":           {added: []Item{child, image(tagFor(child, ".sig"))}},
+		"signed image without a tag":           {added: []Item{child, image(attachmentTagFor(child, ".sig"))}},
 		"signature of a running image":         {added: []Item{one, signature, two}, runs: one.Name},
-		"signature of a signature":             {added: []Item{one, signature, image(tagFor(signature, ".sig")), two}, runs: one.Name},
+		"signature of a signature":             {added: []Item{one, signature, image(attachmentTagFor(signature, ".sig")), two}, runs: one.Name},
 		"signature of an external image":       {added: []Item{signature, two}, runs: "other.test/app@" + one.Root.String()},
-		"signature of one platform":            {added: []Item{child, index, image(tagFor(child, ".sig")), two}, runs: index.Name},
-		"referrers tag and what it lists":      {added: []Item{one, sbom, image(tagFor(one, ""), sbom), two}, runs: one.Name},
+		"signature of one platform":            {added: []Item{child, index, image(attachmentTagFor(child, ".sig")), two}, runs: index.Name},
+		"referrers tag and what it lists":      {added: []Item{one, sbom, image(attachmentTagFor(one, ""), sbom), two}, runs: one.Name},
 		"signature goes with its image":        {added: []Item{one, signature, two}, wantCollected: []Item{one, signature}},
 		"child goes with its index":            {added: []Item{child, index, two}, wantCollected: []Item{index, child}},
 		"signature without an image":           {added: []Item{signature}, wantCollected: []Item{signature}},
-		"image tagged with its own digest":     {added: []Item{{Name: tagFor(one, ""), Root: one.Root, Blobs: one.Blobs}}},
+		"image tagged with its own digest":     {added: []Item{{Name: attachmentTagFor(one, ""), Root: one.Root, Blobs: one.Blobs}}},
 		"lower version added later":            {added: tags("16", "15", "14.2")},
 		"variants and channels":                {added: tags("16-alpine", "debug", "latest", "17")},
 		"versions are compared as numbers":     {added: tags("v1.9", "1.10"), wantCollected: tags("v1.9")},
@@ -90,7 +90,7 @@ func TestCollection_KeepsWhatASiteStillNeeds(t *testing.T) {
 		"previous version of a system package": {added: []Item{debianPackage("libc_1_all"), debianPackage("libc_2_all"), debianPackage("libc_3_all")}, wantCollected: []Item{debianPackage("libc_1_all")}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := collectedInTime(c.added, func(hour int) Needs {
+			got := itemsEventuallyCollected(c.added, func(hour int) Needs {
 				needs := Needs{}
 				if needs.Image(c.runs, "a pod"); hour == 0 {
 					needs.Image(c.ranOnce, "a pod")

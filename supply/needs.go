@@ -62,7 +62,7 @@ func (n Needs) userOf(i Item) string {
 	for d := range i.Blobs { // the manifest of one platform, or the configuration, which is the image's ID
 		who = cmp.Or(who, n[d.String()])
 	}
-	if subject := i.subject(); subject != "" { // the image itself may come from another registry
+	if subject := i.subjectDigest(); subject != "" { // the image itself may come from another registry
 		who = cmp.Or(who, n[subject.String()])
 	}
 	return who
@@ -71,8 +71,8 @@ func (n Needs) userOf(i Item) string {
 // keptByOperator is reported as the user of a pinned item.
 const keptByOperator = "`controld supply keep`"
 
-// neededBy returns the items that must not be removed, each with one of its users.
-func (c *Catalog) neededBy(g graph, needs Needs) map[string]string {
+// usersByNeededItem returns the items that must not be removed, each with one of its users.
+func (c *Catalog) usersByNeededItem(g ownershipGraph, needs Needs) map[string]string {
 	needed := map[string]string{}
 	for name, i := range c.Items {
 		if i.Kept {
@@ -81,6 +81,6 @@ func (c *Catalog) neededBy(g graph, needs Needs) map[string]string {
 			needed[name] = who
 		}
 	}
-	g.inherit(needed)
+	g.propagateKeepReasons(needed)
 	return needed
 }

@@ -33,16 +33,16 @@ func newReplicator(t *testing.T, items ...Item) *Replicator {
 		Needs: func(context.Context) (Needs, error) { return nil, nil }, Others: func() ([]Peer, bool) { return nil, true }}
 	for n, i := range items {
 		i.Serial = int64(n + 1)
-		must(t, k.Records.Write(t.Context(), map[string]any{changedKey: true, itemsDir + i.Name: i}))
+		must(t, k.Records.Write(t.Context(), map[string]any{catalogChangedKey: true, itemsDir + i.Name: i}))
 	}
 	return k
 }
 
-// wantAfter runs some hourly collections and checks which items are left.
-func wantAfter(t *testing.T, k *Replicator, hours int, want ...Item) {
+// wantItemsAfterGC runs some hourly collections and checks which items are left.
+func wantItemsAfterGC(t *testing.T, k *Replicator, hours int, want ...Item) {
 	t.Helper()
 	for range hours {
-		must(t, k.collect(t.Context()))
+		must(t, k.collectGarbage(t.Context()))
 	}
 	c, err := k.Catalog()
 	must(t, err)
@@ -56,7 +56,7 @@ func wantAfter(t *testing.T, k *Replicator, hours int, want ...Item) {
 	}
 }
 
-func TestCollection_InstalledApplicationVersion(t *testing.T) {
+func TestGarbageCollection_InstalledApplicationVersion(t *testing.T) {
 	var versions []Item
 	for _, id := range []string{"shop_0.9_all", "shop_1.0_all", "shop_1.1_all"} {
 		versions = append(versions, Item{Name: id, Control: "Tripod-Application: kubernetes 1.37\n"})
@@ -64,14 +64,14 @@ func TestCollection_InstalledApplicationVersion(t *testing.T) {
 	for installed, want := range map[string][]string{"1.0": {"shop_0.9_all"}, "1.1": {"shop_0.9_all", "shop_1.0_all"}, "": nil} {
 		needs := Needs{}
 		needs.Application("shop", installed)
-		if got := collectedInTime(versions, func(int) Needs { return needs }); !slices.Equal(got, want) {
+		if got := itemsEventuallyCollected(versions, func(int) Needs { return needs }); !slices.Equal(got, want) {
 			t.Errorf("with version %q installed: collected %q, want %q", installed, got, want)
 		}
 	}
 }
 
 func TestPin_ProtectsAnImageAndItsReferrers(t *testing.T) {
-	one, referrer, two := image(app+":1"), untagged("referrer"), image(app+":2")
+	one, referrer, two := image(app+":1"), untaggedImage("referrer"), image(app+":2")
 	referrer.Subject = one.Root
 	k := newReplicator(t, one, referrer, two)
 	if _, err := k.SetKept(t.Context(), true, one.Name, "absent"); err == nil || !strings.Contains(err.Error(), "has no absent") {
@@ -79,7 +79,7 @@ func TestPin_ProtectsAnImageAndItsReferrers(t *testing.T) {
 	}
 	_, err := k.SetKept(t.Context(), true, one.Name)
 	must(t, err)
-	wantAfter(t, k, 5, one, referrer, two)
+	wantItemsAfterGC(t, k, 5, one, referrer, two)
 	for _, name := range []string{one.Name, referrer.Name} {
 		if _, err := k.Remove(t.Context(), name); err == nil || !strings.Contains(err.Error(), "supply keep") {
 			t.Errorf("remove %s: got %v, want a refusal that names the pin", name, err)
@@ -94,40 +94,40 @@ func TestPin_ProtectsAnImageAndItsReferrers(t *testing.T) {
 	must(t, err)
 	_, err = k.Remove(t.Context(), one.Name)
 	must(t, err)
-	wantAfter(t, k, 0, two)
+	wantItemsAfterGC(t, k, 0, two)
 }
 
-func TestCollection_CountsAnewAfterARestore(t *testing.T) {
+func TestGarbageCollection_RestoreResetsIdleCounters(t *testing.T) {
 	one, two := image(app+":1"), image(app+":2")
 	k, cluster := newReplicator(t, one, two), uint64(1<<63+1)
 	k.ClusterID = func() uint64 { return cluster }
-	wantAfter(t, k, 2, one, two)
+	wantItemsAfterGC(t, k, 2, one, two)
 	cluster++
-	wantAfter(t, k, 2, one, two)
-	wantAfter(t, k, 1, two)
+	wantItemsAfterGC(t, k, 2, one, two)
+	wantItemsAfterGC(t, k, 1, two)
 }
 
-type withoutQuorum struct{ store.Proposer }
+type noQuorumProposer struct{ store.Proposer }
 
-func (withoutQuorum) ReadIndex(context.Context) error { return errors.New("no leader") }
+func (noQuorumProposer) ReadIndex(context.Context) error { return errors.New("no leader") }
 
 func TestStatus_BeforeTheStoreHasCaughtUp(t *testing.T) {
 	k := newReplicator(t)
 	healthy := k.Records.Proposer
-	k.Records.Proposer = withoutQuorum{healthy}
+	k.Records.Proposer = noQuorumProposer{healthy}
 	if s, err := k.Status(t.Context()); err == nil || k.LocalStatus().Error == "" || k.CheckPeerRemoval(t.Context(), "other") == nil {
 		t.Errorf("got %+v, %+v from a store that may be empty, want errors", s, k.LocalStatus())
 	}
 	k.Records.Proposer = healthy
 	_, err := k.Status(t.Context())
 	must(t, err)
-	k.Records.Proposer = withoutQuorum{healthy}
+	k.Records.Proposer = noQuorumProposer{healthy}
 	if _, err := k.Fresh(t.Context()); err != nil {
 		t.Errorf("after the loss of quorum: got %v, want the last known catalog", err)
 	}
 }
 
-func TestSweep_SparesUnlistedBlobsForADayAfterAStart(t *testing.T) {
+func TestBlobStore_KeepsUnreferencedBlobsADayAfterStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, d := t.TempDir(), digest.SHA512.FromString("layer")
 		shelf, err := OpenBlobStore(dir, 1<<20)
@@ -140,7 +140,7 @@ func TestSweep_SparesUnlistedBlobsForADayAfterAStart(t *testing.T) {
 			want bool
 		}{{23 * time.Hour, true}, {2 * time.Hour, false}} {
 			<-time.After(step.wait)
-			shelf.sweep(nil, nil)
+			shelf.deleteUnreferenced(nil, nil)
 			if _, got := shelf.Has(d); got != step.want {
 				t.Errorf("after %s more: present is %t, want %t", step.wait, got, step.want)
 			}

@@ -51,7 +51,7 @@ type Replicator struct {
 func (k *Replicator) Catalog() (*Catalog, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	v, err := k.Records.Get(changedKey, nil)
+	v, err := k.Records.Get(catalogChangedKey, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -79,14 +79,14 @@ func (k *Replicator) catchUp(ctx context.Context, timeout time.Duration) error {
 // CaughtUp reports whether the local store has been up to date at least once since the peer started.
 func (k *Replicator) CaughtUp() bool { return k.caughtUp.Load() }
 
-// errNotLoaded is returned while the store of a peer that has just started may still be empty or far behind.
-var errNotLoaded = errors.New("this peer has not caught up with the cluster since it started: see `controld status`")
+// errNotCaughtUp is returned while the store of a peer that has just started may still be empty or far behind.
+var errNotCaughtUp = errors.New("this peer has not caught up with the cluster since it started: see `controld status`")
 
 // Fresh returns the catalog including all committed changes. Without a quorum it falls back to the local catalog, so
 // that nodes can still start pods. It fails if the peer has never caught up since it started.
 func (k *Replicator) Fresh(ctx context.Context) (*Catalog, error) {
 	if k.catchUp(ctx, time.Second) != nil && !k.caughtUp.Load() {
-		return nil, errNotLoaded
+		return nil, errNotCaughtUp
 	}
 	return k.Catalog()
 }
@@ -111,13 +111,13 @@ func (k *Replicator) updateCatalog(ctx context.Context, decide func(*Catalog) (m
 		if err != nil || len(changes) == 0 {
 			return err
 		}
-		values := map[string]any{changedKey: true}
+		values := map[string]any{catalogChangedKey: true}
 		for name, i := range changes {
 			if values[itemsDir+name] = nil; i != nil {
 				values[itemsDir+name] = i
 			}
 		}
-		if err := k.Records.Write(ctx, values, records.Version{Key: changedKey, Revision: c.revision}); !errors.Is(err, records.ErrChanged) {
+		if err := k.Records.Write(ctx, values, records.Version{Key: catalogChangedKey, Revision: c.revision}); !errors.Is(err, records.ErrChanged) {
 			return err
 		}
 	}
@@ -145,7 +145,7 @@ func (k *Replicator) Add(ctx context.Context, items ...Item) error {
 			blobs[d] = size
 		}
 	}
-	defer k.Shelf.hold(blobs)()
+	defer k.Shelf.protectFromDeletion(blobs)()
 	if err := k.replicate(ctx, blobs); err != nil {
 		return err
 	}
@@ -220,8 +220,8 @@ func (k *Replicator) Remove(ctx context.Context, names ...string) (gone []string
 		if err != nil {
 			return nil, err
 		}
-		g, removed := newGraph(c.Items), map[string]bool{}
-		needed := c.neededBy(g, needs)
+		g, removed := newOwnershipGraph(c.Items), map[string]bool{}
+		needed := c.usersByNeededItem(g, needs)
 		for _, i := range found {
 			if i.Kept {
 				return nil, fmt.Errorf("nothing is removed: %s is pinned: run `controld supply keep --undo %[1]s` first", i.Name)
@@ -231,7 +231,7 @@ func (k *Replicator) Remove(ctx context.Context, names ...string) (gone []string
 			}
 			removed[i.Name] = true
 		}
-		g.cascade(removed, needed)
+		g.cascadeRemoval(removed, needed)
 		gone = slices.Sorted(maps.Keys(removed))
 		changes := map[string]*Item{}
 		for _, name := range gone {
@@ -330,7 +330,7 @@ func (k *Replicator) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
-		case <-k.Shelf.lost:
+		case <-k.Shelf.blobLost:
 		case <-time.After(delay):
 		}
 	}
@@ -345,7 +345,7 @@ func (k *Replicator) syncBlobs(ctx context.Context, previous *Catalog) (*Catalog
 	if err != nil {
 		return previous, err
 	}
-	k.Shelf.sweep(previous.Blobs, c.Blobs)
+	k.Shelf.deleteUnreferenced(previous.Blobs, c.Blobs)
 	for _, d := range slices.Sorted(maps.Keys(c.Blobs)) {
 		if _, ok := k.Shelf.Has(d); !ok && ctx.Err() == nil {
 			if fetchErr := k.fetch(ctx, d, c.Blobs[d]); err == nil {

@@ -18,7 +18,7 @@ import (
 	. "github.com/tripod-cluster/tripod/supply/supplytest"
 )
 
-func run(t *testing.T, p *Peer) {
+func runReplicator(t *testing.T, p *Peer) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error)
 	go func() { done <- p.Run(ctx) }()
@@ -49,7 +49,7 @@ func TestAdd_RequiresQuorum(t *testing.T) {
 	}
 	p[1].Off.Store(false)
 	p[0].Off.Store(true)
-	run(t, p[2])
+	runReplicator(t, p[2])
 	poll.Until(t, time.Minute, "p2 has fetched the item from p1", func() bool { return len(p[2].LocalStatus().Lacks) == 0 })
 }
 
@@ -74,7 +74,7 @@ func TestOpen_RefetchesCorruptBlob(t *testing.T) {
 		}
 		Must(t, os.Remove(file))
 	}
-	run(t, p[0])
+	runReplicator(t, p[0])
 	for range 2 { // in the second round, Run is idle when the blob is damaged
 		poll.Until(t, time.Minute, "Run has refetched the blob", func() bool { return hasBlob(p[0], image.Layer.Digest) })
 		Must(t, os.Truncate(file, 1))

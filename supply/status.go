@@ -56,7 +56,7 @@ func (s BlobStoreStatus) Problem() error {
 func (k *Replicator) LocalStatus() BlobStoreStatus {
 	s := BlobStoreStatus{Name: k.Name}
 	if !k.caughtUp.Load() && k.catchUp(context.Background(), 250*time.Millisecond) != nil {
-		s.Error = errNotLoaded.Error() // an empty catalog would say that nothing is missing
+		s.Error = errNotCaughtUp.Error() // an empty catalog would say that nothing is missing
 		return s
 	}
 	c, err := k.Catalog()
@@ -112,7 +112,7 @@ func (k *Replicator) Status(ctx context.Context) (Status, error) {
 		})
 	}
 	needs, _ := k.Needs(ctx) // the list is still useful without NeededBy
-	needed := c.neededBy(newGraph(c.Items), needs)
+	needed := c.usersByNeededItem(newOwnershipGraph(c.Items), needs)
 	idle, _, _, err := k.idleCounters()
 	for _, name := range slices.Sorted(maps.Keys(c.Items)) {
 		i := c.Items[name]

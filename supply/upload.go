@@ -113,7 +113,7 @@ func (a appender) Write(chunk []byte) (int, error) {
 
 func (u *Upload) write(f *os.File, chunk []byte) error {
 	s, n := u.store, int64(len(chunk))
-	if err := s.reserve(n); err != nil {
+	if err := s.reserveBytes(n); err != nil {
 		return err
 	}
 	_, err := f.WriteAt(chunk, u.Size())
@@ -123,7 +123,7 @@ func (u *Upload) write(f *os.File, chunk []byte) error {
 		err = errors.New("the upload expired after an hour of inactivity")
 	}
 	if err != nil {
-		s.used -= n
+		s.usedBytes -= n
 		return errors.Join(err, f.Truncate(u.size))
 	}
 	u.size, u.lastActive = u.size+n, time.Now()
@@ -167,7 +167,7 @@ func (u *Upload) Cancel() {
 	defer s.mu.Unlock()
 	if s.uploads[u.ID] != nil {
 		_ = os.Remove(u.path) // a leftover file is removed at the next startup
-		s.used -= u.size
+		s.usedBytes -= u.size
 		delete(s.uploads, u.ID)
 	}
 }

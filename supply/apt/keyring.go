@@ -46,16 +46,16 @@ func (k *Keyring) Open(inRelease []byte) (text Paragraph, signer string, err err
 	if block == nil {
 		return "", "", errors.New("not an OpenPGP clearsigned message")
 	}
-	signer, err = k.check(block.Bytes, block.ArmoredSignature.Body)
+	signer, err = k.verifySignature(block.Bytes, block.ArmoredSignature.Body)
 	return Paragraph(block.Plaintext), signer, err
 }
 
 // Check verifies a Release file against its detached signature (Release.gpg) and returns the signer.
 func (k *Keyring) Check(release, signature []byte) (signer string, err error) {
-	return k.check(release, unarmored(signature))
+	return k.verifySignature(release, unarmored(signature))
 }
 
-func (k *Keyring) check(text []byte, signature io.Reader) (string, error) {
+func (k *Keyring) verifySignature(text []byte, signature io.Reader) (string, error) {
 	signatures, err := io.ReadAll(signature)
 	if err != nil {
 		return "", fmt.Errorf("malformed signature: %w", err)

@@ -61,8 +61,8 @@ type Opened struct {
 	// Limit is how many bytes Spool and Tar may write there in total. 0 means no limit.
 	Limit int64
 
-	files   []*os.File
-	spooled int64
+	files        []*os.File
+	spooledBytes int64
 }
 
 // Close closes all Files that were opened through o.
@@ -146,15 +146,15 @@ func (o *Opened) Tar(f File) (Tree, error) {
 		if err != nil || len(t)+len(links) >= maxFiles {
 			return nil, errNotTar
 		}
-		name := clean(h.Name)
+		name := cleanEntryName(h.Name)
 		switch offset, _ := section.Seek(0, io.SeekCurrent); {
 		case isIgnored(path.Base(name)):
 		case h.Typeflag == tar.TypeReg:
 			t[name] = File{io.NewSectionReader(f, offset, h.Size), h.Size}
 		case h.Typeflag == tar.TypeLink:
-			links[name] = clean(h.Linkname)
+			links[name] = cleanEntryName(h.Linkname)
 		case h.Typeflag == tar.TypeSymlink: // docker save writes duplicate layers as symlinks
-			links[name] = clean(path.Join(path.Dir(name), h.Linkname))
+			links[name] = cleanEntryName(path.Join(path.Dir(name), h.Linkname))
 		}
 	}
 	for name, to := range links {
@@ -165,4 +165,4 @@ func (o *Opened) Tar(f File) (Tree, error) {
 	return t, nil
 }
 
-func clean(name string) string { return path.Clean("/" + name)[1:] }
+func cleanEntryName(name string) string { return path.Clean("/" + name)[1:] }

@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	// smallSpool is how many bytes are spooled regardless of Reserve, so that small files work on a disk with little room.
-	smallSpool = 64 << 20
-	// maxPadding is how many bytes may follow the end of a compressed tar archive. Writers pad it to a few blocks.
-	maxPadding = 16 << 20
+	// alwaysAllowedSpoolBytes is how many bytes are spooled regardless of Reserve, so that small files work on a disk with little room.
+	alwaysAllowedSpoolBytes = 64 << 20
+	// maxTrailingPaddingBytes is how many bytes may follow the end of a compressed tar archive. Writers pad it to a few blocks.
+	maxTrailingPaddingBytes = 16 << 20
 )
 
 // spoolFile is a temporary file without a name. Writes to it obey the Reserve and Limit of its owner.
@@ -37,14 +37,14 @@ func (o *Opened) newSpoolFile() (*spoolFile, error) {
 	return &spoolFile{owner: o, dir: dir, file: f}, os.Remove(f.Name())
 }
 
-// fits returns an error if n more bytes must not be written.
-func (s *spoolFile) fits(n int64) error {
+// checkSpaceFor returns an error if n more bytes must not be written.
+func (s *spoolFile) checkSpaceFor(n int64) error {
 	o := s.owner
-	if o.Limit > 0 && n > o.Limit-o.spooled {
+	if o.Limit > 0 && n > o.Limit-o.spooledBytes {
 		return fmt.Errorf("it expands to more than the limit of %d MiB", o.Limit>>20)
 	}
 	var st syscall.Statfs_t
-	if n <= smallSpool-o.spooled || syscall.Statfs(s.dir, &st) != nil {
+	if n <= alwaysAllowedSpoolBytes-o.spooledBytes || syscall.Statfs(s.dir, &st) != nil {
 		return nil
 	}
 	if n > int64(st.Bavail)*int64(st.Bsize)-o.Reserve {
@@ -54,11 +54,11 @@ func (s *spoolFile) fits(n int64) error {
 }
 
 func (s *spoolFile) Write(p []byte) (n int, err error) {
-	if s.err = s.fits(int64(len(p))); s.err == nil {
+	if s.err = s.checkSpaceFor(int64(len(p))); s.err == nil {
 		n, s.err = s.file.Write(p)
 	}
 	s.size += int64(n)
-	s.owner.spooled += int64(n)
+	s.owner.spooledBytes += int64(n)
 	return n, s.err
 }
 
@@ -91,12 +91,12 @@ func (o *Opened) spoolTar(r io.Reader) (File, error) {
 		if err != nil || n >= 2*maxFiles { // directories count here too
 			return File{}, errNotTar
 		}
-		if err := s.fits(h.Size); err != nil {
+		if err := s.checkSpaceFor(h.Size); err != nil {
 			return File{}, err
 		}
 	}
 	// The decompressor verifies its checksum only at the end of the stream.
-	if _, err := io.CopyN(io.Discard, r, maxPadding); !errors.Is(err, io.EOF) {
+	if _, err := io.CopyN(io.Discard, r, maxTrailingPaddingBytes); !errors.Is(err, io.EOF) {
 		return File{}, cmp.Or(err, errNotTar)
 	}
 	return File{s.file, s.size}, nil

@@ -136,9 +136,9 @@ func (d *Batch) addTree(ctx context.Context, t archive.Tree) error {
 	}
 	var errs []error
 	for _, name := range slices.Sorted(maps.Keys(digests)) {
-		control, isSigned := trusted.files[digests[name]]
+		control, isSigned := trusted.controlByDigest[digests[name]]
 		switch {
-		case !isSigned && trusted.names[canonicalName(name)]:
+		case !isSigned && trusted.canonicalNames[canonicalName(name)]:
 			err = errors.New("content does not match the signed checksum: the file is damaged or was modified")
 		case !isSigned && !d.Unsigned:
 			err = errUnsigned

@@ -25,8 +25,8 @@ const maxReleaseSize = 8 << 20
 
 // signedFiles records which of the input files are covered by a trusted signature.
 type signedFiles struct {
-	files map[digest.Digest]apt.Paragraph // control fields by digest; empty for an image archive
-	names map[string]bool                 // the canonicalName of each signed file, to detect modified content
+	controlByDigest map[digest.Digest]apt.Paragraph // control fields by digest; empty for an image archive
+	canonicalNames  map[string]bool                 // the canonicalName of each signed file, to detect modified content
 }
 
 // canonicalName returns a file's base name without the epoch that apt's cache adds to package file names.
@@ -70,7 +70,7 @@ func (d *Batch) verifySignatures(ctx context.Context, t archive.Tree, digests ma
 		for _, f := range files {
 			filePath := path.Join(path.Dir(name), f.Path)
 			if isArchive(f.Path) {
-				w.files[sha256(f.SHA256)], w.names[canonicalName(f.Path)] = "", true
+				w.controlByDigest[sha256(f.SHA256)], w.canonicalNames[canonicalName(f.Path)] = "", true
 			} else {
 				indexes[sha256(f.SHA256)] = true
 			}
@@ -102,10 +102,10 @@ func (d *Batch) verifySignatures(ctx context.Context, t archive.Tree, digests ma
 			}
 			file, sum := p.Get("Filename"), sha256(p.Get("SHA256"))
 			if presentDigests[sum] {
-				w.files[sum] = p
+				w.controlByDigest[sum] = p
 			}
 			if presentNames[canonicalName(file)] {
-				w.names[canonicalName(file)] = true
+				w.canonicalNames[canonicalName(file)] = true
 			} else if required[name] && !presentDigests[sum] {
 				return w, missingFileError(path.Join(path.Dir(name), file))
 			}

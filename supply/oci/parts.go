@@ -11,7 +11,7 @@ import (
 
 // Limits on the work for one image. Real images stay far below them.
 const (
-	maxDepth         = 4
+	maxManifestDepth = 4
 	maxDescriptors   = 20_000
 	maxManifestBytes = 32 << 20
 )
@@ -20,20 +20,20 @@ const (
 // single-platform archive, but not all of them. Each manifest is read once, and an image that exceeds the limits above
 // is rejected.
 func Parts(from Blobs, root digest.Digest) (map[digest.Digest]int64, error) {
-	w := walker{from: from, parts: map[digest.Digest]int64{}, visited: map[digest.Digest]error{}}
-	return w.parts, w.visit(root, maxDepth)
+	w := manifestWalker{blobs: from, blobSizes: map[digest.Digest]int64{}, visited: map[digest.Digest]error{}}
+	return w.blobSizes, w.visit(root, maxManifestDepth)
 }
 
-// walker is the state of one call of Parts.
-type walker struct {
-	from    Blobs
-	parts   map[digest.Digest]int64
-	visited map[digest.Digest]error // the result for each manifest, failures included
+// manifestWalker is the state of one call of Parts.
+type manifestWalker struct {
+	blobs     Blobs
+	blobSizes map[digest.Digest]int64
+	visited   map[digest.Digest]error // the result for each manifest, failures included
 
-	descriptors, manifestBytes int
+	descriptorCount, manifestBytes int
 }
 
-func (w *walker) visit(d digest.Digest, depth int) error {
+func (w *manifestWalker) visit(d digest.Digest, depth int) error {
 	err, ok := w.visited[d]
 	if !ok {
 		err = w.walk(d, depth)
@@ -43,23 +43,23 @@ func (w *walker) visit(d digest.Digest, depth int) error {
 }
 
 // read parses a manifest and counts it against the limits.
-func (w *walker) read(d digest.Digest) (m Manifest, size int64, err error) {
-	b, err := w.from.Manifest(d)
+func (w *manifestWalker) read(d digest.Digest) (m Manifest, size int64, err error) {
+	b, err := w.blobs.Manifest(d)
 	if err == nil {
 		m, err = Parse(b)
 	}
 	if err != nil {
 		return m, 0, fmt.Errorf("manifest %s: %w", d, err)
 	}
-	w.descriptors += len(m.Layers) + len(m.Manifests)
+	w.descriptorCount += len(m.Layers) + len(m.Manifests)
 	w.manifestBytes += len(b)
-	if w.descriptors > maxDescriptors || w.manifestBytes > maxManifestBytes {
+	if w.descriptorCount > maxDescriptors || w.manifestBytes > maxManifestBytes {
 		return m, 0, fmt.Errorf("its manifests have more than %d descriptors or %d MiB in total: split the image", maxDescriptors, maxManifestBytes>>20)
 	}
 	return m, int64(len(b)), nil
 }
 
-func (w *walker) walk(d digest.Digest, depth int) error {
+func (w *manifestWalker) walk(d digest.Digest, depth int) error {
 	if err := Valid(d); err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func (w *walker) walk(d digest.Digest, depth int) error {
 		if err := Valid(l.Digest); err != nil {
 			return err
 		}
-		size, err := w.from.Size(l.Digest)
+		size, err := w.blobs.Size(l.Digest)
 		switch {
 		case errors.Is(err, fs.ErrNotExist) && len(l.URLs) > 0: // a foreign layer, which is served elsewhere
 			continue
@@ -100,6 +100,6 @@ func (w *walker) walk(d digest.Digest, depth int) error {
 	if len(missing) > 0 && len(missing) == len(m.Manifests) {
 		return missing[0]
 	}
-	maps.Copy(w.parts, own)
+	maps.Copy(w.blobSizes, own)
 	return nil
 }

@@ -14,29 +14,29 @@ import (
 	"github.com/tripod-cluster/tripod/supply/oci"
 )
 
-// linkNext tells the client how to ask for the entries after last.
-func linkNext(w http.ResponseWriter, r *http.Request, last string) {
+// setNextPageLink tells the client how to ask for the entries after last.
+func setNextPageLink(w http.ResponseWriter, r *http.Request, last string) {
 	query := r.URL.Query()
 	query.Set("last", last)
 	w.Header().Set("Link", "<"+r.URL.EscapedPath()+"?"+query.Encode()+`>; rel="next"`)
 }
 
-// page returns, in sorted order, the names that the parameters n and last of a request select. The result is never nil.
-func page(w http.ResponseWriter, r *http.Request, all map[string]bool) []string {
+// paginate returns, in sorted order, the names that the parameters n and last of a request select. The result is never nil.
+func paginate(w http.ResponseWriter, r *http.Request, all map[string]bool) []string {
 	query := r.URL.Query()
 	last := query.Get("last")
 	names := slices.DeleteFunc(slices.AppendSeq([]string{}, maps.Keys(all)), func(name string) bool { return name <= last })
 	slices.Sort(names)
 	if n, err := strconv.Atoi(query.Get("n")); err == nil && n >= 0 && n < len(names) {
 		if names = names[:n]; n > 0 {
-			linkNext(w, r, names[n-1])
+			setNextPageLink(w, r, names[n-1])
 		}
 	}
 	return names
 }
 
-// catalog lists the repositories, each with its registry.
-func (s *Server) catalog(w http.ResponseWriter, r *http.Request) error {
+// serveCatalog lists the repositories, each with its registry.
+func (s *Server) serveCatalog(w http.ResponseWriter, r *http.Request) error {
 	c, err := s.Keeper.Fresh(r.Context())
 	if err != nil {
 		return err
@@ -47,11 +47,11 @@ func (s *Server) catalog(w http.ResponseWriter, r *http.Request) error {
 			repositories[oci.Repository(name)] = true
 		}
 	}
-	reply(w, http.StatusOK, map[string]any{"repositories": page(w, r, repositories)})
+	reply(w, http.StatusOK, map[string]any{"repositories": paginate(w, r, repositories)})
 	return nil
 }
 
-func (s *Server) tags(q request) error {
+func (s *Server) serveTags(q request) error {
 	c, err := s.Keeper.Fresh(q.Context())
 	if err != nil {
 		return err
@@ -68,12 +68,12 @@ func (s *Server) tags(q request) error {
 	if !known {
 		return apiErrorf(http.StatusNotFound, "NAME_UNKNOWN", "the supply has no images in repository %s", q.repository)
 	}
-	reply(q.w, http.StatusOK, map[string]any{"name": q.path, "tags": page(q.w, q.Request, tags)})
+	reply(q.w, http.StatusOK, map[string]any{"name": q.path, "tags": paginate(q.w, q.Request, tags)})
 	return nil
 }
 
-// referrers lists the manifests of a repository that have the given subject. The subject itself need not exist.
-func (s *Server) referrers(q request) error {
+// serveReferrers lists the manifests of a repository that have the given subject. The subject itself need not exist.
+func (s *Server) serveReferrers(q request) error {
 	subject := digest.Digest(q.reference)
 	if err := oci.Valid(subject); err != nil {
 		return apiErrorf(http.StatusBadRequest, "DIGEST_INVALID", "%w", err)
@@ -91,7 +91,7 @@ func (s *Server) referrers(q request) error {
 			continue
 		}
 		if read > oci.LargestManifest/2 { // bounds the work of one request and the size of its answer
-			linkNext(q.w, q.Request, last)
+			setNextPageLink(q.w, q.Request, last)
 			break
 		}
 		manifest, err := s.exposedBlobs(q.Context(), c).Manifest(d)

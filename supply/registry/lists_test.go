@@ -20,7 +20,7 @@ func TestCatalog_ListsRepositoriesInPages(t *testing.T) {
 	url := serve(t, p)
 	page := func(path, want string) (next string) {
 		t.Helper()
-		header, got := expect(t, http.StatusOK, "GET", url+path, "")
+		header, got := requestWantStatus(t, http.StatusOK, "GET", url+path, "")
 		if strings.TrimSpace(got) != want {
 			t.Errorf("%s: got %s, want %s", path, got, want)
 		}
@@ -33,7 +33,7 @@ func TestCatalog_ListsRepositoriesInPages(t *testing.T) {
 	}
 	page(page(Path+"_catalog?n=1", `{"repositories":["docker.io/library/a"]}`), `{"repositories":["tripod.local/b"]}`)
 	page(page(Path+"b/tags/list?n=1&ns=tripod.local", `{"name":"b","tags":["1"]}`), `{"name":"b","tags":["tags"]}`)
-	expect(t, http.StatusOK, "GET", url+Path+"b/manifests/tags", "") // a tag may be called like a route
+	requestWantStatus(t, http.StatusOK, "GET", url+Path+"b/manifests/tags", "") // a tag may be called like a route
 }
 
 func TestReferrers_ListsManifestsBySubject(t *testing.T) {
@@ -45,7 +45,7 @@ func TestReferrers_ListsManifestsBySubject(t *testing.T) {
 			Annotations: map[string]string{"of": artifactType}}))
 	}
 	signature := referrer("test/signature")
-	if header, _ := expect(t, http.StatusCreated, "PUT", url+"a/manifests/"+digest.FromString(signature).String(), signature); header.Get("OCI-Subject") != subject {
+	if header, _ := requestWantStatus(t, http.StatusCreated, "PUT", url+"a/manifests/"+digest.FromString(signature).String(), signature); header.Get("OCI-Subject") != subject {
 		t.Errorf("OCI-Subject is %q, want %s", header.Get("OCI-Subject"), subject)
 	}
 	// An earlier release recorded no subjects, and its clients listed referrers under a tag.
@@ -53,7 +53,7 @@ func TestReferrers_ListsManifestsBySubject(t *testing.T) {
 	listed := v1.Descriptor{Digest: digest.FromString(sbom), Size: int64(len(sbom))}
 	st.Must(t, p.Shelf.Put(listed.Digest, strings.NewReader(sbom)))
 	st.Must(t, p.Add(t.Context(), supply.Item{Name: "tripod.local/a@" + listed.Digest.String(), Root: listed.Digest, Blobs: map[digest.Digest]int64{listed.Digest: listed.Size}}))
-	expect(t, http.StatusCreated, "PUT", url+"a/manifests/sha256-"+image.Root.Digest.Encoded(),
+	requestWantStatus(t, http.StatusCreated, "PUT", url+"a/manifests/sha256-"+image.Root.Digest.Encoded(),
 		string(st.JSON(t, v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, Manifests: []v1.Descriptor{listed}})))
 
 	for path, want := range map[string][]string{
@@ -62,7 +62,7 @@ func TestReferrers_ListsManifestsBySubject(t *testing.T) {
 		"a/referrers/" + image.Layer.Digest.String():         nil,
 		"other/referrers/" + subject:                         nil,
 	} {
-		header, text := expect(t, http.StatusOK, "GET", url+path, "")
+		header, text := requestWantStatus(t, http.StatusOK, "GET", url+path, "")
 		var index v1.Index
 		st.Must(t, json.Unmarshal([]byte(text), &index))
 		var got []string
@@ -75,5 +75,5 @@ func TestReferrers_ListsManifestsBySubject(t *testing.T) {
 			t.Errorf("%s: got %s as %s, want an index of %q", path, text, header.Get("Content-Type"), want)
 		}
 	}
-	expect(t, http.StatusBadRequest, "GET", url+"a/referrers/latest", "")
+	requestWantStatus(t, http.StatusBadRequest, "GET", url+"a/referrers/latest", "")
 }

@@ -27,8 +27,8 @@ func (q request) setUploadHeaders(u *supply.Upload) {
 	q.w.Header().Set("Range", fmt.Sprintf("0-%d", max(u.Size()-1, 0)))
 }
 
-// upload handles monolithic and chunked blob uploads. The blob is not replicated until a manifest references it.
-func (s *Server) upload(q request) (err error) {
+// serveUpload handles monolithic and chunked blob uploads. The blob is not replicated until a manifest references it.
+func (s *Server) serveUpload(q request) (err error) {
 	blobStore, query := s.Keeper.Shelf, q.URL.Query()
 	var u *supply.Upload
 	if q.Method == http.MethodPost && q.reference == "" {
@@ -37,7 +37,7 @@ func (s *Server) upload(q request) (err error) {
 			if err != nil {
 				return err
 			}
-			if s.exposes(c, d) {
+			if s.isBlobExposed(c, d) {
 				if _, ok := blobStore.Retain(d); ok {
 					blobStore.MarkPushed(d)
 					q.replyCreated("blobs", d)

@@ -96,11 +96,11 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) error {
 		reply(w, http.StatusOK, struct{}{})
 		return nil
 	case isRead && r.URL.Path == Path+"_catalog":
-		return s.catalog(w, r)
+		return s.serveCatalog(w, r)
 	case m == nil:
 		return apiErrorf(http.StatusNotFound, "UNSUPPORTED", "unknown registry endpoint %s", r.URL.Path)
 	}
-	q := request{Request: r, w: w, path: m[1], repository: s.repository(m[1], r.URL.Query().Get("ns")), reference: m[3]}
+	q := request{Request: r, w: w, path: m[1], repository: s.fullRepositoryName(m[1], r.URL.Query().Get("ns")), reference: m[3]}
 	if !isRead && q.repository != oci.Pushed(q.path) {
 		return apiErrorf(http.StatusBadRequest, "UNSUPPORTED", "?ns= is accepted only on reads: put the registry into the path, as in %s%s", Path, q.repository)
 	}
@@ -111,27 +111,27 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) error {
 	q.repository = oci.Repository(name)
 	switch kind := m[2]; {
 	case kind == "blobs/uploads":
-		return s.upload(q)
+		return s.serveUpload(q)
 	case kind == "blobs" && q.reference == "uploads":
 		q.reference = ""
-		return s.upload(q)
+		return s.serveUpload(q)
 	case kind == "referrers" && isRead:
-		return s.referrers(q)
+		return s.serveReferrers(q)
 	case kind == "blobs" && isRead:
-		return s.blob(q)
+		return s.serveBlob(q)
 	case kind == "manifests" && isRead:
-		return s.manifest(q)
+		return s.serveManifest(q)
 	case kind == "manifests" && r.Method == http.MethodPut:
 		return s.putManifest(q)
 	case kind == "tags" && isRead && q.reference == "list":
-		return s.tags(q)
+		return s.serveTags(q)
 	}
 	return apiErrorf(http.StatusMethodNotAllowed, "UNSUPPORTED", "method %s is not supported on this endpoint; use `controld supply remove` to remove images", r.Method)
 }
 
-// repository returns the full repository name for a URL path and ?ns= value. A peer's own address does not count as an
+// fullRepositoryName returns the full repository name for a URL path and ?ns= value. A peer's own address does not count as an
 // upstream registry, so pods can use the reference that an image was pushed with.
-func (s *Server) repository(path, upstream string) string {
+func (s *Server) fullRepositoryName(path, upstream string) string {
 	if addr, err := netip.ParseAddrPort(upstream); upstream == "" || err == nil && int(addr.Port()) == s.Port {
 		return oci.Pushed(path)
 	}
@@ -145,9 +145,9 @@ func (q request) name() string {
 	return q.repository + ":" + q.reference
 }
 
-// exposes reports whether clients may use a blob: it is part of an image, or a client has just uploaded it. Any other
+// isBlobExposed reports whether clients may use a blob: it is part of an image, or a client has just uploaded it. Any other
 // stored blob may be an application package with Secrets, even one that the catalog does not currently list.
-func (s *Server) exposes(c *supply.Catalog, d digest.Digest) bool {
+func (s *Server) isBlobExposed(c *supply.Catalog, d digest.Digest) bool {
 	return c.IsImageBlob(d) || s.Keeper.Shelf.IsPushed(d)
 }
 
@@ -161,7 +161,7 @@ func (s *Server) exposedBlobs(ctx context.Context, c *supply.Catalog) exposedBlo
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
-		if !s.exposes(c, d) {
+		if !s.isBlobExposed(c, d) {
 			return nil, fs.ErrNotExist
 		}
 		return s.Keeper.Open(ctx, d)
@@ -185,7 +185,7 @@ func (s exposedBlobs) Manifest(d digest.Digest) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(b, oci.LargestManifest))
 }
 
-func (s *Server) manifest(q request) error {
+func (s *Server) serveManifest(q request) error {
 	c, err := s.Keeper.Fresh(q.Context())
 	if err != nil {
 		return err
@@ -210,24 +210,24 @@ func (s *Server) manifest(q request) error {
 	return nil
 }
 
-func (s *Server) blob(q request) error {
+func (s *Server) serveBlob(q request) error {
 	d := digest.Digest(q.reference)
 	c, err := s.Keeper.Catalog()
 	if err != nil {
 		return err
 	}
-	if !s.exposes(c, d) { // another peer may have added it a moment ago
+	if !s.isBlobExposed(c, d) { // another peer may have added it a moment ago
 		if c, err = s.Keeper.Fresh(q.Context()); err != nil {
 			return err
 		}
 	}
 	size, listed := c.Blobs[d], c.IsImageBlob(d)
-	if q.Method == http.MethodHead && !listed && s.exposes(c, d) { // retain the blob, because a pushing client will now skip its upload
+	if q.Method == http.MethodHead && !listed && s.isBlobExposed(c, d) { // retain the blob, because a pushing client will now skip its upload
 		s.Keeper.Shelf.Retain(d)
 	}
 	relayable := listed && d.Algorithm() == digest.SHA256 // nodes relay no other digests
-	if from := q.Header.Get("Range"); relayable && q.Method == http.MethodGet && (from == "" || from == "bytes=0-") && size >= minRelaySize {
-		if to := s.chains.next(d, s.Relay(q.Request)); to != "" {
+	if from := q.Header.Get("Range"); relayable && q.Method == http.MethodGet && (from == "" || from == "bytes=0-") && size >= minRelayedBlobSize {
+		if to := s.chains.joinChain(d, s.Relay(q.Request)); to != "" {
 			http.Redirect(q.w, q.Request, to+d.String(), http.StatusTemporaryRedirect)
 			return nil
 		}

@@ -104,12 +104,12 @@ func TestUpload_Chunked(t *testing.T) {
 }
 
 func TestPull_ConcurrentNodesFormRelayChain(t *testing.T) {
-	p, image := Peers(t, 1, 1<<30)[0], NewImage(t, make([]byte, minRelaySize))
+	p, image := Peers(t, 1, 1<<30)[0], NewImage(t, make([]byte, minRelayedBlobSize))
 	Must(t, p.Add(t.Context(), image.Item(t, p, "r.example/a:1")))
 	url := serve(t, p) + Path + "a/blobs/"
 	for _, c := range [][2]string{{"https://a/", ""}, {"https://b/", "https://a/"}, {"", ""}, {"https://c/", "https://b/"}, {"https://c/", ""}, {"https://d/", "https://c/"}} {
 		resp, text := doRequest(t, "GET", url+image.Layer.Digest.String(), "", "Relay", c[0])
-		if to := strings.TrimSuffix(resp.Header.Get("Location"), image.Layer.Digest.String()); to != c[1] || to == "" && len(text) != minRelaySize {
+		if to := strings.TrimSuffix(resp.Header.Get("Location"), image.Layer.Digest.String()); to != c[1] || to == "" && len(text) != minRelayedBlobSize {
 			t.Errorf("node %q: got redirect %q and %d bytes, want redirect %q (or the whole blob if empty)", c[0], to, len(text), c[1])
 		}
 	}

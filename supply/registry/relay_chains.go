@@ -10,10 +10,10 @@ import (
 )
 
 const (
-	// minRelaySize is the blob size above which the transfer takes longer than an extra connection.
-	minRelaySize = 4 << 20
-	// chainWindow is the longest gap between two pulls that still count as concurrent.
-	chainWindow = 30 * time.Second
+	// minRelayedBlobSize is the blob size above which the transfer takes longer than an extra connection.
+	minRelayedBlobSize = 4 << 20
+	// concurrentPullWindow is the longest gap between two pulls that still count as concurrent.
+	concurrentPullWindow = 30 * time.Second
 	// maxChainLength limits how many nodes one slow link can delay.
 	maxChainLength = 32
 )
@@ -27,13 +27,13 @@ type relayChains struct {
 }
 
 type relayChain struct {
-	relays   []string
-	lastPull time.Time
+	relayURLs []string
+	lastPull  time.Time
 }
 
-// next appends a node's relay URL to the blob's chain and returns the URL to redirect the node to, or "" if the peer
+// joinChain appends a node's relay URL to the blob's chain and returns the URL to redirect the node to, or "" if the peer
 // should serve the blob itself. A node that asks twice is served directly, because its upstream relay has failed.
-func (c *relayChains) next(d digest.Digest, relay string) (upstream string) {
+func (c *relayChains) joinChain(d digest.Digest, relay string) (upstream string) {
 	if relay == "" {
 		return ""
 	}
@@ -42,8 +42,8 @@ func (c *relayChains) next(d digest.Digest, relay string) (upstream string) {
 	if c.byBlob == nil {
 		c.byBlob = map[digest.Digest]relayChain{}
 	}
-	maps.DeleteFunc(c.byBlob, func(_ digest.Digest, ch relayChain) bool { return time.Since(ch.lastPull) > chainWindow })
-	relays := c.byBlob[d].relays
+	maps.DeleteFunc(c.byBlob, func(_ digest.Digest, ch relayChain) bool { return time.Since(ch.lastPull) > concurrentPullWindow })
+	relays := c.byBlob[d].relayURLs
 	if len(relays) >= maxChainLength || slices.Contains(relays, relay) {
 		relays = nil
 	}

@@ -41,9 +41,9 @@ func (s Server) serve(w http.ResponseWriter, r *http.Request, name string) error
 	var text []byte
 	switch d := digest.NewDigestFromEncoded(digest.SHA256, hex); {
 	case name == "Packages":
-		text = s.packages(c)
+		text = s.packagesIndex(c)
 	case name == "InRelease":
-		if text, err = s.release(s.packages(c)); err != nil {
+		if text, err = s.signedInRelease(s.packagesIndex(c)); err != nil {
 			return err
 		}
 	case s.isPackage(c, d):
@@ -62,24 +62,24 @@ func (s Server) serve(w http.ResponseWriter, r *http.Request, name string) error
 	return nil
 }
 
-// offers reports whether the repository lists and serves an item.
-func (s Server) offers(i supply.Item) bool {
+// servesItem reports whether the repository lists and serves an item.
+func (s Server) servesItem(i supply.Item) bool {
 	return i.IsPackage() && (s.Applications || !i.IsApplication())
 }
 
 func (s Server) isPackage(c *supply.Catalog, d digest.Digest) bool {
 	for _, i := range c.Items {
-		if i.Root == d && s.offers(i) {
+		if i.Root == d && s.servesItem(i) {
 			return true
 		}
 	}
 	return false
 }
 
-// packages returns the Packages index, which is identical on every peer.
-func (s Server) packages(c *supply.Catalog) (index []byte) {
+// packagesIndex returns the Packages index, which is identical on every peer.
+func (s Server) packagesIndex(c *supply.Catalog) (index []byte) {
 	for _, name := range slices.Sorted(maps.Keys(c.Items)) {
-		if i := c.Items[name]; s.offers(i) {
+		if i := c.Items[name]; s.servesItem(i) {
 			pkg, _, _ := i.Package()
 			index = append(index, apt.Entry(i.Control, apt.File{Path: "pool/" + i.Root.Encoded() + "/" + pkg + ".deb", Size: i.Size(), SHA256: i.Root.Encoded()})...)
 		}
@@ -87,9 +87,9 @@ func (s Server) packages(c *supply.Catalog) (index []byte) {
 	return index
 }
 
-// release returns the signed InRelease file. Its date is constant, because apt discards a file that is older than its
+// signedInRelease returns the signed InRelease file. Its date is constant, because apt discards a file that is older than its
 // cached copy or newer than the host's clock. The authenticated connection guarantees freshness instead.
-func (s Server) release(index []byte) ([]byte, error) {
+func (s Server) signedInRelease(index []byte) ([]byte, error) {
 	key, err := s.Key()
 	if err != nil {
 		return nil, err

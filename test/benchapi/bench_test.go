@@ -55,14 +55,14 @@ var parts = []struct {
 func TestBench(t *testing.T) {
 	if out == "" {
 		p := plane.Ours(t, smoke.peers[0])
-		t.Run("scale", func(t *testing.T) { grow(t, p, small) })
+		t.Run("scale", func(t *testing.T) { measureClusterGrowth(t, p, smallPlan) })
 		for _, part := range parts {
 			t.Run(part.name, func(t *testing.T) { part.measure(t, p, smoke) })
 		}
 		return
 	}
 	if nodes := load.Number(t, "TRIPOD_BENCH_NODES", 0); nodes > 0 {
-		if err := figure.Publish(out, "scale", grow(t, plane.OursWith(t, 3, electionSettings(nodes)), planUpTo(nodes))); err != nil {
+		if err := figure.Publish(out, "scale", measureClusterGrowth(t, plane.OursWith(t, 3, electionSettings(nodes)), planUpTo(nodes))); err != nil {
 			t.Fatal(err)
 		}
 		return
@@ -96,7 +96,7 @@ func TestBench(t *testing.T) {
 				if !alone {
 					theirs = side("peer", plane.Peer)
 				}
-				figures := append(compare(fmt.Sprintf("%d × ", peers), ours, theirs), figure.Load())
+				figures := append(compareWithBaseline(fmt.Sprintf("%d × ", peers), ours, theirs), figure.Load())
 				if err := figure.Publish("", "api: "+part.name, figures); err != nil {
 					t.Fatal(err)
 				}

@@ -18,10 +18,10 @@ import (
 // bindTimes holds when a watch saw the first and the last pod of a burst bound, measured from before the first request.
 type bindTimes struct{ first, last time.Duration }
 
-// bursts measures the binding latency of a single pod, and of many pods created concurrently by one client each.
-func bursts(t *testing.T, p *plane.Plane, s scale) []reading {
-	one := repeat(t, p, s.rounds, func() bindTimes { return burst(t, p, 1) })
-	many := repeat(t, p, s.rounds, func() bindTimes { return burst(t, p, s.burst) })
+// measureBindLatency measures the binding latency of a single pod, and of many pods created concurrently by one client each.
+func measureBindLatency(t *testing.T, p *plane.Plane, s scale) []reading {
+	one := runRounds(t, p, s.rounds, func() bindTimes { return measurePodBurst(t, p, 1) })
+	many := runRounds(t, p, s.rounds, func() bindTimes { return measurePodBurst(t, p, s.burst) })
 	first := func(b bindTimes) float64 { return figure.Milliseconds(b.first) }
 	last := func(b bindTimes) float64 { return figure.Milliseconds(b.last) }
 	return []reading{
@@ -31,7 +31,7 @@ func bursts(t *testing.T, p *plane.Plane, s scale) []reading {
 	}
 }
 
-func burst(t *testing.T, p *plane.Plane, n int) (b bindTimes) {
+func measurePodBurst(t *testing.T, p *plane.Plane, n int) (b bindTimes) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -26,7 +26,7 @@ type life struct {
 func deployment(t *testing.T, p *plane.Plane, s scale) []reading {
 	p.Grow(t, (s.replicas+podsOfNode-1)/podsOfNode)
 	p.Kubelets(t)
-	rounds := repeat(t, p, max(1, s.rounds/3), func() life { return live(t, p, s.replicas) })
+	rounds := runRounds(t, p, max(1, s.rounds/3), func() life { return live(t, p, s.replicas) })
 	seconds := func(what string, f func(life) time.Duration) reading {
 		return reading{fmt.Sprintf("Deployment of %d: %s", s.replicas, what), "s", load.Median(rounds, func(l life) float64 { return f(l).Seconds() }), figure.Less}
 	}

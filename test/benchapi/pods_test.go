@@ -32,7 +32,7 @@ func pods(t *testing.T, p *plane.Plane, s scale) []reading {
 	p.Grow(t, nodes)
 	p.Kubelets(t)
 	ns := namespace(t, p)
-	all = append(all, loadReadings(fmt.Sprintf("pod create, %d by %d clients", s.objects, runners), []load.Result{run(t, p, ns, s.objects, nodes)})...)
+	all = append(all, summarizeLoadRounds(fmt.Sprintf("pod create, %d by %d clients", s.objects, runners), []load.Result{run(t, p, ns, s.objects, nodes)})...)
 	all = append(all, rest(t, p, s, fmt.Sprintf("%d pods, %d nodes", s.objects, nodes))...)
 
 	for _, kind := range []struct {
@@ -43,16 +43,16 @@ func pods(t *testing.T, p *plane.Plane, s scale) []reading {
 		{"protobuf", inProtobuf, 0},
 		{fmt.Sprintf("JSON, %d a page", page), inJSON, page},
 	} {
-		rounds := repeat(t, p, s.rounds, func() load.Result {
+		rounds := runRounds(t, p, s.rounds, func() load.Result {
 			conns := connect(t, p, listers)
 			defer p.Profile(t, "list "+kind.name, s.lists.Time)()
 			return load.Drive(t, listers, s.lists, func() time.Duration { return p.CPU(t) }, func(i int, _ int64) error {
 				return list(conns[i], p.Spread(i)+"/api/v1/namespaces/"+ns+"/pods", kind.accept, kind.limit)
 			})
 		})
-		all = append(all, loadReadings(fmt.Sprintf("list of %d pods, %s, %d clients", s.objects, kind.name, listers), rounds)...)
+		all = append(all, summarizeLoadRounds(fmt.Sprintf("list of %d pods, %s, %d clients", s.objects, kind.name, listers), rounds)...)
 	}
-	return append(all, bursts(t, p, s)...)
+	return append(all, measureBindLatency(t, p, s)...)
 }
 
 // runners is how many clients create the pods.

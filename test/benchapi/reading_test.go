@@ -12,23 +12,23 @@ import (
 type reading struct {
 	name, unit string
 	value      float64
-	better     func(name, unit string, ours, peer float64) figure.Figure // figure.More or figure.Less
+	newFigure  func(name, unit string, ours, peer float64) figure.Figure // figure.More or figure.Less
 }
 
-// compare pairs Tripod's readings with the baseline's. Without a baseline it returns only Tripod's.
-func compare(prefix string, ours, peer []reading) (all []figure.Figure) {
+// compareWithBaseline pairs Tripod's readings with the baseline's. Without a baseline it returns only Tripod's.
+func compareWithBaseline(prefix string, ours, peer []reading) (all []figure.Figure) {
 	for i, r := range ours {
 		if peer == nil {
 			all = append(all, figure.Alone(prefix+r.name, r.unit, r.value))
 		} else {
-			all = append(all, r.better(prefix+r.name, r.unit, r.value, peer[i].value))
+			all = append(all, r.newFigure(prefix+r.name, r.unit, r.value, peer[i].value))
 		}
 	}
 	return all
 }
 
-// loadReadings returns the median throughput, p99 latency and CPU time of the rounds.
-func loadReadings(name string, rounds []load.Result) []reading {
+// summarizeLoadRounds returns the median throughput, p99 latency and CPU time of the rounds.
+func summarizeLoadRounds(name string, rounds []load.Result) []reading {
 	return []reading{
 		{name + ", throughput", "/s", load.Median(rounds, load.Result.PerSecond), figure.More},
 		{name + ", p99", "ms", load.Median(rounds, func(r load.Result) float64 { return figure.Milliseconds(r.P99) }), figure.Less},
@@ -36,8 +36,8 @@ func loadReadings(name string, rounds []load.Result) []reading {
 	}
 }
 
-// repeat runs the rounds. In a measured run, each round waits for the control plane to become idle first.
-func repeat[T any](t *testing.T, p *plane.Plane, rounds int, round func() T) (all []T) {
+// runRounds runs the rounds. In a measured run, each round waits for the control plane to become idle first.
+func runRounds[T any](t *testing.T, p *plane.Plane, rounds int, round func() T) (all []T) {
 	for range rounds {
 		settle(t, p)
 		all = append(all, round())

@@ -21,22 +21,22 @@ import (
 
 // growthPlan lists the cluster sizes to measure.
 type growthPlan struct {
-	nodes             []int
-	pods              int // per node
-	created           int // the last pods of each step, created through the API; the rest are cloned in the store
+	nodeCounts        []int
+	podsPerNode       int // per node
+	podsCreatedViaAPI int // the last pods of each step, created through the API; the rest are cloned in the store
 	nodesPerNamespace int // nodes whose pods share a namespace
-	rest              time.Duration
+	idleDuration      time.Duration
 }
 
 var (
-	large = growthPlan{nodes: []int{100, 1000, 5000}, pods: 30, created: 1500, nodesPerNamespace: 100, rest: 20 * time.Second}
-	small = growthPlan{nodes: []int{3, 6}, pods: 2, created: 3, nodesPerNamespace: 3, rest: 100 * time.Millisecond}
+	largePlan = growthPlan{nodeCounts: []int{100, 1000, 5000}, podsPerNode: 30, podsCreatedViaAPI: 1500, nodesPerNamespace: 100, idleDuration: 20 * time.Second}
+	smallPlan = growthPlan{nodeCounts: []int{3, 6}, podsPerNode: 2, podsCreatedViaAPI: 3, nodesPerNamespace: 3, idleDuration: 100 * time.Millisecond}
 )
 
 // planUpTo returns the large plan, ending at maxNodes nodes.
 func planUpTo(maxNodes int) growthPlan {
-	g := large
-	g.nodes = append(slices.DeleteFunc(slices.Clone(g.nodes), func(n int) bool { return n >= maxNodes }), maxNodes)
+	g := largePlan
+	g.nodeCounts = append(slices.DeleteFunc(slices.Clone(g.nodeCounts), func(n int) bool { return n >= maxNodes }), maxNodes)
 	return g
 }
 
@@ -49,16 +49,16 @@ func electionSettings(nodes int) map[string]any {
 	return map[string]any{"electionTimeout": "5s"}
 }
 
-// grow measures each size, and at the last one the restart of a follower and of the leader.
-func grow(t *testing.T, p *plane.Plane, g growthPlan) (all []figure.Figure) {
+// measureClusterGrowth measures each size, and at the last one the restart of a follower and of the leader.
+func measureClusterGrowth(t *testing.T, p *plane.Plane, g growthPlan) (all []figure.Figure) {
 	swarm, nodes := p.Swarm(t), 0
 	note := func(name, unit string, value float64) {
-		all = append(all, figure.Alone(fmt.Sprintf("%d nodes, %d pods: %s", nodes, nodes*g.pods, name), unit, value))
+		all = append(all, figure.Alone(fmt.Sprintf("%d nodes, %d pods: %s", nodes, nodes*g.podsPerNode, name), unit, value))
 		t.Logf("%s: %.4g %s", all[len(all)-1].Name, value, unit)
 	}
 	conns := connect(t, p, runners)
 	var clone func(ctx context.Context, namespace, name, node string) error
-	for _, n := range g.nodes {
+	for _, n := range g.nodeCounts {
 		first, empty := nodes, liveMemory(t, p)
 		_, term := p.LeaderAndTerm(t)
 		nodes = n
@@ -73,13 +73,13 @@ func grow(t *testing.T, p *plane.Plane, g growthPlan) (all []figure.Figure) {
 		if clone == nil {
 			clone = swarm.Cloner(t)
 		}
-		added, made := (nodes-first)*g.pods, 0
+		added, made := (nodes-first)*g.podsPerNode, 0
 		// fill creates pods, with at most ahead of them not yet running, and returns when all are running.
 		fill := func(pods int, ahead int64, write func(client int, namespace, name, node string) error) {
 			load.Drive(t, runners, load.Limits{Ops: pods}, func() time.Duration { return 0 }, func(i int, call int64) error {
 				number := made + int(call-1)
 				caughtUp := func(context.Context) (bool, error) {
-					return int64(first*g.pods+number)-swarm.Running.Load() <= ahead, nil
+					return int64(first*g.podsPerNode+number)-swarm.Running.Load() <= ahead, nil
 				}
 				if err := wait.PollUntilContextTimeout(t.Context(), 20*time.Millisecond, 10*time.Minute, true, caughtUp); err != nil {
 					return fmt.Errorf("waiting for the nodes to come within %d pods of pod %d: %w", ahead, number, err)
@@ -90,9 +90,9 @@ func grow(t *testing.T, p *plane.Plane, g growthPlan) (all []figure.Figure) {
 				})
 			})
 			made += pods
-			await(t, "pods that run", &swarm.Running, first*g.pods+made)
+			await(t, "pods that run", &swarm.Running, first*g.podsPerNode+made)
 		}
-		created := min(g.created, added/2)
+		created := min(g.podsCreatedViaAPI, added/2)
 		fill(added-created, 2000, func(_ int, namespace, name, node string) error { return clone(t.Context(), namespace, name, node) })
 		began, spent := time.Now(), p.CPU(t)
 		profiled := p.Profile(t, fmt.Sprintf("fill %d", nodes), 3*time.Second)
@@ -118,8 +118,8 @@ func grow(t *testing.T, p *plane.Plane, g growthPlan) (all []figure.Figure) {
 			note("resident memory, "+role, "MiB", p.API((p.Leader(t)+i)%p.Peers()).Memory(t))
 		}
 		began, spent = time.Now(), p.CPU(t)
-		profiled = p.Profile(t, fmt.Sprintf("rest %d", nodes), g.rest)
-		slowest := slowestWrite(t, p, 0, func() { time.Sleep(g.rest) })
+		profiled = p.Profile(t, fmt.Sprintf("rest %d", nodes), g.idleDuration)
+		slowest := slowestWrite(t, p, 0, func() { time.Sleep(g.idleDuration) })
 		note("at rest, processor time of three peers", "% of a core", 100*(p.CPU(t)-spent).Seconds()/time.Since(began).Seconds())
 		note("at rest, the slowest write", "ms", figure.Milliseconds(slowest))
 		profiled()

@@ -23,8 +23,8 @@ const (
 
 // watches has one client create ConfigMaps, of which many watches get each. An operation is one event to one watch.
 func watches(t *testing.T, p *plane.Plane, s scale) []reading {
-	rounds := repeat(t, p, s.rounds, func() load.Result { return fanOut(t, p, s) })
-	return loadReadings(fmt.Sprintf("event to one of %d watches, 1 writer, ConfigMap of 1 KiB, JSON", s.watches), rounds)
+	rounds := runRounds(t, p, s.rounds, func() load.Result { return fanOut(t, p, s) })
+	return summarizeLoadRounds(fmt.Sprintf("event to one of %d watches, 1 writer, ConfigMap of 1 KiB, JSON", s.watches), rounds)
 }
 
 func fanOut(t *testing.T, p *plane.Plane, s scale) load.Result {

@@ -45,7 +45,7 @@ func writes(t *testing.T, p *plane.Plane, s scale) (all []reading) {
 			}
 		}
 		for _, verb := range []string{"create", "update"} {
-			all = append(all, loadReadings(fmt.Sprintf("ConfigMap %s, 1 KiB, %d clients", verb, clients), rounds[verb])...)
+			all = append(all, summarizeLoadRounds(fmt.Sprintf("ConfigMap %s, 1 KiB, %d clients", verb, clients), rounds[verb])...)
 		}
 	}
 	return all

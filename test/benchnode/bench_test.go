@@ -19,35 +19,35 @@ import (
 
 // scale holds the sizes and durations of a run.
 type scale struct {
-	pods int // per node, for the concurrent start, the idle measurement and the sequential volume starts
+	podsPerNode int // per node, for the concurrent start, the idle measurement and the sequential volume starts
 
-	single, probed int // pods one by one, without and with a readiness probe
+	sequentialPods, podsWithProbe int // pods one by one, without and with a readiness probe
 
-	batch  int // pods with volumes that are deleted together; waiting for each would take longer than the measurement
-	atOnce int // pods with volumes that start concurrently
+	deleteBatchSize      int // pods with volumes that are deleted together; waiting for each would take longer than the measurement
+	concurrentVolumePods int // pods with volumes that start concurrently
 
-	settle        time.Duration // from the last pod's start until the node counts as idle
-	empty, window time.Duration // idle measurement time without and with pods
+	settleTime                            time.Duration // from the last pod's start until the node counts as idle
+	idleTimeWithoutPods, idleTimeWithPods time.Duration // idle measurement time without and with pods
 }
 
 var (
 	// The window covers one node status update, which both agents send every five minutes. The settle time excludes the
 	// kubelet's extra status write 60 to 90 s after each pod's start.
-	full  = scale{pods: 100, single: 50, probed: 10, batch: 10, atOnce: 20, settle: 100 * time.Second, empty: 2 * time.Minute, window: 5 * time.Minute}
-	smoke = scale{pods: 2, single: 1, probed: 1, batch: 2, atOnce: 3, empty: time.Second / 2, window: time.Second / 2}
+	defaultFullScale = scale{podsPerNode: 100, sequentialPods: 50, podsWithProbe: 10, deleteBatchSize: 10, concurrentVolumePods: 20, settleTime: 100 * time.Second, idleTimeWithoutPods: 2 * time.Minute, idleTimeWithPods: 5 * time.Minute}
+	smokeScale       = scale{podsPerNode: 2, sequentialPods: 1, podsWithProbe: 1, deleteBatchSize: 2, concurrentVolumePods: 3, idleTimeWithoutPods: time.Second / 2, idleTimeWithPods: time.Second / 2}
 )
 
 // fullScale returns full with overrides from the environment.
 func fullScale(t *testing.T) scale {
-	s := full
-	s.pods = load.Number(t, "TRIPOD_BENCH_PODS", s.pods)
-	s.single, s.probed, s.atOnce = min(s.single, s.pods), min(s.probed, s.pods), min(s.atOnce, s.pods)
+	s := defaultFullScale
+	s.podsPerNode = load.Number(t, "TRIPOD_BENCH_PODS", s.podsPerNode)
+	s.sequentialPods, s.podsWithProbe, s.concurrentVolumePods = min(s.sequentialPods, s.podsPerNode), min(s.podsWithProbe, s.podsPerNode), min(s.concurrentVolumePods, s.podsPerNode)
 	if text := os.Getenv("TRIPOD_BENCH_REST"); text != "" {
 		var err error
-		if s.window, err = time.ParseDuration(text); err != nil || s.window <= 0 {
+		if s.idleTimeWithPods, err = time.ParseDuration(text); err != nil || s.idleTimeWithPods <= 0 {
 			t.Fatalf("TRIPOD_BENCH_REST=%s is not a positive duration such as 1h or 90s", text)
 		}
-		s.empty, s.settle = min(s.empty, s.window), min(s.settle, s.window)
+		s.idleTimeWithoutPods, s.settleTime = min(s.idleTimeWithoutPods, s.idleTimeWithPods), min(s.settleTime, s.idleTimeWithPods)
 	}
 	return s
 }
@@ -75,15 +75,15 @@ type node struct {
 	agent string
 	host  int
 
-	agents  []process // noded, or the kubelet and kube-proxy
-	runtime process
-	users   []string // the agents' API user names
+	agents   []process // noded, or the kubelet and kube-proxy
+	runtime  process
+	apiUsers []string // the agents' API user names
 }
 
 // newNode describes a host whose agents run as the given systemd units.
 func newNode(t *testing.T, agent string, host int, units ...string) node {
 	t.Helper()
-	n := node{agent: agent, host: host, runtime: unitProcess(t, host, "containerd"), users: []string{"system:node:" + cluster.Host(host)}}
+	n := node{agent: agent, host: host, runtime: unitProcess(t, host, "containerd"), apiUsers: []string{"system:node:" + cluster.Host(host)}}
 	for _, u := range units {
 		n.agents = append(n.agents, unitProcess(t, host, u))
 	}
@@ -92,8 +92,8 @@ func newNode(t *testing.T, agent string, host int, units ...string) node {
 
 func (n node) name() string { return cluster.Host(n.host) }
 
-// rig is the fixture shared by all parts of the benchmark.
-type rig struct {
+// benchFixture is the fixture shared by all parts of the benchmark.
+type benchFixture struct {
 	scale
 	client *kubernetes.Clientset
 	nodes  []node // noded's, and the kubelet's where that is measured
@@ -102,7 +102,7 @@ type rig struct {
 // TestBench measures if TRIPOD_BENCH names the directory for node.json. Otherwise it is a smoke test of each part.
 func TestBench(t *testing.T) {
 	eventually(t, "the cluster is healthy", cluster.Whole)
-	r := &rig{scale: smoke}
+	r := &benchFixture{scale: smokeScale}
 	var err error
 	if r.client, err = cluster.Client(""); err != nil {
 		t.Fatal(err)
@@ -119,11 +119,11 @@ func TestBench(t *testing.T) {
 	var all []figure.Figure
 	for _, part := range []struct {
 		name    string
-		measure func(*testing.T, *rig) []figure.Figure
+		measure func(*testing.T, *benchFixture) []figure.Figure
 	}{
-		{"rest", idle}, // first: the agents have done nothing yet
-		{"pods", pods},
-		{"volumes", volumes},
+		{"rest", benchIdleUsage}, // first: the agents have done nothing yet
+		{"pods", benchPodLatency},
+		{"volumes", benchVolumeLatency},
 	} {
 		t.Run(part.name, func(t *testing.T) {
 			figures := append(part.measure(t, r), figure.Load())
@@ -148,14 +148,14 @@ func drain(t *testing.T, host int) {
 	t.Cleanup(func() { kubectl(t, "uncordon", cluster.Host(host)) })
 }
 
-// pin makes a pod schedule on this node, even while the node is cordoned.
-func (n node) pin(spec *corev1.PodSpec) {
+// pinPodToNode makes a pod schedule on this node, even while the node is cordoned.
+func (n node) pinPodToNode(spec *corev1.PodSpec) {
 	spec.NodeSelector = map[string]string{corev1.LabelHostname: n.name()}
 	spec.Tolerations = append(spec.Tolerations, corev1.Toleration{Key: corev1.TaintNodeUnschedulable, Operator: corev1.TolerationOpExists})
 }
 
 // namespace creates a namespace, waits for its default ServiceAccount, and deletes it when the subtest ends.
-func (r *rig) namespace(t *testing.T) string {
+func (r *benchFixture) namespace(t *testing.T) string {
 	t.Helper()
 	ctx := context.Background()
 	ns, err := r.client.CoreV1().Namespaces().Create(ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "bench-"}}, metav1.CreateOptions{})

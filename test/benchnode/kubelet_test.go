@@ -13,8 +13,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// kubeletFiles is the directory of the kubelet's program and configuration on its host.
-const kubeletFiles = "/opt/bench"
+// kubeletInstallDir is the directory of the kubelet's program and configuration on its host.
+const kubeletInstallDir = "/opt/bench"
 
 // kubeletSetupScript writes the kubelet's configuration and fakes the sysctl values that it requires but must not set
 // on a fleet host.
@@ -60,10 +60,10 @@ systemctl start noded
 `
 
 // switchToKubelet replaces noded with the kubelet and kube-proxy on a drained node until the test ends.
-func (r *rig) switchToKubelet(t *testing.T, host int) node {
+func (r *benchFixture) switchToKubelet(t *testing.T, host int) node {
 	t.Helper()
 	n := node{host: host}
-	fill := strings.NewReplacer("DIR", kubeletFiles, "VIP", cluster.VIP())
+	fill := strings.NewReplacer("DIR", kubeletInstallDir, "VIP", cluster.VIP())
 	runOnHost(t, n.host, "systemctl stop noded")
 	t.Cleanup(func() {
 		logJournalTail(t, n, "bench-kubelet")
@@ -71,7 +71,7 @@ func (r *rig) switchToKubelet(t *testing.T, host int) node {
 		eventually(t, "the cluster is healthy", cluster.Whole)
 	})
 	runOnHost(t, n.host, fill.Replace(kubeletSetupScript))
-	copyTo(t, n.host, "kubelet")
+	copyBinaryToHost(t, n.host, "kubelet")
 	runOnHost(t, n.host, fill.Replace("systemd-run -q --unit bench-kubelet -p Delegate=yes -p LimitNOFILE=1048576 DIR/kubelet --config DIR/config.yaml --kubeconfig DIR/kubeconfig"))
 	eventually(t, "the kubelet says that its node is ready", func() error {
 		got, err := r.client.CoreV1().Nodes().Get(t.Context(), n.name(), metav1.GetOptions{})
@@ -87,7 +87,7 @@ func (r *rig) switchToKubelet(t *testing.T, host int) node {
 	})
 	proxy := r.startKubeProxy(t, n, fill)
 	n = newNode(t, "kubelet", host, "bench-kubelet", "bench-kube-proxy")
-	n.users = append(n.users, proxy)
+	n.apiUsers = append(n.apiUsers, proxy)
 	return n
 }
 
@@ -99,15 +99,15 @@ func logJournalTail(t *testing.T, n node, unit string) {
 	}
 }
 
-// copyTo copies one of upstream's programs to a host.
-func copyTo(t *testing.T, host int, program string) {
+// copyBinaryToHost copies one of upstream's programs to a host.
+func copyBinaryToHost(t *testing.T, host int, program string) {
 	t.Helper()
 	f, err := os.Open(filepath.Join(cluster.State, "plane", program))
 	if err != nil {
 		t.Fatalf("%v: make bench-node builds it", err)
 	}
 	defer f.Close()
-	writeHostFile(t, host, kubeletFiles+"/"+program, "755", f)
+	writeHostFile(t, host, kubeletInstallDir+"/"+program, "755", f)
 }
 
 // writeHostFile creates a file on a host.

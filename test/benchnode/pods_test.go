@@ -14,8 +14,8 @@ import (
 	"github.com/tripod-cluster/tripod/test/figure"
 )
 
-// pods measures pod startup and deletion latency.
-func pods(t *testing.T, r *rig) []figure.Figure {
+// benchPodLatency measures pod startup and deletion latency.
+func benchPodLatency(t *testing.T, r *benchFixture) []figure.Figure {
 	ns := r.namespace(t)
 	w := r.watch(t, ns)
 	var figures []figure.Figure
@@ -24,15 +24,15 @@ func pods(t *testing.T, r *rig) []figure.Figure {
 		rounds, each int
 		probed       bool
 	}{
-		{fmt.Sprintf("%d one by one", r.single), r.single, 1, false},
-		{fmt.Sprintf("%d one by one with a readiness probe", r.probed), r.probed, 1, true},
-		{fmt.Sprintf("%d at once", r.pods), 1, r.pods, false},
+		{fmt.Sprintf("%d one by one", r.sequentialPods), r.sequentialPods, 1, false},
+		{fmt.Sprintf("%d one by one with a readiness probe", r.podsWithProbe), r.podsWithProbe, 1, true},
+		{fmt.Sprintf("%d at once", r.podsPerNode), 1, r.podsPerNode, false},
 	} {
 		all, spent := make([][]podTimings, len(r.nodes)), make([]time.Duration, len(r.nodes))
 		for round := range c.rounds {
 			for k, n := range r.nodes {
 				before := n.cpuTime(t)
-				names := numbered(fmt.Sprintf("%s-%d-%d", n.agent, i, round), c.each)
+				names := numberedNames(fmt.Sprintf("%s-%d-%d", n.agent, i, round), c.each)
 				timings := r.createPods(t, w, n, ns, c.probed, names)
 				r.deletePods(t, w, ns, timings)
 				all[k] = append(all[k], timings...)
@@ -57,7 +57,7 @@ type podTimings struct {
 	running, ready, gone time.Duration
 }
 
-func numbered(prefix string, n int) []string {
+func numberedNames(prefix string, n int) []string {
 	names := make([]string, n)
 	for i := range names {
 		names[i] = fmt.Sprintf("%s-%03d", prefix, i)
@@ -73,12 +73,12 @@ func serverPod(n node, name string, probed bool) *corev1.Pod {
 		c.ReadinessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: "/healthz", Port: intstr.FromInt32(8080)}}}
 	}
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: corev1.PodSpec{Containers: []corev1.Container{c}}}
-	n.pin(&pod.Spec)
+	n.pinPodToNode(&pod.Spec)
 	return pod
 }
 
 // createPods creates pods at once, and returns when all of them are ready.
-func (r *rig) createPods(t *testing.T, w *watcher, n node, ns string, probed bool, names []string) []podTimings {
+func (r *benchFixture) createPods(t *testing.T, w *podWatcher, n node, ns string, probed bool, names []string) []podTimings {
 	t.Helper()
 	began := runConcurrently(t, len(names), func(i int) error {
 		_, err := r.client.CoreV1().Pods(ns).Create(t.Context(), serverPod(n, names[i], probed), metav1.CreateOptions{})
@@ -86,20 +86,20 @@ func (r *rig) createPods(t *testing.T, w *watcher, n node, ns string, probed boo
 	})
 	timings := make([]podTimings, len(names))
 	for i, name := range names {
-		s := w.await(t, name, "is ready", func(s seen) time.Time { return s.ready })
+		s := w.await(t, name, "is ready", func(s podStateTimes) time.Time { return s.ready })
 		timings[i] = podTimings{name: name, running: s.running.Sub(began), ready: s.ready.Sub(began)}
 	}
 	return timings
 }
 
 // deletePods deletes pods concurrently with their grace period, and returns when all are gone from the API.
-func (r *rig) deletePods(t *testing.T, w *watcher, ns string, timings []podTimings) {
+func (r *benchFixture) deletePods(t *testing.T, w *podWatcher, ns string, timings []podTimings) {
 	t.Helper()
 	began := runConcurrently(t, len(timings), func(i int) error {
 		return r.client.CoreV1().Pods(ns).Delete(t.Context(), timings[i].name, metav1.DeleteOptions{})
 	})
 	for i, l := range timings {
-		timings[i].gone = w.await(t, l.name, "is gone", func(s seen) time.Time { return s.gone }).gone.Sub(began)
+		timings[i].gone = w.await(t, l.name, "is gone", func(s podStateTimes) time.Time { return s.gone }).gone.Sub(began)
 	}
 }
 

@@ -11,9 +11,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// proxyStart runs kube-proxy with its defaults, but leaves the conntrack table size alone, which is global to this
+// kubeProxyStartScript runs kube-proxy with its defaults, but leaves the conntrack table size alone, which is global to this
 // machine.
-const proxyStart = `
+const kubeProxyStartScript = `
 cd DIR
 cat >proxy.kubeconfig <<END
 apiVersion: v1
@@ -26,14 +26,14 @@ END
 systemd-run -q --unit bench-kube-proxy DIR/kube-proxy --kubeconfig DIR/proxy.kubeconfig --proxy-mode nftables --conntrack-max-per-core 0
 `
 
-const proxyStop = `
+const kubeProxyStopScript = `
 systemctl stop bench-kube-proxy || :
 systemctl reset-failed bench-kube-proxy || :
 for f in ip ip6; do nft delete table $f kube-proxy || :; done
 `
 
 // startKubeProxy runs kube-proxy on the kubelet's host until the test ends, and returns its API user name.
-func (r *rig) startKubeProxy(t *testing.T, n node, fill *strings.Replacer) (user string) {
+func (r *benchFixture) startKubeProxy(t *testing.T, n node, fill *strings.Replacer) (user string) {
 	t.Helper()
 	ns := r.namespace(t)
 	account, err := r.client.CoreV1().ServiceAccounts(ns).Create(t.Context(), &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: "kube-proxy"}}, metav1.CreateOptions{})
@@ -50,14 +50,14 @@ func (r *rig) startKubeProxy(t *testing.T, n node, fill *strings.Replacer) (user
 	token, err := r.client.CoreV1().ServiceAccounts(ns).CreateToken(t.Context(), account.Name,
 		&authenticationv1.TokenRequest{Spec: authenticationv1.TokenRequestSpec{ExpirationSeconds: &day}}, metav1.CreateOptions{})
 	must(t, err)
-	writeHostFile(t, n.host, kubeletFiles+"/proxy.token", "600", strings.NewReader(token.Status.Token))
-	copyTo(t, n.host, "kube-proxy")
+	writeHostFile(t, n.host, kubeletInstallDir+"/proxy.token", "600", strings.NewReader(token.Status.Token))
+	copyBinaryToHost(t, n.host, "kube-proxy")
 
 	t.Cleanup(func() {
 		logJournalTail(t, n, "bench-kube-proxy")
-		runOnHost(t, n.host, proxyStop)
+		runOnHost(t, n.host, kubeProxyStopScript)
 	})
-	runOnHost(t, n.host, fill.Replace(proxyStart))
+	runOnHost(t, n.host, fill.Replace(kubeProxyStartScript))
 	eventually(t, "kube-proxy has written the rules of the API's Service", func() error {
 		_, err := cluster.Script(n.host, "nft list ruleset | grep -q 'chain service-.*default/kubernetes/tcp/https'")
 		return err

@@ -15,23 +15,23 @@ import (
 	"github.com/tripod-cluster/tripod/test/figure"
 )
 
-// volumes measures the time from PVC creation to the mounted volume.
-func volumes(t *testing.T, r *rig) []figure.Figure {
+// benchVolumeLatency measures the time from PVC creation to the mounted volume.
+func benchVolumeLatency(t *testing.T, r *benchFixture) []figure.Figure {
 	r.installDriver(t)
 	ns := r.namespace(t)
 	w := r.watch(t, ns)
 
-	all := make([]starts, len(r.nodes))
+	all := make([]startupTimingsList, len(r.nodes))
 	var names []string
-	for i := range r.pods {
+	for i := range r.podsPerNode {
 		for k, n := range r.nodes {
 			name := fmt.Sprintf("one-%03d-%s", i, n.agent)
 			r.createVolume(t, n, ns, name)
-			all[k] = append(all[k], r.start(t, w, n, ns, name)...)
+			all[k] = append(all[k], r.startVolumePods(t, w, n, ns, name)...)
 			names = append(names, name)
 		}
-		if (i+1)%r.batch == 0 || i+1 == r.pods {
-			r.remove(t, ns, names...)
+		if (i+1)%r.deleteBatchSize == 0 || i+1 == r.podsPerNode {
+			r.deletePodsAndWait(t, ns, names...)
 			names = nil
 		}
 	}
@@ -42,23 +42,23 @@ func volumes(t *testing.T, r *rig) []figure.Figure {
 		}
 		figures = append(figures, startFigures(how, all)...)
 	}
-	add(fmt.Sprintf("%d one by one", r.pods))
+	add(fmt.Sprintf("%d one by one", r.podsPerNode))
 
 	for k, n := range r.nodes {
 		var names []string
-		for i := range r.atOnce {
+		for i := range r.concurrentVolumePods {
 			names = append(names, fmt.Sprintf("many-%03d-%s", i, n.agent))
 			r.createVolume(t, n, ns, names[i])
 		}
-		all[k] = r.start(t, w, n, ns, names...)
-		r.remove(t, ns, names...)
+		all[k] = r.startVolumePods(t, w, n, ns, names...)
+		r.deletePodsAndWait(t, ns, names...)
 	}
-	add(fmt.Sprintf("%d at once", r.atOnce))
+	add(fmt.Sprintf("%d at once", r.concurrentVolumePods))
 	return figures
 }
 
 // installDriver runs the CSI driver on the nodes until the subtest ends and its pods are gone.
-func (r *rig) installDriver(t *testing.T) {
+func (r *benchFixture) installDriver(t *testing.T) {
 	t.Helper()
 	ns := r.namespace(t)
 	var names []string
@@ -89,17 +89,17 @@ func (r *rig) installDriver(t *testing.T) {
 	}
 }
 
-// start holds one pod's startup latencies, measured from its PVC's create request.
-type start struct {
+// startupTimings holds one pod's startup latencies, measured from its PVC's create request.
+type startupTimings struct {
 	name                             string
 	began                            time.Time
 	bound, mounted, started, running time.Duration
 }
 
-type starts []*start
+type startupTimingsList []*startupTimings
 
 // createVolume creates a volume and a PersistentVolume that is pre-bound to the named PVC.
-func (r *rig) createVolume(t *testing.T, n node, ns, name string) {
+func (r *benchFixture) createVolume(t *testing.T, n node, ns, name string) {
 	t.Helper()
 	runOnHost(t, n.host, fmt.Sprintf(`d=/var/lib/csidriver/volumes/%[1]s; mkdir -p $d/data; echo '{"ID":"%[1]s","Bytes":1048576}' >$d/volume.json`, name))
 	_, err := r.client.CoreV1().PersistentVolumes().Create(t.Context(), &corev1.PersistentVolume{
@@ -117,14 +117,14 @@ func (r *rig) createVolume(t *testing.T, n node, ns, name string) {
 	}
 }
 
-// start creates PVCs and their pods, and returns when all pods are running.
-func (r *rig) start(t *testing.T, w *watcher, n node, ns string, names ...string) starts {
+// startVolumePods creates PVCs and their pods, and returns when all pods are running.
+func (r *benchFixture) startVolumePods(t *testing.T, w *podWatcher, n node, ns string, names ...string) startupTimingsList {
 	t.Helper()
-	all := make(starts, len(names))
+	all := make(startupTimingsList, len(names))
 	failed := make(chan error, len(names))
 	for i, name := range names {
-		all[i] = &start{name: name, began: time.Now()}
-		go func() { failed <- r.create(t.Context(), n, ns, name) }()
+		all[i] = &startupTimings{name: name, began: time.Now()}
+		go func() { failed <- r.createPVCAndPod(t.Context(), n, ns, name) }()
 	}
 	for range names {
 		if err := <-failed; err != nil {
@@ -132,13 +132,13 @@ func (r *rig) start(t *testing.T, w *watcher, n node, ns string, names ...string
 		}
 	}
 	for _, s := range all {
-		seen := w.await(t, s.name, "runs", func(s seen) time.Time { return s.running })
+		seen := w.await(t, s.name, "runs", func(s podStateTimes) time.Time { return s.running })
 		s.bound, s.running = seen.bound.Sub(s.began), seen.running.Sub(s.began)
 	}
 	return all
 }
 
-func (r *rig) create(ctx context.Context, n node, ns, name string) error {
+func (r *benchFixture) createPVCAndPod(ctx context.Context, n node, ns, name string) error {
 	none := ""
 	_, err := r.client.CoreV1().PersistentVolumeClaims(ns).Create(ctx, &corev1.PersistentVolumeClaim{
 		ObjectMeta: metav1.ObjectMeta{Name: name},
@@ -162,13 +162,13 @@ func (r *rig) create(ctx context.Context, n node, ns, name string) error {
 			Volumes: []corev1.Volume{{Name: "v", VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: name}}}},
 		},
 	}
-	n.pin(&pod.Spec)
+	n.pinPodToNode(&pod.Spec)
 	_, err = r.client.CoreV1().Pods(ns).Create(ctx, pod, metav1.CreateOptions{})
 	return err
 }
 
-// remove deletes pods and waits until they are gone, so that their teardown does not overlap the next measurement.
-func (r *rig) remove(t *testing.T, ns string, names ...string) {
+// deletePodsAndWait deletes pods and waits until they are gone, so that their teardown does not overlap the next measurement.
+func (r *benchFixture) deletePodsAndWait(t *testing.T, ns string, names ...string) {
 	t.Helper()
 	for _, name := range names {
 		if err := r.client.CoreV1().Pods(ns).Delete(t.Context(), name, metav1.DeleteOptions{}); err != nil {
@@ -190,7 +190,7 @@ func (r *rig) remove(t *testing.T, ns string, names ...string) {
 }
 
 // readHostTimes fills in the mount and process start times, which are recorded only on the host.
-func (r *rig) readHostTimes(t *testing.T, n node, all starts) {
+func (r *benchFixture) readHostTimes(t *testing.T, n node, all startupTimingsList) {
 	t.Helper()
 	output := runOnHost(t, n.host, "cd /var/lib/csidriver; grep NodePublishVolume done; cd volumes; stat -c '%.9Y started %n' */data/started")
 	mounted, started := map[string]time.Time{}, map[string]time.Time{}
@@ -219,17 +219,17 @@ func (r *rig) readHostTimes(t *testing.T, n node, all starts) {
 }
 
 // startFigures builds the figures from each node's startup latencies, noded's first.
-func startFigures(how string, all []starts) []figure.Figure {
+func startFigures(how string, all []startupTimingsList) []figure.Figure {
 	var figures []figure.Figure
 	for _, m := range []struct {
 		what string
-		of   func(*start) time.Duration
+		of   func(*startupTimings) time.Duration
 	}{
-		{"claim to mounted volume", func(s *start) time.Duration { return s.mounted }},
-		{"claim to process with the volume", func(s *start) time.Duration { return s.started }},
-		{"claim to Running", func(s *start) time.Duration { return s.running }},
-		{"claim to bound pod, the scheduler's part", func(s *start) time.Duration { return s.bound }},
-		{"bound pod to mounted volume", func(s *start) time.Duration { return s.mounted - s.bound }},
+		{"claim to mounted volume", func(s *startupTimings) time.Duration { return s.mounted }},
+		{"claim to process with the volume", func(s *startupTimings) time.Duration { return s.started }},
+		{"claim to Running", func(s *startupTimings) time.Duration { return s.running }},
+		{"claim to bound pod, the scheduler's part", func(s *startupTimings) time.Duration { return s.bound }},
+		{"bound pod to mounted volume", func(s *startupTimings) time.Duration { return s.mounted - s.bound }},
 	} {
 		figures = append(figures, quantiles(m.what+", "+how, all, m.of)...)
 	}

@@ -14,20 +14,20 @@ import (
 	watchtools "k8s.io/client-go/tools/watch"
 )
 
-// watcher records when each pod of a namespace first reached each state.
-type watcher struct {
-	mu    sync.Mutex
-	seen  map[string]seen
-	ended bool
+// podWatcher records when each pod of a namespace first reached each state.
+type podWatcher struct {
+	mu         sync.Mutex
+	timesByPod map[string]podStateTimes
+	ended      bool
 }
 
-type seen struct {
+type podStateTimes struct {
 	bound, running, ready, gone time.Time
 	failed                      string
 }
 
 // watch watches the pods of a namespace until the subtest ends.
-func (r *rig) watch(t *testing.T, ns string) *watcher {
+func (r *benchFixture) watch(t *testing.T, ns string) *podWatcher {
 	t.Helper()
 	now, err := r.client.CoreV1().Pods(ns).List(t.Context(), metav1.ListOptions{})
 	if err != nil {
@@ -38,7 +38,7 @@ func (r *rig) watch(t *testing.T, ns string) *watcher {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &watcher{seen: map[string]seen{}}
+	w := &podWatcher{timesByPod: map[string]podStateTimes{}}
 	go func() {
 		for e := range events.ResultChan() {
 			if p, is := e.Object.(*corev1.Pod); is {
@@ -52,10 +52,10 @@ func (r *rig) watch(t *testing.T, ns string) *watcher {
 	return w
 }
 
-func (w *watcher) record(p *corev1.Pod, gone bool, now time.Time) {
+func (w *podWatcher) record(p *corev1.Pod, gone bool, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	s := w.seen[p.Name]
+	s := w.timesByPod[p.Name]
 	if s.bound.IsZero() && p.Spec.NodeName != "" {
 		s.bound = now
 	}
@@ -73,17 +73,17 @@ func (w *watcher) record(p *corev1.Pod, gone bool, now time.Time) {
 	if p.Status.Phase == corev1.PodFailed && p.DeletionTimestamp == nil {
 		s.failed = fmt.Sprintf("pod %s failed: %s %s", p.Name, p.Status.Reason, p.Status.Message)
 	}
-	w.seen[p.Name] = s
+	w.timesByPod[p.Name] = s
 }
 
 // await waits until the pod's timestamp selected by when is set.
-func (w *watcher) await(t *testing.T, pod, what string, when func(seen) time.Time) seen {
+func (w *podWatcher) await(t *testing.T, pod, what string, when func(podStateTimes) time.Time) podStateTimes {
 	t.Helper()
-	var s seen
+	var s podStateTimes
 	eventually(t, "pod "+pod+" "+what, func() error {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		s = w.seen[pod]
+		s = w.timesByPod[pod]
 		switch {
 		case s.failed != "":
 			t.Fatal(s.failed)

@@ -42,10 +42,10 @@ type writeCounter struct {
 	peers []*kubernetes.Clientset
 }
 
-func schemaName(n node, kind int) string { return fmt.Sprintf("bench-%s-%d", n.agent, kind) }
+func flowSchemaName(n node, kind int) string { return fmt.Sprintf("bench-%s-%d", n.agent, kind) }
 
 // countWrites creates the FlowSchemas, which exist until the subtest ends.
-func (r *rig) countWrites(t *testing.T) writeCounter {
+func (r *benchFixture) countWrites(t *testing.T) writeCounter {
 	t.Helper()
 	c := writeCounter{nodes: r.nodes}
 	for i := 1; i <= access.Hosts; i++ {
@@ -56,12 +56,12 @@ func (r *rig) countWrites(t *testing.T) writeCounter {
 	schemas := r.client.FlowcontrolV1().FlowSchemas()
 	for _, n := range r.nodes {
 		var subjects []flowv1.Subject
-		for _, user := range n.users {
+		for _, user := range n.apiUsers {
 			subjects = append(subjects, flowv1.Subject{Kind: flowv1.SubjectKindUser, User: &flowv1.UserSubject{Name: user}})
 		}
 		for kind, w := range writeKinds {
 			_, err := schemas.Create(t.Context(), &flowv1.FlowSchema{
-				ObjectMeta: metav1.ObjectMeta{Name: schemaName(n, kind)},
+				ObjectMeta: metav1.ObjectMeta{Name: flowSchemaName(n, kind)},
 				Spec: flowv1.FlowSchemaSpec{
 					PriorityLevelConfiguration: flowv1.PriorityLevelConfigurationReference{Name: "system"}, // the nodes' own
 					MatchingPrecedence:         int32(50 + kind),                                           // before Kubernetes' own for nodes
@@ -73,14 +73,14 @@ func (r *rig) countWrites(t *testing.T) writeCounter {
 				},
 			}, metav1.CreateOptions{})
 			must(t, err)
-			t.Cleanup(func() { must(t, schemas.Delete(context.Background(), schemaName(n, kind), metav1.DeleteOptions{})) })
+			t.Cleanup(func() { must(t, schemas.Delete(context.Background(), flowSchemaName(n, kind), metav1.DeleteOptions{})) })
 		}
 	}
 	// Wait until every peer has loaded the last FlowSchema. A request is counted even if it is then rejected.
 	last := r.nodes[len(r.nodes)-1]
 	for _, peer := range c.peers {
 		eventually(t, "a peer counts the nodes' writes", func() error {
-			err := peer.CoreV1().RESTClient().Delete().Resource("namespaces").Name("bench-none").SetHeader("Impersonate-User", last.users[0]).Do(t.Context()).Error()
+			err := peer.CoreV1().RESTClient().Delete().Resource("namespaces").Name("bench-none").SetHeader("Impersonate-User", last.apiUsers[0]).Do(t.Context()).Error()
 			if (writeCounter{[]node{last}, []*kubernetes.Clientset{peer}}).read(t)[0][otherWrites] == 0 {
 				return fmt.Errorf("the probe request was not counted: %w", err)
 			}
@@ -90,7 +90,7 @@ func (r *rig) countWrites(t *testing.T) writeCounter {
 	return c
 }
 
-var dispatched = regexp.MustCompile(`(?m)^apiserver_flowcontrol_dispatched_requests_total\{flow_schema="(bench-[^"]+)".*\} (\S+)$`)
+var dispatchedMetricPattern = regexp.MustCompile(`(?m)^apiserver_flowcontrol_dispatched_requests_total\{flow_schema="(bench-[^"]+)".*\} (\S+)$`)
 
 // read returns each node's writes so far, at all peers.
 func (c writeCounter) read(t *testing.T) []writeCounts {
@@ -99,7 +99,7 @@ func (c writeCounter) read(t *testing.T) []writeCounts {
 	for _, peer := range c.peers {
 		page, err := peer.CoreV1().RESTClient().Get().AbsPath("/metrics").DoRaw(t.Context())
 		must(t, err)
-		for _, m := range dispatched.FindAllStringSubmatch(string(page), -1) {
+		for _, m := range dispatchedMetricPattern.FindAllStringSubmatch(string(page), -1) {
 			n, err := strconv.ParseFloat(m[2], 64)
 			must(t, err)
 			sums[m[1]] += n
@@ -108,7 +108,7 @@ func (c writeCounter) read(t *testing.T) []writeCounts {
 	all := make([]writeCounts, len(c.nodes))
 	for k, n := range c.nodes {
 		for kind := range writeKinds {
-			all[k][kind] = sums[schemaName(n, kind)]
+			all[k][kind] = sums[flowSchemaName(n, kind)]
 		}
 	}
 	return all

@@ -23,8 +23,8 @@ func poolOf(class *storagev1.StorageClass) poolID {
 	return poolID{class.Provisioner, class.Name}
 }
 
-// demand returns how many bytes a new volume for the claim takes from its pool.
-func demand(c *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) int64 {
+// poolBytesNeeded returns how many bytes a new volume for the claim takes from its pool.
+func poolBytesNeeded(c *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) int64 {
 	size := c.Spec.Resources.Requests.Storage().Value()
 	if class.Provisioner == disks.Driver {
 		return disks.RoundUp(size)
@@ -32,24 +32,24 @@ func demand(c *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) int6
 	return size
 }
 
-// holds reports whether the capacity is enough for several volumes of this total size. A driver that
+// hasCapacityFor reports whether the capacity is enough for several volumes of this total size. A driver that
 // allows one volume to exceed the capacity overcommits, so its capacity is no limit.
-func holds(k *storagev1.CSIStorageCapacity, total int64) bool {
+func hasCapacityFor(k *storagev1.CSIStorageCapacity, total int64) bool {
 	if k.Capacity == nil || k.MaximumVolumeSize != nil && k.MaximumVolumeSize.Cmp(*k.Capacity) > 0 {
 		return true
 	}
 	return total <= k.Capacity.Value()
 }
 
-type nodePool struct {
+type nodeStoragePool struct {
 	node string
 	pool poolID
 }
 
-// inFlight adds up the volumes that the built-in driver is still creating for other pods, which the
+// bytesBeingProvisioned adds up the volumes that the built-in driver is still creating for other pods, which the
 // published capacities do not include yet. The claims in own, by namespace/name, are left out.
-func inFlight(o plugin.Objects, own map[string]bool) map[nodePool]int64 {
-	sums := map[nodePool]int64{}
+func bytesBeingProvisioned(o plugin.Objects, own map[string]bool) map[nodeStoragePool]int64 {
+	sums := map[nodeStoragePool]int64{}
 	for key, node := range o.Held().Claims {
 		namespace, name, _ := strings.Cut(key, "/")
 		c := o.Claim(namespace, name)
@@ -57,15 +57,15 @@ func inFlight(o plugin.Objects, own map[string]bool) map[nodePool]int64 {
 			continue
 		}
 		if class := o.StorageClass(volume.GetPersistentVolumeClaimClass(c)); class != nil && class.Provisioner == disks.Driver {
-			sums[nodePool{node, poolOf(class)}] += demand(c, class)
+			sums[nodeStoragePool{node, poolOf(class)}] += poolBytesNeeded(c, class)
 		}
 	}
 	return sums
 }
 
-// isLocalCopy reports whether the claim asks the built-in driver for a clone or for a restored
+// isLocalCloneOrRestore reports whether the claim asks the built-in driver for a clone or for a restored
 // snapshot. The provisioner selects the node of such a claim: the one that has the source.
-func isLocalCopy(c *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) bool {
+func isLocalCloneOrRestore(c *corev1.PersistentVolumeClaim, class *storagev1.StorageClass) bool {
 	source := c.Spec.DataSource
 	if class.Provisioner != disks.Driver || source == nil {
 		return false

@@ -50,8 +50,8 @@ type needs struct {
 	bound   []*corev1.PersistentVolume
 	missing bool // a bound claim's volume is not there
 	delayed []waiting
-	// inFlight is what other pods are about to take from the pools, in bytes.
-	inFlight map[nodePool]int64
+	// bytesBeingProvisioned is what other pods are about to take from the pools, in bytes.
+	inFlight map[nodeStoragePool]int64
 }
 
 // waiting is a claim that waits for its first consumer, with what there is for it.
@@ -102,10 +102,10 @@ func read(p *corev1.Pod, o plugin.Objects) (n needs, text string) {
 		if c.Spec.VolumeName != "" || class == nil || class.VolumeBindingMode == nil || *class.VolumeBindingMode != storagev1.VolumeBindingWaitForFirstConsumer {
 			return n, unbound
 		}
-		n.delayed = append(n.delayed, waiting{c, volumesFor(c, o.Volumes()), capacitiesFor(c, o.CSICapacities(class.Name))})
+		n.delayed = append(n.delayed, waiting{c, indexCandidatePVs(c, o.Volumes()), indexSufficientCapacities(c, o.CSICapacities(class.Name))})
 	}
 	if len(n.delayed) > 0 {
-		n.inFlight = inFlight(o, seen)
+		n.inFlight = bytesBeingProvisioned(o, seen)
 		// The smallest claim chooses its volume first, as in kube-scheduler.
 		slices.SortStableFunc(n.delayed, func(a, b waiting) int {
 			return a.Spec.Resources.Requests.Storage().Cmp(*b.Spec.Resources.Requests.Storage())
@@ -199,12 +199,12 @@ func (n *needs) find(node *cluster.Node, o plugin.Objects) ([]found, *plugin.Rea
 		if class == nil {
 			return nil, noVolume
 		}
-		if selected == "" && isLocalCopy(c, class) {
+		if selected == "" && isLocalCloneOrRestore(c, class) {
 			return nil, noSource
 		}
 		pool := poolOf(class)
-		sums[pool] += demand(c, class)
-		room, r := w.provisionable(node, class, sums[pool]+n.inFlight[nodePool{node.Name, pool}], o)
+		sums[pool] += poolBytesNeeded(c, class)
+		room, r := w.provisionable(node, class, sums[pool]+n.inFlight[nodeStoragePool{node.Name, pool}], o)
 		if r != nil {
 			return nil, r
 		}
@@ -225,7 +225,7 @@ func (w waiting) provisionable(node *cluster.Node, class *storagev1.StorageClass
 		return 0, nil
 	}
 	for _, k := range w.capacities.candidates(node.Labels) {
-		if s, err := metav1.LabelSelectorAsSelector(k.NodeTopology); err == nil && s.Matches(labels.Set(node.Labels)) && holds(k, total) {
+		if s, err := metav1.LabelSelectorAsSelector(k.NodeTopology); err == nil && s.Matches(labels.Set(node.Labels)) && hasCapacityFor(k, total) {
 			if k.Capacity == nil {
 				return 0, nil
 			}

@@ -12,14 +12,14 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 )
 
-func manualVolume(name string, gib int, labels map[string]string) *corev1.PersistentVolume {
+func staticPV(name string, gib int, labels map[string]string) *corev1.PersistentVolume {
 	return &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: name, Labels: labels}, Status: corev1.PersistentVolumeStatus{Phase: corev1.VolumeAvailable},
 		Spec: corev1.PersistentVolumeSpec{StorageClassName: "manual", Capacity: gibibytes(gib)}}
 }
 
 func TestFilter_MatchesTheSmallestClaimFirst(t *testing.T) {
 	v, ssd := newStorageView(), map[string]string{"disk": "ssd"}
-	v.PVs = []*corev1.PersistentVolume{manualVolume("ssd", 10, ssd), manualVolume("hdd", 20, nil)}
+	v.PVs = []*corev1.PersistentVolume{staticPV("ssd", 10, ssd), staticPV("hdd", 20, nil)}
 	v.addClaim("data", "manual", "10Gi")
 	v.addClaim("log", "manual", "5Gi").Spec.Selector = &metav1.LabelSelector{MatchLabels: ssd}
 	v.wantNodes(t, podWith("data", "log"), "large", "small")
@@ -35,7 +35,7 @@ func TestCommit_FailsAtOnceWhenItsWriteIsUndone(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			v, client := newStorageView(), fake.NewClientset()
-			v.PVs = []*corev1.PersistentVolume{manualVolume("v", 1, nil)}
+			v.PVs = []*corev1.PersistentVolume{staticPV("v", 1, nil)}
 			claim := v.addClaim("a", c.class, "100Mi")
 			claim.UID, claim.ResourceVersion, v.PVs[0].ResourceVersion = "a", c.cached, c.cached
 			client.PrependReactor("*", "*", func(a clienttesting.Action) (bool, runtime.Object, error) {

@@ -47,8 +47,8 @@ func (o *topologyIndex[T]) candidates(node map[string]string) (candidates []T) {
 	return candidates
 }
 
-// volumesFor indexes the PVs that are not bound to another PVC.
-func volumesFor(c *corev1.PersistentVolumeClaim, all []*corev1.PersistentVolume) (o topologyIndex[*corev1.PersistentVolume]) {
+// indexCandidatePVs indexes the PVs that are not bound to another PVC.
+func indexCandidatePVs(c *corev1.PersistentVolumeClaim, all []*corev1.PersistentVolume) (o topologyIndex[*corev1.PersistentVolume]) {
 	for _, pv := range all {
 		switch {
 		case pv.Spec.ClaimRef == nil:
@@ -78,8 +78,8 @@ func requiredLabels(a *corev1.VolumeNodeAffinity) (oneOf []label) {
 	return oneOf
 }
 
-// capacitiesFor indexes the capacities that are large enough for the PVC.
-func capacitiesFor(c *corev1.PersistentVolumeClaim, all []*storagev1.CSIStorageCapacity) (o topologyIndex[*storagev1.CSIStorageCapacity]) {
+// indexSufficientCapacities indexes the capacities that are large enough for the PVC.
+func indexSufficientCapacities(c *corev1.PersistentVolumeClaim, all []*storagev1.CSIStorageCapacity) (o topologyIndex[*storagev1.CSIStorageCapacity]) {
 	want := c.Spec.Resources.Requests[corev1.ResourceStorage]
 	for _, k := range all {
 		size := k.Capacity

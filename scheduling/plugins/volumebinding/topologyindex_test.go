@@ -46,7 +46,7 @@ func TestTopologyIndex_MatchesFullScan(t *testing.T) {
 			}
 			all = append(all, pv)
 		}
-		node, index := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{key(): value(), key(): value()}}}, volumesFor(claim, all)
+		node, index := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{key(): value(), key(): value()}}}, indexCandidatePVs(claim, all)
 		want, _ := volume.FindMatchingVolume(claim, all, node, nil, true, true) // cannot fail for a PVC without a selector
 		if got, err := volume.FindMatchingVolume(claim, index.candidates(node.Labels), node, nil, true, true); got != want || err != nil {
 			t.Fatalf("node labels %v: got %v, want %v: %v", node.Labels, got, want, err)
@@ -67,7 +67,7 @@ func TestTopologyIndex_FewCapacitiesPerNode(t *testing.T) {
 		all = append(all, &storagev1.CSIStorageCapacity{Capacity: new(gibibytes(1 + i%3)[corev1.ResourceStorage]), NodeTopology: &metav1.LabelSelector{MatchLabels: nodeLabels(i)}})
 	}
 	everywhere := &storagev1.CSIStorageCapacity{Capacity: all[1].Capacity, NodeTopology: &metav1.LabelSelector{}}
-	index := capacitiesFor(claim, append(slices.Clone(all), everywhere))
+	index := indexSufficientCapacities(claim, append(slices.Clone(all), everywhere))
 	for i, own := range all {
 		candidates := index.candidates(nodeLabels(i))
 		if len(candidates) > 3 || !slices.Contains(candidates, everywhere) || slices.Contains(candidates, own) != (i%3 > 0) {
