@@ -14,7 +14,7 @@ import (
 )
 
 // protoReplaceV2 is the protocol in which a new cluster asks the peers of the cluster that it replaced to join it. A
-// peer complies only if that is safe; see splitBrainResolver.evaluate.
+// peer complies only if that is safe; see splitBrainResolver.evaluateReplaceRequest.
 //
 // The client sends the hello and a replaceRequest, and receives a replaceResponse. Both messages are JSON with a 4-byte
 // big-endian length prefix.

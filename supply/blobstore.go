@@ -211,7 +211,7 @@ func (s *BlobStore) reserveBytes(n int64) error {
 	return nil
 }
 
-// deleteUnreferenced cancels idle uploads and deletes blobs that are not in the current catalog, held or pending. previous holds the
+// deleteUnreferenced cancels idle uploads and deletes blobs that are not in the current catalog, in use or awaiting a reference. previous holds the
 // catalog's blobs at the last sweep.
 func (s *BlobStore) deleteUnreferenced(previous, current map[digest.Digest]int64) {
 	s.mu.Lock()

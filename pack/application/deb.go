@@ -29,7 +29,7 @@ func textFile(mode fs.FileMode, format string, args ...any) pack.File {
 	return pack.File{File: archive.Bytes(fmt.Appendf(nil, format, args...)), Mode: mode}
 }
 
-// buildDeb lays out the package's files. It interpolates only user input that check and depends have validated.
+// buildDeb lays out the package's files. It interpolates only user input that validate and depends have validated.
 func (r Recipe) buildDeb(depends string, manifests []byte, images archive.Tree) deb {
 	appDir, doc := "usr/share/tripod/applications/"+r.Name, "usr/share/doc/"+r.Name
 	changelog := doc + "/changelog.gz"

@@ -31,13 +31,13 @@ type scale struct {
 }
 
 var (
-	// The window covers one node status update, which both agents send every five minutes. The settle time excludes the
+	// idleTimeWithPods covers one node status update, which both agents send every five minutes. The settle time excludes the
 	// kubelet's extra status write 60 to 90 s after each pod's start.
 	defaultFullScale = scale{podsPerNode: 100, sequentialPods: 50, podsWithProbe: 10, deleteBatchSize: 10, concurrentVolumePods: 20, settleTime: 100 * time.Second, idleTimeWithoutPods: 2 * time.Minute, idleTimeWithPods: 5 * time.Minute}
 	smokeScale       = scale{podsPerNode: 2, sequentialPods: 1, podsWithProbe: 1, deleteBatchSize: 2, concurrentVolumePods: 3, idleTimeWithoutPods: time.Second / 2, idleTimeWithPods: time.Second / 2}
 )
 
-// fullScale returns full with overrides from the environment.
+// fullScale returns defaultFullScale with overrides from the environment.
 func fullScale(t *testing.T) scale {
 	s := defaultFullScale
 	s.podsPerNode = load.Number(t, "TRIPOD_BENCH_PODS", s.podsPerNode)

@@ -105,13 +105,13 @@ func newLink(from string, destination *[]byte, image bool) link {
 	u, err := url.Parse(string(*destination))
 	switch {
 	case err != nil:
-		l.target = string(*destination) // load reports it as a dead link.
+		l.target = string(*destination) // loadManual reports it as a dead link.
 	case u.Scheme != "" || u.Host != "":
 		l.external = true
 	case u.Path == "":
 		l.target, l.fragment = from, u.Fragment
 	case strings.HasPrefix(u.Path, "/"):
-		l.target = u.Path // An absolute path is not valid in an fs.FS, so load reports it too.
+		l.target = u.Path // An absolute path is not valid in an fs.FS, so loadManual reports it too.
 	default:
 		l.target, l.fragment = path.Join(path.Dir(from), u.Path), u.Fragment
 	}

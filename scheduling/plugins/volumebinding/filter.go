@@ -51,7 +51,7 @@ type needs struct {
 	missing bool // a bound claim's volume is not there
 	delayed []waiting
 	// bytesBeingProvisioned is what other pods are about to take from the pools, in bytes.
-	inFlight map[nodeStoragePool]int64
+	bytesBeingProvisioned map[nodeStoragePool]int64
 }
 
 // waiting is a claim that waits for its first consumer, with what there is for it.
@@ -105,7 +105,7 @@ func read(p *corev1.Pod, o plugin.Objects) (n needs, text string) {
 		n.delayed = append(n.delayed, waiting{c, indexCandidatePVs(c, o.Volumes()), indexSufficientCapacities(c, o.CSICapacities(class.Name))})
 	}
 	if len(n.delayed) > 0 {
-		n.inFlight = bytesBeingProvisioned(o, seen)
+		n.bytesBeingProvisioned = bytesBeingProvisioned(o, seen)
 		// The smallest claim chooses its volume first, as in kube-scheduler.
 		slices.SortStableFunc(n.delayed, func(a, b waiting) int {
 			return a.Spec.Resources.Requests.Storage().Cmp(*b.Spec.Resources.Requests.Storage())
@@ -204,7 +204,7 @@ func (n *needs) find(node *cluster.Node, o plugin.Objects) ([]found, *plugin.Rea
 		}
 		pool := poolOf(class)
 		sums[pool] += poolBytesNeeded(c, class)
-		room, r := w.provisionable(node, class, sums[pool]+n.inFlight[nodeStoragePool{node.Name, pool}], o)
+		room, r := w.provisionable(node, class, sums[pool]+n.bytesBeingProvisioned[nodeStoragePool{node.Name, pool}], o)
 		if r != nil {
 			return nil, r
 		}
