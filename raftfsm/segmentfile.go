@@ -10,42 +10,42 @@ import (
 // On ext4, this halves the time of the following syncs. Large appends skip it, because they would only write everything
 // twice.
 const (
-	smallAppend = 16 << 10
-	zerosAhead  = 256 << 10
+	smallAppendBytes = 16 << 10
+	zeroFillBytes    = 256 << 10
 )
 
-var zeros [zerosAhead]byte
+var zeros [zeroFillBytes]byte
 
 // Create creates a file. A nonzero size means that the file is a log segment.
 func (f osFiles) Create(dir, name string, size uint64) (types.WritableFile, error) {
 	file, err := f.FS.Create(dir, name, size)
-	if d, ok := file.(descriptor); err == nil && ok && size > 0 {
-		return &segmentFile{descriptor: d, size: int64(size)}, nil
+	if d, ok := file.(writableFileWithFd); err == nil && ok && size > 0 {
+		return &segmentFile{writableFileWithFd: d, size: int64(size)}, nil
 	}
 	return file, err
 }
 
-type descriptor interface {
+type writableFileWithFd interface {
 	types.WritableFile
 	Fd() uintptr
 }
 
 // segmentFile is a newly created log segment. It is not safe for concurrent writes and syncs.
 type segmentFile struct {
-	descriptor
-	size    int64
-	written int64 // end of the written data, including the zeros
-	synced  bool
+	writableFileWithFd
+	size       int64
+	writtenEnd int64 // end of the written data, including the zeros
+	synced     bool
 }
 
 func (f *segmentFile) WriteAt(p []byte, at int64) (int, error) {
 	end := at + int64(len(p))
-	fresh := end > f.written
-	f.written = max(f.written, end)
-	n, err := f.descriptor.WriteAt(p, at)
-	if err == nil && fresh && len(p) <= smallAppend && end < f.size {
-		ahead, _ := f.descriptor.WriteAt(zeros[:min(zerosAhead, f.size-end)], end) // A failure only costs speed.
-		f.written += int64(ahead)
+	fresh := end > f.writtenEnd
+	f.writtenEnd = max(f.writtenEnd, end)
+	n, err := f.writableFileWithFd.WriteAt(p, at)
+	if err == nil && fresh && len(p) <= smallAppendBytes && end < f.size {
+		ahead, _ := f.writableFileWithFd.WriteAt(zeros[:min(zeroFillBytes, f.size-end)], end) // A failure only costs speed.
+		f.writtenEnd += int64(ahead)
 	}
 	return n, err
 }
@@ -53,7 +53,7 @@ func (f *segmentFile) WriteAt(p []byte, at int64) (int, error) {
 // Sync uses fdatasync, except for the first call, which must also make the file name durable.
 func (f *segmentFile) Sync() error {
 	if !f.synced {
-		err := f.descriptor.Sync()
+		err := f.writableFileWithFd.Sync()
 		f.synced = err == nil
 		return err
 	}
