@@ -33,8 +33,8 @@ func TestClusterNetworkPolicy_EnforcedUntilCRDDeleted(t *testing.T) {
 		}
 		return err
 	})
-	start(t, c.tripodCommand(t))
-	w.await(t, false)
+	startEngine(t, c.tripodCommand(t))
+	w.awaitPassOrDrop(t, false)
 	must(t, custom.Resource(kube.Definitions).Delete(t.Context(), kube.ClusterResource.String(), metav1.DeleteOptions{}))
-	w.await(t, true)
+	w.awaitPassOrDrop(t, true)
 }

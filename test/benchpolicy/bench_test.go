@@ -13,8 +13,8 @@ import (
 	"github.com/tripod-cluster/tripod/test/plane"
 )
 
-// scale holds the sizes of a run.
-type scale struct {
+// benchSize holds the sizes of a run.
+type benchSize struct {
 	nodes, apps int
 	policies    []int
 	rounds      int // each round makes a change and reverts it
@@ -22,12 +22,12 @@ type scale struct {
 }
 
 var (
-	full  = scale{nodes: 20, apps: 100, policies: []int{100, 1000}, rounds: 2, connections: 2000}
-	smoke = scale{nodes: 2, apps: 3, policies: []int{6}, rounds: 1, connections: 5}
+	fullSize  = benchSize{nodes: 20, apps: 100, policies: []int{100, 1000}, rounds: 2, connections: 2000}
+	smokeSize = benchSize{nodes: 2, apps: 3, policies: []int{6}, rounds: 1, connections: 5}
 )
 
-// out is the directory for policies.json. If it is empty, kube-router is not measured.
-var out = os.Getenv("TRIPOD_BENCH")
+// resultsDir is the directory for policies.json. If it is empty, kube-router is not measured.
+var resultsDir = os.Getenv("TRIPOD_BENCH")
 
 // stepTimeout limits one step of an engine.
 var stepTimeout = time.Minute
@@ -36,7 +36,7 @@ func TestMain(m *testing.M) {
 	var err error
 	if len(os.Args) == 4 && os.Args[1] == engineArg {
 		err = fmt.Errorf("our engine ended: %w", runTripodEngine(os.Args[2], os.Args[3]))
-	} else if out != "" {
+	} else if resultsDir != "" {
 		stepTimeout, err = 15*time.Minute, buildKubeRouter()
 	}
 	if err != nil {
@@ -56,9 +56,9 @@ func must(t *testing.T, err error) {
 // TestBench measures if TRIPOD_BENCH names the directory for policies.json. Otherwise it is a smoke test.
 func TestBench(t *testing.T) {
 	t.Run("policies", func(t *testing.T) {
-		s := smoke
-		if out != "" {
-			s = full
+		s := smokeSize
+		if resultsDir != "" {
+			s = fullSize
 			s.nodes, s.rounds = load.Number(t, "TRIPOD_BENCH_NODES", s.nodes), load.Number(t, "TRIPOD_BENCH_ROUNDS", s.rounds)
 			if n := load.Number(t, "TRIPOD_BENCH_POLICIES", 0); n > 0 {
 				s.policies = []int{n}
@@ -66,49 +66,49 @@ func TestBench(t *testing.T) {
 		}
 		c, w := newCluster(t, s.nodes, s.apps), newPodPair(t)
 		w.flushRules(t)
-		all := []figure.Figure{figure.Alone("no policy: first packet, p50", "µs", w.connect(t, s.connections))}
+		all := []figure.Figure{figure.Alone("no policy: first packet, p50", "µs", w.medianConnectMicros(t, s.connections))}
 		for _, n := range s.policies {
 			c.createPolicies(t, n)
-			ours := measure(t, s, c, w, c.tripodCommand(t))
-			if out == "" {
+			ours := measureEngine(t, s, c, w, c.tripodCommand(t))
+			if resultsDir == "" {
 				return
 			}
-			for i, f := range measure(t, s, c, w, c.kubeRouterCommand()) {
+			for i, f := range measureEngine(t, s, c, w, c.kubeRouterCommand()) {
 				all = append(all, figure.Less(fmt.Sprintf("%d policies, %d pods: %s", n, s.nodes*s.apps, f.Name), f.Unit, ours[i].Ours, f.Ours))
 			}
 			all = append(all, figure.Load())
 		}
-		must(t, figure.Publish(out, "policies", all))
+		must(t, figure.Publish(resultsDir, "policies", all))
 	})
 }
 
-// measure takes one engine through all steps.
-func measure(t *testing.T, s scale, c *cluster, w *podPair, command []string) (figures []figure.Figure) {
-	var e *engine
+// measureEngine takes one engine through all steps.
+func measureEngine(t *testing.T, s benchSize, c *cluster, w *podPair, command []string) (figures []figure.Figure) {
+	var e *engineProcess
 	// step calls do for each verdict, and measures the time until the client's datagrams pass (true) or are dropped
 	// (false).
 	step := func(name string, do func(*testing.T, bool), verdicts ...bool) {
 		var took []time.Duration
 		before := c.CPU(t)
 		if e != nil {
-			before += e.cpu(t)
+			before += e.cpuTime(t)
 		}
 		for _, pass := range verdicts {
 			began := time.Now()
 			do(t, pass)
-			took = append(took, w.await(t, pass).Sub(began))
-			e.settle(t)
+			took = append(took, w.awaitPassOrDrop(t, pass).Sub(began))
+			e.awaitIdle(t)
 		}
 		t.Logf("%d policies, %s, %s: %v", c.policies, filepath.Base(command[0]), name, took)
 		figures = append(figures, figure.Alone(name, "ms", figure.Milliseconds(figure.Quantile(took, 0.5))),
-			figure.Alone(name+", processor time", "ms", figure.Milliseconds(c.CPU(t)+e.cpu(t)-before)/float64(len(verdicts))))
+			figure.Alone(name+", processor time", "ms", figure.Milliseconds(c.CPU(t)+e.cpuTime(t)-before)/float64(len(verdicts))))
 	}
-	launch := func(t *testing.T, _ bool) { e = start(t, command) }
+	launch := func(t *testing.T, _ bool) { e = startEngine(t, command) }
 	denyThenAllow := slices.Repeat([]bool{false, true}, s.rounds)
 
 	w.flushRules(t)
 	c.allowByPolicy(t, false)
-	if out != "" {
+	if resultsDir != "" {
 		c.Settle(t)
 	}
 	step("full sync", launch, false)
@@ -121,5 +121,5 @@ func measure(t *testing.T, s scale, c *cluster, w *podPair, command []string) (f
 	step("one pod changes", c.allowByLabel, denyThenAllow...)
 	memory, err := load.Memory(e.pid, "VmRSS")
 	must(t, err)
-	return append(figures, figure.Alone("first packet, p50", "µs", w.connect(t, s.connections)), figure.Alone("memory", "MiB", memory))
+	return append(figures, figure.Alone("first packet, p50", "µs", w.medianConnectMicros(t, s.connections)), figure.Alone("memory", "MiB", memory))
 }

@@ -27,7 +27,7 @@ import (
 )
 
 const (
-	kubeRouter        = "github.com/cloudnativelabs/kube-router/v2"
+	kubeRouterModule  = "github.com/cloudnativelabs/kube-router/v2"
 	kubeRouterVersion = "v2.1.0"
 	// engineArg is the argument that makes the test binary run Tripod's engine.
 	engineArg = "engine"
@@ -45,7 +45,7 @@ func buildKubeRouter() error {
 	}
 	c := exec.Command("sh", "-ec", `mkdir -p "${0%/*}"; cp go.mod "$0.mod"; cp go.sum "$0.sum"
 		go mod edit -require "$1@$2" "$0.mod"
-		go build -mod=mod -modfile "$0.mod" -ldflags '-s -w' -o "$0" "$1/cmd/kube-router"`, kubeRouterPath(), kubeRouter, kubeRouterVersion)
+		go build -mod=mod -modfile "$0.mod" -ldflags '-s -w' -o "$0" "$1/cmd/kube-router"`, kubeRouterPath(), kubeRouterModule, kubeRouterVersion)
 	c.Dir = fleet.Top()
 	if out, err := c.CombinedOutput(); err != nil {
 		return fmt.Errorf("build kube-router: %w\n%s", err, out)
@@ -84,18 +84,18 @@ func runTripodEngine(kubeconfig, dir string) error {
 	return <-ended
 }
 
-// engine is a process that enforces policies.
-type engine struct {
+// engineProcess is a process that enforces policies.
+type engineProcess struct {
 	pid  int
 	stop func()
 }
 
-func start(t *testing.T, command []string) *engine {
+func startEngine(t *testing.T, command []string) *engineProcess {
 	var log bytes.Buffer
 	c := exec.Command(command[0], command[1:]...)
 	c.Stderr, c.SysProcAttr = &log, &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	must(t, c.Start())
-	e := &engine{pid: c.Process.Pid, stop: sync.OnceFunc(func() {
+	e := &engineProcess{pid: c.Process.Pid, stop: sync.OnceFunc(func() {
 		_ = syscall.Kill(-c.Process.Pid, syscall.SIGKILL) // it may have ended
 		_ = c.Wait()
 		if t.Failed() {
@@ -106,9 +106,9 @@ func start(t *testing.T, command []string) *engine {
 	return e
 }
 
-// cpu returns the CPU time of the engine and its exited children.
-func (e *engine) cpu(t *testing.T) (sum time.Duration) {
-	fields := stat(strconv.Itoa(e.pid))
+// cpuTime returns the CPU time of the engine and its exited children.
+func (e *engineProcess) cpuTime(t *testing.T) (sum time.Duration) {
+	fields := procStatFields(strconv.Itoa(e.pid))
 	if len(fields) < 15 || fields[0] == "Z" {
 		t.Fatal("the engine has ended")
 	}
@@ -120,24 +120,24 @@ func (e *engine) cpu(t *testing.T) (sum time.Duration) {
 	return sum
 }
 
-// stat returns the fields after the name in /proc/PID/stat, or none if the process is gone.
-func stat(pid string) []string {
+// procStatFields returns the fields after the name in /proc/PID/stat, or none if the process is gone.
+func procStatFields(pid string) []string {
 	b, _ := os.ReadFile("/proc/" + pid + "/stat")
 	return strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
 }
 
-// settle waits until the engine has used no CPU for 200 ms and has no child process.
-func (e *engine) settle(t *testing.T) {
+// awaitIdle waits until the engine has used no CPU for 200 ms and has no child process.
+func (e *engineProcess) awaitIdle(t *testing.T) {
 	for deadline := time.Now().Add(stepTimeout); time.Now().Before(deadline); {
-		before := e.cpu(t)
+		before := e.cpuTime(t)
 		time.Sleep(200 * time.Millisecond)
 		all, err := os.ReadDir("/proc")
 		must(t, err)
 		calls := slices.ContainsFunc(all, func(p os.DirEntry) bool {
-			fields := stat(p.Name())
+			fields := procStatFields(p.Name())
 			return len(fields) > 1 && fields[1] == strconv.Itoa(e.pid)
 		})
-		if !calls && e.cpu(t) == before {
+		if !calls && e.cpuTime(t) == before {
 			return
 		}
 	}

@@ -27,9 +27,9 @@ const (
 // podPair simulates a server pod and a client pod on the node's bridge with sockets of this process. A round trip to
 // the agents of package nettest would take longer than the operations being measured.
 type podPair struct {
-	client                     netns.NsHandle
-	to                         *unix.SockaddrInet4
-	sender, receiver, listener int
+	clientNetns                      netns.NsHandle
+	serverAddr                       *unix.SockaddrInet4
+	senderFD, receiverFD, listenerFD int
 }
 
 func newPodPair(t *testing.T) *podPair {
@@ -46,7 +46,7 @@ func newPodPair(t *testing.T) *podPair {
 			if err != nil {
 				return err
 			}
-			return errors.Join(netlink.LinkSetUp(l), netlink.AddrAdd(l, &netlink.Addr{IPNet: &net.IPNet{IP: address(0, app).AsSlice(), Mask: net.CIDRMask(24, 32)}}))
+			return errors.Join(netlink.LinkSetUp(l), netlink.AddrAdd(l, &netlink.Addr{IPNet: &net.IPNet{IP: podIP(0, app).AsSlice(), Mask: net.CIDRMask(24, 32)}}))
 		})
 		return ns
 	}
@@ -56,9 +56,9 @@ func newPodPair(t *testing.T) *podPair {
 		return fd
 	}
 	server := pod(serverApp)
-	w := &podPair{client: pod(clientApp), to: &unix.SockaddrInet4{Addr: address(0, serverApp).As4(), Port: port}}
-	w.sender, w.receiver, w.listener = socket(w.client, unix.SOCK_DGRAM), socket(server, unix.SOCK_DGRAM|unix.SOCK_NONBLOCK), socket(server, unix.SOCK_STREAM)
-	must(t, errors.Join(unix.Bind(w.receiver, w.to), unix.Bind(w.listener, w.to), unix.Listen(w.listener, 16)))
+	w := &podPair{clientNetns: pod(clientApp), serverAddr: &unix.SockaddrInet4{Addr: podIP(0, serverApp).As4(), Port: port}}
+	w.senderFD, w.receiverFD, w.listenerFD = socket(w.clientNetns, unix.SOCK_DGRAM), socket(server, unix.SOCK_DGRAM|unix.SOCK_NONBLOCK), socket(server, unix.SOCK_STREAM)
+	must(t, errors.Join(unix.Bind(w.receiverFD, w.serverAddr), unix.Bind(w.listenerFD, w.serverAddr), unix.Listen(w.listenerFD, 16)))
 	return w
 }
 
@@ -76,9 +76,9 @@ func inNetns(t *testing.T, ns netns.NsHandle, f func() error) {
 	runtime.UnlockOSThread()
 }
 
-// await waits until 20 consecutive datagrams all pass, or are all dropped, and returns when the first was sent. No
+// awaitPassOrDrop waits until 20 consecutive datagrams all pass, or are all dropped, and returns when the first was sent. No
 // datagram gets a reply, so rules for established connections never match.
-func (w *podPair) await(t *testing.T, pass bool) (since time.Time) {
+func (w *podPair) awaitPassOrDrop(t *testing.T, pass bool) (since time.Time) {
 	t.Helper()
 	b := []byte{0}
 	for streak, deadline := 0, time.Now().Add(stepTimeout); streak < 20; streak++ {
@@ -87,10 +87,10 @@ func (w *podPair) await(t *testing.T, pass bool) (since time.Time) {
 				t.Fatalf("timed out waiting for datagrams with pass=%v", pass)
 			}
 		}
-		must(t, unix.Sendto(w.sender, b, 0, w.to))
+		must(t, unix.Sendto(w.senderFD, b, 0, w.serverAddr))
 		_ = unix.Nanosleep(&unix.Timespec{Nsec: 500_000}, nil) // Go's timers are not that fine
 		arrived := false
-		for n, _ := unix.Read(w.receiver, b); n > 0; n, _ = unix.Read(w.receiver, b) {
+		for n, _ := unix.Read(w.receiverFD, b); n > 0; n, _ = unix.Read(w.receiverFD, b) {
 			arrived = true
 		}
 		if arrived != pass {
@@ -100,8 +100,8 @@ func (w *podPair) await(t *testing.T, pass bool) (since time.Time) {
 	return since
 }
 
-// connect is the median time of n connections, in µs.
-func (w *podPair) connect(t *testing.T, n int) float64 {
+// medianConnectMicros is the median time of n connections, in µs.
+func (w *podPair) medianConnectMicros(t *testing.T, n int) float64 {
 	var took []time.Duration
 	one := func() error {
 		fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
@@ -110,17 +110,17 @@ func (w *podPair) connect(t *testing.T, n int) float64 {
 		}
 		defer unix.Close(fd)
 		began := time.Now()
-		if err := unix.Connect(fd, w.to); err != nil {
+		if err := unix.Connect(fd, w.serverAddr); err != nil {
 			return err
 		}
 		took = append(took, time.Since(began))
-		other, _, err := unix.Accept4(w.listener, unix.SOCK_CLOEXEC)
+		other, _, err := unix.Accept4(w.listenerFD, unix.SOCK_CLOEXEC)
 		if err != nil {
 			return err
 		}
 		return unix.Close(other)
 	}
-	inNetns(t, w.client, func() (err error) {
+	inNetns(t, w.clientNetns, func() (err error) {
 		for err == nil && len(took) < n {
 			err = one()
 		}
@@ -134,8 +134,8 @@ func (w *podPair) flushRules(t *testing.T) {
 	c := &nftables.Conn{}
 	c.FlushRuleset()
 	must(t, c.Flush())
-	if out != "" { // only kube-router creates IP sets
+	if resultsDir != "" { // only kube-router creates IP sets
 		plane.Await(t, "the kernel to let go of IP sets", func(ctx context.Context) error { return exec.CommandContext(ctx, "ipset", "destroy").Run() })
 	}
-	w.await(t, true)
+	w.awaitPassOrDrop(t, true)
 }

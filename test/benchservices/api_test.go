@@ -20,13 +20,13 @@ import (
 )
 
 const (
-	nodeName     = "bench"
-	nodeIP       = "172.30.0.1"
-	clientIP     = "10.128.0.1"
-	podCIDR      = "10.128.0.0/9"
-	serviceCIDR  = "10.96.0.0/12"
-	endpoints    = 10
-	endpointPort = 8080
+	nodeName            = "bench"
+	nodeIP              = "172.30.0.1"
+	clientIP            = "10.128.0.1"
+	podCIDR             = "10.128.0.0/9"
+	serviceCIDR         = "10.96.0.0/12"
+	endpointsPerService = 10
+	endpointPort        = 8080
 )
 
 func nthAddress(cidr string, n int) netip.Addr {
@@ -39,23 +39,23 @@ type object interface {
 	metav1.Object
 }
 
-// resource holds the objects of one kind as encoded watch events: the initial events and the later changes.
-type resource struct {
-	empty   object
-	current map[string][]byte
-	changes [][]byte
+// resourceEvents holds the objects of one kind as encoded watch events: the initial events and the later changes.
+type resourceEvents struct {
+	emptyObject   object
+	initialEvents map[string][]byte
+	changeEvents  [][]byte
 }
 
 // api is a fake API server. It serves only watches with initial events, which informers use instead of lists.
 type api struct {
-	mu        sync.Mutex
-	resources map[string]*resource
-	changed   chan struct{}
-	pods      [][]netip.Addr // by service
-	made      int            // pods so far
+	mu              sync.Mutex
+	resources       map[string]*resourceEvents
+	changed         chan struct{}
+	podIPsByService [][]netip.Addr // by service
+	podsCreated     int            // pods so far
 }
 
-func event(typ string, o object) []byte {
+func encodeWatchEvent(typ string, o object) []byte {
 	kinds, _, err := scheme.Scheme.ObjectKinds(o)
 	if err != nil {
 		panic(err)
@@ -70,10 +70,10 @@ func event(typ string, o object) []byte {
 }
 
 func newAPI(services int) *api {
-	a := &api{resources: map[string]*resource{}, changed: make(chan struct{}), pods: make([][]netip.Addr, services)}
+	a := &api{resources: map[string]*resourceEvents{}, changed: make(chan struct{}), podIPsByService: make([][]netip.Addr, services)}
 	for name, o := range map[string]object{"nodes": &corev1.Node{}, "services": &corev1.Service{},
 		"endpointslices": &discoveryv1.EndpointSlice{}, "servicecidrs": &networkingv1.ServiceCIDR{}} {
-		a.resources[name] = &resource{empty: o, current: map[string][]byte{}}
+		a.resources[name] = &resourceEvents{emptyObject: o, initialEvents: map[string][]byte{}}
 	}
 	a.put("nodes", &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: nodeName},
 		Status: corev1.NodeStatus{Addresses: []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: nodeIP}}}})
@@ -95,46 +95,48 @@ func serviceMeta(service int) metav1.ObjectMeta {
 func (a *api) put(name string, o object) {
 	r := a.resources[name]
 	o.SetResourceVersion("1")
-	if r.current[o.GetName()] != nil {
-		o.SetResourceVersion(strconv.Itoa(len(r.changes) + 2))
-		r.changes = append(r.changes, event("MODIFIED", o))
+	if r.initialEvents[o.GetName()] != nil {
+		o.SetResourceVersion(strconv.Itoa(len(r.changeEvents) + 2))
+		r.changeEvents = append(r.changeEvents, encodeWatchEvent("MODIFIED", o))
 	}
-	r.current[o.GetName()] = event("ADDED", o)
+	r.initialEvents[o.GetName()] = encodeWatchEvent("ADDED", o)
 }
 
 // fillEndpoints gives a service the endpoints that it lacks.
 func (a *api) fillEndpoints(service int) {
-	for ; len(a.pods[service]) < endpoints; a.made++ {
-		a.pods[service] = append(a.pods[service], nthAddress(podCIDR, a.made))
+	for ; len(a.podIPsByService[service]) < endpointsPerService; a.podsCreated++ {
+		a.podIPsByService[service] = append(a.podIPsByService[service], nthAddress(podCIDR, a.podsCreated))
 	}
 	s := &discoveryv1.EndpointSlice{ObjectMeta: serviceMeta(service), AddressType: discoveryv1.AddressTypeIPv4,
 		Ports: []discoveryv1.EndpointPort{{Name: ptr.To("http"), Protocol: ptr.To(corev1.ProtocolTCP), Port: ptr.To[int32](endpointPort)}}}
 	s.Labels = map[string]string{discoveryv1.LabelServiceName: s.Name}
-	for i, pod := range a.pods[service] {
+	for i, pod := range a.podIPsByService[service] {
 		s.Endpoints = append(s.Endpoints, discoveryv1.Endpoint{Addresses: []string{pod.String()}, NodeName: ptr.To(fmt.Sprint("node-", i)),
 			Conditions: discoveryv1.EndpointConditions{Ready: ptr.To(true), Serving: ptr.To(true), Terminating: ptr.To(false)}})
 	}
 	a.put("endpointslices", s)
 }
 
-// replace replaces the oldest endpoint of each Service. Watches receive the change after notify.
-func (a *api) replace(services ...int) {
+// replaceOldestEndpoints replaces the oldest endpoint of each Service. Watches receive the change after notify.
+func (a *api) replaceOldestEndpoints(services ...int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, i := range services {
-		a.pods[i] = a.pods[i][1:]
+		a.podIPsByService[i] = a.podIPsByService[i][1:]
 		a.fillEndpoints(i)
 	}
 }
 
-func (a *api) notify() {
+func (a *api) notifyWatchers() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	close(a.changed)
 	a.changed = make(chan struct{})
 }
 
-func (a *api) newest(service int) netip.Addr { return a.pods[service][endpoints-1] }
+func (a *api) newestEndpoint(service int) netip.Addr {
+	return a.podIPsByService[service][endpointsPerService-1]
+}
 
 func (a *api) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	r := a.resources[path.Base(req.URL.Path)]
@@ -147,19 +149,19 @@ func (a *api) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	version, _ := strconv.Atoi(req.FormValue("resourceVersion"))
 	if req.FormValue("sendInitialEvents") == "true" {
 		a.mu.Lock()
-		for _, e := range r.current {
+		for _, e := range r.initialEvents {
 			out = append(out, e...)
 		}
-		version = len(r.changes) + 1
-		r.empty.SetResourceVersion(strconv.Itoa(version))
-		r.empty.SetAnnotations(map[string]string{metav1.InitialEventsAnnotationKey: "true"})
-		out = append(out, event("BOOKMARK", r.empty)...)
+		version = len(r.changeEvents) + 1
+		r.emptyObject.SetResourceVersion(strconv.Itoa(version))
+		r.emptyObject.SetAnnotations(map[string]string{metav1.InitialEventsAnnotationKey: "true"})
+		out = append(out, encodeWatchEvent("BOOKMARK", r.emptyObject)...)
 		a.mu.Unlock()
 	}
 	for ; ; out = nil {
 		a.mu.Lock()
-		for ; version <= len(r.changes); version++ {
-			out = append(out, r.changes[version-1]...)
+		for ; version <= len(r.changeEvents); version++ {
+			out = append(out, r.changeEvents[version-1]...)
 		}
 		changed := a.changed
 		a.mu.Unlock()

@@ -35,14 +35,14 @@ func kubeProxy(program, mode string) proxy {
 	}}
 }
 
-// run is the measurement of one proxy.
-type run struct {
+// proxyBenchmark is the measurement of one proxy.
+type proxyBenchmark struct {
 	*node
-	api      *api
-	proc     *process
-	services int
-	rounds   int // repetitions of the single endpoint change
-	limit    time.Duration
+	api         *api
+	proc        *process
+	services    int
+	rounds      int // repetitions of the single endpoint change
+	stepTimeout time.Duration
 
 	figures      []figure.Figure
 	timedOutStep string // the step that exceeded the limit
@@ -57,19 +57,19 @@ func sampleEvenly(all []int, n int) (out []int) {
 	return out
 }
 
-// await reports whether the Services' newest endpoints respond within the limit. It polls less often over time to leave
+// awaitNewestEndpoints reports whether the Services' newest endpoints respond within the limit. It polls less often over time to leave
 // the CPUs to the proxy, which adds about 1% to the result.
-func (r *run) await(start time.Time, services []int) bool {
+func (r *proxyBenchmark) awaitNewestEndpoints(start time.Time, services []int) bool {
 	for _, s := range slices.Backward(services) {
 		for {
 			past := time.Since(start)
-			if r.reaches(s, r.api.newest(s), min(5+int(past/time.Millisecond), 50)) {
+			if r.reaches(s, r.api.newestEndpoint(s), min(5+int(past/time.Millisecond), 50)) {
 				break
 			}
 			if !r.proc.running() {
 				r.t.Fatalf("the proxy ended:\n%s", &r.proc.log)
 			}
-			if past > r.limit {
+			if past > r.stepTimeout {
 				return false
 			}
 			if past > 100*time.Millisecond {
@@ -82,41 +82,41 @@ func (r *run) await(start time.Time, services []int) bool {
 	return true
 }
 
-// step changes an endpoint of each round's services, and times from begin until they answer.
-func (r *run) step(name string, begin func(), rounds ...[]int) bool {
+// measureStep changes an endpoint of each round's services, and times from begin until they answer.
+func (r *proxyBenchmark) measureStep(name string, begin func(), rounds ...[]int) bool {
 	var took []time.Duration
 	var cpu time.Duration
 	if r.proc != nil && r.proc.running() {
-		cpu = r.proc.cpu()
+		cpu = r.proc.cpuTime()
 	}
 	began := time.Now()
 	for _, services := range rounds {
-		r.api.replace(services...)
+		r.api.replaceOldestEndpoints(services...)
 		start := time.Now()
 		begin()
-		if !r.await(start, sampleEvenly(services, 20)) {
+		if !r.awaitNewestEndpoints(start, sampleEvenly(services, 20)) {
 			r.timedOutStep = name
-			r.note(name, "ms", figure.Milliseconds(r.limit))
+			r.recordFigure(name, "ms", figure.Milliseconds(r.stepTimeout))
 			r.proc.stop()
-			r.t.Logf("%s: over %s; the proxy wrote:\n%.1500s", name, r.limit, &r.proc.log)
+			r.t.Logf("%s: over %s; the proxy wrote:\n%.1500s", name, r.stepTimeout, &r.proc.log)
 			return false
 		}
 		took = append(took, time.Since(start))
-		r.proc.awaitIdle(r.limit)
-		if len(took) >= 3 && time.Since(began) > r.limit/10 {
+		r.proc.awaitIdle(r.stepTimeout)
+		if len(took) >= 3 && time.Since(began) > r.stepTimeout/10 {
 			break
 		}
 	}
-	r.note(name, "ms", figure.Milliseconds(figure.Quantile(took, 0.5)))
-	r.note(name+", processor time", "ms", figure.Milliseconds(r.proc.cpu()-cpu)/float64(len(took)))
+	r.recordFigure(name, "ms", figure.Milliseconds(figure.Quantile(took, 0.5)))
+	r.recordFigure(name+", processor time", "ms", figure.Milliseconds(r.proc.cpuTime()-cpu)/float64(len(took)))
 	return true
 }
 
-func (r *run) note(name, unit string, value float64) {
+func (r *proxyBenchmark) recordFigure(name, unit string, value float64) {
 	r.figures = append(r.figures, figure.Alone(name, unit, value))
 }
 
-func (r *run) measure(t *testing.T, p proxy) {
+func (r *proxyBenchmark) measure(t *testing.T, p proxy) {
 	r.node, r.api = newNode(t), newAPI(r.services)
 	server := httptest.NewServer(r.api)
 	t.Cleanup(server.Close)
@@ -125,41 +125,41 @@ func (r *run) measure(t *testing.T, p proxy) {
 	for i := range all {
 		all[i] = i
 	}
-	if !r.step("first full sync", start, sampleEvenly(all, 20)) {
+	if !r.measureStep("first full sync", start, sampleEvenly(all, 20)) {
 		return
 	}
-	r.firstPackets()
+	r.measureFirstPackets()
 	many := sampleEvenly(all, 1000)
-	if !r.step("one endpoint changed", r.api.notify, slices.Collect(slices.Chunk(sampleEvenly(all, r.rounds), 1))...) ||
-		!r.step(fmt.Sprint(len(many), " endpoints changed"), r.api.notify, many) {
+	if !r.measureStep("one endpoint changed", r.api.notifyWatchers, slices.Collect(slices.Chunk(sampleEvenly(all, r.rounds), 1))...) ||
+		!r.measureStep(fmt.Sprint(len(many), " endpoints changed"), r.api.notifyWatchers, many) {
 		return
 	}
-	r.note("memory at rest", "MiB", memory(r.proc.pid, "VmRSS"))
-	r.note("memory at most", "MiB", memory(r.proc.pid, "VmHWM")+r.proc.largest)
+	r.recordFigure("memory at rest", "MiB", procStatusMiB(r.proc.pid, "VmRSS"))
+	r.recordFigure("memory at most", "MiB", procStatusMiB(r.proc.pid, "VmHWM")+r.proc.peakChildRSSMiB)
 	r.proc.stop()
-	r.step("restart", start, all[:1])
+	r.measureStep("restart", start, all[:1])
 }
 
-// firstPackets also shows that every service leads to an endpoint of its own.
-func (r *run) firstPackets() {
+// measureFirstPackets also shows that every service leads to an endpoint of its own.
+func (r *proxyBenchmark) measureFirstPackets() {
 	var all []time.Duration
 	for s := range r.services {
 		pod, took := r.connect(s)
-		if slices.Contains(r.api.pods[s], pod) {
+		if slices.Contains(r.api.podIPsByService[s], pod) {
 			all = append(all, took)
-		} else if !r.await(time.Now(), []int{s}) { // a busy kernel can defer the handshake
+		} else if !r.awaitNewestEndpoints(time.Now(), []int{s}) { // a busy kernel can defer the handshake
 			r.t.Fatalf("service %d does not answer", s)
 		}
 	}
-	r.note("first packet", "µs", 1000*figure.Milliseconds(figure.Quantile(all, 0.5)))
+	r.recordFigure("first packet", "µs", 1000*figure.Milliseconds(figure.Quantile(all, 0.5)))
 }
 
 // compareWith builds figures that compare this run with a baseline run.
-func (r *run) compareWith(peer *run, name string) (out []figure.Figure) {
+func (r *proxyBenchmark) compareWith(peer *proxyBenchmark, name string) (out []figure.Figure) {
 	for i, theirs := range peer.figures {
 		text := fmt.Sprintf("%d Services beside %s: %s", r.services, name, theirs.Name)
 		if theirs.Name == peer.timedOutStep {
-			text += fmt.Sprintf(" (peer: over %.0f s)", peer.limit.Seconds())
+			text += fmt.Sprintf(" (peer: over %.0f s)", peer.stepTimeout.Seconds())
 		}
 		out = append(out, figure.Less(text, theirs.Unit, r.figures[i].Ours, theirs.Ours))
 	}
@@ -185,8 +185,8 @@ func benchServices(t *testing.T) {
 		if err != nil || n < 1 {
 			t.Fatalf("TRIPOD_BENCH_SERVICES: %q is not a number of Services", size)
 		}
-		measureProxy := func(p proxy) *run {
-			r := &run{services: n, rounds: rounds, limit: limit}
+		measureProxy := func(p proxy) *proxyBenchmark {
+			r := &proxyBenchmark{services: n, rounds: rounds, stepTimeout: limit}
 			t.Run(size+" "+p.name, func(t *testing.T) {
 				r.measure(t, p)
 				t.Logf("%v; tasks a processor: %v", r, figure.Load().Ours)
@@ -205,7 +205,7 @@ func benchServices(t *testing.T) {
 }
 
 // String formats the figures for a progress message.
-func (r *run) String() string {
+func (r *proxyBenchmark) String() string {
 	var parts []string
 	for _, f := range r.figures {
 		parts = append(parts, fmt.Sprintf("%s %v %s", f.Name, f.Ours, f.Unit))

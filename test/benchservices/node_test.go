@@ -21,8 +21,8 @@ func must(t *testing.T, err error) {
 // node is a network namespace in which one listening socket stands in for all pods. Only the goroutine that created it
 // runs in the namespace.
 type node struct {
-	t    *testing.T
-	pods int
+	t             *testing.T
+	podListenerFD int
 }
 
 func newNode(t *testing.T) *node {
@@ -35,10 +35,10 @@ func newNode(t *testing.T) *node {
 		t.Fatalf("ip: %v: %s", err, out)
 	}
 	n := &node{t: t}
-	n.pods = n.socket()
-	t.Cleanup(func() { unix.Close(n.pods) })
-	must(t, unix.Bind(n.pods, &unix.SockaddrInet4{Port: endpointPort}))
-	must(t, unix.Listen(n.pods, 128))
+	n.podListenerFD = n.socket()
+	t.Cleanup(func() { unix.Close(n.podListenerFD) })
+	must(t, unix.Bind(n.podListenerFD, &unix.SockaddrInet4{Port: endpointPort}))
+	must(t, unix.Listen(n.podListenerFD, 128))
 	return n
 }
 
@@ -58,7 +58,7 @@ func (n *node) connect(service int) (pod netip.Addr, took time.Duration) {
 	_ = unix.Connect(fd, to)
 	took = time.Since(start)
 	for {
-		c, _, err := unix.Accept4(n.pods, unix.SOCK_CLOEXEC)
+		c, _, err := unix.Accept4(n.podListenerFD, unix.SOCK_CLOEXEC)
 		if err != nil {
 			return pod, took
 		}

@@ -17,15 +17,15 @@ import (
 
 // process is a running proxy.
 type process struct {
-	t       *testing.T
-	pid     int
-	log     bytes.Buffer // to be read when it has ended
-	ended   chan struct{}
-	largest float64 // peak RSS of the largest observed child, in MiB
+	t               *testing.T
+	pid             int
+	log             bytes.Buffer // to be read when it has ended
+	exited          chan struct{}
+	peakChildRSSMiB float64 // peak RSS of the largest observed child, in MiB
 }
 
 func startProcess(t *testing.T, args []string) *process {
-	p := &process{t: t, ended: make(chan struct{})}
+	p := &process{t: t, exited: make(chan struct{})}
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Stderr = &p.log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
@@ -33,7 +33,7 @@ func startProcess(t *testing.T, args []string) *process {
 	p.pid = cmd.Process.Pid
 	go func() {
 		_ = cmd.Wait()
-		close(p.ended)
+		close(p.exited)
 	}()
 	t.Cleanup(p.stop)
 	return p
@@ -41,7 +41,7 @@ func startProcess(t *testing.T, args []string) *process {
 
 func (p *process) running() bool {
 	select {
-	case <-p.ended:
+	case <-p.exited:
 		return false
 	default:
 		return true
@@ -56,15 +56,15 @@ func (p *process) stop() {
 	}
 	children := p.children()
 	_ = syscall.Kill(-p.pid, syscall.SIGTERM)
-	<-p.ended
+	<-p.exited
 	for _, c := range children {
-		for memory(c, "VmRSS") > 0 {
+		for procStatusMiB(c, "VmRSS") > 0 {
 			<-time.After(100 * time.Millisecond)
 		}
 	}
 }
 
-func stat(pid int) []string {
+func procStatFields(pid int) []string {
 	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	return strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
 }
@@ -75,28 +75,28 @@ func (p *process) children() (pids []int) {
 		b, _ := os.ReadFile(f)
 		for _, w := range strings.Fields(string(b)) {
 			pid, _ := strconv.Atoi(w)
-			if pids = append(pids, pid); memory(pid, "VmExe") != memory(p.pid, "VmExe") { // otherwise the child has not called exec yet
-				p.largest = max(p.largest, memory(pid, "VmHWM"))
+			if pids = append(pids, pid); procStatusMiB(pid, "VmExe") != procStatusMiB(p.pid, "VmExe") { // otherwise the child has not called exec yet
+				p.peakChildRSSMiB = max(p.peakChildRSSMiB, procStatusMiB(pid, "VmHWM"))
 			}
 		}
 	}
 	return pids
 }
 
-// memory is a line of /proc/PID/status, in MiB.
-func memory(pid int, key string) (size float64) {
+// procStatusMiB is a line of /proc/PID/status, in MiB.
+func procStatusMiB(pid int, key string) (size float64) {
 	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	_, rest, _ := strings.Cut(string(b), key+":")
 	_, _ = fmt.Sscan(rest, &size)
 	return size / 1024
 }
 
-// cpu returns the CPU time of the proxy plus that of its exited children, which has a resolution of 10 ms.
-func (p *process) cpu() time.Duration {
+// cpuTime returns the CPU time of the proxy plus that of its exited children, which has a resolution of 10 ms.
+func (p *process) cpuTime() time.Duration {
 	var own unix.Timespec
 	must(p.t, unix.ClockGettime(int32(^p.pid<<3|2), &own)) // clock_getcpuclockid(3)
 	total := time.Duration(own.Nano())
-	for _, w := range stat(p.pid)[13:15] { // cutime, cstime: proc(5)
+	for _, w := range procStatFields(p.pid)[13:15] { // cutime, cstime: proc(5)
 		ticks, _ := strconv.Atoi(w)
 		total += time.Duration(ticks) * 10 * time.Millisecond
 	}
@@ -106,9 +106,9 @@ func (p *process) cpu() time.Duration {
 // awaitIdle waits until the proxy uses almost no CPU, or until the limit.
 func (p *process) awaitIdle(limit time.Duration) {
 	for end := time.Now().Add(limit); time.Now().Before(end); {
-		before := p.cpu()
+		before := p.cpuTime()
 		<-time.After(200 * time.Millisecond)
-		if len(p.children()) == 0 && p.cpu()-before < 4*time.Millisecond {
+		if len(p.children()) == 0 && p.cpuTime()-before < 4*time.Millisecond {
 			return
 		}
 	}

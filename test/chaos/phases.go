@@ -19,7 +19,7 @@ import (
 // chaosRun is one run of a schedule.
 type chaosRun struct {
 	schedule schedule.Schedule
-	bed      *testbed.Testbed
+	testbed  *testbed.Testbed
 	recorder *history.Recorder
 	observer *observe.Observer // set by setUp
 }
@@ -32,7 +32,7 @@ func (c *chaosRun) execute(ctx context.Context) error {
 	}{
 		{"setting up the hosts and the site", c.setUp},
 		{"running the schedule", c.runSchedule},
-		{"waiting for the cluster to settle", c.settle},
+		{"waiting for the cluster to settle", c.awaitRecoveryAndCheck},
 		{"removing the site", c.tearDown},
 	} {
 		testbed.Logf("%s", phase.name)
@@ -44,22 +44,22 @@ func (c *chaosRun) execute(ctx context.Context) error {
 }
 
 func (c *chaosRun) setUp(ctx context.Context) (err error) {
-	if err := c.bed.Extend(ctx); err != nil {
+	if err := c.testbed.Extend(ctx); err != nil {
 		return err
 	}
-	if err := workload.Reset(ctx, c.bed); err != nil {
+	if err := workload.Reset(ctx, c.testbed); err != nil {
 		return err
 	}
-	if err := workload.InstallApplication(ctx, c.bed, 1, "1"); err != nil {
+	if err := workload.InstallApplication(ctx, c.testbed, 1, "1"); err != nil {
 		return err
 	}
-	if err := testbed.Retry(ctx, c.bed.Healthy); err != nil {
+	if err := testbed.Retry(ctx, c.testbed.Healthy); err != nil {
 		return err
 	}
-	if err := workload.Deploy(ctx, c.bed); err != nil {
+	if err := workload.Deploy(ctx, c.testbed); err != nil {
 		return err
 	}
-	if c.observer, err = observe.New(ctx, c.bed, c.recorder); err != nil {
+	if c.observer, err = observe.New(ctx, c.testbed, c.recorder); err != nil {
 		return err
 	}
 	return testbed.Retry(ctx, c.sampleSite)
@@ -67,7 +67,7 @@ func (c *chaosRun) setUp(ctx context.Context) (err error) {
 
 // sampleSite takes every observation once, and measures the volumes.
 func (c *chaosRun) sampleSite(ctx context.Context) error {
-	if err := workload.MeasureVolumes(ctx, c.bed, c.recorder); err != nil {
+	if err := workload.MeasureVolumes(ctx, c.testbed, c.recorder); err != nil {
 		return err
 	}
 	return c.observer.SampleAll(ctx)
@@ -80,22 +80,22 @@ func (c *chaosRun) runSchedule(ctx context.Context) error {
 		var group sync.WaitGroup
 		defer group.Wait()
 		defer stop(nil)
-		group.Go(func() { workload.Write(ctx, c.bed, c.recorder) })
-		group.Go(func() { stop(workload.CreateJobs(ctx, c.bed, c.recorder)) })
-		return action.NewRunner(c.bed, c.recorder).Run(ctx, c.schedule)
+		group.Go(func() { workload.Write(ctx, c.testbed, c.recorder) })
+		group.Go(func() { stop(workload.CreateJobs(ctx, c.testbed, c.recorder)) })
+		return action.NewRunner(c.testbed, c.recorder).Run(ctx, c.schedule)
 	})
 }
 
-// settle waits until the site and the cluster are healthy again, and then checks the data.
-func (c *chaosRun) settle(ctx context.Context) error {
+// awaitRecoveryAndCheck waits until the site and the cluster are healthy again, and then checks the data.
+func (c *chaosRun) awaitRecoveryAndCheck(ctx context.Context) error {
 	err := c.whileObserving(ctx, func(ctx context.Context) error {
-		if err := workload.Deploy(ctx, c.bed); err != nil {
+		if err := workload.Deploy(ctx, c.testbed); err != nil {
 			return err
 		}
-		if err := workload.ReadVolumes(ctx, c.bed, c.recorder); err != nil {
+		if err := workload.ReadVolumes(ctx, c.testbed, c.recorder); err != nil {
 			return err
 		}
-		return testbed.Retry(ctx, c.bed.Healthy)
+		return testbed.Retry(ctx, c.testbed.Healthy)
 	})
 	if err != nil {
 		return err
@@ -105,7 +105,7 @@ func (c *chaosRun) settle(ctx context.Context) error {
 
 // tearDown deletes the site, and waits until the hosts have nothing left of it.
 func (c *chaosRun) tearDown(ctx context.Context) error {
-	if err := workload.Remove(ctx, c.bed); err != nil {
+	if err := workload.Remove(ctx, c.testbed); err != nil {
 		return err
 	}
 	return c.awaitSettled(ctx, c.observer.SampleResources)

@@ -17,15 +17,15 @@ import (
 	"github.com/tripod-cluster/tripod/test/fleet"
 )
 
-// shownLines limits the violations and the steps that a failure prints.
-const shownLines = 12
+// maxReportLines limits the violations and the steps that a failure prints.
+const maxReportLines = 12
 
 // violations is the error of a failed check.
 type violations []check.Violation
 
 func (v violations) Error() string {
 	text := fmt.Sprintf("violations: %d", len(v))
-	for _, violation := range v[:min(len(v), shownLines)] {
+	for _, violation := range v[:min(len(v), maxReportLines)] {
 		text += fmt.Sprintf("\n  %s %s: %s", violation.At.Format(time.TimeOnly), violation.Invariant, violation.Detail)
 	}
 	return text
@@ -47,13 +47,13 @@ func runAndReport(ctx context.Context, s schedule.Schedule) error {
 	}
 	testbed.Logf("seed %d, %d steps, results in %s", s.Seed, len(s.Steps), dir)
 
-	run := &chaosRun{schedule: s, bed: bed, recorder: history.NewRecorder()}
+	run := &chaosRun{schedule: s, testbed: bed, recorder: history.NewRecorder()}
 	failure := run.execute(ctx)
 	var summary string
 	run.recorder.With(func(h *history.History) {
 		err = saveHistory(filepath.Join(dir, "history.json"), h)
-		if summary = evidence(h); failure != nil {
-			summary = timeline(h.Steps, failureTime(failure))
+		if summary = formatObservationCounts(h); failure != nil {
+			summary = formatTimeline(h.Steps, failureTime(failure))
 		}
 	})
 	if failure == nil {
@@ -61,7 +61,7 @@ func runAndReport(ctx context.Context, s schedule.Schedule) error {
 		return err
 	}
 	testbed.Logf("seed %d failed while %v\n%sreplay it with: make chaos SCHEDULE=%s", s.Seed, failure, summary, schedulePath)
-	return errors.Join(fmt.Errorf("seed %d failed; the journals are in %s", s.Seed, dir), err, collect(bed, dir))
+	return errors.Join(fmt.Errorf("seed %d failed; the journals are in %s", s.Seed, dir), err, collectDiagnostics(bed, dir))
 }
 
 func saveHistory(path string, h *history.History) error {
@@ -72,8 +72,8 @@ func saveHistory(path string, h *history.History) error {
 	return os.WriteFile(path, data, 0o644)
 }
 
-// collect saves the journals and, if the API answers, its objects. It also runs after an interrupt.
-func collect(bed *testbed.Testbed, dir string) error {
+// collectDiagnostics saves the journals and, if the API answers, its objects. It also runs after an interrupt.
+func collectDiagnostics(bed *testbed.Testbed, dir string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	defer cancel()
 	if err := bed.Collect(ctx, dir); err != nil {
@@ -86,7 +86,7 @@ func collect(bed *testbed.Testbed, dir string) error {
 	return os.WriteFile(filepath.Join(dir, "objects.txt"), []byte(objects), 0o644)
 }
 
-func evidence(h *history.History) string {
+func formatObservationCounts(h *history.History) string {
 	var parts []string
 	for _, count := range check.Evidence(h) {
 		parts = append(parts, fmt.Sprintf("%d %s", count.Number, count.Name))
@@ -103,8 +103,8 @@ func failureTime(failure error) time.Time {
 	return time.Now()
 }
 
-// timeline lists the last steps that began before a failure.
-func timeline(steps []history.Step, failure time.Time) string {
+// formatTimeline lists the last steps that began before a failure.
+func formatTimeline(steps []history.Step, failure time.Time) string {
 	var lines []string
 	for _, step := range steps {
 		if step.Began.After(failure.Add(time.Second)) { // The workloads log whole seconds.
@@ -120,5 +120,5 @@ func timeline(steps []history.Step, failure time.Time) string {
 		}
 		lines = append(lines, line+"\n")
 	}
-	return "the steps before the failure:\n" + strings.Join(lines[max(0, len(lines)-shownLines):], "")
+	return "the steps before the failure:\n" + strings.Join(lines[max(0, len(lines)-maxReportLines):], "")
 }

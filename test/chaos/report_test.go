@@ -16,7 +16,7 @@ func TestTimeline_EndsAtTheFirstViolation(t *testing.T) {
 		{Interval: history.Interval{Began: at(30)}, Description: "blackout"},
 	}
 	failure := fmt.Errorf("running the schedule: %w", violations{{At: at(10)}, {At: at(40)}})
-	got := timeline(steps, failureTime(failure))
+	got := formatTimeline(steps, failureTime(failure))
 	want := "the steps before the failure:\n  12:00:00 to 12:00:05 restore\n  12:00:03 to active   power-cut on host 4\n"
 	if got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)

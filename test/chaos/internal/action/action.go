@@ -10,20 +10,20 @@ import (
 	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
 )
 
-// phase is the start or the healing of an action.
-type phase func(r *Runner, ctx context.Context, step schedule.Step) error
+// actionFunc is the start or the healing of an action.
+type actionFunc func(r *Runner, ctx context.Context, step schedule.Step) error
 
-// implementation carries out one schedule.Kind. heal is nil if there is nothing to undo.
-type implementation struct {
-	start, heal phase
+// actionHandler carries out one schedule.Kind. heal is nil if there is nothing to undo.
+type actionHandler struct {
+	start, heal actionFunc
 }
 
-var implementations = map[string]implementation{
+var handlersByKind = map[string]actionHandler{
 	"power-cut":           {(*Runner).powerOff, (*Runner).powerOn},
 	"blackout":            {(*Runner).powerOff, (*Runner).powerOn},
 	"partition":           {(*Runner).partition, (*Runner).healPartition},
-	"kill":                {(*Runner).kill, nil},
-	"pause":               {(*Runner).pause, (*Runner).resume},
+	"kill":                {(*Runner).killDaemon, nil},
+	"pause":               {(*Runner).pauseDaemon, (*Runner).resumeDaemon},
 	"full-disk":           {(*Runner).fillDisk, (*Runner).freeDisk},
 	"lose-second-link":    {(*Runner).loseSecondLink, (*Runner).restoreSecondLink},
 	"rollout":             {(*Runner).rollout, nil},
@@ -46,7 +46,7 @@ var implementations = map[string]implementation{
 
 // Runner carries out a schedule.
 type Runner struct {
-	bed      *testbed.Testbed
+	testbed  *testbed.Testbed
 	recorder *history.Recorder
 
 	// The lock "store" of the schedule keeps steps from using this field concurrently.
@@ -55,13 +55,13 @@ type Runner struct {
 
 // NewRunner returns a Runner that records its steps in the history.
 func NewRunner(bed *testbed.Testbed, recorder *history.Recorder) *Runner {
-	return &Runner{bed: bed, recorder: recorder}
+	return &Runner{testbed: bed, recorder: recorder}
 }
 
-// hosts returns the step's host, or all hosts if it names none.
-func (r *Runner) hosts(step schedule.Step) []int {
+// targetHosts returns the step's host, or all hosts if it names none.
+func (r *Runner) targetHosts(step schedule.Step) []int {
 	if step.Host == 0 {
-		return r.bed.AllHosts()
+		return r.testbed.AllHosts()
 	}
 	return []int{step.Host}
 }

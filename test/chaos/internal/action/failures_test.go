@@ -12,7 +12,7 @@ import (
 	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
 )
 
-func TestCheckPreemption_NeedsANodeWithoutAFiller(t *testing.T) {
+func TestCheckPreemption_RequiresNodeWithoutFillerPod(t *testing.T) {
 	for _, c := range []struct {
 		node          string
 		failed, final bool
@@ -27,7 +27,7 @@ func TestCheckPreemption_NeedsANodeWithoutAFiller(t *testing.T) {
 	}
 }
 
-func TestDisturbed_NeedsAnotherRecentDisruptiveStep(t *testing.T) {
+func TestDisruptedByOtherStep_RequiresRecentDisruption(t *testing.T) {
 	during := func(began, ended int64) history.Interval {
 		return history.Interval{Began: time.Unix(began, 0), Ended: time.Unix(ended, 0)}
 	}
@@ -41,7 +41,7 @@ func TestDisturbed_NeedsAnotherRecentDisruptiveStep(t *testing.T) {
 		"long ago":         {history.Step{Interval: during(290, 300), Disruptive: true}, false},
 		"harmless":         {history.Step{Interval: during(490, 505)}, false},
 	} {
-		if got := disturbed([]history.Step{c.other, own}, 1, during(500, 510)); got != c.want {
+		if got := disruptedByOtherStep([]history.Step{c.other, own}, 1, during(500, 510)); got != c.want {
 			t.Errorf("%s: got %v, want %v", name, got, c.want)
 		}
 	}

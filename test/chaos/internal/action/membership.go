@@ -14,63 +14,63 @@ import (
 	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
 )
 
-// stayingPeer returns a peer that remains a member while the step's host is removed.
-func (r *Runner) stayingPeer(step schedule.Step) int { return step.Host%r.bed.Peers + 1 }
+// remainingPeer returns a peer that remains a member while the step's host is removed.
+func (r *Runner) remainingPeer(step schedule.Step) int { return step.Host%r.testbed.Peers + 1 }
 
 // removeMember removes a peer from the cluster and erases its state. addMember joins it again as a new member.
 func (r *Runner) removeMember(ctx context.Context, step schedule.Step) error {
-	if err := r.bed.AwaitPeers(ctx); err != nil {
+	if err := r.testbed.AwaitPeers(ctx); err != nil {
 		return err
 	}
-	if err := r.runRemoval(ctx, r.stayingPeer(step), step.Host, "controld member remove "+r.bed.Host(step.Host)); err != nil {
+	if err := r.runRemoval(ctx, r.remainingPeer(step), step.Host, "controld member remove "+r.testbed.Host(step.Host)); err != nil {
 		return err
 	}
-	return r.reset(ctx, step.Host, "controld")
+	return r.resetDaemon(ctx, step.Host, "controld")
 }
 
 func (r *Runner) addMember(ctx context.Context, step schedule.Step) error {
-	if err := r.bed.Join(ctx, step.Host, "controld", r.stayingPeer(step)); err != nil {
+	if err := r.testbed.Join(ctx, step.Host, "controld", r.remainingPeer(step)); err != nil {
 		return err
 	}
-	return r.bed.AwaitPeers(ctx)
+	return r.testbed.AwaitPeers(ctx)
 }
 
 // moveMemberToWorker replaces a peer by the first worker. moveMemberBack replaces the worker by that peer again.
 func (r *Runner) moveMemberToWorker(ctx context.Context, step schedule.Step) error {
-	if err := r.bed.AwaitPeers(ctx); err != nil {
+	if err := r.testbed.AwaitPeers(ctx); err != nil {
 		return err
 	}
-	worker := r.bed.Peers + 1
-	if err := r.bed.Install(ctx, worker, "controld"); err != nil {
+	worker := r.testbed.Peers + 1
+	if err := r.testbed.Install(ctx, worker, "controld"); err != nil {
 		return err
 	}
-	return r.replaceMember(ctx, r.stayingPeer(step), step.Host, worker)
+	return r.replaceMember(ctx, r.remainingPeer(step), step.Host, worker)
 }
 
 func (r *Runner) moveMemberBack(ctx context.Context, step schedule.Step) error {
-	if err := r.replaceMember(ctx, r.stayingPeer(step), r.bed.Peers+1, step.Host); err != nil {
+	if err := r.replaceMember(ctx, r.remainingPeer(step), r.testbed.Peers+1, step.Host); err != nil {
 		return err
 	}
-	return r.bed.AwaitPeers(ctx)
+	return r.testbed.AwaitPeers(ctx)
 }
 
 // replaceMember runs `controld member replace` on a peer that stays, joins the new host meanwhile, and resets the old one.
 func (r *Runner) replaceMember(ctx context.Context, staying, oldHost, newHost int) error {
 	joined := make(chan error, 1)
 	// A join asks one peer until it is complete, so that must not be the peer that is being removed.
-	go func() { joined <- r.bed.Join(ctx, newHost, "controld", staying) }()
-	err := r.runRemoval(ctx, staying, oldHost, "controld member replace "+r.bed.Host(oldHost)+" --with "+r.bed.Host(newHost))
+	go func() { joined <- r.testbed.Join(ctx, newHost, "controld", staying) }()
+	err := r.runRemoval(ctx, staying, oldHost, "controld member replace "+r.testbed.Host(oldHost)+" --with "+r.testbed.Host(newHost))
 	if err := errors.Join(err, <-joined); err != nil {
 		return err
 	}
-	return r.reset(ctx, oldHost, "controld")
+	return r.resetDaemon(ctx, oldHost, "controld")
 }
 
 // runRemoval runs a command that removes the member oldHost. No accident hits a peer meanwhile, so nothing excuses a
 // command that removes the member and then fails.
 func (r *Runner) runRemoval(ctx context.Context, staying, oldHost int, command string) error {
 	return testbed.RetryCommand(ctx, func(ctx context.Context) error {
-		err := r.bed.Shell(ctx, staying, command)
+		err := r.testbed.Shell(ctx, staying, command)
 		if err != nil && r.isRemoved(ctx, staying, oldHost) {
 			return fmt.Errorf("%w, because the command failed although it removed the member: %w", testbed.ErrFinal, err)
 		}
@@ -82,21 +82,21 @@ func (r *Runner) runRemoval(ctx context.Context, staying, oldHost int, command s
 func (r *Runner) isRemoved(ctx context.Context, peer, host int) bool {
 	type member struct{ Name string }
 	var members []member
-	out, err := r.bed.Sh(ctx, peer, "timeout 20 controld member list -o json")
+	out, err := r.testbed.Sh(ctx, peer, "timeout 20 controld member list -o json")
 	if err != nil || json.Unmarshal([]byte(out), &members) != nil {
 		return false
 	}
-	return len(members) > 0 && !slices.Contains(members, member{r.bed.Host(host)})
+	return len(members) > 0 && !slices.Contains(members, member{r.testbed.Host(host)})
 }
 
-// reset erases the state of a host's controld or noded. That needs no other host, so only a recent accident on this
+// resetDaemon erases the state of a host's controld or noded. That needs no other host, so only a recent accident on this
 // one excuses a failure.
-func (r *Runner) reset(ctx context.Context, host int, daemon string) error {
+func (r *Runner) resetDaemon(ctx context.Context, host int, daemon string) error {
 	ctx = testbed.WithDisturbanceCheck(ctx, func(began time.Time) (found bool) {
 		r.recorder.With(func(h *history.History) { found = h.Impaired(host, began.Add(-recoveryMargin), time.Now()) })
 		return found
 	})
-	return r.bed.RetryShell(ctx, host, daemon+" reset --yes")
+	return r.testbed.RetryShell(ctx, host, daemon+" reset --yes")
 }
 
 // resetNode removes a node as docs/adding-and-removing-nodes.md describes. Its volumes stay on the host.
@@ -104,18 +104,18 @@ func (r *Runner) resetNode(ctx context.Context, step schedule.Step) error {
 	if err := r.drain(ctx, step); err != nil {
 		return err
 	}
-	if err := r.reset(ctx, step.Host, "noded"); err != nil {
+	if err := r.resetDaemon(ctx, step.Host, "noded"); err != nil {
 		return err
 	}
-	node := r.bed.Host(step.Host)
+	node := r.testbed.Host(step.Host)
 	r.recorder.With(func(h *history.History) {
 		for _, key := range observe.NodeKeys(node) {
 			h.Deletions = append(h.Deletions, history.Deletion{At: time.Now(), Key: key})
 		}
 	})
-	return r.bed.RetryDelete(ctx, "/api/v1/nodes/"+node)
+	return r.testbed.RetryDelete(ctx, "/api/v1/nodes/"+node)
 }
 
 func (r *Runner) joinNode(ctx context.Context, step schedule.Step) error {
-	return r.bed.Join(ctx, step.Host, "noded", r.bed.AllHosts()[:r.bed.Peers]...)
+	return r.testbed.Join(ctx, step.Host, "noded", r.testbed.AllHosts()[:r.testbed.Peers]...)
 }

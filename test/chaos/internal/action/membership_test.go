@@ -46,7 +46,7 @@ func TestReplaceMember_DoesNotRepeatAFailureThatRemovedTheMember(t *testing.T) {
 	}
 }
 
-func TestReset_IsRepeatedOnlyAfterAnAccidentOnItsHost(t *testing.T) {
+func TestResetDaemon_RetriedOnlyAfterFaultOnItsHost(t *testing.T) {
 	for impaired, want := range map[int]string{4: "", 3: "device is busy"} {
 		synctest.Test(t, func(t *testing.T) {
 			attempts := 0
@@ -59,7 +59,7 @@ func TestReset_IsRepeatedOnlyAfterAnAccidentOnItsHost(t *testing.T) {
 			r.recorder.With(func(h *history.History) {
 				h.Steps = []history.Step{{Interval: history.Since(time.Now()), Hosts: []int{impaired}, Disruptive: true}}
 			})
-			expectError(t, "an accident on "+r.bed.Host(impaired), r.reset(t.Context(), 4, "noded"), want)
+			expectError(t, "an accident on "+r.testbed.Host(impaired), r.resetDaemon(t.Context(), 4, "noded"), want)
 		})
 	}
 }

@@ -16,11 +16,11 @@ import (
 // Run carries out the steps, and returns when all have been healed. It stops at the first step that fails, or when
 // ctx ends, and then leaves the faults in place for inspection.
 func (r *Runner) Run(ctx context.Context, s schedule.Schedule) error {
-	return dispatch(ctx, s, r.runStep)
+	return dispatchSteps(ctx, s, r.runStep)
 }
 
-// dispatch starts the steps in order. A step starts at its time, or later if it conflicts with one that is overdue.
-func dispatch(ctx context.Context, s schedule.Schedule, run func(context.Context, schedule.Step) error) error {
+// dispatchSteps starts the steps in order. A step starts at its time, or later if it conflicts with one that is overdue.
+func dispatchSteps(ctx context.Context, s schedule.Schedule, run func(context.Context, schedule.Step) error) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	active, ended := map[int]schedule.Step{}, make(chan int, len(s.Steps))
@@ -54,7 +54,7 @@ func (r *Runner) runStep(ctx context.Context, step schedule.Step) error {
 	kind, _ := schedule.KindOf(step.Action)
 	record.Disruptive = kind.Accident || kind.Disruptive
 	if kind.Accident {
-		record.Hosts = r.hosts(step)
+		record.Hosts = r.targetHosts(step)
 	}
 	var index int
 	r.recorder.With(func(h *history.History) { index, h.Steps = len(h.Steps), append(h.Steps, record) })
@@ -62,11 +62,11 @@ func (r *Runner) runStep(ctx context.Context, step schedule.Step) error {
 
 	if !kind.Accident {
 		ctx = testbed.WithDisturbanceCheck(ctx, func(began time.Time) (found bool) {
-			r.recorder.With(func(h *history.History) { found = disturbed(h.Steps, index, history.Since(began)) })
+			r.recorder.With(func(h *history.History) { found = disruptedByOtherStep(h.Steps, index, history.Since(began)) })
 			return found
 		})
 	}
-	action := implementations[step.Action]
+	action := handlersByKind[step.Action]
 	err := action.start(r, ctx, step)
 	if err == nil && !testbed.Wait(ctx, step.Duration-time.Since(record.Began)) {
 		err = ctx.Err()
@@ -85,8 +85,8 @@ func (r *Runner) runStep(ctx context.Context, step schedule.Step) error {
 // recoveryMargin is how long after its end a step may still make commands fail.
 const recoveryMargin = 2 * time.Minute
 
-// disturbed reports whether another step than the one at index own may have made an attempt fail.
-func disturbed(steps []history.Step, own int, attempt history.Interval) bool {
+// disruptedByOtherStep reports whether another step than the one at index own may have made an attempt fail.
+func disruptedByOtherStep(steps []history.Step, own int, attempt history.Interval) bool {
 	for i, step := range steps {
 		if i != own && step.Disruptive && step.Overlaps(attempt.Began.Add(-recoveryMargin), attempt.Ended) {
 			return true

@@ -13,18 +13,18 @@ import (
 	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
 )
 
-func TestImplementations_MatchTheKinds(t *testing.T) {
+func TestActionHandlers_MatchScheduleKinds(t *testing.T) {
 	for _, kind := range schedule.Kinds {
-		if implementations[kind.Name].start == nil {
+		if handlersByKind[kind.Name].start == nil {
 			t.Errorf("got no implementation of %s, want one", kind.Name)
 		}
 	}
-	if got, want := len(implementations), len(schedule.Kinds); got != want {
+	if got, want := len(handlersByKind), len(schedule.Kinds); got != want {
 		t.Errorf("got %d implementations, want %d", got, want)
 	}
 }
 
-func threeSteps(t *testing.T) schedule.Schedule {
+func threeStepSchedule(t *testing.T) schedule.Schedule {
 	t.Helper()
 	s, err := schedule.Parse("seed 1 peers 3 workers 1\n0s 10s power-cut 1 -\n10s 10s power-cut 2 -\n15s 10s kill 4 noded")
 	if err != nil {
@@ -38,7 +38,7 @@ func TestDispatch_DelaysAStepThatConflictsWithAnOverdueOne(t *testing.T) {
 		began := time.Now()
 		var mu sync.Mutex
 		var got []time.Duration
-		err := dispatch(t.Context(), threeSteps(t), func(ctx context.Context, _ schedule.Step) error {
+		err := dispatchSteps(t.Context(), threeStepSchedule(t), func(ctx context.Context, _ schedule.Step) error {
 			mu.Lock()
 			got = append(got, time.Since(began))
 			mu.Unlock()
@@ -57,7 +57,7 @@ func TestDispatch_DelaysAStepThatConflictsWithAnOverdueOne(t *testing.T) {
 func TestDispatch_StopsAtTheFirstFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		want, started := errors.New("the host did not boot"), 0
-		err := dispatch(t.Context(), threeSteps(t), func(context.Context, schedule.Step) error {
+		err := dispatchSteps(t.Context(), threeStepSchedule(t), func(context.Context, schedule.Step) error {
 			started++
 			return want
 		})

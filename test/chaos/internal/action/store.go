@@ -23,7 +23,7 @@ type snapshotFile struct {
 func (r *Runner) snapshot(ctx context.Context, step schedule.Step) error {
 	return testbed.RetryCommand(ctx, func(ctx context.Context) error {
 		began := time.Now()
-		if err := r.bed.Shell(ctx, step.Host, "rm -f "+snapshotPath+"; controld snapshot save "+snapshotPath); err != nil {
+		if err := r.testbed.Shell(ctx, step.Host, "rm -f "+snapshotPath+"; controld snapshot save "+snapshotPath); err != nil {
 			return err
 		}
 		r.latestSnapshot = snapshotFile{step.Host, history.Since(began)}
@@ -33,7 +33,7 @@ func (r *Runner) snapshot(ctx context.Context, step schedule.Step) error {
 
 // restore restores the latest snapshot on the peer that has saved it, and waits until the other peers follow.
 func (r *Runner) restore(ctx context.Context, _ schedule.Step) error {
-	if err := r.bed.AwaitPeers(ctx); err != nil {
+	if err := r.testbed.AwaitPeers(ctx); err != nil {
 		return err
 	}
 	// After the restore, a write that an earlier accident has lost would pass for rolled back.
@@ -47,28 +47,28 @@ func (r *Runner) restore(ctx context.Context, _ schedule.Step) error {
 		return err
 	}
 	r.recorder.With(func(h *history.History) { h.Restores[len(h.Restores)-1].Ended = time.Now() })
-	if err := r.bed.AwaitPeers(ctx); err != nil {
+	if err := r.testbed.AwaitPeers(ctx); err != nil {
 		return err
 	}
 	r.recorder.With(func(h *history.History) { h.Restores[len(h.Restores)-1].Followed = time.Now() })
 	// The next restore may come before the observers' next audits.
-	for peer := 1; peer <= r.bed.Peers; peer++ {
+	for peer := 1; peer <= r.testbed.Peers; peer++ {
 		if err := r.auditWrites(ctx, peer); err != nil {
 			return err
 		}
 	}
 	// The snapshot may have the cordon of a drain that has ended since.
-	return workload.UncordonAll(ctx, r.bed)
+	return workload.UncordonAll(ctx, r.testbed)
 }
 
 func (r *Runner) auditWrites(ctx context.Context, peer int) error {
-	return testbed.Retry(ctx, func(ctx context.Context) error { return workload.AuditWrites(ctx, r.bed, r.recorder, peer) })
+	return testbed.Retry(ctx, func(ctx context.Context) error { return workload.AuditWrites(ctx, r.testbed, r.recorder, peer) })
 }
 
 // runRestoreCommand allows another attempt only if the command says that it changed nothing, as it may during an
 // election. No accident hits a peer during a restore, and a second restore would hide what the first one did.
 func (r *Runner) runRestoreCommand(ctx context.Context) error {
-	err := r.bed.Shell(ctx, r.latestSnapshot.host, "controld snapshot restore --yes "+snapshotPath)
+	err := r.testbed.Shell(ctx, r.latestSnapshot.host, "controld snapshot restore --yes "+snapshotPath)
 	if err != nil && !strings.Contains(err.Error(), "nothing was changed") {
 		return fmt.Errorf("%w, because the restore may have changed the cluster: %w", testbed.ErrFinal, err)
 	}
@@ -76,5 +76,5 @@ func (r *Runner) runRestoreCommand(ctx context.Context) error {
 }
 
 func (r *Runner) rotateCertificates(ctx context.Context, step schedule.Step) error {
-	return r.bed.RetryShell(ctx, step.Host, "controld certificates rotate")
+	return r.testbed.RetryShell(ctx, step.Host, "controld certificates rotate")
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/tripod-cluster/tripod/test/chaos/internal/schedule"
 )
 
-// restoreRunner returns a Runner with a snapshot and healthy peers. Its first restore command returns firstResult.
-func restoreRunner(firstResult error) *Runner {
+// newRunnerWithSnapshot returns a Runner with a snapshot and healthy peers. Its first restore command returns firstResult.
+func newRunnerWithSnapshot(firstResult error) *Runner {
 	r := fakeRunner(func(_ int, script string) (_ string, err error) {
 		if strings.Contains(script, "snapshot restore") {
 			err, firstResult = firstResult, nil
@@ -24,7 +24,7 @@ func restoreRunner(firstResult error) *Runner {
 		return `{"peers": [` + voter + "," + voter + "," + voter + "]}", nil
 	})
 	api := fake.NewClientset()
-	r.bed.API, r.bed.PeerAPI = api, []kubernetes.Interface{api, api, api}
+	r.testbed.API, r.testbed.PeerAPI = api, []kubernetes.Interface{api, api, api}
 	r.latestSnapshot.host = 1
 	return r
 }
@@ -35,13 +35,13 @@ func TestRestore_IsRepeatedOnlyIfItChangedNothing(t *testing.T) {
 		"controld did not start":                    "controld did not start",
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			expectError(t, failure, restoreRunner(errors.New(failure)).restore(t.Context(), schedule.Step{}), want)
+			expectError(t, failure, newRunnerWithSnapshot(errors.New(failure)).restore(t.Context(), schedule.Step{}), want)
 		})
 	}
 }
 
-func TestRestore_AuditsEveryPeerAfterItHasFollowed(t *testing.T) {
-	r := restoreRunner(nil)
+func TestRestore_AuditsEachPeerOnceItHasRestoredData(t *testing.T) {
+	r := newRunnerWithSnapshot(nil)
 	expectError(t, "restore", r.restore(t.Context(), schedule.Step{}), "")
 	r.recorder.With(func(h *history.History) {
 		got, followed := 0, h.Restores[0].Followed

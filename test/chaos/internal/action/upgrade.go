@@ -10,11 +10,11 @@ import (
 	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
 )
 
-// nextSuffix ends the version of the packages that test/chaos/run builds for the upgrade.
-const nextSuffix = "+next"
+// nextVersionSuffix ends the version of the packages that test/chaos/run builds for the upgrade.
+const nextVersionSuffix = "+next"
 
-// upgradeLimitPerHost limits an upgrade or a rollback, which handles one host after the other.
-const upgradeLimitPerHost = 5 * time.Minute
+// upgradeTimeoutPerHost limits an upgrade or a rollback, which handles one host after the other.
+const upgradeTimeoutPerHost = 5 * time.Minute
 
 // nothingToRollBack is part of the error of `controld upgrade back` after a rollback has finished.
 const nothingToRollBack = "there is no upgrade to roll back"
@@ -37,8 +37,8 @@ func (r *Runner) rollBack(ctx context.Context, _ schedule.Step) error {
 // runUpgradeCommand runs a script, on one peer after the other, until it succeeds.
 func (r *Runner) runUpgradeCommand(ctx context.Context, script string) error {
 	attempts := 0
-	return testbed.RetryCommandFor(ctx, time.Duration(r.bed.Hosts())*upgradeLimitPerHost, func(ctx context.Context) error {
-		err := r.bed.Shell(ctx, attempts%r.bed.Peers+1, script)
+	return testbed.RetryCommandFor(ctx, time.Duration(r.testbed.Hosts())*upgradeTimeoutPerHost, func(ctx context.Context) error {
+		err := r.testbed.Shell(ctx, attempts%r.testbed.Peers+1, script)
 		attempts++
 		// The command only watches. The cluster may have finished the rollback after an accident ended an earlier attempt.
 		if err != nil && attempts > 1 && strings.Contains(err.Error(), nothingToRollBack) {
@@ -50,17 +50,17 @@ func (r *Runner) runUpgradeCommand(ctx context.Context, script string) error {
 
 // checkVersions returns an error unless every daemon's package has the wanted version. It waits for hosts that are off.
 func (r *Runner) checkVersions(ctx context.Context, wantNext bool) error {
-	for _, host := range r.bed.AllHosts() {
-		for _, daemon := range r.bed.Daemons(host) {
+	for _, host := range r.testbed.AllHosts() {
+		for _, daemon := range r.testbed.Daemons(host) {
 			var version string
 			err := testbed.Retry(ctx, func(ctx context.Context) (err error) {
-				version, err = r.bed.Sh(ctx, host, "dpkg-query --show --showformat='${Version}' "+daemon)
+				version, err = r.testbed.Sh(ctx, host, "dpkg-query --show --showformat='${Version}' "+daemon)
 				return err
 			})
 			if err != nil {
 				return err
 			}
-			if strings.HasSuffix(version, nextSuffix) != wantNext {
+			if strings.HasSuffix(version, nextVersionSuffix) != wantNext {
 				return fmt.Errorf("the upgrade or rollback succeeded, but host %d has %s %s", host, daemon, version)
 			}
 		}

@@ -19,7 +19,7 @@ func TestUpgrade_ChecksTheVersionOfEveryDaemon(t *testing.T) {
 			if host == c.host && strings.HasSuffix(script, " "+c.daemon) {
 				return "1", nil
 			}
-			return "1" + nextSuffix, nil
+			return "1" + nextVersionSuffix, nil
 		})
 		expectError(t, c.daemon, r.upgrade(t.Context(), schedule.Step{}), c.want)
 	}
@@ -43,7 +43,7 @@ func TestRollBack_WaitsForAHostThatIsOff(t *testing.T) {
 }
 
 func TestRollBack_MayFinishBetweenTwoAttempts(t *testing.T) {
-	for version, want := range map[string]string{"1": "", "1" + nextSuffix: "host 1 has controld 1+next"} {
+	for version, want := range map[string]string{"1": "", "1" + nextVersionSuffix: "host 1 has controld 1+next"} {
 		synctest.Test(t, func(t *testing.T) {
 			failure := "the host lost power"
 			r := fakeRunner(func(_ int, script string) (string, error) {

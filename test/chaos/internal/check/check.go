@@ -33,24 +33,24 @@ var invariants = []struct {
 	{name: "complete-restore", always: incompleteRestores},
 	{name: "fsynced-records", always: lostRecords},
 	{name: "single-writer", always: interleavedWriters},
-	{name: "volume-growth", settled: ungrownVolumes},
-	{name: "run-once", always: repeatedRuns},
+	{name: "volume-growth", settled: unexpandedVolumes},
+	{name: "run-once", always: repeatedJobRuns},
 	{name: "no-unrequested-deletion", always: unrequestedDeletions},
-	{name: "no-leftovers", always: lastingLeftovers, settled: currentLeftovers},
+	{name: "no-leftovers", always: persistentOrphans, settled: currentOrphans},
 	{name: "network-policy", always: forbiddenConnections},
 	{name: "pod-traffic", settled: missingPodTraffic},
-	{name: "one-announcer", always: lastingDuplicateAnnouncers, settled: currentAnnouncers},
-	{name: "no-needless-pending", always: lastingPendingPods, settled: currentPendingPods},
+	{name: "one-announcer", always: persistentDuplicateARPResponders, settled: addressesWithoutSingleARPResponder},
+	{name: "no-needless-pending", always: podsPendingTooLong, settled: currentPendingPods},
 	{name: "truthful-status", always: healthyStatusDuringOutage},
 	{name: "recovery", settled: failingProbes},
-	{name: "workloads-ran", settled: missingEvidence},
+	{name: "workloads-ran", settled: missingObservations},
 }
 
 // Always returns the violations of what must hold at any time, the earliest first.
 func Always(h *history.History) []Violation {
 	var all []Violation
 	for _, invariant := range invariants {
-		all = append(all, run(invariant.name, invariant.always, h)...)
+		all = append(all, runChecker(invariant.name, invariant.always, h)...)
 	}
 	slices.SortStableFunc(all, func(a, b Violation) int { return a.At.Compare(b.At) })
 	return all
@@ -60,12 +60,12 @@ func Always(h *history.History) []Violation {
 func Settled(h *history.History) []Violation {
 	var all []Violation
 	for _, invariant := range invariants {
-		all = append(all, run(invariant.name, invariant.settled, h)...)
+		all = append(all, runChecker(invariant.name, invariant.settled, h)...)
 	}
 	return all
 }
 
-func run(name string, c checker, h *history.History) []Violation {
+func runChecker(name string, c checker, h *history.History) []Violation {
 	if c == nil {
 		return nil
 	}
@@ -76,19 +76,19 @@ func run(name string, c checker, h *history.History) []Violation {
 	return found
 }
 
-// rolledBack reports whether a restore may have undone something that happened at the given time, and that was
+// possiblyUndoneByRestore reports whether a restore may have undone something that happened at the given time, and that was
 // missed by an observation that ended at noticed. lastSeen is the start of the last observation that contained it: a
 // restore does not excuse the loss of what has survived it.
-func rolledBack(h *history.History, happened history.Interval, lastSeen, noticed time.Time) bool {
+func possiblyUndoneByRestore(h *history.History, happened history.Interval, lastSeen, noticed time.Time) bool {
 	return slices.ContainsFunc(h.Restores, func(r history.Restore) bool {
 		survived := !r.Ended.IsZero() && lastSeen.After(r.Ended)
 		return !survived && !happened.Ended.Before(r.Snapshot.Began) && r.Overlaps(happened.Began, noticed)
 	})
 }
 
-// withinSecond returns the interval that a time stands for which was rounded down to a second.
-func withinSecond(t time.Time) history.Interval {
+// oneSecondInterval returns the interval that a time stands for which was rounded down to a second.
+func oneSecondInterval(t time.Time) history.Interval {
 	return history.Interval{Began: t, Ended: t.Add(time.Second)}
 }
 
-func clock(t time.Time) string { return t.Format(time.TimeOnly) }
+func formatTimeOfDay(t time.Time) string { return t.Format(time.TimeOnly) }

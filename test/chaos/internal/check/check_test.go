@@ -10,15 +10,15 @@ import (
 
 func at(second int) time.Time { return time.Unix(1e9+int64(second), 0) }
 
-func during(began, ended int) history.Interval {
+func secondsInterval(began, ended int) history.Interval {
 	return history.Interval{Began: at(began), Ended: at(ended)}
 }
 
-// restore ran from second 200 to 210, with a snapshot taken from second 100 to 102.
-var restore = []history.Restore{{Interval: during(200, 210), Snapshot: during(100, 102)}}
+// sampleRestores ran from second 200 to 210, with a snapshot taken from second 100 to 102.
+var sampleRestores = []history.Restore{{Interval: secondsInterval(200, 210), Snapshot: secondsInterval(100, 102)}}
 
-// expect asserts that the invariant has one violation that contains want, or none if want is empty.
-func expect(t *testing.T, name string, violations []Violation, invariant, want string) {
+// expectViolation asserts that the invariant has one violation that contains want, or none if want is empty.
+func expectViolation(t *testing.T, name string, violations []Violation, invariant, want string) {
 	t.Helper()
 	var got []string
 	for _, v := range violations {
@@ -34,7 +34,7 @@ func expect(t *testing.T, name string, violations []Violation, invariant, want s
 	}
 }
 
-func TestAcknowledgedWrites_OnlyARestoreExcusesALoss(t *testing.T) {
+func TestAcknowledgedWrites_LossAllowedOnlyAfterRestore(t *testing.T) {
 	for _, c := range []struct {
 		name         string
 		write, audit int
@@ -50,16 +50,16 @@ func TestAcknowledgedWrites_OnlyARestoreExcusesALoss(t *testing.T) {
 		{"during the audit", 300, 300, nil, ""},
 	} {
 		h := &history.History{
-			Restores:    restore,
-			Writes:      []history.Write{{Interval: during(c.write, c.write+1), Number: 7}},
-			WriteAudits: []history.WriteAudit{{Interval: during(c.audit, c.audit+2), Numbers: c.numbers}},
+			Restores:    sampleRestores,
+			Writes:      []history.Write{{Interval: secondsInterval(c.write, c.write+1), Number: 7}},
+			WriteAudits: []history.WriteAudit{{Interval: secondsInterval(c.audit, c.audit+2), Numbers: c.numbers}},
 		}
-		expect(t, c.name, Always(h), "acknowledged-writes", c.want)
+		expectViolation(t, c.name, Always(h), "acknowledged-writes", c.want)
 	}
 }
 
-// records returns one record a second for each letter, which names the writer. A space leaves a record out.
-func records(writers string) (list []history.Record) {
+// recordsFromPattern returns one record a second for each letter, which names the writer. A space leaves a record out.
+func recordsFromPattern(writers string) (list []history.Record) {
 	for i, writer := range writers {
 		if writer != ' ' {
 			list = append(list, history.Record{At: at(i), Writer: string(writer), Number: i})
@@ -78,23 +78,23 @@ func TestFsyncedRecords_MustBeInTheVolume(t *testing.T) {
 		{"an empty volume", "aabb", "", "is empty"},
 	} {
 		h := &history.History{
-			Logs:    map[int]history.WorkloadLog{1: {Synced: map[string][]history.Record{"ledger-0": records(c.synced)}}},
-			Volumes: map[string][]history.Record{"ledger-0": records(c.volume)},
+			Logs:    map[int]history.WorkloadLog{1: {Synced: map[string][]history.Record{"ledger-0": recordsFromPattern(c.synced)}}},
+			Volumes: map[string][]history.Record{"ledger-0": recordsFromPattern(c.volume)},
 		}
-		expect(t, c.name, Always(h), "fsynced-records", c.want)
+		expectViolation(t, c.name, Always(h), "fsynced-records", c.want)
 	}
 }
 
 func TestSingleWriter_DetectsInterleavedRecords(t *testing.T) {
 	for writers, want := range map[string]string{"aabbc": "", "aabab": "writers a and b"} {
-		h := &history.History{Volumes: map[string][]history.Record{"ledger-0": records(writers)}}
-		expect(t, writers, Always(h), "single-writer", want)
+		h := &history.History{Volumes: map[string][]history.Record{"ledger-0": recordsFromPattern(writers)}}
+		expectViolation(t, writers, Always(h), "single-writer", want)
 		h = &history.History{Logs: map[int]history.WorkloadLog{1: {Synced: h.Volumes}}}
-		expect(t, writers+" in a host's log", Always(h), "single-writer", want)
+		expectViolation(t, writers+" in a host's log", Always(h), "single-writer", want)
 	}
 }
 
-func TestRunOnce_OnlyARestoreOfAnUnscheduledPodExcusesARepeat(t *testing.T) {
+func TestRunOnce_RerunAllowedOnlyIfPodRestoredUnscheduled(t *testing.T) {
 	for _, c := range []struct {
 		name           string
 		first, second  int
@@ -111,14 +111,14 @@ func TestRunOnce_OnlyARestoreOfAnUnscheduledPodExcusesARepeat(t *testing.T) {
 		{"twice long after the restore", 400, 420, "p", "j", "", "pod p ran"},
 	} {
 		h := &history.History{
-			Restores:   restore,
-			APISamples: []history.APISample{{Interval: during(95, 96), Pods: []history.Pod{{UID: "p", Node: c.node}}}},
+			Restores:   sampleRestores,
+			APISamples: []history.APISample{{Interval: secondsInterval(95, 96), Pods: []history.Pod{{UID: "p", Node: c.node}}}},
 			Logs: map[int]history.WorkloadLog{
 				1: {Runs: []history.Run{{At: at(c.first), PodUID: "p", JobUID: "j"}}},
 				2: {Runs: []history.Run{{At: at(c.second), PodUID: c.pod, JobUID: c.job}}},
 			},
 		}
-		expect(t, c.name, Always(h), "run-once", c.want)
+		expectViolation(t, c.name, Always(h), "run-once", c.want)
 	}
 }
 
@@ -137,11 +137,11 @@ func TestNoUnrequestedDeletion_NeedsARequestOrARestore(t *testing.T) {
 		{"its predecessor was requested", 10, "2", []history.Deletion{{At: at(5), Key: "Node/a"}}, "Node/a"},
 		{"created after the snapshot", 150, "2", nil, ""},
 	} {
-		h := &history.History{Restores: restore, Deletions: c.deletions, APISamples: []history.APISample{
-			{Interval: during(190, 191), Protected: []history.Object{{Key: "Node/a", UID: "1", Created: at(c.created)}}},
-			{Interval: during(220, 221), Protected: []history.Object{{Key: "Node/a", UID: c.uidAfter}}},
+		h := &history.History{Restores: sampleRestores, Deletions: c.deletions, APISamples: []history.APISample{
+			{Interval: secondsInterval(190, 191), Protected: []history.Object{{Key: "Node/a", UID: "1", Created: at(c.created)}}},
+			{Interval: secondsInterval(220, 221), Protected: []history.Object{{Key: "Node/a", UID: c.uidAfter}}},
 		}}
-		expect(t, c.name, Always(h), "no-unrequested-deletion", c.want)
+		expectViolation(t, c.name, Always(h), "no-unrequested-deletion", c.want)
 	}
 }
 
@@ -159,13 +159,13 @@ func TestNoLeftovers_DetectsAResourceWithoutAnOwner(t *testing.T) {
 		{"three minutes in total around an accident", "gone", 240, []int{1}, "mount of gone", "mount of gone"},
 		{"another host is impaired", "gone", 240, []int{2}, "mount of gone", "mount of gone"},
 	} {
-		h := &history.History{HostSamples: map[int][]history.HostSample{}, Steps: []history.Step{{Interval: during(100, 110), Hosts: c.impaired}}}
+		h := &history.History{HostSamples: map[int][]history.HostSample{}, Steps: []history.Step{{Interval: secondsInterval(100, 110), Hosts: c.impaired}}}
 		for s := 0; s < c.seconds; s += 20 {
-			h.HostSamples[1] = append(h.HostSamples[1], history.HostSample{Interval: during(s, s+1), Resources: []history.Resource{{Kind: "mount", Owner: c.owner}}})
-			h.APISamples = append(h.APISamples, history.APISample{Interval: during(s+2, s+3), Owners: []string{"pod"}})
+			h.HostSamples[1] = append(h.HostSamples[1], history.HostSample{Interval: secondsInterval(s, s+1), Resources: []history.Resource{{Kind: "mount", Owner: c.owner}}})
+			h.APISamples = append(h.APISamples, history.APISample{Interval: secondsInterval(s+2, s+3), Owners: []string{"pod"}})
 		}
-		expect(t, c.name, Always(h), "no-leftovers", c.always)
-		expect(t, c.name+", settled", Settled(h), "no-leftovers", c.settled)
+		expectViolation(t, c.name, Always(h), "no-leftovers", c.always)
+		expectViolation(t, c.name+", settled", Settled(h), "no-leftovers", c.settled)
 	}
 }
 
@@ -179,7 +179,7 @@ func TestNetworkPolicy_DetectsAForbiddenConnection(t *testing.T) {
 		"passed":  {history.Connection{Forbidden: true, Passed: true}, "host 3"},
 	} {
 		h := &history.History{Logs: map[int]history.WorkloadLog{3: {Connections: []history.Connection{c.connection}}}}
-		expect(t, name, Always(h), "network-policy", c.want)
+		expectViolation(t, name, Always(h), "network-policy", c.want)
 	}
 }
 
@@ -194,11 +194,11 @@ func TestOneAnnouncer_AllowsOnlyBriefDuplicates(t *testing.T) {
 	} {
 		var samples []history.ARPSample
 		for i, count := range c.counts {
-			samples = append(samples, history.ARPSample{Interval: during(10*i, 10*i+1), Responders: []string{"a", "b"}[:count-'0']})
+			samples = append(samples, history.ARPSample{Interval: secondsInterval(10*i, 10*i+1), Responders: []string{"a", "b"}[:count-'0']})
 		}
 		h := &history.History{ARPSamples: map[string][]history.ARPSample{"192.0.2.1": samples}}
-		expect(t, c.counts, Always(h), "one-announcer", c.always)
-		expect(t, c.counts+", settled", Settled(h), "one-announcer", c.settled)
+		expectViolation(t, c.counts, Always(h), "one-announcer", c.always)
+		expectViolation(t, c.counts+", settled", Settled(h), "one-announcer", c.settled)
 	}
 }
 
@@ -220,21 +220,21 @@ func TestNoNeedlessPending_DetectsAPodThatFits(t *testing.T) {
 		h := &history.History{}
 		for s := 0; s < 200; s += c.period {
 			h.APISamples = append(h.APISamples, history.APISample{
-				Interval: during(s, s+1),
+				Interval: secondsInterval(s, s+1),
 				Nodes:    []history.Node{{Name: "n", MilliCPU: 2000, Schedulable: c.schedulable}},
 				Pods:     []history.Pod{c.pod, {Node: "n", MilliCPU: 1500}, {Node: "n", MilliCPU: 500, Finished: true}},
 			})
 		}
-		expect(t, c.name, Always(h), "no-needless-pending", c.always)
-		expect(t, c.name+", settled", Settled(h), "no-needless-pending", c.settled)
+		expectViolation(t, c.name, Always(h), "no-needless-pending", c.always)
+		expectViolation(t, c.name+", settled", Settled(h), "no-needless-pending", c.settled)
 	}
 }
 
-// probes returns one probe every 10 s for each character: x failed, and any other succeeded.
-func probes(results string) map[string][]history.Probe {
+// probesFromPattern returns one probe every 10 s for each character: x failed, and any other succeeded.
+func probesFromPattern(results string) map[string][]history.Probe {
 	var list []history.Probe
 	for i, result := range results {
-		probe := history.Probe{Interval: during(10*i, 10*i+1)}
+		probe := history.Probe{Interval: secondsInterval(10*i, 10*i+1)}
 		if result == 'x' {
 			probe.Error = "timeout"
 		}
@@ -245,53 +245,53 @@ func probes(results string) map[string][]history.Probe {
 
 func TestTruthfulStatus_DetectsExitZeroInALongOutage(t *testing.T) {
 	for _, c := range []struct {
-		probes   string
-		exitCode int
-		want     string
+		probesFromPattern string
+		exitCode          int
+		want              string
 	}{
 		{"xxxxxxxxx.", 0, "exited 0 on host 2"},
 		{"xxxxxxxxx.", 2, ""},
 		{"xxx.xxxxx.", 0, ""},
 		{"xxxxxxxx..", 0, ""},
 	} {
-		h := &history.History{Probes: probes(c.probes), Statuses: []history.Status{{Interval: during(75, 76), Host: 2, ExitCode: c.exitCode}}}
-		expect(t, c.probes, Always(h), "truthful-status", c.want)
+		h := &history.History{Probes: probesFromPattern(c.probesFromPattern), Statuses: []history.Status{{Interval: secondsInterval(75, 76), Host: 2, ExitCode: c.exitCode}}}
+		expectViolation(t, c.probesFromPattern, Always(h), "truthful-status", c.want)
 	}
 }
 
 func TestTruthfulStatus_IgnoresAClientThatStalled(t *testing.T) {
-	h := &history.History{Probes: probes("xxxxxxxxx."), Statuses: []history.Status{{Interval: during(75, 76), Host: 2}}}
+	h := &history.History{Probes: probesFromPattern("xxxxxxxxx."), Statuses: []history.Status{{Interval: secondsInterval(75, 76), Host: 2}}}
 	h.Probes["the API"][3].Ended = at(39)
-	expect(t, "a probe ended 18 s after the previous one", Always(h), "truthful-status", "")
+	expectViolation(t, "a probe ended 18 s after the previous one", Always(h), "truthful-status", "")
 }
 
 func TestRecovery_NeedsTheLatestProbeToSucceed(t *testing.T) {
 	for results, want := range map[string]string{"xx.": "", "..x": "the API fails"} {
-		expect(t, results, Settled(&history.History{Probes: probes(results)}), "recovery", want)
+		expectViolation(t, results, Settled(&history.History{Probes: probesFromPattern(results)}), "recovery", want)
 	}
 }
 
-func TestWorkloadsRan_DetectsAMissingKindOfEvidence(t *testing.T) {
+func TestWorkloadsRan_DetectsMissingObservations(t *testing.T) {
 	var resources []history.Resource
 	for _, kind := range resourceKinds {
 		resources = append(resources, history.Resource{Kind: kind})
 	}
 	h := &history.History{
 		Writes: make([]history.Write, 1), WriteAudits: make([]history.WriteAudit, 1),
-		APISamples: make([]history.APISample, 1), Statuses: make([]history.Status, 1), Probes: probes("."),
+		APISamples: make([]history.APISample, 1), Statuses: make([]history.Status, 1), Probes: probesFromPattern("."),
 		HostSamples: map[int][]history.HostSample{1: {{Resources: resources}}},
 		ARPSamples:  map[string][]history.ARPSample{"192.0.2.1": make([]history.ARPSample, 1)},
 		Logs: map[int]history.WorkloadLog{1: {
-			Synced: map[string][]history.Record{"ledger-0": records("a")}, Runs: make([]history.Run, 1),
+			Synced: map[string][]history.Record{"ledger-0": recordsFromPattern("a")}, Runs: make([]history.Run, 1),
 			Connections: []history.Connection{{Passed: true}, {Forbidden: true}},
 		}},
 	}
-	expect(t, "complete", Settled(h), "workloads-ran", "")
+	expectViolation(t, "complete", Settled(h), "workloads-ran", "")
 	h.HostSamples[1][0].Resources = resources[1:]
-	expect(t, "one detector is blind", Settled(h), "workloads-ran", "no process samples")
+	expectViolation(t, "one detector is blind", Settled(h), "workloads-ran", "no process samples")
 	h.HostSamples[1][0].Resources = resources
 	h.Logs[1].Connections[0].Passed = false
-	expect(t, "no connection passed", Settled(h), "workloads-ran", "no allowed connections")
+	expectViolation(t, "no connection passed", Settled(h), "workloads-ran", "no allowed connections")
 }
 
 func TestVolumeGrowth_FollowsTheRequest(t *testing.T) {
@@ -308,16 +308,16 @@ func TestVolumeGrowth_FollowsTheRequest(t *testing.T) {
 		h := &history.History{VolumeSizes: map[string][]history.VolumeSize{
 			"ledger-0": {{Requested: 1000, FileSystem: 800}, {Requested: c.requested, FileSystem: c.fileSystem}},
 		}}
-		expect(t, c.name, Settled(h), "volume-growth", c.want)
+		expectViolation(t, c.name, Settled(h), "volume-growth", c.want)
 	}
 }
 
-func TestRunOnce_ARestoreExcusesOnlyJobsOfItsSnapshot(t *testing.T) {
+func TestRunOnce_RerunAllowedOnlyForJobsInSnapshot(t *testing.T) {
 	for created, want := range map[int]string{99: "", 105: "pod p ran"} {
-		h := &history.History{Restores: restore, Jobs: map[string]time.Time{"j": at(created)}, Logs: map[int]history.WorkloadLog{
+		h := &history.History{Restores: sampleRestores, Jobs: map[string]time.Time{"j": at(created)}, Logs: map[int]history.WorkloadLog{
 			1: {Runs: []history.Run{{At: at(110), PodUID: "p", JobUID: "j"}, {At: at(220), PodUID: "p", JobUID: "j"}}},
 		}}
-		expect(t, "created at "+clock(at(created)), Always(h), "run-once", want)
+		expectViolation(t, "created at "+formatTimeOfDay(at(created)), Always(h), "run-once", want)
 	}
 }
 
@@ -333,34 +333,34 @@ func TestPodTraffic_NeedsRecentAttemptsFromEveryHost(t *testing.T) {
 		"no forbidden attempt": {[]history.Connection{{At: at(95), Passed: true}}, "host 2 does not try"},
 	} {
 		h := &history.History{Logs: map[int]history.WorkloadLog{1: working, 2: {ReadAt: at(100), Connections: c.connections}}}
-		expect(t, name, Settled(h), "pod-traffic", c.want)
+		expectViolation(t, name, Settled(h), "pod-traffic", c.want)
 	}
 }
 
-func TestRestore_DoesNotExcuseWhatSurvivedIt(t *testing.T) {
+func TestRestore_LaterLossOfSurvivingDataIsViolation(t *testing.T) {
 	for _, c := range []struct {
 		seen          int
 		write, object string
 	}{{190, "", ""}, {220, "write 7", "Node/a"}} {
 		h := &history.History{
-			Restores:    restore,
-			Writes:      []history.Write{{Interval: during(150, 151), Number: 7}},
-			WriteAudits: []history.WriteAudit{{Interval: during(c.seen, c.seen+1), Numbers: []int{7}}, {Interval: during(300, 301)}},
+			Restores:    sampleRestores,
+			Writes:      []history.Write{{Interval: secondsInterval(150, 151), Number: 7}},
+			WriteAudits: []history.WriteAudit{{Interval: secondsInterval(c.seen, c.seen+1), Numbers: []int{7}}, {Interval: secondsInterval(300, 301)}},
 			APISamples: []history.APISample{
-				{Interval: during(c.seen, c.seen+1), Protected: []history.Object{{Key: "Node/a", UID: "1", Created: at(150)}}},
-				{Interval: during(300, 301)},
+				{Interval: secondsInterval(c.seen, c.seen+1), Protected: []history.Object{{Key: "Node/a", UID: "1", Created: at(150)}}},
+				{Interval: secondsInterval(300, 301)},
 			},
 		}
-		expect(t, "last seen at "+clock(at(c.seen)), Always(h), "acknowledged-writes", c.write)
-		expect(t, "last seen at "+clock(at(c.seen)), Always(h), "no-unrequested-deletion", c.object)
+		expectViolation(t, "last seen at "+formatTimeOfDay(at(c.seen)), Always(h), "acknowledged-writes", c.write)
+		expectViolation(t, "last seen at "+formatTimeOfDay(at(c.seen)), Always(h), "no-unrequested-deletion", c.object)
 	}
 }
 
 func TestNoLeftovers_CountsAcrossSlowSamples(t *testing.T) {
 	h := &history.History{HostSamples: map[int][]history.HostSample{}}
 	for s := 0; s < 300; s += 70 {
-		h.HostSamples[1] = append(h.HostSamples[1], history.HostSample{Interval: during(s, s+40), Resources: []history.Resource{{Kind: "mount", Owner: "gone"}}})
-		h.APISamples = append(h.APISamples, history.APISample{Interval: during(s+41, s+42)})
+		h.HostSamples[1] = append(h.HostSamples[1], history.HostSample{Interval: secondsInterval(s, s+40), Resources: []history.Resource{{Kind: "mount", Owner: "gone"}}})
+		h.APISamples = append(h.APISamples, history.APISample{Interval: secondsInterval(s+41, s+42)})
 	}
-	expect(t, "samples end 70 s apart", Always(h), "no-leftovers", "mount of gone")
+	expectViolation(t, "samples end 70 s apart", Always(h), "no-leftovers", "mount of gone")
 }

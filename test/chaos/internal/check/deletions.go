@@ -15,9 +15,9 @@ func unrequestedDeletions(h *history.History) (found []Violation) {
 			present := slices.ContainsFunc(sample.Protected, func(o history.Object) bool { return o.UID == object.UID })
 			requested := slices.ContainsFunc(h.Deletions, func(d history.Deletion) bool {
 				return d.Key == object.Key && !d.At.Before(object.Created) && d.At.Before(sample.Ended) &&
-					!undone(h, d, h.APISamples[i-1])
+					!deletionUndoneByRestore(h, d, h.APISamples[i-1])
 			})
-			if !present && !requested && !rolledBack(h, withinSecond(object.Created), h.APISamples[i-1].Began, sample.Ended) {
+			if !present && !requested && !possiblyUndoneByRestore(h, oneSecondInterval(object.Created), h.APISamples[i-1].Began, sample.Ended) {
 				found = append(found, violation(sample.Ended, "%s (UID %s) was deleted", object.Key, object.UID))
 			}
 		}
@@ -25,9 +25,9 @@ func unrequestedDeletions(h *history.History) (found []Violation) {
 	return found
 }
 
-// undone reports whether a restore rolled a deletion back before a sample began. The request does not excuse another
+// deletionUndoneByRestore reports whether a restore rolled a deletion back before a sample began. The request does not excuse another
 // deletion of an object that the restore has brought back.
-func undone(h *history.History, d history.Deletion, sample history.APISample) bool {
+func deletionUndoneByRestore(h *history.History, d history.Deletion, sample history.APISample) bool {
 	return slices.ContainsFunc(h.Restores, func(r history.Restore) bool {
 		return d.At.After(r.Snapshot.Ended) && d.At.Before(r.Began) && !r.Followed.IsZero() && sample.Began.After(r.Followed)
 	})

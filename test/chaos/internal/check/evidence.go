@@ -53,8 +53,8 @@ func Evidence(h *history.History) []Count {
 	return counts
 }
 
-// missingEvidence keeps a run from passing because a workload or an observer did nothing.
-func missingEvidence(h *history.History) (found []Violation) {
+// missingObservations keeps a run from passing because a workload or an observer did nothing.
+func missingObservations(h *history.History) (found []Violation) {
 	for _, count := range Evidence(h) {
 		if count.Number == 0 {
 			found = append(found, Violation{Detail: "the run has no " + count.Name})

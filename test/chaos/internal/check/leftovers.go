@@ -7,15 +7,15 @@ import (
 	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
 )
 
-// leftoverLimit is how long a resource may outlive its API object on a host without an accident.
-const leftoverLimit = 3 * time.Minute
+// maxOrphanAge is how long a resource may outlive its API object on a host without an accident.
+const maxOrphanAge = 3 * time.Minute
 
 // maxHostSampleGap covers the pause between two samples of a host and the timeout of one.
 const maxHostSampleGap = 150 * time.Second
 
-// lastingLeftovers finds resources that had no owner in the API for leftoverLimit. An accident on the host, or a gap in
+// persistentOrphans finds resources that had no owner in the API for maxOrphanAge. An accident on the host, or a gap in
 // its samples, pauses the count. Restarting it would hide a leak until the next power cut removes it.
-func lastingLeftovers(h *history.History) (found []Violation) {
+func persistentOrphans(h *history.History) (found []Violation) {
 	for host, samples := range h.HostSamples {
 		var ages map[history.Resource]time.Duration // of the orphans in the previous sample
 		for i, sample := range samples {
@@ -34,8 +34,8 @@ func lastingLeftovers(h *history.History) (found []Violation) {
 				if known {
 					age += elapsed
 				}
-				if age >= leftoverLimit && ages[r] < leftoverLimit {
-					found = append(found, violation(sample.Ended, "host %d has had a %s of %s for %v, which the API does not know", host, r.Kind, r.Owner, leftoverLimit))
+				if age >= maxOrphanAge && ages[r] < maxOrphanAge {
+					found = append(found, violation(sample.Ended, "host %d has had a %s of %s for %v, which the API does not know", host, r.Kind, r.Owner, maxOrphanAge))
 				}
 				newAges[r] = age
 			}
@@ -45,8 +45,8 @@ func lastingLeftovers(h *history.History) (found []Violation) {
 	return found
 }
 
-// currentLeftovers finds resources without an owner in the latest samples.
-func currentLeftovers(h *history.History) (found []Violation) {
+// currentOrphans finds resources without an owner in the latest samples.
+func currentOrphans(h *history.History) (found []Violation) {
 	if len(h.APISamples) == 0 {
 		return nil
 	}

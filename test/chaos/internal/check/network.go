@@ -6,8 +6,8 @@ import (
 	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
 )
 
-// duplicateLimit is how long two hosts may answer for one address. An address of a hung noded expires after 20 s.
-const duplicateLimit = 40 * time.Second
+// maxDuplicateARPDuration is how long two hosts may answer for one address. An address of a hung noded expires after 20 s.
+const maxDuplicateARPDuration = 40 * time.Second
 
 // forbiddenConnections finds connections that passed although the NetworkPolicy forbids them.
 func forbiddenConnections(h *history.History) (found []Violation) {
@@ -21,8 +21,8 @@ func forbiddenConnections(h *history.History) (found []Violation) {
 	return found
 }
 
-// recentAttempt is how old a client pod's last attempt may be when its host's log is read.
-const recentAttempt = 30 * time.Second
+// maxConnectionAttemptAge is how old a client pod's last attempt may be when its host's log is read.
+const maxConnectionAttemptAge = 30 * time.Second
 
 // missingPodTraffic finds hosts whose client pod has not recently reached the allowed port, or tried the forbidden one.
 func missingPodTraffic(h *history.History) (found []Violation) {
@@ -35,35 +35,35 @@ func missingPodTraffic(h *history.History) (found []Violation) {
 				allowed = connection
 			}
 		}
-		if !allowed.Passed || log.ReadAt.Sub(allowed.At) > recentAttempt {
+		if !allowed.Passed || log.ReadAt.Sub(allowed.At) > maxConnectionAttemptAge {
 			found = append(found, violation(log.ReadAt, "the client pod on host %d does not reach the allowed port", host))
 		}
-		if log.ReadAt.Sub(forbidden.At) > recentAttempt {
+		if log.ReadAt.Sub(forbidden.At) > maxConnectionAttemptAge {
 			found = append(found, violation(log.ReadAt, "the client pod on host %d does not try the forbidden port", host))
 		}
 	}
 	return found
 }
 
-// lastingDuplicateAnnouncers finds addresses for which several hosts answered for duplicateLimit.
-func lastingDuplicateAnnouncers(h *history.History) (found []Violation) {
+// persistentDuplicateARPResponders finds addresses for which several hosts answered for maxDuplicateARPDuration.
+func persistentDuplicateARPResponders(h *history.History) (found []Violation) {
 	for address, samples := range h.ARPSamples {
-		duplicated := streaks[string]{limit: duplicateLimit}
+		duplicated := sustainedConditionTracker[string]{limit: maxDuplicateARPDuration}
 		for _, sample := range samples {
 			var conditions []string
 			if len(sample.Responders) > 1 {
 				conditions = []string{address}
 			}
 			if len(duplicated.observe(sample.Ended, conditions)) > 0 {
-				found = append(found, violation(sample.Ended, "several hosts have answered for %s for %v, now %v", address, duplicateLimit, sample.Responders))
+				found = append(found, violation(sample.Ended, "several hosts have answered for %s for %v, now %v", address, maxDuplicateARPDuration, sample.Responders))
 			}
 		}
 	}
 	return found
 }
 
-// currentAnnouncers finds addresses for which not exactly one host answered the latest request.
-func currentAnnouncers(h *history.History) (found []Violation) {
+// addressesWithoutSingleARPResponder finds addresses for which not exactly one host answered the latest request.
+func addressesWithoutSingleARPResponder(h *history.History) (found []Violation) {
 	for address, samples := range h.ARPSamples {
 		if sample := samples[len(samples)-1]; len(sample.Responders) != 1 {
 			found = append(found, violation(sample.Ended, "%d hosts answer for %s: %v", len(sample.Responders), address, sample.Responders))

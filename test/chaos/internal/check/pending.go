@@ -7,15 +7,15 @@ import (
 	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
 )
 
-// pendingLimit is how long a pod that fits a node may stay unscheduled while the API answers.
-const pendingLimit = 2 * time.Minute
+// maxPendingDuration is how long a pod that fits a node may stay unscheduled while the API answers.
+const maxPendingDuration = 2 * time.Minute
 
-// lastingPendingPods finds pods that fitted a node for pendingLimit and were not scheduled.
-func lastingPendingPods(h *history.History) (found []Violation) {
-	pending := streaks[history.Pod]{limit: pendingLimit}
+// podsPendingTooLong finds pods that fitted a node for maxPendingDuration and were not scheduled.
+func podsPendingTooLong(h *history.History) (found []Violation) {
+	pending := sustainedConditionTracker[history.Pod]{limit: maxPendingDuration}
 	for _, sample := range h.APISamples {
 		for _, pod := range pending.observe(sample.Ended, schedulablePods(sample)) {
-			found = append(found, violation(sample.Ended, "pod %s has fitted a node for %v and is not scheduled", pod.Name, pendingLimit))
+			found = append(found, violation(sample.Ended, "pod %s has fitted a node for %v and is not scheduled", pod.Name, maxPendingDuration))
 		}
 	}
 	return found

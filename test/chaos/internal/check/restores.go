@@ -13,7 +13,7 @@ func incompleteRestores(h *history.History) (found []Violation) {
 		if restore.Followed.IsZero() {
 			continue
 		}
-		kept, undone := splitWrites(h.Writes, restore, h.Restores[:i])
+		kept, undone := splitKeptAndUndoneWrites(h.Writes, restore, h.Restores[:i])
 		for _, audit := range h.WriteAudits {
 			if audit.Began.Before(restore.Followed) || i+1 < len(h.Restores) && !audit.Ended.Before(h.Restores[i+1].Began) {
 				continue
@@ -27,9 +27,9 @@ func incompleteRestores(h *history.History) (found []Violation) {
 	return found
 }
 
-// splitWrites returns the writes that a restore must keep, and those that it must undo. A write that overlaps the
+// splitKeptAndUndoneWrites returns the writes that a restore must keep, and those that it must undo. A write that overlaps the
 // snapshot or the restore is in neither list, and one that an earlier restore may have undone need not be kept.
-func splitWrites(writes []history.Write, restore history.Restore, earlier []history.Restore) (kept, undone []history.Write) {
+func splitKeptAndUndoneWrites(writes []history.Write, restore history.Restore, earlier []history.Restore) (kept, undone []history.Write) {
 	for _, write := range writes {
 		mayBeUndone := slices.ContainsFunc(earlier, func(r history.Restore) bool {
 			return write.Overlaps(r.Snapshot.Began, r.Ended)
@@ -51,10 +51,10 @@ func compareAudit(audit history.WriteAudit, restore history.Restore, kept, undon
 		present[number] = true
 	}
 	if i := slices.IndexFunc(kept, func(w history.Write) bool { return !present[w.Number] }); i >= 0 {
-		found = append(found, violation(audit.Ended, "write %d is older than the snapshot, and is missing after the restore at %s", kept[i].Number, clock(restore.Began)))
+		found = append(found, violation(audit.Ended, "write %d is older than the snapshot, and is missing after the restore at %s", kept[i].Number, formatTimeOfDay(restore.Began)))
 	}
 	if i := slices.IndexFunc(undone, func(w history.Write) bool { return present[w.Number] }); i >= 0 {
-		found = append(found, violation(audit.Ended, "write %d is newer than the snapshot, and still exists after the restore at %s", undone[i].Number, clock(restore.Began)))
+		found = append(found, violation(audit.Ended, "write %d is newer than the snapshot, and still exists after the restore at %s", undone[i].Number, formatTimeOfDay(restore.Began)))
 	}
 	return found
 }

@@ -8,9 +8,9 @@ import (
 
 func TestCompleteRestore_NeedsExactlyTheWritesOfTheSnapshot(t *testing.T) {
 	restores := []history.Restore{
-		{Snapshot: during(100, 102), Interval: during(200, 210), Followed: at(215)},
-		{Snapshot: during(300, 302), Interval: during(400, 410), Followed: at(415)},
-		{Snapshot: during(300, 302), Interval: during(500, 510)},
+		{Snapshot: secondsInterval(100, 102), Interval: secondsInterval(200, 210), Followed: at(215)},
+		{Snapshot: secondsInterval(300, 302), Interval: secondsInterval(400, 410), Followed: at(415)},
+		{Snapshot: secondsInterval(300, 302), Interval: secondsInterval(500, 510)},
 	}
 	for _, c := range []struct {
 		name    string
@@ -19,26 +19,26 @@ func TestCompleteRestore_NeedsExactlyTheWritesOfTheSnapshot(t *testing.T) {
 		present bool
 		want    string
 	}{
-		{"an older write is kept", during(50, 51), 220, true, ""},
-		{"an older write is missing", during(50, 51), 220, false, "is missing"},
-		{"a newer write is gone", during(150, 151), 220, false, ""},
-		{"a newer write is kept", during(150, 151), 220, true, "still exists"},
-		{"a write during the snapshot is kept", during(101, 103), 220, true, ""},
-		{"a write during the snapshot is gone", during(99, 101), 220, false, ""},
-		{"a write that ended during the restore is kept", during(199, 209), 220, true, ""},
-		{"a write after the restore is kept", during(216, 217), 220, true, ""},
-		{"a peer has not followed yet", during(150, 151), 211, true, ""},
-		{"no peer has followed yet", during(450, 451), 520, true, ""},
-		{"the first restore has undone a write", during(150, 151), 420, false, ""},
-		{"the second restore loses a write", during(250, 251), 420, false, "is missing"},
-		{"the second restore keeps a write", during(350, 351), 420, true, "still exists"},
+		{"an older write is kept", secondsInterval(50, 51), 220, true, ""},
+		{"an older write is missing", secondsInterval(50, 51), 220, false, "is missing"},
+		{"a newer write is gone", secondsInterval(150, 151), 220, false, ""},
+		{"a newer write is kept", secondsInterval(150, 151), 220, true, "still exists"},
+		{"a write during the snapshot is kept", secondsInterval(101, 103), 220, true, ""},
+		{"a write during the snapshot is gone", secondsInterval(99, 101), 220, false, ""},
+		{"a write that ended during the restore is kept", secondsInterval(199, 209), 220, true, ""},
+		{"a write after the restore is kept", secondsInterval(216, 217), 220, true, ""},
+		{"a peer has not followed yet", secondsInterval(150, 151), 211, true, ""},
+		{"no peer has followed yet", secondsInterval(450, 451), 520, true, ""},
+		{"the first restore has undone a write", secondsInterval(150, 151), 420, false, ""},
+		{"the second restore loses a write", secondsInterval(250, 251), 420, false, "is missing"},
+		{"the second restore keeps a write", secondsInterval(350, 351), 420, true, "still exists"},
 	} {
-		audit := history.WriteAudit{Interval: during(c.audit, c.audit+1)}
+		audit := history.WriteAudit{Interval: secondsInterval(c.audit, c.audit+1)}
 		if c.present {
 			audit.Numbers = []int{7}
 		}
 		h := &history.History{Restores: restores, Writes: []history.Write{{Interval: c.write, Number: 7}}, WriteAudits: []history.WriteAudit{audit, audit}}
-		expect(t, c.name, Always(h), "complete-restore", c.want)
+		expectViolation(t, c.name, Always(h), "complete-restore", c.want)
 	}
 }
 
@@ -53,13 +53,13 @@ func TestNoUnrequestedDeletion_IgnoresARequestThatARestoreUndid(t *testing.T) {
 		"after the restore":   {230, 220, ""},
 	} {
 		h := &history.History{
-			Restores:  []history.Restore{{Snapshot: during(100, 102), Interval: during(200, 210), Followed: at(215)}},
+			Restores:  []history.Restore{{Snapshot: secondsInterval(100, 102), Interval: secondsInterval(200, 210), Followed: at(215)}},
 			Deletions: []history.Deletion{{At: at(c.requested), Key: "Node/a"}},
 			APISamples: []history.APISample{
-				{Interval: during(c.lastSeen, c.lastSeen+1), Protected: []history.Object{{Key: "Node/a", UID: "1", Created: at(10)}}},
-				{Interval: during(300, 301)},
+				{Interval: secondsInterval(c.lastSeen, c.lastSeen+1), Protected: []history.Object{{Key: "Node/a", UID: "1", Created: at(10)}}},
+				{Interval: secondsInterval(300, 301)},
 			},
 		}
-		expect(t, name, Always(h), "no-unrequested-deletion", c.want)
+		expectViolation(t, name, Always(h), "no-unrequested-deletion", c.want)
 	}
 }

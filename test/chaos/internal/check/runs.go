@@ -7,8 +7,8 @@ import (
 	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
 )
 
-// repeatedRuns finds a Job whose container started twice, in one pod or in two. The Jobs allow no retry.
-func repeatedRuns(h *history.History) (found []Violation) {
+// repeatedJobRuns finds a Job whose container started twice, in one pod or in two. The Jobs allow no retry.
+func repeatedJobRuns(h *history.History) (found []Violation) {
 	var runs []history.Run
 	for _, log := range h.Logs {
 		runs = append(runs, log.Runs...)
@@ -19,26 +19,26 @@ func repeatedRuns(h *history.History) (found []Violation) {
 		first, repeated := latest[run.JobUID]
 		latest[run.JobUID] = run
 		switch {
-		case !repeated || mayRunAgain(h, first, run):
+		case !repeated || restoreAllowsRerun(h, first, run):
 		case first.PodUID == run.PodUID:
-			found = append(found, violation(run.At, "pod %s ran at %s and again", run.PodUID, clock(first.At)))
+			found = append(found, violation(run.At, "pod %s ran at %s and again", run.PodUID, formatTimeOfDay(first.At)))
 		default:
-			found = append(found, violation(run.At, "Job %s ran in pod %s at %s and again in pod %s", run.JobUID, first.PodUID, clock(first.At), run.PodUID))
+			found = append(found, violation(run.At, "Job %s ran in pod %s at %s and again in pod %s", run.JobUID, first.PodUID, formatTimeOfDay(first.At), run.PodUID))
 		}
 	}
 	return found
 }
 
-// staleStartLimit is how long after a restore a node may still start a pod that it got before, for example because
+// stalePodStartWindow is how long after a restore a node may still start a pod that it got before, for example because
 // its noded or containerd was paused.
-const staleStartLimit = 90 * time.Second
+const stalePodStartWindow = 90 * time.Second
 
-// mayRunAgain reports whether a restore excuses the second run. That is documented for a Job that the snapshot has,
+// restoreAllowsRerun reports whether a restore excuses the second run. That is documented for a Job that the snapshot has,
 // if it lacks the pod or has it without a node. A Job whose creation was not acknowledged counts as in the snapshot.
-func mayRunAgain(h *history.History, first, second history.Run) bool {
+func restoreAllowsRerun(h *history.History, first, second history.Run) bool {
 	return slices.ContainsFunc(h.Restores, func(r history.Restore) bool {
-		return h.Jobs[first.JobUID].Before(r.Snapshot.Ended) && !withinSecond(first.At).Ended.Before(r.Snapshot.Began) &&
-			r.Overlaps(first.At.Add(-staleStartLimit), withinSecond(second.At).Ended) &&
+		return h.Jobs[first.JobUID].Before(r.Snapshot.Ended) && !oneSecondInterval(first.At).Ended.Before(r.Snapshot.Began) &&
+			r.Overlaps(first.At.Add(-stalePodStartWindow), oneSecondInterval(second.At).Ended) &&
 			!scheduledBefore(h, first.PodUID, r.Snapshot.Began)
 	})
 }

@@ -6,15 +6,15 @@ import (
 	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
 )
 
-// outageLimit is how long a client may fail before `controld status` must report a problem. It exceeds the 40 s
+// maxUnreportedOutage is how long a client may fail before `controld status` must report a problem. It exceeds the 40 s
 // after which the control plane counts a node as lost.
-const outageLimit = time.Minute
+const maxUnreportedOutage = time.Minute
 
 // maxProbeGap is the longest time between the results of two probes of one outage. It exceeds a probe's timeout and
 // pause, so a longer gap means that the client itself stalled, and its timeouts say nothing about the cluster.
 const maxProbeGap = 15 * time.Second
 
-// healthyStatusDuringOutage finds a status command that exited 0 while a probe had failed for outageLimit and went
+// healthyStatusDuringOutage finds a status command that exited 0 while a probe had failed for maxUnreportedOutage and went
 // on failing. It reports each outage once.
 func healthyStatusDuringOutage(h *history.History) (found []Violation) {
 	for target, probes := range h.Probes {
@@ -27,9 +27,9 @@ func healthyStatusDuringOutage(h *history.History) (found []Violation) {
 				last++
 			}
 			for _, status := range h.Statuses {
-				if status.ExitCode == 0 && status.Began.Sub(probes[first].Ended) >= outageLimit && status.Ended.Before(probes[last].Began) {
+				if status.ExitCode == 0 && status.Began.Sub(probes[first].Ended) >= maxUnreportedOutage && status.Ended.Before(probes[last].Began) {
 					found = append(found, violation(status.Ended, "controld status exited 0 on host %d, although %s has failed since %s: %s",
-						status.Host, target, clock(probes[first].Began), probes[last].Error))
+						status.Host, target, formatTimeOfDay(probes[first].Began), probes[last].Error))
 					break
 				}
 			}

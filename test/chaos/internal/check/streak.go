@@ -5,15 +5,15 @@ import "time"
 // maxSampleGap is the longest time between two samples across which a condition counts as uninterrupted.
 const maxSampleGap = 45 * time.Second
 
-// streaks finds conditions that hold in every sample for at least limit.
-type streaks[K comparable] struct {
+// sustainedConditionTracker finds conditions that hold in every sample for at least limit.
+type sustainedConditionTracker[K comparable] struct {
 	limit    time.Duration
 	previous time.Time
 	since    map[K]time.Time
 }
 
 // observe takes the conditions that hold in the next sample, and returns those that reach the limit with it.
-func (s *streaks[K]) observe(at time.Time, conditions []K) (reached []K) {
+func (s *sustainedConditionTracker[K]) observe(at time.Time, conditions []K) (reached []K) {
 	since := map[K]time.Time{}
 	for _, condition := range conditions {
 		began, ok := s.since[condition]

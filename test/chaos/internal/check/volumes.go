@@ -57,8 +57,8 @@ func interleavedRecords(byPod map[string][]history.Record) (found []Violation) {
 	return found
 }
 
-// ungrownVolumes finds file systems that have grown less than their PVC's request. A tenth may go to metadata.
-func ungrownVolumes(h *history.History) (found []Violation) {
+// unexpandedVolumes finds file systems that have grown less than their PVC's request. A tenth may go to metadata.
+func unexpandedVolumes(h *history.History) (found []Violation) {
 	for pod, sizes := range h.VolumeSizes {
 		first, last := sizes[0], sizes[len(sizes)-1]
 		if requested, grown := last.Requested-first.Requested, last.FileSystem-first.FileSystem; grown < requested*9/10 {

@@ -18,11 +18,11 @@ func lostWrites(h *history.History) (found []Violation) {
 			}
 		}
 		for _, write := range h.Writes {
-			if !write.Ended.Before(audit.Began) || present[write.Number] || reported[write.Number] || rolledBack(h, write.Interval, lastSeen[write.Number], audit.Ended) {
+			if !write.Ended.Before(audit.Began) || present[write.Number] || reported[write.Number] || possiblyUndoneByRestore(h, write.Interval, lastSeen[write.Number], audit.Ended) {
 				continue
 			}
 			reported[write.Number] = true
-			found = append(found, violation(audit.Ended, "write %d was acknowledged at %s and is missing", write.Number, clock(write.Ended)))
+			found = append(found, violation(audit.Ended, "write %d was acknowledged at %s and is missing", write.Number, formatTimeOfDay(write.Ended)))
 		}
 	}
 	return found

@@ -16,9 +16,9 @@ import (
 	"github.com/tripod-cluster/tripod/test/chaos/internal/workload"
 )
 
-// protectedLists are the collections in which only a request may delete an object. Nodes, PersistentVolumes, Services
+// deletionCheckedCollections are the collections in which only a request may delete an object. Nodes, PersistentVolumes, Services
 // and the client pods are protected too.
-var protectedLists = []string{
+var deletionCheckedCollections = []string{
 	"/api/v1/namespaces",
 	"/api/v1/persistentvolumeclaims",
 	"/api/v1/namespaces/" + workload.ApplicationNamespace + "/secrets",
@@ -36,14 +36,14 @@ func clientPodKey(node string) string { return "the client pod on " + node }
 // apiSample collects a history.APISample.
 type apiSample struct {
 	history.APISample
-	volumeNodes map[string]string // PVC name to the node of its volume
+	nodeByPVC map[string]string // PVC name to the node of its volume
 }
 
 func (o *Observer) sampleAPI(ctx context.Context) error {
 	began := time.Now()
-	s := apiSample{volumeNodes: map[string]string{}}
-	for _, add := range []func(context.Context, *testbed.Testbed) error{s.addVolumes, s.addPods, s.addNodes, s.addServices, s.addProtectedLists} {
-		if err := add(ctx, o.bed); err != nil {
+	s := apiSample{nodeByPVC: map[string]string{}}
+	for _, add := range []func(context.Context, *testbed.Testbed) error{s.addVolumes, s.addPods, s.addNodes, s.addServices, s.addDeletionCheckedCollections} {
+		if err := add(ctx, o.testbed); err != nil {
 			return err
 		}
 	}
@@ -52,7 +52,7 @@ func (o *Observer) sampleAPI(ctx context.Context) error {
 	return nil
 }
 
-func (s *apiSample) protect(key string, object metav1.ObjectMeta) {
+func (s *apiSample) addToDeletionCheck(key string, object metav1.ObjectMeta) {
 	if object.DeletionTimestamp == nil {
 		s.Protected = append(s.Protected, history.Object{Key: key, UID: string(object.UID), Created: object.CreationTimestamp.Time})
 	}
@@ -64,10 +64,10 @@ func (s *apiSample) addVolumes(ctx context.Context, b *testbed.Testbed) error {
 		return err
 	}
 	for _, pv := range list.Items {
-		s.protect("PersistentVolume/"+pv.Name, pv.ObjectMeta)
+		s.addToDeletionCheck("PersistentVolume/"+pv.Name, pv.ObjectMeta)
 		s.Owners = append(s.Owners, pv.Name)
 		if pv.Spec.ClaimRef != nil && pv.Spec.NodeAffinity != nil {
-			s.volumeNodes[pv.Spec.ClaimRef.Name] = pv.Spec.NodeAffinity.Required.NodeSelectorTerms[0].MatchExpressions[0].Values[0]
+			s.nodeByPVC[pv.Spec.ClaimRef.Name] = pv.Spec.NodeAffinity.Required.NodeSelectorTerms[0].MatchExpressions[0].Values[0]
 		}
 	}
 	return nil
@@ -86,14 +86,14 @@ func (s *apiSample) addPods(ctx context.Context, b *testbed.Testbed) error {
 		}
 		for _, volume := range p.Spec.Volumes {
 			if volume.PersistentVolumeClaim != nil {
-				pod.VolumeNode = s.volumeNodes[volume.PersistentVolumeClaim.ClaimName]
+				pod.VolumeNode = s.nodeByPVC[volume.PersistentVolumeClaim.ClaimName]
 			}
 		}
 		s.Pods = append(s.Pods, pod)
 		s.Owners = append(s.Owners, pod.UID, p.Status.PodIP)
 		// No controller has a reason to delete a DaemonSet's pod: it tolerates a lost node, and a drain skips it.
 		if p.Labels["app"] == "client" && pod.Node != "" {
-			s.protect(clientPodKey(pod.Node), p.ObjectMeta)
+			s.addToDeletionCheck(clientPodKey(pod.Node), p.ObjectMeta)
 		}
 	}
 	return nil
@@ -105,7 +105,7 @@ func (s *apiSample) addNodes(ctx context.Context, b *testbed.Testbed) error {
 		return err
 	}
 	for _, node := range list.Items {
-		s.protect("Node/"+node.Name, node.ObjectMeta)
+		s.addToDeletionCheck("Node/"+node.Name, node.ObjectMeta)
 		ready := slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
 			return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
 		})
@@ -121,7 +121,7 @@ func (s *apiSample) addServices(ctx context.Context, b *testbed.Testbed) error {
 		return err
 	}
 	for _, service := range list.Items {
-		s.protect("Service/"+service.Name, service.ObjectMeta)
+		s.addToDeletionCheck("Service/"+service.Name, service.ObjectMeta)
 		s.Owners = append(s.Owners, service.Spec.ClusterIP)
 		for _, ingress := range service.Status.LoadBalancer.Ingress {
 			s.Owners = append(s.Owners, ingress.IP)
@@ -130,8 +130,8 @@ func (s *apiSample) addServices(ctx context.Context, b *testbed.Testbed) error {
 	return nil
 }
 
-func (s *apiSample) addProtectedLists(ctx context.Context, b *testbed.Testbed) error {
-	for _, path := range protectedLists {
+func (s *apiSample) addDeletionCheckedCollections(ctx context.Context, b *testbed.Testbed) error {
+	for _, path := range deletionCheckedCollections {
 		body, err := b.API.CoreV1().RESTClient().Get().AbsPath(path).SetHeader("Accept", "application/json").DoRaw(ctx)
 		if err != nil {
 			return fmt.Errorf("list %s: %w", path, err)
@@ -141,7 +141,7 @@ func (s *apiSample) addProtectedLists(ctx context.Context, b *testbed.Testbed) e
 			return fmt.Errorf("decode %s: %w", path, err)
 		}
 		for _, item := range list.Items {
-			s.protect(strings.TrimSuffix(list.Kind, "List")+"/"+item.Name, item.ObjectMeta)
+			s.addToDeletionCheck(strings.TrimSuffix(list.Kind, "List")+"/"+item.Name, item.ObjectMeta)
 		}
 	}
 	return nil

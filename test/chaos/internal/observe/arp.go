@@ -14,8 +14,8 @@ import (
 	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
 )
 
-// arpWait is how long replies are collected. The hosts' kernels answer, so load hardly delays them.
-const arpWait = 300 * time.Millisecond
+// arpReplyWindow is how long replies are collected. The hosts' kernels answer, so load hardly delays them.
+const arpReplyWindow = 300 * time.Millisecond
 
 // The start of an ARP packet for IPv4 over Ethernet (RFC 826). The sender's Ethernet and IP address follow, then the target's.
 var (
@@ -27,8 +27,8 @@ var (
 func (o *Observer) sampleARP(bridge, address string) error {
 	began := time.Now()
 	var responders []string
-	err := o.bed.Inside(o.bed.Switch(), func() (err error) {
-		responders, err = askARP(bridge, net.ParseIP(address).To4())
+	err := o.testbed.Inside(o.testbed.Switch(), func() (err error) {
+		responders, err = findARPResponders(bridge, net.ParseIP(address).To4())
 		return err
 	})
 	if err != nil {
@@ -39,7 +39,7 @@ func (o *Observer) sampleARP(bridge, address string) error {
 	return nil
 }
 
-func askARP(bridge string, target net.IP) (responders []string, err error) {
+func findARPResponders(bridge string, target net.IP) (responders []string, err error) {
 	link, err := net.InterfaceByName(bridge)
 	if err != nil {
 		return nil, err
@@ -58,7 +58,7 @@ func askARP(bridge string, target net.IP) (responders []string, err error) {
 	if err := unix.Sendto(fd, slices.Concat[[]byte](arpRequestHeader, link.HardwareAddr, source, make([]byte, 6), target), 0, broadcast); err != nil {
 		return nil, err
 	}
-	<-time.After(arpWait)
+	<-time.After(arpReplyWindow)
 	packet := make([]byte, 64)
 	for {
 		n, err := unix.Read(fd, packet)

@@ -13,11 +13,11 @@ import (
 var resourcesScript string
 
 //go:embed owned_rules.sed
-var ruleFilter string
+var ruleFilterSedScript string
 
 func (o *Observer) sampleHost(ctx context.Context, host int) error {
 	began := time.Now()
-	out, err := o.bed.Sh(ctx, host, "rule_filter=$(cat <<'END'\n"+ruleFilter+"END\n)\n"+resourcesScript)
+	out, err := o.testbed.Sh(ctx, host, "rule_filter=$(cat <<'END'\n"+ruleFilterSedScript+"END\n)\n"+resourcesScript)
 	if err != nil {
 		return err
 	}
@@ -35,7 +35,7 @@ func (o *Observer) statusSampler(peer int) sampler {
 	var last time.Time
 	return sampler{5 * time.Second, func(ctx context.Context) error {
 		var due bool
-		o.recorder.With(func(h *history.History) { due = statusDue(h, last, time.Now()) })
+		o.recorder.With(func(h *history.History) { due = isStatusSampleDue(h, last, time.Now()) })
 		if !due {
 			return nil
 		}
@@ -44,13 +44,13 @@ func (o *Observer) statusSampler(peer int) sampler {
 	}}
 }
 
-// longOutage is a little less than the outage that `controld status` must report.
-const longOutage = 50 * time.Second
+// longOutageThreshold is a little less than the outage that `controld status` must report.
+const longOutageThreshold = 50 * time.Second
 
-func statusDue(h *history.History, last, now time.Time) bool {
+func isStatusSampleDue(h *history.History, last, now time.Time) bool {
 	for _, probes := range h.Probes {
 		for i := len(probes) - 1; i >= 0 && probes[i].Error != ""; i-- {
-			if now.Sub(probes[i].Ended) >= longOutage {
+			if now.Sub(probes[i].Ended) >= longOutageThreshold {
 				return true
 			}
 		}
@@ -60,7 +60,7 @@ func statusDue(h *history.History, last, now time.Time) bool {
 
 func (o *Observer) sampleStatus(ctx context.Context, peer int) error {
 	began := time.Now()
-	code, _, err := o.bed.ExitCode(ctx, peer, "timeout 20 controld status")
+	code, _, err := o.testbed.ExitCode(ctx, peer, "timeout 20 controld status")
 	if err != nil {
 		return err
 	}

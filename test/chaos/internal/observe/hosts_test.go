@@ -29,14 +29,14 @@ func TestStatusDue_IsFrequentInALongOutage(t *testing.T) {
 			{Interval: history.Interval{Ended: ago(c.firstError)}, Error: "timeout"},
 			{Interval: history.Interval{Ended: ago(1)}, Error: c.latestError},
 		}}}
-		if got := statusDue(h, ago(c.lastStatus), now); got != c.want {
+		if got := isStatusSampleDue(h, ago(c.lastStatus), now); got != c.want {
 			t.Errorf("%s: got %v, want %v", c.name, got, c.want)
 		}
 	}
 }
 
 func TestRuleFilter_KeepsOnlyAddressesThatNeedAnObject(t *testing.T) {
-	sed := exec.CommandContext(t.Context(), "sed", "-E", ruleFilter)
+	sed := exec.CommandContext(t.Context(), "sed", "-E", ruleFilterSedScript)
 	sed.Stdin = strings.NewReader(`
 		ip saddr 10.244.1.0/24 ip daddr != 10.244.1.1 masquerade
 		elements = { 10.244.1.3 . 162930950 timeout 3h expires 2h31m54s732ms,

@@ -17,11 +17,11 @@ const sampleTimeout = 2 * time.Minute
 
 // sampler takes one kind of observation. It records nothing if it returns an error.
 type sampler struct {
-	pause  time.Duration
-	sample func(context.Context) error
+	interval time.Duration
+	sample   func(context.Context) error
 }
 
-func (s sampler) once(ctx context.Context) error {
+func (s sampler) sampleOnce(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)
 	defer cancel()
 	return s.sample(ctx)
@@ -29,20 +29,20 @@ func (s sampler) once(ctx context.Context) error {
 
 // Observer takes the observations of a run.
 type Observer struct {
-	bed       *testbed.Testbed
-	recorder  *history.Recorder
-	balancers []balancer
+	testbed       *testbed.Testbed
+	recorder      *history.Recorder
+	loadBalancers []loadBalancer
 }
 
 // New returns an Observer of the deployed site. It waits until the site's load balancers have addresses.
 func New(ctx context.Context, bed *testbed.Testbed, recorder *history.Recorder) (*Observer, error) {
-	o := &Observer{bed: bed, recorder: recorder}
-	return o, testbed.Retry(ctx, o.findBalancers)
+	o := &Observer{testbed: bed, recorder: recorder}
+	return o, testbed.Retry(ctx, o.findLoadBalancers)
 }
 
 // resourceSamplers observe the hosts and then the API, which is the order that the check for leftovers needs.
 func (o *Observer) resourceSamplers() (samplers []sampler) {
-	for _, host := range o.bed.AllHosts() {
+	for _, host := range o.testbed.AllHosts() {
 		samplers = append(samplers, sampler{30 * time.Second, func(ctx context.Context) error { return o.sampleHost(ctx, host) }})
 	}
 	return append(samplers, sampler{10 * time.Second, o.sampleAPI})
@@ -51,20 +51,20 @@ func (o *Observer) resourceSamplers() (samplers []sampler) {
 func (o *Observer) allSamplers() []sampler {
 	samplers := []sampler{
 		{2 * time.Second, o.probeAPI},
-		{2 * time.Second, func(context.Context) error { return o.sampleARP(testbed.FirstBridge, o.bed.VIP()) }},
+		{2 * time.Second, func(context.Context) error { return o.sampleARP(testbed.FirstBridge, o.testbed.VIP()) }},
 	}
-	for _, lb := range o.balancers {
+	for _, lb := range o.loadBalancers {
 		samplers = append(samplers,
-			sampler{2 * time.Second, func(ctx context.Context) error { return o.probeBalancer(ctx, lb) }},
+			sampler{2 * time.Second, func(ctx context.Context) error { return o.probeLoadBalancer(ctx, lb) }},
 			sampler{2 * time.Second, func(context.Context) error { return o.sampleARP(lb.bridge, lb.address) }})
 	}
-	for _, host := range o.bed.AllHosts() {
-		samplers = append(samplers, sampler{time.Minute, func(ctx context.Context) error { return workload.ReadLog(ctx, o.bed, o.recorder, host) }})
+	for _, host := range o.testbed.AllHosts() {
+		samplers = append(samplers, sampler{time.Minute, func(ctx context.Context) error { return workload.ReadLog(ctx, o.testbed, o.recorder, host) }})
 	}
-	for peer := 1; peer <= o.bed.Peers; peer++ {
+	for peer := 1; peer <= o.testbed.Peers; peer++ {
 		samplers = append(samplers,
 			o.statusSampler(peer),
-			sampler{30 * time.Second, func(ctx context.Context) error { return workload.AuditWrites(ctx, o.bed, o.recorder, peer) }})
+			sampler{30 * time.Second, func(ctx context.Context) error { return workload.AuditWrites(ctx, o.testbed, o.recorder, peer) }})
 	}
 	return append(samplers, o.resourceSamplers()...)
 }
@@ -73,7 +73,7 @@ func (o *Observer) allSamplers() []sampler {
 func (o *Observer) Run(ctx context.Context) {
 	var group sync.WaitGroup
 	for _, s := range o.allSamplers() {
-		group.Go(func() { testbed.Every(ctx, s.pause, func(ctx context.Context) { _ = s.once(ctx) }) })
+		group.Go(func() { testbed.Every(ctx, s.interval, func(ctx context.Context) { _ = s.sampleOnce(ctx) }) })
 	}
 	group.Wait()
 }
@@ -88,7 +88,7 @@ func (o *Observer) SampleResources(ctx context.Context) error {
 
 func sampleEach(ctx context.Context, samplers []sampler) error {
 	for _, s := range samplers {
-		if err := s.once(ctx); err != nil {
+		if err := s.sampleOnce(ctx); err != nil {
 			return err
 		}
 	}

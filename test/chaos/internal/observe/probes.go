@@ -12,35 +12,35 @@ import (
 	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
 )
 
-// balancer is a Service of type LoadBalancer, and the bridge of its address's segment.
-type balancer struct {
+// loadBalancer is a Service of type LoadBalancer, and the bridge of its address's segment.
+type loadBalancer struct {
 	service, bridge, address string
 }
 
-func (o *Observer) findBalancers(ctx context.Context) error {
-	o.balancers = []balancer{{service: "web", bridge: testbed.FirstBridge}, {service: "web-second", bridge: testbed.SecondBridge}}
-	for i, lb := range o.balancers {
-		service, err := o.bed.API.CoreV1().Services(testbed.Namespace).Get(ctx, lb.service, metav1.GetOptions{})
+func (o *Observer) findLoadBalancers(ctx context.Context) error {
+	o.loadBalancers = []loadBalancer{{service: "web", bridge: testbed.FirstBridge}, {service: "web-second", bridge: testbed.SecondBridge}}
+	for i, lb := range o.loadBalancers {
+		service, err := o.testbed.API.CoreV1().Services(testbed.Namespace).Get(ctx, lb.service, metav1.GetOptions{})
 		if err != nil {
 			return err
 		}
 		if len(service.Status.LoadBalancer.Ingress) == 0 {
 			return fmt.Errorf("service %s has no load balancer address", lb.service)
 		}
-		o.balancers[i].address = service.Status.LoadBalancer.Ingress[0].IP
+		o.loadBalancers[i].address = service.Status.LoadBalancer.Ingress[0].IP
 	}
 	return nil
 }
 
 func (o *Observer) probeAPI(ctx context.Context) error {
 	return o.probe(ctx, "the API at the virtual IP", func() error {
-		_, err := o.bed.API.CoreV1().Namespaces().Get(ctx, testbed.Namespace, metav1.GetOptions{})
+		_, err := o.testbed.API.CoreV1().Namespaces().Get(ctx, testbed.Namespace, metav1.GetOptions{})
 		return err
 	})
 }
 
-func (o *Observer) probeBalancer(ctx context.Context, lb balancer) error {
-	client := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DialContext: o.bed.Dial, DisableKeepAlives: true}}
+func (o *Observer) probeLoadBalancer(ctx context.Context, lb loadBalancer) error {
+	client := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DialContext: o.testbed.Dial, DisableKeepAlives: true}}
 	return o.probe(ctx, "the load balancer of service "+lb.service, func() error {
 		response, err := client.Get("http://" + lb.address + "/healthz")
 		if err != nil {
