@@ -5,8 +5,8 @@ import "strings"
 // CSIDriver is the driver name that test/csidriver registers.
 const CSIDriver = "csi.tripod.test"
 
-// csiDriver deploys the test driver as a DaemonSet, like a third-party CSI driver.
-const csiDriver = `
+// csiDriverManifest deploys the test driver as a DaemonSet, like a third-party CSI driver.
+const csiDriverManifest = `
 apiVersion: storage.k8s.io/v1
 kind: CSIDriver
 metadata: {name: csi.tripod.test}
@@ -42,5 +42,5 @@ spec:
 
 // CSIDriverOn is the manifest that runs test/csidriver on these nodes, with its disk in their /var/lib/csidriver.
 func CSIDriverOn(nodes ...string) string {
-	return strings.ReplaceAll(csiDriver, "NODES", strings.Join(nodes, ", "))
+	return strings.ReplaceAll(csiDriverManifest, "NODES", strings.Join(nodes, ", "))
 }

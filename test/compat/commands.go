@@ -13,9 +13,9 @@ import (
 // rootConstructors names the function of each program that returns its root command.
 var rootConstructors = map[string]string{"controld": "root", "noded": "command", "tripod-pack": "root"}
 
-// describeSource is added to a program with `go build -overlay`. It prints the real command tree, including hidden
+// commandDumperSource is added to a program with `go build -overlay`. It prints the real command tree, including hidden
 // commands and flags. Without the environment variable, the program runs as usual.
-const describeSource = `package main
+const commandDumperSource = `package main
 
 import (
 	"encoding/json"
@@ -71,7 +71,7 @@ type program struct {
 	commands   []command
 }
 
-// A command is what describeSource prints about a cobra command.
+// A command is what commandDumperSource prints about a cobra command.
 type command struct {
 	Path    string
 	Aliases []string
@@ -83,7 +83,7 @@ type command struct {
 	Hidden                      bool
 }
 
-// A commandFlag is what describeSource prints about a flag.
+// A commandFlag is what commandDumperSource prints about a flag.
 type commandFlag struct {
 	Name, Shorthand, Type, Default string
 	Placeholder                    string // what the help shows for the flag's value; empty if it needs none
@@ -97,12 +97,12 @@ func (t *sourceTree) buildPrograms() (map[string]*program, error) {
 	if len(t.programs) == len(rootConstructors) {
 		return t.programs, nil
 	}
-	overlay := filepath.Join(t.scratch, "overlay.json")
-	args := []string{"build", "-overlay", overlay, "-ldflags", "-s -w", "-o", t.scratch + "/"}
+	overlay := filepath.Join(t.tempDir, "overlay.json")
+	args := []string{"build", "-overlay", overlay, "-ldflags", "-s -w", "-o", t.tempDir + "/"}
 	replace := map[string]string{}
 	for name, constructor := range rootConstructors {
-		file := filepath.Join(t.scratch, name+".go")
-		if err := os.WriteFile(file, fmt.Appendf(nil, describeSource, constructor), 0o600); err != nil {
+		file := filepath.Join(t.tempDir, name+".go")
+		if err := os.WriteFile(file, fmt.Appendf(nil, commandDumperSource, constructor), 0o600); err != nil {
 			return nil, err
 		}
 		replace[filepath.Join(t.root, "cmd", name, "zz_describe.go")] = file
@@ -119,7 +119,7 @@ func (t *sourceTree) buildPrograms() (map[string]*program, error) {
 		return nil, err
 	}
 	for _, name := range slices.Sorted(maps.Keys(rootConstructors)) {
-		p := &program{executable: filepath.Join(t.scratch, name)}
+		p := &program{executable: filepath.Join(t.tempDir, name)}
 		c := exec.Command(p.executable)
 		c.Env, c.Stderr = []string{"COMPAT_DESCRIBE=1"}, os.Stderr
 		out, err := c.Output()

@@ -8,8 +8,8 @@ import (
 	"maps"
 )
 
-// unknown stands for a part of a string that cannot be determined from the source.
-const unknown = "*"
+// unknownValue stands for a part of a string that cannot be determined from the source.
+const unknownValue = "*"
 
 // A binding gives values to variables that are set together, such as the parameters of a function in one call.
 // A nil expression is an unknown value.
@@ -22,9 +22,9 @@ type function struct {
 	body       *ast.BlockStmt
 }
 
-// bind pairs the function's parameters with the arguments of a call. A variadic parameter is bound to a literal
+// bindArguments pairs the function's parameters with the arguments of a call. A variadic parameter is bound to a literal
 // without a type, which holds the remaining arguments.
-func (f function) bind(call *ast.CallExpr) binding {
+func (f function) bindArguments(call *ast.CallExpr) binding {
 	b := binding{}
 	for i, argument := range call.Args[:min(len(call.Args), len(f.parameters))] {
 		b[f.parameters[i]] = argument
@@ -90,7 +90,7 @@ func newEvaluator(p *sourcePackage) *evaluator {
 		switch n := n.(type) {
 		case *ast.CallExpr:
 			if f, ok := functions[p.callee(n)]; ok {
-				add(f.bind(n))
+				add(f.bindArguments(n))
 			}
 		case *ast.AssignStmt:
 			for i, left := range n.Lhs {
@@ -118,33 +118,33 @@ func newEvaluator(p *sourcePackage) *evaluator {
 	return e
 }
 
-// values returns the combinations of values that the expressions take together. A nil expression is "".
-func (e *evaluator) values(exprs ...ast.Expr) [][]string {
+// possibleValues returns the combinations of values that the expressions take together. A nil expression is "".
+func (e *evaluator) possibleValues(exprs ...ast.Expr) [][]string {
 	var all [][]string
 	for _, s := range e.solve(binding{}, exprs...) {
-		all = append(all, s.texts)
+		all = append(all, s.values)
 	}
 	return all
 }
 
-// A solution is one combination of values, with the binding that gives it.
-type solution struct {
-	texts []string
-	bound binding
+// A valueCombination is one combination of values, with the binding that gives it.
+type valueCombination struct {
+	values         []string
+	variableValues binding
 }
 
 // solve returns the combinations of values that the expressions take in each extension of a binding.
-func (e *evaluator) solve(bound binding, exprs ...ast.Expr) []solution {
+func (e *evaluator) solve(bound binding, exprs ...ast.Expr) []valueCombination {
 	texts := make([]string, len(exprs))
 	for i, x := range exprs {
 		if x == nil {
 			continue
 		}
 		var unbound types.Object
-		if texts[i], unbound = e.text(x, bound); unbound == nil {
+		if texts[i], unbound = e.evalString(x, bound); unbound == nil {
 			continue
 		}
-		var all []solution
+		var all []valueCombination
 		for _, alternative := range e.bindings[unbound] {
 			extended := maps.Clone(alternative)
 			maps.Copy(extended, bound)
@@ -152,45 +152,45 @@ func (e *evaluator) solve(bound binding, exprs ...ast.Expr) []solution {
 		}
 		return all
 	}
-	return []solution{{texts, bound}}
+	return []valueCombination{{texts, bound}}
 }
 
-// text returns the value of x, or a variable that must be bound first.
-func (e *evaluator) text(x ast.Expr, bound binding) (value string, unbound types.Object) {
+// evalString returns the value of x, or a variable that must be bound first.
+func (e *evaluator) evalString(x ast.Expr, bound binding) (value string, unbound types.Object) {
 	if v := e.pkg.info.Types[x].Value; v != nil && v.Kind() == constant.String {
 		return constant.StringVal(v), nil
 	}
 	switch x := ast.Unparen(x).(type) {
 	case *ast.BinaryExpr:
-		left, unbound := e.text(x.X, bound)
+		left, unbound := e.evalString(x.X, bound)
 		if unbound != nil {
 			return "", unbound
 		}
-		right, unbound := e.text(x.Y, bound)
+		right, unbound := e.evalString(x.Y, bound)
 		return left + right, unbound
 	case *ast.Ident:
-		return e.variable(x, bound, func(value ast.Expr) ast.Expr { return value })
+		return e.evalVariable(x, bound, func(value ast.Expr) ast.Expr { return value })
 	case *ast.SelectorExpr:
 		if name, ok := x.X.(*ast.Ident); ok {
-			return e.variable(name, bound, func(value ast.Expr) ast.Expr { return e.pkg.fieldValue(value, x.Sel.Name) })
+			return e.evalVariable(name, bound, func(value ast.Expr) ast.Expr { return e.pkg.fieldValue(value, x.Sel.Name) })
 		}
 	}
-	return unknown, nil
+	return unknownValue, nil
 }
 
-// variable returns the text of the part of a variable's value that pick selects.
-func (e *evaluator) variable(name *ast.Ident, bound binding, pick func(ast.Expr) ast.Expr) (value string, unbound types.Object) {
+// evalVariable returns the text of the part of a variable's value that pick selects.
+func (e *evaluator) evalVariable(name *ast.Ident, bound binding, pick func(ast.Expr) ast.Expr) (value string, unbound types.Object) {
 	o := e.pkg.info.Uses[name]
 	x, isBound := bound[o]
 	if !isBound && len(e.bindings[o]) > 0 {
 		return "", o
 	}
 	if x = pick(x); x == nil {
-		return unknown, nil
+		return unknownValue, nil
 	}
 	inner := maps.Clone(bound)
 	inner[o] = nil // a recursive function passes its parameter to itself
-	return e.text(x, inner)
+	return e.evalString(x, inner)
 }
 
 // fieldValue returns the expression that a struct literal has for a field. It returns nil if the literal omits the

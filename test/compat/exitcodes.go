@@ -16,16 +16,16 @@ import (
 
 // An exitCase is a command line and the situation in which it runs.
 type exitCase struct {
-	command   string
-	situation string
-	config    string // is added to the configuration file
-	response  string // is the daemon's answer to every request; without one, no daemon runs
+	command        string
+	situation      string
+	extraConfig    string // is added to the configuration file
+	daemonResponse string // is the daemon's answer to every request; without one, no daemon runs
 }
 
 const (
-	farFuture   = `"2200-01-01T00:00:00Z"`
-	healthyPeer = `"leader": "a", "certificatesExpire": ` + farFuture + `, "peers": [{"name": "a", "voter": true, "leader": true, "reachable": true}]`
-	healthyNode = `"running": true, "joined": true, "ready": "True", "clientCertificateExpires": ` + farFuture + `, "servingCertificateExpires": ` + farFuture
+	farFuture       = `"2200-01-01T00:00:00Z"`
+	healthyPeerJSON = `"leader": "a", "certificatesExpire": ` + farFuture + `, "peers": [{"name": "a", "voter": true, "leader": true, "reachable": true}]`
+	healthyNodeJSON = `"running": true, "joined": true, "ready": "True", "clientCertificateExpires": ` + farFuture + `, "servingCertificateExpires": ` + farFuture
 )
 
 var exitCases = []exitCase{
@@ -34,27 +34,27 @@ var exitCases = []exitCase{
 	{command: "controld snapshot no-such-command", situation: "unknown subcommand"},
 	{command: "controld status --no-such-flag", situation: "unknown flag"},
 	{command: "controld config --check", situation: "valid file"},
-	{command: "controld config --check", situation: "unknown key", config: "noSuchKey: 1"},
-	{command: "controld status", situation: "healthy", response: `{"ready": true, ` + healthyPeer + `}`},
-	{command: "controld status", situation: "a node is not ready", response: `{"ready": true, "nodes": [{"name": "b", "ready": "False"}], ` + healthyPeer + `}`},
-	{command: "controld status", situation: "the peer is not ready", response: `{"ready": false, ` + healthyPeer + `}`},
-	{command: "controld status", situation: "invalid response", response: "not JSON"},
+	{command: "controld config --check", situation: "unknown key", extraConfig: "noSuchKey: 1"},
+	{command: "controld status", situation: "healthy", daemonResponse: `{"ready": true, ` + healthyPeerJSON + `}`},
+	{command: "controld status", situation: "a node is not ready", daemonResponse: `{"ready": true, "nodes": [{"name": "b", "ready": "False"}], ` + healthyPeerJSON + `}`},
+	{command: "controld status", situation: "the peer is not ready", daemonResponse: `{"ready": false, ` + healthyPeerJSON + `}`},
+	{command: "controld status", situation: "invalid response", daemonResponse: "not JSON"},
 	{command: "controld status", situation: "not running"},
 	{command: "controld member list", situation: "not running"},
-	{command: "controld upgrade status", situation: "no upgrade", response: `{}`},
-	{command: "controld upgrade status", situation: "the preflight check failed", response: `{"id": "1", "stage": "look", "stopped": ["a disk is full"]}`},
+	{command: "controld upgrade status", situation: "no upgrade", daemonResponse: `{}`},
+	{command: "controld upgrade status", situation: "the preflight check failed", daemonResponse: `{"id": "1", "stage": "look", "stopped": ["a disk is full"]}`},
 	{command: "controld snapshot verify no-such-file.db", situation: "missing file"},
 
 	{command: "noded version", situation: "success"},
 	{command: "noded no-such-command", situation: "unknown command"},
 	{command: "noded status --no-such-flag", situation: "unknown flag"},
 	{command: "noded config --check", situation: "valid file"},
-	{command: "noded config --check", situation: "unknown key", config: "noSuchKey: 1"},
-	{command: "noded status", situation: "healthy", response: `{` + healthyNode + `}`},
-	{command: "noded status", situation: "DNS fails", response: `{"dnsProblem": "no answer", ` + healthyNode + `}`},
+	{command: "noded config --check", situation: "unknown key", extraConfig: "noSuchKey: 1"},
+	{command: "noded status", situation: "healthy", daemonResponse: `{` + healthyNodeJSON + `}`},
+	{command: "noded status", situation: "DNS fails", daemonResponse: `{"dnsProblem": "no answer", ` + healthyNodeJSON + `}`},
 	{command: "noded status", situation: "not joined"},
-	{command: "noded why connection a/b a/c:80", situation: "allowed", response: `{"allowed": true}`},
-	{command: "noded why connection a/b a/c:80", situation: "forbidden", response: `{"allowed": false}`},
+	{command: "noded why connection a/b a/c:80", situation: "allowed", daemonResponse: `{"allowed": true}`},
+	{command: "noded why connection a/b a/c:80", situation: "forbidden", daemonResponse: `{"allowed": false}`},
 
 	{command: "tripod-pack version", situation: "success"},
 	{command: "tripod-pack no-such-command", situation: "unknown command"},
@@ -92,12 +92,12 @@ func (c exitCase) run(executable string) (code int, err error) {
 	args := strings.Fields(c.command)[1:]
 	if socket, isDaemon := daemonSockets[filepath.Base(executable)]; isDaemon {
 		config := filepath.Join(dir, "config.yaml")
-		if err := os.WriteFile(config, fmt.Appendf(nil, "stateDir: %s/state\n%s\n", dir, c.config), 0o600); err != nil {
+		if err := os.WriteFile(config, fmt.Appendf(nil, "stateDir: %s/state\n%s\n", dir, c.extraConfig), 0o600); err != nil {
 			return 0, err
 		}
 		args = append(args, "--config", config)
-		if c.response != "" {
-			daemon, err := serveResponse(filepath.Join(dir, socket), c.response)
+		if c.daemonResponse != "" {
+			daemon, err := serveResponse(filepath.Join(dir, socket), c.daemonResponse)
 			if err != nil {
 				return 0, err
 			}

@@ -29,12 +29,12 @@ func goAPI(tree *sourceTree, released features) (features, error) {
 }
 
 func describePackages(packages []*types.Package, released features) features {
-	w := apiWriter{out: features{}, names: releasedTypeNames(packages, released), comparing: released != nil}
+	w := apiWriter{out: features{}, releasedNames: releasedTypeNames(packages, released), includeImpliedFeatures: released != nil}
 	for _, w.pkg = range packages {
 		w.add("package %s", w.pkg.Name())
 		for _, name := range w.pkg.Scope().Names() {
 			if o := w.pkg.Scope().Lookup(name); o.Exported() {
-				w.declaration(o)
+				w.writeDeclaration(o)
 			}
 		}
 	}
@@ -67,15 +67,15 @@ func shortPath(p *types.Package) string { return strings.TrimPrefix(p.Path(), mo
 
 // An apiWriter turns declarations into features.
 type apiWriter struct {
-	out       features
-	names     map[*types.TypeName]*types.TypeName // see releasedTypeNames
-	comparing bool                                // also write the lines that other lines imply
-	pkg       *types.Package                      // the package being written
+	out                    features
+	releasedNames          map[*types.TypeName]*types.TypeName // see releasedTypeNames
+	includeImpliedFeatures bool                                // also write the lines that other lines imply
+	pkg                    *types.Package                      // the package being written
 }
 
 func (w *apiWriter) add(format string, args ...any) { w.out.add(shortPath(w.pkg), format, args...) }
 
-func (w *apiWriter) declaration(o types.Object) {
+func (w *apiWriter) writeDeclaration(o types.Object) {
 	switch o := o.(type) {
 	case *types.Const:
 		w.add("%s const %s%s", o.Name(), w.typeString(o.Type()), constantValue(o))
@@ -84,8 +84,8 @@ func (w *apiWriter) declaration(o types.Object) {
 	case *types.Func:
 		w.add("%s %s", o.Name(), w.typeString(o.Type()))
 	case *types.TypeName:
-		if named, ok := types.Unalias(o.Type()).(*types.Named); ok && w.names[named.Obj()] == o {
-			w.namedType(o.Name(), named)
+		if named, ok := types.Unalias(o.Type()).(*types.Named); ok && w.releasedNames[named.Obj()] == o {
+			w.writeNamedType(o.Name(), named)
 		} else if o.IsAlias() {
 			w.add("%s = %s", o.Name(), w.typeString(o.Type()))
 		}
@@ -104,20 +104,20 @@ func constantValue(c *types.Const) string {
 	return ""
 }
 
-func (w *apiWriter) namedType(name string, t *types.Named) {
+func (w *apiWriter) writeNamedType(name string, t *types.Named) {
 	w.add("%s type", name)
 	if t.TypeParams().Len() > 0 {
 		w.add("%s has type parameters %s", name, w.typeParameters(t.TypeParams()))
 	}
 	switch u := t.Underlying().(type) {
 	case *types.Interface:
-		w.interfaceType(name, u)
+		w.writeInterface(name, u)
 		return
 	case *types.Struct:
 		if types.Comparable(t) {
 			w.add("%s is comparable", name)
 		}
-		w.fields(name, t, u, map[*types.Struct]bool{})
+		w.writeFields(name, t, u, map[*types.Struct]bool{})
 	default:
 		w.add("%s is %s", name, w.typeString(u))
 	}
@@ -130,15 +130,15 @@ func (w *apiWriter) namedType(name string, t *types.Named) {
 		if hasValueReceiver {
 			w.add("%s.%s method%s", name, m.Obj().Name(), w.signature(m.Type().(*types.Signature)))
 		}
-		if !hasValueReceiver || w.comparing {
+		if !hasValueReceiver || w.includeImpliedFeatures {
 			w.add("%s.%s pointer method%s", name, m.Obj().Name(), w.signature(m.Type().(*types.Signature)))
 		}
 	}
 }
 
-// interfaceType also writes the complete list of methods, because a new method breaks other packages' implementations.
+// writeInterface also writes the complete list of methods, because a new method breaks other packages' implementations.
 // An interface with an unexported method cannot have any.
-func (w *apiWriter) interfaceType(name string, t *types.Interface) {
+func (w *apiWriter) writeInterface(name string, t *types.Interface) {
 	var exported []string
 	for m := range t.Methods() {
 		if m.Exported() {
@@ -151,8 +151,8 @@ func (w *apiWriter) interfaceType(name string, t *types.Interface) {
 	}
 }
 
-// fields writes the fields of s that can be selected on outer, including those that embedded structs promote.
-func (w *apiWriter) fields(name string, outer *types.Named, s *types.Struct, seen map[*types.Struct]bool) {
+// writeFields writes the fields of s that can be selected on outer, including those that embedded structs promote.
+func (w *apiWriter) writeFields(name string, outer *types.Named, s *types.Struct, seen map[*types.Struct]bool) {
 	seen[s] = true
 	for i := range s.NumFields() {
 		f := s.Field(i)
@@ -165,16 +165,16 @@ func (w *apiWriter) fields(name string, outer *types.Named, s *types.Struct, see
 				if key != "" {
 					w.add("%s, JSON %s", line, key)
 				}
-				if key == "" || w.comparing {
+				if key == "" || w.includeImpliedFeatures {
 					w.add("%s", line)
 				}
-				if w.comparing {
+				if w.includeImpliedFeatures {
 					w.add("%s, promoted", line)
 				}
 			}
 		}
 		if inner, ok := dereference(f.Type()).Underlying().(*types.Struct); ok && f.Embedded() && !seen[inner] {
-			w.fields(name, outer, inner, seen)
+			w.writeFields(name, outer, inner, seen)
 		}
 	}
 }
@@ -229,7 +229,7 @@ func (w *apiWriter) typeString(t types.Type) string {
 
 func (w *apiWriter) typeName(t *types.Named) string {
 	o := t.Obj()
-	if released := w.names[o]; released != nil {
+	if released := w.releasedNames[o]; released != nil {
 		o = released
 	}
 	name := o.Name()

@@ -28,7 +28,7 @@ func routePatterns(p *sourcePackage) []string {
 	e := newEvaluator(p)
 	var patterns []string
 	add := func(x ast.Expr) {
-		for _, v := range e.values(x) {
+		for _, v := range e.possibleValues(x) {
 			if strings.Contains(v[0], "/") {
 				patterns = append(patterns, v[0])
 			}

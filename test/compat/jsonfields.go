@@ -93,7 +93,7 @@ func encodedTypes(p *sourcePackage, functions map[types.Object]function, body as
 		callee := p.callee(call)
 		if f, ok := functions[callee]; ok {
 			passed := map[types.Object]types.Type{}
-			for parameter, argument := range f.bind(call) {
+			for parameter, argument := range f.bindArguments(call) {
 				passed[parameter] = typeOf(argument)
 			}
 			delete(functions, callee) // ends recursion

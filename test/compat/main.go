@@ -14,15 +14,15 @@ import (
 	"path/filepath"
 )
 
-// A surface is one kind of thing that a release offers. It is recorded in the file NAME.txt.
-type surface struct {
+// A compatibilitySurface is one kind of thing that a release offers. It is recorded in the file NAME.txt.
+type compatibilitySurface struct {
 	name string
-	// list returns the features of a source tree. The features of the release that they will be compared with are
+	// listFeatures returns the features of a source tree. The features of the release that they will be compared with are
 	// passed as well, and are nil while a release is recorded.
-	list func(tree *sourceTree, released features) (features, error)
+	listFeatures func(tree *sourceTree, released features) (features, error)
 }
 
-var surfaces = []surface{
+var surfaces = []compatibilitySurface{
 	{"go-api", goAPI},
 	{"commands", commandsAndFlags},
 	{"configuration", configurationKeys},
@@ -37,13 +37,13 @@ func main() {
 		fmt.Fprintln(os.Stderr, "usage: compat SOURCE OUTPUT")
 		os.Exit(2)
 	}
-	if err := record(os.Args[1], os.Args[2]); err != nil {
+	if err := recordReleaseFeatures(os.Args[1], os.Args[2]); err != nil {
 		fmt.Fprintln(os.Stderr, "compat:", err)
 		os.Exit(1)
 	}
 }
 
-func record(source, output string) error {
+func recordReleaseFeatures(source, output string) error {
 	scratch, err := os.MkdirTemp("", "compat")
 	if err != nil {
 		return err
@@ -57,7 +57,7 @@ func record(source, output string) error {
 		return err
 	}
 	for _, s := range surfaces {
-		found, err := s.list(tree, nil)
+		found, err := s.listFeatures(tree, nil)
 		if err != nil {
 			return fmt.Errorf("list %s: %w", s.name, err)
 		}

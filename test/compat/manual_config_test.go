@@ -62,14 +62,14 @@ func keyTypes(config types.Type) map[string]string {
 	return out
 }
 
-// commentedKey matches a key of a packaged file. Prose has one space after the #, and a key has none or an indentation.
-var commentedKey = regexp.MustCompile(`(?m)^#((?:  )*)(- )?(\w+): ?(.*)$`)
+// commentedKeyPattern matches a key of a packaged file. Prose has one space after the #, and a key has none or an indentation.
+var commentedKeyPattern = regexp.MustCompile(`(?m)^#((?:  )*)(- )?(\w+): ?(.*)$`)
 
 // packagedDefaults returns the values that a packaged configuration file shows, by key.
 func packagedDefaults(packaged string) map[string]string {
 	out := map[string]string{}
 	var path []string
-	for _, m := range commentedKey.FindAllStringSubmatch(packaged, -1) {
+	for _, m := range commentedKeyPattern.FindAllStringSubmatch(packaged, -1) {
 		path = path[:min(len(path), len(m[1]+m[2])/2)]
 		if m[2] != "" && len(path) > 0 {
 			path[len(path)-1] += "[]"
@@ -80,16 +80,16 @@ func packagedDefaults(packaged string) map[string]string {
 	return out
 }
 
-// keyRow matches a row of a table with the columns Key, Type, Default and Description.
-var keyRow = regexp.MustCompile("(?m)^\\| `([^`]+)` \\|[^|\n]*\\|[^|\n]*\\|(.*)\\|\n")
+// keyTableRowPattern matches a row of a table with the columns Key, Type, Default and Description.
+var keyTableRowPattern = regexp.MustCompile("(?m)^\\| `([^`]+)` \\|[^|\n]*\\|[^|\n]*\\|(.*)\\|\n")
 
 // fillKeyRows rewrites the type and default in each row of a page. The descriptions are written by hand, and the page
 // must have exactly one for each key.
 func fillKeyRows(page string, keyTypes, defaults map[string]string) (string, error) {
 	var errs []error
 	undescribed := maps.Clone(keyTypes)
-	page = keyRow.ReplaceAllStringFunc(page, func(row string) string {
-		m := keyRow.FindStringSubmatch(row)
+	page = keyTableRowPattern.ReplaceAllStringFunc(page, func(row string) string {
+		m := keyTableRowPattern.FindStringSubmatch(row)
 		key, description := m[1], strings.TrimSpace(strings.ReplaceAll(m[2], `\|`, "|"))
 		if _, ok := undescribed[key]; !ok {
 			errs = append(errs, fmt.Errorf("the key %s does not exist or has a second row: remove the row", key))

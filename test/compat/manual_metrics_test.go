@@ -76,7 +76,7 @@ func metricsBySource(tree *sourceTree) (map[string][]metric, error) {
 		return nil, err
 	}
 	var node stats.Node
-	fillSample(reflect.ValueOf(&node).Elem())
+	fillWithSampleValues(reflect.ValueOf(&node).Elem())
 	cadvisor, resource := familyMetrics(stats.CAdvisor(&node)), familyMetrics(stats.Resource(&node))
 	rendered := slices.Concat(cadvisor, resource)
 	out := map[string][]metric{"nodeagent/stats.CAdvisor": cadvisor, "nodeagent/stats.Resource": resource}
@@ -91,9 +91,9 @@ func metricsBySource(tree *sourceTree) (map[string][]metric, error) {
 				continue
 			}
 			m := describeMetric(e, d)
-			if strings.Contains(m.name, unknown) || m.kind == unknown || m.help == unknown || slices.Contains(m.labels, unknown) {
+			if strings.Contains(m.name, unknownValue) || m.kind == unknownValue || m.help == unknownValue || slices.Contains(m.labels, unknownValue) {
 				errs = append(errs, fmt.Errorf("%s: cannot read the parts marked %s of the metric %+v from the source: use constants, or extend describeMetric",
-					tree.fset.Position(d.node.Pos()), unknown, m))
+					tree.fset.Position(d.node.Pos()), unknownValue, m))
 			}
 			out[p.path()] = append(out[p.path()], m)
 		}
@@ -101,8 +101,8 @@ func metricsBySource(tree *sourceTree) (map[string][]metric, error) {
 	return out, errors.Join(errs...)
 }
 
-// fillSample sets every number to 1, allocates every pointer and gives every slice one element.
-func fillSample(v reflect.Value) {
+// fillWithSampleValues sets every number to 1, allocates every pointer and gives every slice one element.
+func fillWithSampleValues(v reflect.Value) {
 	switch {
 	case !v.CanSet():
 	case v.CanInt():
@@ -111,13 +111,13 @@ func fillSample(v reflect.Value) {
 		v.SetUint(1)
 	case v.Kind() == reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
-		fillSample(v.Elem())
+		fillWithSampleValues(v.Elem())
 	case v.Kind() == reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
-		fillSample(v.Index(0))
+		fillWithSampleValues(v.Index(0))
 	case v.Kind() == reflect.Struct:
 		for i := range v.NumField() {
-			fillSample(v.Field(i))
+			fillWithSampleValues(v.Field(i))
 		}
 	}
 }
@@ -141,15 +141,15 @@ func describeMetric(e *evaluator, d metricDefinition) metric {
 	p := e.pkg
 	m := metric{name: d.name}
 	if call, ok := d.node.(*ast.CallExpr); ok { // NewDesc(name, help, labels, constLabels)
-		m.kind, m.help = descriptorKind(e, d), singleText(e, call.Args[1], d.bound)
-		m.labels = slices.Concat(labelNames(e, call.Args[2], d.bound), labelNames(e, call.Args[3], d.bound))
-		if p.path() == "etcdapi" && slices.Contains(m.labels, unknown) {
-			m.labels = alternatingLabelNames(e, d.bound)
+		m.kind, m.help = descriptorKind(e, d), uniqueStringValue(e, call.Args[1], d.variableValues)
+		m.labels = slices.Concat(labelNames(e, call.Args[2], d.variableValues), labelNames(e, call.Args[3], d.variableValues))
+		if p.path() == "etcdapi" && slices.Contains(m.labels, unknownValue) {
+			m.labels = alternatingLabelNames(e, d.variableValues)
 		}
 		return m
 	}
-	m.kind, m.help = unknown, singleText(e, p.fieldValue(d.node, "Help"), d.bound)
-	m.labels = labelNames(e, p.fieldValue(d.node, "ConstLabels"), d.bound)
+	m.kind, m.help = unknownValue, uniqueStringValue(e, p.fieldValue(d.node, "Help"), d.variableValues)
+	m.labels = labelNames(e, p.fieldValue(d.node, "ConstLabels"), d.variableValues)
 	p.inspect(func(n ast.Node) {
 		call, ok := n.(*ast.CallExpr)
 		if !ok || len(call.Args) == 0 || call.Args[0] != d.node {
@@ -159,23 +159,23 @@ func describeMetric(e *evaluator, d metricDefinition) metric {
 			kind, isVector := strings.CutSuffix(strings.TrimSuffix(constructor, "Func"), "Vec")
 			m.kind = strings.ToLower(kind)
 			if isVector {
-				m.labels = append(m.labels, labelNames(e, call.Args[1], d.bound)...)
+				m.labels = append(m.labels, labelNames(e, call.Args[1], d.variableValues)...)
 			}
 		}
 	})
 	return m
 }
 
-// singleText returns the value of a string expression, or unknown unless it has exactly one.
-func singleText(e *evaluator, x ast.Expr, bound binding) string {
+// uniqueStringValue returns the value of a string expression, or unknown unless it has exactly one.
+func uniqueStringValue(e *evaluator, x ast.Expr, bound binding) string {
 	if solutions := e.solve(bound, x); len(solutions) == 1 {
-		return solutions[0].texts[0]
+		return solutions[0].values[0]
 	}
-	return unknown
+	return unknownValue
 }
 
-// valueOf returns the expression that a variable is bound to, or x if x is no variable with a single value.
-func valueOf(e *evaluator, x ast.Expr, bound binding) ast.Expr {
+// resolveVariable returns the expression that a variable is bound to, or x if x is no variable with a single value.
+func resolveVariable(e *evaluator, x ast.Expr, bound binding) ast.Expr {
 	if name, ok := x.(*ast.Ident); ok {
 		variable := e.pkg.info.Uses[name]
 		if value := bound[variable]; value != nil {
@@ -201,7 +201,7 @@ func labelNames(e *evaluator, x ast.Expr, bound binding) []string {
 			if pair, ok := element.(*ast.KeyValueExpr); ok {
 				element = pair.Key
 			}
-			names = append(names, singleText(e, element, bound))
+			names = append(names, uniqueStringValue(e, element, bound))
 		}
 		return names
 	case *ast.CallExpr: // a function that consists of a return statement
@@ -211,20 +211,20 @@ func labelNames(e *evaluator, x ast.Expr, bound binding) []string {
 			}
 		}
 	case *ast.Ident:
-		value := valueOf(e, x, bound)
+		value := resolveVariable(e, x, bound)
 		if value == x {
 			break
 		}
 		p.inspect(func(n ast.Node) { // x[KEY] adds a key to a map
 			if index, ok := n.(*ast.IndexExpr); ok {
 				if name, ok := index.X.(*ast.Ident); ok && p.info.Uses[name] == p.info.Uses[x] {
-					names = append(names, singleText(e, index.Index, bound))
+					names = append(names, uniqueStringValue(e, index.Index, bound))
 				}
 			}
 		})
 		return append(names, labelNames(e, value, bound)...)
 	}
-	return []string{unknown}
+	return []string{unknownValue}
 }
 
 // alternatingLabelNames returns the names in a variadic parameter "labels" that has names and values in turn.
@@ -233,12 +233,12 @@ func alternatingLabelNames(e *evaluator, bound binding) []string {
 		if arguments, ok := value.(*ast.CompositeLit); ok && variable.Name() == "labels" {
 			var names []string
 			for pair := range slices.Chunk(arguments.Elts, 2) {
-				names = append(names, singleText(e, pair[0], bound))
+				names = append(names, uniqueStringValue(e, pair[0], bound))
 			}
 			return names
 		}
 	}
-	return []string{unknown}
+	return []string{unknownValue}
 }
 
 // descriptorKind returns the type that MustNewConstMetric is given for a descriptor. If no call names the descriptor
@@ -259,8 +259,8 @@ func descriptorKind(e *evaluator, d metricDefinition) string {
 		if !ok || p.calleeName(call) != prometheusPackage+".MustNewConstMetric" {
 			return
 		}
-		kind := unknown
-		if value := p.info.Types[valueOf(e, call.Args[1], d.bound)].Value; value != nil {
+		kind := unknownValue
+		if value := p.info.Types[resolveVariable(e, call.Args[1], d.variableValues)].Value; value != nil {
 			kind = map[string]string{"1": "counter", "2": "gauge", "3": "untyped"}[value.String()] // prometheus.ValueType
 		}
 		descriptor := call.Args[0]
@@ -278,7 +278,7 @@ func descriptorKind(e *evaluator, d metricDefinition) string {
 			return slices.Collect(maps.Keys(kinds))[0]
 		}
 	}
-	return unknown
+	return unknownValue
 }
 
 // TestMetricsBySource_ReadsEachStyleOfDefinition has one released metric for each way in which the source defines them.

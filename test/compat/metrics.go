@@ -7,14 +7,14 @@ import (
 )
 
 const (
-	prometheusPackage = "github.com/prometheus/client_golang/prometheus"
-	metricModel       = "github.com/prometheus/client_model/go"
+	prometheusPackage  = "github.com/prometheus/client_golang/prometheus"
+	metricModelPackage = "github.com/prometheus/client_model/go"
 )
 
 // metricPackages returns the type-checked packages that can define metrics.
 func metricPackages(tree *sourceTree) ([]*sourcePackage, error) {
 	return tree.typeCheck(func(p *sourcePackage) bool {
-		return slices.Contains(p.Imports, prometheusPackage) || slices.Contains(p.Imports, metricModel)
+		return slices.Contains(p.Imports, prometheusPackage) || slices.Contains(p.Imports, metricModelPackage)
 	})
 }
 
@@ -36,9 +36,9 @@ func metricNames(tree *sourceTree, _ features) (features, error) {
 
 // A metricDefinition is a place in the source that defines a metric.
 type metricDefinition struct {
-	name  string
-	node  ast.Expr // a call of NewDesc, or a literal of options or of a MetricFamily
-	bound binding  // the values of variables for which the node has this name
+	name           string
+	node           ast.Expr // a call of NewDesc, or a literal of options or of a MetricFamily
+	variableValues binding  // the values of variables for which the node has this name
 }
 
 // definedMetrics returns the Prometheus options, descriptors and metric families of the evaluator's package.
@@ -47,8 +47,8 @@ func definedMetrics(e *evaluator) []metricDefinition {
 	var found []metricDefinition
 	add := func(node ast.Expr, parts ...ast.Expr) {
 		for _, s := range e.solve(binding{}, parts...) {
-			name := strings.Join(slices.DeleteFunc(s.texts, func(part string) bool { return part == "" }), "_")
-			found = append(found, metricDefinition{name, node, s.bound})
+			name := strings.Join(slices.DeleteFunc(s.values, func(part string) bool { return part == "" }), "_")
+			found = append(found, metricDefinition{name, node, s.variableValues})
 		}
 	}
 	p.inspect(func(n ast.Node) {
@@ -61,7 +61,7 @@ func definedMetrics(e *evaluator) []metricDefinition {
 			switch t := p.info.TypeOf(n).String(); {
 			case strings.HasPrefix(t, prometheusPackage+".") && strings.HasSuffix(t, "Opts") && p.fieldValue(n, "Name") != nil:
 				add(n, p.fieldValue(n, "Namespace"), p.fieldValue(n, "Subsystem"), p.fieldValue(n, "Name"))
-			case t == metricModel+".MetricFamily":
+			case t == metricModelPackage+".MetricFamily":
 				if pointer, ok := p.fieldValue(n, "Name").(*ast.CallExpr); ok && len(pointer.Args) == 1 { // new(name)
 					add(n, pointer.Args[0])
 				}

@@ -28,7 +28,7 @@ func currentTree(t *testing.T) *sourceTree {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dependOnSource(t, tree)
+	addSourceToTestCacheKey(t, tree)
 	return tree
 }
 
@@ -43,21 +43,21 @@ func TestReleases_EveryFeatureIsStillOffered(t *testing.T) {
 		for _, s := range surfaces {
 			t.Run(release.Name()+"/"+s.name, func(t *testing.T) {
 				released := readFeatures(t, filepath.Join("testdata", release.Name(), s.name+".txt"))
-				current, err := s.list(tree, released)
+				current, err := s.listFeatures(tree, released)
 				if err != nil {
 					t.Fatal(err)
 				}
 				for _, f := range released.missingFrom(current) {
-					t.Errorf("removed or changed since the release: %s%s", f, similar(f, current))
+					t.Errorf("removed or changed since the release: %s%s", f, featuresWithSameName(f, current))
 				}
 			})
 		}
 	}
 }
 
-// dependOnSource keeps `go test` from reusing a result after the product has changed. The test cache does not see
+// addSourceToTestCacheKey keeps `go test` from reusing a result after the product has changed. The test cache does not see
 // what subprocesses read, but it does record the size and time of every entry of a directory that the test reads.
-func dependOnSource(t *testing.T, tree *sourceTree) {
+func addSourceToTestCacheKey(t *testing.T, tree *sourceTree) {
 	t.Helper()
 	dirs := []string{tree.root} // for go.mod and go.sum
 	for _, p := range tree.packages {
@@ -93,8 +93,8 @@ func readFeatures(t *testing.T, file string) features {
 	return out
 }
 
-// similar returns the current features with the same name as f, for the failure message.
-func similar(f feature, current features) string {
+// featuresWithSameName returns the current features with the same name as f, for the failure message.
+func featuresWithSameName(f feature, current features) string {
 	name := func(f feature) string {
 		if commandLine, _, isExitCode := strings.Cut(f.text, " exits with "); isExitCode {
 			return commandLine

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// checkSource type-checks declarations as a package of this module.
-func checkSource(t *testing.T, declarations string) (*sourcePackage, *types.Package) {
+// typeCheckSource type-checks declarations as a package of this module.
+func typeCheckSource(t *testing.T, declarations string) (*sourcePackage, *types.Package) {
 	t.Helper()
 	fset := token.NewFileSet()
 	f, err := parser.ParseFile(fset, "p.go", "package p\n"+declarations, parser.SkipObjectResolution)
@@ -26,7 +26,7 @@ func checkSource(t *testing.T, declarations string) (*sourcePackage, *types.Pack
 	return p, checked
 }
 
-func texts(list []feature) (out []string) {
+func featureTexts(list []feature) (out []string) {
 	for _, f := range list {
 		out = append(out, f.text)
 	}
@@ -59,18 +59,18 @@ func TestGoAPI_ReportsOnlyIncompatibleChanges(t *testing.T) {
 		"renamed without alias": {"type T []int", "type U []int", "T is []int; T type"},
 		"alias removed":         {"type U []int; type T = U", "type U []int", "T = U"},
 	} {
-		_, before := checkSource(t, c.before)
-		_, after := checkSource(t, c.after)
+		_, before := typeCheckSource(t, c.before)
+		_, after := typeCheckSource(t, c.after)
 		released := describePackages([]*types.Package{before}, nil)
 		missing := released.missingFrom(describePackages([]*types.Package{after}, released))
-		if got := strings.Join(texts(missing), "; "); got != c.want {
+		if got := strings.Join(featureTexts(missing), "; "); got != c.want {
 			t.Errorf("%s: got the missing features %q, want %q", name, got, c.want)
 		}
 	}
 }
 
 func TestJSONFields_FollowEncodingJSON(t *testing.T) {
-	_, p := checkSource(t, strings.ReplaceAll(`
+	_, p := typeCheckSource(t, strings.ReplaceAll(`
 type T struct {
 	embedded
 	Renamed  *int 'json:"renamed,omitempty"'
@@ -87,7 +87,7 @@ func (text) MarshalText() ([]byte, error) { return nil, nil }`, "'", "`"))
 	found := features{}
 	addJSONFields(found, "T", p.Scope().Lookup("T").Type())
 	want := []string{".ByName.* string", ".Bytes base64", ".Children[] recursive", ".List[].On bool", ".Name string", ".renamed number"}
-	if got := texts(found.sorted()); !slices.Equal(got, want) {
+	if got := featureTexts(found.sorted()); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
@@ -102,11 +102,11 @@ func TestEvaluator_FindsTheValuesOfAnArgument(t *testing.T) {
 		"reassigned": {`s := "a"; s = "b"; use("/" + s)`, "/*"},
 		"recursive":  {`again("a")} ; func again(s string) { use(s); again(s + "b")`, "a *b"},
 	} {
-		p, _ := checkSource(t, "func use(string) {}\nfunc main() {"+c.body+"}")
+		p, _ := typeCheckSource(t, "func use(string) {}\nfunc main() {"+c.body+"}")
 		var got []string
 		p.inspect(func(n ast.Node) {
 			if call, ok := n.(*ast.CallExpr); ok && p.calleeName(call) == module+"p.use" {
-				got = append(got, slices.Concat(newEvaluator(p).values(call.Args[0])...)...)
+				got = append(got, slices.Concat(newEvaluator(p).possibleValues(call.Args[0])...)...)
 			}
 		})
 		if strings.Join(got, " ") != c.want {

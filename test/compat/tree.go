@@ -23,7 +23,7 @@ const module = "github.com/tripod-cluster/tripod/"
 // already built compiles nothing.
 type sourceTree struct {
 	root     string
-	scratch  string // a temporary directory that the caller removes
+	tempDir  string // a temporary directory that the caller removes
 	fset     *token.FileSet
 	importer types.Importer
 	packages []*sourcePackage    // all except those under test/, which are not part of the product
@@ -47,7 +47,7 @@ func loadTree(root, scratch string) (*sourceTree, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &sourceTree{root: root, scratch: scratch, fset: token.NewFileSet(), programs: map[string]*program{}}
+	t := &sourceTree{root: root, tempDir: scratch, fset: token.NewFileSet(), programs: map[string]*program{}}
 	all, err := t.goCommand("list", "-find", "./...")
 	if err != nil {
 		return nil, err

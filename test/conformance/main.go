@@ -89,7 +89,7 @@ func run(ctx context.Context, o options, screen io.Writer) (good bool, err error
 	}
 	var all []string
 	if o.node {
-		all, err = listNode(ctx, filepath.Join(o.images, "node"))
+		all, err = listNodeTests(ctx, filepath.Join(o.images, "node"))
 	} else {
 		all, err = s.list(ctx)
 	}
@@ -121,7 +121,7 @@ func run(ctx context.Context, o options, screen io.Writer) (good bool, err error
 		return false, err
 	}
 	if o.others {
-		if err := addHandler(ctx, c); err != nil {
+		if err := addRuntimeHandler(ctx, c); err != nil {
 			return false, err
 		}
 	}

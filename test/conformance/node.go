@@ -22,16 +22,16 @@ import (
 // shows whether it restarts the kubelet, so test names here consist of nodeTestPrefix, the file, a space and the
 // upstream name.
 const (
-	nodeTestPrefix = "e2e_node/"
-	nodeProgram    = "e2e_node.test"
-	nodeAccount    = "e2e-node"
-	nodeWork       = "/var/tmp/e2e-node" // on the host
+	nodeTestPrefix  = "e2e_node/"
+	nodeProgram     = "e2e_node.test"
+	nodeAccount     = "e2e-node"
+	nodeTestWorkDir = "/var/tmp/e2e-node" // on the host
 )
 
 var nodeTestLine = regexp.MustCompile(`(?m)^\s+\S*/e2e_node/(\w+\.go):\d+: (.*?)\s*$`)
 
-// listNode returns the names of the tests of e2e_node, without those that it shares with e2e.test.
-func listNode(ctx context.Context, dir string) (names []string, err error) {
+// listNodeTests returns the names of the tests of e2e_node, without those that it shares with e2e.test.
+func listNodeTests(ctx context.Context, dir string) (names []string, err error) {
 	c := exec.CommandContext(ctx, filepath.Join(dir, nodeProgram), "--list-tests")
 	c.Dir = dir // it makes a directory where it runs
 	out, err := c.Output()
@@ -65,15 +65,15 @@ type nodeRunner struct {
 // command returns the fleet arguments that run ginkgo with the flags on host 1.
 func (h nodeRunner) command(flags []string) []string {
 	// The tests validate the host against the kubelet's requirements unless they get a custom system spec.
-	script := `rm -rf ` + nodeWork + `; mkdir ` + nodeWork + `; cd ` + nodeWork + `; echo 'os: Linux' >host.yaml; exec "$@"`
+	script := `rm -rf ` + nodeTestWorkDir + `; mkdir ` + nodeTestWorkDir + `; cd ` + nodeTestWorkDir + `; echo 'os: Linux' >host.yaml; exec "$@"`
 	return slices.Concat([]string{"in", "1", "sh", "-euc", script, "-", h.dir + "/ginkgo"}, flags, []string{h.dir + "/" + nodeProgram, "--",
-		"--start-services=false", "--prepull-images=false", "--system-spec-file=" + nodeWork + "/host.yaml", "--config-dir=" + nodeWork,
-		"--container-runtime-endpoint=unix:///run/containerd/containerd.sock", "--dns-domain=cluster.local", "--report-dir=" + nodeWork, "--bearer-token=" + h.token})
+		"--start-services=false", "--prepull-images=false", "--system-spec-file=" + nodeTestWorkDir + "/host.yaml", "--config-dir=" + nodeTestWorkDir,
+		"--container-runtime-endpoint=unix:///run/containerd/containerd.sock", "--dns-domain=cluster.local", "--report-dir=" + nodeTestWorkDir, "--bearer-token=" + h.token})
 }
 
-// fetch copies the JUnit report from the host.
-func (h nodeRunner) fetch(ctx context.Context, c cluster.Cluster, to string) error {
-	report, err := c.Sh(context.WithoutCancel(ctx), 1, "cat "+nodeWork+"/junit_01.xml")
+// fetchJUnitReport copies the JUnit report from the host.
+func (h nodeRunner) fetchJUnitReport(ctx context.Context, c cluster.Cluster, to string) error {
+	report, err := c.Sh(context.WithoutCancel(ctx), 1, "cat "+nodeTestWorkDir+"/junit_01.xml")
 	if err != nil {
 		return err
 	}

@@ -10,11 +10,11 @@ import (
 
 // A host whose noded.yaml has pools of its own is left as it is.
 const (
-	addOvercommit = `f=/etc/noded/noded.yaml
+	addOvercommitScript = `f=/etc/noded/noded.yaml
 ! grep -q '^storage:' $f || exit 0
 echo 'storage: {pools: [{name: default, overcommitRatio: 100}]} # for the upstream tests' >>$f
 systemctl restart noded`
-	removeOvercommit = `f=/etc/noded/noded.yaml
+	removeOvercommitScript = `f=/etc/noded/noded.yaml
 grep -q '# for the upstream tests$' $f || exit 0
 sed -i '/# for the upstream tests$/d' $f
 systemctl restart noded`
@@ -32,8 +32,8 @@ func overcommitPools(ctx context.Context, c cluster.Cluster) (undo func() error,
 		}
 		return errors.Join(errs...)
 	}
-	undo = func() error { return each(context.WithoutCancel(ctx), removeOvercommit) }
-	if err := each(ctx, addOvercommit); err != nil {
+	undo = func() error { return each(context.WithoutCancel(ctx), removeOvercommitScript) }
+	if err := each(ctx, addOvercommitScript); err != nil {
 		return nil, errors.Join(err, undo())
 	}
 	return undo, nil

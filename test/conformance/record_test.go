@@ -9,10 +9,10 @@ import (
 )
 
 const (
-	jobs     = "[sig-apps] Job should delete pods when suspended"
-	replaced = "[sig-apps] Job of an older Kubernetes"
-	claims   = "[sig-storage] PersistentVolumes should bind"
-	windows  = "[sig-windows] Density of pods"
+	jobTestName      = "[sig-apps] Job should delete pods when suspended"
+	obsoleteTestName = "[sig-apps] Job of an older Kubernetes"
+	storageTestName  = "[sig-storage] PersistentVolumes should bind"
+	windowsTestName  = "[sig-windows] Density of pods"
 )
 
 func TestRecord_MergesRun(t *testing.T) {
@@ -21,11 +21,11 @@ func TestRecord_MergesRun(t *testing.T) {
 	if err != nil || len(r) != 0 {
 		t.Fatalf("without a file: %v, %v", r, err)
 	}
-	all := []string{secrets, jobs, claims, windows}
-	run := newRecords([]string{jobs, claims, secrets})
-	run.put(1, result{Name: claims, State: failed}, result{Name: secrets, State: failed})
-	r = record{jobs: passed, replaced: failed}.merge(all, run)
-	want := record{secrets: inConformance, jobs: passed, claims: failed}
+	all := []string{secrets, jobTestName, storageTestName, windowsTestName}
+	run := newRecords([]string{jobTestName, storageTestName, secrets})
+	run.put(1, result{Name: storageTestName, State: failed}, result{Name: secrets, State: failed})
+	r = record{jobTestName: passed, obsoleteTestName: failed}.merge(all, run)
+	want := record{secrets: inConformance, jobTestName: passed, storageTestName: failed}
 	if !maps.Equal(r, want) {
 		t.Errorf("got %v, want %v: what did not run keeps its state, what upstream dropped is gone", r, want)
 	}
@@ -35,14 +35,14 @@ func TestRecord_MergesRun(t *testing.T) {
 	if got, err := readRecord(path); err != nil || !maps.Equal(got, want) {
 		t.Errorf("read %v, %v, wrote %v", got, err, want)
 	}
-	if _, err := parseRecord(strings.NewReader("well " + jobs)); err == nil {
+	if _, err := parseRecord(strings.NewReader("well " + jobTestName)); err == nil {
 		t.Error("got no error for an unknown state")
 	}
 }
 
 func TestTable_CountsEachTestOnce(t *testing.T) {
-	r := record{secrets: inConformance, jobs: passed, claims: failed, "[sig-storage] x": neverRun, "[sig-storage] CSI [Flaky]": neverRun, "[sig-apps] y": skipped, "[sig-apps] z": failed}
-	got := table(r, map[string]string{claims: "there are no disks"})
+	r := record{secrets: inConformance, jobTestName: passed, storageTestName: failed, "[sig-storage] x": neverRun, "[sig-storage] CSI [Flaky]": neverRun, "[sig-apps] y": skipped, "[sig-apps] z": failed}
+	got := renderResultsTable(r, map[string]string{storageTestName: "there are no disks"})
 	for _, want := range []string{
 		"| apps | 3 | 0 | 1 | 1 | 1 | 0 |\n| storage | 4 | 1 | 0 | 1 | 0 | 2 |\n| all | 7 | 1 | 1 | 2 | 1 | 2 |\n",
 		"| there are no disks | 1 |\n",
@@ -70,7 +70,7 @@ func TestTable_PageIsUpToDate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !strings.Contains(string(page), tableBegin+table(r, causes)+tableEnd) {
+	if !strings.Contains(string(page), tableBegin+renderResultsTable(r, causes)+tableEnd) {
 		t.Errorf("the table in %s does not match %s; regenerate it with go run ./test/conformance -table", tablePage, recordFile)
 	}
 	for name := range causes {

@@ -35,14 +35,14 @@ var exclusions = []struct {
 	{"the test disrupts nodes", regexp.MustCompile(`\[Disruptive\]`)},
 	{"the test hosts' kernel has neither an NFS server nor iSCSI", regexp.MustCompile(`\[Driver: (nfs3?|iscsi)\]|\[NFS\]|PersistentVolumes NFS|DynamicProvisioner External`)},
 	{"the test hosts' kernel has no SCTP", regexp.MustCompile(`\[Feature:SCTPConnectivity\]`)},
-	{needsSidecars, regexp.MustCompile(`\[Driver: csi[-.]|\[sig-storage\] CSI Mock|\[Feature:Volume(Group)?SnapshotDataSource\]|any volume data source|MutableCSINode|\[sig-storage\] Volume metrics`)},
+	{needsSidecarsReason, regexp.MustCompile(`\[Driver: csi[-.]|\[sig-storage\] CSI Mock|\[Feature:Volume(Group)?SnapshotDataSource\]|any volume data source|MutableCSINode|\[sig-storage\] Volume metrics`)},
 }
 
-// needsSidecars is the exclusion reason for tests that need SIG Storage's sidecar images. images/build does not build
+// needsSidecarsReason is the exclusion reason for tests that need SIG Storage's sidecar images. images/build does not build
 // them; the tests run if their archives are present.
 const (
-	needsSidecars = "the test needs third-party CSI sidecar images"
-	sidecars      = "registry.k8s.io/sig-storage/csi-"
+	needsSidecarsReason = "the test needs third-party CSI sidecar images"
+	sidecarImagePrefix  = "registry.k8s.io/sig-storage/csi-"
 )
 
 // exclusionReason returns why a test in scope is not run, or "" if it runs.
@@ -63,8 +63,8 @@ func isConformance(name string) bool { return strings.Contains(name, conformance
 func nonConformanceFilter(images iter.Seq[string]) func(name string) bool {
 	lifted := ""
 	for i := range images {
-		if strings.HasPrefix(i, sidecars) {
-			lifted = needsSidecars
+		if strings.HasPrefix(i, sidecarImagePrefix) {
+			lifted = needsSidecarsReason
 		}
 	}
 	return func(name string) bool {

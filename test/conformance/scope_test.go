@@ -27,7 +27,7 @@ func TestNonConformanceFilter_SelectsRunnableTests(t *testing.T) {
 
 func TestNonConformanceFilter_SidecarImagesPresent(t *testing.T) {
 	const name = "[sig-storage] CSI Volumes [Driver: csi-hostpath] should store data"
-	if why := exclusionReason(name); why != needsSidecars {
+	if why := exclusionReason(name); why != needsSidecarsReason {
 		t.Errorf("got the exclusion reason %q, want the missing sidecar images", why)
 	}
 	if !nonConformanceFilter(slices.Values([]string{"registry.k8s.io/sig-storage/csi-attacher:v4"}))(name) {

@@ -96,7 +96,7 @@ func (s suite) run(ctx context.Context, name string, tests []string, procs int, 
 	}
 	report := filepath.Join(dir, "junit_01.xml")
 	if s.node != nil {
-		err = s.node.fetch(ctx, s.cluster, report)
+		err = s.node.fetchJUnitReport(ctx, s.cluster, report)
 	}
 	got, unread := readJUnit(report, fails)
 	if err := cmp.Or(err, unread); err != nil {

@@ -69,11 +69,11 @@ func writeTable(packageDir string, r record, causes map[string]string) error {
 	if !hasBegin || !hasEnd {
 		return fmt.Errorf("%s lacks the lines %q and %q, which enclose the table", path, tableBegin, tableEnd)
 	}
-	return os.WriteFile(path, []byte(before+tableBegin+table(r, causes)+tableEnd+after), 0o644)
+	return os.WriteFile(path, []byte(before+tableBegin+renderResultsTable(r, causes)+tableEnd+after), 0o644)
 }
 
-// table renders the results of the tests in scope as Markdown: counts by SIG, failure causes and exclusion reasons.
-func table(r record, causes map[string]string) string {
+// renderResultsTable renders the results of the tests in scope as Markdown: counts by SIG, failure causes and exclusion reasons.
+func renderResultsTable(r record, causes map[string]string) string {
 	type row struct{ all, conformance, passed, failed, skipped, notRun int }
 	rows := map[string]*row{}
 	sum := &row{}

@@ -37,15 +37,15 @@ func (d *Driver) CreateVolume(_ context.Context, r *csi.CreateVolumeRequest) (*c
 	}
 	bytes := max(r.GetCapacityRange().GetRequiredBytes(), 1<<20)
 	id := idForName(r.Name)
-	v, err := d.load(id)
+	v, err := d.loadVolume(id)
 	switch {
 	case err == nil && v.Bytes != bytes:
 		return nil, status.Errorf(codes.AlreadyExists, "volume %s is there with %d bytes", id, v.Bytes)
 	case status.Code(err) == codes.NotFound:
 		v = &volume{ID: id, Name: r.Name, Bytes: bytes, Snapshot: r.GetVolumeContentSource().GetSnapshot().GetSnapshotId(),
 			Block: slices.ContainsFunc(r.VolumeCapabilities, func(c *csi.VolumeCapability) bool { return c.GetBlock() != nil })}
-		if err = d.make(v); err == nil && v.Snapshot != "" {
-			err = d.copy(filepath.Join(d.cfg.Dir, "snapshots", v.Snapshot), d.data(id), v.Block)
+		if err = d.createVolumeFiles(v); err == nil && v.Snapshot != "" {
+			err = d.copy(filepath.Join(d.cfg.Dir, "snapshots", v.Snapshot), d.volumeDataPath(id), v.Block)
 		}
 	}
 	if err != nil {
@@ -73,7 +73,7 @@ func (d *Driver) copy(from, to string, file bool) error {
 }
 
 func (d *Driver) DeleteVolume(_ context.Context, r *csi.DeleteVolumeRequest) (*csi.DeleteVolumeResponse, error) {
-	v, err := d.load(r.VolumeId)
+	v, err := d.loadVolume(r.VolumeId)
 	if status.Code(err) == codes.NotFound {
 		return &csi.DeleteVolumeResponse{}, nil
 	}
@@ -85,28 +85,28 @@ func (d *Driver) DeleteVolume(_ context.Context, r *csi.DeleteVolumeRequest) (*c
 		return nil, err
 	}
 	if len(at) > 0 {
-		d.violation("DeleteVolume %s while it is at %s", v.ID, at[0])
+		d.recordViolation("DeleteVolume %s while it is at %s", v.ID, at[0])
 		return nil, status.Errorf(codes.FailedPrecondition, "volume %s is in use", v.ID)
 	}
-	return &csi.DeleteVolumeResponse{}, os.RemoveAll(d.dir(v.ID))
+	return &csi.DeleteVolumeResponse{}, os.RemoveAll(d.volumeDir(v.ID))
 }
 
 func (d *Driver) ControllerPublishVolume(_ context.Context, r *csi.ControllerPublishVolumeRequest) (*csi.ControllerPublishVolumeResponse, error) {
-	v, err := d.load(r.VolumeId)
+	v, err := d.loadVolume(r.VolumeId)
 	if err != nil {
 		return nil, err
 	}
 	if len(v.Attached) > 0 && !slices.Contains(v.Attached, r.NodeId) {
-		d.violation("ControllerPublishVolume %s to %s while it is attached to %v", v.ID, r.NodeId, v.Attached)
+		d.recordViolation("ControllerPublishVolume %s to %s while it is attached to %v", v.ID, r.NodeId, v.Attached)
 	}
 	if !slices.Contains(v.Attached, r.NodeId) {
 		v.Attached = append(v.Attached, r.NodeId)
 	}
-	return &csi.ControllerPublishVolumeResponse{PublishContext: map[string]string{"attached": r.NodeId}}, d.store(v)
+	return &csi.ControllerPublishVolumeResponse{PublishContext: map[string]string{"attached": r.NodeId}}, d.saveVolume(v)
 }
 
 func (d *Driver) ControllerUnpublishVolume(_ context.Context, r *csi.ControllerUnpublishVolumeRequest) (*csi.ControllerUnpublishVolumeResponse, error) {
-	v, err := d.load(r.VolumeId)
+	v, err := d.loadVolume(r.VolumeId)
 	if status.Code(err) == codes.NotFound {
 		return &csi.ControllerUnpublishVolumeResponse{}, nil
 	}
@@ -114,33 +114,33 @@ func (d *Driver) ControllerUnpublishVolume(_ context.Context, r *csi.ControllerU
 		return nil, err
 	}
 	if at, err := d.mountsOf(v); err != nil || len(at) > 0 {
-		d.violation("ControllerUnpublishVolume %s while it is at %v: %v", v.ID, at, err)
+		d.recordViolation("ControllerUnpublishVolume %s while it is at %v: %v", v.ID, at, err)
 	}
 	v.Attached = slices.DeleteFunc(v.Attached, func(n string) bool { return n == r.NodeId || r.NodeId == "" })
-	return &csi.ControllerUnpublishVolumeResponse{}, d.store(v)
+	return &csi.ControllerUnpublishVolumeResponse{}, d.saveVolume(v)
 }
 
 func (d *Driver) ValidateVolumeCapabilities(_ context.Context, r *csi.ValidateVolumeCapabilitiesRequest) (*csi.ValidateVolumeCapabilitiesResponse, error) {
-	if _, err := d.load(r.VolumeId); err != nil {
+	if _, err := d.loadVolume(r.VolumeId); err != nil {
 		return nil, err
 	}
 	return &csi.ValidateVolumeCapabilitiesResponse{Confirmed: &csi.ValidateVolumeCapabilitiesResponse_Confirmed{VolumeCapabilities: r.VolumeCapabilities}}, nil
 }
 
 func (d *Driver) ControllerExpandVolume(_ context.Context, r *csi.ControllerExpandVolumeRequest) (*csi.ControllerExpandVolumeResponse, error) {
-	v, err := d.load(r.VolumeId)
+	v, err := d.loadVolume(r.VolumeId)
 	if err != nil {
 		return nil, err
 	}
 	v.Bytes = max(v.Bytes, r.GetCapacityRange().GetRequiredBytes())
 	if v.Block {
-		err = os.Truncate(d.data(v.ID), v.Bytes)
+		err = os.Truncate(d.volumeDataPath(v.ID), v.Bytes)
 	}
-	return &csi.ControllerExpandVolumeResponse{CapacityBytes: v.Bytes, NodeExpansionRequired: true}, errors.Join(err, d.store(v))
+	return &csi.ControllerExpandVolumeResponse{CapacityBytes: v.Bytes, NodeExpansionRequired: true}, errors.Join(err, d.saveVolume(v))
 }
 
 func (d *Driver) CreateSnapshot(_ context.Context, r *csi.CreateSnapshotRequest) (*csi.CreateSnapshotResponse, error) {
-	v, err := d.load(r.SourceVolumeId)
+	v, err := d.loadVolume(r.SourceVolumeId)
 	if err != nil {
 		return nil, err
 	}
@@ -148,7 +148,7 @@ func (d *Driver) CreateSnapshot(_ context.Context, r *csi.CreateSnapshotRequest)
 	at := filepath.Join(d.cfg.Dir, "snapshots", id)
 	info, err := os.Stat(at)
 	if errors.Is(err, fs.ErrNotExist) {
-		if err = d.copy(d.data(v.ID), at, v.Block); err == nil {
+		if err = d.copy(d.volumeDataPath(v.ID), at, v.Block); err == nil {
 			info, err = os.Stat(at)
 		}
 	}

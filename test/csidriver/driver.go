@@ -54,10 +54,10 @@ type Driver struct {
 	csi.UnimplementedNodeServer
 	cfg Config
 
-	mu       sync.Mutex // serializes calls; not held while a call hangs
-	recordMu sync.Mutex
-	status   *registration.RegistrationStatus
-	last     map[string]any
+	mu                  sync.Mutex // serializes calls; not held while a call hangs
+	recordMu            sync.Mutex
+	status              *registration.RegistrationStatus
+	lastRequestByMethod map[string]any
 }
 
 // New returns a driver that uses the existing state in cfg.Dir.
@@ -67,7 +67,7 @@ func New(cfg Config) (*Driver, error) {
 			return nil, err
 		}
 	}
-	return &Driver{cfg: cfg, last: map[string]any{}}, nil
+	return &Driver{cfg: cfg, lastRequestByMethod: map[string]any{}}, nil
 }
 
 // Serve serves CSI on the socket endpoint until ctx is done, and plugin registration on the socket register unless it
@@ -143,7 +143,7 @@ func (d *Driver) Registered() *registration.RegistrationStatus {
 func (d *Driver) Last(method string) any {
 	d.recordMu.Lock()
 	defer d.recordMu.Unlock()
-	return d.last[method]
+	return d.lastRequestByMethod[method]
 }
 
 func (d *Driver) appendLine(file, format string, args ...any) {
@@ -159,11 +159,11 @@ func (d *Driver) appendLine(file, format string, args ...any) {
 	}
 }
 
-func (d *Driver) violation(format string, args ...any) {
+func (d *Driver) recordViolation(format string, args ...any) {
 	d.appendLine("violations", time.Now().UTC().Format(time.RFC3339)+" "+format, args...)
 }
 
-func (d *Driver) lines(file string) []string {
+func (d *Driver) readLines(file string) []string {
 	b, err := os.ReadFile(filepath.Join(d.cfg.Dir, file))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -175,10 +175,10 @@ func (d *Driver) lines(file string) []string {
 }
 
 // Calls returns the received calls, each as "METHOD VOLUME".
-func (d *Driver) Calls() []string { return d.lines("calls") }
+func (d *Driver) Calls() []string { return d.readLines("calls") }
 
 // Violations returns the recorded violations of the CSI specification.
-func (d *Driver) Violations() []string { return d.lines("violations") }
+func (d *Driver) Violations() []string { return d.readLines("violations") }
 
 // volume is the metadata stored in volume.json.
 type volume struct {
@@ -191,15 +191,15 @@ type volume struct {
 	Snapshot string   // the ID of the source snapshot
 }
 
-func (d *Driver) dir(id string) string { return filepath.Join(d.cfg.Dir, "volumes", id) }
+func (d *Driver) volumeDir(id string) string { return filepath.Join(d.cfg.Dir, "volumes", id) }
 
-func (d *Driver) data(id string) string { return filepath.Join(d.dir(id), "data") }
+func (d *Driver) volumeDataPath(id string) string { return filepath.Join(d.volumeDir(id), "data") }
 
-func (d *Driver) load(id string) (*volume, error) {
+func (d *Driver) loadVolume(id string) (*volume, error) {
 	if id == "" || strings.ContainsAny(id, "/\x00") || strings.HasPrefix(id, ".") {
 		return nil, status.Errorf(codes.InvalidArgument, "%q is no volume of this driver", id)
 	}
-	b, err := os.ReadFile(filepath.Join(d.dir(id), "volume.json"))
+	b, err := os.ReadFile(filepath.Join(d.volumeDir(id), "volume.json"))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, status.Errorf(codes.NotFound, "there is no volume %s", id)
 	}
@@ -210,15 +210,15 @@ func (d *Driver) load(id string) (*volume, error) {
 	return v, json.Unmarshal(b, v)
 }
 
-func (d *Driver) store(v *volume) error {
+func (d *Driver) saveVolume(v *volume) error {
 	b, err := json.Marshal(v)
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(d.dir(v.ID), 0o755); err != nil {
+	if err := os.MkdirAll(d.volumeDir(v.ID), 0o755); err != nil {
 		return err
 	}
-	path := filepath.Join(d.dir(v.ID), "volume.json")
+	path := filepath.Join(d.volumeDir(v.ID), "volume.json")
 	if err := os.WriteFile(path+"~", b, 0o644); err != nil {
 		return err
 	}
@@ -229,25 +229,25 @@ func (d *Driver) store(v *volume) error {
 func (d *Driver) Make(id string, bytes int64, block bool) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.make(&volume{ID: id, Name: id, Bytes: bytes, Block: block})
+	return d.createVolumeFiles(&volume{ID: id, Name: id, Bytes: bytes, Block: block})
 }
 
-func (d *Driver) make(v *volume) error {
-	if err := os.MkdirAll(d.dir(v.ID), 0o755); err != nil {
+func (d *Driver) createVolumeFiles(v *volume) error {
+	if err := os.MkdirAll(d.volumeDir(v.ID), 0o755); err != nil {
 		return err
 	}
 	if v.Block {
-		f, err := os.OpenFile(d.data(v.ID), os.O_CREATE|os.O_RDWR, 0o600)
+		f, err := os.OpenFile(d.volumeDataPath(v.ID), os.O_CREATE|os.O_RDWR, 0o600)
 		if err != nil {
 			return err
 		}
 		if err := errors.Join(f.Truncate(v.Bytes), f.Close()); err != nil {
 			return err
 		}
-	} else if err := os.MkdirAll(d.data(v.ID), 0o755); err != nil {
+	} else if err := os.MkdirAll(d.volumeDataPath(v.ID), 0o755); err != nil {
 		return err
 	}
-	return d.store(v)
+	return d.saveVolume(v)
 }
 
 func (d *Driver) hasCapability(c csi.NodeServiceCapability_RPC_Type) bool {

@@ -34,12 +34,14 @@ func (d *Driver) Fail(method string, f Fault) error {
 	return os.WriteFile(filepath.Join(d.cfg.Dir, "faults", method), []byte(f), 0o644)
 }
 
-func (d *Driver) releaseFile(method string) string {
+func (d *Driver) hangReleaseFilePath(method string) string {
 	return filepath.Join(d.cfg.Dir, "faults", method+".answer")
 }
 
 // Answer releases the response of a call that the Slow fault is blocking.
-func (d *Driver) Answer(method string) error { return os.WriteFile(d.releaseFile(method), nil, 0o644) }
+func (d *Driver) Answer(method string) error {
+	return os.WriteFile(d.hangReleaseFilePath(method), nil, 0o644)
+}
 
 // takeFault returns and clears the pending fault for a method, or "" if there is none.
 func (d *Driver) takeFault(method string) Fault {
@@ -68,7 +70,7 @@ func (d *Driver) intercept(ctx context.Context, req any, info *grpc.UnaryServerI
 		d.appendLine("calls", "%s %s", method, r.GetVolumeId())
 	}
 	d.recordMu.Lock()
-	d.last[method] = req
+	d.lastRequestByMethod[method] = req
 	d.recordMu.Unlock()
 	do := func() (any, error) {
 		d.mu.Lock()
@@ -100,7 +102,7 @@ func (d *Driver) intercept(ctx context.Context, req any, info *grpc.UnaryServerI
 		return nil, ctx.Err() // the caller's deadline can expire slightly later, and it would accept a success
 	case Slow:
 		out, err := do()
-		for ctx.Err() == nil && os.Remove(d.releaseFile(method)) != nil {
+		for ctx.Err() == nil && os.Remove(d.hangReleaseFilePath(method)) != nil {
 			time.Sleep(5 * time.Millisecond)
 		}
 		return out, cmp.Or(err, ctx.Err())

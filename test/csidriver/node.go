@@ -65,9 +65,9 @@ func (d *Driver) NodeGetCapabilities(context.Context, *csi.NodeGetCapabilitiesRe
 // mountsOf returns the bind mounts of a volume's directory or, for a block volume, of its device file.
 func (d *Driver) mountsOf(v *volume) ([]string, error) {
 	if v.Block {
-		return loopDeviceMounts(d.data(v.ID))
+		return loopDeviceMounts(d.volumeDataPath(v.ID))
 	}
-	return bindMountsOf(d.data(v.ID))
+	return bindMountsOf(d.volumeDataPath(v.ID))
 }
 
 func countMounts(path string) (int, error) {
@@ -76,21 +76,21 @@ func countMounts(path string) (int, error) {
 }
 
 func (d *Driver) NodeStageVolume(_ context.Context, r *csi.NodeStageVolumeRequest) (*csi.NodeStageVolumeResponse, error) {
-	v, err := d.load(r.VolumeId)
+	v, err := d.loadVolume(r.VolumeId)
 	if err != nil {
 		return nil, err
 	}
 	if r.StagingTargetPath == "" || r.VolumeCapability.GetAccessMode() == nil {
-		d.violation("NodeStageVolume %s without a path or an access mode", v.ID)
+		d.recordViolation("NodeStageVolume %s without a path or an access mode", v.ID)
 	}
 	if v.Block != (r.VolumeCapability.GetBlock() != nil) {
 		return nil, status.Errorf(codes.InvalidArgument, "volume %s is a device: %v", v.ID, v.Block)
 	}
 	if len(v.Attached) > 0 && !slices.Contains(v.Attached, d.cfg.Node) {
-		d.violation("NodeStageVolume %s on %s, attached to %v", v.ID, d.cfg.Node, v.Attached)
+		d.recordViolation("NodeStageVolume %s on %s, attached to %v", v.ID, d.cfg.Node, v.Attached)
 	}
 	if info, err := os.Stat(r.StagingTargetPath); err != nil || !info.IsDir() {
-		d.violation("NodeStageVolume %s at %s, which is no directory", v.ID, r.StagingTargetPath)
+		d.recordViolation("NodeStageVolume %s at %s, which is no directory", v.ID, r.StagingTargetPath)
 	}
 	if v.Block {
 		return &csi.NodeStageVolumeResponse{}, nil // the device is made when it is published
@@ -98,11 +98,11 @@ func (d *Driver) NodeStageVolume(_ context.Context, r *csi.NodeStageVolumeReques
 	if n, err := countMounts(r.StagingTargetPath); err != nil || n > 0 {
 		return &csi.NodeStageVolumeResponse{}, err
 	}
-	return &csi.NodeStageVolumeResponse{}, bind(d.data(v.ID), r.StagingTargetPath, false)
+	return &csi.NodeStageVolumeResponse{}, bindMount(d.volumeDataPath(v.ID), r.StagingTargetPath, false)
 }
 
 func (d *Driver) NodeUnstageVolume(_ context.Context, r *csi.NodeUnstageVolumeRequest) (*csi.NodeUnstageVolumeResponse, error) {
-	v, err := d.load(r.VolumeId)
+	v, err := d.loadVolume(r.VolumeId)
 	if err != nil {
 		return nil, err
 	}
@@ -111,33 +111,33 @@ func (d *Driver) NodeUnstageVolume(_ context.Context, r *csi.NodeUnstageVolumeRe
 		return nil, err
 	}
 	if i := slices.IndexFunc(at, func(p string) bool { return p != r.StagingTargetPath }); i >= 0 {
-		d.violation("NodeUnstageVolume %s while it is published at %s", v.ID, at[i])
+		d.recordViolation("NodeUnstageVolume %s while it is published at %s", v.ID, at[i])
 	}
 	return &csi.NodeUnstageVolumeResponse{}, unmount(r.StagingTargetPath)
 }
 
 func (d *Driver) NodePublishVolume(_ context.Context, r *csi.NodePublishVolumeRequest) (*csi.NodePublishVolumeResponse, error) {
 	inline := r.VolumeContext["csi.storage.k8s.io/ephemeral"] == "true"
-	v, err := d.load(r.VolumeId)
+	v, err := d.loadVolume(r.VolumeId)
 	if status.Code(err) == codes.NotFound && inline {
 		v = &volume{ID: r.VolumeId, Inline: true}
-		err = d.make(v)
+		err = d.createVolumeFiles(v)
 	}
 	if err != nil {
 		return nil, err
 	}
 	if d.hasCapability(csi.NodeServiceCapability_RPC_STAGE_UNSTAGE_VOLUME) && !v.Block && !inline {
 		if n, err := countMounts(r.StagingTargetPath); err != nil || n != 1 {
-			d.violation("NodePublishVolume %s with %d mounts at its staging path %q: %v", v.ID, n, r.StagingTargetPath, err)
+			d.recordViolation("NodePublishVolume %s with %d mounts at its staging path %q: %v", v.ID, n, r.StagingTargetPath, err)
 		}
 	}
 	if _, err := os.Stat(filepath.Dir(r.TargetPath)); err != nil {
-		d.violation("NodePublishVolume %s at %s, whose directory is not there", v.ID, r.TargetPath)
+		d.recordViolation("NodePublishVolume %s at %s, whose directory is not there", v.ID, r.TargetPath)
 	}
 	if n, err := countMounts(r.TargetPath); err != nil || n > 0 {
 		return &csi.NodePublishVolumeResponse{}, err
 	}
-	source := d.data(v.ID)
+	source := d.volumeDataPath(v.ID)
 	if v.Block {
 		if err := os.WriteFile(r.TargetPath, nil, 0o600); err != nil {
 			return nil, err
@@ -148,11 +148,11 @@ func (d *Driver) NodePublishVolume(_ context.Context, r *csi.NodePublishVolumeRe
 	} else if err := os.MkdirAll(r.TargetPath, 0o750); err != nil {
 		return nil, err
 	}
-	return &csi.NodePublishVolumeResponse{}, bind(source, r.TargetPath, r.Readonly)
+	return &csi.NodePublishVolumeResponse{}, bindMount(source, r.TargetPath, r.Readonly)
 }
 
 func (d *Driver) NodeUnpublishVolume(_ context.Context, r *csi.NodeUnpublishVolumeRequest) (*csi.NodeUnpublishVolumeResponse, error) {
-	v, err := d.load(r.VolumeId)
+	v, err := d.loadVolume(r.VolumeId)
 	if status.Code(err) == codes.NotFound { // an inline volume that has gone
 		return &csi.NodeUnpublishVolumeResponse{}, unmount(r.TargetPath)
 	}
@@ -170,35 +170,35 @@ func (d *Driver) NodeUnpublishVolume(_ context.Context, r *csi.NodeUnpublishVolu
 	}
 	switch {
 	case v.Inline:
-		err = os.RemoveAll(d.dir(v.ID))
+		err = os.RemoveAll(d.volumeDir(v.ID))
 	case v.Block:
 		var at []string
 		if at, err = d.mountsOf(v); err == nil && len(at) == 0 {
-			err = detachLoopDevices(d.data(v.ID))
+			err = detachLoopDevices(d.volumeDataPath(v.ID))
 		}
 	}
 	return &csi.NodeUnpublishVolumeResponse{}, err
 }
 
 func (d *Driver) NodeExpandVolume(_ context.Context, r *csi.NodeExpandVolumeRequest) (*csi.NodeExpandVolumeResponse, error) {
-	v, err := d.load(r.VolumeId)
+	v, err := d.loadVolume(r.VolumeId)
 	if err != nil {
 		return nil, err
 	}
 	if n, err := countMounts(r.VolumePath); err != nil || n == 0 {
-		d.violation("NodeExpandVolume %s at %s, where it is not: %v", v.ID, r.VolumePath, err)
+		d.recordViolation("NodeExpandVolume %s at %s, where it is not: %v", v.ID, r.VolumePath, err)
 	}
 	if want := r.GetCapacityRange().GetRequiredBytes(); want > v.Bytes {
 		return nil, status.Errorf(codes.OutOfRange, "volume %s has %d bytes, and the node is to show %d", v.ID, v.Bytes, want)
 	}
 	if v.Block {
-		err = resizeLoopDevices(d.data(v.ID))
+		err = resizeLoopDevices(d.volumeDataPath(v.ID))
 	}
 	return &csi.NodeExpandVolumeResponse{CapacityBytes: v.Bytes}, err
 }
 
 func (d *Driver) NodeGetVolumeStats(_ context.Context, r *csi.NodeGetVolumeStatsRequest) (*csi.NodeGetVolumeStatsResponse, error) {
-	v, err := d.load(r.VolumeId)
+	v, err := d.loadVolume(r.VolumeId)
 	if err != nil {
 		return nil, err
 	}
@@ -210,7 +210,7 @@ func (d *Driver) NodeGetVolumeStats(_ context.Context, r *csi.NodeGetVolumeStats
 		return out, nil
 	}
 	var used, files int64
-	err = filepath.WalkDir(d.data(v.ID), func(_ string, e fs.DirEntry, err error) error {
+	err = filepath.WalkDir(d.volumeDataPath(v.ID), func(_ string, e fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
@@ -229,7 +229,7 @@ func (d *Driver) NodeGetVolumeStats(_ context.Context, r *csi.NodeGetVolumeStats
 	return out, err
 }
 
-func bind(source, target string, readOnly bool) error {
+func bindMount(source, target string, readOnly bool) error {
 	if err := unix.Mount(source, target, "", unix.MS_BIND, ""); err != nil {
 		return status.Errorf(codes.Internal, "bind %s to %s: %v", source, target, err)
 	}

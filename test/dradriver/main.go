@@ -19,9 +19,9 @@ import (
 )
 
 const (
-	name   = "dra.tripod.test"
-	socket = "/var/lib/kubelet/plugins_registry/" + name + ".sock"
-	spec   = `cdiVersion: 0.7.0
+	name            = "dra.tripod.test"
+	socket          = "/var/lib/kubelet/plugins_registry/" + name + ".sock"
+	cdiSpecTemplate = `cdiVersion: 0.7.0
 kind: ` + name + `/device
 devices:
 - name: %q
@@ -59,16 +59,16 @@ func (driver) NotifyRegistrationStatus(_ context.Context, s *registration.Regist
 	return &registration.RegistrationStatusResponse{}, nil
 }
 
-func specPath(c *drapb.Claim) string { return "/var/run/cdi/" + name + "-" + c.Uid + ".yaml" }
+func cdiSpecPath(c *drapb.Claim) string { return "/var/run/cdi/" + name + "-" + c.Uid + ".yaml" }
 
 func (driver) NodePrepareResources(_ context.Context, r *drapb.NodePrepareResourcesRequest) (*drapb.NodePrepareResourcesResponse, error) {
 	out := &drapb.NodePrepareResourcesResponse{Claims: map[string]*drapb.NodePrepareResourceResponse{}}
 	for _, c := range r.Claims {
-		text := fmt.Sprintf(spec, c.Uid, c.Name)
+		text := fmt.Sprintf(cdiSpecTemplate, c.Uid, c.Name)
 		if strings.Contains(c.Name, "hook") {
 			text += "    hooks: [{hookName: createContainer, path: /bin/true}]\n"
 		}
-		if err := os.WriteFile(specPath(c), []byte(text), 0o644); err != nil {
+		if err := os.WriteFile(cdiSpecPath(c), []byte(text), 0o644); err != nil {
 			return nil, err
 		}
 		out.Claims[c.Uid] = &drapb.NodePrepareResourceResponse{Devices: []*drapb.Device{{PoolName: "pool", DeviceName: "device", CdiDeviceIds: []string{name + "/device=" + c.Uid}}}}
@@ -79,7 +79,7 @@ func (driver) NodePrepareResources(_ context.Context, r *drapb.NodePrepareResour
 func (driver) NodeUnprepareResources(_ context.Context, r *drapb.NodeUnprepareResourcesRequest) (*drapb.NodeUnprepareResourcesResponse, error) {
 	out := &drapb.NodeUnprepareResourcesResponse{Claims: map[string]*drapb.NodeUnprepareResourceResponse{}}
 	for _, c := range r.Claims {
-		if err := os.Remove(specPath(c)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		if err := os.Remove(cdiSpecPath(c)); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return nil, err
 		}
 		out.Claims[c.Uid] = &drapb.NodeUnprepareResourceResponse{}

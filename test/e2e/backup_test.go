@@ -25,13 +25,13 @@ func TestDisasterRecovery(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	onHosts(t, "systemctl stop controld", 1, 2, 3)
-	onHosts(t, "rm -rf /var/lib/controld/raft", 1, 2, 3)
+	runOnHosts(t, "systemctl stop controld", 1, 2, 3)
+	runOnHosts(t, "rm -rf /var/lib/controld/raft", 1, 2, 3)
 	if out, err := tryIn(1, "controld snapshot restore "+file); err == nil || !strings.Contains(err.Error(), "--yes") {
 		t.Errorf("a restore that nobody confirmed: %v\n%s", err, out)
 	}
 	t.Log(in(t, 1, "controld snapshot restore --yes "+file))
-	onHosts(t, "systemctl start controld", 2, 3)
+	runOnHosts(t, "systemctl start controld", 2, 3)
 	eventually(t, 3*time.Minute, "all peers vote in the new cluster", func() error {
 		st, err := status(1)
 		if err != nil {

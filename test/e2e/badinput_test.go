@@ -35,10 +35,10 @@ func bootSpare(t *testing.T) {
 // install installs the packages on hosts by apt.
 func install(t *testing.T, on ...int) {
 	t.Helper()
-	onHosts(t, `dpkg -s controld noded >/dev/null 2>&1 && exit 0
+	runOnHosts(t, `dpkg -s controld noded >/dev/null 2>&1 && exit 0
 		/srv/repo/setup >/dev/null
 		DEBIAN_FRONTEND=noninteractive apt-get install -y -qq -o Dpkg::Use-Pty=0 -o Dpkg::Options::=--force-unsafe-io controld noded kubectl >/var/log/install.log 2>&1 || { tail -n 20 /var/log/install.log >&2; exit 1; }`, on...)
-	onHosts(t, `test "$(systemctl is-enabled controld noded | sort -u)" = disabled`, on...) // installing starts nothing
+	runOnHosts(t, `test "$(systemctl is-enabled controld noded | sort -u)" = disabled`, on...) // installing starts nothing
 }
 
 // refuse runs a command on the spare host that must fail, and say all of words.

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// meteredPod is a client of the fixture's web servers. Its bandwidth annotation is deliberately invalid.
-const meteredPod = `
+// bandwidthLimitedPodManifest is a client of the fixture's web servers. Its bandwidth annotation is deliberately invalid.
+const bandwidthLimitedPodManifest = `
 apiVersion: v1
 kind: Pod
 metadata:
@@ -47,7 +47,7 @@ func TestBandwidth(t *testing.T) {
 		}
 	}
 
-	manifest(t, w.ns, meteredPod)
+	manifest(t, w.ns, bandwidthLimitedPodManifest)
 	eventually(t, time.Minute, "an event reports the invalid annotation", func() error {
 		out, err := tryKubectl("-n", w.ns, "get", "events", "--field-selector", "involvedObject.name=metered")
 		if err == nil && !strings.Contains(out, `ingress-bandwidth is "1Mbit"`) {
@@ -57,7 +57,7 @@ func TestBandwidth(t *testing.T) {
 	})
 	kubectl(t, "-n", w.ns, "annotate", "--overwrite", "pod", "metered", "kubernetes.io/ingress-bandwidth=1M")
 	limited := waitReady(t, w.ns, "app=metered", 1)
-	w.expect("the Service answers", limited, true, w.servers)
+	w.waitForReachability("the Service answers", limited, true, w.targetAddresses)
 	if err := checkLimited("metered"); err != nil {
 		t.Error(err)
 	}
@@ -66,8 +66,8 @@ func TestBandwidth(t *testing.T) {
 	devices(1)
 	eventually(t, time.Minute, "running servers are limited", func() error { return checkLimited(w.allowedClients[0].Name) })
 	manifest(t, w.ns, allowClients)
-	w.expect("clients without an allow rule are denied", limited, false, w.servers)
-	w.expect("allowed clients connect", w.allowedClients, true, w.servers)
+	w.waitForReachability("clients without an allow rule are denied", limited, false, w.targetAddresses)
+	w.waitForReachability("allowed clients connect", w.allowedClients, true, w.targetAddresses)
 
 	kubectl(t, "-n", w.ns, "delete", "daemonset", "web")
 	devices(0)

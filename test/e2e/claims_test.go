@@ -14,8 +14,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// database is a typical chart's StatefulSet: two replicas with one PVC each and no StorageClass.
-const database = `
+// databaseManifest is a typical chart's StatefulSet: two replicas with one PVC each and no StorageClass.
+const databaseManifest = `
 apiVersion: v1
 kind: Service
 metadata: {name: db}
@@ -43,10 +43,10 @@ spec:
     spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
 `
 
-// databaseOn is the database with all its pods on host i.
-func databaseOn(i int) string {
+// databaseManifestOnHost is the database with all its pods on host i.
+func databaseManifestOnHost(i int) string {
 	const line = "      terminationGracePeriodSeconds: 1\n"
-	return strings.Replace(database, line, line+"      nodeSelector: {kubernetes.io/hostname: "+cluster.Host(i)+"}\n", 1)
+	return strings.Replace(databaseManifest, line, line+"      nodeSelector: {kubernetes.io/hostname: "+cluster.Host(i)+"}\n", 1)
 }
 
 // TestStatefulSet_DataSurvivesDisruptions deletes a pod, restarts noded, cuts the host's power and moves noded's state
@@ -55,7 +55,7 @@ func TestStatefulSet_DataSurvivesDisruptions(t *testing.T) {
 	enter(t, stageBeforeRestart)
 	const host = faultHost
 	ns := namespace(t)
-	apply(t, ns, databaseOn(host))
+	apply(t, ns, databaseManifestOnHost(host))
 	waitReady(t, ns, "app=db", 2)
 	// From here on, only its volume can bring a new pod to that host.
 	kubectl(t, "-n", ns, "patch", "statefulset", "db", "-p", `{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null},"template":{"spec":{"nodeSelector":null}}}}`)

@@ -43,7 +43,7 @@ func TestMetrics_DashboardSeries(t *testing.T) {
 	const host = 1
 	manifest(t, ns, strings.Replace(dashboardPod, "HOST", cluster.Host(host), 1))
 	pod := waitReady(t, ns, "app=writer", 1)[0]
-	device := useDisk(t, host, pod)
+	device := generateVolumeIO(t, host, pod)
 	ofPod := `namespace="` + ns + `" pod="writer" `
 	for path, wants := range map[string][]struct{ prefix, names, labels string }{
 		"/metrics/cadvisor": {
@@ -88,9 +88,9 @@ func TestMetrics_DashboardSeries(t *testing.T) {
 	}
 }
 
-// useDisk makes the pod write to and read from its claim, and returns the claim's device. With cgroup v1, newer kernels
+// generateVolumeIO makes the pod write to and read from its claim, and returns the claim's device. With cgroup v1, newer kernels
 // count the I/O of a device only after a limit was set for it, so the container gets a limit that it never reaches.
-func useDisk(t *testing.T, host int, pod corev1.Pod) (device string) {
+func generateVolumeIO(t *testing.T, host int, pod corev1.Pod) (device string) {
 	t.Helper()
 	sh := func(script string) string {
 		return kubectl(t, "-n", pod.Namespace, "exec", pod.Name, "--", "sh", "-ec", script)

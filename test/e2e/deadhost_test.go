@@ -16,30 +16,30 @@ import (
 // connectionProber continuously opens new connections along routes. They run concurrently, because a connection to a
 // powered-off host hangs.
 type connectionProber struct {
-	mu     sync.Mutex
-	made   int
-	failed []failure
+	mu              sync.Mutex
+	connectionCount int
+	failed          []failedConnection
 	// outcomes has an entry for each connection, in the order in which they began.
-	outcomes []outcome
+	outcomes []connectionOutcome
 }
 
-type outcome int
+type connectionOutcome int
 
 const (
-	outcomePending outcome = iota
+	outcomePending connectionOutcome = iota
 	outcomeAnswered
 	outcomeFailed
 )
 
-// started is the number of connections that have begun.
-func (d *connectionProber) started() int {
+// startedCount is the number of connections that have begun.
+func (d *connectionProber) startedCount() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return len(d.outcomes)
 }
 
-// streak returns the position of the first n consecutive answered connections at or after position from.
-func (d *connectionProber) streak(from, n int) (position int, err error) {
+// findConsecutiveSuccesses returns the position of the first n consecutive answered connections at or after position from.
+func (d *connectionProber) findConsecutiveSuccesses(from, n int) (position int, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	length := 0
@@ -53,7 +53,7 @@ func (d *connectionProber) streak(from, n int) (position int, err error) {
 	return 0, fmt.Errorf("no %d consecutive connections of %d were answered", n, len(d.outcomes)-from)
 }
 
-type failure struct {
+type failedConnection struct {
 	began time.Time
 	route route
 	err   error
@@ -79,11 +79,11 @@ func startConnectionProber(t *testing.T, rs []route) (d *connectionProber, stop 
 					_, err := get(c, r.url)
 					d.mu.Lock()
 					defer d.mu.Unlock()
-					d.made++
+					d.connectionCount++
 					d.outcomes[position] = outcomeAnswered
 					if err != nil {
 						d.outcomes[position] = outcomeFailed
-						d.failed = append(d.failed, failure{began, r, err})
+						d.failed = append(d.failed, failedConnection{began, r, err})
 					}
 				})
 				select {
@@ -138,7 +138,7 @@ func TestService_AvoidsDeadHost(t *testing.T) {
 		return nil
 	})
 	detected := time.Now()
-	made := func() int { d.mu.Lock(); defer d.mu.Unlock(); return d.made }
+	made := func() int { d.mu.Lock(); defer d.mu.Unlock(); return d.connectionCount }
 	from := made()
 	eventuallyFast(t, time.Minute, "200 more connections", func() error {
 		if n := made() - from; n < 200 {
@@ -176,5 +176,5 @@ func TestService_AvoidsDeadHost(t *testing.T) {
 		}
 	}
 	t.Logf("%d new connections, %d failed; the last that failed began %v after the power cut; the host was known to be silent after %v; %d failed later, %d of them while the host came back",
-		d.made, len(d.failed), last.Sub(cut).Round(time.Millisecond), detected.Sub(cut).Round(time.Millisecond), late, after)
+		d.connectionCount, len(d.failed), last.Sub(cut).Round(time.Millisecond), detected.Sub(cut).Round(time.Millisecond), late, after)
 }

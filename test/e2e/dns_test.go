@@ -164,8 +164,8 @@ func resolve(ns, name string) error {
 // noded that is restarted meanwhile.
 func TestNamesWithoutTheControlPlane(t *testing.T) {
 	enter(t, stageBeforeOutage)
-	enterOutage(t, stageNoPeers)
-	onHosts(t, "! systemctl is-active -q controld", 1, 2, 3)
+	enterOutageStage(t, stageNoPeers)
+	runOnHosts(t, "! systemctl is-active -q controld", 1, 2, 3)
 	for i := 1; i <= hosts; i++ {
 		for _, when := range []string{"before", "after"} {
 			if when == "after" {

@@ -19,7 +19,7 @@ func TestJournal_NoFloodDuringOutage(t *testing.T) {
 	)
 	enter(t, stageBeforeOutage)
 	cursor := strings.TrimSpace(in(t, left, "journalctl -n 0 --show-cursor | sed -n 's/^-- cursor: //p'"))
-	enterOutage(t, stageNoQuorum)
+	enterOutageStage(t, stageNoQuorum)
 	eventually(t, time.Minute, "the remaining peer reports that it has no leader", func() error {
 		s, err := status(left)
 		if err == nil && !strings.Contains(s.Waiting, "no leader is known") {

@@ -35,14 +35,14 @@ func TestLoadBalancer_Failover(t *testing.T) {
 	from := route{outside(), "http://" + addr}
 	eventually(t, time.Minute, "it answers outside the hosts", func() error { _, err := get(webFrom(from.from), from.url); return err })
 
-	holder := holderOf(t, addr)
+	holder := hostWithAddress(t, addr)
 	t.Logf("%s is on host %d", addr, holder)
 	l := startLoad(t, []route{from, from, from})
 	l.more(t, 50)
 	in(t, holder, "systemctl restart noded")
 	l.more(t, 200)
 	l.finish(t)
-	if now := holderOf(t, addr); now != holder {
+	if now := hostWithAddress(t, addr); now != holder {
 		t.Errorf("the restart of noded moved the address to host %d", now)
 	}
 
@@ -52,13 +52,13 @@ func TestLoadBalancer_Failover(t *testing.T) {
 	kubectl(t, "drain", cluster.Host(holder), "--pod-selector=app=site", "--timeout=2m")
 	l.more(t, 200)
 	l.finish(t)
-	next := holderOf(t, addr)
+	next := hostWithAddress(t, addr)
 	if next == holder {
 		t.Errorf("the address stays on host %d, which is drained", holder)
 	}
 	kubectl(t, "uncordon", cluster.Host(holder))
 	eventually(t, time.Minute, "the address is back where it was", func() error {
-		if now := holderOf(t, addr); now != holder {
+		if now := hostWithAddress(t, addr); now != holder {
 			return fmt.Errorf("it is on host %d", now)
 		}
 		return nil
@@ -95,11 +95,11 @@ func TestLoadBalancer_Failover(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	afterCut := d.started()
-	next = holderOf(t, addr)
+	afterCut := d.startedCount()
+	next = hostWithAddress(t, addr)
 	var recovered int
 	eventuallyFast(t, 3*time.Minute, "the address answers at its new host", func() (err error) {
-		recovered, err = d.streak(afterCut, 50)
+		recovered, err = d.findConsecutiveSuccesses(afterCut, 50)
 		return err
 	})
 	wantStillReady(t, holder, "the address answered at its new host")
@@ -114,11 +114,11 @@ func TestLoadBalancer_Failover(t *testing.T) {
 		}
 	}
 	t.Logf("host %d lost power, and host %d has the address: of %d new connections %d failed, the last of them began %v after the power cut",
-		holder, next, d.made, len(d.failed), last.Sub(cut).Round(time.Millisecond))
+		holder, next, d.connectionCount, len(d.failed), last.Sub(cut).Round(time.Millisecond))
 }
 
-// holderOf is the host that has an address.
-func holderOf(t *testing.T, addr string) int {
+// hostWithAddress is the host that has an address.
+func hostWithAddress(t *testing.T, addr string) int {
 	t.Helper()
 	found := 0
 	eventually(t, time.Minute, "one host has "+addr, func() error {

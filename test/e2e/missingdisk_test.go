@@ -13,7 +13,7 @@ func TestMissingDisk_ReportedAndRecovered(t *testing.T) {
 	const host = 1
 	reserveHost(t, host)
 	ns := namespace(t)
-	apply(t, ns, strings.Replace(databaseOn(host), "replicas: 2", "replicas: 1", 1))
+	apply(t, ns, strings.Replace(databaseManifestOnHost(host), "replicas: 2", "replicas: 1", 1))
 	waitReady(t, ns, "app=db", 1)
 	id := kubectl(t, "-n", ns, "exec", "db-0", "--", "cat", "/data/id")
 	wantOutput := func(what string, ask func() (string, error), parts ...string) {

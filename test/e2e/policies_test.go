@@ -15,8 +15,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// onEveryHost returns a DaemonSet with one container, whose /notes directory survives a power cut.
-func onEveryHost(app, container string) string {
+// daemonSetManifest returns a DaemonSet with one container, whose /notes directory survives a power cut.
+func daemonSetManifest(app, container string) string {
 	return fmt.Sprintf(`---
 apiVersion: apps/v1
 kind: DaemonSet
@@ -49,8 +49,8 @@ var (
 
 // policyWorkloads runs three pods on every host: a web server with a readiness probe, a client that allowClients admits
 // (app=friend), and a client that it does not admit (app=stranger).
-var policyWorkloads = onEveryHost("web", `image: "tripod.local/web:1", ports: [{name: http, containerPort: 8080}], readinessProbe: {httpGet: {port: http}, periodSeconds: 1}`) +
-	onEveryHost("friend", shellContainer("sleep 100000")) + onEveryHost("stranger", shellContainer("sleep 100000")) + `---
+var policyWorkloads = daemonSetManifest("web", `image: "tripod.local/web:1", ports: [{name: http, containerPort: 8080}], readinessProbe: {httpGet: {port: http}, periodSeconds: 1}`) +
+	daemonSetManifest("friend", shellContainer("sleep 100000")) + daemonSetManifest("stranger", shellContainer("sleep 100000")) + `---
 apiVersion: v1
 kind: Service
 metadata: {name: web}
@@ -64,15 +64,15 @@ type policyFixture struct {
 	t                                  *testing.T
 	ns                                 string
 	web, allowedClients, deniedClients []corev1.Pod // by host
-	servers                            []string     // the name of the Service and every address of every web pod
+	targetAddresses                    []string     // the name of the Service and every address of every web pod
 }
 
 func newPolicyFixture(t *testing.T) *policyFixture {
-	w := &policyFixture{t: t, ns: namespace(t), servers: []string{"web"}}
+	w := &policyFixture{t: t, ns: namespace(t), targetAddresses: []string{"web"}}
 	manifest(t, w.ns, policyWorkloads)
 	w.web, w.allowedClients, w.deniedClients = w.pods("web"), w.pods("friend"), w.pods("stranger")
 	for _, p := range w.web {
-		w.servers = append(w.servers, serverAddresses(p)...)
+		w.targetAddresses = append(w.targetAddresses, serverAddresses(p)...)
 	}
 	return w
 }
@@ -108,8 +108,8 @@ func probeScript(seconds string, addrs []string) string {
 	return "(set -f; for a in " + strings.Join(addrs, " ") + "; do (curl -gs -o /dev/null --max-time " + seconds + " http://$a && echo $a) & done; wait)"
 }
 
-// expect waits until the pods reach all the addresses, or none of them if answered is false.
-func (w *policyFixture) expect(what string, pods []corev1.Pod, answered bool, addrs []string) {
+// waitForReachability waits until the pods reach all the addresses, or none of them if answered is false.
+func (w *policyFixture) waitForReachability(what string, pods []corev1.Pod, answered bool, addrs []string) {
 	w.t.Helper()
 	want := map[bool]int{true: len(addrs)}[answered]
 	w.execUntilSuccess(what, pods, fmt.Sprintf(`by=$( %s); echo "answered by: $by" >&2; test $(echo "$by" | wc -w) = %d`, probeScript("3", addrs), want))
@@ -118,12 +118,12 @@ func (w *policyFixture) expect(what string, pods []corev1.Pod, answered bool, ad
 func (w *policyFixture) restrictIngress() {
 	w.t.Helper()
 	manifest(w.t, w.ns, denyAll+allowClients)
-	w.expect("allowed clients connect", w.allowedClients, true, w.servers)
-	w.expect("other clients are denied", w.deniedClients, false, w.servers)
+	w.waitForReachability("allowed clients connect", w.allowedClients, true, w.targetAddresses)
+	w.waitForReachability("other clients are denied", w.deniedClients, false, w.targetAddresses)
 }
 
-// wantExplanation checks what `noded why connection` prints for the denied client and the server on host 1.
-func (w *policyFixture) wantExplanation(want ...string) {
+// wantWhyConnectionOutput checks what `noded why connection` prints for the denied client and the server on host 1.
+func (w *policyFixture) wantWhyConnectionOutput(want ...string) {
 	w.t.Helper()
 	out, _ := tryIn(1, fmt.Sprintf("noded why connection %s/%s %[1]s/%[3]s:8080 || echo status $?", w.ns, w.deniedClients[0].Name, w.web[0].Name))
 	if slices.ContainsFunc(want, func(s string) bool { return !strings.Contains(out, s) }) {
@@ -176,20 +176,20 @@ func (w *policyFixture) wantNoViolations(pods []corev1.Pod) {
 func TestNetworkPolicy_DefaultDeny(t *testing.T) {
 	parallel(t)
 	w := newPolicyFixture(t)
-	w.expect("all clients connect without a policy", w.deniedClients, true, w.servers)
+	w.waitForReachability("all clients connect without a policy", w.deniedClients, true, w.targetAddresses)
 	manifest(t, w.ns, denyAll)
-	w.expect("a default deny forbids", slices.Concat(w.allowedClients, w.deniedClients), false, w.servers)
+	w.waitForReachability("a default deny forbids", slices.Concat(w.allowedClients, w.deniedClients), false, w.targetAddresses)
 	w.pods("web") // readiness probes still pass
 	w.restrictIngress()
-	w.wantExplanation("forbidden", "status 1", w.ns+"/deny")
+	w.wantWhyConnectionOutput("forbidden", "status 1", w.ns+"/deny")
 	if out, _ := tryIn(1, "noded status || true"); !strings.Contains(out, "isolate") {
 		t.Errorf("noded status says nothing of policies:\n%s", out)
 	}
 	manifest(t, w.ns, networkPolicy("mute", "friend", "policyTypes: [Ingress, Egress]"))
-	w.expect("egress is denied", w.allowedClients, false, w.servers)
+	w.waitForReachability("egress is denied", w.allowedClients, false, w.targetAddresses)
 	w.execUntilSuccess("the node's DNS server still responds", w.allowedClients, "nslookup web."+w.ns+".svc.cluster.local | grep ^Name:")
 	kubectl(t, "-n", w.ns, "delete", "networkpolicies", "--all")
-	w.expect("all clients connect after the policies are deleted", w.deniedClients, true, w.servers)
+	w.waitForReachability("all clients connect after the policies are deleted", w.deniedClients, true, w.targetAddresses)
 }
 
 // TestClusterNetworkPolicy_Tiers checks that the CRD is installed automatically, that the Admin tier is evaluated
@@ -204,21 +204,21 @@ func TestClusterNetworkPolicy_Tiers(t *testing.T) {
 			"spec: {tier: %s, priority: 5, subject: {namespaces: {matchLabels: {kubernetes.io/metadata.name: %s}}}, %s}", name, tier, w.ns, rules))
 	}
 	tier("Baseline", "ingress: [{action: Deny, from: [{namespaces: {}}]}]")
-	w.expect("the baseline forbids", w.allowedClients, false, w.servers)
+	w.waitForReachability("the baseline forbids", w.allowedClients, false, w.targetAddresses)
 	manifest(t, w.ns, networkPolicy("open", "web", "ingress: [{}]"))
-	w.expect("a NetworkPolicy overrides the Baseline tier", w.deniedClients, true, w.servers)
+	w.waitForReachability("a NetworkPolicy overrides the Baseline tier", w.deniedClients, true, w.targetAddresses)
 
 	var nodes []string // port 10250 responds to plain HTTP with an error, which proves that it is reachable
 	for _, p := range w.web {
 		nodes = append(nodes, net.JoinHostPort(p.Status.HostIP, "10250"))
 	}
-	w.expect("pods reach the nodes", w.allowedClients, true, nodes)
+	w.waitForReachability("pods reach the nodes", w.allowedClients, true, nodes)
 	tier("Admin", `ingress: [{action: Pass, from: [{pods: {podSelector: {matchLabels: {app: friend}}}}]},
   {name: others, action: Deny, from: [{namespaces: {}}], protocols: [{destinationNamedPort: http}]}],
   egress: [{action: Accept, to: [{domainNames: [example.test]}]}, {action: Deny, to: [{nodes: {}}]}]`)
-	w.expect("the Admin tier overrides both, and also blocks the pod's own node", w.deniedClients, false, slices.Concat(w.servers, nodes))
-	w.expect("the NetworkPolicy decides after a Pass rule", w.allowedClients, true, w.servers)
-	w.wantExplanation("forbidden by ClusterNetworkPolicy "+w.ns+`-admin (tier Admin, priority 5), ingress rule 2 "others"`, "domainNames")
+	w.waitForReachability("the Admin tier overrides both, and also blocks the pod's own node", w.deniedClients, false, slices.Concat(w.targetAddresses, nodes))
+	w.waitForReachability("the NetworkPolicy decides after a Pass rule", w.allowedClients, true, w.targetAddresses)
+	w.wantWhyConnectionOutput("forbidden by ClusterNetworkPolicy "+w.ns+`-admin (tier Admin, priority 5), ingress rule 2 "others"`, "domainNames")
 	eventually(t, time.Minute, "the policy says what is not enforced", func() error {
 		out, err := tryKubectl("get", "clusternetworkpolicy", w.ns+"-admin")
 		if err == nil && !strings.Contains(out, "egress rule 1 accepts nothing") {
@@ -237,7 +237,7 @@ func TestNetworkPolicy_EnforcedFromFirstPacket(t *testing.T) {
 	w.restrictIngress()
 	w.applyFillerPolicies(1000, "role")
 	first := serverAddresses(w.web[0])
-	manifest(t, w.ns, denyEgress+onEveryHost("prisoner", shellContainer("echo >>/notes/starts; "+loopScript(probeScript("0.2", first))+"; sleep 100000")))
+	manifest(t, w.ns, denyEgress+daemonSetManifest("prisoner", shellContainer("echo >>/notes/starts; "+loopScript(probeScript("0.2", first))+"; sleep 100000")))
 	isolated := w.pods("prisoner")
 	w.startLoop(w.deniedClients[:1], probeScript("0.2", []string{"web"}))
 	w.execUntilSuccess("the prisoners try", isolated, "test -s /notes/tries")
@@ -251,11 +251,11 @@ func TestNetworkPolicy_EnforcedFromFirstPacket(t *testing.T) {
 		}
 		return nil
 	})
-	w.expect("allowed clients connect", w.allowedClients, true, serverAddresses(back))
-	w.expect("other clients are denied", w.deniedClients, false, serverAddresses(back))
+	w.waitForReachability("allowed clients connect", w.allowedClients, true, serverAddresses(back))
+	w.waitForReachability("other clients are denied", w.deniedClients, false, serverAddresses(back))
 	w.wantNoViolations(append(isolated, w.deniedClients[0]))
 	kubectl(t, "-n", w.ns, "delete", "networkpolicy", "prison")
-	w.expect("the isolated pods connect once their policy is deleted", isolated, true, first)
+	w.waitForReachability("the isolated pods connect once their policy is deleted", isolated, true, first)
 }
 
 // TestNetworkPolicy_Churn creates, changes and deletes 300 policies and restarts every noded. No denied connection may

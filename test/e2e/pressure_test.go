@@ -144,7 +144,7 @@ func TestNode_PressureStaticPodsAndShutdown(t *testing.T) {
 		waitForOutput(t, "Failed Terminated", "get", "-n", ns, "pod", "job", "-o", "jsonpath={.status.phase} {.status.reason}")
 		kubectl(t, "-n", ns, "delete", "pod", "needed", "--force")
 
-		enterOutage(t, stageNoPeers)
+		enterOutageStage(t, stageNoPeers)
 		if err := cluster.Stop(context.Background(), spare); err != nil { // releases the host's network and loop devices
 			t.Fatal(err)
 		}

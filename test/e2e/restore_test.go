@@ -209,7 +209,7 @@ func TestRestore_AllHostsLost(t *testing.T) {
 		t.Fatal(err)
 	}
 	install(t, fresh...)
-	onHosts(t, "cat >/etc/noded/noded.yaml <<'END'\n"+string(config)+"END", fresh...)
+	runOnHosts(t, "cat >/etc/noded/noded.yaml <<'END'\n"+string(config)+"END", fresh...)
 
 	// First restore with a copy of a former peer's identity and no recovery key.
 	in(t, fresh[0], restoreIdentityScript)
@@ -227,7 +227,7 @@ func TestRestore_AllHostsLost(t *testing.T) {
 	for _, i := range fresh[1:] {
 		in(t, i, "controld join "+joinToken("peer"))
 	}
-	onHosts(t, "cd /var/lib/noded/images; cp /srv/images/nginx.tar .part; mv .part nginx.tar", fresh...) // The application's image.
+	runOnHosts(t, "cd /var/lib/noded/images; cp /srv/images/nginx.tar .part; mv .part nginx.tar", fresh...) // The application's image.
 	for _, i := range fresh {
 		in(t, i, "noded join "+joinToken("node"))
 	}

@@ -16,25 +16,25 @@ import (
 
 // runtimeHost is a node whose containerd is under test, and a namespace for its pods.
 type runtimeHost struct {
-	i        int
-	node, ns string
+	hostIndex int
+	node, ns  string
 }
 
 // A node supports the features of its containerd version and explains how to get the others. With RUNTIMES="1.7 2"
 // (make runtimes), the spare host is upgraded from Debian's containerd to each version in turn while pods run.
 func TestContainerd_FeaturesByVersion(t *testing.T) {
 	upgrades := strings.Fields(os.Getenv("RUNTIMES"))
-	h := runtimeHost{i: 2}
+	h := runtimeHost{hostIndex: 2}
 	if len(upgrades) > 0 {
-		h.i = spare
-		joinSpare(t)
+		h.hostIndex = spare
+		joinSpareHost(t)
 	} else {
 		parallel(t)
 	}
-	h.node, h.ns = cluster.Host(h.i), namespace(t)
+	h.node, h.ns = cluster.Host(h.hostIndex), namespace(t)
 	t.Run("installed version", h.checkFeatures)
 	for _, version := range upgrades {
-		t.Run("upgraded to "+version, func(t *testing.T) { h.upgrade(t, version) })
+		t.Run("upgraded to "+version, func(t *testing.T) { h.checkContainerdUpgrade(t, version) })
 		t.Run("on "+version, h.checkFeatures)
 		t.Run("joined again on "+version, h.checkGeneratedConfig)
 	}
@@ -44,8 +44,8 @@ func TestContainerd_FeaturesByVersion(t *testing.T) {
 	}
 }
 
-// joinSpare joins the spare host as a tainted node, and resets it when the test ends.
-func joinSpare(t *testing.T) {
+// joinSpareHost joins the spare host as a tainted node, and resets it when the test ends.
+func joinSpareHost(t *testing.T) {
 	bootSpare(t)
 	t.Cleanup(func() {
 		in(t, spare, "noded reset --yes; mv /root/noded.yaml /etc/noded; rm /var/lib/noded/images/client.tar")
@@ -68,15 +68,15 @@ func installRuntime(t *testing.T, what string) {
 	}
 }
 
-// pod creates a sleeping pod. spec and container are extra YAML fields, each followed by a comma.
-func (h runtimeHost) pod(t *testing.T, name, spec, container string) {
+// createPod creates a sleeping pod. spec and container are extra YAML fields, each followed by a comma.
+func (h runtimeHost) createPod(t *testing.T, name, spec, container string) {
 	t.Helper()
 	apply(t, h.ns, fmt.Sprintf(`{apiVersion: v1, kind: Pod, metadata: {name: %s}, spec: {%s nodeName: %s, terminationGracePeriodSeconds: 1,
   containers: [{%s name: c, image: "tripod.local/client:1", command: [sh, -c, "echo here; trap exit USR1; while sleep 1; do :; done"]}]}}`, name, spec, h.node, container))
-	t.Cleanup(func() { h.remove(t, name) })
+	t.Cleanup(func() { h.deletePod(t, name) })
 }
 
-func (h runtimeHost) remove(t *testing.T, pod string) {
+func (h runtimeHost) deletePod(t *testing.T, pod string) {
 	t.Helper()
 	if t.Failed() {
 		t.Log(tryKubectl("-n", h.ns, "describe", "pod", pod))
@@ -94,8 +94,8 @@ func (h runtimeHost) waitForEvent(t *testing.T, pod, want string) {
 	waitForOutput(t, want, "-n", h.ns, "get", "events", "--field-selector", "involvedObject.name="+pod)
 }
 
-// sh runs a script in a pod as soon as that runs.
-func (h runtimeHost) sh(t *testing.T, pod, script string) (out string) {
+// execInPod runs a script in a pod as soon as that runs.
+func (h runtimeHost) execInPod(t *testing.T, pod, script string) (out string) {
 	t.Helper()
 	eventually(t, 3*time.Minute, pod+" runs "+script, func() (err error) {
 		out, err = tryKubectl("-n", h.ns, "exec", pod, "--", "sh", "-ec", script)
@@ -107,7 +107,7 @@ func (h runtimeHost) sh(t *testing.T, pod, script string) (out string) {
 // hasContainerd2 reports whether the host runs containerd 2.
 func (h runtimeHost) hasContainerd2(t *testing.T) bool {
 	t.Helper()
-	return strings.Contains(in(t, h.i, "containerd --version"), " v2.")
+	return strings.Contains(in(t, h.hostIndex, "containerd --version"), " v2.")
 }
 
 func (h runtimeHost) requestCheckpoint(pod string) (string, error) {
@@ -123,10 +123,10 @@ const (
 )
 
 func (h runtimeHost) checkFeatures(t *testing.T) {
-	h.pod(t, "plain", runtimeTestVolumes, runtimeTestMounts)
-	h.pod(t, "users", userNamespace+runtimeTestVolumes+"securityContext: {fsGroup: 200},", runtimeTestMounts)
-	h.pod(t, "strict", strictGroups, "")
-	if got := h.sh(t, "plain", "cat /proc/self/uid_map; stat -c %u /image/etc/passwd"); got != "0 0 4294967295 0" {
+	h.createPod(t, "plain", runtimeTestVolumes, runtimeTestMounts)
+	h.createPod(t, "users", userNamespace+runtimeTestVolumes+"securityContext: {fsGroup: 200},", runtimeTestMounts)
+	h.createPod(t, "strict", strictGroups, "")
+	if got := h.execInPod(t, "plain", "cat /proc/self/uid_map; stat -c %u /image/etc/passwd"); got != "0 0 4294967295 0" {
 		t.Errorf("a plain pod has %s", got)
 	}
 	waitForOutput(t, "here", "-n", h.ns, "logs", "plain")
@@ -152,23 +152,23 @@ func (h runtimeHost) checkFeatures(t *testing.T) {
 	}
 
 	const account = "/var/run/secrets/kubernetes.io/serviceaccount/token"
-	if got := h.sh(t, "users", "touch /disk/new; stat -L -c %u:%g /etc/passwd /etc/hosts /image/etc/passwd /part/passwd /disk/new /memory "+account); got != "0:0 0:0 0:0 0:0 0:200 0:200 0:200" {
+	if got := h.execInPod(t, "users", "touch /disk/new; stat -L -c %u:%g /etc/passwd /etc/hosts /image/etc/passwd /part/passwd /disk/new /memory "+account); got != "0:0 0:0 0:0 0:0 0:200 0:200 0:200" {
 		t.Errorf("in a user namespace, files are of %s", got)
 	}
-	if first, count := h.idRange(t, "users"); first < 65536 || count != 65536 {
+	if first, count := h.userNamespaceIDRange(t, "users"); first < 65536 || count != 65536 {
 		t.Errorf("a pod has %d IDs from %d on", count, first)
 	}
-	h.sh(t, "users", "curl -sk https://kubernetes.default/version")
+	h.execInPod(t, "users", "curl -sk https://kubernetes.default/version")
 	h.waitForStats(t, "users")
 	kubectl(t, "-n", h.ns, "debug", "users", "-c", "debug", "--target=c", "--profile=baseline", "--image=tripod.local/client:1", "--", "cat", "/proc/self/uid_map")
 	waitForOutput(t, " 65536", "-n", h.ns, "logs", "users", "-c", "debug")
 }
 
-// idRange returns the range of host IDs that is mapped into a pod's user namespace.
-func (h runtimeHost) idRange(t *testing.T, pod string) (first, count int64) {
+// userNamespaceIDRange returns the range of host IDs that is mapped into a pod's user namespace.
+func (h runtimeHost) userNamespaceIDRange(t *testing.T, pod string) (first, count int64) {
 	t.Helper()
-	got := h.sh(t, pod, "cat /proc/self/uid_map")
-	if _, err := fmt.Sscanf(got, "0 %d %d", &first, &count); err != nil || got != h.sh(t, pod, "cat /proc/self/gid_map") {
+	got := h.execInPod(t, pod, "cat /proc/self/uid_map")
+	if _, err := fmt.Sscanf(got, "0 %d %d", &first, &count); err != nil || got != h.execInPod(t, pod, "cat /proc/self/gid_map") {
 		t.Fatalf("pod %s has users %q, and other groups: %v", pod, got, err)
 	}
 	return first, count
@@ -201,30 +201,30 @@ func (h runtimeHost) waitForStats(t *testing.T, pod string) {
 	})
 }
 
-// upgrade checks that a pod started by the old containerd keeps running, restarts and terminates under the new one, and
+// checkContainerdUpgrade checks that a pod started by the old containerd keeps running, restarts and terminates under the new one, and
 // that image archives are still imported.
-func (h runtimeHost) upgrade(t *testing.T, version string) {
+func (h runtimeHost) checkContainerdUpgrade(t *testing.T, version string) {
 	const self, restarts = "cat /proc/1/stat | cut -d' ' -f22; ls /image/etc/passwd", ".status.containerStatuses[0].restartCount"
-	h.pod(t, "former", runtimeTestVolumes, runtimeTestMounts)
-	before := h.sh(t, "former", self)
+	h.createPod(t, "former", runtimeTestVolumes, runtimeTestMounts)
+	before := h.execInPod(t, "former", self)
 	address := kubectl(t, "-n", h.ns, "get", "pod", "former", "-o", "jsonpath={.status.podIP}")
 	installRuntime(t, version)
 	waitForOutput(t, "containerd://v"+version, "get", "node", h.node, "-o", "jsonpath={.status.nodeInfo.containerRuntimeVersion}")
-	if after := h.sh(t, "former", self); after != before {
+	if after := h.execInPod(t, "former", self); after != before {
 		t.Errorf("its process began at %s, and now at %s", before, after)
 	}
 	h.waitForField(t, "former", restarts, "0")
 	h.waitForStats(t, "former")
-	h.sh(t, "former", "kill -USR1 1")
+	h.execInPod(t, "former", "kill -USR1 1")
 	h.waitForField(t, "former", restarts, "1")
-	h.sh(t, "former", self)
+	h.execInPod(t, "former", self)
 	h.waitForField(t, "former", ".status.podIP", address)
-	h.remove(t, "former")
+	h.deletePod(t, "former")
 
-	in(t, h.i, "ctr -n k8s.io images ls -q | xargs ctr -n k8s.io images rm --sync; cd /var/lib/noded/images; gzip -1 <client.tar >.new; touch -r client.tar .new; mv .new client.tar; systemctl restart noded")
-	h.pod(t, "imported", runtimeTestVolumes, runtimeTestMounts)
-	h.sh(t, "imported", self)
-	in(t, h.i, "cd /var/lib/noded/images; cp /srv/images/client.tar .new; mv .new client.tar")
+	in(t, h.hostIndex, "ctr -n k8s.io images ls -q | xargs ctr -n k8s.io images rm --sync; cd /var/lib/noded/images; gzip -1 <client.tar >.new; touch -r client.tar .new; mv .new client.tar; systemctl restart noded")
+	h.createPod(t, "imported", runtimeTestVolumes, runtimeTestMounts)
+	h.execInPod(t, "imported", self)
+	in(t, h.hostIndex, "cd /var/lib/noded/images; cp /srv/images/client.tar .new; mv .new client.tar")
 }
 
 // fakeRuntime is an OCI runtime that calls runc, except that it fakes checkpoints without criu.
@@ -235,12 +235,12 @@ exec runc "$@"`
 
 // addRuntimeClass adds a runtime handler as docs/devices.md describes, and returns the pod field that selects it.
 func (h runtimeHost) addRuntimeClass(t *testing.T) string {
-	in(t, h.i, "cat >/usr/local/bin/gpu-runtime <<'X'\n"+fakeRuntime+"\nX\nchmod +x /usr/local/bin/gpu-runtime")
+	in(t, h.hostIndex, "cat >/usr/local/bin/gpu-runtime <<'X'\n"+fakeRuntime+"\nX\nchmod +x /usr/local/bin/gpu-runtime")
 	file, plugin, head := "/etc/containerd/config.toml", "io.containerd.grpc.v1.cri", ""
 	if h.hasContainerd2(t) {
 		file, plugin, head = "/etc/containerd/conf.d/gpu.toml", "io.containerd.cri.v1.runtime", "version = 3"
 	}
-	in(t, h.i, fmt.Sprintf(`mkdir -p /etc/containerd/conf.d; cp /etc/containerd/config.toml /root
+	in(t, h.hostIndex, fmt.Sprintf(`mkdir -p /etc/containerd/conf.d; cp /etc/containerd/config.toml /root
 		cat >>%s <<X
 %s
 [plugins."%s".containerd.runtimes.gpu]
@@ -253,7 +253,7 @@ X
 	apply(t, h.ns, "{apiVersion: node.k8s.io/v1, kind: RuntimeClass, metadata: {name: "+h.ns+"}, handler: gpu}")
 	t.Cleanup(func() {
 		kubectl(t, "delete", "runtimeclass", h.ns)
-		in(t, h.i, "rm -f /usr/local/bin/gpu-runtime /etc/containerd/conf.d/gpu.toml; mv /root/config.toml /etc/containerd; systemctl restart containerd")
+		in(t, h.hostIndex, "rm -f /usr/local/bin/gpu-runtime /etc/containerd/conf.d/gpu.toml; mv /root/config.toml /etc/containerd; systemctl restart containerd")
 	})
 	return "runtimeClassName: " + h.ns + ","
 }
@@ -261,18 +261,18 @@ X
 // checkGeneratedConfig checks that the containerd configuration written by noded works, also with an additional
 // handler.
 func (h runtimeHost) checkGeneratedConfig(t *testing.T) {
-	in(t, h.i, "noded join "+token(t, "node"))
-	h.pod(t, "gpu", h.addRuntimeClass(t), "")
-	h.pod(t, "cpu", "", "")
-	h.sh(t, "gpu", "true")
-	h.sh(t, "cpu", "true")
-	in(t, h.i, "test -e /run/gpu-runtime-ran; noded status")
-	h.remove(t, "gpu")
-	h.remove(t, "cpu")
+	in(t, h.hostIndex, "noded join "+token(t, "node"))
+	h.createPod(t, "gpu", h.addRuntimeClass(t), "")
+	h.createPod(t, "cpu", "", "")
+	h.execInPod(t, "gpu", "true")
+	h.execInPod(t, "cpu", "true")
+	in(t, h.hostIndex, "test -e /run/gpu-runtime-ran; noded status")
+	h.deletePod(t, "gpu")
+	h.deletePod(t, "cpu")
 
-	in(t, h.i, "sed -i -e 's/Cgroup = true/Cgroup = false/;t' -e 's/Cgroup = false/Cgroup = true/' /etc/containerd/config.toml; systemctl restart containerd")
+	in(t, h.hostIndex, "sed -i -e 's/Cgroup = true/Cgroup = false/;t' -e 's/Cgroup = false/Cgroup = true/' /etc/containerd/config.toml; systemctl restart containerd")
 	eventually(t, time.Minute, "noded reports the cgroup driver mismatch", func() error {
-		_, err := tryIn(h.i, "noded status | grep 'set SystemdCgroup'")
+		_, err := tryIn(h.hostIndex, "noded status | grep 'set SystemdCgroup'")
 		return err
 	})
 }
@@ -281,33 +281,33 @@ func (h runtimeHost) checkGeneratedConfig(t *testing.T) {
 // is deleted.
 func (h runtimeHost) checkIDAllocation(t *testing.T) {
 	const first, count = 1 << 20, 2 << 16
-	t.Cleanup(func() { in(t, h.i, "sed -i /^kubelet:/d /etc/subuid /etc/subgid") })
-	in(t, h.i, fmt.Sprintf(`echo kubelet:%d:%d | tee -a /etc/subuid >>/etc/subgid
+	t.Cleanup(func() { in(t, h.hostIndex, "sed -i /^kubelet:/d /etc/subuid /etc/subgid") })
+	in(t, h.hostIndex, fmt.Sprintf(`echo kubelet:%d:%d | tee -a /etc/subuid >>/etc/subgid
 		echo 'userNamespaces: {idsPerPod: %d}' >>/etc/noded/noded.yaml; systemctl restart noded`, first, 2*count, count))
-	h.pod(t, "one", userNamespace+runtimeTestVolumes, runtimeTestMounts)
-	h.pod(t, "two", userNamespace, "")
-	one, n := h.idRange(t, "one")
-	two, _ := h.idRange(t, "two")
+	h.createPod(t, "one", userNamespace+runtimeTestVolumes, runtimeTestMounts)
+	h.createPod(t, "two", userNamespace, "")
+	one, n := h.userNamespaceIDRange(t, "one")
+	two, _ := h.userNamespaceIDRange(t, "two")
 	if min(one, two) != first || max(one, two) != first+count || n != count {
 		t.Fatalf("the pods have %d IDs, from %d and %d on", n, one, two)
 	}
-	h.sh(t, "one", "touch /disk/kept; chown 70000 /disk/kept")
+	h.execInPod(t, "one", "touch /disk/kept; chown 70000 /disk/kept")
 
-	in(t, h.i, "systemctl restart noded")
-	h.pod(t, "three", userNamespace, "")
+	in(t, h.hostIndex, "systemctl restart noded")
+	h.createPod(t, "three", userNamespace, "")
 	h.waitForEvent(t, "three", "IDs are free for its user namespace")
 	waitForOutput(t, "\nkubelet_started_user_namespaced_pods_errors_total ", "get", "--raw", "/api/v1/nodes/"+h.node+"/proxy/metrics")
-	if err := cluster.Kill(t.Context(), h.i); err != nil {
+	if err := cluster.Kill(t.Context(), h.hostIndex); err != nil {
 		t.Fatal(err)
 	}
-	if err := cluster.Start(t.Context(), h.i); err != nil {
+	if err := cluster.Start(t.Context(), h.hostIndex); err != nil {
 		t.Fatal(err)
 	}
-	if again, _ := h.idRange(t, "one"); again != one || h.sh(t, "one", "stat -c %u /disk/kept /image/etc") != "70000 0" {
+	if again, _ := h.userNamespaceIDRange(t, "one"); again != one || h.execInPod(t, "one", "stat -c %u /disk/kept /image/etc") != "70000 0" {
 		t.Errorf("after a power cut a pod's IDs begin at %d, not at %d, or its files are another's", again, one)
 	}
-	h.remove(t, "two")
-	if three, _ := h.idRange(t, "three"); three != two {
+	h.deletePod(t, "two")
+	if three, _ := h.userNamespaceIDRange(t, "three"); three != two {
 		t.Errorf("the third pod's IDs begin at %d, the free ones at %d", three, two)
 	}
 }
@@ -316,10 +316,10 @@ func (h runtimeHost) checkIDAllocation(t *testing.T) {
 // The container keeps running in both cases.
 func (h runtimeHost) checkpoint(t *testing.T) {
 	installRuntime(t, "criu")
-	h.pod(t, "stand-in", h.addRuntimeClass(t), "")
-	h.pod(t, "criu", "", "")
+	h.createPod(t, "stand-in", h.addRuntimeClass(t), "")
+	h.createPod(t, "criu", "", "")
 	for _, pod := range []string{"stand-in", "criu"} {
-		h.sh(t, pod, "echo evidence >/left")
+		h.execInPod(t, pod, "echo evidence >/left")
 		out, err := h.requestCheckpoint(pod)
 		var answer struct{ Items []string }
 		switch {
@@ -328,12 +328,12 @@ func (h runtimeHost) checkpoint(t *testing.T) {
 		case err != nil || json.Unmarshal([]byte(out), &answer) != nil || len(answer.Items) != 1:
 			t.Fatalf("%s: %s, %v", pod, out, err)
 		default:
-			got := in(t, h.i, "a="+answer.Items[0]+"; stat -c %a $a ${a%/*}; tar -tf $a | grep -c checkpoint/pstree.img; tar -xOf $a rootfs-diff.tar | tar -xzO left")
+			got := in(t, h.hostIndex, "a="+answer.Items[0]+"; stat -c %a $a ${a%/*}; tar -tf $a | grep -c checkpoint/pstree.img; tar -xOf $a rootfs-diff.tar | tar -xzO left")
 			if got != "600\n700\n1\nevidence\n" {
 				t.Errorf("%s: %q", answer.Items[0], got)
 			}
 		}
-		h.sh(t, pod, "cat /left")
+		h.execInPod(t, pod, "cat /left")
 		h.waitForField(t, pod, ".status.containerStatuses[0].restartCount", "0")
 	}
 }

@@ -69,14 +69,14 @@ var stages = map[stage]struct {
 	}},
 	stageBeforeOutage: {"before the outage", func(*testing.T) {}},
 	stageNoQuorum: {"no quorum", func(t *testing.T) {
-		onHosts(t, "systemctl stop controld", 2, 3)
+		runOnHosts(t, "systemctl stop controld", 2, 3)
 	}},
 	stageNoPeers: {"no peers", func(t *testing.T) {
-		onHosts(t, "systemctl stop controld", 1, 2, 3)
+		runOnHosts(t, "systemctl stop controld", 1, 2, 3)
 	}},
 	stageAfterOutage: {"after the outage", func(t *testing.T) {
-		onHosts(t, "systemctl start controld", 1, 2, 3)
-		eventually(t, 4*time.Minute, "every peer serves", peersServe)
+		runOnHosts(t, "systemctl start controld", 1, 2, 3)
+		eventually(t, 4*time.Minute, "every peer serves", checkPeersReady)
 	}},
 	stageOneHost:        {"one host each", func(t *testing.T) { whole(t) }},
 	stageBeforeRestart:  {"before the restart of noded", func(t *testing.T) { whole(t) }},
@@ -91,8 +91,8 @@ var stages = map[stage]struct {
 	stageLast:          {"last", func(t *testing.T) { whole(t) }},
 }
 
-// peersServe returns an error unless every peer is ready and the API answers on the virtual IP.
-func peersServe() error {
+// checkPeersReady returns an error unless every peer is ready and the API answers on the virtual IP.
+func checkPeersReady() error {
 	for i := 1; i <= hosts; i++ {
 		s, err := status(i)
 		if err != nil {
@@ -108,10 +108,10 @@ func peersServe() error {
 
 // stageTracker knows the stage of each test, and holds a test back until its stage begins.
 type stageTracker struct {
-	mu      sync.Mutex
-	changed *sync.Cond
-	tests   map[string]stage // by the name of the top-level test
-	starts  map[stage]*stageStart
+	mu          sync.Mutex
+	changed     *sync.Cond
+	stageByTest map[string]stage // by the name of the top-level test
+	starts      map[stage]*stageStart
 }
 
 type stageStart struct {
@@ -122,7 +122,7 @@ type stageStart struct {
 var tracker = newStageTracker()
 
 func newStageTracker() *stageTracker {
-	s := &stageTracker{tests: map[string]stage{}, starts: map[stage]*stageStart{}}
+	s := &stageTracker{stageByTest: map[string]stage{}, starts: map[stage]*stageStart{}}
 	s.changed = sync.NewCond(&s.mu)
 	return s
 }
@@ -131,8 +131,8 @@ func newStageTracker() *stageTracker {
 func (s *stageTracker) advance(test string, to stage) (isNew bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	from, known := s.tests[test]
-	s.tests[test] = max(from, to)
+	from, known := s.stageByTest[test]
+	s.stageByTest[test] = max(from, to)
 	s.changed.Broadcast()
 	return !known
 }
@@ -140,8 +140,8 @@ func (s *stageTracker) advance(test string, to stage) (isNew bool) {
 func (s *stageTracker) remove(test string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.tests, test)
-	if len(s.tests) == 0 {
+	delete(s.stageByTest, test)
+	if len(s.stageByTest) == 0 {
 		clear(s.starts) // With -count, the next round starts every stage again.
 	}
 	s.changed.Broadcast()
@@ -151,7 +151,7 @@ func (s *stageTracker) remove(test string) {
 func (s *stageTracker) await(want stage) *stageStart {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for s.anyBefore(want) {
+	for s.hasTestInEarlierStage(want) {
 		s.changed.Wait()
 	}
 	if s.starts[want] == nil {
@@ -160,8 +160,8 @@ func (s *stageTracker) await(want stage) *stageStart {
 	return s.starts[want]
 }
 
-func (s *stageTracker) anyBefore(want stage) bool {
-	for _, at := range s.tests {
+func (s *stageTracker) hasTestInEarlierStage(want stage) bool {
+	for _, at := range s.stageByTest {
 		if at < want {
 			return true
 		}
@@ -193,31 +193,31 @@ func enter(t *testing.T, s stage) {
 	}
 }
 
-// enterOutage enters a stage in which peers are stopped. The test does not end before they are back, even if it fails.
-func enterOutage(t *testing.T, s stage) {
+// enterOutageStage enters a stage in which peers are stopped. The test does not end before they are back, even if it fails.
+func enterOutageStage(t *testing.T, s stage) {
 	t.Helper()
 	t.Cleanup(func() { enter(t, stageAfterOutage) })
 	enter(t, s)
 }
 
-// slots limits how many tests run at a time in the stages that create many pods. All hosts share this machine's CPUs,
+// concurrencySlots limits how many tests run at a time in the stages that create many pods. All hosts share this machine's CPUs,
 // and starved peers lose their leader.
-var slots = make(chan struct{}, 3)
+var concurrencySlots = make(chan struct{}, 3)
 
-// slotHolders has a function that frees the slot, by the name of the top-level test that holds it.
-var slotHolders sync.Map
+// slotReleaseByTest has a function that frees the slot, by the name of the top-level test that holds it.
+var slotReleaseByTest sync.Map
 
 func takeSlot(t *testing.T, test string) {
-	slots <- struct{}{}
+	concurrencySlots <- struct{}{}
 	began := time.Now()
-	slotHolders.Store(test, func() {
+	slotReleaseByTest.Store(test, func() {
 		t.Logf("ran for %v", time.Since(began).Round(time.Second))
-		<-slots
+		<-concurrencySlots
 	})
 }
 
 func freeSlot(test string) {
-	if free, ok := slotHolders.LoadAndDelete(test); ok {
+	if free, ok := slotReleaseByTest.LoadAndDelete(test); ok {
 		free.(func())()
 	}
 }
@@ -252,8 +252,8 @@ func liftParallelLimit() error {
 	return flag.Set("test.parallel", "1000")
 }
 
-// onHosts runs a shell script on several hosts at the same time.
-func onHosts(t *testing.T, script string, on ...int) {
+// runOnHosts runs a shell script on several hosts at the same time.
+func runOnHosts(t *testing.T, script string, on ...int) {
 	t.Helper()
 	errs := make([]error, slices.Max(on)+1)
 	var wg sync.WaitGroup

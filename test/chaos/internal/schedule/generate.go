@@ -5,18 +5,18 @@ import (
 	"time"
 )
 
-// maxGap is the longest time between the draws of two steps.
-const maxGap = 15 * time.Second
+// maxStepGap is the longest time between the draws of two steps.
+const maxStepGap = 15 * time.Second
 
 // Generate returns the legal schedule of a seed. Every step ends within length. The topology must be valid.
 func Generate(seed uint64, t Topology, length time.Duration) Schedule {
 	random := rand.New(rand.NewPCG(seed, 0))
 	s := Schedule{Seed: seed, Topology: t}
-	for now := second; now < length; now += between(random, second, maxGap) {
-		step := draw(random, t)
+	for now := second; now < length; now += randomDuration(random, second, maxStepGap) {
+		step := randomStep(random, t)
 		// A step that conflicts is postponed, not dropped. Otherwise steps with many locks would rarely run.
 		for step.Start = now; step.End() <= length; step.Start += second {
-			if checkNext(t, s.Steps, step) == nil {
+			if validateNextStep(t, s.Steps, step) == nil {
 				s.Steps = append(s.Steps, step)
 				now = step.Start
 				break
@@ -26,8 +26,8 @@ func Generate(seed uint64, t Topology, length time.Duration) Schedule {
 	return s
 }
 
-// draw returns a random step without a start.
-func draw(random *rand.Rand, t Topology) Step {
+// randomStep returns a random step without a start.
+func randomStep(random *rand.Rand, t Topology) Step {
 	var weighted []Kind
 	for _, kind := range Kinds {
 		for range kind.Weight {
@@ -35,7 +35,7 @@ func draw(random *rand.Rand, t Topology) Step {
 		}
 	}
 	kind := weighted[random.IntN(len(weighted))]
-	step := Step{Action: kind.Name, Duration: between(random, kind.Min, kind.Max)}
+	step := Step{Action: kind.Name, Duration: randomDuration(random, kind.Min, kind.Max)}
 	if len(kind.Arguments) > 0 {
 		step.Argument = kind.Arguments[random.IntN(len(kind.Arguments))]
 	}
@@ -44,7 +44,7 @@ func draw(random *rand.Rand, t Topology) Step {
 	return step
 }
 
-// between returns a whole number of seconds from low to high.
-func between(random *rand.Rand, low, high time.Duration) time.Duration {
+// randomDuration returns a whole number of seconds from low to high.
+func randomDuration(random *rand.Rand, low, high time.Duration) time.Duration {
 	return low + time.Duration(random.IntN(int((high-low)/second)+1))*second
 }

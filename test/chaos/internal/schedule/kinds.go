@@ -39,7 +39,7 @@ var daemons = []string{"controld", "noded", "containerd"}
 // and the minute after which `controld status` must report an outage. A change of this list changes the schedule of every seed.
 var Kinds = []Kind{
 	{Name: "power-cut", Target: AnyHost, Weight: 6, Min: 5 * second, Max: 100 * second, Accident: true, Locks: hostLock("")},
-	{Name: "blackout", Weight: 1, Min: 10 * second, Max: 30 * second, Accident: true, Locks: locks("host")},
+	{Name: "blackout", Weight: 1, Min: 10 * second, Max: 30 * second, Accident: true, Locks: fixedLocks("host")},
 	{Name: "partition", Target: AnyHost, Arguments: []string{"cable", "both", "inbound", "outbound"}, Weight: 8,
 		Min: 5 * second, Max: 100 * second, Accident: true, Locks: hostLock("/network")},
 	{Name: "kill", Target: AnyHost, Arguments: daemons, Weight: 8, Min: 2 * second, Max: 5 * second, Accident: true, Locks: daemonLock},
@@ -49,23 +49,23 @@ var Kinds = []Kind{
 
 	{Name: "rollout", Arguments: []string{"web", "ledger"}, Weight: 5, Min: 10 * second, Max: 20 * second, Locks: workloadLock},
 	{Name: "scale", Arguments: []string{"web", "ledger"}, Weight: 3, Min: 10 * second, Max: 40 * second, Locks: workloadLock},
-	{Name: "force-delete", Target: AnyHost, Weight: 4, Min: 2 * second, Max: 5 * second, Locks: locks()},
-	{Name: "drain", Target: AnyHost, Weight: 3, Min: 20 * second, Max: 40 * second, Locks: locks("cordon")},
-	{Name: "preempt", Weight: 2, Min: 15 * second, Max: 30 * second, Locks: locks("workload/urgent")},
-	{Name: "grow-volume", Target: AnyHost, Weight: 2, Min: 2 * second, Max: 5 * second, Locks: locks("volumes")},
-	{Name: "edit-service", Arguments: []string{"local", "affinity", "port"}, Weight: 3, Min: 10 * second, Max: 40 * second, Locks: locks("service")},
+	{Name: "force-delete", Target: AnyHost, Weight: 4, Min: 2 * second, Max: 5 * second, Locks: fixedLocks()},
+	{Name: "drain", Target: AnyHost, Weight: 3, Min: 20 * second, Max: 40 * second, Locks: fixedLocks("cordon")},
+	{Name: "preempt", Weight: 2, Min: 15 * second, Max: 30 * second, Locks: fixedLocks("workload/urgent")},
+	{Name: "grow-volume", Target: AnyHost, Weight: 2, Min: 2 * second, Max: 5 * second, Locks: fixedLocks("volumes")},
+	{Name: "edit-service", Arguments: []string{"local", "affinity", "port"}, Weight: 3, Min: 10 * second, Max: 40 * second, Locks: fixedLocks("service")},
 	{Name: "edit-manifest", Target: Peer, Weight: 2, Min: 2 * second, Max: 5 * second, Locks: hostLock("/manifests")},
 	{Name: "install-application", Target: Peer, Arguments: []string{"1", "2"}, Weight: 2, Min: 10 * second, Max: 20 * second,
-		Locks: join(hostLock("/manifests"), locks("packages"))},
-	{Name: "snapshot", Target: Peer, Weight: 4, Min: 2 * second, Max: 5 * second, Locks: join(hostLock("/controld"), locks("store"))},
-	{Name: "restore", Disruptive: true, Weight: 5, Min: 20 * second, Max: 30 * second, After: "snapshot", Locks: join(controlPlaneLock, locks("store"))},
-	{Name: "rotate-certificates", Disruptive: true, Target: Peer, Weight: 1, Min: 5 * second, Max: 10 * second, Locks: join(hostLock("/controld"), locks("store"))},
+		Locks: combineLocks(hostLock("/manifests"), fixedLocks("packages"))},
+	{Name: "snapshot", Target: Peer, Weight: 4, Min: 2 * second, Max: 5 * second, Locks: combineLocks(hostLock("/controld"), fixedLocks("store"))},
+	{Name: "restore", Disruptive: true, Weight: 5, Min: 20 * second, Max: 30 * second, After: "snapshot", Locks: combineLocks(controlPlaneLock, fixedLocks("store"))},
+	{Name: "rotate-certificates", Disruptive: true, Target: Peer, Weight: 1, Min: 5 * second, Max: 10 * second, Locks: combineLocks(hostLock("/controld"), fixedLocks("store"))},
 	{Name: "rejoin-member", Disruptive: true, Target: Peer, Weight: 1, Min: 20 * second, Max: 30 * second,
-		Locks: join(controlPlaneLock, hostLock(""), locks("store"))},
+		Locks: combineLocks(controlPlaneLock, hostLock(""), fixedLocks("store"))},
 	{Name: "replace-member", Disruptive: true, Target: Peer, Weight: 1, Min: 30 * second, Max: 40 * second, NeedsWorker: true,
-		Locks: join(controlPlaneLock, hostLock(""), firstWorkerLock, locks("store"))},
-	{Name: "rejoin-node", Disruptive: true, Target: AnyHost, Weight: 2, Min: 30 * second, Max: 40 * second, Locks: join(hostLock(""), locks("cordon", "store"))},
-	{Name: "upgrade", Disruptive: true, Weight: 1, Min: 120 * second, Max: 150 * second, Locks: locks("store", "packages")},
+		Locks: combineLocks(controlPlaneLock, hostLock(""), firstWorkerLock, fixedLocks("store"))},
+	{Name: "rejoin-node", Disruptive: true, Target: AnyHost, Weight: 2, Min: 30 * second, Max: 40 * second, Locks: combineLocks(hostLock(""), fixedLocks("cordon", "store"))},
+	{Name: "upgrade", Disruptive: true, Weight: 1, Min: 120 * second, Max: 150 * second, Locks: fixedLocks("store", "packages")},
 }
 
 // KindOf returns the kind with the given name.
@@ -80,7 +80,7 @@ func KindOf(name string) (Kind, bool) {
 
 type lockFunc = func(Topology, Step) []string
 
-func locks(resources ...string) lockFunc {
+func fixedLocks(resources ...string) lockFunc {
 	return func(Topology, Step) []string { return resources }
 }
 
@@ -107,7 +107,7 @@ func controlPlaneLock(t Topology, _ Step) []string {
 	return resources
 }
 
-func join(funcs ...lockFunc) lockFunc {
+func combineLocks(funcs ...lockFunc) lockFunc {
 	return func(t Topology, s Step) []string {
 		var resources []string
 		for _, f := range funcs {

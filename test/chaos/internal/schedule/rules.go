@@ -7,18 +7,18 @@ import (
 	"strings"
 )
 
-// maxActive limits the number of simultaneous steps, so that a timeline stays readable.
-const maxActive = 4
+// maxConcurrentSteps limits the number of simultaneous steps, so that a timeline stays readable.
+const maxConcurrentSteps = 4
 
 // Conflict returns why next may not start while the active steps run, or nil if it may. The generator applies it to
 // the planned times. The runner applies it again, because a step can take longer than planned.
 func Conflict(t Topology, active []Step, next Step) error {
-	if len(active) >= maxActive {
+	if len(active) >= maxConcurrentSteps {
 		return fmt.Errorf("%d steps are already active", len(active))
 	}
 	for _, step := range active {
 		for _, resource := range locksOf(t, step) {
-			if needs(t, next, resource) {
+			if stepLocksResource(t, next, resource) {
 				return fmt.Errorf("%s holds %s; start this step after that one ends", step, resource)
 			}
 		}
@@ -37,8 +37,8 @@ func locksOf(t Topology, s Step) []string {
 	return kind.Locks(t, s)
 }
 
-// needs reports whether the step locks the resource, a part of it, or something that contains it.
-func needs(t Topology, s Step, resource string) bool {
+// stepLocksResource reports whether the step locks the resource, a part of it, or something that contains it.
+func stepLocksResource(t Topology, s Step, resource string) bool {
 	return slices.ContainsFunc(locksOf(t, s), func(lock string) bool {
 		return strings.HasPrefix(lock+"/", resource+"/") || strings.HasPrefix(resource+"/", lock+"/")
 	})
@@ -50,7 +50,7 @@ func impairedPeers(t Topology, steps []Step) int {
 	for peer := 1; peer <= t.Peers; peer++ {
 		if slices.ContainsFunc(steps, func(s Step) bool {
 			kind, _ := KindOf(s.Action)
-			return kind.Accident && (needs(t, s, hostResource(peer, "/controld")) || needs(t, s, hostResource(peer, "/network")))
+			return kind.Accident && (stepLocksResource(t, s, hostResource(peer, "/controld")) || stepLocksResource(t, s, hostResource(peer, "/network")))
 		}) {
 			count++
 		}
@@ -58,8 +58,8 @@ func impairedPeers(t Topology, steps []Step) int {
 	return count
 }
 
-// checkNext returns why next may not follow the earlier steps.
-func checkNext(t Topology, earlier []Step, next Step) error {
+// validateNextStep returns why next may not follow the earlier steps.
+func validateNextStep(t Topology, earlier []Step, next Step) error {
 	kind, ok := KindOf(next.Action)
 	if !ok {
 		return errors.New("unknown action; docs/chaos.md lists the actions")

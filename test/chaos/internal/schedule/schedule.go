@@ -73,7 +73,7 @@ func (s Schedule) validate(position func(i int) string) error {
 		return errors.New("the schedule has no steps; add one, or generate a longer schedule")
 	}
 	for i, step := range s.Steps {
-		if err := checkNext(s.Topology, s.Steps[:i], step); err != nil {
+		if err := validateNextStep(s.Topology, s.Steps[:i], step); err != nil {
 			return fmt.Errorf("%s (%s): %w", position(i), step, err)
 		}
 	}

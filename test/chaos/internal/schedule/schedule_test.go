@@ -7,21 +7,21 @@ import (
 	"time"
 )
 
-var small = Topology{Peers: 3, Workers: 1}
+var smallTopology = Topology{Peers: 3, Workers: 1}
 
 func TestGenerate_DependsOnlyOnTheSeed(t *testing.T) {
-	first := Generate(7, small, 10*time.Minute)
-	if again := Generate(7, small, 10*time.Minute); !reflect.DeepEqual(again, first) {
+	first := Generate(7, smallTopology, 10*time.Minute)
+	if again := Generate(7, smallTopology, 10*time.Minute); !reflect.DeepEqual(again, first) {
 		t.Errorf("got\n%s\nwant the same schedule again:\n%s", again.Format(), first.Format())
 	}
-	if other := Generate(8, small, 10*time.Minute); reflect.DeepEqual(other.Steps, first.Steps) {
+	if other := Generate(8, smallTopology, 10*time.Minute); reflect.DeepEqual(other.Steps, first.Steps) {
 		t.Error("got the same steps for seeds 7 and 8, want different ones")
 	}
 }
 
-func TestGenerate_IsLegalAndMixesEveryKind(t *testing.T) {
+func TestGenerate_IsValidAndIncludesEveryActionKind(t *testing.T) {
 	const length = 30 * time.Minute
-	for _, topology := range []Topology{small, {Peers: 5, Workers: 2}} {
+	for _, topology := range []Topology{smallTopology, {Peers: 5, Workers: 2}} {
 		used, mixed := map[string]bool{}, 0
 		for seed := range uint64(6) {
 			s := Generate(seed, topology, length)
@@ -54,7 +54,7 @@ func TestGenerate_IsLegalAndMixesEveryKind(t *testing.T) {
 }
 
 func TestParse_ReadsWhatFormatWrites(t *testing.T) {
-	want := Generate(3, small, 10*time.Minute)
+	want := Generate(3, smallTopology, 10*time.Minute)
 	for name, text := range map[string]string{
 		"LF":           want.Format(),
 		"BOM and CRLF": "\ufeff" + strings.ReplaceAll(want.Format(), "\n", "\r\n"),

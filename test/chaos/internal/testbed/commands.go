@@ -7,22 +7,22 @@ import (
 	"time"
 )
 
-type disturbanceKey struct{}
+type disturbanceCheckContextKey struct{}
 
 // WithDisturbanceCheck returns a context in which a failed command is repeated only if disturbed returns true for the
 // time at which the attempt began.
 func WithDisturbanceCheck(ctx context.Context, disturbed func(began time.Time) bool) context.Context {
-	return context.WithValue(ctx, disturbanceKey{}, disturbed)
+	return context.WithValue(ctx, disturbanceCheckContextKey{}, disturbed)
 }
 
 // RetryCommand repeats a command as an operator does after an accident has interrupted it, and logs every failure.
 func RetryCommand(ctx context.Context, command func(context.Context) error) error {
-	return RetryCommandFor(ctx, patience, command)
+	return RetryCommandFor(ctx, retryTimeout, command)
 }
 
 // RetryCommandFor is RetryCommand with another time limit.
 func RetryCommandFor(ctx context.Context, limit time.Duration, command func(context.Context) error) error {
-	disturbed, _ := ctx.Value(disturbanceKey{}).(func(time.Time) bool)
+	disturbed, _ := ctx.Value(disturbanceCheckContextKey{}).(func(time.Time) bool)
 	return RetryFor(ctx, limit, func(ctx context.Context) error {
 		began := time.Now()
 		err := command(ctx)

@@ -14,7 +14,7 @@ const (
 	SecondBridge = "br1"
 )
 
-func secondPort(host int) string { return fmt.Sprintf("second%d", host) }
+func secondNetworkPortName(host int) string { return fmt.Sprintf("second%d", host) }
 
 func (b *Testbed) addSecondNetwork(ctx context.Context) error {
 	script := fmt.Sprintf(`ip link show %[1]s >/dev/null 2>&1 || ip link add %[1]s type bridge forward_delay 0
@@ -36,14 +36,14 @@ func (b *Testbed) connectSecondLink(ctx context.Context, host int) error {
 ip link add %[1]s type veth peer name eth1 address 02:00:00:00:01:%02[5]x netns %[2]s
 ip link set %[1]s master %[3]s up
 ip -n %[2]s address add %[4]s.%[6]d/24 dev eth1
-ip -n %[2]s link set eth1 up`, secondPort(host), b.Host(host), SecondBridge, SecondNet, host, 10+host)
+ip -n %[2]s link set eth1 up`, secondNetworkPortName(host), b.Host(host), SecondBridge, SecondNet, host, 10+host)
 	_, err := b.Run(ctx, "sh", "-euc", script)
 	return err
 }
 
 // SetSecondLink sets the switch port of a host's second link "up" or "down".
 func (b *Testbed) SetSecondLink(ctx context.Context, host int, state string) error {
-	_, err := b.Run(ctx, "ip", "link", "set", secondPort(host), state)
+	_, err := b.Run(ctx, "ip", "link", "set", secondNetworkPortName(host), state)
 	return err
 }
 

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// patience is how long an operation is retried. It is generous, because the invariants are not about speed.
-const patience = 6 * time.Minute
+// retryTimeout is how long an operation is retried. It is generous, because the invariants are not about speed.
+const retryTimeout = 6 * time.Minute
 
 // ErrFinal marks an error after which nothing is retried.
 var ErrFinal = errors.New("not retried")
@@ -16,7 +16,7 @@ var ErrFinal = errors.New("not retried")
 // Retry calls f every two seconds until it succeeds.
 // It gives up after six minutes, with the errors of the last attempts.
 func Retry(ctx context.Context, f func(context.Context) error) error {
-	return RetryFor(ctx, patience, f)
+	return RetryFor(ctx, retryTimeout, f)
 }
 
 // RetryFor is Retry with another time limit.

@@ -36,7 +36,7 @@ func ReadVolumes(ctx context.Context, b *testbed.Testbed, recorder *history.Reco
 			if err != nil {
 				return err
 			}
-			records := parseVolume(text)
+			records := parseVolumeRecords(text)
 			if len(records) == 0 || records[len(records)-1].At.Before(began) {
 				return fmt.Errorf("pod %s writes no records", pod)
 			}
@@ -50,8 +50,8 @@ func ReadVolumes(ctx context.Context, b *testbed.Testbed, recorder *history.Reco
 	return nil
 }
 
-// parseVolume skips damaged lines. If such a record had been fsynced, the checker reports it as lost.
-func parseVolume(text string) (records []history.Record) {
+// parseVolumeRecords skips damaged lines. If such a record had been fsynced, the checker reports it as lost.
+func parseVolumeRecords(text string) (records []history.Record) {
 	for line := range strings.Lines(text) {
 		var seconds int64
 		var record history.Record

@@ -54,7 +54,7 @@ func Deploy(ctx context.Context, b *testbed.Testbed) error {
 	if err := b.RetryApply(ctx, Manifest(b, "network", "ledger", "web", "filler", "client")); err != nil {
 		return err
 	}
-	return testbed.Retry(ctx, func(ctx context.Context) error { return ready(ctx, b) })
+	return testbed.Retry(ctx, func(ctx context.Context) error { return checkWorkloadsReady(ctx, b) })
 }
 
 // UncordonAll makes every node schedulable.
@@ -67,9 +67,9 @@ func UncordonAll(ctx context.Context, b *testbed.Testbed) error {
 	return nil
 }
 
-// ready returns an error unless every controller of the site has exactly its replicas, all ready and up to date,
+// checkWorkloadsReady returns an error unless every controller of the site has exactly its replicas, all ready and up to date,
 // and every Job has finished.
-func ready(ctx context.Context, b *testbed.Testbed) error {
+func checkWorkloadsReady(ctx context.Context, b *testbed.Testbed) error {
 	apps := b.API.AppsV1()
 	deployments, err := apps.Deployments("").List(ctx, metav1.ListOptions{})
 	if err != nil {
