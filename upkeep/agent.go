@@ -106,7 +106,7 @@ func (a Agent) setUpApt(desired DesiredState) error {
 		return err
 	}
 	if first && desired.Upgrading {
-		if _, err := a.apt("new", "update"); err != nil {
+		if _, err := a.runAptGet("new", "update"); err != nil {
 			a.Log.Warn("cannot update the package lists; run `apt-get update` before installing an application", "err", err)
 		}
 	}
@@ -182,7 +182,7 @@ func (a Agent) runJob(ctx context.Context, r *Report) error {
 func (a Agent) runAction(ctx context.Context, j *job) (err error) {
 	switch j.Act {
 	case Preflight:
-		j.Change, err = a.prepare(j.Task)
+		j.Change, err = a.planAndDownload(j.Task)
 		return err
 	case Install:
 		return a.install(ctx, j)
@@ -190,7 +190,7 @@ func (a Agent) runAction(ctx context.Context, j *job) (err error) {
 		if j.Boot != bootID() {
 			return a.awaitDaemon(ctx)
 		}
-		if _, err := run("systemctl", "reboot"); err != nil {
+		if _, err := runWithLockRetry("systemctl", "reboot"); err != nil {
 			return err
 		}
 		<-ctx.Done()
@@ -203,7 +203,7 @@ func (a Agent) runAction(ctx context.Context, j *job) (err error) {
 func (a Agent) install(ctx context.Context, j *job) (err error) {
 	resumed := j.Change != nil
 	if !resumed {
-		if j.Change, err = a.prepare(j.Task); err != nil || len(j.Change.To) == 0 {
+		if j.Change, err = a.planAndDownload(j.Task); err != nil || len(j.Change.To) == 0 {
 			return err
 		}
 		if err := writeJSON(a.file("order.json"), j, 0o600); err != nil {

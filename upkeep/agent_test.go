@@ -28,8 +28,8 @@ func writeFile(t *testing.T, path, content string) {
 	must(t, os.WriteFile(path, []byte(content), 0o755))
 }
 
-// failingTools replaces apt-get and dpkg by programs that fail, and returns a function that lists their calls.
-func failingTools(t *testing.T) (calls func() string) {
+// installFailingAptAndDpkg replaces apt-get and dpkg by programs that fail, and returns a function that lists their calls.
+func installFailingAptAndDpkg(t *testing.T) (calls func() string) {
 	dir := t.TempDir()
 	for _, name := range []string{"apt-get", "dpkg"} {
 		writeFile(t, filepath.Join(dir, name), "#!/bin/sh\necho "+name+" \"$@\" >>"+dir+"/calls\nexit 1\n")
@@ -45,9 +45,9 @@ func newAgent(t *testing.T) Agent {
 	return Agent{Place: Place{Daemon: "controld", Root: t.TempDir()}, Log: slog.New(slog.DiscardHandler)}
 }
 
-func TestInstall_RollsBackUnlessTheOrderIsOneWay(t *testing.T) {
+func TestInstall_RollsBackUnlessTaskIsIrreversible(t *testing.T) {
 	for _, oneWay := range []bool{false, true} {
-		calls, a := failingTools(t), newAgent(t)
+		calls, a := installFailingAptAndDpkg(t), newAgent(t)
 		writeFile(t, a.file("old/controld_1_amd64.deb"), "")
 		err := a.install(t.Context(), &job{Task: Task{Act: Install, OneWay: oneWay}, Change: &change{To: Versions{"controld": "2"}}})
 		if rolledBack := strings.Contains(calls(), "controld_1_amd64.deb"); rolledBack == oneWay || err == nil || strings.Contains(err.Error(), "store format") != oneWay {
@@ -57,7 +57,7 @@ func TestInstall_RollsBackUnlessTheOrderIsOneWay(t *testing.T) {
 }
 
 func TestApt_ListsAreFetchedWhenAnUpgradeBringsThePeerPassword(t *testing.T) {
-	calls, a := failingTools(t), newAgent(t)
+	calls, a := installFailingAptAndDpkg(t), newAgent(t)
 	for range 2 {
 		must(t, a.setUpApt(DesiredState{Upgrading: true, Apt: &Apt{Password: "node", PeerPassword: "peer"}}))
 	}
@@ -67,7 +67,7 @@ func TestApt_ListsAreFetchedWhenAnUpgradeBringsThePeerPassword(t *testing.T) {
 }
 
 // controld and noded on one host both write apt's files. The real apt decides which password it sends.
-func TestApt_PeerPasswordSurvivesNodedUntilTheHostIsNoPeer(t *testing.T) {
+func TestApt_NodedKeepsPeerPasswordWhileHostIsPeer(t *testing.T) {
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, password, _ := r.BasicAuth()
 		_, _ = io.WriteString(w, password)
@@ -90,13 +90,13 @@ func TestApt_PeerPasswordSurvivesNodedUntilTheHostIsNoPeer(t *testing.T) {
 		must(t, err)
 		return string(b)
 	}
-	writeFile(t, filepath.Join(root, peerIdentity), "{}")
+	writeFile(t, filepath.Join(root, peerIdentityFile), "{}")
 	must(t, peer.write(root))
 	must(t, node.write(root))
 	if got := sent(); got != "peer" {
 		t.Errorf("on a peer: apt sent %q, want the peer's password", got)
 	}
-	must(t, os.Remove(filepath.Join(root, peerIdentity)))
+	must(t, os.Remove(filepath.Join(root, peerIdentityFile)))
 	must(t, node.write(root))
 	if _, err := os.Stat(filepath.Join(root, PeerAuthFile)); sent() != "node" || !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("on a former peer: apt sent %q (the peer's file: %v), want the node's password and no file", sent(), err)

@@ -31,8 +31,8 @@ const (
 	PeerAuthFile = "/etc/apt/auth.conf.d/tripod-peer.conf"
 
 	// One of these exists while the host is a peer. The identity is elsewhere if controld has another stateDir.
-	peerIdentity    = "/var/lib/controld/peer.json"
-	adminKubeconfig = "/etc/controld/admin.kubeconfig"
+	peerIdentityFile = "/var/lib/controld/peer.json"
+	adminKubeconfig  = "/etc/controld/admin.kubeconfig"
 )
 
 // Apt is the configuration that a host's apt needs to use the supply.
@@ -107,7 +107,7 @@ func (a Apt) write(root string) error {
 }
 
 func isPeer(root string) bool {
-	for _, file := range []string{peerIdentity, adminKubeconfig} {
+	for _, file := range []string{peerIdentityFile, adminKubeconfig} {
 		if _, err := os.Stat(filepath.Join(root, file)); !errors.Is(err, fs.ErrNotExist) {
 			return true
 		}
@@ -146,7 +146,7 @@ func AwaitApt(ctx context.Context) bool {
 func (a Apt) Script() string {
 	var b strings.Builder
 	b.WriteString("#!/bin/sh\nset -eu\nsetup() {\n[ \"$(id -u)\" = 0 ] || { echo 'this sets up apt: run it as root' >&2; exit 1; }\n")
-	fmt.Fprintf(&b, "[ -e %s ] || [ -e %s ] || rm -f %s\n", peerIdentity, adminKubeconfig, PeerAuthFile)
+	fmt.Fprintf(&b, "[ -e %s ] || [ -e %s ] || rm -f %s\n", peerIdentityFile, adminKubeconfig, PeerAuthFile)
 	for _, f := range a.files() {
 		fmt.Fprintf(&b, "base64 -d <<END | install -D -m %o /dev/stdin %s\n%s\nEND\n", f.Mode, f.Path, base64.StdEncoding.EncodeToString(f.Data))
 	}

@@ -21,7 +21,7 @@ const (
 )
 
 func (a Agent) unitProperty(name string) int {
-	out, _ := run("systemctl", "show", "--value", "--property="+name, a.Daemon+".service") // an error yields 0, which callers can handle
+	out, _ := runWithLockRetry("systemctl", "show", "--value", "--property="+name, a.Daemon+".service") // an error yields 0, which callers can handle
 	n, _ := strconv.Atoi(strings.TrimSpace(out))
 	return n
 }
@@ -38,7 +38,7 @@ func (a Agent) runsOldBinary(pid int) bool {
 // journal.
 func (a Agent) awaitDaemon(ctx context.Context) error {
 	if a.runsOldBinary(a.unitProperty("MainPID")) {
-		_, _ = run("systemctl", "restart", a.Daemon+".service") // the health check below detects a failure
+		_, _ = runWithLockRetry("systemctl", "restart", a.Daemon+".service") // the health check below detects a failure
 	}
 	began, restarts := time.Now(), a.unitProperty("NRestarts")
 	var healthErr error
@@ -60,6 +60,6 @@ func (a Agent) awaitDaemon(ctx context.Context) error {
 	}
 	unit, restarted := a.Daemon+".service", a.unitProperty("NRestarts") > restarts
 	// Read many lines, because a crash prints all goroutine stacks after its cause.
-	journal, _ := run("journalctl", "--no-pager", "--quiet", "--output=cat", "--lines=200000", "--unit="+unit)
+	journal, _ := runWithLockRetry("journalctl", "--no-pager", "--quiet", "--output=cat", "--lines=200000", "--unit="+unit)
 	return fmt.Errorf("%s %s is not serving (%w). From its journal:\n%s", a.Daemon, installedVersions(a.Daemon)[a.Daemon], healthErr, journalTail(journal, unit, restarted))
 }

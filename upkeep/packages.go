@@ -23,12 +23,12 @@ type change struct {
 	OneWay []string `json:"oneWay,omitempty"`
 }
 
-// run runs a program, and retries while apt or dpkg is locked. It takes no context, because dpkg should not be
+// runWithLockRetry runs a program, and retries while apt or dpkg is locked. It takes no context, because dpkg should not be
 // interrupted.
-func run(program string, args ...string) (string, error) {
+func runWithLockRetry(program string, args ...string) (string, error) {
 	for end := time.Now().Add(lockTimeout); ; time.Sleep(time.Second) {
 		out, err := runOnce(program, args...)
-		if err == nil || !lockError.MatchString(out) || time.Now().After(end) {
+		if err == nil || !lockErrorPattern.MatchString(out) || time.Now().After(end) {
 			return out, err
 		}
 	}
@@ -38,7 +38,7 @@ func run(program string, args ...string) (string, error) {
 // of its locks, and dpkg for none.
 const lockTimeout = 5 * time.Minute
 
-var lockError = regexp.MustCompile(`Could not get lock|locked by another process`)
+var lockErrorPattern = regexp.MustCompile(`Could not get lock|locked by another process`)
 
 func runOnce(program string, args ...string) (string, error) {
 	c := exec.Command(program, args...)
@@ -63,12 +63,12 @@ func tail(text string, n int) string {
 // keepConffiles are the dpkg options that keep configuration files which an operator has changed.
 var keepConffiles = []string{"--force-confdef", "--force-confold"}
 
-// apt runs apt-get with the supply as its only source, and downloads to dir in the Agent's state directory.
-func (a Agent) apt(dir string, args ...string) (string, error) {
+// runAptGet runs apt-get with the supply as its only source, and downloads to dir in the Agent's state directory.
+func (a Agent) runAptGet(dir string, args ...string) (string, error) {
 	if err := os.MkdirAll(filepath.Join(a.file(dir), "partial"), 0o755); err != nil {
 		return "", err
 	}
-	return run("apt-get", slices.Concat(supplyOnlyOptions, []string{"-q", "-y", "-o", "Dir::Cache::Archives=" + a.file(dir),
+	return runWithLockRetry("apt-get", slices.Concat(supplyOnlyOptions, []string{"-q", "-y", "-o", "Dir::Cache::Archives=" + a.file(dir),
 		"-o", "APT::Install-Recommends=false", "-o", "APT::Keep-Downloaded-Packages=true", "-o", "Dpkg::Use-Pty=false", "-o", "Acquire::Retries=3",
 		"-o", "Dpkg::Options::=" + keepConffiles[0], "-o", "Dpkg::Options::=" + keepConffiles[1]}, args)...)
 }
@@ -84,7 +84,7 @@ func installArgs(to Versions, more ...string) []string {
 
 // installedVersions returns the versions of those named packages that are installed.
 func installedVersions(names ...string) Versions {
-	out, _ := run("dpkg-query", append([]string{"-W", "-f=${db:Status-Status} ${Package} ${Version}\n", "--"}, names...)...) // fails if any package is not installed
+	out, _ := runWithLockRetry("dpkg-query", append([]string{"-W", "-f=${db:Status-Status} ${Package} ${Version}\n", "--"}, names...)...) // fails if any package is not installed
 	have := Versions{}
 	for line := range strings.Lines(out) {
 		if f := strings.Fields(line); len(f) == 3 && f[0] != "not-installed" && f[0] != "config-files" {
@@ -96,9 +96,9 @@ func installedVersions(names ...string) Versions {
 
 var simulatedInstall = regexp.MustCompile(`(?m)^Inst (\S+) (?:\[(\S+)\] )?\((\S+) `)
 
-// simulate does a dry run of apt-get, and returns the packages that it would change or newly install.
-func (a Agent) simulate(args ...string) (*change, error) {
-	out, err := a.apt("new", append([]string{"--simulate"}, args...)...)
+// dryRunAptGet does a dry run of apt-get, and returns the packages that it would change or newly install.
+func (a Agent) dryRunAptGet(args ...string) (*change, error) {
+	out, err := a.runAptGet("new", append([]string{"--simulate"}, args...)...)
 	c := &change{To: Versions{}, Before: Versions{}}
 	for _, m := range simulatedInstall.FindAllStringSubmatch(out, -1) {
 		if m[2] == "" {
@@ -117,13 +117,13 @@ func isSystemPackage(name string) bool {
 	return err != nil && !slices.Contains(Own, name)
 }
 
-// prepare computes the changes of a Task, and downloads the new packages and the installed versions for rollback.
-func (a Agent) prepare(task Task) (*change, error) {
-	if out, _ := run("dpkg", "--audit"); strings.Contains(out, "The following packages") && !strings.Contains(out, "locked the database") {
+// planAndDownload computes the changes of a Task, and downloads the new packages and the installed versions for rollback.
+func (a Agent) planAndDownload(task Task) (*change, error) {
+	if out, _ := runWithLockRetry("dpkg", "--audit"); strings.Contains(out, "The following packages") && !strings.Contains(out, "locked the database") {
 		return nil, fmt.Errorf("an earlier dpkg run was interrupted: run `dpkg --configure -a` on that host\n%s", tail(out, 5))
 	}
 	// The update tolerates unreachable peers, because one is enough. The next steps detect missing packages.
-	if _, err := a.apt("new", "update"); err != nil {
+	if _, err := a.runAptGet("new", "update"); err != nil {
 		return nil, err
 	}
 	want := Versions{}
@@ -133,7 +133,7 @@ func (a Agent) prepare(task Task) (*change, error) {
 		}
 	}
 	if task.System {
-		newer, err := a.simulate("--with-new-pkgs", "upgrade")
+		newer, err := a.dryRunAptGet("--with-new-pkgs", "upgrade")
 		if err != nil {
 			return nil, err
 		}
@@ -143,18 +143,18 @@ func (a Agent) prepare(task Task) (*change, error) {
 	if len(want) == 0 {
 		return &change{}, nil
 	}
-	c, err := a.simulate(installArgs(want)...)
+	c, err := a.dryRunAptGet(installArgs(want)...)
 	if err != nil {
 		return nil, err
 	}
-	if _, err := a.apt("new", installArgs(c.To, "--download-only")...); err != nil {
+	if _, err := a.runAptGet("new", installArgs(c.To, "--download-only")...); err != nil {
 		return nil, err
 	}
-	return c, errors.Join(a.downloadRollback(c), a.checkDiskSpace(), a.flush())
+	return c, errors.Join(a.downloadRollbackPackages(c), a.checkDiskSpace(), a.syncDownloads())
 }
 
-// flush syncs the downloaded packages to disk, so that they survive a power failure.
-func (a Agent) flush() error {
+// syncDownloads syncs the downloaded packages to disk, so that they survive a power failure.
+func (a Agent) syncDownloads() error {
 	dir, err := os.Open(a.Dir())
 	if err != nil {
 		return err
@@ -163,13 +163,13 @@ func (a Agent) flush() error {
 	return unix.Syncfs(int(dir.Fd()))
 }
 
-// downloadRollback downloads the installed versions of the packages that c changes.
-func (a Agent) downloadRollback(c *change) error {
+// downloadRollbackPackages downloads the installed versions of the packages that c changes.
+func (a Agent) downloadRollbackPackages(c *change) error {
 	if err := os.RemoveAll(a.file("old")); err != nil {
 		return err
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Before)) {
-		_, err := a.apt("old", installArgs(Versions{name: c.Before[name]}, "--download-only", "--reinstall")...)
+		_, err := a.runAptGet("old", installArgs(Versions{name: c.Before[name]}, "--download-only", "--reinstall")...)
 		if files, _ := filepath.Glob(filepath.Join(a.file("old"), strings.Split(name, ":")[0]+"_*.deb")); len(files) > 0 {
 			continue
 		}
@@ -206,10 +206,10 @@ func (a Agent) checkDiskSpace() error {
 func (a Agent) installDownloaded(c *change, resumed bool) error {
 	var more []string
 	if resumed {
-		_, _ = run("dpkg", append(keepConffiles, "--configure", "-a")...) // half-unpacked packages fail here and are reinstalled below
+		_, _ = runWithLockRetry("dpkg", append(keepConffiles, "--configure", "-a")...) // half-unpacked packages fail here and are reinstalled below
 		more = []string{"--reinstall", "--fix-broken"}
 	}
-	_, err := a.apt("new", installArgs(c.To, more...)...)
+	_, err := a.runAptGet("new", installArgs(c.To, more...)...)
 	return err
 }
 
@@ -219,6 +219,6 @@ func (a Agent) rollBack() error {
 	if len(files) == 0 {
 		return errors.New("the supply has none of the earlier versions")
 	}
-	_, err := run("dpkg", slices.Concat(keepConffiles, []string{"--install"}, files)...)
+	_, err := runWithLockRetry("dpkg", slices.Concat(keepConffiles, []string{"--install"}, files)...)
 	return err
 }

@@ -16,9 +16,9 @@ import (
 // connectionProber continuously opens new connections along routes. They run concurrently, because a connection to a
 // powered-off host hangs.
 type connectionProber struct {
-	mu              sync.Mutex
-	connectionCount int
-	failed          []failedConnection
+	mu            sync.Mutex
+	finishedCount int
+	failed        []failedConnection
 	// outcomes has an entry for each connection, in the order in which they began.
 	outcomes []connectionOutcome
 }
@@ -79,7 +79,7 @@ func startConnectionProber(t *testing.T, rs []route) (d *connectionProber, stop 
 					_, err := get(c, r.url)
 					d.mu.Lock()
 					defer d.mu.Unlock()
-					d.connectionCount++
+					d.finishedCount++
 					d.outcomes[position] = outcomeAnswered
 					if err != nil {
 						d.outcomes[position] = outcomeFailed
@@ -138,7 +138,7 @@ func TestService_AvoidsDeadHost(t *testing.T) {
 		return nil
 	})
 	detected := time.Now()
-	made := func() int { d.mu.Lock(); defer d.mu.Unlock(); return d.connectionCount }
+	made := func() int { d.mu.Lock(); defer d.mu.Unlock(); return d.finishedCount }
 	from := made()
 	eventuallyFast(t, time.Minute, "200 more connections", func() error {
 		if n := made() - from; n < 200 {
@@ -176,5 +176,5 @@ func TestService_AvoidsDeadHost(t *testing.T) {
 		}
 	}
 	t.Logf("%d new connections, %d failed; the last that failed began %v after the power cut; the host was known to be silent after %v; %d failed later, %d of them while the host came back",
-		d.connectionCount, len(d.failed), last.Sub(cut).Round(time.Millisecond), detected.Sub(cut).Round(time.Millisecond), late, after)
+		d.finishedCount, len(d.failed), last.Sub(cut).Round(time.Millisecond), detected.Sub(cut).Round(time.Millisecond), late, after)
 }

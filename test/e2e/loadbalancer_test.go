@@ -114,7 +114,7 @@ func TestLoadBalancer_Failover(t *testing.T) {
 		}
 	}
 	t.Logf("host %d lost power, and host %d has the address: of %d new connections %d failed, the last of them began %v after the power cut",
-		holder, next, d.connectionCount, len(d.failed), last.Sub(cut).Round(time.Millisecond))
+		holder, next, d.finishedCount, len(d.failed), last.Sub(cut).Round(time.Millisecond))
 }
 
 // hostWithAddress is the host that has an address.

@@ -17,8 +17,8 @@ import (
 	"github.com/tripod-cluster/tripod/test/cluster"
 )
 
-// ingress has no ingressClassName, so the default IngressClass applies.
-const ingress = `
+// ingressManifest has no ingressClassName, so the default IngressClass applies.
+const ingressManifest = `
 apiVersion: v1
 kind: Secret
 metadata: {name: hello-tls}
@@ -38,12 +38,12 @@ spec:
       - {path: /, pathType: Prefix, backend: {service: {name: hello, port: {name: http}}}}
 `
 
-func (s site) ingressAnswers(t *testing.T) {
+func (s exampleCluster) checkIngressResponds(t *testing.T) {
 	chain, key, err := cert.GenerateSelfSignedCertKey("hello.example", nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.apply(t, "default", "ingress/hello secret/hello-tls", fmt.Sprintf(ingress, chain, key))
+	s.apply(t, "default", "ingress/hello secret/hello-tls", fmt.Sprintf(ingressManifest, chain, key))
 	trusted := x509.NewCertPool()
 	trusted.AppendCertsFromPEM(chain)
 	cluster.Eventually(t, time.Minute, "the page, at the address that the Ingress shows", func() error {

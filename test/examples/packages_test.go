@@ -14,36 +14,36 @@ import (
 // packages lists the example packages. Each installs into a namespace of the same name.
 const packages = "tripod-ingress tripod-prometheus"
 
-const apt = "DEBIAN_FRONTEND=noninteractive apt-get -y -qq -o Dpkg::Use-Pty=0 "
+const aptGetCommand = "DEBIAN_FRONTEND=noninteractive apt-get -y -qq -o Dpkg::Use-Pty=0 "
 
-// site is the cluster under test.
-type site struct{ cluster.Cluster }
+// exampleCluster is the cluster under test.
+type exampleCluster struct{ cluster.Cluster }
 
 func TestExamples(t *testing.T) {
 	c, err := cluster.FromEnv()
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := site{c}
+	s := exampleCluster{c}
 	cluster.Eventually(t, 2*time.Minute, "the cluster is healthy", s.Whole)
 	s.addBundle(t)
 	t.Cleanup(func() {
-		s.script(t, 1, apt+"purge "+packages)
+		s.runOnHost(t, 1, aptGetCommand+"purge "+packages)
 		s.kubectl(t, "delete namespace --ignore-not-found "+packages)
 	})
-	s.script(t, 1, apt+"update; "+apt+"install "+packages)
+	s.runOnHost(t, 1, aptGetCommand+"update; "+aptGetCommand+"install "+packages)
 	s.kubectl(t, "-n tripod-ingress rollout status deployment/ingress --timeout=4m")
 	s.kubectl(t, "-n tripod-prometheus rollout status deployment/prometheus --timeout=4m")
 
-	t.Run("an Ingress answers from outside with its certificate", s.ingressAnswers)
-	t.Run("all peers and nodes are scraped", s.allAreScraped)
-	t.Run("the series of the rules exist", s.seriesExist)
-	t.Run("no alert fires at rest", s.noAlertsWhenIdle)
-	t.Run("a stopped noded triggers an alert", s.stoppedNodedAlerts)
-	t.Run("removal prunes all but the data", s.removalPrunes)
+	t.Run("an Ingress answers from outside with its certificate", s.checkIngressResponds)
+	t.Run("all peers and nodes are scraped", s.checkAllTargetsScraped)
+	t.Run("the series of the rules exist", s.checkRuleSeriesExist)
+	t.Run("no alert fires at rest", s.checkNoAlertsWhenIdle)
+	t.Run("a stopped noded triggers an alert", s.checkAlertFiresWhenNodedStops)
+	t.Run("removal prunes all but the data", s.checkRemovalPrunesObjects)
 }
 
-func (s site) addBundle(t *testing.T) {
+func (s exampleCluster) addBundle(t *testing.T) {
 	found, err := filepath.Glob(filepath.Join(s.State, "tripod-examples-*.tar"))
 	if err != nil || len(found) != 1 {
 		t.Fatalf("bundles of the examples in %s: %q, %v: run `make examples`", s.State, found, err)
@@ -60,8 +60,8 @@ func (s site) addBundle(t *testing.T) {
 	}
 }
 
-func (s site) removalPrunes(t *testing.T) {
-	s.script(t, 1, apt+"remove "+packages)
+func (s exampleCluster) checkRemovalPrunesObjects(t *testing.T) {
+	s.runOnHost(t, 1, aptGetCommand+"remove "+packages)
 	cluster.Eventually(t, 2*time.Minute, "the packages' objects are deleted", func() error {
 		const kinds = "deployments,pods,services,configmaps,serviceaccounts,networkpolicies,poddisruptionbudgets,clusterroles,clusterrolebindings,ingressclasses"
 		all, err := s.Kubectl("get", kinds, "-A", "-o", `jsonpath={range .items[*]}{.kind} {.metadata.namespace} {.metadata.name} {"\n"}{end}`)
@@ -80,7 +80,7 @@ func (s site) removalPrunes(t *testing.T) {
 }
 
 // kubectl runs kubectl with space-separated arguments.
-func (s site) kubectl(t *testing.T, words string) string {
+func (s exampleCluster) kubectl(t *testing.T, words string) string {
 	t.Helper()
 	out, err := s.Kubectl(strings.Fields(words)...)
 	if err != nil {
@@ -90,7 +90,7 @@ func (s site) kubectl(t *testing.T, words string) string {
 }
 
 // apply applies a manifest, and deletes the objects in names when the test ends.
-func (s site) apply(t *testing.T, namespace, names, manifest string) {
+func (s exampleCluster) apply(t *testing.T, namespace, names, manifest string) {
 	t.Helper()
 	t.Cleanup(func() { s.kubectl(t, "-n "+namespace+" delete --ignore-not-found "+names) })
 	if _, err := s.Apply(namespace, manifest); err != nil {
@@ -98,7 +98,7 @@ func (s site) apply(t *testing.T, namespace, names, manifest string) {
 	}
 }
 
-func (s site) script(t *testing.T, host int, script string) {
+func (s exampleCluster) runOnHost(t *testing.T, host int, script string) {
 	t.Helper()
 	if _, err := s.Script(host, script); err != nil {
 		t.Fatal(err)

@@ -17,7 +17,7 @@ import (
 )
 
 // queryAPI calls the Prometheus API from inside its pod, because its NetworkPolicy denies all other clients.
-func (s site) queryAPI(path string, data any) error {
+func (s exampleCluster) queryAPI(path string, data any) error {
 	out, err := s.Kubectl("-n", "tripod-prometheus", "exec", "deployment/prometheus", "--", "wget", "-qO-", "http://127.0.0.1:9090/api/v1/"+path)
 	if err != nil {
 		return err
@@ -25,8 +25,8 @@ func (s site) queryAPI(path string, data any) error {
 	return json.Unmarshal([]byte(out), &struct{ Data any }{data})
 }
 
-// exists returns an error if a PromQL expression yields no series.
-func (s site) exists(expression string) error {
+// checkQueryHasSeries returns an error if a PromQL expression yields no series.
+func (s exampleCluster) checkQueryHasSeries(expression string) error {
 	var found struct{ Result []any }
 	if err := s.queryAPI("query?query="+url.QueryEscape(expression), &found); err != nil {
 		return err
@@ -39,7 +39,7 @@ func (s site) exists(expression string) error {
 
 type rule struct{ Name, Query, Health, State, LastError string }
 
-func (s site) rules() (all []rule, err error) {
+func (s exampleCluster) rules() (all []rule, err error) {
 	var data struct{ Groups []struct{ Rules []rule } }
 	if err := s.queryAPI("rules", &data); err != nil {
 		return nil, err
@@ -53,7 +53,7 @@ func (s site) rules() (all []rule, err error) {
 	return all, nil
 }
 
-func (s site) allAreScraped(t *testing.T) {
+func (s exampleCluster) checkAllTargetsScraped(t *testing.T) {
 	for i := 1; i <= cluster.Hosts; i++ {
 		for _, want := range []string{
 			fmt.Sprintf(`up{job="apiserver", instance=%q} == 1`, net.JoinHostPort(s.Addr(i), "6443")),
@@ -61,24 +61,24 @@ func (s site) allAreScraped(t *testing.T) {
 			fmt.Sprintf(`node_memory_working_set_bytes{metrics_path="/metrics/resource", node=%q}`, s.Host(i)),
 			fmt.Sprintf(`container_memory_working_set_bytes{metrics_path="/metrics/cadvisor", node=%q}`, s.Host(i)),
 		} {
-			cluster.Eventually(t, 2*time.Minute, "a scrape", func() error { return s.exists(want) })
+			cluster.Eventually(t, 2*time.Minute, "a scrape", func() error { return s.checkQueryHasSeries(want) })
 		}
 	}
 }
 
 var (
-	// selector matches the series selectors in an expression. It also matches similarly named functions, with their
+	// seriesSelectorPattern matches the series selectors in an expression. It also matches similarly named functions, with their
 	// opening parenthesis.
-	selector = regexp.MustCompile(`\b(up|[a-z]+(?:_[a-z]+)+)\b(\{[^}]*\}|\()?`)
+	seriesSelectorPattern = regexp.MustCompile(`\b(up|[a-z]+(?:_[a-z]+)+)\b(\{[^}]*\}|\()?`)
 	// optionalSeries matches series that a healthy peer may lack: those of snapshot destinations that the fleet does
 	// not have, and one that appears ten minutes after startup.
 	optionalSeries = regexp.MustCompile(`place!="directory"|^controld_snapshot_check_success$`)
 )
 
-func (s site) seriesExist(t *testing.T) {
+func (s exampleCluster) checkRuleSeriesExist(t *testing.T) {
 	// A restarted peer exports no snapshot metric until its next snapshot.
-	if s.exists("controld_snapshot_last_success_timestamp_seconds") != nil {
-		s.script(t, 1, "controld snapshot save")
+	if s.checkQueryHasSeries("controld_snapshot_last_success_timestamp_seconds") != nil {
+		s.runOnHost(t, 1, "controld snapshot save")
 	}
 	rules, err := s.rules()
 	if err != nil {
@@ -86,7 +86,7 @@ func (s site) seriesExist(t *testing.T) {
 	}
 	named := map[string]string{}
 	for _, r := range rules {
-		found := selector.FindAllStringSubmatch(r.Query, -1)
+		found := seriesSelectorPattern.FindAllStringSubmatch(r.Query, -1)
 		if len(found) == 0 {
 			t.Errorf("%s names no series: %s", r.Name, r.Query)
 		}
@@ -98,13 +98,13 @@ func (s site) seriesExist(t *testing.T) {
 	}
 	for _, series := range slices.Sorted(maps.Keys(named)) {
 		t.Run(series, func(t *testing.T) {
-			cluster.Eventually(t, 40*time.Second, "the series of "+named[series], func() error { return s.exists(series) })
+			cluster.Eventually(t, 40*time.Second, "the series of "+named[series], func() error { return s.checkQueryHasSeries(series) })
 		})
 	}
 }
 
-// noAlertsWhenIdle also rejects pending alerts, because they would fire later.
-func (s site) noAlertsWhenIdle(t *testing.T) {
+// checkNoAlertsWhenIdle also rejects pending alerts, because they would fire later.
+func (s exampleCluster) checkNoAlertsWhenIdle(t *testing.T) {
 	cluster.Eventually(t, time.Minute, "rules that were evaluated, and are silent", func() error {
 		rules, err := s.rules()
 		for _, r := range rules {
@@ -116,9 +116,9 @@ func (s site) noAlertsWhenIdle(t *testing.T) {
 	})
 }
 
-// alertmanager starts a fake Alertmanager, configured as the manual describes. The result becomes true when it receives
+// startFakeAlertmanager starts a fake Alertmanager, configured as the manual describes. The result becomes true when it receives
 // the alert for the node.
-func (s site) alertmanager(t *testing.T, alert, node string) *atomic.Bool {
+func (s exampleCluster) startFakeAlertmanager(t *testing.T, alert, node string) *atomic.Bool {
 	l, err := s.Listen()
 	if err != nil {
 		t.Fatal(err)
@@ -142,18 +142,18 @@ func (s site) alertmanager(t *testing.T, alert, node string) *atomic.Bool {
 	return &received
 }
 
-func (s site) stoppedNodedAlerts(t *testing.T) {
+func (s exampleCluster) checkAlertFiresWhenNodedStops(t *testing.T) {
 	// Avoid the host of Prometheus, whose noded must deliver the ConfigMap.
 	host := cluster.Hosts
 	if s.kubectl(t, "-n tripod-prometheus get pods -o jsonpath={.items[0].spec.nodeName}") == s.Host(host) {
 		host--
 	}
-	received := s.alertmanager(t, "TripodNodeDown", s.Host(host))
+	received := s.startFakeAlertmanager(t, "TripodNodeDown", s.Host(host))
 	t.Cleanup(func() {
-		s.script(t, host, "systemctl start noded")
+		s.runOnHost(t, host, "systemctl start noded")
 		cluster.Eventually(t, 2*time.Minute, "the cluster is healthy", s.Whole)
 	})
-	s.script(t, host, "systemctl stop noded")
+	s.runOnHost(t, host, "systemctl stop noded")
 	cluster.Eventually(t, 4*time.Minute, "the alert", func() error {
 		if !received.Load() {
 			return fmt.Errorf("got no alert for %s", s.Host(host))

@@ -20,13 +20,13 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/unmet"
 )
 
-const top = "../../" // the repository root
+const repoRoot = "../../" // the repository root
 
 // entry records how Tripod handles one field.
 type entry struct {
-	line          int
-	verdict, rest string
-	used          bool
+	line                   int
+	verdict, verdictDetail string
+	used                   bool
 }
 
 // readEntries parses fields.txt. Each section starts with a type name or "annotations" and has one indented line per
@@ -52,7 +52,7 @@ func readEntries(t *testing.T) map[string]*entry {
 		if len(f) < 2 || out[key] != nil {
 			t.Fatalf("fields.txt:%d: %q is a duplicate or does not have the form FIELD VERDICT …", i+1, l)
 		}
-		out[key] = &entry{line: i + 1, verdict: f[1], rest: strings.Join(f[2:], "")}
+		out[key] = &entry{line: i + 1, verdict: f[1], verdictDetail: strings.Join(f[2:], "")}
 	}
 	return out
 }
@@ -68,30 +68,30 @@ func moduleDir(name string) (string, error) {
 
 // source is a parsed Go file of this repository, or of a dependency if its path starts with k8s.io/.
 type source struct {
-	selectors map[string]bool // names after a dot
-	strings   string          // all string literals, separated by newlines
+	selectors      map[string]bool // names after a dot
+	stringLiterals string          // all string literals, separated by newlines
 }
 
-type sources struct {
-	files   map[string]*source
-	modules map[string]string
+type sourceCache struct {
+	files       map[string]*source
+	dirByModule map[string]string
 }
 
-func (s *sources) read(path string) (*source, error) {
+func (s *sourceCache) read(path string) (*source, error) {
 	if f := s.files[path]; f != nil {
 		return f, nil
 	}
-	at := top + path
+	at := repoRoot + path
 	if parts := strings.SplitN(path, "/", 3); parts[0] == "k8s.io" {
 		m := parts[0] + "/" + parts[1]
-		if s.modules[m] == "" {
+		if s.dirByModule[m] == "" {
 			dir, err := moduleDir(m)
 			if err != nil {
 				return nil, err
 			}
-			s.modules[m] = dir
+			s.dirByModule[m] = dir
 		}
-		at = filepath.Join(s.modules[m], parts[2])
+		at = filepath.Join(s.dirByModule[m], parts[2])
 	}
 	if strings.HasSuffix(path, "_test.go") {
 		return nil, fmt.Errorf("%s does nothing for users", path)
@@ -107,7 +107,7 @@ func (s *sources) read(path string) (*source, error) {
 			out.selectors[n.Sel.Name] = true
 		case *ast.BasicLit:
 			if text, err := strconv.Unquote(n.Value); err == nil && n.Kind == token.STRING {
-				out.strings += text + "\n"
+				out.stringLiterals += text + "\n"
 			}
 		}
 		return true
@@ -140,7 +140,7 @@ func setField(v reflect.Value, path []int) {
 	}
 }
 
-func podWith(path []int) *v1.Pod {
+func podWithFieldSet(path []int) *v1.Pod {
 	p := &v1.Pod{}
 	if len(path) > 0 {
 		setField(reflect.ValueOf(&p.Spec), path)
@@ -158,16 +158,16 @@ func minimalHost(t *testing.T) unmet.Host {
 	return unmet.Host{GroupsPolicy: func() bool { return false }, Sysctls: s}
 }
 
-var quoted = regexp.MustCompile(`^(\S+) "(.+)"$`)
+var pathAndQuotedTextPattern = regexp.MustCompile(`^(\S+) "(.+)"$`)
 
 // check verifies the entry for the given Go field. path is the field's index path in a PodSpec, or nil for other types.
-func (w *entry) check(t *testing.T, src *sources, field string, path []int) error {
+func (w *entry) check(t *testing.T, src *sourceCache, field string, path []int) error {
 	switch w.verdict {
 	case "done":
-		if w.rest == "" {
+		if w.verdictDetail == "" {
 			return fmt.Errorf("name the file that does it")
 		}
-		for _, f := range strings.Fields(w.rest) {
+		for _, f := range strings.Fields(w.verdictDetail) {
 			file, name, ok := strings.Cut(f, ":")
 			if !ok {
 				name = field
@@ -188,11 +188,11 @@ func (w *entry) check(t *testing.T, src *sources, field string, path []int) erro
 		if path == nil {
 			return fmt.Errorf("only fields of a pod's spec are %s", w.verdict)
 		}
-		if isReported(podWith(path[:len(path)-1])) || !isReported(podWith(path)) {
+		if isReported(podWithFieldSet(path[:len(path)-1])) || !isReported(podWithFieldSet(path)) {
 			return fmt.Errorf("a pod with it is not %s for it", w.verdict)
 		}
 	case "says":
-		m := quoted.FindStringSubmatch(w.rest)
+		m := pathAndQuotedTextPattern.FindStringSubmatch(w.verdictDetail)
 		if m == nil {
 			return fmt.Errorf(`write FILE "what its message has"`)
 		}
@@ -200,11 +200,11 @@ func (w *entry) check(t *testing.T, src *sources, field string, path []int) erro
 		if err != nil {
 			return err
 		}
-		if !strings.Contains(s.strings, m[2]) {
+		if !strings.Contains(s.stringLiterals, m[2]) {
 			return fmt.Errorf("%s does not say %q", m[1], m[2])
 		}
 	case "none":
-		if len(strings.Fields(w.rest)) < 4 {
+		if len(strings.Fields(w.verdictDetail)) < 4 {
 			return fmt.Errorf("say why it has no effect")
 		}
 	default:
@@ -214,7 +214,7 @@ func (w *entry) check(t *testing.T, src *sources, field string, path []int) erro
 }
 
 func TestFields_AllHaveEntries(t *testing.T) {
-	all, src := readEntries(t), &sources{map[string]*source{}, map[string]string{}}
+	all, src := readEntries(t), &sourceCache{map[string]*source{}, map[string]string{}}
 	seen := map[reflect.Type]bool{}
 	var walk func(typ reflect.Type, path []int)
 	walk = func(typ reflect.Type, path []int) {
@@ -320,7 +320,7 @@ func annotations(t *testing.T) []string {
 // An entry that does not match the code must be rejected.
 func TestEntryCheck_RejectsFalseEntries(t *testing.T) {
 	spec := reflect.TypeFor[v1.PodSpec]()
-	src := &sources{map[string]*source{}, map[string]string{}}
+	src := &sourceCache{map[string]*source{}, map[string]string{}}
 	for _, c := range []struct{ field, verdict, rest, want string }{
 		{"HostNetwork", "done", "nodeagent/cri/sandbox.go", ""},
 		{"HostNetwork", "done", "nodeagent/images/gc.go", "does not look at .HostNetwork"},
@@ -336,7 +336,7 @@ func TestEntryCheck_RejectsFalseEntries(t *testing.T) {
 		{"HostUsers", "ignored", "nobody asked for it so far", "is not one of"},
 	} {
 		f, _ := spec.FieldByName(c.field)
-		err := (&entry{verdict: c.verdict, rest: c.rest}).check(t, src, c.field, f.Index)
+		err := (&entry{verdict: c.verdict, verdictDetail: c.rest}).check(t, src, c.field, f.Index)
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s %s %s: %v, want %q", c.field, c.verdict, c.rest, err, c.want)
 		}

@@ -22,7 +22,7 @@ func getFromNode(t *testing.T, path string) []byte {
 	return page
 }
 
-func summary(t *testing.T) (s statsapi.Summary) {
+func getStatsSummary(t *testing.T) (s statsapi.Summary) {
 	t.Helper()
 	must(t, json.Unmarshal(getFromNode(t, "stats/summary"), &s))
 	return s
@@ -51,7 +51,7 @@ func (s testNamespace) resize(name, resources string) *v1.Pod {
 
 func TestStats_MatchUsage(t *testing.T) {
 	s := newTestNamespace(t)
-	s.apply(s.pod("known", `limits: {cpu: 200m, memory: 100Mi}`, "dd if=/dev/zero of=/host/out bs=1M count=2 oflag=direct; timeout 600 sh -c 'while :; do :; done' & "+holdMemory(50, "known")))
+	s.apply(s.podManifest("known", `limits: {cpu: 200m, memory: 100Mi}`, "dd if=/dev/zero of=/host/out bs=1M count=2 oflag=direct; timeout 600 sh -c 'while :; do :; done' & "+allocateMemoryScript(50, "known")))
 	s.waitForRunning("known")
 	s.waitForFiles("known")
 	within := func(what string, got, least, most float64) {
@@ -60,7 +60,7 @@ func TestStats_MatchUsage(t *testing.T) {
 			t.Errorf("%s: got %v, want %v to %v", what, got, least, most)
 		}
 	}
-	all := summary(t)
+	all := getStatsSummary(t)
 	pod := s.statsOf(all, "known")
 	c, n := pod.Containers[0], all.Node
 	within("the container's MiB", float64(*c.Memory.WorkingSetBytes)/mib, 50, 70)
@@ -105,13 +105,13 @@ func TestStats_MatchUsage(t *testing.T) {
 func TestLimits_SurviveResizeAndReload(t *testing.T) {
 	s := newTestNamespace(t)
 	runOnHost(t, "mkdir -p %s; mkfifo %[1]s/gate", s.dir())
-	s.apply(s.pod("growing", `limits: {cpu: 255m, memory: 100Mi}`, ": </host/gate; "+holdMemory(150, "growing"), hostNetwork),
-		s.pod("forking", burstable+", limits: {memory: 300Mi}", "(for i in $(seq 200); do sleep 3000 & done); : >/host/forked; exec sleep 3000", hostNetwork))
+	s.apply(s.podManifest("growing", `limits: {cpu: 255m, memory: 100Mi}`, ": </host/gate; "+allocateMemoryScript(150, "growing"), hostNetwork),
+		s.podManifest("forking", burstable+", limits: {memory: 300Mi}", "(for i in $(seq 200); do sleep 3000 & done); : >/host/forked; exec sleep 3000", hostNetwork))
 	s.waitForRunning("growing")
 	growing, forking := s.resize("growing", `{"requests": {"cpu": "505m", "memory": "200Mi"}, "limits": {"cpu": "505m", "memory": "200Mi"}}`), s.waitForRunning("forking")
 	s.waitForFiles("forked")
-	if n := readInts(t, "cat %s/pids.current", podCgroup(forking))[0]; n > podPIDs || n < podPIDs-5 {
-		t.Errorf("a pod that wants 200 processes has %d, and may have %d", n, podPIDs)
+	if n := readInts(t, "cat %s/pids.current", podCgroup(forking))[0]; n > podPIDLimit || n < podPIDLimit-5 {
+		t.Errorf("a pod that wants 200 processes has %d, and may have %d", n, podPIDLimit)
 	}
 
 	attributes := func() string {
@@ -136,7 +136,7 @@ func TestLimits_SurviveResizeAndReload(t *testing.T) {
 	})
 	for _, command := range []string{"systemctl daemon-reload", "systemctl daemon-reexec", "systemctl restart containerd noded"} {
 		runOnHost(t, "%s; systemctl show -p Version", command) // systemd responds only after the work queued by the reload
-		s.statsOf(summary(t), "growing")
+		s.statsOf(getStatsSummary(t), "growing")
 		await(t, "after "+command+" the kernel has what it had", func() error {
 			for l := range strings.SplitSeq(attributes(), "\n") {
 				// systemd rounds CPU quotas to whole percents. memory.oom.group does not matter for a sandbox, which
@@ -164,7 +164,7 @@ func TestLimits_SurviveResizeAndReload(t *testing.T) {
 func TestShutdown_TerminatesPodsByPriority(t *testing.T) {
 	s := newTestNamespace(t)
 	recordingPod := func(name string, seconds int, more string) string {
-		return s.pod(name, bestEffort, fmt.Sprintf(`trap "sleep %d; echo %s >>/host/ends; exit" TERM; : >/host/%[2]s; sleep 3000 & wait`, seconds, name), "terminationGracePeriodSeconds: 60,", more)
+		return s.podManifest(name, bestEffort, fmt.Sprintf(`trap "sleep %d; echo %s >>/host/ends; exit" TERM; : >/host/%[2]s; sleep 3000 & wait`, seconds, name), "terminationGracePeriodSeconds: 60,", more)
 	}
 	// The first pod takes longer to terminate than logind's default inhibitor delay.
 	s.apply(recordingPod("db", 15, ""), recordingPod("job", 0, "restartPolicy: Never,"), recordingPod("needed", 0, "priorityClassName: system-cluster-critical,"))
@@ -172,10 +172,10 @@ func TestShutdown_TerminatesPodsByPriority(t *testing.T) {
 	if locks := runOnHost(t, "systemd-inhibit --list"); !strings.Contains(locks, "noded") {
 		t.Errorf("logind has the locks %s", locks)
 	}
-	_, err := host("stop")
+	_, err := runGuestHostTool("stop")
 	must(t, err)
 	s.waitForPod("job", "has failed", func(p *v1.Pod) bool { return p.Status.Phase == v1.PodFailed && p.Status.Reason == "Terminated" })
-	_, err = host("up")
+	_, err = runGuestHostTool("up")
 	must(t, err)
 	if ends := strings.Fields(runOnHost(t, "cat %s/ends", s.dir())); strings.Join(ends, " ") != "job db needed" {
 		t.Errorf("got the termination order %v, want job, db, needed", ends)

@@ -25,10 +25,10 @@ func TestCPUWeight_GuaranteedPodShare(t *testing.T) {
 	// most two minutes.
 	runOnHost(t, "mkdir -p %s; cd %[1]s; mkfifo gate; : >spin", s.dir())
 	script := `: </host/gate; timeout 120 sh -c ': >/host/$POD; while [ -e /host/spin ]; do i=0; while [ $i -lt 1000 ]; do i=$((i+1)); done; done'; exec sleep 3000`
-	names, pods := []string{"guaranteed"}, []string{s.pod("guaranteed", guaranteed, "export POD=guaranteed;"+script, hostNetwork)}
+	names, pods := []string{"guaranteed"}, []string{s.podManifest("guaranteed", guaranteed, "export POD=guaranteed;"+script, hostNetwork)}
 	for i := range neighbours {
 		name := fmt.Sprint("busy-", i)
-		names, pods = append(names, name), append(pods, s.pod(name, bestEffort, "export POD="+name+";"+script, hostNetwork))
+		names, pods = append(names, name), append(pods, s.podManifest(name, bestEffort, "export POD="+name+";"+script, hostNetwork))
 	}
 	for i := 0; i < len(pods); i += startBatchSize {
 		end := min(i+startBatchSize, len(pods))
@@ -53,17 +53,17 @@ func TestCPUWeight_GuaranteedPodShare(t *testing.T) {
 
 func TestMemoryPressure_PodIsEvicted(t *testing.T) {
 	s, n := newTestNamespace(t), waitForHealthyNode(t)
-	room := n.Status.Capacity.Memory().Value() - reserved
+	room := n.Status.Capacity.Memory().Value() - reservedMemoryBytes
 	if limit := readInts(t, "cat %s/memory.max", podsCgroup)[0]; limit != room {
 		t.Errorf("got memory.max %d for all pods, want %d", limit, room)
 	}
-	s.apply(s.pod("neighbour", guaranteed, holdMemory(20, "neighbour"), hostNetwork))
+	s.apply(s.podManifest("neighbour", guaranteed, allocateMemoryScript(20, "neighbour"), hostNetwork))
 	neighbour := s.waitForRunning("neighbour")
 	changes, err := api.CoreV1().Nodes().Watch(t.Context(), metav1.ListOptions{FieldSelector: "metadata.name=" + node, TimeoutSeconds: new(int64(2 * stepTimeout.Seconds()))})
 	must(t, err)
 	defer changes.Stop()
 	// Use enough memory to cross the eviction threshold, but not enough to trigger the OOM killer.
-	s.apply(s.pod("greedy", bestEffort, holdMemory(int(room/mib)-80, "greedy"), hostNetwork))
+	s.apply(s.podManifest("greedy", bestEffort, allocateMemoryScript(int(room/mib)-80, "greedy"), hostNetwork))
 	p := s.waitForPod("greedy", "fails", func(p *v1.Pod) bool { return p.Status.Phase == v1.PodFailed })
 	disrupted := slices.ContainsFunc(p.Status.Conditions, func(c v1.PodCondition) bool { return c.Type == v1.DisruptionTarget && c.Status == v1.ConditionTrue })
 	if p.Status.Reason != "Evicted" || !strings.Contains(p.Status.Message, "low on resource: memory") || !disrupted || status(p).RestartCount > 0 {
@@ -92,7 +92,7 @@ func sawMemoryPressure(changes watch.Interface) bool {
 func TestOOM_KillsWholeContainer(t *testing.T) {
 	s := newTestNamespace(t)
 	runOnHost(t, "mkdir -p %s; mkfifo %[1]s/gate", s.dir())
-	s.apply(s.pod("over", guaranteed, ": </host/gate; dd if=/dev/zero of=/dev/null bs=200M count=1; : >/host/survived; exec sleep 3000", hostNetwork, "restartPolicy: Never,"))
+	s.apply(s.podManifest("over", guaranteed, ": </host/gate; dd if=/dev/zero of=/dev/null bs=200M count=1; : >/host/survived; exec sleep 3000", hostNetwork, "restartPolicy: Never,"))
 	runOnHost(t, "systemctl daemon-reload; timeout 200 sh -c 'until grep -q 1 %s/memory.oom.group; do sleep 1; done; : >%s/gate'", containerCgroup(s.waitForRunning("over")), s.dir())
 	p := s.waitForPod("over", "ends", func(p *v1.Pod) bool { return status(p).State.Terminated != nil })
 	if end := status(p).State.Terminated; end.Reason != "OOMKilled" || end.ExitCode != 137 || strings.Contains(runOnHost(t, "ls %s", s.dir()), "survived") {

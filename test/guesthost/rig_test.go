@@ -28,10 +28,10 @@ const (
 	mib         = 1 << 20
 	podsCgroup  = "/sys/fs/cgroup/kubepods.slice"
 
-	reserved = 1000 * mib
-	podPIDs  = 100
-	// settings are in the host's noded.yaml.
-	settings = `taints: ["guest=yes:NoSchedule"]
+	reservedMemoryBytes = 1000 * mib
+	podPIDLimit         = 100
+	// nodedConfigYAML are in the host's noded.yaml.
+	nodedConfigYAML = `taints: ["guest=yes:NoSchedule"]
 systemReserved: {memory: 1000Mi}
 podPidsLimit: 100
 memoryReservationPolicy: TieredReservation
@@ -67,25 +67,25 @@ func run(m *testing.M) (code int, err error) {
 	node = strings.TrimSuffix(testCluster.Host(0), "0") + "vm"
 	if !*keep {
 		defer func() {
-			if _, down := host("down"); err == nil {
+			if _, down := runGuestHostTool("down"); err == nil {
 				err = down
 			}
 		}()
 	}
-	out, err := host("up")
+	out, err := runGuestHostTool("up")
 	if fmt.Print(out); err != nil {
 		return 0, err
 	}
 	return m.Run(), nil
 }
 
-// host runs test/guest/host, and returns its standard output.
-func host(args ...string) (string, error) {
+// runGuestHostTool runs test/guest/host, and returns its standard output.
+func runGuestHostTool(args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 4*stepTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, filepath.Join(fleet.Top(), "test/guest/host"), args...)
 	var errs bytes.Buffer
-	cmd.Stderr, cmd.WaitDelay, cmd.Env = &errs, 5*time.Second, append(os.Environ(), "GUEST_SETTINGS="+settings)
+	cmd.Stderr, cmd.WaitDelay, cmd.Env = &errs, 5*time.Second, append(os.Environ(), "GUEST_SETTINGS="+nodedConfigYAML)
 	out, err := cmd.Output()
 	if err != nil {
 		err = fmt.Errorf("host %s: %w\n%s%s", strings.Join(args, " "), err, out, &errs)
@@ -96,7 +96,7 @@ func host(args ...string) (string, error) {
 // runOnHost runs a script on the host.
 func runOnHost(t *testing.T, script string, args ...any) string {
 	t.Helper()
-	out, err := host("in", "sh", "-euc", fmt.Sprintf(script, args...))
+	out, err := runGuestHostTool("in", "sh", "-euc", fmt.Sprintf(script, args...))
 	must(t, err)
 	return strings.TrimSpace(out)
 }
@@ -136,7 +136,7 @@ func newTestNamespace(t *testing.T) testNamespace {
 	must(t, err)
 	t.Cleanup(func() {
 		if t.Failed() {
-			journal, _ := host("in", "journalctl", "--no-pager", "-n", "60", "-u", "noded", "--since", "-"+strconv.Itoa(int(time.Since(ns.CreationTimestamp.Time).Seconds()))+"s") // it may be off
+			journal, _ := runGuestHostTool("in", "journalctl", "--no-pager", "-n", "60", "-u", "noded", "--since", "-"+strconv.Itoa(int(time.Since(ns.CreationTimestamp.Time).Seconds()))+"s") // it may be off
 			t.Log(journal)
 		}
 		_, err := testCluster.Kubectl("delete", "-n", ns.Name, "pods", "--all", "--grace-period=1", "--wait=false")
@@ -162,9 +162,9 @@ const (
 	bestEffort = ``
 )
 
-// pod returns the manifest of a pod that runs a script. It mounts the host's /var/tmp/NAMESPACE at /host, a tmpfs at
+// podManifest returns the manifest of a pod that runs a script. It mounts the host's /var/tmp/NAMESPACE at /host, a tmpfs at
 // /memory, and the optional Secret s at /secret.
-func (s testNamespace) pod(name, resources, script string, more ...string) string {
+func (s testNamespace) podManifest(name, resources, script string, more ...string) string {
 	return fmt.Sprintf(`---
 {apiVersion: v1, kind: Pod, metadata: {name: %s}, spec: {%s nodeSelector: {kubernetes.io/hostname: %s}, tolerations: [{key: guest, operator: Exists}], automountServiceAccountToken: false,
  volumes: [{name: host, hostPath: {path: %s, type: DirectoryOrCreate}}, {name: memory, emptyDir: {medium: Memory}}, {name: secret, secret: {secretName: s, optional: true}}],
@@ -220,23 +220,23 @@ func (s testNamespace) wantNotRestarted(was *v1.Pod) {
 func (s testNamespace) waitForFiles(files ...string) {
 	s.Helper()
 	await(s.T, "pods write "+strings.Join(files, ", "), func() error {
-		_, err := host(append([]string{"in", "env", "-C", s.dir(), "ls"}, files...)...)
+		_, err := runGuestHostTool(append([]string{"in", "env", "-C", s.dir(), "ls"}, files...)...)
 		return err
 	})
 }
 
 func status(p *v1.Pod) v1.ContainerStatus { return p.Status.ContainerStatuses[0] }
 
-var tree = cgroups.Tree{Driver: cgroups.Systemd}
+var cgroupTree = cgroups.Tree{Driver: cgroups.Systemd}
 
-func podCgroup(p *v1.Pod) string { return "/sys/fs/cgroup" + tree.Pod(p.UID, p.Status.QOSClass) }
+func podCgroup(p *v1.Pod) string { return "/sys/fs/cgroup" + cgroupTree.Pod(p.UID, p.Status.QOSClass) }
 
 func containerCgroup(p *v1.Pod) string {
-	return tree.Container(podCgroup(p), strings.TrimPrefix(status(p).ContainerID, "containerd://"))
+	return cgroupTree.Container(podCgroup(p), strings.TrimPrefix(status(p).ContainerID, "containerd://"))
 }
 
-// holdMemory returns a script that allocates mibs MiB, creates /host/NAME and keeps the memory allocated.
-func holdMemory(mibs int, name string) string {
+// allocateMemoryScript returns a script that allocates mibs MiB, creates /host/NAME and keeps the memory allocated.
+func allocateMemoryScript(mibs int, name string) string {
 	return fmt.Sprintf("dd if=/dev/zero bs=%dM count=1 | (head -c 1 >/host/%s.part; mv /host/%[2]s.part /host/%[2]s; sleep 3000)", mibs, name)
 }
 

@@ -20,8 +20,8 @@ func disableMemoryProtection(t *testing.T, more string) {
 	restart := func(with string) {
 		runOnHost(t, "cat >/etc/noded/noded.yaml <<'END'\n%s\nEND\nsystemctl restart noded", with)
 	}
-	t.Cleanup(func() { restart(settings) })
-	restart(strings.Replace(settings, "TieredReservation", "None", 1) + "evictionHard: {memory.available: 0}\n" + more)
+	t.Cleanup(func() { restart(nodedConfigYAML) })
+	restart(strings.Replace(nodedConfigYAML, "TieredReservation", "None", 1) + "evictionHard: {memory.available: 0}\n" + more)
 }
 
 // forceSwap makes a host process allocate more memory than is available. With -short it instead reclaims memory from
@@ -54,7 +54,7 @@ func TestNoSwap_PodsStayOutOfSwap(t *testing.T) {
 	var pods []*v1.Pod
 	classes := map[string]string{"guaranteed": guaranteed, "burstable": burstable, "best-effort": bestEffort}
 	for name, resources := range classes {
-		s.apply(s.pod(name, resources, "word=$(cat /secret/word); cp /secret/word /memory/; "+holdMemory(30, name), hostNetwork))
+		s.apply(s.podManifest(name, resources, "word=$(cat /secret/word); cp /secret/word /memory/; "+allocateMemoryScript(30, name), hostNetwork))
 	}
 	for name := range classes {
 		pods = append(pods, s.waitForRunning(name))
@@ -80,18 +80,18 @@ func TestNoSwap_PodsStayOutOfSwap(t *testing.T) {
 func TestLimitedSwap_BurstableShare(t *testing.T) {
 	s, n := newTestNamespace(t), waitForHealthyNode(t)
 	disableMemoryProtection(t, "memorySwap: {swapBehavior: LimitedSwap}")
-	s.apply(s.pod("burstable", burstable, holdMemory(300, "burstable"), hostNetwork),
-		s.pod("critical", burstable, holdMemory(30, "critical"), hostNetwork, "priorityClassName: system-cluster-critical,"),
-		s.pod("guaranteed", guaranteed, holdMemory(30, "guaranteed"), hostNetwork), s.pod("best-effort", bestEffort, holdMemory(30, "best-effort"), hostNetwork),
+	s.apply(s.podManifest("burstable", burstable, allocateMemoryScript(300, "burstable"), hostNetwork),
+		s.podManifest("critical", burstable, allocateMemoryScript(30, "critical"), hostNetwork, "priorityClassName: system-cluster-critical,"),
+		s.podManifest("guaranteed", guaranteed, allocateMemoryScript(30, "guaranteed"), hostNetwork), s.podManifest("best-effort", bestEffort, allocateMemoryScript(30, "best-effort"), hostNetwork),
 		// This pod exceeds its memory limit and survives only by swapping.
-		s.pod("spilling", `requests: {memory: 150Mi}, limits: {memory: 160Mi}`, holdMemory(180, "spilling"), hostNetwork))
+		s.podManifest("spilling", `requests: {memory: 150Mi}, limits: {memory: 160Mi}`, allocateMemoryScript(180, "spilling"), hostNetwork))
 	s.waitForFiles("burstable", "critical", "guaranteed", "best-effort", "spilling")
 	runOnHost(t, "systemctl daemon-reload")
 	forceSwap(t)
 	share := func(request int64) uint64 {
 		return uint64(float64(request)/float64(n.Status.Capacity.Memory().Value())*float64(*n.Status.NodeInfo.Swap.Capacity)) &^ 4095
 	}
-	stats := summary(t)
+	stats := getStatsSummary(t)
 	for name, limit := range map[string]uint64{"burstable": share(200 * mib), "spilling": share(150 * mib), "critical": 0, "guaranteed": 0, "best-effort": 0} {
 		p := s.waitForRunning(name)
 		swap := s.statsOf(stats, name).Containers[0].Swap
@@ -106,7 +106,7 @@ func TestLimitedSwap_BurstableShare(t *testing.T) {
 	}
 	runOnHost(t, "sed -i /^memorySwap/d /etc/noded/noded.yaml; systemctl restart noded")
 	await(t, "without the setting running pods swap no more", func() error {
-		_, err := host("in", "sh", "-c", strings.ReplaceAll("grep -x 0 @ || { cat @; false; }", "@", podCgroup(p)+"/memory.swap.max"))
+		_, err := runGuestHostTool("in", "sh", "-c", strings.ReplaceAll("grep -x 0 @ || { cat @; false; }", "@", podCgroup(p)+"/memory.swap.max"))
 		return err
 	})
 }

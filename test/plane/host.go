@@ -20,20 +20,20 @@ import (
 
 // host is where one peer's processes run.
 type host struct {
-	name, addr string
-	network    string // path of the network namespace, or empty for the test's own
-	dir        string // state directory, with certificates under pki as in controld
-	pki        pki.Dir
-	kubeconfig string   // an administrator's, for this host's API
-	api        *Process // what serves the API
+	name, addr       string
+	netnsPath        string // path of the network namespace, or empty for the test's own
+	dir              string // state directory, with certificates under pki as in controld
+	pki              pki.Dir
+	kubeconfig       string   // an administrator's, for this host's API
+	apiServerProcess *Process // what serves the API
 }
 
 func (h *host) url() string { return "https://" + net.JoinHostPort(h.addr, apiPort) }
 
-// hosts creates n hosts. A single host is an address in the test's network namespace. Multiple hosts each get a
+// createHosts creates n hosts. A single host is an address in the test's network namespace. Multiple hosts each get a
 // namespace attached to a bridge. They use documentation address ranges, because the API rejects endpoints in
 // 127.0.0.0/8.
-func hosts(t testing.TB, name string, n int) []*host {
+func createHosts(t testing.TB, name string, n int) []*host {
 	t.Helper()
 	all := make([]*host, n)
 	for i := range all {
@@ -67,8 +67,8 @@ func (h *host) attachToBridge(t testing.TB, bridge netlink.Link, port string) {
 		_ = holder.Process.Kill() // it may have ended
 		_ = holder.Wait()         // with that signal
 	})
-	h.network = fmt.Sprintf("/proc/%d/ns/net", holder.Process.Pid)
-	ns, err := netns.GetFromPath(h.network)
+	h.netnsPath = fmt.Sprintf("/proc/%d/ns/net", holder.Process.Pid)
+	ns, err := netns.GetFromPath(h.netnsPath)
 	must(t, err)
 	defer ns.Close()
 	link := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: port, Flags: net.FlagUp, MasterIndex: bridge.Attrs().Index}, PeerName: "eth0", PeerNamespace: netlink.NsFd(ns)}

@@ -44,14 +44,14 @@ func startTripod(t testing.TB, daemon program, name string, peers int, more map[
 		}
 		maps.Copy(keys, more)
 		conf := h.writeConfig(t, "controld.yaml", keys)
-		h.api = p.run(t, h, daemon, "--config", conf, "run")
+		h.apiServerProcess = p.run(t, h, daemon, "--config", conf, "run")
 		if i == 0 {
 			p.serves(t, h)
 		}
 	}
 	for i, h := range p.hosts[1:] {
 		id := ids[i+1]
-		p.admit(t, h, id)
+		p.joinAsVoter(t, h, id)
 		id.Phase = peer.PhaseMember
 		must(t, peer.WriteIdentity(h.dir, id))
 	}
@@ -59,12 +59,12 @@ func startTripod(t testing.TB, daemon program, name string, peers int, more map[
 	return p
 }
 
-// admit repeats the join request to the first peer until the new peer is a voter, as `controld join` does.
-func (p *Plane) admit(t testing.TB, h *host, id peer.Identity) {
+// joinAsVoter repeats the join request to the first peer until the new peer is a voter, as `controld join` does.
+func (p *Plane) joinAsVoter(t testing.TB, h *host, id peer.Identity) {
 	t.Helper()
 	body, err := json.Marshal(peer.JoinRequest{ID: id.ID, Name: id.Name, Address: id.Address, PeerPort: 2380, APIPort: 6443, EtcdPort: 2379, Ready: true})
 	must(t, err)
-	h.api.await(t, "its vote", func(ctx context.Context) error {
+	h.apiServerProcess.await(t, "its vote", func(ctx context.Context) error {
 		req, err := http.NewRequestWithContext(ctx, http.MethodPost, p.URL()+peer.JoinPath, bytes.NewReader(body))
 		if err != nil {
 			return err

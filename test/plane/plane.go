@@ -49,7 +49,7 @@ type Plane struct {
 // prepare makes what both sides start from: hosts, with the certificates of one cluster.
 func prepare(t testing.TB, name string, peers int) (*Plane, []peer.Identity) {
 	t.Helper()
-	p := &Plane{Name: name, owner: t, hosts: hosts(t, name, peers)}
+	p := &Plane{Name: name, owner: t, hosts: createHosts(t, name, peers)}
 	authorities, err := pki.NewBundle(time.Now())
 	must(t, err)
 	var ids []peer.Identity
@@ -71,9 +71,9 @@ func (p *Plane) run(t testing.TB, h *host, what program, args ...string) *Proces
 // serves waits until the API of a host is ready.
 func (p *Plane) serves(t testing.TB, h *host) {
 	t.Helper()
-	h.api.client, h.api.debug = p.admin, h.url()
-	h.api.await(t, "readyz", func(ctx context.Context) error {
-		_, err := h.api.Get(ctx, "/readyz")
+	h.apiServerProcess.client, h.apiServerProcess.debug = p.admin, h.url()
+	h.apiServerProcess.await(t, "readyz", func(ctx context.Context) error {
+		_, err := h.apiServerProcess.Get(ctx, "/readyz")
 		return err
 	})
 }
@@ -95,16 +95,16 @@ func (p *Plane) works(t testing.TB) {
 func (p *Plane) Peers() int { return len(p.hosts) }
 
 // API is the process that serves the API on host i, counted from 0.
-func (p *Plane) API(i int) *Process { return p.hosts[i].api }
+func (p *Plane) API(i int) *Process { return p.hosts[i].apiServerProcess }
 
 // Restart kills that process, calls away, and returns when a new one serves.
 func (p *Plane) Restart(t testing.TB, i int, away func()) {
 	t.Helper()
 	h := p.hosts[i]
-	h.api.Stop()
-	p.processes = slices.DeleteFunc(p.processes, func(c *Process) bool { return c == h.api })
+	h.apiServerProcess.Stop()
+	p.processes = slices.DeleteFunc(p.processes, func(c *Process) bool { return c == h.apiServerProcess })
 	away()
-	h.api = p.run(p.owner, h, h.api.program, h.api.args...)
+	h.apiServerProcess = p.run(p.owner, h, h.apiServerProcess.program, h.apiServerProcess.args...)
 	p.serves(t, h)
 }
 

@@ -44,8 +44,8 @@ func start(t testing.TB, h *host, p program, args ...string) *Process {
 	defer log.Close()
 	c := &Process{Name: p.name, host: h.name, program: p, args: args, log: log.Name(), exited: make(chan struct{})}
 	line := append([]string{"unshare", "--mount", "--uts", "sh", "-c", `mount -t tmpfs tmpfs /run && hostname "$0" && exec "$@"`, h.name, p.path()}, args...)
-	if h.network != "" {
-		line = append([]string{"nsenter", "--net=" + h.network}, line...)
+	if h.netnsPath != "" {
+		line = append([]string{"nsenter", "--net=" + h.netnsPath}, line...)
 	}
 	c.cmd = exec.Command(line[0], line[1:]...)
 	c.cmd.Stdout, c.cmd.Stderr = log, log

@@ -72,7 +72,7 @@ func (s *Swarm) Grow(t testing.TB, n int) {
 	must(t, err)
 	first := s.nodes
 	Each(t, n-first, func(ctx context.Context, i int) error {
-		h := &swarmNode{Swarm: s, number: first + i, name: NodeName(first + i), seen: map[string]bool{}}
+		h := &swarmNode{Swarm: s, number: first + i, name: NodeName(first + i), seenPodNames: map[string]bool{}}
 		cert, key, err := ca.Issue(pki.Leaf{CommonName: "system:node:" + h.name, Organizations: []string{"system:nodes"}, Client: true}, time.Now())
 		if err != nil {
 			return err
@@ -84,8 +84,8 @@ func (s *Swarm) Grow(t testing.TB, n int) {
 		conf := trust.Clone()
 		conf.Certificates = []tls.Certificate{pair}
 		h.client = &http.Client{Transport: &http.Transport{TLSClientConfig: conf, ForceAttemptHTTP2: true, DisableCompression: true, MaxConnsPerHost: 1}}
-		h.peer.Store(int64(h.number))
-		return h.begin(ctx)
+		h.peerIndex.Store(int64(h.number))
+		return h.start(ctx)
 	})
 	s.nodes = n
 }
@@ -93,17 +93,17 @@ func (s *Swarm) Grow(t testing.TB, n int) {
 // swarmNode is one simulated node.
 type swarmNode struct {
 	*Swarm
-	number     int
-	name       string
-	client     *http.Client
-	peer       atomic.Int64    // the current peer, as an argument for Spread
-	seen       map[string]bool // pod names; used only by the pod watch goroutine
-	lease      string          // resource version of the Lease
-	leaseStale bool            // that resource version may be outdated
+	number               int
+	name                 string
+	client               *http.Client
+	peerIndex            atomic.Int64    // the current peer, as an argument for Spread
+	seenPodNames         map[string]bool // pod names; used only by the pod watch goroutine
+	leaseResourceVersion string          // resource version of the Lease
+	leaseStale           bool            // that resource version may be outdated
 }
 
-func (h *swarmNode) begin(ctx context.Context) error {
-	if err := h.renew(ctx); err != nil {
+func (h *swarmNode) start(ctx context.Context) error {
+	if err := h.renewLease(ctx); err != nil {
 		return err
 	}
 	for _, path := range []string{"/api/v1/nodes?fieldSelector=metadata.name=" + h.name + "&", "/api/v1/services?", "/apis/storage.k8s.io/v1/csidrivers?", "/apis/node.k8s.io/v1/runtimeclasses?"} {
@@ -112,14 +112,14 @@ func (h *swarmNode) begin(ctx context.Context) error {
 	h.wg.Go(func() { h.keepWatching("/api/v1/pods?fieldSelector=spec.nodeName="+h.name+"&", h.onPod) })
 	h.wg.Go(func() {
 		defer h.client.CloseIdleConnections()
-		for wait := rand.N(leaseRenewInterval); h.pause(wait); wait = leaseRenewInterval {
-			_ = h.renew(h.ctx) // after a failure, the next renewal is still in time
+		for wait := rand.N(leaseRenewInterval); h.sleepUnlessStopped(wait); wait = leaseRenewInterval {
+			_ = h.renewLease(h.ctx) // after a failure, the next renewal is still in time
 		}
 	})
 	return nil
 }
 
-func (h *swarmNode) pause(d time.Duration) bool {
+func (h *swarmNode) sleepUnlessStopped(d time.Duration) bool {
 	select {
 	case <-h.ctx.Done():
 		return false
@@ -131,7 +131,7 @@ func (h *swarmNode) pause(d time.Duration) bool {
 // request sends a request to the node's peer. After a connection error, the next request uses another peer. The caller
 // must close the response body.
 func (h *swarmNode) request(ctx context.Context, method, path, contentType string, body []byte) (*http.Response, error) {
-	peer := h.peer.Load()
+	peer := h.peerIndex.Load()
 	req, err := http.NewRequestWithContext(ctx, method, h.plane.Spread(int(peer))+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
@@ -140,7 +140,7 @@ func (h *swarmNode) request(ctx context.Context, method, path, contentType strin
 	req.Header.Set("Content-Type", contentType)
 	resp, err := h.client.Do(req)
 	if err != nil {
-		h.peer.CompareAndSwap(peer, peer+1+int64(h.number/h.plane.Peers()%2))
+		h.peerIndex.CompareAndSwap(peer, peer+1+int64(h.number/h.plane.Peers()%2))
 		return nil, err
 	}
 	if resp.StatusCode >= http.StatusMultipleChoices {
@@ -161,8 +161,8 @@ func (h *swarmNode) write(ctx context.Context, method, path, contentType string,
 	return err
 }
 
-// renew creates or updates the Lease. It rereads the Lease first if the previous attempt failed.
-func (h *swarmNode) renew(ctx context.Context) error {
+// renewLease creates or updates the Lease. It rereads the Lease first if the previous attempt failed.
+func (h *swarmNode) renewLease(ctx context.Context) error {
 	path := "/apis/coordination.k8s.io/v1/namespaces/" + corev1.NamespaceNodeLease + "/leases/" + h.name
 	request := func(method string, body []byte) error {
 		h.leaseStale = true
@@ -177,7 +177,7 @@ func (h *swarmNode) renew(ctx context.Context) error {
 		}
 		m, err := decodeMetadata(b)
 		if err == nil {
-			h.lease, h.leaseStale = m.ResourceVersion, false
+			h.leaseResourceVersion, h.leaseStale = m.ResourceVersion, false
 		}
 		return err
 	}
@@ -187,7 +187,7 @@ func (h *swarmNode) renew(ctx context.Context) error {
 		}
 	}
 	l := lease(h.name, metav1.NowMicro())
-	l.ResourceVersion = h.lease
+	l.ResourceVersion = h.leaseResourceVersion
 	body, err := encodeProtobuf("coordination.k8s.io/v1", "Lease", l)
 	if err != nil {
 		return err
@@ -195,7 +195,7 @@ func (h *swarmNode) renew(ctx context.Context) error {
 	return request(http.MethodPut, body)
 }
 
-const magic = "k8s\x00"
+const protobufMagic = "k8s\x00"
 
 // encodeProtobuf encodes an object in the protobuf envelope that the API accepts and stores.
 func encodeProtobuf(apiVersion, kind string, o interface{ Marshal() ([]byte, error) }) ([]byte, error) {
@@ -204,13 +204,13 @@ func encodeProtobuf(apiVersion, kind string, o interface{ Marshal() ([]byte, err
 		return nil, err
 	}
 	b, err := (&runtime.Unknown{TypeMeta: runtime.TypeMeta{APIVersion: apiVersion, Kind: kind}, Raw: raw}).Marshal()
-	return append([]byte(magic), b...), err
+	return append([]byte(protobufMagic), b...), err
 }
 
 // decodeMetadata decodes only an object's metadata, to leave the CPUs to the system under test.
 func decodeMetadata(object []byte) (*metav1.ObjectMeta, error) {
 	var outer runtime.Unknown
-	if err := outer.Unmarshal(bytes.TrimPrefix(object, []byte(magic))); err != nil {
+	if err := outer.Unmarshal(bytes.TrimPrefix(object, []byte(protobufMagic))); err != nil {
 		return nil, err
 	}
 	var o metav1.PartialObjectMetadata
@@ -219,10 +219,10 @@ func decodeMetadata(object []byte) (*metav1.ObjectMeta, error) {
 
 // onPod reports a new pod as running.
 func (h *swarmNode) onPod(pod *metav1.ObjectMeta) {
-	if h.seen[pod.Name] {
+	if h.seenPodNames[pod.Name] {
 		return
 	}
-	if h.seen[pod.Name] = true; len(h.seen) == 1 {
+	if h.seenPodNames[pod.Name] = true; len(h.seenPodNames) == 1 {
 		h.wg.Go(func() {
 			h.keepWatching("/api/v1/namespaces/"+pod.Namespace+"/configmaps?fieldSelector=metadata.name=kube-root-ca.crt&", nil)
 		})
@@ -230,14 +230,14 @@ func (h *swarmNode) onPod(pod *metav1.ObjectMeta) {
 	path := "/api/v1/namespaces/" + pod.Namespace + "/pods/" + pod.Name + "/status"
 	_, runs := pod.Annotations[clonedAnnotation]
 	for !runs && h.write(h.ctx, http.MethodPatch, path, string(types.StrategicMergePatchType), h.status) != nil {
-		if !h.pause(time.Second) {
+		if !h.sleepUnlessStopped(time.Second) {
 			return
 		}
 	}
 	h.Running.Add(1)
 }
 
-var errExpired = errors.New("the watch cannot resume from its resource version")
+var errWatchExpired = errors.New("the watch cannot resume from its resource version")
 
 // keepWatching keeps a watch open on path, which must end with ? or &. If each is not nil, it receives added and
 // modified objects.
@@ -258,12 +258,12 @@ func (h *swarmNode) keepWatching(path string, each func(*metav1.ObjectMeta)) {
 			err = readEvents(resp.Body, &version, each)
 			resp.Body.Close()
 			h.Open.Add(-1)
-			if wait = 400 * time.Millisecond; errors.Is(err, errExpired) {
+			if wait = 400 * time.Millisecond; errors.Is(err, errWatchExpired) {
 				version = ""
 				h.Relisted.Add(1)
 			}
 		}
-		if !h.pause(wait + rand.N(wait)) {
+		if !h.sleepUnlessStopped(wait + rand.N(wait)) {
 			return
 		}
 	}
@@ -287,7 +287,7 @@ func readEvents(body io.Reader, version *string, each func(*metav1.ObjectMeta)) 
 		}
 		kind := watch.EventType(e.Type)
 		if kind == watch.Error {
-			return errExpired
+			return errWatchExpired
 		}
 		o, err := decodeMetadata(e.Object.Raw)
 		if err != nil {

@@ -20,23 +20,23 @@ func Peer(t testing.TB, peers int) *Plane {
 		members = append(members, h.name+"=https://"+h.addr+":2380")
 	}
 	for _, h := range p.hosts {
-		p.etcd(t, h, strings.Join(members, ","))
+		p.startEtcd(t, h, strings.Join(members, ","))
 	}
 	for _, h := range p.hosts {
-		p.apiserver(t, h)
+		p.startAPIServer(t, h)
 	}
 	for _, h := range p.hosts {
 		p.serves(t, h)
 	}
 	for _, h := range p.hosts {
-		p.manager(t, h)
+		p.startControllerManager(t, h)
 		p.processes = append(p.processes, p.kubeScheduler(t, h, "default-scheduler", true))
 	}
 	p.works(t)
 	return p
 }
 
-func (p *Plane) etcd(t testing.TB, h *host, members string) {
+func (p *Plane) startEtcd(t testing.TB, h *host, members string) {
 	t.Helper()
 	clients, peers := "https://"+h.addr+":2379", "https://"+h.addr+":2380"
 	p.run(t, h, etcd,
@@ -47,10 +47,10 @@ func (p *Plane) etcd(t testing.TB, h *host, members string) {
 	)
 }
 
-// apiserver starts a kube-apiserver that uses its host's local etcd, as with kubeadm.
-func (p *Plane) apiserver(t testing.TB, h *host) {
+// startAPIServer starts a kube-apiserver that uses its host's local etcd, as with kubeadm.
+func (p *Plane) startAPIServer(t testing.TB, h *host) {
 	t.Helper()
-	h.api = p.run(t, h, apiserver,
+	h.apiServerProcess = p.run(t, h, apiserver,
 		"--advertise-address="+h.addr, "--bind-address="+h.addr, "--secure-port="+apiPort,
 		"--tls-cert-file="+h.pki.APIServer().Cert, "--tls-private-key-file="+h.pki.APIServer().Key,
 		"--client-ca-file="+h.pki.CACert(), "--authorization-mode=Node,RBAC", "--enable-bootstrap-token-auth", "--allow-privileged",
@@ -66,7 +66,7 @@ func (p *Plane) apiserver(t testing.TB, h *host) {
 	)
 }
 
-func (p *Plane) manager(t testing.TB, h *host) {
+func (p *Plane) startControllerManager(t testing.TB, h *host) {
 	t.Helper()
 	p.run(t, h, manager,
 		"--bind-address="+h.addr, "--leader-elect",

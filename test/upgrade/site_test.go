@@ -15,34 +15,34 @@ import (
 // firstRelease has no local volumes, load balancers, network policies, applications or supply.
 const firstRelease = "0.1.0~362"
 
-// A site is application.yaml, installed from the supply, and the load balancer of the Service hello.
-type site struct {
-	t         *testing.T
-	cluster   cluster.Cluster
-	inventory string // as the release reported it
-	records   string // what has been written to the volume
+// A applicationFixture is application.yaml, installed from the supply, and the load balancer of the Service hello.
+type applicationFixture struct {
+	t                      *testing.T
+	cluster                cluster.Cluster
+	inventoryBeforeUpgrade string // as the release reported it
+	writtenVolumeRecords   string // what has been written to the volume
 }
 
-// installSite adds both versions of the application to the supply, installs the first, and checks that it works.
-func installSite(t *testing.T, c cluster.Cluster) *site {
+// installApplicationFixture adds both versions of the application to the supply, installs the first, and checks that it works.
+func installApplicationFixture(t *testing.T, c cluster.Cluster) *applicationFixture {
 	t.Helper()
-	s := &site{t: t, cluster: c}
-	s.onHost("controld supply add --unsigned /srv/site/*.deb")
+	s := &applicationFixture{t: t, cluster: c}
+	s.runOnHost("controld supply add --unsigned /srv/site/*.deb")
 	s.installApplication(1)
 	s.checkWorking("before the upgrade", 1)
-	s.until("the inventory before the upgrade", func() (err error) { s.inventory, err = s.readInventory(); return err })
-	t.Logf("before the upgrade:\n%s", s.inventory)
+	s.waitUntil("the inventory before the upgrade", func() (err error) { s.inventoryBeforeUpgrade, err = s.readInventory(); return err })
+	t.Logf("before the upgrade:\n%s", s.inventoryBeforeUpgrade)
 	return s
 }
 
 // checkUnchanged checks that everything works, and that nothing was replaced, restarted or moved to another address.
-func (s *site) checkUnchanged(when string) {
+func (s *applicationFixture) checkUnchanged(when string) {
 	s.t.Helper()
 	s.checkWorking(when, 1)
-	s.until(when+": the inventory is unchanged", func() error {
+	s.waitUntil(when+": the inventory is unchanged", func() error {
 		got, err := s.readInventory()
-		if err == nil && got != s.inventory {
-			return fmt.Errorf("got\n%s\nwant\n%s", got, s.inventory)
+		if err == nil && got != s.inventoryBeforeUpgrade {
+			return fmt.Errorf("got\n%s\nwant\n%s", got, s.inventoryBeforeUpgrade)
 		}
 		return err
 	})
@@ -50,7 +50,7 @@ func (s *site) checkUnchanged(when string) {
 
 // checkChangesWork has the new version use what the release stored: it mounts the volume again, installs a package
 // and pulls an image from the supply, and updates the application.
-func (s *site) checkChangesWork() {
+func (s *applicationFixture) checkChangesWork() {
 	s.t.Helper()
 	if _, err := s.kubectl("delete", "pod", "records-0"); err != nil {
 		s.t.Fatal(err)
@@ -59,30 +59,30 @@ func (s *site) checkChangesWork() {
 	s.checkWorking("after the application's update", 2)
 }
 
-func (s *site) installApplication(version int) {
+func (s *applicationFixture) installApplication(version int) {
 	s.t.Helper()
-	s.until("apt finds the application", func() error {
+	s.waitUntil("apt finds the application", func() error {
 		_, err := s.cluster.Script(1, fmt.Sprintf("apt-get update -qq; apt-cache show catalog=%d | grep -q ^Package", version))
 		return err
 	})
-	s.onHost(fmt.Sprintf("DEBIAN_FRONTEND=noninteractive apt-get install -y -qq catalog=%d", version))
+	s.runOnHost(fmt.Sprintf("DEBIAN_FRONTEND=noninteractive apt-get install -y -qq catalog=%d", version))
 }
 
 // checkWorking checks the application's version, its network policy, its volume and the load balancer.
-func (s *site) checkWorking(when string, version int) {
+func (s *applicationFixture) checkWorking(when string, version int) {
 	s.t.Helper()
 	const page = "Tripod serves this page"
 	get := func(pod, url string) (string, error) { return s.kubectl("exec", pod, "--", "/web", "get", url) }
-	s.untilContains(when+": the allowed pod reaches the application", fmt.Sprintf("who=version-%d", version), func() (string, error) {
+	s.waitUntilContains(when+": the allowed pod reaches the application", fmt.Sprintf("who=version-%d", version), func() (string, error) {
 		return get("allowed", "http://server/")
 	})
-	s.untilContains(when+": the denied pod reaches a Service without a policy", page, func() (string, error) {
+	s.waitUntilContains(when+": the denied pod reaches a Service without a policy", page, func() (string, error) {
 		return get("denied", "http://hello.default/")
 	})
 	if out, err := get("denied", "http://server/"); err == nil || !strings.Contains(out+err.Error(), "Client.Timeout") {
 		s.t.Errorf("%s: the denied pod got %q (%v) from the application, want a timeout", when, out, err)
 	}
-	s.untilContains(when+": the load balancer answers", page, func() (string, error) {
+	s.waitUntilContains(when+": the load balancer answers", page, func() (string, error) {
 		address, err := s.loadBalancerAddress()
 		if err != nil {
 			return "", err
@@ -90,22 +90,22 @@ func (s *site) checkWorking(when string, version int) {
 		return s.cluster.Run(s.t.Context(), "curl", "-sS", "--max-time", "5", "http://"+address+"/")
 	})
 
-	s.until(when+": the volume has all records", func() error {
+	s.waitUntil(when+": the volume has all records", func() error {
 		got, err := s.kubectl("exec", "records-0", "--", "sh", "-c", "touch /data/records && cat /data/records")
-		if err == nil && strings.TrimSpace(got) != strings.TrimSpace(s.records) {
-			return fmt.Errorf("got %q, want %q", got, s.records)
+		if err == nil && strings.TrimSpace(got) != strings.TrimSpace(s.writtenVolumeRecords) {
+			return fmt.Errorf("got %q, want %q", got, s.writtenVolumeRecords)
 		}
 		return err
 	})
 	if _, err := s.kubectl("exec", "records-0", "--", "sh", "-c", `echo "$0" >>/data/records`, when); err != nil {
 		s.t.Fatalf("%s: write to the volume: %v", when, err)
 	}
-	s.records += when + "\n"
+	s.writtenVolumeRecords += when + "\n"
 }
 
 // readInventory lists the load balancer's address, the application's objects and containers, and the supply's items
 // and the applications as each peer reports them.
-func (s *site) readInventory() (string, error) {
+func (s *applicationFixture) readInventory() (string, error) {
 	address, err := s.loadBalancerAddress()
 	if err != nil {
 		return "", err
@@ -148,30 +148,30 @@ func (s *site) readInventory() (string, error) {
 	return strings.Join(lines, "\n"), nil
 }
 
-func (s *site) loadBalancerAddress() (string, error) {
+func (s *applicationFixture) loadBalancerAddress() (string, error) {
 	address, err := s.cluster.Kubectl("get", "service", "hello", "-o", "jsonpath={.status.loadBalancer.ingress[0].ip}")
 	return strings.TrimSpace(address), err
 }
 
-func (s *site) kubectl(args ...string) (string, error) {
+func (s *applicationFixture) kubectl(args ...string) (string, error) {
 	return s.cluster.Kubectl(append([]string{"-n", "catalog"}, args...)...)
 }
 
-func (s *site) onHost(script string) {
+func (s *applicationFixture) runOnHost(script string) {
 	s.t.Helper()
 	if _, err := s.cluster.Script(1, script); err != nil {
 		s.t.Fatal(err)
 	}
 }
 
-func (s *site) until(what string, check func() error) {
+func (s *applicationFixture) waitUntil(what string, check func() error) {
 	s.t.Helper()
 	poll.UntilNoError(s.t, stepTimeout, what, check, poll.Every(time.Second))
 }
 
-func (s *site) untilContains(what, want string, get func() (string, error)) {
+func (s *applicationFixture) waitUntilContains(what, want string, get func() (string, error)) {
 	s.t.Helper()
-	s.until(what, func() error {
+	s.waitUntil(what, func() error {
 		got, err := get()
 		if err == nil && !strings.Contains(got, want) {
 			return fmt.Errorf("got %q, want a text with %q", got, want)

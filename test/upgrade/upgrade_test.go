@@ -68,11 +68,11 @@ func TestUpgrade_UnderWrites(t *testing.T) {
 			return nil
 		})
 	}
-	before := versions(in)
+	before := controldVersions(in)
 	awaitHealthy("before")
-	var site *site
+	var site *applicationFixture
 	if before[0] != firstRelease {
-		site = installSite(t, testCluster)
+		site = installApplicationFixture(t, testCluster)
 	}
 	pods := runningContainers(t, ctx, clients[0])
 	w := startWriter(t, peers)
@@ -82,12 +82,12 @@ func TestUpgrade_UnderWrites(t *testing.T) {
 		in(i, "systemctl restart controld")
 		awaitHealthy(fmt.Sprintf("controld of host %d restarted", i))
 	}
-	failover, _ := w.longest()
+	failover, _ := w.takeLongestGap()
 
 	for i := 1; i <= cluster.Hosts; i++ {
 		in(i, "/srv/repo/setup >/dev/null && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq -o Dpkg::Options::=--force-confold --only-upgrade controld noded kubectl >/dev/null")
 		awaitHealthy(fmt.Sprintf("host %d upgraded", i))
-		gap, n := w.longest()
+		gap, n := w.takeLongestGap()
 		t.Logf("host %d upgraded: longest time without an acknowledged write %s, %d writes so far", i, gap.Round(time.Millisecond), n)
 		if gap > 2*failover+5*time.Second { // the machine may be busy with something else
 			t.Errorf("upgrading host %d kept writes waiting for %s; a restart of a peer does for %s", i, gap, failover)
@@ -96,7 +96,7 @@ func TestUpgrade_UnderWrites(t *testing.T) {
 			site.checkUnchanged(fmt.Sprintf("host %d upgraded", i))
 		}
 	}
-	after := versions(in)
+	after := controldVersions(in)
 	for i := range after {
 		if after[i] == before[i] || after[i] != after[0] {
 			t.Errorf("host %d has %s, had %s", i+1, after[i], before[i])
@@ -104,7 +104,7 @@ func TestUpgrade_UnderWrites(t *testing.T) {
 	}
 	for i, k := range clients {
 		var lost []string
-		eventually(t, "list through host "+testCluster.Host(i+1), func() (err error) { lost, err = w.lost(ctx, k); return err })
+		eventually(t, "list through host "+testCluster.Host(i+1), func() (err error) { lost, err = w.stopAndFindLostWrites(ctx, k); return err })
 		if len(lost) > 0 {
 			t.Errorf("host %d lacks %d acknowledged writes: %v", i+1, len(lost), lost)
 		}
@@ -155,8 +155,8 @@ func TestUpgrade_UnderWrites(t *testing.T) {
 	}
 }
 
-// versions returns the installed controld version of each host.
-func versions(in func(int, string) string) (out []string) {
+// controldVersions returns the installed controld version of each host.
+func controldVersions(in func(int, string) string) (out []string) {
 	for i := 1; i <= cluster.Hosts; i++ {
 		out = append(out, in(i, "dpkg-query -W -f '${Version}' controld"))
 	}

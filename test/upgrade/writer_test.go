@@ -16,21 +16,21 @@ import (
 
 const namespace = "default"
 
-// writer creates ConfigMaps sequentially and switches to the next peer after an error. It records the acknowledged
+// configMapWriter creates ConfigMaps sequentially and switches to the next peer after an error. It records the acknowledged
 // writes and the longest time between two acknowledgements.
-type writer struct {
-	mu    sync.Mutex
-	acked []string
-	last  time.Time
-	gap   time.Duration
-	stop  context.CancelFunc
-	done  chan struct{}
+type configMapWriter struct {
+	mu            sync.Mutex
+	ackedNames    []string
+	lastAckTime   time.Time
+	longestAckGap time.Duration
+	stop          context.CancelFunc
+	done          chan struct{}
 }
 
-func startWriter(t *testing.T, peers []*rest.Config) *writer {
+func startWriter(t *testing.T, peers []*rest.Config) *configMapWriter {
 	t.Helper()
 	ctx, stop := context.WithCancel(context.Background())
-	w := &writer{last: time.Now(), stop: stop, done: make(chan struct{})}
+	w := &configMapWriter{lastAckTime: time.Now(), stop: stop, done: make(chan struct{})}
 	t.Cleanup(func() { stop(); <-w.done })
 	go func() {
 		defer close(w.done)
@@ -62,26 +62,26 @@ func startWriter(t *testing.T, peers []*rest.Config) *writer {
 	return w
 }
 
-func (w *writer) ack(name string) {
+func (w *configMapWriter) ack(name string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := time.Now()
-	w.gap = max(w.gap, now.Sub(w.last))
-	w.last = now
-	w.acked = append(w.acked, name)
+	w.longestAckGap = max(w.longestAckGap, now.Sub(w.lastAckTime))
+	w.lastAckTime = now
+	w.ackedNames = append(w.ackedNames, name)
 }
 
-// longest returns the longest gap since the last call, and how many writes were acknowledged in all.
-func (w *writer) longest() (time.Duration, int) {
+// takeLongestGap returns the longest gap since the last call, and how many writes were acknowledged in all.
+func (w *configMapWriter) takeLongestGap() (time.Duration, int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	g := max(w.gap, time.Since(w.last))
-	w.gap = 0
-	return g, len(w.acked)
+	g := max(w.longestAckGap, time.Since(w.lastAckTime))
+	w.longestAckGap = 0
+	return g, len(w.ackedNames)
 }
 
-// lost stops the writer and returns the acknowledged writes that a peer does not have.
-func (w *writer) lost(ctx context.Context, k kubernetes.Interface) ([]string, error) {
+// stopAndFindLostWrites stops the writer and returns the acknowledged writes that a peer does not have.
+func (w *configMapWriter) stopAndFindLostWrites(ctx context.Context, k kubernetes.Interface) ([]string, error) {
 	w.stop()
 	<-w.done
 	all, err := k.CoreV1().ConfigMaps(namespace).List(ctx, metav1.ListOptions{})
@@ -93,7 +93,7 @@ func (w *writer) lost(ctx context.Context, k kubernetes.Interface) ([]string, er
 		have[c.Name] = true
 	}
 	var lost []string
-	for _, name := range w.acked {
+	for _, name := range w.ackedNames {
 		if !have[name] {
 			lost = append(lost, name)
 		}

@@ -21,9 +21,9 @@ import (
 // add an offset. The monotonic clock, which drives timers, is unchanged, as on a host whose clock is stepped. File
 // timestamps also use the machine's clock.
 type offsetClock struct {
-	mu          sync.Mutex
-	ahead       time.Duration
-	offsetAddrs map[int]int64 // the address of the offset in each process, by PID
+	mu              sync.Mutex
+	forwardOffset   time.Duration
+	offsetAddrByPID map[int]int64 // the address of the offset in each process, by PID
 }
 
 // clockGettimePatch is x86-64 code that makes the clock_gettime system call and adds the offset, in seconds, for
@@ -43,16 +43,16 @@ var clockGettimePatch = []byte{
 func (c *offsetClock) now() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return time.Now().Add(c.ahead)
+	return time.Now().Add(c.forwardOffset)
 }
 
 // advance moves the clock forward by d in every running process.
 func (c *offsetClock) advance(d time.Duration) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.ahead += d
-	for pid, at := range c.offsetAddrs {
-		if err := c.write(pid, at, c.offset()); err != nil && isAlive(pid) {
+	c.forwardOffset += d
+	for pid, at := range c.offsetAddrByPID {
+		if err := c.writeProcessMemory(pid, at, c.encodedOffset()); err != nil && isAlive(pid) {
 			return fmt.Errorf("set the clock of process %d: %w", pid, err)
 		}
 	}
@@ -65,8 +65,8 @@ func isAlive(pid int) bool {
 	return err == nil && len(maps) > 0
 }
 
-func (c *offsetClock) offset() []byte {
-	return binary.LittleEndian.AppendUint64(nil, uint64(c.ahead/time.Second))
+func (c *offsetClock) encodedOffset() []byte {
+	return binary.LittleEndian.AppendUint64(nil, uint64(c.forwardOffset/time.Second))
 }
 
 // start starts a program that uses this clock from its first instruction. The caller must call release after the
@@ -93,7 +93,7 @@ func (c *offsetClock) start(cmd *exec.Cmd) (release func(), err error) {
 		at, err = findClockGettime(pid)
 	}
 	if err == nil {
-		err = c.write(pid, at, append(bytes.Clone(clockGettimePatch), c.offset()...))
+		err = c.writeProcessMemory(pid, at, append(bytes.Clone(clockGettimePatch), c.encodedOffset()...))
 	}
 	if err == nil {
 		err = syscall.PtraceDetach(pid)
@@ -102,15 +102,15 @@ func (c *offsetClock) start(cmd *exec.Cmd) (release func(), err error) {
 		_ = cmd.Process.Kill()
 		return nil, fmt.Errorf("give %s a clock: %w", cmd.Path, err)
 	}
-	c.offsetAddrs[pid] = at + int64(len(clockGettimePatch))
+	c.offsetAddrByPID[pid] = at + int64(len(clockGettimePatch))
 	return func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		delete(c.offsetAddrs, pid)
+		delete(c.offsetAddrByPID, pid)
 	}, nil
 }
 
-func (*offsetClock) write(pid int, at int64, b []byte) error {
+func (*offsetClock) writeProcessMemory(pid int, at int64, b []byte) error {
 	f, err := os.OpenFile(fmt.Sprintf("/proc/%d/mem", pid), os.O_RDWR, 0)
 	if err != nil {
 		return err

@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 
 func TestOffsetClock_ShiftsOnlyWallTime(t *testing.T) {
 	const day = 24 * time.Hour
-	c := offsetClock{offsetAddrs: map[int]int64{}}
+	c := offsetClock{offsetAddrByPID: map[int]int64{}}
 	if err := c.advance(day); err != nil {
 		t.Fatal(err)
 	}

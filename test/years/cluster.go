@@ -28,24 +28,24 @@ import (
 )
 
 const (
-	admin  = peer.AdminKubeconfig
-	pkiDir = pki.Dir(peer.DefaultStateDir + "/pki")
+	adminKubeconfigPath = peer.AdminKubeconfig
+	pkiDir              = pki.Dir(peer.DefaultStateDir + "/pki")
 )
 
 //go:embed app.yaml
-var app string
+var appManifest string
 
 // cluster is a single-host cluster, with the initial values that must not change.
 type cluster struct {
-	node      string // the host's name
-	address   string // the host's IP
-	timeout   time.Duration
-	clock     offsetClock
-	service   string // address of the pod's Service
-	pod       string // name
-	uid       string
-	container string
-	oldCert   tls.Certificate // a 100-year client certificate from the first CA
+	node           string // the host's name
+	address        string // the host's IP
+	timeout        time.Duration
+	clock          offsetClock
+	serviceAddress string // address of the pod's Service
+	podName        string // name
+	podUID         string
+	containerID    string
+	oldCert        tls.Certificate // a 100-year client certificate from the first CA
 }
 
 // await polls until the condition returns nil or the timeout expires.
@@ -82,7 +82,7 @@ func (c *cluster) bootstrap() error {
 	}
 	restartContainerd := c.supervise("containerd")
 	c.supervise("controld", "run")
-	if _, err := c.run("controld", "kubeconfig", "-o", admin); err != nil {
+	if _, err := c.run("controld", "kubeconfig", "-o", adminKubeconfigPath); err != nil {
 		return err
 	}
 	if err := c.await("the peer serves", func() error { return c.get("/readyz", nil) }); err != nil {
@@ -100,7 +100,7 @@ func (c *cluster) bootstrap() error {
 		return err
 	}
 	c.supervise("noded", "run")
-	if err := os.WriteFile("/root/app.yaml", []byte(app), 0o600); err != nil {
+	if err := os.WriteFile("/root/app.yaml", []byte(appManifest), 0o600); err != nil {
 		return err
 	}
 	if err := c.await("the application is taken", func() error { _, err := c.kubectl("apply", "-f", "/root/app.yaml"); return err }); err != nil {
@@ -114,13 +114,13 @@ func (c *cluster) bootstrap() error {
 		return err
 	}
 	say("the pod runs")
-	if c.service, err = c.kubectl("get", "service", "web", "-o", "jsonpath={.spec.clusterIP}"); err != nil {
+	if c.serviceAddress, err = c.kubectl("get", "service", "web", "-o", "jsonpath={.spec.clusterIP}"); err != nil {
 		return err
 	}
 	if c.oldCert, err = longLivedCertificate(pkiDir); err != nil {
 		return err
 	}
-	if code, err := c.withOldCertificate(); err != nil || code != http.StatusOK {
+	if code, err := c.requestWithOldCertificate(); err != nil || code != http.StatusOK {
 		return fmt.Errorf("a client certificate of the first authority: status %d, %v; want 200", code, err)
 	}
 	return nil
@@ -212,18 +212,18 @@ func (c *cluster) findPod() error {
 		return err
 	}
 	id := p.Status.ContainerStatuses[0].ContainerID
-	if c.pod == "" {
-		c.pod, c.uid, c.container = p.Metadata.Name, p.Metadata.UID, id
+	if c.podName == "" {
+		c.podName, c.podUID, c.containerID = p.Metadata.Name, p.Metadata.UID, id
 	}
-	if p.Metadata.UID != c.uid || id != c.container {
-		return fmt.Errorf("the pod was replaced or restarted: got %s (%s) with %s, want %s (%s) with %s", p.Metadata.Name, p.Metadata.UID, id, c.pod, c.uid, c.container)
+	if p.Metadata.UID != c.podUID || id != c.containerID {
+		return fmt.Errorf("the pod was replaced or restarted: got %s (%s) with %s, want %s (%s) with %s", p.Metadata.Name, p.Metadata.UID, id, c.podName, c.podUID, c.containerID)
 	}
 	return nil
 }
 
 type check struct {
-	what  string
-	holds func() error
+	description string
+	verify      func() error
 }
 
 // checks returns the conditions that must hold after every clock step.
@@ -237,20 +237,20 @@ func (c *cluster) checks() []check {
 		}},
 		{"the node is ready, and says so", c.nodeReady},
 		{"the pod is the same one, ready", c.findPod},
-		{"the API gets the pod's log from the node", func() error { return c.get("/api/v1/namespaces/default/pods/"+c.pod+"/log?tailLines=1", nil) }},
+		{"the API gets the pod's log from the node", func() error { return c.get("/api/v1/namespaces/default/pods/"+c.podName+"/log?tailLines=1", nil) }},
 		{"the pod's token and trust work", c.checkPodToken},
 	}
 }
 
 func (c *cluster) checkService() error {
 	client := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
-	resp, err := client.Get("http://" + c.service + "/")
+	resp, err := client.Get("http://" + c.serviceAddress + "/")
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
 	b, err := io.ReadAll(resp.Body)
-	if err != nil || !strings.Contains(string(b), c.pod) {
+	if err != nil || !strings.Contains(string(b), c.podName) {
 		return fmt.Errorf("answer %q, %w", b, err)
 	}
 	return nil
@@ -278,7 +278,7 @@ func (c *cluster) nodeReady() error {
 
 // checkPodToken calls the API with the token and the CA bundle that are currently in the pod's volume.
 func (c *cluster) checkPodToken() error {
-	found, err := filepath.Glob("/var/lib/noded/pods/" + c.uid + "/volumes/*/token")
+	found, err := filepath.Glob("/var/lib/noded/pods/" + c.podUID + "/volumes/*/token")
 	if err != nil || len(found) != 1 {
 		return fmt.Errorf("tokens of the pod: %v, %v", found, err)
 	}
@@ -317,8 +317,8 @@ func httpGet(conf *tls.Config, url, token string) (int, []byte, error) {
 	return resp.StatusCode, b, err
 }
 
-// generations lists the peer's CA generations, newest first.
-func generations() string {
+// listCAGenerations lists the peer's CA generations, newest first.
+func listCAGenerations() string {
 	all, err := pkiDir.Generations()
 	if err != nil {
 		return err.Error()
@@ -332,15 +332,15 @@ func generations() string {
 
 // checkOldCARejected returns nil if the first CA is no longer trusted.
 func (c *cluster) checkOldCARejected() error {
-	if code, err := c.withOldCertificate(); err == nil && code != http.StatusUnauthorized {
+	if code, err := c.requestWithOldCertificate(); err == nil && code != http.StatusUnauthorized {
 		return fmt.Errorf("it has status %d", code)
 	}
 	return nil
 }
 
-// withOldCertificate makes an administrator's request with the certificate from the first CA and returns the HTTP
+// requestWithOldCertificate makes an administrator's request with the certificate from the first CA and returns the HTTP
 // status.
-func (c *cluster) withOldCertificate() (int, error) {
+func (c *cluster) requestWithOldCertificate() (int, error) {
 	code, _, err := httpGet(&tls.Config{Certificates: []tls.Certificate{c.oldCert}, InsecureSkipVerify: true}, "https://"+c.address+":6443/api/v1/secrets", "")
 	return code, err
 }
@@ -369,18 +369,18 @@ func longLivedCertificate(dir pki.Dir) (tls.Certificate, error) {
 
 // renewKubeconfig does what controld-kubeconfig.timer does when the clock was set.
 func (c *cluster) renewKubeconfig() error {
-	_, err := c.run("controld", "kubeconfig", "--renew", admin)
+	_, err := c.run("controld", "kubeconfig", "--renew", adminKubeconfigPath)
 	return err
 }
 
 func (c *cluster) kubectl(args ...string) (string, error) {
-	return c.run("kubectl", append([]string{"--kubeconfig", admin, "--request-timeout=20s"}, args...)...)
+	return c.run("kubectl", append([]string{"--kubeconfig", adminKubeconfigPath, "--request-timeout=20s"}, args...)...)
 }
 
 // get calls the API with the current credentials of the admin kubeconfig. This is faster than running kubectl for each
 // request.
 func (c *cluster) get(path string, into any) error {
-	b, err := os.ReadFile(admin)
+	b, err := os.ReadFile(adminKubeconfigPath)
 	if err != nil {
 		return err
 	}

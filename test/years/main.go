@@ -36,12 +36,12 @@ func main() {
 }
 
 func simulate(steps, days int, timeout time.Duration, keepGoing bool) error {
-	c := &cluster{timeout: timeout, clock: offsetClock{offsetAddrs: map[int]int64{}}}
+	c := &cluster{timeout: timeout, clock: offsetClock{offsetAddrByPID: map[int]int64{}}}
 	if err := c.bootstrap(); err != nil {
 		c.printDiagnostics()
 		return fmt.Errorf("make the cluster: %w", err)
 	}
-	failed, trusted := 0, generations()
+	failed, trusted := 0, listCAGenerations()
 	for i := range steps + 1 {
 		began := time.Now()
 		if i > 0 {
@@ -53,14 +53,14 @@ func simulate(steps, days int, timeout time.Duration, keepGoing bool) error {
 		var bad error
 		for _, check := range c.checks() {
 			t0 := time.Now()
-			if bad = c.await(check.what, check.holds); bad != nil {
+			if bad = c.await(check.description, check.verify); bad != nil {
 				break
 			}
 			if took := time.Since(t0); took > 3*time.Second {
-				slow = append(slow, fmt.Sprintf("%s %.0f s", check.what, took.Seconds()))
+				slow = append(slow, fmt.Sprintf("%s %.0f s", check.description, took.Seconds()))
 			}
 		}
-		if now := generations(); now != trusted {
+		if now := listCAGenerations(); now != trusted {
 			trusted = now
 			slow = append(slow, "authorities: "+now)
 		}

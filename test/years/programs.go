@@ -40,7 +40,7 @@ func (c *cluster) supervise(name string, args ...string) (restart func() error) 
 	var restartRequested atomic.Bool
 	go func() {
 		for {
-			err := c.daemon(&now, name, args...)
+			err := c.runDaemon(&now, name, args...)
 			if !restartRequested.Swap(false) {
 				fmt.Printf("  %s ended by itself and is started again: %v\n", name, err)
 			}
@@ -53,7 +53,7 @@ func (c *cluster) supervise(name string, args ...string) (restart func() error) 
 	}
 }
 
-func (c *cluster) daemon(now *atomic.Pointer[os.Process], name string, args ...string) error {
+func (c *cluster) runDaemon(now *atomic.Pointer[os.Process], name string, args ...string) error {
 	log, err := os.OpenFile(logPath(name), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
@@ -74,8 +74,8 @@ func (c *cluster) daemon(now *atomic.Pointer[os.Process], name string, args ...s
 func (c *cluster) printDiagnostics() {
 	for _, cmd := range [][]string{
 		{"controld", "status"}, {"controld", "certificates"}, {"noded", "status"},
-		{"kubectl", "--kubeconfig", admin, "--request-timeout=10s", "get", "nodes,pods", "-A", "-o", "wide"},
-		{"kubectl", "--kubeconfig", admin, "--request-timeout=10s", "get", "events", "-A"},
+		{"kubectl", "--kubeconfig", adminKubeconfigPath, "--request-timeout=10s", "get", "nodes,pods", "-A", "-o", "wide"},
+		{"kubectl", "--kubeconfig", adminKubeconfigPath, "--request-timeout=10s", "get", "events", "-A"},
 		{"tail", "-n", "60", logPath("controld")}, {"tail", "-n", "60", logPath("noded")}, {"tail", "-n", "10", logPath("containerd")},
 	} {
 		out, err := c.run(cmd[0], cmd[1:]...)

@@ -84,11 +84,11 @@ func TestPublishedResults_RatiosAgreeWithTheFigures(t *testing.T) {
 			if f.Ours == "" || f.Peer == "" {
 				continue
 			}
-			want := value(f.Peer) / value(f.Ours)
+			want := floatOrZero(f.Peer) / floatOrZero(f.Ours)
 			if f.Unit == "/s" { // throughput is the only quantity of which more is better
 				want = 1 / want
 			}
-			if got := value(f.Ratio); got > want*tolerance || got < want/tolerance {
+			if got := floatOrZero(f.Ratio); got > want*tolerance || got < want/tolerance {
 				t.Errorf("%s, %s: got the ratio %v, want about %.3g from the two figures", file, f.Name, got, want)
 			}
 		}
@@ -103,20 +103,22 @@ func resultTable(r results) string {
 		}
 		return text
 	}
-	ratio := func(n, target json.Number) string { return boldIf(value(n) < value(target), quantity(n, "")) }
+	ratio := func(n, target json.Number) string {
+		return boldIf(floatOrZero(n) < floatOrZero(target), formatWithUnit(n, ""))
+	}
 	type column struct {
 		title string
 		cell  func(result) string
 	}
 	columns := slices.DeleteFunc([]column{
 		{"Tripod", func(f result) string {
-			return boldIf(f.MaxOurs != "" && value(f.Ours) > value(f.MaxOurs), quantity(f.Ours, f.Unit))
+			return boldIf(f.MaxOurs != "" && floatOrZero(f.Ours) > floatOrZero(f.MaxOurs), formatWithUnit(f.Ours, f.Unit))
 		}},
-		{r.Other, func(f result) string { return quantity(f.Peer, f.Unit) }},
+		{r.Other, func(f result) string { return formatWithUnit(f.Peer, f.Unit) }},
 		{"Ratio", func(f result) string { return ratio(f.Ratio, f.Target) }},
 		{"Ratio, 1 host", func(f result) string { return ratio(f.OneHostRatio, f.Target) }},
-		{"CPU ratio", func(f result) string { return quantity(f.CPURatio, "") }},
-		{"Target", func(f result) string { return cmp.Or(quantity(f.Target, ""), quantity(f.MaxOurs, f.Unit)) }},
+		{"CPU ratio", func(f result) string { return formatWithUnit(f.CPURatio, "") }},
+		{"Target", func(f result) string { return cmp.Or(formatWithUnit(f.Target, ""), formatWithUnit(f.MaxOurs, f.Unit)) }},
 	}, func(c column) bool {
 		return !slices.ContainsFunc(r.Figures, func(f result) bool { return c.cell(f) != "" })
 	})

@@ -52,14 +52,14 @@ func readResults(file string) (results, error) {
 	return r, nil
 }
 
-// value returns a number's value, or 0 if it is empty.
-func value(n json.Number) float64 {
+// floatOrZero returns a number's value, or 0 if it is empty.
+func floatOrZero(n json.Number) float64 {
 	v, _ := n.Float64() // the decoder has checked the syntax
 	return v
 }
 
-// quantity formats a number with thousands separators and its unit. An empty number gives "".
-func quantity(n json.Number, unit string) string {
+// formatWithUnit formats a number with thousands separators and its unit. An empty number gives "".
+func formatWithUnit(n json.Number, unit string) string {
 	text := n.String()
 	end := len(text)
 	if i := strings.IndexAny(text, ".eE"); i >= 0 {

@@ -37,7 +37,7 @@ text{fill:#e8edf2}.note{fill:#a9b2bc}
 // drawChart returns a chart with one bar for each figure that has a ratio. The figures have different units, and
 // their ratios span orders of magnitude, so the bars show the ratios on a logarithmic axis and start at 1.
 func drawChart(r results) (string, error) {
-	figures := slices.DeleteFunc(slices.Clone(r.Figures), func(f result) bool { return value(f.Ratio) <= 0 })
+	figures := slices.DeleteFunc(slices.Clone(r.Figures), func(f result) bool { return floatOrZero(f.Ratio) <= 0 })
 	if len(figures) == 0 {
 		return "", errors.New("no figure has a ratio")
 	}
@@ -45,7 +45,7 @@ func drawChart(r results) (string, error) {
 	lowest, highest, nameWidth, figuresWidth, figuresHeading := 1.0, 2.0, 0, 0, "Tripod"
 	var description []string
 	for _, f := range figures {
-		lowest, highest = min(lowest, value(f.Ratio)), max(highest, value(f.Ratio))
+		lowest, highest = min(lowest, floatOrZero(f.Ratio)), max(highest, floatOrZero(f.Ratio))
 		nameWidth = max(nameWidth, textWidth(f.Name))
 		if f.Peer != "" {
 			figuresHeading = "Tripod vs. other"
@@ -86,13 +86,13 @@ func drawChart(r results) (string, error) {
 	for i, f := range figures {
 		top := headHeight + i*rowHeight + (rowHeight-barHeight)/2
 		baseline := top + barHeight - 2
-		class, left, right := "better", x(1), x(value(f.Ratio))
+		class, left, right := "better", x(1), x(floatOrZero(f.Ratio))
 		if right < left {
 			class, left, right = "worse", right, left
 		}
 		text(float64(plotLeft-12), baseline, "end", "name", f.Name)
 		fmt.Fprintf(&b, `<rect class="%s" x="%.1f" y="%d" width="%.1f" height="%d"/>`+"\n", class, left, top, right-left, barHeight)
-		text(right+6, baseline, "start", "ratio", quantity(f.Ratio, "")+"×")
+		text(right+6, baseline, "start", "ratio", formatWithUnit(f.Ratio, "")+"×")
 		if label := figuresLabel(f); label != "" {
 			text(float64(width-margin), baseline, "end", "note", label)
 		}
@@ -103,9 +103,9 @@ func drawChart(r results) (string, error) {
 // figuresLabel returns the absolute figures that are known, with their unit.
 func figuresLabel(f result) string {
 	if f.Ours == "" || f.Peer == "" {
-		return quantity(f.Ours, f.Unit)
+		return formatWithUnit(f.Ours, f.Unit)
 	}
-	return quantity(f.Ours, "") + " vs. " + quantity(f.Peer, f.Unit)
+	return formatWithUnit(f.Ours, "") + " vs. " + formatWithUnit(f.Peer, f.Unit)
 }
 
 func textWidth(s string) int { return charWidth * utf8.RuneCountInString(s) }

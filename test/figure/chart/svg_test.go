@@ -52,10 +52,10 @@ func TestDrawChart_ShowsTheResultFileOfABenchmark(t *testing.T) {
 		t.Fatalf("got %d bars, want 3: one for each figure with a ratio", len(bars))
 	}
 	four, two, half := bars[0], bars[1], bars[2]
-	if got, want := value(four.Width), 2*value(two.Width); math.Abs(got-want) > 0.2 {
+	if got, want := floatOrZero(four.Width), 2*floatOrZero(two.Width); math.Abs(got-want) > 0.2 {
 		t.Errorf("got a width of %v for the ratio 4, want %v: twice that of the ratio 2", got, want)
 	}
-	if got, want := value(half.X)+value(half.Width), value(two.X); math.Abs(got-want) > 0.2 || half.Class != "worse" {
+	if got, want := floatOrZero(half.X)+floatOrZero(half.Width), floatOrZero(two.X); math.Abs(got-want) > 0.2 || half.Class != "worse" {
 		t.Errorf("got a bar of class %s that ends at %v for the ratio 0.5, want the class worse and the end %v", half.Class, got, want)
 	}
 }
