@@ -201,7 +201,7 @@ func (a Agent) checkDiskSpace() error {
 	return nil
 }
 
-// installDownloaded installs the packages that prepare downloaded. resumed means that an earlier dpkg run may have been
+// installDownloaded installs the packages from planAndDownload. resumed means that an earlier dpkg run may have been
 // interrupted.
 func (a Agent) installDownloaded(c *change, resumed bool) error {
 	var more []string

@@ -136,7 +136,7 @@ func familyMetrics(families []*dto.MetricFamily) []metric {
 	return out
 }
 
-// describeMetric reads a metric's type, help and labels from its definition. What it cannot determine is unknown.
+// describeMetric reads a metric's type, help and labels from its definition. What it cannot determine is unknownValue.
 func describeMetric(e *evaluator, d metricDefinition) metric {
 	p := e.pkg
 	m := metric{name: d.name}
@@ -166,7 +166,7 @@ func describeMetric(e *evaluator, d metricDefinition) metric {
 	return m
 }
 
-// uniqueStringValue returns the value of a string expression, or unknown unless it has exactly one.
+// uniqueStringValue returns the value of a string expression, or unknownValue unless it has exactly one.
 func uniqueStringValue(e *evaluator, x ast.Expr, bound binding) string {
 	if solutions := e.solve(bound, x); len(solutions) == 1 {
 		return solutions[0].values[0]
