@@ -52,10 +52,10 @@ type host struct {
 
 // table is the detector's state for all other hosts.
 type table struct {
-	self        netip.Addr
-	fanout      int // number of hosts that each host monitors
-	hosts       map[netip.Addr]*host
-	sortedHosts []*host
+	self               netip.Addr
+	monitoredHostCount int // number of hosts that each host monitors
+	hosts              map[netip.Addr]*host
+	sortedHosts        []*host
 
 	noRepliesSince   time.Time // zero if some host answers, or none ever did
 	maybePartitioned bool      // true during isolationGrace
@@ -71,7 +71,7 @@ type roundActions struct {
 }
 
 func newTable(self netip.Addr, fanout int) *table {
-	return &table{self: self, fanout: fanout, hosts: map[netip.Addr]*host{}}
+	return &table{self: self, monitoredHostCount: fanout, hosts: map[netip.Addr]*host{}}
 }
 
 // setHosts replaces the list of hosts and selects those to monitor.
@@ -101,7 +101,7 @@ func (t *table) setHosts(addrs []netip.Addr) {
 	// Order the ring by hash, so that a host's monitors are not all in its rack, which may lose power as a whole.
 	slices.SortFunc(ring, func(a, b netip.Addr) int { return cmp.Or(cmp.Compare(ringPosition(a), ringPosition(b)), a.Compare(b)) })
 	me := slices.Index(ring, t.self)
-	for i := 1; i <= min(t.fanout, len(ring)-1); i++ {
+	for i := 1; i <= min(t.monitoredHostCount, len(ring)-1); i++ {
 		t.hosts[ring[(me+i)%len(ring)]].monitored = true
 	}
 }

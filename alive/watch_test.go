@@ -147,7 +147,7 @@ func testHintDelivery(t *testing.T, one, two, three netip.Addr) {
 
 // Pings to a dead rack wait for ARP until the send buffer is full. Hosts that cannot be pinged as a result must not
 // become silent.
-func TestWatch_FullSendBuffer(t *testing.T) {
+func TestWatch_FullSendBufferMarksNoHostSilent(t *testing.T) {
 	cable := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: "rack0"}, PeerName: "rack1"}
 	if err := netlink.LinkAdd(cable); err != nil {
 		t.Fatal(err)
@@ -205,7 +205,7 @@ func TestWatch_FullSendBuffer(t *testing.T) {
 }
 
 // A firewall that starts to drop all or most pings makes no host silent.
-func TestWatch_FirewallDropsPings(t *testing.T) {
+func TestWatch_FirewallDropsMarkNoHostSilent(t *testing.T) {
 	addHost(t, one)
 	addHost(t, two)
 	addHost(t, three)

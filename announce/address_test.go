@@ -52,7 +52,7 @@ func TestHas_DHCPv6Lease(t *testing.T) {
 	})
 }
 
-func TestHas_AddressAddedByOtherRelease(t *testing.T) {
+func TestHas_RecognizesVIPAddedByOtherVersion(t *testing.T) {
 	forEachFamily(t, "192.0.2.3", "2001:db8::3", func(t *testing.T, addr string, _, _ netns.NsHandle) {
 		link, err := netlink.LinkByName("a")
 		must(t, err)

@@ -26,12 +26,12 @@ type AccountKeys struct {
 	dir    pki.Dir
 	issuer string
 
-	mu               sync.Mutex
-	lastCheck        time.Time
-	pub, key         []byte // the file contents at the last load
-	verificationKeys serviceaccount.PublicKeysGetter
-	tokenGenerator   serviceaccount.TokenGenerator
-	listeners        []serviceaccount.Listener
+	mu                           sync.Mutex
+	lastReloadCheck              time.Time
+	publicKeysPEM, signingKeyPEM []byte // the file contents at the last load
+	verificationKeys             serviceaccount.PublicKeysGetter
+	tokenGenerator               serviceaccount.TokenGenerator
+	listeners                    []serviceaccount.Listener
 }
 
 // NewAccountKeys loads the keys in dir. Tokens are signed with the given issuer.
@@ -51,7 +51,7 @@ func (k *AccountKeys) load() (changed bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("read ServiceAccount key: %w", err)
 	}
-	if bytes.Equal(pub, k.pub) && bytes.Equal(key, k.key) {
+	if bytes.Equal(pub, k.publicKeysPEM) && bytes.Equal(key, k.signingKeyPEM) {
 		return false, nil
 	}
 	public, err := keyutil.ParsePublicKeysPEM(pub)
@@ -70,15 +70,15 @@ func (k *AccountKeys) load() (changed bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("create the ServiceAccount token generator: %w", err)
 	}
-	k.pub, k.key, k.verificationKeys, k.tokenGenerator = pub, key, verify, sign
+	k.publicKeysPEM, k.signingKeyPEM, k.verificationKeys, k.tokenGenerator = pub, key, verify, sign
 	return true, nil
 }
 
 func (k *AccountKeys) current() (serviceaccount.PublicKeysGetter, serviceaccount.TokenGenerator) {
 	k.mu.Lock()
 	var notify []serviceaccount.Listener
-	if time.Since(k.lastCheck) > keyReloadInterval {
-		k.lastCheck = time.Now()
+	if time.Since(k.lastReloadCheck) > keyReloadInterval {
+		k.lastReloadCheck = time.Now()
 		changed, err := k.load()
 		if err != nil {
 			slog.Error("cannot reload the ServiceAccount keys; keeping the previous keys", "error", err)

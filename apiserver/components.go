@@ -29,10 +29,10 @@ func (c componentCheck) DoServerCheck() (probe.Result, string, error) {
 	return probe.Success, "ok", nil
 }
 
-// serveComponents makes c serve componentstatuses from checks. Upstream probes the local ports of separate component
+// serveComponentStatuses makes c serve componentstatuses from checks. Upstream probes the local ports of separate component
 // processes and has no option to change that. So its storage is served here with different checks, behind the usual
 // authentication and authorization.
-func serveComponents(c *genericapiserver.Config, checks map[string]func() error) {
+func serveComponentStatuses(c *genericapiserver.Config, checks map[string]func() error) {
 	servers := map[string]componentstatus.Server{}
 	for name, check := range checks {
 		servers[name] = componentCheck(check)

@@ -14,16 +14,16 @@ import (
 	"github.com/tripod-cluster/tripod/apiserver/inprocess"
 )
 
-// loopbackCheck is upstream's health check that forces a restart when the loopback certificate expires after three
+// loopbackCertHealthCheck is upstream's health check that forces a restart when the loopback certificate expires after three
 // years. The in-process transport does not use that certificate.
-const loopbackCheck = "loopback-serving-certificate"
+const loopbackCertHealthCheck = "loopback-serving-certificate"
 
 // loopback is the transport through which in-process clients reach the server.
 type loopback struct {
 	*inprocess.Transport
-	// shared is the transport that client-go gives to all clients with this configuration. The reference keeps it in
+	// sharedTransport is the transport that client-go gives to all clients with this configuration. The reference keeps it in
 	// client-go's cache.
-	shared http.RoundTripper
+	sharedTransport http.RoundTripper
 }
 
 // newLoopback makes the clients of c call the server's handler directly. Upstream creates many clients before the
@@ -35,7 +35,7 @@ func newLoopback(c *rest.Config) (*loopback, error) {
 	if err != nil {
 		return nil, fmt.Errorf("loopback transport: %w", err)
 	}
-	l := &loopback{Transport: inprocess.New(genericapiserver.LoopbackClientServerNameOverride), shared: shared}
+	l := &loopback{Transport: inprocess.New(genericapiserver.LoopbackClientServerNameOverride), sharedTransport: shared}
 	for rt := shared; ; {
 		if t, ok := rt.(*http.Transport); ok {
 			*t = http.Transport{TLSClientConfig: t.TLSClientConfig, TLSNextProto: map[string]func(string, *tls.Conn) http.RoundTripper{}}
@@ -51,5 +51,5 @@ func newLoopback(c *rest.Config) (*loopback, error) {
 }
 
 func withoutLoopbackCheck(checks []healthz.HealthChecker) []healthz.HealthChecker {
-	return slices.DeleteFunc(slices.Clone(checks), func(c healthz.HealthChecker) bool { return c.Name() == loopbackCheck })
+	return slices.DeleteFunc(slices.Clone(checks), func(c healthz.HealthChecker) bool { return c.Name() == loopbackCertHealthCheck })
 }

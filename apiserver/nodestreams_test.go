@@ -133,15 +133,15 @@ func (n *mockStreamingNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// open starts a stream of a kind such as "exec websocket" or "logs", waits for its first line, and returns a function that
+// openStream starts a stream of a kind such as "exec websocket" or "logs", waits for its first line, and returns a function that
 // waits for its result: "exit N" or "error".
-func (n *mockStreamingNode) open(t *testing.T, kind string) func() string {
+func (n *mockStreamingNode) openStream(t *testing.T, kind string) func() string {
 	t.Helper()
 	ctx := testContext(t)
 	output, stdout := io.Pipe()
 	result := make(chan error, 1)
 	go func() {
-		err := n.stream(ctx, kind, nil, stdout)
+		err := n.runStream(ctx, kind, nil, stdout)
 		_ = stdout.CloseWithError(err)
 		result <- err
 	}()
@@ -162,7 +162,7 @@ func (n *mockStreamingNode) open(t *testing.T, kind string) func() string {
 	}
 }
 
-func (n *mockStreamingNode) stream(ctx context.Context, kind string, stdin io.Reader, stdout io.Writer) error {
+func (n *mockStreamingNode) runStream(ctx context.Context, kind string, stdin io.Reader, stdout io.Writer) error {
 	subresource, protocol, _ := strings.Cut(kind, " ")
 	if subresource == "logs" {
 		log, err := n.client.CoreV1().Pods("default").GetLogs(n.name, &corev1.PodLogOptions{Follow: true}).Stream(ctx)
@@ -191,7 +191,7 @@ func TestStreams_ResultReachesTheClient(t *testing.T) {
 			if kind == "logs" && end != "exit 0" && end != "cut" {
 				continue
 			}
-			result := n.open(t, kind)
+			result := n.openStream(t, kind)
 			n.terminationMode <- end
 			if got := result(); got != want {
 				t.Errorf("%s, ended by %q: got %s, want %s", kind, end, got, want)
@@ -230,7 +230,7 @@ func TestStreams_ConnectionToThePeerIsCut(t *testing.T) {
 			go func() { _, _ = io.Copy(front, back) }()
 			<-cut
 		}()
-		result := relayed.open(t, kind)
+		result := relayed.openStream(t, kind)
 		close(cut)
 		if got := result(); got != "error" {
 			t.Errorf("%s: got %s, want an error", kind, got)
@@ -243,7 +243,7 @@ func TestStreams_LargeInputIsEchoedWhole(t *testing.T) {
 	want := bytes.Repeat([]byte("0123456789abcde"), 1<<20)
 	for _, kind := range []string{"exec websocket", "exec spdy"} {
 		var got bytes.Buffer
-		if err := n.stream(testContext(t), kind, bytes.NewReader(want), &got); err != nil || !bytes.Equal(got.Bytes(), want) {
+		if err := n.runStream(testContext(t), kind, bytes.NewReader(want), &got); err != nil || !bytes.Equal(got.Bytes(), want) {
 			t.Errorf("%s: got %d bytes, %v, want the %d bytes of the input", kind, got.Len(), err, len(want))
 		}
 	}
@@ -253,7 +253,7 @@ func TestStreams_RefusalIsAnHTTPError(t *testing.T) {
 	n := newMockStreamingNode(t, "stream-refusal")
 	missing := *n
 	missing.name = "no-such-pod"
-	if err := missing.stream(testContext(t), "exec websocket", nil, io.Discard); err == nil || !strings.Contains(err.Error(), `"no-such-pod" not found`) {
+	if err := missing.runStream(testContext(t), "exec websocket", nil, io.Discard); err == nil || !strings.Contains(err.Error(), `"no-such-pod" not found`) {
 		t.Errorf("got %v, want the API's NotFound", err)
 	}
 }
@@ -263,7 +263,7 @@ func TestStreams_OutliveRenewalOfTheClientCertificate(t *testing.T) {
 	results := map[string]func() string{}
 	var before string
 	for _, kind := range []string{"exec websocket", "exec spdy", "logs"} {
-		results[kind] = n.open(t, kind)
+		results[kind] = n.openStream(t, kind)
 		before = <-n.clientCertSerials
 	}
 

@@ -89,7 +89,7 @@ func (s *Server) build() error {
 		return err
 	}
 	var config *app.Config
-	if config, s.loopback, err = configure(completed); err != nil {
+	if config, s.loopback, err = buildUpstreamConfig(completed); err != nil {
 		return err
 	}
 	if err := customize(config, s.settings, s.backend); err != nil {
@@ -220,7 +220,7 @@ func customize(config *app.Config, s *settings, backend *storage.Backend) error 
 	}
 	parts := map[string]func() error{"etcd-0": backend.Healthy}
 	maps.Copy(parts, s.Components)
-	serveComponents(&front.Config, parts)
+	serveComponentStatuses(&front.Config, parts)
 	for name, check := range s.ReadyChecks {
 		checks = append(checks, named(name, check))
 	}

@@ -16,9 +16,9 @@ import (
 // schemes covers all built-in types.
 var schemes = []*runtime.Scheme{legacyscheme.Scheme, apiextensions.Scheme, aggregator.Scheme}
 
-// configure repeats the steps of upstream's app.NewConfig, in order to install the in-process transport between the
+// buildUpstreamConfig repeats the steps of upstream's app.NewConfig, in order to install the in-process transport between the
 // first two. The first step creates the loopback client, and admission plugins start to use it in the second.
-func configure(o options.CompletedOptions) (*app.Config, *loopback, error) {
+func buildUpstreamConfig(o options.CompletedOptions) (*app.Config, *loopback, error) {
 	generic, informers, storage, err := servers.BuildGenericConfig(o.CompletedOptions, schemes, controlplane.DefaultAPIResourceConfigSource(), openapi.GetOpenAPIDefinitions, o.InformerName)
 	if err != nil {
 		return nil, nil, err

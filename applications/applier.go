@@ -27,7 +27,7 @@ type Applier struct {
 // Run applies each change once, as an operator would, and retries what fails, until ctx ends. It does not undo what
 // others change afterwards, such as an autoscaler or an operator with kubectl.
 func (a Applier) Run(ctx context.Context) {
-	c := &controller{Applier: a, attempts: map[string]*attempt{}}
+	c := &controller{Applier: a, attemptByApplication: map[string]*attempt{}}
 	for {
 		var again <-chan time.Time
 		if err := c.reconcileAll(ctx); err != nil {
@@ -35,8 +35,8 @@ func (a Applier) Run(ctx context.Context) {
 				a.Log.Warn("cannot reconcile applications; retrying", "err", err)
 			}
 			again = time.After(2 * time.Second)
-		} else if len(c.attempts) > 0 {
-			first := slices.MinFunc(slices.Collect(maps.Values(c.attempts)), func(x, y *attempt) int { return x.nextAttemptAt.Compare(y.nextAttemptAt) })
+		} else if len(c.attemptByApplication) > 0 {
+			first := slices.MinFunc(slices.Collect(maps.Values(c.attemptByApplication)), func(x, y *attempt) int { return x.nextAttemptAt.Compare(y.nextAttemptAt) })
 			again = time.After(time.Until(first.nextAttemptAt))
 		}
 		select {
@@ -52,8 +52,8 @@ func (a Applier) Run(ctx context.Context) {
 // records.
 type controller struct {
 	Applier
-	attempts map[string]*attempt
-	parsed   map[string]parsedManifests // kept while there is work, since a running hook is polled
+	attemptByApplication   map[string]*attempt
+	manifestsByApplication map[string]parsedManifests // kept while there is work, since a running hook is polled
 }
 
 type parsedManifests struct {
@@ -64,17 +64,17 @@ type parsedManifests struct {
 
 // attempt is this leader's work on one Stamp of an application.
 type attempt struct {
-	stamp         string
-	applied       map[*unstructured.Unstructured]bool
-	nextAttemptAt time.Time
-	backoff       time.Duration
+	stamp          string
+	appliedObjects map[*unstructured.Unstructured]bool
+	nextAttemptAt  time.Time
+	backoff        time.Duration
 	// waitingFor is what the attempt has been waiting for since waitingSince.
 	waitingFor   string
 	waitingSince time.Time
 }
 
-// waited returns how long the attempt has been waiting for this reason.
-func (a *attempt) waited(reason string) time.Duration {
+// timeSpentWaitingFor returns how long the attempt has been waiting for this reason.
+func (a *attempt) timeSpentWaitingFor(reason string) time.Duration {
 	if a.waitingFor != reason {
 		a.waitingFor, a.waitingSince = reason, time.Now()
 	}
@@ -88,7 +88,7 @@ func (w waitingError) Error() string { return string(w) }
 
 // needsNoReconcile reports whether there is nothing to do for a record until it changes.
 func needsNoReconcile(r *Record) bool {
-	return r == nil || r.applied() || r.hookFailed() || r.checkFormat() != nil
+	return r == nil || r.isApplied() || r.hookFailed() || r.checkFormat() != nil
 }
 
 func (c *controller) reconcileAll(ctx context.Context) error {
@@ -96,7 +96,7 @@ func (c *controller) reconcileAll(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	maps.DeleteFunc(c.attempts, func(name string, a *attempt) bool {
+	maps.DeleteFunc(c.attemptByApplication, func(name string, a *attempt) bool {
 		return needsNoReconcile(records[name]) || records[name].Stamp != a.stamp
 	})
 	var changes, removals []*Record
@@ -105,34 +105,34 @@ func (c *controller) reconcileAll(ctx context.Context) error {
 		if needsNoReconcile(r) {
 			continue
 		}
-		if c.attempts[name] == nil {
-			c.attempts[name] = &attempt{stamp: r.Stamp, applied: map[*unstructured.Unstructured]bool{}, backoff: time.Second}
+		if c.attemptByApplication[name] == nil {
+			c.attemptByApplication[name] = &attempt{stamp: r.Stamp, appliedObjects: map[*unstructured.Unstructured]bool{}, backoff: time.Second}
 		}
 		switch {
-		case time.Now().Before(c.attempts[name].nextAttemptAt):
+		case time.Now().Before(c.attemptByApplication[name].nextAttemptAt):
 		case r.Stamp == "":
 			removals = append(removals, r)
 		default:
 			changes = append(changes, r)
 		}
 	}
-	if len(c.attempts) == 0 {
-		c.parsed = nil
+	if len(c.attemptByApplication) == 0 {
+		c.manifestsByApplication = nil
 	}
 	if len(changes)+len(removals) == 0 {
 		return nil
 	}
-	c.parse(records)
+	c.parseRecordManifests(records)
 	objects, err := newObjectClient(c.Applier)
 	if err != nil {
 		return err
 	}
 	objects.claims = c.claimsByObject(objects, records)
 	for _, r := range append(changes, removals...) { // A renamed application adopts its objects before the old name is removed.
-		a := c.attempts[r.Name]
-		result := c.parsed[r.Name].err
+		a := c.attemptByApplication[r.Name]
+		result := c.manifestsByApplication[r.Name].err
 		if result == nil {
-			run := reconciler{objectClient: objects, record: r, content: c.parsed[r.Name].content, attempt: a, records: records, parsed: c.parsed}
+			run := reconciler{objectClient: objects, record: r, content: c.manifestsByApplication[r.Name].content, attempt: a, records: records, manifestsByApplication: c.manifestsByApplication}
 			result = run.reconcile(ctx)
 		}
 		if ctx.Err() != nil { // Losing leadership is not a failure of the application.
@@ -150,7 +150,7 @@ func (c *controller) recordAttemptResult(r *Record, a *attempt, result error) {
 	var reason waitingError
 	if errors.As(result, &reason) {
 		r.Waiting = string(reason)
-		a.nextAttemptAt = time.Now().Add(min(200*time.Millisecond+a.waited(r.Waiting)/10, 5*time.Second))
+		a.nextAttemptAt = time.Now().Add(min(200*time.Millisecond+a.timeSpentWaitingFor(r.Waiting)/10, 5*time.Second))
 		return
 	}
 	if result != nil {
@@ -160,23 +160,23 @@ func (c *controller) recordAttemptResult(r *Record, a *attempt, result error) {
 	}
 	a.nextAttemptAt, a.backoff = time.Now().Add(a.backoff), min(2*a.backoff, 30*time.Second)
 	if r.hookFailed() {
-		delete(c.attempts, r.Name)
+		delete(c.attemptByApplication, r.Name)
 	}
 }
 
-func (c *controller) parse(records map[string]*Record) {
+func (c *controller) parseRecordManifests(records map[string]*Record) {
 	parsed := map[string]parsedManifests{}
 	for name, r := range records {
-		p, ok := c.parsed[name]
-		if !ok || !bytes.Equal(p.compressed, r.manifests) {
-			p = parsedManifests{compressed: r.manifests}
-			p.content, p.err = readContent(r.manifests)
+		p, ok := c.manifestsByApplication[name]
+		if !ok || !bytes.Equal(p.compressed, r.compressedManifests) {
+			p = parsedManifests{compressed: r.compressedManifests}
+			p.content, p.err = readContent(r.compressedManifests)
 		}
-		if parsed[name] = p; p.err == nil && r.Stamp != "" && len(r.manifests) == 0 {
+		if parsed[name] = p; p.err == nil && r.Stamp != "" && len(r.compressedManifests) == 0 {
 			parsed[name] = parsedManifests{err: errors.New("its record has no manifests: install it again")}
 		}
 	}
-	c.parsed = parsed
+	c.manifestsByApplication = parsed
 }
 
 // objectClaim says that an application has an object among its manifests.
@@ -189,11 +189,11 @@ type objectClaim struct {
 func (c *controller) claimsByObject(objects *objectClient, records map[string]*Record) map[Ref][]objectClaim {
 	claims := map[Ref][]objectClaim{}
 	add := func(ref Ref, cl objectClaim) {
-		ref = objects.normalize(ref)
+		ref = objects.normalizeRef(ref)
 		claims[ref] = append(claims[ref], cl)
 	}
 	for _, name := range slices.Sorted(maps.Keys(records)) {
-		r, p := records[name], c.parsed[name]
+		r, p := records[name], c.manifestsByApplication[name]
 		switch {
 		case r.Stamp == "":
 		case p.err != nil || r.checkFormat() != nil:

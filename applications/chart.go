@@ -74,8 +74,8 @@ func (c Chart) Document() (*unstructured.Unstructured, error) {
 	return document, document.UnmarshalJSON(text)
 }
 
-// chartOf returns an application's objects as a Chart. Objects outside of a chart's document are ordinary objects.
-func chartOf(objects []*unstructured.Unstructured) (*Chart, error) {
+// decodeRenderedChart returns an application's objects as a Chart. Objects outside of a chart's document are ordinary objects.
+func decodeRenderedChart(objects []*unstructured.Unstructured) (*Chart, error) {
 	var chart *Chart
 	var plain []ChartObject
 	for _, o := range objects {
@@ -137,8 +137,8 @@ func kindApplyOrder(kind string) int {
 	return 0
 }
 
-// hooks returns the hooks of an event in Helm's order: by weight, then by name, and then as the chart has them.
-func (c *Chart) hooks(rendering Rendering, event string) (hooks []ChartObject) {
+// hooksForEvent returns the hooks of an event in Helm's order: by weight, then by name, and then as the chart has them.
+func (c *Chart) hooksForEvent(rendering Rendering, event string) (hooks []ChartObject) {
 	for _, o := range c.Objects {
 		if o.Hook != nil && (o.Only == "" || o.Only == rendering) && slices.Contains(o.Hook.Events, event) {
 			hooks = append(hooks, o)
@@ -174,6 +174,6 @@ func readContent(compressed []byte) (content, error) {
 	if err != nil {
 		return content{}, err
 	}
-	chart, err := chartOf(objects)
+	chart, err := decodeRenderedChart(objects)
 	return content{chart: chart, digest: fmt.Sprintf("%x", sha256.Sum256(text))}, err
 }

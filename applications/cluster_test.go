@@ -44,8 +44,8 @@ type testCluster struct {
 	mu      sync.Mutex
 	objects map[string]*unstructured.Unstructured // by kind/name
 	serial  int
-	// history has "+kind/name" for each creation by the applier, and "-kind/name" for each deletion.
-	history []string
+	// writeHistory has "+kind/name" for each creation by the applier, and "-kind/name" for each deletion.
+	writeHistory []string
 	// beforeWrite, if set, is called before each write to an object or a record, and may refuse it.
 	beforeWrite func(key string) error
 }
@@ -126,17 +126,17 @@ func (c *testCluster) advanceClock(d time.Duration) {
 
 func (c *testCluster) settle() { c.advanceClock(40 * time.Second) }
 
-func (c *testCluster) path(name string) string { return filepath.Join(c.watcher.Dir, name) }
+func (c *testCluster) manifestPath(name string) string { return filepath.Join(c.watcher.Dir, name) }
 
-// write saves a file with a modification time that no other has.
-func (c *testCluster) write(name string, documents ...string) {
+// writeManifestFile saves a file with a modification time that no other has.
+func (c *testCluster) writeManifestFile(name string, documents ...string) {
 	c.Helper()
-	must(c.T, os.WriteFile(c.path(name), []byte(strings.Join(documents, "\n---\n")), 0o600))
+	must(c.T, os.WriteFile(c.manifestPath(name), []byte(strings.Join(documents, "\n---\n")), 0o600))
 	c.advanceClock(time.Second)
-	must(c.T, os.Chtimes(c.path(name), time.Now(), time.Now()))
+	must(c.T, os.Chtimes(c.manifestPath(name), time.Now(), time.Now()))
 }
 
-func (c *testCluster) sync() {
+func (c *testCluster) syncDirectory() {
 	c.Helper()
 	must(c.T, c.watcher.SyncAll(c.Context(), ""))
 	c.settle()
@@ -144,14 +144,14 @@ func (c *testCluster) sync() {
 
 func (c *testCluster) install(name string, documents ...string) {
 	c.Helper()
-	c.write(name, documents...)
-	c.sync()
+	c.writeManifestFile(name, documents...)
+	c.syncDirectory()
 }
 
 func (c *testCluster) uninstall(name string) {
 	c.Helper()
-	must(c.T, os.Remove(c.path(name)))
-	c.sync()
+	must(c.T, os.Remove(c.manifestPath(name)))
+	c.syncDirectory()
 }
 
 // status returns a zero Status for an application that the cluster does not have.
@@ -202,12 +202,12 @@ func (c *testCluster) wantHistory(want string) {
 func (c *testCluster) takeHistory() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	history := strings.Join(c.history, " ")
-	c.history = nil
+	history := strings.Join(c.writeHistory, " ")
+	c.writeHistory = nil
 	return history
 }
 
-func (c *testCluster) setIntercept(f func(key string) error) {
+func (c *testCluster) setBeforeWriteHook(f func(key string) error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.beforeWrite = f
@@ -274,10 +274,10 @@ func (r testResource) mutateObject(name string, f func(live *unstructured.Unstru
 	case err != nil:
 		return nil, err
 	case o == nil && live != nil:
-		r.c.history = append(r.c.history, "-"+key)
+		r.c.writeHistory = append(r.c.writeHistory, "-"+key)
 	case o != nil && live == nil:
 		o.SetUID(types.UID(strconv.Itoa(r.c.serial)))
-		r.c.history = append(r.c.history, "+"+key)
+		r.c.writeHistory = append(r.c.writeHistory, "+"+key)
 	}
 	r.c.objects[key] = o
 	return o.DeepCopy(), nil

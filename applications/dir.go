@@ -28,9 +28,9 @@ type entry struct {
 	// fileMetadataHash is a hash of the files' names, sizes and modification times, so a touched or reinstalled file is applied
 	// again.
 	fileMetadataHash string
-	// permissions lists the files' modes and owners, so that fixing them triggers a new sync.
-	permissions string
-	err         error
+	// fileModesAndOwners lists the files' modes and owners, so that fixing them triggers a new sync.
+	fileModesAndOwners string
+	err                error
 }
 
 func isManifest(name string) bool {
@@ -65,13 +65,13 @@ func scanDirectory(dir string) (map[string]entry, error) {
 			name = strings.TrimSuffix(name, filepath.Ext(name))
 		}
 		e := all[name]
-		e.err = errors.Join(e.err, ValidName(name), e.add(path, 8))
+		e.err = errors.Join(e.err, ValidName(name), e.addPath(path, 8))
 		all[name] = e
 	}
 	return all, nil
 }
 
-func (e *entry) add(path string, depth int) error {
+func (e *entry) addPath(path string, depth int) error {
 	fi, err := os.Stat(path)
 	switch {
 	case err != nil:
@@ -82,7 +82,7 @@ func (e *entry) add(path string, depth int) error {
 		e.files = append(e.files, path)
 		e.modTimeNanos = max(e.modTimeNanos, fi.ModTime().UnixNano())
 		if st, ok := fi.Sys().(*syscall.Stat_t); ok {
-			e.permissions += fmt.Sprintln(st.Mode, st.Uid, st.Gid)
+			e.fileModesAndOwners += fmt.Sprintln(st.Mode, st.Uid, st.Gid)
 		}
 		e.fileMetadataHash = fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, e.fileMetadataHash, path, fi.Size(), " ", fi.ModTime().UnixNano())))
 	case fi.IsDir():
@@ -90,7 +90,7 @@ func (e *entry) add(path string, depth int) error {
 		names, err := os.ReadDir(path)
 		for _, n := range names {
 			if !strings.HasPrefix(n.Name(), ".") && n.Name() != "lost+found" {
-				err = errors.Join(err, e.add(filepath.Join(path, n.Name()), depth-1))
+				err = errors.Join(err, e.addPath(filepath.Join(path, n.Name()), depth-1))
 			}
 		}
 		return err
@@ -103,22 +103,22 @@ func (e entry) checkReadable() error {
 	for _, name := range e.files {
 		f, err := os.Open(name)
 		if err != nil {
-			return explainPermission(err)
+			return explainPermissionError(err)
 		}
 		_ = f.Close()
 	}
 	return nil
 }
 
-func explainPermission(err error) error {
+func explainPermissionError(err error) error {
 	if errors.Is(err, fs.ErrPermission) {
 		return fmt.Errorf("%w: let the user controld read it", err)
 	}
 	return err
 }
 
-// read parses the entry's files and returns their objects as compressed YAML.
-func (e entry) read() ([]byte, error) {
+// readManifests parses the entry's files and returns their objects as compressed YAML.
+func (e entry) readManifests() ([]byte, error) {
 	var all []*unstructured.Unstructured
 	size, version := int64(0), ""
 	for _, name := range e.files {
@@ -130,7 +130,7 @@ func (e entry) read() ([]byte, error) {
 		}
 		text, err := os.ReadFile(name)
 		if err != nil {
-			return nil, explainPermission(err)
+			return nil, explainPermissionError(err)
 		}
 		objects, err := Parse(text)
 		if err == nil && len(bytes.TrimSpace(bytes.TrimPrefix(text, []byte("\ufeff")))) == 0 { // a full disk or a power failure can leave an empty file
@@ -144,7 +144,7 @@ func (e entry) read() ([]byte, error) {
 	if len(all) == 0 {
 		return nil, errors.New("the application has no objects: remove it to prune its previous objects")
 	}
-	if _, err := chartOf(all); err != nil {
+	if _, err := decodeRenderedChart(all); err != nil {
 		return nil, err
 	}
 	text, err := Format(all)
@@ -158,7 +158,7 @@ func (e entry) read() ([]byte, error) {
 func fingerprint(entries map[string]entry, err error) string {
 	state := fmt.Sprint(err)
 	for _, name := range slices.Sorted(maps.Keys(entries)) {
-		state += fmt.Sprint(name, entries[name].fileMetadataHash, entries[name].permissions, entries[name].err)
+		state += fmt.Sprint(name, entries[name].fileMetadataHash, entries[name].fileModesAndOwners, entries[name].err)
 	}
 	return state
 }

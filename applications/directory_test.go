@@ -19,12 +19,12 @@ func TestDirectory_RenameKeepsObjects(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withTestCluster(t, func(c *testCluster) {
 				c.install("shop.yaml", configMap("keys", ""))
-				c.write(name, text)
+				c.writeManifestFile(name, text)
 				c.uninstall("shop.yaml")
 				c.wantHistory("+ConfigMap/keys")
 				if name != "store.yaml" {
 					c.wantState("shop", Applied, "its file is gone")
-					must(c.T, os.Rename(c.path(name), c.path("store.yaml")))
+					must(c.T, os.Rename(c.manifestPath(name), c.manifestPath("store.yaml")))
 					c.install("store.yaml", configMap("keys", ""))
 				}
 				c.wantState("shop", "", "")
@@ -40,7 +40,7 @@ func TestDirectory_ObjectMovesToBrokenFile(t *testing.T) {
 	withTestCluster(t, func(c *testCluster) {
 		c.install("a.yaml", configMap("stays", "v: '1'"), configMap("moves", ""), configMap("goes", ""))
 		c.takeHistory()
-		c.write("a.yaml", configMap("stays", "v: '2'"))
+		c.writeManifestFile("a.yaml", configMap("stays", "v: '2'"))
 		c.install("b.yaml", configMap("moves", ""), "{")
 		c.wantHistory("")
 		c.wantField("ConfigMap/stays", "data.v", "2")
@@ -55,11 +55,11 @@ func TestDirectory_ObjectsSwapWhileOneRecordCannotBeWritten(t *testing.T) {
 		c.install("a.yaml", configMap("x", ""))
 		c.install("b.yaml", configMap("z", ""))
 		c.takeHistory()
-		c.write("a.yaml", configMap("z", ""))
-		c.write("b.yaml", configMap("x", ""))
+		c.writeManifestFile("a.yaml", configMap("z", ""))
+		c.writeManifestFile("b.yaml", configMap("x", ""))
 		c.stopLeader()
 		writes := 0
-		c.setIntercept(func(string) error {
+		c.setBeforeWriteHook(func(string) error {
 			if writes++; writes == 2 {
 				return errors.New("no leader")
 			}
@@ -70,7 +70,7 @@ func TestDirectory_ObjectsSwapWhileOneRecordCannotBeWritten(t *testing.T) {
 		}
 		c.startLeader()
 		c.settle()
-		c.sync()
+		c.syncDirectory()
 		c.wantHistory("")
 		c.wantState("a", Applied, "")
 		c.wantState("b", Applied, "")
@@ -79,8 +79,8 @@ func TestDirectory_ObjectsSwapWhileOneRecordCannotBeWritten(t *testing.T) {
 
 func TestDirectory_BlankFileInSubdirectoryPrunesNothing(t *testing.T) {
 	withTestCluster(t, func(c *testCluster) {
-		must(c.T, os.Mkdir(c.path("shop"), 0o700))
-		c.write("shop/a.yaml", configMap("a", ""))
+		must(c.T, os.Mkdir(c.manifestPath("shop"), 0o700))
+		c.writeManifestFile("shop/a.yaml", configMap("a", ""))
 		c.install("shop/b.yaml", configMap("b", ""))
 		c.install("shop/b.yaml", "\r\n")
 		c.wantHistory("+ConfigMap/a +ConfigMap/b")
@@ -105,7 +105,7 @@ func TestDirectory_UnmountedTwice(t *testing.T) {
 		mounted, mountPoint := c.watcher.Dir, c.TempDir()
 		for _, dir := range []string{mountPoint, mounted, mountPoint} {
 			c.watcher = c.newWatcher("1", dir)
-			c.sync()
+			c.syncDirectory()
 		}
 		c.wantHistory("+ConfigMap/a")
 		c.wantState("shop", Applied, "no peer has its manifests")
@@ -114,13 +114,13 @@ func TestDirectory_UnmountedTwice(t *testing.T) {
 
 func TestDirectory_StalledWriterPrunesNothing(t *testing.T) {
 	withTestCluster(t, func(c *testCluster) {
-		c.write("shop.yaml", configMap("a", ""), configMap("b", ""), configMap("c", ""))
+		c.writeManifestFile("shop.yaml", configMap("a", ""), configMap("b", ""), configMap("c", ""))
 		ctx, cancel := context.WithCancel(c.Context())
 		defer cancel()
 		go c.watcher.Run(ctx)
 		c.settle()
 		c.takeHistory()
-		f, err := os.Create(c.path("shop.yaml"))
+		f, err := os.Create(c.manifestPath("shop.yaml"))
 		must(c.T, err)
 		_, err = f.WriteString(configMap("a", "") + "\n---\n")
 		must(c.T, err)
@@ -164,7 +164,7 @@ func TestDirectory_RestoreBringsBackRemovedApplication(t *testing.T) {
 		c.objects["ConfigMap/a"] = object
 		c.mu.Unlock()
 		c.takeHistory()
-		c.sync()
+		c.syncDirectory()
 		c.wantHistory("")
 		must(c.T, c.watcher.SyncAll(c.Context(), "shop"))
 		c.settle()
@@ -183,13 +183,13 @@ func TestDirectory_OldFileDoesNotRollBack(t *testing.T) {
 				c.install("shop.yaml", configMap("a", "v: '2'"), configMap("b", ""))
 				if cause == "restore" {
 					restore()
-					c.sync()
+					c.syncDirectory()
 				} else {
 					c.peers = map[string]string{"2": "two", "3": "one"}
 					old = c.newWatcher("3", old.Dir)
 				}
 				c.watcher = old
-				c.sync()
+				c.syncDirectory()
 				c.wantField("ConfigMap/a", "data.v", "2")
 				c.wantHistory("+ConfigMap/a +ConfigMap/b")
 			})
@@ -201,11 +201,11 @@ func TestDirectory_FilePutBackAfterFailedChange(t *testing.T) {
 	withTestCluster(t, func(c *testCluster) {
 		c.install("shop.yaml", configMap("a", "v: good"))
 		backup := filepath.Join(c.TempDir(), "shop.yaml")
-		must(c.T, os.Rename(c.path("shop.yaml"), backup))
+		must(c.T, os.Rename(c.manifestPath("shop.yaml"), backup))
 		c.install("shop.yaml", configMap("a", "v: bad"), "{apiVersion: example.com/v1, kind: Unknown, metadata: {name: x}}")
 		c.wantState("shop", Failing, "Unknown")
-		must(c.T, os.Rename(backup, c.path("shop.yaml")))
-		c.sync()
+		must(c.T, os.Rename(backup, c.manifestPath("shop.yaml")))
+		c.syncDirectory()
 		c.advanceClock(time.Minute)
 		c.wantField("ConfigMap/a", "data.v", "good")
 	})
@@ -224,11 +224,11 @@ func TestDirectory_MissingManifestsAreReportedBeforeSharedObjects(t *testing.T) 
 func TestDirectory_AppliedFileBecomesUnreadable(t *testing.T) {
 	withTestCluster(t, func(c *testCluster) {
 		c.install("shop.yaml", configMap("a", ""))
-		must(c.T, os.Chmod(c.path("shop.yaml"), 0))
+		must(c.T, os.Chmod(c.manifestPath("shop.yaml"), 0))
 		must(c.T, withoutPermissionOverride(func() error { return c.watcher.SyncAll(c.Context(), "") }))
 		c.wantState("shop", Broken, "let the user controld read it")
-		must(c.T, os.Chmod(c.path("shop.yaml"), 0o600))
-		c.sync()
+		must(c.T, os.Chmod(c.manifestPath("shop.yaml"), 0o600))
+		c.syncDirectory()
 		c.wantState("shop", Applied, "")
 		c.wantHistory("+ConfigMap/a")
 	})

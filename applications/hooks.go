@@ -56,9 +56,9 @@ func (r *reconciler) runHooks(ctx context.Context, op *operation) error {
 }
 
 func (r *reconciler) advanceHooks(ctx context.Context, op *operation) error {
-	hooks := r.hooks(op, op.hookEvent())
+	hooks := r.hooksForEvent(op, op.hookEvent())
 	if len(hooks) > 0 { // The phase is stored before its first hook starts.
-		if err := r.save(ctx); err != nil {
+		if err := r.saveRecord(ctx); err != nil {
 			return err
 		}
 	}
@@ -106,7 +106,7 @@ func (r *reconciler) startHook(ctx context.Context, op *operation, hook ChartObj
 	run.UID, run.Succeeded = live.GetUID(), !runsToCompletion(run.Ref)
 	op.Hooks = append(op.Hooks, run)
 	r.attempt.waitingFor = "" // The timeout starts now, even if the last hook had the same name.
-	return r.save(ctx)
+	return r.saveRecord(ctx)
 }
 
 // awaitHook stores the outcome of the hook that was started last. It returns a waitingError while the hook runs.
@@ -125,7 +125,7 @@ func (r *reconciler) awaitHook(ctx context.Context, op *operation) error {
 	}
 	if !run.Succeeded && failure == "" {
 		reason := fmt.Sprintf("waiting for %s hook %s", op.hookEvent(), run)
-		if r.attempt.waited(reason) <= r.timeout() {
+		if r.attempt.timeSpentWaitingFor(reason) <= r.timeout() {
 			return waitingError(reason)
 		}
 		failure = fmt.Sprintf("it did not finish within %s (tripod-pack's --hook-timeout)", r.timeout())
@@ -133,7 +133,7 @@ func (r *reconciler) awaitHook(ctx context.Context, op *operation) error {
 	if failure != "" {
 		op.Failure = fmt.Sprintf("%s hook %s failed: %.500s", op.hookEvent(), run, failure)
 	}
-	return r.save(ctx)
+	return r.saveRecord(ctx)
 }
 
 // hookOutcome reads the status of a Job or a Pod. Both results are zero while it runs.

@@ -20,7 +20,7 @@ func nonHookObject(only Rendering, manifest string) ChartObject {
 	return ChartObject{Only: only, Object: objects[0]}
 }
 
-func hookOf(manifest, events string, weight int, policies ...string) ChartObject {
+func newHookObject(manifest, events string, weight int, policies ...string) ChartObject {
 	o := nonHookObject("", manifest)
 	o.Hook = &Hook{Events: strings.Split(events, ","), Weight: weight, DeletePolicies: policies}
 	return o
@@ -37,13 +37,13 @@ func (c *testCluster) writeChart(file, version string, chart Chart) {
 	must(c.T, err)
 	text, err := Format([]*unstructured.Unstructured{document})
 	must(c.T, err)
-	c.write(file, string(WithVersion(text, version)))
+	c.writeManifestFile(file, string(WithVersion(text, version)))
 }
 
 func (c *testCluster) installChart(version string, objects ...ChartObject) {
 	c.Helper()
 	c.writeChart("shop.yaml", version, Chart{Objects: objects})
-	c.sync()
+	c.syncDirectory()
 }
 
 // setCondition sets the only condition of an object, if it exists and has none.
@@ -70,7 +70,7 @@ func (c *testCluster) finishJob(name, condition string) {
 func hooksForEveryEvent(version string) (objects []ChartObject) {
 	for _, operation := range []string{"install", "upgrade", "rollback", "delete"} {
 		for _, event := range []string{"pre-" + operation, "post-" + operation} {
-			objects = append(objects, hookOf(configMap(event, ""), event, 0, hookSucceeded))
+			objects = append(objects, newHookObject(configMap(event, ""), event, 0, hookSucceeded))
 		}
 	}
 	return append(objects, nonHookObject(ForInstall, configMap("mode", "v: install")), nonHookObject(ForUpgrade, configMap("mode", "v: upgrade")), nonHookObject("", configMap("v"+version, "")))
@@ -106,7 +106,7 @@ func TestHooks_OrderAndDeletePolicies(t *testing.T) {
 	withTestCluster(t, func(c *testCluster) {
 		const events = "pre-install,pre-upgrade"
 		chart := []ChartObject{nonHookObject("", configMap("main", "")), nonHookObject("", namespace("")),
-			hookOf(job("b"), events, 5), hookOf(job("a"), events, 5, hookSucceeded), hookOf(configMap("rbac", ""), events, -1, hookSucceeded)}
+			newHookObject(job("b"), events, 5), newHookObject(job("a"), events, 5, hookSucceeded), newHookObject(configMap("rbac", ""), events, -1, hookSucceeded)}
 		c.installChart("1", chart...)
 		c.wantHistory("+Namespace/shop +ConfigMap/rbac +Job/a")
 		if s := c.status("shop"); s.State != Applying || !strings.Contains(s.Waiting, "pre-install hook Job a") {
@@ -125,8 +125,8 @@ func TestHooks_OrderAndDeletePolicies(t *testing.T) {
 
 func TestHooks_FailureStopsUntilRetried(t *testing.T) {
 	withTestCluster(t, func(c *testCluster) {
-		chart := []ChartObject{nonHookObject("", configMap("main", "")), hookOf(job("seed"), "pre-install", 0),
-			hookOf(configMap("rbac", ""), "post-install", 0, hookSucceeded), hookOf(job("check"), "post-install", 1, hookFailed)}
+		chart := []ChartObject{nonHookObject("", configMap("main", "")), newHookObject(job("seed"), "pre-install", 0),
+			newHookObject(configMap("rbac", ""), "post-install", 0, hookSucceeded), newHookObject(job("check"), "post-install", 1, hookFailed)}
 		c.installChart("1", chart...)
 		c.finishJob("seed", "Complete")
 		c.finishJob("check", "Failed")
@@ -154,7 +154,7 @@ func TestHooks_FailedPreUpgradeChangesNothing(t *testing.T) {
 		t.Run(want, func(t *testing.T) {
 			withTestCluster(t, func(c *testCluster) {
 				c.installChart("1", hooksForEveryEvent("1")...)
-				c.installChart("2", append(hooksForEveryEvent("2"), hookOf(job("migrate"), "pre-upgrade", 1))...)
+				c.installChart("2", append(hooksForEveryEvent("2"), newHookObject(job("migrate"), "pre-upgrade", 1))...)
 				fail(c)
 				c.wantState("shop", Failing, want)
 				c.wantField("ConfigMap/mode", "data.v", "install")
@@ -172,11 +172,11 @@ func TestHooks_LeaderChangeNeitherSkipsNorRepeats(t *testing.T) {
 	for cut, reached := 1, true; reached; cut++ {
 		withTestCluster(t, func(c *testCluster) {
 			c.stopLeader()
-			c.writeChart("shop.yaml", "1", Chart{Objects: []ChartObject{nonHookObject("", configMap("main", "")), hookOf(configMap("rbac", ""), "pre-install", 0, hookSucceeded),
-				hookOf(job("a"), "pre-install", 1, hookSucceeded), hookOf(job("b"), "post-install", 0, hookSucceeded)}})
+			c.writeChart("shop.yaml", "1", Chart{Objects: []ChartObject{nonHookObject("", configMap("main", "")), newHookObject(configMap("rbac", ""), "pre-install", 0, hookSucceeded),
+				newHookObject(job("a"), "pre-install", 1, hookSucceeded), newHookObject(job("b"), "post-install", 0, hookSucceeded)}})
 			must(c.T, c.watcher.SyncAll(c.Context(), ""))
 			writes := 0
-			c.setIntercept(func(string) error {
+			c.setBeforeWriteHook(func(string) error {
 				if writes++; writes >= cut {
 					return errors.New("not the leader")
 				}
@@ -190,7 +190,7 @@ func TestHooks_LeaderChangeNeitherSkipsNorRepeats(t *testing.T) {
 					c.setCondition("Job/b", "Complete")
 				}
 				c.stopLeader()
-				c.setIntercept(nil)
+				c.setBeforeWriteHook(nil)
 			}
 			reached = writes >= cut
 			if got, s := c.takeHistory(), c.status("shop"); got != want || s.State != Applied {
@@ -202,7 +202,7 @@ func TestHooks_LeaderChangeNeitherSkipsNorRepeats(t *testing.T) {
 
 func TestHooks_TTLStartsAfterOutcomeIsStored(t *testing.T) {
 	withTestCluster(t, func(c *testCluster) {
-		c.installChart("1", hookOf(strings.Replace(job("a"), "spec: {", "spec: {ttlSecondsAfterFinished: 0, ", 1), "post-install", 0))
+		c.installChart("1", newHookObject(strings.Replace(job("a"), "spec: {", "spec: {ttlSecondsAfterFinished: 0, ", 1), "post-install", 0))
 		c.wantField("Job/a", "spec.ttlSecondsAfterFinished", "<nil>")
 		c.finishJob("a", "Complete")
 		c.wantField("Job/a", "spec.ttlSecondsAfterFinished", "0")
@@ -212,8 +212,8 @@ func TestHooks_TTLStartsAfterOutcomeIsStored(t *testing.T) {
 func TestHooks_NewVersionWaitsForRunningHook(t *testing.T) {
 	withTestCluster(t, func(c *testCluster) {
 		c.installChart("1", nonHookObject("", configMap("main", "")))
-		c.installChart("2", hookOf(job("migrate"), "pre-upgrade", 0))
-		c.installChart("3", hookOf(job("migrate"), "pre-upgrade", 0))
+		c.installChart("2", newHookObject(job("migrate"), "pre-upgrade", 0))
+		c.installChart("3", newHookObject(job("migrate"), "pre-upgrade", 0))
 		c.wantHistory("+ConfigMap/main +Job/migrate")
 		c.finishJob("migrate", "Complete")
 		c.wantHistory("-Job/migrate +Job/migrate")
@@ -222,7 +222,7 @@ func TestHooks_NewVersionWaitsForRunningHook(t *testing.T) {
 
 func TestHooks_FailedPreDeleteKeepsApplication(t *testing.T) {
 	withTestCluster(t, func(c *testCluster) {
-		chart := append(hooksForEveryEvent("1"), hookOf(job("bye"), "pre-delete", -1))
+		chart := append(hooksForEveryEvent("1"), newHookObject(job("bye"), "pre-delete", -1))
 		c.installChart("1", chart...)
 		c.takeHistory()
 		c.uninstall("shop.yaml")
@@ -260,8 +260,8 @@ func TestHooks_RenamedPackageIsNotUninstalled(t *testing.T) {
 	withTestCluster(t, func(c *testCluster) {
 		c.installChart("1", hooksForEveryEvent("1")...)
 		c.takeHistory()
-		must(c.T, os.Rename(c.path("shop.yaml"), c.path("store.yaml")))
-		c.sync()
+		must(c.T, os.Rename(c.manifestPath("shop.yaml"), c.manifestPath("store.yaml")))
+		c.syncDirectory()
 		c.wantHistory("")
 		c.wantState("store", Applied, "")
 		c.wantState("shop", "", "")
@@ -273,8 +273,8 @@ func TestChart_CRDsAreCreatedOnce(t *testing.T) {
 		const key = "CustomResourceDefinition/ws"
 		install := func(version string) {
 			crd := nonHookObject("", "{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: ws}, spec: {v: '"+version+"'}}")
-			c.writeChart("shop.yaml", version, Chart{CRDs: []*unstructured.Unstructured{crd.Object}, Objects: []ChartObject{hookOf(configMap("hook", ""), "pre-install", 0)}})
-			c.sync()
+			c.writeChart("shop.yaml", version, Chart{CRDs: []*unstructured.Unstructured{crd.Object}, Objects: []ChartObject{newHookObject(configMap("hook", ""), "pre-install", 0)}})
+			c.syncDirectory()
 		}
 		install("2")
 		c.wantHistory("+" + key)
@@ -292,7 +292,7 @@ func TestChart_WithoutUpgradeRenderingRefusesUpgrade(t *testing.T) {
 	withTestCluster(t, func(c *testCluster) {
 		for version, state := range []string{Applied, Failing} {
 			c.writeChart("shop.yaml", fmt.Sprint(version), Chart{UpgradeError: "give the password", Objects: []ChartObject{nonHookObject("", configMap("db", fmt.Sprintf("password: p%d", version)))}})
-			c.sync()
+			c.syncDirectory()
 			c.wantState("shop", state, "")
 		}
 		c.wantField("ConfigMap/db", "data.password", "p0")
@@ -302,7 +302,7 @@ func TestChart_WithoutUpgradeRenderingRefusesUpgrade(t *testing.T) {
 func TestChart_UpgradesPackageOfFormat1(t *testing.T) {
 	withTestCluster(t, func(c *testCluster) {
 		c.installFormat1("shop", configMap("main", ""), configMap("password", ""), job("migrate"))
-		c.installChart("2", nonHookObject("", configMap("main", "")), hookOf(configMap("password", ""), "pre-install", 0), hookOf(job("migrate"), "pre-upgrade", 0))
+		c.installChart("2", nonHookObject("", configMap("main", "")), newHookObject(configMap("password", ""), "pre-install", 0), newHookObject(job("migrate"), "pre-upgrade", 0))
 
 		// A peer of that release rewrites the record without the fields that it does not know.
 		c.stopLeader()
@@ -324,8 +324,8 @@ func TestChart_UpgradesPackageOfFormat1(t *testing.T) {
 func TestManifestWatcher_InstallLeavesOtherEntriesAlone(t *testing.T) {
 	withTestCluster(t, func(c *testCluster) {
 		c.install("notes.yaml", configMap("notes", ""))
-		must(c.T, os.Rename(c.path("notes.yaml"), c.path("notes.yaml~"))) // An editor is saving it.
-		c.write("shop.yaml", configMap("shop", ""))
+		must(c.T, os.Rename(c.manifestPath("notes.yaml"), c.manifestPath("notes.yaml~"))) // An editor is saving it.
+		c.writeManifestFile("shop.yaml", configMap("shop", ""))
 		must(c.T, c.watcher.Install(c.Context(), "shop"))
 		c.settle()
 		c.wantHistory("+ConfigMap/notes +ConfigMap/shop")

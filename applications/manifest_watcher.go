@@ -88,7 +88,7 @@ func (t *ManifestWatcher) scan() (map[string]entry, error) {
 		return entries, err
 	}
 	t.writes.watch(t.Dir)
-	t.writes.update()
+	t.writes.readInotifyEvents()
 	for name, e := range entries {
 		for _, dir := range e.dirs {
 			t.writes.watch(dir)

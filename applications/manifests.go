@@ -48,7 +48,7 @@ func appendDocument(objects []*unstructured.Unstructured, document []byte) ([]*u
 	if bytes.HasPrefix(document, []byte("---")) { // The reader leaves the separator in front of the first document.
 		_, document, _ = bytes.Cut(document, []byte("\n"))
 	}
-	values, isJSON := jsonStream(document)
+	values, isJSON := splitJSONStream(document)
 	if !isJSON {
 		value, err := yamlToJSON(document)
 		if err != nil {
@@ -65,15 +65,15 @@ func appendDocument(objects []*unstructured.Unstructured, document []byte) ([]*u
 		if o == nil {
 			continue
 		}
-		if objects, err = flatten(objects, &unstructured.Unstructured{Object: o}); err != nil {
+		if objects, err = appendFlattenedObjects(objects, &unstructured.Unstructured{Object: o}); err != nil {
 			return nil, err
 		}
 	}
 	return objects, nil
 }
 
-// jsonStream splits text into its JSON values. It reports false if any part of the text is not JSON.
-func jsonStream(text []byte) (values []json.RawMessage, ok bool) {
+// splitJSONStream splits text into its JSON values. It reports false if any part of the text is not JSON.
+func splitJSONStream(text []byte) (values []json.RawMessage, ok bool) {
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	for {
 		var value json.RawMessage
@@ -128,10 +128,10 @@ func hasConcatenatedObjects(fields goyaml.MapSlice) bool {
 	return kinds > 1 || lists > 1
 }
 
-func flatten(all []*unstructured.Unstructured, o *unstructured.Unstructured) (_ []*unstructured.Unstructured, err error) {
+func appendFlattenedObjects(all []*unstructured.Unstructured, o *unstructured.Unstructured) (_ []*unstructured.Unstructured, err error) {
 	if o.IsList() {
 		err := o.EachListItem(func(item runtime.Object) (err error) {
-			all, err = flatten(all, item.(*unstructured.Unstructured))
+			all, err = appendFlattenedObjects(all, item.(*unstructured.Unstructured))
 			return err
 		})
 		return all, err

@@ -24,7 +24,7 @@ import (
 // objectClient reads, applies and prunes objects of any kind during one round over all applications.
 type objectClient struct {
 	Applier
-	kinds                meta.RESTMapper
+	restMapper           meta.RESTMapper
 	unavailableAPIGroups []string              // API groups whose discovery failed
 	claims               map[Ref][]objectClaim // by normalized Ref
 }
@@ -35,7 +35,7 @@ func newObjectClient(a Applier) (*objectClient, error) {
 	if err != nil {
 		return nil, fmt.Errorf("discover API resources: %w", err)
 	}
-	c := &objectClient{Applier: a, kinds: restmapper.NewDiscoveryRESTMapper(groups)}
+	c := &objectClient{Applier: a, restMapper: restmapper.NewDiscoveryRESTMapper(groups)}
 	if _, _, err := known.ServerGroupsAndResources(); err != nil {
 		failed, _ := discovery.GroupDiscoveryFailedErrorGroups(err)
 		for gv := range failed {
@@ -45,9 +45,9 @@ func newObjectClient(a Applier) (*objectClient, error) {
 	return c, nil
 }
 
-// normalize returns a Ref with the namespace that its object has in the API.
-func (c *objectClient) normalize(r Ref) Ref {
-	if m, err := c.kinds.RESTMapping(schema.GroupKind{Group: r.Group, Kind: r.Kind}); err == nil && m.Scope.Name() == meta.RESTScopeNameRoot {
+// normalizeRef returns a Ref with the namespace that its object has in the API.
+func (c *objectClient) normalizeRef(r Ref) Ref {
+	if m, err := c.restMapper.RESTMapping(schema.GroupKind{Group: r.Group, Kind: r.Kind}); err == nil && m.Scope.Name() == meta.RESTScopeNameRoot {
 		r.Namespace = ""
 	} else {
 		r.Namespace = cmp.Or(r.Namespace, metav1.NamespaceDefault)
@@ -56,11 +56,11 @@ func (c *objectClient) normalize(r Ref) Ref {
 }
 
 func (c *objectClient) resource(r Ref, versions ...string) (dynamic.ResourceInterface, error) {
-	m, err := c.kinds.RESTMapping(schema.GroupKind{Group: r.Group, Kind: r.Kind}, versions...)
+	m, err := c.restMapper.RESTMapping(schema.GroupKind{Group: r.Group, Kind: r.Kind}, versions...)
 	if err != nil {
 		return nil, err
 	}
-	return c.Dynamic.Resource(m.Resource).Namespace(c.normalize(r).Namespace), nil
+	return c.Dynamic.Resource(m.Resource).Namespace(c.normalizeRef(r).Namespace), nil
 }
 
 // get returns nil if the object does not exist, or its kind does not.
@@ -127,7 +127,7 @@ func (c *objectClient) apply(ctx context.Context, r *Record, manifest *unstructu
 		return nil, err
 	}
 	o := manifest.DeepCopy()
-	o.SetNamespace(c.normalize(ref).Namespace)
+	o.SetNamespace(c.normalizeRef(ref).Namespace)
 	for _, field := range []string{"resourceVersion", "uid", "managedFields", "creationTimestamp"} { // as in the output of kubectl get
 		unstructured.RemoveNestedField(o.Object, "metadata", field)
 	}
@@ -197,7 +197,7 @@ func (c *objectClient) prune(ctx context.Context, r *Record, ref Ref) error {
 	if err != nil || live == nil {
 		return err
 	}
-	if claims := c.claims[c.normalize(ref)]; len(claims) > 0 {
+	if claims := c.claims[c.normalizeRef(ref)]; len(claims) > 0 {
 		return c.transferToOtherApplication(ctx, r, live, claims)
 	}
 	switch {
@@ -216,7 +216,7 @@ func (c *objectClient) prune(ctx context.Context, r *Record, ref Ref) error {
 func (c *objectClient) transferToOtherApplication(ctx context.Context, from *Record, live *unstructured.Unstructured, claims []objectClaim) error {
 	owner := live.GetAnnotations()[Annotation]
 	i := slices.IndexFunc(claims, func(cl objectClaim) bool {
-		return cl.object != nil && cl.record.applied() && (owner == from.Name || owner == cl.record.Name && hasManager(live, fieldManager(from.Name)))
+		return cl.object != nil && cl.record.isApplied() && (owner == from.Name || owner == cl.record.Name && hasManager(live, fieldManager(from.Name)))
 	})
 	if i < 0 || live.GetDeletionTimestamp() != nil || isNamespace(refOf(live)) {
 		return nil

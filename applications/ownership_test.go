@@ -15,7 +15,7 @@ func namespace(labels string) string {
 	return "{apiVersion: v1, kind: Namespace, metadata: {name: shop" + strings.TrimSuffix(", labels: {"+labels+"}", ", labels: {}") + "}}"
 }
 
-func annotated(manifest, application string) string {
+func withApplicationAnnotation(manifest, application string) string {
 	return strings.Replace(manifest, "metadata: {", "metadata: {annotations: {"+Annotation+": "+application+"}, ", 1)
 }
 
@@ -56,7 +56,7 @@ func TestApplier_RefusesToOverwriteUnmanagedObject(t *testing.T) {
 		c.wantHistory("")
 
 		c.install("trial.yaml", configMap("db", "password: trial"))
-		c.applyAs("kubectl", annotated(configMap("db", ""), "trial"), false)
+		c.applyAs("kubectl", withApplicationAnnotation(configMap("db", ""), "trial"), false)
 		c.settle()
 		c.wantField("ConfigMap/db", "data.password", "trial")
 	})
@@ -65,7 +65,7 @@ func TestApplier_RefusesToOverwriteUnmanagedObject(t *testing.T) {
 func TestApplier_KeepsObjectThatOthersRecreated(t *testing.T) {
 	withTestCluster(t, func(c *testCluster) {
 		c.install("shop.yaml", configMap("db", ""))
-		c.applyAs("kubectl", annotated(configMap("db", "by: hand"), "shop"), true)
+		c.applyAs("kubectl", withApplicationAnnotation(configMap("db", "by: hand"), "shop"), true)
 		c.uninstall("shop.yaml")
 		c.wantField("ConfigMap/db", "data.by", "hand")
 		c.wantState("shop", "", "")
@@ -104,7 +104,7 @@ func TestApplier_JobIsReplacedOnlyByValidOne(t *testing.T) {
 	})
 }
 
-func TestApplier_DuplicateEnvName(t *testing.T) {
+func TestApplier_MergesDuplicateEnvVars(t *testing.T) {
 	withTestCluster(t, func(c *testCluster) {
 		c.install("shop.yaml", `{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {containers: [{env: [
 			{name: A, value: first}, {name: PATH, value: /bin}, {name: B, value: "$$(A)"}, {name: A, value: last}, {name: PATH, value: "$(PATH):/opt"}]}]}}`)
@@ -112,7 +112,7 @@ func TestApplier_DuplicateEnvName(t *testing.T) {
 	})
 }
 
-func TestApplier_OtherDuplicatesInPodSpec(t *testing.T) {
+func TestApplier_MergesDuplicatesInPodSpecLists(t *testing.T) {
 	withTestCluster(t, func(c *testCluster) {
 		c.install("shop.yaml", `{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {imagePullSecrets: [{name: a}, {name: b}, {name: a}],
 			hostAliases: [{ip: 192.0.2.1, hostnames: [a]}, {ip: 192.0.2.1, hostnames: [b]}],
@@ -123,7 +123,7 @@ func TestApplier_OtherDuplicatesInPodSpec(t *testing.T) {
 	})
 }
 
-func TestApplier_NamespaceTwiceInOneApplication(t *testing.T) {
+func TestApplier_NamespaceDeclaredTwiceKeepsLabels(t *testing.T) {
 	withTestCluster(t, func(c *testCluster) {
 		c.install("shop.yaml", namespace("enforce: restricted"), namespace(""))
 		c.wantField("Namespace/shop", "metadata.labels.enforce", "restricted")
@@ -133,16 +133,16 @@ func TestApplier_NamespaceTwiceInOneApplication(t *testing.T) {
 // installFormat1 leaves the file, record and objects of an application as the release with format 1 did.
 func (c *testCluster) installFormat1(name string, documents ...string) {
 	c.Helper()
-	c.write(name+".yaml", documents...)
+	c.writeManifestFile(name+".yaml", documents...)
 	entries, err := scanDirectory(c.watcher.Dir)
-	must(c.T, errors.Join(err, os.WriteFile(c.path(".told"), nil, 0o600)))
+	must(c.T, errors.Join(err, os.WriteFile(c.manifestPath(".told"), nil, 0o600)))
 	text := strings.Join(documents, "\n---\n")
 	objects, err := Parse([]byte(text))
 	must(c.T, err)
 	var refs []Ref
 	for i, o := range objects {
 		refs = append(refs, refOf(o))
-		c.applyAs("tripod-applications", annotated(documents[i], name), false)
+		c.applyAs("tripod-applications", withApplicationAnnotation(documents[i], name), false)
 	}
 	stamp := entries[name].fileMetadataHash
 	record, err := json.Marshal(map[string]any{"name": name, "stamp": stamp, "applied": stamp, "holders": map[string]string{"1": stamp}, "objects": refs})
@@ -158,7 +158,7 @@ func TestApplier_Format1Migrates(t *testing.T) {
 	withTestCluster(t, func(c *testCluster) {
 		c.installFormat1("db", namespace("enforce: restricted, old: label"), configMap("a", "stays: x, goes: x"), configMap("b", ""), configMap("copied", ""))
 		c.installFormat1("gone", configMap("gone", ""))
-		c.applyAs("kubectl", annotated(configMap("copied", ""), "db"), true)
+		c.applyAs("kubectl", withApplicationAnnotation(configMap("copied", ""), "db"), true)
 		c.uninstall("gone.yaml")
 		c.wantHistory("-ConfigMap/gone")
 		c.wantState("db", Applied, "")

@@ -18,12 +18,14 @@ type reconciler struct {
 	content
 	attempt *attempt
 
-	// records and parsed are those of all applications, as they were listed for this round.
-	records map[string]*Record
-	parsed  map[string]parsedManifests
+	// records and manifestsByApplication cover all applications, as they were listed for this round.
+	records                map[string]*Record
+	manifestsByApplication map[string]parsedManifests
 }
 
-func (r *reconciler) save(ctx context.Context) error { return r.record.save(ctx, r.Kube.CoreV1()) }
+func (r *reconciler) saveRecord(ctx context.Context) error {
+	return r.record.save(ctx, r.Kube.CoreV1())
+}
 
 func (r *reconciler) timeout() time.Duration {
 	return cmp.Or(r.chart.HookTimeout.Duration, DefaultHookTimeout)
@@ -32,7 +34,7 @@ func (r *reconciler) timeout() time.Duration {
 // waitingOrTimeoutError returns a waitingError, or an ordinary error once the same reason has lasted for the hook timeout.
 func (r *reconciler) waitingOrTimeoutError(format string, args ...any) error {
 	reason := fmt.Sprintf(format, args...)
-	if r.attempt.waited(reason) > r.timeout() {
+	if r.attempt.timeSpentWaitingFor(reason) > r.timeout() {
 		return fmt.Errorf("%s for more than %s", reason, r.timeout())
 	}
 	return waitingError(reason)
@@ -47,7 +49,7 @@ func (r *reconciler) reconcile(ctx context.Context) error {
 		phase, next phase
 		run         func(context.Context, *operation) error
 	}{
-		{phasePrepare, phasePreHooks, r.prepare},
+		{phasePrepare, phasePreHooks, r.runPreparePhase},
 		{phasePreHooks, phaseApply, r.runHooks},
 		{phaseApply, phasePostHooks, r.applyAndPrune},
 		{phasePostHooks, phaseDone, r.runHooks},
@@ -91,7 +93,7 @@ func (r *reconciler) beginOperation(ctx context.Context) error {
 			op.retry()
 		}
 		op.Stamp = record.Stamp
-		return r.save(ctx)
+		return r.saveRecord(ctx)
 	}
 	if op := state.Operation; op != nil && len(op.Hooks) > 0 {
 		// A hook that is running, such as a migration, ends before the next operation starts.
@@ -109,12 +111,12 @@ func (r *reconciler) beginOperation(ctx context.Context) error {
 	}
 	state.Operation = state.nextOperation(digest, record.Version)
 	state.Operation.Stamp = record.Stamp
-	return r.save(ctx)
+	return r.saveRecord(ctx)
 }
 
 // recordsWithSameHelmRelease returns the other applications that have this one's Helm release, as after a package was renamed.
 func (r *reconciler) recordsWithSameHelmRelease() (others []*Record) {
-	for name, p := range r.parsed {
+	for name, p := range r.manifestsByApplication {
 		if name != r.record.Name && p.err == nil && r.chart.Release != "" && p.chart.Release == r.chart.Release && p.chart.Namespace == r.chart.Namespace {
 			others = append(others, r.records[name])
 		}
@@ -122,33 +124,33 @@ func (r *reconciler) recordsWithSameHelmRelease() (others []*Record) {
 	return others
 }
 
-// hooks returns the hooks that an operation runs at an event.
-func (r *reconciler) hooks(op *operation, event string) []ChartObject {
+// hooksForEvent returns the hooks that an operation runs at an event.
+func (r *reconciler) hooksForEvent(op *operation, event string) []ChartObject {
 	if op.Type == opDelete && slices.ContainsFunc(r.recordsWithSameHelmRelease(), func(other *Record) bool { return other.Stamp != "" }) {
 		return nil // The release lives on under another name.
 	}
-	return r.chart.hooks(op.Rendering, event)
+	return r.chart.hooksForEvent(op.Rendering, event)
 }
 
-// objects returns the ordinary objects that the application has after an operation.
-func (r *reconciler) objects(op *operation) []*unstructured.Unstructured {
+// desiredObjects returns the ordinary objects that the application has after an operation.
+func (r *reconciler) desiredObjects(op *operation) []*unstructured.Unstructured {
 	if op.Type == opDelete {
 		return nil
 	}
 	return r.chart.objects(op.Rendering)
 }
 
-// prepare checks that the operation overwrites no unmanaged object, and then creates what the first hooks need.
-func (r *reconciler) prepare(ctx context.Context, op *operation) error {
+// runPreparePhase checks that the operation overwrites no unmanaged object, and then creates what the first hooks need.
+func (r *reconciler) runPreparePhase(ctx context.Context, op *operation) error {
 	if op.Type == opDelete {
 		return nil
 	}
 	if op.Rendering == ForUpgrade && r.chart.UpgradeError != "" {
 		return fmt.Errorf("the chart of this package could not be rendered for an upgrade; correct its values and pack it again: %s", r.chart.UpgradeError)
 	}
-	objects, preHooks := r.objects(op), r.hooks(op, "pre-"+string(op.Type))
+	objects, preHooks := r.desiredObjects(op), r.hooksForEvent(op, "pre-"+string(op.Type))
 	all := slices.Clone(objects)
-	for _, hook := range slices.Concat(preHooks, r.hooks(op, "post-"+string(op.Type))) {
+	for _, hook := range slices.Concat(preHooks, r.hooksForEvent(op, "post-"+string(op.Type))) {
 		all = append(all, hook.Object)
 	}
 	if err := r.checkOwnership(ctx, r.record.Name, all); err != nil {
@@ -175,7 +177,7 @@ func (r *reconciler) prepare(ctx context.Context, op *operation) error {
 
 // applyAndPrune applies the application's objects, and then prunes the others that it had.
 func (r *reconciler) applyAndPrune(ctx context.Context, op *operation) error {
-	record, objects := r.record, r.objects(op)
+	record, objects := r.record, r.desiredObjects(op)
 	var current []Ref
 	for _, o := range objects {
 		if current = append(current, refOf(o)); !slices.Contains(record.Objects, refOf(o)) {
@@ -186,16 +188,16 @@ func (r *reconciler) applyAndPrune(ctx context.Context, op *operation) error {
 		record.release.Deployed = nil
 	}
 	// Objects are recorded before they are created, so that the next leader prunes them too.
-	if err := r.save(ctx); err != nil {
+	if err := r.saveRecord(ctx); err != nil {
 		return err
 	}
 	var errs []error
 	for _, o := range objects {
-		if r.attempt.applied[o] && record.uids[refOf(o)] != "" {
+		if r.attempt.appliedObjects[o] && record.uids[refOf(o)] != "" {
 			continue
 		}
 		_, err := r.apply(ctx, record, o)
-		if r.attempt.applied[o] = err == nil; err != nil {
+		if r.attempt.appliedObjects[o] = err == nil; err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", refOf(o), err))
 		}
 	}
@@ -223,20 +225,20 @@ func (r *reconciler) applyAndPrune(ctx context.Context, op *operation) error {
 func (r *reconciler) obsoleteObjects(op *operation, current []Ref) (obsolete []Ref) {
 	keep := map[Ref]bool{}
 	for _, ref := range current {
-		keep[r.normalize(ref)] = true
+		keep[r.normalizeRef(ref)] = true
 	}
 	if op.Type != opDelete { // Packages of format 1 had hooks and crds/ as ordinary objects, and the application may need them.
 		for _, o := range r.chart.CRDs {
-			keep[r.normalize(refOf(o))] = true
+			keep[r.normalizeRef(refOf(o))] = true
 		}
 		for _, o := range r.chart.Objects {
 			if o.Hook != nil {
-				keep[r.normalize(refOf(o.Object))] = true
+				keep[r.normalizeRef(refOf(o.Object))] = true
 			}
 		}
 	}
 	for _, ref := range slices.Backward(r.record.Objects) {
-		if !keep[r.normalize(ref)] {
+		if !keep[r.normalizeRef(ref)] {
 			obsolete = append(obsolete, ref)
 		}
 	}

@@ -73,10 +73,10 @@ type Record struct {
 	Version string `json:"version,omitempty"`
 
 	format2Fields
-	uids      map[Ref]types.UID // the UIDs that the objects had when they were applied
-	release   releaseState
-	secret    *v1.Secret
-	manifests []byte // compressed; during a removal they are kept for the delete hooks
+	uids                map[Ref]types.UID // the UIDs that the objects had when they were applied
+	release             releaseState
+	secret              *v1.Secret
+	compressedManifests []byte // compressed; during a removal they are kept for the delete hooks
 }
 
 // format2Fields has the fields that format 2 added for the use of this package. Each may be absent.
@@ -107,15 +107,15 @@ func (r *Record) checkFormat() error {
 	return nil
 }
 
-// applied reports whether the cluster has everything that the record asks for.
-func (r *Record) applied() bool { return r.Stamp != "" && r.Stamp == r.Applied }
+// isApplied reports whether the cluster has everything that the record asks for.
+func (r *Record) isApplied() bool { return r.Stamp != "" && r.Stamp == r.Applied }
 
 // Manifests returns the uncompressed manifests, or nil while the application is being removed.
 func (r Record) Manifests() ([]byte, error) {
 	if r.Stamp == "" {
 		return nil, nil
 	}
-	return decompress(r.manifests, 4*maxManifestSize)
+	return decompress(r.compressedManifests, 4*maxManifestSize)
 }
 
 func decompress(compressed []byte, limit int64) ([]byte, error) {
@@ -128,7 +128,7 @@ func decompress(compressed []byte, limit int64) ([]byte, error) {
 
 func (r *Record) setManifests(compressed []byte) {
 	header, _ := decompress(compressed, maxHeaderBytes) // The applier reports manifests that cannot be read.
-	r.manifests, r.Version = compressed, VersionOf(header)
+	r.compressedManifests, r.Version = compressed, VersionOf(header)
 }
 
 // Fits returns an error if the manifests are too large to be stored in a record.
@@ -212,7 +212,7 @@ func (r *Record) save(ctx context.Context, to corev1.SecretsGetter) error {
 		return err
 	}
 	secrets := to.Secrets(metav1.NamespaceSystem)
-	s := &v1.Secret{ObjectMeta: metav1.ObjectMeta{Name: secretPrefix + r.Name}, Type: secretType, Data: map[string][]byte{"record": record, "manifests": r.manifests}}
+	s := &v1.Secret{ObjectMeta: metav1.ObjectMeta{Name: secretPrefix + r.Name}, Type: secretType, Data: map[string][]byte{"record": record, "manifests": r.compressedManifests}}
 	if r.secret != nil {
 		s.ObjectMeta = *r.secret.ObjectMeta.DeepCopy()
 	}
@@ -220,7 +220,7 @@ func (r *Record) save(ctx context.Context, to corev1.SecretsGetter) error {
 	switch {
 	case r.secret == nil:
 		s, err = secrets.Create(ctx, s, metav1.CreateOptions{})
-	case r.Stamp == "" && len(r.Objects) == 0 && len(r.manifests) == 0:
+	case r.Stamp == "" && len(r.Objects) == 0 && len(r.compressedManifests) == 0:
 		if err = secrets.Delete(ctx, s.Name, *metav1.NewRVDeletionPrecondition(s.ResourceVersion)); apierrors.IsNotFound(err) {
 			return nil
 		}

@@ -74,7 +74,7 @@ func (s *directorySync) readChanges() map[string][]byte {
 		}
 		var manifests []byte
 		if err == nil {
-			manifests, err = e.read()
+			manifests, err = e.readManifests()
 		}
 		if err != nil {
 			s.errorsByApplication[name] = err.Error()
@@ -99,9 +99,9 @@ func (s *directorySync) checkUnchanged() error {
 	return nil
 }
 
-// pruneBlocker returns why nothing may be pruned on account of this directory, or "". The objects may have moved to a
+// pruneBlockedReason returns why nothing may be pruned on account of this directory, or "". The objects may have moved to a
 // broken entry.
-func (s *directorySync) pruneBlocker() string {
+func (s *directorySync) pruneBlockedReason() string {
 	if s.onlyApplication != "" || len(s.errorsByApplication) == 0 {
 		return ""
 	}
@@ -110,7 +110,7 @@ func (s *directorySync) pruneBlocker() string {
 
 func (s *directorySync) storeChanges(ctx context.Context, changes map[string][]byte) error {
 	var hold pruneHold
-	if reason := s.pruneBlocker(); reason != "" {
+	if reason := s.pruneBlockedReason(); reason != "" {
 		hold = pruneHold{Peer: s.ID, Reason: reason}
 	}
 	// Records are written one by one, and the leader must not prune between two that exchange an object.
@@ -171,7 +171,7 @@ func (s *directorySync) isSuperseded(r *Record, e entry) bool {
 
 func (s *directorySync) storeRemovals(ctx context.Context) error {
 	var errs []error
-	blocker := s.pruneBlocker()
+	blocker := s.pruneBlockedReason()
 	for name, r := range s.records {
 		_, present := s.entries[name]
 		explicit := name == s.removeApplication
@@ -219,7 +219,7 @@ func (r *Record) markRemoved(skipHooks bool) {
 	r.Stamp, r.Hold, r.Problem, r.Waiting = "", pruneHold{}, "", ""
 	// An installation that was refused has nothing to uninstall. Its hooks would act on the objects that were in its way.
 	neverStarted := r.release.Deployed == nil && len(r.Objects) == 0 && (op == nil || op.Type == opInstall && op.Phase == phasePrepare)
-	if c, err := readContent(r.manifests); skipHooks || neverStarted || err != nil || !c.chart.hasDeleteHooks() {
+	if c, err := readContent(r.compressedManifests); skipHooks || neverStarted || err != nil || !c.chart.hasDeleteHooks() {
 		r.setManifests(nil)
 	}
 }

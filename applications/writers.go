@@ -12,9 +12,9 @@ import (
 // writeTracker knows which files a process has written to and not yet closed. A copy that stalls between two documents
 // leaves a valid file, and the documents that are still missing would be pruned.
 type writeTracker struct {
-	inotifyFD int
-	dirs      map[int]string // by inotify watch descriptor
-	files     map[string]openFile
+	inotifyFD            int
+	dirByWatchDescriptor map[int]string // by inotify watch descriptor
+	files                map[string]openFile
 }
 
 type openFile struct {
@@ -27,7 +27,7 @@ func newWriteTracker() (*writeTracker, error) {
 	if err != nil {
 		return nil, os.NewSyscallError("inotify_init1", err)
 	}
-	return &writeTracker{inotifyFD: fd, dirs: map[int]string{}, files: map[string]openFile{}}, nil
+	return &writeTracker{inotifyFD: fd, dirByWatchDescriptor: map[int]string{}, files: map[string]openFile{}}, nil
 }
 
 func (w *writeTracker) close() { _ = unix.Close(w.inotifyFD) }
@@ -35,12 +35,12 @@ func (w *writeTracker) close() { _ = unix.Close(w.inotifyFD) }
 // watch adds a directory, or does nothing if it is watched already or cannot be.
 func (w *writeTracker) watch(dir string) {
 	if wd, err := unix.InotifyAddWatch(w.inotifyFD, dir, unix.IN_OPEN|unix.IN_MODIFY|unix.IN_CLOSE|unix.IN_MOVE|unix.IN_DELETE); err == nil {
-		w.dirs[wd] = dir
+		w.dirByWatchDescriptor[wd] = dir
 	}
 }
 
-// update consumes the events that the kernel has queued.
-func (w *writeTracker) update() {
+// readInotifyEvents consumes the events that the kernel has queued.
+func (w *writeTracker) readInotifyEvents() {
 	buffer := make([]byte, 16<<10)
 	for {
 		n, err := unix.Read(w.inotifyFD, buffer)
@@ -51,21 +51,21 @@ func (w *writeTracker) update() {
 		for events := buffer[:n]; len(events) >= unix.SizeofInotifyEvent; {
 			wd, mask := int(int32(binary.NativeEndian.Uint32(events))), binary.NativeEndian.Uint32(events[4:])
 			end := unix.SizeofInotifyEvent + int(binary.NativeEndian.Uint32(events[12:]))
-			w.handle(wd, mask, string(bytes.TrimRight(events[unix.SizeofInotifyEvent:end], "\x00")))
+			w.handleInotifyEvent(wd, mask, string(bytes.TrimRight(events[unix.SizeofInotifyEvent:end], "\x00")))
 			events = events[end:]
 		}
 	}
 }
 
-func (w *writeTracker) handle(wd int, mask uint32, name string) {
-	path := filepath.Join(w.dirs[wd], name)
+func (w *writeTracker) handleInotifyEvent(wd int, mask uint32, name string) {
+	path := filepath.Join(w.dirByWatchDescriptor[wd], name)
 	file := w.files[path]
 	switch {
 	case mask&unix.IN_Q_OVERFLOW != 0:
 		clear(w.files)
 		return
 	case mask&unix.IN_IGNORED != 0:
-		delete(w.dirs, wd)
+		delete(w.dirByWatchDescriptor, wd)
 		return
 	case mask&unix.IN_ISDIR != 0:
 		return

@@ -119,7 +119,7 @@ func (x *connection) sendRouteUpdates(all bool) error {
 	var out []*gobgp.BGPMessage
 	for a := range x.sentRoutes {
 		if _, ok := want[a]; !ok {
-			out = append(out, withdrawal(a))
+			out = append(out, withdrawalMessage(a))
 			delete(x.sentRoutes, a)
 		}
 	}

@@ -99,7 +99,7 @@ func (t *sessionParams) endOfRIB() (out []*gobgp.BGPMessage) {
 type attributes = []gobgp.PathAttributeInterface
 
 func (t *sessionParams) updateMessage(a netip.Addr, r Route) *gobgp.BGPMessage {
-	all := slices.Concat(attributes{gobgp.NewPathAttributeOrigin(gobgp.BGP_ORIGIN_ATTR_TYPE_IGP)}, t.pathAttributes(r), communities(r))
+	all := slices.Concat(attributes{gobgp.NewPathAttributeOrigin(gobgp.BGP_ORIGIN_ATTR_TYPE_IGP)}, t.pathAttributes(r), communityAttributes(r))
 	var nlri []*gobgp.IPAddrPrefix
 	if hop := t.nextHops[familyOf(a)].String(); a.Is4() {
 		all, nlri = append(all, gobgp.NewPathAttributeNextHop(hop)), prefix4(a)
@@ -133,7 +133,7 @@ func (t *sessionParams) pathAttributes(r Route) attributes {
 	return out
 }
 
-func communities(r Route) (out attributes) {
+func communityAttributes(r Route) (out attributes) {
 	var small []uint32
 	var large []*gobgp.LargeCommunity
 	for _, c := range r.Communities {
@@ -153,7 +153,7 @@ func communities(r Route) (out attributes) {
 	return out
 }
 
-func withdrawal(a netip.Addr) *gobgp.BGPMessage {
+func withdrawalMessage(a netip.Addr) *gobgp.BGPMessage {
 	if a.Is4() {
 		return gobgp.NewBGPUpdateMessage(prefix4(a), nil, nil)
 	}

@@ -70,12 +70,12 @@ func newBGPFixture(t *testing.T, peer, neighbour string) *bgpFixture {
 			parseUnstructured(t, header+"BGPPeer, metadata: {name: top}, spec: {port: 179, "+peer+"}}"),
 			parseUnstructured(t, header+`AddressPool, metadata: {name: rack}, spec: {addresses: [198.51.100.0/24, "2001:db8:7::/64"], announce: [BGP], bgp: {localPreference: 150, communities: ["64512:100", "4200000000:1:2"]}}}`),
 			parseUnstructured(t, "{apiVersion: v1, kind: Secret, metadata: {namespace: kube-system, name: bgp-passwords}, data: {top: c2VzYW1lCg==}}"))} // The password is "sesame".
-	r.router.sh(t, "sysctl net.ipv4.fib_multipath_hash_policy=1 net.ipv6.fib_multipath_hash_policy=1")
+	r.router.runShellScript(t, "sysctl net.ipv4.fib_multipath_hash_policy=1 net.ipv6.fib_multipath_hash_policy=1")
 	protocols := ""
 	for i, name := range []string{"a", "b"} {
 		protocols += fmt.Sprintf("protocol bgp %s from node { "+neighbour+" }\n", name, i+1)
 		// Disable redirects, which would use up the ICMP rate limit. A real client behind the router gets none.
-		hosts[i].sh(t, fmt.Sprintf(`sysctl net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1
+		hosts[i].runShellScript(t, fmt.Sprintf(`sysctl net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1
 			sysctl net.ipv4.conf.all.send_redirects=0 net.ipv4.conf.eth0.send_redirects=0
 			ip route add default via 192.0.2.3; ip route add default via 2001:db8::3
 			iptables -t nat -A PREROUTING -p tcp --dport 80 -j DNAT --to 192.0.2.%d
@@ -130,8 +130,8 @@ func (r *bgpFixture) nextHops(addr string) string {
 	return string(out)
 }
 
-// request connects from the router and returns the name of the node that responds.
-func (r *bgpFixture) request(network, addr, port string) (string, error) {
+// requestFromRouter connects from the router and returns the name of the node that responds.
+func (r *bgpFixture) requestFromRouter(network, addr, port string) (string, error) {
 	d := &net.Dialer{Timeout: 20 * time.Second}
 	if network == "tcp" {
 		d.LocalAddr = &net.TCPAddr{} // Bind first, so that the ECMP hash includes the source port.
@@ -155,7 +155,7 @@ func (r *bgpFixture) awaitRoutes(nodes string) {
 	for _, addr := range []string{bgpServiceIPv4, bgpServiceIPv6} {
 		poll.Until(r.T, time.Minute, addr+" is routed to "+nodes, func() bool { return r.nextHops(addr) == nodes })
 		for _, n := range nodes {
-			poll.Until(r.T, time.Minute, string(n)+" answers at "+addr, func() bool { who, _ := r.request("tcp", addr, "80"); return who == string(n) })
+			poll.Until(r.T, time.Minute, string(n)+" answers at "+addr, func() bool { who, _ := r.requestFromRouter("tcp", addr, "80"); return who == string(n) })
 		}
 	}
 }

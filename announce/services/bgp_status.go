@@ -46,7 +46,7 @@ func (s *Speaker) Sessions() (out []Session) {
 // Healthy returns the problems that keep routes from being advertised.
 func (s *Speaker) Healthy() error {
 	s.mu.Lock()
-	errs := []error{s.problem}
+	errs := []error{s.lastReconcileErr}
 	s.mu.Unlock()
 	for _, session := range s.Sessions() {
 		if session.Problem != "" {

@@ -107,7 +107,7 @@ func chooseOwner(c serviceAddress, nodes []nodeInfo) (name string, known bool) {
 		if !n.alive || c.localTrafficPolicy && !c.endpointNodes[n.name] {
 			continue
 		}
-		x := ownerCandidate{node: n, rank: n.ownershipRank(c.addr), score: score(n.name, addrHash)}
+		x := ownerCandidate{node: n, rank: n.ownershipRank(c.addr), rendezvousHashScore: rendezvousHashScore(n.name, addrHash)}
 		if x.preferredOver(first) {
 			first = x
 		}
@@ -128,13 +128,13 @@ func chooseOwner(c serviceAddress, nodes []nodeInfo) (name string, known bool) {
 
 // ownerCandidate is a node with its sort keys for one address.
 type ownerCandidate struct {
-	node          *nodeInfo
-	penalty, rank int
-	score         uint64
+	node                *nodeInfo
+	penalty, rank       int
+	rendezvousHashScore uint64
 }
 
 func (a ownerCandidate) preferredOver(b ownerCandidate) bool {
-	return b.node == nil || cmp.Or(a.penalty-b.penalty, a.rank-b.rank, cmp.Compare(b.score, a.score), cmp.Compare(a.node.name, b.node.name)) < 0
+	return b.node == nil || cmp.Or(a.penalty-b.penalty, a.rank-b.rank, cmp.Compare(b.rendezvousHashScore, a.rendezvousHashScore), cmp.Compare(a.node.name, b.node.name)) < 0
 }
 
 // hashAddr and score implement rendezvous hashing. Every change recomputes the hash for all addresses and nodes, so it
@@ -144,7 +144,7 @@ func hashAddr(a netip.Addr) uint64 {
 	return mixHashBits(binary.BigEndian.Uint64(b[:8]) ^ mixHashBits(binary.BigEndian.Uint64(b[8:])))
 }
 
-func score(name string, addrHash uint64) uint64 {
+func rendezvousHashScore(name string, addrHash uint64) uint64 {
 	v := uint64(14695981039346656037)
 	for i := range len(name) {
 		v = (v ^ uint64(name[i])) * 1099511628211

@@ -46,7 +46,7 @@ func (k *L2Announcer) connFor(link netlink.Link, a netip.Addr) (*announce.Conn, 
 		k.mu.Unlock()
 		if relevant {
 			select {
-			case k.received <- w:
+			case k.receivedAdvertisements <- w:
 			default: // Drop the packet; the sender repeats it.
 			}
 		}
@@ -199,7 +199,7 @@ func (k *L2Announcer) onAdvertisement(w announce.Advertisement, now time.Time) {
 		}
 		return
 	}
-	if p := k.probes.active[w.Addr]; p != nil && h == nil {
+	if p := k.probes.activeProbes[w.Addr]; p != nil && h == nil {
 		k.onProbeReply(p, w, now)
 	}
 	if s != nil {

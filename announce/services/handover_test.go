@@ -12,10 +12,10 @@ func TestL2_ForwardsOpenConnectionsAsSoonAsAProbeEnds(t *testing.T) {
 	cordoned := node(first)
 	cordoned.Spec.Unschedulable = true
 	must(t, k.cfg.Nodes.Informer().GetStore().Update(cordoned))
-	if k.advance(t, 0); h.lifetimeOf(t, web) > 0 {
+	if k.advance(t, 0); h.addressLifetime(t, web) > 0 {
 		t.Fatal("got the address at once, want a probe first")
 	}
-	if k.advance(t, (probeCount+1)*probeInterval); h.lifetimeOf(t, web) == 0 {
+	if k.advance(t, (probeCount+1)*probeInterval); h.addressLifetime(t, web) == 0 {
 		t.Fatal("got no address after the probe, want it taken")
 	}
 	var forwards bool

@@ -67,8 +67,8 @@ func linkFor(host *announce.Host, a netip.Addr) (netlink.Link, error) {
 	return link, nil
 }
 
-// acquire assigns an address that this node owns, or returns the conflict probe that must finish first.
-func (k *L2Announcer) acquire(readHost func() (*announce.Host, error), c serviceAddress, previousOwner string, now time.Time) (*probe, error) {
+// acquireAddress assigns an address that this node owns, or returns the conflict probe that must finish first.
+func (k *L2Announcer) acquireAddress(readHost func() (*announce.Host, error), c serviceAddress, previousOwner string, now time.Time) (*probe, error) {
 	host, err := readHost()
 	if err != nil {
 		return nil, err
@@ -85,7 +85,7 @@ func (k *L2Announcer) acquire(readHost func() (*announce.Host, error), c service
 	}
 	p := k.probes.probeIfNeeded(c, link, previousOwner, now)
 	if p == nil {
-		return nil, k.assign(c.addr, link, c.svc, previousOwner, now)
+		return nil, k.addAddressToLink(c.addr, link, c.svc, previousOwner, now)
 	}
 	if p.conflict.active(now) {
 		return p, errors.New(p.conflict.describe(c.addr))
@@ -99,8 +99,8 @@ func isHostAddress(link netlink.Link, a netip.Addr) bool {
 	return own || err != nil
 }
 
-// assign adds an address to an interface.
-func (k *L2Announcer) assign(a netip.Addr, link netlink.Link, svc *corev1.Service, previousOwner string, now time.Time) error {
+// addAddressToLink adds an address to an interface.
+func (k *L2Announcer) addAddressToLink(a netip.Addr, link netlink.Link, svc *corev1.Service, previousOwner string, now time.Time) error {
 	if err := announce.Put(link, a, Lifetime); err != nil {
 		return err
 	}
@@ -138,7 +138,7 @@ func (k *L2Announcer) runTimers(now time.Time) time.Time {
 			return
 		}
 		if !now.Before(h.renewAt) {
-			if k.renew(host, a, h) {
+			if k.renewAddressLifetime(host, a, h) {
 				h.expiresAt = now.Add(Lifetime)
 			}
 			h.renewAt = now.Add(renewInterval)
@@ -168,9 +168,9 @@ func earlier(a, b time.Time) time.Time {
 	return a
 }
 
-// renew renews an address, or adds it again if it was removed. It moves the address to another interface if the current
+// renewAddressLifetime renews an address, or adds it again if it was removed. It moves the address to another interface if the current
 // one is gone or has no carrier. It reports whether the address is now assigned.
-func (k *L2Announcer) renew(readHost func() (*announce.Host, error), a netip.Addr, h *heldAddress) bool {
+func (k *L2Announcer) renewAddressLifetime(readHost func() (*announce.Host, error), a netip.Addr, h *heldAddress) bool {
 	putErr := announce.Put(h.link, a, Lifetime)
 	fault := putErr
 	if putErr != nil || !announce.HasLink(h.link) {

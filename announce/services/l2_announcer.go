@@ -63,8 +63,8 @@ type L2Announcer struct {
 	cfg  Config
 	log  *slog.Logger
 	wake trigger
-	// received carries ARP and NDP packets from other machines about this node's addresses.
-	received chan announce.Advertisement
+	// receivedAdvertisements carries ARP and NDP packets from other machines about this node's addresses.
+	receivedAdvertisements chan announce.Advertisement
 
 	// Only Run's goroutine uses these fields.
 	held             map[netip.Addr]*heldAddress
@@ -105,7 +105,7 @@ func New(cfg Config) *L2Announcer {
 	if cfg.Serves == nil {
 		cfg.Serves = func() bool { return true }
 	}
-	return &L2Announcer{cfg: cfg, log: cfg.Logger, wake: make(trigger, 1), received: make(chan announce.Advertisement, 256), handoverRules: dualStackNFTables{name: handoverTable}, held: map[netip.Addr]*heldAddress{},
+	return &L2Announcer{cfg: cfg, log: cfg.Logger, wake: make(trigger, 1), receivedAdvertisements: make(chan announce.Advertisement, 256), handoverRules: dualStackNFTables{name: handoverTable}, held: map[netip.Addr]*heldAddress{},
 		yieldedAddrs: map[netip.Addr]bool{}, conns: map[connKey]*announce.Conn{}, lastOwner: map[netip.Addr]string{}, unannouncedReasons: map[netip.Addr]string{},
 		probes: prober{skipProbeAfter: map[netip.Addr]time.Time{}}, local: localStatus{changed: make(trigger, 1)},
 		state: stateWriter{file: cfg.StateFile, onError: func(err error) {
@@ -159,7 +159,7 @@ func (k *L2Announcer) Run(ctx context.Context) error {
 			due = true
 		case <-k.cfg.Changed:
 			due = true
-		case w := <-k.received:
+		case w := <-k.receivedAdvertisements:
 			k.onAdvertisement(w, time.Now())
 		case <-timer.C:
 		}
@@ -233,7 +233,7 @@ func (k *L2Announcer) reconcile(ctx context.Context, now time.Time) bool {
 	probes, serving, host := map[netip.Addr]*probe{}, k.local.isServing() || k.cfg.Serves(), sync.OnceValues(announce.ReadHost)
 	for _, a := range slices.SortedFunc(maps.Keys(wanted), netip.Addr.Compare) {
 		name, known := chooseOwner(wanted[a], nodes)
-		k.probes.recordOwnership(a, name != "" && name != k.cfg.NodeName, k.reports.conflicts[a], now)
+		k.probes.recordOwnership(a, name != "" && name != k.cfg.NodeName, k.reports.addrsUsedOutsideCluster[a], now)
 		if name == k.cfg.NodeName {
 			var s *failover
 			if name, s = k.resolveFailover(wanted[a], nodes, now); s != nil {
@@ -249,7 +249,7 @@ func (k *L2Announcer) reconcile(ctx context.Context, now time.Time) bool {
 		case name == k.cfg.NodeName && h == nil && !serving:
 		case name == k.cfg.NodeName && h == nil:
 			delete(k.yieldedAddrs, a)
-			p, err := k.acquire(host, wanted[a], k.previousOwner(wanted[a], nodes), now)
+			p, err := k.acquireAddress(host, wanted[a], k.previousOwner(wanted[a], nodes), now)
 			if p != nil {
 				probes[a] = p
 			}
@@ -277,8 +277,8 @@ func (k *L2Announcer) reconcile(ctx context.Context, now time.Time) bool {
 	}
 	maps.DeleteFunc(k.lastOwner, func(a netip.Addr, _ string) bool { _, ok := wanted[a]; return !ok })
 	maps.DeleteFunc(k.probes.skipProbeAfter, func(a netip.Addr, _ time.Time) bool { _, ok := wanted[a]; return !ok })
-	k.probes.active = probes
-	k.local.setConflicts(k.conflicts(now))
+	k.probes.activeProbes = probes
+	k.local.setConflicts(k.conflictingMACByAddr(now))
 	k.forEachHeld(func(a netip.Addr, h *heldAddress) {
 		if _, ok := wanted[a]; ok {
 			return

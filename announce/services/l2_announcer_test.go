@@ -58,7 +58,7 @@ func testMovesOnDrain(t *testing.T, web string) {
 	}
 	onlyHolder := func(h, not *host) func() bool {
 		return func() bool {
-			return h.lifetimeOf(t, web) > 0 && not.lifetimeOf(t, web) == 0 && client.cachedMAC(t, web) == h.link.Attrs().HardwareAddr.String()
+			return h.addressLifetime(t, web) > 0 && not.addressLifetime(t, web) == 0 && client.cachedMAC(t, web) == h.link.Attrs().HardwareAddr.String()
 		}
 	}
 	poll.Until(t, time.Minute, "only the owner holds the address, and the client has its MAC", onlyHolder(holder, other))
@@ -79,7 +79,7 @@ func testMovesOnDrain(t *testing.T, web string) {
 	if err := api.CoreV1().Services("default").Delete(t.Context(), "web", metav1.DeleteOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	poll.Until(t, time.Minute, "the address is released", func() bool { return holder.lifetimeOf(t, web) == 0 && other.lifetimeOf(t, web) == 0 })
+	poll.Until(t, time.Minute, "the address is released", func() bool { return holder.addressLifetime(t, web) == 0 && other.addressLifetime(t, web) == 0 })
 }
 
 // Addresses survive a restart of noded, even without a control plane. They expire if noded stays down.
@@ -90,19 +90,19 @@ func TestL2Announcer_RestartAndExpiry(t *testing.T) {
 	hosts := newL2Network(t, 1)
 	state := filepath.Join(t.TempDir(), "announced.json")
 	stop := hosts[0].startAnnouncer(t, "a", state, fake.NewClientset(node("a"), loadBalancer("web", nil)))
-	poll.Until(t, time.Minute, "the node holds the address", func() bool { return hosts[0].lifetimeOf(t, web) > 0 })
+	poll.Until(t, time.Minute, "the node holds the address", func() bool { return hosts[0].addressLifetime(t, web) > 0 })
 	stop()
-	left := hosts[0].lifetimeOf(t, web)
+	left := hosts[0].addressLifetime(t, web)
 	if left == 0 {
 		t.Fatal("the address was removed on exit, want it kept")
 	}
-	poll.Until(t, time.Minute, "the address's lifetime decreases", func() bool { return hosts[0].lifetimeOf(t, web) < left })
+	poll.Until(t, time.Minute, "the address's lifetime decreases", func() bool { return hosts[0].addressLifetime(t, web) < left })
 	next := hosts[0].startAnnouncer(t, "a", state, nil) // The caches never sync.
-	poll.Until(t, time.Minute, "the address is renewed", func() bool { return hosts[0].lifetimeOf(t, web) >= left })
+	poll.Until(t, time.Minute, "the address is renewed", func() bool { return hosts[0].addressLifetime(t, web) >= left })
 	next()
-	poll.Until(t, time.Minute, "the address expires", func() bool { return hosts[0].lifetimeOf(t, web) == 0 })
+	poll.Until(t, time.Minute, "the address expires", func() bool { return hosts[0].addressLifetime(t, web) == 0 })
 	hosts[0].startAnnouncer(t, "a", state, nil)() // Run adopts addresses before it notices the cancellation.
-	if hosts[0].lifetimeOf(t, web) != 0 {
+	if hosts[0].addressLifetime(t, web) != 0 {
 		t.Error("the node reacquired an expired address without the control plane")
 	}
 }
@@ -120,7 +120,7 @@ func testYieldsWithoutControlPlane(t *testing.T, web string) {
 	hosts := newL2Network(t, 2)
 	hosts[0].startAnnouncer(t, "a", filepath.Join(t.TempDir(), "a"), fake.NewClientset(node("a"), loadBalancer("web", makeDualStack)))
 	mine := hosts[0].link.Attrs().HardwareAddr.String()
-	poll.Until(t, time.Minute, "the node holds the address", func() bool { return hosts[0].lifetimeOf(t, web) > 0 })
+	poll.Until(t, time.Minute, "the node holds the address", func() bool { return hosts[0].addressLifetime(t, web) > 0 })
 	var otherConn *announce.Conn
 	hosts[1].inNetns(t, func() (err error) {
 		otherConn, err = announce.Open(hosts[1].link, netip.MustParseAddr(web), func(announce.Advertisement) {})
@@ -134,14 +134,14 @@ func testYieldsWithoutControlPlane(t *testing.T, web string) {
 	}
 	take()
 	poll.Until(t, time.Minute, "the client's neighbour cache has this node's MAC address again", func() bool { return hosts[1].cachedMAC(t, web) == mine })
-	if hosts[0].lifetimeOf(t, web) == 0 {
+	if hosts[0].addressLifetime(t, web) == 0 {
 		t.Fatal("the node yielded despite control plane contact, want it to defend the address")
 	}
 	hosts[0].apiUnreachable.Store(true)
-	poll.Until(t, time.Minute, "the node yields the address", func() bool { take(); return hosts[0].lifetimeOf(t, web) == 0 })
+	poll.Until(t, time.Minute, "the node yields the address", func() bool { take(); return hosts[0].addressLifetime(t, web) == 0 })
 	poll.Until(t, time.Minute, "Healthy reports the yielded address", func() bool { return hosts[0].announcer.Healthy() != nil })
 	hosts[0].apiUnreachable.Store(false)
-	poll.Until(t, time.Minute, "the node holds the address again", func() bool { return hosts[0].lifetimeOf(t, web) > 0 })
+	poll.Until(t, time.Minute, "the node holds the address again", func() bool { return hosts[0].addressLifetime(t, web) > 0 })
 }
 
 // With externalTrafficPolicy Local, the address moves to the node that has a ready pod.
@@ -160,12 +160,12 @@ func TestL2Announcer_LocalPolicyFollowsPods(t *testing.T) {
 	for i, name := range []string{"a", "b"} {
 		hosts[i].startAnnouncer(t, name, filepath.Join(dir, name), api)
 	}
-	poll.Until(t, time.Minute, "the pod's node holds the address", func() bool { return hosts[0].lifetimeOf(t, web) > 0 && hosts[1].lifetimeOf(t, web) == 0 })
+	poll.Until(t, time.Minute, "the pod's node holds the address", func() bool { return hosts[0].addressLifetime(t, web) > 0 && hosts[1].addressLifetime(t, web) == 0 })
 	for i, name := range []string{"b", "a"} {
 		if _, err := api.DiscoveryV1().EndpointSlices("default").Update(t.Context(), on(name), metav1.UpdateOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		poll.Until(t, time.Minute, "the address moves with the pod", func() bool { return hosts[1-i].lifetimeOf(t, web) > 0 && hosts[i].lifetimeOf(t, web) == 0 })
+		poll.Until(t, time.Minute, "the address moves with the pod", func() bool { return hosts[1-i].addressLifetime(t, web) > 0 && hosts[i].addressLifetime(t, web) == 0 })
 	}
 }
 
@@ -186,12 +186,12 @@ func TestL2Announcer_FailoverFromUnreachableNode(t *testing.T) {
 	}
 	hosts[0].startAnnouncer(t, other, filepath.Join(t.TempDir(), "other"), api)
 	poll.Until(t, time.Minute, "the Node cache has synced", func() bool { return hosts[0].announcer.cfg.Nodes.Informer().HasSynced() })
-	if hosts[0].lifetimeOf(t, web) > 0 {
+	if hosts[0].addressLifetime(t, web) > 0 {
 		t.Fatal("the node acquired the address while its owner is alive")
 	}
 	unreachable.Store(&first)
 	changed <- struct{}{}
-	poll.Until(t, time.Minute, "the node takes the address over", func() bool { return hosts[0].lifetimeOf(t, web) > 0 })
+	poll.Until(t, time.Minute, "the node takes the address over", func() bool { return hosts[0].addressLifetime(t, web) > 0 })
 }
 
 // A pool may contain an address of the host itself, which must stay permanent.
@@ -298,8 +298,8 @@ func testConnectionsSurviveMove(t *testing.T, web string) {
 	// These hosts have no Service rules, so connection tracking starts only with the hand-over table.
 	poll.Until(t, time.Minute, "the owner holds the address and tracks connections", func() bool {
 		var tracks bool
-		of(first).inNetns(t, func() error { tracks = hasTable(handoverTable, web); return nil })
-		return tracks && of(first).lifetimeOf(t, web) > 0 && of(second).lifetimeOf(t, web) == 0
+		of(first).inNetns(t, func() error { tracks = hasNFTable(handoverTable, web); return nil })
+		return tracks && of(first).addressLifetime(t, web) > 0 && of(second).addressLifetime(t, web) == 0
 	})
 	open := dial()
 	if got := responder(open); got != first {
@@ -314,7 +314,7 @@ func testConnectionsSurviveMove(t *testing.T, web string) {
 		t.Fatal(err)
 	}
 	poll.Until(t, time.Minute, "only the new owner holds the address, and the client has its MAC", func() bool {
-		return of(second).lifetimeOf(t, web) > 0 && of(first).lifetimeOf(t, web) == 0 && client.cachedMAC(t, web) == of(second).link.Attrs().HardwareAddr.String()
+		return of(second).addressLifetime(t, web) > 0 && of(first).addressLifetime(t, web) == 0 && client.cachedMAC(t, web) == of(second).link.Attrs().HardwareAddr.String()
 	})
 	if got := responder(open); got != first {
 		t.Errorf("the open connection reached %s, want the previous owner", got)
@@ -330,8 +330,8 @@ func testConnectionsSurviveMove(t *testing.T, web string) {
 	}
 }
 
-// hasTable reports whether the caller's network namespace has an nftables table in the family of addr.
-func hasTable(name, addr string) bool {
+// hasNFTable reports whether the caller's network namespace has an nftables table in the family of addr.
+func hasNFTable(name, addr string) bool {
 	table, err := netrules.OpenTable(families[familyIndex(netip.MustParseAddr(addr))], name)
 	if err != nil {
 		return false
@@ -367,18 +367,18 @@ func testPartitionHeals(t *testing.T, web string) {
 		}
 		hosts[i].startAnnouncer(t, name, filepath.Join(t.TempDir(), name), api)
 	}
-	poll.Until(t, time.Minute, "the owner holds the address", func() bool { return holder.lifetimeOf(t, web) > 0 && other.lifetimeOf(t, web) == 0 })
+	poll.Until(t, time.Minute, "the owner holds the address", func() bool { return holder.addressLifetime(t, web) > 0 && other.addressLifetime(t, web) == 0 })
 	cable, err := netlink.LinkByName(fmt.Sprintf("port%d", i))
 	must(t, err)
 	client.setStaleNeighbour(t, web)
 	clientUses := func(h *host) bool {
-		return h.lifetimeOf(t, web) > 0 && client.cachedMAC(t, web) == h.link.Attrs().HardwareAddr.String()
+		return h.addressLifetime(t, web) > 0 && client.cachedMAC(t, web) == h.link.Attrs().HardwareAddr.String()
 	}
 	must(t, netlink.LinkSetNoMaster(cable))
 	partitioned.Store(true)
 	changed[holder] <- struct{}{}
 	changed[other] <- struct{}{}
-	poll.Until(t, time.Minute, "both nodes hold the address, and the client has the failover node's MAC", func() bool { return holder.lifetimeOf(t, web) > 0 && clientUses(other) })
+	poll.Until(t, time.Minute, "both nodes hold the address, and the client has the failover node's MAC", func() bool { return holder.addressLifetime(t, web) > 0 && clientUses(other) })
 	must(t, netlink.LinkSetMasterByIndex(cable, cable.Attrs().MasterIndex))
 	poll.Until(t, time.Minute, "only the owner holds the address, and the client has its MAC", func() bool {
 		other.inNetns(t, func() error { // Fill the neighbour table, as the failure detector's pings would.
@@ -389,7 +389,7 @@ func testPartitionHeals(t *testing.T, web string) {
 			}
 			return err
 		})
-		return clientUses(holder) && other.lifetimeOf(t, web) == 0
+		return clientUses(holder) && other.addressLifetime(t, web) == 0
 	})
 	must(t, netlink.LinkSetNoMaster(cable))
 	poll.Until(t, time.Minute, "the address fails over again", func() bool { return clientUses(other) })
@@ -407,7 +407,7 @@ func TestL2Announcer_NoTakeoverAfterLinkReturns(t *testing.T) {
 		first, _ := chooseOwner(serviceAddress{addr: netip.MustParseAddr(web)}, []nodeInfo{{name: "a", alive: true}, {name: "b", alive: true}})
 		second := map[string]string{"a": "b", "b": "a"}[first]
 		stop := hosts[0].startAnnouncer(t, first, filepath.Join(t.TempDir(), first), api)
-		poll.Until(t, time.Minute, "the owner holds the address", func() bool { return hosts[0].lifetimeOf(t, web) > 0 })
+		poll.Until(t, time.Minute, "the owner holds the address", func() bool { return hosts[0].addressLifetime(t, web) > 0 })
 		events := record.NewFakeRecorder(100)
 		hosts[1].configure = func(c *Config) { c.Alive, c.Events = func(n string) bool { return n == second }, events }
 		cable, err := netlink.LinkByName("port1")
@@ -432,7 +432,7 @@ func TestL2Announcer_NoTakeoverAfterLinkReturns(t *testing.T) {
 		expectNoTakeover()
 		stop()
 		hosts[0].inNetns(t, func() error { _, err := announce.Remove(hosts[0].link, netip.MustParseAddr(web)); return err })
-		poll.Until(t, time.Minute, "the node takes over once probes go unanswered", func() bool { return hosts[1].lifetimeOf(t, web) > 0 })
+		poll.Until(t, time.Minute, "the node takes over once probes go unanswered", func() bool { return hosts[1].addressLifetime(t, web) > 0 })
 	})
 }
 
@@ -495,13 +495,13 @@ func TestL2Announcer_AcquiresNothingWithoutLink(t *testing.T) {
 		err := hosts[0].announcer.Healthy()
 		return err != nil && strings.Contains(err.Error(), "has no link")
 	})
-	if hosts[0].lifetimeOf(t, web) > 0 {
+	if hosts[0].addressLifetime(t, web) > 0 {
 		t.Error("the node acquired the address without a link")
 	}
 	if err := netlink.LinkSetUp(cable); err != nil {
 		t.Fatal(err)
 	}
-	poll.Until(t, time.Minute, "the node holds the address", func() bool { return hosts[0].lifetimeOf(t, web) > 0 })
+	poll.Until(t, time.Minute, "the node holds the address", func() bool { return hosts[0].addressLifetime(t, web) > 0 })
 }
 
 // Replacing a Service drops its allocation annotation until the control plane restores it.
@@ -511,11 +511,11 @@ func TestL2Announcer_ReplacedServiceKeepsAddress(t *testing.T) {
 	k.advance(t, renewInterval)
 	unannotated := loadBalancer("web", func(s *corev1.Service) { s.Annotations = nil })
 	must(t, k.cfg.Services.Informer().GetStore().Update(unannotated))
-	if k.advance(t, missingAnnotationGrace/2); h.lifetimeOf(t, web) == 0 {
+	if k.advance(t, missingAnnotationGrace/2); h.addressLifetime(t, web) == 0 {
 		t.Fatal("the address was released within the grace period")
 	}
 	must(t, k.cfg.Services.Informer().GetStore().Delete(unannotated))
-	if k.advance(t, 2*releaseDelay); h.lifetimeOf(t, web) > 0 {
+	if k.advance(t, 2*releaseDelay); h.addressLifetime(t, web) > 0 {
 		t.Error("the address is still held after the Service was deleted")
 	}
 }
@@ -561,7 +561,7 @@ func TestL2Announcer_ExitSkipsExpiredAddress(t *testing.T) {
 		k.renewOnExit(k.now.Add(Lifetime))
 		return err
 	})
-	if h.lifetimeOf(t, web) > 0 {
+	if h.addressLifetime(t, web) > 0 {
 		t.Error("the expired address was added again on exit")
 	}
 }
@@ -581,7 +581,7 @@ func TestL2Announcer_MoveEndsAnnotationGrace(t *testing.T) {
 	k.advance(t, releaseDelay)
 	k.cordon(t)
 	must(t, k.cfg.Services.Informer().GetStore().Update(loadBalancer("web", nil)))
-	if k.advance(t, 2*releaseDelay); h.lifetimeOf(t, web) > 0 {
+	if k.advance(t, 2*releaseDelay); h.addressLifetime(t, web) > 0 {
 		t.Error("the previous owner still holds the address, want it released")
 	}
 }
@@ -592,7 +592,7 @@ func TestL2Announcer_FailoverAfterEarlierYield(t *testing.T) {
 	k.cfg.Heard = func() bool { return apiReachable }
 	k.advance(t, renewInterval)
 	k.onAdvertisement(announce.Advertisement{Addr: netip.MustParseAddr(web)}, k.now)
-	if k.advance(t, renewInterval); h.lifetimeOf(t, web) > 0 {
+	if k.advance(t, renewInterval); h.addressLifetime(t, web) > 0 {
 		t.Fatal("the node still holds the address, want it yielded")
 	}
 	apiReachable = true
@@ -600,7 +600,7 @@ func TestL2Announcer_FailoverAfterEarlierYield(t *testing.T) {
 	k.advance(t, renewInterval)
 	apiReachable, dead = false, "b"
 	k.advance(t, probeReplyTTL) // The node probes first.
-	if k.advance(t, renewInterval); h.lifetimeOf(t, web) == 0 {
+	if k.advance(t, renewInterval); h.addressLifetime(t, web) == 0 {
 		t.Error("the node did not take the address over")
 	}
 }

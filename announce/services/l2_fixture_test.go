@@ -97,8 +97,8 @@ func isUp(link netlink.Link, err error) bool {
 	return err == nil && link.Attrs().OperState == netlink.OperUp
 }
 
-// lifetimeOf returns the remaining lifetime of an address, rounded up to seconds, or 0 if the host does not have it.
-func (h *host) lifetimeOf(t *testing.T, addr string) time.Duration {
+// addressLifetime returns the remaining lifetime of an address, rounded up to seconds, or 0 if the host does not have it.
+func (h *host) addressLifetime(t *testing.T, addr string) time.Duration {
 	t.Helper()
 	all, err := rtnetlink.List(func() ([]netlink.Addr, error) { return h.net.AddrList(h.link, netlink.FAMILY_ALL) })
 	if err != nil {
@@ -185,7 +185,7 @@ func (h *host) inNetns(t *testing.T, f func() error) {
 	must(t, h.runInNetns(f))
 }
 
-func (h *host) sh(t *testing.T, script string) {
+func (h *host) runShellScript(t *testing.T, script string) {
 	t.Helper()
 	h.inNetns(t, func() error {
 		if out, err := exec.Command("sh", "-ec", script).CombinedOutput(); err != nil {

@@ -26,17 +26,17 @@ func reportChanged(a, b *corev1.Node) bool {
 type nodeReports struct {
 	reportByNode map[*corev1.Node]*pool.NodeReport // by the cache's object, which changes with every update
 
-	byMAC              map[string]*nodeInfo
-	byIP               map[netip.Addr]*nodeInfo // by InternalIP
-	nodeNameByHostAddr map[netip.Addr]string    // the nodes whose hosts have an address as their own
-	conflicts          map[netip.Addr]bool      // addresses that a Ready node found in use outside the cluster
+	byMAC                   map[string]*nodeInfo
+	byIP                    map[netip.Addr]*nodeInfo // by InternalIP
+	nodeNameByHostAddr      map[netip.Addr]string    // the nodes whose hosts have an address as their own
+	addrsUsedOutsideCluster map[netip.Addr]bool      // addresses that a Ready node found in use outside the cluster
 }
 
 // update attaches the report of nodes[i] to infos[i] and rebuilds the indexes.
 func (r *nodeReports) update(nodes []*corev1.Node, infos []nodeInfo) {
 	was := r.reportByNode
 	*r = nodeReports{reportByNode: make(map[*corev1.Node]*pool.NodeReport, len(nodes)), byMAC: map[string]*nodeInfo{}, byIP: map[netip.Addr]*nodeInfo{},
-		nodeNameByHostAddr: map[netip.Addr]string{}, conflicts: map[netip.Addr]bool{}}
+		nodeNameByHostAddr: map[netip.Addr]string{}, addrsUsedOutsideCluster: map[netip.Addr]bool{}}
 	for i, n := range nodes {
 		m := &infos[i]
 		report, ok := was[n]
@@ -62,7 +62,7 @@ func (r *nodeReports) update(nodes []*corev1.Node, infos []nodeInfo) {
 			r.nodeNameByHostAddr[a] = m.name
 		}
 		for a := range report.Conflicts {
-			r.conflicts[a] = r.conflicts[a] || m.ready
+			r.addrsUsedOutsideCluster[a] = r.addrsUsedOutsideCluster[a] || m.ready
 		}
 	}
 }

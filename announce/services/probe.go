@@ -60,7 +60,7 @@ type probe struct {
 // prober decides which addresses must be probed. An address that is taken over from another node is not probed, so that
 // failover is not delayed.
 type prober struct {
-	active map[netip.Addr]*probe
+	activeProbes map[netip.Addr]*probe
 	// skipProbeAfter holds the time from which each address may be acquired without a probe.
 	skipProbeAfter map[netip.Addr]time.Time
 }
@@ -76,7 +76,7 @@ func (p *prober) recordOwnership(a netip.Addr, ownedByOtherNode, hasConflict boo
 
 // probeIfNeeded returns the running or a new probe for an address, or nil if it may be taken now.
 func (p *prober) probeIfNeeded(c serviceAddress, link netlink.Link, previousOwner string, now time.Time) *probe {
-	x := p.active[c.addr]
+	x := p.activeProbes[c.addr]
 	if at, ok := p.skipProbeAfter[c.addr]; ok && !now.Before(at) {
 		return nil
 	}
@@ -91,22 +91,22 @@ func (p *prober) probeIfNeeded(c serviceAddress, link netlink.Link, previousOwne
 // runProbes sends the probes that are due and acquires the free addresses. It returns the next deadline, no later than
 // next.
 func (k *L2Announcer) runProbes(now, next time.Time) time.Time {
-	for a, p := range k.probes.active {
+	for a, p := range k.probes.activeProbes {
 		switch {
 		case now.Before(p.nextProbeAt):
 		case p.unansweredProbes < probeCount:
 			_ = k.send(p.link, a, (*announce.Conn).Probe) // A failed send counts as no reply.
 			p.unansweredProbes, p.nextProbeAt = p.unansweredProbes+1, now.Add(probeInterval)
 		case !announce.HasLink(p.link): // Without a link, no machine received the probes.
-			delete(k.probes.active, a)
+			delete(k.probes.activeProbes, a)
 			k.wake.notify()
 			continue
 		default:
 			k.wake.notify()
-			if p.err = k.assign(a, p.link, p.svc, p.previousOwner, now); p.err == nil {
+			if p.err = k.addAddressToLink(a, p.link, p.svc, p.previousOwner, now); p.err == nil {
 				// runTimers announces the address next, before the following reconcile could add the rule.
 				k.syncHandoverRules(context.Background(), k.nodes)
-				delete(k.probes.active, a)
+				delete(k.probes.activeProbes, a)
 				continue
 			}
 			p.unansweredProbes, p.nextProbeAt = 0, now.Add(reprobeAfter)
@@ -133,10 +133,10 @@ func (k *L2Announcer) onProbeReply(p *probe, w announce.Advertisement, now time.
 	}
 }
 
-// conflicts lists the machines outside the cluster that use addresses which this node is chosen for.
-func (k *L2Announcer) conflicts(now time.Time) map[netip.Addr]string {
+// conflictingMACByAddr lists the machines outside the cluster that use addresses which this node is chosen for.
+func (k *L2Announcer) conflictingMACByAddr(now time.Time) map[netip.Addr]string {
 	out := map[netip.Addr]string{}
-	for a, p := range k.probes.active {
+	for a, p := range k.probes.activeProbes {
 		if p.conflict.active(now) {
 			out[a] = p.conflict.mac
 		}

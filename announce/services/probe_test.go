@@ -21,19 +21,19 @@ func TestL2_SkipsAddressUsedByAnotherMachine(t *testing.T) {
 	}
 	hosts := newL2Network(t, 2)
 	h, other := hosts[0], hosts[1]
-	other.sh(t, "ip address add "+web+"/32 dev eth0; ip address add "+web6+"/128 dev eth0 nodad")
+	other.runShellScript(t, "ip address add "+web+"/32 dev eth0; ip address add "+web6+"/128 dev eth0 nodad")
 	api := fake.NewClientset(reportingNode("a"), loadBalancer("web", makeDualStack))
 	h.startWithReporter(t, "a", api)
 	mac := other.link.Attrs().HardwareAddr.String()
 	awaitReport(t, api, "a", "both conflicts", func(r *pool.NodeReport) bool { return len(r.Conflicts) == 2 })
 	for _, addr := range []string{web, web6} {
 		poll.Until(t, time.Minute, "the status names the machine", func() bool { return h.reportsProblem(mac + " uses " + addr) })
-		if got := h.lifetimeOf(t, addr); got > 0 {
+		if got := h.addressLifetime(t, addr); got > 0 {
 			t.Errorf("%s: got lifetime %v, want the address left alone", addr, got)
 		}
 	}
-	other.sh(t, "ip address del "+web+"/32 dev eth0")
-	poll.Until(t, time.Minute, "the node takes the address that is free now", func() bool { return h.lifetimeOf(t, web) > 0 })
+	other.runShellScript(t, "ip address del "+web+"/32 dev eth0")
+	poll.Until(t, time.Minute, "the node takes the address that is free now", func() bool { return h.addressLifetime(t, web) > 0 })
 	awaitReport(t, api, "a", "one conflict", func(r *pool.NodeReport) bool { return len(r.Conflicts) == 1 })
 }
 
@@ -41,11 +41,11 @@ func TestL2_ReportsMachineThatBeginsToUseAnAddress(t *testing.T) {
 	hosts := newL2Network(t, 2)
 	k := hosts[0].manualAnnouncer(t, "a", nil, loadBalancer("web", nil), "a")
 	k.advance(t, renewInterval)
-	hosts[1].sh(t, "ip address add "+web+"/32 dev eth0")
+	hosts[1].runShellScript(t, "ip address add "+web+"/32 dev eth0")
 	poll.Until(t, time.Minute, "the status names the machine", func() bool {
 		k.advance(t, conflictCheckInterval)
-		for len(k.received) > 0 {
-			k.onAdvertisement(<-k.received, k.now)
+		for len(k.receivedAdvertisements) > 0 {
+			k.onAdvertisement(<-k.receivedAdvertisements, k.now)
 		}
 		return k.Healthy() != nil
 	})
@@ -61,7 +61,7 @@ func TestL2_FailoverDoesNotWaitForProbe(t *testing.T) {
 	must(t, k.cfg.Nodes.Informer().GetStore().Update(c))
 	k.advance(t, renewInterval)
 	dead = true
-	if k.advance(t, 0); h.lifetimeOf(t, web) == 0 {
+	if k.advance(t, 0); h.addressLifetime(t, web) == 0 {
 		t.Error("got no address after the first decision, want it taken at once")
 	}
 }
@@ -76,8 +76,8 @@ func TestL2_AnnouncesAndRenewsWhileTheDiskHangs(t *testing.T) {
 		return writeState(file, state)
 	}
 	k.advance(t, 2*Lifetime)
-	if h.lifetimeOf(t, web) == 0 || h.lifetimeOf(t, web6) == 0 || hung.Load() {
-		t.Errorf("got lifetimes %v and %v, want both addresses before the disk answers", h.lifetimeOf(t, web), h.lifetimeOf(t, web6))
+	if h.addressLifetime(t, web) == 0 || h.addressLifetime(t, web6) == 0 || hung.Load() {
+		t.Errorf("got lifetimes %v and %v, want both addresses before the disk answers", h.addressLifetime(t, web), h.addressLifetime(t, web6))
 	}
 }
 
@@ -92,12 +92,12 @@ func TestL2_OneHolderAfterLongPartition(t *testing.T) {
 	changed := make(chan struct{}, 1)
 	hosts[0].configure = func(c *Config) { c.Isolated, c.Changed = isolated.Load, changed }
 	hosts[0].startAnnouncer(t, "a", filepath.Join(t.TempDir(), "a"), fake.NewClientset(node("a"), loadBalancer("web", nil)))
-	poll.Until(t, time.Minute, "the node has the address", func() bool { return hosts[0].lifetimeOf(t, web) > 0 })
+	poll.Until(t, time.Minute, "the node has the address", func() bool { return hosts[0].addressLifetime(t, web) > 0 })
 	hosts[0].apiUnreachable.Store(true)
 	isolated.Store(true)
 	changed <- struct{}{}
 	hosts[1].inNetns(t, func() error { return announce.Put(hosts[1].link, netip.MustParseAddr(web), time.Minute) })
-	poll.Until(t, time.Minute, "the node yields while the failover node keeps the address", func() bool { return hosts[0].lifetimeOf(t, web) == 0 && hosts[1].lifetimeOf(t, web) > 0 })
+	poll.Until(t, time.Minute, "the node yields while the failover node keeps the address", func() bool { return hosts[0].addressLifetime(t, web) == 0 && hosts[1].addressLifetime(t, web) > 0 })
 }
 
 // The address is on a second network, where the nodes do not ping each other, and the cluster network of one node fails.
@@ -124,6 +124,8 @@ func TestL2_OneHolderWhileClusterNetworkIsPartitioned(t *testing.T) {
 		cut.Store(holder == 1)
 		changed[0] <- struct{}{}
 		changed[1] <- struct{}{}
-		poll.Until(t, time.Minute, "one node has the address", func() bool { return hosts[holder].lifetimeOf(t, web) > 0 && hosts[1-holder].lifetimeOf(t, web) == 0 })
+		poll.Until(t, time.Minute, "one node has the address", func() bool {
+			return hosts[holder].addressLifetime(t, web) > 0 && hosts[1-holder].addressLifetime(t, web) == 0
+		})
 	}
 }

@@ -37,10 +37,10 @@ const (
 type localStatus struct {
 	changed trigger
 
-	mu               sync.Mutex
-	announcerStarted bool // the L2Announcer has started
-	serving          bool
-	conflicts        map[netip.Addr]string // replaced, never changed
+	mu                   sync.Mutex
+	announcerStarted     bool // the L2Announcer has started
+	serving              bool
+	conflictingMACByAddr map[netip.Addr]string // replaced, never changed
 }
 
 func (s *localStatus) setServing(serving bool) {
@@ -59,8 +59,8 @@ func (s *localStatus) isServing() bool {
 func (s *localStatus) setConflicts(conflicts map[netip.Addr]string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !maps.Equal(s.conflicts, conflicts) {
-		s.conflicts = conflicts
+	if !maps.Equal(s.conflictingMACByAddr, conflicts) {
+		s.conflictingMACByAddr = conflicts
 		s.changed.notify()
 	}
 }
@@ -69,7 +69,7 @@ func (s *localStatus) setConflicts(conflicts map[netip.Addr]string) {
 func (s *localStatus) copyToReport(r *pool.NodeReport) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	r.Serving, r.Conflicts = s.serving, s.conflicts
+	r.Serving, r.Conflicts = s.serving, s.conflictingMACByAddr
 	return s.announcerStarted
 }
 

@@ -92,7 +92,7 @@ func TestL2_FailsOverWhenOnlyTheAddressLinkFails(t *testing.T) {
 	hosts[0].startWithReporter(t, first, api)
 	hosts[1].startWithReporter(t, second, api)
 	only := func(i int) func() bool {
-		return func() bool { return hosts[i].lifetimeOf(t, web) > 0 && hosts[1-i].lifetimeOf(t, web) == 0 }
+		return func() bool { return hosts[i].addressLifetime(t, web) > 0 && hosts[1-i].addressLifetime(t, web) == 0 }
 	}
 	poll.Until(t, time.Minute, "the first choice has the address", only(0))
 	setLinkConnected(t, 0, false)
@@ -113,8 +113,8 @@ func TestL2_ReportsLostLinkOfHeldAddress(t *testing.T) {
 		})
 		k.advance(t, renewInterval)
 		k.advance(t, renewInterval)
-		if err := k.Healthy(); (err == nil) != plugged || h.lifetimeOf(t, web) == 0 {
-			t.Errorf("cable plugged %v: got problem %v and lifetime %v; want the address kept, and a problem only without a link", plugged, err, h.lifetimeOf(t, web))
+		if err := k.Healthy(); (err == nil) != plugged || h.addressLifetime(t, web) == 0 {
+			t.Errorf("cable plugged %v: got problem %v and lifetime %v; want the address kept, and a problem only without a link", plugged, err, h.addressLifetime(t, web))
 		}
 	}
 }
@@ -130,9 +130,9 @@ func TestL2_NoFailbackUntilRebootedNodeIsServing(t *testing.T) {
 	hosts[0].configure = func(c *Config) { c.Serves = serves.Load }
 	hosts[0].startWithReporter(t, first, api)
 	hosts[1].startWithReporter(t, second, api)
-	poll.Until(t, time.Minute, "only the serving node has the address", func() bool { return hosts[1].lifetimeOf(t, web) > 0 && hosts[0].lifetimeOf(t, web) == 0 })
+	poll.Until(t, time.Minute, "only the serving node has the address", func() bool { return hosts[1].addressLifetime(t, web) > 0 && hosts[0].addressLifetime(t, web) == 0 })
 	serves.Store(true)
-	poll.Until(t, time.Minute, "only the first choice has the address", func() bool { return hosts[0].lifetimeOf(t, web) > 0 && hosts[1].lifetimeOf(t, web) == 0 })
+	poll.Until(t, time.Minute, "only the first choice has the address", func() bool { return hosts[0].addressLifetime(t, web) > 0 && hosts[1].addressLifetime(t, web) == 0 })
 }
 
 func TestL2_SingleNodeAcquiresNoAddressUntilServing(t *testing.T) {
@@ -141,7 +141,7 @@ func TestL2_SingleNodeAcquiresNoAddressUntilServing(t *testing.T) {
 	for _, serves := range []bool{false, true} {
 		k.cfg.Serves = func() bool { return serves }
 		k.advance(t, renewInterval)
-		if got := h.lifetimeOf(t, web) > 0; got != serves {
+		if got := h.addressLifetime(t, web) > 0; got != serves {
 			t.Errorf("serving %v: has the address: got %v, want %[1]v", serves, got)
 		}
 	}
@@ -152,11 +152,11 @@ func TestReporter_ListsOnlyTheHostsOwnAddresses(t *testing.T) {
 		return
 	}
 	h := newL2Network(t, 1)[0]
-	h.sh(t, "ip link add kube-ipvs0 type bridge; ip address add 192.0.2.101/32 dev kube-ipvs0; ip link add pods type bridge; ip address add 10.244.1.1/24 dev pods")
+	h.runShellScript(t, "ip link add kube-ipvs0 type bridge; ip address add 192.0.2.101/32 dev kube-ipvs0; ip link add pods type bridge; ip address add 10.244.1.1/24 dev pods")
 	api := fake.NewClientset(reportingNode("a"), loadBalancer("web", makeDualStack))
 	h.startWithReporter(t, "a", api)
-	poll.Until(t, time.Minute, "the node has the Service's addresses", func() bool { return h.lifetimeOf(t, web) > 0 && h.lifetimeOf(t, web6) > 0 })
-	h.sh(t, "ip link add eth1 type veth peer name far; ip address add 198.51.100.13/24 dev eth1")
+	poll.Until(t, time.Minute, "the node has the Service's addresses", func() bool { return h.addressLifetime(t, web) > 0 && h.addressLifetime(t, web6) > 0 })
+	h.runShellScript(t, "ip link add eth1 type veth peer name far; ip address add 198.51.100.13/24 dev eth1")
 	r := awaitReport(t, api, "a", "the new address", func(r *pool.NodeReport) bool { return r.Owns(netip.MustParseAddr("198.51.100.13")) })
 	got := fmt.Sprint(r.Addresses, r.Networks, r.Down)
 	if want := "[192.0.2.1 198.51.100.13 2001:db8::1] [192.0.2.0/24 2001:db8::/64] [198.51.100.0/24]"; got != want {

@@ -51,7 +51,7 @@ func (r *router) acceptsAddress(a netip.Addr, p *addressPool) bool {
 func (r *router) peering(self nodeInfo) bgp.Peering {
 	id := self.internalIPs[0]
 	if !id.IsValid() { // Any number is a valid router ID (RFC 6286), but some routers require a unicast address.
-		v := score(self.name, 0)
+		v := rendezvousHashScore(self.name, 0)
 		id = netip.AddrFrom4([4]byte{1 + byte(v>>24)%126, byte(v >> 16), byte(v >> 8), byte(v)})
 	}
 	s := r.Spec

@@ -84,13 +84,13 @@ func (s clusterSnapshot) plan(previous routePlan) (routePlan, []peerError) {
 				continue
 			}
 		}
-		out[name] = peerPlan{r.UID, p, s.routes(r, previous[name].Routes)}
+		out[name] = peerPlan{r.UID, p, s.routesForRouter(r, previous[name].Routes)}
 	}
 	return out, peerErrors
 }
 
-// routes computes the routes for one router.
-func (s clusterSnapshot) routes(r *router, previous bgp.Routes) bgp.Routes {
+// routesForRouter computes the routes for one router.
+func (s clusterSnapshot) routesForRouter(r *router, previous bgp.Routes) bgp.Routes {
 	out, speakers, self := bgp.Routes{}, speakerCache{}, newNodeInfo(s.self, true)
 	for a, c := range s.addresses {
 		p := s.bgpPoolFor(c.allocation)
@@ -158,13 +158,13 @@ type poolFamily struct {
 func (c speakerCache) speakersFor(s clusterSnapshot, a netip.Addr, p *addressPool) []nodeInfo {
 	k := poolFamily{p.Name, familyIndex(a)}
 	if c[k] == nil {
-		c[k] = s.speakers(a, p)
+		c[k] = s.nodesPeeringForAddress(a, p)
 	}
 	return c[k]
 }
 
-// speakers returns the nodes that peer with a router that accepts the address.
-func (s clusterSnapshot) speakers(a netip.Addr, p *addressPool) (out []nodeInfo) {
+// nodesPeeringForAddress returns the nodes that peer with a router that accepts the address.
+func (s clusterSnapshot) nodesPeeringForAddress(a netip.Addr, p *addressPool) (out []nodeInfo) {
 	for _, n := range s.nodes {
 		for _, r := range s.routers {
 			if r.acceptsAddress(a, p) && r.selects(n) {

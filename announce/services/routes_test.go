@@ -78,7 +78,7 @@ func TestPlan_AdvertisingNodes(t *testing.T) {
 	}
 }
 
-func TestPlan_MissingPassword(t *testing.T) {
+func TestPlan_MissingPasswordStartsNoNewSession(t *testing.T) {
 	s := twoNodeSnapshot()
 	s.self, s.routers["top"].Spec.PasswordKey = s.nodes[0], "top"
 	if plan, err := s.plan(nil); len(plan) > 0 || err == nil {
@@ -95,7 +95,7 @@ func TestL2Announcer_SkipsBGPOnlyAddress(t *testing.T) {
 		makeDualStack(s)
 		s.Annotations[pool.GivenKey] = web + "@rack/bgp," + web6 + "@office/both"
 	}), "a").advance(t, renewInterval)
-	if h.lifetimeOf(t, web) > 0 || h.lifetimeOf(t, web6) == 0 {
-		t.Errorf("got lifetimes %v (BGP only) and %v (L2 and BGP), want only the second address held", h.lifetimeOf(t, web), h.lifetimeOf(t, web6))
+	if h.addressLifetime(t, web) > 0 || h.addressLifetime(t, web6) == 0 {
+		t.Errorf("got lifetimes %v (BGP only) and %v (L2 and BGP), want only the second address held", h.addressLifetime(t, web), h.addressLifetime(t, web6))
 	}
 }

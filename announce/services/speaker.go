@@ -51,23 +51,23 @@ type Speaker struct {
 	routers           lazyInformer[router, *router]
 	pools             lazyInformer[addressPool, *addressPool]
 	secrets           lazyInformer[bgpPasswordSecret, *bgpPasswordSecret]
-	rules             dualStackNFTables
+	rejectRuleTables  dualStackNFTables
 	serviceRulesReady bool
 	peerErrors        []peerError
 	withdrawAt        map[netip.Addr]time.Time // deadlines for routes whose Service lost its allocation annotation
 	emitsEventsFor    map[netip.Addr]bool      // addresses for which this node writes the Service's events
 	state             stateWriter
 
-	mu         sync.Mutex // guards the fields below, which only Run writes
-	advertised routePlan
-	sessions   map[string]*bgp.Session
-	problem    error
+	mu               sync.Mutex // guards the fields below, which only Run writes
+	advertised       routePlan
+	sessions         map[string]*bgp.Session
+	lastReconcileErr error
 }
 
 // NewSpeaker returns a Speaker. It does not change the host.
 func NewSpeaker(cfg SpeakerConfig) *Speaker {
 	wake, groupVersion := make(trigger, 1), schema.GroupVersion{Group: pool.Group, Version: "v1"}
-	return &Speaker{cfg: cfg, wake: wake, rules: dualStackNFTables{name: rejectTable},
+	return &Speaker{cfg: cfg, wake: wake, rejectRuleTables: dualStackNFTables{name: rejectTable},
 		state: stateWriter{file: cfg.StateFile, onError: func(err error) {
 			cfg.Logger.Warn("cannot save the BGP state; after a restart of noded, routes may be wrong until the control plane is reachable", "err", err)
 		}},
@@ -86,7 +86,7 @@ func (s *Speaker) Run(ctx context.Context) error {
 		return err
 	}
 	defer stop()
-	defer s.rules.close()
+	defer s.rejectRuleTables.close()
 	defer s.closeSessions()
 	s.adoptPreviousRoutes()
 	var requeue <-chan time.Time
@@ -106,11 +106,11 @@ func (s *Speaker) Run(ctx context.Context) error {
 		if requeue = nil; requeueAfter > 0 {
 			requeue = time.After(requeueAfter)
 		}
-		if problem != nil && s.problem == nil && ctx.Err() == nil {
+		if problem != nil && s.lastReconcileErr == nil && ctx.Err() == nil {
 			s.cfg.Logger.Warn("some BGP routes are not advertised as configured", "err", problem)
 		}
 		s.mu.Lock()
-		s.problem = problem
+		s.lastReconcileErr = problem
 		s.mu.Unlock()
 	}
 }
@@ -155,7 +155,7 @@ func (s *Speaker) reconcile(ctx context.Context, now time.Time) (requeueAfter ti
 		return servingPollInterval, problem
 	}
 	had, has := s.advertised.addresses(), next.addresses()
-	if err := s.rules.apply(ctx, rejectRules(has)); err != nil {
+	if err := s.rejectRuleTables.apply(ctx, rejectRules(has)); err != nil {
 		problem = errors.Join(problem, fmt.Errorf("cannot write the reject rules, so packets to unused ports of BGP addresses loop back to the router: %w", err))
 	}
 	if !reflect.DeepEqual(next, s.advertised) {
@@ -219,7 +219,7 @@ func (s *Speaker) adoptPreviousRoutes() {
 	was, err := readState[routePlan](s.cfg.StateFile)
 	if err != nil {
 		s.cfg.Logger.Warn("cannot read the saved BGP state; no routes are advertised until the control plane is reachable", "err", err)
-	} else if len(was) > 0 && s.rules.exist() {
+	} else if len(was) > 0 && s.rejectRuleTables.exist() {
 		s.applyPlan(was, true)
 	}
 }

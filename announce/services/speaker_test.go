@@ -50,7 +50,7 @@ func TestSpeaker_ECMP(t *testing.T) {
 			for _, addr := range []string{bgpServiceIPv4, bgpServiceIPv6} {
 				r.bird.Shows(t, "show route all for "+addr, x.shows, "(64512,100)", "(4200000000, 1, 2)")
 				for _, network := range []string{"tcp", "udp"} {
-					if _, err := r.request(network, addr, "22"); !errors.Is(err, unix.ECONNREFUSED) {
+					if _, err := r.requestFromRouter(network, addr, "22"); !errors.Is(err, unix.ECONNREFUSED) {
 						t.Errorf("unused port of %s over %s: got %v, want ECONNREFUSED", addr, network, err)
 					}
 				}
@@ -184,7 +184,7 @@ func newOfflineSpeaker(t *testing.T, peer string) (s *Speaker, events func() str
 			parseUnstructured(t, header+"BGPPeer, metadata: {name: top}, spec: {"+peer+"}}"),
 			parseUnstructured(t, header+"AddressPool, metadata: {name: rack}, spec: {addresses: [198.51.100.1], announce: [BGP]}}"),
 			parseUnstructured(t, "{apiVersion: v1, kind: Secret, metadata: {namespace: kube-system, name: another}}"))})
-	t.Cleanup(func() { s.closeSessions(); s.rules.close() })
+	t.Cleanup(func() { s.closeSessions(); s.rejectRuleTables.close() })
 	poll.Until(t, time.Minute, "the caches have synced", func() bool { _, known, _ := s.snapshot(t.Context()); return known })
 	return s, func() (all string) {
 		for len(recorder.Events) > 0 {

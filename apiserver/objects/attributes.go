@@ -22,7 +22,7 @@ func (r *Resource) attributes(v *version) (*attributes, error) {
 	if a := v.attributes.Load(); a != nil && !v.unreadable.Load() {
 		return a, nil
 	}
-	f, err := r.decoded(v)
+	f, err := r.decodedRepresentation(v)
 	if err != nil {
 		return nil, err
 	}
@@ -50,7 +50,7 @@ func (r *Resource) matches(p *storage.SelectionPredicate, v *version) (bool, err
 	if p.ShardSelector == nil || p.ShardSelector.Empty() {
 		return true, nil
 	}
-	f, err := r.decoded(v)
+	f, err := r.decodedRepresentation(v)
 	if err != nil {
 		return false, err
 	}

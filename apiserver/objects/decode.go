@@ -29,8 +29,8 @@ func (r *Resource) decode(v *version) (o runtime.Object, err error) {
 	return o, storage.APIObjectVersioner{}.UpdateObject(o, uint64(v.rev))
 }
 
-// decoded returns the representation with the decoded object, which is shared and must not be modified.
-func (r *Resource) decoded(v *version) (*representation, error) {
+// decodedRepresentation returns the representation with the decoded object, which is shared and must not be modified.
+func (r *Resource) decodedRepresentation(v *version) (*representation, error) {
 	return v.representation(decodedRepresentationName, func(f *representation) (err error) {
 		if f.object, err = r.decode(v); err == nil && costlyToDecode(v.kv.Value, f.object) {
 			r.c.Budget.pin(v, f, decodedSize(v, f.object))
@@ -81,7 +81,7 @@ func (r *Resource) mutableCopy(v *version) (runtime.Object, error) {
 
 // copyForEncoder returns a copy whose GroupVersionKind may be set, which is the only thing that an encoder changes.
 func (r *Resource) copyForEncoder(v *version) (runtime.Object, error) {
-	f, err := r.decoded(v)
+	f, err := r.decodedRepresentation(v)
 	if err != nil {
 		return nil, err
 	}

@@ -57,7 +57,7 @@ func (e *eventObject) CacheEncode(id runtime.Identifier, encode func(runtime.Obj
 // encodeObject writes the stored bytes if they are known to equal the output of encode. Otherwise it calls encode and
 // compares the two for the next time.
 func (e *eventObject) encodeObject(encoder string, encode func(runtime.Object, io.Writer) error, w io.Writer) error {
-	s, canSplice := splitStored(e.v.kv.Value)
+	s, canSplice := splitStoredProto(e.v.kv.Value)
 	var spliced []byte
 	if canSplice = canSplice && strings.Contains(encoder, protobufEncoderID); canSplice {
 		spliced = s.appendEnvelope(make([]byte, 0, len(e.v.kv.Value)+24), e.v.rev)

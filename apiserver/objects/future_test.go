@@ -10,7 +10,7 @@ import (
 func TestWatch_FromARevisionThatTheClusterDoesNotHave(t *testing.T) {
 	r := podRig(t)
 	future := r.putPod("here", "a", "", nil) + 1000
-	expect(t, startWatch(t.Context(), t, r.newResource(), root, podListOptions("", "", future)), "ERROR 410", watchEndedMarker)
+	expectWatchEvents(t, startWatch(t.Context(), t, r.newResource(), root, podListOptions("", "", future)), "ERROR 410", watchEndedMarker)
 }
 
 func TestWatch_FromARevisionThatThisPeerDoesNotHaveYet(t *testing.T) {
@@ -28,6 +28,6 @@ func TestWatch_FromARevisionThatThisPeerDoesNotHaveYet(t *testing.T) {
 		if !quorum {
 			r.putPod("here", "seen", "", nil)
 		}
-		expect(t, w, fmt.Sprint("ADDED new ", r.putPod("here", "new", "", nil)))
+		expectWatchEvents(t, w, fmt.Sprint("ADDED new ", r.putPod("here", "new", "", nil)))
 	}
 }

@@ -17,13 +17,13 @@ func (r *Resource) indexValue(p *storage.SelectionPredicate) (string, bool) {
 
 // buildIndex builds the index if it does not exist. The caller holds mu, as for all functions below.
 func (r *Resource) buildIndex() error {
-	if r.index != nil {
+	if r.versionsByIndexValue != nil {
 		return nil
 	}
-	r.index = map[string]map[*version]struct{}{}
+	r.versionsByIndexValue = map[string]map[*version]struct{}{}
 	for _, v := range r.currentByKey {
 		if err := r.reindex(nil, v); err != nil {
-			r.index = nil
+			r.versionsByIndexValue = nil
 			return err
 		}
 	}
@@ -33,14 +33,14 @@ func (r *Resource) buildIndex() error {
 // reindex replaces one version with another in the index. Either may be nil.
 func (r *Resource) reindex(before, after *version) error {
 	if before != nil {
-		removeFromSet(r.index, before.attributes.Load().indexedFieldValue, before)
+		removeFromSet(r.versionsByIndexValue, before.attributes.Load().indexedFieldValue, before)
 	}
 	if after != nil {
 		a, err := r.attributes(after)
 		if err != nil {
 			return err
 		}
-		addToSet(r.index, a.indexedFieldValue, after)
+		addToSet(r.versionsByIndexValue, a.indexedFieldValue, after)
 	}
 	return nil
 }
@@ -48,7 +48,7 @@ func (r *Resource) reindex(before, after *version) error {
 // dropIndex discards the index after an object failed to decode. The object's field value is unknown, so every watch
 // that selects by the field ends with an error.
 func (r *Resource) dropIndex(err error) {
-	r.index = nil
+	r.versionsByIndexValue = nil
 	for _, watchers := range r.watchersByIndexValue {
 		for w := range watchers {
 			r.endWatch(w, undecodableChangeError(err))
@@ -62,7 +62,7 @@ func (r *Resource) lookupIndex(value, prefix string) ([]*version, error) {
 		return nil, err
 	}
 	var all []*version
-	for v := range r.index[value] {
+	for v := range r.versionsByIndexValue[value] {
 		if strings.HasPrefix(keyOf(v.kv), prefix) {
 			all = append(all, v)
 		}

@@ -32,7 +32,7 @@ func (l listItems) Size(i int, format *splice.Format) (int, error) {
 func (l listItems) Append(b []byte, i int, format *splice.Format) ([]byte, error) {
 	v := l.versions[i]
 	if isStoredInFormat(v, format) {
-		s, _ := splitStored(v.kv.Value) // cannot fail, because it succeeded before
+		s, _ := splitStoredProto(v.kv.Value) // cannot fail, because it succeeded before
 		return s.appendObject(b, v.rev), nil
 	}
 	item, err := l.r.encodeItem(v, format)
@@ -55,7 +55,7 @@ func (r *Resource) encodeItem(v *version, format *splice.Format) ([]byte, error)
 			return fmt.Errorf("encode %s as %s: %w", v.kv.Key, format.Name, err)
 		}
 		if format.MediaType == runtime.ContentTypeProtobuf {
-			if s, ok := splitStored(v.kv.Value); ok && string(s.apiVersion) == format.APIVersion && bytes.Equal(s.appendObject(make([]byte, 0, len(f.bytes)), v.rev), f.bytes) {
+			if s, ok := splitStoredProto(v.kv.Value); ok && string(s.apiVersion) == format.APIVersion && bytes.Equal(s.appendObject(make([]byte, 0, len(f.bytes)), v.rev), f.bytes) {
 				r.markVerified(v, &s)
 			}
 		}
@@ -72,8 +72,8 @@ func (r *Resource) encodeItem(v *version, format *splice.Format) ([]byte, error)
 
 // itemForAPIVersion returns the value to marshal for a list item in an API version. It shares memory with the decoded object.
 func (r *Resource) itemForAPIVersion(v *version, gv schema.GroupVersion) (any, error) {
-	if _, custom := r.example.(runtime.Unstructured); custom {
-		f, err := r.decoded(v) // no conversion: each version of a custom resource has its own storage
+	if _, custom := r.exampleObject.(runtime.Unstructured); custom {
+		f, err := r.decodedRepresentation(v) // no conversion: each version of a custom resource has its own storage
 		if err != nil {
 			return nil, err
 		}
@@ -106,6 +106,6 @@ func marshal(o any, mediaType string) ([]byte, error) {
 
 // canEncodeItems reports whether this package can encode the resource's list items itself.
 func (r *Resource) canEncodeItems() bool {
-	_, custom := r.example.(runtime.Unstructured)
+	_, custom := r.exampleObject.(runtime.Unstructured)
 	return !r.c.Decorated && (custom || r.scheme != nil)
 }

@@ -63,7 +63,7 @@ func TestWatch_OnPartitionedPeer(t *testing.T) {
 	if _, err := pods.Watch(t.Context(), root, podListOptions("", "", from)); !apierrors.IsTooManyRequests(err) {
 		t.Fatalf("a new watch: got %v, want 429", err)
 	}
-	expect(t, w, watchEndedMarker)
+	expectWatchEvents(t, w, watchEndedMarker)
 	if err := pods.GetList(t.Context(), root, podListOptions("", "", from), &core.PodList{}); err != nil {
 		t.Errorf("a list that accepts old data: got %v, want it served", err)
 	}
@@ -75,7 +75,7 @@ func TestWatch_CRDChangedBeforeStorageWasBuilt(t *testing.T) {
 	pods := r.newResource()
 	w := startWatch(t.Context(), t, pods, root, podListOptions("", "", r.store.Revision()))
 	pods.Stop()
-	expect(t, w, "ERROR 410", watchEndedMarker)
+	expectWatchEvents(t, w, "ERROR 410", watchEndedMarker)
 }
 
 func TestWatch_ResumesFromListUnderOldCRD(t *testing.T) {
@@ -89,20 +89,20 @@ func TestWatch_ResumesFromListUnderOldCRD(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := podRig(t)
-			defined := r.apply(putToOtherResource)
+			defined := r.applyRaftRequest(putToOtherResource)
 			if !c.builtIn {
 				r.config.Defined = func() int64 { return defined }
 			}
-			listed := r.apply(putToOtherResource) // the storage of the old definition still serves
+			listed := r.applyRaftRequest(putToOtherResource) // the storage of the old definition still serves
 			r.putPod("here", "late", "", nil)
 			if c.compacted {
 				r.compact(listed)
 			}
 			pods := r.newResource()
-			expect(t, startWatch(t.Context(), t, pods, root, podListOptions("", "", listed)), c.want)
+			expectWatchEvents(t, startWatch(t.Context(), t, pods, root, podListOptions("", "", listed)), c.want)
 
 			r.putPod("here", "later", "", nil)
-			expect(t, startWatch(t.Context(), t, pods, root, podListOptions("", "", listed+1)), "ADDED later 5")
+			expectWatchEvents(t, startWatch(t.Context(), t, pods, root, podListOptions("", "", listed+1)), "ADDED later 5")
 		})
 	}
 }
@@ -112,7 +112,7 @@ func TestBudget_CountsDecryptedObjects(t *testing.T) {
 	r := podRig(t)
 	r.config.Transformer, r.config.Budget = storagetesting.NewPrefixTransformer([]byte(prefix), false), objects.NewBudget(limit, time.Hour)
 	for i := range count {
-		r.put(fmt.Sprint("here/", i), append([]byte(prefix), must(runtime.Encode(r.codec, &core.Pod{}))...))
+		r.putRawValue(fmt.Sprint("here/", i), append([]byte(prefix), must(runtime.Encode(r.codec, &core.Pod{}))...))
 	}
 	pods := r.newResource()
 	for range 2 {

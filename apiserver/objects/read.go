@@ -69,8 +69,8 @@ func (r *Resource) waitForRevision(ctx context.Context, rev uint64) error {
 	return nil
 }
 
-// lookup returns the current version of a key, or nil, and the current revision.
-func (r *Resource) lookup(key string) (*version, int64, error) {
+// lookupCurrentVersion returns the current version of a key, or nil, and the current revision.
+func (r *Resource) lookupCurrentVersion(key string) (*version, int64, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	err := r.catchUpWithStore()
@@ -89,7 +89,7 @@ func (r *Resource) Get(ctx context.Context, key string, o storage.GetOptions, in
 	if err := r.waitForVersion(ctx, o.ResourceVersion); err != nil {
 		return err
 	}
-	v, rev, err := r.lookup(full)
+	v, rev, err := r.lookupCurrentVersion(full)
 	switch {
 	case err == nil && v == nil && o.IgnoreNotFound:
 		return runtime.SetZeroValue(into)
@@ -111,7 +111,7 @@ func (r *Resource) cachedExistingObject(key string) runtime.Object {
 	if err != nil {
 		return nil
 	}
-	v, _, err := r.lookup(full)
+	v, _, err := r.lookupCurrentVersion(full)
 	if err != nil || v == nil {
 		return nil
 	}
@@ -147,8 +147,8 @@ type rangeResult struct {
 	usedIndex  string // the index that was used, if any
 }
 
-// find returns the versions in s that may match p. The caller still has to filter them.
-func (r *Resource) find(s keyRange, p *storage.SelectionPredicate) (rangeResult, error) {
+// findVersionsInRange returns the versions in s that may match p. The caller still has to filter them.
+func (r *Resource) findVersionsInRange(s keyRange, p *storage.SelectionPredicate) (rangeResult, error) {
 	if value, ok := r.indexValue(p); ok && s.recursive && s.rev == 0 && s.continueKey == "" {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -213,7 +213,7 @@ func (r *Resource) list(ctx context.Context, key string, o storage.ListOptions, 
 	if err != nil {
 		return err
 	}
-	f, err := r.find(s, p)
+	f, err := r.findVersionsInRange(s, p)
 	if err != nil {
 		return errDelegateToEtcd3
 	}
@@ -295,7 +295,7 @@ func (r *Resource) setListItems(ctx context.Context, list runtime.Object, versio
 		if ctx.Err() != nil {
 			return storage.NewTimeoutError(keyOf(v.kv), "request did not complete within requested timeout")
 		}
-		if decoded[i], err = r.decoded(v); err != nil {
+		if decoded[i], err = r.decodedRepresentation(v); err != nil {
 			return errDelegateToEtcd3
 		}
 		r.cacheDecoded(v, decoded[i])

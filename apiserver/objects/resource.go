@@ -78,12 +78,12 @@ type Resource struct {
 	// oldestResumableRev is the oldest revision from which a watch may resume under the current CRD.
 	oldestResumableRev int64
 	metrics            cacheMetrics
-	example            runtime.Object
+	exampleObject      runtime.Object
 	scheme             *runtime.Scheme // the scheme that knows the resource's type, or nil
 	// verifiedEncoders maps the identifier of each encoder whose output matched the stored bytes to its API version.
 	verifiedEncoders sync.Map
-	// apiVersions interns the API version strings that versions point to.
-	apiVersions sync.Map
+	// internedAPIVersions interns the API version strings that versions point to.
+	internedAPIVersions sync.Map
 
 	ctx   context.Context // ends with Stop
 	stop  context.CancelFunc
@@ -91,17 +91,17 @@ type Resource struct {
 	done  chan struct{}
 
 	mu              sync.Mutex
-	source          *store.Watcher // nil if the fields below have to be loaded
+	storeWatcher    *store.Watcher // nil if the fields below have to be loaded
 	restoreCount    uint64         // the store's restore count at the last load
 	rev             int64          // the last revision that was applied here
 	currentByKey    map[string]*version
 	totalValueBytes int64 // total size of the current values, in bytes
 	history         []*change
 	historyStartRev int64 // history has all changes after this revision
-	// index holds the current versions by the value of indexField. It is nil until a client selects by that field,
+	// versionsByIndexValue holds the current versions by the value of indexField. It is nil until a client selects by that field,
 	// because maintaining it decodes every write.
-	index map[string]map[*version]struct{}
-	// watchersByKey holds the watchers of a key or prefix, and registeredByIndexValue the watchers of one value of indexField.
+	versionsByIndexValue map[string]map[*version]struct{}
+	// watchersByKey holds the watchers of a key or prefix, and watchersByIndexValue the watchers of one value of indexField.
 	watchersByKey, watchersByIndexValue map[string]map[*watcher]struct{}
 }
 
@@ -132,7 +132,7 @@ func New(c Config) (*Resource, error) {
 	}
 	r := &Resource{
 		Interface: c.Storage, c: c, storePrefix: strings.TrimSuffix(path.Join("/", c.Prefix), "/"), metrics: newCacheMetrics(c.Name),
-		example: c.New(), ready: store.NewReadyList(), done: make(chan struct{}),
+		exampleObject: c.New(), ready: store.NewReadyList(), done: make(chan struct{}),
 		watchersByKey: map[string]map[*watcher]struct{}{}, watchersByIndexValue: map[string]map[*watcher]struct{}{},
 	}
 	r.initialCRDRevision = r.crdRevision()
@@ -147,7 +147,7 @@ func New(c Config) (*Resource, error) {
 		r.indexField, r.indexerFunc = field, trigger
 	}
 	for _, s := range c.Schemes {
-		if _, _, err := s.ObjectKinds(r.example); err == nil && r.scheme == nil {
+		if _, _, err := s.ObjectKinds(r.exampleObject); err == nil && r.scheme == nil {
 			r.scheme = s
 		}
 	}
@@ -188,7 +188,7 @@ func (r *Resource) dispatchLoop() {
 		case <-r.ctx.Done():
 			r.mu.Lock()
 			defer r.mu.Unlock()
-			r.unload()
+			r.unloadCache()
 			// Upstream keeps serving an old CRD for a while, so clients may hold revisions from after the change. Make
 			// them relist.
 			if now := r.crdRevision(); now > r.initialCRDRevision || now > 0 && r.c.StopsOnRedefinition {
@@ -223,8 +223,8 @@ func (r *Resource) catchUpWithStore() error {
 	}
 	for {
 		// After a snapshot restore, the old versions would keep a second copy of the data alive, so reload.
-		if r.source == nil || r.restoreCount != r.c.Store.Restores() {
-			if err := r.load(); err != nil {
+		if r.storeWatcher == nil || r.restoreCount != r.c.Store.Restores() {
+			if err := r.loadFromStore(); err != nil {
 				r.metrics.failed.Inc()
 				r.endAllWatches(nil)
 				return err
@@ -234,7 +234,7 @@ func (r *Resource) catchUpWithStore() error {
 			r.trimCompactedHistory()
 			return nil
 		}
-		r.unload()
+		r.unloadCache()
 	}
 }
 
@@ -242,12 +242,12 @@ func (r *Resource) catchUpWithStore() error {
 func (r *Resource) applyPendingChanges(notify bool) error {
 	until := r.c.Store.Revision() // a fixed target, so that continuous writes cannot block a reader
 	for r.rev < until {
-		batch, err := r.source.NextUntil(until)
+		batch, err := r.storeWatcher.NextUntil(until)
 		if err != nil {
 			return err
 		}
 		for _, e := range batch.Events {
-			if c := r.apply(e); c != nil && notify {
+			if c := r.applyStoreEvent(e); c != nil && notify {
 				r.dispatch(c)
 			}
 		}
@@ -259,21 +259,21 @@ func (r *Resource) applyPendingChanges(notify bool) error {
 	return nil
 }
 
-func (r *Resource) unload() {
-	if r.source != nil {
-		r.source.Close()
+func (r *Resource) unloadCache() {
+	if r.storeWatcher != nil {
+		r.storeWatcher.Close()
 	}
 	for _, v := range r.currentByKey {
 		r.c.Budget.release(v)
 	}
-	r.source, r.currentByKey, r.totalValueBytes, r.history, r.index = nil, nil, 0, nil, nil
+	r.storeWatcher, r.currentByKey, r.totalValueBytes, r.history, r.versionsByIndexValue = nil, nil, 0, nil, nil
 }
 
-// load reads the resource from the store's oldest revision on, so that any watch from another peer can resume here.
-func (r *Resource) load() error {
+// loadFromStore reads the resource from the store's oldest revision on, so that any watch from another peer can resume here.
+func (r *Resource) loadFromStore() error {
 	began, dispatched := time.Now(), r.rev
 	for {
-		r.unload()
+		r.unloadCache()
 		r.restoreCount, r.historyStartRev = r.c.Store.Restores(), max(r.c.Store.CompactRevision(), 1)
 		key, end := []byte(r.resourceKeyPrefix), []byte(clientv3.GetPrefixRangeEnd(r.resourceKeyPrefix))
 		all, err := r.c.Store.Range(&pb.RangeRequest{Key: key, RangeEnd: end, Revision: r.historyStartRev})
@@ -288,7 +288,7 @@ func (r *Resource) load() error {
 			r.currentByKey[keyOf(kv)] = newVersion(kv)
 			r.totalValueBytes += int64(len(kv.Value))
 		}
-		if r.source, err = r.c.Store.Watch(store.WatchOptions{Key: key, RangeEnd: end, StartRevision: r.historyStartRev + 1, Ready: r.ready}); err != nil {
+		if r.storeWatcher, err = r.c.Store.Watch(store.WatchOptions{Key: key, RangeEnd: end, StartRevision: r.historyStartRev + 1, Ready: r.ready}); err != nil {
 			return fmt.Errorf("watch %s: %w", r.resourceKeyPrefix, err)
 		}
 		if r.applyPendingChanges(false) == nil {
@@ -311,8 +311,8 @@ func (r *Resource) load() error {
 	return nil
 }
 
-// apply applies a store event and appends it to the history.
-func (r *Resource) apply(e *mvccpb.Event) *change {
+// applyStoreEvent applies a store event and appends it to the history.
+func (r *Resource) applyStoreEvent(e *mvccpb.Event) *change {
 	key := keyOf(e.Kv)
 	c := &change{rev: e.Kv.ModRevision, before: r.currentByKey[key]}
 	if c.before != nil {
@@ -328,7 +328,7 @@ func (r *Resource) apply(e *mvccpb.Event) *change {
 		return nil
 	}
 	r.history = append(r.history, c)
-	if r.index != nil {
+	if r.versionsByIndexValue != nil {
 		if err := r.reindex(c.before, c.after); err != nil {
 			r.dropIndex(err)
 		}

@@ -25,7 +25,7 @@ import (
 )
 
 func podEndpoint(r *rig) endpoint {
-	return endpoint{scopeOf(legacyscheme.Scheme, codecsOf(legacyscheme.Scheme), schema.GroupVersionKind{Version: "v1", Kind: "Pod"}), r.newResource(), r}
+	return endpoint{newRequestScope(legacyscheme.Scheme, newCodecFactory(legacyscheme.Scheme), schema.GroupVersionKind{Version: "v1", Kind: "Pod"}), r.newResource(), r}
 }
 
 func TestResource_DoesNotDecodeUnreadObjects(t *testing.T) {
@@ -38,7 +38,7 @@ func TestResource_DoesNotDecodeUnreadObjects(t *testing.T) {
 	if s := must(pods.Stats(t.Context())); s.ObjectCount != 20 || s.EstimatedAverageObjectSizeBytes == 0 || r.codec.decodeCalls.Load() != 0 {
 		t.Errorf("%+v, and %d objects were decoded; want 20 objects with a size, and none", s, r.codec.decodeCalls.Load())
 	}
-	expect(t, w, fmt.Sprint("ADDED one ", r.putPod("watched", "one", "", nil)))
+	expectWatchEvents(t, w, fmt.Sprint("ADDED one ", r.putPod("watched", "one", "", nil)))
 }
 
 // A repeated list decodes nothing, even after a garbage collection.
@@ -104,14 +104,14 @@ func TestWatch_ResumesOnNewlyStartedPeer(t *testing.T) {
 	moved, removed := r.putPod("here", "a", "2", nil), r.remove("here/b")
 	r.compact(seen)
 	pods := r.newResource()
-	expect(t, startWatch(t.Context(), t, pods, root, podListOptions("", "spec.nodeName=1", seen)), fmt.Sprint("DELETED a ", moved), fmt.Sprint("DELETED b ", removed))
-	expect(t, startWatch(t.Context(), t, pods, root, podListOptions("", "", old)), "ERROR 410", watchEndedMarker)
+	expectWatchEvents(t, startWatch(t.Context(), t, pods, root, podListOptions("", "spec.nodeName=1", seen)), fmt.Sprint("DELETED a ", moved), fmt.Sprint("DELETED b ", removed))
+	expectWatchEvents(t, startWatch(t.Context(), t, pods, root, podListOptions("", "", old)), "ERROR 410", watchEndedMarker)
 
 	// Compacting the writes of other resources does not expire watches of this one.
-	r.compact(r.apply(putToOtherResource))
+	r.compact(r.applyRaftRequest(putToOtherResource))
 	w := startWatch(t.Context(), t, pods, root, podListOptions("", "", r.store.Revision()-1))
-	expect(t, w, fmt.Sprint("ADDED c ", r.putPod("here", "c", "", nil)))
-	expect(t, startWatch(t.Context(), t, pods, root, podListOptions("", "", moved)), "ERROR 410", watchEndedMarker)
+	expectWatchEvents(t, w, fmt.Sprint("ADDED c ", r.putPod("here", "c", "", nil)))
+	expectWatchEvents(t, startWatch(t.Context(), t, pods, root, podListOptions("", "", moved)), "ERROR 410", watchEndedMarker)
 }
 
 // Watches survive when a lagging peer restores a snapshot, unless events are missing from it.
@@ -132,13 +132,13 @@ func TestWatch_SurvivesSnapshotRestore(t *testing.T) {
 	all, ofNode := startWatch(t.Context(), t, pods, root, podListOptions("", "", from)), startWatch(t.Context(), t, pods, root, podListOptions("", "spec.nodeName=1", from))
 	moved := leader.putPod("here", "a", "2", nil)
 	restore()
-	expect(t, all, fmt.Sprint("MODIFIED a ", moved))
-	expect(t, ofNode, fmt.Sprint("DELETED a ", moved))
+	expectWatchEvents(t, all, fmt.Sprint("MODIFIED a ", moved))
+	expectWatchEvents(t, ofNode, fmt.Sprint("DELETED a ", moved))
 	leader.putPod("here", "b", "1", nil)
 	leader.compact(leader.putPod("here", "c", "1", nil))
 	restore()
-	expect(t, all, "ERROR 410", watchEndedMarker)
-	expect(t, ofNode, "ERROR 410", watchEndedMarker)
+	expectWatchEvents(t, all, "ERROR 410", watchEndedMarker)
+	expectWatchEvents(t, ofNode, "ERROR 410", watchEndedMarker)
 	var list core.PodList
 	if err := pods.GetList(t.Context(), root, podListOptions("", "spec.nodeName=1", 0), &list); err != nil || len(list.Items) != 2 {
 		t.Errorf("%d pods are on the node, want 2: %v", len(list.Items), err)
@@ -151,11 +151,11 @@ func TestUndecodableObject_IsNeverOmitted(t *testing.T) {
 	from := r.putPod("here", "a", "1", nil)
 	pods := r.newResource()
 	all, ofNode := startWatch(t.Context(), t, pods, root, podListOptions("", "", from)), startWatch(t.Context(), t, pods, root, podListOptions("", "spec.nodeName=1", from))
-	r.put("there/broken", []byte("no pod"))
-	expect(t, all, "ERROR 410", watchEndedMarker)
-	expect(t, ofNode, "ERROR 410", watchEndedMarker)
+	r.putRawValue("there/broken", []byte("no pod"))
+	expectWatchEvents(t, all, "ERROR 410", watchEndedMarker)
+	expectWatchEvents(t, ofNode, "ERROR 410", watchEndedMarker)
 	// A 410 here would make an informer retry immediately.
-	expect(t, startWatch(t.Context(), t, pods, root+"/there", podListOptions("", "", 0)), "ERROR 500", watchEndedMarker)
+	expectWatchEvents(t, startWatch(t.Context(), t, pods, root+"/there", podListOptions("", "", 0)), "ERROR 500", watchEndedMarker)
 	list := func(key, field string) error {
 		return pods.GetList(t.Context(), key, podListOptions("", field, 0), &core.PodList{})
 	}
@@ -166,7 +166,7 @@ func TestUndecodableObject_IsNeverOmitted(t *testing.T) {
 	if err := list(root, "spec.nodeName=1"); err != nil {
 		t.Error(err)
 	}
-	expect(t, startWatch(t.Context(), t, pods, root, podListOptions("", "spec.nodeName=1", gone)), fmt.Sprint("ADDED b ", r.putPod("here", "b", "1", nil)))
+	expectWatchEvents(t, startWatch(t.Context(), t, pods, root, podListOptions("", "spec.nodeName=1", gone)), fmt.Sprint("ADDED b ", r.putPod("here", "b", "1", nil)))
 }
 
 // The first response is aborted, because its headers are already sent. Later responses carry the error.
@@ -174,13 +174,13 @@ func TestUndecodableObject_PreviouslyReadable(t *testing.T) {
 	r := podRig(t)
 	from := r.putPod("here", "a", "", nil)
 	f := podEndpoint(r)
-	expect(t, startWatch(t.Context(), t, f.storage, root, podListOptions("", "", 0)), fmt.Sprint("ADDED a ", from))
+	expectWatchEvents(t, startWatch(t.Context(), t, f.storage, root, podListOptions("", "", 0)), fmt.Sprint("ADDED a ", from))
 	r.codec.failDecode.Store(true)
 	goruntime.GC()
 	f.get(t.Context(), "resourceVersion=0", 1, nil)
-	expect(t, startWatch(t.Context(), t, f.storage, root, podListOptions("", "", 0)), "ERROR 500", watchEndedMarker)
+	expectWatchEvents(t, startWatch(t.Context(), t, f.storage, root, podListOptions("", "", 0)), "ERROR 500", watchEndedMarker)
 	r.remove("here/a")
-	expect(t, startWatch(t.Context(), t, f.storage, root, podListOptions("", "", from)), "ERROR 410", watchEndedMarker)
+	expectWatchEvents(t, startWatch(t.Context(), t, f.storage, root, podListOptions("", "", from)), "ERROR 410", watchEndedMarker)
 }
 
 // An encrypted object stays readable without its key until the peer restarts, which gives an operator time to restore
@@ -189,7 +189,7 @@ func TestEncryptedObject_ReadableAfterKeyLoss(t *testing.T) {
 	r := podRig(t)
 	const prefix = "k8s:enc:some:v1:key:"
 	r.config.Transformer = storagetesting.NewPrefixTransformer([]byte(prefix), false)
-	r.put("here/a", append([]byte(prefix), must(runtime.Encode(r.codec, &core.Pod{}))...))
+	r.putRawValue("here/a", append([]byte(prefix), must(runtime.Encode(r.codec, &core.Pod{}))...))
 	pods := r.newResource()
 	for range 2 {
 		if err := pods.Get(t.Context(), root+"/here/a", kstorage.GetOptions{ResourceVersion: "0"}, &core.Pod{}); err != nil {
@@ -212,14 +212,14 @@ func TestNoLeader_RejectsOnlyExternalClients(t *testing.T) {
 	inside := startWatch(request.WithUser(t.Context(), &user.DefaultInfo{Name: user.APIServerUser}), t, pods, root, podListOptions("", "", from))
 	outside := startWatch(t.Context(), t, pods, root, podListOptions("", "", from))
 	loseLeader()
-	expect(t, outside, watchEndedMarker)
+	expectWatchEvents(t, outside, watchEndedMarker)
 	if _, err := pods.Watch(t.Context(), root, podListOptions("", "", from)); !apierrors.IsTooManyRequests(err) {
 		t.Errorf("new watch: got %v, want TooManyRequests", err)
 	}
 	if err := pods.GetList(t.Context(), root, podListOptions("", "", from), &core.PodList{}); !apierrors.IsTooManyRequests(err) {
 		t.Errorf("stale list: got %v, want TooManyRequests", err)
 	}
-	expect(t, inside, fmt.Sprint("ADDED b ", r.putPod("here", "b", "", nil)))
+	expectWatchEvents(t, inside, fmt.Sprint("ADDED b ", r.putPod("here", "b", "", nil)))
 }
 
 func TestWatch_BookmarksAndStallTimeouts(t *testing.T) {
@@ -240,11 +240,11 @@ func TestWatch_BookmarksAndStallTimeouts(t *testing.T) {
 		}
 		time.Sleep(20 * time.Second)
 		for i := range 50 { // the stall timeout is longer during the initial events
-			expect(t, slow, fmt.Sprintf("ADDED %02d %d", i, i+2))
+			expectWatchEvents(t, slow, fmt.Sprintf("ADDED %02d %d", i, i+2))
 		}
 		time.Sleep(39 * time.Second)
-		expect(t, quiet, fmt.Sprint("BOOKMARK  ", r.store.Revision()))
-		expect(t, quiet, fmt.Sprint("BOOKMARK  ", r.apply(putToOtherResource)), watchEndedMarker) // just before the deadline
+		expectWatchEvents(t, quiet, fmt.Sprint("BOOKMARK  ", r.store.Revision()))
+		expectWatchEvents(t, quiet, fmt.Sprint("BOOKMARK  ", r.applyRaftRequest(putToOtherResource)), watchEndedMarker) // just before the deadline
 
 		// A watch that is closed for not reading has delivered a prefix without gaps, so the client can resume.
 		n := int64(0)
@@ -257,9 +257,9 @@ func TestWatch_BookmarksAndStallTimeouts(t *testing.T) {
 			t.Errorf("an unread watch got %d of 100 events, want some but not all", n)
 		}
 		for n = 50; len(slow.ResultChan()) > 0; n++ {
-			expect(t, slow, fmt.Sprintf("ADDED %02d %d", n, n+2))
+			expectWatchEvents(t, slow, fmt.Sprintf("ADDED %02d %d", n, n+2))
 		}
-		expect(t, slow, watchEndedMarker)
+		expectWatchEvents(t, slow, watchEndedMarker)
 	})
 }
 
@@ -273,8 +273,8 @@ func TestWatch_ExpiresWhenCRDChanges(t *testing.T) {
 		w := startWatch(t.Context(), t, pods, root, podListOptions("", "", r.store.Revision()))
 		defined.Store(then)
 		r.putPod("here", "late", "", nil)
-		expect(t, w, "ADDED late 2")
+		expectWatchEvents(t, w, "ADDED late 2")
 		pods.Stop()
-		expect(t, w, want...)
+		expectWatchEvents(t, w, want...)
 	}
 }

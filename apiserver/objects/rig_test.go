@@ -119,34 +119,34 @@ func (r *rig) startUpstreamCacher() kstorage.Interface {
 	return delegator
 }
 
-func (r *rig) apply(q *pb.InternalRaftRequest) int64 {
+func (r *rig) applyRaftRequest(q *pb.InternalRaftRequest) int64 {
 	if res := r.store.Apply(q); res.Err != nil {
 		r.t.Fatal(res.Err)
 	}
 	return r.store.Revision()
 }
 
-// put writes bytes as they are, under namespace/name.
-func (r *rig) put(name string, value []byte) int64 {
-	return r.apply(&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte("/registry" + root + "/" + name), Value: value}})
+// putRawValue writes bytes as they are, under namespace/name.
+func (r *rig) putRawValue(name string, value []byte) int64 {
+	return r.applyRaftRequest(&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte("/registry" + root + "/" + name), Value: value}})
 }
 
 func (r *rig) putPod(namespace, name, node string, labels map[string]string) int64 {
 	pod := &core.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: name, Labels: labels}, Spec: core.PodSpec{NodeName: node}}
 	// Apply the defaults, as the API server does before it stores a pod.
 	full := must(runtime.Decode(r.codec.Codec, must(runtime.Encode(r.codec, pod))))
-	return r.put(namespace+"/"+name, must(runtime.Encode(r.codec, full)))
+	return r.putRawValue(namespace+"/"+name, must(runtime.Encode(r.codec, full)))
 }
 
 func (r *rig) remove(name string) int64 {
-	return r.apply(&pb.InternalRaftRequest{DeleteRange: &pb.DeleteRangeRequest{Key: []byte("/registry" + root + "/" + name)}})
+	return r.applyRaftRequest(&pb.InternalRaftRequest{DeleteRange: &pb.DeleteRangeRequest{Key: []byte("/registry" + root + "/" + name)}})
 }
 
 // putToOtherResource is a write to another resource.
 var putToOtherResource = &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte("/registry/others/a")}}
 
 func (r *rig) compact(rev int64) {
-	r.apply(&pb.InternalRaftRequest{Compaction: &pb.CompactionRequest{Revision: rev}})
+	r.applyRaftRequest(&pb.InternalRaftRequest{Compaction: &pb.CompactionRequest{Revision: rev}})
 }
 
 // podListOptions returns options with a label and a field selector, and with the resource version from unless it is 0.
@@ -211,7 +211,7 @@ func next(w watch.Interface) (string, error) {
 // watchEndedMarker stands for the end of a watch in expect.
 const watchEndedMarker = "the end"
 
-func expect(t *testing.T, w watch.Interface, want ...string) {
+func expectWatchEvents(t *testing.T, w watch.Interface, want ...string) {
 	t.Helper()
 	for i, want := range want {
 		got, err := next(w)

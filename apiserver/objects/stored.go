@@ -36,9 +36,9 @@ func consumeField(b []byte, want protowire.Number) (content, rest []byte, ok boo
 	return content, b[n+m:], true
 }
 
-// splitStored splits a stored value. It returns false for anything but upstream's protobuf encoding, such as JSON or
+// splitStoredProto splits a stored value. It returns false for anything but upstream's protobuf encoding, such as JSON or
 // encrypted data.
-func splitStored(value []byte) (s storedProto, ok bool) {
+func splitStoredProto(value []byte) (s storedProto, ok bool) {
 	b, ok := bytes.CutPrefix(value, []byte(protobufMagic))
 	if !ok {
 		return s, false
@@ -69,25 +69,25 @@ func splitStored(value []byte) (s storedProto, ok bool) {
 // markVerified records that the stored bytes of v, split as s, matched an encoder's output. It returns their API
 // version.
 func (r *Resource) markVerified(v *version, s *storedProto) string {
-	shared, ok := r.apiVersions.Load(string(s.apiVersion))
+	shared, ok := r.internedAPIVersions.Load(string(s.apiVersion))
 	if !ok {
-		shared, _ = r.apiVersions.LoadOrStore(string(s.apiVersion), new(string(s.apiVersion)))
+		shared, _ = r.internedAPIVersions.LoadOrStore(string(s.apiVersion), new(string(s.apiVersion)))
 	}
 	v.size.Store(int32(s.objectSize(v.rev)))
 	v.verifiedAPIVersion.Store(shared.(*string))
 	return *shared.(*string)
 }
 
-// sizes returns the encoded sizes of the metadata and the object, for a resource version with the given number of
+// encodedSizes returns the encoded sizes of the metadata and the object, for a resource version with the given number of
 // digits.
-func (s *storedProto) sizes(digits int) (metadata, object int) {
+func (s *storedProto) encodedSizes(digits int) (metadata, object int) {
 	metadata = len(s.metadataBeforeRV) + 2 + digits + len(s.metadataAfterRV)
 	return metadata, 1 + protowire.SizeBytes(metadata) + len(s.afterMetadata)
 }
 
 func (s *storedProto) objectSize(rev int64) int {
 	var digits [20]byte
-	_, n := s.sizes(len(strconv.AppendInt(digits[:0], rev, 10)))
+	_, n := s.encodedSizes(len(strconv.AppendInt(digits[:0], rev, 10)))
 	return n
 }
 
@@ -95,7 +95,7 @@ func (s *storedProto) objectSize(rev int64) int {
 func (s *storedProto) appendObject(b []byte, rev int64) []byte {
 	var digits [20]byte
 	version := strconv.AppendInt(digits[:0], rev, 10)
-	metadata, _ := s.sizes(len(version))
+	metadata, _ := s.encodedSizes(len(version))
 	b = protowire.AppendVarint(protowire.AppendTag(b, 1, protowire.BytesType), uint64(metadata))
 	b = protowire.AppendBytes(protowire.AppendTag(append(b, s.metadataBeforeRV...), resourceVersionField, protowire.BytesType), version)
 	return append(append(b, s.metadataAfterRV...), s.afterMetadata...)

@@ -82,11 +82,11 @@ type endpoint struct {
 	rig     *rig
 }
 
-func codecsOf(scheme *runtime.Scheme) serializer.CodecFactory {
+func newCodecFactory(scheme *runtime.Scheme) serializer.CodecFactory {
 	return serializer.NewCodecFactory(scheme, serializer.WithSerializer(cbor.NewSerializerInfo), serializer.WithStreamingCollectionEncodingToJSON(), serializer.WithStreamingCollectionEncodingToProtobuf())
 }
 
-func scopeOf(scheme *runtime.Scheme, codecs serializer.CodecFactory, kind schema.GroupVersionKind) *handlers.RequestScope {
+func newRequestScope(scheme *runtime.Scheme, codecs serializer.CodecFactory, kind schema.GroupVersionKind) *handlers.RequestScope {
 	resource := kind.GroupVersion().WithResource("things")
 	return &handlers.RequestScope{
 		Namer: handlers.ContextBasedNaming{Namer: meta.NewAccessor(), ClusterScoped: true}, Serializer: codecs, ParameterCodec: runtime.NewParameterCodec(scheme),
@@ -117,7 +117,7 @@ func acceptHeader(mediaType string) http.Header { return http.Header{"Accept": {
 // forEachBuiltInKind calls f for every version of every stored kind that has a list type.
 func forEachBuiltInKind(f func(scheme *runtime.Scheme, codecs serializer.CodecFactory, kind schema.GroupVersionKind)) {
 	for _, scheme := range []*runtime.Scheme{legacyscheme.Scheme, apiextensions.Scheme, aggregator.Scheme} {
-		codecs := codecsOf(scheme)
+		codecs := newCodecFactory(scheme)
 		for kind, goType := range scheme.AllKnownTypes() {
 			list := kind.GroupVersion().WithKind(kind.Kind + "List")
 			_, hasMeta := reflect.New(goType).Interface().(metav1.Object)
@@ -147,9 +147,9 @@ func TestResponses_MatchUpstreamForAllKinds(t *testing.T) {
 				if defaulted {
 					value = must(runtime.Encode(r.codec, must(runtime.Decode(r.codec.Codec, value))))
 				}
-				return r.put("here/"+name, value)
+				return r.putRawValue("here/"+name, value)
 			}
-			scope := scopeOf(scheme, codecs, kind)
+			scope := newRequestScope(scheme, codecs, kind)
 			write("a", "odd", true)
 			ours, upstream := endpoint{scope, r.newResource(), r}, endpoint{scope, r.startUpstreamCacher(), r}
 			waitForUpstream := r.upstreamBarrier(upstream.storage)
@@ -204,7 +204,7 @@ func TestResponses_MatchUpstreamForAllKinds(t *testing.T) {
 // The list sizes cross the thresholds at which length prefixes grow, and at which a list is chunked and compressed.
 func TestLongLists_MatchUpstream(t *testing.T) {
 	r := podRig(t)
-	scope := scopeOf(legacyscheme.Scheme, codecsOf(legacyscheme.Scheme), schema.GroupVersionKind{Version: "v1", Kind: "Pod"})
+	scope := newRequestScope(legacyscheme.Scheme, newCodecFactory(legacyscheme.Scheme), schema.GroupVersionKind{Version: "v1", Kind: "Pod"})
 	for i := range 300 {
 		r.putPod("here", fmt.Sprint(i), "node", map[string]string{"fill": strings.Repeat("x", 10*i)})
 	}
@@ -279,8 +279,8 @@ func TestSelectors_MatchUpstream(t *testing.T) {
 			late, reference := startWatch(t.Context(), t, ours, v.key, o), startWatch(t.Context(), t, upstream, v.key, o)
 			for want := ""; !strings.Contains(want, "last"); {
 				want = must(next(reference))
-				expect(t, live[i], want)
-				expect(t, late, want)
+				expectWatchEvents(t, live[i], want)
+				expectWatchEvents(t, late, want)
 			}
 		}
 	}

@@ -33,15 +33,15 @@ func (r *Resource) Watch(ctx context.Context, key string, o storage.ListOptions)
 		o.SendInitialEvents = nil
 	}
 	w := newWatcher(ctx, r, keyRange{key: key, recursive: o.Recursive}, o.Predicate)
-	if err := r.register(ctx, w, int64(rev), o); err != nil {
+	if err := r.registerWatcher(ctx, w, int64(rev), o); err != nil {
 		w.finish(err)
 	}
 	w.start()
 	return w, nil
 }
 
-// register sets the initial state and missed changes of w, and subscribes it to later changes.
-func (r *Resource) register(ctx context.Context, w *watcher, rev int64, o storage.ListOptions) error {
+// registerWatcher sets the initial state and missed changes of w, and subscribes it to later changes.
+func (r *Resource) registerWatcher(ctx context.Context, w *watcher, rev int64, o storage.ListOptions) error {
 	initialEventsRequested := o.SendInitialEvents != nil && *o.SendInitialEvents
 	sendState := initialEventsRequested || o.SendInitialEvents == nil && rev == 0
 	if sendState || rev == 0 {
@@ -52,7 +52,7 @@ func (r *Resource) register(ctx context.Context, w *watcher, rev int64, o storag
 		return err
 	}
 	if sendState {
-		f, err := r.find(w.keys, &w.selector)
+		f, err := r.findVersionsInRange(w.keys, &w.selector)
 		if err != nil {
 			return err
 		}
@@ -141,7 +141,7 @@ func (r *Resource) dispatch(c *change) {
 
 func (r *Resource) pushToAll(watchers map[*watcher]struct{}, c *change) {
 	for w := range watchers {
-		if c.rev > w.startAfterRev && !w.push(c) {
+		if c.rev > w.startAfterRev && !w.enqueueChange(c) {
 			r.metrics.terminatedWatchers.Inc()
 			r.endWatch(w, nil)
 			w.cancel()
@@ -149,8 +149,8 @@ func (r *Resource) pushToAll(watchers map[*watcher]struct{}, c *change) {
 	}
 }
 
-// unregister stops dispatching changes to w.
-func (r *Resource) unregister(w *watcher) {
+// unregisterWatcher stops dispatching changes to w.
+func (r *Resource) unregisterWatcher(w *watcher) {
 	if w.registeredByIndexValue {
 		removeFromSet(r.watchersByIndexValue, w.indexValue, w)
 	} else {
@@ -160,7 +160,7 @@ func (r *Resource) unregister(w *watcher) {
 
 // endWatch unregisters w. The watch closes after it has sent its queued events, and err if that is not nil.
 func (r *Resource) endWatch(w *watcher, err error) {
-	r.unregister(w)
+	r.unregisterWatcher(w)
 	w.finish(err)
 }
 

@@ -47,12 +47,12 @@ type watcher struct {
 
 	sendingRev int64 // revision of the change that run is sending; 0 during the initial state
 
-	mu       sync.Mutex
-	queue    []*change
-	running  bool // also true before start and after close, so that wake starts no goroutine
-	finished bool // only err follows the queued changes
-	err      error
-	bookmark *time.Timer
+	mu            sync.Mutex
+	queue         []*change
+	running       bool // also true before start and after close, so that wake starts no goroutine
+	finished      bool // only err follows the queued changes
+	err           error
+	bookmarkTimer *time.Timer
 }
 
 func newWatcher(ctx context.Context, r *Resource, s keyRange, p storage.SelectionPredicate) *watcher {
@@ -92,18 +92,18 @@ func (w *watcher) scheduleBookmark() {
 	if !w.selector.AllowWatchBookmarks || w.finished || delay <= 0 {
 		return
 	}
-	w.bookmark = time.AfterFunc(delay, func() {
+	w.bookmarkTimer = time.AfterFunc(delay, func() {
 		w.r.mu.Lock()
 		if w.r.catchUpWithStore() == nil && w.r.rev >= w.startAfterRev {
-			w.push(&change{rev: w.r.rev})
+			w.enqueueChange(&change{rev: w.r.rev})
 		}
 		w.r.mu.Unlock()
 		w.scheduleBookmark()
 	})
 }
 
-// push queues c. It returns false if the queue is full.
-func (w *watcher) push(c *change) bool {
+// enqueueChange queues c. It returns false if the queue is full.
+func (w *watcher) enqueueChange(c *change) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.finished {
@@ -125,8 +125,8 @@ func (w *watcher) finish(err error) {
 		return
 	}
 	w.finished, w.err = true, err
-	if w.bookmark != nil {
-		w.bookmark.Stop()
+	if w.bookmarkTimer != nil {
+		w.bookmarkTimer.Stop()
 	}
 	w.wake()
 }
@@ -194,7 +194,7 @@ func (w *watcher) sendBacklog() error {
 	w.initialState, w.missedChanges = nil, nil
 	w.r.metrics.initialEvents.Add(float64(len(state)))
 	for _, v := range state {
-		ok, err := w.selects(v)
+		ok, err := w.matchesSelector(v)
 		if err == nil && ok {
 			err = w.sendVersion(watch.Added, v, true, true)
 		}
@@ -215,8 +215,8 @@ func (w *watcher) sendBacklog() error {
 	return nil
 }
 
-// selects reports whether v, which may be nil, matches the watch.
-func (w *watcher) selects(v *version) (bool, error) {
+// matchesSelector reports whether v, which may be nil, matches the watch.
+func (w *watcher) matchesSelector(v *version) (bool, error) {
 	if v == nil || !w.keys.contains(keyOf(v.kv)) {
 		return false, nil
 	}
@@ -239,13 +239,13 @@ func (w *watcher) sendChange(c *change, backlog bool) (err error) {
 			err = undecodableChangeError(err)
 		}
 	}()
-	matchesNow, err := w.selects(c.after)
+	matchesNow, err := w.matchesSelector(c.after)
 	if err != nil {
 		return err
 	}
 	matchedBefore := c.before != nil
 	if !matchesNow || !w.selector.Empty() { // otherwise the previous version does not need to be decoded
-		if matchedBefore, err = w.selects(c.before); err != nil {
+		if matchedBefore, err = w.matchesSelector(c.before); err != nil {
 			return err
 		}
 	}
@@ -260,7 +260,7 @@ func (w *watcher) sendChange(c *change, backlog bool) (err error) {
 			c.deleted.verifiedAPIVersion.Store(c.before.verifiedAPIVersion.Load()) // size is not copied, because only lists use it
 		})
 		if c.deleted.verifiedAPIVersion.Load() == nil { // decode now, because a failure in the encoder cannot be reported to the client
-			if _, err := w.r.decoded(c.deleted); err != nil {
+			if _, err := w.r.decodedRepresentation(c.deleted); err != nil {
 				return err
 			}
 		}
@@ -274,7 +274,7 @@ func (w *watcher) sendVersion(kind watch.EventType, v *version, backlog, initial
 		return w.send(kind, &eventObject{r: w.r, v: v, isInitialEvent: initial && w.externalClient}, initial)
 	}
 	// A registry's decorator only changes objects that were written long ago, so upstream skips it for live events too.
-	f, err := w.r.decoded(v)
+	f, err := w.r.decodedRepresentation(v)
 	if err != nil {
 		return err
 	}

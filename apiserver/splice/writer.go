@@ -18,13 +18,13 @@ import (
 const (
 	// chunkSize is the size of each write. It is large because every write waits for the connection's goroutine.
 	chunkSize = 256 << 10
-	// compressAbove is upstream's size threshold for compressing a response, if the client accepts that.
-	compressAbove = 128 << 10
+	// compressionThresholdBytes is upstream's size threshold for compressing a response, if the client accepts that.
+	compressionThresholdBytes = 128 << 10
 )
 
 var (
-	chunks      = sync.Pool{New: func() any { return new(make([]byte, 0, chunkSize+chunkSize/4)) }}
-	compressors = sync.Pool{New: func() any {
+	chunkPool      = sync.Pool{New: func() any { return new(make([]byte, 0, chunkSize+chunkSize/4)) }}
+	compressorPool = sync.Pool{New: func() any {
 		w, _ := gzip.NewWriterLevel(nil, gzip.BestSpeed) // the level is valid
 		return w
 	}}
@@ -67,7 +67,7 @@ func (w *writer) Write(p []byte) (int, error) {
 	w.buffering = false
 	gv := schema.GroupVersion{Group: w.info.APIGroup, Version: w.info.APIVersion}
 	out := &countingWriter{w: w.ResponseWriter}
-	err := w.send(out, l, &Format{MediaType: mediaType, Version: gv, APIVersion: gv.String(), Name: mediaType + " " + gv.String()})
+	err := w.writeSplicedList(out, l, &Format{MediaType: mediaType, Version: gv, APIVersion: gv.String(), Name: mediaType + " " + gv.String()})
 	if out.err != nil {
 		return 0, out.err // the client has disconnected
 	}
@@ -86,13 +86,13 @@ func (w *writer) abort(err error) {
 	panic(http.ErrAbortHandler)
 }
 
-func (w *writer) send(out io.Writer, l layout, format *Format) error {
+func (w *writer) writeSplicedList(out io.Writer, l layout, format *Format) error {
 	head, end, err := l.splitAroundItems(w.encodedEmptyList, w.items, format)
 	if err != nil {
 		return err
 	}
-	pooled := chunks.Get().(*[]byte)
-	defer chunks.Put(pooled)
+	pooled := chunkPool.Get().(*[]byte)
+	defer chunkPool.Put(pooled)
 	b := append((*pooled)[:0], head...)
 	var zipped *gzip.Writer
 	for i, n, began := 0, w.items.Len(), false; i < n; i++ {
@@ -107,10 +107,10 @@ func (w *writer) send(out io.Writer, l layout, format *Format) error {
 		} else if len(b) < chunkSize {
 			continue
 		}
-		if !began && len(b) > compressAbove && responsewriters.ContentEncodingSupported(w.request, features.APIResponseCompression) == "gzip" {
+		if !began && len(b) > compressionThresholdBytes && responsewriters.ContentEncodingSupported(w.request, features.APIResponseCompression) == "gzip" {
 			w.Header().Set("Content-Encoding", "gzip")
 			w.Header().Add("Vary", "Accept-Encoding")
-			zipped = compressors.Get().(*gzip.Writer)
+			zipped = compressorPool.Get().(*gzip.Writer)
 			zipped.Reset(out)
 			out = zipped
 		}
@@ -128,7 +128,7 @@ func (w *writer) send(out io.Writer, l layout, format *Format) error {
 	}
 	err = zipped.Close()
 	zipped.Reset(nil)
-	compressors.Put(zipped)
+	compressorPool.Put(zipped)
 	return err
 }
 

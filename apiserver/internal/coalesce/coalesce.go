@@ -79,7 +79,7 @@ func (c *conn) Write(p []byte) (int, error) {
 		*c.pending = append(*c.pending, p...)
 		if !c.sending {
 			c.sending = true
-			go c.send()
+			go c.sendPendingWrites()
 		}
 		return len(p), nil
 	}
@@ -101,7 +101,7 @@ func (c *conn) wait() {
 	c.changed.Wait()
 }
 
-func (c *conn) send() {
+func (c *conn) sendPendingWrites() {
 	for {
 		// Let other runnable goroutines add data first. On an idle peer this returns immediately.
 		runtime.Gosched()

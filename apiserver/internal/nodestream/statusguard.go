@@ -47,7 +47,7 @@ type statusGuard struct {
 	errorStream errorStreamFinder
 
 	mu                sync.Mutex
-	pending           []byte // an incomplete HTTP header or frame; the client gets only whole ones
+	pendingOutput     []byte // an incomplete HTTP header or frame; the client gets only whole ones
 	upgraded          bool   // the HTTP header has been passed on
 	exitStatusPending bool   // the protocol promises an exit status, and none has been sent
 }
@@ -71,13 +71,13 @@ func (g *statusGuard) Read(p []byte) (int, error) {
 func (g *statusGuard) Write(p []byte) (int, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.upgraded && !g.exitStatusPending && len(g.pending) == 0 {
+	if g.upgraded && !g.exitStatusPending && len(g.pendingOutput) == 0 {
 		return g.Conn.Write(p)
 	}
-	g.pending = append(g.pending, p...)
+	g.pendingOutput = append(g.pendingOutput, p...)
 	whole := 0 // bytes of pending that can be passed on
 	if !g.upgraded {
-		header, _, found := bytes.Cut(g.pending, []byte("\r\n\r\n"))
+		header, _, found := bytes.Cut(g.pendingOutput, []byte("\r\n\r\n"))
 		if !found {
 			return len(p), nil
 		}
@@ -87,7 +87,7 @@ func (g *statusGuard) Write(p []byte) (int, error) {
 		g.upgraded, whole = true, len(header)+4
 	}
 	for g.exitStatusPending {
-		frame, ok := nextFrame(g.pending[whole:])
+		frame, ok := nextFrame(g.pendingOutput[whole:])
 		if !ok {
 			break
 		}
@@ -97,23 +97,23 @@ func (g *statusGuard) Write(p []byte) (int, error) {
 		case isExitStatusFrame(frame, id):
 			g.exitStatusPending = false
 		case endsStream(frame, id):
-			g.pending = slices.Insert(g.pending, whole, dataFrame(id, flagFin, connectionLostStatus)...)
+			g.pendingOutput = slices.Insert(g.pendingOutput, whole, dataFrame(id, flagFin, connectionLostStatus)...)
 			g.exitStatusPending = false
 		case isControlFrame(frame, typeSynReply) && controlStreamID(frame) == id:
 			prefix := dataFrame(id, 0, statusPrefix)
-			g.pending = slices.Insert(g.pending, whole+size, prefix...)
+			g.pendingOutput = slices.Insert(g.pendingOutput, whole+size, prefix...)
 			size += len(prefix)
 		}
 		whole += size
 	}
 	if !g.exitStatusPending {
-		whole = len(g.pending)
+		whole = len(g.pendingOutput)
 	}
 	if whole == 0 {
 		return len(p), nil
 	}
-	_, err := g.Conn.Write(g.pending[:whole])
-	g.pending = append(g.pending[:0], g.pending[whole:]...)
+	_, err := g.Conn.Write(g.pendingOutput[:whole])
+	g.pendingOutput = append(g.pendingOutput[:0], g.pendingOutput[whole:]...)
 	if err != nil {
 		return 0, err
 	}
@@ -143,7 +143,7 @@ func (g *statusGuard) finish() {
 	if id := g.errorStream.id.Load(); g.exitStatusPending && id != 0 {
 		_, _ = g.Conn.Write(dataFrame(id, flagFin, connectionLostStatus)) // it fails only if the client has gone
 	}
-	g.exitStatusPending, g.pending = false, nil
+	g.exitStatusPending, g.pendingOutput = false, nil
 	if half, ok := g.Conn.(interface{ CloseWrite() error }); !ok || half.CloseWrite() != nil || g.SetReadDeadline(time.Now().Add(closeLingerTimeout)) != nil {
 		_ = g.Conn.Close()
 	}
