@@ -27,7 +27,7 @@ type directory struct {
 	peerID string // identifies this peer in the names of partial files
 	owners *Owners
 
-	keepAll bool // save never deletes snapshots to free space
+	neverPruneForSpace bool // save never deletes snapshots to free space
 }
 
 // list returns the snapshots, newest first, with their Cluster resolved.
@@ -107,7 +107,7 @@ func (d directory) ensureSpace(cluster string, need int64, free func(string) (in
 			return err
 		}
 		old := surplus(filterByCluster(cluster, all), 1, "")
-		if len(old) == 0 || d.keepAll {
+		if len(old) == 0 || d.neverPruneForSpace {
 			return fmt.Errorf("the file system of %s has %d MiB free; a snapshot needs about %d MiB, and %d MiB are reserved for the store: free some space, or set snapshotDirectory to another file system%s",
 				d.path, have>>20, need>>20, int64(reservedDiskBytes)>>20, unprunedUsageHint(cluster, all))
 		}

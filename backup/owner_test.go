@@ -50,7 +50,7 @@ func runScheduleOnce(t *testing.T, dir string, cluster uint64, keep int, s *stor
 
 // A peer that lost its data does not know its cluster until a leader contacts it. Until then, it must not report
 // snapshots, which may be needed for recovery, as another cluster's.
-func TestStatus_UnknownClusterID(t *testing.T) {
+func TestStatus_NoForeignSnapshotsWhileClusterIDUnknown(t *testing.T) {
 	dir, cluster := t.TempDir(), uint64(0xa1)
 	s := sample(t, 3)
 	b, err := New(Config{Log: slog.New(slog.DiscardHandler), Dir: dir, Peer: "p", Interval: time.Hour, Keep: 3, Store: s, Origin: func() etcddb.Origin { return etcddb.Origin{Cluster: cluster} },

@@ -178,7 +178,7 @@ func (s *Schedule) due() bool {
 	defer s.mu.Unlock()
 	now := time.Now()
 	if err == nil { // else taking one will say what is wrong
-		s.rhythm.observe(now, s.cfg.Clock(), filterByCluster(s.cluster(), all))
+		s.rhythm.observeSnapshotFiles(now, s.cfg.Clock(), filterByCluster(s.cluster(), all))
 	}
 	return s.rhythm.due(now)
 }
@@ -232,7 +232,7 @@ func (s *Schedule) SaveStale(state *store.Store, o etcddb.Origin) (File, error) 
 	defer s.saving.Unlock()
 	o.Taken = s.cfg.Clock().UTC().Truncate(time.Second)
 	dir := s.dir
-	dir.keepAll = true
+	dir.neverPruneForSpace = true
 	f, err := dir.save(Manual, state, o)
 	if err == nil {
 		s.cfg.Log.Warn("snapshot taken without a quorum; it may lack recent writes", "name", f.Name, "bytes", f.Bytes)

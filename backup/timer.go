@@ -11,8 +11,8 @@ type snapshotTimer struct {
 	knownSnapshots map[string]bool // scheduled snapshots at the last call of observe; nil before the first call
 }
 
-// observe records the cluster's snapshots that are in the directory at now. wallClock is the host's time.
-func (r *snapshotTimer) observe(now, wallClock time.Time, own []File) {
+// observeSnapshotFiles records the cluster's snapshots that are in the directory at now. wallClock is the host's time.
+func (r *snapshotTimer) observeSnapshotFiles(now, wallClock time.Time, own []File) {
 	known := map[string]bool{}
 	for _, f := range own {
 		if f.Kind != Auto {

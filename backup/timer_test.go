@@ -55,7 +55,7 @@ func countSnapshots(t *testing.T, dir string, seen map[string]bool) int {
 
 // After a clock that was a year ahead is corrected, snapshots are taken hourly and the new ones are kept. The status
 // warns about the future-dated snapshots until they are pruned.
-func TestSchedule_ClockWasAhead(t *testing.T) {
+func TestSchedule_ContinuesAfterFastClockIsCorrected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, state, skew, seen := t.TempDir(), sample(t, 1), year, map[string]bool{}
 		withSkewedSchedule(t, dir, state, &skew, func(*Schedule) { time.Sleep(2*time.Hour + time.Minute); synctest.Wait() })
@@ -83,7 +83,7 @@ func TestSchedule_ClockWasAhead(t *testing.T) {
 }
 
 // A clock jump neither stops nor speeds up the schedule, and no snapshot is reported as late.
-func TestSchedule_ClockJumps(t *testing.T) {
+func TestSchedule_IgnoresClockJumps(t *testing.T) {
 	for _, jump := range []time.Duration{year, -year, 3 * time.Hour, -3 * time.Hour, -time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
 			dir, state, skew, seen := t.TempDir(), sample(t, 1), time.Duration(0), map[string]bool{}
@@ -110,7 +110,7 @@ func TestSchedule_ClockJumps(t *testing.T) {
 
 // A host without an RTC battery boots with a past date and takes one snapshot. Correcting the clock does not trigger
 // another one before the interval ends.
-func TestSchedule_BootWithPastDate(t *testing.T) {
+func TestSchedule_BootWithPastDateTakesOneSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, state, skew, seen := t.TempDir(), sample(t, 1), time.Duration(0), map[string]bool{}
 		withSkewedSchedule(t, dir, state, &skew, func(*Schedule) {})
@@ -134,24 +134,24 @@ func TestSchedule_BootWithPastDate(t *testing.T) {
 
 // Peers that share a directory count each other's snapshots, regardless of their clocks. After a start, the interval
 // continues from the newest existing snapshot.
-func TestSnapshotTimer_SharedDirectory(t *testing.T) {
+func TestSnapshotTimer_CountsSnapshotsOfOtherPeers(t *testing.T) {
 	start := time.Now()
 	file := func(rev int64, date time.Time) File {
 		return File{Name: FileName(Auto, date, rev, one), Kind: Auto, Taken: date, Revision: rev}
 	}
 	r := snapshotTimer{interval: time.Hour}
 	mine := file(1, start.Add(-20*time.Minute))
-	r.observe(start, start, []File{mine, {Name: "x", Kind: Manual, Taken: start}})
+	r.observeSnapshotFiles(start, start, []File{mine, {Name: "x", Kind: Manual, Taken: start}})
 	if r.due(start.Add(39*time.Minute)) || !r.due(start.Add(40*time.Minute)) {
 		t.Error("want the next snapshot due an hour after the one found at startup")
 	}
 	now := start.Add(30 * time.Minute)
 	theirs := file(2, start.Add(-year))
-	r.observe(now, now, []File{mine, theirs})
+	r.observeSnapshotFiles(now, now, []File{mine, theirs})
 	if r.due(start.Add(89*time.Minute)) || !r.due(start.Add(90*time.Minute)) {
 		t.Error("want another peer's snapshot to restart the interval")
 	}
-	r.observe(now, now, nil)
+	r.observeSnapshotFiles(now, now, nil)
 	if !r.due(now) {
 		t.Error("want a snapshot due after all were deleted")
 	}

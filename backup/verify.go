@@ -136,7 +136,7 @@ func (t *objectCounter) count(path string) error {
 	t.kindIndexes = map[string]uint16{}
 	for t.shard = 0; t.shard < t.shards; t.shard++ {
 		t.liveKeysByHash = map[uint64]keyState{}
-		if _, err := etcddb.Scan(path, etcddb.Options{SkipHashCheck: true}, t.addVersion); err != nil {
+		if _, err := etcddb.Scan(path, etcddb.Options{SkipHashCheck: true}, t.addKeyRevision); err != nil {
 			if len(t.liveKeysByHash) > t.maxKeysPerPass {
 				return errTooManyKeys
 			}
@@ -155,7 +155,7 @@ func (t *objectCounter) count(path string) error {
 	return nil
 }
 
-func (t *objectCounter) addVersion(kv *mvccpb.KeyValue) error {
+func (t *objectCounter) addKeyRevision(kv *mvccpb.KeyValue) error {
 	h := maphash.Bytes(t.seed, kv.Key)
 	if h%t.shards != t.shard {
 		return nil
@@ -203,7 +203,7 @@ const registryPrefix = "/registry/"
 
 // kindIndex returns the index in t.kinds of the key's resource.
 func (t *objectCounter) kindIndex(key string) uint16 {
-	name := kindOf(key)
+	name := kindFromStoreKey(key)
 	n, ok := t.kindIndexes[name]
 	if !ok {
 		if len(t.kinds) > 1<<15 { // These are keys of other programs, in an unknown format.
@@ -218,9 +218,9 @@ func (t *objectCounter) kindIndex(key string) uint16 {
 	return n
 }
 
-// kindOf returns the resource of a key. Kubernetes uses /registry/RESOURCE/… for built-in resources and
+// kindFromStoreKey returns the resource of a key. Kubernetes uses /registry/RESOURCE/… for built-in resources and
 // /registry/GROUP/RESOURCE/… for custom and aggregated ones. Nodes, Services and Endpoints have legacy paths.
-func kindOf(key string) string {
+func kindFromStoreKey(key string) string {
 	rest, ok := strings.CutPrefix(key, registryPrefix)
 	if !ok {
 		return "not of Kubernetes"

@@ -37,26 +37,26 @@ const gib = 1 << 30
 
 // fakeNodes implements diskprovisioner.Nodes for nodes with one pool each.
 type fakeNodes struct {
-	mu              sync.Mutex
-	freeBytesByNode map[string]int64
-	volumes         map[string]map[string]int64 // by node and handle
+	mu                         sync.Mutex
+	freeBytesByNode            map[string]int64
+	volumeSizesByNodeAndHandle map[string]map[string]int64 // by node and handle
 	// An unreachable node receives no requests. A node that drops responses performs the request, but the caller gets
 	// an error.
 	unreachable, dropsResponses map[string]bool
-	// poolDown nodes refuse to create or delete volumes, as if the pool's disk were missing.
-	poolDown     map[string]bool
-	createdCount int
-	// owners holds the owner of each created volume, writtenVolumes marks those written to, and listCalls counts the
+	// poolDownByNode nodes refuse to create or delete volumes, as if the pool's disk were missing.
+	poolDownByNode     map[string]bool
+	createdVolumeCount int
+	// ownersByVolume holds the owner of each created volume, writtenVolumes marks those written to, and listCallsByNode counts the
 	// calls of Volumes for each node.
-	owners         map[string]disks.Owner
-	writtenVolumes map[string]bool
-	listCalls      map[string]int
+	ownersByVolume  map[string]disks.Owner
+	writtenVolumes  map[string]bool
+	listCallsByNode map[string]int
 }
 
 func newFakeNodes(free map[string]int64) *fakeNodes {
-	h := &fakeNodes{freeBytesByNode: free, volumes: map[string]map[string]int64{}, unreachable: map[string]bool{}, dropsResponses: map[string]bool{}, poolDown: map[string]bool{}, owners: map[string]disks.Owner{}, writtenVolumes: map[string]bool{}, listCalls: map[string]int{}}
+	h := &fakeNodes{freeBytesByNode: free, volumeSizesByNodeAndHandle: map[string]map[string]int64{}, unreachable: map[string]bool{}, dropsResponses: map[string]bool{}, poolDownByNode: map[string]bool{}, ownersByVolume: map[string]disks.Owner{}, writtenVolumes: map[string]bool{}, listCallsByNode: map[string]int{}}
 	for n := range free {
-		h.volumes[n] = map[string]int64{}
+		h.volumeSizesByNodeAndHandle[n] = map[string]int64{}
 	}
 	return h
 }
@@ -71,7 +71,7 @@ func (h *fakeNodes) withLock(f func()) {
 func (h *fakeNodes) volumesOnDisk() (all []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for n, vs := range h.volumes {
+	for n, vs := range h.volumeSizesByNodeAndHandle {
 		for v := range vs {
 			all = append(all, n+":"+v)
 		}
@@ -95,9 +95,9 @@ func (h *fakeNodes) Volumes(_ context.Context, node string) (all []disks.VolumeI
 	if h.unreachable[node] {
 		return nil, errors.New("connection refused")
 	}
-	h.listCalls[node]++
-	for handle, size := range h.volumes[node] {
-		all = append(all, disks.VolumeInfo{Handle: handle, Size: size, FSType: "ext4", Owner: h.owners[node+":"+handle], Blank: !h.writtenVolumes[node+":"+handle]})
+	h.listCallsByNode[node]++
+	for handle, size := range h.volumeSizesByNodeAndHandle[node] {
+		all = append(all, disks.VolumeInfo{Handle: handle, Size: size, FSType: "ext4", Owner: h.ownersByVolume[node+":"+handle], Blank: !h.writtenVolumes[node+":"+handle]})
 	}
 	return all, nil
 }
@@ -108,7 +108,7 @@ func (h *fakeNodes) Call(_ context.Context, node, method string, request, answer
 	if h.unreachable[node] {
 		return errors.New("connection refused")
 	}
-	has := h.volumes[node]
+	has := h.volumeSizesByNodeAndHandle[node]
 	switch r := request.(type) {
 	case *csi.CreateVolumeRequest:
 		handle, size := disks.Handle(r.Parameters[disks.ParameterPool], r.Name), r.CapacityRange.RequiredBytes
@@ -116,15 +116,15 @@ func (h *fakeNodes) Call(_ context.Context, node, method string, request, answer
 		if _, ok := has[from]; from != "" && !ok {
 			return status.Errorf(codes.NotFound, "node %s has nothing of the name %s", node, from)
 		}
-		if h.poolDown[node] {
+		if h.poolDownByNode[node] {
 			return status.Errorf(codes.FailedPrecondition, "pool default of node %s: its disk is away", node)
 		}
 		if _, ok := has[handle]; !ok {
 			if size > h.freeBytesByNode[node] {
 				return status.Errorf(codes.ResourceExhausted, "pool default of node %s has %d GiB left, %d GiB are asked for", node, h.freeBytesByNode[node]/gib, size/gib)
 			}
-			has[handle], h.freeBytesByNode[node], h.createdCount = size, h.freeBytesByNode[node]-size, h.createdCount+1
-			h.owners[node+":"+handle] = disks.Owner{Cluster: r.Parameters[disks.ParameterCluster], Claim: r.Parameters[disks.ParameterNamespace] + "/" + r.Parameters[disks.ParameterClaim]}
+			has[handle], h.freeBytesByNode[node], h.createdVolumeCount = size, h.freeBytesByNode[node]-size, h.createdVolumeCount+1
+			h.ownersByVolume[node+":"+handle] = disks.Owner{Cluster: r.Parameters[disks.ParameterCluster], Claim: r.Parameters[disks.ParameterNamespace] + "/" + r.Parameters[disks.ParameterClaim]}
 		}
 		answer.(*csi.CreateVolumeResponse).Volume = &csi.Volume{VolumeId: handle, CapacityBytes: size}
 	case *csi.CreateSnapshotRequest:
@@ -137,7 +137,7 @@ func (h *fakeNodes) Call(_ context.Context, node, method string, request, answer
 	case *csi.DeleteSnapshotRequest:
 		delete(has, r.SnapshotId)
 	case *csi.DeleteVolumeRequest:
-		if h.poolDown[node] {
+		if h.poolDownByNode[node] {
 			return status.Errorf(codes.FailedPrecondition, "pool default of node %s: its disk is away", node)
 		}
 		if method == disks.DeleteUntouched && h.writtenVolumes[node+":"+r.VolumeId] {
@@ -193,11 +193,11 @@ func newDiskClusterWith(t *testing.T, h *fakeNodes, custom dynamic.Interface, ob
 	}
 	s := &diskCluster{Cluster: runtimetest.New(t, objects...), fakeNodes: h, t: t, snapshotClient: custom}
 	s.Clock = runtimetest.NewClock(time.Now())
-	s.run()
+	s.startControllers()
 	return s
 }
 
-func (s *diskCluster) run() {
+func (s *diskCluster) startControllers() {
 	s.group = s.Run(s.t, map[string]runtime.Builder{
 		"persistentvolume": func(q runtime.Queue) (runtime.Controller, error) { return persistentvolume.New(s.Deps(), q) },
 		"diskprovisioner": func(q runtime.Queue) (runtime.Controller, error) {
@@ -231,7 +231,7 @@ func withSelectedNode(node string) func(*corev1.PersistentVolumeClaim) {
 	}
 }
 
-func (s *diskCluster) claim(name string) *corev1.PersistentVolumeClaim {
+func (s *diskCluster) getClaim(name string) *corev1.PersistentVolumeClaim {
 	s.t.Helper()
 	c, err := s.CoreV1().PersistentVolumeClaims("default").Get(s.t.Context(), name, metav1.GetOptions{})
 	if err != nil {
@@ -251,7 +251,7 @@ func (s *diskCluster) createClaim(c *corev1.PersistentVolumeClaim) {
 func (s *diskCluster) updateClaim(name string, f func(*corev1.PersistentVolumeClaim)) {
 	s.t.Helper()
 	runtimetest.Eventually(s.t, func() string {
-		c := s.claim(name)
+		c := s.getClaim(name)
 		f(c)
 		if _, err := s.CoreV1().PersistentVolumeClaims("default").Update(s.t.Context(), c, metav1.UpdateOptions{}); err != nil {
 			return err.Error()
@@ -267,7 +267,7 @@ func (s *diskCluster) deleteClaim(name string) {
 	}
 }
 
-func (s *diskCluster) setReady(node string, is corev1.ConditionStatus) {
+func (s *diskCluster) setNodeReady(node string, is corev1.ConditionStatus) {
 	s.t.Helper()
 	n, err := s.CoreV1().Nodes().Get(s.t.Context(), node, metav1.GetOptions{})
 	if err != nil {
@@ -284,7 +284,7 @@ func (s *diskCluster) waitBound(name string) *corev1.PersistentVolume {
 	s.t.Helper()
 	var v *corev1.PersistentVolume
 	runtimetest.Eventually(s.t, func() string {
-		c := s.claim(name)
+		c := s.getClaim(name)
 		if c.Status.Phase != corev1.ClaimBound {
 			return fmt.Sprintf("claim %s is %s; events: %q", name, c.Status.Phase, s.Events.All())
 		}
@@ -301,7 +301,7 @@ func (s *diskCluster) waitBound(name string) *corev1.PersistentVolume {
 func (s *diskCluster) waitSelectedNodeCleared(name string) {
 	s.t.Helper()
 	runtimetest.Eventually(s.t, func() string {
-		if n := s.claim(name).Annotations[selectedNodeKey]; n != "" {
+		if n := s.getClaim(name).Annotations[selectedNodeKey]; n != "" {
 			return fmt.Sprintf("node %s is still selected; events: %q", n, s.Events.All())
 		}
 		return ""
@@ -420,16 +420,16 @@ func TestProvision_LostResponseCreatesOneVolume(t *testing.T) {
 	s.waitEvent("ProvisioningFailed", "connection reset")
 	h.withLock(func() { h.dropsResponses["a"] = false })
 	s.waitBound("data")
-	if s.createdCount != 1 {
-		t.Errorf("got %d created volumes, want 1", s.createdCount)
+	if s.createdVolumeCount != 1 {
+		t.Errorf("got %d created volumes, want 1", s.createdVolumeCount)
 	}
 }
 
 // The test starts from the state that a previous leader left after each step.
 func TestProvision_ResumesAfterLeaderChange(t *testing.T) {
 	h := newFakeNodes(map[string]int64{"a": 9 * gib, "b": 10 * gib})
-	h.volumes["a"]["default/pvc-of-made"] = gib // has no PV yet
-	h.volumes["a"]["default/pvc-of-left"] = gib // has a placeholder PV, but the PVC still selects the node
+	h.volumeSizesByNodeAndHandle["a"]["default/pvc-of-made"] = gib // has no PV yet
+	h.volumeSizesByNodeAndHandle["a"]["default/pvc-of-left"] = gib // has a placeholder PV, but the PVC still selects the node
 	ref := &corev1.ObjectReference{Kind: "PersistentVolumeClaim", Namespace: "default", Name: "left", UID: "left-behind"}
 	old := &corev1.PersistentVolume{
 		ObjectMeta: metav1.ObjectMeta{Name: "pvc-of-left", Finalizers: []string{"external-provisioner.volume.kubernetes.io/finalizer"}, Annotations: map[string]string{"pv.kubernetes.io/provisioned-by": disks.Driver}},
@@ -453,14 +453,14 @@ func TestProvision_ResumesAfterLeaderChange(t *testing.T) {
 }
 
 // The PVC gets its volume on another node, and the first node's leftover volume is deleted when that node returns.
-func TestProvision_NodeFailsDuringRequest(t *testing.T) {
+func TestProvision_MovesToAnotherNodeWhenNodeFails(t *testing.T) {
 	h := newFakeNodes(map[string]int64{"a": 10 * gib, "b": 10 * gib})
 	h.dropsResponses["a"] = true
 	s := newDiskCluster(t, h)
 	s.createClaim(newClaim("data", "1Gi", withSelectedNode("a")))
 	s.waitEvent("connection reset")
 	h.withLock(func() { h.unreachable["a"] = true })
-	s.setReady("a", corev1.ConditionUnknown)
+	s.setNodeReady("a", corev1.ConditionUnknown)
 	s.Clock.(*runtimetest.Clock).Step(2 * time.Minute)
 	s.waitSelectedNodeCleared("data")
 	s.updateClaim("data", withSelectedNode("b"))
@@ -469,14 +469,14 @@ func TestProvision_NodeFailsDuringRequest(t *testing.T) {
 		t.Errorf("second attempt: got volume %s, want pvc-of-data-1", v.Name)
 	}
 	s.waitVolumes("a:default/pvc-of-data", "b:default/pvc-of-data-1")
-	h.withLock(func() { h.unreachable["a"], h.dropsResponses["a"], h.poolDown["a"] = false, false, true })
-	s.setReady("a", corev1.ConditionTrue)
+	h.withLock(func() { h.unreachable["a"], h.dropsResponses["a"], h.poolDownByNode["a"] = false, false, true })
+	s.setNodeReady("a", corev1.ConditionTrue)
 	s.waitEvent("VolumeFailedDelete", "its disk is away") // this error does not mean that the volume holds data
-	h.withLock(func() { h.poolDown["a"] = false })
+	h.withLock(func() { h.poolDownByNode["a"] = false })
 	s.waitVolumes("b:default/pvc-of-data-1")
 }
 
-func TestProvision_PVCDeletedDuringRequest(t *testing.T) {
+func TestProvision_PVCDeletedMidRequestLeavesNoVolume(t *testing.T) {
 	h := newFakeNodes(map[string]int64{"a": 10 * gib})
 	h.dropsResponses["a"] = true
 	s := newDiskCluster(t, h)
@@ -487,7 +487,7 @@ func TestProvision_PVCDeletedDuringRequest(t *testing.T) {
 	s.waitVolumes()
 }
 
-func TestDeleteVolume_NodeDeleted(t *testing.T) {
+func TestDeleteVolume_RemovesPVADayAfterNodeDeletion(t *testing.T) {
 	h := newFakeNodes(map[string]int64{"a": 10 * gib})
 	s := newDiskCluster(t, h)
 	s.createClaim(newClaim("data", "1Gi", withSelectedNode("a")))
@@ -515,7 +515,7 @@ func TestDeleteVolume_NodeDeleted(t *testing.T) {
 }
 
 // A node that registers again may be Ready from the start. Deletions that waited for it must still proceed.
-func TestDeleteVolume_NodeRejoins(t *testing.T) {
+func TestDeleteVolume_ProceedsWhenNodeRejoins(t *testing.T) {
 	h := newFakeNodes(map[string]int64{"a": 10 * gib})
 	s := newDiskCluster(t, h)
 	s.createClaim(newClaim("data", "1Gi", withSelectedNode("a")))
@@ -608,8 +608,8 @@ func TestProvision_RejectsUnsupportedPVCs(t *testing.T) {
 	})) != 2 {
 		t.Errorf("got events %q, want one pod event for each PVC", s.Events.All())
 	}
-	if s.createdCount != 1 {
-		t.Errorf("got %d created volumes, want 1", s.createdCount)
+	if s.createdVolumeCount != 1 {
+		t.Errorf("got %d created volumes, want 1", s.createdVolumeCount)
 	}
 }
 
@@ -715,7 +715,7 @@ func TestReleasedVolume_RebindWithDeletePolicy(t *testing.T) {
 }
 
 // The data is deleted only with the last PV that refers to it.
-func TestDeleteVolume_SharedByTwoPVs(t *testing.T) {
+func TestDeleteVolume_KeepsDataUntilLastPVIsDeleted(t *testing.T) {
 	t.Parallel()
 	s := newDiskCluster(t, newFakeNodes(map[string]int64{"a": 10 * gib}))
 	s.createClaim(newClaim("data", "1Gi", withSelectedNode("a")))
@@ -748,7 +748,7 @@ func TestExpandVolume_RetriesWithSmallerSize(t *testing.T) {
 	s.waitExplanation("data", "pool default of node a has 9 GiB left")
 	ask("4Gi")
 	runtimetest.Eventually(t, func() string {
-		c := s.claim("data")
+		c := s.getClaim("data")
 		v, err := s.CoreV1().PersistentVolumes().Get(t.Context(), c.Spec.VolumeName, metav1.GetOptions{})
 		if err != nil {
 			return err.Error()

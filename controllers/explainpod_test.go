@@ -57,7 +57,7 @@ func TestExplainPod_IncludesPVCProblems(t *testing.T) {
 	waitExplanation(claim("shared"), 1, "ReadWriteMany is not possible")
 	waitExplanation(pod("of-shared"), 1, "claim shared waits for a supported PVC spec: ReadWriteMany is not possible")
 
-	h.withLock(func() { delete(h.volumes["a"], v.Spec.CSI.VolumeHandle) }) // as if the disk had been replaced
+	h.withLock(func() { delete(h.volumeSizesByNodeAndHandle["a"], v.Spec.CSI.VolumeHandle) }) // as if the disk had been replaced
 	lost := "volume " + v.Spec.CSI.VolumeHandle + " is not on node a"
 	waitExplanation(claim("data"), 1, lost, "mount the disk", "delete the PVC and its pod")
 	waitExplanation(pod("of-data"), 2, lost)

@@ -17,11 +17,11 @@ import (
 func (s *diskCluster) scanOrphans(node string) {
 	s.t.Helper()
 	for range 3 {
-		listCalls := func() (n int) { s.withLock(func() { n = s.listCalls[node] }); return n }
+		listCalls := func() (n int) { s.withLock(func() { n = s.listCallsByNode[node] }); return n }
 		was := listCalls()
 		s.Clock.(*runtimetest.Clock).Step(20 * time.Minute)
-		s.setReady(node, corev1.ConditionUnknown)
-		s.setReady(node, corev1.ConditionTrue)
+		s.setNodeReady(node, corev1.ConditionUnknown)
+		s.setNodeReady(node, corev1.ConditionTrue)
 		runtimetest.Eventually(s.t, func() string {
 			if listCalls() == was {
 				return "node " + node + " is not asked for its volumes"
@@ -43,7 +43,7 @@ func TestOrphans_EmptyLeftoverIsDeleted(t *testing.T) {
 	s := newDiskCluster(t, h, kubeSystem())
 	s.createClaim(newClaim("data", "1Gi", withSelectedNode("a")))
 	s.waitEvent("connection reset")
-	h.withLock(func() { h.dropsResponses["a"], h.poolDown["a"] = false, true })
+	h.withLock(func() { h.dropsResponses["a"], h.poolDownByNode["a"] = false, true })
 	s.waitSelectedNodeCleared("data")
 	s.scanOrphans("a")
 	s.updateClaim("data", withSelectedNode("b"))
@@ -51,7 +51,7 @@ func TestOrphans_EmptyLeftoverIsDeleted(t *testing.T) {
 	if got := s.volumesOnDisk(); !slices.Equal(got, []string{"a:default/pvc-of-data", "b:default/pvc-of-data-1"}) {
 		t.Errorf("got %q, want both volumes: the first must be kept while its PVC is unbound", got)
 	}
-	h.withLock(func() { h.poolDown["a"] = false })
+	h.withLock(func() { h.poolDownByNode["a"] = false })
 	s.scanOrphans("a")
 	s.waitVolumes("b:default/pvc-of-data-1")
 }
@@ -64,7 +64,7 @@ func TestOrphans_PossibleDataGetsRetainedPV(t *testing.T) {
 		"default/pvc-used": {Cluster: "cluster", Claim: "default/db"}, "default/pvc-others": {Cluster: "another", Claim: "default/db"}, "default/By_Hand": {},
 		"default/pvc-new": {Cluster: "cluster", Claim: "default/new"}, // still empty
 	} {
-		h.volumes["a"][handle], h.owners["a:"+handle] = gib, owner
+		h.volumeSizesByNodeAndHandle["a"][handle], h.ownersByVolume["a:"+handle] = gib, owner
 	}
 	h.writtenVolumes["a:default/pvc-used"] = true
 	s := newDiskCluster(t, h, kubeSystem())
@@ -107,15 +107,15 @@ func TestOrphans_PossibleDataGetsRetainedPV(t *testing.T) {
 func TestOrphans_RestoredPVCLosesNoData(t *testing.T) {
 	t.Parallel()
 	h := newFakeNodes(map[string]int64{"a": 9 * gib, "b": 10 * gib})
-	h.volumes["a"]["default/pvc-of-data"], h.writtenVolumes["a:default/pvc-of-data"], h.unreachable["a"] = gib, true, true
+	h.volumeSizesByNodeAndHandle["a"]["default/pvc-of-data"], h.writtenVolumes["a:default/pvc-of-data"], h.unreachable["a"] = gib, true, true
 	s := newDiskCluster(t, h, kubeSystem())
-	s.setReady("a", corev1.ConditionUnknown)
+	s.setNodeReady("a", corev1.ConditionUnknown)
 	s.createClaim(newClaim("data", "1Gi", withSelectedNode("a")))
 	s.waitSelectedNodeCleared("data")
 	s.updateClaim("data", withSelectedNode("b"))
 	s.waitBound("data")
 	h.withLock(func() { h.unreachable["a"] = false })
-	s.setReady("a", corev1.ConditionTrue)
+	s.setNodeReady("a", corev1.ConditionTrue)
 	runtimetest.Eventually(t, func() string {
 		v, err := s.CoreV1().PersistentVolumes().Get(t.Context(), "pvc-of-data", metav1.GetOptions{})
 		if err != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/supply"
 )
 
-func TestAdminSocket_PeerHasNotCaughtUp(t *testing.T) {
+func TestAdminSocket_Returns503UntilPeerCatchesUp(t *testing.T) {
 	behind := &readiness.StoreSync{ReadIndex: func(context.Context) error { return errors.New("no leader") }}
 	p := &Peer{storeSync: behind, snapshots: &snapshots.Manager{Config: snapshots.Config{Sync: behind}}, artifacts: &artifacts.Server{Supply: &supply.Replicator{}}}
 	admin := p.adminHandler()

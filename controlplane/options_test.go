@@ -6,7 +6,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
-func TestNextStart_MissingConfigFile(t *testing.T) {
+func TestNextStart_FailsIfSchedulerConfigIsMissing(t *testing.T) {
 	cfg := peer.Default()
 	o := Options{Load: func() (peer.Config, error) { return cfg, nil }}
 	if err := o.nextStart(); err != nil {

@@ -28,7 +28,7 @@ func putObject(t *testing.T, s *store.Store, kind, name, uid, fields string) {
 	}
 }
 
-func podFields(restartPolicy, node, phase string) string {
+func podFieldsJSON(restartPolicy, node, phase string) string {
 	return fmt.Sprintf(`"spec":{"restartPolicy":%q,"nodeName":%q},"status":{"phase":%q}`, restartPolicy, node, phase)
 }
 
@@ -57,8 +57,8 @@ func TestRestore_UnscheduledPodHasRunSince(t *testing.T) {
 		"a server pod was evicted": {"Always", "u", "n1", "Failed", "Pending on "},
 	} {
 		restored, replaced := store.New(store.Options{}), store.New(store.Options{})
-		putObject(t, restored, "Pod", "p", "u", podFields(c.restartPolicy, "", "Pending"))
-		putObject(t, replaced, "Pod", "p", c.uid, podFields(c.restartPolicy, c.node, c.phase))
+		putObject(t, restored, "Pod", "p", "u", podFieldsJSON(c.restartPolicy, "", "Pending"))
+		putObject(t, replaced, "Pod", "p", c.uid, podFieldsJSON(c.restartPolicy, c.node, c.phase))
 		AmendRestoredState(t.Context(), restored, replaced, "", io.Discard)
 		if got := phaseAndNode(t, restored); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
@@ -75,8 +75,8 @@ func TestRestore_ScheduledPodHasFinishedSince(t *testing.T) {
 		{"Always", "Running", "Failed", "Running on n1"},
 	} {
 		restored, replaced := store.New(store.Options{}), store.New(store.Options{})
-		putObject(t, restored, "Pod", "p", "u", podFields(c.restartPolicy, "n1", c.inSnapshot))
-		putObject(t, replaced, "Pod", "p", "u", podFields(c.restartPolicy, "n1", c.latest))
+		putObject(t, restored, "Pod", "p", "u", podFieldsJSON(c.restartPolicy, "n1", c.inSnapshot))
+		putObject(t, replaced, "Pod", "p", "u", podFieldsJSON(c.restartPolicy, "n1", c.latest))
 		AmendRestoredState(t.Context(), restored, replaced, "", io.Discard)
 		if got := phaseAndNode(t, restored); got != c.want {
 			t.Errorf("%+v: got %q", c, got)
@@ -86,8 +86,8 @@ func TestRestore_ScheduledPodHasFinishedSince(t *testing.T) {
 
 func TestReportReruns_ListsWorkThatMayBeRepeated(t *testing.T) {
 	s := store.New(store.Options{})
-	putObject(t, s, "Pod", "bound", "", podFields("Never", "n1", "Running"))
-	putObject(t, s, "Pod", "server", "", podFields("Always", "", "Pending"))
+	putObject(t, s, "Pod", "bound", "", podFieldsJSON("Never", "n1", "Running"))
+	putObject(t, s, "Pod", "server", "", podFieldsJSON("Always", "", "Pending"))
 	putObject(t, s, "Job", "complete", "", `"status":{"conditions":[{"type":"Complete","status":"True"}]}`)
 	putObject(t, s, "Job", "suspended", "", `"spec":{"suspend":true}`)
 	putObject(t, s, "CronJob", "suspended", "", `"spec":{"suspend":true}`)
@@ -96,7 +96,7 @@ func TestReportReruns_ListsWorkThatMayBeRepeated(t *testing.T) {
 		t.Errorf("got %q, want no output when nothing can run again", &out)
 	}
 
-	putObject(t, s, "Pod", "migration", "", podFields("Never", "", "Pending"))
+	putObject(t, s, "Pod", "migration", "", podFieldsJSON("Never", "", "Pending"))
 	putObject(t, s, "Job", "import", "", `"spec":{}`)
 	putObject(t, s, "CronJob", "invoices", "", `"spec":{}`)
 	putObject(t, s, "Pod", "damaged", "", "")

@@ -24,9 +24,9 @@ func writeTestFile(t *testing.T, path, text string) string {
 	return path
 }
 
-// asMaintainerScript simulates the environment of a maintainer script of the package shop 1.0. In its dpkg database,
+// simulateDpkgMaintainerScript simulates the environment of a maintainer script of the package shop 1.0. In its dpkg database,
 // controld has the given selection state.
-func asMaintainerScript(t *testing.T, selection string) {
+func simulateDpkgMaintainerScript(t *testing.T, selection string) {
 	dir := t.TempDir()
 	const fields = " ok installed\nVersion: 1.0\nArchitecture: all\nMaintainer: nobody\nDescription: a test\n\n"
 	writeTestFile(t, dir+"/status", "Package: controld\nStatus: "+selection+fields+"Package: shop\nStatus: install"+fields)
@@ -43,7 +43,7 @@ func fakeApplicationsAPI(s applications.Status) applicationsAPI {
 
 func TestRemoveApplication_KeepsItWhenControldIsRemoved(t *testing.T) {
 	for selection, wantRemoved := range map[string]bool{"install": true, "hold": true, "deinstall": false, "purge": false} {
-		asMaintainerScript(t, selection)
+		simulateDpkgMaintainerScript(t, selection)
 		file, posted := writeTestFile(t, t.TempDir()+"/shop.yaml", installedMarker), false
 		api := func(ctx context.Context, method string, query url.Values) ([]applications.Status, error) {
 			if posted = posted || method == http.MethodPost; posted {
@@ -59,7 +59,7 @@ func TestRemoveApplication_KeepsItWhenControldIsRemoved(t *testing.T) {
 }
 
 func TestRemoveApplication_ExitStatus(t *testing.T) {
-	asMaintainerScript(t, "install")
+	simulateDpkgMaintainerScript(t, "install")
 	for _, c := range []struct {
 		status  applications.Status
 		wantErr bool
@@ -75,7 +75,7 @@ func TestRemoveApplication_ExitStatus(t *testing.T) {
 }
 
 func TestInstallApplication_PackageOfEarlierRelease(t *testing.T) {
-	asMaintainerScript(t, "install")
+	simulateDpkgMaintainerScript(t, "install")
 	dir := t.TempDir()
 	writeTestFile(t, dir+"/manifests.yaml", "---\n")
 	if err := installApplication(t.Context(), fakeApplicationsAPI(applications.Status{State: applications.Applied}), io.Discard, "shop", dir, dir+"/shop.yaml"); err != nil {

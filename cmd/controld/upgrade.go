@@ -148,7 +148,7 @@ func upgradeStatusCommand() *cobra.Command {
 					_, err := fmt.Fprintln(w, "there has been no upgrade")
 					return err
 				}
-				fmt.Fprintln(w, describeStage(p.Plan))
+				fmt.Fprintln(w, describeUpgradeStage(p.Plan))
 				for _, why := range p.Waits {
 					fmt.Fprintln(w, "  "+why)
 				}
@@ -160,8 +160,8 @@ func upgradeStatusCommand() *cobra.Command {
 	return c
 }
 
-// describeTarget names the packages that a plan installs.
-func describeTarget(p upgrade.Plan) string {
+// describeUpgradeTarget names the packages that a plan installs.
+func describeUpgradeTarget(p upgrade.Plan) string {
 	switch {
 	case p.Back:
 		return "the earlier packages"
@@ -171,17 +171,17 @@ func describeTarget(p upgrade.Plan) string {
 	return p.To
 }
 
-func describeStage(p upgrade.Plan) string {
+func describeUpgradeStage(p upgrade.Plan) string {
 	h, _ := p.Current()
 	prefix := fmt.Sprintf("[%d/%d] %s: ", p.At+1, len(p.Hosts), h)
 	if p.Held && p.Runs() {
 		return prefix + "waiting until the other peers are healthy"
 	}
 	return map[upgrade.Stage]string{
-		upgrade.Preflight: "running the preflight check for " + describeTarget(p),
+		upgrade.Preflight: "running the preflight check for " + describeUpgradeTarget(p),
 		upgrade.Snapshot:  "taking a snapshot",
 		upgrade.Drain:     prefix + "draining",
-		upgrade.Install:   prefix + "installing " + describeTarget(p),
+		upgrade.Install:   prefix + "installing " + describeUpgradeTarget(p),
 		upgrade.Reboot:    prefix + "rebooting",
 		upgrade.Settle:    prefix + "waiting until the cluster is healthy",
 		upgrade.Done:      "done",
@@ -200,7 +200,7 @@ func watchUpgrade(ctx context.Context, out io.Writer, p upgrade.Progress) error 
 				fmt.Fprintf(out, "note: %s\n", n)
 			}
 		}
-		if now := describeStage(p.Plan); now != lastStage {
+		if now := describeUpgradeStage(p.Plan); now != lastStage {
 			lastStage, lastPrinted = now, time.Now()
 			fmt.Fprintf(out, "%4.0fs %s\n", time.Since(began).Seconds(), now)
 		} else if time.Since(lastPrinted) > 30*time.Second && len(p.Waits) > 0 {
@@ -245,14 +245,14 @@ func printOutcome(out io.Writer, p upgrade.Plan) error {
 		return codeError{fmt.Errorf("%w after %d of %d steps; the remaining hosts are unchanged:%s\n`controld upgrade` retries, `controld upgrade back` rolls back", errUpgradeStopped, p.At, len(p.Hosts), why), exitDegraded}
 	case slices.Contains(p.Notes, upgrade.CancelledNote):
 	case len(p.Hosts) == 0:
-		fmt.Fprintf(out, "nothing to do: the hosts have %s\n", describeTarget(p))
+		fmt.Fprintf(out, "nothing to do: the hosts have %s\n", describeUpgradeTarget(p))
 	case p.Check:
 		for _, h := range p.Hosts {
 			fmt.Fprintf(out, "%s would change %s\n", h, strings.Join(slices.Sorted(maps.Keys(h.Before)), " "))
 		}
 		fmt.Fprintln(out, "the preflight check passed")
 	case p.At >= len(p.Hosts):
-		fmt.Fprintf(out, "the hosts have %s\n", describeTarget(p))
+		fmt.Fprintf(out, "the hosts have %s\n", describeUpgradeTarget(p))
 		if len(p.Skip) > 0 {
 			fmt.Fprintf(out, "skipped: %s\n", strings.Join(p.Skip, ", "))
 		}

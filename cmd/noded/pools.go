@@ -6,7 +6,7 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 )
 
-func poolRows(all []disks.Pool, row func(k, format string, args ...any)) {
+func printDiskPoolRows(all []disks.Pool, row func(k, format string, args ...any)) {
 	for _, p := range all {
 		count := fmt.Sprintf("%d volumes", p.Volumes)
 		if p.SnapshotCount > 0 {

@@ -113,7 +113,7 @@ func printStatus(out io.Writer, s noded.Status, problems []string) {
 		if s.Networks.CheckComplete() == nil {
 			row("networks", "%s", s.Networks)
 		}
-		poolRows(s.Pools, row)
+		printDiskPoolRows(s.Pools, row)
 		row("services", "%d by %s, %d in error", s.Services, s.ProxyMode, s.ServicesBad)
 		if len(s.Balancers) > 0 {
 			row("load balancers", "%s", strings.Trim(fmt.Sprint(s.Balancers), "[]"))

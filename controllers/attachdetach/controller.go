@@ -206,7 +206,7 @@ func (c *controller) reconcile(ctx context.Context, name string) (time.Duration,
 	p := decide(node, want, c.held(name, want), c.elsewhere(name), c.clock.Now())
 	if len(waitFor) > 0 {
 		for _, v := range p.withholdExclusive(node, want) {
-			c.reportUnverified(v, waitFor)
+			c.reportUnverifiedNodes(v, waitFor)
 		}
 	}
 	var errs []error

@@ -123,7 +123,7 @@ func (c *controller) volumesInUseWithoutAttachment(node *corev1.Node, have []hel
 	return out, nil
 }
 
-func (c *controller) reportUnverified(v attachable, nodes []string) {
+func (c *controller) reportUnverifiedNodes(v attachable, nodes []string) {
 	const most = 5
 	names := strings.Join(nodes[:min(len(nodes), most)], ", ")
 	if len(nodes) > most {

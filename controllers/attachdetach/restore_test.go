@@ -129,7 +129,7 @@ func (c testCluster) expectAttachmentState(want string) {
 	}
 }
 
-func TestRestore_VolumeMovedAfterTheSnapshot(t *testing.T) {
+func TestRestore_WaitsForMovedVolumeToBeUnmounted(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, true)
 	c.reportVolumesInUse("a")
@@ -144,7 +144,7 @@ func TestRestore_VolumeMovedAfterTheSnapshot(t *testing.T) {
 }
 
 // Earlier releases of noded also report a volume as in use while they are still waiting for it.
-func TestRestore_BothNodesReportTheVolume(t *testing.T) {
+func TestRestore_BlocksMountWhileTwoNodesReportVolume(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, true)
 	c.reportVolumesInUse("a", testVolume.unique())
@@ -181,7 +181,7 @@ func TestRestore_NodeThatNeverReports(t *testing.T) {
 }
 
 // After a relist, a pod that was deleted and created again arrives as one update.
-func TestPodUpdate_ReplacedOnAnotherNode(t *testing.T) {
+func TestPodUpdate_VolumeFollowsRecreatedPodToNewNode(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, false)
 	c.expectAttachmentState("attached [a], may mount [a]")

@@ -49,21 +49,21 @@ type controller struct {
 	queue         runtime.Queue
 	events        *runtime.DedupRecorder
 	clock         clock.PassiveClock
-	elapsed       *elapsed.Record
+	elapsedTime   *elapsed.Record
 
 	mu sync.Mutex
 	// attemptsByClaim holds the CreateVolume calls whose outcome is not known yet, by the PVC's key.
 	attemptsByClaim map[string]provisionAttempt
 	// poolsByNode holds the storage pools that each node last reported.
 	poolsByNode map[string][]disks.Pool
-	// backoffsByClaim records, for each PVC, when a node refused to create its volume or an expansion was refused.
-	backoffsByClaim map[types.UID]map[string]time.Time
+	// backoffStartByClaimAndTarget records, for each PVC, when a node refused to create its volume or an expansion was refused.
+	backoffStartByClaimAndTarget map[types.UID]map[string]time.Time
 	// orphansByNode holds the volumes that have no PV, by node.
 	orphansByNode map[string]nodeOrphans
 	clusterUID    string // empty until it has been read
 
-	refusals        snapshotRefusals
-	orphanSnapshots orphanSnapshots
+	snapshotRefusals snapshotRefusals
+	orphanSnapshots  orphanSnapshots
 }
 
 // provisionAttempt is a request to a node to create the volume of a PVC.
@@ -84,8 +84,8 @@ func New(d runtime.Deps, q runtime.Queue, nodes Nodes, custom dynamic.Interface)
 	c := &controller{
 		client: d.Client, dynamic: custom, nodeClient: nodes, claims: claims.Lister(), volumes: volumes.Lister(), nodes: core.Nodes().Lister(),
 		classes: classes.Lister(), drivers: storage.CSIDrivers().Lister(), csiNodes: csiNodes.Lister(),
-		queue: q, events: runtime.NewDedupRecorder(d.Recorder), clock: d.Clock, elapsed: d.Elapsed,
-		attemptsByClaim: map[string]provisionAttempt{}, poolsByNode: map[string][]disks.Pool{}, backoffsByClaim: map[types.UID]map[string]time.Time{}, orphansByNode: map[string]nodeOrphans{},
+		queue: q, events: runtime.NewDedupRecorder(d.Recorder), clock: d.Clock, elapsedTime: d.Elapsed,
+		attemptsByClaim: map[string]provisionAttempt{}, poolsByNode: map[string][]disks.Pool{}, backoffStartByClaimAndTarget: map[types.UID]map[string]time.Time{}, orphansByNode: map[string]nodeOrphans{},
 	}
 	var err error
 	if c.pods, err = runtime.NewPodIndex(core.Pods().Informer()); err != nil {
@@ -103,14 +103,14 @@ func New(d runtime.Deps, q runtime.Queue, nodes Nodes, custom dynamic.Interface)
 		if !isLocalVolume(v) {
 			return nil
 		}
-		return []string{nodeOf(v)}
+		return []string{nodeNameForPV(v)}
 	}); err != nil {
 		return runtime.Controller{}, err
 	}
 	// Volumes that are due for deletion may be waiting for this node.
 	enqueueDeletions := func(node string) {
 		for _, v := range c.volumesByNode.Get(node) {
-			if decideVolume(v) == volumeDelete {
+			if decideVolumeAction(v) == volumeDelete {
 				q.Add(v.Name)
 			}
 		}
@@ -139,7 +139,7 @@ func New(d runtime.Deps, q runtime.Queue, nodes Nodes, custom dynamic.Interface)
 			runtime.On(volumes.Informer(), runtime.Handlers[*corev1.PersistentVolume]{
 				Add: c.enqueueVolume,
 				Update: func(o, n *corev1.PersistentVolume) {
-					if decideVolume(o) != decideVolume(n) {
+					if decideVolumeAction(o) != decideVolumeAction(n) {
 						c.enqueueVolume(n)
 					}
 				},
@@ -193,7 +193,7 @@ func (c *controller) enqueueClaim(claim *corev1.PersistentVolumeClaim) {
 }
 
 func (c *controller) enqueueVolume(v *corev1.PersistentVolume) {
-	if isLocalVolume(v) && decideVolume(v) != volumeKeep {
+	if isLocalVolume(v) && decideVolumeAction(v) != volumeKeep {
 		c.queue.Add(v.Name)
 	}
 }
@@ -340,21 +340,21 @@ func (c *controller) abandonAttempt(ctx context.Context, key string, current *co
 func (c *controller) startBackoff(claim *corev1.PersistentVolumeClaim, target string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.backoffsByClaim[claim.UID] == nil {
-		c.backoffsByClaim[claim.UID] = map[string]time.Time{}
+	if c.backoffStartByClaimAndTarget[claim.UID] == nil {
+		c.backoffStartByClaimAndTarget[claim.UID] = map[string]time.Time{}
 	}
-	c.backoffsByClaim[claim.UID][target] = c.clock.Now()
+	c.backoffStartByClaimAndTarget[claim.UID][target] = c.clock.Now()
 }
 
 func (c *controller) inBackoff(claim *corev1.PersistentVolumeClaim, target string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	at, ok := c.backoffsByClaim[claim.UID][target]
+	at, ok := c.backoffStartByClaimAndTarget[claim.UID][target]
 	return ok && c.clock.Since(at) < recheckInterval
 }
 
 func (c *controller) clearBackoff(claim *corev1.PersistentVolumeClaim) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.backoffsByClaim, claim.UID)
+	delete(c.backoffStartByClaimAndTarget, claim.UID)
 }

@@ -18,9 +18,9 @@ func (e sourceError) Error() string { return string(e) }
 
 func sourceErrorf(format string, args ...any) error { return sourceError(fmt.Sprintf(format, args...)) }
 
-// sourceOf returns the data source of a PVC, or nil. dataSource and dataSourceRef agree whenever dataSource can express
+// claimDataSourceRef returns the data source of a PVC, or nil. dataSource and dataSourceRef agree whenever dataSource can express
 // the source.
-func sourceOf(claim *corev1.PersistentVolumeClaim) *corev1.TypedObjectReference {
+func claimDataSourceRef(claim *corev1.PersistentVolumeClaim) *corev1.TypedObjectReference {
 	if ref := claim.Spec.DataSourceRef; ref != nil {
 		return ref
 	}
@@ -33,7 +33,7 @@ func sourceOf(claim *corev1.PersistentVolumeClaim) *corev1.TypedObjectReference 
 // usesPopulator reports whether a volume populator fills the PVC's volume. The populator requests an empty volume
 // through a PVC of its own.
 func usesPopulator(claim *corev1.PersistentVolumeClaim) bool {
-	ref := sourceOf(claim)
+	ref := claimDataSourceRef(claim)
 	return ref != nil && !isClaim(ref) && !isSnapshot(ref)
 }
 
@@ -45,9 +45,9 @@ func isSnapshot(ref *corev1.TypedObjectReference) bool {
 	return ptr.Deref(ref.APIGroup, "") == snapshotGroup && ref.Kind == "VolumeSnapshot"
 }
 
-// resolveSource looks up the volume or snapshot to copy for a PVC. It returns nil if the new volume starts empty.
-func (c *controller) resolveSource(ctx context.Context, claim *corev1.PersistentVolumeClaim) (*dataSource, error) {
-	ref := sourceOf(claim)
+// resolveDataSource looks up the volume or snapshot to copy for a PVC. It returns nil if the new volume starts empty.
+func (c *controller) resolveDataSource(ctx context.Context, claim *corev1.PersistentVolumeClaim) (*dataSource, error) {
+	ref := claimDataSourceRef(claim)
 	switch {
 	case ref == nil, usesPopulator(claim):
 		return nil, nil
@@ -74,7 +74,7 @@ func (c *controller) resolveSource(ctx context.Context, claim *corev1.Persistent
 	if err != nil {
 		return nil, err
 	}
-	o := &dataSource{node: nodeOf(v), size: v.Spec.Capacity.Storage().Value(), requestedBytes: source.Spec.Resources.Requests.Storage().Value()}
+	o := &dataSource{node: nodeNameForPV(v), size: v.Spec.Capacity.Storage().Value(), requestedBytes: source.Spec.Resources.Requests.Storage().Value()}
 	if !isLocalVolume(v) || o.node == "" {
 		return nil, sourceErrorf("the volume of source PVC %s does not belong to driver %s: copy the files with a pod that mounts both PVCs", ref.Name, disks.Driver)
 	}

@@ -68,7 +68,7 @@ func (c *controller) expand(ctx context.Context, claim *corev1.PersistentVolumeC
 	if to == nil {
 		return 0, nil
 	}
-	name := nodeOf(v)
+	name := nodeNameForPV(v)
 	if node, err := c.nodes.Get(name); err != nil || !isNodeReady(node) {
 		c.recordEvent(claim, corev1.EventTypeWarning, "VolumeResizeFailed", fmt.Sprintf("the volume is on node %s, which is not ready: it will be expanded when the node is ready again", name))
 		return recheckInterval, nil
@@ -90,13 +90,13 @@ func (c *controller) expand(ctx context.Context, claim *corev1.PersistentVolumeC
 	response := &csi.ControllerExpandVolumeResponse{}
 	err = c.nodeClient.Call(callCtx, name, "ControllerExpandVolume", &csi.ControllerExpandVolumeRequest{
 		VolumeId: v.Spec.CSI.VolumeHandle, CapacityRange: &csi.CapacityRange{RequiredBytes: to.Value()},
-		VolumeCapability: capability(v.Spec.VolumeMode, v.Spec.CSI.FSType, v.Spec.MountOptions),
+		VolumeCapability: csiVolumeCapability(v.Spec.VolumeMode, v.Spec.CSI.FSType, v.Spec.MountOptions),
 	}, response)
 	if err != nil {
 		if status.Code(err) != codes.Aborted { // Aborted means that the expansion is in progress
 			c.recordEvent(claim, corev1.EventTypeWarning, "VolumeResizeFailed", errorMessage(err))
 		}
-		if !isRefusal(err) {
+		if !isDriverRefusal(err) {
 			return 0, runtime.Silent(fmt.Errorf("volume %s: %w", v.Name, err))
 		}
 		c.startBackoff(claim, backoffKey)

@@ -29,10 +29,10 @@ func (c *controller) explain(namespace, name string) ([]runtime.Wait, error) {
 	if err != nil || !shouldProvision(claim, a.class) {
 		return nil, err
 	}
-	if ref := sourceOf(claim); usesPopulator(claim) && a.pv == nil {
+	if ref := claimDataSourceRef(claim); usesPopulator(claim) && a.pv == nil {
 		return []runtime.Wait{{For: fmt.Sprintf("a volume populator to fill it from %s %s: install the populator for that kind if none is running", ref.Kind, ref.Name), By: "you"}}, nil
 	}
-	s := decide(a)
+	s := decideProvisionStep(a)
 	switch s.action {
 	case actionReject:
 		return []runtime.Wait{{For: "a supported PVC spec: " + s.reason, By: "you"}}, nil
@@ -43,7 +43,7 @@ func (c *controller) explain(namespace, name string) ([]runtime.Wait, error) {
 		if warning := c.events.Warning(claim.UID); warning != "" {
 			why = ": " + warning
 		}
-		return []runtime.Wait{{For: fmt.Sprintf("node %s to provision %s in its pool %s%s", s.node, disks.Bytes(claim.Spec.Resources.Requests.Storage().Value()), poolOf(a.class), why), By: by}}, nil
+		return []runtime.Wait{{For: fmt.Sprintf("node %s to provision %s in its pool %s%s", s.node, disks.Bytes(claim.Spec.Resources.Requests.Storage().Value()), poolNameForClass(a.class), why), By: by}}, nil
 	}
 	if why := c.explainNoSpace(a); why != "" {
 		return []runtime.Wait{{For: "free space: " + why, By: "you"}}, nil
@@ -87,7 +87,7 @@ func (c *controller) explainBoundClaim(claim *corev1.PersistentVolumeClaim) []ru
 	if err != nil || !isLocalVolume(v) {
 		return nil
 	}
-	name := nodeOf(v)
+	name := nodeNameForPV(v)
 	node, err := c.nodes.Get(name)
 	switch {
 	case apierrors.IsNotFound(err):

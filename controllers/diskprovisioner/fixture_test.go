@@ -61,7 +61,7 @@ func newFixture(t *testing.T, free map[string]int64) *fixture {
 	for name, bytes := range free {
 		node := readyNode(corev1.ConditionTrue)
 		node.Name, node.Labels = name, map[string]string{corev1.LabelHostname: name}
-		f.addToCaches(node, capacity("local", name, disks.Pool{Free: bytes, Largest: bytes}),
+		f.addToCaches(node, newCSIStorageCapacity("local", name, disks.Pool{Free: bytes, Largest: bytes}),
 			&storagev1.CSINode{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: storagev1.CSINodeSpec{Drivers: []storagev1.CSINodeDriver{{Name: disks.Driver}}}})
 	}
 	return f
@@ -157,7 +157,7 @@ func (f *fixture) snapshotContents() (all []*snapshotContent) {
 		f.t.Fatal(err)
 	}
 	for i := range list.Items {
-		s, err := readContent(&list.Items[i])
+		s, err := parseSnapshotContent(&list.Items[i])
 		if err != nil {
 			f.t.Fatal(err)
 		}

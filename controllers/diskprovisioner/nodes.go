@@ -105,8 +105,8 @@ var grpcCodesByName = func() map[string]codes.Code {
 	return m
 }()
 
-// isRefusal reports whether err means that the node definitely did not perform the request and left no partial result.
-func isRefusal(err error) bool {
+// isDriverRefusal reports whether err means that the node definitely did not perform the request and left no partial result.
+func isDriverRefusal(err error) bool {
 	switch status.Code(err) {
 	case codes.InvalidArgument, codes.OutOfRange, codes.NotFound, codes.AlreadyExists, codes.PermissionDenied,
 		codes.ResourceExhausted, codes.FailedPrecondition, codes.Unimplemented:

@@ -75,7 +75,7 @@ func TestProxy_SeparatesDriverAndTransportErrors(t *testing.T) {
 		"old":  {codes.Unimplemented, true, "its noded is older"},
 	} {
 		err := nodes.Call(t.Context(), node, "CreateVolume", request, answer)
-		if status.Code(err) != want.code || isRefusal(err) != want.refused || !strings.Contains(errorMessage(err), want.text) {
+		if status.Code(err) != want.code || isDriverRefusal(err) != want.refused || !strings.Contains(errorMessage(err), want.text) {
 			t.Errorf("node %s: got %v (%s), want %+v", node, err, status.Code(err), want)
 		}
 	}

@@ -52,10 +52,10 @@ func (c *controller) storageDemandOf(pod *corev1.Pod, in string) (d podStorageDe
 		if err != nil {
 			continue // the scheduler reports a missing claim
 		}
-		if v, err := c.volumes.Get(claim.Spec.VolumeName); err == nil && isLocalVolume(v) && nodeOf(v) != "" {
-			d.node, d.pinnedByClaim = nodeOf(v), name
+		if v, err := c.volumes.Get(claim.Spec.VolumeName); err == nil && isLocalVolume(v) && nodeNameForPV(v) != "" {
+			d.node, d.pinnedByClaim = nodeNameForPV(v), name
 		}
-		if class, err := c.classes.Get(volume.GetPersistentVolumeClaimClass(claim)); err == nil && shouldProvision(claim, class) && poolOf(class) == in {
+		if class, err := c.classes.Get(volume.GetPersistentVolumeClaimClass(claim)); err == nil && shouldProvision(claim, class) && poolNameForClass(class) == in {
 			d.claims = append(d.claims, name)
 			d.bytes += disks.RoundUp(claim.Spec.Resources.Requests.Storage().Value())
 		}
@@ -66,7 +66,7 @@ func (c *controller) storageDemandOf(pod *corev1.Pod, in string) (d podStorageDe
 // explainNoSpaceForPod is explainNoSpace for a claim that would fit somewhere by itself: the pod's other claims or its
 // node affinity may rule those nodes out.
 func (c *controller) explainNoSpaceForPod(pod *corev1.Pod, a claimState, rooms []nodeSpace) string {
-	in := poolOf(a.class)
+	in := poolNameForClass(a.class)
 	d, affinity := c.storageDemandOf(pod, in), nodeaffinity.GetRequiredNodeAffinity(pod)
 	usable := slices.DeleteFunc(slices.Clone(rooms), func(r nodeSpace) bool {
 		node, err := c.nodes.Get(r.node)

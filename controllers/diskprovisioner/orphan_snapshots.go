@@ -61,12 +61,12 @@ func (c *controller) findOrphanSnapshots(ctx context.Context, node *corev1.Node)
 	asking, cancel := context.WithTimeout(ctx, nodeRequestTimeout)
 	defer cancel()
 	onDisk := &csi.ListSnapshotsResponse{}
-	if err := c.nodeClient.Call(asking, node.Name, "ListSnapshots", &csi.ListSnapshotsRequest{}, onDisk); isRefusal(err) {
+	if err := c.nodeClient.Call(asking, node.Name, "ListSnapshots", &csi.ListSnapshotsRequest{}, onDisk); isDriverRefusal(err) {
 		return nil // one of its pools does not work, which the node reports
 	} else if err != nil {
 		return fmt.Errorf("list the snapshots of node %s: %w", node.Name, err)
 	}
-	now := nodeOrphans{lastScan: c.clock.Now(), firstSeen: map[string]time.Time{}}
+	now := nodeOrphans{lastScan: c.clock.Now(), firstSeenByHandle: map[string]time.Time{}}
 	known, found, err := c.knownSnapshots(ctx, node.Name)
 	if apierrors.IsNotFound(err) {
 		c.orphanSnapshots.set(node.Name, now)
@@ -84,11 +84,11 @@ func (c *controller) findOrphanSnapshots(ctx context.Context, node *corev1.Node)
 		if err != nil || known[handle] || known[name] {
 			continue
 		}
-		since, seen := was.firstSeen[handle]
+		since, seen := was.firstSeenByHandle[handle]
 		if !seen {
 			since = now.lastScan
 		}
-		now.firstSeen[handle] = since
+		now.firstSeenByHandle[handle] = since
 		if c.clock.Since(since) < orphanGracePeriod || found >= maxOrphanPVs {
 			continue
 		}
@@ -114,7 +114,7 @@ func (c *controller) knownSnapshots(ctx context.Context, node string) (known map
 	}
 	known = map[string]bool{}
 	for i := range all.Items {
-		s, err := readContent(&all.Items[i])
+		s, err := parseSnapshotContent(&all.Items[i])
 		if err != nil {
 			return nil, 0, err
 		}
@@ -137,7 +137,7 @@ func (c *controller) knownSnapshots(ctx context.Context, node string) (known map
 func (c *controller) orphanSnapshotContent(s *csi.Snapshot, node string) *unstructured.Unstructured {
 	name := fmt.Sprintf("found-%x", sha256.Sum256([]byte(node+"/"+s.GetSnapshotId())))[:38]
 	namespace := metav1.NamespaceSystem
-	if v := c.pvByHandle(s.GetSourceVolumeId()); v != nil && v.Spec.ClaimRef != nil && nodeOf(v) == node {
+	if v := c.pvByHandle(s.GetSourceVolumeId()); v != nil && v.Spec.ClaimRef != nil && nodeNameForPV(v) == node {
 		namespace = v.Spec.ClaimRef.Namespace
 	}
 	return &unstructured.Unstructured{Object: map[string]any{

@@ -42,8 +42,8 @@ const (
 
 // nodeOrphans records when a node was last scanned, and when each of its orphans was first seen, by handle.
 type nodeOrphans struct {
-	lastScan  time.Time
-	firstSeen map[string]time.Time
+	lastScan          time.Time
+	firstSeenByHandle map[string]time.Time
 }
 
 // scanOrphans finds a node's volumes that have no PV, and handles those whose grace period has passed.
@@ -67,17 +67,17 @@ func (c *controller) scanOrphans(ctx context.Context, node *corev1.Node) error {
 	for _, v := range append(slices.Clone(c.volumesByNode.Get(node.Name)), c.volumesByNode.Get("")...) {
 		known[v.Spec.CSI.VolumeHandle] = true
 	}
-	current := nodeOrphans{lastScan: c.clock.Now(), firstSeen: map[string]time.Time{}}
+	current := nodeOrphans{lastScan: c.clock.Now(), firstSeenByHandle: map[string]time.Time{}}
 	var due []disks.VolumeInfo
 	for _, v := range all {
 		if _, _, err := disks.ParseHandle(v.Handle); err != nil || v.Size <= 0 || known[v.Handle] {
 			continue
 		}
-		since, seen := previous.firstSeen[v.Handle]
+		since, seen := previous.firstSeenByHandle[v.Handle]
 		if !seen {
 			since = current.lastScan
 		}
-		current.firstSeen[v.Handle] = since
+		current.firstSeenByHandle[v.Handle] = since
 		if c.clock.Since(since) >= orphanGracePeriod {
 			due = append(due, v)
 		}
@@ -180,7 +180,7 @@ const (
 // classifyOrphan classifies a volume on a node, given all PVs and PVCs of the cluster.
 func classifyOrphan(v disks.VolumeInfo, node, cluster string, volumes []corev1.PersistentVolume, claims []corev1.PersistentVolumeClaim) orphanKind {
 	for i := range volumes {
-		if pv := &volumes[i]; isLocalVolume(pv) && pv.Spec.CSI.VolumeHandle == v.Handle && (nodeOf(pv) == node || nodeOf(pv) == "") {
+		if pv := &volumes[i]; isLocalVolume(pv) && pv.Spec.CSI.VolumeHandle == v.Handle && (nodeNameForPV(pv) == node || nodeNameForPV(pv) == "") {
 			return orphanHasOrAwaitsPV
 		}
 	}
@@ -271,7 +271,7 @@ func (c *controller) storageClassForPool(poolName string) string {
 	}
 	var names []string
 	for _, class := range classes {
-		if class.Provisioner == disks.Driver && poolOf(class) == poolName {
+		if class.Provisioner == disks.Driver && poolNameForClass(class) == poolName {
 			names = append(names, class.Name)
 		}
 	}

@@ -155,7 +155,7 @@ func checkVolumes(t *testing.T, k *runtimetest.Cluster, d *fakeDisk, wantOnDisk,
 	for _, v := range list.(*corev1.PersistentVolumeList).Items {
 		if v.Labels[orphanFoundOnNodeLabel] != "" {
 			names = append(names, v.Name)
-			if v.Spec.PersistentVolumeReclaimPolicy != corev1.PersistentVolumeReclaimRetain || v.Labels[orphanFoundOnNodeLabel] != "a" || nodeOf(&v) != "a" {
+			if v.Spec.PersistentVolumeReclaimPolicy != corev1.PersistentVolumeReclaimRetain || v.Labels[orphanFoundOnNodeLabel] != "a" || nodeNameForPV(&v) != "a" {
 				t.Errorf("%s: got %+v, want a retained PV on node a", v.Name, v)
 			}
 		}
@@ -223,7 +223,7 @@ func TestScanOrphans_RetriesFailedDeletion(t *testing.T) {
 }
 
 // Whenever the PVC is bound during a scan, its volume is neither deleted nor treated as an orphan.
-func TestScanOrphans_PVCBoundDuringScan(t *testing.T) {
+func TestScanOrphans_KeepsVolumeBoundDuringScan(t *testing.T) {
 	for _, blank := range []bool{true, false} {
 		for _, before := range []string{"persistentvolumeclaims", "persistentvolumes", "namespaces"} {
 			d := diskWithVolume("default/pvc-1", blank)

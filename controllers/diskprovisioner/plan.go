@@ -32,7 +32,7 @@ func volumeName(claim *corev1.PersistentVolumeClaim) string {
 	return name
 }
 
-func nextAttempt(claim *corev1.PersistentVolumeClaim) string {
+func nextAttemptNumber(claim *corev1.PersistentVolumeClaim) string {
 	n, _ := strconv.Atoi(claim.Annotations[attemptCountAnnotation]) // an invalid value counts as 0
 	return strconv.Itoa(n + 1)
 }
@@ -65,7 +65,7 @@ type claimState struct {
 	source *dataSource
 	// selectedNode is the PVC's selected node, or nil if that node does not exist.
 	selectedNode *corev1.Node
-	// freeSpace returns the free space of the schedulable nodes. It iterates over all nodes.
+	// freeSpacePerNode returns the free space of the schedulable nodes. It iterates over all nodes.
 	freeSpace func() []nodeSpace
 }
 
@@ -98,14 +98,14 @@ func waitsForConsumer(class *storagev1.StorageClass) bool {
 	return ptr.Deref(class.VolumeBindingMode, storagev1.VolumeBindingImmediate) == storagev1.VolumeBindingWaitForFirstConsumer
 }
 
-// decide returns the next provisioning step for a PVC.
-func decide(a claimState) provisionStep {
+// decideProvisionStep returns the next provisioning step for a PVC.
+func decideProvisionStep(a claimState) provisionStep {
 	if !shouldProvision(a.claim, a.class) {
 		return provisionStep{}
 	}
 	if a.pv != nil {
 		if ref := a.pv.Spec.ClaimRef; ref != nil && ref.UID == placeholderClaimUID {
-			return provisionStep{action: actionNewAttempt, reason: "the leftover volume on node " + nodeOf(a.pv) + " is being deleted"}
+			return provisionStep{action: actionNewAttempt, reason: "the leftover volume on node " + nodeNameForPV(a.pv) + " is being deleted"}
 		}
 		return provisionStep{} // the PV is being bound
 	}
@@ -177,7 +177,7 @@ const maxNodesListed = 3
 
 // noSpaceMessage describes how much space the nodes lack for a volume, starting with the node that lacks least.
 func noSpaceMessage(class *storagev1.StorageClass, want int64, freeSpace []nodeSpace) string {
-	text := fmt.Sprintf("no node has %s in its pool %s", disks.Bytes(want), poolOf(class))
+	text := fmt.Sprintf("no node has %s in its pool %s", disks.Bytes(want), poolNameForClass(class))
 	if len(freeSpace) == 0 {
 		return text + ": no node has a working pool of that name. Run `noded status` on a host to see the state of its pools"
 	}
@@ -198,8 +198,8 @@ func noSpaceMessage(class *storagev1.StorageClass, want int64, freeSpace []nodeS
 	return text + "; " + disks.OvercommitHint
 }
 
-// poolOf returns the name of the storage pool that a StorageClass uses.
-func poolOf(class *storagev1.StorageClass) string {
+// poolNameForClass returns the name of the storage pool that a StorageClass uses.
+func poolNameForClass(class *storagev1.StorageClass) string {
 	return cmp.Or(class.Parameters[disks.ParameterPool], disks.DefaultPool)
 }
 
@@ -209,8 +209,8 @@ func isNodeReady(node *corev1.Node) bool {
 	})
 }
 
-// nodeOf returns the node that a volume is on, or "".
-func nodeOf(v *corev1.PersistentVolume) string {
+// nodeNameForPV returns the node that a volume is on, or "".
+func nodeNameForPV(v *corev1.PersistentVolume) string {
 	if v.Spec.NodeAffinity == nil || v.Spec.NodeAffinity.Required == nil {
 		return ""
 	}
@@ -235,8 +235,8 @@ const (
 	volumeUndeletable                  // the PV is due for deletion, but names no node
 )
 
-// decideVolume returns the next action for a PV.
-func decideVolume(v *corev1.PersistentVolume) volumeAction {
+// decideVolumeAction returns the next action for a PV.
+func decideVolumeAction(v *corev1.PersistentVolume) volumeAction {
 	hasFinalizer, terminating := slices.Contains(v.Finalizers, finalizer), v.DeletionTimestamp != nil
 	if v.Spec.PersistentVolumeReclaimPolicy != corev1.PersistentVolumeReclaimDelete {
 		if hasFinalizer {
@@ -248,7 +248,7 @@ func decideVolume(v *corev1.PersistentVolume) volumeAction {
 	case terminating && !hasFinalizer, v.Status.Phase == corev1.VolumeBound && terminating:
 		return volumeKeep // the volume is already deleted, or its PVC has to be deleted first
 	case v.Status.Phase == corev1.VolumeReleased && v.Spec.ClaimRef != nil && v.Spec.ClaimRef.UID != "", terminating: // a Released PV without a claim is about to become Available
-		if nodeOf(v) == "" {
+		if nodeNameForPV(v) == "" {
 			return volumeUndeletable
 		}
 		return volumeDelete

@@ -79,7 +79,7 @@ func TestDecide_ProvisioningSteps(t *testing.T) {
 			a.claim.Spec.Resources.Requests[corev1.ResourceStorage] = resource.MustParse("10Gi")
 		}), actionWait, "", "no node has 10 GiB in its pool default: c refused it a moment ago, b has 9 GiB, 1 GiB too little, a has 3 GiB, 7 GiB too little"},
 	} {
-		s := decide(c.state)
+		s := decideProvisionStep(c.state)
 		if s.action != c.do || s.node != c.node || !strings.Contains(s.reason, c.why) || (c.why == "") != (s.reason == "") {
 			t.Errorf("%s: got %+v, want %d %q %q", name, s, c.do, c.node, c.why)
 		}
@@ -122,11 +122,11 @@ func TestDecideVolume_ByPhaseAndPolicy(t *testing.T) {
 		if c.phase != corev1.VolumeAvailable {
 			v.Spec.ClaimRef = &corev1.ObjectReference{Name: "data", UID: "1"}
 		}
-		if got := decideVolume(v); got != c.want {
+		if got := decideVolumeAction(v); got != c.want {
 			t.Errorf("%s: got %d, want %d", name, got, c.want)
 		}
 		// A user may clear the claimRef and set the reclaim policy to Delete in the same update.
-		if v.Spec.ClaimRef = nil; !c.terminating && decideVolume(v) == volumeDelete {
+		if v.Spec.ClaimRef = nil; !c.terminating && decideVolumeAction(v) == volumeDelete {
 			t.Errorf("%s, with the claimRef cleared: got volumeDelete, want the volume kept", name)
 		}
 	}

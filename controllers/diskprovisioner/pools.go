@@ -120,7 +120,7 @@ func (c *controller) ensureDriverAndStorageClasses(ctx context.Context, pools []
 		}
 	}
 	for _, p := range working {
-		name := className(p.Name, func(name string) *storagev1.StorageClass {
+		name := storageClassNameForPool(p.Name, func(name string) *storagev1.StorageClass {
 			class, err := c.classes.Get(name)
 			if err != nil {
 				return nil
@@ -147,9 +147,9 @@ func (c *controller) ensureDriverAndStorageClasses(ctx context.Context, pools []
 	return nil
 }
 
-// className returns the name of the StorageClass to create for a pool, or "" for none. If another provisioner's class
+// storageClassNameForPool returns the name of the StorageClass to create for a pool, or "" for none. If another provisioner's class
 // has the preferred name, it falls back to a second name.
-func className(pool string, get func(string) *storagev1.StorageClass) string {
+func storageClassNameForPool(pool string, get func(string) *storagev1.StorageClass) string {
 	names := []string{"local-" + pool}
 	if pool == disks.DefaultPool {
 		names = []string{"local", "local-" + pool}
@@ -218,8 +218,8 @@ func (c *controller) writeCapacities(ctx context.Context, node string, pools []d
 			continue
 		}
 		for _, p := range pools {
-			if p.Name == poolOf(class) && p.Method != disks.None {
-				k := capacity(class.Name, node, p)
+			if p.Name == poolNameForClass(class) && p.Method != disks.None {
+				k := newCSIStorageCapacity(class.Name, node, p)
 				want[k.Name] = k
 			}
 		}
@@ -249,7 +249,7 @@ func (c *controller) writeCapacities(ctx context.Context, node string, pools []d
 	return nil
 }
 
-func capacity(class, node string, p disks.Pool) *storagev1.CSIStorageCapacity {
+func newCSIStorageCapacity(class, node string, p disks.Pool) *storagev1.CSIStorageCapacity {
 	return &storagev1.CSIStorageCapacity{
 		ObjectMeta: metav1.ObjectMeta{
 			Name: fmt.Sprintf("disks-%x", sha256.Sum256([]byte(class+"/"+node)))[:38], Namespace: capacityNamespace,
@@ -269,8 +269,8 @@ func capacityChanged(previous, current int64, exact bool) bool {
 	return d > 0 && (exact || current == 0 || previous == 0 || d >= max(previous/50, 64<<20))
 }
 
-// freeSpace returns the space for a volume of the class on each node that may run the PVC's pod.
-func (c *controller) freeSpace(class *storagev1.StorageClass, claim *corev1.PersistentVolumeClaim) (all []nodeSpace) {
+// freeSpacePerNode returns the space for a volume of the class on each node that may run the PVC's pod.
+func (c *controller) freeSpacePerNode(class *storagev1.StorageClass, claim *corev1.PersistentVolumeClaim) (all []nodeSpace) {
 	nodes, err := c.nodes.List(everything)
 	if err != nil {
 		return nil // listing a cache cannot fail

@@ -43,7 +43,7 @@ func (c *controller) provision(ctx context.Context, key string, claim *corev1.Pe
 	if err != nil {
 		return 0, err
 	}
-	s := decide(a)
+	s := decideProvisionStep(a)
 	switch s.action {
 	case actionReject, actionWait:
 		c.recordEvent(claim, corev1.EventTypeWarning, "ProvisioningFailed", s.reason)
@@ -68,9 +68,9 @@ func (c *controller) provision(ctx context.Context, key string, claim *corev1.Pe
 	return 0, nil
 }
 
-// readClaimState collects the input of decide for a PVC.
+// readClaimState collects the input of decideProvisionStep for a PVC.
 func (c *controller) readClaimState(ctx context.Context, claim *corev1.PersistentVolumeClaim) (a claimState, err error) {
-	a.claim, a.freeSpace = claim, func() []nodeSpace { return c.freeSpace(a.class, claim) }
+	a.claim, a.freeSpace = claim, func() []nodeSpace { return c.freeSpacePerNode(a.class, claim) }
 	if a.class, err = c.classes.Get(volume.GetPersistentVolumeClaimClass(claim)); apierrors.IsNotFound(err) {
 		a.class = nil
 	} else if err != nil {
@@ -84,7 +84,7 @@ func (c *controller) readClaimState(ctx context.Context, claim *corev1.Persisten
 	} else if err != nil {
 		return a, err
 	}
-	if a.source, err = c.resolveSource(ctx, claim); err != nil {
+	if a.source, err = c.resolveDataSource(ctx, claim); err != nil {
 		return a, err
 	}
 	if name := claim.Annotations[volume.AnnSelectedNode]; name != "" {
@@ -104,13 +104,13 @@ func (c *controller) createVolumeAndPV(ctx context.Context, key string, a claimS
 		return time.Second, nil // wait until the PV appears in the cache
 	}
 	if fresh {
-		c.recordEvent(a.claim, corev1.EventTypeNormal, "Provisioning", fmt.Sprintf("node %s is provisioning %s in its pool %s", node, disks.Bytes(a.claim.Spec.Resources.Requests.Storage().Value()), poolOf(a.class)))
+		c.recordEvent(a.claim, corev1.EventTypeNormal, "Provisioning", fmt.Sprintf("node %s is provisioning %s in its pool %s", node, disks.Bytes(a.claim.Spec.Resources.Requests.Storage().Value()), poolNameForClass(a.class)))
 	}
 	cluster, err := c.clusterID(ctx)
 	if err != nil {
 		return 0, err
 	}
-	request, response := createRequest(a, node, cluster), &csi.CreateVolumeResponse{}
+	request, response := newCreateVolumeRequest(a, node, cluster), &csi.CreateVolumeResponse{}
 	callCtx, cancel := context.WithTimeout(ctx, nodeRequestTimeout)
 	defer cancel()
 	err = c.nodeClient.Call(callCtx, node, "CreateVolume", request, response)
@@ -122,9 +122,9 @@ func (c *controller) createVolumeAndPV(ctx context.Context, key string, a claimS
 	}
 	switch {
 	case err == nil:
-	case isRefusal(err):
+	case isDriverRefusal(err):
 		c.forgetAttempt(key)
-		return c.handleRefusal(ctx, a, node, err)
+		return c.handleCreateVolumeRefusal(ctx, a, node, err)
 	case c.clock.Since(since) < unresponsiveNodeTimeout || a.source != nil:
 		if status.Code(err) != codes.Aborted { // Aborted means that the creation is in progress
 			c.recordEvent(a.claim, corev1.EventTypeWarning, "ProvisioningFailed", errorMessage(err)+"; retrying")
@@ -143,14 +143,14 @@ func (c *controller) createVolumeAndPV(ctx context.Context, key string, a claimS
 		return time.Second, nil
 	}
 	c.markAttemptPVCreated(key)
-	c.recordEvent(a.claim, corev1.EventTypeNormal, "ProvisioningSucceeded", fmt.Sprintf("volume %s is on node %s, in its pool %s", v.Name, node, poolOf(a.class)))
+	c.recordEvent(a.claim, corev1.EventTypeNormal, "ProvisioningSucceeded", fmt.Sprintf("volume %s is on node %s, in its pool %s", v.Name, node, poolNameForClass(a.class)))
 	c.queue.Add(nodeKeyPrefix + node) // the scheduler stops counting the claim once it is bound
 	return 0, nil
 }
 
-// handleRefusal handles a node's refusal to create the volume. An earlier request, possibly from another leader, may
+// handleCreateVolumeRefusal handles a node's refusal to create the volume. An earlier request, possibly from another leader, may
 // have created one there, so the next attempt uses a new name to keep the two apart.
-func (c *controller) handleRefusal(ctx context.Context, a claimState, node string, err error) (time.Duration, error) {
+func (c *controller) handleCreateVolumeRefusal(ctx context.Context, a claimState, node string, err error) (time.Duration, error) {
 	c.recordEvent(a.claim, corev1.EventTypeWarning, "ProvisioningFailed", errorMessage(err))
 	if isInvalidRequest(err) || a.source != nil {
 		return recheckInterval, nil
@@ -183,7 +183,7 @@ func (c *controller) reschedule(ctx context.Context, key string, a claimState, w
 // createPlaceholderPV creates a PV without a PVC for a volume that a node may have created, so that the volume is deleted
 // as soon as the node responds.
 func (c *controller) createPlaceholderPV(ctx context.Context, claim *corev1.PersistentVolumeClaim, class *storagev1.StorageClass, node string) error {
-	v := persistentVolume(claimState{claim: claim, class: class}, node, &csi.Volume{VolumeId: disks.Handle(poolOf(class), volumeName(claim))})
+	v := persistentVolume(claimState{claim: claim, class: class}, node, &csi.Volume{VolumeId: disks.Handle(poolNameForClass(class), volumeName(claim))})
 	v.Spec.ClaimRef.UID = placeholderClaimUID
 	v.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimDelete
 	if _, err := c.client.CoreV1().PersistentVolumes().Create(ctx, v, metav1.CreateOptions{}); err != nil && !apierrors.IsAlreadyExists(err) {
@@ -202,7 +202,7 @@ func (c *controller) selectNode(ctx context.Context, claim *corev1.PersistentVol
 		metav1.SetMetaDataAnnotation(&next.ObjectMeta, volume.AnnSelectedNode, node)
 	}
 	if newAttempt {
-		metav1.SetMetaDataAnnotation(&next.ObjectMeta, attemptCountAnnotation, nextAttempt(claim))
+		metav1.SetMetaDataAnnotation(&next.ObjectMeta, attemptCountAnnotation, nextAttemptNumber(claim))
 	}
 	_, err := c.client.CoreV1().PersistentVolumeClaims(claim.Namespace).Update(ctx, next, metav1.UpdateOptions{})
 	if err != nil && !apierrors.IsNotFound(err) {
@@ -215,11 +215,11 @@ func (c *controller) selectNode(ctx context.Context, claim *corev1.PersistentVol
 // driver.
 const reservedParameterPrefix = "csi.storage.k8s.io/"
 
-func createRequest(a claimState, node, cluster string) *csi.CreateVolumeRequest {
+func newCreateVolumeRequest(a claimState, node, cluster string) *csi.CreateVolumeRequest {
 	r := &csi.CreateVolumeRequest{
 		Name:               volumeName(a.claim),
 		CapacityRange:      &csi.CapacityRange{RequiredBytes: a.claim.Spec.Resources.Requests.Storage().Value(), LimitBytes: a.claim.Spec.Resources.Limits.Storage().Value()},
-		VolumeCapabilities: []*csi.VolumeCapability{capability(a.claim.Spec.VolumeMode, a.class.Parameters[disks.ParameterFSType], a.class.MountOptions)},
+		VolumeCapabilities: []*csi.VolumeCapability{csiVolumeCapability(a.claim.Spec.VolumeMode, a.class.Parameters[disks.ParameterFSType], a.class.MountOptions)},
 		Parameters:         map[string]string{},
 		AccessibilityRequirements: &csi.TopologyRequirement{
 			Requisite: []*csi.Topology{{Segments: map[string]string{disks.TopologyKey: node}}},
@@ -231,7 +231,7 @@ func createRequest(a claimState, node, cluster string) *csi.CreateVolumeRequest 
 			r.Parameters[k] = v
 		}
 	}
-	r.Parameters[disks.ParameterPool] = poolOf(a.class) // must match the pool in createPlaceholderPV
+	r.Parameters[disks.ParameterPool] = poolNameForClass(a.class) // must match the pool in createPlaceholderPV
 	r.Parameters[disks.ParameterCluster], r.Parameters[disks.ParameterNamespace], r.Parameters[disks.ParameterClaim] = cluster, a.claim.Namespace, a.claim.Name
 	switch {
 	case a.source == nil:
@@ -243,7 +243,7 @@ func createRequest(a claimState, node, cluster string) *csi.CreateVolumeRequest 
 	return r
 }
 
-func capability(mode *corev1.PersistentVolumeMode, fsType string, options []string) *csi.VolumeCapability {
+func csiVolumeCapability(mode *corev1.PersistentVolumeMode, fsType string, options []string) *csi.VolumeCapability {
 	k := &csi.VolumeCapability{AccessMode: &csi.VolumeCapability_AccessMode{Mode: csi.VolumeCapability_AccessMode_SINGLE_NODE_WRITER}}
 	if ptr.Deref(mode, corev1.PersistentVolumeFilesystem) == corev1.PersistentVolumeBlock {
 		k.AccessType = &csi.VolumeCapability_Block{Block: &csi.VolumeCapability_BlockVolume{}}

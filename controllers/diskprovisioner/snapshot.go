@@ -78,7 +78,7 @@ type snapshotContent struct {
 	} `json:"status"`
 }
 
-func readContent(u *unstructured.Unstructured) (*snapshotContent, error) {
+func parseSnapshotContent(u *unstructured.Unstructured) (*snapshotContent, error) {
 	c := &snapshotContent{}
 	if err := apiruntime.DefaultUnstructuredConverter.FromUnstructured(u.Object, c); err != nil {
 		return nil, fmt.Errorf("read VolumeSnapshotContent %s: %w", u.GetName(), err)
@@ -177,13 +177,13 @@ func decideSnapshotAction(s *snapshotContent) snapshotAction {
 func (c *controller) reconcileSnapshot(ctx context.Context, name string) (time.Duration, error) {
 	u, err := c.dynamic.Resource(snapshotContentsGVR).Get(ctx, name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
-		c.refusals.forget(name)
+		c.snapshotRefusals.forget(name)
 		return 0, nil
 	}
 	if err != nil {
 		return 0, fmt.Errorf("read VolumeSnapshotContent %s: %w", name, err)
 	}
-	s, err := readContent(u)
+	s, err := parseSnapshotContent(u)
 	if err != nil || s.Spec.Driver != disks.Driver {
 		return 0, err
 	}
@@ -198,7 +198,7 @@ func (c *controller) reconcileSnapshot(ctx context.Context, name string) (time.D
 	case snapshotActionDelete:
 		return c.deleteSnapshot(ctx, s)
 	case snapshotActionRemoveFinalizer:
-		return 0, c.patchContent(ctx, s, "", map[string]any{"metadata": map[string]any{
+		return 0, c.patchSnapshotContent(ctx, s, "", map[string]any{"metadata": map[string]any{
 			"resourceVersion": s.ResourceVersion,
 			"finalizers":      slices.DeleteFunc(slices.Clone(s.Finalizers), func(f string) bool { return f == contentFinalizer }),
 		}})
@@ -207,7 +207,7 @@ func (c *controller) reconcileSnapshot(ctx context.Context, name string) (time.D
 	return 0, nil
 }
 
-func (c *controller) patchContent(ctx context.Context, s *snapshotContent, subresource string, patch map[string]any) error {
+func (c *controller) patchSnapshotContent(ctx context.Context, s *snapshotContent, subresource string, patch map[string]any) error {
 	body, err := json.Marshal(patch)
 	if err != nil {
 		return err
@@ -234,7 +234,7 @@ func (c *controller) pvByHandle(handle string) *corev1.PersistentVolume {
 		if !isLocalVolume(v) || v.Spec.CSI.VolumeHandle != handle {
 			return false
 		}
-		_, err := c.nodes.Get(nodeOf(v))
+		_, err := c.nodes.Get(nodeNameForPV(v))
 		return err == nil
 	}
 	if v, err := c.volumes.Get(name); err == nil && live(v) {
@@ -273,14 +273,14 @@ func (c *controller) takeSnapshot(ctx context.Context, s *snapshotContent) (time
 		if v == nil {
 			return recheckInterval, c.markSnapshotFailed(ctx, s, fmt.Sprintf("volume %s or its node no longer exists", s.Spec.Source.VolumeHandle))
 		}
-		node = nodeOf(v)
+		node = nodeNameForPV(v)
 		annotations[snapshotNodeAnnotation] = node
 		if requested := c.claimRequestBytes(v); requested > 0 && requested < v.Spec.Capacity.Storage().Value() {
 			annotations[sourceRequestBytesAnnotation] = strconv.FormatInt(requested, 10)
 		}
 	}
 	if _, creating := s.Annotations[beingCreatedAnnotation]; !creating || s.Annotations[snapshotNodeAnnotation] == "" {
-		if err := c.patchContent(ctx, s, "", annotationsPatch(annotations)); err != nil {
+		if err := c.patchSnapshotContent(ctx, s, "", annotationsPatch(annotations)); err != nil {
 			return 0, err
 		}
 	}
@@ -298,17 +298,17 @@ func (c *controller) takeSnapshot(ctx context.Context, s *snapshotContent) (time
 		if failed := c.markSnapshotFailed(ctx, s, errorMessage(err)); failed != nil {
 			return 0, failed
 		}
-		if !isRefusal(err) {
+		if !isDriverRefusal(err) {
 			return 0, runtime.Silent(fmt.Errorf("snapshot %s on node %s: %w", s.Name, node, err))
 		}
-		c.refusals.recordRefusal(s.Name, c.clock.Now())
-		return retryInterval, c.patchContent(ctx, s, "", annotationsPatch(map[string]any{beingCreatedAnnotation: nil}))
+		c.snapshotRefusals.recordRefusal(s.Name, c.clock.Now())
+		return retryInterval, c.patchSnapshotContent(ctx, s, "", annotationsPatch(map[string]any{beingCreatedAnnotation: nil}))
 	}
 	if err := c.markSnapshotCreated(ctx, s, response.GetSnapshot()); err != nil {
 		return 0, err
 	}
 	c.queue.AddAfter(nodeKeyPrefix+node, poolRefreshDebounce)
-	return 0, c.patchContent(ctx, s, "", annotationsPatch(map[string]any{beingCreatedAnnotation: nil}))
+	return 0, c.patchSnapshotContent(ctx, s, "", annotationsPatch(map[string]any{beingCreatedAnnotation: nil}))
 }
 
 // snapshotParameters returns the parameters of a VolumeSnapshotClass that are passed to the driver.
@@ -337,7 +337,7 @@ func (c *controller) markSnapshotCreated(ctx context.Context, s *snapshotContent
 	if created.GetCreationTime() != nil {
 		at = created.GetCreationTime().AsTime()
 	}
-	return c.patchContent(ctx, s, "status", map[string]any{"status": map[string]any{
+	return c.patchSnapshotContent(ctx, s, "status", map[string]any{"status": map[string]any{
 		"snapshotHandle": created.GetSnapshotId(), "readyToUse": created.GetReadyToUse(), "creationTime": at.UnixNano(), "restoreSize": created.GetSizeBytes(), "error": nil,
 	}})
 }
@@ -347,7 +347,7 @@ func (c *controller) markSnapshotFailed(ctx context.Context, s *snapshotContent,
 	if s.Status.Error.Message == why {
 		return nil
 	}
-	return c.patchContent(ctx, s, "status", map[string]any{"status": map[string]any{
+	return c.patchSnapshotContent(ctx, s, "status", map[string]any{"status": map[string]any{
 		"readyToUse": false, "error": map[string]any{"message": why, "time": c.clock.Now().UTC().Format(time.RFC3339)},
 	}})
 }
@@ -388,7 +388,7 @@ func (c *controller) deleteSnapshot(ctx context.Context, s *snapshotContent) (ti
 	} else if !apierrors.IsNotFound(err) {
 		return 0, err
 	}
-	return 0, c.patchContent(ctx, s, "status", map[string]any{"status": map[string]any{
+	return 0, c.patchSnapshotContent(ctx, s, "status", map[string]any{"status": map[string]any{
 		"snapshotHandle": nil, "readyToUse": nil, "creationTime": nil, "restoreSize": nil,
 	}})
 }
@@ -416,7 +416,7 @@ func (c *controller) snapshotSource(ctx context.Context, claim *corev1.Persisten
 		}
 		return nil, fmt.Errorf("read VolumeSnapshotContent %s: %w", bound, err)
 	}
-	s, err := readContent(u)
+	s, err := parseSnapshotContent(u)
 	if err != nil {
 		return nil, err
 	}

@@ -55,10 +55,10 @@ func (c *controller) refusedSnapshotBackoff(ctx context.Context, s *snapshotCont
 	if strings.HasPrefix(s.Status.Error.Message, abandonedSnapshotMessagePrefix) {
 		return 0, true, nil
 	}
-	if created := s.CreationTimestamp; !created.IsZero() && c.elapsed.Lasted(created.Time) >= retryWindow {
+	if created := s.CreationTimestamp; !created.IsZero() && c.elapsedTime.Lasted(created.Time) >= retryWindow {
 		return 0, true, c.markSnapshotFailed(ctx, s, abandonedSnapshotMessagePrefix+s.Status.Error.Message)
 	}
-	if at, ok := c.refusals.get(s.Name); ok {
+	if at, ok := c.snapshotRefusals.get(s.Name); ok {
 		wait = retryInterval - c.clock.Since(at)
 	}
 	return wait, wait > 0, nil

@@ -35,7 +35,7 @@ func (c *controller) reconcileVolume(ctx context.Context, name string) (time.Dur
 	if err != nil || !isLocalVolume(v) {
 		return 0, err
 	}
-	switch decideVolume(v) {
+	switch decideVolumeAction(v) {
 	case volumeAddFinalizer:
 		next := v.DeepCopy()
 		runtime.AddFinalizer(next, finalizer)
@@ -63,7 +63,7 @@ func (c *controller) updateVolume(ctx context.Context, v *corev1.PersistentVolum
 
 // deleteVolume asks the node to delete a volume, and then deletes the PV.
 func (c *controller) deleteVolume(ctx context.Context, v *corev1.PersistentVolume) (time.Duration, error) {
-	name := nodeOf(v)
+	name := nodeNameForPV(v)
 	node, err := c.nodes.Get(name)
 	switch {
 	case apierrors.IsNotFound(err):
@@ -78,7 +78,9 @@ func (c *controller) deleteVolume(ctx context.Context, v *corev1.PersistentVolum
 		return recheckInterval, err
 	}
 	others := c.volumesByNode.Get(name)
-	if i := slices.IndexFunc(others, func(o *corev1.PersistentVolume) bool { return sameVolume(o, v) && decideVolume(o) != volumeDelete }); i >= 0 {
+	if i := slices.IndexFunc(others, func(o *corev1.PersistentVolume) bool {
+		return sameVolume(o, v) && decideVolumeAction(o) != volumeDelete
+	}); i >= 0 {
 		c.events.Record(v, corev1.EventTypeNormal, "VolumeKept", fmt.Sprintf("the data on node %s is kept because PV %s also refers to it", name, others[i].Name))
 		return 0, c.deletePV(ctx, v)
 	}
@@ -145,7 +147,7 @@ func (c *controller) retainPlaceholder(ctx context.Context, v *corev1.Persistent
 // and a manually rebound PV belongs to its PVC before its phase shows that.
 func (c *controller) confirmDeletion(ctx context.Context, v *corev1.PersistentVolume) (bool, error) {
 	current, err := c.client.CoreV1().PersistentVolumes().Get(ctx, v.Name, metav1.GetOptions{})
-	if apierrors.IsNotFound(err) || err == nil && (current.UID != v.UID || decideVolume(current) != volumeDelete) {
+	if apierrors.IsNotFound(err) || err == nil && (current.UID != v.UID || decideVolumeAction(current) != volumeDelete) {
 		return false, nil
 	}
 	if err != nil {
@@ -180,7 +182,7 @@ func (c *controller) deletePVOfMissingNode(ctx context.Context, v *corev1.Persis
 		return nodeGoneTimeout, c.updateVolume(ctx, next)
 	}
 	if v.DeletionTimestamp == nil {
-		if left := nodeGoneTimeout - c.elapsed.Since(since); left > 0 {
+		if left := nodeGoneTimeout - c.elapsedTime.Since(since); left > 0 {
 			return left, nil
 		}
 	}

@@ -39,7 +39,7 @@ func TestActiveDeadline_IgnoresClockJump(t *testing.T) {
 }
 
 // The pod's finish time is a year in the future, because its node's clock is ahead.
-func TestBackoff_NodeClockAhead(t *testing.T) {
+func TestBackoff_NotExtendedWhenNodeClockIsAhead(t *testing.T) {
 	clock := runtimetest.NewClock(now)
 	record := elapsed.New(clock)
 	pods := parsePods(t, "a:failed")

@@ -117,10 +117,10 @@ type announcers struct {
 	peers []bgpPeer
 }
 
-// explain says why some of a Service's addresses are not announced, or returns "". Unless endpoints is empty, only those
+// explainUnannouncedAddresses says why some of a Service's addresses are not announced, or returns "". Unless endpoints is empty, only those
 // nodes count. A Service without any ready pod gets no explanation here: every Service starts that way. Nor does one
 // in a new cluster, before the first node has reported its status.
-func (x announcers) explain(given []pool.Allocation, endpoints map[string]bool) string {
+func (x announcers) explainUnannouncedAddresses(given []pool.Allocation, endpoints map[string]bool) string {
 	if !slices.ContainsFunc(x.nodes, func(n nodeState) bool { return len(n.Status.Conditions) > 0 }) {
 		return ""
 	}

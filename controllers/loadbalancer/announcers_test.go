@@ -45,10 +45,10 @@ func updateNode(t *testing.T, c *runtimetest.Cluster, name string, change func(*
 }
 
 func TestPool_SkipsNodeAddressesOnSecondaryInterfaces(t *testing.T) {
-	c := runtimetest.New(t, newLoadBalancer("web", nil), nodeWithLinkReport(t, "a", func(r *pool.NodeReport) { r.Addresses = addrs("192.0.2.100") }))
+	c := runtimetest.New(t, newLoadBalancer("web", nil), nodeWithLinkReport(t, "a", func(r *pool.NodeReport) { r.Addresses = parseAddrs("192.0.2.100") }))
 	startController(t, c, fakePoolClient(map[string]string{"office": "192.0.2.100-192.0.2.109"}), Config{})
 	waitAddresses(t, c, map[string]string{"web": "192.0.2.101"})
-	updateNode(t, c, "a", func(r *pool.NodeReport) { r.Addresses = addrs("192.0.2.100", "192.0.2.101") })
+	updateNode(t, c, "a", func(r *pool.NodeReport) { r.Addresses = parseAddrs("192.0.2.100", "192.0.2.101") })
 	waitAddresses(t, c, map[string]string{"web": "192.0.2.102"})
 	awaitEvent(t, c, "AddressLost: the Service gives up 192.0.2.101, which is the address of node a")
 }
@@ -66,7 +66,7 @@ func TestExplain_LastNodeLosesItsLink(t *testing.T) {
 }
 
 func TestAnnouncers_ExplainWhyNoNodeAnnounces(t *testing.T) {
-	addr := addrs("192.0.2.100")[0]
+	addr := parseAddrs("192.0.2.100")[0]
 	altered := func(n *corev1.Node, change func(*corev1.Node)) *corev1.Node { change(n); return n }
 	exclude := func(n *corev1.Node) { n.Labels = labels.Set{corev1.LabelNodeExcludeBalancers: ""} }
 	good, down := nodeWithLinkReport(t, "good", nil), nodeWithLinkReport(t, "down", linkDown)
@@ -91,7 +91,7 @@ func TestAnnouncers_ExplainWhyNoNodeAnnounces(t *testing.T) {
 		"peer of another family": {nodes: []*corev1.Node{good}, way: pool.BGP, peers: []bgpPeer{{nodeSelector: labels.Everything(), families: []string{"IPv6"}}}, want: "ipFamilies"},
 	} {
 		all := announcers{nodes: new(nodeReportCache).update(x.nodes), pools: []*addressPool{{name: "office"}}, peers: x.peers}
-		got := all.explain([]pool.Allocation{{Addr: addr, Pool: "office", Way: x.way}}, x.endpoints)
+		got := all.explainUnannouncedAddresses([]pool.Allocation{{Addr: addr, Pool: "office", Way: x.way}}, x.endpoints)
 		if !strings.Contains(got, x.want) || (got == "") != (x.want == "") {
 			t.Errorf("%s: got %q, want %q", name, got, x.want)
 		}

@@ -148,12 +148,12 @@ func (c *controller) reconcile(ctx context.Context) error {
 		objects[s.uid], ours[s.uid] = o, s
 		toPlan = append(toPlan, s)
 	}
-	c.forgetDeleted(list)
-	allocations := plan(toPlan, pools, taken)
+	c.forgetDeletedServices(list)
+	allocations := planAllocations(toPlan, pools, taken)
 	for _, s := range toPlan {
 		if len(s.unconfirmedAddrs) == 0 {
 			o, a := objects[s.uid], allocations[s.uid]
-			a.announceProblem = announcers.explain(a.addresses, c.endpointNodes(o))
+			a.announceProblem = announcers.explainUnannouncedAddresses(a.addresses, c.endpointNodes(o))
 			errs = append(errs, c.applyAllocation(ctx, o, s, a))
 		}
 	}

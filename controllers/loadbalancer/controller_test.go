@@ -83,7 +83,7 @@ func TestController_AssignsAndKeepsAddresses(t *testing.T) {
 		&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "a"}, Status: corev1.NodeStatus{Addresses: []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: "192.0.2.100"}}}},
 	)
 	custom := fakePoolClient(map[string]string{"office": "192.0.2.100-192.0.2.109"})
-	g := startController(t, c, custom, Config{Reserved: addrs("192.0.2.101")})
+	g := startController(t, c, custom, Config{Reserved: parseAddrs("192.0.2.101")})
 	waitAddresses(t, c, map[string]string{"web": "192.0.2.103", "theirs": "", "elsewhere": "198.51.100.7", "replaced": "192.0.2.102"})
 	c.Settle(t)
 	for name, want := range map[string]string{"web": "192.0.2.103@office", "replaced": "192.0.2.102@office", "elsewhere": "", "theirs": ""} {
@@ -127,7 +127,7 @@ func TestController_NoWritesWithoutPools(t *testing.T) {
 func TestDefaultPool_CreatedFromConfig(t *testing.T) {
 	c := runtimetest.New(t, newLoadBalancer("web", nil))
 	custom := fakePoolClient(nil)
-	startController(t, c, custom, Config{Addresses: ranges(t, "192.0.2.128/28")})
+	startController(t, c, custom, Config{Addresses: parseRanges(t, "192.0.2.128/28")})
 	waitAddresses(t, c, map[string]string{"web": "192.0.2.128"})
 	if _, err := custom.Resource(crdsGVR).Get(t.Context(), "addresspools.network.tripod.dev", metav1.GetOptions{}); err != nil {
 		t.Error(err)
@@ -136,7 +136,7 @@ func TestDefaultPool_CreatedFromConfig(t *testing.T) {
 
 func TestDefaultPool_UnchangedWithoutAnnotation(t *testing.T) {
 	custom := fakePoolClient(map[string]string{defaultPoolName: "192.0.2.1"})
-	c := &controller{dynamic: custom, configuredRanges: ranges(t, "192.0.2.128/28")}
+	c := &controller{dynamic: custom, configuredRanges: parseRanges(t, "192.0.2.128/28")}
 	if err := c.ensureDefaultPool(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -183,10 +183,10 @@ func TestController_NewLeaderKeepsAddresses(t *testing.T) {
 }
 
 func TestPlan_RejectsInvalidRequest(t *testing.T) {
-	office := []*addressPool{{name: "office", ranges: ranges(t, "192.0.2.100", "2001:db8::7")}}
+	office := []*addressPool{{name: "office", ranges: parseRanges(t, "192.0.2.100", "2001:db8::7")}}
 	for requested, want := range map[string]string{"192.0.2.1OO": "is not a valid IP address", "2001:db8::7": "is not in an IP family of the Service"} {
 		s := readService(newLoadBalancer("web", func(s *corev1.Service) { s.Spec.LoadBalancerIP = requested }), nil, office)
-		if a := plan([]*service{s}, office, nil)[s.uid]; len(a.addresses) > 0 || !strings.Contains(a.missingAddrReason, want) {
+		if a := planAllocations([]*service{s}, office, nil)[s.uid]; len(a.addresses) > 0 || !strings.Contains(a.missingAddrReason, want) {
 			t.Errorf("%s: got %+v, want no address and a reason with %q", requested, a, want)
 		}
 	}

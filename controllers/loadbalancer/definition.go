@@ -19,9 +19,9 @@ const crdVersionAnnotation = pool.Group + "/definition"
 
 var (
 	//go:embed addresspools.yaml
-	poolsDefinition []byte
+	addressPoolCRDYAML []byte
 	//go:embed bgppeers.yaml
-	peersDefinition []byte
+	bgpPeerCRDYAML []byte
 )
 
 // definition parses a CustomResourceDefinition.
@@ -33,7 +33,7 @@ func definition(text []byte) *unstructured.Unstructured {
 	return u
 }
 
-func version(definition *unstructured.Unstructured) int {
+func crdVersion(definition *unstructured.Unstructured) int {
 	v, _ := strconv.Atoi(definition.GetAnnotations()[crdVersionAnnotation]) // a missing annotation counts as the oldest version
 	return v
 }
@@ -41,13 +41,13 @@ func version(definition *unstructured.Unstructured) int {
 // ensureCRDs creates the CRDs, or updates older versions of them.
 func (c *controller) ensureCRDs(ctx context.Context) error {
 	client := c.dynamic.Resource(crdsGVR)
-	for _, text := range [][]byte{poolsDefinition, peersDefinition} {
+	for _, text := range [][]byte{addressPoolCRDYAML, bgpPeerCRDYAML} {
 		want := definition(text)
 		have, err := client.Get(ctx, want.GetName(), metav1.GetOptions{})
 		switch {
 		case apierrors.IsNotFound(err):
 			_, err = client.Create(ctx, want, metav1.CreateOptions{})
-		case err == nil && version(have) < version(want):
+		case err == nil && crdVersion(have) < crdVersion(want):
 			want.SetResourceVersion(have.GetResourceVersion())
 			_, err = client.Update(ctx, want, metav1.UpdateOptions{})
 		}

@@ -67,7 +67,7 @@ func checkValidation(t *testing.T, admit func(string) string, specs map[string]s
 }
 
 func TestAddressPoolCRD_Validation(t *testing.T) {
-	admit := newValidator(t, poolsDefinition)
+	admit := newValidator(t, addressPoolCRDYAML)
 	for in, good := range map[string]bool{
 		"192.0.2.100-192.0.2.120": true, " 192.0.2.100 - 192.0.2.120 ": true, "192.0.2.128/28": true, "192.0.2.7": true, "2001:db8::/64": true,
 		"192.0.2.100-120": false, "192.0.2.0/33": false, "lots": false, "": false, "192.0.2.1-192.0.2.2-192.0.2.3": false,
@@ -87,7 +87,7 @@ func TestAddressPoolCRD_Validation(t *testing.T) {
 }
 
 func TestBGPPeerCRD_Validation(t *testing.T) {
-	checkValidation(t, newValidator(t, peersDefinition), map[string]string{
+	checkValidation(t, newValidator(t, bgpPeerCRDYAML), map[string]string{
 		`address: 10.0.0.1, sourceAddress: 10.0.0.2`:                    "",
 		`address: "fd00::1"`:                                            "",
 		`address: router`:                                               "the router's address",
@@ -98,15 +98,15 @@ func TestBGPPeerCRD_Validation(t *testing.T) {
 }
 
 func TestEnsureCRDs_ReplacesOnlyOlderCRDs(t *testing.T) {
-	for had, want := range map[string]int{"1": version(definition(poolsDefinition)), "99": 99} {
-		c, old := &controller{dynamic: fakePoolClient(nil)}, definition(poolsDefinition)
+	for had, want := range map[string]int{"1": crdVersion(definition(addressPoolCRDYAML)), "99": 99} {
+		c, old := &controller{dynamic: fakePoolClient(nil)}, definition(addressPoolCRDYAML)
 		old.SetAnnotations(map[string]string{crdVersionAnnotation: had})
 		client := c.dynamic.Resource(crdsGVR)
 		_, err := client.Create(t.Context(), old, metav1.CreateOptions{})
 		if err = errors.Join(err, c.ensureCRDs(t.Context())); err != nil {
 			t.Fatal(err)
 		}
-		if now, err := client.Get(t.Context(), old.GetName(), metav1.GetOptions{}); err != nil || version(now) != want {
+		if now, err := client.Get(t.Context(), old.GetName(), metav1.GetOptions{}); err != nil || crdVersion(now) != want {
 			t.Errorf("stored version %s: got %v, %v; want version %d", had, now, err, want)
 		}
 		if _, err := client.Get(t.Context(), "bgppeers."+pool.Group, metav1.GetOptions{}); err != nil {
@@ -117,7 +117,7 @@ func TestEnsureCRDs_ReplacesOnlyOlderCRDs(t *testing.T) {
 
 func TestAddressPoolCRD_PrintsProblemByDefault(t *testing.T) {
 	var crd apiextensionsv1.CustomResourceDefinition
-	if err := yaml.Unmarshal(poolsDefinition, &crd); err != nil {
+	if err := yaml.Unmarshal(addressPoolCRDYAML, &crd); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range crd.Spec.Versions[0].AdditionalPrinterColumns {

@@ -24,15 +24,15 @@ type addressPool struct {
 	bgpProblems         []string // why the pool is not advertised over BGP
 }
 
-// withPoolName prefixes each problem with the pool's name, for reporting on a Service.
-func (p *addressPool) withPoolName(problems []string) (out []string) {
+// prefixWithPoolName prefixes each problem with the pool's name, for reporting on a Service.
+func (p *addressPool) prefixWithPoolName(problems []string) (out []string) {
 	for _, what := range problems {
 		out = append(out, "AddressPool "+p.name+": "+what)
 	}
 	return out
 }
 
-func (p *addressPool) assignment(a netip.Addr) pool.Allocation {
+func (p *addressPool) allocationForAddr(a netip.Addr) pool.Allocation {
 	return pool.Allocation{Addr: a, Pool: p.name, Way: p.announceMode}
 }
 
@@ -55,12 +55,12 @@ type service struct {
 	uid, namespace, name string
 	created              time.Time
 	class                string
-	families             []int // IP families, as address lengths in bits: 32 or 128
+	ipFamilies           []int // IP families, as address lengths in bits: 32 or 128
 	preferDualStack      bool  // an address of one family is enough
-	requested            []netip.Addr
-	invalidRequest       string            // why the requested addresses are invalid
+	requestedAddrs       []netip.Addr
+	invalidRequestReason string            // why the requested addresses are invalid
 	requestedPool        string            // the requested pool
-	assigned             []pool.Allocation // addresses that were assigned earlier
+	assignedAddrs        []pool.Allocation // addresses that were assigned earlier
 	unconfirmedAddrs     []pool.Allocation // addresses of a write whose outcome is unknown
 	shareKey             string            // sharing key; empty disables sharing
 	ports                []port
@@ -94,14 +94,14 @@ type allocation struct {
 	announceProblem string
 }
 
-// plan allocates addresses to Services. It is pure and independent of the order of its arguments. taken maps addresses
+// planAllocations allocates addresses to Services. It is pure and independent of the order of its arguments. taken maps addresses
 // that are in use elsewhere to their holder.
 //
 // A Service keeps its address until it requests another. If two Services can no longer share one, the edited Service
 // loses it, or the newer one if both were edited. After a pool change, the operator decides when a Service moves.
 //
 // An address that a plan releases is not reassigned by the same plan, so the allocations can be written in any order.
-func plan(services []*service, pools []*addressPool, taken map[netip.Addr]string) map[string]allocation {
+func planAllocations(services []*service, pools []*addressPool, taken map[netip.Addr]string) map[string]allocation {
 	services, pools = slices.Clone(services), slices.Clone(pools)
 	slices.SortFunc(services, func(a, b *service) int {
 		return cmp.Or(a.created.Compare(b.created), strings.Compare(a.uid, b.uid))
@@ -117,15 +117,17 @@ func plan(services []*service, pools []*addressPool, taken map[netip.Addr]string
 		}
 	}
 	for _, s := range slices.SortedStableFunc(slices.Values(services), func(a, b *service) int { return a.sharedAddrRetentionRank() - b.sharedAddrRetentionRank() }) {
-		out[s.uid] = p.keepAssigned(s)
+		out[s.uid] = p.keepAssignedAddrs(s)
 	}
 	for _, s := range services {
 		out[s.uid] = p.restoreSharedAddress(s, out[s.uid])
 	}
 	// Serve explicit requests first, so that automatic assignment does not take a requested address.
-	slices.SortStableFunc(services, func(a, b *service) int { return boolInt(len(a.requested) == 0) - boolInt(len(b.requested) == 0) })
+	slices.SortStableFunc(services, func(a, b *service) int {
+		return boolInt(len(a.requestedAddrs) == 0) - boolInt(len(b.requestedAddrs) == 0)
+	})
 	for _, s := range services {
-		a := p.assignMissing(s, out[s.uid])
+		a := p.assignMissingAddrs(s, out[s.uid])
 		a.bgpProblems = p.bgpProblems(a.addresses)
 		out[s.uid] = a
 	}
@@ -147,16 +149,16 @@ type planner struct {
 	releasingServicesByAddr map[netip.Addr][]*service
 }
 
-// keepAssigned returns an allocation with the addresses that s has and may keep.
-func (p *planner) keepAssigned(s *service) (a allocation) {
-	for _, g := range s.assigned {
-		from := p.poolOf(g, s)
+// keepAssignedAddrs returns an allocation with the addresses that s has and may keep.
+func (p *planner) keepAssignedAddrs(s *service) (a allocation) {
+	for _, g := range s.assignedAddrs {
+		from := p.poolForAllocation(g, s)
 		if from != nil {
-			g = from.assignment(g.Addr)
+			g = from.allocationForAddr(g.Addr)
 		}
 		wants := s.requestedAddrsInFamily(g.Addr.BitLen())
 		another := len(wants) > 0 && !slices.Contains(wants, g.Addr) || s.requestedPool != "" && g.Pool != s.requestedPool
-		if another || !slices.Contains(s.families, g.Addr.BitLen()) || a.hasFamily(g.Addr.BitLen()) {
+		if another || !slices.Contains(s.ipFamilies, g.Addr.BitLen()) || a.hasFamily(g.Addr.BitLen()) {
 			p.releasingServicesByAddr[g.Addr] = append(p.releasingServicesByAddr[g.Addr], s)
 			continue
 		}
@@ -185,7 +187,7 @@ func (p *planner) bgpProblems(given []pool.Allocation) string {
 	var out []string
 	for _, q := range p.pools {
 		if slices.ContainsFunc(given, func(g pool.Allocation) bool { return g.Pool == q.name }) {
-			out = append(out, q.withPoolName(q.bgpProblems)...)
+			out = append(out, q.prefixWithPoolName(q.bgpProblems)...)
 		}
 	}
 	return strings.Join(out, "; ")
@@ -195,9 +197,9 @@ func (a allocation) hasFamily(family int) bool {
 	return slices.ContainsFunc(a.addresses, func(g pool.Allocation) bool { return g.Addr.BitLen() == family })
 }
 
-// poolOf returns a pool that can assign the address to s. It prefers the requested pool, or else the pool that the
+// poolForAllocation returns a pool that can assign the address to s. It prefers the requested pool, or else the pool that the
 // address came from.
-func (p *planner) poolOf(g pool.Allocation, s *service) (found *addressPool) {
+func (p *planner) poolForAllocation(g pool.Allocation, s *service) (found *addressPool) {
 	for _, q := range p.pools {
 		if q.acceptsService(s) && q.contains(g.Addr) && (found == nil || q.name == cmp.Or(s.requestedPool, g.Pool)) {
 			found = q
@@ -208,7 +210,7 @@ func (p *planner) poolOf(g pool.Allocation, s *service) (found *addressPool) {
 
 // requestedAddrsInFamily returns the requested addresses of one IP family.
 func (s *service) requestedAddrsInFamily(family int) (out []netip.Addr) {
-	for _, a := range s.requested {
+	for _, a := range s.requestedAddrs {
 		if a.BitLen() == family {
 			out = append(out, a)
 		}
@@ -216,15 +218,15 @@ func (s *service) requestedAddrsInFamily(family int) (out []netip.Addr) {
 	return out
 }
 
-// assignMissing assigns s an address for each IP family that has none.
-func (p *planner) assignMissing(s *service, a allocation) allocation {
-	if s.invalidRequest != "" {
-		a.missingAddrReason = s.invalidRequest
+// assignMissingAddrs assigns s an address for each IP family that has none.
+func (p *planner) assignMissingAddrs(s *service, a allocation) allocation {
+	if s.invalidRequestReason != "" {
+		a.missingAddrReason = s.invalidRequestReason
 		return a
 	}
 	var missing []string
 	partialOK := s.preferDualStack
-	for _, family := range s.families {
+	for _, family := range s.ipFamilies {
 		if a.hasFamily(family) {
 			continue
 		}
@@ -240,13 +242,13 @@ func (p *planner) assignMissing(s *service, a allocation) allocation {
 	if len(missing) > 0 && (!partialOK || len(a.addresses) == 0) {
 		for _, q := range p.pools {
 			if q.acceptsService(s) && (s.requestedPool == "" || s.requestedPool == q.name) {
-				missing = append(missing, q.withPoolName(q.rangeProblems)...)
+				missing = append(missing, q.prefixWithPoolName(q.rangeProblems)...)
 			}
 		}
 		a.missingAddrReason = strings.Join(missing, "; ")
 	}
 	slices.SortStableFunc(a.addresses, func(x, y pool.Allocation) int {
-		return cmp.Compare(slices.Index(s.families, x.Addr.BitLen()), slices.Index(s.families, y.Addr.BitLen()))
+		return cmp.Compare(slices.Index(s.ipFamilies, x.Addr.BitLen()), slices.Index(s.ipFamilies, y.Addr.BitLen()))
 	})
 	return a
 }
@@ -299,7 +301,7 @@ func (p *planner) findAddress(s *service, family int) (g pool.Allocation, why st
 		}
 	}
 	if wants := s.requestedAddrsInFamily(family); len(wants) > 0 {
-		return p.findRequested(s, candidates, wants)
+		return p.findRequestedAddr(s, candidates, wants)
 	}
 	if s.requestedPool != "" && len(candidates) == 0 {
 		return g, fmt.Sprintf("there is no AddressPool %s for this Service: see its namespaces and loadBalancerClass", s.requestedPool)
@@ -315,8 +317,8 @@ func (p *planner) findAddress(s *service, family int) (g pool.Allocation, why st
 	}
 	if s.shareKey != "" { // prefer the address of Services with the same sharing key
 		for _, q := range candidates {
-			if a := p.findShared(s, q, family); a.IsValid() {
-				return q.assignment(a), ""
+			if a := p.findShareableAddr(s, q, family); a.IsValid() {
+				return q.allocationForAddr(a), ""
 			}
 		}
 	}
@@ -329,7 +331,7 @@ func (p *planner) findAddress(s *service, family int) (g pool.Allocation, why st
 			}
 			for a := r.First; a.IsValid() && r.Contains(a); a = a.Next() {
 				if !excludedFromAutoAssign(a) && len(p.servicesByAddr[a]) == 0 && p.conflictingHolder(a, s, p.releasingServicesByAddr) == "" {
-					return q.assignment(a), ""
+					return q.allocationForAddr(a), ""
 				}
 			}
 		}
@@ -337,8 +339,8 @@ func (p *planner) findAddress(s *service, family int) (g pool.Allocation, why st
 	return g, fmt.Sprintf("every %s address of AddressPool %s is in use", familyName(family), strings.Join(names, ", "))
 }
 
-// findRequested returns the first requested address that is available to s.
-func (p *planner) findRequested(s *service, candidates []*addressPool, wants []netip.Addr) (g pool.Allocation, why string) {
+// findRequestedAddr returns the first requested address that is available to s.
+func (p *planner) findRequestedAddr(s *service, candidates []*addressPool, wants []netip.Addr) (g pool.Allocation, why string) {
 	var reasons []string
 	for _, a := range wants {
 		i := slices.IndexFunc(candidates, func(q *addressPool) bool { return q.contains(a) })
@@ -350,13 +352,13 @@ func (p *planner) findRequested(s *service, candidates []*addressPool, wants []n
 			reasons = append(reasons, fmt.Sprintf("the requested address %s is in use by %s", a, holder))
 			continue
 		}
-		return candidates[i].assignment(a), ""
+		return candidates[i].allocationForAddr(a), ""
 	}
 	return g, strings.Join(reasons, "; ")
 }
 
-// findShared returns the lowest address of a pool that is in use and that s can share.
-func (p *planner) findShared(s *service, q *addressPool, family int) (best netip.Addr) {
+// findShareableAddr returns the lowest address of a pool that is in use and that s can share.
+func (p *planner) findShareableAddr(s *service, q *addressPool, family int) (best netip.Addr) {
 	for a, users := range p.servicesByAddr {
 		if a.BitLen() == family && len(users) > 0 && q.contains(a) && (!best.IsValid() || a.Less(best)) && p.conflictingHolder(a, s, p.servicesByAddr, p.releasingServicesByAddr) == "" {
 			best = a

@@ -30,10 +30,10 @@ var (
 
 const (
 	kind = "AddressPool"
-	// defaultPoolName names the pool that is created from the configuration, and fromConfigKey is its annotation.
+	// defaultPoolName names the pool that is created from the configuration, and fromConfigAnnotation is its annotation.
 	// Without the annotation, the pool belongs to the operator.
-	defaultPoolName = "default"
-	fromConfigKey   = pool.Group + "/from-configuration"
+	defaultPoolName      = "default"
+	fromConfigAnnotation = pool.Group + "/from-configuration"
 )
 
 // informerStores holds the informer caches of AddressPools and BGPPeers.
@@ -82,8 +82,8 @@ func readPool(o any) (*poolObject, error) {
 	return c, nil
 }
 
-// forPlanner converts the pool to the planner's type. It omits invalid ranges and the cluster's pod and Service CIDRs.
-func (c *poolObject) forPlanner(networks []netip.Prefix) *addressPool {
+// toAddressPool converts the pool to the planner's type. It omits invalid ranges and the cluster's pod and Service CIDRs.
+func (c *poolObject) toAddressPool(networks []netip.Prefix) *addressPool {
 	p := &addressPool{name: c.Name, assignOnlyOnRequest: c.Spec.AutoAssign != nil && !*c.Spec.AutoAssign, namespaces: c.Spec.Namespaces, class: c.Spec.LoadBalancerClass}
 	if slices.Contains(c.Spec.Announce, "BGP") {
 		if p.announceMode = pool.BGP; slices.Contains(c.Spec.Announce, "Segment") {
@@ -111,8 +111,8 @@ func (c *poolObject) forPlanner(networks []netip.Prefix) *addressPool {
 	return p
 }
 
-// missingPeers describes the BGPPeers that a BGP pool needs and that do not exist.
-func (c *poolObject) missingPeers(peers []string) []string {
+// missingBGPPeers describes the BGPPeers that a BGP pool needs and that do not exist.
+func (c *poolObject) missingBGPPeers(peers []string) []string {
 	missing := slices.DeleteFunc(slices.Clone(c.Spec.BGP.Peers), func(name string) bool { return slices.Contains(peers, name) })
 	switch {
 	case len(missing) > 0:
@@ -179,7 +179,7 @@ func (c *controller) ensureDefaultPool(ctx context.Context) error {
 	if apierrors.IsNotFound(err) {
 		_, err = client.Create(ctx, &unstructured.Unstructured{Object: map[string]any{
 			"apiVersion": addressPoolsGVR.GroupVersion().String(), "kind": kind,
-			"metadata": map[string]any{"name": defaultPoolName, "annotations": map[string]any{fromConfigKey: "controld.yaml"}},
+			"metadata": map[string]any{"name": defaultPoolName, "annotations": map[string]any{fromConfigAnnotation: "controld.yaml"}},
 			"spec":     map[string]any{"addresses": addresses},
 		}}, metav1.CreateOptions{})
 		if err != nil {
@@ -190,7 +190,7 @@ func (c *controller) ensureDefaultPool(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read AddressPool %s: %w", defaultPoolName, err)
 	}
-	if _, ours := have.GetAnnotations()[fromConfigKey]; !ours {
+	if _, ours := have.GetAnnotations()[fromConfigAnnotation]; !ours {
 		return nil
 	}
 	now, _, _ := unstructured.NestedSlice(have.Object, "spec", "addresses")
@@ -271,9 +271,9 @@ func readPools(known *informerStores, networks []netip.Prefix) (all []*poolObjec
 		if err != nil {
 			continue // the API server validates the schema
 		}
-		d := p.forPlanner(networks)
+		d := p.toAddressPool(networks)
 		if d.announceMode.Routed() {
-			d.bgpPeerNames, d.bgpProblems = p.Spec.BGP.Peers, p.missingPeers(known.peers.ListKeys())
+			d.bgpPeerNames, d.bgpProblems = p.Spec.BGP.Peers, p.missingBGPPeers(known.peers.ListKeys())
 		}
 		p.problems = slices.Concat(d.rangeProblems, d.bgpProblems)
 		all = append(all, p)

@@ -34,7 +34,7 @@ func readService(o *corev1.Service, unconfirmed []pool.Allocation, pools []*addr
 		}
 		a = a.Unmap()
 		if i := slices.IndexFunc(annotated, func(g pool.Allocation) bool { return g.Addr == a }); i >= 0 {
-			s.assigned = append(s.assigned, annotated[i])
+			s.assignedAddrs = append(s.assignedAddrs, annotated[i])
 			continue
 		}
 		// An address in one of our pools is ours even without the annotation, which is lost when a client replaces the
@@ -44,18 +44,18 @@ func readService(o *corev1.Service, unconfirmed []pool.Allocation, pools []*addr
 			foreign = true
 			continue
 		}
-		s.assigned = append(s.assigned, ofClass[i].assignment(a))
+		s.assignedAddrs = append(s.assignedAddrs, ofClass[i].allocationForAddr(a))
 	}
-	if foreign || len(s.assigned) == 0 && len(ofClass) == 0 {
+	if foreign || len(s.assignedAddrs) == 0 && len(ofClass) == 0 {
 		return nil
 	}
 	s.unconfirmedAddrs = unconfirmed
 	s.grantedSharingDigest, s.lostSharedAddrs = recordedSharingDigest(o), parseLostSharedAddrs(o)
 	for _, f := range o.Spec.IPFamilies {
-		s.families = append(s.families, map[corev1.IPFamily]int{corev1.IPv4Protocol: 32, corev1.IPv6Protocol: 128}[f])
+		s.ipFamilies = append(s.ipFamilies, map[corev1.IPFamily]int{corev1.IPv4Protocol: 32, corev1.IPv6Protocol: 128}[f])
 	}
-	if len(s.families) == 0 {
-		s.families = []int{32}
+	if len(s.ipFamilies) == 0 {
+		s.ipFamilies = []int{32}
 	}
 	s.preferDualStack = o.Spec.IPFamilyPolicy != nil && *o.Spec.IPFamilyPolicy == corev1.IPFamilyPolicyPreferDualStack
 	requested := o.Annotations[pool.AddressesKey]
@@ -67,11 +67,11 @@ func readService(o *corev1.Service, unconfirmed []pool.Allocation, pools []*addr
 		switch a, err := netip.ParseAddr(item); {
 		case item == "":
 		case err != nil || a.Zone() != "":
-			s.invalidRequest = fmt.Sprintf("the requested address %q is not a valid IP address: fix spec.loadBalancerIP or annotation %s", item, pool.AddressesKey)
-		case !slices.Contains(s.families, a.Unmap().BitLen()) && !s.preferDualStack:
-			s.invalidRequest = fmt.Sprintf("the requested address %s is not in an IP family of the Service: check spec.ipFamilies", a)
+			s.invalidRequestReason = fmt.Sprintf("the requested address %q is not a valid IP address: fix spec.loadBalancerIP or annotation %s", item, pool.AddressesKey)
+		case !slices.Contains(s.ipFamilies, a.Unmap().BitLen()) && !s.preferDualStack:
+			s.invalidRequestReason = fmt.Sprintf("the requested address %s is not in an IP family of the Service: check spec.ipFamilies", a)
 		default:
-			s.requested = append(s.requested, a.Unmap())
+			s.requestedAddrs = append(s.requestedAddrs, a.Unmap())
 		}
 	}
 	for _, p := range o.Spec.Ports {

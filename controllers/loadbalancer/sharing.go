@@ -51,9 +51,9 @@ func (s *service) sharedAddrRetentionRank() int {
 func (p *planner) restoreSharedAddress(s *service, a allocation) allocation {
 	for _, addr := range s.lostSharedAddrs {
 		family := addr.BitLen()
-		from := p.poolOf(pool.Allocation{Addr: addr}, s)
+		from := p.poolForAllocation(pool.Allocation{Addr: addr}, s)
 		inUse := slices.ContainsFunc(p.servicesByAddr[addr], func(o *service) bool { return o.shareKey == s.shareKey })
-		if s.shareKey == "" || !inUse || slices.Contains(p.servicesByAddr[addr], s) || len(s.requestedAddrsInFamily(family)) > 0 || !slices.Contains(s.families, family) ||
+		if s.shareKey == "" || !inUse || slices.Contains(p.servicesByAddr[addr], s) || len(s.requestedAddrsInFamily(family)) > 0 || !slices.Contains(s.ipFamilies, family) ||
 			from == nil || s.requestedPool != "" && s.requestedPool != from.name {
 			continue
 		}
@@ -70,7 +70,7 @@ func (p *planner) restoreSharedAddress(s *service, a allocation) allocation {
 			a.addrsOutsidePools, a.unadvertisedAddrs = slices.DeleteFunc(a.addrsOutsidePools, isInterim), slices.DeleteFunc(a.unadvertisedAddrs, isInterim)
 		}
 		a.lostSharedAddrs = slices.DeleteFunc(a.lostSharedAddrs, func(d netip.Addr) bool { return d.BitLen() == family })
-		a.addresses = append(a.addresses, from.assignment(addr))
+		a.addresses = append(a.addresses, from.allocationForAddr(addr))
 		p.servicesByAddr[addr] = append(p.servicesByAddr[addr], s)
 	}
 	slices.SortFunc(a.lostSharedAddrs, netip.Addr.Compare)

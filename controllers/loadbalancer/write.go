@@ -34,11 +34,11 @@ func isManaged(o *corev1.Service) bool {
 // writeState is what the controller knows about a Service beyond the cache.
 type writeState struct {
 	latestKnownService *corev1.Service // a version that the cache may not have yet
-	// pendingPatch is a patch whose outcome is unknown. It is conditional on baseVersion, so it can no longer take
+	// pendingPatch is a patch whose outcome is unknown. It is conditional on baseResourceVersion, so it can no longer take
 	// effect once the Service has another resource version.
-	pendingPatch []byte
-	baseVersion  string
-	addresses    []pool.Allocation
+	pendingPatch        []byte
+	baseResourceVersion string
+	addresses           []pool.Allocation
 }
 
 // latestService returns the newest known version of a Service. It retries a patch whose outcome is unknown. If the outcome is
@@ -51,7 +51,7 @@ func (c *controller) latestService(ctx context.Context, s *corev1.Service) (_ *c
 	if w.latestKnownService != nil && isOlderVersion(s, w.latestKnownService) {
 		s = w.latestKnownService
 	}
-	if w.pendingPatch != nil && s.ResourceVersion == w.baseVersion {
+	if w.pendingPatch != nil && s.ResourceVersion == w.baseResourceVersion {
 		if s, err = c.patchStatus(ctx, s, w.pendingPatch, w.addresses); err != nil && c.uncachedWrites[s.UID].pendingPatch != nil {
 			return s, w.addresses, err
 		}
@@ -87,14 +87,14 @@ func (c *controller) patchStatus(ctx context.Context, o *corev1.Service, patch [
 			c.uncachedWrites[o.UID] = writeState{latestKnownService: now}
 			return now, runtime.Silent(err)
 		}
-		c.uncachedWrites[o.UID] = writeState{latestKnownService: w.latestKnownService, pendingPatch: patch, baseVersion: o.ResourceVersion, addresses: addresses}
+		c.uncachedWrites[o.UID] = writeState{latestKnownService: w.latestKnownService, pendingPatch: patch, baseResourceVersion: o.ResourceVersion, addresses: addresses}
 	default:
-		c.uncachedWrites[o.UID] = writeState{latestKnownService: w.latestKnownService, pendingPatch: patch, baseVersion: o.ResourceVersion, addresses: addresses}
+		c.uncachedWrites[o.UID] = writeState{latestKnownService: w.latestKnownService, pendingPatch: patch, baseResourceVersion: o.ResourceVersion, addresses: addresses}
 	}
 	return o, fmt.Errorf("assign an address to Service %s/%s: %w", o.Namespace, o.Name, err)
 }
 
-func (c *controller) forgetDeleted(list []*corev1.Service) {
+func (c *controller) forgetDeletedServices(list []*corev1.Service) {
 	exists := map[types.UID]bool{}
 	for _, s := range list {
 		exists[s.UID] = true
@@ -139,7 +139,7 @@ func (c *controller) applyAllocation(ctx context.Context, o *corev1.Service, s *
 		c.events.Event(o, corev1.EventTypeWarning, "AddressLost", why)
 	}
 	for _, g := range a.addresses {
-		if !slices.ContainsFunc(s.assigned, func(h pool.Allocation) bool { return h.Addr == g.Addr }) {
+		if !slices.ContainsFunc(s.assignedAddrs, func(h pool.Allocation) bool { return h.Addr == g.Addr }) {
 			c.events.Eventf(o, corev1.EventTypeNormal, "AddressAssigned", "assigned %s from AddressPool %s", g.Addr, g.Pool)
 		}
 	}

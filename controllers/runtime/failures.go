@@ -10,8 +10,8 @@ const maxSilentRetries = 5
 
 // reconcileFailures remembers the error of each key whose latest reconcile failed. The zero value is ready for use.
 type reconcileFailures struct {
-	mu     sync.Mutex
-	errors map[string]error
+	mu          sync.Mutex
+	errorsByKey map[string]error
 }
 
 // record notes the result of a reconcile that had failed retries times before.
@@ -19,13 +19,13 @@ func (f *reconcileFailures) record(key string, err error, retries int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err == nil || isSilent(err) && retries < maxSilentRetries {
-		delete(f.errors, key)
+		delete(f.errorsByKey, key)
 		return
 	}
-	if f.errors == nil {
-		f.errors = map[string]error{}
+	if f.errorsByKey == nil {
+		f.errorsByKey = map[string]error{}
 	}
-	f.errors[key] = err
+	f.errorsByKey[key] = err
 }
 
 // explainFailure reports the object's failing reconcile, if there is one.
@@ -36,7 +36,7 @@ func (f *reconcileFailures) explainFailure(controller, namespace, name string) [
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if err := f.errors[key]; err != nil {
+	if err := f.errorsByKey[key]; err != nil {
 		return []Wait{{For: fmt.Sprintf("a step that failed and is being retried: %v", err), By: "controller " + controller}}
 	}
 	return nil

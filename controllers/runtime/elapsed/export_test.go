@@ -13,7 +13,7 @@ func Save(r *Record, ctx context.Context, client kubernetes.Interface) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.advanceToNow()
-	return save(ctx, client, r.spans)
+	return saveClockSpans(ctx, client, r.spans)
 }
 
 // Stored is the ConfigMap with the given text.

@@ -28,7 +28,7 @@ const (
 // ends.
 func (r *Record) Resume(ctx context.Context, client kubernetes.Interface, log *slog.Logger) {
 	for logged := false; ; logged = true {
-		err := r.load(ctx, client)
+		err := r.loadClockSpans(ctx, client)
 		if err == nil || ctx.Err() != nil {
 			return
 		}
@@ -43,7 +43,7 @@ func (r *Record) Resume(ctx context.Context, client kubernetes.Interface, log *s
 	}
 }
 
-func (r *Record) load(ctx context.Context, client kubernetes.Interface) error {
+func (r *Record) loadClockSpans(ctx context.Context, client kubernetes.Interface) error {
 	m, err := client.CoreV1().ConfigMaps(metav1.NamespaceSystem).Get(ctx, Name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return nil
@@ -66,7 +66,7 @@ func (r *Record) load(ctx context.Context, client kubernetes.Interface) error {
 	}
 	own.At = last.end()
 	r.spans = spans
-	r.add(own)
+	r.addClockSpan(own)
 	return nil
 }
 
@@ -84,7 +84,7 @@ func (r *Record) Keep(ctx context.Context, client kubernetes.Interface, log *slo
 			log.Warn("the clock of this host has jumped; age-based deletion uses the time that really elapsed", "now", last.From)
 		}
 		known = len(spans)
-		if err := save(ctx, client, spans); err != nil && ctx.Err() == nil {
+		if err := saveClockSpans(ctx, client, spans); err != nil && ctx.Err() == nil {
 			log.Debug("cannot save the clock history; retrying in a minute", "err", err)
 		}
 		select {
@@ -95,7 +95,7 @@ func (r *Record) Keep(ctx context.Context, client kubernetes.Interface, log *slo
 	}
 }
 
-func save(ctx context.Context, client kubernetes.Interface, spans []steadyClockSpan) error {
+func saveClockSpans(ctx context.Context, client kubernetes.Interface, spans []steadyClockSpan) error {
 	b, err := json.Marshal(spans)
 	if err != nil {
 		return err

@@ -68,11 +68,11 @@ func (r *Record) advanceToNow() time.Duration {
 		return last.end()
 	}
 	last.To = last.To.Add(passed)
-	r.add(steadyClockSpan{From: wall, To: wall, At: last.end()})
+	r.addClockSpan(steadyClockSpan{From: wall, To: wall, At: last.end()})
 	return r.spans[len(r.spans)-1].At
 }
 
-func (r *Record) add(s steadyClockSpan) {
+func (r *Record) addClockSpan(s steadyClockSpan) {
 	r.spans = append(r.spans, s)
 	if n := len(r.spans) - maxClockSpans; n > 0 {
 		r.spans = slices.Delete(r.spans, 0, n)

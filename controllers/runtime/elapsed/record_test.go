@@ -44,7 +44,7 @@ func TestSince_IgnoresClockJumps(t *testing.T) {
 	}
 }
 
-func TestSince_DatesOutsideRecord(t *testing.T) {
+func TestSince_FutureAndPreStartDatesBeginAtAgeZero(t *testing.T) {
 	c := runtimetest.NewClock(testStartTime)
 	r := elapsed.New(c)
 	ahead, older := testStartTime.Add(year), testStartTime.Add(-year)
@@ -81,7 +81,7 @@ func TestLasted_TrustsDatesBeforeRecord(t *testing.T) {
 
 // An ordinary leader change does not reset ages. A cluster shutdown or a leader with a wrong clock does not increase
 // them.
-func TestResume_AfterLeaderChange(t *testing.T) {
+func TestResume_KeepsAgesAfterLeaderChange(t *testing.T) {
 	for _, c := range []struct {
 		name           string
 		downtime, jump time.Duration
@@ -114,7 +114,7 @@ func TestResume_AfterLeaderChange(t *testing.T) {
 	}
 }
 
-func TestPassed_ClockJumpsOverDeadline(t *testing.T) {
+func TestPassed_ClockJumpDoesNotExpireDeadlineImmediately(t *testing.T) {
 	c := runtimetest.NewClock(testStartTime)
 	r := elapsed.New(c)
 	end := testStartTime.Add(2 * time.Hour)
@@ -130,7 +130,7 @@ func TestPassed_ClockJumpsOverDeadline(t *testing.T) {
 }
 
 // Invalid ConfigMap data neither increases any age nor blocks the controllers.
-func TestResume_CorruptRecord(t *testing.T) {
+func TestResume_IgnoresCorruptConfigMap(t *testing.T) {
 	for _, text := range []string{"", "x", "[]", `[{"from":1}]`, `{}`} {
 		api, clock := runtimetest.New(t, elapsed.Stored(text)), runtimetest.NewClock(testStartTime)
 		r := elapsed.New(clock)
