@@ -76,7 +76,7 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 	if err := p.startPolicyFeed(ctx, api, policies); err != nil {
 		return err
 	}
-	api.Informers().Core().V1().Nodes().Informer() // for localapi.Handle.Cached
+	api.Informers().Core().V1().Nodes().Informer() // for localapi.Handle.CachedNodesAndPods
 	kube, err := kubernetes.NewForConfig(api.LoopbackConfig())
 	if err != nil {
 		return fmt.Errorf("make client: %w", err)

@@ -121,7 +121,7 @@ func (k *CARotator) Settle(ctx context.Context, clockTrusted bool) error {
 
 // reconcileStep performs one step. done is true if there was nothing to do.
 func (k *CARotator) reconcileStep(ctx context.Context, clockTrusted bool) (done bool, err error) {
-	seen, rev, err := k.observe(ctx, false)
+	seen, rev, err := k.observeRotationState(ctx, false)
 	if err != nil {
 		return false, err
 	}
@@ -161,9 +161,9 @@ func (k *CARotator) reconcileStep(ctx context.Context, clockTrusted bool) (done 
 	return true, k.publishPeerReport(ctx, seen.Known)
 }
 
-// observe returns the current state and the revision of the document's last change. If nodes is set, it includes the
+// observeRotationState returns the current state and the revision of the document's last change. If nodes is set, it includes the
 // nodes' certificates.
-func (k *CARotator) observe(ctx context.Context, nodes bool) (Observation, int64, error) {
+func (k *CARotator) observeRotationState(ctx context.Context, nodes bool) (Observation, int64, error) {
 	s := Observation{Now: k.Now(), Leading: k.Leading(), Cluster: k.Cluster, Encryption: k.Encryption()}
 	var err error
 	if s.Known, err = k.Dir.Generations(); err != nil {
@@ -289,7 +289,7 @@ func (k *CARotator) Change(ctx context.Context, f func(Observation) (*seal.Conte
 			return err
 		}
 		k.syncMu.Lock()
-		seen, rev, err := k.observe(ctx, true)
+		seen, rev, err := k.observeRotationState(ctx, true)
 		k.syncMu.Unlock()
 		if err != nil {
 			return err

@@ -69,7 +69,7 @@ func (c *cluster) newRotator(name string) *CARotator {
 	})
 }
 
-func (c *cluster) reconcile(names ...string) {
+func (c *cluster) reconcilePeers(names ...string) {
 	c.t.Helper()
 	for _, n := range names {
 		if err := c.newRotator(n).Settle(c.t.Context(), false); err != nil {
@@ -130,7 +130,7 @@ func TestRotation_CrashAfterEveryStep(t *testing.T) {
 	for seed := range uint64(3) {
 		names := []string{"a", "b", "c"}
 		c := newCluster(t, names...)
-		c.reconcile("a", "b", "c", "a")
+		c.reconcilePeers("a", "b", "c", "a")
 		c.now = c.now.Add(pki.AuthorityLifetime / 100 * 81) // the CAs are now due for rotation
 		for _, n := range names {
 			c.issueCertificates(n)
@@ -178,7 +178,7 @@ func TestRotation_CrashAfterEveryStep(t *testing.T) {
 // An operator or a script may repeat the command.
 func TestRotation_RepeatedRequest(t *testing.T) {
 	c := newCluster(t, "a")
-	c.reconcile("a")
+	c.reconcilePeers("a")
 	for i, step := range []struct {
 		after  time.Duration
 		change func(Observation) (*seal.Contents, error)
@@ -186,24 +186,24 @@ func TestRotation_RepeatedRequest(t *testing.T) {
 	}{{0, Rotation, 2}, {time.Minute, Rotation, 2}, {time.Hour, Rotation, 3}, {0, Retirement, 3}, {0, Rotation, 4}} {
 		c.now = c.now.Add(step.after)
 		c.issueCertificates("a")
-		c.reconcile("a")
+		c.reconcilePeers("a")
 		if err := c.newRotator("a").Change(t.Context(), step.change); err != nil {
 			t.Fatal(err)
 		}
 		if got := c.decryptedDocument("a").Authorities[0].Number; got != step.want {
 			t.Errorf("step %d: generation %d issues, want %d", i, got, step.want)
 		}
-		c.reconcile("a")
+		c.reconcilePeers("a")
 	}
 }
 
 func TestRotation_OfflinePeerCatchesUp(t *testing.T) {
 	c := newCluster(t, "a", "b", "c")
-	c.reconcile("a", "b", "c", "a")
+	c.reconcilePeers("a", "b", "c", "a")
 	if err := c.newRotator("a").Change(t.Context(), Rotation); err != nil {
 		t.Fatal(err)
 	}
-	c.reconcile("b")
+	c.reconcilePeers("b")
 	c.assertMutualTrust("c is down")
 	if _, err := c.newRotator("a").Reports(); err != nil {
 		t.Fatal(err)
@@ -212,12 +212,12 @@ func TestRotation_OfflinePeerCatchesUp(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "peer c") || strings.Contains(err.Error(), "peer a") {
 		t.Errorf("got %v, want only peer c to block the retirement", err)
 	}
-	c.reconcile("c")
+	c.reconcilePeers("c")
 	c.assertMutualTrust("c is back")
 	if err := c.newRotator("b").Change(t.Context(), Retirement); err != nil {
 		t.Fatal(err)
 	}
-	c.reconcile("a", "c")
+	c.reconcilePeers("a", "c")
 	c.assertMutualTrust("the first generation is retired")
 	if d := c.decryptedDocument("c"); len(d.Authorities) != 1 || d.Authorities[0].Number != 2 {
 		t.Errorf("got %d generations, want only generation 2", len(d.Authorities))
@@ -228,7 +228,7 @@ func TestRotation_OfflinePeerCatchesUp(t *testing.T) {
 // ServiceAccount tokens never expire and may have been copied out of the cluster.
 func TestTokenKeys_RetiredOnlyManually(t *testing.T) {
 	c := newCluster(t, "a")
-	c.reconcile("a")
+	c.reconcilePeers("a")
 	first, err := os.ReadFile(c.pkiDirByPeer["a"].SAPub())
 	if err != nil {
 		t.Fatal(err)
@@ -238,7 +238,7 @@ func TestTokenKeys_RetiredOnlyManually(t *testing.T) {
 		if err := c.newRotator("a").Change(t.Context(), Rotation); err != nil {
 			t.Fatal(err)
 		}
-		c.reconcile("a")
+		c.reconcilePeers("a")
 	}
 	trusted := func() bool {
 		t.Helper()
@@ -264,7 +264,7 @@ func TestTokenKeys_RetiredOnlyManually(t *testing.T) {
 	if err := c.newRotator("a").Change(t.Context(), Retirement); err != nil {
 		t.Fatal(err)
 	}
-	c.reconcile("a")
+	c.reconcilePeers("a")
 	if trusted() {
 		t.Error("the first token key is still trusted after a manual retirement")
 	}
@@ -274,7 +274,7 @@ func TestTokenKeys_RetiredOnlyManually(t *testing.T) {
 // them.
 func TestRetirement_PodTokensStayValid(t *testing.T) {
 	c := newCluster(t, "a", "b")
-	c.reconcile("a", "b", "a")
+	c.reconcilePeers("a", "b", "a")
 	old, err := os.ReadFile(c.pkiDirByPeer["a"].SAPub())
 	if err != nil {
 		t.Fatal(err)
@@ -282,7 +282,7 @@ func TestRetirement_PodTokensStayValid(t *testing.T) {
 	if err := c.newRotator("a").Change(t.Context(), Rotation); err != nil {
 		t.Fatal(err)
 	}
-	c.reconcile("b")
+	c.reconcilePeers("b")
 	advance := func(d time.Duration) {
 		t.Helper()
 		c.now = c.now.Add(d)
@@ -318,7 +318,7 @@ func TestRetirement_PodTokensStayValid(t *testing.T) {
 
 func TestRotation_BlockedByOlderPeer(t *testing.T) {
 	c := newCluster(t, "a", "b")
-	c.reconcile("a") // b reports nothing
+	c.reconcilePeers("a") // b reports nothing
 	if err := c.newRotator("a").Change(t.Context(), Rotation); err == nil || !strings.Contains(err.Error(), ": b: ") {
 		t.Fatalf("got %v, want an error that names peer b", err)
 	}
@@ -327,7 +327,7 @@ func TestRotation_BlockedByOlderPeer(t *testing.T) {
 // The restored snapshot predates a rotation.
 func TestRestore_KeepsNewerCAs(t *testing.T) {
 	c := newCluster(t, "a", "b")
-	c.reconcile("a", "b", "a")
+	c.reconcilePeers("a", "b", "a")
 	var snapshot bytes.Buffer
 	sn := c.store.Snapshot()
 	if _, err := sn.WriteTo(&snapshot); err != nil {
@@ -337,14 +337,14 @@ func TestRestore_KeepsNewerCAs(t *testing.T) {
 	if err := c.newRotator("a").Change(t.Context(), Rotation); err != nil {
 		t.Fatal(err)
 	}
-	c.reconcile("b")
+	c.reconcilePeers("b")
 	if err := c.store.Restore(&snapshot); err != nil {
 		t.Fatal(err)
 	}
 	if d := c.decryptedDocument("a"); len(d.Authorities) != 1 {
 		t.Fatal("the snapshot does not predate the rotation")
 	}
-	c.reconcile("b", "a")
+	c.reconcilePeers("b", "a")
 	c.assertMutualTrust("after the restore")
 	if d := c.decryptedDocument("a"); len(d.Authorities) != 2 || d.Authorities[0].Number != 2 {
 		t.Errorf("got %d generations, want 2", len(d.Authorities))
@@ -353,7 +353,7 @@ func TestRestore_KeepsNewerCAs(t *testing.T) {
 
 func TestForeignDocument_ReplacedAndPreserved(t *testing.T) {
 	other := newCluster(t, "x")
-	other.reconcile("x")
+	other.reconcilePeers("x")
 	kv, err := other.newRotator("x").readStoreKey(seal.Key)
 	if err != nil {
 		t.Fatal(err)
@@ -365,7 +365,7 @@ func TestForeignDocument_ReplacedAndPreserved(t *testing.T) {
 	if err := c.newRotator("b").Settle(t.Context(), false); !errors.Is(err, seal.ErrNoKey) {
 		t.Errorf("a follower with the document of another cluster: got %v, want %v", err, seal.ErrNoKey)
 	}
-	c.reconcile("a", "b")
+	c.reconcilePeers("a", "b")
 	if d := c.decryptedDocument("b"); len(d.Authorities) != 1 {
 		t.Error("this cluster did not write its own document")
 	}
@@ -413,7 +413,7 @@ func TestChange_WaitsForDocument(t *testing.T) {
 	defer cancel()
 	changed := make(chan error, 1)
 	go func() { changed <- c.newRotator("b").SetRecovery(ctx, "age1nobody") }()
-	c.reconcile("a")
+	c.reconcilePeers("a")
 	if err := <-changed; err == nil || !strings.Contains(err.Error(), "age1nobody") {
 		t.Errorf("got %v, want an error about the invalid key", err)
 	}
@@ -422,7 +422,7 @@ func TestChange_WaitsForDocument(t *testing.T) {
 // A node that was down during the rotation has only certificates of the old CA.
 func TestRetirement_BlockedByNode(t *testing.T) {
 	c := newCluster(t, "a")
-	c.reconcile("a")
+	c.reconcilePeers("a")
 	k := c.newRotator("a")
 	nodes, down := map[int][]string{1: {"node n"}}, error(nil)
 	k.Nodes = func(context.Context) (map[int][]string, error) { return nodes, down }
@@ -456,10 +456,10 @@ func TestRetirement_BlockedByNode(t *testing.T) {
 // A write by a non-member would never be acknowledged.
 func TestReport_NonMemberWritesNothing(t *testing.T) {
 	c := newCluster(t, "a", "b")
-	c.reconcile("a")
+	c.reconcilePeers("a")
 	delete(c.members, "b")
 	before := c.store.Revision()
-	c.reconcile("b")
+	c.reconcilePeers("b")
 	if r := c.store.Revision(); r != before {
 		t.Errorf("the store went from revision %d to %d", before, r)
 	}

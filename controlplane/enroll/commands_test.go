@@ -25,21 +25,21 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// No test may run on the main thread: /proc/self shows its namespaces, and isolateHost changes those of its thread.
+// No test may run on the main thread: /proc/self shows its namespaces, and enterIsolatedNamespaces changes those of its thread.
 func init() { runtime.LockOSThread() }
 
 const hostAddress = "192.0.2.1"
 
-// stoppedUnit is a systemd on which controld does not run and cannot be started.
-type stoppedUnit struct{ systemd }
+// stoppedSystemdUnit is a systemd on which controld does not run and cannot be started.
+type stoppedSystemdUnit struct{ systemd }
 
-func (stoppedUnit) Close() {}
+func (stoppedSystemdUnit) Close() {}
 
-func (stoppedUnit) GetUnitPropertyContext(context.Context, string, string) (*dbus.Property, error) {
+func (stoppedSystemdUnit) GetUnitPropertyContext(context.Context, string, string) (*dbus.Property, error) {
 	return nil, errors.New("the unit is not loaded")
 }
 
-func (stoppedUnit) ReloadContext(context.Context) error {
+func (stoppedSystemdUnit) ReloadContext(context.Context) error {
 	return errors.New("this test starts no unit")
 }
 
@@ -50,9 +50,9 @@ func must(t *testing.T, errs ...error) {
 	}
 }
 
-// isolateHost gives the calling goroutine an empty /etc, the address hostAddress and a stoppedUnit. Other goroutines keep
+// enterIsolatedNamespaces gives the calling goroutine an empty /etc, the address hostAddress and a stoppedSystemdUnit. Other goroutines keep
 // the namespaces of the process, so HTTP and Raft clients still reach the test's servers on the loopback interface.
-func isolateHost(t *testing.T) {
+func enterIsolatedNamespaces(t *testing.T) {
 	t.Helper()
 	runtime.LockOSThread() // The thread and its namespaces end with the test.
 	if err := unix.Unshare(unix.CLONE_NEWNS | unix.CLONE_NEWNET); err != nil {
@@ -65,11 +65,11 @@ func isolateHost(t *testing.T) {
 	must(t, netlink.AddrAdd(lo, &netlink.Addr{IPNet: netlink.NewIPNet(net.ParseIP(hostAddress))}))
 	connect := connectSystemd
 	t.Cleanup(func() { connectSystemd = connect })
-	connectSystemd = func(context.Context) (systemd, error) { return stoppedUnit{}, nil }
+	connectSystemd = func(context.Context) (systemd, error) { return stoppedSystemdUnit{}, nil }
 }
 
-func TestInit_StateDiskIsMissing(t *testing.T) {
-	isolateHost(t)
+func TestInit_FailsWhenStateDiskIsMissing(t *testing.T) {
+	enterIsolatedNamespaces(t)
 	touch(t, "/", peer.AdminKubeconfig)
 	c := peer.Default()
 	c.StateDir = t.TempDir() // the empty mount point
@@ -85,8 +85,8 @@ func TestInit_StateDiskIsMissing(t *testing.T) {
 	}
 }
 
-// startMember writes the identity and certificates of a peer, and opens its Raft node on the loopback interface.
-func startMember(t *testing.T, authorities *pki.Bundle, name string) (peer.Config, raftfsm.Member, *raftfsm.Node) {
+// startRaftMember writes the identity and certificates of a peer, and opens its Raft node on the loopback interface.
+func startRaftMember(t *testing.T, authorities *pki.Bundle, name string) (peer.Config, raftfsm.Member, *raftfsm.Node) {
 	t.Helper()
 	c := peer.Default()
 	c.StateDir = t.TempDir()
@@ -119,19 +119,19 @@ func startMember(t *testing.T, authorities *pki.Bundle, name string) (peer.Confi
 	return c, member, node
 }
 
-func TestRecover_LocalPeerIsStoppedWhileAnotherLeads(t *testing.T) {
+func TestRecover_RefusedWhileAnotherPeerLeads(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	authorities, err := pki.NewBundle(time.Now())
 	must(t, err)
-	_, _, leader := startMember(t, authorities, "a")
-	c, member, local := startMember(t, authorities, "b")
+	_, _, leader := startRaftMember(t, authorities, "a")
+	c, member, local := startRaftMember(t, authorities, "b")
 	must(t, leader.Bootstrap(ctx))
 	must(t, leader.AddNonvoter(ctx, member))
 	must(t, wait(ctx, io.Discard, "b to know both members", func(context.Context) (bool, string, error) { return len(local.Members()) == 2, "", nil }))
 	must(t, local.Close())
 
-	isolateHost(t)
+	enterIsolatedNamespaces(t)
 	var out strings.Builder
 	err = Recover(ctx, RecoverOptions{Config: c, AcceptDataLoss: true, Out: &out})
 	if err == nil || !strings.Contains(err.Error(), "the cluster has a leader, a") {

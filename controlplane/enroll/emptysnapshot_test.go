@@ -9,7 +9,7 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-func TestRestore_SnapshotWithoutKeys(t *testing.T) {
+func TestRestore_RejectsEmptySnapshot(t *testing.T) {
 	sn := store.New(store.Options{}).Snapshot()
 	defer sn.Close()
 	o := RestoreOptions{Path: filepath.Join(t.TempDir(), "empty.db")}

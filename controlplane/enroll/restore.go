@@ -101,7 +101,7 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 		return err
 	}
 	say := func(format string, a ...any) { fmt.Fprintf(o.Out, format, a...) }
-	if r.id, err = o.Place.resolve(o.Config, r.id, say); err != nil {
+	if r.id, err = o.Place.resolveAddresses(o.Config, r.id, say); err != nil {
 		return err
 	}
 	if v := r.id.Cluster.VIP; v != "" && (r.isNewHost || o.Place.VIP != "") {
@@ -251,7 +251,7 @@ func Recover(ctx context.Context, o RecoverOptions) error {
 		return err
 	}
 	defer svc.close()
-	if id, err = (Place{}).resolve(o.Config, id, func(format string, a ...any) { fmt.Fprintf(o.Out, format, a...) }); err != nil {
+	if id, err = (Place{}).resolveAddresses(o.Config, id, func(format string, a ...any) { fmt.Fprintf(o.Out, format, a...) }); err != nil {
 		return err
 	}
 	running := svc.active(ctx)

@@ -16,8 +16,8 @@ type Place struct {
 	VIP       string // empty keeps the old virtual IP; "none" removes it
 }
 
-// resolve returns id with the addresses for this host, and prints a changed address.
-func (p Place) resolve(c peer.Config, id peer.Identity, out func(format string, a ...any)) (peer.Identity, error) {
+// resolveAddresses returns id with the addresses for this host, and prints a changed address.
+func (p Place) resolveAddresses(c peer.Config, id peer.Identity, out func(format string, a ...any)) (peer.Identity, error) {
 	switch v := strings.ToLower(strings.TrimSpace(p.VIP)); v {
 	case "":
 	case "none":

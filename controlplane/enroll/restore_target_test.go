@@ -17,8 +17,8 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// sealedStore returns a store with a sealed document, the document's contents, and its recovery key.
-func sealedStore(t *testing.T) (*store.Store, seal.Contents, string) {
+// newStoreWithSealedDocument returns a store with a sealed document, the document's contents, and its recovery key.
+func newStoreWithSealedDocument(t *testing.T) (*store.Store, seal.Contents, string) {
 	t.Helper()
 	secret, public, err := seal.NewRecoveryKey()
 	if err != nil {
@@ -43,7 +43,7 @@ func sealedStore(t *testing.T) (*store.Store, seal.Contents, string) {
 
 // A snapshot and its recovery key are enough to turn a new host into a peer with the cluster's CAs.
 func TestRestore_NewHostBecomesPeer(t *testing.T) {
-	s, c, secret := sealedStore(t)
+	s, c, secret := newStoreWithSealedDocument(t)
 	o := RestoreOptions{Config: peer.Default(), RecoveryKey: "\ufeff# created: today\r\n" + strings.ToLower(secret) + "\r\n"}
 	o.Config.StateDir, o.Config.Name = t.TempDir(), "new"
 	r, err := o.resolveTarget(s)
@@ -87,8 +87,8 @@ func TestRestore_NewHostBecomesPeer(t *testing.T) {
 }
 
 func TestRestore_RejectsWrongKeyOrHost(t *testing.T) {
-	s, _, secret := sealedStore(t)
-	other, _, otherSecret := sealedStore(t)
+	s, _, secret := newStoreWithSealedDocument(t)
+	other, _, otherSecret := newStoreWithSealedDocument(t)
 	empty := store.New(store.Options{})
 	member := t.TempDir()
 	o := RestoreOptions{Config: peer.Default(), RecoveryKey: otherSecret}
@@ -157,7 +157,7 @@ func TestReadRecoveryKey_FileOrStdinOnly(t *testing.T) {
 
 // A restore drill must not overwrite a member of a cluster, but it can be repeated.
 func TestDrill_RequiresSpareHost(t *testing.T) {
-	s, _, secret := sealedStore(t)
+	s, _, secret := newStoreWithSealedDocument(t)
 	o := RestoreOptions{Config: peer.Default(), RecoveryKey: secret, Alone: true}
 	o.Config.StateDir = t.TempDir()
 	r, err := o.resolveTarget(s)

@@ -27,7 +27,7 @@ func touch(t *testing.T, dir string, names ...string) {
 	}
 }
 
-func TestInit_HostWasAPeer(t *testing.T) {
+func TestInit_RejectsFormerPeerHost(t *testing.T) {
 	for file, want := range map[string]string{"etc/admin.kubeconfig": "mount the disk", "state/pki/apiserver.crt": "keys of an earlier cluster", "state/pki/ca.crt": ""} {
 		dir := t.TempDir()
 		touch(t, dir, file)
@@ -38,7 +38,7 @@ func TestInit_HostWasAPeer(t *testing.T) {
 	}
 }
 
-func TestInit_SecondInterfaceInTheServiceRange(t *testing.T) {
+func TestInit_RejectsHostInterfaceInClusterCIDRs(t *testing.T) {
 	n, err := networks.Parse("10.244.0.0/16", "10.96.0.0/16")
 	if err != nil {
 		t.Fatal(err)
@@ -67,7 +67,7 @@ func TestReset_KeepsAuditLogAndManifests(t *testing.T) {
 	}
 }
 
-func TestCheckJoin_ClusterRefuses(t *testing.T) {
+func TestCheckJoin_FailsWhenClusterRefuses(t *testing.T) {
 	tok, host := cluster(t, 0, func(w http.ResponseWriter, _ *http.Request) {
 		peer.WriteRefusal(w, http.StatusConflict, errors.New("the name a is taken"))
 	})

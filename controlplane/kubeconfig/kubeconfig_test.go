@@ -215,7 +215,7 @@ func TestReplace_WholeValuesOnly(t *testing.T) {
 }
 
 // A certificate issued under a fast clock is not yet valid once the clock has been corrected.
-func TestRenew_NotYetValidCertificate(t *testing.T) {
+func TestRenew_ReplacesNotYetValidCertificate(t *testing.T) {
 	now := time.Now()
 	p, _ := newPeer(t, now)
 	f, err := p.New("ann", nil, 365*day, now)

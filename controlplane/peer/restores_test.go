@@ -12,7 +12,7 @@ import (
 )
 
 // A peer that switches clusters may exit before it responds. That is not an error, but a rejection is.
-func TestFollow_PeerExitsBeforeResponding(t *testing.T) {
+func TestFollow_SucceedsIfPeerExitsEarly(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "admin.sock")
 	l, err := net.Listen("unix", socket)
 	if err != nil {

@@ -142,7 +142,7 @@ func (k *Coordinator) Begin(ctx context.Context, q Request) (Plan, error) {
 		if previous.mayHaveChangedHosts() {
 			more[lastEffectivePlanKey] = previous.storedPlan()
 		}
-		members, _, err := k.members(ctx)
+		members, _, err := k.membersAndReports(ctx)
 		if err != nil {
 			return previous, err
 		}
@@ -179,7 +179,7 @@ func (k *Coordinator) Command(ctx context.Context, command string, skip []string
 		}
 		// The health is checked here too, because a leader of an earlier release would never clear Held.
 		var s Observation
-		if _, err := k.observe(ctx, p, &s, &stageState{}); err == nil {
+		if _, err := k.observeCluster(ctx, p, &s, &stageState{}); err == nil {
 			p.Held = len(p.otherUnhealthyPeers(s)) > 0
 		}
 		return p, nil
@@ -199,7 +199,7 @@ func (k *Coordinator) StoreReport(ctx context.Context, h Host, r upkeep.Report) 
 
 // Needs adds to needs the packages that hosts have installed, are about to install, or may roll back to.
 func (k *Coordinator) Needs(ctx context.Context, needs supply.Needs) error {
-	_, reports, err := k.members(ctx)
+	_, reports, err := k.membersAndReports(ctx)
 	p, planErr := k.Plan()
 	last, lastErr := k.lastEffectivePlan(p)
 	for _, h := range last.Hosts {
@@ -218,8 +218,8 @@ func (k *Coordinator) Needs(ctx context.Context, needs supply.Needs) error {
 	return errors.Join(err, planErr, lastErr)
 }
 
-// members returns all peers and nodes, and a possibly empty report for each.
-func (k *Coordinator) members(ctx context.Context) ([]Member, map[string]upkeep.Report, error) {
+// membersAndReports returns all peers and nodes, and a possibly empty report for each.
+func (k *Coordinator) membersAndReports(ctx context.Context) ([]Member, map[string]upkeep.Report, error) {
 	_, nodes, _, err := k.Cluster.Kube()
 	if err != nil {
 		return nil, nil, err
@@ -230,7 +230,7 @@ func (k *Coordinator) members(ctx context.Context) ([]Member, map[string]upkeep.
 	}
 	members := k.Cluster.Peers(ctx)
 	for _, n := range nodes {
-		members = append(members, nodeMember(n))
+		members = append(members, memberFromNode(n))
 	}
 	reports := map[string]upkeep.Report{}
 	for i, m := range members {
@@ -240,7 +240,7 @@ func (k *Coordinator) members(ctx context.Context) ([]Member, map[string]upkeep.
 	return members, reports, nil
 }
 
-func nodeMember(n *v1.Node) Member {
+func memberFromNode(n *v1.Node) Member {
 	m := Member{Host: Host{Role: Node, Name: n.Name}, Kubernetes: n.Status.NodeInfo.KubeletVersion, Unwell: "is not ready: fix it, or --skip it"}
 	for _, a := range n.Status.Addresses {
 		m.Addresses = append(m.Addresses, a.Address)
@@ -339,7 +339,7 @@ func (k *Coordinator) runStage(ctx context.Context, p Plan, s *Observation, t *s
 			return err
 		}
 	}
-	members, err := k.observe(ctx, p, s, t)
+	members, err := k.observeCluster(ctx, p, s, t)
 	if err != nil {
 		return err
 	}
@@ -375,9 +375,9 @@ func releaseCordons(ctx context.Context, kube kubernetes.Interface, p Plan) erro
 	return err
 }
 
-// observe fills in the reports and the health of the members.
-func (k *Coordinator) observe(ctx context.Context, p Plan, s *Observation, t *stageState) (members []Member, err error) {
-	if members, s.Reports, err = k.members(ctx); err != nil {
+// observeCluster fills in the reports and the health of the members.
+func (k *Coordinator) observeCluster(ctx context.Context, p Plan, s *Observation, t *stageState) (members []Member, err error) {
+	if members, s.Reports, err = k.membersAndReports(ctx); err != nil {
 		return nil, err
 	}
 	peers := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.Role != Peer })

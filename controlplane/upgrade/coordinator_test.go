@@ -143,7 +143,7 @@ func (c *fakeClusterWithDatabase) cancelUpgrade() {
 	c.runSteps(1)
 }
 
-func TestDrain_WithADatabaseOperator(t *testing.T) {
+func TestDrain_EvictsOperatorManagedDatabase(t *testing.T) {
 	c := newFakeClusterWithDatabase(t, Plan{Stage: Preflight})
 	p := c.runSteps(5)
 	if !p.Runs() || p.Stage != Install || !c.evicted || !c.node().Spec.Unschedulable {
@@ -224,7 +224,7 @@ func TestProgress_WithoutAQuorum(t *testing.T) {
 	}
 }
 
-func TestUpgradeTask_IrreversiblePlan(t *testing.T) {
+func TestUpgradeTask_IrreversibleOnlyForPeers(t *testing.T) {
 	p := Plan{ID: "id", Stage: Install, OneWay: "the store format changes", Hosts: []Host{{Role: Peer, Name: "a"}, {Role: Node, Name: "a"}}}
 	for at, want := range []bool{true, false} {
 		p.At = at

@@ -7,7 +7,7 @@ import (
 )
 
 // advanceToHost runs a plan in a healthy cluster until the named host is in the given stage.
-func advanceTo(t *testing.T, s *fakeHosts, p Plan, host string, stage Stage) Plan {
+func advancePlanToStage(t *testing.T, s *fakeHosts, p Plan, host string, stage Stage) Plan {
 	t.Helper()
 	for range 100 {
 		if h, _ := p.Current(); h.String() == host && p.Stage == stage {
@@ -35,19 +35,23 @@ func TestUpgradeTask_WaitsWhileAnotherPeerIsDown(t *testing.T) {
 	system := Request{System: true, Reboot: true}
 	for name, prepare := range map[string]func(*testing.T, *fakeHosts) Plan{
 		"resume after a pause": func(t *testing.T, s *fakeHosts) Plan {
-			p := mustApplyCommand(t, s.runPlanToEnd(mustApplyCommand(t, advanceTo(t, s, mustPlan(t, system), "peer b", Settle), "pause"), ""), "resume")
+			p := mustApplyCommand(t, s.runPlanToEnd(mustApplyCommand(t, advancePlanToStage(t, s, mustPlan(t, system), "peer b", Settle), "pause"), ""), "resume")
 			if o := p.OrderFor(Peer, "c"); o != nil {
 				t.Errorf("got the task %+v before any health check, want none", o)
 			}
 			return p
 		},
 		"reboot after the installation": func(t *testing.T, s *fakeHosts) Plan {
-			p := advanceTo(t, s, mustPlan(t, system), "peer c", Install)
+			p := advancePlanToStage(t, s, mustPlan(t, system), "peer c", Install)
 			s.runTask(p, Host{Role: Peer, Name: "c"}, false)
 			return p
 		},
-		"order that the host has not taken": func(t *testing.T, s *fakeHosts) Plan { return advanceTo(t, s, mustPlan(t, system), "peer c", Reboot) },
-		"node on a peer's host":             func(t *testing.T, s *fakeHosts) Plan { return advanceTo(t, s, mustPlan(t, system), "node a", Reboot) },
+		"order that the host has not taken": func(t *testing.T, s *fakeHosts) Plan {
+			return advancePlanToStage(t, s, mustPlan(t, system), "peer c", Reboot)
+		},
+		"node on a peer's host": func(t *testing.T, s *fakeHosts) Plan {
+			return advancePlanToStage(t, s, mustPlan(t, system), "node a", Reboot)
+		},
 		"rollback": func(t *testing.T, s *fakeHosts) Plan {
 			return mustApplyCommand(t, s.runPlanToEnd(mustPlan(t, Request{}), "peer c"), "back")
 		},

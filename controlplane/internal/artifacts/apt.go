@@ -70,8 +70,8 @@ func (c *aptConfigurator) passwordMatches(purpose, given string) bool {
 	return slices.ContainsFunc(secrets, func(s []byte) bool { return hmac.Equal([]byte(hex.EncodeToString(s)), []byte(given)) })
 }
 
-// settings returns the apt settings that all hosts share.
-func (c *aptConfigurator) settings() (*upkeep.Apt, error) {
+// aptSettings returns the apt settings that all hosts share.
+func (c *aptConfigurator) aptSettings() (*upkeep.Apt, error) {
 	trust, err := c.pki.Trust()
 	if err != nil {
 		return nil, err
@@ -118,7 +118,7 @@ func (c *aptConfigurator) withPeerPassword(common upkeep.Apt) (*upkeep.Apt, erro
 
 // serveSetupScript returns the script that configures apt on a new host. The host has authenticated with a join token.
 func (c *aptConfigurator) serveSetupScript(w http.ResponseWriter, _ *http.Request) {
-	a, err := c.settings()
+	a, err := c.aptSettings()
 	if err != nil {
 		http.Error(w, fmt.Sprint("cannot read the apt settings: ", err), http.StatusServiceUnavailable)
 		return

@@ -32,7 +32,7 @@ type desiredStateProvider struct {
 	changed     chan struct{} // closed by the next update
 }
 
-func (d *desiredStateProvider) update() error {
+func (d *desiredStateProvider) refreshDesiredState() error {
 	c, err := d.supply.Catalog()
 	if err != nil {
 		return err
@@ -44,7 +44,7 @@ func (d *desiredStateProvider) update() error {
 	common := upkeep.DesiredState{Images: c.Images > 0, Upgrading: plan.Open()}
 	var peerApt *upkeep.Apt
 	if c.Packages > 0 {
-		if common.Apt, err = d.apt.settings(); err != nil {
+		if common.Apt, err = d.apt.aptSettings(); err != nil {
 			return err
 		}
 		if peerApt, err = d.apt.withPeerPassword(*common.Apt); err != nil {

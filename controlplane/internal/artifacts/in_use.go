@@ -17,9 +17,9 @@ import (
 	"github.com/tripod-cluster/tripod/supply"
 )
 
-// imageReference matches words that may be image references. Kubernetes operators receive such references in arguments and
+// imageReferencePattern matches words that may be image references. Kubernetes operators receive such references in arguments and
 // custom resources.
-var imageReference = regexp.MustCompile(`[\w.-][\w./:-]*[:@][\w.:-]+`)
+var imageReferencePattern = regexp.MustCompile(`[\w.-][\w./:-]*[:@][\w.:-]+`)
 
 // artifactsInUse returns the artifacts that garbage collection must keep: the images of pods, pod templates and applications,
 // and the packages of hosts.
@@ -45,12 +45,12 @@ func artifactsUsedByWorkloads(ctx context.Context, kube kubernetes.Interface, po
 			return nil, fmt.Errorf("read the manifests of application %s: %w", name, err)
 		}
 		needs.Application(name, r.Version)
-		for _, word := range imageReference.FindAll(text, -1) {
+		for _, word := range imageReferencePattern.FindAll(text, -1) {
 			needs.Image(string(word), "application "+name)
 		}
 	}
 	visit := func(kind string, o metav1.Object, spec *v1.PodSpec) {
-		images := imagesOf(spec)
+		images := podSpecImages(spec)
 		if kind != "pod" { // pods are numerous and only repeat their templates
 			images = append(images, imagesInArgsAndEnv(spec)...)
 		}
@@ -81,7 +81,7 @@ func artifactsUsedByWorkloads(ctx context.Context, kube kubernetes.Interface, po
 	return needs, err
 }
 
-func imagesOf(spec *v1.PodSpec) (images []string) {
+func podSpecImages(spec *v1.PodSpec) (images []string) {
 	for _, all := range [][]v1.Container{spec.InitContainers, spec.Containers} {
 		for i := range all {
 			images = append(images, all[i].Image)
@@ -106,7 +106,7 @@ func imagesInArgsAndEnv(spec *v1.PodSpec) (images []string) {
 		for _, e := range c.Env {
 			words = append(words, e.Value)
 		}
-		images = append(images, imageReference.FindAllString(strings.Join(words, " "), -1)...)
+		images = append(images, imageReferencePattern.FindAllString(strings.Join(words, " "), -1)...)
 	}
 	return images
 }

@@ -93,7 +93,7 @@ func (s *Server) SyncDesiredStates(ctx context.Context) error {
 	}
 	plans, items, peers := s.Records.Changes(ctx, upgrade.Dir), s.Records.Changes(ctx, supply.Dir), s.Records.Changes(ctx, "/tripod/peers/")
 	for {
-		if err := s.desired.update(); err != nil {
+		if err := s.desired.refreshDesiredState(); err != nil {
 			s.Log.Warn("cannot publish supply and upgrade changes to hosts", "err", err)
 		}
 		select {

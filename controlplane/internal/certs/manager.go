@@ -49,7 +49,7 @@ type Manager struct {
 	Rotator *authorities.CARotator
 
 	// loadedEncryptionConfig is the encryption configuration that the API server last accepted. Only Rotator accesses it,
-	// through encryptionFile, and it serializes those calls.
+	// through encryptionConfigIfLoaded, and it serializes those calls.
 	loadedEncryptionConfig []byte
 	caChanged              atomic.Pointer[chan struct{}]
 }
@@ -61,7 +61,7 @@ func NewManager(c Config) *Manager {
 	m.caChanged.Store(&changed)
 	m.Rotator = authorities.New(authorities.Config{
 		Store: c.Store, Proposer: c.Proposer, Dir: c.PKI, Peer: c.Identity.ID, Name: c.Identity.Name, Cluster: c.Identity.Cluster,
-		Encryption: m.encryptionFile, Leading: c.Raft.IsLeader, Serves: c.Ready, Members: c.MemberNames,
+		Encryption: m.encryptionConfigIfLoaded, Leading: c.Raft.IsLeader, Serves: c.Ready, Members: c.MemberNames,
 		Nodes: m.nodesByCAGeneration, Adopted: m.onCAChange, Log: c.Log,
 	})
 	return m
@@ -130,8 +130,8 @@ func (m *Manager) nodesByCAGeneration(ctx context.Context) (map[int][]string, er
 	return out, nil
 }
 
-// encryptionFile returns the EncryptionConfiguration file if the API server has loaded it, and nil otherwise.
-func (m *Manager) encryptionFile() []byte {
+// encryptionConfigIfLoaded returns the EncryptionConfiguration file if the API server has loaded it, and nil otherwise.
+func (m *Manager) encryptionConfigIfLoaded() []byte {
 	if m.EncryptionConfig == "" {
 		return nil
 	}

@@ -11,9 +11,9 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// signAccountTokens returns a signer for legacy ServiceAccount token Secrets, which have no expiry or audience, and a
+// newServiceAccountTokenSigner returns a signer for legacy ServiceAccount token Secrets, which have no expiry or audience, and a
 // function that reports whether a signing key is trusted. Both use the keys that dir holds at the time of the call.
-func signAccountTokens(dir pki.Dir) (controllers.SignAccountToken, controllers.TrustsAccountKey, error) {
+func newServiceAccountTokenSigner(dir pki.Dir) (controllers.SignAccountToken, controllers.TrustsAccountKey, error) {
 	keys, err := apiserver.NewAccountKeys(dir, serviceaccount.LegacyIssuer)
 	if err != nil {
 		return nil, nil, err

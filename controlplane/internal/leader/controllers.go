@@ -54,11 +54,11 @@ func (t *Term) runControllers(ctx context.Context, ready func()) error {
 		return err
 	}
 	factory := informers.NewSharedInformerFactoryWithOptions(client, 0, informers.WithTransform(api.Share))
-	usage, err := quotaUsage(factory)
+	usage, err := newQuotaUsageFunc(factory)
 	if err != nil {
 		return err
 	}
-	sign, trusts, err := signAccountTokens(r.PKI)
+	sign, trusts, err := newServiceAccountTokenSigner(r.PKI)
 	if err != nil {
 		return err
 	}

@@ -23,8 +23,8 @@ var resourcesWithQuotaEvaluator = map[schema.GroupResource]bool{
 	{Group: "resource.k8s.io", Resource: "resourceclaims"}: true,
 }
 
-// quotaUsage computes ResourceQuota usage from the shared informers, with the same evaluators as admission.
-func quotaUsage(f informers.SharedInformerFactory) (controllers.QuotaUsage, error) {
+// newQuotaUsageFunc computes ResourceQuota usage from the shared informers, with the same evaluators as admission.
+func newQuotaUsageFunc(f informers.SharedInformerFactory) (controllers.QuotaUsage, error) {
 	lister := func(gvr schema.GroupVersionResource) (cache.GenericLister, error) {
 		i, err := f.ForResource(gvr)
 		if err != nil {

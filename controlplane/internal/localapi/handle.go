@@ -85,7 +85,7 @@ func (h *Handle) Encryption() *peer.EncryptionStatus {
 	return s
 }
 
-// Cached returns a client, and all nodes and pods from the API server's informer caches.
+// CachedNodesAndPods returns a client, and all nodes and pods from the API server's informer caches.
 func (h *Handle) Cached() (kubernetes.Interface, []*v1.Node, []*v1.Pod, error) {
 	kube, err := h.Client()
 	if err != nil {

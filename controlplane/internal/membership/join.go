@@ -94,7 +94,7 @@ func (m *Manager) admitPeer(ctx context.Context, q peer.JoinRequest) (voter bool
 			if member.Voter {
 				return true, nil
 			}
-			return false, m.promote(ctx, member.ID)
+			return false, m.promoteToVoter(ctx, member.ID)
 		}
 	}
 	m.Log.Info("adding a peer as a non-voter", "peer", q.Name, "id", q.ID, "address", q.Address)

@@ -56,8 +56,8 @@ func (m *Manager) addNonvoter(ctx context.Context, q peer.JoinRequest) error {
 	})
 }
 
-// promote makes a non-voter a voter. It does nothing if the peer has not caught up yet.
-func (m *Manager) promote(ctx context.Context, id raftfsm.PeerID) error {
+// promoteToVoter makes a non-voter a voter. It does nothing if the peer has not caught up yet.
+func (m *Manager) promoteToVoter(ctx context.Context, id raftfsm.PeerID) error {
 	ctx, cancel := context.WithTimeout(ctx, ChangeTimeout)
 	defer cancel()
 	if err := m.Raft.Promote(ctx, id); err != nil && !errors.Is(err, raftfsm.ErrLagging) {

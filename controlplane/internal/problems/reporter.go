@@ -42,7 +42,7 @@ type Reporter struct {
 	LeaderTasks func() []peer.DutyStatus
 }
 
-// OfHost returns the problems of this host's network configuration, which can change while controld runs.
+// HostProblems returns the problems of this host's network configuration, which can change while controld runs.
 func (r *Reporter) OfHost() []string {
 	var problems []string
 	if own, err := net.InterfaceAddrs(); err == nil {
@@ -84,7 +84,7 @@ func failingTasks(leader string, tasks []peer.DutyStatus) []string {
 	return problems
 }
 
-// OfOtherPeers fetches the problems of the other voters that are reachable over Raft. Unreachable peers are reported
+// OtherPeerProblems fetches the problems of the other voters that are reachable over Raft. Unreachable peers are reported
 // separately.
 func (r *Reporter) OfOtherPeers(ctx context.Context, peers []peer.PeerStatus) []string {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)

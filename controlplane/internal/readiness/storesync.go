@@ -17,7 +17,7 @@ type StoreSync struct {
 	synced    atomic.Bool // the store has been current at least once in this process
 }
 
-// Current returns nil once the local store holds every write that was acknowledged before the call.
+// WaitUntilCurrent returns nil once the local store holds every write that was acknowledged before the call.
 func (s *StoreSync) Current(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
@@ -28,7 +28,7 @@ func (s *StoreSync) Current(ctx context.Context) error {
 	return nil
 }
 
-// Loaded is like Current, but accepts a store that has been current since the process started. It is for diagnostic
+// WaitForInitialSync is like WaitUntilCurrent, but accepts a store that has been current since the process started. It is for diagnostic
 // reads, which must keep working when the quorum is lost.
 func (s *StoreSync) Loaded(ctx context.Context) error {
 	if s.synced.Load() {

@@ -43,7 +43,7 @@ func encodedAttachment(t *testing.T, pv string) []byte {
 		Spec: storagev1.VolumeAttachmentSpec{Source: storagev1.VolumeAttachmentSource{PersistentVolumeName: &pv}}})
 }
 
-func storeOf(t *testing.T, values map[string][]byte) *store.Store {
+func newStoreWithValues(t *testing.T, values map[string][]byte) *store.Store {
 	t.Helper()
 	s := store.New(store.Options{})
 	for key, data := range values {
@@ -72,8 +72,8 @@ func expectAttachmentsInvalidated(t *testing.T, s *store.Store, name, config str
 }
 
 func TestInvalidate_KeepsAttachmentsNewerThanSnapshot(t *testing.T) {
-	restored := storeOf(t, map[string][]byte{nodePrefix + "a": encodedNode(t, "a", corev1.AttachedVolume{Name: volume}), volumePrefix + "v": []byte("x")})
-	replaced := storeOf(t, map[string][]byte{
+	restored := newStoreWithValues(t, map[string][]byte{nodePrefix + "a": encodedNode(t, "a", corev1.AttachedVolume{Name: volume}), volumePrefix + "v": []byte("x")})
+	replaced := newStoreWithValues(t, map[string][]byte{
 		nodePrefix + "a":            encodedNode(t, "a"),
 		nodePrefix + "joined-later": encodedNode(t, "joined-later", corev1.AttachedVolume{Name: volume}),
 		nodePrefix + "no-volumes":   encodedNode(t, "no-volumes"),
@@ -110,7 +110,7 @@ func TestInvalidate_EncryptedNodes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := storeOf(t, map[string][]byte{nodePrefix + "a": []byte("k8s:enc:aesgcm:v1:lost:x"), nodePrefix + "b": sealed})
+	s := newStoreWithValues(t, map[string][]byte{nodePrefix + "a": []byte("k8s:enc:aesgcm:v1:lost:x"), nodePrefix + "b": sealed})
 	marked, err := InvalidateAttachments(t.Context(), s, nil, config)
 	if marked != 1 || err == nil || !strings.Contains(err.Error(), nodePrefix+"a") {
 		t.Errorf("got %d marked nodes and error %v, want 1 and an error that names node a", marked, err)

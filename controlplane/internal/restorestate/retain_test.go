@@ -79,11 +79,11 @@ func TestRetainVolumes_PendingDeletions(t *testing.T) {
 				values["/registry/persistentvolumeclaims/shop/data-db-1"] = encodeObject(t, &s.claim)
 			}
 			maps.Copy(values, s.owners)
-			restored := storeOf(t, values)
+			restored := newStoreWithValues(t, values)
 			var replaced *store.Store
 			if s.latest != "" {
 				s.pv.Spec.PersistentVolumeReclaimPolicy = s.latest
-				replaced = storeOf(t, map[string][]byte{"/registry/persistentvolumes/v": encodeObject(t, &s.pv)})
+				replaced = newStoreWithValues(t, map[string][]byte{"/registry/persistentvolumes/v": encodeObject(t, &s.pv)})
 			}
 
 			names, err := RetainVolumes(t.Context(), restored, replaced, "")
