@@ -20,12 +20,12 @@ var loadBalancerScenarios = []scenario{
 		a := w.assignNodeIP(n)
 		port := 1000 + uint16(n)
 		s := w.service(p, n, []*nettest.Host{w.B}, withLoadBalancer(a, port))
-		w.expect(w.Client, p, w.at(a, port), nettest.Gateway, w.B)
-		w.expect(w.Node, p, w.at(a, port), "", w.B)
-		w.expect(w.A, p, w.at(a, port), "", w.B)
-		w.expect(w.B, p, w.at(a, port), "", w.B)
+		w.expect(w.Client, p, w.hostPortInFamily(a, port), nettest.Gateway, w.B)
+		w.expect(w.Node, p, w.hostPortInFamily(a, port), "", w.B)
+		w.expect(w.A, p, w.hostPortInFamily(a, port), "", w.B)
+		w.expect(w.B, p, w.hostPortInFamily(a, port), "", w.B)
 		w.set(w.with(s, w.Far))
-		w.expect(w.Client, p, w.at(a, port), nettest.NodeIP, w.Far)
+		w.expect(w.Client, p, w.hostPortInFamily(a, port), nettest.NodeIP, w.Far)
 	}},
 	{name: "LoadBalancer IP with policy Local preserves the client IP and uses local endpoints", run: func(w *world, n int, p dataplane.Protocol) {
 		a := w.assignNodeIP(n)
@@ -35,10 +35,10 @@ var loadBalancerScenarios = []scenario{
 			s.ExternalLocal = true
 		})
 		for range 4 {
-			w.expect(w.Client, p, w.at(a, port), nettest.ClientIP, w.B)
+			w.expect(w.Client, p, w.hostPortInFamily(a, port), nettest.ClientIP, w.B)
 		}
 		w.set(w.with(s, w.Far)) // No local endpoint: the IP is about to move to a node that has one.
-		w.fails(w.Client, p, w.at(a, port), "timeout")
+		w.fails(w.Client, p, w.hostPortInFamily(a, port), "timeout")
 	}},
 	{name: "assigned LoadBalancer IP allows only its source ranges", run: func(w *world, n int, p dataplane.Protocol) {
 		a := w.assignNodeIP(n)
@@ -47,45 +47,45 @@ var loadBalancerScenarios = []scenario{
 			withLoadBalancer(a, port)(s)
 			s.SourceRanges = []netip.Prefix{netip.MustParsePrefix(nettest.ClientIP + "/32")}
 		})
-		w.expect(w.Client, p, w.at(a, port), nettest.Gateway, w.B)
-		w.unanswered(w.A, p, w.at(a, port))
+		w.expect(w.Client, p, w.hostPortInFamily(a, port), nettest.Gateway, w.B)
+		w.unanswered(w.A, p, w.hostPortInFamily(a, port))
 		closed := *s
 		closed.SourceRanges = []netip.Prefix{netip.MustParsePrefix("198.51.100.0/24")}
 		w.set(&closed)
-		w.unanswered(w.Client, p, w.at(a, port))
-		w.expect(w.Node, p, w.at(a, port), "", w.B) // The node uses the LoadBalancer IP as its source address.
+		w.unanswered(w.Client, p, w.hostPortInFamily(a, port))
+		w.expect(w.Node, p, w.hostPortInFamily(a, port), "", w.B) // The node uses the LoadBalancer IP as its source address.
 	}},
 	{name: "LoadBalancer IP exposes only its Service ports", run: func(w *world, n int, p dataplane.Protocol) {
 		a := w.assignNodeIP(n)
 		port, own := 1000+uint16(n), uint16(hostServerPort+n)
 		w.Node.ServeAt(p.String(), a, int(own))
-		w.Node.ServeAt(p.String(), w.ip(nettest.NodeIP), int(own))
-		w.expect(w.Client, p, w.at(nettest.NodeIP, own), "", w.Node)
+		w.Node.ServeAt(p.String(), w.ipInFamily(nettest.NodeIP), int(own))
+		w.expect(w.Client, p, w.hostPortInFamily(nettest.NodeIP, own), "", w.Node)
 		s := w.service(p, n, []*nettest.Host{w.B}, withLoadBalancer(a, port))
 		other := w.service(p, n+1, []*nettest.Host{w.C}, func(s *dataplane.Service) { s.NodePort = nodePortOf(n) })
-		w.expect(w.Client, p, w.at(a, port), "", w.B)
+		w.expect(w.Client, p, w.hostPortInFamily(a, port), "", w.B)
 		if !w.Client.Pings(a) {
 			w.t.Error("ping of the LoadBalancer IP: got no reply, want one")
 		}
 		for _, from := range []*nettest.Host{w.Client, w.A} {
-			w.fails(from, p, w.at(a, own), "refused")
-			w.fails(from, p, w.at(a, other.NodePort), "refused")
+			w.fails(from, p, w.hostPortInFamily(a, own), "refused")
+			w.fails(from, p, w.hostPortInFamily(a, other.NodePort), "refused")
 		}
-		w.expect(w.Client, p, w.at(nettest.NodeIP, own), "", w.Node)
-		w.expect(w.Client, p, w.at(nettest.NodeIP, other.NodePort), "", w.C)
+		w.expect(w.Client, p, w.hostPortInFamily(nettest.NodeIP, own), "", w.Node)
+		w.expect(w.Client, p, w.hostPortInFamily(nettest.NodeIP, other.NodePort), "", w.C)
 		w.remove(s) // The IP is now an ordinary address of the node.
-		w.expect(w.Client, p, w.at(a, own), "", w.Node)
+		w.expect(w.Client, p, w.hostPortInFamily(a, own), "", w.Node)
 	}},
 	{name: "Services share a LoadBalancer IP", run: func(w *world, n int, p dataplane.Protocol) {
 		a := w.assignNodeIP(n)
 		port := 1000 + uint16(n)
 		s := w.service(p, n, []*nettest.Host{w.B}, withLoadBalancer(a, port))
 		w.service(p, n+1, []*nettest.Host{w.C}, withLoadBalancer(a, port+1))
-		w.expect(w.Client, p, w.at(a, port), "", w.B)
-		w.expect(w.Client, p, w.at(a, port+1), "", w.C)
+		w.expect(w.Client, p, w.hostPortInFamily(a, port), "", w.B)
+		w.expect(w.Client, p, w.hostPortInFamily(a, port+1), "", w.C)
 		w.remove(s)
-		w.fails(w.Client, p, w.at(a, port), "refused")
-		w.expect(w.Client, p, w.at(a, port+1), "", w.C)
+		w.fails(w.Client, p, w.hostPortInFamily(a, port), "refused")
+		w.expect(w.Client, p, w.hostPortInFamily(a, port+1), "", w.C)
 	}},
 }
 
@@ -102,7 +102,7 @@ func withLoadBalancer(addr string, port uint16) func(*dataplane.Service) {
 // assignNodeIP adds an address with a limited lifetime to the node's interface until the scenario ends, and returns it.
 func (w *world) assignNodeIP(n int) string {
 	w.t.Helper()
-	a := w.addr(netip.AddrFrom4([4]byte{172, 30, 0, byte(10 + n)}))
+	a := w.addrInFamily(netip.AddrFrom4([4]byte{172, 30, 0, byte(10 + n)}))
 	l, err := netlink.LinkByName("eth0")
 	if err != nil {
 		w.t.Fatal(err)

@@ -19,7 +19,7 @@ func (w *world) forFamily(f dataplane.Family) *world {
 	return &c
 }
 
-func (w *world) addr(a netip.Addr) netip.Addr {
+func (w *world) addrInFamily(a netip.Addr) netip.Addr {
 	if w.family != dataplane.IPv6 || a.Is6() {
 		return a
 	}
@@ -29,14 +29,14 @@ func (w *world) addr(a netip.Addr) netip.Addr {
 	return netip.MustParseAddr(fmt.Sprintf(ipv6Formats[[2]byte(b[:2])], b[2], b[3]))
 }
 
-func (w *world) ip(a string) string { return w.addr(netip.MustParseAddr(a)).String() }
+func (w *world) ipInFamily(a string) string { return w.addrInFamily(netip.MustParseAddr(a)).String() }
 
-func (w *world) at(ip string, port uint16) string {
-	return netip.AddrPortFrom(w.addr(netip.MustParseAddr(ip)), port).String()
+func (w *world) hostPortInFamily(ip string, port uint16) string {
+	return netip.AddrPortFrom(w.addrInFamily(netip.MustParseAddr(ip)), port).String()
 }
 
-func (w *world) cluster(s *dataplane.Service) string {
-	return w.at(s.ClusterIP.String(), s.ServicePort)
+func (w *world) clusterIPAndPort(s *dataplane.Service) string {
+	return w.hostPortInFamily(s.ClusterIP.String(), s.ServicePort)
 }
 
 func mapSlice[T any](in []T, f func(T) T) (out []T) {
@@ -46,17 +46,17 @@ func mapSlice[T any](in []T, f func(T) T) (out []T) {
 	return out
 }
 
-// convertService returns a copy of a Service with its addresses mapped to the IP family under test.
-func (w *world) convertService(s *dataplane.Service) *dataplane.Service {
+// serviceInFamily returns a copy of a Service with its addresses mapped to the IP family under test.
+func (w *world) serviceInFamily(s *dataplane.Service) *dataplane.Service {
 	c := *s
-	c.Family, c.ClusterIP = w.family, w.addr(s.ClusterIP)
-	c.ExternalIPs, c.LoadBalancerIPs, c.Reserved = mapSlice(s.ExternalIPs, w.addr), mapSlice(s.LoadBalancerIPs, w.addr), mapSlice(s.Reserved, w.addr)
+	c.Family, c.ClusterIP = w.family, w.addrInFamily(s.ClusterIP)
+	c.ExternalIPs, c.LoadBalancerIPs, c.Reserved = mapSlice(s.ExternalIPs, w.addrInFamily), mapSlice(s.LoadBalancerIPs, w.addrInFamily), mapSlice(s.Reserved, w.addrInFamily)
 	c.SourceRanges = mapSlice(s.SourceRanges, func(p netip.Prefix) netip.Prefix {
-		a := w.addr(p.Addr())
+		a := w.addrInFamily(p.Addr())
 		return netip.PrefixFrom(a, p.Bits()+a.BitLen()-32)
 	})
 	c.Endpoints = mapSlice(s.Endpoints, func(e dataplane.Endpoint) dataplane.Endpoint {
-		e.Addr = netip.AddrPortFrom(w.addr(e.Addr.Addr()), e.Addr.Port())
+		e.Addr = netip.AddrPortFrom(w.addrInFamily(e.Addr.Addr()), e.Addr.Port())
 		return e
 	})
 	return &c
@@ -68,10 +68,10 @@ func init() {
 			port, ipv6 := nodePortOf(n), w.forFamily(dataplane.IPv6)
 			s := w.service(p, n, []*nettest.Host{w.B}, func(s *dataplane.Service) { s.NodePort = port })
 			ipv6.set(w.with(s, w.C))
-			w.expect(w.Client, p, w.at(nettest.NodeIP, port), nettest.Gateway, w.B)
-			ipv6.expect(w.Client, p, ipv6.at(nettest.NodeIP, port), nettest.Gateway, w.C)
+			w.expect(w.Client, p, w.hostPortInFamily(nettest.NodeIP, port), nettest.Gateway, w.B)
+			ipv6.expect(w.Client, p, ipv6.hostPortInFamily(nettest.NodeIP, port), nettest.Gateway, w.C)
 			w.remove(s)
-			w.unanswered(w.Client, p, w.at(nettest.NodeIP, port))
-			ipv6.expect(w.A, p, ipv6.cluster(s), w.A.IP, w.C)
+			w.unanswered(w.Client, p, w.hostPortInFamily(nettest.NodeIP, port))
+			ipv6.expect(w.A, p, ipv6.clusterIPAndPort(s), w.A.IP, w.C)
 		}})
 }

@@ -40,19 +40,19 @@ func TestFirewall_DropPolicy(t *testing.T) {
 				withLoadBalancer("192.0.2.20", 80)(s)
 				s.NodePort, s.HealthCheckNodePort = nodePort, health
 			})
-			w.expect(w.Client, p, w.at(nettest.NodeIP, nodePort), "", w.B)
+			w.expect(w.Client, p, w.hostPortInFamily(nettest.NodeIP, nodePort), "", w.B)
 			w.set(w.with(s, w.Far))
-			w.expect(w.Client, p, w.at("192.0.2.20", 80), "", w.Far)
-			w.fails(w.A, p, w.at(w.Far.IP, tcpPort), "timeout")
+			w.expect(w.Client, p, w.hostPortInFamily("192.0.2.20", 80), "", w.Far)
+			w.fails(w.A, p, w.hostPortInFamily(w.Far.IP, tcpPort), "timeout")
 		}
 		if w.mode == modes.IPVS { // In IPVS mode all Service traffic passes INPUT, which the operator must open.
 			return
 		}
 		w.Node.ServeAt("tcp", nettest.NodeIP, health)
 		w.setChainPolicy("INPUT", nftables.ChainHookInput, nftables.ChainPolicyDrop)
-		w.expect(w.Client, p, w.at(nettest.NodeIP, health), "", w.Node)
+		w.expect(w.Client, p, w.hostPortInFamily(nettest.NodeIP, health), "", w.Node)
 		w.service(p, 1, nil, nil)
-		w.fails(w.Client, p, w.at(nettest.NodeIP, health), "timeout")
+		w.fails(w.Client, p, w.hostPortInFamily(nettest.NodeIP, health), "timeout")
 	})
 }
 
@@ -69,7 +69,7 @@ func TestFirewall_FlushedRulesAreRestored(t *testing.T) {
 	poll.Until(t, 2*time.Minute, "the rules to be restored", func() bool { return len(nettest.Traces(t, w.mode)) == before })
 	w.settled()
 	for _, f := range families {
-		w.expect(w.A, dataplane.TCP, w.forFamily(f).cluster(s), "", w.B)
+		w.expect(w.A, dataplane.TCP, w.forFamily(f).clusterIPAndPort(s), "", w.B)
 	}
 }
 
@@ -85,7 +85,7 @@ func TestFirewall_UDPFlowRecoversAfterFlush(t *testing.T) {
 		if err := c.Flush(); err != nil {
 			w.t.Fatal(err)
 		}
-		socket := w.A.Open("udp", w.cluster(s))
+		socket := w.A.Open("udp", w.clusterIPAndPort(s))
 		defer socket.Close()
 		if socket.Say(); w.mode != modes.NFTables { // The other modes check for drift less often.
 			w.dp.Resync()

@@ -33,13 +33,13 @@ func testSourceHashAvoidsDrainingEndpoint(t *testing.T, w *world) {
 		t.Fatal(err)
 	}
 	s := w.service(dataplane.TCP, 1, []*nettest.Host{w.B, w.C}, nil)
-	open := w.A.Open("tcp", w.cluster(s)) // keeps its endpoint draining
+	open := w.A.Open("tcp", w.clusterIPAndPort(s)) // keeps its endpoint draining
 	rest := w.B
 	if open.Say().Who == w.B.Name {
 		rest = w.C
 	}
 	w.set(w.with(s, rest))
-	w.expect(w.A, dataplane.TCP, w.cluster(s), "", rest)
+	w.expect(w.A, dataplane.TCP, w.clusterIPAndPort(s), "", rest)
 }
 
 func testIdleTimeoutIsRaised(t *testing.T, w *world) {

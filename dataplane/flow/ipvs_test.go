@@ -46,7 +46,7 @@ func TestDraining(t *testing.T) {
 	}
 	w := newWorld(t, modes.IPVS)
 	s := w.service(dataplane.TCP, 1, []*nettest.Host{w.B}, nil)
-	c := w.A.Open("tcp", w.cluster(s))
+	c := w.A.Open("tcp", w.clusterIPAndPort(s))
 	w.check("before", c.Say(), w.A.IP, w.B)
 	w.set(w.with(s, w.C))
 	if got := destinations(t, s); len(got) != 2 || got[w.B.IP] != 0 || got[w.C.IP] != 1 {
@@ -54,7 +54,7 @@ func TestDraining(t *testing.T) {
 	}
 	w.check("while draining", c.Say(), w.A.IP, w.B)
 	for range 3 {
-		w.expect(w.A, dataplane.TCP, w.cluster(s), w.A.IP, w.C)
+		w.expect(w.A, dataplane.TCP, w.clusterIPAndPort(s), w.A.IP, w.C)
 	}
 	w.set(w.with(s, w.B, w.C)) // it comes back before it has drained
 	if got := destinations(t, s); got[w.B.IP] != 1 {
@@ -70,7 +70,7 @@ func TestDraining(t *testing.T) {
 		return !slices.Contains(nettest.VirtualServers(t), "virtual server "+unused.ClusterIP.String()+":80/6")
 	})
 	datagrams := w.service(dataplane.UDP, 3, []*nettest.Host{w.B, w.C}, nil)
-	w.expect(w.A, dataplane.UDP, w.cluster(datagrams), "", w.B, w.C)
+	w.expect(w.A, dataplane.UDP, w.clusterIPAndPort(datagrams), "", w.B, w.C)
 	w.set(w.with(datagrams, w.C))
 	if got := destinations(t, datagrams); len(got) != 1 {
 		t.Errorf("UDP destinations drain: %v", got)
@@ -83,7 +83,7 @@ func TestRestartKeepsConnections(t *testing.T) {
 		t.Run(mode, func(t *testing.T) {
 			w := newWorld(t, mode)
 			s := w.service(dataplane.TCP, 1, []*nettest.Host{w.B}, func(s *dataplane.Service) { s.NodePort = nodePort })
-			inside, outside := w.A.Open("tcp", w.cluster(s)), w.Client.Open("tcp", w.at(nettest.NodeIP, nodePort))
+			inside, outside := w.A.Open("tcp", w.clusterIPAndPort(s)), w.Client.Open("tcp", w.hostPortInFamily(nettest.NodeIP, nodePort))
 			w.check("pod, before", inside.Say(), "", w.B)
 			w.check("client, before", outside.Say(), "", w.B)
 			again, err := modes.Open(options(mode))
@@ -96,7 +96,7 @@ func TestRestartKeepsConnections(t *testing.T) {
 			}
 			w.check("pod, after", inside.Say(), "", w.B)
 			w.check("client, after", outside.Say(), "", w.B)
-			w.expect(w.A, dataplane.TCP, w.cluster(s), "", w.B)
+			w.expect(w.A, dataplane.TCP, w.clusterIPAndPort(s), "", w.B)
 		})
 	}
 }

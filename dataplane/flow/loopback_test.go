@@ -15,8 +15,8 @@ func TestLoopback_UnreachableFromOtherHosts(t *testing.T) {
 		w.Client.SendLoopbackTo(nettest.NodeIP)
 		for _, p := range []dataplane.Protocol{dataplane.TCP, dataplane.UDP} {
 			w.Node.ServeAt(p.String(), "127.0.0.1", 7070)
-			w.expect(w.Node, p, w.at("127.0.0.1", 7070), "127.0.0.1", w.Node)
-			w.unanswered(w.Client, p, w.at("127.0.0.1", 7070))
+			w.expect(w.Node, p, w.hostPortInFamily("127.0.0.1", 7070), "127.0.0.1", w.Node)
+			w.unanswered(w.Client, p, w.hostPortInFamily("127.0.0.1", 7070))
 		}
 	})
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
-func (w *world) switchTo(o modes.Options) {
+func (w *world) switchProxyMode(o modes.Options) {
 	w.t.Helper()
 	b, err := modes.Open(o)
 	if err == nil {
@@ -38,22 +38,22 @@ func TestSwitchMode_KeepsConnectionsAndCleansUp(t *testing.T) {
 	var sockets []*nettest.Talk
 	datagrams := w.service(dataplane.UDP, 2, []*nettest.Host{w.B}, nil)
 	for _, mode := range slices.Concat(run, run[:1], reversed) { // covers every pair of modes, starting with a switch to the same mode
-		w.switchTo(options(mode))
+		w.switchProxyMode(options(mode))
 		for _, f := range families {
 			w := w.forFamily(f)
-			for from, to := range map[*nettest.Host]string{w.A: w.cluster(s), w.B: w.cluster(s), w.Node: w.cluster(s), w.Client: w.at(nettest.NodeIP, nodePort)} {
+			for from, to := range map[*nettest.Host]string{w.A: w.clusterIPAndPort(s), w.B: w.clusterIPAndPort(s), w.Node: w.clusterIPAndPort(s), w.Client: w.hostPortInFamily(nettest.NodeIP, nodePort)} {
 				connections = append(connections, connection{from.Open("tcp", to), from.Name + " to " + to + " since mode " + mode})
 			}
 		}
 		for _, c := range connections {
 			w.check("in mode "+mode+", "+c.what, c.Say(), "", w.B)
 		}
-		sockets = append(sockets, w.A.Open("udp", w.cluster(datagrams)))
+		sockets = append(sockets, w.A.Open("udp", w.clusterIPAndPort(datagrams)))
 		for _, c := range sockets { // UDP flows that began in IPVS mode are balanced again.
 			poll.Until(t, 2*time.Minute, "datagrams in mode "+mode, func() bool { return c.Say().Who == w.B.Name })
 		}
 		if mode != modes.IPVS {
-			w.expect(w.Node, dataplane.TCP, w.at("127.0.0.1", nodePort), "", w.B)
+			w.expect(w.Node, dataplane.TCP, w.hostPortInFamily("127.0.0.1", nodePort), "", w.B)
 		}
 		for _, other := range modes.All {
 			if traces := nettest.Traces(t, other); other != mode && other != modes.IPVS && len(traces) > 0 {
@@ -64,7 +64,7 @@ func TestSwitchMode_KeepsConnectionsAndCleansUp(t *testing.T) {
 		}
 	}
 	w.remove(s)
-	w.unanswered(w.A, dataplane.TCP, w.cluster(s)) // The virtual servers that IPVS is draining must not answer either.
+	w.unanswered(w.A, dataplane.TCP, w.clusterIPAndPort(s)) // The virtual servers that IPVS is draining must not answer either.
 	for _, c := range connections {
 		c.Close()
 	}
@@ -80,13 +80,13 @@ func TestSwitchMode_AppliesChangedOptions(t *testing.T) {
 		o.NodePortAddresses = prefixes("172.30.0.0/24", "fd00:30::/64", "127.0.0.0/8")
 		s := w.service(dataplane.TCP, 1, []*nettest.Host{w.B}, func(s *dataplane.Service) { s.NodePort = nodePort })
 		w.forFamily(dataplane.IPv6).set(s)
-		w.switchTo(o)
+		w.switchProxyMode(o)
 		for _, f := range families {
 			w := w.forFamily(f)
-			w.expect(w.A, dataplane.TCP, w.cluster(s), nettest.Gateway, w.B)
-			w.expect(w.A, dataplane.TCP, w.at(nettest.NodeIP, nodePort), "", w.B)
-			w.fails(w.A, dataplane.TCP, w.at(nettest.Gateway, nodePort), "refused")
+			w.expect(w.A, dataplane.TCP, w.clusterIPAndPort(s), nettest.Gateway, w.B)
+			w.expect(w.A, dataplane.TCP, w.hostPortInFamily(nettest.NodeIP, nodePort), "", w.B)
+			w.fails(w.A, dataplane.TCP, w.hostPortInFamily(nettest.Gateway, nodePort), "refused")
 		}
-		w.fails(w.Node, dataplane.TCP, w.at("127.0.0.1", nodePort), "refused")
+		w.fails(w.Node, dataplane.TCP, w.hostPortInFamily("127.0.0.1", nodePort), "refused")
 	})
 }

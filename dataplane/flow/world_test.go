@@ -163,7 +163,7 @@ func (w *world) endpoints(proto dataplane.Protocol, pods ...*nettest.Host) []dat
 // set programs a version of a service and waits until it is in the kernel.
 func (w *world) set(s *dataplane.Service) {
 	w.t.Helper()
-	w.dp.Set(w.convertService(s))
+	w.dp.Set(w.serviceInFamily(s))
 	w.settled()
 }
 
@@ -176,7 +176,7 @@ func (w *world) with(s *dataplane.Service, pods ...*nettest.Host) *dataplane.Ser
 
 func (w *world) remove(s *dataplane.Service) {
 	w.t.Helper()
-	w.dp.Remove(w.convertService(s).ID)
+	w.dp.Remove(w.serviceInFamily(s).ID)
 	w.settled()
 }
 
@@ -213,8 +213,8 @@ func (w *world) check(what string, a nettest.Answer, source string, who ...*nett
 	if !ok {
 		w.t.Errorf("%s: %s answered, want one of %v", what, a.Who, names)
 	}
-	if source != "" && a.Saw.Addr().String() != w.ip(source) {
-		w.t.Errorf("%s: %s saw source %s, want %s", what, a.Who, a.Saw.Addr(), w.ip(source))
+	if source != "" && a.Saw.Addr().String() != w.ipInFamily(source) {
+		w.t.Errorf("%s: %s saw source %s, want %s", what, a.Who, a.Saw.Addr(), w.ipInFamily(source))
 	}
 }
 

@@ -207,7 +207,7 @@ func (w *watcher) drain() {
 }
 
 func (w *watcher) reconcile(key string) {
-	here := place{node: w.cfg.NodeName, zone: w.zone(), silent: w.silent}
+	here := place{node: w.cfg.NodeName, zone: w.localNodeZone(), silent: w.silent}
 	var want []*dataplane.Service
 	var svc *corev1.Service
 	var eps []*discoveryv1.EndpointSlice

@@ -5,8 +5,8 @@ import (
 	"k8s.io/client-go/tools/cache"
 )
 
-// zone returns the node's topology.kubernetes.io/zone label, or "" if it is unknown.
-func (w *watcher) zone() string {
+// localNodeZone returns the node's topology.kubernetes.io/zone label, or "" if it is unknown.
+func (w *watcher) localNodeZone() string {
 	if w.cfg.Nodes == nil {
 		return ""
 	}

@@ -49,8 +49,8 @@ var (
 		endpointPool{"nodeport-endpoints", "nodeport-special"}, endpointPool{"nodeport-local-endpoints", "nodeport-local-special"}}
 )
 
-// key returns the packet fields that identify a frontend of this kind.
-func (kind *frontendKind) key(f netrules.Family) netrules.Key {
+// lookupKey returns the packet fields that identify a frontend of this kind.
+func (kind *frontendKind) lookupKey(f netrules.Family) netrules.Key {
 	if kind == &nodePortFrontends {
 		return netrules.Key{netrules.ProtocolField(), netrules.PortField()}
 	}
@@ -72,7 +72,7 @@ func selectionModuliForSlots(slots uint32) []uint32 {
 
 func selectionRules(f netrules.Family, kind *frontendKind, p endpointPool, moduli []uint32) (rules []netrules.TableRule) {
 	for _, n := range moduli {
-		rules = append(rules, rule(netrules.TranslateBy(f, append(kind.key(f), netrules.RandomField(0, n)), p.endpointSlotMap)))
+		rules = append(rules, rule(netrules.TranslateBy(f, append(kind.lookupKey(f), netrules.RandomField(0, n)), p.endpointSlotMap)))
 	}
 	return rules
 }
@@ -140,7 +140,7 @@ func (b *schemaBuilder) verdictMapLookup(key netrules.Key, set string) netrules.
 	return key.Dispatch(set)
 }
 
-func (b *schemaBuilder) masquerade() netrules.Match {
+func (b *schemaBuilder) markForMasquerade() netrules.Match {
 	return netrules.ChangeMark(b.masqueradeMark, b.masqueradeMark)
 }
 
@@ -155,11 +155,11 @@ func (b *schemaBuilder) addServiceLookup() {
 		b.addRule(chain, jump("services"))
 	}
 	external := func(chain string, kind *frontendKind) {
-		b.addRule(chain, b.matchSet(kind.key(b.ipFamily), kind.clusterPolicySet), jump(kind.clusterPolicySet))
-		b.addRule(chain, b.matchSet(kind.key(b.ipFamily), kind.localPolicySet), jump(kind.localPolicySet))
+		b.addRule(chain, b.matchSet(kind.lookupKey(b.ipFamily), kind.clusterPolicySet), jump(kind.clusterPolicySet))
+		b.addRule(chain, b.matchSet(kind.lookupKey(b.ipFamily), kind.localPolicySet), jump(kind.localPolicySet))
 	}
-	b.addRule("services", b.matchSet(ipFrontends.key(b.ipFamily), clusterIPsSet), jump(clusterIPsSet))
-	b.addRule("services", b.verdictMapLookup(ipFrontends.key(b.ipFamily), sourceRangesSet))
+	b.addRule("services", b.matchSet(ipFrontends.lookupKey(b.ipFamily), clusterIPsSet), jump(clusterIPsSet))
+	b.addRule("services", b.verdictMapLookup(ipFrontends.lookupKey(b.ipFamily), sourceRangesSet))
 	external("services", &ipFrontends)
 	// Reserved IPs must not expose node ports or other programs' host ports.
 	b.addRule("services", b.matchSet(netrules.Key{netrules.DestinationField(b.ipFamily)}, reservedIPsSet), netrules.KeepDestination(b.ipFamily))
@@ -168,9 +168,9 @@ func (b *schemaBuilder) addServiceLookup() {
 
 	switch {
 	case b.cfg.MasqueradeAll:
-		b.addRule(clusterIPsSet, b.masquerade())
+		b.addRule(clusterIPsSet, b.markForMasquerade())
 	case b.podCIDR.IsValid(): // Replies to a client that is not a pod might otherwise bypass this node.
-		b.addRule(clusterIPsSet, netrules.FromOutside(b.ipFamily, b.podCIDR), b.masquerade())
+		b.addRule(clusterIPsSet, netrules.FromOutside(b.ipFamily, b.podCIDR), b.markForMasquerade())
 	}
 	b.addRule(clusterIPsSet, jump(ipFrontends.allEndpoints.endpointSlotMap))
 }
@@ -192,17 +192,17 @@ func (b *schemaBuilder) addNodePortAddressRules(chain string, do netrules.Match)
 
 // addEndpointSelection adds the chains that send connections from one kind of frontend to its endpoints.
 func (b *schemaBuilder) addEndpointSelection(kind *frontendKind) {
-	b.addRule(kind.clusterPolicySet, b.masquerade(), jump(kind.allEndpoints.endpointSlotMap))
+	b.addRule(kind.clusterPolicySet, b.markForMasquerade(), jump(kind.allEndpoints.endpointSlotMap))
 	// Policy Local preserves the client IP and uses only local endpoints. It does not apply to traffic from pods or
 	// from the node itself.
 	if b.podCIDR.IsValid() {
 		b.addRule(kind.localPolicySet, netrules.From(b.ipFamily, b.podCIDR), jump(kind.allEndpoints.endpointSlotMap))
 	}
-	b.addRule(kind.localPolicySet, netrules.FromThisHost(), b.masquerade(), jump(kind.allEndpoints.endpointSlotMap))
+	b.addRule(kind.localPolicySet, netrules.FromThisHost(), b.markForMasquerade(), jump(kind.allEndpoints.endpointSlotMap))
 	b.addRule(kind.localPolicySet, jump(kind.localEndpoints.endpointSlotMap))
 	for _, p := range []endpointPool{kind.allEndpoints, kind.localEndpoints} {
-		b.schema.Sets = append(b.schema.Sets, netrules.SetType{Name: p.endpointSlotMap, Key: append(kind.key(b.ipFamily), netrules.RandomField(0, 1)), Value: b.endpointKey()})
-		b.addRule(p.endpointSlotMap, b.verdictMapLookup(kind.key(b.ipFamily), p.selectionOverrideMap))
+		b.schema.Sets = append(b.schema.Sets, netrules.SetType{Name: p.endpointSlotMap, Key: append(kind.lookupKey(b.ipFamily), netrules.RandomField(0, 1)), Value: b.endpointKey()})
+		b.addRule(p.endpointSlotMap, b.verdictMapLookup(kind.lookupKey(b.ipFamily), p.selectionOverrideMap))
 		for _, r := range selectionRules(b.ipFamily, kind, p, defaultSelectionModuli) {
 			b.addRule(p.endpointSlotMap, r.Matches...)
 		}
@@ -213,7 +213,7 @@ func (b *schemaBuilder) addEndpointSelection(kind *frontendKind) {
 func (b *schemaBuilder) addAffinitySets() {
 	b.schema.Sets = append(b.schema.Sets,
 		netrules.SetType{Name: affinityClientsSet, Key: affinityKey(b.ipFamily, 0), Timed: maxAffinityClients},
-		netrules.SetType{Name: affinityIDsSet, Key: slices.Concat(ipFrontends.key(b.ipFamily), b.endpointKey()), Value: netrules.Key{netrules.RandomField(0, 1)}})
+		netrules.SetType{Name: affinityIDsSet, Key: slices.Concat(ipFrontends.lookupKey(b.ipFamily), b.endpointKey()), Value: netrules.Key{netrules.RandomField(0, 1)}})
 }
 
 // affinityKey returns a packet's key in affinityClientsSet.
@@ -239,12 +239,12 @@ func (b *schemaBuilder) addRejectRules() {
 	for _, p := range []dataplane.Protocol{dataplane.UDP, dataplane.SCTP} {
 		b.addRule("refuse", netrules.ProtocolField().Is(byte(p)), netrules.RefusePort(b.ipFamily))
 	}
-	refused := b.matchSet(ipFrontends.key(b.ipFamily), ipFrontends.noEndpointsSet)
+	refused := b.matchSet(ipFrontends.lookupKey(b.ipFamily), ipFrontends.noEndpointsSet)
 	for chain, hook := range map[string]uint32{"filter-input": unix.NF_INET_LOCAL_IN, "filter-forward": unix.NF_INET_FORWARD, "filter-output": unix.NF_INET_LOCAL_OUT} {
 		b.addBaseChain(chain, "filter", hook, 0)
 		b.addRule(chain, isNew, refused, reject)
 	}
-	b.addRule("filter-input", isNew, b.matchSet(nodePortFrontends.key(b.ipFamily), nodePortFrontends.noEndpointsSet), jump(nodePortFrontends.noEndpointsSet))
+	b.addRule("filter-input", isNew, b.matchSet(nodePortFrontends.lookupKey(b.ipFamily), nodePortFrontends.noEndpointsSet), jump(nodePortFrontends.noEndpointsSet))
 	b.schema.Chains[nodePortFrontends.noEndpointsSet] = netrules.TableChain{}
 	b.addNodePortAddressRules(nodePortFrontends.noEndpointsSet, reject)
 	b.addRule("filter-input", isNew, netrules.Key{netrules.DestinationField(b.ipFamily)}.In(reservedIPsSet), reject)

@@ -52,7 +52,7 @@ func (f *familyRuleset) update(ctx context.Context, services map[dataplane.ID]*d
 		default:
 			opened[id.String()] = healthCheckPortRules(s)
 		}
-		f.put(id, s)
+		f.setService(id, s)
 	}
 	switch err := f.table.Commit(); {
 	case err != nil:
@@ -85,11 +85,11 @@ func (f *familyRuleset) sync(ctx context.Context, all map[dataplane.ID]*dataplan
 	f.nextFullReadAt = time.Now().Add(fullReadCooldownFactor * time.Since(start))
 	for id := range f.services {
 		if all[id] == nil {
-			f.put(id, nil)
+			f.setService(id, nil)
 		}
 	}
 	for id, s := range all {
-		f.put(id, s)
+		f.setService(id, s)
 	}
 	if err := f.table.Commit(); err != nil {
 		return err

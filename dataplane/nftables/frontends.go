@@ -16,7 +16,7 @@ type frontend struct {
 	proto dataplane.Protocol
 }
 
-func frontendsOf(s *dataplane.Service) (out []frontend) {
+func serviceFrontends(s *dataplane.Service) (out []frontend) {
 	for _, a := range s.VirtualAddrs() {
 		out = append(out, frontend{a.Addr(), a.Port(), s.Protocol})
 	}
@@ -38,10 +38,10 @@ type frontendState struct {
 	tableItems []*netrules.Item
 }
 
-// owner returns the Service that gets the frontend's traffic. A ClusterIP takes precedence, then a LoadBalancer IP,
+// owningService returns the Service that gets the frontend's traffic. A ClusterIP takes precedence, then a LoadBalancer IP,
 // then a Service with endpoints. The result does not depend on the order of events, so it is the same on all nodes and
 // after a restart.
-func (c *frontendState) owner(f frontend) *dataplane.Service {
+func (c *frontendState) owningService(f frontend) *dataplane.Service {
 	rank := func(s *dataplane.Service) (n int) {
 		if s.ClusterIP != f.addr {
 			n += 4
@@ -68,8 +68,8 @@ func newFrontendIndex(table *netrules.IncrementalTable) frontendIndex {
 	return frontendIndex{table, map[dataplane.ID]*dataplane.Service{}, map[frontend]*frontendState{}}
 }
 
-// put replaces a Service, or removes it if s is nil. The table's next Commit writes the change.
-func (x *frontendIndex) put(id dataplane.ID, s *dataplane.Service) {
+// setService replaces a Service, or removes it if s is nil. The table's next Commit writes the change.
+func (x *frontendIndex) setService(id dataplane.ID, s *dataplane.Service) {
 	previous := x.services[id]
 	if previous == s {
 		return
@@ -77,14 +77,14 @@ func (x *frontendIndex) put(id dataplane.ID, s *dataplane.Service) {
 	var touched []frontend
 	if previous != nil {
 		delete(x.services, id)
-		touched = frontendsOf(previous)
+		touched = serviceFrontends(previous)
 		for _, f := range touched {
 			x.frontends[f].services = slices.DeleteFunc(x.frontends[f].services, func(o *dataplane.Service) bool { return o == previous })
 		}
 	}
 	if s != nil {
 		x.services[id] = s
-		for _, f := range frontendsOf(s) {
+		for _, f := range serviceFrontends(s) {
 			if x.frontends[f] == nil {
 				x.frontends[f] = &frontendState{}
 			}
@@ -102,7 +102,7 @@ func (x *frontendIndex) put(id dataplane.ID, s *dataplane.Service) {
 		if len(c.services) == 0 {
 			delete(x.frontends, f)
 		} else {
-			c.tableItems = planFrontend(x.table, f, c.owner(f))
+			c.tableItems = planFrontend(x.table, f, c.owningService(f))
 		}
 	}
 }

@@ -178,14 +178,14 @@ func fsType(b disks.Backend, spec disks.VolumeSpec, requested string) (string, e
 
 // DeleteVolume deletes a volume. A malformed volume ID counts as already deleted.
 func (d *Driver) DeleteVolume(ctx context.Context, r *csi.DeleteVolumeRequest) (*csi.DeleteVolumeResponse, error) {
-	return d.delete(ctx, r, disks.Backend.Delete)
+	return d.deleteVolumeWith(ctx, r, disks.Backend.Delete)
 }
 
 func (d *Driver) deleteIfNeverWritten(ctx context.Context, r *csi.DeleteVolumeRequest) (*csi.DeleteVolumeResponse, error) {
-	return d.delete(ctx, r, disks.Backend.DeleteUntouched)
+	return d.deleteVolumeWith(ctx, r, disks.Backend.DeleteUntouched)
 }
 
-func (d *Driver) delete(ctx context.Context, r *csi.DeleteVolumeRequest, deleteFunc func(disks.Backend, context.Context, string) error) (*csi.DeleteVolumeResponse, error) {
+func (d *Driver) deleteVolumeWith(ctx context.Context, r *csi.DeleteVolumeRequest, deleteFunc func(disks.Backend, context.Context, string) error) (*csi.DeleteVolumeResponse, error) {
 	b, name, err := d.resolveHandle(r.GetVolumeId())
 	if disks.CodeOf(err) == disks.NotFound {
 		return &csi.DeleteVolumeResponse{}, nil

@@ -29,7 +29,7 @@ func newDriver(dir string) *Driver {
 	return New(Config{Node: "n1", Pools: map[string]disks.Backend{disks.DefaultPool: pool}, Log: log})
 }
 
-func capability(fs string) *csi.VolumeCapability {
+func volumeCapability(fs string) *csi.VolumeCapability {
 	c := &csi.VolumeCapability{AccessMode: &csi.VolumeCapability_AccessMode{Mode: csi.VolumeCapability_AccessMode_SINGLE_NODE_WRITER},
 		AccessType: &csi.VolumeCapability_Block{Block: &csi.VolumeCapability_BlockVolume{}}}
 	if fs != "" {
@@ -40,7 +40,7 @@ func capability(fs string) *csi.VolumeCapability {
 
 func createVolume(t *testing.T, d *Driver, name, fs string) *csi.Volume {
 	t.Helper()
-	r, err := d.CreateVolume(t.Context(), &csi.CreateVolumeRequest{Name: name, VolumeCapabilities: []*csi.VolumeCapability{capability(fs)}, CapacityRange: &csi.CapacityRange{RequiredBytes: 16 * mib}})
+	r, err := d.CreateVolume(t.Context(), &csi.CreateVolumeRequest{Name: name, VolumeCapabilities: []*csi.VolumeCapability{volumeCapability(fs)}, CapacityRange: &csi.CapacityRange{RequiredBytes: 16 * mib}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,12 +51,12 @@ func createVolume(t *testing.T, d *Driver, name, fs string) *csi.Volume {
 func stageAndPublish(t *testing.T, dir, id, fs, staging, target string, readOnly bool) {
 	t.Helper()
 	for range 2 {
-		if _, err := newDriver(dir).NodeStageVolume(t.Context(), &csi.NodeStageVolumeRequest{VolumeId: id, StagingTargetPath: staging, VolumeCapability: capability(fs)}); err != nil {
+		if _, err := newDriver(dir).NodeStageVolume(t.Context(), &csi.NodeStageVolumeRequest{VolumeId: id, StagingTargetPath: staging, VolumeCapability: volumeCapability(fs)}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for range 2 {
-		if _, err := newDriver(dir).NodePublishVolume(t.Context(), &csi.NodePublishVolumeRequest{VolumeId: id, StagingTargetPath: staging, TargetPath: target, VolumeCapability: capability(fs), Readonly: readOnly}); err != nil {
+		if _, err := newDriver(dir).NodePublishVolume(t.Context(), &csi.NodePublishVolumeRequest{VolumeId: id, StagingTargetPath: staging, TargetPath: target, VolumeCapability: volumeCapability(fs), Readonly: readOnly}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -155,7 +155,7 @@ func TestNodeStage_DoesNotReformatDamagedVolume(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = newDriver(dir).NodeStageVolume(t.Context(), &csi.NodeStageVolumeRequest{VolumeId: v.VolumeId, StagingTargetPath: filepath.Join(t.TempDir(), "s"), VolumeCapability: capability("ext4")})
+	_, err = newDriver(dir).NodeStageVolume(t.Context(), &csi.NodeStageVolumeRequest{VolumeId: v.VolumeId, StagingTargetPath: filepath.Join(t.TempDir(), "s"), VolumeCapability: volumeCapability("ext4")})
 	if err == nil || !strings.Contains(err.Error(), "damaged") {
 		t.Fatal(err)
 	}
@@ -170,15 +170,15 @@ func TestVolumeLifecycle_Concurrent(t *testing.T) {
 	d := newDriver(dir)
 	for _, step := range []func(i int, name, id, staging, target string) error{
 		func(_ int, name, _, _, _ string) error {
-			_, err := d.CreateVolume(t.Context(), &csi.CreateVolumeRequest{Name: name, VolumeCapabilities: []*csi.VolumeCapability{capability("ext4")}})
+			_, err := d.CreateVolume(t.Context(), &csi.CreateVolumeRequest{Name: name, VolumeCapabilities: []*csi.VolumeCapability{volumeCapability("ext4")}})
 			return err
 		},
 		func(_ int, _, id, staging, _ string) error {
-			_, err := d.NodeStageVolume(t.Context(), &csi.NodeStageVolumeRequest{VolumeId: id, StagingTargetPath: staging, VolumeCapability: capability("ext4")})
+			_, err := d.NodeStageVolume(t.Context(), &csi.NodeStageVolumeRequest{VolumeId: id, StagingTargetPath: staging, VolumeCapability: volumeCapability("ext4")})
 			return err
 		},
 		func(_ int, _, id, staging, target string) error {
-			_, err := d.NodePublishVolume(t.Context(), &csi.NodePublishVolumeRequest{VolumeId: id, StagingTargetPath: staging, TargetPath: target, VolumeCapability: capability("ext4")})
+			_, err := d.NodePublishVolume(t.Context(), &csi.NodePublishVolumeRequest{VolumeId: id, StagingTargetPath: staging, TargetPath: target, VolumeCapability: volumeCapability("ext4")})
 			return err
 		},
 		func(i int, name, _, _, target string) error {
@@ -231,7 +231,7 @@ func TestHandler_JSONAPI(t *testing.T) {
 		}
 		return r.StatusCode, string(b)
 	}
-	req, err := protojson.Marshal(&csi.CreateVolumeRequest{Name: "pvc-1", VolumeCapabilities: []*csi.VolumeCapability{capability("")}, Parameters: map[string]string{disks.ParameterPool: "default"}})
+	req, err := protojson.Marshal(&csi.CreateVolumeRequest{Name: "pvc-1", VolumeCapabilities: []*csi.VolumeCapability{volumeCapability("")}, Parameters: map[string]string{disks.ParameterPool: "default"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -304,11 +304,11 @@ func TestHandler_JSONAPI(t *testing.T) {
 }
 
 func TestMountOptions_SplitsFlagsAndData(t *testing.T) {
-	flags, data, err := mountOptions([]string{"ro,noatime", "rw", "discard", "data=ordered"}, "nouuid")
+	flags, data, err := parseMountOptions([]string{"ro,noatime", "rw", "discard", "data=ordered"}, "nouuid")
 	if flags != unix.MS_NOATIME || data != "data=ordered,nouuid" || err != nil {
 		t.Errorf("got flags %x, data %q, %v, want MS_NOATIME and data=ordered,nouuid", flags, data, err)
 	}
-	if _, _, err := mountOptions([]string{"bind"}, ""); disks.CodeOf(err) != disks.InvalidArgument {
+	if _, _, err := parseMountOptions([]string{"bind"}, ""); disks.CodeOf(err) != disks.InvalidArgument {
 		t.Error(err)
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 )
 
-// dropSysResource drops CAP_SYS_RESOURCE, which an online ext4 resize needs and which containers usually lack.
-func dropSysResource(t *testing.T) {
+// dropCapSysResource drops CAP_SYS_RESOURCE, which an online ext4 resize needs and which containers usually lack.
+func dropCapSysResource(t *testing.T) {
 	t.Helper()
 	runtime.LockOSThread() // never unlocked, so the thread exits with the test
 	h := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
@@ -27,12 +27,12 @@ func dropSysResource(t *testing.T) {
 }
 
 func TestNodeExpand_OfflineWithoutSysResource(t *testing.T) {
-	dropSysResource(t)
+	dropCapSysResource(t)
 	d, staging := newDriver(t.TempDir()), filepath.Join(t.TempDir(), "staging")
 	v := createVolume(t, d, "v", "ext4")
 	stage := func() {
 		t.Helper()
-		if _, err := d.NodeStageVolume(t.Context(), &csi.NodeStageVolumeRequest{VolumeId: v.VolumeId, StagingTargetPath: staging, VolumeCapability: capability("ext4")}); err != nil {
+		if _, err := d.NodeStageVolume(t.Context(), &csi.NodeStageVolumeRequest{VolumeId: v.VolumeId, StagingTargetPath: staging, VolumeCapability: volumeCapability("ext4")}); err != nil {
 			t.Fatal(err)
 		}
 	}

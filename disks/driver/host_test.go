@@ -28,7 +28,7 @@ func TestPublish_SingleWriterBelowASharedBindMount(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	id, staging, single := createVolume(t, d, "v", "ext4").VolumeId, filepath.Join(kubelet, "staged", "mount"), capability("ext4")
+	id, staging, single := createVolume(t, d, "v", "ext4").VolumeId, filepath.Join(kubelet, "staged", "mount"), volumeCapability("ext4")
 	single.AccessMode.Mode = csi.VolumeCapability_AccessMode_SINGLE_NODE_SINGLE_WRITER
 	if _, err := d.NodeStageVolume(t.Context(), &csi.NodeStageVolumeRequest{VolumeId: id, StagingTargetPath: staging, VolumeCapability: single}); err != nil {
 		t.Fatal(err)

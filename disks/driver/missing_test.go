@@ -18,7 +18,7 @@ func TestMissingVolume_ReportedWithRemedy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDriver(dir)
 		stage := func() error {
-			_, err := d.NodeStageVolume(t.Context(), &csi.NodeStageVolumeRequest{VolumeId: "default/v", StagingTargetPath: filepath.Join(staging, "s"), VolumeCapability: capability("")})
+			_, err := d.NodeStageVolume(t.Context(), &csi.NodeStageVolumeRequest{VolumeId: "default/v", StagingTargetPath: filepath.Join(staging, "s"), VolumeCapability: volumeCapability("")})
 			return err
 		}
 		checkMessage := func(operation string, err string) {
@@ -50,15 +50,15 @@ func TestMissingVolume_ReportedWithRemedy(t *testing.T) {
 		}
 	})
 	d := newDriver(dir)
-	if _, _, _, err := d.lockAndOpen(t.Context(), "staged", "default/v", capability(""), nil); err == nil || len(d.Missing()) != 1 {
+	if _, _, _, err := d.lockAndOpenVolume(t.Context(), "staged", "default/v", volumeCapability(""), nil); err == nil || len(d.Missing()) != 1 {
 		t.Fatalf("got %v and missing volumes %q, want an error and one entry", err, d.Missing())
 	}
-	if _, _, _, err := d.lockAndOpen(t.Context(), "staged", "fast/v", capability(""), nil); err == nil || len(d.Missing()) != 2 || !strings.Contains(d.Missing()[1], "has no pool fast") {
+	if _, _, _, err := d.lockAndOpenVolume(t.Context(), "staged", "fast/v", volumeCapability(""), nil); err == nil || len(d.Missing()) != 2 || !strings.Contains(d.Missing()[1], "has no pool fast") {
 		t.Fatalf("got %v and missing volumes %q, want an error and an entry for pool fast", err, d.Missing()) // the pool is no longer configured
 	}
 	delete(d.missingVolumesByHandle, "fast/v")
 	createVolume(t, d, "v", "")
-	_, dev, done, err := d.lockAndOpen(t.Context(), "staged", "default/v", capability(""), nil)
+	_, dev, done, err := d.lockAndOpenVolume(t.Context(), "staged", "default/v", volumeCapability(""), nil)
 	if err != nil || len(d.Missing()) > 0 {
 		t.Fatalf("got %v and missing volumes %q, want neither once the volume exists", err, d.Missing())
 	}

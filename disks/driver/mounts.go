@@ -15,8 +15,8 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 )
 
-// topMount returns the topmost mount on path, or nil if path is not a mount point.
-func topMount(path string) (*mountinfo.Info, error) {
+// topmostMountAt returns the topmost mount on path, or nil if path is not a mount point.
+func topmostMountAt(path string) (*mountinfo.Info, error) {
 	dir, err := filepath.EvalSymlinks(filepath.Dir(path))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -58,7 +58,7 @@ func isMountOf(mount *mountinfo.Info, dev disks.Device) (bool, error) {
 
 // otherMountPoint returns a mount point of the volume other than its staging path, or "" if there is none.
 func otherMountPoint(dev disks.Device, staged string) (string, error) {
-	stagingMount, err := topMount(staged)
+	stagingMount, err := topmostMountAt(staged)
 	if err != nil {
 		return "", err
 	}
@@ -88,7 +88,7 @@ func sameDirEntry(a, b string) bool {
 	return errA == nil && errB == nil && os.SameFile(dirA, dirB)
 }
 
-func readOnly(on *mountinfo.Info) bool {
+func isReadOnlyMount(on *mountinfo.Info) bool {
 	return slices.Contains(strings.Split(on.Options, ","), "ro")
 }
 
@@ -131,7 +131,7 @@ func bindMount(from, to string, ro bool) error {
 // unmount removes all mounts that are stacked on path.
 func unmount(path string) error {
 	for {
-		on, err := topMount(path)
+		on, err := topmostMountAt(path)
 		if on == nil {
 			return err
 		}
@@ -154,8 +154,8 @@ var (
 	fstabOnlyOptions = []string{"auto", "noauto", "nofail", "_netdev", "nouser", "nousers", "noowner", "nogroup"}
 )
 
-// mountOptions splits mount(8) options into mount flags and file system data.
-func mountOptions(options []string, always string) (flags uintptr, data string, err error) {
+// parseMountOptions splits mount(8) options into mount flags and file system data.
+func parseMountOptions(options []string, always string) (flags uintptr, data string, err error) {
 	var rest []string
 	for _, o := range strings.Split(strings.Join(append(slices.Clone(options), always), ","), ",") {
 		o = strings.TrimSpace(o)

@@ -34,10 +34,10 @@ func (d *Driver) NodeGetCapabilities(context.Context, *csi.NodeGetCapabilitiesRe
 	return res, nil
 }
 
-// lockAndOpen checks a volume against the capability, locks it and opens its device until done is called. argErr is the
+// lockAndOpenVolume checks a volume against the capability, locks it and opens its device until done is called. argErr is the
 // result of the caller's own argument validation and takes precedence over other errors. action is passed to
 // disks.NameLocks.Take.
-func (d *Driver) lockAndOpen(ctx context.Context, action, handle string, c *csi.VolumeCapability, argErr error) (v disks.Volume, dev disks.Device, done func(), err error) {
+func (d *Driver) lockAndOpenVolume(ctx context.Context, action, handle string, c *csi.VolumeCapability, argErr error) (v disks.Volume, dev disks.Device, done func(), err error) {
 	fail := func(err error) (disks.Volume, disks.Device, func(), error) { return disks.Volume{}, nil, nil, err }
 	if argErr != nil {
 		return fail(argErr)
@@ -78,7 +78,7 @@ func requireAbsolute(what, path string) error {
 // NodeStageVolume mounts a volume for all pods on the node. For a raw block volume it keeps the device attached.
 func (d *Driver) NodeStageVolume(ctx context.Context, r *csi.NodeStageVolumeRequest) (*csi.NodeStageVolumeResponse, error) {
 	at := r.GetStagingTargetPath()
-	v, dev, done, err := d.lockAndOpen(ctx, "staged", r.GetVolumeId(), r.GetVolumeCapability(), requireAbsolute("staging", at))
+	v, dev, done, err := d.lockAndOpenVolume(ctx, "staged", r.GetVolumeId(), r.GetVolumeCapability(), requireAbsolute("staging", at))
 	if err != nil {
 		return nil, err
 	}
@@ -86,7 +86,7 @@ func (d *Driver) NodeStageVolume(ctx context.Context, r *csi.NodeStageVolumeRequ
 	if v.FSType == "" {
 		return &csi.NodeStageVolumeResponse{}, dev.Hold(true)
 	}
-	mount, err := topMount(at)
+	mount, err := topmostMountAt(at)
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +96,7 @@ func (d *Driver) NodeStageVolume(ctx context.Context, r *csi.NodeStageVolumeRequ
 		}
 		return &csi.NodeStageVolumeResponse{}, nil
 	}
-	flags, data, err := mountOptions(r.GetVolumeCapability().GetMount().GetMountFlags(), filesystem.Options(v.FSType))
+	flags, data, err := parseMountOptions(r.GetVolumeCapability().GetMount().GetMountFlags(), filesystem.Options(v.FSType))
 	if err != nil {
 		return nil, err
 	}
@@ -182,7 +182,7 @@ func (d *Driver) NodeUnstageVolume(ctx context.Context, r *csi.NodeUnstageVolume
 // NodePublishVolume bind-mounts a staged volume at a pod's target path.
 func (d *Driver) NodePublishVolume(ctx context.Context, r *csi.NodePublishVolumeRequest) (*csi.NodePublishVolumeResponse, error) {
 	at := r.GetTargetPath()
-	v, dev, done, err := d.lockAndOpen(ctx, "published", r.GetVolumeId(), r.GetVolumeCapability(), errors.Join(requireAbsolute("target", at), requireAbsolute("staging", r.GetStagingTargetPath())))
+	v, dev, done, err := d.lockAndOpenVolume(ctx, "published", r.GetVolumeId(), r.GetVolumeCapability(), errors.Join(requireAbsolute("target", at), requireAbsolute("staging", r.GetStagingTargetPath())))
 	if err != nil {
 		return nil, err
 	}
@@ -190,7 +190,7 @@ func (d *Driver) NodePublishVolume(ctx context.Context, r *csi.NodePublishVolume
 	from := dev.Name()
 	if v.FSType != "" {
 		from = r.GetStagingTargetPath()
-		mount, err := topMount(from)
+		mount, err := topmostMountAt(from)
 		if err != nil {
 			return nil, err
 		}
@@ -198,13 +198,13 @@ func (d *Driver) NodePublishVolume(ctx context.Context, r *csi.NodePublishVolume
 			return nil, errors.Join(err, disks.Errorf(disks.FailedPrecondition, "volume %s is not staged on %s", r.GetVolumeId(), from))
 		}
 	}
-	mount, err := topMount(at)
+	mount, err := topmostMountAt(at)
 	if err != nil {
 		return nil, err
 	}
 	if mount != nil {
 		is, err := isMountOf(mount, dev)
-		if !is || readOnly(mount) != r.GetReadonly() {
+		if !is || isReadOnlyMount(mount) != r.GetReadonly() {
 			err = errors.Join(err, disks.Errorf(disks.AlreadyExists, "%s has something else mounted, or volume %s in another mode: unpublish it", at, r.GetVolumeId()))
 		}
 		return &csi.NodePublishVolumeResponse{}, err
@@ -245,8 +245,8 @@ func (d *Driver) NodeUnpublishVolume(_ context.Context, r *csi.NodeUnpublishVolu
 	return &csi.NodeUnpublishVolumeResponse{}, nil
 }
 
-// openMountedAt opens a volume that is mounted on path. It fails with NotFound if the volume is not mounted there.
-func (d *Driver) openMountedAt(ctx context.Context, handle, path string) (v disks.Volume, dev disks.Device, err error) {
+// openVolumeMountedAt opens a volume that is mounted on path. It fails with NotFound if the volume is not mounted there.
+func (d *Driver) openVolumeMountedAt(ctx context.Context, handle, path string) (v disks.Volume, dev disks.Device, err error) {
 	if path == "" {
 		return v, nil, disks.Errorf(disks.InvalidArgument, "the volume's path is missing")
 	}
@@ -261,7 +261,7 @@ func (d *Driver) openMountedAt(ctx context.Context, handle, path string) (v disk
 	if !filepath.IsAbs(path) {
 		return v, nil, missing
 	}
-	mount, err := topMount(path)
+	mount, err := topmostMountAt(path)
 	if mount == nil {
 		return v, nil, errors.Join(err, missing)
 	}
@@ -277,7 +277,7 @@ func (d *Driver) openMountedAt(ctx context.Context, handle, path string) (v disk
 
 // NodeExpandVolume resizes the device and the file system of a volume that has been expanded.
 func (d *Driver) NodeExpandVolume(ctx context.Context, r *csi.NodeExpandVolumeRequest) (*csi.NodeExpandVolumeResponse, error) {
-	v, dev, err := d.openMountedAt(ctx, r.GetVolumeId(), r.GetVolumePath())
+	v, dev, err := d.openVolumeMountedAt(ctx, r.GetVolumeId(), r.GetVolumePath())
 	if err != nil {
 		return nil, err
 	}
@@ -314,7 +314,7 @@ func (d *Driver) inspectMountedVolume(handle, path string) (raw bool, size int64
 		return false, 0, false
 	}
 	defer dev.Close()
-	mount, _ := topMount(path) // nil on an error, which the slow path reports
+	mount, _ := topmostMountAt(path) // nil on an error, which the slow path reports
 	seeker, seeks := dev.(io.Seeker)
 	if is, err := isMountOf(mount, dev); !is || err != nil || !seeks {
 		return false, 0, false
@@ -331,7 +331,7 @@ func (d *Driver) inspectMountedVolume(handle, path string) (raw bool, size int64
 func (d *Driver) NodeGetVolumeStats(ctx context.Context, r *csi.NodeGetVolumeStatsRequest) (*csi.NodeGetVolumeStatsResponse, error) {
 	raw, size, ok := d.inspectMountedVolume(r.GetVolumeId(), r.GetVolumePath())
 	if !ok {
-		v, dev, err := d.openMountedAt(ctx, r.GetVolumeId(), r.GetVolumePath())
+		v, dev, err := d.openVolumeMountedAt(ctx, r.GetVolumeId(), r.GetVolumePath())
 		if err != nil {
 			return nil, err
 		}

@@ -18,8 +18,8 @@ func TestMain(m *testing.M) { mountstest.Main(m) }
 
 const mib = 1 << 20
 
-// serve runs a driver with a single pool in dir and returns it with its socket path.
-func serve(t *testing.T, dir string) (*Driver, string) {
+// startDriverServer runs a driver with a single pool in dir and returns it with its socket path.
+func startDriverServer(t *testing.T, dir string) (*Driver, string) {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
 	pool := images.New(images.Config{Name: disks.DefaultPool, Dir: dir, Known: func(string) error { return nil }, Spare: func(int64) int64 { return 0 }, Log: log})
@@ -43,7 +43,7 @@ func serve(t *testing.T, dir string) (*Driver, string) {
 
 // TestSanity runs the upstream csi-sanity suite, which skips capabilities that the driver does not advertise.
 func TestSanity(t *testing.T) {
-	_, socket := serve(t, disktest.Disk(t, "xfs", 4096*mib)) // xfs supports snapshots of volumes in use
+	_, socket := startDriverServer(t, disktest.Disk(t, "xfs", 4096*mib)) // xfs supports snapshots of volumes in use
 	c := sanity.NewTestConfig()
 	c.Address = "unix://" + socket
 	c.TargetPath, c.StagingPath = filepath.Join(t.TempDir(), "target"), filepath.Join(t.TempDir(), "staging")

@@ -33,11 +33,11 @@ func reserveBlocks(f *os.File, from, to int64) error {
 
 // poolSpace is the pool's usage and free space, in bytes.
 type poolSpace struct {
-	usage
+	poolUsage
 	free, maxNewVolumeSize int64 // for new volumes
-	reservable             int64 // for volumes that are not sparse; less than free in an overcommitted pool
+	reservableBytes        int64 // for volumes that are not sparse; less than free in an overcommitted pool
 	diskAvailable          int64 // available on the file system
-	hostReserve            int64 // kept free for other users of the disk
+	bytesReservedForHost   int64 // kept free for other users of the disk
 }
 
 func (p *Pool) statfs() (st unix.Statfs_t, err error) {
@@ -59,8 +59,8 @@ func (p *Pool) checkWritable() error {
 
 func (p *Pool) allowsOvercommit() bool { return p.cfg.OvercommitRatio > 1 }
 
-// usage is the space that a pool's files occupy and have been promised, in bytes.
-type usage struct {
+// poolUsage is the space that a pool's files occupy and have been promised, in bytes.
+type poolUsage struct {
 	totalFileSize int64 // the sum of all file sizes
 	// reserved is the space that non-sparse files occupy. reservationShortfall is the space that they still need: holes, and
 	// shared blocks, which are reallocated when they are written to.
@@ -71,7 +71,7 @@ type usage struct {
 }
 
 // measureUsage returns the usage of the pool's files. It accounts for shared blocks only if withShared is set.
-func (p *Pool) measureUsage(withShared bool) (u usage, err error) {
+func (p *Pool) measureUsage(withShared bool) (u poolUsage, err error) {
 	for _, kind := range []string{"volumes", "snapshots", ""} {
 		pattern := p.path(kind, "*", "disk")
 		if kind == "" {
@@ -79,11 +79,11 @@ func (p *Pool) measureUsage(withShared bool) (u usage, err error) {
 		}
 		files, err := filepath.Glob(pattern)
 		if err != nil {
-			return usage{}, err
+			return poolUsage{}, err
 		}
 		for _, name := range files {
 			if err := u.addFile(kind, name, withShared); err != nil && !errors.Is(err, os.ErrNotExist) { // deleted concurrently, or not created by this pool
-				return usage{}, fmt.Errorf("pool %s: %s: %w", p.cfg.Name, name, err)
+				return poolUsage{}, fmt.Errorf("pool %s: %s: %w", p.cfg.Name, name, err)
 			}
 		}
 	}
@@ -91,7 +91,7 @@ func (p *Pool) measureUsage(withShared bool) (u usage, err error) {
 }
 
 // addFile counts one file. An empty kind stands for a file that is still being created.
-func (u *usage) addFile(kind, name string, withShared bool) error {
+func (u *poolUsage) addFile(kind, name string, withShared bool) error {
 	var f unix.Stat_t
 	if err := unix.Stat(name, &f); err != nil {
 		return err
@@ -149,12 +149,12 @@ func (p *Pool) computeSpace() (poolSpace, error) {
 	if err != nil {
 		return poolSpace{}, err
 	}
-	s := poolSpace{usage: u, diskAvailable: int64(st.Bavail) * st.Bsize, hostReserve: p.cfg.Spare(int64(st.Blocks) * st.Bsize)}
-	usable := max(s.diskAvailable-u.reservationShortfall-s.hostReserve, 0)
-	s.reservable = max(usable-(u.sparseSizes-u.sparseAllocated), 0) / sizeUnit * sizeUnit
-	s.free = s.reservable
+	s := poolSpace{poolUsage: u, diskAvailable: int64(st.Bavail) * st.Bsize, bytesReservedForHost: p.cfg.Spare(int64(st.Blocks) * st.Bsize)}
+	usable := max(s.diskAvailable-u.reservationShortfall-s.bytesReservedForHost, 0)
+	s.reservableBytes = max(usable-(u.sparseSizes-u.sparseAllocated), 0) / sizeUnit * sizeUnit
+	s.free = s.reservableBytes
 	if ratio := int64(p.cfg.OvercommitRatio); p.allowsOvercommit() {
-		s.reservable = usable / sizeUnit * sizeUnit
+		s.reservableBytes = usable / sizeUnit * sizeUnit
 		s.free = max(min(ratio*(usable+u.sparseAllocated)-u.sparseSizes, ratio*usable), 0) / sizeUnit * sizeUnit
 	}
 	s.maxNewVolumeSize = s.free
@@ -170,7 +170,7 @@ func (p *Pool) spaceWarning(s poolSpace) string {
 	case s.reservationShortfall > s.diskAvailable:
 		return fmt.Sprintf("pool %s: its volumes lack %s of their reserved blocks, as after fstrim or a snapshot, and the disk of %s has only %s free: "+
 			"writes in volumes can fail; free space on that disk", p.cfg.Name, disks.Bytes(s.reservationShortfall), p.cfg.Dir, disks.Bytes(s.diskAvailable))
-	case s.diskAvailable-s.reservationShortfall < min(unwritten, max(s.hostReserve, lowSpaceThreshold)):
+	case s.diskAvailable-s.reservationShortfall < min(unwritten, max(s.bytesReservedForHost, lowSpaceThreshold)):
 		return fmt.Sprintf("pool %s is overcommitted and the disk of %s has only %s free: writes in its volumes fail when the disk is full; free space on that disk",
 			p.cfg.Name, p.cfg.Dir, disks.Bytes(s.diskAvailable-s.reservationShortfall))
 	}

@@ -157,7 +157,7 @@ func (p *Pool) reflink(dst, src *os.File, size int64, sparse bool) error {
 	if err := p.checkSpace(size, sparse); err != nil {
 		return err
 	}
-	thaw, err := freeze(src)
+	thaw, err := freezeFileSystem(src)
 	if err != nil {
 		return fmt.Errorf("pool %s: %w", p.cfg.Name, err)
 	}
@@ -174,9 +174,9 @@ const (
 	ioctlThaw   = 0xc0045878
 )
 
-// freeze blocks writes to the btrfs in the image file, if it is mounted on this host, until thaw is called. Freezing
+// freezeFileSystem blocks writes to the btrfs in the image file, if it is mounted on this host, until thaw is called. Freezing
 // commits the btrfs log, which would not be valid under the new UUID of a copy.
-func freeze(f *os.File) (thaw func() error, err error) {
+func freezeFileSystem(f *os.File) (thaw func() error, err error) {
 	none := func() error { return nil }
 	dir, err := openMountRoot(f, "btrfs")
 	if dir == nil {
@@ -280,23 +280,23 @@ func openMountRoot(f *os.File, fs string) (*os.File, error) {
 		return nil, err
 	}
 	defer d.Close()
-	on, err := mountsOf(d)
+	on, err := deviceMounts(d)
 	if len(on) == 0 || fs != "" && on[0].FSType != fs {
 		return nil, err
 	}
 	return os.Open(on[0].Mountpoint)
 }
 
-// mountOf returns a mount point of the device, or "" if it is not mounted.
-func mountOf(d *loop.Device) (string, error) {
-	on, err := mountsOf(d)
+// deviceMountPoint returns a mount point of the device, or "" if it is not mounted.
+func deviceMountPoint(d *loop.Device) (string, error) {
+	on, err := deviceMounts(d)
 	if len(on) == 0 {
 		return "", err
 	}
 	return on[0].Mountpoint, nil
 }
 
-func mountsOf(d *loop.Device) ([]*mountinfo.Info, error) {
+func deviceMounts(d *loop.Device) ([]*mountinfo.Info, error) {
 	major, minor, err := d.Number()
 	if err != nil {
 		return nil, err

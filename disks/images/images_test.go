@@ -52,8 +52,8 @@ func retryAborted[T any](t *testing.T) func(func() (T, error)) T {
 	}
 }
 
-// mount mounts a volume and returns the mount point and a function that unmounts it.
-func mount(t *testing.T, p *Pool, name string) (dir string, unmount func()) {
+// mountVolume mounts a volume and returns the mount point and a function that unmounts it.
+func mountVolume(t *testing.T, p *Pool, name string) (dir string, unmount func()) {
 	t.Helper()
 	v := must[disks.Volume](t)(p.Volume(name))
 	d := must[disks.Device](t)(p.Open(t.Context(), name))
@@ -96,7 +96,7 @@ func TestVolume_RealSizeAndOnlineExpansion(t *testing.T) {
 			if v.Size != size {
 				t.Fatalf("got %d bytes, want %d", v.Size, size)
 			}
-			dir, unmount := mount(t, p, "v")
+			dir, unmount := mountVolume(t, p, "v")
 			fill := func(name string) (n int64) {
 				f := must[*os.File](t)(os.Create(filepath.Join(dir, name)))
 				defer f.Close()
@@ -128,7 +128,7 @@ func TestVolume_RealSizeAndOnlineExpansion(t *testing.T) {
 					t.Fatal(got)
 				}
 				unmount()
-				dir, _ = mount(t, p, "v")
+				dir, _ = mountVolume(t, p, "v")
 			}
 			for range 2 {
 				if err := grow(); err != nil {
@@ -203,7 +203,7 @@ func TestCreate_RespectsHostReserve(t *testing.T) {
 func TestMaintenance_ReservesDiscardedBlocks(t *testing.T) {
 	p := newPool(t, t.TempDir())
 	must[disks.Volume](t)(p.Create(t.Context(), disks.VolumeSpec{Name: "v", Size: 64 * mib, FSType: "ext4"}))
-	dir, unmount := mount(t, p, "v")
+	dir, unmount := mountVolume(t, p, "v")
 	if err := os.WriteFile(filepath.Join(dir, "f"), bytes.Repeat([]byte{1}, 32*mib), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -265,7 +265,7 @@ func TestMaintenance_LeavesForeignFilesSparse(t *testing.T) {
 func TestDelete_RejectsVolumeInUse(t *testing.T) {
 	p := newPool(t, t.TempDir())
 	must[disks.Volume](t)(p.Create(t.Context(), disks.VolumeSpec{Name: "v", FSType: "ext4"}))
-	_, unmount := mount(t, p, "v")
+	_, unmount := mountVolume(t, p, "v")
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if err := p.Delete(ctx, "v"); disks.CodeOf(err) != disks.FailedPrecondition || !strings.Contains(err.Error(), "/dev/loop") {
@@ -366,7 +366,7 @@ func TestPool_DiskNotMounted(t *testing.T) {
 func TestOpen_RejectsImageMovedWhileMounted(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "disks")
 	must[disks.Volume](t)(newPool(t, dir).Create(t.Context(), disks.VolumeSpec{Name: "moved", FSType: "ext4"}))
-	_, unmount := mount(t, newPool(t, dir), "moved")
+	_, unmount := mountVolume(t, newPool(t, dir), "moved")
 	if err := os.CopyFS(dir+".new", os.DirFS(dir)); err != nil {
 		t.Fatal(err)
 	}
@@ -377,7 +377,7 @@ func TestOpen_RejectsImageMovedWhileMounted(t *testing.T) {
 		t.Fatal(err)
 	}
 	unmount()
-	mount(t, newPool(t, dir), "moved")
+	mountVolume(t, newPool(t, dir), "moved")
 }
 
 func TestSnapshotsAndClones(t *testing.T) {
@@ -386,7 +386,7 @@ func TestSnapshotsAndClones(t *testing.T) {
 			t.Run(fs+" on "+host, func(t *testing.T) {
 				p := newPool(t, disktest.Disk(t, host, 2500*mib))
 				must[disks.Volume](t)(p.Create(t.Context(), disks.VolumeSpec{Name: "v", FSType: fs}))
-				dir, unmount := mount(t, p, "v")
+				dir, unmount := mountVolume(t, p, "v")
 				write := func(s string) {
 					t.Helper()
 					if err := os.WriteFile(filepath.Join(dir, "f"), []byte(s), 0o600); err != nil {
@@ -422,7 +422,7 @@ func TestSnapshotsAndClones(t *testing.T) {
 				if err := p.Unsnap(t.Context(), "s"); err != nil {
 					t.Fatal(err)
 				}
-				copied, unmountCopy := mount(t, p, "copy") // while its source may still be mounted
+				copied, unmountCopy := mountVolume(t, p, "copy") // while its source may still be mounted
 				if b := must[[]byte](t)(os.ReadFile(filepath.Join(copied, "f"))); string(b) != "one" {
 					t.Fatalf("got %q, want the content at the time of the snapshot", b)
 				}

@@ -19,7 +19,7 @@ func TestClone_InUseVolumeKeepsSyncedData(t *testing.T) {
 		t.Run(fs, func(t *testing.T) {
 			p := newPool(t, disktest.Disk(t, "xfs", 1500*mib))
 			must[disks.Volume](t)(p.Create(t.Context(), disks.VolumeSpec{Name: "v", FSType: fs}))
-			dir, end := mount(t, p, "v")
+			dir, end := mountVolume(t, p, "v")
 			defer end()
 			f := must[*os.File](t)(os.Create(filepath.Join(dir, "f")))
 			defer f.Close()
@@ -54,7 +54,7 @@ func TestClone_InUseVolumeKeepsSyncedData(t *testing.T) {
 				retryAborted[disks.Volume](t)(func() (disks.Volume, error) {
 					return p.Create(t.Context(), disks.VolumeSpec{Name: name, FSType: fs, From: disks.Source{Volume: "v"}})
 				})
-				copied, unmountCopy := mount(t, p, name)
+				copied, unmountCopy := mountVolume(t, p, name)
 				if b := must[[]byte](t)(os.ReadFile(filepath.Join(copied, "f"))); len(b) != 8 || binary.BigEndian.Uint64(b) < least {
 					t.Errorf("clone %s: got counter %x, want at least the synced value %d", name, b, least)
 				}

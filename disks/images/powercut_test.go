@@ -24,7 +24,7 @@ func TestDeleteUntouched_AfterPowerFailure(t *testing.T) {
 				for _, v := range []string{"v", "empty"} {
 					must[disks.Volume](t)(p.Create(t.Context(), disks.VolumeSpec{Name: v, FSType: "ext4"}))
 				}
-				dir, _ := mount(t, p, "v")
+				dir, _ := mountVolume(t, p, "v")
 				f := must[*os.File](t)(os.Create(filepath.Join(dir, "f")))
 				defer f.Close()
 				must[int](t)(f.WriteString("data"))

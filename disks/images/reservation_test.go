@@ -74,7 +74,7 @@ func TestCopy_VolumesStayWritableOnAFullDisk(t *testing.T) {
 			disk := disktest.Disk(t, host, 500*mib)
 			p := newPool(t, disk)
 			must[disks.Volume](t)(p.Create(t.Context(), disks.VolumeSpec{Name: "v", Size: 40 * mib, FSType: "ext4"}))
-			source, _ := mount(t, p, "v")
+			source, _ := mountVolume(t, p, "v")
 			if err := overwriteFile(filepath.Join(source, "f"), 1); err != nil {
 				t.Fatal(err)
 			}
@@ -84,7 +84,7 @@ func TestCopy_VolumesStayWritableOnAFullDisk(t *testing.T) {
 				retryAborted[disks.Volume](t)(func() (disks.Volume, error) {
 					return p.Create(t.Context(), disks.VolumeSpec{Name: name, FSType: "ext4", From: from})
 				})
-				dir, _ := mount(t, p, name)
+				dir, _ := mountVolume(t, p, name)
 				return dir
 			}
 			clone := copyOf("clone", disks.Source{Volume: "v"})

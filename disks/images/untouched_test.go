@@ -39,7 +39,7 @@ func TestDeleteUntouched_DetectsWrites(t *testing.T) {
 		"a file":                        {"ext4", writeToVolume, true},
 		"a file on xfs":                 {"xfs", writeToVolume, true},
 		"a file on btrfs":               {"btrfs", writeToVolume, true},
-		"mounted only":                  {"ext4", func(t *testing.T, p *Pool) { _, end := mount(t, p, "v"); end() }, true},
+		"mounted only":                  {"ext4", func(t *testing.T, p *Pool) { _, end := mountVolume(t, p, "v"); end() }, true},
 		"write to the device": {"", device(func(t *testing.T, d disks.Device) {
 			f := must[*os.File](t)(os.OpenFile(d.Name(), os.O_RDWR|unix.O_SYNC, 0))
 			defer f.Close()
@@ -74,7 +74,7 @@ func TestDeleteUntouched_DetectsWrites(t *testing.T) {
 }
 
 func writeToVolume(t *testing.T, p *Pool) {
-	dir, end := mount(t, p, "v")
+	dir, end := mountVolume(t, p, "v")
 	noError(t, os.WriteFile(filepath.Join(dir, "f"), []byte("data"), 0o600))
 	end()
 }

@@ -245,7 +245,7 @@ func (p *Pool) checkSpace(size int64, sparse bool) error {
 	s, err := p.computeSpace()
 	free := s.free
 	if !sparse {
-		free = s.reservable
+		free = s.reservableBytes
 	}
 	if err != nil || size <= free {
 		return err
@@ -255,7 +255,7 @@ func (p *Pool) checkSpace(size int64, sparse bool) error {
 		why = fmt.Sprintf("its overcommitRatio in noded.yaml is %d", p.cfg.OvercommitRatio)
 	}
 	return disks.Errorf(disks.ResourceExhausted, "pool %s has %s left, but %s were requested; %s of its disk are reserved for the host; %s",
-		p.cfg.Name, disks.Bytes(free), disks.Bytes(size), disks.Bytes(s.hostReserve), why)
+		p.cfg.Name, disks.Bytes(free), disks.Bytes(size), disks.Bytes(s.bytesReservedForHost), why)
 }
 
 // extendFile grows the file. If the allocation fails, it restores the previous size.
@@ -280,8 +280,8 @@ func (p *Pool) extendFile(f *os.File, from, to int64, sparse bool) (err error) {
 	return fmt.Errorf("pool %s: reserve %s: %w", p.cfg.Name, disks.Bytes(to-from), err)
 }
 
-// lockAndOpen locks a volume and opens its image file until done is called. f is nil if the volume does not exist.
-func (p *Pool) lockAndOpen(ctx context.Context, action, name string) (f *os.File, done func(), err error) {
+// lockAndOpenImage locks a volume and opens its image file until done is called. f is nil if the volume does not exist.
+func (p *Pool) lockAndOpenImage(ctx context.Context, action, name string) (f *os.File, done func(), err error) {
 	end, err := p.lockNameAndDir(ctx, action, "volumes", name)
 	if err != nil {
 		return nil, nil, err
@@ -299,12 +299,12 @@ func (p *Pool) lockAndOpen(ctx context.Context, action, name string) (f *os.File
 
 // Delete deletes a volume that is not in use.
 func (p *Pool) Delete(ctx context.Context, name string) error {
-	return p.delete(ctx, name, func() error { return nil })
+	return p.deleteVolume(ctx, name, func() error { return nil })
 }
 
 // DeleteUntouched deletes a volume that is not in use and has not been written to since its creation.
 func (p *Pool) DeleteUntouched(ctx context.Context, name string) error {
-	return p.delete(ctx, name, func() error {
+	return p.deleteVolume(ctx, name, func() error {
 		m, _, err := p.readMetadataAndSize("volumes", name)
 		if err == nil && !m.neverWritten {
 			err = disks.Errorf(disks.AlreadyExists, "volume %s may have been written to since it was created", name)
@@ -313,11 +313,11 @@ func (p *Pool) DeleteUntouched(ctx context.Context, name string) error {
 	})
 }
 
-// delete deletes a volume if precondition succeeds. It checks precondition at the start, and again once no loop device
+// deleteVolume deletes a volume if precondition succeeds. It checks precondition at the start, and again once no loop device
 // can write to the volume.
-func (p *Pool) delete(ctx context.Context, name string, precondition func() error) error {
+func (p *Pool) deleteVolume(ctx context.Context, name string, precondition func() error) error {
 	p.jobs.End("volumes", name) // cancel a copy that is still creating the volume
-	f, done, err := p.lockAndOpen(ctx, "deleted", name)
+	f, done, err := p.lockAndOpenImage(ctx, "deleted", name)
 	if err != nil {
 		return err
 	}
@@ -463,7 +463,7 @@ func (p *Pool) Open(ctx context.Context, name string) (disks.Device, error) {
 // rejectStaleMount returns an error if the volume is still mounted from the image file that it had before its pool was
 // moved. Writes to that mount do not reach the current file.
 func rejectStaleMount(d *loop.Device) error {
-	on, err := mountOf(d)
+	on, err := deviceMountPoint(d)
 	if err != nil || on == "" { // the device is unused, or belongs to another host that shares this kernel
 		return err
 	}
@@ -472,7 +472,7 @@ func rejectStaleMount(d *loop.Device) error {
 
 // Release lets the kernel detach the volume's loop device when its last user closes it.
 func (p *Pool) Release(ctx context.Context, name string) error {
-	f, done, err := p.lockAndOpen(ctx, "released", name)
+	f, done, err := p.lockAndOpenImage(ctx, "released", name)
 	if err != nil {
 		return err
 	}

@@ -61,8 +61,8 @@ func fileIDOf(i fs.FileInfo) (k fileID) {
 	return k
 }
 
-// openCached opens the file's cached device. It returns nil if there is none or the entry is stale.
-func openCached(i fs.FileInfo) *Device {
+// openCachedDevice opens the file's cached device. It returns nil if there is none or the entry is stale.
+func openCachedDevice(i fs.FileInfo) *Device {
 	path, ok := deviceCache.Load(fileIDOf(i))
 	if !ok {
 		return nil
@@ -91,7 +91,7 @@ func AttachWithSectorSize(ctx context.Context, f *os.File, sectorSize int, check
 	if err != nil {
 		return nil, err
 	}
-	if d := openCached(i); d != nil {
+	if d := openCachedDevice(i); d != nil {
 		return d, nil
 	}
 
@@ -178,7 +178,7 @@ func Find(f *os.File) (*Device, error) {
 	if err != nil {
 		return nil, err
 	}
-	if d := openCached(i); d != nil {
+	if d := openCachedDevice(i); d != nil {
 		return d, nil
 	}
 	return scanForDevice(f, i, func(*Device) error { return nil })

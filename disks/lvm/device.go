@@ -22,7 +22,7 @@ func (p *Pool) Open(ctx context.Context, name string) (disks.Device, error) {
 		return nil, err
 	}
 	defer unlock()
-	if err := p.markUsed(ctx, volumePrefix+name); err != nil {
+	if err := p.removeNeverOpenedTag(ctx, volumePrefix+name); err != nil {
 		return nil, err
 	}
 	d, err := p.openDevice(ctx, volumePrefix+name)
@@ -42,8 +42,8 @@ func (p *Pool) Inspect(name string) (disks.Device, error) {
 	return &device{f}, nil
 }
 
-// markUsed removes the untouched tag before a volume is first opened, because it may be written to from then on.
-func (p *Pool) markUsed(ctx context.Context, name string) error {
+// removeNeverOpenedTag removes the untouched tag before a volume is first opened, because it may be written to from then on.
+func (p *Pool) removeNeverOpenedTag(ctx context.Context, name string) error {
 	if _, ok := p.volumesMarkedUsed.Load(name); ok {
 		return nil
 	}
@@ -52,7 +52,7 @@ func (p *Pool) markUsed(ctx context.Context, name string) error {
 		return err
 	}
 	if v.neverOpened {
-		if _, err := p.lvm(ctx, "lvchange", "--deltag", tagNeverOpened, p.path(name)); err != nil {
+		if _, err := p.runLVM(ctx, "lvchange", "--deltag", tagNeverOpened, p.path(name)); err != nil {
 			return err
 		}
 	}
@@ -64,7 +64,7 @@ func (p *Pool) openDevice(ctx context.Context, name string) (*device, error) {
 	path := "/dev/" + p.path(name)
 	f, err := p.openDeviceFile(path)
 	if errors.Is(err, fs.ErrNotExist) { // activation at boot depends on the host's configuration, and LVM snapshots are never activated automatically
-		if _, err := p.lvm(ctx, "lvchange", "-ay", "-K", p.path(name)); err != nil {
+		if _, err := p.runLVM(ctx, "lvchange", "-ay", "-K", p.path(name)); err != nil {
 			return nil, err
 		}
 		f, err = p.openDeviceFile(path)

@@ -28,7 +28,7 @@ func (p *Pool) Grow(ctx context.Context, name string, size, limit int64) (disks.
 	v, added, err := p.planGrowth(ctx, name, size, limit)
 	needsZeroing := added > 0 && v.fs == "" && p.cfg.Thin == "" && !v.inOtherPool
 	if added > 0 && !needsZeroing {
-		err = p.extend(ctx, v)
+		err = p.extendLV(ctx, v)
 	}
 	p.spaceMu.Unlock()
 	if !needsZeroing {
@@ -43,11 +43,11 @@ func (p *Pool) Grow(ctx context.Context, name string, size, limit int64) (disks.
 
 // planGrowth returns the volume with its new size, and the number of bytes to add.
 func (p *Pool) planGrowth(ctx context.Context, name string, size, limit int64) (v logicalVolume, added int64, err error) {
-	s, err := p.readState(ctx)
+	s, err := p.readVolumeGroupState(ctx)
 	if err != nil {
 		return v, 0, err
 	}
-	v, ok := s.find(volumePrefix + name)
+	v, ok := s.findLV(volumePrefix + name)
 	if !ok || v.incomplete {
 		return v, 0, disks.Errorf(disks.NotFound, "pool %s has no volume %s", p.cfg.Name, name)
 	}
@@ -78,7 +78,7 @@ func (p *Pool) extendZeroed(ctx context.Context, v logicalVolume, added int64) e
 		return err
 	}
 	defer unlock()
-	if err := p.allocate(ctx, scratch, []string{"-W", "y", "-L", strconv.FormatInt(added, 10) + "b", p.cfg.Group}); err != nil {
+	if err := p.allocateLV(ctx, scratch, []string{"-W", "y", "-L", strconv.FormatInt(added, 10) + "b", p.cfg.Group}); err != nil {
 		return err
 	}
 	extents, err := p.extentRanges(ctx, scratch.name)
@@ -90,7 +90,7 @@ func (p *Pool) extendZeroed(ctx context.Context, v logicalVolume, added int64) e
 	if err := errors.Join(err, p.removeLV(context.WithoutCancel(ctx), scratch.name)); err != nil {
 		return err
 	}
-	_, err = p.lvm(ctx, append([]string{"lvextend", "-L", strconv.FormatInt(v.size, 10) + "b", p.path(v.name)}, extents...)...)
+	_, err = p.runLVM(ctx, append([]string{"lvextend", "-L", strconv.FormatInt(v.size, 10) + "b", p.path(v.name)}, extents...)...)
 	return err
 }
 
@@ -98,7 +98,7 @@ func (p *Pool) extendZeroed(ctx context.Context, v logicalVolume, added int64) e
 func (p *Pool) extentRanges(ctx context.Context, name string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, lvmReportTimeout)
 	defer cancel()
-	out, err := p.lvm(ctx, "lvs", "--reportformat", "basic", "--noheadings", "-o", "seg_pe_ranges", p.path(name))
+	out, err := p.runLVM(ctx, "lvs", "--reportformat", "basic", "--noheadings", "-o", "seg_pe_ranges", p.path(name))
 	ranges := strings.Fields(out)
 	if err == nil && len(ranges) == 0 {
 		err = fmt.Errorf("pool %s: lvs reports no extents for %s", p.cfg.Name, name)

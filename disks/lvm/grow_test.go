@@ -20,7 +20,7 @@ func TestVolumeGroup_GrownRawVolumeHasNoOldData(t *testing.T) {
 		d.Close()
 	}
 	filler := fmt.Sprint(p.Pool(t.Context()).Free, "b")
-	must[string](t)(p.lvm(t.Context(), "lvcreate", "-y", "-n", "filler", "-L", filler, p.cfg.Group))
+	must[string](t)(p.runLVM(t.Context(), "lvcreate", "-y", "-n", "filler", "-L", filler, p.cfg.Group))
 	for _, name := range []string{"b", "d"} {
 		if err := p.Delete(t.Context(), name); err != nil {
 			t.Fatal(err)

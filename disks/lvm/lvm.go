@@ -94,7 +94,7 @@ type logicalVolume struct {
 	inSiblingPool bool // belongs to a pool that was passed to ShareGroup
 }
 
-func (p *Pool) lvm(ctx context.Context, args ...string) (string, error) {
+func (p *Pool) runLVM(ctx context.Context, args ...string) (string, error) {
 	out, err := p.runCommand(ctx, args...)
 	if err != nil {
 		return out, fmt.Errorf("pool %s: %w", p.cfg.Name, err)
@@ -106,7 +106,7 @@ func (p *Pool) lvm(ctx context.Context, args ...string) (string, error) {
 func (p *Pool) runLVMReport(ctx context.Context, command, kind, columns string) ([]map[string]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, lvmReportTimeout)
 	defer cancel()
-	out, err := p.lvm(ctx, command, "--reportformat", "json", "--units", "b", "--nosuffix", "-o", columns, p.cfg.Group)
+	out, err := p.runLVM(ctx, command, "--reportformat", "json", "--units", "b", "--nosuffix", "-o", columns, p.cfg.Group)
 	if err != nil {
 		return nil, disks.Errorf(disks.FailedPrecondition, "volume group %s: %w", p.cfg.Group, err)
 	}
@@ -132,7 +132,7 @@ type volumeGroupState struct {
 	zeroingDisabled            bool // the thin pool does not zero newly allocated blocks
 }
 
-func (p *Pool) readState(ctx context.Context) (s volumeGroupState, err error) {
+func (p *Pool) readVolumeGroupState(ctx context.Context) (s volumeGroupState, err error) {
 	groups, err := p.runLVMReport(ctx, "vgs", "vg", "vg_size,vg_free,vg_extent_size,vg_tags")
 	if err != nil {
 		return s, err
@@ -207,7 +207,7 @@ func (p *Pool) readState(ctx context.Context) (s volumeGroupState, err error) {
 	return s, nil
 }
 
-func (s volumeGroupState) find(name string) (logicalVolume, bool) {
+func (s volumeGroupState) findLV(name string) (logicalVolume, bool) {
 	for _, v := range s.lvs {
 		if v.name == name {
 			return v, true
@@ -227,7 +227,7 @@ func (v logicalVolume) toSnapshot() disks.Snapshot {
 // Pool returns the pool's status.
 func (p *Pool) Pool(ctx context.Context) disks.Pool {
 	out := disks.Pool{Name: p.cfg.Name, Where: "the volume group " + p.cfg.Group, Snapshots: p.cfg.Thin != ""}
-	s, err := p.readState(ctx)
+	s, err := p.readVolumeGroupState(ctx)
 	if err != nil {
 		out.Message = err.Error()
 		return out
@@ -251,11 +251,11 @@ func (p *Pool) Pool(ctx context.Context) disks.Pool {
 // tagVolumeGroupWithHost tags the volume group with this host's name before anything is created in it. If two hosts do so at once,
 // each then sees the other's tag.
 func (p *Pool) tagVolumeGroupWithHost(ctx context.Context) error {
-	s, err := p.readState(ctx)
+	s, err := p.readVolumeGroupState(ctx)
 	if err != nil || s.hostTagged || p.cfg.Host == "" {
 		return err
 	}
-	_, err = p.lvm(ctx, "vgchange", "--addtag", tagHost+p.cfg.Host, p.cfg.Group)
+	_, err = p.runLVM(ctx, "vgchange", "--addtag", tagHost+p.cfg.Host, p.cfg.Group)
 	return err
 }
 
@@ -264,7 +264,7 @@ func (p *Pool) Keep(ctx context.Context) error {
 	if err := p.tagVolumeGroupWithHost(ctx); err != nil {
 		return err
 	}
-	s, err := p.readState(ctx)
+	s, err := p.readVolumeGroupState(ctx)
 	if err != nil {
 		return err
 	}
@@ -278,9 +278,9 @@ func (p *Pool) Keep(ctx context.Context) error {
 			continue // the creation is still in progress
 		}
 		// The creation may have finished since the state was read.
-		if now, err := p.readState(ctx); err != nil {
+		if now, err := p.readVolumeGroupState(ctx); err != nil {
 			errs = append(errs, err)
-		} else if v, ok := now.find(v.name); ok && v.incomplete {
+		} else if v, ok := now.findLV(v.name); ok && v.incomplete {
 			errs = append(errs, p.removeLV(ctx, v.name))
 		}
 		unlock()
@@ -291,13 +291,13 @@ func (p *Pool) Keep(ctx context.Context) error {
 func (p *Pool) path(name string) string { return p.cfg.Group + "/" + name }
 
 func (p *Pool) removeLV(ctx context.Context, name string) error {
-	_, err := p.lvm(ctx, "lvremove", "-y", p.path(name))
+	_, err := p.runLVM(ctx, "lvremove", "-y", p.path(name))
 	return err
 }
 
 // Volumes lists the pool's volumes.
 func (p *Pool) Volumes() (out []disks.Volume, err error) {
-	s, err := p.readState(context.Background())
+	s, err := p.readVolumeGroupState(context.Background())
 	for _, v := range s.lvs {
 		if !v.incomplete && !v.inSiblingPool && strings.HasPrefix(v.name, volumePrefix) {
 			out = append(out, v.toVolume())
@@ -313,11 +313,11 @@ func (p *Pool) Volume(name string) (disks.Volume, error) {
 }
 
 func (p *Pool) getLV(ctx context.Context, name string) (logicalVolume, error) {
-	s, err := p.readState(ctx)
+	s, err := p.readVolumeGroupState(ctx)
 	if err != nil {
 		return logicalVolume{}, err
 	}
-	v, ok := s.find(name)
+	v, ok := s.findLV(name)
 	if !ok || v.incomplete {
 		return logicalVolume{}, disks.Errorf(disks.NotFound, "pool %s has no %s", p.cfg.Name, name)
 	}
@@ -348,11 +348,11 @@ func (p *Pool) Create(ctx context.Context, spec disks.VolumeSpec) (disks.Volume,
 
 // planLVCreate returns the volume to create and the lvcreate arguments. The arguments are nil if the volume already exists.
 func (p *Pool) planLVCreate(ctx context.Context, name string, spec disks.VolumeSpec) (logicalVolume, []string, error) {
-	s, err := p.readState(ctx)
+	s, err := p.readVolumeGroupState(ctx)
 	if err != nil {
 		return logicalVolume{}, nil, err
 	}
-	if v, ok := s.find(name); ok && !v.incomplete {
+	if v, ok := s.findLV(name); ok && !v.incomplete {
 		if v.size < spec.Size || spec.Limit > 0 && v.size > spec.Limit || v.fs != spec.FSType || v.source != spec.From {
 			return v, nil, disks.Errorf(disks.AlreadyExists, "pool %s already has a volume %s of %s that does not match the request", p.cfg.Name, spec.Name, disks.Bytes(v.size))
 		}
@@ -410,7 +410,7 @@ func (v logicalVolume) tags() []string {
 
 func (p *Pool) createLV(ctx context.Context, v logicalVolume, args []string) (err error) {
 	p.volumesMarkedUsed.Delete(v.name) // a deleted volume may have had the same name
-	if err := p.allocate(ctx, v, args); err != nil {
+	if err := p.allocateLV(ctx, v, args); err != nil {
 		return err
 	}
 	defer func() {
@@ -431,28 +431,28 @@ func (p *Pool) createLV(ctx context.Context, v logicalVolume, args []string) (er
 	} else if err := p.formatOrZero(ctx, v); err != nil {
 		return err
 	}
-	_, err = p.lvm(ctx, "lvchange", "--deltag", tagIncomplete, p.path(v.name))
+	_, err = p.runLVM(ctx, "lvchange", "--deltag", tagIncomplete, p.path(v.name))
 	return err
 }
 
-// allocate creates the logical volume. It checks the free space again, because LVM would overcommit a thin pool.
-func (p *Pool) allocate(ctx context.Context, v logicalVolume, args []string) error {
+// allocateLV creates the logical volume. It checks the free space again, because LVM would overcommit a thin pool.
+func (p *Pool) allocateLV(ctx context.Context, v logicalVolume, args []string) error {
 	p.spaceMu.Lock()
 	defer p.spaceMu.Unlock()
 	if err := p.tagVolumeGroupWithHost(ctx); err != nil {
 		return err
 	}
-	s, err := p.readState(ctx)
+	s, err := p.readVolumeGroupState(ctx)
 	if err == nil && v.size > s.free {
 		err = disks.Errorf(disks.ResourceExhausted, "pool %s has %s left, but %s were requested", p.cfg.Name, disks.Bytes(s.free), disks.Bytes(v.size))
 	}
 	if err != nil {
 		return err
 	}
-	if _, err = p.lvm(ctx, append(append([]string{"lvcreate", "-y", "-n", v.name}, v.tags()...), args...)...); err != nil || v.source == (disks.Source{}) {
+	if _, err = p.runLVM(ctx, append(append([]string{"lvcreate", "-y", "-n", v.name}, v.tags()...), args...)...); err != nil || v.source == (disks.Source{}) {
 		return err
 	}
-	if err := p.extend(ctx, v); err != nil { // a copy begins with the size of its source
+	if err := p.extendLV(ctx, v); err != nil { // a copy begins with the size of its source
 		return errors.Join(err, p.removeLV(context.WithoutCancel(ctx), v.name))
 	}
 	return nil
@@ -480,45 +480,45 @@ func (p *Pool) formatOrZero(ctx context.Context, v logicalVolume) error {
 	return nil
 }
 
-func (p *Pool) extend(ctx context.Context, v logicalVolume) error {
-	now, err := p.readState(ctx)
+func (p *Pool) extendLV(ctx context.Context, v logicalVolume) error {
+	now, err := p.readVolumeGroupState(ctx)
 	if err != nil {
 		return err
 	}
-	if current, _ := now.find(v.name); current.size >= v.size {
+	if current, _ := now.findLV(v.name); current.size >= v.size {
 		return nil
 	}
-	_, err = p.lvm(ctx, "lvextend", "-L", strconv.FormatInt(v.size, 10)+"b", p.path(v.name))
+	_, err = p.runLVM(ctx, "lvextend", "-L", strconv.FormatInt(v.size, 10)+"b", p.path(v.name))
 	return err
 }
 
 // Delete deletes a volume that is not in use.
 func (p *Pool) Delete(ctx context.Context, name string) error {
-	return p.delete(ctx, volumePrefix+name, false)
+	return p.deleteVolume(ctx, volumePrefix+name, false)
 }
 
 // DeleteUntouched deletes a volume that noded has never opened. It cannot detect writes that bypassed noded.
 func (p *Pool) DeleteUntouched(ctx context.Context, name string) error {
-	return p.delete(ctx, volumePrefix+name, true)
+	return p.deleteVolume(ctx, volumePrefix+name, true)
 }
 
 // Unsnap deletes a snapshot. Volumes that were restored from it are not affected.
 func (p *Pool) Unsnap(ctx context.Context, name string) error {
-	return p.delete(ctx, snapshotPrefix+name, false)
+	return p.deleteVolume(ctx, snapshotPrefix+name, false)
 }
 
-func (p *Pool) delete(ctx context.Context, name string, untouched bool) error {
+func (p *Pool) deleteVolume(ctx context.Context, name string, untouched bool) error {
 	p.jobs.End("", name)
 	unlock, err := p.locks.Take(ctx, "deleted", "", name)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	s, err := p.readState(ctx)
+	s, err := p.readVolumeGroupState(ctx)
 	if err != nil {
 		return err
 	}
-	v, ok := s.find(name)
+	v, ok := s.findLV(name)
 	if !ok || v.inSiblingPool {
 		return nil
 	}
@@ -533,7 +533,7 @@ func (p *Pool) delete(ctx context.Context, name string, untouched bool) error {
 
 // Snapshots lists the pool's snapshots.
 func (p *Pool) Snapshots() (out []disks.Snapshot, err error) {
-	s, err := p.readState(context.Background())
+	s, err := p.readVolumeGroupState(context.Background())
 	for _, v := range s.lvs {
 		if !v.incomplete && !v.inSiblingPool && strings.HasPrefix(v.name, snapshotPrefix) {
 			out = append(out, v.toSnapshot())

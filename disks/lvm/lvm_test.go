@@ -293,7 +293,7 @@ func TestVolumeGroup_VolumeLifecycle(t *testing.T) {
 func TestMaintenance_RemovesIncompleteVolumeAfterCrash(t *testing.T) {
 	p, _ := newPools(t)
 	v := logicalVolume{name: volumePrefix + "half", size: 16 * mib}
-	if err := p.allocate(t.Context(), v, []string{"-L", "16777216b", p.cfg.Group}); err != nil {
+	if err := p.allocateLV(t.Context(), v, []string{"-L", "16777216b", p.cfg.Group}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := p.Volume("half"); disks.CodeOf(err) != disks.NotFound {
@@ -302,7 +302,7 @@ func TestMaintenance_RemovesIncompleteVolumeAfterCrash(t *testing.T) {
 	if err := p.Keep(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if s := must[volumeGroupState](t)(p.readState(t.Context())); len(s.lvs) != 0 {
+	if s := must[volumeGroupState](t)(p.readVolumeGroupState(t.Context())); len(s.lvs) != 0 {
 		t.Fatalf("got %+v, want no logical volumes", s.lvs)
 	}
 }
@@ -312,14 +312,14 @@ func TestMaintenance_KeepsIncompleteVolumeOfOtherPool(t *testing.T) {
 	thick, thin := newPools(t)
 	v := logicalVolume{name: volumePrefix + "v", size: 16 * mib}
 	for p, args := range map[*Pool][]string{thick: {"-L", "16777216b", "tripodtest"}, thin: {"-V", "16777216b", "--thinpool", "thin", "tripodtest"}} {
-		if err := p.allocate(t.Context(), v, args); err != nil {
+		if err := p.allocateLV(t.Context(), v, args); err != nil {
 			t.Fatal(err)
 		}
 		other := map[*Pool]*Pool{thick: thin, thin: thick}[p]
 		if err := other.Keep(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if s := must[volumeGroupState](t)(p.readState(t.Context())); len(s.lvs) != 1 {
+		if s := must[volumeGroupState](t)(p.readVolumeGroupState(t.Context())); len(s.lvs) != 1 {
 			t.Fatalf("pool %s removed a volume that pool %s was still creating", other.cfg.Name, p.cfg.Name)
 		}
 		if err := p.Keep(t.Context()); err != nil {

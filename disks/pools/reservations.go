@@ -39,7 +39,7 @@ func (r *Reservations) On(dir string) (bytes uint64) {
 		return 0
 	}
 	for _, p := range r.pools {
-		if device, n := p.get(); device == st.Dev {
+		if device, n := p.deviceAndReservedBytes(); device == st.Dev {
 			bytes += uint64(n)
 		}
 	}
@@ -57,11 +57,11 @@ type reservation struct {
 	reservedBytes        int64
 }
 
-func (r *reservation) get() (device uint64, bytes int64) {
+func (r *reservation) deviceAndReservedBytes() (device uint64, bytes int64) {
 	r.mu.Lock()
 	if r.measurementDone == nil && time.Since(r.measurementStartedAt) >= measurementCacheTTL {
 		r.measurementStartedAt, r.measurementDone = time.Now(), make(chan struct{})
-		go r.measure()
+		go r.measureReservedBytes()
 	}
 	running, wait := r.measurementDone, measurementWaitTimeout-time.Since(r.measurementStartedAt)
 	r.mu.Unlock()
@@ -76,7 +76,7 @@ func (r *reservation) get() (device uint64, bytes int64) {
 	return r.device, r.reservedBytes
 }
 
-func (r *reservation) measure() {
+func (r *reservation) measureReservedBytes() {
 	device, bytes, err := r.pool.Reserved()
 	r.mu.Lock()
 	defer r.mu.Unlock()
