@@ -61,12 +61,12 @@ func (s *State) Decide(c Conn) Decision {
 	}
 	return Decision{
 		None:    !s.Any,
-		Egress:  s.evaluate(c, c.From, c.To, func(p *Pod) []string { return p.Egress }, func(p *Policy) []Rule { return p.Egress }),
-		Ingress: s.evaluate(c, c.To, c.From, func(p *Pod) []string { return p.Ingress }, func(p *Policy) []Rule { return p.Ingress }),
+		Egress:  s.verdictForDirection(c, c.From, c.To, func(p *Pod) []string { return p.Egress }, func(p *Policy) []Rule { return p.Egress }),
+		Ingress: s.verdictForDirection(c, c.To, c.From, func(p *Pod) []string { return p.Ingress }, func(p *Policy) []Rule { return p.Ingress }),
 	}
 }
 
-func (s *State) evaluate(c Conn, pod, peer netip.Addr, isolated func(*Pod) []string, rules func(*Policy) []Rule) (v Verdict) {
+func (s *State) verdictForDirection(c Conn, pod, peer netip.Addr, isolated func(*Pod) []string, rules func(*Policy) []Rule) (v Verdict) {
 	p := s.podByIP(pod)
 	if p == nil {
 		return v

@@ -11,7 +11,7 @@ import (
 // CountRules returns the number of rules in a chain, or 0 if the chain does not exist. It uses the network namespace of
 // the calling thread.
 func CountRules(f Family, table, chain string) (int, error) {
-	c, err := dial()
+	c, err := dialNetfilter()
 	if err != nil {
 		return 0, err
 	}

@@ -24,7 +24,7 @@ type conn struct {
 	readBuf []byte
 }
 
-func dial() (*conn, error) {
+func dialNetfilter() (*conn, error) {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_NETFILTER)
 	if err != nil {
 		return nil, fmt.Errorf("open a netfilter netlink socket: %w", err)
@@ -214,9 +214,9 @@ type opError struct {
 func (e *opError) Error() string { return fmt.Sprintf("%s: %v", e.description, e.err) }
 func (e *opError) Unwrap() error { return e.err }
 
-// begin starts a transaction. If generation is not 0, the kernel rejects the transaction with ERESTART when the rule
+// beginTransaction starts a transaction. If generation is not 0, the kernel rejects the transaction with ERESTART when the rule
 // set has changed since that generation.
-func (c *conn) begin(generation uint32) *transaction {
+func (c *conn) beginTransaction(generation uint32) *transaction {
 	const batchGenID = 1 // NFNL_BATCH_GENID
 	c.seq++
 	t := &transaction{firstSeq: c.seq + 1}
@@ -229,8 +229,8 @@ func (c *conn) begin(generation uint32) *transaction {
 	return t
 }
 
-// generation returns the rule set's generation ID, which the kernel increments on every transaction.
-func (c *conn) generation() (uint32, error) {
+// rulesetGeneration returns the rule set's generation ID, which the kernel increments on every transaction.
+func (c *conn) rulesetGeneration() (uint32, error) {
 	c.seq++
 	seq := c.seq
 	b := appendHeader(nil, nftablesSubsystem|unix.NFT_MSG_GETGEN, unix.NLM_F_REQUEST, seq, unix.AF_UNSPEC, 0)

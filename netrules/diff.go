@@ -27,7 +27,7 @@ type op struct {
 	handle     uint64      // opDelRule: the rule to delete; opInsert: the rule to insert before, or 0 for the head
 	owner      string
 	needHandle bool // request the new rule's handle from the kernel
-	text       func() string
+	describe   func() string
 }
 
 // diff collects the operations that turn the kernel's state into the desired state. Their order keeps traffic flowing
@@ -71,7 +71,7 @@ func (d *diff) ensureChain(owner string, c Chain) {
 		d.chainRules = append(d.chainRules, op{verb: opFlush, key: key, owner: owner})
 	}
 	for i := range enc {
-		d.chainRules = append(d.chainRules, op{verb: opAppend, key: key, rule: enc[i], owner: owner, text: c.Rules[i].String})
+		d.chainRules = append(d.chainRules, op{verb: opAppend, key: key, rule: enc[i], owner: owner, describe: c.Rules[i].String})
 	}
 	d.onCommit = append(d.onCommit, func() { d.writer.cachedChains[key] = &cachedChain{fingerprints: fingerprints} })
 }
@@ -93,7 +93,7 @@ func (d *diff) setPlan(owner string, p *Plan) {
 		next.sharedChainRules = append(next.sharedChainRules, ref)
 		d.desiredSharedRules[ref] = true
 		if h := d.cachedChains[key]; h == nil || h.handles[enc.hash] == 0 {
-			d.addEntries = append(d.addEntries, op{verb: opInsert, key: key, rule: enc, owner: owner, needHandle: true, text: e.Rule.String})
+			d.addEntries = append(d.addEntries, op{verb: opInsert, key: key, rule: enc, owner: owner, needHandle: true, describe: e.Rule.String})
 		}
 	}
 	if previous := d.writer.appliedByOwner[owner]; previous != nil {
@@ -205,7 +205,7 @@ func (d *diff) adoptKernelChains(k *kernelState) {
 			}
 		}
 		if !found {
-			d.addEntries = append(d.addEntries, op{verb: opInsert, key: key, rule: enc, text: j.Rule.String})
+			d.addEntries = append(d.addEntries, op{verb: opInsert, key: key, rule: enc, describe: j.Rule.String})
 		}
 	}
 }
@@ -236,7 +236,7 @@ func (d *diff) adoptSharedChain(k *kernelState, c Chain) {
 		rules = rules[:n]
 	} else {
 		for i := range enc {
-			d.chainRules = append(d.chainRules, op{verb: opAppend, key: key, rule: enc[i], text: c.Rules[i].String})
+			d.chainRules = append(d.chainRules, op{verb: opAppend, key: key, rule: enc[i], describe: c.Rules[i].String})
 		}
 	}
 	for _, r := range rules {
@@ -248,8 +248,8 @@ func (d *diff) adoptSharedChain(k *kernelState, c Chain) {
 	}
 }
 
-// prune removes the owned chains and shared entries that this diff does not use.
-func (d *diff) prune() {
+// pruneUnusedChainsAndRules removes the owned chains and shared entries that this diff does not use.
+func (d *diff) pruneUnusedChainsAndRules() {
 	for key, h := range d.cachedChains {
 		if !d.desiredChains[key] {
 			d.dropChain(key)

@@ -191,7 +191,7 @@ func (r *Rule) encode(f Family) encodedRule {
 	sum.Write([]byte(r.Comment))
 	var e encodedRule
 	copy(e.hash[:], sum.Sum(nil))
-	w.attr(unix.NFTA_RULE_USERDATA, userData(r.Comment, e.hash))
+	w.attr(unix.NFTA_RULE_USERDATA, encodeRuleUserData(r.Comment, e.hash))
 	e.attrs = w.b
 	return e
 }
@@ -200,7 +200,7 @@ func (r *Rule) encode(f Family) encodedRule {
 // prints them, but nft then refuses to load the saved rule set.
 const MaxComment = 128
 
-func userData(comment string, hash fingerprint) []byte {
+func encodeRuleUserData(comment string, hash fingerprint) []byte {
 	comment = comment[:min(len(comment), MaxComment)]
 	var b []byte
 	if comment != "" {

@@ -11,15 +11,15 @@ var nativeEndian = binary.NativeEndian
 // encodeMatches appends the rule's extension matches.
 func (r *Rule) encodeMatches(w *attrEncoder) {
 	for i := range r.Sets {
-		w.xtablesExpr("match", "set", 1, xtSetInfo(&r.Sets[i]))
+		w.xtablesExpr("match", "set", 1, encodeXtablesSetInfo(&r.Sets[i]))
 	}
 	if r.DPort != 0 {
 		switch r.Proto {
 		case unix.IPPROTO_TCP: // struct xt_tcp: source range, destination range, option, flags mask, flags, inverse
-			b := portRanges(r.DPort)
+			b := encodeDestinationPortMatch(r.DPort)
 			w.xtablesExpr("match", "tcp", 0, append(b, 0, 0, 0, 0))
 		case unix.IPPROTO_UDP: // struct xt_udp
-			w.xtablesExpr("match", "udp", 0, append(portRanges(r.DPort), 0, 0))
+			w.xtablesExpr("match", "udp", 0, append(encodeDestinationPortMatch(r.DPort), 0, 0))
 		case unix.IPPROTO_SCTP: // struct xt_sctp_info: destination range comes first
 			b := make([]byte, 292)
 			nativeEndian.PutUint16(b[0:], r.DPort)
@@ -112,9 +112,9 @@ func (r *Rule) encodeAction(f Family, w *attrEncoder) {
 		nativeEndian.PutUint32(b[4:], randomFully)
 		w.xtablesExpr("target", "MASQUERADE", 0, b)
 	case OrMark: // struct xt_mark_tginfo2: mark, mask; the new mark is (old &^ mask) ^ mark
-		w.xtablesExpr("target", "MARK", 2, xtMarkInfo(r.Do.Mark, r.Do.Mark))
+		w.xtablesExpr("target", "MARK", 2, encodeXtablesMarkInfo(r.Do.Mark, r.Do.Mark))
 	case XorMark:
-		w.xtablesExpr("target", "MARK", 2, xtMarkInfo(r.Do.Mark, 0))
+		w.xtablesExpr("target", "MARK", 2, encodeXtablesMarkInfo(r.Do.Mark, 0))
 	case Reject:
 		with := uint32(3) // IPT_ICMP_PORT_UNREACHABLE
 		if f == IPv6 {
@@ -126,14 +126,14 @@ func (r *Rule) encodeAction(f Family, w *attrEncoder) {
 	}
 }
 
-func xtMarkInfo(mark, mask uint32) []byte {
+func encodeXtablesMarkInfo(mark, mask uint32) []byte {
 	b := make([]byte, 8)
 	nativeEndian.PutUint32(b[0:], mark)
 	nativeEndian.PutUint32(b[4:], mask)
 	return b
 }
 
-func portRanges(dport uint16) []byte {
+func encodeDestinationPortMatch(dport uint16) []byte {
 	b := make([]byte, 8, 16)
 	nativeEndian.PutUint16(b[2:], 0xffff)
 	nativeEndian.PutUint16(b[4:], dport)
@@ -141,9 +141,9 @@ func portRanges(dport uint16) []byte {
 	return b
 }
 
-// xtSetInfo is struct xt_set_info: index, dimensions, and flags where bit 0 inverts and bit n says that dimension n is
+// encodeXtablesSetInfo is struct xt_set_info: index, dimensions, and flags where bit 0 inverts and bit n says that dimension n is
 // looked up by source (enum ip_set_dim, linux/netfilter/xt_set.h).
-func xtSetInfo(s *SetMatch) []byte {
+func encodeXtablesSetInfo(s *SetMatch) []byte {
 	b := make([]byte, 4, 8)
 	nativeEndian.PutUint16(b[0:], s.Index)
 	b[2] = byte(len(s.Dirs))

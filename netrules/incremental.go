@@ -30,11 +30,11 @@ type Schema struct {
 // proportional to the number of changed items. Read adopts the state that an earlier process wrote. It is not safe for
 // concurrent use.
 type IncrementalTable struct {
-	table  *Table // provides the socket and the message builders
-	schema Schema
-	sets   map[string]*itemStore
-	chains *itemStore          // a chain's value is the concatenated fingerprints of its rules
-	rules  map[string][][]byte // encoded rules of the referenced chains
+	table               *Table // provides the socket and the message builders
+	schema              Schema
+	elementsBySet       map[string]*itemStore
+	chains              *itemStore          // a chain's value is the concatenated fingerprints of its rules
+	encodedRulesByChain map[string][][]byte // encoded rules of the referenced chains
 
 	cacheValid          bool   // the items reflect the kernel's state
 	schemaInstalled     bool   // the kernel has the table, with the schema's sets and hooks
@@ -45,8 +45,8 @@ type IncrementalTable struct {
 
 // itemStore tracks the elements of one set, or the chains of the table.
 type itemStore struct {
-	items map[string]*Item
-	dirty []*Item
+	items      map[string]*Item
+	dirtyItems []*Item
 }
 
 // Item is a reference-counted set element or chain.
@@ -59,7 +59,7 @@ type Item struct {
 	dirty                     bool
 }
 
-func (a *itemStore) item(key []byte) *Item {
+func (a *itemStore) getOrCreateItem(key []byte) *Item {
 	it := a.items[string(key)]
 	if it == nil {
 		it = &Item{store: a, key: string(key)}
@@ -71,7 +71,7 @@ func (a *itemStore) item(key []byte) *Item {
 
 func (it *Item) markDirty() {
 	if !it.dirty {
-		it.dirty, it.store.dirty = true, append(it.store.dirty, it)
+		it.dirty, it.store.dirtyItems = true, append(it.store.dirtyItems, it)
 	}
 }
 
@@ -99,13 +99,13 @@ func (it *Item) missingFromKernel() bool {
 
 // markCommitted records that the dirty items have been written to the kernel.
 func (a *itemStore) markCommitted() {
-	for _, it := range a.dirty {
+	for _, it := range a.dirtyItems {
 		it.dirty, it.inKernel, it.kernelValue = false, true, it.desiredValue
 		if it.refCount == 0 {
 			delete(a.items, it.key)
 		}
 	}
-	a.dirty = nil
+	a.dirtyItems = nil
 }
 
 // OpenIncrementalTable opens a table in the network namespace of the calling thread. Nothing is written before Commit.
@@ -120,10 +120,10 @@ func OpenIncrementalTable(f Family, name string, schema Schema) (*IncrementalTab
 }
 
 func (l *IncrementalTable) reset() {
-	l.cacheValid, l.sets, l.rules = false, map[string]*itemStore{}, map[string][][]byte{}
+	l.cacheValid, l.elementsBySet, l.encodedRulesByChain = false, map[string]*itemStore{}, map[string][][]byte{}
 	l.chains = &itemStore{items: map[string]*Item{}}
 	for _, s := range l.schema.Sets {
-		l.sets[s.Name] = &itemStore{items: map[string]*Item{}}
+		l.elementsBySet[s.Name] = &itemStore{items: map[string]*Item{}}
 	}
 	for name, c := range l.schema.Chains {
 		l.HoldChain(name, c.Rules)
@@ -133,7 +133,7 @@ func (l *IncrementalTable) reset() {
 // Hold adds a reference to an element in one of the schema's sets. The value is a Tuple, a chain name or, in a plain
 // set, a comment of at most 127 bytes. If an element has several references, the latest value wins.
 func (l *IncrementalTable) Hold(set string, key Tuple, value string) *Item {
-	return l.sets[set].item(key).addRef(value)
+	return l.elementsBySet[set].getOrCreateItem(key).addRef(value)
 }
 
 // HoldChain adds a reference to a chain and sets its rules.
@@ -144,16 +144,16 @@ func (l *IncrementalTable) HoldChain(name string, rules []TableRule) *Item {
 		w := attrEncoder{b: (&TableRule{Matches: r.Matches}).encode()}
 		sum := sha256.Sum256(append([]byte(r.Comment), w.b...))
 		p := fingerprint(sum[:])
-		w.attr(unix.NFTA_RULE_USERDATA, userData(r.Comment, p))
+		w.attr(unix.NFTA_RULE_USERDATA, encodeRuleUserData(r.Comment, p))
 		encoded[i], fingerprints = w.b, append(fingerprints, p[:]...)
 	}
-	l.rules[name] = encoded
-	return l.chains.item([]byte(name)).addRef(string(fingerprints))
+	l.encodedRulesByChain[name] = encoded
+	return l.chains.getOrCreateItem([]byte(name)).addRef(string(fingerprints))
 }
 
 // Value returns the desired value of a referenced element, or else its last known value in the kernel.
 func (l *IncrementalTable) Value(set string, key Tuple) (string, bool) {
-	switch it := l.sets[set].items[string(key)]; {
+	switch it := l.elementsBySet[set].items[string(key)]; {
 	case it == nil:
 		return "", false
 	case it.refCount > 0:
@@ -166,7 +166,7 @@ func (l *IncrementalTable) Value(set string, key Tuple) (string, bool) {
 // Size counts elements and chains.
 func (l *IncrementalTable) Size() int {
 	n := len(l.chains.items)
-	for _, a := range l.sets {
+	for _, a := range l.elementsBySet {
 		n += len(a.items)
 	}
 	return n

@@ -13,7 +13,7 @@ import (
 func (l *IncrementalTable) Read() (err error) {
 	const attempts = 20
 	for range attempts {
-		if err = l.read(); !errors.Is(err, errDumpInterrupted) && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.EAGAIN) {
+		if err = l.readKernelState(); !errors.Is(err, errDumpInterrupted) && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.EAGAIN) {
 			break
 		}
 	}
@@ -25,7 +25,7 @@ func (l *IncrementalTable) Read() (err error) {
 
 // Drifted reports whether another program has written to any table since Read. It costs one small request.
 func (l *IncrementalTable) Drifted() (bool, error) {
-	gen, err := l.table.conn.generation()
+	gen, err := l.table.conn.rulesetGeneration()
 	if err != nil {
 		return false, fmt.Errorf("get the nf_tables generation: %w", err)
 	}
@@ -45,7 +45,7 @@ func (l *IncrementalTable) Gone() (bool, error) {
 func (l *IncrementalTable) assumeEmpty() {
 	l.schemaInstalled = false
 	l.chains.assumeEmpty()
-	for _, a := range l.sets {
+	for _, a := range l.elementsBySet {
 		a.assumeEmpty()
 	}
 }
@@ -58,7 +58,7 @@ func (a *itemStore) assumeEmpty() {
 }
 
 func (a *itemStore) recordKernelValue(key, value []byte) (alreadyRecorded bool) {
-	it := a.item(key)
+	it := a.getOrCreateItem(key)
 	alreadyRecorded = it.inKernel
 	if it.inKernel = true; it.kernelValue != string(value) {
 		it.kernelValue = string(value)
@@ -66,10 +66,10 @@ func (a *itemStore) recordKernelValue(key, value []byte) (alreadyRecorded bool) 
 	return alreadyRecorded
 }
 
-func (l *IncrementalTable) read() (err error) {
+func (l *IncrementalTable) readKernelState() (err error) {
 	l.assumeEmpty()
 	l.firstWriteAfterRead = true
-	if l.expectedGeneration, err = l.table.conn.generation(); err != nil {
+	if l.expectedGeneration, err = l.table.conn.rulesetGeneration(); err != nil {
 		return err
 	}
 	chains, matches, err := l.readSchema()
@@ -132,9 +132,9 @@ func (l *IncrementalTable) readSchema() (chains []string, matches bool, err erro
 	return chains, matches && maps.Equal(want, have), err
 }
 
-// list dumps objects of the table. It ignores interruptions by concurrent writes, because a long dump might otherwise
+// dumpKernelObjects dumps objects of the table. It ignores interruptions by concurrent writes, because a long dump might otherwise
 // never succeed. Drifted reports such writes afterwards.
-func (l *IncrementalTable) list(msg uint16, selector attrEncoder, f func([]byte)) error {
+func (l *IncrementalTable) dumpKernelObjects(msg uint16, selector attrEncoder, f func([]byte)) error {
 	if err := l.table.conn.dump(msg, l.table.family, selector.b, f); !errors.Is(err, errDumpInterrupted) {
 		return err
 	}
@@ -149,7 +149,7 @@ func (l *IncrementalTable) readRules(chain string) (map[string][]byte, error) {
 		selector.str(unix.NFTA_RULE_CHAIN, chain)
 	}
 	fingerprints := map[string][]byte{}
-	return fingerprints, l.list(unix.NFT_MSG_GETRULE, selector, func(b []byte) {
+	return fingerprints, l.dumpKernelObjects(unix.NFT_MSG_GETRULE, selector, func(b []byte) {
 		name := cstring(attributeAt(b, unix.NFTA_RULE_CHAIN))
 		p, _ := parseFingerprint(attributeAt(b, unix.NFTA_RULE_USERDATA))
 		fingerprints[name] = append(fingerprints[name], p[:]...)
@@ -162,9 +162,9 @@ func (l *IncrementalTable) readElements(s SetType) error {
 	var selector attrEncoder
 	selector.str(unix.NFTA_SET_ELEM_LIST_TABLE, l.table.name)
 	selector.str(unix.NFTA_SET_ELEM_LIST_SET, s.Name)
-	a := l.sets[s.Name]
+	a := l.elementsBySet[s.Name]
 	repeated := false
-	err := l.list(unix.NFT_MSG_GETSETELEM, selector, func(b []byte) {
+	err := l.dumpKernelObjects(unix.NFT_MSG_GETSETELEM, selector, func(b []byte) {
 		forEachAttribute(attributeAt(b, unix.NFTA_SET_ELEM_LIST_ELEMENTS), func(_ uint16, e []byte) {
 			var value []byte
 			if s.Value != nil {

@@ -11,7 +11,7 @@ import (
 // write sends the dirty items that differ from the kernel's state.
 func (l *IncrementalTable) write() error {
 	t := l.table
-	tx := t.conn.begin(0)
+	tx := t.conn.beginTransaction(0)
 	if !l.schemaInstalled {
 		t.tableOp(tx, unix.NFT_MSG_NEWTABLE)
 		t.tableOp(tx, unix.NFT_MSG_DELTABLE) // created first, because deleting a missing table fails the transaction
@@ -20,11 +20,11 @@ func (l *IncrementalTable) write() error {
 			l.newSet(tx, s)
 		}
 	}
-	chains := l.chains.dirty
+	chains := l.chains.dirtyItems
 	slices.SortFunc(chains, func(a, b *Item) int { return strings.Compare(a.key, b.key) })
 	for _, c := range chains {
 		if c.staleInKernel() {
-			t.flush(tx, c.key)
+			t.flushChain(tx, c.key)
 		} else if c.missingFromKernel() {
 			t.newChain(tx, c.key, l.schema.Chains[c.key].Hook)
 		}
@@ -42,7 +42,7 @@ func (l *IncrementalTable) write() error {
 		if c.refCount > 0 {
 			continue
 		}
-		delete(l.rules, c.key)
+		delete(l.encodedRulesByChain, c.key)
 		if c.inKernel {
 			t.conn.appendOp(tx, unix.NFT_MSG_DELCHAIN, 0, t.family, "", func() string { return "delete chain " + c.key }, func(b *attrEncoder) {
 				b.str(unix.NFTA_CHAIN_TABLE, t.name)
@@ -59,14 +59,14 @@ func (l *IncrementalTable) write() error {
 	}
 	l.schemaInstalled, l.firstWriteAfterRead = true, false
 	l.chains.markCommitted()
-	for _, a := range l.sets {
+	for _, a := range l.elementsBySet {
 		a.markCommitted()
 	}
 	return nil
 }
 
 func (l *IncrementalTable) writeRules(tx *transaction, chain string) {
-	for i, rule := range l.rules[chain] {
+	for i, rule := range l.encodedRulesByChain[chain] {
 		describe := func() string { return fmt.Sprintf("rule %d of chain %s", i+1, chain) }
 		l.table.conn.appendOp(tx, unix.NFT_MSG_NEWRULE, unix.NLM_F_CREATE|unix.NLM_F_APPEND, l.table.family, "", describe, func(b *attrEncoder) {
 			b.str(unix.NFTA_RULE_TABLE, l.table.name)
@@ -124,7 +124,7 @@ func (l *IncrementalTable) newSet(tx *transaction, s SetType) {
 // messages that fit the netlink attribute size limit.
 func (l *IncrementalTable) writeElements(tx *transaction, msg uint16, s SetType, selected func(*Item) bool) {
 	var items []*Item
-	for _, it := range l.sets[s.Name].dirty {
+	for _, it := range l.elementsBySet[s.Name].dirtyItems {
 		if selected(it) {
 			items = append(items, it)
 		}

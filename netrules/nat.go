@@ -7,9 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// dnat rewrites the destination to the address in the first register and, if port is true, to the port in the register
+// encodeDNAT rewrites the destination to the address in the first register and, if port is true, to the port in the register
 // after the address.
-func (w *attrEncoder) dnat(f Family, port bool) {
+func (w *attrEncoder) encodeDNAT(f Family, port bool) {
 	w.expr("nat", func() {
 		w.u32(unix.NFTA_NAT_TYPE, unix.NFT_NAT_DNAT)
 		w.u32(unix.NFTA_NAT_FAMILY, uint32(f))
@@ -30,7 +30,7 @@ func TranslateBy(f Family, k Key, set string) Match {
 			w.u32(unix.NFTA_LOOKUP_SREG, firstRegister32)
 			w.u32(unix.NFTA_LOOKUP_DREG, firstRegister32)
 		})
-		w.dnat(f, true)
+		w.encodeDNAT(f, true)
 	}}
 }
 
@@ -39,7 +39,7 @@ func TranslateTo(f Family, to netip.AddrPort) Match {
 	return Match{"dnat to " + to.String(), func(w *attrEncoder) {
 		w.loadImmediate(firstRegister32, to.Addr().AsSlice())
 		w.loadImmediate(firstRegister32+f.addrLen()/4, Tuple{}.Port(to.Port())[:2])
-		w.dnat(f, true)
+		w.encodeDNAT(f, true)
 	}}
 }
 
@@ -47,7 +47,7 @@ func TranslateTo(f Family, to netip.AddrPort) Match {
 func KeepDestination(f Family) Match {
 	return Match{"dnat to " + f.nftName() + " daddr", func(w *attrEncoder) {
 		DestinationField(f).loadIntoRegister(w, firstRegister32)
-		w.dnat(f, false)
+		w.encodeDNAT(f, false)
 	}}
 }
 

@@ -33,9 +33,9 @@ type benchChain struct {
 
 // benchBatch is the content of one transaction.
 type benchBatch struct {
-	replace  bool // delete the elements and flush the chains first, because they exist
-	elements []benchElement
-	chains   []benchChain
+	replacesExisting bool // delete the elements and flush the chains first, because they exist
+	elements         []benchElement
+	chains           []benchChain
 }
 
 // benchBatches returns the endpoints of all Services as map elements and as rules.
@@ -64,9 +64,9 @@ func BenchmarkNetlink(b *testing.B) {
 		name           string
 		initial, batch benchBatch
 	}{
-		{"map/change", benchBatch{elements: elements}, benchBatch{replace: true, elements: elements[:1]}},
+		{"map/change", benchBatch{elements: elements}, benchBatch{replacesExisting: true, elements: elements[:1]}},
 		{"map/full", benchBatch{}, benchBatch{elements: elements}},
-		{"rules/change", benchBatch{chains: chains}, benchBatch{replace: true, chains: chains[:1]}},
+		{"rules/change", benchBatch{chains: chains}, benchBatch{replacesExisting: true, chains: chains[:1]}},
 		{"rules/full", benchBatch{}, benchBatch{chains: chains}},
 	} {
 		for _, client := range benchClients {
@@ -93,7 +93,7 @@ func measureWrites(b *testing.B, write benchWriter, initial, batch benchBatch) {
 	b.ReportAllocs()
 	start := cpuTime(b)
 	for b.Loop() {
-		if !batch.replace {
+		if !batch.replacesExisting {
 			b.StopTimer()
 			paused := cpuTime(b)
 			reset()

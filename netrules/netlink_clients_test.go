@@ -30,7 +30,7 @@ var benchClients = []struct {
 const benchComment = "default/web:http"
 
 func openNetrulesClient(b testing.TB) benchWriter {
-	c, err := dial()
+	c, err := dialNetfilter()
 	noError(b, err)
 	b.Cleanup(func() { noError(b, c.close()) })
 	return func(batch benchBatch) error { return c.commit(encodeBatch(c, batch), nil) }
@@ -38,7 +38,7 @@ func openNetrulesClient(b testing.TB) benchWriter {
 
 // encodeBatch encodes a batch with this package's encoder.
 func encodeBatch(c *conn, batch benchBatch) *transaction {
-	tx := c.begin(0)
+	tx := c.beginTransaction(0)
 	tx.encoded = slices.Grow(tx.encoded, 48*len(batch.elements)) // as in the product
 	elements := func(msg, flags uint16, part []benchElement) {
 		c.appendOp(tx, msg, flags, IPv4, "", func() string { return "elements" }, func(w *attrEncoder) {
@@ -55,7 +55,7 @@ func encodeBatch(c *conn, batch benchBatch) *transaction {
 		})
 	}
 	for part := range slices.Chunk(batch.elements, benchElementsPerMessage) {
-		if batch.replace {
+		if batch.replacesExisting {
 			elements(unix.NFT_MSG_DELSETELEM, 0, part)
 		}
 		elements(unix.NFT_MSG_NEWSETELEM, unix.NLM_F_CREATE, part)
@@ -63,7 +63,7 @@ func encodeBatch(c *conn, batch benchBatch) *transaction {
 	w := Writer{conn: c, family: IPv4}
 	for _, chain := range batch.chains {
 		key, verb := chainKey{benchTable, chain.name}, opNewChain
-		if batch.replace {
+		if batch.replacesExisting {
 			verb = opFlush
 		}
 		w.encodeOp(tx, &op{verb: verb, key: key})
@@ -87,11 +87,11 @@ func openGoogleClient(b testing.TB) benchWriter {
 	b.Cleanup(func() { noError(b, c.CloseLasting()) })
 	table := &nftables.Table{Name: benchTable, Family: nftables.TableFamilyIPv4}
 	set := &nftables.Set{Table: table, Name: benchMap.Name, IsMap: true}
-	comment := userData(benchComment, fingerprint{})
+	comment := encodeRuleUserData(benchComment, fingerprint{})
 	elements := make([]nftables.SetElement, benchElementsPerMessage)
 	return func(batch benchBatch) error {
 		for part := range slices.Chunk(batch.elements, benchElementsPerMessage) {
-			if batch.replace {
+			if batch.replacesExisting {
 				for i, e := range part {
 					elements[i] = nftables.SetElement{Key: e.key}
 				}
@@ -104,7 +104,7 @@ func openGoogleClient(b testing.TB) benchWriter {
 		}
 		for _, want := range batch.chains {
 			chain := &nftables.Chain{Table: table, Name: want.name}
-			if batch.replace {
+			if batch.replacesExisting {
 				c.FlushChain(chain)
 			} else {
 				c.AddChain(chain)

@@ -27,24 +27,24 @@ type kernelRule struct {
 	unconditionalVerdict Verb        // the verdict of a rule without conditions; not set by a full read
 }
 
-// list dumps objects and ignores interruptions. The kernel flags a dump as interrupted when any table changes, so a
+// dumpKernelObjects dumps objects and ignores interruptions. The kernel flags a dump as interrupted when any table changes, so a
 // long dump might otherwise never succeed. If the listed table changed, objects may be missing or duplicated. The
 // generation has then advanced, and the next read corrects the result.
-func (w *Writer) list(msg uint16, attrs []byte, f func([]byte)) error {
+func (w *Writer) dumpKernelObjects(msg uint16, attrs []byte, f func([]byte)) error {
 	if err := w.conn.dump(msg, w.family, attrs, f); !errors.Is(err, errDumpInterrupted) {
 		return err
 	}
 	return nil
 }
 
-// read lists tables nat and filter.
-func (w *Writer) read() (*kernelState, error) {
+// readKernelState lists tables nat and filter.
+func (w *Writer) readKernelState() (*kernelState, error) {
 	k := &kernelState{tables: map[string]bool{}, chains: map[chainKey]*kernelChain{}}
 	var err error
-	if k.generation, err = w.conn.generation(); err != nil {
+	if k.generation, err = w.conn.rulesetGeneration(); err != nil {
 		return nil, err
 	}
-	err = w.list(unix.NFT_MSG_GETTABLE, nil, func(b []byte) {
+	err = w.dumpKernelObjects(unix.NFT_MSG_GETTABLE, nil, func(b []byte) {
 		forEachAttribute(b, func(typ uint16, data []byte) {
 			if typ == unix.NFTA_TABLE_NAME {
 				k.tables[cstring(data)] = true
@@ -54,7 +54,7 @@ func (w *Writer) read() (*kernelState, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = w.list(unix.NFT_MSG_GETCHAIN, nil, func(b []byte) {
+	err = w.dumpKernelObjects(unix.NFT_MSG_GETCHAIN, nil, func(b []byte) {
 		var key chainKey
 		c := &kernelChain{hasAcceptPolicy: true}
 		forEachAttribute(b, func(typ uint16, data []byte) {
@@ -81,7 +81,7 @@ func (w *Writer) read() (*kernelState, error) {
 		var sel attrEncoder
 		sel.str(unix.NFTA_RULE_TABLE, t)
 		seen := map[uint64]bool{}
-		err := w.list(unix.NFT_MSG_GETRULE, sel.b, func(b []byte) {
+		err := w.dumpKernelObjects(unix.NFT_MSG_GETRULE, sel.b, func(b []byte) {
 			if key, r := parseRule(b); !seen[r.handle] {
 				seen[r.handle] = true
 				k.addRule(key, r)

@@ -10,8 +10,8 @@ func TestFingerprint_UserDataRoundTrip(t *testing.T) {
 	for _, comment := range []string{"", "default/web:http cluster IP", strings.Repeat("long ", 80)} {
 		r := Rule{Comment: comment, Do: Action{Verb: Accept}}
 		e := r.encode(IPv4)
-		b := userData(comment, e.hash)
-		if limit := len(userData("", e.hash)) + 2 + MaxComment + 1; len(b) > limit {
+		b := encodeRuleUserData(comment, e.hash)
+		if limit := len(encodeRuleUserData("", e.hash)) + 2 + MaxComment + 1; len(b) > limit {
 			t.Errorf("comment of %d bytes: got %d bytes of user data, want at most %d", len(comment), len(b), limit)
 		}
 		if got, ok := parseFingerprint(b); !ok || got != e.hash {
@@ -57,7 +57,7 @@ func TestFingerprint_UniquePerRule(t *testing.T) {
 
 func TestOpString_IptablesSyntax(t *testing.T) {
 	r := Rule{Dst: netip.MustParsePrefix("10.96.0.10/32"), Proto: 6, DPort: 80, Comment: "a b", Do: Action{Verb: Jump, Chain: "KUBE-SVC-A"}}
-	o := op{verb: opInsert, key: chainKey{"nat", "KUBE-SERVICES"}, text: r.String}
+	o := op{verb: opInsert, key: chainKey{"nat", "KUBE-SERVICES"}, describe: r.String}
 	if got, want := o.String(), `-t nat -I KUBE-SERVICES -d 10.96.0.10/32 -p tcp --dport 80 --comment "a b" -j KUBE-SVC-A`; got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}

@@ -100,14 +100,14 @@ type Table struct {
 
 // appliedState is the content that a Table last wrote to the kernel.
 type appliedState struct {
-	sets       map[string]*Set
-	chains     map[string][][]byte // the rules, encoded
-	baseChains []string
+	sets                map[string]*Set
+	encodedRulesByChain map[string][][]byte // the rules, encoded
+	baseChains          []string
 }
 
 // OpenTable makes a Table for the network namespace of the calling thread. Nothing is written before Apply.
 func OpenTable(f Family, name string) (*Table, error) {
-	c, err := dial()
+	c, err := dialNetfilter()
 	if err != nil {
 		return nil, err
 	}
@@ -136,7 +136,7 @@ func (t *Table) Apply(ctx context.Context, want Content) error {
 }
 
 func (t *Table) apply(want Content) error {
-	tx := t.conn.begin(0)
+	tx := t.conn.beginTransaction(0)
 	have := t.applied
 	if have == nil {
 		t.tableOp(tx, unix.NFT_MSG_NEWTABLE)
@@ -144,7 +144,7 @@ func (t *Table) apply(want Content) error {
 		t.tableOp(tx, unix.NFT_MSG_NEWTABLE)
 		have = &appliedState{}
 	}
-	next := &appliedState{sets: want.Sets, chains: map[string][][]byte{}}
+	next := &appliedState{sets: want.Sets, encodedRulesByChain: map[string][][]byte{}}
 	retyped := map[string]bool{} // sets whose type has changed
 	for name, s := range want.Sets {
 		if previous := have.sets[name]; previous != nil && !previous.sameType(s) {
@@ -161,7 +161,7 @@ func (t *Table) apply(want Content) error {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(want.Chains)) {
-		if _, ok := have.chains[name]; !ok {
+		if _, ok := have.encodedRulesByChain[name]; !ok {
 			t.newChain(tx, name, want.Chains[name].Hook)
 		}
 	}
@@ -176,14 +176,14 @@ func (t *Table) apply(want Content) error {
 		for i := range c.Rules {
 			enc[i] = c.Rules[i].encode()
 		}
-		next.chains[name] = enc
+		next.encodedRulesByChain[name] = enc
 		if c.Hook != nil {
 			next.baseChains = append(next.baseChains, name)
 		}
-		if previous := have.chains[name]; slices.EqualFunc(previous, enc, bytes.Equal) {
+		if previous := have.encodedRulesByChain[name]; slices.EqualFunc(previous, enc, bytes.Equal) {
 			continue
 		} else if len(previous) > 0 {
-			t.flush(tx, name)
+			t.flushChain(tx, name)
 		}
 		for i := range enc {
 			t.conn.appendOp(tx, unix.NFT_MSG_NEWRULE, unix.NLM_F_CREATE|unix.NLM_F_APPEND, t.family, "", func() string { return "rule of " + name + ": " + c.Rules[i].String() }, func(b *attrEncoder) {
@@ -200,11 +200,11 @@ func (t *Table) apply(want Content) error {
 	}
 	// Obsolete chains can refer to each other, so flush them all before deleting any.
 	var obsoleteChains []string
-	for _, name := range slices.Sorted(maps.Keys(have.chains)) {
+	for _, name := range slices.Sorted(maps.Keys(have.encodedRulesByChain)) {
 		if _, ok := want.Chains[name]; !ok {
 			obsoleteChains = append(obsoleteChains, name)
-			if len(have.chains[name]) > 0 {
-				t.flush(tx, name)
+			if len(have.encodedRulesByChain[name]) > 0 {
+				t.flushChain(tx, name)
 			}
 		}
 	}
@@ -265,7 +265,7 @@ func (t *Table) Intact() (bool, error) {
 		if err != nil {
 			return false, fmt.Errorf("list chain %s of nf_tables table %s: %w", name, t.name, err)
 		}
-		if len(rules) != len(t.applied.chains[name]) {
+		if len(rules) != len(t.applied.encodedRulesByChain[name]) {
 			t.applied = nil
 			return false, nil
 		}
@@ -287,7 +287,7 @@ func (t *Table) Delete() error {
 	t.applied = nil
 	h, err := t.lookupHandle()
 	if err == nil && h != 0 {
-		tx := t.conn.begin(0)
+		tx := t.conn.beginTransaction(0)
 		t.tableOp(tx, unix.NFT_MSG_NEWTABLE)
 		t.tableOp(tx, unix.NFT_MSG_DELTABLE)
 		err = t.conn.commit(tx, func(uint32, []byte) {})
@@ -345,7 +345,7 @@ func (t *Table) newChain(tx *transaction, name string, h *Hook) {
 	})
 }
 
-func (t *Table) flush(tx *transaction, chain string) {
+func (t *Table) flushChain(tx *transaction, chain string) {
 	t.conn.appendOp(tx, unix.NFT_MSG_DELRULE, 0, t.family, "", func() string { return "flush chain " + chain }, func(b *attrEncoder) {
 		b.str(unix.NFTA_RULE_TABLE, t.name)
 		b.str(unix.NFTA_RULE_CHAIN, chain)
@@ -413,7 +413,7 @@ func (t *Table) writeElements(tx *transaction, msg uint16, name string, s *Set, 
 			for _, k := range part {
 				appendElement(b, k, 0, s.targetChain(k))
 				if s.Interval {
-					if end := nextKey(s.Elements[k]); end != "" {
+					if end := incrementKey(s.Elements[k]); end != "" {
 						const intervalEnd = 1 // NFT_SET_ELEM_INTERVAL_END
 						appendElement(b, end, intervalEnd, "")
 					}
@@ -451,8 +451,8 @@ func appendElement(b *attrEncoder, key string, flags uint32, chain string) {
 	elem()
 }
 
-// nextKey returns k plus one, or "" on overflow.
-func nextKey(k string) string {
+// incrementKey returns k plus one, or "" on overflow.
+func incrementKey(k string) string {
 	b := []byte(k)
 	for i := len(b) - 1; i >= 0; i-- {
 		if b[i]++; b[i] != 0 {

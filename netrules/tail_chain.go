@@ -84,7 +84,7 @@ func (t TailChain) diffFromKernel(w *Writer) (d *diff, generation uint32, err er
 		err = errors.Join(err, e)
 		return found
 	}
-	now, err := w.conn.generation()
+	now, err := w.conn.rulesetGeneration()
 	w.cachedChains = map[chainKey]*cachedChain{}
 	d = newDiff(w)
 	rules, have := list(t.Hook), list(t.Chain)
@@ -111,7 +111,7 @@ func (t TailChain) diffFromKernel(w *Writer) (d *diff, generation uint32, err er
 	}
 	d.ensureChain("", Chain{Table: own.table, Name: own.name, Rules: t.Rules})
 	if jump := t.jumpRule(); at >= 0 {
-		o := op{verb: opAppend, key: hook, rule: jump.encode(t.Family), text: jump.String}
+		o := op{verb: opAppend, key: hook, rule: jump.encode(t.Family), describe: jump.String}
 		if at < len(rules) {
 			o.verb, o.handle = opInsert, rules[at].handle
 		}

@@ -22,7 +22,7 @@ func (w *Writer) NeedsRepair() (bool, error) {
 	if !w.cacheValid {
 		return false, nil
 	}
-	gen, err := w.conn.generation()
+	gen, err := w.conn.rulesetGeneration()
 	if err != nil {
 		return false, fmt.Errorf("get the nf_tables generation: %w", err)
 	}

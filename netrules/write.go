@@ -36,7 +36,7 @@ func (w *Writer) write(ctx context.Context, d *diff, generation uint32) error {
 	if generation != 0 {
 		w.expectedGeneration = generation
 	}
-	t := w.conn.begin(generation)
+	t := w.conn.beginTransaction(generation)
 	for i := range ops {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -53,7 +53,7 @@ func (w *Writer) write(ctx context.Context, d *diff, generation uint32) error {
 			return asOpErrors(err)
 		}
 		w.expectedGeneration++
-		t = w.conn.begin(0)
+		t = w.conn.beginTransaction(0)
 	}
 	if err := w.conn.commit(t, echo); err != nil {
 		return asOpErrors(err)
@@ -172,8 +172,8 @@ func (w *Writer) encodeOp(t *transaction, o *op) uint32 {
 // String is the op as an iptables command line, for messages and tests.
 func (o *op) String() string {
 	text := ""
-	if o.text != nil {
-		text = " " + o.text()
+	if o.describe != nil {
+		text = " " + o.describe()
 	}
 	p := "-t " + o.key.table
 	switch o.verb {

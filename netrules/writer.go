@@ -94,7 +94,7 @@ type Writer struct {
 
 // Open makes a Writer for the network namespace of the calling thread. Nothing is written before Sync.
 func Open(f Family, base Base) (*Writer, error) {
-	c, err := dial()
+	c, err := dialNetfilter()
 	if err != nil {
 		return nil, err
 	}
@@ -214,7 +214,7 @@ func (e opErrors) recordOwners(rejected OwnerErrors) bool {
 }
 
 func (w *Writer) syncOnce(ctx context.Context, rejected OwnerErrors) error {
-	k, err := w.read()
+	k, err := w.readKernelState()
 	if err != nil {
 		return err
 	}
@@ -226,7 +226,7 @@ func (w *Writer) syncOnce(ctx context.Context, rejected OwnerErrors) error {
 			d.setPlan(o, w.plansByOwner[o])
 		}
 	}
-	d.prune()
+	d.pruneUnusedChainsAndRules()
 	d.dropUnusedChains()
 	// The write is not tied to the generation: on a busy host, some table changes during every long read.
 	w.expectedGeneration = k.generation
@@ -240,7 +240,7 @@ func (w *Writer) syncOnce(ctx context.Context, rejected OwnerErrors) error {
 
 // generationChanged reports whether another program has written to any table since the last read.
 func (w *Writer) generationChanged() bool {
-	gen, err := w.conn.generation()
+	gen, err := w.conn.rulesetGeneration()
 	return err == nil && gen != w.expectedGeneration
 }
 
@@ -272,7 +272,7 @@ func (w *Writer) Drifted() (bool, error) {
 	if !w.cacheValid {
 		return false, nil
 	}
-	g, err := w.conn.generation()
+	g, err := w.conn.rulesetGeneration()
 	if err != nil {
 		return false, fmt.Errorf("get the nf_tables generation: %w", err)
 	}
@@ -284,7 +284,7 @@ func (w *Writer) Repair(ctx context.Context) error { return w.Sync(ctx, w.plansB
 
 // Has reports whether a chain exists in the kernel.
 func (w *Writer) Has(table, chain string) (bool, error) {
-	k, err := w.read()
+	k, err := w.readKernelState()
 	if err != nil {
 		return false, fmt.Errorf("look up iptables chain %s: %w", chain, err)
 	}
@@ -299,7 +299,7 @@ func (w *Writer) Cleanup(ctx context.Context) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		k, err := w.read()
+		k, err := w.readKernelState()
 		if err == nil {
 			d := newDiff(w)
 			d.removeAll(k)

@@ -19,7 +19,7 @@ func cidrsOrError(pods, services string, f func(Networks) (Networks, error)) str
 	return n.String()
 }
 
-func expect(t *testing.T, of any, got, want string) {
+func checkCIDRsOrError(t *testing.T, of any, got, want string) {
 	t.Helper()
 	if why, refused := strings.CutPrefix(want, "refused: "); got != want && (!refused || !strings.HasPrefix(got, "refused: ") || !strings.Contains(got, why)) {
 		t.Errorf("%v: got %q, want %q", of, got, want)
@@ -49,7 +49,7 @@ func TestChoose(t *testing.T) {
 		{IPv6, false, "", "fd00::/48", "refused: a /64 at most"},
 		{IPv6, false, "fe80::/56", "", "refused: not a routable unicast range"},
 	} {
-		expect(t, c, cidrsOrError(c.pods, c.services, func(n Networks) (Networks, error) { return Choose(c.first, c.both, n) }), c.want)
+		checkCIDRsOrError(t, c, cidrsOrError(c.pods, c.services, func(n Networks) (Networks, error) { return Choose(c.first, c.both, n) }), c.want)
 	}
 }
 
@@ -67,7 +67,7 @@ func TestAddFamily(t *testing.T) {
 		{one, "10.1.0.0/16,fd01::/56", "", "refused: only CIDRs of IPv6"},
 		{one, "fd01::/80", "", "refused: too small"},
 	} {
-		expect(t, c, cidrsOrError(c.pods, c.services, func(n Networks) (Networks, error) { return c.from.AddFamily(IPv6, n) }), c.want)
+		checkCIDRsOrError(t, c, cidrsOrError(c.pods, c.services, func(n Networks) (Networks, error) { return c.from.AddFamily(IPv6, n) }), c.want)
 	}
 	if !both.Extends(one) || one.Extends(both) || both.Extends(both) || both.Extends(Default(IPv6)) {
 		t.Error("want Extends true only if a secondary family was added to the same primary one")

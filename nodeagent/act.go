@@ -93,12 +93,12 @@ func (w *worker) prepare(ctx context.Context, in pods.Input) {
 	pod, limits := in.Pod, w.deps.limits.limitsOf(in.Pod, in.Observed)
 	err := podfiles.MakeDir(cri.LogDir(w.deps.logs.podLogsDir, w.ref))
 	if err != nil {
-		w.warn(pod, "FailedCreatePodContainer", "unable to create the pod's log directory: "+err.Error())
+		w.recordWarningEvent(pod, "FailedCreatePodContainer", "unable to create the pod's log directory: "+err.Error())
 	}
 	if err == nil {
 		err = w.deps.cgroups.Ensure(pod.UID, cri.QOS(pod), limits)
 		if err != nil {
-			w.warn(pod, "FailedCreatePodContainer", "unable to ensure pod container exists: "+err.Error())
+			w.recordWarningEvent(pod, "FailedCreatePodContainer", "unable to ensure pod container exists: "+err.Error())
 		}
 	}
 	if err == nil {
@@ -115,9 +115,9 @@ func (w *worker) prepare(ctx context.Context, in pods.Input) {
 			w.fail(refused.Reason, "Pod was rejected: "+err.Error(), 0)
 			w.deps.events.pod(pod, v1.EventTypeWarning, refused.Reason, err.Error())
 		case errors.As(err, &failure):
-			w.warn(pod, failure.Reason, err.Error())
+			w.recordWarningEvent(pod, failure.Reason, err.Error())
 		default:
-			w.warn(pod, "FailedMount", err.Error())
+			w.recordWarningEvent(pod, "FailedMount", err.Error())
 		}
 		done()
 	}
@@ -155,8 +155,8 @@ func (w *worker) createSandbox(ctx context.Context, pod *v1.Pod, a pods.Action) 
 
 func (w *worker) runSandbox(ctx context.Context, pod *v1.Pod, attempt int) (string, error) {
 	if w.deps.network.cni != nil && !pod.Spec.HostNetwork {
-		if err := w.deps.network.admitSandbox(); err != nil {
-			w.warn(pod, "NetworkNotReady", "network is not ready: "+err.Error())
+		if err := w.deps.network.checkReadyForNewSandbox(); err != nil {
+			w.recordWarningEvent(pod, "NetworkNotReady", "network is not ready: "+err.Error())
 			return "", fmt.Errorf("network is not ready: %w", err)
 		}
 	}
@@ -172,7 +172,7 @@ func (w *worker) runSandbox(ctx context.Context, pod *v1.Pod, attempt int) (stri
 		err = bandwidth.Check(pod) // the runtime reads them too, and refuses less clearly
 	}
 	if err != nil {
-		w.warn(pod, "FailedCreatePodSandBox", "Failed to create pod sandbox: "+err.Error())
+		w.recordWarningEvent(pod, "FailedCreatePodSandBox", "Failed to create pod sandbox: "+err.Error())
 		return "", err
 	}
 	living, cancel := w.whilePodLives(ctx)
@@ -184,7 +184,7 @@ func (w *worker) runSandbox(ctx context.Context, pod *v1.Pod, attempt int) (stri
 	defer done()
 	id, err := w.deps.runtime.RunPodSandbox(ctx, cri.SetSandboxUserNamespace(users, w.sandboxConfig(pod, attempt)), handler)
 	if err != nil {
-		w.warn(pod, "FailedCreatePodSandBox", "Failed to create pod sandbox: "+err.Error())
+		w.recordWarningEvent(pod, "FailedCreatePodSandBox", "Failed to create pod sandbox: "+err.Error())
 		return "", fmt.Errorf("create sandbox: %w", err)
 	}
 	return id, nil

@@ -42,11 +42,11 @@ func (ad *admitter) admitPod(p *v1.Pod) *refusal {
 	defer ad.mu.Unlock()
 	if ad.allocations.takeOver(p) {
 		if !ad.allocations.judged(p.UID) {
-			ad.features.warnNotEnforced(p, ad.features.check(p))
+			ad.features.warnNotEnforced(p, ad.features.checkPodFeaturesSupported(p))
 		}
 		return nil // A previous noded admitted the pod.
 	}
-	if r := ad.features.check(p); r != nil {
+	if r := ad.features.checkPodFeaturesSupported(p); r != nil {
 		return r
 	}
 	if why := eviction.RejectReason(p, ad.node.ActivePressures()); why != "" {

@@ -74,7 +74,7 @@ func TestAdmission_RefreshesStaleNode(t *testing.T) {
 		node, _ := nodeAndSSDPod(now)
 		n.cfg.Client = fake.NewClientset(node)
 		n.rewire()
-		n.watch.onPod(p)
+		n.watch.onPodAddedOrChanged(p)
 		if why := n.rejectionReason(p); why != want {
 			t.Errorf("%s: got rejection %q, want %q", now, why, want)
 		}

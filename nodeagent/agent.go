@@ -79,7 +79,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	wg.Go(func() { a.status.Run(ctx) })
 	wg.Go(func() { a.node.Run(ctx) })
 	wg.Go(func() { a.images.importer.Run(ctx) })
-	a.workers.setSpawn(func(w *worker) {
+	a.workers.setWorkerStarter(func(w *worker) {
 		wg.Go(func() {
 			if w.run(ctx) {
 				a.forget(w)
@@ -87,14 +87,14 @@ func (a *Agent) Run(ctx context.Context) error {
 		})
 	})
 
-	checkpointed := a.offline.load()
+	checkpointed := a.offline.loadCheckpointedPods()
 	a.statics.sync(checkpointed) // Static pods are admitted before the pods of the API.
 	synced := a.watch.start(ctx, &wg)
 	wg.Go(func() { a.mirrors.Run(ctx) })
 	wg.Go(func() { a.env.backfillCheckpoints(ctx) })
 	wg.Go(func() {
 		if delay.Sleep(ctx, offlineStartDelay) {
-			a.offline.start(ctx, checkpointed)
+			a.offline.startCheckpointedPods(ctx, checkpointed)
 		}
 	})
 	wg.Go(func() { a.loop.lister.exits.Run(ctx, a.runtime.Conn(), a.cfg.SyncInterval) })
@@ -103,7 +103,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.loop.run(ctx, synced)
 
 	cancel()
-	a.workers.setSpawn(nil)
+	a.workers.setWorkerStarter(nil)
 	wg.Wait()
 	a.probes.Wait()
 	return nil
@@ -118,7 +118,7 @@ func (a *Agent) forget(w *worker) {
 	recreated := a.workers.unregister(w.UID())
 	a.mirrors.Trigger()
 	if recreated != nil {
-		a.watch.onPod(recreated)
+		a.watch.onPodAddedOrChanged(recreated)
 	}
 }
 

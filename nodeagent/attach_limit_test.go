@@ -25,7 +25,7 @@ func TestPrepare_AttachLimitFailsPod(t *testing.T) {
 	n := agentOn(t, h, t.TempDir())
 	n.parts = parts.List{attachLimitPart{}}
 	n.rewire()
-	n.watch.onPod(p)
+	n.watch.onPodAddedOrChanged(p)
 	n.runUntilEvent(p, `Warning VolumeAttachmentLimitExceeded volume "v": no more volumes`)
 	if s := n.workers.get(p.UID).stop; s == nil || s.Reason != "VolumeAttachmentLimitExceeded" || s.Message != `Pod was rejected: volume "v": no more volumes` {
 		t.Errorf("got stop %+v, want a rejection with VolumeAttachmentLimitExceeded", s)

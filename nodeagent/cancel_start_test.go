@@ -29,14 +29,14 @@ func TestDeletion_CancelsPendingStart(t *testing.T) {
 			p.Spec.Containers[0].Lifecycle = &v1.Lifecycle{PostStart: &v1.LifecycleHandler{Exec: &v1.ExecAction{Command: []string{"sleep", "infinity"}}}}
 			p.Spec.EnableServiceLinks = new(bool)
 			n := agentOn(t, h, t.TempDir())
-			n.watch.onPod(p)
+			n.watch.onPodAddedOrChanged(p)
 			go func() {
 				for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(time.Millisecond) {
 					if strings.Contains(h.took(), c.blockingCall) {
 						now, grace := metav1.Now(), int64(1)
 						p := p.DeepCopy()
 						p.DeletionTimestamp, p.DeletionGracePeriodSeconds = &now, &grace
-						n.watch.onPod(p)
+						n.watch.onPodAddedOrChanged(p)
 						return
 					}
 				}

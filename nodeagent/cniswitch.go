@@ -15,8 +15,8 @@ type SwitchingNetwork interface {
 // RecheckSandboxes makes every pod's worker look at its sandbox again. It does not block.
 func (a *Agent) RecheckSandboxes() { a.workers.WakeAll() }
 
-// admitSandbox returns why the pod network cannot take a new sandbox, or nil.
-func (pn *podNetwork) admitSandbox() error {
+// checkReadyForNewSandbox returns why the pod network cannot take a new sandbox, or nil.
+func (pn *podNetwork) checkReadyForNewSandbox() error {
 	if err := pn.cni.Ready(); err != nil {
 		return err
 	}

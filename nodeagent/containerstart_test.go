@@ -64,7 +64,7 @@ func TestEnsureImage_WaitsForARunningImport(t *testing.T) {
 	defer cancel()
 	wg.Go(func() { n.images.importer.Run(ctx) })
 	<-began
-	n.watch.onPod(p)
+	n.watch.onPodAddedOrChanged(p)
 	sandbox := func() *runtimeapi.PodSandboxConfig { return n.workers.get(p.UID).sandboxConfig(p, 0) }
 	if got, err := n.images.ensure(ctx, p, v1.ImageVolumeSource{Reference: "app:1", PullPolicy: v1.PullNever}, images.Secrets{}, sandbox); err != nil || got.GetId() != "app" {
 		t.Errorf("got %v and %v, want the imported image", got, err)
@@ -84,7 +84,7 @@ func TestObjects_NewPodGetsTheCurrentSecret(t *testing.T) {
 			t.Fatal(err)
 		}
 		p := podOf(want, "-/-/-/-")
-		n.watch.onPod(p)
+		n.watch.onPodAddedOrChanged(p)
 		got, err := n.env.facts(p).Objects.Secret(t.Context(), "ns", "s")
 		if err != nil || string(got.Data["k"]) != want {
 			t.Errorf("got %v and %v, want the value %q", got, err, want)

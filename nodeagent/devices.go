@@ -25,16 +25,16 @@ func (w *worker) retryNow() {
 	w.poke()
 }
 
-// containerEdits collects a container's mounts, devices and environment variables from all parts. It resolves CDI
+// collectContainerEdits collects a container's mounts, devices and environment variables from all parts. It resolves CDI
 // devices itself if the runtime cannot.
-func (w *worker) containerEdits(ctx context.Context, pod *v1.Pod, c *v1.Container, lookup func(string) (string, bool)) (cdi.ContainerEdits, error) {
+func (w *worker) collectContainerEdits(ctx context.Context, pod *v1.Pod, c *v1.Container, lookup func(string) (string, bool)) (cdi.ContainerEdits, error) {
 	gathered, err := w.deps.parts.Container(ctx, pod, c, lookup)
 	if err != nil {
 		return cdi.ContainerEdits{}, err
 	}
 	edits, err := cdi.Apply(ctx, w.deps.runtime, cdi.Dirs(), gathered)
 	if len(edits.Without) > 0 {
-		w.warn(pod, "NotEnforced", "The device mounts of container "+c.Name+" lack the options "+strings.Join(edits.Without, ", ")+": "+cdi.Remedy)
+		w.recordWarningEvent(pod, "NotEnforced", "The device mounts of container "+c.Name+" lack the options "+strings.Join(edits.Without, ", ")+": "+cdi.Remedy)
 	}
 	return edits, err
 }

@@ -22,19 +22,19 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/internal/exitevents"
 )
 
-// eventRuntime is a fake containerd that sends exit events for its only container, "c" of pod p.
-type eventRuntime struct {
+// fakeExitEventRuntime is a fake containerd that sends exit events for its only container, "c" of pod p.
+type fakeExitEventRuntime struct {
 	runtimeapi.UnimplementedRuntimeServiceServer
 	eventsapi.UnimplementedEventsServer
 	exited               atomic.Bool
 	sendExitOrDisconnect chan bool // true sends an exit event; false breaks the stream
 }
 
-func (*eventRuntime) ListPodSandbox(context.Context, *runtimeapi.ListPodSandboxRequest) (*runtimeapi.ListPodSandboxResponse, error) {
+func (*fakeExitEventRuntime) ListPodSandbox(context.Context, *runtimeapi.ListPodSandboxRequest) (*runtimeapi.ListPodSandboxResponse, error) {
 	return &runtimeapi.ListPodSandboxResponse{}, nil
 }
 
-func (r *eventRuntime) ListContainers(context.Context, *runtimeapi.ListContainersRequest) (*runtimeapi.ListContainersResponse, error) {
+func (r *fakeExitEventRuntime) ListContainers(context.Context, *runtimeapi.ListContainersRequest) (*runtimeapi.ListContainersResponse, error) {
 	c := &runtimeapi.Container{Id: "c", State: runtimeapi.ContainerState_CONTAINER_RUNNING, Labels: map[string]string{ktypes.KubernetesPodUIDLabel: "p", ktypes.KubernetesPodNameLabel: "p"}}
 	if r.exited.Load() {
 		c.State = runtimeapi.ContainerState_CONTAINER_EXITED
@@ -42,7 +42,7 @@ func (r *eventRuntime) ListContainers(context.Context, *runtimeapi.ListContainer
 	return &runtimeapi.ListContainersResponse{Containers: []*runtimeapi.Container{c}}, nil
 }
 
-func (r *eventRuntime) Subscribe(_ *eventsapi.SubscribeRequest, s eventsapi.Events_SubscribeServer) error {
+func (r *fakeExitEventRuntime) Subscribe(_ *eventsapi.SubscribeRequest, s eventsapi.Events_SubscribeServer) error {
 	for {
 		select {
 		case <-s.Context().Done():
@@ -60,7 +60,7 @@ func (r *eventRuntime) Subscribe(_ *eventsapi.SubscribeRequest, s eventsapi.Even
 }
 
 func TestLister_ExitEventsReplacePolling(t *testing.T) {
-	r, socket := &eventRuntime{sendExitOrDisconnect: make(chan bool)}, t.TempDir()+"/cri.sock"
+	r, socket := &fakeExitEventRuntime{sendExitOrDisconnect: make(chan bool)}, t.TempDir()+"/cri.sock"
 	listener, err := net.Listen("unix", socket)
 	if err != nil {
 		t.Fatal(err)
@@ -71,7 +71,7 @@ func TestLister_ExitEventsReplacePolling(t *testing.T) {
 	go func() { _ = s.Serve(listener) }()
 	defer s.Stop()
 	n := agentOn(t, &host{socket: socket}, t.TempDir())
-	n.watch.onPod(podOf("p", "-/-/-/-"))
+	n.watch.onPodAddedOrChanged(podOf("p", "-/-/-/-"))
 	w, l := n.workers.get("p"), n.loop.lister
 	// relist lists the runtime. It reports whether the worker was woken, and whether the next listing has the maximum
 	// delay.
@@ -134,7 +134,7 @@ func TestExitEvents_NoRetryIfUnimplemented(t *testing.T) {
 }
 
 // startingRuntime refuses listings after a delay, as containerd does on a busy host until it has recovered its state.
-type startingRuntime struct{ eventRuntime }
+type startingRuntime struct{ fakeExitEventRuntime }
 
 func (*startingRuntime) ListPodSandbox(context.Context, *runtimeapi.ListPodSandboxRequest) (*runtimeapi.ListPodSandboxResponse, error) {
 	<-time.After(100 * time.Millisecond)

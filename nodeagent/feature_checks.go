@@ -27,8 +27,8 @@ type featureChecker struct {
 	events          *eventRecorder
 }
 
-// check returns a refusal if the pod needs a feature that this node does not support.
-func (fc *featureChecker) check(p *v1.Pod) *refusal {
+// checkPodFeaturesSupported returns a refusal if the pod needs a feature that this node does not support.
+func (fc *featureChecker) checkPodFeaturesSupported(p *v1.Pod) *refusal {
 	r := unmet.Refuse(p, unmet.Host{AppArmor: fc.appArmorEnabled, Declared: node.DeclaredFeatures(), GroupsPolicy: fc.supportsSupplementalGroupsPolicy, Sysctls: fc.sysctls})
 	if r == nil {
 		return nil
@@ -73,7 +73,7 @@ func (w *worker) ignoreErrorIfAdmittedByOlderNoded(pod *v1.Pod, err error) error
 	if err == nil || w.deps.allocations.judged(pod.UID) {
 		return err
 	}
-	w.warn(pod, "NotEnforced", "The pod was admitted before this node's upgrade and keeps running with a setting that is not enforced: "+err.Error())
+	w.recordWarningEvent(pod, "NotEnforced", "The pod was admitted before this node's upgrade and keeps running with a setting that is not enforced: "+err.Error())
 	return nil
 }
 
@@ -89,7 +89,7 @@ func (w *worker) checkEphemeralContainer(pod *v1.Pod, c *v1.Container) error {
 	return nil
 }
 
-func (w *worker) recursiveReadOnly(ctx context.Context, pod *v1.Pod, c *v1.Container, mounts []*runtimeapi.Mount) error {
+func (w *worker) applyRecursiveReadOnlyMounts(ctx context.Context, pod *v1.Pod, c *v1.Container, mounts []*runtimeapi.Mount) error {
 	return w.ignoreErrorIfAdmittedByOlderNoded(pod, cri.RecursiveReadOnly(c, mounts, func() (bool, error) {
 		handler, err := w.deps.env.runtimeHandler(ctx, pod)
 		if err != nil {

@@ -65,7 +65,7 @@ func TestFeatureCheck_RejectsOrWarns(t *testing.T) {
 				n.writeLegacyAllocation(p)
 				want = ""
 			}
-			n.watch.onPod(p)
+			n.watch.onPodAddedOrChanged(p)
 			if got := n.rejectionReason(p); got != want {
 				t.Errorf("%s, upgraded %v: got rejection %q, want %q", name, upgraded, got, want)
 			}
@@ -79,7 +79,7 @@ func TestFeatureCheck_RejectsOrWarns(t *testing.T) {
 	}
 }
 
-func TestSandbox_UserNamespaceUnsupported(t *testing.T) {
+func TestSandbox_WarnsWhenUserNamespacesAreUnsupported(t *testing.T) {
 	for _, upgraded := range []bool{false, true} {
 		h := newHost(t)
 		n, p := agentOn(t, h, t.TempDir()), podOf("p", "-/-/-/-")
@@ -90,18 +90,18 @@ func TestSandbox_UserNamespaceUnsupported(t *testing.T) {
 			n.writeLegacyAllocation(p)
 			want = "Warning NotEnforced The pod was admitted before this node's upgrade and keeps running with a setting that is not enforced: can't set `spec.hostUsers: false`"
 		}
-		n.watch.onPod(p)
+		n.watch.onPodAddedOrChanged(p)
 		n.runUntilEvent(p, want)
 	}
 }
 
 // An ephemeral container is checked when it is added.
-func TestFeatureCheck_EphemeralContainer(t *testing.T) {
+func TestFeatureCheck_RejectsUnsupportedEphemeralContainer(t *testing.T) {
 	profile := &v1.AppArmorProfile{Type: v1.AppArmorProfileTypeRuntimeDefault}
 	n, p := agentOn(t, newHost(t), t.TempDir()), podOf("p", "-/-/-/-")
 	n.appArmorEnabled = false
 	n.rewire()
-	n.watch.onPod(p)
+	n.watch.onPodAddedOrChanged(p)
 	p = p.DeepCopy()
 	p.Spec.EphemeralContainers = []v1.EphemeralContainer{{EphemeralContainerCommon: v1.EphemeralContainerCommon{Name: "debug", SecurityContext: &v1.SecurityContext{AppArmorProfile: profile}}}}
 	w := n.workers.get(p.UID)
@@ -124,7 +124,7 @@ func TestFeatureCheck_RepeatedAfterStateLoss(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		n.watch.onPod(p)
+		n.watch.onPodAddedOrChanged(p)
 		n.runUntilEvent(p, "Warning FailedCreatePodSandBox Failed to create pod sandbox: can't set `spec.hostUsers: false`")
 	}
 }

@@ -52,7 +52,7 @@ func TestWorker_PreStopRunsAfterAFailedPostStart(t *testing.T) {
 func (n *rig) securityContextOf(p *v1.Pod) *runtimeapi.LinuxContainerSecurityContext {
 	n.t.Helper()
 	p.Spec.EnableServiceLinks = new(false)
-	n.watch.onPod(p)
+	n.watch.onPodAddedOrChanged(p)
 	if err := n.volumes.Prepare(n.t.Context(), p); err != nil {
 		n.t.Fatal(err)
 	}

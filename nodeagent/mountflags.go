@@ -27,7 +27,7 @@ func (w *worker) restrictMounts(ctx context.Context, pod *v1.Pod, c *v1.Containe
 	}
 	err := addMountOptions(ctx, w.deps.runtime.Conn(), id, flags)
 	if grpcstatus.Code(err) == codes.Unimplemented {
-		w.warn(pod, "NotEnforced", "The mount options nosuid, nodev and noexec of PersistentVolumes may not be enforced in containers: the container runtime is not containerd")
+		w.recordWarningEvent(pod, "NotEnforced", "The mount options nosuid, nodev and noexec of PersistentVolumes may not be enforced in containers: the container runtime is not containerd")
 		return nil
 	}
 	if err != nil {

@@ -21,18 +21,18 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
-// containerStore is containerd's store with one container.
-type containerStore struct {
+// fakeContainerdContainerService is containerd's store with one container.
+type fakeContainerdContainerService struct {
 	containersapi.UnimplementedContainersServer
 	spec    string
 	updates chan *containersapi.UpdateContainerRequest
 }
 
-func (s *containerStore) Get(_ context.Context, r *containersapi.GetContainerRequest) (*containersapi.GetContainerResponse, error) {
+func (s *fakeContainerdContainerService) Get(_ context.Context, r *containersapi.GetContainerRequest) (*containersapi.GetContainerResponse, error) {
 	return &containersapi.GetContainerResponse{Container: &containersapi.Container{ID: r.ID, Spec: &anypb.Any{TypeUrl: "spec", Value: []byte(s.spec)}}}, nil
 }
 
-func (s *containerStore) Update(_ context.Context, r *containersapi.UpdateContainerRequest) (*containersapi.UpdateContainerResponse, error) {
+func (s *fakeContainerdContainerService) Update(_ context.Context, r *containersapi.UpdateContainerRequest) (*containersapi.UpdateContainerResponse, error) {
 	s.updates <- r
 	return &containersapi.UpdateContainerResponse{}, nil
 }
@@ -42,7 +42,7 @@ func TestAddMountOptions_ChangesOnlyTheNamedMount(t *testing.T) {
 		return `{"linux":{"limit":18446744073709551615},"mounts":[{"destination":"/proc"},` +
 			`{"destination":"/data/","options":["rbind","rw"` + options + `],"uidMappings":[{"size":65536}]},{"destination":"/data/other","options":["rbind"]}]}`
 	}
-	store := &containerStore{spec: spec(""), updates: make(chan *containersapi.UpdateContainerRequest, 1)}
+	store := &fakeContainerdContainerService{spec: spec(""), updates: make(chan *containersapi.UpdateContainerRequest, 1)}
 	socket := filepath.Join(t.TempDir(), "s")
 	l, err := net.Listen("unix", socket)
 	if err != nil {
@@ -70,13 +70,13 @@ func TestAddMountOptions_ChangesOnlyTheNamedMount(t *testing.T) {
 }
 
 // fakePVStorage stands in for the storage of every PersistentVolume, and mounts nothing.
-type fakePVStorage struct{ loggedStorage }
+type fakePVStorage struct{ callRecordingStorage }
 
 func (fakePVStorage) Is(v *kind.Volume) bool { return v.PV != nil }
 
 func TestWorker_NoexecOfAPersistentVolumeReachesTheContainer(t *testing.T) {
 	h, p := newHost(t), podOf("db", "-/-/-/-")
-	store := &containerStore{spec: `{"mounts":[{"destination":"/data","options":["rbind"]}]}`, updates: make(chan *containersapi.UpdateContainerRequest, 1)}
+	store := &fakeContainerdContainerService{spec: `{"mounts":[{"destination":"/data","options":["rbind"]}]}`, updates: make(chan *containersapi.UpdateContainerRequest, 1)}
 	h.socket = filepath.Join(t.TempDir(), "s")
 	l, err := net.Listen("unix", h.socket)
 	if err != nil {
@@ -95,7 +95,7 @@ func TestWorker_NoexecOfAPersistentVolumeReachesTheContainer(t *testing.T) {
 		&v1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "pv"}, Spec: v1.PersistentVolumeSpec{MountOptions: []string{"noexec"},
 			ClaimRef: &v1.ObjectReference{UID: "claim"}, PersistentVolumeSource: v1.PersistentVolumeSource{CSI: &v1.CSIPersistentVolumeSource{Driver: "csi.example.com"}}}})
 	n := agentOn(t, h, t.TempDir())
-	n.volumes = volumes.New(n.cfg.RootDir+"/pods", api, nil, n.env.facts, n.cfg.Logger, fakePVStorage{loggedStorage{h: h}})
+	n.volumes = volumes.New(n.cfg.RootDir+"/pods", api, nil, n.env.facts, n.cfg.Logger, fakePVStorage{callRecordingStorage{h: h}})
 	n.parts[0] = n.volumes
 	n.rewire()
 	p.Spec.EnableServiceLinks = new(false)

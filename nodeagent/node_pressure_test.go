@@ -19,7 +19,7 @@ import (
 // runWorkers makes new workers run in their own goroutines until the test ends.
 func (n *rig) runWorkers() {
 	ctx := n.t.Context()
-	n.workers.setSpawn(func(w *worker) {
+	n.workers.setWorkerStarter(func(w *worker) {
 		done := make(chan struct{})
 		n.t.Cleanup(func() { <-done })
 		go func() {
@@ -49,7 +49,7 @@ func (n *rig) startPods(h *host, list ...*v1.Pod) {
 	}
 	n.runWorkers()
 	for _, p := range list {
-		n.watch.onPod(p)
+		n.watch.onPodAddedOrChanged(p)
 		poll.Until(n.t, 30*time.Second, p.Name+" runs", func() bool { return n.statusSummary(p) == "Running" && n.workers.get(p.UID).snapshot().Prepared })
 	}
 }
@@ -94,7 +94,7 @@ func TestMemoryPressure_EvictsOnlyLargestPod(t *testing.T) {
 	}
 	late := podOf("late", "-/-/-/-")
 	late.Status.QOSClass = v1.PodQOSBestEffort
-	n.watch.onPod(late)
+	n.watch.onPodAddedOrChanged(late)
 	poll.Until(n.t, 30*time.Second, "a new pod is refused", func() bool { return n.statusSummary(late) == "Failed Evicted" })
 
 	// noded restarts before the API server has received the eviction.
@@ -109,7 +109,7 @@ func TestDiskPressure_CountsOnlyAffectedFileSystem(t *testing.T) {
 	h := newHost(t)
 	n, p := agentOn(t, h, t.TempDir()), podOf("p", "-/-/-/-")
 	p.Spec.Volumes = []v1.Volume{{Name: "scratch", VolumeSource: v1.VolumeSource{EmptyDir: &v1.EmptyDirVolumeSource{}}}}
-	n.watch.onPod(p)
+	n.watch.onPodAddedOrChanged(p)
 	dir := filepath.Join(n.volumes.PodDir(p.UID), "volumes/scratch")
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		t.Fatal(err)

@@ -71,15 +71,15 @@ func (s *outcomeStore) save(uid types.UID, o *podOutcome) error {
 	}
 	s.mu.Lock()
 	if s.saveCount%savesBetweenPrunes == 0 {
-		err = s.prune()
+		err = s.pruneOldestRecords()
 	}
 	s.saveCount++
 	s.mu.Unlock()
 	return errors.Join(err, atomicfile.Write(s.path(uid), bytes.NewReader(b), 0o600))
 }
 
-// prune removes the oldest records beyond the limit.
-func (s *outcomeStore) prune() error {
+// pruneOldestRecords removes the oldest records beyond the limit.
+func (s *outcomeStore) pruneOldestRecords() error {
 	entries, err := os.ReadDir(s.dir)
 	if err != nil || len(entries) <= s.maxRecords {
 		return err

@@ -32,8 +32,8 @@ type appliedPinning struct {
 	parts.Pinning
 }
 
-// resources returns a container's CRI resources, including its CPU and NUMA pinning.
-func (lc *limitCalculator) resources(pod *v1.Pod, c *v1.Container, pin parts.Pinning) *runtimeapi.LinuxContainerResources {
+// containerResourcesWithPinning returns a container's CRI resources, including its CPU and NUMA pinning.
+func (lc *limitCalculator) containerResourcesWithPinning(pod *v1.Pod, c *v1.Container, pin parts.Pinning) *runtimeapi.LinuxContainerResources {
 	r := cri.ContainerResources(pod, c, lc.host)
 	r.CpusetCpus, r.CpusetMems = pin.CPUs, pin.Memory
 	if pin.Exclusive {
@@ -62,7 +62,7 @@ func (w *worker) updateCPUPinning(ctx context.Context, in pods.Input) {
 		if spec == nil {
 			continue
 		}
-		if err := w.deps.runtime.UpdateContainerResources(ctx, c.ID, &runtimeapi.ContainerResources{Linux: w.deps.limits.resources(pod, spec, want.Pinning)}); err != nil {
+		if err := w.deps.runtime.UpdateContainerResources(ctx, c.ID, &runtimeapi.ContainerResources{Linux: w.deps.limits.containerResourcesWithPinning(pod, spec, want.Pinning)}); err != nil {
 			failure = err
 			continue
 		}
@@ -74,7 +74,7 @@ func (w *worker) updateCPUPinning(ctx context.Context, in pods.Input) {
 	}
 	if !w.pins.failedAt.IsZero() { // A single failure usually means that the container has just exited.
 		w.log.Warn("cannot update the container's cpuset; retrying", "err", failure)
-		w.warn(in.Pod, "FailedPinning", "Failed to pin a container to its assigned CPUs and NUMA nodes: "+failure.Error())
+		w.recordWarningEvent(in.Pod, "FailedPinning", "Failed to pin a container to its assigned CPUs and NUMA nodes: "+failure.Error())
 	}
 	w.pins.failedAt = time.Now()
 	time.AfterFunc(pinningRetryInterval, w.poke)

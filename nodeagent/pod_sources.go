@@ -31,16 +31,16 @@ type podSources struct {
 	// mu serializes the changes from all sources, and guards the fields below.
 	mu              sync.Mutex
 	initialListDone bool
-	// deferred has the new API pods that wait for finishInitialList. It is nil unless pods run from checkpoints.
-	deferred map[types.UID]*v1.Pod
+	// podsAwaitingInitialList has the new API pods that wait for finishInitialList. It is nil unless pods run from checkpoints.
+	podsAwaitingInitialList map[types.UID]*v1.Pod
 }
 
 // updateFromAPI handles a pod that was added or changed in the API.
 func (s *podSources) updateFromAPI(p *v1.Pod) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.deferred != nil && s.workers.get(p.UID) == nil {
-		s.deferred[p.UID] = p
+	if s.podsAwaitingInitialList != nil && s.workers.get(p.UID) == nil {
+		s.podsAwaitingInitialList[p.UID] = p
 		return
 	}
 	s.dispatchLocked(p)
@@ -74,7 +74,7 @@ func (s *podSources) dispatchLocked(p *v1.Pod) {
 func (s *podSources) removeFromAPI(p *v1.Pod) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.deferred, p.UID)
+	delete(s.podsAwaitingInitialList, p.UID)
 	s.workers.remove(p)
 }
 
@@ -86,8 +86,8 @@ func (s *podSources) addCheckpointedPod(p *v1.Pod) bool {
 	if s.workers.get(p.UID) != nil || s.initialListDone {
 		return false
 	}
-	if s.deferred == nil {
-		s.deferred = map[types.UID]*v1.Pod{}
+	if s.podsAwaitingInitialList == nil {
+		s.podsAwaitingInitialList = map[types.UID]*v1.Pod{}
 	}
 	s.dispatchLocked(p)
 	return true
@@ -106,10 +106,10 @@ func (s *podSources) finishInitialList() {
 			s.workers.markDisplaced(p.UID)
 		}
 	}
-	for _, p := range s.deferred {
+	for _, p := range s.podsAwaitingInitialList {
 		s.dispatchLocked(p)
 	}
-	s.deferred = nil
+	s.podsAwaitingInitialList = nil
 }
 
 // syncStaticPods starts and stops static pods to match the manifests. checkpointed has the pods that a previous noded ran.

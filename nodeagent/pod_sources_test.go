@@ -31,7 +31,7 @@ func TestOfflineStart_RunsCheckpointsUntilListed(t *testing.T) {
 	}
 	ended = ended.DeepCopy()
 	ended.DeletionTimestamp, ended.ResourceVersion = new(metav1.Now()), "101"
-	n.watch.onPod(ended)
+	n.watch.onPodAddedOrChanged(ended)
 	n.workers.get(ended.UID).updateCheckpoint(n.workers.get(ended.UID).snapshot())
 
 	h.boxes[3].Labels = nil // After the reboot, the sandbox of the pod shared is gone.
@@ -39,16 +39,16 @@ func TestOfflineStart_RunsCheckpointsUntilListed(t *testing.T) {
 	n.cfg.Remember = RememberWithoutSecrets
 	n.rewire()
 	n.watch.sources.initialPodListReceived.Store(false)
-	n.offline.start(t.Context(), n.offline.checkpoints.LoadAll())
+	n.offline.startCheckpointedPods(t.Context(), n.offline.checkpoints.LoadAll())
 	if n.OfflinePodCount() != 2 || n.workers.get(stays.UID) == nil || n.workers.get(deleted.UID) == nil {
 		t.Fatalf("got offline workers %v, want stays and deleted", n.workers.byUID)
 	}
 	stays = stays.DeepCopy()
 	stays.ResourceVersion = "7" // The cluster was restored from a snapshot.
 	n.goOn(deleted)
-	n.watch.onPod(stays)
+	n.watch.onPodAddedOrChanged(stays)
 	successor := podOf("successor", "2/-/-/-")
-	n.watch.onPod(successor)
+	n.watch.onPodAddedOrChanged(successor)
 	n.watch.sources.finishInitialList()
 	if w := n.workers.get(successor.UID); w == nil || w.ended() || !w.waitsForDisplacedPods() {
 		t.Errorf("got successor %+v, want it admitted and waiting for the deleted pod", w)
@@ -101,7 +101,7 @@ func TestCheckpoint_SecretsOnlyWithRememberAll(t *testing.T) {
 		next.cfg.Remember = c.policy
 		next.rewire()
 		next.watch.sources.initialPodListReceived.Store(false)
-		next.offline.start(ctx, next.offline.checkpoints.LoadAll())
+		next.offline.startCheckpointedPods(ctx, next.offline.checkpoints.LoadAll())
 		if got, stored := read(next); got != c.want || stored != (c.policy == RememberAll) {
 			t.Errorf("policy %d: got %q and Secret on disk %v, want %q and %v", c.policy, got, stored, c.want, c.policy == RememberAll)
 		}
@@ -130,7 +130,7 @@ func TestCheckpoint_BackfilledAfterUpgrade(t *testing.T) {
 	n.cfg.Remember = RememberWithoutSecrets
 	n.rewire()
 	n.watch.sources.initialPodListReceived.Store(false)
-	n.offline.start(t.Context(), n.offline.checkpoints.LoadAll())
+	n.offline.startCheckpointedPods(t.Context(), n.offline.checkpoints.LoadAll())
 	p = n.workers.pods.get(p.UID)
 	_, err := n.env.linkedServices(p, nil)
 	if _, cerr := n.env.facts(p).Objects.ConfigMap(t.Context(), p.Namespace, "x"); err != nil || cerr != nil {
@@ -169,7 +169,7 @@ func TestStaticPod_FollowsManifest(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.UID = "mirror"
-	n.watch.onPod(m)
+	n.watch.onPodAddedOrChanged(m)
 	if uid, _ := static.Mirrored(m); uid != first.UID || len(n.workers.byUID) != 1 {
 		t.Errorf("got a mirror of %s and %d workers, want a mirror of the static pod and 1 worker", uid, len(n.workers.byUID))
 	}
@@ -201,7 +201,7 @@ func TestStaticPod_FollowsManifest(t *testing.T) {
 func TestWatch_IgnoresForgedSourceAnnotation(t *testing.T) {
 	n, p := agentOn(t, newHost(t), t.TempDir()), podOf("p", "-/-/-/-")
 	p.Annotations = map[string]string{pods.SourceAnnotation: "file"}
-	n.watch.onPod(p)
+	n.watch.onPodAddedOrChanged(p)
 	n.workers.onStatusResponse(p)
 	if pods.Static(n.workers.pods.get(p.UID)) {
 		t.Error("got a static pod, want the source annotation ignored")

@@ -30,7 +30,7 @@ type podWorkers struct {
 	// podsRecreatedDuringRemoval has the pods that reappeared while their worker was removing them, for example after a snapshot
 	// restore. They start again when that worker has finished.
 	podsRecreatedDuringRemoval map[types.UID]*v1.Pod
-	spawn                      func(*worker) // starts a worker's goroutine; nil while the agent is not running
+	startWorkerGoroutine       func(*worker) // starts a worker's goroutine; nil while the agent is not running
 }
 
 func newPodWorkers(allocations *allocations, events *eventRecorder, log *slog.Logger) *podWorkers {
@@ -40,11 +40,11 @@ func newPodWorkers(allocations *allocations, events *eventRecorder, log *slog.Lo
 	}
 }
 
-// setSpawn sets the function that starts a worker's goroutine. After setSpawn(nil) returns, no more workers start.
-func (ws *podWorkers) setSpawn(spawn func(*worker)) {
+// setWorkerStarter sets the function that starts a worker's goroutine. After setWorkerStarter(nil) returns, no more workers start.
+func (ws *podWorkers) setWorkerStarter(spawn func(*worker)) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	ws.spawn = spawn
+	ws.startWorkerGoroutine = spawn
 }
 
 // getOrCreate returns the pod's worker. If it created the worker, the caller must call start. It returns nil if the agent
@@ -59,7 +59,7 @@ func (ws *podWorkers) getOrCreate(p *v1.Pod) (w *worker, created bool) {
 		return nil, false
 	case w != nil:
 		return w, false
-	case ws.spawn == nil:
+	case ws.startWorkerGoroutine == nil:
 		return nil, false
 	}
 	w = newWorker(ws.deps, cri.PodRef(p))
@@ -71,8 +71,8 @@ func (ws *podWorkers) getOrCreate(p *v1.Pod) (w *worker, created bool) {
 func (ws *podWorkers) start(w *worker) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	if ws.spawn != nil {
-		ws.spawn(w)
+	if ws.startWorkerGoroutine != nil {
+		ws.startWorkerGoroutine(w)
 	}
 }
 
@@ -80,7 +80,7 @@ func (ws *podWorkers) start(w *worker) {
 func (ws *podWorkers) adoptOrphan(ref cri.Ref) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	if _, ok := ws.byUID[ref.UID]; !ok && ws.spawn != nil {
+	if _, ok := ws.byUID[ref.UID]; !ok && ws.startWorkerGoroutine != nil {
 		w := newWorker(ws.deps, ref)
 		w.gone = true
 		// The checkpointed spec has the pod's preStop hooks, and says which containers are sidecars.
@@ -90,7 +90,7 @@ func (ws *podWorkers) adoptOrphan(ref cri.Ref) {
 		}
 		ws.byUID[ref.UID] = w
 		ws.log.Info("cleaning up an orphaned pod", "pod", ref.Namespace+"/"+ref.Name, "uid", ref.UID)
-		ws.spawn(w)
+		ws.startWorkerGoroutine(w)
 	}
 }
 

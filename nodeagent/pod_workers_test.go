@@ -3,15 +3,15 @@ package nodeagent
 import "testing"
 
 // A snapshot restore brings back deleted pods. A pod that is still terminating starts again afterwards.
-func TestPodWorkers_PodRestoredWhileTerminating(t *testing.T) {
+func TestPodWorkers_RestartsPodRestoredWhileTerminating(t *testing.T) {
 	h, p := newHost(t), podOf("p", "-/-/-/-")
 	h.run(p)
 	n := agentOn(t, h, t.TempDir())
-	n.watch.onPod(p)
+	n.watch.onPodAddedOrChanged(p)
 	for _, restored := range []bool{true, false} {
 		terminating := n.workers.get(p.UID)
 		n.workers.remove(p)
-		n.watch.onPod(p)
+		n.watch.onPodAddedOrChanged(p)
 		if n.workers.get(p.UID) != terminating {
 			t.Fatal("got a second worker for the pod, want only the terminating one")
 		}

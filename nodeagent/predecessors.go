@@ -38,7 +38,7 @@ func (w *worker) mustWaitForOtherPods(ctx context.Context, in pods.Input) (bool,
 	}
 	for _, p := range all {
 		if shared := w.deps.predecessors.describeConflict(in.Pod, p); shared != "" {
-			w.warn(in.Pod, "WaitingForPreviousPod", fmt.Sprintf("The pod starts when pod %s/%s (UID %s), which %s, has stopped on this node", p.ref.Namespace, p.ref.Name, p.ref.UID, shared))
+			w.recordWarningEvent(in.Pod, "WaitingForPreviousPod", fmt.Sprintf("The pod starts when pod %s/%s (UID %s), which %s, has stopped on this node", p.ref.Namespace, p.ref.Name, p.ref.UID, shared))
 			return true, nil
 		}
 	}

@@ -14,7 +14,7 @@ import (
 )
 
 // A Secret that is temporarily unavailable is distinguished from one that is missing or forbidden.
-func TestPullSecrets_TemporarilyUnavailable(t *testing.T) {
+func TestPullSecrets_DistinguishesUnavailableFromMissing(t *testing.T) {
 	n, c := agentOn(t, newHost(t), t.TempDir()), fake.NewClientset()
 	c.PrependReactor("get", "secrets", func(a clienttesting.Action) (bool, runtime.Object, error) {
 		switch name := a.(clienttesting.GetAction).GetName(); name {
@@ -33,7 +33,7 @@ func TestPullSecrets_TemporarilyUnavailable(t *testing.T) {
 	for _, name := range []string{"unreachable", "gone", "forbidden", "starting"} {
 		p.Spec.ImagePullSecrets = append(p.Spec.ImagePullSecrets, v1.LocalObjectReference{Name: name})
 	}
-	n.watch.onPod(p)
+	n.watch.onPodAddedOrChanged(p)
 	got := n.images.pullSecrets(t.Context(), p)
 	if want := []types.NamespacedName{{Namespace: p.Namespace, Name: "unreachable"}, {Namespace: p.Namespace, Name: "starting"}}; !slices.Equal(got.Away, want) || len(got.Read) > 0 {
 		t.Errorf("got %+v, want only %v, as unavailable", got, want)

@@ -198,7 +198,7 @@ func (w *worker) resize(ctx context.Context, in pods.Input, name string) {
 	pin := w.deps.parts.Pinning(in.Pod, name)
 	err := w.room(ctx, c, want)
 	if err == nil {
-		err = w.deps.runtime.UpdateContainerResources(ctx, c.ID, &runtimeapi.ContainerResources{Linux: w.deps.limits.resources(in.Pod, spec, pin)})
+		err = w.deps.runtime.UpdateContainerResources(ctx, c.ID, &runtimeapi.ContainerResources{Linux: w.deps.limits.containerResourcesWithPinning(in.Pod, spec, pin)})
 	}
 	if err != nil {
 		if ctx.Err() == nil {

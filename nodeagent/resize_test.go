@@ -88,14 +88,14 @@ func agentOn(t *testing.T, h *host, dir string) *rig {
 // must be called before the agent gets a pod.
 func (n *rig) rewire() {
 	n.wire(n.hostDependencies)
-	n.workers.setSpawn(func(*worker) {})
+	n.workers.setWorkerStarter(func(*worker) {})
 	n.watch.sources.initialPodListReceived.Store(true)
 }
 
 // tell tells the agent of a pod and returns the pod as the API has it after.
 func (n *rig) tell(p *v1.Pod) *v1.Pod {
 	n.t.Helper()
-	n.watch.onPod(p)
+	n.watch.onPodAddedOrChanged(p)
 	return n.goOn(p)
 }
 

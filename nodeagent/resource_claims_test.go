@@ -46,7 +46,7 @@ func TestPrepare_FailureSetsEventReason(t *testing.T) {
 	n, p := agentOn(t, newHost(t), t.TempDir()), podOf("p", "-/-/-/-")
 	n.parts = parts.List{failingPart{err: &parts.Failure{Reason: "FailedPrepareDynamicResources", Err: errors.New("no driver")}}}
 	n.rewire()
-	n.watch.onPod(p)
+	n.watch.onPodAddedOrChanged(p)
 	n.runUntilEvent(p, "Warning FailedPrepareDynamicResources no driver")
 }
 
@@ -59,7 +59,7 @@ func TestPhase_TerminalOnlyAfterClaimsReleased(t *testing.T) {
 		n := agentOn(t, h, t.TempDir())
 		n.parts = parts.List{failingPart{err: err}}
 		n.rewire()
-		n.watch.onPod(p)
+		n.watch.onPodAddedOrChanged(p)
 		if _, _, got := n.workers.get(p.UID).advance(t.Context()); !errors.Is(got, err) {
 			t.Fatalf("got error %v, want %v", got, err)
 		}

@@ -122,13 +122,13 @@ func TestWorker_WaitsForConflictingPredecessor(t *testing.T) {
 			case terminating:
 				old = old.DeepCopy()
 				old.DeletionTimestamp = new(metav1.Now())
-				n.watch.onPod(old)
+				n.watch.onPodAddedOrChanged(old)
 			case unknown:
 				n = agentOn(t, h, dir) // noded has restarted, and the API does not list the pod.
 			}
 			// Preparing a pod begins with its cgroup.
 			began := func() bool { n.goOn(next); return h.calls("pod next") > 0 }
-			n.watch.onPod(next)
+			n.watch.onPodAddedOrChanged(next)
 			if got := began(); got == c.waits {
 				t.Fatalf("the pod began beside the other one: got %v, want %v", got, !c.waits)
 			}
@@ -227,7 +227,7 @@ func TestOutcomeStore_OldestRecordsArePruned(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := s.prune(); err != nil {
+	if err := s.pruneOldestRecords(); err != nil {
 		t.Fatal(err)
 	}
 	for i, want := range []bool{false, false, true, true} {
@@ -281,7 +281,7 @@ func TestOnPodUpdate_RestoreUndoesADeletion(t *testing.T) {
 	snapshot.ResourceVersion = "100"
 	terminating := snapshot.DeepCopy()
 	terminating.ResourceVersion, terminating.DeletionTimestamp = "150", new(metav1.Now())
-	n.watch.onPod(terminating)
+	n.watch.onPodAddedOrChanged(terminating)
 	stopping := n.workers.get(snapshot.UID)
 	n.watch.onPodUpdate(terminating, snapshot)
 	if _, finished, err := stopping.advance(t.Context()); !finished || err != nil {
@@ -325,7 +325,7 @@ func TestOfflineStart_SkipsPodsWithDuplicateName(t *testing.T) {
 	for _, uid := range []types.UID{"newer", "restored"} {
 		p := podOf("db", "-/-/-/-")
 		p.UID = uid
-		n.watch.onPod(p)
+		n.watch.onPodAddedOrChanged(p)
 		n.workers.get(uid).updateCheckpoint(n.workers.get(uid).snapshot())
 	}
 	n = agentOn(t, h, dir) // The power failed before the newer one was forgotten.
@@ -333,7 +333,7 @@ func TestOfflineStart_SkipsPodsWithDuplicateName(t *testing.T) {
 	n.rewire()
 	n.watch.sources.initialPodListReceived.Store(false)
 	last := n.offline.checkpoints.LoadAll()
-	n.offline.start(t.Context(), last)
+	n.offline.startCheckpointedPods(t.Context(), last)
 	if got := n.OfflinePodCount(); len(last) != 2 || got != 0 {
 		t.Errorf("%d of %d remembered pods run, want 0 of 2", got, len(last))
 	}

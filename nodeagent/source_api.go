@@ -46,7 +46,7 @@ func (aw *apiWatch) start(ctx context.Context, wg *sync.WaitGroup) func() bool {
 	_ = podInformer.SetTransform(stripManagedFields) // fails only for a running informer
 	aw.informer.Store(&podInformer)
 	reg, err := podInformer.AddEventHandler(cache.ResourceEventHandlerFuncs{
-		AddFunc:    func(o any) { aw.onPod(o.(*v1.Pod)) },
+		AddFunc:    func(o any) { aw.onPodAddedOrChanged(o.(*v1.Pod)) },
 		UpdateFunc: func(old, o any) { aw.onPodUpdate(old.(*v1.Pod), o.(*v1.Pod)) },
 		DeleteFunc: func(o any) {
 			if t, ok := o.(cache.DeletedFinalStateUnknown); ok {
@@ -82,8 +82,8 @@ func (aw *apiWatch) start(ctx context.Context, wg *sync.WaitGroup) func() bool {
 	return reg.HasSynced
 }
 
-// onPod handles a pod that was added or changed.
-func (aw *apiWatch) onPod(p *v1.Pod) {
+// onPodAddedOrChanged handles a pod that was added or changed.
+func (aw *apiWatch) onPodAddedOrChanged(p *v1.Pod) {
 	if p.Spec.NodeName != aw.nodeName || aw.mirrorPods.Observe(p, true) {
 		return
 	}
@@ -102,7 +102,7 @@ func (aw *apiWatch) onPodUpdate(old, p *v1.Pod) {
 		aw.pods.rewind(p.UID)
 		aw.status.Forget(p.UID) // The API no longer has the status that was last sent.
 	}
-	aw.onPod(p)
+	aw.onPodAddedOrChanged(p)
 }
 
 func (aw *apiWatch) onPodDelete(p *v1.Pod) {

@@ -31,25 +31,25 @@ const offlineStartDelay = 15 * time.Second
 
 // offlineSource runs pods from their checkpoints when the control plane is unreachable at startup.
 type offlineSource struct {
-	checkpoints *checkpoint.Store
-	sources     *podSources
-	network     *podNetwork
-	volumes     *volumes.Manager
-	localDriver string // see Config.LocalDriver
-	sandboxID   func(context.Context, *v1.Pod) (string, error)
-	log         *slog.Logger
+	checkpoints       *checkpoint.Store
+	sources           *podSources
+	network           *podNetwork
+	volumes           *volumes.Manager
+	localVolumeDriver string // see Config.LocalDriver
+	sandboxID         func(context.Context, *v1.Pod) (string, error)
+	log               *slog.Logger
 }
 
-// load returns the checkpointed pods and reserves their IPs. It must be called before any pod starts.
-func (s *offlineSource) load() []*v1.Pod {
+// loadCheckpointedPods returns the checkpointed pods and reserves their IPs. It must be called before any pod starts.
+func (s *offlineSource) loadCheckpointedPods() []*v1.Pod {
 	checkpointed := s.checkpoints.LoadAll()
 	s.network.reservePodIPs(checkpointed)
 	return checkpointed
 }
 
-// start runs checkpointed pods unless the API server has already listed the node's pods. A pod with a volume that other
+// startCheckpointedPods runs checkpointed pods unless the API server has already listed the node's pods. A pod with a volume that other
 // nodes can mount is adopted only if it is still running, because it may have been replaced on another node.
-func (s *offlineSource) start(ctx context.Context, checkpointed []*v1.Pod) {
+func (s *offlineSource) startCheckpointedPods(ctx context.Context, checkpointed []*v1.Pod) {
 	n := 0
 	for _, p := range checkpointed {
 		if pods.Static(p) || s.sources.initialPodListReceived.Load() {
@@ -83,7 +83,7 @@ func (s *offlineSource) isSharedVolume(p *v1.Pod, v *v1.Volume) bool {
 	case "nfs", "iscsi", "unknown":
 		return true
 	default:
-		return strings.HasPrefix(kind, "csi:") && kind != "csi:"+s.localDriver
+		return strings.HasPrefix(kind, "csi:") && kind != "csi:"+s.localVolumeDriver
 	}
 }
 

@@ -90,7 +90,7 @@ func (w *worker) startContainer(ctx context.Context, in pods.Input, a pods.Actio
 func (w *worker) start(ctx context.Context, pod *v1.Pod, c *v1.Container, img *runtimeapi.Image, sb *pods.Sandbox, in pods.Input, a pods.Action) (string, error) {
 	failed := func(reason, event string, err error) error {
 		w.countUserNamespaceFailure()
-		w.warn(pod, "Failed", event+err.Error())
+		w.recordWarningEvent(pod, "Failed", event+err.Error())
 		return &failedStart{reason, err}
 	}
 	users, err := w.userNamespaceOf(pod)
@@ -200,7 +200,7 @@ func (w *worker) containerConfig(ctx context.Context, pod *v1.Pod, c *v1.Contain
 	lookup := func(n string) (string, bool) { v, ok := byName[n]; return v, ok }
 	living, done := w.whilePodLives(ctx)
 	defer done()
-	gets, err := w.containerEdits(living, pod, c, lookup)
+	gets, err := w.collectContainerEdits(living, pod, c, lookup)
 	if err != nil {
 		return nil, err
 	}
@@ -216,7 +216,7 @@ func (w *worker) containerConfig(ctx context.Context, pod *v1.Pod, c *v1.Contain
 	if err := w.checkEphemeralContainer(pod, c); err != nil {
 		return nil, err
 	}
-	if err := w.recursiveReadOnly(ctx, pod, c, mounts); err != nil {
+	if err := w.applyRecursiveReadOnlyMounts(ctx, pod, c, mounts); err != nil {
 		return nil, err
 	}
 	own, err := w.ownMounts(pod, c, facts.PodIPs, mounts)
@@ -230,7 +230,7 @@ func (w *worker) containerConfig(ctx context.Context, pod *v1.Pod, c *v1.Contain
 	o := cri.ContainerOptions{
 		Attempt: attempt, Image: img, Command: env.ExpandAll(c.Command, lookup), Args: env.ExpandAll(c.Args, lookup),
 		Env: append(given(gets.Env), vars...), Mounts: mounts, Devices: gets.Devices, CDI: gets.CDI, Annotations: gets.Annotations, Host: w.deps.limits.host,
-		SeccompRoot: w.deps.security.seccompRoot, AppArmor: w.deps.security.apparmor, Resources: w.deps.limits.resources(pod, c, w.deps.parts.Pinning(pod, c.Name)),
+		SeccompRoot: w.deps.security.seccompRoot, AppArmor: w.deps.security.apparmor, Resources: w.deps.limits.containerResourcesWithPinning(pod, c, w.deps.parts.Pinning(pod, c.Name)),
 	}
 	for i := range pod.Spec.EphemeralContainers {
 		if e := &pod.Spec.EphemeralContainers[i]; e.Name == c.Name && e.TargetContainerName != "" {

@@ -112,7 +112,7 @@ func TestVolumeMetrics_SharedPVCReportedOnce(t *testing.T) {
 		p := podOf(name, "-/-/-/-")
 		p.Spec.Volumes = []v1.Volume{{Name: "data", VolumeSource: v1.VolumeSource{PersistentVolumeClaim: &v1.PersistentVolumeClaimVolumeSource{ClaimName: "c"}}},
 			{Name: "other", VolumeSource: v1.VolumeSource{CSI: &v1.CSIVolumeSource{Driver: "d"}}}}
-		n.watch.onPod(p)
+		n.watch.onPodAddedOrChanged(p)
 	}
 	cache := volumestats.New(fixedPVCUsage{n.volumes}, n.workers.Active, n.cfg.Logger)
 	var wg sync.WaitGroup

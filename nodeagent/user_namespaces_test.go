@@ -45,7 +45,7 @@ func TestUserNamespace_IDsSurviveRestart(t *testing.T) {
 		services := n.cfg.Services.Informer()
 		go services.RunWithContext(t.Context())
 		cache.WaitForCacheSync(t.Context().Done(), services.HasSynced)
-		n.watch.onPod(p)
+		n.watch.onPodAddedOrChanged(p)
 		return n
 	}
 

@@ -169,7 +169,7 @@ func (a *Agent) wireSources(b *hostDependencies, checkpoints *checkpoint.Store) 
 	}
 	a.statics = &staticSource{dir: static.Dir{Path: cfg.StaticPods, Node: cfg.NodeName}, sources: sources, events: a.events, log: cfg.Logger}
 	a.offline = &offlineSource{
-		checkpoints: checkpoints, sources: sources, network: b.network, volumes: b.volumes, localDriver: cfg.LocalDriver,
+		checkpoints: checkpoints, sources: sources, network: b.network, volumes: b.volumes, localVolumeDriver: cfg.LocalDriver,
 		sandboxID: a.view.SandboxID, log: cfg.Logger,
 	}
 	return sources
@@ -215,7 +215,7 @@ func (a *Agent) newWorkerDeps(b *hostDependencies, sources *podSources, checkpoi
 		limits:              &limitCalculator{host: b.host, hasExclusiveCPUs: b.parts.Exclusive},
 		security:            &securityProfiles{seccompRoot: filepath.Join(cfg.RootDir, "seccomp"), kubeletPods: cfg.KubeletPods, apparmor: b.appArmorEnabled},
 
-		podWithAllocatedResources: sources.admitter.granted, checkFeatures: sources.admitter.features.check,
+		podWithAllocatedResources: sources.admitter.granted, checkFeatures: sources.admitter.features.checkPodFeaturesSupported,
 		shuttingDown: a.shutdown.InProgress, diskPressure: a.evictions.DiskPressure,
 		predecessors: &predecessorFinder{runtime: a.runtime, workers: a.workers, isGoneFromInformer: a.watch.isGoneFromInformer, mountedClaims: b.volumes.MountedClaims},
 

@@ -477,7 +477,7 @@ func (w *worker) refreshVolumes(ctx context.Context) {
 	w.wg.Go(func() {
 		if err := w.deps.parts.Refresh(ctx, pod); err != nil && ctx.Err() == nil {
 			w.log.Warn("cannot refresh the pod's volumes", "err", err)
-			w.warn(pod, "FailedMount", err.Error())
+			w.recordWarningEvent(pod, "FailedMount", err.Error())
 		}
 		w.mu.Lock()
 		// Not all pods of a node at the same moment.

@@ -13,13 +13,13 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
-// loggedStorage is a kind of volume that writes to the host's log what is done with the volume of one pod.
-type loggedStorage struct {
+// callRecordingStorage is a kind of volume that writes to the host's log what is done with the volume of one pod.
+type callRecordingStorage struct {
 	h   *host
 	pod types.UID
 }
 
-func (s loggedStorage) log(uid types.UID, what string) error {
+func (s callRecordingStorage) log(uid types.UID, what string) error {
 	s.h.mu.Lock()
 	defer s.h.mu.Unlock()
 	if uid == s.pod {
@@ -28,21 +28,21 @@ func (s loggedStorage) log(uid types.UID, what string) error {
 	return nil
 }
 
-func (loggedStorage) Is(v *kind.Volume) bool { return v.Source != nil && v.Source.CSI != nil }
-func (loggedStorage) Pods() []types.UID      { return nil }
+func (callRecordingStorage) Is(v *kind.Volume) bool { return v.Source != nil && v.Source.CSI != nil }
+func (callRecordingStorage) Pods() []types.UID      { return nil }
 
-func (s loggedStorage) Mount(_ context.Context, v *kind.Volume) (kind.Location, error) {
+func (s callRecordingStorage) Mount(_ context.Context, v *kind.Volume) (kind.Location, error) {
 	return kind.Location{Path: v.Dir}, s.log(v.Pod.UID, "mounted")
 }
 
-func (s loggedStorage) Release(_ context.Context, uid types.UID) error {
+func (s callRecordingStorage) Release(_ context.Context, uid types.UID) error {
 	return s.log(uid, "unmounted")
 }
 
 func TestClose_VolumesAreUnmountedBeforeTheNextStage(t *testing.T) {
 	h := newHost(t)
 	n, db, storage := agentOn(t, h, t.TempDir()), podOf("db", "-/-/-/-"), podOf("storage", "-/-/-/-")
-	n.volumes = volumes.New(n.cfg.RootDir+"/pods", n.cfg.Client, nil, n.env.facts, n.cfg.Logger, loggedStorage{h, db.UID})
+	n.volumes = volumes.New(n.cfg.RootDir+"/pods", n.cfg.Client, nil, n.env.facts, n.cfg.Logger, callRecordingStorage{h, db.UID})
 	n.parts[0] = n.volumes
 	n.rewire()
 	db.Spec.RestartPolicy, storage.Spec.RestartPolicy, storage.Spec.Priority = v1.RestartPolicyAlways, v1.RestartPolicyAlways, new(int32(1000))

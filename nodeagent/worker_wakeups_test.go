@@ -21,7 +21,7 @@ func TestWorker_DuplicateUpdateDoesNotWake(t *testing.T) {
 	}{{"1", true}, {"1", false}, {"2", true}, {"1", false}} {
 		p = p.DeepCopy()
 		p.ResourceVersion = c.version
-		n.watch.onPod(p)
+		n.watch.onPodAddedOrChanged(p)
 		wake := n.workers.get(p.UID).wake
 		if woken := len(wake) > 0; woken != c.wakes {
 			t.Fatalf("version %s: got woken %v, want %v", c.version, woken, c.wakes)
@@ -70,14 +70,14 @@ func TestWorker_ContainerNotQueuedBehindSandboxes(t *testing.T) {
 	for range cap(n.workers.deps.sandboxCreationLimiter) {
 		n.workers.deps.sandboxCreationLimiter <- struct{}{}
 	}
-	n.watch.onPod(q)
+	n.watch.onPodAddedOrChanged(q)
 	short, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
 	if _, err := n.workers.get(q.UID).runSandbox(short, q, 0); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("sandbox without a free slot: got %v, want a timeout", err)
 	}
 
-	n.watch.onPod(p)
+	n.watch.onPodAddedOrChanged(p)
 	w := n.workers.get(p.UID)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -101,7 +101,7 @@ func TestQoSCgroups_UpdatedOnChangeOrInterval(t *testing.T) {
 	}{
 		{"the start", func() {}, 1},
 		{"nothing", func() {}, 1},
-		{"a new pod", func() { n.watch.onPod(p) }, 2},
+		{"a new pod", func() { n.watch.onPodAddedOrChanged(p) }, 2},
 		{"its removal", func() { n.workers.remove(p) }, 3},
 		{"a long time", func() { n.loop.sharedAt = n.loop.sharedAt.Add(-longestPause) }, 4},
 	} {

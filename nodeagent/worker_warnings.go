@@ -18,8 +18,8 @@ type recordedWarning struct {
 	at      time.Time
 }
 
-// warn records a warning event that explains why the pod is blocked, unless the same warning was recorded recently.
-func (w *worker) warn(pod *v1.Pod, reason, message string) {
+// recordWarningEvent records a warning event that explains why the pod is blocked, unless the same warning was recorded recently.
+func (w *worker) recordWarningEvent(pod *v1.Pod, reason, message string) {
 	w.mu.Lock()
 	last := w.warnings[reason]
 	due := last.message != message || time.Since(last.at) >= warningRepeatInterval
@@ -47,8 +47,8 @@ func (w *worker) reportSyncError(err error) {
 	pod, terminating := w.pod, w.stop != nil
 	w.mu.Unlock()
 	if e := (killError{}); terminating || errors.As(err, &e) {
-		w.warn(pod, "FailedKillPod", "error killing pod: "+err.Error())
+		w.recordWarningEvent(pod, "FailedKillPod", "error killing pod: "+err.Error())
 		return
 	}
-	w.warn(pod, "FailedSync", "error syncing pod: "+err.Error())
+	w.recordWarningEvent(pod, "FailedSync", "error syncing pod: "+err.Error())
 }

@@ -48,8 +48,8 @@ func olderSandbox(h *host) *runtimeapi.PodSandbox {
 	return &runtimeapi.PodSandbox{Id: "old", Labels: h.boxes[0].Labels}
 }
 
-// createdContainer returns a container that was created but never started.
-func (h *host) createdContainer() *runtimeapi.ContainerStatus {
+// unstartedContainerStatus returns a container that was created but never started.
+func (h *host) unstartedContainerStatus() *runtimeapi.ContainerStatus {
 	return &runtimeapi.ContainerStatus{Id: "p-0", Labels: h.containers["p-a"].Labels, State: runtimeapi.ContainerState_CONTAINER_CREATED}
 }
 
@@ -66,7 +66,7 @@ func TestWorker_FailureCausesEvent(t *testing.T) {
 		"stop an older sandbox":  {"StopPodSandbox", false, func(h *host, _ *v1.Pod, _ string) { h.boxes = append(h.boxes, olderSandbox(h)) }, "Warning FailedKillPod error killing pod: stop sandbox"},
 		"stop its sandbox":       {"StopPodSandbox", true, nil, "Warning FailedKillPod error killing pod: stop sandbox"},
 		"stop its container":     {"StopContainer", true, nil, "Warning FailedKillPod error killing pod: stop container a"},
-		"removal of a container": {"RemoveContainer", false, func(h *host, p *v1.Pod, _ string) { h.containers["p-0"] = h.createdContainer() }, "Warning FailedSync error syncing pod: remove container"},
+		"removal of a container": {"RemoveContainer", false, func(h *host, p *v1.Pod, _ string) { h.containers["p-0"] = h.unstartedContainerStatus() }, "Warning FailedSync error syncing pod: remove container"},
 		"state of a container":   {"ContainerStatus", false, nil, "Warning FailedSync error syncing pod: status of container"},
 		"remove its cgroup":      {"cgroups", true, nil, "Warning FailedKillPod error killing pod: "},
 		"log directory": {"", false, func(_ *host, _ *v1.Pod, dir string) { _ = os.WriteFile(dir+"/logs", nil, 0o600) },
@@ -88,7 +88,7 @@ func TestWorker_FailureCausesEvent(t *testing.T) {
 				p.DeletionTimestamp = &now
 			}
 			n := agentOn(t, h, dir)
-			n.watch.onPod(p)
+			n.watch.onPodAddedOrChanged(p)
 			n.runUntilEvent(p, c.want)
 		})
 	}
@@ -107,7 +107,7 @@ func TestWorker_RejectedDeletionCausesEvent(t *testing.T) {
 	})
 	n.status = status.NewManager(c, n.cfg.Logger, nil)
 	n.rewire()
-	n.watch.onPod(p)
+	n.watch.onPodAddedOrChanged(p)
 	n.runUntilEvent(p, "Warning FailedKillPod error killing pod: delete pod ns/p: denied by a webhook")
 }
 
@@ -130,7 +130,7 @@ func TestWorker_FailedVolumeRefreshCausesEvent(t *testing.T) {
 func TestWorker_PreparesAgainAfterSandboxFailure(t *testing.T) {
 	h, p := newHost(t), podOf("p", "-/-/-/-")
 	n := agentOn(t, h, t.TempDir())
-	n.watch.onPod(p)
+	n.watch.onPodAddedOrChanged(p)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() { defer close(done); n.workers.get(p.UID).run(ctx) }()

@@ -14,7 +14,7 @@ import (
 )
 
 // Surviving a power failure depends on this order: sync the file, rename it, sync the directory.
-func TestWrite_SyncOrder(t *testing.T) {
+func TestWrite_SyncsFileThenRenamesThenSyncsDirectory(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "f")
 	var calls []string

@@ -25,7 +25,7 @@ func fakeTool(t *testing.T, script string) Tool {
 	return Tool{Name: "tool", Package: "tools"}
 }
 
-func TestRun_OutputAndExitCode(t *testing.T) {
+func TestRun_ReturnsOutputAndExitCode(t *testing.T) {
 	tool := fakeTool(t, `read secret; echo "out $1 $secret"; [ "$1" = good ] || { echo "tool: no such disk" >&2; exit 7; }`)
 	tool.Input = "hidden\n"
 	out, err := tool.Run(t.Context(), "good")
@@ -46,7 +46,7 @@ func TestRun_MissingProgramErrorMentionsPackage(t *testing.T) {
 }
 
 // Cancellation kills the program and its children, unless Leave is set.
-func TestRun_ContextCanceled(t *testing.T) {
+func TestRun_CancelKillsProgramUnlessLeaveIsSet(t *testing.T) {
 	for _, leave := range []bool{false, true} {
 		dir := t.TempDir()
 		if err := unix.Mkfifo(dir+"/go", 0o600); err != nil {

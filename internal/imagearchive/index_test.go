@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestParse_Names(t *testing.T) {
+func TestParse_ReadsAndValidatesImageNames(t *testing.T) {
 	const ref, name = `"org.opencontainers.image.ref.name":`, `"io.containerd.image.name":`
 	const web = "docker.io/library/web:1"
 	index := func(annotations ...string) []byte {

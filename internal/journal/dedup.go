@@ -70,12 +70,12 @@ func (h dedupHandler) Handle(ctx context.Context, r slog.Record) error {
 	if r.Level < slog.LevelWarn || ctx.Value(noDedupKey{}) != nil {
 		return h.next.Handle(ctx, r)
 	}
-	key := r.Level.String() + " " + maskVolatile(r.Message) + h.attrsFingerprint
+	key := r.Level.String() + " " + maskVolatileText(r.Message) + h.attrsFingerprint
 	r.Attrs(func(a slog.Attr) bool {
 		key += fingerprint(a)
 		return true
 	})
-	emit, repeated := h.history.record(key, r.Message+h.componentFingerprint, func(others int) {
+	emit, repeated := h.history.recordAndDecideWhetherToLog(key, r.Message+h.componentFingerprint, func(others int) {
 		r := r.Clone()
 		r.Time = time.Now()
 		if others > 0 {
@@ -103,7 +103,7 @@ func fingerprint(a slog.Attr) string {
 	}
 	switch v := a.Value.Resolve(); v.Kind() {
 	case slog.KindString, slog.KindAny:
-		return " " + a.Key + "=" + maskVolatile(fmt.Sprint(v.Any()))
+		return " " + a.Key + "=" + maskVolatileText(fmt.Sprint(v.Any()))
 	case slog.KindGroup:
 		var b strings.Builder
 		for _, in := range v.Group() {
@@ -116,11 +116,11 @@ func fingerprint(a slog.Attr) string {
 	return ""
 }
 
-// volatileText matches the text that differs between repeats of an error: source ports, durations, timestamps, and
+// volatileTextPattern matches the text that differs between repeats of an error: source ports, durations, timestamps, and
 // numbers too long to be part of a name.
-var volatileText = regexp.MustCompile(`:\d+->|\b(?:\d+(?:\.\d+)?(?:ns|µs|us|ms|s|m|h))+\b|\b\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d\S*|\b\d{5,}\b|\b0x[0-9a-f]+\b`)
+var volatileTextPattern = regexp.MustCompile(`:\d+->|\b(?:\d+(?:\.\d+)?(?:ns|µs|us|ms|s|m|h))+\b|\b\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d\S*|\b\d{5,}\b|\b0x[0-9a-f]+\b`)
 
-func maskVolatile(text string) string { return volatileText.ReplaceAllString(text, "#") }
+func maskVolatileText(text string) string { return volatileTextPattern.ReplaceAllString(text, "#") }
 
 // history tracks recent warnings and errors.
 type history struct {
@@ -147,10 +147,10 @@ type burst struct {
 	logSummary                   func(suppressedCount int) // logs the last suppressed record
 }
 
-// record notes an occurrence of a message. It returns whether to log it, and how often it occurred since it was last
+// recordAndDecideWhetherToLog notes an occurrence of a message. It returns whether to log it, and how often it occurred since it was last
 // logged. A record beyond burstLimit is suppressed. For the last such record, summarize is called at the end of the
 // window.
-func (m *history) record(key, kind string, summarize func(others int)) (emit bool, repeated int) {
+func (m *history) recordAndDecideWhetherToLog(key, kind string, summarize func(others int)) (emit bool, repeated int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := time.Now()

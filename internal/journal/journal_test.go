@@ -27,7 +27,7 @@ func (j *logRecorder) Write(b []byte) (int, error) {
 	return j.out.Write(b)
 }
 
-func (j *logRecorder) drain() (lines int, text string) {
+func (j *logRecorder) takeOutput() (lines int, text string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	defer j.out.Reset()
@@ -47,7 +47,7 @@ func everySecondFor(d time.Duration, f func()) {
 	}
 }
 
-func TestDeduplicate_PersistentError(t *testing.T) {
+func TestDeduplicate_LogsPersistentErrorEveryTenMinutes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j := newLogRecorder(slog.LevelInfo)
 		fail := func(peer string) func() {
@@ -55,26 +55,26 @@ func TestDeduplicate_PersistentError(t *testing.T) {
 			return func() { log.Error("failed to heartbeat to", "error", "refused") }
 		}
 		everySecondFor(9*time.Minute, fail("b"))
-		if n, text := j.drain(); n != 1 {
+		if n, text := j.takeOutput(); n != 1 {
 			t.Errorf("nine minutes of one error: got %d lines, want 1\n%s", n, text)
 		}
 		fail("c")()
-		if n, _ := j.drain(); n != 1 {
+		if n, _ := j.takeOutput(); n != 1 {
 			t.Errorf("another peer: got %d lines, want 1", n)
 		}
 		everySecondFor(2*time.Minute, fail("b"))
-		if n, text := j.drain(); n != 1 || !strings.Contains(text, "repeated=600") {
+		if n, text := j.takeOutput(); n != 1 || !strings.Contains(text, "repeated=600") {
 			t.Errorf("after ten minutes: got %d lines, want 1 with repeated=600\n%s", n, text)
 		}
 		time.Sleep(quietPeriod + 2*time.Second)
 		everySecondFor(time.Minute, fail("b"))
-		if n, text := j.drain(); n != 1 || strings.Contains(text, "repeated") {
+		if n, text := j.takeOutput(); n != 1 || strings.Contains(text, "repeated") {
 			t.Errorf("after a quiet period: got %d lines, want 1 without a repeat count\n%s", n, text)
 		}
 	})
 }
 
-func TestDeduplicate_RetriesWithBackoff(t *testing.T) {
+func TestDeduplicate_SuppressesErrorsOfSlowingRetries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j := newLogRecorder(slog.LevelInfo)
 		began := time.Now()
@@ -82,7 +82,7 @@ func TestDeduplicate_RetriesWithBackoff(t *testing.T) {
 			j.Warn("will be retried", "key", "a/b", "failures", int(pause))
 			time.Sleep(pause)
 		}
-		if n, text := j.drain(); n > 6 {
+		if n, text := j.takeOutput(); n > 6 {
 			t.Errorf("got %d lines in an hour, want at most 6\n%s", n, text)
 		}
 	})
@@ -115,7 +115,7 @@ func TestDeduplicate_LogsDistinctMessages(t *testing.T) {
 		{"info, repeated", func() { j.Info("leading") }, true},
 	} {
 		c.log()
-		if n, text := j.drain(); n > 0 != c.logged {
+		if n, text := j.takeOutput(); n > 0 != c.logged {
 			t.Errorf("%s: got output %q, want logged=%t", c.what, text, c.logged)
 		}
 	}
@@ -130,7 +130,7 @@ func TestDeduplicate_SummarizesBurst(t *testing.T) {
 			}
 		}
 		everySecondFor(5*time.Minute, logBurst)
-		n, text := j.drain()
+		n, text := j.takeOutput()
 		if n != burstLimit+1 || !strings.Contains(text, "pod=web-99 error=refused others=89") {
 			t.Errorf("got %d lines, want burstLimit and one summary\n%s", n, text)
 		}
@@ -138,7 +138,7 @@ func TestDeduplicate_SummarizesBurst(t *testing.T) {
 			j.Warn("status not written", "pod", fmt.Sprintf("db-%d", i), "error", "refused")
 		}
 		j.With("from", "another").Warn("status not written", "error", "refused")
-		if n, text := j.drain(); n != burstLimit+1 {
+		if n, text := j.takeOutput(); n != burstLimit+1 {
 			t.Errorf("new burst: got %d lines, want burstLimit and one from the other component\n%s", n, text)
 		}
 	})
@@ -149,7 +149,7 @@ func TestDeduplicate_RepeatsAtDebugLevel(t *testing.T) {
 	for range 5 {
 		j.Error("refused")
 	}
-	if n, text := j.drain(); n != 5 || strings.Count(text, "level=ERROR") != 1 || strings.Count(text, "level=DEBUG") != 4 {
+	if n, text := j.takeOutput(); n != 5 || strings.Count(text, "level=ERROR") != 1 || strings.Count(text, "level=DEBUG") != 4 {
 		t.Errorf("got %d lines, want 1 error and 4 debug lines\n%s", n, text)
 	}
 }
@@ -157,7 +157,7 @@ func TestDeduplicate_RepeatsAtDebugLevel(t *testing.T) {
 func TestDeduplicate_BoundedMemory(t *testing.T) {
 	h := Deduplicate(slog.DiscardHandler).(dedupHandler)
 	for i := range 3 * maxTrackedMessages {
-		h.history.record(fmt.Sprint(i), "x", func(int) {})
+		h.history.recordAndDecideWhetherToLog(fmt.Sprint(i), "x", func(int) {})
 	}
 	if n := len(h.history.messages); n > maxTrackedMessages {
 		t.Errorf("got %d tracked messages, want at most maxTracked", n)

@@ -18,8 +18,8 @@ func TestDocs_ReferencesAreValid(t *testing.T) {
 }
 
 var pageRules = map[string]func(tree) []string{
-	"headings": checkHeadingLinks, "flags": checkFlags, "keys": checkConfigKeys, "metrics": checkMetrics, "files": checkFiles,
-	"index": checkIndex, "decisions": checkDecisions, "nodeagent": checkSubpackageList, "versions": checkKubernetesVersions,
+	"headings": checkHeadingLinks, "flags": checkFlags, "keys": checkConfigKeys, "metrics": checkMetrics, "files": checkMentionedPathsExist,
+	"index": checkIndexLinksToEveryPage, "decisions": checkDecisionIndexTitles, "nodeagent": checkSubpackageList, "versions": checkKubernetesVersions,
 }
 
 var (
@@ -149,8 +149,8 @@ var repoPathPattern = regexp.MustCompile("`([a-z]+(?:/[a-zA-Z0-9_.-]+)+|[a-z/]+\
 
 var symbolSuffixPattern = regexp.MustCompile(`\.[A-Z][A-Za-z0-9]*$`) // as in store/x.Name
 
-// checkFiles finds files and folders, in code, below a top folder of this tree, that are not there.
-func checkFiles(tr tree) []string {
+// checkMentionedPathsExist finds files and folders, in code, below a top folder of this tree, that are not there.
+func checkMentionedPathsExist(tr tree) []string {
 	dirs := map[string]bool{}
 	for n := range tr {
 		for d := path.Dir(n); d != "."; d = path.Dir(d) {
@@ -170,8 +170,8 @@ func checkFiles(tr tree) []string {
 	return bad
 }
 
-// checkIndex finds pages that the index of the manual does not link to.
-func checkIndex(tr tree) []string {
+// checkIndexLinksToEveryPage finds pages that the index of the manual does not link to.
+func checkIndexLinksToEveryPage(tr tree) []string {
 	const index = "docs/README.md"
 	var bad []string
 	for _, n := range tr.names(".md") {
@@ -184,8 +184,8 @@ func checkIndex(tr tree) []string {
 
 var decisionRowPattern = regexp.MustCompile(`(?m)^\| \[(\d+)\]\(([^)]+)\) \| (.+) \|$`)
 
-// checkDecisions compares the titles of the index of decisions with the pages'.
-func checkDecisions(tr tree) []string {
+// checkDecisionIndexTitles compares the titles of the index of decisions with the pages'.
+func checkDecisionIndexTitles(tr tree) []string {
 	var bad []string
 	listed := map[string]bool{"docs/decisions/README.md": true}
 	for _, m := range decisionRowPattern.FindAllStringSubmatch(tr["docs/decisions/README.md"], -1) {

@@ -27,11 +27,11 @@ type Setting struct {
 	Optional bool
 }
 
-// root is the sysctl directory. Tests replace it.
-var root = "/proc/sys"
+// procSysDir is the sysctl directory. Tests replace it.
+var procSysDir = "/proc/sys"
 
 func (s Setting) path() string {
-	return filepath.Join(root, strings.NewReplacer(".", "/", "/", ".").Replace(s.Name))
+	return filepath.Join(procSysDir, strings.NewReplacer(".", "/", "/", ".").Replace(s.Name))
 }
 
 func (s Setting) accepts(have string) bool {
@@ -46,15 +46,15 @@ func (s Setting) accepts(have string) bool {
 // Enforcer applies settings and detects later changes to them. The zero value is ready to use. It is not safe for
 // concurrent use.
 type Enforcer struct {
-	applied map[string]bool // the settings that have had an acceptable value, by name
+	appliedSettingNames map[string]bool // the settings that have had an acceptable value, by name
 }
 
 // Enforce writes every setting whose value is not acceptable. It returns those that were changed since an earlier call,
 // as NAME=VALUE with the value that it found. A failed write is an error, unless the setting is Optional and /proc/sys
 // is read-only, as in a container.
 func (k *Enforcer) Enforce(settings ...Setting) (reset []string, err error) {
-	if k.applied == nil {
-		k.applied = map[string]bool{}
+	if k.appliedSettingNames == nil {
+		k.appliedSettingNames = map[string]bool{}
 	}
 	var errs []error
 	for _, s := range settings {
@@ -64,7 +64,7 @@ func (k *Enforcer) Enforce(settings ...Setting) (reset []string, err error) {
 			continue
 		}
 		if err == nil && s.accepts(have) {
-			k.applied[s.Name] = true
+			k.appliedSettingNames[s.Name] = true
 			continue
 		}
 		if err == nil {
@@ -72,10 +72,10 @@ func (k *Enforcer) Enforce(settings ...Setting) (reset []string, err error) {
 		}
 		switch {
 		case err == nil:
-			if k.applied[s.Name] {
+			if k.appliedSettingNames[s.Name] {
 				reset = append(reset, s.Name+"="+have)
 			}
-			k.applied[s.Name] = true
+			k.appliedSettingNames[s.Name] = true
 		case s.Optional && (errors.Is(err, fs.ErrPermission) || errors.Is(err, unix.EROFS)):
 		default:
 			errs = append(errs, fmt.Errorf("set %s to %s: %w: set it in this host's sysctl configuration", s.Name, s.Value, err))

@@ -47,7 +47,7 @@ func TestEnforcer_WritesOnlyWrongValues(t *testing.T) {
 	}
 }
 
-func TestEnforcer_MissingSetting(t *testing.T) {
+func TestEnforcer_MissingSettingFailsUnlessOptional(t *testing.T) {
 	fakeSysctlPath(t, "net/x")
 	if _, err := new(Enforcer).Enforce(Setting{Name: "net.x.y", Value: "1", Optional: true}); err != nil {
 		t.Errorf("optional setting: got %v, want nil", err)
@@ -60,10 +60,10 @@ func TestEnforcer_MissingSetting(t *testing.T) {
 // fakeSysctlPath points root at a temporary directory, creates the parent of name there, and returns the path of name.
 func fakeSysctlPath(t *testing.T, name string) string {
 	t.Helper()
-	was := root
-	root = t.TempDir()
-	t.Cleanup(func() { root = was })
-	file := filepath.Join(root, name)
+	was := procSysDir
+	procSysDir = t.TempDir()
+	t.Cleanup(func() { procSysDir = was })
+	file := filepath.Join(procSysDir, name)
 	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
 		t.Fatal(err)
 	}

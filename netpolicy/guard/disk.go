@@ -15,8 +15,8 @@ import (
 // saveInterval is how often changes that affect no pod's isolation are saved.
 const saveInterval = 10 * time.Second
 
-// load reads the State that the previous process saved.
-func (g *Guard) load() {
+// loadStateFile reads the State that the previous process saved.
+func (g *Guard) loadStateFile() {
 	b, err := os.ReadFile(g.cfg.File)
 	if err == nil {
 		st := &netpolicy.State{}
@@ -41,11 +41,11 @@ func (g *Guard) saveIfChanged() {
 	st, generation := g.stateToEnforce(), g.generation
 	g.mu.Unlock()
 	if st != nil && generation != g.savedGeneration {
-		g.save(st, generation)
+		g.saveStateFile(st, generation)
 	}
 }
 
-func (g *Guard) save(st *netpolicy.State, generation uint64) {
+func (g *Guard) saveStateFile(st *netpolicy.State, generation uint64) {
 	b, err := json.Marshal(st)
 	if err == nil {
 		err = atomicfile.Write(g.cfg.File, bytes.NewReader(b), 0o600)

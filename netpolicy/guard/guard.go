@@ -64,7 +64,7 @@ type Guard struct {
 	changed           chan struct{}           // closed and replaced when a field above changes
 	syncRequested     chan struct{}
 
-	tunnels tunnelIPBlockRewriter
+	ipBlockRewriter tunnelIPBlockRewriter
 
 	// Only Run's goroutine uses these fields.
 	savedPods               map[string]*netpolicy.Pod
@@ -90,7 +90,7 @@ func New(cfg Config) (*Guard, error) {
 		g.cfg.Bridge = ""
 	}
 	if !cfg.Off {
-		g.load()
+		g.loadStateFile()
 	}
 	for _, f := range []netrules.Family{netrules.IPv4, netrules.IPv6} {
 		t, err := netrules.OpenTable(f, rules.Name)

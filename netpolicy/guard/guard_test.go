@@ -82,9 +82,9 @@ func defaultDeny(uid string) *netpolicy.Update {
 		Pods: map[string]*netpolicy.Pod{uid: {Name: "test/" + uid, Ingress: []string{"test/deny"}}}}
 }
 
-func addrs(h *nettest.Host) []netip.Addr { return []netip.Addr{netip.MustParseAddr(h.IP)} }
+func hostAddrs(h *nettest.Host) []netip.Addr { return []netip.Addr{netip.MustParseAddr(h.IP)} }
 
-func hasRules(t *testing.T) bool {
+func kernelHasPolicyRules(t *testing.T) bool {
 	t.Helper()
 	tb, err := netrules.OpenTable(netrules.IPv4, rules.Name)
 	if err != nil {
@@ -98,7 +98,7 @@ func hasRules(t *testing.T) bool {
 	return exists
 }
 
-func admit(t *testing.T, l *runningGuard, uid string, a []netip.Addr) {
+func mustAdmitPod(t *testing.T, l *runningGuard, uid string, a []netip.Addr) {
 	t.Helper()
 	if err := l.Admit(t.Context(), uid, a); err != nil {
 		t.Fatalf("pod %s: %v", uid, err)
@@ -118,15 +118,15 @@ func TestAdmit_WaitsForRules(t *testing.T) {
 
 	// Without policies, the State lists no pods and no rules are written.
 	l.Update(&netpolicy.Update{Whole: true})
-	admit(t, l, "a", addrs(s.A))
-	if hasRules(t) {
+	mustAdmitPod(t, l, "a", hostAddrs(s.A))
+	if kernelHasPolicyRules(t) {
 		t.Error("there are rules without a policy")
 	}
 
 	// Once a policy exists, a pod waits until the State lists it.
 	l.Update(&netpolicy.Update{Any: true, Pods: map[string]*netpolicy.Pod{"a": {Name: "test/a"}}})
 	admitted := make(chan error, 1)
-	go func() { admitted <- l.Admit(t.Context(), "b", addrs(s.B)) }()
+	go func() { admitted <- l.Admit(t.Context(), "b", hostAddrs(s.B)) }()
 	poll.Until(t, time.Minute, "pod b to wait", func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -153,12 +153,12 @@ func TestAdmit_WaitsForRules(t *testing.T) {
 
 	// A force-deleted pod stays isolated until its last process exits.
 	l.Update(&netpolicy.Update{Any: true, Pods: map[string]*netpolicy.Pod{"b": nil}, Policies: map[string]*netpolicy.Policy{"test/deny": nil}})
-	admit(t, l, "a", addrs(s.A))
+	mustAdmitPod(t, l, "a", hostAddrs(s.A))
 	if a := s.A.Ask("tcp", s.B.IP+":80"); a.Fail != "timeout" {
 		t.Errorf("connection to force-deleted pod b: got %+v, want a timeout", a)
 	}
 	l.Forget("b")
-	poll.Until(t, time.Minute, "the rules to go", func() bool { return !hasRules(t) })
+	poll.Until(t, time.Minute, "the rules to go", func() bool { return !kernelHasPolicyRules(t) })
 	if a := s.A.Ask("tcp", s.B.IP+":80"); a.Who != "b" {
 		t.Errorf("connection to the released address: got %+v, want a response", a)
 	}
@@ -172,9 +172,9 @@ func TestGuard_RulesSurviveRestartAndReboot(t *testing.T) {
 	a := []netip.Addr{netip.MustParseAddr("10.244.1.2")}
 	l := startGuard(t, file, nil)
 	l.Update(defaultDeny("a"))
-	admit(t, l, "a", a)
+	mustAdmitPod(t, l, "a", a)
 	l.stop()
-	if !hasRules(t) {
+	if !kernelHasPolicyRules(t) {
 		t.Fatal("the rules were removed on exit, want them kept")
 	}
 
@@ -184,8 +184,8 @@ func TestGuard_RulesSurviveRestartAndReboot(t *testing.T) {
 	}
 	l = startGuard(t, file, nil)
 	l.Disconnected(errors.New("no peer answers"), false)
-	admit(t, l, "a", []netip.Addr{netip.MustParseAddr("10.244.1.9")})
-	if !hasRules(t) {
+	mustAdmitPod(t, l, "a", []netip.Addr{netip.MustParseAddr("10.244.1.9")})
+	if !kernelHasPolicyRules(t) {
 		t.Error("the pod started without its rules")
 	}
 	if v := l.Decide(netpolicy.Conn{From: netip.MustParseAddr("10.0.0.1"), To: netip.MustParseAddr("10.244.1.9"), Protocol: netpolicy.TCP, Port: 80}); v.Allowed() {
@@ -201,13 +201,13 @@ func TestGuard_RulesSurviveRestartAndReboot(t *testing.T) {
 	if err := c.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	poll.Until(t, time.Minute, "the rules to come back", func() bool { return hasRules(t) })
+	poll.Until(t, time.Minute, "the rules to come back", func() bool { return kernelHasPolicyRules(t) })
 }
 
-func TestGuard_OlderControlPlane(t *testing.T) {
+func TestGuard_AdmitsPodsWithOlderControlPlane(t *testing.T) {
 	l := startGuard(t, filepath.Join(t.TempDir(), "policies.json"), nil)
 	l.Disconnected(errors.New("the server could not find the requested resource"), true)
-	admit(t, l, "a", []netip.Addr{netip.MustParseAddr("10.244.1.2")})
+	mustAdmitPod(t, l, "a", []netip.Addr{netip.MustParseAddr("10.244.1.2")})
 	if s := l.Status(); s.Problem != "" || !strings.Contains(s.Note, "upgrade controld") {
 		t.Errorf("got status %+v, want only a note to upgrade controld", s)
 	}
@@ -221,11 +221,11 @@ func TestGuard_DefersToThirdPartyCNI(t *testing.T) {
 	other := ""
 	l := startGuard(t, filepath.Join(t.TempDir(), "policies.json"), func() string { mu.Lock(); defer mu.Unlock(); return other })
 	l.Update(defaultDeny("a"))
-	admit(t, l, "a", []netip.Addr{netip.MustParseAddr("10.244.1.2")})
+	mustAdmitPod(t, l, "a", []netip.Addr{netip.MustParseAddr("10.244.1.2")})
 	mu.Lock()
 	other = "10-calico.conflist"
 	mu.Unlock()
-	poll.Until(t, time.Minute, "the rules to go", func() bool { return !hasRules(t) })
+	poll.Until(t, time.Minute, "the rules to go", func() bool { return !kernelHasPolicyRules(t) })
 	if s := l.Status(); !strings.Contains(s.Note, "10-calico.conflist") {
 		t.Errorf("got status %+v, want a note that names the CNI", s)
 	}
@@ -257,7 +257,7 @@ func TestAdmit_NewNodeWaitsForReachablePeer(t *testing.T) {
 	}
 }
 
-func TestGuard_CorruptStateFile(t *testing.T) {
+func TestGuard_ReportsAndRewritesCorruptStateFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "policies.json")
 	if err := os.WriteFile(file, []byte(`{"any": tr`), 0o600); err != nil {
 		t.Fatal(err)
@@ -267,9 +267,9 @@ func TestGuard_CorruptStateFile(t *testing.T) {
 		t.Errorf("got log %q, want a warning about the unreadable file", l.log)
 	}
 	l.Update(defaultDeny("a"))
-	admit(t, l, "a", []netip.Addr{netip.MustParseAddr("10.244.1.2")})
+	mustAdmitPod(t, l, "a", []netip.Addr{netip.MustParseAddr("10.244.1.2")})
 	l.stop()
-	if l = startGuard(t, file, nil); l.snapshot() == nil {
+	if l = startGuard(t, file, nil); l.snapshotStateToEnforce() == nil {
 		t.Error("got no state after a restart, want the rewritten file loaded")
 	}
 }
@@ -311,11 +311,11 @@ func TestGuard_DeletedPodKeepsPolicies(t *testing.T) {
 	l := startGuard(t, filepath.Join(t.TempDir(), "policies.json"), nil)
 	u := defaultDeny("b")
 	u.Policies["test/deny"] = &netpolicy.Policy{Ingress: []netpolicy.Rule{{Peers: "a", Ports: []netpolicy.Ports{{Protocol: netpolicy.TCP, First: 80, Last: 80}}}}}
-	u.Sets = map[string]*netpolicy.SetChange{"a": {Add: []netpolicy.Member{{Addr: addrs(s.A)[0]}}}}
+	u.Sets = map[string]*netpolicy.SetChange{"a": {Add: []netpolicy.Member{{Addr: hostAddrs(s.A)[0]}}}}
 	l.Update(u)
-	admit(t, l, "b", addrs(s.B))
+	mustAdmitPod(t, l, "b", hostAddrs(s.B))
 	l.Update(&netpolicy.Update{Whole: true, Any: true, Pods: map[string]*netpolicy.Pod{"c": {Name: "test/c"}}})
-	admit(t, l, "c", addrs(s.C)) // The kernel now has the update.
+	mustAdmitPod(t, l, "c", hostAddrs(s.C)) // The kernel now has the update.
 	if a := s.A.Ask("tcp", s.B.IP+":80"); a.Who != "b" {
 		t.Errorf("allowed port: got %+v, want a response from b", a)
 	}
@@ -349,14 +349,14 @@ func TestAdmit_PrefersPeerOverSavedState(t *testing.T) {
 	if err := <-admitted; err != nil {
 		t.Fatal(err)
 	}
-	if !hasRules(t) {
+	if !kernelHasPolicyRules(t) {
 		t.Error("the pod was admitted with the stale saved state")
 	}
 	l.stop()
 
 	l = startGuard(t, file, nil)
 	l.Disconnected(errors.New("connection refused"), false)
-	admit(t, l, "a", a) // With no reachable peer, the saved state applies.
+	mustAdmitPod(t, l, "a", a) // With no reachable peer, the saved state applies.
 }
 
 // During a conversion to dual-stack, pod a has only IPv4. Pod b has both families, but the API lists only one of its
@@ -371,12 +371,12 @@ func TestAdmit_CoversAllPodAddresses(t *testing.T) {
 	}
 	l := startGuard(t, filepath.Join(t.TempDir(), "policies.json"), nil)
 	u := defaultDeny("b")
-	u.Pods["b"].Addrs = addrs(s.B)
+	u.Pods["b"].Addrs = hostAddrs(s.B)
 	u.Pods["a"], u.Pods["c"] = &netpolicy.Pod{Name: "test/a"}, &netpolicy.Pod{Name: "test/c"}
 	l.Update(u)
-	admit(t, l, "a", addrs(s.A))
-	admit(t, l, "c", []netip.Addr{netip.MustParseAddr(s.C.IP6)})
-	admit(t, l, "b", append(addrs(s.B), netip.MustParseAddr(s.B.IP6)))
+	mustAdmitPod(t, l, "a", hostAddrs(s.A))
+	mustAdmitPod(t, l, "c", []netip.Addr{netip.MustParseAddr(s.C.IP6)})
+	mustAdmitPod(t, l, "b", append(hostAddrs(s.B), netip.MustParseAddr(s.B.IP6)))
 	var wg sync.WaitGroup
 	for _, x := range []struct {
 		from     *nettest.Host
@@ -391,12 +391,12 @@ func TestAdmit_CoversAllPodAddresses(t *testing.T) {
 	wg.Wait()
 }
 
-func TestGuard_Disabled(t *testing.T) {
+func TestGuard_RemovesRulesAndStateFileWhenDisabled(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "policies.json")
 	a := []netip.Addr{netip.MustParseAddr("10.244.1.2")}
 	l := startGuard(t, file, nil)
 	l.Update(defaultDeny("a"))
-	admit(t, l, "a", a)
+	mustAdmitPod(t, l, "a", a)
 	l.stop()
 	g, err := New(Config{File: file, Off: true, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
@@ -407,8 +407,8 @@ func TestGuard_Disabled(t *testing.T) {
 	if err := errors.Join(g.Admit(ended, "b", a), g.Run(ended)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := os.Stat(file); err == nil || hasRules(t) || !strings.Contains(g.Status().Note, "network.policies") {
-		t.Errorf("got stat error %v, rules %v, status %+v; want no file, no rules and a note", err, hasRules(t), g.Status())
+	if _, err := os.Stat(file); err == nil || kernelHasPolicyRules(t) || !strings.Contains(g.Status().Note, "network.policies") {
+		t.Errorf("got stat error %v, rules %v, status %+v; want no file, no rules and a note", err, kernelHasPolicyRules(t), g.Status())
 	}
 }
 
@@ -424,5 +424,5 @@ func TestGuard_RemovesRestoredStaleTable(t *testing.T) {
 	if err := c.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	poll.Until(t, time.Minute, "the copy to go", func() bool { return !hasRules(t) })
+	poll.Until(t, time.Minute, "the copy to go", func() bool { return !kernelHasPolicyRules(t) })
 }

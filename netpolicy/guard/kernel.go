@@ -28,7 +28,7 @@ type ruleTable struct {
 func (g *Guard) Run(ctx context.Context) error {
 	defer g.close()
 	if g.cfg.Off {
-		g.disable(ctx)
+		g.removeRulesAndStateFile(ctx)
 		<-ctx.Done()
 		return nil
 	}
@@ -51,7 +51,7 @@ func (g *Guard) Run(ctx context.Context) error {
 			continue
 		}
 		retry = nil
-		if err := g.sync(ctx); err != nil && ctx.Err() == nil {
+		if err := g.syncKernelRules(ctx); err != nil && ctx.Err() == nil {
 			retry = time.After(wait)
 			wait = min(2*wait, maxRetryDelay)
 		} else {
@@ -81,11 +81,11 @@ func (g *Guard) checkDrift() bool {
 	return drifted || g.hasRulesFromPreviousRun
 }
 
-// sync writes the rules for the current State.
-func (g *Guard) sync(ctx context.Context) error {
+// syncKernelRules writes the rules for the current State.
+func (g *Guard) syncKernelRules(ctx context.Context) error {
 	g.mu.Lock()
 	st, generation := g.stateToEnforce(), g.generation
-	synced := g.synced && (g.tunnels.tunnelAddrsKnown || !g.cfg.WaitForTunnelSources)
+	synced := g.synced && (g.ipBlockRewriter.tunnelAddrsKnown || !g.cfg.WaitForTunnelSources)
 	g.mu.Unlock()
 	// The previous process's rules may be newer than its saved state, so keep them until the first update arrives.
 	if st == nil || g.hasRulesFromPreviousRun && !synced && time.Since(g.startedAt) < initialSyncTimeout {
@@ -101,7 +101,7 @@ func (g *Guard) sync(ctx context.Context) error {
 	}
 	// Save before a pod starts. If noded exits right after, the next process must know which pod has these addresses.
 	if !g.delegatedToOtherCNI && !maps.EqualFunc(g.savedPods, st.Pods, (*netpolicy.Pod).Equal) {
-		g.save(st, generation)
+		g.saveStateFile(st, generation)
 	}
 	err := errors.Join(errs...)
 	g.mu.Lock()
@@ -131,9 +131,9 @@ func (t *ruleTable) write(ctx context.Context, st *netpolicy.State) error {
 	return err
 }
 
-// disable removes the previous process's rules and its state file, which would be stale when policies are enabled
+// removeRulesAndStateFile removes the previous process's rules and its state file, which would be stale when policies are enabled
 // again.
-func (g *Guard) disable(ctx context.Context) {
+func (g *Guard) removeRulesAndStateFile(ctx context.Context) {
 	err := os.Remove(g.cfg.File)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil

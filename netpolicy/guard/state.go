@@ -73,7 +73,7 @@ func (g *Guard) stateToEnforce() *netpolicy.State {
 			k.restorePolicies(&st)
 		}
 	}
-	st.Policies = g.tunnels.rewritePolicies(st.Policies)
+	st.Policies = g.ipBlockRewriter.rewritePolicies(st.Policies)
 	taken := map[netip.Addr]bool{}
 	for _, addrs := range g.podIPsByUID {
 		for _, a := range addrs {
@@ -114,7 +114,7 @@ func (k deletedPod) restorePolicies(st *netpolicy.State) {
 
 // Decide evaluates the policies for a connection of a local pod. It returns nil if no state has been received.
 func (g *Guard) Decide(c netpolicy.Conn) *netpolicy.Decision {
-	st := g.snapshot()
+	st := g.snapshotStateToEnforce()
 	if st == nil {
 		return nil
 	}
@@ -122,7 +122,7 @@ func (g *Guard) Decide(c netpolicy.Conn) *netpolicy.Decision {
 	return &d
 }
 
-func (g *Guard) snapshot() *netpolicy.State {
+func (g *Guard) snapshotStateToEnforce() *netpolicy.State {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.stateToEnforce()

@@ -23,8 +23,8 @@ type tunnelIPBlockRewriter struct {
 func (g *Guard) SetTunnelSources(byNode map[netip.Addr]netip.Addr) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if !g.tunnels.tunnelAddrsKnown || !maps.Equal(g.tunnels.tunnelAddrByNodeAddr, byNode) {
-		g.tunnels = tunnelIPBlockRewriter{tunnelAddrsKnown: true, tunnelAddrByNodeAddr: byNode}
+	if !g.ipBlockRewriter.tunnelAddrsKnown || !maps.Equal(g.ipBlockRewriter.tunnelAddrByNodeAddr, byNode) {
+		g.ipBlockRewriter = tunnelIPBlockRewriter{tunnelAddrsKnown: true, tunnelAddrByNodeAddr: byNode}
 		g.markDirty()
 	}
 }
@@ -33,7 +33,7 @@ func (g *Guard) SetTunnelSources(byNode map[netip.Addr]netip.Addr) {
 func (g *Guard) TunnelSource(node netip.Addr) (netip.Addr, bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	source, ok := g.tunnels.tunnelAddrByNodeAddr[node]
+	source, ok := g.ipBlockRewriter.tunnelAddrByNodeAddr[node]
 	return source, ok
 }
 

@@ -26,7 +26,7 @@ func TestIPBlock_TunnelAddressIsTreatedAsNodeAddress(t *testing.T) {
 	l := startGuard(t, filepath.Join(t.TempDir(), "policies.json"), nil)
 	l.SetTunnelSources(map[netip.Addr]netip.Addr{node: tunnel})
 	l.Update(defaultDeny("b"))
-	admit(t, l, "b", []netip.Addr{pod})
+	mustAdmitPod(t, l, "b", []netip.Addr{pod})
 	for _, tc := range []struct {
 		name   string
 		policy *netpolicy.Update
@@ -56,8 +56,8 @@ func TestIPBlock_TunnelAddressesAreInKernelRules(t *testing.T) {
 	s.B.Serve("tcp", 80)
 	l := startGuard(t, filepath.Join(t.TempDir(), "policies.json"), nil)
 	l.Update(ingressFrom("198.51.100.0/24"))
-	admit(t, l, "b", addrs(s.B))
-	l.SetTunnelSources(map[netip.Addr]netip.Addr{netip.MustParseAddr("198.51.100.12"): addrs(s.A)[0]})
+	mustAdmitPod(t, l, "b", hostAddrs(s.B))
+	l.SetTunnelSources(map[netip.Addr]netip.Addr{netip.MustParseAddr("198.51.100.12"): hostAddrs(s.A)[0]})
 	poll.Until(t, time.Minute, "the new rules", func() bool {
 		l.mu.Lock()
 		defer l.mu.Unlock()

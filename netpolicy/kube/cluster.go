@@ -34,7 +34,7 @@ func Flaws(u *unstructured.Unstructured) []string {
 // translateClusterPolicy converts a ClusterNetworkPolicy. It validates every field, because the CRD may be third-party or
 // newer than this program.
 func translateClusterPolicy(u *unstructured.Unstructured) (p *policy, flaws []string) {
-	p = &policy{name: u.GetName(), rules: &netpolicy.Policy{}, sets: map[string]*addressSetQuery{}}
+	p = &policy{name: u.GetName(), rules: &netpolicy.Policy{}, referencedAddressSets: map[string]*addressSetQuery{}}
 	var o v1alpha2.ClusterNetworkPolicy
 	err := apiruntime.DefaultUnstructuredConverter.FromUnstructured(u.Object, &o)
 	if err == nil {

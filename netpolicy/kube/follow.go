@@ -64,7 +64,7 @@ func addHandlers[T metav1.Object](f *Follower, resource schema.GroupResource, in
 	w := &watchedResource{resource: resource}
 	dispatch := func(handler func(T), o any, delta int) {
 		handler(o.(T))
-		w.observe(o.(T).GetResourceVersion(), delta)
+		w.recordWatchEvent(o.(T).GetResourceVersion(), delta)
 	}
 	h, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{
 		AddFunc: func(o any) { dispatch(onUpdate, o, 1) },

@@ -60,7 +60,7 @@ func (x *Index) Any() bool {
 
 // SetPolicy adds or updates a NetworkPolicy.
 func (x *Index) SetPolicy(np *networkingv1.NetworkPolicy) {
-	x.putPolicy(np.Namespace, np.Name, translate(np))
+	x.putPolicy(np.Namespace, np.Name, translateNetworkPolicy(np))
 }
 
 // DeletePolicy removes a NetworkPolicy.
@@ -100,7 +100,7 @@ func (x *Index) putPolicy(namespace, name string, updated *policy) {
 		return
 	}
 	for node := range x.watchersByNode { // State.Any has changed
-		x.notify(node)
+		x.wakeNodeSubscription(node)
 	}
 }
 
@@ -109,7 +109,7 @@ func (x *Index) invalidateSelectedPods(pol *policy) {
 	for p := range x.podsInMatchingNamespaces(pol.subject) {
 		if pol.subject.pods.Matches(p.labels) {
 			p.cachedStateEntry = nil
-			x.notify(p.node)
+			x.wakeNodeSubscription(p.node)
 		}
 	}
 }
@@ -154,7 +154,7 @@ func (x *Index) putPod(o *v1.Pod, updated *pod) {
 	}
 	x.podsByNode.put(o.Spec.NodeName, string(o.UID), updated)
 	x.podsByNamespace.put(o.Namespace, string(o.UID), updated)
-	x.notify(o.Spec.NodeName)
+	x.wakeNodeSubscription(o.Spec.NodeName)
 	nsLabels := x.namespaceLabels[o.Namespace]
 	for _, s := range x.populatedSets {
 		x.replaceMembers(s, s.podMembers(old, nsLabels), s.podMembers(updated, nsLabels))
@@ -183,7 +183,7 @@ func (x *Index) updateNamespaceLabels(namespace string, updated labels.Set) {
 	old := x.namespaceLabels[namespace]
 	for _, p := range x.podsByNamespace[namespace] {
 		p.cachedStateEntry = nil
-		x.notify(p.node)
+		x.wakeNodeSubscription(p.node)
 		for _, s := range x.populatedSets {
 			x.replaceMembers(s, s.podMembers(p, old), s.podMembers(p, updated))
 		}

@@ -72,13 +72,13 @@ func (m *objectCache) Add(o any) error { return m.Update(o) }
 
 func (m *objectCache) Update(o any) error {
 	u := o.(*unstructured.Unstructured)
-	m.observe(u.GetResourceVersion(), m.put(u))
+	m.recordWatchEvent(u.GetResourceVersion(), m.put(u))
 	return nil
 }
 
 func (m *objectCache) Delete(o any) error {
 	u := o.(*unstructured.Unstructured)
-	m.observe(u.GetResourceVersion(), m.drop(u.GetName()))
+	m.recordWatchEvent(u.GetResourceVersion(), m.drop(u.GetName()))
 	return nil
 }
 
@@ -94,7 +94,7 @@ func (m *objectCache) Replace(all []any, version string) error {
 			delta += m.drop(name.(string))
 		}
 	}
-	m.observe(version, delta)
+	m.recordWatchEvent(version, delta)
 	return nil
 }
 

@@ -20,7 +20,7 @@ type addressSet struct {
 
 // retainSets takes a reference on each of a policy's sets, creating it if necessary.
 func (x *Index) retainSets(p *policy) {
-	for name, f := range p.sets {
+	for name, f := range p.referencedAddressSets {
 		if x.sets[name] == nil {
 			x.sets[name] = &addressSet{addressSetQuery: f, subscribedNodes: map[string]bool{}}
 		}
@@ -29,7 +29,7 @@ func (x *Index) retainSets(p *policy) {
 }
 
 func (x *Index) releaseSets(p *policy) {
-	for name := range p.sets {
+	for name := range p.referencedAddressSets {
 		if x.sets[name].policyRefCount--; x.sets[name].policyRefCount == 0 {
 			delete(x.sets, name)
 			delete(x.populatedSets, name)
@@ -41,7 +41,7 @@ func (x *Index) releaseSets(p *policy) {
 func (x *Index) currentSet(name string) *netpolicy.Set {
 	s := x.sets[name]
 	if s.lastSnapshot == nil {
-		x.populate(s)
+		x.populateAddressSet(s)
 		x.populatedSets[name] = s
 	}
 	if len(s.changedMembers) > 0 {
@@ -58,7 +58,7 @@ func (x *Index) currentSet(name string) *netpolicy.Set {
 	return s.lastSnapshot
 }
 
-func (x *Index) populate(s *addressSet) {
+func (x *Index) populateAddressSet(s *addressSet) {
 	var all []netpolicy.Member
 	for p, nsLabels := range x.podsInMatchingNamespaces(s.selectors...) {
 		all = append(all, s.podMembers(p, nsLabels)...)
@@ -79,23 +79,23 @@ func (x *Index) replaceMembers(s *addressSet, old, updated []netpolicy.Member) {
 	}
 	for _, m := range updated {
 		if s.memberRefCounts[m]++; s.memberRefCounts[m] == 1 {
-			s.toggleChanged(m)
+			s.recordMembershipChange(m)
 		}
 	}
 	for _, m := range old {
 		if s.memberRefCounts[m]--; s.memberRefCounts[m] == 0 {
 			delete(s.memberRefCounts, m)
-			s.toggleChanged(m)
+			s.recordMembershipChange(m)
 		}
 	}
 	for node := range s.subscribedNodes {
-		x.notify(node)
+		x.wakeNodeSubscription(node)
 	}
 }
 
-// toggleChanged records that a member was added or removed. The two cancel out, so the map stays small even if no node
+// recordMembershipChange records that a member was added or removed. The two cancel out, so the map stays small even if no node
 // reads the set.
-func (s *addressSet) toggleChanged(m netpolicy.Member) {
+func (s *addressSet) recordMembershipChange(m netpolicy.Member) {
 	if _, ok := s.changedMembers[m]; ok {
 		delete(s.changedMembers, m)
 		return

@@ -29,8 +29,8 @@ func (x *Index) Watch(node string) (wake <-chan struct{}, stop func()) {
 	}
 }
 
-// notify wakes a node's watcher, if it has one.
-func (x *Index) notify(node string) {
+// wakeNodeSubscription wakes a node's watcher, if it has one.
+func (x *Index) wakeNodeSubscription(node string) {
 	if w := x.watchersByNode[node]; w != nil {
 		select {
 		case w.wake <- struct{}{}:
@@ -73,7 +73,7 @@ func (x *Index) State(node string) *netpolicy.State {
 				continue
 			}
 			st.Policies[pol.name] = pol.rules
-			for set := range pol.sets {
+			for set := range pol.referencedAddressSets {
 				st.Sets[set] = x.currentSet(set)
 			}
 		}

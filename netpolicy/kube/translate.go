@@ -20,12 +20,12 @@ type policy struct {
 	subject                         selector
 	isolatesIngress, isolatesEgress bool // the directions in which it isolates pods
 	rules                           *netpolicy.Policy
-	sets                            map[string]*addressSetQuery // the sets that its rules refer to
+	referencedAddressSets           map[string]*addressSetQuery // the sets that its rules refer to
 }
 
-// translate converts a NetworkPolicy. Invalid parts, which the API server normally rejects, allow nothing.
-func translate(np *networkingv1.NetworkPolicy) *policy {
-	p := &policy{name: np.Namespace + "/" + np.Name, namespace: np.Namespace, subject: selector{namespace: np.Namespace, pods: selectorOf(&np.Spec.PodSelector)}, rules: &netpolicy.Policy{}, sets: map[string]*addressSetQuery{}}
+// translateNetworkPolicy converts a NetworkPolicy. Invalid parts, which the API server normally rejects, allow nothing.
+func translateNetworkPolicy(np *networkingv1.NetworkPolicy) *policy {
+	p := &policy{name: np.Namespace + "/" + np.Name, namespace: np.Namespace, subject: selector{namespace: np.Namespace, pods: translateLabelSelector(&np.Spec.PodSelector)}, rules: &netpolicy.Policy{}, referencedAddressSets: map[string]*addressSetQuery{}}
 	p.isolatesIngress = len(np.Spec.PolicyTypes) == 0 || slices.Contains(np.Spec.PolicyTypes, networkingv1.PolicyTypeIngress)
 	p.isolatesEgress = len(np.Spec.PolicyTypes) == 0 && len(np.Spec.Egress) > 0 || slices.Contains(np.Spec.PolicyTypes, networkingv1.PolicyTypeEgress)
 	if p.isolatesIngress {
@@ -47,17 +47,17 @@ func (p *policy) translateRule(peers []networkingv1.NetworkPolicyPeer, ports []n
 	var found []selector
 	for _, peer := range peers {
 		if b := peer.IPBlock; b != nil {
-			if block, err := blockOf(b); err == nil {
+			if block, err := translateIPBlock(b); err == nil {
 				r.Blocks = append(r.Blocks, block)
 			}
 			continue
 		}
 		s := selector{namespace: p.namespace, pods: labels.Everything()}
 		if peer.NamespaceSelector != nil {
-			s.namespaces = selectorOf(peer.NamespaceSelector)
+			s.namespaces = translateLabelSelector(peer.NamespaceSelector)
 		}
 		if peer.PodSelector != nil {
-			s.pods = selectorOf(peer.PodSelector)
+			s.pods = translateLabelSelector(peer.PodSelector)
 		}
 		found = append(found, s)
 	}
@@ -92,11 +92,11 @@ func (p *policy) translateRule(peers []networkingv1.NetworkPolicyPeer, ports []n
 // addSet records that a rule needs a set, and returns the set's name.
 func (p *policy) addSet(f *addressSetQuery) string {
 	name := f.name()
-	p.sets[name] = f
+	p.referencedAddressSets[name] = f
 	return name
 }
 
-func selectorOf(s *metav1.LabelSelector) labels.Selector {
+func translateLabelSelector(s *metav1.LabelSelector) labels.Selector {
 	out, err := metav1.LabelSelectorAsSelector(s)
 	if err != nil {
 		return labels.Nothing()
@@ -104,7 +104,7 @@ func selectorOf(s *metav1.LabelSelector) labels.Selector {
 	return out
 }
 
-func blockOf(b *networkingv1.IPBlock) (out netpolicy.Block, err error) {
+func translateIPBlock(b *networkingv1.IPBlock) (out netpolicy.Block, err error) {
 	if out.CIDR, err = prefixOf(b.CIDR); err != nil {
 		return out, fmt.Errorf("block %q: %w", b.CIDR, err)
 	}

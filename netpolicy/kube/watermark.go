@@ -31,8 +31,8 @@ type watchProgress struct {
 	revision    int64
 }
 
-// observe records an event that changed the object count by delta.
-func (p *watchProgress) observe(version string, delta int) {
+// recordWatchEvent records an event that changed the object count by delta.
+func (p *watchProgress) recordWatchEvent(version string, delta int) {
 	revision, _ := strconv.ParseInt(version, 10, 64) // In this API server, resource versions are store revisions.
 	p.mu.Lock()
 	defer p.mu.Unlock()

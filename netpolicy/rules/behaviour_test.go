@@ -69,11 +69,11 @@ func TestRules_ApplyToOpenConnections(t *testing.T) {
 			if a := c.Say(); a.Who != "b" {
 				t.Fatalf("%s: %s before the policy: got %+v, want a response from b", name, proto, a)
 			}
-			s.apply(st)
+			s.applyStateToKernel(st)
 			if a := c.Say(); a.Fail != "timeout" {
 				t.Errorf("%s: %s with the policy: got %+v, want a timeout", name, proto, a)
 			}
-			s.apply(&netpolicy.State{})
+			s.applyStateToKernel(&netpolicy.State{})
 			if a := c.Say(); a.Who != "b" {
 				t.Errorf("%s: %s after removing the policy: got %+v, want a response from b", name, proto, a)
 			}
@@ -90,7 +90,7 @@ func TestRules_AllowRepliesAndNodeTraffic(t *testing.T) {
 		"test/deny":  {},
 		"test/b-may": {Ingress: []netpolicy.Rule{{Blocks: []netpolicy.Block{{CIDR: netip.PrefixFrom(addr(s.B.IP), 32)}}, AnyPort: true}}},
 	}
-	s.apply(stateWithIsolatedPods(policies, map[*nettest.Host][]string{s.A: {"test/b-may", "test/deny"}}, map[*nettest.Host][]string{s.A: {"test/deny"}}))
+	s.applyStateToKernel(stateWithIsolatedPods(policies, map[*nettest.Host][]string{s.A: {"test/b-may", "test/deny"}}, map[*nettest.Host][]string{s.A: {"test/deny"}}))
 	s.expectConnection(s.B, s.A.IP+":80", true) // Replies pass although all egress of a is denied.
 	s.expectConnection(s.A, s.B.IP+":80", false)
 	s.expectConnection(s.C, s.A.IP+":80", false)
@@ -134,7 +134,7 @@ func TestRules_MatchServiceEndpoints(t *testing.T) {
 			to := func(h *nettest.Host) netpolicy.Rule {
 				return netpolicy.Rule{Blocks: []netpolicy.Block{{CIDR: netip.PrefixFrom(addr(h.IP), 32)}}, Ports: []netpolicy.Ports{{Protocol: netpolicy.TCP, First: 80, Last: 80}}}
 			}
-			s.apply(stateWithIsolatedPods(map[string]*netpolicy.Policy{"test/to-b": {Egress: []netpolicy.Rule{to(s.B)}}, "test/from-c": {Ingress: []netpolicy.Rule{to(s.C)}}},
+			s.applyStateToKernel(stateWithIsolatedPods(map[string]*netpolicy.Policy{"test/to-b": {Egress: []netpolicy.Rule{to(s.B)}}, "test/from-c": {Ingress: []netpolicy.Rule{to(s.C)}}},
 				map[*nettest.Host][]string{s.A: {"test/from-c"}}, map[*nettest.Host][]string{s.A: {"test/to-b"}}))
 			s.expectConnection(s.A, "10.96.0.2:8000", true)
 			s.expectConnection(s.A, "10.96.0.3:8000", false)
@@ -147,7 +147,7 @@ func TestRules_MatchServiceEndpoints(t *testing.T) {
 
 			// IPVS assigns Service addresses to the node, but traffic to them must not count as traffic to the node.
 			s.Node.Serve("tcp", 53)
-			s.apply(adminEgressState(s.A, to(s.B), denyAll))
+			s.applyStateToKernel(adminEgressState(s.A, to(s.B), denyAll))
 			s.expectConnection(s.A, "10.96.0.2:8000", true)
 			s.expectConnection(s.A, "10.96.0.3:8000", false)
 			s.expectConnection(s.A, nettest.NodeIP+":80", false)
@@ -166,7 +166,7 @@ func TestRules_PoliciesAreAdditive(t *testing.T) {
 	st := stateWithIsolatedPods(map[string]*netpolicy.Policy{}, map[*nettest.Host][]string{s.B: nil}, nil)
 	allow := func(n int, h *nettest.Host) {
 		st = st.After(&netpolicy.Update{Any: true, Sets: map[string]*netpolicy.SetChange{fmt.Sprint("peers", n): {Add: []netpolicy.Member{{Addr: addr(h.IP)}}}}})
-		s.apply(st)
+		s.applyStateToKernel(st)
 	}
 	for i := range 100 {
 		name := fmt.Sprint("test/p", i)
@@ -175,7 +175,7 @@ func TestRules_PoliciesAreAdditive(t *testing.T) {
 		st.Sets[fmt.Sprint("peers", i)] = netpolicy.NewSet()
 		st.Pods[s.B.Name].Ingress = append(st.Pods[s.B.Name].Ingress, name)
 	}
-	s.apply(st)
+	s.applyStateToKernel(st)
 	s.expectConnection(s.A, s.B.IP+":80", false)
 	allow(42, s.A)
 	s.expectConnection(s.A, s.B.IP+":80", true)
@@ -187,10 +187,10 @@ func TestRules_PoliciesAreAdditive(t *testing.T) {
 	allow(44, s.A)
 	for _, n := range []int{42, 44} { // Pod a is allowed as long as any set contains it.
 		st = st.After(&netpolicy.Update{Any: true, Sets: map[string]*netpolicy.SetChange{fmt.Sprint("peers", n): {Remove: []netpolicy.Member{{Addr: addr(s.A.IP)}}}}})
-		s.apply(st)
+		s.applyStateToKernel(st)
 		s.expectConnection(s.A, s.B.IP+":80", n == 42)
 	}
-	if c := (&Planner{Family: netrules.IPv4}).Plan(st); len(c.Chains) != 3 || len(c.Chains["pods/ingress-"+digest(strings.Join(st.Pods[s.B.Name].Ingress, " "))].Rules) > 4 {
+	if c := (&Planner{Family: netrules.IPv4}).Plan(st); len(c.Chains) != 3 || len(c.Chains["pods/ingress-"+shortHash(strings.Join(st.Pods[s.B.Name].Ingress, " "))].Rules) > 4 {
 		t.Errorf("got %d chains, want 3 with at most 4 rules for the pod: %+v", len(c.Chains), c.Chains)
 	}
 }

@@ -24,12 +24,12 @@ func verdictRule(comment string, v netrules.Verb, matches ...netrules.Match) net
 type chain struct {
 	sourcePolicies []*netpolicy.Policy
 	rules          []netrules.TableRule
-	sets           map[string]*netrules.Set // the sets that the rules refer to
+	referencedSets map[string]*netrules.Set // the sets that the rules refer to
 }
 
 // addChain adds a chain whose rules depend only on the given policies, and returns its name.
 func (b *builder) addChain(kind string, policies []string, rules func() []netrules.TableRule) string {
-	name := kind + "-" + digest(strings.Join(policies, " "))
+	name := kind + "-" + shortHash(strings.Join(policies, " "))
 	if _, ok := b.content.Chains[name]; ok {
 		return name
 	}
@@ -39,11 +39,11 @@ func (b *builder) addChain(kind string, policies []string, rules func() []netrul
 	}
 	c := b.planner.chains[name]
 	if c == nil || !slices.Equal(c.sourcePolicies, inputs) {
-		b.sets = map[string]*netrules.Set{}
-		c = &chain{inputs, rules(), b.sets}
+		b.currentChainSets = map[string]*netrules.Set{}
+		c = &chain{inputs, rules(), b.currentChainSets}
 	}
 	b.planner.chains[name], b.content.Chains[name] = c, netrules.TableChain{Rules: c.rules}
-	maps.Copy(b.content.Sets, c.sets)
+	maps.Copy(b.content.Sets, c.referencedSets)
 	return name
 }
 

@@ -59,7 +59,7 @@ func newFixture(t *testing.T) *fixture {
 	return s
 }
 
-func (s *fixture) apply(st *netpolicy.State) {
+func (s *fixture) applyStateToKernel(st *netpolicy.State) {
 	s.t.Helper()
 	s.pendingChecks.Wait()
 	for plan, table := range s.tables {
@@ -85,8 +85,8 @@ func (s *fixture) hosts() []*nettest.Host {
 	return []*nettest.Host{s.A, s.B, s.C, s.Far, s.Client, s.Node}
 }
 
-// addrs returns a host's addresses. For a pod it returns those in the State.
-func (s *fixture) addrs(st *netpolicy.State, h *nettest.Host) []netip.Addr {
+// hostAddrs returns a host's addresses. For a pod it returns those in the State.
+func (s *fixture) hostAddrs(st *netpolicy.State, h *nettest.Host) []netip.Addr {
 	if p := st.Pods[h.Name]; p != nil {
 		return p.Addrs
 	}
@@ -98,11 +98,11 @@ func (s *fixture) addrs(st *netpolicy.State, h *nettest.Host) []netip.Addr {
 
 // connectionsBetween returns the test connections between two hosts, in the IP families that both have.
 func (s *fixture) connectionsBetween(st *netpolicy.State, from, to *nettest.Host) (out []netpolicy.Conn) {
-	for _, src := range s.addrs(st, from) {
+	for _, src := range s.hostAddrs(st, from) {
 		if from == s.Far { // The remote pod's address is a secondary one, so it is not the source.
 			src = addr(nettest.RemoteIP)
 		}
-		for _, dst := range s.addrs(st, to) {
+		for _, dst := range s.hostAddrs(st, to) {
 			for i, proto := range []uint8{netpolicy.TCP, netpolicy.TCP, netpolicy.UDP, netpolicy.UDP} {
 				if src.Is4() == dst.Is4() {
 					out = append(out, netpolicy.Conn{From: src, To: dst, Protocol: proto, Port: uint16(80 + i%2), ToNode: to == s.Node})
@@ -155,7 +155,7 @@ func (s *fixture) randomState(r *rand.Rand) *netpolicy.State {
 			members = append(members, netpolicy.Member{Addr: addr(nettest.RemoteIP)})
 		}
 		for _, h := range s.hosts() {
-			for _, a := range s.addrs(st, h) {
+			for _, a := range s.hostAddrs(st, h) {
 				if coinFlip() {
 					members = append(members, netpolicy.Member{Addr: a})
 				}
@@ -216,7 +216,7 @@ func (s *fixture) randomState(r *rand.Rand) *netpolicy.State {
 		return slices.DeleteFunc(slices.Clone(of), func(string) bool { return r.IntN(oneIn) > 0 })
 	}
 	for _, h := range []*nettest.Host{s.A, s.B, s.C} {
-		both := s.addrs(st, h)
+		both := s.hostAddrs(st, h)
 		has := [][]netip.Addr{both, both, both, both[:1], both[1:]}[r.IntN(5)]
 		st.Pods[h.Name] = &netpolicy.Pod{Name: "test/" + h.Name, Addrs: has, Ingress: choose(names, 7), Egress: choose(names, 7), Cluster: choose(cluster, 2)}
 	}
@@ -235,7 +235,7 @@ func TestRules_KernelMatchesModel(t *testing.T) {
 	seen := map[string]int{}
 	for seed := range *seedCount {
 		st := s.randomState(rand.New(rand.NewPCG(seed, 14)))
-		s.apply(st)
+		s.applyStateToKernel(st)
 		if s.compareKernelWithModel(st, seen); t.Failed() {
 			t.Fatalf("with seed %d", seed)
 		}

@@ -45,13 +45,13 @@ func TestRules_BlockLinkLocalBypass(t *testing.T) {
 		dual.Pods[h.Name].Addrs = append(dual.Pods[h.Name].Addrs, addr(h.IP6))
 	}
 	for st, reachesNode := range map[*netpolicy.State]bool{dual: true, stateWithIsolatedPods(deny, nil, map[*nettest.Host][]string{s.A: {"test/deny"}}): true, adminEgressState(s.A, denyAll): false} {
-		s.apply(st)
+		s.applyStateToKernel(st)
 		s.expectConnection(s.A, s.B.IP+":80", false)
 		s.expectConnection(s.A, "["+s.B.IP6+"]:80", false)
 		s.expectConnection(s.A, b, false)
 		s.expectConnection(s.A, node, reachesNode)
 		s.expectConnection(s.C, s.A.IP+":80", true)
-		s.apply(&netpolicy.State{Any: true})
+		s.applyStateToKernel(&netpolicy.State{Any: true})
 		s.expectConnection(s.A, b, true)
 	}
 }
@@ -67,7 +67,7 @@ func TestRules_AllowNeighbourDiscovery(t *testing.T) {
 	for _, h := range []*nettest.Host{s.A, s.B, s.C} {
 		st.Pods[h.Name] = &netpolicy.Pod{Addrs: []netip.Addr{addr(h.IP6)}, Ingress: []string{"test/web"}, Egress: []string{"test/web"}}
 	}
-	s.apply(st)
+	s.applyStateToKernel(st)
 	s.waitForConnection(s.A, "["+s.B.IP6+"]:80")
 	s.waitForConnection(s.Client, "["+s.C.IP6+"]:80")
 	s.waitForConnection(s.Node, "["+s.B.IP6+"]:81")

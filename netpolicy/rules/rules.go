@@ -120,10 +120,10 @@ func (p *Planner) build(s *netpolicy.State) netrules.Content {
 }
 
 type builder struct {
-	planner *Planner
-	state   *netpolicy.State
-	content netrules.Content
-	sets    map[string]*netrules.Set // the sets of the chain being built
+	planner          *Planner
+	state            *netpolicy.State
+	content          netrules.Content
+	currentChainSets map[string]*netrules.Set // the sets of the chain being built
 }
 
 // addBaseChain adds a chain on a netfilter hook. Each direction has its own, so a packet that one accepts still

@@ -22,7 +22,7 @@ func TestRules_NftSaveAndRestore(t *testing.T) {
 		long := "test/" + strings.Repeat("long", 50)
 		st.Policies[long] = &netpolicy.Policy{Ingress: []netpolicy.Rule{{Anyone: true, Named: []string{"named0"}}}}
 		st.Pods[s.A.Name].Ingress = []string{long}
-		s.apply(st)
+		s.applyStateToKernel(st)
 		if out, err := exec.Command("sh", "-c", "{ echo flush ruleset; nft list ruleset; } | nft --check -f -").CombinedOutput(); err != nil {
 			t.Fatalf("with seed %d: %v: %.3000s", seed, err, out)
 		}

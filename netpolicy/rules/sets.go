@@ -20,12 +20,12 @@ type unionSet struct {
 
 // addUnionSet adds the union of the named sets and returns its nftables name. A set that the State lacks counts as empty.
 func (b *builder) addUnionSet(names []string, key ...netrules.Datatype) string {
-	name := "set-" + digest(strings.Join(names, "\n"))
+	name := "set-" + shortHash(strings.Join(names, "\n"))
 	u := b.planner.unionSets[name]
 	if u == nil {
 		u = &unionSet{sourceSetNames: names, sourceSets: make([]*netpolicy.Set, len(names)), set: &netrules.Set{Key: key, Elements: map[string]string{}}}
 	}
-	b.planner.unionSets[name], b.sets[name] = u, u.set
+	b.planner.unionSets[name], b.currentChainSets[name] = u, u.set
 	return name
 }
 
@@ -39,15 +39,15 @@ func (p *Planner) syncUnionSet(u *unionSet, s *netpolicy.State) {
 		change := now.Since(u.sourceSets[i])
 		u.sourceSets[i] = now
 		for _, m := range change.Add {
-			p.setElement(u, m, true)
+			p.setUnionMembership(u, m, true)
 		}
 		for _, m := range change.Remove {
-			p.setElement(u, m, slices.ContainsFunc(u.sourceSets, func(other *netpolicy.Set) bool { return other.Has(m) }))
+			p.setUnionMembership(u, m, slices.ContainsFunc(u.sourceSets, func(other *netpolicy.Set) bool { return other.Has(m) }))
 		}
 	}
 }
 
-func (p *Planner) setElement(u *unionSet, m netpolicy.Member, in bool) {
+func (p *Planner) setUnionMembership(u *unionSet, m netpolicy.Member, in bool) {
 	if !p.inFamily(m.Addr) {
 		return
 	}
@@ -64,18 +64,18 @@ func (b *builder) addRangeSet(blocks []netpolicy.Block) string {
 	if len(ranges) == 0 {
 		return ""
 	}
-	name := "range-" + digest(fmt.Sprint(ranges))
-	if b.sets[name] == nil {
+	name := "range-" + shortHash(fmt.Sprint(ranges))
+	if b.currentChainSets[name] == nil {
 		set := &netrules.Set{Key: []netrules.Datatype{b.planner.addrType()}, Interval: true, Elements: map[string]string{}}
 		for _, r := range ranges {
 			set.Elements[string(r.First.AsSlice())] = string(r.Last.AsSlice())
 		}
-		b.sets[name] = set
+		b.currentChainSets[name] = set
 	}
 	return name
 }
 
-func digest(s string) string {
+func shortHash(s string) string {
 	h := sha256.Sum256([]byte(s))
 	return hex.EncodeToString(h[:8])
 }
