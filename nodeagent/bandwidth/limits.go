@@ -22,25 +22,25 @@ const (
 // minRate and maxRate are the limits that container runtimes accept.
 var minRate, maxRate = resource.MustParse("1k"), resource.MustParse("1P")
 
-// limits holds a pod's ingress and egress rates in bytes per second. 0 means unlimited.
-type limits struct{ ingress, egress uint64 }
+// bandwidthLimits holds a pod's ingress and egress rates in bytes per second. 0 means unlimited.
+type bandwidthLimits struct{ ingress, egress uint64 }
 
 // Check validates a pod's bandwidth annotations.
 func Check(pod *v1.Pod) error {
-	_, err := limitsOf(pod)
+	_, err := parsePodLimits(pod)
 	return err
 }
 
-func limitsOf(pod *v1.Pod) (limits, error) {
+func parsePodLimits(pod *v1.Pod) (bandwidthLimits, error) {
 	if pod.Spec.HostNetwork {
-		return limits{}, nil
+		return bandwidthLimits{}, nil
 	}
-	in, inErr := rateOf(pod, ingressAnnotation)
-	out, outErr := rateOf(pod, egressAnnotation)
-	return limits{in, out}, cmp.Or(inErr, outErr)
+	in, inErr := parseRateAnnotation(pod, ingressAnnotation)
+	out, outErr := parseRateAnnotation(pod, egressAnnotation)
+	return bandwidthLimits{in, out}, cmp.Or(inErr, outErr)
 }
 
-func rateOf(pod *v1.Pod, annotation string) (uint64, error) {
+func parseRateAnnotation(pod *v1.Pod, annotation string) (uint64, error) {
 	text, ok := pod.Annotations[annotation]
 	if !ok {
 		return 0, nil

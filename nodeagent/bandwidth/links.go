@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	aliasPrefix = "bandwidth of pod "
-	ifbPrefix   = "tripodb"
+	linkAliasPrefix = "bandwidth of pod "
+	ifbPrefix       = "tripodb"
 )
 
 func listLinks() ([]netlink.Link, error) {
@@ -27,7 +27,7 @@ func listLinks() ([]netlink.Link, error) {
 }
 
 func setPodAlias(l netlink.Link, pod types.UID) error {
-	if alias := aliasPrefix + string(pod); l.Attrs().Alias != alias {
+	if alias := linkAliasPrefix + string(pod); l.Attrs().Alias != alias {
 		if err := netlink.LinkSetAlias(l, alias); err != nil {
 			return fmt.Errorf("set the alias of %s: %w", l.Attrs().Name, err)
 		}

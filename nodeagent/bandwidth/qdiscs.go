@@ -14,7 +14,7 @@ import (
 )
 
 // applyLimitsToLink applies the limits to the host end of a pod's veth pair. A failure in one direction does not affect the other.
-func applyLimitsToLink(l netlink.Link, pod types.UID, want limits) error {
+func applyLimitsToLink(l netlink.Link, pod types.UID, want bandwidthLimits) error {
 	if err := setPodAlias(l, pod); err != nil {
 		return err
 	}

@@ -51,7 +51,7 @@ func New(cfg Config) (*Shaper, error) {
 	}
 	s := &Shaper{cfg: cfg, pods: map[types.UID]*podState{}}
 	for _, l := range links {
-		if uid, ok := strings.CutPrefix(l.Attrs().Alias, aliasPrefix); ok {
+		if uid, ok := strings.CutPrefix(l.Attrs().Alias, linkAliasPrefix); ok {
 			s.pods[types.UID(uid)] = &podState{}
 		}
 	}
@@ -60,26 +60,26 @@ func New(cfg Config) (*Shaper, error) {
 
 // Admit applies the pod's limits before its first container starts.
 func (s *Shaper) Admit(_ context.Context, pod *v1.Pod, _ []string) error {
-	s.sync(pod, true)
+	s.syncPod(pod, true)
 	return nil
 }
 
 // Refreshable implements parts.Refresher.
 func (s *Shaper) Refreshable(pod *v1.Pod) bool {
-	want, err := limitsOf(pod)
+	want, err := parsePodLimits(pod)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return want != limits{} || err != nil || s.pods[pod.UID] != nil
+	return want != bandwidthLimits{} || err != nil || s.pods[pod.UID] != nil
 }
 
 // Refresh implements parts.Refresher: annotations change while a pod runs.
 func (s *Shaper) Refresh(_ context.Context, pod *v1.Pod) error {
-	s.sync(pod, false)
+	s.syncPod(pod, false)
 	return nil
 }
 
-// sync applies the pod's limits and warns on failure. hasSandbox is true if the pod is known to have a sandbox.
-func (s *Shaper) sync(pod *v1.Pod, hasSandbox bool) {
+// syncPod applies the pod's limits and warns on failure. hasSandbox is true if the pod is known to have a sandbox.
+func (s *Shaper) syncPod(pod *v1.Pod, hasSandbox bool) {
 	if !s.Refreshable(pod) {
 		return
 	}
@@ -89,7 +89,7 @@ func (s *Shaper) sync(pod *v1.Pod, hasSandbox bool) {
 	s.mu.Unlock()
 	p.Lock()
 	defer p.Unlock()
-	switch err := s.apply(pod, hasSandbox); {
+	switch err := s.applyPodLimits(pod, hasSandbox); {
 	case err == nil:
 		p.lastWarning = ""
 	case err.Error() != p.lastWarning:
@@ -98,10 +98,10 @@ func (s *Shaper) sync(pod *v1.Pod, hasSandbox bool) {
 	}
 }
 
-func (s *Shaper) apply(pod *v1.Pod, hasSandbox bool) error {
-	want, err := limitsOf(pod)
+func (s *Shaper) applyPodLimits(pod *v1.Pod, hasSandbox bool) error {
+	want, err := parsePodLimits(pod)
 	if other := s.cfg.Other(); other != "" {
-		if want == (limits{}) {
+		if want == (bandwidthLimits{}) {
 			return nil
 		}
 		return fmt.Errorf("bandwidth limits are left to the third-party CNI (%s), which may not enforce them", other)

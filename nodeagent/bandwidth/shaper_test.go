@@ -29,11 +29,11 @@ func podWithBandwidthLimits(in, out string) *v1.Pod {
 	return &v1.Pod{ObjectMeta: metav1.ObjectMeta{UID: "uid-1", Annotations: a}}
 }
 
-func TestLimitsOf_ParsesBitsPerSecond(t *testing.T) {
+func TestParsePodLimits_ReturnsBitsPerSecond(t *testing.T) {
 	for text, want := range map[string]uint64{"1k": 125, "10M": 1250000, "1Mi": 131072, "0.8G": 1e8, "8e6": 1e6, "1P": 125e12,
 		"999": 0, "10m": 0, "-1M": 0, "2P": 0, "10Mbit": 0, "10MB": 0, " ": 0, "1e999999999": 0} {
-		got, err := limitsOf(podWithBandwidthLimits("", text))
-		if got != (limits{egress: want}) || strings.Contains(fmt.Sprint(err), egressAnnotation) != (want == 0) {
+		got, err := parsePodLimits(podWithBandwidthLimits("", text))
+		if got != (bandwidthLimits{egress: want}) || strings.Contains(fmt.Sprint(err), egressAnnotation) != (want == 0) {
 			t.Errorf("%q: got %v, %v; want %d bytes per second (0 means an error)", text, got, err, want)
 		}
 	}
@@ -110,7 +110,7 @@ func (r *fixture) startShaper(cfg Config) {
 	r.must(err)
 }
 
-func (r *fixture) send(from, to net.Conn, size int) time.Duration {
+func (r *fixture) measureTransferTime(from, to net.Conn, size int) time.Duration {
 	r.t.Helper()
 	began := time.Now()
 	r.must(to.SetReadDeadline(began.Add(time.Minute)))
@@ -123,7 +123,7 @@ func (r *fixture) send(from, to net.Conn, size int) time.Duration {
 // expectLimited checks that 50 kB take at least 0.3 s, as they do at 1 Mbit/s after the burst. Load only adds time.
 func (r *fixture) expectLimited(from, to net.Conn) {
 	r.t.Helper()
-	if took := r.send(from, to, 50000); took < 290*time.Millisecond {
+	if took := r.measureTransferTime(from, to, 50000); took < 290*time.Millisecond {
 		r.t.Errorf("50 kB from %s took %s, want at least 290ms", from.LocalAddr(), took)
 	}
 }
@@ -131,7 +131,7 @@ func (r *fixture) expectLimited(from, to net.Conn) {
 // expectUnlimited sends more data than could arrive before the deadline at 1 Mbit/s.
 func (r *fixture) expectUnlimited(from, to net.Conn) {
 	r.t.Helper()
-	r.send(from, to, 10<<20)
+	r.measureTransferTime(from, to, 10<<20)
 }
 
 func (r *fixture) expectWarning(what string) {
@@ -160,7 +160,7 @@ func TestShaper_FollowsAnnotations(t *testing.T) {
 
 	r.must(Reset()) // Simulate the external removal of the ifb device.
 	r.must(r.Refresh(t.Context(), podWithBandwidthLimits("1k", "1M")))
-	r.send(r.hostConn, r.podConn, 1500)
+	r.measureTransferTime(r.hostConn, r.podConn, 1500)
 	r.must(r.Refresh(t.Context(), podWithBandwidthLimits("1M", "1M")))
 	for range 2 {
 		r.must(r.Refresh(t.Context(), podWithBandwidthLimits("1M", "fast")))

@@ -46,7 +46,7 @@ func newLoopDevice(t *testing.T) (device, file string) {
 	return device, file
 }
 
-func mountOn(t *testing.T, s Spec) (string, error) {
+func mountInTempDir(t *testing.T, s Spec) (string, error) {
 	t.Helper()
 	dir := t.TempDir()
 	err := Mount(t.Context(), s, dir)
@@ -61,17 +61,17 @@ func TestMount_FormatsEmptyDeviceOnce(t *testing.T) {
 	if ok, err := Is(dev); !ok || err != nil {
 		t.Errorf("Is(%s): got false, %v, want true", dev, err)
 	}
-	if _, err := mountOn(t, Spec{Device: dev, ReadOnly: true}); err == nil || !strings.Contains(err.Error(), "read-only") {
+	if _, err := mountInTempDir(t, Spec{Device: dev, ReadOnly: true}); err == nil || !strings.Contains(err.Error(), "read-only") {
 		t.Errorf("empty read-only device: got %v, want an error that mentions read-only", err)
 	}
-	first, err := mountOn(t, Spec{Device: dev})
+	first, err := mountInTempDir(t, Spec{Device: dev})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := os.WriteFile(first+"/f", []byte("x"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	second, err := mountOn(t, Spec{Device: dev, Type: "ext4"}) // while another pod has it mounted
+	second, err := mountInTempDir(t, Spec{Device: dev, Type: "ext4"}) // while another pod has it mounted
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -89,7 +89,7 @@ func TestMount_FormatsEmptyDeviceOnce(t *testing.T) {
 	if err := unix.Unmount(second, 0); err != nil {
 		t.Fatal(err)
 	}
-	third, err := mountOn(t, Spec{Device: dev, ReadOnly: true, Options: []string{"noatime"}})
+	third, err := mountInTempDir(t, Spec{Device: dev, ReadOnly: true, Options: []string{"noatime"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -131,7 +131,7 @@ func TestMount_PreservesExistingData(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if _, err := mountOn(t, Spec{Device: dev}); err == nil || !strings.Contains(err.Error(), c.want) {
+			if _, err := mountInTempDir(t, Spec{Device: dev}); err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("got %v, want an error that mentions %s", err, c.want)
 			}
 			flushDevice(t, dev)
@@ -148,7 +148,7 @@ func TestMount_DoesNotFormatUnreadableDevice(t *testing.T) {
 	if err := os.Truncate(file, 0); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := mountOn(t, Spec{Device: dev}); err == nil || strings.Contains(err.Error(), "mkfs") {
+	if _, err := mountInTempDir(t, Spec{Device: dev}); err == nil || strings.Contains(err.Error(), "mkfs") {
 		t.Error(err)
 	}
 }
@@ -160,7 +160,7 @@ func TestMount_DoesNotFormatBusyDevice(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer unix.Close(fd)
-	if _, err := mountOn(t, Spec{Device: dev}); err == nil || !strings.Contains(err.Error(), "in use") {
+	if _, err := mountInTempDir(t, Spec{Device: dev}); err == nil || !strings.Contains(err.Error(), "in use") {
 		t.Error(err)
 	}
 }

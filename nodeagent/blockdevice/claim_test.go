@@ -49,7 +49,7 @@ func TestMount_SuccessWithoutAMountIsAnError(t *testing.T) {
 func TestMount_ReadOnlyOptionNeverFormats(t *testing.T) {
 	for _, option := range []string{"ro", "noatime,ro"} {
 		device, _ := newLoopDevice(t)
-		_, err := mountOn(t, Spec{Device: device, Options: []string{option}})
+		_, err := mountInTempDir(t, Spec{Device: device, Options: []string{option}})
 		if content, cerr := Content(t.Context(), device); err == nil || content != "" || cerr != nil {
 			t.Errorf("%s: got error %v and content %q (%v), want an error and an empty device", option, err, content, cerr)
 		}

@@ -38,27 +38,27 @@ func TestMountWithOwnership_ResumesAfterFailure(t *testing.T) {
 
 func TestMount_ReaderSharesWritableMount(t *testing.T) {
 	dev, _ := newLoopDevice(t)
-	if _, err := mountOn(t, Spec{Device: dev}); err != nil {
+	if _, err := mountInTempDir(t, Spec{Device: dev}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := mountOn(t, Spec{Device: dev, ReadOnly: true}); err != nil {
+	if _, err := mountInTempDir(t, Spec{Device: dev, ReadOnly: true}); err != nil {
 		t.Errorf("read-only mount of a writable file system: got %v, want nil", err)
 	}
 }
 
 func TestMount_RejectsWriterOnReadOnlyMount(t *testing.T) {
 	dev, _ := newLoopDevice(t)
-	dir, err := mountOn(t, Spec{Device: dev})
+	dir, err := mountInTempDir(t, Spec{Device: dev})
 	if err == nil {
 		err = unix.Unmount(dir, 0)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := mountOn(t, Spec{Device: dev, ReadOnly: true}); err != nil {
+	if _, err := mountInTempDir(t, Spec{Device: dev, ReadOnly: true}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := mountOn(t, Spec{Device: dev}); err == nil || !strings.Contains(err.Error(), "mounted read-only on this host") {
+	if _, err := mountInTempDir(t, Spec{Device: dev}); err == nil || !strings.Contains(err.Error(), "mounted read-only on this host") {
 		t.Errorf("writable mount of a read-only file system: got %v, want a read-only error", err)
 	}
 }

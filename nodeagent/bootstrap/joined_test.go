@@ -8,7 +8,7 @@ import (
 )
 
 // A node whose state disk was not mounted at boot must not be treated as a new host.
-func TestJoin_UnmountedStateDir(t *testing.T) {
+func TestJoin_FailsWhenStateDirIsUnmounted(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		setup  func(t *testing.T, s *site)
@@ -76,7 +76,7 @@ func TestJoin_WarnsOfUnmountedDisk(t *testing.T) {
 	}
 }
 
-func TestJoin_AfterLeave(t *testing.T) {
+func TestJoin_SucceedsAfterLeave(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
 	s.o.Config = t.TempDir()

@@ -61,7 +61,7 @@ type ManagerConfig struct {
 // there; a serving certificate is asked for by Run.
 func NewManager(c ManagerConfig) (*Manager, error) {
 	m := &Manager{path: c.Path, node: c.Node, signer: certificatesv1.KubeAPIServerClientKubeletSignerName,
-		names: c.Names, ready: c.Ready, change: c.Changed, log: c.Logger, now: time.Now, every: checkInterval}
+		names: c.Names, ready: c.Ready, change: c.Changed, log: c.Logger, now: time.Now, every: certCheckInterval}
 	if m.issuer = c.Issuer; m.issuer == nil {
 		m.issuer = func() *x509.Certificate { return nil }
 	}

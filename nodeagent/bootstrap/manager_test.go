@@ -58,7 +58,7 @@ func TestRenewalIsDueBetween70And80Percent(t *testing.T) {
 	from := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	to := from.Add(100 * time.Hour)
 	for jitter, want := range map[float64]time.Duration{0: 70 * time.Hour, 0.5: 75 * time.Hour, 1: 80 * time.Hour} {
-		if got := renewAt(from, to, jitter).Sub(from).Round(time.Second); got != want {
+		if got := renewalTime(from, to, jitter).Sub(from).Round(time.Second); got != want {
 			t.Errorf("jitter %v: %v", jitter, got)
 		}
 	}

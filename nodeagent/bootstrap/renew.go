@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// checkInterval is how often the certificate, its file and the clock are checked. Polling is used instead of a
+	// certCheckInterval is how often the certificate, its file and the clock are checked. Polling is used instead of a
 	// timer because the wall clock can jump.
-	checkInterval = 10 * time.Second
+	certCheckInterval = 10 * time.Second
 	// requestTimeout bounds one certificate request; after it a new one is made.
 	requestTimeout = 5 * time.Minute
 	minBackoff     = 5 * time.Second
@@ -43,16 +43,16 @@ type issuedCert struct {
 	pem []byte
 }
 
-// validity is the state of a certificate at a given time, ordered from worst to best.
-type validity int
+// certValidity is the state of a certificate at a given time, ordered from worst to best.
+type certValidity int
 
 const (
-	certExpired validity = iota
+	certExpired certValidity = iota
 	certNotYetValid
 	certValid
 )
 
-func validityAt(c *tls.Certificate, now time.Time) validity {
+func validityAt(c *tls.Certificate, now time.Time) certValidity {
 	switch {
 	case c == nil || now.After(c.Leaf.NotAfter):
 		return certExpired
@@ -62,9 +62,9 @@ func validityAt(c *tls.Certificate, now time.Time) validity {
 	return certValid
 }
 
-// shouldReplace reports whether to use c instead of cur. A valid certificate is never replaced by an invalid one,
+// shouldReplaceCert reports whether to use c instead of cur. A valid certificate is never replaced by an invalid one,
 // because either the cluster's or this host's clock may be wrong and may be corrected at any time.
-func shouldReplace(c, cur *tls.Certificate, now time.Time) bool {
+func shouldReplaceCert(c, cur *tls.Certificate, now time.Time) bool {
 	a, b := validityAt(c, now), validityAt(cur, now)
 	switch {
 	case cur == nil || a > b:
@@ -79,9 +79,9 @@ func shouldReplace(c, cur *tls.Certificate, now time.Time) bool {
 	return true
 }
 
-// renewAt returns when to renew a certificate: at 70 to 80% of its lifetime, with jitter so that nodes do not renew
+// renewalTime returns when to renew a certificate: at 70 to 80% of its lifetime, with jitter so that nodes do not renew
 // together.
-func renewAt(notBefore, notAfter time.Time, jitter float64) time.Time {
+func renewalTime(notBefore, notAfter time.Time, jitter float64) time.Time {
 	life := notAfter.Sub(notBefore)
 	return notBefore.Add(time.Duration(float64(life) * (0.7 + 0.1*jitter)))
 }
@@ -104,7 +104,7 @@ func (m *Manager) reconcile(ctx context.Context, client kubernetes.Interface) {
 		m.log.Info("the host's clock jumped; checking the certificate again", "signer", m.signer, "by", by.Round(time.Second))
 		m.retryDelay, m.expiryLoggedAt = 0, time.Time{}
 	}
-	m.reload()
+	m.reloadCertFile()
 	m.activatePendingCert()
 	if !m.needsRenewal() {
 		m.retryDelay = 0
@@ -149,7 +149,7 @@ func (m *Manager) needsRenewal() bool {
 	case m.notYetValidCert != nil && m.notYetValidCert.Leaf.NotBefore.Sub(now) < maxWaitForCertValidity:
 		return false
 	}
-	return !now.Before(renewAt(cur.Leaf.NotBefore, cur.Leaf.NotAfter, m.jitter))
+	return !now.Before(renewalTime(cur.Leaf.NotBefore, cur.Leaf.NotAfter, m.jitter))
 }
 
 // issuerChanged reports whether the certificate in use was signed by a CA other than the current signing CA.
@@ -179,8 +179,8 @@ func (m *Manager) logRenewalError(ctx context.Context, err error) {
 	m.log.Error(msg, "signer", m.signer, "ended", exp, "now", m.now().UTC().Format(time.RFC3339), "err", err)
 }
 
-// reload loads a certificate that another process wrote, such as `noded join` after the previous certificate expired.
-func (m *Manager) reload() {
+// reloadCertFile loads a certificate that another process wrote, such as `noded join` after the previous certificate expired.
+func (m *Manager) reloadCertFile() {
 	s := statVersion(m.path)
 	if s == m.certFileVersion || s == (fileVersion{}) {
 		return
@@ -198,7 +198,7 @@ func (m *Manager) reload() {
 	m.mu.Lock()
 	cur := m.cur
 	m.mu.Unlock()
-	if cur != nil && (cur.Leaf.Equal(c.Leaf) || !shouldReplace(c, cur, m.now())) {
+	if cur != nil && (cur.Leaf.Equal(c.Leaf) || !shouldReplaceCert(c, cur, m.now())) {
 		return
 	}
 	m.setCurrentCert(c)
@@ -213,10 +213,10 @@ func (m *Manager) activatePendingCert() {
 	m.mu.Lock()
 	cur := m.cur
 	m.mu.Unlock()
-	if !shouldReplace(m.notYetValidCert.Certificate, cur, m.now()) {
+	if !shouldReplaceCert(m.notYetValidCert.Certificate, cur, m.now()) {
 		return
 	}
-	if err := m.saveAndUse(m.notYetValidCert); err != nil {
+	if err := m.saveAndUseCert(m.notYetValidCert); err != nil {
 		m.log.Warn("cannot save the certificate; retrying", "signer", m.signer, "err", err)
 	}
 }
@@ -248,22 +248,22 @@ func (m *Manager) renew(ctx context.Context, client kubernetes.Interface) error 
 	m.mu.Lock()
 	cur := m.cur
 	m.mu.Unlock()
-	if cur != nil && m.covers(cur) && !shouldReplace(c, cur, m.now()) {
+	if cur != nil && m.covers(cur) && !shouldReplaceCert(c, cur, m.now()) {
 		if m.notYetValidCert == nil || c.Leaf.NotBefore.Before(m.notYetValidCert.Leaf.NotBefore) {
 			m.notYetValidCert = &issuedCert{c, pair}
 		}
 		m.log.Warn("the new certificate is not valid by this host's clock; keeping the previous certificate", "signer", m.signer, "from", c.Leaf.NotBefore, "until", c.Leaf.NotAfter)
 		return nil
 	}
-	if err := m.saveAndUse(&issuedCert{c, pair}); err != nil {
+	if err := m.saveAndUseCert(&issuedCert{c, pair}); err != nil {
 		return err
 	}
 	m.log.Info("certificate renewed", "signer", m.signer, "expires", c.Leaf.NotAfter)
 	return nil
 }
 
-// saveAndUse writes the certificate to disk and starts using it.
-func (m *Manager) saveAndUse(s *issuedCert) error {
+// saveAndUseCert writes the certificate to disk and starts using it.
+func (m *Manager) saveAndUseCert(s *issuedCert) error {
 	if err := writePair(m.path, s.pem); err != nil {
 		return err
 	}

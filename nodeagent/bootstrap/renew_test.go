@@ -110,7 +110,7 @@ func newClockSkewFixture(t *testing.T, serving bool, age time.Duration) *clockSk
 	return c
 }
 
-func (c *clockSkewFixture) run(t *testing.T) {
+func (c *clockSkewFixture) startManager(t *testing.T) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
@@ -118,8 +118,8 @@ func (c *clockSkewFixture) run(t *testing.T) {
 	t.Cleanup(func() { cancel(); <-done })
 }
 
-// requireValid fails the test unless the certificate, in memory and on disk, is valid at the true time.
-func (c *clockSkewFixture) requireValid(t *testing.T, when string) {
+// requireValidCert fails the test unless the certificate, in memory and on disk, is valid at the true time.
+func (c *clockSkewFixture) requireValidCert(t *testing.T, when string) {
 	t.Helper()
 	pair, err := c.m.Certificate()
 	if err != nil {
@@ -141,10 +141,10 @@ func TestManager_RenewsForYears(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClockSkewFixture(t, false, 0)
 		c.m.every = time.Hour
-		c.run(t)
+		c.startManager(t)
 		for range 40 {
 			time.Sleep(30 * day)
-			c.requireValid(t, "in three years")
+			c.requireValidCert(t, "in three years")
 		}
 		if n := c.requests(); n < 3 || n > 6 {
 			t.Errorf("%d requests in three years", n)
@@ -154,7 +154,7 @@ func TestManager_RenewsForYears(t *testing.T) {
 
 // When either clock jumps by any amount and is later corrected, the node always has a valid certificate and does not
 // flood the signer.
-func TestManager_ClockJump(t *testing.T) {
+func TestManager_KeepsValidCertAcrossClockJump(t *testing.T) {
 	t.Parallel()
 	for _, by := range []time.Duration{2 * time.Hour, 30 * time.Hour, 300 * day, 5 * 365 * day} {
 		for _, sign := range []time.Duration{1, -1} {
@@ -170,22 +170,22 @@ func TestManager_ClockJump(t *testing.T) {
 							if strings.HasPrefix(when, "boot") {
 								set(c, sign*by)
 							}
-							c.run(t)
+							c.startManager(t)
 							time.Sleep(time.Minute)
 							before := c.requests()
 							c.withLock(func() { set(c, sign*by) })
 							for range 12 {
 								time.Sleep(time.Hour)
-								c.requireValid(t, "while the clock is wrong")
+								c.requireValidCert(t, "while the clock is wrong")
 							}
 							if n := c.requests() - before; n > 14 {
 								t.Errorf("%d requests in 12 hours", n)
 							}
 							c.withLock(func() { set(c, 0) })
 							time.Sleep(time.Minute)
-							c.requireValid(t, "a minute after the clock was set right")
+							c.requireValidCert(t, "a minute after the clock was set right")
 							time.Sleep(2 * day)
-							c.requireValid(t, "later")
+							c.requireValidCert(t, "later")
 						})
 					})
 				}
@@ -195,15 +195,15 @@ func TestManager_ClockJump(t *testing.T) {
 }
 
 // A host whose clock is permanently behind still renews its certificate in time.
-func TestManager_ClockStaysBehind(t *testing.T) {
+func TestManager_RenewsInTimeWhenClockIsBehind(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newClockSkewFixture(t, false, 0)
 		c.nodeOffset, c.m.every = -3*time.Hour, time.Hour
-		c.run(t)
+		c.startManager(t)
 		for range 40 {
 			time.Sleep(30 * day)
-			c.requireValid(t, "in three years")
+			c.requireValidCert(t, "in three years")
 		}
 		if n := c.requests(); n > 12 {
 			t.Errorf("%d requests in three years", n)
@@ -217,11 +217,11 @@ func TestManager_ReplacesFutureCertificate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClockSkewFixture(t, true, 0)
 		c.signerOffset = 365 * day
-		c.run(t)
+		c.startManager(t)
 		time.Sleep(time.Hour)
 		c.withLock(func() { c.signerOffset = 0 })
-		time.Sleep(maxBackoff + checkInterval)
-		c.requireValid(t, "after the clock was set right")
+		time.Sleep(maxBackoff + certCheckInterval)
+		c.requireValidCert(t, "after the clock was set right")
 	})
 }
 
@@ -231,7 +231,7 @@ func TestManager_ReloadsCertificateFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newClockSkewFixture(t, false, 364*day)
 		c.signErr = errors.New("unauthorized")
-		c.run(t)
+		c.startManager(t)
 		time.Sleep(2 * day)
 		changed := false
 		c.m.change = func() { changed = true }
@@ -244,7 +244,7 @@ func TestManager_ReloadsCertificateFile(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		c.requireValid(t, "a minute after it was written")
+		c.requireValidCert(t, "a minute after it was written")
 		if !changed {
 			t.Error("connections with the old certificate were left open")
 		}

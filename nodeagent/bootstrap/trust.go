@@ -119,7 +119,7 @@ func (t *Trust) Run(ctx context.Context, c rest.Interface) {
 			}
 			warned = err != nil
 		}
-		if !sleep(ctx, checkInterval) {
+		if !sleep(ctx, certCheckInterval) {
 			return
 		}
 	}

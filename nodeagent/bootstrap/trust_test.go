@@ -130,7 +130,7 @@ func TestTrust_FollowsCARotation(t *testing.T) {
 }
 
 // A host that was off during a CA rotation, and whose certificate expired, rejoins with a token for the new CA.
-func TestJoin_AfterCARotation(t *testing.T) {
+func TestJoin_SucceedsAfterCARotation(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
 	rotate := setUpCARotation(t, s.api)

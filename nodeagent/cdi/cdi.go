@@ -55,7 +55,7 @@ func Apply(ctx context.Context, rt Runtime, dirs []string, in parts.ContainerEdi
 	g.CDI, g.Mounts, g.Devices = nil, slices.Clone(g.Mounts), slices.Clone(g.Devices)
 	specs, seen := loadSpecs(dirs), map[string]bool{}
 	for _, name := range names {
-		d, err := specs.find(name)
+		d, err := specs.findDevice(name)
 		if err != nil {
 			return ContainerEdits{}, err
 		}

@@ -85,8 +85,8 @@ func hasNullEntry(e specs.ContainerEdits) bool {
 	return slices.Contains(e.Hooks, nil) || slices.Contains(e.DeviceNodes, nil) || slices.Contains(e.Mounts, nil) || slices.Contains(e.NetDevices, nil)
 }
 
-// find returns the device with the fully qualified name VENDOR/CLASS=NAME.
-func (s specSet) find(name string) (*device, error) {
+// findDevice returns the device with the fully qualified name VENDOR/CLASS=NAME.
+func (s specSet) findDevice(name string) (*device, error) {
 	if d, ok := s.devices[name]; ok {
 		if d.conflictingSpecPath != "" {
 			return nil, fmt.Errorf("CDI device %s is defined in both %s and %s: remove one", name, d.conflictingSpecPath, d.specPath)

@@ -290,7 +290,7 @@ func (m *Manager) Remove(uid types.UID) error {
 		for _, root := range m.roots() {
 			trees = append(trees, filepath.Join(root, dir))
 		}
-		errs = append(errs, removeTrees(trees))
+		errs = append(errs, removeCgroupTrees(trees))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("remove cgroup of pod %s: %w", uid, err)

@@ -18,9 +18,9 @@ import (
 // killTimeout is how long to wait for killed processes to exit.
 const killTimeout = 2 * time.Second
 
-// removeTrees removes a cgroup and its descendants from each hierarchy, killing any remaining processes. A runtime that
+// removeCgroupTrees removes a cgroup and its descendants from each hierarchy, killing any remaining processes. A runtime that
 // abandons a container may leave its init process behind, and nothing else would terminate it.
-func removeTrees(trees []string) error {
+func removeCgroupTrees(trees []string) error {
 	killed := map[int]string{}
 	for deadline := time.Now().Add(killTimeout); ; time.Sleep(10 * time.Millisecond) {
 		var errs []error

@@ -86,7 +86,7 @@ func (f *forwarder) ask(ctx context.Context, q dns.Question, req *dns.Msg) (m *d
 		return nil, false, errBusy
 	}
 	var giveUp <-chan time.Time
-	if f.outage.affects(servers) {
+	if f.outage.affectsServers(servers) {
 		giveUp = time.After(clientWaitDuringOutage)
 	}
 	type result struct {

@@ -52,8 +52,8 @@ func (o *outage) recordUnansweredQuery(servers []string, sent, now time.Time) bo
 	return o.failures == outageFailureThreshold
 }
 
-// affects reports whether these servers left the last query unanswered.
-func (o *outage) affects(servers []string) bool {
+// affectsServers reports whether these servers left the last query unanswered.
+func (o *outage) affectsServers(servers []string) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.failures > 0 && slices.Equal(o.servers, servers)

@@ -53,7 +53,7 @@ func TestOutage_EndsOnServerChangeOrExpiry(t *testing.T) {
 	servers, start := []string{"192.0.2.1:53"}, time.Now()
 	var o outage
 	o.recordResponse(start.Add(time.Second))
-	if o.recordUnansweredQuery(servers, start, start.Add(2*time.Second)); o.affects(servers) {
+	if o.recordUnansweredQuery(servers, start, start.Add(2*time.Second)); o.affectsServers(servers) {
 		t.Error("got an outage of a server that answered another query meanwhile, want none")
 	}
 	failed := start.Add(time.Minute)

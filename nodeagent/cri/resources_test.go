@@ -11,38 +11,38 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
 )
 
-// containerWith returns a container whose requests and limits are both cpu and mem.
-func containerWith(name, cpu, mem string) v1.Container {
+// containerWithResources returns a container whose requests and limits are both cpu and mem.
+func containerWithResources(name, cpu, mem string) v1.Container {
 	return v1.Container{Name: name, Resources: v1.ResourceRequirements{Requests: list(cpu, mem), Limits: list(cpu, mem)}}
 }
 
 func sidecar(name, cpu, mem string) v1.Container {
-	c := containerWith(name, cpu, mem)
+	c := containerWithResources(name, cpu, mem)
 	c.RestartPolicy = ptr(v1.ContainerRestartPolicyAlways)
 	return c
 }
 
 // The pod's limits cover all containers that run concurrently, so no container hits the pod's limit before its own.
 func TestPodLimits_CoverConcurrentContainers(t *testing.T) {
-	unlimited := containerWith("u", "100m", "10Mi")
+	unlimited := containerWithResources("u", "100m", "10Mi")
 	unlimited.Resources.Limits = nil
 	whole := &v1.ResourceRequirements{Requests: list("1", ""), Limits: list("2", "300Mi")}
 	for name, c := range map[string]struct {
 		spec v1.PodSpec
 		want cgroups.Limits
 	}{
-		"main containers": {v1.PodSpec{Containers: []v1.Container{containerWith("a", "500m", "64Mi"), containerWith("b", "500m", "64Mi")}},
+		"main containers": {v1.PodSpec{Containers: []v1.Container{containerWithResources("a", "500m", "64Mi"), containerWithResources("b", "500m", "64Mi")}},
 			cgroups.Limits{CPUShares: 1024, CPUQuota: 100000, MemoryBytes: 128 << 20}},
-		"init container larger than the main containers": {v1.PodSpec{InitContainers: []v1.Container{containerWith("i", "2", "64Mi")}, Containers: []v1.Container{containerWith("a", "500m", "64Mi"), containerWith("b", "500m", "64Mi")}},
+		"init container larger than the main containers": {v1.PodSpec{InitContainers: []v1.Container{containerWithResources("i", "2", "64Mi")}, Containers: []v1.Container{containerWithResources("a", "500m", "64Mi"), containerWithResources("b", "500m", "64Mi")}},
 			cgroups.Limits{CPUShares: 2048, CPUQuota: 200000, MemoryBytes: 128 << 20}},
-		"a sidecar beside a later init container": {v1.PodSpec{InitContainers: []v1.Container{sidecar("s", "1", "100Mi"), containerWith("i", "1", "100Mi")}, Containers: []v1.Container{containerWith("a", "100m", "20Mi")}},
+		"a sidecar beside a later init container": {v1.PodSpec{InitContainers: []v1.Container{sidecar("s", "1", "100Mi"), containerWithResources("i", "1", "100Mi")}, Containers: []v1.Container{containerWithResources("a", "100m", "20Mi")}},
 			cgroups.Limits{CPUShares: 2048, CPUQuota: 200000, MemoryBytes: 200 << 20}},
-		"a sidecar after an init container": {v1.PodSpec{InitContainers: []v1.Container{containerWith("i", "1", "100Mi"), sidecar("s", "1", "100Mi")}, Containers: []v1.Container{containerWith("a", "100m", "20Mi")}},
+		"a sidecar after an init container": {v1.PodSpec{InitContainers: []v1.Container{containerWithResources("i", "1", "100Mi"), sidecar("s", "1", "100Mi")}, Containers: []v1.Container{containerWithResources("a", "100m", "20Mi")}},
 			cgroups.Limits{CPUShares: 1126, CPUQuota: 110000, MemoryBytes: 120 << 20}},
-		"one without limits": {v1.PodSpec{Containers: []v1.Container{containerWith("a", "500m", "64Mi"), unlimited}}, cgroups.Limits{CPUShares: 614}},
+		"one without limits": {v1.PodSpec{Containers: []v1.Container{containerWithResources("a", "500m", "64Mi"), unlimited}}, cgroups.Limits{CPUShares: 614}},
 		"limits of the pod as a whole": {v1.PodSpec{Resources: whole, Containers: []v1.Container{unlimited}},
 			cgroups.Limits{CPUShares: 1024, CPUQuota: 200000, MemoryBytes: 300 << 20}},
-		"overhead": {v1.PodSpec{Overhead: list("100m", "10Mi"), Containers: []v1.Container{containerWith("a", "500m", "64Mi")}},
+		"overhead": {v1.PodSpec{Overhead: list("100m", "10Mi"), Containers: []v1.Container{containerWithResources("a", "500m", "64Mi")}},
 			cgroups.Limits{CPUShares: 614, CPUQuota: 60000, MemoryBytes: 74 << 20}},
 		"overhead without requests": {v1.PodSpec{Overhead: list("100m", "10Mi"), Containers: []v1.Container{{}}}, cgroups.Limits{CPUShares: 2}},
 	} {
@@ -54,9 +54,9 @@ func TestPodLimits_CoverConcurrentContainers(t *testing.T) {
 }
 
 // The OOM killer must not choose a sidecar before the main containers, however small its request.
-func TestOOMScore_Sidecars(t *testing.T) {
+func TestOOMScore_SidecarsAreNotKilledFirst(t *testing.T) {
 	const gi = 1 << 30
-	p := &v1.Pod{Spec: v1.PodSpec{InitContainers: []v1.Container{containerWith("i", "", "10Mi"), sidecar("s", "", "10Mi")}, Containers: []v1.Container{containerWith("a", "", "1Gi"), containerWith("b", "", "2Gi")}}}
+	p := &v1.Pod{Spec: v1.PodSpec{InitContainers: []v1.Container{containerWithResources("i", "", "10Mi"), sidecar("s", "", "10Mi")}, Containers: []v1.Container{containerWithResources("a", "", "1Gi"), containerWithResources("b", "", "2Gi")}}}
 	check := func(want ...int64) {
 		t.Helper()
 		for i, c := range append(append([]v1.Container{}, p.Spec.InitContainers...), p.Spec.Containers...) {

@@ -16,9 +16,9 @@ func TestSwapLimit_OnlyBurstable(t *testing.T) {
 		first, pod int64
 	}{
 		"an eighth of the memory":  {limited, v1.PodSpec{Containers: []v1.Container{requesting, requesting}}, 256 << 20, 512 << 20},
-		"its request is its limit": {limited, v1.PodSpec{Containers: []v1.Container{containerWith("a", "1", "1Gi"), requesting}}, 0, 256 << 20},
+		"its request is its limit": {limited, v1.PodSpec{Containers: []v1.Container{containerWithResources("a", "1", "1Gi"), requesting}}, 0, 256 << 20},
 		"no request":               {limited, v1.PodSpec{Containers: []v1.Container{{}, requesting}}, 0, 256 << 20},
-		"Guaranteed":               {limited, v1.PodSpec{Containers: []v1.Container{containerWith("a", "1", "1Gi")}}, 0, 0},
+		"Guaranteed":               {limited, v1.PodSpec{Containers: []v1.Container{containerWithResources("a", "1", "1Gi")}}, 0, 0},
 		"Guaranteed as a whole": {limited, v1.PodSpec{Containers: []v1.Container{requesting},
 			Resources: &v1.ResourceRequirements{Requests: list("1", "2Gi"), Limits: list("1", "2Gi")}}, 0, 0},
 		"BestEffort": {limited, v1.PodSpec{Containers: []v1.Container{{}}}, 0, 0},

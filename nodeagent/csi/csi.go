@@ -26,13 +26,13 @@ type Drivers struct {
 	log      *slog.Logger
 	nodeInfo *nodeInfoManager
 
-	mu         sync.Mutex
-	registered map[string][]*Driver // the registrations of each driver; the last one is active
+	mu                    sync.Mutex
+	registrationsByDriver map[string][]*Driver // the registrations of each driver; the last one is active
 }
 
 // New returns an empty registry for the named node.
 func New(node string, client kubernetes.Interface, log *slog.Logger) *Drivers {
-	return &Drivers{log: log, nodeInfo: newNodeInfoManager(node, client, log), registered: map[string][]*Driver{}}
+	return &Drivers{log: log, nodeInfo: newNodeInfoManager(node, client, log), registrationsByDriver: map[string][]*Driver{}}
 }
 
 // Run keeps the Node and the CSINode up to date until ctx is cancelled.
@@ -45,7 +45,7 @@ var ErrNotRegistered = errors.New("not found in the list of registered CSI drive
 func (d *Drivers) Get(name string) (*Driver, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if all := d.registered[name]; len(all) > 0 {
+	if all := d.registrationsByDriver[name]; len(all) > 0 {
 		return all[len(all)-1], nil
 	}
 	return nil, fmt.Errorf("driver name %s %w: check that its pod is running on this node, and see the log of its node-driver-registrar", name, ErrNotRegistered)
@@ -84,7 +84,7 @@ func (d *Drivers) add(driver *Driver, info nodeInfo) {
 	p := driver.plugin
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	all := slices.DeleteFunc(slices.Clone(d.registered[p.Name]), func(old *Driver) bool {
+	all := slices.DeleteFunc(slices.Clone(d.registrationsByDriver[p.Name]), func(old *Driver) bool {
 		if old.plugin.Socket == p.Socket {
 			old.close()
 			return true
@@ -99,25 +99,25 @@ func (d *Drivers) add(driver *Driver, info nodeInfo) {
 		}
 		return -1
 	})
-	d.registered[p.Name] = slices.Insert(all, i, driver)
-	d.nodeInfo.set(p.Name, info)
+	d.registrationsByDriver[p.Name] = slices.Insert(all, i, driver)
+	d.nodeInfo.setDriverInfo(p.Name, info)
 }
 
 // Unregister removes a driver whose registration socket was deleted.
 func (d *Drivers) Unregister(_ context.Context, p plugins.Plugin) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	all := slices.DeleteFunc(slices.Clone(d.registered[p.Name]), func(old *Driver) bool {
+	all := slices.DeleteFunc(slices.Clone(d.registrationsByDriver[p.Name]), func(old *Driver) bool {
 		if old.plugin.Socket == p.Socket {
 			old.close()
 			return true
 		}
 		return false
 	})
-	d.registered[p.Name] = all
+	d.registrationsByDriver[p.Name] = all
 	if len(all) == 0 {
-		delete(d.registered, p.Name)
-		d.nodeInfo.remove(p.Name)
+		delete(d.registrationsByDriver, p.Name)
+		d.nodeInfo.removeDriverInfo(p.Name)
 	}
 }
 

@@ -107,8 +107,8 @@ func (n *testNode) csiNode() *storagev1.CSINode {
 	return c.(*storagev1.CSINode)
 }
 
-// apiState formats the CSINode's drivers as NAME ID KEYS LIMIT, followed by the Node's labels and node ID annotation.
-func (n *testNode) apiState() string {
+// formatCSINodeAndNode formats the CSINode's drivers as NAME ID KEYS LIMIT, followed by the Node's labels and node ID annotation.
+func (n *testNode) formatCSINodeAndNode() string {
 	var out []string
 	for _, d := range n.csiNode().Spec.Drivers {
 		limit := int32(0)
@@ -124,9 +124,9 @@ func (n *testNode) apiState() string {
 	return strings.Join(out, ", ") + "; " + fmt.Sprint(o.Labels) + "; " + o.Annotations[nodeIDAnnotation]
 }
 
-func (n *testNode) waitForAPIState(want string) {
+func (n *testNode) waitForCSINodeAndNode(want string) {
 	n.t.Helper()
-	poll.UntilEqual(n.t, 20*time.Second, "the drivers, labels and annotation in the API", want, n.apiState)
+	poll.UntilEqual(n.t, 20*time.Second, "the drivers, labels and annotation in the API", want, n.formatCSINodeAndNode)
 }
 
 // waitRegistered waits until Get returns the driver.
@@ -147,24 +147,24 @@ func (n *testNode) registrationStatus(d *csidriver.Driver) *registration.Registr
 
 func TestDrivers_RegisterAndUnregister(t *testing.T) {
 	n := newTestNode(t)
-	n.waitForAPIState("; map[zone:a]; ")
+	n.waitForCSINodeAndNode("; map[zone:a]; ")
 	_, stop := n.startDriver(csidriver.Config{Name: "one", Node: "n1", Most: 7}, "one-reg.sock")
-	n.waitForAPIState(`one n1 [one/node] 7; map[one/node:n1 zone:a]; {"one":"n1"}`)
+	n.waitForCSINodeAndNode(`one n1 [one/node] 7; map[one/node:n1 zone:a]; {"one":"n1"}`)
 	n.waitRegistered("one")
 	n.startDriver(csidriver.Config{Name: "two", Node: "n1"}, "in/a/folder/reg.sock")
-	n.waitForAPIState(`one n1 [one/node] 7, two n1 [two/node] 0; map[one/node:n1 two/node:n1 zone:a]; {"one":"n1","two":"n1"}`)
+	n.waitForCSINodeAndNode(`one n1 [one/node] 7, two n1 [two/node] 0; map[one/node:n1 two/node:n1 zone:a]; {"one":"n1","two":"n1"}`)
 	stop()
-	n.waitForAPIState(`two n1 [two/node] 0; map[one/node:n1 two/node:n1 zone:a]; {"two":"n1"}`)
+	n.waitForCSINodeAndNode(`two n1 [two/node] 0; map[one/node:n1 two/node:n1 zone:a]; {"two":"n1"}`)
 	if _, err := n.Get("one"); !errors.Is(err, ErrNotRegistered) {
 		t.Errorf("stopped driver: got %v, want ErrNotRegistered", err)
 	}
 }
 
 // A driver that restarts on the same socket path may report different node information.
-func TestRegister_RestartWithNewLimit(t *testing.T) {
+func TestRegister_RestartUpdatesLimit(t *testing.T) {
 	n := newTestNode(t)
 	_, stop := n.startDriver(csidriver.Config{Name: "one", Node: "n1"}, "reg.sock")
-	n.waitForAPIState(`one n1 [one/node] 0; map[one/node:n1 zone:a]; {"one":"n1"}`)
+	n.waitForCSINodeAndNode(`one n1 [one/node] 0; map[one/node:n1 zone:a]; {"one":"n1"}`)
 	// Leave the old socket behind, as a killed driver does.
 	if err := os.Rename(filepath.Join(n.dir, "plugins_registry/reg.sock"), filepath.Join(n.dir, "kept")); err != nil {
 		t.Fatal(err)
@@ -174,7 +174,7 @@ func TestRegister_RestartWithNewLimit(t *testing.T) {
 		t.Fatal(err)
 	}
 	d, _ := n.startDriver(csidriver.Config{Name: "one", Node: "n1", Most: 3}, "reg.sock")
-	n.waitForAPIState(`one n1 [one/node] 3; map[one/node:n1 zone:a]; {"one":"n1"}`)
+	n.waitForCSINodeAndNode(`one n1 [one/node] 3; map[one/node:n1 zone:a]; {"one":"n1"}`)
 	if s := n.registrationStatus(d); !s.PluginRegistered {
 		t.Errorf("got status %v, want registered", s)
 	}
@@ -185,12 +185,12 @@ func TestDrivers_SurviveNodedRestart(t *testing.T) {
 	n := newTestNode(t)
 	n.startDriver(csidriver.Config{Name: "one", Node: "n1"}, "reg.sock")
 	const want = `one n1 [one/node] 0; map[one/node:n1 zone:a]; {"one":"n1"}`
-	n.waitForAPIState(want)
+	n.waitForCSINodeAndNode(want)
 	n.stop()
 	n.client.ClearActions()
 	n.start()
 	n.waitRegistered("one")
-	n.waitForAPIState(want)
+	n.waitForCSINodeAndNode(want)
 	for _, a := range n.client.Actions() {
 		if a.GetVerb() != "get" {
 			t.Errorf("got request %s %s, want only reads", a.GetVerb(), a.GetResource().Resource)
@@ -202,9 +202,9 @@ func TestDrivers_SurviveNodedRestart(t *testing.T) {
 func TestRegister_LatestRegistrationIsActive(t *testing.T) {
 	n := newTestNode(t)
 	n.startDriver(csidriver.Config{Name: "one", Node: "n1", Most: 1}, "a.sock")
-	n.waitForAPIState(`one n1 [one/node] 1; map[one/node:n1 zone:a]; {"one":"n1"}`)
+	n.waitForCSINodeAndNode(`one n1 [one/node] 1; map[one/node:n1 zone:a]; {"one":"n1"}`)
 	_, stop := n.startDriver(csidriver.Config{Name: "one", Node: "n1", Most: 2}, "b.sock")
-	n.waitForAPIState(`one n1 [one/node] 2; map[one/node:n1 zone:a]; {"one":"n1"}`)
+	n.waitForCSINodeAndNode(`one n1 [one/node] 2; map[one/node:n1 zone:a]; {"one":"n1"}`)
 	at := func() string { d, err := n.Get("one"); return fmt.Sprint(filepath.Base(d.plugin.Endpoint), err) }
 	expectActive := func(want string) {
 		t.Helper()
@@ -228,9 +228,9 @@ func TestRegister_RejectsInvalidNodeInfo(t *testing.T) {
 			n := newTestNode(t)
 			if c.cfg.Node == "n2" {
 				_, stop := n.startDriver(csidriver.Config{Name: "one", Node: "n1"}, "first.sock")
-				n.waitForAPIState(`one n1 [one/node] 0; map[one/node:n1 zone:a]; {"one":"n1"}`)
+				n.waitForCSINodeAndNode(`one n1 [one/node] 0; map[one/node:n1 zone:a]; {"one":"n1"}`)
 				stop()
-				n.waitForAPIState(`; map[one/node:n1 zone:a]; `)
+				n.waitForCSINodeAndNode(`; map[one/node:n1 zone:a]; `)
 			}
 			d, _ := n.startDriver(c.cfg, "reg.sock")
 			if s := n.registrationStatus(d); s.PluginRegistered || !strings.Contains(s.Error, c.want) {
@@ -261,19 +261,19 @@ func TestHighestVersion_RequiresMajorOne(t *testing.T) {
 func TestCSINode_RecreatedWithNode(t *testing.T) {
 	n := newTestNode(t)
 	n.startDriver(csidriver.Config{Name: "one", Node: "n1"}, "reg.sock")
-	n.waitForAPIState(`one n1 [one/node] 0; map[one/node:n1 zone:a]; {"one":"n1"}`)
+	n.waitForCSINodeAndNode(`one n1 [one/node] 0; map[one/node:n1 zone:a]; {"one":"n1"}`)
 	if err := n.client.Tracker().Update(v1.SchemeGroupVersion.WithResource("nodes"), &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1", UID: "node-2"}}, ""); err != nil {
 		t.Fatal(err)
 	}
 	n.Drivers.nodeInfo.requestSync()
-	n.waitForAPIState(`one n1 [one/node] 0; map[one/node:n1]; {"one":"n1"}`)
+	n.waitForCSINodeAndNode(`one n1 [one/node] 0; map[one/node:n1]; {"one":"n1"}`)
 	poll.Until(t, 20*time.Second, "the CSINode has the driver and is owned by the new Node", func() bool {
 		o := n.csiNode().OwnerReferences
 		return len(o) == 1 && o[0].UID == "node-2" && len(n.csiNode().Spec.Drivers) == 1
 	})
 }
 
-func TestIsFinalError_NonGRPCError(t *testing.T) {
+func TestIsFinalError_FalseForNonGRPCError(t *testing.T) {
 	if IsFinalError(errors.New("before the call")) || IsFinalError(fs.ErrNotExist) {
 		t.Error("an error without a gRPC status counts as final, want not final")
 	}
@@ -283,20 +283,20 @@ func TestIsFinalError_NonGRPCError(t *testing.T) {
 func TestUpdateVolumeLimit_UpdatesCSINode(t *testing.T) {
 	n := newTestNode(t)
 	d, _ := n.startDriver(csidriver.Config{Name: "one", Node: "n1", Most: 7}, "reg.sock")
-	n.waitForAPIState(`one n1 [one/node] 7; map[one/node:n1 zone:a]; {"one":"n1"}`)
+	n.waitForCSINodeAndNode(`one n1 [one/node] 7; map[one/node:n1 zone:a]; {"one":"n1"}`)
 	n.waitRegistered("one")
 	d.Fit(5)
 	if err := n.UpdateVolumeLimit(t.Context(), "one"); err != nil {
 		t.Fatal(err)
 	}
-	n.waitForAPIState(`one n1 [one/node] 5; map[one/node:n1 zone:a]; {"one":"n1"}`)
+	n.waitForCSINodeAndNode(`one n1 [one/node] 5; map[one/node:n1 zone:a]; {"one":"n1"}`)
 }
 
 // Relabeling a node can conflict with one driver's topology. Other drivers must still be able to register.
-func TestRegister_OtherDriverHasTopologyConflict(t *testing.T) {
+func TestRegister_IgnoresOtherDriversConflict(t *testing.T) {
 	n := newTestNode(t)
 	n.startDriver(csidriver.Config{Name: "one", Node: "n1"}, "one.sock")
-	n.waitForAPIState(`one n1 [one/node] 0; map[one/node:n1 zone:a]; {"one":"n1"}`)
+	n.waitForCSINodeAndNode(`one n1 [one/node] 0; map[one/node:n1 zone:a]; {"one":"n1"}`)
 	n.waitRegistered("one")
 	if err := n.client.Tracker().Update(v1.SchemeGroupVersion.WithResource("nodes"), &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1", UID: "node-1", Labels: map[string]string{"one/node": "n7"}}}, ""); err != nil {
 		t.Fatal(err)
@@ -305,14 +305,14 @@ func TestRegister_OtherDriverHasTopologyConflict(t *testing.T) {
 	if s := n.registrationStatus(d); !s.PluginRegistered {
 		t.Errorf("second driver: got status %v, want registered", s)
 	}
-	n.waitForAPIState(`one n1 [one/node] 0, two n1 [two/node] 0; map[one/node:n7 two/node:n1]; {"one":"n1","two":"n1"}`)
+	n.waitForCSINodeAndNode(`one n1 [one/node] 0, two n1 [two/node] 0; map[one/node:n7 two/node:n1]; {"one":"n1","two":"n1"}`)
 }
 
 // A volume limit update must not re-add a driver that unregistered during the call.
-func TestUpdateVolumeLimit_DriverUnregisters(t *testing.T) {
+func TestUpdateVolumeLimit_SkipsRemovedDriver(t *testing.T) {
 	n := newTestNode(t)
 	d, _ := n.startDriver(csidriver.Config{Name: "one", Node: "n1"}, "reg.sock")
-	n.waitForAPIState(`one n1 [one/node] 0; map[one/node:n1 zone:a]; {"one":"n1"}`)
+	n.waitForCSINodeAndNode(`one n1 [one/node] 0; map[one/node:n1 zone:a]; {"one":"n1"}`)
 	n.waitRegistered("one")
 	if err := d.Fail("NodeGetInfo", csidriver.Slow); err != nil {
 		t.Fatal(err)
@@ -334,7 +334,7 @@ func TestUpdateVolumeLimit_DriverUnregisters(t *testing.T) {
 	}
 	t.Log("the update returned", <-counted) // an error is acceptable, because the driver is gone
 	n.Drivers.nodeInfo.requestSync()
-	n.waitForAPIState(`; map[one/node:n1 zone:a]; `)
+	n.waitForCSINodeAndNode(`; map[one/node:n1 zone:a]; `)
 	if len(n.Drivers.nodeInfo.infoByDriver) > 0 {
 		t.Errorf("got desired drivers %v, want none", n.Drivers.nodeInfo.infoByDriver)
 	}

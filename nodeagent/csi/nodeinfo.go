@@ -75,8 +75,8 @@ func (c *nodeInfoManager) checkTopology(ctx context.Context, driver string, info
 	return topologyConflict(node.Labels, driver, info)
 }
 
-// set stores a driver's node information. The caller must serialize calls of set and remove.
-func (c *nodeInfoManager) set(driver string, info nodeInfo) {
+// setDriverInfo stores a driver's node information. The caller must serialize calls of set and remove.
+func (c *nodeInfoManager) setDriverInfo(driver string, info nodeInfo) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.infoByDriver[driver] = info
@@ -101,7 +101,7 @@ func (c *nodeInfoManager) getNode(ctx context.Context) (*v1.Node, error) {
 	return node, nil
 }
 
-func (c *nodeInfoManager) remove(driver string) {
+func (c *nodeInfoManager) removeDriverInfo(driver string) {
 	c.mu.Lock()
 	delete(c.infoByDriver, driver)
 	c.unregisteredDrivers[driver] = true

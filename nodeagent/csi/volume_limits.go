@@ -22,7 +22,7 @@ func (d *Drivers) PollVolumeLimits(ctx context.Context, period func(driver strin
 			return
 		case now := <-t.C:
 			d.mu.Lock()
-			names := slices.Collect(maps.Keys(d.registered))
+			names := slices.Collect(maps.Keys(d.registrationsByDriver))
 			d.mu.Unlock()
 			for _, name := range names {
 				if p := period(name); p == 0 || now.Sub(lastUpdate[name]) < p {
@@ -50,8 +50,8 @@ func (d *Drivers) UpdateVolumeLimit(ctx context.Context, name string) error {
 		return err
 	}
 	d.mu.Lock()
-	if len(d.registered[name]) > 0 { // the driver may have unregistered during the call
-		d.nodeInfo.set(name, info)
+	if len(d.registrationsByDriver[name]) > 0 { // the driver may have unregistered during the call
+		d.nodeInfo.setDriverInfo(name, info)
 	}
 	d.mu.Unlock()
 	d.nodeInfo.syncNow(ctx)

@@ -56,7 +56,7 @@ func New(cfg Config) (*Claims, error) {
 		return nil, err
 	}
 	c.metrics = newMetrics(c, cfg.Registerer)
-	c.Drivers = newDrivers(cfg, c.metrics, c.healthChanged)
+	c.Drivers = newDrivers(cfg, c.metrics, c.onDeviceHealthChange)
 	return c, nil
 }
 

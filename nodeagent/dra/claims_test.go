@@ -76,7 +76,7 @@ func TestContainer_GetsRequestedDevices(t *testing.T) {
 }
 
 // No driver is called and no checkpoint is written, so the pod can be deleted without the driver.
-func TestPrepare_UnusableClaim(t *testing.T) {
+func TestPrepare_RejectsUnusableClaim(t *testing.T) {
 	n := newNode(t, nil)
 	a := n.startDriver("a", "")
 	for wantErr, mutate := range map[string]func(*v1.Pod, *resourceapi.ResourceClaim){
@@ -195,7 +195,7 @@ func TestRelease_AfterCrashDuringPrepare(t *testing.T) {
 	n.expectNoState()
 }
 
-func TestClaims_DriverTimeout(t *testing.T) {
+func TestClaims_FailWhenDriverTimesOut(t *testing.T) {
 	n, p := newNode(t, func(d *Drivers) { d.callTimeout = 20 * time.Millisecond }), podWithClaims("p", "x")
 	n.startDriver("a", "").injectFaults(map[string]string{"x": "hang"})
 	n.addClaim("x", []*v1.Pod{p}, "r a 1")
@@ -246,7 +246,7 @@ func TestPrepare_WaitsForPreviousPod(t *testing.T) {
 	a.expectCalls("prepare x", "unprepare x", "unprepare x", "prepare x")
 }
 
-func TestPrepare_AfterPartialUnprepare(t *testing.T) {
+func TestPrepare_RepeatsAfterPartialUnprepare(t *testing.T) {
 	n, p := newNode(t, nil), podWithClaims("p", "x")
 	a, b := n.startDriver("a", ""), n.startDriver("b", "")
 	n.addClaim("x", []*v1.Pod{p}, "r a 1", "r b 2")

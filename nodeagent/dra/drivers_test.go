@@ -17,7 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
-func TestRegister_UnsupportedVersion(t *testing.T) {
+func TestRegister_RejectsUnsupportedVersion(t *testing.T) {
 	if why := receive(t, newNode(t, nil).startDriverWithoutWaiting("a", "", "v1alpha4.Node").registrationErrs); !strings.Contains(why, "this node calls v1.DRAPlugin or v1beta1.DRAPlugin") {
 		t.Errorf("got registration error %q, want the supported versions", why)
 	}

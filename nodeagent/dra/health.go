@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	defaultReportTTL = 30 * time.Second // used unless the driver sets a timeout
-	maxReports       = 1 << 14          // per instance; bounds memory if a driver invents device names
+	defaultReportTTL            = 30 * time.Second // used unless the driver sets a timeout
+	maxHealthReportsPerInstance = 1 << 14          // per instance; bounds memory if a driver invents device names
 )
 
 // deviceID identifies a device within its driver.
@@ -43,7 +43,7 @@ func (old healthReports) merge(updates []*healthpb.DeviceHealth, now time.Time) 
 	}
 	for _, s := range updates {
 		id := deviceID{s.GetDevice().GetPoolName(), s.GetDevice().GetDeviceName()}
-		if _, known := next[id]; !known && len(next) >= maxReports {
+		if _, known := next[id]; !known && len(next) >= maxHealthReportsPerInstance {
 			continue
 		}
 		r := healthReport{health: v1.ResourceHealthStatusUnknown, message: s.GetMessage(), receivedAt: now, expiresAt: now.Add(defaultReportTTL)}
@@ -152,8 +152,8 @@ func (d *Drivers) setReports(in *driverInstance, next healthReports) {
 	}
 }
 
-// health returns the latest report for a device from any instance of its driver.
-func (d *Drivers) health(driver string, id deviceID) healthReport {
+// deviceHealth returns the latest report for a device from any instance of its driver.
+func (d *Drivers) deviceHealth(driver string, id deviceID) healthReport {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	last := healthReport{health: v1.ResourceHealthStatusUnknown}
@@ -165,8 +165,8 @@ func (d *Drivers) health(driver string, id deviceID) healthReport {
 	return last
 }
 
-// healthChanged calls Config.Changed for each pod that uses one of the devices.
-func (c *Claims) healthChanged(driver string, ids []deviceID) {
+// onDeviceHealthChange calls Config.Changed for each pod that uses one of the devices.
+func (c *Claims) onDeviceHealthChange(driver string, ids []deviceID) {
 	if c.cfg.Changed == nil {
 		return
 	}
@@ -193,12 +193,12 @@ func (c *Claims) Health(pod *v1.Pod, container string) []v1.ResourceStatus {
 			continue
 		}
 		s := v1.ResourceStatus{Name: v1.ResourceName(strings.TrimSuffix("claim:"+u.specName+"/"+u.request, "/"))}
-		for driver, d := range r.devices(u.request) {
+		for driver, d := range r.devicesForRequest(u.request) {
 			id := v1.ResourceID(driver + "/" + d.Pool + "/" + d.Name)
 			if len(d.CDI) > 0 {
 				id = v1.ResourceID(d.CDI[0])
 			}
-			last := c.Drivers.health(driver, deviceID{d.Pool, d.Name})
+			last := c.Drivers.deviceHealth(driver, deviceID{d.Pool, d.Name})
 			h := v1.ResourceHealth{ResourceID: id, Health: last.health}
 			if last.message != "" {
 				h.Message = &last.message

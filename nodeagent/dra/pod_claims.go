@@ -81,8 +81,8 @@ func containerClaims(pod *v1.Pod, container string) []containerClaim {
 	return out
 }
 
-// devices yields the driver name and device for one request of the claim, or for all if request is empty.
-func (r *claimRecord) devices(request string) iter.Seq2[string, device] {
+// devicesForRequest yields the driver name and device for one request of the claim, or for all if request is empty.
+func (r *claimRecord) devicesForRequest(request string) iter.Seq2[string, device] {
 	// A driver may name the alternative that was chosen (request/subrequest); containers name the request.
 	matches := func(name string) bool {
 		return resourceclaim.BaseRequestRef(name) == resourceclaim.BaseRequestRef(request)
@@ -106,7 +106,7 @@ func (c *Claims) Container(_ context.Context, pod *v1.Pod, container *v1.Contain
 		if !r.preparedFor(pod.UID, c.cfg.Boot) {
 			return parts.ContainerEdits{}, fmt.Errorf("ResourceClaim %s is not prepared for this pod: delete the pod", u.claim.Name)
 		}
-		for _, d := range r.devices(u.request) {
+		for _, d := range r.devicesForRequest(u.request) {
 			for _, name := range d.CDI {
 				if !slices.Contains(edits.CDI, name) {
 					edits.CDI = append(edits.CDI, name)
@@ -129,7 +129,7 @@ func (c *Claims) DynamicResources(pod *v1.Pod, container string) []*podresources
 		if i < 0 {
 			i, out = len(out), append(out, &podresourcesv1.DynamicResource{ClaimName: r.Name, ClaimNamespace: r.Namespace})
 		}
-		for driver, d := range r.devices(u.request) {
+		for driver, d := range r.devicesForRequest(u.request) {
 			one := &podresourcesv1.ClaimResource{DriverName: driver, PoolName: d.Pool, DeviceName: d.Name, ShareId: d.Share}
 			for _, name := range d.CDI {
 				one.CdiDevices = append(one.CdiDevices, &podresourcesv1.CDIDevice{Name: name})

@@ -30,7 +30,7 @@ func (c *Claims) Prepare(ctx context.Context, pod *v1.Pod) error {
 			return nil
 		}
 		began := time.Now()
-		err = c.prepare(ctx, pod, wanted)
+		err = c.preparePodClaims(ctx, pod, wanted)
 		c.metrics.observeOperation("PrepareResources", began, err)
 	}
 	if err != nil {
@@ -39,7 +39,7 @@ func (c *Claims) Prepare(ctx context.Context, pod *v1.Pod) error {
 	return nil
 }
 
-func (c *Claims) prepare(ctx context.Context, pod *v1.Pod, wanted []podClaim) error {
+func (c *Claims) preparePodClaims(ctx context.Context, pod *v1.Pod, wanted []podClaim) error {
 	var names []types.NamespacedName
 	for _, w := range wanted {
 		names = append(names, w.claim)

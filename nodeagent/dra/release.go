@@ -26,7 +26,7 @@ func (c *Claims) Release(ctx context.Context, pod types.UID) error {
 	}
 	slices.SortFunc(names, func(a, b types.NamespacedName) int { return strings.Compare(a.Name, b.Name) }) // keeps the error text stable
 	began := time.Now()
-	err := c.release(ctx, pod, names)
+	err := c.releasePodClaims(ctx, pod, names)
 	c.metrics.observeOperation("UnprepareResources", began, err)
 	if err != nil {
 		return fmt.Errorf("unprepare dynamic resources: %w", err)
@@ -34,7 +34,7 @@ func (c *Claims) Release(ctx context.Context, pod types.UID) error {
 	return nil
 }
 
-func (c *Claims) release(ctx context.Context, pod types.UID, names []types.NamespacedName) error {
+func (c *Claims) releasePodClaims(ctx context.Context, pod types.UID, names []types.NamespacedName) error {
 	release, err := c.lockClaims(ctx, names)
 	if err != nil {
 		return err

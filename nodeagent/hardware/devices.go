@@ -33,7 +33,7 @@ func (p *Part) Container(ctx context.Context, pod *v1.Pod, c *v1.Container, _ fu
 		if a.Container != c.Name {
 			continue
 		}
-		if err := p.preStart(ctx, a, r.deviceIDs(a)); err != nil {
+		if err := p.callPreStartContainer(ctx, a, r.deviceIDs(a)); err != nil {
 			return parts.ContainerEdits{}, err
 		}
 		if err := (proto.UnmarshalOptions{Merge: true}).Unmarshal(a.Response, &all); err != nil {
@@ -74,9 +74,9 @@ func (p *Part) reallocateAfterReboot(ctx context.Context, uid types.UID) error {
 	return nil
 }
 
-// preStart returns nil if a container may start with its devices. A container can restart while the plugin is
+// callPreStartContainer returns nil if a container may start with its devices. A container can restart while the plugin is
 // disconnected, unless the plugin requires PreStartContainer.
-func (p *Part) preStart(ctx context.Context, a allocateResult, ids []string) error {
+func (p *Part) callPreStartContainer(ctx context.Context, a allocateResult, ids []string) error {
 	plugin, err := p.cfg.Plugins.Get(a.Resource)
 	switch {
 	case err == nil:

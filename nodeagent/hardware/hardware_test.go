@@ -99,9 +99,9 @@ func newPod(name string, limits ...string) *v1.Pod {
 		Spec: v1.PodSpec{Containers: []v1.Container{{Name: "c", Resources: v1.ResourceRequirements{Requests: l, Limits: l}}}}}
 }
 
-// prepare calls Prepare and expects "" (success), "waits" or a rejection reason. On success it marks the pod as
+// expectPodAdmission calls Prepare and expects "" (success), "waits" or a rejection reason. On success it marks the pod as
 // running.
-func (r *fixture) prepare(pod *v1.Pod, want string) *v1.Pod {
+func (r *fixture) expectPodAdmission(pod *v1.Pod, want string) *v1.Pod {
 	r.t.Helper()
 	err, got := r.Prepare(r.t.Context(), pod), ""
 	var o *parts.Refusal
@@ -122,8 +122,8 @@ func (r *fixture) prepare(pod *v1.Pod, want string) *v1.Pod {
 	return pod
 }
 
-// expectStart checks the container's GPUs, or a substring of the error that prevents its start.
-func (r *fixture) expectStart(pod *v1.Pod, want string) {
+// expectContainerGPUsOrError checks the container's GPUs, or a substring of the error that prevents its start.
+func (r *fixture) expectContainerGPUsOrError(pod *v1.Pod, want string) {
 	r.t.Helper()
 	g, err := r.Container(r.t.Context(), pod, &pod.Spec.Containers[0], nil)
 	got := "none"
@@ -135,7 +135,7 @@ func (r *fixture) expectStart(pod *v1.Pod, want string) {
 	}
 }
 
-func (r *fixture) release(pod *v1.Pod) {
+func (r *fixture) releasePodResources(pod *v1.Pod) {
 	if err := r.Release(r.t.Context(), pod.UID); err != nil {
 		r.t.Fatal(err)
 	}
@@ -154,7 +154,7 @@ func TestContainer_GetsDevices(t *testing.T) {
 	pod := newPod("p", gpuResource+"=2", "example.com/patched=1")
 	pod.Spec.InitContainers = newPod("", gpuResource+"=1").Spec.Containers
 	pod.Spec.InitContainers[0].Name = "init"
-	r.prepare(pod, "")
+	r.expectPodAdmission(pod, "")
 	g, err := r.Container(t.Context(), pod, &pod.Spec.Containers[0], nil)
 	if err != nil {
 		t.Fatal(err)
@@ -174,34 +174,34 @@ func TestContainer_GetsDevices(t *testing.T) {
 		h := r.Health(pod, "c")[0].Resources
 		return fmt.Sprintf("%s %s, %s %s", h[0].ResourceID, h[0].Health, h[1].ResourceID, h[1].Health)
 	})
-	r.prepare(newPod("more", gpuResource+"=1"), placement.ReasonUnexpected)
+	r.expectPodAdmission(newPod("more", gpuResource+"=1"), placement.ReasonUnexpected)
 
 	byClaim := newPod("claim", gpuResource+"=1")
 	byClaim.Status.ExtendedResourceClaimStatus = &v1.PodExtendedResourceClaimStatus{RequestMappings: []v1.ContainerExtendedResourceRequest{{ContainerName: "c", ResourceName: gpuResource}}}
-	r.expectStart(r.prepare(byClaim, ""), "none")
+	r.expectContainerGPUsOrError(r.expectPodAdmission(byClaim, ""), "none")
 }
 
-func TestPart_PluginErrors(t *testing.T) {
+func TestPart_ReportsPluginErrors(t *testing.T) {
 	r := newFixture(t, staticPolicy)
 	plugin := r.startDevicePlugin(true, "a")
 	plugin.Fail(errors.New("on fire"))
-	r.prepare(newPod("refused", gpuResource+"=1", "cpu=3", "memory=1Mi"), placement.ReasonUnexpected)
+	r.expectPodAdmission(newPod("refused", gpuResource+"=1", "cpu=3", "memory=1Mi"), placement.ReasonUnexpected)
 	plugin.Fail(nil)
-	pod := r.prepare(newPod("p", gpuResource+"=1", "cpu=3", "memory=1Mi"), "")
+	pod := r.expectPodAdmission(newPod("p", gpuResource+"=1", "cpu=3", "memory=1Mi"), "")
 	plugin.Fail(errors.New("on fire"))
-	r.expectStart(pod, "on fire")
+	r.expectContainerGPUsOrError(pod, "on fire")
 	r.restart("first", staticPolicy)
-	r.expectStart(pod, "is not registered")
+	r.expectContainerGPUsOrError(pod, "is not registered")
 }
 
 func TestPrepare_WaitsForTerminatingPod(t *testing.T) {
 	r := newFixture(t, placement.Policy{})
 	r.startDevicePlugin(false, "a")
-	old := r.prepare(newPod("old", gpuResource+"=1"), "")
+	old := r.expectPodAdmission(newPod("old", gpuResource+"=1"), "")
 	r.pods = nil
-	next := r.prepare(newPod("next", gpuResource+"=1"), "waits")
-	r.expectWake(next, func() { r.release(old) })
-	r.expectStart(r.prepare(next, ""), "a")
+	next := r.expectPodAdmission(newPod("next", gpuResource+"=1"), "waits")
+	r.expectWake(next, func() { r.releasePodResources(old) })
+	r.expectContainerGPUsOrError(r.expectPodAdmission(next, ""), "a")
 	if left, err := os.ReadDir(r.dir + "/pods/old"); err != nil || len(left) > 0 || !slices.Equal(r.Pods(), []types.UID{"next"}) {
 		t.Errorf("left: %v, %v, %v", left, err, r.Pods())
 	}
@@ -210,27 +210,27 @@ func TestPrepare_WaitsForTerminatingPod(t *testing.T) {
 func TestPart_AllocationsSurviveRestartAndReboot(t *testing.T) {
 	r := newFixture(t, placement.Policy{})
 	r.startDevicePlugin(false, "a", "b")
-	pod := r.prepare(newPod("p", gpuResource+"=1"), "")
+	pod := r.expectPodAdmission(newPod("p", gpuResource+"=1"), "")
 
 	r.restart("first", placement.Policy{})
-	r.expectStart(r.prepare(pod, ""), "a")
+	r.expectContainerGPUsOrError(r.expectPodAdmission(pod, ""), "a")
 
 	r.restart("second", placement.Policy{})
-	r.expectStart(r.prepare(pod, "waits"), "is not registered") // the sandbox waits too, because Allocate may set up its network
-	next := r.prepare(newPod("next", gpuResource+"=1"), "waits")
+	r.expectContainerGPUsOrError(r.expectPodAdmission(pod, "waits"), "is not registered") // the sandbox waits too, because Allocate may set up its network
+	next := r.expectPodAdmission(newPod("next", gpuResource+"=1"), "waits")
 	var plugin *plugintest.Plugin
 	r.expectWake(next, func() { plugin = r.startDevicePlugin(false, "a!", "b") })
-	r.expectStart(pod, "device a as healthy")
+	r.expectContainerGPUsOrError(pod, "device a as healthy")
 	plugin.List("a", "b")
 	plugintest.Eventually(t, v1.ResourceHealthStatusHealthy, func() v1.ResourceHealthStatus { return r.cfg.Plugins.Health(gpuResource, "a") })
-	r.expectStart(r.prepare(pod, ""), "a")
-	r.expectStart(r.prepare(next, ""), "b")
+	r.expectContainerGPUsOrError(r.expectPodAdmission(pod, ""), "a")
+	r.expectContainerGPUsOrError(r.expectPodAdmission(next, ""), "b")
 	if got := plugin.Calls(); got != "allocate[a], allocate[b]" {
 		t.Error(got)
 	}
 
 	r.restart("second", placement.Policy{})
-	r.expectStart(pod, "a")
+	r.expectContainerGPUsOrError(pod, "a")
 }
 
 func TestPrepare_WaitsForPluginAfterReinstall(t *testing.T) {
@@ -239,59 +239,59 @@ func TestPrepare_WaitsForPluginAfterReinstall(t *testing.T) {
 	if _, allocatable := r.Offer(v1.ResourceList{gpuResource: resource.MustParse("8")}); len(allocatable) != 1 || !allocatable.Name(gpuResource, "").IsZero() {
 		t.Errorf("allocatable: %v", allocatable)
 	}
-	pod := r.prepare(newPod("p", gpuResource+"=1"), "waits")
+	pod := r.expectPodAdmission(newPod("p", gpuResource+"=1"), "waits")
 	r.expectWake(pod, func() { r.startDevicePlugin(false, "a") })
-	r.expectStart(r.prepare(pod, ""), "a")
+	r.expectContainerGPUsOrError(r.expectPodAdmission(pod, ""), "a")
 }
 
-func TestContainer_PluginRegistersLate(t *testing.T) {
+func TestContainer_GetsDevicesFromLatePlugin(t *testing.T) {
 	r := newFixture(t, staticPolicy)
-	pod := r.prepare(newPod("p", gpuResource+"=1", "cpu=1", "memory=1Mi"), "")
-	r.expectStart(pod, "none")
+	pod := r.expectPodAdmission(newPod("p", gpuResource+"=1", "cpu=1", "memory=1Mi"), "")
+	r.expectContainerGPUsOrError(pod, "none")
 	r.startDevicePlugin(false, "a")
-	r.expectStart(pod, "a")
+	r.expectContainerGPUsOrError(pod, "a")
 	r.expectPinning(pod, "1", "0", true)
 }
 
 func TestPinning_ExclusiveCPUsAndMemory(t *testing.T) {
 	r := newFixture(t, staticPolicy)
-	burstable := r.prepare(newPod("burstable", "cpu=1"), "")
+	burstable := r.expectPodAdmission(newPod("burstable", "cpu=1"), "")
 	r.expectPinning(burstable, "0-3", "", false)
-	r.expectPinning(r.prepare(newPod("part", "cpu=1500m", "memory=600Mi"), ""), "0-3", "0", false)
+	r.expectPinning(r.expectPodAdmission(newPod("part", "cpu=1500m", "memory=600Mi"), ""), "0-3", "0", false)
 	whole := newPod("as a whole", "cpu=1", "memory=1Mi")
 	whole.Spec.Resources = &whole.Spec.Containers[0].Resources
-	r.expectPinning(r.prepare(whole, ""), "0-3", "", false)
+	r.expectPinning(r.expectPodAdmission(whole, ""), "0-3", "", false)
 
 	exclusive := newPod("own", "cpu=2", "memory=600Mi")
 	if !r.Exclusive(exclusive) {
 		t.Error("got Exclusive false before Prepare, want true so that the cgroup has no CPU quota")
 	}
-	r.expectWake(burstable, func() { r.prepare(exclusive, "") })
+	r.expectWake(burstable, func() { r.expectPodAdmission(exclusive, "") })
 	r.restart("first", staticPolicy)
 	r.expectPinning(exclusive, "2-3", "1", true)
 	r.expectPinning(burstable, "0-1", "", false)
-	r.expectWake(burstable, func() { r.release(exclusive) })
+	r.expectWake(burstable, func() { r.releasePodResources(exclusive) })
 	r.expectPinning(burstable, "0-3", "", false)
 }
 
-func TestPinning_PolicyChange(t *testing.T) {
+func TestPinning_FollowsPolicyChange(t *testing.T) {
 	r := newFixture(t, placement.Policy{})
-	a, b := r.prepare(newPod("a", "cpu=2", "memory=1Mi"), ""), r.prepare(newPod("b", "cpu=2", "memory=1Mi"), "")
+	a, b := r.expectPodAdmission(newPod("a", "cpu=2", "memory=1Mi"), ""), r.expectPodAdmission(newPod("b", "cpu=2", "memory=1Mi"), "")
 	r.expectPinning(a, "", "", false)
 
 	r.restart("first", staticPolicy)
-	r.expectPinning(r.prepare(a, ""), "2-3", "0", true)
-	r.expectPinning(r.prepare(b, ""), "0-1", "", false)
+	r.expectPinning(r.expectPodAdmission(a, ""), "2-3", "0", true)
+	r.expectPinning(r.expectPodAdmission(b, ""), "0-1", "", false)
 	if !slices.Equal(r.warnings, []string{"b NotEnforced"}) {
 		t.Errorf("events: %q", r.warnings)
 	}
 
 	r.restart("first", placement.Policy{StaticCPUs: true, ReservedCPUs: cpuset.New(3)})
-	r.expectPinning(r.prepare(a, ""), "0-1", "0-1", true)
+	r.expectPinning(r.expectPodAdmission(a, ""), "0-1", "0-1", true)
 
 	r.restart("first", placement.Policy{})
-	r.expectPinning(r.prepare(a, ""), "0-3", "0-1", false)
-	r.expectPinning(r.prepare(newPod("new", "cpu=1", "memory=1Mi"), ""), "", "", false)
+	r.expectPinning(r.expectPodAdmission(a, ""), "0-3", "0-1", false)
+	r.expectPinning(r.expectPodAdmission(newPod("new", "cpu=1", "memory=1Mi"), ""), "", "", false)
 
 	r.restart("first", placement.Policy{StaticCPUs: true, ReservedCPUs: cpuset.New(3)})
 	r.expectPinning(a, "0-3", "0-1", false)

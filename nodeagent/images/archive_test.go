@@ -125,7 +125,7 @@ func TestImport_ArchiveFormats(t *testing.T) {
 	}
 }
 
-func TestImport_InvalidArchives(t *testing.T) {
+func TestImport_RejectsInvalidArchives(t *testing.T) {
 	good := tarOf(t, "manifest.json", `[{"RepoTags":["web:1"]}]`, "0000.tar", strings.Repeat("layer ", 100_000))
 	for name, tc := range map[string]struct {
 		content []byte

@@ -45,8 +45,8 @@ type dockerAuth struct {
 	Auth     string `json:"auth"`
 }
 
-// login returns the user name and password. The auth field takes precedence.
-func (a dockerAuth) login() (user, password string, err error) {
+// userAndPassword returns the user name and password. The auth field takes precedence.
+func (a dockerAuth) userAndPassword() (user, password string, err error) {
 	field := strings.TrimRight(strings.TrimSpace(a.Auth), "=")
 	if field == "" {
 		return a.Username, a.Password, nil
@@ -62,9 +62,9 @@ func (a dockerAuth) login() (user, password string, err error) {
 	return user, password, nil
 }
 
-// credentials returns the credentials in secrets that match an image, most specific first. Malformed secrets are
+// credentialsForImage returns the credentials in secrets that match an image, most specific first. Malformed secrets are
 // reported in err, and the valid credentials are still returned.
-func credentials(secrets []*v1.Secret, image string) (found []credential, err error) {
+func credentialsForImage(secrets []*v1.Secret, image string) (found []credential, err error) {
 	named, err := reference.ParseNormalizedNamed(image)
 	if err != nil {
 		return nil, fmt.Errorf("image %q: %w", image, err)
@@ -88,7 +88,7 @@ func credentials(secrets []*v1.Secret, image string) (found []credential, err er
 			if !serverMatches(normalized, reference.Domain(named), reference.Path(named)) {
 				continue
 			}
-			user, password, err := a.login()
+			user, password, err := a.userAndPassword()
 			if err != nil {
 				addError("server %s: %w", server, err)
 				continue

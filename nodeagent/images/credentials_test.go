@@ -52,7 +52,7 @@ func TestCredentials_RegistryMatching(t *testing.T) {
 		{"docker.io", "registry.example/x:1", false},
 		{"https://index.docker.io/v1/", "registry.example/x:1", false},
 	} {
-		got, err := credentials([]*v1.Secret{pullSecret("s", c.server, "u")}, c.image)
+		got, err := credentialsForImage([]*v1.Secret{pullSecret("s", c.server, "u")}, c.image)
 		if err != nil || len(got) > 1 || (len(got) == 1) != c.want {
 			t.Errorf("server %s, image %s: got %v, %v; want match = %t", c.server, c.image, got, err, c.want)
 			continue
@@ -66,7 +66,7 @@ func TestCredentials_RegistryMatching(t *testing.T) {
 
 func TestCredentials_MostSpecificFirst(t *testing.T) {
 	s := pullSecret("s", "registry.example", "all", "registry.example/team/x", "image", "registry.example/team", "team", "*.example", "any")
-	got, err := credentials([]*v1.Secret{s}, "registry.example/team/x:1")
+	got, err := credentialsForImage([]*v1.Secret{s}, "registry.example/team/x:1")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,7 +92,7 @@ func TestCredentials_SecretFormats(t *testing.T) {
 		"not a pull secret":            {"password", `hunter2`, "neither .dockerconfigjson nor .dockercfg"},
 	} {
 		s := &v1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "s"}, Data: map[string][]byte{c.key: []byte(c.data)}}
-		got, err := credentials([]*v1.Secret{s}, "r.example/x")
+		got, err := credentialsForImage([]*v1.Secret{s}, "r.example/x")
 		switch {
 		case c.want == "" && (err != nil || len(got) != 1 || got[0].auth.Username != "u" || got[0].auth.Password != "a:b"):
 			t.Errorf("%s: got %v, %v; want user u with password a:b", name, got, err)

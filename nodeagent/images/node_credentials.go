@@ -29,7 +29,7 @@ func (p *Puller) fileCredentials(image string) ([]credential, error) {
 	}
 	var found []credential
 	if err == nil {
-		found, err = credentials([]*v1.Secret{{ObjectMeta: metav1.ObjectMeta{Name: p.Logins},
+		found, err = credentialsForImage([]*v1.Secret{{ObjectMeta: metav1.ObjectMeta{Name: p.Logins},
 			Type: v1.SecretTypeDockerConfigJson, Data: map[string][]byte{v1.DockerConfigJsonKey: b}}}, image)
 	}
 	for i := range found {

@@ -92,7 +92,7 @@ func (p *Puller) Ensure(ctx context.Context, image string, policy v1.PullPolicy,
 	if _, err := reference.ParseNormalizedNamed(image); err != nil && st.GetImage() == nil {
 		return Outcome{}, fmt.Errorf("%w: image %q: %w", ErrInvalidName, image, err)
 	}
-	with, unread := credentials(secrets.Read, image)
+	with, unread := credentialsForImage(secrets.Read, image)
 	if st.GetImage() != nil && policy != v1.PullAlways {
 		if p.Imported(st.Image.Id) || p.Pulled.allowsCachedImage(image, st.Image.Id, with, secrets.Away) {
 			return Outcome{Image: st.Image, Present: true}, nil

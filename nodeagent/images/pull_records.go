@@ -77,8 +77,8 @@ func OpenPullRecords(path string, log *slog.Logger) *PullRecords {
 	return p
 }
 
-// repository returns an image reference without its tag and digest.
-func repository(image string) string {
+// imageRepository returns an image reference without its tag and digest.
+func imageRepository(image string) string {
 	named, err := reference.ParseNormalizedNamed(image)
 	if err != nil {
 		return image
@@ -104,7 +104,7 @@ func (p *PullRecords) allowsCachedImage(image, id string, creds []credential, un
 		p.Images[id] = &pulledImage{pruneGenerationAtPull: p.pruneGeneration, Repositories: map[string]imageAccessList{}}
 		return false
 	}
-	a, ok := im.Repositories[repository(image)]
+	a, ok := im.Repositories[imageRepository(image)]
 	if !ok || a.Everyone {
 		return ok
 	}
@@ -120,8 +120,8 @@ func (p *PullRecords) allowsCachedImage(image, id string, creds []credential, un
 				} else if len(a.Secrets) < maxSecretsPerCredential && !slices.Contains(a.Secrets, c.secret) {
 					a.Secrets = append(a.Secrets, c.secret)
 				}
-				im.Repositories[repository(image)] = a
-				p.warn(p.save())
+				im.Repositories[imageRepository(image)] = a
+				p.logSaveError(p.save())
 			}
 			return true
 		}
@@ -152,7 +152,7 @@ func (p *PullRecords) recordPullFailure(image string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.endActivePull(image)
-	p.warn(p.save())
+	p.logSaveError(p.save())
 }
 
 // recordPullSuccess records a successful pull and grants access to pods that have the secret, or to all pods if secret is nil.
@@ -165,7 +165,7 @@ func (p *PullRecords) recordPullSuccess(image, id string, secret *secretRef) {
 		p.Images[id] = im
 	}
 	im.pruneGenerationAtPull = p.pruneGeneration
-	a := im.Repositories[repository(image)]
+	a := im.Repositories[imageRepository(image)]
 	switch {
 	case secret == nil:
 		a = imageAccessList{Everyone: true}
@@ -174,9 +174,9 @@ func (p *PullRecords) recordPullSuccess(image, id string, secret *secretRef) {
 			return s.UID == secret.UID && s.Name == secret.Name && s.Namespace == secret.Namespace
 		}), *secret)
 	}
-	im.Repositories[repository(image)] = a
+	im.Repositories[imageRepository(image)] = a
 	p.endActivePull(image)
-	p.warn(p.save())
+	p.logSaveError(p.save())
 }
 
 func (p *PullRecords) endActivePull(image string) {
@@ -216,7 +216,7 @@ func (p *PullRecords) Prune(ctx context.Context, svc internalapi.ImageManagerSer
 	return p.save()
 }
 
-func (p *PullRecords) warn(err error) {
+func (p *PullRecords) logSaveError(err error) {
 	if err != nil {
 		p.log.Warn("cannot write the image pull records; pods may have to pull again", "err", err)
 	}

@@ -23,7 +23,7 @@ func must(t *testing.T, errs ...error) {
 	}
 }
 
-func bind(t *testing.T, from, to string) {
+func bindMount(t *testing.T, from, to string) {
 	t.Helper()
 	must(t, unix.Mount(from, to, "", unix.MS_BIND|unix.MS_REC, ""))
 	t.Cleanup(func() { _ = unix.Unmount(to, unix.MNT_DETACH) })
@@ -33,7 +33,7 @@ func TestMountLookup_SymlinksAndEscapedPaths(t *testing.T) {
 	top := t.TempDir()
 	real := filepath.Join(top, "a b\\040\tc\nd")
 	must(t, os.MkdirAll(real+"/m", 0o755), os.MkdirAll(real+"/mm", 0o755), os.Symlink(real, top+"/link"))
-	bind(t, t.TempDir(), real+"/m")
+	bindMount(t, t.TempDir(), real+"/m")
 	for _, p := range []string{real, top + "/link", top + "/./link/../link"} {
 		if is, err := mounts.Is(p + "/m"); err != nil || !is {
 			t.Errorf("%q: got mounted %v, %v, want true", p, is, err)
@@ -56,11 +56,11 @@ func TestRemove_PreservesMountedContent(t *testing.T) {
 	top, host := t.TempDir(), t.TempDir()
 	must(t, os.MkdirAll(top+"/gone/a/b", 0o755), os.WriteFile(top+"/gone/file", nil, 0o600), os.WriteFile(top+"/stays", nil, 0o600),
 		os.Mkdir(host+"/sub", 0o755), os.WriteFile(host+"/sub/f", nil, 0o600), os.Symlink(host, top+"/gone/link"), os.Mkdir(top+"/gone/all", 0o755))
-	bind(t, host+"/sub", host+"/sub")
-	bind(t, host, top+"/gone/a/b")
-	bind(t, host, top+"/gone/a")
-	bind(t, host+"/sub/f", top+"/gone/file")
-	bind(t, top, top+"/gone/all")
+	bindMount(t, host+"/sub", host+"/sub")
+	bindMount(t, host, top+"/gone/a/b")
+	bindMount(t, host, top+"/gone/a")
+	bindMount(t, host+"/sub/f", top+"/gone/file")
+	bindMount(t, top, top+"/gone/all")
 	must(t, mounts.Remove(top+"/gone"), mounts.Remove(top+"/gone"), mounts.Remove(top+"/never/was"))
 	if _, err := os.Lstat(top + "/gone"); !os.IsNotExist(err) {
 		t.Errorf("got %v, want the directory removed", err)

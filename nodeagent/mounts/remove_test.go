@@ -12,12 +12,12 @@ import (
 )
 
 // A state directory is often a bind mount from a larger disk, so each mount inside it appears under two paths.
-func TestRemove_InsideBindMount(t *testing.T) {
+func TestRemove_WorksInsideBindMount(t *testing.T) {
 	disk, state, host := t.TempDir(), t.TempDir(), t.TempDir()
 	must(t, os.WriteFile(host+"/f", nil, 0o600))
-	bind(t, disk, state)
+	bindMount(t, disk, state)
 	must(t, os.MkdirAll(state+"/pod/v", 0o755))
-	bind(t, host, state+"/pod/v")
+	bindMount(t, host, state+"/pod/v")
 	if is, err := mounts.Is(disk + "/pod/v"); err != nil || !is {
 		t.Fatalf("the mount did not propagate to the second path: %v", err)
 	}
@@ -26,7 +26,7 @@ func TestRemove_InsideBindMount(t *testing.T) {
 		t.Errorf("got %v, want the directory removed", err)
 	}
 	must(t, os.MkdirAll(state+"/pod/v", 0o755))
-	bind(t, host, disk+"/pod/v")
+	bindMount(t, host, disk+"/pod/v")
 	must(t, unix.Unmount(state+"/pod/v", 0), mounts.Remove(state+"/pod"))
 	if _, err := os.Stat(host + "/f"); err != nil {
 		t.Error(err)
@@ -49,7 +49,7 @@ func TestRemove_MainThreadKeepsNamespace(t *testing.T) {
 }
 
 // A mounted file system may fail every request, like a network file system whose server is gone.
-func TestRemove_DisconnectedFileSystem(t *testing.T) {
+func TestRemove_ToleratesDisconnectedFileSystem(t *testing.T) {
 	top, host := t.TempDir(), t.TempDir()
 	must(t, os.MkdirAll(top+"/pod/v", 0o755))
 	fuse, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0)

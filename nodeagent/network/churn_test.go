@@ -13,7 +13,7 @@ import (
 
 // The kernel marks a netlink dump as interrupted if something changes during it, and pod interfaces change all the
 // time.
-func TestSync_DuringLinkChurn(t *testing.T) {
+func TestSync_SucceedsDuringLinkChurn(t *testing.T) {
 	s := newSite(t, VXLANAuto)
 	a := s.hosts[0]
 	veth := func(n int) *netlink.Veth {

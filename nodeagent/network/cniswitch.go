@@ -60,7 +60,7 @@ func (n *Network) AdmitSandbox() error {
 	case err != nil:
 		return err
 	case foreign != "" && (n.existsInConfDir(cniSwitchMarkerFile) || n.existsInConfDir(cniFile)):
-		if old, _ := n.splitByNetwork(foreign); len(old) > 0 {
+		if old, _ := n.splitSandboxesByNetwork(foreign); len(old) > 0 {
 			return fmt.Errorf("the node is switching to the CNI configuration %s, and pods still have addresses of the built-in network (%s): see `noded status` on the node", foreign, podNames(old))
 		}
 	case foreign == "" && n.existsInConfDir(cniSwitchMarkerFile):
@@ -101,7 +101,7 @@ func (n *Network) switchToForeignCNI(ctx context.Context, ups uplinks, foreign s
 	if foreign == "" {
 		err = errors.Join(err, fmt.Errorf("pod network: network.mode is none and %s holds no CNI configuration: install a network, or set network.mode to auto", n.cfg.CNIConfDir))
 	}
-	old, others := n.splitByNetwork(foreign)
+	old, others := n.splitSandboxesByNetwork(foreign)
 	ready := foreign != "" && (len(others) > 0 || diagnoseCNI(n.cfg.CNIConfDir, foreign, n.plugins.runtimeSearchDirs()) == "")
 	if ready && len(others) == 0 && len(old) > 0 && n.existsInConfDir(cniSwitchMarkerFile) && isWaitingForCalicoFelix(n.cfg.CNIConfDir, foreign) {
 		ready = false
@@ -133,7 +133,7 @@ func (n *Network) switchToForeignCNI(ctx context.Context, ups uplinks, foreign s
 		n.setOther(foreign)
 	}
 	n.setSandboxesToRecreate(outdated)
-	return hints, errors.Join(err, n.apply(ctx, plan{}))
+	return hints, errors.Join(err, n.applyPlan(ctx, plan{}))
 }
 
 // keepRunningPodsConnected keeps the routes and masquerading of the built-in network while a switch waits. Without the tunnel,
@@ -143,18 +143,18 @@ func (n *Network) keepRunningPodsConnected(ctx context.Context, ups uplinks, tun
 	if !n.cfg.Nodes.Informer().HasSynced() {
 		return nil
 	}
-	self, others, unknown := n.nodes()
+	self, others, unknown := n.listCachedNodes()
 	switch {
 	case unknown != nil:
-		return n.apply(ctx, plan{})
+		return n.applyPlan(ctx, plan{})
 	case tunnel:
-		return n.apply(ctx, n.planWithHostRoutes(self, ups, others))
+		return n.applyPlan(ctx, n.planWithHostRoutes(self, ups, others))
 	}
 	p, _ := makePlan(self, ups, others, VXLANNever, n.cfg.MTU) // the problems are the nodes that need the tunnel
 	if n.cfg.VXLAN == VXLANAlways {                            // the operator has ruled out direct routes
 		p.routes, p.direct = nil, nil
 	}
-	return n.apply(ctx, p)
+	return n.applyPlan(ctx, p)
 }
 
 // adoptSandboxes reserves the addresses of compatible sandboxes that another CNI left, and returns a hint about the
@@ -184,8 +184,8 @@ func orphanedSandboxAdvice(old []sandbox) string {
 		"restore that configuration, or delete these pods and those of the other nodes with `kubectl delete pod`: %s", old[0].NetworkName, podNames(old))
 }
 
-// splitByNetwork returns the running sandboxes that have addresses of the built-in network, and the others.
-func (n *Network) splitByNetwork(foreign string) (builtIn, others []sandbox) {
+// splitSandboxesByNetwork returns the running sandboxes that have addresses of the built-in network, and the others.
+func (n *Network) splitSandboxesByNetwork(foreign string) (builtIn, others []sandbox) {
 	conf, _ := readCNIConfig(filepath.Join(n.cfg.CNIConfDir, foreign)) // an unreadable one has no name, and diagnoseCNI reports it
 	for _, s := range n.runningSandboxes() {
 		if s.NetworkName == cniName || s.NetworkName != conf.Name && n.hasIPLease(s) {

@@ -15,7 +15,7 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
 )
 
-func (h *host) expectAdmission(want string) {
+func (h *host) expectSandboxAdmission(want string) {
 	h.t.Helper()
 	err := h.runInside(h.net.AdmitSandbox)
 	if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
@@ -54,7 +54,7 @@ func TestSwitch_ToAnotherCNIRecreatesSandboxesOnceItIsReady(t *testing.T) {
 	// Flannel's init containers have run. The runtime uses its configuration before noded has seen it.
 	writeFile(t, filepath.Join(a.cniBinDir, "flannel"), "")
 	writeFile(t, filepath.Join(a.cniConfDir, "10-flannel.conflist"), flannelConfig)
-	a.expectAdmission("switching")
+	a.expectSandboxAdmission("switching")
 
 	// Its daemon does not start: running pods are not harmed, and stay under noded's policies.
 	a.expectHint("flannel does not run here", "default route")
@@ -79,10 +79,10 @@ func TestSwitch_ToAnotherCNIRecreatesSandboxesOnceItIsReady(t *testing.T) {
 	}
 	a.terminatePod(cniName, a.pod)
 	a.sync()
-	a.expectAdmission("switching")
+	a.expectSandboxAdmission("switching")
 	a.terminatePod(cniName, withPort)
 	a.expectHint()
-	a.expectAdmission("")
+	a.expectSandboxAdmission("")
 	left := a.sh("iptables-save; ip link; ip route; ls %s %s %s/%s", a.cniConfDir, a.cniResultsDir, a.ipLeaseDir, cniName)
 	for _, word := range []string{"8088", cniBridge, "10.244.1.", "10.244.2.", "10-tripod", a.pod.id()} {
 		if strings.Contains(left, word) {
@@ -149,7 +149,7 @@ func TestSwitch_StrayConfigurationRestartsNoPod(t *testing.T) {
 			writeFile(t, filepath.Join(a.cniConfDir, name), text)
 		}
 		a.expectHint(cause, "remove that file", "kubectl drain")
-		a.expectAdmission("switching")
+		a.expectSandboxAdmission("switching")
 		a.pod.expectSourceAddress("10.244.2.2:8080", a.pod.ip[ipv4])
 		if a.net.SandboxOutdated(a.pod.id()) {
 			t.Errorf("%s: got a pod restarted, want it left running", cause)
@@ -158,7 +158,7 @@ func TestSwitch_StrayConfigurationRestartsNoPod(t *testing.T) {
 			removeFile(t, filepath.Join(a.cniConfDir, name))
 		}
 		a.expectHint()
-		a.expectAdmission("")
+		a.expectSandboxAdmission("")
 	}
 
 	writeFile(t, filepath.Join(a.cniConfDir, "00-empty.conf"), "{}")
@@ -171,7 +171,7 @@ func TestSwitch_StrayConfigurationRestartsNoPod(t *testing.T) {
 	writeFile(t, filepath.Join(a.cniConfDir, "00-empty.conf"), customBridgeConfig)
 	a.terminatePod(cniName, a.pod)
 	a.expectHint()
-	a.expectAdmission("")
+	a.expectSandboxAdmission("")
 }
 
 func TestConfiguration_KeepsAChainedPluginWhileItIsInstalled(t *testing.T) {
@@ -221,7 +221,7 @@ func TestSwitch_MadeByOlderReleaseOnlyReportsOldPods(t *testing.T) {
 	removeFile(t, filepath.Join(a.cniConfDir, cniFile))
 	writeFile(t, filepath.Join(a.cniConfDir, "10-other.conf"), customBridgeConfig)
 	a.expectHint("built-in network", "delete them")
-	a.expectAdmission("")
+	a.expectSandboxAdmission("")
 	if a.net.SandboxOutdated(a.pod.id()) {
 		t.Error("got a pod restarted by an upgrade, want it left running")
 	}
@@ -243,13 +243,13 @@ func TestSwitch_ToBuiltInCNIWaitsForIncompatiblePods(t *testing.T) {
 	removeFile(t, filepath.Join(a.ipLeaseDir, cniName, "last_reserved_ip.0"))
 
 	a.expectHint("k8s-pod-network", "kubectl delete pod")
-	a.expectAdmission("kubectl delete pod")
+	a.expectSandboxAdmission("kubectl delete pod")
 	if a.net.SandboxOutdated(routed.id()) {
 		t.Error("got a pod restarted because a file is missing, want it left to the operator")
 	}
 	a.terminatePod("k8s-pod-network", routed)
 	a.expectHint()
-	a.expectAdmission("")
+	a.expectSandboxAdmission("")
 	if got := a.addPod().ip[ipv4]; got == a.pod.ip[ipv4] {
 		t.Errorf("got %s for a new pod, want an address that no running pod has", got)
 	}

@@ -143,7 +143,7 @@ func TestSync_RestoresIPv6(t *testing.T) {
 	}
 }
 
-func TestSync_VXLANModeChange(t *testing.T) {
+func TestSync_VXLANModeChangeKeepsConnections(t *testing.T) {
 	s := siteConfig{podFamilies: dualStackIPv6First, hostFamilies: dualStackIPv6First}.buildSite(t)
 	a, b := s.hosts[0], s.hosts[1]
 	talk := a.pod.openEchoConnection(b.pod.netNS, b.pod.ip[ipv6])
@@ -155,7 +155,7 @@ func TestSync_VXLANModeChange(t *testing.T) {
 	}
 }
 
-func TestSync_SecondaryFamilyUnavailable(t *testing.T) {
+func TestSync_ReportsUnavailableSecondaryIPFamily(t *testing.T) {
 	a := siteConfig{podFamilies: dualStack, hostFamilies: dualStack}.buildSite(t).hosts[0]
 	a.sh("ip address del %s/64 dev eth0", a.ip[ipv6])
 	a.expectHint("only one IP family", a.ip[ipv6])
@@ -167,7 +167,7 @@ func TestSync_SecondaryFamilyUnavailable(t *testing.T) {
 	if p := a.addPod(); len(p.ip) != 1 {
 		t.Errorf("got pod IPs %v, want one", p.ip)
 	}
-	cfg.ClusterCIDRs = prefixes(dualStackIPv6First, podNet)
+	cfg.ClusterCIDRs = prefixesForFamilies(dualStackIPv6First, podNet)
 	if _, err := New(cfg); err == nil {
 		t.Error("New succeeded without the primary IP family, want an error")
 	}
@@ -222,8 +222,8 @@ func TestDNSAddress_NotUsedAsSource(t *testing.T) {
 func TestSetServiceRanges_AddsAndRemovesRoutes(t *testing.T) {
 	a := siteConfig{podFamilies: dualStack, hostFamilies: dualStack}.buildSite(t).hosts[0]
 	a.pod.serveSourceAddress(":8080")
-	more := prefixes(dualStack, map[family]string{ipv4: "10.97.0.0/24", ipv6: "fd00:97::/112"})
-	a.net.SetServiceRanges(append(prefixes(dualStack, serviceNet), more...))
+	more := prefixesForFamilies(dualStack, map[family]string{ipv4: "10.97.0.0/24", ipv6: "fd00:97::/112"})
+	a.net.SetServiceRanges(append(prefixesForFamilies(dualStack, serviceNet), more...))
 	a.sync()
 	a.restart(dualStack) // The API is unreachable, so SetServiceRanges is not called.
 	for _, r := range more {

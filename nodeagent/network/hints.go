@@ -76,8 +76,8 @@ func misroutedPodCIDRHints(p plan) []string {
 // foreignNFTable is another program's nftables table.
 type foreignNFTable struct {
 	*nftables.Table
-	chains []*nftables.Chain
-	rules  map[string][]*nftables.Rule // by chain
+	chains       []*nftables.Chain
+	rulesByChain map[string][]*nftables.Rule // by chain
 }
 
 // firewallHints returns a hint for each foreign table that drops pod traffic. A drop in any base chain is final, even
@@ -98,7 +98,7 @@ func firewallHints(c *nftables.Conn, pods netip.Prefix) ([]string, error) {
 		}
 		key := fmt.Sprint(t.Family, t.Name)
 		if tables[key] == nil {
-			tables[key] = &foreignNFTable{Table: t, rules: map[string][]*nftables.Rule{}}
+			tables[key] = &foreignNFTable{Table: t, rulesByChain: map[string][]*nftables.Rule{}}
 		}
 		tables[key].chains = append(tables[key].chains, ch)
 	}

@@ -40,7 +40,7 @@ func TestHostPorts_RestoredAfterFlush(t *testing.T) {
 	}
 }
 
-func TestLinkOf(t *testing.T) {
+func TestLinkOf_ReturnsHostVethOfPod(t *testing.T) {
 	a := newSite(t, VXLANAuto).hosts[0]
 	for _, p := range []*pod{a.pod, a.addPod()} {
 		var l netlink.Link

@@ -65,15 +65,15 @@ func (d *pluginDirs) syncSymlinks() error {
 	if len(d.runtimeSettings.PluginDirs) == 0 {
 		return nil
 	}
-	err := linkPlugins(d.configured, d.runtimeSettings.PluginDirs)
+	err := symlinkMissingPlugins(d.configured, d.runtimeSettings.PluginDirs)
 	if slices.Contains(d.configured, standardBinDir) { // the next noded join points containerd there
-		err = errors.Join(err, linkPlugins(d.configured, []string{standardBinDir}))
+		err = errors.Join(err, symlinkMissingPlugins(d.configured, []string{standardBinDir}))
 	}
 	return err
 }
 
-// linkPlugins creates a symlink in searched[0] for each plugin in sources that is in none of the searched directories.
-func linkPlugins(sources, searched []string) error {
+// symlinkMissingPlugins creates a symlink in searched[0] for each plugin in sources that is in none of the searched directories.
+func symlinkMissingPlugins(sources, searched []string) error {
 	into := searched[0]
 	errs := []error{removePluginSymlinks(into, func(target string) bool {
 		_, err := os.Stat(target)

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestWithhold_KeepsPodLeases(t *testing.T) {
+func TestPlaceholderIPLeases_PreservePodLeases(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "10.0.0.2"), []byte("container\r\neth0"), 0o600); err != nil {
 		t.Fatal(err)

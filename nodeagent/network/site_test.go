@@ -52,7 +52,7 @@ func hostIP(f family, i int) string           { return formatForFamily(f, i, "19
 func serviceIP(f family, i int) string        { return formatForFamily(f, i, "10.96.0.%d", "fd00:96::%d") }
 func joinHostPort(ip string, port int) string { return net.JoinHostPort(ip, strconv.Itoa(port)) }
 
-func prefixes(fs []family, of map[family]string) (out []netip.Prefix) {
+func prefixesForFamilies(fs []family, of map[family]string) (out []netip.Prefix) {
 	for _, f := range fs {
 		out = append(out, netip.MustParsePrefix(of[f]))
 	}
@@ -168,7 +168,7 @@ func (h *host) assignPodCIDRs(blocks []family) {
 func (h *host) restart(cluster []family) {
 	h.t.Helper()
 	n, err := New(Config{NodeName: h.name, NodeIPs: toNode(h.node()).ips, VXLAN: h.site.vxlan,
-		ClusterCIDRs: prefixes(cluster, podNet), ServiceCIDRs: prefixes(cluster, serviceNet), DNS: netip.MustParseAddr(serviceIP(cluster[0], 10)),
+		ClusterCIDRs: prefixesForFamilies(cluster, podNet), ServiceCIDRs: prefixesForFamilies(cluster, serviceNet), DNS: netip.MustParseAddr(serviceIP(cluster[0], 10)),
 		APIPort: 6443, resultsDir: h.cniResultsDir, ipamDir: h.ipLeaseDir, CNIConfDir: h.cniConfDir, CNIBinDirs: []string{h.cniBinDir}, Nodes: h.site.nodes, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		h.t.Fatal(err)

@@ -102,12 +102,12 @@ func (n *Network) setUpBuiltInNetwork(ctx context.Context, ups uplinks) (plan, e
 		}
 		return plan{}, errors.Join(plugins, errors.New("pod network: waiting for the list of nodes from the API"))
 	}
-	self, others, err := n.nodes()
+	self, others, err := n.listCachedNodes()
 	if err != nil {
 		return plan{}, errors.Join(plugins, err)
 	}
 	p := n.planWithHostRoutes(self, ups, others)
-	return p, errors.Join(plugins, n.apply(ctx, p))
+	return p, errors.Join(plugins, n.applyPlan(ctx, p))
 }
 
 // planWithHostRoutes makes the plan for the host's present routes, and logs the nodes that it leaves out.
@@ -147,7 +147,7 @@ func (n *Network) collectHints(foreign, shadowing string, p plan) []string {
 	return hints
 }
 
-func (n *Network) apply(ctx context.Context, p plan) error {
+func (n *Network) applyPlan(ctx context.Context, p plan) error {
 	n.cfg.OnTunnelSources(p.tunnelSources)
 	errs := []error{applyBridge(p), applyTunnel(p, n.cfg.VXLANPort), applyRoutes(p)}
 	for _, f := range n.firewalls {
@@ -170,8 +170,8 @@ func (n *Network) logProblems(problems []error) {
 	n.said = now
 }
 
-// nodes reads this node and the others from the cache.
-func (n *Network) nodes() (self node, others []node, err error) {
+// listCachedNodes reads this node and the others from the cache.
+func (n *Network) listCachedNodes() (self node, others []node, err error) {
 	list, err := n.cfg.Nodes.Lister().List(labels.Everything())
 	if err != nil {
 		return self, nil, fmt.Errorf("pod network: list nodes: %w", err)

@@ -36,7 +36,7 @@ func startNetwork(t *testing.T) {
 		t.Fatal(err)
 	}
 	inf := informers.NewSharedInformerFactory(fake.NewClientset(), 0)
-	n, err := New(Config{NodeName: "n1", NodeIPs: []netip.Addr{netip.MustParseAddr("192.0.2.1")}, ClusterCIDRs: prefixes(dualStack, podNet), ServiceCIDRs: prefixes(dualStack, serviceNet),
+	n, err := New(Config{NodeName: "n1", NodeIPs: []netip.Addr{netip.MustParseAddr("192.0.2.1")}, ClusterCIDRs: prefixesForFamilies(dualStack, podNet), ServiceCIDRs: prefixesForFamilies(dualStack, serviceNet),
 		CNIConfDir: t.TempDir(), resultsDir: t.TempDir(), Nodes: inf.Core().V1().Nodes()})
 	if err != nil {
 		t.Fatal(err)

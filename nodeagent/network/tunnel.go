@@ -98,11 +98,11 @@ func applyTunnel(p plan, port int) error {
 
 func applyNeighbours(l netlink.Link, peers []tunnelPeer) error {
 	idx := l.Attrs().Index
-	neighs, err := neighbours(idx, netlink.FAMILY_ALL)
+	neighs, err := listNeighbours(idx, netlink.FAMILY_ALL)
 	if err != nil {
 		return err
 	}
-	fdb, err := neighbours(idx, unix.AF_BRIDGE)
+	fdb, err := listNeighbours(idx, unix.AF_BRIDGE)
 	if err != nil {
 		return err
 	}
@@ -142,7 +142,7 @@ func applyNeighbours(l netlink.Link, peers []tunnelPeer) error {
 	return errors.Join(errs...)
 }
 
-func neighbours(link, family int) ([]netlink.Neigh, error) {
+func listNeighbours(link, family int) ([]netlink.Neigh, error) {
 	list, err := rtnetlink.List(func() ([]netlink.Neigh, error) { return netlink.NeighList(link, family) })
 	if err != nil {
 		return nil, fmt.Errorf("list neighbours of %s: %w", tunnelName, err)

@@ -51,7 +51,7 @@ func (m *Manager) restoreDeviceResources(n *v1.Node) {
 // statusPatchFields returns the fields of a Node that a status patch writes. One annotation is always included, so that
 // the patch cannot remove the whole annotation map.
 func statusPatchFields(n *v1.Node) *v1.Node {
-	out := &v1.Node{Status: n.Status, ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{attachedByController: "true"}}}
+	out := &v1.Node{Status: n.Status, ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{controllerManagedAttachAnnotation: "true"}}}
 	if list, ok := n.Annotations[deviceResourcesAnnotation]; ok {
 		out.Annotations[deviceResourcesAnnotation] = list
 	}

@@ -27,7 +27,7 @@ func TestLease_IntervalFollowsGracePeriod(t *testing.T) {
 		{"40s", 2, 22 * time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			api := fake.NewClientset(&v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1", Annotations: map[string]string{attachedByController: "true", lostAfterAnnotation: c.grace},
+			api := fake.NewClientset(&v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1", Annotations: map[string]string{controllerManagedAttachAnnotation: "true", lostAfterAnnotation: c.grace},
 				Labels: map[string]string{v1.LabelHostname: "n1"}}})
 			var mu sync.Mutex
 			last, longest, failures := time.Now(), time.Duration(0), c.failures

@@ -255,7 +255,7 @@ func (m *Manager) wanted() *v1.Node {
 		"beta.kubernetes.io/arch": runtime.GOARCH,
 	}
 	maps.Copy(labels, m.cfg.Labels)
-	return &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: m.cfg.Name, Labels: labels, Annotations: map[string]string{attachedByController: "true", lostAfterAnnotation: ""}}, Spec: v1.NodeSpec{Taints: m.cfg.Taints}}
+	return &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: m.cfg.Name, Labels: labels, Annotations: map[string]string{controllerManagedAttachAnnotation: "true", lostAfterAnnotation: ""}}, Spec: v1.NodeSpec{Taints: m.cfg.Taints}}
 }
 
 // Absent is why the cluster does not have this node, after the last try to register it.
@@ -299,8 +299,8 @@ func (m *Manager) enter(ctx context.Context) error {
 		}
 		got = cur
 		m.restoreDeviceResources(cur)
-		if grace, asks := cur.Annotations[lostAfterAnnotation]; !asks || len(missing) > 0 || cur.Annotations[attachedByController] != "true" {
-			patch, merr := json.Marshal(map[string]any{"metadata": map[string]any{"labels": missing, "annotations": map[string]string{attachedByController: "true", lostAfterAnnotation: grace}}})
+		if grace, asks := cur.Annotations[lostAfterAnnotation]; !asks || len(missing) > 0 || cur.Annotations[controllerManagedAttachAnnotation] != "true" {
+			patch, merr := json.Marshal(map[string]any{"metadata": map[string]any{"labels": missing, "annotations": map[string]string{controllerManagedAttachAnnotation: "true", lostAfterAnnotation: grace}}})
 			if merr != nil {
 				return merr
 			}

@@ -85,7 +85,7 @@ func (m *Manager) readMemory() (out []Reading) {
 		out = append(out, Reading{Signal: memoryAvailable, Resource: v1.ResourceMemory, Left: uint64(left), All: uint64(all)})
 	}
 	limit := m.ForPods()[v1.ResourceMemory]
-	return m.appendPodsReading(out, Reading{Signal: memoryAvailable, Resource: v1.ResourceMemory, All: uint64(limit.Value())}, m.cfg.PodsMemory)
+	return m.appendAllocatableReading(out, Reading{Signal: memoryAvailable, Resource: v1.ResourceMemory, All: uint64(limit.Value())}, m.cfg.PodsMemory)
 }
 
 func (m *Manager) readPIDs() (out []Reading) {
@@ -96,11 +96,11 @@ func (m *Manager) readPIDs() (out []Reading) {
 			out = append(out, Reading{Signal: pidAvailable, Resource: PIDs, Left: all - min(used, all), All: all})
 		}
 	}
-	return m.appendPodsReading(out, Reading{Signal: pidAvailable, Resource: PIDs, All: uint64(m.PIDsForPods())}, m.cfg.PodsPIDs)
+	return m.appendAllocatableReading(out, Reading{Signal: pidAvailable, Resource: PIDs, All: uint64(m.PIDsForPods())}, m.cfg.PodsPIDs)
 }
 
-// appendPodsReading appends r to out, with the pods' usage subtracted from its total.
-func (m *Manager) appendPodsReading(out []Reading, r Reading, use func() (int64, error)) []Reading {
+// appendAllocatableReading appends r to out, with the pods' usage subtracted from its total.
+func (m *Manager) appendAllocatableReading(out []Reading, r Reading, use func() (int64, error)) []Reading {
 	if use == nil || r.All == 0 { // no limit is set
 		return out
 	}

@@ -72,7 +72,7 @@ func TestReadiness_ToleratesShortOutage(t *testing.T) {
 
 // The node stays Ready when noded and the runtime restart together, as in an upgrade. After a reboot it does not,
 // because its pods are gone.
-func TestReadiness_NodedAndRuntimeRestart(t *testing.T) {
+func TestReadiness_SurvivesRestartButNotReboot(t *testing.T) {
 	for boot, want := range map[string]time.Duration{line("/proc/sys/kernel/random/boot_id"): 10 * time.Second, "another": 0} {
 		synctest.Test(t, func(t *testing.T) {
 			c := fake.NewClientset(&v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}, Status: v1.NodeStatus{NodeInfo: v1.NodeSystemInfo{BootID: boot},
@@ -87,7 +87,7 @@ func TestReadiness_NodedAndRuntimeRestart(t *testing.T) {
 }
 
 // A Node that is deleted during a status update is registered again without extra delay.
-func TestNodeDeletion_DuringStatusUpdate(t *testing.T) {
+func TestStatusUpdate_ReregistersDeletedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := fake.NewClientset(&v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}})
 		m := manager(t, c, &runtimeFake{}, nil)

@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-func TestCheckReserved_ExceedsCapacity(t *testing.T) {
+func TestCheckReserved_RejectsMoreThanCapacity(t *testing.T) {
 	root := filepath.Join(t.TempDir(), "not", "there", "yet")
 	cfg := Config{RootDir: root, MaxPods: 10, Capacity: v1.ResourceList{v1.ResourceMemory: resource.MustParse("2Gi")}}
 	if err := CheckReserved(cfg); err != nil {

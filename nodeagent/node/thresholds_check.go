@@ -15,23 +15,23 @@ import (
 )
 
 const (
-	// maxPercent is the highest plausible percentage for a threshold. A higher value was probably meant as a usage
+	// maxThresholdPercent is the highest plausible percentage for a threshold. A higher value was probably meant as a usage
 	// limit instead of the amount to keep free.
-	maxPercent = 75
-	// maxPIDs is the kernel's PID_MAX_LIMIT.
-	maxPIDs = 1 << 22
+	maxThresholdPercent = 75
+	// kernelPIDMaxLimit is the kernel's PID_MAX_LIMIT.
+	kernelPIDMaxLimit = 1 << 22
 )
 
 // Implausible returns why a threshold makes no sense on any host, or nil.
 func (h Threshold) Implausible(signal string) error {
 	q, err := resource.ParseQuantity(h.configuredText)
 	switch {
-	case h.percent > maxPercent:
-		return fmt.Errorf("%s is how much must stay free, so the node would almost always be under pressure: give at most %d%%", h.configuredText, maxPercent)
+	case h.percent > maxThresholdPercent:
+		return fmt.Errorf("%s is how much must stay free, so the node would almost always be under pressure: give at most %d%%", h.configuredText, maxThresholdPercent)
 	case err == nil && q.Sign() > 0 && (strings.HasSuffix(h.configuredText, "m") || q.CmpInt64(1) < 0):
 		return fmt.Errorf("%s is %s (the suffix m means a thousandth): write megabytes as Mi", h.configuredText, q.AsDec())
-	case signal == pidAvailable && h.amount > maxPIDs:
-		return fmt.Errorf("%s is more than the %d processes that Linux can have: give a number such as 1000, or a percentage", h.configuredText, maxPIDs)
+	case signal == pidAvailable && h.amount > kernelPIDMaxLimit:
+		return fmt.Errorf("%s is more than the %d processes that Linux can have: give a number such as 1000, or a percentage", h.configuredText, kernelPIDMaxLimit)
 	}
 	return nil
 }

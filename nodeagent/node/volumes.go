@@ -10,8 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// attachedByController is the Node annotation that lets the attach/detach controller manage the node's volumes.
-const attachedByController = "volumes.kubernetes.io/controller-managed-attach-detach"
+// controllerManagedAttachAnnotation is the Node annotation that lets the attach/detach controller manage the node's volumes.
+const controllerManagedAttachAnnotation = "volumes.kubernetes.io/controller-managed-attach-detach"
 
 // ReportVolumesInUse patches volumesInUse in the Node's status and returns the updated Node.
 func (m *Manager) ReportVolumesInUse(ctx context.Context) (*v1.Node, error) {

@@ -47,7 +47,7 @@ func (m *Manager) reclaimDisk(ctx context.Context, shortages []node.Shortage) bo
 // waitForDiskToSettle returns when free space has stopped growing on all file systems under pressure.
 func (m *Manager) waitForDiskToSettle(ctx context.Context) {
 	previous, _ := m.thresholdsMet(v1.NodeDiskPressure)
-	for end := time.Now().Add(cleanupTimeout); len(previous) > 0 && time.Now().Before(end) && delay.Sleep(ctx, m.SettleTime); {
+	for end := time.Now().Add(evictedPodCleanupTimeout); len(previous) > 0 && time.Now().Before(end) && delay.Sleep(ctx, m.SettleTime); {
 		current, _ := m.thresholdsMet(v1.NodeDiskPressure)
 		if !slices.ContainsFunc(current, func(now node.Shortage) bool {
 			return slices.ContainsFunc(previous, func(then node.Shortage) bool {

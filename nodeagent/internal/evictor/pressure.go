@@ -24,7 +24,7 @@ const (
 	assumedMemoryBytesPerSecond = 1 << 30
 	assumedPIDsPerSecond        = 5000
 
-	cleanupTimeout = 30 * time.Second // how long to wait for an evicted pod, after its grace period, before evicting the next
+	evictedPodCleanupTimeout = 30 * time.Second // how long to wait for an evicted pod, after its grace period, before evicting the next
 )
 
 // watchPressure evicts pods one at a time while a pressure condition holds. rate is how much of the resource pods can
@@ -112,7 +112,7 @@ func (m *Manager) evictAndWait(ctx context.Context, u eviction.Use, s node.Short
 	m.cfg.Evictions.WithLabelValues(s.Signal).Inc()
 	m.cfg.Pods.Evict(u.Pod, stop)
 	condition := s.Condition()
-	for end := time.Now().Add(stop.Grace + cleanupTimeout); !w.CleanedUp() && time.Now().Before(end) && delay.Sleep(ctx, minCheckInterval); {
+	for end := time.Now().Add(stop.Grace + evictedPodCleanupTimeout); !w.CleanedUp() && time.Now().Before(end) && delay.Sleep(ctx, minCheckInterval); {
 		if !s.Soft {
 			continue
 		}

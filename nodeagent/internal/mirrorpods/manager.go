@@ -47,14 +47,14 @@ type Manager struct {
 	cfg          Config
 	syncRequests chan struct{}
 
-	mu             sync.Mutex
-	mirrors        map[types.UID]*v1.Pod // from the watch, by the mirror pod's own UID
-	lastSyncErrors []string              // the failures of the last sync
+	mu              sync.Mutex
+	mirrorPodsByUID map[types.UID]*v1.Pod // from the watch, by the mirror pod's own UID
+	lastSyncErrors  []string              // the failures of the last sync
 }
 
 // New returns a Manager that knows no mirror pods yet.
 func New(cfg Config) *Manager {
-	return &Manager{cfg: cfg, syncRequests: make(chan struct{}, 1), mirrors: map[types.UID]*v1.Pod{}}
+	return &Manager{cfg: cfg, syncRequests: make(chan struct{}, 1), mirrorPodsByUID: map[types.UID]*v1.Pod{}}
 }
 
 // Trigger asks Run to sync the mirror pods. It does not block.
@@ -80,8 +80,8 @@ func (m *Manager) Observe(p *v1.Pod, exists bool) bool {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.mirrors[p.UID] = p; !exists {
-		delete(m.mirrors, p.UID)
+	if m.mirrorPodsByUID[p.UID] = p; !exists {
+		delete(m.mirrorPodsByUID, p.UID)
 		m.cfg.Status.Forget(p.UID)
 	}
 	m.Trigger()
@@ -92,7 +92,7 @@ func (m *Manager) Observe(p *v1.Pod, exists bool) bool {
 func (m *Manager) Get(uid types.UID) *v1.Pod {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, mirror := range m.mirrors {
+	for _, mirror := range m.mirrorPodsByUID {
 		if staticUID, _ := static.Mirrored(mirror); staticUID == uid && mirror.DeletionTimestamp == nil {
 			return mirror
 		}
@@ -133,7 +133,7 @@ func (m *Manager) Sync(ctx context.Context) (problems []string) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	m.mu.Lock()
-	mirrors := slices.Collect(maps.Values(m.mirrors))
+	mirrors := slices.Collect(maps.Values(m.mirrorPodsByUID))
 	m.mu.Unlock()
 	hasMirror := map[string]bool{}
 	for _, mirror := range mirrors {
