@@ -13,8 +13,8 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// certificatesOf lists the node's client and serving certificates, omitting any that it does not have yet.
-func certificatesOf(client, serving *bootstrap.Manager) []pki.Certificate {
+// nodeCertificates lists the node's client and serving certificates, omitting any that it does not have yet.
+func nodeCertificates(client, serving *bootstrap.Manager) []pki.Certificate {
 	out := []pki.Certificate{}
 	for _, m := range []struct {
 		name    string
@@ -33,7 +33,7 @@ func (d *daemon) reportCertificates(ctx context.Context) {
 	var reported string
 	for {
 		if n, err := d.nodeInformers.Core().V1().Nodes().Lister().Get(d.nodeName); err == nil {
-			b, err := json.Marshal(certificatesOf(d.clientCertManager, d.servingCertManager))
+			b, err := json.Marshal(nodeCertificates(d.clientCertManager, d.servingCertManager))
 			// The UID is part of the comparison, because a re-created Node has lost the annotation.
 			if now := string(n.UID) + string(b); err == nil && now != reported {
 				patch, _ := json.Marshal(map[string]any{"metadata": map[string]any{"uid": n.UID, "annotations": map[string]string{pki.CertificatesAnnotation: string(b)}}})

@@ -12,10 +12,10 @@ import (
 )
 
 // Check validates a parsed configuration against this host's resources and features. `noded join` fails on its errors.
-func Check(c config.Config) error { return check(c, nil) }
+func Check(c config.Config) error { return validateConfig(c, nil) }
 
-// check is Check for a host whose runtime keeps its images in imageDirs.
-func check(c config.Config, imageDirs []string) error {
+// validateConfig is Check for a host whose runtime keeps its images in imageDirs.
+func validateConfig(c config.Config, imageDirs []string) error {
 	capacity, _ := c.CapacityList() // checked when the file was read
 	reserved, _ := c.ReservedList()
 	k := withPodSettings(c, nodeagent.Config{})
@@ -39,9 +39,9 @@ func checkNodeName(c config.Config, name string) error {
 	return nil
 }
 
-// checkNextStart reads the configuration file as the next start would. It returns the keys that differ from the running
+// checkConfigForNextStart reads the configuration file as the next start would. It returns the keys that differ from the running
 // configuration, warnings about settings that cannot be applied, and any error that would prevent the start.
-func (d *daemon) checkNextStart() (changed []string, warnings, err error) {
+func (d *daemon) checkConfigForNextStart() (changed []string, warnings, err error) {
 	c, err := d.loadConfig()
 	if err != nil {
 		return nil, nil, err
@@ -50,7 +50,7 @@ func (d *daemon) checkNextStart() (changed []string, warnings, err error) {
 	if d.agent != nil {
 		imageDirs = d.agent.ImageDirs()
 	}
-	all := []error{c.Doubts, check(c, imageDirs)}
+	all := []error{c.Doubts, validateConfig(c, imageDirs)}
 	if nets := d.lastReportedCIDRs.Load(); nets != nil {
 		all = append(all, c.NetworkWarnings(*nets)...)
 	}

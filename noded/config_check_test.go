@@ -30,7 +30,7 @@ func TestCheckNextStart_ChangedFile(t *testing.T) {
 		"labels: {node-role.kubernetes.io/a: x}": {warning: "kubectl label node"},
 	} {
 		d := &daemon{nodeName: "n1", cfg: running, loadConfig: func() (config.Config, error) { return parse(text) }}
-		changed, warnings, err := d.checkNextStart()
+		changed, warnings, err := d.checkConfigForNextStart()
 		if !slices.Equal(changed, want.changed) || !errorMatches(warnings, want.warning) || !errorMatches(err, want.problem) {
 			t.Errorf("%q: got changed %v, warnings %v, error %v, want %+v", text, changed, warnings, err, want)
 		}

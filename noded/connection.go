@@ -182,7 +182,7 @@ func (d *daemon) serveConnectionVerdict(w http.ResponseWriter, r *http.Request) 
 
 // AskConnection asks the local noded whether the network policies allow a connection, and why.
 func AskConnection(ctx context.Context, from, to string) (c Connection, err error) {
-	resp, err := getFromSocket(ctx, "/connection?"+url.Values{"from": {from}, "to": {to}}.Encode())
+	resp, err := getFromStatusSocket(ctx, "/connection?"+url.Values{"from": {from}, "to": {to}}.Encode())
 	if err != nil {
 		return c, err
 	}

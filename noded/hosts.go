@@ -21,7 +21,7 @@ func (d *daemon) newNodeFailureDetector() (*alive.Watch, error) {
 	}
 	inf := d.nodeInformers.Core().V1().Nodes().Informer()
 	var syncHosts func()
-	syncHosts = coalesce(func() {
+	syncHosts = coalesceCalls(func() {
 		if !inf.HasSynced() { // the detector needs the complete list
 			syncHosts()
 			return
@@ -50,9 +50,9 @@ func (d *daemon) newNodeFailureDetector() (*alive.Watch, error) {
 	return w, err
 }
 
-// coalesce returns a trigger that calls f after 100 ms, once for all triggers in that time. At startup the informer
+// coalesceCalls returns a trigger that calls f after 100 ms, once for all triggers in that time. At startup the informer
 // delivers thousands of nodes one by one. Calls of f never overlap.
-func coalesce(f func()) func() {
+func coalesceCalls(f func()) func() {
 	var due atomic.Bool
 	var mu sync.Mutex
 	return func() {

@@ -9,7 +9,7 @@ import (
 func TestCoalesce_OneCallPerBurst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		calls := 0
-		trigger := coalesce(func() { calls++ })
+		trigger := coalesceCalls(func() { calls++ })
 		for range 5000 {
 			trigger()
 		}

@@ -51,7 +51,7 @@ func (c metricsTransport) WrappedRoundTripper() http.RoundTripper { return c.nex
 // clientMetrics returns the API request and certificate metrics. They use kubelet's names, so that existing alerts
 // work.
 func (d *daemon) clientMetrics() []prometheus.Collector {
-	out := []prometheus.Collector{d.requests.count, d.requests.duration}
+	out := []prometheus.Collector{d.apiRequestMetrics.count, d.apiRequestMetrics.duration}
 	for _, c := range []struct {
 		manager     *bootstrap.Manager
 		ttl, errors string

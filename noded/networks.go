@@ -104,7 +104,7 @@ func (d *daemon) refreshNetworks(ctx context.Context) error {
 
 // requestRestart returns errRestart, or the configuration error if noded.yaml would make the next start fail.
 func (d *daemon) requestRestart(why string, args ...any) error {
-	if _, _, err := d.checkNextStart(); err != nil {
+	if _, _, err := d.checkConfigForNextStart(); err != nil {
 		return err
 	}
 	d.log.Info(why+": restarting noded; pods keep running", args...)

@@ -23,8 +23,8 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 )
 
-// forbiddingPeer answers 403 to everything but /version.
-func forbiddingPeer(t *testing.T, build int) kubernetes.Interface {
+// clientReturningForbidden answers 403 to everything but /version.
+func clientReturningForbidden(t *testing.T, build int) kubernetes.Interface {
 	t.Helper()
 	client, err := kubernetes.NewForConfigAndClient(&rest.Config{Host: "http://peer"}, &http.Client{Transport: handlerTransport(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/version" {
@@ -61,7 +61,7 @@ func TestPolicies_ForbiddenFeedAdmitsPodsOnlyUnderTheFirstRelease(t *testing.T) 
 		{"the first release", 362, nil, true, "upgrade controld"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			peer := forbiddingPeer(t, tc.build)
+			peer := clientReturningForbidden(t, tc.build)
 			p, err := newNetworkPolicyGate(config.Config{StateDir: t.TempDir()}, "n1", peer, func() string { return "" }, slog.New(slog.DiscardHandler))
 			if err != nil {
 				t.Fatal(err)
@@ -95,7 +95,7 @@ func TestPolicies_ForbiddenFeedAdmitsPodsOnlyUnderTheFirstRelease(t *testing.T) 
 
 func TestNetworks_ForbiddenMeansUnsupportedOnlyInFirstRelease(t *testing.T) {
 	for build, want := range map[int]bool{362: true, 900: false} {
-		_, err := bootstrap.AskNetworks(t.Context(), forbiddingPeer(t, build).CoreV1().RESTClient())
+		_, err := bootstrap.AskNetworks(t.Context(), clientReturningForbidden(t, build).CoreV1().RESTClient())
 		if err == nil || errors.Is(err, bootstrap.ErrNetworksUnsupported) != want {
 			t.Errorf("build %d: got %v, want ErrNetworksUnsupported: %v", build, err, want)
 		}

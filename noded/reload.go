@@ -24,7 +24,7 @@ func (d *daemon) reload(ctx context.Context) {
 	}
 	old := d.config()
 	if level, err := next.Level(); err == nil {
-		d.level.Set(level)
+		d.logLevel.Set(level)
 	}
 	if need := config.NeedRestart(old, next); len(need) > 0 {
 		d.log.WarnContext(ctx, "these keys changed and need `systemctl restart noded` (pods keep running)", "keys", strings.Join(need, ", "))

@@ -69,7 +69,7 @@ func Run(ctx context.Context, cfg config.Config, load func() (config.Config, err
 type daemon struct {
 	loadConfig func() (config.Config, error)
 	log        *slog.Logger
-	level      *slog.LevelVar
+	logLevel   *slog.LevelVar
 
 	mu             sync.Mutex
 	cfg            config.Config
@@ -96,7 +96,7 @@ type daemon struct {
 	podNetwork           *network.Network
 	failureDetector      *alive.Watch
 	csi                  *csiDrivers
-	claims               *dra.Claims
+	draClaims            *dra.Claims
 	devices              *deviceManager
 	agent                *nodeagent.Agent
 	server               *server.Server
@@ -111,18 +111,18 @@ type daemon struct {
 
 	supply supplyState
 
-	requests              requestMetrics
+	apiRequestMetrics     requestMetrics
 	leaseResourceVersions chan string // resource versions of the Lease, for watchRevisionRollback
 }
 
 func newDaemon(cfg config.Config, load func() (config.Config, error)) (*daemon, error) {
-	d := &daemon{loadConfig: load, cfg: cfg, level: new(slog.LevelVar), configReloaded: make(chan struct{}, 1), proxyModeChanged: make(chan struct{}, 1), leaseResourceVersions: make(chan string, 1)}
+	d := &daemon{loadConfig: load, cfg: cfg, logLevel: new(slog.LevelVar), configReloaded: make(chan struct{}, 1), proxyModeChanged: make(chan struct{}, 1), leaseResourceVersions: make(chan string, 1)}
 	level, err := cfg.Level()
 	if err != nil {
 		return nil, err
 	}
-	d.level.Set(level)
-	d.log = journal.New(d.level)
+	d.logLevel.Set(level)
+	d.log = journal.New(d.logLevel)
 	slog.SetDefault(d.log)
 	kubelog.Redirect(d.log.With("from", "client").Handler())
 
@@ -173,8 +173,8 @@ func (d *daemon) initIdentity() error {
 	conf.QPS, conf.Burst = 200, 800
 	conf.Wrap(d.clock.Watch)
 	conf.Wrap(d.apiWrites.wrap)
-	d.requests = newRequestMetrics()
-	conf.Wrap(d.requests.wrap)
+	d.apiRequestMetrics = newRequestMetrics()
+	conf.Wrap(d.apiRequestMetrics.wrap)
 	if d.kube, err = kubernetes.NewForConfig(conf); err != nil {
 		return fmt.Errorf("create the API client: %w", err)
 	}
@@ -252,14 +252,14 @@ func (d *daemon) initComponents() error {
 	if d.csi, err = newCSIDrivers(kubeletRoot, d.nodeName, d.kube, d.clock.Now, d.log); err != nil {
 		return err
 	}
-	if d.claims, err = d.newDRAManager(reg); err != nil {
+	if d.draClaims, err = d.newDRAManager(reg); err != nil {
 		return err
 	}
 	shaper, err := d.newShaper()
 	if err != nil {
 		return err
 	}
-	if d.devices, err = d.initDeviceManager(d.claims.DynamicResources); err != nil {
+	if d.devices, err = d.initDeviceManager(d.draClaims.DynamicResources); err != nil {
 		return err
 	}
 	kinds, inUse := d.additionalVolumePlugins(cfg)
@@ -268,7 +268,7 @@ func (d *daemon) initComponents() error {
 		CgroupDriver: cfg.CgroupDriver, SandboxImage: cfg.SandboxImage, Capacity: capacity, SystemReserved: reserved, NodeLabels: cfg.Labels, NodeTaints: taints,
 		ClusterDomain: cfg.ClusterDomain, ClusterDNS: resolvers, DaemonPort: int32(cfg.Port), MaxPods: cfg.MaxPods, Sysctls: cfg.AllowedUnsafeSysctls,
 		HeartbeatClient: d.dedicatedClients.heartbeat, LeaseRenewed: d.onLeaseRenewed,
-		Volumes: kinds, VolumesInUse: inUse, KubeletPods: KubeletPods, Parts: []parts.Part{d.devices, d.claims, d.policy, shaper}, Network: d.podNetwork, Now: d.clock.Now, Logger: d.log, Registerer: reg,
+		Volumes: kinds, VolumesInUse: inUse, KubeletPods: KubeletPods, Parts: []parts.Part{d.devices, d.draClaims, d.policy, shaper}, Network: d.podNetwork, Now: d.clock.Now, Logger: d.log, Registerer: reg,
 	}))
 	if err != nil {
 		return err
@@ -306,7 +306,7 @@ func (d *daemon) initComponents() error {
 	return err
 }
 
-func (d *daemon) factories() []informers.SharedInformerFactory {
+func (d *daemon) informerFactories() []informers.SharedInformerFactory {
 	return []informers.SharedInformerFactory{d.nodeInformers, d.apiEndpointInformers, d.serviceInformers}
 }
 
@@ -360,7 +360,7 @@ func (d *daemon) updateAPIPeers(o any) {
 	if err := d.apiPeers.Update(peers.FromSlice(s)); err != nil {
 		d.log.Warn("cannot save the list of API peers", "err", err)
 	}
-	d.updateMirrors()
+	d.updateRegistryMirrors()
 }
 
 func (d *daemon) config() config.Config {
@@ -440,13 +440,13 @@ func (d *daemon) run(ctx context.Context) error {
 		watch.Names, watch.Own = d.dns, d.config().DNSAddress(d.startupCIDRs)
 		start("cluster DNS", d.dns.Run)
 	}
-	for _, f := range d.factories() {
+	for _, f := range d.informerFactories() {
 		f.Start(ctx.Done())
 	}
 	start("node agent", d.agent.Run)
 	start("graceful shutdown", forever(d.handleHostShutdown))
 	start("CSI drivers", forever(d.csi.run))
-	start("DRA drivers", forever(d.claims.Drivers.Run))
+	start("DRA drivers", forever(d.draClaims.Drivers.Run))
 	start("device plugins", forever(d.devices.run))
 	start("cluster CIDR watch", d.watchNetworks)
 	start("cluster revision watch", d.watchRevisionRollback)
@@ -489,7 +489,7 @@ func (d *daemon) run(ctx context.Context) error {
 	<-ctx.Done()
 	notifyStopping()
 	wg.Wait()
-	for _, f := range d.factories() {
+	for _, f := range d.informerFactories() {
 		f.Shutdown()
 	}
 	if err := context.Cause(ctx); err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, errRestart) {

@@ -136,7 +136,7 @@ func (d *daemon) status() Status {
 	s.Pressures, s.Absent = d.agent.Pressures(), text(d.agent.RegistrationError())
 	s.Heartbeat, s.Archives = text(d.agent.HeartbeatProblem()), d.agent.ImageProblems()
 	s.Static, s.Alone = d.agent.StaticProblems(), d.agent.OfflinePodCount()
-	changed, warnings, err := d.checkNextStart()
+	changed, warnings, err := d.checkConfigForNextStart()
 	s.Changed, s.Doubts, s.Configuration = changed, text(warnings), text(err)
 	s.Balancers, s.Balancing = d.l2Announcer.Addresses(), text(d.l2Announcer.Healthy())
 	s.Routers, s.Routing = d.bgp.Sessions(), strings.ReplaceAll(text(d.bgp.Healthy()), "\n", "; ")
@@ -212,7 +212,7 @@ func (d *daemon) serveStatus(ctx context.Context, l net.Listener) error {
 
 // GetStatus returns the status of the noded that runs on this host.
 func GetStatus(ctx context.Context) (s Status, err error) {
-	resp, err := getFromSocket(ctx, "/status")
+	resp, err := getFromStatusSocket(ctx, "/status")
 	if err != nil {
 		return s, err
 	}
@@ -220,8 +220,8 @@ func GetStatus(ctx context.Context) (s Status, err error) {
 	return s, json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&s)
 }
 
-// getFromSocket sends a GET request to the local status socket.
-func getFromSocket(ctx context.Context, path string) (*http.Response, error) {
+// getFromStatusSocket sends a GET request to the local status socket.
+func getFromStatusSocket(ctx context.Context, path string) (*http.Response, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	t := &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "unix", StatusSocket)

@@ -35,17 +35,17 @@ func (s *supplyState) Problem() string {
 	return s.mirrorConfigError
 }
 
-func mirrors(stateDir string) relay.Mirrors {
+func registryMirrors(stateDir string) relay.Mirrors {
 	paths := bootstrap.Paths{Root: stateDir}
 	return relay.Mirrors{File: relay.MirrorsFile, CA: paths.CA(), Client: paths.ClientCert()}
 }
 
 // ResetSupply removes the peers from containerd's registry mirror configuration.
-func ResetSupply() error { return mirrors("").Set(nil) }
+func ResetSupply() error { return registryMirrors("").Set(nil) }
 
-// updateMirrors configures the serving peers as containerd's registry mirrors if the supply has images. It changes
+// updateRegistryMirrors configures the serving peers as containerd's registry mirrors if the supply has images. It changes
 // nothing until a peer has reported whether there are any.
-func (d *daemon) updateMirrors() {
+func (d *daemon) updateRegistryMirrors() {
 	s := &d.supply
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -64,7 +64,7 @@ func (d *daemon) updateMirrors() {
 		all = relay.Nearest(d.apiPeers.Serving(), own, d.nodeName)
 	}
 	s.mirrorConfigError = ""
-	m := mirrors(d.config().StateDir)
+	m := registryMirrors(d.config().StateDir)
 	if n, err := d.nodeInformers.Core().V1().Nodes().Lister().Get(d.nodeName); err == nil {
 		m.Runtime = n.Status.NodeInfo.ContainerRuntimeVersion
 	}
@@ -78,7 +78,7 @@ func (d *daemon) updateMirrors() {
 func (d *daemon) runPackageUpgradeRelay(ctx context.Context) {
 	onNodeUpdate := func(o any) { // the mirror file's format depends on the containerd version
 		if n, ok := o.(*v1.Node); ok && n.Name == d.nodeName {
-			d.updateMirrors()
+			d.updateRegistryMirrors()
 		}
 	}
 	// AddEventHandler fails only while noded is stopping.
@@ -93,7 +93,7 @@ func (d *daemon) runPackageUpgradeRelay(ctx context.Context) {
 			d.supply.mu.Lock()
 			d.supply.imageStateKnown, d.supply.hasImages = true, w.Images
 			d.supply.mu.Unlock()
-			d.updateMirrors()
+			d.updateRegistryMirrors()
 			return w, nil
 		},
 		Tell: func(ctx context.Context, r upkeep.Report) error {

@@ -20,7 +20,7 @@ type fakePart struct {
 	callLog     *[]string
 }
 
-func (g fakePart) record(call string) error {
+func (g fakePart) recordCall(call string) error {
 	*g.callLog = append(*g.callLog, g.name+" "+call)
 	if g.failingCall == call {
 		return errors.New(g.name + " fails")
@@ -28,13 +28,13 @@ func (g fakePart) record(call string) error {
 	return nil
 }
 
-func (g fakePart) Prepare(context.Context, *v1.Pod) error { return g.record("prepare") }
+func (g fakePart) Prepare(context.Context, *v1.Pod) error { return g.recordCall("prepare") }
 
 func (g fakePart) Container(context.Context, *v1.Pod, *v1.Container, func(string) (string, bool)) (ContainerEdits, error) {
-	return ContainerEdits{Mounts: []*runtimeapi.Mount{{HostPath: g.name}}, CDI: []string{g.name}, Annotations: map[string]string{g.name: "yes"}}, g.record("container")
+	return ContainerEdits{Mounts: []*runtimeapi.Mount{{HostPath: g.name}}, CDI: []string{g.name}, Annotations: map[string]string{g.name: "yes"}}, g.recordCall("container")
 }
 
-func (g fakePart) Release(context.Context, types.UID) error { return g.record("release") }
+func (g fakePart) Release(context.Context, types.UID) error { return g.recordCall("release") }
 func (g fakePart) Pods() []types.UID                        { return g.pods }
 
 func TestList_CombinesParts(t *testing.T) {
@@ -58,7 +58,7 @@ func TestList_CombinesParts(t *testing.T) {
 }
 
 // A failed Prepare skips the later parts. A failed Release does not skip the other parts.
-func TestList_OnePartFails(t *testing.T) {
+func TestList_FailureStopsPrepareButNotRelease(t *testing.T) {
 	var log []string
 	a, b := fakePart{name: "a", failingCall: "prepare", callLog: &log}, fakePart{name: "b", failingCall: "release", callLog: &log}
 	l, ctx := List{a, b}, context.Background()

@@ -16,7 +16,7 @@ func toCPUSet(cpus []CPU) cpuset.CPUSet {
 	return cpuset.New(out...)
 }
 
-func cpusOf(grants []Grant) cpuset.CPUSet {
+func allocatedCPUs(grants []Grant) cpuset.CPUSet {
 	var out []int
 	for _, g := range grants {
 		out = append(out, g.CPUs...)
@@ -31,17 +31,17 @@ func filterCPUs(cpus []CPU, set cpuset.CPUSet) []CPU {
 
 // availableCPUs returns the CPUs that can be reused from the pod's init containers, and the unallocated CPUs.
 func (p *planner) availableCPUs() (reusable, free []CPU) {
-	own := cpusOf(p.earlierAllocations)
-	reusable = filterCPUs(p.cpus, own.Difference(cpusOf(p.runningAllocations())))
-	free = filterCPUs(p.cpus, p.Assignable().Difference(own).Difference(cpusOf(slices.Concat(p.Others...))))
+	own := allocatedCPUs(p.earlierAllocations)
+	reusable = filterCPUs(p.cpus, own.Difference(allocatedCPUs(p.runningAllocations())))
+	free = filterCPUs(p.cpus, p.Assignable().Difference(own).Difference(allocatedCPUs(slices.Concat(p.Others...))))
 	if p.FullCores {
-		free = p.wholeCores(free)
+		free = p.cpusOfWholeCores(free)
 	}
 	return reusable, free
 }
 
-// wholeCores returns the CPUs whose SMT siblings are all in cpus too.
-func (h *Host) wholeCores(cpus []CPU) []CPU {
+// cpusOfWholeCores returns the CPUs whose SMT siblings are all in cpus too.
+func (h *Host) cpusOfWholeCores(cpus []CPU) []CPU {
 	have := map[int]int{}
 	for _, c := range cpus {
 		have[c.Core]++
@@ -69,7 +69,7 @@ func (p *planner) cpuConstraints(n int) []numaConstraint {
 		fits: func(set Nodes) bool {
 			return countCPUsOnNUMANodes(reusable, set) == len(reusable) && len(reusable)+countCPUsOnNUMANodes(free, set) >= n
 		},
-		minNodes: p.bestNodeSet(func(set Nodes) bool { return countCPUsOnNUMANodes(p.cpus, set) >= n }).size(),
+		minNUMANodes: p.bestNUMANodeSet(func(set Nodes) bool { return countCPUsOnNUMANodes(p.cpus, set) >= n }).size(),
 	}}
 }
 
@@ -104,15 +104,15 @@ func (h *Host) selectCPUs(from []CPU, n int) []CPU {
 // topologyLevel maps a CPU to its NUMA node, socket, cache or core.
 type topologyLevel func(CPU) int
 
-func byNode(c CPU) int   { return c.Node }
-func bySocket(c CPU) int { return c.Socket }
-func byCache(c CPU) int  { return c.Cache }
-func byCore(c CPU) int   { return c.Core }
+func byNUMANode(c CPU) int { return c.Node }
+func bySocket(c CPU) int   { return c.Socket }
+func byCache(c CPU) int    { return c.Cache }
+func byCore(c CPU) int     { return c.Core }
 
 // topologyLevels returns the topology levels for packing CPUs, widest first.
 func (h *Host) topologyLevels() []topologyLevel {
-	out := []topologyLevel{byNode, bySocket}
-	if len(groupBy(h.cpus, byNode)) > len(groupBy(h.cpus, bySocket)) {
+	out := []topologyLevel{byNUMANode, bySocket}
+	if len(groupCPUsByLevel(h.cpus, byNUMANode)) > len(groupCPUsByLevel(h.cpus, bySocket)) {
 		slices.Reverse(out)
 	}
 	if h.AlignCaches {
@@ -121,8 +121,8 @@ func (h *Host) topologyLevels() []topologyLevel {
 	return append(out, byCore)
 }
 
-// groupBy groups CPUs by a topology level, largest group first and then by lowest ID.
-func groupBy(cpus []CPU, by topologyLevel) [][]CPU {
+// groupCPUsByLevel groups CPUs by a topology level, largest group first and then by lowest ID.
+func groupCPUsByLevel(cpus []CPU, by topologyLevel) [][]CPU {
 	m := map[int][]CPU{}
 	for _, c := range cpus {
 		m[by(c)] = append(m[by(c)], c)
@@ -138,12 +138,12 @@ func (h *Host) packCPUs(from []CPU, n int, levels []topologyLevel) []CPU {
 		return from[:n:n]
 	}
 	var got []CPU
-	all := groupBy(from, levels[0])
+	all := groupCPUsByLevel(from, levels[0])
 	for ; len(all[0]) < n; all = all[1:] {
 		got = append(got, all[0]...)
 		n -= len(all[0])
 	}
-	lacking := func(g []CPU) int { return max(n-n%h.maxThreadsPerCore-len(h.wholeCores(g)), 0) }
+	lacking := func(g []CPU) int { return max(n-n%h.maxThreadsPerCore-len(h.cpusOfWholeCores(g)), 0) }
 	enough, _ := partition(all, func(g []CPU) bool { return len(g) >= n })
 	best := slices.MinFunc(enough, func(a, b []CPU) int { return cmp.Or(cmp.Compare(lacking(a), lacking(b)), cmp.Compare(len(a), len(b))) })
 	return append(got, h.packCPUs(best, n, levels[1:])...)
@@ -158,7 +158,7 @@ func (h *Host) spreadCPUsAcrossNUMANodes(from []CPU, n int) []CPU {
 	if n%unit != 0 {
 		return nil
 	}
-	nodes, units := groupBy(from, byNode), n/unit
+	nodes, units := groupCPUsByLevel(from, byNUMANode), n/unit
 	for k := 1; k <= len(nodes); k++ {
 		var got []CPU
 		for i, cpus := range nodes[:k] {

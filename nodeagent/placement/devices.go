@@ -26,7 +26,7 @@ func DeviceIDs(devices []Device) []string {
 	return out
 }
 
-func devicesOf(grants []Grant, resource string) map[string]bool {
+func allocatedDeviceIDs(grants []Grant, resource string) map[string]bool {
 	out := map[string]bool{}
 	for _, g := range grants {
 		for _, d := range g.Devices[resource] {
@@ -39,7 +39,7 @@ func devicesOf(grants []Grant, resource string) map[string]bool {
 // availableDevices returns the healthy devices that can be reused from the pod's init containers, and the unallocated
 // ones.
 func (p *planner) availableDevices(resource string) (reusable, free []Device) {
-	others, own, running := devicesOf(slices.Concat(p.Others...), resource), devicesOf(p.earlierAllocations, resource), devicesOf(p.runningAllocations(), resource)
+	others, own, running := allocatedDeviceIDs(slices.Concat(p.Others...), resource), allocatedDeviceIDs(p.earlierAllocations, resource), allocatedDeviceIDs(p.runningAllocations(), resource)
 	unused, _ := partition(p.Stock[resource].Healthy, func(d Device) bool { return !others[d.ID] && !running[d.ID] })
 	return partition(unused, func(d Device) bool { return own[d.ID] })
 }
@@ -64,7 +64,7 @@ func (p *planner) deviceConstraints(resource string, n int) []numaConstraint {
 		fits: func(set Nodes) bool {
 			return count(reusable, set) == len(reusable) && len(reusable)+count(free, set) >= n
 		},
-		minNodes: p.bestNodeSet(func(set Nodes) bool { return count(all, set) >= n }).size(),
+		minNUMANodes: p.bestNUMANodeSet(func(set Nodes) bool { return count(all, set) >= n }).size(),
 	}}
 }
 

@@ -71,10 +71,10 @@ type Host struct {
 	threadsByCore     map[int]int // threads, by core
 	maxThreadsPerCore int         // threads of the largest core
 
-	numaNodes           Nodes
-	numaNodesWithMemory Nodes
-	memoryByNUMANode    map[int]Memory // allocatable memory by NUMA node
-	numaNodeSets        []Nodes        // all sets of NUMA nodes, in order of preference
+	numaNodes            Nodes
+	numaNodesWithMemory  Nodes
+	memoryByNUMANode     map[int]Memory // allocatable memory by NUMA node
+	numaSetsByPreference []Nodes        // all sets of NUMA nodes, in order of preference
 }
 
 // New returns a Host. If the policy does not fit the topology, the error names the key in noded.yaml.
@@ -92,7 +92,7 @@ func New(t Topology, p Policy) (*Host, error) {
 			h.memoryByNUMANode[n.ID] = maps.Clone(n.Memory)
 		}
 	}
-	if err := errors.Join(h.reserveCPUs(), h.reserveMemory(), h.enumerateNodeSets(t.Nodes)); err != nil {
+	if err := errors.Join(h.reserveCPUs(), h.reserveMemory(), h.enumerateNUMANodeSets(t.Nodes)); err != nil {
 		return nil, err
 	}
 	return h, nil
@@ -135,7 +135,7 @@ func (h *Host) reserveMemory() error {
 	return nil
 }
 
-func (h *Host) enumerateNodeSets(nodes []Node) error {
+func (h *Host) enumerateNUMANodeSets(nodes []Node) error {
 	switch limit := cmp.Or(h.MaxNodes, DefaultMaxNodes); {
 	case h.Alignment == None && !h.StaticMemory:
 		return nil
@@ -146,7 +146,7 @@ func (h *Host) enumerateNodeSets(nodes []Node) error {
 	}
 	distance := map[Nodes]int{}
 	for set := h.numaNodes; set != 0; set = (set - 1) & h.numaNodes {
-		h.numaNodeSets = append(h.numaNodeSets, set)
+		h.numaSetsByPreference = append(h.numaSetsByPreference, set)
 		for _, n := range nodes {
 			if h.Closest && set.has(n.ID) {
 				for _, other := range set.IDs() {
@@ -155,16 +155,16 @@ func (h *Host) enumerateNodeSets(nodes []Node) error {
 			}
 		}
 	}
-	slices.SortFunc(h.numaNodeSets, func(a, b Nodes) int {
+	slices.SortFunc(h.numaSetsByPreference, func(a, b Nodes) int {
 		return cmp.Or(cmp.Compare(a.size(), b.size()), cmp.Compare(distance[a], distance[b]), cmp.Compare(a, b))
 	})
 	return nil
 }
 
-// bestNodeSet returns the most preferred set of NUMA nodes that fits, or 0.
-func (h *Host) bestNodeSet(fits func(Nodes) bool) Nodes {
-	if i := slices.IndexFunc(h.numaNodeSets, fits); i >= 0 {
-		return h.numaNodeSets[i]
+// bestNUMANodeSet returns the most preferred set of NUMA nodes that fits, or 0.
+func (h *Host) bestNUMANodeSet(fits func(Nodes) bool) Nodes {
+	if i := slices.IndexFunc(h.numaSetsByPreference, fits); i >= 0 {
+		return h.numaSetsByPreference[i]
 	}
 	return 0
 }
@@ -179,7 +179,7 @@ func (h *Host) Assignable() cpuset.CPUSet {
 
 // Shared returns the shared CPU pool that remains after the given allocations.
 func (h *Host) Shared(grants []Grant) cpuset.CPUSet {
-	pool := h.allCPUs.Difference(cpusOf(grants))
+	pool := h.allCPUs.Difference(allocatedCPUs(grants))
 	if rest := pool.Difference(h.reservedCPUs); h.StrictReserve && !rest.IsEmpty() { // the shared pool must never be empty
 		return rest
 	}
@@ -201,7 +201,7 @@ func (h *Host) MemoryOn(nodes Nodes) Memory {
 // Revalidate returns a pod's allocations without the CPUs or the memory that this host and policy could not have
 // granted. It reports whether everything was kept.
 func (h *Host) Revalidate(pod []Grant) ([]Grant, bool) {
-	cpus := cpusOf(pod).IsSubsetOf(h.Assignable())
+	cpus := allocatedCPUs(pod).IsSubsetOf(h.Assignable())
 	memory := !slices.ContainsFunc(pod, func(g Grant) bool { return g.Nodes != 0 && (!h.StaticMemory || g.Nodes&^h.numaNodesWithMemory != 0) })
 	out := slices.Clone(pod)
 	for i := range out {

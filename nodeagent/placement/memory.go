@@ -54,17 +54,17 @@ func (p *planner) memoryConstraints(want Memory) []numaConstraint {
 		return nil
 	}
 	fits := p.memoryFits(want)
-	if p.bestNodeSet(fits) == 0 {
+	if p.bestNUMANodeSet(fits) == 0 {
 		return nil // not an alignment problem; takeMemory reports the error
 	}
-	return []numaConstraint{{resource: "memory", fits: fits, minNodes: p.bestNodeSet(func(set Nodes) bool { return p.MemoryOn(set).hasRoom(want, nil) }).size()}}
+	return []numaConstraint{{resource: "memory", fits: fits, minNUMANodes: p.bestNUMANodeSet(func(set Nodes) bool { return p.MemoryOn(set).hasRoom(want, nil) }).size()}}
 }
 
 func (p *planner) takeMemory(want Memory, affinity Nodes) (Nodes, error) {
 	fits := p.memoryFits(want)
-	set := p.bestNodeSet(func(set Nodes) bool { return affinity&^set == 0 && fits(set) })
+	set := p.bestNUMANodeSet(func(set Nodes) bool { return affinity&^set == 0 && fits(set) })
 	if set == 0 && p.Alignment <= BestEffort {
-		set = p.bestNodeSet(fits)
+		set = p.bestNUMANodeSet(fits)
 	}
 	if set == 0 {
 		return 0, admissionErrorf(ReasonUnexpected, "no NUMA node or group of nodes has enough free memory for %v", want)

@@ -108,9 +108,9 @@ func (p *planner) allocateForContainer(w ContainerRequest, affinity Nodes) (g Gr
 
 // numaConstraint is one resource's requirement on a container's NUMA nodes.
 type numaConstraint struct {
-	resource string
-	fits     func(Nodes) bool // given the current allocations
-	minNodes int              // number of NUMA nodes needed on an empty host
+	resource     string
+	fits         func(Nodes) bool // given the current allocations
+	minNUMANodes int              // number of NUMA nodes needed on an empty host
 }
 
 // chooseNUMAAffinity returns the NUMA nodes to allocate from, or 0 for any. As in kubelet, a set counts as minimal only if it is
@@ -129,14 +129,14 @@ func (p *planner) chooseNUMAAffinity(w ContainerRequest, subject string) (Nodes,
 	fits := func(set Nodes) bool {
 		return !slices.ContainsFunc(constraints, func(n numaConstraint) bool { return !n.fits(set) })
 	}
-	fewest := p.bestNodeSet(func(set Nodes) bool {
-		return (p.Alignment != SingleNode || set.size() == 1) && !slices.ContainsFunc(constraints, func(n numaConstraint) bool { return n.minNodes != set.size() }) && fits(set)
+	fewest := p.bestNUMANodeSet(func(set Nodes) bool {
+		return (p.Alignment != SingleNode || set.size() == 1) && !slices.ContainsFunc(constraints, func(n numaConstraint) bool { return n.minNUMANodes != set.size() }) && fits(set)
 	})
 	switch {
 	case fewest != 0:
 		return fewest, nil
 	case p.Alignment == BestEffort:
-		return p.bestNodeSet(fits), nil
+		return p.bestNUMANodeSet(fits), nil
 	}
 	var what []string
 	for _, n := range constraints {

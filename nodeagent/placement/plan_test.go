@@ -92,7 +92,7 @@ func formatPlan(grants []Grant, err error) string {
 	return strings.Join(out, "; ")
 }
 
-func TestPlan_SequentialPods(t *testing.T) {
+func TestPlan_AllocatesForPodsInSequence(t *testing.T) {
 	for name, c := range map[string]struct {
 		nodes  int
 		policy Policy
@@ -217,10 +217,10 @@ func TestPlan_NoDoubleAllocation(t *testing.T) {
 			busy := slices.Concat(req.Others...)
 			for i, g := range pod {
 				w, cpus := req.Wants[i], cpuset.New(g.CPUs...)
-				ok := cpus.Size() == w.CPUs && cpus.IsSubsetOf(h.Assignable().Difference(cpusOf(busy))) && len(devicesOf(pod[i:i+1], "gpu")) == w.Devices["gpu"]
+				ok := cpus.Size() == w.CPUs && cpus.IsSubsetOf(h.Assignable().Difference(allocatedCPUs(busy))) && len(allocatedDeviceIDs(pod[i:i+1], "gpu")) == w.Devices["gpu"]
 				near := g.Nodes
 				for _, d := range g.Devices["gpu"] {
-					ok = ok && !devicesOf(busy, "gpu")[d.ID]
+					ok = ok && !allocatedDeviceIDs(busy, "gpu")[d.ID]
 					near |= d.Nodes
 				}
 				for _, cpu := range g.CPUs {
@@ -234,7 +234,7 @@ func TestPlan_NoDoubleAllocation(t *testing.T) {
 					busy = append(busy, g)
 				}
 			}
-			if got, want := cpusOf(pod).Size(), peakRequest(req.Wants).CPUs; got != want {
+			if got, want := allocatedCPUs(pod).Size(), peakRequest(req.Wants).CPUs; got != want {
 				t.Fatalf("%+v holds %d CPUs, and the scheduler counts %d", pod, got, want)
 			}
 			req.Others = append(req.Others, pod)

@@ -71,7 +71,7 @@ func Read(sysfs fs.FS) (Topology, error) {
 	r := &sysfsReader{fs: sysfs}
 	nodes, nodeOf := r.readNUMANodes()
 	t := Topology{Nodes: nodes}
-	for _, id := range r.readList("devices/system/cpu/online").List() {
+	for _, id := range r.readCPUSet("devices/system/cpu/online").List() {
 		dir := "devices/system/cpu/cpu" + strconv.Itoa(id)
 		c := CPU{ID: id, Node: nodeOf[id], Core: r.lowestCPU(dir + "/topology/thread_siblings_list"), Socket: r.lowestCPU(dir + "/topology/core_siblings_list")}
 		c.Cache = c.Socket
@@ -100,7 +100,7 @@ func (r *sysfsReader) readNUMANodes() (nodes []Node, ofCPU map[int]int) {
 		return []Node{{}}, nil // a kernel without NUMA
 	}
 	ofCPU = map[int]int{}
-	ids := r.readList(all).List()
+	ids := r.readCPUSet(all).List()
 	for _, id := range ids {
 		dir := "devices/system/node/node" + strconv.Itoa(id)
 		n := Node{ID: id, Memory: r.readMemory(dir), Distance: map[int]int{}}
@@ -109,7 +109,7 @@ func (r *sysfsReader) readNUMANodes() (nodes []Node, ofCPU map[int]int) {
 				n.Distance[ids[i]] = int(r.parseInt(dir, d))
 			}
 		}
-		cpus := r.readList(dir + "/cpulist").List()
+		cpus := r.readCPUSet(dir + "/cpulist").List()
 		for _, cpu := range cpus {
 			ofCPU[cpu] = id
 		}
@@ -167,7 +167,7 @@ func (r *sysfsReader) parseInt(file, text string) int64 {
 	return n
 }
 
-func (r *sysfsReader) readList(file string) cpuset.CPUSet {
+func (r *sysfsReader) readCPUSet(file string) cpuset.CPUSet {
 	s, err := cpuset.Parse(r.readText(file))
 	r.recordErr(file, err)
 	return s
@@ -176,7 +176,7 @@ func (r *sysfsReader) readList(file string) cpuset.CPUSet {
 // lowestCPU returns the lowest CPU in a list file, for use as a group ID. The kernel's own core IDs repeat in each
 // socket.
 func (r *sysfsReader) lowestCPU(file string) int {
-	l := r.readList(file).List()
+	l := r.readCPUSet(file).List()
 	if len(l) == 0 {
 		r.recordErr(file, errors.New("no CPU is listed"))
 		return 0

@@ -46,34 +46,34 @@ const (
 
 // Registry watches a directory tree for registration sockets.
 type Registry struct {
-	dir      string
-	handlers map[string]Handler
-	log      *slog.Logger
+	dir                  string
+	handlersByPluginType map[string]Handler
+	log                  *slog.Logger
 
-	mu      sync.Mutex
-	builtin []Plugin
+	mu             sync.Mutex
+	builtinPlugins []Plugin
 
 	// Only Run's goroutine accesses these fields.
-	sockets       map[string]*socketWorker
-	unregistering map[string]chan struct{} // deleted sockets; each channel is closed once the plugin is unregistered
+	workersBySocketPath  map[string]*socketWorker
+	unregisterDoneByPath map[string]chan struct{} // deleted sockets; each channel is closed once the plugin is unregistered
 }
 
 // New returns a Registry that watches dir, which need not exist yet. handlers is keyed by plugin type.
 func New(dir string, handlers map[string]Handler, log *slog.Logger) *Registry {
-	r := &Registry{dir: dir, handlers: map[string]Handler{}, log: log, sockets: map[string]*socketWorker{}, unregistering: map[string]chan struct{}{}}
-	maps.Copy(r.handlers, handlers)
+	r := &Registry{dir: dir, handlersByPluginType: map[string]Handler{}, log: log, workersBySocketPath: map[string]*socketWorker{}, unregisterDoneByPath: map[string]chan struct{}{}}
+	maps.Copy(r.handlersByPluginType, handlers)
 	return r
 }
 
 // Handle sets the handler for a plugin type. Call it before Run.
-func (r *Registry) Handle(kind string, h Handler) { r.handlers[kind] = h }
+func (r *Registry) Handle(kind string, h Handler) { r.handlersByPluginType[kind] = h }
 
 // AddBuiltin adds a plugin that runs inside this process and serves its endpoint until the process exits. Call it
 // before Run.
 func (r *Registry) AddBuiltin(p Plugin) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.builtin = append(r.builtin, p)
+	r.builtinPlugins = append(r.builtinPlugins, p)
 }
 
 // Run registers and unregisters plugins until ctx is cancelled. It does not unregister them on exit, because the next
@@ -82,7 +82,7 @@ func (r *Registry) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	r.mu.Lock()
-	for _, p := range r.builtin {
+	for _, p := range r.builtinPlugins {
 		wg.Go(func() { r.registerBuiltin(ctx, p) })
 	}
 	r.mu.Unlock()
@@ -97,7 +97,7 @@ func (r *Registry) Run(ctx context.Context) {
 	t := time.NewTicker(rescanInterval)
 	defer t.Stop()
 	for {
-		r.scan(ctx, &wg, w)
+		r.scanSocketDir(ctx, &wg, w)
 		select {
 		case <-ctx.Done():
 			return
@@ -109,8 +109,8 @@ func (r *Registry) Run(ctx context.Context) {
 	}
 }
 
-// scan starts a worker for each new socket in the directory, and notifies the workers of recreated and deleted sockets.
-func (r *Registry) scan(ctx context.Context, wg *sync.WaitGroup, w *fsnotify.Watcher) {
+// scanSocketDir starts a worker for each new socket in the directory, and notifies the workers of recreated and deleted sockets.
+func (r *Registry) scanSocketDir(ctx context.Context, wg *sync.WaitGroup, w *fsnotify.Watcher) {
 	found, dirs := map[string]socketID{}, []string{}
 	if err := os.MkdirAll(r.dir, 0o750); err != nil {
 		r.log.Warn("plugins cannot register", "err", err)
@@ -145,26 +145,26 @@ func (r *Registry) scan(ctx context.Context, wg *sync.WaitGroup, w *fsnotify.Wat
 			addedWatch = !slices.Contains(watched, d) && w.Add(d) == nil || addedWatch
 		}
 	}
-	for path, done := range r.unregistering {
+	for path, done := range r.unregisterDoneByPath {
 		select {
 		case <-done:
-			delete(r.unregistering, path)
+			delete(r.unregisterDoneByPath, path)
 		default:
 		}
 	}
-	for path, s := range r.sockets {
+	for path, s := range r.workersBySocketPath {
 		if _, ok := found[path]; !ok {
 			close(s.socketCreated)
-			delete(r.sockets, path)
-			r.unregistering[path] = s.done
+			delete(r.workersBySocketPath, path)
+			r.unregisterDoneByPath[path] = s.done
 		}
 	}
 	for path, id := range found {
-		s := r.sockets[path]
+		s := r.workersBySocketPath[path]
 		if s == nil {
 			s = &socketWorker{registry: r, path: path, socketCreated: make(chan struct{}, 1), done: make(chan struct{})}
-			r.sockets[path] = s
-			previous := r.unregistering[path]
+			r.workersBySocketPath[path] = s
+			previous := r.unregisterDoneByPath[path]
 			wg.Go(func() {
 				defer close(s.done)
 				if previous != nil {
@@ -182,7 +182,7 @@ func (r *Registry) scan(ctx context.Context, wg *sync.WaitGroup, w *fsnotify.Wat
 		}
 	}
 	if addedWatch {
-		r.scan(ctx, wg, w) // find sockets that were created before the new watches
+		r.scanSocketDir(ctx, wg, w) // find sockets that were created before the new watches
 	}
 }
 
@@ -193,7 +193,7 @@ type socketID struct {
 }
 
 func (r *Registry) registerBuiltin(ctx context.Context, p Plugin) {
-	h := r.handlers[p.Type]
+	h := r.handlersByPluginType[p.Type]
 	for pause := initialBackoff; ; pause = min(2*pause, maxBackoff) {
 		err := h.Register(ctx, p)
 		if err == nil || ctx.Err() != nil {

@@ -51,7 +51,7 @@ func (s *socketWorker) run(ctx context.Context) {
 			if !exists {
 				if registered != nil {
 					s.registry.log.Info("plugin socket removed; unregistering the plugin", "plugin", registered.String())
-					s.registry.handlers[registered.Type].Unregister(ctx, *registered)
+					s.registry.handlersByPluginType[registered.Type].Unregister(ctx, *registered)
 				}
 				return
 			}
@@ -62,7 +62,7 @@ func (s *socketWorker) run(ctx context.Context) {
 		plugin, err := s.register(ctx)
 		if plugin != nil {
 			if registered != nil && (registered.Type != plugin.Type || registered.Name != plugin.Name) {
-				s.registry.handlers[registered.Type].Unregister(ctx, *registered)
+				s.registry.handlersByPluginType[registered.Type].Unregister(ctx, *registered)
 			}
 			registered = plugin
 		}
@@ -98,7 +98,7 @@ func (s *socketWorker) register(ctx context.Context) (*Plugin, error) {
 	if p.Endpoint == "" {
 		p.Endpoint = s.path
 	}
-	h := s.registry.handlers[p.Type]
+	h := s.registry.handlersByPluginType[p.Type]
 	if h == nil {
 		err = fmt.Errorf("plugin type %q is not supported by this node", p.Type)
 	} else {

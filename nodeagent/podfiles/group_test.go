@@ -17,7 +17,7 @@ import (
 
 const testGroup = 4242
 
-func groupOf(t *testing.T, path string) uint32 {
+func fileGID(t *testing.T, path string) uint32 {
 	t.Helper()
 	var st unix.Stat_t
 	if err := unix.Lstat(path, &st); err != nil {
@@ -27,7 +27,7 @@ func groupOf(t *testing.T, path string) uint32 {
 }
 
 // An NFS server with root_squash refuses chown, and the reading of private directories.
-func TestApplyFSGroup_ChownIsRefused(t *testing.T) {
+func TestApplyFSGroup_OnlyWarnsWhenChownIsRefused(t *testing.T) {
 	dir := t.TempDir()
 	if err := errors.Join(os.Chmod(filepath.Dir(dir), 0o755), os.Chmod(dir, 0o777), os.Mkdir(dir+"/private", 0o700)); err != nil {
 		t.Fatal(err)
@@ -68,7 +68,7 @@ func TestSetVolumeOwnership_OnRootMismatchResumesWalk(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, path := range []string{dir, deep, deep + "/file"} {
-		if got := groupOf(t, path); got != testGroup {
+		if got := fileGID(t, path); got != testGroup {
 			t.Errorf("%s: got group %d, want %d", filepath.Base(path), got, testGroup)
 		}
 	}

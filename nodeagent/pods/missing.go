@@ -38,8 +38,8 @@ func ReportedExit(s *v1.ContainerStatus) (exit int32, ok bool) {
 	return MissingExitCode, s.State.Running != nil || s.ContainerID != ""
 }
 
-// permanentlyMissing reports whether a main container is missing and its policy forbids another start.
-func (m *machine) permanentlyMissing(c *v1.Container) bool {
+// containerPermanentlyMissing reports whether a main container is missing and its policy forbids another start.
+func (m *machine) containerPermanentlyMissing(c *v1.Container) bool {
 	exit, ok := m.containerMissingFromRuntime(c.Name)
 	return ok && Final(m.in.Pod, c, exit)
 }

@@ -10,10 +10,10 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-// simulate applies Step's decisions to a simulated runtime until Step waits, and returns the containers that were
+// simulatePodSteps applies Step's decisions to a simulated runtime until Step waits, and returns the containers that were
 // started (+) and stopped (-). Containers whose name begins with "init" succeed at once. No agent state is kept between
 // steps.
-func simulate(t *testing.T, pod *v1.Pod, o *Observed, with func(*Input)) string {
+func simulatePodSteps(t *testing.T, pod *v1.Pod, o *Observed, with func(*Input)) string {
 	t.Helper()
 	var actions []string
 	for range 50 {
@@ -88,7 +88,7 @@ func TestStep_RestartAllContainersRule(t *testing.T) {
 		if c.exits != "" {
 			exitContainer(o, c.exits, c.code)
 		}
-		if got := simulate(t, pod, o, nil); got != c.want {
+		if got := simulatePodSteps(t, pod, o, nil); got != c.want {
 			t.Fatalf("%s exits with %d: got %q, want %q", c.exits, c.code, got, c.want)
 		}
 	}
@@ -99,24 +99,24 @@ func TestStep_SidecarExitAfterCompletionIgnoresRule(t *testing.T) {
 	pod.Spec.InitContainers[0].RestartPolicyRules = []v1.ContainerRestartRule{{Action: v1.ContainerRestartRuleActionRestartAllContainers,
 		ExitCodes: &v1.ContainerRestartRuleOnExitCodes{Operator: v1.ContainerRestartRuleOnExitCodesOpNotIn, Values: []int32{0}}}}
 	o := &Observed{Sandboxes: []Sandbox{{ID: "s", Ready: true}}}
-	simulate(t, pod, o, nil)
+	simulatePodSteps(t, pod, o, nil)
 	exitContainer(o, "side", 1)
-	if got := simulate(t, pod, o, nil); got != "-a0 +side1 +a1" {
+	if got := simulatePodSteps(t, pod, o, nil); got != "-a0 +side1 +a1" {
 		t.Fatalf("the sidecar fails: got %q, want all containers restarted", got)
 	}
 	exitContainer(o, "a", 0)
-	if got := simulate(t, pod, o, nil); got != "-side1 stop sandbox" {
+	if got := simulatePodSteps(t, pod, o, nil); got != "-side1 stop sandbox" {
 		t.Errorf("the main container completes: got %q, want the sidecar and sandbox stopped", got)
 	}
 }
 
 func TestStep_PauseStopsOnlyContainers(t *testing.T) {
 	pod, o := podWith(v1.RestartPolicyAlways, "s:side", "a"), &Observed{Sandboxes: []Sandbox{{ID: "s", Ready: true}}}
-	simulate(t, pod, o, nil)
-	if got := simulate(t, pod, o, func(in *Input) { in.Pause = &Stop{Since: in.Now, Grace: time.Second} }); got != "-a0 -side0" {
+	simulatePodSteps(t, pod, o, nil)
+	if got := simulatePodSteps(t, pod, o, func(in *Input) { in.Pause = &Stop{Since: in.Now, Grace: time.Second} }); got != "-a0 -side0" {
 		t.Errorf("paused: got %q, want both containers stopped", got)
 	}
-	if got := simulate(t, pod, o, nil); got != "+side1 +a1" {
+	if got := simulatePodSteps(t, pod, o, nil); got != "+side1 +a1" {
 		t.Errorf("after the pause: got %q, want both containers started", got)
 	}
 }
@@ -133,7 +133,7 @@ func TestStep_DiskPressureRemovesTerminatedContainers(t *testing.T) {
 		"evicted, no API":                   {func(in *Input) { in.Stop = &Stop{Since: t0, Reason: "Evicted"} }, 0},
 	} {
 		o := &Observed{Containers: []Container{{ID: "a0", Name: "a", State: Exited}}}
-		simulate(t, podWith(v1.RestartPolicyNever, "a"), o, func(in *Input) { in.DiskShort, in.Cleaned = true, true; c.with(in) })
+		simulatePodSteps(t, podWith(v1.RestartPolicyNever, "a"), o, func(in *Input) { in.DiskShort, in.Cleaned = true, true; c.with(in) })
 		if len(o.Containers) != c.left {
 			t.Errorf("%s: got %d containers, want %d", name, len(o.Containers), c.left)
 		}

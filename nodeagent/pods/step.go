@@ -205,7 +205,7 @@ func (m *machine) wantsSandbox() bool {
 	for i := range pod.Spec.Containers {
 		c := &pod.Spec.Containers[i]
 		last := m.in.Newest(c.Name)
-		if m.permanentlyMissing(c) {
+		if m.containerPermanentlyMissing(c) {
 			anyMain = true
 			continue
 		}
@@ -278,7 +278,7 @@ func (m *machine) containers(cur *Sandbox) Action {
 	for i := range pod.Spec.Containers {
 		c := &pod.Spec.Containers[i]
 		last := in.Newest(c.Name)
-		if m.permanentlyMissing(c) || last != nil && last.State != Created && (last.State != Exited || !m.again(c, last)) {
+		if m.containerPermanentlyMissing(c) || last != nil && last.State != Created && (last.State != Exited || !m.again(c, last)) {
 			continue
 		}
 		if a, ok := m.start(cur, c, last); ok {
@@ -292,7 +292,7 @@ func (m *machine) containers(cur *Sandbox) Action {
 func (m *machine) worked() bool {
 	for i := range m.in.Pod.Spec.Containers {
 		c := &m.in.Pod.Spec.Containers[i]
-		if m.permanentlyMissing(c) {
+		if m.containerPermanentlyMissing(c) {
 			continue
 		}
 		if last := m.in.Newest(c.Name); last == nil || last.State != Exited || m.again(c, last) {

@@ -87,7 +87,7 @@ func (p *Provider) Credentials(ctx context.Context, image string, account Accoun
 			return Logins{}, nil
 		}
 		if out.For != nil {
-			if req.ServiceAccountAnnotations, err = accountAnnotations(out.For, t); err != nil {
+			if req.ServiceAccountAnnotations, err = serviceAccountAnnotations(out.For, t); err != nil {
 				return Logins{}, err
 			}
 			if identity = fmt.Sprintf("%s %q", out.For.UID, req.ServiceAccountAnnotations); t.CacheType == config.TokenServiceAccountTokenCacheType {
@@ -98,7 +98,7 @@ func (p *Provider) Credentials(ctx context.Context, image string, account Accoun
 	registry, _, _ := strings.Cut(image, "/")
 	keys := []cacheKey{{protocol.ImagePluginCacheKeyType, image, identity}, {protocol.RegistryPluginCacheKeyType, registry, identity}, {protocol.GlobalPluginCacheKeyType, "", identity}}
 	// Concurrent identical requests share one execution, including its error. It continues if the first caller cancels.
-	flight := p.inFlightRequests.DoChan(image+" "+identity, func() (any, error) { return p.getOrFetch(context.WithoutCancel(ctx), keys, req) })
+	flight := p.inFlightRequests.DoChan(image+" "+identity, func() (any, error) { return p.getOrFetchCredentials(context.WithoutCancel(ctx), keys, req) })
 	select {
 	case r := <-flight:
 		out.ByServer = r.Val.(cacheEntry).credentials
@@ -108,12 +108,12 @@ func (p *Provider) Credentials(ctx context.Context, image string, account Accoun
 	}
 }
 
-// getOrFetch returns the cached entry for any of the keys, or runs the plugin and caches its response.
-func (p *Provider) getOrFetch(ctx context.Context, keys []cacheKey, req protocol.CredentialProviderRequest) (cacheEntry, error) {
-	if a, ok := p.cached(keys); ok {
+// getOrFetchCredentials returns the cached entry for any of the keys, or runs the plugin and caches its response.
+func (p *Provider) getOrFetchCredentials(ctx context.Context, keys []cacheKey, req protocol.CredentialProviderRequest) (cacheEntry, error) {
+	if a, ok := p.lookupCache(keys); ok {
 		return a, nil
 	}
-	resp, err := p.run(ctx, req)
+	resp, err := p.execPlugin(ctx, req)
 	if err != nil {
 		return cacheEntry{}, err
 	}
@@ -128,7 +128,7 @@ func (p *Provider) getOrFetch(ctx context.Context, keys []cacheKey, req protocol
 	return a, nil
 }
 
-func (p *Provider) cached(keys []cacheKey) (cacheEntry, bool) {
+func (p *Provider) lookupCache(keys []cacheKey) (cacheEntry, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	maps.DeleteFunc(p.cache, func(_ cacheKey, a cacheEntry) bool { return !time.Now().Before(a.expiresAt) })
@@ -140,7 +140,7 @@ func (p *Provider) cached(keys []cacheKey) (cacheEntry, bool) {
 	return cacheEntry{}, false
 }
 
-func accountAnnotations(sa *v1.ServiceAccount, t *config.ServiceAccountTokenAttributes) (map[string]string, error) {
+func serviceAccountAnnotations(sa *v1.ServiceAccount, t *config.ServiceAccountTokenAttributes) (map[string]string, error) {
 	out := map[string]string{}
 	for _, key := range slices.Concat(t.RequiredServiceAccountAnnotationKeys, t.OptionalServiceAccountAnnotationKeys) {
 		if value, ok := sa.Annotations[key]; ok {
@@ -152,9 +152,9 @@ func accountAnnotations(sa *v1.ServiceAccount, t *config.ServiceAccountTokenAttr
 	return out, nil
 }
 
-// run executes the plugin. Error messages omit its output, because they appear in pod events, which users other than
+// execPlugin executes the plugin. Error messages omit its output, because they appear in pod events, which users other than
 // the host's administrator can read.
-func (p *Provider) run(ctx context.Context, req protocol.CredentialProviderRequest) (resp protocol.CredentialProviderResponse, err error) {
+func (p *Provider) execPlugin(ctx context.Context, req protocol.CredentialProviderRequest) (resp protocol.CredentialProviderResponse, err error) {
 	in, err := json.Marshal(req)
 	if err != nil {
 		return resp, err

@@ -28,8 +28,8 @@ const (
 	workDirPrefix = ".unfinished-"
 )
 
-// checkpoint writes a running container's memory and files to an archive on the host. Its status codes are kubelet's.
-func (s *Server) checkpoint(w http.ResponseWriter, r *http.Request) {
+// handleCheckpoint writes a running container's memory and files to an archive on the host. Its status codes are kubelet's.
+func (s *Server) handleCheckpoint(w http.ResponseWriter, r *http.Request) {
 	p, err := s.pod(r)
 	if err != nil {
 		writeError(w, err)

@@ -53,7 +53,7 @@ func readLog(t *testing.T, n *node, runtime internalapi.RuntimeService, path str
 	return err
 }
 
-func TestFollowedLog_RuntimeRestarts(t *testing.T) {
+func TestFollowedLog_ContinuesAfterRuntimeRestart(t *testing.T) {
 	n := newNode(t)
 	runtime := &restartingRuntime{fakeRuntime: n.rt}
 	if err := readLog(t, n, runtime, "/containerLogs/default/web/main?follow=true"); err != nil || runtime.calls.Load() < 3 {

@@ -118,7 +118,7 @@ func (s *Server) routes() {
 	}
 	m.HandleFunc("POST /run/{namespace}/{pod}/{container}", s.run)
 	m.HandleFunc("POST /run/{namespace}/{pod}/{uid}/{container}", s.run)
-	m.HandleFunc("POST /checkpoint/{namespace}/{pod}/{container}", s.checkpoint)
+	m.HandleFunc("POST /checkpoint/{namespace}/{pod}/{container}", s.handleCheckpoint)
 	m.HandleFunc("GET /containerLogs/{namespace}/{pod}/{container}", s.containerLogs)
 	m.HandleFunc("GET /pods", s.pods)
 	m.HandleFunc("GET /pods/", s.pods)

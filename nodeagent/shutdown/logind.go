@@ -143,7 +143,7 @@ func (l logindClient) acquireInhibitorLock(ctx context.Context) (release func(),
 	return func() { _ = syscall.Close(int(fd)) }, nil
 }
 
-func (l logindClient) maxDelay() (time.Duration, error) {
+func (l logindClient) maxInhibitDelay() (time.Duration, error) {
 	var micro uint64
 	if err := l.bus.Object(logindService, logindPath).StoreProperty(managerInterface+".InhibitDelayMaxUSec", &micro); err != nil {
 		return 0, fmt.Errorf("read logind's InhibitDelayMaxUSec: %w", err)
@@ -153,7 +153,7 @@ func (l logindClient) maxDelay() (time.Duration, error) {
 
 // ensureShutdownDelay tries to raise logind's shutdown delay to at least want, and returns the delay in effect.
 func (l logindClient) ensureShutdownDelay(ctx context.Context, want time.Duration) (time.Duration, error) {
-	have, err := l.maxDelay()
+	have, err := l.maxInhibitDelay()
 	if err != nil || have >= want {
 		return have, err
 	}
@@ -168,7 +168,7 @@ func (l logindClient) ensureShutdownDelay(ctx context.Context, want time.Duratio
 	if reload.Err != nil {
 		return 0, fmt.Errorf("reload logind to apply %s: %w", logindDropInPath, reload.Err)
 	}
-	for end := time.Now().Add(2 * time.Second); err == nil && have < want && time.Now().Before(end); have, err = l.maxDelay() {
+	for end := time.Now().Add(2 * time.Second); err == nil && have < want && time.Now().Before(end); have, err = l.maxInhibitDelay() {
 		time.Sleep(50 * time.Millisecond) // logind does not signal the end of a reload.
 	}
 	return have, err

@@ -41,7 +41,7 @@ type Dir struct {
 // Scan returns the directory's manifests. It parses changed files only once they have been stable for two scans,
 // because a partly written file can look valid. changed reports whether it parsed them.
 func (d *Dir) Scan() (m Manifests, changed bool) {
-	files, state, err := d.list()
+	files, state, err := d.listManifestFiles()
 	stable := state == d.lastScanFingerprint
 	d.lastScanFingerprint = state
 	if d.cached != nil && (state == d.lastParseFingerprint || !stable) {
@@ -53,7 +53,7 @@ func (d *Dir) Scan() (m Manifests, changed bool) {
 	}
 	fileOf := map[string]string{} // file name by pod namespace and name
 	for _, name := range slices.Sorted(maps.Keys(files)) {
-		list, err := d.parse(name, files[name])
+		list, err := d.parseManifestFile(name, files[name])
 		for _, p := range list {
 			id := p.Namespace + "/" + p.Name
 			if other, duplicate := fileOf[id]; duplicate {
@@ -70,9 +70,9 @@ func (d *Dir) Scan() (m Manifests, changed bool) {
 	return m, true
 }
 
-// list returns the manifest files, with a nil FileInfo for a dangling symlink. It skips hidden files and the backups
+// listManifestFiles returns the manifest files, with a nil FileInfo for a dangling symlink. It skips hidden files and the backups
 // that editors and dpkg leave.
-func (d *Dir) list() (files map[string]fs.FileInfo, state string, err error) {
+func (d *Dir) listManifestFiles() (files map[string]fs.FileInfo, state string, err error) {
 	if d.Path == "" {
 		return nil, "", nil
 	}
@@ -99,7 +99,7 @@ func (d *Dir) list() (files map[string]fs.FileInfo, state string, err error) {
 	return files, state, nil
 }
 
-func (d *Dir) parse(name string, fi fs.FileInfo) ([]*v1.Pod, error) {
+func (d *Dir) parseManifestFile(name string, fi fs.FileInfo) ([]*v1.Pod, error) {
 	switch {
 	case fi == nil || !fi.Mode().IsRegular():
 		return nil, errors.New("not a regular file or a symlink to one")

@@ -22,8 +22,8 @@ const (
 // label.
 func CAdvisor(n *Node) []*dto.MetricFamily {
 	var p metricSet
-	p.add("container_scrape_error", "1 if a part of the node could not be measured.", nil, boolValue(n == nil || n.Lack != nil))
-	p.add("machine_scrape_error", "1 if the machine could not be measured.", nil, boolValue(n == nil))
+	p.add("container_scrape_error", "1 if a part of the node could not be measured.", nil, boolToFloat(n == nil || n.Lack != nil))
+	p.add("machine_scrape_error", "1 if the machine could not be measured.", nil, boolToFloat(n == nil))
 	if n == nil {
 		return p.sorted()
 	}

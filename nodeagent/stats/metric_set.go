@@ -58,7 +58,7 @@ func (p *metricSet) sorted() []*dto.MetricFamily {
 
 func unixSeconds(t time.Time) float64 { return float64(t.UnixMilli()) / 1e3 }
 
-func boolValue(b bool) float64 {
+func boolToFloat(b bool) float64 {
 	if b {
 		return 1
 	}

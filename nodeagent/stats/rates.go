@@ -28,8 +28,8 @@ type cpuSample struct {
 	cpuTime time.Duration
 }
 
-// baseline returns the newest snapshot whose age is a valid rate window.
-func (r *rateTracker) baseline(now time.Time) (cpuSnapshot, bool) {
+// baselineSnapshot returns the newest snapshot whose age is a valid rate window.
+func (r *rateTracker) baselineSnapshot(now time.Time) (cpuSnapshot, bool) {
 	for _, m := range []cpuSnapshot{r.newer, r.older} {
 		if age := now.Sub(m.takenAt); age >= minRateWindow && age <= maxRateWindow {
 			return m, true
@@ -42,7 +42,7 @@ func (r *rateTracker) baseline(now time.Time) (cpuSnapshot, bool) {
 func (r *rateTracker) hasBaseline() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	m, ok := r.baseline(time.Now())
+	m, ok := r.baselineSnapshot(time.Now())
 	return ok && time.Since(m.takenAt) < maxRateWindow-runtimeTimeout
 }
 
@@ -50,7 +50,7 @@ func (r *rateTracker) hasBaseline() bool {
 func (r *rateTracker) setCPURates(n *Node) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	base, _ := r.baseline(n.At)
+	base, _ := r.baselineSnapshot(n.At)
 	now := cpuSnapshot{takenAt: n.At, samplesByCgroup: map[string]cpuSample{}}
 	for g := range n.allCgroups {
 		prev, ok := base.samplesByCgroup[g.Path]

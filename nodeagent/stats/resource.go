@@ -6,7 +6,7 @@ import dto "github.com/prometheus/client_model/go"
 // does: https://kubernetes.io/docs/reference/instrumentation/node-metrics. n is nil if the measurement failed.
 func Resource(n *Node) []*dto.MetricFamily {
 	var p metricSet
-	p.add("resource_scrape_error", "1 if the node could not be measured.", nil, boolValue(n == nil))
+	p.add("resource_scrape_error", "1 if the node could not be measured.", nil, boolToFloat(n == nil))
 	if n == nil {
 		return p.sorted()
 	}

@@ -20,7 +20,7 @@ func pod(change func(*v1.PodSpec, *v1.Container)) *v1.Pod {
 	return p
 }
 
-func sysctls(t *testing.T, unsafe ...string) Sysctls {
+func newSysctlAllowlist(t *testing.T, unsafe ...string) Sysctls {
 	t.Helper()
 	s, err := AllowSysctls(unsafe)
 	if err != nil {
@@ -81,7 +81,7 @@ func TestRefuse_UsesKubeletReasons(t *testing.T) {
 		if h.GroupsPolicy == nil {
 			h.GroupsPolicy = func() bool { return false }
 		}
-		h.Sysctls = sysctls(t)
+		h.Sysctls = newSysctlAllowlist(t)
 		got := ""
 		if r := Refuse(pod(c.change), h); r != nil {
 			got = r.Reason + " " + r.Message
@@ -124,7 +124,7 @@ func TestSysctls_Allowlist(t *testing.T) {
 		if c.host != nil {
 			c.host(&p.Spec)
 		}
-		r := Refuse(p, Host{Sysctls: sysctls(t, unsafe...)})
+		r := Refuse(p, Host{Sysctls: newSysctlAllowlist(t, unsafe...)})
 		switch {
 		case c.want == "" && r != nil:
 			t.Errorf("%s with %q allowed: got %v, want no refusal", c.name, c.allow, r)

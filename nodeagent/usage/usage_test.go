@@ -23,19 +23,19 @@ func must(t *testing.T, errs ...error) {
 	}
 }
 
-func mountAt(t *testing.T, dir, options string) {
+func mountTmpfs(t *testing.T, dir, options string) {
 	t.Helper()
 	must(t, os.MkdirAll(dir, 0o755), unix.Mount("tmpfs", dir, "tmpfs", 0, options))
 	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
 }
 
-func TestCount_LinksHolesAndMounts(t *testing.T) {
+func TestCount_DoesNotOvercountLinksHolesOrMounts(t *testing.T) {
 	dir := t.TempDir()
-	mountAt(t, dir, "") // tmpfs allocates in pages, so the usage is predictable
+	mountTmpfs(t, dir, "") // tmpfs allocates in pages, so the usage is predictable
 	mib := make([]byte, 1<<20)
 	must(t, os.MkdirAll(dir+"/a/b", 0o755), os.WriteFile(dir+"/a/b/file", mib, 0o600), os.Link(dir+"/a/b/file", dir+"/a/again"), os.Link(dir+"/a/b/file", dir+"/third"),
 		os.Symlink("/", dir+"/link"), os.WriteFile(dir+"/holes", nil, 0o600), os.Truncate(dir+"/holes", 1<<40))
-	mountAt(t, dir+"/other", "")
+	mountTmpfs(t, dir+"/other", "")
 	must(t, os.WriteFile(dir+"/other/file", mib, 0o600))
 	got, err := Count(t.Context(), dir, 0)
 	// The six inodes are dir, a, b, the file, the symlink and the sparse file. The mount on "other" is excluded.
@@ -51,9 +51,9 @@ func TestCount_LinksHolesAndMounts(t *testing.T) {
 }
 
 // A walk of a large tree pauses between batches and then checks for cancellation.
-func TestCount_Cancelled(t *testing.T) {
+func TestCount_StopsWhenCancelled(t *testing.T) {
 	dir := t.TempDir()
-	mountAt(t, dir, "")
+	mountTmpfs(t, dir, "")
 	for i := range filesPerBatch + 10 {
 		must(t, os.Mkdir(filepath.Join(dir, string(rune('a'+i%26))+time.Duration(i).String()), 0o700))
 	}
@@ -69,8 +69,8 @@ func TestCount_Cancelled(t *testing.T) {
 
 func TestSpace_LocalFileSystem(t *testing.T) {
 	dir := t.TempDir()
-	mountAt(t, dir+"/v", "size=8m,nr_inodes=100")
-	mountAt(t, dir+"/v/inner", "size=1m")
+	mountTmpfs(t, dir+"/v", "size=8m,nr_inodes=100")
+	mountTmpfs(t, dir+"/v/inner", "size=1m")
 	must(t, os.WriteFile(dir+"/v/f", make([]byte, 1<<20), 0o600))
 	s, err := Space(t.Context(), dir+"/v")
 	if err != nil || s.Capacity != 8<<20 || s.Used != 1<<20 || s.Available != 7<<20 || s.Inodes != 100 || s.InodesFree+s.InodesUsed != 100 {
@@ -79,7 +79,7 @@ func TestSpace_LocalFileSystem(t *testing.T) {
 }
 
 // Space must not hang on an unresponsive file system, simulated here by a FUSE mount without a server.
-func TestSpace_HungFileSystem(t *testing.T) {
+func TestSpace_TimesOutOnHungFileSystem(t *testing.T) {
 	fuse, err := os.OpenFile("/dev/fuse", os.O_RDWR, 0)
 	must(t, err)
 	defer fuse.Close() // unblocks pending requests

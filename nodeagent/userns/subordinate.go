@@ -18,7 +18,7 @@ const subIDUser = "kubelet"
 // readSubordinateIDs returns the ID pool for pods and the ranges of other users, from subuid(5) and subgid(5).
 func readSubordinateIDs(etc string) (pool Range, others []Range, err error) {
 	names := []string{subIDUser}
-	users, err := readColonFile(filepath.Join(etc, "passwd"))
+	users, err := readColonSeparatedFile(filepath.Join(etc, "passwd"))
 	if err != nil {
 		return Range{}, nil, err
 	}
@@ -30,7 +30,7 @@ func readSubordinateIDs(etc string) (pool Range, others []Range, err error) {
 	var own [2][]Range
 	for i, name := range []string{"subuid", "subgid"} {
 		path := filepath.Join(etc, name)
-		lines, err := readColonFile(path)
+		lines, err := readColonSeparatedFile(path)
 		if err != nil {
 			return Range{}, nil, err
 		}
@@ -61,8 +61,8 @@ func readSubordinateIDs(etc string) (pool Range, others []Range, err error) {
 	return pool, others, nil
 }
 
-// readColonFile returns the first three colon-separated fields of each line. A missing file has no rows.
-func readColonFile(path string) (rows [][3]string, err error) {
+// readColonSeparatedFile returns the first three colon-separated fields of each line. A missing file has no rows.
+func readColonSeparatedFile(path string) (rows [][3]string, err error) {
 	b, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("IDs for user namespaces: %w", err)

@@ -14,10 +14,10 @@ func TestWriteAtomically_UncleanPaths(t *testing.T) {
 			dir, files := t.TempDir(), map[string]file{path: {data: []byte("content"), mode: 0o644}}
 			var versions [2]string
 			for i := range versions {
-				check(t, writeAtomically(dir, files, nil, nil))
+				requireNoErrors(t, writeAtomically(dir, files, nil, nil))
 				var err error
 				versions[i], err = os.Readlink(filepath.Join(dir, dataLink))
-				check(t, err)
+				requireNoErrors(t, err)
 			}
 			if got := read(t, filepath.Join(dir, path)); got != "content" {
 				t.Errorf("got %q, want content", got)

@@ -31,7 +31,7 @@ func TestRelease_AfterCrashDuringSetup(t *testing.T) {
 		for _, started := range []bool{false, true} {
 			t.Run(fmt.Sprintf("after %d, started %v", last, started), func(t *testing.T) {
 				r, data, image := newRig(t), t.TempDir(), t.TempDir()
-				write(t, data+"/precious")
+				writeTestFile(t, data+"/precious")
 				r.objects.sec["s"] = map[string][]byte{"k": []byte("x")}
 				r.claim(t, "c", v1.PersistentVolumeSource{Local: &v1.LocalVolumeSource{Path: data}})
 				s := r.addFakeNFS(t)
@@ -56,7 +56,7 @@ func TestRelease_AfterCrashDuringSetup(t *testing.T) {
 				r.kinds[len(r.kinds)-1] = crashingPlugin{s}
 				err := r.Prepare(ctx, p)
 				if started {
-					_, err = r.Container(ctx, p, &p.Spec.Containers[0], noVariables)
+					_, err = r.Container(ctx, p, &p.Spec.Containers[0], emptyEnvLookup)
 				}
 				if err == nil {
 					t.Fatal("got no error, want the simulated crash")

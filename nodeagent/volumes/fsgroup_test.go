@@ -15,7 +15,7 @@ func TestFSGroup_ReadOnlyClaimIsNotChanged(t *testing.T) {
 	p := pod(claimVolume("c"))
 	p.Spec.Volumes[0].PersistentVolumeClaim.ReadOnly = true
 	p.Spec.SecurityContext = &v1.PodSecurityContext{FSGroup: new(int64(1001))}
-	check(t, r.Prepare(t.Context(), p))
+	requireNoErrors(t, r.Prepare(t.Context(), p))
 	var st unix.Stat_t
 	if err := unix.Stat(data, &st); err != nil || st.Gid != 0 {
 		t.Errorf("got group %d, %v, want 0", st.Gid, err)
@@ -30,7 +30,7 @@ func TestSupplementalGroups_AnnotationOfThePersistentVolume(t *testing.T) {
 		pv.Annotations = map[string]string{"pv.beta.kubernetes.io/gid": value}
 		must(r.client.CoreV1().PersistentVolumes().Update(t.Context(), pv, metav1.UpdateOptions{}))
 		p := pod(claimVolume("c"))
-		check(t, r.Prepare(t.Context(), p))
+		requireNoErrors(t, r.Prepare(t.Context(), p))
 		if got := r.SupplementalGroups(p, []int64{5}); !slices.Equal(got, want) {
 			t.Errorf("annotation %q: got groups %v, want %v", value, got, want)
 		}

@@ -16,7 +16,7 @@ import (
 
 func TestMain(m *testing.M) { mountstest.Main(m) }
 
-func noVariables(string) (string, bool) { return "", false }
+func emptyEnvLookup(string) (string, bool) { return "", false }
 
 // mountHostDisk mounts a file system with one file on dir, as an operator would.
 func mountHostDisk(t *testing.T, dir string) {
@@ -28,10 +28,10 @@ func mountHostDisk(t *testing.T, dir string) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = unix.Unmount(dir, unix.MNT_DETACH) })
-	write(t, dir+"/precious")
+	writeTestFile(t, dir+"/precious")
 }
 
-func write(t *testing.T, path string) {
+func writeTestFile(t *testing.T, path string) {
 	t.Helper()
 	if err := os.WriteFile(path, []byte("x"), 0o644); err != nil {
 		t.Fatal(err)
@@ -69,7 +69,7 @@ func (r *rig) setUpContainerVolumes(t *testing.T, p *v1.Pod) string {
 	if err := r.Prepare(context.Background(), p); err != nil {
 		t.Fatal(err)
 	}
-	ms, err := r.Mounts(context.Background(), p, &p.Spec.Containers[0], noVariables)
+	ms, err := r.Mounts(context.Background(), p, &p.Spec.Containers[0], emptyEnvLookup)
 	if err != nil || len(ms) != 1 {
 		t.Fatalf("got mounts %v, %v, want exactly one", ms, err)
 	}
@@ -91,7 +91,7 @@ func TestRelease_PreservesHostFiles(t *testing.T) {
 		"tab and newline":      func(top string) (string, error) { return top + "/a\tb\nc/pods", nil },
 		"backslash":            func(top string) (string, error) { return top + `/a\040b\/pods`, nil },
 		"unclean path":         func(top string) (string, error) { return top + "//x/../pods/", os.Mkdir(top+"/x", 0o755) },
-		"separate file system": func(top string) (string, error) { return top + "/own/pods", mountAt(top + "/own") },
+		"separate file system": func(top string) (string, error) { return top + "/own/pods", mkdirAndMountTmpfs(top + "/own") },
 	} {
 		for kind, volume := range hostVolumeCases {
 			t.Run(name+"/"+kind, func(t *testing.T) {
@@ -107,7 +107,7 @@ func TestRelease_PreservesHostFiles(t *testing.T) {
 				if err := os.Mkdir(data, 0o755); err != nil {
 					t.Fatal(err)
 				}
-				write(t, data+"/precious")
+				writeTestFile(t, data+"/precious")
 				mountHostDisk(t, data+"/db")
 				p := volume(t, r, data)
 				for range 3 { // restarts of the container, and of noded
@@ -143,7 +143,7 @@ func firstError(errs ...error) error {
 	return nil
 }
 
-func mountAt(dir string) error {
+func mkdirAndMountTmpfs(dir string) error {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return err
 	}

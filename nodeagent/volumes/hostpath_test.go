@@ -47,7 +47,7 @@ func TestHostPath_MissingSocket(t *testing.T) {
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := r.Mounts(context.Background(), p, &p.Spec.Containers[0], noVariables); err == nil || !strings.Contains(err.Error(), path+" is not a socket file") {
+	if _, err := r.Mounts(context.Background(), p, &p.Spec.Containers[0], emptyEnvLookup); err == nil || !strings.Contains(err.Error(), path+" is not a socket file") {
 		t.Errorf("got %v, want a failed hostPath type check", err)
 	}
 	if _, err := os.Lstat(path); !os.IsNotExist(err) {

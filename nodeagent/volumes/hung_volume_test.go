@@ -42,7 +42,7 @@ func TestSubPath_CancelOnHungVolume(t *testing.T) {
 	p.Spec.Containers[0].VolumeMounts[0].SubPath = "sub"
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
-	if _, err := r.Mounts(ctx, p, &p.Spec.Containers[0], noVariables); !errors.Is(err, context.DeadlineExceeded) {
+	if _, err := r.Mounts(ctx, p, &p.Spec.Containers[0], emptyEnvLookup); !errors.Is(err, context.DeadlineExceeded) {
 		t.Error(err)
 	}
 }

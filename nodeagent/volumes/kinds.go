@@ -21,8 +21,8 @@ func (m *Manager) findPlugin(v *kind.Volume) kind.Kind {
 	return nil
 }
 
-// describeVolume returns the description of a pod's volume that plugins receive, without its PV and PVC.
-func (m *Manager) describeVolume(pod *v1.Pod, v *v1.Volume) *kind.Volume {
+// newPluginVolume returns the description of a pod's volume that plugins receive, without its PV and PVC.
+func (m *Manager) newPluginVolume(pod *v1.Pod, v *v1.Volume) *kind.Volume {
 	out := &kind.Volume{Pod: pod, Name: v.Name, Dir: m.volumeDir(pod.UID, v.Name), Warn: func(reason, message string) { m.warn(pod, reason, message) }}
 	if m.Note != nil {
 		out.Note = func(reason, message string) {
@@ -42,7 +42,7 @@ func (m *Manager) describeVolume(pod *v1.Pod, v *v1.Volume) *kind.Volume {
 
 // refreshPluginVolume refreshes a volume if its plugin is a kind.Refresher.
 func (m *Manager) refreshPluginVolume(ctx context.Context, pod *v1.Pod, v *v1.Volume) error {
-	vol := m.describeVolume(pod, v)
+	vol := m.newPluginVolume(pod, v)
 	if claimed(v) {
 		if !m.anyPluginSupportsRefresh() {
 			return nil

@@ -188,7 +188,7 @@ func TestContainer_VolumeMode(t *testing.T) {
 				ctr.VolumeMounts, ctr.VolumeDevices = nil, []v1.VolumeDevice{{Name: "v", DevicePath: "/dev/x"}}
 			}
 			err = r.Prepare(ctx, p)
-			edits, gerr := r.Container(ctx, p, ctr, noVariables)
+			edits, gerr := r.Container(ctx, p, ctr, emptyEnvLookup)
 			if c.fails != "" {
 				if err == nil || gerr == nil || !strings.Contains(err.Error(), c.fails) {
 					t.Errorf("got %v and %v, want both calls to fail with %q", err, gerr, c.fails)

@@ -17,7 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
-func check(t *testing.T, errs ...error) {
+func requireNoErrors(t *testing.T, errs ...error) {
 	t.Helper()
 	if err := errors.Join(errs...); err != nil {
 		t.Fatal(err)
@@ -78,8 +78,8 @@ func TestKubeletDir_ExposesAllVolumeTypesForBackup(t *testing.T) {
 	r := newKubeletRig(t)
 	// A backup agent has the directory mounted with HostToContainer propagation before the pod starts.
 	agent := t.TempDir()
-	check(t, os.MkdirAll(r.KubeletPods, 0o750), mounts.Bind(r.KubeletPods, agent, false))
-	t.Cleanup(func() { check(t, unix.Unmount(agent, unix.MNT_DETACH)) })
+	requireNoErrors(t, os.MkdirAll(r.KubeletPods, 0o750), mounts.Bind(r.KubeletPods, agent, false))
+	t.Cleanup(func() { requireNoErrors(t, unix.Unmount(agent, unix.MNT_DETACH)) })
 	r.objects.cms["cm"], r.objects.sec["s"] = map[string]string{"k": "v"}, map[string][]byte{"k": []byte("v")}
 	local := t.TempDir()
 	r.claim(t, "local", v1.PersistentVolumeSource{Local: &v1.LocalVolumeSource{Path: local}})
@@ -103,17 +103,17 @@ func TestKubeletDir_ExposesAllVolumeTypesForBackup(t *testing.T) {
 		spec = append(spec, v1.Volume{Name: string(rune('a' + i)), VolumeSource: v.source})
 	}
 	p := pod(spec...)
-	check(t, r.Prepare(t.Context(), p), r.Prepare(t.Context(), p))
+	requireNoErrors(t, r.Prepare(t.Context(), p), r.Prepare(t.Context(), p))
 	if got := must(mounts.Below(r.KubeletPods)); len(got) != len(volumes) {
 		t.Errorf("got mounts %q after two calls of Prepare, want one for each volume", got)
 	}
-	inContainer := must(r.Mounts(t.Context(), p, &p.Spec.Containers[0], noVariables))
+	inContainer := must(r.Mounts(t.Context(), p, &p.Spec.Containers[0], emptyEnvLookup))
 	for i, v := range volumes {
 		dir := findVolume(t, agent, p.UID, filepath.Base(v.want))
 		if !strings.HasSuffix(dir, "/volumes/"+v.want) {
 			t.Errorf("got %s, want volumes/%s", dir, v.want)
 		}
-		check(t, os.WriteFile(inContainer[i].HostPath+"/data", []byte("backup"), 0o600), os.WriteFile(dir+"/restored", []byte("restore"), 0o600))
+		requireNoErrors(t, os.WriteFile(inContainer[i].HostPath+"/data", []byte("backup"), 0o600), os.WriteFile(dir+"/restored", []byte("restore"), 0o600))
 		if got := read(t, dir+"/data") + " " + read(t, inContainer[i].HostPath+"/restored"); got != "backup restore" {
 			t.Errorf("%s: got %q, want the same files on both sides", v.want, got)
 		}
@@ -122,7 +122,7 @@ func TestKubeletDir_ExposesAllVolumeTypesForBackup(t *testing.T) {
 			t.Errorf("%s: got propagation %q, want shared", v.want, info[0].Optional)
 		}
 	}
-	check(t, r.Release(t.Context(), p.UID))
+	requireNoErrors(t, r.Release(t.Context(), p.UID))
 	if got := must(os.ReadDir(agent)); len(got) > 0 {
 		t.Errorf("got %v after Release, want an empty directory", got)
 	}
@@ -134,14 +134,14 @@ func TestKubeletDir_ExposesAllVolumeTypesForBackup(t *testing.T) {
 func TestKubeletDir_PodWithoutVolumesAndBlockVolume(t *testing.T) {
 	r := newKubeletRig(t)
 	p := pod()
-	check(t, r.Prepare(t.Context(), p))
+	requireNoErrors(t, r.Prepare(t.Context(), p))
 	if info, err := os.Lstat(filepath.Join(r.KubeletPods, string(p.UID))); err != nil || !info.IsDir() {
 		t.Errorf("got %v, want a directory for a pod without volumes", err)
 	}
 	r.claim(t, "c", v1.PersistentVolumeSource{ISCSI: &v1.ISCSIPersistentVolumeSource{}})
 	r.updatePV(t, func(s *v1.PersistentVolumeSpec) { s.VolumeMode = new(v1.PersistentVolumeBlock) })
 	p.Spec.Volumes, p.Spec.Containers[0].VolumeDevices = []v1.Volume{claimVolume("c")}, []v1.VolumeDevice{{Name: "v", DevicePath: "/dev/v"}}
-	check(t, r.Prepare(t.Context(), p))
+	requireNoErrors(t, r.Prepare(t.Context(), p))
 	if got, err := os.Readlink(filepath.Join(r.KubeletPods, string(p.UID), "volumeDevices/kubernetes.io~iscsi/pv-c")); got != "/dev/sdx" {
 		t.Errorf("got %q, %v, want a link to /dev/sdx", got, err)
 	}
@@ -152,12 +152,12 @@ func TestKubeletDir_PodFromBeforeTheUpgrade(t *testing.T) {
 	r := newKubeletRig(t)
 	p := pod(emptyDir("disk", v1.StorageMediumDefault), emptyDir("memory", v1.StorageMediumMemory))
 	released := filepath.Join(r.root, string(p.UID), "volumes")
-	check(t, os.MkdirAll(released+"/disk", 0o777), os.MkdirAll(released+"/memory", 0o777), mounts.Memory(released+"/memory", 0),
+	requireNoErrors(t, os.MkdirAll(released+"/disk", 0o777), os.MkdirAll(released+"/memory", 0o777), mounts.Memory(released+"/memory", 0),
 		os.WriteFile(released+"/disk/file", []byte("disk"), 0o600), os.WriteFile(released+"/memory/file", []byte("memory"), 0o600))
 	expect := func(when string, names ...string) {
 		t.Helper()
-		check(t, r.Prepare(t.Context(), p))
-		inContainer := must(r.Mounts(t.Context(), p, &p.Spec.Containers[0], noVariables))
+		requireNoErrors(t, r.Prepare(t.Context(), p))
+		inContainer := must(r.Mounts(t.Context(), p, &p.Spec.Containers[0], emptyEnvLookup))
 		for i, name := range names {
 			// The first path is what the running container has, and what a downgraded noded would use.
 			for _, dir := range []string{filepath.Join(released, name), inContainer[i].HostPath, findVolume(t, r.KubeletPods, p.UID, name)} {
@@ -168,10 +168,10 @@ func TestKubeletDir_PodFromBeforeTheUpgrade(t *testing.T) {
 		}
 	}
 	expect("after the upgrade", "disk", "memory")
-	check(t, r.UnmountStorage(t.Context(), p.UID))
+	requireNoErrors(t, r.UnmountStorage(t.Context(), p.UID))
 	expect("after a shutdown that was called off", "disk", "memory")
 	for _, at := range slices.Concat(must(mounts.Below(r.KubeletPods)), must(mounts.Below(r.root))) {
-		check(t, unix.Unmount(at, 0))
+		requireNoErrors(t, unix.Unmount(at, 0))
 	}
 	expect("after a reboot", "disk")
 }
@@ -180,12 +180,12 @@ func TestKubeletDir_StateDirWasMoved(t *testing.T) {
 	r := newKubeletRig(t)
 	stays, ended := pod(emptyDir("v", v1.StorageMediumDefault)), pod(emptyDir("v", v1.StorageMediumDefault))
 	ended.UID = "ended"
-	check(t, r.Prepare(t.Context(), stays), r.Prepare(t.Context(), ended))
+	requireNoErrors(t, r.Prepare(t.Context(), stays), r.Prepare(t.Context(), ended))
 	r.root += "-moved"
 	if got := r.Pods(); !slices.Contains(got, ended.UID) {
 		t.Errorf("got pods %q, want the one that has only a kubelet directory left", got)
 	}
-	check(t, r.Prepare(t.Context(), stays), os.WriteFile(r.volumeDir(stays.UID, "v")+"/file", []byte("new"), 0o600))
+	requireNoErrors(t, r.Prepare(t.Context(), stays), os.WriteFile(r.volumeDir(stays.UID, "v")+"/file", []byte("new"), 0o600))
 	if got := read(t, findVolume(t, r.KubeletPods, stays.UID, "v")+"/file"); got != "new" {
 		t.Errorf("got %q, want the volume in the new state directory", got)
 	}
@@ -199,8 +199,8 @@ func TestKubeletDir_UnchangedWhenOwnedByKubelet(t *testing.T) {
 	p := pod(emptyDir("v", v1.StorageMediumDefault))
 	dir := filepath.Join(r.KubeletPods, string(p.UID))
 	file := dir + "/volumes/kubernetes.io~empty-dir/v/file"
-	check(t, os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte("kubelet"), 0o600), os.Mkdir(dir+"/plugins", 0o700))
-	check(t, r.Prepare(t.Context(), p), r.Release(t.Context(), p.UID))
+	requireNoErrors(t, os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte("kubelet"), 0o600), os.Mkdir(dir+"/plugins", 0o700))
+	requireNoErrors(t, r.Prepare(t.Context(), p), r.Release(t.Context(), p.UID))
 	if got := read(t, file); got != "kubelet" || !slices.Equal(warnings, []string{"FailedKubeletDirectory"}) {
 		t.Errorf("got file %q and warnings %q, want the kubelet's file and one warning", got, warnings)
 	}
@@ -212,17 +212,17 @@ func TestKubeletDir_SameAsPodStateDirectory(t *testing.T) {
 	r.Warn = func(_ *v1.Pod, _, message string) { t.Errorf("got the warning %q, want none", message) }
 	p := pod(emptyDir("v", v1.StorageMediumDefault))
 	file := r.volumeDir(p.UID, "v") + "/file"
-	check(t, r.Prepare(t.Context(), p), os.WriteFile(file, []byte("data"), 0o600), os.WriteFile(r.PodDir(p.UID)+"/etc-hosts", nil, 0o600))
+	requireNoErrors(t, r.Prepare(t.Context(), p), os.WriteFile(file, []byte("data"), 0o600), os.WriteFile(r.PodDir(p.UID)+"/etc-hosts", nil, 0o600))
 	r.KubeletPods = r.root
-	check(t, r.Prepare(t.Context(), p))
+	requireNoErrors(t, r.Prepare(t.Context(), p))
 	if got := read(t, findVolume(t, r.KubeletPods, p.UID, "v")+"/file"); got != "data" {
 		t.Errorf("got %q in kubelet's layout, want data", got)
 	}
-	check(t, r.UnmountStorage(t.Context(), p.UID))
+	requireNoErrors(t, r.UnmountStorage(t.Context(), p.UID))
 	if got := read(t, file); got != "data" {
 		t.Errorf("got %q after a shutdown, want data", got)
 	}
-	check(t, r.Release(t.Context(), p.UID))
+	requireNoErrors(t, r.Release(t.Context(), p.UID))
 	if got := r.Pods(); len(got) > 0 {
 		t.Errorf("got the pods %q after the release, want none", got)
 	}

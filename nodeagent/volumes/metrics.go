@@ -16,7 +16,7 @@ func newOperationsHistogram() *prometheus.HistogramVec {
 // Metrics returns the collector of the volume metrics.
 func (m *Manager) Metrics() prometheus.Collector { return m.operations }
 
-func (m *Manager) observe(operation, plugin string, began time.Time, err error) {
+func (m *Manager) observeOperationDuration(operation, plugin string, began time.Time, err error) {
 	status := "success"
 	if err != nil {
 		status = "fail-unknown"

@@ -23,7 +23,7 @@ func (r *rig) mountLikeRuntime(t *testing.T, p *v1.Pod, extra ...*runtimeapi.Mou
 	if err := r.Prepare(context.Background(), p); err != nil {
 		t.Fatal(err)
 	}
-	all, err := r.Mounts(context.Background(), p, c, noVariables)
+	all, err := r.Mounts(context.Background(), p, c, emptyEnvLookup)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,8 +92,8 @@ func TestMakeMountPoints_NestedVolumes(t *testing.T) {
 				}
 				set("1")
 				data := t.TempDir()
-				write(t, data+"/precious")
-				write(t, data+"/file")
+				writeTestFile(t, data+"/precious")
+				writeTestFile(t, data+"/file")
 				p := pod(v1.Volume{Name: "o", VolumeSource: outer}, v1.Volume{Name: "i", VolumeSource: v1.VolumeSource{HostPath: &v1.HostPathVolumeSource{Path: data}}})
 				ms := p.Spec.Containers[0].VolumeMounts
 				ms[0].ReadOnly = true
@@ -139,7 +139,7 @@ func TestMakeMountPoints_EtcHostsInsideVolume(t *testing.T) {
 	p := pod(configMap("cm"))
 	p.Spec.Containers[0].VolumeMounts[0].MountPath = "/etc"
 	hosts := t.TempDir() + "/hosts"
-	write(t, hosts)
+	writeTestFile(t, hosts)
 	root, err := r.mountLikeRuntime(t, p, &runtimeapi.Mount{ContainerPath: "/etc/hosts", HostPath: hosts})
 	if err != nil {
 		t.Fatal(err)

@@ -56,7 +56,7 @@ func TestPersistentVolume_ReadOnlyMountOption(t *testing.T) {
 		if err := r.Prepare(context.Background(), p); err != nil {
 			t.Fatal(err)
 		}
-		got, err := r.Mounts(context.Background(), p, &p.Spec.Containers[0], noVariables)
+		got, err := r.Mounts(context.Background(), p, &p.Spec.Containers[0], emptyEnvLookup)
 		if err != nil || len(got) != 1 || got[0].Readonly != want {
 			t.Errorf("%s: got %v, %v, want one mount with Readonly %t", option, got, err, want)
 		}

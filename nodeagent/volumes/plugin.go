@@ -28,13 +28,13 @@ func (m *Manager) Plugin(pod *v1.Pod, v *v1.Volume) string {
 		name = "csi:" + v.CSI.Driver
 	case claimed(v):
 		if b, ok := m.readCheckpoint(pod.UID, v.Name); ok {
-			name = pluginOf(b.PV)
+			name = pluginNameForPV(b.PV)
 		}
 	}
 	return "kubernetes.io/" + name
 }
 
-func pluginOf(pv *v1.PersistentVolume) string {
+func pluginNameForPV(pv *v1.PersistentVolume) string {
 	switch {
 	case pv.Spec.CSI != nil:
 		return "csi:" + pv.Spec.CSI.Driver

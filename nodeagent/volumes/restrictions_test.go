@@ -21,12 +21,12 @@ func TestMountRestrictions_ParsedLikeMountCommand(t *testing.T) {
 		r.claim(t, "c", v1.PersistentVolumeSource{Local: &v1.LocalVolumeSource{Path: t.TempDir()}})
 		r.updatePV(t, func(s *v1.PersistentVolumeSpec) { s.MountOptions = strings.Fields(options) })
 		p := pod(claimVolume("c"))
-		check(t, r.Prepare(t.Context(), p))
+		requireNoErrors(t, r.Prepare(t.Context(), p))
 		if got := fmt.Sprint(r.MountRestrictions(p, &p.Spec.Containers[0])); got != want {
 			t.Errorf("%s: got %s, want %s", options, got, want)
 		}
 		var st unix.Statfs_t
-		check(t, unix.Statfs(r.volumeDir(p.UID, "v"), &st))
+		requireNoErrors(t, unix.Statfs(r.volumeDir(p.UID, "v"), &st))
 		if got, want := st.Flags&unix.MS_NOEXEC != 0, strings.Contains(want, "noexec"); got != want {
 			t.Errorf("%s: got noexec %t on the host, want %t", options, got, want)
 		}

@@ -40,7 +40,7 @@ func TestFSGroup_SharedVolumeKeepsFirstGroup(t *testing.T) {
 			events := r.recordWarnings()
 			data := t.TempDir()
 			link := t.TempDir() + "/link"
-			write(t, data+"/f")
+			writeTestFile(t, data+"/f")
 			if err := os.Symlink(data, link); err != nil {
 				t.Fatal(err)
 			}
@@ -81,7 +81,7 @@ func TestFSGroup_SharedVolumeKeepsFirstGroup(t *testing.T) {
 func TestMounts_RestoresRemovedVolume(t *testing.T) {
 	r := newRig(t)
 	data := t.TempDir()
-	write(t, data+"/precious")
+	writeTestFile(t, data+"/precious")
 	r.claim(t, "c", v1.PersistentVolumeSource{Local: &v1.LocalVolumeSource{Path: data}})
 	p := pod(claimVolume("c"))
 	at := r.setUpContainerVolumes(t, p)
@@ -89,7 +89,7 @@ func TestMounts_RestoresRemovedVolume(t *testing.T) {
 		t.Fatal(err)
 	}
 	restart := func() string {
-		ms, err := r.Mounts(context.Background(), p, &p.Spec.Containers[0], noVariables)
+		ms, err := r.Mounts(context.Background(), p, &p.Spec.Containers[0], emptyEnvLookup)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -177,12 +177,12 @@ func TestUsedImages_RootWithGlobCharacters(t *testing.T) {
 // The fsGroup applies to files with any name, and never to the targets of symlinks.
 func TestFSGroup_UnusualNamesAndSymlinks(t *testing.T) {
 	data, outside := t.TempDir(), t.TempDir()
-	write(t, outside+"/f")
+	writeTestFile(t, outside+"/f")
 	for _, d := range []string{"B\xfccher", "new\nline", ".hidden", "a b"} {
 		if err := os.MkdirAll(data+"/"+d+"/deep", 0o700); err != nil {
 			t.Fatal(err)
 		}
-		write(t, data+"/"+d+"/deep/\xff")
+		writeTestFile(t, data+"/"+d+"/deep/\xff")
 		if err := os.Symlink(outside+"/f", data+"/"+d+"/link"); err != nil {
 			t.Fatal(err)
 		}

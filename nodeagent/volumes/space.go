@@ -20,7 +20,7 @@ func (m *Manager) Space(ctx context.Context, pod *v1.Pod, v *v1.Volume, maxBytes
 	if v.HostPath != nil || v.Image != nil {
 		return kind.Space{}, ErrNotMeasured
 	}
-	vol := m.describeVolume(pod, v)
+	vol := m.newPluginVolume(pod, v)
 	if claimed(v) {
 		if b, ok := m.savedBinding(pod.UID, v.Name); ok {
 			vol.PV, vol.Claim = b.PV, b.Claim

@@ -13,7 +13,7 @@ import (
 
 func TestSubPath_SpecialCasesOfKubelet(t *testing.T) {
 	host := t.TempDir()
-	check(t, os.Mkdir(host+"/..data", 0o700), os.WriteFile(host+"/..data/file", []byte("inside"), 0o600),
+	requireNoErrors(t, os.Mkdir(host+"/..data", 0o700), os.WriteFile(host+"/..data/file", []byte("inside"), 0o600),
 		os.Symlink(host+"/..data/file", host+"/absolute"), os.Symlink(filepath.Dir(host), host+"/outside"))
 	for name, tc := range map[string]struct {
 		mount v1.VolumeMount
@@ -43,12 +43,12 @@ func TestRefresh_KeepsThePersistentVolumeThatIsMounted(t *testing.T) {
 	r, ctx := newRig(t), t.Context()
 	r.claim(t, "c", v1.PersistentVolumeSource{Local: &v1.LocalVolumeSource{Path: t.TempDir()}})
 	p := pod(claimVolume("c"))
-	check(t, r.Prepare(ctx, p))
+	requireNoErrors(t, r.Prepare(ctx, p))
 	r.claim(t, "other", v1.PersistentVolumeSource{Local: &v1.LocalVolumeSource{Path: t.TempDir()}})
 	claim := must(r.client.CoreV1().PersistentVolumeClaims("ns").Get(ctx, "c", metav1.GetOptions{}))
 	claim.Spec.VolumeName = "pv-other"
 	must(r.client.CoreV1().PersistentVolumeClaims("ns").Update(ctx, claim, metav1.UpdateOptions{}))
-	check(t, r.Refresh(ctx, p))
+	requireNoErrors(t, r.Refresh(ctx, p))
 	if got, _ := r.savedBinding(p.UID, "v"); got.PV.Name != "pv-c" {
 		t.Errorf("got %s for the next start of a container, want pv-c", got.PV.Name)
 	}

@@ -112,7 +112,7 @@ func (m *Manager) Prepare(ctx context.Context, pod *v1.Pod) error {
 		}
 		began := time.Now()
 		place, err := m.prepare(ctx, pod, nil, v)
-		m.observe("volume_mount", m.Plugin(pod, v), began, err)
+		m.observeOperationDuration("volume_mount", m.Plugin(pod, v), began, err)
 		if err != nil {
 			return fmt.Errorf("MountVolume.SetUp failed for volume %q: %w", v.Name, err)
 		}
@@ -171,7 +171,7 @@ func (m *Manager) warn(pod *v1.Pod, reason, message string) {
 func (m *Manager) prepare(ctx context.Context, pod *v1.Pod, c *v1.Container, v *v1.Volume) (kind.Location, error) {
 	defer m.overdue(pod, v.Name)()
 	dir := m.volumeDir(pod.UID, v.Name)
-	vol := m.describeVolume(pod, v)
+	vol := m.newPluginVolume(pod, v)
 	vol.Container = c
 	switch {
 	case mirrors(v):
@@ -218,7 +218,7 @@ func (m *Manager) Refreshable(pod *v1.Pod) bool {
 		if claimed(&v) {
 			return m.anyPluginSupportsRefresh()
 		}
-		_, ok := m.findPlugin(m.describeVolume(pod, &v)).(kind.Refresher)
+		_, ok := m.findPlugin(m.newPluginVolume(pod, &v)).(kind.Refresher)
 		return ok || mirrors(&v)
 	})
 }
@@ -263,7 +263,7 @@ func fsGroup(pod *v1.Pod) *int64 {
 // Release removes everything of a pod, and leaves what was mounted for it as it
 // is everywhere else. No process of the pod may be left. It is idempotent.
 func (m *Manager) Release(ctx context.Context, uid types.UID) (err error) {
-	defer func(began time.Time) { m.observe("volume_unmount", "all", began, err) }(time.Now())
+	defer func(began time.Time) { m.observeOperationDuration("volume_unmount", "all", began, err) }(time.Now())
 	m.tokens.Drop(uid)
 	m.certificates.drop(uid)
 	if err := m.removeBindMounts(uid); err != nil {

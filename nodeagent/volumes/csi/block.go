@@ -47,20 +47,20 @@ func (m *Volumes) removePodDevice(dir, target string) error {
 	} else if mounted {
 		return fmt.Errorf("%s is still mounted", target)
 	}
-	if err := remove(target); err != nil {
+	if err := removePaths(target); err != nil {
 		return err
 	}
 	// The parent directory may still hold the targets of other pods.
 	if err := os.Remove(filepath.Dir(target)); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ENOTEMPTY) {
 		return err
 	}
-	return remove(filepath.Join(dir, "."+recordFile), filepath.Join(dir, recordFile), dir)
+	return removePaths(filepath.Join(dir, "."+recordFile), filepath.Join(dir, recordFile), dir)
 }
 
 // removeDevice removes the staging path and the record of an unstaged block volume.
 func (m *Volumes) removeDevice(name string) error {
 	data := m.deviceDataDir(name)
-	return remove(m.deviceStagingPath(name), filepath.Join(data, "."+recordFile), filepath.Join(data, recordFile), data, filepath.Dir(data))
+	return removePaths(m.deviceStagingPath(name), filepath.Join(data, "."+recordFile), filepath.Join(data, recordFile), data, filepath.Dir(data))
 }
 
 // removeStagingLeftovers removes files that a driver left in the staging path of a block volume.

@@ -13,7 +13,7 @@ func TestMount_PodTerminatesDuringCall(t *testing.T) {
 	for _, method := range []string{"NodeStageVolume", "NodePublishVolume"} {
 		t.Run(method, func(t *testing.T) {
 			r := newFixture(t)
-			v := r.volume("a", "v")
+			v := r.newPodVolume("a", "v")
 			if err := r.driver.Fail(method, "slow"); err != nil {
 				t.Fatal(err)
 			}
@@ -48,7 +48,7 @@ func TestMount_PodTerminatesDuringCall(t *testing.T) {
 // A driver may register again at any time, which must not interrupt a call in progress.
 func TestMount_DriverReregistersDuringCall(t *testing.T) {
 	r := newFixture(t)
-	v := r.volume("a", "v")
+	v := r.newPodVolume("a", "v")
 	if err := r.driver.Fail("NodeStageVolume", "slow"); err != nil {
 		t.Fatal(err)
 	}
@@ -64,6 +64,6 @@ func TestMount_DriverReregistersDuringCall(t *testing.T) {
 	if err := <-mounted; err != nil {
 		t.Error(err)
 	}
-	r.release("a")
+	r.mustReleasePodVolumes("a")
 	r.expectCleanedUp()
 }

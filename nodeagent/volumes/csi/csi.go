@@ -115,7 +115,7 @@ func (m *Volumes) Mount(ctx context.Context, kv *kind.Volume) (kind.Location, er
 	v := newVolume(kv)
 	location := m.location(v)
 	if published, err := m.isPublished(v); err != nil || published {
-		m.addDesired(v)
+		m.addDesiredVolume(v)
 		return location, err
 	}
 	if _, err := m.cfg.Drivers.Get(v.driver); err != nil {
@@ -131,7 +131,7 @@ func (m *Volumes) Mount(ctx context.Context, kv *kind.Volume) (kind.Location, er
 	if v.seLinuxLabel, err = seLinuxLabel(csiDriver, v); err != nil {
 		return location, err
 	}
-	m.addDesired(v)
+	m.addDesiredVolume(v)
 	attached, err := m.waitForAttach(ctx, v, csiDriver)
 	if err != nil {
 		return location, err
@@ -186,7 +186,7 @@ func (m *Volumes) checkReadWriteOncePod(v volume) error {
 		return err
 	}
 	for uid, volumes := range all {
-		if uid != v.Pod.UID && slices.ContainsFunc(volumes, func(h podVolume) bool { return h.key() == v.key() }) {
+		if uid != v.Pod.UID && slices.ContainsFunc(volumes, func(h podVolume) bool { return h.volumeKey() == v.key() }) {
 			return errors.New("volume uses the ReadWriteOncePod access mode and is already in use by another pod")
 		}
 	}
@@ -200,8 +200,8 @@ type desiredVolume struct {
 	attachWaitStart time.Time // when the wait for the attachment began
 }
 
-// addDesired records that a pod needs the volume.
-func (m *Volumes) addDesired(v volume) {
+// addDesiredVolume records that a pod needs the volume.
+func (m *Volumes) addDesiredVolume(v volume) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.desiredByVolumeKey[v.key()] == nil {
@@ -219,8 +219,8 @@ func (m *Volumes) isDesired(v volume) bool {
 	return w != nil && w.pods[v.Pod.UID]
 }
 
-// removeDesired records that a pod no longer needs any volume.
-func (m *Volumes) removeDesired(uid types.UID) {
+// removeDesiredVolumesOfPod records that a pod no longer needs any volume.
+func (m *Volumes) removeDesiredVolumesOfPod(uid types.UID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for k, w := range m.desiredByVolumeKey {
@@ -277,7 +277,7 @@ func (m *Volumes) withVolumeLock(ctx context.Context, key string, f func(context
 // Release unpublishes a pod's volumes and unstages those that no other pod on this node needs. A failure to unstage
 // does not block the pod's termination, because Run retries it.
 func (m *Volumes) Release(ctx context.Context, uid types.UID) error {
-	m.removeDesired(uid) // no further mount call starts for this pod
+	m.removeDesiredVolumesOfPod(uid) // no further mount call starts for this pod
 	volumes, err := m.podVolumes(uid)
 	if err != nil {
 		return err

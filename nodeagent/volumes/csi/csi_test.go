@@ -18,20 +18,20 @@ import (
 // Pods on a node share one staged volume, which is unstaged after the last pod.
 func TestMount_PodsShareStagedVolume(t *testing.T) {
 	r := newFixture(t)
-	a, b := r.volume("a", "v"), r.volume("b", "v")
-	r.write(r.mount(a).Path + "/file")
-	if got, err := os.ReadFile(r.mount(b).Path + "/file"); err != nil || string(got) != "precious" {
+	a, b := r.newPodVolume("a", "v"), r.newPodVolume("b", "v")
+	r.writeTestData(r.mustMountVolume(a).Path + "/file")
+	if got, err := os.ReadFile(r.mustMountVolume(b).Path + "/file"); err != nil || string(got) != "precious" {
 		t.Errorf("second pod: got %q, %v, want the first pod's data", got, err)
 	}
-	r.mount(a) // a container restart
+	r.mustMountVolume(a) // a container restart
 	if s, p := r.callCount("NodeStageVolume", "v"), r.callCount("NodePublishVolume", "v"); s != 1 || p != 2 {
 		t.Errorf("got %d stage and %d publish calls, want 1 and 2", s, p)
 	}
-	r.release("a")
+	r.mustReleasePodVolumes("a")
 	if r.callCount("NodeUnstageVolume", "v") != 0 {
 		t.Error("the volume was unstaged while another pod used it")
 	}
-	r.release("b")
+	r.mustReleasePodVolumes("b")
 	r.expectCleanedUp()
 	r.expectDataIntact("v")
 }
@@ -39,9 +39,9 @@ func TestMount_PodsShareStagedVolume(t *testing.T) {
 // Staging is an optional driver capability.
 func TestMount_DriverWithoutStaging(t *testing.T) {
 	r := newFixture(t, withoutCapability(spec.NodeServiceCapability_RPC_STAGE_UNSTAGE_VOLUME))
-	v := r.volume("a", "v")
-	r.write(r.mount(v).Path + "/file")
-	r.release("a")
+	v := r.newPodVolume("a", "v")
+	r.writeTestData(r.mustMountVolume(v).Path + "/file")
+	r.mustReleasePodVolumes("a")
 	r.expectCleanedUp()
 	r.expectDataIntact("v")
 	if r.callCount("NodeStageVolume", "v")+r.callCount("NodeUnstageVolume", "v") > 0 {
@@ -52,9 +52,9 @@ func TestMount_DriverWithoutStaging(t *testing.T) {
 // Volumes stay mounted while noded and the driver restart, and a container restart does not need the driver.
 func TestMount_SurvivesRestarts(t *testing.T) {
 	r := newFixture(t)
-	v := r.volume("a", "v")
-	at := r.mount(v).Path
-	r.write(at + "/file")
+	v := r.newPodVolume("a", "v")
+	at := r.mustMountVolume(v).Path
+	r.writeTestData(at + "/file")
 	r.restartNoded()
 	r.killDriver()
 	if place, err := r.Mount(t.Context(), v); err != nil || place.Path != at {
@@ -68,7 +68,7 @@ func TestMount_SurvivesRestarts(t *testing.T) {
 	if !r.unstageUnused(t.Context()) || r.callCount("NodeUnstageVolume", "v") > 0 {
 		t.Error("a volume in use was unstaged after a restart")
 	}
-	r.release("a")
+	r.mustReleasePodVolumes("a")
 	r.expectCleanedUp()
 	r.expectDataIntact("v")
 }
@@ -94,12 +94,12 @@ func TestLifecycle_RecoversFromFailedCalls(t *testing.T) {
 }
 
 func testCallFailure(t *testing.T, method, fault string, restart bool) {
-	var options []option
+	var options []fixtureOption
 	if fault == "late" {
-		options = append(options, withTimeout(time.Second))
+		options = append(options, withCallTimeout(time.Second))
 	}
 	r := newFixture(t, options...)
-	v, other := r.volume("a", "v"), r.volume("b", "v")
+	v, other := r.newPodVolume("a", "v"), r.newPodVolume("b", "v")
 	if err := r.driver.Fail(method, csidriverFault(fault)); err != nil {
 		t.Fatal(err)
 	}
@@ -119,8 +119,8 @@ func testCallFailure(t *testing.T, method, fault string, restart bool) {
 		_, err := r.Mount(t.Context(), v)
 		recoverFrom(err)
 	}
-	r.write(r.mount(v).Path + "/file")
-	r.mount(other)
+	r.writeTestData(r.mustMountVolume(v).Path + "/file")
+	r.mustMountVolume(other)
 	for _, p := range []string{r.publishTargetPath(newVolume(v)), r.publishTargetPath(newVolume(other)), r.stagingTarget(newVolume(v))} {
 		if at, err := mounts.Below(p); err != nil || len(at) != 1 {
 			t.Errorf("got %d mounts at %s, %v, want 1", len(at), p, err)
@@ -129,14 +129,14 @@ func testCallFailure(t *testing.T, method, fault string, restart bool) {
 	if method == "NodeUnpublishVolume" {
 		recoverFrom(r.Release(t.Context(), "a"))
 	}
-	r.release("a")
+	r.mustReleasePodVolumes("a")
 	if at, err := mounts.Is(r.publishTargetPath(newVolume(other))); err != nil || !at {
 		t.Error("the other pod lost its volume")
 	}
 	if method == "NodeUnstageVolume" {
 		recoverFrom(r.Release(t.Context(), "b"))
 	}
-	r.release("b")
+	r.mustReleasePodVolumes("b")
 	r.expectCleanedUp()
 	r.expectDataIntact("v")
 }
@@ -147,14 +147,14 @@ func TestRelease_AfterFailedStage(t *testing.T) {
 	for _, fault := range []string{"InvalidArgument", "+DeadlineExceeded", "+Internal"} {
 		t.Run(fault, func(t *testing.T) {
 			r := newFixture(t)
-			v := r.volume("a", "v")
+			v := r.newPodVolume("a", "v")
 			if err := r.driver.Fail("NodeStageVolume", csidriverFault(fault)); err != nil {
 				t.Fatal(err)
 			}
 			if _, err := r.Mount(t.Context(), v); err == nil || !strings.Contains(err.Error(), driver) {
 				t.Fatalf("got %v, want an error that names the driver", err)
 			}
-			r.release("a")
+			r.mustReleasePodVolumes("a")
 			r.expectCleanedUp()
 			if n := r.callCount("NodeUnstageVolume", "v"); n > 0 != strings.HasPrefix(fault, "+") {
 				t.Errorf("got %d unstage calls, want some only if staging had an effect", n)
@@ -166,12 +166,12 @@ func TestRelease_AfterFailedStage(t *testing.T) {
 // The error for an unregistered driver names the driver and says what to check.
 func TestMount_DriverNotRegistered(t *testing.T) {
 	r := newFixture(t)
-	v := r.volume("a", "v", func(pv *v1.PersistentVolume) { pv.Spec.CSI.Driver = "other.example.com" })
+	v := r.newPodVolume("a", "v", func(pv *v1.PersistentVolume) { pv.Spec.CSI.Driver = "other.example.com" })
 	_, err := r.Mount(t.Context(), v)
 	if err == nil || !strings.Contains(err.Error(), "driver name other.example.com not found in the list of registered CSI drivers: check") {
 		t.Error(err)
 	}
-	r.release("a")
+	r.mustReleasePodVolumes("a")
 	r.expectCleanedUp()
 }
 
@@ -180,16 +180,16 @@ func TestMount_RestagesAfterFailedUnstage(t *testing.T) {
 	for _, fault := range []string{"DeadlineExceeded", "InvalidArgument", "+DeadlineExceeded"} {
 		t.Run(fault, func(t *testing.T) {
 			r := newFixture(t)
-			r.write(r.mount(r.volume("a", "v")).Path + "/file")
+			r.writeTestData(r.mustMountVolume(r.newPodVolume("a", "v")).Path + "/file")
 			if err := r.driver.Fail("NodeUnstageVolume", csidriverFault(fault)); err != nil {
 				t.Fatal(err)
 			}
-			r.release("a")
-			r.mount(r.volume("b", "v"))
+			r.mustReleasePodVolumes("a")
+			r.mustMountVolume(r.newPodVolume("b", "v"))
 			if unstages, stages := r.callCount("NodeUnstageVolume", "v"), r.callCount("NodeStageVolume", "v"); unstages != 1 || stages != 2 {
 				t.Errorf("got %d unstage and %d stage calls, want 1 and 2", unstages, stages)
 			}
-			r.release("b")
+			r.mustReleasePodVolumes("b")
 			r.expectCleanedUp()
 			r.expectDataIntact("v")
 		})
@@ -206,11 +206,11 @@ func TestRelease_DiskFull(t *testing.T) {
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=64k"); err != nil {
 		t.Fatal(err)
 	}
-	r.write(r.mount(r.volume("a", "v")).Path + "/file")
+	r.writeTestData(r.mustMountVolume(r.newPodVolume("a", "v")).Path + "/file")
 	if err := os.WriteFile(dir+"/full", make([]byte, 1<<20), 0o600); !errors.Is(err, unix.ENOSPC) {
 		t.Fatalf("filling the disk: got %v, want ENOSPC", err)
 	}
-	r.release("a")
+	r.mustReleasePodVolumes("a")
 	if unstages := r.callCount("NodeUnstageVolume", "v"); unstages != 1 {
 		t.Errorf("got %d unstage calls, want 1", unstages)
 	}

@@ -38,9 +38,9 @@ func TestMount_InlineVolume(t *testing.T) {
 	if _, err := r.client.CoreV1().Secrets("ns").Create(t.Context(), &v1.Secret{ObjectMeta: metav1.ObjectMeta{Name: "s"}, Data: map[string][]byte{"key": []byte("open")}}, metav1.CreateOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	v := &kind.Volume{Pod: podOf("a"), Name: "data", Source: &v1.VolumeSource{CSI: &v1.CSIVolumeSource{Driver: driver, ReadOnly: &yes,
+	v := &kind.Volume{Pod: podWithUID("a"), Name: "data", Source: &v1.VolumeSource{CSI: &v1.CSIVolumeSource{Driver: driver, ReadOnly: &yes,
 		VolumeAttributes: map[string]string{"x": "y"}, NodePublishSecretRef: &v1.LocalObjectReference{Name: "s"}}}}
-	place := r.mount(v)
+	place := r.mustMountVolume(v)
 	got := r.lastPublishRequest()
 	if want := map[string]string{"x": "y", "csi.storage.k8s.io/pod.name": "pod-a", "csi.storage.k8s.io/pod.namespace": "ns", "csi.storage.k8s.io/pod.uid": "a",
 		"csi.storage.k8s.io/serviceAccount.name": "default", "csi.storage.k8s.io/ephemeral": "true"}; !maps.Equal(got.VolumeContext, want) {
@@ -55,7 +55,7 @@ func TestMount_InlineVolume(t *testing.T) {
 	if len(v.Source.CSI.VolumeAttributes) != 1 {
 		t.Error("Mount modified the pod's volume attributes")
 	}
-	r.release("a")
+	r.mustReleasePodVolumes("a")
 	r.expectCleanedUp()
 }
 
@@ -63,7 +63,7 @@ func TestMount_UnsupportedLifecycleMode(t *testing.T) {
 	r := newFixture(t, withCSIDriver(func(s *storagev1.CSIDriverSpec) {
 		s.VolumeLifecycleModes = []storagev1.VolumeLifecycleMode{storagev1.VolumeLifecyclePersistent}
 	}))
-	v := &kind.Volume{Pod: podOf("a"), Name: "data", Source: &v1.VolumeSource{CSI: &v1.CSIVolumeSource{Driver: driver}}}
+	v := &kind.Volume{Pod: podWithUID("a"), Name: "data", Source: &v1.VolumeSource{CSI: &v1.CSIVolumeSource{Driver: driver}}}
 	if _, err := r.Mount(t.Context(), v); err == nil || !strings.Contains(err.Error(), `volume mode "Ephemeral" not supported by driver csi.example.com (only supports ["Persistent"])`) {
 		t.Error(err)
 	}
@@ -75,30 +75,30 @@ func TestMount_UnsupportedLifecycleMode(t *testing.T) {
 
 // The driver applies the fsGroup if it has VOLUME_MOUNT_GROUP. Otherwise the node does, according to the fsGroupPolicy.
 func TestMount_FSGroupPolicy(t *testing.T) {
-	policy := func(p storagev1.FSGroupPolicy) option {
+	policy := func(p storagev1.FSGroupPolicy) fixtureOption {
 		return withCSIDriver(func(s *storagev1.CSIDriverSpec) { s.FSGroupPolicy = &p })
 	}
 	fsType := func(pv *v1.PersistentVolume) { pv.Spec.CSI.FSType = "ext4" }
 	many := func(pv *v1.PersistentVolume) { pv.Spec.AccessModes = []v1.PersistentVolumeAccessMode{v1.ReadWriteMany} }
 	byNode := withoutCapability(spec.NodeServiceCapability_RPC_VOLUME_MOUNT_GROUP)
 	for name, c := range map[string]struct {
-		options []option
+		options []fixtureOption
 		pv      []func(*v1.PersistentVolume)
 		driver  string
 		node    bool
 	}{
 		"applied by the driver":     {nil, nil, "2000", false},
-		"File":                      {[]option{byNode, policy(storagev1.FileFSGroupPolicy)}, nil, "", true},
-		"None":                      {[]option{byNode, policy(storagev1.NoneFSGroupPolicy)}, []func(*v1.PersistentVolume){fsType}, "", false},
-		"fsType set":                {[]option{byNode, policy(storagev1.ReadWriteOnceWithFSTypeFSGroupPolicy)}, []func(*v1.PersistentVolume){fsType}, "", true},
-		"fsType not set":            {[]option{byNode, policy(storagev1.ReadWriteOnceWithFSTypeFSGroupPolicy)}, nil, "", false},
-		"fsType set, ReadWriteMany": {[]option{byNode, policy(storagev1.ReadWriteOnceWithFSTypeFSGroupPolicy)}, []func(*v1.PersistentVolume){fsType, many}, "", false},
+		"File":                      {[]fixtureOption{byNode, policy(storagev1.FileFSGroupPolicy)}, nil, "", true},
+		"None":                      {[]fixtureOption{byNode, policy(storagev1.NoneFSGroupPolicy)}, []func(*v1.PersistentVolume){fsType}, "", false},
+		"fsType set":                {[]fixtureOption{byNode, policy(storagev1.ReadWriteOnceWithFSTypeFSGroupPolicy)}, []func(*v1.PersistentVolume){fsType}, "", true},
+		"fsType not set":            {[]fixtureOption{byNode, policy(storagev1.ReadWriteOnceWithFSTypeFSGroupPolicy)}, nil, "", false},
+		"fsType set, ReadWriteMany": {[]fixtureOption{byNode, policy(storagev1.ReadWriteOnceWithFSTypeFSGroupPolicy)}, []func(*v1.PersistentVolume){fsType, many}, "", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newFixture(t, c.options...)
-			v, group := r.volume("a", "v", c.pv...), int64(2000)
+			v, group := r.newPodVolume("a", "v", c.pv...), int64(2000)
 			v.Pod.Spec.SecurityContext = &v1.PodSecurityContext{FSGroup: &group}
-			place := r.mount(v)
+			place := r.mustMountVolume(v)
 			if got := r.lastPublishRequest().VolumeCapability.GetMount().VolumeMountGroup; got != c.driver {
 				t.Errorf("got volume mount group %q, want %q", got, c.driver)
 			}
@@ -111,21 +111,21 @@ func TestMount_FSGroupPolicy(t *testing.T) {
 
 func TestMount_RawBlockVolume(t *testing.T) {
 	r := newFixture(t)
-	a, b := r.volume("a", "v", blockMode), r.volume("b", "v", blockMode)
-	place := r.mount(a)
-	if place.Path == r.mount(b).Path || !place.Block {
+	a, b := r.newPodVolume("a", "v", setBlockMode), r.newPodVolume("b", "v", setBlockMode)
+	place := r.mustMountVolume(a)
+	if place.Path == r.mustMountVolume(b).Path || !place.Block {
 		t.Errorf("got %+v, want a separate block device path for each pod", place)
 	}
 	r.restartNoded()
-	r.mount(a)
+	r.mustMountVolume(a)
 	if n := r.callCount("NodePublishVolume", "v"); n != 2 {
 		t.Errorf("got %d publish calls, want 2", n)
 	}
-	r.release("a")
+	r.mustReleasePodVolumes("a")
 	if r.callCount("NodeUnstageVolume", "v") != 0 {
 		t.Error("the volume was unstaged while another pod used it")
 	}
-	r.release("b")
+	r.mustReleasePodVolumes("b")
 	r.expectCleanedUp()
 	if r.callCount("NodeUnstageVolume", "v") != 1 {
 		t.Error("the volume was not unstaged exactly once after the last pod")
@@ -135,10 +135,10 @@ func TestMount_RawBlockVolume(t *testing.T) {
 // Some drivers leave files in the staging path of a block volume.
 func TestRelease_RemovesFilesInBlockStagingPath(t *testing.T) {
 	r := newFixture(t)
-	v := r.volume("a", "v", blockMode)
-	r.mount(v)
-	r.write(r.stagingTarget(newVolume(v)) + "/image-meta.json")
-	r.release("a")
+	v := r.newPodVolume("a", "v", setBlockMode)
+	r.mustMountVolume(v)
+	r.writeTestData(r.stagingTarget(newVolume(v)) + "/image-meta.json")
+	r.mustReleasePodVolumes("a")
 	r.expectCleanedUp()
 }
 
@@ -147,24 +147,24 @@ func TestMount_ReadWriteOncePod(t *testing.T) {
 		pv.Spec.AccessModes = []v1.PersistentVolumeAccessMode{v1.ReadWriteOncePod}
 	}
 	r := newFixture(t)
-	a, b := r.volume("a", "v", singlePod), r.volume("b", "v", singlePod)
-	r.mount(a)
+	a, b := r.newPodVolume("a", "v", singlePod), r.newPodVolume("b", "v", singlePod)
+	r.mustMountVolume(a)
 	if m := r.lastPublishRequest().VolumeCapability.AccessMode.Mode; m != spec.VolumeCapability_AccessMode_SINGLE_NODE_SINGLE_WRITER {
 		t.Errorf("got access mode %s, want SINGLE_NODE_SINGLE_WRITER", m)
 	}
 	if _, err := r.Mount(t.Context(), b); err == nil || !strings.Contains(err.Error(), "ReadWriteOncePod access mode and is already in use by another pod") {
 		t.Errorf("second pod: got %v, want a ReadWriteOncePod error", err)
 	}
-	r.release("a")
-	r.mount(b)
+	r.mustReleasePodVolumes("a")
+	r.mustMountVolume(b)
 }
 
 // With requiresRepublish, Refresh publishes the volume again, and a failure leaves it mounted.
 func TestRefresh_RequiresRepublish(t *testing.T) {
 	yes := true
 	r := newFixture(t, withCSIDriver(func(s *storagev1.CSIDriverSpec) { s.RequiresRepublish = &yes }))
-	v := r.volume("a", "v")
-	r.write(r.mount(v).Path + "/file")
+	v := r.newPodVolume("a", "v")
+	r.writeTestData(r.mustMountVolume(v).Path + "/file")
 	if err := r.Refresh(t.Context(), v); err != nil {
 		t.Error(err)
 	}
@@ -177,7 +177,7 @@ func TestRefresh_RequiresRepublish(t *testing.T) {
 	if there, err := r.isPublished(newVolume(v)); !there || err != nil || r.callCount("NodePublishVolume", "v") != 3 {
 		t.Errorf("got published %v, %v after %d calls, want true after 3", there, err, r.callCount("NodePublishVolume", "v"))
 	}
-	r.release("a")
+	r.mustReleasePodVolumes("a")
 	r.expectCleanedUp()
 	r.expectDataIntact("v")
 }
@@ -198,14 +198,14 @@ func (r *fixture) addToVolumesAttached(name v1.UniqueVolumeName) {
 	r.t.Helper()
 	r.statusMu.Lock()
 	defer r.statusMu.Unlock()
-	n := r.node()
+	n := r.getNode()
 	n.Status.VolumesAttached = []v1.AttachedVolume{{Name: name}}
 	if _, err := r.client.CoreV1().Nodes().UpdateStatus(context.Background(), n, metav1.UpdateOptions{}); err != nil {
 		r.t.Fatal(err)
 	}
 }
 
-func (r *fixture) node() *v1.Node {
+func (r *fixture) getNode() *v1.Node {
 	n, err := r.client.CoreV1().Nodes().Get(context.Background(), "n1", metav1.GetOptions{})
 	if err != nil {
 		r.t.Fatal(err)
@@ -216,7 +216,7 @@ func (r *fixture) node() *v1.Node {
 // An attachable volume is in volumesInUse from before it is mounted until it is unstaged.
 func TestMount_WaitsForAttachment(t *testing.T) {
 	r := newFixture(t, withCSIDriver(func(s *storagev1.CSIDriverSpec) { s.AttachRequired = nil }))
-	v := r.volume("a", "v")
+	v := r.newPodVolume("a", "v")
 	short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	if _, err := r.Mount(short, v); err == nil || !strings.Contains(err.Error(), "GET error for volume attachment") {
@@ -229,12 +229,12 @@ func TestMount_WaitsForAttachment(t *testing.T) {
 	if _, err := r.Mount(short, v); err == nil || r.callCount("NodeStageVolume", "v") > 0 {
 		t.Error("the volume was staged before it was in volumesAttached")
 	}
-	if got := r.node().Status.VolumesInUse; len(got) > 0 {
+	if got := r.getNode().Status.VolumesInUse; len(got) > 0 {
 		t.Errorf("volumesInUse is %v while the node only waits for the volume, want none", got)
 	}
 	r.addToVolumesAttached(name)
-	r.mount(v)
-	if got := r.node().Status.VolumesInUse; !slices.Contains(got, name) {
+	r.mustMountVolume(v)
+	if got := r.getNode().Status.VolumesInUse; !slices.Contains(got, name) {
 		t.Errorf("volumesInUse is %v after the mount, want %s", got, name)
 	}
 	if got := r.lastPublishRequest().PublishContext; got["lun"] != "7" {
@@ -244,7 +244,7 @@ func TestMount_WaitsForAttachment(t *testing.T) {
 	if in, err := r.InUse(); err != nil || !slices.Equal(in, []v1.UniqueVolumeName{name}) {
 		t.Errorf("InUse after a restart: got %v, %v, want the mounted volume", in, err)
 	}
-	r.release("a")
+	r.mustReleasePodVolumes("a")
 	if in, err := r.InUse(); err != nil || len(in) > 0 {
 		t.Errorf("InUse after Release: got %v, %v, want none", in, err)
 	}
@@ -254,10 +254,10 @@ func TestMount_WaitsForAttachment(t *testing.T) {
 // When a CSIDriver stops requiring attachment, its mounted volumes leave volumesInUse so that they can be detached.
 func TestRefresh_AttachNoLongerRequired(t *testing.T) {
 	r := newFixture(t, withCSIDriver(func(s *storagev1.CSIDriverSpec) { s.AttachRequired = nil }))
-	v := r.volume("a", "v")
+	v := r.newPodVolume("a", "v")
 	r.createVolumeAttachment("v", true)
 	r.addToVolumesAttached("kubernetes.io/csi/csi.example.com^v")
-	r.mount(v)
+	r.mustMountVolume(v)
 	inUse := func() int {
 		in, err := r.InUse()
 		if err != nil {
@@ -273,7 +273,7 @@ func TestRefresh_AttachNoLongerRequired(t *testing.T) {
 	if err := r.Refresh(t.Context(), v); err != nil || inUse() != 0 {
 		t.Errorf("without attachRequired: got %d in use, %v, want 0", inUse(), err)
 	}
-	r.release("a")
+	r.mustReleasePodVolumes("a")
 	r.expectCleanedUp()
 }
 
@@ -295,7 +295,7 @@ func TestMount_AttachLimitReached(t *testing.T) {
 			r := newFixture(t, withCSIDriver(func(s *storagev1.CSIDriverSpec) {
 				s.AttachRequired, s.NodeAllocatableUpdatePeriodSeconds = nil, c.updatePeriod
 			}))
-			v := r.volume("a", "v")
+			v := r.newPodVolume("a", "v")
 			code := int32(c.code)
 			va := &storagev1.VolumeAttachment{ObjectMeta: metav1.ObjectMeta{Name: attachmentName("v", driver, "n1")},
 				Status: storagev1.VolumeAttachmentStatus{AttachError: &storagev1.VolumeError{Message: "no slot", ErrorCode: &code}}}
@@ -303,7 +303,7 @@ func TestMount_AttachLimitReached(t *testing.T) {
 				t.Fatal(err)
 			}
 			r.driver.Fit(3)
-			r.addDesired(newVolume(v))
+			r.addDesiredVolume(newVolume(v))
 			r.desiredByVolumeKey[newVolume(v).key()].attachWaitStart = time.Now().Add(-c.waited)
 			short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 			defer cancel()
@@ -319,7 +319,7 @@ func TestMount_AttachLimitReached(t *testing.T) {
 			if a := n.Spec.Drivers[0].Allocatable; (a != nil && *a.Count == 3) != c.unfit {
 				t.Errorf("got allocatable %v, want it updated to 3: %t", a, c.unfit)
 			}
-			r.release("a")
+			r.mustReleasePodVolumes("a")
 			r.expectCleanedUp()
 		})
 	}

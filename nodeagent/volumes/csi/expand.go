@@ -104,7 +104,7 @@ func (m *Volumes) expand(ctx context.Context, d *csi.Driver, v volume, to resour
 		return err // without this capability, the controller's expansion is sufficient
 	}
 	req := &spec.NodeExpandVolumeRequest{VolumeId: v.handle, VolumePath: m.publishTargetPath(v), CapacityRange: &spec.CapacityRange{RequiredBytes: to.Value()}}
-	if req.VolumeCapability, err = m.capability(ctx, d, v); err != nil {
+	if req.VolumeCapability, err = m.volumeCapability(ctx, d, v); err != nil {
 		return err
 	}
 	stages, err := d.Can(ctx, spec.NodeServiceCapability_RPC_STAGE_UNSTAGE_VOLUME)
@@ -114,7 +114,7 @@ func (m *Volumes) expand(ctx context.Context, d *csi.Driver, v volume, to resour
 	if stages {
 		req.StagingTargetPath = m.stagingTarget(v)
 	}
-	if req.Secrets, err = m.secret(ctx, v.PV.Spec.CSI.NodeExpandSecretRef, "nodeExpandSecretRef"); err != nil {
+	if req.Secrets, err = m.getSecretData(ctx, v.PV.Spec.CSI.NodeExpandSecretRef, "nodeExpandSecretRef"); err != nil {
 		return err
 	}
 	_, err = d.NodeExpandVolume(ctx, req)

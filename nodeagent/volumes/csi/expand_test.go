@@ -13,7 +13,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
-func storage(s string) v1.ResourceList {
+func storageResourceList(s string) v1.ResourceList {
 	return v1.ResourceList{v1.ResourceStorage: resource.MustParse(s)}
 }
 
@@ -39,10 +39,10 @@ func TestPendingExpansion_ByPVCStatus(t *testing.T) {
 		{"ReadWriteOnce, already expanded", "2Gi", "2Gi", "2Gi", "", "1Gi", v1.ReadWriteOnce, ""},
 		{"ReadWriteMany, no recorded size", "2Gi", "2Gi", "2Gi", "", "", v1.ReadWriteMany, ""},
 	} {
-		pv := &v1.PersistentVolume{Spec: v1.PersistentVolumeSpec{Capacity: storage(c.volume)}}
-		claim := &v1.PersistentVolumeClaim{Spec: v1.PersistentVolumeClaimSpec{AccessModes: []v1.PersistentVolumeAccessMode{c.mode}}, Status: v1.PersistentVolumeClaimStatus{Capacity: storage(c.claim)}}
+		pv := &v1.PersistentVolume{Spec: v1.PersistentVolumeSpec{Capacity: storageResourceList(c.volume)}}
+		claim := &v1.PersistentVolumeClaim{Spec: v1.PersistentVolumeClaimSpec{AccessModes: []v1.PersistentVolumeAccessMode{c.mode}}, Status: v1.PersistentVolumeClaimStatus{Capacity: storageResourceList(c.claim)}}
 		if c.allocated != "" {
-			claim.Status.AllocatedResources = storage(c.allocated)
+			claim.Status.AllocatedResources = storageResourceList(c.allocated)
 		}
 		if c.state != "" {
 			claim.Status.AllocatedResourceStatuses = map[v1.ResourceName]v1.ClaimResourceStatus{v1.ResourceStorage: c.state}
@@ -60,16 +60,16 @@ func TestPendingExpansion_ByPVCStatus(t *testing.T) {
 // expandingVolume returns a mounted volume whose controller expansion has finished, and creates its PVC.
 func (r *fixture) expandingVolume() *kind.Volume {
 	r.t.Helper()
-	v := r.volume("a", "v")
-	claim := &v1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "c"}, Status: v1.PersistentVolumeClaimStatus{Capacity: storage("1Mi")}}
+	v := r.newPodVolume("a", "v")
+	claim := &v1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "c"}, Status: v1.PersistentVolumeClaimStatus{Capacity: storageResourceList("1Mi")}}
 	var err error
 	if v.Claim, err = r.client.CoreV1().PersistentVolumeClaims("ns").Create(r.t.Context(), claim, metav1.CreateOptions{}); err != nil {
 		r.t.Fatal(err)
 	}
-	r.mount(v)
+	r.mustMountVolume(v)
 	v.PV = v.PV.DeepCopy()
-	v.PV.Spec.Capacity = storage("2Mi")
-	v.Claim.Status.AllocatedResources = storage("2Mi")
+	v.PV.Spec.Capacity = storageResourceList("2Mi")
+	v.Claim.Status.AllocatedResources = storageResourceList("2Mi")
 	v.Claim.Status.AllocatedResourceStatuses = map[v1.ResourceName]v1.ClaimResourceStatus{v1.ResourceStorage: v1.PersistentVolumeClaimNodeResizePending}
 	v.Claim.Status.Conditions = []v1.PersistentVolumeClaimCondition{{Type: v1.PersistentVolumeClaimFileSystemResizePending, Status: v1.ConditionTrue}, {Type: "Other", Status: v1.ConditionTrue}}
 	if v.Claim, err = r.client.CoreV1().PersistentVolumeClaims("ns").UpdateStatus(r.t.Context(), v.Claim, metav1.UpdateOptions{}); err != nil {

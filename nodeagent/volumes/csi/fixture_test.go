@@ -51,17 +51,17 @@ type fixture struct {
 	statusMu       sync.Mutex // serializes Node status updates, because the fake client detects no conflicts
 }
 
-type option func(*fixture, *csidriver.Config)
+type fixtureOption func(*fixture, *csidriver.Config)
 
-func withoutCapability(c ...spec.NodeServiceCapability_RPC_Type) option {
+func withoutCapability(c ...spec.NodeServiceCapability_RPC_Type) fixtureOption {
 	return func(_ *fixture, cfg *csidriver.Config) { cfg.Without = c }
 }
 
-func withCSIDriver(change func(*storagev1.CSIDriverSpec)) option {
+func withCSIDriver(change func(*storagev1.CSIDriverSpec)) fixtureOption {
 	return func(r *fixture, _ *csidriver.Config) { change(&r.csiDriver.Spec) }
 }
 
-func newFixture(t *testing.T, options ...option) *fixture {
+func newFixture(t *testing.T, options ...fixtureOption) *fixture {
 	t.Helper()
 	no, file := false, storagev1.FileFSGroupPolicy
 	top, err := os.MkdirTemp("", "csi") // t.TempDir could exceed the length limit of socket paths
@@ -100,7 +100,9 @@ func (r *fixture) unmountAll() {
 	}
 }
 
-func (r *fixture) socket() string { return filepath.Join(r.root, "plugins", driver, "csi.sock") }
+func (r *fixture) driverSocketPath() string {
+	return filepath.Join(r.root, "plugins", driver, "csi.sock")
+}
 
 // startDriver runs the driver until it is killed.
 func (r *fixture) startDriver() {
@@ -112,13 +114,13 @@ func (r *fixture) startDriver() {
 	r.driverExited = ended
 	go func() {
 		defer close(ended)
-		if err := r.driver.Serve(ctx, r.socket(), ""); !errors.Is(err, context.Canceled) {
+		if err := r.driver.Serve(ctx, r.driverSocketPath(), ""); !errors.Is(err, context.Canceled) {
 			r.t.Error(err)
 		}
 	}()
 	r.killDriver = cancel
 	r.t.Cleanup(func() { cancel(); <-ended })
-	poll.Until(r.t, 20*time.Second, "the driver serves", func() bool { _, err := os.Stat(r.socket()); return err == nil })
+	poll.Until(r.t, 20*time.Second, "the driver serves", func() bool { _, err := os.Stat(r.driverSocketPath()); return err == nil })
 }
 
 // restartNoded simulates a noded restart, which keeps only the state on disk.
@@ -138,7 +140,7 @@ func (r *fixture) restartNoded() {
 }
 
 func (r *fixture) registerDriver() error {
-	return r.drivers.Register(r.t.Context(), plugins.Plugin{Type: "CSIPlugin", Name: driver, Endpoint: r.socket(), Versions: []string{"1.0.0"}})
+	return r.drivers.Register(r.t.Context(), plugins.Plugin{Type: "CSIPlugin", Name: driver, Endpoint: r.driverSocketPath(), Versions: []string{"1.0.0"}})
 }
 
 func (r *fixture) reportInUse(ctx context.Context) (*v1.Node, error) {
@@ -154,8 +156,8 @@ func (r *fixture) reportInUse(ctx context.Context) (*v1.Node, error) {
 	return r.client.CoreV1().Nodes().UpdateStatus(ctx, n, metav1.UpdateOptions{})
 }
 
-// volume creates a volume in the driver and returns it as a volume of the pod.
-func (r *fixture) volume(pod, name string, change ...func(*v1.PersistentVolume)) *kind.Volume {
+// newPodVolume creates a volume in the driver and returns it as a volume of the pod.
+func (r *fixture) newPodVolume(pod, name string, change ...func(*v1.PersistentVolume)) *kind.Volume {
 	r.t.Helper()
 	pv := &v1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "pv-" + name}, Spec: v1.PersistentVolumeSpec{
 		Capacity: v1.ResourceList{v1.ResourceStorage: resource.MustParse("1Mi")}, AccessModes: []v1.PersistentVolumeAccessMode{v1.ReadWriteOnce},
@@ -166,24 +168,24 @@ func (r *fixture) volume(pod, name string, change ...func(*v1.PersistentVolume))
 	if err := r.driver.Make(name, 1<<20, isBlock(pv)); err != nil {
 		r.t.Fatal(err)
 	}
-	return &kind.Volume{Pod: podOf(pod), Name: "data", PV: pv}
+	return &kind.Volume{Pod: podWithUID(pod), Name: "data", PV: pv}
 }
 
 func isBlock(pv *v1.PersistentVolume) bool {
 	return pv.Spec.VolumeMode != nil && *pv.Spec.VolumeMode == v1.PersistentVolumeBlock
 }
 
-func blockMode(pv *v1.PersistentVolume) {
+func setBlockMode(pv *v1.PersistentVolume) {
 	block := v1.PersistentVolumeBlock
 	pv.Spec.VolumeMode = &block
 }
 
-func podOf(uid string) *v1.Pod {
+func podWithUID(uid string) *v1.Pod {
 	return &v1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "pod-" + uid, UID: types.UID(uid)}, Spec: v1.PodSpec{NodeName: "n1", ServiceAccountName: "default"}}
 }
 
-// mount calls Mount with retries, as a pod worker does.
-func (r *fixture) mount(v *kind.Volume) kind.Location {
+// mustMountVolume calls Mount with retries, as a pod worker does.
+func (r *fixture) mustMountVolume(v *kind.Volume) kind.Location {
 	r.t.Helper()
 	var place kind.Location
 	var err error
@@ -196,7 +198,7 @@ func (r *fixture) mount(v *kind.Volume) kind.Location {
 	return place
 }
 
-func (r *fixture) release(pod string) {
+func (r *fixture) mustReleasePodVolumes(pod string) {
 	r.t.Helper()
 	var err error
 	for range 5 {
@@ -253,7 +255,7 @@ func (r *fixture) callCount(method, volume string) int {
 	return n
 }
 
-func (r *fixture) write(path string) {
+func (r *fixture) writeTestData(path string) {
 	r.t.Helper()
 	if err := os.WriteFile(path, []byte("precious"), 0o644); err != nil {
 		r.t.Fatal(err)
@@ -269,7 +271,7 @@ func (r *fixture) expectDataIntact(volume string) {
 
 func csidriverFault(s string) csidriver.Fault { return csidriver.Fault(s) }
 
-// withTimeout shortens the call timeout, for drivers that respond only after it has expired.
-func withTimeout(d time.Duration) option {
+// withCallTimeout shortens the call timeout, for drivers that respond only after it has expired.
+func withCallTimeout(d time.Duration) fixtureOption {
 	return func(r *fixture, _ *csidriver.Config) { r.callTimeout = d }
 }

@@ -12,9 +12,9 @@ import (
 // A kubelet may be running on the host, or may have left volumes mounted. noded must not tear them down.
 func TestRelease_IgnoresKubeletVolumes(t *testing.T) {
 	r := newFixture(t)
-	v := r.volume("a", "v")
-	at := r.mount(v).Path
-	r.write(at + "/file")
+	v := r.newPodVolume("a", "v")
+	at := r.mustMountVolume(v).Path
+	r.writeTestData(at + "/file")
 	records := map[string][]byte{filepath.Join(r.podRecordDir(newVolume(v)), recordFile): nil, filepath.Join(r.stagingRecordDir(newVolume(v)), recordFile): nil}
 	for path := range records {
 		b, err := os.ReadFile(path)
@@ -38,7 +38,7 @@ func TestRelease_IgnoresKubeletVolumes(t *testing.T) {
 	if pods := r.Pods(); len(pods) > 0 {
 		t.Errorf("got pods %v, want none", pods)
 	}
-	r.release("a")
+	r.mustReleasePodVolumes("a")
 	if !r.unstageUnused(t.Context()) {
 		t.Error("unstageUnused reported remaining work, want none")
 	}
@@ -54,7 +54,7 @@ func TestRelease_IgnoresKubeletVolumes(t *testing.T) {
 		}
 	}
 	r.restartNoded()
-	r.release("a")
+	r.mustReleasePodVolumes("a")
 	r.expectCleanedUp()
 	r.expectDataIntact("v")
 }

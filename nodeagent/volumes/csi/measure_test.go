@@ -11,14 +11,14 @@ import (
 var _ kind.Measurer = (*Volumes)(nil)
 
 func TestMeasure_FileSystemVolume(t *testing.T) {
-	for name, options := range map[string][]option{"with GET_VOLUME_STATS": nil, "without GET_VOLUME_STATS": {withoutCapability(spec.NodeServiceCapability_RPC_GET_VOLUME_STATS)}} {
+	for name, options := range map[string][]fixtureOption{"with GET_VOLUME_STATS": nil, "without GET_VOLUME_STATS": {withoutCapability(spec.NodeServiceCapability_RPC_GET_VOLUME_STATS)}} {
 		t.Run(name, func(t *testing.T) {
 			r := newFixture(t, options...)
-			v := r.volume("a", "v")
+			v := r.newPodVolume("a", "v")
 			if s, err := r.Measure(t.Context(), v); err == nil {
 				t.Errorf("before Mount: got %+v, want an error", s)
 			}
-			r.mount(v)
+			r.mustMountVolume(v)
 			s, err := r.Measure(t.Context(), v)
 			if err != nil || s.Capacity == 0 || s.Used > s.Capacity || s.Available > s.Capacity {
 				t.Errorf("got %+v, %v, want usage within a non-zero capacity", s, err)
@@ -26,7 +26,7 @@ func TestMeasure_FileSystemVolume(t *testing.T) {
 			if asked := r.callCount("NodeGetVolumeStats", "v"); asked != 1 && options == nil || asked != 0 && options != nil {
 				t.Errorf("got %d NodeGetVolumeStats calls, want 1 with the capability and 0 without", asked)
 			}
-			r.release("a")
+			r.mustReleasePodVolumes("a")
 		})
 	}
 }
@@ -34,10 +34,10 @@ func TestMeasure_FileSystemVolume(t *testing.T) {
 // The capacity of a block volume is the size of the device, not that of the file system that holds its device node.
 func TestMeasure_RawBlockVolume(t *testing.T) {
 	r := newFixture(t, withoutCapability(spec.NodeServiceCapability_RPC_GET_VOLUME_STATS))
-	v := r.volume("a", "v", blockMode)
-	r.mount(v)
+	v := r.newPodVolume("a", "v", setBlockMode)
+	r.mustMountVolume(v)
 	if s, err := r.Measure(t.Context(), v); err != nil || s != (kind.Space{Capacity: 1 << 20}) {
 		t.Errorf("got %+v, %v, want only a capacity of 1 MiB", s, err)
 	}
-	r.release("a")
+	r.mustReleasePodVolumes("a")
 }

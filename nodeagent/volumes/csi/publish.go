@@ -103,7 +103,7 @@ func (m *Volumes) publish(ctx context.Context, d *csi.Driver, csiDriver *storage
 func (m *Volumes) publishRequest(ctx context.Context, d *csi.Driver, csiDriver *storagev1.CSIDriver, v volume, at attachment) (*spec.NodePublishVolumeRequest, error) {
 	req := &spec.NodePublishVolumeRequest{VolumeId: v.handle, PublishContext: at.metadata, TargetPath: m.publishTargetPath(v), Readonly: v.readOnly(), VolumeContext: map[string]string{}}
 	var err error
-	if req.VolumeCapability, err = m.capability(ctx, d, v); err != nil {
+	if req.VolumeCapability, err = m.volumeCapability(ctx, d, v); err != nil {
 		return nil, err
 	}
 	var ref *v1.SecretReference
@@ -123,7 +123,7 @@ func (m *Volumes) publishRequest(ctx context.Context, d *csi.Driver, csiDriver *
 			req.StagingTargetPath = m.stagingTarget(v)
 		}
 	}
-	if req.Secrets, err = m.secret(ctx, ref, "nodePublishSecretRef"); err != nil {
+	if req.Secrets, err = m.getSecretData(ctx, ref, "nodePublishSecretRef"); err != nil {
 		return nil, err
 	}
 	if csiDriver == nil {
@@ -195,7 +195,7 @@ func (m *Volumes) unpublish(ctx context.Context, h podVolume) error {
 	if h.record == nil {
 		return m.removePublishTargetAndRecord(h.rawBlock, h.recordDir, h.targetPath)
 	}
-	return m.withVolumeLock(ctx, h.key(), func(ctx context.Context) error {
+	return m.withVolumeLock(ctx, h.volumeKey(), func(ctx context.Context) error {
 		if m.cfg.Drivers == nil {
 			return errors.Join(mounts.Unmount(ctx, h.targetPath, m.cfg.Timeout), m.removePublishTargetAndRecord(h.rawBlock, h.recordDir, h.targetPath))
 		}

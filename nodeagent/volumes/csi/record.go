@@ -38,7 +38,7 @@ const (
 	keyAttachable = "attachable"
 )
 
-func (r record) key() string { return key(r[keyDriverName], r[keyVolumeHandle]) }
+func (r record) volumeKey() string { return key(r[keyDriverName], r[keyVolumeHandle]) }
 
 // ownedByOtherAgent reports whether another node agent, such as a current or former kubelet on this host, wrote the record. noded
 // must not tear down such a volume.
@@ -92,11 +92,11 @@ func removeTarget(target string) error {
 		return fmt.Errorf("%s is still mounted", target)
 	}
 	dir := filepath.Dir(target)
-	return remove(target, filepath.Join(dir, "."+recordFile), filepath.Join(dir, recordFile), dir)
+	return removePaths(target, filepath.Join(dir, "."+recordFile), filepath.Join(dir, recordFile), dir)
 }
 
-// remove removes files and empty directories, ignoring those that do not exist.
-func remove(paths ...string) error {
+// removePaths removes files and empty directories, ignoring those that do not exist.
+func removePaths(paths ...string) error {
 	for _, p := range paths {
 		if err := os.Remove(p); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err

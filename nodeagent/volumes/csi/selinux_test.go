@@ -12,8 +12,8 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 )
 
-// loadPolicy loads a minimal SELinux policy that allows everything and defines a type for container files.
-func loadPolicy(t *testing.T) {
+// loadSELinuxPolicy loads a minimal SELinux policy that allows everything and defines a type for container files.
+func loadSELinuxPolicy(t *testing.T) {
 	t.Helper()
 	sids := strings.Fields(`kernel security unlabeled fs file file_labels init any_socket port netif netmsg node igmp_packet icmp_socket tcp_socket
 		sysctl_modprobe sysctl sysctl_fs sysctl_kernel sysctl_net sysctl_net_unix sysctl_vm sysctl_dev kmod policy scmp_packet devnull`)
@@ -67,11 +67,11 @@ func TestSELinux_MountsWithTheLabelOfThePod(t *testing.T) {
 	_, err := os.Stat("/sys/fs/selinux")
 	hasSELinux := err == nil && os.Getenv("TRIPOD_GUEST") != ""
 	if hasSELinux {
-		loadPolicy(t)
+		loadSELinuxPolicy(t)
 	}
 	yes := true
 	r := newFixture(t, withCSIDriver(func(s *storagev1.CSIDriverSpec) { s.SELinuxMount = &yes }))
-	v := newVolume(r.volume("a", "one"))
+	v := newVolume(r.newPodVolume("a", "one"))
 	v.PV.Spec.MountOptions = []string{"noatime"}
 	v.Pod.Spec.SecurityContext = &v1.PodSecurityContext{SELinuxOptions: &v1.SELinuxOptions{Level: "s0:c1,c2"}}
 	v.Pod.Spec.Containers = []v1.Container{{Name: "c", VolumeMounts: []v1.VolumeMount{{Name: "data"}}}}
@@ -84,7 +84,7 @@ func TestSELinux_MountsWithTheLabelOfThePod(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c, err := r.capability(t.Context(), d, v)
+		c, err := r.volumeCapability(t.Context(), d, v)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -77,10 +77,10 @@ func (m *Volumes) stage(ctx context.Context, d *csi.Driver, csiDriver *storagev1
 		return m.writeRecordBeforeDriverCall(v, dir, target, r, r) // no driver call follows
 	}
 	req := &spec.NodeStageVolumeRequest{VolumeId: v.handle, PublishContext: at.metadata, StagingTargetPath: target, VolumeContext: v.PV.Spec.CSI.VolumeAttributes}
-	if req.VolumeCapability, err = m.capability(ctx, d, v); err != nil {
+	if req.VolumeCapability, err = m.volumeCapability(ctx, d, v); err != nil {
 		return err
 	}
-	if req.Secrets, err = m.secret(ctx, v.PV.Spec.CSI.NodeStageSecretRef, "nodeStageSecretRef"); err != nil {
+	if req.Secrets, err = m.getSecretData(ctx, v.PV.Spec.CSI.NodeStageSecretRef, "nodeStageSecretRef"); err != nil {
 		return err
 	}
 	if err := m.writeRecordBeforeDriverCall(v, dir, target, r, old); err != nil {
@@ -168,8 +168,8 @@ func (m *Volumes) removeStagingPathAndRecord(block bool, name, target string) er
 	return removeTarget(target)
 }
 
-// capability builds the CSI VolumeCapability for the volume.
-func (m *Volumes) capability(ctx context.Context, d *csi.Driver, v volume) (*spec.VolumeCapability, error) {
+// volumeCapability builds the CSI VolumeCapability for the volume.
+func (m *Volumes) volumeCapability(ctx context.Context, d *csi.Driver, v volume) (*spec.VolumeCapability, error) {
 	mode, fsType := v1.ReadWriteOnce, ""
 	var options []string
 	if v.PV == nil {
@@ -208,8 +208,8 @@ func (m *Volumes) capability(ctx context.Context, d *csi.Driver, v volume) (*spe
 	return c, nil
 }
 
-// secret reads the credentials that a driver needs for a volume. They must never be logged.
-func (m *Volumes) secret(ctx context.Context, ref *v1.SecretReference, field string) (map[string]string, error) {
+// getSecretData reads the credentials that a driver needs for a volume. They must never be logged.
+func (m *Volumes) getSecretData(ctx context.Context, ref *v1.SecretReference, field string) (map[string]string, error) {
 	if ref == nil {
 		return nil, nil
 	}
@@ -232,8 +232,8 @@ type stagedVolume struct {
 	rawBlock    bool
 }
 
-// allStaged returns the volumes that are, or may be, staged on this node.
-func (m *Volumes) allStaged() ([]stagedVolume, error) {
+// listStagedVolumes returns the volumes that are, or may be, staged on this node.
+func (m *Volumes) listStagedVolumes() ([]stagedVolume, error) {
 	var out []stagedVolume
 	add := func(dir, target string, block bool) error {
 		r, err := readRecord(dir)
@@ -278,13 +278,13 @@ func (m *Volumes) InUse() ([]v1.UniqueVolumeName, error) {
 		}
 	}
 	m.mu.Unlock()
-	all, err := m.allStaged()
+	all, err := m.listStagedVolumes()
 	if err != nil {
 		return nil, err
 	}
 	for _, s := range all {
 		if s.record[keyAttachable] != "" {
-			names[uniqueVolumeName(s.key())] = true
+			names[uniqueVolumeName(s.volumeKey())] = true
 		}
 	}
 	return sortedVolumeNames(names), nil
@@ -292,26 +292,26 @@ func (m *Volumes) InUse() ([]v1.UniqueVolumeName, error) {
 
 // unstageUnused unstages the volumes that no pod uses or needs. It reports whether all of them were unstaged.
 func (m *Volumes) unstageUnused(ctx context.Context) bool {
-	all, err := m.allStaged()
+	all, err := m.listStagedVolumes()
 	if err != nil {
 		m.cfg.Log.Warn("cannot list unused CSI volumes", "err", err)
 		return false
 	}
-	used, err := m.usedVolumes()
+	used, err := m.volumeKeysInUse()
 	if err != nil {
 		m.cfg.Log.Warn("cannot list unused CSI volumes", "err", err)
 		return false
 	}
 	ok := true
 	for _, s := range all {
-		if used[s.key()] {
+		if used[s.volumeKey()] {
 			continue
 		}
-		err := m.withVolumeLock(ctx, s.key(), func(ctx context.Context) error {
+		err := m.withVolumeLock(ctx, s.volumeKey(), func(ctx context.Context) error {
 			// While this call waited for the lock, a pod may have started to use the volume, or another call may have
 			// unstaged it.
-			used, err := m.usedVolumes()
-			if err != nil || used[s.key()] {
+			used, err := m.volumeKeysInUse()
+			if err != nil || used[s.volumeKey()] {
 				return err
 			}
 			if r, err := readRecord(s.recordDir); err != nil || r == nil {
@@ -329,8 +329,8 @@ func (m *Volumes) unstageUnused(ctx context.Context) bool {
 	return ok
 }
 
-// usedVolumes returns the keys of the volumes that pods use, may use or are waiting for.
-func (m *Volumes) usedVolumes() (map[string]bool, error) {
+// volumeKeysInUse returns the keys of the volumes that pods use, may use or are waiting for.
+func (m *Volumes) volumeKeysInUse() (map[string]bool, error) {
 	all, err := m.allPodVolumes()
 	if err != nil {
 		return nil, err
@@ -338,7 +338,7 @@ func (m *Volumes) usedVolumes() (map[string]bool, error) {
 	out := map[string]bool{}
 	for _, volumes := range all {
 		for _, h := range volumes {
-			out[h.key()] = true
+			out[h.volumeKey()] = true
 		}
 	}
 	m.mu.Lock()
@@ -367,17 +367,17 @@ func (m *Volumes) checkNoOtherMounts(s stagedVolume) error {
 // BlockedUnstages returns a message for each unused volume that cannot be unstaged because its device is also mounted
 // at another path. Such a volume cannot move to another node.
 func (m *Volumes) BlockedUnstages() (out []string) {
-	all, err := m.allStaged()
-	used, usedErr := m.usedVolumes()
+	all, err := m.listStagedVolumes()
+	used, usedErr := m.volumeKeysInUse()
 	if err != nil || usedErr != nil { // Run logs these errors.
 		return nil
 	}
 	for _, s := range all {
-		if used[s.key()] {
+		if used[s.volumeKey()] {
 			continue
 		}
 		if err := m.checkNoOtherMounts(s); err != nil {
-			if now, usedErr := m.usedVolumes(); usedErr == nil && !now[s.key()] { // The mount may be that of a new pod.
+			if now, usedErr := m.volumeKeysInUse(); usedErr == nil && !now[s.volumeKey()] { // The mount may be that of a new pod.
 				out = append(out, "a volume that no pod uses cannot be unstaged: "+err.Error())
 			}
 		}

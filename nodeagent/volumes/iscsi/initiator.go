@@ -45,25 +45,25 @@ func iscsiadm(ctx context.Context, args ...string) error {
 	}
 }
 
-func (d disk) nodeArgs(portal string, args ...string) []string {
+func (d disk) iscsiadmNodeArgs(portal string, args ...string) []string {
 	return append([]string{"-m", "node", "-T", d.IQN, "-p", portal, "-I", d.Interface}, args...)
 }
 
-func readAttribute(path ...string) string {
+func readSysfsAttribute(path ...string) string {
 	b, _ := os.ReadFile(filepath.Join(path...))
 	return strings.TrimSpace(string(b))
 }
 
-// sessions returns the sysfs directories of all sessions with a target, regardless of portal, interface and who logged
+// sessionsForTarget returns the sysfs directories of all sessions with a target, regardless of portal, interface and who logged
 // in. A second session would expose the same disk twice.
-func (h initiator) sessions(iqn string) ([]string, error) {
+func (h initiator) sessionsForTarget(iqn string) ([]string, error) {
 	all, err := filepath.Glob(h.sysfsDir + "/class/iscsi_session/session*")
-	return slices.DeleteFunc(all, func(s string) bool { return readAttribute(s, "targetname") != iqn }), err
+	return slices.DeleteFunc(all, func(s string) bool { return readSysfsAttribute(s, "targetname") != iqn }), err
 }
 
 // sessionUp reports whether a session is logged in. Scanning for a LUN through a failed session blocks for minutes.
 func sessionUp(session string) bool {
-	state := readAttribute(session, "state")
+	state := readSysfsAttribute(session, "state")
 	return state == "LOGGED_IN" || state == ""
 }
 
@@ -82,7 +82,7 @@ func (h initiator) login(ctx context.Context, d disk, settings map[string]string
 			continue
 		}
 		wg.Go(func() {
-			if err := iscsiadm(loginCtx, d.nodeArgs(p, "--login")...); err != nil && hosttool.Code(err) != exitSessionExists {
+			if err := iscsiadm(loginCtx, d.iscsiadmNodeArgs(p, "--login")...); err != nil && hosttool.Code(err) != exitSessionExists {
 				errs[i] = fmt.Errorf("log in at %s: %w", p, err)
 			}
 		})
@@ -90,7 +90,7 @@ func (h initiator) login(ctx context.Context, d disk, settings map[string]string
 	wg.Wait()
 	failed := errors.Join(errs...)
 	for {
-		sessions, err := h.sessions(d.IQN)
+		sessions, err := h.sessionsForTarget(d.IQN)
 		if len(sessions) > 0 || err != nil {
 			return sessions, err
 		}
@@ -117,7 +117,7 @@ func (h initiator) lunPaths(sessions []string, lun string) (out []string) {
 func (h initiator) multipathDevice(lunPath string) string {
 	holders, _ := filepath.Glob(lunPath + "/holders/dm-*")
 	for _, m := range holders {
-		if strings.HasPrefix(readAttribute(m, "dm/uuid"), "mpath-") {
+		if strings.HasPrefix(readSysfsAttribute(m, "dm/uuid"), "mpath-") {
 			return filepath.Base(m)
 		}
 	}
@@ -136,7 +136,7 @@ func (h initiator) waitForDevice(ctx context.Context, sessions []string, d disk)
 			if !sessionUp(s) {
 				continue
 			}
-			if err := h.scan(s, lun); err != nil {
+			if err := h.scanLUN(s, lun); err != nil {
 				return "", err
 			}
 		}
@@ -174,8 +174,8 @@ func (h initiator) waitForDevice(ctx context.Context, sessions []string, d disk)
 	}
 }
 
-// scan makes the kernel scan a session for a LUN.
-func (h initiator) scan(session, lun string) error {
+// scanLUN makes the kernel scan a session for a LUN.
+func (h initiator) scanLUN(session, lun string) error {
 	at, err := filepath.EvalSymlinks(session + "/device")
 	if err != nil {
 		return err
@@ -213,7 +213,7 @@ func (h initiator) deleteDevices(ctx context.Context, sessions []string, d disk)
 		}
 		if name := h.multipathDevice(w); name != "" {
 			// Use --retry, because udev briefly opens a device after it is unmounted.
-			if _, err := (hosttool.Tool{Name: "dmsetup", Package: "dmsetup"}).Run(ctx, "remove", "--retry", "--", readAttribute(w, "holders", name, "dm/name")); err != nil {
+			if _, err := (hosttool.Tool{Name: "dmsetup", Package: "dmsetup"}).Run(ctx, "remove", "--retry", "--", readSysfsAttribute(w, "holders", name, "dm/name")); err != nil {
 				return err
 			}
 		}

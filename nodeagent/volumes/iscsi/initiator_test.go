@@ -83,30 +83,30 @@ func remainingFakeSessionsAndRecords(k *Kind) (out []string) {
 	return out
 }
 
-func attach(t *testing.T, k *Kind, uid types.UID, src *v1.ISCSIVolumeSource) {
+func mustAttachVolume(t *testing.T, k *Kind, uid types.UID, src *v1.ISCSIVolumeSource) {
 	t.Helper()
-	v := volume(k, uid, src)
-	if dev, err := k.attach(t.Context(), v, source(v)); err != nil || dev != k.initiator.devDir+"/sdx" {
+	v := newTestVolume(k, uid, src)
+	if dev, err := k.attach(t.Context(), v, iscsiVolumeSource(v)); err != nil || dev != k.initiator.devDir+"/sdx" {
 		t.Fatalf("got device %s, %v, want sdx", dev, err)
 	}
 }
 
-func release(t *testing.T, k *Kind, uid types.UID) {
+func mustReleasePodVolumes(t *testing.T, k *Kind, uid types.UID) {
 	t.Helper()
 	if err := k.Release(t.Context(), uid); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func sourceAt(portal string) *v1.ISCSIVolumeSource {
+func volumeSourceWithPortal(portal string) *v1.ISCSIVolumeSource {
 	return &v1.ISCSIVolumeSource{TargetPortal: portal, IQN: iqn, Lun: 3, SessionCHAPAuth: true, SecretRef: &v1.LocalObjectReference{Name: "chap"}}
 }
 
 func TestSession_LastsUntilLastPod(t *testing.T) {
 	k, calls := newFakeTarget(t)
-	src := sourceAt("192.0.2.8")
+	src := volumeSourceWithPortal("192.0.2.8")
 	src.Portals = []string{"192.0.2.9:3260"}
-	attach(t, k, "a", src)
+	mustAttachVolume(t, k, "a", src)
 	got := calls()
 	if !strings.Contains(got, "-T "+iqn+" -p 192.0.2.9:3260 -I default --login\n") || strings.Contains(got, password) {
 		t.Errorf("got iscsiadm calls %s, want a login without the password in its arguments", got)
@@ -119,15 +119,15 @@ func TestSession_LastsUntilLastPod(t *testing.T) {
 	if fi, err := os.Stat(files[0]); err != nil || fi.Mode().Perm() != 0o600 {
 		t.Errorf("got %v, %v, want mode 0600", fi, err)
 	}
-	if attach(t, k, "b", src); !strings.Contains(calls(), "192.0.2.8:3260 -I default --login\n") {
+	if mustAttachVolume(t, k, "b", src); !strings.Contains(calls(), "192.0.2.8:3260 -I default --login\n") {
 		t.Error("the second pod did not retry the unreachable portal")
 	}
-	if attach(t, k, "b", src); calls() != "" {
+	if mustAttachVolume(t, k, "b", src); calls() != "" {
 		t.Error("a container restart called iscsiadm, want no calls")
 	}
 	restarted := New(k.podsDir, nil) // noded was restarted
 	restarted.initiator = k.initiator
-	if release(t, restarted, "a"); calls() != "" || len(restarted.Pods()) != 1 {
+	if mustReleasePodVolumes(t, restarted, "a"); calls() != "" || len(restarted.Pods()) != 1 {
 		t.Error("releasing pod a affected the disk of pod b")
 	}
 	restarted.timeouts.logout = time.Millisecond // simulate a logout that times out on a busy host
@@ -135,7 +135,7 @@ func TestSession_LastsUntilLastPod(t *testing.T) {
 		t.Errorf("after a logout timeout: got %v, want an error and the checkpoint kept", err)
 	}
 	restarted.timeouts = k.timeouts
-	if release(t, restarted, "b"); len(remainingFakeSessionsAndRecords(k)) != 0 || len(restarted.Pods()) != 0 {
+	if mustReleasePodVolumes(t, restarted, "b"); len(remainingFakeSessionsAndRecords(k)) != 0 || len(restarted.Pods()) != 0 {
 		t.Errorf("got leftovers %q after the last pod, want none", remainingFakeSessionsAndRecords(k))
 	}
 }
@@ -147,10 +147,10 @@ func TestRelease_KeepsOperatorSession(t *testing.T) {
 		t.Fatal(err)
 	}
 	calls()
-	src := sourceAt("192.0.2.9")
+	src := volumeSourceWithPortal("192.0.2.9")
 	src.Portals = []string{"192.0.2.10"}
-	attach(t, k, "a", src)
-	if release(t, k, "a"); calls() != "" {
+	mustAttachVolume(t, k, "a", src)
+	if mustReleasePodVolumes(t, k, "a"); calls() != "" {
 		t.Error("got iscsiadm calls, want none")
 	}
 }
@@ -159,15 +159,15 @@ func TestRelease_KeepsOperatorSession(t *testing.T) {
 // whichever one opened it.
 func TestSession_SharedAcrossPortalLists(t *testing.T) {
 	k, _ := newFakeTarget(t)
-	attach(t, k, "a", sourceAt("192.0.2.9"))
-	other := sourceAt("192.0.2.8") // unreachable
+	mustAttachVolume(t, k, "a", volumeSourceWithPortal("192.0.2.9"))
+	other := volumeSourceWithPortal("192.0.2.8") // unreachable
 	other.Portals, other.ISCSIInterface = []string{"192.0.2.9"}, "storage"
-	attach(t, k, "b", other)
+	mustAttachVolume(t, k, "b", other)
 	if s, _ := filepath.Glob(k.initiator.sysfsDir + "/class/iscsi_session/*"); len(s) != 1 {
 		t.Errorf("got sessions %q, want one", s)
 	}
-	release(t, k, "a")
-	if release(t, k, "b"); len(remainingFakeSessionsAndRecords(k)) != 0 {
+	mustReleasePodVolumes(t, k, "a")
+	if mustReleasePodVolumes(t, k, "b"); len(remainingFakeSessionsAndRecords(k)) != 0 {
 		t.Errorf("got leftovers %q, want none", remainingFakeSessionsAndRecords(k))
 	}
 }
@@ -175,7 +175,7 @@ func TestSession_SharedAcrossPortalLists(t *testing.T) {
 // Other programs on the host, such as the vendor's CSI driver, may use LUNs through a session that noded opened.
 func TestRelease_KeepsSessionWithBusyLUN(t *testing.T) {
 	k, _ := newFakeTarget(t)
-	attach(t, k, "a", sourceAt("192.0.2.9"))
+	mustAttachVolume(t, k, "a", volumeSourceWithPortal("192.0.2.9"))
 	file := t.TempDir() + "/disk"
 	if err := errors.Join(os.WriteFile(file, nil, 0o600), os.Truncate(file, 1<<20)); err != nil {
 		t.Fatal(err)
@@ -193,12 +193,12 @@ func TestRelease_KeepsSessionWithBusyLUN(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if release(t, k, "a"); len(remainingFakeSessionsAndRecords(k)) == 0 {
+	if mustReleasePodVolumes(t, k, "a"); len(remainingFakeSessionsAndRecords(k)) == 0 {
 		t.Error("the session was closed while another program used one of its LUNs")
 	}
-	attach(t, k, "b", sourceAt("192.0.2.9"))
+	mustAttachVolume(t, k, "b", volumeSourceWithPortal("192.0.2.9"))
 	_ = unix.Close(mounted)
-	if release(t, k, "b"); len(k.Pods()) != 0 {
+	if mustReleasePodVolumes(t, k, "b"); len(k.Pods()) != 0 {
 		t.Errorf("got pods %q, want none", k.Pods())
 	}
 }
@@ -217,23 +217,23 @@ func TestRelease_LoginFinishesAfterPodTerminates(t *testing.T) {
 		_, _ = os.ReadFile(top + "/began")
 		cancel()
 	}()
-	v := volume(k, "a", sourceAt("192.0.2.9"))
-	if _, err := k.attach(ctx, v, source(v)); err == nil {
+	v := newTestVolume(k, "a", volumeSourceWithPortal("192.0.2.9"))
+	if _, err := k.attach(ctx, v, iscsiVolumeSource(v)); err == nil {
 		t.Fatal("got no error, want attach to fail for a terminated pod")
 	}
-	all := k.timeouts.release
-	k.timeouts.release = 10 * time.Millisecond
+	all := k.timeouts.releaseVolume
+	k.timeouts.releaseVolume = 10 * time.Millisecond
 	if err := k.Release(t.Context(), "a"); err == nil {
 		t.Error("got no error, want Release to fail while the login is in progress")
 	}
-	k.timeouts.release = all
+	k.timeouts.releaseVolume = all
 	if err := os.WriteFile(top+"/slow", []byte("\n"), 0); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.ReadFile(top + "/ended"); err != nil {
 		t.Fatal(err)
 	}
-	if release(t, k, "a"); len(remainingFakeSessionsAndRecords(k)) != 0 {
+	if mustReleasePodVolumes(t, k, "a"); len(remainingFakeSessionsAndRecords(k)) != 0 {
 		t.Errorf("got leftovers %q, want none", remainingFakeSessionsAndRecords(k))
 	}
 }
@@ -241,7 +241,7 @@ func TestRelease_LoginFinishesAfterPodTerminates(t *testing.T) {
 // Scanning a failed session would block for minutes.
 func TestAttach_SkipsFailedSessions(t *testing.T) {
 	k, _ := newFakeTarget(t)
-	src := sourceAt("192.0.2.9")
+	src := volumeSourceWithPortal("192.0.2.9")
 	src.Portals = []string{"192.0.2.10"}
 	sessions := k.initiator.sysfsDir + "/class/iscsi_session/"
 	for name, state := range map[string]string{"session9": "FAILED", "session10": "LOGGED_IN"} {
@@ -260,10 +260,10 @@ func TestAttach_SkipsFailedSessions(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	v := volume(k, "a", src)
+	v := newTestVolume(k, "a", src)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	if dev, err := k.attach(ctx, v, source(v)); err != nil || dev != k.initiator.devDir+"/sdx" {
+	if dev, err := k.attach(ctx, v, iscsiVolumeSource(v)); err != nil || dev != k.initiator.devDir+"/sdx" {
 		t.Fatalf("got device %s, %v, want sdx", dev, err)
 	}
 }
@@ -277,9 +277,9 @@ func TestIscsiadm_RetriesDatabaseError(t *testing.T) {
 		}
 	}
 	failOnce()
-	attach(t, k, "a", sourceAt("192.0.2.9"))
+	mustAttachVolume(t, k, "a", volumeSourceWithPortal("192.0.2.9"))
 	failOnce()
-	release(t, k, "a")
+	mustReleasePodVolumes(t, k, "a")
 }
 
 func TestAttach_ReusesAndRestoresDiscoveredRecord(t *testing.T) {
@@ -294,7 +294,7 @@ func TestAttach_ReusesAndRestoresDiscoveredRecord(t *testing.T) {
 	}
 	write(found)
 	for range 2 { // the second round follows a crash without cleanup
-		attach(t, k, "a", sourceAt("192.0.2.9"))
+		mustAttachVolume(t, k, "a", volumeSourceWithPortal("192.0.2.9"))
 		if b, _ := os.ReadFile(file); strings.Count(string(b), "password = "+password+"\n") != 1 {
 			t.Errorf("got record %s, want the password exactly once", b)
 		}
@@ -302,14 +302,14 @@ func TestAttach_ReusesAndRestoresDiscoveredRecord(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	release(t, k, "a")
+	mustReleasePodVolumes(t, k, "a")
 	lines := func(s string) []string { return slices.Sorted(strings.Lines(s)) }
 	if b, err := os.ReadFile(file); !slices.Equal(lines(string(b)), lines(found)) {
 		t.Errorf("got record\n%s(error %v), want\n%s", b, err, found)
 	}
 	write(strings.Replace(found, "= None\n", "= CHAP\nnode.session.auth.password = the operator's\n", 1))
-	v := volume(k, "b", sourceAt("192.0.2.9"))
-	if _, err := k.attach(t.Context(), v, source(v)); err == nil || !strings.Contains(err.Error(), "iscsiadm -m node -T "+iqn+" -o delete") {
+	v := newTestVolume(k, "b", volumeSourceWithPortal("192.0.2.9"))
+	if _, err := k.attach(t.Context(), v, iscsiVolumeSource(v)); err == nil || !strings.Contains(err.Error(), "iscsiadm -m node -T "+iqn+" -o delete") {
 		t.Errorf("record with the operator's password: got %v, want advice to delete it", err)
 	}
 }
@@ -317,11 +317,11 @@ func TestAttach_ReusesAndRestoresDiscoveredRecord(t *testing.T) {
 func TestCredentials_TrimsAndValidatesPassword(t *testing.T) {
 	k, _ := newFakeTarget(t)
 	for text, want := range map[string]string{"a = b\r\n": "a = b", "a\nb": "", "\n": "", strings.Repeat("x", 256): ""} {
-		k.secret = func(context.Context, string, string) (map[string][]byte, error) {
+		k.getSecret = func(context.Context, string, string) (map[string][]byte, error) {
 			return map[string][]byte{"node.session.auth.username": []byte(user + "\n"), "node.session.auth.password": []byte(text)}, nil
 		}
-		v := volume(k, "a", sourceAt("192.0.2.9"))
-		got, err := k.credentials(t.Context(), v, source(v))
+		v := newTestVolume(k, "a", volumeSourceWithPortal("192.0.2.9"))
+		got, err := k.credentials(t.Context(), v, iscsiVolumeSource(v))
 		if got["node.session.auth.password"] != want || (err == nil) != (want != "") || err != nil && !strings.Contains(err.Error(), "secret ns/chap") {
 			t.Errorf("%q: got %q, %v, want password %q", text, got, err, want)
 		}
@@ -331,8 +331,8 @@ func TestCredentials_TrimsAndValidatesPassword(t *testing.T) {
 func TestRelease_RootWithGlobCharacters(t *testing.T) {
 	k, _ := newFakeTarget(t)
 	k.podsDir = k.initiator.devDir + "/disk[1]/pods"
-	attach(t, k, "a", sourceAt("192.0.2.9"))
-	if release(t, k, "a"); len(remainingFakeSessionsAndRecords(k)) != 0 {
+	mustAttachVolume(t, k, "a", volumeSourceWithPortal("192.0.2.9"))
+	if mustReleasePodVolumes(t, k, "a"); len(remainingFakeSessionsAndRecords(k)) != 0 {
 		t.Errorf("got leftovers %q, want none", remainingFakeSessionsAndRecords(k))
 	}
 }
@@ -340,10 +340,10 @@ func TestRelease_RootWithGlobCharacters(t *testing.T) {
 // API validation accepts IQNs that would escape open-iscsi's directory.
 func TestAttach_RejectsSlashInIQN(t *testing.T) {
 	k, calls := newFakeTarget(t)
-	src := sourceAt("192.0.2.9")
+	src := volumeSourceWithPortal("192.0.2.9")
 	src.IQN = "iqn.2026-01.example:/../.."
-	v := volume(k, "a", src)
-	if _, err := k.attach(t.Context(), v, source(v)); err == nil || calls() != "" || len(k.Pods()) != 0 {
+	v := newTestVolume(k, "a", src)
+	if _, err := k.attach(t.Context(), v, iscsiVolumeSource(v)); err == nil || calls() != "" || len(k.Pods()) != 0 {
 		t.Errorf("got %v and pods %q, want an error, no pods and no iscsiadm calls", err, k.Pods())
 	}
 }
@@ -351,7 +351,7 @@ func TestAttach_RejectsSlashInIQN(t *testing.T) {
 // udev briefly opens a disk after it is unmounted, so dmsetup needs --retry.
 func TestRelease_RetriesMultipathRemoval(t *testing.T) {
 	k, _ := newFakeTarget(t)
-	attach(t, k, "a", sourceAt("192.0.2.9"))
+	mustAttachVolume(t, k, "a", volumeSourceWithPortal("192.0.2.9"))
 	m := k.initiator.sysfsDir + "/class/iscsi_session/session9/device/target2:0:0/2:0:0:3/block/sdx/holders/dm-0/dm/"
 	script := `#!/bin/sh
 case "$*" in "remove --retry -- mpatha") echo gone >` + k.initiator.devDir + `/removed ;; *) echo "device-mapper: remove ioctl on mpatha failed: Device or resource busy" >&2; exit 1 ;; esac
@@ -360,7 +360,7 @@ case "$*" in "remove --retry -- mpatha") echo gone >` + k.initiator.devDir + `/r
 		os.WriteFile(k.initiator.devDir+"/dmsetup", []byte(script), 0o755)); err != nil {
 		t.Fatal(err)
 	}
-	release(t, k, "a")
+	mustReleasePodVolumes(t, k, "a")
 	if _, err := os.Stat(k.initiator.devDir + "/removed"); err != nil {
 		t.Error("the multipath device was not removed")
 	}
@@ -369,9 +369,9 @@ case "$*" in "remove --retry -- mpatha") echo gone >` + k.initiator.devDir + `/r
 // Every node can reach the target, and mounting a file system on two nodes destroys it.
 func TestAttach_ReadWriteOnceWaitsForAttachment(t *testing.T) {
 	k, calls := newFakeTarget(t)
-	v := volume(k, "a", sourceAt("192.0.2.9"))
+	v := newTestVolume(k, "a", volumeSourceWithPortal("192.0.2.9"))
 	v.PV = &v1.PersistentVolume{Spec: v1.PersistentVolumeSpec{AccessModes: []v1.PersistentVolumeAccessMode{v1.ReadWriteOnce},
-		PersistentVolumeSource: v1.PersistentVolumeSource{ISCSI: source(v)}}}
+		PersistentVolumeSource: v1.PersistentVolumeSource{ISCSI: iscsiVolumeSource(v)}}}
 	v.Source = nil
 	name := v1.UniqueVolumeName("kubernetes.io/csi/iscsi.tripod.dev^iqn.2026-01.example:disks:3")
 	reports, attached, changed := 0, false, 0
@@ -389,26 +389,26 @@ func TestAttach_ReadWriteOnceWaitsForAttachment(t *testing.T) {
 	}}
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
-	if _, err := k.attach(ctx, v, source(v)); err == nil || !strings.Contains(err.Error(), "another node may still have it") {
+	if _, err := k.attach(ctx, v, iscsiVolumeSource(v)); err == nil || !strings.Contains(err.Error(), "another node may still have it") {
 		t.Errorf("got %v, want an error that mentions another node", err)
 	}
 	attached = true
-	if _, err := k.attach(t.Context(), v, source(v)); err != nil {
+	if _, err := k.attach(t.Context(), v, iscsiVolumeSource(v)); err != nil {
 		t.Fatal(err)
 	}
 	if !slices.Equal(reported, []v1.UniqueVolumeName{name}) {
 		t.Errorf("the last report before the login has %q in use, want %s", reported, name)
 	}
 	reports = 0
-	if _, err := k.attach(t.Context(), v, source(v)); err != nil || reports != 0 {
+	if _, err := k.attach(t.Context(), v, iscsiVolumeSource(v)); err != nil || reports != 0 {
 		t.Errorf("container restart: got %v, want success without API requests", err)
 	}
-	if release(t, k, "a"); len(k.InUse()) != 0 || changed != 1 {
+	if mustReleasePodVolumes(t, k, "a"); len(k.InUse()) != 0 || changed != 1 {
 		t.Errorf("got %q in use and %d Changed calls, want none and 1", k.InUse(), changed)
 	}
 	v.PV.Spec.AccessModes = []v1.PersistentVolumeAccessMode{v1.ReadOnlyMany}
-	if _, err := k.attach(t.Context(), v, source(v)); err != nil || reports != 0 {
+	if _, err := k.attach(t.Context(), v, iscsiVolumeSource(v)); err != nil || reports != 0 {
 		t.Errorf("ReadOnlyMany: got %v, want success without API requests", err)
 	}
-	release(t, k, "a")
+	mustReleasePodVolumes(t, k, "a")
 }

@@ -34,21 +34,21 @@ type Kind struct {
 	// Cluster must be set before the first use. It may be empty if Mount is never called.
 	Cluster Cluster
 
-	podsDir        string // the parent of the pod directories
-	secret         Secret
-	fsGroupApplier *podfiles.FSGroupApplier
-	initiator      initiator
-	targetLocks    sync.Map // IQN to chan struct{}; keeps one pod's logout from racing with another pod's login
-	timeouts       struct{ attach, unmount, logout, release, cancelGrace time.Duration }
+	podsDir          string // the parent of the pod directories
+	getSecret        Secret
+	fsGroupApplier   *podfiles.FSGroupApplier
+	initiator        initiator
+	locksByTargetIQN sync.Map // IQN to chan struct{}; keeps one pod's logout from racing with another pod's login
+	timeouts         struct{ attach, unmount, logout, releaseVolume, cancelGrace time.Duration }
 }
 
 // New returns the plugin for volumes below root/UID. secret may be nil if Mount is never called.
 func New(root string, secret Secret) *Kind {
-	k := &Kind{podsDir: root, secret: secret, fsGroupApplier: &podfiles.FSGroupApplier{Roots: []string{root}}, initiator: initiator{sysfsDir: "/sys", devDir: "/dev", nodeDBDir: "/var/lib/iscsi/nodes", legacyNodeDBDir: "/etc/iscsi/nodes"}}
+	k := &Kind{podsDir: root, getSecret: secret, fsGroupApplier: &podfiles.FSGroupApplier{Roots: []string{root}}, initiator: initiator{sysfsDir: "/sys", devDir: "/dev", nodeDBDir: "/var/lib/iscsi/nodes", legacyNodeDBDir: "/etc/iscsi/nodes"}}
 	k.timeouts.attach = time.Minute       // for the target to respond and the LUN to appear
 	k.timeouts.unmount = 30 * time.Second // for pending writes to reach the disk
 	k.timeouts.logout = 30 * time.Second
-	k.timeouts.release = time.Minute         // for the whole release, which then continues in the background with a pod event
+	k.timeouts.releaseVolume = time.Minute   // for the whole release, which then continues in the background with a pod event
 	k.timeouts.cancelGrace = 2 * time.Second // for a cancelled operation to return its own error
 	return k
 }
@@ -61,8 +61,8 @@ type disk struct {
 	LUN       int32    `json:"lun"`
 }
 
-// source returns the iSCSI source of an inline volume or a PersistentVolume, or nil for other volume types.
-func source(v *kind.Volume) *v1.ISCSIPersistentVolumeSource {
+// iscsiVolumeSource returns the iSCSI source of an inline volume or a PersistentVolume, or nil for other volume types.
+func iscsiVolumeSource(v *kind.Volume) *v1.ISCSIPersistentVolumeSource {
 	switch {
 	case v.PV != nil:
 		return v.PV.Spec.ISCSI
@@ -78,7 +78,7 @@ func source(v *kind.Volume) *v1.ISCSIPersistentVolumeSource {
 	return out
 }
 
-func diskOf(src *v1.ISCSIPersistentVolumeSource) disk {
+func diskFromVolumeSource(src *v1.ISCSIPersistentVolumeSource) disk {
 	d := disk{IQN: src.IQN, Interface: src.ISCSIInterface, LUN: src.Lun}
 	if d.Interface == "" {
 		d.Interface = "default"
@@ -95,11 +95,11 @@ func diskOf(src *v1.ISCSIPersistentVolumeSource) disk {
 }
 
 // Is implements kind.Kind.
-func (k *Kind) Is(v *kind.Volume) bool { return source(v) != nil }
+func (k *Kind) Is(v *kind.Volume) bool { return iscsiVolumeSource(v) != nil }
 
 // Mount implements kind.Kind.
 func (k *Kind) Mount(ctx context.Context, v *kind.Volume) (kind.Location, error) {
-	src := source(v)
+	src := iscsiVolumeSource(v)
 	place := kind.Location{Path: v.Dir, Block: v.Block(), ReadOnly: v.ReadOnly || src.ReadOnly}
 	if mounted, err := mounts.Is(v.Dir); err != nil || mounted {
 		return place, err
@@ -133,7 +133,7 @@ func (k *Kind) Mount(ctx context.Context, v *kind.Volume) (kind.Location, error)
 // withTargetLock runs f while holding the target's lock, which serializes logins and logouts. It stops waiting when ctx
 // is cancelled. f may then still be blocked on an unresponsive disk or a login, and keeps the lock until it returns.
 func (k *Kind) withTargetLock(ctx context.Context, iqn string, f func() error) error {
-	at, _ := k.targetLocks.LoadOrStore(iqn, make(chan struct{}, 1))
+	at, _ := k.locksByTargetIQN.LoadOrStore(iqn, make(chan struct{}, 1))
 	lock := at.(chan struct{})
 	select {
 	case lock <- struct{}{}:
@@ -160,7 +160,7 @@ func (k *Kind) withTargetLock(ctx context.Context, iqn string, f func() error) e
 
 // attach logs in to the target if necessary and returns the LUN's device path.
 func (k *Kind) attach(ctx context.Context, v *kind.Volume, src *v1.ISCSIPersistentVolumeSource) (device string, err error) {
-	d := diskOf(src)
+	d := diskFromVolumeSource(src)
 	if strings.Contains(d.IQN, "/") { // open-iscsi uses the IQN as a directory name
 		return "", errors.New("invalid IQN: it must not contain /")
 	}
@@ -171,7 +171,7 @@ func (k *Kind) attach(ctx context.Context, v *kind.Volume, src *v1.ISCSIPersiste
 		if ctx.Err() != nil { // the pod may have terminated while waiting for the lock
 			return ctx.Err()
 		}
-		sessions, err := k.initiator.sessions(d.IQN)
+		sessions, err := k.initiator.sessionsForTarget(d.IQN)
 		if err == nil {
 			_, err = d.filterSessionsByPortal(ctx, sessions) // check before the checkpoint is written, which would keep the other target's session open
 		}
@@ -191,7 +191,7 @@ func (k *Kind) attach(ctx context.Context, v *kind.Volume, src *v1.ISCSIPersiste
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		sessions, err := k.initiator.sessions(d.IQN)
+		sessions, err := k.initiator.sessionsForTarget(d.IQN)
 		if err != nil {
 			return err
 		}
@@ -231,7 +231,7 @@ func (k *Kind) credentials(ctx context.Context, v *kind.Volume, src *v1.ISCSIPer
 	if namespace == "" {
 		namespace = v.Pod.Namespace
 	}
-	secret, err := k.secret(ctx, namespace, src.SecretRef.Name)
+	secret, err := k.getSecret(ctx, namespace, src.SecretRef.Name)
 	if err != nil {
 		return nil, fmt.Errorf("get secret %s/%s for CHAP: %w", namespace, src.SecretRef.Name, err)
 	}
@@ -263,8 +263,8 @@ func (k *Kind) Release(ctx context.Context, uid types.UID) error {
 			err = k.unmount(ctx, uid, strings.TrimSuffix(filepath.Base(file), ".json"))
 		}
 		if err == nil {
-			timeoutCtx, cancel := context.WithTimeout(ctx, k.timeouts.release)
-			err = k.withTargetLock(timeoutCtx, n.Disk.IQN, func() error { return k.release(ctx, file, n) })
+			timeoutCtx, cancel := context.WithTimeout(ctx, k.timeouts.releaseVolume)
+			err = k.withTargetLock(timeoutCtx, n.Disk.IQN, func() error { return k.releaseVolume(ctx, file, n) })
 			cancel()
 		}
 		if err != nil {
@@ -274,7 +274,7 @@ func (k *Kind) Release(ctx context.Context, uid types.UID) error {
 	return errors.Join(errs...)
 }
 
-func (k *Kind) release(ctx context.Context, file string, n checkpoint) error {
+func (k *Kind) releaseVolume(ctx context.Context, file string, n checkpoint) error {
 	if _, err := os.Stat(file); errors.Is(err, os.ErrNotExist) { // an earlier attempt has finished in the meantime
 		return nil
 	}
@@ -286,7 +286,7 @@ func (k *Kind) release(ctx context.Context, file string, n checkpoint) error {
 		}
 	}
 	if n.Made && lunUsers == 1 {
-		sessions, err := k.initiator.sessions(n.Disk.IQN)
+		sessions, err := k.initiator.sessionsForTarget(n.Disk.IQN)
 		if err == nil {
 			err = k.initiator.deleteDevices(ctx, sessions, n.Disk)
 		}

@@ -14,7 +14,7 @@ import (
 
 func TestMain(m *testing.M) { mountstest.Main(m) }
 
-func volume(k *Kind, uid types.UID, src *v1.ISCSIVolumeSource) *kind.Volume {
+func newTestVolume(k *Kind, uid types.UID, src *v1.ISCSIVolumeSource) *kind.Volume {
 	return &kind.Volume{Pod: &v1.Pod{ObjectMeta: metav1.ObjectMeta{UID: uid, Namespace: "ns"}}, Name: "v", Source: &v1.VolumeSource{ISCSI: src},
 		Dir: filepath.Join(k.podsDir, string(uid), "volumes", "v")}
 }

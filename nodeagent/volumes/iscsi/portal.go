@@ -17,8 +17,8 @@ func sessionPortals(session string) []string {
 	connections, _ := filepath.Glob(session + "/device/connection*/iscsi_connection/connection*")
 	for _, c := range connections {
 		for _, prefix := range []string{"persistent_", ""} {
-			if address := readAttribute(c, prefix+"address"); address != "" {
-				out = append(out, net.JoinHostPort(address, readAttribute(c, prefix+"port")))
+			if address := readSysfsAttribute(c, prefix+"address"); address != "" {
+				out = append(out, net.JoinHostPort(address, readSysfsAttribute(c, prefix+"port")))
 			}
 		}
 	}

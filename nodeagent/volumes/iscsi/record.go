@@ -44,10 +44,10 @@ func (h initiator) prepareRecord(ctx context.Context, d disk, portal string, set
 	file, text, err := h.findRecord(d, portal)
 	create := errors.Is(err, fs.ErrNotExist) || strings.Contains(text, ownerMarker) && strings.Contains(text, staticDiscoveryLine)
 	if err == nil && !create { // an upgrade of open-iscsi may have left the file in a directory that it no longer reads
-		create = hosttool.Code(iscsiadm(ctx, d.nodeArgs(portal, "-o", "show")...)) == exitNotFound
+		create = hosttool.Code(iscsiadm(ctx, d.iscsiadmNodeArgs(portal, "-o", "show")...)) == exitNotFound
 	}
 	if create { // recreate the record, because the password may have changed
-		if err := iscsiadm(ctx, d.nodeArgs(portal, "-o", "new")...); err != nil {
+		if err := iscsiadm(ctx, d.iscsiadmNodeArgs(portal, "-o", "new")...); err != nil {
 			return err
 		}
 		file, text, err = h.findRecord(d, portal)

@@ -30,7 +30,7 @@ type testNode struct {
 	onNotAttached func() // called when the node asks for the disk and the Node does not have it attached
 }
 
-func check(t *testing.T, err error) {
+func requireNoError(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
@@ -55,7 +55,7 @@ func (n *testNode) reportVolumesInUse(ctx context.Context) (node *v1.Node, err e
 }
 
 func (n *testNode) volume() *kind.Volume {
-	v := volume(n.Kind, types.UID(n.name), nil)
+	v := newTestVolume(n.Kind, types.UID(n.name), nil)
 	v.Source, v.PV = nil, n.pv
 	return v
 }
@@ -92,9 +92,9 @@ func (n *testNode) expectMountRefused(when string) {
 
 func (n *testNode) stop() {
 	n.t.Helper()
-	check(n.t, n.Release(n.t.Context(), types.UID(n.name)))
+	requireNoError(n.t, n.Release(n.t.Context(), types.UID(n.name)))
 	_, err := n.reportVolumesInUse(n.t.Context())
-	check(n.t, err)
+	requireNoError(n.t, err)
 }
 
 func startCluster(t *testing.T, objects ...apiruntime.Object) *runtimetest.Cluster {
@@ -110,12 +110,12 @@ func TestKernelPodsAfterRestore_NeverTwoWriters(t *testing.T) {
 		return
 	}
 	ctx := t.Context()
-	second := New(t.TempDir(), first.secret)
+	second := New(t.TempDir(), first.getSecret)
 	second.timeouts = first.timeouts
 	pv := &v1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: "v"}, Spec: v1.PersistentVolumeSpec{
 		AccessModes:            []v1.PersistentVolumeAccessMode{v1.ReadWriteOnce},
 		ClaimRef:               &v1.ObjectReference{Namespace: "ns", Name: "c", UID: "claim"},
-		PersistentVolumeSource: v1.PersistentVolumeSource{ISCSI: source(volume(first, "", chapSource(1)))},
+		PersistentVolumeSource: v1.PersistentVolumeSource{ISCSI: iscsiVolumeSource(newTestVolume(first, "", chapSource(1)))},
 	}}
 	claim := &v1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: "c", UID: "claim"},
 		Spec: v1.PersistentVolumeClaimSpec{VolumeName: "v"}, Status: v1.PersistentVolumeClaimStatus{Phase: v1.ClaimBound}}
@@ -133,22 +133,22 @@ func TestKernelPodsAfterRestore_NeverTwoWriters(t *testing.T) {
 	}
 	original := startCluster(t, objects...)
 	a.cluster, b.cluster = original, original
-	check(t, a.appendNodeNameToDisk(ctx))
+	requireNoError(t, a.appendNodeNameToDisk(ctx))
 
 	snapshot := []apiruntime.Object{pv, claim, podOn("a")}
 	attachments, err := original.StorageV1().VolumeAttachments().List(ctx, metav1.ListOptions{})
-	check(t, err)
+	requireNoError(t, err)
 	for i := range attachments.Items {
 		snapshot = append(snapshot, &attachments.Items[i])
 	}
 	nodes, err := original.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
-	check(t, err)
+	requireNoError(t, err)
 
-	check(t, original.CoreV1().Pods("ns").Delete(ctx, "db-0", metav1.DeleteOptions{}))
+	requireNoError(t, original.CoreV1().Pods("ns").Delete(ctx, "db-0", metav1.DeleteOptions{}))
 	a.stop()
 	_, err = original.CoreV1().Pods("ns").Create(ctx, podOn("b"), metav1.CreateOptions{})
-	check(t, err)
-	check(t, b.appendNodeNameToDisk(ctx))
+	requireNoError(t, err)
+	requireNoError(t, b.appendNodeNameToDisk(ctx))
 
 	for i := range nodes.Items {
 		attachdetach.MarkRestored(&nodes.Items[i])
@@ -156,16 +156,16 @@ func TestKernelPodsAfterRestore_NeverTwoWriters(t *testing.T) {
 	}
 	a.cluster = startCluster(t, snapshot...)
 	a.expectMountRefused("while b is cut off")
-	check(t, b.appendNodeNameToDisk(ctx))
+	requireNoError(t, b.appendNodeNameToDisk(ctx))
 
 	b.cluster = a.cluster
 	_, err = b.reportVolumesInUse(ctx)
-	check(t, err)
+	requireNoError(t, err)
 	a.expectMountRefused("while the pod on b terminates")
-	check(t, b.appendNodeNameToDisk(ctx))
+	requireNoError(t, b.appendNodeNameToDisk(ctx))
 
 	b.stop()
-	check(t, a.appendNodeNameToDisk(ctx))
+	requireNoError(t, a.appendNodeNameToDisk(ctx))
 	got, err := os.ReadFile(a.volume().Dir + "/writers")
 	if want := "abbba"; string(got) != want {
 		t.Errorf("got writers %q, %v, want %q", got, err, want)

@@ -88,7 +88,7 @@ func startKernelTarget(t *testing.T, secret map[string][]byte) *Kind {
 		}
 		return secret, nil
 	})
-	k.timeouts.attach, k.timeouts.unmount, k.timeouts.logout, k.timeouts.release = 10*time.Minute, 10*time.Minute, 10*time.Minute, 20*time.Minute // an emulated CPU on a busy machine is slow
+	k.timeouts.attach, k.timeouts.unmount, k.timeouts.logout, k.timeouts.releaseVolume = 10*time.Minute, 10*time.Minute, 10*time.Minute, 20*time.Minute // an emulated CPU on a busy machine is slow
 	return k
 }
 
@@ -114,7 +114,7 @@ func TestKernelPods_MountLUNs(t *testing.T) {
 	}
 	group := int64(4242)
 	for i, uid := range []types.UID{"a", "b", "b"} { // b's container starts twice
-		v := volume(k, uid, chapSource(int32(min(i, 1))))
+		v := newTestVolume(k, uid, chapSource(int32(min(i, 1))))
 		v.Pod.Spec.SecurityContext = &v1.PodSecurityContext{FSGroup: &group}
 		place, err := k.Mount(t.Context(), v)
 		if err != nil {
@@ -148,7 +148,7 @@ func TestKernelPods_MountLUNs(t *testing.T) {
 	}
 	restarted := New(k.podsDir, nil) // noded was killed
 	restarted.timeouts = k.timeouts
-	if _, err := restarted.Mount(t.Context(), volume(k, "a", chapSource(0))); err != nil {
+	if _, err := restarted.Mount(t.Context(), newTestVolume(k, "a", chapSource(0))); err != nil {
 		t.Error(err)
 	}
 	for i, uid := range []types.UID{"a", "b"} {
@@ -164,7 +164,7 @@ func TestKernelPods_MountLUNs(t *testing.T) {
 	}
 	// The next pod uses the LUN as a raw block volume and sees the file system.
 	block := v1.PersistentVolumeBlock
-	v := volume(k, "c", nil)
+	v := newTestVolume(k, "c", nil)
 	v.Source, v.PV = nil, &v1.PersistentVolume{Spec: v1.PersistentVolumeSpec{VolumeMode: &block, PersistentVolumeSource: v1.PersistentVolumeSource{
 		ISCSI: &v1.ISCSIPersistentVolumeSource{TargetPortal: "127.0.0.1:3260", IQN: iqn, SessionCHAPAuth: true, SecretRef: &v1.SecretReference{Name: "chap", Namespace: "ns"}}}}}
 	place, err := k.Mount(t.Context(), v)
@@ -190,7 +190,7 @@ func TestKernelTarget_WrongPassword(t *testing.T) {
 	if k == nil {
 		return
 	}
-	_, err := k.Mount(t.Context(), volume(k, "a", chapSource(0)))
+	_, err := k.Mount(t.Context(), newTestVolume(k, "a", chapSource(0)))
 	if err == nil || !strings.Contains(err.Error(), "authorization") || strings.Contains(err.Error(), password) {
 		t.Errorf("got %v, want an authorization error without the password", err)
 	}
@@ -213,7 +213,7 @@ func TestKernelTarget_AfterDiscovery(t *testing.T) {
 	if len(before) != 2 {
 		t.Fatalf("got discovered records %q, want 2", before)
 	}
-	if _, err := k.Mount(t.Context(), volume(k, "a", chapSource(0))); err != nil {
+	if _, err := k.Mount(t.Context(), newTestVolume(k, "a", chapSource(0))); err != nil {
 		t.Fatal(err)
 	}
 	if err := k.Release(t.Context(), "a"); err != nil || !slices.Equal(hostLeftovers(), before) {
@@ -234,16 +234,16 @@ func TestKernelTarget_Multipath(t *testing.T) {
 	}
 	src := chapSource(1)
 	src.Portals = []string{"127.0.0.2"}
-	v := volume(k, "a", src)
+	v := newTestVolume(k, "a", src)
 	if _, err := k.Mount(t.Context(), v); err == nil || !strings.Contains(err.Error(), "multipath-tools") {
 		t.Errorf("without multipathd: got %v, want advice to install multipath-tools", err)
 	}
-	sessions, _ := k.initiator.sessions(iqn)
+	sessions, _ := k.initiator.sessionsForTarget(iqn)
 	paths := k.initiator.lunPaths(sessions, "1")
 	if len(paths) != 2 {
 		t.Fatalf("got paths %q, want 2", paths)
 	}
-	table := "0 131072 multipath 0 0 1 1 round-robin 0 2 1 " + readAttribute(paths[0], "dev") + " 1 " + readAttribute(paths[1], "dev") + " 1"
+	table := "0 131072 multipath 0 0 1 1 round-robin 0 2 1 " + readSysfsAttribute(paths[0], "dev") + " 1 " + readSysfsAttribute(paths[1], "dev") + " 1"
 	if out, err := exec.Command("dmsetup", "create", "--noudevsync", "--noudevrules", "--uuid", "mpath-test", "--table", table, "mpatha").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}

@@ -46,7 +46,7 @@ func New(root string, log *slog.Logger) *Kind {
 	return k
 }
 
-func source(v *kind.Volume) *v1.NFSVolumeSource {
+func nfsVolumeSource(v *kind.Volume) *v1.NFSVolumeSource {
 	if v.PV != nil {
 		return v.PV.Spec.NFS
 	}
@@ -57,11 +57,11 @@ func source(v *kind.Volume) *v1.NFSVolumeSource {
 }
 
 // Is implements kind.Kind.
-func (k *Kind) Is(v *kind.Volume) bool { return source(v) != nil }
+func (k *Kind) Is(v *kind.Volume) bool { return nfsVolumeSource(v) != nil }
 
 // Mount implements kind.Kind. As in Kubernetes, fsGroup is not applied, because the server controls file ownership.
 func (k *Kind) Mount(ctx context.Context, v *kind.Volume) (kind.Location, error) {
-	src := source(v)
+	src := nfsVolumeSource(v)
 	place := kind.Location{Path: v.Dir, ReadOnly: v.ReadOnly || src.ReadOnly}
 	k.warnFuncByPodUID.Store(v.Pod.UID, v.Warn)
 	if isMounted, err := mounts.Is(v.Dir); err != nil || isMounted {

@@ -26,7 +26,7 @@ func TestMain(m *testing.M) {
 	mountstest.Main(m)
 }
 
-func volume(root string, uid types.UID, src *v1.NFSVolumeSource) *kind.Volume {
+func newTestVolume(root string, uid types.UID, src *v1.NFSVolumeSource) *kind.Volume {
 	return &kind.Volume{Pod: &v1.Pod{ObjectMeta: metav1.ObjectMeta{UID: uid}}, Name: "v", Source: &v1.VolumeSource{NFS: src}, Dir: filepath.Join(root, string(uid), "volumes", "v")}
 }
 
@@ -44,8 +44,8 @@ func fakeMountTools(t *testing.T, script string) (at string) {
 	return at
 }
 
-// mountTmpfs logs its arguments and mounts a tmpfs in place of the NFS export.
-const mountTmpfs = `echo "$*" >>$at/args; for last; do :; done; exec /usr/bin/mount -t tmpfs tmpfs "$last"`
+// mountTmpfsScript logs its arguments and mounts a tmpfs in place of the NFS export.
+const mountTmpfsScript = `echo "$*" >>$at/args; for last; do :; done; exec /usr/bin/mount -t tmpfs tmpfs "$last"`
 
 func TestMount_Arguments(t *testing.T) {
 	pv := func(src v1.NFSVolumeSource, options ...string) func(*kind.Volume) {
@@ -71,9 +71,9 @@ func TestMount_Arguments(t *testing.T) {
 		}, "-t nfs -o hard,nolock -- files.example:/srv/a b DIR", false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			at := fakeMountTools(t, mountTmpfs)
+			at := fakeMountTools(t, mountTmpfsScript)
 			k := New(t.TempDir(), slog.New(slog.DiscardHandler))
-			v := volume(k.podsDir, "uid", src.DeepCopy())
+			v := newTestVolume(k.podsDir, "uid", src.DeepCopy())
 			c.change(v)
 			if !k.Is(v) {
 				t.Error("got Is false, want true for an NFS volume")
@@ -98,20 +98,20 @@ func TestMount_Errors(t *testing.T) {
 	k := New(t.TempDir(), slog.New(slog.DiscardHandler))
 	t.Run("no package", func(t *testing.T) {
 		t.Setenv("PATH", t.TempDir())
-		if _, err := k.Mount(t.Context(), volume(k.podsDir, "a", src)); err == nil || !strings.Contains(err.Error(), "apt-get install nfs-common") {
+		if _, err := k.Mount(t.Context(), newTestVolume(k.podsDir, "a", src)); err == nil || !strings.Contains(err.Error(), "apt-get install nfs-common") {
 			t.Error(err)
 		}
 	})
 	t.Run("refused", func(t *testing.T) {
 		fakeMountTools(t, "echo 'mount.nfs: access denied by server while mounting files.example:/srv' >&2; exit 32")
-		if _, err := k.Mount(t.Context(), volume(k.podsDir, "a", src)); err == nil || err.Error() != "mount files.example:/srv: mount.nfs: access denied by server while mounting files.example:/srv" {
+		if _, err := k.Mount(t.Context(), newTestVolume(k.podsDir, "a", src)); err == nil || err.Error() != "mount files.example:/srv: mount.nfs: access denied by server while mounting files.example:/srv" {
 			t.Error(err)
 		}
 	})
 	t.Run("no answer", func(t *testing.T) {
 		fakeMountTools(t, "exec sleep 1000")
 		k.timeouts.mount = time.Millisecond
-		if _, err := k.Mount(t.Context(), volume(k.podsDir, "a", src)); err == nil || !strings.Contains(err.Error(), "has not answered") {
+		if _, err := k.Mount(t.Context(), newTestVolume(k.podsDir, "a", src)); err == nil || !strings.Contains(err.Error(), "has not answered") {
 			t.Error(err)
 		}
 	})
@@ -120,7 +120,7 @@ func TestMount_Errors(t *testing.T) {
 		k.timeouts.mount = time.Hour
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
-		if _, err := k.Mount(ctx, volume(k.podsDir, "a", src)); err == nil || strings.Contains(err.Error(), "has not answered") {
+		if _, err := k.Mount(ctx, newTestVolume(k.podsDir, "a", src)); err == nil || strings.Contains(err.Error(), "has not answered") {
 			t.Error(err)
 		}
 	})
@@ -129,7 +129,7 @@ func TestMount_Errors(t *testing.T) {
 // The plugin must unmount only its own volumes, not host mounts or a pod's bind mounts of them.
 func TestRelease_IgnoresOtherMounts(t *testing.T) {
 	k := New(t.TempDir(), slog.New(slog.DiscardHandler))
-	dir := volume(k.podsDir, "uid", nil).Dir
+	dir := newTestVolume(k.podsDir, "uid", nil).Dir
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}

@@ -40,12 +40,12 @@ func startNFSServer(t *testing.T, exports map[string]string) *server {
 	var lines strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(exports)) {
 		options := exports[name]
-		s.requireNoError(os.Mkdir(s.path(name), 0o755))
+		s.requireNoError(os.Mkdir(s.exportPath(name), 0o755))
 		if strings.Contains(name, "/") { // a nested export is a separate file system
-			s.requireNoError(unix.Mount("tmpfs", s.path(name), "tmpfs", 0, ""))
+			s.requireNoError(unix.Mount("tmpfs", s.exportPath(name), "tmpfs", 0, ""))
 		}
-		s.requireNoError(os.WriteFile(s.path(name)+"/f", []byte(name), 0o644))
-		lines.WriteString(s.path(name) + " *(no_subtree_check," + options + ")\n")
+		s.requireNoError(os.WriteFile(s.exportPath(name)+"/f", []byte(name), 0o644))
+		lines.WriteString(s.exportPath(name) + " *(no_subtree_check," + options + ")\n")
 	}
 	s.requireNoError(os.MkdirAll("/var/lib/nfs/v4recovery", 0o755))
 	s.requireNoError(os.WriteFile("/etc/exports", []byte(lines.String()), 0o644))
@@ -54,15 +54,15 @@ func startNFSServer(t *testing.T, exports map[string]string) *server {
 	}
 	if err := unix.Mount("nfsd", "/proc/fs/nfsd", "nfsd", 0, ""); !errors.Is(err, unix.EBUSY) {
 		s.requireNoError(err)
-		s.run("rpc.mountd", "--no-nfs-version", "3") // NFSv3 would need a portmapper
+		s.runCommand("rpc.mountd", "--no-nfs-version", "3") // NFSv3 would need a portmapper
 	}
 	s.addAddress()
-	s.run("exportfs", "-ra")
-	s.run("rpc.nfsd", "--no-nfs-version", "3", "--grace-time", "10", "4")
+	s.runCommand("exportfs", "-ra")
+	s.runCommand("rpc.nfsd", "--no-nfs-version", "3", "--grace-time", "10", "4")
 	return s
 }
 
-func (s *server) path(export string) string { return filepath.Join(s.dir, export) }
+func (s *server) exportPath(export string) string { return filepath.Join(s.dir, export) }
 
 func (s *server) requireNoError(err error) {
 	s.t.Helper()
@@ -71,7 +71,7 @@ func (s *server) requireNoError(err error) {
 	}
 }
 
-func (s *server) run(program string, args ...string) {
+func (s *server) runCommand(program string, args ...string) {
 	s.t.Helper()
 	if out, err := exec.Command(program, args...).CombinedOutput(); err != nil {
 		s.t.Fatalf("%s %q: %v: %s", program, args, err, out)
@@ -102,8 +102,8 @@ func (s *server) addAddress() {
 	s.t.Cleanup(func() { _ = netlink.AddrDel(lo, serverAddress) })
 }
 
-func (s *server) source(export string) *v1.NFSVolumeSource {
-	return &v1.NFSVolumeSource{Server: "192.0.2.1", Path: s.path(export)}
+func (s *server) volumeSource(export string) *v1.NFSVolumeSource {
+	return &v1.NFSVolumeSource{Server: "192.0.2.1", Path: s.exportPath(export)}
 }
 
 func TestKernelPods_ShareExport(t *testing.T) {
@@ -111,13 +111,13 @@ func TestKernelPods_ShareExport(t *testing.T) {
 	if s == nil {
 		return
 	}
-	s.requireNoError(os.Chmod(s.path("squashed"), 0o700)) // inaccessible to a client's squashed root
-	s.requireNoError(os.Chown(s.path("squashed"), 1000, 1000))
+	s.requireNoError(os.Chmod(s.exportPath("squashed"), 0o700)) // inaccessible to a client's squashed root
+	s.requireNoError(os.Chown(s.exportPath("squashed"), 1000, 1000))
 	k := New(t.TempDir(), slog.New(slog.DiscardHandler))
 	k.timeouts.mount = 10 * time.Minute // an emulated CPU on a busy machine is slow
 	group := int64(4242)
 	for i, uid := range []types.UID{"a", "b", "b"} { // b's container starts twice
-		v := volume(k.podsDir, uid, s.source("data"))
+		v := newTestVolume(k.podsDir, uid, s.volumeSource("data"))
 		v.Pod.Spec.SecurityContext = &v1.PodSecurityContext{FSGroup: &group}
 		v.ReadOnly = uid == "b"
 		began := time.Now()
@@ -131,13 +131,13 @@ func TestKernelPods_ShareExport(t *testing.T) {
 		if err := os.WriteFile(place.Path+"/"+string(uid), nil, 0o644); errors.Is(err, unix.EROFS) != v.ReadOnly {
 			t.Errorf("write by pod %s: got %v, want EROFS only if the volume is read-only", uid, err)
 		}
-		w := volume(k.podsDir, uid, s.source("squashed"))
+		w := newTestVolume(k.podsDir, uid, s.volumeSource("squashed"))
 		w.Dir += "-squashed"
 		_, err = k.Mount(t.Context(), w)
 		s.requireNoError(err)
 	}
 	var st unix.Stat_t
-	if err := unix.Stat(s.path("data"), &st); err != nil || st.Gid != 0 {
+	if err := unix.Stat(s.exportPath("data"), &st); err != nil || st.Gid != 0 {
 		t.Errorf("got group %d, %v, want 0, because fsGroup does not apply to NFS", st.Gid, err)
 	}
 	if all, err := k.nfsMounts(""); len(all) != 4 || err != nil {
@@ -151,7 +151,7 @@ func TestKernelPods_ShareExport(t *testing.T) {
 	if len(k.Pods()) != 0 {
 		t.Error("a volume is still mounted after both pods were released")
 	}
-	if _, err := os.Stat(s.path("data") + "/a"); err != nil {
+	if _, err := os.Stat(s.exportPath("data") + "/a"); err != nil {
 		t.Error(err)
 	}
 }
@@ -184,7 +184,7 @@ func TestKernelServer_Unreachable(t *testing.T) {
 	k := New(t.TempDir(), slog.New(slog.DiscardHandler))
 	k.timeouts.mount, k.timeouts.unmount = 10*time.Minute, guestUnmountTimeout
 	event := ""
-	v := volume(k.podsDir, "old", s.source("data"))
+	v := newTestVolume(k.podsDir, "old", s.volumeSource("data"))
 	v.Warn = func(reason, message string) { event = reason + ": " + message }
 	place, err := k.Mount(t.Context(), v)
 	s.requireNoError(err)
@@ -200,7 +200,7 @@ func TestKernelServer_Unreachable(t *testing.T) {
 	t.Log("the server is disconnected")
 	k.timeouts.mount = 2 * time.Second
 	began := time.Now()
-	if _, err := k.Mount(t.Context(), volume(k.podsDir, "new", s.source("data"))); err == nil || !strings.Contains(err.Error(), "192.0.2.1") {
+	if _, err := k.Mount(t.Context(), newTestVolume(k.podsDir, "new", s.volumeSource("data"))); err == nil || !strings.Contains(err.Error(), "192.0.2.1") {
 		t.Errorf("got %v, want an error that names the unreachable server", err)
 	}
 	t.Log("the new pod's mount timed out")
@@ -219,7 +219,7 @@ func TestKernelServer_Unreachable(t *testing.T) {
 	t.Log("the pod directory is removed")
 	reconnect()
 	poll.Until(t, 3*time.Minute, "the pod's last write reaches the server", func() bool {
-		b, _ := os.ReadFile(s.path("data") + "/late")
+		b, _ := os.ReadFile(s.exportPath("data") + "/late")
 		return strings.HasPrefix(string(b), "written")
 	}, poll.Every(100*time.Millisecond))
 }
@@ -233,8 +233,8 @@ func TestKernelServer_NestedExport(t *testing.T) {
 	k := New(t.TempDir(), slog.New(slog.DiscardHandler))
 	k.timeouts.mount, k.timeouts.unmount = 10*time.Minute, 10*time.Minute
 	for _, uid := range []types.UID{"a", "b"} {
-		v := volume(k.podsDir, uid, nil)
-		v.Source, v.PV = nil, &v1.PersistentVolume{Spec: v1.PersistentVolumeSpec{PersistentVolumeSource: v1.PersistentVolumeSource{NFS: s.source("data")},
+		v := newTestVolume(k.podsDir, uid, nil)
+		v.Source, v.PV = nil, &v1.PersistentVolume{Spec: v1.PersistentVolumeSpec{PersistentVolumeSource: v1.PersistentVolumeSource{NFS: s.volumeSource("data")},
 			MountOptions: []string{"noac"}}} // disable the attribute cache, which would hide the outage for a minute
 		place, err := k.Mount(t.Context(), v)
 		s.requireNoError(err)
