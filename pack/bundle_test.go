@@ -22,7 +22,7 @@ import (
 // futureDate is a date later than any host's clock.
 var futureDate = time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)
 
-func newKey(t *testing.T) string {
+func newSigningKeyFile(t *testing.T) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "key")
 	_, err := pack.MakeKey(file)
@@ -83,7 +83,7 @@ func downloadWithApt(t *testing.T, keyFile, bundle string) error {
 }
 
 func TestMakeKey_PrivateAndNeverOverwritten(t *testing.T) {
-	file := newKey(t)
+	file := newSigningKeyFile(t)
 	secret, public := pt.Read(t, file), pt.Read(t, file+".gpg")
 	if mode := pt.Run(t, "stat", "-c%a", file); mode != "600\n" {
 		t.Errorf("got mode %s, want 600", mode)
@@ -104,7 +104,7 @@ func TestMakeKey_PrivateAndNeverOverwritten(t *testing.T) {
 }
 
 func TestBundle_AcceptedOnlyWithSigningKey(t *testing.T) {
-	key, otherKey, dir := newKey(t), newKey(t), t.TempDir()
+	key, otherKey, dir := newSigningKeyFile(t), newSigningKeyFile(t), t.TempDir()
 	tar, unpacked := filepath.Join(dir, "site-1.tar"), filepath.Join(dir, "site-1")
 	pt.Must(t, bundle(t, key, tar, inputs(t)...))
 	pt.Run(t, "tar", "-C", dir, "-xf", tar)
@@ -127,7 +127,7 @@ func TestBundle_AcceptedOnlyWithSigningKey(t *testing.T) {
 }
 
 func TestBundle_CorruptFileIsRejected(t *testing.T) {
-	key, in := newKey(t), inputs(t)
+	key, in := newSigningKeyFile(t), inputs(t)
 	for name, byApt := range map[string]bool{"shop_1.0+b1_all.deb": true, "Packages": true, "InRelease": true, "images/web.tar": false} {
 		dir := t.TempDir()
 		pt.Must(t, bundle(t, key, dir, in...))
@@ -143,7 +143,7 @@ func TestBundle_CorruptFileIsRejected(t *testing.T) {
 }
 
 func TestBundle_Reproducible(t *testing.T) {
-	key, in := newKey(t), inputs(t)
+	key, in := newSigningKeyFile(t), inputs(t)
 	first, second := filepath.Join(t.TempDir(), "b.tar"), filepath.Join(t.TempDir(), "b.tar")
 	pt.Must(t, bundle(t, key, first, in...))
 	slices.Reverse(in)
@@ -156,7 +156,7 @@ func TestBundle_Reproducible(t *testing.T) {
 }
 
 func TestBundle_UpdatesDirectoryInPlace(t *testing.T) {
-	key, in, dir := newKey(t), inputs(t), filepath.Join(t.TempDir(), "repo")
+	key, in, dir := newSigningKeyFile(t), inputs(t), filepath.Join(t.TempDir(), "repo")
 	pt.Must(t, bundle(t, key, dir, in...))
 	inodes := func() string { return pt.Run(t, "stat", "-c%i", dir, filepath.Join(dir, "db_2~rc1_all.deb")) }
 	before := inodes()
@@ -176,7 +176,7 @@ func TestBundle_UpdatesDirectoryInPlace(t *testing.T) {
 }
 
 func TestBundle_BadInputWritesNothing(t *testing.T) {
-	key, deb := newKey(t), pt.Deb(t, "db", "1", "", map[string]string{"a": "b"})
+	key, deb := newSigningKeyFile(t), pt.Deb(t, "db", "1", "", map[string]string{"a": "b"})
 	web, _ := pt.Archive(t, "web.tar", "example.com/web:1", "one")
 	other, _ := pt.Archive(t, "other.tar", "example.com/web:1", "another")
 	for want, in := range map[string][]string{
@@ -205,7 +205,7 @@ func TestSBOM_ListsPackagesImagesAndModules(t *testing.T) {
 	program, dir := pt.Read(t, self), t.TempDir()
 	debianPackage := pt.Deb(t, "libc++", "1:2+b1", "", nil)
 	image, root := pt.Archive(t, "web.tar", "example.com/web:1", program)
-	pt.Must(t, bundle(t, newKey(t), dir, debianPackage, image, pt.Deb(t, "noded", "1", "Source: tripod\n", map[string]string{"usr/bin/noded": program})))
+	pt.Must(t, bundle(t, newSigningKeyFile(t), dir, debianPackage, image, pt.Deb(t, "noded", "1", "Source: tripod\n", map[string]string{"usr/bin/noded": program})))
 	var doc struct {
 		Packages []struct {
 			SPDXID       string

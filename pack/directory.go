@@ -18,7 +18,7 @@ import (
 // served, and does not rewrite unchanged files. It removes or overwrites only files of an earlier bundle.
 func writeDirectory(dir string, files map[string]File) (err error) {
 	if fi, statErr := os.Stat(dir); errors.Is(statErr, fs.ErrNotExist) {
-		if err := mkdir(dir); err != nil {
+		if err := mkdirWorldReadable(dir); err != nil {
 			return err
 		}
 		defer func() {
@@ -54,7 +54,7 @@ func writeDirectory(dir string, files map[string]File) (err error) {
 		f, path := files[name], filepath.Join(dir, name)
 		if same[name] {
 			err = os.Chmod(path, f.Mode)
-		} else if err = mkdir(filepath.Dir(path)); err == nil {
+		} else if err = mkdirWorldReadable(filepath.Dir(path)); err == nil {
 			err = atomicfile.Write(path, f.Reader(), f.Mode)
 		}
 		if err != nil {
@@ -64,8 +64,8 @@ func writeDirectory(dir string, files map[string]File) (err error) {
 	return nil
 }
 
-// mkdir creates a directory that apt's sandbox user can read, regardless of the umask.
-func mkdir(dir string) error {
+// mkdirWorldReadable creates a directory that apt's sandbox user can read, regardless of the umask.
+func mkdirWorldReadable(dir string) error {
 	if _, err := os.Stat(dir); err == nil {
 		return nil
 	}

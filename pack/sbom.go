@@ -40,7 +40,7 @@ type (
 	}
 )
 
-const spdxDocument = "SPDXRef-DOCUMENT"
+const spdxDocumentID = "SPDXRef-DOCUMENT"
 
 // sbom collects SPDX packages and relationships without duplicates.
 type sbom struct {
@@ -76,7 +76,7 @@ func (s sbom) addPackage(ctx context.Context, file string, m bundleMember) error
 	if source == "tripod" || m.control.Get(ApplicationField) != "" {
 		vendor = "tripod"
 	}
-	id := s.add(spdxDocument, "DESCRIBES", spdxPackage{Name: name, Version: version, File: file, Source: "built package from: " + cmp.Or(source, name), Purpose: "INSTALL"},
+	id := s.add(spdxDocumentID, "DESCRIBES", spdxPackage{Name: name, Version: version, File: file, Source: "built package from: " + cmp.Or(source, name), Purpose: "INSTALL"},
 		fmt.Sprintf("pkg:deb/%s/%s@%s?arch=%s", vendor, url.QueryEscape(name), url.QueryEscape(version), m.control.Get("Architecture")), m.sum)
 	if source != "tripod" {
 		return nil
@@ -97,7 +97,7 @@ func (s sbom) addImage(file string, i oci.Image) error {
 	if tag, ok := strings.CutPrefix(version, ":"); ok {
 		qualifiers.Set("tag", tag)
 	}
-	id := s.add(spdxDocument, "DESCRIBES", spdxPackage{Name: repository, Version: strings.TrimLeft(version, ":@"), File: file, Purpose: "CONTAINER"},
+	id := s.add(spdxDocumentID, "DESCRIBES", spdxPackage{Name: repository, Version: strings.TrimLeft(version, ":@"), File: file, Purpose: "CONTAINER"},
 		fmt.Sprintf("pkg:oci/%s@%s?%s", path.Base(repository), url.QueryEscape(i.Root.String()), qualifiers.Encode()), i.Root)
 	modules, err := imageModules(i, i.Root)
 	s.addModules(id, modules)
@@ -123,7 +123,7 @@ func (b *Bundle) AddSBOM(ctx context.Context, name string, date time.Time) error
 		}
 	}
 	text, err := json.MarshalIndent(map[string]any{
-		"spdxVersion": "SPDX-2.3", "dataLicense": "CC0-1.0", "SPDXID": spdxDocument, "name": name,
+		"spdxVersion": "SPDX-2.3", "dataLicense": "CC0-1.0", "SPDXID": spdxDocumentID, "name": name,
 		"documentNamespace": "https://tripod-cluster.invalid/spdx/" + url.PathEscape(name) + "-" + all.Digest().Encoded(),
 		"creationInfo":      map[string]any{"created": date.UTC().Format(time.RFC3339), "creators": []string{"Tool: tripod-pack"}},
 		"packages":          slices.SortedFunc(maps.Values(s.packages), func(a, b spdxPackage) int { return cmp.Compare(a.ID, b.ID) }),

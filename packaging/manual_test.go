@@ -56,7 +56,7 @@ func TestInstalledManual_InEachPackage(t *testing.T) {
 		case "controld", "noded":
 			t.Run(name+"/NamedPathsExist", func(t *testing.T) { checkReferencedDocPaths(t, host, "deb/"+name+".yaml", "man/"+name+".8") })
 			t.Run(name+"/Complete", func(t *testing.T) { checkManualComplete(t, host, "usr/share/doc/"+name) })
-			t.Run(name+"/ReleasedPathsStillWork", func(t *testing.T) { checkReleasedPaths(t, host, "usr/share/doc/"+name) })
+			t.Run(name+"/ReleasedPathsStillWork", func(t *testing.T) { checkOldDocPathsStillExist(t, host, "usr/share/doc/"+name) })
 		}
 	}
 }
@@ -151,7 +151,7 @@ func checkManualComplete(t *testing.T, host fs.FS, dir string) {
 	}
 }
 
-func checkReleasedPaths(t *testing.T, host fs.FS, dir string) {
+func checkOldDocPathsStillExist(t *testing.T, host fs.FS, dir string) {
 	for _, page := range firstReleasePages {
 		mustRead(t, host, fmt.Sprintf("%s/docs/%s.md", dir, page))
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // A host boots with a very wrong clock, which is corrected soon afterwards.
-func TestEnsureHost_WrongClock(t *testing.T) {
+func TestEnsureHost_RecoversAfterClockIsCorrected(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		age   time.Duration // age of the cluster

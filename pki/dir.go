@@ -103,7 +103,7 @@ func (b *Bundle) write(d Dir) (changed bool, err error) {
 	}
 	pub := b.SAPub
 	if err == nil && len(pub) == 0 {
-		pub, err = publicPEM(b.SAKey)
+		pub, err = publicKeyPEM(b.SAKey)
 	}
 	put(d.SAKey(), b.SAKey, 0o600)
 	put(d.SAPub(), pub, 0o644)
@@ -158,7 +158,7 @@ func (d Dir) Generations() ([]Generation, error) {
 		if err != nil {
 			return nil, err
 		}
-		g, err := generationOf(b)
+		g, err := generationFromBundle(b)
 		return []Generation{g}, err
 	}
 	if err != nil {

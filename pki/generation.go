@@ -54,8 +54,8 @@ func FirstGeneration(now time.Time) (Generation, error) {
 	return Generation{Number: 1, Made: now.UTC().Truncate(time.Second), Bundle: *b}, nil
 }
 
-// generationOf returns the issuing generation of b. A bundle has no keys for the other generations that it trusts.
-func generationOf(b *Bundle) (Generation, error) {
+// generationFromBundle returns the issuing generation of b. A bundle has no keys for the other generations that it trusts.
+func generationFromBundle(b *Bundle) (Generation, error) {
 	g := Generation{Number: 1, Bundle: *b}
 	g.Bundle.SAPub = nil
 	for _, k := range kinds {
@@ -153,7 +153,7 @@ func RetireOlder(all []Generation, now time.Time) (Generation, error) {
 		if !now.Before(until) {
 			continue
 		}
-		pub, err := publicPEM(old.Bundle.SAKey)
+		pub, err := publicKeyPEM(old.Bundle.SAKey)
 		if err != nil {
 			return Generation{}, fmt.Errorf("generation %d: %w", old.Number, err)
 		}
@@ -167,7 +167,7 @@ func RetireOlder(all []Generation, now time.Time) (Generation, error) {
 func serviceAccountPublicKeys(all []Generation) ([]byte, error) {
 	var own, retired []byte
 	for _, g := range all {
-		pub, err := publicPEM(g.Bundle.SAKey)
+		pub, err := publicKeyPEM(g.Bundle.SAKey)
 		if err != nil {
 			return nil, fmt.Errorf("generation %d: %w", g.Number, err)
 		}
@@ -176,8 +176,8 @@ func serviceAccountPublicKeys(all []Generation) ([]byte, error) {
 	return append(own, retired...), nil
 }
 
-// publicPEM returns the PEM public key of a PEM private key.
-func publicPEM(key []byte) ([]byte, error) {
+// publicKeyPEM returns the PEM public key of a PEM private key.
+func publicKeyPEM(key []byte) ([]byte, error) {
 	k, err := ParseKey(key)
 	if err != nil {
 		return nil, fmt.Errorf("ServiceAccount key: %w", err)

@@ -315,7 +315,7 @@ func TestTokenKey_PublishedBeforeSigning(t *testing.T) {
 
 // CAs created under a wrong clock must be valid once it is corrected. Under a fast clock the old CAs may have seemed
 // expired. Under a slow clock the new CAs could expire before the old ones.
-func TestNextGeneration_WrongClock(t *testing.T) {
+func TestNextGeneration_ValidAfterClockIsCorrected(t *testing.T) {
 	now := time.Now()
 	for _, years := range []int{11, 9, -1, -12} {
 		all := newCAGenerations(t, 1, now)
@@ -342,7 +342,7 @@ func TestNextGeneration_WrongClock(t *testing.T) {
 }
 
 // A host whose hardware clock keeps local time can be hours ahead until it is corrected.
-func TestNewBundle_ClockAhead(t *testing.T) {
+func TestNewBundle_ValidAfterFastClockIsCorrected(t *testing.T) {
 	now := time.Now()
 	b, err := NewBundle(now.Add(14 * time.Hour))
 	if err != nil {

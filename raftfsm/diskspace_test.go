@@ -47,7 +47,7 @@ func TestVoterWithMostSpace_RequiresMargin(t *testing.T) {
 }
 
 // If only the leader's disk is full, it transfers the leadership, and writes succeed through every peer.
-func TestDiskSpace_LeaderFull(t *testing.T) {
+func TestDiskSpace_FullLeaderTransfersLeadership(t *testing.T) {
 	t.Parallel()
 	c, free := clusterWithFakeDisks(t)
 	l, f := c.leader(), c.followers()
@@ -75,7 +75,7 @@ func TestDiskSpace_LeaderFull(t *testing.T) {
 }
 
 // If both followers have full disks, writes are refused quickly. They resume when one follower has space.
-func TestDiskSpace_FollowersFull(t *testing.T) {
+func TestDiskSpace_WritesRefusedWhenFollowersAreFull(t *testing.T) {
 	t.Parallel()
 	c, free := clusterWithFakeDisks(t)
 	l, f := c.leader(), c.followers()

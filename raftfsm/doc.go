@@ -104,7 +104,8 @@
 //     so has no part in elections and majorities until a leader has taken its vote away and had it learn (rejoin.go, watermark.go;
 //     why that is right stands there); TestRejoin_StaleVoterCannotVote.
 //   - A full disk fails the log: before that the leadership goes to a peer with room, or proposals are refused, and go on by
-//     themselves (disk.go, diskspace.go); TestDiskNearlyFull, TestDiskSpace_LeaderFull, TestDiskSpace_FollowersFull.
+//     themselves (disk.go, diskspace.go); TestDiskNearlyFull, TestDiskSpace_FullLeaderTransfersLeadership,
+//     TestDiskSpace_WritesRefusedWhenFollowersAreFull.
 //
 // # Another cluster takes the place of this one
 //

@@ -210,7 +210,7 @@ func (n *Node) shutdown() {
 		n.env.log.Error("a write of the raft log hangs; the files stay open until the process ends", "waited", shutdownFor)
 		return
 	}
-	n.watermark.refresh()
+	n.watermark.advanceIfPeerActive()
 	n.env.metrics.unregister(n.env.cfg.Registerer)
 	n.storage.closeFiles()
 }

@@ -139,7 +139,7 @@ func (n *Node) startRaft(logs raft.LogStore, stable raft.StableStore) error {
 	n.peers.trans.takes, n.peers.trans.part = n.rejoin.filterRPC, n.rejoin.waitActive
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(n.env.id.String())
-	rc.HeartbeatTimeout, rc.ElectionTimeout = n.rejoin.timeouts()
+	rc.HeartbeatTimeout, rc.ElectionTimeout = n.rejoin.raftTimeoutsForState()
 	rc.LeaderLeaseTimeout = cfg.LeaderLeaseTimeout
 	// It is how long a peer that has come back waits for the log in a cluster without writes, and how often followers are
 	// woken there beside the heartbeats. Of commits nudge.go tells them at once.

@@ -116,32 +116,32 @@ func (p *rejoiner) currentState() (rejoinState, string) {
 	return p.state, p.staleReason
 }
 
-// timeouts returns the Raft timeouts for the current state. With normal timeouts, a stale peer would start an election
+// raftTimeoutsForState returns the Raft timeouts for the current state. With normal timeouts, a stale peer would start an election
 // with its old configuration.
-func (p *rejoiner) timeouts() (heartbeat, election time.Duration) {
+func (p *rejoiner) raftTimeoutsForState() (heartbeat, election time.Duration) {
 	if s, _ := p.currentState(); s == stateActive || s == stateChecking {
 		return p.env.cfg.HeartbeatTimeout, p.env.cfg.ElectionTimeout
 	}
 	return noElectionTimeout, noElectionTimeout
 }
 
-func (p *rejoiner) setTimeouts() {
+func (p *rejoiner) applyRaftTimeouts() {
 	rc := p.raft.ReloadableConfig()
-	rc.HeartbeatTimeout, rc.ElectionTimeout = p.timeouts()
+	rc.HeartbeatTimeout, rc.ElectionTimeout = p.raftTimeoutsForState()
 	if err := p.raft.ReloadConfig(rc); err != nil {
 		p.env.fatal(fmt.Errorf("change raft's timeouts: %w", err)) // Unreachable: both pairs of timeouts are valid.
 	}
 }
 
-// activate lets this peer take part in elections and quorums. Its first vote waits until this run's watermark is
+// enableVoting lets this peer take part in elections and quorums. Its first vote waits until this run's watermark is
 // written.
-func (p *rejoiner) activate() {
+func (p *rejoiner) enableVoting() {
 	p.watermark.activateAndUpdate(func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.setState(stateActive, "")
 	})
-	p.setTimeouts()
+	p.applyRaftTimeouts()
 }
 
 // bootstrap makes this peer an initial member of a cluster. It returns raft.ErrCantBootstrap unless the peer is new.
@@ -154,7 +154,7 @@ func (p *rejoiner) bootstrap(c raft.Configuration) error {
 	if err := p.env.await(p.raft.BootstrapCluster(c)); err != nil {
 		return err
 	}
-	p.activate()
+	p.enableVoting()
 	return nil
 }
 
@@ -230,12 +230,12 @@ func (p *rejoiner) run() {
 			p.mu.Lock()
 			p.setState(stateStale, reason)
 			p.mu.Unlock()
-			p.setTimeouts()
+			p.applyRaftTimeouts()
 			if err := p.storage.markLogIncomplete(); err != nil {
 				p.env.fatal(err)
 			}
 		} else {
-			p.activate()
+			p.enableVoting()
 		}
 	}
 	if s, reason := p.currentState(); s == stateStale {
@@ -378,7 +378,7 @@ func (p *rejoiner) requestAdmission(h raft.RPCHeader) bool {
 	var re *rpcError
 	if errors.As(err, &re) && re.code == codeOther && strings.Contains(re.text, unknownCall) {
 		if s == stateNew { // An older leader has no admission RPC. A peer that it adds is assumed to be new.
-			p.activate()
+			p.enableVoting()
 			return true
 		}
 		err = errors.New("the leader runs an older version: upgrade it")
@@ -398,7 +398,7 @@ func (p *rejoiner) requestAdmission(h raft.RPCHeader) bool {
 	p.minLeaderTerm = target.Term
 	p.setState(stateCatchingUp, reason)
 	p.mu.Unlock()
-	p.setTimeouts()
+	p.applyRaftTimeouts()
 	p.env.wg.Go(func() { p.catchUp(target) })
 	return true
 }
@@ -423,7 +423,7 @@ func (p *rejoiner) catchUp(target admissionResponse) {
 		}
 	}
 	_, reason := p.currentState()
-	p.activate()
+	p.enableVoting()
 	if err := p.storage.markLogComplete(); err != nil {
 		p.env.log.Warn("cannot remove the incomplete-log marker; this peer will need readmission at its next start", "error", err)
 	}

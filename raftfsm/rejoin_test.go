@@ -157,7 +157,7 @@ func TestRejoin_SingleMemberContinues(t *testing.T) {
 
 // An unmounted file system looks like an empty directory. Once it is mounted, the peer votes as before, even though
 // there is no leader to readmit it.
-func TestRejoin_DirectoryRemounted(t *testing.T) {
+func TestRejoin_VotesAgainAfterDirectoryIsRemounted(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	l := c.leader()

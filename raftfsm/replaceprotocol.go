@@ -67,7 +67,7 @@ type replaceResponse struct {
 
 func (sb *splitBrainResolver) localClusterInfo() clusterInfo {
 	s := clusterInfo{Cluster: sb.fsm.clusterID(), Replaced: sb.fsm.replacedList(), uptimeReport: sb.uptime.report()}
-	if y := sb.currentYield(); y != nil {
+	if y := sb.currentYieldDecision(); y != nil {
 		s.YieldsTo = y.To
 	}
 	for _, m := range sb.raft.members() {

@@ -33,9 +33,9 @@ type writableFileWithFd interface {
 // segmentFile is a newly created log segment. It is not safe for concurrent writes and syncs.
 type segmentFile struct {
 	writableFileWithFd
-	size       int64
-	writtenEnd int64 // end of the written data, including the zeros
-	synced     bool
+	size          int64
+	writtenEnd    int64 // end of the written data, including the zeros
+	firstSyncDone bool
 }
 
 func (f *segmentFile) WriteAt(p []byte, at int64) (int, error) {
@@ -52,9 +52,9 @@ func (f *segmentFile) WriteAt(p []byte, at int64) (int, error) {
 
 // Sync uses fdatasync, except for the first call, which must also make the file name durable.
 func (f *segmentFile) Sync() error {
-	if !f.synced {
+	if !f.firstSyncDone {
 		err := f.writableFileWithFd.Sync()
-		f.synced = err == nil
+		f.firstSyncDone = err == nil
 		return err
 	}
 	for {

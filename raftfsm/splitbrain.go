@@ -122,8 +122,8 @@ type splitBrainResolver struct {
 	yieldFile     sealedFile
 }
 
-// currentYield returns the decision to yield, or nil if this cluster serves.
-func (sb *splitBrainResolver) currentYield() *yieldRecord {
+// currentYieldDecision returns the decision to yield, or nil if this cluster serves.
+func (sb *splitBrainResolver) currentYieldDecision() *yieldRecord {
 	sb.mu.Lock()
 	defer sb.mu.Unlock()
 	return sb.yieldDecision
@@ -215,7 +215,7 @@ func (sb *splitBrainResolver) conflictingClusters() []ConflictingCluster {
 // MustYield reports whether this peer's cluster must not serve, because a conflicting cluster has been up for longer.
 // The answer is provisional until checked is true, which happens once every expected peer has been tried.
 func (n *Node) MustYield() (yield, checked bool) {
-	return n.splitBrain.currentYield() != nil, n.recruiter.checked()
+	return n.splitBrain.currentYieldDecision() != nil, n.recruiter.checked()
 }
 
 // Follow resolves a split brain by giving up this peer's cluster for the given one. The Node reports ErrReplaced to

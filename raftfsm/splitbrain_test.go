@@ -188,7 +188,7 @@ func TestSplitBrain_OldHostsYieldToRestore(t *testing.T) {
 	o := c.offline(a)
 	c.begin(a, store.New(store.Options{}), o, o.Successor(Contained{Cluster: o.Cluster, Index: 1}, false))
 	c.start(a)
-	c.until("the new cluster has a leader and an uptime", func() bool { return a.IsLeader() && a.uptime.current() > 0 })
+	c.until("the new cluster has a leader and an uptime", func() bool { return a.IsLeader() && a.uptime.currentUptime() > 0 })
 	a.uptime.mu.Lock()
 	a.uptime.upSince = time.Now().Add(-time.Hour)
 	a.uptime.mu.Unlock()
@@ -255,7 +255,7 @@ func TestUptime_SurvivesRollingRestart(t *testing.T) {
 	for _, p := range c.peers {
 		c.stop(p)
 		c.start(p)
-		c.until("the peer has learned the cluster's uptime", func() bool { return p.uptime.current() > time.Hour })
+		c.until("the peer has learned the cluster's uptime", func() bool { return p.uptime.currentUptime() > time.Hour })
 	}
 	for _, p := range c.peers {
 		c.stop(p)
@@ -263,15 +263,15 @@ func TestUptime_SurvivesRollingRestart(t *testing.T) {
 	for _, p := range c.peers {
 		c.start(p)
 	}
-	c.until("the cluster has an uptime", func() bool { return c.peers[0].uptime.current() > 0 })
-	if l := c.peers[0].uptime.current(); l > time.Hour {
+	c.until("the cluster has an uptime", func() bool { return c.peers[0].uptime.currentUptime() > 0 })
+	if l := c.peers[0].uptime.currentUptime(); l > time.Hour {
 		t.Errorf("got uptime %v after all peers stopped, want less than an hour", l)
 	}
 }
 
 // A peer loses its state and is restored from a snapshot that predates an earlier restore, so two clusters have
 // replaced the same one. They detect each other, only one serves, and one command resolves the conflict.
-func TestSplitBrain_TwoRestoresOfOneCluster(t *testing.T) {
+func TestSplitBrain_OnlyOneOfTwoRestoresServes(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, nil)
 	a, b, d := c.peers[0], c.peers[1], c.peers[2]

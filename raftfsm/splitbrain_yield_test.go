@@ -60,7 +60,7 @@ func TestSplitBrain_RestartedPeerDoesNotYield(t *testing.T) {
 		if err != nil || a.Code != expectedAlive || a.Yields {
 			t.Fatalf("got %+v, %v; want expectedAlive without yielding", a, err)
 		}
-		return p.uptime.current() > time.Hour
+		return p.uptime.currentUptime() > time.Hour
 	})
 }
 
@@ -82,7 +82,7 @@ func TestUptime_LearnedWithOnePeerDown(t *testing.T) {
 		return dial(to)
 	}
 	c.start(p)
-	c.until("the peer has learned the cluster's uptime", func() bool { return p.uptime.current() > time.Hour })
+	c.until("the peer has learned the cluster's uptime", func() bool { return p.uptime.currentUptime() > time.Hour })
 }
 
 // A peer that lost its log is reachable but cannot vote, so it does not count towards the quorum.

@@ -84,7 +84,7 @@ func (l *uptimeTracker) report() (a uptimeReport) {
 	return a
 }
 
-func (l *uptimeTracker) current() time.Duration { return l.report().Continuous }
+func (l *uptimeTracker) currentUptime() time.Duration { return l.report().Continuous }
 
 // isUptimeKnown reports whether this peer has learned how long the cluster was up before the peer started.
 func (l *uptimeTracker) isUptimeKnown() bool {

@@ -125,7 +125,7 @@ func (m *watermarkStore) activateAndUpdate(activate func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	activate()
-	m.update()
+	m.writeCurrentStateLocked()
 }
 
 // write stores next as the watermark and logs only the first of consecutive failures. The caller holds mu.
@@ -147,17 +147,17 @@ func (m *watermarkStore) write(next watermark) {
 	}
 }
 
-// refresh advances the watermark to the current state on disk, if this peer is active.
-func (m *watermarkStore) refresh() {
+// advanceIfPeerActive advances the watermark to the current state on disk, if this peer is active.
+func (m *watermarkStore) advanceIfPeerActive() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.isPeerActive() {
-		m.update()
+		m.writeCurrentStateLocked()
 	}
 }
 
-// update writes the current state as the watermark. The caller holds mu.
-func (m *watermarkStore) update() {
+// writeCurrentStateLocked writes the current state as the watermark. The caller holds mu.
+func (m *watermarkStore) writeCurrentStateLocked() {
 	term, index, err := m.storage.lastDurableEntry()
 	if err != nil || index == 0 {
 		return // The log was just truncated.
@@ -165,7 +165,7 @@ func (m *watermarkStore) update() {
 	next := watermark{ID: m.env.id, Cluster: m.fsm.clusterID(), Boot: m.env.boot, Term: m.raft.CurrentTerm(), LastTerm: term, LastIndex: index, Others: map[PeerID]peerProgress{}}
 	for _, o := range m.raft.members() {
 		if o.ID != m.env.id {
-			next.Others[o.ID] = m.progressThisRun(o.ID).merge(m.current.Others[o.ID])
+			next.Others[o.ID] = m.progressSinceStartup(o.ID).merge(m.current.Others[o.ID])
 		}
 	}
 	m.write(next)
@@ -183,7 +183,7 @@ func (m *watermarkStore) recordVote(term uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.current.ID != m.env.id || m.current.Boot != m.env.boot {
-		return // This run has no watermark yet; refresh will write it.
+		return // This run has no watermark yet; advanceIfPeerActive will write it.
 	}
 	next := m.current
 	next.Term = max(next.Term, term)
@@ -215,18 +215,18 @@ func (m *watermarkStore) run() {
 		due := m.current.Boot != m.env.boot || m.current.Cluster != m.fsm.clusterID() || len(m.current.Others) != max(0, len(m.raft.members())-1) || time.Since(m.lastWriteTime) >= watermarkInterval
 		m.mu.Unlock()
 		if due {
-			m.refresh()
+			m.advanceIfPeerActive()
 		}
 	}
 }
 
 // progressOf returns the progress of another peer, as observed in this run and in earlier runs.
 func (m *watermarkStore) progressOf(id PeerID) peerProgress {
-	return m.progressThisRun(id).merge(m.storedProgress(id))
+	return m.progressSinceStartup(id).merge(m.storedProgress(id))
 }
 
-// progressThisRun returns the progress of another peer, as observed since this peer started.
-func (m *watermarkStore) progressThisRun(id PeerID) peerProgress {
+// progressSinceStartup returns the progress of another peer, as observed since this peer started.
+func (m *watermarkStore) progressSinceStartup(id PeerID) peerProgress {
 	s := m.peers.trans.seenOf(raft.ServerID(id.String()))
 	s.Boot = m.fsm.bootOf(id)
 	return s

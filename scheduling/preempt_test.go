@@ -20,7 +20,7 @@ func init() { watch.DefaultChanSize = 4096 } // the fake API panics when a watch
 
 var podsResource = corev1.SchemeGroupVersion.WithResource("pods")
 
-func priority(n int32) func(*corev1.Pod) { return func(p *corev1.Pod) { p.Spec.Priority = &n } }
+func withPriority(n int32) func(*corev1.Pod) { return func(p *corev1.Pod) { p.Spec.Priority = &n } }
 
 // startWithGracefulDeletion starts a scheduler on virtual time. A pod that it deletes keeps terminating
 // until the test removes it.
@@ -66,7 +66,7 @@ func (r *rig) pods(t *testing.T) []corev1.Pod {
 	return l.Items
 }
 
-func (r *rig) remove(t *testing.T, name string) {
+func (r *rig) removePod(t *testing.T, name string) {
 	t.Helper()
 	if err := r.client.Tracker().Delete(podsResource, "default", name); err != nil {
 		t.Fatal(err)
@@ -80,14 +80,14 @@ func (r *rig) finishTerminating(t *testing.T, pick func() bool) (terminating int
 		if p.DeletionTimestamp != nil {
 			terminating++
 			if pick() {
-				r.remove(t, p.Name)
+				r.removePod(t, p.Name)
 			}
 		}
 	}
 	return terminating
 }
 
-func (r *rig) wantNode(t *testing.T, pod, want string) {
+func (r *rig) wantPodOnNode(t *testing.T, pod, want string) {
 	t.Helper()
 	waitForBackoffs()
 	if got := r.pod(t, pod).Spec.NodeName; got != want {
@@ -108,14 +108,14 @@ func TestPreemption_LeavesNoPodPendingThatFits(t *testing.T) {
 					name := fmt.Sprint("n", n)
 					objects = append(objects, schedtest.Node(name, fmt.Sprint(room), "8Gi"))
 					for i := range room {
-						objects = append(objects, schedtest.Pod(fmt.Sprint(name, "-low", i), "1", "", priority(1), schedtest.On(name)))
+						objects = append(objects, schedtest.Pod(fmt.Sprint(name, "-low", i), "1", "", withPriority(1), schedtest.On(name)))
 					}
 				}
 				r := startWithGracefulDeletion(t, objects...)
 				for wave, count := range []int{nodes * room, nodes * room / 2, rnd.IntN(3)} {
 					for i := range count {
 						cpu := 1 + rnd.IntN(1+int(seed%2))
-						r.create(t, schedtest.Pod(fmt.Sprint("w", wave, "-", i), fmt.Sprint(cpu), "", priority(int32(2+wave))))
+						r.create(t, schedtest.Pod(fmt.Sprint("w", wave, "-", i), fmt.Sprint(cpu), "", withPriority(int32(2+wave))))
 					}
 					advanceTime(time.Duration(rnd.IntN(2000)) * time.Millisecond)
 					r.finishTerminating(t, func() bool { return seed > 1 && rnd.IntN(4) == 0 })
@@ -152,20 +152,20 @@ func TestPreemption_LeavesNoPodPendingThatFits(t *testing.T) {
 func TestNominatedPod_UsesFreeCapacityOnAnotherNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := startWithGracefulDeletion(t, schedtest.Node("a", "1", "8Gi"), schedtest.Node("b", "1", "8Gi"),
-			schedtest.Pod("stuck", "1", "", priority(1), schedtest.On("a")), schedtest.Pod("equal", "1", "", priority(5), schedtest.On("b")))
-		r.create(t, schedtest.Pod("p", "1", "", priority(5)))
-		r.wantNode(t, "p", "")
-		r.remove(t, "equal")
-		r.wantNode(t, "p", "b")
+			schedtest.Pod("stuck", "1", "", withPriority(1), schedtest.On("a")), schedtest.Pod("equal", "1", "", withPriority(5), schedtest.On("b")))
+		r.create(t, schedtest.Pod("p", "1", "", withPriority(5)))
+		r.wantPodOnNode(t, "p", "")
+		r.removePod(t, "equal")
+		r.wantPodOnNode(t, "p", "b")
 	})
 }
 
 func TestNominatedPod_PreemptsElsewhereWhenItsNodeIsCordoned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := startWithGracefulDeletion(t, schedtest.Node("a", "1", "8Gi"), schedtest.Node("b", "1", "8Gi"),
-			schedtest.Pod("stuck", "1", "", priority(1), schedtest.On("a")), schedtest.Pod("other", "1", "", priority(2), schedtest.On("b")))
-		r.create(t, schedtest.Pod("p", "1", "", priority(5)))
-		r.wantNode(t, "p", "")
+			schedtest.Pod("stuck", "1", "", withPriority(1), schedtest.On("a")), schedtest.Pod("other", "1", "", withPriority(2), schedtest.On("b")))
+		r.create(t, schedtest.Pod("p", "1", "", withPriority(5)))
+		r.wantPodOnNode(t, "p", "")
 		cordoned := schedtest.Node("a", "1", "8Gi", func(n *corev1.Node) { n.Spec.Unschedulable = true })
 		if _, err := r.client.CoreV1().Nodes().Update(t.Context(), cordoned, metav1.UpdateOptions{}); err != nil {
 			t.Fatal(err)
@@ -180,13 +180,13 @@ func TestNominatedPod_PreemptsElsewhereWhenItsNodeIsCordoned(t *testing.T) {
 func TestPendingPod_PreemptsOncePreemptionMakesItFit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := startWithGracefulDeletion(t, schedtest.Node("a", "2", "8Gi"),
-			schedtest.Pod("low", "1", "", priority(1), schedtest.On("a")), schedtest.Pod("high", "1", "", priority(9), schedtest.On("a")))
-		r.create(t, schedtest.Pod("p", "2", "", priority(5)))
-		r.wantNode(t, "p", "")
-		r.remove(t, "high")
+			schedtest.Pod("low", "1", "", withPriority(1), schedtest.On("a")), schedtest.Pod("high", "1", "", withPriority(9), schedtest.On("a")))
+		r.create(t, schedtest.Pod("p", "2", "", withPriority(5)))
+		r.wantPodOnNode(t, "p", "")
+		r.removePod(t, "high")
 		waitForBackoffs()
 		r.finishTerminating(t, func() bool { return true })
-		r.wantNode(t, "p", "a")
+		r.wantPodOnNode(t, "p", "a")
 	})
 }
 
@@ -202,7 +202,7 @@ func TestPreemption_SparesThePodThatStartedFirst(t *testing.T) {
 			}
 			waitForBackoffs()
 		}
-		r.create(t, schedtest.Pod("p", "1", "", priority(5)))
+		r.create(t, schedtest.Pod("p", "1", "", withPriority(5)))
 		waitForBackoffs()
 		if r.pod(t, "y-old").DeletionTimestamp != nil || r.pod(t, "x-young").DeletionTimestamp == nil {
 			t.Fatal("got the older pod preempted, want the younger one")
@@ -220,9 +220,9 @@ func TestPodAffinity_RequeuedWhenMatchingPodIsScheduled(t *testing.T) {
 		r.create(t, schedtest.Pod("web", "", "", func(p *corev1.Pod) {
 			p.Spec.Affinity = &corev1.Affinity{PodAffinity: &corev1.PodAffinity{RequiredDuringSchedulingIgnoredDuringExecution: affinityTermsFor("db")}}
 		}))
-		r.wantNode(t, "web", "")
+		r.wantPodOnNode(t, "web", "")
 		r.create(t, schedtest.Pod("db", "", "", schedtest.Labels(map[string]string{"app": "db"})))
-		r.wantNode(t, "web", "a")
+		r.wantPodOnNode(t, "web", "a")
 	})
 }
 
@@ -232,13 +232,13 @@ func TestPodAntiAffinity_RequeuedWhenLabelIsRemoved(t *testing.T) {
 		r.create(t, schedtest.Pod("web", "", "", func(p *corev1.Pod) {
 			p.Spec.Affinity = &corev1.Affinity{PodAntiAffinity: &corev1.PodAntiAffinity{RequiredDuringSchedulingIgnoredDuringExecution: affinityTermsFor("db")}}
 		}))
-		r.wantNode(t, "web", "")
+		r.wantPodOnNode(t, "web", "")
 		db := r.pod(t, "db")
 		db.Labels = nil
 		if _, err := r.client.CoreV1().Pods("default").Update(t.Context(), db, metav1.UpdateOptions{}); err != nil {
 			t.Fatal(err)
 		}
-		r.wantNode(t, "web", "a")
+		r.wantPodOnNode(t, "web", "a")
 	})
 }
 
@@ -263,8 +263,8 @@ func TestEquivalentPods_RequeuedByLatestRejection(t *testing.T) {
 			t.Fatal(err)
 		}
 		waitForBackoffs()
-		r.remove(t, "big")
-		r.wantNode(t, "first", "a")
-		r.wantNode(t, "second", "a")
+		r.removePod(t, "big")
+		r.wantPodOnNode(t, "first", "a")
+		r.wantPodOnNode(t, "second", "a")
 	})
 }

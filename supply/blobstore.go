@@ -90,7 +90,7 @@ func (s *BlobStore) has(d digest.Digest) (int64, bool) {
 	}
 	fi, err := os.Stat(s.path(d))
 	if errors.Is(err, fs.ErrNotExist) || err == nil && fi.Size() != size {
-		s.drop(d)
+		s.deleteBlob(d)
 		return 0, false
 	}
 	return size, err == nil
@@ -139,7 +139,7 @@ func (s *BlobStore) protectFromDeletion(blobs map[digest.Digest]int64) (release 
 	return func() { count(-1) }
 }
 
-func (s *BlobStore) drop(d digest.Digest) {
+func (s *BlobStore) deleteBlob(d digest.Digest) {
 	_ = os.Remove(s.path(d)) // a leftover file is found at the next startup
 	s.markMissing(d)
 }
@@ -184,7 +184,7 @@ func (s *BlobStore) availableBytes() int64 {
 	return max(0, min(s.limitBytes-s.usedBytes, int64(st.Bavail)*st.Bsize-Reserve))
 }
 
-func (s *BlobStore) fullError(more int64) error {
+func (s *BlobStore) storeFullError(more int64) error {
 	if s.usedBytes+more > s.limitBytes {
 		return fmt.Errorf("%w: the supply uses %d MiB and needs %d MiB more, but is limited to %d MiB: remove items with `controld supply remove`, or raise supplyLimit in controld.yaml", ErrFull, s.usedBytes>>20, more>>20+1, s.limitBytes>>20)
 	}
@@ -196,7 +196,7 @@ func (s *BlobStore) Fits(more int64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if more > s.availableBytes() {
-		return s.fullError(more)
+		return s.storeFullError(more)
 	}
 	return nil
 }
@@ -205,7 +205,7 @@ func (s *BlobStore) reserveBytes(n int64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if n > s.availableBytes() {
-		return s.fullError(n)
+		return s.storeFullError(n)
 	}
 	s.usedBytes += n
 	return nil
@@ -228,7 +228,7 @@ func (s *BlobStore) deleteUnreferenced(previous, current map[digest.Digest]int64
 		case has && !had:
 			delete(s.awaitingReferenceSince, d)
 		case !has && s.inUseCounts[d] == 0 && (!pending || time.Since(at) > pendingTTL):
-			s.drop(d)
+			s.deleteBlob(d)
 		}
 	}
 	s.mu.Unlock()
@@ -293,12 +293,12 @@ func (b *Blob) Read(p []byte) (int, error) {
 		b.store.markMissing(b.expectedDigest)
 		return 0, err
 	}
-	b.store.drop(b.expectedDigest)
+	b.store.deleteBlob(b.expectedDigest)
 	return 0, fmt.Errorf("%s: %w", b.file.Name(), ErrDigestMismatch)
 }
 
-// commit renames a synced upload to the path of its digest.
-func (s *BlobStore) commit(u *Upload, d digest.Digest) error {
+// commitUpload renames a synced upload to the path of its digest.
+func (s *BlobStore) commitUpload(u *Upload, d digest.Digest) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := os.MkdirAll(s.blobDir(d.Algorithm()), 0o700); err != nil {

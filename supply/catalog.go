@@ -97,13 +97,13 @@ type Catalog struct {
 	// Packages and Images are the number of items of each kind.
 	Packages, Images int
 
-	revision   int64
-	manifests  map[string]bool // REPOSITORY@DIGEST for every image blob
-	imageBlobs map[digest.Digest]bool
+	revision         int64
+	digestReferences map[string]bool // REPOSITORY@DIGEST for every image blob
+	imageBlobs       map[digest.Digest]bool
 }
 
 func newCatalog(items map[string]Item, revision int64) *Catalog {
-	c := &Catalog{Items: items, Blobs: map[digest.Digest]int64{}, revision: revision, manifests: map[string]bool{}, imageBlobs: map[digest.Digest]bool{}}
+	c := &Catalog{Items: items, Blobs: map[digest.Digest]int64{}, revision: revision, digestReferences: map[string]bool{}, imageBlobs: map[digest.Digest]bool{}}
 	for _, i := range items {
 		repository := ""
 		if i.IsPackage() {
@@ -114,7 +114,7 @@ func newCatalog(items map[string]Item, revision int64) *Catalog {
 		}
 		for d, size := range i.Blobs {
 			if c.Blobs[d] = size; repository != "" {
-				c.manifests[repository+"@"+d.String()] = true
+				c.digestReferences[repository+"@"+d.String()] = true
 				c.imageBlobs[d] = true
 			}
 		}
@@ -129,7 +129,7 @@ func (c *Catalog) IsImageBlob(d digest.Digest) bool { return c.imageBlobs[d] }
 // manifest within an index.
 func (c *Catalog) Resolve(name string) (digest.Digest, bool) {
 	if _, d, ok := strings.Cut(name, "@"); ok {
-		return digest.Digest(d), c.manifests[name]
+		return digest.Digest(d), c.digestReferences[name]
 	}
 	i, ok := c.Items[name]
 	return i.Root, ok && !i.IsPackage()

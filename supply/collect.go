@@ -12,9 +12,9 @@ import (
 	"github.com/tripod-cluster/tripod/supply/oci"
 )
 
-// match returns the items that match a name given by an operator: an image reference as written in a pod, or a package
+// itemsMatchingName returns the items that match a name given by an operator: an image reference as written in a pod, or a package
 // name with optional version and architecture.
-func (c *Catalog) match(name string) (found []Item) {
+func (c *Catalog) itemsMatchingName(name string) (found []Item) {
 	image, _ := oci.Name(name)
 	for _, i := range c.Items {
 		if i.Name == strings.TrimSuffix(name, ".deb") || i.Name == image || i.IsPackage() && strings.HasPrefix(i.Name, name+"_") {
@@ -24,10 +24,10 @@ func (c *Catalog) match(name string) (found []Item) {
 	return found
 }
 
-// find returns the items that match the names given by an operator. It fails if a name matches nothing.
-func (c *Catalog) find(names []string) (all []Item, err error) {
+// resolveItemNames returns the items that match the names given by an operator. It fails if a name matches nothing.
+func (c *Catalog) resolveItemNames(names []string) (all []Item, err error) {
 	for _, name := range names {
-		found := c.match(name)
+		found := c.itemsMatchingName(name)
 		if len(found) == 0 {
 			return nil, fmt.Errorf("the supply has no %s: `controld supply` lists its contents", name)
 		}
@@ -72,7 +72,7 @@ func advanceIdleCounters(c *Catalog, previous map[string]Idle, needs Needs, keep
 			idle.Hours++
 		}
 		next[name] = idle
-		if idle.Hours > keep && len(g.owners[name]) == 0 {
+		if idle.Hours > keep && len(g.ownersByDependent[name]) == 0 {
 			expired[name] = true
 		}
 	}

@@ -62,7 +62,7 @@ func (c *Catalog) latestImages(g ownershipGraph) (current []string) {
 	}
 	var images []image
 	for name, i := range c.Items {
-		if !i.IsPackage() && i.subjectDigest() == "" && len(g.owners[name]) == 0 {
+		if !i.IsPackage() && i.subjectDigest() == "" && len(g.ownersByDependent[name]) == 0 {
 			tag := oci.Tag(name)
 			images = append(images, image{i, oci.Repository(name), strings.TrimPrefix(tag, "v"), tagSeries(tag)})
 		}

@@ -28,8 +28,8 @@ func (i Item) subjectDigest() digest.Digest {
 // ownershipGraph records which items exist only for the sake of others. An attachment (a signature, an SBOM or another referrer)
 // belongs to the images that contain its subject, and an untagged manifest belongs to the indexes that list it.
 type ownershipGraph struct {
-	owners     map[string][]string // by the name of the dependent item
-	dependents map[string][]string // by the name of the owner
+	ownersByDependent map[string][]string // by the name of the dependent item
+	dependentsByOwner map[string][]string // by the name of the owner
 }
 
 func newOwnershipGraph(items map[string]Item) ownershipGraph {
@@ -45,7 +45,7 @@ func newOwnershipGraph(items map[string]Item) ownershipGraph {
 			}
 		}
 	}
-	g := ownershipGraph{owners: map[string][]string{}, dependents: map[string][]string{}}
+	g := ownershipGraph{ownersByDependent: map[string][]string{}, dependentsByOwner: map[string][]string{}}
 	for name, i := range items {
 		if i.IsPackage() {
 			continue
@@ -56,8 +56,8 @@ func newOwnershipGraph(items map[string]Item) ownershipGraph {
 		}
 		for _, owner := range candidates {
 			if items[owner].Root != i.Root {
-				g.owners[name] = append(g.owners[name], owner)
-				g.dependents[owner] = append(g.dependents[owner], name)
+				g.ownersByDependent[name] = append(g.ownersByDependent[name], owner)
+				g.dependentsByOwner[owner] = append(g.dependentsByOwner[owner], name)
 			}
 		}
 	}
@@ -67,7 +67,7 @@ func newOwnershipGraph(items map[string]Item) ownershipGraph {
 // propagateKeepReasons adds to reasons every item that belongs, directly or not, to an item in it. A dependent gets its owner's reason.
 func (g ownershipGraph) propagateKeepReasons(reasons map[string]string) {
 	for queue := slices.Sorted(maps.Keys(reasons)); len(queue) > 0; queue = queue[1:] {
-		for _, name := range g.dependents[queue[0]] {
+		for _, name := range g.dependentsByOwner[queue[0]] {
 			if _, ok := reasons[name]; !ok {
 				reasons[name] = reasons[queue[0]]
 				queue = append(queue, name)
@@ -80,8 +80,8 @@ func (g ownershipGraph) propagateKeepReasons(reasons map[string]string) {
 func (g ownershipGraph) cascadeRemoval(removed map[string]bool, spared map[string]string) {
 	remains := func(name string) bool { return !removed[name] }
 	for queue := slices.Collect(maps.Keys(removed)); len(queue) > 0; queue = queue[1:] {
-		for _, name := range g.dependents[queue[0]] {
-			if _, ok := spared[name]; !ok && !removed[name] && !slices.ContainsFunc(g.owners[name], remains) {
+		for _, name := range g.dependentsByOwner[queue[0]] {
+			if _, ok := spared[name]; !ok && !removed[name] && !slices.ContainsFunc(g.ownersByDependent[name], remains) {
 				removed[name] = true
 				queue = append(queue, name)
 			}

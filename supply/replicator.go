@@ -41,10 +41,10 @@ type Replicator struct {
 	ClusterID func() uint64
 	Log       *slog.Logger
 
-	caughtUp atomic.Bool // the local store has been up to date at least once since the start
-	fetches  singleflight.Group
-	mu       sync.Mutex
-	catalog  *Catalog
+	caughtUp        atomic.Bool // the local store has been up to date at least once since the start
+	inFlightFetches singleflight.Group
+	mu              sync.Mutex
+	catalog         *Catalog
 }
 
 // Catalog returns the catalog from the local store, which may be stale.
@@ -216,7 +216,7 @@ func (k *Replicator) Remove(ctx context.Context, names ...string) (gone []string
 		return nil, fmt.Errorf("nothing is removed: cannot determine which items are in use: %w", err)
 	}
 	err = k.updateCatalog(ctx, func(c *Catalog) (map[string]*Item, error) {
-		found, err := c.find(names)
+		found, err := c.resolveItemNames(names)
 		if err != nil {
 			return nil, err
 		}
@@ -249,7 +249,7 @@ func (k *Replicator) Remove(ctx context.Context, names ...string) (gone []string
 // nor removed.
 func (k *Replicator) SetKept(ctx context.Context, kept bool, names ...string) (changed []string, err error) {
 	err = k.updateCatalog(ctx, func(c *Catalog) (map[string]*Item, error) {
-		found, err := c.find(names)
+		found, err := c.resolveItemNames(names)
 		changes := map[string]*Item{}
 		for _, i := range found {
 			i.Kept = kept
@@ -276,16 +276,16 @@ func (k *Replicator) Open(ctx context.Context, d digest.Digest) (*Blob, error) {
 	if _, ok := c.Blobs[d]; !ok {
 		return nil, fs.ErrNotExist
 	}
-	if err := k.fetch(ctx, d, c.Blobs[d]); err != nil {
+	if err := k.fetchBlob(ctx, d, c.Blobs[d]); err != nil {
 		return nil, err
 	}
 	return k.Shelf.Open(d)
 }
 
-// fetch downloads a blob from any other peer. Concurrent callers share one download, which continues even if the first
+// fetchBlob downloads a blob from any other peer. Concurrent callers share one download, which continues even if the first
 // caller cancels.
-func (k *Replicator) fetch(ctx context.Context, d digest.Digest, size int64) error {
-	done := k.fetches.DoChan(d.String(), func() (any, error) {
+func (k *Replicator) fetchBlob(ctx context.Context, d digest.Digest, size int64) error {
+	done := k.inFlightFetches.DoChan(d.String(), func() (any, error) {
 		if err := k.Shelf.Fits(size); err != nil {
 			return nil, err
 		}
@@ -348,7 +348,7 @@ func (k *Replicator) syncBlobs(ctx context.Context, previous *Catalog) (*Catalog
 	k.Shelf.deleteUnreferenced(previous.Blobs, c.Blobs)
 	for _, d := range slices.Sorted(maps.Keys(c.Blobs)) {
 		if _, ok := k.Shelf.Has(d); !ok && ctx.Err() == nil {
-			if fetchErr := k.fetch(ctx, d, c.Blobs[d]); err == nil {
+			if fetchErr := k.fetchBlob(ctx, d, c.Blobs[d]); err == nil {
 				err = fetchErr
 			}
 		}

@@ -83,7 +83,7 @@ func (u *Upload) Append(r io.Reader) error {
 	if err != nil {
 		return err
 	}
-	w := pacedwriter.Writer(appender{u, f}, f.Sync)
+	w := pacedwriter.Writer(uploadWriter{u, f}, f.Sync)
 	for chunk := make([]byte, 256<<10); err == nil; {
 		var n int
 		if n, err = r.Read(chunk); n > 0 {
@@ -98,13 +98,13 @@ func (u *Upload) Append(r io.Reader) error {
 	return errors.Join(err, f.Close())
 }
 
-// appender is an io.Writer that appends to an upload's open file.
-type appender struct {
+// uploadWriter is an io.Writer that appends to an upload's open file.
+type uploadWriter struct {
 	*Upload
 	f *os.File
 }
 
-func (a appender) Write(chunk []byte) (int, error) {
+func (a uploadWriter) Write(chunk []byte) (int, error) {
 	if err := a.write(a.f, chunk); err != nil {
 		return 0, err
 	}
@@ -143,7 +143,7 @@ func (u *Upload) Finish(d digest.Digest) error {
 	if got != d {
 		return fmt.Errorf("%s: %w", d, ErrDigestMismatch)
 	}
-	return u.store.commit(u, d)
+	return u.store.commitUpload(u, d)
 }
 
 // digest returns the digest of the upload. A client names the algorithm only at the end, so any but SHA-256 takes a second

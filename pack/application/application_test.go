@@ -28,7 +28,7 @@ func pod(image string) string {
 // builtPackage is a package file, the directory into which dpkg-deb extracted it, and the warnings of its build.
 type builtPackage struct{ file, root, notices string }
 
-func tryBuild(t *testing.T, r Recipe) (m builtPackage, err error) {
+func tryBuildPackage(t *testing.T, r Recipe) (m builtPackage, err error) {
 	t.Helper()
 	r.Name, r.Version, r.Kubernetes, r.Date = cmp.Or(r.Name, "shop"), cmp.Or(r.Version, "1.0"), "1.37.2", apt.Epoch
 	r.Notice = func(text string) { m.notices += text + "\n" }
@@ -44,7 +44,7 @@ func tryBuild(t *testing.T, r Recipe) (m builtPackage, err error) {
 
 func build(t *testing.T, r Recipe) builtPackage {
 	t.Helper()
-	m, err := tryBuild(t, r)
+	m, err := tryBuildPackage(t, r)
 	pt.Must(t, err)
 	return m
 }
@@ -133,7 +133,7 @@ func TestMake_DefaultsNamespace(t *testing.T) {
 	build(t, Recipe{Source: pt.File(t, "a.yaml", manifest("ConfigMap", "a", "")+manifest("Namespace", "ns", "")), Namespace: "ns"}).wantObjects(t, "ConfigMap ns/a", "Namespace /ns")
 }
 
-func TestMake_Kustomization(t *testing.T) {
+func TestMake_RendersKustomization(t *testing.T) {
 	dir := pt.Dir(t, map[string]string{"base/kustomization.yaml": "resources: [pod.yaml]", "base/pod.yaml": pod("example.com/web:1"),
 		"site/kustomization.yml": "resources: [../base]\nnamePrefix: site-\nimages: [{name: example.com/web, newTag: '2'}]"})
 	for _, source := range []string{"site", "site/kustomization.yml"} {
@@ -147,7 +147,7 @@ func chartYAML(name, more string) string {
 	return "apiVersion: v2\nname: " + name + "\nversion: 1.0.0\n" + more
 }
 
-func TestMake_HelmChart(t *testing.T) {
+func TestMake_RendersHelmChart(t *testing.T) {
 	hook := func(kind, name, events string) string {
 		return manifest(kind, name+", annotations: {helm.sh/hook: '"+events+"', helm.sh/hook-weight: '1'}", "")
 	}
@@ -192,7 +192,7 @@ kind: Rollout
 metadata: {name: theirs}
 spec: {template: {spec: {containers: [{image: "example.com/theirs:1"}, {image: "*:latest"}]}}}
 `)
-	_, err := tryBuild(t, Recipe{Source: source, Images: []string{web}})
+	_, err := tryBuildPackage(t, Recipe{Source: source, Images: []string{web}})
 	pt.Refused(t, err, "example.com/init:latest (CronJob nightly)", "example.com/web:2 (", "example.com/data:1 (", "example.com/theirs:1 (Rollout theirs)", "--image", "--pull", "--without-images")
 	if strings.Contains(fmt.Sprint(err), "Pod web") {
 		t.Errorf("got %v, want the image of Pod web to be found by its digest", err)
@@ -231,7 +231,7 @@ func TestMake_BadInputWritesNothing(t *testing.T) {
 	} {
 		for _, r := range recipes {
 			r.Source = cmp.Or(r.Source, good)
-			_, err := tryBuild(t, r)
+			_, err := tryBuildPackage(t, r)
 			pt.Refused(t, err, want)
 		}
 	}

@@ -123,7 +123,7 @@ func (r Recipe) collectImageArchives(ctx context.Context, o *archive.Opened, obj
 			r.printNotice("image %s of %s is not in the package: the cluster must already have it", name, wanted[name])
 		case r.Pull:
 			r.printNotice("pulling %s", name)
-			f, err := pull(ctx, o, name, r.Architectures)
+			f, err := pullImage(ctx, o, name, r.Architectures)
 			if err == nil {
 				err = s.add(o, f)
 			}

@@ -71,7 +71,7 @@ func TestChart_InstallableWhenUpgradeRenderFails(t *testing.T) {
 }
 
 func TestChart_ImagesOfHooksAreRequired(t *testing.T) {
-	_, err := tryBuild(t, Recipe{Source: chartWithTemplate(t, manifest("Pod", "bye, annotations: {helm.sh/hook: pre-delete}", "spec: {containers: [{image: 'example.com/bye:1'}]}"))})
+	_, err := tryBuildPackage(t, Recipe{Source: chartWithTemplate(t, manifest("Pod", "bye, annotations: {helm.sh/hook: pre-delete}", "spec: {containers: [{image: 'example.com/bye:1'}]}"))})
 	pt.Refused(t, err, "example.com/bye:1 (Pod bye)")
 }
 
@@ -96,7 +96,7 @@ func TestImages_WarnsOfReferencesOutsidePodSpecs(t *testing.T) {
 	}
 }
 
-func TestPackage_OutlivesControld(t *testing.T) {
+func TestPackage_DoesNotDependOnControld(t *testing.T) {
 	m := build(t, Recipe{Source: pt.File(t, "app.yaml", manifest("ConfigMap", "c", ""))})
 	if got := strings.TrimSpace(pt.Run(t, "dpkg-deb", "--field", m.file, "Depends")); got != "" {
 		t.Errorf("got Depends %q, want none", got)

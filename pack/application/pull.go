@@ -33,9 +33,9 @@ import (
 // architectures are those that Tripod runs on.
 var architectures = []string{"amd64", "arm64"}
 
-// pull downloads an image into an OCI archive. It keeps the index unchanged to preserve the digest, but omits the blobs
+// pullImage downloads an image into an OCI archive. It keeps the index unchanged to preserve the digest, but omits the blobs
 // of other platforms.
-func pull(ctx context.Context, o *archive.Opened, name string, archs []string) (archive.File, error) {
+func pullImage(ctx context.Context, o *archive.Opened, name string, archs []string) (archive.File, error) {
 	if len(archs) == 0 {
 		archs = architectures
 	}
@@ -88,7 +88,7 @@ func resolveImage(ctx context.Context, name string) (*remote.Repository, v1.Desc
 	}
 	from.Client = &auth.Client{Client: retry.DefaultClient, Cache: auth.NewCache(), Credential: credentials.Credential(logins)}
 	root, err := from.Resolve(ctx, from.Reference.Reference)
-	if errors.Is(err, http.ErrSchemeMismatch) && onLoopback(from.Reference.Registry) {
+	if errors.Is(err, http.ErrSchemeMismatch) && isLoopbackRegistry(from.Reference.Registry) {
 		from.PlainHTTP = true
 		root, err = from.Resolve(ctx, from.Reference.Reference)
 	}
@@ -99,7 +99,7 @@ func resolveImage(ctx context.Context, name string) (*remote.Repository, v1.Desc
 	return from, root, err
 }
 
-func onLoopback(registry string) bool {
+func isLoopbackRegistry(registry string) bool {
 	host := (&url.URL{Host: registry}).Hostname()
 	address, err := netip.ParseAddr(host)
 	return host == "localhost" || err == nil && address.IsLoopback()

@@ -15,8 +15,8 @@ import (
 	pt "github.com/tripod-cluster/tripod/pack/packtest"
 )
 
-// registry starts a fake registry that serves tags and blobs to the user "me", and returns its address.
-func registry(t *testing.T, blobs pt.Blobs, tags map[string]v1.Descriptor) string {
+// startFakeRegistry starts a fake registry that serves tags and blobs to the user "me", and returns its address.
+func startFakeRegistry(t *testing.T, blobs pt.Blobs, tags map[string]v1.Descriptor) string {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
 		if user, password, _ := q.BasicAuth(); user != "me" || password != "right" {
 			w.Header().Set("WWW-Authenticate", `Basic realm="test"`)
@@ -56,7 +56,7 @@ func TestMake_PullsImages(t *testing.T) {
 	}
 	all, changed := index(byArch["amd64"], byArch["arm64"], byArch["s390x"]), blobs.Image(t, "changed")
 	blobs[changed.Digest][5] ^= 1
-	host := registry(t, blobs, map[string]v1.Descriptor{"1": all, "mainframe": index(byArch["s390x"]), "changed": changed})
+	host := startFakeRegistry(t, blobs, map[string]v1.Descriptor{"1": all, "mainframe": index(byArch["s390x"]), "changed": changed})
 	login := func(password string) {
 		t.Setenv("DOCKER_CONFIG", pt.Dir(t, map[string]string{"config.json": fmt.Sprintf(`{"auths": {%q: {"auth": %q}}}`, host, base64.StdEncoding.EncodeToString([]byte("me:"+password)))}))
 	}
@@ -64,14 +64,14 @@ func TestMake_PullsImages(t *testing.T) {
 		return Recipe{Source: pt.File(t, "app.yaml", pod(host+image)), Pull: true, Architectures: only}
 	}
 
-	_, err := tryBuild(t, recipe("/web:1"))
+	_, err := tryBuildPackage(t, recipe("/web:1"))
 	pt.Refused(t, err, host+"/web:1 of Pod web", "docker login "+host)
 	login("wrong")
-	_, err = tryBuild(t, recipe("/web:1"))
+	_, err = tryBuildPackage(t, recipe("/web:1"))
 	pt.Refused(t, err, "docker login "+host)
 	login("right")
 	for image, want := range map[string]string{"/web:2": "not found", "/web:mainframe": "not built for Linux on amd64 or arm64", "/web:changed": "mismatch"} {
-		_, err = tryBuild(t, recipe(image))
+		_, err = tryBuildPackage(t, recipe(image))
 		pt.Refused(t, err, host+image, want)
 	}
 

@@ -20,24 +20,24 @@ const (
 // single-platform archive, but not all of them. Each manifest is read once, and an image that exceeds the limits above
 // is rejected.
 func Parts(from Blobs, root digest.Digest) (map[digest.Digest]int64, error) {
-	w := manifestWalker{blobs: from, blobSizes: map[digest.Digest]int64{}, visited: map[digest.Digest]error{}}
+	w := manifestWalker{blobs: from, blobSizes: map[digest.Digest]int64{}, resultByManifest: map[digest.Digest]error{}}
 	return w.blobSizes, w.visit(root, maxManifestDepth)
 }
 
 // manifestWalker is the state of one call of Parts.
 type manifestWalker struct {
-	blobs     Blobs
-	blobSizes map[digest.Digest]int64
-	visited   map[digest.Digest]error // the result for each manifest, failures included
+	blobs            Blobs
+	blobSizes        map[digest.Digest]int64
+	resultByManifest map[digest.Digest]error // the result for each manifest, failures included
 
 	descriptorCount, manifestBytes int
 }
 
 func (w *manifestWalker) visit(d digest.Digest, depth int) error {
-	err, ok := w.visited[d]
+	err, ok := w.resultByManifest[d]
 	if !ok {
 		err = w.walk(d, depth)
-		w.visited[d] = err
+		w.resultByManifest[d] = err
 	}
 	return err
 }

@@ -25,12 +25,12 @@ func Referrer(manifest []byte) (subject digest.Digest, entry v1.Descriptor) {
 		ArtifactType: cmp.Or(fields.ArtifactType, fields.Config.MediaType), Annotations: fields.Annotations}
 }
 
-var attachmentTag = regexp.MustCompile(`^sha256-([0-9a-f]{64})(\.[\w.-]{1,56})?$`)
+var attachmentTagPattern = regexp.MustCompile(`^sha256-([0-9a-f]{64})(\.[\w.-]{1,56})?$`)
 
 // TagSubject returns the digest that a tag attaches its manifest to, or "". Such tags are those of cosign for signatures,
 // attestations and SBOMs (sha256-HEX.sig), and those of the referrers tag schema in the distribution specification (sha256-HEX).
 func TagSubject(tag string) digest.Digest {
-	m := attachmentTag.FindStringSubmatch(tag)
+	m := attachmentTagPattern.FindStringSubmatch(tag)
 	if m == nil {
 		return ""
 	}

@@ -27,7 +27,7 @@ func TestBlobs_OfPackagesAreNotExposed(t *testing.T) {
 	const content = "a package with Secrets"
 	p, image, d := st.Peers(t, 1, 1<<20)[0], st.NewImage(t, []byte("layer")), digest.FromString(content)
 	st.Must(t, p.Add(t.Context(), image.Item(t, p, "tripod.local/a:1")))
-	url := serve(t, p) + Path + "a/"
+	url := startRegistry(t, p) + Path + "a/"
 	wrapper := st.JSON(t, oci.Manifest{SchemaVersion: 2, Config: &image.Config, Layers: []v1.Descriptor{{Digest: d, Size: int64(len(content))}}})
 	check := func(t *testing.T) {
 		requestWantStatus(t, http.StatusNotFound, "GET", url+"blobs/"+d.String(), "")
@@ -49,7 +49,7 @@ func TestBlobs_OfPackagesAreNotExposed(t *testing.T) {
 func TestPush_NamespaceParameterCannotChangeRepository(t *testing.T) {
 	p, image := st.Peers(t, 1, 1<<20)[0], st.NewImage(t, []byte("layer"))
 	st.Must(t, p.Add(t.Context(), image.Item(t, p, "tripod.local/a:1")))
-	url, manifest := serve(t, p)+Path, string(image.Blobs[image.Root.Digest])
+	url, manifest := startRegistry(t, p)+Path, string(image.Blobs[image.Root.Digest])
 	requestWantStatus(t, http.StatusBadRequest, "PUT", url+"nginx/manifests/1?ns=docker.io", manifest)
 	requestWantStatus(t, http.StatusNotFound, "GET", url+"library/nginx/manifests/1?ns=docker.io", "")
 	requestWantStatus(t, http.StatusCreated, "PUT", url+"nginx/manifests/1?ns=192.0.2.10:6443", manifest)
@@ -57,7 +57,7 @@ func TestPush_NamespaceParameterCannotChangeRepository(t *testing.T) {
 
 func TestPush_RefusedManifestIsNotStored(t *testing.T) {
 	p, image := st.Peers(t, 1, 1<<20)[0], st.NewImage(t, []byte("layer"))
-	requestWantStatus(t, http.StatusBadRequest, "PUT", serve(t, p)+Path+"a/manifests/1", string(image.Blobs[image.Root.Digest]))
+	requestWantStatus(t, http.StatusBadRequest, "PUT", startRegistry(t, p)+Path+"a/manifests/1", string(image.Blobs[image.Root.Digest]))
 	if used, _ := p.Shelf.Space(); used != 0 {
 		t.Errorf("the shelf has %d bytes, want 0", used)
 	}
@@ -65,7 +65,7 @@ func TestPush_RefusedManifestIsNotStored(t *testing.T) {
 
 func TestPush_WithSHA512(t *testing.T) {
 	peers := st.Peers(t, 2, 1<<20)
-	first, second := serve(t, peers[0])+Path+"a/", serve(t, peers[1])+Path+"a/"
+	first, second := startRegistry(t, peers[0])+Path+"a/", startRegistry(t, peers[1])+Path+"a/"
 	config := v1.Descriptor{Digest: "sha512:27c74670adb75075fad058d5ceaf7b20c4e7786c83bae8a32f626f9782af34c9a33c2046ef60fd2a7878d378e29fec851806bbd9a67878f3a9f1cda4830763fd", Size: 2}
 	requestWantStatus(t, http.StatusBadRequest, "POST", first+"blobs/uploads/?digest="+config.Digest.String(), "[]")
 	requestWantStatus(t, http.StatusCreated, "POST", first+"blobs/uploads/?digest="+config.Digest.String(), "{}")

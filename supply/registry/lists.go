@@ -47,7 +47,7 @@ func (s *Server) serveCatalog(w http.ResponseWriter, r *http.Request) error {
 			repositories[oci.Repository(name)] = true
 		}
 	}
-	reply(w, http.StatusOK, map[string]any{"repositories": paginate(w, r, repositories)})
+	writeJSON(w, http.StatusOK, map[string]any{"repositories": paginate(w, r, repositories)})
 	return nil
 }
 
@@ -68,7 +68,7 @@ func (s *Server) serveTags(q request) error {
 	if !known {
 		return apiErrorf(http.StatusNotFound, "NAME_UNKNOWN", "the supply has no images in repository %s", q.repository)
 	}
-	reply(q.w, http.StatusOK, map[string]any{"name": q.path, "tags": paginate(q.w, q.Request, tags)})
+	writeJSON(q.w, http.StatusOK, map[string]any{"name": q.path, "tags": paginate(q.w, q.Request, tags)})
 	return nil
 }
 
@@ -108,6 +108,6 @@ func (s *Server) serveReferrers(q request) error {
 	if artifactType != "" {
 		q.w.Header().Set("OCI-Filters-Applied", "artifactType")
 	}
-	replyAs(q.w, http.StatusOK, v1.MediaTypeImageIndex, index)
+	writeJSONWithMediaType(q.w, http.StatusOK, v1.MediaTypeImageIndex, index)
 	return nil
 }

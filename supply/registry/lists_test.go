@@ -17,7 +17,7 @@ import (
 
 func TestCatalog_ListsRepositoriesInPages(t *testing.T) {
 	p, image := st.Peers(t, 1, 1<<20)[0], st.NewImage(t, []byte("layer"))
-	url := serve(t, p)
+	url := startRegistry(t, p)
 	page := func(path, want string) (next string) {
 		t.Helper()
 		header, got := requestWantStatus(t, http.StatusOK, "GET", url+path, "")
@@ -39,7 +39,7 @@ func TestCatalog_ListsRepositoriesInPages(t *testing.T) {
 func TestReferrers_ListsManifestsBySubject(t *testing.T) {
 	p, image := st.Peers(t, 1, 1<<20)[0], st.NewImage(t, []byte("layer"))
 	st.Must(t, p.Add(t.Context(), image.Item(t, p, "tripod.local/a:1")))
-	url, subject := serve(t, p)+Path, image.Root.Digest.String()
+	url, subject := startRegistry(t, p)+Path, image.Root.Digest.String()
 	referrer := func(artifactType string) string {
 		return string(st.JSON(t, v1.Manifest{Versioned: specs.Versioned{SchemaVersion: 2}, ArtifactType: artifactType, Config: image.Config, Subject: &image.Root,
 			Annotations: map[string]string{"of": artifactType}}))

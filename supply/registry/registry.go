@@ -65,7 +65,7 @@ type request struct {
 	reference  string // digest, tag or upload ID
 }
 
-var route = regexp.MustCompile(`^/v2/(.+)/(blobs/uploads|blobs|manifests|tags|referrers)/([^/]*)$`)
+var routePattern = regexp.MustCompile(`^/v2/(.+)/(blobs/uploads|blobs|manifests|tags|referrers)/([^/]*)$`)
 
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Docker-Distribution-Api-Version", "registry/2.0")
@@ -77,12 +77,14 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if !errors.As(err, &apiErr) && errors.Is(err, supply.ErrDigestMismatch) {
 		apiErr.code = "DIGEST_INVALID"
 	}
-	reply(w, apiErr.status, map[string]any{"errors": []any{map[string]string{"code": apiErr.code, "message": apiErr.Error()}}})
+	writeJSON(w, apiErr.status, map[string]any{"errors": []any{map[string]string{"code": apiErr.code, "message": apiErr.Error()}}})
 }
 
-func reply(w http.ResponseWriter, status int, v any) { replyAs(w, status, "application/json", v) }
+func writeJSON(w http.ResponseWriter, status int, v any) {
+	writeJSONWithMediaType(w, status, "application/json", v)
+}
 
-func replyAs(w http.ResponseWriter, status int, mediaType string, v any) {
+func writeJSONWithMediaType(w http.ResponseWriter, status int, mediaType string, v any) {
 	w.Header().Set("Content-Type", mediaType)
 	w.WriteHeader(status)
 	_ = json.NewEncoder(w).Encode(v) // fails only if the client has disconnected
@@ -90,10 +92,10 @@ func replyAs(w http.ResponseWriter, status int, mediaType string, v any) {
 
 func (s *Server) serve(w http.ResponseWriter, r *http.Request) error {
 	isRead := r.Method == http.MethodGet || r.Method == http.MethodHead
-	m := route.FindStringSubmatch(r.URL.Path)
+	m := routePattern.FindStringSubmatch(r.URL.Path)
 	switch {
 	case isRead && r.URL.Path == Path:
-		reply(w, http.StatusOK, struct{}{})
+		writeJSON(w, http.StatusOK, struct{}{})
 		return nil
 	case isRead && r.URL.Path == Path+"_catalog":
 		return s.serveCatalog(w, r)
@@ -138,7 +140,7 @@ func (s *Server) fullRepositoryName(path, upstream string) string {
 	return upstream + "/" + path
 }
 
-func (q request) name() string {
+func (q request) imageReference() string {
 	if strings.Contains(q.reference, ":") {
 		return q.repository + "@" + q.reference
 	}
@@ -190,9 +192,9 @@ func (s *Server) serveManifest(q request) error {
 	if err != nil {
 		return err
 	}
-	d, ok := c.Resolve(q.name())
+	d, ok := c.Resolve(q.imageReference())
 	if !ok {
-		return apiErrorf(http.StatusNotFound, "MANIFEST_UNKNOWN", "the supply has no image %s: see `controld supply`", q.name())
+		return apiErrorf(http.StatusNotFound, "MANIFEST_UNKNOWN", "the supply has no image %s: see `controld supply`", q.imageReference())
 	}
 	b, err := s.exposedBlobs(q.Context(), c).Manifest(d)
 	if err != nil {
@@ -200,7 +202,7 @@ func (s *Server) serveManifest(q request) error {
 	}
 	m, err := oci.Parse(b)
 	if err != nil {
-		return apiErrorf(http.StatusNotFound, "MANIFEST_UNKNOWN", "%s: %w", q.name(), err)
+		return apiErrorf(http.StatusNotFound, "MANIFEST_UNKNOWN", "%s: %w", q.imageReference(), err)
 	}
 	h := q.w.Header()
 	h.Set("Content-Type", m.MediaType)

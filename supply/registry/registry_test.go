@@ -19,7 +19,7 @@ import (
 	. "github.com/tripod-cluster/tripod/supply/supplytest"
 )
 
-func serve(t *testing.T, p *Peer) string {
+func startRegistry(t *testing.T, p *Peer) string {
 	s := httptest.NewServer(&Server{Keeper: p.Keeper, Port: 6443, Log: slog.New(slog.DiscardHandler), User: func(*http.Request) string { return "" },
 		Relay: func(r *http.Request) string { return r.Header.Get("Relay") }})
 	t.Cleanup(s.Close)
@@ -55,7 +55,7 @@ func TestPush_PullFromAnotherPeer(t *testing.T) {
 		r.PlainHTTP = true
 		return r
 	}
-	first, last := serve(t, peers[0]), serve(t, peers[2])
+	first, last := startRegistry(t, peers[0]), startRegistry(t, peers[2])
 	peers[2].Off.Store(true)
 	for _, path := range []string{"docker.io/library/shop", "team/shop"} {
 		_, err = oras.Copy(t.Context(), from, "1", at(first, path), "1", oras.DefaultCopyOptions)
@@ -78,7 +78,7 @@ func TestPush_PullFromAnotherPeer(t *testing.T) {
 
 func TestUpload_Chunked(t *testing.T) {
 	p := Peers(t, 1, 1<<20)[0]
-	url, d := serve(t, p), digest.FromString("one two").String()
+	url, d := startRegistry(t, p), digest.FromString("one two").String()
 	begin := func() string {
 		resp, _ := doRequest(t, "POST", url+Path+"a/blobs/uploads/", "")
 		return url + resp.Header.Get("Location")
@@ -106,7 +106,7 @@ func TestUpload_Chunked(t *testing.T) {
 func TestPull_ConcurrentNodesFormRelayChain(t *testing.T) {
 	p, image := Peers(t, 1, 1<<30)[0], NewImage(t, make([]byte, minRelayedBlobSize))
 	Must(t, p.Add(t.Context(), image.Item(t, p, "r.example/a:1")))
-	url := serve(t, p) + Path + "a/blobs/"
+	url := startRegistry(t, p) + Path + "a/blobs/"
 	for _, c := range [][2]string{{"https://a/", ""}, {"https://b/", "https://a/"}, {"", ""}, {"https://c/", "https://b/"}, {"https://c/", ""}, {"https://d/", "https://c/"}} {
 		resp, text := doRequest(t, "GET", url+image.Layer.Digest.String(), "", "Relay", c[0])
 		if to := strings.TrimSuffix(resp.Header.Get("Location"), image.Layer.Digest.String()); to != c[1] || to == "" && len(text) != minRelayedBlobSize {

@@ -43,7 +43,7 @@ func TestMain(m *testing.M) { plane.Main(m, out != "" && !alone) }
 
 var parts = []struct {
 	name    string
-	measure func(*testing.T, *plane.Plane, scale) []reading
+	measure func(*testing.T, *plane.Plane, scale) []measurement
 }{
 	{"writes", writes},
 	{"pods", pods},
@@ -81,7 +81,7 @@ func TestBench(t *testing.T) {
 		t.Run(part.name, func(t *testing.T) {
 			for _, peers := range s.peers {
 				// Each side is new, so that no part measures what another left, and has the machine for itself.
-				side := func(name string, start func(testing.TB, int) *plane.Plane) (got []reading) {
+				side := func(name string, start func(testing.TB, int) *plane.Plane) (got []measurement) {
 					if !t.Run(fmt.Sprintf("%s of %d", name, peers), func(t *testing.T) {
 						p := start(t, peers)
 						p.Settle(t)
@@ -91,7 +91,7 @@ func TestBench(t *testing.T) {
 					}
 					return got
 				}
-				var theirs []reading
+				var theirs []measurement
 				ours := side("ours", plane.Ours)
 				if !alone {
 					theirs = side("peer", plane.Peer)

@@ -19,12 +19,12 @@ import (
 type bindTimes struct{ first, last time.Duration }
 
 // measureBindLatency measures the binding latency of a single pod, and of many pods created concurrently by one client each.
-func measureBindLatency(t *testing.T, p *plane.Plane, s scale) []reading {
+func measureBindLatency(t *testing.T, p *plane.Plane, s scale) []measurement {
 	one := runRounds(t, p, s.rounds, func() bindTimes { return measurePodBurst(t, p, 1) })
 	many := runRounds(t, p, s.rounds, func() bindTimes { return measurePodBurst(t, p, s.burst) })
 	first := func(b bindTimes) float64 { return figure.Milliseconds(b.first) }
 	last := func(b bindTimes) float64 { return figure.Milliseconds(b.last) }
-	return []reading{
+	return []measurement{
 		{"one pod until it is bound", "ms", load.Median(one, last), figure.Less},
 		{fmt.Sprintf("%d pods at once until the first is bound", s.burst), "ms", load.Median(many, first), figure.Less},
 		{fmt.Sprintf("%d pods at once until all are bound", s.burst), "ms", load.Median(many, last), figure.Less},

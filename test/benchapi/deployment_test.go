@@ -23,14 +23,14 @@ type life struct {
 }
 
 // deployment scales a Deployment from nothing to many hollow pods and deletes it, with its pods left to the garbage collector.
-func deployment(t *testing.T, p *plane.Plane, s scale) []reading {
+func deployment(t *testing.T, p *plane.Plane, s scale) []measurement {
 	p.Grow(t, (s.replicas+podsOfNode-1)/podsOfNode)
 	p.Kubelets(t)
 	rounds := runRounds(t, p, max(1, s.rounds/3), func() life { return live(t, p, s.replicas) })
-	seconds := func(what string, f func(life) time.Duration) reading {
-		return reading{fmt.Sprintf("Deployment of %d: %s", s.replicas, what), "s", load.Median(rounds, func(l life) float64 { return f(l).Seconds() }), figure.Less}
+	seconds := func(what string, f func(life) time.Duration) measurement {
+		return measurement{fmt.Sprintf("Deployment of %d: %s", s.replicas, what), "s", load.Median(rounds, func(l life) float64 { return f(l).Seconds() }), figure.Less}
 	}
-	return []reading{
+	return []measurement{
 		seconds("scaled from 0 until all pods exist", func(l life) time.Duration { return l.created }),
 		seconds("scaled from 0 until its status says all are ready", func(l life) time.Duration { return l.ready }),
 		seconds("processor time until then", func(l life) time.Duration { return l.upCPU }),

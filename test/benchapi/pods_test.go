@@ -26,7 +26,7 @@ const (
 
 // pods measures the control plane at rest, fills it with pods that run on hollow nodes, and measures it at rest again, lists
 // of the pods, and how soon some more are bound.
-func pods(t *testing.T, p *plane.Plane, s scale) []reading {
+func pods(t *testing.T, p *plane.Plane, s scale) []measurement {
 	all := rest(t, p, s, "no node")
 	nodes := (s.objects + podsOfNode - 1) / podsOfNode
 	p.Grow(t, nodes)
@@ -85,12 +85,12 @@ func run(t *testing.T, p *plane.Plane, ns string, n, nodes int) load.Result {
 }
 
 // rest measures while nothing happens but that the nodes, if there are any, renew their leases.
-func rest(t *testing.T, p *plane.Plane, s scale, with string) []reading {
+func rest(t *testing.T, p *plane.Plane, s scale, with string) []measurement {
 	settle(t, p)
 	defer p.Profile(t, "rest "+with, s.rest)()
 	began, spent := time.Now(), p.CPU(t)
 	time.Sleep(s.rest)
-	return []reading{
+	return []measurement{
 		{"at rest, " + with + ": processor time", "% of a core", 100 * (p.CPU(t) - spent).Seconds() / time.Since(began).Seconds(), figure.Less},
 		{"at rest, " + with + ": resident memory", "MiB", p.Memory(t), figure.Less},
 	}

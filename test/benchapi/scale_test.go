@@ -59,12 +59,12 @@ func measureClusterGrowth(t *testing.T, p *plane.Plane, g growthPlan) (all []fig
 	conns := connect(t, p, runners)
 	var clone func(ctx context.Context, namespace, name, node string) error
 	for _, n := range g.nodeCounts {
-		first, empty := nodes, liveMemory(t, p)
+		first, empty := nodes, leaderAndFollowerMemoryMiB(t, p)
 		_, term := p.LeaderAndTerm(t)
 		nodes = n
 		swarm.Grow(t, nodes)
-		await(t, "open watches", &swarm.Open, first*plane.WatchesOfNode+(nodes-first)*(plane.WatchesOfNode-1))
-		bare := liveMemory(t, p)
+		awaitCount(t, "open watches", &swarm.Open, first*plane.WatchesOfNode+(nodes-first)*(plane.WatchesOfNode-1))
+		bare := leaderAndFollowerMemoryMiB(t, p)
 
 		var spaces []string
 		for range (nodes - first + g.nodesPerNamespace - 1) / g.nodesPerNamespace {
@@ -90,7 +90,7 @@ func measureClusterGrowth(t *testing.T, p *plane.Plane, g growthPlan) (all []fig
 				})
 			})
 			made += pods
-			await(t, "pods that run", &swarm.Running, first*g.podsPerNode+made)
+			awaitCount(t, "pods that run", &swarm.Running, first*g.podsPerNode+made)
 		}
 		created := min(g.podsCreatedViaAPI, added/2)
 		fill(added-created, 2000, func(_ int, namespace, name, node string) error { return clone(t.Context(), namespace, name, node) })
@@ -108,9 +108,9 @@ func measureClusterGrowth(t *testing.T, p *plane.Plane, g growthPlan) (all []fig
 		note("pods created and reported running", "/s", float64(created)/time.Since(began).Seconds())
 		note("processor time of three peers for one of them", "ms", figure.Milliseconds(p.CPU(t)-spent)/float64(created))
 		profiled()
-		await(t, "open watches", &swarm.Open, nodes*plane.WatchesOfNode)
+		awaitCount(t, "open watches", &swarm.Open, nodes*plane.WatchesOfNode)
 
-		full := liveMemory(t, p)
+		full := leaderAndFollowerMemoryMiB(t, p)
 		for i, role := range []string{"leader", "follower"} {
 			note("live memory for a node, "+role, "KiB", (bare[i]-empty[i])*1024/float64(nodes-first))
 			note("live memory for a pod, "+role, "KiB", (full[i]-bare[i])*1024/float64(added))
@@ -178,7 +178,7 @@ func retryWrite(ctx context.Context, write func() error) (err error) {
 	return err
 }
 
-func await(t *testing.T, what string, count interface{ Load() int64 }, want int) {
+func awaitCount(t *testing.T, what string, count interface{ Load() int64 }, want int) {
 	t.Helper()
 	plane.Await(t, what, func(context.Context) error {
 		if n := count.Load(); n < int64(want) {
@@ -188,8 +188,8 @@ func await(t *testing.T, what string, count interface{ Load() int64 }, want int)
 	})
 }
 
-// liveMemory returns the live memory of the leader and of a follower, in MiB.
-func liveMemory(t *testing.T, p *plane.Plane) [2]float64 {
+// leaderAndFollowerMemoryMiB returns the live memory of the leader and of a follower, in MiB.
+func leaderAndFollowerMemoryMiB(t *testing.T, p *plane.Plane) [2]float64 {
 	leader := p.Leader(t)
 	return [2]float64{p.API(leader).Live(t), p.API((leader + 1) % p.Peers()).Live(t)}
 }

@@ -22,7 +22,7 @@ const (
 )
 
 // watches has one client create ConfigMaps, of which many watches get each. An operation is one event to one watch.
-func watches(t *testing.T, p *plane.Plane, s scale) []reading {
+func watches(t *testing.T, p *plane.Plane, s scale) []measurement {
 	rounds := runRounds(t, p, s.rounds, func() load.Result { return fanOut(t, p, s) })
 	return summarizeLoadRounds(fmt.Sprintf("event to one of %d watches, 1 writer, ConfigMap of 1 KiB, JSON", s.watches), rounds)
 }

@@ -17,7 +17,7 @@ import (
 
 // writes measures creates of ConfigMaps of 1 KiB, and then updates of the same ones. A client stays with one host, but one
 // that is alone goes round them: its figure would else be that of a leader, or of a follower, by chance.
-func writes(t *testing.T, p *plane.Plane, s scale) (all []reading) {
+func writes(t *testing.T, p *plane.Plane, s scale) (all []measurement) {
 	for _, clients := range s.clients {
 		rounds := map[string][]load.Result{}
 		for range s.rounds {

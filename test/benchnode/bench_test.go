@@ -72,20 +72,20 @@ func TestMain(m *testing.M) {
 
 // node is a host with the node agent under measurement.
 type node struct {
-	agent string
-	host  int
+	agentName string
+	host      int
 
-	agents   []process // noded, or the kubelet and kube-proxy
-	runtime  process
-	apiUsers []string // the agents' API user names
+	agentProcesses []procDir // noded, or the kubelet and kube-proxy
+	runtimeProcess procDir
+	apiUsers       []string // the agents' API user names
 }
 
 // newNode describes a host whose agents run as the given systemd units.
 func newNode(t *testing.T, agent string, host int, units ...string) node {
 	t.Helper()
-	n := node{agent: agent, host: host, runtime: unitProcess(t, host, "containerd"), apiUsers: []string{"system:node:" + cluster.Host(host)}}
+	n := node{agentName: agent, host: host, runtimeProcess: unitProcess(t, host, "containerd"), apiUsers: []string{"system:node:" + cluster.Host(host)}}
 	for _, u := range units {
-		n.agents = append(n.agents, unitProcess(t, host, u))
+		n.agentProcesses = append(n.agentProcesses, unitProcess(t, host, u))
 	}
 	return n
 }
@@ -110,7 +110,7 @@ func TestBench(t *testing.T) {
 	if out != "" {
 		r.scale = fullScale(t)
 		for _, host := range []int{nodedHost, kubeletHost} {
-			drain(t, host)
+			drainNode(t, host)
 			runOnHost(t, host, "systemctl restart containerd noded") // start fresh, like the kubelet
 		}
 		r.nodes = []node{r.switchToKubelet(t, kubeletHost)}
@@ -141,8 +141,8 @@ func TestBench(t *testing.T) {
 	}
 }
 
-// drain drains a node and keeps it cordoned until the test ends.
-func drain(t *testing.T, host int) {
+// drainNode drains a node and keeps it cordoned until the test ends.
+func drainNode(t *testing.T, host int) {
 	t.Helper()
 	kubectl(t, "drain", cluster.Host(host), "--ignore-daemonsets", "--delete-emptydir-data", "--force", "--timeout=120s")
 	t.Cleanup(func() { kubectl(t, "uncordon", cluster.Host(host)) })
@@ -154,8 +154,8 @@ func (n node) pinPodToNode(spec *corev1.PodSpec) {
 	spec.Tolerations = append(spec.Tolerations, corev1.Toleration{Key: corev1.TaintNodeUnschedulable, Operator: corev1.TolerationOpExists})
 }
 
-// namespace creates a namespace, waits for its default ServiceAccount, and deletes it when the subtest ends.
-func (r *benchFixture) namespace(t *testing.T) string {
+// createNamespace creates a namespace, waits for its default ServiceAccount, and deletes it when the subtest ends.
+func (r *benchFixture) createNamespace(t *testing.T) string {
 	t.Helper()
 	ctx := context.Background()
 	ns, err := r.client.CoreV1().Namespaces().Create(ctx, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "bench-"}}, metav1.CreateOptions{})

@@ -13,16 +13,16 @@ const memorySamples = 10
 
 // benchIdleUsage measures the resource usage of all nodes at the same time while they are idle.
 func benchIdleUsage(t *testing.T, r *benchFixture) []figure.Figure {
-	ns := r.namespace(t)
-	w := r.watch(t, ns)
-	count := r.countWrites(t)
+	ns := r.createNamespace(t)
+	w := r.watchPods(t, ns)
+	count := r.newWriteCounter(t)
 
 	time.Sleep(r.settleTime / 5)
 	figures := r.measureIdle(t, "no pod", r.idleTimeWithoutPods)
 
 	var timings []podTimings
 	for _, n := range r.nodes {
-		timings = append(timings, r.createPods(t, w, n, ns, false, numberedNames(n.agent, r.podsPerNode))...)
+		timings = append(timings, r.createPods(t, w, n, ns, false, numberedNames(n.agentName, r.podsPerNode))...)
 	}
 	time.Sleep(r.settleTime)
 	how := fmt.Sprintf("%d pods", r.podsPerNode)
@@ -35,7 +35,7 @@ func benchIdleUsage(t *testing.T, r *benchFixture) []figure.Figure {
 	// Verify that the FlowSchemas matched: every pod must have caused a token request.
 	for k, n := range r.nodes {
 		if got := before[k][tokenWrites]; got < float64(r.podsPerNode) {
-			t.Errorf("the API counts %v requests of %s for tokens, and it has started %d pods", got, n.agent, r.podsPerNode)
+			t.Errorf("the API counts %v requests of %s for tokens, and it has started %d pods", got, n.agentName, r.podsPerNode)
 		}
 	}
 	return figures
@@ -53,18 +53,18 @@ func (r *benchFixture) measureIdle(t *testing.T, how string, window time.Duratio
 	all := make([]resourceUsage, len(r.nodes))
 	began := time.Now()
 	for k, n := range r.nodes {
-		all[k].agentsCPU, all[k].runtimeCPU = -n.cpuTime(t), -n.runtime.cpuTime(t)
+		all[k].agentsCPU, all[k].runtimeCPU = -n.agentCPUTime(t), -n.runtimeProcess.cpuTime(t)
 	}
 	for range memorySamples {
 		time.Sleep(window / memorySamples)
 		for k, n := range r.nodes {
-			all[k].pssMiB += n.memory(t, "Pss") / memorySamples
-			all[k].anonymousMiB += n.memory(t, "Anonymous") / memorySamples
+			all[k].pssMiB += n.agentMemoryMiB(t, "Pss") / memorySamples
+			all[k].anonymousMiB += n.agentMemoryMiB(t, "Anonymous") / memorySamples
 		}
 	}
 	for k, n := range r.nodes {
-		all[k].agentsCPU += n.cpuTime(t)
-		all[k].runtimeCPU += n.runtime.cpuTime(t)
+		all[k].agentsCPU += n.agentCPUTime(t)
+		all[k].runtimeCPU += n.runtimeProcess.cpuTime(t)
 	}
 	took := time.Since(began).Seconds()
 	share := func(d time.Duration) float64 { return figure.Milliseconds(d) / took }

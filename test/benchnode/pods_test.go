@@ -16,8 +16,8 @@ import (
 
 // benchPodLatency measures pod startup and deletion latency.
 func benchPodLatency(t *testing.T, r *benchFixture) []figure.Figure {
-	ns := r.namespace(t)
-	w := r.watch(t, ns)
+	ns := r.createNamespace(t)
+	w := r.watchPods(t, ns)
 	var figures []figure.Figure
 	for i, c := range []struct {
 		how          string
@@ -31,12 +31,12 @@ func benchPodLatency(t *testing.T, r *benchFixture) []figure.Figure {
 		all, spent := make([][]podTimings, len(r.nodes)), make([]time.Duration, len(r.nodes))
 		for round := range c.rounds {
 			for k, n := range r.nodes {
-				before := n.cpuTime(t)
-				names := numberedNames(fmt.Sprintf("%s-%d-%d", n.agent, i, round), c.each)
+				before := n.agentCPUTime(t)
+				names := numberedNames(fmt.Sprintf("%s-%d-%d", n.agentName, i, round), c.each)
 				timings := r.createPods(t, w, n, ns, c.probed, names)
 				r.deletePods(t, w, ns, timings)
 				all[k] = append(all[k], timings...)
-				spent[k] += n.cpuTime(t) - before
+				spent[k] += n.agentCPUTime(t) - before
 			}
 		}
 		figures = append(figures, quantiles("create to Running, "+c.how, all, func(l podTimings) time.Duration { return l.running })...)
@@ -86,7 +86,7 @@ func (r *benchFixture) createPods(t *testing.T, w *podWatcher, n node, ns string
 	})
 	timings := make([]podTimings, len(names))
 	for i, name := range names {
-		s := w.await(t, name, "is ready", func(s podStateTimes) time.Time { return s.ready })
+		s := w.awaitPodState(t, name, "is ready", func(s podStateTimes) time.Time { return s.ready })
 		timings[i] = podTimings{name: name, running: s.running.Sub(began), ready: s.ready.Sub(began)}
 	}
 	return timings
@@ -99,7 +99,7 @@ func (r *benchFixture) deletePods(t *testing.T, w *podWatcher, ns string, timing
 		return r.client.CoreV1().Pods(ns).Delete(t.Context(), timings[i].name, metav1.DeleteOptions{})
 	})
 	for i, l := range timings {
-		timings[i].gone = w.await(t, l.name, "is gone", func(s podStateTimes) time.Time { return s.gone }).gone.Sub(began)
+		timings[i].gone = w.awaitPodState(t, l.name, "is gone", func(s podStateTimes) time.Time { return s.gone }).gone.Sub(began)
 	}
 }
 

@@ -13,26 +13,26 @@ import (
 // clockTick is the unit of the times in /proc/PID/stat on every Linux.
 const clockTick = 10 * time.Millisecond
 
-// process is the /proc directory of a systemd unit's main process on a host.
-type process string
+// procDir is the /proc directory of a systemd unit's main process on a host.
+type procDir string
 
-func unitProcess(t *testing.T, host int, unit string) process {
+func unitProcess(t *testing.T, host int, unit string) procDir {
 	t.Helper()
 	first, err := cluster.Do(t.Context(), "pid", strconv.Itoa(host))
 	must(t, err)
 	own := runOnHost(t, host, "systemctl show -p MainPID --value "+unit)
-	return process(fmt.Sprintf("/proc/%s/root/proc/%s", strings.TrimSpace(first), strings.TrimSpace(own)))
+	return procDir(fmt.Sprintf("/proc/%s/root/proc/%s", strings.TrimSpace(first), strings.TrimSpace(own)))
 }
 
-func (p process) read(t *testing.T, file string) string {
+func (p procDir) read(t *testing.T, file string) string {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join(string(p), file))
 	must(t, err)
 	return string(b)
 }
 
-// cpuTime returns the CPU time of the process and its exited children, with a resolution of 10 ms.
-func (p process) cpuTime(t *testing.T) time.Duration {
+// agentCPUTime returns the CPU time of the process and its exited children, with a resolution of 10 ms.
+func (p procDir) cpuTime(t *testing.T) time.Duration {
 	t.Helper()
 	stat := p.read(t, "stat")
 	var ticks int
@@ -45,8 +45,8 @@ func (p process) cpuTime(t *testing.T) time.Duration {
 	return time.Duration(ticks) * clockTick
 }
 
-// memory is a line of smaps_rollup, such as Pss, in MiB.
-func (p process) memory(t *testing.T, what string) float64 {
+// memoryMiB is a line of smaps_rollup, such as Pss, in MiB.
+func (p procDir) memoryMiB(t *testing.T, what string) float64 {
 	t.Helper()
 	_, line, _ := strings.Cut(p.read(t, "smaps_rollup"), "\n"+what+":")
 	var kib float64
@@ -56,20 +56,20 @@ func (p process) memory(t *testing.T, what string) float64 {
 	return kib / 1024
 }
 
-// cpuTime returns the total CPU time of the node's agents.
-func (n node) cpuTime(t *testing.T) (sum time.Duration) {
+// agentCPUTime returns the total CPU time of the node's agents.
+func (n node) agentCPUTime(t *testing.T) (sum time.Duration) {
 	t.Helper()
-	for _, p := range n.agents {
+	for _, p := range n.agentProcesses {
 		sum += p.cpuTime(t)
 	}
 	return sum
 }
 
-// memory sums an smaps_rollup field over the node's agents, in MiB.
-func (n node) memory(t *testing.T, what string) (mib float64) {
+// agentMemoryMiB sums an smaps_rollup field over the node's agents, in MiB.
+func (n node) agentMemoryMiB(t *testing.T, what string) (mib float64) {
 	t.Helper()
-	for _, p := range n.agents {
-		mib += p.memory(t, what)
+	for _, p := range n.agentProcesses {
+		mib += p.memoryMiB(t, what)
 	}
 	return mib
 }

@@ -35,7 +35,7 @@ for f in ip ip6; do nft delete table $f kube-proxy || :; done
 // startKubeProxy runs kube-proxy on the kubelet's host until the test ends, and returns its API user name.
 func (r *benchFixture) startKubeProxy(t *testing.T, n node, fill *strings.Replacer) (user string) {
 	t.Helper()
-	ns := r.namespace(t)
+	ns := r.createNamespace(t)
 	account, err := r.client.CoreV1().ServiceAccounts(ns).Create(t.Context(), &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: "kube-proxy"}}, metav1.CreateOptions{})
 	must(t, err)
 	bindings := r.client.RbacV1().ClusterRoleBindings()

@@ -17,15 +17,15 @@ import (
 
 // benchVolumeLatency measures the time from PVC creation to the mounted volume.
 func benchVolumeLatency(t *testing.T, r *benchFixture) []figure.Figure {
-	r.installDriver(t)
-	ns := r.namespace(t)
-	w := r.watch(t, ns)
+	r.installCSIDriver(t)
+	ns := r.createNamespace(t)
+	w := r.watchPods(t, ns)
 
 	all := make([]startupTimingsList, len(r.nodes))
 	var names []string
 	for i := range r.podsPerNode {
 		for k, n := range r.nodes {
-			name := fmt.Sprintf("one-%03d-%s", i, n.agent)
+			name := fmt.Sprintf("one-%03d-%s", i, n.agentName)
 			r.createVolume(t, n, ns, name)
 			all[k] = append(all[k], r.startVolumePods(t, w, n, ns, name)...)
 			names = append(names, name)
@@ -38,16 +38,16 @@ func benchVolumeLatency(t *testing.T, r *benchFixture) []figure.Figure {
 	var figures []figure.Figure
 	add := func(how string) {
 		for k, n := range r.nodes {
-			r.readHostTimes(t, n, all[k])
+			r.readMountAndStartTimes(t, n, all[k])
 		}
-		figures = append(figures, startFigures(how, all)...)
+		figures = append(figures, startupLatencyFigures(how, all)...)
 	}
 	add(fmt.Sprintf("%d one by one", r.podsPerNode))
 
 	for k, n := range r.nodes {
 		var names []string
 		for i := range r.concurrentVolumePods {
-			names = append(names, fmt.Sprintf("many-%03d-%s", i, n.agent))
+			names = append(names, fmt.Sprintf("many-%03d-%s", i, n.agentName))
 			r.createVolume(t, n, ns, names[i])
 		}
 		all[k] = r.startVolumePods(t, w, n, ns, names...)
@@ -57,10 +57,10 @@ func benchVolumeLatency(t *testing.T, r *benchFixture) []figure.Figure {
 	return figures
 }
 
-// installDriver runs the CSI driver on the nodes until the subtest ends and its pods are gone.
-func (r *benchFixture) installDriver(t *testing.T) {
+// installCSIDriver runs the CSI driver on the nodes until the subtest ends and its pods are gone.
+func (r *benchFixture) installCSIDriver(t *testing.T) {
 	t.Helper()
-	ns := r.namespace(t)
+	ns := r.createNamespace(t)
 	var names []string
 	for _, n := range r.nodes {
 		names = append(names, n.name())
@@ -132,7 +132,7 @@ func (r *benchFixture) startVolumePods(t *testing.T, w *podWatcher, n node, ns s
 		}
 	}
 	for _, s := range all {
-		seen := w.await(t, s.name, "runs", func(s podStateTimes) time.Time { return s.running })
+		seen := w.awaitPodState(t, s.name, "runs", func(s podStateTimes) time.Time { return s.running })
 		s.bound, s.running = seen.bound.Sub(s.began), seen.running.Sub(s.began)
 	}
 	return all
@@ -189,8 +189,8 @@ func (r *benchFixture) deletePodsAndWait(t *testing.T, ns string, names ...strin
 	}
 }
 
-// readHostTimes fills in the mount and process start times, which are recorded only on the host.
-func (r *benchFixture) readHostTimes(t *testing.T, n node, all startupTimingsList) {
+// readMountAndStartTimes fills in the mount and process start times, which are recorded only on the host.
+func (r *benchFixture) readMountAndStartTimes(t *testing.T, n node, all startupTimingsList) {
 	t.Helper()
 	output := runOnHost(t, n.host, "cd /var/lib/csidriver; grep NodePublishVolume done; cd volumes; stat -c '%.9Y started %n' */data/started")
 	mounted, started := map[string]time.Time{}, map[string]time.Time{}
@@ -218,8 +218,8 @@ func (r *benchFixture) readHostTimes(t *testing.T, n node, all startupTimingsLis
 	}
 }
 
-// startFigures builds the figures from each node's startup latencies, noded's first.
-func startFigures(how string, all []startupTimingsList) []figure.Figure {
+// startupLatencyFigures builds the figures from each node's startup latencies, noded's first.
+func startupLatencyFigures(how string, all []startupTimingsList) []figure.Figure {
 	var figures []figure.Figure
 	for _, m := range []struct {
 		what string

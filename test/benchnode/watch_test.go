@@ -18,16 +18,16 @@ import (
 type podWatcher struct {
 	mu         sync.Mutex
 	timesByPod map[string]podStateTimes
-	ended      bool
+	watchEnded bool
 }
 
 type podStateTimes struct {
 	bound, running, ready, gone time.Time
-	failed                      string
+	failureMessage              string
 }
 
-// watch watches the pods of a namespace until the subtest ends.
-func (r *benchFixture) watch(t *testing.T, ns string) *podWatcher {
+// watchPods watches the pods of a namespace until the subtest ends.
+func (r *benchFixture) watchPods(t *testing.T, ns string) *podWatcher {
 	t.Helper()
 	now, err := r.client.CoreV1().Pods(ns).List(t.Context(), metav1.ListOptions{})
 	if err != nil {
@@ -47,7 +47,7 @@ func (r *benchFixture) watch(t *testing.T, ns string) *podWatcher {
 		}
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.ended = true
+		w.watchEnded = true
 	}()
 	return w
 }
@@ -71,13 +71,13 @@ func (w *podWatcher) record(p *corev1.Pod, gone bool, now time.Time) {
 		s.gone = now
 	}
 	if p.Status.Phase == corev1.PodFailed && p.DeletionTimestamp == nil {
-		s.failed = fmt.Sprintf("pod %s failed: %s %s", p.Name, p.Status.Reason, p.Status.Message)
+		s.failureMessage = fmt.Sprintf("pod %s failed: %s %s", p.Name, p.Status.Reason, p.Status.Message)
 	}
 	w.timesByPod[p.Name] = s
 }
 
-// await waits until the pod's timestamp selected by when is set.
-func (w *podWatcher) await(t *testing.T, pod, what string, when func(podStateTimes) time.Time) podStateTimes {
+// awaitPodState waits until the pod's timestamp selected by when is set.
+func (w *podWatcher) awaitPodState(t *testing.T, pod, what string, when func(podStateTimes) time.Time) podStateTimes {
 	t.Helper()
 	var s podStateTimes
 	eventually(t, "pod "+pod+" "+what, func() error {
@@ -85,9 +85,9 @@ func (w *podWatcher) await(t *testing.T, pod, what string, when func(podStateTim
 		defer w.mu.Unlock()
 		s = w.timesByPod[pod]
 		switch {
-		case s.failed != "":
-			t.Fatal(s.failed)
-		case w.ended:
+		case s.failureMessage != "":
+			t.Fatal(s.failureMessage)
+		case w.watchEnded:
 			t.Fatal("the watch ended")
 		case when(s).IsZero():
 			return errors.New("not yet")

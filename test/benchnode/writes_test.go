@@ -42,10 +42,10 @@ type writeCounter struct {
 	peers []*kubernetes.Clientset
 }
 
-func flowSchemaName(n node, kind int) string { return fmt.Sprintf("bench-%s-%d", n.agent, kind) }
+func flowSchemaName(n node, kind int) string { return fmt.Sprintf("bench-%s-%d", n.agentName, kind) }
 
-// countWrites creates the FlowSchemas, which exist until the subtest ends.
-func (r *benchFixture) countWrites(t *testing.T) writeCounter {
+// newWriteCounter creates the FlowSchemas, which exist until the subtest ends.
+func (r *benchFixture) newWriteCounter(t *testing.T) writeCounter {
 	t.Helper()
 	c := writeCounter{nodes: r.nodes}
 	for i := 1; i <= access.Hosts; i++ {

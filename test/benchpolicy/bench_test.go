@@ -15,15 +15,15 @@ import (
 
 // benchSize holds the sizes of a run.
 type benchSize struct {
-	nodes, apps int
-	policies    []int
-	rounds      int // each round makes a change and reverts it
-	connections int
+	nodes, apps  int
+	policyCounts []int
+	rounds       int // each round makes a change and reverts it
+	connections  int
 }
 
 var (
-	fullSize  = benchSize{nodes: 20, apps: 100, policies: []int{100, 1000}, rounds: 2, connections: 2000}
-	smokeSize = benchSize{nodes: 2, apps: 3, policies: []int{6}, rounds: 1, connections: 5}
+	fullSize  = benchSize{nodes: 20, apps: 100, policyCounts: []int{100, 1000}, rounds: 2, connections: 2000}
+	smokeSize = benchSize{nodes: 2, apps: 3, policyCounts: []int{6}, rounds: 1, connections: 5}
 )
 
 // resultsDir is the directory for policies.json. If it is empty, kube-router is not measured.
@@ -61,13 +61,13 @@ func TestBench(t *testing.T) {
 			s = fullSize
 			s.nodes, s.rounds = load.Number(t, "TRIPOD_BENCH_NODES", s.nodes), load.Number(t, "TRIPOD_BENCH_ROUNDS", s.rounds)
 			if n := load.Number(t, "TRIPOD_BENCH_POLICIES", 0); n > 0 {
-				s.policies = []int{n}
+				s.policyCounts = []int{n}
 			}
 		}
 		c, w := newCluster(t, s.nodes, s.apps), newPodPair(t)
 		w.flushRules(t)
 		all := []figure.Figure{figure.Alone("no policy: first packet, p50", "µs", w.medianConnectMicros(t, s.connections))}
-		for _, n := range s.policies {
+		for _, n := range s.policyCounts {
 			c.createPolicies(t, n)
 			ours := measureEngine(t, s, c, w, c.tripodCommand(t))
 			if resultsDir == "" {

@@ -75,14 +75,14 @@ func newAPI(services int) *api {
 		"endpointslices": &discoveryv1.EndpointSlice{}, "servicecidrs": &networkingv1.ServiceCIDR{}} {
 		a.resources[name] = &resourceEvents{emptyObject: o, initialEvents: map[string][]byte{}}
 	}
-	a.put("nodes", &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: nodeName},
+	a.putObject("nodes", &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: nodeName},
 		Status: corev1.NodeStatus{Addresses: []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: nodeIP}}}})
-	a.put("servicecidrs", &networkingv1.ServiceCIDR{ObjectMeta: metav1.ObjectMeta{Name: "kubernetes"}, Spec: networkingv1.ServiceCIDRSpec{CIDRs: []string{serviceCIDR}}})
+	a.putObject("servicecidrs", &networkingv1.ServiceCIDR{ObjectMeta: metav1.ObjectMeta{Name: "kubernetes"}, Spec: networkingv1.ServiceCIDRSpec{CIDRs: []string{serviceCIDR}}})
 	for i := range services {
 		ip := nthAddress(serviceCIDR, i).String()
-		a.put("services", &corev1.Service{ObjectMeta: serviceMeta(i), Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeClusterIP, ClusterIP: ip, ClusterIPs: []string{ip},
+		a.putObject("services", &corev1.Service{ObjectMeta: serviceMeta(i), Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeClusterIP, ClusterIP: ip, ClusterIPs: []string{ip},
 			IPFamilies: []corev1.IPFamily{corev1.IPv4Protocol}, Ports: []corev1.ServicePort{{Name: "http", Protocol: corev1.ProtocolTCP, Port: 80}}}})
-		a.fillEndpoints(i)
+		a.addMissingEndpoints(i)
 	}
 	return a
 }
@@ -91,8 +91,8 @@ func serviceMeta(service int) metav1.ObjectMeta {
 	return metav1.ObjectMeta{Namespace: "bench", Name: fmt.Sprintf("svc-%05d", service)}
 }
 
-// put stores an object. Initial objects have resource version 1, and each change to a resource increments its version.
-func (a *api) put(name string, o object) {
+// putObject stores an object. Initial objects have resource version 1, and each change to a resource increments its version.
+func (a *api) putObject(name string, o object) {
 	r := a.resources[name]
 	o.SetResourceVersion("1")
 	if r.initialEvents[o.GetName()] != nil {
@@ -102,8 +102,8 @@ func (a *api) put(name string, o object) {
 	r.initialEvents[o.GetName()] = encodeWatchEvent("ADDED", o)
 }
 
-// fillEndpoints gives a service the endpoints that it lacks.
-func (a *api) fillEndpoints(service int) {
+// addMissingEndpoints gives a service the endpoints that it lacks.
+func (a *api) addMissingEndpoints(service int) {
 	for ; len(a.podIPsByService[service]) < endpointsPerService; a.podsCreated++ {
 		a.podIPsByService[service] = append(a.podIPsByService[service], nthAddress(podCIDR, a.podsCreated))
 	}
@@ -114,7 +114,7 @@ func (a *api) fillEndpoints(service int) {
 		s.Endpoints = append(s.Endpoints, discoveryv1.Endpoint{Addresses: []string{pod.String()}, NodeName: ptr.To(fmt.Sprint("node-", i)),
 			Conditions: discoveryv1.EndpointConditions{Ready: ptr.To(true), Serving: ptr.To(true), Terminating: ptr.To(false)}})
 	}
-	a.put("endpointslices", s)
+	a.putObject("endpointslices", s)
 }
 
 // replaceOldestEndpoints replaces the oldest endpoint of each Service. Watches receive the change after notify.
@@ -123,7 +123,7 @@ func (a *api) replaceOldestEndpoints(services ...int) {
 	defer a.mu.Unlock()
 	for _, i := range services {
 		a.podIPsByService[i] = a.podIPsByService[i][1:]
-		a.fillEndpoints(i)
+		a.addMissingEndpoints(i)
 	}
 }
 

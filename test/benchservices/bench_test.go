@@ -39,7 +39,7 @@ func kubeProxy(program, mode string) proxy {
 type proxyBenchmark struct {
 	*node
 	api         *api
-	proc        *process
+	proc        *proxyProcess
 	services    int
 	rounds      int // repetitions of the single endpoint change
 	stepTimeout time.Duration
@@ -63,7 +63,7 @@ func (r *proxyBenchmark) awaitNewestEndpoints(start time.Time, services []int) b
 	for _, s := range slices.Backward(services) {
 		for {
 			past := time.Since(start)
-			if r.reaches(s, r.api.newestEndpoint(s), min(5+int(past/time.Millisecond), 50)) {
+			if r.serviceReachesPod(s, r.api.newestEndpoint(s), min(5+int(past/time.Millisecond), 50)) {
 				break
 			}
 			if !r.proc.running() {

@@ -35,14 +35,14 @@ func newNode(t *testing.T) *node {
 		t.Fatalf("ip: %v: %s", err, out)
 	}
 	n := &node{t: t}
-	n.podListenerFD = n.socket()
+	n.podListenerFD = n.newTCPSocket()
 	t.Cleanup(func() { unix.Close(n.podListenerFD) })
 	must(t, unix.Bind(n.podListenerFD, &unix.SockaddrInet4{Port: endpointPort}))
 	must(t, unix.Listen(n.podListenerFD, 128))
 	return n
 }
 
-func (n *node) socket() int {
+func (n *node) newTCPSocket() int {
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 	must(n.t, err)
 	must(n.t, unix.SetsockoptLinger(fd, unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1})) // leaves nothing in TIME_WAIT
@@ -52,7 +52,7 @@ func (n *node) socket() int {
 // connect connects to a Service and returns the pod IP that it reached, if any. On loopback the handshake completes
 // before connect(2) returns.
 func (n *node) connect(service int) (pod netip.Addr, took time.Duration) {
-	fd, to := n.socket(), &unix.SockaddrInet4{Addr: nthAddress(serviceCIDR, service).As4(), Port: 80}
+	fd, to := n.newTCPSocket(), &unix.SockaddrInet4{Addr: nthAddress(serviceCIDR, service).As4(), Port: 80}
 	defer unix.Close(fd)
 	start := time.Now()
 	_ = unix.Connect(fd, to)
@@ -69,8 +69,8 @@ func (n *node) connect(service int) (pod netip.Addr, took time.Duration) {
 	}
 }
 
-// reaches reports whether any of tries connections to a Service reaches the pod.
-func (n *node) reaches(service int, pod netip.Addr, tries int) bool {
+// serviceReachesPod reports whether any of tries connections to a Service reaches the pod.
+func (n *node) serviceReachesPod(service int, pod netip.Addr, tries int) bool {
 	for range tries {
 		if at, _ := n.connect(service); at == pod || !at.IsValid() {
 			return at == pod

@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// process is a running proxy.
-type process struct {
+// proxyProcess is a running proxy.
+type proxyProcess struct {
 	t               *testing.T
 	pid             int
 	log             bytes.Buffer // to be read when it has ended
@@ -24,8 +24,8 @@ type process struct {
 	peakChildRSSMiB float64 // peak RSS of the largest observed child, in MiB
 }
 
-func startProcess(t *testing.T, args []string) *process {
-	p := &process{t: t, exited: make(chan struct{})}
+func startProcess(t *testing.T, args []string) *proxyProcess {
+	p := &proxyProcess{t: t, exited: make(chan struct{})}
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Stderr = &p.log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
@@ -39,7 +39,7 @@ func startProcess(t *testing.T, args []string) *process {
 	return p
 }
 
-func (p *process) running() bool {
+func (p *proxyProcess) running() bool {
 	select {
 	case <-p.exited:
 		return false
@@ -50,7 +50,7 @@ func (p *process) running() bool {
 
 // stop terminates the proxy and waits for its children too. A child in a long system call would slow down the next
 // measurement.
-func (p *process) stop() {
+func (p *proxyProcess) stop() {
 	if !p.running() {
 		return
 	}
@@ -69,7 +69,7 @@ func procStatFields(pid int) []string {
 	return strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
 }
 
-func (p *process) children() (pids []int) {
+func (p *proxyProcess) children() (pids []int) {
 	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", p.pid))
 	for _, f := range files {
 		b, _ := os.ReadFile(f)
@@ -92,7 +92,7 @@ func procStatusMiB(pid int, key string) (size float64) {
 }
 
 // cpuTime returns the CPU time of the proxy plus that of its exited children, which has a resolution of 10 ms.
-func (p *process) cpuTime() time.Duration {
+func (p *proxyProcess) cpuTime() time.Duration {
 	var own unix.Timespec
 	must(p.t, unix.ClockGettime(int32(^p.pid<<3|2), &own)) // clock_getcpuclockid(3)
 	total := time.Duration(own.Nano())
@@ -104,7 +104,7 @@ func (p *process) cpuTime() time.Duration {
 }
 
 // awaitIdle waits until the proxy uses almost no CPU, or until the limit.
-func (p *process) awaitIdle(limit time.Duration) {
+func (p *proxyProcess) awaitIdle(limit time.Duration) {
 	for end := time.Now().Add(limit); time.Now().Before(end); {
 		before := p.cpuTime()
 		<-time.After(200 * time.Millisecond)

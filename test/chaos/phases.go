@@ -62,11 +62,11 @@ func (c *chaosRun) setUp(ctx context.Context) (err error) {
 	if c.observer, err = observe.New(ctx, c.testbed, c.recorder); err != nil {
 		return err
 	}
-	return testbed.Retry(ctx, c.sampleSite)
+	return testbed.Retry(ctx, c.sampleClusterAndVolumes)
 }
 
-// sampleSite takes every observation once, and measures the volumes.
-func (c *chaosRun) sampleSite(ctx context.Context) error {
+// sampleClusterAndVolumes takes every observation once, and measures the volumes.
+func (c *chaosRun) sampleClusterAndVolumes(ctx context.Context) error {
 	if err := workload.MeasureVolumes(ctx, c.testbed, c.recorder); err != nil {
 		return err
 	}
@@ -100,7 +100,7 @@ func (c *chaosRun) awaitRecoveryAndCheck(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(c.awaitSettled(ctx, c.sampleSite), c.check(check.Always))
+	return errors.Join(c.awaitSettled(ctx, c.sampleClusterAndVolumes), c.check(check.Always))
 }
 
 // tearDown deletes the site, and waits until the hosts have nothing left of it.

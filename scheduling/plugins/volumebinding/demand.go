@@ -16,7 +16,7 @@ import (
 // driver can share a pool. For other drivers that is unknown, so each class counts as one pool.
 type poolID struct{ driver, name string }
 
-func poolOf(class *storagev1.StorageClass) poolID {
+func poolOfStorageClass(class *storagev1.StorageClass) poolID {
 	if class.Provisioner == disks.Driver {
 		return poolID{disks.Driver, cmp.Or(class.Parameters[disks.ParameterPool], disks.DefaultPool)}
 	}
@@ -57,7 +57,7 @@ func bytesBeingProvisioned(o plugin.Objects, own map[string]bool) map[nodeStorag
 			continue
 		}
 		if class := o.StorageClass(volume.GetPersistentVolumeClaimClass(c)); class != nil && class.Provisioner == disks.Driver {
-			sums[nodeStoragePool{node, poolOf(class)}] += poolBytesNeeded(c, class)
+			sums[nodeStoragePool{node, poolOfStorageClass(class)}] += poolBytesNeeded(c, class)
 		}
 	}
 	return sums

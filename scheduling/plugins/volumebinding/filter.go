@@ -202,7 +202,7 @@ func (n *needs) find(node *cluster.Node, o plugin.Objects) ([]found, *plugin.Rea
 		if selected == "" && isLocalCloneOrRestore(c, class) {
 			return nil, noSource
 		}
-		pool := poolOf(class)
+		pool := poolOfStorageClass(class)
 		sums[pool] += poolBytesNeeded(c, class)
 		room, r := w.provisionable(node, class, sums[pool]+n.bytesBeingProvisioned[nodeStoragePool{node.Name, pool}], o)
 		if r != nil {

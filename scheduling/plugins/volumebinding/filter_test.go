@@ -45,7 +45,7 @@ func (v storageView) addClaim(name, class, size string) *corev1.PersistentVolume
 	return c
 }
 
-func podWith(claims ...string) *cluster.Pod {
+func podWithClaims(claims ...string) *cluster.Pod {
 	return cluster.NewPod(schedtest.Pod("p", "", "", func(p *corev1.Pod) {
 		for _, c := range claims {
 			p.Spec.Volumes = append(p.Spec.Volumes, corev1.Volume{VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: c}}})
@@ -53,7 +53,7 @@ func podWith(claims ...string) *cluster.Pod {
 	}))
 }
 
-func (v storageView) wantNodes(t *testing.T, p *cluster.Pod, want ...string) {
+func (v storageView) wantFeasibleNodes(t *testing.T, p *cluster.Pod, want ...string) {
 	t.Helper()
 	check, reason := Plugin{}.Prepare(p, v)
 	if reason != nil {
@@ -96,7 +96,7 @@ func TestFilter_AddsUpClaimsOfOnePool(t *testing.T) {
 			v := newStorageView()
 			v.addClaim("a", c.classA, c.sizeA)
 			v.addClaim("b", c.classB, c.sizeB)
-			v.wantNodes(t, podWith("a", "b"), c.want...)
+			v.wantFeasibleNodes(t, podWithClaims("a", "b"), c.want...)
 		})
 	}
 }
@@ -104,17 +104,17 @@ func TestFilter_AddsUpClaimsOfOnePool(t *testing.T) {
 func TestFilter_CountsARepeatedClaimOnce(t *testing.T) {
 	v := newStorageView()
 	v.addClaim("a", "local", "400Mi")
-	v.wantNodes(t, podWith("a", "a"), "large", "small")
+	v.wantFeasibleNodes(t, podWithClaims("a", "a"), "large", "small")
 }
 
 func TestFilter_CountsVolumesBeingCreatedForOtherPods(t *testing.T) {
 	v := newStorageView()
 	v.addClaim("a", "local", "400Mi")
 	v.addClaim("b", "local", "400Mi")
-	release := v.reserve(t, podWith("a"), "small")
-	v.wantNodes(t, podWith("b"), "large")
+	release := v.reserve(t, podWithClaims("a"), "small")
+	v.wantFeasibleNodes(t, podWithClaims("b"), "large")
 	release()
-	v.wantNodes(t, podWith("b"), "large", "small")
+	v.wantFeasibleNodes(t, podWithClaims("b"), "large", "small")
 }
 
 func TestFilter_PodsSharingAnUnboundClaimGetOneNode(t *testing.T) {
@@ -127,8 +127,8 @@ func TestFilter_PodsSharingAnUnboundClaimGetOneNode(t *testing.T) {
 						NodeSelectorTerms: []corev1.NodeSelectorTerm{{MatchExpressions: []corev1.NodeSelectorRequirement{{Key: corev1.LabelHostname, Operator: corev1.NodeSelectorOpIn, Values: []string{node}}}}}}}}})
 			}
 			v.addClaim("a", class, "400Mi")
-			v.reserve(t, podWith("a"), "small")
-			v.wantNodes(t, podWith("a"), "small")
+			v.reserve(t, podWithClaims("a"), "small")
+			v.wantFeasibleNodes(t, podWithClaims("a"), "small")
 		})
 	}
 }
@@ -137,7 +137,7 @@ func TestFilter_CloneWaitsForTheNodeOfItsSource(t *testing.T) {
 	v := newStorageView()
 	clone := v.addClaim("a", "local", "100Mi")
 	clone.Spec.DataSource = &corev1.TypedLocalObjectReference{Kind: "PersistentVolumeClaim", Name: "source"}
-	v.wantNodes(t, podWith("a"))
+	v.wantFeasibleNodes(t, podWithClaims("a"))
 	clone.Annotations = map[string]string{"volume.kubernetes.io/selected-node": "small"}
-	v.wantNodes(t, podWith("a"), "small")
+	v.wantFeasibleNodes(t, podWithClaims("a"), "small")
 }

@@ -22,7 +22,7 @@ func TestFilter_MatchesTheSmallestClaimFirst(t *testing.T) {
 	v.PVs = []*corev1.PersistentVolume{staticPV("ssd", 10, ssd), staticPV("hdd", 20, nil)}
 	v.addClaim("data", "manual", "10Gi")
 	v.addClaim("log", "manual", "5Gi").Spec.Selector = &metav1.LabelSelector{MatchLabels: ssd}
-	v.wantNodes(t, podWith("data", "log"), "large", "small")
+	v.wantFeasibleNodes(t, podWithClaims("data", "log"), "large", "small")
 }
 
 // The write is undone so quickly that the cache never shows it to Commit.
@@ -44,7 +44,7 @@ func TestCommit_FailsAtOnceWhenItsWriteIsUndone(t *testing.T) {
 				}
 				return true, &corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{ResourceVersion: "11"}}, nil
 			})
-			r, err := Plugin{Timeout: 600}.Reserve(podWith("a"), v.Nodes()[0], v)
+			r, err := Plugin{Timeout: 600}.Reserve(podWithClaims("a"), v.Nodes()[0], v)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -8,15 +8,15 @@ import (
 	"github.com/tripod-cluster/tripod/test/plane"
 )
 
-// reading is one measurement of Tripod or of the baseline.
-type reading struct {
+// measurement is one measurement of Tripod or of the baseline.
+type measurement struct {
 	name, unit string
 	value      float64
 	newFigure  func(name, unit string, ours, peer float64) figure.Figure // figure.More or figure.Less
 }
 
-// compareWithBaseline pairs Tripod's readings with the baseline's. Without a baseline it returns only Tripod's.
-func compareWithBaseline(prefix string, ours, peer []reading) (all []figure.Figure) {
+// compareWithBaseline pairs Tripod's measurements with the baseline's. Without a baseline it returns only Tripod's.
+func compareWithBaseline(prefix string, ours, peer []measurement) (all []figure.Figure) {
 	for i, r := range ours {
 		if peer == nil {
 			all = append(all, figure.Alone(prefix+r.name, r.unit, r.value))
@@ -28,8 +28,8 @@ func compareWithBaseline(prefix string, ours, peer []reading) (all []figure.Figu
 }
 
 // summarizeLoadRounds returns the median throughput, p99 latency and CPU time of the rounds.
-func summarizeLoadRounds(name string, rounds []load.Result) []reading {
-	return []reading{
+func summarizeLoadRounds(name string, rounds []load.Result) []measurement {
+	return []measurement{
 		{name + ", throughput", "/s", load.Median(rounds, load.Result.PerSecond), figure.More},
 		{name + ", p99", "ms", load.Median(rounds, func(r load.Result) float64 { return figure.Milliseconds(r.P99) }), figure.Less},
 		{name + ", processor time an operation", "µs", load.Median(rounds, load.Result.CPUPerOp), figure.Less},
