@@ -23,13 +23,13 @@ type Agent struct {
 	Log    *slog.Logger
 }
 
-// job is an accepted Task and its progress, as stored on disk.
-type job struct {
+// acceptedTask is an accepted Task and its progress, as stored on disk.
+type acceptedTask struct {
 	Task
 	// Boot identifies the boot during which the task was accepted.
 	Boot string `json:"boot"`
 	// Change is set after the packages are downloaded and before any is installed.
-	Change *change `json:"change,omitempty"`
+	Change *packageChange `json:"change,omitempty"`
 	// Failed is the installation error. It is set before the rollback starts.
 	Failed string `json:"failed,omitempty"`
 }
@@ -52,7 +52,7 @@ func (a Agent) Run(ctx context.Context) error {
 	var r Report
 	_ = readJSON(a.file("report.json"), &r) // there is no report before the first run
 	for {
-		if err := a.runJob(ctx, &r); err != nil {
+		if err := a.runAcceptedTask(ctx, &r); err != nil {
 			return err
 		}
 		// Rename the file, because systemd keeps starting this service while it exists.
@@ -88,13 +88,13 @@ func (a Agent) applyDesiredState(desired DesiredState, r *Report) error {
 	if desired.Order != nil && desired.Order.ID != r.Order {
 		err := a.pinExecutable()
 		if err == nil {
-			err = writeJSON(a.file("order.json"), job{Task: *desired.Order, Boot: bootID()}, 0o600)
+			err = writeJSON(a.file("order.json"), acceptedTask{Task: *desired.Order, Boot: bootID()}, 0o600)
 		}
 		if err != nil {
 			*r = Report{Order: desired.Order.ID, Failed: err.Error()}
 		}
 	}
-	return a.report(r)
+	return a.writeReport(r)
 }
 
 // setUpApt writes apt's files. The upgrade that first gives a peer its own password has fetched package lists without the
@@ -113,7 +113,7 @@ func (a Agent) setUpApt(desired DesiredState) error {
 	return nil
 }
 
-func (a Agent) report(r *Report) error {
+func (a Agent) writeReport(r *Report) error {
 	r.Installed = installedVersions(Own...)
 	return writeJSON(a.file("report.json"), r, 0o644)
 }
@@ -148,9 +148,9 @@ func bootID() string {
 	return string(id)
 }
 
-// runJob carries out the job on disk, if there is one. If ctx is cancelled, the job is left for the next run.
-func (a Agent) runJob(ctx context.Context, r *Report) error {
-	var j job
+// runAcceptedTask carries out the task on disk, if there is one. If ctx is cancelled, the task is left for the next run.
+func (a Agent) runAcceptedTask(ctx context.Context, r *Report) error {
+	var j acceptedTask
 	if err := readJSON(a.file("order.json"), &j); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
@@ -170,7 +170,7 @@ func (a Agent) runJob(ctx context.Context, r *Report) error {
 			r.Failed = err.Error()
 			a.Log.Error("package task failed", "order", j.ID, "err", err)
 		}
-		if err := a.report(r); err != nil {
+		if err := a.writeReport(r); err != nil {
 			return err
 		}
 	}
@@ -179,7 +179,7 @@ func (a Agent) runJob(ctx context.Context, r *Report) error {
 	return err
 }
 
-func (a Agent) runAction(ctx context.Context, j *job) (err error) {
+func (a Agent) runAction(ctx context.Context, j *acceptedTask) (err error) {
 	switch j.Act {
 	case Preflight:
 		j.Change, err = a.planAndDownload(j.Task)
@@ -188,7 +188,7 @@ func (a Agent) runAction(ctx context.Context, j *job) (err error) {
 		return a.install(ctx, j)
 	case Reboot:
 		if j.Boot != bootID() {
-			return a.awaitDaemon(ctx)
+			return a.waitForHealthyDaemon(ctx)
 		}
 		if _, err := runWithLockRetry("systemctl", "reboot"); err != nil {
 			return err
@@ -200,7 +200,7 @@ func (a Agent) runAction(ctx context.Context, j *job) (err error) {
 }
 
 // install installs the packages, and rolls them back if that fails or the daemon does not become healthy.
-func (a Agent) install(ctx context.Context, j *job) (err error) {
+func (a Agent) install(ctx context.Context, j *acceptedTask) (err error) {
 	resumed := j.Change != nil
 	if !resumed {
 		if j.Change, err = a.planAndDownload(j.Task); err != nil || len(j.Change.To) == 0 {
@@ -212,7 +212,7 @@ func (a Agent) install(ctx context.Context, j *job) (err error) {
 	}
 	if j.Failed == "" {
 		if err = a.installDownloaded(j.Change, resumed); err == nil {
-			err = a.awaitDaemon(ctx)
+			err = a.waitForHealthyDaemon(ctx)
 		}
 		if ctx.Err() != nil {
 			return err
@@ -228,7 +228,7 @@ func (a Agent) install(ctx context.Context, j *job) (err error) {
 		return fmt.Errorf("%s\nThe host keeps the new packages, because the earlier %s cannot read the new store format: fix the cause and run `controld upgrade` again, or restore the snapshot with the earlier packages", j.Failed, a.Daemon)
 	}
 	if err = a.rollBack(); err == nil {
-		err = a.awaitDaemon(ctx)
+		err = a.waitForHealthyDaemon(ctx)
 	}
 	if err != nil {
 		return fmt.Errorf("%s\nThe rollback to the packages in %s also failed: %w", j.Failed, a.file("old"), err)

@@ -49,7 +49,7 @@ func TestInstall_RollsBackUnlessTaskIsIrreversible(t *testing.T) {
 	for _, oneWay := range []bool{false, true} {
 		calls, a := installFailingAptAndDpkg(t), newAgent(t)
 		writeFile(t, a.file("old/controld_1_amd64.deb"), "")
-		err := a.install(t.Context(), &job{Task: Task{Act: Install, OneWay: oneWay}, Change: &change{To: Versions{"controld": "2"}}})
+		err := a.install(t.Context(), &acceptedTask{Task: Task{Act: Install, OneWay: oneWay}, Change: &packageChange{To: Versions{"controld": "2"}}})
 		if rolledBack := strings.Contains(calls(), "controld_1_amd64.deb"); rolledBack == oneWay || err == nil || strings.Contains(err.Error(), "store format") != oneWay {
 			t.Errorf("one-way %t: rolled back %t with the error %v, want %t", oneWay, rolledBack, err, !oneWay)
 		}

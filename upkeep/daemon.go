@@ -34,9 +34,9 @@ func (a Agent) runsOldBinary(pid int) bool {
 	return err == nil && diskErr == nil && !os.SameFile(running, onDisk)
 }
 
-// awaitDaemon waits until the installed daemon is healthy. Otherwise it returns an error with an excerpt of the
+// waitForHealthyDaemon waits until the installed daemon is healthy. Otherwise it returns an error with an excerpt of the
 // journal.
-func (a Agent) awaitDaemon(ctx context.Context) error {
+func (a Agent) waitForHealthyDaemon(ctx context.Context) error {
 	if a.runsOldBinary(a.unitProperty("MainPID")) {
 		_, _ = runWithLockRetry("systemctl", "restart", a.Daemon+".service") // the health check below detects a failure
 	}

@@ -21,5 +21,5 @@ func journalTail(journal, unit string, restarted bool) string {
 			}
 		}
 	}
-	return tail(strings.Join(lines, "\n"), 8)
+	return lastLines(strings.Join(lines, "\n"), 8)
 }

@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// change lists the package versions that a Task changes on this host.
-type change struct {
+// packageChange lists the package versions that a Task changes on this host.
+type packageChange struct {
 	To     Versions `json:"to"`
 	Before Versions `json:"before"`
 	OneWay []string `json:"oneWay,omitempty"`
@@ -46,12 +46,12 @@ func runOnce(program string, args ...string) (string, error) {
 	var out bytes.Buffer
 	c.Stdout, c.Stderr = &out, &out
 	if err := c.Run(); err != nil {
-		return out.String(), fmt.Errorf("%s: %w:\n%s", program, err, tail(out.String(), 8))
+		return out.String(), fmt.Errorf("%s: %w:\n%s", program, err, lastLines(out.String(), 8))
 	}
 	return out.String(), nil
 }
 
-func tail(text string, n int) string {
+func lastLines(text string, n int) string {
 	lines := strings.Split(strings.TrimSpace(text), "\n")
 	lines = lines[max(0, len(lines)-n):]
 	for i, l := range lines {
@@ -97,9 +97,9 @@ func installedVersions(names ...string) Versions {
 var simulatedInstall = regexp.MustCompile(`(?m)^Inst (\S+) (?:\[(\S+)\] )?\((\S+) `)
 
 // dryRunAptGet does a dry run of apt-get, and returns the packages that it would change or newly install.
-func (a Agent) dryRunAptGet(args ...string) (*change, error) {
+func (a Agent) dryRunAptGet(args ...string) (*packageChange, error) {
 	out, err := a.runAptGet("new", append([]string{"--simulate"}, args...)...)
-	c := &change{To: Versions{}, Before: Versions{}}
+	c := &packageChange{To: Versions{}, Before: Versions{}}
 	for _, m := range simulatedInstall.FindAllStringSubmatch(out, -1) {
 		if m[2] == "" {
 			c.OneWay = append(c.OneWay, m[1]) // not undone: a new kernel still boots after its metapackage is rolled back
@@ -118,9 +118,9 @@ func isSystemPackage(name string) bool {
 }
 
 // planAndDownload computes the changes of a Task, and downloads the new packages and the installed versions for rollback.
-func (a Agent) planAndDownload(task Task) (*change, error) {
+func (a Agent) planAndDownload(task Task) (*packageChange, error) {
 	if out, _ := runWithLockRetry("dpkg", "--audit"); strings.Contains(out, "The following packages") && !strings.Contains(out, "locked the database") {
-		return nil, fmt.Errorf("an earlier dpkg run was interrupted: run `dpkg --configure -a` on that host\n%s", tail(out, 5))
+		return nil, fmt.Errorf("an earlier dpkg run was interrupted: run `dpkg --configure -a` on that host\n%s", lastLines(out, 5))
 	}
 	// The update tolerates unreachable peers, because one is enough. The next steps detect missing packages.
 	if _, err := a.runAptGet("new", "update"); err != nil {
@@ -141,7 +141,7 @@ func (a Agent) planAndDownload(task Task) (*change, error) {
 		maps.Copy(want, newer.To)
 	}
 	if len(want) == 0 {
-		return &change{}, nil
+		return &packageChange{}, nil
 	}
 	c, err := a.dryRunAptGet(installArgs(want)...)
 	if err != nil {
@@ -164,7 +164,7 @@ func (a Agent) syncDownloads() error {
 }
 
 // downloadRollbackPackages downloads the installed versions of the packages that c changes.
-func (a Agent) downloadRollbackPackages(c *change) error {
+func (a Agent) downloadRollbackPackages(c *packageChange) error {
 	if err := os.RemoveAll(a.file("old")); err != nil {
 		return err
 	}
@@ -203,7 +203,7 @@ func (a Agent) checkDiskSpace() error {
 
 // installDownloaded installs the packages from planAndDownload. resumed means that an earlier dpkg run may have been
 // interrupted.
-func (a Agent) installDownloaded(c *change, resumed bool) error {
+func (a Agent) installDownloaded(c *packageChange, resumed bool) error {
 	var more []string
 	if resumed {
 		_, _ = runWithLockRetry("dpkg", append(keepConffiles, "--configure", "-a")...) // half-unpacked packages fail here and are reinstalled below

@@ -11,9 +11,9 @@ import (
 // unknownValue stands for a part of a string that cannot be determined from the source.
 const unknownValue = "*"
 
-// A binding gives values to variables that are set together, such as the parameters of a function in one call.
+// A variableBindings gives values to variables that are set together, such as the parameters of a function in one call.
 // A nil expression is an unknown value.
-type binding map[types.Object]ast.Expr
+type variableBindings map[types.Object]ast.Expr
 
 // A function is a declared function or a function literal that initializes a variable.
 type function struct {
@@ -24,8 +24,8 @@ type function struct {
 
 // bindArguments pairs the function's parameters with the arguments of a call. A variadic parameter is bound to a literal
 // without a type, which holds the remaining arguments.
-func (f function) bindArguments(call *ast.CallExpr) binding {
-	b := binding{}
+func (f function) bindArguments(call *ast.CallExpr) variableBindings {
+	b := variableBindings{}
 	for i, argument := range call.Args[:min(len(call.Args), len(f.parameters))] {
 		b[f.parameters[i]] = argument
 	}
@@ -68,12 +68,12 @@ func (p *sourcePackage) functions() map[types.Object]function {
 // variables that are assigned once, loops over literals, and parameters back to their calls.
 type evaluator struct {
 	pkg      *sourcePackage
-	bindings map[types.Object][]binding // the alternatives for each variable
+	bindings map[types.Object][]variableBindings // the alternatives for each variable
 }
 
 func newEvaluator(p *sourcePackage) *evaluator {
-	e := &evaluator{pkg: p, bindings: map[types.Object][]binding{}}
-	add := func(b binding) {
+	e := &evaluator{pkg: p, bindings: map[types.Object][]variableBindings{}}
+	add := func(b variableBindings) {
 		for variable := range b {
 			e.bindings[variable] = append(e.bindings[variable], b)
 		}
@@ -95,7 +95,7 @@ func newEvaluator(p *sourcePackage) *evaluator {
 		case *ast.AssignStmt:
 			for i, left := range n.Lhs {
 				if n.Tok == token.DEFINE && len(n.Lhs) == len(n.Rhs) {
-					add(binding{variable(left): n.Rhs[i]})
+					add(variableBindings{variable(left): n.Rhs[i]})
 				} else {
 					reassigned = append(reassigned, variable(left))
 				}
@@ -104,9 +104,9 @@ func newEvaluator(p *sourcePackage) *evaluator {
 			if literal, ok := n.X.(*ast.CompositeLit); ok {
 				for _, element := range literal.Elts {
 					if pair, ok := element.(*ast.KeyValueExpr); ok {
-						add(binding{variable(n.Key): pair.Key, variable(n.Value): pair.Value})
+						add(variableBindings{variable(n.Key): pair.Key, variable(n.Value): pair.Value})
 					} else {
-						add(binding{variable(n.Value): element})
+						add(variableBindings{variable(n.Value): element})
 					}
 				}
 			}
@@ -121,7 +121,7 @@ func newEvaluator(p *sourcePackage) *evaluator {
 // possibleValues returns the combinations of values that the expressions take together. A nil expression is "".
 func (e *evaluator) possibleValues(exprs ...ast.Expr) [][]string {
 	var all [][]string
-	for _, s := range e.solve(binding{}, exprs...) {
+	for _, s := range e.valueCombinations(variableBindings{}, exprs...) {
 		all = append(all, s.values)
 	}
 	return all
@@ -130,11 +130,11 @@ func (e *evaluator) possibleValues(exprs ...ast.Expr) [][]string {
 // A valueCombination is one combination of values, with the binding that gives it.
 type valueCombination struct {
 	values         []string
-	variableValues binding
+	variableValues variableBindings
 }
 
-// solve returns the combinations of values that the expressions take in each extension of a binding.
-func (e *evaluator) solve(bound binding, exprs ...ast.Expr) []valueCombination {
+// valueCombinations returns the combinations of values that the expressions take in each extension of a binding.
+func (e *evaluator) valueCombinations(bound variableBindings, exprs ...ast.Expr) []valueCombination {
 	texts := make([]string, len(exprs))
 	for i, x := range exprs {
 		if x == nil {
@@ -148,7 +148,7 @@ func (e *evaluator) solve(bound binding, exprs ...ast.Expr) []valueCombination {
 		for _, alternative := range e.bindings[unbound] {
 			extended := maps.Clone(alternative)
 			maps.Copy(extended, bound)
-			all = append(all, e.solve(extended, exprs...)...)
+			all = append(all, e.valueCombinations(extended, exprs...)...)
 		}
 		return all
 	}
@@ -156,7 +156,7 @@ func (e *evaluator) solve(bound binding, exprs ...ast.Expr) []valueCombination {
 }
 
 // evalString returns the value of x, or a variable that must be bound first.
-func (e *evaluator) evalString(x ast.Expr, bound binding) (value string, unbound types.Object) {
+func (e *evaluator) evalString(x ast.Expr, bound variableBindings) (value string, unbound types.Object) {
 	if v := e.pkg.info.Types[x].Value; v != nil && v.Kind() == constant.String {
 		return constant.StringVal(v), nil
 	}
@@ -179,7 +179,7 @@ func (e *evaluator) evalString(x ast.Expr, bound binding) (value string, unbound
 }
 
 // evalVariable returns the text of the part of a variable's value that pick selects.
-func (e *evaluator) evalVariable(name *ast.Ident, bound binding, pick func(ast.Expr) ast.Expr) (value string, unbound types.Object) {
+func (e *evaluator) evalVariable(name *ast.Ident, bound variableBindings, pick func(ast.Expr) ast.Expr) (value string, unbound types.Object) {
 	o := e.pkg.info.Uses[name]
 	x, isBound := bound[o]
 	if !isBound && len(e.bindings[o]) > 0 {

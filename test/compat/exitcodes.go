@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// An exitCase is a command line and the situation in which it runs.
-type exitCase struct {
+// An exitCodeCase is a command line and the situation in which it runs.
+type exitCodeCase struct {
 	command        string
 	situation      string
 	extraConfig    string // is added to the configuration file
@@ -28,7 +28,7 @@ const (
 	healthyNodeJSON = `"running": true, "joined": true, "ready": "True", "clientCertificateExpires": ` + farFuture + `, "servingCertificateExpires": ` + farFuture
 )
 
-var exitCases = []exitCase{
+var exitCodeCases = []exitCodeCase{
 	{command: "controld version", situation: "success"},
 	{command: "controld no-such-command", situation: "unknown command"},
 	{command: "controld snapshot no-such-command", situation: "unknown subcommand"},
@@ -63,14 +63,14 @@ var exitCases = []exitCase{
 // daemonSockets are the paths under /run at which the commands reach their daemons.
 var daemonSockets = map[string]string{"controld": "controld/admin.sock", "noded": "noded/status.sock"}
 
-// exitCodes runs every exitCase and lists its exit code.
-func exitCodes(tree *sourceTree, _ features) (features, error) {
+// listExitCodeFeatures runs every exitCodeCase and lists its exit code.
+func listExitCodeFeatures(tree *sourceTree, _ features) (features, error) {
 	programs, err := tree.buildPrograms()
 	if err != nil {
 		return nil, err
 	}
 	out := features{}
-	for _, c := range exitCases {
+	for _, c := range exitCodeCases {
 		name, _, _ := strings.Cut(c.command, " ")
 		code, err := c.run(programs[name].executable)
 		if err != nil {
@@ -83,7 +83,7 @@ func exitCodes(tree *sourceTree, _ features) (features, error) {
 
 // run runs the command in its own mount and network namespaces, with a temporary directory as /run and without a
 // PATH, so that it cannot reach a daemon or systemd on this machine.
-func (c exitCase) run(executable string) (code int, err error) {
+func (c exitCodeCase) run(executable string) (code int, err error) {
 	dir, err := os.MkdirTemp("", "exit") // short, because it holds a socket
 	if err != nil {
 		return 0, err

@@ -10,10 +10,10 @@ import (
 	"strings"
 )
 
-// goAPI lists the exported declarations of every importable package. The lines are chosen so that one disappears
+// listGoAPIFeatures lists the exported declarations of every importable package. The lines are chosen so that one disappears
 // on the changes that golang.org/x/exp/apidiff calls incompatible. That tool itself is not used because it needs
 // the release's source or its binary export data.
-func goAPI(tree *sourceTree, released features) (features, error) {
+func listGoAPIFeatures(tree *sourceTree, released features) (features, error) {
 	var packages []*types.Package
 	for _, p := range tree.packages {
 		if p.Name == "main" || slices.Contains(strings.Split(p.path(), "/"), "internal") {
@@ -55,7 +55,7 @@ func releasedTypeNames(packages []*types.Package, released features) map[*types.
 			if !ok || named.TypeArgs().Len() > 0 || named.Obj().Pkg() == nil || !strings.HasPrefix(named.Obj().Pkg().Path(), module) {
 				continue
 			}
-			if released == nil && (names[named.Obj()] == nil || !o.IsAlias()) || released[feature{shortPath(p), name + " type"}] {
+			if released == nil && (names[named.Obj()] == nil || !o.IsAlias()) || released[feature{shortImportPath(p), name + " type"}] {
 				names[named.Obj()] = o
 			}
 		}
@@ -63,7 +63,7 @@ func releasedTypeNames(packages []*types.Package, released features) map[*types.
 	return names
 }
 
-func shortPath(p *types.Package) string { return strings.TrimPrefix(p.Path(), module) }
+func shortImportPath(p *types.Package) string { return strings.TrimPrefix(p.Path(), module) }
 
 // An apiWriter turns declarations into features.
 type apiWriter struct {
@@ -73,7 +73,9 @@ type apiWriter struct {
 	pkg                    *types.Package                      // the package being written
 }
 
-func (w *apiWriter) add(format string, args ...any) { w.out.add(shortPath(w.pkg), format, args...) }
+func (w *apiWriter) add(format string, args ...any) {
+	w.out.add(shortImportPath(w.pkg), format, args...)
+}
 
 func (w *apiWriter) writeDeclaration(o types.Object) {
 	switch o := o.(type) {
@@ -238,7 +240,7 @@ func (w *apiWriter) typeName(t *types.Named) string {
 	case !o.Exported():
 		name = "unexported"
 	case o.Pkg() != w.pkg:
-		name = shortPath(o.Pkg()) + "." + name
+		name = shortImportPath(o.Pkg()) + "." + name
 	}
 	var args []string
 	for a := range t.TypeArgs().Types() {

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// routes lists the patterns that the daemons register, by top-level folder.
-func routes(tree *sourceTree, _ features) (features, error) {
+// listHTTPRouteFeatures lists the patterns that the daemons register, by top-level folder.
+func listHTTPRouteFeatures(tree *sourceTree, _ features) (features, error) {
 	packages, err := tree.typeCheck(func(p *sourcePackage) bool { return p.Name != "main" && slices.Contains(p.Imports, "net/http") })
 	if err != nil {
 		return nil, err

@@ -41,8 +41,8 @@ func configurationKeys(tree *sourceTree, _ features) (features, error) {
 	return out, nil
 }
 
-// jsonOutput lists the fields of the values that each command passes to a json.Encoder.
-func jsonOutput(tree *sourceTree, _ features) (features, error) {
+// listJSONOutputFeatures lists the fields of the values that each command passes to a json.Encoder.
+func listJSONOutputFeatures(tree *sourceTree, _ features) (features, error) {
 	programs, err := tree.buildPrograms()
 	if err != nil {
 		return nil, err
@@ -61,7 +61,7 @@ func jsonOutput(tree *sourceTree, _ features) (features, error) {
 				switch n.(type) {
 				case *ast.FuncLit, *ast.FuncDecl:
 					if at := tree.fset.Position(n.Pos()); at.Line == c.Line && c.File == p.ImportPath+"/"+filepath.Base(at.Filename) {
-						for _, t := range encodedTypes(p, functions, n, nil) {
+						for _, t := range jsonEncodedTypes(p, functions, n, nil) {
 							addJSONFields(out, c.Path, t)
 						}
 					}
@@ -72,9 +72,9 @@ func jsonOutput(tree *sourceTree, _ features) (features, error) {
 	return out, nil
 }
 
-// encodedTypes returns the types that a function encodes as JSON, itself or through other functions of its package.
+// jsonEncodedTypes returns the types that a function encodes as JSON, itself or through other functions of its package.
 // arguments has the types that the callers on the way to it passed for their parameters.
-func encodedTypes(p *sourcePackage, functions map[types.Object]function, body ast.Node, arguments map[types.Object]types.Type) []types.Type {
+func jsonEncodedTypes(p *sourcePackage, functions map[types.Object]function, body ast.Node, arguments map[types.Object]types.Type) []types.Type {
 	typeOf := func(e ast.Expr) types.Type {
 		if name, ok := e.(*ast.Ident); ok && arguments[p.info.Uses[name]] != nil {
 			return arguments[p.info.Uses[name]]
@@ -97,7 +97,7 @@ func encodedTypes(p *sourcePackage, functions map[types.Object]function, body as
 				passed[parameter] = typeOf(argument)
 			}
 			delete(functions, callee) // ends recursion
-			found = append(found, encodedTypes(p, functions, f.body, passed)...)
+			found = append(found, jsonEncodedTypes(p, functions, f.body, passed)...)
 			functions[callee] = f
 		}
 	}

@@ -23,12 +23,12 @@ type compatibilitySurface struct {
 }
 
 var surfaces = []compatibilitySurface{
-	{"go-api", goAPI},
+	{"go-api", listGoAPIFeatures},
 	{"commands", commandsAndFlags},
 	{"configuration", configurationKeys},
-	{"json-output", jsonOutput},
-	{"exit-codes", exitCodes},
-	{"routes", routes},
+	{"json-output", listJSONOutputFeatures},
+	{"exit-codes", listExitCodeFeatures},
+	{"routes", listHTTPRouteFeatures},
 	{"metrics", metricNames},
 }
 

@@ -167,15 +167,15 @@ func describeMetric(e *evaluator, d metricDefinition) metric {
 }
 
 // uniqueStringValue returns the value of a string expression, or unknownValue unless it has exactly one.
-func uniqueStringValue(e *evaluator, x ast.Expr, bound binding) string {
-	if solutions := e.solve(bound, x); len(solutions) == 1 {
+func uniqueStringValue(e *evaluator, x ast.Expr, bound variableBindings) string {
+	if solutions := e.valueCombinations(bound, x); len(solutions) == 1 {
 		return solutions[0].values[0]
 	}
 	return unknownValue
 }
 
 // resolveVariable returns the expression that a variable is bound to, or x if x is no variable with a single value.
-func resolveVariable(e *evaluator, x ast.Expr, bound binding) ast.Expr {
+func resolveVariable(e *evaluator, x ast.Expr, bound variableBindings) ast.Expr {
 	if name, ok := x.(*ast.Ident); ok {
 		variable := e.pkg.info.Uses[name]
 		if value := bound[variable]; value != nil {
@@ -189,7 +189,7 @@ func resolveVariable(e *evaluator, x ast.Expr, bound binding) ast.Expr {
 }
 
 // labelNames returns the elements of a list of strings, or the keys of a map.
-func labelNames(e *evaluator, x ast.Expr, bound binding) []string {
+func labelNames(e *evaluator, x ast.Expr, bound variableBindings) []string {
 	p := e.pkg
 	if x == nil || p.info.Types[x].IsNil() {
 		return nil
@@ -228,7 +228,7 @@ func labelNames(e *evaluator, x ast.Expr, bound binding) []string {
 }
 
 // alternatingLabelNames returns the names in a variadic parameter "labels" that has names and values in turn.
-func alternatingLabelNames(e *evaluator, bound binding) []string {
+func alternatingLabelNames(e *evaluator, bound variableBindings) []string {
 	for variable, value := range bound {
 		if arguments, ok := value.(*ast.CompositeLit); ok && variable.Name() == "labels" {
 			var names []string

@@ -37,8 +37,8 @@ func metricNames(tree *sourceTree, _ features) (features, error) {
 // A metricDefinition is a place in the source that defines a metric.
 type metricDefinition struct {
 	name           string
-	node           ast.Expr // a call of NewDesc, or a literal of options or of a MetricFamily
-	variableValues binding  // the values of variables for which the node has this name
+	node           ast.Expr         // a call of NewDesc, or a literal of options or of a MetricFamily
+	variableValues variableBindings // the values of variables for which the node has this name
 }
 
 // definedMetrics returns the Prometheus options, descriptors and metric families of the evaluator's package.
@@ -46,7 +46,7 @@ func definedMetrics(e *evaluator) []metricDefinition {
 	p := e.pkg
 	var found []metricDefinition
 	add := func(node ast.Expr, parts ...ast.Expr) {
-		for _, s := range e.solve(binding{}, parts...) {
+		for _, s := range e.valueCombinations(variableBindings{}, parts...) {
 			name := strings.Join(slices.DeleteFunc(s.values, func(part string) bool { return part == "" }), "_")
 			found = append(found, metricDefinition{name, node, s.variableValues})
 		}

@@ -22,14 +22,14 @@ const (
 	inConformance state = "conformance" // run by make conformance and checked against expected.txt
 )
 
-// record maps each test name in recordFile to its state.
-type record map[string]state
+// stateByTestName maps each test name in recordFile to its state.
+type stateByTestName map[string]state
 
 // readRecord reads recordFile. A missing file yields an empty record.
-func readRecord(path string) (record, error) {
+func readRecord(path string) (stateByTestName, error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return record{}, nil
+		return stateByTestName{}, nil
 	}
 	if err != nil {
 		return nil, err
@@ -43,8 +43,8 @@ func readRecord(path string) (record, error) {
 }
 
 // parseRecord reads lines of a state and a name. Those that begin with # are skipped.
-func parseRecord(from io.Reader) (record, error) {
-	r := record{}
+func parseRecord(from io.Reader) (stateByTestName, error) {
+	r := stateByTestName{}
 	lines := bufio.NewScanner(from)
 	for n := 1; lines.Scan(); n++ {
 		line := lines.Text()
@@ -62,8 +62,8 @@ func parseRecord(from io.Reader) (record, error) {
 
 // merge returns a record of the current upstream tests, all, updated with the results of a run. If all lists the tests
 // of only one of the two upstream binaries, the entries of the other are kept.
-func (r record) merge(all []string, run records) record {
-	next, listed := record{}, map[bool]bool{}
+func (r stateByTestName) merge(all []string, run records) stateByTestName {
+	next, listed := stateByTestName{}, map[bool]bool{}
 	for _, name := range all {
 		listed[strings.HasPrefix(name, nodeTestPrefix)] = true
 	}
@@ -90,7 +90,7 @@ func (r record) merge(all []string, run records) record {
 }
 
 // write writes what parseRecord reads, in order of the names.
-func (r record) write(path string) error {
+func (r stateByTestName) write(path string) error {
 	var b strings.Builder
 	b.WriteString("# How upstream's tests beyond conformance ended the last time that each ran. Written by make upstream.\n")
 	names := make([]string, 0, len(r))

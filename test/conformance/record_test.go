@@ -24,8 +24,8 @@ func TestRecord_MergesRun(t *testing.T) {
 	all := []string{secrets, jobTestName, storageTestName, windowsTestName}
 	run := newRecords([]string{jobTestName, storageTestName, secrets})
 	run.put(1, result{Name: storageTestName, State: failed}, result{Name: secrets, State: failed})
-	r = record{jobTestName: passed, obsoleteTestName: failed}.merge(all, run)
-	want := record{secrets: inConformance, jobTestName: passed, storageTestName: failed}
+	r = stateByTestName{jobTestName: passed, obsoleteTestName: failed}.merge(all, run)
+	want := stateByTestName{secrets: inConformance, jobTestName: passed, storageTestName: failed}
 	if !maps.Equal(r, want) {
 		t.Errorf("got %v, want %v: what did not run keeps its state, what upstream dropped is gone", r, want)
 	}
@@ -41,7 +41,7 @@ func TestRecord_MergesRun(t *testing.T) {
 }
 
 func TestTable_CountsEachTestOnce(t *testing.T) {
-	r := record{secrets: inConformance, jobTestName: passed, storageTestName: failed, "[sig-storage] x": neverRun, "[sig-storage] CSI [Flaky]": neverRun, "[sig-apps] y": skipped, "[sig-apps] z": failed}
+	r := stateByTestName{secrets: inConformance, jobTestName: passed, storageTestName: failed, "[sig-storage] x": neverRun, "[sig-storage] CSI [Flaky]": neverRun, "[sig-apps] y": skipped, "[sig-apps] z": failed}
 	got := renderResultsTable(r, map[string]string{storageTestName: "there are no disks"})
 	for _, want := range []string{
 		"| apps | 3 | 0 | 1 | 1 | 1 | 0 |\n| storage | 4 | 1 | 0 | 1 | 0 | 2 |\n| all | 7 | 1 | 1 | 2 | 1 | 2 |\n",

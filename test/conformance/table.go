@@ -58,7 +58,7 @@ func rewriteTable(packageDir, out string) error {
 }
 
 // writeTable puts the table of r into its page.
-func writeTable(packageDir string, r record, causes map[string]string) error {
+func writeTable(packageDir string, r stateByTestName, causes map[string]string) error {
 	path := filepath.Join(packageDir, "..", "..", tablePage)
 	page, err := os.ReadFile(path)
 	if err != nil {
@@ -73,7 +73,7 @@ func writeTable(packageDir string, r record, causes map[string]string) error {
 }
 
 // renderResultsTable renders the results of the tests in scope as Markdown: counts by SIG, failure causes and exclusion reasons.
-func renderResultsTable(r record, causes map[string]string) string {
+func renderResultsTable(r stateByTestName, causes map[string]string) string {
 	type row struct{ all, conformance, passed, failed, skipped, notRun int }
 	rows := map[string]*row{}
 	sum := &row{}

@@ -45,7 +45,7 @@ func (d *Driver) CreateVolume(_ context.Context, r *csi.CreateVolumeRequest) (*c
 		v = &volume{ID: id, Name: r.Name, Bytes: bytes, Snapshot: r.GetVolumeContentSource().GetSnapshot().GetSnapshotId(),
 			Block: slices.ContainsFunc(r.VolumeCapabilities, func(c *csi.VolumeCapability) bool { return c.GetBlock() != nil })}
 		if err = d.createVolumeFiles(v); err == nil && v.Snapshot != "" {
-			err = d.copy(filepath.Join(d.cfg.Dir, "snapshots", v.Snapshot), d.volumeDataPath(id), v.Block)
+			err = d.copyVolumeData(filepath.Join(d.cfg.Dir, "snapshots", v.Snapshot), d.volumeDataPath(id), v.Block)
 		}
 	}
 	if err != nil {
@@ -55,7 +55,7 @@ func (d *Driver) CreateVolume(_ context.Context, r *csi.CreateVolumeRequest) (*c
 		AccessibleTopology: []*csi.Topology{d.topology()}}}, nil
 }
 
-func (d *Driver) copy(from, to string, file bool) error {
+func (d *Driver) copyVolumeData(from, to string, file bool) error {
 	if _, err := os.Stat(from); errors.Is(err, fs.ErrNotExist) {
 		return status.Errorf(codes.NotFound, "there is no %s", filepath.Base(from))
 	}
@@ -148,7 +148,7 @@ func (d *Driver) CreateSnapshot(_ context.Context, r *csi.CreateSnapshotRequest)
 	at := filepath.Join(d.cfg.Dir, "snapshots", id)
 	info, err := os.Stat(at)
 	if errors.Is(err, fs.ErrNotExist) {
-		if err = d.copy(d.volumeDataPath(v.ID), at, v.Block); err == nil {
+		if err = d.copyVolumeData(d.volumeDataPath(v.ID), at, v.Block); err == nil {
 			info, err = os.Stat(at)
 		}
 	}

@@ -60,7 +60,7 @@ func TestBGP_RouterLearnsEveryNode(t *testing.T) {
 		t.Helper()
 		eventually(t, time.Minute, fmt.Sprintf("%d hosts announce %s", n, addr), func() error {
 			if out := router.Ask("show route all"); strings.Count(out, "(64500,7)") != n {
-				return fmt.Errorf("%s\nevents: %v", out, events(t, "default", "switch"))
+				return fmt.Errorf("%s\nevents: %v", out, eventMessagesForObject(t, "default", "switch"))
 			}
 			return nil
 		})

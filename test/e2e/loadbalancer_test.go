@@ -27,7 +27,7 @@ func TestLoadBalancer_Failover(t *testing.T) {
 	eventually(t, time.Minute, "an address", func() error {
 		s := service(t, ns)
 		if len(s.Status.LoadBalancer.Ingress) == 0 {
-			return fmt.Errorf("pending; events: %v", events(t, ns, "site"))
+			return fmt.Errorf("pending; events: %v", eventMessagesForObject(t, ns, "site"))
 		}
 		addr = s.Status.LoadBalancer.Ingress[0].IP
 		return nil
@@ -137,8 +137,8 @@ func hostWithAddress(t *testing.T, addr string) int {
 	return found
 }
 
-// events returns the reason and message of an object's Events, oldest first.
-func events(t *testing.T, ns, name string) (out []string) {
+// eventMessagesForObject returns the reason and message of an object's Events, oldest first.
+func eventMessagesForObject(t *testing.T, ns, name string) (out []string) {
 	t.Helper()
 	l, err := client(t, "").CoreV1().Events(ns).List(t.Context(), metav1.ListOptions{FieldSelector: "involvedObject.name=" + name})
 	if err != nil {

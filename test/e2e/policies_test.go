@@ -157,7 +157,7 @@ func loopScript(script string) string {
 	return "until [ -e /notes/end ]; do { " + script + "; } >>/notes/wrong; echo >>/notes/tries; sleep 0.2; done; touch /notes/ended"
 }
 
-func (w *policyFixture) startLoop(pods []corev1.Pod, script string) {
+func (w *policyFixture) startScriptLoopInPods(pods []corev1.Pod, script string) {
 	w.execUntilSuccess("they begin", pods, "("+loopScript(script)+") >/dev/null 2>&1 &")
 }
 
@@ -239,7 +239,7 @@ func TestNetworkPolicy_EnforcedFromFirstPacket(t *testing.T) {
 	first := serverAddresses(w.web[0])
 	manifest(t, w.ns, denyEgress+daemonSetManifest("prisoner", shellContainer("echo >>/notes/starts; "+loopScript(probeScript("0.2", first))+"; sleep 100000")))
 	isolated := w.pods("prisoner")
-	w.startLoop(w.deniedClients[:1], probeScript("0.2", []string{"web"}))
+	w.startScriptLoopInPods(w.deniedClients[:1], probeScript("0.2", []string{"web"}))
 	w.execUntilSuccess("the prisoners try", isolated, "test -s /notes/tries")
 	enter(t, stagePowerCut)
 	whole(t)
@@ -265,8 +265,8 @@ func TestNetworkPolicy_Churn(t *testing.T) {
 	w := newPolicyFixture(t)
 	w.restrictIngress()
 	first := serverAddresses(w.web[0])
-	w.startLoop(w.allowedClients, fmt.Sprintf("test $( %s | wc -l) = %d || date", probeScript("5", first), len(first)))
-	w.startLoop(w.deniedClients, probeScript("0.2", first))
+	w.startScriptLoopInPods(w.allowedClients, fmt.Sprintf("test $( %s | wc -l) = %d || date", probeScript("5", first), len(first)))
+	w.startScriptLoopInPods(w.deniedClients, probeScript("0.2", first))
 	w.applyFillerPolicies(300, "role")
 	for i := 1; i <= hosts; i++ {
 		in(t, i, "systemctl restart noded")

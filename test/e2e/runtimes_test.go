@@ -40,7 +40,7 @@ func TestContainerd_FeaturesByVersion(t *testing.T) {
 	}
 	if len(upgrades) > 0 && h.hasContainerd2(t) {
 		t.Run("IDs outlast noded and a power cut", h.checkIDAllocation)
-		t.Run("checkpoints", h.checkpoint)
+		t.Run("checkpoints", h.checkContainerCheckpoint)
 	}
 }
 
@@ -312,9 +312,9 @@ func (h runtimeHost) checkIDAllocation(t *testing.T) {
 	}
 }
 
-// checkpoint checkpoints containers. criu fails on kernels newer than itself, and the caller must then get its error.
+// checkContainerCheckpoint checkpoints containers. criu fails on kernels newer than itself, and the caller must then get its error.
 // The container keeps running in both cases.
-func (h runtimeHost) checkpoint(t *testing.T) {
+func (h runtimeHost) checkContainerCheckpoint(t *testing.T) {
 	installRuntime(t, "criu")
 	h.createPod(t, "stand-in", h.addRuntimeClass(t), "")
 	h.createPod(t, "criu", "", "")

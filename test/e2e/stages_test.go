@@ -147,8 +147,8 @@ func (s *stageTracker) remove(test string) {
 	s.changed.Broadcast()
 }
 
-// await blocks until no test is in an earlier stage.
-func (s *stageTracker) await(want stage) *stageStart {
+// waitForStage blocks until no test is in an earlier stage.
+func (s *stageTracker) waitForStage(want stage) *stageStart {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for s.hasTestInEarlierStage(want) {
@@ -174,12 +174,12 @@ func (s *stageTracker) hasTestInEarlierStage(want stage) bool {
 func enter(t *testing.T, s stage) {
 	t.Helper()
 	test, _, _ := strings.Cut(t.Name(), "/")
-	freeSlot(test)
+	releaseConcurrencySlot(test)
 	if tracker.advance(test, s) {
-		t.Cleanup(func() { freeSlot(test); tracker.remove(test) }) // It runs after the test's other cleanups.
+		t.Cleanup(func() { releaseConcurrencySlot(test); tracker.remove(test) }) // It runs after the test's other cleanups.
 		t.Parallel()
 	}
-	start := tracker.await(s)
+	start := tracker.waitForStage(s)
 	start.once.Do(func() {
 		t.Logf("%s: stage %q begins", time.Now().Format(time.TimeOnly), stages[s].name)
 		stages[s].begin(t)
@@ -189,7 +189,7 @@ func enter(t *testing.T, s stage) {
 		t.Fatalf("stage %q did not begin: see the test that started it", stages[s].name)
 	}
 	if s == stageSteady || s == stageBeforeRestart {
-		takeSlot(t, test)
+		acquireConcurrencySlot(t, test)
 	}
 }
 
@@ -207,7 +207,7 @@ var concurrencySlots = make(chan struct{}, 3)
 // slotReleaseByTest has a function that frees the slot, by the name of the top-level test that holds it.
 var slotReleaseByTest sync.Map
 
-func takeSlot(t *testing.T, test string) {
+func acquireConcurrencySlot(t *testing.T, test string) {
 	concurrencySlots <- struct{}{}
 	began := time.Now()
 	slotReleaseByTest.Store(test, func() {
@@ -216,7 +216,7 @@ func takeSlot(t *testing.T, test string) {
 	})
 }
 
-func freeSlot(test string) {
+func releaseConcurrencySlot(test string) {
 	if free, ok := slotReleaseByTest.LoadAndDelete(test); ok {
 		free.(func())()
 	}

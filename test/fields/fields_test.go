@@ -66,18 +66,18 @@ func moduleDir(name string) (string, error) {
 	return "", fmt.Errorf("module %s is not here: %w", name, err)
 }
 
-// source is a parsed Go file of this repository, or of a dependency if its path starts with k8s.io/.
-type source struct {
+// parsedSourceFile is a parsed Go file of this repository, or of a dependency if its path starts with k8s.io/.
+type parsedSourceFile struct {
 	selectors      map[string]bool // names after a dot
 	stringLiterals string          // all string literals, separated by newlines
 }
 
 type sourceCache struct {
-	files       map[string]*source
+	files       map[string]*parsedSourceFile
 	dirByModule map[string]string
 }
 
-func (s *sourceCache) read(path string) (*source, error) {
+func (s *sourceCache) read(path string) (*parsedSourceFile, error) {
 	if f := s.files[path]; f != nil {
 		return f, nil
 	}
@@ -100,7 +100,7 @@ func (s *sourceCache) read(path string) (*source, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := &source{selectors: map[string]bool{}}
+	out := &parsedSourceFile{selectors: map[string]bool{}}
 	ast.Inspect(f, func(n ast.Node) bool {
 		switch n := n.(type) {
 		case *ast.SelectorExpr:
@@ -214,7 +214,7 @@ func (w *entry) check(t *testing.T, src *sourceCache, field string, path []int) 
 }
 
 func TestFields_AllHaveEntries(t *testing.T) {
-	all, src := readEntries(t), &sourceCache{map[string]*source{}, map[string]string{}}
+	all, src := readEntries(t), &sourceCache{map[string]*parsedSourceFile{}, map[string]string{}}
 	seen := map[reflect.Type]bool{}
 	var walk func(typ reflect.Type, path []int)
 	walk = func(typ reflect.Type, path []int) {
@@ -259,7 +259,7 @@ func TestFields_AllHaveEntries(t *testing.T) {
 	walk(reflect.TypeFor[v1.ServiceSpec](), nil)
 	walk(reflect.TypeFor[v1.PersistentVolumeSpec](), nil)
 
-	for _, key := range annotations(t) {
+	for _, key := range upstreamAnnotationKeys(t) {
 		w := all["annotations."+key]
 		if w == nil {
 			t.Errorf("annotation %s has no entry in fields.txt", key)
@@ -290,8 +290,8 @@ func TestFields_AllHaveEntries(t *testing.T) {
 	}
 }
 
-// annotations are those that the API has constants for.
-func annotations(t *testing.T) []string {
+// upstreamAnnotationKeys are those that the API has constants for.
+func upstreamAnnotationKeys(t *testing.T) []string {
 	t.Helper()
 	dir, err := moduleDir("k8s.io/api")
 	if err != nil {
@@ -320,7 +320,7 @@ func annotations(t *testing.T) []string {
 // An entry that does not match the code must be rejected.
 func TestEntryCheck_RejectsFalseEntries(t *testing.T) {
 	spec := reflect.TypeFor[v1.PodSpec]()
-	src := &sourceCache{map[string]*source{}, map[string]string{}}
+	src := &sourceCache{map[string]*parsedSourceFile{}, map[string]string{}}
 	for _, c := range []struct{ field, verdict, rest, want string }{
 		{"HostNetwork", "done", "nodeagent/cri/sandbox.go", ""},
 		{"HostNetwork", "done", "nodeagent/images/gc.go", "does not look at .HostNetwork"},

@@ -44,7 +44,7 @@ func (s testNamespace) resize(name, resources string) *v1.Pod {
 	s.Helper()
 	s.kubectl("patch", "pod", name, "--subresource=resize", "-p", `{"spec": {"containers": [{"name": "c", "resources": `+resources+`}]}}`)
 	return s.waitForPod(name, "is resized", func(p *v1.Pod) bool {
-		has, wants := status(p).Resources, p.Spec.Containers[0].Resources
+		has, wants := containerStatus(p).Resources, p.Spec.Containers[0].Resources
 		return has != nil && has.String() == wants.String() && !strings.Contains(p.Status.String(), "PodResize")
 	})
 }
@@ -181,6 +181,8 @@ func TestShutdown_TerminatesPodsByPriority(t *testing.T) {
 		t.Errorf("got the termination order %v, want job, db, needed", ends)
 	}
 	for _, name := range []string{"db", "needed"} {
-		s.waitForPod(name, "runs again", func(p *v1.Pod) bool { return status(p).State.Running != nil && status(p).RestartCount == 1 })
+		s.waitForPod(name, "runs again", func(p *v1.Pod) bool {
+			return containerStatus(p).State.Running != nil && containerStatus(p).RestartCount == 1
+		})
 	}
 }

@@ -66,7 +66,7 @@ func TestMemoryPressure_PodIsEvicted(t *testing.T) {
 	s.apply(s.podManifest("greedy", bestEffort, allocateMemoryScript(int(room/mib)-80, "greedy"), hostNetwork))
 	p := s.waitForPod("greedy", "fails", func(p *v1.Pod) bool { return p.Status.Phase == v1.PodFailed })
 	disrupted := slices.ContainsFunc(p.Status.Conditions, func(c v1.PodCondition) bool { return c.Type == v1.DisruptionTarget && c.Status == v1.ConditionTrue })
-	if p.Status.Reason != "Evicted" || !strings.Contains(p.Status.Message, "low on resource: memory") || !disrupted || status(p).RestartCount > 0 {
+	if p.Status.Reason != "Evicted" || !strings.Contains(p.Status.Message, "low on resource: memory") || !disrupted || containerStatus(p).RestartCount > 0 {
 		t.Errorf("got status %v, want an eviction for memory pressure", &p.Status)
 	}
 	if !sawMemoryPressure(changes) {
@@ -94,8 +94,8 @@ func TestOOM_KillsWholeContainer(t *testing.T) {
 	runOnHost(t, "mkdir -p %s; mkfifo %[1]s/gate", s.dir())
 	s.apply(s.podManifest("over", guaranteed, ": </host/gate; dd if=/dev/zero of=/dev/null bs=200M count=1; : >/host/survived; exec sleep 3000", hostNetwork, "restartPolicy: Never,"))
 	runOnHost(t, "systemctl daemon-reload; timeout 200 sh -c 'until grep -q 1 %s/memory.oom.group; do sleep 1; done; : >%s/gate'", containerCgroup(s.waitForRunning("over")), s.dir())
-	p := s.waitForPod("over", "ends", func(p *v1.Pod) bool { return status(p).State.Terminated != nil })
-	if end := status(p).State.Terminated; end.Reason != "OOMKilled" || end.ExitCode != 137 || strings.Contains(runOnHost(t, "ls %s", s.dir()), "survived") {
+	p := s.waitForPod("over", "ends", func(p *v1.Pod) bool { return containerStatus(p).State.Terminated != nil })
+	if end := containerStatus(p).State.Terminated; end.Reason != "OOMKilled" || end.ExitCode != 137 || strings.Contains(runOnHost(t, "ls %s", s.dir()), "survived") {
 		t.Errorf("got state %v and files %s, want all processes OOM-killed", end, runOnHost(t, "ls %s", s.dir()))
 	}
 }

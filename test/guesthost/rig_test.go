@@ -40,7 +40,7 @@ evictionPressureTransitionPeriod: 2s
 )
 
 var (
-	keep = flag.Bool("keep", false, "leave the host on")
+	keepHostRunning = flag.Bool("keep", false, "leave the host on")
 
 	testCluster cluster.Cluster
 	api         *kubernetes.Clientset
@@ -65,7 +65,7 @@ func run(m *testing.M) (code int, err error) {
 		return 0, err
 	}
 	node = strings.TrimSuffix(testCluster.Host(0), "0") + "vm"
-	if !*keep {
+	if !*keepHostRunning {
 		defer func() {
 			if _, down := runGuestHostTool("down"); err == nil {
 				err = down
@@ -205,13 +205,15 @@ func (s testNamespace) waitForPod(name, what string, condition func(*v1.Pod) boo
 
 func (s testNamespace) waitForRunning(name string) *v1.Pod {
 	s.Helper()
-	return s.waitForPod(name, "runs", func(p *v1.Pod) bool { return len(p.Status.ContainerStatuses) > 0 && status(p).State.Running != nil })
+	return s.waitForPod(name, "runs", func(p *v1.Pod) bool {
+		return len(p.Status.ContainerStatuses) > 0 && containerStatus(p).State.Running != nil
+	})
 }
 
 // wantNotRestarted fails the test unless the pod still runs the same container.
 func (s testNamespace) wantNotRestarted(was *v1.Pod) {
 	s.Helper()
-	if now := s.waitForRunning(was.Name); status(now).ContainerID != status(was).ContainerID || runOnHost(s.T, "cat %s/cgroup.procs", containerCgroup(was)) == "" {
+	if now := s.waitForRunning(was.Name); containerStatus(now).ContainerID != containerStatus(was).ContainerID || runOnHost(s.T, "cat %s/cgroup.procs", containerCgroup(was)) == "" {
 		s.Errorf("pod %s was restarted: %v", was.Name, &now.Status)
 	}
 }
@@ -225,14 +227,14 @@ func (s testNamespace) waitForFiles(files ...string) {
 	})
 }
 
-func status(p *v1.Pod) v1.ContainerStatus { return p.Status.ContainerStatuses[0] }
+func containerStatus(p *v1.Pod) v1.ContainerStatus { return p.Status.ContainerStatuses[0] }
 
 var cgroupTree = cgroups.Tree{Driver: cgroups.Systemd}
 
 func podCgroup(p *v1.Pod) string { return "/sys/fs/cgroup" + cgroupTree.Pod(p.UID, p.Status.QOSClass) }
 
 func containerCgroup(p *v1.Pod) string {
-	return cgroupTree.Container(podCgroup(p), strings.TrimPrefix(status(p).ContainerID, "containerd://"))
+	return cgroupTree.Container(podCgroup(p), strings.TrimPrefix(containerStatus(p).ContainerID, "containerd://"))
 }
 
 // allocateMemoryScript returns a script that allocates mibs MiB, creates /host/NAME and keeps the memory allocated.

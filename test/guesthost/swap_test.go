@@ -96,7 +96,7 @@ func TestLimitedSwap_BurstableShare(t *testing.T) {
 		p := s.waitForRunning(name)
 		swap := s.statsOf(stats, name).Containers[0].Swap
 		t.Logf("%s has %d KiB in swap, and may have %d", name, *swap.SwapUsageBytes>>10, limit>>10)
-		if has := *swap.SwapUsageBytes; has > limit || has < limit/8 || swap.SwapAvailableBytes == nil || has+*swap.SwapAvailableBytes != limit || status(p).RestartCount > 0 {
+		if has := *swap.SwapUsageBytes; has > limit || has < limit/8 || swap.SwapAvailableBytes == nil || has+*swap.SwapAvailableBytes != limit || containerStatus(p).RestartCount > 0 {
 			t.Errorf("%s: swap %+v, status %v", name, swap, &p.Status)
 		}
 	}

@@ -15,8 +15,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// longestGap tries until ctx ends, and returns the longest time between two successes.
-func longestGap(ctx context.Context, try func(context.Context) error) (longest time.Duration) {
+// longestGapBetweenSuccesses tries until ctx ends, and returns the longest time between two successes.
+func longestGapBetweenSuccesses(ctx context.Context, try func(context.Context) error) (longest time.Duration) {
 	last := time.Now()
 	for ctx.Err() == nil {
 		once, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
@@ -29,7 +29,7 @@ func longestGap(ctx context.Context, try func(context.Context) error) (longest t
 	return max(longest, time.Since(last))
 }
 
-func (s site) lookUp(ctx context.Context, host int) error {
+func (s site) queryClusterDNS(ctx context.Context, host int) error {
 	var conn net.Conn
 	if err := s.Inside(s.Host(host), func() (err error) { conn, err = net.Dial("udp", "10.96.0.10:53"); return err }); err != nil {
 		return err
@@ -42,9 +42,9 @@ func (s site) lookUp(ctx context.Context, host int) error {
 	return err
 }
 
-// measureGaps runs f during continuous writes, requests and DNS lookups, and logs the longest gap of each. No
+// measureDowntimeDuring runs f during continuous writes, requests and DNS lookups, and logs the longest gap of each. No
 // acknowledged write may be lost.
-func (s site) measureGaps(what string, f func()) {
+func (s site) measureDowntimeDuring(what string, f func()) {
 	ctx, stop := context.WithCancel(s.Context())
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -57,10 +57,10 @@ func (s site) measureGaps(what string, f func()) {
 	for i := range down {
 		peer, err := s.Client(s.Addr(i + 1))
 		s.must(err)
-		wg.Go(func() { down[i] = outages(ctx, peer) })
+		wg.Go(func() { down[i] = recordPeerOutages(ctx, peer) })
 	}
 	wg.Go(func() {
-		writes = longestGap(ctx, func(ctx context.Context) error {
+		writes = longestGapBetweenSuccesses(ctx, func(ctx context.Context) error {
 			began := time.Now()
 			_, err := maps.Create(ctx, &v1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint(prefix, acknowledged)}}, metav1.CreateOptions{})
 			if err != nil && !apierrors.IsAlreadyExists(err) { // AlreadyExists means that an earlier attempt with an unknown outcome succeeded
@@ -75,10 +75,12 @@ func (s site) measureGaps(what string, f func()) {
 		})
 	})
 	wg.Go(func() {
-		requests = longestGap(ctx, func(ctx context.Context) error { _, err := s.getShopPage(ctx); return err })
+		requests = longestGapBetweenSuccesses(ctx, func(ctx context.Context) error { _, err := s.getShopPage(ctx); return err })
 	})
 	for i := range dnsGaps {
-		wg.Go(func() { dnsGaps[i] = longestGap(ctx, func(ctx context.Context) error { return s.lookUp(ctx, i+1) }) })
+		wg.Go(func() {
+			dnsGaps[i] = longestGapBetweenSuccesses(ctx, func(ctx context.Context) error { return s.queryClusterDNS(ctx, i+1) })
+		})
 	}
 	began := time.Now()
 	f()

@@ -15,8 +15,8 @@ type period struct{ from, to time.Time }
 
 func (p period) contains(q period) bool { return !q.from.Before(p.from) && !q.to.After(p.to) }
 
-// outages probes a peer until ctx ends. An outage lasts from the first refused connection until the peer is ready again.
-func outages(ctx context.Context, peer kubernetes.Interface) (all []period) {
+// recordPeerOutages probes a peer until ctx ends. An outage lasts from the first refused connection until the peer is ready again.
+func recordPeerOutages(ctx context.Context, peer kubernetes.Interface) (all []period) {
 	var since time.Time
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()

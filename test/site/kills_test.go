@@ -18,8 +18,8 @@ func (s site) initPID(host int) (string, error) {
 	return strings.TrimSpace(string(pid)), err
 }
 
-// awaitStage polls a peer and returns within milliseconds after the upgrade reaches the stage.
-func (s site) awaitStage(asked int, stage upgrade.Stage, role upgrade.Role) (p upgrade.Plan) {
+// awaitUpgradeStage polls a peer and returns within milliseconds after the upgrade reaches the stage.
+func (s site) awaitUpgradeStage(asked int, stage upgrade.Stage, role upgrade.Role) (p upgrade.Plan) {
 	s.Helper()
 	pid, err := s.initPID(asked)
 	s.must(err)
@@ -62,7 +62,7 @@ func (s site) killLeader() {
 	s.await("the leader is killed", func() error {
 		leader, err := s.Leader()
 		if err == nil {
-			_, err = s.tryOn(leader, nil, "systemctl kill --signal=KILL controld")
+			_, err = s.tryRunOnHost(leader, nil, "systemctl kill --signal=KILL controld")
 		}
 		return err
 	})
@@ -80,7 +80,7 @@ const awaitUnpackScript = "timeout 300 sh -c 'until [ -s /usr/bin/%s.dpkg-new ];
 // upgradeWithKills kills processes and a host in each stage of an upgrade, which must finish without intervention.
 func upgradeWithKills(s site, earlier, now string) {
 	s.runOn(1, "controld supply remove $(controld supply | grep -o '[a-z]*_[^ ]*+\\(noded\\|controld\\)_[a-z0-9]*')")
-	byHand := "apt-get update -qq; " + install + "--allow-downgrades -o Dpkg::Options::=--force-confold "
+	byHand := "apt-get update -qq; " + aptInstallCommand + "--allow-downgrades -o Dpkg::Options::=--force-confold "
 	for host := 1; host <= 4; host++ {
 		s.runOn(host, "%s noded=%s", byHand, earlier)
 		if host < 4 {
@@ -95,34 +95,34 @@ func upgradeWithKills(s site, earlier, now string) {
 	leader, kill := s.prepareLeaderKill()
 	other := leader%3 + 1
 	s.startUpgrade(other, "--drain")
-	s.awaitStage(other, upgrade.Preflight, "")
+	s.awaitUpgradeStage(other, upgrade.Preflight, "")
 	kill()
 	// Host 4 cannot complete the preflight check until the next kill is prepared.
 	leader, kill = s.prepareLeaderKill()
 	other = leader%3 + 1
 	s.runOn(4, "systemctl start noded-upkeep.path")
-	s.awaitStage(other, upgrade.Snapshot, "")
+	s.awaitUpgradeStage(other, upgrade.Snapshot, "")
 	kill()
 
-	p := s.awaitStage(other, upgrade.Install, upgrade.Peer)
+	p := s.awaitUpgradeStage(other, upgrade.Install, upgrade.Peer)
 	if strings.HasSuffix(p.Snapshot, s.Host(leader)) {
 		s.Errorf("the snapshot was over before the kill: %s", p.Snapshot)
 	}
 	first := hostNumber(p.Hosts[p.At].Name)
 	s.runOn(first, awaitUnpackScript+"; systemctl kill --signal=KILL controld-upkeep", "controld")
-	s.awaitStage(first, upgrade.Settle, upgrade.Peer)
+	s.awaitUpgradeStage(first, upgrade.Settle, upgrade.Peer)
 	s.killLeader()
 
-	s.awaitStage(first, upgrade.Drain, upgrade.Node)
+	s.awaitUpgradeStage(first, upgrade.Drain, upgrade.Node)
 	s.killLeader()
 	s.runOn(4, awaitUnpackScript, "noded")
-	s.fleet("kill", 4)
-	s.fleet("start", 4)
+	s.runFleetCommand("kill", 4)
+	s.runFleetCommand("start", 4)
 
-	s.awaitStage(first, upgrade.Done, "")
+	s.awaitUpgradeStage(first, upgrade.Done, "")
 	s.wantVersion(now)
 	s.await("the admin's cordon is all that is left", func() error {
-		if out, err := s.tryOn(1, nil, `kubectl get nodes -o 'jsonpath={.items[*].spec.taints[*].key} {.items[?(@.spec.unschedulable)].metadata.name}'`); out != "node.kubernetes.io/unschedulable "+s.Host(3) {
+		if out, err := s.tryRunOnHost(1, nil, `kubectl get nodes -o 'jsonpath={.items[*].spec.taints[*].key} {.items[?(@.spec.unschedulable)].metadata.name}'`); out != "node.kubernetes.io/unschedulable "+s.Host(3) {
 			return errors.Join(errors.New(out), err)
 		}
 		return nil
@@ -132,23 +132,23 @@ func upgradeWithKills(s site, earlier, now string) {
 	s.awaitHealthy()
 }
 
-// systemUpdates upgrades OS packages with reboots. A rebooting fleet host stays off until the test starts it, which
+// checkOSUpgradeWithReboots upgrades OS packages with reboots. A rebooting fleet host stays off until the test starts it, which
 // shows that the other hosts wait for it.
-func systemUpdates(s site) {
-	s.runOnEach([]int{2, 4}, "apt-get update -qq; %s --allow-downgrades libsite=1", install)
+func checkOSUpgradeWithReboots(s site) {
+	s.runOnEach([]int{2, 4}, "apt-get update -qq; %s --allow-downgrades libsite=1", aptInstallCommand)
 	s.startUpgrade(1, "--system")
 	for _, host := range []int{2, 4} {
 		s.awaitPowerOff(host)
-		s.awaitStage(1, upgrade.Reboot, upgrade.Node)
+		s.awaitUpgradeStage(1, upgrade.Reboot, upgrade.Node)
 		if host == 4 {
 			s.killLeader()
 		} else if v := s.runOn(4, "dpkg-query -W -f '${Version}' libsite"); v != "1" {
 			s.Errorf("the next host has %s already", v)
 		}
 		s.awaitShopVersion("first")
-		s.fleet("start", host)
+		s.runFleetCommand("start", host)
 	}
-	if p := s.awaitStage(1, upgrade.Done, ""); len(p.Hosts) != 2 {
+	if p := s.awaitUpgradeStage(1, upgrade.Done, ""); len(p.Hosts) != 2 {
 		s.Errorf("got the updated hosts %v, want two", p.Hosts)
 	}
 	s.runOnEach([]int{2, 4}, "dpkg-query -W -f '${Version}' libsite | grep -x 2")

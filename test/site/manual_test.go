@@ -16,7 +16,7 @@ func TestPages_InstallBackUpAndUpgrade(t *testing.T) {
 	s := newSite(t)
 	defer func() {
 		if !t.Failed() && os.Getenv("KEEP") == "" {
-			s.fleet("down") // The quick start boots another fleet.
+			s.runFleetCommand("down") // The quick start boots another fleet.
 		}
 	}()
 	s.step("installation", followInstallationPage)
@@ -27,21 +27,21 @@ func TestPages_InstallBackUpAndUpgrade(t *testing.T) {
 // TestPages_QuickStart runs every command of the quick start. It uses and then removes the fleet of `make up`.
 func TestPages_QuickStart(t *testing.T) {
 	page := readPage(t, "quick-start.md")
-	down := page.next(t, "make down")
+	down := page.nextCommandBlock(t, "make down")
 	defer runInSourceTree(t, down, 0)
-	runInSourceTree(t, page.next(t, "make up"), 0)
-	list := page.next(t, "k get")
-	list.script = page.next(t, "k()").script + "\n" + list.script
+	runInSourceTree(t, page.nextCommandBlock(t, "make up"), 0)
+	list := page.nextCommandBlock(t, "k get")
+	list.script = page.nextCommandBlock(t, "k()").script + "\n" + list.script
 	if out := runInSourceTree(t, list, 0); strings.Count(out, " Ready ") != 3 || strings.Count(out, " Running ") != 3 {
 		t.Errorf("got\n%s\nwant three Ready nodes and three Running pods", out)
 	}
 	for _, keyword := range []string{"curl", "noded status", "kill"} {
-		runInSourceTree(t, page.next(t, keyword), 0)
+		runInSourceTree(t, page.nextCommandBlock(t, keyword), 0)
 	}
-	if out := runInSourceTree(t, page.next(t, "controld status"), 2); !strings.Contains(out, "unreachable") {
+	if out := runInSourceTree(t, page.nextCommandBlock(t, "controld status"), 2); !strings.Contains(out, "unreachable") {
 		t.Errorf("got\n%s\nwant an unreachable peer", out)
 	}
-	runInSourceTree(t, page.next(t, "start"), 0)
+	runInSourceTree(t, page.nextCommandBlock(t, "start"), 0)
 	page.requireAllRan(t)
 }
 
@@ -69,7 +69,7 @@ func compareWithPage(t *testing.T, b commandBlock, output string) {
 // runBlock runs a block in /root of each host in turn, with the fleet's addresses. It returns the last output.
 func (s site) runBlock(b commandBlock, hosts ...int) (output string) {
 	s.Helper()
-	b = b.with("192.0.2.", s.Net+".", "amd64", s.runOn(hosts[0], "dpkg --print-architecture"))
+	b = b.withReplacements("192.0.2.", s.Net+".", "amd64", s.runOn(hosts[0], "dpkg --print-architecture"))
 	for _, host := range hosts {
 		output = s.runOn(host, "cd /root\n%s", b.script)
 		compareWithPage(s.T, b, output)
@@ -89,9 +89,9 @@ func (s site) findInOutput(output, pattern string) string {
 
 func followInstallationPage(s site) {
 	page := readPage(s.T, "air-gapped-installation.md")
-	next := func(keyword string) commandBlock { return page.next(s.T, keyword) }
+	next := func(keyword string) commandBlock { return page.nextCommandBlock(s.T, keyword) }
 	bundle := s.findInOutput(runInSourceTree(s.T, next("make bundle"), 0), `tripod-\S+\.tar`)
-	s.fleet("up", 4)
+	s.runFleetCommand("up", 4)
 	s.runOn(1, "mv %s /root", s.copyToHost(1, "../"+bundle))
 	for _, keyword := range []string{"hostname", "dpkg -s", "df "} {
 		s.runBlock(next(keyword), 1, 2, 3, 4)
@@ -102,7 +102,7 @@ func followInstallationPage(s site) {
 	printed := s.runBlock(next("controld token"), 1)
 	withToken := func(b commandBlock, role string) commandBlock {
 		token := `tripod1\.` + role + `\.\S+`
-		return b.with(s.findInOutput(b.script, token), s.findInOutput(printed, token))
+		return b.withReplacements(s.findInOutput(b.script, token), s.findInOutput(printed, token))
 	}
 	s.runOnEach([]int{2, 3, 4}, "%s", s.findInOutput(printed, `curl .*`))
 	s.runBlock(next("apt-get install"), 2, 3)
@@ -120,8 +120,8 @@ func followInstallationPage(s site) {
 // takeSnapshotFromPage runs the commands of the backup page that do not disturb the cluster, and returns the page.
 func takeSnapshotFromPage(s site) manualPage {
 	page := readPage(s.T, "backup.md")
-	s.runBlock(page.next(s.T, "snapshot save"), 2)
-	s.runBlock(page.next(s.T, "snapshot verify"), 2)
+	s.runBlock(page.nextCommandBlock(s.T, "snapshot save"), 2)
+	s.runBlock(page.nextCommandBlock(s.T, "snapshot verify"), 2)
 	return page
 }
 
@@ -129,27 +129,27 @@ func followBackupPage(s site) {
 	s.runOn(2, "kubectl create configmap before-snapshot")
 	page := takeSnapshotFromPage(s)
 	s.runOn(2, "controld snapshot save; kubectl delete configmap before-snapshot; kubectl create configmap after-snapshot")
-	name := s.findInOutput(s.runBlock(page.next(s.T, "snapshot list"), 2), `manual-\S+\.db`)
+	name := s.findInOutput(s.runBlock(page.nextCommandBlock(s.T, "snapshot list"), 2), `manual-\S+\.db`)
 
-	s.wantFailure(2, page.next(s.T, "snapshot restore").with("SNAPSHOT", name).script, "nothing was changed")
+	s.wantFailure(2, page.nextCommandBlock(s.T, "snapshot restore").withReplacements("SNAPSHOT", name).script, "nothing was changed")
 	s.runOn(2, "kubectl get configmap after-snapshot")
-	s.runBlock(page.next(s.T, "restore --yes").with("SNAPSHOT", name), 2)
+	s.runBlock(page.nextCommandBlock(s.T, "restore --yes").withReplacements("SNAPSHOT", name), 2)
 	s.awaitHealthy()
-	s.runBlock(page.next(s.T, "controld status"), 2)
+	s.runBlock(page.nextCommandBlock(s.T, "controld status"), 2)
 	s.runOn(1, "kubectl get configmap before-snapshot")
 	s.wantFailure(1, "kubectl get configmap after-snapshot", "NotFound")
 
 	s.runOn(2, "cd /root; touch s3-access s3-secret backup-key")
-	s.runBlock(page.next(s.T, "install -o"), 2)
+	s.runBlock(page.nextCommandBlock(s.T, "install -o"), 2)
 	s.runOn(2, "runuser -u controld cat /etc/controld/s3-secret")
 	page.requireAllRan(s.T)
 }
 
 func followUpgradePage(s site) {
 	page := readPage(s.T, "upgrade.md")
-	next := func(keyword string) commandBlock { return page.next(s.T, keyword) }
-	installed := s.versions()[0]
-	s.runBlock(next("supply add").with("tripod-VERSION-amd64.tar", s.copyToHost(1, "later.tar")), 1)
+	next := func(keyword string) commandBlock { return page.nextCommandBlock(s.T, keyword) }
+	installed := s.daemonVersions()[0]
+	s.runBlock(next("supply add").withReplacements("tripod-VERSION-amd64.tar", s.copyToHost(1, "later.tar")), 1)
 	s.runBlock(next("upgrade --check"), 1)
 	s.wantVersion(installed)
 	s.runBlock(next("controld upgrade"), 1)
@@ -160,18 +160,18 @@ func followUpgradePage(s site) {
 	// The worker has version 1 of a system package, and the supply has version 2.
 	s.runOn(1, "install -D -t /etc/controld/keyrings %s", s.copyToHost(1, "site-key.gpg"))
 	s.addToSupply(1, "shop.tar")
-	s.runOn(4, "apt-get update -qq; %s libsite=1", install)
+	s.runOn(4, "apt-get update -qq; %s libsite=1", aptInstallCommand)
 	script, result := next("--system").script, make(chan error, 1)
 	go func() {
-		_, err := s.tryOn(1, nil, "%s", script)
+		_, err := s.tryRunOnHost(1, nil, "%s", script)
 		result <- err
 	}()
 	s.awaitPowerOff(4)
-	s.fleet("start", 4)
+	s.runFleetCommand("start", 4)
 	s.must(<-result)
 	s.runOn(4, "dpkg-query -W -f '${Version}' libsite | grep -x 2")
 
-	s.runBlock(next("kubectl annotate").with("NODE", s.Host(4)), 1)
+	s.runBlock(next("kubectl annotate").withReplacements("NODE", s.Host(4)), 1)
 	s.awaitHealthy()
 	page.requireAllRan(s.T)
 }

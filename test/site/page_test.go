@@ -50,8 +50,8 @@ func readPage(t *testing.T, name string) manualPage {
 	return parsePage(string(markdown))
 }
 
-// next returns the first block that contains keyword and has not run yet, and marks it as run.
-func (p manualPage) next(t *testing.T, keyword string) commandBlock {
+// nextCommandBlock returns the first block that contains keyword and has not run yet, and marks it as run.
+func (p manualPage) nextCommandBlock(t *testing.T, keyword string) commandBlock {
 	t.Helper()
 	i := slices.IndexFunc(p, func(b *commandBlock) bool { return !b.ran && strings.Contains(b.script, keyword) })
 	if i < 0 {
@@ -70,8 +70,8 @@ func (p manualPage) requireAllRan(t *testing.T) {
 	}
 }
 
-// with replaces placeholders in the script. The arguments are pairs of placeholder and value.
-func (b commandBlock) with(pairs ...string) commandBlock {
+// withReplacements replaces placeholders in the script. The arguments are pairs of placeholder and value.
+func (b commandBlock) withReplacements(pairs ...string) commandBlock {
 	b.script = strings.NewReplacer(pairs...).Replace(b.script)
 	return b
 }

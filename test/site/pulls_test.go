@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	nodes    = 10
-	registry = nodes + 1
+	nodeCount    = 10
+	registryHost = nodeCount + 1
 )
 
 // buildLargeImage builds a new 200 MB image and returns the path of its archive.
@@ -39,7 +39,7 @@ func (s site) buildLargeImage() string {
 
 // linkCounters returns the megabytes that each host has sent and received.
 func (s site) linkCounters() (sent, received []int) {
-	for host := 1; host <= registry; host++ {
+	for host := 1; host <= registryHost; host++ {
 		f := strings.Fields(s.runOn(host, "cd /sys/class/net/eth0/statistics; cat tx_bytes rx_bytes"))
 		out, _ := strconv.Atoi(f[0])
 		in, _ := strconv.Atoi(f[1])
@@ -49,17 +49,17 @@ func (s site) linkCounters() (sent, received []int) {
 }
 
 func measureParallelPulls(s site) {
-	s.fleet("up", registry)
+	s.runFleetCommand("up", registryHost)
 	s.joinBareHosts(1, 5, 6, 7)
 	s.joinBareHosts(1, 8, 9, 10)
 	debs, err := filepath.Glob(filepath.Join(s.State, "registry/*.deb"))
 	s.must(err)
 	for _, deb := range debs {
-		s.copyToHost(registry, "registry/"+filepath.Base(deb))
+		s.copyToHost(registryHost, "registry/"+filepath.Base(deb))
 	}
-	s.runOn(registry, `%s /srv/*.deb; echo '{version: 0.1, storage: {filesystem: {rootdirectory: /var/lib/docker-registry}}, http: {addr: ":5000"}}' >/etc/docker/registry/config.yml
-		systemctl restart docker-registry`, install)
-	one, err := remote.NewRepository(s.Addr(registry) + ":5000/large")
+	s.runOn(registryHost, `%s /srv/*.deb; echo '{version: 0.1, storage: {filesystem: {rootdirectory: /var/lib/docker-registry}}, http: {addr: ":5000"}}' >/etc/docker/registry/config.yml
+		systemctl restart docker-registry`, aptInstallCommand)
+	one, err := remote.NewRepository(s.Addr(registryHost) + ":5000/large")
 	s.must(err)
 	one.PlainHTTP, one.Client = true, &http.Client{Transport: &http.Transport{DialContext: s.Dial}}
 	for _, to := range []*remote.Repository{one, s.repository("supply.example/large", s.pusherToken())} {
@@ -69,8 +69,8 @@ func measureParallelPulls(s site) {
 	s.awaitHealthy()
 
 	const shape = "tc qdisc replace dev %s root tbf rate 100mbit burst 256kb latency 50ms"
-	for host := 1; host <= registry; host++ {
-		s.runOn(host, shape+`; mkdir -p /etc/containerd/certs.d/registry.example; echo '[host."http://%s:5000"]' >/etc/containerd/certs.d/registry.example/hosts.toml`, "eth0", s.Addr(registry))
+	for host := 1; host <= registryHost; host++ {
+		s.runOn(host, shape+`; mkdir -p /etc/containerd/certs.d/registry.example; echo '[host."http://%s:5000"]' >/etc/containerd/certs.d/registry.example/hosts.toml`, "eth0", s.Addr(registryHost))
 		_, err := s.Cluster.Run(s.Context(), strings.Fields(fmt.Sprintf(shape, "v"+s.Host(host)))...)
 		s.must(err)
 	}
@@ -81,13 +81,13 @@ func measureParallelPulls(s site) {
 		_, err := s.Apply("default", fmt.Sprintf(`{apiVersion: apps/v1, kind: DaemonSet, metadata: {name: %s}, spec: {selector: {matchLabels: {app: %[1]s}},
 			template: {metadata: {labels: {app: %[1]s}}, spec: {containers: [{name: c, image: "%[1]s.example/large:1"}]}}}}`, from))
 		s.must(err)
-		s.runOn(1, "kubectl wait daemonset/%s --for=jsonpath='{.status.numberReady}'=%d --timeout=10m", from, nodes)
+		s.runOn(1, "kubectl wait daemonset/%s --for=jsonpath='{.status.numberReady}'=%d --timeout=10m", from, nodeCount)
 		took = append(took, time.Since(began))
 		sent, received := s.linkCounters()
 		for i := range sent {
 			sent[i], received[i] = sent[i]-sentBefore[i], received[i]-receivedBefore[i]
 		}
-		s.Logf("figure: from the %s: %s; MB by host (1-3 peers, %d the registry): sent %v, received %v", from, took[len(took)-1].Round(time.Second), registry, sent, received)
+		s.Logf("figure: from the %s: %s; MB by host (1-3 peers, %d the registry): sent %v, received %v", from, took[len(took)-1].Round(time.Second), registryHost, sent, received)
 	}
 	s.Logf("figure: the supply is %.1f times as fast", took[1].Seconds()/took[0].Seconds())
 }

@@ -63,7 +63,7 @@ func checkImagePush(s site) {
 	s.runOn(2, "controld supply keep --undo pushed:1; controld supply remove pushed:1")
 	s.runOn(2, "kubectl run absent --image=absent:1")
 	s.await("the pod's events explain how to add the missing image", func() error {
-		_, err := s.tryOn(2, nil, "kubectl describe pod absent | grep 'controld supply add'; kubectl delete pod absent")
+		_, err := s.tryRunOnHost(2, nil, "kubectl describe pod absent | grep 'controld supply add'; kubectl delete pod absent")
 		return err
 	})
 }

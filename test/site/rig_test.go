@@ -51,8 +51,8 @@ func (s site) must(err error) {
 	}
 }
 
-// tryOn runs a script on a host, with a standard input, and returns all that it printed.
-func (s site) tryOn(host int, in io.Reader, script string, args ...any) (string, error) {
+// tryRunOnHost runs a script on a host, with a standard input, and returns all that it printed.
+func (s site) tryRunOnHost(host int, in io.Reader, script string, args ...any) (string, error) {
 	ctx, cancel := context.WithTimeout(s.Context(), 3*stepTimeout)
 	defer cancel()
 	script = fmt.Sprintf(script, args...)
@@ -67,7 +67,7 @@ func (s site) tryOn(host int, in io.Reader, script string, args ...any) (string,
 
 func (s site) runOn(host int, script string, args ...any) string {
 	s.Helper()
-	out, err := s.tryOn(host, nil, script, args...)
+	out, err := s.tryRunOnHost(host, nil, script, args...)
 	s.must(err)
 	return out
 }
@@ -75,7 +75,7 @@ func (s site) runOn(host int, script string, args ...any) string {
 // wantFailure runs a script that must fail and print all the given strings.
 func (s site) wantFailure(host int, script string, words ...string) (output string) {
 	s.Helper()
-	out, err := s.tryOn(host, nil, "%s", script)
+	out, err := s.tryRunOnHost(host, nil, "%s", script)
 	if err == nil || slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(out, w) }) {
 		s.Fatalf("%s should fail with %q, and says (%v):\n%s", script, words, errors.Unwrap(err), out)
 	}
@@ -88,13 +88,13 @@ func (s site) runOnEach(hosts []int, script string, args ...any) {
 	errs := make([]error, len(hosts))
 	var wg sync.WaitGroup
 	for i, host := range hosts {
-		wg.Go(func() { _, errs[i] = s.tryOn(host, nil, script, args...) })
+		wg.Go(func() { _, errs[i] = s.tryRunOnHost(host, nil, script, args...) })
 	}
 	wg.Wait()
 	s.must(errors.Join(errs...))
 }
 
-func (s site) fleet(args ...any) {
+func (s site) runFleetCommand(args ...any) {
 	s.Helper()
 	if out, err := s.Command(s.Context(), strings.Fields(fmt.Sprintln(args...))...).CombinedOutput(); err != nil {
 		s.Fatalf("fleet %v: %v\n%s", args, err, out)
@@ -107,7 +107,7 @@ func (s site) copyToHost(host int, name string) string {
 	f, err := os.Open(filepath.Join(s.State, name))
 	s.must(err)
 	defer f.Close()
-	_, err = s.tryOn(host, f, "cat >/srv/%s", filepath.Base(name))
+	_, err = s.tryRunOnHost(host, f, "cat >/srv/%s", filepath.Base(name))
 	s.must(err)
 	return "/srv/" + filepath.Base(name)
 }
@@ -129,7 +129,7 @@ func (s site) api() *kubernetes.Clientset {
 	return k
 }
 
-const install = "apt-get install -y -qq -o Dpkg::Use-Pty=0 "
+const aptInstallCommand = "apt-get install -y -qq -o Dpkg::Use-Pty=0 "
 
 // nodeSettings are for hosts that share this machine.
 const nodeSettings = `echo '{capacity: {cpu: "2", memory: 2Gi}, evictionHard: {nodefs.available: 1Gi, imagefs.available: 1Gi}}' >/etc/noded/noded.yaml`
@@ -137,7 +137,7 @@ const nodeSettings = `echo '{capacity: {cpu: "2", memory: 2Gi}, evictionHard: {n
 // joinBareHosts installs noded on fresh hosts and joins them, using only the output of `controld token` on a peer.
 func (s site) joinBareHosts(peer int, hosts ...int) {
 	s.Helper()
-	s.runOnEach(hosts, "%s\n%s noded\n%s\nnoded join %s", s.runOn(peer, "controld token -o apt"), install, nodeSettings, s.runOn(peer, "controld token --role node -o token"))
+	s.runOnEach(hosts, "%s\n%s noded\n%s\nnoded join %s", s.runOn(peer, "controld token -o apt"), aptInstallCommand, nodeSettings, s.runOn(peer, "controld token --role node -o token"))
 }
 
 // getShopPage requests the sample application's page from outside the cluster.
@@ -160,7 +160,7 @@ func (s site) loadBalancerIP() string { return s.Net + ".200" }
 func (s site) awaitShopVersion(who string) {
 	s.Helper()
 	s.await("the shop is rolled out", func() error {
-		_, err := s.tryOn(1, nil, "kubectl -n shop rollout status deployment/shop --timeout=20s")
+		_, err := s.tryRunOnHost(1, nil, "kubectl -n shop rollout status deployment/shop --timeout=20s")
 		return err
 	})
 	s.await("the shop answers", func() error {
@@ -193,9 +193,9 @@ func (s site) shopContainerIDs() (ids []string) {
 	return ids
 }
 
-// versions returns the controld version of each peer, followed by the noded version of each node. It waits until the
+// daemonVersions returns the controld version of each peer, followed by the noded version of each node. It waits until the
 // installed binaries are the running ones.
-func (s site) versions() (all []string) {
+func (s site) daemonVersions() (all []string) {
 	s.Helper()
 	for _, d := range []struct {
 		name  string
@@ -203,7 +203,7 @@ func (s site) versions() (all []string) {
 	}{{"controld", 3}, {"noded", 4}} {
 		for host := 1; host <= d.hosts; host++ {
 			s.await(d.name+" runs as it is installed", func() error {
-				v, err := s.tryOn(host, nil, `[ /proc/$(systemctl show --value -p MainPID %[1]s)/exe -ef /usr/bin/%[1]s ]; [ -z "$(dpkg --audit)" ]; dpkg-query -W -f '${Version}' %[1]s`, d.name)
+				v, err := s.tryRunOnHost(host, nil, `[ /proc/$(systemctl show --value -p MainPID %[1]s)/exe -ef /usr/bin/%[1]s ]; [ -z "$(dpkg --audit)" ]; dpkg-query -W -f '${Version}' %[1]s`, d.name)
 				if err == nil {
 					all = append(all, v)
 				}
@@ -216,7 +216,7 @@ func (s site) versions() (all []string) {
 
 func (s site) wantVersion(version string) {
 	s.Helper()
-	if all := s.versions(); slices.ContainsFunc(all, func(v string) bool { return v != version }) {
+	if all := s.daemonVersions(); slices.ContainsFunc(all, func(v string) bool { return v != version }) {
 		s.Fatalf("got the versions %v, want %s", all, version)
 	}
 }
@@ -225,7 +225,7 @@ func (s site) awaitHealthy() {
 	s.Helper()
 	s.await("all is well", func() error {
 		for host := 1; host <= 3; host++ {
-			if _, err := s.tryOn(host, nil, "controld status"); err != nil {
+			if _, err := s.tryRunOnHost(host, nil, "controld status"); err != nil {
 				return err
 			}
 		}

@@ -19,7 +19,7 @@ func TestSite_Lifecycle(t *testing.T) {
 	s := newSite(t)
 	s.step("install from a bundle", installFromBundle)
 	s.step("a fourth host joins with one command", func(s site) {
-		s.fleet("up", 4)
+		s.runFleetCommand("up", 4)
 		s.wantFailure(4, strings.Replace(strings.TrimSuffix(s.runOn(2, "controld token -o apt"), "| sh"), "join:", "join:x", 1), "401")
 		s.joinBareHosts(2, 4)
 		s.runOn(4, `! grep -ri trusted /etc/apt/sources.list.d && [ -z "$(apt-get update -qq 2>&1)" ]`)
@@ -29,37 +29,37 @@ func TestSite_Lifecycle(t *testing.T) {
 		s.step("sizes", measureIdlePeers)
 		return
 	}
-	earlier := s.versions()[0]
+	earlier := s.daemonVersions()[0]
 	s.step("an upgrade under load", upgradeUnderLoad)
-	now := s.versions()[0]
-	s.step("application packages are for peers only", applicationsArePrivate)
+	now := s.daemonVersions()[0]
+	s.step("application packages are for peers only", checkApplicationsArePrivate)
 	s.step("the backup page's snapshot commands", func(s site) { takeSnapshotFromPage(s) })
 	s.step("a changed byte is refused", checkCorruptionRejected)
 	s.step("an image is pushed", checkImagePush)
 	s.step("a version that does not start", func(s site) { upgradeToBrokenVersion(s, now) })
 	if !testing.Short() {
 		s.step("killed in each stage", func(s site) { upgradeWithKills(s, earlier, now) })
-		s.step("updates of the system", systemUpdates)
+		s.step("updates of the system", checkOSUpgradeWithReboots)
 		s.step("a new peer, and one that is lost", checkPeerChanges)
 	}
-	s.step("an application's versions are apt's", applicationVersions)
+	s.step("an application's versions are apt's", checkApplicationUpgrades)
 }
 
 func installFromBundle(s site) {
-	s.fleet("up", 3)
+	s.runFleetCommand("up", 3)
 	began := time.Now()
 	s.runOn(1, `cd /srv; mkdir 'the stick'; tar -xf %s -C 'the stick' --strip-components=1; 'the stick/setup'
 		%s controld kubectl
 		echo 'loadBalancerAddresses: [%s-%[3]s]' >/etc/controld/controld.yaml
 		controld init --vip %s
 		controld supply add %[1]s
-		rm -r 'the stick' %[1]s`, s.copyToHost(1, "earlier.tar"), install, s.loadBalancerIP(), s.Addr(0))
-	s.runOnEach([]int{2, 3}, "%s\n%s controld kubectl\necho 'loadBalancerAddresses: [%s-%[3]s]' >/etc/controld/controld.yaml", s.runOn(1, "controld token -o apt"), install, s.loadBalancerIP())
+		rm -r 'the stick' %[1]s`, s.copyToHost(1, "earlier.tar"), aptInstallCommand, s.loadBalancerIP(), s.Addr(0))
+	s.runOnEach([]int{2, 3}, "%s\n%s controld kubectl\necho 'loadBalancerAddresses: [%s-%[3]s]' >/etc/controld/controld.yaml", s.runOn(1, "controld token -o apt"), aptInstallCommand, s.loadBalancerIP())
 	for _, host := range []int{2, 3} {
 		s.runOn(host, "controld join %s", s.runOn(1, "controld token --role peer -o token"))
 	}
 	s.must(os.WriteFile(s.Kubeconfig(), []byte(s.runOn(1, "cat /etc/controld/admin.kubeconfig")), 0o600))
-	s.runOnEach([]int{1, 2, 3}, "apt-get update -qq; %s noded\n%s\nnoded join %s", install, nodeSettings, s.runOn(1, "controld token --role node -o token"))
+	s.runOnEach([]int{1, 2, 3}, "apt-get update -qq; %s noded\n%s\nnoded join %s", aptInstallCommand, nodeSettings, s.runOn(1, "controld token --role node -o token"))
 
 	shop := s.copyToHost(1, "shop.tar")
 	// The earlier version is installed here, and older versions print the second text.
@@ -68,7 +68,7 @@ func installFromBundle(s site) {
 		s.Fatalf("adding a bundle with an untrusted key: got\n%s\nwant a match of %q", out, untrusted)
 	}
 	s.runOn(1, "install -D -t /etc/controld/keyrings %s; controld supply add %s", s.copyToHost(1, "site-key.gpg"), shop)
-	s.runOn(3, "apt-get update -qq; %s shop=1", install)
+	s.runOn(3, "apt-get update -qq; %s shop=1", aptInstallCommand)
 	s.awaitShopVersion("first")
 	took := time.Since(began)
 	if s.Logf("figure: from three bare hosts to a served application: %s", took.Round(time.Second)); took > 10*time.Minute {
@@ -77,7 +77,7 @@ func installFromBundle(s site) {
 	s.awaitHealthy()
 }
 
-func applicationsArePrivate(s site) {
+func checkApplicationsArePrivate(s site) {
 	sum := s.runOn(3, "apt-get update -qq; apt-cache show shop=1 | sed -n 's/^SHA256: //p'")
 	s.runOn(3, `[ -z "$(find /var/cache/apt/archives -name 'shop_*.deb' -perm /o=r)" ]`)
 	s.runOn(4, "apt-get update -qq; apt-cache show noded >/dev/null; [ ! -e %s ]", upkeep.PeerAuthFile)
@@ -100,16 +100,16 @@ func checkCorruptionRejected(s site) {
 	s.awaitHealthy()
 }
 
-func applicationVersions(s site) {
-	s.wantFailure(2, "apt-get update -qq; "+install+"shop=1.5", "pre-upgrade hook Job shop/check failed")
+func checkApplicationUpgrades(s site) {
+	s.wantFailure(2, "apt-get update -qq; "+aptInstallCommand+"shop=1.5", "pre-upgrade hook Job shop/check failed")
 	s.runOn(1, "controld applications | grep 'shop *failing'")
 	s.awaitShopVersion("first")
-	s.runOn(2, "%s shop", install)
+	s.runOn(2, "%s shop", aptInstallCommand)
 	s.awaitShopVersion("second")
 	s.wantFailure(1, "kubectl -n shop get job check", "NotFound") // The hook has replaced the failed Job, succeeded, and been deleted.
 	s.wantFailure(1, "kubectl -n shop get configmap sale", "NotFound")
 	s.wantFailure(1, "controld supply remove shop.example/shop:1", "is needed by")
-	s.runOn(2, "%s --allow-downgrades shop=1; kubectl -n shop get configmap sale", install)
+	s.runOn(2, "%s --allow-downgrades shop=1; kubectl -n shop get configmap sale", aptInstallCommand)
 	s.awaitShopVersion("first")
 	if out := s.runOn(2, "apt-get remove -y -qq shop"); !strings.Contains(out, "keeps running") {
 		s.Errorf("while another peer has it: %s", out)
@@ -119,7 +119,7 @@ func applicationVersions(s site) {
 
 	// Add a manifest file manually. It contains a custom resource and its CRD.
 	const file = "/var/lib/controld/applications/notes.yaml"
-	_, err := s.tryOn(1, strings.NewReader(`{apiVersion: notes.example/v1, kind: Note, metadata: {name: a}}
+	_, err := s.tryRunOnHost(1, strings.NewReader(`{apiVersion: notes.example/v1, kind: Note, metadata: {name: a}}
 ---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -128,7 +128,7 @@ spec: {group: notes.example, scope: Namespaced, names: {plural: notes, kind: Not
 `), "cat >"+file)
 	s.must(err)
 	until := func(script string) {
-		s.await(script, func() error { _, err := s.tryOn(1, nil, "%s", script); return err })
+		s.await(script, func() error { _, err := s.tryRunOnHost(1, nil, "%s", script); return err })
 	}
 	until("controld applications | grep 'notes *applied'; kubectl get note a")
 	s.wantFailure(1, "mkdir /srv/notes; cp "+file+" /srv/notes/manifests.yaml; controld applications install notes /srv/notes", "was not installed by a package")
@@ -149,9 +149,9 @@ spec: {group: notes.example, scope: Namespaced, names: {plural: notes, kind: Not
 // checkPeerChanges checks that a new peer replicates the supply automatically, and that hosts can still download when
 // another peer is down.
 func checkPeerChanges(s site) {
-	s.runOn(4, "%s controld; controld join %s", install, s.runOn(1, "controld token --role peer -o token"))
+	s.runOn(4, "%s controld; controld join %s", aptInstallCommand, s.runOn(1, "controld token --role peer -o token"))
 	s.await("the new peer has the supply, and hosts know it", func() error {
-		_, err := s.tryOn(1, nil, `controld supply | grep '^%s .* 0$'; grep %s /etc/apt/tripod-supply/mirrors; grep %[2]s /etc/containerd/certs.d/_default/hosts.toml`, s.Host(4), s.Addr(4))
+		_, err := s.tryRunOnHost(1, nil, `controld supply | grep '^%s .* 0$'; grep %s /etc/apt/tripod-supply/mirrors; grep %[2]s /etc/containerd/certs.d/_default/hosts.toml`, s.Host(4), s.Addr(4))
 		return err
 	})
 	s.runOn(1, "systemctl stop controld; apt-get update -qq; cd /tmp; apt-get download -qq kubectl")

@@ -76,8 +76,8 @@ func measureIdlePeers(s site) {
 		spent, _ = strconv.ParseFloat(f[1], 64)
 		return memory, spent
 	}
-	all := nodes
-	for _, want := range []int{nodes, 100, 250} { // the default pod CIDR has room for 256 nodes
+	all := nodeCount
+	for _, want := range []int{nodeCount, 100, 250} { // the default pod CIDR has room for 256 nodes
 		var g errgroup.Group
 		for g.SetLimit(4); all < want; all++ {
 			n := all
@@ -93,7 +93,7 @@ func measureIdlePeers(s site) {
 		time.Sleep(rest)
 		leaderMemory, leaderSpent := read(leader)
 		followerMemory, followerSpent := read(leader%3 + 1)
-		s.Logf("figure: %d nodes, %d pods: leader %.0f MiB, %.1f %% of a processor; follower %.0f MiB, %.1f %%", all, (all-nodes)*podsPerNode,
+		s.Logf("figure: %d nodes, %d pods: leader %.0f MiB, %.1f %% of a processor; follower %.0f MiB, %.1f %%", all, (all-nodeCount)*podsPerNode,
 			leaderMemory, (leaderSpent-leaderBefore)/rest.Seconds(), followerMemory, (followerSpent-followerBefore)/rest.Seconds())
 	}
 }

@@ -7,7 +7,7 @@ import (
 )
 
 func upgradeUnderLoad(s site) {
-	earlier := s.versions()[0]
+	earlier := s.daemonVersions()[0]
 	if out := s.runOn(2, "controld upgrade"); !strings.Contains(out, "nothing to do") {
 		s.Errorf("without a newer version: %s", out)
 	}
@@ -21,8 +21,8 @@ func upgradeUnderLoad(s site) {
 	s.wantVersion(earlier)
 
 	containers := s.shopContainerIDs()
-	s.measureGaps("an upgrade of three peers and four nodes", func() { s.Log(s.runOn(2, "controld upgrade")) })
-	now := s.versions()[0]
+	s.measureDowntimeDuring("an upgrade of three peers and four nodes", func() { s.Log(s.runOn(2, "controld upgrade")) })
+	now := s.daemonVersions()[0]
 	if s.wantVersion(now); now == earlier || !slices.Equal(containers, s.shopContainerIDs()) {
 		s.Errorf("%s after %s; the containers were %v, and are %v", now, earlier, containers, s.shopContainerIDs())
 	}
@@ -41,10 +41,10 @@ func upgradeToBrokenVersion(s site, now string) {
 		return
 	}
 	s.addToSupply(1, "broken-noded.tar")
-	s.measureGaps("an upgrade whose noded does not start, and back", func() {
+	s.measureDowntimeDuring("an upgrade whose noded does not start, and back", func() {
 		s.wantFailure(1, "controld upgrade", "after 3 of 7 steps", "node "+s.Host(1), "this version cannot start", "was rolled back")
 		broken := now + "+noded"
-		if got := s.versions(); !slices.Equal(got, []string{broken, broken, broken, now, now, now, now}) {
+		if got := s.daemonVersions(); !slices.Equal(got, []string{broken, broken, broken, now, now, now, now}) {
 			s.Errorf("the hosts have %v", got)
 		}
 		s.runOn(4, "! grep -F ' upgrade noded:%s %s' /var/log/dpkg.log", s.runOn(4, "dpkg --print-architecture"), now)
@@ -53,7 +53,7 @@ func upgradeToBrokenVersion(s site, now string) {
 	})
 	s.wantVersion(now)
 	s.await("a new host would get the cluster's version", func() error {
-		_, err := s.tryOn(4, nil, "apt-get update -qq; apt-cache policy controld | grep -Fx '  Candidate: %s'", now)
+		_, err := s.tryRunOnHost(4, nil, "apt-get update -qq; apt-cache policy controld | grep -Fx '  Candidate: %s'", now)
 		return err
 	})
 	s.awaitHealthy()

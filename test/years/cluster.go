@@ -190,7 +190,7 @@ type podList struct {
 
 type condition struct{ Type, Status, Reason, Message string }
 
-func ready(all []condition) error {
+func checkReadyCondition(all []condition) error {
 	for _, c := range all {
 		if c.Type == "Ready" && c.Status == "True" {
 			return nil
@@ -208,7 +208,7 @@ func (c *cluster) findPod() error {
 		return fmt.Errorf("%d pods", len(pods.Items))
 	}
 	p := pods.Items[0]
-	if err := ready(p.Status.Conditions); err != nil {
+	if err := checkReadyCondition(p.Status.Conditions); err != nil {
 		return err
 	}
 	id := p.Status.ContainerStatuses[0].ContainerID
@@ -263,7 +263,7 @@ func (c *cluster) nodeReady() error {
 	if err := c.get("/api/v1/nodes/"+c.node, &n); err != nil {
 		return err
 	}
-	if err := ready(n.Status.Conditions); err != nil {
+	if err := checkReadyCondition(n.Status.Conditions); err != nil {
 		return err
 	}
 	var lease struct{ Spec struct{ RenewTime time.Time } }

@@ -72,7 +72,7 @@ func drawChart(r results) (string, error) {
 	text(margin, 52, "start", "note", subtitle)
 	text(float64(width-margin), headHeight-10, "end", "note", figuresHeading)
 	text(x(1), headHeight-10, "middle", "note", "equal")
-	for _, tick := range ticks(lowest, highest) {
+	for _, tick := range axisTicks(lowest, highest) {
 		// Grid lines would cross the labels of the bars, so only the line at 1 has the full height.
 		class, top := "grid", bottom
 		if tick == 1 {
@@ -110,8 +110,8 @@ func figuresLabel(f result) string {
 
 func textWidth(s string) int { return charWidth * utf8.RuneCountInString(s) }
 
-// ticks returns round values from lowest to highest. A wide range gets only the powers of ten.
-func ticks(lowest, highest float64) []float64 {
+// axisTicks returns round values from lowest to highest. A wide range gets only the powers of ten.
+func axisTicks(lowest, highest float64) []float64 {
 	steps := []float64{1, 2, 3, 5}
 	if highest/lowest > 30 {
 		steps = steps[:1]

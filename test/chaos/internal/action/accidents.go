@@ -27,9 +27,9 @@ func (r *Runner) powerOn(ctx context.Context, step schedule.Step) error {
 	return nil
 }
 
-// partition pulls the host's cable, or drops its IP packets from or to the other hosts and their pods. ARP and
+// partitionHost pulls the host's cable, or drops its IP packets from or to the other hosts and their pods. ARP and
 // clients on the switch still pass such a filter.
-func (r *Runner) partition(ctx context.Context, step schedule.Step) error {
+func (r *Runner) partitionHost(ctx context.Context, step schedule.Step) error {
 	if step.Argument == "cable" {
 		return r.testbed.Cut(ctx, step.Host)
 	}
@@ -70,18 +70,18 @@ func (r *Runner) resumeDaemon(ctx context.Context, step schedule.Step) error {
 	return r.signalDaemon(ctx, step, "CONT")
 }
 
-const fillerFile = testbed.StateDir + "/chaos-filler"
+const diskFillerPath = testbed.StateDir + "/chaos-filler"
 
 // fillDisk allocates all free blocks of the peer's state file system. The blocks are not written, so its sparse image
 // does not grow.
 func (r *Runner) fillDisk(ctx context.Context, step schedule.Step) error {
 	return r.testbed.RetryShell(ctx, step.Host, fmt.Sprintf(`mountpoint -q %[1]s
 fallocate -l 5G %[2]s || true
-[ "$(stat -f -c %%a %[1]s)" -lt 16 ]`, testbed.StateDir, fillerFile))
+[ "$(stat -f -c %%a %[1]s)" -lt 16 ]`, testbed.StateDir, diskFillerPath))
 }
 
 func (r *Runner) freeDisk(ctx context.Context, step schedule.Step) error {
-	return r.testbed.Shell(ctx, step.Host, "rm "+fillerFile)
+	return r.testbed.Shell(ctx, step.Host, "rm "+diskFillerPath)
 }
 
 func (r *Runner) loseSecondLink(ctx context.Context, step schedule.Step) error {

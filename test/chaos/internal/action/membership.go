@@ -22,7 +22,7 @@ func (r *Runner) removeMember(ctx context.Context, step schedule.Step) error {
 	if err := r.testbed.AwaitPeers(ctx); err != nil {
 		return err
 	}
-	if err := r.runRemoval(ctx, r.remainingPeer(step), step.Host, "controld member remove "+r.testbed.Host(step.Host)); err != nil {
+	if err := r.runMemberRemovalCommand(ctx, r.remainingPeer(step), step.Host, "controld member remove "+r.testbed.Host(step.Host)); err != nil {
 		return err
 	}
 	return r.resetDaemon(ctx, step.Host, "controld")
@@ -59,27 +59,27 @@ func (r *Runner) replaceMember(ctx context.Context, staying, oldHost, newHost in
 	joined := make(chan error, 1)
 	// A join asks one peer until it is complete, so that must not be the peer that is being removed.
 	go func() { joined <- r.testbed.Join(ctx, newHost, "controld", staying) }()
-	err := r.runRemoval(ctx, staying, oldHost, "controld member replace "+r.testbed.Host(oldHost)+" --with "+r.testbed.Host(newHost))
+	err := r.runMemberRemovalCommand(ctx, staying, oldHost, "controld member replace "+r.testbed.Host(oldHost)+" --with "+r.testbed.Host(newHost))
 	if err := errors.Join(err, <-joined); err != nil {
 		return err
 	}
 	return r.resetDaemon(ctx, oldHost, "controld")
 }
 
-// runRemoval runs a command that removes the member oldHost. No accident hits a peer meanwhile, so nothing excuses a
+// runMemberRemovalCommand runs a command that removes the member oldHost. No accident hits a peer meanwhile, so nothing excuses a
 // command that removes the member and then fails.
-func (r *Runner) runRemoval(ctx context.Context, staying, oldHost int, command string) error {
+func (r *Runner) runMemberRemovalCommand(ctx context.Context, staying, oldHost int, command string) error {
 	return testbed.RetryCommand(ctx, func(ctx context.Context) error {
 		err := r.testbed.Shell(ctx, staying, command)
-		if err != nil && r.isRemoved(ctx, staying, oldHost) {
+		if err != nil && r.isMemberRemoved(ctx, staying, oldHost) {
 			return fmt.Errorf("%w, because the command failed although it removed the member: %w", testbed.ErrFinal, err)
 		}
 		return err
 	})
 }
 
-// isRemoved reports whether a peer answers with a list of members that lacks the host.
-func (r *Runner) isRemoved(ctx context.Context, peer, host int) bool {
+// isMemberRemoved reports whether a peer answers with a list of members that lacks the host.
+func (r *Runner) isMemberRemoved(ctx context.Context, peer, host int) bool {
 	type member struct{ Name string }
 	var members []member
 	out, err := r.testbed.Sh(ctx, peer, "timeout 20 controld member list -o json")

@@ -20,7 +20,7 @@ type snapshotFile struct {
 	taken history.Interval
 }
 
-func (r *Runner) snapshot(ctx context.Context, step schedule.Step) error {
+func (r *Runner) takeSnapshot(ctx context.Context, step schedule.Step) error {
 	return testbed.RetryCommand(ctx, func(ctx context.Context) error {
 		began := time.Now()
 		if err := r.testbed.Shell(ctx, step.Host, "rm -f "+snapshotPath+"; controld snapshot save "+snapshotPath); err != nil {
@@ -31,8 +31,8 @@ func (r *Runner) snapshot(ctx context.Context, step schedule.Step) error {
 	})
 }
 
-// restore restores the latest snapshot on the peer that has saved it, and waits until the other peers follow.
-func (r *Runner) restore(ctx context.Context, _ schedule.Step) error {
+// restoreSnapshot restores the latest snapshot on the peer that has saved it, and waits until the other peers follow.
+func (r *Runner) restoreSnapshot(ctx context.Context, _ schedule.Step) error {
 	if err := r.testbed.AwaitPeers(ctx); err != nil {
 		return err
 	}

@@ -35,14 +35,14 @@ func TestRestore_IsRepeatedOnlyIfItChangedNothing(t *testing.T) {
 		"controld did not start":                    "controld did not start",
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			expectError(t, failure, newRunnerWithSnapshot(errors.New(failure)).restore(t.Context(), schedule.Step{}), want)
+			expectError(t, failure, newRunnerWithSnapshot(errors.New(failure)).restoreSnapshot(t.Context(), schedule.Step{}), want)
 		})
 	}
 }
 
 func TestRestore_AuditsEachPeerOnceItHasRestoredData(t *testing.T) {
 	r := newRunnerWithSnapshot(nil)
-	expectError(t, "restore", r.restore(t.Context(), schedule.Step{}), "")
+	expectError(t, "restore", r.restoreSnapshot(t.Context(), schedule.Step{}), "")
 	r.recorder.With(func(h *history.History) {
 		got, followed := 0, h.Restores[0].Followed
 		for _, audit := range h.WriteAudits {

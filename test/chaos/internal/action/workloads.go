@@ -18,7 +18,7 @@ import (
 
 var workloadPathsByName = map[string]string{"web": testbed.AppsPath + "/deployments/web", "ledger": testbed.AppsPath + "/statefulsets/ledger"}
 
-func (r *Runner) rollout(ctx context.Context, step schedule.Step) error {
+func (r *Runner) restartWorkload(ctx context.Context, step schedule.Step) error {
 	return r.testbed.RetryPatch(ctx, workloadPathsByName[step.Argument],
 		fmt.Sprintf(`{"spec": {"template": {"metadata": {"annotations": {"restarted": "%d"}}}}}`, time.Now().UnixNano()))
 }

@@ -17,17 +17,17 @@ type Violation struct {
 	Detail    string
 }
 
-func violation(at time.Time, format string, args ...any) Violation {
+func newViolation(at time.Time, format string, args ...any) Violation {
 	return Violation{At: at, Detail: fmt.Sprintf(format, args...)}
 }
 
-type checker func(*history.History) []Violation
+type invariantChecker func(*history.History) []Violation
 
 // invariants lists every invariant. The always checker must pass at any time. The settled checker looks at the latest
 // observations, and must pass eventually after the last step.
 var invariants = []struct {
 	name            string
-	always, settled checker
+	always, settled invariantChecker
 }{
 	{name: "acknowledged-writes", always: lostWrites},
 	{name: "complete-restore", always: incompleteRestores},
@@ -56,7 +56,7 @@ func Always(h *history.History) []Violation {
 	return all
 }
 
-// Settled returns what the latest observations lack of a settled cluster.
+// Settled returns the ways in which the latest observations differ from those of a converged cluster.
 func Settled(h *history.History) []Violation {
 	var all []Violation
 	for _, invariant := range invariants {
@@ -65,7 +65,7 @@ func Settled(h *history.History) []Violation {
 	return all
 }
 
-func runChecker(name string, c checker, h *history.History) []Violation {
+func runChecker(name string, c invariantChecker, h *history.History) []Violation {
 	if c == nil {
 		return nil
 	}

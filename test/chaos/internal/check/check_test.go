@@ -8,10 +8,10 @@ import (
 	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
 )
 
-func at(second int) time.Time { return time.Unix(1e9+int64(second), 0) }
+func timeAtSecond(second int) time.Time { return time.Unix(1e9+int64(second), 0) }
 
 func secondsInterval(began, ended int) history.Interval {
-	return history.Interval{Began: at(began), Ended: at(ended)}
+	return history.Interval{Began: timeAtSecond(began), Ended: timeAtSecond(ended)}
 }
 
 // sampleRestores ran from second 200 to 210, with a snapshot taken from second 100 to 102.
@@ -62,7 +62,7 @@ func TestAcknowledgedWrites_LossAllowedOnlyAfterRestore(t *testing.T) {
 func recordsFromPattern(writers string) (list []history.Record) {
 	for i, writer := range writers {
 		if writer != ' ' {
-			list = append(list, history.Record{At: at(i), Writer: string(writer), Number: i})
+			list = append(list, history.Record{At: timeAtSecond(i), Writer: string(writer), Number: i})
 		}
 	}
 	return list
@@ -114,8 +114,8 @@ func TestRunOnce_RerunAllowedOnlyIfPodRestoredUnscheduled(t *testing.T) {
 			Restores:   sampleRestores,
 			APISamples: []history.APISample{{Interval: secondsInterval(95, 96), Pods: []history.Pod{{UID: "p", Node: c.node}}}},
 			Logs: map[int]history.WorkloadLog{
-				1: {Runs: []history.Run{{At: at(c.first), PodUID: "p", JobUID: "j"}}},
-				2: {Runs: []history.Run{{At: at(c.second), PodUID: c.pod, JobUID: c.job}}},
+				1: {Runs: []history.Run{{At: timeAtSecond(c.first), PodUID: "p", JobUID: "j"}}},
+				2: {Runs: []history.Run{{At: timeAtSecond(c.second), PodUID: c.pod, JobUID: c.job}}},
 			},
 		}
 		expectViolation(t, c.name, Always(h), "run-once", c.want)
@@ -132,13 +132,13 @@ func TestNoUnrequestedDeletion_NeedsARequestOrARestore(t *testing.T) {
 	}{
 		{"kept", 10, "1", nil, ""},
 		{"replaced", 10, "2", nil, "Node/a (UID 1)"},
-		{"requested", 10, "2", []history.Deletion{{At: at(195), Key: "Node/a"}}, ""},
-		{"another object was requested", 10, "2", []history.Deletion{{At: at(195), Key: "Node/b"}}, "Node/a"},
-		{"its predecessor was requested", 10, "2", []history.Deletion{{At: at(5), Key: "Node/a"}}, "Node/a"},
+		{"requested", 10, "2", []history.Deletion{{At: timeAtSecond(195), Key: "Node/a"}}, ""},
+		{"another object was requested", 10, "2", []history.Deletion{{At: timeAtSecond(195), Key: "Node/b"}}, "Node/a"},
+		{"its predecessor was requested", 10, "2", []history.Deletion{{At: timeAtSecond(5), Key: "Node/a"}}, "Node/a"},
 		{"created after the snapshot", 150, "2", nil, ""},
 	} {
 		h := &history.History{Restores: sampleRestores, Deletions: c.deletions, APISamples: []history.APISample{
-			{Interval: secondsInterval(190, 191), Protected: []history.Object{{Key: "Node/a", UID: "1", Created: at(c.created)}}},
+			{Interval: secondsInterval(190, 191), Protected: []history.Object{{Key: "Node/a", UID: "1", Created: timeAtSecond(c.created)}}},
 			{Interval: secondsInterval(220, 221), Protected: []history.Object{{Key: "Node/a", UID: c.uidAfter}}},
 		}}
 		expectViolation(t, c.name, Always(h), "no-unrequested-deletion", c.want)
@@ -261,7 +261,7 @@ func TestTruthfulStatus_DetectsExitZeroInALongOutage(t *testing.T) {
 
 func TestTruthfulStatus_IgnoresAClientThatStalled(t *testing.T) {
 	h := &history.History{Probes: probesFromPattern("xxxxxxxxx."), Statuses: []history.Status{{Interval: secondsInterval(75, 76), Host: 2}}}
-	h.Probes["the API"][3].Ended = at(39)
+	h.Probes["the API"][3].Ended = timeAtSecond(39)
 	expectViolation(t, "a probe ended 18 s after the previous one", Always(h), "truthful-status", "")
 }
 
@@ -294,7 +294,7 @@ func TestWorkloadsRan_DetectsMissingObservations(t *testing.T) {
 	expectViolation(t, "no connection passed", Settled(h), "workloads-ran", "no allowed connections")
 }
 
-func TestVolumeGrowth_FollowsTheRequest(t *testing.T) {
+func TestVolumeGrowth_FileSystemMustReachRequestedSize(t *testing.T) {
 	for _, c := range []struct {
 		name                  string
 		requested, fileSystem int64
@@ -314,25 +314,25 @@ func TestVolumeGrowth_FollowsTheRequest(t *testing.T) {
 
 func TestRunOnce_RerunAllowedOnlyForJobsInSnapshot(t *testing.T) {
 	for created, want := range map[int]string{99: "", 105: "pod p ran"} {
-		h := &history.History{Restores: sampleRestores, Jobs: map[string]time.Time{"j": at(created)}, Logs: map[int]history.WorkloadLog{
-			1: {Runs: []history.Run{{At: at(110), PodUID: "p", JobUID: "j"}, {At: at(220), PodUID: "p", JobUID: "j"}}},
+		h := &history.History{Restores: sampleRestores, Jobs: map[string]time.Time{"j": timeAtSecond(created)}, Logs: map[int]history.WorkloadLog{
+			1: {Runs: []history.Run{{At: timeAtSecond(110), PodUID: "p", JobUID: "j"}, {At: timeAtSecond(220), PodUID: "p", JobUID: "j"}}},
 		}}
-		expectViolation(t, "created at "+formatTimeOfDay(at(created)), Always(h), "run-once", want)
+		expectViolation(t, "created at "+formatTimeOfDay(timeAtSecond(created)), Always(h), "run-once", want)
 	}
 }
 
 func TestPodTraffic_NeedsRecentAttemptsFromEveryHost(t *testing.T) {
-	working := history.WorkloadLog{ReadAt: at(100), Connections: []history.Connection{{At: at(95), Passed: true}, {At: at(96), Forbidden: true}}}
+	working := history.WorkloadLog{ReadAt: timeAtSecond(100), Connections: []history.Connection{{At: timeAtSecond(95), Passed: true}, {At: timeAtSecond(96), Forbidden: true}}}
 	for name, c := range map[string]struct {
 		connections []history.Connection
 		want        string
 	}{
 		"working":              {working.Connections, ""},
-		"failing since":        {[]history.Connection{{At: at(90), Passed: true}, {At: at(95)}, {At: at(96), Forbidden: true}}, "host 2 does not reach"},
-		"passed long ago":      {[]history.Connection{{At: at(10), Passed: true}, {At: at(96), Forbidden: true}}, "host 2 does not reach"},
-		"no forbidden attempt": {[]history.Connection{{At: at(95), Passed: true}}, "host 2 does not try"},
+		"failing since":        {[]history.Connection{{At: timeAtSecond(90), Passed: true}, {At: timeAtSecond(95)}, {At: timeAtSecond(96), Forbidden: true}}, "host 2 does not reach"},
+		"passed long ago":      {[]history.Connection{{At: timeAtSecond(10), Passed: true}, {At: timeAtSecond(96), Forbidden: true}}, "host 2 does not reach"},
+		"no forbidden attempt": {[]history.Connection{{At: timeAtSecond(95), Passed: true}}, "host 2 does not try"},
 	} {
-		h := &history.History{Logs: map[int]history.WorkloadLog{1: working, 2: {ReadAt: at(100), Connections: c.connections}}}
+		h := &history.History{Logs: map[int]history.WorkloadLog{1: working, 2: {ReadAt: timeAtSecond(100), Connections: c.connections}}}
 		expectViolation(t, name, Settled(h), "pod-traffic", c.want)
 	}
 }
@@ -347,12 +347,12 @@ func TestRestore_LaterLossOfSurvivingDataIsViolation(t *testing.T) {
 			Writes:      []history.Write{{Interval: secondsInterval(150, 151), Number: 7}},
 			WriteAudits: []history.WriteAudit{{Interval: secondsInterval(c.seen, c.seen+1), Numbers: []int{7}}, {Interval: secondsInterval(300, 301)}},
 			APISamples: []history.APISample{
-				{Interval: secondsInterval(c.seen, c.seen+1), Protected: []history.Object{{Key: "Node/a", UID: "1", Created: at(150)}}},
+				{Interval: secondsInterval(c.seen, c.seen+1), Protected: []history.Object{{Key: "Node/a", UID: "1", Created: timeAtSecond(150)}}},
 				{Interval: secondsInterval(300, 301)},
 			},
 		}
-		expectViolation(t, "last seen at "+formatTimeOfDay(at(c.seen)), Always(h), "acknowledged-writes", c.write)
-		expectViolation(t, "last seen at "+formatTimeOfDay(at(c.seen)), Always(h), "no-unrequested-deletion", c.object)
+		expectViolation(t, "last seen at "+formatTimeOfDay(timeAtSecond(c.seen)), Always(h), "acknowledged-writes", c.write)
+		expectViolation(t, "last seen at "+formatTimeOfDay(timeAtSecond(c.seen)), Always(h), "no-unrequested-deletion", c.object)
 	}
 }
 

@@ -18,7 +18,7 @@ func unrequestedDeletions(h *history.History) (found []Violation) {
 					!deletionUndoneByRestore(h, d, h.APISamples[i-1])
 			})
 			if !present && !requested && !possiblyUndoneByRestore(h, oneSecondInterval(object.Created), h.APISamples[i-1].Began, sample.Ended) {
-				found = append(found, violation(sample.Ended, "%s (UID %s) was deleted", object.Key, object.UID))
+				found = append(found, newViolation(sample.Ended, "%s (UID %s) was deleted", object.Key, object.UID))
 			}
 		}
 	}

@@ -29,13 +29,13 @@ func persistentOrphans(h *history.History) (found []Violation) {
 				elapsed = 0
 			}
 			newAges := map[history.Resource]time.Duration{}
-			for _, r := range orphans(sample, h.APISamples[next]) {
+			for _, r := range orphanedHostResources(sample, h.APISamples[next]) {
 				age, known := ages[r]
 				if known {
 					age += elapsed
 				}
 				if age >= maxOrphanAge && ages[r] < maxOrphanAge {
-					found = append(found, violation(sample.Ended, "host %d has had a %s of %s for %v, which the API does not know", host, r.Kind, r.Owner, maxOrphanAge))
+					found = append(found, newViolation(sample.Ended, "host %d has had a %s of %s for %v, which the API does not know", host, r.Kind, r.Owner, maxOrphanAge))
 				}
 				newAges[r] = age
 			}
@@ -52,13 +52,13 @@ func currentOrphans(h *history.History) (found []Violation) {
 	}
 	for host, samples := range h.HostSamples {
 		sample := samples[len(samples)-1]
-		for _, r := range orphans(sample, h.APISamples[len(h.APISamples)-1]) {
-			found = append(found, violation(sample.Ended, "host %d has a %s of %s, which the API does not know", host, r.Kind, r.Owner))
+		for _, r := range orphanedHostResources(sample, h.APISamples[len(h.APISamples)-1]) {
+			found = append(found, newViolation(sample.Ended, "host %d has a %s of %s, which the API does not know", host, r.Kind, r.Owner))
 		}
 	}
 	return found
 }
 
-func orphans(sample history.HostSample, api history.APISample) []history.Resource {
+func orphanedHostResources(sample history.HostSample, api history.APISample) []history.Resource {
 	return slices.DeleteFunc(slices.Clone(sample.Resources), func(r history.Resource) bool { return slices.Contains(api.Owners, r.Owner) })
 }

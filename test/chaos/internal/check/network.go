@@ -14,7 +14,7 @@ func forbiddenConnections(h *history.History) (found []Violation) {
 	for host, log := range h.Logs {
 		for _, connection := range log.Connections {
 			if connection.Forbidden && connection.Passed {
-				found = append(found, violation(connection.At, "a pod on host %d reached the forbidden port", host))
+				found = append(found, newViolation(connection.At, "a pod on host %d reached the forbidden port", host))
 			}
 		}
 	}
@@ -36,10 +36,10 @@ func missingPodTraffic(h *history.History) (found []Violation) {
 			}
 		}
 		if !allowed.Passed || log.ReadAt.Sub(allowed.At) > maxConnectionAttemptAge {
-			found = append(found, violation(log.ReadAt, "the client pod on host %d does not reach the allowed port", host))
+			found = append(found, newViolation(log.ReadAt, "the client pod on host %d does not reach the allowed port", host))
 		}
 		if log.ReadAt.Sub(forbidden.At) > maxConnectionAttemptAge {
-			found = append(found, violation(log.ReadAt, "the client pod on host %d does not try the forbidden port", host))
+			found = append(found, newViolation(log.ReadAt, "the client pod on host %d does not try the forbidden port", host))
 		}
 	}
 	return found
@@ -55,7 +55,7 @@ func persistentDuplicateARPResponders(h *history.History) (found []Violation) {
 				conditions = []string{address}
 			}
 			if len(duplicated.observe(sample.Ended, conditions)) > 0 {
-				found = append(found, violation(sample.Ended, "several hosts have answered for %s for %v, now %v", address, maxDuplicateARPDuration, sample.Responders))
+				found = append(found, newViolation(sample.Ended, "several hosts have answered for %s for %v, now %v", address, maxDuplicateARPDuration, sample.Responders))
 			}
 		}
 	}
@@ -66,7 +66,7 @@ func persistentDuplicateARPResponders(h *history.History) (found []Violation) {
 func addressesWithoutSingleARPResponder(h *history.History) (found []Violation) {
 	for address, samples := range h.ARPSamples {
 		if sample := samples[len(samples)-1]; len(sample.Responders) != 1 {
-			found = append(found, violation(sample.Ended, "%d hosts answer for %s: %v", len(sample.Responders), address, sample.Responders))
+			found = append(found, newViolation(sample.Ended, "%d hosts answer for %s: %v", len(sample.Responders), address, sample.Responders))
 		}
 	}
 	return found

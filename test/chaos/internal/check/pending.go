@@ -15,7 +15,7 @@ func podsPendingTooLong(h *history.History) (found []Violation) {
 	pending := sustainedConditionTracker[history.Pod]{limit: maxPendingDuration}
 	for _, sample := range h.APISamples {
 		for _, pod := range pending.observe(sample.Ended, schedulablePods(sample)) {
-			found = append(found, violation(sample.Ended, "pod %s has fitted a node for %v and is not scheduled", pod.Name, maxPendingDuration))
+			found = append(found, newViolation(sample.Ended, "pod %s has fitted a node for %v and is not scheduled", pod.Name, maxPendingDuration))
 		}
 	}
 	return found
@@ -28,7 +28,7 @@ func currentPendingPods(h *history.History) (found []Violation) {
 	}
 	sample := h.APISamples[len(h.APISamples)-1]
 	for _, pod := range schedulablePods(sample) {
-		found = append(found, violation(sample.Ended, "pod %s fits a node and is not scheduled", pod.Name))
+		found = append(found, newViolation(sample.Ended, "pod %s fits a node and is not scheduled", pod.Name))
 	}
 	return found
 }

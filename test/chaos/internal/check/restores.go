@@ -51,10 +51,10 @@ func compareAudit(audit history.WriteAudit, restore history.Restore, kept, undon
 		present[number] = true
 	}
 	if i := slices.IndexFunc(kept, func(w history.Write) bool { return !present[w.Number] }); i >= 0 {
-		found = append(found, violation(audit.Ended, "write %d is older than the snapshot, and is missing after the restore at %s", kept[i].Number, formatTimeOfDay(restore.Began)))
+		found = append(found, newViolation(audit.Ended, "write %d is older than the snapshot, and is missing after the restore at %s", kept[i].Number, formatTimeOfDay(restore.Began)))
 	}
 	if i := slices.IndexFunc(undone, func(w history.Write) bool { return present[w.Number] }); i >= 0 {
-		found = append(found, violation(audit.Ended, "write %d is newer than the snapshot, and still exists after the restore at %s", undone[i].Number, formatTimeOfDay(restore.Began)))
+		found = append(found, newViolation(audit.Ended, "write %d is newer than the snapshot, and still exists after the restore at %s", undone[i].Number, formatTimeOfDay(restore.Began)))
 	}
 	return found
 }

@@ -8,8 +8,8 @@ import (
 
 func TestCompleteRestore_NeedsExactlyTheWritesOfTheSnapshot(t *testing.T) {
 	restores := []history.Restore{
-		{Snapshot: secondsInterval(100, 102), Interval: secondsInterval(200, 210), Followed: at(215)},
-		{Snapshot: secondsInterval(300, 302), Interval: secondsInterval(400, 410), Followed: at(415)},
+		{Snapshot: secondsInterval(100, 102), Interval: secondsInterval(200, 210), Followed: timeAtSecond(215)},
+		{Snapshot: secondsInterval(300, 302), Interval: secondsInterval(400, 410), Followed: timeAtSecond(415)},
 		{Snapshot: secondsInterval(300, 302), Interval: secondsInterval(500, 510)},
 	}
 	for _, c := range []struct {
@@ -53,10 +53,10 @@ func TestNoUnrequestedDeletion_IgnoresARequestThatARestoreUndid(t *testing.T) {
 		"after the restore":   {230, 220, ""},
 	} {
 		h := &history.History{
-			Restores:  []history.Restore{{Snapshot: secondsInterval(100, 102), Interval: secondsInterval(200, 210), Followed: at(215)}},
-			Deletions: []history.Deletion{{At: at(c.requested), Key: "Node/a"}},
+			Restores:  []history.Restore{{Snapshot: secondsInterval(100, 102), Interval: secondsInterval(200, 210), Followed: timeAtSecond(215)}},
+			Deletions: []history.Deletion{{At: timeAtSecond(c.requested), Key: "Node/a"}},
 			APISamples: []history.APISample{
-				{Interval: secondsInterval(c.lastSeen, c.lastSeen+1), Protected: []history.Object{{Key: "Node/a", UID: "1", Created: at(10)}}},
+				{Interval: secondsInterval(c.lastSeen, c.lastSeen+1), Protected: []history.Object{{Key: "Node/a", UID: "1", Created: timeAtSecond(10)}}},
 				{Interval: secondsInterval(300, 301)},
 			},
 		}

@@ -21,9 +21,9 @@ func repeatedJobRuns(h *history.History) (found []Violation) {
 		switch {
 		case !repeated || restoreAllowsRerun(h, first, run):
 		case first.PodUID == run.PodUID:
-			found = append(found, violation(run.At, "pod %s ran at %s and again", run.PodUID, formatTimeOfDay(first.At)))
+			found = append(found, newViolation(run.At, "pod %s ran at %s and again", run.PodUID, formatTimeOfDay(first.At)))
 		default:
-			found = append(found, violation(run.At, "Job %s ran in pod %s at %s and again in pod %s", run.JobUID, first.PodUID, formatTimeOfDay(first.At), run.PodUID))
+			found = append(found, newViolation(run.At, "Job %s ran in pod %s at %s and again in pod %s", run.JobUID, first.PodUID, formatTimeOfDay(first.At), run.PodUID))
 		}
 	}
 	return found

@@ -28,7 +28,7 @@ func healthyStatusDuringOutage(h *history.History) (found []Violation) {
 			}
 			for _, status := range h.Statuses {
 				if status.ExitCode == 0 && status.Began.Sub(probes[first].Ended) >= maxUnreportedOutage && status.Ended.Before(probes[last].Began) {
-					found = append(found, violation(status.Ended, "controld status exited 0 on host %d, although %s has failed since %s: %s",
+					found = append(found, newViolation(status.Ended, "controld status exited 0 on host %d, although %s has failed since %s: %s",
 						status.Host, target, formatTimeOfDay(probes[first].Began), probes[last].Error))
 					break
 				}
@@ -43,7 +43,7 @@ func healthyStatusDuringOutage(h *history.History) (found []Violation) {
 func failingProbes(h *history.History) (found []Violation) {
 	for target, probes := range h.Probes {
 		if probe := probes[len(probes)-1]; probe.Error != "" {
-			found = append(found, violation(probe.Ended, "%s fails: %s", target, probe.Error))
+			found = append(found, newViolation(probe.Ended, "%s fails: %s", target, probe.Error))
 		}
 	}
 	return found

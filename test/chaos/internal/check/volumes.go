@@ -22,7 +22,7 @@ func lostRecords(h *history.History) (found []Violation) {
 		for host, log := range h.Logs {
 			for _, record := range log.Synced[pod] {
 				if record.At.Before(last.At) && !present[key{record.Writer, record.Number}] {
-					found = append(found, violation(record.At, "the volume of %s lacks record %d of writer %s, which was fsynced on host %d",
+					found = append(found, newViolation(record.At, "the volume of %s lacks record %d of writer %s, which was fsynced on host %d",
 						pod, record.Number, record.Writer, host))
 					break
 				}
@@ -47,7 +47,7 @@ func interleavedRecords(byPod map[string][]history.Record) (found []Violation) {
 		seen := map[string]bool{}
 		for i, record := range records {
 			if seen[record.Writer] && records[i-1].Writer != record.Writer {
-				found = append(found, violation(record.At, "writers %s and %s wrote to the volume of %s at the same time",
+				found = append(found, newViolation(record.At, "writers %s and %s wrote to the volume of %s at the same time",
 					record.Writer, records[i-1].Writer, pod))
 				break
 			}
@@ -62,7 +62,7 @@ func unexpandedVolumes(h *history.History) (found []Violation) {
 	for pod, sizes := range h.VolumeSizes {
 		first, last := sizes[0], sizes[len(sizes)-1]
 		if requested, grown := last.Requested-first.Requested, last.FileSystem-first.FileSystem; grown < requested*9/10 {
-			found = append(found, violation(last.At, "the PVC of %s has grown by %d KiB, and its file system by %d KiB", pod, requested, grown))
+			found = append(found, newViolation(last.At, "the PVC of %s has grown by %d KiB, and its file system by %d KiB", pod, requested, grown))
 		}
 	}
 	return found

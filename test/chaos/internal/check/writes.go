@@ -22,7 +22,7 @@ func lostWrites(h *history.History) (found []Violation) {
 				continue
 			}
 			reported[write.Number] = true
-			found = append(found, violation(audit.Ended, "write %d was acknowledged at %s and is missing", write.Number, formatTimeOfDay(write.Ended)))
+			found = append(found, newViolation(audit.Ended, "write %d was acknowledged at %s and is missing", write.Number, formatTimeOfDay(write.Ended)))
 		}
 	}
 	return found

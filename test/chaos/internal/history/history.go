@@ -120,7 +120,7 @@ type APISample struct {
 	Protected []Object // objects that only a request may delete; terminating ones are left out
 	Pods      []Pod
 	Nodes     []Node
-	Owners    []string // everything that can own a Resource: pod UIDs, PersistentVolume names, pod and Service addresses
+	Owners    []string // everything that can own a HostResource: pod UIDs, PersistentVolume names, pod and Service addresses
 }
 
 // Object identifies an API object.
@@ -155,7 +155,7 @@ type HostSample struct {
 // Resource is a process, mount, loop device, address, rule or directory on a host.
 type Resource struct {
 	Kind  string
-	Owner string // see APISample.Owners
+	Owner string // see APISample.HostResourceOwners
 }
 
 // Probe is a request of a client outside the cluster.

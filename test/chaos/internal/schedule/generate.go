@@ -39,7 +39,7 @@ func randomStep(random *rand.Rand, t Topology) Step {
 	if len(kind.Arguments) > 0 {
 		step.Argument = kind.Arguments[random.IntN(len(kind.Arguments))]
 	}
-	first, last := hostRange(t, kind, step.Argument)
+	first, last := targetHostRange(t, kind, step.Argument)
 	step.Host = first + random.IntN(last-first+1)
 	return step
 }

@@ -78,16 +78,16 @@ func KindOf(name string) (Kind, bool) {
 	return Kind{}, false
 }
 
-type lockFunc = func(Topology, Step) []string
+type lockedResourcesFunc = func(Topology, Step) []string
 
-func fixedLocks(resources ...string) lockFunc {
+func fixedLocks(resources ...string) lockedResourcesFunc {
 	return func(Topology, Step) []string { return resources }
 }
 
 func hostResource(host int, part string) string { return fmt.Sprintf("host/%d%s", host, part) }
 
 // hostLock locks a part of the step's host, or the whole host if part is empty.
-func hostLock(part string) lockFunc {
+func hostLock(part string) lockedResourcesFunc {
 	return func(_ Topology, s Step) []string { return []string{hostResource(s.Host, part)} }
 }
 
@@ -107,7 +107,7 @@ func controlPlaneLock(t Topology, _ Step) []string {
 	return resources
 }
 
-func combineLocks(funcs ...lockFunc) lockFunc {
+func combineLocks(funcs ...lockedResourcesFunc) lockedResourcesFunc {
 	return func(t Topology, s Step) []string {
 		var resources []string
 		for _, f := range funcs {

@@ -17,35 +17,35 @@ func Conflict(t Topology, active []Step, next Step) error {
 		return fmt.Errorf("%d steps are already active", len(active))
 	}
 	for _, step := range active {
-		for _, resource := range locksOf(t, step) {
+		for _, resource := range resourcesLockedByStep(t, step) {
 			if stepLocksResource(t, next, resource) {
 				return fmt.Errorf("%s holds %s; start this step after that one ends", step, resource)
 			}
 		}
 	}
 	// A single step, such as a blackout, may take the quorum away. Overlapping accidents may not.
-	before := impairedPeers(t, active)
-	after := impairedPeers(t, append(slices.Clone(active), next))
+	before := countImpairedPeers(t, active)
+	after := countImpairedPeers(t, append(slices.Clone(active), next))
 	if before > 0 && after > before && after > t.Peers/2 {
 		return fmt.Errorf("accidents would impair %d of %d peers, which leaves no quorum", after, t.Peers)
 	}
 	return nil
 }
 
-func locksOf(t Topology, s Step) []string {
+func resourcesLockedByStep(t Topology, s Step) []string {
 	kind, _ := KindOf(s.Action)
 	return kind.Locks(t, s)
 }
 
 // stepLocksResource reports whether the step locks the resource, a part of it, or something that contains it.
 func stepLocksResource(t Topology, s Step, resource string) bool {
-	return slices.ContainsFunc(locksOf(t, s), func(lock string) bool {
+	return slices.ContainsFunc(resourcesLockedByStep(t, s), func(lock string) bool {
 		return strings.HasPrefix(lock+"/", resource+"/") || strings.HasPrefix(resource+"/", lock+"/")
 	})
 }
 
-// impairedPeers counts the peers whose controld or network is hit by an accident.
-func impairedPeers(t Topology, steps []Step) int {
+// countImpairedPeers counts the peers whose controld or network is hit by an accident.
+func countImpairedPeers(t Topology, steps []Step) int {
 	count := 0
 	for peer := 1; peer <= t.Peers; peer++ {
 		if slices.ContainsFunc(steps, func(s Step) bool {
@@ -64,7 +64,7 @@ func validateNextStep(t Topology, earlier []Step, next Step) error {
 	if !ok {
 		return errors.New("unknown action; docs/chaos.md lists the actions")
 	}
-	if err := checkFields(t, kind, next); err != nil {
+	if err := validateStepFields(t, kind, next); err != nil {
 		return err
 	}
 	if len(earlier) > 0 && next.Start < earlier[len(earlier)-1].Start {
@@ -82,8 +82,8 @@ func validateNextStep(t Topology, earlier []Step, next Step) error {
 	return Conflict(t, active, next)
 }
 
-func checkFields(t Topology, kind Kind, s Step) error {
-	first, last := hostRange(t, kind, s.Argument)
+func validateStepFields(t Topology, kind Kind, s Step) error {
+	first, last := targetHostRange(t, kind, s.Argument)
 	switch {
 	case s.Start < 0 || s.Duration <= 0:
 		return errors.New("the start must not be negative, and the duration must be positive")
@@ -101,8 +101,8 @@ func checkFields(t Topology, kind Kind, s Step) error {
 	return nil
 }
 
-// hostRange returns the first and last host that a step may name. Both are 0 for an action without a host.
-func hostRange(t Topology, kind Kind, argument string) (first, last int) {
+// targetHostRange returns the first and last host that a step may name. Both are 0 for an action without a host.
+func targetHostRange(t Topology, kind Kind, argument string) (first, last int) {
 	switch {
 	case kind.Target == NoHost:
 		return 0, 0

@@ -66,7 +66,7 @@ func TestParse_ReadsWhatFormatWrites(t *testing.T) {
 	}
 }
 
-func TestParse_AppliesTheRules(t *testing.T) {
+func TestParse_RejectsInvalidSchedules(t *testing.T) {
 	const three, five = "seed 1 peers 3 workers 1;", "seed 1 peers 5 workers 0;"
 	for _, c := range []struct{ name, lines, want string }{
 		{"a peer and a worker are off", three + "0s 9s power-cut 1 -;5s 9s power-cut 4 -", ""},

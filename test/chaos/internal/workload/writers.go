@@ -16,7 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
 )
 
-const writePrefix = "write-"
+const writtenObjectNamePrefix = "write-"
 
 // Write creates numbered ConfigMaps through every peer until ctx ends, and records those that were acknowledged. A
 // peer in a minority keeps getting requests, because partitions between the hosts do not cut off clients.
@@ -27,7 +27,7 @@ func Write(ctx context.Context, b *testbed.Testbed, recorder *history.Recorder) 
 		writers.Go(func() {
 			testbed.Every(ctx, time.Second, func(ctx context.Context) {
 				number, began := int(counter.Add(1)), time.Now()
-				object := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: writePrefix + strconv.Itoa(number), Labels: map[string]string{"app": "writer"}}}
+				object := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: writtenObjectNamePrefix + strconv.Itoa(number), Labels: map[string]string{"app": "writer"}}}
 				if _, err := api.CoreV1().ConfigMaps(testbed.Namespace).Create(ctx, object, metav1.CreateOptions{}); err == nil {
 					write := history.Write{Interval: history.Since(began), Number: number}
 					recorder.With(func(h *history.History) { h.Writes = append(h.Writes, write) })
@@ -47,7 +47,7 @@ func AuditWrites(ctx context.Context, b *testbed.Testbed, recorder *history.Reco
 	}
 	audit := history.WriteAudit{Interval: history.Since(began)}
 	for _, item := range list.Items {
-		number, err := strconv.Atoi(strings.TrimPrefix(item.Name, writePrefix))
+		number, err := strconv.Atoi(strings.TrimPrefix(item.Name, writtenObjectNamePrefix))
 		if err != nil {
 			return fmt.Errorf("unexpected ConfigMap %s: %w", item.Name, err)
 		}
