@@ -19,8 +19,8 @@ import (
 	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
-// For every served resource, including a custom resource in two versions, a spliced list has the same bytes as one from
-// upstream's encoder. The pretty parameter forces upstream's encoder.
+// For every served resource, including a custom resource in two versions, a list that is assembled from already encoded
+// items has the same bytes as one from upstream's encoder. The pretty parameter forces upstream's encoder.
 func TestList_SplicedMatchesUpstreamEncoder(t *testing.T) {
 	c, ctx := start(t), testContext(t)
 	cs := c.admin(t)

@@ -28,9 +28,9 @@ func requireSyncedStore(s *readiness.StoreSync, next http.Handler) http.Handler 
 		switch {
 		case unguardedRoutes[r.URL.Path]:
 		case r.Method == http.MethodGet, isSupply: // the supply gets a read index before it changes its catalog
-			err = s.Loaded(r.Context())
+			err = s.WaitForInitialSync(r.Context())
 		default:
-			err = s.Current(r.Context())
+			err = s.WaitUntilCurrent(r.Context())
 		}
 		switch {
 		case err == nil:

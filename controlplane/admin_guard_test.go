@@ -37,7 +37,7 @@ func TestAdminSocket_Returns503UntilPeerCatchesUp(t *testing.T) {
 func TestStoreSync_QuorumLostAfterCatchingUp(t *testing.T) {
 	var readIndexErr error
 	s := &readiness.StoreSync{ReadIndex: func(context.Context) error { return readIndexErr }}
-	if err := s.Current(t.Context()); err != nil {
+	if err := s.WaitUntilCurrent(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	readIndexErr = errors.New("no leader")

@@ -55,8 +55,8 @@ func (p *Peer) Status(ctx context.Context) peer.Status {
 	s.Authorities = p.certs.Status()
 	s.Nodes, s.NodesError = p.nodes(ctx)
 	s.Supply = p.artifacts.Status(ctx)
-	if s.Problems = p.problems.OfHost(); s.Ready {
-		s.Problems = append(s.Problems, p.problems.OfOtherPeers(ctx, s.Peers)...)
+	if s.Problems = p.problems.HostProblems(); s.Ready {
+		s.Problems = append(s.Problems, p.problems.OtherPeerProblems(ctx, s.Peers)...)
 	}
 	if term != nil {
 		s.Duties = term.Status()

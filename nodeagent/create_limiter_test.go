@@ -23,7 +23,7 @@ func TestCreationLimiter_SlotOfHungCallIsReleased(t *testing.T) {
 		began := time.Now()
 		done, err := limiter.acquire(t.Context())
 		if err != nil || time.Since(began) > maxSlotHoldTime {
-			t.Fatalf("got a slot after %v with error %v, want one within slotTimeout", time.Since(began), err)
+			t.Fatalf("got a slot after %v with error %v, want one within maxSlotHoldTime", time.Since(began), err)
 		}
 		releaseHung() // Releasing an expired slot must not release another one.
 		if len(limiter) != 1 {

@@ -156,9 +156,9 @@ func (k *L2Announcer) nodeByMAC(link netlink.Link, mac net.HardwareAddr) (m node
 	return nodeInfo{}, false
 }
 
-// unreachableNodeByMAC returns the unreachable node with this MAC address, if it may keep an address. A node that
-// replies only on a secondary network may not, because it cannot reach the pods of other nodes, unless this node is the
-// isolated one.
+// unreachableNodeByMAC returns the unreachable node with this MAC address, if that node may keep a Service IP.
+// A node that replies only on a secondary network cannot reach the pods of other nodes, so it must give the IP up.
+// That rule does not apply while the local node is the isolated one.
 func (k *L2Announcer) unreachableNodeByMAC(link netlink.Link, mac net.HardwareAddr) string {
 	m, clusterNetwork := k.nodeByMAC(link, mac)
 	if m.ready && !m.alive && (clusterNetwork || k.cfg.Returning(m.name) || k.cfg.Isolated()) {

@@ -15,7 +15,7 @@ import (
 // The cases share one world, which is slow to build in the guest kernel.
 func TestIPVS_KernelDefaults(t *testing.T) {
 	if !slices.Contains(modesToRun(), modes.IPVS) {
-		return // as TestDraining, which fails if the guest lacks the mode
+		return // This kernel lacks IPVS. Under QEMU, where IPVS is required, TestDraining fails in that case.
 	}
 	w := newWorld(t, modes.IPVS)
 	t.Run("source hashing avoids a draining endpoint", func(t *testing.T) { testSourceHashAvoidsDrainingEndpoint(t, w.in(t)) })

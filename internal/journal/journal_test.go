@@ -160,7 +160,7 @@ func TestDeduplicate_BoundedMemory(t *testing.T) {
 		h.history.recordAndDecideWhetherToLog(fmt.Sprint(i), "x", func(int) {})
 	}
 	if n := len(h.history.messages); n > maxTrackedMessages {
-		t.Errorf("got %d tracked messages, want at most maxTracked", n)
+		t.Errorf("got %d tracked messages, want at most maxTrackedMessages", n)
 	}
 }
 

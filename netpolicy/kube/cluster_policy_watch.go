@@ -83,7 +83,8 @@ func (c *ClusterPolicies) servedVersion() (version string) {
 	return version
 }
 
-// reachedWatermark reports whether the watch has caught up. It does not wait for stored objects that the API does not serve.
+// reachedWatermark reports whether the watch has seen the stored policies up to m. It is also true while the
+// API serves no version of the CRD, because the watch could then never catch up.
 func (c *ClusterPolicies) reachedWatermark(m Mark) bool {
 	return c.policies.reachedWatermark(m) || c.servedVersion() == ""
 }

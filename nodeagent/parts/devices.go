@@ -57,7 +57,7 @@ func (l List) Offered(names []v1.ResourceName) {
 	}
 }
 
-// Supplies reports whether any part manages a resource.
+// Supplies reports whether a provider in the list, such as the device plugin manager, manages the named resource.
 func (l List) Supplies(name v1.ResourceName) bool {
 	return slices.ContainsFunc(l, func(p Part) bool {
 		s, ok := p.(Supplier)

@@ -156,7 +156,7 @@ func (d *Batch) openIndex(ctx context.Context, name string, f archive.File, sign
 	}
 	isSigned := signed[sum]
 	if ext := path.Ext(name); slices.Contains([]string{".gz", ".xz", ".lz4", ".zst", ".bz2"}, ext) && (isSigned || ext == ".lz4" || ext == ".gz") {
-		// apt recompresses the lists that it downloads, so only their decompressed digest is signed.
+		// apt recompresses the lists that it downloads, so only the decompressed content still matches a signed digest.
 		if f, err = d.decompress(ctx, f, ext); err != nil && isSigned {
 			return nil, err
 		} else if err == nil {

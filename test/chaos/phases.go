@@ -44,7 +44,7 @@ func (c *chaosRun) execute(ctx context.Context) error {
 }
 
 func (c *chaosRun) setUp(ctx context.Context) (err error) {
-	if err := c.testbed.Extend(ctx); err != nil {
+	if err := c.testbed.AddRemainingHosts(ctx); err != nil {
 		return err
 	}
 	if err := workload.Reset(ctx, c.testbed); err != nil {
@@ -53,7 +53,7 @@ func (c *chaosRun) setUp(ctx context.Context) (err error) {
 	if err := workload.InstallApplication(ctx, c.testbed, 1, "1"); err != nil {
 		return err
 	}
-	if err := testbed.Retry(ctx, c.testbed.Healthy); err != nil {
+	if err := testbed.Retry(ctx, c.testbed.CheckDaemonsHealthy); err != nil {
 		return err
 	}
 	if err := workload.Deploy(ctx, c.testbed); err != nil {
@@ -95,12 +95,12 @@ func (c *chaosRun) awaitRecoveryAndCheck(ctx context.Context) error {
 		if err := workload.ReadVolumes(ctx, c.testbed, c.recorder); err != nil {
 			return err
 		}
-		return testbed.Retry(ctx, c.testbed.Healthy)
+		return testbed.Retry(ctx, c.testbed.CheckDaemonsHealthy)
 	})
 	if err != nil {
 		return err
 	}
-	return errors.Join(c.awaitSettled(ctx, c.sampleClusterAndVolumes), c.check(check.Always))
+	return errors.Join(c.awaitSettled(ctx, c.sampleClusterAndVolumes), c.check(check.SafetyViolations))
 }
 
 // tearDown deletes the site, and waits until the hosts have nothing left of it.
@@ -120,7 +120,7 @@ func (c *chaosRun) whileObserving(ctx context.Context, f func(context.Context) e
 	group.Go(func() { c.observer.Run(ctx) })
 	group.Go(func() {
 		testbed.Every(ctx, 10*time.Second, func(context.Context) {
-			if err := c.check(check.Always); err != nil {
+			if err := c.check(check.SafetyViolations); err != nil {
 				stop(err)
 			}
 		})
@@ -137,14 +137,14 @@ func (c *chaosRun) awaitSettled(ctx context.Context, sample func(context.Context
 		if err := sample(ctx); err != nil {
 			return err
 		}
-		return c.check(check.Settled)
+		return c.check(check.ConvergenceViolations)
 	})
 }
 
 // check returns the violations that a checker finds as an error.
 func (c *chaosRun) check(checker func(*history.History) []check.Violation) error {
 	var found violations
-	c.recorder.With(func(h *history.History) { found = checker(h) })
+	c.recorder.WithHistory(func(h *history.History) { found = checker(h) })
 	if len(found) == 0 {
 		return nil
 	}

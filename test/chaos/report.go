@@ -50,7 +50,7 @@ func runAndReport(ctx context.Context, s schedule.Schedule) error {
 	run := &chaosRun{schedule: s, testbed: bed, recorder: history.NewRecorder()}
 	failure := run.execute(ctx)
 	var summary string
-	run.recorder.With(func(h *history.History) {
+	run.recorder.WithHistory(func(h *history.History) {
 		err = saveHistory(filepath.Join(dir, "history.json"), h)
 		if summary = formatObservationCounts(h); failure != nil {
 			summary = formatTimeline(h.Steps, failureTime(failure))
@@ -88,7 +88,7 @@ func collectDiagnostics(bed *testbed.Testbed, dir string) error {
 
 func formatObservationCounts(h *history.History) string {
 	var parts []string
-	for _, count := range check.Evidence(h) {
+	for _, count := range check.CountObservations(h) {
 		parts = append(parts, fmt.Sprintf("%d %s", count.Number, count.Name))
 	}
 	return strings.Join(parts, ", ")

@@ -86,7 +86,7 @@ func metricsBySource(tree *sourceTree) (map[string][]metric, error) {
 		for _, d := range definedMetrics(e) {
 			if p.path() == "nodeagent/stats" {
 				if !slices.ContainsFunc(rendered, func(m metric) bool { return m.name == d.name }) {
-					errs = append(errs, fmt.Errorf("the sample node does not produce the metric %s: extend fillSample", d.name))
+					errs = append(errs, fmt.Errorf("the sample node does not produce the metric %s: extend fillWithSampleValues", d.name))
 				}
 				continue
 			}

@@ -24,7 +24,7 @@ var imageReferencePattern = regexp.MustCompile(`[\w.-][\w./:-]*[:@][\w.:-]+`)
 // artifactsInUse returns the artifacts that garbage collection must keep: the images of pods, pod templates and applications,
 // and the packages of hosts.
 func (s *Server) artifactsInUse(ctx context.Context) (supply.Needs, error) {
-	kube, _, pods, err := s.API.Cached()
+	kube, _, pods, err := s.API.CachedNodesAndPods()
 	if err != nil {
 		return nil, err
 	}

@@ -26,7 +26,7 @@ type upgradeClusterAdapter struct {
 func (u upgradeClusterAdapter) ID() uint64 { return u.raft.ClusterID() }
 
 func (u upgradeClusterAdapter) Kube() (kubernetes.Interface, []*v1.Node, []*v1.Pod, error) {
-	return u.api.Cached()
+	return u.api.CachedNodesAndPods()
 }
 
 func (u upgradeClusterAdapter) Snapshot() (string, error) { return u.takeSnapshot() }

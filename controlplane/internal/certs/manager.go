@@ -181,7 +181,7 @@ func (m *Manager) allCertificates(ctx context.Context) (peer.AllCertificates, er
 	for _, g := range known {
 		out.Authorities = append(out.Authorities, peer.Authority{Generation: g.Number, Made: g.Made, Ends: g.Ends()})
 	}
-	if err := m.Sync.Loaded(ctx); err != nil {
+	if err := m.Sync.WaitForInitialSync(ctx); err != nil {
 		// Expired certificates can be the reason why there is no quorum, so show this peer's from its files.
 		own, readErr := m.PKI.Certificates()
 		out.Peers, out.NodesError = []peer.Certificates{{Name: m.Identity.Name, Certificates: own}}, "only this peer is shown: "+err.Error()

@@ -86,7 +86,7 @@ func (h *Handle) Encryption() *peer.EncryptionStatus {
 }
 
 // CachedNodesAndPods returns a client, and all nodes and pods from the API server's informer caches.
-func (h *Handle) Cached() (kubernetes.Interface, []*v1.Node, []*v1.Pod, error) {
+func (h *Handle) CachedNodesAndPods() (kubernetes.Interface, []*v1.Node, []*v1.Pod, error) {
 	kube, err := h.Client()
 	if err != nil {
 		return nil, nil, nil, err

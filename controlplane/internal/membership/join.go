@@ -28,7 +28,7 @@ func (m *Manager) ServeJoin(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	// A peer that lags would hand out old keys, and could accept a token that was revoked.
-	if err := m.Sync.Current(r.Context()); err != nil {
+	if err := m.Sync.WaitUntilCurrent(r.Context()); err != nil {
 		peer.WriteRefusal(w, http.StatusServiceUnavailable, err)
 		return
 	}

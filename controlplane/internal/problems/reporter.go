@@ -43,7 +43,7 @@ type Reporter struct {
 }
 
 // HostProblems returns the problems of this host's network configuration, which can change while controld runs.
-func (r *Reporter) OfHost() []string {
+func (r *Reporter) HostProblems() []string {
 	var problems []string
 	if own, err := net.InterfaceAddrs(); err == nil {
 		problems = addressProblems(r.Identity, own)
@@ -69,7 +69,7 @@ func addressProblems(id peer.Identity, own []net.Addr) []string {
 
 // ServeHTTP returns the problems of this host and of its leader tasks to another peer.
 func (r *Reporter) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
-	peerhttp.Reply(w, append(r.OfHost(), failingTasks(r.Identity.Name, r.LeaderTasks())...), nil)
+	peerhttp.Reply(w, append(r.HostProblems(), failingTasks(r.Identity.Name, r.LeaderTasks())...), nil)
 }
 
 // failingTasks returns a message for each leader task that has failed. It omits tasks that are still starting, as all
@@ -86,7 +86,7 @@ func failingTasks(leader string, tasks []peer.DutyStatus) []string {
 
 // OtherPeerProblems fetches the problems of the other voters that are reachable over Raft. Unreachable peers are reported
 // separately.
-func (r *Reporter) OfOtherPeers(ctx context.Context, peers []peer.PeerStatus) []string {
+func (r *Reporter) OtherPeerProblems(ctx context.Context, peers []peer.PeerStatus) []string {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	members := r.Raft.Members()

@@ -18,7 +18,7 @@ type StoreSync struct {
 }
 
 // WaitUntilCurrent returns nil once the local store holds every write that was acknowledged before the call.
-func (s *StoreSync) Current(ctx context.Context) error {
+func (s *StoreSync) WaitUntilCurrent(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
 	if err := s.ReadIndex(ctx); err != nil {
@@ -30,9 +30,9 @@ func (s *StoreSync) Current(ctx context.Context) error {
 
 // WaitForInitialSync is like WaitUntilCurrent, but accepts a store that has been current since the process started. It is for diagnostic
 // reads, which must keep working when the quorum is lost.
-func (s *StoreSync) Loaded(ctx context.Context) error {
+func (s *StoreSync) WaitForInitialSync(ctx context.Context) error {
 	if s.synced.Load() {
 		return nil
 	}
-	return s.Current(ctx)
+	return s.WaitUntilCurrent(ctx)
 }

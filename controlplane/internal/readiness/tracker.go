@@ -73,7 +73,7 @@ func (t *Tracker) SetWaiting(what string) {
 func (t *Tracker) AwaitStore(ctx context.Context) error {
 	for {
 		rctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-		err := t.storeSync.Current(rctx)
+		err := t.storeSync.WaitUntilCurrent(rctx)
 		cancel()
 		why := t.splitBrainReason()
 		if err == nil && why == "" {

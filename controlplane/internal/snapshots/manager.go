@@ -52,7 +52,7 @@ func (m *Manager) Status() []backup.PlaceStatus { return m.schedule.Status() }
 
 // SaveCurrent takes a manual snapshot once the store has caught up. Unlike Save, its errors do not suggest --allow-stale.
 func (m *Manager) SaveCurrent(ctx context.Context) (backup.File, error) {
-	if err := m.Sync.Current(ctx); err != nil {
+	if err := m.Sync.WaitUntilCurrent(ctx); err != nil {
 		return backup.File{}, err
 	}
 	return m.schedule.Save(backup.Manual)
@@ -81,13 +81,13 @@ func (m *Manager) snapshotOrigin(s *raftfsm.Offline) etcddb.Origin {
 func (m *Manager) storeCaughtUp() bool {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second) // short, because shutdown waits for this call
 	defer cancel()
-	return m.Sync.Current(ctx) == nil && m.Raft.ClusterID() != 0
+	return m.Sync.WaitUntilCurrent(ctx) == nil && m.Raft.ClusterID() != 0
 }
 
 // Save takes a manual snapshot. A peer that cannot catch up refuses, unless allowStale is set: then it saves all
 // that it has on disk.
 func (m *Manager) Save(ctx context.Context, allowStale bool) (peer.SavedSnapshot, error) {
-	err := m.Sync.Current(ctx)
+	err := m.Sync.WaitUntilCurrent(ctx)
 	if err == nil {
 		f, err := m.schedule.Save(backup.Manual)
 		return peer.SavedSnapshot{File: f}, err

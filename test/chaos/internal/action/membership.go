@@ -93,7 +93,7 @@ func (r *Runner) isMemberRemoved(ctx context.Context, peer, host int) bool {
 // one excuses a failure.
 func (r *Runner) resetDaemon(ctx context.Context, host int, daemon string) error {
 	ctx = testbed.WithDisturbanceCheck(ctx, func(began time.Time) (found bool) {
-		r.recorder.With(func(h *history.History) { found = h.Impaired(host, began.Add(-recoveryMargin), time.Now()) })
+		r.recorder.WithHistory(func(h *history.History) { found = h.Impaired(host, began.Add(-recoveryMargin), time.Now()) })
 		return found
 	})
 	return r.testbed.RetryShell(ctx, host, daemon+" reset --yes")
@@ -108,9 +108,9 @@ func (r *Runner) resetNode(ctx context.Context, step schedule.Step) error {
 		return err
 	}
 	node := r.testbed.Host(step.Host)
-	r.recorder.With(func(h *history.History) {
+	r.recorder.WithHistory(func(h *history.History) {
 		for _, key := range observe.NodeKeys(node) {
-			h.Deletions = append(h.Deletions, history.Deletion{At: time.Now(), Key: key})
+			h.Deletions = append(h.Deletions, history.Deletion{At: time.Now(), ObjectKey: key})
 		}
 	})
 	return r.testbed.RetryDelete(ctx, "/api/v1/nodes/"+node)

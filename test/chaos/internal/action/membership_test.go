@@ -56,8 +56,8 @@ func TestResetDaemon_RetriedOnlyAfterFaultOnItsHost(t *testing.T) {
 				}
 				return "", nil
 			})
-			r.recorder.With(func(h *history.History) {
-				h.Steps = []history.Step{{Interval: history.Since(time.Now()), Hosts: []int{impaired}, Disruptive: true}}
+			r.recorder.WithHistory(func(h *history.History) {
+				h.Steps = []history.Step{{Interval: history.Since(time.Now()), ImpairedHosts: []int{impaired}, Disruptive: true}}
 			})
 			expectError(t, "an accident on "+r.testbed.Host(impaired), r.resetDaemon(t.Context(), 4, "noded"), want)
 		})

@@ -51,18 +51,18 @@ func dispatchSteps(ctx context.Context, s schedule.Schedule, run func(context.Co
 
 func (r *Runner) runStep(ctx context.Context, step schedule.Step) error {
 	record := history.Step{Interval: history.Interval{Began: time.Now()}, Description: step.String()}
-	kind, _ := schedule.KindOf(step.Action)
-	record.Disruptive = kind.Accident || kind.Disruptive
-	if kind.Accident {
-		record.Hosts = r.targetHosts(step)
+	kind, _ := schedule.KindByName(step.Action)
+	record.Disruptive = kind.IsFault || kind.Disruptive
+	if kind.IsFault {
+		record.ImpairedHosts = r.targetHosts(step)
 	}
 	var index int
-	r.recorder.With(func(h *history.History) { index, h.Steps = len(h.Steps), append(h.Steps, record) })
+	r.recorder.WithHistory(func(h *history.History) { index, h.Steps = len(h.Steps), append(h.Steps, record) })
 	testbed.Logf("start %s", step)
 
-	if !kind.Accident {
+	if !kind.IsFault {
 		ctx = testbed.WithDisturbanceCheck(ctx, func(began time.Time) (found bool) {
-			r.recorder.With(func(h *history.History) { found = disruptedByOtherStep(h.Steps, index, history.Since(began)) })
+			r.recorder.WithHistory(func(h *history.History) { found = disruptedByOtherStep(h.Steps, index, history.Since(began)) })
 			return found
 		})
 	}
@@ -77,7 +77,7 @@ func (r *Runner) runStep(ctx context.Context, step schedule.Step) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return ctx.Err() // The step stays open in the history.
 	}
-	r.recorder.With(func(h *history.History) { h.Steps[index].Ended, h.Steps[index].Failed = time.Now(), err != nil })
+	r.recorder.WithHistory(func(h *history.History) { h.Steps[index].Ended, h.Steps[index].Failed = time.Now(), err != nil })
 	testbed.Logf("end   %s", step)
 	return err
 }

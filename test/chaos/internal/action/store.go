@@ -40,17 +40,17 @@ func (r *Runner) restoreSnapshot(ctx context.Context, _ schedule.Step) error {
 	if err := r.auditWrites(ctx, r.latestSnapshot.host); err != nil {
 		return err
 	}
-	r.recorder.With(func(h *history.History) {
-		h.Restores = append(h.Restores, history.Restore{Interval: history.Interval{Began: time.Now()}, Snapshot: r.latestSnapshot.taken})
+	r.recorder.WithHistory(func(h *history.History) {
+		h.Restores = append(h.Restores, history.Restore{Interval: history.Interval{Began: time.Now()}, SnapshotTaken: r.latestSnapshot.taken})
 	})
 	if err := testbed.RetryCommand(ctx, r.runRestoreCommand); err != nil {
 		return err
 	}
-	r.recorder.With(func(h *history.History) { h.Restores[len(h.Restores)-1].Ended = time.Now() })
+	r.recorder.WithHistory(func(h *history.History) { h.Restores[len(h.Restores)-1].Ended = time.Now() })
 	if err := r.testbed.AwaitPeers(ctx); err != nil {
 		return err
 	}
-	r.recorder.With(func(h *history.History) { h.Restores[len(h.Restores)-1].Followed = time.Now() })
+	r.recorder.WithHistory(func(h *history.History) { h.Restores[len(h.Restores)-1].AllPeersRejoinedAt = time.Now() })
 	// The next restore may come before the observers' next audits.
 	for peer := 1; peer <= r.testbed.Peers; peer++ {
 		if err := r.auditWrites(ctx, peer); err != nil {

@@ -43,8 +43,8 @@ func TestRestore_IsRepeatedOnlyIfItChangedNothing(t *testing.T) {
 func TestRestore_AuditsEachPeerOnceItHasRestoredData(t *testing.T) {
 	r := newRunnerWithSnapshot(nil)
 	expectError(t, "restore", r.restoreSnapshot(t.Context(), schedule.Step{}), "")
-	r.recorder.With(func(h *history.History) {
-		got, followed := 0, h.Restores[0].Followed
+	r.recorder.WithHistory(func(h *history.History) {
+		got, followed := 0, h.Restores[0].AllPeersRejoinedAt
 		for _, audit := range h.WriteAudits {
 			if !audit.Began.Before(followed) {
 				got++

@@ -46,8 +46,8 @@ var invariants = []struct {
 	{name: "workloads-ran", settled: missingObservations},
 }
 
-// Always returns the violations of what must hold at any time, the earliest first.
-func Always(h *history.History) []Violation {
+// SafetyViolations returns the violations of what must hold at any time, the earliest first.
+func SafetyViolations(h *history.History) []Violation {
 	var all []Violation
 	for _, invariant := range invariants {
 		all = append(all, runChecker(invariant.name, invariant.always, h)...)
@@ -56,8 +56,8 @@ func Always(h *history.History) []Violation {
 	return all
 }
 
-// Settled returns the ways in which the latest observations differ from those of a converged cluster.
-func Settled(h *history.History) []Violation {
+// ConvergenceViolations returns the ways in which the latest observations differ from those of a converged cluster.
+func ConvergenceViolations(h *history.History) []Violation {
 	var all []Violation
 	for _, invariant := range invariants {
 		all = append(all, runChecker(invariant.name, invariant.settled, h)...)
@@ -82,7 +82,7 @@ func runChecker(name string, c invariantChecker, h *history.History) []Violation
 func possiblyUndoneByRestore(h *history.History, happened history.Interval, lastSeen, noticed time.Time) bool {
 	return slices.ContainsFunc(h.Restores, func(r history.Restore) bool {
 		survived := !r.Ended.IsZero() && lastSeen.After(r.Ended)
-		return !survived && !happened.Ended.Before(r.Snapshot.Began) && r.Overlaps(happened.Began, noticed)
+		return !survived && !happened.Ended.Before(r.SnapshotTaken.Began) && r.Overlaps(happened.Began, noticed)
 	})
 }
 

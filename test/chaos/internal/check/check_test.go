@@ -15,7 +15,7 @@ func secondsInterval(began, ended int) history.Interval {
 }
 
 // sampleRestores ran from second 200 to 210, with a snapshot taken from second 100 to 102.
-var sampleRestores = []history.Restore{{Interval: secondsInterval(200, 210), Snapshot: secondsInterval(100, 102)}}
+var sampleRestores = []history.Restore{{Interval: secondsInterval(200, 210), SnapshotTaken: secondsInterval(100, 102)}}
 
 // expectViolation asserts that the invariant has one violation that contains want, or none if want is empty.
 func expectViolation(t *testing.T, name string, violations []Violation, invariant, want string) {
@@ -51,18 +51,18 @@ func TestAcknowledgedWrites_LossAllowedOnlyAfterRestore(t *testing.T) {
 	} {
 		h := &history.History{
 			Restores:    sampleRestores,
-			Writes:      []history.Write{{Interval: secondsInterval(c.write, c.write+1), Number: 7}},
-			WriteAudits: []history.WriteAudit{{Interval: secondsInterval(c.audit, c.audit+2), Numbers: c.numbers}},
+			Writes:      []history.AcknowledgedWrite{{Interval: secondsInterval(c.write, c.write+1), SequenceNumber: 7}},
+			WriteAudits: []history.WriteAudit{{Interval: secondsInterval(c.audit, c.audit+2), FoundSequenceNumbers: c.numbers}},
 		}
-		expectViolation(t, c.name, Always(h), "acknowledged-writes", c.want)
+		expectViolation(t, c.name, SafetyViolations(h), "acknowledged-writes", c.want)
 	}
 }
 
 // recordsFromPattern returns one record a second for each letter, which names the writer. A space leaves a record out.
-func recordsFromPattern(writers string) (list []history.Record) {
+func recordsFromPattern(writers string) (list []history.VolumeRecord) {
 	for i, writer := range writers {
 		if writer != ' ' {
-			list = append(list, history.Record{At: timeAtSecond(i), Writer: string(writer), Number: i})
+			list = append(list, history.VolumeRecord{At: timeAtSecond(i), Writer: string(writer), SequenceNumber: i})
 		}
 	}
 	return list
@@ -78,19 +78,19 @@ func TestFsyncedRecords_MustBeInTheVolume(t *testing.T) {
 		{"an empty volume", "aabb", "", "is empty"},
 	} {
 		h := &history.History{
-			Logs:    map[int]history.WorkloadLog{1: {Synced: map[string][]history.Record{"ledger-0": recordsFromPattern(c.synced)}}},
-			Volumes: map[string][]history.Record{"ledger-0": recordsFromPattern(c.volume)},
+			LogsByHost:         map[int]history.WorkloadLog{1: {FsyncedRecordsByPod: map[string][]history.VolumeRecord{"ledger-0": recordsFromPattern(c.synced)}}},
+			VolumeRecordsByPod: map[string][]history.VolumeRecord{"ledger-0": recordsFromPattern(c.volume)},
 		}
-		expectViolation(t, c.name, Always(h), "fsynced-records", c.want)
+		expectViolation(t, c.name, SafetyViolations(h), "fsynced-records", c.want)
 	}
 }
 
 func TestSingleWriter_DetectsInterleavedRecords(t *testing.T) {
 	for writers, want := range map[string]string{"aabbc": "", "aabab": "writers a and b"} {
-		h := &history.History{Volumes: map[string][]history.Record{"ledger-0": recordsFromPattern(writers)}}
-		expectViolation(t, writers, Always(h), "single-writer", want)
-		h = &history.History{Logs: map[int]history.WorkloadLog{1: {Synced: h.Volumes}}}
-		expectViolation(t, writers+" in a host's log", Always(h), "single-writer", want)
+		h := &history.History{VolumeRecordsByPod: map[string][]history.VolumeRecord{"ledger-0": recordsFromPattern(writers)}}
+		expectViolation(t, writers, SafetyViolations(h), "single-writer", want)
+		h = &history.History{LogsByHost: map[int]history.WorkloadLog{1: {FsyncedRecordsByPod: h.VolumeRecordsByPod}}}
+		expectViolation(t, writers+" in a host's log", SafetyViolations(h), "single-writer", want)
 	}
 }
 
@@ -113,12 +113,12 @@ func TestRunOnce_RerunAllowedOnlyIfPodRestoredUnscheduled(t *testing.T) {
 		h := &history.History{
 			Restores:   sampleRestores,
 			APISamples: []history.APISample{{Interval: secondsInterval(95, 96), Pods: []history.Pod{{UID: "p", Node: c.node}}}},
-			Logs: map[int]history.WorkloadLog{
-				1: {Runs: []history.Run{{At: timeAtSecond(c.first), PodUID: "p", JobUID: "j"}}},
-				2: {Runs: []history.Run{{At: timeAtSecond(c.second), PodUID: c.pod, JobUID: c.job}}},
+			LogsByHost: map[int]history.WorkloadLog{
+				1: {JobRuns: []history.JobRun{{At: timeAtSecond(c.first), PodUID: "p", JobUID: "j"}}},
+				2: {JobRuns: []history.JobRun{{At: timeAtSecond(c.second), PodUID: c.pod, JobUID: c.job}}},
 			},
 		}
-		expectViolation(t, c.name, Always(h), "run-once", c.want)
+		expectViolation(t, c.name, SafetyViolations(h), "run-once", c.want)
 	}
 }
 
@@ -132,16 +132,16 @@ func TestNoUnrequestedDeletion_NeedsARequestOrARestore(t *testing.T) {
 	}{
 		{"kept", 10, "1", nil, ""},
 		{"replaced", 10, "2", nil, "Node/a (UID 1)"},
-		{"requested", 10, "2", []history.Deletion{{At: timeAtSecond(195), Key: "Node/a"}}, ""},
-		{"another object was requested", 10, "2", []history.Deletion{{At: timeAtSecond(195), Key: "Node/b"}}, "Node/a"},
-		{"its predecessor was requested", 10, "2", []history.Deletion{{At: timeAtSecond(5), Key: "Node/a"}}, "Node/a"},
+		{"requested", 10, "2", []history.Deletion{{At: timeAtSecond(195), ObjectKey: "Node/a"}}, ""},
+		{"another object was requested", 10, "2", []history.Deletion{{At: timeAtSecond(195), ObjectKey: "Node/b"}}, "Node/a"},
+		{"its predecessor was requested", 10, "2", []history.Deletion{{At: timeAtSecond(5), ObjectKey: "Node/a"}}, "Node/a"},
 		{"created after the snapshot", 150, "2", nil, ""},
 	} {
 		h := &history.History{Restores: sampleRestores, Deletions: c.deletions, APISamples: []history.APISample{
-			{Interval: secondsInterval(190, 191), Protected: []history.Object{{Key: "Node/a", UID: "1", Created: timeAtSecond(c.created)}}},
-			{Interval: secondsInterval(220, 221), Protected: []history.Object{{Key: "Node/a", UID: c.uidAfter}}},
+			{Interval: secondsInterval(190, 191), DeletionCheckedObjects: []history.Object{{Key: "Node/a", UID: "1", Created: timeAtSecond(c.created)}}},
+			{Interval: secondsInterval(220, 221), DeletionCheckedObjects: []history.Object{{Key: "Node/a", UID: c.uidAfter}}},
 		}}
-		expectViolation(t, c.name, Always(h), "no-unrequested-deletion", c.want)
+		expectViolation(t, c.name, SafetyViolations(h), "no-unrequested-deletion", c.want)
 	}
 }
 
@@ -159,13 +159,13 @@ func TestNoLeftovers_DetectsAResourceWithoutAnOwner(t *testing.T) {
 		{"three minutes in total around an accident", "gone", 240, []int{1}, "mount of gone", "mount of gone"},
 		{"another host is impaired", "gone", 240, []int{2}, "mount of gone", "mount of gone"},
 	} {
-		h := &history.History{HostSamples: map[int][]history.HostSample{}, Steps: []history.Step{{Interval: secondsInterval(100, 110), Hosts: c.impaired}}}
+		h := &history.History{SamplesByHost: map[int][]history.HostSample{}, Steps: []history.Step{{Interval: secondsInterval(100, 110), ImpairedHosts: c.impaired}}}
 		for s := 0; s < c.seconds; s += 20 {
-			h.HostSamples[1] = append(h.HostSamples[1], history.HostSample{Interval: secondsInterval(s, s+1), Resources: []history.Resource{{Kind: "mount", Owner: c.owner}}})
-			h.APISamples = append(h.APISamples, history.APISample{Interval: secondsInterval(s+2, s+3), Owners: []string{"pod"}})
+			h.SamplesByHost[1] = append(h.SamplesByHost[1], history.HostSample{Interval: secondsInterval(s, s+1), Resources: []history.HostResource{{Kind: "mount", Owner: c.owner}}})
+			h.APISamples = append(h.APISamples, history.APISample{Interval: secondsInterval(s+2, s+3), HostResourceOwners: []string{"pod"}})
 		}
-		expectViolation(t, c.name, Always(h), "no-leftovers", c.always)
-		expectViolation(t, c.name+", settled", Settled(h), "no-leftovers", c.settled)
+		expectViolation(t, c.name, SafetyViolations(h), "no-leftovers", c.always)
+		expectViolation(t, c.name+", settled", ConvergenceViolations(h), "no-leftovers", c.settled)
 	}
 }
 
@@ -174,12 +174,12 @@ func TestNetworkPolicy_DetectsAForbiddenConnection(t *testing.T) {
 		connection history.Connection
 		want       string
 	}{
-		"allowed": {history.Connection{Passed: true}, ""},
-		"blocked": {history.Connection{Forbidden: true}, ""},
-		"passed":  {history.Connection{Forbidden: true, Passed: true}, "host 3"},
+		"allowed": {history.Connection{Succeeded: true}, ""},
+		"blocked": {history.Connection{ForbiddenByPolicy: true}, ""},
+		"passed":  {history.Connection{ForbiddenByPolicy: true, Succeeded: true}, "host 3"},
 	} {
-		h := &history.History{Logs: map[int]history.WorkloadLog{3: {Connections: []history.Connection{c.connection}}}}
-		expectViolation(t, name, Always(h), "network-policy", c.want)
+		h := &history.History{LogsByHost: map[int]history.WorkloadLog{3: {Connections: []history.Connection{c.connection}}}}
+		expectViolation(t, name, SafetyViolations(h), "network-policy", c.want)
 	}
 }
 
@@ -196,9 +196,9 @@ func TestOneAnnouncer_AllowsOnlyBriefDuplicates(t *testing.T) {
 		for i, count := range c.counts {
 			samples = append(samples, history.ARPSample{Interval: secondsInterval(10*i, 10*i+1), Responders: []string{"a", "b"}[:count-'0']})
 		}
-		h := &history.History{ARPSamples: map[string][]history.ARPSample{"192.0.2.1": samples}}
-		expectViolation(t, c.counts, Always(h), "one-announcer", c.always)
-		expectViolation(t, c.counts+", settled", Settled(h), "one-announcer", c.settled)
+		h := &history.History{ARPSamplesByAddress: map[string][]history.ARPSample{"192.0.2.1": samples}}
+		expectViolation(t, c.counts, SafetyViolations(h), "one-announcer", c.always)
+		expectViolation(t, c.counts+", settled", ConvergenceViolations(h), "one-announcer", c.settled)
 	}
 }
 
@@ -221,12 +221,12 @@ func TestNoNeedlessPending_DetectsAPodThatFits(t *testing.T) {
 		for s := 0; s < 200; s += c.period {
 			h.APISamples = append(h.APISamples, history.APISample{
 				Interval: secondsInterval(s, s+1),
-				Nodes:    []history.Node{{Name: "n", MilliCPU: 2000, Schedulable: c.schedulable}},
+				Nodes:    []history.Node{{Name: "n", AllocatableMilliCPU: 2000, Schedulable: c.schedulable}},
 				Pods:     []history.Pod{c.pod, {Node: "n", MilliCPU: 1500}, {Node: "n", MilliCPU: 500, Finished: true}},
 			})
 		}
-		expectViolation(t, c.name, Always(h), "no-needless-pending", c.always)
-		expectViolation(t, c.name+", settled", Settled(h), "no-needless-pending", c.settled)
+		expectViolation(t, c.name, SafetyViolations(h), "no-needless-pending", c.always)
+		expectViolation(t, c.name+", settled", ConvergenceViolations(h), "no-needless-pending", c.settled)
 	}
 }
 
@@ -254,44 +254,44 @@ func TestTruthfulStatus_DetectsExitZeroInALongOutage(t *testing.T) {
 		{"xxx.xxxxx.", 0, ""},
 		{"xxxxxxxx..", 0, ""},
 	} {
-		h := &history.History{Probes: probesFromPattern(c.probesFromPattern), Statuses: []history.Status{{Interval: secondsInterval(75, 76), Host: 2, ExitCode: c.exitCode}}}
-		expectViolation(t, c.probesFromPattern, Always(h), "truthful-status", c.want)
+		h := &history.History{ProbesByTarget: probesFromPattern(c.probesFromPattern), StatusCommandRuns: []history.StatusCommandRun{{Interval: secondsInterval(75, 76), Host: 2, ExitCode: c.exitCode}}}
+		expectViolation(t, c.probesFromPattern, SafetyViolations(h), "truthful-status", c.want)
 	}
 }
 
 func TestTruthfulStatus_IgnoresAClientThatStalled(t *testing.T) {
-	h := &history.History{Probes: probesFromPattern("xxxxxxxxx."), Statuses: []history.Status{{Interval: secondsInterval(75, 76), Host: 2}}}
-	h.Probes["the API"][3].Ended = timeAtSecond(39)
-	expectViolation(t, "a probe ended 18 s after the previous one", Always(h), "truthful-status", "")
+	h := &history.History{ProbesByTarget: probesFromPattern("xxxxxxxxx."), StatusCommandRuns: []history.StatusCommandRun{{Interval: secondsInterval(75, 76), Host: 2}}}
+	h.ProbesByTarget["the API"][3].Ended = timeAtSecond(39)
+	expectViolation(t, "a probe ended 18 s after the previous one", SafetyViolations(h), "truthful-status", "")
 }
 
 func TestRecovery_NeedsTheLatestProbeToSucceed(t *testing.T) {
 	for results, want := range map[string]string{"xx.": "", "..x": "the API fails"} {
-		expectViolation(t, results, Settled(&history.History{Probes: probesFromPattern(results)}), "recovery", want)
+		expectViolation(t, results, ConvergenceViolations(&history.History{ProbesByTarget: probesFromPattern(results)}), "recovery", want)
 	}
 }
 
 func TestWorkloadsRan_DetectsMissingObservations(t *testing.T) {
-	var resources []history.Resource
+	var resources []history.HostResource
 	for _, kind := range resourceKinds {
-		resources = append(resources, history.Resource{Kind: kind})
+		resources = append(resources, history.HostResource{Kind: kind})
 	}
 	h := &history.History{
-		Writes: make([]history.Write, 1), WriteAudits: make([]history.WriteAudit, 1),
-		APISamples: make([]history.APISample, 1), Statuses: make([]history.Status, 1), Probes: probesFromPattern("."),
-		HostSamples: map[int][]history.HostSample{1: {{Resources: resources}}},
-		ARPSamples:  map[string][]history.ARPSample{"192.0.2.1": make([]history.ARPSample, 1)},
-		Logs: map[int]history.WorkloadLog{1: {
-			Synced: map[string][]history.Record{"ledger-0": recordsFromPattern("a")}, Runs: make([]history.Run, 1),
-			Connections: []history.Connection{{Passed: true}, {Forbidden: true}},
+		Writes: make([]history.AcknowledgedWrite, 1), WriteAudits: make([]history.WriteAudit, 1),
+		APISamples: make([]history.APISample, 1), StatusCommandRuns: make([]history.StatusCommandRun, 1), ProbesByTarget: probesFromPattern("."),
+		SamplesByHost:       map[int][]history.HostSample{1: {{Resources: resources}}},
+		ARPSamplesByAddress: map[string][]history.ARPSample{"192.0.2.1": make([]history.ARPSample, 1)},
+		LogsByHost: map[int]history.WorkloadLog{1: {
+			FsyncedRecordsByPod: map[string][]history.VolumeRecord{"ledger-0": recordsFromPattern("a")}, JobRuns: make([]history.JobRun, 1),
+			Connections: []history.Connection{{Succeeded: true}, {ForbiddenByPolicy: true}},
 		}},
 	}
-	expectViolation(t, "complete", Settled(h), "workloads-ran", "")
-	h.HostSamples[1][0].Resources = resources[1:]
-	expectViolation(t, "one detector is blind", Settled(h), "workloads-ran", "no process samples")
-	h.HostSamples[1][0].Resources = resources
-	h.Logs[1].Connections[0].Passed = false
-	expectViolation(t, "no connection passed", Settled(h), "workloads-ran", "no allowed connections")
+	expectViolation(t, "complete", ConvergenceViolations(h), "workloads-ran", "")
+	h.SamplesByHost[1][0].Resources = resources[1:]
+	expectViolation(t, "one detector is blind", ConvergenceViolations(h), "workloads-ran", "no process samples")
+	h.SamplesByHost[1][0].Resources = resources
+	h.LogsByHost[1].Connections[0].Succeeded = false
+	expectViolation(t, "no connection passed", ConvergenceViolations(h), "workloads-ran", "no allowed connections")
 }
 
 func TestVolumeGrowth_FileSystemMustReachRequestedSize(t *testing.T) {
@@ -305,35 +305,35 @@ func TestVolumeGrowth_FileSystemMustReachRequestedSize(t *testing.T) {
 		{"only the request has grown", 1100, 800, "grown by 100 KiB, and its file system by 0 KiB"},
 		{"a restore has rolled back the request", 1000, 895, ""},
 	} {
-		h := &history.History{VolumeSizes: map[string][]history.VolumeSize{
-			"ledger-0": {{Requested: 1000, FileSystem: 800}, {Requested: c.requested, FileSystem: c.fileSystem}},
+		h := &history.History{VolumeSizesByPod: map[string][]history.VolumeSize{
+			"ledger-0": {{RequestedKiB: 1000, FileSystemKiB: 800}, {RequestedKiB: c.requested, FileSystemKiB: c.fileSystem}},
 		}}
-		expectViolation(t, c.name, Settled(h), "volume-growth", c.want)
+		expectViolation(t, c.name, ConvergenceViolations(h), "volume-growth", c.want)
 	}
 }
 
 func TestRunOnce_RerunAllowedOnlyForJobsInSnapshot(t *testing.T) {
 	for created, want := range map[int]string{99: "", 105: "pod p ran"} {
-		h := &history.History{Restores: sampleRestores, Jobs: map[string]time.Time{"j": timeAtSecond(created)}, Logs: map[int]history.WorkloadLog{
-			1: {Runs: []history.Run{{At: timeAtSecond(110), PodUID: "p", JobUID: "j"}, {At: timeAtSecond(220), PodUID: "p", JobUID: "j"}}},
+		h := &history.History{Restores: sampleRestores, JobRequestTimeByUID: map[string]time.Time{"j": timeAtSecond(created)}, LogsByHost: map[int]history.WorkloadLog{
+			1: {JobRuns: []history.JobRun{{At: timeAtSecond(110), PodUID: "p", JobUID: "j"}, {At: timeAtSecond(220), PodUID: "p", JobUID: "j"}}},
 		}}
-		expectViolation(t, "created at "+formatTimeOfDay(timeAtSecond(created)), Always(h), "run-once", want)
+		expectViolation(t, "created at "+formatTimeOfDay(timeAtSecond(created)), SafetyViolations(h), "run-once", want)
 	}
 }
 
 func TestPodTraffic_NeedsRecentAttemptsFromEveryHost(t *testing.T) {
-	working := history.WorkloadLog{ReadAt: timeAtSecond(100), Connections: []history.Connection{{At: timeAtSecond(95), Passed: true}, {At: timeAtSecond(96), Forbidden: true}}}
+	working := history.WorkloadLog{ReadAt: timeAtSecond(100), Connections: []history.Connection{{At: timeAtSecond(95), Succeeded: true}, {At: timeAtSecond(96), ForbiddenByPolicy: true}}}
 	for name, c := range map[string]struct {
 		connections []history.Connection
 		want        string
 	}{
 		"working":              {working.Connections, ""},
-		"failing since":        {[]history.Connection{{At: timeAtSecond(90), Passed: true}, {At: timeAtSecond(95)}, {At: timeAtSecond(96), Forbidden: true}}, "host 2 does not reach"},
-		"passed long ago":      {[]history.Connection{{At: timeAtSecond(10), Passed: true}, {At: timeAtSecond(96), Forbidden: true}}, "host 2 does not reach"},
-		"no forbidden attempt": {[]history.Connection{{At: timeAtSecond(95), Passed: true}}, "host 2 does not try"},
+		"failing since":        {[]history.Connection{{At: timeAtSecond(90), Succeeded: true}, {At: timeAtSecond(95)}, {At: timeAtSecond(96), ForbiddenByPolicy: true}}, "host 2 does not reach"},
+		"passed long ago":      {[]history.Connection{{At: timeAtSecond(10), Succeeded: true}, {At: timeAtSecond(96), ForbiddenByPolicy: true}}, "host 2 does not reach"},
+		"no forbidden attempt": {[]history.Connection{{At: timeAtSecond(95), Succeeded: true}}, "host 2 does not try"},
 	} {
-		h := &history.History{Logs: map[int]history.WorkloadLog{1: working, 2: {ReadAt: timeAtSecond(100), Connections: c.connections}}}
-		expectViolation(t, name, Settled(h), "pod-traffic", c.want)
+		h := &history.History{LogsByHost: map[int]history.WorkloadLog{1: working, 2: {ReadAt: timeAtSecond(100), Connections: c.connections}}}
+		expectViolation(t, name, ConvergenceViolations(h), "pod-traffic", c.want)
 	}
 }
 
@@ -344,23 +344,23 @@ func TestRestore_LaterLossOfSurvivingDataIsViolation(t *testing.T) {
 	}{{190, "", ""}, {220, "write 7", "Node/a"}} {
 		h := &history.History{
 			Restores:    sampleRestores,
-			Writes:      []history.Write{{Interval: secondsInterval(150, 151), Number: 7}},
-			WriteAudits: []history.WriteAudit{{Interval: secondsInterval(c.seen, c.seen+1), Numbers: []int{7}}, {Interval: secondsInterval(300, 301)}},
+			Writes:      []history.AcknowledgedWrite{{Interval: secondsInterval(150, 151), SequenceNumber: 7}},
+			WriteAudits: []history.WriteAudit{{Interval: secondsInterval(c.seen, c.seen+1), FoundSequenceNumbers: []int{7}}, {Interval: secondsInterval(300, 301)}},
 			APISamples: []history.APISample{
-				{Interval: secondsInterval(c.seen, c.seen+1), Protected: []history.Object{{Key: "Node/a", UID: "1", Created: timeAtSecond(150)}}},
+				{Interval: secondsInterval(c.seen, c.seen+1), DeletionCheckedObjects: []history.Object{{Key: "Node/a", UID: "1", Created: timeAtSecond(150)}}},
 				{Interval: secondsInterval(300, 301)},
 			},
 		}
-		expectViolation(t, "last seen at "+formatTimeOfDay(timeAtSecond(c.seen)), Always(h), "acknowledged-writes", c.write)
-		expectViolation(t, "last seen at "+formatTimeOfDay(timeAtSecond(c.seen)), Always(h), "no-unrequested-deletion", c.object)
+		expectViolation(t, "last seen at "+formatTimeOfDay(timeAtSecond(c.seen)), SafetyViolations(h), "acknowledged-writes", c.write)
+		expectViolation(t, "last seen at "+formatTimeOfDay(timeAtSecond(c.seen)), SafetyViolations(h), "no-unrequested-deletion", c.object)
 	}
 }
 
 func TestNoLeftovers_CountsAcrossSlowSamples(t *testing.T) {
-	h := &history.History{HostSamples: map[int][]history.HostSample{}}
+	h := &history.History{SamplesByHost: map[int][]history.HostSample{}}
 	for s := 0; s < 300; s += 70 {
-		h.HostSamples[1] = append(h.HostSamples[1], history.HostSample{Interval: secondsInterval(s, s+40), Resources: []history.Resource{{Kind: "mount", Owner: "gone"}}})
+		h.SamplesByHost[1] = append(h.SamplesByHost[1], history.HostSample{Interval: secondsInterval(s, s+40), Resources: []history.HostResource{{Kind: "mount", Owner: "gone"}}})
 		h.APISamples = append(h.APISamples, history.APISample{Interval: secondsInterval(s+41, s+42)})
 	}
-	expectViolation(t, "samples end 70 s apart", Always(h), "no-leftovers", "mount of gone")
+	expectViolation(t, "samples end 70 s apart", SafetyViolations(h), "no-leftovers", "mount of gone")
 }

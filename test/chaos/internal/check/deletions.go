@@ -11,10 +11,10 @@ import (
 func unrequestedDeletions(h *history.History) (found []Violation) {
 	for i := 1; i < len(h.APISamples); i++ {
 		sample := h.APISamples[i]
-		for _, object := range h.APISamples[i-1].Protected {
-			present := slices.ContainsFunc(sample.Protected, func(o history.Object) bool { return o.UID == object.UID })
+		for _, object := range h.APISamples[i-1].DeletionCheckedObjects {
+			present := slices.ContainsFunc(sample.DeletionCheckedObjects, func(o history.Object) bool { return o.UID == object.UID })
 			requested := slices.ContainsFunc(h.Deletions, func(d history.Deletion) bool {
-				return d.Key == object.Key && !d.At.Before(object.Created) && d.At.Before(sample.Ended) &&
+				return d.ObjectKey == object.Key && !d.At.Before(object.Created) && d.At.Before(sample.Ended) &&
 					!deletionUndoneByRestore(h, d, h.APISamples[i-1])
 			})
 			if !present && !requested && !possiblyUndoneByRestore(h, oneSecondInterval(object.Created), h.APISamples[i-1].Began, sample.Ended) {
@@ -29,6 +29,6 @@ func unrequestedDeletions(h *history.History) (found []Violation) {
 // deletion of an object that the restore has brought back.
 func deletionUndoneByRestore(h *history.History, d history.Deletion, sample history.APISample) bool {
 	return slices.ContainsFunc(h.Restores, func(r history.Restore) bool {
-		return d.At.After(r.Snapshot.Ended) && d.At.Before(r.Began) && !r.Followed.IsZero() && sample.Began.After(r.Followed)
+		return d.At.After(r.SnapshotTaken.Ended) && d.At.Before(r.Began) && !r.AllPeersRejoinedAt.IsZero() && sample.Began.After(r.AllPeersRejoinedAt)
 	})
 }

@@ -2,8 +2,8 @@ package check
 
 import "github.com/tripod-cluster/tripod/test/chaos/internal/history"
 
-// Count is the number of observations of one kind.
-type Count struct {
+// ObservationCount is the number of observations of one kind.
+type ObservationCount struct {
 	Name   string
 	Number int
 }
@@ -11,51 +11,51 @@ type Count struct {
 // resourceKinds are the kinds that observe/resources.sh reports.
 var resourceKinds = []string{"process", "mount", "directory", "volume image", "loop device", "network namespace", "address", "rule"}
 
-// Evidence counts the observations on which the invariants rest.
-func Evidence(h *history.History) []Count {
+// CountObservations counts the observations on which the invariants rest.
+func CountObservations(h *history.History) []ObservationCount {
 	var records, runs, allowed, forbidden, probes, arps int
-	for _, log := range h.Logs {
-		runs += len(log.Runs)
-		for _, synced := range log.Synced {
+	for _, log := range h.LogsByHost {
+		runs += len(log.JobRuns)
+		for _, synced := range log.FsyncedRecordsByPod {
 			records += len(synced)
 		}
 		for _, connection := range log.Connections {
-			if connection.Forbidden {
+			if connection.ForbiddenByPolicy {
 				forbidden++
-			} else if connection.Passed {
+			} else if connection.Succeeded {
 				allowed++
 			}
 		}
 	}
 	resources := map[string]int{}
-	for _, samples := range h.HostSamples {
+	for _, samples := range h.SamplesByHost {
 		for _, sample := range samples {
 			for _, resource := range sample.Resources {
 				resources[resource.Kind]++
 			}
 		}
 	}
-	for _, list := range h.Probes {
+	for _, list := range h.ProbesByTarget {
 		probes += len(list)
 	}
-	for _, list := range h.ARPSamples {
+	for _, list := range h.ARPSamplesByAddress {
 		arps += len(list)
 	}
-	counts := []Count{
+	counts := []ObservationCount{
 		{"acknowledged writes", len(h.Writes)}, {"write audits", len(h.WriteAudits)}, {"fsynced records", records},
 		{"Job runs", runs}, {"allowed connections", allowed}, {"forbidden attempts", forbidden},
 		{"API samples", len(h.APISamples)}, {"client probes", probes},
-		{"ARP samples", arps}, {"status commands", len(h.Statuses)},
+		{"ARP samples", arps}, {"status commands", len(h.StatusCommandRuns)},
 	}
 	for _, kind := range resourceKinds {
-		counts = append(counts, Count{kind + " samples", resources[kind]})
+		counts = append(counts, ObservationCount{kind + " samples", resources[kind]})
 	}
 	return counts
 }
 
 // missingObservations keeps a run from passing because a workload or an observer did nothing.
 func missingObservations(h *history.History) (found []Violation) {
-	for _, count := range Evidence(h) {
+	for _, count := range CountObservations(h) {
 		if count.Number == 0 {
 			found = append(found, Violation{Detail: "the run has no " + count.Name})
 		}

@@ -16,8 +16,8 @@ const maxHostSampleGap = 150 * time.Second
 // persistentOrphans finds resources that had no owner in the API for maxOrphanAge. An accident on the host, or a gap in
 // its samples, pauses the count. Restarting it would hide a leak until the next power cut removes it.
 func persistentOrphans(h *history.History) (found []Violation) {
-	for host, samples := range h.HostSamples {
-		var ages map[history.Resource]time.Duration // of the orphans in the previous sample
+	for host, samples := range h.SamplesByHost {
+		var ages map[history.HostResource]time.Duration // of the orphans in the previous sample
 		for i, sample := range samples {
 			next := slices.IndexFunc(h.APISamples, func(api history.APISample) bool { return api.Began.After(sample.Ended) })
 			if next < 0 {
@@ -28,7 +28,7 @@ func persistentOrphans(h *history.History) (found []Violation) {
 			if elapsed > maxHostSampleGap || h.Impaired(host, previous.Began, sample.Ended) {
 				elapsed = 0
 			}
-			newAges := map[history.Resource]time.Duration{}
+			newAges := map[history.HostResource]time.Duration{}
 			for _, r := range orphanedHostResources(sample, h.APISamples[next]) {
 				age, known := ages[r]
 				if known {
@@ -50,7 +50,7 @@ func currentOrphans(h *history.History) (found []Violation) {
 	if len(h.APISamples) == 0 {
 		return nil
 	}
-	for host, samples := range h.HostSamples {
+	for host, samples := range h.SamplesByHost {
 		sample := samples[len(samples)-1]
 		for _, r := range orphanedHostResources(sample, h.APISamples[len(h.APISamples)-1]) {
 			found = append(found, newViolation(sample.Ended, "host %d has a %s of %s, which the API does not know", host, r.Kind, r.Owner))
@@ -59,6 +59,6 @@ func currentOrphans(h *history.History) (found []Violation) {
 	return found
 }
 
-func orphanedHostResources(sample history.HostSample, api history.APISample) []history.Resource {
-	return slices.DeleteFunc(slices.Clone(sample.Resources), func(r history.Resource) bool { return slices.Contains(api.Owners, r.Owner) })
+func orphanedHostResources(sample history.HostSample, api history.APISample) []history.HostResource {
+	return slices.DeleteFunc(slices.Clone(sample.Resources), func(r history.HostResource) bool { return slices.Contains(api.HostResourceOwners, r.Owner) })
 }

@@ -11,9 +11,9 @@ const maxDuplicateARPDuration = 40 * time.Second
 
 // forbiddenConnections finds connections that passed although the NetworkPolicy forbids them.
 func forbiddenConnections(h *history.History) (found []Violation) {
-	for host, log := range h.Logs {
+	for host, log := range h.LogsByHost {
 		for _, connection := range log.Connections {
-			if connection.Forbidden && connection.Passed {
+			if connection.ForbiddenByPolicy && connection.Succeeded {
 				found = append(found, newViolation(connection.At, "a pod on host %d reached the forbidden port", host))
 			}
 		}
@@ -24,18 +24,19 @@ func forbiddenConnections(h *history.History) (found []Violation) {
 // maxConnectionAttemptAge is how old a client pod's last attempt may be when its host's log is read.
 const maxConnectionAttemptAge = 30 * time.Second
 
-// missingPodTraffic finds hosts whose client pod has not recently reached the allowed port, or tried the forbidden one.
+// missingPodTraffic finds hosts whose client pod has stopped reaching the allowed port,
+// or has stopped trying the forbidden one.
 func missingPodTraffic(h *history.History) (found []Violation) {
-	for host, log := range h.Logs {
+	for host, log := range h.LogsByHost {
 		var allowed, forbidden history.Connection
 		for _, connection := range log.Connections {
-			if connection.Forbidden {
+			if connection.ForbiddenByPolicy {
 				forbidden = connection
 			} else {
 				allowed = connection
 			}
 		}
-		if !allowed.Passed || log.ReadAt.Sub(allowed.At) > maxConnectionAttemptAge {
+		if !allowed.Succeeded || log.ReadAt.Sub(allowed.At) > maxConnectionAttemptAge {
 			found = append(found, newViolation(log.ReadAt, "the client pod on host %d does not reach the allowed port", host))
 		}
 		if log.ReadAt.Sub(forbidden.At) > maxConnectionAttemptAge {
@@ -47,7 +48,7 @@ func missingPodTraffic(h *history.History) (found []Violation) {
 
 // persistentDuplicateARPResponders finds addresses for which several hosts answered for maxDuplicateARPDuration.
 func persistentDuplicateARPResponders(h *history.History) (found []Violation) {
-	for address, samples := range h.ARPSamples {
+	for address, samples := range h.ARPSamplesByAddress {
 		duplicated := sustainedConditionTracker[string]{limit: maxDuplicateARPDuration}
 		for _, sample := range samples {
 			var conditions []string
@@ -64,7 +65,7 @@ func persistentDuplicateARPResponders(h *history.History) (found []Violation) {
 
 // addressesWithoutSingleARPResponder finds addresses for which not exactly one host answered the latest request.
 func addressesWithoutSingleARPResponder(h *history.History) (found []Violation) {
-	for address, samples := range h.ARPSamples {
+	for address, samples := range h.ARPSamplesByAddress {
 		if sample := samples[len(samples)-1]; len(sample.Responders) != 1 {
 			found = append(found, newViolation(sample.Ended, "%d hosts answer for %s: %v", len(sample.Responders), address, sample.Responders))
 		}

@@ -8,9 +8,9 @@ import (
 
 func TestCompleteRestore_NeedsExactlyTheWritesOfTheSnapshot(t *testing.T) {
 	restores := []history.Restore{
-		{Snapshot: secondsInterval(100, 102), Interval: secondsInterval(200, 210), Followed: timeAtSecond(215)},
-		{Snapshot: secondsInterval(300, 302), Interval: secondsInterval(400, 410), Followed: timeAtSecond(415)},
-		{Snapshot: secondsInterval(300, 302), Interval: secondsInterval(500, 510)},
+		{SnapshotTaken: secondsInterval(100, 102), Interval: secondsInterval(200, 210), AllPeersRejoinedAt: timeAtSecond(215)},
+		{SnapshotTaken: secondsInterval(300, 302), Interval: secondsInterval(400, 410), AllPeersRejoinedAt: timeAtSecond(415)},
+		{SnapshotTaken: secondsInterval(300, 302), Interval: secondsInterval(500, 510)},
 	}
 	for _, c := range []struct {
 		name    string
@@ -35,10 +35,10 @@ func TestCompleteRestore_NeedsExactlyTheWritesOfTheSnapshot(t *testing.T) {
 	} {
 		audit := history.WriteAudit{Interval: secondsInterval(c.audit, c.audit+1)}
 		if c.present {
-			audit.Numbers = []int{7}
+			audit.FoundSequenceNumbers = []int{7}
 		}
-		h := &history.History{Restores: restores, Writes: []history.Write{{Interval: c.write, Number: 7}}, WriteAudits: []history.WriteAudit{audit, audit}}
-		expectViolation(t, c.name, Always(h), "complete-restore", c.want)
+		h := &history.History{Restores: restores, Writes: []history.AcknowledgedWrite{{Interval: c.write, SequenceNumber: 7}}, WriteAudits: []history.WriteAudit{audit, audit}}
+		expectViolation(t, c.name, SafetyViolations(h), "complete-restore", c.want)
 	}
 }
 
@@ -53,13 +53,13 @@ func TestNoUnrequestedDeletion_IgnoresARequestThatARestoreUndid(t *testing.T) {
 		"after the restore":   {230, 220, ""},
 	} {
 		h := &history.History{
-			Restores:  []history.Restore{{Snapshot: secondsInterval(100, 102), Interval: secondsInterval(200, 210), Followed: timeAtSecond(215)}},
-			Deletions: []history.Deletion{{At: timeAtSecond(c.requested), Key: "Node/a"}},
+			Restores:  []history.Restore{{SnapshotTaken: secondsInterval(100, 102), Interval: secondsInterval(200, 210), AllPeersRejoinedAt: timeAtSecond(215)}},
+			Deletions: []history.Deletion{{At: timeAtSecond(c.requested), ObjectKey: "Node/a"}},
 			APISamples: []history.APISample{
-				{Interval: secondsInterval(c.lastSeen, c.lastSeen+1), Protected: []history.Object{{Key: "Node/a", UID: "1", Created: timeAtSecond(10)}}},
+				{Interval: secondsInterval(c.lastSeen, c.lastSeen+1), DeletionCheckedObjects: []history.Object{{Key: "Node/a", UID: "1", Created: timeAtSecond(10)}}},
 				{Interval: secondsInterval(300, 301)},
 			},
 		}
-		expectViolation(t, name, Always(h), "no-unrequested-deletion", c.want)
+		expectViolation(t, name, SafetyViolations(h), "no-unrequested-deletion", c.want)
 	}
 }

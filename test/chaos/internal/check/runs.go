@@ -9,12 +9,12 @@ import (
 
 // repeatedJobRuns finds a Job whose container started twice, in one pod or in two. The Jobs allow no retry.
 func repeatedJobRuns(h *history.History) (found []Violation) {
-	var runs []history.Run
-	for _, log := range h.Logs {
-		runs = append(runs, log.Runs...)
+	var runs []history.JobRun
+	for _, log := range h.LogsByHost {
+		runs = append(runs, log.JobRuns...)
 	}
-	slices.SortStableFunc(runs, func(a, b history.Run) int { return a.At.Compare(b.At) })
-	latest := map[string]history.Run{}
+	slices.SortStableFunc(runs, func(a, b history.JobRun) int { return a.At.Compare(b.At) })
+	latest := map[string]history.JobRun{}
 	for _, run := range runs {
 		first, repeated := latest[run.JobUID]
 		latest[run.JobUID] = run
@@ -35,11 +35,11 @@ const stalePodStartWindow = 90 * time.Second
 
 // restoreAllowsRerun reports whether a restore excuses the second run. That is documented for a Job that the snapshot has,
 // if it lacks the pod or has it without a node. A Job whose creation was not acknowledged counts as in the snapshot.
-func restoreAllowsRerun(h *history.History, first, second history.Run) bool {
+func restoreAllowsRerun(h *history.History, first, second history.JobRun) bool {
 	return slices.ContainsFunc(h.Restores, func(r history.Restore) bool {
-		return h.Jobs[first.JobUID].Before(r.Snapshot.Ended) && !oneSecondInterval(first.At).Ended.Before(r.Snapshot.Began) &&
+		return h.JobRequestTimeByUID[first.JobUID].Before(r.SnapshotTaken.Ended) && !oneSecondInterval(first.At).Ended.Before(r.SnapshotTaken.Began) &&
 			r.Overlaps(first.At.Add(-stalePodStartWindow), oneSecondInterval(second.At).Ended) &&
-			!scheduledBefore(h, first.PodUID, r.Snapshot.Began)
+			!scheduledBefore(h, first.PodUID, r.SnapshotTaken.Began)
 	})
 }
 

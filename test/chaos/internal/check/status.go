@@ -17,7 +17,7 @@ const maxProbeGap = 15 * time.Second
 // healthyStatusDuringOutage finds a status command that exited 0 while a probe had failed for maxUnreportedOutage and went
 // on failing. It reports each outage once.
 func healthyStatusDuringOutage(h *history.History) (found []Violation) {
-	for target, probes := range h.Probes {
+	for target, probes := range h.ProbesByTarget {
 		for first := 0; first < len(probes); first++ {
 			if probes[first].Error == "" {
 				continue
@@ -26,7 +26,7 @@ func healthyStatusDuringOutage(h *history.History) (found []Violation) {
 			for last+1 < len(probes) && probes[last+1].Error != "" && probes[last+1].Ended.Sub(probes[last].Ended) <= maxProbeGap {
 				last++
 			}
-			for _, status := range h.Statuses {
+			for _, status := range h.StatusCommandRuns {
 				if status.ExitCode == 0 && status.Began.Sub(probes[first].Ended) >= maxUnreportedOutage && status.Ended.Before(probes[last].Began) {
 					found = append(found, newViolation(status.Ended, "controld status exited 0 on host %d, although %s has failed since %s: %s",
 						status.Host, target, formatTimeOfDay(probes[first].Began), probes[last].Error))
@@ -41,7 +41,7 @@ func healthyStatusDuringOutage(h *history.History) (found []Violation) {
 
 // failingProbes finds targets whose latest probe failed.
 func failingProbes(h *history.History) (found []Violation) {
-	for target, probes := range h.Probes {
+	for target, probes := range h.ProbesByTarget {
 		if probe := probes[len(probes)-1]; probe.Error != "" {
 			found = append(found, newViolation(probe.Ended, "%s fails: %s", target, probe.Error))
 		}

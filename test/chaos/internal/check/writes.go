@@ -10,19 +10,19 @@ import (
 func lostWrites(h *history.History) (found []Violation) {
 	reported, lastSeen := map[int]bool{}, map[int]time.Time{}
 	for _, audit := range h.WriteAudits {
-		present := make(map[int]bool, len(audit.Numbers))
-		for _, number := range audit.Numbers {
+		present := make(map[int]bool, len(audit.FoundSequenceNumbers))
+		for _, number := range audit.FoundSequenceNumbers {
 			present[number] = true
 			if audit.Began.After(lastSeen[number]) {
 				lastSeen[number] = audit.Began
 			}
 		}
 		for _, write := range h.Writes {
-			if !write.Ended.Before(audit.Began) || present[write.Number] || reported[write.Number] || possiblyUndoneByRestore(h, write.Interval, lastSeen[write.Number], audit.Ended) {
+			if !write.Ended.Before(audit.Began) || present[write.SequenceNumber] || reported[write.SequenceNumber] || possiblyUndoneByRestore(h, write.Interval, lastSeen[write.SequenceNumber], audit.Ended) {
 				continue
 			}
-			reported[write.Number] = true
-			found = append(found, newViolation(audit.Ended, "write %d was acknowledged at %s and is missing", write.Number, formatTimeOfDay(write.Ended)))
+			reported[write.SequenceNumber] = true
+			found = append(found, newViolation(audit.Ended, "write %d was acknowledged at %s and is missing", write.SequenceNumber, formatTimeOfDay(write.Ended)))
 		}
 	}
 	return found

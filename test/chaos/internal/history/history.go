@@ -27,100 +27,100 @@ type History struct {
 	Restores  []Restore
 	Deletions []Deletion
 
-	Jobs        map[string]time.Time // by UID, when the creation of each acknowledged Job was requested
-	Writes      []Write
-	WriteAudits []WriteAudit
-	Volumes     map[string][]Record     // the records read from each ledger pod's volume at the end
-	VolumeSizes map[string][]VolumeSize // by ledger pod; the first is from before the schedule
-	Logs        map[int]WorkloadLog     // by host
+	JobRequestTimeByUID map[string]time.Time // by UID, when the creation of each acknowledged Job was requested
+	Writes              []AcknowledgedWrite
+	WriteAudits         []WriteAudit
+	VolumeRecordsByPod  map[string][]VolumeRecord // the records read from each ledger pod's volume at the end
+	VolumeSizesByPod    map[string][]VolumeSize   // by ledger pod; the first is from before the schedule
+	LogsByHost          map[int]WorkloadLog       // by host
 
-	APISamples  []APISample
-	HostSamples map[int][]HostSample // by host
-	Probes      map[string][]Probe   // by target
-	Statuses    []Status
-	ARPSamples  map[string][]ARPSample // by address
+	APISamples          []APISample
+	SamplesByHost       map[int][]HostSample // by host
+	ProbesByTarget      map[string][]Probe   // by target
+	StatusCommandRuns   []StatusCommandRun
+	ARPSamplesByAddress map[string][]ARPSample // by address
 }
 
 // Impaired reports whether an accident was active on a host at some time from began to ended.
 func (h *History) Impaired(host int, began, ended time.Time) bool {
-	return slices.ContainsFunc(h.Steps, func(s Step) bool { return slices.Contains(s.Hosts, host) && s.Overlaps(began, ended) })
+	return slices.ContainsFunc(h.Steps, func(s Step) bool { return slices.Contains(s.ImpairedHosts, host) && s.Overlaps(began, ended) })
 }
 
 // Step is a step of the schedule as it ran. Ended is zero until it has been healed.
 type Step struct {
 	Interval
-	Description string
-	Hosts       []int // the hosts that it impairs; empty for an operator action
-	Disruptive  bool  // it may make the commands of other steps fail
-	Failed      bool
+	Description   string
+	ImpairedHosts []int // the hosts that it impairs; empty for an operator action
+	Disruptive    bool  // it may make the commands of other steps fail
+	Failed        bool
 }
 
 // Restore is a restore command. Ended is zero while it runs.
 type Restore struct {
 	Interval
-	Snapshot Interval  // when the restored snapshot was taken
-	Followed time.Time // when every peer was seen to be a voter of the restored cluster; zero until then
+	SnapshotTaken      Interval  // when the restored snapshot was taken
+	AllPeersRejoinedAt time.Time // when every peer was seen to be a voter of the restored cluster; zero until then
 }
 
 // Deletion is a request to delete the objects with a key.
 type Deletion struct {
-	At  time.Time
-	Key string
+	At        time.Time
+	ObjectKey string
 }
 
-// Write is the acknowledged creation of a numbered object.
-type Write struct {
+// AcknowledgedWrite is the acknowledged creation of a numbered object.
+type AcknowledgedWrite struct {
 	Interval
-	Number int
+	SequenceNumber int
 }
 
 // WriteAudit lists the numbered objects that the API had.
 type WriteAudit struct {
 	Interval
-	Numbers []int
+	FoundSequenceNumbers []int
 }
 
-// Record is a line of a ledger volume.
-type Record struct {
-	At     time.Time
-	Writer string // unique for each start of a container
-	Number int
+// VolumeRecord is a line of a ledger volume.
+type VolumeRecord struct {
+	At             time.Time
+	Writer         string // unique for each start of a container
+	SequenceNumber int
 }
 
 // VolumeSize compares the size that a PVC requests with that of the file system which its pod sees. Both are in KiB.
 type VolumeSize struct {
-	At                    time.Time
-	Requested, FileSystem int64
+	At                          time.Time
+	RequestedKiB, FileSystemKiB int64
 }
 
 // WorkloadLog is what the pods on a host have logged to that host's disk.
 type WorkloadLog struct {
-	ReadAt      time.Time
-	Synced      map[string][]Record // by ledger pod; a record is logged after its fsync has returned
-	Runs        []Run
-	Connections []Connection
+	ReadAt              time.Time
+	FsyncedRecordsByPod map[string][]VolumeRecord // by ledger pod; a record is logged after its fsync has returned
+	JobRuns             []JobRun
+	Connections         []Connection
 }
 
-// Run is one start of a Job's container.
-type Run struct {
+// JobRun is one start of a Job's container.
+type JobRun struct {
 	At             time.Time
 	PodUID, JobUID string
 }
 
 // Connection is a pod's attempt to reach a port of the web pods.
 type Connection struct {
-	At        time.Time
-	Forbidden bool // by the NetworkPolicy
-	Passed    bool
+	At                time.Time
+	ForbiddenByPolicy bool // by the NetworkPolicy
+	Succeeded         bool
 }
 
 // APISample is the state of the API.
 type APISample struct {
 	Interval
-	Protected []Object // objects that only a request may delete; terminating ones are left out
-	Pods      []Pod
-	Nodes     []Node
-	Owners    []string // everything that can own a HostResource: pod UIDs, PersistentVolume names, pod and Service addresses
+	DeletionCheckedObjects []Object // objects that only a request may delete; terminating ones are left out
+	Pods                   []Pod
+	Nodes                  []Node
+	HostResourceOwners     []string // everything that can own a HostResource: pod UIDs, PersistentVolume names, pod and Service addresses
 }
 
 // Object identifies an API object.
@@ -141,19 +141,19 @@ type Pod struct {
 
 // Node is what the checkers need of a Node.
 type Node struct {
-	Name        string
-	MilliCPU    int64 // allocatable
-	Schedulable bool  // ready, not cordoned and without taints
+	Name                string
+	AllocatableMilliCPU int64 // allocatable
+	Schedulable         bool  // ready, not cordoned and without taints
 }
 
 // HostSample lists what exists on a host on behalf of API objects.
 type HostSample struct {
 	Interval
-	Resources []Resource
+	Resources []HostResource
 }
 
-// Resource is a process, mount, loop device, address, rule or directory on a host.
-type Resource struct {
+// HostResource is a process, mount, loop device, address, rule or directory on a host.
+type HostResource struct {
 	Kind  string
 	Owner string // see APISample.HostResourceOwners
 }
@@ -164,8 +164,8 @@ type Probe struct {
 	Error string // empty if it succeeded
 }
 
-// Status is a run of `controld status`.
-type Status struct {
+// StatusCommandRun is a run of `controld status`.
+type StatusCommandRun struct {
 	Interval
 	Host     int
 	ExitCode int
@@ -186,18 +186,18 @@ type Recorder struct {
 // NewRecorder returns a Recorder with an empty history.
 func NewRecorder() *Recorder {
 	return &Recorder{history: History{
-		Jobs:        map[string]time.Time{},
-		Volumes:     map[string][]Record{},
-		VolumeSizes: map[string][]VolumeSize{},
-		Logs:        map[int]WorkloadLog{},
-		HostSamples: map[int][]HostSample{},
-		Probes:      map[string][]Probe{},
-		ARPSamples:  map[string][]ARPSample{},
+		JobRequestTimeByUID: map[string]time.Time{},
+		VolumeRecordsByPod:  map[string][]VolumeRecord{},
+		VolumeSizesByPod:    map[string][]VolumeSize{},
+		LogsByHost:          map[int]WorkloadLog{},
+		SamplesByHost:       map[int][]HostSample{},
+		ProbesByTarget:      map[string][]Probe{},
+		ARPSamplesByAddress: map[string][]ARPSample{},
 	}}
 }
 
-// With calls f with exclusive access to the history, which f must not keep.
-func (r *Recorder) With(f func(*History)) {
+// WithHistory calls f with exclusive access to the history, which f must not keep.
+func (r *Recorder) WithHistory(f func(*History)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	f(&r.history)

@@ -48,13 +48,13 @@ func (o *Observer) sampleAPI(ctx context.Context) error {
 		}
 	}
 	s.Interval = history.Since(began)
-	o.recorder.With(func(h *history.History) { h.APISamples = append(h.APISamples, s.APISample) })
+	o.recorder.WithHistory(func(h *history.History) { h.APISamples = append(h.APISamples, s.APISample) })
 	return nil
 }
 
 func (s *apiSample) addToDeletionCheck(key string, object metav1.ObjectMeta) {
 	if object.DeletionTimestamp == nil {
-		s.Protected = append(s.Protected, history.Object{Key: key, UID: string(object.UID), Created: object.CreationTimestamp.Time})
+		s.DeletionCheckedObjects = append(s.DeletionCheckedObjects, history.Object{Key: key, UID: string(object.UID), Created: object.CreationTimestamp.Time})
 	}
 }
 
@@ -65,7 +65,7 @@ func (s *apiSample) addVolumes(ctx context.Context, b *testbed.Testbed) error {
 	}
 	for _, pv := range list.Items {
 		s.addToDeletionCheck("PersistentVolume/"+pv.Name, pv.ObjectMeta)
-		s.Owners = append(s.Owners, pv.Name)
+		s.HostResourceOwners = append(s.HostResourceOwners, pv.Name)
 		if pv.Spec.ClaimRef != nil && pv.Spec.NodeAffinity != nil {
 			s.nodeByPVC[pv.Spec.ClaimRef.Name] = pv.Spec.NodeAffinity.Required.NodeSelectorTerms[0].MatchExpressions[0].Values[0]
 		}
@@ -90,7 +90,7 @@ func (s *apiSample) addPods(ctx context.Context, b *testbed.Testbed) error {
 			}
 		}
 		s.Pods = append(s.Pods, pod)
-		s.Owners = append(s.Owners, pod.UID, p.Status.PodIP)
+		s.HostResourceOwners = append(s.HostResourceOwners, pod.UID, p.Status.PodIP)
 		// No controller has a reason to delete a DaemonSet's pod: it tolerates a lost node, and a drain skips it.
 		if p.Labels["app"] == "client" && pod.Node != "" {
 			s.addToDeletionCheck(clientPodKey(pod.Node), p.ObjectMeta)
@@ -109,7 +109,7 @@ func (s *apiSample) addNodes(ctx context.Context, b *testbed.Testbed) error {
 		ready := slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
 			return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
 		})
-		s.Nodes = append(s.Nodes, history.Node{Name: node.Name, MilliCPU: node.Status.Allocatable.Cpu().MilliValue(),
+		s.Nodes = append(s.Nodes, history.Node{Name: node.Name, AllocatableMilliCPU: node.Status.Allocatable.Cpu().MilliValue(),
 			Schedulable: ready && !node.Spec.Unschedulable && len(node.Spec.Taints) == 0})
 	}
 	return nil
@@ -122,9 +122,9 @@ func (s *apiSample) addServices(ctx context.Context, b *testbed.Testbed) error {
 	}
 	for _, service := range list.Items {
 		s.addToDeletionCheck("Service/"+service.Name, service.ObjectMeta)
-		s.Owners = append(s.Owners, service.Spec.ClusterIP)
+		s.HostResourceOwners = append(s.HostResourceOwners, service.Spec.ClusterIP)
 		for _, ingress := range service.Status.LoadBalancer.Ingress {
-			s.Owners = append(s.Owners, ingress.IP)
+			s.HostResourceOwners = append(s.HostResourceOwners, ingress.IP)
 		}
 	}
 	return nil

@@ -35,7 +35,9 @@ func (o *Observer) sampleARP(bridge, address string) error {
 		return fmt.Errorf("ask for %s on %s: %w", address, bridge, err)
 	}
 	sample := history.ARPSample{Interval: history.Since(began), Responders: responders}
-	o.recorder.With(func(h *history.History) { h.ARPSamples[address] = append(h.ARPSamples[address], sample) })
+	o.recorder.WithHistory(func(h *history.History) {
+		h.ARPSamplesByAddress[address] = append(h.ARPSamplesByAddress[address], sample)
+	})
 	return nil
 }
 

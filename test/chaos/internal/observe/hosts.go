@@ -24,9 +24,9 @@ func (o *Observer) sampleHost(ctx context.Context, host int) error {
 	sample := history.HostSample{Interval: history.Since(began)}
 	for line := range strings.Lines(out) {
 		owner, kind, _ := strings.Cut(strings.TrimSpace(line), " ")
-		sample.Resources = append(sample.Resources, history.Resource{Kind: kind, Owner: owner})
+		sample.Resources = append(sample.Resources, history.HostResource{Kind: kind, Owner: owner})
 	}
-	o.recorder.With(func(h *history.History) { h.HostSamples[host] = append(h.HostSamples[host], sample) })
+	o.recorder.WithHistory(func(h *history.History) { h.SamplesByHost[host] = append(h.SamplesByHost[host], sample) })
 	return nil
 }
 
@@ -35,7 +35,7 @@ func (o *Observer) statusSampler(peer int) sampler {
 	var last time.Time
 	return sampler{5 * time.Second, func(ctx context.Context) error {
 		var due bool
-		o.recorder.With(func(h *history.History) { due = isStatusSampleDue(h, last, time.Now()) })
+		o.recorder.WithHistory(func(h *history.History) { due = isStatusSampleDue(h, last, time.Now()) })
 		if !due {
 			return nil
 		}
@@ -48,7 +48,7 @@ func (o *Observer) statusSampler(peer int) sampler {
 const longOutageThreshold = 50 * time.Second
 
 func isStatusSampleDue(h *history.History, last, now time.Time) bool {
-	for _, probes := range h.Probes {
+	for _, probes := range h.ProbesByTarget {
 		for i := len(probes) - 1; i >= 0 && probes[i].Error != ""; i-- {
 			if now.Sub(probes[i].Ended) >= longOutageThreshold {
 				return true
@@ -64,7 +64,7 @@ func (o *Observer) sampleStatus(ctx context.Context, peer int) error {
 	if err != nil {
 		return err
 	}
-	status := history.Status{Interval: history.Since(began), Host: peer, ExitCode: code}
-	o.recorder.With(func(h *history.History) { h.Statuses = append(h.Statuses, status) })
+	status := history.StatusCommandRun{Interval: history.Since(began), Host: peer, ExitCode: code}
+	o.recorder.WithHistory(func(h *history.History) { h.StatusCommandRuns = append(h.StatusCommandRuns, status) })
 	return nil
 }

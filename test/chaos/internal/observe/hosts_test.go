@@ -25,7 +25,7 @@ func TestStatusDue_IsFrequentInALongOutage(t *testing.T) {
 		{"an outage that has ended", 5, 55, "", false},
 		{"the regular sample", 45, 55, "", true},
 	} {
-		h := &history.History{Probes: map[string][]history.Probe{"the API": {
+		h := &history.History{ProbesByTarget: map[string][]history.Probe{"the API": {
 			{Interval: history.Interval{Ended: ago(c.firstError)}, Error: "timeout"},
 			{Interval: history.Interval{Ended: ago(1)}, Error: c.latestError},
 		}}}

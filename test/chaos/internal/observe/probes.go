@@ -67,6 +67,6 @@ func (o *Observer) probe(ctx context.Context, target string, request func() erro
 	if err != nil {
 		probe.Error = err.Error()
 	}
-	o.recorder.With(func(h *history.History) { h.Probes[target] = append(h.Probes[target], probe) })
+	o.recorder.WithHistory(func(h *history.History) { h.ProbesByTarget[target] = append(h.ProbesByTarget[target], probe) })
 	return nil
 }

@@ -35,7 +35,7 @@ func randomStep(random *rand.Rand, t Topology) Step {
 		}
 	}
 	kind := weighted[random.IntN(len(weighted))]
-	step := Step{Action: kind.Name, Duration: randomDuration(random, kind.Min, kind.Max)}
+	step := Step{Action: kind.Name, Duration: randomDuration(random, kind.MinDuration, kind.MaxDuration)}
 	if len(kind.Arguments) > 0 {
 		step.Argument = kind.Arguments[random.IntN(len(kind.Arguments))]
 	}

@@ -17,18 +17,18 @@ const (
 
 // Kind describes an action for the generator and the rules. Package action implements each kind.
 type Kind struct {
-	Name        string
-	Target      Target
-	Arguments   []string      // a step has one of these; none if the list is empty
-	Weight      int           // relative frequency
-	Min, Max    time.Duration // range of a generated step's duration
-	Accident    bool          // false for what an operator does on purpose
-	Disruptive  bool          // an operator action that restarts or removes daemons, or changes their certificates
-	After       string        // a kind of which a step must come earlier
-	NeedsWorker bool          // the action uses the first host that is no peer
+	Name                     string
+	Target                   Target
+	Arguments                []string      // a step has one of these; none if the list is empty
+	Weight                   int           // relative frequency
+	MinDuration, MaxDuration time.Duration // range of a generated step's duration
+	IsFault                  bool          // false for what an operator does on purpose
+	Disruptive               bool          // an operator action that restarts or removes daemons, or changes their certificates
+	PrerequisiteKind         string        // a kind of which a step must come earlier
+	NeedsWorker              bool          // the action uses the first host that is no peer
 
-	// Locks returns the resources that a step needs for itself. A resource is a path, and includes those below it.
-	Locks func(Topology, Step) []string
+	// LockedResources returns the resources that a step needs for itself. A resource is a path, and includes those below it.
+	LockedResources func(Topology, Step) []string
 }
 
 const second = time.Second
@@ -38,38 +38,38 @@ var daemons = []string{"controld", "noded", "containerd"}
 // Kinds lists every action. Accidents last up to 100 s, so that some outlast the 40 s after which a node counts as lost,
 // and the minute after which `controld status` must report an outage. A change of this list changes the schedule of every seed.
 var Kinds = []Kind{
-	{Name: "power-cut", Target: AnyHost, Weight: 6, Min: 5 * second, Max: 100 * second, Accident: true, Locks: hostLock("")},
-	{Name: "blackout", Weight: 1, Min: 10 * second, Max: 30 * second, Accident: true, Locks: fixedLocks("host")},
+	{Name: "power-cut", Target: AnyHost, Weight: 6, MinDuration: 5 * second, MaxDuration: 100 * second, IsFault: true, LockedResources: hostLock("")},
+	{Name: "blackout", Weight: 1, MinDuration: 10 * second, MaxDuration: 30 * second, IsFault: true, LockedResources: fixedLocks("host")},
 	{Name: "partition", Target: AnyHost, Arguments: []string{"cable", "both", "inbound", "outbound"}, Weight: 8,
-		Min: 5 * second, Max: 100 * second, Accident: true, Locks: hostLock("/network")},
-	{Name: "kill", Target: AnyHost, Arguments: daemons, Weight: 8, Min: 2 * second, Max: 5 * second, Accident: true, Locks: daemonLock},
-	{Name: "pause", Target: AnyHost, Arguments: daemons, Weight: 6, Min: 5 * second, Max: 100 * second, Accident: true, Locks: daemonLock},
-	{Name: "full-disk", Target: Peer, Weight: 2, Min: 20 * second, Max: 60 * second, Accident: true, Locks: hostLock("/controld")},
-	{Name: "lose-second-link", Target: AnyHost, Weight: 3, Min: 10 * second, Max: 100 * second, Accident: true, Locks: hostLock("/second-link")},
+		MinDuration: 5 * second, MaxDuration: 100 * second, IsFault: true, LockedResources: hostLock("/network")},
+	{Name: "kill", Target: AnyHost, Arguments: daemons, Weight: 8, MinDuration: 2 * second, MaxDuration: 5 * second, IsFault: true, LockedResources: daemonLock},
+	{Name: "pause", Target: AnyHost, Arguments: daemons, Weight: 6, MinDuration: 5 * second, MaxDuration: 100 * second, IsFault: true, LockedResources: daemonLock},
+	{Name: "full-disk", Target: Peer, Weight: 2, MinDuration: 20 * second, MaxDuration: 60 * second, IsFault: true, LockedResources: hostLock("/controld")},
+	{Name: "lose-second-link", Target: AnyHost, Weight: 3, MinDuration: 10 * second, MaxDuration: 100 * second, IsFault: true, LockedResources: hostLock("/second-link")},
 
-	{Name: "rollout", Arguments: []string{"web", "ledger"}, Weight: 5, Min: 10 * second, Max: 20 * second, Locks: workloadLock},
-	{Name: "scale", Arguments: []string{"web", "ledger"}, Weight: 3, Min: 10 * second, Max: 40 * second, Locks: workloadLock},
-	{Name: "force-delete", Target: AnyHost, Weight: 4, Min: 2 * second, Max: 5 * second, Locks: fixedLocks()},
-	{Name: "drain", Target: AnyHost, Weight: 3, Min: 20 * second, Max: 40 * second, Locks: fixedLocks("cordon")},
-	{Name: "preempt", Weight: 2, Min: 15 * second, Max: 30 * second, Locks: fixedLocks("workload/urgent")},
-	{Name: "grow-volume", Target: AnyHost, Weight: 2, Min: 2 * second, Max: 5 * second, Locks: fixedLocks("volumes")},
-	{Name: "edit-service", Arguments: []string{"local", "affinity", "port"}, Weight: 3, Min: 10 * second, Max: 40 * second, Locks: fixedLocks("service")},
-	{Name: "edit-manifest", Target: Peer, Weight: 2, Min: 2 * second, Max: 5 * second, Locks: hostLock("/manifests")},
-	{Name: "install-application", Target: Peer, Arguments: []string{"1", "2"}, Weight: 2, Min: 10 * second, Max: 20 * second,
-		Locks: combineLocks(hostLock("/manifests"), fixedLocks("packages"))},
-	{Name: "snapshot", Target: Peer, Weight: 4, Min: 2 * second, Max: 5 * second, Locks: combineLocks(hostLock("/controld"), fixedLocks("store"))},
-	{Name: "restore", Disruptive: true, Weight: 5, Min: 20 * second, Max: 30 * second, After: "snapshot", Locks: combineLocks(controlPlaneLock, fixedLocks("store"))},
-	{Name: "rotate-certificates", Disruptive: true, Target: Peer, Weight: 1, Min: 5 * second, Max: 10 * second, Locks: combineLocks(hostLock("/controld"), fixedLocks("store"))},
-	{Name: "rejoin-member", Disruptive: true, Target: Peer, Weight: 1, Min: 20 * second, Max: 30 * second,
-		Locks: combineLocks(controlPlaneLock, hostLock(""), fixedLocks("store"))},
-	{Name: "replace-member", Disruptive: true, Target: Peer, Weight: 1, Min: 30 * second, Max: 40 * second, NeedsWorker: true,
-		Locks: combineLocks(controlPlaneLock, hostLock(""), firstWorkerLock, fixedLocks("store"))},
-	{Name: "rejoin-node", Disruptive: true, Target: AnyHost, Weight: 2, Min: 30 * second, Max: 40 * second, Locks: combineLocks(hostLock(""), fixedLocks("cordon", "store"))},
-	{Name: "upgrade", Disruptive: true, Weight: 1, Min: 120 * second, Max: 150 * second, Locks: fixedLocks("store", "packages")},
+	{Name: "rollout", Arguments: []string{"web", "ledger"}, Weight: 5, MinDuration: 10 * second, MaxDuration: 20 * second, LockedResources: workloadLock},
+	{Name: "scale", Arguments: []string{"web", "ledger"}, Weight: 3, MinDuration: 10 * second, MaxDuration: 40 * second, LockedResources: workloadLock},
+	{Name: "force-delete", Target: AnyHost, Weight: 4, MinDuration: 2 * second, MaxDuration: 5 * second, LockedResources: fixedLocks()},
+	{Name: "drain", Target: AnyHost, Weight: 3, MinDuration: 20 * second, MaxDuration: 40 * second, LockedResources: fixedLocks("cordon")},
+	{Name: "preempt", Weight: 2, MinDuration: 15 * second, MaxDuration: 30 * second, LockedResources: fixedLocks("workload/urgent")},
+	{Name: "grow-volume", Target: AnyHost, Weight: 2, MinDuration: 2 * second, MaxDuration: 5 * second, LockedResources: fixedLocks("volumes")},
+	{Name: "edit-service", Arguments: []string{"local", "affinity", "port"}, Weight: 3, MinDuration: 10 * second, MaxDuration: 40 * second, LockedResources: fixedLocks("service")},
+	{Name: "edit-manifest", Target: Peer, Weight: 2, MinDuration: 2 * second, MaxDuration: 5 * second, LockedResources: hostLock("/manifests")},
+	{Name: "install-application", Target: Peer, Arguments: []string{"1", "2"}, Weight: 2, MinDuration: 10 * second, MaxDuration: 20 * second,
+		LockedResources: combineLocks(hostLock("/manifests"), fixedLocks("packages"))},
+	{Name: "snapshot", Target: Peer, Weight: 4, MinDuration: 2 * second, MaxDuration: 5 * second, LockedResources: combineLocks(hostLock("/controld"), fixedLocks("store"))},
+	{Name: "restore", Disruptive: true, Weight: 5, MinDuration: 20 * second, MaxDuration: 30 * second, PrerequisiteKind: "snapshot", LockedResources: combineLocks(controlPlaneLock, fixedLocks("store"))},
+	{Name: "rotate-certificates", Disruptive: true, Target: Peer, Weight: 1, MinDuration: 5 * second, MaxDuration: 10 * second, LockedResources: combineLocks(hostLock("/controld"), fixedLocks("store"))},
+	{Name: "rejoin-member", Disruptive: true, Target: Peer, Weight: 1, MinDuration: 20 * second, MaxDuration: 30 * second,
+		LockedResources: combineLocks(controlPlaneLock, hostLock(""), fixedLocks("store"))},
+	{Name: "replace-member", Disruptive: true, Target: Peer, Weight: 1, MinDuration: 30 * second, MaxDuration: 40 * second, NeedsWorker: true,
+		LockedResources: combineLocks(controlPlaneLock, hostLock(""), firstWorkerLock, fixedLocks("store"))},
+	{Name: "rejoin-node", Disruptive: true, Target: AnyHost, Weight: 2, MinDuration: 30 * second, MaxDuration: 40 * second, LockedResources: combineLocks(hostLock(""), fixedLocks("cordon", "store"))},
+	{Name: "upgrade", Disruptive: true, Weight: 1, MinDuration: 120 * second, MaxDuration: 150 * second, LockedResources: fixedLocks("store", "packages")},
 }
 
-// KindOf returns the kind with the given name.
-func KindOf(name string) (Kind, bool) {
+// KindByName returns the kind with the given name.
+func KindByName(name string) (Kind, bool) {
 	for _, kind := range Kinds {
 		if kind.Name == name {
 			return kind, true

@@ -33,8 +33,8 @@ func Conflict(t Topology, active []Step, next Step) error {
 }
 
 func resourcesLockedByStep(t Topology, s Step) []string {
-	kind, _ := KindOf(s.Action)
-	return kind.Locks(t, s)
+	kind, _ := KindByName(s.Action)
+	return kind.LockedResources(t, s)
 }
 
 // stepLocksResource reports whether the step locks the resource, a part of it, or something that contains it.
@@ -49,8 +49,8 @@ func countImpairedPeers(t Topology, steps []Step) int {
 	count := 0
 	for peer := 1; peer <= t.Peers; peer++ {
 		if slices.ContainsFunc(steps, func(s Step) bool {
-			kind, _ := KindOf(s.Action)
-			return kind.Accident && (stepLocksResource(t, s, hostResource(peer, "/controld")) || stepLocksResource(t, s, hostResource(peer, "/network")))
+			kind, _ := KindByName(s.Action)
+			return kind.IsFault && (stepLocksResource(t, s, hostResource(peer, "/controld")) || stepLocksResource(t, s, hostResource(peer, "/network")))
 		}) {
 			count++
 		}
@@ -60,7 +60,7 @@ func countImpairedPeers(t Topology, steps []Step) int {
 
 // validateNextStep returns why next may not follow the earlier steps.
 func validateNextStep(t Topology, earlier []Step, next Step) error {
-	kind, ok := KindOf(next.Action)
+	kind, ok := KindByName(next.Action)
 	if !ok {
 		return errors.New("unknown action; docs/chaos.md lists the actions")
 	}
@@ -70,8 +70,8 @@ func validateNextStep(t Topology, earlier []Step, next Step) error {
 	if len(earlier) > 0 && next.Start < earlier[len(earlier)-1].Start {
 		return errors.New("it starts before the previous step; sort the steps by their start")
 	}
-	if kind.After != "" && !slices.ContainsFunc(earlier, func(s Step) bool { return s.Action == kind.After }) {
-		return fmt.Errorf("it needs an earlier %s step", kind.After)
+	if kind.PrerequisiteKind != "" && !slices.ContainsFunc(earlier, func(s Step) bool { return s.Action == kind.PrerequisiteKind }) {
+		return fmt.Errorf("it needs an earlier %s step", kind.PrerequisiteKind)
 	}
 	var active []Step
 	for _, step := range earlier {

@@ -34,9 +34,9 @@ func TestGenerate_IsValidAndIncludesEveryActionKind(t *testing.T) {
 					t.Errorf("seed %d: got %s healed at %v, want it healed within %v", seed, step, step.End(), length)
 				}
 				if i > 0 && s.Steps[i-1].End() > step.Start {
-					this, _ := KindOf(step.Action)
-					previous, _ := KindOf(s.Steps[i-1].Action)
-					if this.Accident != previous.Accident {
+					this, _ := KindByName(step.Action)
+					previous, _ := KindByName(s.Steps[i-1].Action)
+					if this.IsFault != previous.IsFault {
 						mixed++
 					}
 				}

@@ -18,9 +18,9 @@ DEBIAN_FRONTEND=noninteractive apt-get install -y -qq -o Dpkg::Options::=--force
 cat >%[2]s <<'END'
 %[3]sEND`
 
-// Extend adds the other hosts to the cluster that test/fleet/up.sh has made of the first three, and connects all to the
+// AddRemainingHosts adds the other hosts to the cluster that test/fleet/up.sh has made of the first three, and connects all to the
 // second segment.
-func (b *Testbed) Extend(ctx context.Context) error {
+func (b *Testbed) AddRemainingHosts(ctx context.Context) error {
 	// No step has run yet, so nothing excuses a join that fails.
 	ctx = WithDisturbanceCheck(ctx, func(time.Time) bool { return false })
 	for host := 4; host <= b.Hosts(); host++ {
@@ -118,8 +118,8 @@ func (b *Testbed) Daemons(host int) []string {
 	return []string{"controld", "noded"}
 }
 
-// Healthy returns an error unless `controld status` exits 0 on every peer, and `noded status` on every host.
-func (b *Testbed) Healthy(ctx context.Context) error {
+// CheckDaemonsHealthy returns an error unless `controld status` exits 0 on every peer, and `noded status` on every host.
+func (b *Testbed) CheckDaemonsHealthy(ctx context.Context) error {
 	for _, host := range b.AllHosts() {
 		for _, daemon := range b.Daemons(host) {
 			code, output, err := b.ExitCode(ctx, host, "timeout 30 "+daemon+" status")

@@ -24,7 +24,7 @@ func TestExtend_DoesNotRepeatAFailedJoin(t *testing.T) {
 			}
 			return "output", nil
 		}
-		if err := b.Extend(t.Context()); err == nil || joins != 1 {
+		if err := b.AddRemainingHosts(t.Context()); err == nil || joins != 1 {
 			t.Errorf("got %d joins and error %v, want one join and its error", joins, err)
 		}
 	})

@@ -24,7 +24,7 @@ func CreateJobs(ctx context.Context, b *testbed.Testbed, recorder *history.Recor
 		// Accidents make requests fail. The invariant workloads-ran notices if all of them do.
 		began := time.Now()
 		if created, err := b.API.BatchV1().Jobs(testbed.Namespace).Create(ctx, &job, metav1.CreateOptions{}); err == nil {
-			recorder.With(func(h *history.History) { h.Jobs[string(created.UID)] = began })
+			recorder.WithHistory(func(h *history.History) { h.JobRequestTimeByUID[string(created.UID)] = began })
 		}
 	})
 	return nil

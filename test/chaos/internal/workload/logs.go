@@ -21,7 +21,7 @@ func ReadLog(ctx context.Context, b *testbed.Testbed, recorder *history.Recorder
 		return fmt.Errorf("the workloads' log on host %d: %w", host, err)
 	}
 	log.ReadAt = time.Now()
-	recorder.With(func(h *history.History) { h.Logs[host] = log })
+	recorder.WithHistory(func(h *history.History) { h.LogsByHost[host] = log })
 	return nil
 }
 
@@ -40,7 +40,7 @@ func ReadVolumes(ctx context.Context, b *testbed.Testbed, recorder *history.Reco
 			if len(records) == 0 || records[len(records)-1].At.Before(began) {
 				return fmt.Errorf("pod %s writes no records", pod)
 			}
-			recorder.With(func(h *history.History) { h.Volumes[pod] = records })
+			recorder.WithHistory(func(h *history.History) { h.VolumeRecordsByPod[pod] = records })
 			return nil
 		})
 		if err != nil {
@@ -51,11 +51,11 @@ func ReadVolumes(ctx context.Context, b *testbed.Testbed, recorder *history.Reco
 }
 
 // parseVolumeRecords skips damaged lines. If such a record had been fsynced, the checker reports it as lost.
-func parseVolumeRecords(text string) (records []history.Record) {
+func parseVolumeRecords(text string) (records []history.VolumeRecord) {
 	for line := range strings.Lines(text) {
 		var seconds int64
-		var record history.Record
-		if _, err := fmt.Sscanf(line, "%d %s %d\n", &seconds, &record.Writer, &record.Number); err == nil {
+		var record history.VolumeRecord
+		if _, err := fmt.Sscanf(line, "%d %s %d\n", &seconds, &record.Writer, &record.SequenceNumber); err == nil {
 			record.At = time.Unix(seconds, 0)
 			records = append(records, record)
 		}
@@ -64,7 +64,7 @@ func parseVolumeRecords(text string) (records []history.Record) {
 }
 
 func parseLog(text string) (history.WorkloadLog, error) {
-	log := history.WorkloadLog{Synced: map[string][]history.Record{}}
+	log := history.WorkloadLog{FsyncedRecordsByPod: map[string][]history.VolumeRecord{}}
 	for line := range strings.Lines(text) {
 		if !strings.HasSuffix(line, "\n") {
 			break // The line is still being written.
@@ -75,13 +75,13 @@ func parseLog(text string) (history.WorkloadLog, error) {
 		at := time.Unix(seconds, 0)
 		switch kind {
 		case "record":
-			record, pod := history.Record{At: at}, ""
-			_, err = fmt.Sscan(line, &kind, &seconds, &record.Writer, &record.Number, &pod)
-			log.Synced[pod] = append(log.Synced[pod], record)
+			record, pod := history.VolumeRecord{At: at}, ""
+			_, err = fmt.Sscan(line, &kind, &seconds, &record.Writer, &record.SequenceNumber, &pod)
+			log.FsyncedRecordsByPod[pod] = append(log.FsyncedRecordsByPod[pod], record)
 		case "run":
-			log.Runs = append(log.Runs, history.Run{At: at, PodUID: first, JobUID: second})
+			log.JobRuns = append(log.JobRuns, history.JobRun{At: at, PodUID: first, JobUID: second})
 		case "connection":
-			log.Connections = append(log.Connections, history.Connection{At: at, Forbidden: first == "forbidden", Passed: second == "passed"})
+			log.Connections = append(log.Connections, history.Connection{At: at, ForbiddenByPolicy: first == "forbidden", Succeeded: second == "passed"})
 		default:
 			return log, fmt.Errorf("unknown line %q", line)
 		}

@@ -12,9 +12,9 @@ import (
 func TestParseLog_ReadsEveryKindOfLine(t *testing.T) {
 	got, err := parseLog("record 10 ab 3 ledger-0\nrun 11 pod job\nconnection 12 forbidden passed\nconnection 13 allowed failed\nrun 14 unfinis")
 	want := history.WorkloadLog{
-		Synced:      map[string][]history.Record{"ledger-0": {{At: time.Unix(10, 0), Writer: "ab", Number: 3}}},
-		Runs:        []history.Run{{At: time.Unix(11, 0), PodUID: "pod", JobUID: "job"}},
-		Connections: []history.Connection{{At: time.Unix(12, 0), Forbidden: true, Passed: true}, {At: time.Unix(13, 0)}},
+		FsyncedRecordsByPod: map[string][]history.VolumeRecord{"ledger-0": {{At: time.Unix(10, 0), Writer: "ab", SequenceNumber: 3}}},
+		JobRuns:             []history.JobRun{{At: time.Unix(11, 0), PodUID: "pod", JobUID: "job"}},
+		Connections:         []history.Connection{{At: time.Unix(12, 0), ForbiddenByPolicy: true, Succeeded: true}, {At: time.Unix(13, 0)}},
 	}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v and %v, want %+v", got, err, want)
@@ -31,7 +31,7 @@ func TestParseLog_RefusesADamagedLine(t *testing.T) {
 
 func TestParseVolume_SkipsDamagedLines(t *testing.T) {
 	got := parseVolumeRecords("10 ab 1\n\x00\x00\n12 cd 1\n")
-	want := []history.Record{{At: time.Unix(10, 0), Writer: "ab", Number: 1}, {At: time.Unix(12, 0), Writer: "cd", Number: 1}}
+	want := []history.VolumeRecord{{At: time.Unix(10, 0), Writer: "ab", SequenceNumber: 1}, {At: time.Unix(12, 0), Writer: "cd", SequenceNumber: 1}}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}

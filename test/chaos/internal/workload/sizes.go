@@ -27,8 +27,8 @@ func MeasureVolumes(ctx context.Context, b *testbed.Testbed, recorder *history.R
 		if _, err := fmt.Sscan(out, &blocks, &blockSize); err != nil {
 			return fmt.Errorf("the size of the volume of %s, %q: %w", pod, out, err)
 		}
-		size := history.VolumeSize{At: time.Now(), Requested: claim.Spec.Resources.Requests.Storage().Value() / 1024, FileSystem: blocks * blockSize / 1024}
-		recorder.With(func(h *history.History) { h.VolumeSizes[pod] = append(h.VolumeSizes[pod], size) })
+		size := history.VolumeSize{At: time.Now(), RequestedKiB: claim.Spec.Resources.Requests.Storage().Value() / 1024, FileSystemKiB: blocks * blockSize / 1024}
+		recorder.WithHistory(func(h *history.History) { h.VolumeSizesByPod[pod] = append(h.VolumeSizesByPod[pod], size) })
 	}
 	return nil
 }

@@ -29,8 +29,8 @@ func Write(ctx context.Context, b *testbed.Testbed, recorder *history.Recorder) 
 				number, began := int(counter.Add(1)), time.Now()
 				object := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: writtenObjectNamePrefix + strconv.Itoa(number), Labels: map[string]string{"app": "writer"}}}
 				if _, err := api.CoreV1().ConfigMaps(testbed.Namespace).Create(ctx, object, metav1.CreateOptions{}); err == nil {
-					write := history.Write{Interval: history.Since(began), Number: number}
-					recorder.With(func(h *history.History) { h.Writes = append(h.Writes, write) })
+					write := history.AcknowledgedWrite{Interval: history.Since(began), SequenceNumber: number}
+					recorder.WithHistory(func(h *history.History) { h.Writes = append(h.Writes, write) })
 				}
 			})
 		})
@@ -51,8 +51,8 @@ func AuditWrites(ctx context.Context, b *testbed.Testbed, recorder *history.Reco
 		if err != nil {
 			return fmt.Errorf("unexpected ConfigMap %s: %w", item.Name, err)
 		}
-		audit.Numbers = append(audit.Numbers, number)
+		audit.FoundSequenceNumbers = append(audit.FoundSequenceNumbers, number)
 	}
-	recorder.With(func(h *history.History) { h.WriteAudits = append(h.WriteAudits, audit) })
+	recorder.WithHistory(func(h *history.History) { h.WriteAudits = append(h.WriteAudits, audit) })
 	return nil
 }
