@@ -32,7 +32,8 @@ spec:
 func TestKubectlDeployment(t *testing.T) {
 	parallel(t)
 	ns := namespace(t)
-	watch := start(t, kubectlVia(1, ns, "get", "pods", "-w")...)
+	watch := start(t, kubectlVia(1, ns, "get", "pods", "-w", "-v=6")...)
+	watch.prints(t, "watch=true") // kubectl logs the request once the watch is open.
 	if out := apply(t, ns, roller); !strings.Contains(out, "deployment.apps/roller created") {
 		t.Errorf("apply: %q", out)
 	}
