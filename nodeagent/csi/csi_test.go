@@ -265,7 +265,7 @@ func TestCSINode_RecreatedWithNode(t *testing.T) {
 	if err := n.client.Tracker().Update(v1.SchemeGroupVersion.WithResource("nodes"), &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1", UID: "node-2"}}, ""); err != nil {
 		t.Fatal(err)
 	}
-	n.Drivers.nodeInfo.requestSync()
+	n.nodeInfo.requestSync()
 	n.waitForCSINodeAndNode(`one n1 [one/node] 0; map[one/node:n1]; {"one":"n1"}`)
 	poll.Until(t, 20*time.Second, "the CSINode has the driver and is owned by the new Node", func() bool {
 		o := n.csiNode().OwnerReferences
@@ -333,9 +333,9 @@ func TestUpdateVolumeLimit_SkipsRemovedDriver(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Log("the update returned", <-counted) // an error is acceptable, because the driver is gone
-	n.Drivers.nodeInfo.requestSync()
+	n.nodeInfo.requestSync()
 	n.waitForCSINodeAndNode(`; map[one/node:n1 zone:a]; `)
-	if len(n.Drivers.nodeInfo.infoByDriver) > 0 {
-		t.Errorf("got desired drivers %v, want none", n.Drivers.nodeInfo.infoByDriver)
+	if len(n.nodeInfo.infoByDriver) > 0 {
+		t.Errorf("got desired drivers %v, want none", n.nodeInfo.infoByDriver)
 	}
 }
