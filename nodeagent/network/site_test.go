@@ -131,7 +131,7 @@ func (k siteConfig) buildSite(t *testing.T) *site {
 func (s *site) connectToSwitch(m *netNS, i int) map[family]string {
 	s.switchNS.sh("ip link add p%d up master br0 type veth peer name eth0 netns %s", i, m.path())
 	ips, line := map[family]string{}, "echo 0 >/proc/sys/net/ipv6/conf/eth0/accept_dad; ip link set eth0 up"
-	for _, f := range s.siteConfig.hostFamilies {
+	for _, f := range s.hostFamilies {
 		ips[f] = hostIP(f, i)
 		line += "; ip address add dev eth0 " + ips[f] + map[family]string{ipv4: "/24", ipv6: "/64 nodad"}[f]
 	}
@@ -149,7 +149,7 @@ func (h *host) node() *v1.Node {
 		n.Spec.PodCIDRs = append(n.Spec.PodCIDRs, h.podCIDR(f).String())
 	}
 	n.Spec.PodCIDR = n.Spec.PodCIDRs[0]
-	for _, f := range h.site.siteConfig.hostFamilies {
+	for _, f := range h.site.hostFamilies {
 		n.Status.Addresses = append(n.Status.Addresses, v1.NodeAddress{Type: v1.NodeInternalIP, Address: h.ip[f]})
 	}
 	return n
