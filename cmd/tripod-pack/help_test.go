@@ -6,6 +6,6 @@ import (
 	"github.com/tripod-cluster/tripod/cmd/internal/helptest"
 )
 
-func TestHelp_EveryCommand(t *testing.T) { helptest.CheckCommands(t, rootCommand) }
+func TestHelp_EveryCommand(t *testing.T) { helptest.CheckCommands(t, root) }
 
-func TestVersionFlag_MatchesVersionCommand(t *testing.T) { helptest.CheckVersion(t, rootCommand) }
+func TestVersionFlag_MatchesVersionCommand(t *testing.T) { helptest.CheckVersion(t, root) }

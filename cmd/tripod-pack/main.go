@@ -20,13 +20,13 @@ var version = "dev"
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second signal exits immediately, without cleanup
-	if err := rootCommand().ExecuteContext(ctx); err != nil {
+	if err := root().ExecuteContext(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, "tripod-pack:", err)
 		os.Exit(1)
 	}
 }
 
-func rootCommand() *cobra.Command {
+func root() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "tripod-pack",
 		Short: "Build signed bundles and application packages",

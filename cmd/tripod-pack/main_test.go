@@ -14,7 +14,7 @@ func TestCommands_ManifestsToBundle(t *testing.T) {
 	t.Setenv("SOURCE_DATE_EPOCH", "1700000000")
 	run := func(line string) (string, error) {
 		var out strings.Builder
-		c := rootCommand()
+		c := root()
 		c.SetOut(&out)
 		c.SetArgs(strings.Fields(line))
 		err := c.ExecuteContext(t.Context())
@@ -40,7 +40,7 @@ func TestCommands_ManifestsToBundle(t *testing.T) {
 
 func TestManPage_HasEveryCommandAndFlag(t *testing.T) {
 	page := strings.ReplaceAll(pt.Read(t, "../../packaging/man/tripod-pack.1"), `\-`, "-")
-	for _, c := range rootCommand().Commands() {
+	for _, c := range root().Commands() {
 		words := []string{"tripod-pack " + c.Name()}
 		c.Flags().VisitAll(func(f *pflag.Flag) { words = append(words, "--"+f.Name) })
 		for _, w := range words {
