@@ -58,3 +58,10 @@ func TestKey_DeterministicAndVerifiable(t *testing.T) {
 		t.Error("a signature by an untrusted key did not return ErrUnknownKey")
 	}
 }
+
+func TestEntry_OffersPhasedUpdateToEveryHost(t *testing.T) {
+	got := Entry("Package: libc6\nPhased-Update-Percentage: 10\nVersion: 3\n", File{Path: "a.deb", Size: 1, SHA256: "ab"})
+	if want := "Package: libc6\nVersion: 3\nFilename: a.deb\nSize: 1\nSHA256: ab\n\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

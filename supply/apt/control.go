@@ -66,11 +66,12 @@ func (p Paragraph) Get(field string) string {
 }
 
 // WithoutIndexFields returns the package's control fields without those that a repository index adds, such as the file
-// name and checksums.
+// name and checksums. They include the percentage of Ubuntu's phased updates, which would never rise in a copy of the
+// index, so that some hosts would skip the update permanently.
 func (p Paragraph) WithoutIndexFields() Paragraph {
 	var out strings.Builder
 	for name, line := range p.lines() {
-		if !slices.Contains([]string{"filename", "size", "md5sum", "sha1", "sha256", "sha512", "description-md5"}, name) && strings.TrimSpace(line) != "" {
+		if !slices.Contains([]string{"filename", "size", "md5sum", "sha1", "sha256", "sha512", "description-md5", "phased-update-percentage"}, name) && strings.TrimSpace(line) != "" {
 			out.WriteString(strings.TrimRight(line, "\r\n") + "\n")
 		}
 	}
