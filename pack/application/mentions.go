@@ -88,10 +88,14 @@ func (s imageScanner) scanSchemaDefaults(key string, value any) {
 // scanText scans a single value, a command line or an embedded configuration file.
 func (s imageScanner) scanText(key, text string) {
 	isSeparator := func(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune(`="',;[]{}()`, r) }
+	if strings.HasSuffix(strings.ToLower(key), "image") {
+		s.scanBareNames("image: " + text)
+	}
 	for line := range strings.Lines(text) {
 		if strings.HasPrefix(strings.TrimSpace(line), "#") {
 			continue
 		}
+		s.scanBareNames(line)
 		for _, word := range strings.FieldsFunc(line, isSeparator) {
 			if scheme, rest, ok := strings.Cut(word, "://"); ok && (scheme == "docker" || scheme == "oci") {
 				key, word = "image", rest
@@ -101,6 +105,19 @@ func (s imageScanner) scanText(key, text string) {
 			} else if word != ":" && word != "-" {
 				key = word // In text, the word before a value is its key.
 			}
+		}
+	}
+}
+
+// bareNamePattern matches a single word that is the whole value of a flag or field whose name ends in "image".
+var bareNamePattern = regexp.MustCompile(`-image=["']?([a-z][a-z0-9_-]*)(?:["'\s]|$)|[iI]mage"?: *["']?([a-z][a-z0-9_-]*)["']?\s*(?:[,}#]|$)`)
+
+// scanBareNames finds images that have neither a path nor a tag, such as busybox.
+func (s imageScanner) scanBareNames(line string) {
+	for _, match := range bareNamePattern.FindAllStringSubmatch(line, -1) {
+		word := match[1] + match[2]
+		if name, err := oci.Name(word); err == nil && !slices.Contains([]string{"true", "false", "yes", "no", "null", "none", "auto"}, word) {
+			s(name)
 		}
 	}
 }
