@@ -8,7 +8,11 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
+
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 const (
@@ -158,6 +162,7 @@ func TestSetup_UbuntuBundle(t *testing.T) {
 		"MemberKeepsTheSupply":     testMemberKeepsSupply,
 		"ManualUpgradeOfAMember":   testManualUpgrade,
 		"ManualDowngradeOfAMember": testManualDowngrade,
+		"WaitsForLocks":            testWaitsForLocks,
 		"FormerMember":             testFormerMember,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, bundle) })
@@ -243,4 +248,25 @@ func testFormerMember(t *testing.T, bundle string) {
 	must(t, os.Remove(h.root+"/etc/noded/joined.json"))
 	h.run(`"$setup"; apt-get update; apt-get install -y controld`)
 	h.wantInstalled("controld=0.2")
+}
+
+func testWaitsForLocks(t *testing.T, bundle string) {
+	for _, path := range []string{"/var/lib/dpkg/lock-frontend", "/var/lib/apt/lists/lock"} {
+		h := newAptHost(t, bundle, "noble")
+		lock, err := os.Create(h.root + path)
+		must(t, err)
+		must(t, syscall.FcntlFlock(lock.Fd(), syscall.F_SETLK, &syscall.Flock_t{Type: syscall.F_WRLCK}))
+		log := h.root + "/var/log/setup"
+		writeFile(t, log, "")
+		done := make(chan error, 1)
+		go func() {
+			_, _, err := h.try(`"$setup" 2>/var/log/setup`)
+			done <- err
+		}()
+		poll.Until(t, time.Minute, "setup waits or ends", func() bool { return len(done) > 0 || strings.Contains(readFile(t, log), "waiting") })
+		must(t, lock.Close())
+		if err := <-done; err != nil {
+			t.Errorf("while %s was locked: got %v, want setup to wait\n%s", path, err, readFile(t, log))
+		}
+	}
 }
