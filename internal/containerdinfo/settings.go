@@ -27,7 +27,7 @@ type Settings struct {
 	SandboxImage string
 	// SandboxImageFromFile means that SandboxImage was derived from the configuration files, not reported by the daemon.
 	SandboxImageFromFile bool
-	// IgnoresMirrors means that config_path does not include RegistryConfigDir.
+	// IgnoresMirrors means that config_path does not make containerd read RegistryConfigDir.
 	IgnoresMirrors bool
 	// SystemdCgroup is that option of the default runtime handler, if the handler is runc.
 	SystemdCgroup bool
@@ -150,7 +150,8 @@ func effectiveSettings(ctx context.Context, reported string, daemon *process, st
 	s.CannotSetOOMScore = runc && !config.RestrictOOMScoreAdj && daemon.cannotSetSandboxOOMScore()
 	if config.Registry == nil {
 		image, configPath := parseImageSettings(daemon.evaluateConfig(ctx, startedAt))
-		s.IgnoresMirrors = configPath != "" && !includesMirrors(configPath) // containerd 2 reads the directory by default.
+		// containerd 2.0 and 2.1 have no default, and the transfer service takes a list of directories for a single path.
+		s.IgnoresMirrors = image+configPath != "" && filepath.Clean(configPath) != RegistryConfigDir
 		if s.SandboxImage == "" {
 			s.SandboxImage, s.SandboxImageFromFile = image, image != ""
 		}

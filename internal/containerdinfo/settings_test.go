@@ -45,7 +45,9 @@ func TestEffectiveSettings_ImageSettings(t *testing.T) {
 	}{
 		{name: "1.x with defaults", reported: `{"sandboxImage": "example.test/pause:1", "registry": {"configPath": ""}}`, wantImage: "example.test/pause:1", wantIgnoresMirrors: true},
 		{name: "1.x with two directories", reported: `{"sandboxImage": "p", "registry": {"configPath": "/a:/etc/containerd/certs.d/"}}`, wantImage: "p"},
-		{name: "2 with defaults", reported: `{}`, wantImage: "example.test/pause:2"},
+		{name: "2 with defaults", reported: `{}`, wantImage: "example.test/pause:2", wantIgnoresMirrors: true},
+		{name: "2 with the directory", reported: `{}`, configPath: RegistryConfigDir, wantImage: "example.test/pause:2"},
+		{name: "2 with two directories", reported: `{}`, configPath: RegistryConfigDir + ":/a", wantImage: "example.test/pause:2", wantIgnoresMirrors: true},
 		{name: "2 with another directory", reported: `{}`, configPath: "/a", wantImage: "example.test/pause:2", wantIgnoresMirrors: true},
 		{name: "2 with a file that it has not read", reported: `{}`, configPath: "/a", editedAfterStart: true},
 		{name: "another runtime"},

@@ -105,7 +105,8 @@ func Mirrors(settings containerdinfo.Settings) preflight.Result {
 	const check = "registry-mirrors"
 	if settings.IgnoresMirrors {
 		return preflight.Warn(check, "containerd does not pull from the supply, because it does not read "+containerdinfo.RegistryConfigDir,
-			containerdinfo.Fix(fmt.Sprintf("the registry's config_path = %q", containerdinfo.RegistryConfigDir)))
+			"move any registry.mirrors and registry.configs.*.tls tables into hosts.toml files, because containerd rejects them together with config_path; then "+
+				containerdinfo.Fix(fmt.Sprintf("the registry's config_path = %q", containerdinfo.RegistryConfigDir)))
 	}
 	return preflight.Pass(check, "containerd reads registry mirrors from "+containerdinfo.RegistryConfigDir)
 }
