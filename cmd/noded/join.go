@@ -113,8 +113,7 @@ func (f joinFlags) join(ctx context.Context, line string, load func() (config.Co
 	if token, err = jointoken.Resolve(ctx, token, server, trusted); err != nil {
 		return result, err
 	}
-	_, err = os.Stat(paths.ClientCert())
-	joined := err == nil
+	joined := paths.JoinCompleted()
 	var status noded.Status
 	o := bootstrap.Options{
 		CheckHost: func(ctx context.Context, cluster bootstrap.Cluster) error {

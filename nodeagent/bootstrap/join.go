@@ -159,10 +159,12 @@ func Join(ctx context.Context, o Options) error {
 	if err := j.configureContainerd(ctx); err != nil {
 		return err
 	}
-	if j.Unit == "-" {
-		return nil
+	if j.Unit != "-" {
+		if err := j.start(ctx); err != nil {
+			return err
+		}
 	}
-	return j.start(ctx)
+	return j.paths.markJoinCompleted()
 }
 
 func (j *joiner) say(format string, args ...any) { fmt.Fprintf(j.Out, format+"\n", args...) }
@@ -401,6 +403,9 @@ func (j *joiner) enroll(ctx context.Context) error {
 	j.OnChange()
 	if err := os.MkdirAll(filepath.Join(j.Root, "pki"), 0o700); err != nil {
 		return fmt.Errorf("make the state directory: %w", err)
+	}
+	if err := j.paths.markJoinStarted(); err != nil {
+		return err
 	}
 	caPEM := pki.EncodeCert(j.ca.Raw)
 	if t, err := AskTrust(ctx, node.CoreV1().RESTClient()); err == nil {
