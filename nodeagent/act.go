@@ -183,6 +183,9 @@ func (w *worker) runSandbox(ctx context.Context, pod *v1.Pod, attempt int) (stri
 	}
 	defer done()
 	id, err := w.deps.runtime.RunPodSandbox(ctx, cri.SetSandboxUserNamespace(users, w.sandboxConfig(pod, attempt)), handler)
+	if handler == "" { // Other handlers affect only the pods that ask for them.
+		w.deps.sandboxFailures.Record(pod.UID, err)
+	}
 	if err != nil {
 		w.recordWarningEvent(pod, "FailedCreatePodSandBox", "Failed to create pod sandbox: "+err.Error())
 		return "", fmt.Errorf("create sandbox: %w", err)

@@ -62,6 +62,9 @@ func (a *Agent) SandboxProblem(ctx context.Context) (problem string, pending boo
 	return "", false
 }
 
+// SandboxFailures describes the last error if the sandboxes of several pods in a row have failed. Otherwise it returns "".
+func (a *Agent) SandboxFailures() string { return a.workers.deps.sandboxFailures.Problem() }
+
 // canStartPods is the agent's part of the Node's Ready condition.
 func (a *Agent) canStartPods() error {
 	if err := a.loop.canSync(); err != nil {

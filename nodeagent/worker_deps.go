@@ -14,6 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/env"
 	"github.com/tripod-cluster/tripod/nodeagent/images"
 	"github.com/tripod-cluster/tripod/nodeagent/internal/checkpoint"
+	"github.com/tripod-cluster/tripod/nodeagent/internal/sandboxcheck"
 	"github.com/tripod-cluster/tripod/nodeagent/parts"
 	"github.com/tripod-cluster/tripod/nodeagent/probes"
 	"github.com/tripod-cluster/tripod/nodeagent/status"
@@ -25,17 +26,19 @@ type workerDeps struct {
 	// Creating and running sandboxes and containers.
 	runtime                                          *cri.Client
 	sandboxCreationLimiter, containerCreationLimiter creationLimiter
-	cgroups                                          podCgroups
-	parts                                            parts.List
-	volumes                                          podVolumes
-	images                                           podImages
-	env                                              podEnvironment
-	network                                          *podNetwork
-	logs                                             *containerLogs
-	probes                                           *probes.Manager
-	userNamespaceRanges                              *userns.Ranges
-	limits                                           *limitCalculator
-	security                                         *securityProfiles
+
+	sandboxFailures     sandboxcheck.FailureTracker
+	cgroups             podCgroups
+	parts               parts.List
+	volumes             podVolumes
+	images              podImages
+	env                 podEnvironment
+	network             *podNetwork
+	logs                *containerLogs
+	probes              *probes.Manager
+	userNamespaceRanges *userns.Ranges
+	limits              *limitCalculator
+	security            *securityProfiles
 
 	// Node-wide decisions. podWithAllocatedResources and predecessors lock other workers, so the caller
 	// must not hold worker.mu.

@@ -84,12 +84,15 @@ type Status struct {
 	SandboxPending bool          `json:"sandboxImagePending,omitempty"` // a running import or pull may resolve Sandbox
 	Reachability   *Reachability `json:"reachability,omitempty"`        // nil if no peer has checked
 	Warnings       []string      `json:"warnings,omitempty"`            // host settings that may break some pods; they are not among Problems
+
+	// SandboxFailures does not stop an upgrade or a join, because invalid pods can cause it.
+	SandboxFailures string `json:"sandboxFailures,omitempty"`
 }
 
 // Problems lists the node's problems at the local time now.
 func (s Status) Problems(now time.Time) []string {
 	var out []string
-	for _, p := range []string{s.SyncLoop, s.Heartbeat, s.RuntimeProblem, s.Sandbox, s.Reachability.Problem(), s.Network, s.Proxy, s.DNS, s.Balancing, s.Routing, s.Policies.Problem, s.Supply} {
+	for _, p := range []string{s.SyncLoop, s.Heartbeat, s.RuntimeProblem, s.Sandbox, s.SandboxFailures, s.Reachability.Problem(), s.Network, s.Proxy, s.DNS, s.Balancing, s.Routing, s.Policies.Problem, s.Supply} {
 		if p != "" {
 			out = append(out, p)
 		}
@@ -207,6 +210,7 @@ func (d *daemon) serveStatus(ctx context.Context, l net.Listener) error {
 			s.Runtime = v.RuntimeName + "://" + v.RuntimeVersion
 			s.RuntimeProblem = d.agent.CgroupDriverMismatch(ctx)
 			s.Sandbox, s.SandboxPending = d.agent.SandboxProblem(ctx)
+			s.SandboxFailures = d.agent.SandboxFailures()
 		}
 		s.Warnings = d.hostWarnings(ctx)
 		if s.Heartbeat == "" && s.Absent == "" { // Otherwise the request would only time out.
