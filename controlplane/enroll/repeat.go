@@ -59,7 +59,8 @@ func (o InitOptions) checkRepeat(id peer.Identity) error {
 	if id.Alone {
 		return mismatchError(id, "it is running a test restore")
 	}
-	if !id.First {
+	// A peer that joined may have replaced the first one. The virtual IP then shows that the same cluster is meant.
+	if !id.First && (id.Phase != peer.PhaseMember || o.Cluster.VIP == "") {
 		return mismatchError(id, "that cluster was not created on this host")
 	}
 	current, err := id.Cluster.Networks()
