@@ -1,16 +1,30 @@
 package controlplane
 
 import (
+	"context"
+	"fmt"
 	"log/slog"
+	"path/filepath"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/certs"
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostidentity"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/preflight"
+	"github.com/tripod-cluster/tripod/pki"
 )
 
 // refuseClone returns an error if this host is a clone of a peer, and otherwise records its machine ID.
-func refuseClone(stateDir string, id peer.Identity, log *slog.Logger) error {
-	machineID := preflight.MachineID("")
+func refuseClone(ctx context.Context, cfg peer.Config, id peer.Identity, log *slog.Logger) error {
+	stateDir, machineID := cfg.StateDir, preflight.MachineID("")
+	if hostidentity.LacksAddress(id) {
+		// A missing certificate is not an error here, because the start issues it again.
+		_, client, err := certs.Host{PKI: pki.Dir(filepath.Join(stateDir, "pki"))}.PeerTLS()
+		if err == nil && hostidentity.OriginalAnswers(ctx, id, cfg.PeerPort, client) {
+			if err := hostidentity.MarkClone(stateDir); err != nil {
+				return fmt.Errorf("record that this host is a clone of the peer %s: %w", id.Name, err)
+			}
+		}
+	}
 	if err := (preflight.Report{hostidentity.Check(stateDir, id, machineID)}).Err(); err != nil {
 		return err
 	}

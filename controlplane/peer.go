@@ -105,7 +105,7 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(refuseClone(cfg.StateDir, id, o.Log), noproxy.ExemptCluster(id)); err != nil {
+	if err := errors.Join(refuseClone(ctx, cfg, id, o.Log), noproxy.ExemptCluster(id)); err != nil {
 		return err
 	}
 	if id.Alone {

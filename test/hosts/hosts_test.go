@@ -11,6 +11,8 @@ const (
 	join       = "noded join --token-file /root/token"
 	workerNode = "kubectl get node k8s-worker -o wide"
 
+	blockNodeAPI = `nft 'add table ip site; add chain ip site input { type filter hook input priority 0; }; add rule ip site input tcp dport 10250 drop'`
+
 	// siteProxy gives every service a proxy that refuses connections.
 	siteProxy = "systemctl set-environment HTTP_PROXY=http://127.0.0.1:9 HTTPS_PROXY=http://127.0.0.1:9 NO_PROXY=localhost\n"
 )
@@ -29,13 +31,16 @@ func TestOrdinaryHosts(t *testing.T) {
 		{"SecondNICInServiceCIDR", testSecondNICInServiceCIDR},
 		{"SmallNoexecDisk", testSmallNoexecDisk},
 		{"DefaultContainerdConfig", testDefaultContainerdConfig},
+		{"RepeatOfFailedJoin", testRepeatOfFailedJoin},
 		{"TwoSubnets", testTwoSubnets},
 		{"SiteProxy", testSiteProxy},
+		{"MissingOCIRuntime", testMissingOCIRuntime},
 		{"ProxyModes", testProxyModes},
 		{"RepeatedJoin", testRepeatedJoin},
 		{"UnreachablePort", testUnreachablePort},
 		{"ChangedAddress", testChangedAddress},
 		{"Clone", testClone},
+		{"PeerCloneWithSameMachineID", testPeerCloneWithSameMachineID},
 		{"PurgeWithoutReset", testPurgeWithoutReset},
 	} {
 		if !t.Run(step.name, step.run) {
@@ -104,7 +109,22 @@ func testDefaultContainerdConfig(t *testing.T) {
 	// The node works with the operator's file once it has that file's sandbox image.
 	worker.await(t, `ctr -n k8s.io images tag tripod.local/pause:1 $(grep -oE '[a-z0-9.]+/pause:[0-9.]+' /etc/containerd/config.toml)`)
 	peer.await(t, workerNode, " Ready ")
-	worker.run(t, "cp /root/packaged.toml /etc/containerd/config.toml; "+join, "restarting containerd")
+}
+
+// The worker has the certificate of a join that failed, so the next join must be as strict as the first.
+func testRepeatOfFailedJoin(t *testing.T) {
+	worker.run(t, "cp /root/packaged.toml /etc/containerd/config.toml; "+blockNodeAPI)
+	worker.expectFailure(t, join, "restarting containerd", "cannot connect to this node")
+	worker.run(t, "nft delete table ip site; "+join)
+}
+
+func testMissingOCIRuntime(t *testing.T) {
+	worker.run(t, "mv /usr/sbin/runc /root")
+	peer.run(t, `for name in a b c; do kubectl run $name -l test=runc --image tripod.local/web:1 --overrides '{"spec": {"nodeName": "k8s-worker"}}'; done`)
+	worker.await(t, "! noded status", "the last 3 pods", "runc")
+	worker.run(t, "mv /root/runc /usr/sbin")
+	worker.await(t, "noded status", "all is well")
+	peer.run(t, "kubectl delete pods -l test=runc")
 }
 
 func testTwoSubnets(t *testing.T) {
@@ -149,7 +169,7 @@ func testRepeatedJoin(t *testing.T) {
 }
 
 func testUnreachablePort(t *testing.T) {
-	worker.run(t, `nft 'add table ip site; add chain ip site input { type filter hook input priority 0; }; add rule ip site input tcp dport 10250 drop'`)
+	worker.run(t, blockNodeAPI)
 	worker.expectFailure(t, "noded status", "cannot connect to this node", ":10250")
 	worker.expectPreflight(t, "reachability", "failed", "firewall")
 	peer.await(t, "! controld status", hosts.Addr(int(worker))+":10250")
@@ -170,25 +190,39 @@ func testChangedAddress(t *testing.T) {
 	awaitWorkingPod(t)
 }
 
-func testClone(t *testing.T) {
-	if err := hosts.Up(t.Context(), int(clone)); err != nil {
-		t.Fatal(err)
-	}
-	archive, err := hosts.Sh(t.Context(), int(worker), "cd /; tar -c --exclude pods usr/bin/noded etc/noded var/lib/noded root/token")
+func copyToClone(t *testing.T, source host, tarArguments string) {
+	t.Helper()
+	archive, err := hosts.Sh(t.Context(), int(source), "cd /; tar -c "+tarArguments)
 	if err != nil {
-		t.Fatalf("copy the worker's files: %.1000s", err)
+		t.Fatalf("copy the files: %.1000s", err)
 	}
 	extract := hosts.Command(t.Context(), "in", "3", "tar", "-x", "-C", "/")
 	extract.Stdin = strings.NewReader(archive)
 	if out, err := extract.CombinedOutput(); err != nil {
-		t.Fatalf("extract the worker's files: %v: %s", err, out)
+		t.Fatalf("extract the files: %v: %s", err, out)
 	}
+}
+
+func testClone(t *testing.T) {
+	if err := hosts.Up(t.Context(), int(clone)); err != nil {
+		t.Fatal(err)
+	}
+	copyToClone(t, worker, "--exclude pods usr/bin/noded etc/noded var/lib/noded root/token")
 	clone.run(t, "ip route add $PEER via $NET.11")
 	for _, command := range []string{"timeout 60 noded run", "noded status", "noded preflight", join} {
 		clone.expectFailure(t, command, "appears to be a clone", "noded reset")
 	}
 	clone.run(t, "noded reset --yes", "do not delete that Node")
 	peer.run(t, workerNode, " Ready ", " 198.51.100.7 ")
+}
+
+func testPeerCloneWithSameMachineID(t *testing.T) {
+	copyToClone(t, peer, "usr/bin/controld etc/controld etc/passwd etc/group var/lib/controld/pki var/lib/controld/peer.json")
+	clone.run(t, "cp /etc/machine-id /var/lib/controld; chown -R controld /var/lib/controld")
+	const start = "timeout 60 runuser -u controld controld run"
+	clone.expectFailure(t, start, "appears to be a clone", "controld reset")
+	// The clone must stay down when it no longer reaches the original.
+	clone.expectFailure(t, "ip route del $PEER; "+start, "appears to be a clone")
 }
 
 func testPurgeWithoutReset(t *testing.T) {

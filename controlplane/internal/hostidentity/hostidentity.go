@@ -2,7 +2,8 @@
 //
 // Two hosts with one Raft ID could vote twice, so a clone of a peer must not start. A host counts as a clone if it has
 // neither the recorded machine ID nor the peer's address. A new machine ID alone is accepted, because it also results from
-// a reinstalled operating system or a disk that was moved to a spare server.
+// a reinstalled operating system or a disk that was moved to a spare server. A clone that keeps the machine ID is
+// recognized when the original answers at the peer's address.
 package hostidentity
 
 import (
@@ -25,8 +26,11 @@ func Check(stateDir string, id peer.Identity, machineID string) preflight.Result
 	if machineID != "" && !LacksAddress(id) {
 		return preflight.Pass("machine-identity", "this host is the peer "+id.Name)
 	}
-	return preflight.MachineIdentity(recorded(stateDir), machineID, stateDir,
-		"run `controld reset --yes` on this host, which does not affect the original; if this host replaces "+id.Name+", give it the address "+id.Address+" instead")
+	fix := "run `controld reset --yes` on this host, which does not affect the original; if this host replaces " + id.Name + ", give it the address " + id.Address + " instead"
+	if recorded(stateDir) == cloneMarker && LacksAddress(id) {
+		return preflight.Fail("machine-identity", "another host has answered as the peer "+id.Name+", so this host appears to be a clone", fix)
+	}
+	return preflight.MachineIdentity(recorded(stateDir), machineID, stateDir, fix)
 }
 
 // Record stores the machine ID, provided that this host has the peer's address.
