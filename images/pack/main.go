@@ -1,6 +1,6 @@
 // Command pack makes an OCI image archive of a directory tree or of one static binary, for `ctr images import` and
 // for noded's images directory. The same input gives the same bytes: entries are sorted, times are zero, and the
-// layer is not compressed, so that importing costs no more than copying.
+// layer is not compressed without -gzip, so that importing costs no more than copying.
 //
 //	pack -o web.tar -name tripod.local/web:1 -binary web -entrypoint /web -port 8080/tcp
 //	pack -o nginx.tar -name tripod.local/nginx:1 -root DIR -cmd nginx -cmd -g -cmd 'daemon off;'
@@ -11,6 +11,7 @@ package main
 
 import (
 	"archive/tar"
+	"compress/gzip"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -45,6 +46,7 @@ type recipe struct {
 	WorkDir    string
 	StopSignal string // empty: SIGTERM
 	Arch       string // GOARCH
+	Gzip       bool
 }
 
 func main() {
@@ -61,6 +63,7 @@ func main() {
 	flag.StringVar(&r.WorkDir, "workdir", "/", "working directory")
 	flag.StringVar(&r.StopSignal, "stopsignal", "", "signal that asks it to stop")
 	flag.StringVar(&r.Arch, "arch", runtime.GOARCH, "architecture, as Go names it")
+	flag.BoolVar(&r.Gzip, "gzip", false, "compress the layer")
 	flag.Parse()
 	if err := run(r, *out); err != nil {
 		fmt.Fprintln(os.Stderr, "pack:", err)
@@ -107,7 +110,8 @@ func write(w io.Writer, r recipe) error {
 	defer os.Remove(layer.Name())
 	defer layer.Close()
 	sum := sha256.New()
-	if err := writeLayer(io.MultiWriter(layer, sum), r); err != nil {
+	mediaType, diffID, err := writeLayerBlob(io.MultiWriter(layer, sum), r)
+	if err != nil {
 		return err
 	}
 	size, err := layer.Seek(0, io.SeekCurrent)
@@ -140,7 +144,7 @@ func write(w io.Writer, r recipe) error {
 	}
 	config, err := json.Marshal(dict{
 		"architecture": r.Arch, "os": "linux", "created": "1970-01-01T00:00:00Z", "config": conf,
-		"rootfs": dict{"type": "layers", "diff_ids": []string{layerDigest}},
+		"rootfs": dict{"type": "layers", "diff_ids": []string{diffID}},
 	})
 	if err != nil {
 		return err
@@ -148,7 +152,7 @@ func write(w io.Writer, r recipe) error {
 	manifest, err := json.Marshal(dict{
 		"schemaVersion": 2, "mediaType": "application/vnd.oci.image.manifest.v1+json",
 		"config": descriptor{MediaType: "application/vnd.oci.image.config.v1+json", Digest: digest(config), Size: int64(len(config))},
-		"layers": []descriptor{{MediaType: "application/vnd.oci.image.layer.v1.tar", Digest: layerDigest, Size: size}},
+		"layers": []descriptor{{MediaType: mediaType, Digest: layerDigest, Size: size}},
 	})
 	if err != nil {
 		return err
@@ -192,6 +196,20 @@ func write(w io.Writer, r recipe) error {
 		return err
 	}
 	return t.Close()
+}
+
+// writeLayerBlob writes the layer as it is stored. diffID is the digest of the uncompressed layer.
+func writeLayerBlob(w io.Writer, r recipe) (mediaType, diffID string, err error) {
+	mediaType = "application/vnd.oci.image.layer.v1.tar"
+	sum := sha256.New()
+	if r.Gzip {
+		compressor := gzip.NewWriter(w)
+		mediaType += "+gzip"
+		err = errors.Join(writeLayer(io.MultiWriter(compressor, sum), r), compressor.Close())
+	} else {
+		err = writeLayer(io.MultiWriter(w, sum), r)
+	}
+	return mediaType, "sha256:" + hex.EncodeToString(sum.Sum(nil)), err
 }
 
 // writeLayer writes the image's one layer.
