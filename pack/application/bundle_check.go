@@ -6,6 +6,7 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/opencontainers/go-digest"
 
@@ -81,6 +82,7 @@ func (c bundleCheck) checkPackage(entry apt.Paragraph, deb archive.File) error {
 	}
 	users := possibleImageReferences(objects)
 	maps.Copy(users, required)
+	var possible []string
 	for _, name := range slices.Sorted(maps.Keys(users)) {
 		switch {
 		case packed.HasImage(name) || c.bundled.HasImage(name):
@@ -89,8 +91,12 @@ func (c bundleCheck) checkPackage(entry apt.Paragraph, deb archive.File) error {
 		case required[name] != "":
 			c.notice(fmt.Sprintf("%s: image %s of %s is neither packed nor in the inventory: add its archive to a bundle", file, name, users[name]))
 		default:
-			c.notice(fmt.Sprintf("%s: %s in %s looks like an image, and is neither packed nor in the inventory: if the application needs it, add its archive to a bundle", file, name, users[name]))
+			possible = append(possible, name+" in "+users[name])
 		}
+	}
+	if len(possible) > 0 {
+		c.notice(fmt.Sprintf("warning: these values in %s look like images, and are neither packed nor in the inventory:\n  %s\nadd the archives of those that the application needs to a bundle",
+			file, strings.Join(possible, "\n  ")))
 	}
 	atSite := func(d digest.Digest) bool { return c.siteBlobs[d] > 0 }
 	if updatebundle.IsCompressedPackage(deb) && !atSite(digest.NewDigestFromEncoded(digest.SHA256, entry.Get("SHA256"))) && slices.ContainsFunc(slices.Collect(maps.Keys(packed.Blobs())), atSite) {

@@ -146,10 +146,15 @@ func (r Recipe) collectImageArchives(ctx context.Context, o *archive.Opened, obj
 		}
 	}
 	mentioned := possibleImageReferences(objects)
+	var possible []string
 	for _, name := range slices.Sorted(maps.Keys(mentioned)) {
 		if wanted[name] == "" && !s.has(name) && !site.HasImage(name) {
-			r.printNotice("%s in %s looks like an image, and is not in %s: if the application needs it, add it with --image ARCHIVE", name, mentioned[name], searched)
+			possible = append(possible, name+" in "+mentioned[name])
 		}
+	}
+	if len(possible) > 0 {
+		r.printNotice("warning: these values look like images, and are not in %s:\n  %s\nadd those that the application needs with --image ARCHIVE; a value without a tag is shown with :latest",
+			searched, strings.Join(possible, "\n  "))
 	}
 	if missing == "" {
 		return s.files, nil

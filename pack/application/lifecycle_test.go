@@ -85,8 +85,8 @@ func TestImages_WarnsOfReferencesOutsidePodSpecs(t *testing.T) {
 		"---\n{apiVersion: example.com/v1, kind: Prometheus, metadata: {name: p}, spec: {image: 'quay.io/prom/prometheus:v3', sidecarImage: {registry: ghcr.io, repository: a/b, tag: v2}}}")})
 	var got []string
 	for line := range strings.Lines(m.notices) {
-		if name, _, ok := strings.Cut(line, " looks like an image"); ok {
-			got = append(got, name)
+		if name, ok := strings.CutPrefix(line, "  "); ok {
+			got = append(got, strings.TrimSpace(name))
 		}
 	}
 	want := []string{"docker.io/library/busybox:1.36 in ConfigMap settings", "docker.io/library/redis:7 in Pod operator", "docker.io/longhornio/engine:latest in Pod operator",
