@@ -70,8 +70,9 @@ func (c TaskRelay) Run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case desired = <-updates:
-			delivered, reported = false, nil // a restore may have reverted the cluster's copy of the report
+		case update := <-updates:
+			delivered = delivered && update.Tag == desired.Tag
+			desired, reported = update, nil // a restore may have reverted the cluster's copy of the report
 		case <-aptCheck.C:
 			// Repair on the second check, so that a script can run a bundle's setup and then install from the bundle.
 			driftedBefore := drifted
@@ -109,6 +110,7 @@ func (c TaskRelay) watchDesiredState(ctx context.Context, updates chan<- Desired
 		w, err := c.Next(ctx, tag)
 		if err != nil { // no peer is reachable, or it runs the first release; other components report that
 			c.Log.Debug("cannot get this host's desired package state", "err", err)
+			tag = "" // Run then repeats the report, because a restore interrupts the connection but may keep the tag.
 			sleep(ctx, pause)
 			pause = min(2*pause, 30*time.Second)
 			continue
