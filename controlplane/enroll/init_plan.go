@@ -39,6 +39,9 @@ func (o InitOptions) plan(ctx context.Context) (peer.Identity, preflight.Report)
 		result := preflight.Pass(check, "LoadBalancer Services will get addresses from "+strings.Join(o.LoadBalancerAddresses, ", "))
 		if err := o.checkLoadBalancerAddresses(id.Cluster); err != nil {
 			result = failedCheck(check, err, "correct --load-balancer-addresses")
+		} else if o.loadBalancerRangeContains(address) {
+			result = preflight.Warn(check, "the load balancer range contains this host's address "+id.Address+", so it may also contain addresses of other machines",
+				"use only free addresses in --load-balancer-addresses")
 		}
 		report = append(report, result)
 	}
@@ -62,6 +65,13 @@ func newNetworksCheck(cluster peer.Cluster) preflight.Result {
 		return failedCheck(result.Check, err, override)
 	}
 	return result
+}
+
+func (o InitOptions) loadBalancerRangeContains(address netip.Addr) bool {
+	return slices.ContainsFunc(o.LoadBalancerAddresses, func(text string) bool {
+		addresses, err := pool.ParseRange(text)
+		return err == nil && addresses.Contains(address)
+	})
 }
 
 // checkLoadBalancerAddresses refuses ranges that the load balancer controller would not use in full.

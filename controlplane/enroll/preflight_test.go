@@ -30,6 +30,7 @@ func TestPreflight_AddressesAndNetworks(t *testing.T) {
 		"an ignored overlap":      {nics: one + " 10.96.0.77/24", gateway: "198.51.100.1", ignore: "networks", want: "overlaps 10.96.0.77/24"},
 		"the peer inside a CIDR":  {nics: "10.96.0.77/24", ignore: "networks", want: "lies inside", fails: true},
 		"a range":                 {nics: one, ranges: "198.51.100.16/28", want: "addresses from 198.51.100.16/28"},
+		"a range with the host":   {nics: one, ranges: "198.51.100.0/28", want: "contains this host's address"},
 		"a malformed range":       {nics: one, ranges: "198.51.100.16-20", want: "not an address range", fails: true},
 		"a range around a CIDR":   {nics: one, ranges: "10.0.0.0/8", want: "a pod or Service CIDR", fails: true},
 		"an IPv6 range":           {nics: one, ranges: "2001:db8::/120", want: "IP family", fails: true},
