@@ -56,7 +56,7 @@ func (c *objectClient) checkOwnership(ctx context.Context, application string, o
 	for _, o := range objects {
 		live, err := c.get(ctx, refOf(o))
 		if err != nil {
-			continue // The API of this kind may be one that the application itself repairs. Applying checks again.
+			continue // This kind's API may be down until the application is applied. The apply step checks the owner again.
 		}
 		if live != nil && !isManaged(live) && !allowsSharedOwnership(refOf(o)) && !slices.Contains(foreign, refOf(live)) {
 			foreign = append(foreign, refOf(live))

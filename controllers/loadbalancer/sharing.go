@@ -84,7 +84,8 @@ func recordedSharingDigest(o *corev1.Service) string {
 	return ""
 }
 
-// conditionsWithSharingDigest returns a Service's conditions with these terms recorded, or with none if they are empty.
+// conditionsWithSharingDigest returns a Service's conditions with terms, the digest of its address sharing settings.
+// If terms is empty, the condition that holds the digest is removed.
 func conditionsWithSharingDigest(o *corev1.Service, terms string) []metav1.Condition {
 	conditions := slices.Clone(o.Status.Conditions)
 	if terms == "" {

@@ -30,7 +30,7 @@ var handlersByKind = map[string]actionHandler{
 	"scale":               {(*Runner).scaleDown, (*Runner).scaleUp},
 	"force-delete":        {(*Runner).forceDelete, nil},
 	"drain":               {(*Runner).drain, (*Runner).uncordon},
-	"preempt":             {(*Runner).createUrgentPod, (*Runner).deleteUrgentPod},
+	"preempt":             {(*Runner).createHighPriorityPod, (*Runner).deleteHighPriorityPod},
 	"grow-volume":         {(*Runner).growVolume, nil},
 	"edit-service":        {(*Runner).editService, (*Runner).revertService},
 	"edit-manifest":       {(*Runner).editManifest, nil},

@@ -47,7 +47,7 @@ func TestDisruptedByOtherStep_RequiresRecentDisruption(t *testing.T) {
 	}
 }
 
-func TestCheckPreemption_WaitsForATerminatingUrgentPod(t *testing.T) {
+func TestCheckPreemption_WaitsForATerminatingHighPriorityPod(t *testing.T) {
 	for _, node := range []string{"a", "b"} {
 		err := checkPreemption([]corev1.Pod{
 			{ObjectMeta: metav1.ObjectMeta{Name: "urgent", DeletionTimestamp: &metav1.Time{}}, Spec: corev1.PodSpec{NodeName: node}},

@@ -49,8 +49,8 @@ func (r *Runner) uncordon(ctx context.Context, step schedule.Step) error {
 	return r.testbed.Uncordon(ctx, step.Host)
 }
 
-// createUrgentPod creates a pod that fits only where a filler pod gives way, and waits until it is scheduled.
-func (r *Runner) createUrgentPod(ctx context.Context, _ schedule.Step) error {
+// createHighPriorityPod creates a pod that fits only where a filler pod gives way, and waits until it is scheduled.
+func (r *Runner) createHighPriorityPod(ctx context.Context, _ schedule.Step) error {
 	return testbed.Retry(ctx, func(ctx context.Context) error {
 		// The pod is applied in every attempt, because a restore or a drain may remove it.
 		if err := r.testbed.Apply(ctx, workload.Manifest(r.testbed, "urgent")); err != nil {
@@ -84,8 +84,8 @@ func checkPreemption(pods []corev1.Pod) error {
 	return nil
 }
 
-func (r *Runner) deleteUrgentPod(ctx context.Context, _ schedule.Step) error {
-	return r.testbed.RetryDelete(ctx, workload.UrgentPodPath)
+func (r *Runner) deleteHighPriorityPod(ctx context.Context, _ schedule.Step) error {
+	return r.testbed.RetryDelete(ctx, workload.HighPriorityPodPath)
 }
 
 // growVolume adds 16 MiB to a ledger PVC. There are as many as hosts, so the step's host number selects one.

@@ -18,8 +18,8 @@ import (
 // ApplicationNamespace holds the packaged application and the objects of the manifest file.
 const ApplicationNamespace = "chaos-shop"
 
-// UrgentPodPath is the API path of the pod in manifests/urgent.yaml.
-const UrgentPodPath = testbed.CorePath + "/pods/urgent"
+// HighPriorityPodPath is the API path of the pod in manifests/urgent.yaml.
+const HighPriorityPodPath = testbed.CorePath + "/pods/urgent"
 
 // logDir is the directory on each host to which the pods log.
 const logDir = "/var/lib/chaos"
@@ -47,7 +47,7 @@ func Deploy(ctx context.Context, b *testbed.Testbed) error {
 	if err := UncordonAll(ctx, b); err != nil {
 		return err
 	}
-	if err := b.RetryDelete(ctx, UrgentPodPath); err != nil {
+	if err := b.RetryDelete(ctx, HighPriorityPodPath); err != nil {
 		return err
 	}
 	// The Services come first, because the client pods find them in their environment.
