@@ -232,6 +232,9 @@ func printOutcome(out io.Writer, p upgrade.Plan) error {
 		fmt.Fprintf(out, "the pre-upgrade snapshot is %s\n", p.Snapshot)
 	}
 	for _, n := range p.Notes {
+		if n == upgrade.CancelledNote { // Earlier releases stored this text, so only its display can change.
+			n = "the upgrade was cancelled, and each host keeps the packages that it has now"
+		}
 		fmt.Fprintf(out, "note: %s\n", n)
 	}
 	why := "\n- " + strings.Join(p.Stopped, "\n- ")

@@ -21,6 +21,8 @@ type SupplyStatus struct {
 	Room     int64 `json:"room"`
 	// Worries lists warnings about the supply, the current upgrade and applications.
 	Worries []string `json:"worries,omitempty"`
+	// Notes lists differences between the hosts' versions and the supply. They do not affect the exit code.
+	Notes []string `json:"notes,omitempty"`
 }
 
 // ApplicationsDir returns the directory of the manifests that the cluster applies.

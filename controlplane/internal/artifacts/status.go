@@ -9,6 +9,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/applications"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/controlplane/upgrade"
 )
 
 // warnings returns the problems of the supply, the current upgrade and the applications that need an operator's
@@ -44,6 +45,19 @@ func (s *Server) Status(ctx context.Context) *peer.SupplyStatus {
 	}
 	out.Used, out.Room = s.Supply.Shelf.Space()
 	return out
+}
+
+// VersionNotes compares the versions that the peers and nodes have installed with each other and with the supply.
+func (s *Server) VersionNotes(peers []peer.PeerStatus, nodes []peer.NodeStatus) []string {
+	var hosts []upgrade.Host
+	for _, p := range peers {
+		hosts = append(hosts, upgrade.Host{Role: upgrade.Peer, Name: p.Name})
+	}
+	for _, n := range nodes {
+		hosts = append(hosts, upgrade.Host{Role: upgrade.Node, Name: n.Name})
+	}
+	notes, _ := s.Upgrades.VersionNotes(hosts) // Store errors are reported elsewhere in the status.
+	return notes
 }
 
 // Metrics returns the gauges of the supply and of upgrades.
