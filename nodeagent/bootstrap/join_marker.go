@@ -1,19 +1,26 @@
 package bootstrap
 
 import (
+	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 )
 
 // incompleteJoinMarker exists from the moment that a host gets its first certificate until a join succeeds.
 func (p Paths) incompleteJoinMarker() string { return filepath.Join(p.Root, "pki", "join-incomplete") }
 
 // JoinCompleted reports whether a join has ever succeeded on this host. A certificate alone does not show that, because a
-// join can fail after it has stored one.
+// join can fail after it has stored one. A host with an expired or damaged certificate counts as joined in any case: its
+// node may have become Ready without a second join, and nothing must block the renewal.
 func (p Paths) JoinCompleted() bool {
-	_, certErr := os.Stat(p.ClientCert())
+	cert, certErr := LoadPair(p.ClientCert())
+	if errors.Is(certErr, fs.ErrNotExist) {
+		return false
+	}
 	_, markerErr := os.Stat(p.incompleteJoinMarker())
-	return certErr == nil && markerErr != nil
+	return markerErr != nil || certErr != nil || time.Now().After(cert.Leaf.NotAfter)
 }
 
 // markJoinStarted must be called before the certificate is stored. It does nothing on a node that renews its certificate.
