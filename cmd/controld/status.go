@@ -194,7 +194,9 @@ func printStatus(out io.Writer, st peer.Status) error {
 	printSnapshots(out, st.Snapshots)
 	if s := st.Supply; s != nil && s.Packages+s.Images > 0 {
 		fmt.Fprintf(out, "supply: %s, %s, %s; room for %s\n", plural(s.Packages, "package"), plural(s.Images, "image"), formatMebibytes(s.Used), formatMebibytes(s.Room))
-		for _, note := range s.Notes {
+	}
+	if st.Supply != nil {
+		for _, note := range st.Supply.Notes {
 			fmt.Fprintf(out, "note: %s\n", note)
 		}
 	}
