@@ -145,7 +145,6 @@ var guards = map[string]func(*Server, context.Context) error{
 	pb.Cluster_MemberRemove_FullMethodName:  (*Server).requireAdmin,
 	pb.Cluster_MemberUpdate_FullMethodName:  (*Server).requireAdmin,
 	pb.Cluster_MemberPromote_FullMethodName: (*Server).requireAdmin,
-	pb.Cluster_MemberList_FullMethodName:    (*Server).requireUser,
 
 	pb.Maintenance_Status_FullMethodName:     (*Server).requireUser,
 	pb.Maintenance_Defragment_FullMethodName: (*Server).requireAdmin,

@@ -37,6 +37,10 @@ func (c *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest)
 			return nil, err
 		}
 	}
+	// The check follows the read index, so that a follower knows whether authentication was just enabled or disabled.
+	if err := c.s.requireUser(ctx); err != nil {
+		return nil, err
+	}
 	return &pb.MemberListResponse{Header: c.header(), Members: c.members()}, nil
 }
 
