@@ -8,7 +8,10 @@ import (
 
 // The components are connected with struct literals, in which the compiler does not notice a missing dependency.
 func TestWire_NoDependencyIsNil(t *testing.T) {
-	optional := map[string]bool{"podNetwork.cni": true, "podSources.podsAwaitingInitialList": true, "lister.sums": true}
+	optional := map[string]bool{
+		"podNetwork.cni": true, "podSources.podsAwaitingInitialList": true, "lister.sums": true,
+		"FailureTracker.failedAt": true, "FailureTracker.lastError": true, // These are state, which is empty until a sandbox fails.
+	}
 	pkg := reflect.TypeFor[Agent]().PkgPath()
 	visited := map[reflect.Type]bool{reflect.TypeFor[Config](): true}
 	var check func(reflect.Value)
