@@ -87,7 +87,6 @@ type schedule struct {
 	script  []byte
 
 	created  *pb.WatchResponse
-	canceled int64
 	progress int64
 }
 
@@ -139,7 +138,6 @@ func (x *schedule) take(m *pb.WatchResponse) {
 			t.Fatalf("watch %d was at %d, the compaction at %d: %v", m.WatchId, w.next, x.s.CompactRevision(), m)
 		}
 		delete(x.live, m.WatchId)
-		x.canceled = m.WatchId
 		return
 	}
 	if len(m.Events) == 0 {
@@ -269,9 +267,7 @@ func (x *schedule) write() {
 }
 
 func (x *schedule) cancel(id int64) {
-	_, lives := x.live[id]
-	x.canceled = noWatchID
-	x.send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{WatchId: id}}}, func() bool { return !lives || x.canceled == id })
+	x.send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{WatchId: id}}}, func() bool { return x.live[id] == nil })
 }
 
 // settle waits until every watch has all its events, up to now.
