@@ -47,7 +47,7 @@ PROGRAMS := ./cmd/controld ./cmd/noded ./cmd/kubectl ./cmd/tripod-pack
 SYSTEM := $(addprefix ./test/,benchapi benchpolicy benchscheduling benchservices benchstore compat etcdsuite fleet linearizability)
 # The slowest packages start first. Tests that need the fleet or the guest are not unit tests.
 SLOW := ./raftfsm ./announce/services ./netpolicy/rules ./dataplane/flow ./nodeagent/bootstrap ./apiserver
-UNIT = $(filter-out $(shell go list $(SYSTEM)),$(shell go list $(SLOW) ./... | grep -v -E '/test/(e2e|examples|bench|benchnode|guesthost|site|releases|hosts|updates|automation)(/|$$)|/test/upgrade$$'))
+UNIT = $(filter-out $(shell go list $(SYSTEM)),$(shell go list $(SLOW) ./... | grep -v -E '/test/(e2e|examples|bench|benchnode|guesthost|site|releases|hosts|updates|automation|security)(/|$$)|/test/upgrade$$'))
 
 .PHONY: examples examples-test site chaos bench-supply runtimes claims upstream upstream-node conformance conformance-build conformance-quick etcd-suite overload help deps build deb repo bundle images up redeploy down test check vet unit race system guest guest-storage guest-node years upgrade e2e linearizability bench bench-store bench-api bench-scale bench-scheduling bench-node bench-dataplane powercuts fuzz lint clean
 
@@ -179,7 +179,7 @@ site: bundle ## test air-gapped installation, the supply, applications and upgra
 docs-test: bundle ## run the commands of the quick start, installation, backup and upgrade pages on fleets; removes the fleet of `make up`
 	@test/site/run pages
 
-.PHONY: readme-test releases-test hosts-test updates-test automation-test
+.PHONY: readme-test releases-test hosts-test security-test updates-test automation-test
 readme-test: deb ## run the README's installation on bare hosts, on a separate fleet; RELEASE=trixie; SHORT=1: two hosts, without Prometheus
 	@$(if $(RELEASE),FLEET_RELEASE=$(RELEASE)) test/site/run-readme $(if $(SHORT),-short)
 
@@ -188,6 +188,9 @@ releases-test: deb images ## test a cluster of Debian 12 and 13 hosts, on a sepa
 
 hosts-test: repo images ## test hosts with several networks, a proxy, a changed address or a cloned disk, on a separate fleet
 	@test/hosts/run
+
+security-test: repo images ## test trust boundaries, security profiles, encryption at rest and a site CA, on a separate fleet; RUN=pattern
+	@test/security/run -run '$(RUN)'
 
 updates-test: bundle ## test an update bundle that is built from a site's inventory, on a separate fleet
 	@test/updates/run
