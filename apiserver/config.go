@@ -11,6 +11,7 @@ import (
 
 	utilnet "k8s.io/apimachinery/pkg/util/net"
 
+	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/store"
@@ -89,6 +90,8 @@ type Config struct {
 	AuditLog string
 	// Options are the operator's.
 	Options
+	// Security is the cluster's security settings. The zero value is the legacy profile.
+	Security security.Settings
 	// Version is the Kubernetes version that /version tells. Empty means
 	// DefaultVersion.
 	Version string

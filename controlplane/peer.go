@@ -22,6 +22,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/artifacts"
 	"github.com/tripod-cluster/tripod/controlplane/internal/certs"
 	"github.com/tripod-cluster/tripod/controlplane/internal/dualstack"
+	"github.com/tripod-cluster/tripod/controlplane/internal/hardening"
 	"github.com/tripod-cluster/tripod/controlplane/internal/leader"
 	"github.com/tripod-cluster/tripod/controlplane/internal/localapi"
 	"github.com/tripod-cluster/tripod/controlplane/internal/membership"
@@ -57,6 +58,7 @@ type Peer struct {
 	artifacts  *artifacts.Server
 	certs      *certs.Manager
 	dualStack  *dualstack.Manager
+	security   *hardening.Manager
 	membership *membership.Manager
 	leader     *leader.Runner
 	problems   *problems.Reporter
@@ -123,6 +125,9 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	defer cancel(nil)
 	p := &Peer{cfg: cfg, id: id, log: o.Log.With("peer", id.Name), version: o.Version}
 	p.vip = apivip.Address{IP: id.Cluster.VIP, APIPort: cfg.APIPort, Log: p.log}
+	if p.security, err = hardening.Open(cfg.StateDir); err != nil {
+		return err
+	}
 	if err := p.hostCerts().Ensure(); err != nil {
 		return err
 	}

@@ -39,6 +39,7 @@ import (
 	"github.com/tripod-cluster/tripod/disks/driver"
 	"github.com/tripod-cluster/tripod/internal/journal"
 	"github.com/tripod-cluster/tripod/internal/kubelog"
+	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/internal/sockets"
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/nodeagent"
@@ -78,6 +79,7 @@ type daemon struct {
 	proxyModeChanged chan struct{}
 
 	nodeName             string
+	security             security.Settings                 // the settings that this process runs with
 	startupCIDRs         networks.Networks                 // the cluster CIDRs at startup, with overrides from noded.yaml
 	lastReportedCIDRs    atomic.Pointer[networks.Networks] // the cluster CIDRs that a peer last reported; nil until then
 	nodeIPs              []netip.Addr                      // the node IPs, at most one per IP family
@@ -190,6 +192,9 @@ func (d *daemon) initIdentity() error {
 		return bootstrap.AskNetworks(ctx, d.kube.CoreV1().RESTClient())
 	})
 	if err != nil {
+		return err
+	}
+	if d.security, err = security.Load(d.cfg.StateDir); err != nil {
 		return err
 	}
 	d.startupCIDRs = known.With(d.cfg.Networks())
