@@ -15,13 +15,16 @@ export TMPDIR ?= /var/tmp
 endif
 # Fewer garbage collections make the compiler and the linker faster. Tests must not inherit this setting.
 LESS_GC := GOGC=400 GOMEMLIMIT=2GiB
-BUILD := $(LESS_GC) go build
+# FIPS=1 links the frozen version of Go's FIPS 140-3 module and enables it. See docs/fips.md.
+$(if $(filter-out 0 1,$(FIPS)),$(error FIPS is 0 or 1, not $(FIPS)))
+FIPS_MODULE := $(if $(filter 1,$(FIPS)),v1.0.0)
+BUILD := $(LESS_GC) $(if $(FIPS_MODULE),GOFIPS140=$(FIPS_MODULE)) go build
 
 # Versions: 0.1.0~COMMITS for packages, so that a later commit is a later version; +TIME while there is something
 # uncommitted. The Kubernetes version is the one that go.mod requires.
 COMMITS := $(shell git rev-list --count HEAD 2>/dev/null || echo 0)
 DIRTY := $(shell test -z "$$(git status --porcelain 2>/dev/null | head -n 1)" || date +%s)
-VERSION := 0.1.0~$(COMMITS)$(if $(DIRTY),+$(DIRTY))
+VERSION := 0.1.0~$(COMMITS)$(if $(DIRTY),+$(DIRTY))$(if $(FIPS_MODULE),+fips)
 COMMIT := $(shell git rev-parse HEAD 2>/dev/null || echo unknown)
 export SOURCE_DATE_EPOCH := $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
 KUBE := $(shell sed -n 's/^[[:space:]]*k8s.io\/kubernetes \(v[0-9.]*\).*/\1/p' go.mod | head -n 1)
@@ -73,7 +76,7 @@ repo: deb ## build a signed apt repository of the packages and their dependencie
 
 # The bundle takes its version from the packages, which are not rebuilt for changes that do not affect them.
 BUNDLE_DIR := $(T)
-bundle: check-release deb ## build the signed air-gap bundle .tripod/tripod-VERSION-ARCH.tar; RELEASE=bookworm,trixie WITH=ingress,prometheus IMAGE_SOURCE=packages ARCH=arm64 SIGNING_KEY=file
+bundle: check-release deb ## build the signed air-gap bundle .tripod/tripod-VERSION-ARCH.tar; RELEASE=bookworm,trixie WITH=ingress,prometheus IMAGE_SOURCE=packages ARCH=arm64 FIPS=1 SIGNING_KEY=file
 	@extra=$$($(if $(WITH),IMAGE_ARCH=$(ARCH) examples/build-packages '$(VERSION)' $(A)/examples '$(WITH)')); \
 	  BUNDLE_EXTRA=$$extra BUNDLE_RELEASES='$(RELEASE)' packaging/build-repo $(A)/deb "$(BUNDLE_DIR)/tripod-$$(dpkg-deb --field $(A)/deb/controld_*.deb Version)-$(ARCH).tar" $(A)/images
 
