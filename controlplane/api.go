@@ -52,6 +52,7 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 		RuntimeDir:      filepath.Join(runtimeDir, "apiserver"),
 		PodEvictionWait: (*time.Duration)(&p.cfg.PodEvictionWait),
 		Options:         apiOptions(p.cfg),
+		Security:        p.security.Active(),
 		Handlers:        map[string]http.Handler{peer.JoinPath: http.HandlerFunc(p.membership.ServeJoin), pki.TrustPath: http.HandlerFunc(p.certs.ServeTrust), feed.Path: policies, networks.Path: http.HandlerFunc(p.dualStack.ServeNetworks)},
 		Streams:         []string{feed.Path},
 		ReadyChecks:     map[string]func() error{"raft-leader": p.readiness.CheckLeader},
