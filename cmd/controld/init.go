@@ -27,6 +27,9 @@ func (f *clusterFlags) register(c *cobra.Command) {
 	fl.BoolVar(&o.DualStack, "dual-stack", false, "enable both IPv4 and IPv6 (default: only the IP family of this host's address)")
 	fl.StringVar(&o.Cluster.NodePortRange, "node-ports", peer.DefaultCluster().NodePortRange, "port range for NodePort Services")
 	fl.StringSliceVar(&o.LoadBalancerAddresses, "load-balancer-addresses", nil, "unused addresses for LoadBalancer Services: ranges (FIRST-LAST), CIDRs or single addresses, separated by commas")
+	fl.StringVar(&o.Security.Profile, "profile", "", "security profile: standard, or cis, which adds Pod Security, seccomp, PID limits and a wider audit policy (default: standard)")
+	fl.StringVar(&o.Security.TLSMinVersion, "tls-min-version", "", "minimum TLS version on all ports: 1.2 or 1.3 (default: 1.2)")
+	fl.StringVar(&o.Security.PodEncryption, "pod-encryption", "", "encryption of pod traffic between nodes: wireguard or none (default: none)")
 	addIgnoredChecksFlag(c, &o.IgnoredChecks)
 }
 
@@ -65,6 +68,9 @@ flags changes nothing, and flags that contradict the cluster are an error.`,
 
   # Create a cluster with IPv4 and IPv6
   controld init --dual-stack
+
+  # Create a cluster that follows the CIS Kubernetes Benchmark
+  controld init --profile cis
 
   # Create a cluster from a script
   controld init --token-file tokens --recovery-key-file recovery.key -o json`,

@@ -14,6 +14,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/announce"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/pki"
 )
@@ -29,6 +30,7 @@ type InitOptions struct {
 	// LoadBalancerAddresses are the ranges of the AddressPool "default". If there are none, no pool is created.
 	LoadBalancerAddresses []string
 	IgnoredChecks         IgnoredChecks
+	Security              SecurityOptions
 }
 
 // Init is EnsureInitialized without the outcome.
@@ -40,6 +42,9 @@ func Init(ctx context.Context, o InitOptions) error {
 // EnsureInitialized makes this host the first peer of a new cluster and returns when it serves. It also succeeds if an
 // earlier call with the same options has done so.
 func EnsureInitialized(ctx context.Context, o InitOptions) (Outcome, error) {
+	if err := o.Security.validate(); err != nil {
+		return Outcome{}, err
+	}
 	svc, err := openService(ctx)
 	if err != nil {
 		return Outcome{}, err
@@ -49,7 +54,7 @@ func EnsureInitialized(ctx context.Context, o InitOptions) (Outcome, error) {
 	if errors.Is(err, peer.NoIdentity) {
 		id, err = o.createIdentity(ctx, svc)
 	} else if err == nil {
-		if err = o.checkRepeat(id); err == nil && id.Phase == peer.PhaseInit {
+		if err = errors.Join(o.checkRepeat(id), o.Security.checkRepeat(o.Config.StateDir)); err == nil && id.Phase == peer.PhaseInit {
 			fmt.Fprintf(o.Out, "resuming the unfinished init of %s\n", id.Name)
 		}
 	}
@@ -77,7 +82,11 @@ func (o InitOptions) createIdentity(ctx context.Context, svc *service) (peer.Ide
 	if err := enforce(o.IgnoredChecks.apply(report), o.Out); err != nil {
 		return id, err
 	}
-	return found(o.Config, id.Name, netip.MustParseAddr(id.Address), id.Cluster)
+	return found(o.Config, id.Name, netip.MustParseAddr(id.Address), id.Cluster, o.saveSecurity)
+}
+
+func (o InitOptions) saveSecurity() error {
+	return security.Save(o.Config.StateDir, o.Security.settings())
 }
 
 func (o InitOptions) startCluster(ctx context.Context, svc *service, id peer.Identity) error {
@@ -143,7 +152,8 @@ func checkNoEarlierPeer(stateDir, kubeconfig string) error {
 
 // found writes the state of a new cluster's first peer; the identity comes last,
 // so that an interrupted run leaves nothing that counts.
-func found(c peer.Config, name string, addr netip.Addr, cl peer.Cluster) (peer.Identity, error) {
+// The extra steps run after the CAs are written.
+func found(c peer.Config, name string, addr netip.Addr, cl peer.Cluster, extraSteps ...func() error) (peer.Identity, error) {
 	var id peer.Identity
 	if ents, err := os.ReadDir(filepath.Join(c.StateDir, "raft")); err == nil && len(ents) > 0 {
 		return id, fmt.Errorf("%s holds the data of an earlier cluster, but no identity belongs to it: move it away if it is not needed, then run this again", filepath.Join(c.StateDir, "raft"))
@@ -158,6 +168,11 @@ func found(c peer.Config, name string, addr netip.Addr, cl peer.Cluster) (peer.I
 	}
 	if err := b.Write(dir); err != nil {
 		return id, err
+	}
+	for _, step := range extraSteps {
+		if err := step(); err != nil {
+			return id, err
+		}
 	}
 	rid, err := peer.NewID()
 	if err != nil {
