@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/backup"
+	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -144,6 +145,8 @@ type TokenRequest struct {
 	TTL  time.Duration `json:"ttl"`
 	// SkipApt leaves TokenResponse.Apt empty. For a peer token, that saves the node token which the line would carry.
 	SkipApt bool `json:"skipApt,omitempty"`
+	// SingleUse limits a peer token to the first host that joins with it. The cluster must be hardened.
+	SingleUse bool `json:"singleUse,omitempty"`
 }
 
 // TokenResponse carries a join token: a secret.
@@ -153,6 +156,8 @@ type TokenResponse struct {
 	Expires time.Time `json:"expires"`
 	// Apt is the command that sets a new host's apt up, with a node token whatever the role; "": the supply has no packages.
 	Apt string `json:"apt,omitempty"`
+	// SingleUse confirms TokenRequest.SingleUse, which a controld of an earlier release ignores.
+	SingleUse bool `json:"singleUse,omitempty"`
 }
 
 // JoinPath is where a host asks any peer's API server to become a peer.
@@ -179,6 +184,8 @@ type JoinResponse struct {
 	Cluster    Cluster  `json:"cluster"`
 	Peers      []string `json:"peers"` // host:port of the peers' APIs
 	Voter      bool     `json:"voter"` // second call: it votes already
+	// Security holds the cluster's security settings, so that the new peer has them at its first start.
+	Security security.Settings `json:"security,omitzero"`
 }
 
 // Refusal is the body of an error answer: what and what to do about it.
