@@ -93,6 +93,8 @@ func bootstrapBindings() []rbacv1.ClusterRoleBinding {
 		binding("tripod:node-images", "tripod:image-puller", "system:nodes"),
 		binding("tripod:node-bgp", "tripod:node-bgp", "system:nodes"),
 		binding("tripod:node-dataplane", "system:node-proxier", "system:nodes"),
+		// This binding exists before hardening, so that it is in effect when the certificate leaves system:masters.
+		userBinding("tripod:kubelet-client", "system:kubelet-api-admin", "kube-apiserver-kubelet-client"),
 	}
 }
 
@@ -110,6 +112,12 @@ func binding(name, role, group string) rbacv1.ClusterRoleBinding {
 		RoleRef:    rbacv1.RoleRef{APIGroup: rbacv1.GroupName, Kind: "ClusterRole", Name: role},
 		Subjects:   []rbacv1.Subject{{APIGroup: rbacv1.GroupName, Kind: rbacv1.GroupKind, Name: group}},
 	}
+}
+
+func userBinding(name, role, user string) rbacv1.ClusterRoleBinding {
+	b := binding(name, role, user)
+	b.Subjects[0].Kind = rbacv1.UserKind
+	return b
 }
 
 // ensureBootstrap is the post-start hook: it repeats until the objects are as

@@ -22,6 +22,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 	aggregatorapiserver "k8s.io/kube-aggregator/pkg/apiserver"
 	"k8s.io/kubernetes/cmd/kube-apiserver/app"
+	"k8s.io/kubernetes/cmd/kube-apiserver/app/options"
 	"k8s.io/kubernetes/pkg/controlplane/reconcilers"
 
 	"github.com/tripod-cluster/tripod/apiserver/internal/clientcert"
@@ -35,6 +36,7 @@ import (
 // Server is the Kubernetes API of one peer.
 type Server struct {
 	settings   *settings
+	options    options.CompletedOptions
 	backend    *storage.Backend
 	front      *aggregatorapiserver.APIAggregator
 	loopback   *loopback
@@ -85,6 +87,7 @@ func (s *Server) build() error {
 	if errs := completed.Validate(); len(errs) > 0 {
 		return fmt.Errorf("validate the options: %w", errors.Join(errs...))
 	}
+	s.options = completed
 	if s.toNodes, err = nodestream.AdaptTransports(nodestream.Files(o.KubeletConfig.TLSClientConfig)); err != nil {
 		return err
 	}
@@ -97,6 +100,9 @@ func (s *Server) build() error {
 	}
 	front := &config.Aggregator.GenericConfig.Config
 	front.Authentication.Authenticator = s.internal.wrapAuthenticator(recordCSRSource(front.Authentication.Authenticator, s.settings.AdvertiseAddress))
+	if err := authenticatePeers(front, s.settings.PKI); err != nil {
+		return err
+	}
 	usage := newMetricsAPI(config)
 	if err := installPreinstalledCRDs(front, s.settings.PreinstalledCRDs); err != nil {
 		return fmt.Errorf("client of CRDs: %w", err)
