@@ -36,6 +36,8 @@ type Authority struct {
 	// one before it, and so on. They are sent with every certificate, so that who knows
 	// only an older authority can verify it.
 	Cross []*x509.Certificate
+	// Site is the parsed form of Pair.Site.
+	Site []*x509.Certificate
 }
 
 // ErrEnded says that an authority can issue nothing that would be valid.
@@ -52,13 +54,21 @@ func newAuthority(commonName string, from, to time.Time) (*Authority, error) {
 	if err != nil {
 		return nil, fmt.Errorf("generate key of CA %q: %w", commonName, err)
 	}
+	return selfSign(&x509.Certificate{Subject: pkix.Name{CommonName: commonName}}, key, from, to)
+}
+
+// selfSign creates a CA with the subject and the subject key identifier of model.
+func selfSign(model *x509.Certificate, key crypto.Signer, from, to time.Time) (*Authority, error) {
+	commonName := model.Subject.CommonName
 	serial, err := newSerial()
 	if err != nil {
 		return nil, err
 	}
 	t := &x509.Certificate{
 		SerialNumber:          serial,
-		Subject:               pkix.Name{CommonName: commonName},
+		Subject:               model.Subject,
+		RawSubject:            model.RawSubject,
+		SubjectKeyId:          model.SubjectKeyId,
 		NotBefore:             from.UTC(),
 		NotAfter:              to.UTC(),
 		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageDigitalSignature | x509.KeyUsageCRLSign,
@@ -129,7 +139,7 @@ func (a *Authority) certify(other *x509.Certificate) ([]byte, error) {
 	}
 	t := &x509.Certificate{
 		SerialNumber:          serial,
-		Subject:               other.Subject,
+		RawSubject:            other.RawSubject,
 		SubjectKeyId:          other.SubjectKeyId, // by which verifiers match issuers, the same in both certificates
 		NotBefore:             other.NotBefore,
 		NotAfter:              earlier(other.NotAfter, a.Cert.NotAfter),

@@ -23,6 +23,8 @@ type Bundle struct {
 	// SAPub are the public keys by which tokens are verified, the signing one first.
 	// Empty means that of SAKey alone.
 	SAPub []byte `json:"saPub,omitempty"`
+	// APINames are the extra DNS names and IP addresses of the API certificate, as NormalizeAPINames returns them.
+	APINames []string `json:"apiNames,omitempty"`
 }
 
 // Pair is an authority in PEM.
@@ -34,6 +36,9 @@ type Pair struct {
 	// Cross certifies the same key by the authority before this one, and so on back to
 	// the oldest: who trusts only an older one verifies through them.
 	Cross []byte `json:"cross,omitempty"`
+	// Site is the certificate that a site CA issued for Key, followed by its chain up to the root. Only the cluster CA
+	// can have one. The API sends it to clients, but the cluster never trusts it.
+	Site []byte `json:"site,omitempty"`
 }
 
 // String keeps key material out of logs.
@@ -60,7 +65,15 @@ func NewBundle(now time.Time) (*Bundle, error) { return newBundle(1, nil, now) }
 // newBundle makes all authorities of a generation. Those of before, where there are
 // any, certify them.
 func newBundle(number int, before *Bundle, now time.Time) (*Bundle, error) {
+	return newBundleWithSiteKey(number, before, nil, now)
+}
+
+// newBundleWithSiteKey is like newBundle, but uses site for the cluster CA unless it is nil.
+func newBundleWithSiteKey(number int, before *Bundle, site *siteCertifiedKey, now time.Time) (*Bundle, error) {
 	b := &Bundle{}
+	if before != nil {
+		b.APINames = before.APINames
+	}
 	for _, k := range kinds {
 		name := k.name
 		if number > 1 {
@@ -79,7 +92,13 @@ func newBundle(number int, before *Bundle, now time.Time) (*Bundle, error) {
 			// Where the clock is further off, the authority before says when the cluster lives.
 			from, to = earlier(from, old.Cert.NotBefore), later(to, old.Cert.NotAfter)
 		}
-		a, err := newAuthority(name, from, to)
+		var a *Authority
+		var err error
+		if site != nil && k.file == "ca" {
+			a, err = site.authority(from, to)
+		} else {
+			a, err = newAuthority(name, from, to)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -112,6 +131,11 @@ func (p *Pair) authority() (*Authority, error) {
 	if len(p.Cross) > 0 {
 		if a.Cross, err = ParseCerts(p.Cross); err != nil {
 			return nil, fmt.Errorf("cross certificates: %w", err)
+		}
+	}
+	if len(p.Site) > 0 {
+		if a.Site, err = ParseCerts(p.Site); err != nil {
+			return nil, fmt.Errorf("certificates of the site CA: %w", err)
 		}
 	}
 	return a, nil

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 )
@@ -99,6 +100,15 @@ func (b *Bundle) write(d Dir) (changed bool, err error) {
 		put(f.Cert, p.Cert, 0o644)
 		if len(p.Cross) > 0 {
 			put(d.crossCertsPath(k.file), p.Cross, 0o644)
+		}
+	}
+	for path, data := range map[string][]byte{d.siteChainPath(): b.CA.Site, d.apiNamesPath(): []byte(strings.Join(b.APINames, "\n"))} {
+		if len(data) > 0 {
+			put(path, data, 0o644)
+		} else if err == nil {
+			var removed bool
+			removed, err = removeOptionalFile(path)
+			changed = changed || removed
 		}
 	}
 	pub := b.SAPub
@@ -207,6 +217,12 @@ func ReadBundle(d Dir) (*Bundle, error) {
 	if b.SAPub, err = os.ReadFile(d.SAPub()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("read ServiceAccount keys: %w", err)
 	}
+	if b.CA.Site, err = readOptionalFile(d.siteChainPath()); err != nil {
+		return nil, fmt.Errorf("read the certificates of the site CA: %w", err)
+	}
+	if b.APINames, err = d.APINames(); err != nil {
+		return nil, fmt.Errorf("read the API names: %w", err)
+	}
 	return b, nil
 }
 
@@ -228,6 +244,11 @@ func (d Dir) readAuthority(name string) (*Authority, error) {
 	}
 	if p.Cross, err = os.ReadFile(d.crossCertsPath(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("read cross certificates: %w", err)
+	}
+	if name == "ca" {
+		if p.Site, err = readOptionalFile(d.siteChainPath()); err != nil {
+			return nil, fmt.Errorf("read the certificates of the site CA: %w", err)
+		}
 	}
 	a, err := p.authority()
 	if err != nil {

@@ -14,6 +14,11 @@
 // (cross certificates): who knows only the older authorities trusts what the newer ones
 // issue, so that nobody needs to be told at once.
 //
+// A site CA can certify the key of the cluster CA. The cluster CA then has two certificates with the same subject and
+// key. The API sends the site's one to its clients, and the self-signed one remains the cluster's trust anchor. Other
+// certificates of the site therefore never authenticate, and the site's path length limit and expiry dates do not
+// affect the cluster.
+//
 // All keys are ECDSA P-256 but the ServiceAccount key, which is RSA 2048 because
 // token verifiers outside the cluster commonly expect RS256. Private keys are
 // written 0600, by rename, and never logged.

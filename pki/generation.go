@@ -22,6 +22,8 @@ type Generation struct {
 	Bundle Bundle `json:"bundle"`
 	// Until is when the keys in SAPub are dropped. Zero keeps them until a manual retirement; see RetireOlder.
 	Until time.Time `json:"until,omitzero"`
+	// NextCAKey is the PEM private key of the next cluster CA while its CSR is with the site CA.
+	NextCAKey []byte `json:"nextCAKey,omitempty"`
 }
 
 // ID returns the hash of the cluster CA. It distinguishes generations with the same number, which can exist after an

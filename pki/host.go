@@ -46,9 +46,13 @@ func EnsureHost(d Dir, h Host, now time.Time) ([]string, error) {
 	if err := d.syncPEMFiles(now); err != nil {
 		return nil, err
 	}
+	apiNames, err := d.APINames()
+	if err != nil {
+		return nil, err
+	}
 	var issued []string
 	var expiredErr error
-	for _, w := range h.certSpecs() {
+	for _, w := range h.certSpecs(apiNames) {
 		ca, err := d.readAuthority(w.authority)
 		if err != nil {
 			return issued, err
@@ -62,54 +66,63 @@ func EnsureHost(d Dir, h Host, now time.Time) ([]string, error) {
 			}
 			at = ca.Cert.NotAfter.Add(-time.Hour)
 		}
-		f := d.keyPairFiles(w.name)
-		s, err := inspectCert(f, w.leaf, ca, at)
+		written, err := w.ensure(d.keyPairFiles(w.name), ca, at, now)
 		if err != nil {
 			return issued, err
 		}
-		if s == certValid || s == certRenewalDue && now.Before(at) {
-			continue
+		if written {
+			issued = append(issued, w.name)
 		}
-		if s == certChainOutdated {
-			err = updateChain(f, ca)
-		} else {
-			err = issueCertFiles(f, w.leaf, ca, at)
-		}
-		if err != nil {
-			return issued, err
-		}
-		issued = append(issued, w.name)
 	}
-	return issued, expiredErr
+	return issued, cmp.Or(d.ensureSNICert(apiNames, now), expiredErr)
 }
 
 type certSpec struct {
 	authority, name string
 	leaf            Leaf
+	chain           func(*Authority) []byte // nil means Authority.Chain
+	exactNames      bool                    // whether a certificate with additional names is replaced
+}
+
+// ensure writes the certificate, as of the time at, unless the one in f is still good.
+func (w certSpec) ensure(f Files, ca *Authority, at, now time.Time) (written bool, err error) {
+	chain := ca.Chain()
+	if w.chain != nil {
+		chain = w.chain(ca)
+	}
+	switch s, err := w.inspect(f, ca, chain, at); {
+	case err != nil, s == certValid, s == certRenewalDue && now.Before(at):
+		return false, err
+	case s == certChainOutdated:
+		return true, updateChain(f, chain)
+	}
+	return true, issueCertFiles(f, w.leaf, ca, chain, at)
 }
 
 // certSpecs lists the certificates that a peer needs.
-func (h Host) certSpecs() []certSpec {
+func (h Host) certSpecs(apiNames []string) []certSpec {
+	extraDNS, extraIPs := splitAPINames(apiNames)
 	ips := append(slices.Clone(h.Addresses), net.IPv4(127, 0, 0, 1).To4(), net.IPv6loopback)
 	dns := []string{h.Name, "localhost"}
 	return []certSpec{
-		{"ca", "apiserver", Leaf{CommonName: "kube-apiserver", Server: true,
-			DNSNames: append([]string{ServerName, "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local"}, dns...),
-			IPs:      append([]net.IP{h.ServiceIP}, ips...)}},
-		{"ca", "apiserver-kubelet-client", Leaf{CommonName: "kube-apiserver-kubelet-client", Organizations: []string{"system:masters"}, Client: true}},
-		{"front-proxy-ca", "front-proxy-client", Leaf{CommonName: "front-proxy-client", Client: true}},
-		{"peer-ca", "peer", Leaf{CommonName: h.ID, Server: true, Client: true, DNSNames: []string{h.ID, h.Name}, IPs: ips}},
-		{"etcd/ca", "etcd/server", Leaf{CommonName: h.Name, Server: true, Client: true, DNSNames: dns, IPs: ips}},
-		{"etcd/ca", "etcd/client", Leaf{CommonName: "root", Client: true}},
+		{authority: "ca", name: "apiserver", chain: (*Authority).apiChain, exactNames: true, leaf: Leaf{CommonName: "kube-apiserver", Server: true,
+			DNSNames: slices.Concat(serviceNames, dns, extraDNS),
+			IPs:      slices.Concat([]net.IP{h.ServiceIP}, ips, extraIPs)}},
+		{authority: "ca", name: "apiserver-kubelet-client", leaf: Leaf{CommonName: "kube-apiserver-kubelet-client", Organizations: []string{"system:masters"}, Client: true}},
+		{authority: "front-proxy-ca", name: "front-proxy-client", leaf: Leaf{CommonName: "front-proxy-client", Client: true}},
+		{authority: "peer-ca", name: "peer", leaf: Leaf{CommonName: h.ID, Server: true, Client: true, DNSNames: []string{h.ID, h.Name}, IPs: ips}},
+		{authority: "etcd/ca", name: "etcd/server", leaf: Leaf{CommonName: h.Name, Server: true, Client: true, DNSNames: dns, IPs: ips}},
+		{authority: "etcd/ca", name: "etcd/client", leaf: Leaf{CommonName: "root", Client: true}},
 	}
 }
 
-func issueCertFiles(f Files, l Leaf, ca *Authority, now time.Time) error {
+func issueCertFiles(f Files, l Leaf, ca *Authority, chain []byte, now time.Time) error {
 	l.Backdate = peerCertBackdate
 	cert, key, err := ca.Issue(l, now)
 	if err != nil {
 		return err
 	}
+	cert = append(bytes.TrimSuffix(cert, ca.Chain()), chain...)
 	if err := os.MkdirAll(filepath.Dir(f.Key), 0o700); err != nil {
 		return fmt.Errorf("make the directory of certificates: %w", err)
 	}
@@ -117,8 +130,8 @@ func issueCertFiles(f Files, l Leaf, ca *Authority, now time.Time) error {
 	return atomicfile.WriteTogether(atomicfile.File{Path: f.Key, Data: key, Mode: 0o600}, atomicfile.File{Path: f.Cert, Data: cert, Mode: 0o644})
 }
 
-// updateChain replaces the chain that follows a certificate with the CA's current chain.
-func updateChain(f Files, ca *Authority) error {
+// updateChain replaces the chain that follows a certificate.
+func updateChain(f Files, chain []byte) error {
 	b, err := os.ReadFile(f.Cert)
 	if err != nil {
 		return err
@@ -127,7 +140,7 @@ func updateChain(f Files, ca *Authority) error {
 	if err != nil {
 		return err
 	}
-	return WriteFile(f.Cert, append(EncodeCert(c.Raw), ca.Chain()...), 0o644)
+	return WriteFile(f.Cert, append(EncodeCert(c.Raw), chain...), 0o644)
 }
 
 // certState is the result of inspecting a certificate on disk.
@@ -140,7 +153,8 @@ const (
 	certValid
 )
 
-func inspectCert(f Files, l Leaf, ca *Authority, now time.Time) (certState, error) {
+func (w certSpec) inspect(f Files, ca *Authority, chain []byte, now time.Time) (certState, error) {
+	l := w.leaf
 	for _, p := range []string{f.Cert, f.Key} {
 		if ok, err := exists(p); err != nil || !ok {
 			return certUnusable, err
@@ -165,7 +179,7 @@ func inspectCert(f Files, l Leaf, ca *Authority, now time.Time) (certState, erro
 	if pub, ok := k.Public().(interface{ Equal(crypto.PublicKey) bool }); !ok || !pub.Equal(c.PublicKey) {
 		return certUnusable, nil // an interrupted write left a key that does not match
 	}
-	if c.CheckSignatureFrom(ca.Cert) != nil || c.Subject.CommonName != l.CommonName {
+	if c.CheckSignatureFrom(ca.Cert) != nil || c.Subject.CommonName != l.CommonName || w.exactNames && hasOtherNames(c, l) {
 		return certUnusable, nil
 	}
 	for _, n := range l.DNSNames {
@@ -182,7 +196,7 @@ func inspectCert(f Files, l Leaf, ca *Authority, now time.Time) (certState, erro
 	switch {
 	case now.Before(c.NotBefore), c.NotAfter.Sub(now) < renewBefore && gain > minExpiryExtension:
 		return certRenewalDue, nil
-	case !bytes.Equal(certPEM, append(EncodeCert(c.Raw), ca.Chain()...)):
+	case !bytes.Equal(certPEM, append(EncodeCert(c.Raw), chain...)):
 		return certChainOutdated, nil
 	}
 	return certValid, nil
