@@ -16,6 +16,7 @@ import (
 	genericapiserver "k8s.io/apiserver/pkg/server"
 
 	"github.com/tripod-cluster/tripod/announce/pool"
+	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/pki"
 )
@@ -46,6 +47,9 @@ func bootstrapRoles() []rbacv1.ClusterRole {
 	}, {
 		ObjectMeta: meta("tripod:node-networks"),
 		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{networks.Path}}},
+	}, {
+		ObjectMeta: meta("tripod:node-security"),
+		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{security.Path}}},
 	}, {
 		ObjectMeta: meta("tripod:node-policies"),
 		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{PathPolicies}}},
@@ -86,6 +90,7 @@ func bootstrapBindings() []rbacv1.ClusterRoleBinding {
 		binding("tripod:node-autoapprove-bootstrap", csr+"nodeclient", "system:bootstrappers"),
 		binding("tripod:node-autoapprove-renewal", csr+"selfnodeclient", "system:nodes"),
 		binding("tripod:node-networks", "tripod:node-networks", "system:nodes"),
+		binding("tripod:node-security", "tripod:node-security", "system:nodes"),
 		binding("tripod:node-policies", "tripod:node-policies", "system:nodes"),
 		binding("tripod:node-reachability", "tripod:node-reachability", "system:nodes"),
 		binding("tripod:host-setup", "tripod:host-setup", "system:bootstrappers"),
@@ -123,14 +128,17 @@ func userBinding(name, role, user string) rbacv1.ClusterRoleBinding {
 // ensureBootstrap is the post-start hook: it repeats until the objects are as
 // above, or an operator has taken one over (its autoupdate annotation says
 // false). Extra rules and subjects that were added by hand stay.
-func ensureBootstrap(hook genericapiserver.PostStartHookContext) error {
+func ensureBootstrap(hook genericapiserver.PostStartHookContext, hardened bool) error {
 	client, err := kubernetes.NewForConfig(hook.LoopbackClientConfig)
 	if err != nil {
 		return fmt.Errorf("client of the bootstrap RBAC objects: %w", err)
 	}
 	var last error
-	err = wait.PollUntilContextTimeout(hook, 500*time.Millisecond, time.Minute, true, func(context.Context) (bool, error) {
-		if last = reconcileBootstrap(client); last != nil {
+	err = wait.PollUntilContextTimeout(hook, 500*time.Millisecond, time.Minute, true, func(ctx context.Context) (bool, error) {
+		if last = reconcileBootstrap(client); last == nil && hardened {
+			last = reconcileHardened(ctx, client)
+		}
+		if last != nil {
 			slog.Debug("bootstrap RBAC objects not written yet", "err", last)
 		}
 		return last == nil, nil
@@ -142,7 +150,19 @@ func ensureBootstrap(hook genericapiserver.PostStartHookContext) error {
 }
 
 func reconcileBootstrap(client kubernetes.Interface) error {
-	for _, r := range bootstrapRoles() {
+	passwords := rbacv1.RoleBinding(binding(passwordsRole, passwordsRole, "system:nodes"))
+	return reconcileRBAC(client, rbacObjects{bootstrapRoles(), bootstrapBindings(), []rbacv1.RoleBinding{passwords}})
+}
+
+// rbacObjects is a set of roles and their bindings.
+type rbacObjects struct {
+	roles              []rbacv1.ClusterRole
+	clusterBindings    []rbacv1.ClusterRoleBinding
+	kubeSystemBindings []rbacv1.RoleBinding
+}
+
+func reconcileRBAC(client kubernetes.Interface, objects rbacObjects) error {
+	for _, r := range objects.roles {
 		o := reconciliation.ReconcileRoleOptions{
 			Role:    reconciliation.ClusterRoleRuleOwner{ClusterRole: &r},
 			Client:  reconciliation.ClusterRoleModifier{Client: client.RbacV1().ClusterRoles()},
@@ -152,7 +172,7 @@ func reconcileBootstrap(client kubernetes.Interface) error {
 			return fmt.Errorf("cluster role %s: %w", r.Name, err)
 		}
 	}
-	for _, b := range bootstrapBindings() {
+	for _, b := range objects.clusterBindings {
 		o := reconciliation.ReconcileRoleBindingOptions{
 			RoleBinding: reconciliation.ClusterRoleBindingAdapter{ClusterRoleBinding: &b},
 			Client:      reconciliation.ClusterRoleBindingClientAdapter{Client: client.RbacV1().ClusterRoleBindings()},
@@ -162,15 +182,16 @@ func reconcileBootstrap(client kubernetes.Interface) error {
 			return fmt.Errorf("cluster role binding %s: %w", b.Name, err)
 		}
 	}
-	b := rbacv1.RoleBinding(binding(passwordsRole, passwordsRole, "system:nodes"))
-	b.Namespace = metav1.NamespaceSystem
-	o := reconciliation.ReconcileRoleBindingOptions{
-		RoleBinding: reconciliation.RoleBindingAdapter{RoleBinding: &b},
-		Client:      reconciliation.RoleBindingClientAdapter{Client: client.RbacV1(), NamespaceClient: client.CoreV1().Namespaces()},
-		Confirm:     true,
-	}
-	if _, err := o.Run(); err != nil {
-		return fmt.Errorf("role binding %s: %w", b.Name, err)
+	for _, b := range objects.kubeSystemBindings {
+		b.Namespace = metav1.NamespaceSystem
+		o := reconciliation.ReconcileRoleBindingOptions{
+			RoleBinding: reconciliation.RoleBindingAdapter{RoleBinding: &b},
+			Client:      reconciliation.RoleBindingClientAdapter{Client: client.RbacV1(), NamespaceClient: client.CoreV1().Namespaces()},
+			Confirm:     true,
+		}
+		if _, err := o.Run(); err != nil {
+			return fmt.Errorf("role binding %s: %w", b.Name, err)
+		}
 	}
 	return nil
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+
+	"github.com/tripod-cluster/tripod/internal/controllerauth"
 )
 
 // auditPolicy records who changed what, who read Secrets, and who opened a stream into a pod or node. Those streams need a
@@ -17,7 +19,7 @@ rules:
   users: ["system:apiserver"]
   verbs: [get, list, watch]
 - level: None
-  userGroups: ["` + internalGroup + `"]
+  userGroups: ["` + internalGroup + `", "` + controllerauth.Group + `"]
   verbs: [get, list, watch]
 - level: Metadata
   resources:
@@ -39,6 +41,12 @@ rules:
   - {group: "", resources: [nodes/status, pods/status]}
 - level: None
   users: ["system:apiserver"]
+  resources:
+  - {group: "*", resources: ["*/status"]}
+  - {group: "", resources: [endpoints, pods/binding]}
+  - {group: discovery.k8s.io, resources: [endpointslices]}
+- level: None
+  userGroups: ["` + controllerauth.Group + `"]
   resources:
   - {group: "*", resources: ["*/status"]}
   - {group: "", resources: [endpoints, pods/binding]}

@@ -103,6 +103,7 @@ func (s *Server) build() error {
 	if err := authenticatePeers(front, s.settings.PKI); err != nil {
 		return err
 	}
+	rejectRevokedAdmins(front, config.KubeAPIs.ControlPlane.Generic, s.settings.Store)
 	usage := newMetricsAPI(config)
 	if err := installPreinstalledCRDs(front, s.settings.PreinstalledCRDs); err != nil {
 		return fmt.Errorf("client of CRDs: %w", err)
@@ -180,7 +181,7 @@ func customize(config *app.Config, s *settings, backend *storage.Backend) error 
 	crd := config.ApiExtensions
 	front := config.Aggregator.GenericConfig
 
-	s.nodes.next = backend.Wrap(kube.RESTOptionsGetter)
+	s.nodes.next = backend.Wrap(withSecretCipher(kube.RESTOptionsGetter, s.SecretCipher))
 	kube.RESTOptionsGetter = &s.nodes
 	crd.GenericConfig.RESTOptionsGetter = backend.Wrap(crd.GenericConfig.RESTOptionsGetter)
 	crd.ExtraConfig.CRDRESTOptionsGetter = backend.Wrap(crd.ExtraConfig.CRDRESTOptionsGetter)
@@ -239,7 +240,9 @@ func customize(config *app.Config, s *settings, backend *storage.Backend) error 
 	front.LivezChecks = append(front.LivezChecks, named(store, backend.Alive))
 	front.ReadyzChecks = slices.Concat(front.ReadyzChecks, checks)
 	front.HealthzChecks = slices.Concat(front.HealthzChecks, checks)
-	return kube.AddPostStartHook(bootstrapHook, ensureBootstrap)
+	return kube.AddPostStartHook(bootstrapHook, func(hook genericapiserver.PostStartHookContext) error {
+		return ensureBootstrap(hook, s.Security.Hardened())
+	})
 }
 
 func named(name string, check func() error) healthz.HealthChecker {

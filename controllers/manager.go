@@ -46,6 +46,9 @@ type Config struct {
 	// controller makes its own client of it, with the user agent
 	// "controld/NAME". A QPS of 0 means no limit on the client's side.
 	RestConfig *rest.Config
+	// TokenFor returns the bearer token of a user. If it is set, each controller acts as its own user instead of
+	// RestConfig's.
+	TokenFor func(user string) string
 	// Client is used in place of RestConfig when that is nil.
 	Client kubernetes.Interface
 	// Dynamic is made of RestConfig when nil; without either, custom resources
@@ -137,10 +140,12 @@ type Manager struct {
 	elapsed     *elapsed.Record
 	group       *runtime.Group
 	broadcaster record.EventBroadcaster
+	sinks       eventSinks // set if each controller has its own user
 }
 
 // New prepares the controllers; nothing runs and nothing is read before Run.
 func New(cfg Config) (*Manager, error) {
+	given := cfg
 	if err := cfg.complete(); err != nil {
 		return nil, fmt.Errorf("controllers: %w", err)
 	}
@@ -150,7 +155,7 @@ func New(cfg Config) (*Manager, error) {
 	if err := CheckNames(cfg.Disabled); err != nil {
 		return nil, fmt.Errorf("controllers: disabled: %w", err)
 	}
-	m := &Manager{cfg: cfg, elapsed: elapsed.New(cfg.Clock)}
+	m := &Manager{cfg: cfg, elapsed: elapsed.New(cfg.Clock), sinks: eventSinks{}}
 	o := cfg.Runtime
 	o.Log, o.Registerer, o.Workers = cfg.Log, cfg.Registerer, cfg.Workers
 	o.Start = func(ctx context.Context) { cfg.Informers.StartWithContext(ctx) }
@@ -171,8 +176,15 @@ func New(cfg Config) (*Manager, error) {
 		if err != nil {
 			return nil, err
 		}
+		own := &m.cfg
+		if cfg.TokenFor != nil {
+			if own, err = given.completedFor(r.name); err != nil {
+				return nil, err
+			}
+			m.sinks[r.component] = &typedcorev1.EventSinkImpl{Interface: client.CoreV1().Events("")}
+		}
 		m.group.Add(r.name, func(q runtime.Queue) (runtime.Controller, error) {
-			return r.build(m.deps(r, client), q, &m.cfg)
+			return r.build(m.deps(r, client), q, own)
 		})
 	}
 	return m, nil
@@ -265,11 +277,26 @@ func (m *Manager) client(name string) (kubernetes.Interface, error) {
 	if m.cfg.RestConfig == nil {
 		return m.cfg.Client, nil
 	}
-	client, err := kubernetes.NewForConfig(agent(m.cfg.RestConfig, name))
+	config, err := m.cfg.restConfigOf(name)
+	if err != nil {
+		return nil, err
+	}
+	client, err := kubernetes.NewForConfig(agent(config, name))
 	if err != nil {
 		return nil, fmt.Errorf("client of controller %s: %w", name, err)
 	}
 	return client, nil
+}
+
+func (m *Manager) eventSink() (record.EventSink, error) {
+	if m.cfg.TokenFor != nil {
+		return m.sinks, nil
+	}
+	client, err := m.client("events")
+	if err != nil {
+		return nil, err
+	}
+	return &typedcorev1.EventSinkImpl{Interface: client.CoreV1().Events("")}, nil
 }
 
 // agent returns a copy of c that names the controller to the API server's log.
@@ -303,7 +330,7 @@ func (m *Manager) deps(r registration, client kubernetes.Interface) runtime.Deps
 // process gets rid of it.
 func (m *Manager) Run(ctx context.Context) error {
 	if m.cfg.Recorder == nil {
-		client, err := m.client("events")
+		sink, err := m.eventSink()
 		if err != nil {
 			return err
 		}
@@ -311,7 +338,7 @@ func (m *Manager) Run(ctx context.Context) error {
 		defer cancel()
 		m.broadcaster = record.NewBroadcaster(record.WithContext(ectx))
 		defer m.broadcaster.Shutdown()
-		m.broadcaster.StartRecordingToSink(&typedcorev1.EventSinkImpl{Interface: client.CoreV1().Events("")})
+		m.broadcaster.StartRecordingToSink(sink)
 	}
 	client, err := m.client("clock")
 	if err != nil {

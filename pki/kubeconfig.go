@@ -13,7 +13,12 @@ import (
 // called user, towards server (an https URL). It holds a private key: write it
 // 0600. It is JSON, which is YAML too: programs read the file on each peer as that.
 func AdminKubeconfig(ca *Authority, server, user string, now time.Time) ([]byte, error) {
-	cert, key, err := ca.Issue(Leaf{CommonName: user, Organizations: []string{"system:masters"}, Client: true}, now)
+	return JSONKubeconfig(ca, server, user, []string{"system:masters"}, now)
+}
+
+// JSONKubeconfig is like AdminKubeconfig for a user in the given groups.
+func JSONKubeconfig(ca *Authority, server, user string, groups []string, now time.Time) ([]byte, error) {
+	cert, key, err := ca.Issue(Leaf{CommonName: user, Organizations: groups, Client: true}, now)
 	if err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"reflect"
 	goruntime "runtime"
+	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -19,6 +20,7 @@ import (
 	"k8s.io/apiserver/pkg/storage"
 
 	"github.com/tripod-cluster/tripod/apiserver/splice"
+	"github.com/tripod-cluster/tripod/internal/controllerauth"
 )
 
 const (
@@ -28,10 +30,10 @@ const (
 	retryAfterSeconds = 1
 )
 
-// isLoopbackRequest reports whether a request comes from the loopback client.
+// isLoopbackRequest reports whether a request comes from the loopback client or a controller of this process.
 func isLoopbackRequest(ctx context.Context) bool {
 	u, ok := request.UserFrom(ctx)
-	return ok && u.GetName() == user.APIServerUser
+	return ok && (u.GetName() == user.APIServerUser || slices.Contains(u.GetGroups(), controllerauth.Group))
 }
 
 // checkLeader rejects a request while this peer has no leader and cannot know how stale its state is. In-process

@@ -49,7 +49,10 @@ user, bind RBAC roles to the user or to its groups.`,
 				if len(groups) > 0 {
 					return errors.New("--group needs --user")
 				}
-				user, groups = "admin", []string{"system:masters"}
+				user = kubeconfig.AdminUser
+				if groups, err = p.AdminGroups(); err != nil {
+					return err
+				}
 			}
 			valid, err := parseLifetime(lifetime)
 			if err != nil {
@@ -66,11 +69,12 @@ user, bind RBAC roles to the user or to its groups.`,
 			return writeKubeconfig(output, k)
 		},
 	}
-	c.Flags().StringVar(&user, "user", "", "user name (default: admin, in the group system:masters)")
+	c.Flags().StringVar(&user, "user", "", "user name (default: admin, the cluster administrator)")
 	c.Flags().StringArrayVar(&groups, "group", nil, "group of the user, or a comma-separated list of groups (repeatable)")
 	c.Flags().StringVar(&lifetime, "lifetime", "365d", "validity of the certificate, such as 90d or 12h; at most 365d")
 	c.Flags().StringVarP(&output, "output", "o", "", "file to create, with mode 0600 (default: standard output)")
 	c.Flags().StringVar(&renew, "renew", "", "renew this cluster's certificates in the given kubeconfig, in place, if they are due")
+	c.AddCommand(revokeAdminCommand(f))
 	return c
 }
 
@@ -107,18 +111,12 @@ func isDirectory(path string) bool {
 }
 
 func renewKubeconfig(c *cobra.Command, p *kubeconfig.Peer, path string) error {
-	old, err := os.ReadFile(path)
-	if err != nil {
-		return fmt.Errorf("read kubeconfig: %w", err)
+	renew := p.RenewFile
+	if abs, err := filepath.Abs(path); err == nil && abs == peer.AdminKubeconfig {
+		renew = p.RefreshAdmin
 	}
-	k, err := p.Renew(old, time.Now())
-	if err != nil {
-		return fmt.Errorf("renew %s: %w", path, err)
-	}
-	if bytes.Equal(k, old) {
-		return nil
-	}
-	if err := atomicfile.Replace(path, bytes.NewReader(k)); err != nil {
+	changed, err := renew(path, time.Now())
+	if err != nil || !changed {
 		return err
 	}
 	_, err = fmt.Fprintf(c.OutOrStdout(), "certificates in %s renewed\n", path)

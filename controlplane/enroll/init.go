@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/announce"
+	"github.com/tripod-cluster/tripod/controlplane/kubeconfig"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/networks"
@@ -185,16 +186,7 @@ func found(c peer.Config, name string, addr netip.Addr, cl peer.Cluster, extraSt
 // WriteAdminKubeconfig makes a kubeconfig for the operator on this host, towards
 // the vip, or this peer where there is none.
 func WriteAdminKubeconfig(c peer.Config, id peer.Identity) error {
-	ca, err := pki.Dir(filepath.Join(c.StateDir, "pki")).Authority()
-	if err != nil {
-		return err
-	}
-	server := "https://" + net.JoinHostPort(first(id.Cluster.VIP, id.Address), strconv.Itoa(c.APIPort))
-	k, err := pki.AdminKubeconfig(ca, server, "admin", time.Now())
-	if err != nil {
-		return err
-	}
-	return pki.WriteFile(peer.AdminKubeconfig, k, 0o600)
+	return kubeconfig.ForPeer(c, id).WriteAdmin(peer.AdminKubeconfig, time.Now())
 }
 
 // vipFree refuses an address that somebody has.

@@ -20,6 +20,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/admincredential"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -28,8 +29,10 @@ const minCertLifetime = time.Minute
 
 // Peer issues kubeconfigs with the CA of the peer on this host.
 type Peer struct {
-	pki    pki.Dir
-	server string
+	pki       pki.Dir
+	stateDir  string
+	server    string // the virtual IP if the cluster has one
+	ownServer string
 }
 
 // Open reads the identity of the peer on this host. It requires root.
@@ -41,11 +44,13 @@ func Open(c peer.Config) (*Peer, error) {
 	if err != nil {
 		return nil, err
 	}
-	host := id.Cluster.VIP
-	if host == "" {
-		host = id.Address
-	}
-	return &Peer{pki: pki.Dir(filepath.Join(c.StateDir, "pki")), server: "https://" + net.JoinHostPort(host, strconv.Itoa(c.APIPort))}, nil
+	return ForPeer(c, id), nil
+}
+
+// ForPeer is like Open for a peer whose identity is known.
+func ForPeer(c peer.Config, id peer.Identity) *Peer {
+	url := func(host string) string { return "https://" + net.JoinHostPort(host, strconv.Itoa(c.APIPort)) }
+	return &Peer{pki: pki.Dir(filepath.Join(c.StateDir, "pki")), stateDir: c.StateDir, server: url(cmp.Or(id.Cluster.VIP, id.Address)), ownServer: url(id.Address)}
 }
 
 // New returns a kubeconfig for a user and its groups. The certificate lifetime is between one minute and one year.
@@ -55,6 +60,8 @@ func (p *Peer) New(user string, groups []string, lifetime time.Duration, now tim
 		return nil, errors.New("a user needs a name: --user")
 	case lifetime < minCertLifetime || lifetime > pki.LeafLifetime:
 		return nil, fmt.Errorf("the certificate lifetime must be between %v and 365d, not %v", minCertLifetime, lifetime)
+	case user != AdminUser && slices.Contains(groups, admincredential.Group):
+		return nil, fmt.Errorf("the group %s is reserved for the admin kubeconfig: omit --user, or bind the role cluster-admin to this user", admincredential.Group)
 	case slices.Contains(groups, ""):
 		return nil, errors.New("a group needs a name: --group")
 	}
@@ -106,8 +113,16 @@ func Ends(file []byte) (time.Time, error) {
 
 // Renew returns the kubeconfig with the current CA bundle and renewed client certificates. It renews a certificate of
 // this cluster after a third of its lifetime, or when its CA has been rotated. Servers, contexts, comments and other
-// clusters are preserved. The result equals file if nothing is due.
+// clusters are preserved. The result equals file if nothing is due. A revoked admin certificate is an error.
 func (p *Peer) Renew(file []byte, now time.Time) ([]byte, error) {
+	state, err := p.loadAdminState()
+	if err != nil {
+		return nil, err
+	}
+	return p.renew(file, now, state.keepGroups)
+}
+
+func (p *Peer) renew(file []byte, now time.Time, groupsOf groupsFunc) ([]byte, error) {
 	c, err := parse(file)
 	if err != nil {
 		return nil, err
@@ -161,10 +176,17 @@ func (p *Peer) Renew(file []byte, now time.Time) ([]byte, error) {
 		signed := slices.ContainsFunc(signers, func(signer *x509.Certificate) bool { return x.CheckSignatureFrom(signer) == nil })
 		lifetime := x.NotAfter.Sub(x.NotBefore)
 		good := !now.Before(x.NotBefore) && x.NotAfter.Sub(now) > lifetime*2/3 // a certificate issued under a fast clock may not be valid yet
-		if !signed || good && x.CheckSignatureFrom(ca.Cert) == nil {
+		if !signed {
 			continue
 		}
-		cert, key, err := ca.Issue(pki.Leaf{CommonName: x.Subject.CommonName, Organizations: x.Subject.Organization, Client: true, Lifetime: min(lifetime, pki.LeafLifetime)}, now)
+		groups, err := groupsOf(x.Subject)
+		if err != nil {
+			return nil, fmt.Errorf("user %s: %w", u.Name, err)
+		}
+		if good && x.CheckSignatureFrom(ca.Cert) == nil && sameGroups(groups, x.Subject.Organization) {
+			continue
+		}
+		cert, key, err := ca.Issue(pki.Leaf{CommonName: x.Subject.CommonName, Organizations: groups, Client: true, Lifetime: min(lifetime, pki.LeafLifetime)}, now)
 		if err != nil {
 			return nil, err
 		}

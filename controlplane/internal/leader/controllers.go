@@ -16,6 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/controllers"
 	"github.com/tripod-cluster/tripod/controllers/loadbalancer"
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/internal/controllerauth"
 	"github.com/tripod-cluster/tripod/scheduling"
 )
 
@@ -39,8 +40,7 @@ func (t *Term) runControllers(ctx context.Context, ready func()) error {
 			return nil
 		}
 	}
-	conf := rest.CopyConfig(api.LoopbackConfig())
-	conf.UserAgent = "controld"
+	conf := configAs(api, controllerauth.ManagerUser)
 	client, err := kubernetes.NewForConfig(conf)
 	if err != nil {
 		return fmt.Errorf("make client: %w", err)
@@ -78,6 +78,7 @@ func (t *Term) runControllers(ctx context.Context, ready func()) error {
 		RestConfig: limited, Informers: factory, QuotaUsage: usage, SignAccountToken: sign, TrustsAccountKey: trusts, PolicyCheck: check,
 		Signer: ca.Key, CACert: ca.Chain(), RootCA: ca.TrustPEM(), ClusterCIDRs: nets.Pods, AddPodCIDR: api.AddPodCIDR,
 		NodeMonitorGracePeriod: time.Duration(r.Config.NodeMonitorGracePeriod),
+		TokenFor:               api.ControllerTokens(),
 		LoadBalancer:           balancer,
 		ControlPlane:           r.apiServerNamesAndIPs(nets.Services),
 		Workers:                r.Config.Workers, Log: r.Log, Registerer: t.metricsRegistry,
@@ -85,7 +86,11 @@ func (t *Term) runControllers(ctx context.Context, ready func()) error {
 	if err != nil {
 		return err
 	}
-	s, err := scheduling.New(scheduling.Config{Client: client, Informers: factory, Profiles: r.Profiles, Log: r.Log, Registerer: t.metricsRegistry})
+	schedulerClient, err := kubernetes.NewForConfig(configAs(api, controllerauth.SchedulerUser))
+	if err != nil {
+		return fmt.Errorf("create the scheduler's client: %w", err)
+	}
+	s, err := scheduling.New(scheduling.Config{Client: schedulerClient, Informers: factory, Profiles: r.Profiles, Log: r.Log, Registerer: t.metricsRegistry})
 	if err != nil {
 		return err
 	}

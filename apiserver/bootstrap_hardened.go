@@ -1,0 +1,72 @@
+package apiserver
+
+import (
+	"context"
+	"fmt"
+
+	flowcontrolv1 "k8s.io/api/flowcontrol/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/tripod-cluster/tripod/internal/admincredential"
+	"github.com/tripod-cluster/tripod/internal/controllerauth"
+)
+
+// reconcileHardened writes the objects that the administrator and the controllers need outside of system:masters.
+func reconcileHardened(ctx context.Context, client kubernetes.Interface) error {
+	if err := reconcileRBAC(client, hardenedRBAC()); err != nil {
+		return err
+	}
+	schemas, want := client.FlowcontrolV1().FlowSchemas(), exemptFlowSchema()
+	_, err := schemas.Get(ctx, want.Name, metav1.GetOptions{})
+	if apierrors.IsNotFound(err) { // an operator's changes to an existing FlowSchema stay
+		_, err = schemas.Create(ctx, want, metav1.CreateOptions{})
+	}
+	if err != nil {
+		return fmt.Errorf("flow schema %s: %w", want.Name, err)
+	}
+	return nil
+}
+
+func hardenedRBAC() rbacObjects {
+	o := rbacObjects{clusterBindings: []rbacv1.ClusterRoleBinding{binding(admincredential.Group, "cluster-admin", admincredential.Group)}}
+	for _, role := range controllerauth.Roles() {
+		// addRole adds a ClusterRole and returns its binding to the controller.
+		addRole := func(name string, rules []rbacv1.PolicyRule) rbacv1.ClusterRoleBinding {
+			o.roles = append(o.roles, rbacv1.ClusterRole{ObjectMeta: meta(name), Rules: rules})
+			b := binding(name, name, "")
+			b.Subjects = []rbacv1.Subject{{Kind: rbacv1.ServiceAccountKind, Namespace: metav1.NamespaceSystem, Name: role.ServiceAccount()}}
+			return b
+		}
+		name := "tripod:controller:" + role.Controller
+		if len(role.Cluster) > 0 {
+			o.clusterBindings = append(o.clusterBindings, addRole(name, role.Cluster))
+		}
+		if len(role.KubeSystem) > 0 {
+			o.kubeSystemBindings = append(o.kubeSystemBindings, rbacv1.RoleBinding(addRole(name+":kube-system", role.KubeSystem)))
+		}
+	}
+	return o
+}
+
+// exemptFlowSchema exempts the controllers and the administrator from priority and fairness, like system:masters. The
+// controllers' worker counts already bound their concurrency, and an administrator must reach an overloaded server.
+func exemptFlowSchema() *flowcontrolv1.FlowSchema {
+	all := []string{"*"}
+	rule := flowcontrolv1.PolicyRulesWithSubjects{
+		ResourceRules:    []flowcontrolv1.ResourcePolicyRule{{Verbs: all, APIGroups: all, Resources: all, Namespaces: all, ClusterScope: true}},
+		NonResourceRules: []flowcontrolv1.NonResourcePolicyRule{{Verbs: all, NonResourceURLs: all}},
+	}
+	for _, group := range []string{controllerauth.Group, admincredential.Group} {
+		rule.Subjects = append(rule.Subjects, flowcontrolv1.Subject{Kind: flowcontrolv1.SubjectKindGroup, Group: &flowcontrolv1.GroupSubject{Name: group}})
+	}
+	object := meta("tripod-exempt")
+	object.Annotations = nil // the annotation is for RBAC objects only
+	return &flowcontrolv1.FlowSchema{ObjectMeta: object, Spec: flowcontrolv1.FlowSchemaSpec{
+		PriorityLevelConfiguration: flowcontrolv1.PriorityLevelConfigurationReference{Name: flowcontrolv1.PriorityLevelConfigurationNameExempt},
+		MatchingPrecedence:         50, // before upstream's schemas for these users, which start at 100
+		Rules:                      []flowcontrolv1.PolicyRulesWithSubjects{rule},
+	}}
+}

@@ -1,0 +1,161 @@
+package kubeconfig
+
+import (
+	"bytes"
+	"crypto/x509/pkix"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/tripod-cluster/tripod/internal/admincredential"
+	"github.com/tripod-cluster/tripod/internal/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/security"
+	"github.com/tripod-cluster/tripod/pki"
+)
+
+const (
+	// AdminUser is the user name of the day-to-day administrator.
+	AdminUser = "admin"
+	// BreakGlassPath is the kubeconfig in system:masters that each peer of a hardened cluster keeps for emergencies.
+	BreakGlassPath = "/etc/controld/" + breakGlassFile
+
+	breakGlassFile = "break-glass.kubeconfig"
+	mastersGroup   = "system:masters"
+)
+
+// adminState is what this peer's state directory says about admin certificates.
+type adminState struct {
+	hardened bool
+	series   admincredential.Series
+	synced   bool // the daemon has copied the series from the store
+}
+
+func (p *Peer) loadAdminState() (s adminState, err error) {
+	settings, err := security.Load(p.stateDir)
+	if err != nil || !settings.Hardened() {
+		return s, err
+	}
+	s.hardened = true
+	s.series, s.synced, err = admincredential.Load(p.stateDir)
+	return s, err
+}
+
+func (s adminState) groups() []string {
+	if s.hardened {
+		return s.series.Groups()
+	}
+	return []string{mastersGroup}
+}
+
+// groupsFunc returns the groups that a certificate has after its renewal.
+type groupsFunc func(subject pkix.Name) ([]string, error)
+
+// keepGroups is the groupsFunc for files that were handed out. A renewal must not undo a revocation.
+func (s adminState) keepGroups(subject pkix.Name) ([]string, error) {
+	if s.synced && s.series.Revokes(subject.Organization) {
+		return nil, errors.New("its admin certificate was revoked: create a new kubeconfig with `controld kubeconfig`")
+	}
+	return subject.Organization, nil
+}
+
+// updateAdminGroups is the groupsFunc for the peer's own admin kubeconfig.
+func (s adminState) updateAdminGroups(subject pkix.Name) ([]string, error) {
+	groups := subject.Organization
+	isAdmin := subject.CommonName == AdminUser && (slices.Equal(groups, []string{mastersGroup}) || slices.Contains(groups, admincredential.Group))
+	if !isAdmin || s.hardened && !s.synced { // before the first sync, the admin group may have no role binding
+		return groups, nil
+	}
+	return s.groups(), nil
+}
+
+// sameGroups ignores the order, which a certificate does not preserve.
+func sameGroups(a, b []string) bool {
+	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
+}
+
+// AdminGroups returns the groups of a new admin certificate.
+func (p *Peer) AdminGroups() ([]string, error) {
+	state, err := p.loadAdminState()
+	return state.groups(), err
+}
+
+// WriteAdmin replaces the peer's admin kubeconfig at path and, in a hardened cluster, the break-glass kubeconfig beside it.
+func (p *Peer) WriteAdmin(path string, now time.Time) error {
+	state, err := p.loadAdminState()
+	if err != nil {
+		return err
+	}
+	if state.hardened {
+		if err := p.writeBreakGlass(breakGlassBeside(path), now); err != nil {
+			return err
+		}
+	}
+	return p.write(path, p.server, AdminUser, state.groups(), now)
+}
+
+// RefreshAdmin renews the peer's admin kubeconfig at path, and reissues its certificate after hardening or a revocation.
+// In a hardened cluster, it also creates or renews the break-glass kubeconfig beside it. It reports whether the admin
+// kubeconfig changed.
+func (p *Peer) RefreshAdmin(path string, now time.Time) (changed bool, err error) {
+	state, err := p.loadAdminState()
+	if err != nil {
+		return false, err
+	}
+	var breakGlassErr error
+	if state.hardened {
+		if _, breakGlassErr = p.renewFile(breakGlassBeside(path), now, state.keepGroups); errors.Is(breakGlassErr, fs.ErrNotExist) {
+			breakGlassErr = p.writeBreakGlass(breakGlassBeside(path), now)
+		}
+	}
+	changed, err = p.renewFile(path, now, state.updateAdminGroups)
+	return changed, errors.Join(err, breakGlassErr)
+}
+
+// RenewFile applies Renew to a file, and reports whether the file changed.
+func (p *Peer) RenewFile(path string, now time.Time) (changed bool, err error) {
+	state, err := p.loadAdminState()
+	if err != nil {
+		return false, err
+	}
+	return p.renewFile(path, now, state.keepGroups)
+}
+
+func (p *Peer) renewFile(path string, now time.Time, groupsOf groupsFunc) (changed bool, err error) {
+	old, err := os.ReadFile(path)
+	if err != nil {
+		return false, fmt.Errorf("read kubeconfig: %w", err)
+	}
+	renewed, err := p.renew(old, now, groupsOf)
+	if err != nil {
+		return false, fmt.Errorf("renew %s: %w", path, err)
+	}
+	if bytes.Equal(renewed, old) {
+		return false, nil
+	}
+	return true, atomicfile.Replace(path, bytes.NewReader(renewed))
+}
+
+func breakGlassBeside(adminPath string) string {
+	return filepath.Join(filepath.Dir(adminPath), breakGlassFile)
+}
+
+// writeBreakGlass uses the peer's own address, because the virtual IP may be down in an emergency.
+func (p *Peer) writeBreakGlass(path string, now time.Time) error {
+	return p.write(path, p.ownServer, "break-glass", []string{mastersGroup}, now)
+}
+
+func (p *Peer) write(path, server, user string, groups []string, now time.Time) error {
+	ca, err := p.pki.Authority()
+	if err != nil {
+		return err
+	}
+	file, err := pki.JSONKubeconfig(ca, server, user, groups, now)
+	if err != nil {
+		return err
+	}
+	return pki.WriteFile(path, file, 0o600)
+}
