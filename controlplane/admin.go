@@ -64,6 +64,7 @@ func (p *Peer) adminHandler() http.Handler {
 	mux.HandleFunc("POST /v1/step-down", func(w http.ResponseWriter, r *http.Request) {
 		peerhttp.Reply(w, struct{}{}, p.membership.StepDown(r.Context()))
 	})
+	p.adminAccess().RegisterAdmin(mux)
 	p.registerInitRoutes(mux)
 	p.registerRestoreRoutes(mux)
 	p.certs.RegisterAdmin(mux)

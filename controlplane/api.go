@@ -92,6 +92,7 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 		return err
 	}
 	p.api.Publish(api, kube)
+	go p.runAdminAccess(ctx)
 	go p.readiness.WatchAPI(ctx, api.Ready)
 	return api.Run(ctx)
 }
