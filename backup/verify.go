@@ -174,7 +174,7 @@ func (t *objectCounter) addKeyRevision(kv *mvccpb.KeyValue) error {
 	}
 	key := string(kv.Key)
 	s := keyState{kindIndex: t.kindIndex(key)}
-	if bytes.HasPrefix(kv.Value, []byte(encryptedPrefix)) && strings.HasPrefix(key, registryPrefix) {
+	if bytes.HasPrefix(kv.Value, []byte(encryptedPrefix)) && (strings.HasPrefix(key, registryPrefix) || strings.HasPrefix(key, tripodPrefix)) {
 		s.encrypted = true
 		present, sealed := t.decrypt(0, key, kv.Value), error(nil)
 		if present != nil {
@@ -189,17 +189,21 @@ func (t *objectCounter) addKeyRevision(kv *mvccpb.KeyValue) error {
 	return t.ctx.Err()
 }
 
-var errNoEncryptionKeys = errors.New("no encryption-at-rest keys are configured (encryptionConfig)")
+// ErrNoEncryptionKeys is the reason why an object is unreadable on a host without an encryption configuration.
+var ErrNoEncryptionKeys = errors.New("no encryption-at-rest keys are configured (encryptionConfig)")
 
 func (t *objectCounter) decrypt(which int, key string, value []byte) error {
 	if t.decrypters[which] == nil {
-		return errNoEncryptionKeys
+		return ErrNoEncryptionKeys
 	}
 	return t.decrypters[which](t.ctx, key, value)
 }
 
 // registryPrefix is the key prefix of Kubernetes objects.
 const registryPrefix = "/registry/"
+
+// tripodPrefix is the key prefix of controld's own records.
+const tripodPrefix = "/tripod/"
 
 // kindIndex returns the index in t.kinds of the key's resource.
 func (t *objectCounter) kindIndex(key string) uint16 {

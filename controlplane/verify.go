@@ -22,7 +22,16 @@ import (
 func VerifySnapshot(ctx context.Context, cfg peer.Config, path string, skipHash bool, recovery age.Identity) (backup.Report, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // stops the KMS plugin clients
-	checks := backup.Checks{Document: seal.Key, Open: func(b []byte) (backup.Document, backup.Decrypt) { return openSealedDocument(ctx, cfg, b, recovery) }}
+	// Like a restore, use the cluster's keys in the snapshot, or this peer's if the sealed document does not open.
+	local, _ := seal.OpenLocalCopy(pki.Dir(filepath.Join(cfg.StateDir, "pki"))) // only hardened peers have a copy
+	clusterKeys := local.SecretKeys
+	checks := backup.Checks{Document: seal.Key, Open: func(b []byte) (backup.Document, backup.Decrypt) {
+		document, keys, decrypt := openSealedDocument(ctx, cfg, b, recovery)
+		if document.Opened {
+			clusterKeys = keys
+		}
+		return document, decrypt
+	}}
 	if cfg.EncryptionConfig != "" {
 		config, err := os.ReadFile(cfg.EncryptionConfig)
 		if err == nil {
@@ -32,6 +41,17 @@ func VerifySnapshot(ctx context.Context, cfg peer.Config, path string, skipHash 
 			checks.Decrypt = func(context.Context, string, []byte) error { return fmt.Errorf("encryption configuration: %w", err) }
 		}
 	}
+	configured := checks.Decrypt
+	checks.Decrypt = func(ctx context.Context, key string, value []byte) error {
+		switch {
+		case seal.SecretKeyName(value) != "":
+			_, err := clusterKeys.Decrypt(key, value)
+			return err
+		case configured == nil:
+			return backup.ErrNoEncryptionKeys
+		}
+		return configured(ctx, key, value)
+	}
 	return backup.Verify(ctx, path, skipHash, checks)
 }
 
@@ -40,9 +60,9 @@ func newValueDecrypter(ctx context.Context, config []byte) (backup.Decrypt, erro
 	return backup.Decrypt(d), err
 }
 
-// openSealedDocument describes a snapshot's sealed document, and returns a function that decrypts objects with the encryption
-// keys in it.
-func openSealedDocument(ctx context.Context, cfg peer.Config, b []byte, recovery age.Identity) (backup.Document, backup.Decrypt) {
+// openSealedDocument describes a snapshot's sealed document. It also returns the cluster's keys in it, and a function
+// that decrypts objects with the operator's keys in it.
+func openSealedDocument(ctx context.Context, cfg peer.Config, b []byte, recovery age.Identity) (backup.Document, seal.SecretKeys, backup.Decrypt) {
 	id, err := recovery, error(nil)
 	if id == nil {
 		id, err = seal.PeerIdentity(pki.Dir(filepath.Join(cfg.StateDir, "pki")))
@@ -53,19 +73,19 @@ func openSealedDocument(ctx context.Context, cfg peer.Config, b []byte, recovery
 	}
 	switch {
 	case errors.Is(err, seal.ErrNoKey) && recovery != nil:
-		return backup.Document{Error: "this recovery key cannot decrypt it"}, nil
+		return backup.Document{Error: "this recovery key cannot decrypt it"}, nil, nil
 	case errors.Is(err, seal.ErrNoKey), errors.Is(err, fs.ErrNotExist):
-		return backup.Document{Error: "this host's CAs cannot decrypt it: use --recovery-key"}, nil
+		return backup.Document{Error: "this host's CAs cannot decrypt it: use --recovery-key"}, nil, nil
 	case err != nil:
-		return backup.Document{Error: err.Error()}, nil
+		return backup.Document{Error: err.Error()}, nil, nil
 	}
-	d := backup.Document{Opened: true, Recovery: c.Recovery, Authorities: len(c.Authorities), Encryption: len(c.Encryption) > 0}
-	if !d.Encryption {
-		return d, nil
+	d := backup.Document{Opened: true, Recovery: c.Recovery, Authorities: len(c.Authorities), Encryption: len(c.Encryption) > 0 || len(c.SecretKeys) > 0}
+	if len(c.Encryption) == 0 {
+		return d, c.SecretKeys, nil
 	}
 	read, err := newValueDecrypter(ctx, c.Encryption)
 	if err != nil {
 		d.Error = "its encryption keys cannot be used: " + err.Error()
 	}
-	return d, read
+	return d, c.SecretKeys, read
 }

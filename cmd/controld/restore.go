@@ -22,7 +22,7 @@ func revisionFlags(c *cobra.Command) *enroll.Revision {
 }
 
 func restoreCommand(f *flags) *cobra.Command {
-	var yes, skip, alone bool
+	var yes, skip, alone, discardSecrets bool
 	var keyFile, name string
 	var place enroll.Place
 	var rev *enroll.Revision
@@ -58,7 +58,7 @@ func restoreCommand(f *flags) *cobra.Command {
 			defer cancel()
 			err = enroll.Restore(ctx, enroll.RestoreOptions{
 				Config: cfg, ConfigPath: f.config, Path: path, SkipHashCheck: skip, Revision: *rev, Place: place, RecoveryKey: key, Name: name, Alone: alone, Yes: yes, Out: c.OutOrStdout(),
-				Amend: controlplane.AmendRestoredState, Preview: controlplane.ReportReruns,
+				Amend: controlplane.AmendRestoredState, Preview: controlplane.ReportReruns, DiscardUnreadableSecrets: discardSecrets,
 			})
 			if err != nil || alone || key == "" {
 				return err
@@ -68,6 +68,7 @@ func restoreCommand(f *flags) *cobra.Command {
 	}
 	rev = revisionFlags(c)
 	c.Flags().BoolVar(&skip, "skip-hash-check", false, "accept a snapshot whose checksum is missing or wrong")
+	c.Flags().BoolVar(&discardSecrets, "discard-unreadable-secrets", false, "restore without the Secrets whose encryption key is lost")
 	c.Flags().BoolVar(&yes, "yes", false, "confirm that the cluster is replaced")
 	c.Flags().BoolVar(&alone, "alone", false, "test the restore on a spare host, without contacting other peers, nodes or backup destinations")
 	c.Flags().StringVar(&keyFile, "recovery-key", "", "file with the recovery key, or - for standard input; needed on a host that is not a peer")

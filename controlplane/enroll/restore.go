@@ -43,6 +43,8 @@ type RestoreOptions struct {
 	RecoveryKey, Name, ConfigPath string
 	// Alone restores for a drill, on a spare host: nobody else notices.
 	Alone bool
+	// DiscardUnreadableSecrets omits the Secrets and application records whose key is lost, instead of refusing.
+	DiscardUnreadableSecrets bool
 	// Yes does it; else it is only said what would be done.
 	Yes bool
 	Out io.Writer
@@ -102,6 +104,9 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 	}
 	say := func(format string, a ...any) { fmt.Fprintf(o.Out, format, a...) }
 	if r.id, err = o.Place.resolveAddresses(o.Config, r.id, say); err != nil {
+		return err
+	}
+	if err := o.keepSecretsReadable(s, r, say); err != nil {
 		return err
 	}
 	if v := r.id.Cluster.VIP; v != "" && (r.isNewHost || o.Place.VIP != "") {

@@ -46,6 +46,8 @@ type restoreTarget struct {
 	sealedDocument *seal.Contents
 	// isNewHost is true if this host was not a peer. Its CAs then come from doc.
 	isNewHost bool
+	// hasRetiredCAs is true if this peer needs the keys in sealedDocument, but has only later CA generations.
+	hasRetiredCAs bool
 }
 
 // resolveTarget decides the host's identity after the restore. An existing peer keeps its identity. With the recovery
@@ -85,7 +87,8 @@ func (o *RestoreOptions) resolveTarget(s *store.Store) (restoreTarget, error) {
 		if err != nil {
 			return r, err
 		}
-		if !slices.ContainsFunc(own, func(g pki.Generation) bool {
+		r.hasRetiredCAs = len(doc.SecretKeys) > 0 && own[len(own)-1].Number > doc.Authorities[0].Number
+		if !r.hasRetiredCAs && !slices.ContainsFunc(own, func(g pki.Generation) bool {
 			return slices.ContainsFunc(doc.Authorities, func(d pki.Generation) bool { return d.ID() == g.ID() })
 		}) {
 			return r, fmt.Errorf("this host is the peer %s of a different cluster than the one in the snapshot: run `controld reset --yes` to leave that cluster", id.Name)

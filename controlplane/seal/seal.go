@@ -16,20 +16,31 @@ import (
 // Key is the document's key in the store. It is not visible through the Kubernetes API.
 const Key = "/tripod/cluster"
 
-// formatVersion is the version of Contents. A higher version is rejected, because writing it back would drop its new fields.
-const formatVersion = 1
+// formatVersion is the newest version of Contents. A higher version is rejected, because writing it back would drop its new fields.
+const formatVersion = 2
 
 // Contents is the decrypted document. It contains private keys.
 type Contents struct {
-	Format int `json:"format"` // 1; set by Seal
+	Format int `json:"format"` // set by Seal
 	// Cluster holds the network settings that all peers share.
 	Cluster peer.Cluster `json:"cluster"`
 	// Authorities lists the trusted CA generations. The first one issues certificates.
 	Authorities []pki.Generation `json:"authorities"`
-	// Encryption is the API server's EncryptionConfiguration, including keys. It is empty without encryption at rest.
+	// Encryption is the operator's EncryptionConfiguration, including keys, if there is one.
 	Encryption []byte `json:"encryption,omitempty"`
 	// Recovery are the age public keys ("age1…") that can open the document.
 	Recovery []string `json:"recovery,omitempty"`
+	// SecretKeys are the cluster's own keys for encryption at rest. The first one encrypts. They need format 2.
+	SecretKeys SecretKeys `json:"secretKeys,omitempty"`
+}
+
+// lowestFormat returns the oldest format that can hold c, so that earlier releases can read the document until the
+// cluster uses a feature that they lack.
+func (c Contents) lowestFormat() int {
+	if len(c.SecretKeys) > 0 {
+		return 2
+	}
+	return 1
 }
 
 // String keeps key material out of logs.
@@ -50,7 +61,7 @@ var (
 
 // Seal encrypts c for each of its CA generations and recovery keys. The ciphertext differs on every call.
 func Seal(c Contents) ([]byte, error) {
-	c.Format = formatVersion
+	c.Format = c.lowestFormat()
 	var to []age.Recipient
 	for _, g := range c.Authorities {
 		k, err := clusterKeyOf(&g.Bundle)

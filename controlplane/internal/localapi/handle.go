@@ -12,6 +12,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/apiserver"
+	"github.com/tripod-cluster/tripod/controlplane/internal/encryption"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
@@ -19,6 +20,8 @@ import (
 type Handle struct {
 	// Waiting returns what the peer is waiting for, for error messages.
 	Waiting func() string
+	// SecretEncryption manages the keys with which the API server encrypts Secrets.
+	SecretEncryption *encryption.Manager
 
 	mu     sync.Mutex
 	server *apiserver.Server
@@ -68,7 +71,7 @@ func (h *Handle) Await(ctx context.Context) (*apiserver.Server, error) {
 	}
 }
 
-// Encryption returns the status of encryption at rest, or nil if nothing is encrypted or the API server does not exist yet.
+// Encryption returns the status of the operator's encryptionConfig, or nil if there is none or the API server does not exist yet.
 func (h *Handle) Encryption() *peer.EncryptionStatus {
 	api := h.Server()
 	if api == nil {

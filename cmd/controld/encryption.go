@@ -1,0 +1,168 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+)
+
+// rewriteStallTimeout is how long a command waits without progress. It covers a restart and an election.
+const rewriteStallTimeout = 2 * time.Minute
+
+func encryptionCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "encryption",
+		Short: "Show and rotate the key that encrypts Secrets at rest",
+		Long: `A new or hardened cluster encrypts Secrets and application records with a key
+that it creates itself. Every peer and every snapshot has that key, in the
+sealed document.`,
+		Example: "  controld encryption status\n  controld encryption rotate",
+	}
+	c.AddCommand(encryptionStatusCommand(), encryptionRotateCommand())
+	return c
+}
+
+func encryptionStatusCommand() *cobra.Command {
+	var output string
+	c := &cobra.Command{
+		Use:   "status",
+		Short: "Show the keys and how many Secrets each one encrypts",
+		Long: `Count the Secrets and application records in the store by the key that encrypts
+them. The exit code is 2 if there is a problem that needs an operator.`,
+		Example: "  controld encryption status -o json",
+		Args:    cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			if output != "" && output != "json" {
+				return fmt.Errorf("-o %s is not known (known: json)", output)
+			}
+			status, err := peer.NewAdmin(peer.AdminSocket).SecretEncryption(c.Context())
+			if err != nil {
+				return err
+			}
+			if output == "json" {
+				encoder := json.NewEncoder(c.OutOrStdout())
+				encoder.SetIndent("", "  ")
+				err = encoder.Encode(status)
+			} else {
+				err = printSecretEncryption(c.OutOrStdout(), status)
+			}
+			if err == nil && status.Problem != "" {
+				return codeError{errors.New(status.Problem), exitDegraded}
+			}
+			return err
+		},
+	}
+	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	return c
+}
+
+func printSecretEncryption(out io.Writer, status peer.SecretEncryption) error {
+	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	printf := func(format string, a ...any) { _, _ = fmt.Fprintf(table, format, a...) } // Flush reports errors
+	printf("KEY\tCREATED\tOBJECTS\tSTATE\n")
+	for i, key := range status.Keys {
+		state := "current"
+		if i > 0 {
+			state = "old; removed when the store's history no longer needs it"
+		}
+		printf("%s\t%s\t%d\t%s\n", key.Name, key.Created.Format(time.DateOnly), status.Counts.ByClusterKey[key.Name], state)
+	}
+	for _, provider := range slices.Sorted(maps.Keys(status.Counts.ByProvider)) {
+		printf("%s\t-\t%d\tfrom encryptionConfig\n", provider, status.Counts.ByProvider[provider])
+	}
+	if status.Counts.Unencrypted > 0 {
+		printf("none\t-\t%d\tnot encrypted\n", status.Counts.Unencrypted)
+	}
+	switch {
+	case status.Pending > 0:
+		printf("\nObjects left to rewrite with the current key: %d\n", status.Pending)
+	case len(status.Keys) == 0 && status.Problem == "":
+		printf("\nThe cluster has no encryption key of its own. `controld harden` creates one.\n")
+	}
+	return table.Flush()
+}
+
+func encryptionRotateCommand() *cobra.Command {
+	return &cobra.Command{
+		Use:   "rotate",
+		Short: "Replace the key and rewrite all Secrets, without downtime",
+		Long: `Create a new key, and wait until all Secrets and application records are
+rewritten with it. The cluster removes the old key about ten minutes later, when
+the store's history no longer needs it. Earlier snapshots contain their own keys.
+
+The rotation continues if this command is interrupted or the leader changes.
+Keys in encryptionConfig, and the Secrets that they encrypt, are not changed.`,
+		Example: "  controld encryption rotate",
+		Args:    cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			out := c.OutOrStdout()
+			started, err := peer.NewAdmin(peer.AdminSocket).RotateEncryptionKey(c.Context())
+			if err != nil {
+				return err
+			}
+			if !started {
+				_, _ = fmt.Fprintln(out, "A rotation is in progress already, so no further key was created.")
+			}
+			if err := awaitSecretsEncrypted(c.Context(), out); err != nil {
+				return err
+			}
+			_, err = fmt.Fprintln(out, "The old key is removed in about ten minutes; `controld encryption status` lists it until then.")
+			return err
+		},
+	}
+}
+
+// awaitSecretsEncrypted prints the progress until the leader has rewritten all Secrets with the current key.
+func awaitSecretsEncrypted(ctx context.Context, out io.Writer) error {
+	return awaitRewrite(ctx, out, peer.NewAdmin(peer.AdminSocket).SecretEncryption, time.Second, rewriteStallTimeout)
+}
+
+func awaitRewrite(ctx context.Context, out io.Writer, getStatus func(context.Context) (peer.SecretEncryption, error), interval, stallTimeout time.Duration) error {
+	const hint = "the cluster continues by itself; see `controld encryption status` and `controld status`"
+	pending, lastProgress := 0, time.Now()
+	for {
+		status, err := getStatus(ctx)
+		switch {
+		case err != nil: // this peer may be restarting
+		case len(status.Keys) == 0:
+			err = errors.New("the cluster has no encryption key")
+		case status.Problem != "":
+			return errors.New(status.Problem)
+		case status.Pending == 0:
+			return printRewriteResult(out, status)
+		default:
+			err = fmt.Errorf("%s left", plural(status.Pending, "object"))
+			if status.Pending != pending {
+				pending, lastProgress = status.Pending, time.Now()
+				_, _ = fmt.Fprintf(out, "encrypting Secrets: %d left\n", pending)
+			}
+		}
+		if time.Since(lastProgress) > stallTimeout {
+			return fmt.Errorf("encrypting Secrets made no progress for %v (%w): %s", stallTimeout, err, hint)
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("stopped waiting for Secrets to be encrypted (%w): %s", ctx.Err(), hint)
+		case <-time.After(interval):
+		}
+	}
+}
+
+func printRewriteResult(out io.Writer, status peer.SecretEncryption) error {
+	exception := ""
+	if len(status.Counts.ByProvider) > 0 {
+		exception = ", except those that encryptionConfig encrypts, which were not changed"
+	}
+	_, err := fmt.Fprintf(out, "All Secrets are encrypted with the key %s%s.\n", status.Keys[0].Name, exception)
+	return err
+}

@@ -1,0 +1,54 @@
+package controlplane
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+
+	"github.com/tripod-cluster/tripod/controlplane/internal/encryption"
+	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+)
+
+func (p *Peer) newKeyring() *encryption.Keyring {
+	return &encryption.Keyring{Store: p.store, Proposer: p.writes, PKI: p.pkiDir(), Required: func() bool { return p.security.Active().Hardened() }}
+}
+
+func (p *Peer) newEncryptionManager(keyring *encryption.Keyring) *encryption.Manager {
+	return &encryption.Manager{Keyring: keyring, ChangeDocument: p.certs.Rotator.Change, Leading: p.node.IsLeader, Quota: storeQuota, Log: p.log}
+}
+
+// registerEncryptionRoutes registers the admin routes of `controld encryption`.
+func (p *Peer) registerEncryptionRoutes(mux *http.ServeMux) {
+	mux.HandleFunc("GET /v1/encryption", func(w http.ResponseWriter, _ *http.Request) {
+		peerhttp.Reply(w, p.api.SecretEncryption.Status(), nil)
+	})
+	mux.HandleFunc("POST /v1/encryption/rotate", func(w http.ResponseWriter, r *http.Request) {
+		started, err := p.api.SecretEncryption.Rotate(r.Context())
+		peerhttp.Reply(w, started, err)
+	})
+}
+
+// encryptionStatus combines the operator's encryptionConfig and the cluster's own key for `controld status`.
+func (p *Peer) encryptionStatus() *peer.EncryptionStatus {
+	if p.api.Server() == nil { // the store may not have caught up yet
+		return nil
+	}
+	configured, own := p.api.Encryption(), p.api.SecretEncryption.Status()
+	if len(own.Keys) == 0 && own.Problem == "" {
+		return configured
+	}
+	status, subject := configured, "secrets that encryptionConfig leaves unencrypted"
+	if configured == nil {
+		status, subject = &peer.EncryptionStatus{}, "secrets"
+	}
+	status.Problem = cmp.Or(status.Problem, own.Problem)
+	if len(own.Keys) > 0 {
+		rule := subject + ": written with aesgcm " + own.Keys[0].Name + " (the cluster's key)"
+		if own.Pending > 0 {
+			rule += fmt.Sprintf(", %d left to rewrite", own.Pending)
+		}
+		status.Rules = append(status.Rules, rule)
+	}
+	return status
+}

@@ -1,0 +1,47 @@
+package peer
+
+import (
+	"context"
+	"net/http"
+	"time"
+)
+
+// SecretEncryption is the state of the encryption of Secrets and application records in the store.
+type SecretEncryption struct {
+	// Keys are the cluster's own keys. The first one encrypts. The list is empty until the cluster is hardened.
+	Keys   []EncryptionKey `json:"keys"`
+	Counts SecretCounts    `json:"counts"`
+	// Pending is the number of values that the leader has yet to rewrite with the first key.
+	Pending int `json:"pending"`
+	// Problem is a condition that needs an operator, with the next step.
+	Problem string `json:"problem,omitempty"`
+}
+
+// EncryptionKey describes a key without revealing it.
+type EncryptionKey struct {
+	Name    string    `json:"name"`
+	Created time.Time `json:"created"`
+}
+
+// SecretCounts counts the stored Secrets and application records by how they are encrypted.
+type SecretCounts struct {
+	Unencrypted int `json:"unencrypted"`
+	// ByClusterKey is indexed by the names of the cluster's own keys.
+	ByClusterKey map[string]int `json:"byClusterKey"`
+	// ByProvider is indexed by the providers of the operator's encryptionConfig, such as "kms".
+	ByProvider map[string]int `json:"byProvider"`
+}
+
+// SecretEncryption returns the state of encryption in this peer's replica of the store.
+func (a *Admin) SecretEncryption(ctx context.Context) (SecretEncryption, error) {
+	var s SecretEncryption
+	err := a.call(ctx, http.MethodGet, "/v1/encryption", nil, &s)
+	return s, err
+}
+
+// RotateEncryptionKey starts a rotation of the cluster's key. It returns false, and creates no key, if an earlier
+// rotation is still rewriting Secrets.
+func (a *Admin) RotateEncryptionKey(ctx context.Context) (started bool, err error) {
+	err = a.call(ctx, http.MethodPost, "/v1/encryption/rotate", struct{}{}, &started)
+	return started, err
+}
