@@ -124,6 +124,9 @@ type Config struct {
 	// them replaces the stored CRD if the policy allows it and the user may update that CRD.
 	PreinstalledCRDs map[string]ReplacePolicy
 
+	// SecretCipher encrypts the Secrets that EncryptionConfig does not. It may be nil.
+	SecretCipher SecretCipher
+
 	// Compaction is the time between compactions of the store's history.
 	// Zero means DefaultCompaction; negative turns it off here, for
 	// an operator who compacts by other means.

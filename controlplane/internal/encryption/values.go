@@ -15,13 +15,13 @@ import (
 )
 
 // protectedPrefixes are the parts of the store that the cluster's keys encrypt.
-var protectedPrefixes = []string{"/registry/secrets/", "/tripod/applications/"}
+var protectedPrefixes = []string{"/registry/secrets/", "/tripod/applications/", "/tripod/peer-tokens/"}
 
 func isProtected(key []byte) bool {
 	return slices.ContainsFunc(protectedPrefixes, func(prefix string) bool { return bytes.HasPrefix(key, []byte(prefix)) })
 }
 
-// ProtectedValues returns the Secrets and application records at a revision, or the current ones if revision is 0. The
+// ProtectedValues returns the Secrets, application records and peer tokens at a revision, or now if revision is 0. The
 // caller must not modify them.
 func ProtectedValues(s *store.Store, revision int64) ([]*mvccpb.KeyValue, error) {
 	var all []*mvccpb.KeyValue
