@@ -67,6 +67,7 @@ func (p *Peer) adminHandler() http.Handler {
 	p.adminAccess().RegisterAdmin(mux)
 	p.registerInitRoutes(mux)
 	p.registerRestoreRoutes(mux)
+	p.registerEncryptionRoutes(mux)
 	p.certs.RegisterAdmin(mux)
 	p.dualStack.RegisterAdmin(mux)
 	p.artifacts.RegisterAdmin(mux)

@@ -44,9 +44,12 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 		p.log.Warn("cannot sync the CAs; starting the API server with this peer's local CAs", "error", err)
 	}
 	p.readiness.SetWaiting("the Kubernetes API to start")
+	stopEncryption := p.api.SecretEncryption.Start(ctx)
+	defer stopEncryption()
+	keyring := p.api.SecretEncryption.Keyring
 	policies := &feed.Server{}
 	conf := apiserver.Config{
-		Store: p.store, Proposer: p.writes, Leaser: p.node, MayBePartitioned: p.node.MayBePartitioned, EtcdSocket: socket,
+		Store: p.store, Proposer: keyring, SecretCipher: keyring, Leaser: p.node, MayBePartitioned: p.node.MayBePartitioned, EtcdSocket: socket,
 		BindAddress: p.cfg.ListenAddress, Port: p.cfg.APIPort, AdvertiseAddress: p.id.Address, PKI: p.pkiDir(),
 		ServiceCIDR: p.id.Cluster.ServiceCIDR, NodePorts: p.id.Cluster.NodePortRange,
 		RuntimeDir:      filepath.Join(runtimeDir, "apiserver"),

@@ -61,7 +61,7 @@ func (p *Peer) Status(ctx context.Context) peer.Status {
 	s.ClusterID = backup.ClusterName(p.node.ClusterID())
 	s.Space = &peer.SpaceStatus{Used: p.store.Size(), Limit: storeQuota, Full: p.store.Full()}
 	s.Snapshots = p.snapshots.Status()
-	s.Encryption = p.api.Encryption()
+	s.Encryption = p.encryptionStatus()
 	p.addRestoreStatus(&s)
 	s.Authorities = p.certs.Status()
 	s.Nodes, s.NodesError = p.nodes(ctx)

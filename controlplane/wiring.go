@@ -29,6 +29,7 @@ import (
 // createComponents creates the peer's components in dependency order. The store must be open. It starts nothing.
 func (p *Peer) createComponents(profiles *profile.Config, reg prometheus.Registerer, termMetrics *leader.Metrics) (err error) {
 	kv := records.Store{Local: p.store, Proposer: p.writes}
+	keyring := p.newKeyring()
 	peerClient := peerhttp.NewClient(p.pkiDir())
 
 	p.readiness = readiness.NewTracker(p.node, p.storeSync, p.cfg.PeerPort, p.log)
@@ -54,6 +55,7 @@ func (p *Peer) createComponents(profiles *profile.Config, reg prometheus.Registe
 		Host: p.hostCerts(), Raft: p.node, Store: p.store, Proposer: p.writes, Sync: p.storeSync, API: p.api,
 		Ready: p.readiness.Ready, MemberNames: p.memberNames, EncryptionConfig: p.cfg.EncryptionConfig,
 	})
+	p.api.SecretEncryption = p.newEncryptionManager(keyring)
 	p.dualStack = &dualstack.Manager{
 		Identity: p.id, StateDir: p.cfg.StateDir, Raft: p.node, ReadIndex: p.writes.ReadIndex, Rotator: p.certs.Rotator,
 		Client: p.api.Client, NodeCertificates: p.certs.NodeCertificates, Log: p.log,
