@@ -22,6 +22,8 @@ type Applier struct {
 	// Changed receives a value when a record may have changed.
 	Changed <-chan struct{}
 	Log     *slog.Logger
+	// Store has the records. If it is nil, they are Secrets that Kube reads.
+	Store RecordStore
 }
 
 // Run applies each change once, as an operator would, and retries what fails, until ctx ends. It does not undo what
@@ -92,7 +94,7 @@ func needsNoReconcile(r *Record) bool {
 }
 
 func (c *controller) reconcileAll(ctx context.Context) error {
-	records, err := List(ctx, c.Kube.CoreV1())
+	records, err := ListFrom(ctx, c.recordStore())
 	if err != nil {
 		return err
 	}
@@ -139,7 +141,7 @@ func (c *controller) reconcileAll(ctx context.Context) error {
 			return ctx.Err()
 		}
 		c.recordAttemptResult(r, a, result)
-		err = errors.Join(err, r.save(ctx, c.Kube.CoreV1()))
+		err = errors.Join(err, r.save(ctx, c.recordStore()))
 	}
 	return err
 }

@@ -2,7 +2,7 @@
 // is one application. Its objects are applied to the cluster, and pruned when they are removed from the manifests.
 //
 // The peers' directories may differ. On each peer a ManifestWatcher writes local changes to the application's record,
-// which is a Secret in kube-system because manifests may contain Secrets. On the leader the Applier reconciles the
+// which a RecordStore keeps confidential because manifests may contain Secrets. On the leader the Applier reconciles the
 // records. The last change on any peer wins, and an application is deleted when the last peer that has it removes it.
 // Losing a peer, or adding one with an empty directory, deletes nothing.
 //

@@ -34,6 +34,8 @@ type ManifestWatcher struct {
 	// Jobs lets Status report failed Jobs. It may be nil.
 	Jobs batchv1.JobsGetter
 	Log  *slog.Logger
+	// Store has the records. If it is nil, they are Secrets that API reads.
+	Store RecordStore
 
 	mu                     sync.Mutex
 	writes                 *writeTracker     // nil unless Run is running

@@ -224,7 +224,7 @@ func (c *objectClient) transferToOtherApplication(ctx context.Context, from *Rec
 	if _, err := c.apply(ctx, claims[i].record, claims[i].object); err != nil {
 		return err
 	}
-	return claims[i].record.save(ctx, c.Kube.CoreV1())
+	return claims[i].record.save(ctx, c.recordStore())
 }
 
 func isJob(r Ref) bool { return r.Group == "batch" && r.Kind == "Job" }

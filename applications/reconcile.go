@@ -24,7 +24,7 @@ type reconciler struct {
 }
 
 func (r *reconciler) saveRecord(ctx context.Context) error {
-	return r.record.save(ctx, r.Kube.CoreV1())
+	return r.record.save(ctx, r.recordStore())
 }
 
 func (r *reconciler) timeout() time.Duration {
@@ -250,7 +250,7 @@ func (r *reconciler) checkPruneAllowed(ctx context.Context) error {
 	if reason := r.record.Hold.Reason; reason != "" {
 		return waitingError(reason)
 	}
-	now, err := List(ctx, r.Kube.CoreV1())
+	now, err := ListFrom(ctx, r.recordStore())
 	if err != nil {
 		return err
 	}

@@ -53,7 +53,7 @@ func refOf(o *unstructured.Unstructured) Ref {
 
 func (r Ref) String() string { return r.Kind + " " + path.Join(r.Namespace, r.Name) }
 
-// Record is the stored state of an application, kept in a Secret.
+// Record is the stored state of an application, kept in a RecordStore.
 type Record struct {
 	Name string `json:"name"`
 	// Stamp identifies the desired manifests. It is empty while the application is being removed.
@@ -153,17 +153,22 @@ func compress(text []byte) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// List reads all records, by name.
+// List reads the records that are Secrets, by name. A hardened cluster has none: see ListFrom.
 func List(ctx context.Context, from corev1.SecretsGetter) (map[string]*Record, error) {
+	return ListFrom(ctx, SecretRecords{from})
+}
+
+// ListFrom reads all records of a store, by name.
+func ListFrom(ctx context.Context, from RecordStore) (map[string]*Record, error) {
 	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
-	secrets, err := from.Secrets(metav1.NamespaceSystem).List(ctx, metav1.ListOptions{FieldSelector: "type=" + secretType})
+	secrets, err := from.List(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("list applications: %w: see `controld status`", err)
 	}
 	all := map[string]*Record{}
-	for i := range secrets.Items {
-		if r := decodeRecord(&secrets.Items[i]); r != nil {
+	for i := range secrets {
+		if r := decodeRecord(&secrets[i]); r != nil {
 			all[r.Name] = r
 		}
 	}
@@ -195,7 +200,7 @@ func decodeRecord(s *v1.Secret) *Record {
 }
 
 // save fails if someone else has written the record since it was read. It deletes the record of a finished removal.
-func (r *Record) save(ctx context.Context, to corev1.SecretsGetter) error {
+func (r *Record) save(ctx context.Context, to RecordStore) error {
 	if err := r.checkFormat(); err != nil {
 		return fmt.Errorf("application %s: %w", r.Name, err)
 	}
@@ -211,7 +216,6 @@ func (r *Record) save(ctx context.Context, to corev1.SecretsGetter) error {
 	if err != nil {
 		return err
 	}
-	secrets := to.Secrets(metav1.NamespaceSystem)
 	s := &v1.Secret{ObjectMeta: metav1.ObjectMeta{Name: secretPrefix + r.Name}, Type: secretType, Data: map[string][]byte{"record": record, "manifests": r.compressedManifests}}
 	if r.secret != nil {
 		s.ObjectMeta = *r.secret.ObjectMeta.DeepCopy()
@@ -219,15 +223,15 @@ func (r *Record) save(ctx context.Context, to corev1.SecretsGetter) error {
 	metav1.SetMetaDataAnnotation(&s.ObjectMeta, releaseAnnotation, string(release))
 	switch {
 	case r.secret == nil:
-		s, err = secrets.Create(ctx, s, metav1.CreateOptions{})
+		s, err = to.Create(ctx, s)
 	case r.Stamp == "" && len(r.Objects) == 0 && len(r.compressedManifests) == 0:
-		if err = secrets.Delete(ctx, s.Name, *metav1.NewRVDeletionPrecondition(s.ResourceVersion)); apierrors.IsNotFound(err) {
+		if err = to.Delete(ctx, s); apierrors.IsNotFound(err) {
 			return nil
 		}
 	case maps.EqualFunc(s.Data, r.secret.Data, bytes.Equal) && maps.Equal(s.Annotations, r.secret.Annotations):
 		return nil
 	default:
-		s, err = secrets.Update(ctx, s, metav1.UpdateOptions{})
+		s, err = to.Update(ctx, s)
 	}
 	if err != nil {
 		return fmt.Errorf("write the record of application %s: %w", r.Name, err)

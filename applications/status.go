@@ -43,7 +43,7 @@ type Status struct {
 
 // Status returns the status of all applications, in the order of their names.
 func (t *ManifestWatcher) Status(ctx context.Context) ([]Status, error) {
-	all, err := List(ctx, t.API)
+	all, err := ListFrom(ctx, t.recordStore())
 	if err != nil {
 		return nil, err
 	}

@@ -32,7 +32,7 @@ func (s *directorySync) run(ctx context.Context) (err error) {
 	if s.expectedFingerprint != "" && fingerprint(s.entries, nil) != s.expectedFingerprint {
 		return errDirectoryChanged
 	}
-	if s.records, err = List(ctx, s.API); err != nil {
+	if s.records, err = ListFrom(ctx, s.recordStore()); err != nil {
 		return err
 	}
 	s.ledger, s.peers = readLedger(s.Dir, s.ID, s.records), s.Peers()
@@ -134,7 +134,7 @@ func (s *directorySync) storeChanges(ctx context.Context, changes map[string][]b
 		}
 		maps.DeleteFunc(r.Holders, func(id, stamp string) bool { return stamp == e.fileMetadataHash && s.peers[id] == "" })
 		r.Holders[s.ID] = e.fileMetadataHash
-		if err := r.save(ctx, s.API); err != nil {
+		if err := r.save(ctx, s.recordStore()); err != nil {
 			if errs = append(errs, err); !apierrors.IsConflict(err) {
 				s.errorsByApplication[name] = err.Error()
 			}
@@ -149,7 +149,7 @@ func (s *directorySync) storeChanges(ctx context.Context, changes map[string][]b
 		abandoned := r.Hold.Peer != "" && s.peers[r.Hold.Peer] == "" && r.Holders[s.ID] != "" // as under this peer's earlier ID
 		if s.covers(name) && (r.Hold.Peer == s.ID || abandoned) && r.Hold != hold {
 			r.Hold = hold
-			errs = append(errs, r.save(ctx, s.API))
+			errs = append(errs, r.save(ctx, s.recordStore()))
 		}
 	}
 	return errors.Join(errs...)
@@ -195,7 +195,7 @@ func (s *directorySync) storeRemovals(ctx context.Context) error {
 				r.markRemoved(s.skipHooks)
 			}
 		}
-		errs = append(errs, r.save(ctx, s.API))
+		errs = append(errs, r.save(ctx, s.recordStore()))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return err

@@ -14,6 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/applications"
 	"github.com/tripod-cluster/tripod/controlplane/internal/localapi"
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/internal/secretstore"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
 
@@ -26,6 +27,7 @@ type Manager struct {
 	PeerID      string
 	MemberNames func() map[string]string // peer names by ID
 	Records     records.Store
+	Secrets     *secretstore.Store
 	API         *localapi.Handle
 	Log         *slog.Logger
 
@@ -38,8 +40,21 @@ func (m *Manager) Connect(server *apiserver.Server) error {
 	if err != nil {
 		return fmt.Errorf("make client: %w", err)
 	}
-	m.watcher.Store(&applications.ManifestWatcher{Dir: m.Dir, ID: m.PeerID, API: client.CoreV1(), Jobs: client.BatchV1(), Log: m.Log, Peers: m.MemberNames})
+	m.watcher.Store(&applications.ManifestWatcher{Dir: m.Dir, ID: m.PeerID, Store: m.recordStore(client), Jobs: client.BatchV1(), Log: m.Log, Peers: m.MemberNames})
 	return nil
+}
+
+func (m *Manager) recordStore(client kubernetes.Interface) migratingRecords {
+	return migratingRecords{secrets: applications.SecretRecords{API: client.CoreV1()}, store: m.Secrets}
+}
+
+// List returns the records of all applications, by name.
+func (m *Manager) List(ctx context.Context) (map[string]*applications.Record, error) {
+	watcher, err := m.manifestWatcher()
+	if err != nil {
+		return nil, err
+	}
+	return applications.ListFrom(ctx, watcher.Store)
 }
 
 // Status returns the status of all applications.
@@ -79,13 +94,14 @@ func (m *Manager) Apply(ctx context.Context, ready func()) error {
 	}
 	conf := api.LoopbackConfigAs(applicationsUser)
 	conf.UserAgent = "controld/applications"
-	a := applications.Applier{Changed: m.Records.Changes(ctx, "/registry/secrets/kube-system/"), Log: m.Log}
+	a := applications.Applier{Log: m.Log}
 	if a.Kube, err = kubernetes.NewForConfig(conf); err != nil {
 		return err
 	}
 	if a.Dynamic, err = dynamic.NewForConfig(conf); err != nil {
 		return err
 	}
+	a.Store, a.Changed = m.recordStore(a.Kube), recordChanges(ctx, m.Records)
 	ready()
 	a.Run(ctx)
 	return nil
