@@ -92,25 +92,33 @@ func joinCommand(f *flags) *cobra.Command {
 func tokenCommand() *cobra.Command {
 	var role, output string
 	var ttl time.Duration
+	var singleUse bool
 	c := &cobra.Command{
 		Use:   "token",
 		Short: "Create a join token and print the join command",
 		Long: `Create join tokens, and print the commands that join a host as a peer or as a
 node. If the supply has packages, also print the command that configures apt on
-a new host. Keep tokens secret.`,
+a new host. Keep tokens secret.
+
+In a hardened cluster, --single-use limits a peer token to the first host that
+joins with it. That host can still resume an interrupted join.`,
 		Example: `  controld token
-  controld token --role node --ttl 1h -o token`,
+  controld token --role node --ttl 1h -o token
+  controld token --role peer --single-use`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			roles := []pki.Role{pki.RolePeer, pki.RoleNode}
 			if role != "" {
 				roles = []pki.Role{pki.Role(role)}
 			}
+			if singleUse && (pki.Role(role) != pki.RolePeer || output == "apt") {
+				return errors.New("--single-use is only for peer tokens: use it with --role peer, and without -o apt")
+			}
 			switch output {
 			case "":
-				return printJoinLines(c.Context(), c, roles, ttl)
+				return printJoinCommands(c.Context(), c, roles, peer.TokenRequest{TTL: ttl, SingleUse: singleUse})
 			case "apt":
-				t, err := peer.NewAdmin(peer.AdminSocket).Token(c.Context(), peer.TokenRequest{Role: pki.RoleNode, TTL: ttl})
+				t, err := createToken(c.Context(), peer.TokenRequest{Role: pki.RoleNode, TTL: ttl})
 				if err == nil && t.Apt == "" {
 					err = errors.New("the supply has no packages: add a bundle with `controld supply add`")
 				}
@@ -122,7 +130,7 @@ a new host. Keep tokens secret.`,
 				if len(roles) != 1 {
 					return errors.New("-o token needs --role peer or --role node")
 				}
-				t, err := peer.NewAdmin(peer.AdminSocket).Token(c.Context(), peer.TokenRequest{Role: roles[0], TTL: ttl, SkipApt: true})
+				t, err := createToken(c.Context(), peer.TokenRequest{Role: roles[0], TTL: ttl, SkipApt: true, SingleUse: singleUse})
 				if err != nil {
 					return err
 				}
@@ -134,18 +142,33 @@ a new host. Keep tokens secret.`,
 	}
 	c.AddCommand(tokenGenerateCommand())
 	c.Flags().StringVar(&role, "role", "", "role of the joining host: peer or node (default: print a join command for each)")
+	c.Flags().BoolVar(&singleUse, "single-use", false, "let only one host join with the token (needs --role peer and a hardened cluster)")
 	c.Flags().DurationVar(&ttl, "ttl", 24*time.Hour, "how long the token is valid")
 	c.Flags().StringVarP(&output, "output", "o", "", "output format: token (only TOKEN@HOST; needs --role) or apt (only the apt setup command)")
 	return c
 }
 
+func createToken(ctx context.Context, request peer.TokenRequest) (peer.TokenResponse, error) {
+	token, err := peer.NewAdmin(peer.AdminSocket).Token(ctx, request)
+	if err == nil && request.SingleUse && !token.SingleUse {
+		err = errors.New("the running controld is too old for --single-use: finish the upgrade, and run `controld harden`")
+	}
+	return token, err
+}
+
 func printJoinLines(ctx context.Context, c *cobra.Command, roles []pki.Role, ttl time.Duration) error {
+	return printJoinCommands(ctx, c, roles, peer.TokenRequest{TTL: ttl})
+}
+
+// printJoinCommands creates a token with the request's limits for each role, and prints the commands that use them.
+func printJoinCommands(ctx context.Context, c *cobra.Command, roles []pki.Role, request peer.TokenRequest) error {
 	out := c.OutOrStdout()
 	tokens := make([]peer.TokenResponse, len(roles))
 	last := len(roles) - 1 // the node token, if one is asked for
 	for i, r := range roles {
 		var err error
-		if tokens[i], err = peer.NewAdmin(peer.AdminSocket).Token(ctx, peer.TokenRequest{Role: r, TTL: ttl, SkipApt: i != last}); err != nil {
+		request.Role, request.SkipApt = r, i != last
+		if tokens[i], err = createToken(ctx, request); err != nil {
 			return err
 		}
 	}

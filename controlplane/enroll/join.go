@@ -12,12 +12,14 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strconv"
 	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/internal/jointoken"
 	"github.com/tripod-cluster/tripod/internal/preflight"
+	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -71,7 +73,13 @@ func EnsureJoined(ctx context.Context, o JoinOptions) (Outcome, error) {
 	if err := enforce(report, o.Out); err != nil {
 		return Outcome{}, err
 	}
+	if plan.client.nonce, err = o.nonceFile().ensure(); err != nil {
+		return Outcome{}, err
+	}
 	if fresh {
+		if plan.response, err = plan.client.ask(ctx, joinRequest(o.Config, plan.id)); err != nil {
+			return Outcome{}, err
+		}
 		if err := o.writeState(plan); err != nil {
 			return Outcome{}, err
 		}
@@ -88,6 +96,10 @@ func (o JoinOptions) writeState(plan joinPlan) error {
 		return err
 	}
 	if err := plan.response.Bundle.Write(pki.Dir(filepath.Join(o.Config.StateDir, "pki"))); err != nil {
+		return err
+	}
+	// Always written, so that the settings of a cluster that this host belonged to before do not survive.
+	if err := security.Save(o.Config.StateDir, plan.response.Security); err != nil {
 		return err
 	}
 	return peer.WriteIdentity(o.Config.StateDir, plan.id)
@@ -119,7 +131,13 @@ func (o JoinOptions) becomeVoter(ctx context.Context, svc *service, plan joinPla
 	if err := waitReady(ctx, o.Out, svc); err != nil {
 		return err
 	}
-	return markMember(c, id)
+	if err := refreshAdminKubeconfig(ctx, c, id, o.Out); err != nil {
+		return err
+	}
+	if err := markMember(c, id); err != nil {
+		return err
+	}
+	return o.nonceFile().remove()
 }
 
 // CheckJoin asks the cluster whether it would admit this host as a new peer, and changes nothing. `controld join --reset`
@@ -157,10 +175,11 @@ type refusedError struct{ error }
 func (e refusedError) Unwrap() error { return e.error }
 
 type joinClient struct {
-	http http.Client
-	url  string
-	tok  pki.Token
-	host string
+	http  http.Client
+	url   string
+	tok   pki.Token
+	host  string
+	nonce string // see joinNonceFile
 }
 
 func newJoinClient(tok pki.Token, host string) *joinClient {
@@ -171,6 +190,15 @@ func newJoinClient(tok pki.Token, host string) *joinClient {
 }
 
 func (j *joinClient) ask(ctx context.Context, r peer.JoinRequest) (*peer.JoinResponse, error) {
+	return j.post(ctx, r, false)
+}
+
+// dryRun asks whether the cluster would accept the request. It does not use up a single-use token.
+func (j *joinClient) dryRun(ctx context.Context, r peer.JoinRequest) (*peer.JoinResponse, error) {
+	return j.post(ctx, r, true)
+}
+
+func (j *joinClient) post(ctx context.Context, r peer.JoinRequest, dryRun bool) (*peer.JoinResponse, error) {
 	b, err := json.Marshal(r)
 	if err != nil {
 		return nil, fmt.Errorf("encode request: %w", err)
@@ -181,6 +209,9 @@ func (j *joinClient) ask(ctx context.Context, r peer.JoinRequest) (*peer.JoinRes
 	}
 	req.Header.Set("Authorization", "Bearer "+j.tok.Bearer())
 	req.Header.Set("Content-Type", "application/json")
+	req.Header.Set(peer.JoinVersionHeader, strconv.Itoa(peer.JoinVersion))
+	req.Header.Set(peer.JoinDryRunHeader, strconv.FormatBool(dryRun))
+	req.Header.Set(peer.JoinNonceHeader, j.nonce)
 	resp, err := j.http.Do(req)
 	if err != nil {
 		return nil, j.explain(err)
@@ -193,7 +224,7 @@ func (j *joinClient) ask(ctx context.Context, r peer.JoinRequest) (*peer.JoinRes
 	case http.StatusUnauthorized:
 		return nil, refusedError{fixableError{fmt.Sprintf("%s does not know the token %s: it is mistyped, has expired, or belongs to another cluster", j.host, j.tok.ID), "`controld token --role peer` on a peer makes a new one"}}
 	case http.StatusForbidden:
-		return nil, refusedError{fixableError{fmt.Sprintf("%s knows the token %s, but not for a peer", j.host, j.tok.ID), "`controld token --role peer` on a peer makes one"}}
+		return nil, refusedError{fixableError{fmt.Sprintf("%s knows the token %s, but not for a peer (hardening a cluster invalidates its earlier peer tokens)", j.host, j.tok.ID), "`controld token --role peer` on a peer makes one"}}
 	case http.StatusConflict, http.StatusBadRequest:
 		return nil, refusedError{peer.DecodeAnswer(resp, nil)}
 	}

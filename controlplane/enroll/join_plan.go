@@ -40,7 +40,10 @@ func (o JoinOptions) plan(ctx context.Context, id peer.Identity) (joinPlan, pref
 		return failed(err)
 	}
 	client := newJoinClient(token, host)
-	response, err := client.ask(ctx, joinRequest(o.Config, id))
+	if client.nonce, err = o.nonceFile().read(); err != nil {
+		return failed(err)
+	}
+	response, err := client.dryRun(ctx, joinRequest(o.Config, id))
 	if err != nil {
 		return failed(err)
 	}

@@ -3,6 +3,7 @@ package membership
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -13,18 +14,11 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// ServeJoin handles the request of a host to join as a peer. The API server's handler chain has already authenticated
-// the join token and checked that it is a peer token.
+// ServeJoin handles the request of a host to join as a peer. The API server's handler chain has already authorized
+// the request. In a hardened cluster that is not enough: joinAuthenticator must have verified a peer token.
 func (m *Manager) ServeJoin(w http.ResponseWriter, r *http.Request) {
 	if r.Method != http.MethodPost {
 		peer.WriteRefusal(w, http.StatusMethodNotAllowed, fmt.Errorf("only POST is allowed"))
-		return
-	}
-	var q peer.JoinRequest
-	d := json.NewDecoder(http.MaxBytesReader(w, r.Body, 64<<10))
-	d.DisallowUnknownFields()
-	if err := d.Decode(&q); err != nil {
-		peer.WriteRefusal(w, http.StatusBadRequest, fmt.Errorf("the join request cannot be read (%w): install the same version of controld on this host as on the peers", err))
 		return
 	}
 	// A peer that lags would hand out old keys, and could accept a token that was revoked.
@@ -32,18 +26,26 @@ func (m *Manager) ServeJoin(w http.ResponseWriter, r *http.Request) {
 		peer.WriteRefusal(w, http.StatusServiceUnavailable, err)
 		return
 	}
-	code, err := m.checkJoin(q)
+	settings, err := m.Secrets.Settings()
+	if err != nil {
+		peer.WriteRefusal(w, http.StatusServiceUnavailable, err)
+		return
+	}
+	r.Body = http.MaxBytesReader(w, r.Body, 64<<10)
+	q, code, err := m.acceptJoin(r, settings.Hardened())
 	if err != nil {
 		peer.WriteRefusal(w, code, err)
 		return
 	}
-	resp := peer.JoinResponse{Cluster: m.Identity.Cluster}
+	resp := peer.JoinResponse{Cluster: m.Identity.Cluster, Security: settings}
 	for _, member := range m.Raft.Members() {
 		resp.Peers = append(resp.Peers, member.APIURLs...)
 	}
-	if q.Ready {
+	switch {
+	case isDryRun(r):
+	case q.Ready:
 		resp.Voter, err = m.admitPeer(r.Context(), q)
-	} else {
+	default:
 		m.Log.Info("received a request to join as a peer", "peer", q.Name, "address", q.Address)
 		resp.Bundle, err = pki.ReadBundle(m.PKI)
 		if doc, derr := m.Document(); derr == nil && doc != nil {
@@ -58,6 +60,31 @@ func (m *Manager) ServeJoin(w http.ResponseWriter, r *http.Request) {
 	if err := json.NewEncoder(w).Encode(resp); err != nil {
 		m.Log.Warn("cannot send the response to a joining host", "peer", q.Name, "error", err)
 	}
+}
+
+func isDryRun(r *http.Request) bool { return r.Header.Get(peer.JoinDryRunHeader) == "true" }
+
+// acceptJoin reads and checks a request, and only then uses up its token. With an error it returns the HTTP status.
+func (m *Manager) acceptJoin(r *http.Request, hardened bool) (q peer.JoinRequest, code int, err error) {
+	var tokenID string
+	if hardened {
+		if tokenID, code, err = authorizeHardenedJoin(r); err != nil {
+			return q, code, err
+		}
+	}
+	d := json.NewDecoder(r.Body)
+	d.DisallowUnknownFields()
+	if err := d.Decode(&q); err != nil {
+		return q, http.StatusBadRequest, fmt.Errorf("the join request cannot be read (%w): install the same version of controld on this host as on the peers", err)
+	}
+	if code, err = m.checkJoin(q); err != nil || !hardened {
+		return q, code, err
+	}
+	err = peerTokenStore{m.Secrets}.use(r.Context(), tokenID, r.Header.Get(peer.JoinNonceHeader), isDryRun(r))
+	if errors.Is(err, errTokenUsed) {
+		return q, http.StatusConflict, err
+	}
+	return q, http.StatusServiceUnavailable, err
 }
 
 // checkJoin rejects a request that cannot succeed on a retry, and returns the HTTP status for it.

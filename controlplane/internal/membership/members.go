@@ -10,6 +10,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
+	"github.com/tripod-cluster/tripod/controlplane/internal/secretstore"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/pki"
@@ -35,6 +36,7 @@ type Manager struct {
 	PKI      pki.Dir
 	Raft     Raft
 	Sync     *readiness.StoreSync
+	Secrets  *secretstore.Store
 	// Document returns the sealed document, whose encryption keys a joining peer needs.
 	Document func() (*seal.Contents, error)
 	// CheckRemoval returns an error if the named peer must not be removed.

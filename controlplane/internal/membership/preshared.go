@@ -37,22 +37,15 @@ func (i *TokenIssuer) Register(ctx context.Context, request peer.PresharedTokenR
 	if err != nil {
 		return false, err
 	}
-	expires, err := storeToken(ctx, client, token, request.TTL)
+	expires, err := i.store(ctx, client, token, request.TTL, false)
 	if err != nil {
 		return false, err
-	}
-	stored, err := client.CoreV1().Secrets(metav1.NamespaceSystem).Get(ctx, tokenSecretPrefix+token.ID, metav1.GetOptions{})
-	if err != nil {
-		return false, fmt.Errorf("read the stored %s: %w", token, err)
-	}
-	if isPeerToken := len(stored.Data["auth-extra-groups"]) > 0; string(stored.Data["token-secret"]) != token.Secret || isPeerToken != (token.Role == pki.RolePeer) {
-		return false, fmt.Errorf("another token already has the ID %s: create a new token with `controld token generate`", token.ID)
 	}
 	return true, i.Records.Write(ctx, map[string]any{key: expires})
 }
 
-// lookupToken implements jointoken.DiscoveryHandler. It reads the API server's cache, so that anonymous requests put no
-// load on the store.
+// lookupToken implements jointoken.DiscoveryHandler. It reads only this peer's memory, so that anonymous requests put no
+// load on the cluster.
 func (i *TokenIssuer) lookupToken(_ context.Context, id string) (pki.Token, error) {
 	secrets := i.API.Server().Informers().Core().V1().Secrets()
 	if !secrets.Informer().HasSynced() {
@@ -65,11 +58,24 @@ func (i *TokenIssuer) lookupToken(_ context.Context, id string) (pki.Token, erro
 	if err != nil {
 		return pki.Token{}, err
 	}
+	value, err := i.tokenSecret(id, secret)
+	if err != nil {
+		return pki.Token{}, err
+	}
 	ca, err := i.PKI.Authority()
 	if err != nil {
 		return pki.Token{}, err
 	}
-	return pki.Token{ID: id, Secret: string(secret.Data["token-secret"]), CAHash: pki.HashCA(ca.Cert)}, nil
+	return pki.Token{ID: id, Secret: value, CAHash: pki.HashCA(ca.Cert)}, nil
+}
+
+// tokenSecret returns the secret of the token that a Secret holds or stands for, or "" if there is none.
+func (i *TokenIssuer) tokenSecret(id string, secret *corev1.Secret) (string, error) {
+	token, _, err := peerTokenStore{i.Secrets}.get(id)
+	if err != nil || token.validAt(time.Now(), secret) {
+		return token.Secret, err
+	}
+	return string(secret.Data["token-secret"]), nil
 }
 
 // isValidToken reports whether a Secret is a bootstrap token that has not expired. Tripod's tokens always have an expiry.

@@ -2,6 +2,7 @@ package membership
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"strconv"
@@ -15,6 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/apiserver"
 	"github.com/tripod-cluster/tripod/controlplane/internal/localapi"
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/internal/secretstore"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/pki"
@@ -38,11 +40,13 @@ type TokenIssuer struct {
 	PKI      pki.Dir
 	API      *localapi.Handle
 	Records  records.Store
+	Secrets  *secretstore.Store
 	Catalog  func() (*supply.Catalog, error)
 }
 
 // Create makes a join token: a bootstrap token Secret that expires, in the
 // form of https://kubernetes.io/docs/reference/access-authn-authz/bootstrap-tokens/.
+// In a hardened cluster, a peer token is a peerToken instead.
 func (i *TokenIssuer) Create(ctx context.Context, q peer.TokenRequest) (peer.TokenResponse, error) {
 	var out peer.TokenResponse
 	if q.TTL == 0 {
@@ -73,10 +77,10 @@ func (i *TokenIssuer) issueToken(ctx context.Context, client kubernetes.Interfac
 	if err != nil {
 		return out, err
 	}
-	if out.Expires, err = storeToken(ctx, client, tok, q.TTL); err != nil {
+	if out.Expires, err = i.store(ctx, client, tok, q.TTL, q.SingleUse); err != nil {
 		return out, err
 	}
-	out.Word = tok.Word()
+	out.Word, out.SingleUse = tok.Word(), q.SingleUse
 	// Use this peer's own address, because no leader may be holding the virtual IP when the host joins.
 	out.Host = i.Identity.Address
 	if i.APIPort != apiserver.DefaultPort {
@@ -107,9 +111,34 @@ func (i *TokenIssuer) auditedClient() (kubernetes.Interface, error) {
 	return kubernetes.NewForConfig(i.API.Server().LoopbackConfigAs(tokenAuditUser))
 }
 
-// storeToken creates the Secret of a token, unless a Secret with its ID exists.
+// store makes a token valid, and returns when it expires.
+func (i *TokenIssuer) store(ctx context.Context, client kubernetes.Interface, tok pki.Token, ttl time.Duration, singleUse bool) (time.Time, error) {
+	if tok.Role != pki.RolePeer {
+		if singleUse {
+			return time.Time{}, errors.New("only a peer token can be limited to one use")
+		}
+		return storeToken(ctx, client, tok, ttl)
+	}
+	// A peer that lags may not know that the cluster is hardened.
+	if err := retryTokenWrite(ctx, i.Secrets.Records.ReadIndex); err != nil {
+		return time.Time{}, err
+	}
+	switch settings, err := i.Secrets.Settings(); {
+	case err != nil:
+		return time.Time{}, err
+	case settings.Hardened():
+		return peerTokenStore{i.Secrets}.add(ctx, client, tok, ttl, singleUse)
+	case singleUse:
+		return time.Time{}, errors.New("a single-use token needs a hardened cluster: run `controld harden` first")
+	}
+	return storeToken(ctx, client, tok, ttl)
+}
+
+func expiryAfter(ttl time.Duration) time.Time { return time.Now().Add(ttl).UTC().Truncate(time.Second) }
+
+// storeToken creates the Secret of a token, unless it exists. It fails if another token has the same ID.
 func storeToken(ctx context.Context, client kubernetes.Interface, tok pki.Token, ttl time.Duration) (expires time.Time, err error) {
-	expires = time.Now().Add(ttl).UTC().Truncate(time.Second)
+	expires = expiryAfter(ttl)
 	data := map[string]string{
 		"token-id": tok.ID, "token-secret": tok.Secret,
 		"expiration":                     expires.Format(time.RFC3339),
@@ -123,22 +152,44 @@ func storeToken(ctx context.Context, client kubernetes.Interface, tok pki.Token,
 	default:
 		return expires, fmt.Errorf("unknown role %q (known: peer, node)", tok.Role)
 	}
+	_, err = ensureTokenSecret(ctx, client, tok, data)
+	return expires, err
+}
+
+// ensureTokenSecret creates the Secret of a token. It accepts an existing Secret only if that has the same secret and
+// groups, as after a write whose response was lost.
+func ensureTokenSecret(ctx context.Context, client kubernetes.Interface, tok pki.Token, data map[string]string) (stored *corev1.Secret, err error) {
 	s := &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{Name: tokenSecretPrefix + tok.ID, Namespace: metav1.NamespaceSystem},
 		Type:       corev1.SecretTypeBootstrapToken,
 		StringData: data,
 	}
-	// Retry during startup and elections. The Secret has a unique name, so creating it again is safe.
+	secrets, existed := client.CoreV1().Secrets(s.Namespace), false
+	err = retryTokenWrite(ctx, func(ctx context.Context) (err error) {
+		stored, err = secrets.Create(ctx, s, metav1.CreateOptions{})
+		if existed = apierrors.IsAlreadyExists(err); existed {
+			stored, err = secrets.Get(ctx, s.Name, metav1.GetOptions{})
+		}
+		return err
+	})
+	if err == nil && existed && (string(stored.Data["token-secret"]) != data["token-secret"] || string(stored.Data["auth-extra-groups"]) != data["auth-extra-groups"]) {
+		return nil, duplicateIDError(tok)
+	}
+	return stored, err
+}
+
+// retryTokenWrite repeats an idempotent step, which may fail during startup and elections.
+func retryTokenWrite(ctx context.Context, step func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, tokenWriteTimeout)
 	defer cancel()
 	for {
-		_, err = client.CoreV1().Secrets(s.Namespace).Create(ctx, s, metav1.CreateOptions{})
-		if err == nil || apierrors.IsAlreadyExists(err) {
-			return expires, nil
+		err := step(ctx)
+		if err == nil {
+			return nil
 		}
 		select {
 		case <-ctx.Done():
-			return expires, fmt.Errorf("store the join token: %w", err)
+			return fmt.Errorf("store the join token: %w", err)
 		case <-time.After(500 * time.Millisecond):
 		}
 	}

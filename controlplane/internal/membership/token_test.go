@@ -10,12 +10,13 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes/fake"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/secretstore/secretstoretest"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
 func TestAptSetupCommand_OmitsPeerToken(t *testing.T) {
-	issuer := &TokenIssuer{APIPort: peer.Default().APIPort, Identity: peer.Identity{Address: "192.0.2.1"}, PKI: pki.Dir(filepath.Join(t.TempDir(), "pki"))}
+	issuer := &TokenIssuer{Secrets: secretstoretest.New(t), APIPort: peer.Default().APIPort, Identity: peer.Identity{Address: "192.0.2.1"}, PKI: pki.Dir(filepath.Join(t.TempDir(), "pki"))}
 	bundle, err := pki.NewBundle(time.Now())
 	if err != nil {
 		t.Fatal(err)

@@ -8,13 +8,14 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 
 	"github.com/tripod-cluster/tripod/apiserver"
+	"github.com/tripod-cluster/tripod/controlplane/internal/secretstore/secretstoretest"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
 // The API server reads a token's expiry and groups from its Secret. A Secret without an expiry never expires.
 func TestIssueToken_SecretLimitsLifetimeAndGroups(t *testing.T) {
-	issuer := &TokenIssuer{APIPort: peer.Default().APIPort, PKI: pki.Dir(t.TempDir())}
+	issuer := &TokenIssuer{Secrets: secretstoretest.New(t), APIPort: peer.Default().APIPort, PKI: pki.Dir(t.TempDir())}
 	bundle, err := pki.NewBundle(time.Now())
 	if err != nil {
 		t.Fatal(err)
