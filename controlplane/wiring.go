@@ -30,6 +30,7 @@ import (
 func (p *Peer) createComponents(profiles *profile.Config, reg prometheus.Registerer, termMetrics *leader.Metrics) (err error) {
 	kv := records.Store{Local: p.store, Proposer: p.writes}
 	keyring := p.newKeyring()
+	secrets := p.newSecretStore(keyring)
 	peerClient := peerhttp.NewClient(p.pkiDir())
 
 	p.readiness = readiness.NewTracker(p.node, p.storeSync, p.cfg.PeerPort, p.log)
@@ -44,7 +45,7 @@ func (p *Peer) createComponents(profiles *profile.Config, reg prometheus.Registe
 	if err != nil {
 		return err
 	}
-	p.apps = &apps.Manager{Dir: p.cfg.ApplicationsDir(), PeerID: p.id.ID, MemberNames: p.memberNames, Records: kv, API: p.api, Log: p.log}
+	p.apps = &apps.Manager{Dir: p.cfg.ApplicationsDir(), PeerID: p.id.ID, MemberNames: p.memberNames, Records: kv, Secrets: secrets, API: p.api, Log: p.log}
 	p.artifacts = artifacts.Open(artifacts.Config{
 		Dir: filepath.Join(p.cfg.StateDir, "supply"), Limit: p.cfg.SupplyLimit.Bytes(), Keep: time.Duration(p.cfg.SupplyKeep),
 		Identity: p.id, APIPort: p.cfg.APIPort, PKI: p.pkiDir(), Raft: p.node, Records: kv, API: p.api, Readiness: p.readiness,
@@ -61,7 +62,7 @@ func (p *Peer) createComponents(profiles *profile.Config, reg prometheus.Registe
 		Client: p.api.Client, NodeCertificates: p.certs.NodeCertificates, Log: p.log,
 	}
 	p.membership = &membership.Manager{
-		Identity: p.id, PKI: p.pkiDir(), Raft: p.node, Sync: p.storeSync,
+		Identity: p.id, PKI: p.pkiDir(), Raft: p.node, Sync: p.storeSync, Secrets: secrets,
 		Document: p.certs.Rotator.Document, CheckRemoval: p.artifacts.Supply.CheckPeerRemoval, Log: p.log,
 	}
 	p.leader = &leader.Runner{
@@ -91,7 +92,7 @@ func (p *Peer) hostCerts() certs.Host { return certs.Host{PKI: p.pkiDir(), Ident
 
 func (p *Peer) tokenIssuer() *membership.TokenIssuer {
 	return &membership.TokenIssuer{
-		Identity: p.id, APIPort: p.cfg.APIPort, PKI: p.pkiDir(), API: p.api,
+		Identity: p.id, APIPort: p.cfg.APIPort, PKI: p.pkiDir(), API: p.api, Secrets: p.membership.Secrets,
 		Records: records.Store{Local: p.store, Proposer: p.writes}, Catalog: p.artifacts.Supply.Catalog,
 	}
 }
