@@ -55,7 +55,7 @@ rules:
 `
 
 // runtimeFiles are the paths of the configuration that upstream reads.
-type runtimeFiles struct{ authentication, auditPolicy string }
+type runtimeFiles struct{ authentication, admission, auditPolicy string }
 
 // writeRuntimeFiles writes the configuration that upstream reads from files and
 // that the operator leaves to us.
@@ -67,11 +67,15 @@ func writeRuntimeFiles(s *settings) (runtimeFiles, error) {
 	if _, err := writeAuthentication(s); err != nil {
 		return f, err
 	}
+	var err error
+	if f.admission, err = writeAdmissionConfig(s); err != nil {
+		return f, err
+	}
 	if f.auditPolicy != "" {
 		return f, nil
 	}
 	f.auditPolicy = filepath.Join(s.RuntimeDir, "audit-policy.yaml")
-	if err := os.WriteFile(f.auditPolicy, []byte(auditPolicy), 0o600); err != nil {
+	if err := os.WriteFile(f.auditPolicy, []byte(auditPolicyFor(s.Security)), 0o600); err != nil {
 		return f, fmt.Errorf("write audit policy: %w", err)
 	}
 	return f, nil

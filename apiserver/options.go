@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/pflag"
 	encryptioncontroller "k8s.io/apiserver/pkg/server/options/encryptionconfig/controller"
+	cliflag "k8s.io/component-base/cli/flag"
 	"k8s.io/component-base/featuregate"
 	"k8s.io/kubernetes/cmd/kube-apiserver/app/options"
 	"k8s.io/kubernetes/plugin/pkg/admission/defaulttolerationseconds"
@@ -50,6 +51,7 @@ func buildOptions(s *settings) (*options.ServerRunOptions, error) {
 	o.SecureServing.PermitPortSharing = s.Also != nil
 	o.SecureServing.ServerCert.CertKey.CertFile = s.PKI.APIServer().Cert
 	o.SecureServing.ServerCert.CertKey.KeyFile = s.PKI.APIServer().Key
+	o.SecureServing.SNICertKeys = []cliflag.NamedCertKey{{CertFile: s.PKI.APIServerSNI().Cert, KeyFile: s.PKI.APIServerSNI().Key}}
 
 	o.Etcd.StorageConfig.Transport.ServerList = []string{etcdEndpointScheme + s.EtcdSocket}
 	o.Etcd.StorageConfig.CompactionInterval = 0 // done by the backend
@@ -84,7 +86,7 @@ func buildOptions(s *settings) (*options.ServerRunOptions, error) {
 	}
 	o.Admission.GenericAdmission.EnablePlugins = slices.Concat(ownPlugins, s.EnableAdmissionPlugins)
 	o.Admission.GenericAdmission.DisablePlugins = s.DisableAdmissionPlugins
-	o.Admission.GenericAdmission.ConfigFile = s.AdmissionConfig
+	o.Admission.GenericAdmission.ConfigFile = files.admission
 
 	// Upstream's own where the operator says nothing.
 	for _, l := range []struct {
@@ -129,6 +131,7 @@ func buildOptions(s *settings) (*options.ServerRunOptions, error) {
 		// A write does not wait for the log's disk.
 		o.Audit.LogOptions.BatchOptions.Mode = "batch"
 	}
+	applySecurity(o, s.Security)
 	return o, setGates(o, s.FeatureGates)
 }
 

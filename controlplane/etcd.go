@@ -33,9 +33,12 @@ func (p *Peer) serveEtcd(socket string, metrics prometheus.Gatherer, startCompon
 		// The operator's client certificate on each peer authenticates as the etcd user root.
 		ClientCertAuth: true,
 	})
-	port, err := net.Listen("tcp", peerhttp.HostPort(p.cfg.ListenAddress, p.cfg.EtcdPort))
-	if err != nil {
-		return nil, fmt.Errorf("open the etcd port: %w (another etcd on this host? set etcdPort in %s)", err, peer.DefaultConfigPath)
+	var port net.Listener
+	if !p.cfg.EtcdDisabled() {
+		port, err = net.Listen("tcp", peerhttp.HostPort(p.cfg.EtcdAddress(), p.cfg.EtcdPort))
+		if err != nil {
+			return nil, fmt.Errorf("open the etcd port: %w (another etcd on this host? set etcdPort or etcdListenAddress in %s)", err, peer.DefaultConfigPath)
+		}
 	}
 	if err := os.Remove(socket); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("remove the etcd socket of an earlier run: %w", err)
@@ -49,6 +52,9 @@ func (p *Peer) serveEtcd(socket string, metrics prometheus.Gatherer, startCompon
 	}
 	conf := &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		c, _, err := certs.MutualTLS(p.pkiDir().EtcdServer(), p.pkiDir().EtcdCACert()) // reloaded for each connection, to pick up renewals
+		if err == nil {
+			p.security.Active().RestrictTLS(c)
+		}
 		return c, err
 	}}
 	front, err := srv.NewFront(nil)
@@ -56,7 +62,9 @@ func (p *Peer) serveEtcd(socket string, metrics prometheus.Gatherer, startCompon
 		return nil, fmt.Errorf("serve etcd's API: %w", err)
 	}
 	plain := srv.TrustedGRPCServer()
-	startComponent("etcd API", func(context.Context) error { return front.Serve(port, conf) })
+	if port != nil {
+		startComponent("etcd API", func(context.Context) error { return front.Serve(port, conf) })
+	}
 	startComponent("etcd socket", func(context.Context) error { return plain.Serve(local) })
 	return func() { srv.Close(); front.Stop(); plain.Stop() }, nil
 }

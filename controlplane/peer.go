@@ -107,7 +107,7 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(refuseClone(ctx, cfg, id, o.Log), noproxy.ExemptCluster(id)); err != nil {
+	if err := errors.Join(refuseClone(ctx, cfg, id, o.Log), noproxy.ExemptCluster(id), cfg.CheckPeerAddress(id.Address)); err != nil {
 		return err
 	}
 	if id.Alone {
@@ -125,7 +125,7 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	defer cancel(nil)
 	p := &Peer{cfg: cfg, id: id, log: o.Log.With("peer", id.Name), version: o.Version}
 	p.vip = apivip.Address{IP: id.Cluster.VIP, APIPort: cfg.APIPort, Log: p.log}
-	if p.security, err = hardening.Open(cfg.StateDir); err != nil {
+	if p.security, err = hardening.Open(cfg.StateDir, id, p.log); err != nil {
 		return err
 	}
 	if err := p.hostCerts().Ensure(); err != nil {
@@ -147,6 +147,7 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	if err := p.createComponents(profiles, metrics, termMetrics); err != nil {
 		return err
 	}
+	p.connectSecurity(o)
 
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -172,6 +173,7 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	part("certificates", p.certs.Renew)
 	part("CA rotation", p.certs.Rotator.Run)
 	part("networks", func(ctx context.Context) error { return p.dualStack.Run(ctx, o.nextStart) })
+	part("security settings", p.security.Run)
 	part("watchdog", func(ctx context.Context) error {
 		return systemd.Watchdog(ctx, func() { p.node.Members(); p.store.Revision() })
 	})
@@ -208,7 +210,7 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	<-apiDone // its last words are writes: the store is there until then
 	p.node.Close()
 	stopEtcd()
-	if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) && !errors.Is(cause, dualstack.ErrRestart) {
+	if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) && !errors.Is(cause, dualstack.ErrRestart) && !errors.Is(cause, hardening.ErrRestart) {
 		return cause
 	}
 	return nil

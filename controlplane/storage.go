@@ -27,9 +27,9 @@ func (p *Peer) openStore(reg prometheus.Registerer, raftLog *slog.Logger) error 
 	p.node, err = raftfsm.Open(raftfsm.Config{
 		Dir: filepath.Join(p.cfg.StateDir, "raft"), Mark: filepath.Join(p.cfg.StateDir, "raft.mark"), Member: p.id.Phase == peer.PhaseMember,
 		ID: id, Name: p.id.Name, Store: p.store,
-		ListenPeer: peerhttp.HostPort(p.cfg.ListenAddress, p.cfg.PeerPort), AdvertisePeer: peerhttp.HostPort(p.id.Address, p.cfg.PeerPort),
+		ListenPeer: peerhttp.HostPort(p.cfg.PeerAddress(), p.cfg.PeerPort), AdvertisePeer: peerhttp.HostPort(p.id.Address, p.cfg.PeerPort),
 		TLS:        p.hostCerts().PeerTLS,
-		ClientURLs: []string{"https://" + peerhttp.HostPort(p.id.Address, p.cfg.EtcdPort)},
+		ClientURLs: p.cfg.EtcdURLs(p.id.Address),
 		APIURLs:    []string{"https://" + peerhttp.HostPort(p.id.Address, p.cfg.APIPort)},
 		Version:    p.version, Logger: raftLog, Registerer: reg, OnFatal: p.fatal,
 		HeartbeatTimeout: time.Duration(p.cfg.ElectionTimeout),

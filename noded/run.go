@@ -194,7 +194,7 @@ func (d *daemon) initIdentity() error {
 	if err != nil {
 		return err
 	}
-	if d.security, err = security.Load(d.cfg.StateDir); err != nil {
+	if d.security, err = startupSecurity(d.cfg.StateDir, d.kube.CoreV1().RESTClient(), d.log); err != nil {
 		return err
 	}
 	d.startupCIDRs = known.With(d.cfg.Networks())
@@ -271,7 +271,7 @@ func (d *daemon) initComponents() error {
 		return err
 	}
 	kinds, inUse := d.additionalVolumePlugins(cfg)
-	d.agent, err = nodeagent.New(withPodSettings(cfg, nodeagent.Config{
+	d.agent, err = nodeagent.New(withPodSettings(withSecurityProfile(cfg, d.security), nodeagent.Config{
 		NodeName: d.nodeName, Client: d.kube, NodeIPs: d.nodeIPs, Services: d.serviceInformers.Core().V1().Services(), CRIEndpoint: cfg.CRIEndpoint, RootDir: cfg.StateDir, ImagesDir: cfg.ImagesDir,
 		CgroupDriver: cfg.CgroupDriver, SandboxImage: cfg.SandboxImage, Capacity: capacity, SystemReserved: reserved, NodeLabels: cfg.Labels, NodeTaints: taints,
 		ClusterDomain: cfg.ClusterDomain, ClusterDNS: resolvers, DaemonPort: int32(cfg.Port), MaxPods: cfg.MaxPods, Sysctls: cfg.AllowedUnsafeSysctls,
@@ -290,7 +290,10 @@ func (d *daemon) initComponents() error {
 		NodeName: d.nodeName, Address: cfg.APIAddress(), Pods: d.agent.Pods(), Client: d.dedicatedClients.accessReviews, TokenClient: d.dedicatedClients.tokenReviews,
 		Certificate: func() (*tls.Certificate, error) { return d.servingCertManager.Certificate() }, ClientCAs: d.clusterCAs.Roots,
 		Healthy: d.agent.Healthy, Gatherer: reg, StateDir: cfg.StateDir, Handlers: handlers, Logger: d.log,
-		Configz: func() any { return d.config().Configz(string(d.agent.CgroupDriver()), d.agent.PodLogsDir()) },
+		DisableSystemLogs: !cfg.EnableSystemLogHandler, Security: d.security,
+		Configz: func() any {
+			return withSecurityProfile(d.config(), d.security).Configz(string(d.agent.CgroupDriver()), d.agent.PodLogsDir())
+		},
 	})
 	if err != nil {
 		return err
@@ -355,7 +358,11 @@ func trimUnusedNodeFields(o any) (any, error) {
 		return o, nil
 	}
 	n.ManagedFields = nil
+	report, reported := n.Annotations[security.NodeAnnotation]
 	n.Annotations = services.TrimAnnotations(n.Annotations)
+	if reported {
+		metav1.SetMetaDataAnnotation(&n.ObjectMeta, security.NodeAnnotation, report)
+	}
 	n.Status.Images = nil
 	return n, nil
 }
@@ -457,6 +464,7 @@ func (d *daemon) run(ctx context.Context) error {
 	start("DRA drivers", forever(d.draClaims.Drivers.Run))
 	start("device plugins", forever(d.devices.run))
 	start("cluster CIDR watch", d.watchNetworks)
+	start("security settings watch", d.watchSecurity)
 	start("cluster revision watch", d.watchRevisionRollback)
 	start("machine identity", forever(d.refreshMachineIdentity))
 	start("node IP watch", d.watchPrimaryIP)

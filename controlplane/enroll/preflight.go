@@ -106,11 +106,14 @@ func hostChecks(c peer.Config, running bool) preflight.Report {
 		return report
 	}
 	for _, p := range []struct {
-		key  string
-		port int
-	}{{"apiPort", c.APIPort}, {"etcdPort", c.EtcdPort}, {"peerPort", c.PeerPort}} {
+		key, address string
+		port         int
+	}{{"apiPort", c.ListenAddress, c.APIPort}, {"etcdPort", c.EtcdAddress(), c.EtcdPort}, {"peerPort", c.PeerAddress(), c.PeerPort}} {
+		if p.key == "etcdPort" && c.EtcdDisabled() {
+			continue
+		}
 		result := preflight.Pass("port", fmt.Sprintf("port %d (%s) is free", p.port, p.key))
-		if err := checkPort(c.ListenAddress, p.port, p.key); err != nil {
+		if err := checkPort(p.address, p.port, p.key); err != nil {
 			result = failedCheck("port", err, "")
 		}
 		report = append(report, result)

@@ -13,7 +13,10 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostidentity"
+	"github.com/tripod-cluster/tripod/controlplane/kubeconfig"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/admincredential"
+	"github.com/tripod-cluster/tripod/internal/security"
 )
 
 // Reset stops the peer on this host and deletes what it knows of its cluster:
@@ -33,7 +36,7 @@ func Reset(ctx context.Context, c peer.Config, out io.Writer) error {
 	if err := svc.stop(ctx, out); err != nil {
 		return err
 	}
-	for _, p := range []string{filepath.Join(c.StateDir, "peer.json"), filepath.Join(c.StateDir, "raft.mark"), filepath.Join(c.StateDir, "raft.mark.2"), hostidentity.File(c.StateDir), peer.AdminKubeconfig, vipDropIn} {
+	for _, p := range []string{filepath.Join(c.StateDir, "peer.json"), filepath.Join(c.StateDir, "raft.mark"), filepath.Join(c.StateDir, "raft.mark.2"), hostidentity.File(c.StateDir), peer.AdminKubeconfig, kubeconfig.BreakGlassPath, vipDropIn} {
 		if err := os.Remove(p); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("remove %s: %w", p, err)
 		}
@@ -51,7 +54,7 @@ func resetState(c peer.Config, out io.Writer) error {
 			return fmt.Errorf("move the applications aside: %w", err)
 		}
 	}
-	for _, d := range []string{"raft", "pki", "tmp", "applications"} {
+	for _, d := range []string{"raft", "pki", "tmp", "applications", security.FileName, admincredential.FileName} {
 		p := filepath.Join(c.StateDir, d)
 		if err := os.RemoveAll(p); err != nil {
 			return fmt.Errorf("remove %s: %w", p, err)

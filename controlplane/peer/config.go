@@ -43,6 +43,10 @@ type Config struct {
 	APIPort       int    `json:"apiPort,omitempty"`
 	EtcdPort      int    `json:"etcdPort,omitempty"`
 	PeerPort      int    `json:"peerPort,omitempty"`
+	// EtcdListenAddress replaces ListenAddress for the etcd API; "none" closes that port.
+	EtcdListenAddress string `json:"etcdListenAddress,omitempty"`
+	// PeerListenAddress replaces ListenAddress for Raft. It must cover the advertised address.
+	PeerListenAddress string `json:"peerListenAddress,omitempty"`
 	// StateDir holds everything that must survive: raft, certificates, identity.
 	StateDir string `json:"stateDir,omitempty"`
 	// AuditLog is the file of the audit log; "none" switches it off.
@@ -211,6 +215,9 @@ func (c *Config) validate() error {
 	}
 	if net.ParseIP(c.ListenAddress) == nil {
 		return fmt.Errorf("listenAddress: %q is not an IP address", c.ListenAddress)
+	}
+	if err := c.validateListeners(); err != nil {
+		return err
 	}
 	if c.SchedulerConfig != "" && !filepath.IsAbs(c.SchedulerConfig) {
 		return fmt.Errorf("schedulerConfig: %q is not an absolute path", c.SchedulerConfig)

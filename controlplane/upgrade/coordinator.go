@@ -17,6 +17,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/internal/records"
+	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/supply"
 	"github.com/tripod-cluster/tripod/upkeep"
 )
@@ -51,6 +52,9 @@ type Coordinator struct {
 	Supply  *supply.Replicator
 	Cluster Cluster
 	Log     *slog.Logger
+	// PKI is this peer's certificate directory. If it is set, a cluster with a site CA or extra API names refuses
+	// releases that do not support them.
+	PKI pki.Dir
 }
 
 // Progress is what `controld upgrade status -o json` prints.
@@ -122,9 +126,13 @@ func (k *Coordinator) updatePlan(ctx context.Context, decide func(p Plan, more m
 		if p, err = decide(p, values); err != nil {
 			return p, err
 		}
+		settings, err := k.refuseUnhardenedRelease(p)
+		if err != nil {
+			return p, err
+		}
 		p.Cluster = k.Cluster.ID()
 		values[planKey] = p.storedPlan()
-		if err := k.Records.Write(ctx, values, v); !errors.Is(err, records.ErrChanged) {
+		if err := k.Records.Write(ctx, values, v, settings); !errors.Is(err, records.ErrChanged) {
 			return p, err
 		}
 	}

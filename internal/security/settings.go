@@ -3,12 +3,14 @@ package security
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/tripod-cluster/tripod/internal/atomicfile"
 )
@@ -46,6 +48,28 @@ type Settings struct {
 // Hardened reports whether the protections of the standard profile apply.
 func (s Settings) Hardened() bool { return s.Profile != Legacy }
 
+// Validate rejects values that this release does not know.
+func (s Settings) Validate() error {
+	switch {
+	case !slices.Contains([]Profile{Legacy, Standard, CIS}, s.Profile):
+		return fmt.Errorf("unknown security profile %q: use standard or cis", s.Profile)
+	case !slices.Contains([]string{"", "1.2", "1.3"}, s.TLSMinVersion):
+		return fmt.Errorf("unknown minimum TLS version %q: use 1.2 or 1.3", s.TLSMinVersion)
+	case s.PodEncryption != "" && s.PodEncryption != WireGuard:
+		return fmt.Errorf("unknown pod encryption %q: use wireguard or none", s.PodEncryption)
+	}
+	return nil
+}
+
+// String describes the settings for an operator.
+func (s Settings) String() string {
+	traffic := "pod traffic not encrypted"
+	if s.PodEncryption == WireGuard {
+		traffic = "pod traffic encrypted with WireGuard"
+	}
+	return fmt.Sprintf("%s profile, TLS %s or later, %s", cmp.Or(s.Profile, "legacy"), cmp.Or(s.TLSMinVersion, "1.2"), traffic)
+}
+
 // Load reads a daemon's copy of the settings. Without a file, it returns the zero value.
 func Load(stateDir string) (s Settings, err error) {
 	path := filepath.Join(stateDir, FileName)
@@ -54,7 +78,9 @@ func Load(stateDir string) (s Settings, err error) {
 		return s, nil
 	}
 	if err == nil {
-		err = json.Unmarshal(b, &s)
+		var r Record
+		r, err = Decode(b)
+		s = r.Settings
 	}
 	if err != nil {
 		return s, fmt.Errorf("read the security settings in %s: %w", path, err)
@@ -64,9 +90,17 @@ func Load(stateDir string) (s Settings, err error) {
 
 // Save writes a daemon's copy of the settings.
 func Save(stateDir string, s Settings) error {
-	b, err := json.Marshal(s)
+	b, err := json.Marshal(NewRecord(s))
 	if err != nil {
 		return fmt.Errorf("encode the security settings: %w", err)
 	}
 	return atomicfile.Write(filepath.Join(stateDir, FileName), bytes.NewReader(append(b, '\n')), 0o600)
+}
+
+// Sync makes a daemon's copy equal to s. It creates no file for the legacy profile.
+func Sync(stateDir string, s Settings) error {
+	if saved, err := Load(stateDir); err == nil && saved == s {
+		return nil
+	}
+	return Save(stateDir, s)
 }

@@ -112,6 +112,9 @@ type Config struct {
 	HealthPort int    `json:"healthPort"` // on 127.0.0.1
 	LogLevel   string `json:"logLevel"`   // debug, info, warn, error
 
+	// EnableSystemLogHandler serves /var/log at /logs/, like the kubelet setting of that name.
+	EnableSystemLogHandler bool `json:"enableSystemLogHandler"`
+
 	// Doubts is what the file says and this configuration does without. The first release ran
 	// with such files: a node that is one goes on, and a host is not made a node with it.
 	Doubts error `json:"-"`
@@ -186,7 +189,7 @@ func Default() Config {
 		CRIEndpoint: "unix:///run/containerd/containerd.sock", CgroupDriver: "auto", SandboxImage: "tripod.local/pause:1",
 		ImageCredentialProviderBinDir: "/usr/local/bin",
 
-		Port: 10250, HealthPort: 10248, LogLevel: "info",
+		Port: 10250, HealthPort: 10248, LogLevel: "info", EnableSystemLogHandler: true,
 	}
 }
 

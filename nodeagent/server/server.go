@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	internalapi "k8s.io/cri-api/pkg/apis"
 
+	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/nodeagent/stats"
 )
 
@@ -51,6 +52,9 @@ type Config struct {
 	StateDir string              // checkpoints go below it; default /var/lib/noded
 	// Handlers serve what others have on this node, by path. Who may ask is decided here, as for all paths.
 	Handlers map[string]http.Handler
+
+	DisableSystemLogs bool              // /logs/ is not served
+	Security          security.Settings // selects the TLS versions and cipher suites
 
 	Logger *slog.Logger
 }
@@ -127,7 +131,9 @@ func (s *Server) routes() {
 	m.HandleFunc("GET /healthz", s.healthz)
 	m.HandleFunc("GET /healthz/", s.healthz)
 	m.HandleFunc("GET /configz", s.configz)
-	m.Handle("GET /logs/", http.StripPrefix("/logs/", http.FileServer(http.Dir(s.cfg.LogDir))))
+	if !s.cfg.DisableSystemLogs {
+		m.Handle("GET /logs/", http.StripPrefix("/logs/", http.FileServer(http.Dir(s.cfg.LogDir))))
+	}
 	for path, h := range s.cfg.Handlers {
 		m.Handle(path, h)
 	}
@@ -193,6 +199,7 @@ func (s *Server) Run(ctx context.Context, l net.Listener) error {
 			GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return s.cfg.Certificate() },
 		},
 	}
+	s.cfg.Security.RestrictTLS(srv.TLSConfig)
 	return serve(ctx, func() error { return srv.ServeTLS(l, "", "") }, srv)
 }
 

@@ -23,6 +23,12 @@
 #etcdPort: 2379
 #peerPort: 2380
 
+# Addresses that replace listenAddress for the etcd API and for peer traffic. "none"
+# closes the etcd port, which only etcdctl and other etcd clients use. The address for
+# peer traffic must be the advertised address, or 0.0.0.0.
+#etcdListenAddress: ""
+#peerListenAddress: ""
+
 # Directory for the Raft log, store, certificates and identity. The service can write only
 # under /var/lib/controld; another directory needs a drop-in for controld.service with
 # ReadWritePaths= and AssertPathExists=.

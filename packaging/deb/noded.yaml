@@ -57,10 +57,12 @@
 #memorySwap:
 #  swapBehavior: NoSwap
 
-# Maximum number of processes and threads per pod. -1 means no limit.
+# Maximum number of processes and threads per pod. 0 means no limit. -1 means 4096 in a
+# cluster with the CIS profile, and no limit otherwise.
 #podPidsLimit: -1
 
-# Containers without a seccomp profile get the runtime's default one.
+# Containers without a seccomp profile get the runtime's default one. This is always on
+# in a cluster with the CIS profile.
 #seccompDefault: false
 
 # How long a host shutdown waits for pods to terminate. 0s disables the wait.
@@ -193,6 +195,9 @@
 #address: ""
 #port: 10250
 #healthPort: 10248
+
+# Serves the files in /var/log at /logs/ of the node's API. `kubectl logs` does not need it.
+#enableSystemLogHandler: true
 
 # debug, info, warn or error.
 #logLevel: info

@@ -1,0 +1,127 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/security"
+)
+
+func hardenCommand() *cobra.Command {
+	var q peer.HardenRequest
+	var output string
+	var wait time.Duration
+	c := &cobra.Command{
+		Use:   "harden",
+		Short: "Apply a security profile to the running cluster",
+		Long: `Change the cluster's security settings. Without flags, the command gives a
+cluster of an earlier release the standard profile, which new clusters have.
+A setting whose flag is omitted keeps its value.
+
+The standard profile encrypts Secrets, turns profiling off, allows only modern
+TLS ciphers, lets pod tokens expire, and keeps the CA keys from API users. The
+cis profile adds Pod Security, seccomp, a PID limit and a wider audit policy.
+Use --dry-run first to list the workloads that it affects.
+
+The peers restart one at a time, and then every noded restarts. Pods keep
+running. If the command is interrupted, the change continues; run it again to
+watch the progress.
+
+A hardened cluster cannot be rolled back to a release without this command,
+except by restoring an earlier snapshot.`,
+		Example: `  controld harden
+  controld harden --profile cis --dry-run
+  controld harden --profile cis --tls-min-version 1.3`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			if _, err := q.ApplyTo(security.Settings{}); err != nil {
+				return err
+			}
+			if output != "" && output != "json" {
+				return fmt.Errorf("-o %s is not known (known: json)", output)
+			}
+			if wait <= 0 {
+				return errors.New("--wait must be positive, such as 10m")
+			}
+			return runHarden(c, q, output, wait)
+		},
+	}
+	c.Flags().StringVar((*string)(&q.Profile), "profile", "", "security profile: standard or cis")
+	c.Flags().StringVar(&q.TLSMinVersion, "tls-min-version", "", "minimum TLS version on all ports: 1.2 or 1.3")
+	c.Flags().StringVar(&q.PodEncryption, "pod-encryption", "", "encryption of pod traffic between nodes: wireguard or none")
+	c.Flags().BoolVar(&q.DryRun, "dry-run", false, "show the changes and affected workloads, and change nothing")
+	c.Flags().DurationVar(&wait, "wait", 15*time.Minute, "how long to wait for the change to complete")
+	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	return c
+}
+
+func runHarden(c *cobra.Command, q peer.HardenRequest, output string, wait time.Duration) error {
+	admin := peer.NewAdmin(peer.AdminSocket)
+	result, err := admin.Harden(c.Context(), q)
+	if err != nil {
+		return err
+	}
+	if q.DryRun {
+		err := printer(c, output, result, func(w io.Writer) error { return printHardenPreview(w, result) })
+		if err == nil && len(result.Blockers) > 0 {
+			err = errors.New("the cluster is not ready for this change: resolve the listed blockers")
+		}
+		return err
+	}
+	progress := c.OutOrStdout()
+	if output != "" {
+		progress = c.ErrOrStderr()
+	}
+	if result.Changed {
+		printHardenChanges(progress, result)
+	}
+	ctx, cancel := context.WithTimeout(c.Context(), wait)
+	defer cancel()
+	status, err := awaitSecurityRollout(ctx, admin.Security, result.Settings, progress)
+	if err != nil {
+		return err
+	}
+	if err := awaitSecretsEncrypted(ctx, progress); err != nil {
+		return err
+	}
+	for _, node := range status.OfflineNodes {
+		result.Warnings = append(result.Warnings, "node "+node+" is not ready, and applies the settings when it returns")
+	}
+	return printer(c, output, result, func(w io.Writer) error {
+		printSecurityStatus(w, &status)
+		if !result.Previous.Hardened() {
+			fmt.Fprint(w, stepsAfterHardening)
+		}
+		return nil
+	})
+}
+
+// awaitSecurityRollout waits until all peers and Ready nodes run with the settings. It tolerates errors, because the
+// local peer restarts meanwhile.
+func awaitSecurityRollout(ctx context.Context, status func(context.Context) (peer.SecurityStatus, error), want security.Settings, out io.Writer) (peer.SecurityStatus, error) {
+	pending := "this peer"
+	for {
+		s, err := status(ctx)
+		switch {
+		case err != nil:
+		case s.Settings != want:
+			return s, fmt.Errorf("another command has changed the settings to: %s", s.Settings)
+		case len(s.Pending) == 0:
+			return s, nil
+		case summarizeHosts(s.Pending) != pending:
+			pending = summarizeHosts(s.Pending)
+			fmt.Fprintf(out, "waiting for %s\n", pending)
+		}
+		select {
+		case <-ctx.Done():
+			return s, fmt.Errorf("the settings are stored, but not yet applied on %s: the rollout continues; see `controld status`, and run this command again to wait for it", pending)
+		case <-time.After(time.Second):
+		}
+	}
+}

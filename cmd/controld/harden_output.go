@@ -1,0 +1,86 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/security"
+)
+
+const standardProfileEffects = `  Secrets are encrypted at rest, and a rollback to an earlier release needs a restore.
+  Profiling endpoints and TLS ciphers without authenticated encryption are turned off.
+  New pod tokens expire after an hour, so applications must reread their token file.
+  Controllers act under their own identities, and existing peer tokens stop working.
+`
+
+const cisProfileEffects = `  Namespaces without a Pod Security label enforce the baseline level, except kube-system.
+  Containers get the runtime's seccomp profile by default, and pods get a PID limit.
+  The built-in audit policy records more requests.
+`
+
+const stepsAfterHardening = `
+Next steps (see /usr/share/doc/controld/docs/hardening.md):
+  Make sure that you have the recovery key. A restore on new hosts needs it to read Secrets.
+  Delete earlier snapshots when you no longer need them. They may hold unencrypted Secrets.
+  Rotate the CAs to revoke the admin kubeconfigs that were issued before hardening.
+`
+
+func printHardenChanges(w io.Writer, r peer.HardenResult) {
+	fmt.Fprintf(w, "current: %s\nnew:     %s\n", r.Previous, r.Settings)
+	if !r.Previous.Hardened() {
+		fmt.Fprint(w, standardProfileEffects)
+	}
+	if r.Settings.Profile == security.CIS && r.Previous.Profile != security.CIS {
+		fmt.Fprint(w, cisProfileEffects)
+	}
+	for _, warning := range r.Warnings {
+		fmt.Fprintf(w, "warning: %s\n", warning)
+	}
+}
+
+func printHardenPreview(w io.Writer, r peer.HardenResult) error {
+	printHardenChanges(w, r)
+	for _, blocker := range r.Blockers {
+		fmt.Fprintf(w, "blocker: %s\n", blocker)
+	}
+	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
+	if len(r.Affected) > 0 {
+		fmt.Fprint(t, "\nCONTROL\tNAMESPACE\tWORKLOAD\tEFFECT\n")
+	} else if r.Settings.Profile == security.CIS {
+		fmt.Fprint(t, "\nNo affected workload was found.\n")
+	}
+	for _, a := range r.Affected {
+		fmt.Fprintf(t, "%s\t%s\t%s/%s\t%s\n", a.Control, a.Namespace, a.Kind, a.Name, a.Effect)
+	}
+	fmt.Fprint(t, "\nThis was a dry run. Nothing was changed.\n")
+	return t.Flush()
+}
+
+// printSecurityStatus prints the security lines of `controld status`. They do not affect its exit code.
+func printSecurityStatus(w io.Writer, s *peer.SecurityStatus) {
+	if s == nil {
+		return
+	}
+	if !s.Settings.Hardened() {
+		fmt.Fprintln(w, "security: this cluster has the defaults of an earlier release: run `controld harden` (preview it with --dry-run)")
+		return
+	}
+	fmt.Fprintf(w, "security: %s\n", s.Settings)
+	if len(s.Pending) > 0 {
+		fmt.Fprintf(w, "note: the security settings are not yet applied on %s\n", summarizeHosts(s.Pending))
+	}
+	if len(s.OfflineNodes) > 0 {
+		fmt.Fprintf(w, "note: these nodes are not ready, and apply the security settings when they return: %s\n", summarizeHosts(s.OfflineNodes))
+	}
+}
+
+func summarizeHosts(hosts []string) string {
+	const shown = 6
+	if len(hosts) > shown {
+		return fmt.Sprintf("%s and %d more", strings.Join(hosts[:shown], ", "), len(hosts)-shown)
+	}
+	return strings.Join(hosts, ", ")
+}

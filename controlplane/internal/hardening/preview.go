@@ -1,0 +1,136 @@
+package hardening
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
+	podsecurityapi "k8s.io/pod-security-admission/api"
+	"k8s.io/pod-security-admission/policy"
+
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/security/podsecurity"
+)
+
+// workloadCheck describes the effect of one control on a workload. It returns "" if there is none.
+type workloadCheck func(workload) string
+
+// previewCIS adds to r the workloads that the CIS profile affects. It checks pods as well as templates, because
+// webhooks and custom controllers create pods that match no template.
+func (m *Manager) previewCIS(ctx context.Context, r *peer.HardenResult) error {
+	kube, nodes, pods, err := m.deps.Kube()
+	if err != nil {
+		return err
+	}
+	index, err := listWorkloads(ctx, kube)
+	if err != nil {
+		return err
+	}
+	admission, err := podsecurity.Merge(m.deps.AdmissionConfig)
+	if err != nil {
+		return err
+	}
+	pidLimit, warnings := newPIDLimitCheck(ctx, kube, nodes)
+	r.Warnings = append(r.Warnings, warnings...)
+	checks := map[string]workloadCheck{"seccomp": newSeccompCheck(nodes), "pid-limit": pidLimit}
+	if m.deps.PodSecurityDisabled || admission.Overridden {
+		r.Warnings = append(r.Warnings, "the profile does not change Pod Security, because controld.yaml disables it or sets its default level in admissionConfig")
+	} else if checks["pod-security"], err = newPodSecurityCheck(ctx, kube, admission); err != nil {
+		return err
+	}
+	r.Affected = affectedWorkloads(index, pods, checks)
+	return nil
+}
+
+// affectedWorkloads returns at most one entry for each control and top-level workload, sorted.
+func affectedWorkloads(index workloadIndex, pods []*corev1.Pod, checks map[string]workloadCheck) (affected []peer.AffectedWorkload) {
+	inspect := func(w workload) {
+		owner := index.topOwner(w)
+		for control, check := range checks {
+			if effect := check(w); effect != "" {
+				affected = append(affected, peer.AffectedWorkload{
+					Namespace: owner.object.GetNamespace(), Kind: owner.kind, Name: owner.object.GetName(), Control: control, Effect: effect,
+				})
+			}
+		}
+	}
+	for _, w := range index {
+		if index.topOwner(w) == w { // the ReplicaSets of a Deployment include its past revisions
+			inspect(w)
+		}
+	}
+	for _, p := range pods {
+		if p.Status.Phase != corev1.PodSucceeded && p.Status.Phase != corev1.PodFailed {
+			inspect(podWorkload(p))
+		}
+	}
+	compare := func(a, b peer.AffectedWorkload) int {
+		return cmp.Or(cmp.Compare(a.Control, b.Control), cmp.Compare(a.Namespace, b.Namespace), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name))
+	}
+	slices.SortStableFunc(affected, compare)
+	return slices.CompactFunc(affected, func(a, b peer.AffectedWorkload) bool { return compare(a, b) == 0 })
+}
+
+// newPodSecurityCheck evaluates the default level with the admission plugin's own checks.
+func newPodSecurityCheck(ctx context.Context, kube kubernetes.Interface, c podsecurity.Config) (workloadCheck, error) {
+	namespaces, err := kube.CoreV1().Namespaces().List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return nil, fmt.Errorf("list namespaces: %w", err)
+	}
+	evaluator, err := policy.NewEvaluator(policy.DefaultChecks(), nil)
+	if err != nil {
+		return nil, fmt.Errorf("load the Pod Security checks: %w", err)
+	}
+	defaults, exempt := c.PodSecurity.Defaults, c.PodSecurity.Exemptions
+	levels := map[string]podsecurityapi.LevelVersion{} // of the namespaces that get the default level
+	for _, ns := range namespaces.Items {
+		if ns.Labels[podsecurityapi.EnforceLevelLabel] == "" && !slices.Contains(exempt.Namespaces, ns.Name) {
+			// A missing or invalid version is parsed as the latest one.
+			version, _ := podsecurityapi.ParseVersion(cmp.Or(ns.Labels[podsecurityapi.EnforceVersionLabel], defaults.EnforceVersion))
+			levels[ns.Name] = podsecurityapi.LevelVersion{Level: podsecurityapi.Level(defaults.Enforce), Version: version}
+		}
+	}
+	return func(w workload) string {
+		level, applies := levels[w.object.GetNamespace()]
+		if class := w.template.Spec.RuntimeClassName; !applies || class != nil && slices.Contains(exempt.RuntimeClasses, *class) {
+			return ""
+		}
+		result := policy.AggregateCheckResults(evaluator.EvaluatePod(level, &w.template.ObjectMeta, &w.template.Spec))
+		if result.Allowed {
+			return ""
+		}
+		return "new pods are rejected: " + result.ForbiddenReason()
+	}, nil
+}
+
+// newSeccompCheck finds the containers that run without a seccomp profile now and would get the runtime's.
+func newSeccompCheck(nodes []*corev1.Node) workloadCheck {
+	hasDefault := map[string]bool{}
+	for _, n := range nodes {
+		if r, _ := nodeReport(n); r.SeccompDefault {
+			hasDefault[n.Name] = true
+		}
+	}
+	everywhere := len(nodes) > 0 && len(hasDefault) == len(nodes)
+	return func(w workload) string {
+		spec := &w.template.Spec
+		if everywhere || hasDefault[spec.NodeName] || spec.SecurityContext != nil && spec.SecurityContext.SeccompProfile != nil {
+			return ""
+		}
+		var names []string
+		for _, c := range slices.Concat(spec.InitContainers, spec.Containers) {
+			if sc := c.SecurityContext; sc == nil || sc.SeccompProfile == nil && (sc.Privileged == nil || !*sc.Privileged) {
+				names = append(names, c.Name)
+			}
+		}
+		if len(names) == 0 {
+			return ""
+		}
+		return "RuntimeDefault applies at the next start of: " + strings.Join(names, ", ")
+	}
+}

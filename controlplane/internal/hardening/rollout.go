@@ -1,0 +1,153 @@
+package hardening
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/tripod-cluster/tripod/internal/records"
+	"github.com/tripod-cluster/tripod/internal/security"
+)
+
+// ErrRestart asks for a clean shutdown, so that systemd starts the peer again with the new settings.
+var ErrRestart = errors.New("this peer is restarting to apply the security settings")
+
+// Run keeps this peer's report current. It returns ErrRestart when the cluster's settings differ from the active ones
+// and this peer has taken the restart lock.
+func (m *Manager) Run(ctx context.Context) error {
+	changed := m.deps.Records.Changes(ctx, security.Key) // the range includes the reports
+	for lastError := ""; ; {
+		done, err := m.reconcile(ctx)
+		if errors.Is(err, ErrRestart) {
+			m.log.Info("the cluster's security settings have changed; restarting this peer to apply them")
+			m.writes.drain(ctx)
+			return err
+		}
+		if err != nil && ctx.Err() == nil && !errors.Is(err, records.ErrChanged) && err.Error() != lastError {
+			lastError = err.Error()
+			m.log.Warn("cannot sync the security settings; retrying", "error", err)
+		}
+		var retry <-chan time.Time
+		if !done {
+			retry = time.After(retryInterval)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		case <-retry:
+		}
+	}
+}
+
+// reconcile takes one step. done means that there is nothing to do until the store changes.
+func (m *Manager) reconcile(ctx context.Context) (done bool, err error) {
+	if !m.deps.Ready() {
+		return false, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	want, wantVersion, err := m.stored()
+	if err != nil {
+		return false, err
+	}
+	report := peerReport{Format: security.Format, Version: m.deps.Version, Settings: m.Active()}
+	if want == report.Settings {
+		err := m.storeReport(ctx, report)
+		return err == nil, err
+	}
+	if err := m.deps.CheckNextStart(want); err != nil {
+		report.Problem = err.Error()
+		return false, errors.Join(err, m.storeReport(ctx, report))
+	}
+	peers, err := m.observePeers(ctx)
+	if err != nil {
+		return false, err
+	}
+	guards := []records.Version{wantVersion}
+	for _, p := range peers {
+		guards = append(guards, p.reportVersion)
+	}
+	report.Restarting = mayRestart(m.identity.ID, peers, want)
+	if err := m.storeReport(ctx, report, guards...); err != nil || !report.Restarting {
+		return false, err
+	}
+	// With the new copy, the etcd port never opens with the previous settings. Settle reports a failure to save it.
+	_ = security.Sync(m.stateDir, want)
+	return false, ErrRestart
+}
+
+// storeReport stores this peer's report if it has changed, and with it deletes the reports of former peers.
+func (m *Manager) storeReport(ctx context.Context, report peerReport, guards ...records.Version) error {
+	reports, err := records.List[peerReport](m.deps.Records, reportsPrefix)
+	if err != nil || reports[m.identity.ID] == report {
+		return err
+	}
+	for _, member := range m.deps.Raft.Members() {
+		delete(reports, member.ID.String())
+	}
+	values := map[string]any{}
+	for id := range reports {
+		values[reportsPrefix+id] = nil
+	}
+	values[reportsPrefix+m.identity.ID] = report
+	return m.deps.Records.Write(ctx, values, guards...)
+}
+
+// peerState combines a peer's Raft status with its report.
+type peerState struct {
+	id, name, version        string
+	reachable, voter, leader bool
+	report                   peerReport
+	reportVersion            records.Version
+}
+
+func (m *Manager) observePeers(ctx context.Context) (peers []peerState, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 4*time.Second)
+	defer cancel()
+	status := m.deps.Raft.Status(ctx)
+	for _, p := range status.Peers {
+		s := peerState{
+			id: p.Member.ID.String(), name: p.Member.Name, version: p.Version,
+			reachable: p.Reachable, voter: p.Member.Voter, leader: p.Member.ID == status.Leader,
+		}
+		if p.Behind != "" || p.DiskFull { // such a peer answers, but cannot help to commit writes
+			s.reachable = false
+		}
+		if s.reportVersion, err = m.deps.Records.Get(reportsPrefix+s.id, &s.report); err != nil {
+			return nil, err
+		}
+		peers = append(peers, s)
+	}
+	return peers, nil
+}
+
+// mayRestart reports whether the peer with the ID self may restart: no other peer is restarting, and the others keep a
+// quorum. The leader restarts last, so that the leadership and the virtual IP move only once.
+func mayRestart(self string, peers []peerState, want security.Settings) bool {
+	var voters, otherVoters, available int
+	var isLeader, othersOutdated bool
+	for _, p := range peers {
+		if p.voter {
+			voters++
+		}
+		if p.id == self {
+			isLeader = p.leader
+			continue
+		}
+		if p.report.Restarting {
+			return false
+		}
+		if p.voter {
+			otherVoters++
+			if p.reachable {
+				available++
+			}
+		}
+		othersOutdated = othersOutdated || p.reachable && p.report.Settings != want
+	}
+	if isLeader && othersOutdated {
+		return false
+	}
+	return available >= min(voters/2+1, otherVoters) // one or two peers always lose quorum during a restart
+}

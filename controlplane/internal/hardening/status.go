@@ -1,0 +1,104 @@
+package hardening
+
+import (
+	"encoding/json"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/records"
+	"github.com/tripod-cluster/tripod/internal/security"
+)
+
+// reportsPrefix is followed by a peer's ID.
+const reportsPrefix = security.Key + "/peers/"
+
+// peerReport is what a peer stores about itself.
+type peerReport struct {
+	Format int `json:"format"`
+	// Version exposes a report that was left behind when the peer was rolled back to an earlier release.
+	Version  string            `json:"version"`
+	Settings security.Settings `json:"settings"`
+	// Restarting is set while the peer holds the restart lock.
+	Restarting bool `json:"restarting,omitempty"`
+	// Problem says why the peer cannot restart.
+	Problem string `json:"problem,omitempty"`
+}
+
+// AppliedByAllPeers reports whether the cluster is hardened and every peer runs with its current settings.
+func (m *Manager) AppliedByAllPeers() bool {
+	if !m.settled.Load() {
+		return false
+	}
+	want, _, err := m.stored()
+	if err != nil || !want.Hardened() {
+		return false
+	}
+	pending, err := m.pendingPeers(want)
+	return err == nil && len(pending) == 0
+}
+
+func (m *Manager) pendingPeers(want security.Settings) (pending []string, err error) {
+	reports, err := records.List[peerReport](m.deps.Records, reportsPrefix)
+	if err != nil {
+		return nil, err
+	}
+	for _, member := range m.deps.Raft.Members() {
+		r := reports[member.ID.String()]
+		if member.ID.String() == m.identity.ID {
+			r.Settings = m.Active() // a new peer has no report until it is ready
+		}
+		if r.Restarting {
+			r.Problem = "restarting"
+		}
+		if r.Settings != want || r.Restarting {
+			pending = append(pending, withReason("peer "+member.Name, r.Problem))
+		}
+	}
+	slices.Sort(pending)
+	return pending, nil
+}
+
+// Status returns the settings and the progress of their rollout, from this peer's replica and caches.
+func (m *Manager) Status() (s peer.SecurityStatus, err error) {
+	if s.Settings, _, err = m.stored(); err != nil {
+		return s, err
+	}
+	if s.Pending, err = m.pendingPeers(s.Settings); err != nil {
+		return s, err
+	}
+	_, nodes, _, err := m.deps.Kube()
+	var pendingNodes []string
+	for _, n := range nodes {
+		switch r, _ := nodeReport(n); {
+		case r.Settings == s.Settings:
+		case nodeIsReady(n):
+			pendingNodes = append(pendingNodes, withReason("node "+n.Name, r.Problem))
+		default:
+			s.OfflineNodes = append(s.OfflineNodes, n.Name)
+		}
+	}
+	slices.Sort(pendingNodes)
+	slices.Sort(s.OfflineNodes)
+	s.Pending = append(s.Pending, pendingNodes...)
+	return s, err
+}
+
+func nodeReport(n *corev1.Node) (r security.NodeReport, ok bool) {
+	err := json.Unmarshal([]byte(n.Annotations[security.NodeAnnotation]), &r)
+	return r, err == nil
+}
+
+func nodeIsReady(n *corev1.Node) bool {
+	return slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {
+		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
+	})
+}
+
+func withReason(host, reason string) string {
+	if reason == "" {
+		return host
+	}
+	return host + " (" + reason + ")"
+}

@@ -1,0 +1,102 @@
+package upgrade
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/tripod-cluster/tripod/internal/records"
+	"github.com/tripod-cluster/tripod/internal/security"
+	"github.com/tripod-cluster/tripod/supply"
+	"github.com/tripod-cluster/tripod/supply/apt"
+)
+
+const (
+	// securityFormatControlField is present in every controld package that can run in a hardened cluster.
+	securityFormatControlField = "Tripod-Security-Format"
+	// lastReleaseWithoutHardening is used for versions whose package is not in the supply.
+	lastReleaseWithoutHardening = "0.1.0~991"
+)
+
+func supportsHardening(c *supply.Catalog, version string) bool {
+	if control, ok := targetPackageControlFields(c, version); ok {
+		return control.Get(securityFormatControlField) != ""
+	}
+	return apt.Compare(version, lastReleaseWithoutHardening) > 0
+}
+
+// versionsToInstall returns the versions of controld and noded that a plan is going to install.
+func (p Plan) versionsToInstall() (versions []string) {
+	if p.Then == "back" {
+		p = p.rollbackPlan()
+	}
+	switch {
+	case !p.Runs() || p.System:
+		return nil
+	case !p.Back:
+		return []string{p.To}
+	}
+	for _, h := range p.Hosts {
+		if v := h.Before[h.Role.daemonName()]; v != "" {
+			versions = append(versions, v)
+		}
+	}
+	return versions
+}
+
+// refuseUnhardenedRelease returns an error if the plan would install a release that predates hardening in a cluster
+// that is hardened or uses the site's PKI. The returned version of the settings must guard the write of the plan.
+func (k *Coordinator) refuseUnhardenedRelease(p Plan) (records.Version, error) {
+	settings, err := k.Records.Get(security.Key, nil)
+	if err != nil || settings.Revision == 0 && !k.usesSitePKI() {
+		return settings, err
+	}
+	catalog, err := k.Supply.Catalog()
+	if err != nil {
+		return settings, err
+	}
+	for _, version := range p.versionsToInstall() {
+		switch {
+		case supportsHardening(catalog, version):
+		case settings.Revision == 0:
+			return settings, fmt.Errorf("this cluster uses a site CA or extra API names, which version %s does not support: to return to that version, restore a snapshot from before they were added, then install the earlier packages", version)
+		default:
+			return settings, fmt.Errorf("this cluster is hardened, and version %s can neither read its Secrets nor apply its security settings: to return to that version, restore a snapshot from before `controld harden`, then install the earlier packages", version)
+		}
+	}
+	return settings, nil
+}
+
+func (k *Coordinator) usesSitePKI() bool {
+	if k.PKI == "" {
+		return false
+	}
+	generations, err := k.PKI.Generations()
+	return err == nil && len(generations) > 0 && generations[0].UsesSitePKI()
+}
+
+// HardeningBlockers returns the reasons why the security settings must not change now: an unfinished upgrade, and hosts
+// whose installed package predates hardening. ownVersion is the version of this program. The returned version of the
+// plan must guard the write of the settings.
+func (k *Coordinator) HardeningBlockers(ctx context.Context, ownVersion string) (blockers []string, plan records.Version, err error) {
+	p, plan, err := k.readPlan()
+	if err != nil {
+		return nil, plan, err
+	}
+	if p.Open() {
+		blockers = append(blockers, "an upgrade is under way: finish or cancel it (see `controld upgrade status`)")
+	}
+	members, _, err := k.membersAndReports(ctx)
+	if err != nil {
+		return nil, plan, err
+	}
+	catalog, err := k.Supply.Catalog()
+	if err != nil {
+		return nil, plan, err
+	}
+	for _, m := range members {
+		if m.Package != "" && m.Package != ownVersion && !supportsHardening(catalog, m.Package) {
+			blockers = append(blockers, fmt.Sprintf("%s has version %s installed: upgrade it", m.Host, m.Package))
+		}
+	}
+	return blockers, plan, nil
+}

@@ -1,0 +1,113 @@
+package noded
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/rest"
+
+	"github.com/tripod-cluster/tripod/internal/security"
+	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
+	"github.com/tripod-cluster/tripod/nodeagent/config"
+)
+
+// securityPollInterval is how often a node checks the cluster's security settings.
+const securityPollInterval = 15 * time.Second
+
+// startupSecurity returns the settings that noded starts with. It asks a peer first, because the cluster may have been
+// hardened while this node was down. If no peer answers and the saved copy is damaged, it fails rather than run pods
+// with less protection.
+func startupSecurity(stateDir string, api rest.Interface, log *slog.Logger) (security.Settings, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	defer cancel()
+	record, fetchErr := bootstrap.FetchSecurity(ctx, api)
+	if fetchErr == nil {
+		if err := security.Sync(stateDir, record.Settings); err != nil {
+			log.Warn("cannot save the security settings; retrying", "err", err)
+		}
+		return record.Settings, nil
+	}
+	saved, err := security.Load(stateDir)
+	if err != nil {
+		return saved, fmt.Errorf("%w; %w: noded starts when a peer answers, or with a copy of that file from another node", err, fetchErr)
+	}
+	return saved, nil
+}
+
+// withSecurityProfile returns the effective configuration. A PID limit in noded.yaml overrides the profile's.
+func withSecurityProfile(cfg config.Config, s security.Settings) config.Config {
+	if s.Profile == security.CIS {
+		cfg.SeccompDefault = true
+		if cfg.PodPidsLimit < 0 {
+			cfg.PodPidsLimit = security.PodPIDLimit
+		}
+	}
+	return cfg
+}
+
+// watchSecurity publishes the settings that this process runs with, and returns errRestart when the cluster's differ.
+func (d *daemon) watchSecurity(ctx context.Context) error {
+	// The first checks follow each other quickly, because the Node may not be registered or cached yet.
+	for pause := time.Second; ; pause = min(2*pause, securityPollInterval) {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(pause):
+		}
+		problem := d.refreshSecurity(ctx)
+		if errors.Is(problem, errRestart) {
+			return problem
+		}
+		if err := errors.Join(problem, d.reportSecurity(ctx, problem)); err != nil && ctx.Err() == nil {
+			d.log.Warn("cannot sync the security settings; retrying", "err", err)
+		}
+	}
+}
+
+// refreshSecurity saves the cluster's settings. It returns errRestart, or the reason why noded cannot apply them.
+func (d *daemon) refreshSecurity(ctx context.Context) error {
+	record, err := bootstrap.FetchSecurity(ctx, d.kube.CoreV1().RESTClient())
+	if err != nil {
+		// Other components report an unreachable API.
+		d.log.Debug("keeping the last known security settings", "err", err)
+		return nil
+	}
+	if err := security.Sync(d.config().StateDir, record.Settings); err != nil {
+		return err
+	}
+	if record.Settings == d.security || record.PeersPending {
+		return nil
+	}
+	return d.requestRestart("the cluster's security settings have changed", "settings", record.String())
+}
+
+// reportSecurity updates the Node's annotation if it is outdated.
+func (d *daemon) reportSecurity(ctx context.Context, problem error) error {
+	node, err := d.nodeInformers.Core().V1().Nodes().Lister().Get(d.nodeName)
+	if err != nil {
+		return nil //nolint:nilerr // the Node is not registered yet
+	}
+	cfg := withSecurityProfile(d.config(), d.security)
+	report := security.NodeReport{Settings: d.security, SeccompDefault: cfg.SeccompDefault, PodPidsLimit: cfg.PodPidsLimit}
+	if problem != nil {
+		report.Problem = problem.Error()
+	}
+	value, err := json.Marshal(report)
+	if err != nil || node.Annotations[security.NodeAnnotation] == string(value) {
+		return err
+	}
+	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"annotations": map[string]string{security.NodeAnnotation: string(value)}}})
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	_, err = d.kube.CoreV1().Nodes().Patch(ctx, d.nodeName, types.MergePatchType, patch, metav1.PatchOptions{})
+	return err
+}
