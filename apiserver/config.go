@@ -92,8 +92,6 @@ type Config struct {
 	Options
 	// Security is the cluster's security settings. The zero value is the legacy profile.
 	Security security.Settings
-	// SecretCipher encrypts the Secrets that EncryptionConfig does not. It may be nil.
-	SecretCipher SecretCipher
 	// Version is the Kubernetes version that /version tells. Empty means
 	// DefaultVersion.
 	Version string
