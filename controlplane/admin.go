@@ -69,6 +69,7 @@ func (p *Peer) adminHandler() http.Handler {
 	p.registerRestoreRoutes(mux)
 	p.registerEncryptionRoutes(mux)
 	p.certs.RegisterAdmin(mux)
+	p.security.RegisterAdmin(mux)
 	p.dualStack.RegisterAdmin(mux)
 	p.artifacts.RegisterAdmin(mux)
 	p.apps.RegisterAdmin(mux)

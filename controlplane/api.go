@@ -40,6 +40,9 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 	if err != nil {
 		return nil //nolint:nilerr // ctx has ended
 	}
+	if err := p.security.Settle(ctx); err != nil {
+		return err
+	}
 	if err := p.certs.Rotator.Settle(ctx, false); err != nil {
 		p.log.Warn("cannot sync the CAs; starting the API server with this peer's local CAs", "error", err)
 	}
@@ -70,6 +73,7 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 	p.artifacts.RegisterAPI(ctx, &conf)
 	withSupplyRoutes := conf.Before
 	conf.Before = func(next http.Handler) http.Handler { return p.tokenIssuer().WithPublicRoutes(withSupplyRoutes(next)) }
+	p.registerSecurityAPI(&conf)
 	if conf.Also, err = p.vip.Listen(); err != nil {
 		return err
 	}

@@ -69,6 +69,7 @@ func (p *Peer) Status(ctx context.Context) peer.Status {
 	if s.Problems = p.problems.HostProblems(); s.Ready {
 		s.Problems = append(s.Problems, p.problems.OtherPeerProblems(ctx, s.Peers)...)
 		p.problems.MarkUnreachableNodes(ctx, s.Peers, s.Nodes)
+		s.Security = p.securityStatus()
 		s.Supply.Notes = p.artifacts.VersionNotes(s.Peers, s.Nodes)
 	}
 	if term != nil {

@@ -205,6 +205,7 @@ func printStatus(out io.Writer, st peer.Status) error {
 			fmt.Fprintf(out, "encrypted at rest: %s\n", r)
 		}
 	}
+	printSecurityStatus(out, st.Security)
 	printRestores(out, st)
 	if st.Ready { // else it may not have the document yet that says so
 		printRecoveryKeyHint(out, st.Authorities)

@@ -58,6 +58,8 @@ type Status struct {
 	Supply *SupplyStatus `json:"supply,omitempty"`
 	// Encryption is what this peer encrypts in the store; nil for nothing.
 	Encryption *EncryptionStatus `json:"encryption,omitempty"`
+	// Security is the cluster's security settings. It is nil while this peer is not ready.
+	Security *SecurityStatus `json:"security,omitempty"`
 	// Rivals are other living clusters of this one's origin; StepsBack: this one does not
 	// serve, for one of them.
 	Rivals    []ConflictingCluster `json:"rivals,omitempty"`
