@@ -8,7 +8,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 )
 
 // maxAPINames keeps the API certificate well below the size that TLS clients accept.
@@ -77,32 +76,6 @@ func (d Dir) APINames() ([]string, error) {
 		return nil, err
 	}
 	return strings.Fields(string(b)), err
-}
-
-// APIServerSNI is the certificate for clients that ask for one of the extra DNS names in a cluster under a site CA.
-// It has only those names, so that it satisfies the site's name constraints, and its chain always starts with the
-// site's certificates. In other clusters it has no names and is never served. It exists anyway, because the API server
-// reloads only the files that it found at startup.
-func (d Dir) APIServerSNI() Files { return d.keyPairFiles("apiserver-sni") }
-
-func sniLeaf(dnsNames []string) Leaf {
-	// The API server would match SNI against a common name that is a valid DNS name.
-	return Leaf{CommonName: "Kubernetes API", Server: true, DNSNames: dnsNames}
-}
-
-func (d Dir) ensureSNICert(apiNames []string, now time.Time) error {
-	ca, err := d.Authority()
-	if err != nil {
-		return err
-	}
-	spec := certSpec{leaf: sniLeaf(nil), chain: (*Authority).siteFirstChain, exactNames: true}
-	if len(ca.Site) > 0 {
-		spec.leaf.DNSNames, _ = splitAPINames(apiNames)
-	}
-	// The API server needs the file even if the CA has expired or the clock is wrong.
-	at := earlier(later(now, ca.Cert.NotBefore.Add(backdate)), ca.Cert.NotAfter.Add(-time.Hour))
-	_, err = spec.ensure(d.APIServerSNI(), ca, at, now)
-	return err
 }
 
 // hasOtherNames reports whether c has a DNS name or an IP address that l lacks.

@@ -21,7 +21,7 @@ type Certificate struct {
 // Certificates lists the peer's own certificates.
 func (d Dir) Certificates() ([]Certificate, error) {
 	var out []Certificate
-	for _, w := range (Host{}).certSpecs(nil) {
+	for _, w := range (Host{}).certSpecs() {
 		b, err := os.ReadFile(d.keyPairFiles(w.name).Cert)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue

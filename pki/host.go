@@ -20,6 +20,8 @@ type Host struct {
 	ID        string   // the peer's raft ID, in its peer certificate
 	Addresses []net.IP // every address that a client may dial, including the virtual IP
 	ServiceIP net.IP   // first address of the service CIDR
+	// Hardened leaves system:masters out of the certificate with which the API server calls nodes.
+	Hardened bool
 }
 
 const (
@@ -52,7 +54,7 @@ func EnsureHost(d Dir, h Host, now time.Time) ([]string, error) {
 	}
 	var issued []string
 	var expiredErr error
-	for _, w := range h.certSpecs(apiNames) {
+	for _, w := range h.certSpecs(apiNames...) {
 		ca, err := d.readAuthority(w.authority)
 		if err != nil {
 			return issued, err
@@ -66,6 +68,9 @@ func EnsureHost(d Dir, h Host, now time.Time) ([]string, error) {
 			}
 			at = ca.Cert.NotAfter.Add(-time.Hour)
 		}
+		if w.name == "apiserver" {
+			w.sni = d.sniCert(ca, apiNames)
+		}
 		written, err := w.ensure(d.keyPairFiles(w.name), ca, at, now)
 		if err != nil {
 			return issued, err
@@ -74,7 +79,7 @@ func EnsureHost(d Dir, h Host, now time.Time) ([]string, error) {
 			issued = append(issued, w.name)
 		}
 	}
-	return issued, cmp.Or(d.ensureSNICert(apiNames, now), expiredErr)
+	return issued, cmp.Or(expiredErr, d.ensureSNICert(apiNames, now))
 }
 
 type certSpec struct {
@@ -82,6 +87,7 @@ type certSpec struct {
 	leaf            Leaf
 	chain           func(*Authority) []byte // nil means Authority.Chain
 	exactNames      bool                    // whether a certificate with additional names is replaced
+	sni             *sniCert                // a second certificate for the same key, or nil
 }
 
 // ensure writes the certificate, as of the time at, unless the one in f is still good.
@@ -96,19 +102,23 @@ func (w certSpec) ensure(f Files, ca *Authority, at, now time.Time) (written boo
 	case s == certChainOutdated:
 		return true, updateChain(f, chain)
 	}
-	return true, issueCertFiles(f, w.leaf, ca, chain, at)
+	return true, w.issue(f, ca, chain, at)
 }
 
 // certSpecs lists the certificates that a peer needs.
-func (h Host) certSpecs(apiNames []string) []certSpec {
+func (h Host) certSpecs(apiNames ...string) []certSpec {
 	extraDNS, extraIPs := splitAPINames(apiNames)
 	ips := append(slices.Clone(h.Addresses), net.IPv4(127, 0, 0, 1).To4(), net.IPv6loopback)
 	dns := []string{h.Name, "localhost"}
+	var kubeletClientGroups []string
+	if !h.Hardened {
+		kubeletClientGroups = []string{"system:masters"}
+	}
 	return []certSpec{
 		{authority: "ca", name: "apiserver", chain: (*Authority).apiChain, exactNames: true, leaf: Leaf{CommonName: "kube-apiserver", Server: true,
 			DNSNames: slices.Concat(serviceNames, dns, extraDNS),
 			IPs:      slices.Concat([]net.IP{h.ServiceIP}, ips, extraIPs)}},
-		{authority: "ca", name: "apiserver-kubelet-client", leaf: Leaf{CommonName: "kube-apiserver-kubelet-client", Organizations: []string{"system:masters"}, Client: true}},
+		{authority: "ca", name: "apiserver-kubelet-client", leaf: Leaf{CommonName: "kube-apiserver-kubelet-client", Organizations: kubeletClientGroups, Client: true}},
 		{authority: "front-proxy-ca", name: "front-proxy-client", leaf: Leaf{CommonName: "front-proxy-client", Client: true}},
 		{authority: "peer-ca", name: "peer", leaf: Leaf{CommonName: h.ID, Server: true, Client: true, DNSNames: []string{h.ID, h.Name}, IPs: ips}},
 		{authority: "etcd/ca", name: "etcd/server", leaf: Leaf{CommonName: h.Name, Server: true, Client: true, DNSNames: dns, IPs: ips}},
@@ -116,7 +126,8 @@ func (h Host) certSpecs(apiNames []string) []certSpec {
 	}
 }
 
-func issueCertFiles(f Files, l Leaf, ca *Authority, chain []byte, now time.Time) error {
+func (w certSpec) issue(f Files, ca *Authority, chain []byte, now time.Time) error {
+	l := w.leaf
 	l.Backdate = peerCertBackdate
 	cert, key, err := ca.Issue(l, now)
 	if err != nil {
@@ -126,8 +137,16 @@ func issueCertFiles(f Files, l Leaf, ca *Authority, chain []byte, now time.Time)
 	if err := os.MkdirAll(filepath.Dir(f.Key), 0o700); err != nil {
 		return fmt.Errorf("make the directory of certificates: %w", err)
 	}
+	files := []atomicfile.File{{Path: f.Key, Data: key, Mode: 0o600}, {Path: f.Cert, Data: cert, Mode: 0o644}}
+	if w.sni != nil {
+		second, err := w.sni.issue(key, now)
+		if err != nil {
+			return err
+		}
+		files = append(files, second)
+	}
 	// The Kubernetes libraries reload both files when either one changes.
-	return atomicfile.WriteTogether(atomicfile.File{Path: f.Key, Data: key, Mode: 0o600}, atomicfile.File{Path: f.Cert, Data: cert, Mode: 0o644})
+	return atomicfile.WriteTogether(files...)
 }
 
 // updateChain replaces the chain that follows a certificate.
@@ -179,7 +198,10 @@ func (w certSpec) inspect(f Files, ca *Authority, chain []byte, now time.Time) (
 	if pub, ok := k.Public().(interface{ Equal(crypto.PublicKey) bool }); !ok || !pub.Equal(c.PublicKey) {
 		return certUnusable, nil // an interrupted write left a key that does not match
 	}
-	if c.CheckSignatureFrom(ca.Cert) != nil || c.Subject.CommonName != l.CommonName || w.exactNames && hasOtherNames(c, l) {
+	if c.CheckSignatureFrom(ca.Cert) != nil || c.Subject.CommonName != l.CommonName || !slices.Equal(c.Subject.Organization, l.Organizations) {
+		return certUnusable, nil
+	}
+	if w.exactNames && hasOtherNames(c, l) {
 		return certUnusable, nil
 	}
 	for _, n := range l.DNSNames {

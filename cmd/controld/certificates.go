@@ -39,24 +39,30 @@ peers and nodes, with their expiry dates and the component that renews each.`,
 		},
 	}
 	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
-	c.AddCommand(rotateCommand(), retireCommand())
+	c.AddCommand(rotateCommand(), retireCommand(), csrCommand(), importCertificateCommand(), apiNamesCommand())
 	return c
 }
 
 func rotateCommand() *cobra.Command {
-	return &cobra.Command{
+	var selfSigned bool
+	c := &cobra.Command{
 		Use:   "rotate",
 		Short: "Rotate the CAs without downtime",
 		Long: `Create a new generation of the cluster's CAs and of the ServiceAccount signing
 key. Peers and nodes renew their certificates automatically. Certificates from
 the old CAs stay valid until those CAs are retired.
 
-The cluster also rotates its CAs automatically, two years before they expire.`,
+The cluster also rotates its CAs automatically, two years before they expire.
+A cluster under a site CA does not: use the csr and import commands instead.`,
 		Example: "  controld certificates rotate",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			a := peer.NewAdmin(peer.AdminSocket)
-			if err := a.RotateAuthorities(c.Context()); err != nil {
+			rotate := a.RotateAuthorities
+			if selfSigned {
+				rotate = a.RotateToSelfSigned
+			}
+			if err := rotate(c.Context()); err != nil {
 				return err
 			}
 			all, err := a.Certificates(c.Context())
@@ -67,6 +73,8 @@ The cluster also rotates its CAs automatically, two years before they expire.`,
 			return err
 		},
 	}
+	c.Flags().BoolVar(&selfSigned, "self-signed", false, "leave the site's PKI: clients that trust only the site's root can no longer connect")
+	return c
 }
 
 func retireCommand() *cobra.Command {
@@ -105,8 +113,13 @@ func printCertificates(out io.Writer, all peer.AllCertificates) error {
 		by := "controld, two years before it expires"
 		if i > 0 {
 			by = "not renewed: replaced, and retired once unused"
+		} else if len(all.SiteChain) > 0 {
+			by = "you: controld certificates csr"
 		}
 		fmt.Fprintf(t, "cluster\tauthorities, generation %d\t%s\tthemselves\t%s\n", a.Generation, date(a.Ends), by)
+	}
+	for _, c := range all.SiteChain {
+		fmt.Fprintf(t, "site\t%s\t%s\t%s\tyou: controld certificates import\n", c.Subject, date(c.Ends), c.Issuer)
 	}
 	list := func(kind, by string, cs []peer.Certificates) {
 		for _, c := range cs {
@@ -122,6 +135,9 @@ func printCertificates(out io.Writer, all peer.AllCertificates) error {
 	list("node", "noded there", all.Nodes)
 	if err := t.Flush(); err != nil {
 		return err
+	}
+	if all.CSRPending {
+		fmt.Fprintln(out, "\nA CSR for the next cluster CA is pending: `controld certificates import` installs its certificate.")
 	}
 	if all.NodesError != "" {
 		return fmt.Errorf("cannot list the certificates of nodes: %s", all.NodesError)

@@ -30,6 +30,8 @@ func (f *clusterFlags) register(c *cobra.Command) {
 	fl.StringVar(&o.Security.Profile, "profile", "", "security profile: standard, or cis, which adds Pod Security, seccomp, PID limits and a wider audit policy (default: standard)")
 	fl.StringVar(&o.Security.TLSMinVersion, "tls-min-version", "", "minimum TLS version on all ports: 1.2 or 1.3 (default: 1.2)")
 	fl.StringVar(&o.Security.PodEncryption, "pod-encryption", "", "encryption of pod traffic between nodes: wireguard or none (default: none)")
+	fl.StringSliceVar(&o.PKI.APINames, "api-name", nil, "extra DNS names or IP addresses for the API certificate, separated by commas (repeatable)")
+	fl.StringArrayVar(&o.PKI.CACertFiles, "ca-cert", nil, "file with the certificate that the site CA issued for the cluster CA, or with its chain up to the root (repeatable)")
 	addIgnoredChecksFlag(c, &o.IgnoredChecks)
 }
 
@@ -49,6 +51,8 @@ type initFlags struct {
 	tokenTTL        time.Duration
 	recoveryKeyFile string
 	output          string
+	caCSRFile       string
+	caSubject       string
 }
 
 func initCommand(global *flags) *cobra.Command {
@@ -72,6 +76,10 @@ flags changes nothing, and flags that contradict the cluster are an error.`,
   # Create a cluster that follows the CIS Kubernetes Benchmark
   controld init --profile cis
 
+  # Create a cluster whose CA is an intermediate of the site's CA
+  controld init --ca-csr cluster-ca.csr
+  controld init --ca-cert cluster-ca.crt --ca-cert root.crt --api-name api.example.com
+
   # Create a cluster from a script
   controld init --token-file tokens --recovery-key-file recovery.key -o json`,
 		Args: cobra.NoArgs,
@@ -83,6 +91,10 @@ flags changes nothing, and flags that contradict the cluster are an error.`,
 	fl.DurationVar(&f.tokenTTL, "token-ttl", 24*time.Hour, "how long the join tokens are valid")
 	fl.StringVar(&f.recoveryKeyFile, "recovery-key-file", "", recoveryKeyFileUsage)
 	fl.StringVarP(&f.output, "output", "o", "", "output format: json (default: text)")
+	fl.StringVar(&f.caCSRFile, "ca-csr", "", `only create the key of the cluster CA, and write a CSR for the site CA to this file; "-" is standard output`)
+	fl.StringVar(&f.caSubject, "ca-subject", "", caSubjectUsage)
+	c.MarkFlagsMutuallyExclusive("ca-csr", "ca-cert")
+	c.MarkFlagsMutuallyExclusive("ca-csr", "output")
 	return c
 }
 
@@ -90,6 +102,16 @@ func (f *initFlags) run(c *cobra.Command, global *flags) error {
 	o, err := f.cluster.options(c, global)
 	if err != nil {
 		return err
+	}
+	if c.Flags().Changed("ca-csr") {
+		csr, err := enroll.CreateCARequest(o.Config.StateDir, f.caSubject)
+		if err != nil {
+			return err
+		}
+		return writeCSR(c, f.caCSRFile, csr, "controld init --ca-cert CERTIFICATE --ca-cert CHAIN [all other flags for the cluster]")
+	}
+	if f.caSubject != "" {
+		return errors.New("--ca-subject needs --ca-csr")
 	}
 	if o.Out, err = progressWriter(c, f.output); err != nil {
 		return err

@@ -29,7 +29,7 @@ func preflightCommand(global *flags) *cobra.Command {
 			}
 			var joinLine string
 			if len(args) > 0 || tokenFile != "" {
-				for _, flag := range []string{"vip", "service-cidr", "cluster-cidr", "dual-stack", "node-ports", "load-balancer-addresses"} {
+				for _, flag := range []string{"vip", "service-cidr", "cluster-cidr", "dual-stack", "node-ports", "load-balancer-addresses", "profile", "tls-min-version", "pod-encryption", "api-name", "ca-cert"} {
 					if c.Flags().Changed(flag) {
 						return fmt.Errorf("--%s applies only to a new cluster: omit it when you check a join", flag)
 					}

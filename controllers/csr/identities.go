@@ -22,6 +22,8 @@ type ControlPlane struct {
 	Peers func() []Peer
 	// SourceKey is the key in a request's spec.extra under which the API server records the client's address.
 	SourceKey string
+	// APINames returns the extra DNS names and IP addresses of the API certificate, in canonical form. It may be nil.
+	APINames func() ([]string, error)
 }
 
 // Peer is one host of the control plane.
@@ -92,6 +94,9 @@ func (cp ControlPlane) rejectReservedSANs(req *x509.CertificateRequest, services
 // rejectSANsOfOtherHosts returns an error if the request of the node called name has a name or address of another host. Such a
 // conflict can end: addresses move between hosts, and Nodes are deleted.
 func (cp ControlPlane) rejectSANsOfOtherHosts(csr *certv1.CertificateSigningRequest, req *x509.CertificateRequest, name string, nodes []*corev1.Node) error {
+	if err := cp.rejectAPINames(csr, req, name); err != nil {
+		return err
+	}
 	source, _ := cp.requestSourceAddr(csr)
 	addresses := requestedAddresses(req)
 	hasName := func(other string) bool {

@@ -37,6 +37,8 @@ type Observation struct {
 	Encryption []byte
 	// Behind lists the peers that have published no report, usually because their version does not support rotation.
 	Behind []string
+	// WithoutSitePKI lists the peers that have not reported support for a site CA and extra API names.
+	WithoutSitePKI []string
 	// Users maps each CA generation to the peers and nodes that hold certificates issued by it.
 	Users map[int][]string
 	// Unasked is the error from listing the nodes. If it is set, Users may be incomplete.
@@ -72,9 +74,7 @@ func Next(s Observation) Step {
 		doc.Authorities = pki.MergeGenerations(doc.Authorities, s.Known)
 		return Step{What: "added CAs that are newer than the restored snapshot to the sealed document", Write: &doc}
 	}
-	if !slices.EqualFunc(doc.Authorities, s.Known, func(a, b pki.Generation) bool {
-		return a.ID() == b.ID() && bytes.Equal(a.Bundle.SAPub, b.Bundle.SAPub)
-	}) {
+	if !slices.EqualFunc(doc.Authorities, s.Known, equalGenerations) {
 		return Step{What: fmt.Sprintf("updating this peer's CAs: generation %d issues certificates; trusted generations: %d", newest.Number, len(doc.Authorities)), Adopt: doc.Authorities}
 	}
 	if grown := doc.Cluster.WithAddedFamily(s.Cluster); grown != doc.Cluster {
@@ -94,7 +94,8 @@ func Next(s Observation) Step {
 		}
 		return Step{What: "updated the sealed document", Write: &doc}
 	}
-	if newest.Ends().Sub(s.Now) < rotateBeforeExpiry && len(s.Behind) == 0 {
+	// Under a site CA the operator must have the next CA signed. `controld status` asks for that.
+	if !newest.UnderSiteCA() && newest.Ends().Sub(s.Now) < rotateBeforeExpiry && len(s.Behind) == 0 {
 		return Step{What: fmt.Sprintf("the CAs expire on %s: created the next generation", newest.Ends().Format(time.DateOnly)), Write: &doc, Rotate: true}
 	}
 	if keep, retired := partitionCAsByUse(doc.Authorities, s); len(retired) > 0 && s.Patient {
@@ -111,6 +112,12 @@ func Next(s Observation) Step {
 		return Step{What: "removed the ServiceAccount keys of retired CAs, because pods have new tokens", Write: &doc}
 	}
 	return Step{}
+}
+
+// equalGenerations compares the ID and everything that can change during a generation's life.
+func equalGenerations(a, b pki.Generation) bool {
+	return a.ID() == b.ID() && bytes.Equal(a.Bundle.SAPub, b.Bundle.SAPub) && bytes.Equal(a.NextCAKey, b.NextCAKey) &&
+		bytes.Equal(a.Bundle.CA.Site, b.Bundle.CA.Site) && slices.Equal(a.Bundle.APINames, b.Bundle.APINames)
 }
 
 func containsGeneration(all []pki.Generation, g pki.Generation) bool {
@@ -134,21 +141,29 @@ func partitionCAsByUse(all []pki.Generation, s Observation) (keep, retired []pki
 }
 
 // Rotation returns the document with a new CA generation. It returns the document unchanged if a rotation has just
-// happened and the previous generation is still trusted. It fails if a peer cannot take part.
+// happened and the previous generation is still trusted. It fails if a peer cannot take part, or if the cluster is under
+// a site CA.
 func Rotation(s Observation) (*seal.Contents, error) {
+	if s.Document != nil && s.Document.Authorities[0].UnderSiteCA() {
+		return nil, errUnderSiteCA
+	}
+	return SelfSignedRotation(s)
+}
+
+// SelfSignedRotation is like Rotation, but takes a cluster that is under a site CA out of the site's PKI.
+func SelfSignedRotation(s Observation) (*seal.Contents, error) {
 	if len(s.Behind) > 0 {
 		return nil, fmt.Errorf("these peers are down or run a version without CA rotation: %s: upgrade and start them, or remove them, then run this again", strings.Join(s.Behind, ", "))
 	}
 	doc := *s.Document
-	if age := s.Now.Sub(doc.Authorities[0].Made); len(doc.Authorities) > 1 && age >= 0 && age < duplicateRotationWindow {
+	if age := s.Now.Sub(doc.Authorities[0].Made); len(doc.Authorities) > 1 && age >= 0 && age < duplicateRotationWindow && !doc.Authorities[0].UnderSiteCA() {
 		return &doc, nil
 	}
 	next, err := pki.NextGeneration(doc.Authorities, s.Now)
 	if err != nil {
 		return nil, err
 	}
-	doc.Authorities = append([]pki.Generation{next}, doc.Authorities...)
-	return &doc, nil
+	return withSuccessor(&doc, next), nil
 }
 
 // Retirement returns the document with only the newest CA generation. Older ServiceAccount keys stay trusted until pods

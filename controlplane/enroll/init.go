@@ -32,6 +32,7 @@ type InitOptions struct {
 	LoadBalancerAddresses []string
 	IgnoredChecks         IgnoredChecks
 	Security              SecurityOptions
+	PKI                   PKIOptions
 }
 
 // Init is EnsureInitialized without the outcome.
@@ -55,7 +56,7 @@ func EnsureInitialized(ctx context.Context, o InitOptions) (Outcome, error) {
 	if errors.Is(err, peer.NoIdentity) {
 		id, err = o.createIdentity(ctx, svc)
 	} else if err == nil {
-		if err = errors.Join(o.checkRepeat(id), o.Security.checkRepeat(o.Config.StateDir)); err == nil && id.Phase == peer.PhaseInit {
+		if err = errors.Join(o.checkRepeat(id), o.Security.checkRepeat(o.Config.StateDir), o.PKI.checkRepeat(o.Config.StateDir)); err == nil && id.Phase == peer.PhaseInit {
 			fmt.Fprintf(o.Out, "resuming the unfinished init of %s\n", id.Name)
 		}
 	}
@@ -83,14 +84,13 @@ func (o InitOptions) createIdentity(ctx context.Context, svc *service) (peer.Ide
 	if err := enforce(o.IgnoredChecks.apply(report), o.Out); err != nil {
 		return id, err
 	}
-	return found(o.Config, id.Name, netip.MustParseAddr(id.Address), id.Cluster, o.saveSecurity)
-}
-
-func (o InitOptions) saveSecurity() error {
-	return security.Save(o.Config.StateDir, o.Security.settings())
+	return o.found(id.Name, netip.MustParseAddr(id.Address), id.Cluster)
 }
 
 func (o InitOptions) startCluster(ctx context.Context, svc *service, id peer.Identity) error {
+	if err := removePendingCAKey(o.Config.StateDir); err != nil {
+		return err
+	}
 	if err := svc.startPeer(ctx, o.Config, id, o.Out); err != nil {
 		return err
 	}
@@ -153,8 +153,8 @@ func checkNoEarlierPeer(stateDir, kubeconfig string) error {
 
 // found writes the state of a new cluster's first peer; the identity comes last,
 // so that an interrupted run leaves nothing that counts.
-// The extra steps run after the CAs are written.
-func found(c peer.Config, name string, addr netip.Addr, cl peer.Cluster, extraSteps ...func() error) (peer.Identity, error) {
+func (o InitOptions) found(name string, addr netip.Addr, cl peer.Cluster) (peer.Identity, error) {
+	c := o.Config
 	var id peer.Identity
 	if ents, err := os.ReadDir(filepath.Join(c.StateDir, "raft")); err == nil && len(ents) > 0 {
 		return id, fmt.Errorf("%s holds the data of an earlier cluster, but no identity belongs to it: move it away if it is not needed, then run this again", filepath.Join(c.StateDir, "raft"))
@@ -163,17 +163,15 @@ func found(c peer.Config, name string, addr netip.Addr, cl peer.Cluster, extraSt
 	if err := os.RemoveAll(string(dir)); err != nil { // of a run that was interrupted
 		return id, fmt.Errorf("clear %s: %w", dir, err)
 	}
-	b, err := pki.NewBundle(time.Now())
+	g, err := o.PKI.firstGeneration(c.StateDir, time.Now())
 	if err != nil {
 		return id, err
 	}
-	if err := b.Write(dir); err != nil {
+	if err := g.Bundle.Write(dir); err != nil {
 		return id, err
 	}
-	for _, step := range extraSteps {
-		if err := step(); err != nil {
-			return id, err
-		}
+	if err := security.Save(c.StateDir, o.Security.settings()); err != nil {
+		return id, err
 	}
 	rid, err := peer.NewID()
 	if err != nil {

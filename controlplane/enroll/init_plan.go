@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/tripod-cluster/tripod/announce/pool"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
@@ -18,6 +19,12 @@ func (o InitOptions) plan(ctx context.Context) (peer.Identity, preflight.Report)
 	id, report := chooseNameAndAddress(o.Config, o.Name, o.Advertise, o.Cluster.VIP, "")
 	if err := checkNoEarlierPeer(o.Config.StateDir, peer.AdminKubeconfig); err != nil {
 		report = append(report, failedCheck("earlier-state", err, ""))
+	}
+	if err := o.Security.validate(); err != nil {
+		report = append(report, failedCheck("settings", err, "see `controld init --help`"))
+	}
+	if _, err := o.PKI.firstGeneration(o.Config.StateDir, time.Now()); err != nil {
+		report = append(report, failedCheck("certificates", err, "see `controld init --help`"))
 	}
 	address, err := netip.ParseAddr(id.Address)
 	if err != nil { // the address check has failed, and the remaining checks depend on it

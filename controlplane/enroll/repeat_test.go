@@ -30,7 +30,7 @@ func TestInit_RepeatComparesTheGivenSettings(t *testing.T) {
 
 func TestJoin_RepeatNeedsTheSameClusterButNoValidToken(t *testing.T) {
 	c := peer.Config{StateDir: t.TempDir()}
-	id, err := found(c, "a", netip.MustParseAddr(hostAddress), peer.DefaultCluster())
+	id, err := InitOptions{Config: c}.found("a", netip.MustParseAddr(hostAddress), peer.DefaultCluster())
 	must(t, err)
 	cas, err := trustedCAs(c)
 	must(t, err)

@@ -18,6 +18,8 @@ type AuthoritiesStatus struct {
 	RecoveryKeys int `json:"recoveryKeys"`
 	// RecoveryPublicKey is the public half of the current recovery key. It is not a secret.
 	RecoveryPublicKey string `json:"recoveryPublicKey,omitempty"`
+	// SiteCertificate is the certificate of the site's chain that expires first. It is zero without a site CA.
+	SiteCertificate SiteCertificate `json:"siteCertificate,omitzero"`
 	// Problem explains why the sealed document cannot be read.
 	Problem string `json:"problem,omitempty"`
 }
@@ -33,6 +35,12 @@ type AllCertificates struct {
 	Authorities []Authority    `json:"authorities"`
 	Peers       []Certificates `json:"peers"`
 	Nodes       []Certificates `json:"nodes"`
+	// SiteChain leads from the issuing cluster CA to the site's root. It is empty without a site CA.
+	SiteChain []SiteCertificate `json:"siteChain,omitempty"`
+	// CSRPending is true while the cluster holds the key of a CSR whose certificate has not been imported.
+	CSRPending bool `json:"csrPending,omitempty"`
+	// APINames are the extra DNS names and IP addresses of the API certificate.
+	APINames []string `json:"apiNames,omitempty"`
 	// NodesError explains why the nodes could not be listed.
 	NodesError string `json:"nodesError,omitempty"`
 }

@@ -9,9 +9,11 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -37,6 +39,11 @@ func (h Host) Ensure() error {
 	if v := net.ParseIP(h.Identity.Cluster.VIP); v != nil {
 		names.Addresses = append(names.Addresses, v)
 	}
+	settings, err := security.Load(filepath.Dir(string(h.PKI)))
+	if err != nil {
+		return err
+	}
+	names.Hardened = settings.Hardened()
 	made, err := pki.EnsureHost(h.PKI, names, time.Now())
 	if len(made) > 0 {
 		h.Log.Info("issued certificates", "names", made)

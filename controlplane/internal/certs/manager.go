@@ -151,6 +151,7 @@ func (m *Manager) encryptionConfigIfLoaded() []byte {
 
 // RegisterAdmin registers the admin routes for CAs, certificates and the recovery key.
 func (m *Manager) RegisterAdmin(mux *http.ServeMux) {
+	m.registerSitePKI(mux)
 	mux.HandleFunc("POST /v1/recovery-key", func(w http.ResponseWriter, r *http.Request) {
 		var q struct{ Public string }
 		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 4096)).Decode(&q); err != nil {
@@ -164,7 +165,11 @@ func (m *Manager) RegisterAdmin(mux *http.ServeMux) {
 		peerhttp.Reply(w, c, err)
 	})
 	mux.HandleFunc("POST /v1/certificates/rotate", func(w http.ResponseWriter, r *http.Request) {
-		peerhttp.Reply(w, struct{}{}, m.Rotator.Change(r.Context(), authorities.Rotation))
+		rotation := authorities.Rotation
+		if r.URL.Query().Get("selfSigned") == "true" {
+			rotation = authorities.SelfSignedRotation
+		}
+		peerhttp.Reply(w, struct{}{}, m.Rotator.Change(r.Context(), rotation))
 	})
 	mux.HandleFunc("POST /v1/certificates/retire", func(w http.ResponseWriter, r *http.Request) {
 		peerhttp.Reply(w, struct{}{}, m.Rotator.Change(r.Context(), authorities.Retirement))
@@ -181,6 +186,7 @@ func (m *Manager) allCertificates(ctx context.Context) (peer.AllCertificates, er
 	for _, g := range known {
 		out.Authorities = append(out.Authorities, peer.Authority{Generation: g.Number, Made: g.Made, Ends: g.Ends()})
 	}
+	out.SiteChain, out.CSRPending, out.APINames = describeSiteChain(known[0]), len(known[0].NextCAKey) > 0, known[0].Bundle.APINames
 	if err := m.Sync.WaitForInitialSync(ctx); err != nil {
 		// Expired certificates can be the reason why there is no quorum, so show this peer's from its files.
 		own, readErr := m.PKI.Certificates()
@@ -213,6 +219,9 @@ func (m *Manager) Status() peer.AuthoritiesStatus {
 		return s
 	}
 	s.Generation, s.Ends = known[0].Number, known[0].Ends()
+	if chain := describeSiteChain(known[0]); len(chain) > 0 {
+		s.SiteCertificate = slices.MinFunc(chain, func(a, b peer.SiteCertificate) int { return a.Ends.Compare(b.Ends) })
+	}
 	doc, err := m.Rotator.Document()
 	switch {
 	case err != nil:

@@ -187,7 +187,7 @@ func (r *Runner) loadBalancerConfig() (c loadbalancer.Config, err error) {
 // apiServerNamesAndIPs tells the CSR approver which names and addresses belong to the API.
 func (r *Runner) apiServerNamesAndIPs(services []netip.Prefix) controllers.ControlPlane {
 	vip, _ := netip.ParseAddr(r.Identity.Cluster.VIP) // the zero value if there is none
-	return controllers.ControlPlane{ServiceCIDRs: services, VIP: vip, SourceKey: apiserver.SourceAddressKey, Peers: func() []controllers.ControlPlanePeer {
+	return controllers.ControlPlane{ServiceCIDRs: services, VIP: vip, APINames: r.PKI.APINames, SourceKey: apiserver.SourceAddressKey, Peers: func() []controllers.ControlPlanePeer {
 		var peers []controllers.ControlPlanePeer
 		for _, m := range r.Raft.Members() {
 			if addr, err := netip.ParseAddr(peerhttp.Host(m.PeerAddr)); err == nil {

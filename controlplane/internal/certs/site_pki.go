@@ -1,0 +1,126 @@
+package certs
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/controlplane/authorities"
+	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/raftfsm"
+)
+
+const maxRequestSize = 2 << 20
+
+// registerSitePKI registers the admin routes for the site CA and the extra API names.
+func (m *Manager) registerSitePKI(mux *http.ServeMux) {
+	mux.HandleFunc("POST /v1/certificates/csr", jsonHandler(m.createCSR))
+	mux.HandleFunc("DELETE /v1/certificates/csr", func(w http.ResponseWriter, r *http.Request) {
+		peerhttp.Reply(w, struct{}{}, m.Rotator.Change(r.Context(), authorities.CARequestCancellation))
+	})
+	mux.HandleFunc("POST /v1/certificates/import", jsonHandler(m.importSiteCertificates))
+	mux.HandleFunc("POST /v1/certificates/names", jsonHandler(m.changeAPINames))
+}
+
+func jsonHandler[Request, Response any](handle func(context.Context, Request) (Response, error)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		var request Request
+		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequestSize)).Decode(&request); err != nil {
+			peer.WriteRefusal(w, http.StatusBadRequest, fmt.Errorf("read request: %w", err))
+			return
+		}
+		response, err := handle(r.Context(), request)
+		peerhttp.Reply(w, response, err)
+	}
+}
+
+func (m *Manager) createCSR(ctx context.Context, o peer.CSROptions) (peer.PEMData, error) {
+	var csr []byte
+	err := m.Rotator.Change(ctx, func(s authorities.Observation) (doc *seal.Contents, err error) {
+		if o.Renew {
+			csr, err = s.Document.Authorities[0].RenewalRequest()
+			return s.Document, err
+		}
+		doc, csr, err = authorities.CARequest(s, o.Subject)
+		return doc, err
+	})
+	return peer.PEMData{PEM: string(csr)}, err
+}
+
+func (m *Manager) importSiteCertificates(ctx context.Context, certs peer.PEMData) (struct{}, error) {
+	return struct{}{}, m.Rotator.Change(ctx, func(s authorities.Observation) (*seal.Contents, error) {
+		return authorities.SiteCertificateImport(s, []byte(certs.PEM))
+	})
+}
+
+func (m *Manager) changeAPINames(ctx context.Context, change peer.APINamesChange) (struct{}, error) {
+	add, addErr := pki.NormalizeAPINames(change.Add)
+	remove, removeErr := pki.NormalizeAPINames(change.Remove)
+	if err := errors.Join(addErr, removeErr); err != nil {
+		return struct{}{}, err
+	}
+	if len(change.Remove) > 0 && len(remove) == 0 {
+		return struct{}{}, errors.New("built-in names cannot be removed: `controld certificates names` lists the extra ones")
+	}
+	if err := m.checkNamesAreFree(ctx, add); err != nil {
+		return struct{}{}, err
+	}
+	return struct{}{}, m.Rotator.Change(ctx, func(s authorities.Observation) (*seal.Contents, error) {
+		return authorities.APINamesChange(s, add, remove)
+	})
+}
+
+func (m *Manager) checkNamesAreFree(ctx context.Context, names []string) error {
+	if len(names) == 0 {
+		return nil
+	}
+	client, err := m.API.Client()
+	if err != nil {
+		return err
+	}
+	nodes, err := client.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return fmt.Errorf("list nodes: %w", err)
+	}
+	return rejectNamesOfWorkers(names, nodes.Items, m.Raft.Members())
+}
+
+// rejectNamesOfWorkers fails if a node that is not on a peer's host reports one of the names. That node has a certificate
+// for the name already, and could not renew it.
+func rejectNamesOfWorkers(names []string, nodes []corev1.Node, peers []raftfsm.Member) error {
+	for i := range nodes {
+		reported := []string{nodes[i].Name}
+		for _, a := range nodes[i].Status.Addresses {
+			reported = append(reported, strings.ToLower(a.Address))
+		}
+		onPeerHost := slices.ContainsFunc(peers, func(p raftfsm.Member) bool {
+			return p.Name == nodes[i].Name || slices.Contains(reported, peerhttp.Host(p.PeerAddr))
+		})
+		for _, name := range names {
+			if !onPeerHost && slices.Contains(reported, name) {
+				return fmt.Errorf("%s belongs to the node %s, which could then pose as the API: choose a name or address that no node uses", name, nodes[i].Name)
+			}
+		}
+	}
+	return nil
+}
+
+// describeSiteChain lists the site's certificates of a generation, starting with the cluster CA's.
+func describeSiteChain(g pki.Generation) []peer.SiteCertificate {
+	certs, _ := pki.ParseCerts(g.Bundle.CA.Site) // the chain was validated at import, so an error means that there is none
+	var chain []peer.SiteCertificate
+	for _, c := range certs {
+		chain = append(chain, peer.SiteCertificate{Subject: c.Subject.String(), Issuer: c.Issuer.String(), Starts: c.NotBefore, Ends: c.NotAfter})
+	}
+	return chain
+}

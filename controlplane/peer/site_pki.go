@@ -1,0 +1,61 @@
+package peer
+
+import (
+	"context"
+	"net/http"
+	"time"
+)
+
+// SiteCertificate describes one certificate of the chain from the cluster CA to the site's root.
+type SiteCertificate struct {
+	Subject string    `json:"subject"`
+	Issuer  string    `json:"issuer"`
+	Starts  time.Time `json:"starts"`
+	Ends    time.Time `json:"ends"`
+}
+
+// CSROptions selects the certificate signing request (CSR) for the cluster CA.
+type CSROptions struct {
+	// Subject has OpenSSL's form, such as "/O=Example/CN=Cluster CA". It may be empty.
+	Subject string `json:"subject,omitempty"`
+	// Renew selects the current key and subject instead of those of the next CA generation.
+	Renew bool `json:"renew,omitempty"`
+}
+
+// PEMData is a request or response that carries a CSR or certificates.
+type PEMData struct {
+	PEM string `json:"pem"`
+}
+
+// APINamesChange lists extra DNS names and IP addresses to add to the API certificate or to remove from it.
+type APINamesChange struct {
+	Add    []string `json:"add,omitempty"`
+	Remove []string `json:"remove,omitempty"`
+}
+
+// CreateCSR returns a PEM CSR for the cluster CA.
+func (a *Admin) CreateCSR(ctx context.Context, o CSROptions) ([]byte, error) {
+	var csr PEMData
+	err := a.call(ctx, http.MethodPost, "/v1/certificates/csr", o, &csr)
+	return []byte(csr.PEM), err
+}
+
+// CancelCSR discards the key of a pending CSR, if there is one.
+func (a *Admin) CancelCSR(ctx context.Context) error {
+	return a.call(ctx, http.MethodDelete, "/v1/certificates/csr", nil, nil)
+}
+
+// ImportSiteCertificates installs the certificate that the site CA issued for a CSR, and its chain.
+func (a *Admin) ImportSiteCertificates(ctx context.Context, certsPEM []byte) error {
+	return a.call(ctx, http.MethodPost, "/v1/certificates/import", PEMData{PEM: string(certsPEM)}, nil)
+}
+
+// RotateToSelfSigned is like RotateAuthorities, but also succeeds under a site CA, whose PKI the cluster then leaves.
+func (a *Admin) RotateToSelfSigned(ctx context.Context) error {
+	return a.call(ctx, http.MethodPost, "/v1/certificates/rotate?selfSigned=true", nil, nil)
+}
+
+// ChangeAPINames changes the extra names of the API certificate on all peers.
+func (a *Admin) ChangeAPINames(ctx context.Context, change APINamesChange) error {
+	return a.call(ctx, http.MethodPost, "/v1/certificates/names", change, nil)
+}
