@@ -37,7 +37,7 @@ type Contents struct {
 // lowestFormat returns the oldest format that can hold c, so that earlier releases can read the document until the
 // cluster uses a feature that they lack.
 func (c Contents) lowestFormat() int {
-	if len(c.SecretKeys) > 0 {
+	if len(c.SecretKeys) > 0 || len(c.Authorities) > 0 && c.Authorities[0].UsesSitePKI() {
 		return 2
 	}
 	return 1
