@@ -20,6 +20,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
 	"github.com/tripod-cluster/tripod/pki"
@@ -146,6 +147,10 @@ func Join(ctx context.Context, o Options) error {
 		return fmt.Errorf("%s cannot be read, and %s may belong to a different cluster than this token: if it is the same cluster, join with --force, otherwise run `noded reset` first", j.paths.CA(), j.paths.ClientCert())
 	}
 	if resumed {
+		settings, err := FetchSecurity(ctx, node.CoreV1().RESTClient())
+		if err != nil && !errors.Is(err, ErrSecurityUnsupported) {
+			return fmt.Errorf("%w: run the same command again", err)
+		}
 		err = j.checkHost(ctx, j.paths.SavedCluster())
 	} else {
 		err = j.enroll(ctx)
@@ -443,6 +448,9 @@ func (j *joiner) enroll(ctx context.Context) error {
 		if err := j.paths.SaveNetworks(nets); err != nil {
 			return err
 		}
+	}
+	if err := security.Sync(j.Root, settings.Settings); err != nil {
+		return err
 	}
 	if err := j.paths.saveIdentity(identityOf(j.Host)); err != nil {
 		return err
