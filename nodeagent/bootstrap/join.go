@@ -147,10 +147,6 @@ func Join(ctx context.Context, o Options) error {
 		return fmt.Errorf("%s cannot be read, and %s may belong to a different cluster than this token: if it is the same cluster, join with --force, otherwise run `noded reset` first", j.paths.CA(), j.paths.ClientCert())
 	}
 	if resumed {
-		settings, err := FetchSecurity(ctx, node.CoreV1().RESTClient())
-		if err != nil && !errors.Is(err, ErrSecurityUnsupported) {
-			return fmt.Errorf("%w: run the same command again", err)
-		}
 		err = j.checkHost(ctx, j.paths.SavedCluster())
 	} else {
 		err = j.enroll(ctx)
@@ -398,6 +394,10 @@ func (j *joiner) enroll(ctx context.Context) error {
 	nets, err := AskNetworks(ctx, node.CoreV1().RESTClient())
 	told := err == nil
 	if !told && !errors.Is(err, ErrNetworksUnsupported) {
+		return fmt.Errorf("%w: run the same command again", err)
+	}
+	settings, err := FetchSecurity(ctx, node.CoreV1().RESTClient())
+	if err != nil && !errors.Is(err, ErrSecurityUnsupported) {
 		return fmt.Errorf("%w: run the same command again", err)
 	}
 	if err := j.checkHost(ctx, Cluster{Peers: known, Networks: nets}); err != nil {
