@@ -388,6 +388,9 @@ func begin(ctx context.Context, svc *service, c peer.Config, id peer.Identity, o
 	if err := waitReady(ctx, out, svc); err != nil {
 		return err
 	}
+	if err := refreshAdminKubeconfig(ctx, c, id, out); err != nil {
+		return err
+	}
 	fmt.Fprintf(out, "The new cluster, %016x, is running on this host.\n", cluster)
 	for _, m := range n.Expected {
 		fmt.Fprintf(out, "%s (%s) is expected to join once it is reachable.\n", m.Name, m.PeerAddr)
