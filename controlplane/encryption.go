@@ -52,14 +52,3 @@ func (p *Peer) encryptionStatus() *peer.EncryptionStatus {
 	}
 	return status
 }
-
-// encryptionPending returns what `controld harden` is waiting for, or "" once all Secrets are encrypted.
-func (p *Peer) encryptionPending() string {
-	switch status := p.api.SecretEncryption.Status(); {
-	case len(status.Keys) == 0:
-		return "the encryption key for Secrets"
-	case status.Counts.Unencrypted > 0:
-		return fmt.Sprintf("Secrets to be encrypted (%d left; see `controld encryption status`)", status.Counts.Unencrypted)
-	}
-	return ""
-}
