@@ -62,8 +62,7 @@ func (a Agent) Run(ctx context.Context) error {
 		if err := os.Rename(a.desiredStateFile(), taken); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
-		var desired DesiredState
-		err := readJSON(taken, &desired)
+		desired, err := readDesiredState(taken)
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
@@ -78,8 +77,13 @@ func (a Agent) Run(ctx context.Context) error {
 }
 
 func (a Agent) applyDesiredState(desired DesiredState, r *Report) error {
+	invalidApt := a.invalidInputError(desired.Apt.validate())
 	if r.Problem = ""; desired.Apt != nil {
-		if err := a.setUpApt(desired); err != nil {
+		err := invalidApt
+		if err == nil {
+			err = a.setUpApt(desired)
+		}
+		if err != nil {
 			r.Problem = "cannot configure apt for the supply: " + err.Error()
 			a.Log.Error("cannot configure apt for the supply", "err", err)
 		}
@@ -88,12 +92,16 @@ func (a Agent) applyDesiredState(desired DesiredState, r *Report) error {
 		a.removeDownloads()
 	}
 	if desired.Order != nil && desired.Order.ID != r.Order {
-		err := a.pinExecutable()
+		err := errors.Join(invalidApt, a.invalidInputError(desired.Order.validate()))
+		if err == nil {
+			err = a.pinExecutable()
+		}
 		if err == nil {
 			err = writeJSON(a.file("order.json"), acceptedTask{Task: *desired.Order, Boot: bootID(), Apt: desired.Apt}, 0o600)
 		}
 		if err != nil {
-			*r = Report{Order: desired.Order.ID, Failed: err.Error()}
+			a.Log.Error("cannot accept the package task", "err", err)
+			*r = Report{Order: desired.Order.ID, Problem: r.Problem, Failed: err.Error()}
 		}
 	}
 	return a.writeReport(r)
