@@ -269,6 +269,9 @@ func (b *Blob) Size() int64 { return b.size }
 // Close implements io.Closer.
 func (b *Blob) Close() error { return b.file.Close() }
 
+// ReadAt implements io.ReaderAt. It does not verify the digest.
+func (b *Blob) ReadAt(p []byte, offset int64) (int, error) { return b.file.ReadAt(p, offset) }
+
 // Seek implements io.Seeker.
 func (b *Blob) Seek(offset int64, whence int) (_ int64, err error) {
 	b.offset, err = b.file.Seek(offset, whence)

@@ -45,6 +45,7 @@ type Item struct {
 	// Suite is the release that a package is for, as ID-CODENAME, or AllSuites. Earlier versions did not set it: see
 	// EffectiveSuite.
 	Suite string `json:"suite,omitempty"`
+	Provenance
 }
 
 // applicationControlField is the control field that tripod-pack writes into every application package.
@@ -202,6 +203,9 @@ func (c *Catalog) planAdd(items []Item) (map[string]Item, error) {
 				}
 			}
 			i.Blobs = all
+			if i.Control == old.Control && !i.Signer.Scope.Includes(old.Signer.Scope) { // the earlier signature still covers the content
+				i.Provenance = old.Provenance
+			}
 		}
 		i.Serial = c.revision + 1
 		changes[i.key()] = i

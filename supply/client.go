@@ -130,6 +130,15 @@ func (c Client) Add(ctx context.Context, items []Item) error {
 	return c.call(ctx, http.MethodPost, "add", items, nil)
 }
 
+// AddVerified sends a request to AddVerifiedRoute.
+func (c Client) AddVerified(ctx context.Context, request io.Reader) error {
+	body, err := c.do(ctx, http.MethodPost, AddVerifiedRoute, request)
+	if err != nil {
+		return err
+	}
+	return body.Close()
+}
+
 // Remove calls Replicator.Remove on the peer.
 func (c Client) Remove(ctx context.Context, names []string) (gone []string, err error) {
 	err = c.call(ctx, http.MethodPost, "remove", names, &gone)

@@ -19,7 +19,10 @@ const Path = "/tripod/v1/supply/"
 // packages to all hosts, does not have it.
 const addToSuitesRoute = "add-to-suites"
 
-// Handler returns the HTTP handler of the API that Client calls.
+// AddVerifiedRoute adds items together with their signatures. Package intake defines its request and serves it.
+const AddVerifiedRoute = "add-verified"
+
+// Handler returns the HTTP handler of the API that Client calls. It verifies no signature: intake.Server adds that.
 func (k *Replicator) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+Path+"status", jsonHandler(func(ctx context.Context, _ struct{}) (any, error) { return k.Status(ctx) }))

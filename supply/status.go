@@ -30,6 +30,7 @@ type ItemStatus struct {
 	HoursLeft int `json:"hoursLeft,omitempty"`
 	// Suite is the release whose hosts are offered a package, or AllSuites. It is empty for an image.
 	Suite string `json:"suite,omitempty"`
+	Provenance
 }
 
 // BlobStoreStatus is the status of one peer's blob store. Used and Room are the used and available bytes.
@@ -43,6 +44,8 @@ type BlobStoreStatus struct {
 	Error string `json:"error,omitempty"`
 	// SupportsSuites is false for an earlier version, which deletes the files of packages for one release.
 	SupportsSuites bool `json:"supportsSuites,omitempty"`
+	// RecordsSigners is false for an earlier version, which lacks AddVerifiedRoute.
+	RecordsSigners bool `json:"recordsSigners,omitempty"`
 	// Release is PRETTY_NAME from the peer's os-release, if it is known.
 	Release string `json:"release,omitempty"`
 }
@@ -60,7 +63,7 @@ func (s BlobStoreStatus) Problem() error {
 
 // LocalStatus returns the status of this peer's blob store.
 func (k *Replicator) LocalStatus() BlobStoreStatus {
-	s := BlobStoreStatus{Name: k.Name, SupportsSuites: true}
+	s := BlobStoreStatus{Name: k.Name, SupportsSuites: true, RecordsSigners: true}
 	if k.Release != nil {
 		s.Release = k.Release()
 	}
@@ -128,7 +131,7 @@ func (k *Replicator) Status(ctx context.Context) (Status, error) {
 	idle, _, _, err := k.idleCounters()
 	for _, name := range slices.Sorted(maps.Keys(c.Items)) {
 		i := c.Items[name]
-		item := ItemStatus{Name: i.Name, Suite: i.EffectiveSuite(), Kind: "image", Size: i.Size(), NeededBy: needed[name], Kept: i.Kept}
+		item := ItemStatus{Name: i.Name, Suite: i.EffectiveSuite(), Kind: "image", Size: i.Size(), NeededBy: needed[name], Kept: i.Kept, Provenance: i.Provenance}
 		if i.IsPackage() {
 			item.Kind = "package"
 		}

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"text/tabwriter"
 
@@ -17,14 +18,11 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/osrelease"
+	"github.com/tripod-cluster/tripod/internal/signingkeys"
 	"github.com/tripod-cluster/tripod/supply"
 	"github.com/tripod-cluster/tripod/supply/intake"
 	"github.com/tripod-cluster/tripod/upkeep"
 )
-
-// trustedKeyringPaths holds the signing keys that `supply add` trusts: Tripod's release key, the site's own keys, and those that
-// this host's apt trusts.
-var trustedKeyringPaths = []string{"/usr/share/keyrings/tripod-archive-keyring.gpg", "/etc/controld/keyrings", "/etc/apt/trusted.gpg.d"}
 
 // supplyClient returns a client for the local peer's supply. It fails if controld is not running on this host.
 func supplyClient(ctx context.Context) (supply.Client, error) {
@@ -42,20 +40,10 @@ apt repository that the peers serve. Also show what uses each item, and the disk
 space of each peer.`,
 		Example: "  controld supply",
 		Args:    cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			client, err := supplyClient(c.Context())
-			if err != nil {
-				return err
-			}
-			s, err := client.Status(c.Context())
-			if err != nil {
-				return err
-			}
-			return printer(c, output, s, func(w io.Writer) error { return printSupply(w, s) })
-		},
+		RunE:    func(c *cobra.Command, _ []string) error { return listSupply(c, output) },
 	}
 	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
-	c.AddCommand(supplyAddCommand(), supplyInventoryCommand(), supplyKeepCommand(), &cobra.Command{
+	c.AddCommand(supplyAddCommand(), supplyInventoryCommand(), supplyKeepCommand(), supplyKeysCommand(), supplyListCommand(), &cobra.Command{
 		Use:   "remove NAME...",
 		Short: "Remove unused packages or images",
 		Long: `Remove images, or packages given as NAME or NAME_VERSION, from the supply. Items
@@ -77,6 +65,33 @@ one suite only, and '*/SUITE' removes all packages of a suite.`,
 		},
 	})
 	return c
+}
+
+func supplyListCommand() *cobra.Command {
+	var output string
+	c := &cobra.Command{
+		Use:   "list",
+		Short: "List the packages and images, and who signed them",
+		Long: "List the items of the supply with their users and signers, as `controld supply`\n" +
+			"does. The signer is unknown if an earlier release added the item.",
+		Example: "  controld supply list -o json",
+		Args:    cobra.NoArgs,
+		RunE:    func(c *cobra.Command, _ []string) error { return listSupply(c, output) },
+	}
+	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	return c
+}
+
+func listSupply(c *cobra.Command, output string) error {
+	client, err := supplyClient(c.Context())
+	if err != nil {
+		return err
+	}
+	s, err := client.Status(c.Context())
+	if err != nil {
+		return err
+	}
+	return printer(c, output, s, func(w io.Writer) error { return printSupply(w, s) })
 }
 
 func supplyKeepCommand() *cobra.Command {
@@ -114,7 +129,7 @@ func formatMebibytes(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)
 
 func printSupply(w io.Writer, s supply.Status) error {
 	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
-	fmt.Fprintln(t, "KIND\tNAME\tSIZE\tNEEDED BY")
+	fmt.Fprintln(t, "KIND\tNAME\tSIZE\tNEEDED BY\tSIGNED BY")
 	section := func(i supply.ItemStatus) string {
 		if i.Suite == supply.AllSuites {
 			return ""
@@ -130,7 +145,7 @@ func printSupply(w io.Writer, s supply.Status) error {
 		if i.HoursLeft > 0 {
 			i.NeededBy = fmt.Sprintf("nobody; deleted in %d h", i.HoursLeft)
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\n", i.Kind, i.Name, formatMebibytes(i.Size), i.NeededBy)
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", i.Kind, i.Name, formatMebibytes(i.Size), i.NeededBy, formatProvenance(i.Provenance))
 	}
 	fmt.Fprintln(t, "\nPEER\tHAS\tROOM\tLACKS")
 	for _, p := range s.Peers {
@@ -151,6 +166,9 @@ func supplyAddCommand() *cobra.Command {
 		Long: `Add a bundle, packed or unpacked, or a directory with packages and their signed
 apt indexes. Nothing is added unless every file matches its signature. The
 command returns when a quorum of the peers has stored everything.
+
+A hardened cluster accepts Tripod's packages and the base system's only from
+keys of the matching scope, even with --unsigned.
 
 Each host is offered only the packages for its own release. Tripod's packages
 and applications are for all releases.
@@ -201,7 +219,7 @@ func addBatchToSupply(ctx context.Context, out io.Writer, d intake.Batch, paths 
 	})
 	d.Supply = &client
 	defer d.Close()
-	d.Trust(trustedKeyringPaths...)
+	keys := d.TrustHostKeys(signingkeys.Store{})
 	if own, err := client.BlobStoreStatus(ctx); err == nil && own.Error == "" {
 		d.Limit = 2*(own.Used+own.Room) + 1<<30 // a compressed bundle may hold compressed archives, and both are expanded
 	}
@@ -212,8 +230,10 @@ func addBatchToSupply(ctx context.Context, out io.Writer, d intake.Batch, paths 
 			return fmt.Errorf("nothing was added: %w", err)
 		}
 	}
-	for _, s := range d.Signers {
-		fmt.Fprintf(out, "signed by %s\n", s)
+	for _, key := range keys {
+		if slices.ContainsFunc(d.Signers, func(s string) bool { return strings.HasSuffix(s, "("+key.Fingerprint+")") }) {
+			fmt.Fprintf(out, "signed by %s\n", key.Signer)
+		}
 	}
 	sizes, packages, all := map[digest.Digest]int64{}, 0, int64(0)
 	packagesBySuite := map[string]int{}
@@ -231,7 +251,7 @@ func addBatchToSupply(ctx context.Context, out io.Writer, d intake.Batch, paths 
 	if err := client.PushBlobs(ctx, sizes, func(sum digest.Digest) (supply.Content, error) { return io.NopCloser(d.Blobs[sum].Reader()), nil }); err != nil {
 		return fmt.Errorf("nothing was added: %w", err)
 	}
-	if err := client.Add(ctx, d.Items); err != nil {
+	if err := d.Submit(ctx, client); err != nil {
 		return err
 	}
 	for _, suite := range slices.Sorted(maps.Keys(packagesBySuite)) {

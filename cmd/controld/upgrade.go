@@ -273,11 +273,13 @@ assigned to this host. controld-upkeep.service runs this command automatically.`
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return upkeep.Agent{Place: upkeep.Place{Daemon: "controld"}, Log: journal.New(nil), Serves: func(ctx context.Context) error {
-				s, err := peer.NewAdmin(peer.AdminSocket).Status(ctx)
-				if err == nil && !s.Ready {
-					err = errors.New("it is waiting for " + s.Waiting)
-				}
-				return err
+				return upkeep.WithDaemonSocket(peer.AdminSocket, func(socket string) error {
+					s, err := peer.NewAdmin(socket).Status(ctx)
+					if err == nil && !s.Ready {
+						err = errors.New("it is waiting for " + s.Waiting)
+					}
+					return err
+				})
 			}}.Run(c.Context())
 		},
 	}

@@ -16,8 +16,8 @@ func keyCommand() *cobra.Command {
 		Use:   "key FILE",
 		Short: "Create a key pair for signing bundles",
 		Long: `Write a new secret key to FILE and its public key to FILE.gpg, and print the
-fingerprint. Neither file may exist. A peer trusts the public keys in
-/etc/controld/keyrings.`,
+fingerprint. Neither file may exist. To make a peer trust the key, run
+"controld supply keys add FILE.gpg" there.`,
 		Example: `  tripod-pack key site.key
 
   # Export the public key again

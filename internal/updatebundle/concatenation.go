@@ -37,3 +37,12 @@ func (c *concatenation) ReadAt(p []byte, offset int64) (total int, err error) {
 	}
 	return total, nil
 }
+
+// Concatenate returns a file that consists of the given parts, without copying them.
+func Concatenate(parts ...archive.File) archive.File {
+	var c concatenation
+	for _, part := range parts {
+		c.add(part)
+	}
+	return archive.File{ReaderAt: &c, Size: c.size}
+}

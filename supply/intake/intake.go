@@ -50,6 +50,10 @@ type Batch struct {
 
 	archive.Opened
 	signatureHints []error // problems that may explain why a file has no trusted signature
+
+	// Submit sends the trusted Release files, and the indexes and image archives that link them to Items.
+	releases    []releaseSignature
+	listedFiles []namedFile
 }
 
 // Trust adds the keys from the given key files and directories. Unreadable key files are reported only if Read finds an
@@ -115,7 +119,16 @@ func (d *Batch) read(ctx context.Context, name string) error {
 	case !d.Unsigned:
 		return errUnsigned
 	}
-	return d.addImages(t)
+	first := len(d.Items)
+	err = d.addImages(t)
+	markUnsigned(d.Items[first:])
+	return err
+}
+
+func markUnsigned(items []supply.Item) {
+	for i := range items {
+		items[i].Unsigned = true
+	}
 }
 
 var errUnsigned = errors.New("not covered by a trusted signature: add it as part of a bundle, or accept it with --unsigned")
@@ -150,6 +163,7 @@ func (d *Batch) addTree(ctx context.Context, t archive.Tree) error {
 	seen := map[digest.Digest]bool{}
 	for _, name := range slices.Sorted(maps.Keys(digests)) {
 		control, isSigned := trusted.controlByDigest[digests[name]]
+		first := len(d.Items)
 		switch {
 		case trusted.modified[name], !isSigned && trusted.canonicalNames[canonicalName(name)]:
 			err = errModified
@@ -162,6 +176,11 @@ func (d *Batch) addTree(ctx context.Context, t archive.Tree) error {
 			err = d.addPackage(ctx, name, t[name], supply.Item{Root: digests[name], Control: control}, trusted.suitesByDigest[digests[name]])
 		default:
 			err = d.addImageArchive(t[name])
+		}
+		if !isSigned {
+			markUnsigned(d.Items[first:])
+		} else if isArchive(name) {
+			d.listedFiles = append(d.listedFiles, namedFile{name, t[name]})
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", name, err))

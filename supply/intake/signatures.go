@@ -41,6 +41,12 @@ type indexSource struct {
 	trusted bool
 }
 
+func anyTrusted(sources []indexSource) bool {
+	return slices.ContainsFunc(sources, func(s indexSource) bool { return s.trusted })
+}
+
+var indexCompressions = []string{".gz", ".xz", ".lz4", ".zst", ".bz2"}
+
 // releaseContents collects what the Release files of a tree list.
 type releaseContents struct {
 	indexes map[digest.Digest][]indexSource
@@ -85,7 +91,7 @@ func (d *Batch) verifySignatures(ctx context.Context, t archive.Tree, digests ma
 			continue
 		}
 		index, sources, err := d.openIndex(ctx, name, t[name], listed.indexes)
-		trusted := slices.ContainsFunc(sources, func(s indexSource) bool { return s.trusted })
+		trusted := anyTrusted(sources)
 		bundleDir, required := listed.required[name]
 		if err == nil && !trusted && required {
 			err = errModified
@@ -135,7 +141,7 @@ func (d *Batch) verifySignatures(ctx context.Context, t archive.Tree, digests ma
 func (d *Batch) readRelease(t archive.Tree, name string, listed releaseContents, w signedFiles) error {
 	release, trusted, err := d.verifyRelease(t, name)
 	if errors.Is(err, apt.ErrUnknownKey) {
-		d.signatureHints = append(d.signatureHints, fmt.Errorf("%s: %w: if you trust the publisher, put their key into /etc/controld/keyrings", name, err))
+		d.signatureHints = append(d.signatureHints, fmt.Errorf("%s: %w: if you trust the publisher, put their key into /etc/controld/keyrings with `controld supply keys add`", name, err))
 	} else if err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
@@ -194,19 +200,17 @@ func (d *Batch) verifyRelease(t archive.Tree, name string) (text apt.Paragraph, 
 	if err != nil {
 		return "", false, err
 	}
-	var signer string
+	release := releaseSignature{Text: b}
 	if isDetached {
-		var signature []byte
-		if signature, err = detached.ReadAll(maxReleaseSize); err == nil {
-			text = apt.Paragraph(b)
-			signer, err = d.Keys.Check(b, signature)
+		if release.Detached, err = detached.ReadAll(maxReleaseSize); err != nil {
+			return "", false, err
 		}
-	} else {
-		text, signer, err = d.Keys.Open(b)
 	}
+	text, signer, err := release.verify(d.Keys)
 	if err != nil {
 		return text, false, err
 	}
+	d.releases = append(d.releases, release)
 	if !slices.Contains(d.Signers, signer) {
 		d.Signers = append(d.Signers, signer)
 	}
@@ -220,20 +224,26 @@ func (d *Batch) openIndex(ctx context.Context, name string, f archive.File, list
 	if err != nil {
 		return nil, nil, err
 	}
-	sources := listed[sum]
-	if ext := path.Ext(name); slices.Contains([]string{".gz", ".xz", ".lz4", ".zst", ".bz2"}, ext) && (sources != nil || ext == ".lz4" || ext == ".gz") {
+	sources, signedForm := listed[sum], namedFile{name, f}
+	if ext := path.Ext(name); slices.Contains(indexCompressions, ext) && (sources != nil || ext == ".lz4" || ext == ".gz") {
 		// apt recompresses the lists that it downloads, so only the decompressed content still matches a signed digest.
 		if f, err = d.decompress(ctx, f, ext); err == nil {
 			sum, err = f.Digest()
 		}
 		if err == nil {
 			sources = slices.Concat(sources, listed[sum])
+			if anyTrusted(listed[sum]) {
+				signedForm = namedFile{strings.TrimSuffix(name, ext), f}
+			}
 		} else if sources != nil {
 			return nil, nil, err
 		}
 	}
 	if len(sources) == 0 {
 		return nil, nil, nil
+	}
+	if anyTrusted(sources) {
+		d.listedFiles = append(d.listedFiles, signedForm)
 	}
 	return f.Reader(), sources, nil
 }

@@ -111,7 +111,7 @@ func (s *Server) putManifest(q request) error {
 	if len(b) > oci.LargestManifest {
 		return apiErrorf(http.StatusRequestEntityTooLarge, "MANIFEST_INVALID", "the manifest exceeds the limit of %d MiB", oci.LargestManifest>>20)
 	}
-	i := supply.Item{Name: q.imageReference(), Root: digest.FromBytes(b)}
+	i := supply.Item{Name: q.imageReference(), Root: digest.FromBytes(b), Provenance: supply.Provenance{Unsigned: true}}
 	if _, err := oci.Name(i.Name); err != nil {
 		return apiErrorf(http.StatusBadRequest, "NAME_INVALID", "%w", err)
 	}

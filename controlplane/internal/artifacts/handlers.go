@@ -33,7 +33,7 @@ func (s *Server) RegisterAPI(ctx context.Context, c *apiserver.Config) {
 	}
 	for path, h := range map[string]http.Handler{
 		registry.Path:       &registry.Server{Keeper: s.Supply, Port: s.APIPort, Relay: s.relayURL, User: peerhttp.UserName, Log: s.Log},
-		supply.Path:         s.Supply.Handler(),
+		supply.Path:         restrictToReplication(s.hardened, apiserver.IsPeer, s.supplyHandler()),
 		upkeep.Path:         http.HandlerFunc(s.desired.serveUpgradeAgent),
 		apiserver.PathSetup: http.HandlerFunc(s.apt.serveSetupScript),
 	} {
@@ -91,7 +91,7 @@ func (s *Server) relayURL(r *http.Request) string {
 
 // RegisterAdmin registers the admin routes of `controld upgrade` and `controld supply`.
 func (s *Server) RegisterAdmin(mux *http.ServeMux) {
-	mux.Handle(supply.Path, s.Supply.Handler())
+	mux.Handle(supply.Path, s.supplyHandler())
 	mux.HandleFunc("GET /v1/upgrade", func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
 		defer cancel()

@@ -28,7 +28,7 @@ func (s *Server) artifactsInUse(ctx context.Context) (supply.Needs, error) {
 	if err != nil {
 		return nil, err
 	}
-	needs, err := artifactsUsedByWorkloads(ctx, kube, pods)
+	needs, err := artifactsUsedByWorkloads(ctx, kube, pods, s.ApplicationRecords)
 	if err != nil {
 		return nil, err
 	}
@@ -36,9 +36,9 @@ func (s *Server) artifactsInUse(ctx context.Context) (supply.Needs, error) {
 }
 
 // artifactsUsedByWorkloads returns what applications, pods and pod templates need. It fails unless it has read all of them.
-func artifactsUsedByWorkloads(ctx context.Context, kube kubernetes.Interface, pods []*v1.Pod) (supply.Needs, error) {
+func artifactsUsedByWorkloads(ctx context.Context, kube kubernetes.Interface, pods []*v1.Pod, listApplications func(context.Context) (map[string]*applications.Record, error)) (supply.Needs, error) {
 	needs := supply.Needs{}
-	apps, err := applications.List(ctx, kube.CoreV1())
+	apps, err := listApplications(ctx)
 	for name, r := range apps {
 		text, err := r.Manifests()
 		if err != nil {

@@ -3,6 +3,7 @@ package artifacts
 import (
 	"bytes"
 	"compress/gzip"
+	"context"
 	"errors"
 	"testing"
 
@@ -16,6 +17,12 @@ import (
 	"github.com/tripod-cluster/tripod/applications"
 )
 
+func applicationsIn(kube *fake.Clientset) func(context.Context) (map[string]*applications.Record, error) {
+	return func(ctx context.Context) (map[string]*applications.Record, error) {
+		return applications.List(ctx, kube.CoreV1())
+	}
+}
+
 func TestArtifactsInUse_IncludesIdleWorkloads(t *testing.T) {
 	meta := metav1.ObjectMeta{Namespace: "ns", Name: "x"}
 	template := func(image string, env ...v1.EnvVar) v1.PodTemplateSpec {
@@ -28,7 +35,7 @@ func TestArtifactsInUse_IncludesIdleWorkloads(t *testing.T) {
 		&batchv1.CronJob{ObjectMeta: meta, Spec: batchv1.CronJobSpec{JobTemplate: batchv1.JobTemplateSpec{Spec: batchv1.JobSpec{Template: template("yearly:1")}}}},
 		&v1.PodTemplate{ObjectMeta: meta, Template: template("pod-template:1")},
 	)
-	needs, err := artifactsUsedByWorkloads(t.Context(), kube, nil)
+	needs, err := artifactsUsedByWorkloads(t.Context(), kube, nil, applicationsIn(kube))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +55,7 @@ func TestArtifactsInUse_IncludesApplicationPackage(t *testing.T) {
 	}
 	record := &v1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: metav1.NamespaceSystem, Name: "application-shop"}, Type: "tripod.dev/application",
 		Data: map[string][]byte{"record": []byte(`{"stamp":"a"}`), "manifests": manifests.Bytes()}}
-	needs, err := artifactsUsedByWorkloads(t.Context(), fake.NewClientset(record), nil)
+	needs, err := artifactsUsedByWorkloads(t.Context(), fake.NewClientset(), nil, applicationsIn(fake.NewClientset(record)))
 	if got, want := needs["shop_1.0"], "application shop"; got != want || err != nil {
 		t.Errorf("got %v and %v, want shop_1.0 to be needed by %s", needs, err, want)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/upgrade"
 	"github.com/tripod-cluster/tripod/internal/records"
+	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/supply"
@@ -44,7 +45,11 @@ type Config struct {
 	Snapshot func() (string, error)
 	// Applications returns the status of all applications, for warnings.
 	Applications func(context.Context) ([]applications.Status, error)
-	Log          *slog.Logger
+	// ApplicationRecords returns the applications' records, which name the images and packages that they need.
+	ApplicationRecords func(context.Context) (map[string]*applications.Record, error)
+	// Security returns the settings that this peer runs with.
+	Security func() security.Settings
+	Log      *slog.Logger
 }
 
 // Server owns this peer's copy of the supply and its upgrade coordinator.

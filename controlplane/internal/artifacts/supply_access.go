@@ -1,0 +1,30 @@
+package artifacts
+
+import (
+	"net/http"
+	"strings"
+
+	"github.com/tripod-cluster/tripod/supply"
+	"github.com/tripod-cluster/tripod/supply/intake"
+)
+
+func (s *Server) hardened() bool { return s.Security().Hardened() }
+
+// supplyHandler returns the whole API of the supply.
+func (s *Server) supplyHandler() http.Handler {
+	return intake.Server{Supply: s.Supply, Hardened: s.hardened}.Handler()
+}
+
+// restrictToReplication guards the supply's API on the network. In a hardened cluster it serves only peers, which may
+// read and copy blobs but not change the catalog.
+func restrictToReplication(hardened func() bool, isPeer func(*http.Request) bool, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		route := r.Method + " " + strings.TrimPrefix(r.URL.Path, supply.Path)
+		isReplication := r.Method == http.MethodGet || route == "POST offer" || strings.HasPrefix(route, "PUT blobs/")
+		if hardened() && (!isReplication || !isPeer(r)) {
+			http.Error(w, "this port serves the supply's API only for replication between peers: run `controld supply` as root on a peer", http.StatusForbidden)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}

@@ -1,0 +1,111 @@
+package intake
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+
+	"github.com/tripod-cluster/tripod/internal/signingkeys"
+	"github.com/tripod-cluster/tripod/supply"
+)
+
+const (
+	maxSubmissionSize = 256 << 20 // of the JSON part
+	maxErrorsListed   = 5
+)
+
+// Server is the daemon's side of `controld supply add`. It verifies signatures with the host's keys and records each
+// item's signer. In a hardened cluster it also refuses packages that their signer may not supply.
+type Server struct {
+	Supply   *supply.Replicator
+	Hardened func() bool
+	Root     string // file system root; empty except in tests
+}
+
+// Handler returns the supply's API, with every route that adds items replaced by one that verifies them.
+func (s Server) Handler() http.Handler {
+	mux := http.NewServeMux()
+	mux.Handle(supply.Path, s.Supply.Handler())
+	for _, route := range []string{"add", "add-to-suites", supply.AddVerifiedRoute} {
+		mux.HandleFunc("POST "+supply.Path+route, s.serveAdd)
+	}
+	return mux
+}
+
+func (s Server) serveAdd(w http.ResponseWriter, r *http.Request) {
+	var request submission
+	var target any = &request
+	if r.URL.Path != supply.Path+supply.AddVerifiedRoute { // the older routes carry no signatures
+		target = &request.Items
+	}
+	decoder := json.NewDecoder(io.LimitReader(r.Body, maxSubmissionSize))
+	if err := decoder.Decode(target); err != nil && !errors.Is(err, io.EOF) {
+		http.Error(w, "read the request: "+err.Error(), http.StatusBadRequest)
+		return
+	}
+	err := s.recordSigners(r.Context(), request, io.MultiReader(decoder.Buffered(), r.Body))
+	_, _ = io.Copy(io.Discard, r.Body) // a client that is still sending would not see the response
+	if s.Hardened() {
+		if err == nil {
+			err = s.checkReservedNames(r.Context(), request.Items)
+		}
+		if err != nil {
+			http.Error(w, "nothing was added: "+err.Error(), http.StatusForbidden)
+			return
+		}
+	} else if err != nil {
+		s.Supply.Log.Warn("adding items whose signer is unknown, because the cluster is not hardened", "err", err)
+	}
+	if err := s.Supply.Add(r.Context(), request.Items...); err != nil {
+		http.Error(w, err.Error(), supply.Code(err))
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	_, _ = io.WriteString(w, "null\n") // fails only if the client has disconnected
+}
+
+// recordSigners overwrites the signer of every item. It fails if an item is neither signed nor marked as unsigned.
+func (s Server) recordSigners(ctx context.Context, request submission, inline io.Reader) error {
+	keys, keysErr := signingkeys.Store{Root: s.Root}.List()
+	err := newSignatureVerifier(s.Supply.Shelf, keys, request).verify(ctx, request.Files, inline)
+	if err != nil {
+		return err
+	}
+	for _, i := range request.Items {
+		if !i.Unsigned && i.Signer == (supply.Signer{}) {
+			return errors.Join(fmt.Errorf("%s is not signed by a key that the controld service trusts and can read: add the key with `controld supply keys add`", i.Name), keysErr)
+		}
+	}
+	return nil
+}
+
+// checkReservedNames returns an error if a package is outside the scope of its signer.
+func (s Server) checkReservedNames(ctx context.Context, items []supply.Item) error {
+	catalog, err := s.Supply.Fresh(ctx)
+	if err != nil {
+		return err
+	}
+	installed, err := readInstalledPackages(s.Root)
+	if err != nil {
+		return fmt.Errorf("read this host's list of packages: %w", err)
+	}
+	reserved := findReservedNames(installed, catalog, items)
+	var errs []error
+	for _, i := range items {
+		if !i.IsPackage() || i.Signer.Scope == supply.TripodScope || catalog.HasPackage(i) || len(errs) == maxErrorsListed {
+			continue
+		}
+		// apt relies on the fields in the index, and dpkg on those in the package.
+		own, err := readPackageControl(ctx, s.Supply.Shelf, i.Root)
+		if err == nil {
+			err = reserved.check(i.Signer, i.Control, own)
+		}
+		if err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", i.Name, err))
+		}
+	}
+	return errors.Join(errs...)
+}
