@@ -50,7 +50,7 @@ func (p *Peer) createComponents(profiles *profile.Config, reg prometheus.Registe
 		Security: p.security.Active,
 		Dir: filepath.Join(p.cfg.StateDir, "supply"), Limit: p.cfg.SupplyLimit.Bytes(), Keep: time.Duration(p.cfg.SupplyKeep),
 		Identity: p.id, APIPort: p.cfg.APIPort, PKI: p.pkiDir(), Raft: p.node, Records: kv, API: p.api, Readiness: p.readiness,
-		PeerClient: peerClient, Snapshot: p.snapshotForUpgrade, Applications: p.apps.Status, Log: p.log,
+		PeerClient: peerClient, Snapshot: p.snapshotForUpgrade, Applications: p.apps.Status, ApplicationRecords: p.apps.List, Log: p.log,
 	})
 	reg.MustRegister(p.artifacts.Metrics()...)
 	p.certs = certs.NewManager(certs.Config{
