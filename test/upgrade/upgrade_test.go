@@ -28,7 +28,7 @@ func eventually(t *testing.T, what string, holds func() error) {
 
 // TestUpgrade_UnderWrites upgrades a cluster of released packages, installed by test/upgrade/cluster, with apt, one
 // host at a time and under write load. No acknowledged write is lost, writes stall about as long as for a peer restart,
-// pods keep running, and the cluster works afterwards.
+// pods keep running, and the cluster works afterwards. The cluster is then hardened with no failed request.
 func TestUpgrade_UnderWrites(t *testing.T) {
 	testCluster, err := cluster.FromEnv()
 	if err != nil {
@@ -152,6 +152,21 @@ func TestUpgrade_UnderWrites(t *testing.T) {
 			}
 			return nil
 		})
+	}
+
+	eventually(t, "the pods of the previous revision are gone", func() error {
+		if pods = runningContainers(t, ctx, k); len(pods) != 3 {
+			return fmt.Errorf("got %d containers, want 3", len(pods))
+		}
+		return nil
+	})
+	checkHardening(t, testCluster)
+	awaitHealthy("after hardening")
+	if now := runningContainers(t, ctx, k); !slices.Equal(pods, now) {
+		t.Errorf("containers after hardening %v, before %v", now, pods)
+	}
+	if site != nil {
+		site.checkWorking("after hardening", 2)
 	}
 }
 

@@ -56,11 +56,9 @@ func (d *writeDrain) isWriteToVIP(r *http.Request) bool {
 	return ok && local.IP.Equal(d.vip) && r.Header.Get("Upgrade") == ""
 }
 
-// drain defers all further writes, and waits for the running ones.
+// drain defers all further writes, and waits for the running ones. It also waits without a virtual IP, so that the
+// response to `controld harden` is sent before the admin socket closes.
 func (d *writeDrain) drain(ctx context.Context) {
-	if d.vip == nil {
-		return
-	}
 	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
 	d.draining.Store(true)

@@ -1,0 +1,46 @@
+package main
+
+import (
+	"context"
+	"io"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/security"
+)
+
+func TestStatus_LegacyClusterNamesHardenWithoutWarning(t *testing.T) {
+	st := peer.Status{Ready: true, Leader: "a"}
+	before := len(worries(st))
+	st.Security = &peer.SecurityStatus{}
+	var out strings.Builder
+	if err := printStatus(&out, st); err != nil || !strings.Contains(out.String(), "controld harden") || len(worries(st)) != before {
+		t.Errorf("got %q, %v and the warnings %v; want the command and no new warning", out.String(), err, worries(st))
+	}
+}
+
+func TestAwaitSecurityRollout_OutlastsRestartAndNamesPendingHost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		want, start := security.Settings{Profile: security.Standard}, time.Now()
+		status := func(context.Context) (peer.SecurityStatus, error) {
+			switch elapsed := time.Since(start); {
+			case elapsed < 5*time.Second:
+				return peer.SecurityStatus{}, peer.ErrNotRunning
+			case elapsed < time.Minute:
+				return peer.SecurityStatus{Settings: want, Pending: []string{"node slow"}}, nil
+			}
+			return peer.SecurityStatus{Settings: want}, nil
+		}
+		short, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		if _, err := awaitSecurityRollout(short, status, want, io.Discard); err == nil || !strings.Contains(err.Error(), "node slow") {
+			t.Errorf("got %v, want a timeout that names the node", err)
+		}
+		if _, err := awaitSecurityRollout(t.Context(), status, want, io.Discard); err != nil {
+			t.Errorf("got %v, want success", err)
+		}
+	})
+}

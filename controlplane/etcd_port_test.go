@@ -1,0 +1,32 @@
+package controlplane
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/store"
+)
+
+func TestServeEtcd_DisabledPortIsNotOpened(t *testing.T) {
+	occupied, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer occupied.Close()
+	p := &Peer{cfg: peer.Default(), log: slog.New(slog.DiscardHandler), store: store.New(store.Options{})}
+	p.cfg.EtcdListenAddress, p.cfg.EtcdPort = "none", occupied.Addr().(*net.TCPAddr).Port
+	var started []string
+	stop, err := p.serveEtcd(filepath.Join(t.TempDir(), "etcd.sock"), nil, func(name string, _ func(context.Context) error) { started = append(started, name) })
+	if err != nil {
+		t.Fatal(err)
+	}
+	stop()
+	if want := []string{"etcd socket"}; !slices.Equal(started, want) {
+		t.Errorf("got the servers %q, want %q", started, want)
+	}
+}
