@@ -29,6 +29,7 @@ import (
 type cluster struct {
 	server   *apiserver.Server
 	store    *store.Store
+	proposer store.Proposer
 	dir      pki.Dir
 	address  string // host:port
 	auditLog string
@@ -111,6 +112,7 @@ func newCluster(temp string) (*cluster, error) {
 	evictionWait := 77 * time.Second
 	c.store = store.New(store.Options{})
 	proposer := store.NewLocal(c.store)
+	c.proposer = proposer
 	leaser := localleaser.New(c.store, proposer)
 
 	socket := filepath.Join(temp, "etcd.sock")
@@ -153,7 +155,7 @@ func newCluster(temp string) (*cluster, error) {
 				return
 			}
 			_ = json.NewEncoder(w).Encode(t)
-		}), apiserver.PathPolicies: http.HandlerFunc(streamingHandler)},
+		}), apiserver.PathPolicies: http.HandlerFunc(streamingHandler), peerOnlyPath: http.HandlerFunc(peerOnlyHandler)},
 		Streams: []string{apiserver.PathPolicies},
 
 		PreinstalledCRDs: preinstalledCRDs,

@@ -28,7 +28,7 @@ func Roles() []Role {
 		network    = "network.tripod.dev"
 	)
 	type rules = []rbacv1.PolicyRule
-	events := rule("create update patch", core, "events")
+	events := rule("create patch", core, "events")
 	// RBAC cannot restrict the verb create to a name.
 	createCRDs := rule("create", extensions, "customresourcedefinitions")
 	createConfigMaps := rule("create", core, "configmaps")
