@@ -59,7 +59,7 @@ const (
 )
 
 func (d Datatype) size() uint32 {
-	if d == TypeIPv6 {
+	if d == TypeIPv6 || d == TypeInterface {
 		return 16
 	}
 	return 4
@@ -371,6 +371,10 @@ func (t *Table) newSet(tx *transaction, name string, s *Set) {
 		b.u32(unix.NFTA_SET_FLAGS, flags)
 		b.u32(unix.NFTA_SET_KEY_TYPE, typ)
 		b.u32(unix.NFTA_SET_KEY_LEN, size)
+		if typ == uint32(TypeInterface) { // nft prints the names only if the user data gives their byte order.
+			const keyByteOrder, hostEndian = 0, 1
+			b.attr(unix.NFTA_SET_USERDATA, nativeEndian.AppendUint32([]byte{keyByteOrder, 4}, hostEndian))
+		}
 		b.u32(unix.NFTA_SET_ID, uint32(len(tx.opDescriptions)+1))
 	})
 }
