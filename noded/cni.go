@@ -4,11 +4,16 @@ import (
 	"context"
 	"net/netip"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/tripod-cluster/tripod/announce/services"
+	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/nodeagent/network"
 )
 
 // withNetworkCallbacks sets the pod network's callbacks into the node agent and the policy enforcer, which are created after
-// the network.
+// the network. It also passes on the security settings.
 func (d *daemon) withNetworkCallbacks(c network.Config) network.Config {
 	c.RuntimeInfo = func(ctx context.Context) (map[string]string, error) {
 		status, err := d.agent.Pods().Runtime().Status(ctx, true)
@@ -16,5 +21,24 @@ func (d *daemon) withNetworkCallbacks(c network.Config) network.Config {
 	}
 	c.OnOutdatedSandboxes = func() { d.agent.RecheckSandboxes() }
 	c.OnTunnelSources = func(byNode map[netip.Addr]netip.Addr) { d.policy.enforcer.SetTunnelSources(byNode) }
+	c.CheckSources, c.Encrypt = d.security.Hardened(), d.security.PodEncryption == security.WireGuard
+	c.PatchNode = func(ctx context.Context, patch []byte) error {
+		_, err := d.kube.CoreV1().Nodes().Patch(ctx, d.nodeName, types.MergePatchType, patch, metav1.PatchOptions{})
+		return err
+	}
 	return c
+}
+
+// trimNodeAnnotations returns the annotations of a Node that the pod network and the LoadBalancer announcers read.
+func trimNodeAnnotations(all map[string]string) map[string]string {
+	kept := services.TrimAnnotations(all)
+	for _, name := range []string{security.WireGuardKeyAnnotation, security.WireGuardStateAnnotation} {
+		if value, ok := all[name]; ok {
+			if kept == nil {
+				kept = map[string]string{}
+			}
+			kept[name] = value
+		}
+	}
+	return kept
 }

@@ -48,10 +48,14 @@ func (d *daemon) explainConnection(from, to string) (c Connection, err error) {
 		return c, errors.New(st.Note)
 	}
 	var tunnelled []string
+	kind := "VXLAN"
+	if d.security.PodEncryption != "" {
+		kind = "WireGuard"
+	}
 	for i, from := range sources {
 		if tunnel, ok := d.policy.enforcer.TunnelSource(from); ok && d.startupCIDRs.Pods.Contains(targets[0]) {
 			sources[i] = tunnel
-			tunnelled = append(tunnelled, fmt.Sprintf("the node at %s reaches this node's pods over VXLAN, from its tunnel address %s", from, tunnel))
+			tunnelled = append(tunnelled, fmt.Sprintf("the node at %s reaches this node's pods over %s, from its tunnel address %s", from, kind, tunnel))
 		}
 	}
 	c, err = evaluateConnection(conn, sources, targets, isLocalAddress, d.policy.enforcer.Decide)

@@ -276,7 +276,7 @@ func (d *daemon) initComponents() error {
 		CgroupDriver: cfg.CgroupDriver, SandboxImage: cfg.SandboxImage, Capacity: capacity, SystemReserved: reserved, NodeLabels: cfg.Labels, NodeTaints: taints,
 		ClusterDomain: cfg.ClusterDomain, ClusterDNS: resolvers, DaemonPort: int32(cfg.Port), MaxPods: cfg.MaxPods, Sysctls: cfg.AllowedUnsafeSysctls,
 		HeartbeatClient: d.dedicatedClients.heartbeat, LeaseRenewed: d.onLeaseRenewed,
-		Volumes: kinds, VolumesInUse: inUse, KubeletPods: KubeletPods, Parts: []parts.Part{d.devices, d.draClaims, d.policy, shaper}, Network: d.podNetwork, Now: d.clock.Now, Logger: d.log, Registerer: reg,
+		Volumes: kinds, VolumesInUse: inUse, KubeletPods: KubeletPods, Parts: []parts.Part{d.devices, d.draClaims, podFilterGate{d.podNetwork}, d.policy, shaper}, Network: d.podNetwork, Now: d.clock.Now, Logger: d.log, Registerer: reg,
 	}))
 	if err != nil {
 		return err
@@ -359,7 +359,7 @@ func trimUnusedNodeFields(o any) (any, error) {
 	}
 	n.ManagedFields = nil
 	report, reported := n.Annotations[security.NodeAnnotation]
-	n.Annotations = services.TrimAnnotations(n.Annotations)
+	n.Annotations = trimNodeAnnotations(n.Annotations)
 	if reported {
 		metav1.SetMetaDataAnnotation(&n.ObjectMeta, security.NodeAnnotation, report)
 	}

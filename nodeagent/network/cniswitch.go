@@ -311,11 +311,16 @@ func (n *Network) cniFingerprint(ctx context.Context) string {
 
 // podNames lists the pods of some sandboxes for a message.
 func podNames(list []sandbox) string {
-	const maxNames = 5
 	var names []string
 	for _, s := range list {
 		names = append(names, s.cniArg("K8S_POD_NAMESPACE")+"/"+s.cniArg("K8S_POD_NAME"))
 	}
+	return abbreviateNames(names)
+}
+
+// abbreviateNames sorts names in place and lists the first few.
+func abbreviateNames(names []string) string {
+	const maxNames = 5
 	slices.Sort(names)
 	if names = slices.Compact(names); len(names) > maxNames {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNames], ", "), len(names)-maxNames)

@@ -35,6 +35,13 @@ type Config struct {
 	ServiceCIDRs []netip.Prefix // required
 	DNS          netip.Addr     // where this node serves cluster DNS; invalid if it does not
 
+	// CheckSources binds each pod to its own IP and MAC addresses, and accepts VXLAN only from nodes.
+	CheckSources bool
+	// Encrypt sends traffic for the pods of other nodes only through WireGuard, on the UDP port after VXLANPort.
+	Encrypt bool
+	// PatchNode applies a JSON merge patch to this node's Node. Encrypt requires it.
+	PatchNode func(ctx context.Context, patch []byte) error
+
 	APIPort int // API server port, which pods may reach on this host; 0 if unknown
 
 	CNIConfDir string   // default /etc/cni/net.d
@@ -92,6 +99,9 @@ func (c Config) withDefaults() Config {
 func (c Config) validate() error {
 	if c.NodeName == "" || c.Nodes == nil || len(c.NodeIPs) == 0 || len(c.ClusterCIDRs) == 0 || len(c.ServiceCIDRs) == 0 {
 		return errors.New("NodeName, Nodes, NodeIPs, ClusterCIDRs and ServiceCIDRs are required")
+	}
+	if c.Encrypt && c.PatchNode == nil {
+		return errors.New("PatchNode is required with Encrypt")
 	}
 	var ips []netip.Prefix
 	for _, a := range c.NodeIPs {

@@ -19,6 +19,11 @@
 //   - the nf_tables tables tripod_net, which give pod traffic that leaves the
 //     cluster the node's address and drop pods' router advertisements, and the iptables
 //     chain TRIPOD-FORWARD, which accepts pod traffic likewise in FORWARD;
+//   - with Config.CheckSources, the tables tripod_source, which binds each bridge port
+//     to its pod's addresses, and tripod_vxlan, which restricts VXLAN to nodes;
+//   - with Config.Encrypt, the WireGuard device tripod.wg, which replaces the direct
+//     routes and VXLAN, and the tables tripod_encryption, which drop clear text;
+//   - the WireGuard annotations of its Node;
 //   - links to CNI plugins in the directory that the runtime searches (plugins.go);
 //   - forwarding, bridge-nf-call-* and the settings of connection tracking.
 //

@@ -58,6 +58,9 @@ func misroutedPodCIDRHints(p plan) []string {
 	var out []string
 	for _, r := range p.routes {
 		link, pod := links.of(r.link), gateway(r.dst)
+		if r.link == wireGuardName && link < 0 {
+			continue // The missing device is reported with its cause.
+		}
 		got, err := netlink.RouteGet(pod.AsSlice())
 		if err == nil && len(got) > 0 && got[0].LinkIndex == link && got[0].Gw.Equal(r.via.AsSlice()) {
 			continue

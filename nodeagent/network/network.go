@@ -56,6 +56,10 @@ type Network struct {
 
 	change cniSwitch
 
+	podFilter   *podFilter
+	vxlanFilter []*filterTable
+	encryption  encryptionState
+
 	mu    sync.Mutex
 	ready error
 	bad   time.Time       // since when turns fail; zero: the last one did not
@@ -82,6 +86,7 @@ func New(cfg Config) (*Network, error) {
 	}
 	n.plugins.configured = cfg.CNIBinDirs
 	n.firewalls = newFirewalls(n.cfg.ClusterCIDRs)
+	n.podFilter, n.vxlanFilter = newPodFilter(), ipFilterTables(vxlanTable)
 	if n.configured() {
 		n.ready = nil // a restart must not make the node NotReady for a moment
 	}
@@ -132,7 +137,7 @@ func (n *Network) Run(ctx context.Context) error {
 		DeleteFunc: func(any) { n.Kick() },
 		UpdateFunc: func(old, new any) {
 			a, b := toNode(old.(*v1.Node)), toNode(new.(*v1.Node))
-			if !slices.Equal(a.ips, b.ips) || !slices.Equal(a.blocks, b.blocks) {
+			if !slices.Equal(a.ips, b.ips) || !slices.Equal(a.blocks, b.blocks) || a.publicKey != b.publicKey || a.requiresEncryption != b.requiresEncryption {
 				n.Kick()
 			}
 		},
@@ -144,6 +149,7 @@ func (n *Network) Run(ctx context.Context) error {
 	for _, f := range n.firewalls {
 		defer f.close()
 	}
+	defer n.closeFilters()
 	// The service route and forwarding need no API: Services that noded knew
 	// before a restart go on while the API is away.
 	n.Kick()
@@ -169,7 +175,8 @@ func (n *Network) Run(ctx context.Context) error {
 			}
 			was := cni
 			cni = n.cniFingerprint(ctx)
-			if cni != was || time.Since(n.configuredAt) < sandboxSetup || slices.ContainsFunc(n.firewalls, (*firewall).lost) {
+			if cni != was || time.Since(n.configuredAt) < sandboxSetup || slices.ContainsFunc(n.firewalls, (*firewall).lost) ||
+				n.podFilter.lost() || slices.ContainsFunc(n.vxlanFilter, (*filterTable).lost) || n.encryption.publishFailed {
 				n.Kick()
 			}
 			continue

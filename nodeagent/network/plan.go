@@ -8,6 +8,8 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+
+	"github.com/tripod-cluster/tripod/nodeagent/internal/wireguard"
 )
 
 var (
@@ -26,6 +28,9 @@ type node struct {
 	name   string
 	ips    []netip.Addr
 	blocks []netip.Prefix // its pods' addresses
+
+	requiresEncryption bool
+	publicKey          wireguard.PublicKey
 }
 
 // tunnelEnd is the address at which a node takes VXLAN. Every node comes to the same one for it, also when the cluster
@@ -79,6 +84,9 @@ type plan struct {
 	// tunnelSources maps the address of a node behind the tunnel to the address from which it sends through it.
 	tunnelSources map[netip.Addr]netip.Addr
 	problems      []error // with nodes that were left out
+
+	nodeIPs    []netip.Addr // of all nodes, including this one
+	encryption encryptionPlan
 }
 
 // VXLANMode says when the tunnel is used.
@@ -99,6 +107,10 @@ func makePlan(self node, ups uplinks, others []node, mode VXLANMode, mtu int) (p
 	p := plan{blocks: self.blocks, underlay: ups[under], tunnelSources: map[netip.Addr]netip.Addr{}}
 	p.podMTU = cmp.Or(p.underlay.mtu, 1500)
 	p.tunnelMTU = max(p.podMTU-vxlanOverhead[under], minMTU[ipv4])
+	p.encryption, p.nodeIPs = newEncryptionPlan(self, under, p.podMTU), slices.Clone(self.ips)
+	for _, o := range others {
+		p.nodeIPs = append(p.nodeIPs, o.ips...)
+	}
 	// Where two nodes claim the same addresses, the first by name has them,
 	// on every node alike; this node's own come before any other's.
 	others = slices.Clone(others)
@@ -129,6 +141,9 @@ func makePlan(self node, ups uplinks, others []node, mode VXLANMode, mtu int) (p
 		}
 		p.podMTU = max(p.podMTU, minMTU[f])
 	}
+	if p.encryption.active() {
+		p.podMTU = min(p.podMTU, p.encryption.mtu)
+	}
 	if mtu > 0 {
 		p.podMTU = mtu
 	}
@@ -143,6 +158,8 @@ func (p *plan) reach(o node, block netip.Prefix, up uplink, mode VXLANMode) erro
 	switch {
 	case !end.IsValid():
 		return errNoAddress
+	case p.encryption.required || o.requiresEncryption:
+		return p.reachEncrypted(o, block, end)
 	case mode != VXLANAlways && up.onLink.Contains(ip):
 		p.routes = append(p.routes, route{dst: block, via: ip, src: up.ip, link: up.name})
 		p.direct = append(p.direct, ip)

@@ -31,6 +31,7 @@ func ResetCluster(cniConfDir string, clusterCIDRs []netip.Prefix) error {
 		errs = append(errs, removeLink(cniBridge))
 	}
 	errs = append(errs, applyRoutes(plan{}, clusterCIDRs), removeLink(tunnelName), removeLink(serviceBridge), removeLink(dnsBridge), removeRules())
+	errs = append(append(errs, removeLink(wireGuardName)), removeFilterTables()...)
 	if err := os.RemoveAll(ipamDir); err != nil {
 		errs = append(errs, fmt.Errorf("remove pod address leases: %w", err))
 	}

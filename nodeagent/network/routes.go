@@ -3,6 +3,7 @@ package network
 import (
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"slices"
 	"syscall"
@@ -45,8 +46,15 @@ func applyRoutes(p plan, clusterCIDRs []netip.Prefix) error {
 	if err != nil {
 		return err
 	}
-	tunnel := indexes{}.of(tunnelName)
-	have = slices.DeleteFunc(have, func(r netlink.Route) bool { return r.LinkIndex != tunnel && !isDirectPodRoute(r, p, clusterCIDRs) })
+	tunnel, encrypted := indexes{}.of(tunnelName), -1
+	if l, err := netlink.LinkByName(wireGuardName); err == nil && l.Type() == "wireguard" && l.Attrs().Flags&net.FlagUp != 0 {
+		encrypted = l.Attrs().Index
+	} else { // The unencrypted routes to these pods are removed even though nothing replaces them.
+		p.routes = slices.DeleteFunc(slices.Clone(p.routes), func(r route) bool { return r.link == wireGuardName })
+	}
+	have = slices.DeleteFunc(have, func(r netlink.Route) bool {
+		return r.LinkIndex != tunnel && r.LinkIndex != encrypted && !isDirectPodRoute(r, p, clusterCIDRs)
+	})
 	return reconcileRoutes(have, p.routes)
 }
 

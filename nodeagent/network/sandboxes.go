@@ -3,6 +3,7 @@ package network
 import (
 	"bytes"
 	"encoding/json"
+	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -57,12 +58,13 @@ func (n *Network) readCachedSandboxes(substr string) (out []sandbox) {
 type attachment struct {
 	hostVeth  netlink.Link // the host end of the veth pair; nil if the sandbox is gone
 	netnsPath string
+	mac       net.HardwareAddr // of the pod's interface
 	ips       []netip.Addr
 }
 
 func (s sandbox) attachment() (a attachment) {
 	var result struct {
-		Interfaces []struct{ Name, Sandbox string }
+		Interfaces []struct{ Name, Sandbox, MAC string }
 		IPs        []struct{ Address netip.Prefix }
 	}
 	if json.Unmarshal(s.Result, &result) != nil {
@@ -71,6 +73,9 @@ func (s sandbox) attachment() (a attachment) {
 	for _, i := range result.Interfaces {
 		if i.Sandbox != "" {
 			a.netnsPath = i.Sandbox
+			if i.Name == "eth0" {
+				a.mac, _ = net.ParseMAC(i.MAC) // It stays nil if the plugin reports none.
+			}
 		} else if l, err := netlink.LinkByName(i.Name); err == nil && l.Type() == "veth" {
 			a.hostVeth = l
 		}

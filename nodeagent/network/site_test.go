@@ -88,6 +88,10 @@ type host struct {
 	cniConfDir, cniBinDir     string
 	ipLeaseDir, cniResultsDir string
 	net                       *Network
+
+	checkSources, encrypt bool // the security settings of the next restart
+	annotations           map[string]string
+	patchErr              error // if set, updates of the Node fail
 }
 
 func newSite(t *testing.T, mode VXLANMode) *site {
@@ -144,7 +148,7 @@ func (h *host) podCIDR(f family) netip.Prefix {
 }
 
 func (h *host) node() *v1.Node {
-	n := &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: h.name}}
+	n := &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: h.name, Annotations: maps.Clone(h.annotations)}}
 	for _, f := range h.podCIDRFamilies {
 		n.Spec.PodCIDRs = append(n.Spec.PodCIDRs, h.podCIDR(f).String())
 	}
@@ -167,7 +171,8 @@ func (h *host) assignPodCIDRs(blocks []family) {
 // restart simulates a restart of noded with the given cluster IP families, and syncs once.
 func (h *host) restart(cluster []family) {
 	h.t.Helper()
-	n, err := New(Config{NodeName: h.name, NodeIPs: toNode(h.node()).ips, VXLAN: h.site.vxlan,
+	n, err := New(Config{NodeName: h.name, NodeIPs: toNode(h.node()).ips, VXLAN: h.site.vxlan, CheckSources: h.checkSources, Encrypt: h.encrypt,
+		PatchNode:    h.patchNode,
 		ClusterCIDRs: prefixesForFamilies(cluster, podNet), ServiceCIDRs: prefixesForFamilies(cluster, serviceNet), DNS: netip.MustParseAddr(serviceIP(cluster[0], 10)),
 		APIPort: 6443, resultsDir: h.cniResultsDir, ipamDir: h.ipLeaseDir, CNIConfDir: h.cniConfDir, CNIBinDirs: []string{h.cniBinDir}, Nodes: h.site.nodes, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
@@ -179,8 +184,24 @@ func (h *host) restart(cluster []family) {
 	for _, f := range n.firewalls {
 		h.t.Cleanup(f.close)
 	}
+	h.t.Cleanup(n.closeFilters)
 	h.net = n
 	h.sync()
+}
+
+// patchNode applies the annotations of a merge patch to the host's Node.
+func (h *host) patchNode(_ context.Context, patch []byte) error {
+	var changes v1.Node
+	if err := errors.Join(h.patchErr, json.Unmarshal(patch, &changes)); err != nil {
+		return err
+	}
+	n, err := h.site.nodes.Lister().Get(h.name)
+	if err != nil {
+		return err
+	}
+	n = n.DeepCopy()
+	h.annotations, n.Annotations = maps.Clone(changes.Annotations), changes.Annotations
+	return h.site.store.Update(n)
 }
 
 func (h *host) sync() {

@@ -13,16 +13,20 @@ import (
 	"github.com/google/nftables"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/tripod-cluster/tripod/internal/security"
+	"github.com/tripod-cluster/tripod/nodeagent/internal/wireguard"
 )
 
 // Sync reconciles the pod network once: it observes, plans and applies. The error says why pods cannot get addresses,
 // or what could not be applied.
 func (n *Network) Sync(ctx context.Context) error {
+	other, filterErr := n.Other(), n.syncPodFilter(ctx)
 	ups, hints, err := n.uplinks()
 	if err != nil {
 		return fmt.Errorf("pod network: %w", err)
 	}
-	errs := []error{n.syncSysctls()}
+	errs := []error{filterErr, n.syncSysctls()}
 	for _, f := range n.firewalls {
 		errs = append(errs, f.acceptInput(n.cfg.DNS, n.cfg.APIPort))
 	}
@@ -43,6 +47,9 @@ func (n *Network) Sync(ctx context.Context) error {
 		}
 		more = append(more, n.restoreHostPorts(ctx)...)
 	}
+	if n.Other() != other {
+		errs = append(errs, n.syncPodFilter(ctx))
+	}
 	errs = append(errs, err, n.routeServices(ups)) // The bridge's address may be the routes' source, so it must exist first.
 	if err = errors.Join(errs...); err == nil && len(p.blocks) > 0 {
 		if err = n.writePodCNIConfig(p); err == nil {
@@ -50,7 +57,7 @@ func (n *Network) Sync(ctx context.Context) error {
 		}
 	}
 	n.cleanUpTerminatedSandboxes(ctx)
-	n.setHints(slices.Concat(n.lacks, hints, more, n.collectHints(foreign, shadowing, p)))
+	n.setHints(slices.Concat(n.lacks, hints, more, n.publishEncryptionState(ctx), n.collectHints(foreign, shadowing, p)))
 	return err
 }
 
@@ -113,7 +120,7 @@ func (n *Network) setUpBuiltInNetwork(ctx context.Context, ups uplinks) (plan, e
 // planWithHostRoutes makes the plan for the host's present routes, and logs the nodes that it leaves out.
 func (n *Network) planWithHostRoutes(self node, ups uplinks, others []node) plan {
 	p, problems := makePlan(self, ups, others, n.cfg.VXLAN, n.cfg.MTU)
-	if up := uplinkForPeerRoutes(p.underlay, p.tunnel); up.routed {
+	if up := uplinkForPeerRoutes(p.underlay, p.tunnelEndpoints()); up.routed {
 		ups = maps.Clone(ups)
 		ups[familyOf(up.ip)] = up
 		p, problems = makePlan(self, ups, others, n.cfg.VXLAN, n.cfg.MTU)
@@ -149,7 +156,7 @@ func (n *Network) collectHints(foreign, shadowing string, p plan) []string {
 
 func (n *Network) applyPlan(ctx context.Context, p plan) error {
 	n.cfg.OnTunnelSources(p.tunnelSources)
-	errs := []error{applyBridge(p), applyTunnel(p, n.cfg.VXLANPort), applyRoutes(p, n.cfg.ClusterCIDRs)}
+	errs := []error{n.applyVXLANFilter(ctx, p), applyBridge(p), n.applyWireGuard(ctx, p), applyTunnel(p, n.cfg.VXLANPort), applyRoutes(p, n.cfg.ClusterCIDRs)}
 	for _, f := range n.firewalls {
 		errs = append(errs, f.apply(ctx, p))
 	}
@@ -184,7 +191,7 @@ func (n *Network) listCachedNodes() (self node, others []node, err error) {
 		}
 	}
 	blocks := slices.Concat(n.cfg.PodCIDRs, self.blocks)
-	self = node{name: n.cfg.NodeName, ips: n.cfg.NodeIPs}
+	self = node{name: n.cfg.NodeName, ips: n.cfg.NodeIPs, requiresEncryption: n.cfg.Encrypt}
 	for _, pods := range n.cfg.ClusterCIDRs {
 		if b := firstPrefixOfFamily(familyOf(pods.Addr()), blocks); b.IsValid() {
 			self.blocks = append(self.blocks, b)
@@ -197,7 +204,8 @@ func (n *Network) listCachedNodes() (self node, others []node, err error) {
 }
 
 func toNode(o *v1.Node) node {
-	out := node{name: o.Name}
+	out := node{name: o.Name, publicKey: wireguard.ParsePublicKey(o.Annotations[security.WireGuardKeyAnnotation]),
+		requiresEncryption: o.Annotations[security.WireGuardStateAnnotation] == security.WireGuardRequired}
 	for _, c := range append(slices.Clone(o.Spec.PodCIDRs), o.Spec.PodCIDR) {
 		if p, err := netip.ParsePrefix(c); err == nil && !slices.Contains(out.blocks, p) {
 			out.blocks = append(out.blocks, p)

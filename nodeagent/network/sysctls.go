@@ -59,7 +59,7 @@ func linksAcceptingRA(last []string) (links []string) {
 	entries, _ := os.ReadDir(ipv6Conf) // Setting the forwarding sysctl reports the error.
 	for _, e := range entries {
 		link := e.Name()
-		if strings.HasPrefix(link, "veth") || slices.Contains([]string{"all", "default", "lo", cniBridge, serviceBridge, dnsBridge, tunnelName}, link) {
+		if strings.HasPrefix(link, "veth") || slices.Contains([]string{"all", "default", "lo", cniBridge, serviceBridge, dnsBridge, tunnelName, wireGuardName}, link) {
 			continue
 		}
 		is := func(key, value string) bool {
