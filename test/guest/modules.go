@@ -14,7 +14,7 @@ const wantedModules = "crc32c_generic loop ext4 xfs btrfs dm_mod dm_snapshot dm_
 	"nf_conntrack nf_conntrack_netlink nf_nat nfnetlink " +
 	"ip_vs ip_vs_rr ip_vs_wrr ip_vs_lc ip_vs_wlc ip_vs_sh " +
 	"ip_set ip_set_hash_ip ip_set_hash_ipport ip_set_hash_ipportip ip_set_hash_ipportnet ip_set_hash_net ip_set_bitmap_port " +
-	"nf_tables nft_chain_nat nft_nat nft_masq nft_ct nft_reject_inet nft_reject_ipv4 nft_reject_ipv6 nft_fib_inet nft_compat nft_limit nft_log nft_numgen sctp " +
+	"nf_tables nft_chain_nat nft_nat nft_masq nft_ct nft_reject_inet nft_reject_ipv4 nft_reject_ipv6 nft_fib_inet nft_compat nft_limit nft_log nft_numgen nft_meta_bridge sctp " +
 	"ip_tables iptable_nat iptable_filter iptable_mangle ip6_tables ip6table_nat ip6table_filter " +
 	"xt_tcpudp xt_sctp xt_comment xt_conntrack xt_mark xt_nat xt_MASQUERADE xt_REDIRECT xt_set xt_ipvs xt_multiport xt_addrtype " +
 	"xt_statistic xt_recent xt_physdev xt_CT xt_limit ipt_REJECT ip6t_REJECT wireguard"
