@@ -1,0 +1,91 @@
+package security
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/tripod-cluster/tripod/supply/apt"
+	"github.com/tripod-cluster/tripod/test/fleet"
+)
+
+// bundleFunction defines the shell function `bundle KEY NAME VERSION [FIELD]`, which writes p.deb and b.tar.
+const bundleFunction = `cd /root
+bundle() {
+  mkdir -p -m 755 p/DEBIAN
+  printf 'Package: %s\nVersion: %s\nArchitecture: all\nMaintainer: nobody <nobody@example.invalid>\nDescription: test\n%s\n' "$2" "$3" "${4-}" >p/DEBIAN/control
+  dpkg-deb --build p
+  tripod-pack bundle --key "$1" -o b.tar p.deb
+}
+`
+
+func TestSupply_TrustBoundaries(t *testing.T) {
+	resetFleet(t)
+	t.Setenv("FLEET_RELEASE", "bookworm,trixie")
+	must(t, hosts.Up(t.Context(), 2))
+	first, second := host(1), host(2)
+	verifyAndInstallBundle(t, first, "gpgv")
+	verifyAndInstallBundle(t, second, "sqv")
+	first.run(t, "controld init >/dev/null")
+	second.joinPeer(t)
+	first.run(t, "controld supply add /srv/repo", "signed by tripod-archive-keyring")
+	second.run(t, "controld supply list | grep ' controld_'", "tripod-archive-keyring (")
+	second.run(t, "controld supply list | grep tripod.local/web", "tripod-archive-keyring (")
+
+	t.Log("A site's key supplies its own packages, but neither Tripod's nor the base system's.")
+	for _, h := range []host{first, second} {
+		h.run(t, bundleFunction+"tripod-pack key site; (umask 077; controld supply keys add site.gpg); bundle site tool-$(hostname) 1; controld supply add --suite all /root/b.tar")
+	}
+	for arguments, want := range map[string]string{"controld 9": "Tripod", "other 1 'Provides: noded'": "Tripod", "libc6 9": "the base system"} {
+		first.expectFailure(t, bundleFunction+"bundle site "+arguments+"; controld supply add --suite all /root/b.tar", "reserved for "+want)
+		first.expectFailure(t, "controld supply add --unsigned --suite all /root/p.deb", "reserved for "+want)
+	}
+	first.run(t, bundleFunction+"bundle site plain 1; controld supply add --unsigned --suite all p.deb; controld supply list | grep 'plain_1.*unsigned'")
+
+	t.Log("A replaced key is refused, and its successor is accepted.")
+	first.run(t, "cd /root; tripod-pack key next; controld supply keys replace site next.gpg; controld supply keys | grep '^next  *application'")
+	first.expectFailure(t, "controld supply add --suite all /root/b.tar", "not signed by a trusted key")
+	first.run(t, bundleFunction+"bundle next plain 2; controld supply add --suite all /root/b.tar; controld supply list | grep 'plain_2.* next ('")
+
+	t.Log("cluster-admin cannot use the supply's API.")
+	first.expectFailure(t, "kubectl get --raw /tripod/v1/supply/status", "Forbidden")
+	for _, route := range []string{"add", "remove", "offer"} {
+		first.expectFailure(t, "echo null | kubectl create -f - --raw /tripod/v1/supply/"+route, "Forbidden")
+	}
+
+	t.Log("The root service refuses bad input, and apt keeps working.")
+	first.run(t, "runuser -u controld -- ln -sf /etc/hostname /run/controld/upkeep.json")
+	first.await(t, "journalctl -u controld-upkeep", "refused a link")
+	first.run(t, `cd /run/controld; echo '{"apt": {"peers": ["not an address"]}}' >bad.json; mv bad.json upkeep.json`)
+	first.await(t, "journalctl -u controld-upkeep", "is not an IP address")
+	first.run(t, "apt-get update -qq; apt-get install -y -qq plain=2")
+}
+
+// verifyAndInstallBundle runs the manual's commands on a bare host, with an intact and with a changed bundle.
+func verifyAndInstallBundle(t *testing.T, h host, verifier string) {
+	page, err := os.ReadFile(filepath.Join(fleet.Top(), "docs", "verifying-bundles.md"))
+	must(t, err)
+	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1)
+	if len(blocks) != 5 {
+		t.Fatalf("got %d command blocks, want 5: update this test to follow the page", len(blocks))
+	}
+	public, err := os.ReadFile(filepath.Join(fleet.Top(), ".tripod", "tripod-archive-keyring.gpg"))
+	must(t, err)
+	var keyring apt.Keyring
+	must(t, keyring.Add(public))
+	variables := strings.Replace(blocks[0][1], "FINGERPRINT", keyring.PublicKeys()[0].Fingerprint, 1)
+	firstBundle := map[string]string{"gpgv": blocks[1][1], "sqv": blocks[2][1]}[verifier] + blocks[3][1]
+	laterBundle := blocks[4][1]
+
+	h.run(t, variables+`tar -cf "$bundle" -C /srv --transform s/^repo/tripod-1/ repo`)
+	h.run(t, variables+firstBundle, "The bundle is authentic.")
+	h.expectFailure(t, variables+"fingerprint="+strings.Repeat("0", 40)+"\n"+firstBundle)
+	h.run(t, "/srv/repo/setup; apt-get install -y -qq controld kubectl tripod-pack")
+	h.run(t, variables+laterBundle, "All files are intact")
+	h.run(t, variables+`cd /root; mkdir tripod-1; echo changed >tripod-1/setup; tar -rf "$bundle" tripod-1/setup`)
+	h.expectFailure(t, variables+firstBundle, "setup: FAILED")
+	h.expectFailure(t, variables+laterBundle, "setup: FAILED")
+	h.run(t, variables+`rm "$bundle"`)
+}
