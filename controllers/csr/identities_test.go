@@ -24,6 +24,7 @@ var testControlPlane = ControlPlane{
 	VIP:          netip.MustParseAddr("192.0.2.100"),
 	Peers:        func() []Peer { return []Peer{{Name: "peer1", Address: netip.MustParseAddr("192.0.2.1")}} },
 	SourceKey:    "source",
+	APINames:     func() ([]string, error) { return []string{"192.0.2.50", "api.example.com"}, nil },
 }
 
 func withSourceAddress(address string) option {
