@@ -59,7 +59,7 @@ func controllerUser(name string) user.Info {
 // only at this server and need no signature check. The result is nil unless the cluster is hardened, because the
 // controllers' supplementary roles exist only then.
 func (s *Server) ControllerTokens() func(user string) string {
-	if !s.settings.Security.Hardened() {
+	if !s.Hardened() {
 		return nil
 	}
 	return func(user string) string { return s.internal.controllerSecret + user }

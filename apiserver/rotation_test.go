@@ -102,6 +102,15 @@ func TestCARotation_ClientsKeepWorking(t *testing.T) {
 		return dial(c.address, rt)
 	})
 	poll.UntilNoError(t, within, "a user of the new CA", func() error { return checkAccess(t, newUser) })
+	// Without its cross certificate, the renewed Raft certificate is valid only if the server has reloaded the peer CA.
+	newPeer := loadKeyPair(t, c.dir.Peer())
+	newPeer.Certificate = newPeer.Certificate[:1]
+	poll.UntilNoError(t, within, "a peer of the new CA", func() error {
+		if code := c.peerOnlyStatus(t, nil, newPeer); code != http.StatusOK {
+			return fmt.Errorf("got status %d, want 200", code)
+		}
+		return nil
+	})
 	var newToken string
 	kid := func(token string) string { return strings.SplitN(token, ".", 2)[0] }
 	poll.UntilNoError(t, within, "a token of the new key", func() error {

@@ -37,6 +37,7 @@ import (
 type Server struct {
 	settings   *settings
 	options    options.CompletedOptions
+	generic    *genericapiserver.Config
 	backend    *storage.Backend
 	front      *aggregatorapiserver.APIAggregator
 	loopback   *loopback
@@ -98,6 +99,7 @@ func (s *Server) build() error {
 	if err := customize(config, s.settings, s.backend); err != nil {
 		return err
 	}
+	s.generic = config.KubeAPIs.ControlPlane.Generic
 	front := &config.Aggregator.GenericConfig.Config
 	front.Authentication.Authenticator = s.internal.wrapAuthenticator(recordCSRSource(front.Authentication.Authenticator, s.settings.AdvertiseAddress))
 	if err := authenticatePeers(front, s.settings.PKI); err != nil {
@@ -357,6 +359,9 @@ func (s *Server) LoopbackConfig() *rest.Config {
 	c.QPS, c.Burst = -1, 0
 	return c
 }
+
+// Hardened reports whether the server runs with the settings of a hardened cluster.
+func (s *Server) Hardened() bool { return s.settings.Security.Hardened() }
 
 // Backend is the storage that the server's resources live in.
 func (s *Server) Backend() *storage.Backend { return s.backend }

@@ -19,7 +19,7 @@ import (
 )
 
 func kubeconfigCommand(f *flags) *cobra.Command {
-	var user, lifetime, output, renew string
+	var user, lifetime, output, renew, server string
 	var groups []string
 	c := &cobra.Command{
 		Use:   "kubeconfig",
@@ -40,10 +40,13 @@ user, bind RBAC roles to the user or to its groups.`,
 				return err
 			}
 			if renew != "" {
-				if user != "" || output != "" || len(groups) > 0 || c.Flags().Changed("lifetime") {
+				if user != "" || output != "" || server != "" || len(groups) > 0 || c.Flags().Changed("lifetime") {
 					return errors.New("--renew keeps the file's user, groups and lifetime: do not combine it with other flags")
 				}
 				return renewKubeconfig(c, p, renew)
+			}
+			if err := p.UseServer(server); err != nil {
+				return err
 			}
 			if user == "" {
 				if len(groups) > 0 {
@@ -74,6 +77,7 @@ user, bind RBAC roles to the user or to its groups.`,
 	c.Flags().StringVar(&lifetime, "lifetime", "365d", "validity of the certificate, such as 90d or 12h; at most 365d")
 	c.Flags().StringVarP(&output, "output", "o", "", "file to create, with mode 0600 (default: standard output)")
 	c.Flags().StringVar(&renew, "renew", "", "renew this cluster's certificates in the given kubeconfig, in place, if they are due")
+	c.Flags().StringVar(&server, "server", "", "name or address from the API certificate to connect to, as HOST, HOST:PORT or a URL (default: the virtual IP, or this peer)")
 	c.AddCommand(revokeAdminCommand(f))
 	return c
 }

@@ -264,6 +264,13 @@ func (c *controller) withCondition(csr *certv1.CertificateSigningRequest, t cert
 }
 
 func (c *controller) sign(ctx context.Context, csr *certv1.CertificateSigningRequest, req *x509.CertificateRequest) error {
+	claimed, err := c.controlPlane.claimedAPIName(csr.Spec.SignerName, req)
+	if err != nil {
+		return err
+	}
+	if claimed != "" {
+		return c.fail(ctx, csr, fmt.Errorf("the certificate would be valid for %s, which is reserved for the API server: request one without that name or address", claimed))
+	}
 	pem, err := c.authority.sign(req, csr.Spec.Usages, c.authority.lifetime(csr.Spec.ExpirationSeconds), c.clock.Now())
 	if err != nil {
 		return fmt.Errorf("certificate request %s: %w", csr.Name, err)

@@ -24,6 +24,8 @@ type ControlPlane struct {
 	SourceKey string
 	// APINames returns the extra DNS names and IP addresses of the API certificate, in canonical form. It may be nil.
 	APINames func() ([]string, error)
+	// ProtectAPINames makes the signer refuse a certificate for a name of the API even if an administrator approved it.
+	ProtectAPINames bool
 }
 
 // Peer is one host of the control plane.

@@ -74,13 +74,15 @@ func (t *Term) runControllers(ctx context.Context, ready func()) error {
 	if err != nil {
 		return err
 	}
+	controlPlane := r.apiServerNamesAndIPs(nets.Services)
+	controlPlane.ProtectAPINames = api.Hardened()
 	m, err := controllers.New(controllers.Config{
 		RestConfig: limited, Informers: factory, QuotaUsage: usage, SignAccountToken: sign, TrustsAccountKey: trusts, PolicyCheck: check,
 		Signer: ca.Key, CACert: ca.Chain(), RootCA: ca.TrustPEM(), ClusterCIDRs: nets.Pods, AddPodCIDR: api.AddPodCIDR,
 		NodeMonitorGracePeriod: time.Duration(r.Config.NodeMonitorGracePeriod),
 		TokenFor:               api.ControllerTokens(),
 		LoadBalancer:           balancer,
-		ControlPlane:           r.apiServerNamesAndIPs(nets.Services),
+		ControlPlane:           controlPlane,
 		Workers:                r.Config.Workers, Log: r.Log, Registerer: t.metricsRegistry,
 	})
 	if err != nil {
