@@ -57,6 +57,10 @@ func bootstrapRoles() []rbacv1.ClusterRole {
 		ObjectMeta: meta("tripod:node-reachability"),
 		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{PathReachability}}},
 	}, {
+		ObjectMeta: meta("tripod:kubelet-client-extra"), // the routes of a node that system:kubelet-api-admin lacks
+		Rules: []rbacv1.PolicyRule{{Verbs: []string{"create"}, APIGroups: []string{""}, Resources: []string{"nodes/checkpoint"}},
+			{Verbs: []string{"get"}, APIGroups: []string{""}, Resources: []string{"nodes/supply"}}},
+	}, {
 		ObjectMeta: meta("tripod:host-setup"),
 		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{PathSetup}}},
 	}, {
@@ -98,8 +102,9 @@ func bootstrapBindings() []rbacv1.ClusterRoleBinding {
 		binding("tripod:node-images", "tripod:image-puller", "system:nodes"),
 		binding("tripod:node-bgp", "tripod:node-bgp", "system:nodes"),
 		binding("tripod:node-dataplane", "system:node-proxier", "system:nodes"),
-		// This binding exists before hardening, so that it is in effect when the certificate leaves system:masters.
+		// These bindings exist before hardening, so that they are in effect when the certificate leaves system:masters.
 		userBinding("tripod:kubelet-client", "system:kubelet-api-admin", "kube-apiserver-kubelet-client"),
+		userBinding("tripod:kubelet-client-extra", "tripod:kubelet-client-extra", "kube-apiserver-kubelet-client"),
 	}
 }
 
