@@ -16,8 +16,8 @@ import (
 // checks those statements against a cluster.
 func TestAccessTable_HasEveryRoute(t *testing.T) {
 	packages, err := currentTree(t).typeCheck(func(p *sourcePackage) bool {
-		// The test images and `controld scheduler`, which runs only on request, are not part of the daemons.
-		return !strings.HasPrefix(p.path(), "images/") && p.path() != "scheduling/standalone" &&
+		// The images, the examples and `controld scheduler`, which runs only on request, are not part of the daemons.
+		return !strings.HasPrefix(p.path(), "images/") && !strings.HasPrefix(p.path(), "examples/") && p.path() != "scheduling/standalone" &&
 			(slices.Contains(p.Imports, "net/http") || p.path() == "controlplane" || p.path() == "noded")
 	})
 	if err != nil {

@@ -58,6 +58,7 @@ var apiRoutes = map[string][]Route{
 			{"/tripod/v1/discovery", all(401), "POST /tripod/v1/discovery"}, // needs an HMAC in the body
 			{"/tripod/v1/apt/", all(401), ""},                               // needs the apt password
 			{"/tripod/v1/setup", Statuses{401, 403, 403, 403, 200, 401, 403, 200}, ""},
+			{"/api", authenticated(200), ""},
 			{"/tripod/v1/authorities", authenticated(200), ""},
 			{"/tripod/v1/supply/", authenticated(403), ""},
 			{"/tripod/v1/upkeep", node(400), "POST /tripod/v1/upkeep"},
@@ -90,7 +91,7 @@ var apiRoutes = map[string][]Route{
 }
 
 var supplyPatterns = []string{
-	"/tripod/v1/supply/",
+	"/tripod/v1/supply/", "/tripod/v1/supply/add-verified",
 	"GET /tripod/v1/supply/blobs/{digest}", "PUT /tripod/v1/supply/blobs/{digest}",
 	"GET /tripod/v1/supply/host-releases", "GET /tripod/v1/supply/inventory", "GET /tripod/v1/supply/shelf", "GET /tripod/v1/supply/status",
 	"POST /tripod/v1/supply/add", "POST /tripod/v1/supply/add-to-suites", "POST /tripod/v1/supply/add-verified",
