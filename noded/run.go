@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
 	"net/netip"
 	"os"
 	"os/signal"
@@ -37,6 +38,7 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane/modes"
 	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/disks/driver"
+	"github.com/tripod-cluster/tripod/internal/evidence"
 	"github.com/tripod-cluster/tripod/internal/journal"
 	"github.com/tripod-cluster/tripod/internal/kubelog"
 	"github.com/tripod-cluster/tripod/internal/security"
@@ -134,6 +136,9 @@ func newDaemon(cfg config.Config, load func() (config.Config, error)) (*daemon, 
 
 	if err := d.initIdentity(); err != nil {
 		return nil, err
+	}
+	if d.security.Profile == security.CIS {
+		restrictServiceFiles(systemdUnitDirs, configFile(cfg), d.log)
 	}
 	return d, d.initComponents()
 }
@@ -286,6 +291,7 @@ func (d *daemon) initComponents() error {
 	d.csi.plugins.AddBuiltin(plugins.Plugin{Type: registration.CSIPlugin, Name: disks.Driver, Endpoint: driver.Socket, Versions: []string{"1.0.0"}})
 	handlers := d.storage.handlers()
 	handlers["GET "+relay.Path] = d.blobRelay()
+	handlers["GET "+evidence.NodePath] = http.HandlerFunc(d.serveEvidence)
 	d.server, err = server.New(server.Config{
 		NodeName: d.nodeName, Address: cfg.APIAddress(), Pods: d.agent.Pods(), Client: d.dedicatedClients.accessReviews, TokenClient: d.dedicatedClients.tokenReviews,
 		Certificate: func() (*tls.Certificate, error) { return d.servingCertManager.Certificate() }, ClientCAs: d.clusterCAs.Roots,

@@ -1,0 +1,49 @@
+package controlplane
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/tripod-cluster/tripod/controlplane/internal/cis"
+	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/kubeconfig"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+)
+
+// serveCISAudit answers `controld audit cis` on the admin socket.
+func (p *Peer) serveCISAudit(w http.ResponseWriter, r *http.Request) {
+	client, _, pods, err := p.api.CachedNodesAndPods()
+	if err != nil {
+		peerhttp.Reply(w, nil, err)
+		return
+	}
+	auditor := cis.Auditor{PKI: p.pkiDir(), Client: client, Pods: pods, Peers: map[string][]string{}}
+	for _, member := range p.node.Members() {
+		auditor.Peers[member.Name] = member.APIURLs
+	}
+	report, err := auditor.Run(r.Context())
+	peerhttp.Reply(w, report, err)
+}
+
+// serveCISState reports this peer's state to the peer that runs an audit.
+func (p *Peer) serveCISState(w http.ResponseWriter, r *http.Request) {
+	state, err := p.inspectForCIS(r.Context())
+	peerhttp.Reply(w, state, err)
+}
+
+func (p *Peer) inspectForCIS(ctx context.Context) (*cis.PeerState, error) {
+	client, err := p.api.Client()
+	if err != nil {
+		return nil, err
+	}
+	options, err := p.api.Server().EffectiveOptions(ctx)
+	if err != nil {
+		return nil, err
+	}
+	inspector := cis.PeerInspector{
+		StateDir: p.cfg.StateDir, PKI: p.pkiDir(), Kubeconfigs: []string{peer.AdminKubeconfig, kubeconfig.BreakGlassPath},
+		Address: p.id.Address, APIPort: p.cfg.APIPort, EtcdPort: p.cfg.EtcdPort, RaftPort: p.cfg.PeerPort,
+		Store: p.store, Client: client, Options: options, LeaderTasks: p.leader.Status, ControllerConfig: p.leader.ControllerConfig,
+	}
+	return inspector.Inspect(ctx)
+}
