@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/sha3"
 	"io"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -66,7 +67,10 @@ func (s testSite) add(t *testing.T, paths ...string) ([]supply.Item, error) {
 	for _, i := range batch.Items {
 		pt.Must(t, s.Client.PushBlobs(t.Context(), i.Blobs, func(d digest.Digest) (supply.Content, error) { return io.NopCloser(batch.Blobs[d].Reader()), nil }))
 	}
-	return batch.Items, s.Client.Add(t.Context(), batch.Items)
+	host := pt.Dir(t, map[string]string{"etc/controld/keyrings/tripod/k.gpg": pt.Read(t, "k.gpg"), "var/lib/dpkg/status": ""})
+	daemon := httptest.NewServer(intake.Server{Supply: s.Keeper, Root: host, Hardened: func() bool { return true }}.Handler())
+	defer daemon.Close()
+	return batch.Items, batch.Submit(t.Context(), supply.Client{HTTP: daemon.Client(), URL: daemon.URL})
 }
 
 func (s testSite) mustAdd(t *testing.T, paths ...string) []supply.Item {
