@@ -13,6 +13,7 @@ import (
 	"github.com/tripod-cluster/tripod/apiserver"
 	"github.com/tripod-cluster/tripod/controllers/clusternetworkpolicy"
 	"github.com/tripod-cluster/tripod/controlplane/internal/apivip"
+	"github.com/tripod-cluster/tripod/controlplane/internal/cis"
 	"github.com/tripod-cluster/tripod/controlplane/internal/problems"
 	"github.com/tripod-cluster/tripod/controlplane/internal/reachability"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
@@ -67,6 +68,7 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 	conf.Handlers[problems.Path] = p.problems
 	conf.PreinstalledCRDs = map[string]apiserver.ReplacePolicy{clusternetworkpolicy.DefinitionName: clusternetworkpolicy.Replaces}
 	conf.Handlers[apivip.LinkPath] = http.HandlerFunc(p.vip.ServeLink)
+	conf.Handlers[cis.Path] = http.HandlerFunc(p.serveCISState)
 	conf.Handlers[whyPath] = http.HandlerFunc(p.serveLocalWhy)
 	conf.Handlers[reachability.ResultsPath] = http.HandlerFunc(p.problems.Nodes.ServeResults)
 	conf.Handlers[apiserver.PathReachability] = http.HandlerFunc(p.problems.ServeNodeProbe)
