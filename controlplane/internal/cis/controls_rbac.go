@@ -14,7 +14,7 @@ import (
 
 const (
 	mastersGroup = "system:masters"
-	fixBindings  = "Remove the bindings that are not needed, or bind narrower roles."
+	fixBindings  = "Remove the bindings that are not needed, or bind narrower roles. Tripod needs its own tripod:* bindings."
 )
 
 // rbacControls is section 5.1.
@@ -165,9 +165,16 @@ func canEscalate(g grant) bool {
 
 func defaultServiceAccounts(c *clusterState) finding {
 	items := c.describeGrants(func(g grant) bool { return g.subject.Kind == rbacv1.ServiceAccountKind && g.subject.Name == "default" })
+	optedOut := map[string]bool{}
 	for _, a := range c.serviceAccounts {
-		if a.Name == "default" && (a.AutomountServiceAccountToken == nil || *a.AutomountServiceAccountToken) {
-			items = append(items, "ServiceAccount "+a.Namespace+"/default mounts its token automatically")
+		if a.Name == "default" && a.AutomountServiceAccountToken != nil {
+			optedOut[a.Namespace] = !*a.AutomountServiceAccountToken
+		}
+	}
+	// A new namespace counts even before its default ServiceAccount has been created.
+	for _, namespace := range c.namespaceNames() {
+		if !optedOut[namespace] {
+			items = append(items, "ServiceAccount "+namespace+"/default mounts its token automatically")
 		}
 	}
 	return reviewIfAny("default ServiceAccounts that have roles or mount their token", items)

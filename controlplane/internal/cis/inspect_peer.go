@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -16,6 +17,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	authenticationv1 "k8s.io/api/authentication/v1"
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/kubernetes"
@@ -102,7 +104,7 @@ func (i *PeerInspector) Inspect(ctx context.Context) (*PeerState, error) {
 	if err := i.inspectPorts(ctx, s, credentials); err != nil {
 		return nil, err
 	}
-	if err := i.Client.CoreV1().RESTClient().Get().AbsPath("/debug/pprof/").Do(ctx).StatusCode(&s.ProfilingStatus).Error(); s.ProfilingStatus == 0 {
+	if s.ProfilingStatus, err = profilingStatus(ctx, i.Client); err != nil {
 		return nil, fmt.Errorf("request the profiling index: %w", err)
 	}
 	if s.StoredSecrets, err = countStoredSecrets(i.Store); err != nil {
@@ -113,6 +115,18 @@ func (i *PeerInspector) Inspect(ctx context.Context) (*PeerState, error) {
 	}
 	s.LeaderTasks = i.LeaderTasks()
 	return s, nil
+}
+
+// profilingStatus takes the status from the error, because client-go's Result has none for a plain-text error response.
+func profilingStatus(ctx context.Context, client kubernetes.Interface) (int, error) {
+	_, err := client.CoreV1().RESTClient().Get().AbsPath("/debug/pprof/").DoRaw(ctx)
+	if err == nil {
+		return http.StatusOK, nil
+	}
+	if status, ok := errors.AsType[*apierrors.StatusError](err); ok {
+		return int(status.Status().Code), nil
+	}
+	return 0, err
 }
 
 func (i *PeerInspector) inspectPorts(ctx context.Context, s *PeerState, c probeCredentials) error {

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/rest"
 
 	"github.com/tripod-cluster/tripod/internal/evidence"
 	"github.com/tripod-cluster/tripod/pki"
@@ -101,6 +103,16 @@ func TestInspectNode(t *testing.T) {
 			}
 		} else if err != nil || state.PodPidsLimit != 7 || state.api.Anonymous != http.StatusUnauthorized {
 			t.Errorf("got %+v, %v, want the node's report and HTTP 401 for the anonymous probe", state, err)
+		}
+	}
+}
+
+func TestProfilingStatus_PlainTextResponses(t *testing.T) {
+	for _, want := range []int{http.StatusOK, http.StatusNotFound, http.StatusForbidden} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "text", want) }))
+		t.Cleanup(server.Close)
+		if got, err := profilingStatus(t.Context(), kubernetes.NewForConfigOrDie(&rest.Config{Host: server.URL})); got != want {
+			t.Errorf("got %d, %v, want %d", got, err, want)
 		}
 	}
 }
