@@ -25,7 +25,7 @@ func csrCommand() *cobra.Command {
 		Long: `Create the key of the next cluster CA, and write a certificate signing request
 (CSR) for it. The key stays in the cluster, and repeating the command reuses it.
 No certificate changes until you import the one that the site CA issues.`,
-		Example: `  controld certificates csr --subject "/O=Example/CN=Cluster CA" -o cluster-ca.csr
+		Example: `  controld certificates csr --subject /O=Example/CN=cluster-ca -o cluster-ca.csr
   controld certificates csr --renew -o cluster-ca.csr`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
