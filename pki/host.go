@@ -85,16 +85,18 @@ func EnsureHost(d Dir, h Host, now time.Time) ([]string, error) {
 type certSpec struct {
 	authority, name string
 	leaf            Leaf
-	chain           func(*Authority) []byte // nil means Authority.Chain
-	exactNames      bool                    // whether a certificate with additional names is replaced
-	sni             *sniCert                // a second certificate for the same key, or nil
+	chain           func(*Authority) ([]byte, error) // nil means Authority.Chain
+	exactNames      bool                             // whether a certificate with additional names is replaced
+	sni             *sniCert                         // a second certificate for the same key, or nil
 }
 
 // ensure writes the certificate, as of the time at, unless the one in f is still good.
 func (w certSpec) ensure(f Files, ca *Authority, at, now time.Time) (written bool, err error) {
 	chain := ca.Chain()
 	if w.chain != nil {
-		chain = w.chain(ca)
+		if chain, err = w.chain(ca); err != nil {
+			return false, err
+		}
 	}
 	switch s, err := w.inspect(f, ca, chain, at); {
 	case err != nil, s == certValid, s == certRenewalDue && now.Before(at):

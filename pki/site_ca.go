@@ -6,7 +6,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 )
 
@@ -98,20 +97,3 @@ func (g Generation) UsesSitePKI() bool {
 
 // siteChainPath returns the path of the site's certificates for the cluster CA.
 func (d Dir) siteChainPath() string { return d.file("ca-site.crt") }
-
-// siteIntermediates returns the site's chain without its root, which clients must have already.
-func (a *Authority) siteIntermediates() []byte {
-	return encodeCerts(a.Site[:max(len(a.Site)-1, 0)])
-}
-
-func (a *Authority) siteFirstChain() []byte { return append(a.siteIntermediates(), a.Chain()...) }
-
-// apiChain is the chain of the API's default certificate. OpenSSL follows only the first issuer that fits, so one chain
-// cannot lead it both to a previous cluster CA and to the site's root. Pods and nodes get this certificate, so the
-// previous CA has priority until it is retired.
-func (a *Authority) apiChain() []byte {
-	if len(a.Others) == 0 {
-		return a.siteFirstChain()
-	}
-	return slices.Concat(encodeCerts(a.Cross), a.siteIntermediates(), a.TrustPEM())
-}

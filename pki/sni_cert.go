@@ -44,7 +44,8 @@ func (s *sniCert) issue(keyPEM []byte, now time.Time) (atomicfile.File, error) {
 	if err != nil {
 		return atomicfile.File{}, err
 	}
-	return atomicfile.File{Path: s.files.Cert, Data: append(EncodeCert(der), s.ca.siteFirstChain()...), Mode: 0o644}, nil
+	chain, err := s.ca.siteFirstChain()
+	return atomicfile.File{Path: s.files.Cert, Data: append(EncodeCert(der), chain...), Mode: 0o644}, err
 }
 
 // ensureSNICert covers the cases in which the certificate was not written together with its key: an upgrade, a crash and
@@ -54,10 +55,14 @@ func (d Dir) ensureSNICert(apiNames []string, now time.Time) error {
 	if err != nil {
 		return err
 	}
+	chain, err := ca.siteFirstChain()
+	if err != nil {
+		return err
+	}
 	sni := d.sniCert(ca, apiNames)
 	// The API server needs the file even if the CA has expired or the clock is wrong.
 	at := earlier(later(now, ca.Cert.NotBefore.Add(backdate)), ca.Cert.NotAfter.Add(-time.Hour))
-	state, err := certSpec{leaf: sni.leaf, exactNames: true}.inspect(sni.files, ca, ca.siteFirstChain(), at)
+	state, err := certSpec{leaf: sni.leaf, exactNames: true}.inspect(sni.files, ca, chain, at)
 	if err != nil || state == certValid || state == certRenewalDue && !now.Equal(at) {
 		return err
 	}
