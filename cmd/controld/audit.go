@@ -41,7 +41,7 @@ func auditCISCommand() *cobra.Command {
 			"Run this command on any peer. The exit code is 2 if a control fails that the\n" +
 			"benchmark classifies as automated.",
 		Example: `  controld audit cis
-  controld audit cis -o json >cis-report.json`,
+  controld audit cis -o json`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if output != "" && output != "json" {
