@@ -54,6 +54,11 @@ func (d directory) save(kind Kind, s *store.Store, o etcddb.Origin) (File, error
 		return File{}, err
 	}
 	name := FileName(kind, o.Taken, sn.Revision(), cluster)
+	// Each manual snapshot needs a file of its own, because the operator may move it.
+	for kind == Manual && d.contains(name) {
+		o.Taken = o.Taken.Add(time.Second)
+		name = FileName(kind, o.Taken, sn.Revision(), cluster)
+	}
 	tmp, path := filepath.Join(d.path, ownPrefix+name), filepath.Join(d.path, name)
 	if err := etcddb.Write(tmp, sn, o); err != nil {
 		return File{}, err
@@ -68,6 +73,11 @@ func (d directory) save(kind Kind, s *store.Store, o etcddb.Origin) (File, error
 	}
 	f.Bytes, f.stored = fi.Size(), fi.ModTime()
 	return f, nil
+}
+
+func (d directory) contains(name string) bool {
+	_, err := os.Lstat(filepath.Join(d.path, name))
+	return err == nil
 }
 
 // removePartialFiles removes the partial files for which abandoned returns true.
