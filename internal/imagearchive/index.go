@@ -5,7 +5,6 @@
 package imagearchive
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -81,6 +80,9 @@ func Parse(policy SingleWordPolicy, readFile func(name string) ([]byte, error)) 
 
 // Normalize returns the fully qualified form of an image reference.
 func Normalize(image string) (string, error) {
+	if len(image) > maxReferenceBytes {
+		return "", fmt.Errorf("invalid image reference %.200q: it is longer than %d bytes", image, maxReferenceBytes)
+	}
 	named, err := reference.ParseDockerRef(image)
 	if err != nil {
 		return "", fmt.Errorf("invalid image reference %.200q: %w", image, err)
@@ -95,7 +97,7 @@ func parseOCIIndex(content []byte, policy SingleWordPolicy) ([]Image, error) {
 			Annotations map[string]string
 		}
 	}
-	if err := json.Unmarshal(content, &index); err != nil {
+	if err := DecodeJSON(content, &index); err != nil {
 		return nil, fmt.Errorf("parse %s: %w", OCIIndex, err)
 	}
 	var images []Image
@@ -112,6 +114,9 @@ func parseOCIIndex(content []byte, policy SingleWordPolicy) ([]Image, error) {
 		if skipSingleWord && !isQualified(name) {
 			bareTag = name
 			continue
+		}
+		if len(images) == maxImageNames {
+			return nil, errTooManyNames
 		}
 		normalized, err := Normalize(name)
 		if err != nil {
@@ -136,11 +141,15 @@ func parseDockerManifest(content []byte) ([]Image, error) {
 		DockerImage
 		RepoTags []string
 	}
-	if err := json.Unmarshal(content, &entries); err != nil {
+	if err := DecodeJSON(content, &entries); err != nil {
 		return nil, fmt.Errorf("parse %s: %w", DockerManifest, err)
 	}
 	var images []Image
+	names := 0
 	for _, entry := range entries {
+		if names += len(entry.RepoTags); names > maxImageNames {
+			return nil, errTooManyNames
+		}
 		image := Image{Docker: &entry.DockerImage}
 		for _, tag := range entry.RepoTags {
 			normalized, err := Normalize(tag)

@@ -4,6 +4,8 @@ package apt
 
 import (
 	"bufio"
+	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"iter"
@@ -15,26 +17,59 @@ import (
 // Paragraph is a Debian control paragraph: the fields of one package or Release file, as text without empty lines.
 type Paragraph string
 
-// Paragraphs iterates over the paragraphs of a control file, such as a Packages index.
+// Limits on a control file. Debian's main index has about 50 MiB and 65,000 paragraphs.
+const (
+	maxLineBytes      = 1 << 20
+	maxParagraphBytes = 4 << 20
+	maxParagraphs     = 1_000_000
+	maxIndexBytes     = 512 << 20
+)
+
+// Paragraphs iterates over the paragraphs of a control file, such as a Packages index. It holds one paragraph in memory
+// at a time. The iteration ends with an error if the file cannot be read or exceeds a limit in docs/input-limits.md.
 func Paragraphs(r io.Reader) iter.Seq2[Paragraph, error] {
 	return func(yield func(Paragraph, error) bool) {
-		lines := bufio.NewScanner(r)
-		lines.Buffer(nil, 1<<20)
-		var p strings.Builder
-		for more := true; more; {
-			if more = lines.Scan(); more && strings.TrimSpace(lines.Text()) != "" {
-				p.WriteString(lines.Text() + "\n")
-			} else if p.Len() > 0 {
-				if !yield(Paragraph(p.String()), lines.Err()) {
-					return
-				}
-				p.Reset()
+		limited := &io.LimitedReader{R: r, N: maxIndexBytes + 1}
+		lines := bufio.NewScanner(limited)
+		lines.Buffer(nil, maxLineBytes)
+		for count := 0; ; count++ {
+			p, err := readParagraph(lines)
+			switch {
+			case limited.N == 0:
+				yield("", fmt.Errorf("the index is larger than %d MiB: split the repository", maxIndexBytes>>20))
+			case err != nil:
+				yield("", err)
+			case p != "" && count == maxParagraphs:
+				yield("", fmt.Errorf("the index has more than %d paragraphs: split the repository", maxParagraphs))
+			case p != "" && yield(p, nil):
+				continue
 			}
-		}
-		if lines.Err() != nil {
-			yield("", lines.Err())
+			return
 		}
 	}
+}
+
+// readParagraph returns the next paragraph, or "" at the end of the input.
+func readParagraph(lines *bufio.Scanner) (Paragraph, error) {
+	var p strings.Builder
+	for lines.Scan() {
+		line := lines.Bytes()
+		if len(bytes.TrimSpace(line)) == 0 {
+			if p.Len() > 0 {
+				break
+			}
+			continue
+		}
+		if p.Len()+len(line)+1 > maxParagraphBytes {
+			return "", fmt.Errorf("a paragraph is larger than %d MiB: check that the file is a package index", maxParagraphBytes>>20)
+		}
+		p.Write(line)
+		p.WriteByte('\n')
+	}
+	if errors.Is(lines.Err(), bufio.ErrTooLong) {
+		return "", fmt.Errorf("a line is longer than %d MiB (%w): check that the file is a package index", maxLineBytes>>20, lines.Err())
+	}
+	return Paragraph(p.String()), lines.Err()
 }
 
 // lines yields each line together with the lower-case name of the field that it belongs to.
@@ -44,8 +79,9 @@ func (p Paragraph) lines() iter.Seq2[string, string] {
 		for line := range strings.Lines(string(p)) {
 			if line[0] != ' ' && line[0] != '\t' {
 				name, _, _ = strings.Cut(line, ":")
+				name = strings.ToLower(name)
 			}
-			if !yield(strings.ToLower(name), line) {
+			if !yield(name, line) {
 				return
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path"
 	"path/filepath"
@@ -131,20 +132,24 @@ func (o *Opened) Tar(f File) (Tree, error) {
 	if err == nil && plain != nil {
 		f, err = o.spoolTar(plain)
 	}
-	if errors.Is(err, errNotTar) {
+	if errors.Is(err, errNotTar) || errors.Is(err, errUnsupportedTar) {
 		return nil, err
 	}
 	if err != nil {
 		return nil, fmt.Errorf("decompress the archive: %w", err)
 	}
 	t, links, section := Tree{}, map[string]string{}, f.Reader()
+	var limits entryLimits
 	for r := tar.NewReader(section); ; {
 		h, err := r.Next()
 		if errors.Is(err, io.EOF) {
 			break
 		}
-		if err != nil || len(t)+len(links) >= maxFiles {
+		if err != nil {
 			return nil, errNotTar
+		}
+		if err := limits.check(h); err != nil {
+			return nil, err
 		}
 		name := cleanEntryName(h.Name)
 		switch offset, _ := section.Seek(0, io.SeekCurrent); {
@@ -156,13 +161,27 @@ func (o *Opened) Tar(f File) (Tree, error) {
 		case h.Typeflag == tar.TypeSymlink: // docker save writes duplicate layers as symlinks
 			links[name] = cleanEntryName(path.Join(path.Dir(name), h.Linkname))
 		}
-	}
-	for name, to := range links {
-		if file, ok := t[to]; ok {
-			t[name] = file
+		if len(t)+len(links) > maxFiles {
+			return nil, fmt.Errorf("%w: it has more than %d files: split it", errUnsupportedTar, maxFiles)
 		}
 	}
+	maps.Copy(t, resolveLinks(t, links))
 	return t, nil
+}
+
+// resolveLinks returns the links that lead to one of the files in at most maxLinkDepth steps.
+func resolveLinks(files Tree, links map[string]string) Tree {
+	resolved := Tree{}
+	for name, target := range links {
+		for depth, isLink := 0, true; isLink && depth < maxLinkDepth; depth++ {
+			if file, ok := files[target]; ok {
+				resolved[name] = file
+				break
+			}
+			target, isLink = links[target]
+		}
+	}
+	return resolved
 }
 
 func cleanEntryName(name string) string { return path.Clean("/" + name)[1:] }

@@ -80,7 +80,8 @@ func (o *Opened) spoolTar(r io.Reader) (File, error) {
 		return File{}, err
 	}
 	entries := tar.NewReader(io.TeeReader(r, s))
-	for n := 0; ; n++ {
+	var limits entryLimits
+	for {
 		h, err := entries.Next()
 		if s.err != nil {
 			return File{}, s.err
@@ -88,8 +89,11 @@ func (o *Opened) spoolTar(r io.Reader) (File, error) {
 		if errors.Is(err, io.EOF) {
 			break
 		}
-		if err != nil || n >= 2*maxFiles { // directories count here too
+		if err != nil {
 			return File{}, errNotTar
+		}
+		if err := limits.check(h); err != nil {
+			return File{}, err
 		}
 		if err := s.checkSpaceFor(h.Size); err != nil {
 			return File{}, err

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func gzipped(t *testing.T, parts ...[]byte) []byte {
+func gzipped(t testing.TB, parts ...[]byte) []byte {
 	var b bytes.Buffer
 	z, err := gzip.NewWriterLevel(&b, gzip.BestSpeed)
 	if err == nil {

@@ -14,8 +14,33 @@ import (
 	"github.com/tripod-cluster/tripod/supply/archive"
 )
 
-// convertDockerImage verifies an image in docker save format and generates an OCI manifest for it.
-func convertDockerImage(t archive.Tree, s *imagearchive.DockerImage) (Image, error) {
+// dockerConverter reads the images of an archive in docker save format. It verifies a layer once, however often the
+// images list it.
+type dockerConverter struct {
+	files    archive.Tree
+	verified map[dockerLayer]v1.Descriptor
+	metadata metadataCounter
+}
+
+// dockerLayer is the path of a layer and the expected digest of its uncompressed content.
+type dockerLayer struct {
+	path   string
+	diffID digest.Digest
+}
+
+func newDockerConverter(t archive.Tree) *dockerConverter {
+	return &dockerConverter{files: t, verified: map[dockerLayer]v1.Descriptor{}}
+}
+
+// convert verifies an image and generates an OCI manifest for it.
+func (c *dockerConverter) convert(s *imagearchive.DockerImage) (Image, error) {
+	t := c.files
+	if len(s.Layers) > maxDescriptors {
+		return Image{}, fmt.Errorf("it has more than %d layers: split the image", maxDescriptors)
+	}
+	if err := c.metadata.add(t[s.Config].Size); err != nil {
+		return Image{}, fmt.Errorf("%s: %w", s.Config, err)
+	}
 	image := Image{Parts: map[digest.Digest]archive.File{}}
 	addBlob := func(f archive.File, mediaType string) (v1.Descriptor, error) {
 		d, err := f.Digest()
@@ -38,17 +63,11 @@ func convertDockerImage(t archive.Tree, s *imagearchive.DockerImage) (Image, err
 	}
 	m := Manifest{SchemaVersion: 2, MediaType: v1.MediaTypeImageManifest, Config: &configBlob}
 	for i, name := range s.Layers {
-		f, ok := t[name]
-		if !ok {
-			return image, fmt.Errorf("missing %s", name)
-		}
-		layer, err := addBlob(f, v1.MediaTypeImageLayer)
-		if err == nil && layer.Digest != config.RootFS.DiffIDs[i] {
-			layer.MediaType, err = compressedLayerType(f, config.RootFS.DiffIDs[i])
-		}
+		layer, err := c.verifyLayer(dockerLayer{name, config.RootFS.DiffIDs[i]})
 		if err != nil {
-			return image, fmt.Errorf("%s: %w", name, err)
+			return image, err
 		}
+		image.Parts[layer.Digest] = t[name]
 		m.Layers = append(m.Layers, layer)
 	}
 	b, err := json.Marshal(m)
@@ -60,13 +79,33 @@ func convertDockerImage(t archive.Tree, s *imagearchive.DockerImage) (Image, err
 	return image, err
 }
 
+func (c *dockerConverter) verifyLayer(l dockerLayer) (v1.Descriptor, error) {
+	if layer, ok := c.verified[l]; ok {
+		return layer, nil
+	}
+	f, ok := c.files[l.path]
+	if !ok {
+		return v1.Descriptor{}, fmt.Errorf("missing %s", l.path)
+	}
+	sum, err := f.Digest()
+	layer := v1.Descriptor{MediaType: v1.MediaTypeImageLayer, Digest: sum, Size: f.Size}
+	if err == nil && sum != l.diffID {
+		layer.MediaType, err = compressedLayerType(f, l.diffID)
+	}
+	if err != nil {
+		return v1.Descriptor{}, fmt.Errorf("%s: %w", l.path, err)
+	}
+	c.verified[l] = layer
+	return layer, nil
+}
+
 // compressedLayerType verifies that a layer decompresses to the digest want, and returns its media type.
 func compressedLayerType(f archive.File, want digest.Digest) (string, error) {
 	plain, err := archive.Decompressed(f)
 	if plain == nil || err != nil {
 		return "", errDigestMismatch
 	}
-	if got, _ := digest.FromReader(plain); got != want {
+	if got, err := digest.FromReader(plain); err != nil || got != want {
 		return "", errDigestMismatch
 	}
 	compression, err := imagearchive.DetectCompression(f)

@@ -2,7 +2,6 @@ package oci
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -40,12 +39,12 @@ func Read(t archive.Tree) (images []Image, err error) {
 	if err != nil {
 		return nil, err
 	}
-	l := layout{t, map[digest.Digest]archive.File{}}
+	l, converter := newLayout(t), newDockerConverter(t)
 	for _, entry := range entries {
 		var image Image
 		if name := entry.Names[0].Normalized; entry.Docker == nil {
 			image, err = l.image(name, entry.Manifest)
-		} else if image, err = convertDockerImage(t, entry.Docker); err != nil {
+		} else if image, err = converter.convert(entry.Docker); err != nil {
 			err = fmt.Errorf("image %s: %w", name, err)
 		}
 		if err != nil {
@@ -66,7 +65,7 @@ func readJSON(t archive.Tree, name string, v any) error {
 	}
 	b, err := f.ReadAll(LargestManifest)
 	if err == nil {
-		err = json.Unmarshal(b, v)
+		err = imagearchive.DecodeJSON(b, v)
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", name, err)
@@ -78,7 +77,14 @@ func readJSON(t archive.Tree, name string, v any) error {
 type layout struct {
 	files    archive.Tree
 	verified map[digest.Digest]archive.File
+	metadata *metadataCounter
 }
+
+func newLayout(t archive.Tree) layout {
+	return layout{t, map[digest.Digest]archive.File{}, &metadataCounter{}}
+}
+
+func blobPath(d digest.Digest) string { return "blobs/" + d.Algorithm().String() + "/" + d.Encoded() }
 
 var errDigestMismatch = errors.New("content does not match its digest: the archive is damaged or was modified")
 
@@ -86,7 +92,7 @@ func (l layout) Size(d digest.Digest) (int64, error) {
 	if f, ok := l.verified[d]; ok {
 		return f.Size, nil
 	}
-	f, ok := l.files["blobs/"+d.Algorithm().String()+"/"+d.Encoded()]
+	f, ok := l.files[blobPath(d)]
 	if !ok {
 		return 0, fs.ErrNotExist
 	}
@@ -98,6 +104,9 @@ func (l layout) Size(d digest.Digest) (int64, error) {
 }
 
 func (l layout) Manifest(d digest.Digest) ([]byte, error) {
+	if err := l.metadata.add(l.files[blobPath(d)].Size); err != nil {
+		return nil, err
+	}
 	if _, err := l.Size(d); err != nil {
 		return nil, err
 	}

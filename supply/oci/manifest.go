@@ -3,7 +3,6 @@ package oci
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -32,7 +31,13 @@ type Manifest struct {
 
 // Parse decodes a manifest or index, and infers its media type if that is missing.
 func Parse(b []byte) (m Manifest, err error) {
-	if json.Unmarshal(b, &m) != nil || m.SchemaVersion != 2 || m.Config == nil && m.Manifests == nil {
+	if len(b) > LargestManifest {
+		return m, errManifestTooLarge
+	}
+	if err = imagearchive.DecodeJSON(b, &m); errors.Is(err, imagearchive.ErrJSONLimit) {
+		return m, err
+	}
+	if err != nil || m.SchemaVersion != 2 || m.Config == nil && m.Manifests == nil {
 		return m, errors.New("not a schema 2 manifest or index")
 	}
 	if m.Config != nil {

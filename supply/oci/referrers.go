@@ -3,6 +3,7 @@ package oci
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -47,12 +48,16 @@ func Attachments(t archive.Tree, images []Image) (found []Image, err error) {
 	if err := readJSON(t, v1.ImageIndexFile, &index); err != nil {
 		return nil, err
 	}
-	l := layout{t, map[digest.Digest]archive.File{}}
+	l := newLayout(t)
 	bySubject, seen := map[digest.Digest][]v1.Descriptor{}, map[string]bool{}
 	for _, m := range index.Manifests {
 		subject := TagSubject(m.Annotations[v1.AnnotationRefName])
 		if subject == "" && Valid(m.Digest) == nil {
-			manifest, _ := l.Manifest(m.Digest) // an unnamed entry may be absent from the archive
+			// Other errors are ignored, because an unnamed entry may be absent from the archive.
+			manifest, err := l.Manifest(m.Digest)
+			if errors.Is(err, errTooMuchMetadata) {
+				return nil, err
+			}
 			subject, _ = Referrer(manifest)
 		}
 		bySubject[subject] = append(bySubject[subject], m)
@@ -60,9 +65,13 @@ func Attachments(t archive.Tree, images []Image) (found []Image, err error) {
 	for _, i := range images {
 		seen[i.Name], seen[Repository(i.Name)+"@"+i.Root.String()] = true, true
 	}
+	matches := 0
 	for queue := slices.Clone(images); len(queue) > 0; queue = queue[1:] {
 		repository := Repository(queue[0].Name)
 		for part := range queue[0].Parts {
+			if matches += len(bySubject[part]); matches > maxAttachments {
+				return nil, errTooManyAttachments
+			}
 			for _, m := range bySubject[part] {
 				name := repository + "@" + m.Digest.String()
 				if tag := m.Annotations[v1.AnnotationRefName]; TagSubject(tag) != "" {
