@@ -26,6 +26,9 @@ const (
 	// socketBufferSize has room for the replies that arrive while this process gets no CPU, and for the pings that the
 	// kernel queues for 3 s while it resolves a dead host's MAC address.
 	socketBufferSize = 4 << 20
+	// maxPacketsPerRound keeps a flood from delaying a round indefinitely. The socket's buffer holds fewer packets, so a
+	// round still reads every reply that arrived before it started.
+	maxPacketsPerRound = 1 << 16
 )
 
 // socket sends and receives pings of one family. It never blocks.
@@ -145,10 +148,10 @@ func sockaddr(a netip.Addr) unix.Sockaddr {
 	return &unix.SockaddrInet6{Addr: a.As16()}
 }
 
-// receive calls the handlers for all replies and hints that arrived since the last call.
+// receive calls the handlers for the replies and hints that arrived since the last call, up to maxPacketsPerRound.
 func (s *socket) receive(onReply func(from netip.Addr), onHint func(from, at netip.Addr)) error {
 	return s.raw.Control(func(fd uintptr) {
-		for {
+		for range maxPacketsPerRound {
 			n, from, err := unix.Recvfrom(int(fd), s.buf[:], unix.MSG_DONTWAIT)
 			if errors.Is(err, unix.EINTR) {
 				continue
@@ -157,21 +160,34 @@ func (s *socket) receive(onReply func(from netip.Addr), onHint func(from, at net
 				return // The socket is drained.
 			}
 			var a netip.Addr
-			ihl := 0
 			switch sender := from.(type) {
 			case *unix.SockaddrInet4:
-				a, ihl = netip.AddrFrom4(sender.Addr), int(s.buf[0]&0xf)*4
+				a = netip.AddrFrom4(sender.Addr)
 			case *unix.SockaddrInet6:
 				a = netip.AddrFrom16(sender.Addr)
-			}
-			if !a.IsValid() || n < ihl+echoHeaderLen {
+			default:
 				continue
 			}
-			if data := s.buf[ihl+echoHeaderLen : n]; s.buf[ihl] == s.echoReplyType {
+			if isReply, hint := s.parsePacket(s.buf[:n]); isReply {
 				onReply(a)
-			} else if rest, ok := bytes.CutPrefix(data, hintPayloadPrefix); ok && len(rest) == 16 {
-				onHint(a, netip.AddrFrom16([16]byte(rest)).Unmap())
+			} else if hint.IsValid() {
+				onHint(a, hint)
 			}
 		}
 	})
+}
+
+// parsePacket reports whether a packet is a reply to this socket's pings, or else returns the address in a hint. It
+// returns zero values for any other packet. Only an IPv4 packet starts with its IP header.
+func (s *socket) parsePacket(packet []byte) (isReply bool, hint netip.Addr) {
+	if !s.v6 && len(packet) > 0 {
+		packet = packet[min(int(packet[0]&0xf)*4, len(packet)):]
+	}
+	if len(packet) < echoHeaderLen {
+		return false, netip.Addr{}
+	}
+	if addr, ok := bytes.CutPrefix(packet[echoHeaderLen:], hintPayloadPrefix); ok && len(addr) == 16 && packet[0] == s.echoRequestType {
+		return false, netip.AddrFrom16([16]byte(addr)).Unmap()
+	}
+	return packet[0] == s.echoReplyType && binary.BigEndian.Uint16(packet[4:]) == s.id, netip.Addr{}
 }

@@ -31,7 +31,7 @@ func arpProbe(a netip.Addr, mac net.HardwareAddr) frame {
 }
 
 func readARP(p []byte) Advertisement {
-	if len(p) < 28 || binary.BigEndian.Uint16(p) != 1 || p[4] != 6 || p[5] != 4 {
+	if len(p) < 28 || binary.BigEndian.Uint16(p) != 1 || binary.BigEndian.Uint16(p[2:]) != unix.ETH_P_IP || p[4] != 6 || p[5] != 4 {
 		return Advertisement{}
 	}
 	if sender := netip.AddrFrom4([4]byte(p[14:18])); !sender.IsUnspecified() {

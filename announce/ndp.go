@@ -63,13 +63,15 @@ func multicastFrame(from netip.Addr, group [16]byte, message []byte) frame {
 }
 
 func readNDP(p []byte) Advertisement {
-	if len(p) < ipv6HeaderLen+24 || p[7] != ndpHopLimit {
+	if len(p) < ipv6HeaderLen+24 || p[0]>>4 != 6 || p[6] != unix.IPPROTO_ICMPV6 || p[7] != ndpHopLimit {
 		return Advertisement{}
 	}
 	source, target := netip.AddrFrom16([16]byte(p[8:])), netip.AddrFrom16([16]byte(p[ipv6HeaderLen+8:]))
 	switch {
 	case p[ipv6HeaderLen] == advertisement:
 		return Advertisement{Addr: target}
+	case p[ipv6HeaderLen] != solicitation:
+		return Advertisement{}
 	case source.IsUnspecified():
 		return Advertisement{Addr: target, Asks: true}
 	}
