@@ -300,8 +300,8 @@ powercuts: ## check that simulated power cuts under load lose no acknowledged wr
 	@grep -h -E 'acknowledged over|seed' $(T)/logs/powercuts.log
 
 FUZZTIME ?= 2m
-FUZZ := ./store ./raftfsm ./etcdapi $(wildcard ./backup ./backup/*)
-fuzz: ## each fuzz target of the store in turn, for FUZZTIME (2m)
+FUZZ := ./store ./raftfsm ./etcdapi $(wildcard ./backup ./backup/*) ./supply/archive ./supply/oci ./supply/apt ./applications/internal/manifest ./announce ./announce/bgp ./alive
+fuzz: ## each fuzz target of the store and the parsers in turn, for FUZZTIME (2m)
 	@.ci/fuzz $(FUZZTIME) $(FUZZ)
 
 lint: deb ## gofmt, go vet, golangci-lint on new code, lintian

@@ -117,7 +117,8 @@ var rooms = []room{
 	{pkgs: []string{"supply"}, own: []string{"internal/inventory", "internal/osrelease", "internal/atomicfile", "internal/records", "internal/pacedwriter", "supply/apt", "supply/oci"}, test: []string{"store", "supply/supplytest"}, never: everythingOfK8s, why: "the supply stores blobs, and its caller reports which ones are in use"},
 	{pkgs: []string{"supply/intake", "supply/registry", "supply/repository"}, own: []string{"internal/signingkeys", "internal/inventory", "internal/osrelease", "internal/updatebundle", "supply", "supply/apt", "supply/archive", "supply/oci"}, test: []string{"internal/records", "supply/supplytest"}, never: everythingOfK8s, why: "doors of the supply"},
 	{pkgs: []string{"supply/supplytest"}, own: []string{"internal/records", "store", "supply", "supply/oci"}, never: everythingOfK8s, why: "tests only"},
-	{pkgs: []string{"applications"}, own: []string{"internal/atomicfile", "supply/apt"}, never: kubernetesMachinery, why: "it sees Kubernetes clients and a directory"},
+	{pkgs: []string{"applications/internal/manifest"}, never: kubernetesMachinery, why: "it parses text and needs no cluster"},
+	{pkgs: []string{"applications"}, own: []string{"applications/internal/manifest", "internal/atomicfile", "supply/apt"}, never: kubernetesMachinery, why: "it sees Kubernetes clients and a directory"},
 	{pkgs: []string{"controlplane/upgrade"}, own: []string{"internal/security", "pki", "internal/records", "supply", "supply/apt", "upkeep"}, test: []string{"store"}, never: kubernetesMachinery, why: "it decides whose turn it is, and installs nothing"},
 	{pkgs: []string{"controlplane/vip"}, own: []string{"announce"}, never: everythingOfK8s, why: "it knows an address and no cluster"},
 	{pkgs: []string{"controlplane/peer"}, own: []string{"internal/security", "announce/pool", "backup", "pki", "networks"}, never: []string{"k8s.io/..."}, why: "it reads, checks and writes what a peer is"},
@@ -192,7 +193,7 @@ func checkImports(tr tree) ([]string, error) {
 			if imp == "internal/poll" && (f.test || within(f.dir, pollingTestSupport)) {
 				continue
 			}
-			if f.test && (imp == "internal/testseed" || imp == "cmd/internal/helptest") {
+			if f.test && (imp == "internal/testseed" || imp == "internal/testalloc" || imp == "cmd/internal/helptest") {
 				continue
 			}
 			// A test of the package's own API is in the directory that it imports.
