@@ -66,8 +66,8 @@ func TestCISAudit_ReportsEachUndoneControl(t *testing.T) {
 	// All changes are made on a host other than the one that runs the audit.
 	target := host(2)
 	name := target.run(t, "hostname")
-	target.writeFile(t, "/etc/controld/bodies.yaml", "{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: Request, verbs: [delete]}]}")
-	target.writeFile(t, "/etc/controld/anonymous.yaml", "{apiVersion: apiserver.config.k8s.io/v1, kind: AuthenticationConfiguration, anonymous: {enabled: true}}")
+	target.writeFile(t, "/etc/controld/bodies.yaml", "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: Request, verbs: [delete]}]\n")
+	target.writeFile(t, "/etc/controld/anonymous.yaml", "apiVersion: apiserver.config.k8s.io/v1\nkind: AuthenticationConfiguration\nanonymous: {enabled: true}\n")
 	target.run(t, "chmod 644 /etc/controld/bodies.yaml /etc/controld/anonymous.yaml")
 
 	type change struct{ control, undo, restore string }
