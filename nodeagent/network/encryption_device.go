@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"os"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -37,6 +38,9 @@ type encryptionState struct {
 func (n *Network) applyWireGuard(ctx context.Context, p plan) error {
 	if !p.encryption.active() {
 		n.encryption = encryptionState{}
+		if (indexes{}).of(wireGuardName) >= 0 {
+			forgetPathMTUs(p.tunnel)
+		}
 		return removeLink(wireGuardName)
 	}
 	n.encryption.hints = nil
@@ -82,6 +86,19 @@ func (n *Network) configureWireGuard(ctx context.Context, p plan) error {
 		n.encryption.hints = append(n.encryption.hints, fmt.Sprintf("pod traffic is blocked to nodes that do not answer WireGuard handshakes (%s): check that they are up and that UDP port %d is open", abbreviateNames(silent), port))
 	}
 	return errors.Join(onlyAddresses(link, addrs), n.syncKey(ctx, link, device), device.SetPeers(peers))
+}
+
+// forgetPathMTUs clears the kernel's cached path MTUs to VXLAN peers. A masqueraded connection that predates encryption
+// makes this host record the pods' lowered MTU for the other node's IP. WireGuard fragments its packets to fit, but VXLAN
+// would lose full-size ones. Errors are ignored, because most peers have no entry and entries expire in ten minutes.
+func forgetPathMTUs(peers []tunnelPeer) {
+	for _, p := range peers {
+		if p.remote.Is4() { // IPv4 entries can only be cleared all at once.
+			_ = os.WriteFile("/proc/sys/net/ipv4/route/flush", []byte("1"), 0o200)
+			return
+		}
+		_ = netlink.RouteDel(&netlink.Route{Dst: ipNet(hostPrefix(p.remote)), Flags: unix.RTM_F_CLONED})
+	}
 }
 
 func ensureWireGuardLink(mtu int) (netlink.Link, error) {
