@@ -95,8 +95,8 @@ examples-test: export IMAGE_SOURCE ?= packages,registry
 examples-test: up examples ## install, test and remove the example packages on the fleet
 	@.ci/gotest examples go test ./test/examples -count=1 -v -timeout 30m || { $(FLEET) collect $(T)/logs/fleet; exit 1; }
 
-up: repo images ## start a three-host test cluster (the fleet) with a demo application; RELEASE=bookworm or trixie; FAMILIES=ipv6 or dual; PROXY_MODE=iptables; RUNTIME=1.7 or 2
-	@$(if $(RELEASE),FLEET_RELEASE=$(RELEASE)) $(if $(FAMILIES),FLEET_FAMILIES=$(FAMILIES)) $(if $(PROXY_MODE),FLEET_MODE=$(PROXY_MODE)) $(if $(RUNTIME),FLEET_RUNTIME=$(RUNTIME)) test/fleet/up.sh
+up: repo images ## start a three-host test cluster (the fleet) with a demo application; RELEASE=bookworm or trixie; FAMILIES=ipv6 or dual; PROXY_MODE=iptables; RUNTIME=1.7 or 2; SECURITY_PROFILE=cis
+	@$(if $(SECURITY_PROFILE),FLEET_PROFILE=$(SECURITY_PROFILE)) $(if $(RELEASE),FLEET_RELEASE=$(RELEASE)) $(if $(FAMILIES),FLEET_FAMILIES=$(FAMILIES)) $(if $(PROXY_MODE),FLEET_MODE=$(PROXY_MODE)) $(if $(RUNTIME),FLEET_RUNTIME=$(RUNTIME)) test/fleet/up.sh
 
 redeploy: repo images ## upgrade the running fleet's packages to this tree
 	@test/fleet/up.sh upgrade

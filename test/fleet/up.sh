@@ -4,6 +4,7 @@
 # .tripod/repo on hosts that have an older version, one host after the other.
 # Leaves .tripod/kubeconfig and .tripod/etcd/{ca.crt,client.crt,client.key}. Whole output: .tripod/logs/up.log
 # FLEET_RUNTIME: 1.7 or 2, for that containerd in place of Debian's on the hosts that are no nodes yet.
+# FLEET_PROFILE: the security profile of a new cluster.
 # FLEET_DEMO=0: stops when the nodes are ready, without deploying demo.yaml.
 # TRIPOD_STATE: another directory than .tripod; the repository in it is the one that the hosts have at /srv/repo.
 set -euo pipefail
@@ -107,7 +108,7 @@ done
 
 if ! enabled 1 controld; then
   step "controld init --vip $VIP${dual:+ $dual}" 1
-  at 1 controld init --vip "$VIP" $dual
+  at 1 controld init --vip "$VIP" $dual ${FLEET_PROFILE:+--profile "$FLEET_PROFILE"}
 fi
 for i in 2 3; do
   enabled "$i" controld && continue
