@@ -134,6 +134,7 @@ check: deps ## for daily work: vet, lint and the unit tests of changed packages 
 ON_A_HOST := ^Test(Purge|Reset|PodsHaveVolumes)
 guest: repo images ## tests that need a kernel of their own, under QEMU: packet flow in every service mode, noded's reload, volumes
 	@GUEST_FLAGS='-timeout 25m' .ci/gotest guest test/guest/run ./dataplane/flow,./cmd/noded -test.v -test.skip '$(ON_A_HOST)'
+	@GUEST_FLAGS='-timeout 20m' .ci/gotest guest-network test/guest/network ./nodeagent/network -test.v -test.run '^Test(WireGuard|SourceChecks)_'
 	@GUEST_FLAGS='-timeout 30m' .ci/gotest guest-volumes test/guest/storage ./nodeagent/volumes/nfs,./nodeagent/volumes/iscsi -test.v -test.run '^TestKernelPods'
 
 guest-storage: deps ## all volume tests that need QEMU: LVM, NFS and iSCSI server failures, online ext4 expansion, SELinux
