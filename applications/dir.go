@@ -17,6 +17,8 @@ import (
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/tripod-cluster/tripod/applications/internal/manifest"
 )
 
 // entry is one application in the applications directory: a file or a subdirectory.
@@ -120,6 +122,7 @@ func explainPermissionError(err error) error {
 // readManifests parses the entry's files and returns their objects as compressed YAML.
 func (e entry) readManifests() ([]byte, error) {
 	var all []*unstructured.Unstructured
+	var parser manifest.Parser
 	size, version := int64(0), ""
 	for _, name := range e.files {
 		if fi, err := os.Stat(name); err == nil {
@@ -132,7 +135,7 @@ func (e entry) readManifests() ([]byte, error) {
 		if err != nil {
 			return nil, explainPermissionError(err)
 		}
-		objects, err := Parse(text)
+		objects, err := parser.Parse(text)
 		if err == nil && len(bytes.TrimSpace(bytes.TrimPrefix(text, []byte("\ufeff")))) == 0 { // a full disk or a power failure can leave an empty file
 			err = errors.New("the file is empty: remove it to prune its objects")
 		}
