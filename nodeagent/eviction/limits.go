@@ -19,6 +19,8 @@ const Reason = "Evicted"
 type Disk struct {
 	Volumes    map[string]int64 // disk-backed emptyDir volumes, by name
 	Containers map[string]int64 // writable layer plus logs, by container name
+
+	ManagedFiles int64 // the hosts file and the termination messages
 }
 
 // criticalPriority is the lowest priority of a system-critical pod.
@@ -61,7 +63,7 @@ func OverLimit(pod *v1.Pod, use Disk) string {
 	if Critical(pod) {
 		return ""
 	}
-	var total int64
+	total := use.ManagedFiles
 	for i := range pod.Spec.Volumes {
 		v := &pod.Spec.Volumes[i]
 		total += use.Volumes[v.Name]

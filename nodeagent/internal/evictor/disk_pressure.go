@@ -60,8 +60,8 @@ func (m *Manager) waitForDiskToSettle(ctx context.Context) {
 	}
 }
 
-// podDiskUsage measures each evictable pod's usage of the file system under pressure: emptyDir volumes and logs on
-// nodefs, and writable layers on imagefs.
+// podDiskUsage measures each evictable pod's usage of the file system under pressure: emptyDir volumes, logs and
+// managed files on nodefs, and writable layers on imagefs.
 func (m *Manager) podDiskUsage(ctx context.Context, s node.Shortage) []eviction.Use {
 	amount := func(t usage.Tree) int64 {
 		if s.Resource == node.Inodes {
@@ -73,7 +73,7 @@ func (m *Manager) podDiskUsage(ctx context.Context, s node.Shortage) []eviction.
 	var out []eviction.Use
 	for _, p := range m.cfg.Pods.Evictable() {
 		u := eviction.Use{Pod: p, Amount: amount(layers[p.UID])}
-		dirs := []string{cri.LogDir(m.cfg.PodLogsDir, cri.PodRef(p))}
+		dirs := append(m.managedFilePaths(p), cri.LogDir(m.cfg.PodLogsDir, cri.PodRef(p)))
 		for _, v := range p.Spec.Volumes {
 			if v.EmptyDir != nil && v.EmptyDir.Medium == v1.StorageMediumDefault {
 				dirs = append(dirs, filepath.Join(m.cfg.PodDir(p.UID), "volumes", v.Name))

@@ -48,7 +48,7 @@ func (m *Manager) EnforceStorageLimits(ctx context.Context) {
 	}
 	written := m.containerDiskUsage(ctx, limited)
 	for _, p := range limited {
-		use := eviction.Disk{Volumes: map[string]int64{}, Containers: written[p.UID]}
+		use := eviction.Disk{Volumes: map[string]int64{}, Containers: written[p.UID], ManagedFiles: m.managedFileBytes(ctx, p)}
 		for i := range p.Spec.Volumes {
 			v := &p.Spec.Volumes[i]
 			if used, ok := m.cfg.Volumes.UsedBytes(p.UID, v.Name); ok && v.EmptyDir != nil && v.EmptyDir.Medium == v1.StorageMediumDefault {
