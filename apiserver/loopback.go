@@ -1,7 +1,6 @@
 package apiserver
 
 import (
-	"crypto/tls"
 	"fmt"
 	"net/http"
 	"slices"
@@ -38,8 +37,7 @@ func newLoopback(c *rest.Config) (*loopback, error) {
 	l := &loopback{Transport: inprocess.New(genericapiserver.LoopbackClientServerNameOverride), sharedTransport: shared}
 	for rt := shared; ; {
 		if t, ok := rt.(*http.Transport); ok {
-			*t = http.Transport{TLSClientConfig: t.TLSClientConfig, TLSNextProto: map[string]func(string, *tls.Conn) http.RoundTripper{}}
-			t.RegisterProtocol("https", l.Transport)
+			l.Install(t)
 			return l, nil
 		}
 		w, ok := rt.(utilnet.RoundTripperWrapper)
