@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/discovery"
 	"k8s.io/client-go/metadata"
+	"k8s.io/client-go/rest"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 )
@@ -191,6 +192,11 @@ func (c *controller) ask(ctx context.Context, o object, ref metav1.OwnerReferenc
 			return alive, nil // cannot be resolved, so cannot be known to be absent
 		}
 		namespace = o.namespace
+	}
+	// The API accepts any name in an owner reference, and the metadata client puts it into the URL unchecked. A name such
+	// as NAME/proxy would address a subresource (CVE-2026-126533). No object can have such a name.
+	if len(rest.IsValidPathSegmentName(ref.Name)) > 0 {
+		return absent, nil
 	}
 	meta, err := c.api(r.name, namespace).Get(ctx, ref.Name, metav1.GetOptions{})
 	switch {

@@ -79,6 +79,11 @@ func (c *content) clear(ctx context.Context, namespace string, fresh bool, now t
 	f := &findings{remaining: map[string]int{}, finalizers: map[string]int{}}
 	var all []resource
 	all, f.discoveryErr = c.resources(fresh, now)
+	isPods := func(r resource) bool { return r.GroupVersionResource == podResource }
+	if f.discoveryErr != nil && !slices.ContainsFunc(all, isPods) {
+		// Pods must be deleted first even if discovery of the core group failed (CVE-2024-7598).
+		all = append(all, resource{GroupVersionResource: podResource})
+	}
 	var mu sync.Mutex
 	visit := func(r resource) {
 		left, err := c.clearResource(ctx, namespace, r)
@@ -91,7 +96,7 @@ func (c *content) clear(ctx context.Context, namespace string, fresh bool, now t
 	}
 	// Pods go first: what they use, such as their network policies and secrets,
 	// stays until they have ended.
-	if i := slices.IndexFunc(all, func(r resource) bool { return r.GroupVersionResource == podResource }); i >= 0 {
+	if i := slices.IndexFunc(all, isPods); i >= 0 {
 		visit(all[i])
 		all = slices.Delete(slices.Clone(all), i, i+1)
 		if len(f.remaining) > 0 || len(f.deleteErrs) > 0 {
