@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/setupsignature"
 	"github.com/tripod-cluster/tripod/controlplane/upgrade"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/supply"
@@ -131,6 +132,11 @@ func (c *aptConfigurator) serveSetupScript(w http.ResponseWriter, r *http.Reques
 		return
 	}
 	a.Suites = catalog.Suites()
+	script, err := setupsignature.Sign(c.pki, a.Script())
+	if err != nil {
+		http.Error(w, fmt.Sprint("cannot sign the apt settings: ", err), http.StatusServiceUnavailable)
+		return
+	}
 	w.Header().Set("Content-Type", "text/x-shellscript")
-	_, _ = io.WriteString(w, a.Script()) // fails only if the client has disconnected
+	_, _ = io.WriteString(w, script) // fails only if the client has disconnected
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/apiserver"
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/internal/setupsignature"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -39,6 +40,10 @@ func (i *TokenIssuer) bootstrapScript() (string, error) {
 	if err != nil {
 		return "", err
 	}
+	run, err := setupsignature.VerifyAndRun(i.PKI)
+	if err != nil {
+		return "", err
+	}
 	return fmt.Sprintf(`#!/bin/sh
 set -eu
 dir=$(mktemp -d)
@@ -54,8 +59,8 @@ APT_CONFIG="$dir/config" %[4]s download-file '%[5]s' "$dir/setup" || {
   echo 'Cannot download the apt settings. If the token has expired, run "controld token" on a peer for a new command.' >&2
   exit 1
 }
-sh "$dir/setup"
-`, strings.TrimSpace(trust.Bundle), i.Identity.Address, i.APIPort, i.aptHelper(), i.url(apiserver.PathSetup)), nil
+%[6]s
+`, strings.TrimSpace(trust.Bundle), i.Identity.Address, i.APIPort, i.aptHelper(), i.url(apiserver.PathSetup), run), nil
 }
 
 func (i *TokenIssuer) serveBootstrapScript(w http.ResponseWriter, _ *http.Request) {

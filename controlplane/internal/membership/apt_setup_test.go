@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/setupsignature"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/pki"
 )
@@ -46,7 +47,11 @@ func newCA(t *testing.T) (pki.Dir, tls.Certificate) {
 func minimalHostEnvironment(t *testing.T) []string {
 	t.Helper()
 	dir := t.TempDir()
-	for _, tool := range []string{"sh", "mktemp", "rm", "mkdir", "cat"} {
+	verifier := "gpgv"
+	if _, err := exec.LookPath(verifier); err != nil {
+		verifier = "sqv"
+	}
+	for _, tool := range []string{"sh", "mktemp", "rm", "mkdir", "cat", "sed", "base64", verifier} {
 		path, err := exec.LookPath(tool)
 		must(t, err)
 		must(t, os.Symlink(path, filepath.Join(dir, tool)))
@@ -62,6 +67,11 @@ func TestAptSetupCommand_OnMinimalHost(t *testing.T) {
 	cluster, cert := newCA(t)
 	otherCluster, otherCert := newCA(t)
 	token := pki.Token{ID: "abcdef", Secret: "0123456789abcdef"}
+	signed := func(script string) string {
+		script, err := setupsignature.Sign(cluster, script)
+		must(t, err)
+		return script
+	}
 	for name, tc := range map[string]struct {
 		address             string
 		served              pki.Dir
@@ -69,9 +79,10 @@ func TestAptSetupCommand_OnMinimalHost(t *testing.T) {
 		script, output      string // without a script, the server rejects the token
 		succeeds, getsToken bool
 	}{
-		"IPv4":                {"127.0.0.1", cluster, cert, "echo configured", "configured", true, true},
-		"IPv6":                {"0::1", cluster, cert, "echo configured", "configured", true, true},
-		"the script fails":    {"127.0.0.1", cluster, cert, "echo broken; exit 3", "broken", false, true},
+		"IPv4":                {"127.0.0.1", cluster, cert, signed("echo configured"), "configured", true, true},
+		"IPv6":                {"0::1", cluster, cert, signed("echo configured"), "configured", true, true},
+		"the script fails":    {"127.0.0.1", cluster, cert, signed("echo broken; exit 3"), "broken", false, true},
+		"unsigned script":     {"127.0.0.1", cluster, cert, "true", "not signed by this cluster", false, true},
 		"expired token":       {"127.0.0.1", cluster, cert, "", "401", false, true},
 		"another cluster":     {"127.0.0.1", otherCluster, otherCert, "true", "Hash Sum mismatch", false, false},
 		"another certificate": {"127.0.0.1", cluster, otherCert, "true", "ertificate", false, false},
@@ -90,7 +101,7 @@ func TestAptSetupCommand_OnMinimalHost(t *testing.T) {
 				if gotToken.Store(password == token.Bearer()); tc.script == "" {
 					w.WriteHeader(http.StatusUnauthorized)
 				}
-				fmt.Fprintln(w, tc.script)
+				fmt.Fprint(w, tc.script)
 			}))
 			server := &httptest.Server{Listener: listener, Config: &http.Server{Handler: handler}, TLS: &tls.Config{Certificates: []tls.Certificate{tc.cert}}}
 			server.StartTLS()
