@@ -3,6 +3,7 @@ package csr
 import (
 	"crypto/x509"
 	"fmt"
+	"strings"
 
 	certv1 "k8s.io/api/certificates/v1"
 )
@@ -10,8 +11,8 @@ import (
 // claimedAPIName returns a name or address of the API that the requested serving certificate would be valid for, or "".
 // It always returns "" unless ProtectAPINames is set. Unlike automatic approval, it accepts the names of other Services,
 // because operators request those from this signer for their webhooks.
-func (cp ControlPlane) claimedAPIName(signer string, req *x509.CertificateRequest) (string, error) {
-	if !cp.ProtectAPINames || signer != certv1.KubeletServingSignerName {
+func (cp ControlPlane) claimedAPIName(csr *certv1.CertificateSigningRequest, req *x509.CertificateRequest) (string, error) {
+	if !cp.ProtectAPINames || csr.Spec.SignerName != certv1.KubeletServingSignerName {
 		return "", nil
 	}
 	names := []string{"kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local"}
@@ -21,7 +22,9 @@ func (cp ControlPlane) claimedAPIName(signer string, req *x509.CertificateReques
 	for _, cidr := range cp.ServiceCIDRs {
 		names = append(names, cidr.Masked().Addr().Next().String())
 	}
-	if cp.APINames != nil {
+	// A node on a peer's host may have the extra names, as in rejectAPINames.
+	node, isNode := strings.CutPrefix(csr.Spec.Username, "system:node:")
+	if cp.APINames != nil && (!isNode || !cp.isFromPeerHost(csr, node)) {
 		extra, err := cp.APINames()
 		if err != nil {
 			return "", fmt.Errorf("read the names of the API certificate: %w", err)

@@ -1,6 +1,7 @@
 package csr
 
 import (
+	"crypto/x509"
 	"fmt"
 	"net/netip"
 	"testing"
@@ -46,5 +47,23 @@ func TestSign_ManuallyApprovedRequestForAnAPIName(t *testing.T) {
 				return ""
 			})
 		})
+	}
+}
+
+func TestClaimedAPIName_NodeOnAPeerMayUseExtraNames(t *testing.T) {
+	cp := ControlPlane{
+		ProtectAPINames: true, APINames: func() ([]string, error) { return []string{"n1"}, nil },
+		Peers: func() []Peer { return []Peer{{Name: "n1", Address: netip.MustParseAddr("192.0.2.1")}} },
+	}
+	for _, tc := range []struct{ user, name, want string }{
+		{"system:node:n1", "n1", ""},
+		{"system:node:n1", "kubernetes", "kubernetes"},
+		{"system:node:n2", "n1", "n1"},
+		{"n1", "n1", "n1"},
+	} {
+		csr := request(t, "serving", serving([]string{tc.name}), user(tc.user))
+		if got, err := cp.claimedAPIName(csr, &x509.CertificateRequest{DNSNames: []string{tc.name}}); got != tc.want || err != nil {
+			t.Errorf("%s requests %s: got %q, %v, want %q", tc.user, tc.name, got, err, tc.want)
+		}
 	}
 }

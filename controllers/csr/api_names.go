@@ -9,11 +9,16 @@ import (
 	certv1 "k8s.io/api/certificates/v1"
 )
 
+// isFromPeerHost reports whether the requesting node has a peer's name or sent the request from a peer's address.
+func (cp ControlPlane) isFromPeerHost(csr *certv1.CertificateSigningRequest, node string) bool {
+	source, _ := cp.requestSourceAddr(csr)
+	return slices.ContainsFunc(cp.peers(), func(p Peer) bool { return strings.EqualFold(p.Name, node) || source == p.Address })
+}
+
 // rejectAPINames returns an error if a node requests one of the API's extra names or addresses. A node on a peer's host
 // is exempt: the extra names often include that host's own, and the host has the API's key anyway.
 func (cp ControlPlane) rejectAPINames(csr *certv1.CertificateSigningRequest, req *x509.CertificateRequest, node string) error {
-	source, _ := cp.requestSourceAddr(csr)
-	if cp.APINames == nil || slices.ContainsFunc(cp.peers(), func(p Peer) bool { return strings.EqualFold(p.Name, node) || source == p.Address }) {
+	if cp.APINames == nil || cp.isFromPeerHost(csr, node) {
 		return nil
 	}
 	reserved, err := cp.APINames()

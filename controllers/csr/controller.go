@@ -264,7 +264,7 @@ func (c *controller) withCondition(csr *certv1.CertificateSigningRequest, t cert
 }
 
 func (c *controller) sign(ctx context.Context, csr *certv1.CertificateSigningRequest, req *x509.CertificateRequest) error {
-	claimed, err := c.controlPlane.claimedAPIName(csr.Spec.SignerName, req)
+	claimed, err := c.controlPlane.claimedAPIName(csr, req)
 	if err != nil {
 		return err
 	}
