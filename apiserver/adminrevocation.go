@@ -15,6 +15,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/internal/admincredential"
 	"github.com/tripod-cluster/tripod/internal/records"
+	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -45,13 +46,19 @@ func (a adminRevocation) check(u user.Info) error {
 		return nil
 	}
 	var current admincredential.Series
-	if _, err := a.records.Get(admincredential.Key, &current); err != nil {
+	version, err := a.records.Get(admincredential.Key, &current)
+	if err != nil || !current.Revokes(u.GetGroups()) {
 		return err
 	}
-	if current.Revokes(u.GetGroups()) {
-		return errAdminRevoked
+	if version.Revision == 0 {
+		// Until the cluster is hardened, the group has no built-in binding and may be the operator's own. The stored
+		// settings decide, because another peer can create the binding before this one restarts.
+		var settings security.Settings
+		if _, err := a.records.Get(security.Key, &settings); err != nil || !settings.Hardened() {
+			return err
+		}
 	}
-	return nil
+	return errAdminRevoked
 }
 
 func (a adminRevocation) wrapAuthenticator(next authenticator.Request) authenticator.Request {

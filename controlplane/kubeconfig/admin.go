@@ -83,6 +83,18 @@ func (p *Peer) AdminGroups() ([]string, error) {
 	return state.groups(), err
 }
 
+// checkAdminGroup reserves the admin group of a hardened cluster for admin certificates of the current series.
+func (p *Peer) checkAdminGroup(user string, groups []string) error {
+	if !slices.Contains(groups, admincredential.Group) {
+		return nil
+	}
+	state, err := p.loadAdminState()
+	if err == nil && state.hardened && (user != AdminUser || state.series.Revokes(groups)) {
+		return fmt.Errorf("the group %s is reserved for the admin kubeconfig: omit --user and --group, or bind the role cluster-admin to this user", admincredential.Group)
+	}
+	return err
+}
+
 // WriteAdmin replaces the peer's admin kubeconfig at path and, in a hardened cluster, the break-glass kubeconfig beside it.
 func (p *Peer) WriteAdmin(path string, now time.Time) error {
 	state, err := p.loadAdminState()

@@ -91,3 +91,18 @@ func TestBreakGlass_IsPrivateLocalAndRenewed(t *testing.T) {
 		t.Errorf("got %v, %v, want mode 0600", info, err)
 	}
 }
+
+func TestNew_ReservesTheAdminGroupOnlyAfterHardening(t *testing.T) {
+	now, groups := time.Now(), []string{admincredential.Group}
+	p, _ := newPeer(t, now)
+	_, err := p.New("alice", groups, day, now)
+	requireNoError(t, err)
+	requireNoError(t, security.Save(p.stateDir, security.Settings{Profile: security.Standard}))
+	for _, user := range []string{"alice", AdminUser} { // without a series, the API would reject both
+		if _, err := p.New(user, groups, day, now); err == nil || !strings.Contains(err.Error(), "reserved") {
+			t.Errorf("%s: got %v, want the group refused", user, err)
+		}
+	}
+	_, err = p.New(AdminUser, admincredential.Series{}.Groups(), day, now)
+	requireNoError(t, err)
+}

@@ -20,7 +20,6 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/admincredential"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -60,10 +59,11 @@ func (p *Peer) New(user string, groups []string, lifetime time.Duration, now tim
 		return nil, errors.New("a user needs a name: --user")
 	case lifetime < minCertLifetime || lifetime > pki.LeafLifetime:
 		return nil, fmt.Errorf("the certificate lifetime must be between %v and 365d, not %v", minCertLifetime, lifetime)
-	case user != AdminUser && slices.Contains(groups, admincredential.Group):
-		return nil, fmt.Errorf("the group %s is reserved for the admin kubeconfig: omit --user, or bind the role cluster-admin to this user", admincredential.Group)
 	case slices.Contains(groups, ""):
 		return nil, errors.New("a group needs a name: --group")
+	}
+	if err := p.checkAdminGroup(user, groups); err != nil {
+		return nil, err
 	}
 	ca, err := p.pki.Authority()
 	if err != nil {
