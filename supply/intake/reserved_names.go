@@ -115,12 +115,12 @@ func checkFieldNames(p apt.Paragraph) error {
 }
 
 func scopeError(subject string, needed supply.KeyScope, signer supply.Signer) error {
-	owner, actual := "the base system", "the package is unsigned"
+	reason, actual := "is reserved for the base system", "the package is unsigned"
 	if needed == supply.TripodScope {
-		owner = "Tripod"
+		reason = "is reserved for Tripod"
 	}
 	if signer.Scope != "" {
 		actual = fmt.Sprintf("the key %s has the scope %s", signer, signer.Scope)
 	}
-	return fmt.Errorf("%s is reserved for %s, but %s: leave the package out, or sign it with a key of the scope %s (see `controld supply keys`)", subject, owner, actual, needed)
+	return fmt.Errorf("%s %s, but %s: leave the package out, or sign it with a key of the scope %s (see `controld supply keys`)", subject, reason, actual, needed)
 }
