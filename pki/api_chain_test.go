@@ -51,18 +51,10 @@ func TestAPIChain_AcceptedByAptAndJoin(t *testing.T) {
 			if again, sniAgain := servedChains(t, d, all...); !bytes.Equal(again, chain) || !bytes.Equal(sniAgain, sni) {
 				t.Error("a second check rewrote the certificates, want no change")
 			}
-			pair, err := tls.LoadX509KeyPair(d.APIServer().Cert, d.APIServer().Key)
-			noError(t, err)
-			server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "content") }))
-			server.TLS = &tls.Config{Certificates: []tls.Certificate{pair}}
-			server.StartTLS()
-			defer server.Close()
+			server := serveAPICertificate(t, d)
 			for _, g := range all {
 				assertVerifies(t, fmt.Sprint("generation ", g.Number), chain, g.Bundle.CA.Cert)
-				// GnuTLS does not find a CA in the middle of the chain; see docs/ca-rotation.md.
-				if g.Number == 1 || g.Number == all[0].Number {
-					noError(t, downloadWithApt(t, server.URL, g.Bundle.CA.Cert))
-				}
+				noError(t, downloadWithApt(t, server.URL, g.Bundle.CA.Cert))
 				var pinned []byte
 				conn, err := tls.Dial("tcp", server.Listener.Addr().String(), PinnedTLS(g.ID(), func(c *x509.Certificate) { pinned = EncodeCert(c.Raw) }))
 				noError(t, err)
@@ -78,5 +70,43 @@ func TestAPIChain_AcceptedByAptAndJoin(t *testing.T) {
 				noError(t, downloadWithApt(t, server.URL, root.Chain))
 			}
 		})
+	}
+}
+
+func serveAPICertificate(t *testing.T, d Dir) *httptest.Server {
+	pair, err := tls.LoadX509KeyPair(d.APIServer().Cert, d.APIServer().Key)
+	noError(t, err)
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "content") }))
+	server.TLS = &tls.Config{Certificates: []tls.Certificate{pair}}
+	server.StartTLS()
+	t.Cleanup(server.Close)
+	return server
+}
+
+// A host that was off during rotations has only a CA that may have been retired since.
+func TestAPIChain_AptAcceptsRetiredCAs(t *testing.T) {
+	all := newCAGenerations(t, 4, time.Now().AddDate(-3, 0, 0))
+	otherCluster := newCAGenerations(t, 2, time.Now().AddDate(-3, 0, 0))
+	for _, trusted := range []int{1, 2} {
+		d := Dir(t.TempDir())
+		servedChains(t, d, all[:trusted]...)
+		server := serveAPICertificate(t, d)
+		for _, g := range all {
+			if err := downloadWithApt(t, server.URL, g.Bundle.CA.Cert); err != nil {
+				t.Errorf("%d trusted generations: apt with generation %d got %v, want success", trusted, g.Number, err)
+			}
+		}
+		if downloadWithApt(t, server.URL, otherCluster[0].Bundle.CA.Cert) == nil {
+			t.Error("apt accepted the API with another cluster's CA of the same name, want an error")
+		}
+	}
+}
+
+func TestAPIChain_MarkersStayWithinJavaLimit(t *testing.T) {
+	chain, _ := servedChains(t, Dir(t.TempDir()), newCAGenerations(t, 6, time.Now().AddDate(-5, 0, 0))[:2]...)
+	certs, err := ParseCerts(chain)
+	noError(t, err)
+	if len(certs) != 10 {
+		t.Errorf("got %d certificates, want 10", len(certs))
 	}
 }
