@@ -69,6 +69,13 @@ func splitAPINames(names []string) (dns []string, ips []net.IP) {
 
 func (d Dir) apiNamesPath() string { return d.file("api-names") }
 
+// managesAPINames reports whether this peer has ever had extra names; their file stays, empty, after the last one is
+// removed. Otherwise, an unknown name in the API certificate means that the operator issued it, and clients depend on it.
+func (d Dir) managesAPINames() bool {
+	found, err := exists(d.apiNamesPath())
+	return found || err != nil // Reading or writing the file reports the error.
+}
+
 // APINames returns the extra DNS names and IP addresses of the API certificate.
 func (d Dir) APINames() ([]string, error) {
 	b, err := readOptionalFile(d.apiNamesPath())

@@ -102,14 +102,15 @@ func (b *Bundle) write(d Dir) (changed bool, err error) {
 			put(d.crossCertsPath(k.file), p.Cross, 0o644)
 		}
 	}
-	for path, data := range map[string][]byte{d.siteChainPath(): b.CA.Site, d.apiNamesPath(): []byte(strings.Join(b.APINames, "\n"))} {
-		if len(data) > 0 {
-			put(path, data, 0o644)
-		} else if err == nil {
-			var removed bool
-			removed, err = removeOptionalFile(path)
-			changed = changed || removed
-		}
+	if len(b.CA.Site) > 0 {
+		put(d.siteChainPath(), b.CA.Site, 0o644)
+	} else if err == nil {
+		var removed bool
+		removed, err = removeOptionalFile(d.siteChainPath())
+		changed = changed || removed
+	}
+	if len(b.APINames) > 0 || d.managesAPINames() {
+		put(d.apiNamesPath(), []byte(strings.Join(b.APINames, "\n")), 0o644)
 	}
 	pub := b.SAPub
 	if err == nil && len(pub) == 0 {

@@ -69,7 +69,7 @@ func EnsureHost(d Dir, h Host, now time.Time) ([]string, error) {
 			at = ca.Cert.NotAfter.Add(-time.Hour)
 		}
 		if w.name == "apiserver" {
-			w.sni = d.sniCert(ca, apiNames)
+			w.sni, w.exactNames = d.sniCert(ca, apiNames), d.managesAPINames()
 		}
 		written, err := w.ensure(d.keyPairFiles(w.name), ca, at, now)
 		if err != nil {
@@ -87,6 +87,7 @@ type certSpec struct {
 	leaf            Leaf
 	chain           func(*Authority) ([]byte, error) // nil means Authority.Chain
 	exactNames      bool                             // whether a certificate with additional names is replaced
+	exactGroups     bool                             // whether a certificate with other organizations is replaced
 	sni             *sniCert                         // a second certificate for the same key, or nil
 }
 
@@ -117,10 +118,10 @@ func (h Host) certSpecs(apiNames ...string) []certSpec {
 		kubeletClientGroups = []string{"system:masters"}
 	}
 	return []certSpec{
-		{authority: "ca", name: "apiserver", chain: (*Authority).apiChain, exactNames: true, leaf: Leaf{CommonName: "kube-apiserver", Server: true,
+		{authority: "ca", name: "apiserver", chain: (*Authority).apiChain, leaf: Leaf{CommonName: "kube-apiserver", Server: true,
 			DNSNames: slices.Concat(serviceNames, dns, extraDNS),
 			IPs:      slices.Concat([]net.IP{h.ServiceIP}, ips, extraIPs)}},
-		{authority: "ca", name: "apiserver-kubelet-client", leaf: Leaf{CommonName: "kube-apiserver-kubelet-client", Organizations: kubeletClientGroups, Client: true}},
+		{authority: "ca", name: "apiserver-kubelet-client", exactGroups: true, leaf: Leaf{CommonName: "kube-apiserver-kubelet-client", Organizations: kubeletClientGroups, Client: true}},
 		{authority: "front-proxy-ca", name: "front-proxy-client", leaf: Leaf{CommonName: "front-proxy-client", Client: true}},
 		{authority: "peer-ca", name: "peer", leaf: Leaf{CommonName: h.ID, Server: true, Client: true, DNSNames: []string{h.ID, h.Name}, IPs: ips}},
 		{authority: "etcd/ca", name: "etcd/server", leaf: Leaf{CommonName: h.Name, Server: true, Client: true, DNSNames: dns, IPs: ips}},
@@ -200,7 +201,10 @@ func (w certSpec) inspect(f Files, ca *Authority, chain []byte, now time.Time) (
 	if pub, ok := k.Public().(interface{ Equal(crypto.PublicKey) bool }); !ok || !pub.Equal(c.PublicKey) {
 		return certUnusable, nil // an interrupted write left a key that does not match
 	}
-	if c.CheckSignatureFrom(ca.Cert) != nil || c.Subject.CommonName != l.CommonName || !slices.Equal(c.Subject.Organization, l.Organizations) {
+	if c.CheckSignatureFrom(ca.Cert) != nil || c.Subject.CommonName != l.CommonName {
+		return certUnusable, nil
+	}
+	if w.exactGroups && !slices.Equal(c.Subject.Organization, l.Organizations) {
 		return certUnusable, nil
 	}
 	if w.exactNames && hasOtherNames(c, l) {
