@@ -24,7 +24,7 @@ func reconcileHardened(ctx context.Context, client kubernetes.Interface) error {
 	if apierrors.IsNotFound(err) { // an operator's changes to an existing FlowSchema stay
 		_, err = schemas.Create(ctx, want, metav1.CreateOptions{})
 	}
-	if err != nil {
+	if err != nil && !apierrors.IsNotFound(err) { // NotFound means that runtimeConfig has disabled this API
 		return fmt.Errorf("flow schema %s: %w", want.Name, err)
 	}
 	return nil

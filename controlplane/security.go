@@ -1,6 +1,7 @@
 package controlplane
 
 import (
+	"context"
 	"net/http"
 	"slices"
 
@@ -21,7 +22,20 @@ func (p *Peer) connectSecurity(o Options) {
 		Ready: p.readiness.Ready, Kube: p.api.CachedNodesAndPods, UpgradeBlockers: p.artifacts.Upgrades.HardeningBlockers,
 		AdmissionConfig: p.cfg.AdmissionConfig, PodSecurityDisabled: slices.Contains(p.cfg.DisableAdmissionPlugins, podsecurity.Plugin),
 		CheckNextStart: func(s security.Settings) error { return p.checkNextStartWith(s, o) },
+		PrepareAPI:     p.prepareAPIForHardening, HasRecoveryKey: p.hasRecoveryKey,
 	})
+}
+
+func (p *Peer) prepareAPIForHardening(ctx context.Context, dryRun bool) error {
+	if _, err := p.api.Client(); err != nil { // the API server has not started
+		return err
+	}
+	return p.api.Server().PrepareHardening(ctx, dryRun)
+}
+
+func (p *Peer) hasRecoveryKey() bool {
+	document, err := p.certs.Rotator.Document()
+	return err == nil && document != nil && len(document.Recovery) > 0
 }
 
 // checkNextStartWith returns the configuration error that would keep this peer from starting with the given settings.

@@ -18,6 +18,8 @@ import (
 const (
 	// Key is the settings' key in the store. It is not visible through the Kubernetes API.
 	Key = "/tripod/security"
+	// PeerReportsPrefix and a peer's ID form the key of that peer's report on its settings.
+	PeerReportsPrefix = Key + "/peers/"
 	// Path is the route at which nodes read the settings.
 	Path = "/tripod/v1/security"
 	// FileName is the name of a daemon's copy in its state directory.

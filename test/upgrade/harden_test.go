@@ -55,6 +55,8 @@ func checkHardening(t *testing.T, c cluster.Cluster) {
 	if out, err := c.Script(1, "controld status"); err != nil || !strings.Contains(out, "`controld harden`") || strings.Contains(out, "encrypted at rest:") {
 		t.Errorf("got the status %q, %v; want exit code 0, no encryption, and the command that hardens the cluster", out, err)
 	}
+	_, err = c.Sh(t.Context(), 1, "controld recovery-key >/dev/null") // the first release created none
+	must(t, err)
 	preview := harden(t, c, "--profile cis --dry-run")
 	if len(preview.Warnings) > 0 || !slices.ContainsFunc(preview.Affected, func(a peer.AffectedWorkload) bool { return a.Name == "hello" && a.Control == "seccomp" }) {
 		t.Errorf("got the preview %+v, want seccomp for the Deployment hello and no warning", preview)

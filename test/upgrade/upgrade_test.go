@@ -160,6 +160,9 @@ func TestUpgrade_UnderWrites(t *testing.T) {
 		}
 		return nil
 	})
+	const snapshot = "/root/before-hardening.db"
+	_, err = testCluster.Sh(t.Context(), 1, "controld snapshot save "+snapshot)
+	must(t, err)
 	checkHardening(t, testCluster)
 	awaitHealthy("after hardening")
 	if now := runningContainers(t, ctx, k); !slices.Equal(pods, now) {
@@ -168,6 +171,7 @@ func TestUpgrade_UnderWrites(t *testing.T) {
 	if site != nil {
 		site.checkWorking("after hardening", 2)
 	}
+	checkRestoreUndoesHardening(t, testCluster, snapshot)
 }
 
 // controldVersions returns the installed controld version of each host.

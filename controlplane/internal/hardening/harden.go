@@ -34,9 +34,7 @@ func (m *Manager) harden(ctx context.Context, q peer.HardenRequest) (r peer.Hard
 		if r.Blockers, plan, err = m.preflight(ctx, want); err != nil {
 			return r, err
 		}
-		if len(m.deps.Raft.Members()) < 3 {
-			r.Warnings = append(r.Warnings, "with fewer than three peers, the API is unavailable while a peer restarts; pods keep running")
-		}
+		r.Warnings = m.warnings()
 	}
 	switch {
 	case q.DryRun && want.Profile == security.CIS:
@@ -47,6 +45,9 @@ func (m *Manager) harden(ctx context.Context, q peer.HardenRequest) (r peer.Hard
 	case len(r.Blockers) > 0:
 		return r, fmt.Errorf("the security settings were not changed:\n  %s", strings.Join(r.Blockers, "\n  "))
 	}
+	if err := m.deps.PrepareAPI(ctx, false); err != nil {
+		return r, fmt.Errorf("the security settings were not changed: %w", err)
+	}
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	if err := m.deps.Records.Write(ctx, map[string]any{security.Key: security.NewRecord(want)}, version, plan); err != nil {
@@ -54,6 +55,17 @@ func (m *Manager) harden(ctx context.Context, q peer.HardenRequest) (r peer.Hard
 	}
 	m.log.Info("an operator changed the security settings", "from", previous.String(), "to", want.String())
 	return r, nil
+}
+
+// warnings returns the risks of a change that do not prevent it.
+func (m *Manager) warnings() (warnings []string) {
+	if len(m.deps.Raft.Members()) < 3 {
+		warnings = append(warnings, "with fewer than three peers, the API is unavailable while a peer restarts; pods keep running")
+	}
+	if !m.deps.HasRecoveryKey() {
+		warnings = append(warnings, "the cluster has no recovery key, so the Secrets in new snapshots cannot be restored if all peers are lost: run `controld recovery-key`")
+	}
+	return warnings
 }
 
 // preflight returns the reasons why the cluster cannot apply the settings, and the version of the upgrade plan that it
@@ -78,6 +90,9 @@ func (m *Manager) preflight(ctx context.Context, want security.Settings) (blocke
 		case p.report.Format == 0 || p.report.Version != p.version:
 			blockers = append(blockers, "peer "+p.name+" is still starting or runs an earlier release: wait for it, or upgrade it")
 		}
+	}
+	if err := m.deps.PrepareAPI(ctx, true); err != nil {
+		blockers = append(blockers, err.Error())
 	}
 	_, nodes, _, err := m.deps.Kube()
 	for _, n := range nodes {

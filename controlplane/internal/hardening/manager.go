@@ -44,6 +44,10 @@ type Dependencies struct {
 	UpgradeBlockers func(ctx context.Context, ownVersion string) ([]string, records.Version, error)
 	// CheckNextStart returns an error if this peer would not start with the given settings.
 	CheckNextStart func(security.Settings) error
+	// PrepareAPI is apiserver.Server.PrepareHardening.
+	PrepareAPI func(ctx context.Context, dryRun bool) error
+	// HasRecoveryKey reports whether a recovery key can decrypt the cluster's sealed document.
+	HasRecoveryKey func() bool
 	// AdmissionConfig and PodSecurityDisabled come from this peer's controld.yaml.
 	AdmissionConfig     string
 	PodSecurityDisabled bool

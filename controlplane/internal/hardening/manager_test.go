@@ -73,6 +73,8 @@ func (c *fakeCluster) start(i int, stateDir string, phase peer.Phase) {
 		Version: "new", Records: c.records, Raft: c, Ready: func() bool { return true },
 		Kube:           func() (kubernetes.Interface, []*corev1.Node, []*corev1.Pod, error) { return nil, c.nodes, nil, nil },
 		CheckNextStart: func(security.Settings) error { return nil },
+		PrepareAPI:     func(context.Context, bool) error { return nil },
+		HasRecoveryKey: func() bool { return true },
 		UpgradeBlockers: func(context.Context, string) ([]string, records.Version, error) {
 			return nil, records.Version{Key: "/plan"}, nil
 		},
@@ -92,6 +94,16 @@ func (c *fakeCluster) harden(q peer.HardenRequest) peer.HardenResult {
 	r, err := c.managers[0].harden(c.t.Context(), q)
 	must(c.t, err)
 	return r
+}
+
+// failPrepareAPI makes either the dry run or the real creation of the API objects fail.
+func (c *fakeCluster) failPrepareAPI(inDryRun bool, message string) {
+	c.managers[0].deps.PrepareAPI = func(_ context.Context, dryRun bool) error {
+		if dryRun == inDryRun {
+			return errors.New(message)
+		}
+		return nil
+	}
 }
 
 func (c *fakeCluster) recordForNodes() security.Record {
@@ -217,7 +229,9 @@ func TestHarden_PreflightFailureChangesNothing(t *testing.T) {
 	for want, arrange := range map[string]func(*fakeCluster){
 		"peer b is down": func(c *fakeCluster) { c.peers[1].Reachable = false },
 		"peer c is still starting or runs an earlier release": func(c *fakeCluster) { c.peers[2].Version = "rolled back" },
-		"node old is": func(c *fakeCluster) { c.nodes = []*corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: "old"}}} },
+		"denied by a policy": func(c *fakeCluster) { c.failPrepareAPI(true, "denied by a policy") },
+		"the store is full":  func(c *fakeCluster) { c.failPrepareAPI(false, "the store is full") },
+		"node old is":        func(c *fakeCluster) { c.nodes = []*corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: "old"}}} },
 	} {
 		c := newFakeCluster(t, 3)
 		arrange(c)
@@ -239,6 +253,17 @@ func TestHarden_KeepsOmittedSettings(t *testing.T) {
 	for _, q := range []peer.HardenRequest{{}, {TLSMinVersion: "1.2", PodEncryption: "none"}} {
 		if r := c.harden(q); r.Changed || r.Settings != cis {
 			t.Errorf("%+v: got %+v, want no change", q, r)
+		}
+	}
+}
+
+func TestHarden_WarnsWithoutRecoveryKey(t *testing.T) {
+	for _, hasKey := range []bool{false, true} {
+		c := newFakeCluster(t, 3)
+		c.managers[0].deps.HasRecoveryKey = func() bool { return hasKey }
+		got := strings.Join(c.harden(peer.HardenRequest{DryRun: true}).Warnings, "; ")
+		if strings.Contains(got, "controld recovery-key") == hasKey {
+			t.Errorf("recovery key %t: got the warnings %q, want a warning only without a key", hasKey, got)
 		}
 	}
 }

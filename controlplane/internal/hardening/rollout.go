@@ -79,7 +79,7 @@ func (m *Manager) reconcile(ctx context.Context) (done bool, err error) {
 
 // storeReport stores this peer's report if it has changed, and with it deletes the reports of former peers.
 func (m *Manager) storeReport(ctx context.Context, report peerReport, guards ...records.Version) error {
-	reports, err := records.List[peerReport](m.deps.Records, reportsPrefix)
+	reports, err := records.List[peerReport](m.deps.Records, security.PeerReportsPrefix)
 	if err != nil || reports[m.identity.ID] == report {
 		return err
 	}
@@ -88,9 +88,9 @@ func (m *Manager) storeReport(ctx context.Context, report peerReport, guards ...
 	}
 	values := map[string]any{}
 	for id := range reports {
-		values[reportsPrefix+id] = nil
+		values[security.PeerReportsPrefix+id] = nil
 	}
-	values[reportsPrefix+m.identity.ID] = report
+	values[security.PeerReportsPrefix+m.identity.ID] = report
 	return m.deps.Records.Write(ctx, values, guards...)
 }
 
@@ -114,7 +114,7 @@ func (m *Manager) observePeers(ctx context.Context) (peers []peerState, err erro
 		if p.Behind != "" || p.DiskFull { // such a peer answers, but cannot help to commit writes
 			s.reachable = false
 		}
-		if s.reportVersion, err = m.deps.Records.Get(reportsPrefix+s.id, &s.report); err != nil {
+		if s.reportVersion, err = m.deps.Records.Get(security.PeerReportsPrefix+s.id, &s.report); err != nil {
 			return nil, err
 		}
 		peers = append(peers, s)

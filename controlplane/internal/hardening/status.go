@@ -11,9 +11,6 @@ import (
 	"github.com/tripod-cluster/tripod/internal/security"
 )
 
-// reportsPrefix is followed by a peer's ID.
-const reportsPrefix = security.Key + "/peers/"
-
 // peerReport is what a peer stores about itself.
 type peerReport struct {
 	Format int `json:"format"`
@@ -40,7 +37,7 @@ func (m *Manager) AppliedByAllPeers() bool {
 }
 
 func (m *Manager) pendingPeers(want security.Settings) (pending []string, err error) {
-	reports, err := records.List[peerReport](m.deps.Records, reportsPrefix)
+	reports, err := records.List[peerReport](m.deps.Records, security.PeerReportsPrefix)
 	if err != nil {
 		return nil, err
 	}
