@@ -116,6 +116,7 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 	}
 	led := svc.leader(ctx, o.Config, o.Out) != ""
 	o.announce(info, s.Revision(), r, led, say)
+	announceSecurityChange(o.Config.StateDir, s, say)
 	if o.Preview != nil && !o.Alone {
 		o.Preview(ctx, s, cmp.Or(o.Config.EncryptionConfig, defaultEncryptionConfigPath), o.Out)
 	}

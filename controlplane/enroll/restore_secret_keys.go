@@ -3,14 +3,32 @@ package enroll
 import (
 	"fmt"
 	"path/filepath"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/encryption"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/internal/records"
+	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/store"
 )
+
+// isSnapshotOfOwnCluster recognizes a hardened cluster's snapshot that shares no CA with this peer: the peer was a member
+// at the time, or the cluster still has one of the snapshot's keys.
+func isSnapshotOfOwnCluster(s *store.Store, snapshot seal.Contents, id peer.Identity, dir pki.Dir) bool {
+	if report, err := (records.Store{Local: s}).Get(security.PeerReportsPrefix+id.ID, nil); err == nil && report.Revision != 0 {
+		return true
+	}
+	own, _ := seal.OpenLocalCopy(dir) // without a copy, no key matches
+	if slices.ContainsFunc(own.SecretKeys, func(k seal.SecretKey) bool { return snapshot.SecretKeys.Has(k.Name) }) {
+		return true
+	}
+	// A site may use one recovery key for several clusters, so the virtual IP and the networks must match too.
+	return own.Cluster == snapshot.Cluster && slices.ContainsFunc(own.Recovery, func(key string) bool { return slices.Contains(snapshot.Recovery, key) })
+}
 
 // keepSecretsReadable handles a snapshot whose sealed document this peer's CAs cannot decrypt, usually because its CAs
 // have been retired. The restored leader would replace that document and lose the keys of the Secrets. So the keys are

@@ -11,6 +11,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/encryption"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -18,12 +19,15 @@ func TestRestore_SecretsOfSnapshotWithRetiredCAs(t *testing.T) {
 	const storeKey = "/registry/secrets/default/a"
 	for name, c := range map[string]struct {
 		keyRotated, recoveryKey, discard bool
+		newRecoveryKey, wasMember        bool
 		wantError                        string
 		wantSecrets                      int
 	}{
 		"same encryption key":       {wantSecrets: 1},
 		"rotated":                   {keyRotated: true, wantError: "--recovery-key"},
 		"rotated, recovery key":     {keyRotated: true, recoveryKey: true, wantSecrets: 1},
+		"all keys replaced":         {keyRotated: true, recoveryKey: true, newRecoveryKey: true, wasMember: true, wantSecrets: 1},
+		"another cluster":           {keyRotated: true, recoveryKey: true, newRecoveryKey: true, wantError: "different cluster"},
 		"rotated, discard":          {keyRotated: true, discard: true},
 		"readable Secrets are kept": {discard: true, wantSecrets: 1},
 	} {
@@ -60,6 +64,12 @@ func TestRestore_SecretsOfSnapshotWithRetiredCAs(t *testing.T) {
 			if c.keyRotated {
 				document.SecretKeys = seal.SecretKeys{seal.NewSecretKey(time.Now())}
 			}
+			if c.newRecoveryKey {
+				document.Recovery = nil
+			}
+			if c.wasMember {
+				check(s.Apply(&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte(security.PeerReportsPrefix + r.id.ID), Value: []byte("{}")}}).Err)
+			}
 			sealed, err = seal.Seal(document)
 			check(err)
 			check(seal.SaveLocalCopy(dir, sealed))
@@ -67,9 +77,9 @@ func TestRestore_SecretsOfSnapshotWithRetiredCAs(t *testing.T) {
 			if !c.recoveryKey {
 				o.RecoveryKey = ""
 			}
-			r, err = o.resolveTarget(s)
-			check(err)
-			err = o.keepSecretsReadable(s, r, t.Logf)
+			if r, err = o.resolveTarget(s); err == nil {
+				err = o.keepSecretsReadable(s, r, t.Logf)
+			}
 			if c.wantError != "" {
 				if err == nil || !strings.Contains(err.Error(), c.wantError) {
 					t.Fatalf("got %v, want an error with %q", err, c.wantError)

@@ -87,7 +87,7 @@ func (o *RestoreOptions) resolveTarget(s *store.Store) (restoreTarget, error) {
 		if err != nil {
 			return r, err
 		}
-		r.hasRetiredCAs = len(doc.SecretKeys) > 0 && own[len(own)-1].Number > doc.Authorities[0].Number
+		r.hasRetiredCAs = len(doc.SecretKeys) > 0 && own[len(own)-1].Number > doc.Authorities[0].Number && isSnapshotOfOwnCluster(s, doc, id, dir)
 		if !r.hasRetiredCAs && !slices.ContainsFunc(own, func(g pki.Generation) bool {
 			return slices.ContainsFunc(doc.Authorities, func(d pki.Generation) bool { return d.ID() == g.ID() })
 		}) {

@@ -1,0 +1,23 @@
+package enroll
+
+import (
+	"github.com/tripod-cluster/tripod/internal/records"
+	"github.com/tripod-cluster/tripod/internal/security"
+	"github.com/tripod-cluster/tripod/store"
+)
+
+// announceSecurityChange tells the operator if restoring s changes the settings of a hardened cluster.
+func announceSecurityChange(stateDir string, s *store.Store, printf func(string, ...any)) {
+	current, err := security.Load(stateDir)
+	if err != nil || !current.Hardened() {
+		return // A damaged copy must not prevent a restore.
+	}
+	var restored security.Settings
+	if _, err := (records.Store{Local: s}).Get(security.Key, &restored); err != nil || restored == current {
+		return
+	}
+	printf("The security settings return to those of the snapshot. `controld harden` changes them afterwards.\n  current:  %s\n  snapshot: %s\n", current, restored)
+	if !restored.Hardened() {
+		printf("Until then, the cluster does not encrypt Secrets with its own key, and copies of the current admin kubeconfig have no\npermissions. Each peer reissues its own admin kubeconfig.\n")
+	}
+}

@@ -1,0 +1,38 @@
+package enroll
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/tripod-cluster/tripod/internal/records"
+	"github.com/tripod-cluster/tripod/internal/security"
+	"github.com/tripod-cluster/tripod/store"
+)
+
+func TestRestore_AnnouncesChangedSecuritySettings(t *testing.T) {
+	for _, c := range []struct {
+		current, snapshot security.Profile
+		want              string
+	}{
+		{security.Legacy, security.Legacy, ""},
+		{security.CIS, security.CIS, ""},
+		{security.CIS, security.Standard, "snapshot: standard profile"},
+		{security.Standard, security.Legacy, "admin kubeconfig"},
+	} {
+		dir, s := t.TempDir(), store.New(store.Options{})
+		err := security.Sync(dir, security.Settings{Profile: c.current})
+		if err == nil && c.snapshot != security.Legacy {
+			record := security.NewRecord(security.Settings{Profile: c.snapshot})
+			err = records.Store{Local: s, Proposer: store.NewLocal(s)}.Write(t.Context(), map[string]any{security.Key: record})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := ""
+		announceSecurityChange(dir, s, func(format string, a ...any) { got += fmt.Sprintf(format, a...) })
+		if !strings.Contains(got, c.want) || c.want == "" && got != "" {
+			t.Errorf("from %q to %q: got %q, want %q", c.current, c.snapshot, got, c.want)
+		}
+	}
+}
