@@ -309,3 +309,11 @@ func TestKeys_SurviveCARetirementAndDeletedDocument(t *testing.T) {
 	c.sync()
 	c.expect(2, 0)
 }
+
+func TestRotate_DamagedValueDoesNotBlockNextRotation(t *testing.T) {
+	c := newCluster(t, true)
+	c.propose(c.local, putRequest(secretKey+"-moved", c.stored(secretKey)))
+	c.rotate(true)
+	c.sync()
+	c.rotate(true)
+}

@@ -162,9 +162,12 @@ func (m *Manager) Rotate(ctx context.Context) (started bool, err error) {
 		if len(keys) == 0 {
 			return nil, errors.New("the cluster has no encryption key of its own: `controld harden` creates one; to rotate a key in encryptionConfig, edit that file")
 		}
-		old, err := keysInUse(m.Keyring.Store, 0, keys[1:])
-		if len(old) > 0 {
-			return nil, errUnchanged
+		values, err := ProtectedValues(m.Keyring.Store, 0)
+		for _, kv := range values {
+			// A damaged value is never rewritten, so it does not count.
+			if _, err := keys[1:].Decrypt(string(kv.Key), kv.Value); err == nil {
+				return nil, errUnchanged
+			}
 		}
 		return append(seal.SecretKeys{seal.NewSecretKey(time.Now())}, keys...), err
 	})
