@@ -58,7 +58,7 @@ func (k *Coordinator) refuseUnhardenedRelease(p Plan) (records.Version, error) {
 		switch {
 		case supportsHardening(catalog, version):
 		case settings.Revision == 0:
-			return settings, fmt.Errorf("this cluster uses a site CA or extra API names, which version %s does not support: to return to that version, restore a snapshot from before they were added, then install the earlier packages", version)
+			return settings, fmt.Errorf("this cluster uses a site CA, a pending CSR or extra API names, which version %s does not support: first remove them with `controld certificates rotate --self-signed`, `controld certificates csr --cancel` or `controld certificates names remove`", version)
 		default:
 			return settings, fmt.Errorf("this cluster is hardened, and version %s can neither read its Secrets nor apply its security settings: to return to that version, restore a snapshot from before `controld harden`, then install the earlier packages", version)
 		}

@@ -3,8 +3,10 @@ package upgrade
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/tripod-cluster/tripod/internal/security"
+	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/supply"
 	"github.com/tripod-cluster/tripod/upkeep"
 )
@@ -39,4 +41,24 @@ func TestHardeningBlockers_OpenUpgradeAndRolledBackNode(t *testing.T) {
 	if err != nil || len(got) != 2 || !strings.Contains(got[0], "upgrade is under way") || !strings.Contains(got[1], "node worker") {
 		t.Errorf("got %q, %v; want the upgrade and the node", got, err)
 	}
+}
+
+func TestRollback_RefusedUntilExtraAPINamesAreRemoved(t *testing.T) {
+	k := newFakeClusterWithDatabase(t, Plan{}).coordinator
+	k.Supply, k.PKI = &supply.Replicator{Records: k.Records}, pki.Dir(t.TempDir())
+	plan := Plan{ID: "id", Request: Request{To: "0.3.0"}, Stage: Done, At: 1, Hosts: []Host{{Role: Peer, Name: "a", Before: upkeep.Versions{"controld": "0.1.0~991"}}}}
+	must(t, k.Records.Write(t.Context(), map[string]any{planKey: plan.storedPlan()}))
+	generation, err := pki.FirstGeneration(time.Now())
+	must(t, err)
+	rollBackWith := func(names ...string) error {
+		generation.Bundle.APINames = names
+		_, err := k.PKI.Adopt([]pki.Generation{generation}, time.Now())
+		must(t, err)
+		_, err = k.Command(t.Context(), "back", nil)
+		return err
+	}
+	if err := rollBackWith("api.example.com"); err == nil || !strings.Contains(err.Error(), "names remove") {
+		t.Errorf("got %v, want the advice to remove the names", err)
+	}
+	must(t, rollBackWith())
 }
