@@ -2,7 +2,8 @@
 // controld, or one each of etcd, kube-apiserver, kube-controller-manager and kube-scheduler, at the versions in go.mod, with
 // the flags that kubeadm gives them. Both write to the same disk with fsync, authenticate clients by certificate and
 // authorize by Node and RBAC, speak TLS on every connection between processes, and keep no audit log. Clients' rates are
-// limited on neither side, where upstream's controllers would make 20 requests a second each.
+// limited on neither side, where upstream's controllers would make 20 requests a second each. Tripod has the
+// standard security profile, as a new cluster does. The administrator is in system:masters on both sides.
 //
 // Nodes are hollow: objects in the API, for which goroutines report what kubelets would.
 //

@@ -12,7 +12,7 @@ import (
 func Peer(t testing.TB, peers int) *Plane {
 	t.Helper()
 	if other.file != "" {
-		return startTripod(t, other, "peer", peers, nil)
+		return startTripod(t, other, "peer", peers, defaultSecurityProfile(), nil)
 	}
 	p, _ := prepare(t, "upstream", peers)
 	var members []string

@@ -24,6 +24,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -156,6 +157,9 @@ func (c *cluster) initFirstPeer() error {
 		Cluster: peer.Cluster{ServiceCIDR: "10.96.0.0/16", ClusterCIDR: "10.244.0.0/16", NodePortRange: "30000-32767"}}
 	var err error
 	if id.ID, err = peer.NewID(); err != nil {
+		return err
+	}
+	if err := security.Save(peer.DefaultStateDir, security.Settings{Profile: security.Standard}); err != nil {
 		return err
 	}
 	authorities, err := pki.NewBundle(now)
