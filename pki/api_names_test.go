@@ -41,3 +41,15 @@ func TestEnsureHost_RepairsSNICertificate(t *testing.T) {
 		noError(t, err)
 	}
 }
+
+func TestEnsureHost_RemovesLastAPIName(t *testing.T) {
+	d, g := Dir(t.TempDir()), newCAGenerations(t, 1, time.Now())[0]
+	for _, g.Bundle.APINames = range [][]string{{"api.example.com"}, nil} {
+		chain, _ := servedChains(t, d, g)
+		cert, err := ParseCert(chain)
+		noError(t, err)
+		if got, want := slices.Contains(cert.DNSNames, "api.example.com"), len(g.Bundle.APINames) > 0; got != want {
+			t.Errorf("got the names %v, want the extra names %v", cert.DNSNames, g.Bundle.APINames)
+		}
+	}
+}
