@@ -94,11 +94,18 @@ func (s *Server) sampleAuditLevels() map[string]string {
 				APIGroup: sample.group, APIVersion: "v1", ResourceRequest: true,
 			}
 			request.Resource, request.Subresource, _ = strings.Cut(path, "/")
-			if path != "tokenreviews" {
-				request.Namespace = "default"
+			namespaces := []string{"default", "kube-system"}
+			if path == "tokenreviews" {
+				namespaces = []string{""}
 			}
 			for request.Verb = range strings.FieldsSeq(sample.verbs) {
-				levels[request.Verb+" "+path] = string(s.generic.AuditPolicyRuleEvaluator.EvaluatePolicyRule(request).Level)
+				for _, request.Namespace = range namespaces {
+					description := request.Verb + " " + path
+					if request.Namespace != "" {
+						description += " in " + request.Namespace
+					}
+					levels[description] = string(s.generic.AuditPolicyRuleEvaluator.EvaluatePolicyRule(request).Level)
+				}
 			}
 		}
 	}

@@ -20,7 +20,7 @@ type APIServer struct {
 	AuditMaxAgeDays int    `json:"auditMaxAgeDays"`
 	AuditMaxBackups int    `json:"auditMaxBackups"`
 	AuditMaxSizeMB  int    `json:"auditMaxSizeMB"`
-	// AuditLevels maps sample requests of a user, such as "get secrets", to the level at which the loaded policy
+	// AuditLevels maps sample requests of a user, such as "get secrets in default", to the level at which the loaded policy
 	// records them. It is empty if auditing is off.
 	AuditLevels map[string]string `json:"auditLevels"`
 

@@ -53,6 +53,7 @@ func auditPolicyCoverage(p *PeerState) finding {
 	var problems []string
 	for request, level := range p.Options.AuditLevels {
 		_, resource, _ := strings.Cut(request, " ")
+		resource, _, _ = strings.Cut(resource, " in ")
 		confidential := resource == "secrets" || resource == "configmaps" || resource == "tokenreviews"
 		if level == "None" {
 			problems = append(problems, request+" is not recorded")

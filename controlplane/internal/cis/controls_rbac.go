@@ -28,8 +28,8 @@ var rbacControls = []control{
 	{"5.1.4", manual, "Few subjects can create pods", reviewGrants("can create pods", allows("create", "", "pods")), fixBindings},
 	{"5.1.5", manual, "Default ServiceAccounts are unused", onCluster(defaultServiceAccounts),
 		"Give workloads their own ServiceAccounts, and set automountServiceAccountToken to false on the default ones."},
-	{"5.1.6", manual, "Only pods that use the API mount a token", reviewPods("mount a ServiceAccount token", mountsToken),
-		"Set automountServiceAccountToken to false in pods that do not use the API."},
+	{"5.1.6", manual, "Only pods that use the API mount a token", onCluster(podsWithTokens),
+		"Set automountServiceAccountToken to false in pods that do not use the API, and remove their volumes with token Secrets."},
 	{"5.1.7", manual, "People are not in system:masters", onCluster(mastersMembers),
 		"Run `controld harden`, and keep the break-glass kubeconfig for emergencies. Only a CA rotation revokes certificates in this group."},
 	{"5.1.8", manual, "Few subjects can bind, escalate or impersonate", reviewGrants("can bind, escalate or impersonate", canEscalate),
@@ -180,9 +180,20 @@ func defaultServiceAccounts(c *clusterState) finding {
 	return reviewIfAny("default ServiceAccounts that have roles or mount their token", items)
 }
 
-func mountsToken(pod *corev1.Pod) bool {
+func podsWithTokens(c *clusterState) finding {
+	return reviewIfAny("pods that mount a ServiceAccount token", c.describePods(c.mountsToken))
+}
+
+// mountsToken reports whether a pod has a volume with a projected token, or with a Secret that holds a long-lived one.
+func (c *clusterState) mountsToken(pod *corev1.Pod) bool {
+	holdsToken := func(secret string) bool { return slices.Contains(c.tokenSecrets, pod.Namespace+"/"+secret) }
 	return slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool {
-		return v.Projected != nil && slices.ContainsFunc(v.Projected.Sources, func(s corev1.VolumeProjection) bool { return s.ServiceAccountToken != nil })
+		if v.Secret != nil {
+			return holdsToken(v.Secret.SecretName)
+		}
+		return v.Projected != nil && slices.ContainsFunc(v.Projected.Sources, func(s corev1.VolumeProjection) bool {
+			return s.ServiceAccountToken != nil || s.Secret != nil && holdsToken(s.Secret.Name)
+		})
 	})
 }
 

@@ -31,7 +31,7 @@ func compliantCluster() *clusterState {
 			PKIFiles: []evidence.File{{Path: "ca.crt", Mode: 0o644}, {Path: "authorities.json", Mode: 0o600, UID: 99}},
 			Options: evidence.APIServer{
 				Authorizers: []string{"Node", "RBAC"}, AdmissionPlugins: []string{"ServiceAccount", "NamespaceLifecycle", "NodeRestriction"},
-				AuditLog: "audit.log", AuditMaxAgeDays: 30, AuditMaxBackups: 10, AuditMaxSizeMB: 100, AuditLevels: map[string]string{"get secrets": "Metadata"},
+				AuditLog: "audit.log", AuditMaxAgeDays: 30, AuditMaxBackups: 10, AuditMaxSizeMB: 100, AuditLevels: map[string]string{"get secrets in kube-system": "Metadata"},
 				RequestTimeout: time.Minute, ServiceAccountLookup: true, TokenPublicKeys: [][]byte{{1}}, SecretProvider: "kms",
 			},
 			API: api, Etcd: port, Raft: port, ProfilingStatus: 404, ServingPublicKey: []byte{2},
@@ -116,8 +116,8 @@ func TestEvaluate_FaultOnOneHost(t *testing.T) {
 		"1.3.7 1.4.2":        func() { p.OtherListeners = public(10257) },
 		"2.2":                func() { p.Etcd.RequiresClientCert.OK = false },
 		"2.7":                func() { p.Raft.RefusesClusterCA.OK = false },
-		"3.2.1 3.2.2":        func() { p.Options.AuditLevels["get secrets"] = "None" },
-		"3.2.2":              func() { p.Options.AuditLevels["get secrets"] = "RequestResponse" },
+		"3.2.1 3.2.2":        func() { p.Options.AuditLevels["get secrets in kube-system"] = "None" },
+		"3.2.2":              func() { p.Options.AuditLevels["get secrets in kube-system"] = "RequestResponse" },
 		"4.1.1":              func() { n.UnitFiles[0].Mode = 0o644 },
 		"4.1.10":             func() { n.ConfigFiles[0].GID = 4 },
 		"4.2.2":              func() { n.api.Unprivileged = 200 },
@@ -186,6 +186,16 @@ func TestEvaluate_ListsPods(t *testing.T) {
 	for pod, want := range map[string]string{"default/lax": "5.4.1 5.6.2 5.6.3 5.6.4", "shop/strict": ""} {
 		if got := controlIDs(c, mentions(pod)); got != want {
 			t.Errorf("%s: got %q, want %q", pod, got, want)
+		}
+	}
+}
+
+func TestPodsWithTokens_TokenSecret(t *testing.T) {
+	volume := corev1.Volume{VolumeSource: corev1.VolumeSource{Secret: &corev1.SecretVolumeSource{SecretName: "token"}}}
+	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop"}, Spec: corev1.PodSpec{Volumes: []corev1.Volume{volume}}}
+	for secret, want := range map[string]peer.AuditStatus{"shop/token": peer.AuditManual, "other/token": peer.AuditPass} {
+		if got := podsWithTokens(&clusterState{pods: []*corev1.Pod{pod}, tokenSecrets: []string{secret}}).Status; got != want {
+			t.Errorf("with a token in %s: got %s, want %s", secret, got, want)
 		}
 	}
 }
