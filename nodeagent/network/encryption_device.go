@@ -78,7 +78,7 @@ func (n *Network) configureWireGuard(ctx context.Context, p plan) error {
 	for _, block := range p.blocks {
 		addrs = append(addrs, address(hostPrefix(tunnelAddress(block))))
 	}
-	peers, withoutKey := p.wireGuardPeers(port, n.cfg.ClusterCIDRs)
+	peers, withoutKey := p.wireGuardPeers(port, n.cfg.ClusterCIDRs, device.Peers)
 	if len(withoutKey) > 0 {
 		n.encryption.hints = append(n.encryption.hints, fmt.Sprintf("pod traffic is blocked to nodes that have not published a WireGuard key of their own (%s): see `noded status` there", abbreviateNames(withoutKey)))
 	}

@@ -59,7 +59,8 @@ func (p plan) tunnelEndpoints() []tunnelPeer {
 }
 
 // wireGuardPeers returns the peers of the device, and the names of the nodes whose key is missing or not unique.
-func (p plan) wireGuardPeers(port uint16, clusterCIDRs []netip.Prefix) (peers []wireguard.Peer, withoutKey []string) {
+// The node that has a key in the current peers keeps it, so that another node cannot disconnect it by copying the key.
+func (p plan) wireGuardPeers(port uint16, clusterCIDRs []netip.Prefix, current map[wireguard.PublicKey]wireguard.Peer) (peers []wireguard.Peer, withoutKey []string) {
 	keyUsers, ipUsers := map[wireguard.PublicKey]int{}, map[netip.Addr]int{}
 	for _, o := range p.encryption.nodes {
 		keyUsers[o.publicKey]++
@@ -68,7 +69,8 @@ func (p plan) wireGuardPeers(port uint16, clusterCIDRs []netip.Prefix) (peers []
 		ipUsers[ip]++
 	}
 	for _, o := range p.encryption.nodes {
-		if o.publicKey.IsZero() || keyUsers[o.publicKey] > 1 {
+		hasKeyAlready := slices.Contains(current[o.publicKey].AllowedIPs, o.blocks[0])
+		if o.publicKey.IsZero() || keyUsers[o.publicKey] > 1 && !hasKeyAlready {
 			withoutKey = append(withoutKey, o.name)
 			continue
 		}

@@ -199,12 +199,17 @@ func TestEncryption_UnusableKeysAndAddresses(t *testing.T) {
 	if len(p.routes) != 4 || slices.ContainsFunc(p.routes, func(r route) bool { return r.link != wireGuardName }) {
 		t.Errorf("got routes %v, want four through WireGuard", p.routes)
 	}
-	peers, withoutKey := p.wireGuardPeers(8473, prefixesForFamilies(ipv4Only, podNet))
+	peers, withoutKey := p.wireGuardPeers(8473, prefixesForFamilies(ipv4Only, podNet), nil)
 	if got := abbreviateNames(withoutKey); got != "n2, n3, n4" {
 		t.Errorf("got %q without a key, want n2, n3, n4", got)
 	}
 	if len(peers) != 1 || fmt.Sprint(peers[0].AllowedIPs) != "[10.244.5.0/24]" {
 		t.Errorf("got peers %v, want n5 with only its own pod CIDR", peers)
+	}
+	current := map[wireguard.PublicKey]wireguard.Peer{{3}: {AllowedIPs: p.encryption.nodes["n4"].blocks}}
+	_, withoutKey = p.wireGuardPeers(8473, prefixesForFamilies(ipv4Only, podNet), current)
+	if got := abbreviateNames(withoutKey); got != "n2, n3" {
+		t.Errorf("after n3 copied the key of n4: got %q without a key, want n2, n3", got)
 	}
 }
 
