@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"k8s.io/apiserver/pkg/admission"
 	"k8s.io/apiserver/pkg/endpoints/request"
 	genericapiserver "k8s.io/apiserver/pkg/server"
 	"k8s.io/apiserver/pkg/server/healthz"
@@ -27,6 +28,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/apiserver/internal/clientcert"
 	"github.com/tripod-cluster/tripod/apiserver/internal/coalesce"
+	"github.com/tripod-cluster/tripod/apiserver/internal/crdpaths"
 	"github.com/tripod-cluster/tripod/apiserver/internal/nodestream"
 	"github.com/tripod-cluster/tripod/apiserver/splice"
 	"github.com/tripod-cluster/tripod/apiserver/storage"
@@ -191,6 +193,10 @@ func customize(config *app.Config, s *settings, backend *storage.Backend) error 
 	metrics.SetStorageMonitorGetter(func() ([]metrics.Monitor, error) {
 		return []metrics.Monitor{storeMonitor{s.Store}}, nil
 	})
+
+	if s.Security.Hardened() {
+		crd.GenericConfig.AdmissionControl = admission.NewChainHandler(crd.GenericConfig.AdmissionControl, crdpaths.Validator{})
+	}
 
 	v, err := newVersion(kube.EffectiveVersion, s.Version)
 	if err != nil {

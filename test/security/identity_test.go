@@ -10,6 +10,7 @@ func TestIdentities_InANewCluster(t *testing.T) {
 	host(1).run(t, "controld init")
 	host(1).joinNode(t)
 	t.Run("controllers and the kubelet client", checkControllerIdentities)
+	t.Run("CRD paths", checkCRDPaths)
 	t.Run("admin revocation", checkAdminRevocation)
 }
 
