@@ -1,14 +1,15 @@
 package updatebundle
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"path"
+	"strings"
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/tripod-cluster/tripod/internal/imagearchive"
 	"github.com/tripod-cluster/tripod/supply/archive"
 	"github.com/tripod-cluster/tripod/supply/oci"
 )
@@ -79,7 +80,10 @@ func damagedError(name string) error {
 func readManifest(t archive.Tree, name string) (m manifest, err error) {
 	text, err := t[name].ReadAll(maxManifestSize) // a missing file reads as empty
 	if err == nil {
-		err = json.Unmarshal(text, &m)
+		err = imagearchive.DecodeJSON(text, &m)
+	}
+	if errors.Is(err, imagearchive.ErrJSONLimit) {
+		return m, fmt.Errorf("%s has too many entries: add the full bundle instead", name)
 	}
 	if m.Version > formatVersion {
 		return m, errors.New("this update bundle needs a newer controld: build it with the tripod-pack of this cluster's version, or add the full bundle")
@@ -88,7 +92,7 @@ func readManifest(t archive.Tree, name string) (m manifest, err error) {
 		return m, damagedError(name)
 	}
 	for file, f := range m.Files {
-		if !fs.ValidPath(file) || !f.isValid() {
+		if !fs.ValidPath(file) || strings.HasPrefix(file, path.Dir(manifestFile)+"/") || !f.isValid() {
 			return m, damagedError(name)
 		}
 	}

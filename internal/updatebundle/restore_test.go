@@ -59,6 +59,8 @@ func TestOpen_RejectsInvalidManifest(t *testing.T) {
 	for text, want := range map[string]string{
 		`{"version": 2, "files": []}`:           "newer controld",
 		`{"version": 1`:                         "damaged",
+		strings.Repeat("[", 101):                "too many entries",
+		file(manifestFile, ""):                  "damaged",
 		file("../a", ""):                        "damaged",
 		file("a", blob(8, 3)):                   "damaged",
 		file("a", blob(-1, 3)):                  "damaged",
