@@ -193,8 +193,8 @@ releases-test: deb images ## test a cluster of Debian 12 and 13 hosts, on a sepa
 hosts-test: repo images ## test hosts with several networks, a proxy, a changed address or a cloned disk, on a separate fleet
 	@test/hosts/run
 
-security-test: repo images ## test trust boundaries, security profiles, encryption at rest and a site CA, on a separate fleet; RUN=pattern
-	@test/security/run -run '$(RUN)'
+security-test: repo images ## test trust boundaries, security profiles, encryption at rest and a site CA, on a separate fleet; RUN=pattern; SHORT=1: the access table
+	@test/security/run -run '$(if $(SHORT),^TestAccess_,$(RUN))'
 
 updates-test: bundle ## test an update bundle that is built from a site's inventory, on a separate fleet
 	@test/updates/run
@@ -301,7 +301,7 @@ powercuts: ## check that simulated power cuts under load lose no acknowledged wr
 	@grep -h -E 'acknowledged over|seed' $(T)/logs/powercuts.log
 
 FUZZTIME ?= 2m
-FUZZ := ./store ./raftfsm ./etcdapi $(wildcard ./backup ./backup/*) ./supply/archive ./supply/oci ./supply/apt ./applications/internal/manifest ./announce ./announce/bgp ./alive
+FUZZ := ./store ./raftfsm ./etcdapi $(wildcard ./backup ./backup/*) ./supply/archive ./internal/updatebundle ./supply/oci ./supply/apt ./applications/internal/manifest ./announce ./announce/bgp ./alive
 fuzz: ## each fuzz target of the store and the parsers in turn, for FUZZTIME (2m)
 	@.ci/fuzz $(FUZZTIME) $(FUZZ)
 
