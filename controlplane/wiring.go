@@ -48,7 +48,7 @@ func (p *Peer) createComponents(profiles *profile.Config, reg prometheus.Registe
 	p.apps = &apps.Manager{Dir: p.cfg.ApplicationsDir(), PeerID: p.id.ID, MemberNames: p.memberNames, Records: kv, Secrets: secrets, API: p.api, Log: p.log}
 	p.artifacts = artifacts.Open(artifacts.Config{
 		Security: p.security.Active,
-		Dir: filepath.Join(p.cfg.StateDir, "supply"), Limit: p.cfg.SupplyLimit.Bytes(), Keep: time.Duration(p.cfg.SupplyKeep),
+		Dir:      filepath.Join(p.cfg.StateDir, "supply"), Limit: p.cfg.SupplyLimit.Bytes(), Keep: time.Duration(p.cfg.SupplyKeep),
 		Identity: p.id, APIPort: p.cfg.APIPort, PKI: p.pkiDir(), Raft: p.node, Records: kv, API: p.api, Readiness: p.readiness,
 		PeerClient: peerClient, Snapshot: p.snapshotForUpgrade, Applications: p.apps.Status, ApplicationRecords: p.apps.List, Log: p.log,
 	})
