@@ -3,6 +3,7 @@ package apiserver
 import (
 	"context"
 	"fmt"
+	"iter"
 	"log/slog"
 	"time"
 
@@ -132,18 +133,20 @@ func userBinding(name, role, user string) rbacv1.ClusterRoleBinding {
 
 // ensureBootstrap is the post-start hook: it repeats until the objects are as
 // above, or an operator has taken one over (its autoupdate annotation says
-// false). Extra rules and subjects that were added by hand stay.
+// false). Extra rules and subjects that were added by hand stay. Only a hardened
+// server exits if it cannot write them.
 func ensureBootstrap(hook genericapiserver.PostStartHookContext, hardened bool) error {
 	client, err := kubernetes.NewForConfig(hook.LoopbackClientConfig)
 	if err != nil {
 		return fmt.Errorf("client of the bootstrap RBAC objects: %w", err)
 	}
+	if !hardened {
+		reconcileBootstrapBestEffort(hook, client)
+		return nil
+	}
 	var last error
 	err = wait.PollUntilContextTimeout(hook, 500*time.Millisecond, time.Minute, true, func(ctx context.Context) (bool, error) {
-		if last = reconcileBootstrap(client); last == nil && hardened {
-			last = reconcileHardened(ctx, client)
-		}
-		if last != nil {
+		if last = reconcileHardened(ctx, client); last != nil {
 			slog.Debug("bootstrap RBAC objects not written yet", "err", last)
 		}
 		return last == nil, nil
@@ -154,9 +157,9 @@ func ensureBootstrap(hook genericapiserver.PostStartHookContext, hardened bool) 
 	return nil
 }
 
-func reconcileBootstrap(client kubernetes.Interface) error {
+func bootstrapRBAC() rbacObjects {
 	passwords := rbacv1.RoleBinding(binding(passwordsRole, passwordsRole, "system:nodes"))
-	return reconcileRBAC(client, rbacObjects{bootstrapRoles(), bootstrapBindings(), []rbacv1.RoleBinding{passwords}})
+	return rbacObjects{bootstrapRoles(), bootstrapBindings(), []rbacv1.RoleBinding{passwords}}
 }
 
 // rbacObjects is a set of roles and their bindings.
@@ -166,37 +169,45 @@ type rbacObjects struct {
 	kubeSystemBindings []rbacv1.RoleBinding
 }
 
-func reconcileRBAC(client kubernetes.Interface, objects rbacObjects) error {
-	for _, r := range objects.roles {
-		o := reconciliation.ReconcileRoleOptions{
-			Role:    reconciliation.ClusterRoleRuleOwner{ClusterRole: &r},
-			Client:  reconciliation.ClusterRoleModifier{Client: client.RbacV1().ClusterRoles()},
-			Confirm: true,
+// reconcileRBAC returns an iterator that writes the objects, and yields the result of each write.
+func reconcileRBAC(client kubernetes.Interface, objects rbacObjects) iter.Seq[error] {
+	return func(yield func(error) bool) {
+		report := func(kind, name string, err error) bool {
+			if err != nil {
+				err = fmt.Errorf("%s %s: %w", kind, name, err)
+			}
+			return yield(err)
 		}
-		if _, err := o.Run(); err != nil {
-			return fmt.Errorf("cluster role %s: %w", r.Name, err)
+		for _, r := range objects.roles {
+			o := reconciliation.ReconcileRoleOptions{
+				Role:    reconciliation.ClusterRoleRuleOwner{ClusterRole: &r},
+				Client:  reconciliation.ClusterRoleModifier{Client: client.RbacV1().ClusterRoles()},
+				Confirm: true,
+			}
+			if _, err := o.Run(); !report("cluster role", r.Name, err) {
+				return
+			}
+		}
+		for _, b := range objects.clusterBindings {
+			o := reconciliation.ReconcileRoleBindingOptions{
+				RoleBinding: reconciliation.ClusterRoleBindingAdapter{ClusterRoleBinding: &b},
+				Client:      reconciliation.ClusterRoleBindingClientAdapter{Client: client.RbacV1().ClusterRoleBindings()},
+				Confirm:     true,
+			}
+			if _, err := o.Run(); !report("cluster role binding", b.Name, err) {
+				return
+			}
+		}
+		for _, b := range objects.kubeSystemBindings {
+			b.Namespace = metav1.NamespaceSystem
+			o := reconciliation.ReconcileRoleBindingOptions{
+				RoleBinding: reconciliation.RoleBindingAdapter{RoleBinding: &b},
+				Client:      reconciliation.RoleBindingClientAdapter{Client: client.RbacV1(), NamespaceClient: client.CoreV1().Namespaces()},
+				Confirm:     true,
+			}
+			if _, err := o.Run(); !report("role binding", b.Name, err) {
+				return
+			}
 		}
 	}
-	for _, b := range objects.clusterBindings {
-		o := reconciliation.ReconcileRoleBindingOptions{
-			RoleBinding: reconciliation.ClusterRoleBindingAdapter{ClusterRoleBinding: &b},
-			Client:      reconciliation.ClusterRoleBindingClientAdapter{Client: client.RbacV1().ClusterRoleBindings()},
-			Confirm:     true,
-		}
-		if _, err := o.Run(); err != nil {
-			return fmt.Errorf("cluster role binding %s: %w", b.Name, err)
-		}
-	}
-	for _, b := range objects.kubeSystemBindings {
-		b.Namespace = metav1.NamespaceSystem
-		o := reconciliation.ReconcileRoleBindingOptions{
-			RoleBinding: reconciliation.RoleBindingAdapter{RoleBinding: &b},
-			Client:      reconciliation.RoleBindingClientAdapter{Client: client.RbacV1(), NamespaceClient: client.CoreV1().Namespaces()},
-			Confirm:     true,
-		}
-		if _, err := o.Run(); err != nil {
-			return fmt.Errorf("role binding %s: %w", b.Name, err)
-		}
-	}
-	return nil
 }

@@ -14,10 +14,13 @@ import (
 	"github.com/tripod-cluster/tripod/internal/controllerauth"
 )
 
-// reconcileHardened writes the objects that the administrator and the controllers need outside of system:masters.
+// reconcileHardened writes the objects of every cluster, and those that the administrator and the controllers need
+// outside of system:masters. It stops at the first error.
 func reconcileHardened(ctx context.Context, client kubernetes.Interface) error {
-	if err := reconcileRBAC(client, hardenedRBAC()); err != nil {
-		return err
+	for err := range reconcileRBAC(client, hardenedRBAC()) {
+		if err != nil {
+			return err
+		}
 	}
 	schemas, want := client.FlowcontrolV1().FlowSchemas(), exemptFlowSchema()
 	_, err := schemas.Get(ctx, want.Name, metav1.GetOptions{})
@@ -31,7 +34,8 @@ func reconcileHardened(ctx context.Context, client kubernetes.Interface) error {
 }
 
 func hardenedRBAC() rbacObjects {
-	o := rbacObjects{clusterBindings: []rbacv1.ClusterRoleBinding{binding(admincredential.Group, "cluster-admin", admincredential.Group)}}
+	o := bootstrapRBAC()
+	o.clusterBindings = append(o.clusterBindings, binding(admincredential.Group, "cluster-admin", admincredential.Group))
 	for _, role := range controllerauth.Roles() {
 		// addRole adds a ClusterRole and returns its binding to the controller.
 		addRole := func(name string, rules []rbacv1.PolicyRule) rbacv1.ClusterRoleBinding {
