@@ -2,8 +2,6 @@ package csr
 
 import (
 	"crypto/x509"
-	"fmt"
-	"strings"
 
 	certv1 "k8s.io/api/certificates/v1"
 )
@@ -22,15 +20,11 @@ func (cp ControlPlane) claimedAPIName(csr *certv1.CertificateSigningRequest, req
 	for _, cidr := range cp.ServiceCIDRs {
 		names = append(names, cidr.Masked().Addr().Next().String())
 	}
-	// A node on a peer's host may have the extra names, as in rejectAPINames.
-	node, isNode := strings.CutPrefix(csr.Spec.Username, "system:node:")
-	if cp.APINames != nil && (!isNode || !cp.isFromPeerHost(csr, node)) {
-		extra, err := cp.APINames()
-		if err != nil {
-			return "", fmt.Errorf("read the names of the API certificate: %w", err)
-		}
-		names = append(names, extra...)
+	extra, err := cp.reservedAPINames()
+	if err != nil {
+		return "", err
 	}
+	names = append(names, extra...)
 	cert := &x509.Certificate{IPAddresses: req.IPAddresses}
 	for _, name := range req.DNSNames {
 		cert.DNSNames = append(cert.DNSNames, canonicalName(name))

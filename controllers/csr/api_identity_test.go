@@ -3,6 +3,7 @@ package csr
 import (
 	"crypto/x509"
 	"fmt"
+	"net"
 	"net/netip"
 	"testing"
 	"time"
@@ -50,20 +51,21 @@ func TestSign_ManuallyApprovedRequestForAnAPIName(t *testing.T) {
 	}
 }
 
-func TestClaimedAPIName_NodeOnAPeerMayUseExtraNames(t *testing.T) {
+func TestClaimedAPIName_NodeOnAPeerGetsOnlyThePeersNameAndAddress(t *testing.T) {
 	cp := ControlPlane{
-		ProtectAPINames: true, APINames: func() ([]string, error) { return []string{"n1"}, nil },
+		ProtectAPINames: true, APINames: func() ([]string, error) { return []string{"192.0.2.1", "192.0.2.50", "api.example.com", "n1"}, nil },
 		Peers: func() []Peer { return []Peer{{Name: "n1", Address: netip.MustParseAddr("192.0.2.1")}} },
 	}
-	for _, tc := range []struct{ user, name, want string }{
-		{"system:node:n1", "n1", ""},
-		{"system:node:n1", "kubernetes", "kubernetes"},
-		{"system:node:n2", "n1", "n1"},
-		{"n1", "n1", "n1"},
+	for _, tc := range []struct{ name, address, want string }{
+		{"n1", "192.0.2.1", ""},
+		{"kubernetes", "192.0.2.1", "kubernetes"},
+		{"api.example.com", "192.0.2.1", "api.example.com"},
+		{"n1", "192.0.2.50", "192.0.2.50"},
 	} {
-		csr := request(t, "serving", serving([]string{tc.name}), user(tc.user))
-		if got, err := cp.claimedAPIName(csr, &x509.CertificateRequest{DNSNames: []string{tc.name}}); got != tc.want || err != nil {
-			t.Errorf("%s requests %s: got %q, %v, want %q", tc.user, tc.name, got, err, tc.want)
+		csr := request(t, "serving", serving([]string{tc.name}, tc.address), user("system:node:n1"))
+		req := &x509.CertificateRequest{DNSNames: []string{tc.name}, IPAddresses: []net.IP{net.ParseIP(tc.address)}}
+		if got, err := cp.claimedAPIName(csr, req); got != tc.want || err != nil {
+			t.Errorf("%s and %s: got %q, %v, want %q", tc.name, tc.address, got, err, tc.want)
 		}
 	}
 }

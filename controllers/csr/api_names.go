@@ -4,26 +4,30 @@ import (
 	"crypto/x509"
 	"fmt"
 	"slices"
-	"strings"
-
-	certv1 "k8s.io/api/certificates/v1"
 )
 
-// isFromPeerHost reports whether the requesting node has a peer's name or sent the request from a peer's address.
-func (cp ControlPlane) isFromPeerHost(csr *certv1.CertificateSigningRequest, node string) bool {
-	source, _ := cp.requestSourceAddr(csr)
-	return slices.ContainsFunc(cp.peers(), func(p Peer) bool { return strings.EqualFold(p.Name, node) || source == p.Address })
+// reservedAPINames returns the extra names and addresses of the API that no node may serve. It omits the peers' own names
+// and addresses, which the nodes on their hosts need. The result must not depend on the requester, because a
+// cluster-admin can impersonate any node, including the source address that is recorded for it.
+func (cp ControlPlane) reservedAPINames() ([]string, error) {
+	if cp.APINames == nil {
+		return nil, nil
+	}
+	names, err := cp.APINames()
+	if err != nil {
+		return nil, fmt.Errorf("read the extra names of the API: %w", err)
+	}
+	peers := cp.peers()
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		return slices.ContainsFunc(peers, func(p Peer) bool { return name == canonicalName(p.Name) || name == p.Address.String() })
+	}), nil
 }
 
-// rejectAPINames returns an error if a node requests one of the API's extra names or addresses. A node on a peer's host
-// is exempt: the extra names often include that host's own, and the host has the API's key anyway.
-func (cp ControlPlane) rejectAPINames(csr *certv1.CertificateSigningRequest, req *x509.CertificateRequest, node string) error {
-	if cp.APINames == nil || cp.isFromPeerHost(csr, node) {
-		return nil
-	}
-	reserved, err := cp.APINames()
+// rejectAPINames returns an error if a node requests one of reservedAPINames.
+func (cp ControlPlane) rejectAPINames(req *x509.CertificateRequest) error {
+	reserved, err := cp.reservedAPINames()
 	if err != nil {
-		return fmt.Errorf("read the extra names of the API: %w", err)
+		return err
 	}
 	requested := slices.Clone(req.DNSNames)
 	for _, addr := range requestedAddresses(req) {

@@ -96,7 +96,7 @@ func (cp ControlPlane) rejectReservedSANs(req *x509.CertificateRequest, services
 // rejectSANsOfOtherHosts returns an error if the request of the node called name has a name or address of another host. Such a
 // conflict can end: addresses move between hosts, and Nodes are deleted.
 func (cp ControlPlane) rejectSANsOfOtherHosts(csr *certv1.CertificateSigningRequest, req *x509.CertificateRequest, name string, nodes []*corev1.Node) error {
-	if err := cp.rejectAPINames(csr, req, name); err != nil {
+	if err := cp.rejectAPINames(req); err != nil {
 		return err
 	}
 	source, _ := cp.requestSourceAddr(csr)

@@ -92,22 +92,21 @@ func (m *Manager) checkNamesAreFree(ctx context.Context, names []string) error {
 	if err != nil {
 		return fmt.Errorf("list nodes: %w", err)
 	}
-	return rejectNamesOfWorkers(names, nodes.Items, m.Raft.Members())
+	return rejectNamesOfNodes(names, nodes.Items, m.Raft.Members())
 }
 
-// rejectNamesOfWorkers fails if a node that is not on a peer's host reports one of the names. That node has a certificate
-// for the name already, and could not renew it.
-func rejectNamesOfWorkers(names []string, nodes []corev1.Node, peers []raftfsm.Member) error {
-	for i := range nodes {
-		reported := []string{nodes[i].Name}
-		for _, a := range nodes[i].Status.Addresses {
-			reported = append(reported, strings.ToLower(a.Address))
+// rejectNamesOfNodes fails if a node reports one of the names. That node may have a certificate for the name already,
+// and could not renew it. The signer exempts the peers' own names and addresses, so those are accepted.
+func rejectNamesOfNodes(names []string, nodes []corev1.Node, peers []raftfsm.Member) error {
+	for _, name := range names {
+		if slices.ContainsFunc(peers, func(p raftfsm.Member) bool {
+			return strings.EqualFold(p.Name, name) || peerhttp.Host(p.PeerAddr) == name
+		}) {
+			continue
 		}
-		onPeerHost := slices.ContainsFunc(peers, func(p raftfsm.Member) bool {
-			return p.Name == nodes[i].Name || slices.Contains(reported, peerhttp.Host(p.PeerAddr))
-		})
-		for _, name := range names {
-			if !onPeerHost && slices.Contains(reported, name) {
+		matches := func(a corev1.NodeAddress) bool { return strings.EqualFold(a.Address, name) }
+		for i := range nodes {
+			if nodes[i].Name == name || slices.ContainsFunc(nodes[i].Status.Addresses, matches) {
 				return fmt.Errorf("%s belongs to the node %s, which could then pose as the API: choose a name or address that no node uses", name, nodes[i].Name)
 			}
 		}
