@@ -53,14 +53,15 @@ func (a *Authority) completeChain(intermediates []*x509.Certificate) ([]byte, er
 // markerIssuers returns the CAs that need a marker, newest first. Previous CAs get one only while the chain has room.
 func (a *Authority) markerIssuers(intermediates []*x509.Certificate) []*x509.Certificate {
 	const maxChainLength = 10 // Java's default limit, including the server's certificate
-	if len(intermediates) < 2 {
+	withoutMarkers := 1 + len(intermediates) + 1 + len(a.Others)
+	// A marker must not push a chain past the limit. A chain that is past it anyway keeps the current CA's marker.
+	if len(intermediates) < 2 || withoutMarkers == maxChainLength {
 		return nil
 	}
 	issuers := []*x509.Certificate{a.Cert}
 	if len(a.Cross) == 0 || !intermediates[0].Equal(a.Cross[0]) {
 		return issuers // The path leads to the site's root.
 	}
-	withoutMarkers := 1 + len(intermediates) + 1 + len(a.Others)
 	// The oldest CA needs no marker, because it is at the end of the first run.
 	for _, cross := range a.Cross[:len(a.Cross)-1] {
 		if withoutMarkers+len(issuers) < maxChainLength {

@@ -103,10 +103,12 @@ func TestAPIChain_AptAcceptsRetiredCAs(t *testing.T) {
 }
 
 func TestAPIChain_MarkersStayWithinJavaLimit(t *testing.T) {
-	chain, _ := servedChains(t, Dir(t.TempDir()), newCAGenerations(t, 6, time.Now().AddDate(-5, 0, 0))[:2]...)
-	certs, err := ParseCerts(chain)
-	noError(t, err)
-	if len(certs) != 10 {
-		t.Errorf("got %d certificates, want 10", len(certs))
+	for _, c := range []struct{ generations, trusted int }{{6, 2}, {5, 5}, {8, 2}, {9, 1}} {
+		chain, _ := servedChains(t, Dir(t.TempDir()), newCAGenerations(t, c.generations, time.Now().AddDate(1-c.generations, 0, 0))[:c.trusted]...)
+		certs, err := ParseCerts(chain)
+		noError(t, err)
+		if len(certs) != 10 {
+			t.Errorf("%+v: got %d certificates, want 10", c, len(certs))
+		}
 	}
 }
