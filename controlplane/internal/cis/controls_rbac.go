@@ -10,6 +10,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/component-helpers/auth/rbac/validation"
+	"k8s.io/kubernetes/plugin/pkg/auth/authorizer/rbac/bootstrappolicy"
 )
 
 const (
@@ -66,21 +68,52 @@ func (g grant) String() string {
 	return fmt.Sprintf("%s %s has %s %s through %s", g.subject.Kind, subject, g.role.Kind, g.role.Name, binding)
 }
 
-// builtIn reports whether g gives a Kubernetes control-plane component the role that is named for it. A subject that
-// was added to such a binding does not match.
-func (g grant) builtIn() bool {
+// roleKey identifies a Role, or a ClusterRole if namespace is empty.
+type roleKey struct{ namespace, name string }
+
+func (g grant) roleKey() roleKey {
+	if g.role.Kind == "Role" {
+		return roleKey{g.namespace, g.role.Name}
+	}
+	return roleKey{name: g.role.Name}
+}
+
+// defaultRules returns the rules of the roles that Kubernetes creates.
+func defaultRules() map[roleKey][]rbacv1.PolicyRule {
+	rules := map[roleKey][]rbacv1.PolicyRule{}
+	for _, r := range slices.Concat(bootstrappolicy.ClusterRoles(), bootstrappolicy.ControllerRoles()) {
+		rules[roleKey{name: r.Name}] = r.Rules
+	}
+	for namespace, roles := range bootstrappolicy.NamespaceRoles() {
+		for _, r := range roles {
+			rules[roleKey{namespace, r.Name}] = r.Rules
+		}
+	}
+	return rules
+}
+
+// builtIn reports whether g gives a Kubernetes control-plane component the role that is named for it, with no more than
+// its default rules. A subject that was added to such a binding does not match.
+func (g grant) builtIn(defaults map[roleKey][]rbacv1.PolicyRule) bool {
+	var namedForSubject bool
 	switch g.subject.Kind {
 	case rbacv1.ServiceAccountKind:
-		return g.subject.Namespace == metav1.NamespaceSystem && g.role.Name == "system:controller:"+g.subject.Name
+		namedForSubject = g.subject.Namespace == metav1.NamespaceSystem && g.role.Name == "system:controller:"+g.subject.Name
 	case rbacv1.UserKind:
-		return g.role.Name == g.subject.Name && (g.role.Name == "system:kube-controller-manager" || g.role.Name == "system:kube-scheduler")
+		namedForSubject = g.role.Name == g.subject.Name && (g.role.Name == "system:kube-controller-manager" || g.role.Name == "system:kube-scheduler")
+	default:
+		return g.subject.Name == mastersGroup // This group bypasses RBAC, so its bindings grant nothing.
 	}
-	return g.subject.Name == mastersGroup // This group bypasses RBAC, so its bindings grant nothing.
+	rules, isDefault := defaults[g.roleKey()]
+	if !namedForSubject || !isDefault {
+		return false
+	}
+	covered, _ := validation.Covers(rules, g.rules)
+	return covered
 }
 
 // grants returns all grants except the built-in ones.
 func (c *clusterState) grants() (grants []grant) {
-	type roleKey struct{ namespace, name string }
 	rules := map[roleKey][]rbacv1.PolicyRule{}
 	for _, r := range c.clusterRoles {
 		rules[roleKey{"", r.Name}] = r.Rules
@@ -89,12 +122,10 @@ func (c *clusterState) grants() (grants []grant) {
 		rules[roleKey{r.Namespace, r.Name}] = r.Rules
 	}
 	add := func(binding metav1.ObjectMeta, role rbacv1.RoleRef, subjects []rbacv1.Subject) {
-		key := roleKey{name: role.Name}
-		if role.Kind == "Role" {
-			key.namespace = binding.Namespace
-		}
 		for _, subject := range subjects {
-			grants = append(grants, grant{subject, binding.Name, binding.Namespace, role, rules[key]})
+			g := grant{subject: subject, binding: binding.Name, namespace: binding.Namespace, role: role}
+			g.rules = rules[g.roleKey()]
+			grants = append(grants, g)
 		}
 	}
 	for _, b := range c.clusterRoleBindings {
@@ -103,7 +134,8 @@ func (c *clusterState) grants() (grants []grant) {
 	for _, b := range c.roleBindings {
 		add(b.ObjectMeta, b.RoleRef, b.Subjects)
 	}
-	return slices.DeleteFunc(grants, grant.builtIn)
+	defaults := defaultRules()
+	return slices.DeleteFunc(grants, func(g grant) bool { return g.builtIn(defaults) })
 }
 
 func (c *clusterState) describeGrants(matches func(grant) bool) (items []string) {

@@ -158,7 +158,7 @@ func TestEvaluate_ListsSubjectsByPermission(t *testing.T) {
 	} {
 		c := compliantCluster()
 		role := rbacv1.RoleRef{Kind: "ClusterRole", Name: "system:controller:job-controller"}
-		subjects := []rbacv1.Subject{{Kind: "User", Name: "alice"}, {Kind: "ServiceAccount", Namespace: "kube-system", Name: "job-controller"}}
+		subjects := []rbacv1.Subject{{Kind: "User", Name: "alice"}}
 		c.clusterRoles = []*rbacv1.ClusterRole{{ObjectMeta: metav1.ObjectMeta{Name: role.Name},
 			Rules: []rbacv1.PolicyRule{{Verbs: []string{tc.verb}, APIGroups: []string{""}, Resources: []string{tc.resource}}}}}
 		if tc.namespace == "" {
@@ -166,8 +166,35 @@ func TestEvaluate_ListsSubjectsByPermission(t *testing.T) {
 		} else {
 			c.roleBindings = []*rbacv1.RoleBinding{{ObjectMeta: metav1.ObjectMeta{Namespace: tc.namespace}, RoleRef: role, Subjects: subjects}}
 		}
-		if got, builtIn := controlIDs(c, mentions("alice")), controlIDs(c, mentions("kube-system/job-controller")); got != tc.want || builtIn != "" {
-			t.Errorf("%+v: got alice in %q and the controller in %q, want only alice in %q", tc, got, builtIn, tc.want)
+		if got := controlIDs(c, mentions("alice")); got != tc.want {
+			t.Errorf("%+v: got alice in %q, want %q", tc, got, tc.want)
+		}
+	}
+}
+
+func TestEvaluate_OmitsOnlyDefaultControllerRoles(t *testing.T) {
+	for _, tc := range []struct{ account, kind, verb, resource, want string }{
+		{"job-controller", "ClusterRole", "create", "pods", ""},
+		{"token-cleaner", "Role", "list", "secrets", ""},
+		{"backup", "ClusterRole", "create", "pods", "5.1.4"},
+		{"job-controller", "ClusterRole", "list", "secrets", "5.1.2"},
+		{"token-cleaner", "ClusterRole", "list", "secrets", "5.1.2"},
+	} {
+		c := compliantCluster()
+		meta := metav1.ObjectMeta{Name: "system:controller:" + tc.account}
+		role := rbacv1.RoleRef{Kind: tc.kind, Name: meta.Name}
+		rules := []rbacv1.PolicyRule{{Verbs: []string{tc.verb}, APIGroups: []string{""}, Resources: []string{tc.resource}}}
+		subjects := []rbacv1.Subject{{Kind: "ServiceAccount", Namespace: "kube-system", Name: tc.account}}
+		if tc.kind == "Role" {
+			meta.Namespace = "kube-system"
+			c.roles = []*rbacv1.Role{{ObjectMeta: meta, Rules: rules}}
+			c.roleBindings = []*rbacv1.RoleBinding{{ObjectMeta: meta, RoleRef: role, Subjects: subjects}}
+		} else {
+			c.clusterRoles = []*rbacv1.ClusterRole{{ObjectMeta: meta, Rules: rules}}
+			c.clusterRoleBindings = []*rbacv1.ClusterRoleBinding{{ObjectMeta: meta, RoleRef: role, Subjects: subjects}}
+		}
+		if got := controlIDs(c, mentions("kube-system/"+tc.account)); got != tc.want {
+			t.Errorf("%+v: got the ServiceAccount in %q, want %q", tc, got, tc.want)
 		}
 	}
 }
