@@ -55,3 +55,20 @@ func TestEviction_CountsHostsFileAndTerminationMessages(t *testing.T) {
 		}
 	}
 }
+
+func TestEviction_TerminationMessagesOfRestartsDoNotAddUp(t *testing.T) {
+	dir, message := t.TempDir(), make([]byte, 4096)
+	for range 32 {
+		path := filepath.Join(dir, "containers/app", rand.Text())
+		_, err := rand.Read(message)
+		if err := errors.Join(err, os.MkdirAll(filepath.Dir(path), 0o750), os.WriteFile(path, message, 0o600)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	limits := v1.ResourceRequirements{Limits: v1.ResourceList{v1.ResourceEphemeralStorage: resource.MustParse("100Ki")}}
+	n := &singlePodNode{pod: &v1.Pod{Spec: v1.PodSpec{Containers: []v1.Container{{Name: "app", Resources: limits}}}}}
+	New(Config{Pods: n, Runtime: n, PodLogsDir: t.TempDir(), PodDir: func(types.UID) string { return dir }}).EnforceStorageLimits(t.Context())
+	if n.evicted {
+		t.Error("got an eviction, want the pod to keep running")
+	}
+}
