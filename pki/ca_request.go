@@ -47,6 +47,21 @@ func NewCARequest(keyPEM []byte, subject string, generation int) ([]byte, error)
 	return signCARequest(&x509.CertificateRequest{Subject: name}, key)
 }
 
+// NextCARequest returns a PEM CSR for g.NextCAKey. Under a site CA, an empty subject means the current one.
+func (g Generation) NextCARequest(subject string) ([]byte, error) {
+	if subject != "" || !g.UnderSiteCA() {
+		return NewCARequest(g.NextCAKey, subject, g.Number+1)
+	}
+	key, keyErr := ParseKey(g.NextCAKey)
+	current, certErr := ParseCert(g.Bundle.CA.Cert)
+	if err := errors.Join(keyErr, certErr); err != nil {
+		return nil, err
+	}
+	name := current.Subject
+	name.CommonName = strings.TrimSuffix(name.CommonName, strconv.Itoa(g.Number)) + strconv.Itoa(g.Number+1)
+	return signCARequest(&x509.CertificateRequest{Subject: name}, key)
+}
+
 // RenewalRequest returns a PEM CSR with the key and subject of the generation's cluster CA.
 func (g Generation) RenewalRequest() ([]byte, error) {
 	if !g.UnderSiteCA() {

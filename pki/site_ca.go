@@ -80,7 +80,7 @@ func (g Generation) WithRenewedSiteChain(certsPEM []byte, now time.Time) (Genera
 	}
 	renewed := site.chain[0]
 	if !bytes.Equal(renewed.RawSubject, current.RawSubject) || len(renewed.SubjectKeyId) > 0 && !bytes.Equal(renewed.SubjectKeyId, current.SubjectKeyId) {
-		return g, fmt.Errorf("a renewed certificate must keep the subject %q and the subject key identifier %X: have it issued again, or rotate the CA with `controld certificates csr`", current.Subject, current.SubjectKeyId)
+		return g, fmt.Errorf("a renewed certificate must keep the subject %q and the subject key identifier %X: have it issued again, or rotate the CA with `controld certificates csr`", FormatName(current.Subject), current.SubjectKeyId)
 	}
 	g.Bundle.CA.Site = encodeCerts(site.chain)
 	return g, g.CheckAPINames()

@@ -32,7 +32,7 @@ func buildSiteChain(key crypto.PublicKey, certs []*x509.Certificate, now time.Ti
 	for c := certs[i]; len(chain) < maxSiteChainLength; {
 		err := checkSiteCert(c, len(chain), now)
 		if err != nil {
-			return nil, fmt.Errorf("the certificate %q %w", c.Subject, err)
+			return nil, fmt.Errorf("the certificate %q %w", FormatName(c.Subject), err)
 		}
 		if chain = append(chain, c); selfIssued(c) {
 			return chain, nil
@@ -48,14 +48,14 @@ func selfIssued(c *x509.Certificate) bool { return bytes.Equal(c.RawIssuer, c.Ra
 
 func findIssuer(c *x509.Certificate, certs []*x509.Certificate) (*x509.Certificate, error) {
 	if slices.Contains([]x509.SignatureAlgorithm{x509.UnknownSignatureAlgorithm, x509.MD5WithRSA, x509.SHA1WithRSA, x509.ECDSAWithSHA1}, c.SignatureAlgorithm) {
-		return nil, fmt.Errorf("the certificate %q has a weak or unsupported signature algorithm: have it signed with RSA or ECDSA, and SHA-256 or stronger", c.Subject)
+		return nil, fmt.Errorf("the certificate %q has a weak or unsupported signature algorithm: have it signed with RSA or ECDSA, and SHA-256 or stronger", FormatName(c.Subject))
 	}
 	for _, issuer := range certs {
 		if bytes.Equal(issuer.RawSubject, c.RawIssuer) && issuer.CheckSignature(c.SignatureAlgorithm, c.RawTBSCertificate, c.Signature) == nil {
 			return issuer, nil
 		}
 	}
-	return nil, fmt.Errorf("the chain lacks the certificate of %q that signed %q: give all certificates up to and including the root", c.Issuer, c.Subject)
+	return nil, fmt.Errorf("the chain lacks the certificate of %q that signed %q: give all certificates up to and including the root", FormatName(c.Issuer), FormatName(c.Subject))
 }
 
 // checkSiteCert checks one certificate of the chain, which has casBelow CAs below it. The error continues a sentence

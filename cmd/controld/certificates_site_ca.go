@@ -13,7 +13,7 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-const caSubjectUsage = `subject of the CSR, such as "/O=Example/CN=Cluster CA"; the CA generation is appended to the common name (default: /CN=tripod-ca)`
+const caSubjectUsage = `subject of the CSR, such as "/O=Example/CN=Cluster CA"; the CA generation is appended to the common name (default: the current subject under a site CA, otherwise /CN=tripod-ca)`
 
 func csrCommand() *cobra.Command {
 	var options peer.CSROptions

@@ -21,7 +21,7 @@ func CARequest(s Observation, subject string) (doc *seal.Contents, csr []byte, e
 			return nil, nil, err
 		}
 	}
-	if csr, err = pki.NewCARequest(g.NextCAKey, subject, g.Number+1); err != nil {
+	if csr, err = g.NextCARequest(subject); err != nil {
 		return nil, nil, err
 	}
 	return withNewest(s.Document, g), csr, s.requireSitePKISupport()
@@ -76,11 +76,11 @@ func APINamesChange(s Observation, add, remove []string) (*seal.Contents, error)
 		return nil, err
 	}
 	if len(add) > 0 {
-		if err := errors.Join(s.requireSitePKISupport(), g.CheckAPINames()); err != nil {
+		if err := s.requireSitePKISupport(); err != nil {
 			return nil, err
 		}
 	}
-	return withNewest(s.Document, g), nil
+	return withNewest(s.Document, g), g.CheckAPINames()
 }
 
 // requireSitePKISupport fails if a peer could not read a document that uses the site's PKI.

@@ -150,3 +150,25 @@ func TestSitePKI_RefusedWithPeerOfEarlierRelease(t *testing.T) {
 	c.expectRefusal(changingNames("api.example.com", ""), "old: upgrade")
 	c.expectGeneration(1, 1)
 }
+
+func TestCARequest_KeepsTheSubjectUnderASiteCA(t *testing.T) {
+	c := newSettledPair(t)
+	var csr []byte
+	c.applyChange(requesting(&csr))
+	c.applyChange(importing(testca.NewRoot(t).Sign(csr, testca.Subordinate, "-subj", "/O=Example/CN=Cluster CA-2")))
+	c.applyChange(requesting(&csr))
+	got := testca.OpenSSL(t, "req", "-in", testca.File(t, csr), "-noout", "-subject", "-nameopt", "RFC2253")
+	if want := "subject=CN=Cluster CA-3,O=Example\n"; string(got) != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestAPINames_KeepsTheLastNameThatConstraintsPermit(t *testing.T) {
+	c := newSettledPair(t)
+	var csr []byte
+	c.applyChange(changingNames("a.example.com b.example.com", ""))
+	c.applyChange(requesting(&csr))
+	c.applyChange(importing(testca.NewRoot(t).Sign(csr, testca.Subordinate+"\nnameConstraints=critical,permitted;DNS:example.com")))
+	c.applyChange(changingNames("", "a.example.com"))
+	c.expectRefusal(changingNames("", "b.example.com"), "needs an extra DNS name")
+}
