@@ -41,6 +41,10 @@ func (p *Peer) adminHandler() http.Handler {
 	mux.HandleFunc("GET /v1/status", func(w http.ResponseWriter, r *http.Request) { peerhttp.Reply(w, p.Status(r.Context()), nil) })
 	mux.HandleFunc("GET /v1/why", p.serveWhy)
 	mux.HandleFunc("GET "+peer.AuditCISPath, p.serveCISAudit)
+	mux.HandleFunc("GET /v1/token", func(w http.ResponseWriter, r *http.Request) {
+		tokens, err := p.tokenIssuer().List(r.Context())
+		peerhttp.Reply(w, tokens, err)
+	})
 	mux.HandleFunc("POST /v1/token", func(w http.ResponseWriter, r *http.Request) {
 		var q peer.TokenRequest
 		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 4096)).Decode(&q); err != nil {

@@ -140,7 +140,7 @@ joins with it. That host can still resume an interrupted join.`,
 			return fmt.Errorf("-o %s is not known (known: token, apt)", output)
 		},
 	}
-	c.AddCommand(tokenGenerateCommand())
+	c.AddCommand(tokenGenerateCommand(), tokenListCommand())
 	c.Flags().StringVar(&role, "role", "", "role of the joining host: peer or node (default: print a join command for each)")
 	c.Flags().BoolVar(&singleUse, "single-use", false, "let only one host join with the token (needs --role peer and a hardened cluster)")
 	c.Flags().DurationVar(&ttl, "ttl", 24*time.Hour, "how long the token is valid")

@@ -25,6 +25,10 @@ func TestPeerTokensAndApplications_OutOfReachOfClusterAdmin(t *testing.T) {
 		}
 	}
 
+	const listTokens = "controld token list | tr -s ' '"
+	presharedID, singleUseID := strings.Split(preshared, ".")[2], strings.Split(singleUse, ".")[2]
+	first.run(t, listTokens, presharedID+" peer unlimited 2", singleUseID+" peer 1 2")
+
 	t.Run("reading Secrets", func(t *testing.T) {
 		data := first.run(t, `kubectl get secrets -A -o go-template='{{range .items}}{{range .data}}{{base64decode .}} {{end}}{{end}}'`)
 		for _, line := range []string{preshared, singleUse} {
@@ -36,7 +40,7 @@ func TestPeerTokensAndApplications_OutOfReachOfClusterAdmin(t *testing.T) {
 	t.Run("impersonation", func(t *testing.T) {
 		config := first.adminConfig(t)
 		admin := certificateCredential(t, config.CertData, config.KeyData)
-		admin.header = http.Header{"Impersonate-User": {"system:bootstrap:" + strings.Split(singleUse, ".")[2]}, "Impersonate-Group": {peerGroup, "system:masters"}}
+		admin.header = http.Header{"Impersonate-User": {"system:bootstrap:" + singleUseID}, "Impersonate-Group": {peerGroup, "system:masters"}}
 		wantJoin(t, admin, http.StatusForbidden, "only with a peer token")
 	})
 	t.Run("a token made as a Secret", func(t *testing.T) {
@@ -49,6 +53,7 @@ func TestPeerTokensAndApplications_OutOfReachOfClusterAdmin(t *testing.T) {
 			}
 			return nil
 		})
+		first.run(t, listTokens, "forged node unlimited never")
 		wantJoin(t, forged, http.StatusForbidden, "only with a peer token")
 	})
 	t.Run("an application made as a Secret", func(t *testing.T) {
@@ -71,15 +76,17 @@ printf 'apiVersion: v1\nkind: Namespace\nmetadata: {name: genuine}\n' >/var/lib/
 		second.expectFailure(t, "mkdir -p /var/lib/controld; touch /var/lib/controld/pki; controld join "+singleUse, "/var/lib/controld/pki")
 		wantJoin(t, joinTokenCredential(t, singleUse), http.StatusConflict, "already been used")
 		second.run(t, "rm /var/lib/controld/pki; controld join "+singleUse, "This host is a peer now")
+		second.run(t, listTokens, singleUseID+" peer 0 2")
 		second.run(t, "controld applications", "genuine")
-		first.await(t, "grep -rh "+peer.JoinPath+" /var/lib/controld/audit", `"username":"system:bootstrap:`+strings.Split(singleUse, ".")[2])
+		first.await(t, "grep -rh "+peer.JoinPath+" /var/lib/controld/audit", `"username":"system:bootstrap:`+singleUseID)
 
 		first.run(t, "controld member remove "+hosts.Host(2))
 		second.expectFailure(t, "controld join --reset "+singleUse, "already been used")
 	})
 	t.Run("a pre-shared token", func(t *testing.T) {
 		second.run(t, "controld join --reset "+preshared, "This host is a peer now")
-		first.run(t, "kubectl -n kube-system delete secret bootstrap-token-"+strings.Split(preshared, ".")[2])
+		first.run(t, "kubectl -n kube-system delete secret bootstrap-token-"+presharedID)
+		first.expectFailure(t, listTokens+" | grep "+presharedID)
 		wantJoin(t, joinTokenCredential(t, preshared), http.StatusUnauthorized, "")
 	})
 }

@@ -102,7 +102,7 @@ var adminRoutes = map[string][]Route{
 	"supply": rows(all(Refused), supplyPatterns...),
 	"controlplane": rows(all(Refused),
 		"GET /v1/status", "GET /v1/why", "/v1/applications", "POST /v1/default-address-pool", "GET /v1/networks", "POST /v1/networks",
-		"POST /v1/token", "POST /v1/preshared-tokens", "POST /v1/peers/remove", "POST /v1/step-down",
+		"GET /v1/token", "POST /v1/token", "POST /v1/preshared-tokens", "POST /v1/peers/remove", "POST /v1/step-down",
 		"POST /v1/snapshots", "POST /v1/recovery-key", "POST /v1/agree", "POST /v1/follow",
 		"GET /v1/certificates", "POST /v1/certificates/retire", "POST /v1/certificates/rotate", "POST /v1/certificates/names",
 		"POST /v1/certificates/csr", "DELETE /v1/certificates/csr", "POST /v1/certificates/import",

@@ -1,0 +1,50 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+)
+
+func tokenListCommand() *cobra.Command {
+	var output string
+	c := &cobra.Command{
+		Use:   "list",
+		Short: "List the valid join tokens",
+		Long: `List the join tokens that are neither expired nor revoked, without their secrets.
+To revoke one, delete the Secret bootstrap-token-ID in the namespace kube-system.`,
+		Example: `  controld token list`,
+		Args:    cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			tokens, err := peer.NewAdmin(peer.AdminSocket).Tokens(c.Context())
+			if err != nil {
+				return err
+			}
+			return printer(c, output, tokens, func(w io.Writer) error { return printTokens(w, tokens) })
+		},
+	}
+	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	return c
+}
+
+func printTokens(w io.Writer, tokens []peer.TokenInfo) error {
+	table := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
+	fmt.Fprintln(table, "ID\tROLE\tUSES LEFT\tEXPIRES")
+	for _, token := range tokens {
+		uses, expires := "unlimited", "never"
+		if token.Used {
+			uses = "0"
+		} else if token.SingleUse {
+			uses = "1"
+		}
+		if !token.Expires.IsZero() {
+			expires = token.Expires.Local().Format("2006-01-02 15:04")
+		}
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\n", token.ID, token.Role, uses, expires)
+	}
+	return table.Flush()
+}

@@ -1,0 +1,63 @@
+package membership
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/apiserver"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/pki"
+)
+
+// List returns the join tokens that are neither expired nor revoked, sorted by ID.
+func (i *TokenIssuer) List(ctx context.Context) ([]peer.TokenInfo, error) {
+	client, err := i.auditedClient()
+	if err != nil {
+		return nil, err
+	}
+	// This linearizable read also brings the local store up to date for the reads below.
+	secrets, err := client.CoreV1().Secrets(metav1.NamespaceSystem).List(ctx, metav1.ListOptions{FieldSelector: "type=" + string(corev1.SecretTypeBootstrapToken)})
+	if err != nil {
+		return nil, fmt.Errorf("list the Secrets of join tokens: %w", err)
+	}
+	settings, err := i.Secrets.Settings()
+	if err != nil {
+		return nil, err
+	}
+	tokens, now := []peer.TokenInfo{}, time.Now()
+	for n := range secrets.Items {
+		secret := &secrets.Items[n]
+		id := strings.TrimPrefix(secret.Name, tokenSecretPrefix)
+		record, _, err := peerTokenStore{i.Secrets}.get(id)
+		if err != nil {
+			return nil, err
+		}
+		if record.validAt(now, secret) {
+			tokens = append(tokens, peer.TokenInfo{ID: id, Role: pki.RolePeer, Expires: record.Expires, SingleUse: record.SingleUse, Used: record.UsedBy != ""})
+		} else if info, valid := describeTokenSecret(secret, settings.Hardened(), now); valid {
+			tokens = append(tokens, info)
+		}
+	}
+	return tokens, nil
+}
+
+// describeTokenSecret describes an ordinary bootstrap token. In a hardened cluster, such a token can only join nodes.
+func describeTokenSecret(secret *corev1.Secret, hardened bool, now time.Time) (info peer.TokenInfo, valid bool) {
+	info = peer.TokenInfo{ID: string(secret.Data["token-id"]), Role: pki.RoleNode}
+	if !hardened && slices.Contains(strings.Split(string(secret.Data["auth-extra-groups"]), ","), apiserver.GroupPeerBootstrappers) {
+		info.Role = pki.RolePeer
+	}
+	if expiration := string(secret.Data["expiration"]); expiration != "" {
+		var err error
+		if info.Expires, err = time.Parse(time.RFC3339, expiration); err != nil || now.After(info.Expires) {
+			return info, false
+		}
+	}
+	return info, secret.Name == tokenSecretPrefix+info.ID && secret.DeletionTimestamp == nil && string(secret.Data["usage-bootstrap-authentication"]) == "true"
+}
