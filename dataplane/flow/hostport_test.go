@@ -26,6 +26,12 @@ func TestHostPort_DoesNotCaptureServiceTraffic(t *testing.T) {
 		w.expect(w.A, dataplane.TCP, w.clusterIPAndPort(s), "", w.B)
 		w.expect(w.Client, dataplane.TCP, w.hostPortInFamily("192.0.2.20", 80), "", w.B)
 		w.expect(w.Client, dataplane.TCP, w.hostPortInFamily(nettest.NodeIP, nodePort), "", w.B)
+
+		w.set(w.with(s))
+		w.fails(w.B, dataplane.TCP, w.clusterIPAndPort(s), "refused")
+		if w.mode == "ipvs" { // In the other modes the address is not local, and the test node has no route to it.
+			w.fails(w.Client, dataplane.TCP, w.hostPortInFamily("192.0.2.20", 80), "refused")
+		}
 	})
 }
 

@@ -37,7 +37,7 @@ const (
 	setLoop     setName = "KUBE-IPVS-LOOPBACK" // hash:ip,port,ip: endpoint, port, the same endpoint as the client
 	setGuarded  setName = "KUBE-IPVS-GUARDED"  // load balancer addresses with source ranges
 	setSources  setName = "KUBE-IPVS-SOURCES"  // hash:ip,port,net: their ranges
-	setRefuse   setName = "KUBE-IPVS-REFUSE"   // node ports without endpoints
+	setRefuse   setName = "KUBE-IPVS-REFUSE"   // Service ports without endpoints
 	setDrop     setName = "KUBE-IPVS-DROP"     // no endpoint on this node, though elsewhere
 )
 
@@ -95,7 +95,7 @@ func plan(s *dataplane.Service, node nodeAddrs) (*wanted, error) {
 	p := &planner{s: s, sel: s.Select(), node: node}
 	cluster := key(s.ClusterIP, s.ServicePort, s.Protocol)
 	p.address(s.ClusterIP)
-	if p.serve(cluster, p.sel.Internal, false) {
+	if p.serve(cluster, p.sel.Internal) {
 		p.add(in(setCluster, cluster))
 	}
 	for _, a := range s.ExternalIPs {
@@ -158,13 +158,13 @@ func (p *planner) address(a netip.Addr) {
 }
 
 // serve wants a virtual server, if it has endpoints; without it says what becomes of connections.
-func (p *planner) serve(k serverKey, eps []dataplane.Endpoint, own bool) bool {
+func (p *planner) serve(k serverKey, eps []dataplane.Endpoint) bool {
 	if len(eps) == 0 {
 		p.out.idle = append(p.out.idle, k)
 		switch {
 		case len(p.sel.Cluster) > 0:
 			p.add(in(setDrop, k))
-		case own:
+		default:
 			p.add(in(setRefuse, k))
 		}
 		return false
@@ -183,7 +183,7 @@ func (p *planner) external(k serverKey, nodePort bool) {
 	if !own {
 		p.address(k.addr.Addr())
 	}
-	if p.serve(k, p.sel.External, own) && !p.s.ExternalLocal {
+	if p.serve(k, p.sel.External) && !p.s.ExternalLocal {
 		p.add(in(setExternal, k))
 	}
 }

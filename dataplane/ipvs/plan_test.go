@@ -61,7 +61,7 @@ func TestPlan(t *testing.T) {
 			"LOOPBACK 10.244.1.5:8080/tcp 10.244.1.5/32", "address 10.96.0.10",
 			"server 10.96.0.10:80/tcp affinity 0 [10.244.1.5:8080 10.244.2.6:8080]"}},
 		{name: "no endpoints", change: func(s *dataplane.Service) { s.Endpoints, s.NodePort = nil, 30080 }, want: []string{
-			"ADDRS 10.96.0.10", "REFUSE 172.31.77.11:30080/tcp", "address 10.96.0.10",
+			"ADDRS 10.96.0.10", "REFUSE 10.96.0.10:80/tcp", "REFUSE 172.31.77.11:30080/tcp", "address 10.96.0.10",
 			"idle 10.96.0.10:80/tcp", "idle 172.31.77.11:30080/tcp"}},
 		{name: "external policy Local without an endpoint here", change: func(s *dataplane.Service) {
 			s.Endpoints, s.NodePort, s.ExternalLocal, s.AffinityTimeout = s.Endpoints[1:], 30080, true, time.Minute

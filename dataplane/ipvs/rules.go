@@ -37,7 +37,9 @@ func base(f dataplane.Family, clusterCIDR netip.Prefix, masqueradeAll bool, mark
 		services = append(services, cluster)
 	}
 	// Service addresses are local, so a later hostPort rule would take their traffic before IPVS sees it (CVE-2019-9946).
-	services = append(services, netrules.Rule{Sets: to(setActive), Comment: "kubernetes services take precedence over host ports", Do: do(netrules.Accept)})
+	for _, set := range []setName{setActive, setRefuse, setDrop} {
+		services = append(services, netrules.Rule{Sets: to(set), Comment: "kubernetes services take precedence over host ports", Do: do(netrules.Accept)})
+	}
 	return netrules.Base{
 		Chains: []netrules.Chain{
 			{Table: "nat", Name: "KUBE-IPVS-SERVICES", Rules: services},
