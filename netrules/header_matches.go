@@ -66,3 +66,17 @@ func OriginalDestinationNotIn(f Family, set string) Match {
 		encodeSetLookup(w, set, false, true)
 	}}
 }
+
+// SourcePortIs matches TCP, UDP and SCTP packets with this source port. The rule must match the protocol first.
+func SourcePortIs(port uint16) Match {
+	return matchBytes("th", unix.NFT_PAYLOAD_TRANSPORT_HEADER, 0, binary.BigEndian.AppendUint16(nil, port))
+}
+
+// SourceTranslated matches connections whose source was translated, for example by masquerading.
+func SourceTranslated() Match {
+	return Match{"ct status snat", func(w *attrEncoder) {
+		const translated = 1 << 4 // IPS_SRC_NAT
+		loadConntrackKey(w, unix.NFT_CT_STATUS, unix.NFT_REG_1, -1)
+		w.matchAnyBit(translated)
+	}}
+}

@@ -98,6 +98,9 @@ func (d *daemon) reportSecurity(ctx context.Context, problem error) error {
 	if problem != nil {
 		report.Problem = problem.Error()
 	}
+	if err := d.podNetwork.ProbeSourceChecks(ctx); err != nil {
+		report.HardeningBlocker = err.Error()
+	}
 	value, err := json.Marshal(report)
 	if err != nil || node.Annotations[security.NodeAnnotation] == string(value) {
 		return err

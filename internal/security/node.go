@@ -15,4 +15,6 @@ type NodeReport struct {
 	PodPidsLimit   int  `json:"podPidsLimit"`
 	// Problem says why the node cannot apply the cluster's settings.
 	Problem string `json:"problem,omitempty"`
+	// HardeningBlocker says why a node with the legacy profile could not start pods after hardening.
+	HardeningBlocker string `json:"hardeningBlocker,omitempty"`
 }

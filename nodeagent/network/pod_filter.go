@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/tripod-cluster/tripod/netrules"
@@ -20,6 +22,7 @@ type podFilter struct {
 	mu         sync.Mutex
 	ports      map[string]podAddresses // by the name of the bridge port
 	current    bool                    // the last write succeeded, and covered all pods that were running
+	supported  bool                    // ProbeSourceChecks has succeeded
 	source     *filterTable
 	bypass     []*filterTable
 	encryption []*filterTable
@@ -105,10 +108,7 @@ func (n *Network) writePodFilter(ctx context.Context, builtIn bool) error {
 	if builtIn && n.cfg.CheckSources {
 		sources, bypass = sourceRules(f.ports), bridgeBypassRules(f.ports)
 	}
-	err := f.source.apply(ctx, sources)
-	if err != nil {
-		err = fmt.Errorf("set up the source address checks of pods, which need a kernel with CONFIG_NF_TABLES_BRIDGE: %w", err)
-	}
+	err := f.writeSourceTable(ctx, sources)
 	for _, t := range f.bypass {
 		err = errors.Join(err, t.apply(ctx, bypass))
 	}
@@ -120,6 +120,34 @@ func (n *Network) writePodFilter(ctx context.Context, builtIn bool) error {
 		err = errors.Join(err, t.apply(ctx, content))
 	}
 	f.current = builtIn && err == nil
+	return err
+}
+
+func (f *podFilter) writeSourceTable(ctx context.Context, content netrules.Content) error {
+	err := f.source.apply(ctx, content)
+	switch {
+	case errors.Is(err, unix.EOPNOTSUPP), errors.Is(err, unix.EAFNOSUPPORT), errors.Is(err, unix.ENOENT):
+		// The kernel also rejects every operation that depends on the first, and each has a line in the error.
+		cause, _, _ := strings.Cut(err.Error(), "\n")
+		return fmt.Errorf("the source address checks of pods need nftables bridge support (CONFIG_NF_TABLES_BRIDGE): "+
+			"install the distribution's standard kernel with its modules, and reboot (%s)", cause)
+	case err != nil:
+		return fmt.Errorf("set up the source address checks of pods: %w", err)
+	}
+	return nil
+}
+
+// ProbeSourceChecks returns an error if turning on Config.CheckSources would keep pods from starting. It writes the
+// bridge table without any port, so that no packet is affected, and deletes it again. It is safe for concurrent use.
+func (n *Network) ProbeSourceChecks(ctx context.Context) error {
+	f := n.podFilter
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.supported || n.cfg.CheckSources || n.Other() != "" {
+		return nil
+	}
+	err := errors.Join(f.writeSourceTable(ctx, sourceRules(nil)), f.source.apply(ctx, netrules.Content{}))
+	f.supported = err == nil
 	return err
 }
 

@@ -157,6 +157,57 @@ func TestSourceChecks_BridgeControlAddress(t *testing.T) {
 	}
 }
 
+func TestSourceChecks_KernelWithoutBridgeTables(t *testing.T) {
+	const unknownFamily, advice = 99, "install the distribution's standard kernel"
+	a := newSite(t, VXLANAuto).hosts[0]
+	probe := func() error { return a.net.ProbeSourceChecks(t.Context()) }
+	a.mustRunInside(probe)
+	if got := a.sh("nft list tables"); strings.Contains(got, sourceTable) {
+		t.Errorf("got %q after the probe, want no %s", got, sourceTable)
+	}
+
+	a.net.podFilter = newPodFilter()
+	a.net.podFilter.source.family = unknownFamily
+	a.sync()
+	probeErr := a.runInside(probe)
+	a.net.cfg.CheckSources = true
+	for name, err := range map[string]error{"probe": probeErr, "sync": a.runInside(func() error { return a.net.Sync(t.Context()) })} {
+		if err == nil || !strings.Contains(err.Error(), advice) || strings.Contains(err.Error(), "\n") {
+			t.Errorf("%s: got %v, want one line with %q", name, err, advice)
+		}
+	}
+}
+
+func TestSourceChecks_FlowMasqueradedToATunnelPort(t *testing.T) {
+	s := newSite(t, VXLANAuto)
+	s.enableSourceChecks()
+	a, b := s.hosts[0], s.hosts[1]
+	for ip, to := range map[string]*netNS{b.ip[ipv4]: b.netNS, b.pod.ip[ipv4]: b.pod.netNS, hostIP(ipv4, externalHostNumber): s.externalHost} {
+		for _, port := range []int{8472, 8473} {
+			t.Logf("from port %d to %s", port, ip)
+			var server net.PacketConn
+			var client net.Conn
+			to.mustRunInside(func() (err error) { server, err = net.ListenPacket("udp", joinHostPort(ip, 0)); return err })
+			defer server.Close()
+			go func() {
+				if _, from, err := server.ReadFrom(make([]byte, 1)); err == nil {
+					_, _ = server.WriteTo([]byte(endMarker), from) // The client detects any failure.
+				}
+			}()
+			a.pod.mustRunInside(func() (err error) { client, err = net.Dial("udp", server.LocalAddr().String()); return err })
+			defer client.Close()
+			// This rule replaces the kernel's random choice for the first datagram, which has one byte.
+			a.sh(`nft 'add table ip test; flush table ip test; add chain ip test out { type nat hook postrouting priority 90; }; add rule ip test out udp length 9 masquerade to :%d'`, port)
+			for _, datagram := range []string{"1", "22"} {
+				if _, err := client.Write([]byte(datagram)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			readUntilMarker(t, client)
+		}
+	}
+}
+
 // testService returns a Service with node port 30080 and one endpoint.
 func testService(protocol dataplane.Protocol, clusterIP, endpoint string, port uint16) *dataplane.Service {
 	ip := netip.MustParseAddr(clusterIP)

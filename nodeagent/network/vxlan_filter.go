@@ -18,6 +18,7 @@ func (n *Network) applyVXLANFilter(ctx context.Context, p plan) (err error) {
 		if n.cfg.CheckSources && firstAddrOfFamily(t.family, p.nodeIPs).IsValid() {
 			listening := len(p.tunnel) > 0 || indexes{}.of(tunnelName) >= 0
 			content = vxlanRules(t.family, p.nodeIPs, uint16(n.cfg.VXLANPort), listening)
+			content.Chains["postrouting"] = masqueradePortChain(t.family, firstPrefixOfFamily(t.family, n.cfg.ClusterCIDRs), uint16(n.cfg.VXLANPort))
 		}
 		err = errors.Join(err, t.apply(ctx, content))
 	}
@@ -54,4 +55,21 @@ func vxlanRules(f family, nodeIPs []netip.Addr, port uint16, listening bool) net
 		chains["input"] = filterChain(netrules.HookInput, afterIPVS, jumpRule("check", udp, toPort))
 	}
 	return netrules.Content{Sets: map[string]*netrules.Set{nodeSet: nodes}, Chains: chains}
+}
+
+// masqueradePortChain drops the first packet of a flow within the cluster if masquerading has chosen the VXLAN port as its
+// source, because the other node would drop every reply. The kernel then discards the conntrack entry and chooses a port
+// again for the next packet. Accepting the replies instead would let a pod reach the VXLAN socket after this node's entry
+// has expired. pods is invalid if the pods lack the IP family.
+func masqueradePortChain(f family, pods netip.Prefix, port uint16) netrules.TableChain {
+	const afterSourceNAT = 120
+	drop := func(destination netrules.Match) netrules.TableRule {
+		return dropRule("masqueraded to the VXLAN port", netrules.ProtocolField().Is(unix.IPPROTO_UDP), netrules.SourcePortIs(port),
+			netrules.FlowState(netrules.New), netrules.SourceTranslated(), netrules.Key{netrules.SourceField(f)}.In(nodeSet), destination)
+	}
+	chain := filterChain(netrules.HookPostrouting, afterSourceNAT, drop(netrules.Key{netrules.DestinationField(f)}.In(nodeSet)))
+	if pods.IsValid() {
+		chain.Rules = append(chain.Rules, drop(netrules.Toward(f, pods)))
+	}
+	return chain
 }

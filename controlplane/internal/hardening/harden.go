@@ -96,8 +96,10 @@ func (m *Manager) preflight(ctx context.Context, want security.Settings) (blocke
 	}
 	_, nodes, _, err := m.deps.Kube()
 	for _, n := range nodes {
-		if _, ok := nodeReport(n); !ok {
+		if report, ok := nodeReport(n); !ok {
 			blockers = append(blockers, "node "+n.Name+" is still starting or runs an earlier release: wait for it, upgrade it, or delete its Node")
+		} else if report.HardeningBlocker != "" {
+			blockers = append(blockers, "node "+n.Name+" could not start pods after hardening: "+report.HardeningBlocker)
 		} else if why := security.PodEncryptionObstacle(n.Annotations); why != "" && want.PodEncryption == security.WireGuard {
 			blockers = append(blockers, "node "+n.Name+" cannot encrypt pod traffic: "+why)
 		}

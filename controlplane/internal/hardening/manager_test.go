@@ -232,6 +232,9 @@ func TestHarden_PreflightFailureChangesNothing(t *testing.T) {
 		"denied by a policy": func(c *fakeCluster) { c.failPrepareAPI(true, "denied by a policy") },
 		"the store is full":  func(c *fakeCluster) { c.failPrepareAPI(false, "the store is full") },
 		"node old is":        func(c *fakeCluster) { c.nodes = []*corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: "old"}}} },
+		"node n could not start pods after hardening: no bridge support": func(c *fakeCluster) {
+			c.nodes = []*corev1.Node{reportingNode(t, "n", corev1.ConditionTrue, security.NodeReport{HardeningBlocker: "no bridge support"})}
+		},
 	} {
 		c := newFakeCluster(t, 3)
 		arrange(c)

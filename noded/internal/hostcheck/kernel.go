@@ -24,6 +24,7 @@ var kernelFeatures = []struct {
 	{"nf_nat", "NF_NAT", "Services", false},
 	{"overlay", "OVERLAY_FS", "containerd's default snapshotter", true},
 	{"br_netfilter", "BRIDGE_NETFILTER", "Services and network policies between pods of one node", true},
+	{"nft_meta_bridge", "NF_TABLES_BRIDGE", "the built-in pod network of a new or hardened cluster", true},
 	{"vxlan", "VXLAN", "pod traffic between subnets", true},
 	{"loop", "BLK_DEV_LOOP", "local PersistentVolumes", true},
 }
