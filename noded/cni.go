@@ -9,6 +9,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/announce/services"
 	"github.com/tripod-cluster/tripod/internal/security"
+	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/network"
 )
 
@@ -22,6 +23,10 @@ func (d *daemon) withNetworkCallbacks(c network.Config) network.Config {
 	c.OnOutdatedSandboxes = func() { d.agent.RecheckSandboxes() }
 	c.OnTunnelSources = func(byNode map[netip.Addr]netip.Addr) { d.policy.enforcer.SetTunnelSources(byNode) }
 	c.CheckSources, c.Encrypt = d.security.Hardened(), d.security.PodEncryption == security.WireGuard
+	c.EncryptionRequested = func(ctx context.Context) bool {
+		record, err := bootstrap.FetchSecurity(ctx, d.kube.CoreV1().RESTClient())
+		return err == nil && record.PodEncryption == security.WireGuard
+	}
 	c.PatchNode = func(ctx context.Context, patch []byte) error {
 		_, err := d.kube.CoreV1().Nodes().Patch(ctx, d.nodeName, types.MergePatchType, patch, metav1.PatchOptions{})
 		return err

@@ -143,7 +143,7 @@ func (n *Network) keepRunningPodsConnected(ctx context.Context, ups uplinks, tun
 	if !n.cfg.Nodes.Informer().HasSynced() {
 		return nil
 	}
-	self, others, unknown := n.listCachedNodes()
+	self, others, unknown := n.listCachedNodes(ctx)
 	switch {
 	case unknown != nil:
 		return n.applyPlan(ctx, plan{})

@@ -39,6 +39,9 @@ type Config struct {
 	CheckSources bool
 	// Encrypt sends traffic for the pods of other nodes only through WireGuard, on the UDP port after VXLANPort.
 	Encrypt bool
+	// EncryptionRequested reports whether the cluster's current settings ask for encryption, which they do shortly before
+	// noded restarts with Encrypt. It is called only if another node requires encryption. Nil means that they do not.
+	EncryptionRequested func(ctx context.Context) bool
 	// PatchNode applies a JSON merge patch to this node's Node. Encrypt requires it.
 	PatchNode func(ctx context.Context, patch []byte) error
 

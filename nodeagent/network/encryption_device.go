@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -34,13 +35,24 @@ type encryptionState struct {
 	hints          []string
 }
 
+// mayEncrypt reports whether this node uses WireGuard with the nodes that require it. A node writes its own annotation,
+// so only the cluster's settings can start encryption. Once started, it continues until no node requires it.
+func (n *Network) mayEncrypt(ctx context.Context) bool {
+	if n.cfg.Encrypt || (indexes{}).of(wireGuardName) >= 0 {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
+	defer cancel()
+	return n.cfg.EncryptionRequested != nil && n.cfg.EncryptionRequested(ctx)
+}
+
 // applyWireGuard reconciles the WireGuard device with the plan.
 func (n *Network) applyWireGuard(ctx context.Context, p plan) error {
+	if movesToVXLAN(p) {
+		forgetPathMTUs(p.tunnel)
+	}
 	if !p.encryption.active() {
 		n.encryption = encryptionState{}
-		if (indexes{}).of(wireGuardName) >= 0 {
-			forgetPathMTUs(p.tunnel)
-		}
 		return removeLink(wireGuardName)
 	}
 	n.encryption.hints = nil
@@ -86,6 +98,19 @@ func (n *Network) configureWireGuard(ctx context.Context, p plan) error {
 		n.encryption.hints = append(n.encryption.hints, fmt.Sprintf("pod traffic is blocked to nodes that do not answer WireGuard handshakes (%s): check that they are up and that UDP port %d is open", abbreviateNames(silent), port))
 	}
 	return errors.Join(onlyAddresses(link, addrs), n.syncKey(ctx, link, device), device.SetPeers(peers))
+}
+
+// movesToVXLAN reports whether the plan moves a route from the WireGuard device to VXLAN.
+func movesToVXLAN(p plan) bool {
+	device := indexes{}.of(wireGuardName)
+	if device < 0 || len(p.tunnel) == 0 {
+		return false
+	}
+	current, _, err := listOwnedRoutes()
+	return err != nil || slices.ContainsFunc(current, func(have netlink.Route) bool {
+		dst, _ := prefixOf(have.Dst)
+		return have.LinkIndex == device && slices.ContainsFunc(p.routes, func(want route) bool { return want.dst == dst && want.link == tunnelName })
+	})
 }
 
 // forgetPathMTUs clears the kernel's cached path MTUs to VXLAN peers. A masqueraded connection that predates encryption

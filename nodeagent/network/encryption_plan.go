@@ -2,6 +2,7 @@ package network
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 
@@ -33,6 +34,15 @@ func newEncryptionPlan(self node, underlay family, underlayMTU int) encryptionPl
 	return e
 }
 
+// withoutEncryption returns a copy of the nodes in which none requires encryption.
+func withoutEncryption(nodes []node) []node {
+	nodes = slices.Clone(nodes)
+	for i := range nodes {
+		nodes[i].requiresEncryption = false
+	}
+	return nodes
+}
+
 // reachEncrypted routes a pod CIDR of another node to the WireGuard device, which drops the packets until that node has
 // published a key.
 func (p *plan) reachEncrypted(o node, block netip.Prefix, endpoint netip.Addr) error {
@@ -60,6 +70,8 @@ func (p plan) tunnelEndpoints() []tunnelPeer {
 
 // wireGuardPeers returns the peers of the device, and the names of the nodes whose key is missing or not unique.
 // The node that has a key in the current peers keeps it, so that another node cannot disconnect it by copying the key.
+// If no node has it yet, the key becomes a peer without an endpoint or allowed IPs. Only the owner of the private key can
+// start a handshake, and the kernel records its address as the endpoint, which identifies the owner at the next sync.
 func (p plan) wireGuardPeers(port uint16, clusterCIDRs []netip.Prefix, current map[wireguard.PublicKey]wireguard.Peer) (peers []wireguard.Peer, withoutKey []string) {
 	keyUsers, ipUsers := map[wireguard.PublicKey]int{}, map[netip.Addr]int{}
 	for _, o := range p.encryption.nodes {
@@ -68,13 +80,17 @@ func (p plan) wireGuardPeers(port uint16, clusterCIDRs []netip.Prefix, current m
 	for _, ip := range p.nodeIPs {
 		ipUsers[ip]++
 	}
+	unassigned := maps.Clone(keyUsers)
 	for _, o := range p.encryption.nodes {
-		hasKeyAlready := slices.Contains(current[o.publicKey].AllowedIPs, o.blocks[0])
-		if o.publicKey.IsZero() || keyUsers[o.publicKey] > 1 && !hasKeyAlready {
+		have, endpoint := current[o.publicKey], o.tunnelEnd(familyOf(p.underlay.ip))
+		sentHandshake := len(have.AllowedIPs) == 0 && have.Endpoint.Addr() == endpoint && ipUsers[endpoint] == 1
+		ownsKey := keyUsers[o.publicKey] == 1 || slices.Contains(have.AllowedIPs, o.blocks[0]) || sentHandshake
+		if o.publicKey.IsZero() || !ownsKey {
 			withoutKey = append(withoutKey, o.name)
 			continue
 		}
-		peer := wireguard.Peer{Key: o.publicKey, Endpoint: netip.AddrPortFrom(o.tunnelEnd(familyOf(p.underlay.ip)), port), AllowedIPs: slices.Clone(o.blocks)}
+		delete(unassigned, o.publicKey)
+		peer := wireguard.Peer{Key: o.publicKey, Endpoint: netip.AddrPortFrom(endpoint, port), AllowedIPs: slices.Clone(o.blocks)}
 		// Connections that predate encryption use the node IP. A node reports that address itself, so it must not be
 		// able to attract a pod's traffic with it.
 		for _, f := range families {
@@ -83,6 +99,11 @@ func (p plan) wireGuardPeers(port uint16, clusterCIDRs []netip.Prefix, current m
 			}
 		}
 		peers = append(peers, peer)
+	}
+	for key := range unassigned {
+		if !key.IsZero() {
+			peers = append(peers, wireguard.Peer{Key: key})
+		}
 	}
 	return peers, withoutKey
 }

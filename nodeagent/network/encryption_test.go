@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/nodeagent/internal/wireguard"
 )
@@ -27,7 +28,7 @@ func newWireGuardSite(t *testing.T, order []family, mode VXLANMode) *site {
 // setEncryption restarts one node with the setting, and lets both react to each other's annotations.
 func (h *host) setEncryption(on bool) {
 	h.t.Helper()
-	h.encrypt = on
+	h.encrypt, h.site.encryptionRequested = on, on
 	h.restart(h.site.podFamilies)
 	h.site.hosts[2-h.number].sync()
 	h.sync()
@@ -95,7 +96,7 @@ func TestWireGuard_SwitchOnAndOff(t *testing.T) {
 				})
 			}
 			a.setEncryption(false)
-			expect(true, c.encryptedMTU)
+			expect(true, c.plainMTU)
 			b.setEncryption(false)
 			expect(false, c.plainMTU)
 			if got := a.sh("ip link; nft list tables"); strings.Contains(got, wireGuardName) || strings.Contains(got, encryptionTable) || a.annotations[security.WireGuardKeyAnnotation] != "" {
@@ -103,6 +104,64 @@ func TestWireGuard_SwitchOnAndOff(t *testing.T) {
 			}
 		})
 	}
+}
+
+// addEncryptingNode adds a Node without a host that requires encryption and publishes the key.
+func (s *site) addEncryptingNode(t *testing.T, key string) {
+	h := &host{netNS: &netNS{t: t}, site: s, number: 3, name: "n3", ip: map[family]string{ipv4: hostIP(ipv4, 3), ipv6: hostIP(ipv6, 3)},
+		annotations: map[string]string{security.WireGuardStateAnnotation: security.WireGuardRequired, security.WireGuardKeyAnnotation: key}}
+	h.assignPodCIDRs(s.podFamilies)
+}
+
+func TestEncryption_AnnotationAloneHasNoEffect(t *testing.T) {
+	s := newSite(t, VXLANAuto)
+	a := s.hosts[0]
+	s.addEncryptingNode(t, wireguard.PublicKey{3}.String())
+	for _, s.encryptionRequested = range []bool{false, true} {
+		a.sync()
+		routes := a.sh("ip route")
+		if got := strings.Contains(routes, "10.244.3.0/24 via 192.0.2.3"); got == s.encryptionRequested {
+			t.Errorf("encryption requested=%v: got direct route=%v, want %v:\n%s", s.encryptionRequested, got, !got, routes)
+		}
+	}
+}
+
+func TestWireGuard_BackToVXLANWhileANodeIsDown(t *testing.T) {
+	for _, order := range [][]family{ipv4Only, dualStackIPv6First} {
+		s := newWireGuardSite(t, order, VXLANAlways)
+		a, b, underlay := s.hosts[0], s.hosts[1], order[0]
+		masqueraded := a.pod.openEchoConnection(b.netNS, b.ip[underlay])
+		expectCachedMTU := func(want bool) {
+			t.Helper()
+			masqueraded()
+			if got := b.sh("ip route get %s", a.ip[underlay]); strings.Contains(got, "mtu") != want {
+				t.Errorf("got route %q, want cached path MTU=%v", got, want)
+			}
+		}
+		a.setEncryption(true)
+		b.setEncryption(true)
+		expectCachedMTU(true)
+		s.addEncryptingNode(t, wireguard.PublicKey{3}.String())
+		a.setEncryption(false)
+		b.setEncryption(false)
+		expectCachedMTU(false)
+		a.pod.openEchoConnection(b.pod.netNS, b.pod.ip[ipv4])()
+	}
+}
+
+func TestWireGuard_BootWhileAKeyIsDuplicated(t *testing.T) {
+	s := newWireGuardSite(t, ipv4Only, VXLANAuto)
+	a, b := s.hosts[0], s.hosts[1]
+	a.setEncryption(true)
+	b.setEncryption(true)
+	s.addEncryptingNode(t, b.annotations[security.WireGuardKeyAnnotation])
+	a.sh("ip link delete %s", wireGuardName)
+	a.setEncryption(true)
+	poll.Until(t, time.Minute, "only n3 to be reported without a key", func() bool {
+		a.sync()
+		return strings.Contains(strings.Join(a.net.encryption.hints, "\n"), "of their own (n3)")
+	})
+	a.pod.openEchoConnection(b.pod.netNS, b.pod.ip[ipv4])()
 }
 
 func TestWireGuard_KeyLifecycle(t *testing.T) {
@@ -203,8 +262,8 @@ func TestEncryption_UnusableKeysAndAddresses(t *testing.T) {
 	if got := abbreviateNames(withoutKey); got != "n2, n3, n4" {
 		t.Errorf("got %q without a key, want n2, n3, n4", got)
 	}
-	if len(peers) != 1 || fmt.Sprint(peers[0].AllowedIPs) != "[10.244.5.0/24]" {
-		t.Errorf("got peers %v, want n5 with only its own pod CIDR", peers)
+	if len(peers) != 2 || fmt.Sprint(peers[0].AllowedIPs) != "[10.244.5.0/24]" || peers[1].Endpoint.IsValid() || len(peers[1].AllowedIPs) > 0 {
+		t.Errorf("got peers %v, want n5 with only its own pod CIDR, and the shared key without addresses", peers)
 	}
 	current := map[wireguard.PublicKey]wireguard.Peer{{3}: {AllowedIPs: p.encryption.nodes["n4"].blocks}}
 	_, withoutKey = p.wireGuardPeers(8473, prefixesForFamilies(ipv4Only, podNet), current)

@@ -141,8 +141,13 @@ func makePlan(self node, ups uplinks, others []node, mode VXLANMode, mtu int) (p
 		}
 		p.podMTU = max(p.podMTU, minMTU[f])
 	}
-	if p.encryption.active() {
+	if p.encryption.required {
 		p.podMTU = min(p.podMTU, p.encryption.mtu)
+	} else if p.encryption.active() {
+		// VXLAN peers would cache a lower pod MTU as the path MTU to this node (see forgetPathMTUs), so the pods keep
+		// their usual MTU. They learn WireGuard's from their host by ICMP.
+		unencrypted, _ := makePlan(self, ups, withoutEncryption(others), mode, mtu)
+		p.podMTU = unencrypted.podMTU
 	}
 	if mtu > 0 {
 		p.podMTU = mtu

@@ -109,7 +109,7 @@ func (n *Network) setUpBuiltInNetwork(ctx context.Context, ups uplinks) (plan, e
 		}
 		return plan{}, errors.Join(plugins, errors.New("pod network: waiting for the list of nodes from the API"))
 	}
-	self, others, err := n.listCachedNodes()
+	self, others, err := n.listCachedNodes(ctx)
 	if err != nil {
 		return plan{}, errors.Join(plugins, err)
 	}
@@ -178,7 +178,7 @@ func (n *Network) logProblems(problems []error) {
 }
 
 // listCachedNodes reads this node and the others from the cache.
-func (n *Network) listCachedNodes() (self node, others []node, err error) {
+func (n *Network) listCachedNodes(ctx context.Context) (self node, others []node, err error) {
 	list, err := n.cfg.Nodes.Lister().List(labels.Everything())
 	if err != nil {
 		return self, nil, fmt.Errorf("pod network: list nodes: %w", err)
@@ -189,6 +189,9 @@ func (n *Network) listCachedNodes() (self node, others []node, err error) {
 		} else {
 			others = append(others, toNode(o))
 		}
+	}
+	if slices.ContainsFunc(others, func(o node) bool { return o.requiresEncryption }) && !n.mayEncrypt(ctx) {
+		others = withoutEncryption(others)
 	}
 	blocks := slices.Concat(n.cfg.PodCIDRs, self.blocks)
 	self = node{name: n.cfg.NodeName, ips: n.cfg.NodeIPs, requiresEncryption: n.cfg.Encrypt}

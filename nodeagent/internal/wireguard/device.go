@@ -24,7 +24,7 @@ const keepaliveSeconds = 25
 // Peer is the remote end of a tunnel.
 type Peer struct {
 	Key        PublicKey
-	Endpoint   netip.AddrPort
+	Endpoint   netip.AddrPort // if it is not set, the kernel learns it from the peer's handshake
 	AllowedIPs []netip.Prefix
 	// LastHandshake is set by Read. It is the Unix epoch if there has been no handshake.
 	LastHandshake time.Time
@@ -84,9 +84,9 @@ func (d *Device) SetPeers(peers []Peer) error {
 	wanted := map[PublicKey]bool{}
 	for _, p := range peers {
 		wanted[p.Key] = true
-		have := d.Peers[p.Key]
+		have, exists := d.Peers[p.Key]
 		missing := func(prefix netip.Prefix) bool { return !slices.Contains(have.AllowedIPs, prefix) }
-		if have.Endpoint != p.Endpoint || len(have.AllowedIPs) != len(p.AllowedIPs) || slices.ContainsFunc(p.AllowedIPs, missing) {
+		if !exists || p.Endpoint.IsValid() && have.Endpoint != p.Endpoint || len(have.AllowedIPs) != len(p.AllowedIPs) || slices.ContainsFunc(p.AllowedIPs, missing) {
 			errs = append(errs, d.set("set the peer "+p.Endpoint.String(), encodePeer(p, unix.WGPEER_F_REPLACE_ALLOWEDIPS)))
 		}
 	}
@@ -122,7 +122,9 @@ func encodePeer(p Peer, flags uint32) *nl.RtAttr {
 	if flags&unix.WGPEER_F_REMOVE_ME != 0 {
 		return list
 	}
-	peer.AddRtAttr(unix.WGPEER_A_ENDPOINT, encodeSockaddr(p.Endpoint))
+	if p.Endpoint.IsValid() {
+		peer.AddRtAttr(unix.WGPEER_A_ENDPOINT, encodeSockaddr(p.Endpoint))
+	}
 	peer.AddRtAttr(unix.WGPEER_A_PERSISTENT_KEEPALIVE_INTERVAL, nl.Uint16Attr(keepaliveSeconds))
 	allowed := peer.AddRtAttr(unix.WGPEER_A_ALLOWEDIPS|unix.NLA_F_NESTED, nil)
 	for _, prefix := range p.AllowedIPs {
