@@ -119,7 +119,7 @@ func describeSiteChain(g pki.Generation) []peer.SiteCertificate {
 	certs, _ := pki.ParseCerts(g.Bundle.CA.Site) // the chain was validated at import, so an error means that there is none
 	var chain []peer.SiteCertificate
 	for _, c := range certs {
-		chain = append(chain, peer.SiteCertificate{Subject: c.Subject.String(), Issuer: c.Issuer.String(), Starts: c.NotBefore, Ends: c.NotAfter})
+		chain = append(chain, peer.SiteCertificate{Subject: pki.FormatName(c.Subject), Issuer: pki.FormatName(c.Issuer), Starts: c.NotBefore, Ends: c.NotAfter})
 	}
 	return chain
 }
