@@ -283,7 +283,10 @@ func (r testResource) mutateObject(name string, f func(live *unstructured.Unstru
 	return o.DeepCopy(), nil
 }
 
-func (r testResource) Apply(_ context.Context, name string, o *unstructured.Unstructured, options metav1.ApplyOptions, _ ...string) (*unstructured.Unstructured, error) {
+func (r testResource) Apply(ctx context.Context, name string, o *unstructured.Unstructured, options metav1.ApplyOptions, _ ...string) (*unstructured.Unstructured, error) {
+	if text, found, _ := unstructured.NestedString(o.Object, "data", "apiWarning"); found {
+		WarningHandler{}.HandleWarningHeaderWithContext(ctx, 299, "-", text)
+	}
 	return r.mutateObject(name, func(live *unstructured.Unstructured) (*unstructured.Unstructured, error) {
 		if live == nil {
 			live = &unstructured.Unstructured{}

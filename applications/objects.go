@@ -115,7 +115,7 @@ func (c *objectClient) createIfAbsent(ctx context.Context, r *Record, o *unstruc
 	return c.apply(ctx, r, o)
 }
 
-// apply creates or updates an object by server-side apply, notes its UID in the record, and returns it.
+// apply creates or updates an object by server-side apply, notes its UID and warnings in the record, and returns it.
 func (c *objectClient) apply(ctx context.Context, r *Record, manifest *unstructured.Unstructured) (*unstructured.Unstructured, error) {
 	ref := refOf(manifest)
 	resource, err := c.resource(ref, manifest.GroupVersionKind().Version)
@@ -152,6 +152,8 @@ func (c *objectClient) apply(ctx context.Context, r *Record, manifest *unstructu
 		o.SetUID(live.GetUID()) // The API refuses the request if the object was replaced since the check.
 	}
 	options := metav1.ApplyOptions{FieldManager: fieldManager(r.Name), Force: owns && live != nil}
+	var warnings []string
+	ctx = collectWarnings(ctx, &warnings)
 	applied, err := resource.Apply(ctx, o.GetName(), o, options)
 	if live != nil && isJob(ref) && isImmutableFieldError(err) && !isExemptFromPruning(live) {
 		// A Job cannot be changed, and the Job of a new version must run.
@@ -168,6 +170,7 @@ func (c *objectClient) apply(ctx context.Context, r *Record, manifest *unstructu
 		return nil, err
 	}
 	r.uids[ref] = applied.GetUID()
+	r.addWarnings(ref, warnings)
 	return applied, nil
 }
 

@@ -110,7 +110,7 @@ func (r *reconciler) beginOperation(ctx context.Context) error {
 		}
 	}
 	state.Operation = state.nextOperation(digest, record.Version)
-	state.Operation.Stamp = record.Stamp
+	state.Operation.Stamp, record.Warnings = record.Stamp, nil
 	return r.saveRecord(ctx)
 }
 
@@ -196,8 +196,10 @@ func (r *reconciler) applyAndPrune(ctx context.Context, op *operation) error {
 		if r.attempt.appliedObjects[o] && record.uids[refOf(o)] != "" {
 			continue
 		}
+		warningsBefore := len(record.Warnings)
 		_, err := r.apply(ctx, record, o)
-		if r.attempt.appliedObjects[o] = err == nil; err != nil {
+		// New warnings are lost if the record cannot be saved, so a retry applies their object again.
+		if r.attempt.appliedObjects[o] = err == nil && len(record.Warnings) == warningsBefore; err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", refOf(o), err))
 		}
 	}

@@ -90,6 +90,8 @@ type format2Fields struct {
 	Hold pruneHold `json:"hold,omitzero"`
 	// Waiting says what the applier is waiting for, such as a hook.
 	Waiting string `json:"waiting,omitempty"`
+	// Warnings are the API server's warnings about the objects of the current or last operation.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // pruneHold is set by a peer that has not yet stored everything in its directory: an object that left one

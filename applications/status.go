@@ -39,6 +39,9 @@ type Status struct {
 	// FailedJobs are the ordinary Jobs of an applied application that have failed, as NAMESPACE/NAME. The state stays
 	// Applied: the cluster has nothing left to apply, and an installation does not wait for such Jobs.
 	FailedJobs []string `json:"failedJobs,omitempty"`
+	// Warnings are the API server's warnings from the last change, such as Pod Security violations. They do not affect
+	// the state.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // Status returns the status of all applications, in the order of their names.
@@ -118,7 +121,7 @@ func (t *ManifestWatcher) reportFailedJobs(ctx context.Context, r *Record, s *St
 }
 
 func (r *Record) status(peers map[string]string) Status {
-	s := Status{Name: r.Name, State: Applied, Objects: len(r.Objects), Problem: r.Problem, Version: r.Version, Waiting: r.Waiting}
+	s := Status{Name: r.Name, State: Applied, Objects: len(r.Objects), Problem: r.Problem, Version: r.Version, Waiting: r.Waiting, Warnings: r.Warnings}
 	if err := r.checkFormat(); err != nil {
 		s.Problem = err.Error()
 	}

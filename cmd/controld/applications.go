@@ -104,6 +104,9 @@ func printApplications(w io.Writer, all []applications.Status) error {
 		if note := cmp.Or(a.Problem, a.Waiting); note != "" {
 			fmt.Fprintf(t, "\n%s: %s\n", a.Name, note)
 		}
+		for _, warning := range a.Warnings {
+			fmt.Fprintf(t, "\n%s: warning: %s\n", a.Name, warning)
+		}
 	}
 	return t.Flush()
 }
@@ -158,6 +161,9 @@ func installApplication(ctx context.Context, api applicationsAPI, out io.Writer,
 		return err
 	}
 	s, err := awaitApplication(ctx, api, out, name, url.Values{"install": {name}})
+	for _, warning := range s.Warnings {
+		fmt.Fprintf(out, "warning: %s\n", warning)
+	}
 	switch {
 	case err != nil:
 		return err

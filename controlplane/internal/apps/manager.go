@@ -94,6 +94,7 @@ func (m *Manager) Apply(ctx context.Context, ready func()) error {
 	}
 	conf := api.LoopbackConfigAs(applicationsUser)
 	conf.UserAgent = "controld/applications"
+	conf.WarningHandlerWithContext = applications.WarningHandler{}
 	a := applications.Applier{Log: m.Log}
 	if a.Kube, err = kubernetes.NewForConfig(conf); err != nil {
 		return err
