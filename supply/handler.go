@@ -27,7 +27,7 @@ func (k *Replicator) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+Path+"status", jsonHandler(func(ctx context.Context, _ struct{}) (any, error) { return k.Status(ctx) }))
 	mux.HandleFunc("GET "+Path+"inventory", jsonHandler(func(ctx context.Context, _ struct{}) (any, error) { return k.inventory(ctx) }))
-	mux.HandleFunc("GET "+Path+"shelf", jsonHandler(func(context.Context, struct{}) (any, error) { return k.LocalStatus(), nil }))
+	mux.HandleFunc("GET "+Path+"shelf", jsonHandler(func(context.Context, struct{}) (any, error) { return k.localStatusWithKeys(), nil }))
 	mux.HandleFunc("GET "+Path+"host-releases", jsonHandler(func(ctx context.Context, _ struct{}) (any, error) { return k.hostReleases(ctx) }))
 	add := jsonHandler(func(ctx context.Context, items []Item) (any, error) { return nil, k.Add(ctx, items...) })
 	mux.HandleFunc("POST "+Path+"add", add)

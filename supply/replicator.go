@@ -43,6 +43,8 @@ type Replicator struct {
 	// Release and NodeReleases return PRETTY_NAME from the os-release of this peer and of each node. They may be nil.
 	Release      func() string
 	NodeReleases func() ([]string, error)
+	// SigningKeys returns this peer's signing keys. It may be nil.
+	SigningKeys func() KeyFingerprints
 
 	caughtUp        atomic.Bool // the local store has been up to date at least once since the start
 	inFlightFetches singleflight.Group

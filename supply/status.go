@@ -31,6 +31,8 @@ type ItemStatus struct {
 	// Suite is the release whose hosts are offered a package, or AllSuites. It is empty for an image.
 	Suite string `json:"suite,omitempty"`
 	Provenance
+	// SignerRevoked reports that this peer has revoked the key that signed the item.
+	SignerRevoked bool `json:"signerRevoked,omitempty"`
 }
 
 // BlobStoreStatus is the status of one peer's blob store. Used and Room are the used and available bytes.
@@ -48,6 +50,8 @@ type BlobStoreStatus struct {
 	RecordsSigners bool `json:"recordsSigners,omitempty"`
 	// Release is PRETTY_NAME from the peer's os-release, if it is known.
 	Release string `json:"release,omitempty"`
+	// SigningKeys is not set by LocalStatus, because the key files are too slow to parse for every metrics request.
+	SigningKeys KeyFingerprints `json:"signingKeys,omitzero"`
 }
 
 // Problem returns a warning for the operator if the peer is missing items, and nil otherwise.
@@ -126,12 +130,14 @@ func (k *Replicator) Status(ctx context.Context) (Status, error) {
 			}
 		})
 	}
+	local := k.localStatusWithKeys()
 	needs, _ := k.Needs(ctx) // the list is still useful without NeededBy
 	needed := c.usersByNeededItem(newOwnershipGraph(c.Items), needs)
 	idle, _, _, err := k.idleCounters()
 	for _, name := range slices.Sorted(maps.Keys(c.Items)) {
 		i := c.Items[name]
 		item := ItemStatus{Name: i.Name, Suite: i.EffectiveSuite(), Kind: "image", Size: i.Size(), NeededBy: needed[name], Kept: i.Kept, Provenance: i.Provenance}
+		item.SignerRevoked = slices.Contains(local.SigningKeys.Revoked, i.Signer.Fingerprint)
 		if i.IsPackage() {
 			item.Kind = "package"
 		}
@@ -141,7 +147,7 @@ func (k *Replicator) Status(ctx context.Context) (Status, error) {
 		s.Items = append(s.Items, item)
 	}
 	wg.Wait()
-	s.Peers = append(s.Peers, k.LocalStatus())
+	s.Peers = append(s.Peers, local)
 	slices.SortFunc(s.Peers, func(a, b BlobStoreStatus) int { return strings.Compare(a.Name, b.Name) })
 	return s, err
 }

@@ -145,7 +145,11 @@ func printSupply(w io.Writer, s supply.Status) error {
 		if i.HoursLeft > 0 {
 			i.NeededBy = fmt.Sprintf("nobody; deleted in %d h", i.HoursLeft)
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", i.Kind, i.Name, formatMebibytes(i.Size), i.NeededBy, formatProvenance(i.Provenance))
+		signer := formatProvenance(i.Provenance)
+		if i.SignerRevoked {
+			signer += ", revoked"
+		}
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", i.Kind, i.Name, formatMebibytes(i.Size), i.NeededBy, signer)
 	}
 	fmt.Fprintln(t, "\nPEER\tHAS\tROOM\tLACKS")
 	for _, p := range s.Peers {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"text/tabwriter"
@@ -15,14 +16,14 @@ func supplyKeysCommand() *cobra.Command {
 	var output string
 	c := &cobra.Command{
 		Use:   "keys",
-		Short: "List the signing keys that this peer trusts",
-		Long: `List the keys whose signatures this peer accepts for the supply. Each peer has
+		Short: "List the signing keys that this peer trusts or has revoked",
+		Long: `List this peer's trusted and revoked signing keys for the supply. Each peer has
 its own list. In a hardened cluster, Tripod's packages need a key of the scope
 tripod, and the base system's need one of the scope system or tripod.`,
 		Example: "  controld supply keys",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			keys, err := signingkeys.Store{}.List()
+			keys, err := signingkeys.Store{}.ListWithRevoked()
 			if err != nil && len(keys) == 0 {
 				return fmt.Errorf("%w: run this command as root", err)
 			}
@@ -31,9 +32,13 @@ tripod, and the base system's need one of the scope system or tripod.`,
 			}
 			return printer(c, output, append([]signingkeys.Key{}, keys...), func(w io.Writer) error {
 				t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
-				fmt.Fprintln(t, "NAME\tSCOPE\tFINGERPRINT")
+				fmt.Fprintln(t, "NAME\tSCOPE\tFINGERPRINT\tSTATE")
 				for _, k := range keys {
-					fmt.Fprintf(t, "%s\t%s\t%s\n", k.Name, k.Scope, k.Fingerprint)
+					state := "trusted"
+					if k.Revoked {
+						state = "revoked"
+					}
+					fmt.Fprintf(t, "%s\t%s\t%s\t%s\n", k.Name, cmp.Or(k.Scope, "-"), k.Fingerprint, state)
 				}
 				return t.Flush()
 			})
@@ -46,21 +51,28 @@ tripod, and the base system's need one of the scope system or tripod.`,
 
 func supplyKeysAddCommand() *cobra.Command {
 	var scope string
+	var undoRevocation bool
 	c := &cobra.Command{
 		Use:   "add FILE",
 		Short: "Trust a signing key on this peer",
 		Long: `Trust the OpenPGP public keys in FILE on this peer, or change their scope. The
-keys are listed under the file's name.`,
+keys are listed under the file's name. A private key is refused, and so is a
+revoked key unless you pass --undo-revocation.`,
 		Example: `  controld supply keys add site.key.gpg
   controld supply keys add --scope system os-mirror.asc`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			added, err := signingkeys.Store{}.Add(args[0], supply.KeyScope(scope))
+			add := signingkeys.Store{}.Add
+			if undoRevocation {
+				add = signingkeys.Store{}.Reinstate
+			}
+			added, err := add(args[0], supply.KeyScope(scope))
 			printAddedKeys(c.OutOrStdout(), added)
 			return err
 		},
 	}
 	c.Flags().StringVar(&scope, "scope", string(supply.ApplicationScope), "what the key may supply: application, system or tripod")
+	c.Flags().BoolVar(&undoRevocation, "undo-revocation", false, "trust the key again if it is revoked")
 	return c
 }
 
@@ -109,7 +121,7 @@ func printAddedKeys(w io.Writer, keys []signingkeys.Key) {
 }
 
 func printRevokedKey(w io.Writer, k signingkeys.Key) {
-	fmt.Fprintf(w, "this peer no longer trusts %s\nRepeat this on the other peers. `controld supply list` shows the items that the key signed.\n", k.Signer)
+	fmt.Fprintf(w, "this peer no longer trusts %s\nRepeat this on the other peers. `controld supply list` marks the items that the key signed.\n", k.Signer)
 }
 
 // formatProvenance names an item's signer with the last 16 digits of its fingerprint.

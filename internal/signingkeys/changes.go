@@ -15,16 +15,28 @@ import (
 	"github.com/tripod-cluster/tripod/supply"
 )
 
-// Add trusts the keys of a file with the given scope, even if they were revoked, and returns them.
+// Add trusts the keys of a file with the given scope, and returns them. It fails if one of them is revoked.
 func (s Store) Add(file string, scope supply.KeyScope) ([]Key, error) {
+	return s.add(file, scope, false)
+}
+
+// Reinstate is like Add, but undoes the revocations of the file's keys.
+func (s Store) Reinstate(file string, scope supply.KeyScope) ([]Key, error) {
+	return s.add(file, scope, true)
+}
+
+func (s Store) add(file string, scope supply.KeyScope, undoRevocation bool) ([]Key, error) {
 	if scopeDirs[scope] == "" {
 		return nil, fmt.Errorf("unknown scope %q: use application, system or tripod", scope)
 	}
-	keys, err := readKeys(file, scope)
-	if len(keys) == 0 {
-		return nil, fmt.Errorf("%w: name a public key, such as the FILE.gpg of `tripod-pack key FILE`", cmp.Or(err, errors.New(file+" contains no key")))
+	keys, err := readPublicKeys(file, scope)
+	if err != nil {
+		return nil, err
 	}
 	for _, key := range keys {
+		if _, err := os.Lstat(filepath.Join(s.Root+revokedDir, key.Fingerprint)); err == nil && !undoRevocation {
+			return nil, fmt.Errorf("the key %s in %s is revoked on this peer: use the publisher's new key; only if you are sure that this one was not stolen, add it with `controld supply keys add --undo-revocation`", key.Fingerprint, file)
+		}
 		if err := s.checkNoWiderCopy(key); err != nil {
 			return nil, err
 		}
@@ -34,6 +46,18 @@ func (s Store) Add(file string, scope supply.KeyScope) ([]Key, error) {
 		if err := s.install(keys[i]); err != nil {
 			return nil, err
 		}
+	}
+	return keys, nil
+}
+
+// readPublicKeys reads a file that the operator named. It fails if the file has no key, or a private one.
+func readPublicKeys(file string, scope supply.KeyScope) ([]Key, error) {
+	keys, err := readKeys(file, scope)
+	if len(keys) == 0 {
+		return nil, fmt.Errorf("%w: name a public key, such as the FILE.gpg of `tripod-pack key FILE`", cmp.Or(err, errors.New(file+" contains no key")))
+	}
+	if slices.ContainsFunc(keys, func(k Key) bool { return k.Keyring.HasPrivateKey() }) {
+		return nil, fmt.Errorf("%s contains a private key, which should not be kept on a peer: add the public key from `gpg --export` instead", file)
 	}
 	return keys, nil
 }
@@ -77,22 +101,37 @@ func (s Store) install(key Key) error {
 }
 
 // Revoke stops trusting the key with the given name or fingerprint, whichever files contain it, and returns it.
+// It can be repeated.
 func (s Store) Revoke(nameOrFingerprint string) (Key, error) {
 	key, err := s.find(nameOrFingerprint)
-	if err != nil {
+	if err != nil || key.Revoked {
 		return key, err
 	}
-	return key, s.writeFile(filepath.Join(s.Root+revokedDir, key.Fingerprint), nil)
+	public, _ := key.Keyring.Export() // an empty file revokes the key too
+	return key, s.writeFile(filepath.Join(s.Root+revokedDir, key.Fingerprint), public)
 }
 
-// Replace trusts the keys of a file with the scope of an existing key, and then revokes that key.
+// Replace trusts the keys of a file with the scope of an existing key, and then revokes that key. It can be repeated.
 func (s Store) Replace(nameOrFingerprint, file string) (old Key, added []Key, err error) {
+	keys, err := readPublicKeys(file, "")
+	if err != nil {
+		return old, nil, err
+	}
+	trusted, _ := s.List() // find reports the error
+	successors := slices.DeleteFunc(trusted, func(k Key) bool { return indexOf(keys, k.Fingerprint) < 0 })
+	if len(successors) == len(keys) { // An earlier run may have added them, possibly under the old key's name.
+		if old, err = s.find(nameOrFingerprint, successors...); err == nil && old.Revoked {
+			return old, successors, nil
+		}
+	}
 	if old, err = s.find(nameOrFingerprint); err != nil {
 		return old, nil, err
 	}
-	keys, _ := readKeys(file, old.Scope) // Add reports the error
-	if slices.ContainsFunc(keys, func(k Key) bool { return k.Fingerprint == old.Fingerprint }) {
+	if indexOf(keys, old.Fingerprint) >= 0 {
 		return old, nil, fmt.Errorf("%s contains the key that it should replace: name the new key's file", file)
+	}
+	if old.Scope == "" {
+		return old, nil, fmt.Errorf("the key %s is already revoked, and its scope is unknown: add the new key with `controld supply keys add --scope`", old.Fingerprint)
 	}
 	if added, err = s.Add(file, old.Scope); err == nil {
 		_, err = s.Revoke(old.Fingerprint)
@@ -100,15 +139,21 @@ func (s Store) Replace(nameOrFingerprint, file string) (old Key, added []Key, er
 	return old, added, err
 }
 
-func (s Store) find(nameOrFingerprint string) (Key, error) {
-	keys, err := s.List()
+// find returns the only trusted key that matches. If none does, it returns the matching revoked key of the narrowest
+// scope.
+func (s Store) find(nameOrFingerprint string, except ...Key) (Key, error) {
+	keys, err := s.ListWithRevoked()
 	keys = slices.DeleteFunc(keys, func(k Key) bool {
-		return k.Name != nameOrFingerprint && !strings.EqualFold(k.Fingerprint, strings.ReplaceAll(nameOrFingerprint, " ", ""))
+		return indexOf(except, k.Fingerprint) >= 0 || k.Name != nameOrFingerprint && !strings.EqualFold(k.Fingerprint, strings.ReplaceAll(nameOrFingerprint, " ", ""))
 	})
-	if len(keys) != 1 {
-		return Key{}, errors.Join(err, fmt.Errorf("%q matches %d trusted keys: use a fingerprint from `controld supply keys`", nameOrFingerprint, len(keys)))
+	trusted := slices.DeleteFunc(slices.Clone(keys), func(k Key) bool { return k.Revoked })
+	switch {
+	case len(trusted) == 1:
+		return trusted[0], nil
+	case len(trusted) == 0 && len(keys) > 0:
+		return keys[len(keys)-1], nil
 	}
-	return keys[0], nil
+	return Key{}, errors.Join(err, fmt.Errorf("%q matches %d trusted keys: use a fingerprint from `controld supply keys`", nameOrFingerprint, len(trusted)))
 }
 
 // writeFile writes a file that the daemon can read, whatever root's umask is.

@@ -5,6 +5,7 @@
 package signingkeys
 
 import (
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -20,7 +21,8 @@ import (
 const (
 	packagedKeyring = "/usr/share/keyrings/tripod-archive-keyring.gpg"
 	siteDir         = "/etc/controld/keyrings"
-	// revokedDir has an empty file, named by its fingerprint, for each key that is not trusted wherever it is found.
+	// revokedDir has a file, named by its fingerprint, for each key that is not trusted wherever it is found. The file
+	// may hold the public key, which identifies the key's signatures after its other files are gone.
 	revokedDir = siteDir + "/revoked"
 )
 
@@ -31,34 +33,53 @@ type Store struct {
 	Root string // file system root; empty except in tests
 }
 
-// Key is a trusted key.
+// Key is a trusted or revoked key.
 type Key struct {
 	supply.Signer
 	File    string      `json:"file"`
+	Revoked bool        `json:"revoked,omitempty"`
 	Keyring apt.Keyring `json:"-"`
 }
 
 // List returns the trusted keys, sorted from the widest scope to the narrowest. The error names the files that could
 // not be read; the other files' keys are returned with it.
-func (s Store) List() (keys []Key, err error) {
+func (s Store) List() ([]Key, error) {
+	keys, err := s.ListWithRevoked()
+	return slices.DeleteFunc(keys, func(k Key) bool { return k.Revoked }), err
+}
+
+// ListWithRevoked is like List, but includes revoked keys. One that no key file contains has the name "unknown" and no
+// scope.
+func (s Store) ListWithRevoked() (keys []Key, err error) {
 	revoked, err := os.ReadDir(s.Root + revokedDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("read the revoked keys: %w", err)
 	}
-	skip := map[string]bool{}
-	for _, e := range revoked {
-		skip[e.Name()] = true
-	}
 	all, err := s.readAll()
 	for _, key := range all {
-		if !skip[key.Fingerprint] {
-			keys, skip[key.Fingerprint] = append(keys, key), true
+		if indexOf(keys, key.Fingerprint) < 0 {
+			keys = append(keys, key)
+		}
+	}
+	for _, e := range revoked {
+		if i := indexOf(keys, e.Name()); i >= 0 {
+			keys[i].Revoked = true
+		} else if _, err := hex.DecodeString(e.Name()); err == nil { // skips temporary files
+			key := Key{Signer: supply.Signer{Name: "unknown", Fingerprint: e.Name()}, File: filepath.Join(s.Root+revokedDir, e.Name()), Revoked: true}
+			if saved, _ := readKeys(key.File, ""); len(saved) > 0 { // the revocation holds whatever the file contains
+				key.Keyring = saved[0].Keyring
+			}
+			keys = append(keys, key)
 		}
 	}
 	return keys, err
 }
 
-// readAll is like List, but includes revoked keys and every copy of a key.
+func indexOf(keys []Key, fingerprint string) int {
+	return slices.IndexFunc(keys, func(k Key) bool { return k.Fingerprint == fingerprint })
+}
+
+// readAll returns every copy of every key in the key files, and ignores revocations.
 func (s Store) readAll() (keys []Key, err error) {
 	var errs []error
 	for _, source := range []struct {
@@ -109,7 +130,7 @@ func readKeys(file string, scope supply.KeyScope) (keys []Key, err error) {
 	}
 	for _, k := range keyring.PublicKeys() {
 		name := strings.TrimSuffix(strings.TrimSuffix(filepath.Base(file), filepath.Ext(file)), "."+k.Fingerprint)
-		keys = append(keys, Key{supply.Signer{Name: name, Fingerprint: k.Fingerprint, Scope: scope}, file, k.Keyring})
+		keys = append(keys, Key{Signer: supply.Signer{Name: name, Fingerprint: k.Fingerprint, Scope: scope}, File: file, Keyring: k.Keyring})
 	}
 	return keys, nil
 }

@@ -1,11 +1,15 @@
 package signingkeys
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/ProtonMail/go-crypto/openpgp"
+	"github.com/ProtonMail/go-crypto/openpgp/packet"
 
 	"github.com/tripod-cluster/tripod/supply"
 	"github.com/tripod-cluster/tripod/supply/apt"
@@ -55,7 +59,10 @@ func TestStore_ReplaceChangeScopeAndUndo(t *testing.T) {
 	wantKeys(t, s, "debian-archive-keyring=system new=application vendor=application")
 	_, err = s.Revoke(strings.ToLower(added[0].Fingerprint))
 	st.Must(t, err)
-	_, err = s.Add(s.Root+packagedKeyring, supply.TripodScope)
+	if _, err = s.Add(s.Root+packagedKeyring, supply.TripodScope); err == nil || !strings.Contains(err.Error(), "is revoked") {
+		t.Errorf("got %v, want the revoked key refused", err)
+	}
+	_, err = s.Reinstate(s.Root+packagedKeyring, supply.TripodScope)
 	st.Must(t, err)
 	wantKeys(t, s, initialKeys)
 }
@@ -71,4 +78,41 @@ func TestStore_BadInputChangesNothing(t *testing.T) {
 		t.Error("got success for an unknown scope, want an error")
 	}
 	wantKeys(t, s, initialKeys)
+}
+
+func TestStore_ReplaceCanBeRepeated(t *testing.T) {
+	for _, name := range []string{"next", "tripod-archive-keyring"} {
+		s := newStore(t)
+		file := s.Root + "/" + name + ".gpg"
+		st.Must(t, os.Rename(s.Root+"/new.gpg", file))
+		for range 2 {
+			_, _, err := s.Replace("tripod-archive-keyring", file)
+			st.Must(t, err)
+			wantKeys(t, s, name+"=tripod debian-archive-keyring=system vendor=application")
+		}
+		if _, _, err := s.Replace(name, s.Root+packagedKeyring); err == nil {
+			t.Error("got a revoked key accepted as the successor, want an error")
+		}
+	}
+}
+
+func TestStore_NeverWritesPrivateKeys(t *testing.T) {
+	s := newStore(t)
+	entity, err := openpgp.NewEntity("site", "", "", &packet.Config{Algorithm: packet.PubKeyAlgoEdDSA})
+	st.Must(t, err)
+	var private, public bytes.Buffer
+	st.Must(t, entity.SerializePrivate(&private, nil))
+	st.Must(t, entity.Serialize(&public))
+	st.Must(t, os.WriteFile(s.Root+"/secret.gpg", private.Bytes(), 0o600))
+	if _, err := s.Add(s.Root+"/secret.gpg", supply.ApplicationScope); err == nil || !strings.Contains(err.Error(), "private key") {
+		t.Errorf("got %v, want the private key refused", err)
+	}
+	wantKeys(t, s, initialKeys)
+
+	st.Must(t, os.Rename(s.Root+"/secret.gpg", s.Root+"/etc/apt/trusted.gpg.d/secret.gpg"))
+	key, err := s.Revoke("secret")
+	st.Must(t, err)
+	if got, err := os.ReadFile(s.Root + revokedDir + "/" + key.Fingerprint); !bytes.Equal(got, public.Bytes()) {
+		t.Errorf("got a revocation of %d bytes (%v), want the %d bytes of the public key", len(got), err, public.Len())
+	}
 }

@@ -20,6 +20,16 @@ func (k *Keyring) PublicKeys() (keys []PublicKey) {
 	return keys
 }
 
+// HasPrivateKey reports whether a key was read together with its private part.
+func (k *Keyring) HasPrivateKey() bool {
+	for _, e := range k.keys {
+		if e.PrivateKey != nil {
+			return true
+		}
+	}
+	return false
+}
+
 // Merge adds the keys of another keyring.
 func (k *Keyring) Merge(other Keyring) { k.keys = append(k.keys, other.keys...) }
 

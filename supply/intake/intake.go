@@ -21,6 +21,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/tripod-cluster/tripod/internal/signingkeys"
 	"github.com/tripod-cluster/tripod/supply"
 	"github.com/tripod-cluster/tripod/supply/apt"
 	"github.com/tripod-cluster/tripod/supply/archive"
@@ -50,6 +51,7 @@ type Batch struct {
 
 	archive.Opened
 	signatureHints []error // problems that may explain why a file has no trusted signature
+	revokedKeys    []signingkeys.Key
 
 	// Submit sends the trusted Release files, and the indexes and image archives that link them to Items.
 	releases    []releaseSignature
@@ -187,6 +189,9 @@ func (d *Batch) addTree(ctx context.Context, t archive.Tree) error {
 		}
 	}
 	if errors.Is(errors.Join(errs...), errUnsigned) {
+		if errors.Is(errors.Join(d.signatureHints...), errRevokedKey) {
+			errs = slices.DeleteFunc(errs, func(err error) bool { return errors.Is(err, errUnsigned) }) // they suggest --unsigned
+		}
 		errs = slices.Concat(d.signatureHints, errs)
 	}
 	return errors.Join(errs[:min(len(errs), 10)]...)

@@ -34,7 +34,9 @@ func newVerifyingPeer(t *testing.T, hardened bool) verifyingPeer {
 		st.Must(t, err)
 	}
 	root := st.Dir(t, host)
-	server := httptest.NewServer(Server{Supply: st.Peers(t, 1, 1<<30)[0].Keeper, Root: root, Hardened: func() bool { return hardened }}.Handler())
+	replicator := st.Peers(t, 1, 1<<30)[0].Keeper
+	replicator.SigningKeys = Server{Root: root}.KeyFingerprints
+	server := httptest.NewServer(Server{Supply: replicator, Root: root, Hardened: func() bool { return hardened }}.Handler())
 	t.Cleanup(server.Close)
 	return verifyingPeer{t, signingkeys.Store{Root: root}, supply.Client{HTTP: server.Client(), URL: server.URL}}
 }

@@ -56,6 +56,8 @@ type releaseContents struct {
 
 var errModified = errors.New("content does not match the signed checksum: the file is damaged or was modified")
 
+var errRevokedKey = errors.New("signed by a revoked key")
+
 // canonicalName returns a file's base name without the epoch that apt's cache adds to package file names.
 func canonicalName(name string) string {
 	name = path.Base(name)
@@ -140,7 +142,9 @@ func (d *Batch) verifySignatures(ctx context.Context, t archive.Tree, digests ma
 // readRelease records the indexes of a Release file in listed, and its image archives in w. It ignores other files.
 func (d *Batch) readRelease(t archive.Tree, name string, listed releaseContents, w signedFiles) error {
 	release, trusted, err := d.verifyRelease(t, name)
-	if errors.Is(err, apt.ErrUnknownKey) {
+	if errors.Is(err, errRevokedKey) {
+		d.signatureHints = append(d.signatureHints, fmt.Errorf("%s: %w: do not use these files; ask the publisher for ones that are signed with the new key", name, err))
+	} else if errors.Is(err, apt.ErrUnknownKey) {
 		d.signatureHints = append(d.signatureHints, fmt.Errorf("%s: %w: if you trust the publisher, put their key into /etc/controld/keyrings with `controld supply keys add`", name, err))
 	} else if err != nil {
 		return fmt.Errorf("%s: %w", name, err)
@@ -187,7 +191,7 @@ func missingFileError(name string) error {
 }
 
 // verifyRelease returns the text of a Release or InRelease file, and whether a trusted key signed it. It returns the
-// text together with apt.ErrUnknownKey too, and "" for any other file.
+// text together with apt.ErrUnknownKey or errRevokedKey too, and "" for any other file.
 func (d *Batch) verifyRelease(t archive.Tree, name string) (text apt.Paragraph, trusted bool, err error) {
 	if !strings.HasSuffix(name, "Release") {
 		return "", false, nil
@@ -207,6 +211,13 @@ func (d *Batch) verifyRelease(t archive.Tree, name string) (text apt.Paragraph, 
 		}
 	}
 	text, signer, err := release.verify(d.Keys)
+	if errors.Is(err, apt.ErrUnknownKey) {
+		for _, key := range d.revokedKeys {
+			if _, _, err := release.verify(key.Keyring); !errors.Is(err, apt.ErrUnknownKey) {
+				return text, false, fmt.Errorf("%w, %s", errRevokedKey, key.Signer)
+			}
+		}
+	}
 	if err != nil {
 		return text, false, err
 	}

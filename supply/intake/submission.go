@@ -48,15 +48,20 @@ type namedFile struct {
 }
 
 // TrustHostKeys adds the keys that a peer trusts, and returns them. Unreadable key files are reported as by Trust.
-func (d *Batch) TrustHostKeys(store signingkeys.Store) []signingkeys.Key {
-	keys, err := store.List()
+func (d *Batch) TrustHostKeys(store signingkeys.Store) (trusted []signingkeys.Key) {
+	keys, err := store.ListWithRevoked()
 	if err != nil {
 		d.signatureHints = append(d.signatureHints, err)
 	}
 	for _, key := range keys {
+		if key.Revoked {
+			d.revokedKeys = append(d.revokedKeys, key)
+			continue
+		}
 		d.Keys.Merge(key.Keyring)
+		trusted = append(trusted, key)
 	}
-	return keys
+	return trusted
 }
 
 // Submit asks the peer to verify the batch's items and add them. The caller must have pushed their blobs.

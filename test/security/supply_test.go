@@ -46,8 +46,19 @@ func TestSupply_TrustBoundaries(t *testing.T) {
 
 	t.Log("A replaced key is refused, and its successor is accepted.")
 	first.run(t, "cd /root; tripod-pack key next; controld supply keys replace site next.gpg; controld supply keys | grep '^next  *application'")
-	first.expectFailure(t, "controld supply add --suite all /root/b.tar", "not signed by a trusted key")
+	first.expectFailure(t, "controld supply add --suite all /root/b.tar", "signed by a revoked key")
+	first.expectFailure(t, "controld supply keys add /root/site.gpg", "is revoked")
+	first.run(t, "controld supply keys replace site /root/next.gpg; controld supply keys | grep '^site .*revoked'")
+	first.run(t, "controld supply list | grep tool-$(hostname)_", ", revoked")
 	first.run(t, bundleFunction+"bundle next plain 2; controld supply add --suite all /root/b.tar; controld supply list | grep 'plain_2.* next ('")
+
+	t.Log("Every peer reports a revocation that one of them lacks.")
+	first.run(t, "controld supply keys remove tripod-archive-keyring")
+	for _, h := range []host{first, second} {
+		h.await(t, "controld status 2>&1 || true", "still trusts a signing key")
+	}
+	first.run(t, "controld supply keys add --undo-revocation --scope tripod /usr/share/keyrings/tripod-archive-keyring.gpg")
+	second.run(t, "! (controld status 2>&1 || true) | grep 'still trusts'")
 
 	t.Log("cluster-admin cannot use the supply's API.")
 	first.expectFailure(t, "kubectl get --raw /tripod/v1/supply/status", "Forbidden")

@@ -47,6 +47,17 @@ func (s *Server) Status(ctx context.Context) *peer.SupplyStatus {
 	return out
 }
 
+// RevocationWarnings names the reachable peers that still accept a signing key that another peer has revoked.
+func (s *Server) RevocationWarnings(ctx context.Context, peers []peer.PeerStatus) []string {
+	var reachable []string
+	for _, p := range peers {
+		if p.Reachable {
+			reachable = append(reachable, p.Name)
+		}
+	}
+	return s.Supply.RevocationWarnings(ctx, reachable)
+}
+
 // VersionNotes compares the versions that the peers and nodes have installed with each other and with the supply.
 func (s *Server) VersionNotes(peers []peer.PeerStatus, nodes []peer.NodeStatus) []string {
 	var hosts []upgrade.Host
