@@ -59,6 +59,7 @@ func TestManual_AuditPolicyExampleHasTheDescribedLevels(t *testing.T) {
 		{"create", "rbac.authorization.k8s.io", "rolebindings"}: audit.LevelRequestResponse,
 		{"create", "", "secrets"}:                               audit.LevelMetadata,
 		{"get", "", "pods/exec"}:                                audit.LevelMetadata,
+		{"get", "", "configmaps"}:                               audit.LevelMetadata,
 		{"delete", "", "pods"}:                                  audit.LevelMetadata,
 		{"list", "", "pods"}:                                    audit.LevelNone,
 		{"update", "coordination.k8s.io", "leases"}:             audit.LevelNone,
