@@ -47,7 +47,7 @@ func (d directory) save(kind Kind, s *store.Store, o etcddb.Origin) (File, error
 	if err := d.removePartialFiles(func(name string, _ time.Time) bool { return strings.HasPrefix(name, ownPrefix) }); err != nil {
 		return File{}, err
 	}
-	sn := s.Snapshot()
+	sn := etcddb.Capture(s)
 	defer sn.Close()
 	cluster := ClusterName(o.Cluster)
 	if err := d.ensureSpace(cluster, sn.Size()+sn.Size()/4, freeBytes); err != nil {

@@ -24,7 +24,7 @@ func (m *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, out pb.Maintenance_S
 		return err
 	}
 	origin := m.s.snapshotOrigin()
-	sn := m.s.cfg.Store.Snapshot()
+	sn := etcddb.Capture(m.s.cfg.Store)
 	defer sn.Close()
 	db, err := etcddb.NewStream(sn, origin)
 	if err != nil {

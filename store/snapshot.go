@@ -13,6 +13,15 @@ type Snapshot struct{ st *state }
 // Snapshot returns a handle on the current state.
 func (s *Store) Snapshot() *Snapshot { return &Snapshot{st: s.view()} }
 
+// CompactedSnapshot is like Snapshot, but the result is compacted at the current revision. The store keeps its history.
+func (s *Store) CompactedSnapshot() *Snapshot {
+	s.mu.Lock()
+	st := s.cur.fork() // No reader shares this copy, so it may be changed.
+	s.mu.Unlock()
+	st.compact(st.rev)
+	return &Snapshot{st: st}
+}
+
 // Revision is the store's revision at that moment.
 func (sn *Snapshot) Revision() int64 { return sn.st.rev }
 

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -51,7 +52,7 @@ func (k *Keyring) Propose(ctx context.Context, r *pb.InternalRaftRequest) (store
 
 func putsManagedValue(op *pb.RequestOp) bool {
 	put := op.GetRequestPut()
-	return put != nil && isProtected(put.Key) && operatorProvider(put.Value) == ""
+	return put != nil && security.RequiresEncryption(put.Key) && operatorProvider(put.Value) == ""
 }
 
 // applyCurrentKey encrypts the values in ops that are unencrypted or use an older key.

@@ -11,21 +11,15 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/store"
 )
-
-// protectedPrefixes are the parts of the store that the cluster's keys encrypt.
-var protectedPrefixes = []string{"/registry/secrets/", "/tripod/applications/", "/tripod/peer-tokens/"}
-
-func isProtected(key []byte) bool {
-	return slices.ContainsFunc(protectedPrefixes, func(prefix string) bool { return bytes.HasPrefix(key, []byte(prefix)) })
-}
 
 // ProtectedValues returns the Secrets, application records and peer tokens at a revision, or now if revision is 0. The
 // caller must not modify them.
 func ProtectedValues(s *store.Store, revision int64) ([]*mvccpb.KeyValue, error) {
 	var all []*mvccpb.KeyValue
-	for _, prefix := range protectedPrefixes {
+	for _, prefix := range security.EncryptedPrefixes {
 		found, err := s.Range(&pb.RangeRequest{Key: []byte(prefix), RangeEnd: []byte(strings.TrimSuffix(prefix, "/") + "0"), Revision: revision})
 		if err != nil {
 			return nil, fmt.Errorf("list %s: %w", prefix, err)

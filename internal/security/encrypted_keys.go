@@ -1,0 +1,14 @@
+package security
+
+import (
+	"bytes"
+	"slices"
+)
+
+// EncryptedPrefixes are the parts of the store whose values a hardened cluster encrypts.
+var EncryptedPrefixes = []string{"/registry/secrets/", "/tripod/applications/", "/tripod/peer-tokens/"}
+
+// RequiresEncryption reports whether a hardened cluster encrypts the value of a store key.
+func RequiresEncryption(key []byte) bool {
+	return slices.ContainsFunc(EncryptedPrefixes, func(prefix string) bool { return bytes.HasPrefix(key, []byte(prefix)) })
+}
