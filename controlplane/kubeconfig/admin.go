@@ -54,10 +54,17 @@ func (s adminState) groups() []string {
 // groupsFunc returns the groups that a certificate has after its renewal.
 type groupsFunc func(subject pkix.Name) ([]string, error)
 
-// keepGroups is the groupsFunc for files that were handed out. A renewal must not undo a revocation.
-func (s adminState) keepGroups(subject pkix.Name) ([]string, error) {
+// renewedGroups is the groupsFunc for files that were handed out. A renewal must not undo a revocation, or extend an
+// irrevocable admin certificate in a hardened cluster.
+func (s adminState) renewedGroups(subject pkix.Name) ([]string, error) {
 	if s.synced && s.series.Revokes(subject.Organization) {
 		return nil, errors.New("its admin certificate was revoked: create a new kubeconfig with `controld kubeconfig`")
+	}
+	if s.hardened && subject.CommonName == AdminUser && slices.Equal(subject.Organization, []string{mastersGroup}) {
+		if !s.synced {
+			return nil, errors.New("this peer is still applying the security settings: try again when `controld status` shows that it is ready")
+		}
+		return s.groups(), nil
 	}
 	return subject.Organization, nil
 }
@@ -119,7 +126,7 @@ func (p *Peer) RefreshAdmin(path string, now time.Time) (changed bool, err error
 	}
 	var breakGlassErr error
 	if state.hardened {
-		if _, breakGlassErr = p.renewFile(breakGlassBeside(path), now, state.keepGroups); errors.Is(breakGlassErr, fs.ErrNotExist) {
+		if _, breakGlassErr = p.renewFile(breakGlassBeside(path), now, state.renewedGroups); errors.Is(breakGlassErr, fs.ErrNotExist) {
 			breakGlassErr = p.writeBreakGlass(breakGlassBeside(path), now)
 		}
 	}
@@ -133,7 +140,7 @@ func (p *Peer) RenewFile(path string, now time.Time) (changed bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	return p.renewFile(path, now, state.keepGroups)
+	return p.renewFile(path, now, state.renewedGroups)
 }
 
 func (p *Peer) renewFile(path string, now time.Time, groupsOf groupsFunc) (changed bool, err error) {

@@ -106,3 +106,22 @@ func TestNew_ReservesTheAdminGroupOnlyAfterHardening(t *testing.T) {
 	_, err = p.New(AdminUser, admincredential.Series{}.Groups(), day, now)
 	requireNoError(t, err)
 }
+
+func TestRenewFile_MakesOldAdminKubeconfigRevocableAfterHardening(t *testing.T) {
+	now, series := time.Now(), admincredential.Series{ID: "current"}
+	p, _ := newPeer(t, now)
+	path := filepath.Join(t.TempDir(), "copy.kubeconfig")
+	requireNoError(t, p.WriteAdmin(path, now))
+	_, err := p.RenewFile(path, now.Add(200*day))
+	requireNoError(t, err)
+	expectGroups(t, path, mastersGroup)
+
+	requireNoError(t, security.Save(p.stateDir, security.Settings{Profile: security.Standard}))
+	if changed, err := p.RenewFile(path, now.Add(400*day)); changed || err == nil {
+		t.Errorf("before the series is known: got changed=%t, %v, want an error", changed, err)
+	}
+	requireNoError(t, admincredential.Save(p.stateDir, series))
+	_, err = p.RenewFile(path, now.Add(400*day))
+	requireNoError(t, err)
+	expectGroups(t, path, series.Groups()...)
+}

@@ -113,13 +113,14 @@ func Ends(file []byte) (time.Time, error) {
 
 // Renew returns the kubeconfig with the current CA bundle and renewed client certificates. It renews a certificate of
 // this cluster after a third of its lifetime, or when its CA has been rotated. Servers, contexts, comments and other
-// clusters are preserved. The result equals file if nothing is due. A revoked admin certificate is an error.
+// clusters are preserved. The result equals file if nothing is due. A revoked admin certificate is an error. In a
+// hardened cluster, an admin certificate in system:masters is replaced with a revocable one.
 func (p *Peer) Renew(file []byte, now time.Time) ([]byte, error) {
 	state, err := p.loadAdminState()
 	if err != nil {
 		return nil, err
 	}
-	return p.renew(file, now, state.keepGroups)
+	return p.renew(file, now, state.renewedGroups)
 }
 
 func (p *Peer) renew(file []byte, now time.Time, groupsOf groupsFunc) ([]byte, error) {
