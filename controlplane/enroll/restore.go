@@ -150,6 +150,12 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 			old = fromOrigin(info.Origin)
 		}
 	}
+	if err := o.Revision.raiseAbove(s, old.Store, say); err != nil {
+		return again(err)
+	}
+	if err := o.keepRecoveryKey(s, old.Store, r.id.Cluster, say); err != nil {
+		return again(err)
+	}
 	if o.Amend != nil && !o.Alone {
 		o.Amend(ctx, s, old.Store, cmp.Or(o.Config.EncryptionConfig, defaultEncryptionConfigPath), o.Out)
 	}

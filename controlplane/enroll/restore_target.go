@@ -46,7 +46,7 @@ type restoreTarget struct {
 	sealedDocument *seal.Contents
 	// isNewHost is true if this host was not a peer. Its CAs then come from doc.
 	isNewHost bool
-	// hasRetiredCAs is true if this peer needs the keys in sealedDocument, but has only later CA generations.
+	// hasRetiredCAs is true if sealedDocument is of this peer's cluster, but the peer has only later CA generations.
 	hasRetiredCAs bool
 }
 
@@ -87,7 +87,7 @@ func (o *RestoreOptions) resolveTarget(s *store.Store) (restoreTarget, error) {
 		if err != nil {
 			return r, err
 		}
-		r.hasRetiredCAs = len(doc.SecretKeys) > 0 && own[len(own)-1].Number > doc.Authorities[0].Number && isSnapshotOfOwnCluster(s, doc, id, dir)
+		r.hasRetiredCAs = own[len(own)-1].Number > doc.Authorities[0].Number && isSnapshotOfOwnCluster(s, doc, id, dir)
 		if !r.hasRetiredCAs && !slices.ContainsFunc(own, func(g pki.Generation) bool {
 			return slices.ContainsFunc(doc.Authorities, func(d pki.Generation) bool { return d.ID() == g.ID() })
 		}) {
