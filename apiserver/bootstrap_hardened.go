@@ -17,10 +17,8 @@ import (
 // reconcileHardened writes the objects of every cluster, and those that the administrator and the controllers need
 // outside of system:masters. It stops at the first error.
 func reconcileHardened(ctx context.Context, client kubernetes.Interface) error {
-	for err := range reconcileRBAC(client, hardenedRBAC()) {
-		if err != nil {
-			return err
-		}
+	if err := reconcileRBACUntilError(client, hardenedRBAC()); err != nil {
+		return err
 	}
 	schemas, want := client.FlowcontrolV1().FlowSchemas(), exemptFlowSchema()
 	_, err := schemas.Get(ctx, want.Name, metav1.GetOptions{})
@@ -30,12 +28,22 @@ func reconcileHardened(ctx context.Context, client kubernetes.Interface) error {
 	if err != nil && !apierrors.IsNotFound(err) { // NotFound means that runtimeConfig has disabled this API
 		return fmt.Errorf("flow schema %s: %w", want.Name, err)
 	}
+	// This binding comes last, so that a failure above does not leave it in a cluster that is not hardened.
+	admins := binding(admincredential.Group, "cluster-admin", admincredential.Group)
+	return reconcileRBACUntilError(client, rbacObjects{clusterBindings: []rbacv1.ClusterRoleBinding{admins}})
+}
+
+func reconcileRBACUntilError(client kubernetes.Interface, objects rbacObjects) error {
+	for err := range reconcileRBAC(client, objects) {
+		if err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
 func hardenedRBAC() rbacObjects {
 	o := bootstrapRBAC()
-	o.clusterBindings = append(o.clusterBindings, binding(admincredential.Group, "cluster-admin", admincredential.Group))
 	for _, role := range controllerauth.Roles() {
 		// addRole adds a ClusterRole and returns its binding to the controller.
 		addRole := func(name string, rules []rbacv1.PolicyRule) rbacv1.ClusterRoleBinding {

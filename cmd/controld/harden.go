@@ -80,6 +80,7 @@ func runHarden(c *cobra.Command, q peer.HardenRequest, output string, wait time.
 	}
 	if result.Changed {
 		printHardenChanges(progress, result)
+		printRejectedWorkloads(progress, result.Affected)
 	}
 	ctx, cancel := context.WithTimeout(c.Context(), wait)
 	defer cancel()

@@ -24,7 +24,9 @@ const cisProfileEffects = `  Namespaces without a Pod Security label enforce the
 const stepsAfterHardening = `
 Next steps (see /usr/share/doc/controld/docs/hardening.md):
   Make sure that you have the recovery key. A restore on new hosts needs it to read Secrets.
-  Delete earlier snapshots when you no longer need them. They may hold unencrypted Secrets.
+  Take a new snapshot. Earlier ones may hold unencrypted Secrets; delete them when you no longer need them.
+  The Raft files on each peer can hold unencrypted Secrets for days. Never delete these files; to
+    replace them now, see "Remove unencrypted copies" in encryption-at-rest.md.
   Rotate the CAs to revoke the admin kubeconfigs that were issued before hardening.
 `
 
@@ -38,6 +40,15 @@ func printHardenChanges(w io.Writer, r peer.HardenResult) {
 	}
 	for _, warning := range r.Warnings {
 		fmt.Fprintf(w, "warning: %s\n", warning)
+	}
+}
+
+func printRejectedWorkloads(w io.Writer, rejected []peer.AffectedWorkload) {
+	for _, a := range rejected {
+		fmt.Fprintf(w, "warning: %s %s/%s: %s\n", a.Kind, a.Namespace, a.Name, a.Effect)
+	}
+	if len(rejected) > 0 {
+		fmt.Fprintln(w, "Change these workloads, or label their namespaces pod-security.kubernetes.io/enforce=privileged.")
 	}
 }
 

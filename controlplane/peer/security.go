@@ -45,8 +45,9 @@ type HardenResult struct {
 	// Changed reports whether the settings were changed, or in a dry run, whether they would be.
 	Changed bool `json:"changed"`
 	DryRun  bool `json:"dryRun,omitempty"`
-	// Blockers are the reasons why the change would be refused. Only a dry run sets Blockers and Affected.
-	Blockers []string           `json:"blockers,omitempty"`
+	// Blockers are the reasons why the change would be refused. Only a dry run sets them.
+	Blockers []string `json:"blockers,omitempty"`
+	// Affected lists the effects of the CIS profile. Outside a dry run, it has only those of Pod Security.
 	Affected []AffectedWorkload `json:"affected,omitempty"`
 	Warnings []string           `json:"warnings,omitempty"`
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/admincredential"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/internal/security"
 )
@@ -45,12 +46,23 @@ func (m *Manager) harden(ctx context.Context, q peer.HardenRequest) (r peer.Hard
 	case len(r.Blockers) > 0:
 		return r, fmt.Errorf("the security settings were not changed:\n  %s", strings.Join(r.Blockers, "\n  "))
 	}
+	if want.Profile == security.CIS && previous.Profile != security.CIS {
+		if err := m.previewCIS(ctx, &r); err != nil {
+			r.Warnings = append(r.Warnings, "the workloads were not checked against Pod Security: "+err.Error())
+		}
+	}
 	if err := m.deps.PrepareAPI(ctx, false); err != nil {
 		return r, fmt.Errorf("the security settings were not changed: %w", err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	// The admin group is bound now, so an interrupted command must not cancel the write.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTimeout)
 	defer cancel()
 	if err := m.deps.Records.Write(ctx, map[string]any{security.Key: security.NewRecord(want)}, version, plan); err != nil {
+		if !previous.Hardened() {
+			// Removing the binding here could lock out the administrator: a write that timed out may still be
+			// committed, and a concurrent command may succeed.
+			err = fmt.Errorf("%w; the group %s is already bound to cluster-admin: repeat this command, or, if the cluster stays unhardened, run `kubectl delete clusterrolebinding %[2]s`", err, admincredential.Group)
+		}
 		return r, err
 	}
 	m.log.Info("an operator changed the security settings", "from", previous.String(), "to", want.String())

@@ -13,9 +13,11 @@ import (
 	"strings"
 	"testing"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/kubernetes/fake"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/records"
@@ -40,11 +42,13 @@ type fakeCluster struct {
 	peers    []raftfsm.PeerStatus
 	managers []*Manager
 	nodes    []*corev1.Node
+	kube     kubernetes.Interface
 }
 
 func newFakeCluster(t *testing.T, size int) *fakeCluster {
 	s := store.New(store.Options{})
 	c := &fakeCluster{t: t, records: records.Store{Local: s, Proposer: store.NewLocal(s)}, managers: make([]*Manager, size)}
+	c.kube = fake.NewClientset()
 	for i := range size {
 		member := raftfsm.Member{ID: raftfsm.PeerID(i + 1), Name: string(rune('a' + i)), Voter: true}
 		c.peers = append(c.peers, raftfsm.PeerStatus{Member: member, Reachable: true, Version: "new"})
@@ -71,7 +75,7 @@ func (c *fakeCluster) start(i int, stateDir string, phase peer.Phase) {
 	must(c.t, err)
 	m.Connect(Dependencies{
 		Version: "new", Records: c.records, Raft: c, Ready: func() bool { return true },
-		Kube:           func() (kubernetes.Interface, []*corev1.Node, []*corev1.Pod, error) { return nil, c.nodes, nil, nil },
+		Kube:           func() (kubernetes.Interface, []*corev1.Node, []*corev1.Pod, error) { return c.kube, c.nodes, nil, nil },
 		CheckNextStart: func(security.Settings) error { return nil },
 		PrepareAPI:     func(context.Context, bool) error { return nil },
 		HasRecoveryKey: func() bool { return true },
@@ -268,5 +272,27 @@ func TestHarden_WarnsWithoutRecoveryKey(t *testing.T) {
 		if strings.Contains(got, "controld recovery-key") == hasKey {
 			t.Errorf("recovery key %t: got the warnings %q, want a warning only without a key", hasKey, got)
 		}
+	}
+}
+
+func TestHarden_NamesWorkloadsThatCISProfileRejects(t *testing.T) {
+	c := newFakeCluster(t, 1)
+	exporter := &appsv1.Deployment{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "exporter"}}
+	exporter.Spec.Template.Spec = corev1.PodSpec{HostPID: true, Containers: []corev1.Container{{Name: "c"}}}
+	c.kube = fake.NewClientset(exporter, &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}})
+	got := c.harden(peer.HardenRequest{Profile: security.CIS}).Affected
+	if len(got) != 1 || got[0].Name != exporter.Name || got[0].Control != "pod-security" {
+		t.Errorf("got %+v, want one pod-security entry for the Deployment", got)
+	}
+}
+
+func TestHarden_FailedWriteNamesAdminBinding(t *testing.T) {
+	c := newFakeCluster(t, 1)
+	c.managers[0].deps.PrepareAPI = func(ctx context.Context, _ bool) error {
+		return c.records.Write(ctx, map[string]any{"/plan": "an upgrade has started"})
+	}
+	_, err := c.managers[0].harden(t.Context(), peer.HardenRequest{})
+	if !errors.Is(err, records.ErrChanged) || !strings.Contains(err.Error(), "delete clusterrolebinding tripod:admins") {
+		t.Errorf("got %v, want a conflict and the command that removes the binding", err)
 	}
 }

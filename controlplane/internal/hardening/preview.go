@@ -21,7 +21,8 @@ import (
 type workloadCheck func(workload) string
 
 // previewCIS adds to r the workloads that the CIS profile affects. It checks pods as well as templates, because
-// webhooks and custom controllers create pods that match no template.
+// webhooks and custom controllers create pods that match no template. Outside a dry run, it checks only Pod Security,
+// which needs no request to the nodes.
 func (m *Manager) previewCIS(ctx context.Context, r *peer.HardenResult) error {
 	kube, nodes, pods, err := m.deps.Kube()
 	if err != nil {
@@ -35,9 +36,12 @@ func (m *Manager) previewCIS(ctx context.Context, r *peer.HardenResult) error {
 	if err != nil {
 		return err
 	}
-	pidLimit, warnings := newPIDLimitCheck(ctx, kube, nodes)
-	r.Warnings = append(r.Warnings, warnings...)
-	checks := map[string]workloadCheck{"seccomp": newSeccompCheck(nodes), "pid-limit": pidLimit}
+	checks := map[string]workloadCheck{}
+	if r.DryRun {
+		pidLimit, warnings := newPIDLimitCheck(ctx, kube, nodes)
+		r.Warnings = append(r.Warnings, warnings...)
+		checks["seccomp"], checks["pid-limit"] = newSeccompCheck(nodes), pidLimit
+	}
 	if m.deps.PodSecurityDisabled || admission.Overridden {
 		r.Warnings = append(r.Warnings, "the profile does not change Pod Security, because controld.yaml disables it or sets its default level in admissionConfig")
 	} else if checks["pod-security"], err = newPodSecurityCheck(ctx, kube, admission); err != nil {
