@@ -71,6 +71,10 @@ func scrapeNode(ctx context.Context, t http.RoundTripper, n *v1.Node) (*sample, 
 	req.Header = http.Header{"Accept": {protobufMediaType}, "Accept-Encoding": {"identity"}}
 	r := &sample{requestedAt: time.Now()}
 	resp, err := t.RoundTrip(req)
+	if errors.Is(err, net.ErrClosed) {
+		// client-go closes all of its connections, including new ones, when it loads a renewed client certificate.
+		resp, err = t.RoundTrip(req)
+	}
 	if err != nil {
 		return nil, err
 	}
