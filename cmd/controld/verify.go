@@ -68,6 +68,8 @@ func verifyCommand(f *flags) *cobra.Command {
 				return codeError{fmt.Errorf("the snapshot has no sealed document for the recovery key to decrypt"), exitDegraded}
 			case key != nil && !r.Document.Opened:
 				return codeError{fmt.Errorf("cannot decrypt the sealed document: %s", r.Document.Error), exitDegraded}
+			case r.Unreadable > 0 && r.Document.Found && !r.Document.Opened:
+				return codeError{fmt.Errorf("%d objects cannot be read with the keys of this host: add --recovery-key FILE to check them with the keys in the snapshot", r.Unreadable), exitDegraded}
 			case r.Unreadable > 0 && (key == nil || r.Lost > 0): // a restore with the recovery key also has the sealed encryption keys
 				return codeError{fmt.Errorf("%d objects cannot be read with the keys of this host, and %d of them not with the keys in the sealed document either: %s", r.Unreadable, r.Lost, r.Because), exitDegraded}
 			}

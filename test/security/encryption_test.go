@@ -85,7 +85,7 @@ func TestEncryption_RotateAndRestore(t *testing.T) {
 	for _, h := range peers {
 		must(t, hosts.Kill(t.Context(), int(h)))
 	}
-	bare.expectFailure(t, "controld snapshot verify /root/after.db", "cannot be read")
+	bare.expectFailure(t, "controld snapshot verify /root/after.db", "cannot be read", "add --recovery-key")
 	const withKey = " --recovery-key /root/recovery.key /root/after.db"
 	bare.run(t, "controld snapshot verify"+withKey+"; controld snapshot restore --alone --yes"+withKey)
 	bare.run(t, readSecret, encoded)
