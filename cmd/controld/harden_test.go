@@ -44,3 +44,12 @@ func TestAwaitSecurityRollout_OutlastsRestartAndNamesPendingHost(t *testing.T) {
 		}
 	})
 }
+
+func TestStatus_BlockedSecurityRolloutIsProblem(t *testing.T) {
+	st := peer.Status{Ready: true, Leader: "a", Security: &peer.SecurityStatus{Pending: []string{"peer b (bad key)"}}}
+	before := len(worries(st))
+	st.Security.Blocked = st.Security.Pending
+	if got := worries(st); len(got) != before+1 {
+		t.Errorf("got the problems %v, want one for the blocked peer", got)
+	}
+}

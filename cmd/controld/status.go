@@ -115,6 +115,9 @@ func worries(st peer.Status) []error {
 	if st.Leader == "" {
 		add("no leader is known, so writes are blocked: a quorum of the peers must be running and able to reach each other")
 	}
+	if s := st.Security; s != nil && len(s.Blocked) > 0 {
+		add("the security settings cannot be applied on %s: fix the cause there, and the rollout continues", summarizeHosts(s.Blocked))
+	}
 	for _, p := range st.Peers {
 		switch {
 		case p.Expected && !p.Reachable:

@@ -227,6 +227,9 @@ func TestStatus_NamesPendingHostsWithReasons(t *testing.T) {
 	if want := []string{"peer a", "peer b (bad key)", "node stuck (disk full)"}; !slices.Equal(got.Pending, want) || !slices.Equal(got.OfflineNodes, []string{"off"}) {
 		t.Errorf("got %+v, want %q pending and one offline node", got, want)
 	}
+	if want := []string{"node stuck (disk full)", "peer b (bad key)"}; !slices.Equal(got.Blocked, want) {
+		t.Errorf("got %q blocked, want %q", got.Blocked, want)
+	}
 }
 
 func TestHarden_PreflightFailureChangesNothing(t *testing.T) {

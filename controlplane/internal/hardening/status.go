@@ -32,14 +32,14 @@ func (m *Manager) AppliedByAllPeers() bool {
 	if err != nil || !want.Hardened() {
 		return false
 	}
-	pending, err := m.pendingPeers(want)
+	pending, _, err := m.pendingPeers(want)
 	return err == nil && len(pending) == 0
 }
 
-func (m *Manager) pendingPeers(want security.Settings) (pending []string, err error) {
+func (m *Manager) pendingPeers(want security.Settings) (pending, blocked []string, err error) {
 	reports, err := records.List[peerReport](m.deps.Records, security.PeerReportsPrefix)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	for _, member := range m.deps.Raft.Members() {
 		r := reports[member.ID.String()]
@@ -48,13 +48,15 @@ func (m *Manager) pendingPeers(want security.Settings) (pending []string, err er
 		}
 		if r.Restarting {
 			r.Problem = "restarting"
+		} else if r.Settings != want && r.Problem != "" {
+			blocked = append(blocked, withReason("peer "+member.Name, r.Problem))
 		}
 		if r.Settings != want || r.Restarting {
 			pending = append(pending, withReason("peer "+member.Name, r.Problem))
 		}
 	}
 	slices.Sort(pending)
-	return pending, nil
+	return pending, blocked, nil
 }
 
 // Status returns the settings and the progress of their rollout, from this peer's replica and caches.
@@ -62,7 +64,7 @@ func (m *Manager) Status() (s peer.SecurityStatus, err error) {
 	if s.Settings, _, err = m.stored(); err != nil {
 		return s, err
 	}
-	if s.Pending, err = m.pendingPeers(s.Settings); err != nil {
+	if s.Pending, s.Blocked, err = m.pendingPeers(s.Settings); err != nil {
 		return s, err
 	}
 	_, nodes, _, err := m.deps.Kube()
@@ -72,11 +74,15 @@ func (m *Manager) Status() (s peer.SecurityStatus, err error) {
 		case r.Settings == s.Settings:
 		case nodeIsReady(n):
 			pendingNodes = append(pendingNodes, withReason("node "+n.Name, r.Problem))
+			if r.Problem != "" {
+				s.Blocked = append(s.Blocked, withReason("node "+n.Name, r.Problem))
+			}
 		default:
 			s.OfflineNodes = append(s.OfflineNodes, n.Name)
 		}
 	}
 	slices.Sort(pendingNodes)
+	slices.Sort(s.Blocked)
 	slices.Sort(s.OfflineNodes)
 	s.Pending = append(s.Pending, pendingNodes...)
 	return s, err
