@@ -55,6 +55,9 @@ func TestRestore_UnhardenedSnapshotWithRetiredCAsKeepsRecoveryKey(t *testing.T) 
 	check(err)
 	sealed, err := seal.Seal(document)
 	check(err)
+	if _, err := o.resolveTarget(s); err == nil || !strings.Contains(err.Error(), "omit --recovery-key") {
+		t.Errorf("without proof that the snapshot is of this cluster: got %v, want the advice to omit the key", err)
+	}
 	check(seal.SaveLocalCopy(dir, sealed))
 	replaced := store.New(store.Options{})
 	check(replaced.Apply(&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte(seal.Key), Value: sealed}}).Err)

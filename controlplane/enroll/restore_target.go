@@ -91,7 +91,7 @@ func (o *RestoreOptions) resolveTarget(s *store.Store) (restoreTarget, error) {
 		if !r.hasRetiredCAs && !slices.ContainsFunc(own, func(g pki.Generation) bool {
 			return slices.ContainsFunc(doc.Authorities, func(d pki.Generation) bool { return d.ID() == g.ID() })
 		}) {
-			return r, fmt.Errorf("this host is the peer %s of a different cluster than the one in the snapshot: run `controld reset --yes` to leave that cluster", id.Name)
+			return r, fmt.Errorf("this host is the peer %s of a different cluster than the one in the snapshot, or it has retired all CAs of the snapshot: if the snapshot is from this cluster, omit --recovery-key; otherwise run `controld reset --yes` to leave this cluster", id.Name)
 		}
 		return r, nil
 	}
