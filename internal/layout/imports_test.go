@@ -31,8 +31,8 @@ var rooms = []room{
 	{pkgs: []string{"pki"}, test: []string{"internal/testca"}, own: []string{"internal/atomicfile"}, only: nothing, why: "pki needs the standard library alone"},
 	{pkgs: []string{"networks"}, only: nothing, why: "the cluster's ranges are for node and control plane, and know neither"},
 	{pkgs: []string{"raftfsm"}, own: []string{"internal/pacedwriter", "store"}, never: everythingOfK8s, why: "raftfsm orders the store's requests and knows no API"},
-	{pkgs: []string{"backup/etcddb"}, own: []string{"internal/pacedwriter", "store"}, never: everythingOfK8s, why: "it is the store's state in etcd's file"},
-	{pkgs: []string{"backup"}, own: []string{"backup/etcddb", "internal/atomicfile", "store"}, never: everythingOfK8s, why: "backups are of the store and know no API"},
+	{pkgs: []string{"backup/etcddb"}, own: []string{"internal/security", "internal/pacedwriter", "store"}, never: everythingOfK8s, why: "it is the store's state in etcd's file"},
+	{pkgs: []string{"backup"}, test: []string{"internal/security"}, own: []string{"backup/etcddb", "internal/atomicfile", "store"}, never: everythingOfK8s, why: "backups are of the store and know no API"},
 	{pkgs: []string{"etcdapi"}, own: []string{"store", "backup/etcddb"}, never: everythingOfK8s, why: "etcdapi is a front door of the store, beside apiserver"},
 
 	{pkgs: []string{"apiserver/inprocess", "apiserver/splice"}, why: "they know HTTP, and nothing of the store"},
