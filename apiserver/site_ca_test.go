@@ -18,25 +18,25 @@ func TestSiteCA_ServedWithoutRestart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	first := all[0]
-	first.Bundle.APINames = []string{"api.example.com"}
-	if first.NextCAKey, err = pki.NewCAKey(); err != nil {
+	current := all[0]
+	current.Bundle.APINames = []string{"api.example.com"}
+	if current.NextCAKey, err = pki.NewCAKey(); err != nil {
 		t.Fatal(err)
 	}
-	csr, err := pki.NewCARequest(first.NextCAKey, "", 2)
+	csr, err := current.NextCARequest("")
 	if err != nil {
 		t.Fatal(err)
 	}
-	next, err := first.NextSiteGeneration(root.Sign(csr, testca.Subordinate+"nameConstraints=critical,permitted;DNS:example.com"), time.Now())
+	next, err := current.NextSiteGeneration(root.Sign(csr, testca.Subordinate+"nameConstraints=critical,permitted;DNS:example.com"), time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.installCAs(t, next, first)
+	c.installCAs(t, next, current)
 
 	for _, client := range []struct{ name, caFile string }{
 		{"api.example.com", testca.File(t, root.Chain)},
 		{pki.ServerName, testca.File(t, next.Bundle.CA.Cert)},
-		{pki.ServerName, testca.File(t, first.Bundle.CA.Cert)},
+		{pki.ServerName, testca.File(t, current.Bundle.CA.Cert)},
 	} {
 		poll.UntilNoError(t, within, "OpenSSL verifies "+client.name, func() error {
 			out, err := exec.CommandContext(t.Context(), "openssl", "s_client", "-brief", "-connect", c.address, "-servername", client.name,
