@@ -80,11 +80,13 @@ var apiRoutes = map[string][]Route{
 	"apiserver": slices.Concat(
 		rows(Statuses{200, 200, 200, 200, 200, 401, 200, 200}, "/healthz", "/livez", "/readyz"),
 		rows(authenticated(200), "/apis", "/apis/", "/openapi/v3"),
-		[]Route{{"/apis/metrics.k8s.io/", authenticated(200), "/apis/metrics.k8s.io/v1beta1"}},
+		[]Route{
+			{"/api/v1/", Statuses{401, 403, 200, 403, 403, 401, 403, 200}, "/api/v1/namespaces/shop/secrets"},
+			{"/apis/metrics.k8s.io/", authenticated(200), "/apis/metrics.k8s.io/v1beta1"},
+		},
 	),
 	Undeclared: slices.Concat(
 		rows(authenticated(200), "/version"),
-		rows(Statuses{401, 403, 200, 403, 403, 401, 403, 200}, "/api/v1/namespaces/shop/secrets"),
 		rows(admin(200), "/api/v1/namespaces/kube-system/secrets", "/metrics"),
 		rows(admin(404), "/debug/pprof/", "/debug/flags/v", "/logs/", "/v1/status", "POST /v1/token"),
 	),
