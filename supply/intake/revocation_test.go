@@ -36,16 +36,16 @@ func TestRevokedKey_IsNamedAndItsItemsAreMarked(t *testing.T) {
 func TestRevocationWarnings_NamePeersThatStillTrustTheKey(t *testing.T) {
 	peers := st.Peers(t, 3, 1<<30)
 	first, second := newVerifyingPeer(t, true).keys, newVerifyingPeer(t, true).keys
-	peers[0].Keeper.SigningKeys = Server{Root: first.Root}.KeyFingerprints
-	peers[1].Keeper.SigningKeys = Server{Root: second.Root}.KeyFingerprints
-	peers[2].Keeper.SigningKeys = func() supply.KeyFingerprints { return supply.KeyFingerprints{} } // never had the key
+	peers[0].SigningKeys = Server{Root: first.Root}.KeyFingerprints
+	peers[1].SigningKeys = Server{Root: second.Root}.KeyFingerprints
+	peers[2].SigningKeys = func() supply.KeyFingerprints { return supply.KeyFingerprints{} } // never had the key
 	wantWarnings := func(count int) {
 		t.Helper()
 		const want = "peer p1 still trusts a signing key that is revoked on p0"
 		for _, p := range peers {
-			got := p.Keeper.RevocationWarnings(t.Context(), []string{"p0", "p1", "p2"})
+			got := p.RevocationWarnings(t.Context(), []string{"p0", "p1", "p2"})
 			if len(got) != count || count > 0 && !strings.HasPrefix(got[0], want) {
-				t.Errorf("%s: got %q, want %d of %q", p.Keeper.Name, got, count, want)
+				t.Errorf("%s: got %q, want %d of %q", p.Name, got, count, want)
 			}
 		}
 	}
