@@ -54,7 +54,7 @@ func parse(args []string) (*options, error) {
 	fs.StringVar(&o.root, "root", "", "tree of an unpacked Debian kernel package (boot/vmlinuz-*, lib/modules/*)")
 	fs.StringVar(&o.qemu, "qemu", "qemu-system-x86_64", "QEMU's program")
 	fs.StringVar(&o.mem, "mem", "768M", "the guest's memory")
-	fs.IntVar(&o.smp, "smp", 2, "the guest's processors")
+	fs.IntVar(&o.smp, "smp", 1, "the guest's processors")
 	fs.DurationVar(&o.timeout, "timeout", 15*time.Minute, "give up after this long")
 	fs.BoolVar(&o.kmsg, "kmsg", false, "show the kernel's messages")
 	fs.Var(&o.files, "add", "also put this file of the machine into the guest, with the libraries it needs; HOST or HOST:GUEST, repeatable")
@@ -174,7 +174,9 @@ func boot(o *options, kernel, initrd string) (int, error) {
 	}
 	// Emulated also where there is /dev/kvm: inside a virtual machine that may fail in the middle ("KVM internal error"),
 	// and leaves the guest standing still.
-	cmd := exec.Command(o.qemu, "-M", "q35", "-accel", "tcg,thread=multi", "-cpu", "max", "-smp", strconv.Itoa(o.smp), "-m", o.mem,
+	// With a thread for each CPU, QEMU 7.2 can run stale code after the kernel has patched itself, for example when the
+	// first netfilter hook is added. The kernel then panics with "Oops: int3".
+	cmd := exec.Command(o.qemu, "-M", "q35", "-accel", "tcg,thread=single", "-cpu", "max", "-smp", strconv.Itoa(o.smp), "-m", o.mem,
 		"-nodefaults", "-no-user-config", "-display", "none", "-no-reboot", "-serial", "stdio",
 		"-kernel", kernel, "-initrd", initrd, "-append", line)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}

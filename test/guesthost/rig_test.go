@@ -86,6 +86,9 @@ func runGuestHostTool(args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, filepath.Join(fleet.Top(), "test/guest/host"), args...)
 	var errs bytes.Buffer
 	cmd.Stderr, cmd.WaitDelay, cmd.Env = &errs, 5*time.Second, append(os.Environ(), "GUEST_SETTINGS="+nodedConfigYAML)
+	if !testing.Short() {
+		cmd.Env = append(cmd.Env, "GUEST_CPUS=2") // The tests of CPU weights need two.
+	}
 	out, err := cmd.Output()
 	if err != nil {
 		err = fmt.Errorf("host %s: %w\n%s%s", strings.Join(args, " "), err, out, &errs)
