@@ -214,7 +214,7 @@ func checkImports(tr tree) ([]string, error) {
 			if imp == "internal/poll" && (f.test || within(f.dir, pollingTestSupport)) {
 				continue
 			}
-			if f.test && (imp == "internal/testseed" || imp == "internal/testalloc" || imp == "cmd/internal/helptest") {
+			if f.test && (imp == "internal/testseed" || imp == "internal/testalloc" || imp == "internal/testpods" || imp == "cmd/internal/helptest") {
 				continue
 			}
 			// A test of the package's own API is in the directory that it imports.
