@@ -17,21 +17,21 @@ import (
 // compaction: those are kept by key, and are sorted first.
 func (sn *Snapshot) Versions(f func(kv *mvccpb.KeyValue, sub int64) error) error {
 	st := sn.st
-	var old []*mvccpb.KeyValue
+	var old []*Version
 	st.keys.Scan(func(_ string, e entry) bool {
-		if kv := e.oldest(); kv.ModRevision < st.compactRev {
+		if kv := e.oldest(); kv.modRev < st.compactRev {
 			old = append(old, kv)
 		}
 		return true
 	})
-	slices.SortStableFunc(old, func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.ModRevision, b.ModRevision) })
+	slices.SortStableFunc(old, func(a, b *Version) int { return cmp.Compare(a.modRev, b.modRev) })
 	var rev, sub int64
-	each := func(kv *mvccpb.KeyValue) error {
+	each := func(kv *Version) error {
 		sub++
-		if kv.ModRevision != rev {
-			rev, sub = kv.ModRevision, 0
+		if kv.modRev != rev {
+			rev, sub = kv.modRev, 0
 		}
-		return f(kv, sub)
+		return f(kv.KeyValue(), sub)
 	}
 	for _, kv := range old {
 		if err := each(kv); err != nil {
