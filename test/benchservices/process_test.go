@@ -107,8 +107,8 @@ func (p *proxyProcess) cpuTime() time.Duration {
 func (p *proxyProcess) awaitIdle(limit time.Duration) {
 	for end := time.Now().Add(limit); time.Now().Before(end); {
 		before := p.cpuTime()
-		<-time.After(200 * time.Millisecond)
-		if len(p.children()) == 0 && p.cpuTime()-before < 4*time.Millisecond {
+		<-time.After(100 * time.Millisecond)
+		if len(p.children()) == 0 && p.cpuTime()-before < 2*time.Millisecond {
 			return
 		}
 	}
