@@ -53,7 +53,7 @@ func measureInGuest(t *testing.T, j job) (results measurements) {
 
 	var console bytes.Buffer
 	cmd := exec.Command("../guest/run", self, "-test.v", "-test.run=^TestBench$")
-	cmd.Env = append(os.Environ(), "GUEST_FLAGS="+strings.Join(flags, " "))
+	cmd.Env = append(os.Environ(), "GUEST_FLAGS="+strings.Join(append(flags, os.Getenv("GUEST_FLAGS")), " "))
 	cmd.Stdout, cmd.Stderr = io.MultiWriter(&console, t.Output()), os.Stderr
 	must(t, cmd.Run())
 	_, rest, _ := strings.Cut(console.String(), guestResultPrefix)
