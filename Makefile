@@ -134,7 +134,7 @@ check: deps ## for daily work: vet, lint and the unit tests of changed packages 
 # These tests need the source tree, mkfs or a regular root mount, which the guest lacks. `make unit` runs them.
 ON_A_HOST := ^Test(Purge|Reset|PodsHaveVolumes)
 guest: repo images ## tests that need a kernel of their own, under QEMU: packet flow in every service mode, noded's reload, volumes
-	@GUEST_FLAGS='-timeout 25m' .ci/gotest guest test/guest/run ./dataplane/flow,./cmd/noded -test.v -test.skip '$(ON_A_HOST)'
+	@GUEST_FLAGS='-timeout 25m' .ci/gotest guest test/guest/run ./dataplane/ipvs,./dataplane/flow,./cmd/noded -test.v -test.skip '$(ON_A_HOST)'
 	@GUEST_FLAGS='-timeout 20m' .ci/gotest guest-network test/guest/network ./nodeagent/network -test.v -test.run '^Test(WireGuard|SourceChecks)_'
 	@GUEST_FLAGS='-timeout 30m' .ci/gotest guest-volumes test/guest/storage ./nodeagent/volumes/nfs,./nodeagent/volumes/iscsi -test.v -test.run '^TestKernelPods'
 
@@ -306,12 +306,14 @@ bench-node: up ## benchmark noded against upstream's kubelet and kube-proxy, on 
 bench-supply: bundle ## benchmark ten 200 MB image pulls from the supply against a single registry, and idle peers with up to 250 nodes
 	@test/site/run -pulls
 
-bench-dataplane: deps ## benchmark service rules against kube-proxy, and network policies; PART=services (policies); .tripod/bench/PART.json
+bench-dataplane: deps ## benchmark service rules against kube-proxy, and network policies; PART=services (policies), MODES=iptables,ipvs, SERVICES=1000; .tripod/bench/PART.json
 	@mkdir -p $(T)/bench $(T)/plane
 ifneq ($(PART),policies)
 	@echo "building kube-proxy $(KUBE) (a first build takes minutes)"
 	@go build -ldflags '-s -w' -o $(T)/plane/ k8s.io/kubernetes/cmd/kube-proxy
-	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench TRIPOD_BENCH_PEER=$${TRIPOD_BENCH_PEER:-$(CURDIR)/$(T)/plane/kube-proxy} go test ./test/benchservices -count=1 -v -run '^TestBench/$(PART)' -timeout 120m
+	@$(if $(findstring ipvs,$(or $(MODES),ipvs)),test/guest/kernel $${GUEST_RELEASE:-bookworm} >/dev/null)
+	@$(if $(MODES),TRIPOD_BENCH_MODES=$(MODES)) $(if $(SERVICES),TRIPOD_BENCH_SERVICES=$(SERVICES)) \
+		TRIPOD_BENCH=$(CURDIR)/$(T)/bench TRIPOD_BENCH_PEER=$${TRIPOD_BENCH_PEER:-$(CURDIR)/$(T)/plane/kube-proxy} go test ./test/benchservices -count=1 -v -run '^TestBench/$(PART)' -timeout 120m
 endif
 ifneq ($(PART),services)
 	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test ./test/benchpolicy -count=1 -v -run '^TestBench/$(PART)' -timeout 60m
