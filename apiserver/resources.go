@@ -53,3 +53,14 @@ func (b *builtInResources) get(name schema.GroupResource) (*objects.Resource, er
 	}
 	return r.(*objects.Resource), nil
 }
+
+// LastWrite returns the resource version at which an unfiltered informer has every write to a resource that this peer
+// has applied. The informer's store reaches it without further writes. For the writes of the whole cluster, wait for a
+// read index first. It fails for Events, custom resources and resources that are not served.
+func (s *Server) LastWrite(name schema.GroupResource) (revision int64, err error) {
+	r, err := s.resources.get(name)
+	if err != nil {
+		return 0, err
+	}
+	return r.LastWrite()
+}

@@ -45,6 +45,7 @@ type Server struct {
 	loopback   *loopback
 	internal   internalUsers
 	alike      intern.Objects
+	resources  builtInResources
 	gate       *startupGate
 	toNodes    nodestream.Transports
 	endStreams context.CancelFunc
@@ -95,13 +96,15 @@ func (s *Server) build() error {
 		return err
 	}
 	var config *app.Config
-	if config, s.loopback, err = buildUpstreamConfig(completed); err != nil {
+	addInformers := func(f informers.SharedInformerFactory) { addDirectInformers(f, &s.resources, &s.alike) }
+	if config, s.loopback, err = buildUpstreamConfig(completed, addInformers); err != nil {
 		return err
 	}
 	if err := customize(config, s.settings, s.backend); err != nil {
 		return err
 	}
 	s.generic = config.KubeAPIs.ControlPlane.Generic
+	s.generic.RESTOptionsGetter = s.resources.capture(s.generic.RESTOptionsGetter)
 	front := &config.Aggregator.GenericConfig.Config
 	front.Authentication.Authenticator = s.internal.wrapAuthenticator(recordCSRSource(front.Authentication.Authenticator, s.settings.AdvertiseAddress))
 	if err := authenticatePeers(front, s.settings.PKI); err != nil {
@@ -113,6 +116,7 @@ func (s *Server) build() error {
 		return fmt.Errorf("client of CRDs: %w", err)
 	}
 	inside(front, splice.Middleware)
+	inside(front, withCheaperWatches)
 	inside(front, s.closeWhenCutOff)
 	var stopping context.Context
 	stopping, s.endStreams = context.WithCancel(context.Background())

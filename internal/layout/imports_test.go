@@ -36,7 +36,7 @@ var rooms = []room{
 	{pkgs: []string{"etcdapi"}, own: []string{"store", "backup/etcddb"}, never: everythingOfK8s, why: "etcdapi is a front door of the store, beside apiserver"},
 
 	{pkgs: []string{"apiserver/inprocess", "apiserver/splice"}, why: "they know HTTP, and nothing of the store"},
-	{pkgs: []string{"apiserver/objects"}, own: []string{"internal/controllerauth", "apiserver/splice", "store"}, test: []string{"apiserver/..."}, why: "lists and watches are made of the store's bytes"},
+	{pkgs: []string{"apiserver/objects"}, own: []string{"internal/controllerauth", "apiserver/splice", "store"}, test: []string{"apiserver/...", "internal/intern"}, why: "lists and watches are made of the store's bytes"},
 	{pkgs: []string{"apiserver/storage"}, own: []string{"apiserver/objects", "store"}, test: []string{"apiserver/..."}, why: "the API's storage is over the store"},
 	{pkgs: []string{"apiserver/internal/..."}, own: []string{"store"}, test: []string{"apiserver/..."}, why: "the API's storage is over the store"},
 	{pkgs: []string{"metricsapi"}, why: "it knows nodes by what they serve"},
