@@ -39,9 +39,9 @@ type diff struct {
 	releasedChains                                        []chainKey
 	desiredChains                                         map[chainKey]bool
 	releasedEntries                                       []sharedChainRuleRef
-	addedRules                                            int         // the net change of the number of rules
-	encoded                                               attrEncoder // holds the encoded rules of chainRules
-	onCommit                                              []func()    // updates of the Writer's cache, run after a successful write
+	addedRules                                            int // the net change of the number of rules
+	scratch                                               attrEncoder
+	onCommit                                              []func() // updates of the Writer's cache, run after a successful write
 	cachedChains                                          map[chainKey]*cachedChain
 }
 
@@ -59,7 +59,7 @@ func (d *diff) ensureChain(owner string, c Chain) {
 	d.desiredChains[key] = true
 	fingerprints := make([]fingerprint, len(c.Rules))
 	for i := range c.Rules {
-		fingerprints[i] = c.Rules[i].fingerprint(&d.encoded, d.writer.family)
+		fingerprints[i] = c.Rules[i].fingerprint(&d.scratch, d.writer.family)
 	}
 	h := d.cachedChains[key]
 	if h != nil && slices.Equal(h.fingerprints, fingerprints) {
@@ -75,7 +75,7 @@ func (d *diff) ensureChain(owner string, c Chain) {
 	d.chainRules = append(d.chainRules, op{verb: opFlush, key: key, owner: owner})
 	for i := range c.Rules {
 		r := &c.Rules[i]
-		d.chainRules = append(d.chainRules, op{verb: opAppend, key: key, rule: r.encodeTo(&d.encoded, d.writer.family, fingerprints[i]), owner: owner,
+		d.chainRules = append(d.chainRules, op{verb: opAppend, key: key, rule: r.encodeWith(&d.scratch, d.writer.family, fingerprints[i]), owner: owner,
 			describe: func() string { return r.String() }}) // A method value would copy the rule.
 	}
 	d.onCommit = append(d.onCommit, func() { d.writer.cachedChains[key] = &cachedChain{fingerprints: fingerprints} })
@@ -90,7 +90,7 @@ func (d *diff) setPlan(owner string, p *Plan) {
 	}
 	for _, e := range p.Shared {
 		key := chainKey{e.Table, e.Chain}
-		ref := sharedChainRuleRef{key, e.Rule.fingerprint(&d.encoded, d.writer.family)}
+		ref := sharedChainRuleRef{key, e.Rule.fingerprint(&d.scratch, d.writer.family)}
 		if slices.Contains(next.sharedChainRules, ref) {
 			continue
 		}
@@ -99,7 +99,7 @@ func (d *diff) setPlan(owner string, p *Plan) {
 		d.writer.entryOwners[ref] = owners + 1
 		if h := d.cachedChains[key]; !known && (h == nil || h.handles[ref.hash] == 0) {
 			d.addedRules++
-			d.addEntries = append(d.addEntries, op{verb: opInsert, key: key, rule: e.Rule.encode(d.writer.family), owner: owner, needHandle: true, describe: e.Rule.String})
+			d.addEntries = append(d.addEntries, op{verb: opInsert, key: key, rule: e.Rule.encodeWith(&d.scratch, d.writer.family, ref.hash), owner: owner, needHandle: true, describe: e.Rule.String})
 		}
 	}
 	d.removePlan(owner)

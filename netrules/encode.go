@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"net/netip"
+	"slices"
 
 	"golang.org/x/sys/unix"
 )
@@ -156,12 +157,12 @@ func (w *attrEncoder) verdict(code int32, chain string) {
 // encode serializes a rule for an IP family.
 func (r *Rule) encode(f Family) encodedRule {
 	w := attrEncoder{b: make([]byte, 0, 512)}
-	return r.encodeTo(&w, f, r.fingerprint(&w, f))
+	return r.encodeWith(&w, f, r.fingerprint(&w, f))
 }
 
-// encodeTo appends the rule to w, given its fingerprint. The result refers to w's buffer.
-func (r *Rule) encodeTo(w *attrEncoder, f Family, hash fingerprint) encodedRule {
-	start := len(w.b)
+// encodeWith is encode for a known fingerprint. It overwrites the scratch buffer w.
+func (r *Rule) encodeWith(w *attrEncoder, f Family, hash fingerprint) encodedRule {
+	w.b = w.b[:0]
 	r.encodeExpressions(w, f)
 	if r.Inlines == "" {
 		w.attr(unix.NFTA_RULE_USERDATA, encodeRuleUserData(r.Comment, hash))
@@ -169,7 +170,7 @@ func (r *Rule) encodeTo(w *attrEncoder, f Family, hash fingerprint) encodedRule 
 		jump := Rule{Chance: r.Chance, Comment: r.Comment, Do: Action{Verb: Jump, Chain: r.Inlines}}
 		w.attr(unix.NFTA_RULE_USERDATA, encodeRuleUserData(r.Comment, jump.fingerprint(w, f), hash))
 	}
-	return encodedRule{attrs: w.b[start:], hash: hash}
+	return encodedRule{attrs: slices.Clone(w.b), hash: hash}
 }
 
 // fingerprint computes the rule's fingerprint in the spare capacity of scratch.

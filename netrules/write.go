@@ -22,7 +22,7 @@ const (
 // unreachable until their entries exist, so the kernel does not validate them again with every batch.
 func (w *Writer) writeChains(ctx context.Context, d *diff) error {
 	err := w.write(ctx, &diff{tables: d.tables, chains: d.chains, chainRules: d.chainRules, onCommit: d.onCommit}, 0)
-	d.tables, d.chains, d.chainRules, d.onCommit, d.encoded.b = nil, d.chains[:0], d.chainRules[:0], d.onCommit[:0], d.encoded.b[:0]
+	d.tables, d.chains, d.chainRules, d.onCommit = nil, d.chains[:0], d.chainRules[:0], d.onCommit[:0]
 	return err
 }
 
