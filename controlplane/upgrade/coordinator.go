@@ -138,6 +138,9 @@ func (k *Coordinator) updatePlan(ctx context.Context, decide func(p Plan, more m
 		if err != nil {
 			return p, err
 		}
+		if err := k.refuseReleaseWithSmallerQuota(p); err != nil {
+			return p, err
+		}
 		p.Cluster = k.Cluster.ID()
 		values[planKey] = p.storedPlan()
 		if err := k.Records.Write(ctx, values, append(guards, v, settings)...); !errors.Is(err, records.ErrChanged) {
