@@ -52,7 +52,7 @@ type Peer struct {
 	writes    store.Proposer // node, under the quota
 	store     *store.Store
 	storeSync *readiness.StoreSync
-	space     *storespace.Manager
+	space     storespace.Manager
 
 	readiness  *readiness.Tracker
 	api        *localapi.Handle

@@ -40,7 +40,7 @@ func (p *Peer) openStore(reg prometheus.Registerer, raftLog *slog.Logger) error 
 		return err
 	}
 	p.storeSync = &readiness.StoreSync{ReadIndex: p.node.ReadIndex}
-	p.space = &storespace.Manager{Store: p.store, Proposer: p.node, Self: id, Members: p.node.Members, Quota: storespace.QuotaFor(heap.MemoryCapacity()), Log: p.log}
+	p.space = storespace.Manager{Store: p.store, Proposer: p.node, Self: id, Members: p.node.Members, Quota: storespace.QuotaFor(heap.MemoryCapacity()), Log: p.log}
 	// The etcd API and the Kubernetes API share one quota, which rejects writes before the store outgrows the peers' memory.
 	p.writes = store.WithQuota(p.node, p.store, p.space.Quota, uint64(id))
 	return nil
