@@ -72,8 +72,11 @@ func (o *Offline) AskMembers(ctx context.Context, clientTLS func() (*tls.Config,
 // MayBePartitioned reports whether the cluster may be serving without this peer. Call it when the peer cannot get a
 // read index. It is true if another member follows a leader, or if enough voters for a quorum do not respond. It is
 // false if the others report that they have no leader either, or if their hosts refuse the connection, which shows that
-// they are down. It takes at most one second.
+// they are down. It is also false while this peer waits for a busy leader or quorum. It takes at most one second.
 func (n *Node) MayBePartitioned(ctx context.Context) bool {
+	if n.detector.waitsForBusyPeer() {
+		return false
+	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	members := n.Members()

@@ -34,6 +34,7 @@ type diskCall struct {
 	what   string
 	began  time.Time
 	warned bool
+	paused time.Duration // the part of its duration in which this process did not run
 }
 
 func newDiskWatch(c *Config, fatal func(error)) *diskWatch {
@@ -81,7 +82,8 @@ func (w *diskWatch) begin(what string) (end func()) {
 }
 
 func (w *diskWatch) run(stop <-chan struct{}) {
-	tick := time.NewTicker(max(min(w.stall/4, 250*time.Millisecond), 5*time.Millisecond))
+	interval := max(min(w.stall/4, 250*time.Millisecond), 5*time.Millisecond)
+	tick, checked := time.NewTicker(interval), time.Now()
 	defer tick.Stop()
 	space := time.NewTicker(time.Second)
 	defer space.Stop()
@@ -92,12 +94,16 @@ func (w *diskWatch) run(stop <-chan struct{}) {
 		case <-space.C:
 			w.measure()
 		case <-tick.C:
-			w.check(time.Now())
+			now := time.Now()
+			w.check(now, max(now.Sub(checked)-2*interval, 0))
+			checked = now
 		}
 	}
 }
 
-func (w *diskWatch) check(now time.Time) {
+// check examines the running calls. late is how long this check was overdue. That time shows a lack of CPU, so it does
+// not count towards a stall.
+func (w *diskWatch) check(now time.Time, late time.Duration) {
 	var dead *diskCall
 	stalled := false
 	w.mu.Lock()
@@ -105,10 +111,11 @@ func (w *diskWatch) check(now time.Time) {
 		took := now.Sub(c.began)
 		if took > w.slow && !c.warned {
 			c.warned = true
-			w.calls[id] = c
 			w.log.Warn("the disk is slow", "call", c.what, "waited", took)
 		}
-		if took > w.stall {
+		c.paused += min(late, took)
+		w.calls[id] = c
+		if took-c.paused > w.stall {
 			stalled = true
 		}
 		if took > w.deadline {

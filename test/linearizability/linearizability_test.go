@@ -83,7 +83,7 @@ func newPlanOfSize(t *testing.T, seed uint64, members int) plan {
 		seed: seed, members: members, binary: ours(t), load: loads[seed%uint64(len(loads))], faults: available, count: 5, rest: time.Second,
 		// Small snapshots, so that a member that was away gets one in place of the log.
 		flags:  []string{"--snapshot-count=50", "--election-timeout=500", "--log-level=info", "--watch-progress-notify-interval=100ms"},
-		disk:   diskFaults{SnapshotInterval: 200 * time.Millisecond, TrailingBytes: 1},
+		disk:   diskFaults{SnapshotInterval: 200 * time.Millisecond, TrailingBytes: 1, BusyTimeout: 750 * time.Millisecond},
 		export: exportLog,
 	}
 	root := *keepIn
