@@ -2,6 +2,7 @@ package apiserver
 
 import (
 	"fmt"
+	"runtime"
 	"slices"
 	"strconv"
 	"time"
@@ -100,6 +101,7 @@ func buildOptions(s *settings) (*options.ServerRunOptions, error) {
 			*l.limit = l.own
 		}
 	}
+	scaleDefaultSeats(o.GenericServerRunOptions, runtime.GOMAXPROCS(0))
 	if err := o.APIEnablement.RuntimeConfig.Set(assignments(s.RuntimeConfig)); err != nil {
 		return nil, fmt.Errorf("runtime configuration: %w", err)
 	}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -29,6 +30,7 @@ import (
 	"github.com/tripod-cluster/tripod/apiserver/internal/clientcert"
 	"github.com/tripod-cluster/tripod/apiserver/internal/coalesce"
 	"github.com/tripod-cluster/tripod/apiserver/internal/crdpaths"
+	"github.com/tripod-cluster/tripod/apiserver/internal/handshake"
 	"github.com/tripod-cluster/tripod/apiserver/internal/nodestream"
 	"github.com/tripod-cluster/tripod/apiserver/splice"
 	"github.com/tripod-cluster/tripod/apiserver/storage"
@@ -211,7 +213,7 @@ func customize(config *app.Config, s *settings, backend *storage.Backend) error 
 	if s.Also != nil {
 		front.SecureServing.Listener = join(front.SecureServing.Listener, s.Also)
 	}
-	front.SecureServing.Listener = coalesce.Listener(front.SecureServing.Listener)
+	front.SecureServing.Listener = handshake.Limit(coalesce.Listener(front.SecureServing.Listener), 16*runtime.GOMAXPROCS(0))
 
 	lasts := front.LongRunningFunc
 	front.LongRunningFunc = func(r *http.Request, info *request.RequestInfo) bool {
@@ -219,11 +221,14 @@ func customize(config *app.Config, s *settings, backend *storage.Backend) error 
 			return path == info.Path || strings.HasSuffix(path, "/") && strings.HasPrefix(info.Path, path)
 		})
 	}
-	front.Authentication.Authenticator = withGrownStack(clientcert.New(front.Authentication.Authenticator))
+	front.Authentication.Authenticator = withGrownStack(clientcert.New(front.Authentication.Authenticator, front.SecureServing.ClientCA))
 
 	client, err := kubernetes.NewForConfig(kube.LoopbackClientConfig)
 	if err != nil {
 		return fmt.Errorf("loopback client: %w", err)
+	}
+	if err := installFairness(&front.Config, kube, client); err != nil {
+		return err
 	}
 	config.KubeAPIs.Extra.EndpointReconcilerConfig.Interval = peerInterval
 	config.KubeAPIs.Extra.EndpointReconcilerConfig.Reconciler = reconcilers.NewLeaseEndpointReconciler(
