@@ -213,7 +213,7 @@ func (c *Client) Run(ctx context.Context, period time.Duration) {
 		case <-ctx.Done():
 			return
 		case <-t.C:
-			c.Check(ctx)
+			c.checkPeriodically(ctx)
 		}
 	}
 }
