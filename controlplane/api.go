@@ -79,6 +79,7 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 	conf.Before = func(next http.Handler) http.Handler { return p.tokenIssuer().WithPublicRoutes(withSupplyRoutes(next)) }
 	p.registerSecurityAPI(&conf)
 	p.registerFencingAPI(&conf)
+	startNodeFeed := p.registerNodeFeed(&conf)
 	if conf.Also, err = p.vip.Listen(); err != nil {
 		return err
 	}
@@ -90,6 +91,9 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 	}
 	api, err := apiserver.New(conf)
 	if err != nil {
+		return err
+	}
+	if err := startNodeFeed(ctx, api); err != nil {
 		return err
 	}
 	if err := p.startPolicyFeed(ctx, api, policies); err != nil {
