@@ -11,6 +11,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/apiserver"
+	"github.com/tripod-cluster/tripod/controllers"
 	"github.com/tripod-cluster/tripod/controllers/clusternetworkpolicy"
 	"github.com/tripod-cluster/tripod/controlplane/internal/apivip"
 	"github.com/tripod-cluster/tripod/controlplane/internal/cis"
@@ -100,6 +101,9 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 		return err
 	}
 	api.Informers().Core().V1().Nodes().Informer() // for localapi.Handle.CachedNodesAndPods
+	if err := controllers.IndexPods(api.Informers().Core().V1().Pods().Informer()); err != nil {
+		return err
+	}
 	kube, err := kubernetes.NewForConfig(api.LoopbackConfig())
 	if err != nil {
 		return fmt.Errorf("make client: %w", err)
