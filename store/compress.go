@@ -15,7 +15,7 @@ const (
 	// A value is compressed if its delta is at most 1/minRatio of its length. Otherwise it stays whole, and so becomes a
 	// better base for the values that resemble it. The search for a base ends early at 1/goodRatio.
 	minRatio  = 5
-	goodRatio = 12
+	goodRatio = 8
 	// shortDelta is a length that is accepted at any ratio, because names, UIDs and timestamps alone take about that much.
 	shortDelta = 192
 

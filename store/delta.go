@@ -19,6 +19,8 @@ const (
 	longMatch   = 24
 	indexBits   = 12
 	indexStride = 4 // The index holds every fourth position. Extending a match backwards finds the bytes in between.
+	// searchStride has no common factor with indexStride, so the search meets an indexed position within 12 bytes.
+	searchStride = 3
 )
 
 // applyDelta appends the value that delta describes to dst.
@@ -70,7 +72,7 @@ func (e *deltaEncoder) encode(buf, value []byte, limit int) (delta []byte, ok bo
 		from := at + shift
 		if from+minMatch > len(base) || binary.LittleEndian.Uint64(base[from:]) != word {
 			if from = int(e.index[indexSlot(word)]); binary.LittleEndian.Uint64(base[from:]) != word {
-				at++
+				at += searchStride
 				continue
 			}
 		}
