@@ -372,7 +372,7 @@ func (k *Coordinator) runStage(ctx context.Context, p Plan, s *Observation, t *s
 		return err
 	}
 	if p.Stage == Snapshot { // first, because it takes long and the health must be recent
-		if s.Snapshot, err = k.Cluster.Snapshot(); err != nil {
+		if s.Snapshot, err = awaitSnapshot(ctx, k.Cluster.Snapshot); err != nil {
 			return err
 		}
 	}
