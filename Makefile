@@ -48,7 +48,7 @@ PROGRAMS := ./cmd/controld ./cmd/noded ./cmd/kubectl ./cmd/tripod-pack
 
 # System tests build the product in a subprocess or boot hosts. Go's test cache cannot see what they depend on.
 SYSTEM_SHORT := $(addprefix ./test/,compat etcdsuite linearizability)
-SYSTEM := $(addprefix ./test/,benchapi benchpolicy benchscheduling benchservices benchstore fleet) $(SYSTEM_SHORT)
+SYSTEM := $(addprefix ./test/,benchapi benchpolicy benchscheduling benchservices benchstore fleet internal/benchscale) $(SYSTEM_SHORT)
 # The slowest packages start first. Tests that need the fleet or the guest are not unit tests.
 SLOW := ./raftfsm ./announce/services ./netpolicy/rules ./dataplane/flow ./nodeagent/bootstrap ./apiserver
 UNIT = $(filter-out $(shell go list $(SYSTEM)),$(shell go list $(SLOW) ./... | grep -v -E '/test/(autoscaling|e2e|examples|bench|benchnode|guesthost|site|releases|requirements|hosts|updates|automation|security)(/|$$)|/test/fencing$$|/test/upgrade$$'))
@@ -109,7 +109,7 @@ down: ## remove the fleet and everything else that `make up` created on this mac
 
 .PHONY: docs docs-test
 docs: ## rewrite the generated parts of the manual: commands, configuration keys, metrics, benchmark tables and charts
-	@go test -vet=off -timeout 60m ./test/figure/chart ./test/compat -run '^TestManual_' -update
+	@go test -vet=off -timeout 60m ./test/figure/chart ./test/internal/scalereport ./test/compat -run '^TestManual_' -update
 
 vet: ## go vet
 	@.ci/gotest vet go vet ./...
@@ -288,9 +288,17 @@ bench-api: ## benchmark the Kubernetes API against upstream's control plane, thr
 	@echo "building upstream's control plane $(KUBE) (a first build takes about 10 minutes on 2 cores)"
 	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test ./test/benchapi -count=1 -v -run '^TestBench/$(PART)' -timeout 90m
 
-bench-scale: ## benchmark and restart three peers with 5000 simulated nodes and 150,000 pods; NODES=1000; .tripod/bench/scale.json
-	@mkdir -p $(T)/bench
-	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench TRIPOD_BENCH_PEER=none TRIPOD_BENCH_NODES=$(or $(NODES),5000) go test ./test/benchapi -count=1 -v -run '^TestBench$$' -timeout 90m
+# docs/scale.md describes these variables.
+SCALE_OPTIONS := SIDES NODES MILLION_NODES PARTS FILL WINDOW STALL LIMIT APPEND
+bench-scale: ## benchmark up to 5000 simulated nodes against the last release and upstream, and a million pods; SIDES=tripod NODES=100,1000; .tripod/bench/scale.json
+	@mkdir -p $(T)/bench $(T)/plane
+ifneq ($(findstring 5edfa3c,$(or $(SIDES),5edfa3c)),)
+	@packages=$$(RELEASE=5edfa3c test/upgrade/released packages) && dpkg-deb -x "$$packages"/controld_*.deb $(T)/plane/release
+endif
+	@echo "building the control planes (a first build takes about 10 minutes on 2 cores)"
+	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench TRIPOD_SCALE_RELEASE=$(CURDIR)/$(T)/plane/release/usr/bin/controld \
+	  $(foreach v,$(SCALE_OPTIONS),TRIPOD_SCALE_$(v)='$($(v))') $(if $(filter 1,$(PROFILES)),TRIPOD_BENCH_PROFILES=$(CURDIR)/$(T)/bench/scale-profiles) \
+	  go test ./test/internal/benchscale -count=1 -vet=off -v -run '^TestBench$$' -timeout 0
 
 bench-scheduling: ## benchmark the scheduler against kube-scheduler, on one API server; PART=growth (plain, spread, …); .tripod/bench/scheduling.json
 	@mkdir -p $(T)/bench
