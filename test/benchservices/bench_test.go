@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -18,7 +19,7 @@ type settings struct {
 	resultsDir, kubeProxy string
 	modes                 []string
 	sizes                 []int
-	maxGuestKubeProxySize int
+	maxGuestSize          int
 	rounds                int
 	limit                 time.Duration
 }
@@ -48,7 +49,7 @@ func readSettings(t *testing.T) settings {
 		}
 		return out
 	}
-	s.sizes, s.maxGuestKubeProxySize = sizes("TRIPOD_BENCH_SERVICES", defaultSizes), slices.Max(sizes("TRIPOD_BENCH_GUEST_MAX", "1000"))
+	s.sizes, s.maxGuestSize = sizes("TRIPOD_BENCH_SERVICES", defaultSizes), slices.Max(sizes("TRIPOD_BENCH_GUEST_MAX", "1000"))
 	var err error
 	if s.limit, err = time.ParseDuration(cmp.Or(os.Getenv("TRIPOD_BENCH_LIMIT"), "5m")); err != nil {
 		t.Fatalf("TRIPOD_BENCH_LIMIT: %v", err)
@@ -67,33 +68,32 @@ func TestBench(t *testing.T) {
 func benchServices(t *testing.T) {
 	s := readSettings(t)
 	var r report
+	compare := func(j job, mode string, nftables measurements) {
+		inGuest := mode == modes.IPVS
+		c := comparison{mode: mode, services: j.Services, tripod: nftables, nftables: nftables}
+		if j.Mode = mode; mode != modes.NFTables {
+			c.tripod = runJob(t, j, inGuest)
+		}
+		if s.kubeProxy != "" {
+			j.KubeProxy, j.Cutoffs = s.kubeProxy, cutoffs(c.tripod)
+			c.kubeProxy = runJob(t, j, inGuest)
+		}
+		if r = append(r, c); s.resultsDir != "" {
+			must(t, r.write(s.resultsDir))
+		}
+	}
 	for _, size := range s.sizes {
-		var hostNFTables measurements
+		j := job{Mode: modes.NFTables, Services: size, Rounds: s.rounds, Limit: s.limit}
+		nftables := sync.OnceValue(func() measurements { return runJob(t, j, false) })
 		for _, mode := range s.modes {
-			inGuest := mode == modes.IPVS
-			j := job{Mode: modes.NFTables, Services: size, Rounds: s.rounds, Limit: s.limit}
-			if !inGuest && hostNFTables == nil {
-				hostNFTables = runJob(t, j, false)
-			}
-			c := comparison{mode: mode, services: size, tripod: hostNFTables, nftables: hostNFTables}
-			if inGuest {
-				c.nftables = nil
-				if size == slices.Max(s.sizes) {
-					c.nftables = runJob(t, j, true)
-				}
-			}
-			if j.Mode = mode; mode != modes.NFTables {
-				c.tripod = runJob(t, j, inGuest)
-			}
-			if s.kubeProxy != "" && (!inGuest || size <= s.maxGuestKubeProxySize) {
-				j.KubeProxy, j.Cutoffs = s.kubeProxy, cutoffs(c.tripod)
-				c.kubeProxy = runJob(t, j, inGuest)
-			}
-			r = append(r, c)
-			if s.resultsDir != "" {
-				must(t, r.write(s.resultsDir))
+			if mode != modes.IPVS {
+				compare(j, mode, nftables())
 			}
 		}
+	}
+	if slices.Contains(s.modes, modes.IPVS) {
+		j := job{Mode: modes.NFTables, Services: min(slices.Max(s.sizes), s.maxGuestSize), Rounds: guestRounds, Limit: s.limit}
+		compare(j, modes.IPVS, runJob(t, j, true))
 	}
 	fmt.Print(r)
 }

@@ -4,7 +4,7 @@
 // one TCP port and 10 remote endpoints, from a fake API server that holds them as encoded protobuf. Every tenth Service
 // is dual-stack. Tripod's proxy is the test binary, with the packages and settings that noded uses. kube-proxy uses its
 // defaults, except that minSyncPeriod is 1 ms and it leaves the conntrack settings alone. For IPVS mode, each proxy gets
-// a new QEMU guest, and Tripod's nftables mode runs in a guest too, at the largest size.
+// a new QEMU guest, and Tripod's nftables mode runs in a guest too. The guests run only the largest size.
 //
 // A time ends when a TCP connection reaches the expected endpoint. Each step starts with an idle proxy. CPU time is
 // counted until the proxy is idle again, and includes child processes but not kernel threads.
@@ -27,7 +27,7 @@
 //   - TRIPOD_BENCH is the directory for the results. Without it, the run is a smoke test that needs no guest.
 //   - TRIPOD_BENCH_MODES lists the modes (default nftables,iptables,ipvs).
 //   - TRIPOD_BENCH_SERVICES lists the sizes (default 1000,10000).
-//   - TRIPOD_BENCH_GUEST_MAX is the largest size at which kube-proxy runs in the guest (default 1000).
+//   - TRIPOD_BENCH_GUEST_MAX caps the size in the guest (default 1000).
 //   - TRIPOD_BENCH_LIMIT is the limit for a step (default 5m).
 //   - TRIPOD_BENCH_PEER is the path of kube-proxy, or none.
 //   - TRIPOD_BENCH_PROFILES is a directory for Tripod's CPU profiles, except those in the guest.

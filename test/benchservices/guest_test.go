@@ -13,6 +13,7 @@ import (
 )
 
 const (
+	guestRounds  = 5 // The guest is slow, and no other load disturbs its clock.
 	guestJobFile = "/bench/job.json"
 	// guestResultPrefix precedes the measurements on the guest's console.
 	guestResultPrefix = "MEASUREMENTS "
