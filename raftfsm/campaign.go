@@ -2,24 +2,27 @@ package raftfsm
 
 import (
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
+	"golang.org/x/sync/singleflight"
 )
 
 // campaigner starts elections while this peer has no leader. The only way to make hashicorp/raft campaign before its own
 // timeout skips the pre-vote, so the campaigner holds the pre-vote itself, with the library's messages. A peer that cannot
 // win therefore never raises its term.
 //
-// The failure detector's goroutine calls all methods except preVote and onPreVoteRequest.
+// The failure detector's goroutine owns the fields next and elections.
 type campaigner struct {
 	env     *nodeEnv
 	raft    *raftServer
 	peers   *peerNetwork
 	storage *raftStorage
 
+	requests  singleflight.Group
 	results   chan preVoteResult
 	lastRival atomic.Pointer[time.Time] // when another peer last asked for a pre-vote that it is likely to get
 
@@ -125,9 +128,16 @@ func (c *campaigner) preVote(term uint64) (preVoteResult, bool) {
 	return preVoteResult{term: term}, granted > voters/2
 }
 
-// requestPreVote returns a refusal if the voter cannot be reached. It retries on a broken connection, because the pool
-// may still hold connections to an earlier process of the voter.
+// requestPreVote shares a request that an earlier pre-vote still waits for. Each further request would open another
+// connection to a voter that is already slow.
 func (c *campaigner) requestPreVote(voter raft.Server, request raft.RequestPreVoteRequest) raft.RequestPreVoteResponse {
+	response, _, _ := c.requests.Do(fmt.Sprint(voter, request.Term), func() (any, error) { return c.sendPreVote(voter, request), nil })
+	return response.(raft.RequestPreVoteResponse)
+}
+
+// sendPreVote returns a refusal if the voter cannot be reached. It retries on a broken connection, because the pool
+// may still hold connections to an earlier process of the voter.
+func (c *campaigner) sendPreVote(voter raft.Server, request raft.RequestPreVoteRequest) raft.RequestPreVoteResponse {
 	for range maxPooledConnections + 1 {
 		var response raft.RequestPreVoteResponse
 		err := c.peers.trans.RequestPreVote(voter.ID, voter.Address, &request, &response)

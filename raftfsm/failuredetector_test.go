@@ -171,6 +171,30 @@ func TestCampaign_FollowerWithoutLeaderKeepsItsTerm(t *testing.T) {
 	}
 }
 
+func TestCampaign_OneRequestAtATimeToASlowVoter(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3, withoutFallback)
+	candidate, slow := c.followers()[0], c.followers()[1]
+	connections := func() int {
+		slow.peers.streams.mu.Lock()
+		defer slow.peers.streams.mu.Unlock()
+		return len(slow.peers.streams.conns)
+	}
+	slow.peers.trans.delivering.Lock()
+	defer slow.peers.trans.delivering.Unlock()
+	const rounds = 40
+	before := connections()
+	for range rounds {
+		go candidate.detector.campaign.preVote(candidate.raft.CurrentTerm())
+	}
+	for range 20 { // These writes give the requests time to connect.
+		candidate.put(t, "key", "value")
+	}
+	if got := connections() - before; got >= rounds/2 {
+		t.Errorf("%d pre-votes opened %d connections, want them to share one", rounds, got)
+	}
+}
+
 // Each peer has voted for itself, and the one with the longest log is several terms behind.
 func TestCampaign_RecoversFromFailedElections(t *testing.T) {
 	t.Parallel()

@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"net"
 	"sync"
@@ -81,13 +82,21 @@ func (l *peerLinks) sendHeartbeats(term uint64) {
 func (l *peerLinks) runHeartbeats(ctx context.Context, id PeerID, terms <-chan uint64) {
 	header := l.raft.rpcHeader()
 	for {
+		var err error
 		select {
 		case <-ctx.Done():
 			return
 		case term := <-terms:
 			if s, ok := l.raft.server(id); ok && l.raft.leadsIn(term) {
 				request := raft.AppendEntriesRequest{RPCHeader: header, Term: term}
-				_ = l.peers.trans.sendAppendEntries(s.ID, s.Address, &request, &raft.AppendEntriesResponse{}) // The library logs its own failures.
+				err = l.peers.trans.sendAppendEntries(s.ID, s.Address, &request, &raft.AppendEntriesResponse{})
+			}
+		}
+		// Failures are not logged, because the library logs those of its own heartbeats.
+		if errors.Is(err, errNotSent) {
+			select {
+			case <-ctx.Done():
+			case <-time.After(2 * maxHeartbeatInterval):
 			}
 		}
 	}
