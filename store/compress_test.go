@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -117,6 +118,13 @@ func TestCompression_MatchesUncompressedStore(t *testing.T) {
 			},
 		})
 		g.checkRestored(t)
+		var got, want pb.RangeResponse
+		err := errors.Join(
+			g.s.Snapshot().StreamVersions(func(kv *mvccpb.KeyValue, _ int64) error { got.Kvs = append(got.Kvs, proto.CloneOf(kv)); return nil }),
+			plain.Snapshot().Versions(func(kv *mvccpb.KeyValue, _ int64) error { want.Kvs = append(want.Kvs, kv); return nil }))
+		if err != nil || !proto.Equal(&got, &want) {
+			t.Fatalf("StreamVersions: got %v, %v, want %v", &got, err, &want)
+		}
 	})
 	if compressed < 100 {
 		t.Errorf("got %d compressed values, want at least 100", compressed)
