@@ -15,7 +15,7 @@ func TestRollback_RefusesReleaseThatCannotHoldTheStore(t *testing.T) {
 		from    string
 		mib     int
 		refused bool
-	}{{"0.1.0~991", 3000, false}, {"0.1.0~991", 4200, true}, {"0.2.0", 4200, false}} {
+	}{{"0.1.0~991", 3000, false}, {"0.1.0~991", 3200, true}, {"0.2.0", 4200, false}} {
 		k := newFakeClusterWithDatabase(t, Plan{}).coordinator
 		for range tc.mib {
 			must(t, k.Records.Local.Apply(&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte("large"), Value: mebibyte}}).Err)
