@@ -87,17 +87,29 @@ func (c *campaigner) startIfDue(term uint64) time.Duration {
 	if time.Until(c.next) <= 0 && !c.yieldsToRival() {
 		c.schedule(c.env.cfg.ElectionTimeout/2, c.env.cfg.ElectionTimeout)
 		if c.eligible(term) {
-			c.env.wg.Go(func() {
-				if result, ok := c.preVote(term); ok {
-					select {
-					case c.results <- result:
-					case <-c.env.stop:
-					}
-				}
-			})
+			c.env.wg.Go(func() { c.runPreVote(term) })
 		}
 	}
 	return time.Until(c.next)
+}
+
+// runPreVote holds a pre-vote and passes its result to the failure detector's goroutine.
+func (c *campaigner) runPreVote(term uint64) {
+	result, ok := c.preVote(term)
+	if !ok {
+		return
+	}
+	// A slow voter answers the running election and this pre-vote together. That election must get the chance to succeed.
+	if c.raft.State() == raft.Candidate {
+		select {
+		case <-time.After(c.env.cfg.ElectionTimeout / 4):
+		case <-c.env.stop:
+		}
+	}
+	select {
+	case c.results <- result:
+	case <-c.env.stop:
+	}
 }
 
 // preVote asks the voters whether they would elect this peer. It returns false if too few would.

@@ -9,6 +9,13 @@ import (
 	"time"
 )
 
+const (
+	// starvedAfter is how late a timer must be handled to show that this process is short of CPU. A disk call then waits
+	// that long after each of its system calls.
+	starvedAfter   = 50 * time.Millisecond
+	maxStallFactor = 5
+)
+
 // diskWatch watches the calls to the disk that are under way, and the space left.
 // hashicorp/raft writes its log from its main loop: while such a call hangs, a leader
 // neither commits nor steps down, but its heartbeats go on and keep others from
@@ -34,7 +41,7 @@ type diskCall struct {
 	what   string
 	began  time.Time
 	warned bool
-	paused time.Duration // the part of its duration in which this process did not run
+	paused time.Duration // the part of its duration in which this process was short of CPU
 }
 
 func newDiskWatch(c *Config, fatal func(error)) *diskWatch {
@@ -93,17 +100,20 @@ func (w *diskWatch) run(stop <-chan struct{}) {
 			return
 		case <-space.C:
 			w.measure()
-		case <-tick.C:
-			now := time.Now()
-			w.check(now, max(now.Sub(checked)-2*interval, 0))
+		case due := <-tick.C:
+			now, starved := time.Now(), time.Duration(0)
+			if now.Sub(due) > starvedAfter {
+				starved = now.Sub(checked)
+			}
+			w.check(now, starved)
 			checked = now
 		}
 	}
 }
 
-// check examines the running calls. late is how long this check was overdue. That time shows a lack of CPU, so it does
-// not count towards a stall.
-func (w *diskWatch) check(now time.Time, late time.Duration) {
+// check examines the running calls. starved is the time since the last check if this process was short of CPU, and
+// otherwise 0. That time does not count towards a stall, until a call has taken maxStallFactor times the limit.
+func (w *diskWatch) check(now time.Time, starved time.Duration) {
 	var dead *diskCall
 	stalled := false
 	w.mu.Lock()
@@ -113,9 +123,9 @@ func (w *diskWatch) check(now time.Time, late time.Duration) {
 			c.warned = true
 			w.log.Warn("the disk is slow", "call", c.what, "waited", took)
 		}
-		c.paused += min(late, took)
+		c.paused += min(starved, took)
 		w.calls[id] = c
-		if took-c.paused > w.stall {
+		if took-c.paused > w.stall || took > maxStallFactor*w.stall {
 			stalled = true
 		}
 		if took > w.deadline {

@@ -269,4 +269,7 @@ func TestDiskWatch_PausedProcessIsNoStall(t *testing.T) {
 	if w.check(resumed.Add(2*time.Minute), 0); !w.stalled.Load() {
 		t.Error("a call that still hangs after the pause does not count as a stall")
 	}
+	if w.check(resumed.Add(10*time.Minute), time.Hour); !w.stalled.Load() {
+		t.Error("a lasting lack of CPU hides a hung disk")
+	}
 }
