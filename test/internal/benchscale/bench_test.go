@@ -104,7 +104,7 @@ func startSide(t *testing.T, side string, o options, file *resultFile) *cluster 
 func (c *cluster) growAndMeasure() {
 	var abandoned error
 	for _, size := range c.sizes {
-		c.run = &report.Run{Side: c.side, Peers: c.plane.Peers(), Nodes: size, Pods: size * c.podsPerNode, Conditions: c.conditions(),
+		c.run = &report.Run{Side: c.side, Peers: c.plane.Peers(), Nodes: size, Pods: size * c.podsPerNode, BulkLoad: c.bulkLoad, Conditions: c.conditions(),
 			Values: map[string]float64{}, Stalls: map[string]string{}}
 		c.file.results.Add(c.run)
 		if abandoned != nil {

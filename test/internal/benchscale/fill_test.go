@@ -56,7 +56,7 @@ func (c *cluster) fill(ctx context.Context) error {
 	}
 	c.fillElections += c.termAfterFill - term
 	c.record(report.FillTime, time.Since(began).Seconds())
-	c.record(report.FillElections, float64(c.fillElections))
+	c.record(c.run.FillElections(), float64(c.fillElections))
 	c.record(report.Services, float64(c.services.Load()))
 	c.record(report.Policies, float64(c.policies.Load()))
 	return nil
@@ -222,7 +222,9 @@ func (c *cluster) resumeNodes(ctx context.Context) error {
 		return err
 	}
 	c.logf("starting the nodes' watches")
-	if err := c.nodes.Start(ctx, strconv.FormatInt(status.Header.Revision, 10)); err != nil {
+	if err := retry(ctx, func(ctx context.Context) error {
+		return c.nodes.Start(ctx, strconv.FormatInt(status.Header.Revision, 10))
+	}); err != nil {
 		return fmt.Errorf("start the nodes: %w", err)
 	}
 	return nil

@@ -123,6 +123,7 @@ func (c *cluster) measurePodStarts(ctx context.Context) (err error) {
 	}
 	c.record(report.PodStartup, quantileMs(times.ready, 0.99))
 	c.recordCPUAboveIdle(report.PodCPU, u, len(times.ready))
+	c.record(report.PodMachineLoad, 100*u.machineLoad())
 	cost := c.run.Values[report.PodCPU.Key]
 	if c.run.Nodes == 100 {
 		c.podCPUAt100Nodes = cost

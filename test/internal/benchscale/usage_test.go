@@ -69,7 +69,8 @@ func (c *cluster) wait(ctx context.Context, d time.Duration) (usage, error) {
 
 func (u usage) cpus(used time.Duration) float64 { return used.Seconds() / u.elapsed.Seconds() }
 
-func (u usage) saturated() bool { return u.cpus(u.totalCPU+u.ownCPU) > 0.9*float64(runtime.NumCPU()) }
+// machineLoad is the share of all CPUs that the peers and the benchmark used.
+func (u usage) machineLoad() float64 { return u.cpus(u.totalCPU+u.ownCPU) / float64(runtime.NumCPU()) }
 
 // settle waits, for at most one window, until the CPUs are not saturated and the load has stopped falling.
 func (c *cluster) settle(ctx context.Context) error {
@@ -77,7 +78,7 @@ func (c *cluster) settle(ctx context.Context) error {
 	previous := 0.0
 	for i := range samples {
 		u, err := c.wait(ctx, c.window/samples)
-		if err != nil || i > 0 && !u.saturated() && u.cpus(u.totalCPU) > previous-0.05 {
+		if err != nil || i > 0 && u.machineLoad() < 0.9 && u.cpus(u.totalCPU) > previous-0.05 {
 			return err
 		}
 		previous = u.cpus(u.totalCPU)

@@ -10,7 +10,6 @@ type Metric struct {
 // The measured quantities. Memory and disk are those of the peer that uses the most.
 var (
 	FillTime      = Metric{"fillTime", "Time to grow from the previous size", "s", "fill"}
-	FillElections = Metric{"fillElections", "Elections while the cluster fills", "", "fill"}
 	LoadElections = Metric{"loadElections", "Elections during the measurements, before the leader is killed", "", "fill"}
 	Services      = Metric{"services", "Services", "", "fill"}
 	Policies      = Metric{"policies", "NetworkPolicies", "", "fill"}
@@ -20,7 +19,7 @@ var (
 	IdleCPUOfPeer  = Metric{"idleCPUOfPeer", "Idle CPU of the busiest peer", "CPUs", "idle"}
 	IdleCPUOfNodes = Metric{"idleCPUOfNodes", "Idle CPU of the hollow nodes", "CPUs", "idle"}
 	IdleRequests   = Metric{"idleRequests", "Requests of idle nodes", "per second", "idle"}
-	Memory         = Metric{"memory", "Resident memory of a peer", "MiB", "idle"}
+	Memory         = Metric{"memory", "Resident memory of an idle peer", "MiB", "idle"}
 	StoreSize      = Metric{"storeSize", "Size of the store", "MiB", "idle"}
 	Disk           = Metric{"disk", "Disk space of a peer's store", "MiB", "idle"}
 
@@ -28,6 +27,7 @@ var (
 
 	PodCPU         = Metric{"podCPU", "CPU time to schedule and start a pod, all peers together", "ms", "pods"}
 	RelativePodCPU = Metric{"relativePodCPU", "CPU per pod, relative to 100 nodes", "times", "pods"}
+	PodMachineLoad = Metric{"podMachineLoad", "CPU use of the whole benchmark while pods start", "%", "pods"}
 	PodStartup     = Metric{"podStartup", "Pod startup, p99", "ms", "pods"}
 	MutatingCall   = Metric{"mutatingCall", "Mutating API call, p99", "ms", "pods"}
 	ReadCall       = Metric{"readCall", "Read of one object, p99", "ms", "pods"}
@@ -49,3 +49,11 @@ var (
 	Restart     = Metric{"restart", "Peer restarted, until it is ready", "s", "restart"}
 	RestartBind = Metric{"restartBind", "Peer restarted, until a new pod is bound", "s", "restart"}
 )
+
+// FillElections returns the metric for the way in which the run was filled. The two ways are different loads.
+func (r *Run) FillElections() Metric {
+	if r.BulkLoad {
+		return Metric{"bulkLoadElections", "Elections while pods are loaded directly into the store", "", "fill"}
+	}
+	return Metric{"fillElections", "Elections while the cluster fills through the API", "", "fill"}
+}

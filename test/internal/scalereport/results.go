@@ -25,6 +25,8 @@ type Run struct {
 	Peers int    `json:"peers"`
 	Nodes int    `json:"nodes"`
 	Pods  int    `json:"pods"`
+	// BulkLoad is true if the pods were written directly to the store.
+	BulkLoad bool `json:"bulkLoad"`
 	// Conditions describes the machine and the options of the benchmark.
 	Conditions string `json:"conditions"`
 	// Values has the measurements by Metric.Key.

@@ -69,6 +69,18 @@ func (r *Run) verdict(l limit) string {
 	return passIf(ok && value <= l.max)
 }
 
+// aimVerdict judges an aim only at the size for which it is set, and passes no CPU figure that may be too low.
+func (r *Run) aimVerdict(l limit, pods int) string {
+	switch verdict := r.verdict(l); {
+	case r.Pods < pods:
+		return notMeasured
+	case l.Metric == RelativePodCPU && verdict == passIf(true) && r.Values[PodMachineLoad.Key] > 90:
+		return "inconclusive"
+	default:
+		return verdict
+	}
+}
+
 func passIf(passed bool) string {
 	if passed {
 		return "pass"
@@ -119,7 +131,7 @@ func (all Results) sizing() string {
 	if len(runs) == 0 {
 		return noResults
 	}
-	return table(runs.metricRows(runs.row((*Run).size, "Three peers"), Services, Policies, IdleRequests, IdleCPUOfPeer, IdleCPU, PodCPU, EndpointCPU,
+	return table(runs.metricRows(runs.row((*Run).size, "Three peers"), Services, Policies, IdleRequests, IdleCPUOfPeer, IdleCPU, PodCPU, PodMachineLoad, EndpointCPU,
 		Memory, PeakMemory, StoreSize, Disk, Bind, EndpointDelay, NodeSync, IdleCPUOfNodes))
 }
 
@@ -130,10 +142,10 @@ func (all Results) aims() string {
 	}
 	release := all.find(Release, 3, ours.Nodes)
 	rows := [][]string{{ours.size(), "Tripod", "Commit " + Release, "Aim", "Result"}}
-	for _, l := range []limit{{Failover, 3}, {Restart, 10}, {FillElections, 0}, {LoadElections, 0}, {RelativePodCPU, 1.2}, {Memory, 1536}, {Scheduling, 100}} {
-		rows = append(rows, []string{l.Title, ours.cell(l.Metric), release.cell(l.Metric), l.Format(l.max), ours.verdict(l)})
+	for _, l := range []limit{{Failover, 3}, {Restart, 10}, {ours.FillElections(), 0}, {LoadElections, 0}, {RelativePodCPU, 1.2}, {Memory, 1536}, {Scheduling, 100}} {
+		rows = append(rows, []string{l.Title, ours.cell(l.Metric), release.cell(l.Metric), l.Format(l.max), ours.aimVerdict(l, 150_000)})
 	}
-	for _, m := range []Metric{SchedulingAlone, Reconnect, Relists} {
+	for _, m := range []Metric{PeakMemory, PodMachineLoad, SchedulingAlone, Reconnect, Relists} {
 		rows = append(rows, []string{m.Title, ours.cell(m), release.cell(m), "", ""})
 	}
 	return table(rows)
@@ -147,9 +159,9 @@ func (all Results) comparison() string {
 		return noResults
 	}
 	runs := Results{ours, all.find(Release, 3, nodes), upstream}
-	text := table(runs.metricRows([]string{ours.size(), "Tripod", "Commit " + Release, "Upstream"}, Failover, Restart, FillElections, IdleCPU, PodCPU, Memory,
+	text := table(runs.metricRows([]string{ours.size(), "Tripod", "Commit " + Release, "Upstream"}, Failover, Restart, ours.FillElections(), IdleCPU, PodCPU, Memory,
 		Bind, Scheduling, SchedulingAlone, PodStartup, MutatingCall, ClusterList, EndpointDelay))
-	if a, b := ours.Values[Failover.Key], upstream.Values[Failover.Key]; a > 0 && b > 0 {
+	if a, b := ours.Values[Failover.Key], upstream.Values[Failover.Key]; a > 0 && b > 0 && nodes >= 1000 {
 		text += fmt.Sprintf("\nAfter the leader is killed, Tripod binds a pod %.1f times as fast as upstream. The aim is 10 times: %s.\n", b/a, passIf(b/a >= 10))
 	}
 	return text
@@ -176,7 +188,7 @@ func (all Results) million() string {
 	}
 	rows := [][]string{{"One peer, " + r.size(), "Tripod", "Aim", "Result"}}
 	for _, l := range []limit{{PeakMemory, 8192}, {Bind, 100}, {Restart, 60}} {
-		rows = append(rows, []string{l.Title, r.cell(l.Metric), l.Format(l.max), r.verdict(l)})
+		rows = append(rows, []string{l.Title, r.cell(l.Metric), l.Format(l.max), r.aimVerdict(l, 1_000_000)})
 	}
 	for _, m := range []Metric{RestartBind, Memory, IdleCPU, IdleCPUOfNodes, StoreSize, Disk, Services, Policies} {
 		rows = append(rows, []string{m.Title, r.cell(m), "", ""})
