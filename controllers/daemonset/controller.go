@@ -65,7 +65,7 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 	}
 	c := &controller{
 		client: d.Client, sets: apps.DaemonSets().Lister(), nodes: core.Nodes().Lister(), pods: index,
-		history:  revision.History{Client: d.Client, Claimable: revisions.Claimable, Kind: kind},
+		history:  revision.History{Client: d.Client, ByOwner: revisions, Kind: kind},
 		writer:   runtime.PodWriter{Client: d.Client, Events: d.Recorder, InFlight: inFlight},
 		inFlight: inFlight, failures: flowcontrol.NewBackOff(firstBackoff, maxBackoff),
 		events: d.Recorder, clock: d.Clock, ran: d.Elapsed, queue: &batchingQueue{Queue: q},

@@ -64,7 +64,7 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 	}
 	c := &controller{
 		client: d.Client, sets: apps.StatefulSets().Lister(), claims: core.PersistentVolumeClaims().Lister(), pods: index,
-		history:  revision.History{Client: d.Client, Claimable: revisions.Claimable, Kind: kind},
+		history:  revision.History{Client: d.Client, ByOwner: revisions, Kind: kind},
 		writer:   runtime.PodWriter{Client: d.Client, Events: d.Recorder, InFlight: inFlight},
 		inFlight: inFlight, events: d.Recorder, ran: d.Elapsed, ownedClaims: ownedClaims,
 	}

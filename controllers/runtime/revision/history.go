@@ -29,8 +29,10 @@ type History struct {
 	Client kubernetes.Interface
 	Lister appslisters.ControllerRevisionLister
 	Kind   schema.GroupVersionKind
-	// Claimable, if set, replaces Lister. It returns the revisions that an owner controls or could adopt.
-	Claimable func(owner metav1.Object) []*appsv1.ControllerRevision
+	// ByOwner, if set, replaces Lister. It returns the revisions that an owner controls or could adopt.
+	ByOwner interface {
+		Claimable(owner metav1.Object) []*appsv1.ControllerRevision
+	}
 }
 
 // List returns the owner's revisions, oldest first, adopting and releasing where
@@ -52,8 +54,8 @@ func (h History) List(ctx context.Context, owner metav1.Object, selector labels.
 }
 
 func (h History) candidates(owner metav1.Object) ([]*appsv1.ControllerRevision, error) {
-	if h.Claimable != nil {
-		return h.Claimable(owner), nil
+	if h.ByOwner != nil {
+		return h.ByOwner.Claimable(owner), nil
 	}
 	return h.Lister.ControllerRevisions(owner.GetNamespace()).List(labels.Everything())
 }
