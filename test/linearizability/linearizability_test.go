@@ -5,6 +5,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"math/bits"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -83,8 +84,11 @@ func newPlanOfSize(t *testing.T, seed uint64, members int) plan {
 		seed: seed, members: members, binary: ours(t), load: loads[seed%uint64(len(loads))], faults: available, count: 5, rest: time.Second,
 		// Small snapshots, so that a member that was away gets one in place of the log.
 		flags:  []string{"--snapshot-count=50", "--election-timeout=500", "--log-level=info", "--watch-progress-notify-interval=100ms"},
-		disk:   diskFaults{SnapshotInterval: 200 * time.Millisecond, TrailingBytes: 1, BusyTimeout: 750 * time.Millisecond},
+		disk:   diskFaults{SnapshotInterval: 200 * time.Millisecond, TrailingBytes: 1},
 		export: exportLog,
+	}
+	if bits.OnesCount64(seed)%2 == 0 { // The other half of the seeds run with the shipped value.
+		p.disk.BusyTimeout = 750 * time.Millisecond
 	}
 	root := *keepIn
 	if root == "" {
