@@ -80,6 +80,8 @@ func TestFairness_SaturatedControllersBlockNobodyElse(t *testing.T) {
 
 	awaitPriorityLevel(t, c, c.as(t, "system:node:a", "system:nodes"), "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/a", "node-high")
 	awaitPriorityLevel(t, c, withPriority(c.server.LoopbackConfig(), apiserver.UseSchedulerPriority), "/api", "tripod-scheduler")
+	controller.UserAgent = "controld/endpointslice"
+	awaitPriorityLevel(t, c, controller, "/api", "tripod-failover")
 	// The allocation of a cluster IP is a nested loopback request.
 	services := c.admin(t).CoreV1().Services("default")
 	service := &corev1.Service{ObjectMeta: metav1.ObjectMeta{Name: "nested"}, Spec: corev1.ServiceSpec{Ports: []corev1.ServicePort{{Port: 80}}}}

@@ -28,7 +28,12 @@ type Level string
 const (
 	Scheduler   Level = "tripod-scheduler"
 	Controllers Level = "tripod-controllers"
+	failover    Level = "tripod-failover"
 )
+
+// failoverAgents are the controllers that route around a failed host. They have a level of their own, because the other
+// controllers can fill all their seats with requests that wait for a webhook on that host.
+var failoverAgents = []string{"controld/nodelifecycle", "controld/endpointslice", "controld/attachdetach"}
 
 // group returns the group that the level's FlowSchema matches.
 func (l Level) group() string { return "system:tripod:flow:" + string(l) }
@@ -57,6 +62,9 @@ type identityKey struct{}
 func Filter(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if level := Level(r.Header.Get(levelHeader)); level != "" {
+			if slices.Contains(failoverAgents, r.UserAgent()) {
+				level = failover
+			}
 			// Each controller has its own user agent, and so its own flow.
 			identity := &user.DefaultInfo{Name: r.UserAgent(), Groups: []string{level.group(), user.AllAuthenticated}}
 			r = r.WithContext(context.WithValue(r.Context(), identityKey{}, identity))

@@ -11,7 +11,7 @@ import (
 )
 
 // shares are below the 40 shares of upstream's level node-high, which serves the nodes' heartbeats.
-var shares = map[Level]int32{Scheduler: 20, Controllers: 30}
+var shares = map[Level]int32{Scheduler: 20, Controllers: 30, failover: 20}
 
 // CreateLevels creates the priority levels and FlowSchemas that are missing, and keeps an operator's changes to the others.
 // Without them, marked requests get the level global-default.
