@@ -16,7 +16,7 @@ func TestObjects_OneRequestConfirmsAllCopiesOfTheRootCA(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client, content := &fake.Clientset{}, "old"
 		client.AddReactor("get", "configmaps", func(a clienttesting.Action) (bool, runtime.Object, error) {
-			return true, &v1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: a.(clienttesting.GetAction).GetName()}, Data: map[string]string{"ca.crt": content}}, nil
+			return true, &v1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: a.GetNamespace(), Name: a.(clienttesting.GetAction).GetName()}, Data: map[string]string{"ca.crt": content}}, nil
 		})
 		cache := newObjects(client)
 		refresh := func(name string, wantRequests int) {
@@ -34,6 +34,7 @@ func TestObjects_OneRequestConfirmsAllCopiesOfTheRootCA(t *testing.T) {
 		}
 		refresh(rootCAConfigMap, 3)
 		refresh(rootCAConfigMap, 1)
+		refresh(rootCAConfigMap, 2) // The copy in namespace a does not confirm the others twice in a row.
 		content = "new"
 		refresh(rootCAConfigMap, 3)
 		cache.expire("c")
