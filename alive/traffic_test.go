@@ -40,7 +40,9 @@ func TestTable_BoundsPacketsInALargeCluster(t *testing.T) {
 		c.poweredOff[a], c.tables[a] = false, newTable(a, defaultFanout)
 	}
 	run("the rack boots", 900*time.Millisecond, 10*rackSize)
-	run("its noded is not running yet", bootRecheckInterval, 3*rackSize)
+	// Each host sends one ping and one dial to each booting host, whose monitors dial in every round.
+	monitorDials := rackSize * defaultFanout * int(bootRecheckInterval/pingInterval+1)
+	run("its noded is not running yet", bootRecheckInterval, 2*rackSize+monitorDials/hosts)
 	for _, a := range rack {
 		delete(c.nodedDown, a)
 		c.tables[a].setHosts(c.addrs)
