@@ -81,7 +81,7 @@ func Next(s Observation) Step {
 		// Followers do this too, because their API already allocates addresses of those networks and advertises them to
 		// nodes.
 		doc.Cluster = grown
-		return Step{What: "added networks that are newer than the restored snapshot to the sealed document", Write: &doc}
+		return Step{What: "added an IP family or a pod network that is newer than the restored snapshot to the sealed document", Write: &doc}
 	}
 	if !s.Leading {
 		return Step{}
