@@ -20,7 +20,7 @@
 //
 // A proxy that exceeds the limit in a step is stopped, and its later steps are omitted. The wait for kube-proxy's
 // restart, and for its changes under policy churn, already ends after 15 times Tripod's time, but not before 10 s. Such
-// figures are marked as lower bounds.
+// figures are marked as lower bounds. A proxy that is idle at the limit is broken rather than slow, and fails the run.
 //
 // These environment variables control a run:
 //

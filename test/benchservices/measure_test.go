@@ -151,6 +151,10 @@ func (r *proxyBenchmark) timeChange(step string, begin func(), services ...servi
 	start := time.Now()
 	begin()
 	if !r.awaitNewestEndpoints(start, r.limit(step), sampleEvenly(services, probedServices)...) {
+		if r.proc.idleFor(time.Second) && !r.awaitNewestEndpoints(time.Now(), time.Second, sampleEvenly(services, probedServices)...) {
+			r.proc.stop()
+			r.t.Fatalf("%s: the proxy is idle but has not applied the change:\n%s", step, r.proc.logTail())
+		}
 		r.record(step, measurement{Value: figure.Milliseconds(r.limit(step)), TimedOut: true})
 		return 0, false
 	}
@@ -169,7 +173,7 @@ func (r *proxyBenchmark) measureStep(name string, begin func(), rounds ...[]serv
 		took, ok := r.timeChange(name, begin, services...)
 		if !ok {
 			r.proc.stop()
-			r.t.Logf("the proxy's log:\n%.4000s", &r.proc.log)
+			r.t.Logf("the proxy's log ends with:\n%s", r.proc.logTail())
 			return false
 		}
 		times = append(times, took)

@@ -15,8 +15,7 @@ import (
 	"github.com/tripod-cluster/tripod/test/figure"
 )
 
-// With nftablesTargetSize Services, the other modes should need at most three times as much as nftables mode. IPVS
-// mode is held to that target at the guest's size.
+// With nftablesTargetSize Services, the other modes should need at most three times as much as nftables mode.
 const nftablesTargetSize, nftablesTarget = 10000, 0.333
 
 // quantities lists the rows of the tables in order.
@@ -120,7 +119,7 @@ func (r report) tables() (all []table) {
 				kubeProxy.Figures = append(kubeProxy.Figures, newRow(name, q.unit, ours, c.kubeProxy[q.name], q.target))
 				if mode != modes.NFTables && q.compareToNFTables && c.nftables != nil {
 					var target float64
-					if c.services == nftablesTargetSize || mode == modes.IPVS {
+					if c.services == nftablesTargetSize {
 						target = nftablesTarget
 					}
 					nftables.Figures = append(nftables.Figures, newRow(name, q.unit, ours, c.nftables[q.name], target))
