@@ -2,7 +2,11 @@ package plane
 
 import (
 	"maps"
+	"sync"
 	"testing"
+	"time"
+
+	"k8s.io/apimachinery/pkg/util/wait"
 
 	"github.com/tripod-cluster/tripod/internal/security"
 )
@@ -29,8 +33,13 @@ func ReleaseWithDefaults(t testing.TB, peers int, binary string) *Plane {
 	return startTripod(t, program{name: controld.name, file: binary}, "release", peers, security.Legacy, defaultKeys(nil))
 }
 
-// UpstreamWithDefaults starts the upstream control plane.
+// UpstreamWithDefaults starts the upstream control plane, and restarts its controllers when they exit. Measure it with
+// Usage, which is safe during such a restart.
 func UpstreamWithDefaults(t testing.TB, peers int) *Plane {
 	t.Helper()
-	return startUpstream(t, peers)
+	p := startUpstream(t, peers)
+	var supervisor sync.WaitGroup
+	t.Cleanup(supervisor.Wait)
+	supervisor.Go(func() { wait.Until(p.restartControllers, time.Second, t.Context().Done()) })
+	return p
 }

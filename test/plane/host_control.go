@@ -59,6 +59,8 @@ func (p *Plane) processesOn(i int) []*Process {
 
 // KillHost sends SIGKILL to every process of host i, and waits until they have exited.
 func (p *Plane) KillHost(i int) {
+	p.hostControl.Lock()
+	defer p.hostControl.Unlock()
 	for _, c := range p.processesOn(i) {
 		c.Stop()
 	}
@@ -66,13 +68,43 @@ func (p *Plane) KillHost(i int) {
 
 // StartHost starts the processes of a killed host again. It does not wait until they are ready.
 func (p *Plane) StartHost(i int) {
-	h := p.hosts[i]
+	p.hostControl.Lock()
+	defer p.hostControl.Unlock()
 	for _, old := range p.processesOn(i) {
-		c := start(p.owner, h, old.program, old.args...)
-		c.client, c.debug = old.client, old.debug
-		p.processes[slices.Index(p.processes, old)] = c
-		if old == h.apiServerProcess {
-			h.apiServerProcess = c
+		p.replace(p.hosts[i], old)
+	}
+}
+
+func (p *Plane) replace(h *host, old *Process) {
+	c := start(p.owner, h, old.program, old.args...)
+	c.client, c.debug = old.client, old.debug
+	c.earlierCPU = old.earlierCPU + old.cmd.ProcessState.UserTime() + old.cmd.ProcessState.SystemTime()
+	p.processes[slices.Index(p.processes, old)] = c
+	if old == h.apiServerProcess {
+		h.apiServerProcess = c
+	}
+}
+
+func (c *Process) hasExited() bool {
+	select {
+	case <-c.exited:
+		return true
+	default:
+		return false
+	}
+}
+
+// restartControllers restarts upstream's scheduler and controller manager on the running hosts, as kubelet would. They
+// exit when they lose their Lease.
+func (p *Plane) restartControllers() {
+	p.hostControl.Lock()
+	defer p.hostControl.Unlock()
+	for i, h := range p.hosts {
+		for _, c := range p.processesOn(i) {
+			if (c.program == manager || c.program == scheduler) && c.hasExited() && !h.apiServerProcess.hasExited() {
+				p.owner.Logf("restarting %s on %s, which has exited", c.Name, c.host)
+				p.replace(h, c)
+			}
 		}
 	}
 }
@@ -85,6 +117,9 @@ type Usage struct {
 
 // Usage returns an error if a process of host i has exited.
 func (p *Plane) Usage(i int) (sum Usage, err error) {
+	p.restartControllers()
+	p.hostControl.Lock()
+	defer p.hostControl.Unlock()
 	for _, c := range p.processesOn(i) {
 		cpu, cpuErr := load.CPU(c.cmd.Process.Pid)
 		resident, residentErr := load.Memory(c.cmd.Process.Pid, "VmRSS")
@@ -92,7 +127,7 @@ func (p *Plane) Usage(i int) (sum Usage, err error) {
 		if errors.Join(cpuErr, residentErr, peakErr) != nil {
 			return sum, fmt.Errorf("%s on %s has exited", c.Name, c.host)
 		}
-		sum = Usage{sum.CPU + cpu, sum.ResidentMiB + resident, sum.PeakMiB + peak}
+		sum = Usage{sum.CPU + c.earlierCPU + cpu, sum.ResidentMiB + resident, sum.PeakMiB + peak}
 	}
 	return sum, nil
 }

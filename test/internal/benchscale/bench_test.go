@@ -156,6 +156,7 @@ func (c *cluster) runPart(name string, measure func(*cluster, context.Context) e
 		c.recordStall(name, err)
 	}
 	if exited == nil && c.run.Stalls["fill"] == "" {
+		c.record(report.DisruptedPods, float64(c.nodes.DisruptedPods.Load()))
 		c.record(report.PeakMemory, max(math.Round(usage.peakMiB), c.run.Values[report.PeakMemory.Key]))
 	}
 	return err == nil

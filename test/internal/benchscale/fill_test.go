@@ -45,7 +45,7 @@ func (c *cluster) fill(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := sequence(ctx, c.awaitEndpointSlices, c.awaitSchedulableNodes, c.resumeNodes, c.awaitWorkloadPods, c.awaitStreams); err != nil {
+	if err := sequence(ctx, c.awaitEndpointSlices, c.resumeNodes, c.awaitSchedulableNodes, c.awaitWorkloadPods, c.awaitStreams); err != nil {
 		return err
 	}
 	if n := c.nodes.StartedPods.Load() - started; c.bulkLoad && n > 0 {

@@ -32,7 +32,7 @@ func (c *cluster) measureEndpointChanges(ctx context.Context) error {
 	u, err := c.usageDuring(func() error {
 		for _, ready := range slices.Repeat([]corev1.ConditionStatus{corev1.ConditionFalse, corev1.ConditionTrue}, 5) {
 			began, want := time.Now(), c.nodes.SliceEvents.Load()+int64(c.run.Nodes)
-			patch := fmt.Appendf(nil, `{"status":{"conditions":[{"type":"Ready","status":%q}]}}`, ready)
+			patch := fmt.Appendf(nil, `{"status":{"conditions":[{"type":"Ready","status":%[1]q},{"type":"ContainersReady","status":%[1]q}]}}`, ready)
 			if err := retry(ctx, func(ctx context.Context) error {
 				_, err := pods.Patch(ctx, list.Items[0].Name, types.StrategicMergePatchType, patch, metav1.PatchOptions{}, "status")
 				return err

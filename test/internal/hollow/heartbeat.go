@@ -19,8 +19,11 @@ import (
 	"github.com/tripod-cluster/tripod/internal/testpods"
 )
 
+const leaseSeconds = 40
+
 // register creates the node's objects and starts its heartbeats.
 func (n *node) register(ctx context.Context) error {
+	began := metav1.NowMicro()
 	body, err := n.client.callWithRetries(ctx, "nodes", write(http.MethodPost, nodesPath, "v1", n.object()))
 	if hasStatus(err, http.StatusConflict) { // An attempt without an answer has succeeded.
 		body, err = n.client.callWithRetries(ctx, "nodes", get(nodesPath+"/"+n.name))
@@ -35,7 +38,7 @@ func (n *node) register(ctx context.Context) error {
 	if err != nil && !hasStatus(err, http.StatusConflict) {
 		return err
 	}
-	h := &heartbeat{node: n, lease: coordinationv1.Lease{ObjectMeta: owned, Spec: coordinationv1.LeaseSpec{HolderIdentity: &n.name, LeaseDurationSeconds: new(int32(40))}}}
+	h := &heartbeat{node: n, lease: coordinationv1.Lease{ObjectMeta: owned, Spec: coordinationv1.LeaseSpec{HolderIdentity: &n.name, RenewTime: &began, LeaseDurationSeconds: new(int32(leaseSeconds))}}}
 	n.heartbeat = h
 	running := n.cluster.ctx
 	repeat(running, rand.N(h.renew(ctx)), func() time.Duration { return h.renew(running) })
@@ -68,12 +71,13 @@ func (h *heartbeat) renew(ctx context.Context) time.Duration {
 			return time.Second
 		}
 	}
+	previous := h.lease.Spec.RenewTime.Time
 	h.lease.Spec.RenewTime = new(metav1.NowMicro())
 	if h.failed = call(write(http.MethodPut, path, "coordination.k8s.io/v1", &h.lease)) != nil; h.failed {
 		h.statusOutdated.Store(true)
 		return time.Second
 	}
-	if h.statusOutdated.Swap(false) {
+	if h.statusOutdated.Swap(false) || time.Since(previous) > leaseSeconds*time.Second {
 		h.reportStatus(ctx)
 	}
 	return h.node.behavior.leaseInterval
@@ -91,7 +95,7 @@ func (h *heartbeat) reportStatus(ctx context.Context) {
 
 // onNode receives the node's own Node object.
 func (h *heartbeat) onNode(node []byte, _ bool) {
-	if !isReady(node, nodeConditionsField) {
+	if !hasCondition(node, nodeConditionsField, "Ready") {
 		h.statusOutdated.Store(true)
 	}
 }

@@ -44,14 +44,14 @@ func TestField_MatchesTheAPITypes(t *testing.T) {
 	encoded := unwrap(testpods.Encode(pod))
 	meta := field(encoded, objectMeta)
 	got := fmt.Sprintf("%s %s %s %s %s %t %t", field(meta, metaNamespace), field(meta, metaName), field(meta, metaUID), field(meta, metaResourceVersion),
-		field(encoded, objectStatus, podPhase), field(meta, metaDeletionTimestamp) != nil, isReady(encoded, podConditionsField))
+		field(encoded, objectStatus, podPhase), field(meta, metaDeletionTimestamp) != nil, hasCondition(encoded, podConditionsField, "Ready"))
 	if want := fmt.Sprintf("%s %s %s 7 Running true true", pod.Namespace, pod.Name, pod.UID); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	n := (&node{}).object()
 	for _, status := range []corev1.ConditionStatus{corev1.ConditionTrue, corev1.ConditionUnknown} {
 		n.Status.Conditions[3].Status = status
-		if got := isReady(unwrap(testpods.Encode(n)), nodeConditionsField); got != (status == corev1.ConditionTrue) {
+		if got := hasCondition(unwrap(testpods.Encode(n)), nodeConditionsField, "Ready"); got != (status == corev1.ConditionTrue) {
 			t.Errorf("got ready %t for a Node with Ready=%s, want the opposite", got, status)
 		}
 	}

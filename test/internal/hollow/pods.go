@@ -26,9 +26,9 @@ type podState struct {
 
 // podManager tracks the pods of a node, and sends the periodic requests for them.
 type podManager struct {
-	ctx      context.Context
-	node     *node
-	starting chan struct{} // limits concurrent starts, to stay below the server's limit on streams
+	ctx     context.Context
+	node    *node
+	workers chan struct{} // limits concurrent requests, to stay below the server's limit on streams
 
 	mu       sync.Mutex
 	pods     []podState
@@ -40,7 +40,7 @@ type podManager struct {
 }
 
 func newPodManager(ctx context.Context, n *node) *podManager {
-	m := &podManager{ctx: ctx, node: n, starting: make(chan struct{}, 16), rootCARead: map[string]time.Time{}, rootCAWatches: map[string]context.CancelFunc{}}
+	m := &podManager{ctx: ctx, node: n, workers: make(chan struct{}, 16), rootCARead: map[string]time.Time{}, rootCAWatches: map[string]context.CancelFunc{}}
 	// Stats has the errors of these requests.
 	m.forEachPodEvery(tokenInterval, func(p podRef) { _, _ = n.client.call(ctx, "serviceaccounts/token", tokenRequest(p)) })
 	if n.behavior.rootCACacheTime > 0 {
@@ -125,15 +125,31 @@ func (m *podManager) onPod(encoded []byte, deleted bool) {
 		m.pods = slices.Insert(m.pods, i, m.admit(podRef{string(field(meta, metaNamespace)), string(field(meta, metaName)), string(uid)}, encoded))
 	}
 	p := &m.pods[i]
-	if m.setReady(p, isReady(encoded, podConditionsField)); p.ready && p.starting {
+	if m.setReady(p, hasCondition(encoded, podConditionsField, "Ready")); p.ready && p.starting {
 		p.starting = false
 		m.node.cluster.cfg.OnPod(p.name, true)
 	}
+	// The control plane marks the pods of a silent node as not ready, and the node corrects that.
+	if !p.ready && hasCondition(encoded, podConditionsField, "ContainersReady") {
+		m.node.cluster.DisruptedPods.Add(1)
+		m.sendInBackground("pods/status", patchStatus(p.path(), object{"conditions": []object{{"type": "Ready", "status": "True"}}}))
+	}
 	if field(meta, metaDeletionTimestamp) != nil && !p.deleting {
 		p.deleting = true
-		r := write(http.MethodDelete, p.path(), "v1", metav1.NewDeleteOptions(0))
-		go func() { _, _ = m.node.client.callWithRetries(m.ctx, "pods", r) }() // Stats has the error.
+		m.sendInBackground("pods", write(http.MethodDelete, p.path(), "v1", metav1.NewDeleteOptions(0)))
 	}
+}
+
+func (m *podManager) inBackground(f func()) {
+	go func() {
+		m.workers <- struct{}{}
+		defer func() { <-m.workers }()
+		f()
+	}()
+}
+
+func (m *podManager) sendInBackground(kind string, r request) {
+	m.inBackground(func() { _, _ = m.node.client.callWithRetries(m.ctx, kind, r) }) // Stats has the error.
 }
 
 // admit handles a pod that the node has not seen before. The caller holds mu.
@@ -148,13 +164,11 @@ func (m *podManager) admit(ref podRef, encoded []byte) podState {
 			return state
 		}
 		encoded = slices.Clone(encoded)
-		go func() {
-			m.starting <- struct{}{}
-			defer func() { <-m.starting }()
+		m.inBackground(func() {
 			if err := m.node.startPod(m.ctx, ref, encoded, slot); err != nil {
 				cluster.recordError(err)
 			}
-		}()
+		})
 	}
 	m.watchRootCA(ref.namespace)
 	return state

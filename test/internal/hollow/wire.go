@@ -85,10 +85,10 @@ func (s *eventSplitter) write(data []byte, onEvent func([]byte)) {
 	}
 }
 
-// isReady reports whether the Ready condition of an encoded Pod or Node is true.
-func isReady(object []byte, conditionsField protowire.Number) bool {
+// hasCondition reports whether a condition of an encoded Pod or Node is true.
+func hasCondition(object []byte, conditionsField protowire.Number, kind string) bool {
 	for condition := range fields(field(object, objectStatus), conditionsField) {
-		if string(field(condition, conditionType)) == "Ready" {
+		if string(field(condition, conditionType)) == kind {
 			return string(field(condition, conditionStatus)) == "True"
 		}
 	}

@@ -11,6 +11,7 @@ type Metric struct {
 var (
 	FillTime      = Metric{"fillTime", "Time to grow from the previous size", "s", "fill"}
 	LoadElections = Metric{"loadElections", "Elections during the measurements, before the leader is killed", "", "fill"}
+	DisruptedPods = Metric{"disruptedPods", "Pods marked as not ready because heartbeats were late", "", "fill"}
 	Services      = Metric{"services", "Services", "", "fill"}
 	Policies      = Metric{"policies", "NetworkPolicies", "", "fill"}
 	PeakMemory    = Metric{"peakMemory", "Peak resident memory of a peer", "MiB", "fill"}
