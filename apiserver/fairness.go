@@ -8,7 +8,6 @@ import (
 
 	"k8s.io/apimachinery/pkg/util/wait"
 	genericapiserver "k8s.io/apiserver/pkg/server"
-	genericoptions "k8s.io/apiserver/pkg/server/options"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
@@ -46,13 +45,4 @@ func createPriorityLevels(ctx context.Context, client kubernetes.Interface) {
 		}
 		return err == nil, nil
 	})
-}
-
-// scaleDefaultSeats adapts the default concurrency limits, which suit 4 CPUs, to between 2 and 8 CPUs. With fewer seats,
-// requests that wait for a webhook or the disk would leave the CPUs idle. With more, memory becomes the limit.
-func scaleDefaultSeats(o *genericoptions.ServerRunOptions, cpus int) {
-	if o.MaxRequestsInFlight == 400 && o.MaxMutatingRequestsInFlight == 200 {
-		cpus = min(max(cpus, 2), 8)
-		o.MaxRequestsInFlight, o.MaxMutatingRequestsInFlight = 100*cpus, 50*cpus
-	}
 }

@@ -2,7 +2,6 @@ package apiserver
 
 import (
 	"fmt"
-	"runtime"
 	"slices"
 	"strconv"
 	"time"
@@ -101,7 +100,6 @@ func buildOptions(s *settings) (*options.ServerRunOptions, error) {
 			*l.limit = l.own
 		}
 	}
-	scaleDefaultSeats(o.GenericServerRunOptions, runtime.GOMAXPROCS(0))
 	if err := o.APIEnablement.RuntimeConfig.Set(assignments(s.RuntimeConfig)); err != nil {
 		return nil, fmt.Errorf("runtime configuration: %w", err)
 	}

@@ -72,8 +72,7 @@
 #admissionConfig: ""
 
 # The sum of these values limits concurrent API requests. API Priority and Fairness
-# divides it among clients. While both have their default, the limit is instead 150 for
-# each CPU, from 300 to 1200.
+# divides it among clients.
 #maxRequestsInFlight: 400
 #maxMutatingRequestsInFlight: 200
 
