@@ -171,15 +171,17 @@ func (k *L2Announcer) unreachableNodeByMAC(link netlink.Link, mac net.HardwareAd
 // probes often, because the node that took over stops probing once the isolated node is NotReady.
 func (k *L2Announcer) probeForConflicts(a netip.Addr, h *heldAddress, isolated bool, now time.Time) time.Time {
 	interval := conflictCheckInterval
-	if isolated {
+	urgent := isolated || h.duplicate.active(now)
+	if urgent {
 		interval = failoverProbeInterval
 	}
 	if now.Before(h.probedAt.Add(interval)) {
 		return h.probedAt.Add(interval)
 	}
 	h.probedAt = now
-	// Without the control plane, any reply makes this node yield, so it then probes only if it is isolated.
-	if h.releaseAt.IsZero() && k.failovers[a] == nil && (isolated || k.cfg.Heard()) {
+	// Without the control plane, any reply makes this node yield, so it then probes only if it is isolated or
+	// is breaking a tie.
+	if h.releaseAt.IsZero() && k.failovers[a] == nil && (urgent || k.cfg.Heard()) {
 		_ = k.send(h.link, a, (*announce.Conn).Probe) // A failed send counts as no reply.
 	}
 	return now.Add(interval)
@@ -222,10 +224,10 @@ func (k *L2Announcer) onAdvertisement(w announce.Advertisement, now time.Time) {
 
 // onConflict handles another machine's claim to a held address, which is normal during a move. A node without control
 // plane contact cannot know whether the address was reassigned, so it yields. An isolated node also yields to the node
-// that took over. Otherwise the node defends the address.
+// that took over. Otherwise the node defends the address, until it loses a tie with another node.
 func (k *L2Announcer) onConflict(w announce.Advertisement, now time.Time) {
 	h := k.held[w.Addr]
-	if h == nil || !h.releaseAt.IsZero() {
+	if h == nil || !h.releaseAt.IsZero() || k.breakTie(w, h, now) {
 		return
 	}
 	if !k.cfg.Heard() {

@@ -34,6 +34,8 @@ type heldAddress struct {
 	// probedAt is when the address was last probed for a conflict, and conflict is the result.
 	probedAt time.Time
 	conflict conflict
+
+	duplicate duplicateHolder
 }
 
 func (k *L2Announcer) forEachHeld(f func(netip.Addr, *heldAddress)) {
@@ -107,6 +109,7 @@ func (k *L2Announcer) addAddressToLink(a netip.Addr, link netlink.Link, svc *cor
 	k.held[a] = &heldAddress{link: link, previousOwner: previousOwner, announceAt: now, renewAt: now.Add(renewInterval), expiresAt: now.Add(Lifetime),
 		probedAt: now.Add(addressDefenseDelay - conflictCheckInterval)} // The previous owner has released it by then.
 	k.probes.skipProbeAfter[a] = now
+	delete(k.concededAt, a)
 	k.saveState()
 	k.log.Info("load balancer address acquired", "address", a.String(), "service", svc.Namespace+"/"+svc.Name, "interface", link.Attrs().Name)
 	k.cfg.recordEvent(svc, corev1.EventTypeNormal, "Announced", fmt.Sprintf("node %s announces %s", k.cfg.NodeName, a))
