@@ -10,7 +10,7 @@ import (
 // Two nodes whose caches differ can both choose themselves for an address. A recent write does not prove that a cache is
 // current: after a restore or an outage, a watch can take a minute to return, and the control plane may stop again
 // before then. The nodes therefore break the tie without the control plane, by a hash of their names and the address.
-// Only the loser acts, so the address always keeps one holder.
+// Only the loser acts, and it takes the address back when the winner stops answering.
 
 const (
 	// duplicateGrace is how long two nodes may hold an address before the tie is broken. An ordinary move ends sooner.
@@ -20,6 +20,8 @@ const (
 	// concessionPeriod is how long a node with control plane contact leaves an address to the winner. It then claims the
 	// address again, which makes a winner that has lost the control plane yield.
 	concessionPeriod = 30 * time.Second
+	// concessionProbeInterval is how often the loser checks that the winner still holds the address.
+	concessionProbeInterval = time.Second
 )
 
 // duplicateHolder records that a node that would win the tie also holds an address.
@@ -28,9 +30,12 @@ type duplicateHolder struct{ since, expiresAt time.Time }
 func (d duplicateHolder) active(now time.Time) bool { return now.Before(d.expiresAt) }
 
 // winsTie reports whether the other node keeps an address that both nodes hold. An unreachable node never does.
+//
+// The lower score wins. That node chose itself because it knows of a reason against the preferred node, such as a drain
+// or a lack of local endpoints, so it is the more likely one to be able to serve the address.
 func (k *L2Announcer) winsTie(other string, a netip.Addr) bool {
 	hash := hashAddr(a)
-	return other != "" && k.cfg.Alive(other) && rendezvousHashScore(other, hash) > rendezvousHashScore(k.cfg.NodeName, hash)
+	return other != "" && k.cfg.Alive(other) && rendezvousHashScore(other, hash) < rendezvousHashScore(k.cfg.NodeName, hash)
 }
 
 // breakTie records another machine's claim to a held address, and reports whether this node gave the address up.
@@ -58,5 +63,5 @@ func (k *L2Announcer) breakTie(w announce.Advertisement, h *heldAddress, now tim
 // concedesTo reports whether a probe reply from the other node keeps this node from acquiring an address again.
 func (k *L2Announcer) concedesTo(other string, a netip.Addr, now time.Time) bool {
 	at, conceded := k.concededAt[a]
-	return conceded && other != "" && (!k.cfg.Heard() || k.winsTie(other, a) && now.Sub(at) < concessionPeriod)
+	return conceded && other != "" && k.cfg.Alive(other) && (!k.cfg.Heard() || k.winsTie(other, a) && now.Sub(at) < concessionPeriod)
 }

@@ -22,7 +22,7 @@ func tiedNodes(t *testing.T, addr string) (hosts map[string]*host, winner, loser
 		must(t, hosts[name].net.NeighSet(&netlink.Neigh{LinkIndex: hosts[name].link.Attrs().Index, State: netlink.NUD_PERMANENT,
 			IP: net.ParseIP(node(other).Status.Addresses[0].Address), HardwareAddr: hosts[other].link.Attrs().HardwareAddr}))
 	}
-	if hash := hashAddr(netip.MustParseAddr(addr)); rendezvousHashScore("a", hash) > rendezvousHashScore("b", hash) {
+	if hash := hashAddr(netip.MustParseAddr(addr)); rendezvousHashScore("a", hash) < rendezvousHashScore("b", hash) {
 		return hosts, "a", "b"
 	}
 	return hosts, "b", "a"
@@ -59,18 +59,20 @@ func TestL2Announcer_ConcedesWhileWinnerAnswers(t *testing.T) {
 	must(t, k.cfg.Nodes.Informer().GetStore().Add(cordoned))
 	k.advance(t, renewInterval)
 	for _, step := range []struct {
-		name               string
-		duration           time.Duration
-		apiReachable, held bool
+		name                                string
+		duration                            time.Duration
+		apiReachable, winnerReachable, held bool
 	}{
-		{"during an ordinary move", duplicateGrace - time.Second, true, true},
-		{"after the grace period", 2 * time.Second, true, false},
-		{"late in the concession period", concessionPeriod - 2*time.Second, true, false},
-		{"after the concession period", 3 * time.Second, true, true},
-		{"when the control plane stops during the conflict", time.Second, false, false},
-		{"while the control plane stays down", concessionPeriod + time.Second, false, false},
+		{"during an ordinary move", duplicateGrace - time.Second, true, true, true},
+		{"after the grace period", 2 * time.Second, true, true, false},
+		{"late in the concession period", concessionPeriod - 2*time.Second, true, true, false},
+		{"after the concession period", 3 * time.Second, true, true, true},
+		{"when the control plane stops during the conflict", time.Second, false, true, false},
+		{"while the control plane stays down", concessionPeriod + time.Second, false, true, false},
+		{"when the winner stops answering pings", probeInterval, false, false, true},
 	} {
 		apiReachable = step.apiReachable
+		k.cfg.Alive = func(name string) bool { return name == loser || step.winnerReachable }
 		for end := k.now.Add(step.duration); k.now.Before(end); k.advance(t, probeInterval) {
 			k.host.inNetns(t, func() error {
 				k.onAdvertisement(announce.Advertisement{Addr: netip.MustParseAddr(web), From: hosts[winner].link.Attrs().HardwareAddr}, k.now)

@@ -129,7 +129,7 @@ func (k *L2Announcer) onProbeReply(p *probe, w announce.Advertisement, now time.
 	case k.cfg.Isolated(): // That node has taken over from this one and is better connected.
 		p.unansweredProbes = 0
 	case k.concedesTo(node.name, w.Addr, now):
-		p.unansweredProbes = 0
+		p.unansweredProbes, p.nextProbeAt = 0, now.Add(concessionProbeInterval)
 	case !p.conflict.active(now): // That node is handing the address over.
 		p.unansweredProbes, p.nextProbeAt = probeCount, now
 	}
