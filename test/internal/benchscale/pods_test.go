@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -132,15 +133,20 @@ func (c *cluster) measurePodStarts(ctx context.Context) (err error) {
 		c.record(report.RelativePodCPU, cost/c.podCPUAt100Nodes)
 	}
 	// The SLOs apply to each verb and resource separately, so the slowest one counts.
-	slowest := map[report.Metric]float64{}
+	slowest, failedProbes := map[report.Metric]float64{}, 0
 	for kind, calls := range requests {
 		m, p99 := report.ReadCall, quantileMs(calls.Latencies, 0.99)
 		if calls.Mutating {
 			m = report.MutatingCall
 		}
-		slowest[m] = max(slowest[m], p99)
+		if strings.Contains(kind, " /") { // The SLOs cover only resources.
+			failedProbes += calls.Failures
+		} else {
+			slowest[m] = max(slowest[m], p99)
+		}
 		c.logf("pods: %s: %d requests, %d failed, p99 %.0f ms", kind, len(calls.Latencies), calls.Failures, p99)
 	}
+	c.record(report.FailedProbes, float64(failedProbes))
 	for m, p99 := range slowest {
 		c.record(m, p99)
 	}

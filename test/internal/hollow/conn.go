@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
 	"os"
@@ -80,7 +81,7 @@ type conn struct {
 	encoder        *hpack.Encoder
 	streams        map[uint32]*stream
 	nextID         uint32
-	err            error // why the connection has ended
+	err            error // why the connection accepts no new streams
 }
 
 // dial opens a connection that sends a PING whenever it has received nothing for the time that pingAfter returns.
@@ -143,7 +144,7 @@ func (c *conn) send(ctx context.Context, r request, to receiver) {
 	var closed error
 	c.write(func() error {
 		if closed = c.err; closed != nil {
-			return closed
+			return nil
 		}
 		id := c.nextID
 		c.nextID += 2
@@ -204,7 +205,7 @@ func (c *conn) readFrames() error {
 		case *http2.RSTStreamFrame:
 			c.end(id, fmt.Errorf("the server reset the stream: %s", f.ErrCode))
 		case *http2.GoAwayFrame:
-			return fmt.Errorf("the server closed the connection: %s", f.ErrCode)
+			c.drain(f.LastStreamID)
 		case *http2.SettingsFrame:
 			if !f.IsAck() {
 				c.write(c.framer.WriteSettingsAck)
@@ -250,6 +251,20 @@ func (c *conn) end(id uint32, err error) {
 	c.mu.Unlock()
 	if s != nil {
 		s.end(err)
+	}
+}
+
+// drain ends the streams that the server has not accepted. The others continue until the server closes the connection.
+func (c *conn) drain(lastAccepted uint32) {
+	err := errors.New("the server is closing the connection")
+	c.mu.Lock()
+	c.err = err
+	ids := slices.Collect(maps.Keys(c.streams))
+	c.mu.Unlock()
+	for _, id := range ids {
+		if id > lastAccepted {
+			c.end(id, err)
+		}
 	}
 }
 

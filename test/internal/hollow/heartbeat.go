@@ -39,9 +39,9 @@ func (n *node) register(ctx context.Context) error {
 		return err
 	}
 	h := &heartbeat{node: n, lease: coordinationv1.Lease{ObjectMeta: owned, Spec: coordinationv1.LeaseSpec{HolderIdentity: &n.name, RenewTime: &began, LeaseDurationSeconds: new(int32(leaseSeconds))}}}
-	n.heartbeat = h
+	n.heartbeat, h.phase = h, time.Now().Add(-rand.N(n.behavior.leaseInterval))
 	running := n.cluster.ctx
-	repeat(running, rand.N(h.renew(ctx)), func() time.Duration { return h.renew(running) })
+	repeat(running, h.renew(ctx), func() time.Duration { return h.renew(running) })
 	every(running, nodeStatusInterval, func() { h.reportStatus(running) })
 	return nil
 }
@@ -50,7 +50,8 @@ func (n *node) register(ctx context.Context) error {
 type heartbeat struct {
 	node   *node
 	lease  coordinationv1.Lease
-	failed bool // The last renewal failed, so the resource version of lease may be outdated.
+	phase  time.Time // Renewals are due at multiples of the interval after it.
+	failed bool      // The last renewal failed, so the resource version of lease may be outdated.
 	// statusOutdated is true if the control plane may no longer consider the node ready.
 	statusOutdated atomic.Bool
 }
@@ -80,7 +81,9 @@ func (h *heartbeat) renew(ctx context.Context) time.Duration {
 	if h.statusOutdated.Swap(false) || time.Since(previous) > leaseSeconds*time.Second {
 		h.reportStatus(ctx)
 	}
-	return h.node.behavior.leaseInterval
+	// A fixed phase keeps the renewals evenly spread after a stall, so that a short measurement sees their mean rate.
+	interval := h.node.behavior.leaseInterval
+	return interval - time.Since(h.phase)%interval
 }
 
 func (h *heartbeat) reportStatus(ctx context.Context) {

@@ -62,6 +62,7 @@ func TestClient_AgainstAnHTTP2Server(t *testing.T) {
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/echo":
+			w.Header().Set("Connection", "close") // The response must survive the GOAWAY frame.
 			body, _ := io.ReadAll(r.Body)
 			_, _ = w.Write(bytes.Repeat(body, copies))
 		case "/stream":

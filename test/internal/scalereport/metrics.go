@@ -29,6 +29,7 @@ var (
 	PodCPU         = Metric{"podCPU", "CPU time to schedule and start a pod, all peers together", "ms", "pods"}
 	RelativePodCPU = Metric{"relativePodCPU", "CPU per pod, relative to 100 nodes", "times", "pods"}
 	PodMachineLoad = Metric{"podMachineLoad", "CPU use of the whole benchmark while pods start", "%", "pods"}
+	FailedProbes   = Metric{"failedProbes", "Failed requests for /readyz and settings while pods start", "", "pods"}
 	PodStartup     = Metric{"podStartup", "Pod startup, p99", "ms", "pods"}
 	MutatingCall   = Metric{"mutatingCall", "Mutating API call, p99", "ms", "pods"}
 	ReadCall       = Metric{"readCall", "Read of one object, p99", "ms", "pods"}

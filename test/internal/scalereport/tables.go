@@ -145,7 +145,7 @@ func (all Results) aims() string {
 	for _, l := range []limit{{Failover, 3}, {Restart, 10}, {ours.FillElections(), 0}, {LoadElections, 0}, {RelativePodCPU, 1.2}, {Memory, 1536}, {Scheduling, 100}} {
 		rows = append(rows, []string{l.Title, ours.cell(l.Metric), release.cell(l.Metric), l.Format(l.max), ours.aimVerdict(l, 150_000)})
 	}
-	for _, m := range []Metric{PeakMemory, PodMachineLoad, SchedulingAlone, Reconnect, Relists, DisruptedPods} {
+	for _, m := range []Metric{PeakMemory, PodMachineLoad, SchedulingAlone, Reconnect, Relists, DisruptedPods, FailedProbes} {
 		rows = append(rows, []string{m.Title, ours.cell(m), release.cell(m), "", ""})
 	}
 	return table(rows)
