@@ -178,7 +178,7 @@ func (d *daemon) initIdentity() error {
 	if err != nil {
 		return err
 	}
-	d.client = peers.NewClient(peers.ClientConfig{Set: d.apiPeers, Roots: d.clusterCAs.Roots, Certificate: d.clientCertManager.Certificate, Logger: d.log})
+	d.client = peers.NewClient(peers.ClientConfig{Set: d.apiPeers, Roots: d.clusterCAs.Roots, Certificate: d.clientCertManager.Certificate, SkipCheck: d.maySkipPeerCheck, Logger: d.log})
 	conf := d.client.Config("noded/" + version.Get().GitVersion)
 	// Starting a pod takes about seven requests, and a hundred pods should not be throttled on the client. API Priority
 	// and Fairness protects the server.
@@ -485,7 +485,7 @@ func (d *daemon) run(ctx context.Context) error {
 	start("certificate report", forever(d.reportCertificates))
 	start("client certificate", forever(func(ctx context.Context) { d.clientCertManager.Run(ctx, d.kube) }))
 	start("serving certificate", forever(func(ctx context.Context) { d.servingCertManager.Run(ctx, d.kube) }))
-	start("API peers", forever(func(ctx context.Context) { d.client.Run(ctx, 15*time.Second) }))
+	start("API peers", forever(func(ctx context.Context) { d.client.Run(ctx, peerCheckPeriod) }))
 	start("package upgrades", forever(d.runPackageUpgradeRelay))
 	start("systemd", forever(d.notifySystemd))
 	start("reload", forever(func(ctx context.Context) {

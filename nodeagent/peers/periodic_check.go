@@ -9,6 +9,11 @@ import (
 // checkPeriodically is like Check, but first asks over the existing connection. A TLS handshake from every node in every
 // period would be a large part of an idle peer's work.
 func (c *Client) checkPeriodically(ctx context.Context) {
+	if c.skipCheck != nil && c.skipCheck(c.skippedChecks) {
+		c.skippedChecks++
+		return
+	}
+	c.skippedChecks = 0
 	if len(c.set.InUse()) != 1 || !c.readyOverSharedConnection(ctx) {
 		c.Check(ctx)
 	}

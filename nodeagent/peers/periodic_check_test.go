@@ -23,6 +23,10 @@ func TestCheckPeriodically_ConnectsOnlyIfThePeerIsNotReady(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.peer(first).sick.Store(true)
+	client.skipCheck = func(skipped int) bool { return skipped == 0 }
+	if client.checkPeriodically(t.Context()); s.Current() != first {
+		t.Errorf("got the peer %q after a skipped check, want %q", s.Current(), first)
+	}
 	client.checkPeriodically(t.Context())
 	if got, err := get(t, client); err != nil || got != c.addrs()[1] {
 		t.Errorf("got an answer from %q, %v; want the other peer", got, err)
