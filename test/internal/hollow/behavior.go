@@ -88,7 +88,7 @@ var Noded = Behavior{
 	userAgent: "noded/hollow", leaseInterval: 20 * time.Second, pingAfter: 2 * time.Second,
 	watches: nodedWatches,
 	polls: []pollSpec{
-		{path: "/readyz", interval: 15 * time.Second},
+		{path: "/readyz", interval: 15 * time.Second, perNode: 15 * time.Millisecond}, // noded rounds this down to a multiple of 15 s.
 		{path: "/tripod/v1/security", interval: 15 * time.Second, perNode: 15 * time.Millisecond},
 		{path: "/tripod/v1/authorities", interval: time.Hour},
 	},
