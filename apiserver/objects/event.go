@@ -69,10 +69,16 @@ func (e *eventObject) encodeObject(encoder string, encode func(runtime.Object, i
 	var spliced []byte
 	canSplice := strings.Contains(encoder, protobufEncoderID)
 	if canSplice {
-		s, canSplice = splitStoredProto(e.v.stored.Value())
+		value := valueBuffers.Get().(*[]byte)
+		defer valueBuffers.Put(value)
+		*value = e.v.stored.AppendValue((*value)[:0])
+		s, canSplice = splitStoredProto(*value)
 	}
 	if canSplice {
-		spliced = s.appendEnvelope(make([]byte, 0, e.v.stored.ValueLen()+24), e.v.rev)
+		buffer := valueBuffers.Get().(*[]byte)
+		defer valueBuffers.Put(buffer)
+		*buffer = s.appendEnvelope((*buffer)[:0], e.v.rev)
+		spliced = *buffer
 		if apiVersion, known := e.r.verifiedEncoders.Load(encoder); known && e.r.isVerified(e.v) && e.v.storedIn(apiVersion.(string)) {
 			_, err := w.Write(spliced)
 			return err
