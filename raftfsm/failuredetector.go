@@ -149,6 +149,12 @@ func (d *failureDetector) mayBeBusy(id PeerID, now, contact time.Time, working f
 	return probe != nil && now.Sub(contact) < d.env.cfg.busyTimeout() && probe.mayBeBusy(contact, working)
 }
 
+// hostAnswers sends a probe to a member, and reports whether its kernel has acknowledged the earlier ones in time.
+func (d *failureDetector) hostAnswers(id PeerID) bool {
+	probe := d.links.probe(id)
+	return probe != nil && probe.mayBeBusy(time.Now(), func(peerState) bool { return true })
+}
+
 // recordBusyWait logs the message once for each period of waiting.
 func (d *failureDetector) recordBusyWait(message string) {
 	if !d.waitsForBusyPeer() {

@@ -20,10 +20,7 @@ func (c *cluster) awaitProbes() {
 	c.t.Helper()
 	for _, p := range c.peers {
 		for _, other := range c.peers {
-			c.until("the probe is connected", func() bool {
-				probe := p.detector.links.probe(other.id)
-				return p == other || probe != nil && probe.mayBeBusy(time.Now(), func(peerState) bool { return true })
-			})
+			c.until("the probe is connected", func() bool { return p == other || p.detector.hostAnswers(other.id) })
 		}
 	}
 }
@@ -132,6 +129,40 @@ func TestFailureDetector_KeepsBusyLeaderAndItsLeases(t *testing.T) {
 			t.Errorf("%s: got leader %v in term %d, want %v in term %d", p.cfg.Name, gotLeader, gotTerm, leader.id, term)
 		}
 	}
+}
+
+func TestMayBeSlow_NeedsALeaderAndARecentRead(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3, withoutFallback)
+	p := c.followers()[0]
+	p.reads.lastSuccess.Store(new(time.Now().Add(-slowReadWindow)))
+	if p.MayBeSlow() {
+		t.Error("without a recent read: got true, want false")
+	}
+	c.until("a read has completed", func() bool { return p.ReadIndex(c.ctx()) == nil && p.MayBeSlow() })
+	c.net.isolate(p.id, true, c.peers)
+	c.until("the leader is lost", func() bool { return p.lead.current().id == 0 })
+	if p.MayBeSlow() {
+		t.Error("without a leader: got true, want false")
+	}
+}
+
+func TestMayBePartitioned_SlowOrUnreachableHosts(t *testing.T) {
+	t.Parallel()
+	reads := &gate{}
+	c := newCluster(t, 3, func(c *Config) {
+		withoutFallback(c)
+		inner := c.faults.conn
+		c.faults.conn = func(conn net.Conn, peer PeerID) net.Conn { return &heldConn{inner(conn, peer), reads} }
+	})
+	c.awaitProbes()
+	p := c.followers()[0]
+	defer reads.close()()
+	if p.MayBePartitioned(c.ctx()) {
+		t.Error("with slow peers: got true, want false")
+	}
+	c.dropPackets(p)
+	c.until("unreachable hosts count as a partition", func() bool { return p.MayBePartitioned(c.ctx()) })
 }
 
 func TestCampaign_RepeatedLeaderCrashes(t *testing.T) {
