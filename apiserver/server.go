@@ -63,7 +63,7 @@ func New(c Config) (*Server, error) {
 		return nil, err
 	}
 	logToSlog()
-	backend, err := storage.New(storage.Options{Store: s.Store, Proposer: s.Proposer, Leaser: s.Leaser, MayBePartitioned: s.MayBePartitioned, Schemes: schemes})
+	backend, err := storage.New(storage.Options{Store: s.Store, Proposer: s.Proposer, Leaser: s.Leaser, MayBePartitioned: s.MayBePartitioned, MayBeSlow: s.MayBeSlow, Schemes: schemes})
 	if err != nil {
 		return nil, err
 	}

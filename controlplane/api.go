@@ -54,7 +54,7 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 	keyring := p.api.SecretEncryption.Keyring
 	policies := &feed.Server{}
 	conf := apiserver.Config{
-		Store: p.store, Proposer: keyring, SecretCipher: keyring, Leaser: p.node, MayBePartitioned: p.node.MayBePartitioned, EtcdSocket: socket,
+		Store: p.store, Proposer: keyring, SecretCipher: keyring, Leaser: p.node, MayBePartitioned: p.node.MayBePartitioned, MayBeSlow: p.node.MayBeSlow, EtcdSocket: socket,
 		BindAddress: p.cfg.ListenAddress, Port: p.cfg.APIPort, AdvertiseAddress: p.id.Address, PKI: p.pkiDir(),
 		ServiceCIDR: p.id.Cluster.ServiceCIDR, NodePorts: p.id.Cluster.NodePortRange,
 		RuntimeDir:      filepath.Join(runtimeDir, "apiserver"),
