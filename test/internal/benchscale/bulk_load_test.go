@@ -15,10 +15,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/tripod-cluster/tripod/internal/testpods"
+	report "github.com/tripod-cluster/tripod/test/internal/scalereport"
 )
 
 const (
-	putsPerTransaction = 64
+	opsPerTransaction = 64
 	// workloadsPerBatch bounds how far the control plane's caches fall behind the store: by about 10,000 pods.
 	workloadsPerBatch = 670
 )
@@ -45,8 +46,8 @@ func (c *cluster) loadWorkloads(ctx context.Context, workloads []*testpods.Workl
 				})
 			}
 		}
-		err := sequence(ctx, c.putAll(deploymentPlaceholders), c.putAll(setPlaceholders), c.awaitControllers,
-			c.putAll(pods), c.awaitControllers, c.putAll(sets), c.awaitControllers, c.putAll(deployments))
+		err := sequence(ctx, c.writeAll(deploymentPlaceholders), c.writeAll(setPlaceholders), c.awaitControllers,
+			c.writeAll(pods), c.awaitControllers, c.writeAll(sets), c.awaitControllers, c.writeAll(deployments))
 		if err != nil {
 			return err
 		}
@@ -83,13 +84,18 @@ func deploymentPlaceholder(final *appsv1.Deployment) *appsv1.Deployment {
 		Status: appsv1.DeploymentStatus{Conditions: final.Status.Conditions[:1]}}
 }
 
-func (c *cluster) putAll(puts []func() clientv3.Op) func(context.Context) error {
-	transactions := slices.Collect(slices.Chunk(puts, putsPerTransaction))
+func (c *cluster) writeAll(changes []func() clientv3.Op) func(context.Context) error {
+	size, workers := opsPerTransaction, 3
+	if c.side == report.Upstream {
+		// Upstream expects one change per revision. A watch that resumes within a revision misses the rest of it.
+		size, workers = 1, 32
+	}
+	transactions := slices.Collect(slices.Chunk(changes, size))
 	return func(ctx context.Context) error {
-		return c.inParallel(ctx, 3, len(transactions), func(ctx context.Context, i int) error {
+		return c.inParallel(ctx, workers, len(transactions), func(ctx context.Context, i int) error {
 			var ops []clientv3.Op
-			for _, put := range transactions[i] {
-				ops = append(ops, put())
+			for _, change := range transactions[i] {
+				ops = append(ops, change())
 			}
 			return retry(ctx, func(ctx context.Context) error {
 				_, err := c.store().Txn(ctx).Then(ops...).Commit()

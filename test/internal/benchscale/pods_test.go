@@ -86,8 +86,15 @@ func (c *cluster) runPods(ctx context.Context, perSecond int, duration time.Dura
 // deleteProbePods deletes the pods in the store, which takes the least time.
 func (c *cluster) deleteProbePods(ctx context.Context) error {
 	return retry(ctx, func(ctx context.Context) error {
-		_, err := c.store().Delete(ctx, "/registry/pods/"+probeNamespace+"/", clientv3.WithPrefix())
-		return err
+		pods, err := c.store().Get(ctx, "/registry/pods/"+probeNamespace+"/", clientv3.WithPrefix(), clientv3.WithKeysOnly())
+		if err != nil {
+			return err
+		}
+		var deletions []func() clientv3.Op
+		for _, pod := range pods.Kvs {
+			deletions = append(deletions, func() clientv3.Op { return clientv3.OpDelete(string(pod.Key)) })
+		}
+		return c.writeAll(deletions)(ctx)
 	})
 }
 
