@@ -7,7 +7,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/tripod-cluster/tripod/test/internal/hollow"
+	hollownode "github.com/tripod-cluster/tripod/test/internal/hollow"
 )
 
 // TestHollowNodes_MatchNoded keeps the scale benchmark realistic. It records the requests of a real noded that starts,
@@ -20,7 +20,7 @@ func TestHollowNodes_MatchNoded(t *testing.T) {
 		auditLog = "/var/lib/controld/audit/node-requests.log"
 	)
 	whole(t)
-	o := hollow.Observation{Node: cluster.Host(host), Namespace: namespace(t)}
+	o := hollownode.Observation{Node: cluster.Host(host), Namespace: namespace(t)}
 	c := client(t, "")
 	// The pods of earlier tests would add requests for volumes and deletions.
 	eventually(t, 5*time.Minute, "the namespaces of earlier tests are deleted", func() error {
@@ -42,7 +42,7 @@ func TestHollowNodes_MatchNoded(t *testing.T) {
 		whole(t)
 	})
 	runOnHosts(t, fmt.Sprintf("echo '%s' >%[2]s && chmod 644 %[2]s && printf 'auditPolicy: %[2]s\\nauditLog: %s\\n' >>%s && systemctl restart controld",
-		hollow.AuditPolicy(o.Node), policy, auditLog, config), 1, 2, 3)
+		hollownode.AuditPolicy(o.Node), policy, auditLog, config), 1, 2, 3)
 	whole(t)
 	in(t, host, "systemctl stop noded")
 	o.Since = time.Now()
@@ -58,11 +58,11 @@ spec:
 	waitReady(t, o.Namespace, "app=observed", 1)
 	time.Sleep(time.Minute) // This is the period in which the idle node's requests are counted.
 	o.Duration = time.Since(o.Since)
-	eventually(t, 15*time.Second, "the requests of noded match hollow.Noded in test/internal/hollow/behavior.go", func() error {
+	eventually(t, 15*time.Second, "the requests of noded match hollownode.Noded in test/internal/hollow/behavior.go", func() error {
 		o.AuditLog = ""
 		for i := 1; i <= hosts; i++ {
 			o.AuditLog += in(t, i, "test ! -e "+auditLog+" || cat "+auditLog)
 		}
-		return hollow.Noded.Compare(o)
+		return hollownode.Noded.Compare(o)
 	})
 }
