@@ -48,7 +48,7 @@ PROGRAMS := ./cmd/controld ./cmd/noded ./cmd/kubectl ./cmd/tripod-pack
 
 # System tests build the product in a subprocess or boot hosts. Go's test cache cannot see what they depend on.
 SYSTEM_SHORT := $(addprefix ./test/,compat etcdsuite linearizability)
-SYSTEM := $(addprefix ./test/,benchapi benchpolicy benchscheduling benchservices benchstore fleet) $(SYSTEM_SHORT)
+SYSTEM := $(addprefix ./test/,benchapi benchpolicy benchscheduling benchservices benchstore fleet internal/benchscale) $(SYSTEM_SHORT)
 # The slowest packages start first. Tests that need the fleet or the guest are not unit tests.
 SLOW := ./raftfsm ./announce/services ./netpolicy/rules ./dataplane/flow ./nodeagent/bootstrap ./apiserver
 UNIT = $(filter-out $(shell go list $(SYSTEM)),$(shell go list $(SLOW) ./... | grep -v -E '/test/(autoscaling|e2e|examples|bench|benchnode|guesthost|site|releases|requirements|hosts|updates|automation|security)(/|$$)|/test/fencing$$|/test/upgrade$$'))
@@ -109,7 +109,7 @@ down: ## remove the fleet and everything else that `make up` created on this mac
 
 .PHONY: docs docs-test
 docs: ## rewrite the generated parts of the manual: commands, configuration keys, metrics, benchmark tables and charts
-	@go test -vet=off -timeout 60m ./test/figure/chart ./test/compat -run '^TestManual_' -update
+	@go test -vet=off -timeout 60m ./test/figure/chart ./test/internal/scalereport ./test/compat -run '^TestManual_' -update
 
 vet: ## go vet
 	@.ci/gotest vet go vet ./...
@@ -134,7 +134,7 @@ check: deps ## for daily work: vet, lint and the unit tests of changed packages 
 # These tests need the source tree, mkfs or a regular root mount, which the guest lacks. `make unit` runs them.
 ON_A_HOST := ^Test(Purge|Reset|PodsHaveVolumes)
 guest: repo images ## tests that need a kernel of their own, under QEMU: packet flow in every service mode, noded's reload, volumes
-	@GUEST_FLAGS='-timeout 25m' .ci/gotest guest test/guest/run ./dataplane/flow,./cmd/noded -test.v -test.skip '$(ON_A_HOST)'
+	@GUEST_FLAGS='-timeout 25m' .ci/gotest guest test/guest/run ./dataplane/ipvs,./dataplane/flow,./cmd/noded -test.v -test.skip '$(ON_A_HOST)'
 	@GUEST_FLAGS='-timeout 20m' .ci/gotest guest-network test/guest/network ./nodeagent/network -test.v -test.run '^Test(WireGuard|SourceChecks)_'
 	@GUEST_FLAGS='-timeout 30m' .ci/gotest guest-volumes test/guest/storage ./nodeagent/volumes/nfs,./nodeagent/volumes/iscsi -test.v -test.run '^TestKernelPods'
 
@@ -288,9 +288,17 @@ bench-api: ## benchmark the Kubernetes API against upstream's control plane, thr
 	@echo "building upstream's control plane $(KUBE) (a first build takes about 10 minutes on 2 cores)"
 	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test ./test/benchapi -count=1 -v -run '^TestBench/$(PART)' -timeout 90m
 
-bench-scale: ## benchmark and restart three peers with 5000 simulated nodes and 150,000 pods; NODES=1000; .tripod/bench/scale.json
-	@mkdir -p $(T)/bench
-	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench TRIPOD_BENCH_PEER=none TRIPOD_BENCH_NODES=$(or $(NODES),5000) go test ./test/benchapi -count=1 -v -run '^TestBench$$' -timeout 90m
+# docs/scale.md describes these variables.
+SCALE_OPTIONS := SIDES NODES MILLION_NODES PARTS FILL WINDOW STALL LIMIT APPEND
+bench-scale: ## benchmark up to 5000 simulated nodes against the last release and upstream, and a million pods; SIDES=tripod NODES=100,1000; .tripod/bench/scale.json
+	@mkdir -p $(T)/bench $(T)/plane
+ifneq ($(findstring 5edfa3c,$(or $(SIDES),5edfa3c)),)
+	@packages=$$(RELEASE=5edfa3c test/upgrade/released packages) && dpkg-deb -x "$$packages"/controld_*.deb $(T)/plane/release
+endif
+	@echo "building the control planes (a first build takes about 10 minutes on 2 cores)"
+	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench TRIPOD_SCALE_RELEASE=$(CURDIR)/$(T)/plane/release/usr/bin/controld \
+	  $(foreach v,$(SCALE_OPTIONS),TRIPOD_SCALE_$(v)='$($(v))') $(if $(filter 1,$(PROFILES)),TRIPOD_BENCH_PROFILES=$(CURDIR)/$(T)/bench/scale-profiles) \
+	  go test ./test/internal/benchscale -count=1 -vet=off -v -run '^TestBench$$' -timeout 0
 
 bench-scheduling: ## benchmark the scheduler against kube-scheduler, on one API server; PART=growth (plain, spread, …); .tripod/bench/scheduling.json
 	@mkdir -p $(T)/bench
@@ -306,12 +314,14 @@ bench-node: up ## benchmark noded against upstream's kubelet and kube-proxy, on 
 bench-supply: bundle ## benchmark ten 200 MB image pulls from the supply against a single registry, and idle peers with up to 250 nodes
 	@test/site/run -pulls
 
-bench-dataplane: deps ## benchmark service rules against kube-proxy, and network policies; PART=services (policies); .tripod/bench/PART.json
+bench-dataplane: deps ## benchmark service rules against kube-proxy, and network policies; PART=services (policies), MODES=iptables,ipvs, SERVICES=1000; .tripod/bench/PART.json
 	@mkdir -p $(T)/bench $(T)/plane
 ifneq ($(PART),policies)
 	@echo "building kube-proxy $(KUBE) (a first build takes minutes)"
 	@go build -ldflags '-s -w' -o $(T)/plane/ k8s.io/kubernetes/cmd/kube-proxy
-	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench TRIPOD_BENCH_PEER=$${TRIPOD_BENCH_PEER:-$(CURDIR)/$(T)/plane/kube-proxy} go test ./test/benchservices -count=1 -v -run '^TestBench/$(PART)' -timeout 120m
+	@$(if $(findstring ipvs,$(or $(MODES),ipvs)),test/guest/kernel $${GUEST_RELEASE:-bookworm} >/dev/null)
+	@$(if $(MODES),TRIPOD_BENCH_MODES=$(MODES)) $(if $(SERVICES),TRIPOD_BENCH_SERVICES=$(SERVICES)) \
+		TRIPOD_BENCH=$(CURDIR)/$(T)/bench TRIPOD_BENCH_PEER=$${TRIPOD_BENCH_PEER:-$(CURDIR)/$(T)/plane/kube-proxy} go test ./test/benchservices -count=1 -v -run '^TestBench/$(PART)' -timeout 120m
 endif
 ifneq ($(PART),services)
 	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test ./test/benchpolicy -count=1 -v -run '^TestBench/$(PART)' -timeout 60m

@@ -106,7 +106,8 @@ func (s *socket) configure() error {
 func (s *socket) close() { s.conn.Close() }
 
 // ping sends an echo request to each host. unsent has the kernel's error for each ping that a full buffer or the local
-// firewall stopped. These must not count as missed replies.
+// firewall stopped. These must not count as missed replies. A ping that the interface drops does count, so that a host with a
+// stuck link notices that it is isolated. IP_RECVERR would report those drops as ENOBUFS, and is therefore not set.
 func (s *socket) ping(hosts []netip.Addr) (unsent map[netip.Addr]error, err error) {
 	s.seq++
 	return s.send(hosts, []byte("tripod"))

@@ -14,8 +14,17 @@ const (
 	// After suspectThreshold missed pings a hint is sent, and after silentThreshold the host is marked silent. A
 	// receiver of a hint needs one miss less, so every host detects a failure within 1.5 s.
 	suspectThreshold, silentThreshold = 3, 5
-	// pingRoundsAfterHint is the number of rounds for which a host is pinged after a hint.
+	// pingRoundsAfterHint is the number of rounds for which a host is pinged after a hint, unless it answers.
 	pingRoundsAfterHint = silentThreshold + 3
+	// pingRoundsAfterSilence is the number of those rounds that remain once the host is silent. A hint about its recovery may
+	// have arrived in the same round.
+	pingRoundsAfterSilence = 2
+	// maxProbesPerRound limits the pings to unmonitored hosts. Further hosts wait for their turn. A dial always follows a
+	// ping, so this limits the dials too.
+	maxProbesPerRound = 512
+	// bootRecheckInterval is how often an unmonitored host is pinged and dialed while only its kernel answers. Its monitors
+	// send a hint when its noded does, unless they run an earlier release.
+	bootRecheckInterval = 5 * time.Second
 	// recheckInterval is how often an unmonitored host is pinged while it is silent or has never answered.
 	recheckInterval = time.Minute
 	// isolationGrace is how long this host assumes that it is itself partitioned when no host answers. After that the
@@ -38,7 +47,9 @@ type host struct {
 	everReplied    bool // it has answered at least one ping
 	missedPings    int  // pings since its last answer
 	hintRoundsLeft int  // remaining rounds in which to ping it after a hint
-	hintsToSend    int  // remaining hints to send about it
+	pinged         bool // it was pinged in the previous round
+
+	hints hintProgress
 
 	firewallDroppedPings int // pings since its last answer that this host's own firewall dropped
 
@@ -50,12 +61,17 @@ type host struct {
 	nodedSeenAt      time.Time // when its noded became reachable
 }
 
+// awaitsNoded reports whether the host answers pings after a possible reboot, and its noded has not answered yet.
+func (h *host) awaitsNoded() bool { return !h.repliesResumedAt.IsZero() && h.nodedSeenAt.IsZero() }
+
 // table is the detector's state for all other hosts.
 type table struct {
 	self               netip.Addr
 	monitoredHostCount int // number of hosts that each host monitors
 	hosts              map[netip.Addr]*host
 	sortedHosts        []*host
+	ring               []netip.Addr // all hosts, including this one
+	monitored          []*host      // the successors of this host on the ring, nearest first
 
 	noRepliesSince   time.Time // zero if some host answers, or none ever did
 	maybePartitioned bool      // true during isolationGrace
@@ -64,7 +80,7 @@ type table struct {
 // roundActions lists the work that results from a round.
 type roundActions struct {
 	hostsToPing      []netip.Addr
-	hostsToHintAbout []netip.Addr // hosts to send hints about
+	hints            []hintBatch
 	hostsToDial      []netip.Addr // hosts whose noded port must be dialed
 	changedHosts     []netip.Addr // hosts that became silent or recovered
 	partitionChanged bool         // whether table.maybePartitioned changed
@@ -77,13 +93,17 @@ func newTable(self netip.Addr, fanout int) *table {
 // setHosts replaces the list of hosts and selects those to monitor.
 func (t *table) setHosts(addrs []netip.Addr) {
 	present := map[netip.Addr]bool{}
-	ring := []netip.Addr{t.self}
+	type member struct {
+		position uint64
+		addr     netip.Addr
+	}
+	ring := []member{{ringPosition(t.self), t.self}}
 	for _, a := range addrs {
 		if a == t.self || present[a] {
 			continue
 		}
 		present[a] = true
-		ring = append(ring, a)
+		ring = append(ring, member{ringPosition(a), a})
 		if t.hosts[a] == nil {
 			t.hosts[a] = &host{addr: a}
 		}
@@ -99,10 +119,16 @@ func (t *table) setHosts(addrs []netip.Addr) {
 	}
 	slices.SortFunc(t.sortedHosts, func(a, b *host) int { return a.addr.Compare(b.addr) })
 	// Order the ring by hash, so that a host's monitors are not all in its rack, which may lose power as a whole.
-	slices.SortFunc(ring, func(a, b netip.Addr) int { return cmp.Or(cmp.Compare(ringPosition(a), ringPosition(b)), a.Compare(b)) })
-	me := slices.Index(ring, t.self)
+	slices.SortFunc(ring, func(a, b member) int { return cmp.Or(cmp.Compare(a.position, b.position), a.addr.Compare(b.addr)) })
+	t.ring, t.monitored = make([]netip.Addr, len(ring)), nil
+	for i, m := range ring {
+		t.ring[i] = m.addr
+	}
+	me := slices.Index(t.ring, t.self)
 	for i := 1; i <= min(t.monitoredHostCount, len(ring)-1); i++ {
-		t.hosts[ring[(me+i)%len(ring)]].monitored = true
+		h := t.hosts[t.ring[(me+i)%len(ring)]]
+		h.monitored = true
+		t.monitored = append(t.monitored, h)
 	}
 }
 
@@ -123,9 +149,9 @@ func (t *table) onReply(a netip.Addr, now time.Time) bool {
 		return false
 	}
 	if h.monitored && (h.missedPings > suspectThreshold || !h.silentSince.IsZero() && h.repliesResumedAt.IsZero()) {
-		h.hintsToSend = 2
+		h.hints.recoveryDue = true
 	}
-	h.everReplied, h.missedPings, h.firewallDroppedPings = true, 0, 0
+	h.everReplied, h.missedPings, h.firewallDroppedPings, h.hintRoundsLeft = true, 0, 0, 0
 	if h.silentSince.IsZero() || !h.repliesResumedAt.IsZero() {
 		return false
 	}
@@ -133,7 +159,7 @@ func (t *table) onReply(a netip.Addr, now time.Time) bool {
 		h.silentSince = time.Time{}
 		return true
 	}
-	h.repliesResumedAt = now
+	h.repliesResumedAt, h.recheckAt = now, now.Add(bootRecheckInterval)
 	return false
 }
 
@@ -161,7 +187,7 @@ func (t *table) onDialResponse(a netip.Addr, noded bool, now time.Time) bool {
 		return false
 	case !h.repliesResumedAt.IsZero():
 		if noded && h.nodedSeenAt.IsZero() {
-			h.nodedSeenAt = now
+			h.nodedSeenAt, h.hints.recoveryDue = now, h.monitored
 		}
 		return false
 	case !h.everReplied || h.missedPings < suspectThreshold && h.firewallDroppedPings < suspectThreshold: // The host answers pings again.
@@ -222,8 +248,8 @@ func (t *table) isDead(a netip.Addr) bool { return t.isSilent(a) && !t.maybePart
 // updatePartitioned recomputes maybePartitioned and reports whether it changed.
 func (t *table) updatePartitioned(now time.Time) bool {
 	asked, answer := 0, 0
-	for _, h := range t.sortedHosts {
-		if h.monitored && h.everReplied {
+	for _, h := range t.monitored {
+		if h.everReplied {
 			asked++
 			if h.silentSince.IsZero() && h.firewallDroppedPings < silentThreshold {
 				answer++
@@ -244,8 +270,9 @@ func (t *table) updatePartitioned(now time.Time) bool {
 // evaluateRound evaluates the replies so far and returns the next actions. A reply is on time if it arrives before the next
 // round.
 func (t *table) evaluateRound(now time.Time) roundActions {
-	var actions roundActions
-	rechecks := 0
+	t.planHints()
+	actions := roundActions{hints: t.takeHints()}
+	probes, waitingProbes := 0, 0
 	for _, h := range t.sortedHosts {
 		lost := h.missedPings >= silentThreshold || h.missedPings == silentThreshold-1 && h.hintRoundsLeft > 0
 		if lost {
@@ -255,32 +282,54 @@ func (t *table) evaluateRound(now time.Time) roundActions {
 		switch {
 		case lost && h.everReplied && h.silentSince.IsZero():
 			h.silentSince, h.recheckAt = now, now.Add(recheckInterval)
+			h.hintRoundsLeft = min(h.hintRoundsLeft, pingRoundsAfterSilence)
 			actions.changedHosts = append(actions.changedHosts, h.addr)
 		case returned:
 			h.silentSince, h.repliesResumedAt, h.nodedSeenAt = time.Time{}, time.Time{}, time.Time{}
 			actions.changedHosts = append(actions.changedHosts, h.addr)
-		case !h.repliesResumedAt.IsZero() && h.nodedSeenAt.IsZero(), h.repliesResumedAt.IsZero() && h.everReplied && h.missedPings == suspectThreshold:
+		case !h.pinged:
+		case h.awaitsNoded() && h.missedPings == 0, h.repliesResumedAt.IsZero() && h.everReplied && h.missedPings == suspectThreshold:
 			actions.hostsToDial = append(actions.hostsToDial, h.addr)
 		case h.everReplied && h.silentSince.IsZero() && h.firewallDroppedPings%silentThreshold == suspectThreshold: // The firewall may drop only pings.
 			actions.hostsToDial = append(actions.hostsToDial, h.addr)
 		}
-		if h.monitored && h.everReplied && (h.missedPings == suspectThreshold || h.missedPings == silentThreshold) {
-			h.hintsToSend = 1
-		}
-		if h.hintsToSend > 0 {
-			h.hintsToSend--
-			actions.hostsToHintAbout = append(actions.hostsToHintAbout, h.addr)
-		}
-		if !h.monitored && (!h.everReplied || !h.silentSince.IsZero()) && rechecks < maxRechecksPerRound && !now.Before(h.recheckAt) {
-			rechecks++
-			h.hintRoundsLeft, h.recheckAt = max(h.hintRoundsLeft, suspectThreshold), now.Add(recheckInterval)
-		}
-		if h.monitored || h.hintRoundsLeft > 0 || !h.repliesResumedAt.IsZero() {
-			h.hintRoundsLeft = max(0, h.hintRoundsLeft-1)
-			h.missedPings++
-			actions.hostsToPing = append(actions.hostsToPing, h.addr)
+		switch {
+		case h.monitored || h.hintRoundsLeft == 0:
+		case h.pinged:
+			probes++
+		default:
+			waitingProbes++
 		}
 	}
+	// Rechecks leave half of the limit free, so that they do not delay the detection of a failure.
+	actions.hostsToPing = t.choosePings(now, maxProbesPerRound-probes, min(maxRechecksPerRound, maxProbesPerRound/2-probes-waitingProbes))
 	actions.partitionChanged = t.updatePartitioned(now)
 	return actions
+}
+
+// choosePings returns the hosts to ping in this round. It starts pinging at most newProbes unmonitored hosts, of which at most
+// rechecks had no hint.
+func (t *table) choosePings(now time.Time, newProbes, rechecks int) (hosts []netip.Addr) {
+	for _, h := range t.sortedHosts {
+		if !h.monitored && (!h.everReplied || !h.silentSince.IsZero()) && rechecks > 0 && !now.Before(h.recheckAt) {
+			rechecks--
+			h.hintRoundsLeft, h.recheckAt = max(h.hintRoundsLeft, suspectThreshold), now.Add(recheckInterval)
+			if h.awaitsNoded() { // These pings also notice if the host fails again.
+				h.hintRoundsLeft, h.recheckAt = pingRoundsAfterHint, now.Add(bootRecheckInterval)
+			}
+		}
+		switch {
+		case h.monitored || h.hintRoundsLeft == 0:
+			h.pinged = h.monitored
+		case !h.pinged && newProbes > 0:
+			newProbes--
+			h.pinged = true
+		}
+		if h.pinged {
+			h.hintRoundsLeft = max(0, h.hintRoundsLeft-1)
+			h.missedPings++
+			hosts = append(hosts, h.addr)
+		}
+	}
+	return hosts
 }

@@ -21,14 +21,21 @@ type simulation struct {
 	packetLossRate float64
 	rand           *rand.Rand
 	pingCount      int
+
+	extraPackets, mostPacketsInARound int // these leave out the pings to monitored hosts
+}
+
+func simulatedAddrs(n int) (addrs []netip.Addr) {
+	for i := range n {
+		addrs = append(addrs, netip.AddrFrom4([4]byte{10, 0, byte(i / 250), byte(1 + i%250)}))
+	}
+	return addrs
 }
 
 func newSimulation(t *testing.T, n, fanout int) *simulation {
 	c := &simulation{t: t, now: time.Unix(1e9, 0), tables: map[netip.Addr]*table{}, poweredOff: map[netip.Addr]bool{}, nodedDown: map[netip.Addr]bool{},
 		rand: rand.New(rand.NewPCG(1, 2))}
-	for i := range n {
-		c.addrs = append(c.addrs, netip.AddrFrom4([4]byte{10, 0, byte(i / 250), byte(1 + i%250)}))
-	}
+	c.addrs = simulatedAddrs(n)
 	for _, a := range c.addrs {
 		c.tables[a] = newTable(a, fanout)
 		c.tables[a].setHosts(c.addrs)
@@ -49,15 +56,17 @@ func (c *simulation) run(d time.Duration) {
 			}
 			actions := c.tables[a].evaluateRound(c.now)
 			c.pingCount += len(actions.hostsToPing)
+			extra := checkRoundLimits(c.t, actions) - len(c.tables[a].monitored)
+			c.extraPackets, c.mostPacketsInARound = c.extraPackets+extra, max(c.mostPacketsInARound, extra)
 			for _, b := range actions.hostsToPing {
 				if c.reaches(a, b) && c.reaches(b, a) {
 					c.tables[a].onReply(b, c.now.Add(pingInterval/2))
 				}
 			}
-			for _, about := range actions.hostsToHintAbout {
-				for _, b := range c.addrs {
+			for _, batch := range actions.hints {
+				for _, b := range batch.to {
 					if c.reaches(a, b) {
-						c.tables[b].onHint(about)
+						c.tables[b].onHint(batch.about)
 					}
 				}
 			}

@@ -188,10 +188,6 @@ func (w *Watch) runPingRound(ctx context.Context, s *socket, dials *sync.WaitGro
 	actions := w.table.evaluateRound(now)
 	changed = append(changed, actions.changedHosts...)
 	w.logChanges(changed)
-	var all []netip.Addr
-	if len(actions.hostsToHintAbout) > 0 && len(w.nodeNameByAddr) > defaultFanout { // In a smaller cluster, every host already monitors all others.
-		all = slices.Collect(maps.Keys(w.nodeNameByAddr))
-	}
 	for _, a := range actions.hostsToDial {
 		if !w.dialing[a] {
 			w.dialing[a] = true
@@ -214,8 +210,8 @@ func (w *Watch) runPingRound(ctx context.Context, s *socket, dials *sync.WaitGro
 		}
 		w.mu.Unlock()
 	}
-	for _, a := range actions.hostsToHintAbout {
-		if err := s.sendHint(all, a); err != nil {
+	for _, batch := range actions.hints {
+		if err := s.sendHint(batch.to, batch.about); err != nil {
 			return err
 		}
 	}

@@ -25,6 +25,9 @@ import (
 // bootstrapHook is the name of the post-start hook; readyz waits for it.
 const bootstrapHook = "tripod-bootstrap-rbac"
 
+// pathNodeFeed is where nodes receive the projections of all Nodes.
+const pathNodeFeed = "/tripod/v1/nodes"
+
 // passwordsRole reads the passwords of BGPPeers. Nodes have it in kube-system alone.
 const passwordsRole = "tripod:node-bgp-passwords"
 
@@ -54,6 +57,9 @@ func bootstrapRoles() []rbacv1.ClusterRole {
 	}, {
 		ObjectMeta: meta("tripod:node-policies"),
 		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{PathPolicies}}},
+	}, {
+		ObjectMeta: meta("tripod:node-feed"),
+		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{pathNodeFeed}}},
 	}, {
 		ObjectMeta: meta("tripod:node-fencing"),
 		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"post"}, NonResourceURLs: []string{pathFencingLease, pathFencingSuspects}}},
@@ -100,6 +106,7 @@ func bootstrapBindings() []rbacv1.ClusterRoleBinding {
 		binding("tripod:node-networks", "tripod:node-networks", "system:nodes"),
 		binding("tripod:node-security", "tripod:node-security", "system:nodes"),
 		binding("tripod:node-policies", "tripod:node-policies", "system:nodes"),
+		binding("tripod:node-feed", "tripod:node-feed", "system:nodes"),
 		binding("tripod:node-fencing", "tripod:node-fencing", "system:nodes"),
 		binding("tripod:node-reachability", "tripod:node-reachability", "system:nodes"),
 		binding("tripod:host-setup", "tripod:host-setup", "system:bootstrappers"),

@@ -63,8 +63,9 @@ func hardenedRBAC() rbacObjects {
 	return o
 }
 
-// exemptFlowSchema exempts the controllers and the administrator from priority and fairness, like system:masters. The
-// controllers' worker counts already bound their concurrency, and an administrator must reach an overloaded server.
+// exemptFlowSchema exempts the controllers and the administrator from priority and fairness, like system:masters. An
+// administrator must reach an overloaded server. Of the controllers' requests, it gets only watches and those for fencing:
+// package fairness classifies the rest.
 func exemptFlowSchema() *flowcontrolv1.FlowSchema {
 	all := []string{"*"}
 	rule := flowcontrolv1.PolicyRulesWithSubjects{

@@ -62,6 +62,9 @@ type Config struct {
 	// MayBePartitioned tells, while there is no leader, whether the other peers may
 	// be serving without this one. It may be nil.
 	MayBePartitioned func(context.Context) bool
+	// MayBeSlow is asked when a read index is late. While it returns true, the peer stays ready and keeps its watches.
+	// It may be nil.
+	MayBeSlow func() bool
 	// EtcdSocket is the path of the unix socket where this process serves the
 	// etcd API without authentication. Only the NodePort allocator uses it.
 	EtcdSocket string

@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -29,6 +30,7 @@ import (
 	"github.com/tripod-cluster/tripod/apiserver/internal/clientcert"
 	"github.com/tripod-cluster/tripod/apiserver/internal/coalesce"
 	"github.com/tripod-cluster/tripod/apiserver/internal/crdpaths"
+	"github.com/tripod-cluster/tripod/apiserver/internal/handshake"
 	"github.com/tripod-cluster/tripod/apiserver/internal/nodestream"
 	"github.com/tripod-cluster/tripod/apiserver/splice"
 	"github.com/tripod-cluster/tripod/apiserver/storage"
@@ -45,6 +47,7 @@ type Server struct {
 	loopback   *loopback
 	internal   internalUsers
 	alike      intern.Objects
+	resources  builtInResources
 	gate       *startupGate
 	toNodes    nodestream.Transports
 	endStreams context.CancelFunc
@@ -60,7 +63,7 @@ func New(c Config) (*Server, error) {
 		return nil, err
 	}
 	logToSlog()
-	backend, err := storage.New(storage.Options{Store: s.Store, Proposer: s.Proposer, Leaser: s.Leaser, MayBePartitioned: s.MayBePartitioned, Schemes: schemes})
+	backend, err := storage.New(storage.Options{Store: s.Store, Proposer: s.Proposer, Leaser: s.Leaser, MayBePartitioned: s.MayBePartitioned, MayBeSlow: s.MayBeSlow, Schemes: schemes})
 	if err != nil {
 		return nil, err
 	}
@@ -95,13 +98,15 @@ func (s *Server) build() error {
 		return err
 	}
 	var config *app.Config
-	if config, s.loopback, err = buildUpstreamConfig(completed); err != nil {
+	addInformers := func(f informers.SharedInformerFactory) { addDirectInformers(f, &s.resources, &s.alike) }
+	if config, s.loopback, err = buildUpstreamConfig(completed, addInformers); err != nil {
 		return err
 	}
 	if err := customize(config, s.settings, s.backend); err != nil {
 		return err
 	}
 	s.generic = config.KubeAPIs.ControlPlane.Generic
+	s.generic.RESTOptionsGetter = s.resources.capture(s.generic.RESTOptionsGetter)
 	front := &config.Aggregator.GenericConfig.Config
 	front.Authentication.Authenticator = s.internal.wrapAuthenticator(recordCSRSource(front.Authentication.Authenticator, s.settings.AdvertiseAddress))
 	if err := authenticatePeers(front, s.settings.PKI); err != nil {
@@ -113,6 +118,7 @@ func (s *Server) build() error {
 		return fmt.Errorf("client of CRDs: %w", err)
 	}
 	inside(front, splice.Middleware)
+	inside(front, withCheaperWatches)
 	inside(front, s.closeWhenCutOff)
 	var stopping context.Context
 	stopping, s.endStreams = context.WithCancel(context.Background())
@@ -207,7 +213,7 @@ func customize(config *app.Config, s *settings, backend *storage.Backend) error 
 	if s.Also != nil {
 		front.SecureServing.Listener = join(front.SecureServing.Listener, s.Also)
 	}
-	front.SecureServing.Listener = coalesce.Listener(front.SecureServing.Listener)
+	front.SecureServing.Listener = handshake.Limit(coalesce.Listener(front.SecureServing.Listener), 16*runtime.GOMAXPROCS(0))
 
 	lasts := front.LongRunningFunc
 	front.LongRunningFunc = func(r *http.Request, info *request.RequestInfo) bool {
@@ -215,11 +221,14 @@ func customize(config *app.Config, s *settings, backend *storage.Backend) error 
 			return path == info.Path || strings.HasSuffix(path, "/") && strings.HasPrefix(info.Path, path)
 		})
 	}
-	front.Authentication.Authenticator = withGrownStack(clientcert.New(front.Authentication.Authenticator))
+	front.Authentication.Authenticator = withGrownStack(clientcert.New(front.Authentication.Authenticator, front.SecureServing.ClientCA))
 
 	client, err := kubernetes.NewForConfig(kube.LoopbackClientConfig)
 	if err != nil {
 		return fmt.Errorf("loopback client: %w", err)
+	}
+	if err := installFairness(&front.Config, kube, client); err != nil {
+		return err
 	}
 	config.KubeAPIs.Extra.EndpointReconcilerConfig.Interval = peerInterval
 	config.KubeAPIs.Extra.EndpointReconcilerConfig.Reconciler = reconcilers.NewLeaseEndpointReconciler(

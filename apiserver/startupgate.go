@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	genericapiserver "k8s.io/apiserver/pkg/server"
@@ -15,13 +16,20 @@ import (
 // sync, for example because a KMS plugin is down.
 const maxStartupHold = 30 * time.Second
 
+// maxPodLoadHold replaces maxStartupHold while the pods are being loaded without an error, which takes long in a large
+// cluster. Until they are loaded, nodes would be denied their Secrets and be told that their pods do not exist.
+const maxPodLoadHold = 3 * time.Minute
+
 // startupGate delays requests until the server can authenticate and authorize them. Upstream opens its port before it
-// has loaded roles, bindings, bootstrap tokens and the node authorizer's graph, and meanwhile rejects valid clients
+// has loaded roles, bindings, bootstrap tokens and the nodes' pods, and meanwhile rejects valid clients
 // with 401 and 403. Health checks are not delayed, and neither are the in-process clients that fill the caches.
 type startupGate struct {
 	informers informers.SharedInformerFactory
 	synced    []cache.InformerSynced
 	open      chan struct{}
+
+	podsSynced cache.InformerSynced
+	podsFailed atomic.Bool
 }
 
 // newStartupGate installs a gate in front of the handler chain of c.
@@ -34,17 +42,26 @@ func newStartupGate(c *genericapiserver.Config, f informers.SharedInformerFactor
 	} {
 		g.synced = append(g.synced, i.HasSynced)
 	}
+	pods := core.Pods().Informer()
+	g.podsSynced = pods.HasSynced
+	_ = pods.SetWatchErrorHandlerWithContext(func(ctx context.Context, r *cache.Reflector, err error) { // fails only after the start
+		g.podsFailed.Store(true)
+		cache.DefaultWatchErrorHandler(ctx, r, err)
+	})
 	build := c.BuildHandlerChainFunc
 	c.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler { return g.wrap(build(api, c)) }
 	return g
 }
 
-// run opens the gate when the caches have synced, or after maxStartupHold.
+// run opens the gate when the caches have synced, or when it has waited long enough.
 func (g *startupGate) run(ctx context.Context) {
 	defer close(g.open)
-	ctx, cancel := context.WithTimeout(ctx, maxStartupHold)
+	forPods, cancel := context.WithTimeout(ctx, maxPodLoadHold)
 	defer cancel()
-	cache.WaitForCacheSync(ctx.Done(), g.synced...)
+	forAll, cancel := context.WithTimeout(ctx, maxStartupHold)
+	defer cancel()
+	cache.WaitForCacheSync(forAll.Done(), g.synced...)
+	cache.WaitForCacheSync(forPods.Done(), func() bool { return g.podsSynced() || g.podsFailed.Load() })
 }
 
 func (g *startupGate) wrap(next http.Handler) http.Handler {

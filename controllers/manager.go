@@ -60,9 +60,8 @@ type Config struct {
 	// when nil. Without either the scale of custom resources is not known.
 	Scales *scales.Client
 	// Informers are the typed caches, shared with the scheduler. Run starts them
-	// with its context. A factory cannot be started twice: make a new one for
-	// each term of leadership, which also keeps what an earlier leader created
-	// from being missed in an old cache.
+	// with its context. A cache must not report that it has synced before it has
+	// the writes of all earlier leaders. A new factory for each term ensures that.
 	Informers informers.SharedInformerFactory
 
 	// Signer is the key of the cluster CA and CACert its certificate in PEM, with those
@@ -163,6 +162,7 @@ func New(cfg Config) (*Manager, error) {
 	o := cfg.Runtime
 	o.Log, o.Registerer, o.Workers = cfg.Log, cfg.Registerer, cfg.Workers
 	o.Start = func(ctx context.Context) { cfg.Informers.StartWithContext(ctx) }
+	o.StartRank = startRank
 	m.group = runtime.NewGroup(o)
 	runtime.Replace(cfg.Registerer, persistentvolume.NewCollector(cfg.Informers))
 	disabled := map[string]bool{}

@@ -68,7 +68,7 @@ func plain(f func(runtime.Deps, runtime.Queue) (runtime.Controller, error)) func
 }
 
 // registrations are all controllers. The order is the one of Health; they start
-// together.
+// in the order of startRank.
 var registrations = []registration{
 	{name: "serviceaccount", component: "serviceaccount-controller", build: plain(serviceaccount.New)},
 	{

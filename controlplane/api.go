@@ -11,6 +11,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/apiserver"
+	"github.com/tripod-cluster/tripod/controllers"
 	"github.com/tripod-cluster/tripod/controllers/clusternetworkpolicy"
 	"github.com/tripod-cluster/tripod/controlplane/internal/apivip"
 	"github.com/tripod-cluster/tripod/controlplane/internal/cis"
@@ -53,7 +54,7 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 	keyring := p.api.SecretEncryption.Keyring
 	policies := &feed.Server{}
 	conf := apiserver.Config{
-		Store: p.store, Proposer: keyring, SecretCipher: keyring, Leaser: p.node, MayBePartitioned: p.node.MayBePartitioned, EtcdSocket: socket,
+		Store: p.store, Proposer: keyring, SecretCipher: keyring, Leaser: p.node, MayBePartitioned: p.node.MayBePartitioned, MayBeSlow: p.node.MayBeSlow, EtcdSocket: socket,
 		BindAddress: p.cfg.ListenAddress, Port: p.cfg.APIPort, AdvertiseAddress: p.id.Address, PKI: p.pkiDir(),
 		ServiceCIDR: p.id.Cluster.ServiceCIDR, NodePorts: p.id.Cluster.NodePortRange,
 		RuntimeDir:      filepath.Join(runtimeDir, "apiserver"),
@@ -79,6 +80,7 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 	conf.Before = func(next http.Handler) http.Handler { return p.tokenIssuer().WithPublicRoutes(withSupplyRoutes(next)) }
 	p.registerSecurityAPI(&conf)
 	p.registerFencingAPI(&conf)
+	startNodeFeed := p.registerNodeFeed(&conf)
 	if conf.Also, err = p.vip.Listen(); err != nil {
 		return err
 	}
@@ -92,10 +94,16 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 	if err != nil {
 		return err
 	}
+	if err := startNodeFeed(ctx, api); err != nil {
+		return err
+	}
 	if err := p.startPolicyFeed(ctx, api, policies); err != nil {
 		return err
 	}
 	api.Informers().Core().V1().Nodes().Informer() // for localapi.Handle.CachedNodesAndPods
+	if err := controllers.IndexPods(api.Informers().Core().V1().Pods().Informer()); err != nil {
+		return err
+	}
 	kube, err := kubernetes.NewForConfig(api.LoopbackConfig())
 	if err != nil {
 		return fmt.Errorf("make client: %w", err)

@@ -56,6 +56,5 @@ func (p *Peer) connectFencing(api *apiserver.Server) error {
 	if err != nil {
 		return fmt.Errorf("create the client for fencing: %w", err)
 	}
-	p.fencing.Connect(client, api.Informers())
-	return nil
+	return p.fencing.Connect(client, api.Informers())
 }

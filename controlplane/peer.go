@@ -31,6 +31,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/problems"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/internal/snapshots"
+	"github.com/tripod-cluster/tripod/controlplane/internal/storespace"
 	"github.com/tripod-cluster/tripod/controlplane/internal/systemd"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/whatif"
@@ -51,6 +52,7 @@ type Peer struct {
 	writes    store.Proposer // node, under the quota
 	store     *store.Store
 	storeSync *readiness.StoreSync
+	space     storespace.Manager
 
 	readiness  *readiness.Tracker
 	api        *localapi.Handle
@@ -181,6 +183,7 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	part("watchdog", func(ctx context.Context) error {
 		return systemd.Watchdog(ctx, func() { p.node.Members(); p.store.Revision() })
 	})
+	part("store quota", p.space.Run)
 	part("snapshots", p.snapshots.Run)
 	part("cluster check", p.stopOnSplitBrain)
 	if !id.Alone {

@@ -27,6 +27,7 @@ func (p *Peer) startPolicyFeed(ctx context.Context, api *apiserver.Server, s *fe
 	if err != nil {
 		return err
 	}
+	f.LastWrite = api.LastWrite
 	*s = feed.Server{Source: f, Node: peerhttp.NodeName, Current: f.Current, Done: ctx.Done()}
 	go func() {
 		// Wait until the API responds, but not until it is ready: a KMS plugin outage must not delay pods.

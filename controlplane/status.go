@@ -61,7 +61,7 @@ func (p *Peer) Status(ctx context.Context) peer.Status {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Address, b.Address))
 	})
 	s.ClusterID = backup.ClusterName(p.node.ClusterID())
-	s.Space = &peer.SpaceStatus{Used: p.store.Size(), Limit: storeQuota, Full: p.store.Full()}
+	s.Space = p.space.Status()
 	s.Snapshots = p.snapshots.Status()
 	s.Encryption = p.encryptionStatus()
 	p.addRestoreStatus(&s)

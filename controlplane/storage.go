@@ -12,7 +12,9 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
+	"github.com/tripod-cluster/tripod/controlplane/internal/storespace"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/heap"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -38,8 +40,9 @@ func (p *Peer) openStore(reg prometheus.Registerer, raftLog *slog.Logger) error 
 		return err
 	}
 	p.storeSync = &readiness.StoreSync{ReadIndex: p.node.ReadIndex}
+	p.space = storespace.Manager{Store: p.store, Proposer: p.node, Self: id, Members: p.node.Members, Quota: storespace.QuotaFor(heap.MemoryCapacity()), Log: p.log}
 	// The etcd API and the Kubernetes API share one quota, which rejects writes before the store outgrows the peers' memory.
-	p.writes = store.WithQuota(p.node, p.store, storeQuota, uint64(id))
+	p.writes = store.WithQuota(p.node, p.store, p.space.Quota, uint64(id))
 	return nil
 }
 

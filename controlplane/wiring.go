@@ -59,7 +59,7 @@ func (p *Peer) createComponents(profiles *profile.Config, reg prometheus.Registe
 	p.artifacts.Upgrades.Drains = p.whatif
 	p.fencing = p.newFencingManager(kv)
 	p.artifacts.Upgrades.Fencing = p.fencing
-	reg.MustRegister(p.fencing.Metrics(), p.powerMetrics())
+	reg.MustRegister(p.fencing.Metrics(), p.powerMetrics(), p.space.Metrics())
 	p.certs = certs.NewManager(certs.Config{
 		Host: p.hostCerts(), Raft: p.node, Store: p.store, Proposer: p.writes, Sync: p.storeSync, API: p.api,
 		Ready: p.readiness.Ready, MemberNames: p.memberNames, EncryptionConfig: p.cfg.EncryptionConfig,
@@ -87,7 +87,7 @@ func (p *Peer) createComponents(profiles *profile.Config, reg prometheus.Registe
 func (p *Peer) leaderTasks(peerClient *http.Client) []*leader.Task {
 	return append([]*leader.Task{
 		leader.NewTask("fencing", p.fencing.Lead),
-		leader.NewTask("store-space", p.clearSpaceAlarm),
+		leader.NewTask("store-space", leader.ReadyAtOnce(p.space.Lead)),
 		leader.NewTask("retired-authorities", p.certs.PruneRetiredCAs),
 		leader.NewTask("node-roles", leader.ReadyAtOnce(noderole.Labeler{Members: p.node.Members, API: p.api, PKI: p.pkiDir(), Log: p.log}.Run)),
 		leader.NewTask("applications", p.apps.Apply),

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 )
 
@@ -32,6 +33,17 @@ type Maintainer interface {
 	Maintain(ctx context.Context) (next time.Duration, err error)
 	// Changed delivers when something outside changed that Maintain should look at. May be nil.
 	Changed() <-chan struct{}
+}
+
+// Verifier is a Backend that can compare the kernel's state with its own while updates continue. Other backends are
+// verified by a periodic Sync.
+type Verifier interface {
+	// Verify reports whether the kernel still has exactly what the backend wrote, and writes nothing. It runs
+	// concurrently with all methods except Sync, Cleanup and Close. Their caller holds lock, so Verify must hold it to
+	// access shared state, and must not hold it during a long read.
+	Verify(ctx context.Context, lock sync.Locker) (intact bool, err error)
+	// NeedsVerification cheaply reports whether another program may have changed the rules since the last Sync or Verify.
+	NeedsVerification() bool
 }
 
 // Mender is a Backend that can tell when rules were not as it had left them. UDP flows that began meanwhile were not

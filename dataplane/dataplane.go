@@ -18,6 +18,13 @@ type FlowCleaner interface {
 	Clean(ctx context.Context, services []*Service) (int, error)
 }
 
+// ConcurrentFlowCleaner is a FlowCleaner that allows for Services that change while it reads the table.
+type ConcurrentFlowCleaner interface {
+	// CleanConcurrently is Clean, but keeps flows that are valid for the version of their Service that is programmed at
+	// the time of deletion. programmed returns that version, or nil.
+	CleanConcurrently(ctx context.Context, services []*Service, programmed func(ID) *Service) (int, error)
+}
+
 // Config is what New needs. Only Backend is required.
 type Config struct {
 	Backend Backend
@@ -70,11 +77,17 @@ type Dataplane struct {
 	retireAt  time.Time // when to see to them next
 	retireTry int       // failures at that
 
+	verification verification
+	flows        flowQueue
+
+	// backendMu is held while Run calls the backend and records the outcome. It is taken before mu.
+	backendMu sync.Mutex
+
 	mu       sync.Mutex
 	backend  Backend
 	services map[ID]*record
 	waiting  map[ID]*record // has the dirty ones, so that one change does not cost a walk over all
-	fullAt   time.Time      // when to verify the whole next
+	fullAt   time.Time      // when to run a full sync; zero if none is scheduled
 	fullErr  error          // how the last verification ended
 	fullBad  time.Time      // since when verifications fail
 	fullTry  int            // failures in a row
@@ -98,6 +111,9 @@ func New(cfg Config) (*Dataplane, error) {
 		cfg: cfg, log: cfg.Logger, backend: cfg.Backend,
 		wake: make(chan struct{}, 1), ready: make(chan struct{}), switches: make(chan switchRequest),
 		services: map[ID]*record{}, waiting: map[ID]*record{}, stale: slices.Clone(cfg.Stale),
+	}
+	if cfg.Flows != nil {
+		d.flows.wake = make(chan struct{}, 1)
 	}
 	m, err := newMetrics(cfg.Registerer, d)
 	if err != nil {
@@ -145,7 +161,7 @@ func (d *Dataplane) Remove(id ID) {
 // process left keep working until the whole set is known. Later calls do nothing.
 func (d *Dataplane) Ready() { d.once.Do(func() { close(d.ready) }) }
 
-// Resync asks for a verification of the whole soon.
+// Resync schedules a full sync. Updates wait for it.
 func (d *Dataplane) Resync() {
 	d.mu.Lock()
 	d.fullAt = time.Now()
@@ -186,6 +202,12 @@ func (d *Dataplane) Run(ctx context.Context) error {
 		return nil
 	}
 	d.Resync()
+	ctx, cancel := context.WithCancel(ctx)
+	var cleaner sync.WaitGroup
+	cleaner.Go(func() { d.cleanFlows(ctx) })
+	defer cleaner.Wait()
+	defer d.stopVerification()
+	defer cancel()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -202,6 +224,9 @@ func (d *Dataplane) Run(ctx context.Context) error {
 			req.done <- d.switchTo(ctx, req.to)
 		case <-d.wake:
 		case <-changed:
+		case r := <-d.verification.result:
+			d.finishVerification(ctx, r)
+			idle = true
 		case <-timer.C:
 			idle = true
 		}

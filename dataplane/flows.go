@@ -3,6 +3,8 @@ package dataplane
 import (
 	"context"
 	"slices"
+	"sync"
+	"time"
 )
 
 // staleFlows says which UDP services need their tracked flows looked at when was (nil: new) becomes is (nil: gone).
@@ -65,14 +67,90 @@ func udpOnly(all []*Service) []*Service {
 	return out
 }
 
-func (d *Dataplane) cleanFlows(ctx context.Context, services []*Service) {
-	if d.cfg.Flows == nil || len(services) == 0 {
+// flowQueue collects the Services whose conntrack entries need cleaning, so that one read of the table serves them all.
+type flowQueue struct {
+	wake chan struct{} // capacity 1; nil if there is no FlowCleaner
+
+	mu      sync.Mutex
+	pending []*Service // oldest first; an item stays until its flows are cleaned
+}
+
+func (q *flowQueue) add(services []*Service) {
+	if q.wake == nil || len(services) == 0 {
 		return
 	}
-	n, err := d.cfg.Flows.Clean(ctx, services)
-	d.metrics.flows.Add(float64(n))
-	if err != nil {
-		d.metrics.errors.Inc()
-		d.log.Warn("cannot delete stale UDP conntrack entries; datagrams may go to a removed endpoint until the entries expire", "services", len(services), "err", err)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.pending = append(q.pending, services...)
+	select {
+	case q.wake <- struct{}{}:
+	default:
 	}
+}
+
+func (q *flowQueue) peek() []*Service {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return slices.Clip(q.pending)
+}
+
+func (q *flowQueue) removeOldest(n int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.pending = append([]*Service(nil), q.pending[n:]...)
+}
+
+func (q *flowQueue) idle() bool { return len(q.peek()) == 0 }
+
+// cleanFlows serves the flowQueue until ctx ends. It has its own goroutine, because reading the conntrack table takes
+// time in proportion to the node's traffic.
+func (d *Dataplane) cleanFlows(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-d.flows.wake:
+		}
+		start, services := time.Now(), d.flows.peek()
+		if len(services) == 0 {
+			continue
+		}
+		var n int
+		var err error
+		if c, ok := d.cfg.Flows.(ConcurrentFlowCleaner); ok {
+			n, err = c.CleanConcurrently(ctx, services, d.programmed)
+		} else {
+			n, err = d.cfg.Flows.Clean(ctx, services)
+		}
+		d.metrics.flows.Add(float64(n))
+		if err != nil && ctx.Err() == nil {
+			d.metrics.errors.Inc()
+			d.log.Warn("cannot delete stale UDP conntrack entries; datagrams may go to a removed endpoint until the entries expire", "services", len(services), "err", err)
+		}
+		d.flows.removeOldest(len(services))
+		select { // The pause keeps a rollout from occupying a whole CPU.
+		case <-ctx.Done():
+		case <-time.After(min(time.Since(start), time.Second)):
+		}
+	}
+}
+
+// programmed returns the version of a Service that the kernel has, or nil. If the Service has a pending change, it waits
+// for any write in progress.
+func (d *Dataplane) programmed(id ID) *Service {
+	lookup := func() (s *Service, changing bool) {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		if r := d.services[id]; r != nil {
+			return r.done, r.dirty
+		}
+		return nil, false
+	}
+	s, changing := lookup()
+	if changing {
+		d.backendMu.Lock()
+		defer d.backendMu.Unlock()
+		s, _ = lookup()
+	}
+	return s
 }

@@ -42,9 +42,14 @@ func (r *record) fail(now time.Time, err error, wait time.Duration) {
 func (d *Dataplane) step(ctx context.Context) time.Duration {
 	now := time.Now()
 	d.mu.Lock()
-	full := !d.fullAt.After(now)
+	full := d.fullSyncDue(now)
 	broken := d.fullErr != nil
 	d.mu.Unlock()
+	if full {
+		d.stopVerification()
+	}
+	d.backendMu.Lock()
+	defer d.backendMu.Unlock()
 	switch {
 	case full:
 		d.full(ctx)
@@ -73,16 +78,19 @@ func (d *Dataplane) step(ctx context.Context) time.Duration {
 		d.mu.Lock()
 		all, _ := d.wanted()
 		d.mu.Unlock()
-		d.cleanFlows(ctx, udpOnly(all))
+		d.flows.add(udpOnly(all))
 	}
-	return max(next, time.Millisecond)
+	return max(min(next, d.verifyIfDue(ctx)), time.Millisecond)
 }
 
-// nextDue is the time from now to the next verification or retry.
+// nextDue is the time from now to the next full sync or retry.
 func (d *Dataplane) nextDue(now time.Time) time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	next := d.fullAt.Sub(now)
+	next := d.cfg.ResyncInterval
+	if !d.fullAt.IsZero() {
+		next = d.fullAt.Sub(now)
+	}
 	if d.fullErr != nil {
 		return max(next, 0)
 	}
@@ -118,7 +126,7 @@ func (d *Dataplane) full(ctx context.Context) {
 	}
 	d.mu.Lock()
 	d.fullErr, d.fullBad, d.fullTry = nil, time.Time{}, 0
-	d.fullAt = time.Now().Add(d.cfg.ResyncInterval)
+	d.fullAt, d.verification.last = time.Time{}, time.Now()
 	firstTime := !d.first
 	d.first = true
 	d.mu.Unlock()
@@ -126,7 +134,7 @@ func (d *Dataplane) full(ctx context.Context) {
 	if firstTime { // flows that were opened while nobody looked
 		flows = udpOnly(all)
 	}
-	d.cleanFlows(ctx, flows)
+	d.flows.add(flows)
 	if firstTime {
 		d.log.Info("dataplane in sync", "mode", b.Name(), "services", len(all), "took", time.Since(start).Round(time.Millisecond))
 	}
@@ -217,7 +225,7 @@ func (d *Dataplane) partial(ctx context.Context, now time.Time) {
 		d.mu.Unlock()
 		return
 	}
-	d.cleanFlows(ctx, d.settle(set, gone, perService))
+	d.flows.add(d.settle(set, gone, perService))
 }
 
 // collect runs f and moves its per-service errors into into.
@@ -256,6 +264,7 @@ func (d *Dataplane) settle(set []*Service, gone []ID, failed ServiceErrors) (sta
 		stale = append(stale, staleFlows(r.done, s)...)
 		r.succeed(now, s)
 	}
+	var removed []*Service
 	for _, id := range gone {
 		r := d.services[id]
 		if r == nil {
@@ -266,7 +275,7 @@ func (d *Dataplane) settle(set []*Service, gone []ID, failed ServiceErrors) (sta
 			d.metrics.errors.Inc()
 			continue
 		}
-		stale = append(stale, staleFlows(r.done, nil)...)
+		removed = append(removed, staleFlows(r.done, nil)...)
 		if r.want == nil {
 			delete(d.services, id)
 			delete(d.waiting, id)
@@ -276,12 +285,15 @@ func (d *Dataplane) settle(set []*Service, gone []ID, failed ServiceErrors) (sta
 	}
 	d.synced = now
 	d.metrics.synced.SetToCurrentTime()
-	return stale
+	return append(removed, stale...) // A Service that took over an address overrules the removed one.
 }
 
 // switchTo is SetBackend's work, done on Run's goroutine. Two backends of one mode (other settings) own the same
 // objects in the kernel: then there is nothing to clean up.
 func (d *Dataplane) switchTo(ctx context.Context, to Backend) error {
+	d.stopVerification()
+	d.backendMu.Lock()
+	defer d.backendMu.Unlock()
 	start := time.Now()
 	d.mu.Lock()
 	from := d.backend
@@ -308,7 +320,7 @@ func (d *Dataplane) switchTo(ctx context.Context, to Backend) error {
 	d.cancelProxyModeCleanup(to.Name())
 	d.cleanUpUnusedProxyModes(ctx)
 	// What the old mode translated would keep going where it went; the new mode decides anew.
-	d.cleanFlows(ctx, udpOnly(all))
+	d.flows.add(udpOnly(all))
 	d.log.Info("dataplane mode switched", "from", from.Name(), "mode", to.Name(), "services", len(all), "took", time.Since(start).Round(time.Millisecond))
 	return nil
 }

@@ -79,7 +79,7 @@ func (d *Dataplane) Updated() time.Time {
 func (d *Dataplane) InSync() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if !d.first || d.fullErr != nil || d.writing || !d.fullAt.After(time.Now()) {
+	if !d.first || d.fullErr != nil || d.writing || d.fullSyncDue(time.Now()) || !d.flows.idle() {
 		return false
 	}
 	for _, r := range d.waiting {

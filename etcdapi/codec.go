@@ -2,6 +2,7 @@ package etcdapi
 
 import (
 	"hash/maphash"
+	"slices"
 	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -21,14 +22,21 @@ func newCodec() codec { return codec{encoding.GetCodecV2("proto")} }
 
 // Marshal encodes a message.
 func (c codec) Marshal(v any) (mem.BufferSlice, error) {
-	if e, ok := v.(encodedMessage); ok {
-		return mem.BufferSlice(e), nil
+	if e, ok := v.(*encodedMessage); ok {
+		return e.parts, nil
 	}
 	return c.CodecV2.Marshal(v)
 }
 
 // encodedMessage is a message of gRPC in its encoded form.
-type encodedMessage mem.BufferSlice
+type encodedMessage struct {
+	parts mem.BufferSlice
+
+	// These fields back parts, so that a response with a few events takes one allocation.
+	firstParts  [3]mem.Buffer
+	prefix      mem.SliceBuffer // everything but the events
+	prefixBytes [48]byte
+}
 
 // Field numbers of etcd's rpc.proto.
 const (
@@ -86,24 +94,24 @@ func (c *eventCache) encode(e *mvccpb.Event) mem.Buffer {
 }
 
 // response encodes the WatchResponse of some events.
-func (c *eventCache) response(h *pb.ResponseHeader, id int64, events []*mvccpb.Event, fragment bool) encodedMessage {
+func (c *eventCache) response(h *pb.ResponseHeader, id int64, events []*mvccpb.Event, fragment bool) *encodedMessage {
 	var header [44]byte // four tags and numbers of at most ten bytes
 	hb := appendNumber(header[:0], fieldCluster, h.ClusterId)
 	hb = appendNumber(hb, fieldMember, h.MemberId)
 	hb = appendNumber(hb, fieldRevision, uint64(h.Revision))
 	hb = appendNumber(hb, fieldTerm, h.RaftTerm)
 
-	b := make([]byte, 0, len(hb)+2+11+2)
-	b = protowire.AppendTag(b, fieldHeader, protowire.BytesType)
+	m := &encodedMessage{}
+	b := protowire.AppendTag(m.prefixBytes[:0], fieldHeader, protowire.BytesType)
 	b = protowire.AppendBytes(b, hb)
 	b = appendNumber(b, fieldWatchID, uint64(id))
 	if fragment {
 		b = appendNumber(b, fieldFragment, 1)
 	}
-	m := make(encodedMessage, 1, 1+len(events))
-	m[0] = mem.SliceBuffer(b)
+	m.prefix, m.firstParts[0] = b, &m.prefix
+	m.parts = slices.Grow(m.firstParts[:1], len(events))
 	for _, e := range events {
-		m = append(m, c.encode(e))
+		m.parts = append(m.parts, c.encode(e))
 	}
 	return m
 }

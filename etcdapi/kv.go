@@ -3,11 +3,11 @@ package etcdapi
 import (
 	"bytes"
 	"context"
+	"math"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -26,25 +26,26 @@ func (k *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResp
 			return nil, err
 		}
 	}
-	resp, err := k.read(ctx, r)
+	cursor, err := k.read(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	if !k.s.fits(rangeSize(resp)) {
+	if keys, length := cursor.Remaining(); !k.s.fits(size{length + keys*kvOverhead}) {
 		return nil, errLargeRead
 	}
+	resp, _ := cursor.Next(math.MaxInt, math.MaxInt)
 	resp.Header = k.s.fill(resp.Header)
 	return resp, nil
 }
 
 // read reads the local store for the caller of ctx.
-func (k *kvServer) read(ctx context.Context, r *pb.RangeRequest) (resp *pb.RangeResponse, err error) {
+func (k *kvServer) read(ctx context.Context, r *pb.RangeRequest) (cursor *store.RangeCursor, err error) {
 	permit := func(who store.AuthInfo) error { return k.s.cfg.Store.Auth().PermitRange(who, r.Key, r.RangeEnd) }
 	err = k.s.permitted(ctx, permit, func() (err error) {
-		resp, err = k.s.cfg.Store.Range(r)
+		cursor, err = k.s.cfg.Store.OpenRange(r)
 		return err
 	})
-	return resp, rpcError(err)
+	return cursor, rpcError(err)
 }
 
 // streamChunkBytes is the size from which on RangeStream begins a new message.
@@ -67,23 +68,19 @@ func (k *kvServer) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServe
 			return err
 		}
 	}
-	resp, err := k.read(stream.Context(), r)
+	cursor, err := k.read(stream.Context(), r)
 	if err != nil {
 		return err
 	}
-	kvs := resp.Kvs
-	size, first := 0, 0
-	for i, kv := range kvs {
-		if size += proto.Size(kv); size >= streamChunkBytes && i+1 < len(kvs) {
-			if err := stream.Send(&pb.RangeStreamResponse{RangeResponse: &pb.RangeResponse{Kvs: kvs[first : i+1]}}); err != nil {
-				return err
-			}
-			size, first = 0, i+1
+	for {
+		part, last := cursor.Next(streamChunkBytes/kvOverhead, streamChunkBytes)
+		if last {
+			part.Header = k.s.fill(part.Header)
+		}
+		if err := stream.Send(&pb.RangeStreamResponse{RangeResponse: part}); err != nil || last {
+			return err
 		}
 	}
-	resp.Kvs = kvs[first:]
-	resp.Header = k.s.fill(resp.Header)
-	return stream.Send(&pb.RangeStreamResponse{RangeResponse: resp})
 }
 
 func (k *kvServer) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, error) {

@@ -43,6 +43,8 @@ type watchStream struct {
 	of      map[*store.Watcher]*watch
 	nextID  int64
 	broken  bool // a send failed
+	// header is that of the last events sent. The watches that receive the same revision share it.
+	header *pb.ResponseHeader
 
 	// ready has the watches with something to tell, which pump sends.
 	ready *store.ReadyList
@@ -209,6 +211,9 @@ func (st *watchStream) pump() {
 			return
 		}
 		ws = st.ready.Take(ws)
+		st.mu.Lock()
+		st.header = nil // The Raft term can change while the revision does not.
+		st.mu.Unlock()
 		for _, sw := range ws {
 			st.mu.Lock()
 			if w := st.of[sw]; w != nil {
@@ -334,7 +339,10 @@ func (st *watchStream) sendEvents(w *watch, b store.Batch) {
 		st.end(w, errLargeEvents)
 		return
 	}
-	header := st.s.header(b.Revision)
+	if st.header.GetRevision() != b.Revision {
+		st.header = st.s.header(b.Revision)
+	}
+	header := st.header
 	if !w.fragment || len(b.Events) < 2 {
 		st.sendPart(header, w.id, b.Events, false)
 		return

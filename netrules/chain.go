@@ -29,22 +29,48 @@ func CountRules(f Family, table, chain string) (int, error) {
 
 // listRules returns the rules of one chain. A missing chain is not an error.
 func (c *conn) listRules(f Family, key chainKey) (rules []kernelRule, err error) {
-	var sel attrEncoder
-	sel.str(unix.NFTA_RULE_TABLE, key.table)
-	sel.str(unix.NFTA_RULE_CHAIN, key.name)
-	err = c.dump(unix.NFT_MSG_GETRULE, f, sel.b, func(b []byte) {
-		_, r := parseRule(b)
+	err = c.dump(unix.NFT_MSG_GETRULE, f, key.ruleSelector().b, func(b []byte) {
+		r := parseRule(b)
+		r.jumpTarget = jumpTarget(attributeAt(b, unix.NFTA_RULE_EXPRESSIONS))
 		r.unconditionalVerdict = unconditionalVerdict(attributeAt(b, unix.NFTA_RULE_EXPRESSIONS))
 		rules = append(rules, r)
 	})
 	return rules, err
 }
 
-func (c *conn) chainExists(f Family, key chainKey) (exists bool, err error) {
-	err = c.dump(unix.NFT_MSG_GETCHAIN, f, nil, func(b []byte) {
-		exists = exists || key == chainKey{cstring(attributeAt(b, unix.NFTA_CHAIN_TABLE)), cstring(attributeAt(b, unix.NFTA_CHAIN_NAME))}
-	})
+// listFingerprints is a faster listRules that returns only handles and fingerprints. If the chain changes during the
+// call, rules may be missing or repeated.
+func (c *conn) listFingerprints(f Family, key chainKey) (rules []kernelRule, err error) {
+	err = c.dumpIgnoringWrites(unix.NFT_MSG_GETRULE, f, key.ruleSelector().b, func(b []byte) { rules = append(rules, parseRule(b)) })
+	return rules, err
+}
+
+// ruleSelector returns the attributes that restrict a request for rules to this chain.
+func (k chainKey) ruleSelector() attrEncoder {
+	sel := attrEncoder{b: make([]byte, 0, 64)}
+	sel.str(unix.NFTA_RULE_TABLE, k.table)
+	sel.str(unix.NFTA_RULE_CHAIN, k.name)
+	return sel
+}
+
+// ruleExists reports whether a chain has a rule with the handle and fingerprint of r.
+func (c *conn) ruleExists(f Family, key chainKey, r kernelRule) (exists bool, err error) {
+	sel := key.ruleSelector()
+	sel.u64(unix.NFTA_RULE_HANDLE, r.handle)
+	_, err = c.get(unix.NFT_MSG_GETRULE, f, sel.b, func(b []byte) { exists = parseRule(b).hash == r.hash })
 	return exists, err
+}
+
+// getChain calls found with a chain's attributes if the chain exists.
+func (c *conn) getChain(f Family, key chainKey, found func([]byte)) (bool, error) {
+	var sel attrEncoder
+	sel.str(unix.NFTA_CHAIN_TABLE, key.table)
+	sel.str(unix.NFTA_CHAIN_NAME, key.name)
+	return c.get(unix.NFT_MSG_GETCHAIN, f, sel.b, found)
+}
+
+func (c *conn) chainExists(f Family, key chainKey) (bool, error) {
+	return c.getChain(f, key, func([]byte) {})
 }
 
 // unconditionalVerdict returns the verdict that a rule applies to every packet, or 0 if the rule has conditions or no

@@ -195,6 +195,15 @@ func (c *conn) dump(typ uint16, family Family, attrs []byte, f func(attrs []byte
 	return result
 }
 
+// dumpIgnoringWrites is dump without errDumpInterrupted. The kernel flags a dump as interrupted when any table changes,
+// so a long dump might otherwise never succeed. If the listed objects changed, some may be missing or repeated.
+func (c *conn) dumpIgnoringWrites(typ uint16, family Family, attrs []byte, f func(attrs []byte)) error {
+	if err := c.dump(typ, family, attrs, f); !errors.Is(err, errDumpInterrupted) {
+		return err
+	}
+	return nil
+}
+
 // transaction is a batch under construction.
 type transaction struct {
 	encoded           []byte
@@ -230,40 +239,38 @@ func (c *conn) beginTransaction(generation uint32) *transaction {
 }
 
 // rulesetGeneration returns the rule set's generation ID, which the kernel increments on every transaction.
-func (c *conn) rulesetGeneration() (uint32, error) {
+func (c *conn) rulesetGeneration() (gen uint32, err error) {
+	_, err = c.get(unix.NFT_MSG_GETGEN, unix.AF_UNSPEC, nil, func(b []byte) { gen = uint32Attribute(b, unix.NFTA_GEN_ID) })
+	return gen, err
+}
+
+// get requests one object, and calls f with its attributes if it exists.
+func (c *conn) get(typ uint16, family Family, attrs []byte, f func(attrs []byte)) (found bool, result error) {
 	c.seq++
-	seq := c.seq
-	b := appendHeader(nil, nftablesSubsystem|unix.NFT_MSG_GETGEN, unix.NLM_F_REQUEST, seq, unix.AF_UNSPEC, 0)
+	b := append(appendHeader(nil, nftablesSubsystem|typ, unix.NLM_F_REQUEST, c.seq, uint8(family), 0), attrs...)
 	setMessageLength(b, 0)
 	if err := c.send(b); err != nil {
-		return 0, err
+		return false, err
 	}
-	var gen uint32
-	var result error
 	for done := false; !done; {
 		err := c.receive(func(m message) {
-			if m.seq != seq {
+			if m.seq != c.seq {
 				return
 			}
 			done = true
-			if m.typ == unix.NLMSG_ERROR {
+			switch {
+			case m.typ != unix.NLMSG_ERROR && len(m.data) >= 4:
+				found = true
+				f(m.data[4:])
+			case m.errno() != unix.ENOENT:
 				result = m.errno()
-				return
 			}
-			if len(m.data) < 4 {
-				return
-			}
-			forEachAttribute(m.data[4:], func(typ uint16, data []byte) {
-				if typ == unix.NFTA_GEN_ID && len(data) == 4 {
-					gen = binary.BigEndian.Uint32(data)
-				}
-			})
 		})
 		if err != nil {
-			return 0, err
+			return false, err
 		}
 	}
-	return gen, result
+	return found, result
 }
 
 // appendOp appends one operation to the transaction. owner and describe are used only to report an error.

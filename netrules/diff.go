@@ -38,13 +38,15 @@ type diff struct {
 	flushes, deletions                                    []op
 	releasedChains                                        []chainKey
 	desiredChains                                         map[chainKey]bool
-	desiredSharedRules                                    map[sharedChainRuleRef]bool
+	releasedEntries                                       []sharedChainRuleRef
+	addedRules                                            int // the net change of the number of rules
+	scratch                                               attrEncoder
 	onCommit                                              []func() // updates of the Writer's cache, run after a successful write
 	cachedChains                                          map[chainKey]*cachedChain
 }
 
 func newDiff(w *Writer) *diff {
-	return &diff{writer: w, desiredChains: map[chainKey]bool{}, desiredSharedRules: map[sharedChainRuleRef]bool{}, cachedChains: w.cachedChains}
+	return &diff{writer: w, desiredChains: map[chainKey]bool{}, cachedChains: w.cachedChains}
 }
 
 func (d *diff) ops() []op {
@@ -55,11 +57,9 @@ func (d *diff) ops() []op {
 func (d *diff) ensureChain(owner string, c Chain) {
 	key := chainKey{c.Table, c.Name}
 	d.desiredChains[key] = true
-	enc := make([]encodedRule, len(c.Rules))
 	fingerprints := make([]fingerprint, len(c.Rules))
 	for i := range c.Rules {
-		enc[i] = c.Rules[i].encode(d.writer.family)
-		fingerprints[i] = enc[i].hash
+		fingerprints[i] = c.Rules[i].fingerprint(&d.scratch, d.writer.family)
 	}
 	h := d.cachedChains[key]
 	if h != nil && slices.Equal(h.fingerprints, fingerprints) {
@@ -67,11 +67,16 @@ func (d *diff) ensureChain(owner string, c Chain) {
 	}
 	if h == nil {
 		d.chains = append(d.chains, op{verb: opNewChain, key: key, owner: owner})
-	} else if len(h.fingerprints) > 0 {
-		d.chainRules = append(d.chainRules, op{verb: opFlush, key: key, owner: owner})
+	} else {
+		d.addedRules -= len(h.fingerprints)
 	}
-	for i := range enc {
-		d.chainRules = append(d.chainRules, op{verb: opAppend, key: key, rule: enc[i], owner: owner, describe: c.Rules[i].String})
+	d.addedRules += len(c.Rules)
+	// A new chain is flushed too, because creating it also succeeds if it exists and has rules.
+	d.chainRules = append(d.chainRules, op{verb: opFlush, key: key, owner: owner})
+	for i := range c.Rules {
+		r := &c.Rules[i]
+		d.chainRules = append(d.chainRules, op{verb: opAppend, key: key, rule: r.encodeWith(&d.scratch, d.writer.family, fingerprints[i]), owner: owner,
+			describe: func() string { return r.String() }}) // A method value would copy the rule.
 	}
 	d.onCommit = append(d.onCommit, func() { d.writer.cachedChains[key] = &cachedChain{fingerprints: fingerprints} })
 }
@@ -85,41 +90,34 @@ func (d *diff) setPlan(owner string, p *Plan) {
 	}
 	for _, e := range p.Shared {
 		key := chainKey{e.Table, e.Chain}
-		enc := e.Rule.encode(d.writer.family)
-		ref := sharedChainRuleRef{key, enc.hash}
+		ref := sharedChainRuleRef{key, e.Rule.fingerprint(&d.scratch, d.writer.family)}
 		if slices.Contains(next.sharedChainRules, ref) {
 			continue
 		}
 		next.sharedChainRules = append(next.sharedChainRules, ref)
-		d.desiredSharedRules[ref] = true
-		if h := d.cachedChains[key]; h == nil || h.handles[enc.hash] == 0 {
-			d.addEntries = append(d.addEntries, op{verb: opInsert, key: key, rule: enc, owner: owner, needHandle: true, describe: e.Rule.String})
+		owners, known := d.writer.entryOwners[ref]
+		d.writer.entryOwners[ref] = owners + 1
+		if h := d.cachedChains[key]; !known && (h == nil || h.handles[ref.hash] == 0) {
+			d.addedRules++
+			d.addEntries = append(d.addEntries, op{verb: opInsert, key: key, rule: e.Rule.encodeWith(&d.scratch, d.writer.family, ref.hash), owner: owner, needHandle: true, describe: e.Rule.String})
 		}
 	}
-	if previous := d.writer.appliedByOwner[owner]; previous != nil {
-		d.releaseOwnerRules(previous, next.sharedChainRules)
-	}
-	d.onCommit = append(d.onCommit, func() { d.writer.appliedByOwner[owner] = next })
+	d.removePlan(owner)
+	d.writer.appliedByOwner[owner] = next
 }
 
-// removePlan adds the operations that remove an owner's plan.
+// removePlan releases an owner's chains and shared entries for dropReleased. Like setPlan, it updates the Writer's
+// record of owners before the write, because a failed write invalidates the whole cache.
 func (d *diff) removePlan(owner string) {
-	if previous := d.writer.appliedByOwner[owner]; previous != nil {
-		d.releaseOwnerRules(previous, nil)
-		d.onCommit = append(d.onCommit, func() { delete(d.writer.appliedByOwner, owner) })
+	previous := d.writer.appliedByOwner[owner]
+	if previous == nil {
+		return
 	}
-}
-
-// releaseOwnerRules schedules an owner's previous chains and shared entries for removal, except the entries in keep.
-func (d *diff) releaseOwnerRules(previous *ownerState, keep []sharedChainRuleRef) {
+	delete(d.writer.appliedByOwner, owner)
 	for _, ref := range previous.sharedChainRules {
-		h := d.cachedChains[ref.key]
-		if slices.Contains(keep, ref) || h == nil || h.handles[ref.hash] == 0 {
-			continue
-		}
-		d.deleteEntries = append(d.deleteEntries, op{verb: opDelRule, key: ref.key, handle: h.handles[ref.hash]})
-		d.onCommit = append(d.onCommit, func() { delete(h.handles, ref.hash) })
+		d.writer.entryOwners[ref]--
 	}
+	d.releasedEntries = append(d.releasedEntries, previous.sharedChainRules...)
 	d.releasedChains = append(d.releasedChains, previous.chains...)
 }
 
@@ -130,11 +128,23 @@ func (d *diff) dropChain(key chainKey) {
 	d.onCommit = append(d.onCommit, func() { delete(d.writer.cachedChains, key) })
 }
 
-// dropUnusedChains removes the released chains that no plan in this diff uses.
-func (d *diff) dropUnusedChains() {
+// dropReleased removes the released entries and chains that no plan uses any more.
+func (d *diff) dropReleased() {
+	for _, ref := range d.releasedEntries {
+		if d.writer.entryOwners[ref] > 0 {
+			continue
+		}
+		delete(d.writer.entryOwners, ref)
+		if h := d.cachedChains[ref.key]; h != nil && h.handles[ref.hash] != 0 {
+			d.addedRules--
+			d.deleteEntries = append(d.deleteEntries, op{verb: opDelRule, key: ref.key, handle: h.handles[ref.hash]})
+			delete(h.handles, ref.hash)
+		}
+	}
 	for _, key := range d.releasedChains {
 		if !d.desiredChains[key] && d.cachedChains[key] != nil {
 			d.desiredChains[key] = true // avoids deleting the chain twice
+			d.addedRules -= len(d.cachedChains[key].fingerprints)
 			d.dropChain(key)
 		}
 	}
@@ -163,10 +173,7 @@ func (d *diff) adoptKernelChains(k *kernelState) {
 		if !w.ownsChain(key) || c.isBaseChain {
 			continue
 		}
-		h := &cachedChain{fingerprints: make([]fingerprint, len(c.rules))}
-		for i, r := range c.rules {
-			h.fingerprints[i] = r.hash
-		}
+		h := &cachedChain{fingerprints: fingerprintsOf(c.rules)}
 		if w.sharedChains[key] {
 			h.handles = map[fingerprint]uint64{}
 		}
@@ -227,9 +234,11 @@ func (d *diff) adoptSharedChain(k *kernelState, c Chain) {
 	}
 	n := len(rules) - len(c.Rules)
 	tailMatches := n >= 0
+	h.fingerprints = nil
 	enc := make([]encodedRule, len(c.Rules))
 	for i := range c.Rules {
 		enc[i] = c.Rules[i].encode(d.writer.family)
+		h.fingerprints = append(h.fingerprints, enc[i].hash)
 		tailMatches = tailMatches && rules[n+i].hash == enc[i].hash
 	}
 	if tailMatches {
@@ -256,7 +265,7 @@ func (d *diff) pruneUnusedChainsAndRules() {
 			continue
 		}
 		for hash, handle := range h.handles {
-			if !d.desiredSharedRules[sharedChainRuleRef{key, hash}] {
+			if d.writer.entryOwners[sharedChainRuleRef{key, hash}] == 0 {
 				d.deleteEntries = append(d.deleteEntries, op{verb: opDelRule, key: key, handle: handle})
 				delete(h.handles, hash)
 			}

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"net/netip"
+	"slices"
 
 	"golang.org/x/sys/unix"
 )
@@ -153,9 +154,38 @@ func (w *attrEncoder) verdict(code int32, chain string) {
 	})
 }
 
-// encode serializes a rule for an IP family. The matches are ordered so that iptables prints them readably.
+// encode serializes a rule for an IP family.
 func (r *Rule) encode(f Family) encodedRule {
-	w := attrEncoder{b: make([]byte, 0, 768)}
+	w := attrEncoder{b: make([]byte, 0, 512)}
+	return r.encodeWith(&w, f, r.fingerprint(&w, f))
+}
+
+// encodeWith is encode for a known fingerprint. It overwrites the scratch buffer w.
+func (r *Rule) encodeWith(w *attrEncoder, f Family, hash fingerprint) encodedRule {
+	w.b = w.b[:0]
+	r.encodeExpressions(w, f)
+	if r.Inlines == "" {
+		w.attr(unix.NFTA_RULE_USERDATA, encodeRuleUserData(r.Comment, hash))
+	} else {
+		jump := Rule{Chance: r.Chance, Comment: r.Comment, Do: Action{Verb: Jump, Chain: r.Inlines}}
+		w.attr(unix.NFTA_RULE_USERDATA, encodeRuleUserData(r.Comment, jump.fingerprint(w, f), hash))
+	}
+	return encodedRule{attrs: slices.Clone(w.b), hash: hash}
+}
+
+// fingerprint computes the rule's fingerprint in the spare capacity of scratch.
+func (r *Rule) fingerprint(scratch *attrEncoder, f Family) fingerprint {
+	start := len(scratch.b)
+	r.encodeExpressions(scratch, f)
+	scratch.b = append(scratch.b, r.Comment...)
+	sum := sha256.Sum256(scratch.b[start:])
+	scratch.b = scratch.b[:start]
+	return fingerprint(sum[:])
+}
+
+// encodeExpressions appends the rule without its user data. The matches are ordered so that iptables prints them
+// readably.
+func (r *Rule) encodeExpressions(w *attrEncoder, f Family) {
 	list := w.beginNested(unix.NFTA_RULE_EXPRESSIONS)
 	if r.Src.IsValid() {
 		w.matchAddr(f, false, r.Src, r.NotSrc)
@@ -173,12 +203,12 @@ func (r *Rule) encode(f Family) encodedRule {
 		})
 		w.cmp(unix.NFT_CMP_EQ, []byte{r.Proto})
 	}
-	r.encodeMatches(&w)
+	r.encodeMatches(w)
 	w.expr("counter", func() {
 		w.u64(unix.NFTA_COUNTER_BYTES, 0)
 		w.u64(unix.NFTA_COUNTER_PACKETS, 0)
 	})
-	r.encodeAction(f, &w)
+	r.encodeAction(f, w)
 	list()
 	if r.Proto != 0 {
 		end := w.beginNested(unix.NFTA_RULE_COMPAT)
@@ -186,32 +216,27 @@ func (r *Rule) encode(f Family) encodedRule {
 		w.u32(unix.NFTA_RULE_COMPAT_FLAGS, 0)
 		end()
 	}
-	sum := sha256.New()
-	sum.Write(w.b)
-	sum.Write([]byte(r.Comment))
-	var e encodedRule
-	copy(e.hash[:], sum.Sum(nil))
-	w.attr(unix.NFTA_RULE_USERDATA, encodeRuleUserData(r.Comment, e.hash))
-	e.attrs = w.b
-	return e
 }
 
 // MaxComment is the length in bytes at which rule comments are truncated. The kernel accepts longer comments and nft
 // prints them, but nft then refuses to load the saved rule set.
 const MaxComment = 128
 
-func encodeRuleUserData(comment string, hash fingerprint) []byte {
+func encodeRuleUserData(comment string, hashes ...fingerprint) []byte {
 	comment = comment[:min(len(comment), MaxComment)]
-	var b []byte
+	b := make([]byte, 0, len(comment)+3+10*len(hashes))
 	if comment != "" {
 		b = append(b, udataComment, byte(len(comment)+1))
 		b = append(append(b, comment...), 0)
 	}
-	b = append(b, udataFingerprint, byte(len(hash)))
-	return append(b, hash[:]...)
+	for _, hash := range hashes {
+		b = append(append(b, udataFingerprint, byte(len(hash))), hash[:]...)
+	}
+	return b
 }
 
-// parseFingerprint extracts a rule's fingerprint from its user data.
+// parseFingerprint returns the last fingerprint in a rule's user data. Releases up to 0.1.0~991 use the first; see
+// Rule.Inlines.
 func parseFingerprint(udata []byte) (p fingerprint, ok bool) {
 	for len(udata) >= 2 {
 		typ, n := udata[0], int(udata[1])
@@ -220,9 +245,9 @@ func parseFingerprint(udata []byte) (p fingerprint, ok bool) {
 		}
 		if typ == udataFingerprint && n == len(p) {
 			copy(p[:], udata[2:])
-			return p, true
+			ok = true
 		}
 		udata = udata[2+n:]
 	}
-	return p, false
+	return p, ok
 }

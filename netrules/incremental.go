@@ -27,10 +27,11 @@ type Schema struct {
 
 // IncrementalTable manages an nftables table that is too large to compare on every change, as Table does. Elements and
 // chains are reference-counted: each stays in the kernel until every Hold has been released. The cost of Commit is
-// proportional to the number of changed items. Read adopts the state that an earlier process wrote. It is not safe for
-// concurrent use.
+// proportional to the number of changed items. Read adopts the state that an earlier process wrote. Only Verify is safe
+// for concurrent use.
 type IncrementalTable struct {
 	table               *Table // provides the socket and the message builders
+	verifyConn          *conn  // used only by Verify
 	schema              Schema
 	elementsBySet       map[string]*itemStore
 	chains              *itemStore          // a chain's value is the concatenated fingerprints of its rules
@@ -41,6 +42,8 @@ type IncrementalTable struct {
 	expectedGeneration  uint32 // the expected generation if no other program has written
 	firstWriteAfterRead bool   // the next write is the first after a Read
 	repairedDrift       bool
+	reads               int    // how often the cache was rebuilt
+	verifications       uint16 // the number of the current Verify; it may wrap around
 }
 
 // itemStore tracks the elements of one set, or the chains of the table.
@@ -57,6 +60,7 @@ type Item struct {
 	refCount                  int32
 	inKernel                  bool
 	dirty                     bool
+	verifiedIn                uint16 // the last Verify that listed the element
 }
 
 func (a *itemStore) getOrCreateItem(key []byte) *Item {
@@ -115,6 +119,9 @@ func OpenIncrementalTable(f Family, name string, schema Schema) (*IncrementalTab
 		return nil, err
 	}
 	l := &IncrementalTable{table: t, schema: schema}
+	if l.verifyConn, err = dialNetfilter(); err != nil {
+		return nil, errors.Join(err, t.Close())
+	}
 	l.reset()
 	return l, nil
 }
@@ -216,5 +223,5 @@ func (l *IncrementalTable) Delete() error {
 	return l.table.Delete()
 }
 
-// Close closes the socket; the table stays.
-func (l *IncrementalTable) Close() error { return l.table.Close() }
+// Close closes the sockets; the table stays.
+func (l *IncrementalTable) Close() error { return errors.Join(l.table.Close(), l.verifyConn.close()) }

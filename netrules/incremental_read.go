@@ -23,7 +23,7 @@ func (l *IncrementalTable) Read() (err error) {
 	return nil
 }
 
-// Drifted reports whether another program has written to any table since Read. It costs one small request.
+// Drifted reports whether another program has written to any table since Read or Verify. It costs one small request.
 func (l *IncrementalTable) Drifted() (bool, error) {
 	gen, err := l.table.conn.rulesetGeneration()
 	if err != nil {
@@ -69,10 +69,11 @@ func (a *itemStore) recordKernelValue(key, value []byte) (alreadyRecorded bool) 
 func (l *IncrementalTable) readKernelState() (err error) {
 	l.assumeEmpty()
 	l.firstWriteAfterRead = true
+	l.reads++
 	if l.expectedGeneration, err = l.table.conn.rulesetGeneration(); err != nil {
 		return err
 	}
-	chains, matches, err := l.readSchema()
+	chains, matches, err := l.readSchema(l.table.conn.dump)
 	if err != nil || !matches {
 		return err
 	}
@@ -96,9 +97,9 @@ func (l *IncrementalTable) readKernelState() (err error) {
 
 // readSchema lists the table's chains. It also reports whether the table is active, has exactly the schema's sets, and
 // has no hooks other than the schema's.
-func (l *IncrementalTable) readSchema() (chains []string, matches bool, err error) {
+func (l *IncrementalTable) readSchema(dump func(uint16, Family, []byte, func([]byte)) error) (chains []string, matches bool, err error) {
 	t := l.table
-	err = t.conn.dump(unix.NFT_MSG_GETTABLE, t.family, nil, func(b []byte) {
+	err = dump(unix.NFT_MSG_GETTABLE, t.family, nil, func(b []byte) {
 		if cstring(attributeAt(b, unix.NFTA_TABLE_NAME)) == t.name {
 			matches = uint32Attribute(b, unix.NFTA_TABLE_FLAGS)&unix.NFT_TABLE_F_DORMANT == 0
 		}
@@ -106,7 +107,7 @@ func (l *IncrementalTable) readSchema() (chains []string, matches bool, err erro
 	if err != nil || !matches {
 		return nil, false, err
 	}
-	err = t.conn.dump(unix.NFT_MSG_GETCHAIN, t.family, nil, func(b []byte) {
+	err = dump(unix.NFT_MSG_GETCHAIN, t.family, nil, func(b []byte) {
 		if cstring(attributeAt(b, unix.NFTA_CHAIN_TABLE)) != t.name {
 			return
 		}
@@ -126,7 +127,7 @@ func (l *IncrementalTable) readSchema() (chains []string, matches bool, err erro
 	}
 	var selector attrEncoder
 	selector.str(unix.NFTA_SET_TABLE, t.name)
-	err = t.conn.dump(unix.NFT_MSG_GETSET, t.family, selector.b, func(b []byte) {
+	err = dump(unix.NFT_MSG_GETSET, t.family, selector.b, func(b []byte) {
 		have[cstring(attributeAt(b, unix.NFTA_SET_NAME))] = setSignature{uint32Attribute(b, unix.NFTA_SET_FLAGS), uint32Attribute(b, unix.NFTA_SET_KEY_TYPE), uint32Attribute(b, unix.NFTA_SET_DATA_TYPE)}
 	})
 	return chains, matches && maps.Equal(want, have), err
@@ -135,10 +136,7 @@ func (l *IncrementalTable) readSchema() (chains []string, matches bool, err erro
 // dumpKernelObjects dumps objects of the table. It ignores interruptions by concurrent writes, because a long dump might otherwise
 // never succeed. Drifted reports such writes afterwards.
 func (l *IncrementalTable) dumpKernelObjects(msg uint16, selector attrEncoder, f func([]byte)) error {
-	if err := l.table.conn.dump(msg, l.table.family, selector.b, f); !errors.Is(err, errDumpInterrupted) {
-		return err
-	}
-	return nil
+	return l.table.conn.dumpIgnoringWrites(msg, l.table.family, selector.b, f)
 }
 
 // readRules returns the rule fingerprints of one chain, or of all chains if chain is empty.
@@ -159,22 +157,11 @@ func (l *IncrementalTable) readRules(chain string) (map[string][]byte, error) {
 // readElements returns errDumpInterrupted if the dump repeats an element. The kernel resumes a dump by position, so a
 // background resize of the set's hash table makes it repeat some elements and omit others, without any flag.
 func (l *IncrementalTable) readElements(s SetType) error {
-	var selector attrEncoder
-	selector.str(unix.NFTA_SET_ELEM_LIST_TABLE, l.table.name)
-	selector.str(unix.NFTA_SET_ELEM_LIST_SET, s.Name)
 	a := l.elementsBySet[s.Name]
 	repeated := false
-	err := l.dumpKernelObjects(unix.NFT_MSG_GETSETELEM, selector, func(b []byte) {
-		forEachAttribute(attributeAt(b, unix.NFTA_SET_ELEM_LIST_ELEMENTS), func(_ uint16, e []byte) {
-			var value []byte
-			if s.Value != nil {
-				value = attributeAt(e, unix.NFTA_SET_ELEM_DATA, unix.NFTA_DATA_VALUE)
-			} else if s.Verdicts {
-				value = []byte(cstring(attributeAt(e, unix.NFTA_SET_ELEM_DATA, unix.NFTA_DATA_VERDICT, unix.NFTA_VERDICT_CHAIN)))
-			} else if comment := attributeAt(e, unix.NFTA_SET_ELEM_USERDATA); len(comment) > 2 {
-				value = comment[2 : len(comment)-1]
-			}
-			if a.recordKernelValue(attributeAt(e, unix.NFTA_SET_ELEM_KEY, unix.NFTA_DATA_VALUE), value) {
+	err := l.dumpKernelObjects(unix.NFT_MSG_GETSETELEM, l.elementSelector(s), func(b []byte) {
+		s.forEachElement(b, func(key, value []byte) {
+			if a.recordKernelValue(key, value) {
 				repeated = true
 			}
 		})
@@ -183,6 +170,27 @@ func (l *IncrementalTable) readElements(s SetType) error {
 		return errDumpInterrupted
 	}
 	return err
+}
+
+func (l *IncrementalTable) elementSelector(s SetType) (selector attrEncoder) {
+	selector.str(unix.NFTA_SET_ELEM_LIST_TABLE, l.table.name)
+	selector.str(unix.NFTA_SET_ELEM_LIST_SET, s.Name)
+	return selector
+}
+
+// forEachElement calls f for each element in a message from the kernel.
+func (s *SetType) forEachElement(b []byte, f func(key, value []byte)) {
+	forEachAttribute(attributeAt(b, unix.NFTA_SET_ELEM_LIST_ELEMENTS), func(_ uint16, e []byte) {
+		var value []byte
+		if s.Value != nil {
+			value = attributeAt(e, unix.NFTA_SET_ELEM_DATA, unix.NFTA_DATA_VALUE)
+		} else if s.Verdicts {
+			value = []byte(cstring(attributeAt(e, unix.NFTA_SET_ELEM_DATA, unix.NFTA_DATA_VERDICT, unix.NFTA_VERDICT_CHAIN)))
+		} else if comment := attributeAt(e, unix.NFTA_SET_ELEM_USERDATA); len(comment) > 2 {
+			value = comment[2 : len(comment)-1]
+		}
+		f(attributeAt(e, unix.NFTA_SET_ELEM_KEY, unix.NFTA_DATA_VALUE), value)
+	})
 }
 
 func uint32Attribute(b []byte, typ uint16) uint32 {

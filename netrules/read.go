@@ -3,6 +3,8 @@ package netrules
 import (
 	"encoding/binary"
 	"errors"
+	"maps"
+	"slices"
 
 	"golang.org/x/sys/unix"
 )
@@ -23,103 +25,144 @@ type kernelChain struct {
 type kernelRule struct {
 	handle               uint64
 	hash                 fingerprint // zero for another program's rule
-	jumpTarget           string      // the chain it jumps to
-	unconditionalVerdict Verb        // the verdict of a rule without conditions; not set by a full read
+	jumpTarget           string      // the chain it jumps to; set only by listRules
+	unconditionalVerdict Verb        // the verdict of a rule without conditions; set only by listRules
 }
 
-// dumpKernelObjects dumps objects and ignores interruptions. The kernel flags a dump as interrupted when any table changes, so a
-// long dump might otherwise never succeed. If the listed table changed, objects may be missing or duplicated. The
-// generation has then advanced, and the next read corrects the result.
-func (w *Writer) dumpKernelObjects(msg uint16, attrs []byte, f func([]byte)) error {
-	if err := w.conn.dump(msg, w.family, attrs, f); !errors.Is(err, errDumpInterrupted) {
-		return err
-	}
-	return nil
-}
-
-// readKernelState lists tables nat and filter.
-func (w *Writer) readKernelState() (*kernelState, error) {
+// readChains lists the chains of the tables nat and filter, without their rules.
+func (w *Writer) readChains() (*kernelState, error) {
 	k := &kernelState{tables: map[string]bool{}, chains: map[chainKey]*kernelChain{}}
 	var err error
 	if k.generation, err = w.conn.rulesetGeneration(); err != nil {
 		return nil, err
 	}
-	err = w.dumpKernelObjects(unix.NFT_MSG_GETTABLE, nil, func(b []byte) {
-		forEachAttribute(b, func(typ uint16, data []byte) {
-			if typ == unix.NFTA_TABLE_NAME {
-				k.tables[cstring(data)] = true
-			}
-		})
-	})
-	if err != nil {
-		return nil, err
-	}
-	err = w.dumpKernelObjects(unix.NFT_MSG_GETCHAIN, nil, func(b []byte) {
-		var key chainKey
-		c := &kernelChain{hasAcceptPolicy: true}
-		forEachAttribute(b, func(typ uint16, data []byte) {
-			switch typ {
-			case unix.NFTA_CHAIN_TABLE:
-				key.table = cstring(data)
-			case unix.NFTA_CHAIN_NAME:
-				key.name = cstring(data)
-			case unix.NFTA_CHAIN_HOOK:
-				c.isBaseChain = true
-			case unix.NFTA_CHAIN_POLICY:
-				c.hasAcceptPolicy = len(data) == 4 && binary.BigEndian.Uint32(data) == 1
-			}
-		})
-		k.chains[key] = c
-	})
-	if err != nil {
-		return nil, err
-	}
-	for _, t := range []string{"nat", "filter"} {
-		if !k.tables[t] {
-			continue
-		}
+	objects := 0 // the number of chains and sets in both tables
+	for _, table := range []string{"nat", "filter"} {
 		var sel attrEncoder
-		sel.str(unix.NFTA_RULE_TABLE, t)
-		seen := map[uint64]bool{}
-		err := w.dumpKernelObjects(unix.NFT_MSG_GETRULE, sel.b, func(b []byte) {
-			if key, r := parseRule(b); !seen[r.handle] {
-				seen[r.handle] = true
-				k.addRule(key, r)
-			}
+		sel.str(unix.NFTA_TABLE_NAME, table)
+		k.tables[table], err = w.conn.get(unix.NFT_MSG_GETTABLE, w.family, sel.b, func(b []byte) {
+			objects += int(uint32Attribute(b, unix.NFTA_TABLE_USE))
 		})
 		if err != nil {
+			return nil, err
+		}
+	}
+	// One dump lists the chains of all tables, so a change to another table can make it skip a chain.
+	for range 5 {
+		if err := w.conn.dump(unix.NFT_MSG_GETCHAIN, w.family, nil, k.addChain); !errors.Is(err, errDumpInterrupted) {
+			return k, err
+		}
+		if len(k.chains) >= objects {
+			break
+		}
+	}
+	// A skipped chain of a plan is merely rewritten, but these chains would get duplicate rules.
+	for _, key := range slices.AppendSeq(slices.Collect(maps.Keys(builtinChains)), maps.Keys(w.sharedChains)) {
+		if _, err := w.conn.getChain(w.family, key, k.addChain); err != nil {
 			return nil, err
 		}
 	}
 	return k, nil
 }
 
-func (k *kernelState) addRule(key chainKey, r kernelRule) {
-	c := k.chains[key]
-	if c == nil { // One dump lists the chains of all tables, so a change to another table can make it skip a chain.
-		_, base := builtinChains[key]
-		c = &kernelChain{isBaseChain: base}
-		k.chains[key] = c
+func (k *kernelState) addChain(b []byte) {
+	if key := parseChainKey(b); k.tables[key.table] {
+		k.chains[key] = &kernelChain{isBaseChain: attributeAt(b, unix.NFTA_CHAIN_HOOK) != nil,
+			hasAcceptPolicy: uint32Attribute(b, unix.NFTA_CHAIN_POLICY) == 1} // NF_ACCEPT
 	}
-	c.rules = append(c.rules, r)
 }
 
-func parseRule(b []byte) (key chainKey, r kernelRule) {
+func parseChainKey(b []byte) chainKey {
+	return chainKey{cstring(attributeAt(b, unix.NFTA_CHAIN_TABLE)), cstring(attributeAt(b, unix.NFTA_CHAIN_NAME))}
+}
+
+// readForSync lists the chains, and the rules of the chains that the Base names.
+func (w *Writer) readForSync() (*kernelState, error) {
+	k, err := w.readChains()
+	if err != nil {
+		return nil, err
+	}
+	for key, c := range k.chains {
+		if !c.isBaseChain && !w.sharedChains[key] && !w.isFixedChain(key) {
+			continue
+		}
+		if c.rules, err = w.conn.listFingerprints(w.family, key); err != nil {
+			return nil, err
+		}
+		c.rules = withoutRepeats(c.rules)
+	}
+	return k, nil
+}
+
+// readPlanChains caches the rules of those chains of a plan that exist. Reading chain by chain takes linear time. A dump
+// of a whole table takes quadratic time, because the kernel restarts its walk for every datagram.
+func (w *Writer) readPlanChains(p *Plan) error {
+	for _, c := range p.Chains {
+		key := chainKey{c.Table, c.Name}
+		if cached := w.cachedChains[key]; cached != nil {
+			rules, err := w.conn.listFingerprints(w.family, key)
+			if err != nil {
+				return err
+			}
+			cached.fingerprints = fingerprintsOf(rules)
+		}
+	}
+	return nil
+}
+
+// readForCleanup lists the chains, and the rules of other programs' chains that could jump to the Writer's.
+func (w *Writer) readForCleanup() (*kernelState, error) {
+	k, err := w.readChains()
+	if err != nil {
+		return nil, err
+	}
+	hasOwnChains := map[string]bool{}
+	for key := range k.chains {
+		if w.ownsChain(key) {
+			hasOwnChains[key.table] = true
+		}
+	}
+	for key, c := range k.chains {
+		if !c.isBaseChain && (w.ownsChain(key) || !hasOwnChains[key.table]) {
+			continue
+		}
+		if c.rules, err = w.conn.listRules(w.family, key); err != nil && !errors.Is(err, errDumpInterrupted) {
+			return nil, err
+		}
+		c.rules = withoutRepeats(c.rules)
+	}
+	return k, nil
+}
+
+// withoutRepeats removes the rules that a dump repeated because of a concurrent insertion.
+func withoutRepeats(rules []kernelRule) []kernelRule {
+	seen := make(map[uint64]bool, len(rules))
+	return slices.DeleteFunc(rules, func(r kernelRule) bool {
+		repeated := seen[r.handle]
+		seen[r.handle] = true
+		return repeated
+	})
+}
+
+func fingerprintsOf(rules []kernelRule) []fingerprint {
+	out := make([]fingerprint, len(rules))
+	for i, r := range rules {
+		out[i] = r.hash
+	}
+	return out
+}
+
+// parseRule returns a rule's handle and fingerprint.
+func parseRule(b []byte) (r kernelRule) {
 	forEachAttribute(b, func(typ uint16, data []byte) {
 		switch typ {
-		case unix.NFTA_RULE_TABLE:
-			key.table = cstring(data)
-		case unix.NFTA_RULE_CHAIN:
-			key.name = cstring(data)
 		case unix.NFTA_RULE_HANDLE:
 			r.handle = parseHandle(data)
 		case unix.NFTA_RULE_USERDATA:
 			r.hash, _ = parseFingerprint(data)
-		case unix.NFTA_RULE_EXPRESSIONS:
-			r.jumpTarget = jumpTarget(data)
 		}
 	})
-	return key, r
+	return r
 }
 
 func parseHandle(data []byte) uint64 {

@@ -50,7 +50,7 @@ func (t TailChain) Intact() (intact bool, err error) {
 
 // withRetry calls f with a temporary Writer, and retries if the rule set changes concurrently.
 func (t TailChain) withRetry(f func(*Writer) error) error {
-	w, err := Open(t.Family, Base{})
+	w, err := openWriter(t.Family, Base{})
 	if err != nil {
 		return err
 	}

@@ -4,13 +4,27 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"golang.org/x/sys/unix"
 )
 
-// maxTransactionBytes is the size limit of a transaction in bytes. A larger diff is split into several transactions, ordered
-// so that the rules are valid after each one.
-const maxTransactionBytes = 32 << 20
+const (
+	// maxTransactionBytes is the size at which a diff is split into several transactions, ordered so that the rules are
+	// valid after each one. The contents of chains are never split, because packets would find a chain incomplete.
+	maxTransactionBytes = 32 << 20
+
+	// syncBatchRules is the number of rules at which Sync writes the chains that it has planned so far. It bounds memory.
+	syncBatchRules = 2048
+)
+
+// writeChains writes a diff's chains and their contents, and leaves its entries and removals for later. New chains are
+// unreachable until their entries exist, so the kernel does not validate them again with every batch.
+func (w *Writer) writeChains(ctx context.Context, d *diff) error {
+	err := w.write(ctx, &diff{tables: d.tables, chains: d.chains, chainRules: d.chainRules, onCommit: d.onCommit}, 0)
+	d.tables, d.chains, d.chainRules, d.onCommit = nil, d.chains[:0], d.chainRules[:0], d.onCommit[:0]
+	return err
+}
 
 // write applies a diff and updates the cache. If generation is not 0, the write fails unless the rule set is still at
 // that generation.
@@ -37,6 +51,11 @@ func (w *Writer) write(ctx context.Context, d *diff, generation uint32) error {
 		w.expectedGeneration = generation
 	}
 	t := w.conn.beginTransaction(generation)
+	size := 0
+	for i := range ops {
+		size += 64 + len(ops[i].rule.attrs) // 64 bytes hold the header and the usual table and chain names.
+	}
+	t.encoded = slices.Grow(t.encoded, min(size+64, maxTransactionBytes))
 	for i := range ops {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -46,7 +65,7 @@ func (w *Writer) write(ctx context.Context, d *diff, generation uint32) error {
 		if o.needHandle {
 			awaited[seq] = ref{o.key, o.rule.hash}
 		}
-		if len(t.encoded) < maxTransactionBytes {
+		if len(t.encoded) < maxTransactionBytes || i < len(d.tables)+len(d.chains)+len(d.chainRules) {
 			continue
 		}
 		if err := w.conn.commit(t, echo); err != nil {
@@ -74,7 +93,6 @@ func (w *Writer) write(ctx context.Context, d *diff, generation uint32) error {
 	if len(handles) != len(awaited) {
 		return fmt.Errorf("nf_tables returned only %d of %d rule handles", len(handles), len(awaited))
 	}
-	w.updateRuleCount()
 	return nil
 }
 

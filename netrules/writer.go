@@ -30,6 +30,18 @@ type Plan struct {
 	Shared []Entry
 }
 
+// PlanFunc computes a Plan, and returns an equal one on every call. A Writer keeps the function in place of the much
+// larger Plan.
+type PlanFunc func() *Plan
+
+func planFuncs(plans map[string]*Plan) map[string]PlanFunc {
+	out := make(map[string]PlanFunc, len(plans))
+	for owner, p := range plans {
+		out[owner] = func() *Plan { return p }
+	}
+	return out
+}
+
 // Base is the fixed rules that a Writer maintains in addition to the plans.
 type Base struct {
 	// Chains are fixed chains.
@@ -57,7 +69,7 @@ type chainKey struct{ table, name string }
 
 // cachedChain is the last known kernel state of an owned chain.
 type cachedChain struct {
-	fingerprints []fingerprint          // in order
+	fingerprints []fingerprint          // in order; of a shared chain, only the fixed rules at its end
 	handles      map[fingerprint]uint64 // set only for shared chains
 }
 
@@ -73,18 +85,21 @@ type ownerState struct {
 	sharedChainRules []sharedChainRuleRef
 }
 
-// Writer manages the iptables rules of one IP family. Only Rules is safe for concurrent use.
+// Writer manages the iptables rules of one IP family. Only Rules and Verify are safe for concurrent use.
 type Writer struct {
 	conn         *conn
+	verifyConn   *conn // used only by Verify
 	family       Family
 	base         Base
 	sharedChains map[chainKey]bool
 
-	plansByOwner       map[string]*Plan // desired state, by owner
+	plansByOwner       map[string]PlanFunc // desired state, by owner
 	cachedChains       map[chainKey]*cachedChain
 	appliedByOwner     map[string]*ownerState
-	cacheValid         bool   // cachedChains reflects the kernel's state
-	expectedGeneration uint32 // the expected generation if no other program has written
+	entryOwners        map[sharedChainRuleRef]int // the number of plans that have each entry
+	syncs              int                        // how often the cache was rebuilt
+	cacheValid         bool                       // cachedChains reflects the kernel's state
+	expectedGeneration uint32                     // the expected generation if no other program has written
 	repairedDrift      bool
 	ruleCount          atomic.Int64
 
@@ -94,11 +109,23 @@ type Writer struct {
 
 // Open makes a Writer for the network namespace of the calling thread. Nothing is written before Sync.
 func Open(f Family, base Base) (*Writer, error) {
+	w, err := openWriter(f, base)
+	if err != nil {
+		return nil, err
+	}
+	if w.verifyConn, err = dialNetfilter(); err != nil {
+		return nil, errors.Join(err, w.Close())
+	}
+	return w, nil
+}
+
+// openWriter makes a Writer without the socket for Verify.
+func openWriter(f Family, base Base) (*Writer, error) {
 	c, err := dialNetfilter()
 	if err != nil {
 		return nil, err
 	}
-	w := &Writer{conn: c, family: f, plansByOwner: map[string]*Plan{}}
+	w := &Writer{conn: c, family: f, plansByOwner: map[string]PlanFunc{}}
 	w.SetBase(base)
 	return w, nil
 }
@@ -111,8 +138,13 @@ func (w *Writer) SetBase(base Base) {
 	}
 }
 
-// Close closes the socket; the rules stay.
-func (w *Writer) Close() error { return w.conn.close() }
+// Close closes the sockets; the rules stay.
+func (w *Writer) Close() error {
+	if w.verifyConn == nil {
+		return w.conn.close()
+	}
+	return errors.Join(w.conn.close(), w.verifyConn.close())
+}
 
 // Rules returns the number of installed rules in plans and fixed chains.
 func (w *Writer) Rules() int { return int(w.ruleCount.Load()) }
@@ -123,6 +155,11 @@ func (w *Writer) Empty() bool { return len(w.plansByOwner) == 0 }
 // Apply replaces the plans of the owners in set and removes those in del, in one transaction. After an error nothing
 // has been written, but the new plans remain the desired state, and the caller must call Sync.
 func (w *Writer) Apply(ctx context.Context, set map[string]*Plan, del []string) error {
+	return w.ApplyFuncs(ctx, planFuncs(set), del)
+}
+
+// ApplyFuncs is Apply for plans that are computed on demand.
+func (w *Writer) ApplyFuncs(ctx context.Context, set map[string]PlanFunc, del []string) error {
 	for o, p := range set {
 		w.plansByOwner[o] = p
 	}
@@ -134,16 +171,17 @@ func (w *Writer) Apply(ctx context.Context, set map[string]*Plan, del []string) 
 	}
 	d := newDiff(w)
 	for _, o := range slices.Sorted(keys(set)) {
-		d.setPlan(o, set[o])
+		d.setPlan(o, set[o]())
 	}
 	for _, o := range del {
 		d.removePlan(o)
 	}
-	d.dropUnusedChains()
+	d.dropReleased()
 	if err := w.write(ctx, d, 0); err != nil {
 		w.cacheValid = false
 		return fmt.Errorf("write iptables rules of %d services: %w", len(set)+len(del), err)
 	}
+	w.ruleCount.Add(int64(d.addedRules))
 	return nil
 }
 
@@ -160,10 +198,15 @@ func keys[V any](m map[string]V) func(func(string) bool) {
 // Sync replaces all plans. It reads the kernel's rules, writes the differences, and removes owned chains that belong to
 // no plan. Plans that the kernel rejects are skipped and reported as OwnerErrors.
 func (w *Writer) Sync(ctx context.Context, all map[string]*Plan) error {
+	return w.SyncFuncs(ctx, planFuncs(all))
+}
+
+// SyncFuncs is Sync for plans that are computed on demand. It takes ownership of the map. A large rule set is written in
+// several transactions, and the chains of one plan always change together.
+func (w *Writer) SyncFuncs(ctx context.Context, all map[string]PlanFunc) error {
 	w.plansByOwner = all
 	w.cacheValid = false
 	rejected := OwnerErrors{}
-	const attempts = 10
 	for try := 0; ; try++ {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -175,12 +218,10 @@ func (w *Writer) Sync(ctx context.Context, all map[string]*Plan) error {
 			return rejected
 		case err == nil:
 			return nil
-		case try == attempts:
-			return fmt.Errorf("sync iptables rules: %w", err)
 		case try < 2 && (errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EBUSY)) && w.generationChanged():
 			continue // The cause may be a concurrent change, so retry before rejecting a plan.
 		case errors.As(err, &ops) && ops.recordOwners(rejected):
-			continue
+			continue // The loop ends, because every such attempt rejects another owner.
 		}
 		return fmt.Errorf("sync iptables rules: %w", err)
 	}
@@ -214,27 +255,43 @@ func (e opErrors) recordOwners(rejected OwnerErrors) bool {
 }
 
 func (w *Writer) syncOnce(ctx context.Context, rejected OwnerErrors) error {
-	k, err := w.readKernelState()
+	k, err := w.readForSync()
 	if err != nil {
 		return err
 	}
 	w.cachedChains, w.appliedByOwner = map[chainKey]*cachedChain{}, map[string]*ownerState{}
+	w.entryOwners = map[sharedChainRuleRef]int{}
+	w.syncs++
+	// The writes are not tied to the generation: on a busy host, some table changes during every long read.
+	w.expectedGeneration = k.generation
+	defer func() { w.repairedDrift = w.repairedDrift || w.expectedGeneration != k.generation }()
 	d := newDiff(w)
 	d.adoptKernelChains(k)
 	for _, o := range slices.Sorted(keys(w.plansByOwner)) {
-		if rejected[o] == nil {
-			d.setPlan(o, w.plansByOwner[o])
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if rejected[o] != nil {
+			continue
+		}
+		p := w.plansByOwner[o]()
+		if err := w.readPlanChains(p); err != nil {
+			return err
+		}
+		d.setPlan(o, p)
+		if len(d.chainRules) >= syncBatchRules {
+			if err := w.writeChains(ctx, d); err != nil {
+				return err
+			}
 		}
 	}
 	d.pruneUnusedChainsAndRules()
-	d.dropUnusedChains()
-	// The write is not tied to the generation: on a busy host, some table changes during every long read.
-	w.expectedGeneration = k.generation
 	if err := w.write(ctx, d, 0); err != nil {
 		return err
 	}
-	w.cacheValid, w.repairedDrift = true, w.repairedDrift || w.expectedGeneration != k.generation
-	w.startFullReadCooldown(k)
+	w.cacheValid = true
+	w.updateRuleCount()
+	w.startFullReadCooldown()
 	return nil
 }
 
@@ -265,7 +322,7 @@ func (w *Writer) isFixedChain(k chainKey) bool {
 	return slices.ContainsFunc(w.base.Chains, func(c Chain) bool { return c.Table == k.table && c.Name == k.name })
 }
 
-// Drifted reports whether another program has changed any table since the last Sync or Apply. A restarted firewall
+// Drifted reports whether another program has changed any table since the last Sync or Verify. A restarted firewall
 // tool, for example, may have flushed the rule set. It costs one small request, and returns false if the Writer is not
 // synced. Changes to unrelated tables count too; see NeedsRepair.
 func (w *Writer) Drifted() (bool, error) {
@@ -280,26 +337,26 @@ func (w *Writer) Drifted() (bool, error) {
 }
 
 // Repair calls Sync with the current plans.
-func (w *Writer) Repair(ctx context.Context) error { return w.Sync(ctx, w.plansByOwner) }
+func (w *Writer) Repair(ctx context.Context) error { return w.SyncFuncs(ctx, w.plansByOwner) }
 
 // Has reports whether a chain exists in the kernel.
 func (w *Writer) Has(table, chain string) (bool, error) {
-	k, err := w.readKernelState()
+	exists, err := w.conn.chainExists(w.family, chainKey{table, chain})
 	if err != nil {
 		return false, fmt.Errorf("look up iptables chain %s: %w", chain, err)
 	}
-	return k.chains[chainKey{table, chain}] != nil, nil
+	return exists, nil
 }
 
 // Cleanup removes the Writer's chains and jumps, and any table that this leaves empty.
 func (w *Writer) Cleanup(ctx context.Context) error {
-	w.cacheValid, w.plansByOwner = false, map[string]*Plan{}
+	w.cacheValid, w.plansByOwner = false, map[string]PlanFunc{}
 	const attempts = 10
 	for try := 0; ; try++ {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		k, err := w.readKernelState()
+		k, err := w.readForCleanup()
 		if err == nil {
 			d := newDiff(w)
 			d.removeAll(k)

@@ -31,7 +31,7 @@ func (n Networks) AddFamily(f Family, requested Networks) (Networks, error) {
 	}
 	if n.Has(f) {
 		if !n.With(requested).Equal(n) {
-			return n, fmt.Errorf("the cluster already has %s (%s), and its CIDRs cannot change; to add Service addresses, create a ServiceCIDR object", f, n)
+			return n, fmt.Errorf("the cluster already has %s (%s), and its CIDRs cannot change; to add Service addresses, create a ServiceCIDR object, and to add pod addresses, run `controld networks expand`", f, n)
 		}
 		return n, nil
 	}

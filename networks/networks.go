@@ -1,7 +1,7 @@
 // Package networks represents the pod and Service CIDRs of a single-stack or dual-stack cluster.
 //
 // `controld init` sets them, the sealed cluster document in the store records them, and nodes fetch them from any peer
-// at Path. A single-stack cluster can add the other IP family, but existing CIDRs never change.
+// at Path. A single-stack cluster can add the other IP family, and a pod network can be replaced by one that contains it.
 package networks
 
 import (

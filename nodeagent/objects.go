@@ -30,6 +30,7 @@ type objects struct {
 	client kubernetes.Interface
 	mu     sync.Mutex
 	have   map[string]object
+	rootCA rootCASample
 }
 
 type object struct {
@@ -78,8 +79,9 @@ func (o *objects) expire(namespace string) {
 func (o *objects) get(ctx context.Context, key string, fetch func(context.Context) (any, error)) (any, error) {
 	o.mu.Lock()
 	h, ok := o.have[key]
+	confirmed := o.rootCA.confirms(h)
 	o.mu.Unlock()
-	if ok && !h.stale && time.Since(h.at) < objectTTL {
+	if ok && !h.stale && (confirmed || time.Since(h.at) < objectTTL) {
 		return h.value, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, objectTimeout)
@@ -104,5 +106,6 @@ func (o *objects) get(ctx context.Context, key string, fetch func(context.Contex
 		}
 	}
 	o.have[key] = object{value: v, at: now}
+	o.rootCA.record(o.have[key])
 	return v, nil
 }

@@ -10,6 +10,7 @@ import (
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/tripod-cluster/tripod/internal/nodefeed"
 	"github.com/tripod-cluster/tripod/nodeagent/node"
 )
 
@@ -19,8 +20,8 @@ func TestNodeReport_IsDeclaredAndCached(t *testing.T) {
 		t.Errorf("got declared features %v, want a sorted list with %s", got, feature)
 	}
 	n := &v1.Node{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{key: "{}", "example.com/other": "x"}}}
-	if _, err := trimUnusedNodeFields(n); err != nil || !maps.Equal(n.Annotations, map[string]string{key: "{}"}) {
-		t.Errorf("got annotations %v, %v; want only the report", n.Annotations, err)
+	if n = nodefeed.Project(n); !maps.Equal(n.Annotations, map[string]string{key: "{}"}) {
+		t.Errorf("got annotations %v, want only the report", n.Annotations)
 	}
 }
 

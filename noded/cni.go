@@ -7,7 +7,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/tripod-cluster/tripod/announce/services"
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/network"
@@ -32,18 +31,4 @@ func (d *daemon) withNetworkCallbacks(c network.Config) network.Config {
 		return err
 	}
 	return c
-}
-
-// trimNodeAnnotations returns the annotations of a Node that the pod network and the LoadBalancer announcers read.
-func trimNodeAnnotations(all map[string]string) map[string]string {
-	kept := services.TrimAnnotations(all)
-	for _, name := range []string{security.WireGuardKeyAnnotation, security.WireGuardStateAnnotation} {
-		if value, ok := all[name]; ok {
-			if kept == nil {
-				kept = map[string]string{}
-			}
-			kept[name] = value
-		}
-	}
-	return kept
 }

@@ -44,8 +44,8 @@ func (d *daemon) newNodeFailureDetector() (*alive.Watch, error) {
 			if internalIP(a) != internalIP(b) || autoscaling.Suspended(a) != autoscaling.Suspended(b) {
 				syncHosts()
 			}
-			if at := lastReadyHeartbeat(b); at.After(lastReadyHeartbeat(a)) {
-				w.Reported(b.Name, time.Now().Add(at.Sub(d.clock.Now()))) // converted to the local clock
+			if lastReadyHeartbeat(b).After(lastReadyHeartbeat(a)) {
+				d.reportHeartbeat(b)
 			}
 		},
 	})

@@ -60,7 +60,7 @@ func addressConflicts(n networks.Networks, own []netip.Addr) (problems []string)
 }
 
 // watchNetworks returns errRestart when the cluster CIDRs differ from those that this process uses. It checks at
-// startup and on every ServiceCIDR change, because the default ServiceCIDR changes when an IP family is added.
+// startup and on every ServiceCIDR change, because the default ServiceCIDR changes when the networks grow.
 func (d *daemon) watchNetworks(ctx context.Context) error {
 	changed, err := d.watchServiceCIDRs(ctx)
 	if err != nil {
@@ -151,4 +151,14 @@ func (w *secondaryIPTracker) nodeIPsOutdated(now []netip.Addr) bool {
 	}
 	w.checksWithoutAddress++
 	return len(w.ips) > 1 && w.checksWithoutAddress >= 3 // an interface loses its address briefly while it is reconfigured
+}
+
+// podNetworkWarnings describes each pod network of which this process uses only a part.
+func podNetworkWarnings(used, cluster networks.Ranges) (warnings []string) {
+	for _, p := range used {
+		if whole := cluster.Of(networks.FamilyOf(p.Addr())); whole != p && cluster.Covers(p) {
+			warnings = append(warnings, fmt.Sprintf("this node uses the pod network %s, but the cluster's is %s, so it treats the other pods as external: remove clusterCIDR from noded.yaml if it is set, and restart noded", p, whole))
+		}
+	}
+	return warnings
 }

@@ -41,3 +41,12 @@ func TestAddressConflicts_HostInPodCIDR(t *testing.T) {
 		t.Errorf("got %q, want one conflict, for fd00:10:244::7", got)
 	}
 }
+
+func TestPodNetworkWarnings_OnlyForAPartOfTheClusterNetwork(t *testing.T) {
+	for cidrs, want := range map[string]int{"10.244.0.0/16": 0, "10.240.0.0/12": 1, "192.168.0.0/16": 0, "fd00::/48": 0} {
+		cluster, err := networks.ParseRanges(cidrs)
+		if got := podNetworkWarnings(networks.Default(networks.IPv4).Pods, cluster); len(got) != want || err != nil {
+			t.Errorf("%s: got %q, %v; want %d warnings", cidrs, got, err, want)
+		}
+	}
+}

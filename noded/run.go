@@ -41,6 +41,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/evidence"
 	"github.com/tripod-cluster/tripod/internal/journal"
 	"github.com/tripod-cluster/tripod/internal/kubelog"
+	"github.com/tripod-cluster/tripod/internal/nodefeed"
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/internal/sockets"
 	"github.com/tripod-cluster/tripod/networks"
@@ -177,7 +178,7 @@ func (d *daemon) initIdentity() error {
 	if err != nil {
 		return err
 	}
-	d.client = peers.NewClient(peers.ClientConfig{Set: d.apiPeers, Roots: d.clusterCAs.Roots, Certificate: d.clientCertManager.Certificate, Logger: d.log})
+	d.client = peers.NewClient(peers.ClientConfig{Set: d.apiPeers, Roots: d.clusterCAs.Roots, Certificate: d.clientCertManager.Certificate, SkipCheck: d.maySkipPeerCheck, Logger: d.log})
 	conf := d.client.Config("noded/" + version.Get().GitVersion)
 	// Starting a pod takes about seven requests, and a hundred pods should not be throttled on the client. API Priority
 	// and Fairness protects the server.
@@ -223,9 +224,10 @@ func (d *daemon) initComponents() error {
 
 	d.nodeInformers = informers.NewSharedInformerFactory(d.kube, 0)
 	d.nodeInformers.Networking().V1().ServiceCIDRs().Informer()
-	if err := d.nodeInformers.Core().V1().Nodes().Informer().SetTransform(trimUnusedNodeFields); err != nil {
-		return err
-	}
+	// This informer has only the fields that nodefeed.Project keeps, also for this node's own Node.
+	d.nodeInformers.InformerFor(&v1.Node{}, func(api kubernetes.Interface, _ time.Duration) cache.SharedIndexInformer {
+		return nodefeed.NewInformer(api.CoreV1(), d.log)
+	})
 	d.apiEndpointInformers = informers.NewSharedInformerFactoryWithOptions(d.kube, 0, informers.WithNamespace(metav1.NamespaceDefault),
 		informers.WithTweakListOptions(func(o *metav1.ListOptions) { o.LabelSelector = discoveryv1.LabelServiceName + "=kubernetes" }))
 	slices := d.apiEndpointInformers.Discovery().V1().EndpointSlices().Informer()
@@ -359,22 +361,6 @@ func PlaneOptions(c config.Config, pods networks.Ranges, log *slog.Logger) modes
 	return o
 }
 
-// trimUnusedNodeFields drops the Node fields that noded does not read. This saves memory, because every node caches all Nodes.
-func trimUnusedNodeFields(o any) (any, error) {
-	n, ok := o.(*v1.Node)
-	if !ok {
-		return o, nil
-	}
-	n.ManagedFields = nil
-	report, reported := n.Annotations[security.NodeAnnotation]
-	n.Annotations = trimNodeAnnotations(n.Annotations)
-	if reported {
-		metav1.SetMetaDataAnnotation(&n.ObjectMeta, security.NodeAnnotation, report)
-	}
-	n.Status.Images = nil
-	return n, nil
-}
-
 func (d *daemon) updateAPIPeers(o any) {
 	s, ok := o.(*discoveryv1.EndpointSlice)
 	if !ok {
@@ -483,6 +469,7 @@ func (d *daemon) run(ctx context.Context) error {
 	start("ServiceCIDR routes", d.syncServiceCIDRRoutes)
 	start("pod network", d.podNetwork.Run)
 	start("node failure detector", d.failureDetector.Run)
+	start("silent node check", forever(d.checkSilentNodes))
 	start("network policies", d.policy.enforcer.Run)
 	start("network policy feed", forever(func(ctx context.Context) { d.policy.watchPolicyFeed(ctx, d.kube.CoreV1().RESTClient()) }))
 	start("local volumes", func(ctx context.Context) error { return d.storage.run(ctx, driver.Socket) })
@@ -498,7 +485,7 @@ func (d *daemon) run(ctx context.Context) error {
 	start("certificate report", forever(d.reportCertificates))
 	start("client certificate", forever(func(ctx context.Context) { d.clientCertManager.Run(ctx, d.kube) }))
 	start("serving certificate", forever(func(ctx context.Context) { d.servingCertManager.Run(ctx, d.kube) }))
-	start("API peers", forever(func(ctx context.Context) { d.client.Run(ctx, 15*time.Second) }))
+	start("API peers", forever(func(ctx context.Context) { d.client.Run(ctx, peerCheckPeriod) }))
 	start("package upgrades", forever(d.runPackageUpgradeRelay))
 	start("systemd", forever(d.notifySystemd))
 	start("reload", forever(func(ctx context.Context) {

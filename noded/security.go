@@ -17,8 +17,12 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 )
 
-// securityPollInterval is how often a node checks the cluster's security settings.
-const securityPollInterval = 15 * time.Second
+// pollInterval returns how often this node checks the cluster's security settings and a working peer's readiness. It
+// grows with the cluster, because each check is a linearizable read.
+func (d *daemon) pollInterval() time.Duration {
+	nodes := len(d.nodeInformers.Core().V1().Nodes().Informer().GetStore().ListKeys())
+	return min(max(15*time.Second, time.Duration(nodes)*15*time.Millisecond), time.Minute)
+}
 
 // startupSecurity returns the settings that noded starts with. It asks a peer first, because the cluster may have been
 // hardened while this node was down. If no peer answers and the saved copy is damaged, it fails rather than run pods
@@ -54,7 +58,7 @@ func withSecurityProfile(cfg config.Config, s security.Settings) config.Config {
 // watchSecurity publishes the settings that this process runs with, and returns errRestart when the cluster's differ.
 func (d *daemon) watchSecurity(ctx context.Context) error {
 	// The first checks follow each other quickly, because the Node may not be registered or cached yet.
-	for pause := time.Second; ; pause = min(2*pause, securityPollInterval) {
+	for pause := time.Second; ; pause = min(2*pause, d.pollInterval()) {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()

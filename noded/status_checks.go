@@ -4,6 +4,7 @@ import (
 	"context"
 	"path/filepath"
 
+	"github.com/tripod-cluster/tripod/internal/kerneltables"
 	"github.com/tripod-cluster/tripod/internal/preflight"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/noded/internal/hostcheck"
@@ -23,5 +24,8 @@ func (d *daemon) hostWarnings(ctx context.Context) (warnings []string) {
 			warnings = append(warnings, result.String())
 		}
 	}
-	return warnings
+	if cluster := d.lastReportedCIDRs.Load(); cluster != nil && d.podNetwork.Other() == "" {
+		warnings = append(warnings, podNetworkWarnings(d.startupCIDRs.Pods, cluster.Pods)...)
+	}
+	return append(warnings, kerneltables.Warnings()...)
 }

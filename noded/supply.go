@@ -9,8 +9,10 @@ import (
 	"net/netip"
 	"path/filepath"
 	"sync"
+	"time"
 
 	v1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
@@ -21,6 +23,9 @@ import (
 
 // Upkeep locates the files that noded exchanges with its package upgrade agent.
 var Upkeep = upkeep.Place{Daemon: "noded"}
+
+// mirrorResyncInterval is how soon a failed write of the registry mirrors is retried, and a deleted file is restored.
+const mirrorResyncInterval = 5 * time.Minute
 
 // supplyState records whether the supply has images, and the last error in configuring containerd for it.
 type supplyState struct {
@@ -83,6 +88,9 @@ func (d *daemon) runPackageUpgradeRelay(ctx context.Context) {
 	}
 	// AddEventHandler fails only while noded is stopping.
 	_, _ = d.nodeInformers.Core().V1().Nodes().Informer().AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: onNodeUpdate, UpdateFunc: func(_, o any) { onNodeUpdate(o) }})
+	var resync sync.WaitGroup
+	defer resync.Wait()
+	resync.Go(func() { wait.Until(d.updateRegistryMirrors, mirrorResyncInterval, ctx.Done()) })
 	api := d.kube.CoreV1().RESTClient()
 	upkeep.TaskRelay{Place: Upkeep, Log: d.log,
 		Next: func(ctx context.Context, after string) (w upkeep.DesiredState, err error) {

@@ -70,10 +70,13 @@ func (o *Offline) AskMembers(ctx context.Context, clientTLS func() (*tls.Config,
 }
 
 // MayBePartitioned reports whether the cluster may be serving without this peer. Call it when the peer cannot get a
-// read index. It is true if another member follows a leader, or if enough voters for a quorum do not respond. It is
+// read index. It is true if another member follows a leader, or if enough voters for a quorum are unreachable. It is
 // false if the others report that they have no leader either, or if their hosts refuse the connection, which shows that
-// they are down. It takes at most one second.
+// they are down. It is also false while this peer waits for a busy leader or quorum. It takes at most one second.
 func (n *Node) MayBePartitioned(ctx context.Context) bool {
+	if n.detector.waitsForBusyPeer() {
+		return false
+	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	members := n.Members()
@@ -81,13 +84,14 @@ func (n *Node) MayBePartitioned(ctx context.Context) bool {
 	for _, m := range members {
 		if m.Voter {
 			voters++
+			n.detector.hostAnswers(m.ID) // This sends the probe whose result is needed below.
 		}
 	}
 	for _, s := range queryOtherMembers(members, n.env.id, func(m Member) (peerState, error) { return n.peers.queryPeerState(ctx, m.ID) }) {
 		if s.Leader != 0 && s.Leader != n.env.id {
 			return true
 		}
-		if s.Member.Voter && s.Err != nil && !errors.Is(s.Err, syscall.ECONNREFUSED) {
+		if s.Member.Voter && s.Err != nil && !errors.Is(s.Err, syscall.ECONNREFUSED) && !n.detector.hostAnswers(s.Member.ID) {
 			silent++
 		}
 	}

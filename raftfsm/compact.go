@@ -60,10 +60,11 @@ func (sn *snapshotter) run() {
 }
 
 // snapshotDue tells whether so many entries and bytes of log are worth writing a state of that size again. Both limits
-// grow with the state: else the small entries of nodes' Leases would have a large one written all the time.
+// grow with the state: else the small entries of nodes' Leases would have a large one written all the time. The
+// limit in bytes is a quarter of the state, because a restart replays a log more slowly than it loads a snapshot.
 func (c *Config) snapshotDue(entries uint64, bytes, size int64) bool {
 	times := max(1, float64(size)/float64(c.SnapshotBytes))
-	return entries > 0 && (float64(entries) >= times*float64(c.SnapshotEntries) || bytes >= max(c.SnapshotBytes, size))
+	return entries > 0 && (float64(entries) >= times*float64(c.SnapshotEntries) || bytes >= max(c.SnapshotBytes, size/4))
 }
 
 // logBytesSince is about how many bytes of entries follow index in the log. It reads few of them: all are

@@ -59,12 +59,11 @@ type Config struct {
 	// logs and exits with status 1.
 	OnFatal func(error)
 
-	// HeartbeatTimeout (default 500 ms) is how long a follower lives without contact to a
-	// leader before it asks for an election; heartbeats are sent ten times as often.
-	// ElectionTimeout (default 500 ms, not below HeartbeatTimeout) is how long a candidate
-	// waits for votes. LeaderLeaseTimeout (default and maximum
-	// HeartbeatTimeout) is how long a leader lives without a majority; nothing relies on it for correctness. With
-	// the defaults writes resume one to one and a half seconds after the leader died.
+	// HeartbeatTimeout (default 500 ms) is how long a follower waits for a failed leader before it asks for an election.
+	// ElectionTimeout (default and minimum HeartbeatTimeout) is how long a candidate waits for votes.
+	// LeaderLeaseTimeout (default and maximum HeartbeatTimeout) is how long a leader waits for a failed quorum before it
+	// steps down; nothing relies on it for correctness. A silent peer whose process exists and whose host is reachable
+	// gets more time: 5 s, or twice HeartbeatTimeout if that is longer.
 	HeartbeatTimeout   time.Duration
 	ElectionTimeout    time.Duration
 	LeaderLeaseTimeout time.Duration
@@ -79,7 +78,8 @@ type Config struct {
 	LeaseCheckpointInterval time.Duration
 
 	// A snapshot is taken when SnapshotEntries (default 20000) entries or SnapshotBytes
-	// (default 64 MiB) of log were written since the last one; if that was n times SnapshotBytes, n times as many.
+	// (default 64 MiB) of log were written since the last one; if that was n times SnapshotBytes, after n times as many
+	// entries, or after a quarter of its size if that exceeds SnapshotBytes.
 	// It is checked every SnapshotInterval (default 5 s). About TrailingBytes (default 32 MiB) of log stay behind it
 	// for followers that lag.
 	SnapshotEntries  uint64

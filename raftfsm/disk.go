@@ -9,6 +9,13 @@ import (
 	"time"
 )
 
+const (
+	// starvedAfter is how late a timer must be handled to show that this process is short of CPU. A disk call then waits
+	// that long after each of its system calls.
+	starvedAfter   = 50 * time.Millisecond
+	maxStallFactor = 5
+)
+
 // diskWatch watches the calls to the disk that are under way, and the space left.
 // hashicorp/raft writes its log from its main loop: while such a call hangs, a leader
 // neither commits nor steps down, but its heartbeats go on and keep others from
@@ -34,6 +41,7 @@ type diskCall struct {
 	what   string
 	began  time.Time
 	warned bool
+	paused time.Duration // the part of its duration in which this process was short of CPU
 }
 
 func newDiskWatch(c *Config, fatal func(error)) *diskWatch {
@@ -81,7 +89,8 @@ func (w *diskWatch) begin(what string) (end func()) {
 }
 
 func (w *diskWatch) run(stop <-chan struct{}) {
-	tick := time.NewTicker(max(min(w.stall/4, 250*time.Millisecond), 5*time.Millisecond))
+	interval := max(min(w.stall/4, 250*time.Millisecond), 5*time.Millisecond)
+	tick, checked := time.NewTicker(interval), time.Now()
 	defer tick.Stop()
 	space := time.NewTicker(time.Second)
 	defer space.Stop()
@@ -91,13 +100,20 @@ func (w *diskWatch) run(stop <-chan struct{}) {
 			return
 		case <-space.C:
 			w.measure()
-		case <-tick.C:
-			w.check(time.Now())
+		case due := <-tick.C:
+			now, starved := time.Now(), time.Duration(0)
+			if now.Sub(due) > starvedAfter {
+				starved = now.Sub(checked)
+			}
+			w.check(now, starved)
+			checked = now
 		}
 	}
 }
 
-func (w *diskWatch) check(now time.Time) {
+// check examines the running calls. starved is the time since the last check if this process was short of CPU, and
+// otherwise 0. That time does not count towards a stall, until a call has taken maxStallFactor times the limit.
+func (w *diskWatch) check(now time.Time, starved time.Duration) {
 	var dead *diskCall
 	stalled := false
 	w.mu.Lock()
@@ -105,10 +121,11 @@ func (w *diskWatch) check(now time.Time) {
 		took := now.Sub(c.began)
 		if took > w.slow && !c.warned {
 			c.warned = true
-			w.calls[id] = c
 			w.log.Warn("the disk is slow", "call", c.what, "waited", took)
 		}
-		if took > w.stall {
+		c.paused += min(starved, took)
+		w.calls[id] = c
+		if took-c.paused > w.stall || took > maxStallFactor*w.stall {
 			stalled = true
 		}
 		if took > w.deadline {

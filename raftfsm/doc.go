@@ -11,6 +11,9 @@
 //   - raftServer: the Raft instance and its configuration (raftserver.go)
 //   - peerNetwork: the peer port and connections (peernetwork.go)
 //   - leadTracker: the current leader (leadership.go)
+//   - failureDetector, peerLinks: heartbeats, and whether a silent peer is busy or has failed (failuredetector.go,
+//     peerlink.go, peerprobe.go)
+//   - campaigner: pre-votes and the start of elections (campaign.go, localrpc.go)
 //   - proposer: writes (propose.go, dispatch.go)
 //   - reader, confirmer: linearizable reads (readindex.go)
 //   - lessor: lease timers (lease.go)

@@ -35,6 +35,8 @@ type faultFile struct {
 	// much log stays behind one; 0 is the default.
 	SnapshotInterval time.Duration
 	TrailingBytes    int64
+	// BusyTimeout is also read once. It replaces how long a peer that may only be busy can be silent.
+	BusyTimeout time.Duration
 }
 
 type faultPoints struct {
@@ -78,6 +80,7 @@ func (c *Config) faultpoints() error {
 	if f := p.get(); f.TrailingBytes > 0 {
 		c.TrailingBytes = f.TrailingBytes
 	}
+	c.faults.busyTimeout = p.get().BusyTimeout
 	dir := c.Dir
 	c.faults.files = func(f fileSystem) fileSystem { return faultyFiles{f, p} }
 	c.faults.stable = func(s raft.StableStore) raft.StableStore { return faultyStable{s, p} }

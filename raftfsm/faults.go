@@ -25,6 +25,8 @@ type faults struct {
 	segment int
 	// commitTimeout replaces how long raft waits before it tells followers of a commit.
 	commitTimeout time.Duration
+	// busyTimeout replaces how long a peer that may only be busy can be silent.
+	busyTimeout time.Duration
 	// free replaces the measurement of free disk space, in bytes.
 	free func() (int64, error)
 	// now replaces the clock by which leases run and runs of a peer are numbered.

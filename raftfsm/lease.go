@@ -26,6 +26,8 @@ const (
 	maxRevokes = 64
 	// leaseRetry is when a revoke that failed is tried again.
 	leaseRetry = time.Second
+	// renewalGrace is the time that clients get to renew their leases after the leader could not reach a quorum.
+	renewalGrace = 2 * time.Second
 )
 
 // lessor holds the timers of the leases. Only the leader has any; a new one starts them all with their
@@ -33,6 +35,7 @@ const (
 type lessor struct {
 	env      *nodeEnv
 	fsm      *fsm
+	raft     *raftServer
 	peers    *peerNetwork
 	leader   *leadTracker
 	prop     *proposer
@@ -168,6 +171,10 @@ func (l *lessor) run() {
 				wait = t.expiry.Sub(now)
 				break
 			}
+			if len(expired) == 0 && !l.renewalsWerePossible() {
+				wait = renewalGrace / 20
+				break
+			}
 			expired = append(expired, t.id)
 			t.revoked = true
 			t.expiry = now.Add(leaseRetry) // it stays until its revoke is applied
@@ -195,6 +202,12 @@ func (l *lessor) run() {
 		case <-timer.C:
 		}
 	}
+}
+
+// renewalsWerePossible reports whether this leader has been in contact with a quorum for renewalGrace. A leader keeps
+// its term and its timers through a stall of several seconds, during which no client can renew a lease.
+func (l *lessor) renewalsWerePossible() bool {
+	return l.raft.hasQuorum(func(id PeerID) bool { return l.peers.trans.uninterruptedFor(id, renewalGrace) })
 }
 
 // expire proposes the end of a lease. The proposal is bound to the term in which this peer led when the

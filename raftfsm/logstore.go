@@ -39,6 +39,8 @@ type walLog struct {
 	cut    uint64 // the end of the log from here on is being removed, and may be gone or not; 0 for none
 	broken bool
 	closed bool
+
+	commands commandIndex // as of the last open
 }
 
 // namedFS remembers the last file opened, so that an error of the log can name it.
@@ -92,7 +94,8 @@ func (l *walLog) open() error {
 	}
 	st, err := meta.Load(l.dir)
 	if err == nil {
-		err = verifySegments(l.files, l.dir, st)
+		l.commands = commandIndex{}
+		err = verifySegments(l.files, l.dir, st, &l.commands)
 	}
 	if err != nil {
 		return fail(err)

@@ -382,7 +382,7 @@ func (ms *membership) transferHere(ctx context.Context, to PeerID) error {
 	// refuses writes meanwhile: only a peer that was just measured to be near is asked.
 	var best PeerStatus
 	for _, p := range ms.status(ctx).Peers {
-		if p.Member.ID == ms.env.id || !p.Member.Voter || !p.Reachable || (to != 0 && p.Member.ID != to) {
+		if p.Member.ID == ms.env.id || !p.Member.Voter || !p.Reachable || p.Behind != "" || (to != 0 && p.Member.ID != to) {
 			continue
 		}
 		if best.Member.ID == 0 || best.DiskFull && !p.DiskFull || best.DiskFull == p.DiskFull && p.Applied > best.Applied {
@@ -395,6 +395,7 @@ func (ms *membership) transferHere(ctx context.Context, to PeerID) error {
 	case best.Lag > ms.env.cfg.PromoteLag:
 		return fmt.Errorf("transfer the leadership to peer %v: %w: it is %d entries behind", best.Member.ID, ErrLagging, best.Lag)
 	}
+	ms.peers.trans.lastTransfer.Store(new(time.Now()))
 	f := ms.raft.LeadershipTransferToServer(raft.ServerID(best.Member.ID.String()), raft.ServerAddress(best.Member.PeerAddr))
 	if err := ms.env.awaitConfigChange(ctx, f); err != nil && ms.raft.State() == raft.Leader {
 		return fmt.Errorf("transfer the leadership to peer %v: %w", best.Member.ID, err)

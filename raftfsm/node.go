@@ -22,11 +22,12 @@ type Node struct {
 	closeOnce sync.Once
 
 	// Replication.
-	storage *raftStorage
-	fsm     *fsm
-	raft    *raftServer
-	peers   *peerNetwork
-	lead    *leadTracker
+	storage  *raftStorage
+	fsm      *fsm
+	raft     *raftServer
+	peers    *peerNetwork
+	lead     *leadTracker
+	detector *failureDetector
 
 	// Writes, linearizable reads and leases.
 	prop     *proposer
@@ -53,6 +54,7 @@ type Node struct {
 func (n *Node) start() {
 	n.env.wg.Go(func() { n.storage.disk.run(n.env.stop) })
 	n.env.wg.Go(n.lead.run)
+	n.env.wg.Go(n.detector.run)
 	n.env.wg.Go(n.prop.run)
 	n.env.wg.Go(n.reads.run)
 	n.env.wg.Go(n.leases.run)

@@ -71,7 +71,7 @@ func (d *nudger) tell(id PeerID, addr raft.ServerAddress) {
 			PrevLogEntry: index, PrevLogTerm: term, LeaderCommitIndex: index,
 		}
 		var resp raft.AppendEntriesResponse
-		err := d.peers.trans.AppendEntries(sid, addr, &req, &resp)
+		err := d.peers.trans.sendAppendEntries(sid, addr, &req, &resp)
 		switch {
 		case err == nil && resp.Success:
 			pause = nudgeAgain

@@ -101,7 +101,7 @@ func (n *Node) open() error {
 	if err := writeIdentity(files, cfg.Dir, identity{ID: n.env.id, Boot: n.env.boot, Left: id.Left}); err != nil {
 		return diskHint(err)
 	}
-	if err := n.startRaft(n.storage.logs, stable); err != nil {
+	if err := n.startRaft(&startupLog{logStore: n.storage.logs, commands: n.storage.commands, last: had.lastIndex}, stable); err != nil {
 		return err
 	}
 	if err := n.env.metrics.register(n, cfg.Registerer); err != nil {
@@ -126,27 +126,27 @@ func diskHint(err error) error {
 	return err
 }
 
-func (n *Node) startRaft(logs raft.LogStore, stable raft.StableStore) error {
+func (n *Node) startRaft(logs *startupLog, stable raft.StableStore) error {
 	cfg := &n.env.cfg
 	layer := &raftLayer{streams: n.peers.streams, peerAt: n.raft.peerByAddress}
 	nt := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: layer, MaxPool: 4, MaxRPCsInFlight: raft.DefaultMaxRPCsInFlight,
+		Stream: layer, MaxPool: maxPooledConnections, MaxRPCsInFlight: raft.DefaultMaxRPCsInFlight,
 		Timeout: max(rpcTimeout, 2*cfg.ElectionTimeout), Logger: newHLog(n.env.log, "raft-net"),
 	})
 	n.peers.trans = newTransport(nt, n.storage.disk)
 	n.peers.trans.roundTrip = n.env.metrics.roundTrip
 	n.peers.trans.role = func() (uint64, raft.RaftState) { return 0, raft.Shutdown } // until raft exists
 	n.peers.trans.takes, n.peers.trans.part = n.rejoin.filterRPC, n.rejoin.waitActive
+	n.peers.trans.onStart, n.peers.trans.onHeartbeat = logs.endScan, n.detector.onHeartbeat
+	n.peers.trans.onPreVoteRequest = n.detector.campaign.onPreVoteRequest
+	n.peers.trans.replicatesTo, n.peers.trans.heartbeatTimeout = n.raft.replicatesTo, cfg.HeartbeatTimeout
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(n.env.id.String())
 	rc.HeartbeatTimeout, rc.ElectionTimeout = n.rejoin.raftTimeoutsForState()
-	rc.LeaderLeaseTimeout = cfg.LeaderLeaseTimeout
+	rc.LeaderLeaseTimeout = cfg.libraryTimeout()
 	// It is how long a peer that has come back waits for the log in a cluster without writes, and how often followers are
 	// woken there beside the heartbeats. Of commits nudge.go tells them at once.
-	rc.CommitTimeout = max(50*time.Millisecond, cfg.HeartbeatTimeout/2)
-	if cfg.HeartbeatTimeout > time.Second { // heartbeats are too few then for a follower that has not been told to be as patient
-		rc.CommitTimeout = 200 * time.Millisecond
-	}
+	rc.CommitTimeout = min(max(50*time.Millisecond, cfg.HeartbeatTimeout/2), 500*time.Millisecond)
 	if cfg.faults.commitTimeout != 0 {
 		rc.CommitTimeout = cfg.faults.commitTimeout
 	}

@@ -84,3 +84,35 @@ func (srv *raftServer) peerByAddress(addr string) (PeerID, bool) {
 	}
 	return 0, false
 }
+
+// leadsIn reports whether this peer is the leader of term. The term is read twice because it may change meanwhile.
+func (srv *raftServer) leadsIn(term uint64) bool {
+	return srv.CurrentTerm() == term && srv.State() == raft.Leader && srv.CurrentTerm() == term
+}
+
+// replicatesTo reports whether this peer is the leader of term and has a member with the given ID and address.
+func (srv *raftServer) replicatesTo(term uint64, id raft.ServerID, addr raft.ServerAddress) bool {
+	return srv.leadsIn(term) && slices.ContainsFunc(srv.GetConfiguration().Configuration().Servers, func(s raft.Server) bool {
+		return s.ID == id && s.Address == addr
+	})
+}
+
+// hasQuorum calls counts for every other voter, and reports whether those that count form a quorum with this peer.
+func (srv *raftServer) hasQuorum(counts func(PeerID) bool) bool {
+	voters, counted := 0, 0
+	for _, s := range srv.GetConfiguration().Configuration().Servers {
+		if s.Suffrage != raft.Voter {
+			continue
+		}
+		voters++
+		if id, err := ParsePeerID(string(s.ID)); err == nil && (id == srv.env.id || counts(id)) {
+			counted++
+		}
+	}
+	return counted > voters/2
+}
+
+// rpcHeader returns the header of this peer's Raft requests.
+func (srv *raftServer) rpcHeader() raft.RPCHeader {
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(srv.env.id.String()), Addr: []byte(srv.env.cfg.AdvertisePeer)}
+}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -79,13 +80,14 @@ var errNotReady = errors.New("this peer is not the leader, or has not yet commit
 
 // confirm asks a majority of the voters whether they still are in this leader's term.
 func (c *confirmer) confirm() (uint64, error) {
+	changed := c.lead.current().changed
 	term := c.lead.readyTerm()
 	if term == 0 {
 		return 0, errNotReady
 	}
 	// What raft has committed beyond the leader's own disk was acknowledged to nobody yet; see ahead.go.
 	index := c.storage.logs.commitCap(c.raft.CommitIndex())
-	ctx, cancel := context.WithTimeout(c.env.ctx, 2*c.env.cfg.HeartbeatTimeout)
+	ctx, cancel := context.WithTimeout(c.env.ctx, c.env.cfg.libraryTimeout())
 	defer cancel()
 	voters, acks := 0, 0
 	answers := make(chan error, len(c.raft.GetConfiguration().Configuration().Servers))
@@ -115,10 +117,15 @@ func (c *confirmer) confirm() (uint64, error) {
 	need := voters/2 + 1
 	var last error
 	for i := 0; acks < need && i < asked; i++ {
-		if err := <-answers; err != nil {
-			last = err
-		} else {
-			acks++
+		select {
+		case err := <-answers:
+			if err != nil {
+				last = err
+			} else {
+				acks++
+			}
+		case <-changed:
+			return 0, errNotReady
 		}
 	}
 	if acks < need {
@@ -157,6 +164,18 @@ type reader struct {
 	mu      sync.Mutex
 	waiting []chan error
 	wake    chan struct{}
+
+	lastSuccess atomic.Pointer[time.Time] // of a round, even one whose callers had given up
+}
+
+// slowReadWindow is how long after the last successful read a peer with a leader still counts as merely slow.
+const slowReadWindow = 20 * time.Second
+
+// MayBeSlow reports whether load can explain that a ReadIndex call missed a short deadline: this peer still has a
+// leader, its disk works, and a read has completed in the last 20 s. It does not block.
+func (n *Node) MayBeSlow() bool {
+	last, disk := n.reads.lastSuccess.Load(), n.storage.disk
+	return n.lead.current().id != 0 && !disk.stalled.Load() && !disk.full.Load() && last != nil && time.Since(*last) < slowReadWindow
 }
 
 // ReadIndex returns when the local store holds every write that was acknowledged anywhere before the call.
@@ -234,6 +253,7 @@ func (r *reader) round() error {
 		if err == nil {
 			select {
 			case <-r.fsm.reached(index):
+				r.lastSuccess.Store(new(time.Now()))
 				return nil
 			case <-ctx.Done():
 				err = ctx.Err()
@@ -267,7 +287,7 @@ func (r *reader) index(ctx context.Context, who leader) (uint64, error) {
 		return r.confirms.index(ctx)
 	}
 	// A leader that hangs must not hold up the reads for the whole timeout.
-	ctx, cancel := context.WithTimeout(ctx, 4*r.env.cfg.HeartbeatTimeout)
+	ctx, cancel := context.WithTimeout(ctx, max(4*r.env.cfg.HeartbeatTimeout, r.env.cfg.libraryTimeout()))
 	defer cancel()
 	go func() { // with patient peers that is longer than a read lasts
 		select {

@@ -120,7 +120,7 @@ func (p *rejoiner) currentState() (rejoinState, string) {
 // with its old configuration.
 func (p *rejoiner) raftTimeoutsForState() (heartbeat, election time.Duration) {
 	if s, _ := p.currentState(); s == stateActive || s == stateChecking {
-		return p.env.cfg.HeartbeatTimeout, p.env.cfg.ElectionTimeout
+		return p.env.cfg.libraryTimeout(), p.env.cfg.libraryTimeout()
 	}
 	return noElectionTimeout, noElectionTimeout
 }

@@ -65,6 +65,8 @@ type peerState struct {
 	Behind       string `json:"behind,omitempty"`
 	// Apart: it takes no part in elections and majorities, as a new one does not before it was taken in.
 	Apart bool `json:"apart,omitempty"`
+	// DiskStalled is set while a disk call hangs. A leader sends no heartbeats then.
+	DiskStalled bool `json:"diskStalled,omitempty"`
 	// Seen is what it knows of who asks.
 	Seen peerProgress `json:"seen,omitzero"`
 }
@@ -73,7 +75,7 @@ func (n *Node) state() peerState {
 	applied, _ := n.fsm.applied()
 	part, why := n.rejoin.currentState()
 	return peerState{
-		Behind: why, Apart: part != stateActive,
+		Behind: why, Apart: part != stateActive, DiskStalled: n.storage.disk.stalled.Load(),
 		ID: n.env.id, Term: n.raft.CurrentTerm(), Leader: n.lead.current().id,
 		Commit: n.raft.CommitIndex(), Applied: applied, Last: n.raft.LastIndex(),
 		Version: n.env.cfg.Version, DiskFree: n.storage.disk.freeNow.Load(), uptimeReport: n.uptime.report(),

@@ -17,10 +17,11 @@ type raftStorage struct {
 	files fileSystem
 
 	// openFiles sets these fields.
-	fsm   *fsm
-	disk  *diskWatch
-	logs  *logStore
-	snaps *snapStore
+	fsm      *fsm
+	disk     *diskWatch
+	logs     *logStore
+	snaps    *snapStore
+	commands commandIndex // of the log at startup
 
 	closers []func() error // in the order of opening
 }
@@ -142,6 +143,7 @@ func (rs *raftStorage) openFiles(state *fsm) (*voteStore, error) {
 	if err != nil {
 		return nil, err
 	}
+	rs.commands = disk.wal.commands
 	var logs raft.LogStore = disk.wal
 	if rs.env.cfg.faults.logs != nil {
 		logs = rs.env.cfg.faults.logs(logs)

@@ -322,11 +322,12 @@ func (s *streams) connect(ctx context.Context, peer PeerID, addr string, protos 
 	return c, untrack, nil
 }
 
-func (s *streams) wrap(c net.Conn, peer PeerID, untrack func()) net.Conn {
+func (s *streams) wrap(secure *tls.Conn, peer PeerID, untrack func()) net.Conn {
+	var c net.Conn = secure
 	if s.faults.conn != nil {
 		c = s.faults.conn(c, peer)
 	}
-	t := &trackedConn{Conn: c, untrack: sync.OnceFunc(untrack)}
+	t := &trackedConn{Conn: c, socket: secure.NetConn(), untrack: sync.OnceFunc(untrack)}
 	if s.metrics != nil {
 		t.sent, t.received = s.metrics.sent.WithLabelValues(peer.String()), s.metrics.received.WithLabelValues(peer.String())
 	}
@@ -336,6 +337,7 @@ func (s *streams) wrap(c net.Conn, peer PeerID, untrack func()) net.Conn {
 // trackedConn leaves the set of open connections when it is closed. Its bytes are counted, where there are counters.
 type trackedConn struct {
 	net.Conn
+	socket         net.Conn // the TCP connection below TLS
 	untrack        func()
 	sent, received prometheus.Counter
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -18,6 +19,10 @@ const (
 	appendBytes = 1 << 20
 	// rpcTimeout bounds raft's own calls, the follower's write to its disk included.
 	rpcTimeout = 5 * time.Second
+	// maxPooledConnections is the number of idle Raft connections that are kept for each peer.
+	maxPooledConnections = 4
+	// contactPollInterval is how often paused replication checks whether its follower is back.
+	contactPollInterval = 100 * time.Millisecond
 )
 
 var errWithheld = errors.New("not sent, because this peer's disk is not responding")
@@ -30,7 +35,11 @@ func (l *raftLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Co
 	}
 	ctx, cancel := context.WithTimeout(l.ctx, timeout)
 	defer cancel()
-	return l.dial(ctx, id, string(addr), protoRaft)
+	conn, err := l.dial(ctx, id, string(addr), protoRaft)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", errNotSent, err)
+	}
+	return conn, nil
 }
 
 // transport is raft's network transport with three holes closed: what a heartbeat may do
@@ -52,6 +61,21 @@ type transport struct {
 	part  func() bool
 	// commitCap lowers a commit index to what this peer's disk has; see ahead.go.
 	commitCap func(uint64) uint64
+	// replicatesTo reports whether Raft still replicates to a member in the given term.
+	replicatesTo func(uint64, raft.ServerID, raft.ServerAddress) bool
+	// onStart is called when raft.NewRaft has read the log and is about to start its goroutines.
+	onStart func()
+	// onHeartbeat is called after each heartbeat of the current leader.
+	onHeartbeat func()
+	// onPreVoteRequest is called before Raft gets a pre-vote request.
+	onPreVoteRequest func(*raft.RequestPreVoteRequest)
+	// heartbeatTimeout is the silence of a follower that counts as an interruption.
+	heartbeatTimeout time.Duration
+
+	// delivering keeps other peers' requests out of a sequence of local ones; see localrpc.go.
+	delivering sync.Mutex
+	// lastTransfer is when this peer last began a leadership transfer.
+	lastTransfer atomic.Pointer[time.Time]
 
 	mu      sync.Mutex
 	contact map[raft.ServerID]time.Time // last successful AppendEntries, as leader
@@ -60,6 +84,8 @@ type transport struct {
 	since     map[raft.ServerID]time.Time // begin of the contact that was not broken for contactGap until then
 	told      map[raft.ServerID]commitTold
 	saw       map[raft.ServerID]peerProgress
+	resumed   map[raft.ServerID]time.Time // end of the last interruption
+	failures  map[raft.ServerID]int       // consecutive failed replication requests
 }
 
 // commitTold is the newest commit index that was sent to a follower, and the term in which it was.
@@ -67,19 +93,15 @@ type commitTold struct{ term, index uint64 }
 
 func newTransport(nt *raft.NetworkTransport, disk *diskWatch) *transport {
 	t := &transport{NetworkTransport: nt, disk: disk, in: make(chan raft.RPC), stop: make(chan struct{}), contact: map[raft.ServerID]time.Time{}, since: map[raft.ServerID]time.Time{}, told: map[raft.ServerID]commitTold{}, saw: map[raft.ServerID]peerProgress{},
+		resumed: map[raft.ServerID]time.Time{}, failures: map[raft.ServerID]int{},
 		takes: func(raft.RPC) bool { return true }, part: func() bool { return true },
 		commitCap: func(index uint64) uint64 { return index }}
 	t.wg.Go(func() {
 		for {
 			select {
 			case r := <-nt.Consumer():
-				if !t.takes(r) {
-					continue
-				}
-				select {
-				case t.in <- r:
-				case <-t.stop:
-					return
+				if t.takes(r) {
+					t.deliver(r)
 				}
 			case <-t.stop:
 				return
@@ -96,7 +118,11 @@ func (t *transport) Consumer() <-chan raft.RPC { return t.in }
 // note the contact: same term, and this peer a follower. raft's handler would
 // otherwise set term and role from another goroutine, under the main loop's feet.
 func (t *transport) SetHeartbeatHandler(fast func(raft.RPC)) {
-	t.NetworkTransport.SetHeartbeatHandler(t.heartbeats(fast))
+	t.onStart()
+	t.NetworkTransport.SetHeartbeatHandler(t.heartbeats(func(r raft.RPC) {
+		fast(r)
+		t.onHeartbeat()
+	}))
 }
 
 func (t *transport) heartbeats(fast func(raft.RPC)) func(raft.RPC) {
@@ -110,11 +136,7 @@ func (t *transport) heartbeats(fast func(raft.RPC)) func(raft.RPC) {
 				return
 			}
 		}
-		select {
-		case t.in <- r:
-		case <-t.stop:
-			r.Respond(nil, raft.ErrTransportShutdown)
-		}
+		t.deliver(r)
 	}
 }
 
@@ -131,8 +153,35 @@ func trim(a *raft.AppendEntriesRequest) {
 	}
 }
 
-// AppendEntries sends one request, capped in bytes.
+// AppendEntries sends one of Raft's requests. Raft doubles its pause after each failed replication request, up to ten
+// seconds, which a restarted follower would have to wait out. Repeated failures are therefore reported only when the
+// follower answers heartbeats again.
 func (t *transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, a *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	err := t.sendAppendEntries(id, addr, a, resp)
+	if heartbeat := a.PrevLogEntry == 0 && len(a.Entries) == 0; heartbeat {
+		return err
+	}
+	t.mu.Lock()
+	if t.failures[id]++; err == nil {
+		delete(t.failures, id)
+	}
+	down := t.failures[id] > maxPooledConnections
+	t.mu.Unlock()
+	for failed := time.Now(); down && !t.inTouch(id, time.Since(failed)) && t.replicatesTo(a.Term, id, addr) && !t.transferring(); {
+		time.Sleep(contactPollInterval)
+	}
+	return err
+}
+
+// transferring reports whether a leadership transfer may still be running. Replication must not pause then: a transfer
+// can wait for it beyond its own timeout, and blocks all writes meanwhile.
+func (t *transport) transferring() bool {
+	began := t.lastTransfer.Load()
+	return began != nil && time.Since(*began) < time.Minute
+}
+
+// sendAppendEntries sends one request, capped in bytes.
+func (t *transport) sendAppendEntries(id raft.ServerID, addr raft.ServerAddress, a *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	// Not heartbeats alone: what replication sends every CommitTimeout counts as contact as well.
 	if t.disk.stalled.Load() {
 		return errWithheld
@@ -268,6 +317,7 @@ func (p *cappedPipeline) forward() {
 		case f := <-p.AppendPipeline.Consumer():
 			refused := f.Error() != nil || !f.Response().Success
 			if !refused {
+				p.t.touched(p.id)
 				p.t.acknowledged(p.id, f.Request())
 			}
 			select {
@@ -313,8 +363,19 @@ func (t *transport) touched(id raft.ServerID) {
 	if now.Sub(t.contact[id]) > contactGap {
 		t.since[id] = now
 	}
+	if now.Sub(t.contact[id]) > t.heartbeatTimeout {
+		t.resumed[id] = now
+	}
 	t.contact[id] = now
 	t.mu.Unlock()
+}
+
+// uninterruptedFor reports whether a follower has answered within the heartbeat timeout throughout the last d.
+func (t *transport) uninterruptedFor(peer PeerID, d time.Duration) bool {
+	id := raft.ServerID(peer.String())
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return time.Since(t.contact[id]) <= t.heartbeatTimeout && time.Since(t.resumed[id]) >= d
 }
 
 // contactGap is the silence that breaks a contact; heartbeats come several times a second.

@@ -41,6 +41,8 @@ type segmentScan struct {
 	entries int // in whole batches
 	index   int // offset of the index within them, 0 without one
 	rest    int // behind the last byte that is not zero
+
+	nonCommands []int // the positions of the entries that are not Raft commands
 }
 
 // scanSegment walks the whole batches of b.
@@ -73,6 +75,9 @@ func scanSegment(b []byte) segmentScan {
 		}
 		if n > len(b)-at-frameHead {
 			return s
+		}
+		if head[0] == frameEntry && !isCommandFrame(b[at+frameHead:][:n]) {
+			s.nonCommands = append(s.nonCommands, entries-1)
 		}
 		at += frameHead + (n+7)&^7
 	}
@@ -172,8 +177,8 @@ func missesSector(b []byte, off int) bool {
 // verifySegments checks the list of segments against the files, and every byte of them
 // that counts. What a cut-off write left behind the end of the log is removed, and the
 // tail is made durable: a process that was killed may have left it in the kernel's memory
-// only, and raft will answer for it.
-func verifySegments(files fileSystem, dir string, st types.PersistentState) (err error) {
+// only, and raft will answer for it. The types of the entries are added to commands.
+func verifySegments(files fileSystem, dir string, st types.PersistentState, commands *commandIndex) (err error) {
 	var buf []byte
 	listed := map[string]bool{}
 	for i, s := range st.Segments {
@@ -194,6 +199,7 @@ func verifySegments(files fileSystem, dir string, st types.PersistentState) (err
 		}
 		b := buf
 		scan := scanSegment(b)
+		commands.add(s.BaseIndex, scan)
 		if !tail {
 			if err := checkSealed(b, scan, s); err != nil {
 				return fmt.Errorf("%s: %w", path, err)

@@ -19,6 +19,12 @@ func (n *Node) wireComponents(markFile *sealedFile, stored watermark, left []uin
 	n.raft = &raftServer{env: n.env, fsm: n.fsm}
 	n.peers = newPeerNetwork(n.env, n.fsm, n.raft)
 	n.lead = newLeadTracker(n.env, n.raft, onLead)
+	n.detector = &failureDetector{
+		env: n.env, raft: n.raft, peers: n.peers, storage: n.storage, lead: n.lead,
+		links:    &peerLinks{env: n.env, raft: n.raft, peers: n.peers, byID: map[PeerID]*peerLink{}},
+		campaign: &campaigner{env: n.env, raft: n.raft, peers: n.peers, storage: n.storage, results: make(chan preVoteResult)},
+		active:   active, timer: time.NewTimer(0),
+	}
 
 	n.prop = &proposer{
 		env: n.env, raft: n.raft, peers: n.peers, lead: n.lead,
@@ -33,7 +39,7 @@ func (n *Node) wireComponents(markFile *sealedFile, stored watermark, left []uin
 		wake: make(chan struct{}, 1),
 	}
 	n.leases = &lessor{
-		env: n.env, fsm: n.fsm, peers: n.peers, leader: n.lead, prop: n.prop, confirms: n.confirms,
+		env: n.env, fsm: n.fsm, raft: n.raft, peers: n.peers, leader: n.lead, prop: n.prop, confirms: n.confirms,
 		leases: map[int64]*timedLease{}, wake: make(chan struct{}, 1),
 	}
 	nudge := &nudger{

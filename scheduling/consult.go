@@ -136,6 +136,7 @@ func (p *placer) rank(ctx context.Context, asked []*extender.Extender, pod *core
 // may take nodes out and name other victims. Its caller has the lock, which is
 // open while they are asked.
 func (p *placer) preemptAsking(ctx context.Context, asked []*extender.Extender, pod *cluster.Pod, prof *engine.Profile, why *engine.Refusal) (*engine.Victims, error) {
+	p.refreshBudgets()
 	all := slices.Collect(p.engine.Preemptable(pod, prof, why))
 	for _, x := range asked {
 		if x.PreemptVerb == "" || len(all) == 0 {
@@ -157,7 +158,7 @@ func (p *placer) preemptAsking(ctx context.Context, asked []*extender.Extender, 
 				return nil, err
 			}
 			p.log.Warn("ignoring a failed extender", "pod", pod.Namespace+"/"+pod.Name, "error", err)
-			continue
+			said = metaVictims(thought) // The pods may have changed while the lock was released.
 		}
 		all = p.named(said)
 	}
@@ -166,6 +167,18 @@ func (p *placer) preemptAsking(ctx context.Context, asked []*extender.Extender, 
 		why.Preemption = "extenders rejected every node on which preemption would help."
 	}
 	return engine.Mildest(slices.Values(all)), nil
+}
+
+func metaVictims(byNode map[string]*extenderv1.Victims) map[string]*extenderv1.MetaVictims {
+	out := make(map[string]*extenderv1.MetaVictims, len(byNode))
+	for node, victims := range byNode {
+		meta := &extenderv1.MetaVictims{NumPDBViolations: victims.NumPDBViolations}
+		for _, pod := range victims.Pods {
+			meta.Pods = append(meta.Pods, &extenderv1.MetaPod{UID: string(pod.UID)})
+		}
+		out[node] = meta
+	}
+	return out
 }
 
 // named are the victims that an extender names, as far as they are still there.

@@ -14,7 +14,8 @@
 // with its count of nodes, and costs nothing until something happens that one of
 // the plugins that refused it says may help.
 //
-// The scheduler runs at the raft leader and stops with the leadership. Two
+// Run follows the cluster at once, but writes nothing until its caches have synced.
+// controld runs it on every peer, with caches that sync only on the Raft leader. Two
 // leaders at once are harmless: a binding of a bound pod is refused by the API
 // server.
 package scheduling

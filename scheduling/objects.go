@@ -17,10 +17,10 @@ import (
 	corelisters "k8s.io/client-go/listers/core/v1"
 	policylisters "k8s.io/client-go/listers/policy/v1"
 	storagelisters "k8s.io/client-go/listers/storage/v1"
-	"k8s.io/client-go/tools/cache"
 	"k8s.io/dynamic-resource-allocation/deviceclass/extendedresourcecache"
 	"k8s.io/klog/v2"
 
+	"github.com/tripod-cluster/tripod/internal/cacheindex"
 	"github.com/tripod-cluster/tripod/scheduling/engine"
 	"github.com/tripod-cluster/tripod/scheduling/plugin"
 )
@@ -33,7 +33,8 @@ type objects struct {
 	csiNodes     storagelisters.CSINodeLister
 	csiDrivers   storagelisters.CSIDriverLister
 	capacities   storagelisters.CSIStorageCapacityLister
-	attachments  cache.Indexer
+	attachments  cacheindex.Index[*storagev1.VolumeAttachment]
+	selectors    cacheindex.Selectors[*corev1.Service]
 	services     corelisters.ServiceLister
 	controllers  corelisters.ReplicationControllerLister
 	replicaSets  appslisters.ReplicaSetLister
@@ -51,16 +52,17 @@ const byNode = "tripod-scheduler-node"
 
 func newObjects(f informers.SharedInformerFactory) (*objects, error) {
 	core, st, apps := f.Core().V1(), f.Storage().V1(), f.Apps().V1()
-	attachments := st.VolumeAttachments().Informer()
-	if _, ok := attachments.GetIndexer().GetIndexers()[byNode]; !ok { // else an earlier scheduler has had these caches
-		nodeOf := func(o any) ([]string, error) { return []string{o.(*storagev1.VolumeAttachment).Spec.NodeName}, nil }
-		if err := attachments.AddIndexers(cache.Indexers{byNode: nodeOf}); err != nil {
-			return nil, fmt.Errorf("scheduling: index VolumeAttachments: %w", err)
-		}
+	attachments, err := cacheindex.Add(st.VolumeAttachments().Informer(), byNode, func(a *storagev1.VolumeAttachment) []string { return []string{a.Spec.NodeName} })
+	if err != nil {
+		return nil, fmt.Errorf("scheduling: index VolumeAttachments: %w", err)
+	}
+	selectors, err := cacheindex.ServicesBySelector(core.Services().Informer())
+	if err != nil {
+		return nil, fmt.Errorf("scheduling: index Services: %w", err)
 	}
 	return &objects{
 		claims: core.PersistentVolumeClaims().Lister(), volumes: core.PersistentVolumes().Lister(), classes: st.StorageClasses().Lister(),
-		csiNodes: st.CSINodes().Lister(), csiDrivers: st.CSIDrivers().Lister(), capacities: st.CSIStorageCapacities().Lister(), attachments: attachments.GetIndexer(),
+		csiNodes: st.CSINodes().Lister(), csiDrivers: st.CSIDrivers().Lister(), capacities: st.CSIStorageCapacities().Lister(), attachments: attachments, selectors: selectors,
 		services: core.Services().Lister(), controllers: core.ReplicationControllers().Lister(), replicaSets: apps.ReplicaSets().Lister(), statefulSets: apps.StatefulSets().Lister(),
 		budgets: f.Policy().V1().PodDisruptionBudgets().Lister(), assumed: plugin.NewAssumed(),
 		devices: f.Resource().V1(), extended: extendedresourcecache.NewExtendedResourceCache(klog.Background()),
@@ -92,11 +94,8 @@ func (o *objects) CSIDriver(name string) *storagev1.CSIDriver { return found(o.c
 func (o *objects) CSICapacities(class string) []*storagev1.CSIStorageCapacity {
 	return slices.DeleteFunc(slices.Clone(listed(o.capacities.List(labels.Everything()))), func(c *storagev1.CSIStorageCapacity) bool { return c.StorageClassName != class })
 }
-func (o *objects) Attachments(node string) (all []*storagev1.VolumeAttachment) {
-	for _, a := range listed(o.attachments.ByIndex(byNode, node)) {
-		all = append(all, a.(*storagev1.VolumeAttachment))
-	}
-	return all
+func (o *objects) Attachments(node string) []*storagev1.VolumeAttachment {
+	return o.attachments.Get(node)
 }
 
 func (o *objects) ResourceClaim(namespace, name string) *resourcev1.ResourceClaim {
@@ -156,12 +155,9 @@ func (o *objects) Held() *plugin.Assumed { return o.assumed }
 // ServiceSelectors are those of the Services that select the pod.
 func (o *objects) ServiceSelectors(p *corev1.Pod) []labels.Selector {
 	var out []labels.Selector
-	for _, s := range listed(o.services.Services(p.Namespace).List(labels.Everything())) {
-		if len(s.Spec.Selector) == 0 {
-			continue
-		}
-		if sel := labels.SelectorFromValidatedSet(s.Spec.Selector); sel.Matches(labels.Set(p.Labels)) {
-			out = append(out, sel)
+	for _, s := range o.selectors.Selecting(p.Namespace, p.Labels) {
+		if len(s.Spec.Selector) > 0 {
+			out = append(out, labels.SelectorFromValidatedSet(s.Spec.Selector))
 		}
 	}
 	slices.SortFunc(out, func(a, b labels.Selector) int { return strings.Compare(a.String(), b.String()) })

@@ -25,6 +25,7 @@ const bindTimeout = 30 * time.Second
 // placer is one run of the loop.
 type placer struct {
 	*Scheduler
+	writes   context.Context // for bindings and their rollback; it ends stopGrace after the run
 	recorder record.EventRecorder
 	slots    chan struct{} // one for each request under way
 	flight   sync.WaitGroup
@@ -90,6 +91,7 @@ func (p *placer) placeOne(ctx context.Context, e *pending) action {
 	var victims *engine.Victims
 	if free == nil && prof.Preempts {
 		p.metrics.preempts.Inc()
+		p.refreshBudgets()
 		victims = p.engine.Preempt(pod, prof, d.Refusal)
 	}
 	return p.refuse(ctx, e, prof, d.Refusal, free, victims)
@@ -110,7 +112,7 @@ func (p *placer) take(ctx context.Context, e *pending, prof *engine.Profile, n *
 	if nominated != node {
 		p.releaseReservation(nominated)
 	}
-	act := action{then: func() { p.bind(ctx, e, pod, node, held) }}
+	act := action{then: func() { p.bind(e, pod, node, held) }}
 	if len(held) > 0 {
 		act.first = func() bool { return p.commit(ctx, e, held) }
 	}
@@ -165,10 +167,10 @@ func (p *placer) refuse(ctx context.Context, e *pending, prof *engine.Profile, r
 	}}
 }
 
-// bind makes the placement known. It is not tied to the end of the run: what was
-// sent is waited for.
-func (p *placer) bind(ctx context.Context, e *pending, pod *cluster.Pod, node string, held []plugin.Reservation) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), bindTimeout)
+// bind makes the placement known. After the end of the run, it waits for its
+// request for up to stopGrace.
+func (p *placer) bind(e *pending, pod *cluster.Pod, node string, held []plugin.Reservation) {
+	ctx, cancel := context.WithTimeout(p.writes, bindTimeout)
 	defer cancel()
 	err := p.write(ctx, pod, node)
 	unbound := apierrors.IsNotFound(err)
@@ -191,7 +193,7 @@ func (p *placer) bind(ctx context.Context, e *pending, pod *cluster.Pod, node st
 		return
 	}
 	if unbound {
-		p.undo(ctx, e, held)
+		p.undo(e, held)
 	}
 	p.giveUp(e, held)
 	if apierrors.IsNotFound(err) {

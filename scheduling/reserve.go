@@ -43,7 +43,7 @@ func releaseAll(held []plugin.Reservation) {
 func (p *placer) commit(ctx context.Context, e *pending, held []plugin.Reservation) bool {
 	for _, r := range held {
 		if err := r.Commit(ctx, p.cfg.Client); err != nil {
-			p.undo(ctx, e, held)
+			p.undo(e, held)
 			p.giveUp(e, held)
 			if ctx.Err() == nil {
 				p.reportUnschedulable(ctx, e, corev1.PodReasonSchedulerError, err.Error())
@@ -55,8 +55,8 @@ func (p *placer) commit(ctx context.Context, e *pending, held []plugin.Reservati
 }
 
 // undo takes back what was written for a pod that is certainly not bound.
-func (p *placer) undo(ctx context.Context, e *pending, held []plugin.Reservation) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), bindTimeout)
+func (p *placer) undo(e *pending, held []plugin.Reservation) {
+	ctx, cancel := context.WithTimeout(p.writes, bindTimeout)
 	defer cancel()
 	for _, r := range held {
 		if err := r.Undo(ctx, p.cfg.Client); err != nil {

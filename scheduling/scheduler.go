@@ -55,6 +55,9 @@ type Scheduler struct {
 	running bool
 	last    time.Time // when the loop last came round
 
+	budgetsStale bool            // the engine lacks a change of the PodDisruptionBudgets
+	preparedKeys map[string]bool // see prepareSelectorKeys
+
 	wake [2]chan struct{} // buffered, one for each loop: something may be ready
 }
 
@@ -78,7 +81,7 @@ func New(cfg Config) (*Scheduler, error) {
 	}
 	c := cluster.New()
 	s := &Scheduler{
-		cfg: cfg, log: cfg.Log.With("component", "scheduler"), profiles: map[string]*engine.Profile{},
+		cfg: cfg, log: cfg.Log.With("component", "scheduler"), profiles: map[string]*engine.Profile{}, preparedKeys: map[string]bool{},
 		cluster: c, objects: o, engine: engine.New(c, o), queue: newQueue(cfg.Profiles.BackoffFirst, cfg.Profiles.BackoffMost, c.NominatedOn), wake: [2]chan struct{}{make(chan struct{}, 1), make(chan struct{}, 1)},
 	}
 	o.extended.AddEventHandler(cache.ResourceEventHandlerFuncs{
@@ -110,7 +113,9 @@ func (s *Scheduler) Run(ctx context.Context) error {
 	s.log.Info("scheduler started", "names", slices.Sorted(maps.Keys(s.profiles)))
 	s.setRunning(true)
 	defer s.setRunning(false)
-	p := &placer{Scheduler: s, recorder: recorder, slots: make(chan struct{}, s.cfg.Binders)}
+	writes, cancel := withStopGrace(ctx)
+	defer cancel()
+	p := &placer{Scheduler: s, writes: writes, recorder: recorder, slots: make(chan struct{}, s.cfg.Binders)}
 	defer p.flight.Wait()
 	if len(s.cfg.Profiles.Extenders) > 0 {
 		p.flight.Go(func() { p.loop(ctx, true) })

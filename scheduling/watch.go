@@ -33,14 +33,14 @@ func (s *Scheduler) watch(ctx context.Context) (stop func(), err error) {
 			}
 		}()
 	}
-	var synced []cache.InformerSynced
+	var synced []cache.DoneChecker
 	add := func(i cache.SharedIndexInformer, h cache.ResourceEventHandler) error {
 		r, err := listen.Add(ctx, i, cache.FilteringResourceEventHandler{FilterFunc: func(any) bool { return ctx.Err() == nil }, Handler: h})
 		if err != nil {
 			return fmt.Errorf("watch: %w", err)
 		}
 		undo = append(undo, func() { _ = i.RemoveEventHandler(r) }) // fails only on a foreign handle
-		synced = append(synced, r.HasSynced)
+		synced = append(synced, r.HasSyncedChecker())
 		return nil
 	}
 	f := s.cfg.Informers
@@ -85,7 +85,10 @@ func (s *Scheduler) watch(ctx context.Context) (stop func(), err error) {
 		}))
 	}
 	err = errors.Join(err, add(core.Services().Informer(), cache.ResourceEventHandlerFuncs{
-		AddFunc: func(any) { s.objectsChanged(0) },
+		AddFunc: func(o any) {
+			s.prepareSelectorKeys(o)
+			s.objectsChanged(0)
+		},
 		UpdateFunc: func(old, o any) {
 			if !maps.Equal(old.(*corev1.Service).Spec.Selector, o.(*corev1.Service).Spec.Selector) {
 				s.objectsChanged(0)
@@ -107,7 +110,10 @@ func (s *Scheduler) watch(ctx context.Context) (stop func(), err error) {
 	}
 	for _, i := range []cache.SharedIndexInformer{core.ReplicationControllers().Informer(), apps.ReplicaSets().Informer(), apps.StatefulSets().Informer()} {
 		err = errors.Join(err, add(i, cache.ResourceEventHandlerFuncs{
-			AddFunc: func(o any) { s.ownerCame(o.(metav1.Object)) },
+			AddFunc: func(o any) {
+				s.prepareSelectorKeys(o)
+				s.ownerCame(o.(metav1.Object))
+			},
 			UpdateFunc: func(old, o any) {
 				if old.(metav1.Object).GetUID() != o.(metav1.Object).GetUID() { // replaced under its name
 					s.ownerCame(o.(metav1.Object))
@@ -125,9 +131,7 @@ func (s *Scheduler) watch(ctx context.Context) (stop func(), err error) {
 		return stop, err
 	}
 	s.cfg.Informers.Start(ctx.Done())
-	if !cache.WaitForCacheSync(ctx.Done(), synced...) && ctx.Err() == nil {
-		return stop, errors.New("the caches did not sync")
-	}
+	cache.WaitFor(ctx, "", synced...) // It fails only when ctx ends.
 	return stop, nil
 }
 
@@ -233,14 +237,12 @@ func (s *Scheduler) takePod(p, old *corev1.Pod) {
 }
 
 func (s *Scheduler) takePlaced(p, old *corev1.Pod) {
-	known := s.cluster.Counted(p.UID)
-	if known && old != nil && old.Spec.NodeName == p.Spec.NodeName && sameToOthers(old, p) {
-		if !old.Status.StartTime.Equal(p.Status.StartTime) {
-			s.cluster.SetPod(cluster.NewPod(p)) // preemption spares the pods that have run longest
-		}
-		return // its status alone
-	}
 	before, assumedOn := s.cluster.Lookup(p.UID)
+	known := before != nil
+	if known && old != nil && old.Spec.NodeName == p.Spec.NodeName && sameToOthers(before, p) {
+		s.cluster.SetPodStatus(p)
+		return
+	}
 	s.forgetPending(p)
 	q := cluster.NewPod(p)
 	s.cluster.SetPod(q)
@@ -261,9 +263,9 @@ func (s *Scheduler) takePlaced(p, old *corev1.Pod) {
 
 // sameToOthers says whether a placed pod is to the others what it was: its room,
 // its labels, and whether it is being deleted.
-func sameToOthers(old, p *corev1.Pod) bool {
+func sameToOthers(old *cluster.Pod, p *corev1.Pod) bool {
 	return old.Generation == p.Generation && maps.Equal(old.Labels, p.Labels) && (old.DeletionTimestamp == nil) == (p.DeletionTimestamp == nil) &&
-		equality.Semantic.DeepEqual(cluster.OfPod(old), cluster.OfPod(p))
+		equality.Semantic.DeepEqual(old.Requests, cluster.OfPod(p))
 }
 
 func (s *Scheduler) removePod(p *corev1.Pod) {
@@ -353,10 +355,18 @@ func (s *Scheduler) devicesChanged() {
 }
 
 func (s *Scheduler) budgetsChanged() {
-	b := s.objects.Budgets()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.engine.SetBudgets(b)
+	s.budgetsStale = true
+}
+
+// refreshBudgets gives the engine the current PodDisruptionBudgets. They change with every pod that they cover, but only
+// preemption reads them. The caller holds the lock.
+func (s *Scheduler) refreshBudgets() {
+	if s.budgetsStale {
+		s.budgetsStale = false
+		s.engine.SetBudgets(s.objects.Budgets())
+	}
 }
 
 func (s *Scheduler) ownerCame(o metav1.Object) {

@@ -80,6 +80,7 @@ func (s *Scheduler) Explain(namespace, name string) (Why, error) {
 		w.Waits = append(w.Waits, Wait{For: "preempted pods to terminate on its nominated node " + on, By: "DefaultPreemption"})
 	}
 	q := cluster.NewPod(p)
+	s.refreshBudgets()
 	x := s.engine.Explain(q, prof)
 	w.Nodes = x.Nodes
 	w.Waits = append(w.Waits, waits(p, x)...)

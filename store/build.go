@@ -24,7 +24,7 @@ func NewBuilder(compactRev int64) (*Builder, error) {
 	if compactRev < -1 || compactRev == math.MaxInt64 {
 		return nil, fmt.Errorf("the compact revision %d is out of range", compactRev)
 	}
-	b := &Builder{l: loader{st: newState()}}
+	b := &Builder{l: loader{st: newState(defaultCompressAbove)}}
 	b.l.st.compactRev = compactRev
 	b.l.st.rev = math.MaxInt64 // until Build: no version is beyond it
 	return b, nil
@@ -58,24 +58,27 @@ func (b *Builder) Auth(enabled bool, revision uint64, users []*authpb.User, role
 
 // Version adds a version, or with Version 0 a tombstone, and takes it over.
 // What a compaction at the compact revision forgets is left out.
-func (b *Builder) Version(kv *mvccpb.KeyValue) error {
+func (b *Builder) Version(message *mvccpb.KeyValue) error {
+	kv := &Version{key: keyString(message.Key), createRev: message.CreateRevision, modRev: message.ModRevision, number: message.Version, lease: message.Lease}
+	kv.setValue(message.Value)
 	l := &b.l
-	if kv.ModRevision < 1 || kv.ModRevision < l.lastRev || len(kv.Key) == 0 || kv.Version < 0 || live(kv) && (kv.CreateRevision < 1 || kv.CreateRevision > kv.ModRevision) {
-		return outOfPlace(kv)
+	if kv.modRev < 1 || kv.modRev < l.lastRev || len(kv.key) == 0 || kv.number < 0 || live(kv) && (kv.createRev < 1 || kv.createRev > kv.modRev) {
+		return outOfPlace(message)
 	}
-	if kv.ModRevision >= l.st.compactRev {
+	if kv.modRev >= l.st.compactRev {
 		if !l.change(kv) {
-			return outOfPlace(kv)
+			return outOfPlace(message)
 		}
 		return nil
 	}
-	l.lastRev = kv.ModRevision
-	key := keyString(kv.Key)
+	l.lastRev = kv.modRev
+	key := kv.key
 	if e, ok := l.st.keys.Get(key); ok {
 		l.st.size -= cost(e.latest)
 		l.st.keys.Delete(key)
 	}
 	if live(kv) {
+		l.st.compressor.compress(kv, l.st.size, l.st.keys)
 		l.st.keys.Set(key, newEntry(kv))
 		l.st.size += cost(kv)
 	}
@@ -96,17 +99,17 @@ func (b *Builder) Build(rev int64) (s *Store, cleared int, err error) {
 		return nil, 0, fmt.Errorf("revision %d: %w", rev, ErrRevisionRange)
 	}
 	st.rev = rev
-	var orphans []*mvccpb.KeyValue
+	var orphans []*Version
 	st.keys.Scan(func(_ string, e entry) bool {
-		if kv := e.latest; live(kv) && kv.Lease != 0 {
-			if _, ok := st.leases.Get(kv.Lease); !ok {
+		if kv := e.latest; live(kv) && kv.lease != 0 {
+			if _, ok := st.leases.Get(kv.lease); !ok {
 				orphans = append(orphans, kv)
 			}
 		}
 		return true
 	})
 	for _, kv := range orphans {
-		kv.Lease = 0 // nobody else has it yet
+		kv.lease = 0 // nobody else has it yet
 	}
 	if st, err = b.l.finish(0); err != nil {
 		return nil, 0, err

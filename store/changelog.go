@@ -3,8 +3,6 @@ package store
 import (
 	"slices"
 	"sort"
-
-	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
 const chunkLen = 256
@@ -16,21 +14,21 @@ const chunkLen = 256
 // every view's end, and trim leaves the shared chunks alone. That holds as
 // long as only the newest copy is appended to.
 type changeLog struct {
-	chunks []*[chunkLen]*mvccpb.KeyValue
+	chunks []*[chunkLen]*Version
 	start  int // slot of the first change in chunks[0]
 	n      int
 }
 
-func (l *changeLog) append(kv *mvccpb.KeyValue) {
+func (l *changeLog) append(kv *Version) {
 	i := l.start + l.n
 	if i == len(l.chunks)*chunkLen {
-		l.chunks = append(l.chunks, new([chunkLen]*mvccpb.KeyValue))
+		l.chunks = append(l.chunks, new([chunkLen]*Version))
 	}
 	l.chunks[i/chunkLen][i%chunkLen] = kv
 	l.n++
 }
 
-func (l *changeLog) at(i int) *mvccpb.KeyValue {
+func (l *changeLog) at(i int) *Version {
 	i += l.start
 	return l.chunks[i/chunkLen][i%chunkLen]
 }
@@ -38,7 +36,13 @@ func (l *changeLog) at(i int) *mvccpb.KeyValue {
 // seek returns the index of the first change of revision rev or later; l.n
 // when there is none.
 func (l *changeLog) seek(rev int64) int {
-	return sort.Search(l.n, func(i int) bool { return l.at(i).ModRevision >= rev })
+	// Most watchers are near the end, so the search widens from there.
+	width := 2
+	for width < l.n && l.at(l.n-width).modRev >= rev {
+		width *= 4
+	}
+	from := max(l.n-width, 0)
+	return from + sort.Search(l.n-from, func(i int) bool { return l.at(from+i).modRev >= rev })
 }
 
 // trim drops the first i changes.

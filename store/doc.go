@@ -38,4 +38,9 @@
 // and shared by all of them. Readers work on an immutable fork of the state,
 // made in O(1) by the first reader after a change and shared by those that
 // follow; they never see half a transaction and hold up nobody.
+//
+// In a large store, a value that resembles another is held as a delta against
+// it (compress.go). Responses, snapshots, hashes and sizes are always those of
+// the whole values. Range decompresses all that it returns, so use Scan or
+// OpenRange for a range that may be large.
 package store

@@ -7,8 +7,6 @@ import (
 	"hash/crc32"
 	"io"
 	"slices"
-
-	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
 // The snapshot format, versions 1 and 2. All fixed-size numbers are big endian, the
@@ -129,7 +127,7 @@ func (e *encoder) state(st *state) {
 	e.flush()
 	e.kind = frameVersions
 	st.keys.Scan(func(_ string, ent entry) bool {
-		if kv := ent.oldest(); kv.ModRevision < st.compactRev {
+		if kv := ent.oldest(); kv.modRev < st.compactRev {
 			versions++
 			e.version(kv)
 		}
@@ -151,16 +149,17 @@ func (e *encoder) state(st *state) {
 	e.flush()
 }
 
-func (e *encoder) version(kv *mvccpb.KeyValue) {
-	e.bytes(kv.Key)
-	e.int(kv.ModRevision)
-	e.int(kv.Version)
-	if kv.Version == 0 {
+func (e *encoder) version(kv *Version) {
+	e.bytes(sharedBytes(kv.key))
+	e.int(kv.modRev)
+	e.int(kv.number)
+	if kv.number == 0 {
 		return // a tombstone has nothing else
 	}
-	e.int(kv.CreateRevision)
-	e.int(kv.Lease)
-	e.bytes(kv.Value)
+	e.int(kv.createRev)
+	e.int(kv.lease)
+	e.uint(uint64(kv.valueLen))
+	e.buf = kv.AppendValue(e.buf)
 }
 
 func (e *encoder) uint(v uint64) { e.buf = binary.AppendUvarint(e.buf, v) }
@@ -330,13 +329,16 @@ func (d *decoder) int() int64 {
 }
 
 // bytes returns a copy, nil for none: a frame must not live on in one value.
-func (d *decoder) bytes() []byte {
+func (d *decoder) bytes() []byte { return append([]byte(nil), d.borrow()...) }
+
+// borrow is like bytes, but the result points into the frame.
+func (d *decoder) borrow() []byte {
 	n := d.uint()
 	if n > uint64(len(d.b)) {
 		d.take(-1)
 		return nil
 	}
-	return append([]byte(nil), d.take(int(n))...)
+	return d.take(int(n))
 }
 
 // count reads the number of records that follow, each of at least a byte.
@@ -349,12 +351,13 @@ func (d *decoder) count() int {
 	return int(n)
 }
 
-func (d *decoder) version() *mvccpb.KeyValue {
-	kv := &mvccpb.KeyValue{Key: d.bytes(), ModRevision: d.int(), Version: d.int()}
-	if kv.Version != 0 {
-		kv.CreateRevision = d.int()
-		kv.Lease = d.int()
-		kv.Value = d.bytes()
+// version reads a version whose value still points into the frame.
+func (d *decoder) version() *Version {
+	kv := &Version{key: string(d.borrow()), modRev: d.int(), number: d.int()}
+	if kv.number != 0 {
+		kv.createRev = d.int()
+		kv.lease = d.int()
+		kv.setValue(d.borrow())
 	}
 	return kv
 }

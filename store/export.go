@@ -16,20 +16,40 @@ import (
 // It takes 8 bytes of memory for each key that did not change since the last
 // compaction: those are kept by key, and are sorted first.
 func (sn *Snapshot) Versions(f func(kv *mvccpb.KeyValue, sub int64) error) error {
+	return sn.eachVersion(func(v *Version, sub int64) error { return f(v.KeyValue(), sub) })
+}
+
+// StreamVersions is like Versions, but reuses one message and one buffer for
+// all calls. f must not keep kv or its value.
+func (sn *Snapshot) StreamVersions(f func(kv *mvccpb.KeyValue, sub int64) error) error {
+	kv := &mvccpb.KeyValue{}
+	var buf []byte
+	return sn.eachVersion(func(v *Version, sub int64) error {
+		kv.Key, kv.Value = sharedBytes(v.key), sharedBytes(v.data)
+		kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease = v.createRev, v.modRev, v.number, v.lease
+		if v.base != nil {
+			buf = v.AppendValue(buf[:0])
+			kv.Value = buf
+		}
+		return f(kv, sub)
+	})
+}
+
+func (sn *Snapshot) eachVersion(f func(v *Version, sub int64) error) error {
 	st := sn.st
-	var old []*mvccpb.KeyValue
+	var old []*Version
 	st.keys.Scan(func(_ string, e entry) bool {
-		if kv := e.oldest(); kv.ModRevision < st.compactRev {
+		if kv := e.oldest(); kv.modRev < st.compactRev {
 			old = append(old, kv)
 		}
 		return true
 	})
-	slices.SortStableFunc(old, func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.ModRevision, b.ModRevision) })
+	slices.SortStableFunc(old, func(a, b *Version) int { return cmp.Compare(a.modRev, b.modRev) })
 	var rev, sub int64
-	each := func(kv *mvccpb.KeyValue) error {
+	each := func(kv *Version) error {
 		sub++
-		if kv.ModRevision != rev {
-			rev, sub = kv.ModRevision, 0
+		if kv.modRev != rev {
+			rev, sub = kv.modRev, 0
 		}
 		return f(kv, sub)
 	}

@@ -2,8 +2,6 @@ package store
 
 import (
 	"hash/crc32"
-
-	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
 // Hash is a digest of what a reader at a revision sees: the same on all members
@@ -30,7 +28,7 @@ func (s *Store) Hash(rev int64) (Hash, error) {
 	}
 	h := Hash{Hash: crc32.Checksum([]byte("key"), castagnoli), Revision: rev, CompactRevision: st.compactRev, Current: st.rev}
 	e := &encoder{}
-	add := func(kv *mvccpb.KeyValue) {
+	add := func(kv *Version) {
 		e.buf = e.buf[:0]
 		e.version(kv)
 		h.Hash = crc32.Update(h.Hash, castagnoli, e.buf)

@@ -78,7 +78,7 @@ func (s *Store) LeaseKeys(id int64) [][]byte {
 	st := s.view()
 	st.eachLeaseKey(id, func(key string) {
 		e, _ := st.keys.Get(key)
-		keys = append(keys, e.latest.Key)
+		keys = append(keys, sharedBytes(e.latest.key))
 	})
 	return keys
 }

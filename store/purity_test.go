@@ -14,7 +14,7 @@ import (
 // mayImport is everything this package may import; nothing in it knows a
 // clock, randomness, files, processes or the network.
 var mayImport = []string{
-	"bytes", "cmp", "context", "encoding/base64", "encoding/binary", "errors", "fmt", "hash/crc32", "io", "math", "slices", "sort",
+	"bytes", "cmp", "context", "encoding/base64", "encoding/binary", "errors", "fmt", "hash/crc32", "io", "math", "math/bits", "slices", "sort",
 	"sync", "sync/atomic", "unsafe",
 	"github.com/tidwall/btree",
 	"go.etcd.io/etcd/api/v3/authpb", "go.etcd.io/etcd/api/v3/etcdserverpb", "go.etcd.io/etcd/api/v3/membershippb", "go.etcd.io/etcd/api/v3/mvccpb", "go.etcd.io/etcd/api/v3/v3rpc/rpctypes",

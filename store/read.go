@@ -26,11 +26,20 @@ func (st *state) checkReadRevision(rev, current int64) error {
 // execRange answers r, where current is the newest revision the reader may
 // see: inside a transaction that has written, one more than st.rev.
 func (st *state) execRange(r *pb.RangeRequest, current int64) (*pb.RangeResponse, error) {
+	resp, versions, err := st.selectRange(r, current)
+	if err == nil {
+		resp.Kvs = rangeKeyValues(r, versions, nil)
+	}
+	return resp, err
+}
+
+// selectRange returns the response to r without its key-values, and the versions that belong there.
+func (st *state) selectRange(r *pb.RangeRequest, current int64) (*pb.RangeResponse, []*Version, error) {
 	if len(r.Key) == 0 {
-		return nil, rpctypes.ErrGRPCEmptyKey
+		return nil, nil, rpctypes.ErrGRPCEmptyKey
 	}
 	if err := st.checkReadRevision(r.Revision, current); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	rev := r.Revision
 	if rev <= 0 {
@@ -40,7 +49,7 @@ func (st *state) execRange(r *pb.RangeRequest, current int64) (*pb.RangeResponse
 	sp := newSpan(r.Key, r.RangeEnd)
 	if r.CountOnly {
 		resp.Count = st.count(sp, rev)
-		return resp, nil
+		return resp, nil, nil
 	}
 
 	// One more than the limit is fetched, to know whether there are more. A
@@ -50,8 +59,8 @@ func (st *state) execRange(r *pb.RangeRequest, current int64) (*pb.RangeResponse
 	if r.Limit > 0 && r.Limit < math.MaxInt64 && defaultOrder(r) && !filtered(r) {
 		limit = r.Limit + 1
 	}
-	var kvs []*mvccpb.KeyValue
-	st.scan(sp, rev, func(kv *mvccpb.KeyValue) bool {
+	var kvs []*Version
+	st.scan(sp, rev, func(kv *Version) bool {
 		resp.Count++
 		if passes(r, kv) {
 			kvs = append(kvs, kv)
@@ -61,7 +70,7 @@ func (st *state) execRange(r *pb.RangeRequest, current int64) (*pb.RangeResponse
 	if int64(len(kvs)) == limit {
 		// The count is of all keys, also of those that are not fetched.
 		rest := sp
-		rest.key = keyString(kvs[len(kvs)-1].Key)
+		rest.key = kvs[len(kvs)-1].key
 		resp.Count += st.count(rest, rev) - 1
 	}
 	sortKeyValues(kvs, r)
@@ -69,17 +78,34 @@ func (st *state) execRange(r *pb.RangeRequest, current int64) (*pb.RangeResponse
 		kvs = kvs[:r.Limit]
 		resp.More = true
 	}
-	if r.KeysOnly {
-		for i, kv := range kvs {
-			kvs[i] = &mvccpb.KeyValue{Key: kv.Key, CreateRevision: kv.CreateRevision, ModRevision: kv.ModRevision, Version: kv.Version}
-			if r.SortTarget == pb.RangeRequest_VALUE {
+	return resp, kvs, nil
+}
+
+// messageCache lets the ranges of a transaction share their key-values. Without it, a transaction that repeats a large
+// range would decompress many copies of it, on every peer.
+type messageCache map[*Version]*mvccpb.KeyValue
+
+// rangeKeyValues converts versions to the key-values of the response to r. cache may be nil.
+func rangeKeyValues(r *pb.RangeRequest, versions []*Version, cache messageCache) []*mvccpb.KeyValue {
+	if len(versions) == 0 {
+		return nil
+	}
+	kvs := make([]*mvccpb.KeyValue, len(versions))
+	for i, v := range versions {
+		if r.KeysOnly {
+			kvs[i] = v.withoutValue()
+			if r.SortTarget != pb.RangeRequest_VALUE {
 				// etcd 3.7 leaves the lease out unless it had to read the value.
-				kvs[i].Lease = kv.Lease
+				kvs[i].Lease = 0
+			}
+		} else if kvs[i] = cache[v]; kvs[i] == nil {
+			kvs[i] = v.KeyValue()
+			if cache != nil {
+				cache[v] = kvs[i]
 			}
 		}
 	}
-	resp.Kvs = kvs
-	return resp, nil
+	return kvs
 }
 
 func defaultOrder(r *pb.RangeRequest) bool {
@@ -91,26 +117,26 @@ func filtered(r *pb.RangeRequest) bool {
 	return r.MinModRevision != 0 || r.MaxModRevision != 0 || r.MinCreateRevision != 0 || r.MaxCreateRevision != 0
 }
 
-func passes(r *pb.RangeRequest, kv *mvccpb.KeyValue) bool {
-	return (r.MaxModRevision == 0 || kv.ModRevision <= r.MaxModRevision) &&
-		(r.MinModRevision == 0 || kv.ModRevision >= r.MinModRevision) &&
-		(r.MaxCreateRevision == 0 || kv.CreateRevision <= r.MaxCreateRevision) &&
-		(r.MinCreateRevision == 0 || kv.CreateRevision >= r.MinCreateRevision)
+func passes(r *pb.RangeRequest, kv *Version) bool {
+	return (r.MaxModRevision == 0 || kv.modRev <= r.MaxModRevision) &&
+		(r.MinModRevision == 0 || kv.modRev >= r.MinModRevision) &&
+		(r.MaxCreateRevision == 0 || kv.createRev <= r.MaxCreateRevision) &&
+		(r.MinCreateRevision == 0 || kv.createRev >= r.MinCreateRevision)
 }
 
 // sortKeyValues sorts in place; ties stay in key order, so that the result is
 // the same everywhere.
-func sortKeyValues(kvs []*mvccpb.KeyValue, r *pb.RangeRequest) {
-	var by func(a, b *mvccpb.KeyValue) int
+func sortKeyValues(kvs []*Version, r *pb.RangeRequest) {
+	var by func(a, b *Version) int
 	switch r.SortTarget {
 	case pb.RangeRequest_VERSION:
-		by = func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.Version, b.Version) }
+		by = func(a, b *Version) int { return cmp.Compare(a.number, b.number) }
 	case pb.RangeRequest_CREATE:
-		by = func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.CreateRevision, b.CreateRevision) }
+		by = func(a, b *Version) int { return cmp.Compare(a.createRev, b.createRev) }
 	case pb.RangeRequest_MOD:
-		by = func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.ModRevision, b.ModRevision) }
+		by = func(a, b *Version) int { return cmp.Compare(a.modRev, b.modRev) }
 	case pb.RangeRequest_VALUE:
-		by = func(a, b *mvccpb.KeyValue) int { return bytes.Compare(a.Value, b.Value) }
+		by = func(a, b *Version) int { return bytes.Compare(a.Value(), b.Value()) }
 	default: // the key, in which order they already are
 		if r.SortOrder == pb.RangeRequest_DESCEND {
 			slices.Reverse(kvs)
@@ -119,7 +145,7 @@ func sortKeyValues(kvs []*mvccpb.KeyValue, r *pb.RangeRequest) {
 	}
 	if r.SortOrder == pb.RangeRequest_DESCEND {
 		asc := by
-		by = func(a, b *mvccpb.KeyValue) int { return asc(b, a) }
+		by = func(a, b *Version) int { return asc(b, a) }
 	}
 	slices.SortStableFunc(kvs, by)
 }

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
 // Restore replaces the state by a snapshot that WriteTo wrote. It reads r up
@@ -20,7 +19,7 @@ func (s *Store) Restore(r io.Reader) error { return s.RestoreBeside(r, inTurn) }
 // RestoreBeside is Restore by several processors. each runs the functions that it
 // is given, in any order or side by side, and returns when all have returned.
 func (s *Store) RestoreBeside(r io.Reader, each func(...func())) error {
-	st, err := decodeState(r, each)
+	st, err := decodeState(r, each, s.compressAbove)
 	if err != nil {
 		return err
 	}
@@ -62,12 +61,12 @@ type batch struct {
 
 // decodeState reads, decodes and loads at the same time: while a batch is being
 // read, the one before is decoded and the one before that is loaded.
-func decodeState(r io.Reader, each func(...func())) (*state, error) {
+func decodeState(r io.Reader, each func(...func()), compressAbove int64) (*state, error) {
 	f := &frameReader{r: r}
 	if err := f.header(); err != nil {
 		return nil, err
 	}
-	l := &loader{st: newState()}
+	l := &loader{st: newState(compressAbove)}
 	var loaded error
 	reading, decoding, loading := &batch{}, &batch{}, &batch{}
 	for {
@@ -76,6 +75,7 @@ func decodeState(r io.Reader, each func(...func())) (*state, error) {
 			work = append(work, func() { f.batch(reading) })
 		}
 		for _, fr := range decoding.frames[:decoding.n] {
+			fr.compressor.above = compressAbove
 			work = append(work, fr.decode)
 		}
 		each(work...)
@@ -115,8 +115,10 @@ type frame struct {
 	kind    frameKind
 	off     int64 // of the payload in the stream
 	payload []byte
-	kvs     []*mvccpb.KeyValue // of versions and changes, as far as they are whole
-	rest    decoder            // after those
+	kvs     []*Version // of versions and changes, as far as they are whole
+	rest    decoder    // after those
+
+	compressor compressor
 }
 
 // decode reads the versions in the frame.
@@ -128,9 +130,18 @@ func (fr *frame) decode() {
 	}
 	d := fr.decoder()
 	for d.more() {
-		if kv := d.version(); !d.bad {
-			fr.kvs = append(fr.kvs, kv)
+		kv := d.version()
+		if d.bad {
+			break
 		}
+		// Versions are sorted by key, so similar values are adjacent. Changes are compressed by the loader, which has the keys.
+		if fr.kind == frameVersions {
+			fr.compressor.compress(kv, fr.off, nil)
+		}
+		if kv.base == nil {
+			kv.setValue(kv.AppendValue(nil)) // The payload's memory is reused.
+		}
+		fr.kvs = append(fr.kvs, kv)
 	}
 	fr.rest = *d
 }
@@ -198,14 +209,14 @@ func (l *loader) frame(fr *frame) error {
 	case frameVersions:
 		for i, kv := range fr.kvs {
 			if !l.version(kv) {
-				return damaged(fr.place(i), "version of key %q at revision %d is out of place", kv.Key, kv.ModRevision)
+				return damaged(fr.place(i), "version of key %q at revision %d is out of place", kv.key, kv.modRev)
 			}
 		}
 		d = &fr.rest
 	case frameChanges:
 		for i, kv := range fr.kvs {
 			if !l.change(kv) {
-				return damaged(fr.place(i), "change of key %q at revision %d is out of place", kv.Key, kv.ModRevision)
+				return damaged(fr.place(i), "change of key %q at revision %d is out of place", kv.key, kv.modRev)
 			}
 			l.changes++
 		}
@@ -224,12 +235,12 @@ func (l *loader) frame(fr *frame) error {
 
 // version takes a version that is older than the compact revision; false when it
 // cannot follow the one before.
-func (l *loader) version(kv *mvccpb.KeyValue) bool {
-	if !live(kv) || len(kv.Key) == 0 || l.versions > 0 && string(kv.Key) <= l.lastKey ||
-		kv.ModRevision < 1 || kv.ModRevision >= l.st.compactRev || kv.CreateRevision > kv.ModRevision {
+func (l *loader) version(kv *Version) bool {
+	if !live(kv) || len(kv.key) == 0 || l.versions > 0 && kv.key <= l.lastKey ||
+		kv.modRev < 1 || kv.modRev >= l.st.compactRev || kv.createRev > kv.modRev {
 		return false
 	}
-	l.lastKey = keyString(kv.Key)
+	l.lastKey = kv.key
 	l.versions++
 	l.st.keys.Load(l.lastKey, newEntry(kv))
 	l.st.size += cost(kv)
@@ -258,17 +269,18 @@ func (l *loader) meta(d *decoder) {
 
 // change makes one change of the history anew; false when it cannot follow
 // what came before.
-func (l *loader) change(kv *mvccpb.KeyValue) bool {
-	st, rev := l.st, kv.ModRevision
-	if len(kv.Key) == 0 || rev < max(l.lastRev, st.compactRev, 1) || rev > st.rev || kv.Version < 0 || kv.CreateRevision > rev {
+func (l *loader) change(kv *Version) bool {
+	st, rev := l.st, kv.modRev
+	if len(kv.key) == 0 || rev < max(l.lastRev, st.compactRev, 1) || rev > st.rev || kv.number < 0 || kv.createRev > rev {
 		return false
 	}
 	l.lastRev = rev
-	key := keyString(kv.Key)
+	st.compressor.compress(kv, st.size, st.keys)
+	key := kv.key
 	e, ok := st.keys.Get(key)
 	if ok {
-		kv.Key = e.latest.Key
-		key = keyString(kv.Key)
+		kv.key = e.latest.key
+		key = kv.key
 	}
 	st.log.append(kv)
 	if rev <= st.compactRev {
@@ -294,24 +306,27 @@ func (l *loader) change(kv *mvccpb.KeyValue) bool {
 	return true
 }
 
-// finish attaches keys to leases.
+// finish attaches keys to leases and adds up the live size.
 func (l *loader) finish(off int64) (*state, error) {
 	st := l.st
-	var orphan *mvccpb.KeyValue
+	var orphan *Version
 	st.keys.Scan(func(key string, e entry) bool {
 		kv := e.latest
-		if !live(kv) || kv.Lease == 0 {
+		if live(kv) {
+			st.liveSize += cost(kv)
+		}
+		if !live(kv) || kv.lease == 0 {
 			return true
 		}
-		if _, ok := st.leases.Get(kv.Lease); !ok {
+		if _, ok := st.leases.Get(kv.lease); !ok {
 			orphan = kv
 			return false
 		}
-		st.leaseKeys.Set(leaseKey{kv.Lease, key})
+		st.leaseKeys.Set(leaseKey{kv.lease, key})
 		return true
 	})
 	if orphan != nil {
-		return nil, damaged(off, "key %q has lease %x, which is not in it", orphan.Key, orphan.Lease)
+		return nil, damaged(off, "key %q has lease %x, which is not in it", orphan.key, orphan.lease)
 	}
 	return st, nil
 }

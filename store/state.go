@@ -6,11 +6,11 @@ import (
 	"unsafe"
 
 	"github.com/tidwall/btree"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
 // versionCost is what one version takes beside its key and value, in bytes:
-// the message, its place in the tree and in the history.
+// the message, its place in the tree and in the history. It is part of the size
+// that all peers report alike, so it does not follow the layout in memory.
 const versionCost = 176
 
 // keyDegree is the degree of the tree of keys. A write after a read copies a
@@ -23,19 +23,19 @@ type entry struct {
 	// mod is latest's ModRevision, negative for a tombstone: most questions
 	// are answered without touching the version itself.
 	mod    int64
-	latest *mvccpb.KeyValue
-	older  []*mvccpb.KeyValue // ascending; only ever appended to or replaced
+	latest *Version
+	older  []*Version // ascending; only ever appended to or replaced
 }
 
-func newEntry(kv *mvccpb.KeyValue) entry {
+func newEntry(kv *Version) entry {
 	var e entry
 	e.set(kv)
 	return e
 }
 
 // set makes kv the latest version.
-func (e *entry) set(kv *mvccpb.KeyValue) {
-	e.latest, e.mod = kv, kv.ModRevision
+func (e *entry) set(kv *Version) {
+	e.latest, e.mod = kv, kv.modRev
 	if !live(kv) {
 		e.mod = -e.mod
 	}
@@ -54,11 +54,11 @@ func (e entry) liveAt(rev int64) bool {
 
 // at returns the version that was current at revision rev, which may be a
 // tombstone; nil when the key did not exist yet.
-func (e entry) at(rev int64) *mvccpb.KeyValue {
-	if e.latest.ModRevision <= rev {
+func (e entry) at(rev int64) *Version {
+	if e.latest.modRev <= rev {
 		return e.latest
 	}
-	i := sort.Search(len(e.older), func(i int) bool { return e.older[i].ModRevision > rev })
+	i := sort.Search(len(e.older), func(i int) bool { return e.older[i].modRev > rev })
 	if i == 0 {
 		return nil
 	}
@@ -66,7 +66,7 @@ func (e entry) at(rev int64) *mvccpb.KeyValue {
 }
 
 // oldest returns the oldest retained version.
-func (e entry) oldest() *mvccpb.KeyValue {
+func (e entry) oldest() *Version {
 	if len(e.older) > 0 {
 		return e.older[0]
 	}
@@ -74,9 +74,9 @@ func (e entry) oldest() *mvccpb.KeyValue {
 }
 
 // live tells a version that has a value from a tombstone and from none.
-func live(kv *mvccpb.KeyValue) bool { return kv != nil && kv.Version > 0 }
+func live(kv *Version) bool { return kv != nil && kv.number > 0 }
 
-func cost(kv *mvccpb.KeyValue) int64 { return int64(len(kv.Key)+len(kv.Value)) + versionCost }
+func cost(kv *Version) int64 { return int64(len(kv.key)+kv.valueLen) + versionCost }
 
 // keyString is b as a string without a copy. Keys are never changed once the
 // store has them, and a lookup keeps nothing.
@@ -101,6 +101,9 @@ type state struct {
 	rev        int64
 	compactRev int64 // -1: never compacted, as in etcd
 	size       int64
+	liveSize   int64 // the part of size that a compaction at rev would leave
+
+	compressor *compressor // not replicated, and used by the writer only
 
 	keys *btree.Map[string, entry]
 	log  changeLog
@@ -114,8 +117,9 @@ type state struct {
 	auth           *Auth // replaced when changed
 }
 
-func newState() *state {
+func newState(compressAbove int64) *state {
 	return &state{
+		compressor: &compressor{above: compressAbove},
 		rev:        1,
 		compactRev: -1,
 		keys:       btree.NewMap[string, entry](keyDegree),
@@ -162,7 +166,7 @@ func (sp span) contains(key string) bool {
 
 // scan calls f for every key of sp that exists at revision rev, in order,
 // until f returns false.
-func (st *state) scan(sp span, rev int64, f func(kv *mvccpb.KeyValue) bool) {
+func (st *state) scan(sp span, rev int64, f func(kv *Version) bool) {
 	if sp.single {
 		if e, ok := st.keys.Get(sp.key); ok {
 			if kv := e.at(rev); live(kv) {
@@ -203,7 +207,7 @@ func (st *state) count(sp span, rev int64) (n int64) {
 }
 
 // get returns the version of key that is live at revision rev, or nil.
-func (st *state) get(key []byte, rev int64) *mvccpb.KeyValue {
+func (st *state) get(key []byte, rev int64) *Version {
 	e, ok := st.keys.Get(keyString(key))
 	if !ok {
 		return nil
@@ -219,6 +223,8 @@ type tx struct {
 	st    *state
 	begin int64
 	mark  int // length of the log before the first write
+
+	messages messageCache // nil until a range has returned several keys
 }
 
 func (st *state) begin() tx { return tx{st: st, begin: st.rev, mark: st.log.n} }
@@ -241,25 +247,29 @@ func (t *tx) end() int64 {
 
 func (t *tx) put(key, value []byte, lease int64) int64 {
 	st, rev := t.st, t.begin+1
-	kv := &mvccpb.KeyValue{Key: key, Value: value, Lease: lease, CreateRevision: rev, ModRevision: rev, Version: 1}
+	kv := &Version{key: keyString(key), lease: lease, createRev: rev, modRev: rev, number: 1}
+	kv.setValue(value)
+	st.compressor.compress(kv, st.size, st.keys)
 	e, ok := st.keys.Get(keyString(key))
 	if ok {
-		kv.Key = e.latest.Key
+		kv.key = e.latest.key
 		if live(e.latest) {
-			kv.CreateRevision = e.latest.CreateRevision
-			kv.Version = e.latest.Version + 1
-			if e.latest.Lease != lease {
+			kv.createRev = e.latest.createRev
+			kv.number = e.latest.number + 1
+			st.liveSize -= cost(e.latest)
+			if e.latest.lease != lease {
 				st.detach(e.latest)
 			}
 		}
 		e.older = append(e.older, e.latest)
 	}
 	e.set(kv)
-	st.keys.Set(keyString(kv.Key), e)
+	st.keys.Set(kv.key, e)
 	st.log.append(kv)
 	st.size += cost(kv)
+	st.liveSize += cost(kv)
 	if lease != 0 {
-		st.leaseKeys.Set(leaseKey{lease, keyString(kv.Key)})
+		st.leaseKeys.Set(leaseKey{lease, kv.key})
 	}
 	return rev
 }
@@ -267,8 +277,8 @@ func (t *tx) put(key, value []byte, lease int64) int64 {
 // deleteRange deletes the live keys of sp and returns how many there were and
 // the revision that the deletion, or the transaction so far, has.
 func (t *tx) deleteRange(sp span) (int64, int64) {
-	var doomed []*mvccpb.KeyValue
-	t.st.scan(sp, t.begin+1, func(kv *mvccpb.KeyValue) bool {
+	var doomed []*Version
+	t.st.scan(sp, t.begin+1, func(kv *Version) bool {
 		doomed = append(doomed, kv)
 		return true
 	})
@@ -279,21 +289,22 @@ func (t *tx) deleteRange(sp span) (int64, int64) {
 }
 
 // delete replaces the live version kv by a tombstone.
-func (t *tx) delete(kv *mvccpb.KeyValue) {
+func (t *tx) delete(kv *Version) {
 	st := t.st
-	e, _ := st.keys.Get(keyString(kv.Key))
-	tomb := &mvccpb.KeyValue{Key: kv.Key, ModRevision: t.begin + 1}
+	e, _ := st.keys.Get(kv.key)
+	tomb := &Version{key: kv.key, modRev: t.begin + 1}
 	st.detach(kv)
 	e.older = append(e.older, e.latest)
 	e.set(tomb)
-	st.keys.Set(keyString(kv.Key), e)
+	st.keys.Set(kv.key, e)
 	st.log.append(tomb)
 	st.size += cost(tomb)
+	st.liveSize -= cost(kv)
 }
 
-func (st *state) detach(kv *mvccpb.KeyValue) {
-	if kv.Lease != 0 {
-		st.leaseKeys.Delete(leaseKey{kv.Lease, keyString(kv.Key)})
+func (st *state) detach(kv *Version) {
+	if kv.lease != 0 {
+		st.leaseKeys.Delete(leaseKey{kv.lease, kv.key})
 	}
 }
 
@@ -306,10 +317,10 @@ func (st *state) detach(kv *mvccpb.KeyValue) {
 func (st *state) compact(rev int64) {
 	for i := 0; i < st.log.n; i++ {
 		kv := st.log.at(i)
-		if kv.ModRevision > rev {
+		if kv.modRev > rev {
 			break
 		}
-		st.prune(keyString(kv.Key), rev)
+		st.prune(kv.key, rev)
 	}
 	st.log.trim(st.log.seek(rev))
 	st.compactRev = rev
@@ -321,7 +332,7 @@ func (st *state) prune(key string, rev int64) {
 	if !ok {
 		return
 	}
-	if e.latest.ModRevision <= rev {
+	if e.latest.modRev <= rev {
 		for _, kv := range e.older {
 			st.size -= cost(kv)
 		}
@@ -336,7 +347,7 @@ func (st *state) prune(key string, rev int64) {
 		return
 	}
 	// older[:keep] were replaced at or before rev.
-	keep := sort.Search(len(e.older), func(i int) bool { return e.older[i].ModRevision > rev }) - 1
+	keep := sort.Search(len(e.older), func(i int) bool { return e.older[i].modRev > rev }) - 1
 	if keep < 0 {
 		return
 	}
@@ -349,7 +360,7 @@ func (st *state) prune(key string, rev int64) {
 	for _, kv := range e.older[:keep] {
 		st.size -= cost(kv)
 	}
-	e.older = append([]*mvccpb.KeyValue(nil), e.older[keep:]...)
+	e.older = append([]*Version(nil), e.older[keep:]...)
 	st.keys.Set(key, e)
 }
 

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"sync"
 	"sync/atomic"
@@ -20,14 +21,18 @@ type Options struct {
 	// of the set of leases, in order. It must return at once and must not
 	// call the store.
 	OnLease func(LeaseChange)
+	// CompressAbove is the Size, in bytes, from which new values are compressed
+	// in memory. Zero means 64 MiB. Peers need not agree on it.
+	CompressAbove int64
 }
 
 // Store is the state machine. See the package's documentation for who may
 // call what.
 type Store struct {
-	onLease      func(LeaseChange)
-	leaseVersion atomic.Uint64
-	restores     atomic.Uint64
+	onLease       func(LeaseChange)
+	compressAbove int64
+	leaseVersion  atomic.Uint64
+	restores      atomic.Uint64
 
 	// mu guards cur. It is held for one request at a time.
 	mu  sync.Mutex
@@ -41,13 +46,15 @@ type Store struct {
 	onToken []*func(TokenChange) // guarded by mu; replaced, not changed
 
 	watches watchIndex
+	events  eventCache
 
 	puts, deletes atomic.Uint64
 }
 
 // New returns an empty store at revision 1.
 func New(o Options) *Store {
-	s := &Store{onLease: o.OnLease, cur: newState()}
+	s := &Store{onLease: o.OnLease, compressAbove: cmp.Or(o.CompressAbove, defaultCompressAbove)}
+	s.cur = newState(s.compressAbove)
 	s.auth.Store(s.cur.auth)
 	s.watches.init()
 	return s
@@ -78,9 +85,16 @@ func (s *Store) CompactRevision() int64 { return s.view().compactRev }
 // Restores counts the calls of Restore that replaced the state: who holds key-values of before holds them alone.
 func (s *Store) Restores() uint64 { return s.restores.Load() }
 
-// Size estimates the bytes that keys and values take in memory, history
+// Size estimates the bytes that keys and values take uncompressed, history
 // included. It is the same on every peer.
 func (s *Store) Size() int64 { return s.view().size }
+
+// HistorySize returns the part of Size that a compaction at the current
+// revision would free.
+func (s *Store) HistorySize() int64 {
+	st := s.view()
+	return st.size - st.liveSize
+}
 
 // Range reads the local state, without waiting for anything. The error is an
 // rpctypes gRPC error. The response's key-values are shared: do not change

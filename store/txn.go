@@ -5,7 +5,6 @@ import (
 	"cmp"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
@@ -30,7 +29,7 @@ func (t *tx) execPut(p *pb.PutRequest) *pb.PutResponse {
 	resp := &pb.PutResponse{Header: &pb.ResponseHeader{}}
 	value, lease := p.Value, p.Lease
 	if p.IgnoreValue || p.IgnoreLease || p.PrevKv {
-		prev := t.st.get(p.Key, t.rev())
+		prev := t.st.get(p.Key, t.rev()).KeyValue()
 		if p.IgnoreValue {
 			value = prev.GetValue()
 		}
@@ -49,8 +48,8 @@ func (t *tx) execDelete(d *pb.DeleteRangeRequest) *pb.DeleteRangeResponse {
 	resp := &pb.DeleteRangeResponse{Header: &pb.ResponseHeader{}}
 	sp := newSpan(d.Key, d.RangeEnd)
 	if d.PrevKv {
-		t.st.scan(sp, t.rev(), func(kv *mvccpb.KeyValue) bool {
-			resp.PrevKvs = append(resp.PrevKvs, kv)
+		t.st.scan(sp, t.rev(), func(kv *Version) bool {
+			resp.PrevKvs = append(resp.PrevKvs, kv.KeyValue())
 			return true
 		})
 	}
@@ -115,10 +114,14 @@ func (t *tx) execTxn(p *plan) (*pb.TxnResponse, error) {
 		out := &pb.ResponseOp{}
 		switch v := op.Request.(type) {
 		case *pb.RequestOp_RequestRange:
-			r, err := t.st.execRange(v.RequestRange, t.rev())
+			r, versions, err := t.st.selectRange(v.RequestRange, t.rev())
 			if err != nil {
 				return nil, err
 			}
+			if t.messages == nil && len(versions) > 1 {
+				t.messages = messageCache{}
+			}
+			r.Kvs = rangeKeyValues(v.RequestRange, versions, t.messages)
 			out.Response = &pb.ResponseOp_ResponseRange{ResponseRange: r}
 		case *pb.RequestOp_RequestPut:
 			out.Response = &pb.ResponseOp_ResponsePut{ResponsePut: t.execPut(v.RequestPut)}
@@ -143,30 +146,30 @@ func (t *tx) execTxn(p *plan) (*pb.TxnResponse, error) {
 // keys it is asked of a key that does not exist, whose value equals nothing.
 func (st *state) compare(c *pb.Compare) bool {
 	holds, found := true, false
-	st.scan(newSpan(c.Key, c.RangeEnd), st.rev, func(kv *mvccpb.KeyValue) bool {
+	st.scan(newSpan(c.Key, c.RangeEnd), st.rev, func(kv *Version) bool {
 		found = true
 		holds = compareOne(c, kv)
 		return holds
 	})
 	if !found {
-		return c.Target != pb.Compare_VALUE && compareOne(c, &mvccpb.KeyValue{})
+		return c.Target != pb.Compare_VALUE && compareOne(c, &Version{})
 	}
 	return holds
 }
 
-func compareOne(c *pb.Compare, kv *mvccpb.KeyValue) bool {
+func compareOne(c *pb.Compare, kv *Version) bool {
 	var d int
 	switch c.Target {
 	case pb.Compare_VALUE:
-		d = bytes.Compare(kv.Value, c.GetValue())
+		d = bytes.Compare(kv.Value(), c.GetValue())
 	case pb.Compare_CREATE:
-		d = cmp.Compare(kv.CreateRevision, c.GetCreateRevision())
+		d = cmp.Compare(kv.createRev, c.GetCreateRevision())
 	case pb.Compare_MOD:
-		d = cmp.Compare(kv.ModRevision, c.GetModRevision())
+		d = cmp.Compare(kv.modRev, c.GetModRevision())
 	case pb.Compare_VERSION:
-		d = cmp.Compare(kv.Version, c.GetVersion())
+		d = cmp.Compare(kv.number, c.GetVersion())
 	case pb.Compare_LEASE:
-		d = cmp.Compare(kv.Lease, c.GetLease())
+		d = cmp.Compare(kv.lease, c.GetLease())
 	}
 	switch c.Result {
 	case pb.Compare_EQUAL:

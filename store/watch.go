@@ -109,7 +109,7 @@ func (l *ReadyList) add(w *Watcher) {
 // Batch is what a watcher has to tell at one time.
 type Batch struct {
 	// Events are in order; those of one revision are never split over two
-	// batches. Their key-values are shared: do not change them.
+	// batches. They and their key-values are shared: do not change them.
 	Events []*mvccpb.Event
 	// Revision is how far the watcher has come with this batch: every event
 	// it is to see up to and including this revision was in this batch or one
@@ -178,47 +178,72 @@ func (w *Watcher) Next() (Batch, error) { return w.NextUntil(math.MaxInt64) }
 // NextUntil is Next for what happened up to a revision: no event in the batch
 // is later, and neither is its Revision.
 func (w *Watcher) NextUntil(revision int64) (Batch, error) {
+	var events []*mvccpb.Event
+	reached, err := w.readBatch(revision, func(st *state, index int, v *Version) int {
+		var previous *Version
+		if w.o.PrevKV {
+			previous = st.previous(v)
+		}
+		event := w.s.events.get(index, v, previous)
+		events = append(events, event)
+		return eventBytes(event)
+	})
+	return Batch{Events: events, Revision: reached}, err
+}
+
+// NextVersions is like NextUntil, but returns the changes without decompressing
+// their values, and ignores PrevKV. revision has the meaning of Batch.Revision.
+func (w *Watcher) NextVersions(until int64) (changes []*Version, revision int64, err error) {
+	revision, err = w.readBatch(until, func(_ *state, _ int, v *Version) int {
+		changes = append(changes, v)
+		return 0
+	})
+	return changes, revision, err
+}
+
+// readBatch calls add for each change of the next batch, with its index in the
+// history, and returns the batch's revision. add returns the bytes that it used.
+func (w *Watcher) readBatch(until int64, add func(st *state, index int, v *Version) int) (int64, error) {
 	st := w.s.view()
 	w.mu.Lock()
 	first, err := w.first, w.err
 	w.mu.Unlock()
 	if err != nil {
-		return Batch{}, err
+		return 0, err
 	}
-	b := Batch{Revision: min(st.rev, revision)}
-	if first == 0 || first > b.Revision {
-		return b, nil
+	reached := min(st.rev, until)
+	if first == 0 || first > reached {
+		return reached, nil
 	}
 	if first < st.compactRev {
-		return Batch{}, w.fail(&CompactedError{CompactRevision: st.compactRev})
+		return 0, w.fail(&CompactedError{CompactRevision: st.compactRev})
 	}
-	more, size := false, 0
+	more, count, size := false, 0, 0
 	for i := st.log.seek(first); i < st.log.n; i++ {
 		kv := st.log.at(i)
-		if kv.ModRevision > revision {
+		if kv.modRev > until {
 			more = true
 			break
 		}
-		if (len(b.Events) >= maxBatchEvents || size >= maxBatchBytes) && kv.ModRevision != st.log.at(i-1).ModRevision {
-			b.Revision, more = st.log.at(i-1).ModRevision, true
+		if (count >= maxBatchEvents || size >= maxBatchBytes) && kv.modRev != st.log.at(i-1).modRev {
+			reached, more = st.log.at(i-1).modRev, true
 			break
 		}
 		if w.wants(kv) {
-			ev := st.event(kv, w.o.PrevKV)
-			b.Events = append(b.Events, ev)
-			size += len(kv.Key) + len(kv.Value) + len(ev.PrevKv.GetValue())
+			count++
+			size += add(st, i, kv)
 		}
 	}
 	w.mu.Lock()
 	w.first = 0
-	if w.last > b.Revision {
-		w.first = b.Revision + 1
+	if w.last > reached {
+		w.first = reached + 1
 	}
 	w.mu.Unlock()
 	if more {
 		w.signal()
 	}
-	return b, nil
+	return reached, nil
 }
 
 // Close ends the watcher; Ready fires once more. It may be called repeatedly.
@@ -254,23 +279,23 @@ func (w *Watcher) signal() {
 	}
 }
 
-func (w *Watcher) wants(kv *mvccpb.KeyValue) bool {
+func (w *Watcher) wants(kv *Version) bool {
 	if live(kv) && w.o.NoPut || !live(kv) && w.o.NoDelete {
 		return false
 	}
-	return w.span.contains(keyString(kv.Key))
+	return w.span.contains(kv.key)
 }
 
 // notify notes that kv, which is in the watcher's span, was changed.
-func (w *Watcher) notify(kv *mvccpb.KeyValue) {
-	if kv.ModRevision < w.min || live(kv) && w.o.NoPut || !live(kv) && w.o.NoDelete {
+func (w *Watcher) notify(kv *Version) {
+	if kv.modRev < w.min || live(kv) && w.o.NoPut || !live(kv) && w.o.NoDelete {
 		return
 	}
 	w.mu.Lock()
 	if w.first == 0 {
-		w.first = kv.ModRevision
+		w.first = kv.modRev
 	}
-	w.last = kv.ModRevision
+	w.last = kv.modRev
 	w.mu.Unlock()
 	w.signal()
 }
@@ -298,13 +323,10 @@ func (w *Watcher) restored(before int64, st *state) error {
 	return nil
 }
 
-func (st *state) event(kv *mvccpb.KeyValue, withPrev bool) *mvccpb.Event {
-	ev := &mvccpb.Event{Kv: kv}
-	if !live(kv) {
-		ev.Type = mvccpb.Event_DELETE
+// previous returns the version that kv replaced, or nil if there is none or it was compacted.
+func (st *state) previous(kv *Version) *Version {
+	if prev := kv.modRev - 1; kv.createRev != kv.modRev && prev >= st.compactRev {
+		return st.get(sharedBytes(kv.key), prev)
 	}
-	if prev := kv.ModRevision - 1; withPrev && kv.CreateRevision != kv.ModRevision && prev >= st.compactRev {
-		ev.PrevKv = st.get(kv.Key, prev)
-	}
-	return ev
+	return nil
 }

@@ -115,7 +115,7 @@ func (x *watchIndex) notify(log *changeLog, mark int) {
 	defer x.mu.Unlock()
 	for i := mark; i < log.n; i++ {
 		kv := log.at(i)
-		key := keyString(kv.Key)
+		key := kv.key
 		if g := x.points[key]; g != nil {
 			for _, w := range g.watchers {
 				w.notify(kv)

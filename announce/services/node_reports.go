@@ -9,14 +9,6 @@ import (
 	"github.com/tripod-cluster/tripod/announce/pool"
 )
 
-// TrimAnnotations returns those of a Node's annotations that this package reads, for a cache that drops the rest.
-func TrimAnnotations(all map[string]string) map[string]string {
-	if report, ok := all[pool.NodeReportKey]; ok {
-		return map[string]string{pool.NodeReportKey: report}
-	}
-	return nil
-}
-
 func reportChanged(a, b *corev1.Node) bool {
 	return a.Annotations[pool.NodeReportKey] != b.Annotations[pool.NodeReportKey] || a.Status.NodeInfo.BootID != b.Status.NodeInfo.BootID ||
 		!slices.Equal(a.Status.DeclaredFeatures, b.Status.DeclaredFeatures)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"unique"
 
+	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apiserver/pkg/storage"
 )
 
@@ -13,26 +14,61 @@ import (
 // packed: maps would take five times the memory.
 type attributes struct {
 	labels            unique.Handle[packedMap] // interned, because replicas have the same labels
-	fields            packedMap
-	indexedFieldValue string // the value of the indexed field
+	indexedFieldValue unique.Handle[string]
+	// decoded is nil if the attributes were read from a stored pod, whose other fields are read on demand.
+	decoded *decodedAttributes
 }
 
-// attributes returns the attributes of v. It decodes v if they are not cached or the last decoding failed.
+// decodedAttributes holds the attributes that come from a decoded object.
+type decodedAttributes struct {
+	fields         packedMap
+	needsDecorator bool
+}
+
+// needsDecorator reports whether the registry would change v, whose attributes must have been computed.
+func (v *version) needsDecorator() bool {
+	d := v.attributes.Load().decoded
+	return d != nil && d.needsDecorator
+}
+
+// attributes returns the attributes of v. It computes them if they are not cached or the last decoding failed.
 func (r *Resource) attributes(v *version) (*attributes, error) {
 	if a := v.attributes.Load(); a != nil && !v.unreadable.Load() {
 		return a, nil
 	}
+	if r.readStoredPod(v, func(p storedPod) bool { return v.setPodAttributes(&p) }) {
+		return v.attributes.Load(), nil
+	}
+	return r.decodeAttributes(v)
+}
+
+// setPodAttributes sets the attributes of v from its bytes, and reports whether v has attributes afterwards.
+func (v *version) setPodAttributes(p *storedPod) bool {
+	if v.attributes.Load() != nil {
+		return true
+	}
+	labels, hasLabels := p.appendLabels(make([]byte, 0, 512))
+	node, hasNode := fieldContent(p.spec, nodeNameField)
+	if !hasLabels || !hasNode {
+		return false
+	}
+	v.attributes.CompareAndSwap(nil, &attributes{labels: unique.Make(packedMap(labels)), indexedFieldValue: unique.Make(string(node))})
+	return true
+}
+
+func (r *Resource) decodeAttributes(v *version) (*attributes, error) {
 	f, err := r.decodedRepresentation(v)
 	if err != nil {
 		return nil, err
 	}
-	labels, fields, err := r.c.Attrs(f.object)
+	labels, selectable, err := r.c.Attrs(f.object)
 	if err != nil {
-		return nil, fmt.Errorf("labels and fields of %s: %w", v.kv.Key, err)
+		return nil, fmt.Errorf("labels and fields of %s: %w", v.stored.Key(), err)
 	}
-	a := &attributes{labels: unique.Make(pack(labels)), fields: pack(fields)}
+	a := &attributes{labels: unique.Make(pack(labels)), decoded: &decodedAttributes{fields: pack(selectable)}}
+	a.decoded.needsDecorator = r.c.Decorated && (r.c.NeedsDecorator == nil || r.c.NeedsDecorator(f.object))
 	if r.indexerFunc != nil {
-		a.indexedFieldValue = r.indexerFunc(f.object)
+		a.indexedFieldValue = unique.Make(r.indexerFunc(f.object))
 	}
 	v.attributes.Store(a)
 	return a, nil
@@ -44,8 +80,13 @@ func (r *Resource) matches(p *storage.SelectionPredicate, v *version) (bool, err
 	if err != nil {
 		return false, err
 	}
-	if p.Label != nil && !p.Label.Empty() && !p.Label.Matches(a.labels.Value()) || p.Field != nil && !p.Field.Empty() && !p.Field.Matches(&a.fields) {
+	if p.Label != nil && !p.Label.Empty() && !p.Label.Matches(a.labels.Value()) {
 		return false, nil
+	}
+	if p.Field != nil && !p.Field.Empty() {
+		if ok, err := r.matchesFields(p.Field, v, a); !ok {
+			return false, err
+		}
 	}
 	if p.ShardSelector == nil || p.ShardSelector.Empty() {
 		return true, nil
@@ -55,6 +96,44 @@ func (r *Resource) matches(p *storage.SelectionPredicate, v *version) (bool, err
 		return false, err
 	}
 	return p.MatchesSharding(f.object)
+}
+
+func (r *Resource) matchesFields(selector fields.Selector, v *version, a *attributes) (_ bool, err error) {
+	if a.decoded == nil {
+		stored := storedPodFields{r: r, v: v}
+		if ok := selector.Matches(&stored); !stored.needsDecoding {
+			return ok, nil
+		}
+		if a, err = r.decodeAttributes(v); err != nil {
+			return false, err
+		}
+	}
+	return selector.Matches(&a.decoded.fields), nil
+}
+
+// storedPodFields gives a selector the fields of a pod from its stored bytes.
+type storedPodFields struct {
+	r             *Resource
+	v             *version
+	needsDecoding bool // a field could not be read, so the selector's result is meaningless
+}
+
+func (f *storedPodFields) Has(name string) bool {
+	f.Get(name)
+	return true
+}
+
+func (f *storedPodFields) Get(name string) (value string) {
+	if name == nodeNameSelector {
+		return f.v.attributes.Load().indexedFieldValue.Value()
+	}
+	if !f.r.readStoredPod(f.v, func(p storedPod) (ok bool) {
+		value, ok = p.selectableField(name)
+		return ok
+	}) {
+		f.needsDecoding = true
+	}
+	return value
 }
 
 // packedMap is a string map, encoded as alternating length-prefixed keys and values in key order.

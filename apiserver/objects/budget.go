@@ -34,14 +34,33 @@ func (b *Budget) Spent() int64 { return b.usedBytes.Load() }
 const cacheEntryOverhead = 256
 
 // cache caches f, which takes size bytes, on v if the budget allows it.
-func (b *Budget) cache(v *version, f *representation, size int) {
+func (b *Budget) cache(v *version, f *representation, size int) { b.add(v, f, size, whileUsed) }
+
+// cacheHistory is like cache, but for a superseded version. It uses only the first half of the budget, so that a stream
+// of writes cannot displace current objects.
+func (b *Budget) cacheHistory(v *version, f *representation, size int) {
+	if b.Spent()+int64(size+cacheEntryOverhead) <= b.limitBytes/2 {
+		b.add(v, f, size, inHistory)
+	}
+}
+
+// retention says for how long a representation is cached.
+type retention int
+
+const (
+	whileUsed    retention = iota // until it is idle or its version is superseded
+	whileCurrent                  // until its version is superseded
+	inHistory                     // until it is idle; its version is already superseded
+)
+
+func (b *Budget) add(v *version, f *representation, size int, keep retention) {
 	cost := int64(size + cacheEntryOverhead)
 	if f.owner == nil || b.Spent()+cost > b.limitBytes { // lock-free fast path for the items of a list that exceeds the budget
 		return
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.Spent()+cost > b.limitBytes || !v.addCached(f, cost, false) {
+	if b.Spent()+cost > b.limitBytes || !v.addCached(f, cost, keep) {
 		return
 	}
 	b.usedBytes.Add(cost)
@@ -65,20 +84,20 @@ func (b *Budget) pin(v *version, f *representation, size int) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if cost := int64(size + cacheEntryOverhead); b.canPin(size) && v.addCached(f, cost, true) {
+	if cost := int64(size + cacheEntryOverhead); b.canPin(size) && v.addCached(f, cost, whileCurrent) {
 		b.usedBytes.Add(cost)
 		b.pinnedBytes.Add(cost)
 	}
 }
 
-// addCached adds f to the version's cache, unless the version is superseded or already has it.
-func (v *version) addCached(f *representation, cost int64, pinned bool) bool {
+// addCached adds f to the version's cache, unless the version already has it or keep does not apply to the version.
+func (v *version) addCached(f *representation, cost int64, keep retention) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.superseded || findByName(v.cached, f.name) != nil {
+	if v.superseded != (keep == inHistory) || findByName(v.cached, f.name) != nil {
 		return false
 	}
-	cached := &representation{name: f.name, bytes: f.bytes, object: f.object, chargedBytes: cost, pinned: pinned}
+	cached := &representation{name: f.name, bytes: f.bytes, object: f.object, chargedBytes: cost, pinned: keep == whileCurrent}
 	cached.usedSinceSweep.Store(true)
 	v.cached = append(v.cached, cached)
 	return true

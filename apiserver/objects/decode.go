@@ -16,15 +16,21 @@ const decodedRepresentationName = "decoded"
 
 var errPanicked = errors.New("decoding or encoding the object panicked")
 
+// isCustom reports whether the resource is defined by a CRD.
+func (r *Resource) isCustom() bool {
+	_, custom := r.exampleObject.(runtime.Unstructured)
+	return custom
+}
+
 // decode decrypts and decodes v into a new object, which the caller owns.
 func (r *Resource) decode(v *version) (o runtime.Object, err error) {
 	defer func() { v.unreadable.Store(err != nil) }()
-	data, _, err := r.c.Transformer.TransformFromStorage(r.ctx, v.kv.Value, value.DefaultContext(v.kv.Key))
+	data, _, err := r.c.Transformer.TransformFromStorage(r.ctx, v.stored.Value(), value.DefaultContext(v.stored.Key()))
 	if err != nil {
-		return nil, fmt.Errorf("decrypt %s of revision %d: %w", v.kv.Key, v.kv.ModRevision, err)
+		return nil, fmt.Errorf("decrypt %s of revision %d: %w", v.stored.Key(), v.stored.ModRevision(), err)
 	}
 	if o, err = runtime.Decode(r.c.Codec, data); err != nil {
-		return nil, fmt.Errorf("decode %s of revision %d: %w", v.kv.Key, v.kv.ModRevision, err)
+		return nil, fmt.Errorf("decode %s of revision %d: %w", v.stored.Key(), v.stored.ModRevision(), err)
 	}
 	return o, storage.APIObjectVersioner{}.UpdateObject(o, uint64(v.rev))
 }
@@ -32,8 +38,11 @@ func (r *Resource) decode(v *version) (o runtime.Object, err error) {
 // decodedRepresentation returns the representation with the decoded object, which is shared and must not be modified.
 func (r *Resource) decodedRepresentation(v *version) (*representation, error) {
 	return v.representation(decodedRepresentationName, func(f *representation) (err error) {
-		if f.object, err = r.decode(v); err == nil && costlyToDecode(v.kv.Value, f.object) {
+		if f.object, err = r.decode(v); err == nil && costlyToDecode(v, f.object) {
 			r.c.Budget.pin(v, f, decodedSize(v, f.object))
+			if r.isCustom() { // Each watch that lags or resumes would otherwise call the conversion webhook again.
+				r.c.Budget.cacheHistory(v, f, decodedSize(v, f.object))
+			}
 		}
 		return err
 	})
@@ -42,7 +51,11 @@ func (r *Resource) decodedRepresentation(v *version) (*representation, error) {
 // costlyToDecode reports whether decoding depends on something that may be slow or unavailable later: an encryption
 // key, a KMS plugin or a conversion webhook. If the budget allows, such an object is cached for as long as it is
 // current, as in upstream's watch cache.
-func costlyToDecode(stored []byte, o runtime.Object) bool {
+func costlyToDecode(v *version, o runtime.Object) bool {
+	if v.verifiedAPIVersion.Load() != nil { // This is plain protobuf, so the value need not be expanded.
+		return false
+	}
+	stored := v.stored.Value()
 	if bytes.HasPrefix(stored, []byte("k8s:enc:")) {
 		return true
 	}
@@ -59,9 +72,9 @@ func (r *Resource) cacheDecoded(v *version, f *representation) {
 // maps.
 func decodedSize(v *version, o runtime.Object) int {
 	if _, custom := o.(runtime.Unstructured); custom {
-		return 8 * len(v.kv.Value)
+		return 8 * v.stored.ValueLen()
 	}
-	return 4 * len(v.kv.Value)
+	return 4 * v.stored.ValueLen()
 }
 
 // mutableCopy returns an object that the caller may modify.
@@ -73,7 +86,7 @@ func (r *Resource) mutableCopy(v *version) (runtime.Object, error) {
 		return f.object.DeepCopyObject(), nil
 	}
 	o, err := r.decode(v)
-	if size := decodedSize(v, o); err == nil && costlyToDecode(v.kv.Value, o) && r.c.Budget.canPin(size) {
+	if size := decodedSize(v, o); err == nil && costlyToDecode(v, o) && r.c.Budget.canPin(size) {
 		r.c.Budget.pin(v, &representation{name: decodedRepresentationName, object: o.DeepCopyObject()}, size)
 	}
 	return o, err

@@ -14,6 +14,14 @@
 // Budget. Protobuf is rarely cached: once the encoder's output is known to equal the stored bytes with the resource
 // version inserted, it is built from those bytes each time.
 //
+// Pods are the most numerous objects, and are not decoded for any of that. Their labels and fields are read from the
+// stored protobuf, and the check of the stored bytes is made once for all replicas of a spec. The store may compress
+// values, so a value is expanded for each use and never kept.
+//
+// # Informers
+//
+// An InformerSource feeds an informer of this process directly, so that a write is decoded once and never encoded.
+//
 // # Freshness
 //
 // There is no asynchronous cache to wait for, because each read first catches up with what the store has applied. A

@@ -27,6 +27,7 @@ var _ runtime.CacheableObject = (*eventObject)(nil)
 const (
 	watchEncoderID    = `{"name":"watch",`
 	tableEncoderID    = "Kind=Table"
+	metadataEncoderID = `meta.k8s.io/v1, Kind=PartialObjectMetadata"`
 	protobufEncoderID = "protobuf"
 )
 
@@ -57,11 +58,28 @@ func (e *eventObject) CacheEncode(id runtime.Identifier, encode func(runtime.Obj
 // encodeObject writes the stored bytes if they are known to equal the output of encode. Otherwise it calls encode and
 // compares the two for the next time.
 func (e *eventObject) encodeObject(encoder string, encode func(runtime.Object, io.Writer) error, w io.Writer) error {
-	s, canSplice := splitStoredProto(e.v.kv.Value)
+	if strings.Contains(encoder, metadataEncoderID) {
+		partial, err := e.r.partialMetadata(e.v)
+		if err != nil {
+			return err
+		}
+		return encode(partial, w)
+	}
+	var s storedProto
 	var spliced []byte
-	if canSplice = canSplice && strings.Contains(encoder, protobufEncoderID); canSplice {
-		spliced = s.appendEnvelope(make([]byte, 0, len(e.v.kv.Value)+24), e.v.rev)
-		if apiVersion, known := e.r.verifiedEncoders.Load(encoder); known && e.v.storedIn(apiVersion.(string)) {
+	canSplice := strings.Contains(encoder, protobufEncoderID)
+	if canSplice {
+		value := valueBuffers.Get().(*[]byte)
+		defer valueBuffers.Put(value)
+		*value = e.v.stored.AppendValue((*value)[:0])
+		s, canSplice = splitStoredProto(*value)
+	}
+	if canSplice {
+		buffer := valueBuffers.Get().(*[]byte)
+		defer valueBuffers.Put(buffer)
+		*buffer = s.appendEnvelope((*buffer)[:0], e.v.rev)
+		spliced = *buffer
+		if apiVersion, known := e.r.verifiedEncoders.Load(encoder); known && e.r.isVerified(e.v) && e.v.storedIn(apiVersion.(string)) {
 			_, err := w.Write(spliced)
 			return err
 		}

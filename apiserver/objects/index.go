@@ -1,6 +1,7 @@
 package objects
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -20,8 +21,12 @@ func (r *Resource) buildIndex() error {
 	if r.versionsByIndexValue != nil {
 		return nil
 	}
+	r.rebuilds.Add(1)
+	defer r.rebuilds.Add(-1)
+	all := slices.AppendSeq(make([]*version, 0, len(r.currentByKey)), maps.Values(r.currentByKey))
+	r.prefetchAttributes(r.ctx, all)
 	r.versionsByIndexValue = map[string]map[*version]struct{}{}
-	for _, v := range r.currentByKey {
+	for _, v := range all {
 		if err := r.reindex(nil, v); err != nil {
 			r.versionsByIndexValue = nil
 			return err
@@ -33,14 +38,14 @@ func (r *Resource) buildIndex() error {
 // reindex replaces one version with another in the index. Either may be nil.
 func (r *Resource) reindex(before, after *version) error {
 	if before != nil {
-		removeFromSet(r.versionsByIndexValue, before.attributes.Load().indexedFieldValue, before)
+		removeFromSet(r.versionsByIndexValue, before.attributes.Load().indexedFieldValue.Value(), before)
 	}
 	if after != nil {
 		a, err := r.attributes(after)
 		if err != nil {
 			return err
 		}
-		addToSet(r.versionsByIndexValue, a.indexedFieldValue, after)
+		addToSet(r.versionsByIndexValue, a.indexedFieldValue.Value(), after)
 	}
 	return nil
 }
@@ -63,11 +68,11 @@ func (r *Resource) lookupIndex(value, prefix string) ([]*version, error) {
 	}
 	var all []*version
 	for v := range r.versionsByIndexValue[value] {
-		if strings.HasPrefix(keyOf(v.kv), prefix) {
+		if strings.HasPrefix(v.stored.Key(), prefix) {
 			all = append(all, v)
 		}
 	}
-	slices.SortFunc(all, func(a, b *version) int { return strings.Compare(keyOf(a.kv), keyOf(b.kv)) })
+	slices.SortFunc(all, func(a, b *version) int { return strings.Compare(a.stored.Key(), b.stored.Key()) })
 	return all, nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"slices"
 
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -22,7 +23,7 @@ func (l listItems) Len() int { return len(l.versions) }
 
 func (l listItems) Size(i int, format *splice.Format) (int, error) {
 	v := l.versions[i]
-	if isStoredInFormat(v, format) {
+	if l.r.isStoredInFormat(v, format) {
 		return int(v.size.Load()), nil
 	}
 	b, err := l.r.encodeItem(v, format)
@@ -31,8 +32,11 @@ func (l listItems) Size(i int, format *splice.Format) (int, error) {
 
 func (l listItems) Append(b []byte, i int, format *splice.Format) ([]byte, error) {
 	v := l.versions[i]
-	if isStoredInFormat(v, format) {
-		s, _ := splitStoredProto(v.kv.Value) // cannot fail, because it succeeded before
+	if l.r.isStoredInFormat(v, format) {
+		buffer := valueBuffers.Get().(*[]byte)
+		defer valueBuffers.Put(buffer)
+		*buffer = v.stored.AppendValue((*buffer)[:0])
+		s, _ := splitStoredProto(*buffer) // cannot fail, because it succeeded before
 		return s.appendObject(b, v.rev), nil
 	}
 	item, err := l.r.encodeItem(v, format)
@@ -40,22 +44,25 @@ func (l listItems) Append(b []byte, i int, format *splice.Format) ([]byte, error
 }
 
 // isStoredInFormat reports whether the stored bytes of v are known to be in the given format.
-func isStoredInFormat(v *version, format *splice.Format) bool {
-	return format.MediaType == runtime.ContentTypeProtobuf && v.storedIn(format.APIVersion)
+func (r *Resource) isStoredInFormat(v *version, format *splice.Format) bool {
+	return format.MediaType == runtime.ContentTypeProtobuf && format.Conversion == "" && r.isVerified(v) && v.storedIn(format.APIVersion)
 }
 
 // encodeItem returns v encoded as a list item in the given format.
 func (r *Resource) encodeItem(v *version, format *splice.Format) ([]byte, error) {
+	if format.Conversion.IsTable() {
+		return r.encodeTableRow(v, format)
+	}
 	f, err := v.representation(format.Name, func(f *representation) error {
-		o, err := r.itemForAPIVersion(v, format.Version)
+		o, err := r.itemToMarshal(v, format)
 		if err != nil {
 			return err
 		}
 		if f.bytes, err = marshal(o, format.MediaType); err != nil {
-			return fmt.Errorf("encode %s as %s: %w", v.kv.Key, format.Name, err)
+			return fmt.Errorf("encode %s as %s: %w", v.stored.Key(), format.Name, err)
 		}
-		if format.MediaType == runtime.ContentTypeProtobuf {
-			if s, ok := splitStoredProto(v.kv.Value); ok && string(s.apiVersion) == format.APIVersion && bytes.Equal(s.appendObject(make([]byte, 0, len(f.bytes)), v.rev), f.bytes) {
+		if format.MediaType == runtime.ContentTypeProtobuf && format.Conversion == "" {
+			if s, ok := splitStoredProto(v.stored.Value()); ok && string(s.apiVersion) == format.APIVersion && bytes.Equal(s.appendObject(make([]byte, 0, len(f.bytes)), v.rev), f.bytes) {
 				r.markVerified(v, &s)
 			}
 		}
@@ -64,15 +71,18 @@ func (r *Resource) encodeItem(v *version, format *splice.Format) ([]byte, error)
 	if err != nil {
 		return nil, err
 	}
-	if !isStoredInFormat(v, format) {
+	if !r.isStoredInFormat(v, format) {
 		r.c.Budget.cache(v, f, cap(f.bytes))
 	}
 	return f.bytes, nil
 }
 
-// itemForAPIVersion returns the value to marshal for a list item in an API version. It shares memory with the decoded object.
-func (r *Resource) itemForAPIVersion(v *version, gv schema.GroupVersion) (any, error) {
-	if _, custom := r.exampleObject.(runtime.Unstructured); custom {
+// itemToMarshal returns the value to marshal for a list item. It shares memory with the decoded object.
+func (r *Resource) itemToMarshal(v *version, format *splice.Format) (any, error) {
+	if format.Conversion == splice.Metadata {
+		return r.partialMetadata(v)
+	}
+	if r.isCustom() {
 		f, err := r.decodedRepresentation(v) // no conversion: each version of a custom resource has its own storage
 		if err != nil {
 			return nil, err
@@ -83,8 +93,8 @@ func (r *Resource) itemForAPIVersion(v *version, gv schema.GroupVersion) (any, e
 	if err != nil {
 		return nil, err
 	}
-	if o, err = r.scheme.UnsafeConvertToVersion(o, gv); err != nil {
-		return nil, fmt.Errorf("convert %s to %s: %w", v.kv.Key, gv, err)
+	if o, err = r.scheme.UnsafeConvertToVersion(o, format.Version); err != nil {
+		return nil, fmt.Errorf("convert %s to %s: %w", v.stored.Key(), format.Version, err)
 	}
 	o.GetObjectKind().SetGroupVersionKind(schema.GroupVersionKind{}) // list items omit their kind
 	return o, nil
@@ -104,8 +114,7 @@ func marshal(o any, mediaType string) ([]byte, error) {
 	return m.Marshal()
 }
 
-// canEncodeItems reports whether this package can encode the resource's list items itself.
-func (r *Resource) canEncodeItems() bool {
-	_, custom := r.exampleObject.(runtime.Unstructured)
-	return !r.c.Decorated && (custom || r.scheme != nil)
+// canEncodeItems reports whether this package can encode the versions as list items itself.
+func (r *Resource) canEncodeItems(versions []*version) bool {
+	return (r.isCustom() || r.scheme != nil) && (!r.c.Decorated || !slices.ContainsFunc(versions, (*version).needsDecorator))
 }

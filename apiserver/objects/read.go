@@ -1,17 +1,16 @@
 package objects
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"reflect"
 	goruntime "runtime"
 	"slices"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
-	clientv3 "go.etcd.io/etcd/client/v3"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -21,6 +20,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/apiserver/splice"
 	"github.com/tripod-cluster/tripod/internal/controllerauth"
+	"github.com/tripod-cluster/tripod/store"
 )
 
 const (
@@ -113,7 +113,16 @@ func (r *Resource) cachedExistingObject(key string) runtime.Object {
 	if err != nil {
 		return nil
 	}
-	v, _, err := r.lookupCurrentVersion(full)
+	var v *version
+	if r.rebuilds.Load() > 0 || r.restoreCount.Load() != r.c.Store.Restores() {
+		// The lock is held for a time that grows with the resource, and a write must not wait for that.
+		err = r.c.Store.Scan([]byte(full), nil, 0, func(s *store.Version) bool {
+			v = newSupersededVersion(s, s.ModRevision())
+			return false
+		})
+	} else {
+		v, _, err = r.lookupCurrentVersion(full)
+	}
 	if err != nil || v == nil {
 		return nil
 	}
@@ -130,72 +139,6 @@ func (r *Resource) GuaranteedUpdate(ctx context.Context, key string, into runtim
 
 func (r *Resource) Delete(ctx context.Context, key string, into runtime.Object, pre *storage.Preconditions, validate storage.ValidateObjectFunc, _ runtime.Object, o storage.DeleteOptions) error {
 	return r.Interface.Delete(ctx, key, into, pre, validate, r.cachedExistingObject(key), o)
-}
-
-// keyRange selects the keys of a list, or of the initial state of a watch.
-type keyRange struct {
-	key         string // a key or prefix in the store
-	recursive   bool
-	continueKey string // the key from a continue token, or empty
-	rev         int64  // 0: the newest
-	limit       int64  // 0: none
-}
-
-// rangeResult holds the versions in a keyRange, sorted by key.
-type rangeResult struct {
-	versions   []*version
-	totalCount int64 // includes the versions beyond the limit
-	rev        int64
-	usedIndex  string // the index that was used, if any
-}
-
-// findVersionsInRange returns the versions in s that may match p. The caller still has to filter them.
-func (r *Resource) findVersionsInRange(s keyRange, p *storage.SelectionPredicate) (rangeResult, error) {
-	if value, ok := r.indexValue(p); ok && s.recursive && s.rev == 0 && s.continueKey == "" {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		if err := r.catchUpWithStore(); err != nil {
-			return rangeResult{}, err
-		}
-		all, err := r.lookupIndex(value, s.key)
-		return rangeResult{versions: all, totalCount: int64(len(all)), rev: r.rev, usedIndex: storage.FieldIndex(r.indexField)}, err
-	}
-	q := &pb.RangeRequest{Key: []byte(s.key), Revision: s.rev}
-	if s.recursive {
-		q.Key, q.RangeEnd = []byte(max(s.key, s.continueKey)), []byte(clientv3.GetPrefixRangeEnd(s.key))
-	}
-	if p.Empty() {
-		q.Limit = s.limit
-	}
-	resp, err := r.c.Store.Range(q)
-	if err != nil {
-		return rangeResult{}, err
-	}
-	f := rangeResult{versions: make([]*version, len(resp.Kvs)), totalCount: resp.Count, rev: resp.Header.Revision}
-	if s.rev != 0 {
-		f.rev = s.rev
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if err := r.catchUpWithStore(); err != nil {
-		return rangeResult{}, err
-	}
-	for i, kv := range resp.Kvs {
-		if f.versions[i] = r.currentByKey[keyOf(kv)]; f.versions[i] == nil || f.versions[i].kv != kv {
-			f.versions[i] = r.historicalVersion(kv)
-		}
-	}
-	return f, nil
-}
-
-// historicalVersion returns the version for a key-value that is no longer current.
-func (r *Resource) historicalVersion(kv *mvccpb.KeyValue) *version {
-	if later := r.changesSince(kv.ModRevision - 1); len(later) > 0 && later[0].after != nil && later[0].after.kv == kv {
-		return later[0].after
-	}
-	v := newVersion(kv)
-	v.superseded = true
-	return v
 }
 
 // errDelegateToEtcd3 passes a list to upstream's storage, which returns the proper errors for compacted revisions and
@@ -215,45 +158,67 @@ func (r *Resource) list(ctx context.Context, key string, o storage.ListOptions, 
 	if err != nil {
 		return err
 	}
-	f, err := r.findVersionsInRange(s, p)
+	scan, err := r.openScan(s, p)
 	if err != nil {
 		return errDelegateToEtcd3
 	}
-	fetched, more := len(f.versions), f.totalCount > int64(len(f.versions))
-	selected := f.versions[:0]
-	for i, v := range f.versions {
-		if v.attributes.Load() == nil && ctx.Err() != nil {
-			return storage.NewTimeoutError(key, "request did not complete within requested timeout")
-		}
-		ok, err := r.matches(p, v)
-		if err != nil {
-			return errDelegateToEtcd3
-		}
-		if ok {
-			selected = append(selected, v)
-		}
-		if s.limit > 0 && int64(len(selected)) == s.limit {
-			more = more || i < fetched-1
-			break
-		}
+	selected, fetched, more, err := r.selectPage(ctx, scan, p)
+	if err != nil && ctx.Err() != nil {
+		return storage.NewTimeoutError(key, "request did not complete within requested timeout")
 	}
 	var last string
+	var countAfter int64
 	if more {
-		last = keyOf(selected[len(selected)-1].kv)
+		if last = selected[len(selected)-1].stored.Key(); p.Empty() {
+			countAfter, err = scan.countRemaining(selected)
+		}
 	}
-	next, remaining, err := storage.PrepareContinueToken(last, r.storePrefix+key, f.rev, f.totalCount, more, o)
+	if err != nil {
+		return errDelegateToEtcd3
+	}
+	next, remaining, err := storage.PrepareContinueToken(last, r.storePrefix+key, scan.rev, int64(len(selected))+countAfter, more, o)
 	if err != nil {
 		return err
 	}
-	r.metrics.recordList(f.usedIndex, fetched, len(selected), o.ResourceVersion == "" && s.rev == 0)
-	if len(selected) > 0 && r.canEncodeItems() && splice.SetItems(ctx, r.c.Name, listItems{r, selected}) {
+	r.metrics.recordList(scan.usedIndex, fetched, len(selected), o.ResourceVersion == "" && s.rev == 0)
+	if len(selected) > 0 && r.canEncodeItems(selected) && splice.SetItems(ctx, r.c.Name, listItems{r, selected}) {
 		selected = nil
 	}
 	if err := r.setListItems(ctx, list, selected); err != nil {
 		return err
 	}
 	p.SetShardInfoOnList(list)
-	return r.Versioner().UpdateList(list, uint64(f.rev), next, remaining)
+	return r.Versioner().UpdateList(list, uint64(scan.rev), next, remaining)
+}
+
+// selectPage returns the versions of one page, how many it has examined, and whether more keys follow.
+func (r *Resource) selectPage(ctx context.Context, scan *rangeScan, p *storage.SelectionPredicate) (selected []*version, examined int, more bool, err error) {
+	limit := cmp.Or(scan.keys.limit, math.MaxInt64)
+	scanErr := scan.forEachBatch(func(batch []*version) bool {
+		if missing := limit - int64(len(selected)); missing < int64(len(batch)) && (missing == 0 || p.Empty()) {
+			r.prefetchAttributes(ctx, batch[:missing])
+		} else {
+			r.prefetchAttributes(ctx, batch)
+		}
+		for _, v := range batch {
+			if more = int64(len(selected)) == limit; more {
+				return false
+			}
+			if v.attributes.Load() == nil && ctx.Err() != nil {
+				err = ctx.Err()
+				return false
+			}
+			var ok bool
+			if ok, err = r.matches(p, v); err != nil {
+				return false
+			}
+			if examined++; ok {
+				selected = append(selected, v)
+			}
+		}
+		return true
+	})
+	return selected, examined, more, errors.Join(scanErr, err)
 }
 
 // prepareList returns the key range of a list, and waits until the store is as fresh as the list requires.
@@ -295,7 +260,7 @@ func (r *Resource) setListItems(ctx context.Context, list runtime.Object, versio
 	items, decoded := reflect.MakeSlice(slice.Type(), len(versions), len(versions)), make([]*representation, len(versions))
 	for i, v := range versions {
 		if ctx.Err() != nil {
-			return storage.NewTimeoutError(keyOf(v.kv), "request did not complete within requested timeout")
+			return storage.NewTimeoutError(v.stored.Key(), "request did not complete within requested timeout")
 		}
 		if decoded[i], err = r.decodedRepresentation(v); err != nil {
 			return errDelegateToEtcd3

@@ -9,15 +9,13 @@ import (
 	"sort"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
-	"unsafe"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
-
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apiserver/pkg/registry/rest"
 	"k8s.io/apiserver/pkg/storage"
 	"k8s.io/apiserver/pkg/storage/value"
 
@@ -64,6 +62,11 @@ type Config struct {
 	// Decorated means that the registry modifies objects after reading them, so it needs decoded objects rather than
 	// bytes.
 	Decorated bool
+	// NeedsDecorator, if not nil, limits Decorated to the objects for which it returns true.
+	NeedsDecorator func(runtime.Object) bool
+	// Table, if not nil, is the table convertor of a built-in resource's registry, and lets tables be sent row by row. It
+	// must turn each object into one row, and must not reorder a list.
+	Table rest.TableConvertor
 }
 
 // Resource is the storage of one resource of the API, with lists and watches from memory.
@@ -82,8 +85,13 @@ type Resource struct {
 	scheme             *runtime.Scheme // the scheme that knows the resource's type, or nil
 	// verifiedEncoders maps the identifier of each encoder whose output matched the stored bytes to its API version.
 	verifiedEncoders sync.Map
-	// internedAPIVersions interns the API version strings that versions point to.
-	internedAPIVersions sync.Map
+	// lastAPIVersion lets verified versions share the string of their API version.
+	lastAPIVersion atomic.Pointer[string]
+	podDefaults    *podDefaultsChecker // nil unless the resource is pods
+	pageEnds       pageEnds
+	pacer          fanOutPacer
+	// rebuilds is positive while mu is held to load the resource or to build its index.
+	rebuilds atomic.Int32
 
 	ctx   context.Context // ends with Stop
 	stop  context.CancelFunc
@@ -92,14 +100,15 @@ type Resource struct {
 
 	mu              sync.Mutex
 	storeWatcher    *store.Watcher // nil if the fields below have to be loaded
-	restoreCount    uint64         // the store's restore count at the last load
+	restoreCount    atomic.Uint64  // the store's restore count at the last load
 	rev             int64          // the last revision that was applied here
+	lastWriteRev    int64          // no later revision up to rev has changed the resource
 	currentByKey    map[string]*version
 	totalValueBytes int64 // total size of the current values, in bytes
 	history         []*change
 	historyStartRev int64 // history has all changes after this revision
 	// versionsByIndexValue holds the current versions by the value of indexField. It is nil until a client selects by that field,
-	// because maintaining it decodes every write.
+	// because maintaining it reads every write.
 	versionsByIndexValue map[string]map[*version]struct{}
 	// watchersByKey holds the watchers of a key or prefix, and watchersByIndexValue the watchers of one value of indexField.
 	watchersByKey, watchersByIndexValue map[string]map[*watcher]struct{}
@@ -117,13 +126,10 @@ type change struct {
 // key returns the key that was written.
 func (c *change) key() string {
 	if c.after != nil {
-		return keyOf(c.after.kv)
+		return c.after.stored.Key()
 	}
-	return keyOf(c.before.kv)
+	return c.before.stored.Key()
 }
-
-// keyOf returns the key without allocating. That is safe because the store's bytes are immutable.
-func keyOf(kv *mvccpb.KeyValue) string { return unsafe.String(unsafe.SliceData(kv.Key), len(kv.Key)) }
 
 // New returns a Resource that follows the store until Stop is called.
 func New(c Config) (*Resource, error) {
@@ -147,8 +153,11 @@ func New(c Config) (*Resource, error) {
 		r.indexField, r.indexerFunc = field, trigger
 	}
 	for _, s := range c.Schemes {
-		if _, _, err := s.ObjectKinds(r.exampleObject); err == nil && r.scheme == nil {
+		if kinds, _, err := s.ObjectKinds(r.exampleObject); err == nil && r.scheme == nil {
 			r.scheme = s
+			if kinds[0].GroupKind() == (schema.GroupKind{Kind: "Pod"}) && r.indexField == nodeNameSelector {
+				r.podDefaults = newPodDefaultsChecker(s)
+			}
 		}
 	}
 	r.ctx, r.stop = context.WithCancel(context.Background())
@@ -223,7 +232,7 @@ func (r *Resource) catchUpWithStore() error {
 	}
 	for {
 		// After a snapshot restore, the old versions would keep a second copy of the data alive, so reload.
-		if r.storeWatcher == nil || r.restoreCount != r.c.Store.Restores() {
+		if r.storeWatcher == nil || r.restoreCount.Load() != r.c.Store.Restores() {
 			if err := r.loadFromStore(); err != nil {
 				r.metrics.failed.Inc()
 				r.endAllWatches(nil)
@@ -242,19 +251,19 @@ func (r *Resource) catchUpWithStore() error {
 func (r *Resource) applyPendingChanges(notify bool) error {
 	until := r.c.Store.Revision() // a fixed target, so that continuous writes cannot block a reader
 	for r.rev < until {
-		batch, err := r.storeWatcher.NextUntil(until)
+		writes, reached, err := r.storeWatcher.NextVersions(until)
 		if err != nil {
 			return err
 		}
-		for _, e := range batch.Events {
+		for _, e := range writes {
 			if c := r.applyStoreEvent(e); c != nil && notify {
 				r.dispatch(c)
 			}
 		}
-		if r.rev = batch.Revision; len(batch.Events) == 0 {
+		if r.rev = reached; len(writes) == 0 {
 			break
 		}
-		r.metrics.recordEvents(len(batch.Events), r.rev, len(r.history))
+		r.metrics.recordEvents(len(writes), r.rev, len(r.history))
 	}
 	return nil
 }
@@ -271,22 +280,29 @@ func (r *Resource) unloadCache() {
 
 // loadFromStore reads the resource from the store's oldest revision on, so that any watch from another peer can resume here.
 func (r *Resource) loadFromStore() error {
-	began, dispatched := time.Now(), r.rev
+	r.rebuilds.Add(1)
+	defer r.rebuilds.Add(-1)
+	began, dispatched, lastDispatchedWrite := time.Now(), r.rev, r.lastWriteRev
 	for {
 		r.unloadCache()
-		r.restoreCount, r.historyStartRev = r.c.Store.Restores(), max(r.c.Store.CompactRevision(), 1)
+		r.restoreCount.Store(r.c.Store.Restores())
+		r.historyStartRev = max(r.c.Store.CompactRevision(), 1)
 		key, end := []byte(r.resourceKeyPrefix), []byte(clientv3.GetPrefixRangeEnd(r.resourceKeyPrefix))
-		all, err := r.c.Store.Range(&pb.RangeRequest{Key: key, RangeEnd: end, Revision: r.historyStartRev})
-		if err != nil && (r.historyStartRev < r.c.Store.CompactRevision() || r.restoreCount != r.c.Store.Restores()) {
+		var all []*store.Version
+		err := r.c.Store.Scan(key, end, r.historyStartRev, func(s *store.Version) bool {
+			all = append(all, s)
+			return true
+		})
+		if err != nil && (r.historyStartRev < r.c.Store.CompactRevision() || r.restoreCount.Load() != r.c.Store.Restores()) {
 			continue
 		}
 		if err != nil {
 			return fmt.Errorf("read %s: %w", r.resourceKeyPrefix, err)
 		}
-		r.rev, r.currentByKey = r.historyStartRev, make(map[string]*version, len(all.Kvs))
-		for _, kv := range all.Kvs {
-			r.currentByKey[keyOf(kv)] = newVersion(kv)
-			r.totalValueBytes += int64(len(kv.Value))
+		r.rev, r.lastWriteRev, r.currentByKey = r.historyStartRev, r.historyStartRev, make(map[string]*version, len(all))
+		for _, s := range all {
+			r.currentByKey[s.Key()] = newVersion(s)
+			r.totalValueBytes += int64(s.ValueLen())
 		}
 		if r.storeWatcher, err = r.c.Store.Watch(store.WatchOptions{Key: key, RangeEnd: end, StartRevision: r.historyStartRev + 1, Ready: r.ready}); err != nil {
 			return fmt.Errorf("watch %s: %w", r.resourceKeyPrefix, err)
@@ -300,6 +316,9 @@ func (r *Resource) loadFromStore() error {
 		r.endAllWatches(revisionExpiredError(dispatched, r.historyStartRev))
 		return nil
 	}
+	if len(r.history) == 0 {
+		r.lastWriteRev = lastDispatchedWrite // The watches continue, so their clients learn of no later revision.
+	}
 	if len(r.watchersByIndexValue) > 0 {
 		if err := r.buildIndex(); err != nil {
 			r.dropIndex(err)
@@ -312,22 +331,22 @@ func (r *Resource) loadFromStore() error {
 }
 
 // applyStoreEvent applies a store event and appends it to the history.
-func (r *Resource) applyStoreEvent(e *mvccpb.Event) *change {
-	key := keyOf(e.Kv)
-	c := &change{rev: e.Kv.ModRevision, before: r.currentByKey[key]}
+func (r *Resource) applyStoreEvent(e *store.Version) *change {
+	key := e.Key()
+	c := &change{rev: e.ModRevision(), before: r.currentByKey[key]}
 	if c.before != nil {
 		delete(r.currentByKey, key) // the map key also points into the old version's bytes
-		r.totalValueBytes -= int64(len(c.before.kv.Value))
+		r.totalValueBytes -= int64(c.before.stored.ValueLen())
 		r.c.Budget.release(c.before)
 	}
-	if e.Type == mvccpb.Event_PUT {
-		c.after = newVersion(e.Kv)
+	if !e.Deleted() {
+		c.after = newVersion(e)
 		r.currentByKey[key] = c.after
-		r.totalValueBytes += int64(len(e.Kv.Value))
+		r.totalValueBytes += int64(e.ValueLen())
 	} else if c.before == nil {
 		return nil
 	}
-	r.history = append(r.history, c)
+	r.history, r.lastWriteRev = append(r.history, c), c.rev
 	if r.versionsByIndexValue != nil {
 		if err := r.reindex(c.before, c.after); err != nil {
 			r.dropIndex(err)

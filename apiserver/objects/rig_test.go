@@ -18,6 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/watch"
+	"k8s.io/apiserver/pkg/registry/rest"
 	kstorage "k8s.io/apiserver/pkg/storage"
 	"k8s.io/apiserver/pkg/storage/cacher"
 	"k8s.io/apiserver/pkg/storage/storagebackend"
@@ -67,7 +68,7 @@ func must[T any](v T, err error) T {
 
 // newRig returns a rig that stores objects of the given kind and version as protobuf.
 func newRig(t *testing.T, scheme *runtime.Scheme, codecs runtime.NegotiatedSerializer, kind schema.GroupVersionKind) *rig {
-	s := store.New(store.Options{})
+	s := store.New(store.Options{CompressAbove: 1})
 	p := store.NewLocal(s)
 	b := must(storage.New(storage.Options{Store: s, Proposer: p, Leaser: localleaser.New(s, p), Schemes: []*runtime.Scheme{scheme}}))
 	inner := schema.GroupVersion{Group: kind.Group, Version: runtime.APIVersionInternal}
@@ -83,7 +84,7 @@ func newRig(t *testing.T, scheme *runtime.Scheme, codecs runtime.NegotiatedSeria
 	t.Cleanup(destroy)
 	r.config = objects.Config{
 		Source: b.Source(), Storage: raw, Prefix: "/registry", ResourcePrefix: root, Codec: r.codec, Transformer: identity.NewEncryptCheckTransformer(),
-		Name: name, New: one, Attrs: kstorage.DefaultNamespaceScopedAttr,
+		Name: name, New: one, Attrs: kstorage.DefaultNamespaceScopedAttr, Table: rest.NewDefaultTableConvertor(name),
 	}
 	return r
 }

@@ -12,6 +12,7 @@ import (
 //	k8s\0  1: {1: apiVersion, 2: kind}  2: {1: {metadata … 6: resourceVersion …} spec and status}  3, 4: empty
 type storedProto struct {
 	apiVersion                     []byte
+	object                         []byte // field 2 of the envelope
 	envelopePrefix, envelopeSuffix []byte // the envelope before and after its field 2
 	metadataBeforeRV               []byte // metadata before the resource version
 	metadataAfterRV                []byte // metadata after the resource version
@@ -51,7 +52,7 @@ func splitStoredProto(value []byte) (s storedProto, ok bool) {
 	if !ok1 || !ok2 || !ok3 || !ok4 {
 		return s, false
 	}
-	s.apiVersion, s.envelopeSuffix, s.afterMetadata = apiVersion, tail, rest
+	s.apiVersion, s.object, s.envelopeSuffix, s.afterMetadata = apiVersion, object, tail, rest
 	for b = metadata; len(b) > 0; {
 		number, _, n := protowire.ConsumeField(b)
 		if n < 0 {
@@ -69,13 +70,14 @@ func splitStoredProto(value []byte) (s storedProto, ok bool) {
 // markVerified records that the stored bytes of v, split as s, matched an encoder's output. It returns their API
 // version.
 func (r *Resource) markVerified(v *version, s *storedProto) string {
-	shared, ok := r.internedAPIVersions.Load(string(s.apiVersion))
-	if !ok {
-		shared, _ = r.internedAPIVersions.LoadOrStore(string(s.apiVersion), new(string(s.apiVersion)))
+	shared := r.lastAPIVersion.Load()
+	if shared == nil || *shared != string(s.apiVersion) {
+		shared = new(string(s.apiVersion))
+		r.lastAPIVersion.Store(shared)
 	}
 	v.size.Store(int32(s.objectSize(v.rev)))
-	v.verifiedAPIVersion.Store(shared.(*string))
-	return *shared.(*string)
+	v.verifiedAPIVersion.Store(shared)
+	return *shared
 }
 
 // encodedSizes returns the encoded sizes of the metadata and the object, for a resource version with the given number of

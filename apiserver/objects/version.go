@@ -6,33 +6,42 @@ import (
 	"sync/atomic"
 	"weak"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"k8s.io/apimachinery/pkg/runtime"
+
+	"github.com/tripod-cluster/tripod/store"
 )
 
 // version is an object at one revision: the stored bytes and the representations derived from them.
 type version struct {
-	kv *mvccpb.KeyValue
-	// rev is the resource version. It equals kv.ModRevision, except in a DELETED event.
+	// stored may hold the value compressed. The expanded value is never kept.
+	stored *store.Version
+	// rev is the resource version. It equals stored.ModRevision, except in a DELETED event.
 	rev int64
-	// attributes is nil until the version has been decoded.
+	// attributes is nil until the version has been read.
 	attributes atomic.Pointer[attributes]
-	// unreadable is true if the last decoding failed. Earlier ones may have succeeded, for example before an encryption
-	// key was removed.
-	unreadable atomic.Bool
 	// verifiedAPIVersion is the API version in which decoding and re-encoding the value changed only the resource version, or nil
 	// if that is not verified. size is the encoded size in that case, so that a list's length can be computed without
 	// reading the bytes.
 	verifiedAPIVersion atomic.Pointer[string]
 	size               atomic.Int32
+	// unreadable is true if the last decoding failed. Earlier ones may have succeeded, for example before an encryption
+	// key was removed.
+	unreadable atomic.Bool
 
 	mu         sync.Mutex
-	superseded bool // a newer version exists, so nothing is cached for this one
+	superseded bool // a newer version exists, so only the result of a conversion webhook is cached
 	cached     []*representation
 	uncached   weak.Pointer[uncachedRepresentations]
 }
 
-func newVersion(kv *mvccpb.KeyValue) *version { return &version{kv: kv, rev: kv.ModRevision} }
+func newVersion(s *store.Version) *version { return &version{stored: s, rev: s.ModRevision()} }
+
+func newSupersededVersion(s *store.Version, rev int64) *version {
+	return &version{stored: s, rev: rev, superseded: true}
+}
+
+// valueBuffers holds buffers into which stored values are expanded for a short time.
+var valueBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // storedIn reports whether the stored bytes are verified to be the encoding in apiVersion.
 func (v *version) storedIn(apiVersion string) bool {

@@ -33,6 +33,7 @@ func (r *Resource) Watch(ctx context.Context, key string, o storage.ListOptions)
 		o.SendInitialEvents = nil
 	}
 	w := newWatcher(ctx, r, keyRange{key: key, recursive: o.Recursive}, o.Predicate)
+	registerEventsForBatching(ctx, w.out)
 	if err := r.registerWatcher(ctx, w, int64(rev), o); err != nil {
 		w.finish(err)
 	}
@@ -52,11 +53,11 @@ func (r *Resource) registerWatcher(ctx context.Context, w *watcher, rev int64, o
 		return err
 	}
 	if sendState {
-		f, err := r.findVersionsInRange(w.keys, &w.selector)
+		state, stateRev, err := r.readRange(w.keys, &w.selector)
 		if err != nil {
 			return err
 		}
-		rev, w.initialState, w.bookmarkAfterState = f.rev, f.versions, initialEventsRequested && o.Predicate.AllowWatchBookmarks
+		rev, w.initialState, w.bookmarkAfterState = stateRev, state, initialEventsRequested && o.Predicate.AllowWatchBookmarks
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -132,21 +133,31 @@ func (r *Resource) dispatch(c *change) {
 			r.dropIndex(err)
 			return
 		}
-		if len(values) == 0 || values[0] != a.indexedFieldValue {
-			values = append(values, a.indexedFieldValue)
-			r.pushToAll(r.watchersByIndexValue[a.indexedFieldValue], c)
+		if value := a.indexedFieldValue.Value(); len(values) == 0 || values[0] != value {
+			values = append(values, value)
+			r.pushToAll(r.watchersByIndexValue[value], c)
 		}
 	}
 }
 
 func (r *Resource) pushToAll(watchers map[*watcher]struct{}, c *change) {
+	var paced []*watcher
 	for w := range watchers {
-		if c.rev > w.startAfterRev && !w.enqueueChange(c) {
+		if c.rev <= w.startAfterRev {
+			continue
+		}
+		switch queued, first := w.enqueueChange(c); {
+		case !queued:
 			r.metrics.terminatedWatchers.Inc()
 			r.endWatch(w, nil)
 			w.cancel()
+		case first && w.externalClient && len(watchers) >= minPacedWatchers:
+			paced = append(paced, w)
+		case first:
+			w.sendQueued()
 		}
 	}
+	r.pacer.wakeInNextRound(paced)
 }
 
 // unregisterWatcher stops dispatching changes to w.

@@ -38,7 +38,8 @@ type watcher struct {
 	out            chan watch.Event
 
 	// Set before start.
-	startAfterRev          int64 // changes up to this revision are skipped
+	informer               *InformerSource // not nil if the events go directly to an informer
+	startAfterRev          int64           // changes up to this revision are skipped
 	indexValue             string
 	registeredByIndexValue bool       // registered in Resource.registeredByIndexValue rather than watchersByKey
 	initialState           []*version // the initial state, which is sent first
@@ -96,25 +97,33 @@ func (w *watcher) scheduleBookmark() {
 		w.r.mu.Lock()
 		if w.r.catchUpWithStore() == nil && w.r.rev >= w.startAfterRev {
 			w.enqueueChange(&change{rev: w.r.rev})
+			w.sendQueued()
 		}
 		w.r.mu.Unlock()
 		w.scheduleBookmark()
 	})
 }
 
-// enqueueChange queues c. It returns false if the queue is full.
-func (w *watcher) enqueueChange(c *change) bool {
+// enqueueChange queues c, unless the queue is full. If c is the first change of an idle watch, the caller must have
+// sendQueued called.
+func (w *watcher) enqueueChange(c *change) (queued, first bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.finished {
-		return true
+		return true, false
 	}
 	if len(w.queue) >= maxQueuedChanges {
-		return false
+		return false, false
 	}
 	w.queue = append(w.queue, c)
+	return true, len(w.queue) == 1 && !w.running
+}
+
+// sendQueued starts to send the queued changes.
+func (w *watcher) sendQueued() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	w.wake()
-	return true
 }
 
 // finish ends the watch after what is queued, with err if that is not nil.
@@ -167,9 +176,8 @@ func (w *watcher) run(first func() error) {
 		}
 		batch, w.queue = w.queue, nil
 		w.mu.Unlock()
-		for i := 0; i < len(batch) && err == nil; i++ {
-			err = w.sendChange(batch[i], false)
-			batch[i] = nil
+		if err == nil {
+			err = w.sendChanges(batch, false)
 		}
 	}
 	if !errors.Is(err, errClosed) {
@@ -193,7 +201,10 @@ func (w *watcher) sendBacklog() error {
 	state, missed := w.initialState, w.missedChanges
 	w.initialState, w.missedChanges = nil, nil
 	w.r.metrics.initialEvents.Add(float64(len(state)))
-	for _, v := range state {
+	for i, v := range state {
+		if i%prefetchWindow == 0 {
+			w.r.prefetchAttributes(w.ctx, state[i:min(i+prefetchWindow, len(state))])
+		}
 		ok, err := w.matchesSelector(v)
 		if err == nil && ok {
 			err = w.sendVersion(watch.Added, v, true, true)
@@ -207,20 +218,15 @@ func (w *watcher) sendBacklog() error {
 			return err
 		}
 	}
-	for _, c := range missed {
-		if err := w.sendChange(c, true); err != nil {
-			return err
-		}
-	}
-	return nil
+	return w.sendChanges(missed, true)
 }
 
 // matchesSelector reports whether v, which may be nil, matches the watch.
 func (w *watcher) matchesSelector(v *version) (bool, error) {
-	if v == nil || !w.keys.contains(keyOf(v.kv)) {
+	if v == nil || !w.keys.contains(v.stored.Key()) {
 		return false, nil
 	}
-	if a := v.attributes.Load(); a != nil && w.registeredByIndexValue && a.indexedFieldValue != w.indexValue {
+	if a := v.attributes.Load(); a != nil && w.registeredByIndexValue && a.indexedFieldValue.Value() != w.indexValue {
 		return false, nil
 	}
 	if w.ctx.Err() != nil {
@@ -229,48 +235,80 @@ func (w *watcher) matchesSelector(v *version) (bool, error) {
 	return w.r.matches(&w.selector, v)
 }
 
-func (w *watcher) sendChange(c *change, backlog bool) (err error) {
-	w.sendingRev = c.rev
-	if c.after == nil && c.before == nil {
-		return w.sendBookmark(c.rev, false)
-	}
-	defer func() {
-		if err != nil && !errors.Is(err, errClosed) {
-			err = undecodableChangeError(err)
+// sendChanges sends changes in order. It clears the entries that it has sent, unless they are the shared backlog.
+func (w *watcher) sendChanges(changes []*change, backlog bool) error {
+	for i, c := range changes {
+		if i%prefetchWindow == 0 {
+			w.prefetchChanges(changes[i:min(i+prefetchWindow, len(changes))])
 		}
-	}()
-	matchesNow, err := w.matchesSelector(c.after)
-	if err != nil {
-		return err
-	}
-	matchedBefore := c.before != nil
-	if !matchesNow || !w.selector.Empty() { // otherwise the previous version does not need to be decoded
-		if matchedBefore, err = w.matchesSelector(c.before); err != nil {
+		if err := w.sendChange(c, backlog); err != nil {
 			return err
 		}
-	}
-	switch {
-	case matchesNow && matchedBefore:
-		return w.sendVersion(watch.Modified, c.after, backlog, false)
-	case matchesNow:
-		return w.sendVersion(watch.Added, c.after, backlog, false)
-	case matchedBefore:
-		c.once.Do(func() {
-			c.deleted = &version{kv: c.before.kv, rev: c.rev, superseded: true}
-			c.deleted.verifiedAPIVersion.Store(c.before.verifiedAPIVersion.Load()) // size is not copied, because only lists use it
-		})
-		if c.deleted.verifiedAPIVersion.Load() == nil { // decode now, because a failure in the encoder cannot be reported to the client
-			if _, err := w.r.decodedRepresentation(c.deleted); err != nil {
-				return err
-			}
+		if !backlog {
+			changes[i] = nil
 		}
-		return w.sendVersion(watch.Deleted, c.deleted, backlog, false)
 	}
 	return nil
 }
 
+func (w *watcher) sendChange(c *change, backlog bool) error {
+	w.sendingRev = c.rev
+	if c.after == nil && c.before == nil {
+		return w.sendBookmark(c.rev, false)
+	}
+	kind, v, err := w.eventFor(c)
+	if v != nil {
+		err = w.sendVersion(kind, v, backlog, false)
+	}
+	if err != nil && !errors.Is(err, errClosed) {
+		return undecodableChangeError(err)
+	}
+	return err
+}
+
+// eventFor returns the event that c is for this watch. The version is nil if there is none.
+func (w *watcher) eventFor(c *change) (watch.EventType, *version, error) {
+	matchesNow, err := w.matchesSelector(c.after)
+	if err != nil {
+		return "", nil, err
+	}
+	matchedBefore := c.before != nil
+	if !matchesNow || !w.selector.Empty() { // otherwise the previous version does not need to be decoded
+		if matchedBefore, err = w.matchesSelector(c.before); err != nil {
+			return "", nil, err
+		}
+	}
+	switch {
+	case matchesNow && matchedBefore:
+		return watch.Modified, c.after, nil
+	case matchesNow:
+		return watch.Added, c.after, nil
+	case matchedBefore:
+		c.once.Do(func() {
+			c.deleted = newSupersededVersion(c.before.stored, c.rev)
+			c.deleted.attributes.Store(c.before.attributes.Load())
+			c.deleted.verifiedAPIVersion.Store(c.before.verifiedAPIVersion.Load()) // size is not copied, because only lists use it
+		})
+		// Decode now, because a failure in the encoder cannot be reported to the client.
+		if c.deleted.unreadable.Load() || !w.r.isVerified(c.deleted) {
+			if _, err := w.r.decodedRepresentation(c.deleted); err != nil {
+				return "", nil, err
+			}
+		}
+		return watch.Deleted, c.deleted, nil
+	}
+	return "", nil, nil
+}
+
 func (w *watcher) sendVersion(kind watch.EventType, v *version, backlog, initial bool) error {
-	if !backlog || !w.r.c.Decorated {
+	if w.informer != nil {
+		o, err := w.informer.decode(w.r, v)
+		if err != nil {
+			return err
+		}
+		return w.send(kind, o, initial)
+	}
+	if !backlog || !v.needsDecorator() {
 		return w.send(kind, &eventObject{r: w.r, v: v, isInitialEvent: initial && w.externalClient}, initial)
 	}
 	// A registry's decorator only changes objects that were written long ago, so upstream skips it for live events too.
@@ -291,6 +329,12 @@ func (w *watcher) sendBookmark(rev int64, endsState bool) error {
 	}
 	if endsState {
 		if err := storage.AnnotateInitialEventsEndBookmark(o); err != nil {
+			return err
+		}
+	}
+	if w.informer != nil {
+		var err error
+		if o, err = w.informer.convert(w.r, o); err != nil {
 			return err
 		}
 	}

@@ -5,6 +5,6 @@
 // negotiated media type, with the resource version and continue token, and the items are inserted during that write.
 // Upstream still handles authorization, options, errors and metrics.
 //
-// Splicing is only enabled if the response is certain to be a plain list: not a table, partial metadata, YAML or
-// indented output, and not a response that the audit log has to record.
+// Splicing is only enabled if the response is certain to be a plain list, a list of metadata or a table. It is not used
+// for YAML, for indented output, or for a response that the audit log has to record.
 package splice

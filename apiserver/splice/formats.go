@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"math"
+	"slices"
 
 	"github.com/fxamacker/cbor/v2"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -32,13 +33,17 @@ var errNotEmptyList = errors.New("the handler's response is not an empty list")
 func isCompleteJSON(empty []byte) bool { return bytes.HasSuffix(empty, []byte("\n")) }
 
 // splitAroundItemsJSON cannot match inside a string, because quotes are escaped there.
-func splitAroundItemsJSON(empty []byte, _ Items, _ *Format) (head, end []byte, err error) {
-	const open = `"items":[`
-	i := bytes.Index(empty, []byte(open+"]"))
-	if i < 0 {
-		return nil, nil, errNotEmptyList
+func splitAroundItemsJSON(empty []byte, _ Items, format *Format) (head, end []byte, err error) {
+	key := `"items":`
+	if format.Conversion.IsTable() {
+		key = `"rows":`
 	}
-	return empty[:i+len(open)], empty[i+len(open):], nil
+	for _, noItems := range []string{"[]", "null"} {
+		if before, after, found := bytes.Cut(empty, []byte(key+noItems)); found {
+			return slices.Concat(before, []byte(key+"[")), slices.Concat([]byte("]"), after), nil
+		}
+	}
+	return nil, nil, errNotEmptyList
 }
 
 func itemPrefixJSON(b []byte, _ Items, i int, _ *Format) ([]byte, error) {

@@ -18,10 +18,12 @@ type Format struct {
 	MediaType  string
 	Version    schema.GroupVersion
 	APIVersion string // Version as text
-	Name       string // identifies the combination of MediaType and Version
+	Name       string // identifies the combination of MediaType, Version and Conversion
+	Conversion Conversion
 }
 
-// Items supplies the encoded items of a list. Repeated calls for an item must return the same bytes.
+// Items supplies the encoded items of a list. Repeated calls for an item must return the same bytes, except
+// for the rows of a table, which are requested once.
 type Items interface {
 	Len() int
 	// Size returns the number of bytes that Append appends for item i.
@@ -38,6 +40,9 @@ func SetItems(ctx context.Context, resource schema.GroupResource, items Items) b
 	if !ok || w.items != nil || w.info.APIGroup != resource.Group || w.info.Resource != resource.Resource {
 		return false
 	}
+	if c, ok := items.(ConvertibleItems); w.conversion != "" && (!ok || !c.CanConvert(w.conversion)) {
+		return false
+	}
 	w.items = items
 	return true
 }
@@ -50,7 +55,7 @@ func Middleware(next http.Handler) http.Handler {
 			next.ServeHTTP(w, r)
 			return
 		}
-		s := &writer{ResponseWriter: w, request: r, info: info}
+		s := &writer{ResponseWriter: w, request: r, info: info, conversion: requestedConversion(r)}
 		next.ServeHTTP(responsewriter.WrapForHTTP1Or2(s), r.WithContext(context.WithValue(r.Context(), writerKey{}, s)))
 		if s.buffering {
 			s.abort(errNotEmptyList)
@@ -58,7 +63,7 @@ func Middleware(next http.Handler) http.Handler {
 	})
 }
 
-// canSplice reports whether the response contains the items unchanged in every media type that r accepts.
+// canSplice reports whether the form of the items is known in every response that r may get.
 func canSplice(r *http.Request) bool {
 	if a := audit.AuditContextFrom(r.Context()); a.Enabled() && a.GetEventLevel().GreaterOrEqual(auditapi.LevelRequestResponse) {
 		return false
@@ -67,6 +72,9 @@ func canSplice(r *http.Request) bool {
 	agent := r.UserAgent()
 	if r.URL.Query().Has("pretty") || strings.HasPrefix(agent, "curl") || strings.HasPrefix(agent, "Wget") || strings.HasPrefix(agent, "Mozilla/5.0") {
 		return false
+	}
+	if requestedConversion(r) != "" {
+		return true
 	}
 	for clause := range strings.SplitSeq(r.Header.Get("Accept"), ",") {
 		mediaType, parameters, _ := strings.Cut(strings.TrimSpace(clause), ";")

@@ -33,9 +33,10 @@ var (
 // writer passes a response through unchanged, unless the storage has registered items for it.
 type writer struct {
 	http.ResponseWriter
-	request *http.Request
-	info    *request.RequestInfo
-	items   Items
+	request    *http.Request
+	info       *request.RequestInfo
+	items      Items
+	conversion Conversion
 
 	buffering        bool   // the response is an empty list that is not complete yet
 	encodedEmptyList []byte // the part of the empty list that has been written
@@ -67,7 +68,7 @@ func (w *writer) Write(p []byte) (int, error) {
 	w.buffering = false
 	gv := schema.GroupVersion{Group: w.info.APIGroup, Version: w.info.APIVersion}
 	out := &countingWriter{w: w.ResponseWriter}
-	err := w.writeSplicedList(out, l, &Format{MediaType: mediaType, Version: gv, APIVersion: gv.String(), Name: mediaType + " " + gv.String()})
+	err := w.writeSplicedList(out, l, &Format{MediaType: mediaType, Version: gv, APIVersion: gv.String(), Name: mediaType + " " + gv.String() + string(w.conversion), Conversion: w.conversion})
 	if out.err != nil {
 		return 0, out.err // the client has disconnected
 	}

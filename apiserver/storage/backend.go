@@ -59,6 +59,9 @@ type Options struct {
 	// MayBePartitioned is asked while there is no leader. If it returns true, the other peers may be serving, and the
 	// watches of clients end after a few seconds. It may be nil.
 	MayBePartitioned func(context.Context) bool
+	// MayBeSlow is asked when a read index is late. While it returns true, the peer stays ready and keeps its watches.
+	// It may be nil.
+	MayBeSlow func() bool
 	// Schemes convert the objects of lists to the versions of the API.
 	Schemes []*runtime.Scheme
 }
@@ -101,7 +104,7 @@ func New(o Options) (*Backend, error) {
 		schemes:          o.Schemes,
 	}
 	b.leader = newLeaderWatch(o.Proposer, o.LeaderTimeout)
-	b.leader.mayBePartitioned = o.MayBePartitioned
+	b.leader.mayBePartitioned, b.leader.mayBeSlow = o.MayBePartitioned, o.MayBeSlow
 	return b, nil
 }
 

@@ -3,6 +3,7 @@ package storage
 import (
 	"context"
 	"io"
+	"math"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -47,21 +48,19 @@ func (c *kvClient) RangeStream(ctx context.Context, r *pb.RangeRequest, _ ...grp
 	if err := c.b.fresh(ctx, r); err != nil {
 		return nil, err
 	}
-	resp, err := c.b.store.Range(r)
+	cursor, err := c.b.store.OpenRange(r)
 	if err != nil {
 		return nil, err
 	}
-	return &rangeStream{ctx: ctx, resp: resp}, nil
+	return &rangeStream{ctx: ctx, cursor: cursor}, nil
 }
 
-// rangeStream cuts a response that is already in memory: its values are the
-// store's own, so a chunk costs a slice header.
+// rangeStream decompresses the values of one chunk at a time.
 type rangeStream struct {
 	grpc.ClientStream
-	ctx  context.Context
-	resp *pb.RangeResponse
-	sent int
-	done bool
+	ctx    context.Context
+	cursor *store.RangeCursor
+	done   bool
 }
 
 func (s *rangeStream) Context() context.Context { return s.ctx }
@@ -74,13 +73,8 @@ func (s *rangeStream) Recv() (*pb.RangeStreamResponse, error) {
 	if s.done {
 		return nil, io.EOF
 	}
-	end := min(s.sent+streamChunk, len(s.resp.Kvs))
-	out := &pb.RangeResponse{Kvs: s.resp.Kvs[s.sent:end:end]}
-	s.sent = end
-	if end == len(s.resp.Kvs) {
-		out.Header, out.More, out.Count = s.resp.Header, s.resp.More, s.resp.Count
-		s.done = true
-	}
+	out, last := s.cursor.Next(streamChunk, math.MaxInt)
+	s.done = last
 	return &pb.RangeStreamResponse{RangeResponse: out}, nil
 }
 

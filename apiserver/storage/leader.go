@@ -35,6 +35,7 @@ type leaderWatch struct {
 	failed   chan struct{} // of capacity one: a probe has failed while run rests
 
 	mayBePartitioned func(context.Context) bool // may be nil
+	mayBeSlow        func() bool                // may be nil
 
 	mu     sync.Mutex
 	probed time.Time
@@ -104,6 +105,9 @@ func (l *leaderWatch) probe(parent context.Context) error {
 	err := l.proposer.ReadIndex(ctx)
 	if parent.Err() != nil {
 		return parent.Err()
+	}
+	if err != nil && l.mayBeSlow != nil && l.mayBeSlow() {
+		err = nil // Clients that are sent away from a slow peer reconnect, which adds to the load.
 	}
 	if err != nil {
 		err = fmt.Errorf("no read index within %s, is a quorum of the peers up? see controld status: %w", probeTimeout, err)

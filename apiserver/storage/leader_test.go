@@ -83,6 +83,27 @@ func TestLeaderWatch_HealthUpdatesWithinASecond(t *testing.T) {
 	})
 }
 
+func TestLeaderWatch_SlowPeerKeepsServing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := &switchableProposer{}
+		p.noLeader.Store(true)
+		slowUntil := time.Now().Add(2 * time.Minute)
+		l := newLeaderWatch(p, DefaultLeaderTimeout)
+		l.mayBePartitioned = func(context.Context) bool { return true }
+		l.mayBeSlow = func() bool { return time.Now().Before(slowUntil) }
+		watches := l.watchable()
+		go l.run(t.Context())
+		time.Sleep(time.Minute)
+		if err := l.healthy(); err != nil {
+			t.Errorf("a slow peer: got %v, want it to be healthy", err)
+		}
+		<-watches.Done()
+		if got := time.Since(slowUntil); got < 0 || got > 10*time.Second {
+			t.Errorf("the watches ended %v after the peer was cut off, want 0 to 10 s", got)
+		}
+	})
+}
+
 func TestWatches_PartitionOrOutage(t *testing.T) {
 	for partitioned, want := range map[bool]time.Duration{true: 10 * time.Second, false: 50 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {

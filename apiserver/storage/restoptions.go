@@ -68,6 +68,7 @@ func (b *Backend) decorator(withCache bool) generic.StorageDecorator {
 			Source: b.Source(), Storage: raw, Prefix: c.Prefix, ResourcePrefix: prefix, Codec: c.Codec, Transformer: transformerOf(c),
 			Name: c.GroupResource, New: newFunc, Attrs: attrs, Triggers: triggers, Decorated: decorated[c.GroupResource],
 			Defined: func() int64 { return b.definedAt(c) }, StopsOnRedefinition: true,
+			NeedsDecorator: needsDecorator, Table: tableConvertor(c.GroupResource),
 		})
 		if err != nil {
 			destroy()

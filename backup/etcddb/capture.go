@@ -31,7 +31,7 @@ func isHardened(sn *store.Snapshot) bool {
 
 func hasUnencryptedSecrets(sn *store.Snapshot) bool {
 	errFound := errors.New("found an unencrypted value")
-	err := sn.Versions(func(kv *mvccpb.KeyValue, _ int64) error {
+	err := sn.StreamVersions(func(kv *mvccpb.KeyValue, _ int64) error {
 		if len(kv.Value) > 0 && security.RequiresEncryption(kv.Key) && !bytes.HasPrefix(kv.Value, []byte("k8s:enc:")) {
 			return errFound
 		}

@@ -236,7 +236,7 @@ func versions(t *tree, sn *store.Snapshot) error {
 	var key []byte // used again and again, as the tree copies it
 	var kv *mvccpb.KeyValue
 	encode := func(b []byte) ([]byte, error) { return proto.MarshalOptions{}.MarshalAppend(b, kv) }
-	err := sn.Versions(func(version *mvccpb.KeyValue, sub int64) error {
+	err := sn.StreamVersions(func(version *mvccpb.KeyValue, sub int64) error {
 		last = max(last, version.ModRevision)
 		tombstone := version.Version == 0
 		key = appendRevision(key[:0], version.ModRevision, sub, tombstone)

@@ -32,7 +32,7 @@ each node.`,
 		},
 	}
 	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
-	c.AddCommand(addFamilyCommand())
+	c.AddCommand(addFamilyCommand(), expandPodNetworkCommand())
 	return c
 }
 
@@ -78,7 +78,7 @@ the progress.`,
 			}
 			ctx, cancel := context.WithTimeout(c.Context(), wait)
 			defer cancel()
-			s, err := awaitNetworks(ctx, admin, c.OutOrStdout())
+			s, err := awaitNetworks(ctx, admin, c.OutOrStdout(), "the IP family was added")
 			if err != nil {
 				return err
 			}
@@ -92,13 +92,50 @@ the progress.`,
 	return c
 }
 
+func expandPodNetworkCommand() *cobra.Command {
+	var wait time.Duration
+	c := &cobra.Command{
+		Use:   "expand CIDR",
+		Short: "Expand the pod network to make room for more nodes",
+		Long: `Replace the pod network with a larger CIDR that contains it. Each node needs a
+/24 of IPv4 or a /64 of IPv6, so the default IPv4 network has room for 256
+nodes. The peers restart one at a time, and every noded restarts too. Pods keep
+running with their addresses. This cannot be undone.
+
+If the command is interrupted, the change continues. Run it again to watch the
+progress.`,
+		Example: "  controld networks expand 10.240.0.0/12",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			pods, err := networks.ParseRanges(args[0])
+			if err != nil {
+				return err
+			}
+			admin := peer.NewAdmin(peer.AdminSocket)
+			if err := admin.ExpandPodNetwork(c.Context(), peer.ExpandRequest{Pods: pods}); err != nil {
+				return err
+			}
+			ctx, cancel := context.WithTimeout(c.Context(), wait)
+			defer cancel()
+			s, err := awaitNetworks(ctx, admin, c.OutOrStdout(), "the pod network was expanded")
+			if err != nil {
+				return err
+			}
+			fmt.Fprintf(c.OutOrStdout(), "The pod network is %s, which has room for %d nodes.\n", s.Networks.Pods, s.Networks.NodeCapacity())
+			return nil
+		},
+	}
+	c.Flags().DurationVar(&wait, "wait", 10*time.Minute, "how long to wait for the peers, and for nodes without a pod CIDR")
+	return c
+}
+
 var dualStackDefaults = networks.Default(networks.IPv4, networks.IPv6)
 
 func defaultCIDRHelp(r networks.Ranges) string { return fmt.Sprintf("(default %s or %s)", r[0], r[1]) }
 
 // awaitNetworks waits until every peer and node uses the cluster's CIDRs, and prints which host it is waiting for. It
 // tolerates errors, because the local peer restarts meanwhile.
-func awaitNetworks(ctx context.Context, admin *peer.Admin, out io.Writer) (peer.NetworksStatus, error) {
+func awaitNetworks(ctx context.Context, admin *peer.Admin, out io.Writer, change string) (peer.NetworksStatus, error) {
 	pending := "this peer"
 	for {
 		s, err := admin.Networks(ctx)
@@ -111,7 +148,7 @@ func awaitNetworks(ctx context.Context, admin *peer.Admin, out io.Writer) (peer.
 		}
 		select {
 		case <-ctx.Done():
-			return s, fmt.Errorf("the IP family was added, but %s does not use it yet: the rollout continues as long as all peers are running; see `controld status`, `controld networks`, and the journal of a waiting peer", pending)
+			return s, fmt.Errorf("%s, but %s does not use it yet: the rollout continues as long as all peers are running; see `controld status`, `controld networks`, and the journal of a waiting peer", change, pending)
 		case <-time.After(time.Second):
 		}
 	}

@@ -11,13 +11,13 @@ import (
 	"k8s.io/apimachinery/pkg/api/equality"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/client-go/kubernetes"
 	batchlisters "k8s.io/client-go/listers/batch/v1"
 	"k8s.io/client-go/tools/record"
 	"k8s.io/utils/clock"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
+	"github.com/tripod-cluster/tripod/internal/cacheindex"
 )
 
 var (
@@ -28,7 +28,7 @@ var (
 type controller struct {
 	client kubernetes.Interface
 	crons  batchlisters.CronJobLister
-	jobs   batchlisters.JobLister
+	jobs   cacheindex.Owners[*batchv1.Job]
 	events record.EventRecorder
 	clock  clock.PassiveClock
 }
@@ -36,7 +36,11 @@ type controller struct {
 // New builds the controller.
 func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 	crons, jobs := d.Informers.Batch().V1().CronJobs(), d.Informers.Batch().V1().Jobs()
-	c := &controller{client: d.Client, crons: crons.Lister(), jobs: jobs.Lister(), events: d.Recorder, clock: d.Clock}
+	byOwner, err := cacheindex.ByOwner[*batchv1.Job](jobs.Informer())
+	if err != nil {
+		return runtime.Controller{}, err
+	}
+	c := &controller{client: d.Client, crons: crons.Lister(), jobs: byOwner, events: d.Recorder, clock: d.Clock}
 	return runtime.Controller{
 		Sources: []runtime.Source{
 			runtime.Own(q, crons.Informer()),
@@ -88,16 +92,10 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 // find looks for the CronJob's Jobs. Those of its status that the cache does not
 // show are asked of the API server.
 func (c *controller) find(ctx context.Context, s *state) error {
-	all, err := c.jobs.Jobs(s.cj.Namespace).List(labels.Everything())
-	if err != nil {
-		return err
-	}
+	s.jobs = c.jobs.ControlledBy(s.cj.Namespace, s.cj.UID)
 	seen := map[string]bool{}
-	for _, job := range all {
-		if metav1.IsControlledBy(job, s.cj) {
-			s.jobs = append(s.jobs, job)
-			seen[string(job.UID)] = true
-		}
+	for _, job := range s.jobs {
+		seen[string(job.UID)] = true
 	}
 	for _, r := range s.cj.Status.Active {
 		if seen[string(r.UID)] {

@@ -24,6 +24,7 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime/elapsed"
 	"github.com/tripod-cluster/tripod/controllers/runtime/revision"
 	"github.com/tripod-cluster/tripod/internal/autoscaling"
+	"github.com/tripod-cluster/tripod/internal/cacheindex"
 )
 
 var kind = appsv1.SchemeGroupVersion.WithKind("DaemonSet")
@@ -47,7 +48,7 @@ type controller struct {
 	events   record.EventRecorder
 	clock    clock.Clock
 	ran      *elapsed.Record
-	queue    runtime.Queue
+	queue    *batchingQueue
 }
 
 // New builds the controller.
@@ -58,15 +59,19 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 		return runtime.Controller{}, err
 	}
 	inFlight := runtime.NewExpectations(d.Clock.Now)
+	revisions, err := cacheindex.ByOwner[*appsv1.ControllerRevision](apps.ControllerRevisions().Informer())
+	if err != nil {
+		return runtime.Controller{}, err
+	}
 	c := &controller{
 		client: d.Client, sets: apps.DaemonSets().Lister(), nodes: core.Nodes().Lister(), pods: index,
-		history:  revision.History{Client: d.Client, Lister: apps.ControllerRevisions().Lister(), Kind: kind},
+		history:  revision.History{Client: d.Client, ByOwner: revisions, Kind: kind},
 		writer:   runtime.PodWriter{Client: d.Client, Events: d.Recorder, InFlight: inFlight},
 		inFlight: inFlight, failures: flowcontrol.NewBackOff(firstBackoff, maxBackoff),
-		events: d.Recorder, clock: d.Clock, ran: d.Elapsed, queue: q,
+		events: d.Recorder, clock: d.Clock, ran: d.Elapsed, queue: &batchingQueue{Queue: q},
 	}
 	pods := runtime.PodEvents{
-		Queue: q, Kind: kind.GroupKind(), InFlight: inFlight,
+		Queue: c.queue, Kind: kind.GroupKind(), InFlight: inFlight,
 		Owner: func(namespace, name string) (metav1.Object, error) {
 			return c.sets.DaemonSets(namespace).Get(name)
 		},
@@ -78,7 +83,7 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 			pods.Source(core.Pods().Informer()),
 			runtime.On(core.Nodes().Informer(), runtime.Handlers[*corev1.Node]{
 				Add: func(*corev1.Node) { c.all() }, Delete: func(*corev1.Node) { c.all() }, Update: c.nodeUpdated,
-			}),
+			}).SkipInitialList(),
 			runtime.Each(apps.ControllerRevisions().Informer(), c.revisionChanged),
 		},
 		Reconcile:  c.reconcile,
@@ -157,6 +162,7 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	if err != nil {
 		return 0, err
 	}
+	c.queue.nodes.Store(int64(len(nodes)))
 	pods, err := c.claim(ctx, ds, selector)
 	if err != nil {
 		return 0, err

@@ -21,6 +21,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
+	"github.com/tripod-cluster/tripod/internal/cacheindex"
 )
 
 var (
@@ -32,6 +33,7 @@ type controller struct {
 	client      kubernetes.Interface
 	deployments appslisters.DeploymentLister
 	sets        appslisters.ReplicaSetLister
+	setsByOwner cacheindex.Owners[*appsv1.ReplicaSet]
 	pods        runtime.PodIndex
 	events      record.EventRecorder
 	clock       clock.PassiveClock
@@ -48,6 +50,9 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 	c := &controller{
 		client: d.Client, deployments: apps.Deployments().Lister(), sets: apps.ReplicaSets().Lister(),
 		pods: index, events: d.Recorder, clock: d.Clock, queue: q,
+	}
+	if c.setsByOwner, err = cacheindex.ByOwner[*appsv1.ReplicaSet](apps.ReplicaSets().Informer()); err != nil {
+		return runtime.Controller{}, err
 	}
 	return runtime.Controller{
 		Sources: []runtime.Source{
@@ -162,10 +167,6 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 }
 
 func (c *controller) claim(ctx context.Context, d *appsv1.Deployment, selector labels.Selector) ([]*appsv1.ReplicaSet, error) {
-	all, err := c.sets.ReplicaSets(d.Namespace).List(labels.Everything())
-	if err != nil {
-		return nil, err
-	}
 	return runtime.Dependents(ctx, &runtime.Claim{
 		Owner: d, Kind: kind, Selector: selector,
 		Fresh: func(ctx context.Context) (metav1.Object, error) {
@@ -175,7 +176,7 @@ func (c *controller) claim(ctx context.Context, d *appsv1.Deployment, selector l
 			_, err := c.client.AppsV1().ReplicaSets(d.Namespace).Patch(ctx, name, types.StrategicMergePatchType, patch, metav1.PatchOptions{})
 			return err
 		},
-	}, all)
+	}, c.setsByOwner.Claimable(d))
 }
 
 // podsLeft reports whether a ReplicaSet other than keep has pods that have not

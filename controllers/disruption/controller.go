@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"time"
 
@@ -27,6 +28,7 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/elapsed"
 	"github.com/tripod-cluster/tripod/controllers/runtime/scales"
+	"github.com/tripod-cluster/tripod/internal/cacheindex"
 )
 
 // podKey marks queue keys of pods, against those of budgets.
@@ -37,6 +39,8 @@ type controller struct {
 	scales      *scales.Client
 	budgets     policylisters.PodDisruptionBudgetLister
 	pods        corelisters.PodLister
+	podsByLabel cacheindex.Labels[*corev1.Pod]
+	selectors   cacheindex.Selectors[*policyv1.PodDisruptionBudget]
 	deployments appslisters.DeploymentLister
 	sets        appslisters.ReplicaSetLister
 	stateful    appslisters.StatefulSetLister
@@ -57,13 +61,20 @@ func New(d runtime.Deps, q runtime.Queue, s *scales.Client) (runtime.Controller,
 		stateful: apps.StatefulSets().Lister(), replicators: core.ReplicationControllers().Lister(),
 		events: d.Recorder, clock: d.Clock, ran: d.Elapsed, queue: q,
 	}
+	var err error
+	if c.podsByLabel, err = cacheindex.ByLabel[*corev1.Pod](core.Pods().Informer()); err != nil {
+		return runtime.Controller{}, err
+	}
+	if c.selectors, err = cacheindex.BudgetsBySelector(budgets.Informer()); err != nil {
+		return runtime.Controller{}, err
+	}
 	return runtime.Controller{
 		Sources: []runtime.Source{
 			runtime.Own(q, budgets.Informer()),
 			runtime.On(core.Pods().Informer(), runtime.Handlers[*corev1.Pod]{
 				Add: c.podSeen, Delete: c.podChanged,
 				Update: func(o, n *corev1.Pod) {
-					if !equality.Semantic.DeepEqual(o.Labels, n.Labels) {
+					if !maps.Equal(o.Labels, n.Labels) {
 						c.podChanged(o)
 					}
 					c.podSeen(n)
@@ -80,11 +91,7 @@ func New(d runtime.Deps, q runtime.Queue, s *scales.Client) (runtime.Controller,
 
 // podChanged queues the budgets that select a pod.
 func (c *controller) podChanged(pod *corev1.Pod) {
-	budgets, err := c.budgets.GetPodPodDisruptionBudgets(pod)
-	if err != nil {
-		return // none selects it
-	}
-	for _, b := range budgets {
+	for _, b := range c.selectors.Selecting(pod.Namespace, pod.Labels) {
 		c.queue.Add(b.Namespace + "/" + b.Name)
 	}
 }
@@ -116,9 +123,7 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	if err != nil {
 		return 0, fmt.Errorf("selector of pod disruption budget %s: %w", key, err)
 	}
-	if s.pods, err = c.pods.Pods(namespace).List(selector); err != nil {
-		return 0, err
-	}
+	s.pods = c.podsByLabel.List(namespace, selector)
 	if len(s.pods) == 0 {
 		c.events.Event(pdb, corev1.EventTypeNormal, "NoPods", "No matching pods found")
 	}

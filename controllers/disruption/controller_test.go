@@ -20,6 +20,7 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/runtimetest"
 	"github.com/tripod-cluster/tripod/controllers/runtime/scales"
+	"github.com/tripod-cluster/tripod/internal/cacheindex"
 )
 
 func start(t *testing.T, c *runtimetest.Cluster, s *scales.Client) {
@@ -137,10 +138,14 @@ func TestMarkOfAPodThatStaysIsTakenBack(t *testing.T) {
 func newController(t *testing.T, c *runtimetest.Cluster) *controller {
 	t.Helper()
 	core, apps, budgets := c.Informers.Core().V1(), c.Informers.Apps().V1(), c.Informers.Policy().V1().PodDisruptionBudgets()
+	byLabel, err := cacheindex.ByLabel[*corev1.Pod](core.Pods().Informer())
+	if err != nil {
+		t.Fatal(err)
+	}
 	ctl := &controller{
 		client: c.Clientset, budgets: budgets.Lister(), pods: core.Pods().Lister(), deployments: apps.Deployments().Lister(),
 		sets: apps.ReplicaSets().Lister(), stateful: apps.StatefulSets().Lister(), replicators: core.ReplicationControllers().Lister(),
-		events: c.Events, clock: c.Clock,
+		events: c.Events, clock: c.Clock, podsByLabel: byLabel,
 	}
 	c.Informers.StartWithContext(t.Context())
 	c.Informers.WaitForCacheSyncWithContext(t.Context())

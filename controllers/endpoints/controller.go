@@ -18,6 +18,7 @@ import (
 	endpointsliceutil "k8s.io/endpointslice/util"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
+	"github.com/tripod-cluster/tripod/internal/cacheindex"
 )
 
 // Label that tells whose Endpoints these are, and its value.
@@ -29,7 +30,8 @@ const (
 type controller struct {
 	client    kubernetes.Interface
 	services  corelisters.ServiceLister
-	pods      corelisters.PodLister
+	pods      cacheindex.Labels[*corev1.Pod]
+	selectors cacheindex.Selectors[*corev1.Service]
 	endpoints corelisters.EndpointsLister
 	triggers  *endpointsliceutil.TriggerTimeTracker
 	queue     runtime.Queue
@@ -44,8 +46,15 @@ type controller struct {
 func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 	core := d.Informers.Core().V1()
 	c := &controller{
-		client: d.Client, services: core.Services().Lister(), pods: core.Pods().Lister(), endpoints: core.Endpoints().Lister(),
+		client: d.Client, services: core.Services().Lister(), endpoints: core.Endpoints().Lister(),
 		triggers: endpointsliceutil.NewTriggerTimeTracker(), queue: q, gone: map[string]bool{}, superseded: map[string]string{},
+	}
+	var err error
+	if c.pods, err = cacheindex.ByLabel[*corev1.Pod](core.Pods().Informer()); err != nil {
+		return runtime.Controller{}, err
+	}
+	if c.selectors, err = cacheindex.ServicesBySelector(core.Services().Informer()); err != nil {
+		return runtime.Controller{}, err
 	}
 	return runtime.Controller{
 		Sources: []runtime.Source{
@@ -64,7 +73,7 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 				Add:    func(p *corev1.Pod) { c.podChanged(endpointsliceutil.GetPodUpdateProjectionKey(nil, p)) },
 				Update: func(o, n *corev1.Pod) { c.podChanged(endpointsliceutil.GetPodUpdateProjectionKey(o, n)) },
 				Delete: func(p *corev1.Pod) { c.podChanged(endpointsliceutil.GetPodUpdateProjectionKey(p, nil)) },
-			}),
+			}).SkipInitialList(),
 			runtime.On(core.Endpoints().Informer(), runtime.Handlers[*corev1.Endpoints]{
 				// Left over from a Service that was deleted while nobody looked.
 				Add: func(e *corev1.Endpoints) {
@@ -83,12 +92,8 @@ func (c *controller) podChanged(key *endpointsliceutil.PodProjectionKey) {
 	if key == nil {
 		return
 	}
-	services, err := endpointsliceutil.GetServicesToUpdate(c.services, key)
-	if err != nil {
-		return
-	}
-	for s := range services {
-		c.queue.Add(s)
+	for _, s := range c.selectors.Affected(key.Namespace, key.OldLabels, key.Labels, key.PodChanged) {
+		c.queue.Add(s.Namespace + "/" + s.Name)
 	}
 }
 
@@ -111,10 +116,7 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	if svc.Spec.Type == corev1.ServiceTypeExternalName || svc.Spec.Selector == nil {
 		return 0, nil
 	}
-	pods, err := c.pods.Pods(namespace).List(labels.SelectorFromSet(svc.Spec.Selector))
-	if err != nil {
-		return 0, err
-	}
+	pods := c.pods.List(namespace, labels.SelectorFromSet(svc.Spec.Selector))
 	trigger := c.triggers.ComputeEndpointLastChangeTriggerTime(namespace, svc, pods)
 	current, err := c.endpoints.Endpoints(namespace).Get(name)
 	exists := err == nil

@@ -11,7 +11,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/labels"
 	corelisters "k8s.io/client-go/listers/core/v1"
-	discoverylisters "k8s.io/client-go/listers/discovery/v1"
 	"k8s.io/client-go/tools/record"
 	library "k8s.io/endpointslice"
 	"k8s.io/endpointslice/topologycache"
@@ -19,6 +18,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
+	"github.com/tripod-cluster/tripod/internal/cacheindex"
 )
 
 const (
@@ -34,9 +34,10 @@ const (
 
 type controller struct {
 	services   corelisters.ServiceLister
-	pods       corelisters.PodLister
+	pods       cacheindex.Labels[*corev1.Pod]
+	selectors  cacheindex.Selectors[*corev1.Service]
 	nodes      corelisters.NodeLister
-	slices     discoverylisters.EndpointSliceLister
+	slices     cacheindex.Index[*discoveryv1.EndpointSlice]
 	events     record.EventRecorder
 	reconciler *library.Reconciler
 	tracker    *endpointsliceutil.EndpointSliceTracker
@@ -49,8 +50,8 @@ type controller struct {
 func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 	core, discovery := d.Informers.Core().V1(), d.Informers.Discovery().V1()
 	c := &controller{
-		services: core.Services().Lister(), pods: core.Pods().Lister(), nodes: core.Nodes().Lister(),
-		slices: discovery.EndpointSlices().Lister(), events: d.Recorder,
+		services: core.Services().Lister(), nodes: core.Nodes().Lister(),
+		events:   d.Recorder,
 		tracker:  endpointsliceutil.NewEndpointSliceTracker(),
 		triggers: endpointsliceutil.NewTriggerTimeTracker(),
 		topology: topologycache.NewTopologyCache(),
@@ -58,6 +59,16 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 	}
 	c.reconciler = library.NewReconciler(d.Client, c.nodes, maxPerSlice, c.tracker, c.topology, d.Recorder, managedBy,
 		library.WithPreferSameTrafficDistributionEnabled(true))
+	var err error
+	if c.pods, err = cacheindex.ByLabel[*corev1.Pod](core.Pods().Informer()); err != nil {
+		return runtime.Controller{}, err
+	}
+	if c.selectors, err = cacheindex.ServicesBySelector(core.Services().Informer()); err != nil {
+		return runtime.Controller{}, err
+	}
+	if c.slices, err = cacheindex.SlicesByService(discovery.EndpointSlices().Informer()); err != nil {
+		return runtime.Controller{}, err
+	}
 	return runtime.Controller{
 		Sources: []runtime.Source{
 			runtime.Own(q, core.Services().Informer()),
@@ -65,7 +76,7 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 				Add:    func(p *corev1.Pod) { c.podChanged(endpointsliceutil.GetPodUpdateProjectionKey(nil, p)) },
 				Update: func(o, n *corev1.Pod) { c.podChanged(endpointsliceutil.GetPodUpdateProjectionKey(o, n)) },
 				Delete: func(p *corev1.Pod) { c.podChanged(endpointsliceutil.GetPodUpdateProjectionKey(p, nil)) },
-			}),
+			}).SkipInitialList(),
 			runtime.On(discovery.EndpointSlices().Informer(), runtime.Handlers[*discoveryv1.EndpointSlice]{
 				Add: c.sliceAdded, Update: c.sliceUpdated, Delete: c.sliceDeleted,
 			}),
@@ -95,12 +106,8 @@ func (c *controller) podChanged(key *endpointsliceutil.PodProjectionKey) {
 	if key == nil {
 		return
 	}
-	services, err := endpointsliceutil.GetServicesToUpdate(c.services, key)
-	if err != nil {
-		return // the lister knows no errors
-	}
-	for s := range services {
-		c.queue.Add(s)
+	for _, s := range c.selectors.Affected(key.Namespace, key.OldLabels, key.Labels, key.PodChanged) {
+		c.queue.Add(s.Namespace + "/" + s.Name)
 	}
 }
 
@@ -155,18 +162,10 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	if svc.Spec.Type == corev1.ServiceTypeExternalName || svc.Spec.Selector == nil || svc.DeletionTimestamp != nil {
 		return 0, nil
 	}
-	pods, err := c.pods.Pods(namespace).List(labels.SelectorFromSet(svc.Spec.Selector))
-	if err != nil {
-		return 0, err
-	}
-	existing, err := c.slices.EndpointSlices(namespace).List(labels.SelectorFromSet(labels.Set{
-		discoveryv1.LabelServiceName: name,
-		discoveryv1.LabelManagedBy:   managedBy,
-	}))
-	if err != nil {
-		return 0, err
-	}
-	existing = slices.DeleteFunc(existing, func(s *discoveryv1.EndpointSlice) bool { return s.DeletionTimestamp != nil })
+	pods := c.pods.List(namespace, labels.SelectorFromSet(svc.Spec.Selector))
+	existing := slices.DeleteFunc(c.slices.Get(key), func(s *discoveryv1.EndpointSlice) bool {
+		return s.Labels[discoveryv1.LabelManagedBy] != managedBy || s.DeletionTimestamp != nil
+	})
 	if c.tracker.StaleSlices(svc, existing) {
 		return 0, runtime.Silent(fmt.Errorf("the EndpointSlice cache is stale for service %s", key))
 	}

@@ -9,25 +9,28 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/client-go/kubernetes"
 	corelisters "k8s.io/client-go/listers/core/v1"
-	discoverylisters "k8s.io/client-go/listers/discovery/v1"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
+	"github.com/tripod-cluster/tripod/internal/cacheindex"
 )
 
 type controller struct {
 	client    kubernetes.Interface
 	endpoints corelisters.EndpointsLister
 	services  corelisters.ServiceLister
-	slices    discoverylisters.EndpointSliceLister
+	slices    cacheindex.Index[*discoveryv1.EndpointSlice]
 }
 
 // New builds the controller.
 func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 	core, slices := d.Informers.Core().V1(), d.Informers.Discovery().V1().EndpointSlices()
-	c := &controller{d.Client, core.Endpoints().Lister(), core.Services().Lister(), slices.Lister()}
+	byService, err := cacheindex.SlicesByService(slices.Informer())
+	if err != nil {
+		return runtime.Controller{}, err
+	}
+	c := &controller{d.Client, core.Endpoints().Lister(), core.Services().Lister(), byService}
 	return runtime.Controller{
 		Sources: []runtime.Source{
 			runtime.Own(q, core.Endpoints().Informer()),
@@ -64,15 +67,12 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 			want = wanted(e)
 		}
 	}
-	have, err := c.slices.EndpointSlices(namespace).List(labels.SelectorFromSet(labels.Set{
-		discoveryv1.LabelServiceName: name, discoveryv1.LabelManagedBy: managedBy,
-	}))
-	if err != nil {
-		return 0, err
-	}
 	api := c.client.DiscoveryV1().EndpointSlices(namespace)
 	there := map[string]bool{}
-	for _, s := range have {
+	for _, s := range c.slices.Get(key) {
+		if s.Labels[discoveryv1.LabelManagedBy] != managedBy {
+			continue
+		}
 		w := want[s.Name]
 		if w == nil {
 			err := api.Delete(ctx, s.Name, metav1.DeleteOptions{Preconditions: metav1.NewUIDPreconditions(string(s.UID))})

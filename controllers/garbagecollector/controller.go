@@ -24,8 +24,8 @@ import (
 // orphanPrefix marks the queue keys of orphan jobs; the rest is the UID.
 const orphanPrefix = "orphan/"
 
-// poll is how long a job waits for the first lists.
-const poll = 250 * time.Millisecond
+// poll is how often a worker checks whether the first lists are complete.
+const poll = 100 * time.Millisecond
 
 type controller struct {
 	client   metadata.Interface
@@ -39,6 +39,7 @@ type controller struct {
 func New(d runtime.Deps, q runtime.Queue, client metadata.Interface, disco discovery.DiscoveryInterface) (runtime.Controller, error) {
 	c := &controller{client: client, graph: newGraph(), queue: q, log: d.Log}
 	c.monitors = newMonitors(client, disco, c.graph, c.enqueue, d.Log)
+	c.monitors.warm, _ = d.Informers.(warmInformers)
 	return runtime.Controller{
 		Workers:    20,
 		Reconcile:  c.reconcile,
@@ -57,8 +58,12 @@ func (c *controller) enqueue(jobs []job) {
 }
 
 func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, error) {
-	if !c.monitors.synced() {
-		return poll, nil
+	for !c.monitors.synced() { // Requeueing instead would cycle through every queued object at each poll.
+		select {
+		case <-ctx.Done():
+			return poll, nil
+		case <-time.After(poll):
+		}
 	}
 	uid, orphan := strings.CutPrefix(key, orphanPrefix)
 	o, ok := c.graph.get(types.UID(uid))
@@ -105,7 +110,7 @@ type owners struct{ alive, absent, waiting []metav1.OwnerReference }
 
 // collect deletes o if it has owners and none of them lives.
 func (c *controller) collect(ctx context.Context, o object) error {
-	if len(o.owners) == 0 || c.allAlive(o) {
+	if len(o.owners) == 0 || c.graph.allAlive(o) {
 		return nil
 	}
 	meta, ok, err := c.live(ctx, o)
@@ -148,13 +153,6 @@ func (c *controller) collect(ctx context.Context, o object) error {
 		policy = metav1.DeletePropagationForeground
 	}
 	return c.delete(ctx, o, meta, policy)
-}
-
-// allAlive spares the API server when the graph holds all owners, living.
-func (c *controller) allAlive(o object) bool {
-	return !slices.ContainsFunc(o.owners, func(ref metav1.OwnerReference) bool {
-		return c.graph.owner(o.namespace, ref) != alive
-	})
 }
 
 func (c *controller) classify(ctx context.Context, o object, refs []metav1.OwnerReference) (owners, error) {

@@ -185,6 +185,13 @@ func (g *graph) owner(namespace string, ref metav1.OwnerReference) ownerState {
 	return alive
 }
 
+// allAlive spares the API server when the graph holds all owners, living.
+func (g *graph) allAlive(o object) bool {
+	return !slices.ContainsFunc(o.owners, func(ref metav1.OwnerReference) bool {
+		return g.owner(o.namespace, ref) != alive
+	})
+}
+
 func (g *graph) goneLocked(uid types.UID) bool {
 	_, ok := g.gone.Get(uid)
 	return ok

@@ -26,10 +26,17 @@ const (
 	syncTimeout = 2 * time.Minute
 )
 
+// warmInformers is an informer factory that already caches some resources, which then need no metadata watch.
+type warmInformers interface {
+	// WarmInformer returns the running informer of a resource, or nil.
+	WarmInformer(schema.GroupVersionResource) cache.SharedIndexInformer
+}
+
 // monitors watch every collectable resource and feed the graph.
 type monitors struct {
 	client    metadata.Interface
 	discovery discovery.DiscoveryInterface
+	warm      warmInformers // may be nil
 	graph     *graph
 	enqueue   func([]job)
 	log       *slog.Logger
@@ -133,19 +140,37 @@ func (m *monitors) follow(ctx context.Context) error {
 	return nil
 }
 
-func (m *monitors) start(ctx context.Context, r resource) error {
+// informerFor returns a running informer of the resource. If it has to start one, that runs until ctx ends.
+func (m *monitors) informerFor(ctx context.Context, r resource) (cache.SharedIndexInformer, error) {
+	if m.warm != nil {
+		if informer := m.warm.WarmInformer(r.name); informer != nil {
+			return informer, nil
+		}
+	}
 	informer := metadatainformer.NewFilteredMetadataInformer(m.client, r.name, metav1.NamespaceAll, 0, cache.Indexers{}, nil).Informer()
-	ctx, cancel := context.WithCancel(ctx)
 	if err := informer.SetTransform(trim); err != nil {
+		return nil, err
+	}
+	m.wg.Go(func() { informer.RunWithContext(ctx) })
+	return informer, nil
+}
+
+// put updates the graph. It does not queue an object whose owners all exist, because an owner's deletion will.
+func (m *monitors) put(o object) {
+	m.enqueue(slices.DeleteFunc(m.graph.put(o), func(j job) bool { return j.uid == o.uid && !o.deleting && m.graph.allAlive(o) }))
+}
+
+func (m *monitors) start(ctx context.Context, r resource) error {
+	ctx, cancel := context.WithCancel(ctx)
+	informer, err := m.informerFor(ctx, r)
+	if err != nil {
 		cancel()
 		return fmt.Errorf("watch %s: %w", r.name, err)
 	}
 	put := func(o any) {
-		meta, ok := o.(*metav1.PartialObjectMetadata)
-		if !ok || ctx.Err() != nil {
-			return
+		if meta, ok := o.(metav1.Object); ok && ctx.Err() == nil {
+			m.put(observed(meta, r))
 		}
-		m.enqueue(m.graph.put(observed(meta, r)))
 	}
 	schemaChange := func() {
 		if g := r.name.Group; g == "apiextensions.k8s.io" || g == "apiregistration.k8s.io" {
@@ -156,10 +181,10 @@ func (m *monitors) start(ctx context.Context, r resource) error {
 		AddFunc: func(o any) { put(o); schemaChange() },
 		UpdateFunc: func(old, o any) {
 			// After a relist, an object that was replaced under its name arrives as one update.
-			before, ok1 := old.(*metav1.PartialObjectMetadata)
-			after, ok2 := o.(*metav1.PartialObjectMetadata)
-			if ok1 && ok2 && before.UID != after.UID && ctx.Err() == nil {
-				m.enqueue(m.graph.remove(before.UID))
+			before, ok1 := old.(metav1.Object)
+			after, ok2 := o.(metav1.Object)
+			if ok1 && ok2 && before.GetUID() != after.GetUID() && ctx.Err() == nil {
+				m.enqueue(m.graph.remove(before.GetUID()))
 			}
 			put(o)
 			schemaChange()
@@ -168,8 +193,8 @@ func (m *monitors) start(ctx context.Context, r resource) error {
 			if t, ok := o.(cache.DeletedFinalStateUnknown); ok {
 				o = t.Obj
 			}
-			if meta, ok := o.(*metav1.PartialObjectMetadata); ok && ctx.Err() == nil {
-				m.enqueue(m.graph.remove(meta.UID))
+			if meta, ok := o.(metav1.Object); ok && ctx.Err() == nil {
+				m.enqueue(m.graph.remove(meta.GetUID()))
 			}
 			schemaChange()
 		},
@@ -179,7 +204,7 @@ func (m *monitors) start(ctx context.Context, r resource) error {
 		return fmt.Errorf("add an event handler for %s: %w", r.name, err)
 	}
 	m.all[r.name] = &monitor{synced: registration.HasSynced, cancel: cancel, started: time.Now()}
-	m.wg.Go(func() { informer.RunWithContext(ctx) })
+	context.AfterFunc(ctx, func() { _ = informer.RemoveEventHandler(registration) }) // It fails only for another informer's registration.
 	return nil
 }
 
@@ -191,14 +216,14 @@ func trim(o any) (any, error) {
 	return o, nil
 }
 
-func observed(meta *metav1.PartialObjectMetadata, r resource) object {
-	deleting := meta.DeletionTimestamp != nil
+func observed(meta metav1.Object, r resource) object {
+	deleting := meta.GetDeletionTimestamp() != nil
 	return object{
-		uid: meta.UID, kind: r.kind, resource: r.name, namespace: meta.Namespace, name: meta.Name,
-		owners:     meta.OwnerReferences,
+		uid: meta.GetUID(), kind: r.kind, resource: r.name, namespace: meta.GetNamespace(), name: meta.GetName(),
+		owners:     meta.GetOwnerReferences(),
 		deleting:   deleting,
-		foreground: deleting && slices.Contains(meta.Finalizers, metav1.FinalizerDeleteDependents),
-		orphan:     deleting && slices.Contains(meta.Finalizers, metav1.FinalizerOrphanDependents),
+		foreground: deleting && slices.Contains(meta.GetFinalizers(), metav1.FinalizerDeleteDependents),
+		orphan:     deleting && slices.Contains(meta.GetFinalizers(), metav1.FinalizerOrphanDependents),
 	}
 }
 

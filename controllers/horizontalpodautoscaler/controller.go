@@ -18,7 +18,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 	autoscalinglisters "k8s.io/client-go/listers/autoscaling/v2"
-	corelisters "k8s.io/client-go/listers/core/v1"
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/client-go/tools/record"
 	"k8s.io/utils/clock"
@@ -26,6 +25,7 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
 	"github.com/tripod-cluster/tripod/controllers/runtime/scales"
+	"github.com/tripod-cluster/tripod/internal/cacheindex"
 )
 
 // period is how often each autoscaler is looked at; upstream's default.
@@ -36,7 +36,7 @@ type controller struct {
 	scales  *scales.Client
 	metrics Metrics
 	scalers autoscalinglisters.HorizontalPodAutoscalerLister
-	pods    corelisters.PodLister
+	pods    cacheindex.Labels[*corev1.Pod]
 	events  record.EventRecorder
 	clock   clock.PassiveClock
 
@@ -49,8 +49,12 @@ type controller struct {
 // New builds the controller.
 func New(d runtime.Deps, q runtime.Queue, s *scales.Client, m Metrics) (runtime.Controller, error) {
 	scalers, pods := d.Informers.Autoscaling().V2().HorizontalPodAutoscalers(), d.Informers.Core().V1().Pods()
+	byLabel, err := cacheindex.ByLabel[*corev1.Pod](pods.Informer())
+	if err != nil {
+		return runtime.Controller{}, err
+	}
 	c := &controller{
-		client: d.Client, scales: s, metrics: m, scalers: scalers.Lister(), pods: pods.Lister(),
+		client: d.Client, scales: s, metrics: m, scalers: scalers.Lister(), pods: byLabel,
 		events: d.Recorder, clock: d.Clock, memories: map[types.UID]*memory{},
 		selectors: map[types.UID]labels.Selector{},
 	}
@@ -250,8 +254,7 @@ func (c *controller) observe(hpa *autoscalingv2.HorizontalPodAutoscaler, selecto
 	if err != nil {
 		return target{}, fmt.Errorf("selector %q: %w", selector, err)
 	}
-	pods, err := c.pods.Pods(hpa.Namespace).List(s)
-	return target{namespace: hpa.Namespace, current: current, selector: s, pods: pods}, err
+	return target{namespace: hpa.Namespace, current: current, selector: s, pods: c.pods.List(hpa.Namespace, s)}, nil
 }
 
 // rival returns the name of another autoscaler of the same target or of some of

@@ -23,6 +23,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controllers/runtime/runtimetest"
 	"github.com/tripod-cluster/tripod/controllers/runtime/scales"
+	"github.com/tripod-cluster/tripod/internal/cacheindex"
 )
 
 // rig is an autoscaler whose looks the test makes itself.
@@ -107,9 +108,13 @@ func newRig(t *testing.T, size int32, pods string, scalers ...*autoscalingv2.Hor
 		return true, s, nil
 	})
 	informers := r.c.Informers
+	byLabel, err := cacheindex.ByLabel[*corev1.Pod](informers.Core().V1().Pods().Informer())
+	if err != nil {
+		t.Fatal(err)
+	}
 	r.ctl = &controller{
 		client: r.c.Clientset, scales: &scales.Client{Mapper: mapper, Getter: getter}, metrics: r.metrics,
-		scalers: informers.Autoscaling().V2().HorizontalPodAutoscalers().Lister(), pods: informers.Core().V1().Pods().Lister(),
+		scalers: informers.Autoscaling().V2().HorizontalPodAutoscalers().Lister(), pods: byLabel,
 		events: r.c.Events, clock: r.clock, memories: map[types.UID]*memory{}, selectors: map[types.UID]labels.Selector{},
 	}
 	informers.StartWithContext(t.Context())

@@ -106,7 +106,7 @@ func (p *pool) take(node string, before netip.Prefix) (netip.Prefix, error) {
 			return p.block(i), nil
 		}
 	}
-	return netip.Prefix{}, fmt.Errorf("%w: %s has %d of /%d", errFull, p.network, p.size, p.bits)
+	return netip.Prefix{}, fmt.Errorf("%w: %s has %d of /%d: run `controld networks expand` on a peer", errFull, p.network, p.size, p.bits)
 }
 
 // free reports whether no node has any part of block i.

@@ -18,6 +18,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
+	"github.com/tripod-cluster/tripod/internal/cacheindex"
 )
 
 // Upstream's values.
@@ -30,11 +31,12 @@ const (
 const roundKey = "round"
 
 type controller struct {
-	client    kubernetes.Interface
-	pods      corelisters.PodLister
-	nodes     corelisters.NodeLister
-	clock     clock.PassiveClock
-	threshold int
+	client     kubernetes.Interface
+	endingPods runtime.Index[*corev1.Pod]
+	podsByNode cacheindex.Index[*corev1.Pod]
+	nodes      corelisters.NodeLister
+	clock      clock.PassiveClock
+	threshold  int
 
 	// missing is since when nodes with pods are missing. Only Reconcile uses it,
 	// and that not twice at once.
@@ -46,8 +48,15 @@ type controller struct {
 func New(d runtime.Deps, q runtime.Queue, threshold int) (runtime.Controller, error) {
 	core := d.Informers.Core().V1()
 	c := &controller{
-		client: d.Client, pods: core.Pods().Lister(), nodes: core.Nodes().Lister(), clock: d.Clock,
+		client: d.Client, nodes: core.Nodes().Lister(), clock: d.Clock,
 		threshold: threshold, missing: map[string]time.Time{},
+	}
+	var err error
+	if c.endingPods, err = IndexPods(core.Pods().Informer()); err != nil {
+		return runtime.Controller{}, err
+	}
+	if c.podsByNode, err = cacheindex.PodsByNode(core.Pods().Informer()); err != nil {
+		return runtime.Controller{}, err
 	}
 	q.Add(roundKey)
 	return runtime.Controller{
@@ -75,10 +84,6 @@ func New(d runtime.Deps, q runtime.Queue, threshold int) (runtime.Controller, er
 }
 
 func (c *controller) reconcile(ctx context.Context, _ string) (time.Duration, error) {
-	pods, err := c.pods.List(labels.Everything())
-	if err != nil {
-		return 0, err
-	}
 	list, err := c.nodes.List(labels.Everything())
 	if err != nil {
 		return 0, err
@@ -88,6 +93,7 @@ func (c *controller) reconcile(ctx context.Context, _ string) (time.Duration, er
 		nodes[n.Name] = n
 		delete(c.missing, n.Name)
 	}
+	pods := c.candidates(nodes)
 	gone, err := c.goneNodes(ctx, pods, nodes)
 	victims := plan(pods, nodes, func(node string) bool { return gone[node] }, c.threshold)
 	errs := make([]error, len(victims), len(victims)+1)

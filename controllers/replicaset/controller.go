@@ -6,12 +6,11 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/labels"
 	apiruntime "k8s.io/apimachinery/pkg/runtime"
-	appslisters "k8s.io/client-go/listers/apps/v1"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/replicas"
+	"github.com/tripod-cluster/tripod/internal/cacheindex"
 )
 
 var kind = appsv1.SchemeGroupVersion.WithKind("ReplicaSet")
@@ -20,6 +19,10 @@ var kind = appsv1.SchemeGroupVersion.WithKind("ReplicaSet")
 func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 	informer := d.Informers.Apps().V1().ReplicaSets()
 	sets, api := informer.Lister(), d.Client.AppsV1()
+	byOwner, err := cacheindex.ByOwner[*appsv1.ReplicaSet](informer.Informer())
+	if err != nil {
+		return runtime.Controller{}, err
+	}
 	return replicas.New[*appsv1.ReplicaSet](d, q, informer.Informer(), replicas.Owner{
 		Kind: kind,
 		Get: func(namespace, name string) (*appsv1.ReplicaSet, apiruntime.Object, error) {
@@ -30,7 +33,7 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 			return api.ReplicaSets(namespace).Get(ctx, name, metav1.GetOptions{})
 		},
 		Adopters:          func(pod *corev1.Pod) []metav1.Object { return runtime.Objects(sets.GetPodReplicaSets(pod)) },
-		Siblings:          func(rs *appsv1.ReplicaSet) []*appsv1.ReplicaSet { return siblings(sets, rs) },
+		Siblings:          func(rs *appsv1.ReplicaSet) []*appsv1.ReplicaSet { return siblings(byOwner, rs) },
 		CountsTerminating: true,
 		UpdateStatus: func(ctx context.Context, rs *appsv1.ReplicaSet) error {
 			_, err := api.ReplicaSets(rs.Namespace).UpdateStatus(ctx, rs, metav1.UpdateOptions{})
@@ -40,20 +43,10 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 }
 
 // siblings returns all ReplicaSets with the same controller as rs.
-func siblings(sets appslisters.ReplicaSetLister, rs *appsv1.ReplicaSet) []*appsv1.ReplicaSet {
+func siblings(sets cacheindex.Owners[*appsv1.ReplicaSet], rs *appsv1.ReplicaSet) []*appsv1.ReplicaSet {
 	owner := metav1.GetControllerOf(rs)
 	if owner == nil {
 		return []*appsv1.ReplicaSet{rs}
 	}
-	all, err := sets.ReplicaSets(rs.Namespace).List(labels.Everything())
-	if err != nil {
-		return []*appsv1.ReplicaSet{rs}
-	}
-	var out []*appsv1.ReplicaSet
-	for _, s := range all {
-		if ref := metav1.GetControllerOf(s); ref != nil && ref.UID == owner.UID {
-			out = append(out, s)
-		}
-	}
-	return out
+	return sets.ControlledBy(rs.Namespace, owner.UID)
 }

@@ -56,24 +56,8 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 		client: d.Client, pods: pods.Lister(), claims: claims.Lister(), templates: templates.Lister(),
 		events: d.Recorder, queue: q, made: map[types.UID]map[string]string{},
 	}
-	prefixed := func(namespace string, names []string) []string {
-		for i := range names {
-			names[i] = namespace + "/" + names[i]
-		}
-		return names
-	}
 	var err error
-	if c.podsOf, err = runtime.NewIndex(pods.Informer(), "resource-claim", func(p *corev1.Pod) []string { return prefixed(p.Namespace, claimNames(p)) }); err != nil {
-		return runtime.Controller{}, err
-	}
-	if c.podsFrom, err = runtime.NewIndex(pods.Informer(), "resource-claim-template", func(p *corev1.Pod) (names []string) {
-		for _, pc := range p.Spec.ResourceClaims {
-			if pc.ResourceClaimTemplateName != nil {
-				names = append(names, *pc.ResourceClaimTemplateName)
-			}
-		}
-		return prefixed(p.Namespace, names)
-	}); err != nil {
+	if c.podsOf, c.podsFrom, err = IndexPods(pods.Informer()); err != nil {
 		return runtime.Controller{}, err
 	}
 	if c.claimsOwned, err = runtime.NewIndex(claims.Informer(), "pod", func(claim *resourcev1.ResourceClaim) []string {
@@ -109,6 +93,30 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 		Synced:    []cache.InformerSynced{templates.Informer().HasSynced},
 		Reconcile: c.reconcile,
 	}, nil
+}
+
+// IndexPods adds the indexes of pods by ResourceClaim and by ResourceClaimTemplate.
+func IndexPods(pods cache.SharedIndexInformer) (byClaim, byTemplate runtime.Index[*corev1.Pod], err error) {
+	prefixed := func(namespace string, names []string) []string {
+		for i := range names {
+			names[i] = namespace + "/" + names[i]
+		}
+		return names
+	}
+	if byClaim, err = runtime.NewIndex(pods, "resource-claim", func(p *corev1.Pod) []string { return prefixed(p.Namespace, claimNames(p)) }); err != nil {
+		return byClaim, byTemplate, err
+	}
+	if byTemplate, err = runtime.NewIndex(pods, "resource-claim-template", func(p *corev1.Pod) (names []string) {
+		for _, pc := range p.Spec.ResourceClaims {
+			if pc.ResourceClaimTemplateName != nil {
+				names = append(names, *pc.ResourceClaimTemplateName)
+			}
+		}
+		return prefixed(p.Namespace, names)
+	}); err != nil {
+		return byClaim, byTemplate, err
+	}
+	return byClaim, byTemplate, nil
 }
 
 func (c *controller) seePod(pod *corev1.Pod) {

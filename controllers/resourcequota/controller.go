@@ -98,7 +98,7 @@ func (c *controller) watch(informer cache.SharedInformer) runtime.Source {
 				c.objectChanged(n)
 			}
 		},
-	})
+	}).SkipInitialList()
 }
 
 func (c *controller) objectChanged(o metav1.Object) {

@@ -91,6 +91,18 @@ type Source struct {
 	handler  cache.ResourceEventHandler
 }
 
+// SkipInitialList returns a source that ignores the objects that exist when the controller starts. It suits a source that
+// only queues keys which another source queues at the start anyway.
+func (s Source) SkipInitialList() Source {
+	next := s.handler
+	s.handler = cache.ResourceEventHandlerDetailedFuncs{UpdateFunc: next.OnUpdate, DeleteFunc: next.OnDelete, AddFunc: func(o any, initial bool) {
+		if !initial {
+			next.OnAdd(o, initial)
+		}
+	}}
+	return s
+}
+
 // Handlers say what an event means; each may be nil. They run one at a time,
 // must be quick, and must not change what they are given.
 type Handlers[T any] struct {

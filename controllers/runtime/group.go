@@ -23,6 +23,9 @@ type Options struct {
 	// Start is called once all controllers are built, that is, when every
 	// informer is known to its factory. It must not block.
 	Start func(ctx context.Context)
+	// StartRank orders the start of the controllers by name, lowest first. The
+	// default rank is 0. Only a few controllers start at a time.
+	StartRank map[string]int
 	// BackoffMin and BackoffMax bound the wait before a failed controller is
 	// built anew: 1 s and 1 min.
 	BackoffMin, BackoffMax time.Duration
@@ -132,9 +135,9 @@ func (g *Group) Run(ctx context.Context) error {
 		g.opts.Start(ctx)
 	}
 	var wg sync.WaitGroup
-	for i, s := range g.all {
-		wg.Go(func() { s.supervise(ctx, first[i]) })
-	}
+	g.startInTurn(ctx, func(i int) {
+		wg.Go(func() { g.all[i].supervise(ctx, first[i]) })
+	})
 	wg.Wait()
 
 	ended := make(chan struct{})

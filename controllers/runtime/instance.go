@@ -230,9 +230,7 @@ func (in *instance) waitForCaches(ctx context.Context, rs []registration) bool {
 		return true
 	}
 	start := time.Now()
-	ticker := time.NewTicker(20 * time.Millisecond)
-	defer ticker.Stop()
-	for !ready() {
+	for pause := time.Millisecond; !ready(); pause = min(2*pause, 20*time.Millisecond) {
 		if waited := time.Since(start); waited > 5*time.Second {
 			in.sup.setMessage(fmt.Sprintf("waiting for its caches for %s; is the API server up?", waited.Round(time.Second)), false)
 		}
@@ -242,7 +240,7 @@ func (in *instance) waitForCaches(ctx context.Context, rs []registration) bool {
 		case err := <-in.failed:
 			in.fail(err)
 			return false
-		case <-ticker.C:
+		case <-time.After(pause):
 		}
 	}
 	return true

@@ -5,6 +5,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/tripod-cluster/tripod/internal/cacheindex"
 )
 
 // PodIndex finds pods by their controller, their node or their claims without a
@@ -14,19 +16,14 @@ type PodIndex struct{ owner, node, claim Index[*corev1.Pod] }
 // NewPodIndex adds the indexes to the pod informer, once for all its users.
 func NewPodIndex(pods cache.SharedIndexInformer) (x PodIndex, err error) {
 	if x.owner, err = NewIndex(pods, "owner", func(pod *corev1.Pod) []string {
-		if ref := metav1.GetControllerOf(pod); ref != nil {
+		if ref := metav1.GetControllerOfNoCopy(pod); ref != nil {
 			return []string{string(ref.UID)}
 		}
 		return []string{orphans(pod.Namespace)}
 	}); err != nil {
 		return x, err
 	}
-	if x.node, err = NewIndex(pods, "node", func(pod *corev1.Pod) []string {
-		if pod.Spec.NodeName == "" {
-			return nil
-		}
-		return []string{pod.Spec.NodeName}
-	}); err != nil {
+	if x.node.index, err = cacheindex.PodsByNode(pods); err != nil {
 		return x, err
 	}
 	x.claim, err = NewIndex(pods, "claim", func(pod *corev1.Pod) []string {

@@ -23,14 +23,7 @@ type PodEvents struct {
 
 // Source makes a source of the pod informer.
 func (e PodEvents) Source(pods cache.SharedInformer) Source {
-	s := On(pods, Handlers[*corev1.Pod]{Add: e.added, Update: e.updated, Delete: e.deleted})
-	rest := s.handler
-	s.handler = cache.ResourceEventHandlerDetailedFuncs{UpdateFunc: rest.OnUpdate, DeleteFunc: rest.OnDelete, AddFunc: func(o any, initial bool) {
-		if !initial { // at the start each owner has its turn anyway, with all pods known
-			rest.OnAdd(o, initial)
-		}
-	}}
-	return s
+	return On(pods, Handlers[*corev1.Pod]{Add: e.added, Update: e.updated, Delete: e.deleted}).SkipInitialList()
 }
 
 // key returns the key of the owner that controls pod, if it exists.

@@ -22,6 +22,7 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/elapsed"
 	"github.com/tripod-cluster/tripod/controllers/runtime/revision"
+	"github.com/tripod-cluster/tripod/internal/cacheindex"
 )
 
 var kind = appsv1.SchemeGroupVersion.WithKind("StatefulSet")
@@ -57,9 +58,13 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 		return runtime.Controller{}, err
 	}
 	inFlight := runtime.NewExpectations(d.Clock.Now)
+	revisions, err := cacheindex.ByOwner[*appsv1.ControllerRevision](apps.ControllerRevisions().Informer())
+	if err != nil {
+		return runtime.Controller{}, err
+	}
 	c := &controller{
 		client: d.Client, sets: apps.StatefulSets().Lister(), claims: core.PersistentVolumeClaims().Lister(), pods: index,
-		history:  revision.History{Client: d.Client, Lister: apps.ControllerRevisions().Lister(), Kind: kind},
+		history:  revision.History{Client: d.Client, ByOwner: revisions, Kind: kind},
 		writer:   runtime.PodWriter{Client: d.Client, Events: d.Recorder, InFlight: inFlight},
 		inFlight: inFlight, events: d.Recorder, ran: d.Elapsed, ownedClaims: ownedClaims,
 	}

@@ -71,7 +71,12 @@ func New(d runtime.Deps, q runtime.Queue, grace time.Duration) (runtime.Controll
 		Workers: 8,
 		Sources: []runtime.Source{
 			runtime.On(core.Pods().Informer(), runtime.Handlers[*corev1.Pod]{
-				Add: func(p *corev1.Pod) { q.Add(p.Namespace + "/" + p.Name) },
+				Add: func(p *corev1.Pod) {
+					// If the node or its taint reaches the cache later, the node's event queues the pod.
+					if n, err := c.nodes.Get(p.Spec.NodeName); err == nil && len(noExecute(n)) > 0 {
+						q.Add(p.Namespace + "/" + p.Name)
+					}
+				},
 				Update: func(o, n *corev1.Pod) {
 					if o.Spec.NodeName != n.Spec.NodeName || !equality.Semantic.DeepEqual(o.Spec.Tolerations, n.Spec.Tolerations) {
 						q.Add(n.Namespace + "/" + n.Name)

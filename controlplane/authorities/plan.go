@@ -77,16 +77,16 @@ func Next(s Observation) Step {
 	if !slices.EqualFunc(doc.Authorities, s.Known, equalGenerations) {
 		return Step{What: fmt.Sprintf("updating this peer's CAs: generation %d issues certificates; trusted generations: %d", newest.Number, len(doc.Authorities)), Adopt: doc.Authorities}
 	}
-	if grown := doc.Cluster.WithAddedFamily(s.Cluster); grown != doc.Cluster {
-		// Followers do this too, because their API already allocates addresses of the family and advertises it to
+	if grown := doc.Cluster.WithGrownNetworks(s.Cluster); grown != doc.Cluster {
+		// Followers do this too, because their API already allocates addresses of those networks and advertises them to
 		// nodes.
 		doc.Cluster = grown
-		return Step{What: "added an IP family that is newer than the restored snapshot to the sealed document", Write: &doc}
+		return Step{What: "added an IP family or a pod network that is newer than the restored snapshot to the sealed document", Write: &doc}
 	}
 	if !s.Leading {
 		return Step{}
 	}
-	cluster := s.Cluster.WithAddedFamily(doc.Cluster) // a new IP family is in the document before any peer applies it
+	cluster := s.Cluster.WithGrownNetworks(doc.Cluster) // new networks are in the document before any peer applies them
 	if len(s.Encryption) > 0 && !bytes.Equal(s.Encryption, doc.Encryption) || doc.Cluster != cluster {
 		doc.Cluster = cluster
 		if len(s.Encryption) > 0 { // otherwise keep the old keys, which stored data may still need

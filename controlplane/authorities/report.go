@@ -27,6 +27,8 @@ type Report struct {
 	Networks networks.Networks `json:"networks,omitzero"`
 	// SitePKI is true if the peer's version supports a site CA and extra API names.
 	SitePKI bool `json:"sitePKI,omitempty"`
+	// PodNetworkExpansion is true if the peer's version applies a larger pod network.
+	PodNetworkExpansion bool `json:"podNetworkExpansion,omitempty"`
 }
 
 // Reports returns the reports of the current members, sorted by name.
@@ -64,7 +66,7 @@ func (k *CARotator) publishPeerReport(ctx context.Context, known []pki.Generatio
 	}
 	var previous Report
 	_ = json.Unmarshal(old.GetValue(), &previous) // a missing or invalid report is overwritten
-	r := Report{ID: k.Peer, Name: k.Name, Generation: known[0].Number, Certificates: certs, Networks: previous.Networks, SitePKI: true}
+	r := Report{ID: k.Peer, Name: k.Name, Generation: known[0].Number, Certificates: certs, Networks: previous.Networks, SitePKI: true, PodNetworkExpansion: true}
 	if k.Serves != nil && k.Serves() {
 		if r.Networks, err = k.Cluster.Networks(); err != nil {
 			return err

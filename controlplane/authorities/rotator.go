@@ -58,7 +58,7 @@ type Config struct {
 type CARotator struct {
 	Config
 	syncMu        sync.Mutex // serializes reconciliation
-	ipFamilyAdded chan peer.Cluster
+	networksGrown chan peer.Cluster
 
 	mu             sync.Mutex
 	cachedDocument *seal.Contents // the decrypted document at cachedRevision
@@ -70,12 +70,12 @@ func New(c Config) *CARotator {
 	if c.Now == nil {
 		c.Now = time.Now
 	}
-	return &CARotator{Config: c, ipFamilyAdded: make(chan peer.Cluster)}
+	return &CARotator{Config: c, networksGrown: make(chan peer.Cluster)}
 }
 
-// Grown signals that the sealed document has an IP family that Config.Cluster lacks. Each reconciliation offers the
+// Grown signals that the sealed document has addresses that Config.Cluster lacks. Each reconciliation offers the
 // extended Cluster on the channel for as long as that is true.
-func (k *CARotator) Grown() <-chan peer.Cluster { return k.ipFamilyAdded }
+func (k *CARotator) Grown() <-chan peer.Cluster { return k.networksGrown }
 
 // Run reconciles the CAs periodically until ctx is cancelled.
 func (k *CARotator) Run(ctx context.Context) error {
@@ -151,9 +151,9 @@ func (k *CARotator) reconcileStep(ctx context.Context, clockTrusted bool) (done 
 		return false, k.Adopted()
 	}
 	if seen.Document != nil {
-		if c := k.Cluster.WithAddedFamily(seen.Document.Cluster); c != k.Cluster {
+		if c := k.Cluster.WithGrownNetworks(seen.Document.Cluster); c != k.Cluster {
 			select {
-			case k.ipFamilyAdded <- c:
+			case k.networksGrown <- c:
 			default:
 			}
 		}

@@ -71,6 +71,7 @@ func (o InitOptions) checkRepeat(id peer.Identity) error {
 	if err != nil {
 		return err
 	}
+	requested.Pods = slices.DeleteFunc(requested.Pods, current.Pods.Covers) // The pod network may have been expanded since.
 	differences := slices.Concat(peerDifferences(id, o.Name, first(o.Advertise, o.Config.AdvertiseAddress)),
 		difference("virtual IP", id.Cluster.VIP, o.Cluster.VIP),
 		difference("NodePort range", id.Cluster.NodePortRange, o.Cluster.NodePortRange),

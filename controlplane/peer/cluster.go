@@ -49,6 +49,16 @@ func (c Cluster) WithAddedFamily(o Cluster) Cluster {
 	return c
 }
 
+// WithGrownNetworks returns c with the IP family and the larger pod networks that o has in addition.
+func (c Cluster) WithGrownNetworks(o Cluster) Cluster {
+	own, err := c.Networks()
+	other, otherErr := o.Networks()
+	if union := own.Union(other); err == nil && otherErr == nil && !union.Equal(own) {
+		return c.WithNetworks(union)
+	}
+	return c
+}
+
 // Validate checks a cluster against the address of one of its peers.
 func (c Cluster) Validate(peer netip.Addr) error {
 	n, err := c.Networks()
@@ -121,4 +131,14 @@ func (a *Admin) Networks(ctx context.Context) (s NetworksStatus, err error) {
 // AddFamily adds a second IP family to the cluster. Peers and nodes then apply it automatically.
 func (a *Admin) AddFamily(ctx context.Context, r FamilyRequest) error {
 	return a.call(ctx, http.MethodPost, "/v1/networks", r, nil)
+}
+
+// ExpandRequest requests larger pod networks. An omitted IP family keeps its network.
+type ExpandRequest struct {
+	Pods networks.Ranges `json:"pods"`
+}
+
+// ExpandPodNetwork replaces pod networks with larger ones that contain them. Peers and nodes then apply them automatically.
+func (a *Admin) ExpandPodNetwork(ctx context.Context, r ExpandRequest) error {
+	return a.call(ctx, http.MethodPost, "/v1/networks/expand", r, nil)
 }

@@ -79,8 +79,7 @@ type Config struct {
 	// this peer serves at once; priority and fairness divides them.
 	MaxRequestsInFlight         int `json:"maxRequestsInFlight,omitempty"`
 	MaxMutatingRequestsInFlight int `json:"maxMutatingRequestsInFlight,omitempty"`
-	// ElectionTimeout is how long a leader may be silent before it is replaced. A host that runs pods beside this peer may be
-	// short of processor time for half a second: raftfsm's own 500 ms were seen to cost elections then.
+	// ElectionTimeout is how long a failed leader may be silent before it is replaced. A busy leader gets more time.
 	ElectionTimeout Duration `json:"electionTimeout,omitempty"`
 	// NodeMonitorGracePeriod is how long a node may be silent before it counts as
 	// unreachable.

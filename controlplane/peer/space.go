@@ -2,12 +2,14 @@ package peer
 
 import "fmt"
 
-// SpaceStatus is the memory usage of the store, including history.
+// SpaceStatus is the uncompressed size of the store, including history.
 type SpaceStatus struct {
 	Used  int64 `json:"used"`  // bytes
 	Limit int64 `json:"limit"` // bytes
 	// Full is true while the NOSPACE alarm is active and writes are rejected.
 	Full bool `json:"full,omitempty"`
+	// FullOn names the peer that raised the alarm, if the store is well within this peer's own limit.
+	FullOn string `json:"fullOn,omitempty"`
 }
 
 // Problem returns an error with advice if the store is full or nearly full. s may be nil, for a peer that does not
@@ -17,6 +19,8 @@ func (s *SpaceStatus) Problem() error {
 	switch gib := func(n int64) float64 { return float64(n) / (1 << 30) }; {
 	case s == nil:
 		return nil
+	case s.Full && s.FullOn != "":
+		return fmt.Errorf("the store is full on peer %s (%.2f GiB; alarm NOSPACE) and accepts only deletions: that peer is down, has less memory or runs an older release, so start it, add memory, upgrade it or remove it; or %s", s.FullOn, gib(s.Used), advice)
 	case s.Full:
 		return fmt.Errorf("the store is full (%.2f GiB of %.2f GiB; alarm NOSPACE) and accepts only deletions: %s; writes resume automatically below %.2f GiB, which takes a few minutes because the history must be compacted first", gib(s.Used), gib(s.Limit), advice, gib(s.Limit/10*9))
 	case s.Used >= s.Limit/10*9:

@@ -138,6 +138,9 @@ func (k *Coordinator) updatePlan(ctx context.Context, decide func(p Plan, more m
 		if err != nil {
 			return p, err
 		}
+		if err := k.refuseReleaseWithSmallerQuota(p); err != nil {
+			return p, err
+		}
 		p.Cluster = k.Cluster.ID()
 		values[planKey] = p.storedPlan()
 		if err := k.Records.Write(ctx, values, append(guards, v, settings)...); !errors.Is(err, records.ErrChanged) {
@@ -369,7 +372,7 @@ func (k *Coordinator) runStage(ctx context.Context, p Plan, s *Observation, t *s
 		return err
 	}
 	if p.Stage == Snapshot { // first, because it takes long and the health must be recent
-		if s.Snapshot, err = k.Cluster.Snapshot(); err != nil {
+		if s.Snapshot, err = awaitSnapshot(ctx, k.Cluster.Snapshot); err != nil {
 			return err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 
 	"github.com/tripod-cluster/tripod/dataplane"
 	"github.com/tripod-cluster/tripod/internal/rtnetlink"
@@ -18,7 +19,10 @@ import (
 )
 
 // Cleaner implements dataplane.FlowCleaner with the kernel's connection tracking table.
-type Cleaner struct{ h *netlink.Handle }
+type Cleaner struct {
+	h     *netlink.Handle
+	table *table
+}
 
 // New opens a Cleaner for the network namespace of the calling thread.
 func New() (*Cleaner, error) {
@@ -26,14 +30,27 @@ func New() (*Cleaner, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open connection tracking: %w", err)
 	}
-	return &Cleaner{h: h}, nil
+	t, err := openTable()
+	if err != nil {
+		h.Close()
+		return nil, fmt.Errorf("open connection tracking: %w", err)
+	}
+	return &Cleaner{h: h, table: t}, nil
 }
 
 // Close releases the sockets.
-func (c *Cleaner) Close() { c.h.Close() }
+func (c *Cleaner) Close() {
+	c.h.Close()
+	c.table.close()
+}
 
-// Clean implements dataplane.FlowCleaner. It lists the table once for each family concerned.
+// Clean implements dataplane.FlowCleaner. It lists the table once for each family and protocol concerned.
 func (c *Cleaner) Clean(ctx context.Context, services []*dataplane.Service) (int, error) {
+	return c.CleanConcurrently(ctx, services, func(dataplane.ID) *dataplane.Service { return nil })
+}
+
+// CleanConcurrently implements dataplane.ConcurrentFlowCleaner.
+func (c *Cleaner) CleanConcurrently(ctx context.Context, services []*dataplane.Service, programmed func(dataplane.ID) *dataplane.Service) (int, error) {
 	total := 0
 	var errs []error
 	for _, f := range []dataplane.Family{dataplane.IPv4, dataplane.IPv6} {
@@ -49,17 +66,13 @@ func (c *Cleaner) Clean(ctx context.Context, services []*dataplane.Service) (int
 				errs = append(errs, err)
 			}
 		}
-		family := netlink.InetFamily(unix.AF_INET)
-		if f == dataplane.IPv6 {
-			family = unix.AF_INET6
-		}
-		_, err := rtnetlink.List(func() (uint, error) {
-			n, err := c.h.ConntrackDeleteFilters(netlink.ConntrackTable, family, filter)
-			total += int(n)
-			return n, err
-		})
-		if err != nil {
-			errs = append(errs, fmt.Errorf("delete %s flows: %w", f, err))
+		filter.programmed = programmed
+		for protocol, port := range filter.ports {
+			n, err := c.table.deleteMatching(ctx, selector{uint8(f), protocol, port}, filter.MatchConntrackFlow)
+			total += n
+			if err != nil {
+				errs = append(errs, fmt.Errorf("delete %s flows: %w", f, err))
+			}
 		}
 	}
 	return total, errors.Join(errs...)
@@ -70,6 +83,9 @@ type filter struct {
 	addrs     map[frontend]backends
 	nodePorts map[frontend]backends // without an address
 	local     map[netip.Addr]bool
+	ports     map[uint8]uint16 // by protocol, the port of all frontends, or 0 if they have several
+
+	programmed func(dataplane.ID) *dataplane.Service // may be nil
 }
 
 type frontend struct {
@@ -80,18 +96,27 @@ type frontend struct {
 
 var protocols = map[dataplane.Protocol]uint8{dataplane.UDP: unix.IPPROTO_UDP, dataplane.TCP: unix.IPPROTO_TCP}
 
-type backends map[netip.AddrPort]bool
+// backends are the endpoints with which the flows of a Service may continue.
+type backends struct {
+	service *dataplane.Service
+	serving map[netip.AddrPort]bool
+}
 
 // newFilter gives nil where no service is a UDP or TCP service of the family. A later service of the same address overrules
 // an earlier one: callers put what is gone before what is there.
 func newFilter(f dataplane.Family, services []*dataplane.Service) *filter {
-	x := &filter{addrs: map[frontend]backends{}, nodePorts: map[frontend]backends{}, local: map[netip.Addr]bool{}}
+	x := &filter{addrs: map[frontend]backends{}, nodePorts: map[frontend]backends{}, local: map[netip.Addr]bool{}, ports: map[uint8]uint16{}}
 	for _, s := range services {
 		protocol, ok := protocols[s.Protocol]
 		if !ok || s.Family != f {
 			continue
 		}
-		b := backends(s.Serving())
+		if port, ok := x.ports[protocol]; s.NodePort != 0 || ok && port != s.ServicePort {
+			x.ports[protocol] = 0
+		} else {
+			x.ports[protocol] = s.ServicePort
+		}
+		b := backends{s, s.Serving()}
 		for _, a := range s.VirtualAddrs() {
 			x.addrs[frontend{protocol, a.Addr(), a.Port()}] = b
 		}
@@ -133,15 +158,29 @@ func (x *filter) MatchConntrackFlow(flow *netlink.ConntrackFlow) bool {
 	if !ok {
 		return false
 	}
-	b, ok := x.addrs[frontend{protocol, dst.Addr(), dst.Port()}]
-	if !ok {
-		b, ok = x.nodePorts[frontend{protocol: protocol, port: dst.Port()}]
-		if !ok || !x.local[dst.Addr()] {
-			return false
+	index, key := x.addrs, frontend{protocol, dst.Addr(), dst.Port()}
+	if _, ok := index[key]; !ok && x.local[dst.Addr()] {
+		index, key.addr = x.nodePorts, netip.Addr{}
+	}
+	b, known := index[key]
+	from, ok := addrPort(flow.Reverse.SrcIP, flow.Reverse.SrcPort)
+	if !known || !ok || b.serving[from] {
+		return false
+	}
+	if x.programmed != nil { // The flow may lead to an endpoint that was added after the filter was built.
+		if s := x.programmed(b.service.ID); s != nil && s != b.service && key.belongsTo(s) {
+			b = backends{s, s.Serving()}
+			index[key] = b
 		}
 	}
-	from, ok := addrPort(flow.Reverse.SrcIP, flow.Reverse.SrcPort)
-	return ok && !b[from]
+	return !b.serving[from]
+}
+
+func (f frontend) belongsTo(s *dataplane.Service) bool {
+	if !f.addr.IsValid() {
+		return f.port == s.NodePort
+	}
+	return slices.Contains(s.VirtualAddrs(), netip.AddrPortFrom(f.addr, f.port))
 }
 
 func addrPort(ip net.IP, port uint16) (netip.AddrPort, bool) {

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"slices"
+	gosync "sync" // The tests declare a function named sync.
 	"time"
 
 	"github.com/tripod-cluster/tripod/dataplane"
@@ -86,8 +88,8 @@ func (b *Backend) Rules() int {
 }
 
 // split plans services by family; services that cannot be planned are reported.
-func (b *Backend) split(f *family, services []*dataplane.Service, errs dataplane.ServiceErrors) map[string]*netrules.Plan {
-	plans := map[string]*netrules.Plan{}
+func (b *Backend) split(f *family, services []*dataplane.Service, errs dataplane.ServiceErrors) map[string]netrules.PlanFunc {
+	plans := map[string]netrules.PlanFunc{}
 	for _, s := range services {
 		if s.Family != f.f {
 			continue
@@ -102,9 +104,22 @@ func (b *Backend) split(f *family, services []*dataplane.Service, errs dataplane
 	return plans
 }
 
-// Update implements dataplane.Backend: one transaction for each family concerned.
+// maxServicesPerTransaction bounds the memory of an Update. It is large because the kernel validates the whole table once
+// per transaction.
+const maxServicesPerTransaction = 250
+
+// Update implements dataplane.Backend. All rules of a Service change in the same transaction.
 func (b *Backend) Update(ctx context.Context, services []*dataplane.Service) error {
 	errs := dataplane.ServiceErrors{}
+	for batch := range slices.Chunk(services, maxServicesPerTransaction) {
+		if err := b.updateBatch(ctx, batch, errs); err != nil {
+			return err
+		}
+	}
+	return errOrNil(errs)
+}
+
+func (b *Backend) updateBatch(ctx context.Context, services []*dataplane.Service, errs dataplane.ServiceErrors) error {
 	for _, f := range b.families {
 		set := b.split(f, services, errs)
 		if len(set) == 0 {
@@ -116,11 +131,11 @@ func (b *Backend) Update(ctx context.Context, services []*dataplane.Service) err
 			}
 			continue
 		}
-		if err := f.w.Apply(ctx, set, nil); err != nil {
+		if err := f.w.ApplyFuncs(ctx, set, nil); err != nil {
 			return err
 		}
 	}
-	return errOrNil(errs)
+	return nil
 }
 
 // Delete implements dataplane.Backend.
@@ -165,8 +180,8 @@ func (b *Backend) Sync(ctx context.Context, all []*dataplane.Service) error {
 	return errOrNil(errs)
 }
 
-func (f *family) sync(ctx context.Context, plans map[string]*netrules.Plan, services []*dataplane.Service, errs dataplane.ServiceErrors) error {
-	err := f.w.Sync(ctx, plans)
+func (f *family) sync(ctx context.Context, plans map[string]netrules.PlanFunc, services []*dataplane.Service, errs dataplane.ServiceErrors) error {
+	err := f.w.SyncFuncs(ctx, plans)
 	var refused netrules.OwnerErrors
 	if err != nil && !errors.As(err, &refused) {
 		return fmt.Errorf("%s: %w", f.f, err)
@@ -190,15 +205,15 @@ func errOrNil(errs dataplane.ServiceErrors) error {
 // watchInterval is how long the loss of rules at other hands (a firewall tool that flushes) may go unnoticed.
 const watchInterval = 15 * time.Second
 
-// Maintain implements dataplane.Maintainer: it repairs what others have changed.
+// Maintain implements dataplane.Maintainer. It restores the rules after another program has flushed them.
 func (b *Backend) Maintain(ctx context.Context) (time.Duration, error) {
 	b.keepSettings()
 	for _, f := range b.families {
-		drifted, err := f.w.NeedsRepair()
+		damaged, err := f.w.BaseDamaged()
 		if err != nil {
 			return 0, fmt.Errorf("%s: %w", f.f, err)
 		}
-		if !drifted {
+		if !damaged {
 			continue
 		}
 		if err := f.w.Repair(ctx); err != nil {
@@ -206,6 +221,24 @@ func (b *Backend) Maintain(ctx context.Context) (time.Duration, error) {
 		}
 	}
 	return watchInterval, nil
+}
+
+// NeedsVerification implements dataplane.Verifier.
+func (b *Backend) NeedsVerification() bool {
+	return slices.ContainsFunc(b.families, func(f *family) bool {
+		drifted, err := f.w.Drifted()
+		return drifted || err != nil
+	})
+}
+
+// Verify implements dataplane.Verifier.
+func (b *Backend) Verify(ctx context.Context, lock gosync.Locker) (bool, error) {
+	for _, f := range b.families {
+		if intact, err := f.w.Verify(ctx, lock); !intact {
+			return false, err
+		}
+	}
+	return true, nil
 }
 
 // Mended implements dataplane.Mender.

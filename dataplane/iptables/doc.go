@@ -7,6 +7,9 @@
 //	filter: KUBE-SERVICES and KUBE-EXTERNAL-SERVICES (no endpoints: reject or drop), KUBE-PROXY-FIREWALL,
 //	        KUBE-NODEPORTS (health check ports), KUBE-FORWARD, KUBE-LOCALNET (nobody else speaks to 127.0.0.0/8)
 //
+// An endpoint has a KUBE-SEP-… chain only if it may run on this node or its Service has session affinity. The DNAT rules
+// of all other endpoints are in the Service's chain.
+//
 // The chain names end in the first 16 characters of the base32 SHA-256 of the port's name, protocol and, for SEP, the
 // endpoint, as kube-proxy's do (kubernetes.io, "Debug Services").
 //

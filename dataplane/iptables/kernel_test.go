@@ -91,7 +91,7 @@ func TestIptablesPrintsEveryRule(t *testing.T) {
 	b := open(t)
 	sctp := named(web("10.244.1.5:8080"), "signal", "10.96.0.12")
 	sctp.Protocol = dataplane.SCTP
-	udp := named(web("10.244.1.5:53"), "dns", "10.96.0.13")
+	udp := named(web("10.244.0.5:53", "10.244.1.5:53"), "dns", "10.96.0.13")
 	udp.Protocol = dataplane.UDP
 	sync(t, b, rich(), named(web(), "none", "10.96.0.11"), sctp, udp)
 	save := run(t, "iptables-nft-save")
@@ -111,6 +111,7 @@ func TestIptablesPrintsEveryRule(t *testing.T) {
 		`-m statistic --mode random --probability 0.50000000000 -m comment --comment "default/web:http -> 10.244.1.5:8080"`,
 		`-m recent --rcheck --seconds 10800 --reap --name KUBE-SEP-`,
 		`-j DNAT --to-destination 10.244.2.6:8080`,
+		`-p udp -m statistic --mode random --probability 0.50000000000 -m comment --comment "default/dns:http -> 10.244.0.5:53" -j DNAT --to-destination 10.244.0.5:53`,
 		`-A KUBE-POSTROUTING -m comment --comment "kubernetes service traffic requiring SNAT" -j MASQUERADE --random-fully`,
 		`-A KUBE-MARK-MASQ -j MARK --set-xmark 0x4000/0x4000`,
 		`-A KUBE-FORWARD -m conntrack --ctstate RELATED,ESTABLISHED`,
@@ -195,6 +196,8 @@ func TestRepair(t *testing.T) {
 		"an entry lost":              {{"-t", "nat", "-D", "KUBE-SERVICES", "1"}},
 		"entries after the tail":     {{"-t", "nat", "-A", "KUBE-SERVICES", "-d", "10.96.0.99", "-j", "RETURN"}},
 		"a tail lost":                {{"-t", "nat", "-D", "KUBE-SERVICES", "3"}},
+		"an entry added":             {{"-t", "nat", "-I", "KUBE-SERVICES", "-j", "RETURN"}},
+		"an entry replaced":          {{"-t", "nat", "-R", "KUBE-SERVICES", "1", "-j", "RETURN"}},
 		"a jump lost":                {{"-t", "nat", "-D", "PREROUTING", "1"}},
 		"a chain of nobody":          {{"-t", "nat", "-N", "KUBE-SVC-AAAAAAAAAAAAAAAA"}},
 		"everything lost":            {{"-t", "nat", "-F"}, {"-t", "nat", "-X"}, {"-F"}, {"-X"}},
@@ -206,7 +209,9 @@ func TestRepair(t *testing.T) {
 		if saved(t) == want {
 			t.Errorf("%s: the harm did nothing", what)
 		}
+		expectIntact(t, b, what, false)
 		sync(t, b, s, named(web(), "none", "10.96.0.11"))
+		expectIntact(t, b, what+", repaired", true)
 		got := saved(t)
 		if sorted(got) != sorted(want) {
 			t.Errorf("%s: after repair\n%s\nwant\n%s", what, got, want)

@@ -21,7 +21,9 @@ type names struct{ svc, svl, ext, fw string }
 
 func chainName(prefix, of string) string {
 	sum := sha256.Sum256([]byte(of))
-	return prefix + base32.StdEncoding.EncodeToString(sum[:])[:16]
+	var name [16]byte
+	base32.StdEncoding.Encode(name[:], sum[:10])
+	return prefix + string(name[:])
 }
 
 func namesOf(s *dataplane.Service) names {
@@ -40,6 +42,8 @@ func sepName(s *dataplane.Service, e dataplane.Endpoint) string {
 type policy struct {
 	clusterCIDR   netip.Prefix // of the service's family; invalid: unknown
 	masqueradeAll bool
+	// chainPerEndpoint selects the layout of releases up to 0.1.0~991, as the reference for tests.
+	chainPerEndpoint bool
 }
 
 // planner builds one service's plan.
@@ -49,14 +53,21 @@ type planner struct {
 	n   names
 	sel dataplane.Selection
 	out netrules.Plan
+
+	endpointChains map[string]bool // the endpoint chains in out
 }
 
 // plan is pure: the same service and policy give the same plan.
-func plan(s *dataplane.Service, pol policy) (*netrules.Plan, error) {
+func plan(s *dataplane.Service, pol policy) (netrules.PlanFunc, error) {
 	if err := s.Check(); err != nil {
 		return nil, err
 	}
-	p := &planner{s: s, pol: pol, n: namesOf(s), sel: s.Select()}
+	return func() *netrules.Plan { return planValid(s, pol) }, nil
+}
+
+// planValid plans a Service that has passed Check.
+func planValid(s *dataplane.Service, pol policy) *netrules.Plan {
+	p := &planner{s: s, endpointChains: map[string]bool{}, pol: pol, n: namesOf(s), sel: s.Select()}
 	usesSVC := !s.InternalLocal || s.External()
 	usesSVL := s.InternalLocal || (s.External() && s.ExternalLocal)
 	if usesSVC && len(p.sel.Cluster) > 0 {
@@ -65,7 +76,6 @@ func plan(s *dataplane.Service, pol policy) (*netrules.Plan, error) {
 	if usesSVL && len(p.sel.Local) > 0 {
 		p.balance(p.n.svl, p.sel.Local, s.InternalLocal)
 	}
-	p.endpoints()
 	p.internal()
 	if s.External() {
 		p.external()
@@ -80,7 +90,7 @@ func plan(s *dataplane.Service, pol policy) (*netrules.Plan, error) {
 			Proto: uint8(dataplane.TCP), DPort: s.HealthCheckNodePort,
 			Comment: s.PortName() + " health check node port", Do: netrules.Action{Verb: netrules.Accept}})
 	}
-	return &p.out, nil
+	return &p.out
 }
 
 func (p *planner) entry(table, chain string, r netrules.Rule) {
@@ -102,7 +112,7 @@ func (p *planner) to(a netip.Addr, comment string, do netrules.Action) netrules.
 // balance makes the chain that spreads connections over endpoints: an endpoint that saw the client lately first,
 // then each with the probability that makes all equal. clusterIP: the chain takes connections to the cluster address.
 func (p *planner) balance(name string, eps []dataplane.Endpoint, clusterIP bool) {
-	var rules []netrules.Rule
+	rules := make([]netrules.Rule, 0, len(eps)+1)
 	if clusterIP {
 		mark := p.to(p.s.ClusterIP, "cluster IP", jump("KUBE-MARK-MASQ"))
 		switch {
@@ -121,8 +131,17 @@ func (p *planner) balance(name string, eps []dataplane.Endpoint, clusterIP bool)
 				Comment: p.s.PortName() + " -> " + e.Addr.String(), Do: jump(sep)})
 		}
 	}
+	portName := p.s.PortName()
 	for i, e := range eps {
-		r := netrules.Rule{Comment: p.s.PortName() + " -> " + e.Addr.String(), Do: jump(sepName(p.s, e))}
+		r, sep := netrules.Rule{Comment: portName + " -> " + e.Addr.String()}, sepName(p.s, e)
+		// Only affinity and hairpin traffic need a chain for the endpoint. Every chain and rule slows down all later
+		// changes, because the kernel validates the whole table.
+		if e.Local || e.Unplaced || p.s.AffinityTimeout > 0 || p.pol.chainPerEndpoint {
+			p.endpointChain(sep, e)
+			r.Do = jump(sep)
+		} else {
+			r.Proto, r.Do, r.Inlines = uint8(p.s.Protocol), netrules.Action{Verb: netrules.DNAT, To: e.Addr}, sep
+		}
 		if left := len(eps) - i; left > 1 {
 			r.Chance = 1 / float64(left)
 		}
@@ -131,30 +150,21 @@ func (p *planner) balance(name string, eps []dataplane.Endpoint, clusterIP bool)
 	p.chain(name, rules...)
 }
 
-// endpoints makes a chain for each endpoint that some chain leads to.
-func (p *planner) endpoints() {
-	used := map[string]bool{}
-	for _, c := range p.out.Chains {
-		for _, r := range c.Rules {
-			used[r.Do.Chain] = true
-		}
+// endpointChain adds the chain of an endpoint, unless the plan already has it.
+func (p *planner) endpointChain(sep string, e dataplane.Endpoint) {
+	if p.endpointChains[sep] {
+		return
 	}
-	for _, e := range p.s.Endpoints {
-		sep := sepName(p.s, e)
-		if !used[sep] {
-			continue
-		}
-		used[sep] = false // once
-		dnat := netrules.Rule{Proto: uint8(p.s.Protocol), Comment: p.s.PortName(),
-			Do: netrules.Action{Verb: netrules.DNAT, To: e.Addr}}
-		if p.s.AffinityTimeout > 0 {
-			dnat.Recent = &netrules.Recent{Name: sep, Set: true}
-		}
-		p.chain(sep,
-			// Hairpin: a pod that reaches itself must not see its own address as the other end.
-			netrules.Rule{Src: host(e.Addr.Addr()), Comment: p.s.PortName(), Do: jump("KUBE-MARK-MASQ")},
-			dnat)
+	p.endpointChains[sep] = true
+	dnat := netrules.Rule{Proto: uint8(p.s.Protocol), Comment: p.s.PortName(),
+		Do: netrules.Action{Verb: netrules.DNAT, To: e.Addr}}
+	if p.s.AffinityTimeout > 0 {
+		dnat.Recent = &netrules.Recent{Name: sep, Set: true}
 	}
+	p.chain(sep,
+		// Hairpin: a pod that reaches itself must not see its own address as the other end.
+		netrules.Rule{Src: host(e.Addr.Addr()), Comment: p.s.PortName(), Do: jump("KUBE-MARK-MASQ")},
+		dnat)
 }
 
 // refusal is what becomes of connections that no endpoint takes: refused at once, or dropped where only this node

@@ -48,11 +48,9 @@ func TestPlan(t *testing.T) {
 			"nat KUBE-SERVICES: -d 10.96.0.10/32 -p tcp --dport 80 -j SVC",
 			"nat SVC: ! -s 10.244.0.0/16 -d 10.96.0.10/32 -p tcp --dport 80 -j KUBE-MARK-MASQ",
 			"nat SVC: --probability 0.50000 -j SEP(10.244.1.5)",
-			"nat SVC: -j SEP(10.244.2.6)",
+			"nat SVC: -p tcp -j DNAT --to-destination 10.244.2.6:8080",
 			"nat SEP(10.244.1.5): -s 10.244.1.5/32 -j KUBE-MARK-MASQ",
 			"nat SEP(10.244.1.5): -p tcp -j DNAT --to-destination 10.244.1.5:8080",
-			"nat SEP(10.244.2.6): -s 10.244.2.6/32 -j KUBE-MARK-MASQ",
-			"nat SEP(10.244.2.6): -p tcp -j DNAT --to-destination 10.244.2.6:8080",
 		}},
 		{name: "unknown pod range: nothing is masqueraded but hairpins", pol: &policy{}, change: func(s *dataplane.Service) { s.Endpoints = s.Endpoints[:1] }, want: []string{
 			"nat KUBE-SERVICES: -d 10.96.0.10/32 -p tcp --dport 80 -j SVC",
@@ -82,9 +80,7 @@ func TestPlan(t *testing.T) {
 			"nat KUBE-NODEPORTS: -p tcp --dport 30080 -j EXT",
 			"filter KUBE-NODEPORTS: -p tcp --dport 32000 -j ACCEPT",
 			"nat SVC: ! -s 10.244.0.0/16 -d 10.96.0.10/32 -p tcp --dport 80 -j KUBE-MARK-MASQ",
-			"nat SVC: -j SEP(10.244.2.6)",
-			"nat SEP(10.244.2.6): -s 10.244.2.6/32 -j KUBE-MARK-MASQ",
-			"nat SEP(10.244.2.6): -p tcp -j DNAT --to-destination 10.244.2.6:8080",
+			"nat SVC: -p tcp -j DNAT --to-destination 10.244.2.6:8080",
 			"nat EXT: -s 10.244.0.0/16 -j SVC",
 			"nat EXT: --src-type LOCAL -j KUBE-MARK-MASQ",
 			"nat EXT: --src-type LOCAL -j SVC",
@@ -128,7 +124,7 @@ func TestPlan(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			got := render(s, p)
+			got := render(s, p())
 			slices.Sort(got)
 			want := slices.Sorted(slices.Values(c.want))
 			if !slices.Equal(got, want) {

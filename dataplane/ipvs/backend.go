@@ -44,7 +44,8 @@ type Backend struct {
 	log      *slog.Logger
 	kernel   sysctl.Enforcer
 	nl       *netlink.Handle
-	vs       *ipvs.Handle
+	vs       *ipvs.Handle // for the timeouts
+	client   client
 	dev      device
 	node     nodeAddrs
 	families []*family
@@ -54,6 +55,9 @@ type Backend struct {
 	moved    atomic.Bool  // an address of the node came or went
 	device   atomic.Int64 // the device's index: what happens to it is our own doing
 	count    atomic.Int64
+
+	// Verify uses these sockets while it does not hold the lock.
+	verifyRoute, verifyNetfilter *socket
 }
 
 // family is one IP family's share. IPv6 is not touched before there is an IPv6 service.
@@ -122,6 +126,18 @@ func New(cfg Config) (_ *Backend, err error) {
 		return nil, fmt.Errorf("open IPVS: %w", err)
 	}
 	b.dev = device{h: b.nl, refs: map[netip.Addr]int{}}
+	if b.client, err = openClient(); err != nil {
+		return nil, err
+	}
+	if b.dev.sock, err = openSocket(unix.NETLINK_ROUTE); err != nil {
+		return nil, err
+	}
+	if b.verifyRoute, err = openSocket(unix.NETLINK_ROUTE); err != nil {
+		return nil, err
+	}
+	if b.verifyNetfilter, err = openSocket(unix.NETLINK_NETFILTER); err != nil {
+		return nil, err
+	}
 	for _, f := range []dataplane.Family{dataplane.IPv4, dataplane.IPv6} {
 		fam := &family{f: f, active: f == dataplane.IPv4}
 		for _, c := range cfg.ClusterCIDRs {
@@ -132,12 +148,12 @@ func New(cfg Config) (_ *Backend, err error) {
 		if fam.set, err = newSets(f, b.nl); err != nil {
 			return nil, err
 		}
-		fam.table = table{h: b.vs, sched: cfg.Scheduler, set: fam.set, now: time.Now}
+		fam.table = table{client: b.client, sched: cfg.Scheduler, set: fam.set, now: time.Now}
 		fam.reset()
+		b.families = append(b.families, fam)
 		if fam.w, err = netrules.Open(netrules.Family(f), base(f, fam.cidr, cfg.MasqueradeAll, b.mark, nil)); err != nil {
 			return nil, err
 		}
-		b.families = append(b.families, fam)
 	}
 	go b.watchAddrs(ctx)
 	return b, nil
@@ -145,22 +161,49 @@ func New(cfg Config) (_ *Backend, err error) {
 
 func (f *family) reset() {
 	f.services, f.have = map[dataplane.ID]*dataplane.Service{}, map[dataplane.ID]*wanted{}
-	f.table.virtual = map[serverKey]*virtual{}
+	f.table.virtual, f.table.drainChecks = map[serverKey]*virtual{}, map[serverKey]time.Time{}
 	f.set.refs = map[entry]int{}
 }
 
 // watchAddrs makes Changed deliver when an address of the node comes or goes, since node ports are on all of them, and
 // when one may have.
 func (b *Backend) watchAddrs(ctx context.Context) {
+	known := knownAddresses{}
 	rtnetlink.Watch(ctx, rtnetlink.Watcher{
-		Began: b.look,
+		Began: func() {
+			clear(known)
+			b.look()
+		},
 		Addr: func(u netlink.AddrUpdate) {
-			if int64(u.LinkIndex) != b.device.Load() {
+			if int64(u.LinkIndex) != b.device.Load() && known.update(u) {
 				b.look()
 			}
 		},
 		Failed: func(err error) { b.log.Debug("cannot watch the node's addresses through netlink", "err", err) },
 	})
+}
+
+// knownAddresses holds the addresses that notifications have reported as present.
+type knownAddresses map[interfaceAddress]bool
+
+type interfaceAddress struct {
+	link   int
+	prefix string
+}
+
+// update reports whether a notification can change the node's addresses. Two frequent kinds cannot: the renewal of a
+// virtual IP's lifetime, and the link-local address of a pod's interface.
+func (known knownAddresses) update(u netlink.AddrUpdate) bool {
+	a := interfaceAddress{u.LinkIndex, u.LinkAddress.String()}
+	switch {
+	case u.LinkAddress.IP.IsLinkLocalUnicast(), u.NewAddr && known[a]:
+		return false
+	case u.NewAddr:
+		known[a] = true
+	default:
+		delete(known, a)
+	}
+	return true
 }
 
 // look makes Maintain look at the node's addresses again.
@@ -198,8 +241,12 @@ func (b *Backend) Update(ctx context.Context, services []*dataplane.Service) err
 			continue
 		}
 		if !f.active { // the first of its family
-			if err := b.syncFamily(ctx, f, mine, dataplane.ServiceErrors{}); err != nil {
+			failed := dataplane.ServiceErrors{}
+			if err := b.syncFamily(ctx, f, mine, failed); err != nil {
 				return err
+			}
+			if len(failed) > 0 { // Only the last family can be inactive, so the other Services are done.
+				return failed
 			}
 			continue
 		}
@@ -350,7 +397,7 @@ func (b *Backend) Maintain(ctx context.Context) (time.Duration, error) {
 		return 0, err
 	}
 	// Draining, and rules that others may have changed, are looked at this often.
-	const draining, watching = 10 * time.Second, 15 * time.Second
+	const draining, watching = drainCheckInterval, 15 * time.Second
 	next := watching
 	for _, f := range b.families {
 		drifted, err := f.w.NeedsRepair()
@@ -383,7 +430,7 @@ func (b *Backend) follow(ctx context.Context) (err error) {
 			b.moved.Store(true)
 		}
 	}()
-	node, err := ownAddrs(b.nl, b.cfg.NodePortAddresses)
+	node, err := b.dev.ownAddrs(b.cfg.NodePortAddresses)
 	if err != nil {
 		return err
 	}
@@ -421,6 +468,9 @@ func (b *Backend) Close() error {
 		if f.w != nil {
 			errs = append(errs, f.w.Close())
 		}
+	}
+	for _, s := range []*socket{b.client.socket, b.dev.sock, b.verifyRoute, b.verifyNetfilter} {
+		s.close()
 	}
 	if b.vs != nil {
 		b.vs.Close()

@@ -3,7 +3,6 @@ package ipvs
 import (
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
 	"syscall"
@@ -21,9 +20,11 @@ const deviceName = "kube-ipvs0"
 
 // device is the link that holds service addresses.
 type device struct {
-	h    *netlink.Handle
-	link netlink.Link
-	refs map[netip.Addr]int
+	h       *netlink.Handle
+	link    netlink.Link
+	refs    map[netip.Addr]int
+	sock    *socket
+	written writeLog[netip.Addr]
 }
 
 // ensure makes the device if it is missing. It stays down: its addresses are local all the same, and it sends and
@@ -53,26 +54,36 @@ func (d *device) ensure() error {
 	return nil
 }
 
-func ipNet(a netip.Addr) *netlink.Addr {
-	return &netlink.Addr{IPNet: &net.IPNet{IP: a.AsSlice(), Mask: net.CIDRMask(a.BitLen(), a.BitLen())}}
-}
-
-func (d *device) put(a netip.Addr) error {
-	addr := ipNet(a)
+// encodeAddr appends a struct ifaddrmsg and the attributes for an address of the device.
+func (d *device) encodeAddr(m *message, a netip.Addr) {
+	var flags byte
 	if a.Is6() {
-		addr.Flags = unix.IFA_F_NODAD
+		flags = unix.IFA_F_NODAD
 	}
-	if err := d.h.AddrAdd(d.link, addr); err != nil && !errors.Is(err, syscall.EEXIST) {
-		return fmt.Errorf("add address %s to %s: %w", a, deviceName, err)
-	}
-	return nil
+	m.b = append(m.b, nlFamily(dataplane.FamilyOf(a)), byte(a.BitLen()), flags, unix.RT_SCOPE_UNIVERSE)
+	m.b = native.AppendUint32(m.b, uint32(d.link.Attrs().Index))
+	m.attr(unix.IFA_LOCAL, a.AsSlice()...)
+	m.attr(unix.IFA_ADDRESS, a.AsSlice()...)
 }
 
-func (d *device) take(a netip.Addr) error {
-	if err := d.h.AddrDel(d.link, ipNet(a)); err != nil && !errors.Is(err, syscall.EADDRNOTAVAIL) {
+func (d *device) put(addrs ...netip.Addr) error {
+	d.written.add(addrs)
+	return sendAll(d.sock, unix.RTM_NEWADDR, unix.NLM_F_CREATE|unix.NLM_F_EXCL, addrs, d.encodeAddr, func(a netip.Addr, err error) error {
+		if errors.Is(err, syscall.EEXIST) {
+			return nil
+		}
+		return fmt.Errorf("add address %s to %s: %w", a, deviceName, err)
+	})
+}
+
+func (d *device) take(addrs ...netip.Addr) error {
+	d.written.add(addrs)
+	return sendAll(d.sock, unix.RTM_DELADDR, 0, addrs, d.encodeAddr, func(a netip.Addr, err error) error {
+		if errors.Is(err, syscall.EADDRNOTAVAIL) {
+			return nil
+		}
 		return fmt.Errorf("remove address %s from %s: %w", a, deviceName, err)
-	}
-	return nil
+	})
 }
 
 func (d *device) hold(addrs []netip.Addr) error {
@@ -101,17 +112,35 @@ func (d *device) drop(addrs []netip.Addr) error {
 
 // addrs reads the addresses of one family on the device.
 func (d *device) addrs(f dataplane.Family) (map[netip.Addr]bool, error) {
-	list, err := rtnetlink.List(func() ([]netlink.Addr, error) { return d.h.AddrList(d.link, nlFamily(f)) })
+	return deviceAddrs(d.sock, d.link.Attrs().Index, f)
+}
+
+func deviceAddrs(s *socket, index int, f dataplane.Family) (map[netip.Addr]bool, error) {
+	addrs, err := listAddrs(s, nlFamily(f), func(link int, _ byte) bool { return link == index })
 	if err != nil {
 		return nil, fmt.Errorf("list addresses of %s: %w", deviceName, err)
 	}
-	out := map[netip.Addr]bool{}
-	for _, a := range list {
-		if ip, ok := netip.AddrFromSlice(a.IP); ok && !ip.IsLinkLocalUnicast() {
-			out[ip.Unmap()] = true
-		}
-	}
-	return out, nil
+	return addrs, nil
+}
+
+// listAddrs returns the addresses whose interface index and scope match, except link-local ones.
+func listAddrs(s *socket, family byte, match func(link int, scope byte) bool) (map[netip.Addr]bool, error) {
+	request := [unix.SizeofIfAddrmsg]byte{family}
+	return rtnetlink.List(func() (map[netip.Addr]bool, error) {
+		out := map[netip.Addr]bool{}
+		return out, s.query(unix.RTM_GETADDR, unix.NLM_F_DUMP, func(m *message) { m.b = append(m.b, request[:]...) }, func(body []byte) {
+			if !match(int(native.Uint32(body[4:])), body[3]) {
+				return
+			}
+			value := attribute(body[unix.SizeofIfAddrmsg:], unix.IFA_LOCAL)
+			if value == nil { // An IPv6 address has IFA_LOCAL only if it has a peer.
+				value = attribute(body[unix.SizeofIfAddrmsg:], unix.IFA_ADDRESS)
+			}
+			if a, ok := netip.AddrFromSlice(value); ok && !a.IsLinkLocalUnicast() {
+				out[a.Unmap()] = true
+			}
+		})
+	})
 }
 
 func (d *device) remove() error {
@@ -130,7 +159,7 @@ func (d *device) remove() error {
 	return nil
 }
 
-func nlFamily(f dataplane.Family) int {
+func nlFamily(f dataplane.Family) byte {
 	if f == dataplane.IPv6 {
 		return netlink.FAMILY_V6
 	}
@@ -138,21 +167,19 @@ func nlFamily(f dataplane.Family) int {
 }
 
 // ownAddrs reads the node's addresses; limit, if any, says on which of them node ports are.
-func ownAddrs(h *netlink.Handle, limit []netip.Prefix) (nodeAddrs, error) {
+func (d *device) ownAddrs(limit []netip.Prefix) (nodeAddrs, error) {
 	node := nodeAddrs{all: map[netip.Addr]bool{}}
 	dev := 0
-	if l, err := h.LinkByName(deviceName); err == nil {
+	if l, err := d.h.LinkByName(deviceName); err == nil {
 		dev = l.Attrs().Index
 	}
-	list, err := rtnetlink.List(func() ([]netlink.Addr, error) { return h.AddrList(nil, netlink.FAMILY_ALL) })
+	// Other hosts cannot use an address with host scope, such as the one at which noded serves cluster DNS.
+	list, err := listAddrs(d.sock, unix.AF_UNSPEC, func(link int, scope byte) bool { return link != dev && scope != unix.RT_SCOPE_HOST })
 	if err != nil {
 		return node, fmt.Errorf("list the node's addresses: %w", err)
 	}
-	for _, a := range list {
-		ip, ok := netip.AddrFromSlice(a.IP)
-		ip = ip.Unmap()
-		// Scope host: nobody else may use it, such as the address at which noded answers the cluster's names.
-		if !ok || a.LinkIndex == dev || a.Scope == unix.RT_SCOPE_HOST || ip.IsLoopback() || ip.IsLinkLocalUnicast() || node.all[ip] {
+	for ip := range list {
+		if ip.IsLoopback() {
 			continue
 		}
 		node.all[ip] = true

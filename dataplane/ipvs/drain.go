@@ -25,7 +25,7 @@ func (b *Backend) Drain(ctx context.Context) (open bool, err error) {
 			continue
 		}
 		f.reset()
-		if err := f.table.read(f.f, record); err != nil {
+		if err := f.table.read(record); err != nil {
 			return false, err
 		}
 		if err := b.drainFamily(ctx, f); err != nil {

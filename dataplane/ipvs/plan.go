@@ -20,8 +20,8 @@ func (k serverKey) String() string { return k.addr.String() + "/" + k.proto.Stri
 // server is a virtual server that a service wants.
 type server struct {
 	key      serverKey
-	affinity uint32 // persistence timeout in seconds; 0: none
-	dests    []netip.AddrPort
+	affinity uint32           // persistence timeout in seconds; 0: none
+	dests    []netip.AddrPort // sorted, without duplicates
 }
 
 // setName names an IP set, without the suffix of its family.
@@ -93,6 +93,7 @@ func plan(s *dataplane.Service, node nodeAddrs) (*wanted, error) {
 		return nil, err
 	}
 	p := &planner{s: s, sel: s.Select(), node: node}
+	p.out.entries = make([]entry, 0, 3) // A plain ClusterIP Service has three.
 	cluster := key(s.ClusterIP, s.ServicePort, s.Protocol)
 	p.address(s.ClusterIP)
 	if p.serve(cluster, p.sel.Internal) {
@@ -128,7 +129,7 @@ func plan(s *dataplane.Service, node nodeAddrs) (*wanted, error) {
 		}
 	}
 	p.hairpins()
-	return &p.out, nil
+	return new(p.out), nil // The copy does not keep the planner alive.
 }
 
 // halves splits a range of everything in two: a hash of nets holds no prefix of length 0.
@@ -169,10 +170,12 @@ func (p *planner) serve(k serverKey, eps []dataplane.Endpoint) bool {
 		}
 		return false
 	}
-	v := server{key: k, affinity: uint32(p.s.AffinityTimeout.Seconds())}
+	v := server{key: k, affinity: uint32(p.s.AffinityTimeout.Seconds()), dests: make([]netip.AddrPort, 0, len(eps))}
 	for _, e := range eps {
 		v.dests = append(v.dests, e.Addr)
 	}
+	slices.SortFunc(v.dests, netip.AddrPort.Compare)
+	v.dests = slices.Compact(v.dests)
 	p.out.servers = append(p.out.servers, v)
 	p.add(in(setActive, k))
 	return true

@@ -3,17 +3,21 @@ package ipvs
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"syscall"
 	"time"
 
-	"github.com/moby/ipvs"
 	"github.com/tripod-cluster/tripod/dataplane"
 )
 
-// DrainLimit is how long a removed destination may keep its connections.
+// DrainLimit is how long a removed destination is kept for connections that are opening or closing. Established
+// connections keep it until they end.
 const DrainLimit = 15 * time.Minute
+
+// drainCheckInterval is how often the connections of a draining destination are counted.
+const drainCheckInterval = 10 * time.Second
 
 const (
 	persistent = 1 // IP_VS_SVC_F_PERSISTENT
@@ -27,117 +31,93 @@ const (
 // virtual is a virtual server as the kernel has it.
 type virtual struct {
 	owner    dataplane.ID
-	affinity uint32
-	sched    string
-	flags    uint32                       // only schedulerFlags
-	dests    map[netip.AddrPort]time.Time // when to give up draining it; zero: it takes new connections
+	options  serverOptions
+	active   []netip.AddrPort             // the destinations that take new connections; sorted, and shared with the plan
+	draining map[netip.AddrPort]time.Time // the destinations with weight 0, and when they reach DrainLimit
 }
 
-func (v *virtual) draining() bool {
-	for _, t := range v.dests {
-		if !t.IsZero() {
-			return true
-		}
+func (v *virtual) empty() bool { return len(v.active)+len(v.draining) == 0 }
+
+// equal compares the fields that the kernel stores.
+func (v *virtual) equal(o *virtual) bool {
+	return v.options == o.options && slices.Equal(v.active, o.active) &&
+		maps.EqualFunc(v.draining, o.draining, func(_, _ time.Time) bool { return true })
+}
+
+func (v *virtual) markDraining(a netip.AddrPort, now time.Time) {
+	if v.draining == nil {
+		v.draining = map[netip.AddrPort]time.Time{}
 	}
-	return len(v.dests) == 0
+	v.draining[a] = now.Add(DrainLimit)
 }
 
 // table keeps one family's virtual servers.
 type table struct {
-	h       *ipvs.Handle
+	client  client
 	sched   string
 	set     *sets // for the record of what is ours
 	virtual map[serverKey]*virtual
-	now     func() time.Time
+	// drainChecks has the time of the next check for each server that may have draining destinations.
+	drainChecks map[serverKey]time.Time
+	now         func() time.Time
 }
 
-func (t *table) service(k serverKey, affinity uint32) *ipvs.Service {
-	s := &ipvs.Service{
-		Address: k.addr.Addr().AsSlice(), Port: k.addr.Port(), Protocol: uint16(k.proto),
-		SchedName: t.sched, AddressFamily: syscall.AF_INET, Netmask: 0xffffffff,
-	}
-	if k.addr.Addr().Is6() {
-		s.AddressFamily, s.Netmask = syscall.AF_INET6, 128
-	}
-	if affinity > 0 {
-		s.Flags, s.Timeout = persistent, affinity
-	}
+func (t *table) options(affinity uint32) serverOptions {
+	o := serverOptions{scheduler: t.sched, affinity: affinity}
 	switch t.sched {
 	case "sh":
-		s.Flags |= fallback
+		o.flags = fallback
 	case "mh":
-		s.Flags |= fallback | hashPort
+		o.flags = fallback | hashPort
 	}
-	return s
-}
-
-func destination(a netip.AddrPort, weight int) *ipvs.Destination {
-	d := &ipvs.Destination{Address: a.Addr().AsSlice(), Port: a.Port(), Weight: weight,
-		ConnectionFlags: ipvs.ConnectionFlagMasq, AddressFamily: syscall.AF_INET}
-	if a.Addr().Is6() {
-		d.AddressFamily = syscall.AF_INET6
-	}
-	return d
+	return o
 }
 
 // ensure makes a virtual server with these destinations; others that it has drain.
-func (t *table) ensure(owner dataplane.ID, want server) error {
-	v := t.virtual[want.key]
-	svc := t.service(want.key, want.affinity)
-	flags := svc.Flags & schedulerFlags
-	switch {
-	case v == nil:
-		if err := t.set.hold([]entry{in(setServers, want.key)}); err != nil {
+func (t *table) ensure(owner dataplane.ID, want server) (err error) {
+	v, options := t.virtual[want.key], t.options(want.affinity)
+	if v == nil {
+		if v, err = t.create(want.key, options); err != nil {
 			return err
 		}
-		if err := t.h.NewService(svc); err != nil && !errors.Is(err, syscall.EEXIST) {
-			return fmt.Errorf("create virtual server %s: %w", want.key, t.withModuleHint(err))
-		} else if err != nil {
-			if err := t.h.UpdateService(svc); err != nil {
-				return fmt.Errorf("take over virtual server %s: %w", want.key, err)
-			}
-		}
-		v = &virtual{dests: map[netip.AddrPort]time.Time{}}
-		t.virtual[want.key] = v
-	case v.affinity != want.affinity || v.sched != t.sched || v.flags != flags:
-		if err := t.h.UpdateService(svc); err != nil {
+	}
+	v.owner = owner
+	if v.options != options {
+		if err := t.client.writeServer(cmdSetServer, want.key, &options); err != nil {
 			return fmt.Errorf("change virtual server %s: %w", want.key, t.withModuleHint(err))
 		}
+		v.options = options
 	}
-	v.owner, v.affinity, v.sched, v.flags = owner, want.affinity, t.sched, flags
-	for _, a := range want.dests {
-		until, have := v.dests[a]
-		switch {
-		case !have:
-			err := t.h.NewDestination(svc, destination(a, 1))
-			if errors.Is(err, syscall.EEXIST) {
-				err = t.h.UpdateDestination(svc, destination(a, 1))
-			}
-			if err != nil {
-				return fmt.Errorf("add destination %s to virtual server %s: %w", a, want.key, err)
-			}
-		case !until.IsZero():
-			if err := t.h.UpdateDestination(svc, destination(a, 1)); err != nil {
-				return fmt.Errorf("reactivate destination %s of virtual server %s: %w", a, want.key, err)
-			}
-		}
-		v.dests[a] = time.Time{}
+	return t.setDests(want.key, v, want.dests)
+}
+
+// create creates a virtual server, or takes over an existing one. The record comes first, so that a crash cannot leave
+// a server that the next process takes for another program's.
+func (t *table) create(k serverKey, options serverOptions) (*virtual, error) {
+	record := []entry{in(setServers, k)}
+	if err := t.set.hold(record); err != nil {
+		return nil, err
 	}
-	for a, until := range v.dests {
-		var err error
-		switch {
-		case slices.Contains(want.dests, a):
-		case t.sched == "dh" && len(want.dests) > 0:
-			// dh has no fallback: it would refuse every new connection for as long as its destination drains.
-			err = t.removeDest(want.key, v, a)
-		case until.IsZero():
-			err = t.retire(want.key, v, a)
-		}
-		if err != nil {
-			return err
+	v := &virtual{options: options}
+	err := t.client.writeServer(cmdNewServer, k, &options)
+	if errors.Is(err, syscall.EEXIST) {
+		v.options = serverOptions{} // The caller then overwrites the options.
+		if err = t.readDests(k, v); err == nil {
+			err = t.setWeight(k, v.active, 1)
 		}
 	}
-	return nil
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("create virtual server %s: %w", k, t.withModuleHint(err)), t.set.drop(record))
+	}
+	t.add(k, v)
+	return v, nil
+}
+
+func (t *table) add(k serverKey, v *virtual) {
+	t.virtual[k] = v
+	if len(v.draining) > 0 {
+		t.drainChecks[k] = time.Time{}
+	}
 }
 
 // withModuleHint explains the error that the kernel returns for a scheduler that it does not have.
@@ -148,25 +128,90 @@ func (t *table) withModuleHint(err error) error {
 	return err
 }
 
-// retire takes a destination out of new connections. UDP has no connections worth waiting for: a client that keeps
-// its port would never leave.
-func (t *table) retire(k serverKey, v *virtual, a netip.AddrPort) error {
-	if k.proto == dataplane.UDP {
-		return t.removeDest(k, v, a)
+// difference returns the elements of a that are not in b. Both are sorted.
+func difference(a, b []netip.AddrPort) (out []netip.AddrPort) {
+	if len(b) == 0 {
+		return a
 	}
-	if err := t.h.UpdateDestination(t.service(k, v.affinity), destination(a, 0)); err != nil {
-		return fmt.Errorf("drain destination %s of virtual server %s: %w", a, k, err)
+	for _, x := range a {
+		for len(b) > 0 && b[0] != x && b[0].Compare(x) < 0 {
+			b = b[1:]
+		}
+		if len(b) > 0 && b[0] == x {
+			b = b[1:]
+		} else {
+			out = append(out, x)
+		}
 	}
-	v.dests[a] = t.now().Add(DrainLimit)
-	return nil
+	return out
 }
 
-func (t *table) removeDest(k serverKey, v *virtual, a netip.AddrPort) error {
-	err := t.h.DelDestination(t.service(k, v.affinity), destination(a, 0))
-	if err != nil && !errors.Is(err, syscall.ENOENT) {
-		return fmt.Errorf("remove destination %s from virtual server %s: %w", a, k, err)
+// setDests makes want, which is sorted, the destinations that take new connections. It adds before it removes.
+func (t *table) setDests(k serverKey, v *virtual, want []netip.AddrPort) (err error) {
+	defer func() {
+		if err != nil { // The kernel may have applied a part of a batch.
+			err = errors.Join(err, t.readDests(k, v))
+			t.drainChecks[k] = time.Time{}
+		}
+	}()
+	if err := t.activateDests(k, v, difference(want, v.active)); err != nil {
+		return err
 	}
-	delete(v.dests, a)
+	removed := difference(v.active, want)
+	v.active = want
+	// A UDP client that keeps its port would never leave a draining destination. dh has no fallback: it would refuse
+	// every new connection for as long as its destination drains.
+	if k.proto == dataplane.UDP || t.sched == "dh" && len(want) > 0 {
+		return t.removeDests(k, v, slices.AppendSeq(slices.Clip(removed), maps.Keys(v.draining)))
+	}
+	for _, a := range removed {
+		v.markDraining(a, t.now())
+		t.drainChecks[k] = time.Time{}
+	}
+	return t.setWeight(k, removed, 0)
+}
+
+func (t *table) activateDests(k serverKey, v *virtual, dests []netip.AddrPort) error {
+	for _, a := range dests {
+		delete(v.draining, a)
+	}
+	var existing []netip.AddrPort
+	err := t.client.writeDests(cmdNewDest, k, dests, 1, func(a netip.AddrPort, err error) error {
+		if errors.Is(err, syscall.EEXIST) {
+			existing = append(existing, a)
+			return nil
+		}
+		return fmt.Errorf("add destination %s to virtual server %s: %w", a, k, err)
+	})
+	if err != nil {
+		return err
+	}
+	return t.setWeight(k, existing, 1)
+}
+
+func (t *table) setWeight(k serverKey, dests []netip.AddrPort, weight uint32) error {
+	return t.client.writeDests(cmdSetDest, k, dests, weight, func(a netip.AddrPort, err error) error {
+		return fmt.Errorf("set weight %d on destination %s of virtual server %s: %w", weight, a, k, err)
+	})
+}
+
+// removeDests deletes destinations that are not in v.active.
+func (t *table) removeDests(k serverKey, v *virtual, dests []netip.AddrPort) error {
+	err := t.client.writeDests(cmdDeleteDest, k, dests, 0, func(a netip.AddrPort, err error) error {
+		if errors.Is(err, syscall.ENOENT) {
+			return nil
+		}
+		return fmt.Errorf("remove destination %s from virtual server %s: %w", a, k, err)
+	})
+	if err != nil {
+		return err
+	}
+	for _, a := range dests {
+		delete(v.draining, a)
+	}
+	if len(v.draining) == 0 {
+		v.draining = nil
+	}
 	return nil
 }
 
@@ -176,14 +221,10 @@ func (t *table) idle(owner dataplane.ID, k serverKey) error {
 	if v == nil || v.owner != owner {
 		return nil
 	}
-	for a, until := range v.dests {
-		if until.IsZero() {
-			if err := t.retire(k, v, a); err != nil {
-				return err
-			}
-		}
+	if err := t.setDests(k, v, nil); err != nil {
+		return err
 	}
-	if len(v.dests) == 0 {
+	if v.empty() {
 		return t.remove(owner, k)
 	}
 	return nil
@@ -195,87 +236,87 @@ func (t *table) remove(owner dataplane.ID, k serverKey) error {
 	if v == nil || v.owner != owner {
 		return nil // another service's by now
 	}
-	if err := t.h.DelService(t.service(k, v.affinity)); err != nil && !errors.Is(err, syscall.ESRCH) {
+	if err := t.client.writeServer(cmdDeleteServer, k, nil); err != nil && !errors.Is(err, syscall.ESRCH) {
 		return fmt.Errorf("remove virtual server %s: %w", k, err)
 	}
 	delete(t.virtual, k)
+	delete(t.drainChecks, k)
 	return t.set.drop([]entry{in(setServers, k)})
 }
 
 // read takes over from the kernel the virtual servers that the record names as ours.
-func (t *table) read(f dataplane.Family, record map[entry]bool) error {
-	t.virtual = map[serverKey]*virtual{}
-	svcs, err := t.h.GetServices()
-	if err != nil {
-		return fmt.Errorf("list virtual servers: %w", err)
-	}
-	for _, s := range svcs {
-		a, ok := netip.AddrFromSlice(s.Address)
-		if !ok || s.FWMark != 0 || dataplane.FamilyOf(a) != f {
-			continue
-		}
-		k := key(a.Unmap(), s.Port, dataplane.Protocol(s.Protocol))
-		if !record[in(setServers, k)] {
-			continue
-		}
-		v := &virtual{sched: s.SchedName, flags: s.Flags & schedulerFlags, dests: map[netip.AddrPort]time.Time{}}
-		if s.Flags&persistent != 0 {
-			v.affinity = s.Timeout
-		}
-		dests, err := t.h.GetDestinations(s)
+func (t *table) read(record map[entry]bool) error {
+	for e := range record {
+		k := key(e.addr, e.port, e.proto)
+		v, err := t.readServer(k)
 		if err != nil {
-			return fmt.Errorf("list destinations of virtual server %s: %w", k, err)
+			return err
 		}
-		for _, d := range dests {
-			if da, ok := destAddr(d); ok {
-				var until time.Time
-				if d.Weight == 0 {
-					until = t.now().Add(DrainLimit)
-				}
-				v.dests[da] = until
-			}
+		if v != nil {
+			t.add(k, v)
 		}
-		t.virtual[k] = v
 	}
 	return nil
 }
 
-func destAddr(d *ipvs.Destination) (netip.AddrPort, bool) {
-	a, ok := netip.AddrFromSlice(d.Address)
-	return netip.AddrPortFrom(a.Unmap(), d.Port), ok
+// readServer reads a virtual server from the kernel. It returns nil if there is none.
+func (t *table) readServer(k serverKey) (*virtual, error) {
+	options, err := t.client.options(k)
+	if errors.Is(err, syscall.ESRCH) {
+		return nil, nil
+	} else if err != nil {
+		return nil, fmt.Errorf("read virtual server %s: %w", k, err)
+	}
+	v := &virtual{options: options}
+	return v, t.readDests(k, v)
 }
 
-// drained removes draining destinations that have no connections left or took too long, and virtual servers that
-// have nothing left. It says whether any is still draining.
+// readDests replaces the destinations of v with those in the kernel.
+func (t *table) readDests(k serverKey, v *virtual) error {
+	active := make([]netip.AddrPort, 0, 32)
+	v.draining = nil
+	err := t.client.eachDest(k, func(d destination) {
+		if d.weight == 0 {
+			v.markDraining(d.addr, t.now())
+		} else {
+			active = append(active, d.addr)
+		}
+	})
+	slices.Reverse(active) // The kernel lists the newest first, so this order is nearly sorted.
+	v.active = append([]netip.AddrPort(nil), active...)
+	slices.SortFunc(v.active, netip.AddrPort.Compare)
+	return err
+}
+
+// drained removes the destinations that have finished draining, and virtual servers that have none left. It only
+// checks servers that are due, and reports whether any destination is still draining.
 func (t *table) drained() (more bool, err error) {
 	now := t.now()
-	for k, v := range t.virtual {
-		if !v.draining() {
+	for k, due := range t.drainChecks {
+		if now.Before(due) {
 			continue
 		}
-		dests, err := t.h.GetDestinations(t.service(k, v.affinity))
+		v := t.virtual[k]
+		var finished []netip.AddrPort
+		err := t.client.eachDest(k, func(d destination) {
+			if limit, ok := v.draining[d.addr]; ok && d.active == 0 && (d.inactive == 0 || !now.Before(limit)) {
+				finished = append(finished, d.addr)
+			}
+		})
+		if err == nil {
+			err = t.removeDests(k, v, finished)
+		}
+		if err == nil && v.empty() {
+			err = t.remove(v.owner, k)
+		}
 		if err != nil {
-			return more, fmt.Errorf("list destinations of virtual server %s: %w", k, err)
+			return true, err
 		}
-		for _, d := range dests {
-			a, ok := destAddr(d)
-			until := v.dests[a]
-			if !ok || until.IsZero() {
-				continue
-			}
-			if d.ActiveConnections+d.InactiveConnections > 0 && now.Before(until) {
-				more = true
-				continue
-			}
-			if err := t.removeDest(k, v, a); err != nil {
-				return more, err
-			}
-		}
-		if len(v.dests) == 0 {
-			if err := t.remove(v.owner, k); err != nil {
-				return more, err
-			}
+		if len(v.draining) > 0 {
+			t.drainChecks[k] = now.Add(drainCheckInterval)
+		} else {
+			delete(t.drainChecks, k)
 		}
 	}
-	return more, nil
+	return len(t.drainChecks) > 0, nil
 }

@@ -5,7 +5,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"net/netip"
+	"maps"
+	"slices"
 	"syscall"
 	"time"
 
@@ -13,7 +14,6 @@ import (
 	"github.com/tripod-cluster/tripod/internal/rtnetlink"
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
-	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 )
 
@@ -35,22 +35,23 @@ func (n setName) of(f dataplane.Family) string {
 
 // sets keeps one family's sets, and counts for each element how many owners want it.
 type sets struct {
-	f     dataplane.Family
-	h     *netlink.Handle
-	sock  *nl.SocketHandle // for what netlink.Handle does not offer
-	refs  map[entry]int
-	names map[setName]uint16 // the kernel's numbers
+	f       dataplane.Family
+	h       *netlink.Handle
+	sock    *socket
+	written writeLog[entry]
+	refs    map[entry]int
+	names   map[setName]uint16 // the kernel's numbers
 }
 
 func newSets(f dataplane.Family, h *netlink.Handle) (*sets, error) {
-	sock, err := nl.GetNetlinkSocketAt(netns.None(), netns.None(), unix.NETLINK_NETFILTER)
+	sock, err := openSocket(unix.NETLINK_NETFILTER)
 	if err != nil {
 		return nil, fmt.Errorf("open ipset: %w", err)
 	}
-	return &sets{f: f, h: h, sock: &nl.SocketHandle{Socket: sock}, refs: map[entry]int{}}, nil
+	return &sets{f: f, h: h, sock: sock, refs: map[entry]int{}}, nil
 }
 
-func (s *sets) close() { s.sock.Socket.Close() }
+func (s *sets) close() { s.sock.close() }
 
 // ensure creates the sets that are missing and learns their numbers; changed says whether any number is new.
 func (s *sets) ensure() (changed bool, err error) {
@@ -78,26 +79,17 @@ func (s *sets) ensure() (changed bool, err error) {
 // number asks for a set's index, which is what a rule names it by (IPSET_CMD_GET_BYNAME, since Linux 4.20).
 func (s *sets) number(name string) (uint16, error) {
 	const getByName, attrIndex = 14, 11
-	req := nl.NewNetlinkRequest(getByName|(unix.NFNL_SUBSYS_IPSET<<8), unix.NLM_F_ACK)
-	req.Sockets = map[int]*nl.SocketHandle{unix.NETLINK_NETFILTER: s.sock}
-	req.AddData(&nl.Nfgenmsg{NfgenFamily: unix.AF_UNSPEC, Version: nl.NFNETLINK_V0})
-	req.AddData(nl.NewRtAttr(nl.IPSET_ATTR_PROTOCOL, nl.Uint8Attr(7)))
-	req.AddData(nl.NewRtAttr(nl.IPSET_ATTR_SETNAME, nl.ZeroTerminated(name)))
-	msgs, err := req.Execute(unix.NETLINK_NETFILTER, 0)
+	var index []byte
+	err := s.sock.query(ipsetSubsystem|getByName, 0, func(m *message) { encodeSetName(m, name) }, func(body []byte) {
+		index = attribute(body[nl.SizeofNfgenmsg:], attrIndex)
+	})
 	if err != nil {
-		return 0, err
+		return 0, setError(err)
 	}
-	for _, m := range msgs {
-		if len(m) < 4 {
-			continue
-		}
-		for a := range nl.ParseAttributes(m[4:]) {
-			if a.Type&nl.NLA_TYPE_MASK == attrIndex && len(a.Value) >= 2 {
-				return binary.BigEndian.Uint16(a.Value), nil
-			}
-		}
+	if len(index) < 2 {
+		return 0, errors.New("the kernel returned no set index")
 	}
-	return 0, errors.New("the kernel returned no set index")
+	return binary.BigEndian.Uint16(index), nil
 }
 
 // hold counts entries in; drop counts them out. Elements change in the kernel when a count leaves or reaches 0.
@@ -128,30 +120,23 @@ func (s *sets) drop(entries []entry) error {
 }
 
 // put adds or removes an element; one that is there, or is not, is no error.
-func (s *sets) put(e entry, add bool) error {
-	el := &netlink.IPSetEntry{IP: e.addr.AsSlice(), Replace: true}
-	if e.port != 0 {
-		port, proto := e.port, uint8(e.proto)
-		el.Port, el.Protocol = &port, &proto
-	}
-	if e.other.IsValid() {
-		el.IP2 = e.other.Addr().AsSlice()
-		if setTypes[e.set] == "hash:ip,port,net" {
-			el.CIDR2 = uint8(e.other.Bits())
-		}
-	}
-	name := e.set.of(s.f)
+func (s *sets) put(e entry, add bool) error { return s.putAll([]entry{e}, add) }
+
+func (s *sets) putAll(entries []entry, add bool) error {
+	s.written.add(entries)
+	command := uint16(nl.IPSET_CMD_DEL)
 	if add {
-		if err := s.h.IpsetAdd(name, el); err != nil {
-			return fmt.Errorf("add %s:%d %s to IP set %s: %w", e.addr, e.port, e.other, name, err)
+		command = nl.IPSET_CMD_ADD
+	}
+	return sendAll(s.sock, ipsetSubsystem|command, 0, entries, encodeEntry, func(e entry, err error) error {
+		switch err = setError(err); {
+		case add:
+			return fmt.Errorf("add %s:%d %s to IP set %s: %w", e.addr, e.port, e.other, e.set.of(s.f), err)
+		case absent(err):
+			return nil
 		}
-		return nil
-	}
-	el.Replace = true
-	if err := s.h.IpsetDel(name, el); err != nil && !absent(err) {
-		return fmt.Errorf("remove %s:%d %s from IP set %s: %w", e.addr, e.port, e.other, name, err)
-	}
-	return nil
+		return fmt.Errorf("remove %s:%d %s from IP set %s: %w", e.addr, e.port, e.other, e.set.of(s.f), err)
+	})
 }
 
 // absent recognises the errors for a set or an element that does not exist.
@@ -164,38 +149,23 @@ func absent(err error) bool {
 }
 
 // list reads the elements of a set.
-func (s *sets) list(n setName) (map[entry]bool, error) {
-	r, err := rtnetlink.List(func() (*netlink.IPSetResult, error) { return s.h.IpsetList(n.of(s.f)) })
-	if err != nil {
-		if absent(err) {
-			return nil, nil
-		}
-		return nil, fmt.Errorf("list IP set %s: %w", n.of(s.f), err)
-	}
-	out := map[entry]bool{}
-	for _, el := range r.Entries {
-		e := entry{set: n}
-		a, ok := netip.AddrFromSlice(el.IP)
-		if !ok {
-			continue
-		}
-		e.addr = a
-		if el.Port != nil {
-			e.port = *el.Port
-		}
-		if el.Protocol != nil {
-			e.proto = dataplane.Protocol(*el.Protocol)
-		}
-		if a2, ok := netip.AddrFromSlice(el.IP2); ok {
-			bits := a2.BitLen()
-			if el.CIDR2 != 0 {
-				bits = int(el.CIDR2)
+func (s *sets) list(n setName) (map[entry]bool, error) { return listSet(s.sock, n, s.f) }
+
+func listSet(s *socket, n setName, f dataplane.Family) (map[entry]bool, error) {
+	return rtnetlink.List(func() (map[entry]bool, error) {
+		out := map[entry]bool{}
+		err := s.query(ipsetSubsystem|nl.IPSET_CMD_LIST, unix.NLM_F_DUMP, func(m *message) { encodeSetName(m, n.of(f)) }, func(body []byte) {
+			for _, data := range attributes(attribute(body[nl.SizeofNfgenmsg:], nl.IPSET_ATTR_ADT)) {
+				if e := decodeEntry(n, data); e.addr.IsValid() {
+					out[e] = true
+				}
 			}
-			e.other = netip.PrefixFrom(a2, bits)
+		})
+		if err = setError(err); err != nil && !absent(err) {
+			return out, fmt.Errorf("list IP set %s: %w", n.of(f), err)
 		}
-		out[e] = true
-	}
-	return out, nil
+		return out, nil
+	})
 }
 
 // sync makes a set hold exactly what is counted.
@@ -204,21 +174,21 @@ func (s *sets) sync(n setName) error {
 	if err != nil {
 		return err
 	}
+	var missing []entry
 	for e := range s.refs {
-		if e.set == n && !have[e] {
-			if err := s.put(e, true); err != nil {
-				return err
-			}
+		if e.set != n {
+			continue
+		}
+		if have[e] {
+			delete(have, e)
+		} else {
+			missing = append(missing, e)
 		}
 	}
-	for e := range have {
-		if s.refs[e] == 0 {
-			if err := s.put(e, false); err != nil {
-				return err
-			}
-		}
+	if err := s.putAll(missing, true); err != nil {
+		return err
 	}
-	return nil
+	return s.putAll(slices.Collect(maps.Keys(have)), false)
 }
 
 // destroyWait bounds the wait for the kernel to let go of the sets: nf_tables frees deleted rules, and with them

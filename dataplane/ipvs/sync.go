@@ -16,7 +16,7 @@ func (b *Backend) Sync(ctx context.Context, all []*dataplane.Service) error {
 	b.keepSettings()
 	b.keepIdleTimeout()
 	var err error
-	if b.node, err = ownAddrs(b.nl, b.cfg.NodePortAddresses); err != nil {
+	if b.node, err = b.dev.ownAddrs(b.cfg.NodePortAddresses); err != nil {
 		return err
 	}
 	b.node = b.node.without(slices.Values(all))
@@ -57,14 +57,17 @@ func (b *Backend) syncFamily(ctx context.Context, f *family, all []*dataplane.Se
 		return err
 	}
 	f.reset()
-	if err := f.table.read(f.f, record); err != nil {
+	f.set.refs = make(map[entry]int, 4*len(all)) // A plain ClusterIP Service is in four sets.
+	if err := f.table.read(record); err != nil {
 		return err
 	}
 	for k := range f.table.virtual {
 		f.set.refs[in(setServers, k)] = 1
 	}
-	plans := map[dataplane.ID]*wanted{}
-	expected := map[serverKey]bool{} // servers and idle keys that some service has
+	// A Service that fails below keeps its plan, because its addresses and set elements are counted.
+	plans := make(map[dataplane.ID]*wanted, len(all))
+	f.have, f.services = plans, make(map[dataplane.ID]*dataplane.Service, len(all))
+	expected := make(map[serverKey]bool, len(all)) // servers and idle keys that some service has
 	for _, s := range all {
 		want, err := plan(s, b.node)
 		if err != nil {
@@ -92,13 +95,9 @@ func (b *Backend) syncFamily(ctx context.Context, f *family, all []*dataplane.Se
 		}
 		if err := f.serve(id, want); err != nil {
 			errs[id] = err
-			continue
-		}
-		if err := f.leave(id, &wanted{}, want); err != nil {
+		} else if err := f.leave(id, &wanted{}, want); err != nil {
 			errs[id] = err
-			continue
 		}
-		f.have[id] = want
 	}
 	for k, v := range f.table.virtual {
 		if !expected[k] {
@@ -122,24 +121,23 @@ func (b *Backend) syncAddrs(f *family, plans map[dataplane.ID]*wanted) error {
 	if err != nil {
 		return err
 	}
+	var missing, extra []netip.Addr
 	for _, want := range plans {
 		for _, a := range want.addrs {
 			if b.dev.refs[a]++; !have[a] {
-				if err := b.dev.put(a); err != nil {
-					return err
-				}
-				have[a] = true
+				missing, have[a] = append(missing, a), true
 			}
 		}
 	}
 	for a := range have {
 		if b.dev.refs[a] == 0 {
-			if err := b.dev.take(a); err != nil {
-				return err
-			}
+			extra = append(extra, a)
 		}
 	}
-	return nil
+	if err := b.dev.put(missing...); err != nil {
+		return err
+	}
+	return b.dev.take(extra...)
 }
 
 // Cleanup implements dataplane.Backend.
@@ -166,7 +164,7 @@ func (b *Backend) cleanFamily(ctx context.Context, f *family) error {
 	}
 	f.reset()
 	if len(record) > 0 {
-		if err := f.table.read(f.f, record); err != nil {
+		if err := f.table.read(record); err != nil {
 			return err
 		}
 		for k, v := range f.table.virtual {

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/netip"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -36,7 +37,7 @@ func (c Config) loopbackNodePorts() bool {
 	return c.LocalhostNodePorts && (len(c.NodePortAddresses) == 0 || slices.ContainsFunc(c.NodePortAddresses, loopback.Overlaps))
 }
 
-// Backend implements dataplane.Backend, dataplane.Maintainer and dataplane.Mender.
+// Backend implements dataplane.Backend, dataplane.Maintainer, dataplane.Verifier and dataplane.Mender.
 type Backend struct {
 	cfg            Config
 	families       []*familyRuleset // IPv4, IPv6
@@ -159,7 +160,7 @@ func (b *Backend) Sync(ctx context.Context, all []*dataplane.Service) error {
 // table.
 const driftCheckInterval = time.Second
 
-// Maintain implements dataplane.Maintainer. It reverts changes that other programs made to the rules.
+// Maintain implements dataplane.Maintainer. It restores the rules after another program has flushed them.
 func (b *Backend) Maintain(ctx context.Context) (time.Duration, error) {
 	defer b.ensureSysctls()
 	if wait := driftCheckInterval - time.Since(b.lastDriftCheck); wait > 0 {
@@ -172,6 +173,30 @@ func (b *Backend) Maintain(ctx context.Context) (time.Duration, error) {
 		}
 		return f.repair(ctx)
 	})
+}
+
+// NeedsVerification implements dataplane.Verifier.
+func (b *Backend) NeedsVerification() bool {
+	return slices.ContainsFunc(b.families, func(f *familyRuleset) bool {
+		if !f.rulesWritten {
+			return false
+		}
+		drifted, err := f.table.Drifted()
+		return drifted || err != nil
+	})
+}
+
+// Verify implements dataplane.Verifier.
+func (b *Backend) Verify(ctx context.Context, lock sync.Locker) (bool, error) {
+	for _, f := range b.families {
+		if intact, err := f.table.Verify(ctx, lock); !intact {
+			return false, err
+		}
+		if intact, err := f.filterWriter.Verify(ctx, lock); !intact {
+			return false, err
+		}
+	}
+	return true, nil
 }
 
 // Mended implements dataplane.Mender.

@@ -3,7 +3,6 @@ package nftables
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/tripod-cluster/tripod/dataplane"
 	"github.com/tripod-cluster/tripod/netrules"
@@ -14,14 +13,10 @@ type familyRuleset struct {
 	frontendIndex
 	ipFamily         dataplane.Family
 	filterWriter     *netrules.Writer
-	rulesWritten     bool      // the rules have been written
-	kernelHasNoRules bool      // the kernel is known to have no rules of this backend
-	repaired         bool      // the table was repaired since the last call of Backend.Mended
-	nextFullReadAt   time.Time // the earliest time for the next speculative full read
+	rulesWritten     bool // the rules have been written
+	kernelHasNoRules bool // the kernel is known to have no rules of this backend
+	repaired         bool // the table was repaired since the last call of Backend.Mended
 }
-
-// fullReadCooldownFactor limits speculative reads, which a write to any table can trigger, to 1% of the time.
-const fullReadCooldownFactor = 100
 
 func openFamily(f dataplane.Family, cfg Config, mark uint32) (*familyRuleset, error) {
 	table, err := netrules.OpenIncrementalTable(netrules.Family(f), Table, buildSchema(f, cfg, mark))
@@ -78,11 +73,9 @@ func (f *familyRuleset) sync(ctx context.Context, all map[dataplane.ID]*dataplan
 	if err := f.filterWriter.Sync(ctx, opened); err != nil {
 		return err
 	}
-	start := time.Now()
 	if err := f.table.Read(); err != nil {
 		return err
 	}
-	f.nextFullReadAt = time.Now().Add(fullReadCooldownFactor * time.Since(start))
 	for id := range f.services {
 		if all[id] == nil {
 			f.setService(id, nil)
@@ -98,20 +91,20 @@ func (f *familyRuleset) sync(ctx context.Context, all map[dataplane.ID]*dataplan
 	return nil
 }
 
-// repair reverts changes by other programs. It restores a deleted or flushed table immediately, and individual elements
-// after the cooldown.
+// repair restores a deleted or flushed table. Backend.Verify detects smaller changes.
 func (f *familyRuleset) repair(ctx context.Context) error {
-	if drifted, err := f.table.Drifted(); err != nil || !drifted {
-		return err
+	drifted, err := f.table.Drifted()
+	gone := false
+	if drifted {
+		gone, err = f.table.Gone()
 	}
-	gone, err := f.table.Gone()
 	if err != nil {
 		return err
 	}
-	if gone || time.Now().After(f.nextFullReadAt) {
+	if gone {
 		return f.sync(ctx, f.services)
 	}
-	if drifted, err := f.filterWriter.NeedsRepair(); err != nil || !drifted {
+	if damaged, err := f.filterWriter.BaseDamaged(); err != nil || !damaged {
 		return err
 	}
 	return f.filterWriter.Repair(ctx)
@@ -119,7 +112,7 @@ func (f *familyRuleset) repair(ctx context.Context) error {
 
 func (f *familyRuleset) cleanup(ctx context.Context) error {
 	f.frontendIndex, f.rulesWritten = newFrontendIndex(f.table), false
-	// Cleaning up the filter chains reads all iptables rules, which is slow in iptables mode. Skip it unless there is a
+	// Cleaning up the filter chains lists all iptables chains, which are many in iptables mode. Skip it unless there is a
 	// sign that this backend was in use.
 	existed, existsErr := f.table.Exists()
 	rules, countErr := netrules.CountRules(netrules.Family(f.ipFamily), "filter", forwardChain)

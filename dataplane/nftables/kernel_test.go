@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -133,7 +134,7 @@ func TestTables_NftSaveAndRestore(t *testing.T) {
 	nft(t, "flush ruleset\n"+dumpTables(t))
 }
 
-func TestMaintain_RevertsExternalChanges(t *testing.T) {
+func TestExternalChanges_AreDetectedAndReverted(t *testing.T) {
 	b := startBackend(t, randomServices()...)
 	want := normalizedTables(t)
 	for change, immediate := range map[string]bool{
@@ -141,6 +142,7 @@ func TestMaintain_RevertsExternalChanges(t *testing.T) {
 		"flush table ip6 T":                              true,
 		"flush map ip T endpoints":                       false,
 		"flush chain ip T nat-output":                    false,
+		"flush chain ip filter " + forwardChain:          true,
 		"add chain ip T theirs":                          false,
 		"insert rule ip T node counter":                  false,
 		"add table ip T { flags dormant; }":              false,
@@ -148,15 +150,23 @@ func TestMaintain_RevertsExternalChanges(t *testing.T) {
 		"add element ip T reserved-ips { 10.9.9.9 }":     false,
 		"add rule ip T node tcp dport { 1, 2 } drop":     false,
 	} {
-		nft(t, strings.Replace(change, "T", Table, 1))
+		nft(t, strings.Replace(change, " T", " "+Table, 1))
 		b.lastDriftCheck = time.Time{}
-		for _, f := range b.families {
-			if f.nextFullReadAt = (time.Time{}); immediate {
-				f.nextFullReadAt = time.Now().Add(time.Hour)
-			}
+		if !b.NeedsVerification() {
+			t.Errorf("after `nft %s`: NeedsVerification() = false, want true", change)
 		}
-		_, err := b.Maintain(t.Context())
-		must(t, err)
+		if intact, err := b.Verify(t.Context(), &sync.Mutex{}); intact || err != nil {
+			t.Errorf("after `nft %s`: Verify() = %v, %v; want false, nil", change, intact, err)
+		}
+		if immediate {
+			_, err := b.Maintain(t.Context())
+			must(t, err)
+		} else {
+			must(t, b.Sync(t.Context(), randomServices()))
+		}
+		if intact, err := b.Verify(t.Context(), &sync.Mutex{}); !intact || b.NeedsVerification() {
+			t.Errorf("after the repair of `nft %s`: Verify() = %v, %v; want true, and no further verification", change, intact, err)
+		}
 		if !slices.Equal(normalizedTables(t), want) {
 			t.Fatalf("the change `nft %s` was not reverted", change)
 		}

@@ -62,12 +62,12 @@ groups:
       summary: Peer {{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk space. It stops taking snapshots below 1 GiB, and refuses writes below 96 MiB.
       description: On that peer, free some space on the disk that holds /var/lib/controld.
   # This metric covers the whole store, including the keys of etcd clients. It equals etcd_mvcc_db_total_size_in_bytes
-  # on port 2379.
+  # on port 2379. Releases that do not report their quota have one of 4 GiB.
   - alert: TripodStoreNearlyFull
-    expr: max(apiserver_storage_size_bytes{job="apiserver"}) > 3.6 * 2^30
+    expr: max(apiserver_storage_size_bytes{job="apiserver"}) > 0.9 * (min(controld_store_quota_bytes) or vector(4 * 2^30))
     labels: {severity: critical}
     annotations:
-      summary: The store holds {{ $value | humanize1024 }}B. At 4 GiB it accepts only deletions.
+      summary: The store holds {{ $value | humanize1024 }}B, over 90% of its quota. At the quota it accepts only deletions.
       description: Delete unneeded objects, starting with `kubectl delete events -A --all`, and stop any client that creates too many. Old revisions are compacted within ten minutes.
 
 - name: tripod-snapshots

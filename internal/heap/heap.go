@@ -1,11 +1,8 @@
-// Package heap bounds the garbage of a process that keeps much in memory.
+// Package heap bounds the garbage of a process with a large heap.
 //
-// Go lets a heap grow to twice what lives before it collects. For a store of a
-// gigabyte that is a gigabyte of nothing, and on a virtual machine each page of it
-// is one more that the host must find. Most of such a store are values without
-// pointers, which cost a collection next to nothing, so that it may run more often.
-// What has pointers (the objects in the caches of an API) has to be looked through,
-// and bounds how often.
+// By default, Go lets the heap grow to twice its live size before it collects. This package lowers the GC percent as far
+// as that is cheap: a process that allocates little keeps little garbage, and a busy one gets more room. It sets no
+// memory limit, because Go collects continuously when the live heap approaches one.
 package heap
 
 import (
@@ -16,46 +13,71 @@ import (
 )
 
 const (
-	// share of what lives that may be garbage, in a large heap; in percent.
-	share = 10
-	// floor is the garbage that is always allowed, up to as much as what lives.
-	floor = 128 << 20
+	// A heap may always hold minGarbage bytes or minPercent of its live size as garbage, even if memory is short.
+	minGarbage = 128 << 20
+	minPercent = 10
+	// targetCPUs is how much the collector may use in order to save memory.
+	targetCPUs = 0.2
 )
 
-// Percent returns the GC percent for a heap of which live bytes live and scan bytes
-// are looked through by each collection: garbage is bounded by a tenth of what lives,
-// by 128 MiB, or by scan, whichever is most, and never by more than what lives. So a
-// byte that is allocated costs no more than Go's own bound makes it cost at worst.
-func Percent(live, scan uint64) int {
-	if live <= floor {
+// cycle describes the time between the ends of two collections. Sizes are in bytes.
+type cycle struct {
+	live      float64
+	scannable float64 // the part of the heap with pointers, which determines the cost of a collection
+	allocated float64
+	gcCPUs    float64 // the mean number of CPUs that the collector used
+}
+
+// nextPercent returns the GC percent after a cycle. memory is the result of MemoryCapacity.
+func nextPercent(c cycle, memory uint64) int {
+	if c.live <= minGarbage {
 		return 100
 	}
-	return int(min(100, max(share, floor*100/live, scan*100/live)))
+	// The collector's CPU use is inversely proportional to the bytes allocated between collections.
+	garbage := c.allocated * c.gcCPUs / targetCPUs
+	// With as much garbage as scannable heap, an allocation costs no more than it can under Go's default. A heap of
+	// several GiB pays up to twice that.
+	garbage = min(garbage, c.scannable, max(c.scannable/2, 1<<30))
+	if memory > 0 {
+		garbage = min(garbage, float64(memory)*3/4-c.live)
+	}
+	return int(min(100, max(minPercent, 100*max(garbage, minGarbage)/c.live)))
 }
 
-// Bound follows the size of the heap, for the life of the process. It leaves a process alone whose
-// environment sets GOGC.
+// Bound adjusts the GC percent after each collection, for the life of the process. It does nothing if the environment
+// sets GOGC.
 func Bound() {
-	if os.Getenv("GOGC") != "" {
+	if os.Getenv("GOGC") == "" {
+		runtime.SetFinalizer(&tuner{percent: 100, memory: MemoryCapacity()}, (*tuner).afterCollection)
+	}
+}
+
+// tuner is unreachable, so its finalizer runs after every collection.
+type tuner struct {
+	percent int
+	memory  uint64
+	// These are the runtime's totals at the previous collection.
+	allocated, gcSeconds, availableSeconds float64
+}
+
+func (t *tuner) afterCollection() {
+	defer runtime.SetFinalizer(t, (*tuner).afterCollection)
+	samples := []metrics.Sample{
+		{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/heap:bytes"}, {Name: "/gc/heap/allocs:bytes"},
+		{Name: "/cpu/classes/gc/total:cpu-seconds"}, {Name: "/cpu/classes/total:cpu-seconds"},
+	}
+	metrics.Read(samples)
+	allocated, gcSeconds, availableSeconds := float64(samples[2].Value.Uint64()), samples[3].Value.Float64(), samples[4].Value.Float64()
+	elapsed := (availableSeconds - t.availableSeconds) / float64(runtime.GOMAXPROCS(0))
+	if elapsed <= 0 {
 		return
 	}
-	follow(&bound{percent: 100})
-}
-
-type bound struct {
-	percent int
-	_       [16]byte // objects below that share their memory with others, and may outlive them
-}
-
-// follow has the end of each collection adjust the next.
-func follow(b *bound) {
-	runtime.SetFinalizer(b, func(b *bound) {
-		sizes := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/heap:bytes"}}
-		metrics.Read(sizes)
-		if p := Percent(sizes[0].Value.Uint64(), sizes[1].Value.Uint64()); p != b.percent {
-			debug.SetGCPercent(p)
-			b.percent = p
-		}
-		follow(b)
-	})
+	percent := nextPercent(cycle{
+		live: float64(samples[0].Value.Uint64()), scannable: float64(samples[1].Value.Uint64()),
+		allocated: allocated - t.allocated, gcCPUs: (gcSeconds - t.gcSeconds) / elapsed,
+	}, t.memory)
+	if percent != t.percent {
+		debug.SetGCPercent(percent)
+	}
+	t.percent, t.allocated, t.gcSeconds, t.availableSeconds = percent, allocated, gcSeconds, availableSeconds
 }

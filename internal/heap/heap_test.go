@@ -4,19 +4,50 @@ import (
 	"runtime"
 	"runtime/debug"
 	"testing"
+	"testing/fstest"
 )
 
-func TestPercent(t *testing.T) {
+func TestNextPercent_Cycles(t *testing.T) {
+	const mib, gib = 1 << 20, 1 << 30
 	for _, c := range []struct {
-		live, scan uint64
-		want       int
+		name   string
+		cycle  cycle
+		memory uint64
+		want   int
 	}{
-		{0, 0, 100}, {10 << 20, 0, 100}, {128 << 20, 0, 100}, {256 << 20, 0, 50}, {512 << 20, 0, 25}, {8 << 30, 0, 10},
-		{1 << 30, 512 << 20, 50}, {1 << 30, 1 << 30, 100}, {1 << 30, 2 << 30, 100},
+		{"empty", cycle{}, 0, 100},
+		{"small", cycle{live: 100 * mib}, 0, 100},
+		{"medium and idle", cycle{256 * mib, 256 * mib, mib, 0.01}, 0, 50},
+		{"large and idle", cycle{8 * gib, 6 * gib, gib, 0.01}, 0, 10},
+		{"twice the target CPU", cycle{gib, gib, 256 * mib, 2 * targetCPUs}, 0, 50},
+		{"busy", cycle{gib, gib, gib, 1}, 0, 100},
+		{"busy with few pointers", cycle{gib, 256 * mib, gib, 1}, 0, 25},
+		{"large and busy", cycle{8 * gib, 8 * gib, 4 * gib, 1}, 64 * gib, 50},
+		{"short of memory", cycle{5 * gib, 5 * gib, gib, 1}, 8 * gib, 20},
+		{"out of memory", cycle{8 * gib, 8 * gib, gib, 1}, 8 * gib, 10},
 	} {
-		if got := Percent(c.live, c.scan); got != c.want {
-			t.Errorf("%d MiB, %d of them looked through: %d, want %d", c.live>>20, c.scan>>20, got, c.want)
+		if got := nextPercent(c.cycle, c.memory); got != c.want {
+			t.Errorf("%s: got %d, want %d", c.name, got, c.want)
 		}
+	}
+}
+
+func TestMemoryCapacity_Cgroups(t *testing.T) {
+	file := func(text string) *fstest.MapFile { return &fstest.MapFile{Data: []byte(text + "\n")} }
+	for cgroup, want := range map[string]uint64{"": 8192, "0::/other": 8192, "0::/a/b": 5000, "5:cpu:/a\n4:memory:/a": 3000} {
+		got := memoryCapacity(fstest.MapFS{
+			"proc/meminfo":                                 file("MemTotal:       8 kB\nMemFree: 1 kB"),
+			"proc/self/cgroup":                             file(cgroup),
+			"sys/fs/cgroup/a/b/memory.max":                 file("max"),
+			"sys/fs/cgroup/a/memory.max":                   file("5000"),
+			"sys/fs/cgroup/memory/a/memory.limit_in_bytes": file("3000"),
+		})
+		if got != want {
+			t.Errorf("cgroup %q: got %d, want %d", cgroup, got, want)
+		}
+	}
+	if MemoryCapacity() == 0 {
+		t.Error("got no capacity for this host, want its memory")
 	}
 }
 

@@ -1,40 +1,41 @@
-// Package intern interns Kubernetes objects, so that the informer caches of a process share memory.
+// Package intern lets the objects in a process's informer caches share memory.
 //
-// A peer caches every pod for API authorization and, while it is the leader, for the scheduler and the controllers.
-// Cached objects are immutable, so equal objects and equal fields can share one copy. For example, the pods of a
-// Deployment differ in names, IPs and timestamps, but have the same containers, tolerations and labels.
+// Every peer caches all pods. Cached objects are immutable, so equal fields can share one copy. For example, the pods of
+// a Deployment differ in names, IPs and timestamps, but have the same environment, tolerations and labels.
+//
+// DecodePod finds the equal fields in the encoded pod, and never decodes them. Transform works on decoded objects of
+// any type, and is slower. Both drop the managed fields, which no cache reads.
 package intern
 
 import (
 	"reflect"
 	"sync"
+	"sync/atomic"
 	"unsafe"
 	"weak"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 )
 
-// Objects is an intern table. It holds weak references, so an object stays only while a cache uses it. The zero value
-// is ready to use.
+// Objects remembers the objects with which later ones can share memory. Apart from a fixed number of recent pods, it
+// holds weak references. The zero value is ready to use, and it is safe for concurrent use.
 type Objects struct {
-	mu sync.Mutex
-	// latestObjects holds the latest version of each object and the latest dependent of each owner. The key with an empty UID
-	// holds the latest object that has no owner.
-	latestObjects map[objectKey]weakObjectRef
-	pruneAtSize   int // the table size that triggers the next prune
+	recentPods [recentPodGroups]atomic.Pointer[referencePod] // indexed by a hash of the group
+	lastPod    atomic.Pointer[referencePod]
+
+	mu          sync.Mutex
+	siblings    map[groupKey]weak.Pointer[byte] // one object of each group
+	pruneAtSize int                             // the table size that triggers the next prune
 }
 
-type objectKey struct {
+// groupKey identifies objects that are likely to be similar. The empty name stands for all objects of the type.
+type groupKey struct {
 	kind reflect.Type
-	uid  types.UID
+	name string
 }
 
-type weakObjectRef = weak.Pointer[byte]
-
-// Transform is an informer transform for built-in types. It takes ownership of a freshly decoded object. If that
-// resource version is already interned, it returns the interned object. Otherwise it drops the managed fields, which no
-// cache reads, and shares equal fields with a sibling object.
+// Transform is an informer transform for built-in types. It takes ownership of a freshly decoded object, drops its
+// managed fields, and shares equal fields with an object of the same owner, or else of the same type.
 func (s *Objects) Transform(o any) (any, error) {
 	m, ok := o.(metav1.Object)
 	if !ok {
@@ -46,47 +47,54 @@ func (s *Objects) Transform(o any) (any, error) {
 		return o, nil
 	}
 	m.SetManagedFields([]metav1.ManagedFieldsEntry{})
-	v := reflect.ValueOf(o)
-	self := objectKey{v.Type(), m.GetUID()}
-	if self.uid == "" {
+	if m.GetUID() == "" {
 		return o, nil
 	}
-	siblingKey := objectKey{kind: self.kind}
+	v := reflect.ValueOf(o)
+	all := groupKey{kind: v.Type()}
+	group := all
 	if owner := metav1.GetControllerOfNoCopy(m); owner != nil {
-		siblingKey.uid = "of " + owner.UID
+		group.name = string(owner.UID)
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if known := s.get(self); known.IsValid() && known.Interface().(metav1.Object).GetResourceVersion() == m.GetResourceVersion() {
-		return known.Interface(), nil
-	}
-	if sibling := s.get(siblingKey); sibling.IsValid() {
+	if sibling := s.sibling(group, all); sibling.IsValid() {
 		shareEqualMemory(v.Elem(), sibling.Elem())
 	}
-	e := weak.Make((*byte)(v.UnsafePointer()))
-	s.prune()
-	s.latestObjects[self], s.latestObjects[siblingKey] = e, e
+	s.remember(v, group, all)
 	return o, nil
 }
 
-func (s *Objects) get(k objectKey) reflect.Value {
-	p := s.latestObjects[k].Value()
-	if p == nil {
-		return reflect.Value{}
+// sibling returns the object of the first group that has one, or the zero Value.
+func (s *Objects) sibling(groups ...groupKey) reflect.Value {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, group := range groups {
+		if p := s.siblings[group].Value(); p != nil {
+			return reflect.NewAt(group.kind.Elem(), unsafe.Pointer(p))
+		}
 	}
-	return reflect.NewAt(k.kind.Elem(), unsafe.Pointer(p))
+	return reflect.Value{}
+}
+
+func (s *Objects) remember(object reflect.Value, groups ...groupKey) {
+	ref := weak.Make((*byte)(object.UnsafePointer()))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.prune()
+	for _, group := range groups {
+		s.siblings[group] = ref
+	}
 }
 
 // prune removes the entries of garbage-collected objects whenever the table has doubled in size.
 func (s *Objects) prune() {
-	if len(s.latestObjects) < s.pruneAtSize {
+	if len(s.siblings) < s.pruneAtSize {
 		return
 	}
-	live := map[objectKey]weakObjectRef{}
-	for k, e := range s.latestObjects {
+	live := map[groupKey]weak.Pointer[byte]{}
+	for k, e := range s.siblings {
 		if e.Value() != nil {
 			live[k] = e
 		}
 	}
-	s.latestObjects, s.pruneAtSize = live, 2*len(live)+1024
+	s.siblings, s.pruneAtSize = live, 2*len(live)+1024
 }

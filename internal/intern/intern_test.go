@@ -47,13 +47,13 @@ func newReplicaPod(name, version, image string) *corev1.Pod {
 	}
 }
 
-func TestTransform_SharesObjectsAndFields(t *testing.T) {
+func TestTransform_SharesFields(t *testing.T) {
 	var s intern.Objects
 	a := internPod(t, &s, decodedCopy(t, newReplicaPod("a", "1", "web")))
 	other := internPod(t, &s, decodedCopy(t, newReplicaPod("x", "2", "database")))
 	b := internPod(t, &s, decodedCopy(t, newReplicaPod("b", "3", "web")))
-	if again := internPod(t, &s, decodedCopy(t, newReplicaPod("a", "1", "web"))); again != a || len(a.ManagedFields) > 0 {
-		t.Errorf("got %v, want the interned object without managed fields", again)
+	if len(a.ManagedFields) > 0 {
+		t.Errorf("got %v, want no managed fields", a.ManagedFields)
 	}
 	if &a.Spec.Containers[0] != &b.Spec.Containers[0] || other.Spec.Containers[0].Image != "database" {
 		t.Error("want only replicas of the same owner to share their containers")

@@ -20,6 +20,10 @@ import (
 // Follower is an Index that informers keep up to date.
 type Follower struct {
 	*Index
+	// LastWrite, if set, returns the revision of a resource's last write in the local store. It usually saves Current
+	// the reading of a Mark, which visits every key of the resource.
+	LastWrite func(schema.GroupResource) (int64, error)
+
 	watermarks      Marks
 	clusterPolicies *ClusterPolicies
 	watches         []*watchedResource
@@ -33,6 +37,7 @@ type watchedResource struct {
 	resource schema.GroupResource
 	synced   cache.InformerSynced
 	watchProgress
+	verifiedRevision int64 // of the last Mark that was reached; guarded by Follower.catchUpMu
 }
 
 // Follow returns a Follower whose informers the caller must start afterwards. ClusterNetworkPolicies are watched by

@@ -20,6 +20,11 @@ import (
 import clienttesting "k8s.io/client-go/testing"
 
 func TestFollower_CurrentWaitsForStore(t *testing.T) {
+	t.Run("by watermark", func(t *testing.T) { testCurrentWaitsForStore(t, false) })
+	t.Run("by last write", func(t *testing.T) { testCurrentWaitsForStore(t, true) })
+}
+
+func testCurrentWaitsForStore(t *testing.T, useLastWrite bool) {
 	client, events := fake.NewSimpleClientset(), watch.NewFake()
 	client.PrependWatchReactor("networkpolicies", clienttesting.DefaultWatchReactor(events, nil))
 	shared := informers.NewSharedInformerFactory(client, 0)
@@ -33,6 +38,14 @@ func TestFollower_CurrentWaitsForStore(t *testing.T) {
 	})
 	if err != nil {
 		t.Fatal(err)
+	}
+	if useLastWrite {
+		f.LastWrite = func(r schema.GroupResource) (int64, error) {
+			if r.Resource == "networkpolicies" {
+				return stored.Revision - 4, nil // as in each step below
+			}
+			return 1, nil
+		}
 	}
 	shared.Start(t.Context().Done())
 	cancelled, cancel := context.WithCancel(t.Context())

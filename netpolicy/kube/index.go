@@ -24,6 +24,7 @@ type Index struct {
 	policies                    nestedMap[policy]            // by namespace and name; if empty, so are the fields below
 	podsByNode, podsByNamespace nestedMap[pod]               // by node or namespace, then by UID
 	sets, populatedSets         map[string]*addressSet
+	setsByNamespace             map[string][]*addressSet // cached results of setsForNamespace
 }
 
 // nestedMap is a map with two levels of keys. It contains no empty inner map.
@@ -48,6 +49,7 @@ func NewIndex(listPods func() []*v1.Pod) *Index {
 	return &Index{
 		listPods: listPods, namespaceLabels: map[string]labels.Set{}, nodes: map[string]*v1.Node{}, watchersByNode: map[string]*nodeSubscription{}, policies: nestedMap[policy]{},
 		podsByNode: nestedMap[pod]{}, podsByNamespace: nestedMap[pod]{}, sets: map[string]*addressSet{}, populatedSets: map[string]*addressSet{},
+		setsByNamespace: map[string][]*addressSet{},
 	}
 }
 
@@ -156,7 +158,7 @@ func (x *Index) putPod(o *v1.Pod, updated *pod) {
 	x.podsByNamespace.put(o.Namespace, string(o.UID), updated)
 	x.wakeNodeSubscription(o.Spec.NodeName)
 	nsLabels := x.namespaceLabels[o.Namespace]
-	for _, s := range x.populatedSets {
+	for _, s := range x.setsForNamespace(o.Namespace) {
 		x.replaceMembers(s, s.podMembers(old, nsLabels), s.podMembers(updated, nsLabels))
 	}
 }
@@ -180,6 +182,7 @@ func (x *Index) DeleteNamespace(name string) {
 }
 
 func (x *Index) updateNamespaceLabels(namespace string, updated labels.Set) {
+	delete(x.setsByNamespace, namespace)
 	old := x.namespaceLabels[namespace]
 	for _, p := range x.podsByNamespace[namespace] {
 		p.cachedStateEntry = nil
@@ -208,6 +211,9 @@ func (x *Index) DeleteNode(name string) {
 
 func (x *Index) updateNodeInAddressSets(old, updated *v1.Node) {
 	if len(x.policies[clusterScopeNamespace]) == 0 { // Only ClusterNetworkPolicies select nodes.
+		return
+	}
+	if old != nil && updated != nil && maps.Equal(old.Labels, updated.Labels) && slices.Equal(old.Status.Addresses, updated.Status.Addresses) {
 		return
 	}
 	for _, s := range x.populatedSets {

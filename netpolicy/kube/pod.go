@@ -17,10 +17,16 @@ type pod struct {
 	uid, namespace, name, node string
 	labels                     labels.Set
 	addrs                      []netip.Addr
-	namedPorts                 map[string][]netpolicy.Ports // by name
+	namedPorts                 []namedPort
 
 	cachedStateEntry *netpolicy.Pod // the entry sent to the pod's node; nil if it must be recomputed
 	policies         []*policy      // the policies listed in cachedStateEntry
+}
+
+type namedPort struct {
+	name     string
+	protocol uint8
+	number   uint16
 }
 
 // convertPod converts a Pod. It returns nil if policies do not apply: the pod uses hostNetwork, is unscheduled or has
@@ -41,11 +47,7 @@ func convertPod(o *v1.Pod) *pod {
 	addNamedPorts := func(c *v1.Container) {
 		for _, port := range c.Ports {
 			if port.Name != "" {
-				if p.namedPorts == nil {
-					p.namedPorts = map[string][]netpolicy.Ports{}
-				}
-				n := uint16(port.ContainerPort)
-				p.namedPorts[port.Name] = append(p.namedPorts[port.Name], netpolicy.Ports{Protocol: protocolNumber(port.Protocol), First: n, Last: n})
+				p.namedPorts = append(p.namedPorts, namedPort{port.Name, protocolNumber(port.Protocol), uint16(port.ContainerPort)})
 			}
 		}
 	}

@@ -76,7 +76,7 @@ func selectorString(s labels.Selector) string {
 
 // podMembers returns the members that a pod contributes to the set.
 func (f *addressSetQuery) podMembers(p *pod, namespace labels.Set) (out []netpolicy.Member) {
-	if p == nil || len(p.addrs) == 0 || f.portName != "" && len(p.namedPorts[f.portName]) == 0 {
+	if p == nil || len(p.addrs) == 0 || f.portName != "" && len(p.namedPorts) == 0 {
 		return nil
 	}
 	if !slices.ContainsFunc(f.selectors, func(s selector) bool { return s.selects(p, namespace) }) {
@@ -87,9 +87,9 @@ func (f *addressSetQuery) podMembers(p *pod, namespace labels.Set) (out []netpol
 			out = append(out, netpolicy.Member{Addr: a})
 			continue
 		}
-		for _, port := range p.namedPorts[f.portName] {
-			if f.protocol == 0 || port.Protocol == f.protocol {
-				out = append(out, netpolicy.Member{Addr: a, Protocol: port.Protocol, Port: port.First})
+		for _, port := range p.namedPorts {
+			if port.name == f.portName && (f.protocol == 0 || port.protocol == f.protocol) {
+				out = append(out, netpolicy.Member{Addr: a, Protocol: port.protocol, Port: port.number})
 			}
 		}
 	}

@@ -33,6 +33,7 @@ func (x *Index) releaseSets(p *policy) {
 		if x.sets[name].policyRefCount--; x.sets[name].policyRefCount == 0 {
 			delete(x.sets, name)
 			delete(x.populatedSets, name)
+			clear(x.setsByNamespace)
 		}
 	}
 }
@@ -43,6 +44,7 @@ func (x *Index) currentSet(name string) *netpolicy.Set {
 	if s.lastSnapshot == nil {
 		x.populateAddressSet(s)
 		x.populatedSets[name] = s
+		clear(x.setsByNamespace)
 	}
 	if len(s.changedMembers) > 0 {
 		var c netpolicy.SetChange
@@ -58,13 +60,33 @@ func (x *Index) currentSet(name string) *netpolicy.Set {
 	return s.lastSnapshot
 }
 
+// setsForNamespace returns the populated sets that can contain pods of a namespace.
+func (x *Index) setsForNamespace(namespace string) []*addressSet {
+	sets, ok := x.setsByNamespace[namespace]
+	if ok {
+		return sets
+	}
+	nsLabels, exists := x.namespaceLabels[namespace]
+	for _, s := range x.populatedSets {
+		if slices.ContainsFunc(s.selectors, func(s selector) bool { return s.matchesNamespace(namespace, nsLabels) }) {
+			sets = append(sets, s)
+		}
+	}
+	if exists { // Otherwise no event might ever remove the entry.
+		x.setsByNamespace[namespace] = sets
+	}
+	return sets
+}
+
 func (x *Index) populateAddressSet(s *addressSet) {
 	var all []netpolicy.Member
 	for p, nsLabels := range x.podsInMatchingNamespaces(s.selectors...) {
 		all = append(all, s.podMembers(p, nsLabels)...)
 	}
-	for _, n := range x.nodes {
-		all = append(all, s.nodeMembers(n)...)
+	if len(s.nodeSelectors) > 0 {
+		for _, n := range x.nodes {
+			all = append(all, s.nodeMembers(n)...)
+		}
 	}
 	s.lastSnapshot, s.memberRefCounts = netpolicy.NewSet(all...), make(map[netpolicy.Member]int, len(all))
 	for _, m := range all {

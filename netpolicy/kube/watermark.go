@@ -14,6 +14,10 @@ import (
 // catchUpTimeout limits Follower.Current. It is shorter than a starting node's wait for its first update.
 const catchUpTimeout = 8 * time.Second
 
+// lastWriteWait is how long Follower.Current waits for the event of the last write before it reads a Mark. That event
+// never arrives if it was a deletion before the informer's list.
+const lastWriteWait = 50 * time.Millisecond
+
 // Mark is a watermark for a resource: a summary of its objects in the store, at a revision no older than the request.
 type Mark struct {
 	Revision int64
@@ -47,6 +51,12 @@ func (p *watchProgress) reachedWatermark(m Mark) bool {
 	return p.revision >= m.Revision || p.revision >= m.Newest && p.objectCount == m.Count
 }
 
+func (p *watchProgress) reachedRevision(revision int64) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.revision >= revision
+}
+
 // Current blocks until the Index reflects all writes committed before the call. On timeout, the error names the lagging
 // resource.
 func (f *Follower) Current(ctx context.Context) error {
@@ -74,11 +84,35 @@ func (f *Follower) waitForAllWatermarks(ctx context.Context) error {
 		return err
 	}
 	for _, w := range f.watches { // NetworkPolicies come first. Without any policy, the other resources do not matter.
-		if err := f.waitForWatermark(ctx, w.resource, "", func(m Mark) bool { return w.synced() && w.reachedWatermark(m) }); err != nil || !f.Any() {
+		if err := f.waitForResource(ctx, w); err != nil || !f.Any() {
 			return err
 		}
 	}
 	return nil
+}
+
+// waitForResource waits for the events of one informer. The caller has read a Mark, so the local store is up to date.
+func (f *Follower) waitForResource(ctx context.Context, w *watchedResource) error {
+	if f.awaitLastWrite(ctx, w) {
+		return nil
+	}
+	return f.waitForWatermark(ctx, w.resource, "", func(m Mark) bool {
+		if !w.synced() || !w.reachedWatermark(m) {
+			return false
+		}
+		w.verifiedRevision = m.Revision
+		return true
+	})
+}
+
+func (f *Follower) awaitLastWrite(ctx context.Context, w *watchedResource) bool {
+	if f.LastWrite == nil || w.verifiedRevision == 0 {
+		return false
+	}
+	revision, err := f.LastWrite(w.resource)
+	return err == nil && wait.PollUntilContextTimeout(ctx, 5*time.Millisecond, lastWriteWait, true, func(context.Context) (bool, error) {
+		return revision <= w.verifiedRevision || w.reachedRevision(revision), nil
+	}) == nil
 }
 
 func (f *Follower) waitForWatermark(ctx context.Context, resource schema.GroupResource, name string, reached func(Mark) bool) error {

@@ -118,21 +118,22 @@ func makePlan(self node, ups uplinks, others []node, mode VXLANMode, mtu int) (p
 	var problems []error
 	for _, own := range self.blocks {
 		f := familyOf(own.Addr())
-		taken, by := []netip.Prefix{own}, []string{self.name}
+		var taken prefixOwners
+		taken.add(own, self.name)
 		for _, o := range others {
 			block := firstPrefixOfFamily(f, o.blocks)
 			if o.name == self.name || !block.IsValid() {
 				continue
 			}
-			if i := slices.IndexFunc(taken, block.Overlaps); i >= 0 {
-				problems = append(problems, fmt.Errorf("pod CIDR %s of node %s overlaps %s of node %s: its pods cannot be reached; delete and register one of the nodes again", block, o.name, taken[i], by[i]))
+			if owner, ok := taken.overlapping(block); ok {
+				problems = append(problems, fmt.Errorf("pod CIDR %s of node %s overlaps %s of node %s: its pods cannot be reached; delete and register one of the nodes again", block, o.name, owner.prefix, owner.node))
 				continue
 			}
 			if err := p.reach(o, block, ups[f], mode); err != nil {
 				problems = append(problems, fmt.Errorf("pods of %s on node %s cannot be reached: %w", block, o.name, err))
 				continue
 			}
-			taken, by = append(taken, block), append(by, o.name)
+			taken.add(block, o.name)
 		}
 		// A tunnel for the second family alone leaves the pods' MTU as it is. Their own host tells pods what is too big
 		// for the tunnel.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/internal/cpus"
+	"github.com/tripod-cluster/tripod/internal/kerneltables"
 	"github.com/tripod-cluster/tripod/internal/sysctl"
 )
 
@@ -50,6 +51,8 @@ func ipv6Sysctls(advertised []string) (out []sysctl.Setting) {
 		out = append(out, sysctl.Setting{Name: ipv6SysctlName(link, "accept_ra"), Value: "2", Default: "1", Optional: true})
 	}
 	return append(out,
+		// Older kernels allow only 4,096 cached routes, and each route to a node takes one for every CPU.
+		sysctl.Setting{Name: "net.ipv6.route.max_size", Value: "2147483647", AtLeast: true, Optional: true},
 		sysctl.Setting{Name: ipv6SysctlName("all", "forwarding"), Value: "1"},
 		sysctl.Setting{Name: ipv6SysctlName("lo", "disable_ipv6"), Value: "0"}) // Traffic from the host to itself arrives on lo.
 }
@@ -87,7 +90,7 @@ func (n *Network) syncSysctls() error {
 		n.modprobed = true
 		_ = exec.Command("modprobe", "br_netfilter").Run() // The module may be built in or blocked.
 	}
-	want := baseSysctls(cpus.Online())
+	want := append(baseSysctls(cpus.Online()), kerneltables.NeighbourLimits()...)
 	if n.has(ipv4) {
 		want = append(want, sysctl.Setting{Name: "net.ipv4.ip_forward", Value: "1"})
 	}

@@ -38,6 +38,9 @@ type Client struct {
 	tls       *tls.Config // without roots
 	roots     func() *x509.CertPool
 
+	skipCheck     func(skipped int) bool
+	skippedChecks int // used only by Run
+
 	mu      sync.Mutex
 	probing bool
 	probed  time.Time
@@ -52,6 +55,8 @@ type ClientConfig struct {
 	// Certificate gives the client certificate for a new connection; nil for none.
 	Certificate func() (*tls.Certificate, error)
 	Logger      *slog.Logger
+	// SkipCheck reports whether Run may omit a periodic check, given the number that it has omitted in a row. Optional.
+	SkipCheck func(skipped int) bool
 }
 
 // NewClient makes a Client. It opens no connection.
@@ -70,7 +75,7 @@ func NewClient(c ClientConfig) *Client {
 		}
 	}
 	return &Client{
-		set: c.Set, log: c.Logger, tls: tc, roots: c.Roots,
+		set: c.Set, log: c.Logger, tls: tc, roots: c.Roots, skipCheck: c.SkipCheck,
 		transport: &http.Transport{
 			DialContext: c.Set.DialContext,
 			// The handshake is part of finding a peer that answers.
@@ -213,7 +218,7 @@ func (c *Client) Run(ctx context.Context, period time.Duration) {
 		case <-ctx.Done():
 			return
 		case <-t.C:
-			c.Check(ctx)
+			c.checkPeriodically(ctx)
 		}
 	}
 }

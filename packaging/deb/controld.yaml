@@ -76,12 +76,11 @@
 #maxRequestsInFlight: 400
 #maxMutatingRequestsInFlight: 200
 
-# Minimum time without contact to the leader before an election: 750ms to 5s. Increase it
-# if the leader changes although no host has failed, for example with thousands of nodes
-# and peers with few CPUs. When the leader does fail, writes wait or fail for up to five
-# times this value. Change it on every peer, one at a time. While the values differ, a
-# partitioned leader may hold the virtual IP for a few seconds at the same time as the new
-# leader.
+# Time without contact before a failed leader is replaced: 750ms to 5s. A leader that may
+# only be busy gets 5s, or twice this value if that is longer. Increase it if the network
+# between the peers has short outages. Change it on every peer, one at a time. While the
+# values differ, a partitioned leader may hold the virtual IP for a few seconds at the
+# same time as the new leader.
 #electionTimeout: 750ms
 
 # Time without a heartbeat before a node is marked unreachable: 2s to 1h. The leader's

@@ -29,8 +29,8 @@ type Cluster struct {
 
 	namespaces map[string]labels.Set
 	topologies map[string]*Topology
-	labelKeys  map[string]bool // of pods: those that a selector in use looks at
-	kinds      map[string]*Kind
+	labelKeys  map[string]bool             // of pods: those that a selector in use looks at
+	kinds      map[string]map[string]*Kind // by namespace and ID
 	counters   map[string]*Counter
 	termKeys   [2]map[string]int // topology keys of terms of pods that count: required away; any other
 }
@@ -39,7 +39,7 @@ type Cluster struct {
 func New() *Cluster {
 	return &Cluster{
 		nodes: map[string]*Node{}, where: map[types.UID]string{}, assumed: map[types.UID]bool{}, nominated: map[types.UID]string{}, images: map[string]int{}, claims: map[string]int{},
-		namespaces: map[string]labels.Set{}, topologies: map[string]*Topology{}, labelKeys: map[string]bool{}, kinds: map[string]*Kind{}, counters: map[string]*Counter{},
+		namespaces: map[string]labels.Set{}, topologies: map[string]*Topology{}, labelKeys: map[string]bool{}, kinds: map[string]map[string]*Kind{}, counters: map[string]*Counter{},
 		termKeys: [2]map[string]int{{}, {}}, epoch: 1,
 	}
 }
@@ -194,6 +194,20 @@ func (c *Cluster) NamespaceLabels(name string) labels.Set { return c.namespaces[
 func (c *Cluster) SetPod(p *Pod) {
 	c.take(p.UID)
 	c.put(p, p.Spec.NodeName)
+}
+
+// SetPodStatus replaces a counted pod by a version with the same spec, labels and requests. Keeping the old version would
+// double the pod's memory, because the informer holds only the new one.
+func (c *Cluster) SetPodStatus(p *corev1.Pod) {
+	name, ok := c.where[p.UID]
+	if !ok {
+		return
+	}
+	n := c.nodes[name]
+	updated := *n.Pods[p.UID] // A preemption may be reading the old one without the lock.
+	updated.Pod = p
+	n.Pods[p.UID] = &updated
+	c.journal.add(n.slot) // Cached victims refer to the old one.
 }
 
 // RemovePod stops counting a pod that ended or was deleted.

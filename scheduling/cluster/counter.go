@@ -76,12 +76,16 @@ type CounterSpec struct {
 	Weigh func(*Kind) int64
 	// Eligible says which nodes count; nil: all. It may look at labels and taints.
 	Eligible func(*Node) bool
+	// Namespace, if set, promises that Weigh returns 0 for all other namespaces and
+	// ignores the labels of namespaces.
+	Namespace string
 }
 
 // Counter adds up pods by domain.
 type Counter struct {
 	spec     CounterSpec
 	cluster  *Cluster
+	kinds    map[*Kind]int64 // the kinds that count, with their weights
 	users    int
 	epoch    uint64
 	topology *Topology
@@ -99,11 +103,9 @@ func (c *Cluster) Counter(s CounterSpec) *Counter {
 	x := c.counters[s.ID]
 	if x == nil {
 		c.LookAt(s.LabelKeys...)
-		x = &Counter{spec: s, cluster: c}
+		x = &Counter{spec: s, cluster: c, kinds: map[*Kind]int64{}}
 		c.counters[s.ID] = x
-		for _, k := range c.kinds {
-			k.match(x)
-		}
+		x.linkKinds()
 	}
 	x.users++
 	x.refresh()
@@ -116,9 +118,29 @@ func (c *Cluster) Release(x *Counter) {
 		return
 	}
 	delete(c.counters, x.spec.ID)
-	for _, k := range c.kinds {
+	x.unlinkKinds()
+}
+
+func (x *Counter) linkKinds() {
+	link := func(kinds map[string]*Kind) {
+		for _, k := range kinds {
+			k.match(x)
+		}
+	}
+	if x.spec.Namespace != "" {
+		link(x.cluster.kinds[x.spec.Namespace])
+		return
+	}
+	for _, kinds := range x.cluster.kinds {
+		link(kinds)
+	}
+}
+
+func (x *Counter) unlinkKinds() {
+	for k := range x.kinds {
 		k.counters = slices.DeleteFunc(k.counters, func(w weighted) bool { return w.counter == x })
 	}
+	clear(x.kinds)
 }
 
 // Topology over whose domains it counts.
@@ -211,12 +233,8 @@ func (x *Counter) refresh() {
 	if x.spec.Eligible != nil {
 		x.eligible = make([]bool, len(c.slots))
 	}
-	for i, n := range c.slots {
-		if n == nil || n.Node == nil {
-			continue
-		}
-		d := x.topology.of[i]
-		if d < 0 || x.spec.Eligible != nil && !x.spec.Eligible(n) {
+	for i, d := range x.topology.of {
+		if d < 0 || x.spec.Eligible != nil && !x.spec.Eligible(c.slots[i]) {
 			continue
 		}
 		if x.eligible != nil {
@@ -226,16 +244,11 @@ func (x *Counter) refresh() {
 			x.domains++
 		}
 	}
-	for _, k := range c.kinds {
-		for _, w := range k.counters {
-			if w.counter != x {
-				continue
-			}
-			for slot, count := range k.nodes {
-				if d := x.topology.of[slot]; d >= 0 && (x.eligible == nil || x.eligible[slot]) {
-					x.counts[d] += w.weight * int64(count)
-					x.total += w.weight * int64(count)
-				}
+	for k, weight := range x.kinds {
+		for slot, count := range k.nodes {
+			if d := x.topology.Domain(c.slots[slot]); d >= 0 && (x.eligible == nil || x.eligible[slot]) {
+				x.counts[d] += weight * int64(count)
+				x.total += weight * int64(count)
 			}
 		}
 	}

@@ -51,14 +51,14 @@ func (c *Cluster) LabelsInUse(l labels.Set) (labels.Set, string) {
 // LookAt makes selectors over these label keys possible: pods that differ in them
 // are told apart from now on.
 func (c *Cluster) LookAt(keys ...string) {
-	grown := false
+	var added []string
 	for _, k := range keys {
 		if !c.labelKeys[k] {
-			c.labelKeys[k], grown = true, true
+			c.labelKeys[k], added = true, append(added, k)
 		}
 	}
-	if grown {
-		c.rekind()
+	if len(added) > 0 {
+		c.rekind(added)
 	}
 }
 
@@ -73,8 +73,6 @@ func (c *Cluster) LookAtTerms(t *Terms) {
 func (c *Cluster) kindOf(p *Pod) *Kind {
 	set, text := c.LabelsInUse(p.Labels)
 	var b strings.Builder
-	b.WriteString(p.Namespace)
-	b.WriteByte('/')
 	b.WriteString(text)
 	if p.DeletionTimestamp != nil {
 		b.WriteByte('!')
@@ -89,13 +87,16 @@ func (c *Cluster) kindOf(p *Pod) *Kind {
 		}
 	}
 	id := b.String()
-	k := c.kinds[id]
+	k := c.kinds[p.Namespace][id]
 	if k == nil {
 		k = &Kind{Namespace: p.Namespace, Labels: set, Terms: p.Terms, Terminating: p.DeletionTimestamp != nil, id: id, nodes: map[int32]int32{}}
 		for _, x := range c.counters {
 			k.match(x)
 		}
-		c.kinds[id] = k
+		if c.kinds[p.Namespace] == nil {
+			c.kinds[p.Namespace] = map[string]*Kind{}
+		}
+		c.kinds[p.Namespace][id] = k
 	}
 	return k
 }
@@ -103,6 +104,7 @@ func (c *Cluster) kindOf(p *Pod) *Kind {
 func (k *Kind) match(x *Counter) {
 	if w := x.spec.Weigh(k); w != 0 {
 		k.counters = append(k.counters, weighted{x, w})
+		x.kinds[k] = w
 	}
 }
 
@@ -133,7 +135,12 @@ func (c *Cluster) leave(p *Pod, n *Node) {
 		w.counter.add(n, -w.weight)
 	}
 	if len(k.nodes) == 0 {
-		delete(c.kinds, k.id)
+		for _, w := range k.counters {
+			delete(w.counter.kinds, k)
+		}
+		if delete(c.kinds[k.Namespace], k.id); len(c.kinds[k.Namespace]) == 0 {
+			delete(c.kinds, k.Namespace)
+		}
 	}
 }
 
@@ -185,25 +192,26 @@ func sortedKeys(m map[string]int) []string {
 	return out
 }
 
-// rekind tells all pods apart anew.
-func (c *Cluster) rekind() {
+// rekind regroups the pods that have one of the label keys.
+func (c *Cluster) rekind(keys []string) {
 	c.epoch++
-	c.kinds = map[string]*Kind{}
 	for _, n := range c.nodes {
 		for _, p := range n.Pods {
-			p.kind = c.kindOf(p)
-			p.kind.nodes[n.slot]++
+			if slices.ContainsFunc(keys, labels.Set(p.Labels).Has) {
+				c.leave(p, n)
+				c.enter(p, n)
+			}
 		}
 	}
 }
 
-// rematch asks every counter anew which kinds it counts.
+// rematch asks the counters that may depend on the labels of namespaces anew which kinds they count.
 func (c *Cluster) rematch() {
 	c.epoch++
-	for _, k := range c.kinds {
-		k.counters = nil
-		for _, x := range c.counters {
-			k.match(x)
+	for _, x := range c.counters {
+		if x.spec.Namespace == "" {
+			x.unlinkKinds()
+			x.linkKinds()
 		}
 	}
 }

@@ -54,18 +54,9 @@ var parts = []struct {
 // TestBench measures when TRIPOD_BENCH names the directory for the figures; else it tries whether each part works.
 func TestBench(t *testing.T) {
 	if out == "" {
-		t.Run("scale", func(t *testing.T) {
-			measureClusterGrowth(t, plane.OursWithProfiling(t, smoke.peers[0], nil), smallPlan)
-		})
 		p := plane.Ours(t, smoke.peers[0])
 		for _, part := range parts {
 			t.Run(part.name, func(t *testing.T) { part.measure(t, p, smoke) })
-		}
-		return
-	}
-	if nodes := load.Number(t, "TRIPOD_BENCH_NODES", 0); nodes > 0 {
-		if err := figure.Publish(out, "scale", measureClusterGrowth(t, plane.OursWithProfiling(t, 3, electionSettings(nodes)), planUpTo(nodes))); err != nil {
-			t.Fatal(err)
 		}
 		return
 	}

@@ -8,12 +8,6 @@
 // plane took, user and system: the harness shares the machine, so that it says more than throughput does. Memory is resident,
 // of all processes together.
 //
-// `make bench-scale` grows ours alone, with nodes that each have a connection and a kubelet's watches (plane.Swarm), and
-// writes scale.json. Its live memory is heap and stacks after a collection; that for a node or a pod is the growth in a step,
-// divided by their number. Of each step's pods the last 1500 are created through the API and reported by their nodes,
-// which is timed; the others are written into the store as running (plane.Swarm.Cloner). Nodes renew their Leases all the
-// while, every 20 s. A run of more than 1000 nodes has an electionTimeout of 5 s.
-//
 // For who makes it faster: TRIPOD_BENCH_OBJECTS=500 is how many objects are written, listed and kept, TRIPOD_BENCH_ROUNDS=1
 // how often, TRIPOD_BENCH_CLIENTS=50 by how many clients, TRIPOD_BENCH_PEERS=3 on how many hosts. TRIPOD_BENCH_PROFILES=DIR
 // takes profiles of the processes. TRIPOD_BENCH_PEER=/PATH/OF/controld puts an earlier build of ours in upstream's place, and

@@ -3,7 +3,6 @@ package benchapi
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -22,8 +21,6 @@ const (
 	inJSON     = runtime.ContentTypeJSON
 	inProtobuf = runtime.ContentTypeProtobuf
 )
-
-var errConflict = errors.New("conflict")
 
 // encode puts an object into protobuf, as Kubernetes' own components send it.
 func encode(o runtime.Object, gv schema.GroupVersion) ([]byte, error) {
@@ -52,11 +49,7 @@ func request(ctx context.Context, c *http.Client, method, url, accept string, bo
 	if resp.StatusCode >= 300 {
 		defer resp.Body.Close()
 		b, _ := io.ReadAll(io.LimitReader(resp.Body, 500)) // it is an error already
-		err := fmt.Errorf("%s %s: %s: %s", method, url, resp.Status, b)
-		if resp.StatusCode == http.StatusConflict {
-			err = errors.Join(errConflict, err)
-		}
-		return nil, err
+		return nil, fmt.Errorf("%s %s: %s: %s", method, url, resp.Status, b)
 	}
 	return resp, nil
 }

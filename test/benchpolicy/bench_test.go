@@ -3,7 +3,6 @@ package benchpolicy
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -26,21 +25,15 @@ var (
 	smokeSize = benchSize{nodes: 2, apps: 3, policyCounts: []int{6}, rounds: 1, connections: 5}
 )
 
-// resultsDir is the directory for policies.json. If it is empty, kube-router is not measured.
+// resultsDir is the directory for policies.json. If it is empty, the run is a smoke test.
 var resultsDir = os.Getenv("TRIPOD_BENCH")
 
 // stepTimeout limits one step of an engine.
-var stepTimeout = time.Minute
+const stepTimeout = time.Minute
 
 func TestMain(m *testing.M) {
-	var err error
 	if len(os.Args) == 4 && os.Args[1] == engineArg {
-		err = fmt.Errorf("our engine ended: %w", runTripodEngine(os.Args[2], os.Args[3]))
-	} else if resultsDir != "" {
-		stepTimeout, err = 15*time.Minute, buildKubeRouter()
-	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
+		fmt.Fprintln(os.Stderr, "the policy engine ended:", runTripodEngine(os.Args[2], os.Args[3]))
 		os.Exit(1)
 	}
 	plane.Main(m, false)
@@ -69,12 +62,9 @@ func TestBench(t *testing.T) {
 		all := []figure.Figure{figure.Alone("no policy: first packet, p50", "µs", w.medianConnectMicros(t, s.connections))}
 		for _, n := range s.policyCounts {
 			c.createPolicies(t, n)
-			ours := measureEngine(t, s, c, w, c.tripodCommand(t))
-			if resultsDir == "" {
-				return
-			}
-			for i, f := range measureEngine(t, s, c, w, c.kubeRouterCommand()) {
-				all = append(all, figure.Less(fmt.Sprintf("%d policies, %d pods: %s", n, s.nodes*s.apps, f.Name), f.Unit, ours[i].Ours, f.Ours))
+			for _, f := range measureEngine(t, s, c, w, c.tripodCommand(t)) {
+				f.Name = fmt.Sprintf("%d policies, %d pods: %s", n, s.nodes*s.apps, f.Name)
+				all = append(all, f)
 			}
 			all = append(all, figure.Load())
 		}
@@ -99,7 +89,7 @@ func measureEngine(t *testing.T, s benchSize, c *cluster, w *podPair, command []
 			took = append(took, w.awaitPassOrDrop(t, pass).Sub(began))
 			e.awaitIdle(t)
 		}
-		t.Logf("%d policies, %s, %s: %v", c.policies, filepath.Base(command[0]), name, took)
+		t.Logf("%d policies, %s: %v", c.policies, name, took)
 		figures = append(figures, figure.Alone(name, "ms", figure.Milliseconds(figure.Quantile(took, 0.5))),
 			figure.Alone(name+", processor time", "ms", figure.Milliseconds(c.CPU(t)+e.cpuTime(t)-before)/float64(len(verdicts))))
 	}

@@ -1,10 +1,6 @@
-// Package benchpolicy benchmarks NetworkPolicy enforcement against kube-router's firewall. Each engine runs in turn as
-// a process in the same network namespace, against the same controld and the same objects. `make bench-dataplane`
-// writes policies.json. A plain go test is a smoke test of Tripod's engine and asserts no figure.
-//
-// Tripod's engine is noded's policy code without the rest of noded. kube-router is built from its module, with this
-// tree's versions of shared dependencies. It uses its defaults, with routing and Services disabled, and calls this
-// machine's iptables and ipset.
+// Package benchpolicy benchmarks NetworkPolicy enforcement. The engine is noded's policy code without the rest of
+// noded. It runs as a process in the test's network namespace, against a real controld. `make bench-dataplane` writes
+// policies.json. A plain go test is a smoke test and asserts no figure.
 //
 // The cluster has 100 applications in 10 namespaces, with a pod of each on every node. Each policy selects one
 // application and allows another on one port. All policies therefore apply to the measured node, and Tripod gains
@@ -16,8 +12,7 @@
 // during which the kernel completes the handshake.
 //
 // CPU time is counted until the engine is idle again. It includes the engine, its child processes and controld, which
-// evaluates selectors for Tripod and serves kube-router's watches. It excludes the creation of the objects. Memory is
-// the RSS of the engine only.
+// evaluates the selectors. It excludes the creation of the objects. Memory is the RSS of the engine only.
 //
 // TRIPOD_BENCH_POLICIES=300, TRIPOD_BENCH_NODES=10 and TRIPOD_BENCH_ROUNDS=1 override the sizes.
 package benchpolicy

@@ -3,7 +3,6 @@ package benchpolicy
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"log/slog"
 	"os"
 	"os/exec"
@@ -22,43 +21,14 @@ import (
 
 	"github.com/tripod-cluster/tripod/netpolicy/feed"
 	"github.com/tripod-cluster/tripod/netpolicy/guard"
-	"github.com/tripod-cluster/tripod/test/fleet"
 	"github.com/tripod-cluster/tripod/test/plane"
 )
 
-const (
-	kubeRouterModule  = "github.com/cloudnativelabs/kube-router/v2"
-	kubeRouterVersion = "v2.1.0"
-	// engineArg is the argument that makes the test binary run Tripod's engine.
-	engineArg = "engine"
-)
-
-func kubeRouterPath() string {
-	return filepath.Join(fleet.Top(), ".tripod", "plane", "kube-router-"+kubeRouterVersion)
-}
-
-// buildKubeRouter builds kube-router once. It uses a copy of go.mod to keep kube-router's dependencies out of this
-// module.
-func buildKubeRouter() error {
-	if _, err := os.Stat(kubeRouterPath()); err == nil {
-		return nil
-	}
-	c := exec.Command("sh", "-ec", `mkdir -p "${0%/*}"; cp go.mod "$0.mod"; cp go.sum "$0.sum"
-		go mod edit -require "$1@$2" "$0.mod"
-		go build -mod=mod -modfile "$0.mod" -ldflags '-s -w' -o "$0" "$1/cmd/kube-router"`, kubeRouterPath(), kubeRouterModule, kubeRouterVersion)
-	c.Dir = fleet.Top()
-	if out, err := c.CombinedOutput(); err != nil {
-		return fmt.Errorf("build kube-router: %w\n%s", err, out)
-	}
-	return nil
-}
+// engineArg is the argument that makes the test binary run Tripod's engine.
+const engineArg = "engine"
 
 func (c *cluster) tripodCommand(t *testing.T) []string {
 	return []string{"/proc/self/exe", engineArg, c.Kubeconfig(), t.TempDir()}
-}
-
-func (c *cluster) kubeRouterCommand() []string {
-	return []string{kubeRouterPath(), "--run-firewall", "--run-router=false", "--run-service-proxy=false", "--kubeconfig", c.Kubeconfig(), "--hostname-override", plane.NodeName(0)}
 }
 
 // runTripodEngine runs Tripod's engine until its first API connection closes.

@@ -1,11 +1,9 @@
 package benchpolicy
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net"
-	"os/exec"
 	"runtime"
 	"testing"
 	"time"
@@ -16,7 +14,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tripod-cluster/tripod/test/figure"
-	"github.com/tripod-cluster/tripod/test/plane"
 )
 
 const (
@@ -134,8 +131,5 @@ func (w *podPair) flushRules(t *testing.T) {
 	c := &nftables.Conn{}
 	c.FlushRuleset()
 	must(t, c.Flush())
-	if resultsDir != "" { // only kube-router creates IP sets
-		plane.Await(t, "the kernel to let go of IP sets", func(ctx context.Context) error { return exec.CommandContext(ctx, "ipset", "destroy").Run() })
-	}
 	w.awaitPassOrDrop(t, true)
 }

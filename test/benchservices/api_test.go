@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"path"
 	"strconv"
+	"strings"
 	"sync"
 
 	corev1 "k8s.io/api/core/v1"
@@ -21,17 +22,37 @@ import (
 
 const (
 	nodeName            = "bench"
-	nodeIP              = "172.30.0.1"
-	clientIP            = "10.128.0.1"
-	podCIDR             = "10.128.0.0/9"
-	serviceCIDR         = "10.96.0.0/12"
 	endpointsPerService = 10
 	endpointPort        = 8080
+	dualStackEvery      = 10 // Every tenth Service also has an IPv6 address.
 )
 
-func nthAddress(cidr string, n int) netip.Addr {
-	first := binary.BigEndian.Uint32(netip.MustParsePrefix(cidr).Addr().AsSlice())
-	return netip.AddrFrom4([4]byte(binary.BigEndian.AppendUint32(nil, first+256+uint32(n))))
+// ipFamily holds the cluster's addresses in one IP family.
+type ipFamily struct {
+	name                 corev1.IPFamily
+	nodeIP, clientIP     netip.Addr
+	podCIDR, serviceCIDR netip.Prefix
+}
+
+var (
+	ipv4 = &ipFamily{corev1.IPv4Protocol, netip.MustParseAddr("172.30.0.1"), netip.MustParseAddr("10.128.0.1"),
+		netip.MustParsePrefix("10.128.0.0/9"), netip.MustParsePrefix("10.96.0.0/12")}
+	ipv6 = &ipFamily{corev1.IPv6Protocol, netip.MustParseAddr("fd00:30::1"), netip.MustParseAddr("fd00:128::1"),
+		netip.MustParsePrefix("fd00:128::/64"), netip.MustParsePrefix("fd00:96::/108")}
+)
+
+// serviceID identifies one IP family of a Service.
+type serviceID struct {
+	index  int
+	family *ipFamily
+}
+
+func (s serviceID) clusterIP() netip.Addr { return nthAddress(s.family.serviceCIDR, s.index) }
+
+func nthAddress(cidr netip.Prefix, n int) netip.Addr {
+	b := cidr.Addr().As16()
+	binary.BigEndian.PutUint32(b[12:], binary.BigEndian.Uint32(b[12:])+256+uint32(n))
+	return netip.AddrFrom16(b).Unmap()
 }
 
 type object interface {
@@ -51,8 +72,9 @@ type api struct {
 	mu              sync.Mutex
 	resources       map[string]*resourceEvents
 	changed         chan struct{}
-	podIPsByService [][]netip.Addr // by service
-	podsCreated     int            // pods so far
+	podIPsByService map[serviceID][]netip.Addr
+	services        map[*ipFamily][]serviceID
+	podsCreated     int // pods so far
 }
 
 func encodeWatchEvent(typ string, o object) []byte {
@@ -70,19 +92,30 @@ func encodeWatchEvent(typ string, o object) []byte {
 }
 
 func newAPI(services int) *api {
-	a := &api{resources: map[string]*resourceEvents{}, changed: make(chan struct{}), podIPsByService: make([][]netip.Addr, services)}
+	a := &api{resources: map[string]*resourceEvents{}, changed: make(chan struct{}),
+		podIPsByService: map[serviceID][]netip.Addr{}, services: map[*ipFamily][]serviceID{}}
 	for name, o := range map[string]object{"nodes": &corev1.Node{}, "services": &corev1.Service{},
 		"endpointslices": &discoveryv1.EndpointSlice{}, "servicecidrs": &networkingv1.ServiceCIDR{}} {
 		a.resources[name] = &resourceEvents{emptyObject: o, initialEvents: map[string][]byte{}}
 	}
 	a.putObject("nodes", &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: nodeName},
-		Status: corev1.NodeStatus{Addresses: []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: nodeIP}}}})
-	a.putObject("servicecidrs", &networkingv1.ServiceCIDR{ObjectMeta: metav1.ObjectMeta{Name: "kubernetes"}, Spec: networkingv1.ServiceCIDRSpec{CIDRs: []string{serviceCIDR}}})
+		Status: corev1.NodeStatus{Addresses: []corev1.NodeAddress{
+			{Type: corev1.NodeInternalIP, Address: ipv4.nodeIP.String()}, {Type: corev1.NodeInternalIP, Address: ipv6.nodeIP.String()}}}})
+	a.putObject("servicecidrs", &networkingv1.ServiceCIDR{ObjectMeta: metav1.ObjectMeta{Name: "kubernetes"},
+		Spec: networkingv1.ServiceCIDRSpec{CIDRs: []string{ipv4.serviceCIDR.String(), ipv6.serviceCIDR.String()}}})
 	for i := range services {
-		ip := nthAddress(serviceCIDR, i).String()
-		a.putObject("services", &corev1.Service{ObjectMeta: serviceMeta(i), Spec: corev1.ServiceSpec{Type: corev1.ServiceTypeClusterIP, ClusterIP: ip, ClusterIPs: []string{ip},
-			IPFamilies: []corev1.IPFamily{corev1.IPv4Protocol}, Ports: []corev1.ServicePort{{Name: "http", Protocol: corev1.ProtocolTCP, Port: 80}}}})
-		a.addMissingEndpoints(i)
+		ids := []serviceID{{i, ipv4}}
+		if i%dualStackEvery == 0 {
+			ids = append(ids, serviceID{i, ipv6})
+		}
+		spec := corev1.ServiceSpec{Type: corev1.ServiceTypeClusterIP, ClusterIP: ids[0].clusterIP().String(),
+			Ports: []corev1.ServicePort{{Name: "http", Protocol: corev1.ProtocolTCP, Port: 80}}}
+		for _, id := range ids {
+			spec.ClusterIPs, spec.IPFamilies = append(spec.ClusterIPs, id.clusterIP().String()), append(spec.IPFamilies, id.family.name)
+			a.services[id.family] = append(a.services[id.family], id)
+			a.addMissingEndpoints(id)
+		}
+		a.putObject("services", &corev1.Service{ObjectMeta: serviceMeta(i), Spec: spec})
 	}
 	return a
 }
@@ -103,13 +136,14 @@ func (a *api) putObject(name string, o object) {
 }
 
 // addMissingEndpoints gives a service the endpoints that it lacks.
-func (a *api) addMissingEndpoints(service int) {
+func (a *api) addMissingEndpoints(service serviceID) {
 	for ; len(a.podIPsByService[service]) < endpointsPerService; a.podsCreated++ {
-		a.podIPsByService[service] = append(a.podIPsByService[service], nthAddress(podCIDR, a.podsCreated))
+		a.podIPsByService[service] = append(a.podIPsByService[service], nthAddress(service.family.podCIDR, a.podsCreated))
 	}
-	s := &discoveryv1.EndpointSlice{ObjectMeta: serviceMeta(service), AddressType: discoveryv1.AddressTypeIPv4,
+	s := &discoveryv1.EndpointSlice{ObjectMeta: serviceMeta(service.index), AddressType: discoveryv1.AddressType(service.family.name),
 		Ports: []discoveryv1.EndpointPort{{Name: ptr.To("http"), Protocol: ptr.To(corev1.ProtocolTCP), Port: ptr.To[int32](endpointPort)}}}
 	s.Labels = map[string]string{discoveryv1.LabelServiceName: s.Name}
+	s.Name += "-" + strings.ToLower(string(service.family.name))
 	for i, pod := range a.podIPsByService[service] {
 		s.Endpoints = append(s.Endpoints, discoveryv1.Endpoint{Addresses: []string{pod.String()}, NodeName: ptr.To(fmt.Sprint("node-", i)),
 			Conditions: discoveryv1.EndpointConditions{Ready: ptr.To(true), Serving: ptr.To(true), Terminating: ptr.To(false)}})
@@ -118,7 +152,7 @@ func (a *api) addMissingEndpoints(service int) {
 }
 
 // replaceOldestEndpoints replaces the oldest endpoint of each Service. Watches receive the change after notify.
-func (a *api) replaceOldestEndpoints(services ...int) {
+func (a *api) replaceOldestEndpoints(services ...serviceID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, i := range services {
@@ -134,7 +168,7 @@ func (a *api) notifyWatchers() {
 	a.changed = make(chan struct{})
 }
 
-func (a *api) newestEndpoint(service int) netip.Addr {
+func (a *api) newestEndpoint(service serviceID) netip.Addr {
 	return a.podIPsByService[service][endpointsPerService-1]
 }
 

@@ -1,22 +1,34 @@
-// Package benchservices benchmarks Tripod's Service proxy against kube-proxy in nftables and iptables mode.
+// Package benchservices benchmarks each mode of Tripod's Service proxy against the same mode of kube-proxy.
 //
 // Each proxy runs in turn as a process in its own network namespace. It watches the same ClusterIP Services, each with
-// one TCP port and 10 remote endpoints, from a fake API server that holds them as encoded protobuf. Tripod's proxy is
-// the test binary, with the packages and settings that noded uses. kube-proxy uses its defaults, except that
-// minSyncPeriod is 1 ms instead of 1 s and it leaves the conntrack settings alone.
+// one TCP port and 10 remote endpoints, from a fake API server that holds them as encoded protobuf. Every tenth Service
+// is dual-stack. Tripod's proxy is the test binary, with the packages and settings that noded uses. kube-proxy uses its
+// defaults, except that minSyncPeriod is 1 ms and it leaves the conntrack settings alone. For IPVS mode, each proxy gets
+// a new QEMU guest, and Tripod's nftables mode runs in a guest too. The guests run only the largest size.
 //
 // A time ends when a TCP connection reaches the expected endpoint. Each step starts with an idle proxy. CPU time is
 // counted until the proxy is idle again, and includes child processes but not kernel threads.
 //
-//   - First full sync: from process start with no rules until 20 evenly spaced Services respond.
-//   - One endpoint: the median time from the watch event until the new endpoint responds.
+//   - First full sync: from process start with no rules until 20 evenly spaced Services of both families respond.
+//   - TCP handshake: the median duration of connect(2) from the node, over up to 1000 Services.
+//   - One endpoint: the median time from the watch event until the new IPv4 endpoint responds, over 3 to 21 changes.
 //   - 1000 endpoints: from changing one endpoint in each of 1000 Services until 20 evenly spaced ones respond.
-//   - First packet: the median over all Services of connect(2) from the node, which covers the whole handshake.
-//   - Restart: from process start with existing rules until an endpoint that changed in between responds.
+//   - Policy churn: an endpoint changes in both families, 3 to 42 times with pauses of 50 ms, while another nftables
+//     table changes five times a second.
+//   - Restart: from process start with existing rules until 20 endpoints that changed in between respond.
 //   - Memory: idle RSS, and peak RSS plus that of the largest observed child process. Kernel memory is excluded.
 //
-// A proxy that exceeds TRIPOD_BENCH_LIMIT (default 5m) in a step is stopped. Its figure says "over" and its later steps
-// are omitted. TRIPOD_BENCH_SERVICES sets the sizes (default 1000,10000), TRIPOD_BENCH_PEER is the path of kube-proxy,
-// and TRIPOD_BENCH_PROFILES is a directory for Tripod's CPU profiles. Without TRIPOD_BENCH, the test is a smoke test of
-// Tripod's proxy.
+// A proxy that exceeds the limit in a step is stopped, and its later steps are omitted. The wait for kube-proxy's
+// restart, and for its changes under policy churn, already ends after 15 times Tripod's time, but not before 10 s. Such
+// figures are marked as lower bounds. A proxy that is idle at the limit is broken rather than slow, and fails the run.
+//
+// These environment variables control a run:
+//
+//   - TRIPOD_BENCH is the directory for the results. Without it, the run is a smoke test that needs no guest.
+//   - TRIPOD_BENCH_MODES lists the modes (default nftables,iptables,ipvs).
+//   - TRIPOD_BENCH_SERVICES lists the sizes (default 1000,10000).
+//   - TRIPOD_BENCH_GUEST_MAX caps the size in the guest (default 1000).
+//   - TRIPOD_BENCH_LIMIT is the limit for a step (default 5m).
+//   - TRIPOD_BENCH_PEER is the path of kube-proxy, or none.
+//   - TRIPOD_BENCH_PROFILES is a directory for Tripod's CPU profiles, except those in the guest.
 package benchservices

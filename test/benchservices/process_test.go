@@ -106,10 +106,18 @@ func (p *proxyProcess) cpuTime() time.Duration {
 // awaitIdle waits until the proxy uses almost no CPU, or until the limit.
 func (p *proxyProcess) awaitIdle(limit time.Duration) {
 	for end := time.Now().Add(limit); time.Now().Before(end); {
-		before := p.cpuTime()
-		<-time.After(200 * time.Millisecond)
-		if len(p.children()) == 0 && p.cpuTime()-before < 4*time.Millisecond {
+		if p.idleFor(100 * time.Millisecond) {
 			return
 		}
 	}
 }
+
+// idleFor waits for the period, and reports whether the proxy used under 2% of a CPU and has no child process.
+func (p *proxyProcess) idleFor(period time.Duration) bool {
+	before := p.cpuTime()
+	<-time.After(period)
+	return len(p.children()) == 0 && p.cpuTime()-before < period/50
+}
+
+// logTail returns the end of the log of a proxy that has ended.
+func (p *proxyProcess) logTail() []byte { return p.log.Bytes()[max(0, p.log.Len()-4000):] }

@@ -49,7 +49,7 @@ func runTripodProxy(mode, url string) error {
 		}
 		defer pprof.StopCPUProfile()
 	}
-	o := modes.Options{Mode: mode, LocalhostNodePorts: true, ClusterCIDRs: []netip.Prefix{netip.MustParsePrefix(podCIDR)}}
+	o := modes.Options{Mode: mode, LocalhostNodePorts: true, ClusterCIDRs: []netip.Prefix{ipv4.podCIDR, ipv6.podCIDR}}
 	backend, err := modes.Open(o)
 	if err != nil {
 		return err

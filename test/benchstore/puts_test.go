@@ -2,7 +2,9 @@ package benchstore
 
 import (
 	"context"
+	"encoding/binary"
 	"fmt"
+	"math/rand/v2"
 	"testing"
 	"time"
 
@@ -90,16 +92,25 @@ func reads(t *testing.T, s scale) []figure.Figure {
 
 func fillKey(i int) string { return fmt.Sprintf("/fill/key-%08d", i) }
 
+// distinctValue returns random bytes that depend on the key, so that the store cannot compress them against each other.
+func distinctValue(key, size int) string {
+	random := rand.NewPCG(uint64(key), 1)
+	b := make([]byte, 0, size+8)
+	for len(b) < size {
+		b = binary.LittleEndian.AppendUint64(b, random.Uint64())
+	}
+	return string(b[:size])
+}
+
 // fill puts n keys, many in a transaction.
 func fill(t testing.TB, c *cluster, n, size int) {
 	t.Helper()
 	const ops = 100
 	conns := c.clients(t, 6)
-	v := value(size)
 	load.Drive(t, 24, load.Limits{Ops: (n + ops - 1) / ops}, func() time.Duration { return 0 }, func(i int, call int64) error {
 		var puts []clientv3.Op
 		for k := int(call-1) * ops; k < min(int(call)*ops, n); k++ {
-			puts = append(puts, clientv3.OpPut(fillKey(k), v))
+			puts = append(puts, clientv3.OpPut(fillKey(k), distinctValue(k, size)))
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), patience)
 		defer cancel()

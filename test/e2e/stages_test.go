@@ -43,7 +43,9 @@ const (
 	stagePowerCut
 	// stageAfterPowerCut is for the step of one test that disturbs faultHost again.
 	stageAfterPowerCut
-	// stageLast is for the test that changes the cluster permanently.
+	// stageExpandedPodNetwork is for the test that expands the pod network permanently.
+	stageExpandedPodNetwork
+	// stageLast is for the test that adds an IP family permanently.
 	stageLast
 )
 
@@ -87,8 +89,9 @@ var stages = map[stage]struct {
 			t.Fatal(err)
 		}
 	}},
-	stageAfterPowerCut: {"after the power cut", func(t *testing.T) { whole(t) }},
-	stageLast:          {"last", func(t *testing.T) { whole(t) }},
+	stageAfterPowerCut:      {"after the power cut", func(t *testing.T) { whole(t) }},
+	stageExpandedPodNetwork: {"expanded pod network", func(t *testing.T) { whole(t) }},
+	stageLast:               {"last", func(t *testing.T) { whole(t) }},
 }
 
 // checkPeersReady returns an error unless every peer is ready and the API answers on the virtual IP.

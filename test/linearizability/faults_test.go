@@ -32,6 +32,9 @@ type diskFaults struct {
 	// How often a server looks whether a snapshot is due, and how much log stays behind one.
 	SnapshotInterval time.Duration `json:"snapshotInterval,omitempty"`
 	TrailingBytes    int64         `json:"trailingBytes,omitempty"`
+	// BusyTimeout is how long a member may be silent while its connections stay open. Paused members and the proxies
+	// acknowledge TCP segments, so with the default most pauses and partitions would end without an election.
+	BusyTimeout time.Duration `json:"busyTimeout,omitempty"`
 }
 
 // write replaces the file at path in one step.

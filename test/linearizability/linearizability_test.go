@@ -5,6 +5,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"math/bits"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -85,6 +86,9 @@ func newPlanOfSize(t *testing.T, seed uint64, members int) plan {
 		flags:  []string{"--snapshot-count=50", "--election-timeout=500", "--log-level=info", "--watch-progress-notify-interval=100ms"},
 		disk:   diskFaults{SnapshotInterval: 200 * time.Millisecond, TrailingBytes: 1},
 		export: exportLog,
+	}
+	if bits.OnesCount64(seed)%2 == 0 { // The other half of the seeds run with the shipped value.
+		p.disk.BusyTimeout = 750 * time.Millisecond
 	}
 	root := *keepIn
 	if root == "" {

@@ -27,6 +27,7 @@ type network struct {
 	// owners maps sockets to members. One scan of the members' files serves all connections that were waiting for it.
 	ownersMu sync.Mutex
 	owners   map[string]int
+	scanned  time.Time // when the last scan began
 
 	mu     sync.Mutex
 	change *sync.Cond
@@ -206,12 +207,14 @@ func (n *network) dialler(c net.Conn) (int, bool) {
 		return 0, false
 	}
 	want := "socket:[" + inode + "]"
+	opened := time.Now()
 	n.ownersMu.Lock()
 	defer n.ownersMu.Unlock()
-	if m, ok := n.owners[want]; ok || inode == "0" { // A closed socket has the inode 0.
+	// A closed socket has the inode 0, or is missing from a scan that began after it was opened.
+	if m, ok := n.owners[want]; ok || inode == "0" || n.scanned.After(opened) {
 		return m, ok
 	}
-	n.owners = map[string]int{}
+	n.owners, n.scanned = map[string]int{}, time.Now()
 	for m := range n.members {
 		pid := n.pid(m)
 		if pid == 0 {

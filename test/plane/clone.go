@@ -3,13 +3,9 @@ package plane
 import (
 	"context"
 	"fmt"
-	"net"
 	"strings"
 	"testing"
 
-	"go.etcd.io/etcd/client/pkg/v3/transport"
-	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/rand"
@@ -35,12 +31,7 @@ func (s *Swarm) Cloner(t testing.TB) func(ctx context.Context, namespace, name, 
 		return err
 	})
 	s.Running.Add(-1)
-	h := s.plane.hosts[0]
-	conf, err := transport.TLSInfo{CertFile: h.pki.EtcdClient().Cert, KeyFile: h.pki.EtcdClient().Key, TrustedCAFile: h.pki.EtcdCACert()}.ClientConfig()
-	must(t, err)
-	store, err := clientv3.New(clientv3.Config{Endpoints: []string{net.JoinHostPort(h.addr, "2379")}, TLS: conf, Logger: zap.NewNop()})
-	must(t, err)
-	t.Cleanup(func() { store.Close() })
+	store := s.plane.Etcd(t, 0)
 	return func(ctx context.Context, namespace, name, node string) error {
 		pod := model.DeepCopy()
 		pod.Namespace, pod.Name, pod.UID, pod.ResourceVersion, pod.Spec.NodeName = namespace, name, uuid.NewUUID(), "", node

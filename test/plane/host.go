@@ -30,6 +30,8 @@ type host struct {
 
 func (h *host) url() string { return "https://" + net.JoinHostPort(h.addr, apiPort) }
 
+func (h *host) auditLog() string { return filepath.Join(h.dir, "audit", "audit.log") }
+
 // createHosts creates n hosts. A single host is an address in the test's network namespace. Multiple hosts each get a
 // namespace attached to a bridge. They use documentation address ranges, because the API rejects endpoints in
 // 127.0.0.0/8.

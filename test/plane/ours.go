@@ -25,7 +25,7 @@ func Ours(t testing.TB, peers int) *Plane {
 	return OursWith(t, peers, nil)
 }
 
-// OursWith is Ours with more keys in controld.yaml.
+// OursWith is Ours with more keys in controld.yaml. A nil value selects the default of a key.
 func OursWith(t testing.TB, peers int, more map[string]any) *Plane {
 	t.Helper()
 	return startTripod(t, controld, "ours", peers, defaultSecurityProfile(), more)
@@ -62,6 +62,10 @@ func startTripod(t testing.TB, daemon program, name string, peers int, profile s
 			"snapshotDirectory": filepath.Join(h.dir, "snapshots"), "nodeMonitorGracePeriod": silence.String(),
 		}
 		maps.Copy(keys, more)
+		maps.DeleteFunc(keys, func(_ string, value any) bool { return value == nil })
+		if keys["auditLog"] == nil { // The default path is outside the host's directory.
+			keys["auditLog"] = h.auditLog()
+		}
 		conf := h.writeConfig(t, "controld.yaml", keys)
 		h.apiServerProcess = p.run(t, h, daemon, "--config", conf, "run")
 		if i == 0 {

@@ -44,6 +44,8 @@ type Plane struct {
 	hosts     []*host
 	admin     *http.Client
 	processes []*Process
+
+	hostControl sync.Mutex // serializes the methods in host_control.go
 }
 
 // prepare makes what both sides start from: hosts, with the certificates of one cluster.

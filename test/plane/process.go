@@ -27,6 +27,8 @@ type Process struct {
 	program program
 	args    []string
 
+	earlierCPU time.Duration // of the processes that this one replaces
+
 	cmd    *exec.Cmd
 	log    string // file
 	exited chan struct{}

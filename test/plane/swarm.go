@@ -32,6 +32,8 @@ const leaseRenewInterval = 20 * time.Second
 // Swarm simulates each node as a separate client, whereas Kubelets simulates all nodes together. Each node has its own
 // certificate, connection and kubelet watches: its Node, its pods, Services, CSIDrivers, RuntimeClasses and the
 // ConfigMap that its pods mount. It reports each pod as running, and fails over to another peer when its peer fails.
+//
+// Deprecated: A Swarm omits most of the load of a real node. The benchmarks use test/internal/hollow.
 type Swarm struct {
 	Open     atomic.Int64 // open watches
 	Resumed  atomic.Int64 // watches that resumed from their last resource version

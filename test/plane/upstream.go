@@ -14,6 +14,11 @@ func Peer(t testing.TB, peers int) *Plane {
 	if other.file != "" {
 		return startTripod(t, other, "peer", peers, defaultSecurityProfile(), nil)
 	}
+	return startUpstream(t, peers, "--node-monitor-grace-period="+silence.String())
+}
+
+func startUpstream(t testing.TB, peers int, managerFlags ...string) *Plane {
+	t.Helper()
 	p, _ := prepare(t, "upstream", peers)
 	var members []string
 	for _, h := range p.hosts {
@@ -29,7 +34,7 @@ func Peer(t testing.TB, peers int) *Plane {
 		p.serves(t, h)
 	}
 	for _, h := range p.hosts {
-		p.startControllerManager(t, h)
+		p.startControllerManager(t, h, managerFlags)
 		p.processes = append(p.processes, p.kubeScheduler(t, h, "default-scheduler", true))
 	}
 	p.works(t)
@@ -66,15 +71,15 @@ func (p *Plane) startAPIServer(t testing.TB, h *host) {
 	)
 }
 
-func (p *Plane) startControllerManager(t testing.TB, h *host) {
+func (p *Plane) startControllerManager(t testing.TB, h *host, flags []string) {
 	t.Helper()
-	p.run(t, h, manager,
-		"--bind-address="+h.addr, "--leader-elect",
-		"--kubeconfig="+h.kubeconfig, "--authentication-kubeconfig="+h.kubeconfig, "--authorization-kubeconfig="+h.kubeconfig,
-		"--client-ca-file="+h.pki.CACert(), "--requestheader-client-ca-file="+h.pki.FrontProxyCACert(), "--root-ca-file="+h.pki.CACert(),
-		"--cluster-signing-cert-file="+h.pki.CACert(), "--cluster-signing-key-file="+h.pki.CAKey(),
-		"--service-account-private-key-file="+h.pki.SAKey(), "--use-service-account-credentials", "--controllers=*,bootstrapsigner,tokencleaner",
-		"--allocate-node-cidrs", "--cluster-cidr="+cluster.ClusterCIDR, "--service-cluster-ip-range="+cluster.ServiceCIDR,
-		"--node-monitor-grace-period="+silence.String(), fmt.Sprintf("--kube-api-qps=%d", rate), fmt.Sprintf("--kube-api-burst=%d", rate),
-	)
+	p.run(t, h, manager, append([]string{
+		"--bind-address=" + h.addr, "--leader-elect",
+		"--kubeconfig=" + h.kubeconfig, "--authentication-kubeconfig=" + h.kubeconfig, "--authorization-kubeconfig=" + h.kubeconfig,
+		"--client-ca-file=" + h.pki.CACert(), "--requestheader-client-ca-file=" + h.pki.FrontProxyCACert(), "--root-ca-file=" + h.pki.CACert(),
+		"--cluster-signing-cert-file=" + h.pki.CACert(), "--cluster-signing-key-file=" + h.pki.CAKey(),
+		"--service-account-private-key-file=" + h.pki.SAKey(), "--use-service-account-credentials", "--controllers=*,bootstrapsigner,tokencleaner",
+		"--allocate-node-cidrs", "--cluster-cidr=" + cluster.ClusterCIDR, "--service-cluster-ip-range=" + cluster.ServiceCIDR,
+		fmt.Sprintf("--kube-api-qps=%d", rate), fmt.Sprintf("--kube-api-burst=%d", rate),
+	}, flags...)...)
 }

@@ -46,7 +46,7 @@ func request(name string, life time.Duration) *http.Request {
 func TestCertificatesAreVerifiedOnceInAWhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := &verifier{}
-		c := New(v)
+		c := New(v, &trustedCAs{})
 		is := func(req *http.Request, name string, asked int) {
 			t.Helper()
 			r, ok, err := c.AuthenticateRequest(req)
@@ -84,7 +84,7 @@ func TestCertificatesAreVerifiedOnceInAWhile(t *testing.T) {
 
 func TestOtherCredentialsAreNotRemembered(t *testing.T) {
 	v := &verifier{extra: map[string][]string{user.CredentialIDKey: {"JTI=1"}}}
-	c := New(v)
+	c := New(v, &trustedCAs{})
 	for range 2 {
 		if _, ok, err := c.AuthenticateRequest(request("ann", time.Hour)); !ok || err != nil {
 			t.Fatal(ok, err)

@@ -29,12 +29,16 @@ type History struct {
 	Client kubernetes.Interface
 	Lister appslisters.ControllerRevisionLister
 	Kind   schema.GroupVersionKind
+	// ByOwner, if set, replaces Lister. It returns the revisions that an owner controls or could adopt.
+	ByOwner interface {
+		Claimable(owner metav1.Object) []*appsv1.ControllerRevision
+	}
 }
 
 // List returns the owner's revisions, oldest first, adopting and releasing where
 // that is due. fresh reads the owner from the API server.
 func (h History) List(ctx context.Context, owner metav1.Object, selector labels.Selector, fresh func(context.Context) (metav1.Object, error)) ([]*appsv1.ControllerRevision, error) {
-	all, err := h.Lister.ControllerRevisions(owner.GetNamespace()).List(labels.Everything())
+	all, err := h.candidates(owner)
 	if err != nil {
 		return nil, err
 	}
@@ -47,6 +51,13 @@ func (h History) List(ctx context.Context, owner metav1.Object, selector labels.
 	}, all)
 	Sort(mine)
 	return mine, err
+}
+
+func (h History) candidates(owner metav1.Object) ([]*appsv1.ControllerRevision, error) {
+	if h.ByOwner != nil {
+		return h.ByOwner.Claimable(owner), nil
+	}
+	return h.Lister.ControllerRevisions(owner.GetNamespace()).List(labels.Everything())
 }
 
 // Sync makes the template's revision the newest, creating it if there is none.

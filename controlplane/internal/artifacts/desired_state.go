@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"reflect"
 	"sync"
 	"time"
 
@@ -28,8 +29,8 @@ type desiredStateProvider struct {
 	sharedState upkeep.DesiredState
 	peerApt     *upkeep.Apt // replaces common.Apt for this peer's own host; never sent to other hosts
 	plan        upgrade.Plan
-	initialized bool          // whether update has succeeded at least once
-	changed     chan struct{} // closed by the next update
+	initialized bool                     // whether update has succeeded at least once
+	changed     map[string]chan struct{} // by host; closed by the next update that may affect the host
 }
 
 func (d *desiredStateProvider) refreshDesiredState() error {
@@ -51,24 +52,47 @@ func (d *desiredStateProvider) refreshDesiredState() error {
 			return err
 		}
 	}
+	d.setDesiredState(common, peerApt, plan)
+	return nil
+}
+
+// setDesiredState wakes only the hosts that a change may affect. An upgrade has several steps for each host, so waking all
+// hosts at each step would be quadratic.
+func (d *desiredStateProvider) setDesiredState(common upkeep.DesiredState, peerApt *upkeep.Apt, plan upgrade.Plan) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.sharedState, d.peerApt, d.plan, d.initialized = common, peerApt, plan, true
-	if d.changed != nil {
-		close(d.changed)
-		d.changed = nil
+	allHaveTasks := d.plan.Stage == upgrade.Preflight || plan.Stage == upgrade.Preflight
+	if !d.initialized || !reflect.DeepEqual(d.sharedState, common) || !reflect.DeepEqual(d.peerApt, peerApt) || allHaveTasks && !reflect.DeepEqual(d.plan, plan) {
+		for _, changed := range d.changed {
+			close(changed)
+		}
+		clear(d.changed)
 	}
-	return nil
+	for _, p := range []upgrade.Plan{d.plan, plan} {
+		if h, ok := p.Current(); ok && d.changed[h.String()] != nil {
+			close(d.changed[h.String()])
+			delete(d.changed, h.String())
+		}
+	}
+	d.sharedState, d.peerApt, d.plan, d.initialized = common, peerApt, plan, true
+}
+
+// changeSignal returns a channel that is closed when the host's desired state may have changed. The caller holds d.mu.
+func (d *desiredStateProvider) changeSignal(h upgrade.Host) <-chan struct{} {
+	if d.changed == nil {
+		d.changed = map[string]chan struct{}{}
+	}
+	if d.changed[h.String()] == nil {
+		d.changed[h.String()] = make(chan struct{})
+	}
+	return d.changed[h.String()]
 }
 
 // waitForChange waits until the desired state of host h has a tag other than after, and returns it.
 func (d *desiredStateProvider) waitForChange(ctx context.Context, h upgrade.Host, after string) (upkeep.DesiredState, error) {
 	for {
 		d.mu.Lock()
-		if d.changed == nil {
-			d.changed = make(chan struct{})
-		}
-		state, known, changed := d.sharedState, d.initialized, d.changed
+		state, known, changed := d.sharedState, d.initialized, d.changeSignal(h)
 		if h.Role == upgrade.Peer {
 			state.Apt = d.peerApt
 		}

@@ -1,2 +1,3 @@
-// Package dualstack adds a second IP family to a running cluster, and restarts the peers one at a time to apply it.
+// Package dualstack grows the networks of a running cluster: it adds a second IP family or expands the pod network, and
+// restarts the peers one at a time to apply the change.
 package dualstack

@@ -56,6 +56,7 @@ func (m *Manager) RegisterAdmin(mux *http.ServeMux) {
 		s, err := m.networksStatus(r.Context())
 		peerhttp.Reply(w, s, err)
 	})
+	mux.HandleFunc("POST /v1/networks/expand", m.serveExpand)
 	mux.HandleFunc("POST /v1/networks", func(w http.ResponseWriter, r *http.Request) {
 		var q peer.FamilyRequest
 		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 4096)).Decode(&q); err != nil {
@@ -72,8 +73,8 @@ func (m *Manager) ServeNetworks(w http.ResponseWriter, r *http.Request) {
 	peerhttp.Reply(w, n, err)
 }
 
-// currentNetworks returns the cluster's current CIDRs, which may include an IP family added since this process started. The
-// read is linearizable, because a stale response would remove that family from a node.
+// currentNetworks returns the cluster's current CIDRs, which may have grown since this process started. The
+// read is linearizable, because a stale response would remove the new addresses from a node.
 func (m *Manager) currentNetworks(ctx context.Context) (networks.Networks, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -88,13 +89,14 @@ func (m *Manager) currentNetworks(ctx context.Context) (networks.Networks, error
 	if doc == nil {
 		return m.Identity.Cluster.Networks()
 	}
-	return m.Identity.Cluster.WithAddedFamily(doc.Cluster).Networks()
+	return m.Identity.Cluster.WithGrownNetworks(doc.Cluster).Networks()
 }
 
 // peerState is a peer's reachability and the CIDRs that it serves.
 type peerState struct {
 	name      string
 	reachable bool
+	canExpand bool              // its version can expand the pod network
 	networks  networks.Networks // empty if the peer's version cannot add an IP family
 }
 
@@ -110,7 +112,7 @@ func (m *Manager) peerStates(ctx context.Context) ([]peerState, error) {
 	for _, status := range m.Raft.Status(ctx).Peers {
 		s := peerState{name: status.Member.Name, reachable: status.Reachable}
 		if i := slices.IndexFunc(reports, func(r authorities.Report) bool { return r.ID == status.Member.ID.String() }); i >= 0 {
-			s.networks = reports[i].Networks
+			s.networks, s.canExpand = reports[i].Networks, reports[i].PodNetworkExpansion
 		}
 		out = append(out, s)
 	}
@@ -134,7 +136,7 @@ func mayRestart(name string, all []peerState, n networks.Networks) bool {
 	return others >= min(len(all)/2+1, len(all)-1) // one or two peers always lose quorum during a restart
 }
 
-// Run returns ErrRestart once the cluster has a new IP family and it is this peer's turn to restart. If
+// Run returns ErrRestart once the cluster's networks have grown and it is this peer's turn to restart. If
 // nextStart reports that the restart would fail, the peer keeps running.
 func (m *Manager) Run(ctx context.Context, nextStart func() error) error {
 	lastError := ""
@@ -156,6 +158,9 @@ func (m *Manager) Run(ctx context.Context, nextStart func() error) error {
 		if err == nil {
 			err = nextStart()
 		}
+		if err == nil {
+			err = m.notifyNodesOfExpansion(ctx, n)
+		}
 		var id peer.Identity
 		if err == nil {
 			id, err = peer.ReadIdentity(m.StateDir) // `controld join` may have changed the file since this process started
@@ -171,7 +176,7 @@ func (m *Manager) Run(ctx context.Context, nextStart func() error) error {
 			}
 			continue
 		}
-		m.Log.Info("an IP family was added to the cluster; restarting this peer to apply it", "networks", n.String())
+		m.Log.Info("the cluster's networks have grown; restarting this peer to apply them", "networks", n.String())
 		return ErrRestart
 	}
 }
@@ -185,7 +190,7 @@ func (m *Manager) networksStatus(ctx context.Context) (s peer.NetworksStatus, er
 		return s, err
 	}
 	for _, o := range peers {
-		if len(s.Networks.Pods) > 1 && !o.networks.Equal(s.Networks) {
+		if (len(s.Networks.Pods) > 1 || len(o.networks.Pods) > 0) && !o.networks.Equal(s.Networks) {
 			s.Waiting = append(s.Waiting, "peer "+o.name)
 		}
 	}
@@ -221,13 +226,13 @@ func (m *Manager) addIPFamily(ctx context.Context, q peer.FamilyRequest) error {
 	defer cancel()
 	return m.Rotator.Change(ctx, func(s authorities.Observation) (*seal.Contents, error) {
 		doc := *s.Document
-		current, err := s.Cluster.WithAddedFamily(doc.Cluster).Networks()
+		current, err := s.Cluster.WithGrownNetworks(doc.Cluster).Networks()
 		if err != nil {
 			return nil, err
 		}
 		n, err := current.AddFamily(q.Family, q.Ranges)
 		if err == nil && !n.Equal(current) {
-			err = m.validateNewCIDRs(ctx, n.Secondary())
+			err = m.validateNewCIDRs(ctx, current, n.Secondary())
 		}
 		doc.Cluster = doc.Cluster.WithNetworks(n)
 		return &doc, err
@@ -236,7 +241,7 @@ func (m *Manager) addIPFamily(ctx context.Context, q peer.FamilyRequest) error {
 
 // validateNewCIDRs rejects new CIDRs that are too small, overlap a network of this host, or cannot be applied by every peer and
 // node. Adding an IP family cannot be undone.
-func (m *Manager) validateNewCIDRs(ctx context.Context, added networks.Networks) error {
+func (m *Manager) validateNewCIDRs(ctx context.Context, current, added networks.Networks) error {
 	peers, err := m.peerStates(ctx)
 	if err != nil {
 		return err
@@ -258,6 +263,9 @@ func (m *Manager) validateNewCIDRs(ctx context.Context, added networks.Networks)
 	}
 	if len(behind) > 0 {
 		return fmt.Errorf("these hosts are down or run a version that cannot add an IP family: %s: start and upgrade them, or remove them, then run this again", strings.Join(behind, ", "))
+	}
+	if err := checkRolloutFinished(peers, current); err != nil {
+		return err
 	}
 	pods := added.Pods[0]
 	if room := 1 << (networks.BlockBits(pods) - pods.Bits()); room < len(nodes) {

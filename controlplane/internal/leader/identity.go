@@ -31,5 +31,12 @@ func configAs(api *apiserver.Server, user string) *rest.Config {
 	if tokenFor := api.ControllerTokens(); tokenFor != nil {
 		config.BearerToken = tokenFor(user)
 	}
+	// Fencing acts as the node lifecycle controller, and stays exempt from priority and fairness.
+	switch user {
+	case controllerauth.SchedulerUser:
+		apiserver.UseSchedulerPriority(config)
+	case controllerauth.ManagerUser: // The controllers copy this configuration.
+		apiserver.UseControllerPriority(config)
+	}
 	return config
 }

@@ -2,6 +2,7 @@ package leader
 
 import (
 	"fmt"
+	"sync"
 
 	admissionv1 "k8s.io/api/admissionregistration/v1"
 	apiextensionsscheme "k8s.io/apiextensions-apiserver/pkg/client/clientset/clientset/scheme"
@@ -24,13 +25,16 @@ func newAdmissionPolicyTypeChecker(conf *rest.Config) (func(*admissionv1.Validat
 		return nil, fmt.Errorf("discovery client of the policy check: %w", err)
 	}
 	var mapper meta.ResettableRESTMapper = restmapper.NewDeferredDiscoveryRESTMapper(memory.NewMemCacheClient(client))
-	checker := &validating.TypeChecker{
-		SchemaResolver: resolver.NewDefinitionsSchemaResolver(openapi.GetOpenAPIDefinitions, scheme.Scheme, apiextensionsscheme.Scheme).
-			Combine(&resolver.ClientDiscoveryResolver{Discovery: client}),
-		RestMapper: mapper,
-	}
+	// Building the schemas is expensive, and most clusters have no policy.
+	checker := sync.OnceValue(func() *validating.TypeChecker {
+		return &validating.TypeChecker{
+			SchemaResolver: resolver.NewDefinitionsSchemaResolver(openapi.GetOpenAPIDefinitions, scheme.Scheme, apiextensionsscheme.Scheme).
+				Combine(&resolver.ClientDiscoveryResolver{Discovery: client}),
+			RestMapper: mapper,
+		}
+	})
 	return func(p *admissionv1.ValidatingAdmissionPolicy) []admissionv1.ExpressionWarning {
 		mapper.Reset() // kinds may have been added since the last call
-		return checker.Check(p)
+		return checker().Check(p)
 	}, nil
 }

@@ -30,6 +30,9 @@ func newQuotaUsageFunc(f informers.SharedInformerFactory) (controllers.QuotaUsag
 		if err != nil {
 			return nil, err
 		}
+		if !i.Informer().HasSynced() {
+			return nil, fmt.Errorf("the cache of %s has not caught up yet", gvr.Resource)
+		}
 		return i.Lister(), nil
 	}
 	all, err := core.NewEvaluators(lister, f, nil)

@@ -4,10 +4,9 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"strings"
 	"sync"
 	"time"
-
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/tripod-cluster/tripod/controllers"
 	"github.com/tripod-cluster/tripod/controlplane/internal/localapi"
@@ -28,6 +27,7 @@ const controllersTask = "controllers-and-scheduler"
 // Raft is the part of raftfsm.Node that this package uses.
 type Raft interface {
 	Leadership() <-chan raftfsm.Leadership
+	ReadIndex(ctx context.Context) error
 	Members() []raftfsm.Member
 	Status(ctx context.Context) raftfsm.Status
 }
@@ -56,16 +56,16 @@ type Runner struct {
 	Fatal func(error)
 	Log   *slog.Logger
 
-	mu            sync.Mutex
-	term          *Term           // nil unless this peer is the leader
-	cachesStopped <-chan struct{} // closed when the previous informers have stopped; nil if there were none
+	standbys chan *standby
+
+	mu   sync.Mutex
+	term *Term // nil unless this peer is the leader
 }
 
 // Term is the state of one leadership term.
 type Term struct {
-	runner          *Runner
-	metricsRegistry *prometheus.Registry
-	tasks           []*Task
+	runner *Runner
+	tasks  []*Task
 
 	// These are guarded by runner.mu.
 	controllerManager *controllers.Manager
@@ -100,9 +100,7 @@ func (r *Runner) Status() []peer.DutyStatus {
 func (r *Runner) runTerm(ctx context.Context, term uint64) {
 	log := r.Log.With("term", term)
 	log.Info("leading: starting the scheduler and the controllers")
-	reg := prometheus.NewRegistry()
-	r.Metrics.current.Store(reg)
-	t := &Term{runner: r, metricsRegistry: reg}
+	t := &Term{runner: r}
 	tasks := t.createTasks()
 	r.setTerm(t)
 	done := make(chan struct{})
@@ -114,7 +112,7 @@ func (r *Runner) runTerm(ctx context.Context, term uint64) {
 	select {
 	case <-done:
 	case <-time.After(stopTimeout):
-		r.Fatal(fmt.Errorf("the tasks of term %d did not stop within %v of its end", term, stopTimeout))
+		r.Fatal(fmt.Errorf("the tasks of term %d did not stop within %v of its end: %s", term, stopTimeout, strings.Join(runningTasks(tasks), ", ")))
 	}
 	r.setTerm(nil)
 	r.Metrics.current.Store(nil)
@@ -148,6 +146,17 @@ func (t *Term) Status() []peer.DutyStatus {
 
 // Run runs the tasks whenever this peer is the Raft leader, until ctx is cancelled.
 func (r *Runner) Run(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	r.standbys = make(chan *standby)
+	failed := make(chan error, 1)
+	if !r.Identity.Alone {
+		go func() {
+			if err := r.prepareStandbys(ctx); ctx.Err() == nil {
+				failed <- err
+			}
+		}()
+	}
 	changes := r.Raft.Leadership()
 	stop := func() {}
 	defer func() { stop() }()
@@ -155,6 +164,8 @@ func (r *Runner) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
+		case err := <-failed:
+			return fmt.Errorf("prepare the scheduler and the controllers: %w", err)
 		case l, ok := <-changes:
 			if !ok {
 				return nil

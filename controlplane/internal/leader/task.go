@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
@@ -23,6 +24,8 @@ type Task struct {
 	name string
 	// run runs until ctx is cancelled. It calls ready once it is healthy.
 	run func(ctx context.Context, ready func()) error
+
+	running atomic.Bool
 
 	mu       sync.Mutex
 	healthy  bool
@@ -71,6 +74,8 @@ func (t *Task) supervise(ctx context.Context, log *slog.Logger) {
 }
 
 func (t *Task) runOnce(ctx context.Context) (err error) {
+	t.running.Store(true)
+	defer t.running.Store(false)
 	defer func() {
 		if r := recover(); r != nil {
 			err = fmt.Errorf("%w: %v\n%s", errPanic, r, debug.Stack())
@@ -103,6 +108,16 @@ func superviseTasks(ctx context.Context, log *slog.Logger, tasks []*Task) {
 		wg.Go(func() { t.supervise(ctx, log) })
 	}
 	wg.Wait()
+}
+
+// runningTasks returns the names of the tasks that have not returned.
+func runningTasks(tasks []*Task) (names []string) {
+	for _, t := range tasks {
+		if t.running.Load() {
+			names = append(names, t.name)
+		}
+	}
+	return names
 }
 
 // ReadyAtOnce adapts a function that needs no preparation for NewTask.

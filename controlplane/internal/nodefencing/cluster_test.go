@@ -92,7 +92,9 @@ func withCluster(t *testing.T, nodes int, test func(*testing.T, *testCluster)) {
 				PeerMatcher:   func() func(*corev1.Node) bool { return func(*corev1.Node) bool { return false } },
 				CheckVersions: func(context.Context) (records.Version, error) { return records.Version{Key: "/plan"}, nil },
 			})
-			c.peers[i].Connect(c.kube, factory)
+			if err := c.peers[i].Connect(c.kube, factory); err != nil {
+				t.Fatal(err)
+			}
 			go c.peers[i].leases.run(t.Context())
 		}
 		for i := range nodes {

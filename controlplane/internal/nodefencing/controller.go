@@ -108,7 +108,9 @@ func subscribe(ctx context.Context, informer cache.SharedInformer, handle func(a
 		return err
 	}
 	<-ctx.Done()
-	return informer.RemoveEventHandler(registration)
+	// An informer blocks this call while it processes a list, which the end of a term must not wait for.
+	go func() { _ = informer.RemoveEventHandler(registration) }() // It fails only for another informer's registration.
+	return nil
 }
 
 func (c *controller) onNode(object any) {

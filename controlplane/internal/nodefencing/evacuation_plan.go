@@ -19,10 +19,9 @@ type workloads struct {
 	volumeOf podclass.VolumeLookup
 }
 
-// workloadsOn scans the caches. An index would be faster, but every peer would have to maintain it all the time.
+// workloadsOn reads a node's workloads from the caches.
 func (k *kubeAPI) workloadsOn(node string) workloads {
 	// Listing a cache cannot fail.
-	pods, _ := k.pods.Lister().List(labels.Everything())
 	volumes, _ := k.volumes.Lister().List(labels.Everything())
 	attachments, _ := k.attachments.Lister().List(labels.Everything())
 	byClaim := map[types.NamespacedName]*corev1.PersistentVolume{}
@@ -32,7 +31,7 @@ func (k *kubeAPI) workloadsOn(node string) workloads {
 		}
 	}
 	w := workloads{
-		pods: slices.DeleteFunc(pods, func(pod *corev1.Pod) bool { return pod.Spec.NodeName != node }),
+		pods: k.podsByNode.Get(node),
 		volumeOf: func(namespace, claim string) *corev1.PersistentVolume {
 			return byClaim[types.NamespacedName{Namespace: namespace, Name: claim}]
 		},

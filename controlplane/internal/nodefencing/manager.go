@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/tripod-cluster/tripod/internal/cacheindex"
 	"github.com/tripod-cluster/tripod/internal/fencing"
 	"github.com/tripod-cluster/tripod/internal/machine"
 	"github.com/tripod-cluster/tripod/internal/records"
@@ -56,6 +57,7 @@ type kubeAPI struct {
 	client      kubernetes.Interface
 	nodes       coreinformers.NodeInformer
 	pods        coreinformers.PodInformer
+	podsByNode  cacheindex.Index[*corev1.Pod]
 	volumes     coreinformers.PersistentVolumeInformer
 	attachments storageinformers.VolumeAttachmentInformer
 	informers   []cache.SharedIndexInformer
@@ -75,11 +77,15 @@ func New(cfg Config) *Manager {
 
 // Connect gives the manager the Kubernetes API. Call it before the factory starts. The factory should be the API
 // server's own, whose caches are already filled when this peer wins an election.
-func (m *Manager) Connect(client kubernetes.Interface, factory informers.SharedInformerFactory) {
+func (m *Manager) Connect(client kubernetes.Interface, factory informers.SharedInformerFactory) (err error) {
 	core := factory.Core().V1()
 	api := &kubeAPI{client: client, nodes: core.Nodes(), pods: core.Pods(), volumes: core.PersistentVolumes(), attachments: factory.Storage().V1().VolumeAttachments()}
 	api.informers = []cache.SharedIndexInformer{api.nodes.Informer(), api.pods.Informer(), api.volumes.Informer(), api.attachments.Informer()}
+	if api.podsByNode, err = cacheindex.PodsByNode(api.pods.Informer()); err != nil {
+		return err
+	}
 	m.api.Store(api)
+	return nil
 }
 
 // Run follows the lease records and probes the witnesses until ctx ends. Every peer runs it.

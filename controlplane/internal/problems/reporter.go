@@ -19,6 +19,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/internal/reachability"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/kerneltables"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
@@ -55,6 +56,9 @@ func (r *Reporter) HostProblems() []string {
 		if link, err := announce.Interface(vip); err == nil && link.Attrs().RawFlags&syscall.IFF_RUNNING == 0 {
 			problems = append(problems, fmt.Sprintf("peer %s holds the virtual IP on %s, which has no link: check its cable and its switch port", r.Identity.Name, link.Attrs().Name))
 		}
+	}
+	for _, warning := range kerneltables.Warnings() { // controld may not change sysctls.
+		problems = append(problems, fmt.Sprintf("on peer %s, %s", r.Identity.Name, warning))
 	}
 	return problems
 }

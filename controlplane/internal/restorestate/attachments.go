@@ -98,15 +98,15 @@ func copyNewerAttachmentsAndNodes(ctx context.Context, c *storageCodec, restored
 
 // forEachKey calls f for every key under prefix, which must end in a slash. It continues after errors.
 func forEachKey(s *store.Store, prefix string, f func(*mvccpb.KeyValue) error) error {
-	found, err := s.Range(&pb.RangeRequest{Key: []byte(prefix), RangeEnd: []byte(prefix[:len(prefix)-1] + "0")})
+	var errs []error
+	err := s.Scan([]byte(prefix), []byte(prefix[:len(prefix)-1]+"0"), 0, func(v *store.Version) bool {
+		if err := f(v.KeyValue()); err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", v.Key(), err))
+		}
+		return true
+	})
 	if err != nil {
 		return fmt.Errorf("list %s: %w", prefix, err)
-	}
-	var errs []error
-	for _, kv := range found.Kvs {
-		if err := f(kv); err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", kv.Key, err))
-		}
 	}
 	return errors.Join(errs...)
 }

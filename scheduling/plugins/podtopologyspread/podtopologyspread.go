@@ -137,7 +137,7 @@ func honours(p *corev1.NodeInclusionPolicy, byDefault bool) bool {
 
 func counter(p *cluster.Pod, v plugin.View, c *corev1.TopologySpreadConstraint, sel labels.Selector, all []string) *cluster.Counter {
 	namespace := p.Namespace
-	spec := cluster.CounterSpec{Key: c.TopologyKey, LabelKeys: cluster.SelectorKeys(sel),
+	spec := cluster.CounterSpec{Key: c.TopologyKey, Namespace: namespace, LabelKeys: cluster.SelectorKeys(sel),
 		Weigh: func(k *cluster.Kind) int64 {
 			// As in kube-scheduler, an empty selector counts no pods.
 			if k.Namespace == namespace && !k.Terminating && !sel.Empty() && sel.Matches(k.Labels) {
@@ -153,7 +153,7 @@ func counter(p *cluster.Pod, v plugin.View, c *corev1.TopologySpreadConstraint, 
 	if taints {
 		id = append(id, "taints", p.TolerationsText())
 	}
-	if affinity || taints || len(all) > 1 {
+	if affinity && p.NodeTerms() != "" || taints || len(all) > 1 {
 		spec.Eligible = func(n *cluster.Node) bool { return eligible(p, n, all, affinity, taints) }
 	}
 	spec.ID = strings.Join(id, "|")

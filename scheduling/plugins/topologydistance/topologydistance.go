@@ -44,7 +44,7 @@ func (s Score) Prepare(p *cluster.Pod, v plugin.View) *plugin.Rating {
 	}
 	var over []*cluster.Counter
 	for _, key := range s.Keys {
-		over = append(over, v.Counter(cluster.CounterSpec{ID: "service|" + key + "|" + p.Namespace + "|" + strings.Join(ids, ";"), Key: key, LabelKeys: keys,
+		over = append(over, v.Counter(cluster.CounterSpec{ID: "service|" + key + "|" + p.Namespace + "|" + strings.Join(ids, ";"), Key: key, Namespace: p.Namespace, LabelKeys: keys,
 			Weigh: func(k *cluster.Kind) int64 {
 				if k.Namespace == p.Namespace && !k.Terminating && selected(k.Labels) {
 					return 1

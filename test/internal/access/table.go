@@ -84,7 +84,7 @@ var apiRoutes = map[string][]Route{
 			{"/v2/", pushers(405), "DELETE /v2/x/manifests/1"},
 		},
 		rows(nodeAndAdmin(200), "/tripod/v1/networks", "/tripod/v1/security"),
-		rows(node(200), "/tripod/v1/policies", "/tripod/v1/reachability", "/tripod/v1/upkeep"),
+		rows(node(200), "/tripod/v1/nodes", "/tripod/v1/policies", "/tripod/v1/reachability", "/tripod/v1/upkeep"),
 		rows(admin(200), "/tripod/v1/cis", "/tripod/v1/node-probes", "/tripod/v1/problems", "/tripod/v1/vip-link"),
 	),
 	"supply": slices.Concat(rows(authenticated(403), supplyPatterns...), rows(pullers(200), "/v2/", "/v2/_catalog")),
@@ -114,7 +114,7 @@ var supplyPatterns = []string{
 var adminRoutes = map[string][]Route{
 	"supply": rows(all(Refused), supplyPatterns...),
 	"controlplane": rows(all(Refused),
-		"GET /v1/status", "GET /v1/why", "/v1/applications", "POST /v1/default-address-pool", "GET /v1/networks", "POST /v1/networks",
+		"GET /v1/status", "GET /v1/why", "/v1/applications", "POST /v1/default-address-pool", "GET /v1/networks", "POST /v1/networks", "POST /v1/networks/expand",
 		"GET /v1/token", "POST /v1/token", "POST /v1/preshared-tokens", "POST /v1/peers/remove", "POST /v1/step-down",
 		"POST /v1/snapshots", "POST /v1/recovery-key", "POST /v1/agree", "POST /v1/follow",
 		"GET /v1/whatif", "GET /v1/whatif-warnings",

@@ -1,0 +1,37 @@
+package apiserver
+
+import (
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/client-go/informers"
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/tools/cache"
+
+	"github.com/tripod-cluster/tripod/apiserver/objects"
+	"github.com/tripod-cluster/tripod/internal/intern"
+)
+
+// addDirectInformers adds the informers that read from the storage rather than through the API. They are those of the
+// most frequently written resources. It must be called before anything else asks the factory for them.
+func addDirectInformers(factory informers.SharedInformerFactory, resources *builtInResources, interned *intern.Objects) {
+	for resource, example := range map[schema.GroupVersionResource]runtime.Object{
+		corev1.SchemeGroupVersion.WithResource("pods"):                &corev1.Pod{},
+		corev1.SchemeGroupVersion.WithResource("nodes"):               &corev1.Node{},
+		discoveryv1.SchemeGroupVersion.WithResource("endpointslices"): &discoveryv1.EndpointSlice{},
+	} {
+		source := &objects.InformerSource{
+			Resource: func() (*objects.Resource, error) { return resources.get(resource.GroupResource()) },
+			Version:  resource.GroupVersion(), DecodePod: interned.DecodePod,
+		}
+		factory.InformerFor(example, func(_ kubernetes.Interface, resync time.Duration) cache.SharedIndexInformer {
+			return cache.NewSharedIndexInformerWithOptions(source.ListerWatcher(), example, cache.SharedIndexInformerOptions{
+				ResyncPeriod: resync, Indexers: cache.Indexers{cache.NamespaceIndex: cache.MetaNamespaceIndexFunc},
+				Identifier: factory.InformerName().WithResource(resource),
+			})
+		})
+	}
+}

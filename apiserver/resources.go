@@ -1,0 +1,66 @@
+package apiserver
+
+import (
+	"fmt"
+	"sync"
+
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apiserver/pkg/registry/generic"
+	kstorage "k8s.io/apiserver/pkg/storage"
+	"k8s.io/apiserver/pkg/storage/storagebackend"
+	"k8s.io/apiserver/pkg/storage/storagebackend/factory"
+	"k8s.io/client-go/tools/cache"
+
+	"github.com/tripod-cluster/tripod/apiserver/objects"
+)
+
+// builtInResources is a RESTOptionsGetter that captures the storage of each built-in resource when upstream's registry
+// creates it.
+type builtInResources struct {
+	next   generic.RESTOptionsGetter
+	byName sync.Map // schema.GroupResource to *objects.Resource
+}
+
+// capture returns a getter that passes requests on to next.
+func (b *builtInResources) capture(next generic.RESTOptionsGetter) generic.RESTOptionsGetter {
+	b.next = next
+	return b
+}
+
+func (b *builtInResources) GetRESTOptions(name schema.GroupResource, example runtime.Object) (generic.RESTOptions, error) {
+	o, err := b.next.GetRESTOptions(name, example)
+	if err != nil {
+		return o, err
+	}
+	decorate := o.Decorator
+	o.Decorator = func(c *storagebackend.ConfigForResource, prefix string, key func(runtime.Object) (string, error), one, list func() runtime.Object,
+		attrs kstorage.AttrFunc, triggers kstorage.IndexerFuncs, indexers *cache.Indexers,
+	) (kstorage.Interface, factory.DestroyFunc, error) {
+		s, destroy, err := decorate(c, prefix, key, one, list, attrs, triggers, indexers)
+		if r, ok := s.(*objects.Resource); ok {
+			b.byName.Store(name, r) // Upstream replaces some storages, such as that of ServiceAccounts, so the last one counts.
+		}
+		return s, destroy, err
+	}
+	return o, nil
+}
+
+func (b *builtInResources) get(name schema.GroupResource) (*objects.Resource, error) {
+	r, ok := b.byName.Load(name)
+	if !ok {
+		return nil, fmt.Errorf("%s is not served from memory", name)
+	}
+	return r.(*objects.Resource), nil
+}
+
+// LastWrite returns the resource version at which an unfiltered informer has every write to a resource that this peer
+// has applied. The informer's store reaches it without further writes. For the writes of the whole cluster, wait for a
+// read index first. It fails for Events, custom resources and resources that are not served.
+func (s *Server) LastWrite(name schema.GroupResource) (revision int64, err error) {
+	r, err := s.resources.get(name)
+	if err != nil {
+		return 0, err
+	}
+	return r.LastWrite()
+}

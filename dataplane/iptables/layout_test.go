@@ -1,0 +1,168 @@
+package iptables
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	gosync "sync"
+	"testing"
+	"time"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/userdata"
+
+	"github.com/tripod-cluster/tripod/dataplane"
+	"github.com/tripod-cluster/tripod/dataplane/nettest"
+)
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func expectIntact(t *testing.T, b *Backend, when string, want bool) {
+	t.Helper()
+	if got, err := b.Verify(t.Context(), &gosync.Mutex{}); got != want || err != nil {
+		t.Errorf("%s: Verify() = %v, %v; want %v, nil", when, got, err, want)
+	}
+}
+
+// remoteService returns Service number n with ten endpoints on other nodes.
+func remoteService(n int) *dataplane.Service {
+	s := named(web(), fmt.Sprint("s", n), fmt.Sprintf("10.96.%d.%d", 2+n/256, n%256))
+	for i := range 10 {
+		s.Endpoints = append(s.Endpoints, endpoints(fmt.Sprintf("10.%d.%d.%d:8080", 200+i, n/256, n%256))...)
+	}
+	return s
+}
+
+func randomService(r *rand.Rand, n int) *dataplane.Service {
+	maybe := func() bool { return r.IntN(3) == 0 }
+	s := remoteService(n)
+	s.InternalLocal, s.ExternalLocal, s.Endpoints = maybe(), maybe(), s.Endpoints[:r.IntN(6)]
+	for i := range s.Endpoints {
+		s.Endpoints[i].Local, s.Endpoints[i].Ready = maybe(), !maybe()
+	}
+	if maybe() {
+		s.NodePort, s.HealthCheckNodePort = uint16(30000+n), 32000
+	}
+	if maybe() {
+		s.LoadBalancerIPs = []netip.Addr{addr("192.0.2.7")}
+		s.Reserved, s.SourceRanges = s.LoadBalancerIPs, rich().SourceRanges
+	}
+	if maybe() {
+		s.AffinityTimeout = time.Hour
+	}
+	return s
+}
+
+func openWithReleasedLayout(t *testing.T) *Backend {
+	b := open(t)
+	b.families[0].pol.chainPerEndpoint = true
+	return b
+}
+
+func TestUpdate_MatchesFullSyncAndSurvivesRestart(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 1))
+	b, current := open(t), map[dataplane.ID]*dataplane.Service{}
+	sync(t, b)
+	for range 100 {
+		if s := randomService(r, r.IntN(16)); r.IntN(4) == 0 {
+			delete(current, s.ID)
+			must(t, b.Delete(t.Context(), []dataplane.ID{s.ID}))
+		} else {
+			current[s.ID] = s
+			must(t, b.Update(t.Context(), []*dataplane.Service{s}))
+		}
+	}
+	var many []*dataplane.Service // enough for several transactions in Update and in Sync
+	for n := range maxServicesPerTransaction + 1 {
+		many = append(many, remoteService(100+n))
+	}
+	must(t, b.Update(t.Context(), many))
+	expectIntact(t, b, "after the updates", true)
+	all, got, restarted := slices.AppendSeq(many, maps.Values(current)), saved(t), open(t)
+	if sync(t, restarted, all...); restarted.Mended() {
+		t.Error("a restart changed the rules, want no writes")
+	}
+	if b.Rules() != restarted.Rules() {
+		t.Errorf("Rules() = %d after the updates, want %d as after a restart", b.Rules(), restarted.Rules())
+	}
+	must(t, b.Cleanup(t.Context()))
+	sync(t, b, all...)
+	if want := saved(t); sorted(got) != sorted(want) {
+		t.Errorf("the rules differ: got %d bytes after the updates, want the %d of a full sync", len(got), len(want))
+	}
+}
+
+// Earlier releases compare only the first fingerprint of each rule. If those match, a rollback rewrites no chain in use.
+func TestRollback_FindsItsOwnFingerprints(t *testing.T) {
+	firstFingerprints := func() map[string][]byte {
+		c, err := nftables.New(nftables.AsLasting())
+		must(t, err)
+		defer func() { must(t, c.CloseLasting()) }()
+		chains, err := c.ListChainsOfTableFamily(nftables.TableFamilyIPv4)
+		must(t, err)
+		out := map[string][]byte{}
+		for _, chain := range chains {
+			rules, err := c.GetRules(chain.Table, chain)
+			must(t, err)
+			for _, r := range rules {
+				out[chain.Name] = append(out[chain.Name], userdata.Get(r.UserData, 0x54)...)
+			}
+		}
+		return out
+	}
+	r, all := rand.New(rand.NewPCG(2, 2)), []*dataplane.Service{remoteService(100)}
+	for n := range 20 {
+		all = append(all, randomService(r, n))
+	}
+	sync(t, openWithReleasedLayout(t), all...)
+	released := firstFingerprints()
+	sync(t, open(t), all...)
+	upgraded := firstFingerprints()
+	if len(upgraded) >= len(released) {
+		t.Errorf("got %d chains after the upgrade, want fewer than %d", len(upgraded), len(released))
+	}
+	for chain, got := range upgraded {
+		if len(got) == 0 || !bytes.Equal(got, released[chain]) {
+			t.Errorf("chain %s: got fingerprints %x, want %x", chain, got, released[chain])
+		}
+	}
+}
+
+func TestLayoutChange_DropsNoConnection(t *testing.T) {
+	stage := nettest.NewStage(t)
+	stage.Far.Serve("tcp", 8080)
+	var all []*dataplane.Service // enough for several transactions
+	for n := range 200 {
+		s := remoteService(n)
+		if n%20 == 0 {
+			s.Endpoints = []dataplane.Endpoint{{Addr: addrPort(stage.Far.IP + ":8080"), Ready: true}}
+		}
+		all = append(all, s)
+	}
+	sync(t, openWithReleasedLayout(t), all...)
+	established := stage.A.Open("tcp", all[0].VirtualAddrs()[0].String())
+	defer established.Close()
+	for _, b := range []*Backend{open(t), openWithReleasedLayout(t)} {
+		done := make(chan error, 1)
+		go func() { done <- b.Sync(t.Context(), all) }()
+		for last := false; !last; {
+			last = len(done) > 0
+			for n := 0; n < len(all); n += 20 {
+				for _, a := range []nettest.Answer{established.Say(), stage.A.Ask("tcp", all[n].VirtualAddrs()[0].String())} {
+					if a.Who != stage.Far.Name || a.Saw.Addr().String() != stage.A.IP {
+						t.Errorf("Service %d: got %+v, want an answer from %s to %s", n, a, stage.Far.Name, stage.A.IP)
+					}
+				}
+			}
+		}
+		must(t, <-done)
+	}
+}

@@ -1,0 +1,113 @@
+package nodefeed
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"compress/flate"
+	"context"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"time"
+
+	v1 "k8s.io/api/core/v1"
+	"k8s.io/client-go/rest"
+)
+
+// Update is one batch of changes. The first batch of a connection may be empty.
+type Update struct {
+	revision int64
+	replaced []byte // buckets that now have no Nodes other than those in set
+	set      []*v1.Node
+	deleted  []string
+}
+
+// Follow reads one connection to the feed, starting at pos, and returns the error that ended it. It calls apply for each
+// complete batch, after advancing pos. If apply is nil, the Nodes are not decoded. A peer without the feed causes a
+// NotFound or Forbidden error.
+func Follow(ctx context.Context, api rest.Interface, pos *Position, apply func(Update) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	watchdog := time.AfterFunc(idleTimeout, func() { cancel(fmt.Errorf("no data received for %s", idleTimeout)) })
+	defer watchdog.Stop()
+	request := api.Get().AbsPath(Path)
+	if *pos != (Position{}) {
+		request.SetHeader(positionHeader, pos.encode())
+	}
+	body, err := request.Stream(ctx)
+	if err == nil {
+		defer body.Close()
+		err = readBatches(bufio.NewReader(body), pos, apply, func() { watchdog.Reset(idleTimeout) })
+	}
+	return fmt.Errorf("receive the Nodes: %w", cmp.Or(context.Cause(ctx), err))
+}
+
+// readBatches reads frames until there is an error. An incomplete batch has no effect.
+func readBatches(r *bufio.Reader, pos *Position, apply func(Update) error, onFrame func()) error {
+	var update Update
+	var header [frameHeaderBytes]byte
+	next := *pos
+	for {
+		if _, err := io.ReadFull(r, header[:]); err != nil {
+			return err
+		}
+		onFrame()
+		kind, bucket, value, length := header[0], header[1], binary.BigEndian.Uint64(header[2:]), binary.BigEndian.Uint32(header[10:])
+		if length > maxPayloadBytes {
+			return fmt.Errorf("a frame has %d bytes, and the limit is %d", length, maxPayloadBytes)
+		}
+		isChange := kind == frameBucket || kind == frameSet || kind == frameDelete
+		var err error
+		if isChange && apply != nil {
+			err = update.readChange(r, kind, bucket, length)
+		} else {
+			_, err = r.Discard(int(length))
+		}
+		switch {
+		case err != nil:
+			return err
+		case isChange:
+			next.digests[bucket] = value
+		case kind == frameCommit:
+			next.revision, update.revision = int64(value), int64(value)
+			*pos = next
+			if apply != nil {
+				if err := apply(update); err != nil {
+					return err
+				}
+			}
+			update = Update{}
+		}
+	}
+}
+
+// readChange adds the payload of one frame to the update.
+func (u *Update) readChange(r io.Reader, kind, bucket byte, length uint32) error {
+	payload := make([]byte, length)
+	_, err := io.ReadFull(r, payload)
+	if err != nil {
+		return err
+	}
+	switch kind {
+	case frameDelete:
+		u.deleted = append(u.deleted, string(payload))
+		return nil
+	case frameBucket:
+		u.replaced = append(u.replaced, bucket)
+		if payload, err = io.ReadAll(io.LimitReader(flate.NewReader(bytes.NewReader(payload)), maxPayloadBytes+1)); err != nil {
+			return fmt.Errorf("decompress bucket %d: %w", bucket, err)
+		}
+		if len(payload) > maxPayloadBytes {
+			return fmt.Errorf("bucket %d has more than %d bytes", bucket, maxPayloadBytes)
+		}
+	}
+	var list v1.NodeList
+	if err := list.Unmarshal(payload); err != nil {
+		return fmt.Errorf("decode the Nodes of bucket %d: %w", bucket, err)
+	}
+	for _, n := range list.Items { // Each Node is copied, so that it does not retain the whole list.
+		u.set = append(u.set, &n)
+	}
+	return nil
+}

@@ -1,0 +1,14 @@
+// Package nodefeed tells every node about all Nodes, at a fraction of the cost of a watch.
+//
+// A node receives a projection of each Node (Project), and receives it again only when the projection changes. Routine
+// status updates therefore cost the other nodes nothing. A peer collects changes into batches, encodes each batch once,
+// and writes the same bytes to all of its nodes.
+//
+// Nodes are divided into buckets by name, and each bucket has a digest of its content. A node that connects sends its
+// digests and receives the buckets that differ. This needs no history, so it works on any peer and after a restore. The
+// node also sends the store revision of its last batch. A peer answers only if it has reached that revision, or if a
+// quorum confirms that the peer is current, as it may be at a lower revision after a restore.
+//
+// Server is the peer's side. NewInformer is the node's side, and uses an ordinary watch if the peer has no feed.
+// wire.go describes the format.
+package nodefeed

@@ -1,0 +1,152 @@
+package nodefeed
+
+import (
+	"bufio"
+	"context"
+	"net/http"
+	"sync"
+	"time"
+
+	"k8s.io/client-go/tools/cache"
+)
+
+// The first change is sent at once. The pause before the next batch grows with the number of streams, because each batch
+// costs one write per stream.
+const (
+	batchPausePerStream = 500 * time.Microsecond
+	minBatchPause       = 20 * time.Millisecond
+	maxBatchPause       = time.Second
+)
+
+// Server serves the feed on one peer.
+type Server struct {
+	store     Store
+	nodeName  func(*http.Request) (string, error)
+	publisher *publisher
+	barrier   *barrier
+	stopped   chan struct{}
+
+	mu      sync.Mutex
+	streams map[string]*context.CancelFunc // by node
+}
+
+// NewServer returns a Server. nodeName returns the name of the requesting node, or an error if the client is not a node.
+// The caller must add EventHandler to an informer of all Nodes, and call Run.
+func NewServer(store Store, nodeName func(*http.Request) (string, error)) *Server {
+	p := newPublisher(store.Revision)
+	return &Server{store: store, nodeName: nodeName, publisher: p, barrier: &barrier{store: store, publisher: p},
+		stopped: make(chan struct{}), streams: map[string]*context.CancelFunc{}}
+}
+
+// EventHandler returns the receiver of Node events. It neither changes nor retains the objects.
+func (s *Server) EventHandler() cache.ResourceEventHandler { return s.publisher }
+
+// Run publishes batches until ctx is cancelled, and then ends all streams.
+func (s *Server) Run(ctx context.Context) {
+	defer close(s.stopped)
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-s.publisher.changed:
+		}
+		s.publisher.publish()
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(s.batchPause()):
+		}
+	}
+}
+
+func (s *Server) batchPause() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return min(max(time.Duration(len(s.streams))*batchPausePerStream, minBatchPause), maxBatchPause)
+}
+
+// register ends the node's previous stream. Streams bypass priority and fairness, so each node may have only one.
+func (s *Server) register(ctx context.Context, node string) (_ context.Context, unregister func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if previous := s.streams[node]; previous != nil {
+		(*previous)()
+	}
+	s.streams[node] = &cancel
+	return ctx, func() {
+		cancel()
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.streams[node] == &cancel {
+			delete(s.streams, node)
+		}
+	}
+}
+
+// ServeHTTP streams to one node until it disconnects or Run returns.
+func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.Method != http.MethodGet {
+		http.Error(w, "only GET is allowed", http.StatusMethodNotAllowed)
+		return
+	}
+	node, err := s.nodeName(r)
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusForbidden)
+		return
+	}
+	position, err := parsePosition(r.Header.Get(positionHeader))
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	ctx, unregister := s.register(r.Context(), node)
+	defer unregister()
+	if err := s.barrier.wait(position.revision); err != nil {
+		http.Error(w, "this peer's Nodes may be out of date: "+err.Error(), http.StatusServiceUnavailable)
+		return
+	}
+	w.Header().Set("Content-Type", contentType)
+	select {
+	case <-ctx.Done():
+	case <-s.stopped:
+	case <-s.publisher.published():
+		s.stream(ctx, w, position)
+	}
+}
+
+func (s *Server) stream(ctx context.Context, w http.ResponseWriter, from *Position) {
+	heartbeat := time.NewTicker(heartbeatInterval)
+	defer heartbeat.Stop()
+	sent := s.publisher.current.Load()
+	err := s.sendBuckets(w, sent, from)
+	for err == nil && http.NewResponseController(w).Flush() == nil {
+		select {
+		case <-ctx.Done():
+			return
+		case <-s.stopped:
+			return
+		case <-heartbeat.C:
+			_, err = w.Write(appendFrame(nil, frameHeartbeat, 0, 0, nil))
+		case <-sent.superseded:
+			current := s.publisher.current.Load()
+			if current.sequence == sent.sequence+1 {
+				_, err = w.Write(current.batch)
+			} else { // The node reads slowly and has missed a batch.
+				err = s.sendBuckets(w, current, sent.position())
+			}
+			sent = current
+		}
+	}
+}
+
+// sendBuckets writes the buckets that a node lacks. It combines them, because the HTTP/2 server makes a system call for
+// every 4 KiB otherwise.
+func (s *Server) sendBuckets(w http.ResponseWriter, current *snapshot, from *Position) error {
+	frames := current.framesSince(from, s.store.Revision())
+	buffered := bufio.NewWriterSize(w, min(len(frames), 64)<<10)
+	for _, frame := range frames {
+		_, _ = buffered.Write(frame) // Flush returns the error.
+	}
+	return buffered.Flush()
+}

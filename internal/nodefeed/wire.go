@@ -1,0 +1,75 @@
+package nodefeed
+
+import (
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/binary"
+	"errors"
+	"time"
+)
+
+// Path is the URL path of the feed. Only nodes may GET it.
+const Path = "/tripod/v1/nodes"
+
+const (
+	// positionHeader carries a Position: the revision and then the digests, as big-endian 64-bit numbers in base64.
+	positionHeader = "Tripod-Node-Position"
+	contentType    = "application/vnd.tripod.nodes"
+
+	bucketCount       = 256
+	heartbeatInterval = time.Minute           // HTTP/2 pings detect a dead connection much sooner.
+	idleTimeout       = 2 * heartbeatInterval // a node disconnects after this long without a frame
+)
+
+// The response is a sequence of frames. A frame has a kind (1 byte), a bucket (1), a value (8), the length of its payload
+// (4) and the payload. Numbers are big-endian. Frames of an unknown kind are skipped.
+const (
+	frameHeaderBytes = 14
+	maxPayloadBytes  = 256 << 20 // also after decompression
+
+	// In these frames, the value is the digest that the bucket has after the frame.
+	frameBucket = 'B' // replaces a bucket; the payload is a protobuf NodeList, compressed with DEFLATE
+	frameSet    = 'S' // adds or replaces Nodes; the payload is a protobuf NodeList
+	frameDelete = 'D' // the payload is the name of a deleted Node
+
+	// frameCommit ends a batch. Its value is a store revision that is at least as new as everything sent so far.
+	frameCommit    = 'C'
+	frameHeartbeat = 'H'
+)
+
+func appendFrame(b []byte, kind, bucket byte, value uint64, payload []byte) []byte {
+	b = binary.BigEndian.AppendUint64(append(b, kind, bucket), value)
+	return append(binary.BigEndian.AppendUint32(b, uint32(len(payload))), payload...)
+}
+
+func bucketOf(name string) byte { return sha256.Sum256([]byte(name))[0] }
+
+// Position describes what a node has received. The zero value means nothing.
+type Position struct {
+	revision int64
+	digests  [bucketCount]uint64 // zero for an empty bucket
+}
+
+func (p *Position) encode() string {
+	b := binary.BigEndian.AppendUint64(nil, uint64(p.revision))
+	for _, digest := range p.digests {
+		b = binary.BigEndian.AppendUint64(b, digest)
+	}
+	return base64.StdEncoding.EncodeToString(b)
+}
+
+func parsePosition(header string) (*Position, error) {
+	p := &Position{}
+	if header == "" {
+		return p, nil
+	}
+	b, err := base64.StdEncoding.DecodeString(header)
+	if err != nil || len(b) != 8*(1+bucketCount) {
+		return nil, errors.New("the header " + positionHeader + " is invalid: omit it to receive all Nodes")
+	}
+	p.revision = int64(binary.BigEndian.Uint64(b))
+	for i := range p.digests {
+		p.digests[i] = binary.BigEndian.Uint64(b[8*(1+i):])
+	}
+	return p, nil
+}

@@ -1,0 +1,34 @@
+package peers
+
+import (
+	"crypto/x509"
+	"sync/atomic"
+	"testing"
+)
+
+func TestCheckPeriodically_ConnectsOnlyIfThePeerIsNotReady(t *testing.T) {
+	c := newCluster(t, 2)
+	s, err := New(c.addrs()[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	var handshakes atomic.Int64
+	client := NewClient(ClientConfig{Set: s, Roots: func() *x509.CertPool { handshakes.Add(1); return c.ca.Pool() }})
+	first := getAnyhow(t, client)
+	handshakes.Store(0)
+	if client.checkPeriodically(t.Context()); handshakes.Load() != 0 {
+		t.Errorf("got %d handshakes with a ready peer, want none", handshakes.Load())
+	}
+	if err := s.Update(c.addrs()); err != nil {
+		t.Fatal(err)
+	}
+	c.peer(first).sick.Store(true)
+	client.skipCheck = func(skipped int) bool { return skipped == 0 }
+	if client.checkPeriodically(t.Context()); s.Current() != first {
+		t.Errorf("got the peer %q after a skipped check, want %q", s.Current(), first)
+	}
+	client.checkPeriodically(t.Context())
+	if got, err := get(t, client); err != nil || got != c.addrs()[1] {
+		t.Errorf("got an answer from %q, %v; want the other peer", got, err)
+	}
+}

@@ -1,0 +1,75 @@
+package benchscale
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/internal/testpods"
+	"github.com/tripod-cluster/tripod/test/internal/hollow"
+	report "github.com/tripod-cluster/tripod/test/internal/scalereport"
+	"github.com/tripod-cluster/tripod/test/plane"
+)
+
+// smokeTest grows one tiny cluster with both ways of filling, and runs every part.
+func smokeTest(t *testing.T) {
+	policy := filepath.Join(t.TempDir(), "audit-policy.yaml")
+	if err := os.WriteFile(policy, []byte(hollow.AuditPolicy(testpods.NodeName(0))), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	o := options{sizes: []int{3}, podsPerNode: 3, window: 200 * time.Millisecond, stallTimeout: 3 * time.Minute, timeLimit: 20 * time.Minute}
+	c := newCluster(t, report.Tripod, plane.OursWithDefaults(t, 3, map[string]any{"auditPolicy": policy}), hollow.Noded, o, &resultFile{path: filepath.Join(t.TempDir(), "scale.json")})
+	checkHollowRequests(t, c)
+	c.growAndMeasure()
+	c.sizes, c.bulkLoad, c.parts = []int{6}, true, partNames()
+	c.growAndMeasure()
+
+	for _, m := range []report.Metric{report.Memory, report.Disk, report.Services, report.Bind, report.PodStartup, report.MutatingCall, report.ReadCall,
+		report.ClusterList, report.Scheduling, report.EndpointDelay, report.Failover, report.Restart} {
+		if got := c.run.Values[m.Key]; got <= 0 {
+			t.Errorf("%s: got %v, want a positive value", m.Title, got)
+		}
+	}
+	if got := c.nodes.Relists.Load(); got > 0 {
+		t.Errorf("got %d watches that had to relist, want 0", got)
+	}
+}
+
+// checkHollowRequests applies to a hollow node the comparison that test/e2e applies to a real noded.
+func checkHollowRequests(t *testing.T, c *cluster) {
+	o := hollow.Observation{Node: testpods.NodeName(0), Namespace: probeNamespace, Since: time.Now()}
+	err := c.withStallTimeout(func(ctx context.Context) error {
+		return sequence(ctx,
+			func(ctx context.Context) error { return c.nodes.Register(ctx, 1) },
+			func(ctx context.Context) error { return c.nodes.Start(ctx, "") },
+			func(ctx context.Context) error {
+				_, err := c.admin().CoreV1().Pods(probeNamespace).Create(ctx, c.probes.newPod(), metav1.CreateOptions{})
+				return err
+			},
+			func(ctx context.Context) error { return c.awaitCount(ctx, "ready pods", c.nodes.ReadyPods.Load, 1) },
+			c.deleteProbePods)
+	})
+	if err != nil {
+		t.Fatalf("%v (last error of the node: %v)", err, c.nodes.LastError())
+	}
+	plane.Await(t, "the hollow node's requests in the audit log", func(context.Context) error {
+		log, err := os.ReadFile(c.plane.AuditLog(0))
+		if err != nil {
+			return err
+		}
+		o.AuditLog, o.Duration = string(log), time.Since(o.Since)
+		return hollow.Noded.Compare(o)
+	})
+}
+
+func TestWithStallTimeout_EndsAWaitWithoutProgress(t *testing.T) {
+	c := &cluster{ctx: t.Context(), options: options{stallTimeout: time.Millisecond}, nodes: hollow.New(t.Context(), hollow.Config{})}
+	err := c.withStallTimeout(func(ctx context.Context) error { return c.awaitCount(ctx, "pods", func() int64 { return 1 }, 2) })
+	if want := "no progress for 1ms: got 1 pods, want 2"; err == nil || err.Error() != want {
+		t.Errorf("got %v, want %q", err, want)
+	}
+}

@@ -1,0 +1,169 @@
+package benchscale
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"sync"
+	"time"
+
+	"github.com/tripod-cluster/tripod/test/figure"
+	report "github.com/tripod-cluster/tripod/test/internal/scalereport"
+	"github.com/tripod-cluster/tripod/test/load"
+)
+
+// usage is the resource use of the running peers. Memory is that of the largest one.
+type usage struct {
+	cpuByHost            [3]time.Duration
+	totalCPU             time.Duration
+	ownCPU               time.Duration // of the benchmark and its hollow nodes
+	residentMiB, peakMiB float64
+	elapsed              time.Duration // set by usageDuring
+}
+
+func (c *cluster) usage() (u usage, err error) {
+	for host := range c.plane.Peers() {
+		if host == c.killed {
+			continue
+		}
+		h, err := c.plane.Usage(host)
+		if err != nil {
+			return u, err
+		}
+		u.cpuByHost[host], u.totalCPU = h.CPU, u.totalCPU+h.CPU
+		u.residentMiB, u.peakMiB = max(u.residentMiB, h.ResidentMiB), max(u.peakMiB, h.PeakMiB)
+	}
+	u.ownCPU, err = load.CPU(os.Getpid())
+	return u, err
+}
+
+// usageDuring returns the CPU time used while f ran, and the memory at its end.
+func (c *cluster) usageDuring(f func() error) (usage, error) {
+	began := time.Now()
+	before, err := c.usage()
+	if err == nil {
+		err = f()
+	}
+	if err != nil {
+		return usage{}, err
+	}
+	u, err := c.usage()
+	u.elapsed, u.totalCPU, u.ownCPU = time.Since(began), u.totalCPU-before.totalCPU, u.ownCPU-before.ownCPU
+	for host := range u.cpuByHost {
+		u.cpuByHost[host] -= before.cpuByHost[host]
+	}
+	return u, err
+}
+
+// wait does nothing for a while, which is not a stall.
+func (c *cluster) wait(ctx context.Context, d time.Duration) (usage, error) {
+	return c.usageDuring(func() error {
+		for end := time.Now().Add(d); time.Now().Before(end) && sleep(ctx, min(time.Until(end), time.Second/2)) == nil; {
+			c.progress.Add(1)
+		}
+		return ctx.Err()
+	})
+}
+
+func (u usage) cpus(used time.Duration) float64 { return used.Seconds() / u.elapsed.Seconds() }
+
+// machineLoad is the share of all CPUs that the peers and the benchmark used.
+func (u usage) machineLoad() float64 { return u.cpus(u.totalCPU+u.ownCPU) / float64(runtime.NumCPU()) }
+
+// settle waits, for at most one window, until the CPUs are not saturated and the load has stopped falling.
+func (c *cluster) settle(ctx context.Context) error {
+	const samples = 20
+	previous := 0.0
+	for i := range samples {
+		u, err := c.wait(ctx, c.window/samples)
+		if err != nil || i > 0 && u.machineLoad() < 0.9 && u.cpus(u.totalCPU) > previous-0.05 {
+			return err
+		}
+		previous = u.cpus(u.totalCPU)
+	}
+	return nil
+}
+
+func (c *cluster) measureIdle(ctx context.Context) error {
+	err := c.settle(ctx)
+	if err != nil {
+		return err
+	}
+	var u usage
+	requests := 0
+	for kind, calls := range c.nodes.During(func() { u, err = c.wait(ctx, c.window) }) {
+		requests += len(calls.Latencies)
+		c.logf("idle: %s: %d requests, %d failed", kind, len(calls.Latencies), calls.Failures)
+	}
+	if err != nil {
+		return err
+	}
+	var busiest, disk float64
+	for host := range c.plane.Peers() {
+		busiest, disk = max(busiest, u.cpus(u.cpuByHost[host])), max(disk, c.plane.StoreDiskMiB(host))
+	}
+	c.record(report.IdleCPU, u.cpus(u.totalCPU))
+	c.record(report.IdleCPUOfPeer, busiest)
+	c.record(report.IdleCPUOfNodes, u.cpus(u.ownCPU))
+	c.record(report.IdleRequests, float64(requests)/u.elapsed.Seconds())
+	c.record(report.Memory, u.residentMiB)
+	c.record(report.Disk, disk)
+	status, err := storeStatus(ctx, c.store())
+	if err == nil {
+		c.record(report.StoreSize, float64(status.DbSizeInUse)/(1<<20))
+	}
+	return err
+}
+
+// recordCPUAboveIdle records the CPU time of each of n operations. If the idle load alone nearly fills the machine, the
+// operations only displace it, and their cost is unknown.
+func (c *cluster) recordCPUAboveIdle(m report.Metric, u usage, n int) {
+	idle, known := c.run.Values[report.IdleCPU.Key]
+	cost := (figure.Milliseconds(u.totalCPU) - idle*figure.Milliseconds(u.elapsed)) / float64(n)
+	if !known || cost <= 0 || idle+c.run.Values[report.IdleCPUOfNodes.Key] > 0.8*float64(runtime.NumCPU()) {
+		c.logf("%s: cannot be separated from the idle load", m.Title)
+		return
+	}
+	c.record(m, cost)
+}
+
+// startProfiles writes consecutive CPU profiles of each API server process while a part runs, and a heap profile at its
+// end. A peer that is down or overloaded may leave gaps.
+func (c *cluster) startProfiles(part string) (stop func()) {
+	if profileDir == "" {
+		return func() {}
+	}
+	if err := os.MkdirAll(profileDir, 0o755); err != nil {
+		c.t.Fatal(err)
+	}
+	running, cancel := context.WithCancel(c.ctx)
+	var wg sync.WaitGroup
+	for host := range c.plane.Peers() {
+		process := c.plane.API(host)
+		save := func(page, suffix string) error {
+			ctx, cancel := context.WithTimeout(c.ctx, 20*time.Second)
+			defer cancel()
+			profile, err := process.Get(ctx, "/debug/pprof/"+page)
+			if err != nil {
+				return err
+			}
+			return os.WriteFile(filepath.Join(profileDir, fmt.Sprintf("%s-%d-%s-peer%d%s", c.side, c.run.Nodes, part, host+1, suffix)), profile, 0o644)
+		}
+		wg.Go(func() {
+			for i := 0; running.Err() == nil; i++ {
+				if save("profile?seconds=3", fmt.Sprintf("-%03d.cpu", i)) != nil {
+					time.Sleep(time.Second / 2)
+				}
+			}
+			if err := save("heap", ".heap"); err != nil {
+				c.logf("no heap profile: %v", err)
+			}
+		})
+	}
+	return func() {
+		cancel()
+		wg.Wait()
+	}
+}

@@ -1,0 +1,124 @@
+package hollow
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"sync"
+	"time"
+)
+
+// requestTimeout matches the API server's limit.
+const requestTimeout = time.Minute
+
+// client is a node's connection to the control plane. It moves to another peer when its peer refuses to connect.
+type client struct {
+	servers   []string
+	index     int // of the node; it spreads the nodes over the peers
+	tls       *tls.Config
+	userAgent string
+	pingAfter func() time.Duration
+	stats     *Stats
+
+	mu     sync.Mutex
+	conn   *conn
+	server string
+}
+
+func (c *client) connect(ctx context.Context) (*conn, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.conn != nil && c.conn.usable() {
+		return c.conn, nil
+	}
+	var err error
+	n := len(c.servers)
+	step := []int{1, n - 1}[c.index/n%2] // The nodes of a failed peer move to both its neighbours.
+	for attempt := range n {
+		c.server = c.servers[(c.index+attempt*step)%n]
+		if c.conn, err = dial(ctx, c.server, c.tls, c.userAgent, c.pingAfter); err == nil {
+			break
+		}
+	}
+	return c.conn, err
+}
+
+func (c *client) currentServer() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.server
+}
+
+func (c *client) disconnect() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.conn != nil {
+		c.conn.close()
+		c.conn = nil
+	}
+}
+
+// rebalance returns to the node's first peer after a failover.
+func (c *client) rebalance() {
+	if c.currentServer() != c.servers[c.index%len(c.servers)] {
+		c.disconnect()
+	}
+}
+
+func (c *client) send(ctx context.Context, r request, to receiver) {
+	if conn, err := c.connect(ctx); err != nil {
+		to.onEnd(err)
+	} else {
+		conn.send(ctx, r, to)
+	}
+}
+
+// call returns the body of a response, and records the latency under the name kind.
+func (c *client) call(ctx context.Context, kind string, r request) (body []byte, err error) {
+	limited, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	began, done := time.Now(), make(chan error, 1)
+	c.send(limited, r, receiver{onData: func(b []byte) { body = append(body, b...) }, onEnd: func(err error) { done <- err }})
+	if err = <-done; err != nil {
+		err = fmt.Errorf("%s %s: %w", r.method, r.path, err)
+	}
+	if ctx.Err() == nil {
+		c.stats.Record(r.method, kind, time.Since(began), err)
+	}
+	return body, err
+}
+
+// callWithRetries repeats a request until it succeeds, its object is gone or exists already, or a few attempts have
+// failed. Node authorization may refuse the first request for a new pod.
+func (c *client) callWithRetries(ctx context.Context, kind string, r request) ([]byte, error) {
+	for pause := 100 * time.Millisecond; ; pause *= 2 {
+		body, err := c.call(ctx, kind, r)
+		if err == nil || hasStatus(err, http.StatusNotFound) || hasStatus(err, http.StatusConflict) || pause > 30*time.Second || !sleep(ctx, pause) {
+			return body, err
+		}
+	}
+}
+
+// probe gets a path over a new HTTP/1.1 connection.
+func (c *client) probe(ctx context.Context, path string) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+c.currentServer()+path, nil)
+	if err != nil {
+		return err
+	}
+	resp, err := (&http.Client{Timeout: 3 * time.Second, Transport: &http.Transport{TLSClientConfig: c.tls, DisableKeepAlives: true}}).Do(req)
+	if err != nil {
+		return err
+	}
+	return resp.Body.Close()
+}
+
+// reschedulePing applies a shorter ping interval to a connection that is waiting for data.
+func (c *client) reschedulePing() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.conn != nil {
+		_ = c.conn.socket.SetReadDeadline(time.Now().Add(rand.N(c.pingAfter()))) // The socket may be closed.
+	}
+}

@@ -1,0 +1,128 @@
+package hollow
+
+import (
+	"context"
+	"encoding/json"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"k8s.io/apimachinery/pkg/runtime"
+)
+
+// node is one hollow node.
+type node struct {
+	cluster   *Cluster
+	behavior  *Behavior
+	client    *client
+	heartbeat *heartbeat
+	index     int
+	name      string
+	stop      func() // ends what start began; nil while the node sends only heartbeats
+}
+
+// start opens the node's watches and streams, begins its periodic requests, and waits until it has synced.
+func (n *node) start(ctx context.Context, from snapshot) error {
+	running, cancel := context.WithCancel(n.cluster.ctx)
+	defer context.AfterFunc(ctx, cancel)()
+	pods := newPodManager(running, n)
+	n.stop = func() {
+		cancel()
+		pods.forgetAll()
+	}
+	var opening sync.WaitGroup
+	newState := func() *streamState { return newStreamState(running, n.client.stats, &opening) }
+	for _, spec := range n.behavior.watches {
+		w := &watcher{client: n.client, state: newState(), path: spec.path + "?"}
+		if spec.selectors != "" {
+			w.path += n.expand(spec.selectors) + "&"
+		}
+		if spec.clusterWide {
+			w.version = []byte(from.resourceVersion)
+		}
+		switch {
+		case spec == ownNodeWatch:
+			w.onObject = n.heartbeat.onNode
+		case spec.path == podsPath:
+			w.onList, w.onObject = pods.forgetAll, pods.onPod
+		case spec.path == slicesPath:
+			w.onObject = func([]byte, bool) { n.cluster.SliceEvents.Add(1) }
+		}
+		w.open(running)
+	}
+	if n.behavior.tripodStreams {
+		n.followPolicies(running, newState())
+		n.pollUpgrades(running, newState(), "")
+	}
+	if n.behavior.nodeFeed {
+		go n.followNodeFeed(running, newState(), &from.nodeFeed)
+	}
+	for _, poll := range n.behavior.polls {
+		repeat(running, rand.N(poll.intervalAt(n.cluster.size.Load())), func() time.Duration {
+			n.poll(running, poll)
+			return poll.intervalAt(n.cluster.size.Load())
+		})
+	}
+	if from.resourceVersion == "" {
+		if err := n.sendStartupRequests(ctx); err != nil {
+			return err
+		}
+	}
+	opening.Wait()
+	return running.Err()
+}
+
+func (n *node) expand(s string) string { return strings.ReplaceAll(s, nodePlaceholder, n.name) }
+
+func (n *node) sendStartupRequests(ctx context.Context) error {
+	var requests []request
+	for _, path := range n.behavior.startupReads {
+		requests = append(requests, get(n.expand(path)))
+	}
+	if n.behavior.tripodStreams {
+		requests = append(requests, request{method: http.MethodPost, path: upkeepPath, contentType: runtime.ContentTypeJSON, body: []byte(`{"installed":{"noded":"0.1.0"}}`)})
+	}
+	for _, r := range requests {
+		if _, err := n.client.callWithRetries(ctx, "startup", r); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (n *node) poll(ctx context.Context, poll pollSpec) {
+	switch began := time.Now(); {
+	case n.cluster.paused.Load():
+	case poll.newConnection:
+		err := n.client.probe(ctx, poll.path)
+		n.cluster.Record(http.MethodGet, poll.path, time.Since(began), err)
+	default:
+		_, _ = n.client.call(ctx, poll.path, get(poll.path)) // Stats has the error.
+	}
+}
+
+func (n *node) followPolicies(ctx context.Context, state *streamState) {
+	n.client.send(ctx, get(policiesPath), receiver{onHeader: state.opened, onEnd: func(err error) {
+		state.failed(ctx, policiesPath, err, func() { n.followPolicies(ctx, state) })
+	}})
+}
+
+// pollUpgrades waits for a desired package state whose tag differs from the given one.
+func (n *node) pollUpgrades(ctx context.Context, state *streamState, tag string) {
+	var body []byte
+	n.client.send(ctx, get(upkeepPath+"?after="+tag), receiver{onData: func(b []byte) { body = append(body, b...) }, onEnd: func(err error) {
+		var desired struct{ Tag string }
+		if err == nil {
+			err = json.Unmarshal(body, &desired)
+		}
+		next := func() { n.pollUpgrades(ctx, state, desired.Tag) }
+		if err != nil {
+			state.failed(ctx, upkeepPath, err, next)
+			return
+		}
+		state.opened()
+		after(ctx, 0, next)
+	}})
+}

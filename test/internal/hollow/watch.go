@@ -1,0 +1,128 @@
+package hollow
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"sync"
+	"time"
+)
+
+// streamState keeps Stats.BrokenStreams up to date for one long-running request.
+type streamState struct {
+	stats *Stats
+
+	mu              sync.Mutex
+	broken, stopped bool
+	failures        int
+	onFirstOpen     func()
+}
+
+// newStreamState adds the stream to opening until it has opened for the first time, or ctx has ended.
+func newStreamState(ctx context.Context, stats *Stats, opening *sync.WaitGroup) *streamState {
+	opening.Add(1)
+	stats.BrokenStreams.Add(1)
+	s := &streamState{stats: stats, broken: true, onFirstOpen: sync.OnceFunc(opening.Done)}
+	context.AfterFunc(ctx, func() {
+		s.mu.Lock()
+		s.stopped = true
+		s.mu.Unlock()
+		s.opened()
+	})
+	return s
+}
+
+func (s *streamState) opened() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.broken {
+		s.stats.BrokenStreams.Add(-1)
+	}
+	s.broken, s.failures = false, 0
+	s.onFirstOpen()
+}
+
+// failed calls retry after a backoff.
+func (s *streamState) failed(ctx context.Context, path string, err error, retry func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.stopped || ctx.Err() != nil {
+		return
+	}
+	if !s.broken {
+		s.stats.BrokenStreams.Add(1)
+	}
+	s.broken = true
+	s.failures++
+	s.stats.recordError(fmt.Errorf("stream %s: %w", path, cmp.Or(err, errors.New("the server ended it"))))
+	after(ctx, backoff(s.failures), retry)
+}
+
+// watcher behaves like client-go's reflector, but keeps and decodes no objects.
+type watcher struct {
+	client  *client
+	state   *streamState
+	path    string // ends with ? or &
+	version []byte // the resource version to resume from; empty until the initial events have ended
+
+	// The following functions are optional.
+	onList   func() // called before the initial events
+	onObject func(object []byte, deleted bool)
+}
+
+func (w *watcher) open(ctx context.Context) {
+	from := "resourceVersion=" + string(w.version)
+	if len(w.version) == 0 {
+		from = "sendInitialEvents=true&resourceVersionMatch=NotOlderThan"
+		if w.onList != nil {
+			w.onList()
+		}
+	}
+	var splitter eventSplitter
+	var failure error
+	began := time.Now()
+	onEvent := func(event []byte) {
+		if err := w.handle(event); err != nil {
+			failure = err
+		}
+	}
+	w.client.send(ctx, get(fmt.Sprintf("%swatch=true&allowWatchBookmarks=true&timeoutSeconds=%d&%s", w.path, 300+rand.N(300), from)), receiver{
+		onHeader: func() {
+			if len(w.version) > 0 {
+				w.state.opened()
+			}
+		},
+		onData: func(b []byte) { splitter.write(b, onEvent) },
+		onEnd: func(err error) {
+			if err == nil && failure == nil && len(w.version) > 0 && time.Since(began) > time.Second { // The watch timed out.
+				after(ctx, 0, func() { w.open(ctx) })
+				return
+			}
+			if len(w.version) > 0 && (failure != nil || hasStatus(err, http.StatusGone)) {
+				w.version = nil
+				w.client.stats.Relists.Add(1)
+			}
+			w.state.failed(ctx, w.path, cmp.Or(failure, err), func() { w.open(ctx) })
+		},
+	})
+}
+
+func (w *watcher) handle(event []byte) error {
+	kind, object := field(event, eventType), unwrap(field(event, eventObject, extensionRaw))
+	if string(kind) == "ERROR" {
+		return fmt.Errorf("the watch failed: %q", object)
+	}
+	bookmark := string(kind) == "BOOKMARK"
+	if bookmark || len(w.version) > 0 { // Initial events are not ordered by resource version.
+		w.version = append(w.version[:0], field(object, objectMeta, metaResourceVersion)...)
+	}
+	if bookmark {
+		w.state.opened()
+	} else if w.onObject != nil {
+		w.onObject(object, string(kind) == "DELETED")
+	}
+	return nil
+}

@@ -1,0 +1,61 @@
+package scalereport
+
+// Metric describes a measured quantity.
+type Metric struct {
+	Key, Title, Unit string
+	// Part is the part of the benchmark that measures it.
+	Part string
+}
+
+// The measured quantities. Memory and disk are those of the peer that uses the most.
+var (
+	FillTime      = Metric{"fillTime", "Time to grow from the previous size", "s", "fill"}
+	LoadElections = Metric{"loadElections", "Elections during the measurements, before the leader is killed", "", "fill"}
+	DisruptedPods = Metric{"disruptedPods", "Pods marked as not ready because heartbeats were late", "", "fill"}
+	Services      = Metric{"services", "Services", "", "fill"}
+	Policies      = Metric{"policies", "NetworkPolicies", "", "fill"}
+	PeakMemory    = Metric{"peakMemory", "Peak resident memory of a peer", "MiB", "fill"}
+
+	IdleCPU        = Metric{"idleCPU", "Idle CPU, all peers together", "CPUs", "idle"}
+	IdleCPUOfPeer  = Metric{"idleCPUOfPeer", "Idle CPU of the busiest peer", "CPUs", "idle"}
+	IdleCPUOfNodes = Metric{"idleCPUOfNodes", "Idle CPU of the hollow nodes", "CPUs", "idle"}
+	IdleRequests   = Metric{"idleRequests", "Requests of idle nodes", "per second", "idle"}
+	Memory         = Metric{"memory", "Resident memory of an idle peer", "MiB", "idle"}
+	StoreSize      = Metric{"storeSize", "Size of the store", "MiB", "idle"}
+	Disk           = Metric{"disk", "Disk space of a peer's store", "MiB", "idle"}
+
+	Bind = Metric{"bind", "Time until a single new pod is bound, median", "ms", "bind"}
+
+	PodCPU         = Metric{"podCPU", "CPU time to schedule and start a pod, all peers together", "ms", "pods"}
+	RelativePodCPU = Metric{"relativePodCPU", "CPU per pod, relative to 100 nodes", "times", "pods"}
+	PodMachineLoad = Metric{"podMachineLoad", "CPU use of the whole benchmark while pods start", "%", "pods"}
+	FailedProbes   = Metric{"failedProbes", "Failed requests for /readyz and settings while pods start", "", "pods"}
+	PodStartup     = Metric{"podStartup", "Pod startup, p99", "ms", "pods"}
+	MutatingCall   = Metric{"mutatingCall", "Mutating API call, p99", "ms", "pods"}
+	ReadCall       = Metric{"readCall", "Read of one object, p99", "ms", "pods"}
+
+	NamespaceList = Metric{"namespaceList", "List of a namespace's pods, slowest of 20", "ms", "lists"}
+	ClusterList   = Metric{"clusterList", "List of all pods, slowest of 3", "ms", "lists"}
+	NodeSync      = Metric{"nodeSync", "Time until a restarted node has listed everything", "ms", "lists"}
+
+	Scheduling      = Metric{"scheduling", "Scheduling latency at 100 pods per second, p99", "ms", "scheduling"}
+	SchedulingAlone = Metric{"schedulingAlone", "Scheduling latency at that rate if the nodes do not start the pods, p99", "ms", "scheduling"}
+
+	EndpointDelay = Metric{"endpointDelay", "Time until an endpoint change has reached every node, median", "ms", "endpoints"}
+	EndpointCPU   = Metric{"endpointCPU", "CPU time for an endpoint change, all peers together", "ms", "endpoints"}
+
+	Failover  = Metric{"failover", "Leader killed, until a new pod is bound", "s", "failover"}
+	Reconnect = Metric{"reconnect", "Leader killed, until all nodes have also reopened their watches", "s", "failover"}
+	Relists   = Metric{"relists", "Watches that could not resume after that", "", "failover"}
+
+	Restart     = Metric{"restart", "Peer restarted, until it is ready", "s", "restart"}
+	RestartBind = Metric{"restartBind", "Peer restarted, until a new pod is bound", "s", "restart"}
+)
+
+// FillElections returns the metric for the way in which the run was filled. The two ways are different loads.
+func (r *Run) FillElections() Metric {
+	if r.BulkLoad {
+		return Metric{"bulkLoadElections", "Elections while pods are loaded directly into the store", "", "fill"}
+	}
+	return Metric{"fillElections", "Elections while the cluster fills through the API", "", "fill"}
+}

@@ -1,0 +1,93 @@
+// Package scalereport stores the results of `make bench-scale` and formats them as Markdown tables, for the terminal and
+// for docs/scale.md.
+package scalereport
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"os"
+	"slices"
+
+	"github.com/tripod-cluster/tripod/internal/atomicfile"
+)
+
+// The control planes that are compared.
+const (
+	Tripod   = "tripod"
+	Release  = "5edfa3c"
+	Upstream = "upstream"
+)
+
+// Run has the measurements of one control plane at one size.
+type Run struct {
+	Side  string `json:"side"`
+	Peers int    `json:"peers"`
+	Nodes int    `json:"nodes"`
+	Pods  int    `json:"pods"`
+	// BulkLoad is true if the pods were written directly to the store.
+	BulkLoad bool `json:"bulkLoad"`
+	// Conditions describes the machine and the options of the benchmark.
+	Conditions string `json:"conditions"`
+	// Values has the measurements by Metric.Key.
+	Values map[string]float64 `json:"values"`
+	// Stalls says, by part, why a part did not finish.
+	Stalls map[string]string `json:"stalls,omitempty"`
+}
+
+func (r *Run) String() string { return fmt.Sprintf("%s, %d nodes, %d pods", r.Side, r.Nodes, r.Pods) }
+
+// Results is the content of a result file.
+type Results []*Run
+
+// Read loads a result file.
+func Read(path string) (all Results, err error) {
+	b, err := os.ReadFile(path)
+	if err == nil {
+		err = json.Unmarshal(b, &all)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read the results in %s: %w", path, err)
+	}
+	return all, nil
+}
+
+// Write replaces a result file.
+func (all Results) Write(path string) error {
+	b, err := json.MarshalIndent(all, "", "  ")
+	if err != nil {
+		return err
+	}
+	return atomicfile.Write(path, bytes.NewReader(append(b, '\n')), 0o644)
+}
+
+// Add adds a run, in place of an earlier one of the same control plane and size.
+func (all *Results) Add(run *Run) {
+	earlier := all.find(run.Side, run.Peers, run.Nodes)
+	*all = append(slices.DeleteFunc(*all, func(r *Run) bool { return r == earlier }), run)
+}
+
+// series returns the runs of one cluster, the smallest first.
+func (all Results) series(side string, peers int) Results {
+	runs := slices.DeleteFunc(slices.Clone(all), func(r *Run) bool { return r.Side != side || r.Peers != peers })
+	slices.SortFunc(runs, func(a, b *Run) int { return a.Nodes - b.Nodes })
+	return runs
+}
+
+// find returns an empty run if there is none.
+func (all Results) find(side string, peers, nodes int) *Run {
+	for _, r := range all.series(side, peers) {
+		if r.Nodes == nodes {
+			return r
+		}
+	}
+	return &Run{Side: side, Peers: peers, Nodes: nodes}
+}
+
+// largest returns an empty run if there is none.
+func (all Results) largest(side string, peers int) *Run {
+	if runs := all.series(side, peers); len(runs) > 0 {
+		return runs[len(runs)-1]
+	}
+	return &Run{Side: side, Peers: peers}
+}

@@ -1,0 +1,215 @@
+package scalereport
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/tripod-cluster/tripod/internal/docgen"
+)
+
+const (
+	notMeasured = "–"
+	noResults   = "This has not been measured.\n"
+)
+
+// Sections are the tables of a report, by the name of their block in docs/scale.md.
+var Sections = []struct {
+	Name   string
+	Format func(Results) string
+}{
+	{"sizing", Results.sizing}, {"aims", Results.aims}, {"comparison", Results.comparison},
+	{"objectives", Results.objectives}, {"million", Results.million}, {"conditions", Results.conditions},
+}
+
+// Format returns a value with its unit.
+func (m Metric) Format(value float64) string {
+	if value < 100 {
+		value, _ = strconv.ParseFloat(strconv.FormatFloat(value, 'g', 3, 64), 64) // The text is always a number.
+		return strings.TrimSpace(strconv.FormatFloat(value, 'f', -1, 64) + " " + m.Unit)
+	}
+	return strings.TrimSpace(thousands(int(value+0.5)) + " " + m.Unit)
+}
+
+func thousands(n int) string {
+	if n < 1000 {
+		return strconv.Itoa(n)
+	}
+	return fmt.Sprintf("%s,%03d", thousands(n/1000), n%1000)
+}
+
+func (r *Run) size() string { return thousands(r.Nodes) + " nodes, " + thousands(r.Pods) + " pods" }
+
+func (r *Run) stalled(m Metric) bool { return r.Stalls[m.Part] != "" || r.Stalls["fill"] != "" }
+
+func (r *Run) cell(m Metric) string {
+	if value, ok := r.Values[m.Key]; ok {
+		return m.Format(value)
+	}
+	if r.stalled(m) {
+		return "stalled"
+	}
+	return notMeasured
+}
+
+// limit is the highest value of a metric that passes.
+type limit struct {
+	Metric
+	max float64
+}
+
+func (r *Run) verdict(l limit) string {
+	value, ok := r.Values[l.Key]
+	if !ok && !r.stalled(l.Metric) {
+		return notMeasured
+	}
+	return passIf(ok && value <= l.max)
+}
+
+// aimVerdict judges an aim only at the size for which it is set, and passes no CPU figure that may be too low.
+func (r *Run) aimVerdict(l limit, pods int) string {
+	switch verdict := r.verdict(l); {
+	case r.Pods < pods:
+		return notMeasured
+	case l.Metric == RelativePodCPU && verdict == passIf(true) && r.Values[PodMachineLoad.Key] > 90:
+		return "inconclusive"
+	default:
+		return verdict
+	}
+}
+
+func passIf(passed bool) string {
+	if passed {
+		return "pass"
+	}
+	return "**fail**"
+}
+
+// table aligns the columns, so that the Markdown is also readable in a terminal.
+func table(rows [][]string) string {
+	rule := make([]string, len(rows[0]))
+	for column := range rule {
+		width := 3
+		for _, row := range rows {
+			width = max(width, len([]rune(row[column])))
+		}
+		rule[column] = strings.Repeat("-", width-1) + ":"
+		if column == 0 {
+			rule[column], width = strings.Repeat("-", width), -width
+		}
+		for _, row := range rows {
+			row[column] = fmt.Sprintf("%*s", width, row[column])
+		}
+	}
+	var text strings.Builder
+	for _, row := range slices.Insert(rows, 1, rule) {
+		text.WriteString("| " + strings.Join(row, " | ") + " |\n")
+	}
+	return text.String()
+}
+
+func (all Results) row(cell func(*Run) string, first ...string) []string {
+	for _, r := range all {
+		first = append(first, cell(r))
+	}
+	return first
+}
+
+func (all Results) metricRows(header []string, metrics ...Metric) [][]string {
+	rows := [][]string{header}
+	for _, m := range metrics {
+		rows = append(rows, all.row(func(r *Run) string { return r.cell(m) }, m.Title))
+	}
+	return rows
+}
+
+func (all Results) sizing() string {
+	runs := all.series(Tripod, 3)
+	if len(runs) == 0 {
+		return noResults
+	}
+	return table(runs.metricRows(runs.row((*Run).size, "Three peers"), Services, Policies, IdleRequests, IdleCPUOfPeer, IdleCPU, PodCPU, PodMachineLoad, EndpointCPU,
+		Memory, PeakMemory, StoreSize, Disk, Bind, EndpointDelay, NodeSync, IdleCPUOfNodes))
+}
+
+func (all Results) aims() string {
+	ours := all.largest(Tripod, 3)
+	if ours.Nodes == 0 {
+		return noResults
+	}
+	release := all.find(Release, 3, ours.Nodes)
+	rows := [][]string{{ours.size(), "Tripod", "Commit " + Release, "Aim", "Result"}}
+	for _, l := range []limit{{Failover, 3}, {Restart, 10}, {ours.FillElections(), 0}, {LoadElections, 0}, {RelativePodCPU, 1.2}, {Memory, 1536}, {Scheduling, 100}} {
+		rows = append(rows, []string{l.Title, ours.cell(l.Metric), release.cell(l.Metric), l.Format(l.max), ours.aimVerdict(l, 150_000)})
+	}
+	for _, m := range []Metric{PeakMemory, PodMachineLoad, SchedulingAlone, Reconnect, Relists, DisruptedPods, FailedProbes} {
+		rows = append(rows, []string{m.Title, ours.cell(m), release.cell(m), "", ""})
+	}
+	return table(rows)
+}
+
+func (all Results) comparison() string {
+	upstream := all.largest(Upstream, 3)
+	nodes := cmp.Or(upstream.Nodes, all.largest(Release, 3).Nodes)
+	ours := all.find(Tripod, 3, nodes)
+	if ours.Pods == 0 {
+		return noResults
+	}
+	runs := Results{ours, all.find(Release, 3, nodes), upstream}
+	text := table(runs.metricRows([]string{ours.size(), "Tripod", "Commit " + Release, "Upstream"}, Failover, Restart, ours.FillElections(), IdleCPU, PodCPU, Memory,
+		Bind, Scheduling, SchedulingAlone, PodStartup, MutatingCall, ClusterList, EndpointDelay))
+	if a, b := ours.Values[Failover.Key], upstream.Values[Failover.Key]; a > 0 && b > 0 && nodes >= 1000 {
+		text += fmt.Sprintf("\nAfter the leader is killed, Tripod binds a pod %.1f times as fast as upstream. The aim is 10 times: %s.\n", b/a, passIf(b/a >= 10))
+	}
+	return text
+}
+
+func (all Results) objectives() string {
+	runs := all.series(Tripod, 3)
+	if len(runs) == 0 {
+		return noResults
+	}
+	rows := [][]string{runs.row((*Run).size, "Upstream's SLO", "Limit")}
+	for _, l := range []limit{{MutatingCall, 1000}, {ReadCall, 1000}, {NamespaceList, 30_000}, {ClusterList, 30_000}, {PodStartup, 5000}} {
+		rows = append(rows, runs.row(func(r *Run) string {
+			return strings.TrimSuffix(r.cell(l.Metric)+", "+r.verdict(l), ", "+notMeasured)
+		}, l.Title, l.Format(l.max)))
+	}
+	return table(rows)
+}
+
+func (all Results) million() string {
+	r := all.largest(Tripod, 1)
+	if r.Nodes == 0 {
+		return noResults
+	}
+	rows := [][]string{{"One peer, " + r.size(), "Tripod", "Aim", "Result"}}
+	for _, l := range []limit{{PeakMemory, 8192}, {Bind, 100}, {Restart, 60}} {
+		rows = append(rows, []string{l.Title, r.cell(l.Metric), l.Format(l.max), r.aimVerdict(l, 1_000_000)})
+	}
+	for _, m := range []Metric{RestartBind, DisruptedPods, Memory, IdleCPU, IdleCPUOfNodes, StoreSize, Disk, Services, Policies} {
+		rows = append(rows, []string{m.Title, r.cell(m), "", ""})
+	}
+	return table(rows)
+}
+
+// conditions lists how each cluster was run, and why it stalled.
+func (all Results) conditions() string {
+	var lines []string
+	for _, r := range all {
+		name := r.Side
+		if r.Peers == 1 {
+			name += " with one peer"
+		}
+		if line := fmt.Sprintf("- %s: %s.\n", name, r.Conditions); !slices.Contains(lines, line) {
+			lines = append(lines, line)
+		}
+		for _, part := range slices.Sorted(maps.Keys(r.Stalls)) {
+			lines = append(lines, fmt.Sprintf("- %s, %s, stalled in the part `%s`: %s.\n", name, r.size(), part, docgen.Escape(r.Stalls[part])))
+		}
+	}
+	return cmp.Or(strings.Join(lines, ""), noResults)
+}

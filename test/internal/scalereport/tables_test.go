@@ -1,0 +1,62 @@
+package scalereport
+
+import (
+	"errors"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/tripod-cluster/tripod/internal/docgen"
+)
+
+func TestManual_ScalePageIsCurrent(t *testing.T) {
+	const file = "../../../docs/scale.md"
+	results, err := Read("../../../docs/benchmarks/scale/results.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	page, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	want, err := docgen.FillBlocks(string(page), func(name string) (string, error) {
+		for _, s := range Sections {
+			if s.Name == name {
+				return s.Format(results), nil
+			}
+		}
+		return "", errors.New("the report has no such section")
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	docgen.Compare(t, file, want)
+}
+
+func TestAims_OnlyAMeasuredValuePasses(t *testing.T) {
+	var results Results
+	results.Add(&Run{Side: Tripod, Peers: 3, Nodes: 5000, Values: map[string]float64{LoadElections.Key: 0}})
+	results.Add(&Run{Side: Tripod, Peers: 3, Nodes: 5000, Pods: 150_000,
+		Values: map[string]float64{RelativePodCPU.Key: 1, PodMachineLoad.Key: 98, Failover.Key: 2.5, Memory.Key: 2048}, Stalls: map[string]string{"restart": "timeout"}})
+	results.Add(&Run{Side: Release, Peers: 3, Nodes: 5000, Stalls: map[string]string{"fill": "timeout"}})
+	got := strings.Join(strings.Fields(results.aims()), " ")
+	for _, want := range []string{
+		Failover.Title + " | 2.5 s | stalled | 3 s | pass |",
+		Memory.Title + " | 2,048 MiB | stalled | 1,536 MiB | **fail** |",
+		RelativePodCPU.Title + " | 1 times | stalled | 1.2 times | inconclusive |",
+		Restart.Title + " | stalled | stalled | 10 s | **fail** |",
+		LoadElections.Title + " | – | stalled | 0 | – |",
+	} {
+		if !strings.Contains(got, want) {
+			t.Errorf("got:\n%s\nwant the row %q", results.aims(), want)
+		}
+	}
+}
+
+func TestAims_NoVerdictForASmallCluster(t *testing.T) {
+	values := map[string]float64{Restart.Key: 1}
+	results := Results{{Side: Tripod, Peers: 3, Nodes: 100, Pods: 3000, Values: values}, {Side: Tripod, Peers: 1, Nodes: 100, Pods: 10_000, Values: values}}
+	if got := results.aims() + results.million(); strings.Contains(got, "pass") {
+		t.Errorf("got:\n%s\nwant no verdict", got)
+	}
+}
