@@ -56,13 +56,26 @@ spec:
   containers: [{name: c, image: "tripod.local/client:1", command: [sleep, "3600"], readinessProbe: {exec: {command: [sh, -c, ":"]}, timeoutSeconds: 30}}]
 `)
 	waitReady(t, o.Namespace, "app=observed", 1)
-	time.Sleep(time.Minute) // This is the period in which the idle node's requests are counted.
+	readAuditLogs := func() (log string) {
+		for i := 1; i <= hosts; i++ {
+			log += in(t, i, "test ! -e "+auditLog+" || cat "+auditLog)
+		}
+		return log
+	}
+	// Four renewals enclose three whole intervals, which is long enough for every frequent request to occur.
+	const renewals = 4
+	idle := hollownode.Observation{Node: o.Node, Namespace: o.Namespace, Since: time.Now()}
+	eventually(t, 5*time.Minute, "the idle node renews its Lease", func() error {
+		idle.AuditLog, idle.Duration = readAuditLogs(), time.Since(idle.Since)
+		got, err := idle.LeaseRenewals()
+		if err == nil && got < renewals {
+			err = fmt.Errorf("got %d renewals, want %d", got, renewals)
+		}
+		return err
+	})
 	o.Duration = time.Since(o.Since)
 	eventually(t, 15*time.Second, "the requests of noded match hollownode.Noded in test/internal/hollow/behavior.go", func() error {
-		o.AuditLog = ""
-		for i := 1; i <= hosts; i++ {
-			o.AuditLog += in(t, i, "test ! -e "+auditLog+" || cat "+auditLog)
-		}
+		o.AuditLog = readAuditLogs()
 		return hollownode.Noded.Compare(o)
 	})
 }

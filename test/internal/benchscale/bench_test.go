@@ -1,14 +1,17 @@
 package benchscale
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"math"
 	"os"
 	"path/filepath"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"testing"
 	"time"
@@ -33,21 +36,26 @@ func TestMain(m *testing.M) {
 	plane.Main(m, outputDir != "" && slices.Contains(selected.sides, report.Upstream))
 }
 
-// parts run in this order at each size.
-var parts = []struct {
+// part is a group of measurements.
+type part struct {
 	name    string
 	measure func(*cluster, context.Context) error
 	// disruptive parts run only at the last size, and at the size that is compared with upstream.
 	disruptive bool
-}{
-	{"idle", (*cluster).measureIdle, false},
-	{"bind", (*cluster).measureBind, false},
-	{"pods", (*cluster).measurePodStarts, false},
-	{"endpoints", (*cluster).measureEndpointChanges, false},
-	{"lists", (*cluster).measureLists, false},
-	{"scheduling", (*cluster).measureScheduling, true},
-	{"failover", (*cluster).measureFailover, true},
-	{"restart", (*cluster).measureRestart, true},
+	// heavy parts run last on a saturated machine, because the cluster may not recover from them.
+	heavy bool
+}
+
+// parts run in this order at each size.
+var parts = []part{
+	{name: "idle", measure: (*cluster).measureIdle},
+	{name: "bind", measure: (*cluster).measureBind},
+	{name: "pods", measure: (*cluster).measurePodStarts, heavy: true},
+	{name: "endpoints", measure: (*cluster).measureEndpointChanges, heavy: true},
+	{name: "lists", measure: (*cluster).measureLists, heavy: true},
+	{name: "scheduling", measure: (*cluster).measureScheduling, disruptive: true, heavy: true},
+	{name: "failover", measure: (*cluster).measureFailover, disruptive: true},
+	{name: "restart", measure: (*cluster).measureRestart, disruptive: true},
 }
 
 func partNames() (names []string) {
@@ -62,6 +70,9 @@ func TestBench(t *testing.T) {
 		smokeTest(t)
 		return
 	}
+	// Garbage collection in this process takes CPU time from the peers.
+	debug.SetGCPercent(300)
+	debug.SetMemoryLimit(3 << 30)
 	file := &resultFile{path: filepath.Join(outputDir, "scale.json")}
 	if os.Getenv("TRIPOD_SCALE_APPEND") == "1" {
 		var err error
@@ -117,28 +128,67 @@ func (c *cluster) growAndMeasure() {
 
 // measureSize reports whether the cluster can grow further.
 func (c *cluster) measureSize() bool {
+	var abandoned error
+	if full := c.run; full.Nodes > c.quietAbove {
+		// Quiet nodes come first, because the full load may overload the cluster for good.
+		quiet := *full
+		quiet.QuietNodes, quiet.Values, quiet.Stalls = true, maps.Clone(full.Values), map[string]string{}
+		c.run, full.Quiet = &quiet, &quiet
+		c.nodes.SetQuiet(true)
+		if abandoned = c.measureParts(nil); abandoned == nil && !c.runPart("rebalance", (*cluster).rebalanceNodes) {
+			abandoned = errors.New("not run, because the nodes did not reconnect")
+		}
+		c.run = full
+		c.record(report.PeakMemory, quiet.Values[report.PeakMemory.Key])
+	}
+	c.nodes.SetQuiet(false)
+	return c.measureParts(abandoned) == nil && c.ctx.Err() == nil && c.killed < 0
+}
+
+// measureParts runs the selected parts. When the cluster is unlikely to recover from a stall, it records the remaining
+// parts as stalled and returns the reason. If abandoned is not nil, that is the case from the start.
+func (c *cluster) measureParts(abandoned error) error {
 	disrupt := c.run.Nodes == slices.Max(c.sizes) || c.run.Nodes == upstreamNodes
-	for _, p := range parts {
+	queue := slices.Clone(parts)
+	for i := 0; i < len(queue); i++ {
+		p := queue[i]
 		// Other parts subtract the idle load, and a killed leader must be restarted.
 		required := p.name == "idle" || p.name == "restart" && c.killed >= 0
-		if !required && (!slices.Contains(c.parts, p.name) || p.disruptive && !disrupt) {
-			continue
-		}
-		c.runPart(p.name, p.measure)
-		if p.name != "failover" && p.name != "restart" {
-			if term, err := c.raftTerm(c.ctx); err == nil {
-				c.record(report.LoadElections, float64(term-c.termAfterFill))
-			}
+		switch {
+		case !required && (!slices.Contains(c.parts, p.name) || p.disruptive && !disrupt):
+		case p.heavy && c.run.Saturated() && i < len(parts):
+			queue = append(queue, p)
+		case abandoned != nil && c.killed < 0:
+			c.recordStall(p.name, abandoned)
+		case !c.runPartCountingElections(p) && (c.run.Saturated() || len(c.run.Stalls) > 1):
+			abandoned = cmp.Or(abandoned, fmt.Errorf("not run, because the part %s had stalled", p.name))
 		}
 	}
-	return c.ctx.Err() == nil && c.killed < 0
+	return abandoned
+}
+
+// runPartCountingElections does not count the elections in the parts that kill or start a peer.
+func (c *cluster) runPartCountingElections(p part) bool {
+	finished := c.runPart(p.name, p.measure)
+	if term, err := c.raftTerm(c.ctx); err == nil && term >= c.lastTerm {
+		if p.name != "failover" && p.name != "restart" {
+			c.record(report.LoadElections, c.run.Values[report.LoadElections.Key]+float64(term-c.lastTerm))
+		}
+		c.lastTerm = term
+	}
+	return finished
 }
 
 func (c *cluster) runPart(name string, measure func(*cluster, context.Context) error) bool {
 	err := c.ctx.Err()
 	if err == nil {
 		stopProfiles := c.startProfiles(name)
-		err = c.withStallTimeout(func(ctx context.Context) error { return measure(c, ctx) })
+		err = c.withStallTimeout(func(ctx context.Context) error {
+			if name == "fill" {
+				return measure(c, ctx)
+			}
+			return withTimeLimit(ctx, 2*(c.window+c.stallTimeout), func(ctx context.Context) error { return measure(c, ctx) })
+		})
 		stopProfiles()
 	}
 	if err != nil && c.ctx.Err() != nil {

@@ -84,12 +84,30 @@ func deploymentPlaceholder(final *appsv1.Deployment) *appsv1.Deployment {
 		Status: appsv1.DeploymentStatus{Conditions: final.Status.Conditions[:1]}}
 }
 
-func (c *cluster) writeAll(changes []func() clientv3.Op) func(context.Context) error {
-	size, workers := opsPerTransaction, 3
+// transactionLimits returns the number of changes in a transaction, and the number of concurrent transactions.
+func (c *cluster) transactionLimits() (size, workers int) {
 	if c.side == report.Upstream {
 		// Upstream expects one change per revision. A watch that resumes within a revision misses the rest of it.
-		size, workers = 1, 32
+		return 1, 64
 	}
+	return opsPerTransaction, 3
+}
+
+// writeValues implements hollow.Store.
+func (c *cluster) writeValues(ctx context.Context, values map[string][]byte) (revision int64, err error) {
+	var ops []clientv3.Op
+	for key, value := range values {
+		ops = append(ops, clientv3.OpPut(key, string(value)))
+	}
+	response, err := c.store().Txn(ctx).Then(ops...).Commit()
+	if err != nil {
+		return 0, err
+	}
+	return response.Header.Revision, nil
+}
+
+func (c *cluster) writeAll(changes []func() clientv3.Op) func(context.Context) error {
+	size, workers := c.transactionLimits()
 	transactions := slices.Collect(slices.Chunk(changes, size))
 	return func(ctx context.Context) error {
 		return c.inParallel(ctx, workers, len(transactions), func(ctx context.Context, i int) error {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -33,9 +34,11 @@ type cluster struct {
 	plane   *plane.Plane
 	clients []*kubernetes.Clientset // by host
 	stores  []*clientv3.Client      // by host
-	killed  int                     // the host that is down, or -1
 	nodes   *hollow.Cluster
 	probes  *probePods
+
+	killedMu sync.Mutex // The nodes also read killed. Only the measuring goroutine writes it.
+	killed   int        // the host that is down, or -1
 
 	progress atomic.Int64
 	turn     atomic.Int64 // spreads the administrator's requests
@@ -43,7 +46,7 @@ type cluster struct {
 	workloads, pods    int
 	services, policies atomic.Int64
 	fillElections      uint64
-	termAfterFill      uint64
+	lastTerm           uint64 // the Raft term after the last part
 	podCPUAt100Nodes   float64
 }
 
@@ -58,6 +61,8 @@ func newCluster(t *testing.T, side string, p *plane.Plane, behavior hollow.Behav
 		t.Fatal(err)
 	}
 	config := hollow.Config{Behavior: behavior, Roots: trust.RootCAs, Certificate: p.NodeCertificates(t), OnPod: c.probes.observe}
+	config.Store.Write = c.writeValues
+	config.Store.BatchSize, _ = c.transactionLimits()
 	for i := range p.Peers() {
 		c.clients, c.stores = append(c.clients, p.ClientOf(t, i)), append(c.stores, p.Etcd(t, i))
 		config.Servers = append(config.Servers, strings.TrimPrefix(p.Spread(i), "https://"))
@@ -81,8 +86,16 @@ func (c *cluster) authorizeKubeProxy() {
 	}
 }
 
+func (c *cluster) setKilled(host int) {
+	c.killedMu.Lock()
+	defer c.killedMu.Unlock()
+	c.killed = host
+}
+
 // nextHost returns the running hosts in turn.
 func (c *cluster) nextHost() int {
+	c.killedMu.Lock()
+	defer c.killedMu.Unlock()
 	host := int(c.turn.Add(1)) % len(c.clients)
 	if host == c.killed {
 		return (host + 1) % len(c.clients)

@@ -15,7 +15,7 @@ func (c *cluster) killLeader(ctx context.Context) (time.Time, error) {
 	host, err := c.leader(ctx)
 	began := time.Now()
 	if err == nil {
-		c.killed = host
+		c.setKilled(host)
 		c.plane.KillHost(host)
 	}
 	return began, err
@@ -66,13 +66,17 @@ func (c *cluster) measureRestart(ctx context.Context) error {
 	}
 	host, began := c.killed, time.Now()
 	c.plane.StartHost(host)
-	c.killed, c.stores[host] = -1, c.plane.Etcd(c.t, host) // The old client is waiting in its backoff.
+	defer c.setKilled(-1)
 	if err := retry(ctx, func(ctx context.Context) error {
+		// Loading a large store shows no progress from outside, so only the part's time limit applies.
+		c.progress.Add(1)
 		_, err := c.plane.API(host).Get(ctx, "/readyz")
 		return err
 	}); err != nil {
 		return err
 	}
+	c.stores[host].ActiveConnection().ResetConnectBackoff()
+	c.setKilled(-1)
 	c.record(report.Restart, time.Since(began).Seconds())
 	c.progress.Add(1)
 	if err := c.bindOnePod(ctx); err != nil {

@@ -3,7 +3,6 @@ package benchscale
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -37,11 +36,16 @@ func (c *cluster) fill(ctx context.Context) error {
 		return err
 	}
 	if c.bulkLoad {
+		c.nodes.SetQuiet(true)
 		c.nodes.Pause()
+		if err := c.nodes.Load(ctx, c.run.Nodes); err != nil {
+			return fmt.Errorf("load the nodes: %w", err)
+		}
+		c.logf("loaded the nodes in %.1f s", time.Since(began).Seconds())
 	}
 	started := c.nodes.StartedPods.Load()
 	for c.pods < c.run.Pods {
-		if err := c.grow(ctx, min(c.run.Nodes, c.nodes.Len()+nodesPerStep)); err != nil {
+		if err := c.grow(ctx, min(c.run.Nodes, c.pods/c.podsPerNode+nodesPerStep)); err != nil {
 			return err
 		}
 	}
@@ -51,10 +55,10 @@ func (c *cluster) fill(ctx context.Context) error {
 	if n := c.nodes.StartedPods.Load() - started; c.bulkLoad && n > 0 {
 		return fmt.Errorf("the controllers replaced %d of the loaded pods", n)
 	}
-	if c.termAfterFill, err = c.raftTerm(ctx); err != nil {
+	if c.lastTerm, err = c.raftTerm(ctx); err != nil {
 		return err
 	}
-	c.fillElections += c.termAfterFill - term
+	c.fillElections += c.lastTerm - term
 	c.record(report.FillTime, time.Since(began).Seconds())
 	c.record(c.run.FillElections(), float64(c.fillElections))
 	c.record(report.Services, float64(c.services.Load()))
@@ -62,9 +66,9 @@ func (c *cluster) fill(ctx context.Context) error {
 	return nil
 }
 
-// grow adds nodes, and the workloads that fill them.
+// grow fills the given number of nodes with workloads. It registers those that do not exist yet.
 func (c *cluster) grow(ctx context.Context, nodes int) error {
-	firstNode := c.nodes.Len()
+	firstNode := c.pods / c.podsPerNode
 	var workloads []*testpods.Workload
 	for missing := nodes*c.podsPerNode - c.pods; missing > 0; c.workloads++ {
 		w := testpods.NewWorkload(c.workloads)
@@ -104,7 +108,7 @@ func (c *cluster) grow(ctx context.Context, nodes int) error {
 
 // deployWorkloads creates Deployments, whose pods the controllers create and the nodes start.
 func (c *cluster) deployWorkloads(ctx context.Context, workloads []*testpods.Workload) error {
-	if err := c.nodes.Start(ctx, ""); err != nil {
+	if err := c.nodes.Start(ctx, 0); err != nil {
 		return err
 	}
 	if err := c.awaitSchedulableNodes(ctx); err != nil {
@@ -223,11 +227,16 @@ func (c *cluster) resumeNodes(ctx context.Context) error {
 	}
 	c.logf("starting the nodes' watches")
 	if err := retry(ctx, func(ctx context.Context) error {
-		return c.nodes.Start(ctx, strconv.FormatInt(status.Header.Revision, 10))
+		return c.nodes.Start(ctx, status.Header.Revision)
 	}); err != nil {
 		return fmt.Errorf("start the nodes: %w", err)
 	}
 	return nil
+}
+
+// rebalanceNodes spreads the nodes over all peers again after a restart. It reopens their watches gradually.
+func (c *cluster) rebalanceNodes(ctx context.Context) error {
+	return sequence(ctx, c.deleteProbePods, c.awaitStreams, c.resumeNodes, c.awaitWorkloadPods, c.awaitStreams)
 }
 
 func (c *cluster) awaitWorkloadPods(ctx context.Context) error {

@@ -58,6 +58,17 @@ func (c *cluster) withStallTimeout(f func(context.Context) error) error {
 	return err
 }
 
+// withTimeLimit ends f even if it is still making slow progress.
+func withTimeLimit(ctx context.Context, limit time.Duration, f func(context.Context) error) error {
+	limited, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	err := f(limited)
+	if err != nil && limited.Err() != nil && ctx.Err() == nil {
+		return fmt.Errorf("not finished after %s: %w", limit, err)
+	}
+	return err
+}
+
 func sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-ctx.Done():

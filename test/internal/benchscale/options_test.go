@@ -25,6 +25,7 @@ type options struct {
 	sides, parts []string
 	sizes        []int
 	millionNodes int
+	quietAbove   int // Larger sizes are also measured with quiet nodes.
 	podsPerNode  int
 	bulkLoad     bool
 	window       time.Duration // of a measurement
@@ -61,8 +62,8 @@ func parseOptions(getenv func(string) string) (options, error) {
 	check(fill == "store" || fill == "api", "FILL", fill, "store or api")
 	o := options{
 		sides: subset("SIDES", report.Tripod, report.Release, report.Upstream, millionSide), parts: subset("PARTS", partNames()...),
-		millionNodes: nodeCount("MILLION_NODES", value("MILLION_NODES", "10000")), podsPerNode: 30, bulkLoad: fill == "store",
-		window: duration("WINDOW", "60s"), stallTimeout: duration("STALL", "3m"), timeLimit: duration("LIMIT", "3h"),
+		millionNodes: nodeCount("MILLION_NODES", value("MILLION_NODES", "10000")), quietAbove: upstreamNodes, podsPerNode: 30, bulkLoad: fill == "store",
+		window: duration("WINDOW", "20s"), stallTimeout: duration("STALL", "3m"), timeLimit: duration("LIMIT", "3h"),
 	}
 	for size := range strings.SplitSeq(value("NODES", "10,100,1000,5000"), ",") {
 		o.sizes = append(o.sizes, nodeCount("NODES", size))
@@ -74,6 +75,9 @@ func parseOptions(getenv func(string) string) (options, error) {
 // forSide returns the sizes and parts that apply to one side.
 func (o options) forSide(side string) options {
 	switch side {
+	case report.Release: // The tables use only these sizes of the release.
+		largest := slices.Max(o.sizes)
+		o.sizes = slices.DeleteFunc(slices.Clone(o.sizes), func(n int) bool { return n != 100 && n != upstreamNodes && n != largest })
 	case report.Upstream:
 		o.sizes = []int{min(slices.Max(o.sizes), upstreamNodes)}
 	case millionSide:

@@ -2,6 +2,7 @@ package benchscale
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -21,22 +22,39 @@ func smokeTest(t *testing.T) {
 	if err := os.WriteFile(policy, []byte(hollow.AuditPolicy(testpods.NodeName(0))), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	o := options{sizes: []int{3}, podsPerNode: 3, window: 200 * time.Millisecond, stallTimeout: 3 * time.Minute, timeLimit: 20 * time.Minute}
+	o := options{sizes: []int{3}, quietAbove: 3, podsPerNode: 3, window: 200 * time.Millisecond, stallTimeout: 3 * time.Minute, timeLimit: 20 * time.Minute}
 	c := newCluster(t, report.Tripod, plane.OursWithDefaults(t, 3, map[string]any{"auditPolicy": policy}), hollow.Noded, o, &resultFile{path: filepath.Join(t.TempDir(), "scale.json")})
 	checkHollowRequests(t, c)
 	c.growAndMeasure()
+	loaded := time.Now()
 	c.sizes, c.bulkLoad, c.parts = []int{6}, true, partNames()
 	c.growAndMeasure()
 
 	for _, m := range []report.Metric{report.Memory, report.Disk, report.Services, report.Bind, report.PodStartup, report.MutatingCall, report.ReadCall,
 		report.ClusterList, report.Scheduling, report.EndpointDelay, report.Failover, report.Restart} {
-		if got := c.run.Values[m.Key]; got <= 0 {
-			t.Errorf("%s: got %v, want a positive value", m.Title, got)
+		for _, run := range []*report.Run{c.run, c.run.Quiet} {
+			if got := run.Values[m.Key]; got <= 0 {
+				t.Errorf("%s: %s: got %v, want a positive value", run, m.Title, got)
+			}
 		}
 	}
+	checkLoadedLease(t, c, loaded)
 	if got := c.nodes.Relists.Load(); got > 0 {
 		t.Errorf("got %d watches that had to relist, want 0", got)
 	}
+}
+
+// checkLoadedLease checks that the API server accepts the renewals of a loaded node, and tracks their managed fields.
+func checkLoadedLease(t *testing.T, c *cluster, since time.Time) {
+	plane.Await(t, "a loaded node's renewal through the API", func(ctx context.Context) error {
+		for node := 3; node < c.nodes.Len(); node++ {
+			lease, err := c.admin().CoordinationV1().Leases("kube-node-lease").Get(ctx, testpods.NodeName(node), metav1.GetOptions{})
+			if err != nil || len(lease.ManagedFields) == 1 && lease.ManagedFields[0].Time.After(since) {
+				return err
+			}
+		}
+		return errors.New("no Lease has newer managed fields")
+	})
 }
 
 // checkHollowRequests applies to a hollow node the comparison that test/e2e applies to a real noded.
@@ -45,7 +63,7 @@ func checkHollowRequests(t *testing.T, c *cluster) {
 	err := c.withStallTimeout(func(ctx context.Context) error {
 		return sequence(ctx,
 			func(ctx context.Context) error { return c.nodes.Register(ctx, 1) },
-			func(ctx context.Context) error { return c.nodes.Start(ctx, "") },
+			func(ctx context.Context) error { return c.nodes.Start(ctx, 0) },
 			func(ctx context.Context) error {
 				_, err := c.admin().CoreV1().Pods(probeNamespace).Create(ctx, c.probes.newPod(), metav1.CreateOptions{})
 				return err

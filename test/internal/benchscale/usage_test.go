@@ -1,11 +1,13 @@
 package benchscale
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"os"
 	"path/filepath"
 	"runtime"
+	"runtime/pprof"
 	"sync"
 	"time"
 
@@ -107,6 +109,7 @@ func (c *cluster) measureIdle(ctx context.Context) error {
 	c.record(report.IdleCPU, u.cpus(u.totalCPU))
 	c.record(report.IdleCPUOfPeer, busiest)
 	c.record(report.IdleCPUOfNodes, u.cpus(u.ownCPU))
+	c.record(report.IdleMachineLoad, 100*u.machineLoad())
 	c.record(report.IdleRequests, float64(requests)/u.elapsed.Seconds())
 	c.record(report.Memory, u.residentMiB)
 	c.record(report.Disk, disk)
@@ -122,7 +125,7 @@ func (c *cluster) measureIdle(ctx context.Context) error {
 func (c *cluster) recordCPUAboveIdle(m report.Metric, u usage, n int) {
 	idle, known := c.run.Values[report.IdleCPU.Key]
 	cost := (figure.Milliseconds(u.totalCPU) - idle*figure.Milliseconds(u.elapsed)) / float64(n)
-	if !known || cost <= 0 || idle+c.run.Values[report.IdleCPUOfNodes.Key] > 0.8*float64(runtime.NumCPU()) {
+	if !known || cost <= 0 || c.run.Saturated() {
 		c.logf("%s: cannot be separated from the idle load", m.Title)
 		return
 	}
@@ -130,12 +133,20 @@ func (c *cluster) recordCPUAboveIdle(m report.Metric, u usage, n int) {
 }
 
 // startProfiles writes consecutive CPU profiles of each API server process while a part runs, and a heap profile at its
-// end. A peer that is down or overloaded may leave gaps.
+// end. A peer that is down or overloaded may leave gaps. It also profiles the benchmark itself.
 func (c *cluster) startProfiles(part string) (stop func()) {
 	if profileDir == "" {
 		return func() {}
 	}
 	if err := os.MkdirAll(profileDir, 0o755); err != nil {
+		c.t.Fatal(err)
+	}
+	if c.run.QuietNodes {
+		part = "quiet-" + part
+	}
+	prefix := filepath.Join(profileDir, fmt.Sprintf("%s-%d-%s", c.side, c.run.Nodes, part))
+	var ownProfile bytes.Buffer
+	if err := pprof.StartCPUProfile(&ownProfile); err != nil {
 		c.t.Fatal(err)
 	}
 	running, cancel := context.WithCancel(c.ctx)
@@ -149,7 +160,7 @@ func (c *cluster) startProfiles(part string) (stop func()) {
 			if err != nil {
 				return err
 			}
-			return os.WriteFile(filepath.Join(profileDir, fmt.Sprintf("%s-%d-%s-peer%d%s", c.side, c.run.Nodes, part, host+1, suffix)), profile, 0o644)
+			return os.WriteFile(fmt.Sprintf("%s-peer%d%s", prefix, host+1, suffix), profile, 0o644)
 		}
 		wg.Go(func() {
 			for i := 0; running.Err() == nil; i++ {
@@ -164,6 +175,10 @@ func (c *cluster) startProfiles(part string) (stop func()) {
 	}
 	return func() {
 		cancel()
+		pprof.StopCPUProfile()
+		if err := os.WriteFile(prefix+"-benchmark.prof", ownProfile.Bytes(), 0o644); err != nil {
+			c.t.Error(err)
+		}
 		wg.Wait()
 	}
 }

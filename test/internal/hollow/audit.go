@@ -110,9 +110,13 @@ func requestKey(verb, uri string) string {
 	return strings.TrimSpace(key + " " + query.Get("fieldSelector") + query.Get("labelSelector"))
 }
 
-// Compare returns an error for each request that is missing from the observation, or that it has more often than a
-// hollow node would send it. It applies to the behaviors of noded.
-func (b Behavior) Compare(o Observation) error {
+// LeaseRenewals returns the number of Lease renewals in the observation.
+func (o Observation) LeaseRenewals() (int, error) {
+	counts, err := o.requestCounts()
+	return counts["update leases"], err
+}
+
+func (o Observation) requestCounts() (map[string]int, error) {
 	counts := map[string]int{}
 	for line := range strings.Lines(o.AuditLog) {
 		var event struct {
@@ -120,7 +124,7 @@ func (b Behavior) Compare(o Observation) error {
 			RequestReceivedTimestamp time.Time
 		}
 		if err := json.Unmarshal([]byte(line), &event); err != nil {
-			return fmt.Errorf("decode the audit event %q: %w", line, err)
+			return nil, fmt.Errorf("decode the audit event %q: %w", line, err)
 		}
 		if since := event.RequestReceivedTimestamp.Sub(o.Since); since < 0 || since > o.Duration {
 			continue
@@ -130,6 +134,16 @@ func (b Behavior) Compare(o Observation) error {
 			key += forNewPod
 		}
 		counts[key]++
+	}
+	return counts, nil
+}
+
+// Compare returns an error for each request that is missing from the observation, or that it has more often than a
+// hollow node would send it. It applies to the behaviors of noded.
+func (b Behavior) Compare(o Observation) error {
+	counts, err := o.requestCounts()
+	if err != nil {
+		return err
 	}
 	want := b.allowances(o)
 	for key := range want {

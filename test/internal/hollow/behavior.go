@@ -53,6 +53,8 @@ type watchSpec struct {
 	path, selectors string
 	// clusterWide marks a watch whose initial list grows with the cluster.
 	clusterWide bool
+	// custom marks a custom resource, which has no protobuf encoding.
+	custom bool
 }
 
 type pollSpec struct {
@@ -79,6 +81,7 @@ var (
 		{path: "/api/v1/services", clusterWide: true},
 		{path: slicesPath, clusterWide: true},
 		{path: "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices", selectors: "labelSelector=kubernetes.io/service-name=kubernetes"},
+		{path: "/apis/network.tripod.dev/v1/bgppeers", custom: true},
 	})
 	nodedStartupReads = []string{"/tripod/v1/networks", "/tripod/v1/authorities", "/apis/resource.k8s.io/v1/resourceslices?fieldSelector=spec.nodeName=" + nodePlaceholder}
 )

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"net/http"
 	"sync"
 	"time"
@@ -17,6 +18,7 @@ const requestTimeout = time.Minute
 type client struct {
 	servers   []string
 	index     int // of the node; it spreads the nodes over the peers
+	dialer    *dialer
 	tls       *tls.Config
 	userAgent string
 	pingAfter func() time.Duration
@@ -38,11 +40,13 @@ func (c *client) connect(ctx context.Context) (*conn, error) {
 	step := []int{1, n - 1}[c.index/n%2] // The nodes of a failed peer move to both its neighbours.
 	for attempt := range n {
 		c.server = c.servers[(c.index+attempt*step)%n]
-		if c.conn, err = dial(ctx, c.server, c.tls, c.userAgent, c.pingAfter); err == nil {
-			break
+		var socket net.Conn
+		if socket, err = c.dialer.dial(ctx, c.server, c.tls); err == nil {
+			c.conn = newConn(socket, c.userAgent, c.pingAfter)
+			return c.conn, nil
 		}
 	}
-	return c.conn, err
+	return nil, err
 }
 
 func (c *client) currentServer() string {
@@ -60,11 +64,10 @@ func (c *client) disconnect() {
 	}
 }
 
-// rebalance returns to the node's first peer after a failover.
-func (c *client) rebalance() {
-	if c.currentServer() != c.servers[c.index%len(c.servers)] {
-		c.disconnect()
-	}
+// failedOver reports whether the node has left its first peer.
+func (c *client) failedOver() bool {
+	server := c.currentServer()
+	return server != "" && server != c.servers[c.index%len(c.servers)]
 }
 
 func (c *client) send(ctx context.Context, r request, to receiver) {

@@ -12,6 +12,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -29,6 +30,7 @@ type Config struct {
 	Behavior Behavior
 	Servers  []string // HOST:PORT of each API server
 	Roots    *x509.CertPool
+	Store    Store
 	// Certificate issues the client certificate of a node.
 	Certificate func(node string) (tls.Certificate, error)
 	// OnPod is called when a node's watch shows a new pending pod, and again when it shows that pod as ready.
@@ -47,48 +49,66 @@ type Cluster struct {
 	ctx    context.Context
 	nodes  []*node
 	size   atomic.Int64 // the length of nodes, for use by the nodes
-	paused atomic.Bool
+	quiet  atomic.Bool
+	dialer *dialer
+	store  storeWriter
 }
 
 // New returns a cluster without nodes. The nodes stop when ctx ends.
-func New(ctx context.Context, cfg Config) *Cluster { return &Cluster{ctx: ctx, cfg: cfg} }
+func New(ctx context.Context, cfg Config) *Cluster {
+	return &Cluster{ctx: ctx, cfg: cfg, dialer: newDialer(), store: storeWriter{Store: cfg.Store, ctx: ctx}}
+}
 
 // Len returns the number of nodes.
 func (c *Cluster) Len() int { return len(c.nodes) }
 
 // Register adds nodes until there are n. They send only heartbeats until Start.
 func (c *Cluster) Register(ctx context.Context, n int) error {
+	added, err := c.add(n)
+	if err != nil {
+		return err
+	}
+	return c.forEach(ctx, concurrentNodes, added, (*node).register)
+}
+
+// add grows the list of nodes to n, and returns the new ones.
+func (c *Cluster) add(n int) ([]*node, error) {
 	first := len(c.nodes)
 	for i := first; i < n; i++ {
 		name := testpods.NodeName(i)
 		certificate, err := c.cfg.Certificate(name)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		api := &client{servers: c.cfg.Servers, index: i, userAgent: c.cfg.Behavior.userAgent, pingAfter: c.pingAfter, stats: &c.Stats,
+		api := &client{dialer: c.dialer, servers: c.cfg.Servers, index: i, userAgent: c.cfg.Behavior.userAgent, pingAfter: c.pingAfter, stats: &c.Stats,
 			tls: &tls.Config{RootCAs: c.cfg.Roots, Certificates: []tls.Certificate{certificate}, MinVersion: tls.VersionTLS12}}
 		context.AfterFunc(c.ctx, api.disconnect)
 		c.nodes = append(c.nodes, &node{cluster: c, behavior: &c.cfg.Behavior, client: api, index: i, name: name})
 	}
 	c.size.Store(int64(len(c.nodes)))
-	return c.forEach(ctx, c.nodes[first:], (*node).register)
+	return c.nodes[first:], nil
 }
 
 func (c *Cluster) pingAfter() time.Duration {
-	if c.paused.Load() {
+	if c.quiet.Load() {
 		return time.Minute
 	}
 	return c.cfg.Behavior.pingAfter
 }
 
-// Pause stops everything except heartbeats, so that the cluster can be filled cheaply.
-func (c *Cluster) Pause() {
-	c.paused.Store(true)
+// SetQuiet switches the nodes' periodic requests off or on. Quiet nodes keep their connections and watches, and start
+// pods as usual. They send a PING only once a minute, and their Leases are renewed directly in the store.
+func (c *Cluster) SetQuiet(quiet bool) {
+	c.quiet.Store(quiet)
 	for _, n := range c.nodes {
-		if n.stop != nil {
-			n.stop()
-			n.stop = nil
-		}
+		n.client.reschedulePing()
+	}
+}
+
+// Pause closes the nodes' watches until Start, so that the cluster can be filled cheaply.
+func (c *Cluster) Pause() {
+	for _, n := range c.nodes {
+		n.pause()
 	}
 }
 
@@ -99,26 +119,29 @@ type snapshot struct {
 }
 
 // Start starts the new and the paused nodes, spreads all nodes evenly over the peers, and returns when the new watches
-// have synced. If resourceVersion is not empty, the nodes behave as if they had been running all along: they watch the
-// cluster's Nodes, Services and EndpointSlices from that version, without listing them.
-func (c *Cluster) Start(ctx context.Context, resourceVersion string) error {
-	from := snapshot{resourceVersion: resourceVersion}
-	if resourceVersion != "" && c.cfg.Behavior.nodeFeed {
-		if err := c.nodes[0].readNodeFeed(ctx, &from.nodeFeed); err != nil {
+// have synced. If revision is not zero, the nodes behave as if they had been running all along: they watch the
+// cluster's Nodes, Services and EndpointSlices from that revision or a later one, without listing them.
+func (c *Cluster) Start(ctx context.Context, revision int64) error {
+	var position nodefeed.Position
+	if revision != 0 && c.cfg.Behavior.nodeFeed {
+		if err := c.nodes[0].readNodeFeed(ctx, &position); err != nil {
 			return err
 		}
 	}
-	err := c.forEach(ctx, c.nodes, func(n *node, ctx context.Context) error {
-		if n.client.rebalance(); n.stop != nil {
+	return c.forEach(ctx, concurrentNodes, c.nodes, func(n *node, ctx context.Context) error {
+		if n.client.failedOver() {
+			n.pause()
+			n.client.disconnect()
+		}
+		if n.stop != nil {
 			return nil
+		}
+		from := snapshot{nodeFeed: position}
+		if revision != 0 { // The store may compact the given revision before the last node starts.
+			from.resourceVersion = strconv.FormatInt(max(revision, c.store.recentRevision.Load()), 10)
 		}
 		return n.start(ctx, from)
 	})
-	c.paused.Store(false)
-	for _, n := range c.nodes {
-		n.client.reschedulePing()
-	}
-	return err
 }
 
 // RestartOne restarts the agent of one running node, and returns when it has listed everything again.
@@ -127,9 +150,9 @@ func (c *Cluster) RestartOne(ctx context.Context) error {
 	return c.nodes[0].start(ctx, snapshot{})
 }
 
-func (c *Cluster) forEach(ctx context.Context, nodes []*node, f func(*node, context.Context) error) error {
+func (c *Cluster) forEach(ctx context.Context, workers int, nodes []*node, f func(*node, context.Context) error) error {
 	group, groupCtx := errgroup.WithContext(ctx)
-	group.SetLimit(concurrentNodes)
+	group.SetLimit(workers)
 	for _, n := range nodes {
 		if groupCtx.Err() != nil {
 			break

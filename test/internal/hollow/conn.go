@@ -2,8 +2,8 @@ package hollow
 
 import (
 	"bytes"
+	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"maps"
@@ -29,6 +29,7 @@ const (
 // request is an HTTP request. The path includes the query.
 type request struct {
 	method, path, contentType string
+	accept                    string // by default, protobuf or JSON
 	body                      []byte
 	header                    http.Header // additional fields
 }
@@ -84,14 +85,8 @@ type conn struct {
 	err            error // why the connection accepts no new streams
 }
 
-// dial opens a connection that sends a PING whenever it has received nothing for the time that pingAfter returns.
-func dial(ctx context.Context, address string, config *tls.Config, userAgent string, pingAfter func() time.Duration) (*conn, error) {
-	config = config.Clone()
-	config.NextProtos = []string{http2.NextProtoTLS}
-	socket, err := (&tls.Dialer{NetDialer: &net.Dialer{Timeout: 10 * time.Second}, Config: config}).DialContext(ctx, "tcp", address)
-	if err != nil {
-		return nil, err
-	}
+// newConn starts a connection that sends a PING whenever it has received nothing for the time that pingAfter returns.
+func newConn(socket net.Conn, userAgent string, pingAfter func() time.Duration) *conn {
 	c := &conn{socket: socket, userAgent: userAgent, pingAfter: pingAfter, streams: map[uint32]*stream{}, nextID: 1}
 	c.framer, c.encoder = http2.NewFramer(&c.output, c), hpack.NewEncoder(&c.header)
 	c.framer.SetReuseFrames()
@@ -101,7 +96,7 @@ func dial(ctx context.Context, address string, config *tls.Config, userAgent str
 		return errors.Join(c.framer.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: receiveWindow}), c.framer.WriteWindowUpdate(0, receiveWindow))
 	})
 	go func() { c.fail(c.readFrames()) }()
-	return c, nil
+	return c
 }
 
 // Read reads from the socket for the framer, and sends PINGs while it waits.
@@ -154,7 +149,7 @@ func (c *conn) send(ctx context.Context, r request, to receiver) {
 		})}
 		c.header.Reset()
 		for _, f := range [][2]string{{":method", r.method}, {":scheme", "https"}, {":authority", "kubernetes"}, {":path", r.path},
-			{"user-agent", c.userAgent}, {"accept", runtime.ContentTypeProtobuf + "," + runtime.ContentTypeJSON}, {"content-type", r.contentType}} {
+			{"user-agent", c.userAgent}, {"accept", cmp.Or(r.accept, runtime.ContentTypeProtobuf+","+runtime.ContentTypeJSON)}, {"content-type", r.contentType}} {
 			if f[1] != "" {
 				_ = c.encoder.WriteField(hpack.HeaderField{Name: f[0], Value: f[1]}) // It writes to a buffer.
 			}

@@ -19,7 +19,11 @@ import (
 	"github.com/tripod-cluster/tripod/internal/testpods"
 )
 
-const leaseSeconds = 40
+const (
+	leaseSeconds    = 40
+	leaseAPIVersion = "coordination.k8s.io/v1"
+	leaseKeyPrefix  = "/registry/leases/kube-node-lease/"
+)
 
 // register creates the node's objects and starts its heartbeats.
 func (n *node) register(ctx context.Context) error {
@@ -31,19 +35,25 @@ func (n *node) register(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	owned := metav1.ObjectMeta{Name: n.name, OwnerReferences: []metav1.OwnerReference{
-		{APIVersion: "v1", Kind: "Node", Name: n.name, UID: types.UID(field(unwrap(body), objectMeta, metaUID))},
-	}}
-	_, err = n.client.callWithRetries(ctx, "csinodes", write(http.MethodPost, csiNodesPath, "storage.k8s.io/v1", &storagev1.CSINode{ObjectMeta: owned}))
+	uid := types.UID(field(unwrap(body), objectMeta, metaUID))
+	_, err = n.client.callWithRetries(ctx, "csinodes", write(http.MethodPost, csiNodesPath, "storage.k8s.io/v1", &storagev1.CSINode{ObjectMeta: n.dependentMeta(uid)}))
 	if err != nil && !hasStatus(err, http.StatusConflict) {
 		return err
 	}
-	h := &heartbeat{node: n, lease: coordinationv1.Lease{ObjectMeta: owned, Spec: coordinationv1.LeaseSpec{HolderIdentity: &n.name, RenewTime: &began, LeaseDurationSeconds: new(int32(leaseSeconds))}}}
-	n.heartbeat, h.phase = h, time.Now().Add(-rand.N(n.behavior.leaseInterval))
-	running := n.cluster.ctx
-	repeat(running, h.renew(ctx), func() time.Duration { return h.renew(running) })
-	every(running, nodeStatusInterval, func() { h.reportStatus(running) })
+	h := n.newHeartbeat(uid, began)
+	h.start(h.renew(ctx))
 	return nil
+}
+
+// dependentMeta returns the metadata of an object that the Node with the given UID owns.
+func (n *node) dependentMeta(uid types.UID) metav1.ObjectMeta {
+	return metav1.ObjectMeta{Name: n.name, OwnerReferences: []metav1.OwnerReference{{APIVersion: "v1", Kind: "Node", Name: n.name, UID: uid}}}
+}
+
+func (n *node) newHeartbeat(uid types.UID, registered metav1.MicroTime) *heartbeat {
+	n.heartbeat = &heartbeat{node: n, phase: time.Now().Add(-rand.N(n.behavior.leaseInterval)), lease: coordinationv1.Lease{ObjectMeta: n.dependentMeta(uid),
+		Spec: coordinationv1.LeaseSpec{HolderIdentity: &n.name, RenewTime: &registered, LeaseDurationSeconds: new(int32(leaseSeconds))}}}
+	return n.heartbeat
 }
 
 // heartbeat renews a node's Lease and status.
@@ -54,6 +64,36 @@ type heartbeat struct {
 	failed bool      // The last renewal failed, so the resource version of lease may be outdated.
 	// statusOutdated is true if the control plane may no longer consider the node ready.
 	statusOutdated atomic.Bool
+}
+
+func (h *heartbeat) start(firstRenewal time.Duration) {
+	c := h.node.cluster
+	repeat(c.ctx, firstRenewal, func() time.Duration {
+		if c.quiet.Load() && h.lease.UID != "" {
+			return h.renewInStore(c.ctx)
+		}
+		return h.renew(c.ctx)
+	})
+	every(c.ctx, nodeStatusInterval, func() {
+		if !c.quiet.Load() {
+			h.reportStatus(c.ctx)
+		}
+	})
+}
+
+// renewInStore is renew for a quiet node. It reports the status only if the node's watch has shown it as not ready.
+func (h *heartbeat) renewInStore(ctx context.Context) time.Duration {
+	h.lease.ResourceVersion, h.lease.Spec.RenewTime = "", new(metav1.NowMicro())
+	version, err := h.node.cluster.store.put(leaseKeyPrefix+h.node.name, leaseAPIVersion, &h.lease)
+	if h.failed = err != nil; h.failed {
+		h.node.cluster.recordError(fmt.Errorf("renew a Lease in the store: %w", err))
+		return time.Second + rand.N(2*time.Second)
+	}
+	h.lease.ResourceVersion = version
+	if h.statusOutdated.Swap(false) {
+		h.reportStatus(ctx)
+	}
+	return h.untilNextRenewal()
 }
 
 // renew creates or updates the Lease, and returns the time until the next renewal.
@@ -74,14 +114,18 @@ func (h *heartbeat) renew(ctx context.Context) time.Duration {
 	}
 	previous := h.lease.Spec.RenewTime.Time
 	h.lease.Spec.RenewTime = new(metav1.NowMicro())
-	if h.failed = call(write(http.MethodPut, path, "coordination.k8s.io/v1", &h.lease)) != nil; h.failed {
+	if h.failed = call(write(http.MethodPut, path, leaseAPIVersion, &h.lease)) != nil; h.failed {
 		h.statusOutdated.Store(true)
 		return time.Second
 	}
 	if h.statusOutdated.Swap(false) || time.Since(previous) > leaseSeconds*time.Second {
 		h.reportStatus(ctx)
 	}
-	// A fixed phase keeps the renewals evenly spread after a stall, so that a short measurement sees their mean rate.
+	return h.untilNextRenewal()
+}
+
+// untilNextRenewal keeps the renewals evenly spread after a stall, so that a short measurement sees their mean rate.
+func (h *heartbeat) untilNextRenewal() time.Duration {
 	interval := h.node.behavior.leaseInterval
 	return interval - time.Since(h.phase)%interval
 }

@@ -11,6 +11,8 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -75,7 +77,7 @@ func TestClient_AgainstAnHTTP2Server(t *testing.T) {
 	server.EnableHTTP2 = true
 	server.StartTLS()
 	defer server.Close()
-	c := &client{servers: []string{server.Listener.Addr().String()}, tls: server.Client().Transport.(*http.Transport).TLSClientConfig,
+	c := &client{dialer: newDialer(), servers: []string{server.Listener.Addr().String()}, tls: server.Client().Transport.(*http.Transport).TLSClientConfig,
 		pingAfter: func() time.Duration { return 10 * time.Millisecond }, stats: &Stats{}}
 	defer c.disconnect()
 
@@ -109,4 +111,50 @@ func TestCompare_ReportsDifferences(t *testing.T) {
 			t.Errorf("got:\n%s\nwant %q reported: %t", got, difference, want)
 		}
 	}
+}
+
+func TestWatcher_JSONEventsInAnyChunkSize(t *testing.T) {
+	const event = `{"type":%q,"object":{"metadata":{"resourceVersion":"%d"}}}` + "\n"
+	body := fmt.Appendf(nil, event+event+event+event, "ADDED", 3, "BOOKMARK", 7, "MODIFIED", 8, "ERROR", 0)
+	for size := 1; size <= len(body); size++ {
+		w := &watcher{state: newStreamState(t.Context(), &Stats{}, new(sync.WaitGroup))}
+		var splitter eventSplitter
+		var got []string
+		for chunk := range slices.Chunk(body, size) {
+			splitter.writeLines(chunk, func(line []byte) {
+				err := w.handleJSON(line)
+				got = append(got, fmt.Sprintf("%s:%t", w.version, err == nil))
+			})
+		}
+		if want := []string{":true", "7:true", "8:true", "8:false"}; !slices.Equal(got, want) {
+			t.Fatalf("chunks of %d bytes: got %q, want %q", size, got, want)
+		}
+	}
+}
+
+func TestStoreWriter_ReturnsTheRevisionOfEachKey(t *testing.T) {
+	const batchSize = 8
+	var lastRevision atomic.Int64
+	var revisions sync.Map
+	w := &storeWriter{ctx: t.Context(), Store: Store{BatchSize: batchSize, Write: func(_ context.Context, values map[string][]byte) (int64, error) {
+		if len(values) > batchSize {
+			return 0, errors.New("the transaction is too large")
+		}
+		revision := lastRevision.Add(1)
+		for key := range values {
+			revisions.Store(key, fmt.Sprint(revision))
+		}
+		return revision, nil
+	}}}
+	var wg sync.WaitGroup
+	for i := range 5*batchSize + 1 {
+		wg.Go(func() {
+			key := testpods.NodeName(i)
+			got, err := w.put(key, "v1", &corev1.Node{})
+			if want, _ := revisions.Load(key); err != nil || got != want {
+				t.Errorf("%s: got version %s and error %v, want version %v", key, got, err, want)
+			}
+		})
+	}
+	wg.Wait()
 }

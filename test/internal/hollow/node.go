@@ -35,7 +35,10 @@ func (n *node) start(ctx context.Context, from snapshot) error {
 	var opening sync.WaitGroup
 	newState := func() *streamState { return newStreamState(running, n.client.stats, &opening) }
 	for _, spec := range n.behavior.watches {
-		w := &watcher{client: n.client, state: newState(), path: spec.path + "?"}
+		w := &watcher{client: n.client, state: newState(), path: spec.path + "?", json: spec.custom}
+		if from.resourceVersion != "" { // The watches of a long-running node have used up some of their time.
+			w.nextTimeout = 5 + rand.N(minWatchSeconds*3/2)
+		}
 		if spec.selectors != "" {
 			w.path += n.expand(spec.selectors) + "&"
 		}
@@ -74,6 +77,13 @@ func (n *node) start(ctx context.Context, from snapshot) error {
 	return running.Err()
 }
 
+func (n *node) pause() {
+	if n.stop != nil {
+		n.stop()
+		n.stop = nil
+	}
+}
+
 func (n *node) expand(s string) string { return strings.ReplaceAll(s, nodePlaceholder, n.name) }
 
 func (n *node) sendStartupRequests(ctx context.Context) error {
@@ -94,7 +104,7 @@ func (n *node) sendStartupRequests(ctx context.Context) error {
 
 func (n *node) poll(ctx context.Context, poll pollSpec) {
 	switch began := time.Now(); {
-	case n.cluster.paused.Load():
+	case n.cluster.quiet.Load():
 	case poll.newConnection:
 		err := n.client.probe(ctx, poll.path)
 		n.cluster.Record(http.MethodGet, poll.path, time.Since(began), err)

@@ -58,7 +58,7 @@ func (m *podManager) forEachPodEvery(interval time.Duration, f func(podRef)) {
 	tick := min(interval/5, 15*time.Second)
 	credit, next := rand.Float64(), 0
 	every(m.ctx, tick, func() {
-		if m.node.cluster.paused.Load() {
+		if m.node.cluster.quiet.Load() {
 			return
 		}
 		var due []podRef

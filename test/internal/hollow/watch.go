@@ -3,12 +3,15 @@ package hollow
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
 	"sync"
 	"time"
+
+	"k8s.io/apimachinery/pkg/runtime"
 )
 
 // streamState keeps Stats.BrokenStreams up to date for one long-running request.
@@ -61,12 +64,17 @@ func (s *streamState) failed(ctx context.Context, path string, err error, retry 
 	after(ctx, backoff(s.failures), retry)
 }
 
+// minWatchSeconds is the shortest timeout of a reflector's watch. The longest is twice as long.
+const minWatchSeconds = 300
+
 // watcher behaves like client-go's reflector, but keeps and decodes no objects.
 type watcher struct {
-	client  *client
-	state   *streamState
-	path    string // ends with ? or &
-	version []byte // the resource version to resume from; empty until the initial events have ended
+	client      *client
+	state       *streamState
+	path        string // ends with ? or &
+	version     []byte // the resource version to resume from; empty until the initial events have ended
+	json        bool   // The events are JSON, and onObject is not called.
+	nextTimeout int    // in seconds; zero selects a random timeout
 
 	// The following functions are optional.
 	onList   func() // called before the initial events
@@ -82,20 +90,27 @@ func (w *watcher) open(ctx context.Context) {
 		}
 	}
 	var splitter eventSplitter
+	timeout := cmp.Or(w.nextTimeout, minWatchSeconds+rand.N(minWatchSeconds))
+	w.nextTimeout = 0
+	r := get(fmt.Sprintf("%swatch=true&allowWatchBookmarks=true&timeoutSeconds=%d&%s", w.path, timeout, from))
+	split, handle := splitter.write, w.handleProtobuf
+	if w.json {
+		r.accept, split, handle = runtime.ContentTypeJSON, splitter.writeLines, w.handleJSON
+	}
 	var failure error
 	began := time.Now()
 	onEvent := func(event []byte) {
-		if err := w.handle(event); err != nil {
+		if err := handle(event); err != nil {
 			failure = err
 		}
 	}
-	w.client.send(ctx, get(fmt.Sprintf("%swatch=true&allowWatchBookmarks=true&timeoutSeconds=%d&%s", w.path, 300+rand.N(300), from)), receiver{
+	w.client.send(ctx, r, receiver{
 		onHeader: func() {
 			if len(w.version) > 0 {
 				w.state.opened()
 			}
 		},
-		onData: func(b []byte) { splitter.write(b, onEvent) },
+		onData: func(b []byte) { split(b, onEvent) },
 		onEnd: func(err error) {
 			if err == nil && failure == nil && len(w.version) > 0 && time.Since(began) > time.Second { // The watch timed out.
 				after(ctx, 0, func() { w.open(ctx) })
@@ -110,19 +125,39 @@ func (w *watcher) open(ctx context.Context) {
 	})
 }
 
-func (w *watcher) handle(event []byte) error {
-	kind, object := field(event, eventType), unwrap(field(event, eventObject, extensionRaw))
-	if string(kind) == "ERROR" {
+func (w *watcher) handleProtobuf(event []byte) error {
+	kind, object := string(field(event, eventType)), unwrap(field(event, eventObject, extensionRaw))
+	if kind == "ERROR" {
 		return fmt.Errorf("the watch failed: %q", object)
 	}
-	bookmark := string(kind) == "BOOKMARK"
+	w.advance(kind, field(object, objectMeta, metaResourceVersion))
+	if kind != "BOOKMARK" && w.onObject != nil {
+		w.onObject(object, kind == "DELETED")
+	}
+	return nil
+}
+
+func (w *watcher) handleJSON(line []byte) error {
+	var event struct {
+		Type   string
+		Object struct {
+			Metadata struct{ ResourceVersion string }
+		}
+	}
+	if err := json.Unmarshal(line, &event); err != nil || event.Type == "ERROR" {
+		return fmt.Errorf("the watch failed: %q", line)
+	}
+	w.advance(event.Type, []byte(event.Object.Metadata.ResourceVersion))
+	return nil
+}
+
+// advance records the resource version of an event.
+func (w *watcher) advance(kind string, version []byte) {
+	bookmark := kind == "BOOKMARK"
 	if bookmark || len(w.version) > 0 { // Initial events are not ordered by resource version.
-		w.version = append(w.version[:0], field(object, objectMeta, metaResourceVersion)...)
+		w.version = append(w.version[:0], version...)
 	}
 	if bookmark {
 		w.state.opened()
-	} else if w.onObject != nil {
-		w.onObject(object, string(kind) == "DELETED")
 	}
-	return nil
 }

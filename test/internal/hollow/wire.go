@@ -59,9 +59,20 @@ func unwrap(envelope []byte) []byte {
 	return field(bytes.TrimPrefix(envelope, []byte("k8s\x00")), envelopeRaw)
 }
 
-// eventSplitter divides the body of a protobuf watch into events. It keeps no buffer between events.
+// eventSplitter divides the body of a watch into events. It keeps no buffer between events.
 type eventSplitter struct{ partial []byte }
 
+// writeLines takes a part of a JSON watch.
+func (s *eventSplitter) writeLines(data []byte, onEvent func([]byte)) {
+	for line := range bytes.Lines(data) {
+		if s.partial = append(s.partial, line...); line[len(line)-1] == '\n' {
+			onEvent(s.partial)
+			s.partial = nil
+		}
+	}
+}
+
+// write takes a part of a protobuf watch.
 func (s *eventSplitter) write(data []byte, onEvent func([]byte)) {
 	buffered := s.partial != nil
 	if buffered {

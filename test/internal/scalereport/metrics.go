@@ -10,19 +10,20 @@ type Metric struct {
 // The measured quantities. Memory and disk are those of the peer that uses the most.
 var (
 	FillTime      = Metric{"fillTime", "Time to grow from the previous size", "s", "fill"}
-	LoadElections = Metric{"loadElections", "Elections during the measurements, before the leader is killed", "", "fill"}
+	LoadElections = Metric{"loadElections", "Elections during the measurements, except failover and restart", "", "fill"}
 	DisruptedPods = Metric{"disruptedPods", "Pods marked as not ready because heartbeats were late", "", "fill"}
 	Services      = Metric{"services", "Services", "", "fill"}
 	Policies      = Metric{"policies", "NetworkPolicies", "", "fill"}
 	PeakMemory    = Metric{"peakMemory", "Peak resident memory of a peer", "MiB", "fill"}
 
-	IdleCPU        = Metric{"idleCPU", "Idle CPU, all peers together", "CPUs", "idle"}
-	IdleCPUOfPeer  = Metric{"idleCPUOfPeer", "Idle CPU of the busiest peer", "CPUs", "idle"}
-	IdleCPUOfNodes = Metric{"idleCPUOfNodes", "Idle CPU of the hollow nodes", "CPUs", "idle"}
-	IdleRequests   = Metric{"idleRequests", "Requests of idle nodes", "per second", "idle"}
-	Memory         = Metric{"memory", "Resident memory of an idle peer", "MiB", "idle"}
-	StoreSize      = Metric{"storeSize", "Size of the store", "MiB", "idle"}
-	Disk           = Metric{"disk", "Disk space of a peer's store", "MiB", "idle"}
+	IdleCPU         = Metric{"idleCPU", "Idle CPU, all peers together", "CPUs", "idle"}
+	IdleCPUOfPeer   = Metric{"idleCPUOfPeer", "Idle CPU of the busiest peer", "CPUs", "idle"}
+	IdleCPUOfNodes  = Metric{"idleCPUOfNodes", "Idle CPU of the hollow nodes", "CPUs", "idle"}
+	IdleMachineLoad = Metric{"idleMachineLoad", "CPU use of the whole benchmark with idle nodes", "%", "idle"}
+	IdleRequests    = Metric{"idleRequests", "Requests of idle nodes", "per second", "idle"}
+	Memory          = Metric{"memory", "Resident memory of an idle peer", "MiB", "idle"}
+	StoreSize       = Metric{"storeSize", "Size of the store", "MiB", "idle"}
+	Disk            = Metric{"disk", "Disk space of a peer's store", "MiB", "idle"}
 
 	Bind = Metric{"bind", "Time until a single new pod is bound, median", "ms", "bind"}
 

@@ -33,9 +33,26 @@ type Run struct {
 	Values map[string]float64 `json:"values"`
 	// Stalls says, by part, why a part did not finish.
 	Stalls map[string]string `json:"stalls,omitempty"`
+	// QuietNodes is true if the nodes sent no periodic requests.
+	QuietNodes bool `json:"quietNodes,omitempty"`
+	// Quiet has the measurements of the same cluster with quiet nodes, if there are any.
+	Quiet *Run `json:"quiet,omitempty"`
 }
 
-func (r *Run) String() string { return fmt.Sprintf("%s, %d nodes, %d pods", r.Side, r.Nodes, r.Pods) }
+func (r *Run) String() string {
+	return r.label(fmt.Sprintf("%s, %d nodes, %d pods", r.Side, r.Nodes, r.Pods))
+}
+
+// label marks the name of a run with quiet nodes.
+func (r *Run) label(name string) string {
+	if r.QuietNodes {
+		return name + ", quiet nodes"
+	}
+	return name
+}
+
+// Saturated reports whether idle nodes alone left too little CPU time for the measurements.
+func (r *Run) Saturated() bool { return r.Values[IdleMachineLoad.Key] > 80 }
 
 // Results is the content of a result file.
 type Results []*Run
@@ -71,6 +88,17 @@ func (all *Results) Add(run *Run) {
 func (all Results) series(side string, peers int) Results {
 	runs := slices.DeleteFunc(slices.Clone(all), func(r *Run) bool { return r.Side != side || r.Peers != peers })
 	slices.SortFunc(runs, func(a, b *Run) int { return a.Nodes - b.Nodes })
+	return runs
+}
+
+// withQuiet adds the runs with quiet nodes after the others.
+func (all Results) withQuiet() Results {
+	runs := slices.Clone(all)
+	for _, r := range all {
+		if r.Quiet != nil {
+			runs = append(runs, r.Quiet)
+		}
+	}
 	return runs
 }
 

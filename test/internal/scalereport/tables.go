@@ -41,7 +41,13 @@ func thousands(n int) string {
 	return fmt.Sprintf("%s,%03d", thousands(n/1000), n%1000)
 }
 
-func (r *Run) size() string { return thousands(r.Nodes) + " nodes, " + thousands(r.Pods) + " pods" }
+func (r *Run) size() string {
+	return r.label(thousands(r.Nodes) + " nodes, " + thousands(r.Pods) + " pods")
+}
+
+func (r *Run) name() string {
+	return r.label(map[string]string{Tripod: "Tripod", Release: "Commit " + Release, Upstream: "Upstream"}[r.Side])
+}
 
 func (r *Run) stalled(m Metric) bool { return r.Stalls[m.Part] != "" || r.Stalls["fill"] != "" }
 
@@ -127,12 +133,12 @@ func (all Results) metricRows(header []string, metrics ...Metric) [][]string {
 }
 
 func (all Results) sizing() string {
-	runs := all.series(Tripod, 3)
+	runs := all.series(Tripod, 3).withQuiet()
 	if len(runs) == 0 {
 		return noResults
 	}
-	return table(runs.metricRows(runs.row((*Run).size, "Three peers"), Services, Policies, IdleRequests, IdleCPUOfPeer, IdleCPU, PodCPU, PodMachineLoad, EndpointCPU,
-		Memory, PeakMemory, StoreSize, Disk, Bind, EndpointDelay, NodeSync, IdleCPUOfNodes))
+	return table(runs.metricRows(runs.row((*Run).size, "Three peers"), Services, Policies, IdleRequests, IdleCPUOfPeer, IdleCPU, IdleMachineLoad, PodCPU, PodMachineLoad, EndpointCPU,
+		Memory, PeakMemory, StoreSize, Disk, Bind, EndpointDelay, NodeSync, IdleCPUOfNodes)) + runs.saturationNote()
 }
 
 func (all Results) aims() string {
@@ -140,15 +146,40 @@ func (all Results) aims() string {
 	if ours.Nodes == 0 {
 		return noResults
 	}
-	release := all.find(Release, 3, ours.Nodes)
-	rows := [][]string{{ours.size(), "Tripod", "Commit " + Release, "Aim", "Result"}}
-	for _, l := range []limit{{Failover, 3}, {Restart, 10}, {ours.FillElections(), 0}, {LoadElections, 0}, {RelativePodCPU, 1.2}, {Memory, 1536}, {Scheduling, 100}} {
-		rows = append(rows, []string{l.Title, ours.cell(l.Metric), release.cell(l.Metric), l.Format(l.max), ours.aimVerdict(l, 150_000)})
+	return Results{ours, all.find(Release, 3, ours.Nodes)}.aimTable(ours.size(), 150_000,
+		[]limit{{Failover, 3}, {Restart, 10}, {ours.FillElections(), 0}, {LoadElections, 0}, {RelativePodCPU, 1.2}, {Memory, 1536}, {Scheduling, 100}},
+		PeakMemory, IdleMachineLoad, PodMachineLoad, SchedulingAlone, Reconnect, Relists, DisruptedPods, FailedProbes)
+}
+
+// aimTable judges the first run. The figures with quiet nodes follow the verdict, and never affect it.
+func (all Results) aimTable(title string, pods int, aims []limit, others ...Metric) string {
+	var rows [][]string
+	runs := all.withQuiet()
+	add := func(title string, cell func(*Run) string, aim, result string) {
+		rows = append(rows, slices.Insert(runs.row(cell, title), 1+len(all), aim, result))
 	}
-	for _, m := range []Metric{PeakMemory, PodMachineLoad, SchedulingAlone, Reconnect, Relists, DisruptedPods, FailedProbes} {
-		rows = append(rows, []string{m.Title, ours.cell(m), release.cell(m), "", ""})
+	add(title, (*Run).name, "Aim", "Result")
+	for _, l := range aims {
+		add(l.Title, func(r *Run) string { return r.cell(l.Metric) }, l.Format(l.max), all[0].aimVerdict(l, pods))
 	}
-	return table(rows)
+	for _, m := range others {
+		add(m.Title, func(r *Run) string { return r.cell(m) }, "", "")
+	}
+	return table(rows) + runs.saturationNote()
+}
+
+// saturationNote names the runs whose figures were limited by the machine.
+func (all Results) saturationNote() string {
+	var names []string
+	for _, r := range all {
+		if r.Saturated() {
+			names = append(names, fmt.Sprintf("%s (%s nodes)", r.name(), thousands(r.Nodes)))
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return "\n**Idle nodes alone saturated the machine** for " + strings.Join(names, " and ") + ". Those times include waiting for a CPU, and the idle CPU is a lower bound.\n"
 }
 
 func (all Results) comparison() string {
@@ -159,16 +190,16 @@ func (all Results) comparison() string {
 		return noResults
 	}
 	runs := Results{ours, all.find(Release, 3, nodes), upstream}
-	text := table(runs.metricRows([]string{ours.size(), "Tripod", "Commit " + Release, "Upstream"}, Failover, Restart, ours.FillElections(), IdleCPU, PodCPU, Memory,
+	text := table(runs.metricRows(runs.row((*Run).name, ours.size()), Failover, Restart, ours.FillElections(), IdleCPU, PodCPU, Memory,
 		Bind, Scheduling, SchedulingAlone, PodStartup, MutatingCall, ClusterList, EndpointDelay))
 	if a, b := ours.Values[Failover.Key], upstream.Values[Failover.Key]; a > 0 && b > 0 && nodes >= 1000 {
 		text += fmt.Sprintf("\nAfter the leader is killed, Tripod binds a pod %.1f times as fast as upstream. The aim is 10 times: %s.\n", b/a, passIf(b/a >= 10))
 	}
-	return text
+	return text + runs.saturationNote()
 }
 
 func (all Results) objectives() string {
-	runs := all.series(Tripod, 3)
+	runs := all.series(Tripod, 3).withQuiet()
 	if len(runs) == 0 {
 		return noResults
 	}
@@ -178,7 +209,7 @@ func (all Results) objectives() string {
 			return strings.TrimSuffix(r.cell(l.Metric)+", "+r.verdict(l), ", "+notMeasured)
 		}, l.Title, l.Format(l.max)))
 	}
-	return table(rows)
+	return table(rows) + runs.saturationNote()
 }
 
 func (all Results) million() string {
@@ -186,20 +217,14 @@ func (all Results) million() string {
 	if r.Nodes == 0 {
 		return noResults
 	}
-	rows := [][]string{{"One peer, " + r.size(), "Tripod", "Aim", "Result"}}
-	for _, l := range []limit{{PeakMemory, 8192}, {Bind, 100}, {Restart, 60}} {
-		rows = append(rows, []string{l.Title, r.cell(l.Metric), l.Format(l.max), r.aimVerdict(l, 1_000_000)})
-	}
-	for _, m := range []Metric{RestartBind, DisruptedPods, Memory, IdleCPU, IdleCPUOfNodes, StoreSize, Disk, Services, Policies} {
-		rows = append(rows, []string{m.Title, r.cell(m), "", ""})
-	}
-	return table(rows)
+	return Results{r}.aimTable("One peer, "+r.size(), 1_000_000, []limit{{PeakMemory, 8192}, {Bind, 100}, {Restart, 60}},
+		RestartBind, DisruptedPods, Memory, IdleCPU, IdleCPUOfNodes, IdleMachineLoad, StoreSize, Disk, Services, Policies)
 }
 
 // conditions lists how each cluster was run, and why it stalled.
 func (all Results) conditions() string {
 	var lines []string
-	for _, r := range all {
+	for _, r := range all.withQuiet() {
 		name := r.Side
 		if r.Peers == 1 {
 			name += " with one peer"

@@ -60,3 +60,14 @@ func TestAims_NoVerdictForASmallCluster(t *testing.T) {
 		t.Errorf("got:\n%s\nwant no verdict", got)
 	}
 }
+
+func TestAims_QuietNodesAreLabelledAndDoNotPass(t *testing.T) {
+	quiet := &Run{Side: Tripod, QuietNodes: true, Values: map[string]float64{Failover.Key: 2, IdleMachineLoad.Key: 20}}
+	results := Results{{Side: Tripod, Peers: 3, Nodes: 5000, Pods: 150_000, Quiet: quiet, Values: map[string]float64{Failover.Key: 9, IdleMachineLoad.Key: 97}}}
+	got := strings.Join(strings.Fields(results.aims()), " ")
+	for _, want := range []string{"| Result | Tripod, quiet nodes |", Failover.Title + " | 9 s | – | 3 s | **fail** | 2 s |", "saturated the machine** for Tripod (5,000 nodes)."} {
+		if !strings.Contains(got, want) {
+			t.Errorf("got:\n%s\nwant %q", results.aims(), want)
+		}
+	}
+}
