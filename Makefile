@@ -46,6 +46,13 @@ $(if $(filter-out build deb bundle,$(MAKECMDGOALS)),$(error ARCH=$(ARCH) is for 
 endif
 PROGRAMS := ./cmd/controld ./cmd/noded ./cmd/kubectl ./cmd/tripod-pack
 
+# PGO=FILE optimizes controld with a CPU profile. That recompiles all its dependencies, so it is only for releases.
+ifneq ($(PGO),)
+$(if $(shell test -f '$(PGO)' -a -s '$(PGO)' && echo ok),,$(error PGO=$(PGO) is missing or empty: docs/packing.md shows how to record a profile))
+$(if $(filter-out build deb bundle,$(MAKECMDGOALS)),$(error PGO applies only to the targets build, deb and bundle))
+endif
+WITHOUT_PGO := $(filter-out $(if $(PGO),./cmd/controld),$(PROGRAMS))
+
 # System tests build the product in a subprocess or boot hosts. Go's test cache cannot see what they depend on.
 SYSTEM_SHORT := $(addprefix ./test/,compat etcdsuite linearizability)
 SYSTEM := $(addprefix ./test/,benchapi benchpolicy benchscheduling benchservices benchstore fleet internal/benchscale) $(SYSTEM_SHORT)
@@ -64,9 +71,10 @@ deps: ## install the Debian packages that building and testing need
 build: ## build static controld, noded, kubectl, tripod-pack and etcdctl in .tripod/bin
 	@mkdir -p $(T)/bin
 	@echo "building $(VERSION) (a first build of Kubernetes' API takes about 15 minutes on 2 cores)"
-	@$(BUILD) -ldflags '$(LDFLAGS)' -o $(T)/bin/ $(PROGRAMS)
+	@$(BUILD) -ldflags '$(LDFLAGS)' -o $(T)/bin/ $(if $(CROSS),$(PROGRAMS),$(WITHOUT_PGO))
 	@$(BUILD) -ldflags '-s -w' -o $(T)/bin/etcdctl go.etcd.io/etcd/etcdctl/v3
-	@$(if $(CROSS),GOARCH=$(ARCH) $(BUILD) -ldflags '$(LDFLAGS)' -o $(A)/bin/ $(PROGRAMS))
+	@$(if $(CROSS),GOARCH=$(ARCH) $(BUILD) -ldflags '$(LDFLAGS)' -o $(A)/bin/ $(WITHOUT_PGO))
+	@$(if $(PGO),$(if $(CROSS),GOARCH=$(ARCH)) $(BUILD) -pgo='$(PGO)' -ldflags '$(LDFLAGS)' -o $(A)/bin/ ./cmd/controld)
 
 deb: deps build ## build the Debian packages in .tripod/deb
 	@IMAGE_ARCH=$(ARCH) images/build $(A)/images pause web
@@ -77,7 +85,7 @@ repo: deb ## build a signed apt repository of the packages and their dependencie
 
 # The bundle takes its version from the packages, which are not rebuilt for changes that do not affect them.
 BUNDLE_DIR := $(T)
-bundle: check-release deb ## build the signed air-gap bundle .tripod/tripod-VERSION-ARCH.tar; RELEASE=bookworm,trixie WITH=ingress,prometheus IMAGE_SOURCE=packages ARCH=arm64 FIPS=1 SIGNING_KEY=file
+bundle: check-release deb ## build the signed air-gap bundle .tripod/tripod-VERSION-ARCH.tar; RELEASE=bookworm,trixie WITH=ingress,prometheus IMAGE_SOURCE=packages ARCH=arm64 FIPS=1 PGO=file SIGNING_KEY=file
 	@extra=$$($(if $(WITH),IMAGE_ARCH=$(ARCH) examples/build-packages '$(VERSION)' $(A)/examples '$(WITH)')); \
 	  BUNDLE_EXTRA=$$extra BUNDLE_RELEASES='$(RELEASE)' packaging/build-repo $(A)/deb "$(BUNDLE_DIR)/tripod-$$(dpkg-deb --field $(A)/deb/controld_*.deb Version)-$(ARCH).tar" $(A)/images
 
