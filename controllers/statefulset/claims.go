@@ -2,6 +2,7 @@ package statefulset
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -31,10 +32,8 @@ func (c *controller) keep(ctx context.Context, set *appsv1.StatefulSet, n number
 		return c.ownClaims(ctx, set, n, false)
 	}
 	if !identified(n.pod, n.ordinal) {
-		pod := n.pod.DeepCopy()
-		identify(pod, n.ordinal)
-		if _, err := c.client.CoreV1().Pods(pod.Namespace).Update(ctx, pod, metav1.UpdateOptions{}); err != nil && !apierrors.IsNotFound(err) {
-			return fmt.Errorf("label pod %s/%s: %w", pod.Namespace, pod.Name, err)
+		if err := c.patchIdentityLabels(ctx, n); err != nil && !apierrors.IsNotFound(err) {
+			return fmt.Errorf("label pod %s/%s: %w", n.pod.Namespace, n.pod.Name, err)
 		}
 	}
 	if n.pod.Status.Phase == corev1.PodPending {
@@ -43,6 +42,18 @@ func (c *controller) keep(ctx context.Context, set *appsv1.StatefulSet, n number
 		}
 	}
 	return c.ownClaims(ctx, set, n, false)
+}
+
+// patchIdentityLabels sets the labels with a pod's name and ordinal, unless the pod has changed since it was cached. An
+// update would be rejected, because a cached pod lacks the real name of its token volume.
+func (c *controller) patchIdentityLabels(ctx context.Context, n numbered) error {
+	change := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: n.pod.Name, UID: n.pod.UID, ResourceVersion: n.pod.ResourceVersion}}
+	identify(change, n.ordinal)
+	patch, err := json.Marshal(map[string]any{"metadata": change.ObjectMeta})
+	if err != nil {
+		return err
+	}
+	return runtime.PatchPods(c.client, n.pod.Namespace)(ctx, n.pod.Name, patch)
 }
 
 // prepareClaims makes the claims of a number that are missing. It returns false

@@ -2,6 +2,7 @@ package statefulset
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 
@@ -123,6 +124,28 @@ func TestPodsHaveNumbersAndClaims(t *testing.T) {
 	l, err := c.CoreV1().PersistentVolumeClaims("default").List(t.Context(), metav1.ListOptions{})
 	if err != nil || len(l.Items) != 3 {
 		t.Errorf("%d claims are left, want all three: %v", len(l.Items), err)
+	}
+}
+
+func TestIdentityLabels_AreRestoredByPatch(t *testing.T) {
+	c := runtimetest.New(t, newSet(1))
+	start(t, c)
+	waitFor(t, c, "v1", 1)
+	want := pods(t, c)[0].Labels
+	removal := fmt.Appendf(nil, `{"metadata":{"labels":{%q:null,%q:"7"}}}`, appsv1.StatefulSetPodNameLabel, appsv1.PodIndexLabel)
+	if err := runtime.PatchPods(c, "default")(t.Context(), "web-0", removal); err != nil {
+		t.Fatal(err)
+	}
+	runtimetest.Eventually(t, func() string {
+		if got := pods(t, c)[0].Labels; !maps.Equal(got, want) {
+			return fmt.Sprintf("got the labels %v, want %v", got, want)
+		}
+		return ""
+	})
+	for _, a := range c.Actions() {
+		if a.Matches("update", "pods") && a.GetSubresource() == "" {
+			t.Error("got an update of a cached pod, want a patch")
+		}
 	}
 }
 
