@@ -116,6 +116,11 @@ func TestControllerRoles_MatchTheCallsInTheSource(t *testing.T) {
 				t.Fatal("the controller has no user in package controllerauth")
 			}
 			calls := neededCalls(t, graph, controller, dir)
+			for _, resource := range []string{"pods", "pods/status"} {
+				if function := calls[apiCall{"update", "", resource}]; function != "" {
+					t.Errorf("%s updates %s, want a patch: cached pods have a masked volume name", function, resource)
+				}
+			}
 			poll.UntilNoError(t, within, "the roles allow every call", func() error { return c.checkAllowed(t, user, calls) })
 			for _, role := range controllerauth.Roles() {
 				if role.Controller == controller {

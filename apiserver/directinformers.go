@@ -25,7 +25,7 @@ func addDirectInformers(factory informers.SharedInformerFactory, resources *buil
 	} {
 		source := &objects.InformerSource{
 			Resource: func() (*objects.Resource, error) { return resources.get(resource.GroupResource()) },
-			Version:  resource.GroupVersion(), DecodePod: interned.DecodePod,
+			Version:  resource.GroupVersion(), DecodePod: interned.DecodeMaskedPod,
 		}
 		factory.InformerFor(example, func(_ kubernetes.Interface, resync time.Duration) cache.SharedIndexInformer {
 			return cache.NewSharedIndexInformerWithOptions(source.ListerWatcher(), example, cache.SharedIndexInformerOptions{

@@ -148,6 +148,7 @@ func BenchmarkCachePods(b *testing.B) {
 		})
 	}
 	run("DecodePod", func(s *intern.Objects, raw []byte) (any, error) { return s.DecodePod(raw, "1") })
+	run("DecodeMaskedPod", func(s *intern.Objects, raw []byte) (any, error) { return s.DecodeMaskedPod(raw, "1") })
 	run("Transform", func(s *intern.Objects, raw []byte) (any, error) {
 		pod := &corev1.Pod{}
 		if err := pod.Unmarshal(raw); err != nil {
