@@ -77,6 +77,13 @@ func (c *compressor) compress(v *Version, size int64, keys *btree.Map[string, en
 	c.markRecent(cmp.Or(v.base, v))
 }
 
+// compressOrCopy is like compress, for a value in a buffer that will be reused. v then no longer refers to the buffer.
+func (c *compressor) compressOrCopy(v *Version, size int64, keys *btree.Map[string, entry]) {
+	if c.compress(v, size, keys); v.base == nil {
+		v.setValue(v.AppendValue(nil))
+	}
+}
+
 // findCandidates fills c.candidates, most promising first.
 func (c *compressor) findCandidates(v *Version, keys *btree.Map[string, entry]) {
 	c.candidates = c.candidates[:0]

@@ -242,6 +242,24 @@ func TestCompression_ShrinksPods(t *testing.T) {
 	}
 }
 
+// The history has enough batches for the restore to reuse its frame buffers, and only its end is compressed.
+func TestRestore_HistoryOutlivesFrameBuffers(t *testing.T) {
+	s := New(Options{CompressAbove: batchBytes / 2})
+	for _, w := range podWrites(3000) {
+		mustApply(t, s, w)
+	}
+	snapshot := snapshotBytes(t, s)
+	if len(snapshot) < 4*batchBytes {
+		t.Fatalf("got a snapshot of %d bytes, want at least four batches", len(snapshot))
+	}
+	if err := s.Restore(bytes.NewReader(snapshot)); err != nil {
+		t.Fatal(err)
+	}
+	if !bytes.Equal(snapshotBytes(t, s), snapshot) {
+		t.Error("the snapshot changed in a restore")
+	}
+}
+
 // BenchmarkPods writes, restores and reads 10,000 pods, and reports the live heap per pod.
 func BenchmarkPods(b *testing.B) {
 	const pods = 10_000

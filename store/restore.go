@@ -121,7 +121,7 @@ type frame struct {
 	compressor compressor
 }
 
-// decode reads the versions in the frame.
+// decode reads the versions in the frame. The values of changes point into the payload until they are loaded.
 func (fr *frame) decode() {
 	clear(fr.kvs)
 	fr.kvs = fr.kvs[:0]
@@ -136,10 +136,7 @@ func (fr *frame) decode() {
 		}
 		// Versions are sorted by key, so similar values are adjacent. Changes are compressed by the loader, which has the keys.
 		if fr.kind == frameVersions {
-			fr.compressor.compress(kv, fr.off, nil)
-		}
-		if kv.base == nil {
-			kv.setValue(kv.AppendValue(nil)) // The payload's memory is reused.
+			fr.compressor.compressOrCopy(kv, fr.off, nil)
 		}
 		fr.kvs = append(fr.kvs, kv)
 	}
@@ -275,7 +272,7 @@ func (l *loader) change(kv *Version) bool {
 		return false
 	}
 	l.lastRev = rev
-	st.compressor.compress(kv, st.size, st.keys)
+	st.compressor.compressOrCopy(kv, st.size, st.keys)
 	key := kv.key
 	e, ok := st.keys.Get(key)
 	if ok {
