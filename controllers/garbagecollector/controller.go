@@ -88,13 +88,13 @@ func (c *controller) api(r schema.GroupVersionResource, namespace string) metada
 }
 
 func describe(o object) string {
-	return fmt.Sprintf("%s %s/%s", o.kind.Kind, o.namespace, o.name)
+	return fmt.Sprintf("%s %s/%s", o.resource.kind.Kind, o.namespace, o.name)
 }
 
 // live reads the object from the API server. When it is gone, the graph is told
 // and ok is false.
 func (c *controller) live(ctx context.Context, o object) (meta *metav1.PartialObjectMetadata, ok bool, err error) {
-	meta, err = c.api(o.resource, o.namespace).Get(ctx, o.name, metav1.GetOptions{})
+	meta, err = c.api(o.resource.name, o.namespace).Get(ctx, o.name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) || (err == nil && meta.UID != o.uid) {
 		c.enqueue(c.graph.remove(o.uid))
 		return nil, false, nil
@@ -211,7 +211,7 @@ func (c *controller) ask(ctx context.Context, o object, ref metav1.OwnerReferenc
 }
 
 func (c *controller) delete(ctx context.Context, o object, meta *metav1.PartialObjectMetadata, policy metav1.DeletionPropagation) error {
-	err := c.api(o.resource, o.namespace).Delete(ctx, o.name, metav1.DeleteOptions{
+	err := c.api(o.resource.name, o.namespace).Delete(ctx, o.name, metav1.DeleteOptions{
 		PropagationPolicy: &policy,
 		Preconditions:     &metav1.Preconditions{UID: &meta.UID, ResourceVersion: &meta.ResourceVersion},
 	})
@@ -290,7 +290,7 @@ func (c *controller) patch(ctx context.Context, o object, meta *metav1.PartialOb
 	if err != nil {
 		return err
 	}
-	_, err = c.api(o.resource, o.namespace).Patch(ctx, o.name, types.MergePatchType, b, metav1.PatchOptions{})
+	_, err = c.api(o.resource.name, o.namespace).Patch(ctx, o.name, types.MergePatchType, b, metav1.PatchOptions{})
 	if apierrors.IsNotFound(err) {
 		c.enqueue(c.graph.remove(o.uid))
 		return nil

@@ -14,8 +14,7 @@ import (
 // their slices must not be changed.
 type object struct {
 	uid             types.UID
-	kind            schema.GroupVersionKind
-	resource        schema.GroupVersionResource
+	resource        *resource // shared by all objects of the resource
 	namespace, name string
 	owners          []metav1.OwnerReference
 	deleting        bool
@@ -32,7 +31,7 @@ type job struct {
 // graph holds the observed objects. It is safe for concurrent use.
 type graph struct {
 	mu       sync.Mutex
-	objects  map[types.UID]object
+	objects  map[types.UID]*object
 	children map[types.UID]map[types.UID]struct{} // by the owner's UID, observed or not
 	gone     *lru.Cache                           // UIDs known to be gone for ever
 }
@@ -42,15 +41,15 @@ type graph struct {
 const goneSize = 10000
 
 func newGraph() *graph {
-	return &graph{objects: map[types.UID]object{}, children: map[types.UID]map[types.UID]struct{}{}, gone: lru.New(goneSize)}
+	return &graph{objects: map[types.UID]*object{}, children: map[types.UID]map[types.UID]struct{}{}, gone: lru.New(goneSize)}
 }
 
 // put takes in an object's present state.
 func (g *graph) put(o object) []job {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	before, known := g.objects[o.uid]
-	g.objects[o.uid] = o
+	before, known := g.getLocked(o.uid)
+	g.objects[o.uid] = &o
 	var jobs []job
 	if !known || !sameOwners(before.owners, o.owners) {
 		for _, ref := range before.owners {
@@ -58,7 +57,7 @@ func (g *graph) put(o object) []job {
 				g.unlink(ref.UID, o.uid)
 			}
 			// It may have been what a foreground deletion waited for.
-			if g.objects[ref.UID].foreground {
+			if owner, _ := g.getLocked(ref.UID); owner.foreground {
 				jobs = append(jobs, job{uid: ref.UID})
 			}
 		}
@@ -97,7 +96,7 @@ func (g *graph) remove(uid types.UID) []job {
 	var jobs []job
 	for _, ref := range o.owners {
 		g.unlink(ref.UID, uid)
-		if g.objects[ref.UID].foreground {
+		if owner, _ := g.getLocked(ref.UID); owner.foreground {
 			jobs = append(jobs, job{uid: ref.UID})
 		}
 	}
@@ -113,7 +112,7 @@ func (g *graph) drop(resource schema.GroupVersionResource) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for uid, o := range g.objects {
-		if o.resource != resource {
+		if o.resource.name != resource {
 			continue
 		}
 		delete(g.objects, uid)
@@ -133,8 +132,14 @@ func (g *graph) unlink(owner, child types.UID) {
 func (g *graph) get(uid types.UID) (object, bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	o, ok := g.objects[uid]
-	return o, ok
+	return g.getLocked(uid)
+}
+
+func (g *graph) getLocked(uid types.UID) (object, bool) {
+	if o := g.objects[uid]; o != nil {
+		return *o, true
+	}
+	return object{}, false
 }
 
 // dependents returns the observed objects that name uid as an owner.
@@ -144,7 +149,7 @@ func (g *graph) dependents(uid types.UID) []object {
 	var out []object
 	for child := range g.children[uid] {
 		if o, ok := g.objects[child]; ok {
-			out = append(out, o)
+			out = append(out, *o)
 		}
 	}
 	return out
@@ -175,9 +180,9 @@ func (g *graph) owner(namespace string, ref metav1.OwnerReference) ownerState {
 	switch {
 	case !ok && g.goneLocked(ref.UID):
 		return absent
-	case !ok, o.name != ref.Name, o.kind.Kind != ref.Kind, o.namespace != "" && o.namespace != namespace:
+	case !ok, o.name != ref.Name, o.resource.kind.Kind != ref.Kind, o.namespace != "" && o.namespace != namespace:
 		return unknown
-	case group(ref.APIVersion) != o.kind.Group:
+	case group(ref.APIVersion) != o.resource.kind.Group:
 		return unknown
 	case o.foreground:
 		return waiting

@@ -18,7 +18,7 @@ var _ = flag.Set("rapid.seed", "1")
 var podKind = schema.GroupVersionKind{Version: "v1", Kind: "Pod"}
 
 func obj(uid string, owners ...string) object {
-	o := object{uid: types.UID(uid), kind: podKind, namespace: "ns", name: uid}
+	o := object{uid: types.UID(uid), resource: &resource{kind: podKind}, namespace: "ns", name: uid}
 	for _, w := range owners {
 		o.owners = append(o.owners, ref(w))
 	}
@@ -112,10 +112,10 @@ func TestOwnerCoordinatesMustFit(t *testing.T) {
 func TestDroppedResourceIsNotGone(t *testing.T) {
 	g := newGraph()
 	a := obj("a")
-	a.resource = schema.GroupVersionResource{Group: "x", Version: "v1", Resource: "as"}
+	a.resource.name = schema.GroupVersionResource{Group: "x", Version: "v1", Resource: "as"}
 	g.put(a)
 	g.put(obj("b", "a"))
-	g.drop(a.resource)
+	g.drop(a.resource.name)
 	if got := g.owner("ns", ref("a")); got != unknown {
 		t.Errorf("an owner that is watched no longer is %d, want unknown", got)
 	}

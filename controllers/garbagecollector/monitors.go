@@ -169,7 +169,7 @@ func (m *monitors) start(ctx context.Context, r resource) error {
 	}
 	put := func(o any) {
 		if meta, ok := o.(metav1.Object); ok && ctx.Err() == nil {
-			m.put(observed(meta, r))
+			m.put(observed(meta, &r))
 		}
 	}
 	schemaChange := func() {
@@ -216,10 +216,10 @@ func trim(o any) (any, error) {
 	return o, nil
 }
 
-func observed(meta metav1.Object, r resource) object {
+func observed(meta metav1.Object, r *resource) object {
 	deleting := meta.GetDeletionTimestamp() != nil
 	return object{
-		uid: meta.GetUID(), kind: r.kind, resource: r.name, namespace: meta.GetNamespace(), name: meta.GetName(),
+		uid: meta.GetUID(), resource: r, namespace: meta.GetNamespace(), name: meta.GetName(),
 		owners:     meta.GetOwnerReferences(),
 		deleting:   deleting,
 		foreground: deleting && slices.Contains(meta.GetFinalizers(), metav1.FinalizerDeleteDependents),
