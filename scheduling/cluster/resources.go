@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"maps"
+
 	corev1 "k8s.io/api/core/v1"
 	apiresource "k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/component-helpers/resource"
@@ -46,9 +48,39 @@ var podOptions = resource.PodResourcesOptions{UseStatusResources: true, InPlaceP
 // OfPod is what a pod asks for: its containers, init containers, sidecars,
 // overhead and what a resize in place has been granted, as the kubelet counts.
 func OfPod(p *corev1.Pod) Resources {
-	r := Of(resource.PodRequests(p, podOptions))
+	requests, ok := singleContainerRequests(p)
+	if !ok {
+		requests = podRequests(p, podOptions)
+	}
+	r := Of(requests)
 	r.Pods = 1
 	return r
+}
+
+// podRequests is resource.PodRequests for a cached pod. That function adds the overhead to a shallow copy of a pod-level
+// request, which modifies the pod if the quantity is held as a decimal.
+func podRequests(p *corev1.Pod, options resource.PodResourcesOptions) corev1.ResourceList {
+	if p.Spec.Resources != nil && p.Spec.Overhead != nil {
+		p = p.DeepCopy()
+	}
+	return resource.PodRequests(p, options)
+}
+
+// singleContainerRequests returns the requests of a pod's only container, if nothing else affects the pod's requests.
+// The general computation allocates several maps, and every peer needs the result for every version of every pod.
+func singleContainerRequests(p *corev1.Pod) (corev1.ResourceList, bool) {
+	if s := &p.Spec; len(s.Containers) != 1 || len(s.InitContainers)+len(p.Status.InitContainerStatuses) > 0 ||
+		s.Resources != nil || s.Overhead != nil || resource.IsPodResizeInfeasible(p) {
+		return nil, false
+	}
+	requests := p.Spec.Containers[0].Resources.Requests
+	differs := func(reported corev1.ResourceList) bool { return reported != nil && !maps.Equal(reported, requests) }
+	for i := range p.Status.ContainerStatuses {
+		if s := &p.Status.ContainerStatuses[i]; differs(s.AllocatedResources) || s.Resources != nil && differs(s.Resources.Requests) {
+			return nil, false
+		}
+	}
+	return requests, !differs(p.Status.AllocatedResources) && (p.Status.Resources == nil || !differs(p.Status.Resources.Requests))
 }
 
 // add adds o, times sign (1 or -1).
@@ -94,7 +126,7 @@ func forScore(p *corev1.Pod, r Resources) Resources {
 	}
 	o := podOptions
 	o.NonMissingContainerRequests = missing
-	all := Of(resource.PodRequests(p, o))
+	all := Of(podRequests(p, o))
 	r.MilliCPU, r.Memory = all.MilliCPU, all.Memory
 	return r
 }
