@@ -70,11 +70,18 @@ func (p *proposer) pending() bool {
 func (p *proposer) due() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.flying > 0 && (p.flying >= entriesInFlight || p.bytes < overlapBytes) {
+	if p.paused.Load() || p.flying > 0 && (p.flying >= entriesInFlight || p.bytes < overlapBytes) {
 		return false
 	}
 	p.flying++
 	return true
+}
+
+// drained reports whether no entry is in flight.
+func (p *proposer) drained() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.flying == 0
 }
 
 // landed ends what due began.

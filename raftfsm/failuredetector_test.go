@@ -286,8 +286,6 @@ func TestReplication_PausesWhileFollowerIsDown(t *testing.T) {
 	if got, want := failures(), maxPooledConnections+1; got != want {
 		t.Errorf("got %d failed requests, want %d", got, want)
 	}
-	leader.peers.trans.lastTransfer.Store(new(time.Now()))
-	c.until("a leadership transfer ends the pause", func() bool { return failures() > maxPooledConnections+1 })
 	c.start(follower)
 	c.sameState()
 }

@@ -63,6 +63,8 @@ type membership struct {
 	reads  *reader
 	status func(context.Context) Status // queries all members
 
+	detector *failureDetector
+
 	changing chan struct{} // a cancelable lock, held on the leader during a change
 	seek     chan struct{} // see requestSeek
 }
@@ -378,8 +380,7 @@ func (ms *membership) quorumWithout(ctx context.Context, id PeerID) error {
 }
 
 func (ms *membership) transferHere(ctx context.Context, to PeerID) error {
-	// hashicorp/raft's transfer can hang on a peer that is unreachable or installs a snapshot, and
-	// refuses writes meanwhile: only a peer that was just measured to be near is asked.
+	// Writes wait until the target has caught up, so only a reachable peer with little lag is asked.
 	var best PeerStatus
 	for _, p := range ms.status(ctx).Peers {
 		if p.Member.ID == ms.env.id || !p.Member.Voter || !p.Reachable || p.Behind != "" || (to != 0 && p.Member.ID != to) {
@@ -395,9 +396,7 @@ func (ms *membership) transferHere(ctx context.Context, to PeerID) error {
 	case best.Lag > ms.env.cfg.PromoteLag:
 		return fmt.Errorf("transfer the leadership to peer %v: %w: it is %d entries behind", best.Member.ID, ErrLagging, best.Lag)
 	}
-	ms.peers.trans.lastTransfer.Store(new(time.Now()))
-	f := ms.raft.LeadershipTransferToServer(raft.ServerID(best.Member.ID.String()), raft.ServerAddress(best.Member.PeerAddr))
-	if err := ms.env.awaitConfigChange(ctx, f); err != nil && ms.raft.State() == raft.Leader {
+	if err := ms.transferTo(ctx, best.Member); err != nil && ms.raft.State() == raft.Leader {
 		return fmt.Errorf("transfer the leadership to peer %v: %w", best.Member.ID, err)
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -82,6 +83,8 @@ type proposer struct {
 	peers   *peerNetwork
 	lead    *leadTracker
 	noSpace func() bool // reports whether writes are refused for lack of disk space
+
+	paused atomic.Bool // proposals stay queued during a leadership transfer
 
 	mu      sync.Mutex
 	open    map[uint64]*proposal

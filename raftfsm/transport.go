@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -74,8 +73,6 @@ type transport struct {
 
 	// delivering keeps other peers' requests out of a sequence of local ones; see localrpc.go.
 	delivering sync.Mutex
-	// lastTransfer is when this peer last began a leadership transfer.
-	lastTransfer atomic.Pointer[time.Time]
 
 	mu      sync.Mutex
 	contact map[raft.ServerID]time.Time // last successful AppendEntries, as leader
@@ -167,17 +164,10 @@ func (t *transport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, a *
 	}
 	down := t.failures[id] > maxPooledConnections
 	t.mu.Unlock()
-	for failed := time.Now(); down && !t.inTouch(id, time.Since(failed)) && t.replicatesTo(a.Term, id, addr) && !t.transferring(); {
+	for failed := time.Now(); down && !t.inTouch(id, time.Since(failed)) && t.replicatesTo(a.Term, id, addr); {
 		time.Sleep(contactPollInterval)
 	}
 	return err
-}
-
-// transferring reports whether a leadership transfer may still be running. Replication must not pause then: a transfer
-// can wait for it beyond its own timeout, and blocks all writes meanwhile.
-func (t *transport) transferring() bool {
-	began := t.lastTransfer.Load()
-	return began != nil && time.Since(*began) < time.Minute
 }
 
 // sendAppendEntries sends one request, capped in bytes.

@@ -49,7 +49,7 @@ func (n *Node) wireComponents(markFile *sealedFile, stored watermark, left []uin
 
 	n.members = &membership{
 		env: n.env, fsm: n.fsm, raft: n.raft, peers: n.peers, lead: n.lead, prop: n.prop, reads: n.reads, status: n.Status,
-		changing: make(chan struct{}, 1), seek: make(chan struct{}, 1),
+		detector: n.detector, changing: make(chan struct{}, 1), seek: make(chan struct{}, 1),
 	}
 	n.snapshots = &snapshotter{env: n.env, fsm: n.fsm, storage: n.storage, raft: n.raft}
 	n.diskSpace = &diskSpaceMonitor{env: n.env, storage: n.storage, leadership: n.lead, members: n.members, clusterStatus: n.Status}
