@@ -335,6 +335,7 @@ func (k *Coordinator) reconcileStep(ctx context.Context, t *stageState) (more bo
 		return false, s.Failure
 	}
 	next, waits := Next(p, s)
+	next = k.stopIfStoreOutgrewRelease(p, next)
 	if p.Stage == Drain && next.ID == p.ID {
 		next = next.withNotes(s.Warnings)
 	}

@@ -23,3 +23,17 @@ func (k *Coordinator) refuseReleaseWithSmallerQuota(p Plan) error {
 	}
 	return nil
 }
+
+// stopIfStoreOutgrewRelease repeats that check when the step from previous to next gives a peer its install task,
+// because the store can grow while the earlier hosts are changed.
+func (k *Coordinator) stopIfStoreOutgrewRelease(previous, next Plan) Plan {
+	h, _ := next.Current()
+	issuesTask := next.Stage == Install && !next.Held && (previous.Held || previous.taskID() != next.taskID())
+	if h.Role != Peer || !issuesTask || next.Then == "back" { // A pending rollback is checked when it begins.
+		return next
+	}
+	if err := k.refuseReleaseWithSmallerQuota(next); err != nil {
+		next.Then, next.Stopped = "", []string{err.Error()}
+	}
+	return next
+}

@@ -27,3 +27,29 @@ func TestRollback_RefusesReleaseThatCannotHoldTheStore(t *testing.T) {
 		}
 	}
 }
+
+func TestRollback_StopsBeforeAPeerIfTheStoreHasGrown(t *testing.T) {
+	mebibyte, before := make([]byte, 1<<20), upkeep.Versions{"controld": "0.1.0~991"}
+	for _, tc := range []struct {
+		name    string
+		plan    Plan
+		mib     int
+		stopped bool
+	}{
+		{"small store", Plan{Stage: Settle}, 1, false},
+		{"next peer", Plan{Stage: Settle}, 3200, true},
+		{"held task", Plan{Stage: Install, At: 1, Held: true}, 3200, true},
+		{"running task", Plan{Stage: Install, At: 1}, 3200, false},
+	} {
+		c := newFakeClusterWithDatabase(t, Plan{})
+		tc.plan.ID, tc.plan.Back, tc.plan.Hosts = "id", true, []Host{{Peer, "a", before}, {Peer, "b", before}}
+		must(t, c.coordinator.Records.Write(t.Context(), map[string]any{planKey: tc.plan.storedPlan()}))
+		for range tc.mib {
+			must(t, c.coordinator.Records.Local.Apply(&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte("large"), Value: mebibyte}}).Err)
+		}
+		got := c.runSteps(1)
+		if task := got.OrderFor(Peer, "b"); (task == nil) != tc.stopped || strings.Contains(strings.Join(got.Stopped, ""), "4 GiB") != tc.stopped {
+			t.Errorf("%s: got the task %+v and the reasons %q, want stopped = %v", tc.name, task, got.Stopped, tc.stopped)
+		}
+	}
+}
