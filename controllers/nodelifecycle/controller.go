@@ -200,6 +200,9 @@ func (c *controller) watchSilence(ctx context.Context, node **corev1.Node) (time
 	if !changed {
 		return grace, nil
 	}
+	if c.pulse.overloaded() && c.pulse.silence(n.Name) < grace+overloadExtension {
+		return overloadRecheck, nil
+	}
 	lease, err := c.client.CoordinationV1().Leases(corev1.NamespaceNodeLease).Get(ctx, n.Name, metav1.GetOptions{})
 	switch {
 	case err == nil:

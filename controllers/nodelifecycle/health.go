@@ -16,6 +16,7 @@ type pulse struct {
 
 	mu    sync.Mutex
 	nodes map[string]*beat
+	late  lateRenewals
 }
 
 type beat struct {
@@ -49,6 +50,7 @@ func (p *pulse) lease(l *coordinationv1.Lease) bool {
 	if b.renewed.Equal(l.Spec.RenewTime) {
 		return false
 	}
+	p.late.record(b.heard, p.clock.Now())
 	b.renewed, b.heard = *l.Spec.RenewTime, p.clock.Now()
 	return true
 }
