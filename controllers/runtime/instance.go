@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"runtime"
 	"runtime/debug"
 	"sync"
 	"time"
@@ -258,7 +259,7 @@ func (in *instance) background(ctx context.Context, loop func(context.Context) e
 }
 
 func (in *instance) worker(ctx context.Context, n int) {
-	for {
+	for yielded := time.Now(); ; {
 		key, shutdown := in.queue.Get()
 		if shutdown {
 			return
@@ -273,6 +274,12 @@ func (in *instance) worker(ctx context.Context, n int) {
 			continue
 		}
 		in.process(ctx, n, key)
+		// A new leader reconciles every object without blocking. Go would let each worker run for 10 ms at a time, ahead of
+		// Raft and the API.
+		if time.Since(yielded) > time.Millisecond && in.queue.Len() > longQueue {
+			runtime.Gosched()
+			yielded = time.Now()
+		}
 	}
 }
 

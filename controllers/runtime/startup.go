@@ -13,6 +13,8 @@ const (
 	concurrentStarts = 2
 	// maxStartDuration is how long a slow or stuck controller delays the next one.
 	maxStartDuration = 500 * time.Millisecond
+	// longQueue is the number of queued keys above which a worker regularly yields the CPU.
+	longQueue = 100
 )
 
 // startInTurn calls start with the index of each controller in the order of Options.StartRank, and waits in between so

@@ -2,6 +2,7 @@ package warmcache
 
 import (
 	"context"
+	"runtime"
 	"sync"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -49,11 +50,14 @@ func (s *subscription) enqueue(e event) {
 
 // replay passes the objects that existed before the subscription to the handler.
 func (s *subscription) replay(ctx context.Context, objects []metav1.Object) {
-	for _, object := range objects {
+	for i, object := range objects {
 		if ctx.Err() != nil {
 			return
 		}
 		s.handler.OnAdd(object, true)
+		if i%1024 == 1023 {
+			runtime.Gosched() // Many handlers replay at the start of a term, and must not delay the first bindings.
+		}
 	}
 }
 
