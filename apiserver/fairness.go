@@ -22,14 +22,16 @@ func UseSchedulerPriority(c *rest.Config) { c.Wrap(fairness.Scheduler.Mark) }
 // UseControllerPriority is like UseSchedulerPriority, for the controllers' priority level.
 func UseControllerPriority(c *rest.Config) { c.Wrap(fairness.Controllers.Mark) }
 
-// installFairness applies priority and fairness to the scheduler and the controllers.
+// installFairness applies priority and fairness to the scheduler and the controllers, and throttles the nodes.
 func installFairness(front, kube *genericapiserver.Config, client kubernetes.Interface) error {
 	if front.FlowControl == nil {
 		return nil
 	}
 	front.FlowControl = fairness.Classifier{Interface: front.FlowControl, ControllerGroup: controllerauth.Group}
 	build := front.BuildHandlerChainFunc
-	front.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler { return fairness.Filter(build(api, c)) }
+	front.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler {
+		return fairness.ThrottleNodes(fairness.Filter(build(api, c)), pathNodeFeed, PathPolicies, PathUpkeep)
+	}
 	return kube.AddPostStartHook("tripod-priority-levels", func(hook genericapiserver.PostStartHookContext) error {
 		go createPriorityLevels(hook, client) // A full store or a failing webhook must not keep the server from starting.
 		return nil
