@@ -32,6 +32,12 @@ func TestStopIsGraceful(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer w.Stop()
+	detached, err := client(t, c.as(t, "system:node:stopping", "system:nodes")).CoreV1().Services("").Watch(t.Context(), metav1.ListOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer detached.Stop()
+	awaitDetachedWatches(t, 1)
 	c.stop()
 	select {
 	case err := <-c.done:
@@ -43,6 +49,11 @@ func TestStopIsGraceful(t *testing.T) {
 		t.Fatal("the API server did not stop")
 	}
 	for range w.ResultChan() { // ends: the server closed it
+	}
+	for e := range detached.ResultChan() {
+		if status, ok := e.Object.(*metav1.Status); ok {
+			t.Errorf("a node's watch: got %v, want it to end without an error", status)
+		}
 	}
 	if n, err := registered(); err != nil || n != 0 {
 		t.Errorf("%d peers are registered after the stop (%v), want none", n, err)

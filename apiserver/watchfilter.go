@@ -10,7 +10,7 @@ import (
 	"github.com/tripod-cluster/tripod/apiserver/objects"
 )
 
-// withCheaperWatches lowers the cost of the watches that every node has.
+// withCheaperWatches lowers the cost of sending watch events.
 func withCheaperWatches(next http.Handler) http.Handler {
 	batched := objects.BatchFlushes(next)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -24,10 +24,6 @@ func withCheaperWatches(next http.Handler) http.Handler {
 		if u, ok := request.UserFrom(r.Context()); ok && slices.Contains(u.GetGroups(), user.NodesGroup) {
 			r.Header.Del("Accept-Encoding")
 		}
-		if info.APIGroup == "" && info.Resource == "services" {
-			batched.ServeHTTP(w, r)
-		} else {
-			next.ServeHTTP(w, r)
-		}
+		batched.ServeHTTP(w, r)
 	})
 }

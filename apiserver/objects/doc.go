@@ -22,6 +22,10 @@
 //
 // An InformerSource feeds an informer of this process directly, so that a write is decoded once and never encoded.
 //
+// # Watches of nodes
+//
+// A WatchHandoff lets upstream's handler return once a watch has caught up. This package then encodes and writes the events.
+//
 // # Freshness
 //
 // There is no asynchronous cache to wait for, because each read first catches up with what the store has applied. A

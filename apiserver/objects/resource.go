@@ -85,6 +85,7 @@ type Resource struct {
 	scheme             *runtime.Scheme // the scheme that knows the resource's type, or nil
 	// verifiedEncoders maps the identifier of each encoder whose output matched the stored bytes to its API version.
 	verifiedEncoders sync.Map
+	eventEncoders    sync.Map // of *eventEncoder, by name
 	// lastAPIVersion lets verified versions share the string of their API version.
 	lastAPIVersion atomic.Pointer[string]
 	podDefaults    *podDefaultsChecker // nil unless the resource is pods

@@ -71,7 +71,7 @@ func (r *Resource) registerWatcher(ctx context.Context, w *watcher, rev int64, o
 		w.initialState, w.bookmarkAfterState = nil, false
 		return revisionExpiredError(rev, oldest)
 	}
-	w.startAfterRev, w.missedChanges = rev, r.changesSince(rev)
+	w.startAfterRev, w.missedChanges, w.backlogEndRev = rev, r.changesSince(rev), max(rev, r.rev)
 	if w.indexValue, w.registeredByIndexValue = r.indexValue(&w.selector); w.registeredByIndexValue && w.keys.recursive {
 		if err := r.buildIndex(); err != nil {
 			w.missedChanges = nil

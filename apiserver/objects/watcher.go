@@ -39,6 +39,8 @@ type watcher struct {
 
 	// Set before start.
 	informer               *InformerSource // not nil if the events go directly to an informer
+	stream                 *eventStream    // not nil if the events go directly to the response
+	backlogEndRev          int64           // the revision up to which missedChanges is complete
 	startAfterRev          int64           // changes up to this revision are skipped
 	indexValue             string
 	registeredByIndexValue bool       // registered in Resource.registeredByIndexValue rather than watchersByKey
@@ -104,15 +106,15 @@ func (w *watcher) scheduleBookmark() {
 	})
 }
 
-// enqueueChange queues c, unless the queue is full. If c is the first change of an idle watch, the caller must have
-// sendQueued called.
+// enqueueChange queues c, unless the client is too far behind. If c is the first change of an idle watch, the caller
+// must have sendQueued called.
 func (w *watcher) enqueueChange(c *change) (queued, first bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.finished {
 		return true, false
 	}
-	if len(w.queue) >= maxQueuedChanges {
+	if len(w.queue) >= maxQueuedChanges || w.stream != nil && len(w.queue) >= eventBufferSize && w.stream.isStalled() {
 		return false, false
 	}
 	w.queue = append(w.queue, c)
@@ -187,6 +189,7 @@ func (w *watcher) run(first func() error) {
 		}
 		_ = w.send(watch.Error, new(status.Status()), false) // the watch ends even if this fails
 	}
+	_ = w.stream.flush()
 	w.cancel()
 	w.finish(nil)
 	w.mu.Lock()
@@ -218,7 +221,10 @@ func (w *watcher) sendBacklog() error {
 			return err
 		}
 	}
-	return w.sendChanges(missed, true)
+	if err := w.sendChanges(missed, true); err != nil {
+		return err
+	}
+	return w.handOff()
 }
 
 // matchesSelector reports whether v, which may be nil, matches the watch.
@@ -248,7 +254,7 @@ func (w *watcher) sendChanges(changes []*change, backlog bool) error {
 			changes[i] = nil
 		}
 	}
-	return nil
+	return w.stream.flush()
 }
 
 func (w *watcher) sendChange(c *change, backlog bool) error {
@@ -359,6 +365,9 @@ func (w *watcher) send(kind watch.EventType, o runtime.Object, initial bool) err
 	if w.ctx.Err() != nil {
 		return errClosed
 	}
+	if w.stream != nil {
+		return w.sendToStream(kind, o)
+	}
 	e := watch.Event{Type: kind, Object: o}
 	select {
 	case w.out <- e:
@@ -383,4 +392,15 @@ func (w *watcher) send(kind watch.EventType, o runtime.Object, initial bool) err
 	case <-w.ctx.Done():
 	}
 	return errClosed
+}
+
+func (w *watcher) sendToStream(kind watch.EventType, o runtime.Object) error {
+	if err := w.stream.add(kind, o); err != nil || !w.stream.buffer.isFull() {
+		return err
+	}
+	if kind != watch.Error && w.behindCompaction() {
+		w.r.metrics.terminatedWatchers.Inc()
+		return errClosed
+	}
+	return w.stream.flush()
 }

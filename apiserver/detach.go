@@ -1,0 +1,156 @@
+package apiserver
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+
+	"k8s.io/apimachinery/pkg/watch"
+	"k8s.io/apiserver/pkg/audit"
+	"k8s.io/apiserver/pkg/authentication/user"
+	"k8s.io/apiserver/pkg/endpoints/metrics"
+	"k8s.io/apiserver/pkg/endpoints/request"
+	genericapiserver "k8s.io/apiserver/pkg/server"
+
+	"github.com/tripod-cluster/tripod/apiserver/objects"
+)
+
+// nodeStreamPaths are the routes, other than watches, to which every node keeps a request open. Their handlers need only
+// the user from the request's context.
+var nodeStreamPaths = []string{PathPolicies, PathUpkeep, pathNodeFeed}
+
+// requestDetacher lets the long-running requests of nodes leave the handler chain after they have passed all of its
+// filters. The chain runs in a temporary goroutine, so its stack and its copies of the request are freed. See
+// docs/decisions/0040-detach-node-watches.md.
+type requestDetacher struct {
+	config   *genericapiserver.Config
+	handlers map[string]http.Handler
+}
+
+// detachment holds what a request needs from the handler chain. It stays empty unless the request was authorized.
+type detachment struct {
+	user     user.Info
+	stream   http.Handler
+	watch    *objects.WatchHandoff
+	info     *request.RequestInfo
+	shutdown <-chan struct{}
+}
+
+type detachmentKey struct{}
+
+// detachNodeRequests must be called after all other filters have been added to c.
+func detachNodeRequests(c *genericapiserver.Config, handlers map[string]http.Handler) {
+	build := c.BuildHandlerChainFunc
+	c.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler {
+		d := &requestDetacher{config: c, handlers: handlers}
+		return d.beforeChain(build(d.afterChain(api), c))
+	}
+}
+
+// mayDetach spares other requests the extra goroutine. The certificate is not verified yet, so this grants nothing.
+func mayDetach(r *http.Request) bool {
+	return r.Method == http.MethodGet && r.ProtoMajor == 2 && r.TLS != nil && len(r.TLS.PeerCertificates) > 0 &&
+		slices.Contains(r.TLS.PeerCertificates[0].Subject.Organization, user.NodesGroup) &&
+		(strings.Contains(r.URL.RawQuery, "watch=true") || slices.Contains(nodeStreamPaths, r.URL.Path))
+}
+
+func (d *requestDetacher) beforeChain(chain http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !mayDetach(r) {
+			chain.ServeHTTP(w, r)
+			return
+		}
+		var result detachment
+		var resumed *detachedWatch
+		runOnTemporaryStack(func() {
+			growStack(0)
+			chain.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), detachmentKey{}, &result)))
+			if result.watch != nil && result.watch.Ready() {
+				resumed = d.resumeWatch(w, r, &result)
+			}
+		})
+		switch {
+		case resumed != nil:
+			metrics.RecordLongRunning(r, result.info, metrics.APIServerComponent, resumed.wait)
+		case result.stream != nil:
+			result.stream.ServeHTTP(w, r.WithContext(request.WithUser(r.Context(), result.user)))
+		}
+	})
+}
+
+// runOnTemporaryStack calls f in a new goroutine, waits for it, and passes on its panic.
+func runOnTemporaryStack(f func()) {
+	panicked := make(chan any, 1)
+	go func() {
+		defer func() { panicked <- recover() }()
+		f()
+	}()
+	if p := <-panicked; p != nil {
+		panic(p)
+	}
+}
+
+func (d *requestDetacher) afterChain(api http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		ctx := r.Context()
+		result, ok := ctx.Value(detachmentKey{}).(*detachment)
+		if !ok || needsChainUntilEnd(ctx, d.config) {
+			api.ServeHTTP(w, r)
+			return
+		}
+		result.user, _ = request.UserFrom(ctx)
+		result.info, _ = request.RequestInfoFrom(ctx)
+		if h := d.handlers[r.URL.Path]; h != nil && slices.Contains(nodeStreamPaths, r.URL.Path) {
+			result.stream = h
+			return
+		}
+		if signal := request.ServerShutdownSignalFrom(ctx); signal != nil && result.info.Verb == "watch" {
+			result.shutdown = signal.ShuttingDown()
+			r, result.watch = objects.WithWatchHandoff(r, result.info)
+		}
+		api.ServeHTTP(w, r)
+	})
+}
+
+// needsChainUntilEnd reports whether a filter may still act on the request: the audit log records its end, and the watch
+// of an administrator can be revoked.
+func needsChainUntilEnd(ctx context.Context, c *genericapiserver.Config) bool {
+	u, ok := request.UserFrom(ctx)
+	return !ok || isAdmin(u) || c.AuditBackend != nil && audit.AuditContextFrom(ctx).Enabled()
+}
+
+// detachedWatch is a watch that has left the handler chain.
+type detachedWatch struct {
+	ended      <-chan watch.Event
+	shutdown   <-chan struct{}
+	stop       func()
+	unregister func()
+}
+
+// resumeWatch repeats the registrations that the chain has undone: for the gradual end of watches at shutdown, and for the
+// cost of writes in priority and fairness. It returns nil if the server is shutting down.
+func (d *requestDetacher) resumeWatch(w http.ResponseWriter, r *http.Request, from *detachment) *detachedWatch {
+	if d.config.WatchRequestWaitGroup.Add(1) != nil {
+		return nil
+	}
+	forget := func() {}
+	if d.config.FlowControl != nil {
+		forget = d.config.FlowControl.RegisterWatch(r.WithContext(request.WithRequestInfo(r.Context(), from.info)))
+	}
+	ended, stop := from.watch.Resume(r.Context(), w)
+	return &detachedWatch{ended: ended, stop: stop, shutdown: from.shutdown, unregister: func() {
+		forget()
+		d.config.WatchRequestWaitGroup.Done()
+	}}
+}
+
+func (w *detachedWatch) wait() {
+	select {
+	case <-w.ended:
+	case <-w.shutdown:
+		w.stop()
+		<-w.ended
+	}
+	w.unregister()
+}
