@@ -8,9 +8,11 @@ import (
 const (
 	// minPacedWatchers is the number of watches of one key or prefix from which their events are sent in rounds.
 	minPacedWatchers = 64
-	// After a round, the next one waits for pausePerWatcher for each watch that got events, and for at most maxPause.
-	pausePerWatcher = 100 * time.Microsecond
-	maxPause        = 100 * time.Millisecond
+	// The pause is counted from the start of a round. pausePerWatcher covers the time to send the round, during which
+	// writers get little CPU time. They fill the next round during minPause.
+	minPause        = 20 * time.Millisecond
+	pausePerWatcher = 60 * time.Microsecond
+	maxPause        = time.Second
 )
 
 // fanOutPacer wakes the watchers of a widely watched key in rounds. Waking a watch and flushing its connection cost
@@ -38,7 +40,7 @@ func (p *fanOutPacer) wakeInNextRound(watchers []*watcher) {
 func (p *fanOutPacer) runRound() {
 	p.mu.Lock()
 	watchers := p.waiting
-	p.waiting, p.nextRound = nil, time.Now().Add(min(time.Duration(len(watchers))*pausePerWatcher, maxPause))
+	p.waiting, p.nextRound = nil, time.Now().Add(min(minPause+time.Duration(len(watchers))*pausePerWatcher, maxPause))
 	p.mu.Unlock()
 	for _, w := range watchers {
 		w.sendQueued()

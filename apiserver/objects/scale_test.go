@@ -192,8 +192,8 @@ func TestWatch_ManyWatchesGetBurstsInRounds(t *testing.T) {
 		r.putPod("here", "b", "", nil)
 		r.putPod("here", "c", "", nil)
 		expect("during the pause", 1, 3)
-		time.Sleep(100 * time.Millisecond)
-		expect("after the longest pause", 3, 3)
+		time.Sleep(20*time.Millisecond + 1500*60*time.Microsecond)
+		expect("after the pause", 3, 3)
 		expectWatchEvents(t, watches[0], "ADDED a 2", "ADDED b 3", "ADDED c 4")
 	})
 }
