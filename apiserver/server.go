@@ -128,6 +128,7 @@ func (s *Server) build() error {
 		build := front.BuildHandlerChainFunc
 		front.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler { return before(build(api, c)) }
 	}
+	detachNodeRequests(front, s.settings.Handlers)
 	chain, err := config.Complete()
 	if err != nil {
 		return err
