@@ -74,6 +74,9 @@ func addHandlers[T metav1.Object](f *Follower, resource schema.GroupResource, in
 	h, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{
 		AddFunc: func(o any) { dispatch(onUpdate, o, 1) },
 		UpdateFunc: func(was, o any) {
+			if was == o { // A periodic resync of the policies would recompute the state of every node many times.
+				return
+			}
 			if old, ok := was.(*v1.Pod); ok && old.UID != o.(T).GetUID() { // The pod was deleted and recreated while the watch was down.
 				f.DeletePod(old)
 			}
