@@ -28,6 +28,9 @@ func addDirectInformers(factory informers.SharedInformerFactory, resources *buil
 			Version:  resource.GroupVersion(), DecodePod: interned.DecodeMaskedPod,
 		}
 		factory.InformerFor(example, func(_ kubernetes.Interface, resync time.Duration) cache.SharedIndexInformer {
+			if resource.Resource == "pods" {
+				resync = 0 // No handler needs it, and each would queue an event for every pod.
+			}
 			return cache.NewSharedIndexInformerWithOptions(source.ListerWatcher(), example, cache.SharedIndexInformerOptions{
 				ResyncPeriod: resync, Indexers: cache.Indexers{cache.NamespaceIndex: cache.MetaNamespaceIndexFunc},
 				Identifier: factory.InformerName().WithResource(resource),

@@ -214,7 +214,7 @@ func customize(config *app.Config, s *settings, backend *storage.Backend) error 
 	if s.Also != nil {
 		front.SecureServing.Listener = join(front.SecureServing.Listener, s.Also)
 	}
-	front.SecureServing.Listener = handshake.Limit(coalesce.Listener(front.SecureServing.Listener), 16*runtime.GOMAXPROCS(0))
+	front.SecureServing.Listener = handshake.Limit(coalesce.Listener(front.SecureServing.Listener), 4*runtime.GOMAXPROCS(0))
 
 	lasts := front.LongRunningFunc
 	front.LongRunningFunc = func(r *http.Request, info *request.RequestInfo) bool {
