@@ -64,7 +64,6 @@ func (d *requestDetacher) beforeChain(chain http.Handler) http.Handler {
 		var result detachment
 		var resumed *detachedWatch
 		runOnTemporaryStack(func() {
-			growStack(0)
 			chain.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), detachmentKey{}, &result)))
 			if result.watch != nil && result.watch.Ready() {
 				resumed = d.resumeWatch(w, r, &result)
