@@ -13,7 +13,7 @@ type Stats struct {
 	StartedPods   atomic.Int64 // pods that arrived as pending
 	DisruptedPods atomic.Int64 // pods that the control plane marked as not ready
 	SliceEvents   atomic.Int64 // EndpointSlice changes received, summed over the nodes
-	Relists       atomic.Int64 // watches that could not resume
+	Relists       atomic.Int64 // watches of built-in resources that could not resume
 	BrokenStreams atomic.Int64 // watches and streams that are waiting to be opened
 
 	mu        sync.Mutex

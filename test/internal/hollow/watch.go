@@ -118,7 +118,10 @@ func (w *watcher) open(ctx context.Context) {
 			}
 			if len(w.version) > 0 && (failure != nil || hasStatus(err, http.StatusGone)) {
 				w.version = nil
-				w.client.stats.Relists.Add(1)
+				// Like upstream, a restarted peer refuses earlier versions of a custom resource whose CRD is new.
+				if !w.json {
+					w.client.stats.Relists.Add(1)
+				}
 			}
 			w.state.failed(ctx, w.path, cmp.Or(failure, err), func() { w.open(ctx) })
 		},

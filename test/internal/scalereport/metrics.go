@@ -47,7 +47,7 @@ var (
 
 	Failover  = Metric{"failover", "Leader killed, until a new pod is bound", "s", "failover"}
 	Reconnect = Metric{"reconnect", "Leader killed, until all nodes have also reopened their watches", "s", "failover"}
-	Relists   = Metric{"relists", "Watches that could not resume after that", "", "failover"}
+	Relists   = Metric{"relists", "Watches of built-in resources that could not resume after that", "", "failover"}
 
 	Restart     = Metric{"restart", "Peer restarted, until it is ready", "s", "restart"}
 	RestartBind = Metric{"restartBind", "Peer restarted, until a new pod is bound", "s", "restart"}
