@@ -18,7 +18,8 @@ const (
 	// nodePlaceholder stands for the node's name in paths and selectors.
 	nodePlaceholder = "NODE"
 
-	rootCAMaxAge       = 30 * time.Minute
+	// rootCAMaxSamples is the longest time without a read of a namespace's CA ConfigMap, in sample intervals.
+	rootCAMaxSamples   = 60
 	nodeStatusInterval = 5 * time.Minute
 	// tokenInterval is 80% of the lifetime of a pod's token.
 	tokenInterval = 48 * time.Minute
@@ -44,7 +45,7 @@ type Behavior struct {
 	nodeFeed      bool
 	// rootCACacheTime is how long a namespace's CA ConfigMap is cached. If it is zero, the ConfigMap is watched instead.
 	rootCACacheTime time.Duration
-	// rootCASampleTime is how long a read of one namespace's copy also confirms the other copies, up to rootCAMaxAge.
+	// rootCASampleTime is how long a read of one namespace's copy also confirms the other copies, in a small cluster.
 	rootCASampleTime    time.Duration
 	readsPodBeforePatch bool
 }
@@ -61,12 +62,19 @@ type pollSpec struct {
 	path          string
 	interval      time.Duration
 	newConnection bool
-	// perNode lengthens the interval in a large cluster, to at most a minute.
-	perNode time.Duration
+	scaled        bool // scaledInterval applies
 }
 
 func (p pollSpec) intervalAt(nodes int64) time.Duration {
-	return max(p.interval, min(time.Duration(nodes)*p.perNode, time.Minute))
+	if p.scaled {
+		return scaledInterval(p.interval, nodes)
+	}
+	return p.interval
+}
+
+// scaledInterval lengthens an interval in a large cluster, as noded does.
+func scaledInterval(shortest time.Duration, nodes int64) time.Duration {
+	return max(shortest, min(time.Duration(nodes)*60*time.Millisecond, 5*time.Minute))
 }
 
 var (
@@ -91,8 +99,8 @@ var Noded = Behavior{
 	userAgent: "noded/hollow", leaseInterval: 20 * time.Second, pingAfter: 2 * time.Second,
 	watches: nodedWatches,
 	polls: []pollSpec{
-		{path: "/readyz", interval: 15 * time.Second, perNode: 15 * time.Millisecond}, // noded rounds this down to a multiple of 15 s.
-		{path: "/tripod/v1/security", interval: 15 * time.Second, perNode: 15 * time.Millisecond},
+		{path: "/readyz", interval: 15 * time.Second, scaled: true}, // noded rounds this up to a multiple of 5 s.
+		{path: "/tripod/v1/security", interval: 15 * time.Second, scaled: true},
 		{path: "/tripod/v1/authorities", interval: time.Hour},
 	},
 	startupReads: nodedStartupReads, tripodStreams: true, nodeFeed: true, rootCACacheTime: 10 * time.Second, rootCASampleTime: 30 * time.Second,

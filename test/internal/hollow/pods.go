@@ -80,15 +80,20 @@ func (m *podManager) rootCAExpired(namespace string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	behavior, now := m.node.behavior, time.Now()
+	sampleTime := behavior.rootCASampleTime
+	if sampleTime > 0 {
+		sampleTime = scaledInterval(sampleTime, m.node.cluster.size.Load())
+	}
+	maxAge := rootCAMaxSamples * max(sampleTime, behavior.rootCACacheTime)
 	// Random ages simulate a node that has been running for a long time.
 	if m.rootCASampled.IsZero() {
-		m.rootCASampled = now.Add(-rand.N(behavior.rootCASampleTime*4/3 + 1))
+		m.rootCASampled = now.Add(-rand.N(sampleTime + volumeRefreshInterval/5))
 	}
 	if m.rootCARead[namespace].IsZero() {
-		m.rootCARead[namespace] = now.Add(-rand.N(rootCAMaxAge))
+		m.rootCARead[namespace] = now.Add(-rand.N(maxAge))
 	}
 	age := now.Sub(m.rootCARead[namespace])
-	if age < behavior.rootCACacheTime || age < rootCAMaxAge && now.Sub(m.rootCASampled) < behavior.rootCASampleTime {
+	if age < behavior.rootCACacheTime || age < maxAge && now.Sub(m.rootCASampled) < sampleTime {
 		return false
 	}
 	m.rootCARead[namespace], m.rootCASampled = now, now
