@@ -226,12 +226,29 @@ func (c *cluster) resumeNodes(ctx context.Context) error {
 		return err
 	}
 	c.logf("starting the nodes' watches")
+	defer c.logStartedNodes(ctx)()
 	if err := retry(ctx, func(ctx context.Context) error {
 		return c.nodes.Start(ctx, status.Header.Revision)
 	}); err != nil {
 		return fmt.Errorf("start the nodes: %w", err)
 	}
 	return nil
+}
+
+// logStartedNodes reports the progress of a start that takes minutes in a large cluster.
+func (c *cluster) logStartedNodes(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	before, done := c.nodes.Progress.Load(), make(chan struct{})
+	go func() {
+		defer close(done)
+		for sleep(ctx, 20*time.Second) == nil {
+			c.logf("%d nodes have started (last error of a node: %v)", c.nodes.Progress.Load()-before, c.nodes.LastError())
+		}
+	}()
+	return func() {
+		cancel()
+		<-done
+	}
 }
 
 // rebalanceNodes spreads the nodes over all peers again after a restart. It reopens their watches gradually.
