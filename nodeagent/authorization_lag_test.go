@@ -29,11 +29,11 @@ func TestObjects_RetriedDuringAuthorizationLag(t *testing.T) {
 				c.PrependReactor("get", "configmaps", func(ktesting.Action) (bool, runtime.Object, error) {
 					return time.Since(began) < lag, nil, refusal
 				})
-				if _, err := newObjects(c).ConfigMap(t.Context(), "a", "c"); err != nil {
+				if _, err := newObjects(c, nil).ConfigMap(t.Context(), "a", "c"); err != nil {
 					t.Errorf("lag of 1s: got %v, want success", err)
 				}
 				began, lag = time.Now(), time.Hour
-				if _, err := newObjects(c).ConfigMap(t.Context(), "a", "c"); !errors.Is(err, refusal) || time.Since(began) > 3*time.Second {
+				if _, err := newObjects(c, nil).ConfigMap(t.Context(), "a", "c"); !errors.Is(err, refusal) || time.Since(began) > 3*time.Second {
 					t.Errorf("permanent denial: got %v after %s, want the denial within 3s", err, time.Since(began))
 				}
 			})

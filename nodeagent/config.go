@@ -90,6 +90,8 @@ type Config struct {
 	HeartbeatClient kubernetes.Interface
 	// LeaseRenewed, if set, is called with the Lease's resource version after each renewal. It must not block.
 	LeaseRenewed func(resourceVersion string)
+	// RootCAPollInterval, if set, can lengthen the 30 s between reads of the ConfigMap kube-root-ca.crt for running pods.
+	RootCAPollInterval func() time.Duration
 
 	Network    Network // optional: nil means the network needs no word from outside
 	Logger     *slog.Logger

@@ -31,6 +31,8 @@ type objects struct {
 	mu     sync.Mutex
 	have   map[string]object
 	rootCA rootCASample
+
+	rootCAPollInterval func() time.Duration // may be nil
 }
 
 type object struct {
@@ -39,8 +41,8 @@ type object struct {
 	stale bool // to be fetched again, whatever its age
 }
 
-func newObjects(c kubernetes.Interface) *objects {
-	return &objects{client: c, have: map[string]object{}}
+func newObjects(c kubernetes.Interface, rootCAPollInterval func() time.Duration) *objects {
+	return &objects{client: c, have: map[string]object{}, rootCAPollInterval: rootCAPollInterval}
 }
 
 func (o *objects) ConfigMap(ctx context.Context, namespace, name string) (*v1.ConfigMap, error) {
@@ -106,6 +108,6 @@ func (o *objects) get(ctx context.Context, key string, fetch func(context.Contex
 		}
 	}
 	o.have[key] = object{value: v, at: now}
-	o.rootCA.record(o.have[key])
+	o.rootCA.record(o.have[key], o.rootCAPollInterval)
 	return v, nil
 }

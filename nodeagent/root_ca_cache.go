@@ -11,9 +11,9 @@ const (
 	// rootCAConfigMap has the same content in every namespace, and nearly every pod mounts it. Refreshing each copy
 	// separately would be most of the requests of an idle cluster.
 	rootCAConfigMap = "kube-root-ca.crt"
-	// rootCASampleTTL is how long one fetched copy confirms the cached copies that are equal to it.
+	// rootCASampleTTL is the shortest time for which one fetched copy confirms the cached copies that are equal to it.
 	rootCASampleTTL = 30 * time.Second
-	// rootCAMaxAge bounds how long a change of only one copy goes unnoticed.
+	// rootCAMaxAge bounds how long a change of only one copy goes unnoticed. It grows in proportion to the TTL.
 	rootCAMaxAge = 30 * time.Minute
 )
 
@@ -21,16 +21,21 @@ const (
 type rootCASample struct {
 	data      map[string]string
 	fetched   time.Time
+	ttl       time.Duration
 	namespace string
 	// repeated is true if the previous sample came from the same namespace. It then confirms no other namespace, because a
 	// copy that the controller cannot update would otherwise hide a new CA.
 	repeated bool
 }
 
-// record notes a fetched object if it is the root CA ConfigMap.
-func (s *rootCASample) record(fetched object) {
+// record notes a fetched object if it is the root CA ConfigMap. pollInterval may be nil.
+func (s *rootCASample) record(fetched object, pollInterval func() time.Duration) {
 	if c, ok := fetched.value.(*v1.ConfigMap); ok && c.Name == rootCAConfigMap {
-		*s = rootCASample{c.Data, fetched.at, c.Namespace, c.Namespace == s.namespace}
+		ttl := rootCASampleTTL
+		if pollInterval != nil {
+			ttl = max(ttl, pollInterval())
+		}
+		*s = rootCASample{c.Data, fetched.at, ttl, c.Namespace, c.Namespace == s.namespace}
 	}
 }
 
@@ -38,5 +43,5 @@ func (s *rootCASample) record(fetched object) {
 func (s rootCASample) confirms(cached object) bool {
 	c, ok := cached.value.(*v1.ConfigMap)
 	return ok && c.Name == rootCAConfigMap && (!s.repeated || c.Namespace == s.namespace) &&
-		time.Since(s.fetched) < rootCASampleTTL && time.Since(cached.at) < rootCAMaxAge && maps.Equal(c.Data, s.data)
+		time.Since(s.fetched) < s.ttl && time.Since(cached.at) < rootCAMaxAge/rootCASampleTTL*s.ttl && maps.Equal(c.Data, s.data)
 }

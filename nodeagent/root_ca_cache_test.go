@@ -18,7 +18,8 @@ func TestObjects_OneRequestConfirmsAllCopiesOfTheRootCA(t *testing.T) {
 		client.AddReactor("get", "configmaps", func(a clienttesting.Action) (bool, runtime.Object, error) {
 			return true, &v1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: a.GetNamespace(), Name: a.(clienttesting.GetAction).GetName()}, Data: map[string]string{"ca.crt": content}}, nil
 		})
-		cache := newObjects(client)
+		pollInterval := 15 * time.Second
+		cache := newObjects(client, func() time.Duration { return pollInterval })
 		refresh := func(name string, wantRequests int) {
 			t.Helper()
 			time.Sleep(refreshEvery)
@@ -43,5 +44,16 @@ func TestObjects_OneRequestConfirmsAllCopiesOfTheRootCA(t *testing.T) {
 		refresh(rootCAConfigMap, 3)
 		refresh("other", 3)
 		refresh("other", 3)
+
+		pollInterval = 5 * time.Minute // The cluster has grown.
+		refresh(rootCAConfigMap, 1)
+		refresh(rootCAConfigMap, 0)
+		cache.expire("c") // A new pod still gets the current content.
+		refresh(rootCAConfigMap, 1)
+		time.Sleep(rootCAMaxAge)
+		refresh(rootCAConfigMap, 1)
+		content = "newer"
+		time.Sleep(pollInterval)
+		refresh(rootCAConfigMap, 3)
 	})
 }

@@ -12,6 +12,8 @@ func TestWire_NoDependencyIsNil(t *testing.T) {
 		"podNetwork.cni": true, "podSources.podsAwaitingInitialList": true, "lister.sums": true,
 		"FailureTracker.failedAt": true, "FailureTracker.lastError": true, // These are state, which is empty until a sandbox fails.
 		"rootCASample.data": true, // This is state, which is empty until a pod mounts the root CA.
+
+		"objects.rootCAPollInterval": true, // This is optional.
 		// These are state, which is empty while fencing is off.
 		"fencingNode.readySandboxes": true, "publisher.err": true, "Manager.publishErr": true, "Manager.cleaning": true,
 	}

@@ -16,7 +16,7 @@ func TestMaySkipPeerCheck_OnlyInLargeClustersAfterAWrite(t *testing.T) {
 		nodes      int
 		sinceWrite time.Duration
 		wantSkips  int
-	}{{3, 0, 0}, {1000, 0, 0}, {2000, 0, 1}, {5000, 0, 3}, {5000, peerCheckPeriod, 0}} {
+	}{{3, 0, 0}, {250, 0, 0}, {500, 0, 3}, {1000, 0, 9}, {6000, 0, 57}, {5000, writeOverdueAfter, 0}} {
 		d := &daemon{nodeInformers: informers.NewSharedInformerFactory(&fake.Clientset{}, 0)}
 		for i := range c.nodes {
 			if err := d.nodeInformers.Core().V1().Nodes().Informer().GetStore().Add(&v1.Node{ObjectMeta: metav1.ObjectMeta{Name: strconv.Itoa(i)}}); err != nil {
@@ -25,7 +25,7 @@ func TestMaySkipPeerCheck_OnlyInLargeClustersAfterAWrite(t *testing.T) {
 		}
 		written := time.Now().Add(-c.sinceWrite)
 		d.apiWrites.lastWrite.Store(&written)
-		for skipped := range 5 {
+		for skipped := range 60 {
 			if got, want := d.maySkipPeerCheck(skipped), skipped < c.wantSkips; got != want {
 				t.Errorf("%+v, after %d skipped checks: got %v, want %v", c, skipped, got, want)
 			}

@@ -283,7 +283,7 @@ func (d *daemon) initComponents() error {
 		NodeName: d.nodeName, Client: d.kube, NodeIPs: d.nodeIPs, Services: d.serviceInformers.Core().V1().Services(), CRIEndpoint: cfg.CRIEndpoint, RootDir: cfg.StateDir, ImagesDir: cfg.ImagesDir,
 		CgroupDriver: cfg.CgroupDriver, SandboxImage: cfg.SandboxImage, Capacity: capacity, SystemReserved: reserved, NodeLabels: cfg.Labels, NodeTaints: taints,
 		ClusterDomain: cfg.ClusterDomain, ClusterDNS: resolvers, DaemonPort: int32(cfg.Port), MaxPods: cfg.MaxPods, Sysctls: cfg.AllowedUnsafeSysctls,
-		HeartbeatClient: d.dedicatedClients.heartbeat, LeaseRenewed: d.onLeaseRenewed,
+		HeartbeatClient: d.dedicatedClients.heartbeat, LeaseRenewed: d.onLeaseRenewed, RootCAPollInterval: d.pollInterval,
 		Volumes: kinds, VolumesInUse: inUse, KubeletPods: KubeletPods, Parts: []parts.Part{d.devices, d.draClaims, podFilterGate{d.podNetwork}, d.policy, shaper}, Network: d.podNetwork, Now: d.clock.Now, Logger: d.log, Registerer: reg,
 	}))
 	if err != nil {

@@ -17,11 +17,11 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 )
 
-// pollInterval returns how often this node checks the cluster's security settings and a working peer's readiness. It
-// grows with the cluster, because each check is a linearizable read.
+// pollInterval returns how often this node checks the cluster's security settings, the root CA ConfigMap and a
+// working peer's readiness. It grows with the cluster, so that 5,000 nodes send no more of these requests than 500.
 func (d *daemon) pollInterval() time.Duration {
 	nodes := len(d.nodeInformers.Core().V1().Nodes().Informer().GetStore().ListKeys())
-	return min(max(15*time.Second, time.Duration(nodes)*15*time.Millisecond), time.Minute)
+	return min(max(15*time.Second, time.Duration(nodes)*60*time.Millisecond), 5*time.Minute)
 }
 
 // startupSecurity returns the settings that noded starts with. It asks a peer first, because the cluster may have been

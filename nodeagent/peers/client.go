@@ -23,6 +23,8 @@ const (
 	// PingTimeout is how long the answer to a ping may take: longer than a busy
 	// peer stalls, since a cut connection is noticed sooner, by its kernel.
 	PingTimeout = 10 * time.Second
+	// SkippedCheckDelay is how long Run postpones a periodic check that ClientConfig.SkipCheck lets it omit.
+	SkippedCheckDelay = 5 * time.Second
 	// probeTimeout bounds one look at a peer's /readyz.
 	probeTimeout = 3 * time.Second
 	// probeEvery bounds how often failing requests make the Set look.
@@ -218,7 +220,11 @@ func (c *Client) Run(ctx context.Context, period time.Duration) {
 		case <-ctx.Done():
 			return
 		case <-t.C:
+			t.Reset(period)
 			c.checkPeriodically(ctx)
+			if c.skippedChecks > 0 {
+				t.Reset(SkippedCheckDelay)
+			}
 		}
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"crypto/x509"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 func TestCheckPeriodically_ConnectsOnlyIfThePeerIsNotReady(t *testing.T) {
@@ -31,4 +33,24 @@ func TestCheckPeriodically_ConnectsOnlyIfThePeerIsNotReady(t *testing.T) {
 	if got, err := get(t, client); err != nil || got != c.addrs()[1] {
 		t.Errorf("got an answer from %q, %v; want the other peer", got, err)
 	}
+}
+
+func TestRun_ReconsidersASkippedCheckSoon(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, err := New("127.0.0.1:1") // The client has no connection, so a check sends nothing.
+		if err != nil {
+			t.Fatal(err)
+		}
+		began, asked := time.Now(), make(chan time.Duration)
+		client := NewClient(ClientConfig{Set: s, SkipCheck: func(skipped int) bool {
+			asked <- time.Since(began)
+			return skipped < 2
+		}})
+		go client.Run(t.Context(), 15*time.Second)
+		for _, seconds := range []int{15, 20, 25, 40, 45} {
+			if got, want := <-asked, time.Duration(seconds)*time.Second; got != want {
+				t.Errorf("got a decision after %s, want %s", got, want)
+			}
+		}
+	})
 }
