@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"k8s.io/apiserver/pkg/authentication/authenticator"
+	"k8s.io/apiserver/pkg/endpoints/request"
 )
 
 // A request runs in new goroutines, whose stacks double several times on the way through the filters. Each doubling
@@ -21,9 +22,14 @@ func growStack(i int) byte {
 // timeout filter starts.
 func withGrownStack(a authenticator.Request) authenticator.Request {
 	return authenticator.RequestFunc(func(r *http.Request) (*authenticator.Response, bool, error) {
-		if r.Method != http.MethodGet {
+		if r.Method != http.MethodGet || readsOneObject(r) {
 			growStack(0)
 		}
 		return a.AuthenticateRequest(r)
 	})
+}
+
+func readsOneObject(r *http.Request) bool {
+	info, ok := request.RequestInfoFrom(r.Context())
+	return ok && info.IsResourceRequest && info.Verb == "get" && info.Subresource == ""
 }
