@@ -9,7 +9,7 @@ import (
 
 // A request runs in new goroutines, whose stacks double several times on the way through the filters. Each doubling
 // copies and adjusts all frames, which costs a tenth of a write request. Growing the stack once, while it has few
-// frames, is cheap. Watches are excluded, because they would keep the large stack.
+// frames, is cheap. Watches that stay in the handler chain are excluded, because they would keep the large stack.
 
 //go:noinline
 func growStack(i int) byte {
@@ -22,7 +22,7 @@ func growStack(i int) byte {
 // timeout filter starts.
 func withGrownStack(a authenticator.Request) authenticator.Request {
 	return authenticator.RequestFunc(func(r *http.Request) (*authenticator.Response, bool, error) {
-		if r.Method != http.MethodGet || readsOneObject(r) {
+		if r.Method != http.MethodGet || readsOneObject(r) || mayDetach(r) {
 			growStack(0)
 		}
 		return a.AuthenticateRequest(r)
