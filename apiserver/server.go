@@ -31,6 +31,7 @@ import (
 	"github.com/tripod-cluster/tripod/apiserver/internal/coalesce"
 	"github.com/tripod-cluster/tripod/apiserver/internal/crdpaths"
 	"github.com/tripod-cluster/tripod/apiserver/internal/handshake"
+	"github.com/tripod-cluster/tripod/apiserver/internal/leasebatch"
 	"github.com/tripod-cluster/tripod/apiserver/internal/nodestream"
 	"github.com/tripod-cluster/tripod/apiserver/splice"
 	"github.com/tripod-cluster/tripod/apiserver/storage"
@@ -120,10 +121,12 @@ func (s *Server) build() error {
 	inside(front, splice.Middleware)
 	inside(front, withCheaperWatches)
 	inside(front, s.closeWhenCutOff)
+	beforeFilters(front, leasebatch.Filter)
 	var stopping context.Context
 	stopping, s.endStreams = context.WithCancel(context.Background())
 	inside(front, nodestream.Filter(stopping))
 	s.gate = newStartupGate(front, config.KubeAPIs.ControlPlane.VersionedInformers)
+	config.Aggregator.GenericConfig.SharedInformerFactory = &syncCachingFactory{SharedInformerFactory: s.gate.informers, started: s.gate.open}
 	if before := s.settings.Before; before != nil {
 		build := front.BuildHandlerChainFunc
 		front.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler { return before(build(api, c)) }
@@ -173,6 +176,12 @@ func (s *Server) shareCaches() error {
 func inside(c *genericapiserver.Config, filter func(http.Handler) http.Handler) {
 	build := c.BuildHandlerChainFunc
 	c.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler { return build(filter(api), c) }
+}
+
+// beforeFilters puts a filter in front of all of upstream's.
+func beforeFilters(c *genericapiserver.Config, filter func(http.Handler) http.Handler) {
+	build := c.BuildHandlerChainFunc
+	c.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler { return filter(build(api, c)) }
 }
 
 // closeWhenCutOff has a client whose watch is refused open a new connection, which can reach another peer. It would
