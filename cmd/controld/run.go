@@ -53,7 +53,6 @@ command.`,
 				}
 			}()
 			heap.Bound()
-			go heap.UseHugePages(c.Context(), log)
 			load := func() (peer.Config, error) { return peer.LoadConfig(f.config) }
 			if err := controlplane.Run(c.Context(), cfg, controlplane.Options{Version: version, Log: log, Load: load}); err != nil {
 				return fmt.Errorf("run: %w", peer.WithOwnershipHint(err, cfg.StateDir))
