@@ -13,8 +13,10 @@ import (
 
 const (
 	pathPrefix = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/"
-	// interval is the time between batches, and the longest delay.
-	interval = 200 * time.Millisecond
+	// maxInterval is the longest time between batches, and so the longest delay.
+	maxInterval = 200 * time.Millisecond
+	// The interval is halved until batches have at most maxMeanBatch renewals, because other requests wait behind a batch.
+	maxMeanBatch = 10
 	// Batching is active while the previous rateWindow had at least minRenewals, which takes about 100 nodes on this peer.
 	rateWindow  = 10 * time.Second
 	minRenewals = 50
@@ -25,9 +27,9 @@ const (
 func Filter(next http.Handler) http.Handler {
 	var rate renewalRate
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if isNodeRenewal(r) && rate.record() {
+		if isNodeRenewal(r) {
 			// The wall clock lets peers with synchronized clocks share Raft rounds. It cannot lengthen the delay.
-			now := time.Now()
+			interval, now := rate.record(), time.Now()
 			time.Sleep(interval - now.Sub(now.Truncate(interval)))
 		}
 		next.ServeHTTP(w, r)
@@ -47,17 +49,32 @@ type renewalRate struct {
 	mu          sync.Mutex
 	windowStart time.Time
 	count       int
-	high        bool
+	interval    time.Duration
 }
 
-// record counts a renewal, and reports whether renewals are frequent enough to form batches.
-func (r *renewalRate) record() bool {
+// record counts a renewal, and returns the time between batches, or 0 if renewals are too rare to form any.
+func (r *renewalRate) record() time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if age := time.Since(r.windowStart); age >= rateWindow {
-		r.high = r.count >= minRenewals && age < 2*rateWindow
+		r.interval = 0
+		if age < 2*rateWindow {
+			r.interval = batchInterval(r.count)
+		}
 		r.windowStart, r.count = time.Now(), 0
 	}
 	r.count++
-	return r.high
+	return r.interval
+}
+
+// batchInterval returns the time between batches for a number of renewals per rateWindow.
+func batchInterval(renewals int) time.Duration {
+	if renewals < minRenewals {
+		return 0
+	}
+	interval := maxInterval
+	for time.Duration(renewals)*interval > maxMeanBatch*rateWindow {
+		interval /= 2
+	}
+	return interval
 }

@@ -14,7 +14,7 @@ import (
 func TestFilter_DelaysOnlyFrequentRenewalsByNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		handler := Filter(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusConflict) }))
-		const offset = interval / 4
+		const interval, offset = maxInterval, maxInterval / 4
 		// send takes one interval, and sends its request at offset.
 		send := func(method, path, user string, want time.Duration) {
 			t.Helper()
@@ -49,4 +49,12 @@ func TestFilter_DelaysOnlyFrequentRenewalsByNodes(t *testing.T) {
 		time.Sleep(2 * rateWindow)
 		send(http.MethodPut, lease, node, 0)
 	})
+}
+
+func TestBatchInterval_ShrinksAsRenewalsGrow(t *testing.T) {
+	for renewals, want := range map[int]time.Duration{49: 0, 50: maxInterval, 500: maxInterval, 501: maxInterval / 2, 5000: maxInterval / 16} {
+		if got := batchInterval(renewals); got != want {
+			t.Errorf("%d renewals: got %s, want %s", renewals, got, want)
+		}
+	}
 }
