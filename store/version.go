@@ -47,6 +47,15 @@ func (v *Version) Value() []byte {
 	return v.AppendValue(make([]byte, 0, v.valueLen))
 }
 
+// ValueUsing is like Value, but expands a compressed value into *buffer. The result is valid until the buffer is reused.
+func (v *Version) ValueUsing(buffer *[]byte) []byte {
+	if v.base == nil {
+		return sharedBytes(v.data)
+	}
+	*buffer = v.AppendValue((*buffer)[:0])
+	return *buffer
+}
+
 // AppendValue appends the value to dst.
 func (v *Version) AppendValue(dst []byte) []byte {
 	if v.base == nil {

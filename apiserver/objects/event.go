@@ -71,8 +71,7 @@ func (e *eventObject) encodeObject(encoder string, encode func(runtime.Object, i
 	if canSplice {
 		value := valueBuffers.Get().(*[]byte)
 		defer valueBuffers.Put(value)
-		*value = e.v.stored.AppendValue((*value)[:0])
-		s, canSplice = splitStoredProto(*value)
+		s, canSplice = splitStoredProto(e.v.stored.ValueUsing(value))
 	}
 	if canSplice {
 		buffer := valueBuffers.Get().(*[]byte)

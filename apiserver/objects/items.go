@@ -35,8 +35,7 @@ func (l listItems) Append(b []byte, i int, format *splice.Format) ([]byte, error
 	if l.r.isStoredInFormat(v, format) {
 		buffer := valueBuffers.Get().(*[]byte)
 		defer valueBuffers.Put(buffer)
-		*buffer = v.stored.AppendValue((*buffer)[:0])
-		s, _ := splitStoredProto(*buffer) // cannot fail, because it succeeded before
+		s, _ := splitStoredProto(v.stored.ValueUsing(buffer)) // cannot fail, because it succeeded before
 		return s.appendObject(b, v.rev), nil
 	}
 	item, err := l.r.encodeItem(v, format)

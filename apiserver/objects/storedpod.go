@@ -152,7 +152,6 @@ func (r *Resource) readStoredPod(v *version, f func(storedPod) bool) bool {
 	}
 	buffer := valueBuffers.Get().(*[]byte)
 	defer valueBuffers.Put(buffer)
-	*buffer = v.stored.AppendValue((*buffer)[:0])
-	p, ok := parseStoredPod(*buffer)
+	p, ok := parseStoredPod(v.stored.ValueUsing(buffer))
 	return ok && f(p)
 }
