@@ -150,7 +150,9 @@ func (r *Resource) pushToAll(watchers map[*watcher]struct{}, c *change) {
 		case !queued:
 			r.metrics.terminatedWatchers.Inc()
 			r.endWatch(w, nil)
-			w.cancel()
+			if w.externalClient { // An in-process watch sends its queue, which ends with a whole revision.
+				w.cancel()
+			}
 		case first && w.externalClient && len(watchers) >= minPacedWatchers:
 			paced = append(paced, w)
 		case first:

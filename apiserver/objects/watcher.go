@@ -49,6 +49,7 @@ type watcher struct {
 	missedChanges          []*change  // sent next; not yet filtered for this watch
 
 	sendingRev int64 // revision of the change that run is sending; 0 during the initial state
+	sentRev    int64 // revision of the last change that was sent
 
 	mu            sync.Mutex
 	queue         []*change
@@ -114,7 +115,8 @@ func (w *watcher) enqueueChange(c *change) (queued, first bool) {
 	if w.finished {
 		return true, false
 	}
-	if len(w.queue) >= maxQueuedChanges || w.stream != nil && len(w.queue) >= eventBufferSize && w.stream.isStalled() {
+	full := len(w.queue) >= maxQueuedChanges && w.queue[len(w.queue)-1].rev != c.rev
+	if full || w.stream != nil && len(w.queue) >= eventBufferSize && w.stream.isStalled() {
 		return false, false
 	}
 	w.queue = append(w.queue, c)
@@ -264,7 +266,9 @@ func (w *watcher) sendChange(c *change, backlog bool) error {
 	}
 	kind, v, err := w.eventFor(c)
 	if v != nil {
-		err = w.sendVersion(kind, v, backlog, false)
+		if err = w.sendVersion(kind, v, backlog, false); err == nil {
+			w.sentRev = c.rev
+		}
 	}
 	if err != nil && !errors.Is(err, errClosed) {
 		return undecodableChangeError(err)
@@ -373,6 +377,16 @@ func (w *watcher) send(kind watch.EventType, o runtime.Object, initial bool) err
 	case w.out <- e:
 		return nil
 	default:
+	}
+	// A transaction of the etcd API can change several objects. A client resumes after the revision of its last event, so
+	// ending the watch here would leave a cache of this process without the other changes for good.
+	if !w.externalClient && w.sentRev != 0 && w.sentRev == w.sendingRev {
+		select {
+		case w.out <- e:
+			return nil
+		case <-w.ctx.Done():
+			return errClosed
+		}
 	}
 	if kind != watch.Error && w.behindCompaction() {
 		w.r.metrics.terminatedWatchers.Inc()
