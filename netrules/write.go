@@ -20,10 +20,18 @@ const (
 
 // writeChains writes a diff's chains and their contents, and leaves its entries and removals for later. New chains are
 // unreachable until their entries exist, so the kernel does not validate them again with every batch.
-func (w *Writer) writeChains(ctx context.Context, d *diff) error {
-	err := w.write(ctx, &diff{tables: d.tables, chains: d.chains, chainRules: d.chainRules, onCommit: d.onCommit}, 0)
-	d.tables, d.chains, d.chainRules, d.onCommit = nil, d.chains[:0], d.chainRules[:0], d.onCommit[:0]
-	return err
+//
+// If the kernel rejects plans, writeChains adds their owners to rejected and writes the batch without them.
+func (w *Writer) writeChains(ctx context.Context, d *diff, rejected OwnerErrors, mayRetry bool) error {
+	isRejected := func(o op) bool { return rejected[o.owner] != nil }
+	for {
+		err := w.write(ctx, &diff{tables: d.tables, chains: d.chains, chainRules: d.chainRules, onCommit: d.onCommit}, 0)
+		if err = w.classifySyncError(err, rejected, mayRetry); !errors.Is(err, errPlansRejected) {
+			d.tables, d.chains, d.chainRules, d.onCommit = nil, d.chains[:0], d.chainRules[:0], d.onCommit[:0]
+			return err
+		}
+		d.chains, d.chainRules = slices.DeleteFunc(d.chains, isRejected), slices.DeleteFunc(d.chainRules, isRejected)
+	}
 }
 
 // write applies a diff and updates the cache. If generation is not 0, the write fails unless the rule set is still at

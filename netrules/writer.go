@@ -1,6 +1,7 @@
 package netrules
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -211,20 +212,40 @@ func (w *Writer) SyncFuncs(ctx context.Context, all map[string]PlanFunc) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		err := w.syncOnce(ctx, rejected)
-		var ops opErrors
+		mayRetry := try < retriesAfterConcurrentChange
+		err := w.classifySyncError(w.syncOnce(ctx, rejected, mayRetry), rejected, mayRetry)
 		switch {
 		case err == nil && len(rejected) > 0:
 			return rejected
 		case err == nil:
 			return nil
-		case try < 2 && (errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EBUSY)) && w.generationChanged():
-			continue // The cause may be a concurrent change, so retry before rejecting a plan.
-		case errors.As(err, &ops) && ops.recordOwners(rejected):
-			continue // The loop ends, because every such attempt rejects another owner.
+		case errors.Is(err, errPlansRejected), errors.Is(err, errConcurrentChange):
+			continue // The loop ends, because every such attempt rejects another owner or uses up a retry.
 		}
 		return fmt.Errorf("sync iptables rules: %w", err)
 	}
+}
+
+// retriesAfterConcurrentChange is how often Sync blames an error on another program's write before it rejects a plan.
+const retriesAfterConcurrentChange = 2
+
+// These errors make Sync read the kernel's rules again.
+var (
+	errPlansRejected    = errors.New("the kernel rejected some plans")
+	errConcurrentChange = errors.New("another program changed the rules during the sync")
+)
+
+// classifySyncError returns errConcurrentChange, errPlansRejected or err itself. It adds the owners of rejected plans
+// to rejected.
+func (w *Writer) classifySyncError(err error, rejected OwnerErrors, mayRetry bool) error {
+	var ops opErrors
+	switch {
+	case mayRetry && (errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EBUSY)) && w.generationChanged():
+		return errConcurrentChange
+	case errors.As(err, &ops) && ops.recordOwners(rejected):
+		return errPlansRejected
+	}
+	return err
 }
 
 // opErrors lists the rejected operations of one transaction.
@@ -254,7 +275,7 @@ func (e opErrors) recordOwners(rejected OwnerErrors) bool {
 	return len(rejected) > n
 }
 
-func (w *Writer) syncOnce(ctx context.Context, rejected OwnerErrors) error {
+func (w *Writer) syncOnce(ctx context.Context, rejected OwnerErrors, mayRetry bool) error {
 	k, err := w.readForSync()
 	if err != nil {
 		return err
@@ -267,6 +288,7 @@ func (w *Writer) syncOnce(ctx context.Context, rejected OwnerErrors) error {
 	defer func() { w.repairedDrift = w.repairedDrift || w.expectedGeneration != k.generation }()
 	d := newDiff(w)
 	d.adoptKernelChains(k)
+	alreadyRejected := len(rejected)
 	for _, o := range slices.Sorted(keys(w.plansByOwner)) {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -280,10 +302,15 @@ func (w *Writer) syncOnce(ctx context.Context, rejected OwnerErrors) error {
 		}
 		d.setPlan(o, p)
 		if len(d.chainRules) >= syncBatchRules {
-			if err := w.writeChains(ctx, d); err != nil {
+			if err := w.writeChains(ctx, d, rejected, mayRetry); err != nil {
 				return err
 			}
 		}
+	}
+	if len(rejected) > alreadyRejected {
+		// The cache and the remaining operations still include the rejected plans. One more pass, for all batches
+		// together, rebuilds them.
+		return cmp.Or(w.writeChains(ctx, d, rejected, mayRetry), errPlansRejected)
 	}
 	d.pruneUnusedChainsAndRules()
 	if err := w.write(ctx, d, 0); err != nil {

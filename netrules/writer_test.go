@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
+	"sync"
 	"testing"
 )
 
@@ -43,9 +45,46 @@ func TestSync_SkipsRejectedPlansInEveryBatch(t *testing.T) {
 	if err := w.Sync(t.Context(), plans); !errors.As(err, &rejected) || len(rejected) != batches {
 		t.Errorf("got %v, want %d rejected owners", err, batches)
 	}
+	if w.syncs > 2 {
+		t.Errorf("got %d passes over the plans, want at most 2 for any number of rejected batches", w.syncs)
+	}
 	for i := range batches {
 		if got, err := CountRules(IPv4, "filter", fmt.Sprintf("OWN-%d-good", i)); got != syncBatchRules || err != nil {
 			t.Errorf("valid plan %d: got %d rules, %v; want %d", i, got, err, syncBatchRules)
+		}
+	}
+}
+
+func TestSync_WithRejectedPlansMatchesSyncWithoutThem(t *testing.T) {
+	r, w := rand.New(rand.NewPCG(1, 1)), openTestWriter(t)
+	accept, invalid := Rule{Do: Action{Verb: Accept}}, Rule{Do: Action{Verb: Jump, Chain: "MISSING"}}
+	for round := range 3 { // Later rounds reject plans that already have rules.
+		all, valid := map[string]*Plan{}, map[string]*Plan{}
+		for i := range 30 {
+			name := fmt.Sprint("OWN-", i)
+			p := &Plan{
+				Chains: []Chain{{Table: "filter", Name: name, Rules: slices.Repeat([]Rule{accept}, 1+r.IntN(syncBatchRules/4))}},
+				Shared: []Entry{{"filter", "SHARED", Rule{Do: Action{Verb: Jump, Chain: name}}}, {"filter", "SHARED", accept}},
+			}
+			switch all[name] = p; r.IntN(5) {
+			case 0:
+				p.Chains[0].Rules[0] = invalid
+			case 1:
+				p.Shared[0].Rule.Do.Chain += "-MISSING"
+			default:
+				valid[name] = p
+			}
+		}
+		var rejected OwnerErrors
+		if err := w.Sync(t.Context(), all); !errors.As(err, &rejected) || len(rejected) != len(all)-len(valid) {
+			t.Fatalf("round %d: got %v, want %d rejected owners", round, err, len(all)-len(valid))
+		}
+		if intact, err := w.Verify(t.Context(), &sync.Mutex{}); !intact || err != nil {
+			t.Errorf("round %d: Verify() = %v, %v; want true, nil", round, intact, err)
+		}
+		reference := openTestWriter(t)
+		if noError(t, reference.Sync(t.Context(), valid)); reference.Mended() {
+			t.Errorf("round %d: a sync of only the valid plans changed the rules, want no writes", round)
 		}
 	}
 }
