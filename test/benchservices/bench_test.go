@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -51,7 +52,7 @@ func readSettings(t *testing.T) settings {
 	}
 	s.sizes, s.maxGuestSize = sizes("TRIPOD_BENCH_SERVICES", defaultSizes), slices.Max(sizes("TRIPOD_BENCH_GUEST_MAX", "1000"))
 	var err error
-	if s.limit, err = time.ParseDuration(cmp.Or(os.Getenv("TRIPOD_BENCH_LIMIT"), "5m")); err != nil {
+	if s.limit, err = time.ParseDuration(cmp.Or(os.Getenv("TRIPOD_BENCH_LIMIT"), "3m")); err != nil {
 		t.Fatalf("TRIPOD_BENCH_LIMIT: %v", err)
 	}
 	return s
@@ -75,8 +76,12 @@ func benchServices(t *testing.T) {
 			c.tripod = runJob(t, j, inGuest)
 		}
 		if s.kubeProxy != "" {
-			j.KubeProxy, j.Cutoffs = s.kubeProxy, cutoffs(c.tripod)
+			j.KubeProxy, j.IPTables = s.kubeProxy, iptablesNFT
 			c.kubeProxy = runJob(t, j, inGuest)
+			if mode == modes.IPTables {
+				j.IPTables = iptablesLegacy
+				c.kubeProxyLegacy = runJob(t, j, inGuest)
+			}
 		}
 		if r = append(r, c); s.resultsDir != "" {
 			must(t, r.write(s.resultsDir))
@@ -98,13 +103,23 @@ func benchServices(t *testing.T) {
 	fmt.Print(r)
 }
 
-// cutoffs limits the steps of kube-proxy that can take minutes and that no later step depends on.
-func cutoffs(tripod measurements) map[string]time.Duration {
-	out := map[string]time.Duration{}
-	for _, step := range []string{churnSlowest, restart} {
-		out[step] = max(10*time.Second, 15*time.Duration(tripod[step].Value)*time.Millisecond)
+// awaitIdleMachine waits up to 15 s for idle CPUs. The kernel frees the previous job's rules in the background.
+func awaitIdleMachine(t *testing.T) {
+	busySeconds := func() float64 {
+		text, err := os.ReadFile("/proc/uptime")
+		must(t, err)
+		var uptime, idle float64
+		_, err = fmt.Sscan(string(text), &uptime, &idle)
+		must(t, err)
+		return uptime*float64(runtime.NumCPU()) - idle
 	}
-	return out
+	for range 15 {
+		before := busySeconds()
+		if <-time.After(time.Second); busySeconds()-before < 0.3 {
+			return
+		}
+	}
+	t.Log("WARNING: the machine is busy, so the times will be too long")
 }
 
 // runJob runs a job as a subtest, which fails if Tripod's proxy times out.
@@ -113,13 +128,22 @@ func runJob(t *testing.T, j job, inGuest bool) (results measurements) {
 	if j.KubeProxy != "" {
 		name = "kube-proxy"
 	}
+	if j.IPTables == iptablesLegacy {
+		name += "-legacy"
+	}
 	if inGuest {
 		name, run = "guest-"+name, measureInGuest
 	}
 	t.Run(fmt.Sprintf("%s-%s-%d", name, j.Mode, j.Services), func(t *testing.T) {
+		if j.KubeProxy != "" {
+			useIPTablesVariant(t, j.IPTables)
+		}
+		if !inGuest && os.Getenv("TRIPOD_BENCH") != "" {
+			awaitIdleMachine(t)
+		}
 		results = run(t, j)
 		for step, m := range results {
-			if m.TimedOut && j.KubeProxy == "" {
+			if m.TimedOut && j.KubeProxy == "" && step != peakMemory {
 				t.Errorf("%s: got no response within %v", step, j.Limit)
 			}
 		}

@@ -6,6 +6,9 @@
 // defaults, except that minSyncPeriod is 1 ms and it leaves the conntrack settings alone. For IPVS mode, each proxy gets
 // a new QEMU guest, and Tripod's nftables mode runs in a guest too. The guests run only the largest size.
 //
+// kube-proxy's iptables mode runs twice: with iptables-nft, and with iptables-legacy and a separate lock for each IP
+// family.
+//
 // A time ends when a TCP connection reaches the expected endpoint. Each step starts with an idle proxy. CPU time is
 // counted until the proxy is idle again, and includes child processes but not kernel threads.
 //
@@ -18,9 +21,10 @@
 //   - Restart: from process start with existing rules until 20 endpoints that changed in between respond.
 //   - Memory: idle RSS, and peak RSS plus that of the largest observed child process. Kernel memory is excluded.
 //
-// A proxy that exceeds the limit in a step is stopped, and its later steps are omitted. The wait for kube-proxy's
-// restart, and for its changes under policy churn, already ends after 15 times Tripod's time, but not before 10 s. Such
-// figures are marked as lower bounds. A proxy that is idle at the limit is broken rather than slow, and fails the run.
+// A proxy that exceeds the limit in a step is stopped, and its later steps are omitted. The limit and the peak memory so
+// far are reported as lower bounds. A change that kube-proxy has not applied after 10 s of policy churn is a lower bound
+// too. A proxy that is idle at the limit, or that has logged a failed sync by then, is broken rather than slow, and fails
+// the run.
 //
 // These environment variables control a run:
 //
@@ -28,7 +32,7 @@
 //   - TRIPOD_BENCH_MODES lists the modes (default nftables,iptables,ipvs).
 //   - TRIPOD_BENCH_SERVICES lists the sizes (default 1000,10000).
 //   - TRIPOD_BENCH_GUEST_MAX caps the size in the guest (default 1000).
-//   - TRIPOD_BENCH_LIMIT is the limit for a step (default 5m).
+//   - TRIPOD_BENCH_LIMIT is the limit for a step (default 3m).
 //   - TRIPOD_BENCH_PEER is the path of kube-proxy, or none.
 //   - TRIPOD_BENCH_PROFILES is a directory for Tripod's CPU profiles, except those in the guest.
 package benchservices

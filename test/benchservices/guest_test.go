@@ -38,7 +38,7 @@ func measureInGuest(t *testing.T, j job) (results measurements) {
 	if j.KubeProxy != "" {
 		const inGuest = "/usr/bin/kube-proxy"
 		flags = append(flags, "-add /etc/protocols -add /usr/lib/x86_64-linux-gnu/xtables -add", j.KubeProxy+":"+inGuest)
-		tools = append(tools, "ipset", "iptables", "iptables-save", "iptables-restore", "ip6tables", "ip6tables-save", "ip6tables-restore")
+		tools = append(append(tools, "ipset"), iptablesPrograms...)
 		j.KubeProxy = inGuest
 	}
 	for _, tool := range tools {
@@ -66,6 +66,8 @@ func measureInGuest(t *testing.T, j job) (results measurements) {
 func runGuestJob(t *testing.T) {
 	encoded, err := os.ReadFile(guestJobFile)
 	must(t, err)
+	// kube-proxy starts thousands of processes. With random addresses, QEMU would translate the code of each one again.
+	must(t, os.WriteFile("/proc/sys/kernel/randomize_va_space", []byte("0"), 0))
 	var j job
 	must(t, json.Unmarshal(encoded, &j))
 	encoded, err = json.Marshal(measure(t, j))

@@ -4,6 +4,7 @@ import (
 	"net/http/httptest"
 	"runtime"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -30,16 +31,18 @@ const (
 	probedServices = 20
 	// A repeated step ends early once it has had minRounds rounds and has taken roundsBudget.
 	minRounds, roundsBudget = 3, 5 * time.Second
+	// kubeProxyChurnLimit is short because kube-proxy may not apply a change until the policy churn ends.
+	kubeProxyChurnLimit = 10 * time.Second
 )
 
 // job describes the measurement of one proxy at one size. It is passed to the guest as JSON.
 type job struct {
 	KubeProxy string // the path of kube-proxy, or empty for Tripod's proxy
+	IPTables  string // the variant of iptables that kube-proxy calls
 	Mode      string
 	Services  int
 	Rounds    int
-	Limit     time.Duration            // for each step
-	Cutoffs   map[string]time.Duration // shorter limits, by the name of the measurement
+	Limit     time.Duration // for each step
 }
 
 func (j job) command(api string) []string {
@@ -53,8 +56,8 @@ func (j job) command(api string) []string {
 }
 
 func (j job) limit(step string) time.Duration {
-	if cutoff, ok := j.Cutoffs[step]; ok {
-		return min(cutoff, j.Limit)
+	if step == churnSlowest && j.KubeProxy != "" {
+		return min(kubeProxyChurnLimit, j.Limit)
 	}
 	return j.Limit
 }
@@ -62,7 +65,7 @@ func (j job) limit(step string) time.Duration {
 type measurement struct {
 	Value    float64
 	CPU      float64 // in ms, or 0 if it was not measured
-	TimedOut bool    // Value is the limit, and so a lower bound.
+	TimedOut bool    // A step exceeded its limit, so Value is a lower bound.
 }
 
 // measurements are the results of a job by name.
@@ -96,9 +99,11 @@ func measure(t *testing.T, j job) measurements {
 	r.record(idleMemory, measurement{Value: procStatusMiB(r.proc.pid, "VmRSS")})
 	r.measureUnderChurn()
 	r.proc.awaitIdle(j.Limit)
-	r.record(peakMemory, measurement{Value: procStatusMiB(r.proc.pid, "VmHWM") + r.proc.peakChildRSSMiB})
-	r.proc.stop()
-	r.measureStep(restart, start, bothFamilies)
+	r.record(peakMemory, measurement{Value: r.proc.peakMemoryMiB()})
+	r.stopProxy()
+	if r.measureStep(restart, start, bothFamilies) {
+		r.stopProxy()
+	}
 	return r.results
 }
 
@@ -126,7 +131,7 @@ func (r *proxyBenchmark) awaitNewestEndpoints(start time.Time, limit time.Durati
 				break
 			}
 			if !r.proc.running() {
-				r.t.Fatalf("the proxy ended:\n%s", &r.proc.log)
+				r.t.Fatalf("the proxy ended:\n%s", r.proc.logTail())
 			}
 			if past > limit {
 				return false
@@ -146,6 +151,7 @@ func (r *proxyBenchmark) awaitNewestEndpoints(start time.Time, limit time.Durati
 }
 
 // timeChange replaces an endpoint of each Service, and measures the time from begin until the new endpoints respond.
+// After a timeout it returns the limit and false.
 func (r *proxyBenchmark) timeChange(step string, begin func(), services ...serviceID) (took time.Duration, ok bool) {
 	r.api.replaceOldestEndpoints(services...)
 	start := time.Now()
@@ -155,8 +161,7 @@ func (r *proxyBenchmark) timeChange(step string, begin func(), services ...servi
 			r.proc.stop()
 			r.t.Fatalf("%s: the proxy is idle but has not applied the change:\n%s", step, r.proc.logTail())
 		}
-		r.record(step, measurement{Value: figure.Milliseconds(r.limit(step)), TimedOut: true})
-		return 0, false
+		return r.limit(step), false
 	}
 	return time.Since(start), true
 }
@@ -172,8 +177,7 @@ func (r *proxyBenchmark) measureStep(name string, begin func(), rounds ...[]serv
 	for _, services := range rounds {
 		took, ok := r.timeChange(name, begin, services...)
 		if !ok {
-			r.proc.stop()
-			r.t.Logf("the proxy's log ends with:\n%s", r.proc.logTail())
+			r.recordTimeout(name, took)
 			return false
 		}
 		times = append(times, took)
@@ -187,6 +191,29 @@ func (r *proxyBenchmark) measureStep(name string, begin func(), rounds ...[]serv
 	return true
 }
 
+// recordTimeout stops the proxy, and records lower bounds for a step and for the peak memory.
+func (r *proxyBenchmark) recordTimeout(step string, limit time.Duration) {
+	r.t.Logf("%s: at the limit, the proxy's child processes are %q", step, r.proc.describeChildren())
+	if _, measured := r.results[peakMemory]; !measured {
+		r.record(peakMemory, measurement{Value: r.proc.peakMemoryMiB(), TimedOut: true})
+	}
+	if syncFailed := r.stopProxy(); syncFailed {
+		r.t.Errorf("%s: got a timeout after a failed sync, which is no evidence that the proxy is slow", step)
+		return
+	}
+	r.record(step, measurement{Value: figure.Milliseconds(limit), TimedOut: true})
+}
+
+// stopProxy stops the proxy. If a sync had failed before, it prints the end of the proxy's log.
+func (r *proxyBenchmark) stopProxy() (syncFailed bool) {
+	log := r.proc.readLog() // Stopping the proxy makes a running sync fail.
+	r.proc.stop()
+	if syncFailed = strings.Contains(strings.ToLower(log), "sync failed"); syncFailed {
+		r.t.Logf("WARNING: the proxy had to retry a sync; its log ends with:\n%s", r.proc.logTail())
+	}
+	return syncFailed
+}
+
 // measureUnderChurn replaces one pod of a dual-stack Service in each round. It does not wait for the proxy to become
 // idle between rounds, because that would hide a verification that delays the next change.
 func (r *proxyBenchmark) measureUnderChurn() {
@@ -195,16 +222,14 @@ func (r *proxyBenchmark) measureUnderChurn() {
 	began := time.Now()
 	for _, s := range sampleEvenly(r.api.services[ipv6], 2*r.Rounds) {
 		<-time.After(50 * time.Millisecond)
-		took, ok := r.timeChange(churnSlowest, r.api.notifyWatchers, serviceID{s.index, ipv4}, s)
-		if !ok {
-			return
-		}
+		took, _ := r.timeChange(churnSlowest, r.api.notifyWatchers, serviceID{s.index, ipv4}, s)
 		if times = append(times, took); len(times) >= minRounds && time.Since(began) > roundsBudget {
 			break
 		}
 	}
-	r.record(churnMedian, measurement{Value: figure.Milliseconds(figure.Quantile(times, 0.5))})
-	r.record(churnSlowest, measurement{Value: figure.Milliseconds(slices.Max(times))})
+	median, slowest, limit := figure.Quantile(times, 0.5), slices.Max(times), r.limit(churnSlowest)
+	r.record(churnMedian, measurement{Value: figure.Milliseconds(median), TimedOut: median >= limit})
+	r.record(churnSlowest, measurement{Value: figure.Milliseconds(slowest), TimedOut: slowest >= limit})
 }
 
 // measureHandshakes also checks that each Service leads to one of its own endpoints.

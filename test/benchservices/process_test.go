@@ -19,15 +19,18 @@ import (
 type proxyProcess struct {
 	t               *testing.T
 	pid             int
-	log             bytes.Buffer // to be read when it has ended
+	logFile         string
 	exited          chan struct{}
 	peakChildRSSMiB float64 // peak RSS of the largest observed child, in MiB
 }
 
 func startProcess(t *testing.T, args []string) *proxyProcess {
-	p := &proxyProcess{t: t, exited: make(chan struct{})}
+	p := &proxyProcess{t: t, logFile: filepath.Join(t.TempDir(), "log"), exited: make(chan struct{})}
+	log, err := os.Create(p.logFile)
+	must(t, err)
+	defer log.Close()
 	cmd := exec.Command(args[0], args[1:]...)
-	cmd.Stderr = &p.log
+	cmd.Stderr = log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	must(t, cmd.Start())
 	p.pid = cmd.Process.Pid
@@ -83,6 +86,27 @@ func (p *proxyProcess) children() (pids []int) {
 	return pids
 }
 
+// describeChildren returns the command line and CPU time of each running child process.
+func (p *proxyProcess) describeChildren() (out []string) {
+	for _, pid := range p.children() {
+		args, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
+		if stat := procStatFields(pid); len(stat) > 12 { // utime, stime: proc(5)
+			out = append(out, fmt.Sprintf("%s(user %v, system %v)", strings.ReplaceAll(string(args), "\x00", " "), parseTicks(stat[11]), parseTicks(stat[12])))
+		}
+	}
+	return out
+}
+
+func parseTicks(field string) time.Duration {
+	ticks, _ := strconv.Atoi(field)
+	return time.Duration(ticks) * 10 * time.Millisecond
+}
+
+// peakMemoryMiB returns the peak RSS of the proxy plus that of its largest observed child.
+func (p *proxyProcess) peakMemoryMiB() float64 {
+	return procStatusMiB(p.pid, "VmHWM") + p.peakChildRSSMiB
+}
+
 // procStatusMiB is a line of /proc/PID/status, in MiB.
 func procStatusMiB(pid int, key string) (size float64) {
 	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
@@ -97,8 +121,7 @@ func (p *proxyProcess) cpuTime() time.Duration {
 	must(p.t, unix.ClockGettime(int32(^p.pid<<3|2), &own)) // clock_getcpuclockid(3)
 	total := time.Duration(own.Nano())
 	for _, w := range procStatFields(p.pid)[13:15] { // cutime, cstime: proc(5)
-		ticks, _ := strconv.Atoi(w)
-		total += time.Duration(ticks) * 10 * time.Millisecond
+		total += parseTicks(w)
 	}
 	return total
 }
@@ -119,5 +142,13 @@ func (p *proxyProcess) idleFor(period time.Duration) bool {
 	return len(p.children()) == 0 && p.cpuTime()-before < period/50
 }
 
-// logTail returns the end of the log of a proxy that has ended.
-func (p *proxyProcess) logTail() []byte { return p.log.Bytes()[max(0, p.log.Len()-4000):] }
+func (p *proxyProcess) readLog() string {
+	log, err := os.ReadFile(p.logFile)
+	must(p.t, err)
+	return string(log)
+}
+
+func (p *proxyProcess) logTail() string {
+	log := p.readLog()
+	return log[max(0, len(log)-4000):]
+}

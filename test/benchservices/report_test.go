@@ -40,6 +40,7 @@ type comparison struct {
 	mode              string
 	services          int
 	tripod, kubeProxy measurements
+	kubeProxyLegacy   measurements // with iptables-legacy, only in iptables mode
 	nftables          measurements // of Tripod's nftables mode
 }
 
@@ -105,6 +106,7 @@ func (r report) tables() (all []table) {
 		}
 		source := "Written by one run of `make bench-dataplane PART=services` " + where + "."
 		kubeProxy := table{file: "services-" + mode, Title: title, Other: "kube-proxy", Source: source}
+		legacy := table{file: "services-" + mode + "-legacy", Title: title, Other: "kube-proxy with iptables-legacy", Source: source}
 		nftables := table{file: "services-" + mode + "-vs-nftables", Title: title, Other: "Tripod in nftables mode", Source: source}
 		for _, q := range quantities {
 			if q.name == fullSync && mode == modes.NFTables {
@@ -117,6 +119,9 @@ func (r report) tables() (all []table) {
 				}
 				name := fmt.Sprintf("%s, %s Services", q.name, withThousandsSeparator(c.services))
 				kubeProxy.Figures = append(kubeProxy.Figures, newRow(name, q.unit, ours, c.kubeProxy[q.name], q.target))
+				if c.kubeProxyLegacy != nil {
+					legacy.Figures = append(legacy.Figures, newRow(name, q.unit, ours, c.kubeProxyLegacy[q.name], q.target))
+				}
 				if mode != modes.NFTables && q.compareToNFTables && c.nftables != nil {
 					var target float64
 					if c.services == nftablesTargetSize {
@@ -126,7 +131,7 @@ func (r report) tables() (all []table) {
 				}
 			}
 		}
-		for _, t := range []table{kubeProxy, nftables} {
+		for _, t := range []table{kubeProxy, legacy, nftables} {
 			if len(t.Figures) > 0 {
 				all = append(all, t)
 			}
