@@ -62,7 +62,11 @@ func newCluster(t *testing.T, side string, p *plane.Plane, behavior hollow.Behav
 	}
 	config := hollow.Config{Behavior: behavior, Roots: trust.RootCAs, Certificate: p.NodeCertificates(t), OnPod: c.probes.observe}
 	config.Store.Write = c.writeValues
-	config.Store.BatchSize, _ = c.transactionLimits()
+	config.Store.LoadBatchSize, _ = c.transactionLimits()
+	config.Store.RenewalBatchSize = opsPerTransaction // A cache that misses a renewal gets the next one.
+	if side == report.Upstream {
+		config.Store.RenewalBatchSize = 1
+	}
 	for i := range p.Peers() {
 		c.clients, c.stores = append(c.clients, p.ClientOf(t, i)), append(c.stores, p.Etcd(t, i))
 		config.Servers = append(config.Servers, strings.TrimPrefix(p.Spread(i), "https://"))

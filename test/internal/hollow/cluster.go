@@ -56,7 +56,7 @@ type Cluster struct {
 
 // New returns a cluster without nodes. The nodes stop when ctx ends.
 func New(ctx context.Context, cfg Config) *Cluster {
-	return &Cluster{ctx: ctx, cfg: cfg, dialer: newDialer(), store: storeWriter{Store: cfg.Store, ctx: ctx}}
+	return &Cluster{ctx: ctx, cfg: cfg, dialer: newDialer(), store: storeWriter{Store: cfg.Store, batchSize: cfg.Store.RenewalBatchSize, ctx: ctx}}
 }
 
 // Len returns the number of nodes.

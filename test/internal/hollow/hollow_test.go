@@ -136,7 +136,7 @@ func TestStoreWriter_ReturnsTheRevisionOfEachKey(t *testing.T) {
 	const batchSize = 8
 	var lastRevision atomic.Int64
 	var revisions sync.Map
-	w := &storeWriter{ctx: t.Context(), Store: Store{BatchSize: batchSize, Write: func(_ context.Context, values map[string][]byte) (int64, error) {
+	w := &storeWriter{ctx: t.Context(), batchSize: batchSize, Store: Store{Write: func(_ context.Context, values map[string][]byte) (int64, error) {
 		if len(values) > batchSize {
 			return 0, errors.New("the transaction is too large")
 		}

@@ -29,7 +29,8 @@ func (c *Cluster) Load(ctx context.Context, n int) error {
 	if err != nil {
 		return err
 	}
-	return c.forEach(ctx, concurrentNodes+4*c.store.BatchSize, added, func(n *node, ctx context.Context) error { return n.load(ctx, template) })
+	writer := &storeWriter{Store: c.cfg.Store, batchSize: c.cfg.Store.LoadBatchSize, ctx: ctx}
+	return c.forEach(ctx, concurrentNodes+4*writer.batchSize, added, func(n *node, ctx context.Context) error { return n.load(ctx, writer, template) })
 }
 
 // nodeTemplate has the objects of a registered node.
@@ -62,7 +63,7 @@ func (n *node) readTemplate(ctx context.Context) (*nodeTemplate, error) {
 }
 
 // load stores the node's objects as the controllers would leave them, and starts its heartbeats.
-func (n *node) load(ctx context.Context, t *nodeTemplate) error {
+func (n *node) load(ctx context.Context, writer *storeWriter, t *nodeTemplate) error {
 	o := n.object()
 	o.Spec.ProviderID = "tripod://" + n.name
 	o.Annotations[corev1.ObjectTTLAnnotationKey] = objectTTL(n.cluster.size.Load())
@@ -74,7 +75,7 @@ func (n *node) load(ctx context.Context, t *nodeTemplate) error {
 			meta.ManagedFields = append(meta.ManagedFields, entry)
 		}
 		for {
-			version, err := n.cluster.store.put(prefix+n.name, apiVersion, object)
+			version, err := writer.put(prefix+n.name, apiVersion, object)
 			if err == nil || !sleep(ctx, time.Second) {
 				meta.ResourceVersion = version
 				return err

@@ -19,13 +19,14 @@ const (
 type Store struct {
 	// Write stores values by key in one transaction, and returns its revision. It is called concurrently.
 	Write func(ctx context.Context, values map[string][]byte) (revision int64, err error)
-	// BatchSize is the largest number of keys in a transaction.
-	BatchSize int
+	// The batch sizes are the largest numbers of keys in a transaction, for new objects and for Lease renewals.
+	LoadBatchSize, RenewalBatchSize int
 }
 
 // storeWriter combines the writes of many nodes into transactions.
 type storeWriter struct {
 	Store
+	batchSize      int
 	ctx            context.Context
 	recentRevision atomic.Int64
 
@@ -49,7 +50,7 @@ func (w *storeWriter) put(key, apiVersion string, o testpods.Message) (string, e
 		go w.commit(w.open)
 	}
 	batch := w.open
-	if batch.values[key] = value; len(batch.values) >= w.BatchSize {
+	if batch.values[key] = value; len(batch.values) >= w.batchSize {
 		w.open = nil
 		close(batch.full)
 	}
