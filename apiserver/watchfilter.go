@@ -10,7 +10,7 @@ import (
 	"github.com/tripod-cluster/tripod/apiserver/objects"
 )
 
-// withCheaperWatches lowers the cost of sending watch events.
+// withCheaperWatches lowers the cost of the watches that every node has.
 func withCheaperWatches(next http.Handler) http.Handler {
 	batched := objects.BatchFlushes(next)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -24,6 +24,10 @@ func withCheaperWatches(next http.Handler) http.Handler {
 		if u, ok := request.UserFrom(r.Context()); ok && slices.Contains(u.GetGroups(), user.NodesGroup) {
 			r.Header.Del("Accept-Encoding")
 		}
-		batched.ServeHTTP(w, r)
+		if info.APIGroup == "" && info.Resource == "services" {
+			batched.ServeHTTP(w, r)
+		} else {
+			next.ServeHTTP(w, r)
+		}
 	})
 }
