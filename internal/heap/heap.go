@@ -10,6 +10,8 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"sync/atomic"
+	"time"
 )
 
 const (
@@ -52,6 +54,30 @@ func Bound() {
 	}
 }
 
+// growth is the heap size that ExpectGrowth has announced, or nil.
+var growth atomic.Pointer[expectedHeap]
+
+type expectedHeap struct {
+	bytes float64
+	until time.Time
+}
+
+// ExpectGrowth announces that the live heap is about to grow by at least the given number of bytes. Collections on the
+// way there would free little, so Bound skips all but the first. The announcement expires after a minute.
+func ExpectGrowth(bytes int64) {
+	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	metrics.Read(live)
+	growth.Store(&expectedHeap{float64(live[0].Value.Uint64()) + float64(bytes), time.Now().Add(time.Minute)})
+}
+
+// percent returns the GC percent at which the next collection ends at the expected size, or 0 if no growth is left.
+func (e *expectedHeap) percent(live float64, memory uint64, now time.Time) int {
+	if e == nil || now.After(e.until) {
+		return 0
+	}
+	return int(max(0, 100*(min(e.bytes, float64(memory)*3/4)-live)/max(live, minGarbage)))
+}
+
 // tuner is unreachable, so its finalizer runs after every collection.
 type tuner struct {
 	percent int
@@ -76,6 +102,7 @@ func (t *tuner) afterCollection() {
 		live: float64(samples[0].Value.Uint64()), scannable: float64(samples[1].Value.Uint64()),
 		allocated: allocated - t.allocated, gcCPUs: (gcSeconds - t.gcSeconds) / elapsed,
 	}, t.memory)
+	percent = max(percent, growth.Load().percent(float64(samples[0].Value.Uint64()), t.memory, time.Now()))
 	if percent != t.percent {
 		debug.SetGCPercent(percent)
 	}

@@ -3,8 +3,10 @@ package heap
 import (
 	"runtime"
 	"runtime/debug"
+	"runtime/metrics"
 	"testing"
 	"testing/fstest"
+	"time"
 )
 
 func TestNextPercent_Cycles(t *testing.T) {
@@ -28,6 +30,23 @@ func TestNextPercent_Cycles(t *testing.T) {
 	} {
 		if got := nextPercent(c.cycle, c.memory); got != c.want {
 			t.Errorf("%s: got %d, want %d", c.name, got, c.want)
+		}
+	}
+}
+
+func TestExpectedHeap_Percent(t *testing.T) {
+	const gib = 1 << 30
+	now := time.Now()
+	expected := &expectedHeap{5 * gib, now}
+	for name, c := range map[string]struct{ got, want int }{
+		"growing":         {expected.percent(gib, 64*gib, now), 400},
+		"short of memory": {expected.percent(gib, 4*gib, now), 200},
+		"unknown memory":  {expected.percent(gib, 0, now), 0},
+		"reached":         {expected.percent(6*gib, 64*gib, now), 0},
+		"expired":         {expected.percent(gib, 64*gib, now.Add(time.Second)), 0},
+	} {
+		if c.got != c.want {
+			t.Errorf("%s: got %d, want %d", name, c.got, c.want)
 		}
 	}
 }
@@ -58,9 +77,9 @@ func TestBound(t *testing.T) {
 	defer debug.SetGCPercent(before)
 	Bound()
 	percent := func() int {
-		p := debug.SetGCPercent(100)
-		debug.SetGCPercent(p)
-		return p
+		sample := []metrics.Sample{{Name: "/gc/gogc:percent"}}
+		metrics.Read(sample)
+		return int(sample[0].Value.Uint64())
 	}
 	until := func(what string, ok func(int) bool) {
 		t.Helper()
@@ -76,4 +95,8 @@ func TestBound(t *testing.T) {
 	until("with 300 MiB", func(p int) bool { return p < 50 })
 	runtime.KeepAlive(large)
 	until("with nothing", func(p int) bool { return p == 100 })
+	ExpectGrowth(300 << 20)
+	until("before a growth", func(p int) bool { return p > 100 })
+	ExpectGrowth(0)
+	until("after the growth", func(p int) bool { return p == 100 })
 }
