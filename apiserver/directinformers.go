@@ -3,6 +3,7 @@ package apiserver
 import (
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -23,18 +24,34 @@ func addDirectInformers(factory informers.SharedInformerFactory, resources *buil
 		corev1.SchemeGroupVersion.WithResource("nodes"):               &corev1.Node{},
 		discoveryv1.SchemeGroupVersion.WithResource("endpointslices"): &discoveryv1.EndpointSlice{},
 	} {
-		source := &objects.InformerSource{
-			Resource: func() (*objects.Resource, error) { return resources.get(resource.GroupResource()) },
-			Version:  resource.GroupVersion(), DecodePod: interned.DecodeMaskedPod,
-		}
-		factory.InformerFor(example, func(_ kubernetes.Interface, resync time.Duration) cache.SharedIndexInformer {
-			if resource.Resource == "pods" {
-				resync = 0 // No handler needs it, and each would queue an event for every pod.
-			}
-			return cache.NewSharedIndexInformerWithOptions(source.ListerWatcher(), example, cache.SharedIndexInformerOptions{
-				ResyncPeriod: resync, Indexers: cache.Indexers{cache.NamespaceIndex: cache.MetaNamespaceIndexFunc},
-				Identifier: factory.InformerName().WithResource(resource),
-			})
-		})
+		addDirectInformer(factory, resource, example, resources, interned)
 	}
+}
+
+// UseDirectInformer makes another factory read a resource from the storage, if it is one that grows with the number of
+// workloads. Through the API, each object would be decoded twice and would wait for several goroutines, which takes long
+// while all nodes reconnect. It must be called before anything else asks the factory for the informer.
+func (s *Server) UseDirectInformer(factory informers.SharedInformerFactory, resource schema.GroupVersionResource) {
+	switch resource {
+	case appsv1.SchemeGroupVersion.WithResource("deployments"):
+		addDirectInformer(factory, resource, &appsv1.Deployment{}, &s.resources, &s.alike)
+	case appsv1.SchemeGroupVersion.WithResource("replicasets"):
+		addDirectInformer(factory, resource, &appsv1.ReplicaSet{}, &s.resources, &s.alike)
+	}
+}
+
+func addDirectInformer(factory informers.SharedInformerFactory, resource schema.GroupVersionResource, example runtime.Object, resources *builtInResources, interned *intern.Objects) {
+	source := &objects.InformerSource{
+		Resource: func() (*objects.Resource, error) { return resources.get(resource.GroupResource()) },
+		Version:  resource.GroupVersion(), DecodePod: interned.DecodeMaskedPod,
+	}
+	factory.InformerFor(example, func(_ kubernetes.Interface, resync time.Duration) cache.SharedIndexInformer {
+		if resource.Resource == "pods" {
+			resync = 0 // No handler needs it, and each would queue an event for every pod.
+		}
+		return cache.NewSharedIndexInformerWithOptions(source.ListerWatcher(), example, cache.SharedIndexInformerOptions{
+			ResyncPeriod: resync, Indexers: cache.Indexers{cache.NamespaceIndex: cache.MetaNamespaceIndexFunc},
+			Identifier: factory.InformerName().WithResource(resource),
+		})
+	})
 }

@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/dynamic"
+	"k8s.io/client-go/informers"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/cache"
 
@@ -149,6 +150,38 @@ func TestLastWrite_IsReachedByInformers(t *testing.T) {
 	}
 	if _, err := c.server.LastWrite(corev1.Resource("unknown")); err == nil {
 		t.Error("got a revision for an unknown resource, want an error")
+	}
+}
+
+func TestUseDirectInformer_MatchesTheAPI(t *testing.T) {
+	c := start(t)
+	for resource, kind := range map[string]string{"deployments": "Deployment", "replicasets": "ReplicaSet"} {
+		t.Run(resource, func(t *testing.T) {
+			create := func(name string) (remove func()) {
+				return c.storeRaw(t, resource+"/direct/"+name, fmt.Sprintf(`{"apiVersion":"apps/v1","kind":%q,"metadata":{"namespace":"direct","name":%q},
+					"spec":{"template":{"spec":{"serviceAccountName":"a","containers":[{"resources":{"limits":{"memory":"1.5Gi"}}}]}}}}`, kind, name))
+			}
+			defer create("listed")()
+			name := schema.GroupVersionResource{Group: "apps", Version: "v1", Resource: resource}
+			factory := informers.NewSharedInformerFactory(nil, 0) // An ordinary informer would need a client.
+			c.server.UseDirectInformer(factory, name)
+			cached, err := factory.ForResource(name)
+			requireNoError(t, err)
+			factory.StartWithContext(t.Context())
+			expect := func(object string) {
+				want, err := c.admin(t).AppsV1().RESTClient().Get().Namespace("direct").Resource(resource).Name(object).Do(t.Context()).Get()
+				requireNoError(t, err)
+				poll.UntilNoError(t, within, "the informer has the object "+object, func() error {
+					if got, _ := cached.Lister().ByNamespace("direct").Get(object); !equality.Semantic.DeepEqual(got, want) {
+						return fmt.Errorf("got %v, want %v", got, want)
+					}
+					return nil
+				})
+			}
+			expect("listed")
+			defer create("watched")()
+			expect("watched")
+		})
 	}
 }
 

@@ -49,7 +49,7 @@ func (r *Runner) prepareStandbys(ctx context.Context) error {
 		return fmt.Errorf("create the scheduler's client: %w", err)
 	}
 	caches, err := warmcache.Start(ctx, warmcache.Config{
-		APIInformers: api.Informers(), ReadIndex: r.Raft.ReadIndex, LastWrite: api.LastWrite,
+		APIInformers: api.Informers(), ReadIndex: r.Raft.ReadIndex, LastWrite: api.LastWrite, Customize: api.UseDirectInformer,
 		NewFactory: func() informers.SharedInformerFactory {
 			return informers.NewSharedInformerFactoryWithOptions(cacheClient, 0, informers.WithTransform(api.Share))
 		},

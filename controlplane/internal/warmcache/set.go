@@ -33,13 +33,15 @@ var warmTypes = []runtime.Object{
 	&resourcev1.DeviceClass{}, &resourcev1.ResourceClaim{}, &resourcev1.ResourceSlice{}, &resourcev1.DeviceTaintRule{},
 }
 
-// Config connects a Set to the API server and the store. All fields are required.
+// Config connects a Set to the API server and the store. Only Customize is optional.
 type Config struct {
 	// APIInformers is the API server's running factory. No informer is added to it, because the server's readiness
 	// depends on all of them.
 	APIInformers informers.SharedInformerFactory
 	// NewFactory creates a factory for the other resources.
 	NewFactory func() informers.SharedInformerFactory
+	// Customize may add its own implementation of a long-lived informer to a factory from NewFactory.
+	Customize func(informers.SharedInformerFactory, schema.GroupVersionResource)
 	// ReadIndex waits until this peer has applied every committed write.
 	ReadIndex func(context.Context) error
 	// LastWrite returns the revision of the resource's last write that this peer has applied, or an error if the resource
@@ -81,6 +83,8 @@ func Start(ctx context.Context, config Config) (*Set, error) {
 		factory := own
 		if _, ok := inAPIServer[reflect.TypeOf(example)]; ok {
 			factory = config.APIInformers
+		} else if config.Customize != nil {
+			config.Customize(own, name)
 		}
 		generic, err := factory.ForResource(name)
 		if err != nil {
