@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/apiserver"
@@ -18,6 +19,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/problems"
 	"github.com/tripod-cluster/tripod/controlplane/internal/reachability"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/heap"
 	"github.com/tripod-cluster/tripod/netpolicy/feed"
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/pki"
@@ -36,6 +38,15 @@ func apiOptions(c peer.Config) apiserver.Options {
 	}
 }
 
+// expectPodCaches tells the garbage collector how much the heap will grow while the API server loads the pods.
+func (p *Peer) expectPodCaches() {
+	const minBytesPerPod = 4 << 10 // the decoded pod and its index entries
+	pods, err := p.store.Range(&pb.RangeRequest{Key: []byte("/registry/pods/"), RangeEnd: []byte("/registry/pods0"), CountOnly: true})
+	if err == nil { // The API server reports a store that cannot be read.
+		heap.ExpectGrowth(pods.Count * minBytesPerPod)
+	}
+}
+
 // runAPI serves Kubernetes' API as soon as the store answers.
 func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 	err := p.readiness.AwaitStore(ctx)
@@ -49,6 +60,7 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 		p.log.Warn("cannot sync the CAs; starting the API server with this peer's local CAs", "error", err)
 	}
 	p.readiness.SetWaiting("the Kubernetes API to start")
+	p.expectPodCaches()
 	stopEncryption := p.api.SecretEncryption.Start(ctx)
 	defer stopEncryption()
 	keyring := p.api.SecretEncryption.Keyring
