@@ -57,31 +57,52 @@ func withSecurityProfile(cfg config.Config, s security.Settings) config.Config {
 
 // watchSecurity publishes the settings that this process runs with, and returns errRestart when the cluster's differ.
 func (d *daemon) watchSecurity(ctx context.Context) error {
-	// The first checks follow each other quickly, because the Node may not be registered or cached yet.
-	for pause := time.Second; ; pause = min(2*pause, d.pollInterval()) {
+	return pollWithRetries(ctx, d.pollInterval, d.syncSecurity)
+}
+
+// maxPollRetryDelay is the longest pause after a poll that has failed.
+const maxPollRetryDelay = 30 * time.Second
+
+// pollWithRetries calls poll until it returns an error or ctx ends.
+func pollWithRetries(ctx context.Context, interval func() time.Duration, poll func(context.Context) (retry bool, err error)) error {
+	// The first polls follow each other quickly, because the Node may not be registered or cached yet.
+	for pause, limit := time.Second, time.Second; ; {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-time.After(pause):
 		}
-		problem := d.refreshSecurity(ctx)
-		if errors.Is(problem, errRestart) {
-			return problem
+		retry, err := poll(ctx)
+		if err != nil {
+			return err
 		}
-		if err := errors.Join(problem, d.reportSecurity(ctx, problem)); err != nil && ctx.Err() == nil {
-			d.log.Warn("cannot sync the security settings; retrying", "err", err)
+		limit = min(2*limit, interval())
+		if pause = limit; retry {
+			pause = min(limit, maxPollRetryDelay)
 		}
 	}
 }
 
-// refreshSecurity saves the cluster's settings. It returns errRestart, or the reason why noded cannot apply them.
-func (d *daemon) refreshSecurity(ctx context.Context) error {
-	record, err := bootstrap.FetchSecurity(ctx, d.kube.CoreV1().RESTClient())
-	if err != nil {
+// syncSecurity fetches, applies and reports the settings once. retry is true if a request has failed. The only error is
+// errRestart.
+func (d *daemon) syncSecurity(ctx context.Context) (retry bool, err error) {
+	var problem error
+	if record, err := bootstrap.FetchSecurity(ctx, d.kube.CoreV1().RESTClient()); err != nil {
 		// Other components report an unreachable API.
 		d.log.Debug("keeping the last known security settings", "err", err)
-		return nil
+		retry = !errors.Is(err, bootstrap.ErrSecurityUnsupported)
+	} else if problem = d.applySecurity(record); errors.Is(problem, errRestart) {
+		return false, problem
 	}
+	reportErr := d.reportSecurity(ctx, problem)
+	if err := errors.Join(problem, reportErr); err != nil && ctx.Err() == nil {
+		d.log.Warn("cannot sync the security settings; retrying", "err", err)
+	}
+	return retry || reportErr != nil, nil
+}
+
+// applySecurity saves the cluster's settings. It returns errRestart, or the reason why noded cannot apply them.
+func (d *daemon) applySecurity(record security.Record) error {
 	if err := security.Sync(d.config().StateDir, record.Settings); err != nil {
 		return err
 	}

@@ -1,12 +1,17 @@
 package noded
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
@@ -60,4 +65,26 @@ func TestWithSecurityProfile_KeepsConfiguredPIDLimit(t *testing.T) {
 			t.Errorf("got the limit %d and seccompDefault %t, want %+v", got.PodPidsLimit, got.SeccompDefault, tc)
 		}
 	}
+}
+
+func TestPollWithRetries_FailureShortensALongInterval(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for interval, want := range map[time.Duration][]int{
+			15 * time.Second: {1, 2, 4, 8, 15, 15, 15, 15, 15, 15, 15, 15},
+			5 * time.Minute:  {1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 30, 300},
+		} {
+			var got []int
+			last := time.Now()
+			err := pollWithRetries(t.Context(), func() time.Duration { return interval }, func(context.Context) (bool, error) {
+				got, last = append(got, int(time.Since(last)/time.Second)), time.Now()
+				if len(got) == len(want) {
+					return false, errRestart
+				}
+				return len(got) == 10, nil
+			})
+			if !errors.Is(err, errRestart) || !slices.Equal(got, want) {
+				t.Errorf("got pauses of %v seconds and the error %v, want %v and a restart", got, err, want)
+			}
+		}
+	})
 }
