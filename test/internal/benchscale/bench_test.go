@@ -139,7 +139,9 @@ func (c *cluster) measureSize() bool {
 			abandoned = errors.New("not run, because the nodes did not reconnect")
 		}
 		c.run = full
-		c.record(report.PeakMemory, quiet.Values[report.PeakMemory.Key])
+		for _, m := range []report.Metric{report.PeakMemory, report.LoadElections} {
+			c.record(m, quiet.Values[m.Key])
+		}
 	}
 	c.nodes.SetQuiet(false)
 	return c.measureParts(abandoned) == nil && c.ctx.Err() == nil && c.killed < 0
@@ -167,14 +169,21 @@ func (c *cluster) measureParts(abandoned error) error {
 	return abandoned
 }
 
-// runPartCountingElections does not count the elections in the parts that kill or start a peer.
+// runPartCountingElections counts the elections in a part that kills the leader separately from the others.
 func (c *cluster) runPartCountingElections(p part) bool {
+	m := report.LoadElections
+	if p.name == "failover" || p.name == "restart" && c.killed < 0 {
+		m = report.FailoverElections
+	}
 	finished := c.runPart(p.name, p.measure)
-	if term, err := c.raftTerm(c.ctx); err == nil && term >= c.lastTerm {
-		if p.name != "failover" && p.name != "restart" {
-			c.record(report.LoadElections, c.run.Values[report.LoadElections.Key]+float64(term-c.lastTerm))
+	switch term, err := c.raftTerm(c.ctx); {
+	case err == nil && term >= c.lastTerm:
+		if c.lastTerm != 0 {
+			c.record(m, c.run.Values[m.Key]+float64(term-c.lastTerm))
 		}
 		c.lastTerm = term
+	case m == report.FailoverElections:
+		c.lastTerm = 0
 	}
 	return finished
 }

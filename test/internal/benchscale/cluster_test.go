@@ -46,7 +46,7 @@ type cluster struct {
 	workloads, pods    int
 	services, policies atomic.Int64
 	fillElections      uint64
-	lastTerm           uint64 // the Raft term after the last part
+	lastTerm           uint64 // the Raft term after the last part, or 0 if it is unknown
 	podCPUAt100Nodes   float64
 }
 

@@ -10,7 +10,7 @@ type Metric struct {
 // The measured quantities. Memory and disk are those of the peer that uses the most.
 var (
 	FillTime      = Metric{"fillTime", "Time to grow from the previous size", "s", "fill"}
-	LoadElections = Metric{"loadElections", "Elections during the measurements, except failover and restart", "", "fill"}
+	LoadElections = Metric{"loadElections", "Elections during the measurements, except the failover", "", "fill"}
 	DisruptedPods = Metric{"disruptedPods", "Pods marked as not ready because heartbeats were late", "", "fill"}
 	Services      = Metric{"services", "Services", "", "fill"}
 	Policies      = Metric{"policies", "NetworkPolicies", "", "fill"}
@@ -45,9 +45,10 @@ var (
 	EndpointDelay = Metric{"endpointDelay", "Time until an endpoint change has reached every node, median", "ms", "endpoints"}
 	EndpointCPU   = Metric{"endpointCPU", "CPU time for an endpoint change, all peers together", "ms", "endpoints"}
 
-	Failover  = Metric{"failover", "Leader killed, until a new pod is bound", "s", "failover"}
-	Reconnect = Metric{"reconnect", "Leader killed, until all nodes have also reopened their watches", "s", "failover"}
-	Relists   = Metric{"relists", "Watches of built-in resources that could not resume after that", "", "failover"}
+	Failover          = Metric{"failover", "Leader killed, until a new pod is bound", "s", "failover"}
+	Reconnect         = Metric{"reconnect", "Leader killed, until all nodes have also reopened their watches", "s", "failover"}
+	FailoverElections = Metric{"failoverElections", "Elections after the leader is killed (one is necessary)", "", "failover"}
+	Relists           = Metric{"relists", "Watches of built-in resources that could not resume after that", "", "failover"}
 
 	Restart     = Metric{"restart", "Peer restarted, until it is ready", "s", "restart"}
 	RestartBind = Metric{"restartBind", "Peer restarted, until a new pod is bound", "s", "restart"}

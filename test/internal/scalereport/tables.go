@@ -75,12 +75,13 @@ func (r *Run) verdict(l limit) string {
 	return passIf(ok && value <= l.max)
 }
 
-// aimVerdict judges an aim only at the size for which it is set, and passes no CPU figure that may be too low.
+// aimVerdict judges an aim only at the size for which it is set, and passes no figure that may be too low.
 func (r *Run) aimVerdict(l limit, pods int) string {
 	switch verdict := r.verdict(l); {
 	case r.Pods < pods:
 		return notMeasured
-	case l.Metric == RelativePodCPU && verdict == passIf(true) && r.Values[PodMachineLoad.Key] > 90:
+	case l.Metric == RelativePodCPU && verdict == passIf(true) && r.Values[PodMachineLoad.Key] > 90,
+		(l.Metric == PeakMemory || l.Metric == LoadElections) && verdict == passIf(true) && len(r.Stalls) > 0:
 		return "inconclusive"
 	default:
 		return verdict
@@ -148,7 +149,7 @@ func (all Results) aims() string {
 	}
 	return Results{ours, all.find(Release, 3, ours.Nodes)}.aimTable(ours.size(), 150_000,
 		[]limit{{Failover, 3}, {Restart, 10}, {ours.FillElections(), 0}, {LoadElections, 0}, {RelativePodCPU, 1.2}, {Memory, 1536}, {Scheduling, 100}},
-		PeakMemory, IdleMachineLoad, PodMachineLoad, SchedulingAlone, Reconnect, Relists, DisruptedPods, FailedProbes)
+		PeakMemory, IdleMachineLoad, PodMachineLoad, SchedulingAlone, Reconnect, Relists, FailoverElections, DisruptedPods, FailedProbes)
 }
 
 // aimTable judges the first run. The figures with quiet nodes follow the verdict, and never affect it.

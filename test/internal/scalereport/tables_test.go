@@ -71,3 +71,14 @@ func TestAims_QuietNodesAreLabelledAndDoNotPass(t *testing.T) {
 		}
 	}
 }
+
+func TestAimVerdict_TotalsOfAnIncompleteRunDoNotPass(t *testing.T) {
+	for _, m := range []Metric{PeakMemory, LoadElections} {
+		for value, want := range map[float64]string{0: "inconclusive", 2: "**fail**"} {
+			r := &Run{Values: map[string]float64{m.Key: value}, Stalls: map[string]string{"idle": "the peer has exited"}}
+			if got := r.aimVerdict(limit{m, 1}, 0); got != want {
+				t.Errorf("%s of %v: got %q, want %q", m.Title, value, got, want)
+			}
+		}
+	}
+}
