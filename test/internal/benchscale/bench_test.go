@@ -50,9 +50,9 @@ type part struct {
 var parts = []part{
 	{name: "idle", measure: (*cluster).measureIdle},
 	{name: "bind", measure: (*cluster).measureBind},
-	{name: "pods", measure: (*cluster).measurePodStarts, heavy: true},
-	{name: "endpoints", measure: (*cluster).measureEndpointChanges, heavy: true},
-	{name: "lists", measure: (*cluster).measureLists, heavy: true},
+	{name: "pods", measure: (*cluster).measurePodStarts},
+	{name: "endpoints", measure: (*cluster).measureEndpointChanges},
+	{name: "lists", measure: (*cluster).measureLists},
 	{name: "scheduling", measure: (*cluster).measureScheduling, disruptive: true, heavy: true},
 	{name: "failover", measure: (*cluster).measureFailover, disruptive: true},
 	{name: "restart", measure: (*cluster).measureRestart, disruptive: true},
@@ -196,7 +196,7 @@ func (c *cluster) runPart(name string, measure func(*cluster, context.Context) e
 			if name == "fill" {
 				return measure(c, ctx)
 			}
-			return withTimeLimit(ctx, 2*(c.window+c.stallTimeout), func(ctx context.Context) error { return measure(c, ctx) })
+			return withTimeLimit(ctx, 2*(c.cpuWindow()+c.stallTimeout), func(ctx context.Context) error { return measure(c, ctx) })
 		})
 		stopProfiles()
 	}

@@ -122,7 +122,7 @@ func (c *cluster) measurePodStarts(ctx context.Context) (err error) {
 	requests := c.nodes.During(func() {
 		defer c.readPeriodically(ctx)()
 		u, err = c.usageDuring(func() (err error) {
-			times, err = c.runPods(ctx, 10, c.window, true)
+			times, err = c.runPods(ctx, 10, c.cpuWindow(), true)
 			return err
 		})
 	})

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"runtime/pprof"
+	"slices"
 	"sync"
 	"time"
 
@@ -88,6 +89,26 @@ func (c *cluster) settle(ctx context.Context) error {
 	return nil
 }
 
+// cpuWindow returns the duration of the two measurements whose difference is the CPU time of pods. One garbage collection
+// of a large heap costs as much as hundreds of pods, so both must span the two minutes after which Go forces one.
+func (c *cluster) cpuWindow() time.Duration {
+	if c.run.Nodes > c.quietAbove && slices.Contains(c.parts, "pods") && !c.run.Saturated() {
+		return 6 * c.window
+	}
+	return c.window
+}
+
+// idleUsage waits for cpuWindow, or only for one window if the machine turns out to be saturated.
+func (c *cluster) idleUsage(ctx context.Context) (usage, error) {
+	return c.usageDuring(func() error {
+		first, err := c.wait(ctx, c.window)
+		if err == nil && 100*first.machineLoad() <= report.SaturatedPercent {
+			_, err = c.wait(ctx, c.cpuWindow()-c.window)
+		}
+		return err
+	})
+}
+
 func (c *cluster) measureIdle(ctx context.Context) error {
 	err := c.settle(ctx)
 	if err != nil {
@@ -95,7 +116,7 @@ func (c *cluster) measureIdle(ctx context.Context) error {
 	}
 	var u usage
 	requests := 0
-	for kind, calls := range c.nodes.During(func() { u, err = c.wait(ctx, c.window) }) {
+	for kind, calls := range c.nodes.During(func() { u, err = c.idleUsage(ctx) }) {
 		requests += len(calls.Latencies)
 		c.logf("idle: %s: %d requests, %d failed", kind, len(calls.Latencies), calls.Failures)
 	}

@@ -51,8 +51,11 @@ func (r *Run) label(name string) string {
 	return name
 }
 
+// SaturatedPercent is the value of IdleMachineLoad above which the machine counts as saturated.
+const SaturatedPercent = 80
+
 // Saturated reports whether idle nodes alone left too little CPU time for the measurements.
-func (r *Run) Saturated() bool { return r.Values[IdleMachineLoad.Key] > 80 }
+func (r *Run) Saturated() bool { return r.Values[IdleMachineLoad.Key] > SaturatedPercent }
 
 // Results is the content of a result file.
 type Results []*Run
