@@ -111,7 +111,8 @@ func startSide(t *testing.T, side string, o options, file *resultFile) *cluster 
 	return newCluster(t, side, plane.OursWithDefaults(t, 3, nil), hollow.Noded, o, file)
 }
 
-// growAndMeasure records a stall as a result. Only a stall of this tree's Tripod also fails the test.
+// growAndMeasure records a stall as a result. Only a stall of this tree's Tripod also fails the test, and on a
+// saturated machine only if the cluster had to be stopped.
 func (c *cluster) growAndMeasure() {
 	var abandoned error
 	for _, size := range c.sizes {
@@ -261,7 +262,7 @@ func (c *cluster) recordStall(part string, err error) {
 	c.run.Stalls[part] = err.Error()
 	c.logf("stalled in the part %s: %v (last error of a node: %v)", part, err, c.nodes.LastError())
 	c.save()
-	if c.side == report.Tripod {
+	if c.side == report.Tripod && (!c.run.Saturated() || c.ctx.Err() != nil) {
 		c.t.Fail()
 	}
 }

@@ -38,6 +38,11 @@ func smokeTest(t *testing.T) {
 			}
 		}
 	}
+	for _, run := range append(c.file.results, c.run.Quiet) {
+		if len(run.Stalls) > 0 {
+			t.Errorf("%s: got the stalls %v, want none", run, run.Stalls)
+		}
+	}
 	checkLoadedLease(t, c, loaded)
 	if got := c.nodes.Relists.Load(); got > 0 {
 		t.Errorf("got %d watches that had to relist, want 0", got)
