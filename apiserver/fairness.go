@@ -30,7 +30,9 @@ func installFairness(front, kube *genericapiserver.Config, client kubernetes.Int
 	front.FlowControl = fairness.Classifier{Interface: front.FlowControl, ControllerGroup: controllerauth.Group}
 	build := front.BuildHandlerChainFunc
 	front.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler {
-		return fairness.ThrottleNodes(fairness.Filter(build(api, c)), pathNodeFeed, PathPolicies, PathUpkeep)
+		return fairness.ThrottleNodes(fairness.Filter(build(api, c)), map[string]time.Duration{
+			pathNodeFeed: fairness.LongDelay, PathUpkeep: fairness.LongDelay, PathPolicies: fairness.ShortDelay,
+		})
 	}
 	return kube.AddPostStartHook("tripod-priority-levels", func(hook genericapiserver.PostStartHookContext) error {
 		go createPriorityLevels(hook, client) // A full store or a failing webhook must not keep the server from starting.

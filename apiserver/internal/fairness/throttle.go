@@ -10,9 +10,6 @@ import (
 )
 
 const (
-	// minDelayLimit is the earliest time after which a request starts although the CPUs are busy. Each request gets a
-	// random limit of up to twice this, so that requests that arrived together do not start together.
-	minDelayLimit = 10 * time.Second
 	// guaranteedBurst lets a node start dozens of pods at once without any delay.
 	guaranteedBurst  = 250
 	dispatchInterval = time.Millisecond
@@ -38,8 +35,9 @@ func newThrottle(capacity func() int, guaranteedPerSecond int) *throttle {
 	return &throttle{capacity: capacity, guaranteed: rate.NewLimiter(rate.Limit(guaranteedPerSecond), guaranteedBurst), queues: map[string][]delayedRequest{}}
 }
 
-// wait returns when a request of the client may start, or when ctx ends.
-func (t *throttle) wait(ctx context.Context, client string) {
+// wait returns when a request of the client may start, or when ctx ends. If the CPUs stay busy, it returns at a random
+// time in the second half of limit, so that requests that arrived together do not start together.
+func (t *throttle) wait(ctx context.Context, client string, limit time.Duration) {
 	t.mu.Lock()
 	if len(t.turns) == 0 {
 		if t.guaranteed.Allow() || t.capacity() > 0 {
@@ -48,7 +46,7 @@ func (t *throttle) wait(ctx context.Context, client string) {
 		}
 		go t.dispatch()
 	}
-	waiting, start := context.WithTimeout(ctx, minDelayLimit+rand.N(minDelayLimit))
+	waiting, start := context.WithTimeout(ctx, limit-rand.N(limit/2))
 	defer start()
 	if len(t.queues[client]) == 0 {
 		t.turns = append(t.turns, client)

@@ -21,7 +21,7 @@ func busyThrottle(t *testing.T, guaranteedPerSecond int) (_ *throttle, free *ato
 	th := newThrottle(func() int { return int(free.Swap(0)) }, guaranteedPerSecond)
 	began := time.Now()
 	for range guaranteedBurst {
-		th.wait(t.Context(), "burst")
+		th.wait(t.Context(), "burst", LongDelay)
 	}
 	if got := time.Since(began); got != 0 {
 		t.Errorf("the burst waited %v, want no delay", got)
@@ -38,12 +38,12 @@ func TestThrottle_ClientsTakeTurns(t *testing.T) {
 		th, free := busyThrottle(t, 0)
 		cancelled, cancel := context.WithCancel(t.Context())
 		cancel()
-		th.wait(cancelled, "gone")
-		th.wait(cancelled, "a")
+		th.wait(cancelled, "gone", LongDelay)
+		th.wait(cancelled, "a", LongDelay)
 		started := make(chan string, 5)
 		for _, request := range []string{"a1", "a2", "a3", "b1", "c1"} {
 			go func() {
-				th.wait(t.Context(), request[:1])
+				th.wait(t.Context(), request[:1], LongDelay)
 				started <- request
 			}()
 			synctest.Wait()
@@ -57,7 +57,7 @@ func TestThrottle_ClientsTakeTurns(t *testing.T) {
 		}
 		free.Store(1)
 		began := time.Now()
-		if th.wait(t.Context(), "a"); time.Since(began) != 0 {
+		if th.wait(t.Context(), "a", LongDelay); time.Since(began) != 0 {
 			t.Errorf("with idle CPUs a request waited %v, want no delay", time.Since(began))
 		}
 	})
@@ -69,7 +69,7 @@ func TestThrottle_BusyCPUsStarveNoRequest(t *testing.T) {
 		var started atomic.Int64
 		for range 1000 {
 			go func() {
-				th.wait(t.Context(), "a")
+				th.wait(t.Context(), "a", LongDelay)
 				started.Add(1)
 			}()
 		}
@@ -90,23 +90,22 @@ func requestFrom(group, path string) *http.Request {
 	return r
 }
 
-func TestMayDelay_OnlyRoutineRequestsOfNodes(t *testing.T) {
-	streams := []string{"/tripod/v1/nodes"}
-	for path, want := range map[string]bool{
-		"/api/v1/nodes?watch=1":              true,
-		"/api/v1/namespaces/a/pods/b/status": true,
-		"/tripod/v1/nodes":                   true,
-		"/api/v1/nodes/a/status":             false,
-		"/tripod/v1/fencing/lease":           false,
-		"/readyz":                            false,
-
-		"/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/a": false,
+func TestDelayLimit_ByClientAndPath(t *testing.T) {
+	streams := map[string]time.Duration{"/tripod/v1/nodes": LongDelay}
+	for want, paths := range map[time.Duration][]string{
+		0:          {"/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/a", "/api/v1/nodes/a/status", "/tripod/v1/fencing/lease", "/readyz"},
+		ShortDelay: {"/api/v1/namespaces/a/secrets/b", "/api/v1/namespaces/a/pods/b/status", "/api/v1/pods?watch=true"},
+		LongDelay:  {"/api/v1/nodes?watch=true", "/tripod/v1/nodes"},
 	} {
-		if got := mayDelay(requestFrom("system:nodes", path), streams); got != want {
-			t.Errorf("%s from a node: got %v, want %v", path, got, want)
-		}
-		if mayDelay(requestFrom("users", path), streams) || mayDelay(httptest.NewRequest(http.MethodGet, path, nil), streams) {
-			t.Errorf("%s from another client: got true, want false", path)
+		for _, path := range paths {
+			if got := delayLimit(requestFrom("system:nodes", path), streams); got != want {
+				t.Errorf("%s from a node: got %v, want %v", path, got, want)
+			}
+			for _, other := range []*http.Request{requestFrom("users", path), httptest.NewRequest(http.MethodGet, path, nil)} {
+				if got := delayLimit(other, streams); got != 0 {
+					t.Errorf("%s from another client: got %v, want 0", path, got)
+				}
+			}
 		}
 	}
 }
@@ -116,7 +115,7 @@ func TestThrottleNodes_ServesEveryRequestOfAStorm(t *testing.T) {
 	handler := ThrottleNodes(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 		runtime.Gosched()
 		served.Add(1)
-	}))
+	}), nil)
 	var requests sync.WaitGroup
 	for range 2000 {
 		requests.Go(func() { handler.ServeHTTP(httptest.NewRecorder(), requestFrom("system:nodes", "/api/v1/pods")) })
