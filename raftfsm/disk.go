@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"fmt"
 	"log/slog"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -101,6 +102,9 @@ func (w *diskWatch) run(stop <-chan struct{}) {
 		case <-space.C:
 			w.measure()
 		case due := <-tick.C:
+			// A goroutine that a timer wakes runs first, but one that returns from a system call waits in the global run
+			// queue. This goroutine must wait there too, or it would blame that time on the disk.
+			runtime.Gosched()
 			now, starved := time.Now(), time.Duration(0)
 			if now.Sub(due) > starvedAfter {
 				starved = now.Sub(checked)
