@@ -2,6 +2,7 @@ package warmcache
 
 import (
 	"context"
+	"hash/maphash"
 	"slices"
 	"strconv"
 	"time"
@@ -10,7 +11,16 @@ import (
 	"k8s.io/client-go/tools/cache"
 )
 
-const maxPollInterval = 50 * time.Millisecond
+const (
+	maxPollInterval = 50 * time.Millisecond
+	// checksumAttempts allows for an event that is on its way from the store to the broadcaster.
+	checksumAttempts = 3
+)
+
+var addressSeed = maphash.MakeSeed()
+
+// addressHash hashes the pointer to a cached object. Cached objects are immutable, so it identifies their version too.
+func addressHash(object any) uint64 { return maphash.Comparable(addressSeed, object) }
 
 // awaitRevision waits until the informer's store and the broadcast state reflect every write up to the revision. It
 // returns false if ctx ends first.
@@ -23,11 +33,29 @@ func (b *broadcaster) awaitRevision(ctx context.Context, revision int64) bool {
 	}) {
 		return false
 	}
+	for range checksumAttempts {
+		if b.matchesStore() {
+			return true
+		}
+		time.Sleep(time.Millisecond)
+	}
 	pending := b.differences()
 	return pollUntil(ctx, func() bool {
 		pending = slices.DeleteFunc(pending, func(name cache.ObjectName) bool { return b.reached(name, revision) })
 		return len(pending) == 0
 	})
+}
+
+// matchesStore reports whether the broadcast state has the very objects of the informer's store. It is much faster than
+// differences, because it does not read them.
+func (b *broadcaster) matchesStore() bool {
+	var checksum uint64
+	for _, object := range b.informer.GetStore().List() {
+		checksum += addressHash(object)
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return checksum == b.checksum
 }
 
 // differences returns the objects whose state in the informer's store has not been broadcast yet.

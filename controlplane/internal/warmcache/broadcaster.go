@@ -20,6 +20,7 @@ type broadcaster struct {
 	// objects is the state after the last broadcast event, by namespace and name. The informer's store can be ahead of it.
 	objects       map[string]map[string]metav1.Object
 	count         int
+	checksum      uint64 // the sum of the objects' addressHash
 	subscriptions []*subscription
 }
 
@@ -58,7 +59,11 @@ func (b *broadcaster) broadcast(item any, e event) {
 		b.objects[object.GetNamespace()] = byName
 	}
 	b.count -= len(byName)
+	if previous := byName[object.GetName()]; previous != nil {
+		b.checksum -= addressHash(previous)
+	}
 	if e.after != nil {
+		b.checksum += addressHash(object)
 		byName[object.GetName()] = object
 	} else if delete(byName, object.GetName()); len(byName) == 0 {
 		delete(b.objects, object.GetNamespace())
