@@ -16,7 +16,7 @@ const (
 	// runnablePerCPU is the length of the run queue at which a CPU counts as busy.
 	runnablePerCPU = 3
 	// guaranteedPerCPU is the number of requests per second that nodes get even if other clients keep the CPUs busy.
-	guaranteedPerCPU = 50
+	guaranteedPerCPU = 15
 )
 
 const (
