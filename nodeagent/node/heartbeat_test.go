@@ -51,6 +51,30 @@ func TestManager_UnknownNodeIsReportedReadyWithoutAWatchEvent(t *testing.T) {
 	})
 }
 
+func TestManager_FailedRenewalDoesNotRewriteAnUnchangedNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		api := fake.NewClientset()
+		var overloaded atomic.Bool
+		api.PrependReactor("update", "leases", func(ktesting.Action) (bool, runtime.Object, error) {
+			return overloaded.Swap(false), nil, apierrors.NewTooManyRequests("busy", 1)
+		})
+		run(t, manager(t, api, &runtimeFake{}, nil))
+		advanceTime(time.Minute)
+		api.ClearActions()
+		overloaded.Store(true)
+		advanceTime(35 * time.Second)
+		var verbs []string
+		for _, action := range api.Actions() {
+			if action.GetResource().Resource == "nodes" {
+				verbs = append(verbs, action.GetVerb())
+			}
+		}
+		if len(verbs) != 1 || verbs[0] != "get" {
+			t.Errorf("got the requests %v for the Node, want one get", verbs)
+		}
+	})
+}
+
 func TestManager_LastingLeaseFailureIsAProblem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		api := fake.NewClientset()

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -47,8 +48,9 @@ func (m *Manager) renewLease(ctx context.Context) {
 		}
 		if recovered := m.heartbeat.record(err); recovered {
 			// The control plane may have marked the node Unknown meanwhile, and the watch may not say so.
+			unchanged := m.nodeIsReadyAndUnchanged(ctx)
 			m.mu.Lock()
-			m.untold = true
+			m.untold = m.untold || !unchanged
 			m.mu.Unlock()
 			m.Kick()
 		}
@@ -63,6 +65,16 @@ func (m *Manager) renewLease(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// nodeIsReadyAndUnchanged reports whether the API has the cached version of the Node, and shows it as ready. The read is
+// much cheaper than a status update. If every failed renewal caused one of those, overloaded peers could not recover.
+func (m *Manager) nodeIsReadyAndUnchanged(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, renewTimeout)
+	defer cancel()
+	current, err := m.cfg.Client.CoreV1().Nodes().Get(ctx, m.cfg.Name, metav1.GetOptions{})
+	return err == nil && current.ResourceVersion == m.Node().ResourceVersion &&
+		slices.ContainsFunc(current.Status.Conditions, func(c v1.NodeCondition) bool { return c.Type == v1.NodeReady && c.Status == v1.ConditionTrue })
 }
 
 func (m *Manager) renew(ctx context.Context, held *coordinationv1.Lease) (*coordinationv1.Lease, error) {
