@@ -48,6 +48,8 @@ type Behavior struct {
 	// rootCASampleTime is how long a read of one namespace's copy also confirms the other copies, in a small cluster.
 	rootCASampleTime    time.Duration
 	readsPodBeforePatch bool
+	// readsNodeAfterFailure avoids the status update after a failed Lease renewal if the Node is still ready.
+	readsNodeAfterFailure bool
 }
 
 type watchSpec struct {
@@ -103,7 +105,7 @@ var Noded = Behavior{
 		{path: "/tripod/v1/security", interval: 15 * time.Second, scaled: true},
 		{path: "/tripod/v1/authorities", interval: time.Hour},
 	},
-	startupReads: nodedStartupReads, tripodStreams: true, nodeFeed: true, rootCACacheTime: 10 * time.Second, rootCASampleTime: 30 * time.Second,
+	startupReads: nodedStartupReads, tripodStreams: true, nodeFeed: true, readsNodeAfterFailure: true, rootCACacheTime: 10 * time.Second, rootCASampleTime: 30 * time.Second,
 }
 
 // ReleasedNoded is the noded of commit 5edfa3c.

@@ -112,13 +112,12 @@ func (h *heartbeat) renew(ctx context.Context) time.Duration {
 			return time.Second
 		}
 	}
-	previous := h.lease.Spec.RenewTime.Time
+	mayBeMarked := h.failed || time.Since(h.lease.Spec.RenewTime.Time) > leaseSeconds*time.Second
 	h.lease.Spec.RenewTime = new(metav1.NowMicro())
 	if h.failed = call(write(http.MethodPut, path, leaseAPIVersion, &h.lease)) != nil; h.failed {
-		h.statusOutdated.Store(true)
 		return time.Second
 	}
-	if h.statusOutdated.Swap(false) || time.Since(previous) > leaseSeconds*time.Second {
+	if h.statusOutdated.Swap(false) || mayBeMarked && !h.confirmReady(ctx) {
 		h.reportStatus(ctx)
 	}
 	return h.untilNextRenewal()
@@ -128,6 +127,15 @@ func (h *heartbeat) renew(ctx context.Context) time.Duration {
 func (h *heartbeat) untilNextRenewal() time.Duration {
 	interval := h.node.behavior.leaseInterval
 	return interval - time.Since(h.phase)%interval
+}
+
+// confirmReady reports whether a read of the Node makes a status update unnecessary.
+func (h *heartbeat) confirmReady(ctx context.Context) bool {
+	if !h.node.behavior.readsNodeAfterFailure {
+		return false
+	}
+	body, err := h.node.client.call(ctx, "nodes", get(nodesPath+"/"+h.node.name))
+	return err == nil && hasCondition(unwrap(body), nodeConditionsField, "Ready")
 }
 
 func (h *heartbeat) reportStatus(ctx context.Context) {
