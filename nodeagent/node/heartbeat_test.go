@@ -2,12 +2,14 @@ package node
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	coordinationv1 "k8s.io/api/coordination/v1"
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -97,6 +99,29 @@ func TestManager_LastingLeaseFailureIsAProblem(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestManager_RenewalClearsManagedFieldsUnlessApplied(t *testing.T) {
+	type entries = []metav1.ManagedFieldsEntry
+	own := metav1.ManagedFieldsEntry{Manager: "noded", Operation: metav1.ManagedFieldsOperationUpdate}
+	applied := metav1.ManagedFieldsEntry{Manager: "kubectl", Operation: metav1.ManagedFieldsOperationApply}
+	for name, c := range map[string]struct{ stored, want entries }{
+		"tracked": {entries{own}, entries{{}}},
+		"cleared": {nil, nil},
+		"applied": {entries{own, applied}, entries{own, applied}},
+	} {
+		api := fake.NewClientset()
+		api.PrependReactor("update", "leases", func(a ktesting.Action) (bool, runtime.Object, error) {
+			return true, a.(ktesting.UpdateAction).GetObject(), nil
+		})
+		sent, err := manager(t, api, &runtimeFake{}, nil).renew(t.Context(), &coordinationv1.Lease{ObjectMeta: metav1.ObjectMeta{Name: "n1", ManagedFields: c.stored}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !slices.Equal(sent.ManagedFields, c.want) {
+			t.Errorf("%s: got the managed fields %v in the request, want %v", name, sent.ManagedFields, c.want)
+		}
+	}
 }
 
 func TestManager_LeaseOwnerFollowsAReplacedNode(t *testing.T) {

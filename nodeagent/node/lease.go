@@ -101,11 +101,21 @@ func (m *Manager) renew(ctx context.Context, held *coordinationv1.Lease) (*coord
 	}
 	l := held.DeepCopy()
 	m.stamp(l, ref)
+	clearManagedFields(l)
 	got, err := leases.Update(ctx, l, metav1.UpdateOptions{})
 	if err != nil {
 		return nil, fmt.Errorf("update lease: %w", err)
 	}
 	return got, nil
+}
+
+// clearManagedFields makes an update remove the Lease's managed fields, after which the API server no longer tracks them
+// in each renewal. It keeps them if someone uses server-side apply on the Lease.
+func clearManagedFields(l *coordinationv1.Lease) {
+	applied := func(e metav1.ManagedFieldsEntry) bool { return e.Operation == metav1.ManagedFieldsOperationApply }
+	if len(l.ManagedFields) > 0 && !slices.ContainsFunc(l.ManagedFields, applied) {
+		l.ManagedFields = []metav1.ManagedFieldsEntry{{}} // An empty list would leave them unchanged.
+	}
 }
 
 func (m *Manager) stamp(l *coordinationv1.Lease, ref *metav1.OwnerReference) {

@@ -26,7 +26,6 @@ func smokeTest(t *testing.T) {
 	c := newCluster(t, report.Tripod, plane.OursWithDefaults(t, 3, map[string]any{"auditPolicy": policy}), hollow.Noded, o, &resultFile{path: filepath.Join(t.TempDir(), "scale.json")})
 	checkHollowRequests(t, c)
 	c.growAndMeasure()
-	loaded := time.Now()
 	c.sizes, c.bulkLoad, c.parts = []int{6}, true, partNames()
 	c.growAndMeasure()
 
@@ -43,23 +42,27 @@ func smokeTest(t *testing.T) {
 			t.Errorf("%s: got the stalls %v, want none", run, run.Stalls)
 		}
 	}
-	checkLoadedLease(t, c, loaded)
+	checkLeases(t, c)
 	if got := c.nodes.Relists.Load(); got > 0 {
 		t.Errorf("got %d watches that had to relist, want 0", got)
 	}
 }
 
-// checkLoadedLease checks that the API server accepts the renewals of a loaded node, and tracks their managed fields.
-func checkLoadedLease(t *testing.T, c *cluster, since time.Time) {
-	plane.Await(t, "a loaded node's renewal through the API", func(ctx context.Context) error {
-		for node := 3; node < c.nodes.Len(); node++ {
-			lease, err := c.admin().CoordinationV1().Leases("kube-node-lease").Get(ctx, testpods.NodeName(node), metav1.GetOptions{})
-			if err != nil || len(lease.ManagedFields) == 1 && lease.ManagedFields[0].Time.After(since) {
-				return err
+// checkLeases checks that the API server accepts the renewals of registered and of loaded nodes, and that they leave no
+// managed fields.
+func checkLeases(t *testing.T, c *cluster) {
+	since := time.Now()
+	for kind, nodes := range map[string][]int{"registered": {0, 1, 2}, "loaded": {3, 4, 5}} {
+		plane.Await(t, "the renewal of a "+kind+" node", func(ctx context.Context) error {
+			for _, node := range nodes {
+				lease, err := c.admin().CoordinationV1().Leases("kube-node-lease").Get(ctx, testpods.NodeName(node), metav1.GetOptions{})
+				if err != nil || len(lease.ManagedFields) == 0 && lease.Spec.RenewTime.After(since) {
+					return err
+				}
 			}
-		}
-		return errors.New("no Lease has newer managed fields")
-	})
+			return errors.New("no Lease is renewed and without managed fields")
+		})
+	}
 }
 
 // checkHollowRequests applies to a hollow node the comparison that test/e2e applies to a real noded.

@@ -43,6 +43,8 @@ type Behavior struct {
 	// tripodStreams enables the network policy stream and the long poll for package upgrades.
 	tripodStreams bool
 	nodeFeed      bool
+	// clearsLeaseFields removes the managed fields of the node's Lease.
+	clearsLeaseFields bool
 	// rootCACacheTime is how long a namespace's CA ConfigMap is cached. If it is zero, the ConfigMap is watched instead.
 	rootCACacheTime time.Duration
 	// rootCASampleTime is how long a read of one namespace's copy also confirms the other copies, in a small cluster.
@@ -98,7 +100,8 @@ var (
 
 // Noded is the noded of this source tree with default settings. TestHollowNodes_MatchNoded in test/e2e compares the two.
 var Noded = Behavior{
-	userAgent: "noded/hollow", leaseInterval: 20 * time.Second, pingAfter: 2 * time.Second,
+	clearsLeaseFields: true,
+	userAgent:         "noded/hollow", leaseInterval: 20 * time.Second, pingAfter: 2 * time.Second,
 	watches: nodedWatches,
 	polls: []pollSpec{
 		{path: "/readyz", interval: 15 * time.Second, scaled: true}, // noded rounds this up to a multiple of 5 s.

@@ -114,7 +114,11 @@ func (h *heartbeat) renew(ctx context.Context) time.Duration {
 	}
 	mayBeMarked := h.failed || time.Since(h.lease.Spec.RenewTime.Time) > leaseSeconds*time.Second
 	h.lease.Spec.RenewTime = new(metav1.NowMicro())
-	if h.failed = call(write(http.MethodPut, path, leaseAPIVersion, &h.lease)) != nil; h.failed {
+	renewal := h.lease
+	if h.node.behavior.clearsLeaseFields && len(renewal.ManagedFields) > 0 {
+		renewal.ManagedFields = []metav1.ManagedFieldsEntry{{}}
+	}
+	if h.failed = call(write(http.MethodPut, path, leaseAPIVersion, &renewal)) != nil; h.failed {
 		return time.Second
 	}
 	if h.statusOutdated.Swap(false) || mayBeMarked && !h.confirmReady(ctx) {

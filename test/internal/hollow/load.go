@@ -25,6 +25,9 @@ func (c *Cluster) Load(ctx context.Context, n int) error {
 	if err != nil {
 		return err
 	}
+	if c.cfg.Behavior.clearsLeaseFields {
+		template.lease.ManagedFields = nil
+	}
 	added, err := c.add(n)
 	if err != nil {
 		return err
