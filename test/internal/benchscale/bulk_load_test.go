@@ -11,8 +11,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/uuid"
 
 	"github.com/tripod-cluster/tripod/internal/testpods"
 	report "github.com/tripod-cluster/tripod/test/internal/scalereport"
@@ -56,13 +58,49 @@ func (c *cluster) loadWorkloads(ctx context.Context, workloads []*testpods.Workl
 	return c.awaitControllers(ctx)
 }
 
+// loadServices writes Services and their IPAddresses through the etcd API. The Kubernetes API would take quadratic time,
+// because its allocator counts all addresses for each new one. A dry run provides the defaults and the managed fields.
+func (c *cluster) loadServices(ctx context.Context, workloads []*testpods.Workload) error {
+	template, _ := serviceOf(testpods.NewWorkload(0))
+	template.Name = "template"
+	if err := retry(ctx, func(ctx context.Context) error {
+		created, err := c.admin().CoreV1().Services(template.Namespace).Create(ctx, template, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
+		if err == nil {
+			template = created
+		}
+		return err
+	}); err != nil {
+		return err
+	}
+	var addresses, services []func() clientv3.Op
+	for _, w := range workloads {
+		s, number := serviceOf(w)
+		if s == nil {
+			continue
+		}
+		ip := fmt.Sprintf("10.96.%d.%d", 1+number/250, 1+number%250)
+		s.UID, s.CreationTimestamp, s.ManagedFields, s.Spec = uuid.NewUUID(), metav1.Now(), template.ManagedFields, template.Spec
+		s.Spec.Selector, s.Spec.ClusterIP, s.Spec.ClusterIPs = w.Selector(), ip, []string{ip}
+		address := &networkingv1.IPAddress{
+			ObjectMeta: metav1.ObjectMeta{Name: ip, UID: uuid.NewUUID(), CreationTimestamp: s.CreationTimestamp,
+				Labels: map[string]string{networkingv1.LabelIPAddressFamily: string(corev1.IPv4Protocol), networkingv1.LabelManagedBy: "ipallocator.k8s.io"}},
+			Spec: networkingv1.IPAddressSpec{ParentRef: &networkingv1.ParentReference{Resource: "services", Namespace: s.Namespace, Name: s.Name}},
+		}
+		addresses = append(addresses, put("/registry/ipaddresses/"+ip, "networking.k8s.io/v1", address))
+		services = append(services, put("/registry/services/specs/"+s.Namespace+"/"+s.Name, "v1", s))
+	}
+	return sequence(ctx, c.writeAll(addresses), c.awaitControllers, c.writeAll(services))
+}
+
+func put(key, apiVersion string, o testpods.Message) func() clientv3.Op {
+	return func() clientv3.Op { return clientv3.OpPut(key, string(testpods.EncodeAs(apiVersion, o))) }
+}
+
 func putOwner(owner interface {
 	metav1.Object
 	testpods.Message
 }) func() clientv3.Op {
-	return func() clientv3.Op {
-		return clientv3.OpPut(testpods.Key(owner), string(testpods.EncodeAs("apps/v1", owner)))
-	}
+	return put(testpods.Key(owner), "apps/v1", owner)
 }
 
 // A placeholder is being deleted, so its controller neither creates nor releases dependents. It selects nothing, so its

@@ -90,7 +90,14 @@ func (c *cluster) grow(ctx context.Context, nodes int) error {
 			}
 			return c.deployWorkloads(ctx, workloads)
 		}},
-		{"Services", func() error { return forEachWorkload(c.createService) }},
+		{"Services", func() error {
+			if c.bulkLoad {
+				if err := c.loadServices(ctx, workloads); err != nil {
+					return err
+				}
+			}
+			return forEachWorkload(c.createService)
+		}},
 	} {
 		began := time.Now()
 		if err := step.run(); err != nil {
@@ -159,17 +166,28 @@ func (c *cluster) createPolicy(ctx context.Context, namespace, name string, spec
 	return create(ctx, c.admin().NetworkingV1().NetworkPolicies(namespace).Create, &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Name: name}, Spec: spec})
 }
 
-// createService creates the workload's Service and NetworkPolicy, if it has them.
-func (c *cluster) createService(ctx context.Context, w *testpods.Workload) error {
-	number, port := w.Index/workloadsPerService, intstr.FromInt32(8080)
+// serviceOf returns the workload's Service and its number, or nil if it has none.
+func serviceOf(w *testpods.Workload) (*corev1.Service, int) {
+	number := w.Index / workloadsPerService
 	if w.Index%workloadsPerService != 0 || number >= maxServices {
+		return nil, 0
+	}
+	return &corev1.Service{
+		ObjectMeta: metav1.ObjectMeta{Namespace: w.Namespace, Name: w.Name, Labels: w.Selector()},
+		Spec:       corev1.ServiceSpec{Selector: w.Selector(), Ports: []corev1.ServicePort{{Name: "http", Port: 80, TargetPort: intstr.FromInt32(8080)}}},
+	}, number
+}
+
+// createService creates the workload's NetworkPolicy and, unless it was loaded, its Service. Most workloads have neither.
+func (c *cluster) createService(ctx context.Context, w *testpods.Workload) (err error) {
+	service, number := serviceOf(w)
+	if service == nil {
 		return nil
 	}
 	c.services.Add(1)
-	err := create(ctx, c.admin().CoreV1().Services(w.Namespace).Create, &corev1.Service{
-		ObjectMeta: metav1.ObjectMeta{Name: w.Name, Labels: w.Selector()},
-		Spec:       corev1.ServiceSpec{Selector: w.Selector(), Ports: []corev1.ServicePort{{Name: "http", Port: 80, TargetPort: port}}},
-	})
+	if !c.bulkLoad {
+		err = create(ctx, c.admin().CoreV1().Services(w.Namespace).Create, service)
+	}
 	if err != nil || number%servicesPerPolicy != 0 {
 		return err
 	}
@@ -177,7 +195,7 @@ func (c *cluster) createService(ctx context.Context, w *testpods.Workload) error
 		PodSelector: metav1.LabelSelector{MatchLabels: w.Selector()},
 		Ingress: []networkingv1.NetworkPolicyIngressRule{{
 			From:  []networkingv1.NetworkPolicyPeer{{PodSelector: &metav1.LabelSelector{MatchLabels: map[string]string{"app.kubernetes.io/component": "frontend"}}}},
-			Ports: []networkingv1.NetworkPolicyPort{{Port: &port}},
+			Ports: []networkingv1.NetworkPolicyPort{{Port: &service.Spec.Ports[0].TargetPort}},
 		}},
 	})
 }
