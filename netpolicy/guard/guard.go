@@ -22,8 +22,9 @@ import (
 	"github.com/tripod-cluster/tripod/netrules"
 )
 
-// initialSyncTimeout is how long after startup pods wait for the first update from a peer.
-const initialSyncTimeout = 10 * time.Second
+// initialSyncTimeout is how long after startup pods wait for the first update from a peer. A busy peer can delay the
+// request for 6 s, and then wait 8 s for its caches.
+const initialSyncTimeout = 15 * time.Second
 
 // Config configures a Guard.
 type Config struct {

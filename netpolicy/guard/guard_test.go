@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/nftables"
@@ -425,4 +426,15 @@ func TestGuard_RemovesRestoredStaleTable(t *testing.T) {
 		t.Fatal(err)
 	}
 	poll.Until(t, time.Minute, "the copy to go", func() bool { return !kernelHasPolicyRules(t) })
+}
+
+func TestAdmit_WaitsForABusyPeer(t *testing.T) {
+	for waited, wantWait := range map[time.Duration]bool{14 * time.Second: true, initialSyncTimeout: false} {
+		synctest.Test(t, func(t *testing.T) {
+			g := &Guard{cfg: Config{Leave: func() string { return "" }}, state: &netpolicy.State{}, startedAt: time.Now().Add(-waited)}
+			if reason := g.podAdmissionWaitReason("a", new(uint64)); (reason != nil) != wantWait {
+				t.Errorf("after %s without an answer: got the reason %v, want waiting to be %t", waited, reason, wantWait)
+			}
+		})
+	}
 }

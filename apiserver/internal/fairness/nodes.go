@@ -21,7 +21,7 @@ const (
 
 const (
 	// ShortDelay limits the delay of requests for which noded has a timeout. After 10 s it would start pods with a cached
-	// Secret or with saved network policies, and after 15 s it would start its saved pods.
+	// Secret, and after 15 s it would use its saved network policies and start its saved pods.
 	ShortDelay = 6 * time.Second
 	// LongDelay limits the delay of the other watches and streams.
 	LongDelay = 20 * time.Second
