@@ -77,6 +77,37 @@ func TestManager_FailedRenewalDoesNotRewriteAnUnchangedNode(t *testing.T) {
 	})
 }
 
+func TestManager_SlowNodeReadDoesNotDelayTheNextRenewal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		api := fake.NewClientset()
+		var overloaded, slow atomic.Bool
+		renewals := make(chan time.Time, 100)
+		api.PrependReactor("update", "leases", func(ktesting.Action) (bool, runtime.Object, error) {
+			if overloaded.Swap(false) {
+				slow.Store(true)
+				return true, nil, apierrors.NewTooManyRequests("busy", 1)
+			}
+			if slow.Load() {
+				renewals <- time.Now()
+			}
+			return false, nil, nil
+		})
+		api.PrependReactor("get", "nodes", func(ktesting.Action) (bool, runtime.Object, error) {
+			if slow.Load() {
+				<-time.After(4 * time.Second)
+			}
+			return false, nil, nil
+		})
+		run(t, manager(t, api, &runtimeFake{}, nil))
+		advanceTime(time.Minute)
+		overloaded.Store(true)
+		first := <-renewals
+		if gap := (<-renewals).Sub(first); gap != renewEvery {
+			t.Errorf("the next renewal came after %s, want %s", gap, renewEvery)
+		}
+	})
+}
+
 func TestManager_LastingLeaseFailureIsAProblem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		api := fake.NewClientset()

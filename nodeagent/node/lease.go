@@ -48,7 +48,9 @@ func (m *Manager) renewLease(ctx context.Context) {
 		}
 		if recovered := m.heartbeat.record(err); recovered {
 			// The control plane may have marked the node Unknown meanwhile, and the watch may not say so.
+			began := time.Now()
 			unchanged := m.nodeIsReadyAndUnchanged(ctx)
+			next -= time.Since(began)
 			m.mu.Lock()
 			m.untold = m.untold || !unchanged
 			m.mu.Unlock()
