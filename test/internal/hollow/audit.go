@@ -76,7 +76,7 @@ func (b Behavior) allowances(o Observation) map[string]allowance {
 
 	// A real node combines status updates that follow each other closely, and retries while node authorization lags.
 	reads := 1 + int(o.Duration/max(b.rootCACacheTime, volumeRefreshInterval*3/4))
-	add("patch pods/status"+forNewPod, 1, statusPatchesPerPod)
+	add("patch pods/status"+forNewPod, 1, statusPatchesPerPod+transientPodStates)
 	add("create events"+forNewPod, len(containerEvents), len(containerEvents)+1)
 	add("create serviceaccounts/token"+forNewPod, 1, 3)
 	add("get configmaps"+forNewPod, 1, reads+2)
@@ -85,6 +85,10 @@ func (b Behavior) allowances(o Observation) map[string]allowance {
 	}
 	return all
 }
+
+// transientPodStates counts the states that noded reports only if the pod's worker wakes up while a container starts:
+// the container is created, and it runs but is not yet marked as started.
+const transientPodStates = 2
 
 const forNewPod = " for the new pod"
 
