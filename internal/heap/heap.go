@@ -37,9 +37,8 @@ func nextPercent(c cycle, memory uint64) int {
 	}
 	// The collector's CPU use is inversely proportional to the bytes allocated between collections.
 	garbage := c.allocated * c.gcCPUs / targetCPUs
-	// With as much garbage as scannable heap, an allocation costs no more than it can under Go's default. A heap of
-	// several GiB pays up to twice that.
-	garbage = min(garbage, c.scannable, max(c.scannable/2, 1<<30))
+	// With as much garbage as scannable heap, an allocation costs no more than it can under Go's default.
+	garbage = min(garbage, c.scannable)
 	if memory > 0 {
 		garbage = min(garbage, float64(memory)*3/4-c.live)
 	}

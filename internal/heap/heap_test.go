@@ -24,7 +24,7 @@ func TestNextPercent_Cycles(t *testing.T) {
 		{"twice the target CPU", cycle{gib, gib, 256 * mib, 2 * targetCPUs}, 0, 50},
 		{"busy", cycle{gib, gib, gib, 1}, 0, 100},
 		{"busy with few pointers", cycle{gib, 256 * mib, gib, 1}, 0, 25},
-		{"large and busy", cycle{8 * gib, 8 * gib, 4 * gib, 1}, 64 * gib, 50},
+		{"large and busy", cycle{8 * gib, 4 * gib, 4 * gib, 1}, 64 * gib, 50},
 		{"short of memory", cycle{5 * gib, 5 * gib, gib, 1}, 8 * gib, 20},
 		{"out of memory", cycle{8 * gib, 8 * gib, gib, 1}, 8 * gib, 10},
 	} {
