@@ -93,6 +93,8 @@ var apiRoutes = map[string][]Route{
 		rows(authenticated(200), "/apis", "/apis/", "/openapi/v3"),
 		[]Route{
 			{"/api/v1/", Statuses{401, 403, 200, 403, 403, 401, 403, 200}, "/api/v1/namespaces/shop/secrets"},
+			{"/api/v1/pods", admin(200), ""},
+			{"/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/", admin(404), "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/other"},
 			{"/apis/metrics.k8s.io/", authenticated(200), "/apis/metrics.k8s.io/v1beta1"},
 		},
 	),
