@@ -12,6 +12,7 @@ import (
 	resourcehelper "k8s.io/component-helpers/resource"
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 
+	"github.com/tripod-cluster/tripod/internal/resourcesum"
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 )
 
@@ -131,7 +132,7 @@ func resize(pod, granted *v1.Pod, others []*v1.Pod, have v1.ResourceList) *refus
 }
 
 func requests(pod *v1.Pod) v1.ResourceList {
-	return resourcehelper.PodRequests(withoutDRARequests(pod), resourcehelper.PodResourcesOptions{})
+	return resourcesum.Requests(withoutDRARequests(pod), resourcehelper.PodResourcesOptions{})
 }
 
 func fits(want v1.ResourceList, others []*v1.Pod, have v1.ResourceList) *refusal {

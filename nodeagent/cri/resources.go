@@ -10,6 +10,7 @@ import (
 	resourcehelper "k8s.io/component-helpers/resource"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/tripod-cluster/tripod/internal/resourcesum"
 	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 )
@@ -152,7 +153,7 @@ func (h Host) PodLimits(pod *v1.Pod) cgroups.Limits {
 	l := PodLimits(pod)
 	l.Pids, l.SwapBytes = h.PodPIDs, h.podSwapLimit(pod)
 	if h.Protect {
-		requests := resourcehelper.PodRequests(pod, resourcehelper.PodResourcesOptions{})
+		requests := resourcesum.Requests(pod, resourcehelper.PodResourcesOptions{})
 		l.MemoryMin, l.MemoryLow = h.protected(QOS(pod), requests.Memory().Value())
 	}
 	return l
@@ -234,7 +235,7 @@ func PodLimits(pod *v1.Pod) cgroups.Limits {
 	if QOS(pod) == v1.PodQOSBestEffort {
 		return l
 	}
-	requests, limits := resourcehelper.PodRequests(pod, resourcehelper.PodResourcesOptions{}), resourcehelper.PodLimits(pod, resourcehelper.PodResourcesOptions{})
+	requests, limits := resourcesum.Requests(pod, resourcehelper.PodResourcesOptions{}), resourcesum.Limits(pod, resourcehelper.PodResourcesOptions{})
 	l.CPUShares = Shares(requests.Cpu().MilliValue())
 	if limited(pod, v1.ResourceCPU) {
 		l.CPUQuota = quota(limits.Cpu().MilliValue())

@@ -10,6 +10,7 @@ import (
 	resourcehelper "k8s.io/component-helpers/resource"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/tripod-cluster/tripod/internal/resourcesum"
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 )
 
@@ -95,7 +96,7 @@ func SandboxConfig(pod *v1.Pod, o SandboxOptions) *runtimeapi.PodSandboxConfig {
 // sandboxResources are the sums of a pod's containers. Runtimes such as Kata Containers size their virtual machine by them.
 func sandboxResources(pod *v1.Pod) *runtimeapi.LinuxContainerResources {
 	own := resourcehelper.PodResourcesOptions{ExcludeOverhead: true}
-	return cpuAndMemory(resourcehelper.PodRequests(pod, own), resourcehelper.PodLimits(pod, own))
+	return cpuAndMemory(resourcesum.Requests(pod, own), resourcesum.Limits(pod, own))
 }
 
 func cpuAndMemory(requests, limits v1.ResourceList) *runtimeapi.LinuxContainerResources {

@@ -9,6 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	resourcehelper "k8s.io/component-helpers/resource"
 
+	"github.com/tripod-cluster/tripod/internal/resourcesum"
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 )
 
@@ -54,7 +55,7 @@ func HasContainerStorageLimit(pod *v1.Pod) bool {
 }
 
 func podEphemeralStorageLimit(pod *v1.Pod) (resource.Quantity, bool) {
-	l, ok := resourcehelper.PodLimits(pod, resourcehelper.PodResourcesOptions{})[v1.ResourceEphemeralStorage]
+	l, ok := resourcesum.Limits(pod, resourcehelper.PodResourcesOptions{})[v1.ResourceEphemeralStorage]
 	return l, ok
 }
 

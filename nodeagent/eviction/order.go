@@ -10,6 +10,7 @@ import (
 	resourcehelper "k8s.io/component-helpers/resource"
 	corehelper "k8s.io/component-helpers/scheduling/corev1"
 
+	"github.com/tripod-cluster/tripod/internal/resourcesum"
 	"github.com/tripod-cluster/tripod/nodeagent/cri"
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 )
@@ -28,7 +29,7 @@ type Use struct {
 
 // Requested returns a pod's total request for a resource.
 func Requested(pod *v1.Pod, name v1.ResourceName) int64 {
-	q := resourcehelper.PodRequests(pod, resourcehelper.PodResourcesOptions{})[name]
+	q := resourcesum.Requests(pod, resourcehelper.PodResourcesOptions{})[name]
 	return q.Value()
 }
 

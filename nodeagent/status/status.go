@@ -16,6 +16,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	resourcehelper "k8s.io/component-helpers/resource"
 
+	"github.com/tripod-cluster/tripod/internal/resourcesum"
 	"github.com/tripod-cluster/tripod/nodeagent/cri"
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 )
@@ -534,8 +535,8 @@ func (c computer) conditions(st *v1.PodStatus, initialized bool) {
 func (c computer) sums(st *v1.PodStatus) {
 	own := resourcehelper.PodResourcesOptions{ExcludeOverhead: true}
 	now := c.in.Observed.AsRuns(c.in.Pod)
-	st.AllocatedResources = resourcehelper.PodRequests(c.in.Pod, own)
-	st.Resources = &v1.ResourceRequirements{Requests: resourcehelper.PodRequests(now, own), Limits: resourcehelper.PodLimits(now, own)}
+	st.AllocatedResources = resourcesum.Requests(c.in.Pod, own)
+	st.Resources = &v1.ResourceRequirements{Requests: resourcesum.Requests(now, own), Limits: resourcesum.Limits(now, own)}
 	if len(st.Resources.Requests)+len(st.Resources.Limits) == 0 {
 		st.Resources = nil
 	}

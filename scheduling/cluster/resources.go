@@ -6,6 +6,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apiresource "k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/component-helpers/resource"
+
+	"github.com/tripod-cluster/tripod/internal/resourcesum"
 )
 
 // Resources is an amount of each resource. CPU is in thousandths of a core,
@@ -50,20 +52,11 @@ var podOptions = resource.PodResourcesOptions{UseStatusResources: true, InPlaceP
 func OfPod(p *corev1.Pod) Resources {
 	requests, ok := singleContainerRequests(p)
 	if !ok {
-		requests = podRequests(p, podOptions)
+		requests = resourcesum.Requests(p, podOptions)
 	}
 	r := Of(requests)
 	r.Pods = 1
 	return r
-}
-
-// podRequests is resource.PodRequests for a cached pod. That function adds the overhead to a shallow copy of a pod-level
-// request, which modifies the pod if the quantity is held as a decimal.
-func podRequests(p *corev1.Pod, options resource.PodResourcesOptions) corev1.ResourceList {
-	if p.Spec.Resources != nil && p.Spec.Overhead != nil {
-		p = p.DeepCopy()
-	}
-	return resource.PodRequests(p, options)
 }
 
 // singleContainerRequests returns the requests of a pod's only container, if nothing else affects the pod's requests.
@@ -126,7 +119,7 @@ func forScore(p *corev1.Pod, r Resources) Resources {
 	}
 	o := podOptions
 	o.NonMissingContainerRequests = missing
-	all := Of(podRequests(p, o))
+	all := Of(resourcesum.Requests(p, o))
 	r.MilliCPU, r.Memory = all.MilliCPU, all.Memory
 	return r
 }

@@ -7,13 +7,15 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	resourcehelpers "k8s.io/component-helpers/resource"
+
+	"github.com/tripod-cluster/tripod/internal/resourcesum"
 )
 
 // requestedShares returns the fraction of each of a node's allocatable resources that the pods request.
 func requestedShares(node *corev1.Node, pods []*corev1.Pod) map[corev1.ResourceName]float64 {
 	shares := map[corev1.ResourceName]float64{}
 	for _, pod := range pods {
-		for name, request := range resourcehelpers.PodRequests(pod, resourcehelpers.PodResourcesOptions{UseStatusResources: true}) {
+		for name, request := range resourcesum.Requests(pod, resourcehelpers.PodResourcesOptions{UseStatusResources: true}) {
 			shares[name] += float64(request.MilliValue())
 		}
 	}
