@@ -379,7 +379,7 @@ func (w *watcher) send(kind watch.EventType, o runtime.Object, initial bool) err
 	default:
 	}
 	// A transaction of the etcd API can change several objects. A client resumes after the revision of its last event, so
-	// ending the watch here would leave a cache of this process without the other changes for good.
+	// ending the watch here would make a cache of this process miss the other changes permanently.
 	if !w.externalClient && w.sentRev != 0 && w.sentRev == w.sendingRev {
 		select {
 		case w.out <- e:

@@ -12,7 +12,7 @@
 // its Lease or of a heartbeat in its conditions; clocks of nodes do not matter.
 // Before a node is declared silent its Lease is read from the API server, so that
 // a cache that is behind harms nobody. After a change of the leader every node
-// gets the full grace period anew. The grace period is longer while the heartbeats
+// gets the full grace period again. The grace period is longer while the heartbeats
 // of many nodes arrive late (overload.go).
 //
 // NoExecute taints are put on slowly when much is broken: one node per 10 s in

@@ -131,7 +131,7 @@ func (c *cluster) growAndMeasure() {
 func (c *cluster) measureSize() bool {
 	var abandoned error
 	if full := c.run; full.Nodes > c.quietAbove {
-		// Quiet nodes come first, because the full load may overload the cluster for good.
+		// Quiet nodes come first, because the cluster may not recover from the full load.
 		quiet := *full
 		quiet.QuietNodes, quiet.Values, quiet.Stalls = true, maps.Clone(full.Values), map[string]string{}
 		c.run, full.Quiet = &quiet, &quiet
