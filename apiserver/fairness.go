@@ -30,7 +30,7 @@ func installFairness(front, kube *genericapiserver.Config, client kubernetes.Int
 	front.FlowControl = fairness.Classifier{Interface: front.FlowControl, ControllerGroup: controllerauth.Group}
 	build := front.BuildHandlerChainFunc
 	front.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler {
-		return fairness.ThrottleNodes(fairness.Filter(build(api, c)), map[string]time.Duration{
+		return fairness.ThrottleNodes(fairness.Filter(build(api, c)), map[string]fairness.Delay{
 			pathNodeFeed: fairness.LongDelay, PathUpkeep: fairness.LongDelay, PathPolicies: fairness.ShortDelay,
 		})
 	}

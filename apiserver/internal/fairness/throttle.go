@@ -2,6 +2,7 @@ package fairness
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -35,14 +36,14 @@ func newThrottle(capacity func() int, guaranteedPerSecond int) *throttle {
 	return &throttle{capacity: capacity, guaranteed: rate.NewLimiter(rate.Limit(guaranteedPerSecond), guaranteedBurst), queues: map[string][]delayedRequest{}}
 }
 
-// wait returns when a request of the client may start, or when ctx ends. If the CPUs stay busy, it returns at a random
-// time in the second half of limit, so that requests that arrived together do not start together.
-func (t *throttle) wait(ctx context.Context, client string, limit time.Duration) {
+// wait returns true when a request of the client may start. If the CPUs stay busy, it returns false at a random time in
+// the second half of limit, so that requests that arrived together do not end together. It also returns when ctx ends.
+func (t *throttle) wait(ctx context.Context, client string, limit time.Duration) bool {
 	t.mu.Lock()
 	if len(t.turns) == 0 {
 		if t.guaranteed.Allow() || t.capacity() > 0 {
 			t.mu.Unlock()
-			return
+			return true
 		}
 		go t.dispatch()
 	}
@@ -54,6 +55,7 @@ func (t *throttle) wait(ctx context.Context, client string, limit time.Duration)
 	t.queues[client] = append(t.queues[client], delayedRequest{waiting, start})
 	t.mu.Unlock()
 	<-waiting.Done()
+	return ctx.Err() == nil && errors.Is(waiting.Err(), context.Canceled)
 }
 
 func (t *throttle) dispatch() {

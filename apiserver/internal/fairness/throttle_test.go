@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"runtime"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -21,7 +22,7 @@ func busyThrottle(t *testing.T, guaranteedPerSecond int) (_ *throttle, free *ato
 	th := newThrottle(func() int { return int(free.Swap(0)) }, guaranteedPerSecond)
 	began := time.Now()
 	for range guaranteedBurst {
-		th.wait(t.Context(), "burst", LongDelay)
+		th.wait(t.Context(), "burst", LongDelay.limit)
 	}
 	if got := time.Since(began); got != 0 {
 		t.Errorf("the burst waited %v, want no delay", got)
@@ -38,12 +39,12 @@ func TestThrottle_ClientsTakeTurns(t *testing.T) {
 		th, free := busyThrottle(t, 0)
 		cancelled, cancel := context.WithCancel(t.Context())
 		cancel()
-		th.wait(cancelled, "gone", LongDelay)
-		th.wait(cancelled, "a", LongDelay)
+		th.wait(cancelled, "gone", LongDelay.limit)
+		th.wait(cancelled, "a", LongDelay.limit)
 		started := make(chan string, 5)
 		for _, request := range []string{"a1", "a2", "a3", "b1", "c1"} {
 			go func() {
-				th.wait(t.Context(), request[:1], LongDelay)
+				th.wait(t.Context(), request[:1], LongDelay.limit)
 				started <- request
 			}()
 			synctest.Wait()
@@ -57,19 +58,19 @@ func TestThrottle_ClientsTakeTurns(t *testing.T) {
 		}
 		free.Store(1)
 		began := time.Now()
-		if th.wait(t.Context(), "a", LongDelay); time.Since(began) != 0 {
+		if th.wait(t.Context(), "a", LongDelay.limit); time.Since(began) != 0 {
 			t.Errorf("with idle CPUs a request waited %v, want no delay", time.Since(began))
 		}
 	})
 }
 
-func TestThrottle_BusyCPUsStarveNoRequest(t *testing.T) {
+func TestThrottle_EveryWaitEndsWithinTheLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		th, _ := busyThrottle(t, 10)
 		var started atomic.Int64
 		for range 1000 {
 			go func() {
-				th.wait(t.Context(), "a", LongDelay)
+				th.wait(t.Context(), "a", LongDelay.limit)
 				started.Add(1)
 			}()
 		}
@@ -79,33 +80,88 @@ func TestThrottle_BusyCPUsStarveNoRequest(t *testing.T) {
 		}
 		time.Sleep(15 * time.Second)
 		if got := started.Load(); got != 1000 {
-			t.Errorf("%d requests started within the delay limit, want 1000", got)
+			t.Errorf("%d waits ended within the delay limit, want 1000", got)
 		}
 	})
 }
 
-func requestFrom(group, path string) *http.Request {
-	r := httptest.NewRequest(http.MethodGet, path, nil)
+// requestFrom takes a method and a path, separated by a space.
+func requestFrom(group, request string) *http.Request {
+	method, path, _ := strings.Cut(request, " ")
+	r := httptest.NewRequest(method, path, nil)
 	r.TLS = &tls.ConnectionState{PeerCertificates: []*x509.Certificate{{Subject: pkix.Name{Organization: []string{group}}}}}
 	return r
 }
 
-func TestDelayLimit_ByClientAndPath(t *testing.T) {
-	streams := map[string]time.Duration{"/tripod/v1/nodes": LongDelay}
-	for want, paths := range map[time.Duration][]string{
-		0:          {"/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/a", "/api/v1/nodes/a/status", "/tripod/v1/fencing/lease", "/readyz"},
-		ShortDelay: {"/api/v1/namespaces/a/secrets/b", "/api/v1/namespaces/a/pods/b/status", "/api/v1/pods?watch=true"},
-		LongDelay:  {"/api/v1/nodes?watch=true", "/tripod/v1/nodes"},
+func TestDelayOf_ByClientAndPath(t *testing.T) {
+	streams := map[string]Delay{"/tripod/v1/upkeep": LongDelay}
+	for want, requests := range map[Delay][]string{
+		{}: {"PUT /apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/a", "PATCH /api/v1/nodes/a/status",
+			"POST /tripod/v1/fencing/lease", "GET /readyz"},
+		ShortDelay: {"GET /api/v1/namespaces/a/secrets/b", "GET /api/v1/namespaces/a/serviceaccounts/b", "GET /api/v1/pods?watch=true"},
+		LongDelay:  {"GET /api/v1/nodes?watch=true", "GET /tripod/v1/upkeep"},
+		writeDelay: {"PATCH /api/v1/namespaces/events/pods/events/status", "DELETE /api/v1/namespaces/a/pods/b", "POST /api/v1/nodes"},
+		tokenDelay: {"POST /api/v1/namespaces/a/serviceaccounts/b/token"},
+		eventDelay: {"POST /api/v1/namespaces/a/events", "PATCH /api/v1/namespaces/a/events/b"},
 	} {
-		for _, path := range paths {
-			if got := delayLimit(requestFrom("system:nodes", path), streams); got != want {
-				t.Errorf("%s from a node: got %v, want %v", path, got, want)
+		for _, request := range requests {
+			if got := delayOf(requestFrom("system:nodes", request), streams); got != want {
+				t.Errorf("%s from a node: got %+v, want %+v", request, got, want)
 			}
-			for _, other := range []*http.Request{requestFrom("users", path), httptest.NewRequest(http.MethodGet, path, nil)} {
-				if got := delayLimit(other, streams); got != 0 {
-					t.Errorf("%s from another client: got %v, want 0", path, got)
+			withoutTLS := requestFrom("", request)
+			withoutTLS.TLS = nil
+			for _, other := range []*http.Request{requestFrom("users", request), withoutTLS} {
+				if got := delayOf(other, streams); got != (Delay{}) {
+					t.Errorf("%s from another client: got %+v, want no delay", request, got)
 				}
 			}
+		}
+	}
+}
+
+// countServed sends a request 1000 times at once to a peer with one CPU and a constant run queue.
+func countServed(t *testing.T, request string, runnable int) (served int) {
+	synctest.Test(t, func(t *testing.T) {
+		handler := throttleNodes(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), nil, 1, func() int { return runnable })
+		responses := make([]*httptest.ResponseRecorder, 1000)
+		var requests sync.WaitGroup
+		for i := range responses {
+			responses[i] = httptest.NewRecorder()
+			requests.Go(func() { handler.ServeHTTP(responses[i], requestFrom("system:nodes", request)) })
+		}
+		requests.Wait()
+		time.Sleep(time.Second) // synctest fails if a dispatcher still runs after this.
+		for _, r := range responses {
+			if r.Code == http.StatusOK {
+				served++
+			} else if retry := r.Header().Get("Retry-After"); r.Code != http.StatusTooManyRequests || retry == "" {
+				t.Fatalf("%s: got status %d and Retry-After %q, want 429 and a time", request, r.Code, retry)
+			}
+		}
+	})
+	return served
+}
+
+func TestThrottleNodes_ShedsLoadByPriority(t *testing.T) {
+	for request, shedFrom := range map[string]int{
+		"POST /api/v1/namespaces/a/events":                  1,
+		"POST /api/v1/namespaces/a/serviceaccounts/b/token": 2,
+		"PATCH /api/v1/namespaces/a/pods/b/status":          3,
+		"GET /api/v1/services?watch=true":                   3,
+	} {
+		if got := countServed(t, request, shedFrom-1); got != 1000 {
+			t.Errorf("%s with %d runnable goroutines: served %d, want all 1000", request, shedFrom-1, got)
+		}
+		if got := countServed(t, request, shedFrom); got <= guaranteedBurst || got > guaranteedBurst+300 {
+			t.Errorf("%s with %d runnable goroutines: served %d, want the burst of %d and the guaranteed rate", request, shedFrom, got, guaranteedBurst)
+		}
+	}
+}
+
+func TestThrottleNodes_NeverRejectsReadsWithAFallback(t *testing.T) {
+	for _, request := range []string{"GET /api/v1/namespaces/a/secrets/b", "GET /api/v1/pods?watch=true"} {
+		if got := countServed(t, request, 100); got != 1000 {
+			t.Errorf("%s: served %d, want all 1000", request, got)
 		}
 	}
 }
@@ -118,7 +174,7 @@ func TestThrottleNodes_ServesEveryRequestOfAStorm(t *testing.T) {
 	}), nil)
 	var requests sync.WaitGroup
 	for range 2000 {
-		requests.Go(func() { handler.ServeHTTP(httptest.NewRecorder(), requestFrom("system:nodes", "/api/v1/pods")) })
+		requests.Go(func() { handler.ServeHTTP(httptest.NewRecorder(), requestFrom("system:nodes", "GET /api/v1/pods")) })
 	}
 	requests.Wait()
 	if got := served.Load(); got != 2000 {
