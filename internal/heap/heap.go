@@ -24,13 +24,13 @@ const (
 
 // cycle describes the time between the ends of two collections. Sizes are in bytes.
 type cycle struct {
-	live      float64
+	live      float64 // includes the goroutines' stacks, because Go applies the percentage to them too
 	scannable float64 // the part of the heap with pointers, which determines the cost of a collection
 	allocated float64
 	gcCPUs    float64 // the mean number of CPUs that the collector used
 }
 
-// nextPercent returns the GC percent after a cycle. memory is the result of MemoryCapacity.
+// nextPercent returns the GC percent after a cycle. memory is the result of usableMemory.
 func nextPercent(c cycle, memory uint64) int {
 	if c.live <= minGarbage {
 		return 100
@@ -77,6 +77,22 @@ func (e *expectedHeap) percent(live float64, memory uint64, now time.Time) int {
 	return int(max(0, 100*(min(e.bytes, float64(memory)*3/4)-live)/max(live, minGarbage)))
 }
 
+// usableMemory returns the part of capacity that is left for heap objects, or 0 if capacity is 0. With thousands of nodes,
+// the stacks of their requests, fragmentation and the runtime's metadata take gigabytes.
+func usableMemory(capacity uint64) uint64 {
+	if capacity == 0 {
+		return 0
+	}
+	samples := []metrics.Sample{
+		{Name: "/memory/classes/heap/stacks:bytes"}, {Name: "/memory/classes/heap/unused:bytes"}, {Name: "/memory/classes/metadata/other:bytes"},
+	}
+	metrics.Read(samples)
+	for _, s := range samples {
+		capacity -= min(s.Value.Uint64(), capacity-1)
+	}
+	return capacity
+}
+
 // tuner is unreachable, so its finalizer runs after every collection.
 type tuner struct {
 	percent int
@@ -89,7 +105,7 @@ func (t *tuner) afterCollection() {
 	defer runtime.SetFinalizer(t, (*tuner).afterCollection)
 	samples := []metrics.Sample{
 		{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/heap:bytes"}, {Name: "/gc/heap/allocs:bytes"},
-		{Name: "/cpu/classes/gc/total:cpu-seconds"}, {Name: "/cpu/classes/total:cpu-seconds"},
+		{Name: "/cpu/classes/gc/total:cpu-seconds"}, {Name: "/cpu/classes/total:cpu-seconds"}, {Name: "/gc/scan/stack:bytes"},
 	}
 	metrics.Read(samples)
 	allocated, gcSeconds, availableSeconds := float64(samples[2].Value.Uint64()), samples[3].Value.Float64(), samples[4].Value.Float64()
@@ -97,11 +113,12 @@ func (t *tuner) afterCollection() {
 	if elapsed <= 0 {
 		return
 	}
+	live, stacks, memory := float64(samples[0].Value.Uint64()), float64(samples[5].Value.Uint64()), usableMemory(t.memory)
 	percent := nextPercent(cycle{
-		live: float64(samples[0].Value.Uint64()), scannable: float64(samples[1].Value.Uint64()),
+		live: live + stacks, scannable: float64(samples[1].Value.Uint64()) + stacks,
 		allocated: allocated - t.allocated, gcCPUs: (gcSeconds - t.gcSeconds) / elapsed,
-	}, t.memory)
-	percent = max(percent, growth.Load().percent(float64(samples[0].Value.Uint64()), t.memory, time.Now()))
+	}, memory)
+	percent = max(percent, growth.Load().percent(live, memory, time.Now()))
 	if percent != t.percent {
 		debug.SetGCPercent(percent)
 	}

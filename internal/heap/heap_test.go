@@ -51,6 +51,19 @@ func TestExpectedHeap_Percent(t *testing.T) {
 	}
 }
 
+func TestUsableMemory_ExcludesStacks(t *testing.T) {
+	const capacity, goroutines, minStack = 1 << 40, 10_000, 2 << 10
+	for range goroutines {
+		go func() { <-t.Context().Done() }()
+	}
+	if got, want := usableMemory(capacity), uint64(capacity-goroutines*minStack); got > want {
+		t.Errorf("got %d bytes, want at most %d", got, want)
+	}
+	if unknown, exhausted := usableMemory(0), usableMemory(minStack); unknown != 0 || exhausted != 1 {
+		t.Errorf("got %d for an unknown capacity and %d for an exhausted one, want 0 and 1", unknown, exhausted)
+	}
+}
+
 func TestMemoryCapacity_Cgroups(t *testing.T) {
 	file := func(text string) *fstest.MapFile { return &fstest.MapFile{Data: []byte(text + "\n")} }
 	for cgroup, want := range map[string]uint64{"": 8192, "0::/other": 8192, "0::/a/b": 5000, "5:cpu:/a\n4:memory:/a": 3000} {
