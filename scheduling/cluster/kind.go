@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"slices"
-	"strings"
 
 	"k8s.io/apimachinery/pkg/labels"
 )
@@ -29,23 +28,29 @@ type weighted struct {
 // LabelsInUse are those of the labels that a selector in use looks at, and a text
 // that is equal for equal ones.
 func (c *Cluster) LabelsInUse(l labels.Set) (labels.Set, string) {
-	var keys []string
+	out := labels.Set{}
+	for k, v := range l {
+		if c.labelKeys[k] {
+			out[k] = v
+		}
+	}
+	return out, string(c.appendLabelsInUse(nil, l))
+}
+
+// appendLabelsInUse appends the text of LabelsInUse.
+func (c *Cluster) appendLabelsInUse(text []byte, l labels.Set) []byte {
+	keys := make([]string, 0, 16)
 	for k := range l {
 		if c.labelKeys[k] {
 			keys = append(keys, k)
 		}
 	}
 	slices.Sort(keys)
-	out := make(labels.Set, len(keys))
-	var b strings.Builder
 	for _, k := range keys {
-		out[k] = l[k]
-		b.WriteString(k)
-		b.WriteByte('=')
-		b.WriteString(l[k])
-		b.WriteByte(',')
+		text = append(append(text, k...), '=')
+		text = append(append(text, l[k]...), ',')
 	}
-	return out, b.String()
+	return text
 }
 
 // LookAt makes selectors over these label keys possible: pods that differ in them
@@ -71,24 +76,22 @@ func (c *Cluster) LookAtTerms(t *Terms) {
 
 // kindOf finds or makes the kind of a pod.
 func (c *Cluster) kindOf(p *Pod) *Kind {
-	set, text := c.LabelsInUse(p.Labels)
-	var b strings.Builder
-	b.WriteString(text)
+	text := c.appendLabelsInUse(make([]byte, 0, 256), p.Labels)
 	if p.DeletionTimestamp != nil {
-		b.WriteByte('!')
+		text = append(text, '!')
 	}
 	if p.Terms != nil {
 		for i, l := range [][]Term{p.Terms.Near, p.Terms.Away, p.Terms.PreferNear, p.Terms.PreferAway} {
-			b.WriteByte(byte('0' + i))
+			text = append(text, byte('0'+i))
 			for j := range l {
-				b.WriteString(l[j].id)
-				b.WriteByte(';')
+				text = append(append(text, l[j].id...), ';')
 			}
 		}
 	}
-	id := b.String()
-	k := c.kinds[p.Namespace][id]
+	k := c.kinds[p.Namespace][string(text)]
 	if k == nil {
+		id := string(text)
+		set, _ := c.LabelsInUse(p.Labels)
 		k = &Kind{Namespace: p.Namespace, Labels: set, Terms: p.Terms, Terminating: p.DeletionTimestamp != nil, id: id, nodes: map[int32]int32{}}
 		for _, x := range c.counters {
 			k.match(x)
