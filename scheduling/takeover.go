@@ -17,11 +17,21 @@ const maxPreparedKeys = 32
 
 // AwaitIdle returns when the scheduler is running and has tried every pod that is ready, or when ctx ends.
 func (s *Scheduler) AwaitIdle(ctx context.Context) {
+	s.await(ctx, func() bool { return s.running && s.queue.counts[ready] == 0 })
+}
+
+// AwaitRunning returns when the scheduler has read its caches and places pods, or when ctx ends.
+func (s *Scheduler) AwaitRunning(ctx context.Context) {
+	s.await(ctx, func() bool { return s.running })
+}
+
+// await polls condition, which it calls with the lock held.
+func (s *Scheduler) await(ctx context.Context, condition func() bool) {
 	for ctx.Err() == nil {
 		s.mu.Lock()
-		idle := s.running && s.queue.counts[ready] == 0
+		met := condition()
 		s.mu.Unlock()
-		if idle {
+		if met {
 			return
 		}
 		time.Sleep(2 * time.Millisecond)

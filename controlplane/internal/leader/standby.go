@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes"
 
@@ -20,6 +21,9 @@ const (
 	cacheWait = 5 * time.Second
 	// schedulerHeadStart is how long the controllers wait for the scheduler to place the pending pods.
 	schedulerHeadStart = 500 * time.Millisecond
+	// headStartPerPod extends that wait for a scheduler that is still reading the pods, as it is after this peer's start.
+	// The controllers would otherwise compete with it by reading all pods too.
+	headStartPerPod = 100 * time.Microsecond
 )
 
 // standby is a scheduler and its informers, prepared for this peer's next term. The scheduler follows the cluster, but
@@ -116,6 +120,9 @@ func (s *standby) activate(log *slog.Logger) error {
 	default:
 		log.Info("the caches have caught up", "took", time.Since(began))
 	}
+	ctx, cancel = context.WithTimeout(s.ctx, time.Duration(s.informers.Count(corev1.SchemeGroupVersion.WithResource("pods")))*headStartPerPod)
+	defer cancel()
+	s.scheduler.AwaitRunning(ctx)
 	ctx, cancel = context.WithTimeout(s.ctx, schedulerHeadStart)
 	defer cancel()
 	s.scheduler.AwaitIdle(ctx)

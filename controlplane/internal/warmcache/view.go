@@ -69,6 +69,17 @@ func (v *View) AwaitFresh(ctx context.Context) (stale []string) {
 	return stale
 }
 
+// Count returns the number of objects in a long-lived informer, or 0 if the resource has none.
+func (v *View) Count(name schema.GroupVersionResource) int {
+	informer := v.warm[name]
+	if informer == nil {
+		return 0
+	}
+	informer.events.mu.Lock()
+	defer informer.events.mu.Unlock()
+	return informer.events.count
+}
+
 // Start starts the term's own informers, but not before Open. They stop with the View.
 func (v *View) Start(<-chan struct{}) {
 	v.startRequested.Store(true)

@@ -1,0 +1,49 @@
+package leader
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/client-go/informers"
+	"k8s.io/client-go/kubernetes/fake"
+	"k8s.io/client-go/tools/record"
+
+	"github.com/tripod-cluster/tripod/controlplane/internal/warmcache"
+	"github.com/tripod-cluster/tripod/scheduling"
+	"github.com/tripod-cluster/tripod/scheduling/schedtest"
+)
+
+func TestActivate_HeadStartOfAColdSchedulerGrowsWithThePods(t *testing.T) {
+	const pods = 2000
+	// The scheduler reads ReplicaSets, but no Secrets.
+	for stale, want := range map[string]time.Duration{"replicasets": cacheWait + pods*headStartPerPod + schedulerHeadStart, "secrets": cacheWait} {
+		synctest.Test(t, func(t *testing.T) {
+			var objects []runtime.Object
+			for i := range pods {
+				objects = append(objects, schedtest.Pod(fmt.Sprint(i), "1", "1Gi", schedtest.On("node")))
+			}
+			client, log := fake.NewSimpleClientset(objects...), slog.New(slog.DiscardHandler)
+			newFactory := func() informers.SharedInformerFactory { return informers.NewSharedInformerFactory(client, 0) }
+			caches, err := warmcache.Start(t.Context(), warmcache.Config{
+				APIInformers: newFactory(), NewFactory: newFactory, ReadIndex: func(context.Context) error { return nil },
+				LastWrite: func(r schema.GroupResource) (int64, error) { return map[string]int64{stale: 1 << 40}[r.Resource], nil },
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			s := startStandby(t.Context(), caches, scheduling.Config{Client: client, Recorder: &record.FakeRecorder{}, Log: log})
+			defer s.stop()
+			began := time.Now()
+			err = s.activate(log)
+			if got := time.Since(began); err != nil || got < want || got > want+10*time.Millisecond {
+				t.Errorf("with stale %s: got the error %v after %v, want none after %v", stale, err, got, want)
+			}
+		})
+	}
+}
