@@ -179,7 +179,11 @@ func (c *cluster) readPeriodically(ctx context.Context) (stop func()) {
 
 func (c *cluster) measureScheduling(ctx context.Context) error {
 	for _, m := range []report.Metric{report.SchedulingAlone, report.Scheduling} {
-		times, err := c.runPods(ctx, 100, c.window/3, m == report.Scheduling)
+		start, duration := m == report.Scheduling, c.window/3
+		if start { // A backlog of the nodes' requests takes seconds to build up.
+			duration = c.window
+		}
+		times, err := c.runPods(ctx, 100, duration, start)
 		if err != nil {
 			return err
 		}

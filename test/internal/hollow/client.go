@@ -11,8 +11,12 @@ import (
 	"time"
 )
 
-// requestTimeout matches the API server's limit.
-const requestTimeout = time.Minute
+const (
+	// requestTimeout matches the API server's limit.
+	requestTimeout = time.Minute
+	// maxRetries is how often client-go repeats a request that a busy server has rejected.
+	maxRetries = 10
+)
 
 // client is a node's connection to the control plane. It moves to another peer when its peer refuses to connect.
 type client struct {
@@ -78,8 +82,17 @@ func (c *client) send(ctx context.Context, r request, to receiver) {
 	}
 }
 
-// call returns the body of a response, and records the latency under the name kind.
-func (c *client) call(ctx context.Context, kind string, r request) (body []byte, err error) {
+// call returns the body of a response, and records the latency of each attempt under the name kind.
+func (c *client) call(ctx context.Context, kind string, r request) ([]byte, error) {
+	for retries := 0; ; retries++ {
+		body, err := c.attempt(ctx, kind, r)
+		if !hasStatus(err, http.StatusTooManyRequests) || retries == maxRetries || !sleep(ctx, time.Second) {
+			return body, err
+		}
+	}
+}
+
+func (c *client) attempt(ctx context.Context, kind string, r request) (body []byte, err error) {
 	limited, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	began, done := time.Now(), make(chan error, 1)

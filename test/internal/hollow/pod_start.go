@@ -37,11 +37,13 @@ func (n *node) startPod(ctx context.Context, ref podRef, encoded []byte, slot in
 		call("configmaps", rootCARequest(ref))
 	}
 	report(patches[1])
-	for _, container := range pod.Spec.Containers {
-		for _, reason := range containerEvents {
-			_, _ = n.client.call(ctx, "events", n.eventRequest(ref, container, reason)) // A pod also starts without its Events.
+	go func() { // A pod does not wait for its Events, and also starts without them.
+		for _, container := range pod.Spec.Containers {
+			for _, reason := range containerEvents {
+				_, _ = n.client.call(ctx, "events", n.eventRequest(ref, container, reason))
+			}
 		}
-	}
+	}()
 	report(patches[2])
 	report(patches[3])
 	return err
