@@ -7,7 +7,7 @@
 // Unmarked loopback requests stay exempt. The API server makes them while it serves other requests, so queuing them could
 // deadlock.
 //
-// The package also delays the routine requests of nodes while the CPUs are busy; see ThrottleNodes.
+// The package also delays or rejects the routine requests of nodes while the CPUs are busy; see ThrottleNodes.
 package fairness
 
 import (

@@ -12,49 +12,53 @@ import (
 	"k8s.io/apiserver/pkg/authentication/user"
 )
 
-// queueName selects one of the throttle's queues.
-type queueName int
+// priority selects one of the throttle's queues. Lower values come first.
+type priority int
 
 const (
-	routineQueue queueName = iota
-	tokenQueue             // A token costs an RSA signature, and most tokens replace one that is still valid.
-	eventQueue
+	routinePriority priority = iota
+	tokenPriority            // A token costs an RSA signature, and most tokens replace one that is still valid.
+	eventPriority
 )
 
-// queueLimits has the limits of each queue, per CPU. A queue starts requests while fewer than runnable goroutines wait
-// for a CPU, so a backlog in one queue holds back the later ones. It always starts guaranteedPerSecond of them.
-var queueLimits = [...]struct{ runnable, guaranteedPerSecond int }{
-	routineQueue: {3, 15},
-	tokenQueue:   {2, 5},
-	eventQueue:   {1, 5},
+// queueLimits has the limits of each queue, per CPU. A queue starts requests while fewer than maxRunnable goroutines wait
+// for a CPU, so a backlog in one queue holds back the later ones. It always starts guaranteedPerSecond requests.
+var queueLimits = [...]struct{ maxRunnable, guaranteedPerSecond int }{
+	routinePriority: {3, 15},
+	tokenPriority:   {2, 15},
+	eventPriority:   {1, 5},
 }
 
 // Delay says how a node's request waits for a CPU. The zero value is for a request that never waits.
 type Delay struct {
-	queue queueName
-	limit time.Duration
-	// startsAtLimit is false if a request that has reached the limit is rejected instead.
-	startsAtLimit bool
+	priority priority
+	limit    time.Duration
+	// rejectAtLimit is false if a request that has reached the limit starts regardless of the load.
+	rejectAtLimit bool
 }
 
 var (
-	// ShortDelay is for the reads that noded would replace with saved data, so they are never rejected. After 10 s it would
-	// use a cached Secret, and after 15 s it would use its saved network policies and start its saved pods.
-	ShortDelay = Delay{limit: 6 * time.Second, startsAtLimit: true}
-	// LongDelay is for the other watches and streams. noded waits 30 s for the node feed.
+	// ShortDelay is for the requests for which noded has a timeout. After 10 s it would start pods with a cached Secret, and
+	// after 15 s it would use its saved network policies and start its saved pods.
+	ShortDelay = Delay{limit: 6 * time.Second}
+	// LongDelay is for the other streams, and for watches that begin with a list. noded waits 30 s for the node feed.
 	LongDelay = Delay{limit: 20 * time.Second}
+	// resumedWatchDelay is long, because the nodes of a failed peer resume all their watches at once. It stays well below the
+	// store's usual history.
+	resumedWatchDelay = Delay{limit: 90 * time.Second}
 
-	writeDelay = Delay{limit: 6 * time.Second}
-	tokenDelay = Delay{queue: tokenQueue, limit: writeDelay.limit}
-	eventDelay = Delay{queue: eventQueue, limit: LongDelay.limit}
+	// The following writes grow with the number of pods, so they can overload a peer for any length of time.
+	podWriteDelay = Delay{limit: ShortDelay.limit, rejectAtLimit: true}
+	tokenDelay    = Delay{priority: tokenPriority, limit: ShortDelay.limit, rejectAtLimit: true}
+	eventDelay    = Delay{priority: eventPriority, limit: LongDelay.limit, rejectAtLimit: true}
 )
 
 // urgentPrefixes are the paths of heartbeats, and of the access checks that a request to the kubelet API waits for.
 var urgentPrefixes = []string{"/apis/coordination.k8s.io/", "/api/v1/nodes/", "/apis/authentication.k8s.io/", "/apis/authorization.k8s.io/"}
 
 // ThrottleNodes delays the requests of nodes while the CPUs are busy, except for the urgent ones. If the CPUs stay busy,
-// it rejects most of them with 429 Too Many Requests. It applies to the Kubernetes API and to the paths in streams, and
-// belongs in front of the handler chain.
+// it rejects their writes for pods with 429 Too Many Requests. It applies to the Kubernetes API and to the paths in
+// streams, and belongs in front of the handler chain.
 //
 // Priority and fairness limits concurrency, not CPU time, and only after authentication. Go's scheduler has no
 // priorities, so each step of Raft, of a heartbeat or of a binding would wait behind the requests of thousands of nodes.
@@ -64,18 +68,18 @@ func ThrottleNodes(next http.Handler, streams map[string]Delay) http.Handler {
 
 func throttleNodes(next http.Handler, streams map[string]Delay, cpus int, runnable func() int) http.Handler {
 	var queues [len(queueLimits)]*throttle
-	for name, limits := range queueLimits {
-		queues[name] = newThrottle(func() int { return limits.runnable*cpus - runnable() }, limits.guaranteedPerSecond*cpus)
+	for i, limits := range queueLimits {
+		queues[i] = newThrottle(func() int { return limits.maxRunnable*cpus - runnable() }, limits.guaranteedPerSecond*cpus)
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if delay := delayOf(r, streams); delay.limit > 0 {
 			host, _, _ := net.SplitHostPort(r.RemoteAddr) // Clients without an address share one queue.
-			gotTurn := queues[delay.queue].wait(r.Context(), host, delay.limit)
+			gotTurn := queues[delay.priority].wait(r.Context(), host, delay.limit)
 			if r.Context().Err() != nil {
 				w.WriteHeader(http.StatusServiceUnavailable)
 				return
 			}
-			if !gotTurn && !delay.startsAtLimit {
+			if !gotTurn && delay.rejectAtLimit {
 				w.Header().Set("Retry-After", "1")
 				http.Error(w, "this peer's CPUs are busy; try again", http.StatusTooManyRequests)
 				return
@@ -99,22 +103,29 @@ func delayOf(r *http.Request, streams map[string]Delay) Delay {
 		return Delay{}
 	case r.Method != http.MethodGet:
 		return delayOfWrite(r.URL.Path)
-	case r.URL.Path != "/api/v1/pods" && strings.Contains(r.URL.RawQuery, "watch=true"):
+	case r.URL.Path == "/api/v1/pods" || !strings.Contains(r.URL.RawQuery, "watch=true"):
+		return ShortDelay
+	case strings.Contains(r.URL.RawQuery, "sendInitialEvents=true"):
 		return LongDelay
 	}
-	return ShortDelay
+	return resumedWatchDelay
 }
 
 func delayOfWrite(path string) Delay {
 	path, namespaced := strings.CutPrefix(path, "/api/v1/namespaces/")
+	if !namespaced {
+		return ShortDelay
+	}
 	_, path, _ = strings.Cut(path, "/")
-	switch resource, _, _ := strings.Cut(path, "/"); {
-	case namespaced && resource == "serviceaccounts":
+	switch resource, _, _ := strings.Cut(path, "/"); resource {
+	case "pods":
+		return podWriteDelay
+	case "serviceaccounts":
 		return tokenDelay
-	case namespaced && resource == "events":
+	case "events":
 		return eventDelay
 	}
-	return writeDelay
+	return ShortDelay
 }
 
 // runnableGoroutines returns the number of goroutines that are waiting for a CPU.

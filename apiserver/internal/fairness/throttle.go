@@ -49,10 +49,11 @@ func (t *throttle) wait(ctx context.Context, client string, limit time.Duration)
 	}
 	waiting, start := context.WithTimeout(ctx, limit-rand.N(limit/2))
 	defer start()
-	if len(t.queues[client]) == 0 {
+	queue := t.queues[client]
+	if len(queue) == 0 {
 		t.turns = append(t.turns, client)
 	}
-	t.queues[client] = append(t.queues[client], delayedRequest{waiting, start})
+	t.queues[client] = dropExpired(append(queue, delayedRequest{waiting, start}))
 	t.mu.Unlock()
 	<-waiting.Done()
 	return ctx.Err() == nil && errors.Is(waiting.Err(), context.Canceled)
@@ -75,10 +76,7 @@ func (t *throttle) startNext() {
 	for len(t.turns) > 0 {
 		client := t.turns[0]
 		t.turns = t.turns[1:]
-		queue := t.queues[client]
-		for len(queue) > 1 && queue[0].waiting.Err() != nil {
-			queue = queue[1:]
-		}
+		queue := dropExpired(t.queues[client])
 		if len(queue) > 1 {
 			t.queues[client], t.turns = queue[1:], append(t.turns, client)
 		} else {
@@ -89,4 +87,12 @@ func (t *throttle) startNext() {
 			return
 		}
 	}
+}
+
+// dropExpired removes the leading requests that no longer wait, but never the last request.
+func dropExpired(queue []delayedRequest) []delayedRequest {
+	for len(queue) > 1 && queue[0].waiting.Err() != nil {
+		queue = queue[1:]
+	}
+	return queue
 }

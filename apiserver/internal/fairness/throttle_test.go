@@ -85,6 +85,20 @@ func TestThrottle_EveryWaitEndsWithinTheLimit(t *testing.T) {
 	})
 }
 
+func TestThrottle_RetriesDoNotAccumulate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		th, _ := busyThrottle(t, 0)
+		for range 10 {
+			th.wait(t.Context(), "a", 10*time.Millisecond)
+		}
+		th.mu.Lock()
+		defer th.mu.Unlock()
+		if got := len(th.queues["a"]); got != 1 {
+			t.Errorf("got %d queued requests, want only the last one", got)
+		}
+	})
+}
+
 // requestFrom takes a method and a path, separated by a space.
 func requestFrom(group, request string) *http.Request {
 	method, path, _ := strings.Cut(request, " ")
@@ -98,11 +112,13 @@ func TestDelayOf_ByClientAndPath(t *testing.T) {
 	for want, requests := range map[Delay][]string{
 		{}: {"PUT /apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/a", "PATCH /api/v1/nodes/a/status",
 			"POST /tripod/v1/fencing/lease", "GET /readyz"},
-		ShortDelay: {"GET /api/v1/namespaces/a/secrets/b", "GET /api/v1/namespaces/a/serviceaccounts/b", "GET /api/v1/pods?watch=true"},
-		LongDelay:  {"GET /api/v1/nodes?watch=true", "GET /tripod/v1/upkeep"},
-		writeDelay: {"PATCH /api/v1/namespaces/events/pods/events/status", "DELETE /api/v1/namespaces/a/pods/b", "POST /api/v1/nodes"},
-		tokenDelay: {"POST /api/v1/namespaces/a/serviceaccounts/b/token"},
-		eventDelay: {"POST /api/v1/namespaces/a/events", "PATCH /api/v1/namespaces/a/events/b"},
+		ShortDelay: {"GET /api/v1/namespaces/a/secrets/b", "GET /api/v1/namespaces/a/serviceaccounts/b", "GET /api/v1/pods?watch=true",
+			"POST /api/v1/nodes", "PATCH /api/v1/namespaces/a/persistentvolumeclaims/b/status"},
+		LongDelay:         {"GET /api/v1/nodes?sendInitialEvents=true&watch=true", "GET /tripod/v1/upkeep"},
+		resumedWatchDelay: {"GET /api/v1/services?resourceVersion=7&watch=true"},
+		podWriteDelay:     {"PATCH /api/v1/namespaces/events/pods/events/status", "DELETE /api/v1/namespaces/a/pods/b"},
+		tokenDelay:        {"POST /api/v1/namespaces/a/serviceaccounts/b/token"},
+		eventDelay:        {"POST /api/v1/namespaces/a/events", "PATCH /api/v1/namespaces/a/events/b"},
 	} {
 		for _, request := range requests {
 			if got := delayOf(requestFrom("system:nodes", request), streams); got != want {
@@ -147,7 +163,6 @@ func TestThrottleNodes_ShedsLoadByPriority(t *testing.T) {
 		"POST /api/v1/namespaces/a/events":                  1,
 		"POST /api/v1/namespaces/a/serviceaccounts/b/token": 2,
 		"PATCH /api/v1/namespaces/a/pods/b/status":          3,
-		"GET /api/v1/services?watch=true":                   3,
 	} {
 		if got := countServed(t, request, shedFrom-1); got != 1000 {
 			t.Errorf("%s with %d runnable goroutines: served %d, want all 1000", request, shedFrom-1, got)
@@ -158,8 +173,9 @@ func TestThrottleNodes_ShedsLoadByPriority(t *testing.T) {
 	}
 }
 
-func TestThrottleNodes_NeverRejectsReadsWithAFallback(t *testing.T) {
-	for _, request := range []string{"GET /api/v1/namespaces/a/secrets/b", "GET /api/v1/pods?watch=true"} {
+func TestThrottleNodes_NeverRejectsWhatANodeNeedsToStayCurrent(t *testing.T) {
+	for _, request := range []string{"POST /api/v1/nodes", "GET /api/v1/namespaces/a/secrets/b", "GET /api/v1/pods?watch=true",
+		"GET /api/v1/nodes?sendInitialEvents=true&watch=true", "GET /api/v1/services?resourceVersion=7&watch=true"} {
 		if got := countServed(t, request, 100); got != 1000 {
 			t.Errorf("%s: served %d, want all 1000", request, got)
 		}
