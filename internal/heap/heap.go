@@ -30,8 +30,8 @@ type cycle struct {
 	gcCPUs    float64 // the mean number of CPUs that the collector used
 }
 
-// nextPercent returns the GC percent after a cycle. memory is the result of usableMemory.
-func nextPercent(c cycle, memory uint64) int {
+// nextPercent returns the GC percent after a cycle. limit is the result of heapLimit.
+func nextPercent(c cycle, limit float64) int {
 	if c.live <= minGarbage {
 		return 100
 	}
@@ -39,8 +39,8 @@ func nextPercent(c cycle, memory uint64) int {
 	garbage := c.allocated * c.gcCPUs / targetCPUs
 	// With as much garbage as scannable heap, an allocation costs no more than it can under Go's default.
 	garbage = min(garbage, c.scannable)
-	if memory > 0 {
-		garbage = min(garbage, float64(memory)*3/4-c.live)
+	if limit > 0 {
+		garbage = min(garbage, limit-c.live)
 	}
 	return int(min(100, max(minPercent, 100*max(garbage, minGarbage)/c.live)))
 }
@@ -70,27 +70,28 @@ func ExpectGrowth(bytes int64) {
 }
 
 // percent returns the GC percent at which the next collection ends at the expected size, or 0 if no growth is left.
-func (e *expectedHeap) percent(live float64, memory uint64, now time.Time) int {
+func (e *expectedHeap) percent(live, limit float64, now time.Time) int {
 	if e == nil || now.After(e.until) {
 		return 0
 	}
-	return int(max(0, 100*(min(e.bytes, float64(memory)*3/4)-live)/max(live, minGarbage)))
+	return int(max(0, 100*(min(e.bytes, limit)-live)/max(live, minGarbage)))
 }
 
-// usableMemory returns the part of capacity that is left for heap objects, or 0 if capacity is 0. With thousands of nodes,
-// the stacks of their requests, fragmentation and the runtime's metadata take gigabytes.
-func usableMemory(capacity uint64) uint64 {
+// heapLimit returns how many bytes the heap objects and the used parts of the stacks may take, or 0 if capacity is 0. That is
+// three quarters of capacity, less the unused parts of the stacks, fragmentation and the runtime's metadata. With thousands
+// of nodes, those take gigabytes.
+func heapLimit(capacity uint64) float64 {
 	if capacity == 0 {
 		return 0
 	}
-	samples := []metrics.Sample{
-		{Name: "/memory/classes/heap/stacks:bytes"}, {Name: "/memory/classes/heap/unused:bytes"}, {Name: "/memory/classes/metadata/other:bytes"},
-	}
+	samples := []metrics.Sample{{Name: "/gc/scan/stack:bytes"},
+		{Name: "/memory/classes/heap/stacks:bytes"}, {Name: "/memory/classes/heap/unused:bytes"}, {Name: "/memory/classes/metadata/other:bytes"}}
 	metrics.Read(samples)
-	for _, s := range samples {
-		capacity -= min(s.Value.Uint64(), capacity-1)
+	limit := float64(capacity)*3/4 + float64(samples[0].Value.Uint64())
+	for _, s := range samples[1:] {
+		limit -= float64(s.Value.Uint64())
 	}
-	return capacity
+	return max(limit, 1)
 }
 
 // tuner is unreachable, so its finalizer runs after every collection.
@@ -113,12 +114,13 @@ func (t *tuner) afterCollection() {
 	if elapsed <= 0 {
 		return
 	}
-	live, stacks, memory := float64(samples[0].Value.Uint64()), float64(samples[5].Value.Uint64()), usableMemory(t.memory)
+	stacks := float64(samples[5].Value.Uint64())
+	live, limit := float64(samples[0].Value.Uint64())+stacks, heapLimit(t.memory)
 	percent := nextPercent(cycle{
-		live: live + stacks, scannable: float64(samples[1].Value.Uint64()) + stacks,
+		live: live, scannable: float64(samples[1].Value.Uint64()) + stacks,
 		allocated: allocated - t.allocated, gcCPUs: (gcSeconds - t.gcSeconds) / elapsed,
-	}, memory)
-	percent = max(percent, growth.Load().percent(live, memory, time.Now()))
+	}, limit)
+	percent = max(percent, growth.Load().percent(live, limit, time.Now()))
 	if percent != t.percent {
 		debug.SetGCPercent(percent)
 	}

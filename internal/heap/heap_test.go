@@ -12,10 +12,10 @@ import (
 func TestNextPercent_Cycles(t *testing.T) {
 	const mib, gib = 1 << 20, 1 << 30
 	for _, c := range []struct {
-		name   string
-		cycle  cycle
-		memory uint64
-		want   int
+		name  string
+		cycle cycle
+		limit float64
+		want  int
 	}{
 		{"empty", cycle{}, 0, 100},
 		{"small", cycle{live: 100 * mib}, 0, 100},
@@ -25,10 +25,10 @@ func TestNextPercent_Cycles(t *testing.T) {
 		{"busy", cycle{gib, gib, gib, 1}, 0, 100},
 		{"busy with few pointers", cycle{gib, 256 * mib, gib, 1}, 0, 25},
 		{"large and busy", cycle{8 * gib, 4 * gib, 4 * gib, 1}, 64 * gib, 50},
-		{"short of memory", cycle{5 * gib, 5 * gib, gib, 1}, 8 * gib, 20},
-		{"out of memory", cycle{8 * gib, 8 * gib, gib, 1}, 8 * gib, 10},
+		{"short of memory", cycle{5 * gib, 5 * gib, gib, 1}, 6 * gib, 20},
+		{"out of memory", cycle{8 * gib, 8 * gib, gib, 1}, 6 * gib, 10},
 	} {
-		if got := nextPercent(c.cycle, c.memory); got != c.want {
+		if got := nextPercent(c.cycle, c.limit); got != c.want {
 			t.Errorf("%s: got %d, want %d", c.name, got, c.want)
 		}
 	}
@@ -40,7 +40,7 @@ func TestExpectedHeap_Percent(t *testing.T) {
 	expected := &expectedHeap{5 * gib, now}
 	for name, c := range map[string]struct{ got, want int }{
 		"growing":         {expected.percent(gib, 64*gib, now), 400},
-		"short of memory": {expected.percent(gib, 4*gib, now), 200},
+		"short of memory": {expected.percent(gib, 3*gib, now), 200},
 		"unknown memory":  {expected.percent(gib, 0, now), 0},
 		"reached":         {expected.percent(6*gib, 64*gib, now), 0},
 		"expired":         {expected.percent(gib, 64*gib, now.Add(time.Second)), 0},
@@ -51,16 +51,16 @@ func TestExpectedHeap_Percent(t *testing.T) {
 	}
 }
 
-func TestUsableMemory_ExcludesStacks(t *testing.T) {
+func TestHeapLimit_ExcludesUnusedStacks(t *testing.T) {
 	const capacity, goroutines, minStack = 1 << 40, 10_000, 2 << 10
 	for range goroutines {
 		go func() { <-t.Context().Done() }()
 	}
-	if got, want := usableMemory(capacity), uint64(capacity-goroutines*minStack); got > want {
-		t.Errorf("got %d bytes, want at most %d", got, want)
+	if got, want := heapLimit(capacity), float64(capacity*3/4-goroutines*minStack/2); got > want {
+		t.Errorf("got %.0f bytes, want at most %.0f", got, want)
 	}
-	if unknown, exhausted := usableMemory(0), usableMemory(minStack); unknown != 0 || exhausted != 1 {
-		t.Errorf("got %d for an unknown capacity and %d for an exhausted one, want 0 and 1", unknown, exhausted)
+	if unknown, exhausted := heapLimit(0), heapLimit(minStack); unknown != 0 || exhausted != 1 {
+		t.Errorf("got %v for an unknown capacity and %v for an exhausted one, want 0 and 1", unknown, exhausted)
 	}
 }
 
