@@ -21,8 +21,8 @@ const (
 	cacheWait = 5 * time.Second
 	// schedulerHeadStart is how long the controllers wait for the scheduler to place the pending pods.
 	schedulerHeadStart = 500 * time.Millisecond
-	// headStartPerPod extends that wait for a scheduler that is still reading the pods, as it is after this peer's start.
-	// The controllers would otherwise compete with it by reading all pods too.
+	// headStartPerPod bounds the time that a new scheduler gets to read the pods, as it must after this peer's start. The
+	// controllers would otherwise compete with it by reading all pods too.
 	headStartPerPod = 100 * time.Microsecond
 )
 
@@ -32,6 +32,7 @@ const (
 type standby struct {
 	ctx       context.Context // ends with the term, or with the first failure as its cause
 	cancel    context.CancelCauseFunc
+	created   time.Time
 	informers *warmcache.View
 	scheduler *scheduling.Scheduler
 	metrics   *prometheus.Registry
@@ -74,7 +75,7 @@ func (r *Runner) prepareStandbys(ctx context.Context) error {
 
 // startStandby starts a standby. If it fails, now or later, activate returns the error.
 func startStandby(ctx context.Context, caches *warmcache.Set, config scheduling.Config) *standby {
-	s := &standby{metrics: prometheus.NewRegistry(), stopped: make(chan struct{})}
+	s := &standby{created: time.Now(), metrics: prometheus.NewRegistry(), stopped: make(chan struct{})}
 	s.ctx, s.cancel = context.WithCancelCause(ctx)
 	s.informers = caches.NewView(s.ctx, s.cancel)
 	config.Informers, config.Registerer = s.informers, s.metrics
@@ -120,7 +121,8 @@ func (s *standby) activate(log *slog.Logger) error {
 	default:
 		log.Info("the caches have caught up", "took", time.Since(began))
 	}
-	ctx, cancel = context.WithTimeout(s.ctx, time.Duration(s.informers.Count(corev1.SchemeGroupVersion.WithResource("pods")))*headStartPerPod)
+	pods := s.informers.Count(corev1.SchemeGroupVersion.WithResource("pods"))
+	ctx, cancel = context.WithDeadline(s.ctx, s.created.Add(cacheWait+time.Duration(pods)*headStartPerPod))
 	defer cancel()
 	s.scheduler.AwaitRunning(ctx)
 	ctx, cancel = context.WithTimeout(s.ctx, schedulerHeadStart)

@@ -21,8 +21,14 @@ import (
 
 func TestActivate_HeadStartOfAColdSchedulerGrowsWithThePods(t *testing.T) {
 	const pods = 2000
-	// The scheduler reads ReplicaSets, but no Secrets.
-	for stale, want := range map[string]time.Duration{"replicasets": cacheWait + pods*headStartPerPod + schedulerHeadStart, "secrets": cacheWait} {
+	for _, c := range []struct {
+		stale     string // The scheduler reads ReplicaSets, but no Secrets.
+		age, want time.Duration
+	}{
+		{"replicasets", 0, cacheWait + pods*headStartPerPod + schedulerHeadStart},
+		{"replicasets", time.Minute, cacheWait + schedulerHeadStart},
+		{"secrets", 0, cacheWait},
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			var objects []runtime.Object
 			for i := range pods {
@@ -32,17 +38,20 @@ func TestActivate_HeadStartOfAColdSchedulerGrowsWithThePods(t *testing.T) {
 			newFactory := func() informers.SharedInformerFactory { return informers.NewSharedInformerFactory(client, 0) }
 			caches, err := warmcache.Start(t.Context(), warmcache.Config{
 				APIInformers: newFactory(), NewFactory: newFactory, ReadIndex: func(context.Context) error { return nil },
-				LastWrite: func(r schema.GroupResource) (int64, error) { return map[string]int64{stale: 1 << 40}[r.Resource], nil },
+				LastWrite: func(r schema.GroupResource) (int64, error) {
+					return map[string]int64{c.stale: 1 << 40}[r.Resource], nil
+				},
 			})
 			if err != nil {
 				t.Fatal(err)
 			}
 			s := startStandby(t.Context(), caches, scheduling.Config{Client: client, Recorder: &record.FakeRecorder{}, Log: log})
 			defer s.stop()
+			time.Sleep(c.age)
 			began := time.Now()
 			err = s.activate(log)
-			if got := time.Since(began); err != nil || got < want || got > want+10*time.Millisecond {
-				t.Errorf("with stale %s: got the error %v after %v, want none after %v", stale, err, got, want)
+			if got := time.Since(began); err != nil || got < c.want || got > c.want+10*time.Millisecond {
+				t.Errorf("stale %s, standby for %v: got the error %v after %v, want none after %v", c.stale, c.age, err, got, c.want)
 			}
 		})
 	}
