@@ -271,7 +271,7 @@ func (c *cluster) logStartedNodes(ctx context.Context) (stop func()) {
 
 // rebalanceNodes spreads the nodes over all peers again after a restart. It reopens their watches gradually.
 func (c *cluster) rebalanceNodes(ctx context.Context) error {
-	return sequence(ctx, c.deleteProbePods, c.awaitStreams, c.resumeNodes, c.awaitWorkloadPods, c.awaitStreams)
+	return sequence(ctx, c.deleteProbePods, c.awaitStreams, c.awaitSpareCPU, c.resumeNodes, c.awaitWorkloadPods, c.awaitStreams)
 }
 
 func (c *cluster) awaitWorkloadPods(ctx context.Context) error {

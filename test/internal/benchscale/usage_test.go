@@ -89,6 +89,17 @@ func (c *cluster) settle(ctx context.Context) error {
 	return nil
 }
 
+// awaitSpareCPU waits, for at most the stall timeout, until the machine has not been saturated for half a window. After a
+// restart, the controllers of a large cluster take minutes to read and check every object, which is not idle load.
+func (c *cluster) awaitSpareCPU(ctx context.Context) error {
+	for end := time.Now().Add(c.stallTimeout); time.Now().Before(end); {
+		if u, err := c.wait(ctx, c.window/2); err != nil || 100*u.machineLoad() <= report.SaturatedPercent {
+			return err
+		}
+	}
+	return nil
+}
+
 // cpuWindow returns the duration of the two measurements whose difference is the CPU time of pods. One garbage collection
 // of a large heap costs as much as hundreds of pods, so both must span the two minutes after which Go forces one.
 func (c *cluster) cpuWindow() time.Duration {
