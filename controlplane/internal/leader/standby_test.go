@@ -8,15 +8,17 @@ import (
 	"testing/synctest"
 	"time"
 
+	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes/fake"
 	"k8s.io/client-go/tools/record"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/warmcache"
 	"github.com/tripod-cluster/tripod/scheduling"
-	"github.com/tripod-cluster/tripod/scheduling/schedtest"
 )
 
 func TestActivate_HeadStartOfAColdSchedulerGrowsWithThePods(t *testing.T) {
@@ -32,7 +34,11 @@ func TestActivate_HeadStartOfAColdSchedulerGrowsWithThePods(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var objects []runtime.Object
 			for i := range pods {
-				objects = append(objects, schedtest.Pod(fmt.Sprint(i), "1", "1Gi", schedtest.On("node")))
+				name := fmt.Sprint(i)
+				objects = append(objects, &v1.Pod{
+					ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name, UID: types.UID(name)},
+					Spec:       v1.PodSpec{NodeName: "node"},
+				})
 			}
 			client, log := fake.NewSimpleClientset(objects...), slog.New(slog.DiscardHandler)
 			newFactory := func() informers.SharedInformerFactory { return informers.NewSharedInformerFactory(client, 0) }
