@@ -7,7 +7,8 @@ import (
 
 const (
 	// minPacedWatchers is the number of watches of one key or prefix from which their events are sent in rounds.
-	minPacedWatchers = 64
+	// Fewer watches get an event in about minPause or less, so waiting for a round would multiply their latency.
+	minPacedWatchers = 512
 	// The pause is counted from the start of a round. pausePerWatcher covers the time to send the round, during which
 	// writers get little CPU time. They fill the next round during minPause.
 	minPause        = 20 * time.Millisecond
