@@ -198,6 +198,28 @@ func TestWatch_ManyWatchesGetBurstsInRounds(t *testing.T) {
 	})
 }
 
+func TestWatch_HundredsOfWatchesGetBurstsWithoutDelay(t *testing.T) {
+	r := podRig(t)
+	synctest.Test(t, func(t *testing.T) {
+		r.t = t
+		pods := r.newResource()
+		watches := make([]watch.Interface, 511)
+		for i := range watches {
+			watches[i] = startWatch(t.Context(), t, pods, root, podListOptions("", "", 1))
+		}
+		synctest.Wait()
+		for i, name := range []string{"a", "b", "c"} {
+			r.putPod("here", name, "", nil)
+			synctest.Wait()
+			for _, w := range watches {
+				if got := len(w.ResultChan()); got != i+1 {
+					t.Fatalf("after write %d: got %d events before any time has passed, want %d", i+1, got, i+1)
+				}
+			}
+		}
+	})
+}
+
 func TestBatchFlushes_FlushesAfterTheLastEvent(t *testing.T) {
 	r := podRig(t)
 	r.putRunningPods(3)
