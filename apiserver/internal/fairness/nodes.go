@@ -12,21 +12,24 @@ import (
 	"k8s.io/apiserver/pkg/authentication/user"
 )
 
-// priority selects one of the throttle's queues. Lower values come first.
+// priority selects one of the throttle's queues. Lower values come first, unless their limits are equal.
 type priority int
 
 const (
 	routinePriority priority = iota
-	tokenPriority            // A token costs an RSA signature, and most tokens replace one that is still valid.
+	// Pod writes rank with the routine requests, but in the same queue they would expire behind watches that wait longer.
+	podWritePriority
+	tokenPriority // A token costs an RSA signature, and most tokens replace one that is still valid.
 	eventPriority
 )
 
 // queueLimits has the limits of each queue, per CPU. A queue starts requests while fewer than maxRunnable goroutines wait
-// for a CPU, so a backlog in one queue holds back the later ones. It always starts guaranteedPerSecond requests.
+// for a CPU, so a backlog in one queue holds back those with a lower limit. It always starts guaranteedPerSecond requests.
 var queueLimits = [...]struct{ maxRunnable, guaranteedPerSecond int }{
-	routinePriority: {3, 15},
-	tokenPriority:   {2, 15},
-	eventPriority:   {1, 5},
+	routinePriority:  {3, 15},
+	podWritePriority: {3, 15},
+	tokenPriority:    {2, 15},
+	eventPriority:    {1, 5},
 }
 
 // Delay says how a node's request waits for a CPU. The zero value is for a request that never waits.
@@ -48,7 +51,7 @@ var (
 	resumedWatchDelay = Delay{limit: 90 * time.Second}
 
 	// The following writes grow with the number of pods, so they can overload a peer for any length of time.
-	podWriteDelay = Delay{limit: ShortDelay.limit, rejectAtLimit: true}
+	podWriteDelay = Delay{priority: podWritePriority, limit: ShortDelay.limit, rejectAtLimit: true}
 	tokenDelay    = Delay{priority: tokenPriority, limit: ShortDelay.limit, rejectAtLimit: true}
 	eventDelay    = Delay{priority: eventPriority, limit: LongDelay.limit, rejectAtLimit: true}
 )

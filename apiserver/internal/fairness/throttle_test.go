@@ -173,6 +173,28 @@ func TestThrottleNodes_ShedsLoadByPriority(t *testing.T) {
 	}
 }
 
+func TestThrottleNodes_WaitingRequestsDoNotStarveRejectableWrites(t *testing.T) {
+	for _, write := range []string{"PATCH /api/v1/namespaces/a/pods/b/status", "POST /api/v1/namespaces/a/serviceaccounts/b/token",
+		"POST /api/v1/namespaces/a/events"} {
+		synctest.Test(t, func(t *testing.T) {
+			handler := throttleNodes(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), nil, 1, func() int { return 100 })
+			var watches sync.WaitGroup
+			for range 2000 {
+				watches.Go(func() {
+					handler.ServeHTTP(httptest.NewRecorder(), requestFrom("system:nodes", "GET /api/v1/services?resourceVersion=7&watch=true"))
+				})
+			}
+			synctest.Wait()
+			response := httptest.NewRecorder()
+			if handler.ServeHTTP(response, requestFrom("system:nodes", write)); response.Code != http.StatusOK {
+				t.Errorf("%s behind resumed watches: got status %d, want 200", write, response.Code)
+			}
+			watches.Wait()
+			time.Sleep(time.Second) // synctest fails if a dispatcher still runs after this.
+		})
+	}
+}
+
 func TestThrottleNodes_NeverRejectsWhatANodeNeedsToStayCurrent(t *testing.T) {
 	for _, request := range []string{"POST /api/v1/nodes", "GET /api/v1/namespaces/a/secrets/b", "GET /api/v1/pods?watch=true",
 		"GET /api/v1/nodes?sendInitialEvents=true&watch=true", "GET /api/v1/services?resourceVersion=7&watch=true"} {
