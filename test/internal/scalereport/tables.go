@@ -233,8 +233,12 @@ func (all Results) conditions() string {
 		if line := fmt.Sprintf("- %s: %s.\n", name, r.Conditions); !slices.Contains(lines, line) {
 			lines = append(lines, line)
 		}
+		partsByReason := map[string][]string{}
 		for _, part := range slices.Sorted(maps.Keys(r.Stalls)) {
-			lines = append(lines, fmt.Sprintf("- %s, %s, stalled in the part `%s`: %s.\n", name, r.size(), part, docgen.Escape(r.Stalls[part])))
+			partsByReason[r.Stalls[part]] = append(partsByReason[r.Stalls[part]], part)
+		}
+		for _, reason := range slices.Sorted(maps.Keys(partsByReason)) {
+			lines = append(lines, fmt.Sprintf("- %s, %s, no result for `%s`: %s.\n", name, r.size(), strings.Join(partsByReason[reason], "`, `"), docgen.Escape(reason)))
 		}
 	}
 	return cmp.Or(strings.Join(lines, ""), noResults)
