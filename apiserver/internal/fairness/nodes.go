@@ -92,8 +92,8 @@ func throttleNodes(next http.Handler, streams map[string]Delay, cpus int, runnab
 	})
 }
 
-// delayOf reads a certificate that has not been verified yet, but a client that poses as a node only lowers its own
-// priority.
+// delayOf reads a certificate that has not been verified yet. A client that poses as a node gains no access, but it can
+// use up the burst, and it takes one turn for each of its addresses.
 func delayOf(r *http.Request, streams map[string]Delay) Delay {
 	if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 || !slices.Contains(r.TLS.PeerCertificates[0].Subject.Organization, user.NodesGroup) {
 		return Delay{}

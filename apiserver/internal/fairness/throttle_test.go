@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"runtime"
@@ -174,20 +175,31 @@ func TestThrottleNodes_ShedsLoadByPriority(t *testing.T) {
 }
 
 func TestThrottleNodes_WaitingRequestsDoNotStarveRejectableWrites(t *testing.T) {
-	for _, write := range []string{"PATCH /api/v1/namespaces/a/pods/b/status", "POST /api/v1/namespaces/a/serviceaccounts/b/token",
-		"POST /api/v1/namespaces/a/events"} {
+	const duration = 10 * time.Second
+	for write, wantPerSecond := range map[string]int{
+		"PATCH /api/v1/namespaces/a/pods/b/status":          15,
+		"POST /api/v1/namespaces/a/serviceaccounts/b/token": 15,
+		"POST /api/v1/namespaces/a/events":                  5,
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			handler := throttleNodes(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), nil, 1, func() int { return 100 })
 			var watches sync.WaitGroup
-			for range 2000 {
-				watches.Go(func() {
-					handler.ServeHTTP(httptest.NewRecorder(), requestFrom("system:nodes", "GET /api/v1/services?resourceVersion=7&watch=true"))
-				})
+			for node := range 2000 {
+				watch := requestFrom("system:nodes", "GET /api/v1/services?resourceVersion=7&watch=true")
+				watch.RemoteAddr = fmt.Sprintf("10.0.%d.%d:40000", node/250, node%250+1)
+				watches.Go(func() { handler.ServeHTTP(httptest.NewRecorder(), watch) })
 			}
 			synctest.Wait()
-			response := httptest.NewRecorder()
-			if handler.ServeHTTP(response, requestFrom("system:nodes", write)); response.Code != http.StatusOK {
-				t.Errorf("%s behind resumed watches: got status %d, want 200", write, response.Code)
+			began, rejected := time.Now(), 0
+			for range guaranteedBurst + wantPerSecond*int(duration.Seconds()) {
+				response := httptest.NewRecorder()
+				if handler.ServeHTTP(response, requestFrom("system:nodes", write)); response.Code != http.StatusOK {
+					rejected++
+				}
+			}
+			if took := time.Since(began).Round(100 * time.Millisecond); rejected != 0 || took != duration {
+				t.Errorf("%s behind resumed watches: %d were rejected, and all took %v; want none rejected and %v, which is %d per second after the burst",
+					write, rejected, took, duration, wantPerSecond)
 			}
 			watches.Wait()
 			time.Sleep(time.Second) // synctest fails if a dispatcher still runs after this.
