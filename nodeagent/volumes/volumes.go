@@ -167,6 +167,10 @@ func (m *Manager) warn(pod *v1.Pod, reason, message string) {
 	}
 }
 
+// existingVolumeTimeout limits the wait for the API if a volume already has content, such as after a restart of noded.
+// The pod's worker cannot restart containers meanwhile. Refresh updates the volume later, in the background.
+const existingVolumeTimeout = 10 * time.Second
+
 // prepare makes a volume be there, and says where. c is the container that is to start; nil: none yet.
 func (m *Manager) prepare(ctx context.Context, pod *v1.Pod, c *v1.Container, v *v1.Volume) (kind.Location, error) {
 	defer m.overdue(pod, v.Name)()
@@ -175,6 +179,11 @@ func (m *Manager) prepare(ctx context.Context, pod *v1.Pod, c *v1.Container, v *
 	vol.Container = c
 	switch {
 	case mirrors(v):
+		if made(dir) {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, existingVolumeTimeout)
+			defer cancel()
+		}
 		return kind.Location{Path: dir, ReadOnly: true, Relabel: true}, m.mirror(ctx, pod, v)
 	case v.Image != nil:
 		return kind.Location{Path: dir, ReadOnly: true}, nil // pulled and mounted for the first container that mounts it, as what keeps that container from starting
