@@ -7,7 +7,7 @@ type SwitchingNetwork interface {
 	// AdmitSandbox returns why no sandbox may be created on the pod network now, or nil. Unlike Ready, it does not
 	// affect the Node's condition.
 	AdmitSandbox() error
-	// SandboxOutdated reports whether a sandbox belongs to the previous CNI and must be recreated. Call
+	// SandboxOutdated reports whether a sandbox belongs to a previous CNI or pod CIDR and must be recreated. Call
 	// Agent.RecheckSandboxes when it becomes true for a sandbox.
 	SandboxOutdated(id string) bool
 }
@@ -26,9 +26,9 @@ func (pn *podNetwork) checkReadyForNewSandbox() error {
 	return nil
 }
 
-// markOldCNISandboxesNotReady marks the sandboxes of the previous CNI as not ready. The pod's containers are then stopped
-// with their grace period, and started in a new sandbox according to their restart policy.
-func (pn *podNetwork) markOldCNISandboxesNotReady(sandboxes []pods.Sandbox) {
+// markOutdatedSandboxesNotReady marks the sandboxes of a previous CNI or pod CIDR as not ready. The pod's containers are
+// then stopped with their grace period, and started in a new sandbox according to their restart policy.
+func (pn *podNetwork) markOutdatedSandboxesNotReady(sandboxes []pods.Sandbox) {
 	n, ok := pn.cni.(SwitchingNetwork)
 	for i := range sandboxes {
 		if ok && n.SandboxOutdated(sandboxes[i].ID) {

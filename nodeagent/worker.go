@@ -309,7 +309,7 @@ func (w *worker) advance(ctx context.Context) (until time.Time, finished bool, e
 		if in.Observed, err = w.obs.Observe(ctx); err != nil {
 			return time.Time{}, false, err
 		}
-		w.deps.network.markOldCNISandboxesNotReady(in.Sandboxes)
+		w.deps.network.markOutdatedSandboxesNotReady(in.Sandboxes)
 		retireDisconnectedSandboxes(in.Pod, in.Sandboxes)
 		w.lock(func() { w.runs = in.Live() })
 		w.times.Date(&in.Observed, in.Now)

@@ -71,8 +71,8 @@ func (n *Network) AdmitSandbox() error {
 	return nil
 }
 
-// SandboxOutdated reports whether a sandbox must be recreated because the node has switched to another CNI. Any
-// goroutine may call it.
+// SandboxOutdated reports whether a sandbox must be recreated because the node has switched to another CNI or
+// has another pod CIDR. Any goroutine may call it.
 func (n *Network) SandboxOutdated(id string) bool {
 	ids := n.change.sandboxesToRecreate.Load()
 	return ids != nil && slices.Contains(*ids, id)
@@ -84,7 +84,7 @@ func (n *Network) setSandboxesToRecreate(list []sandbox) {
 		ids = append(ids, s.ContainerID)
 	}
 	if was := n.change.sandboxesToRecreate.Swap(&ids); len(ids) > 0 && (was == nil || !slices.Equal(*was, ids)) {
-		n.log.Info("recreating pod sandboxes on the new CNI", "pods", podNames(list))
+		n.log.Info("recreating pod sandboxes, because the node's CNI or pod CIDR has changed", "pods", podNames(list))
 		n.cfg.OnOutdatedSandboxes()
 	}
 }
@@ -160,7 +160,6 @@ func (n *Network) keepRunningPodsConnected(ctx context.Context, ups uplinks, tun
 // adoptSandboxes reserves the addresses of compatible sandboxes that another CNI left, and returns a hint about the
 // others. It must run before the built-in configuration is written.
 func (n *Network) adoptSandboxes(p plan) (hints []string, err error) {
-	n.setSandboxesToRecreate(nil)
 	bridge := indexes{}.of(cniBridge)
 	for _, s := range n.orphanedSandboxes() {
 		a := s.attachment()
