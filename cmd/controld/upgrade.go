@@ -209,7 +209,7 @@ func watchUpgrade(ctx context.Context, out io.Writer, p upgrade.Progress) error 
 		}
 		select {
 		case <-ctx.Done():
-			return errors.New("the upgrade continues in the background: `controld upgrade` watches it again, `controld upgrade pause` stops it")
+			return errors.New("the upgrade continues in the background: `controld upgrade status` shows its progress, and `controld upgrade pause` stops it")
 		case <-time.After(200 * time.Millisecond):
 		}
 		if now, err := getUpgrade(ctx, p.ID); err != nil {
