@@ -109,7 +109,7 @@ func (s Status) Problems(now time.Time) []string {
 		out = append(out, "noded.yaml has settings that this node cannot apply: "+s.Doubts)
 	}
 	if s.Alone > 0 {
-		out = append(out, fmt.Sprintf("no peer has answered since noded started: %d pods are running from the local checkpoint, without Services and tokens", s.Alone))
+		out = append(out, fmt.Sprintf("no peer has answered since noded started: %d pods are running from the local checkpoint, without Service updates or new tokens", s.Alone))
 	}
 	out = append(out, s.Fencing...)
 	out = append(out, s.Pressures...)
