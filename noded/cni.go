@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/netip"
 
+	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -29,6 +30,9 @@ func (d *daemon) withNetworkCallbacks(c network.Config) network.Config {
 	c.PatchNode = func(ctx context.Context, patch []byte) error {
 		_, err := d.kube.CoreV1().Nodes().Patch(ctx, d.nodeName, types.MergePatchType, patch, metav1.PatchOptions{})
 		return err
+	}
+	c.GetNode = func(ctx context.Context) (*v1.Node, error) {
+		return d.kube.CoreV1().Nodes().Get(ctx, d.nodeName, metav1.GetOptions{})
 	}
 	return c
 }

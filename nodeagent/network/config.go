@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 
+	v1 "k8s.io/api/core/v1"
 	coreinformers "k8s.io/client-go/informers/core/v1"
 )
 
@@ -44,6 +45,8 @@ type Config struct {
 	EncryptionRequested func(ctx context.Context) bool
 	// PatchNode applies a JSON merge patch to this node's Node. Encrypt requires it.
 	PatchNode func(ctx context.Context, patch []byte) error
+	// GetNode reads this node's Node with a quorum. Without it, pods are not restarted when the pod CIDR changes.
+	GetNode func(ctx context.Context) (*v1.Node, error)
 
 	APIPort int // API server port, which pods may reach on this host; 0 if unknown
 

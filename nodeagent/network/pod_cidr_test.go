@@ -1,7 +1,10 @@
 package network
 
 import (
+	"context"
 	"testing"
+
+	v1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
 )
@@ -55,5 +58,36 @@ func TestPodCIDR_MissingSecondFamilyKeepsSandboxes(t *testing.T) {
 			}
 		}
 		pods = append(pods, a.addPod())
+	}
+}
+
+func TestPodCIDR_UnconfirmedOrIneffectiveChangeKeepsSandboxes(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
+	a := newSite(t, VXLANAuto).hosts[0]
+	expectKept := func(reason string) {
+		t.Helper()
+		a.expectHint("not restarted yet", reason)
+		if a.net.SandboxOutdated(a.pod.id()) {
+			t.Errorf("%s: got an outdated sandbox, want it kept", reason)
+		}
+	}
+	unchanged, getNode := a.node(), a.net.cfg.GetNode
+	a.sh("cd %s; cp %s 00-copy.conflist", a.cniConfDir, cniFile)
+	a.number = 7
+	a.assignPodCIDRs(ipv4Only)
+	expectKept("00-copy.conflist")
+	a.sh("cd %s; cp %s 00-copy.conflist", a.cniConfDir, cniFile)
+
+	a.net.cfg.GetNode = func(context.Context) (*v1.Node, error) { return nil, context.DeadlineExceeded }
+	expectKept("cannot confirm")
+	a.net.cfg.GetNode = func(context.Context) (*v1.Node, error) { return unchanged, nil }
+	expectKept("out of date")
+
+	a.net.cfg.GetNode = getNode
+	a.expectHint()
+	if !a.net.SandboxOutdated(a.pod.id()) {
+		t.Error("got a sandbox that stays after the change was confirmed, want it recreated")
 	}
 }

@@ -174,6 +174,7 @@ func (h *host) assignPodCIDRs(blocks []family) {
 func (h *host) restart(cluster []family) {
 	h.t.Helper()
 	n, err := New(Config{NodeName: h.name, NodeIPs: toNode(h.node()).ips, VXLAN: h.site.vxlan, CheckSources: h.checkSources, Encrypt: h.encrypt,
+		GetNode:   func(context.Context) (*v1.Node, error) { return h.node(), nil },
 		PatchNode: h.patchNode, EncryptionRequested: func(context.Context) bool { return h.site.encryptionRequested },
 		ClusterCIDRs: prefixesForFamilies(cluster, podNet), ServiceCIDRs: prefixesForFamilies(cluster, serviceNet), DNS: netip.MustParseAddr(serviceIP(cluster[0], 10)),
 		APIPort: 6443, resultsDir: h.cniResultsDir, ipamDir: h.ipLeaseDir, CNIConfDir: h.cniConfDir, CNIBinDirs: []string{h.cniBinDir}, Nodes: h.site.nodes, Logger: slog.New(slog.DiscardHandler)})

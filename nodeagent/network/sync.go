@@ -51,11 +51,17 @@ func (n *Network) Sync(ctx context.Context) error {
 		errs = append(errs, n.syncPodFilter(ctx))
 	}
 	errs = append(errs, err, n.routeServices(ups)) // The bridge's address may be the routes' source, so it must exist first.
-	var outdated []sandbox // A sandbox is recreated only once its replacement would get a correct address.
+	var outdated []sandbox                         // A sandbox is recreated only once its replacement would get a correct address.
 	if err = errors.Join(errs...); err == nil && len(p.blocks) > 0 {
 		if err = n.writePodCNIConfig(p); err == nil {
 			more = append(more, n.updateRunningPodMTU(p.podMTU)...)
 			outdated = n.sandboxesOutsidePodCIDRs(p.blocks)
+		}
+	}
+	if slices.ContainsFunc(outdated, func(s sandbox) bool { return !n.SandboxOutdated(s.ContainerID) }) {
+		if reason := n.checkPodCIDRChange(ctx, p.blocks); reason != nil {
+			more = append(more, fmt.Sprintf("pods have addresses outside the node's pod CIDRs %v and are not restarted yet (%s): %v", p.blocks, podNames(outdated), reason))
+			outdated = nil
 		}
 	}
 	if len(p.blocks) > 0 {
