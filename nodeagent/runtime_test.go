@@ -41,6 +41,8 @@ type host struct {
 	log        []string
 	abilities  runtimeapi.StatusResponse
 	noAddress  bool // sandboxes have lost their network namespace
+
+	beforeListContainers func() // optional; called with mu held
 }
 
 func newHost(t *testing.T) *host {
@@ -132,6 +134,9 @@ func (h *host) PodSandboxStatus(context.Context, *runtimeapi.PodSandboxStatusReq
 func (h *host) ListContainers(_ context.Context, r *runtimeapi.ListContainersRequest) (*runtimeapi.ListContainersResponse, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if h.beforeListContainers != nil {
+		h.beforeListContainers()
+	}
 	out := &runtimeapi.ListContainersResponse{}
 	for _, id := range slices.Sorted(maps.Keys(h.containers)) {
 		if uid := h.containers[id].Labels[ktypes.KubernetesPodUIDLabel]; len(r.GetFilter().GetLabelSelector()) == 0 || uid == r.GetFilter().GetLabelSelector()[ktypes.KubernetesPodUIDLabel] {

@@ -312,6 +312,7 @@ func (w *worker) advance(ctx context.Context) (until time.Time, finished bool, e
 		w.deps.network.markOutdatedSandboxesNotReady(in.Sandboxes)
 		retireDisconnectedSandboxes(in.Pod, in.Sandboxes)
 		w.lock(func() { w.runs = in.Live() })
+		in.Now = time.Now() // A container may have started or exited during the observation.
 		w.times.Date(&in.Observed, in.Now)
 		var change status.Resize
 		if in.Pod != nil {

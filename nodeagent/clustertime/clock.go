@@ -8,6 +8,9 @@ import (
 	"time"
 )
 
+// maxDateLag is how far a Date header may lag behind the peer's clock: it has whole seconds, and takes time to arrive.
+const maxDateLag = 2 * time.Second
+
 // Clock tracks the peers' time. It is safe for concurrent use, and the zero value is ready to use.
 type Clock struct {
 	mu         sync.Mutex
@@ -16,14 +19,20 @@ type Clock struct {
 }
 
 // Now returns the peers' time, accurate to a second or two, or the local time before the first response. Between
-// responses it advances with the monotonic clock.
+// responses it advances with the monotonic clock. If the local clock agrees with the peers, Now returns its more precise
+// time, so that a pod's conditions are never dated before the container events that caused them.
 func (c *Clock) Now() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.peerTime.IsZero() {
 		return time.Now()
 	}
-	return c.peerTime.Add(time.Since(c.receivedAt))
+	local := time.Now()
+	estimate := c.peerTime.Add(local.Sub(c.receivedAt))
+	if lag := local.Sub(estimate); lag >= 0 && lag < maxDateLag {
+		return estimate.Add(lag)
+	}
+	return estimate
 }
 
 // Watch wraps next in a transport that updates the clock from each response.
