@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"time"
 
 	v1 "k8s.io/api/core/v1"
 	apiruntime "k8s.io/apimachinery/pkg/runtime"
@@ -140,7 +141,9 @@ func (a *Agent) wire(b *hostDependencies) {
 		PodDir: b.volumes.PodDir, PodLogsDir: cfg.PodLogsDir, GracePeriod: grace, SoftEvictionGrace: cfg.SoftEvictionGrace,
 		RemoveUnusedImages: a.images.removeAllUnused, NodeEvent: a.events.node, Evictions: b.metrics.evictions, Logger: cfg.Logger,
 	})
+	checkpointLoaded := time.Now().Add(offlineStartDelay + time.Second)
 	a.shutdown = nodeshutdown.New(nodeshutdown.Config{
+		PodsKnown:  func() bool { return sources.initialPodListReceived.Load() || time.Now().After(checkpointLoaded) },
 		EachWorker: func(f func(nodeshutdown.Worker)) { a.workers.forEach(func(w *worker) { f(w) }) },
 		Pod:        a.workers.pods.get, SetNotReady: a.node.SetNotReady, FlushStatus: a.status.Flush, NodeEvent: a.events.node, Logger: cfg.Logger,
 	})

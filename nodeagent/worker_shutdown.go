@@ -2,6 +2,8 @@ package nodeagent
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
 	"github.com/tripod-cluster/tripod/nodeagent/internal/delay"
@@ -38,21 +40,23 @@ func (w *worker) StopForShutdown(within time.Duration) {
 
 // UnmountWhenStopped waits until the pod has no process or the deadline passes, and then flushes and unmounts the
 // volumes of a stopped pod. The next shutdown stage may stop their CSI driver or storage server.
-func (w *worker) UnmountWhenStopped(ctx context.Context, deadline time.Time) {
+func (w *worker) UnmountWhenStopped(ctx context.Context, deadline time.Time) error {
 	for w.hasRunningContainers() && time.Now().Before(deadline) {
 		if !delay.Sleep(ctx, 50*time.Millisecond) {
-			return
+			return ctx.Err()
 		}
 	}
 	if w.hasRunningContainers() || w.deps.fencing.Suspended(w.UID()) {
 		w.log.Warn("the pod did not stop in time for the shutdown, so its volumes stay mounted")
-		return
+		return errors.New("it did not stop, so its volumes stay mounted")
 	}
 	ctx, cancel := context.WithTimeout(ctx, max(time.Until(deadline), minUnmountTime))
 	defer cancel()
 	if err := w.deps.volumes.UnmountStorage(ctx, w.UID()); err != nil {
 		w.log.Warn("cannot unmount the pod's volumes before the shutdown", "err", err)
+		return fmt.Errorf("unmount its volumes: %w", err)
 	}
+	return nil
 }
 
 // ResumeAfterShutdown restarts a pod that was paused for a shutdown that has been cancelled.

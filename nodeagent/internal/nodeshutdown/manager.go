@@ -4,6 +4,7 @@ package nodeshutdown
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"math"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	corehelper "k8s.io/component-helpers/scheduling/corev1"
 
+	"github.com/tripod-cluster/tripod/nodeagent/internal/delay"
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 )
 
@@ -23,6 +25,8 @@ const (
 	minTimePerPriority = 10 * time.Second
 	// statusFlushTimeout limits how long the shutdown waits for the final pod statuses to reach the API server.
 	statusFlushTimeout = 2 * time.Second
+	// adoptionTime lets new workers read the state of their containers.
+	adoptionTime = time.Second
 )
 
 var errShuttingDown = errors.New("node is shutting down")
@@ -33,7 +37,7 @@ type Worker interface {
 	// StopForShutdown begins to stop the pod's containers, with a grace period of at most within.
 	StopForShutdown(within time.Duration)
 	// UnmountWhenStopped unmounts the pod's volumes if its containers stop before the deadline.
-	UnmountWhenStopped(ctx context.Context, deadline time.Time)
+	UnmountWhenStopped(ctx context.Context, deadline time.Time) error
 	// ResumeAfterShutdown lets the pod run again, unless it has failed.
 	ResumeAfterShutdown()
 }
@@ -42,6 +46,7 @@ type Worker interface {
 type Config struct {
 	EachWorker  func(func(Worker))
 	Pod         func(types.UID) *v1.Pod // returns nil for an orphaned pod
+	PodsKnown   func() bool             // false until the running pods have workers
 	SetNotReady func(reason error)      // a nil reason clears the condition
 	FlushStatus func(context.Context, types.UID) error
 	NodeEvent   func(eventType, reason, message string)
@@ -52,6 +57,7 @@ type Config struct {
 type Manager struct {
 	cfg        Config
 	inProgress atomic.Bool
+	mu         sync.Mutex // orders the stopping of pods and Cancel
 }
 
 // New returns a Manager with no shutdown in progress.
@@ -68,11 +74,51 @@ func (m *Manager) Shutdown(ctx context.Context, within time.Duration) {
 	m.inProgress.Store(true)
 	m.cfg.SetNotReady(errShuttingDown)
 	m.cfg.NodeEvent(v1.EventTypeNormal, "Shutdown", "Node is shutting down; stopping pods in priority order")
+	m.stopByPriority(ctx, end, func(*v1.Pod) bool { return true }, func(Worker, error) {}) // The workers log their failures.
+	if ctx.Err() != nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, statusFlushTimeout)
+	defer cancel()
+	m.cfg.EachWorker(func(w Worker) { _ = m.cfg.FlushStatus(ctx, w.UID()) }) // The API server may already be down.
+	m.cfg.Logger.Info("node is shutting down; pods have stopped")
+}
+
+// StopPods stops the selected pods like Shutdown, but leaves the node Ready. It may still be running when Cancel is
+// called, provided that ctx has ended.
+func (m *Manager) StopPods(ctx context.Context, within time.Duration, selected func(*v1.Pod) bool) error {
+	end := time.Now().Add(within)
+	// Just after a restart of noded, running pods would be taken for new ones, and stopped without their grace period.
+	for known := m.cfg.PodsKnown(); !known; {
+		known = m.cfg.PodsKnown()
+		if !delay.Sleep(ctx, adoptionTime) {
+			return ctx.Err()
+		}
+	}
+	m.unlessCancelled(ctx, func() { m.inProgress.Store(true) })
+	var failures atomic.Int32
+	var first error
+	m.stopByPriority(ctx, end, selected, func(w Worker, err error) {
+		if pod := m.cfg.Pod(w.UID()); pod != nil && failures.Add(1) == 1 {
+			first = fmt.Errorf("pod %s/%s: %w", pod.Namespace, pod.Name, err)
+		}
+	})
+	if n := failures.Load(); n > 1 {
+		return fmt.Errorf("%d pods did not stop cleanly, such as %w", n, first)
+	}
+	return first
+}
+
+func (m *Manager) stopByPriority(ctx context.Context, end time.Time, selected func(*v1.Pod) bool, failed func(Worker, error)) {
 	stages := map[int32][]Worker{}
 	var priorities []int32
 	m.cfg.EachWorker(func(w Worker) {
+		p := m.cfg.Pod(w.UID())
+		if !selected(p) {
+			return
+		}
 		priority := int32(math.MinInt32) // Orphaned pods stop first.
-		if p := m.cfg.Pod(w.UID()); p != nil {
+		if p != nil {
 			priority = corehelper.PodPriority(p)
 		}
 		stages[priority] = append(stages[priority], w)
@@ -83,28 +129,37 @@ func (m *Manager) Shutdown(ctx context.Context, within time.Duration) {
 	for i, priority := range priorities {
 		left, laterStages := time.Until(end), time.Duration(len(priorities)-1-i)
 		stageTime := max(left-laterStages*minTimePerPriority, left/(laterStages+1))
-		if ctx.Err() != nil {
-			return
-		}
 		deadline := time.Now().Add(stageTime + pods.LastGrace) // The runtime needs a moment after the kill.
 		var stage sync.WaitGroup
-		for _, w := range stages[priority] {
-			w.StopForShutdown(stageTime)
-			stage.Go(func() { w.UnmountWhenStopped(ctx, deadline) })
-		}
+		m.unlessCancelled(ctx, func() {
+			for _, w := range stages[priority] {
+				w.StopForShutdown(stageTime)
+				stage.Go(func() {
+					if err := w.UnmountWhenStopped(ctx, deadline); err != nil {
+						failed(w, err)
+					} else if time.Until(deadline) < pods.LastGrace+time.Second { // The runtime's grace period is in whole seconds.
+						failed(w, fmt.Errorf("it used all of its %v, and was probably killed", stageTime.Round(time.Second)))
+					}
+				})
+			}
+		})
 		stage.Wait()
 	}
-	if ctx.Err() != nil {
-		return
+}
+
+// unlessCancelled makes sure that f does not take effect after Cancel.
+func (m *Manager) unlessCancelled(ctx context.Context, f func()) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if ctx.Err() == nil {
+		f()
 	}
-	ctx, cancel := context.WithTimeout(ctx, statusFlushTimeout)
-	defer cancel()
-	m.cfg.EachWorker(func(w Worker) { _ = m.cfg.FlushStatus(ctx, w.UID()) }) // The API server may already be down.
-	m.cfg.Logger.Info("node is shutting down; pods have stopped")
 }
 
 // Cancel lets pods run again after a shutdown was cancelled.
 func (m *Manager) Cancel() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	m.cfg.Logger.Info("node shutdown was cancelled; restarting pods")
 	m.inProgress.Store(false)
 	m.cfg.SetNotReady(nil)

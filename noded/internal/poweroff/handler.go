@@ -1,5 +1,5 @@
 // Package poweroff shuts the host down when the control plane asks for it. This is how a host with Wake-on-LAN, which
-// has no BMC, is switched off.
+// has no BMC, is switched off, and how every node takes part in `controld poweroff`.
 package poweroff
 
 import (
