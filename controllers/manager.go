@@ -96,6 +96,8 @@ type Config struct {
 	Power PowerConfig
 	// Autoscaler enables the autoscaler, together with Power.
 	Autoscaler AutoscalerConfig
+	// Paused reports whether evictions, autoscaling and the removal of Nodes must wait. It may be nil.
+	Paused func() bool
 	// QuotaUsage evaluates what objects use of resource quotas; without it quotas
 	// are not recounted.
 	QuotaUsage QuotaUsage
@@ -188,7 +190,8 @@ func New(cfg Config) (*Manager, error) {
 			m.sinks[r.component] = &typedcorev1.EventSinkImpl{Interface: client.CoreV1().Events("")}
 		}
 		m.group.Add(r.name, func(q runtime.Queue) (runtime.Controller, error) {
-			return r.build(m.deps(r, client), q, own)
+			controller, err := r.build(m.deps(r, client), q, own)
+			return withPause(r.name, controller, cfg.Paused), err
 		})
 	}
 	return m, nil

@@ -19,6 +19,7 @@ import (
 func (p *Peer) newFencingManager(kv records.Store) *nodefencing.Manager {
 	return nodefencing.New(nodefencing.Config{
 		Records: kv, ClusterID: p.node.ClusterID, AskWitness: nodefencing.WitnessClient{PKI: p.pkiDir()}.Ask, Log: p.log,
+		Paused: p.poweroff.Paused,
 		PeerMatcher: func() func(*corev1.Node) bool {
 			peers := p.powerConfig().Peers()
 			return func(node *corev1.Node) bool { return power.IsPeer(node, peers) }

@@ -7,4 +7,6 @@
 //   - The BMC's system UUID is that of the Node and of no other Node. With Wake-on-LAN, noded checks the MAC address.
 //   - The node has no workloads, unless the request ignores them.
 //   - The host is not a peer, or the operator made the request and the other peers keep a quorum.
+//
+// A power-off of the whole site stores no requests, because it must work without a quorum. It uses Target.
 package power

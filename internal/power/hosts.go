@@ -21,7 +21,7 @@ var (
 	errNoMethod   = errors.New("the Machine has no power control: add redfish, ipmi or wakeOnLAN to its spec")
 )
 
-// Hosts reaches the hosts of Machines. It has no state, and all fields are required.
+// Hosts reaches the hosts of Machines. It has no state, and all exported fields are required.
 type Hosts struct {
 	Machines machine.Client
 	Kube     kubernetes.Interface
@@ -31,6 +31,8 @@ type Hosts struct {
 	Peers func() []Peer
 	// Voters asks the voting peers, and returns by name whether each one can vote now.
 	Voters func(context.Context) map[string]bool
+
+	knownPassword string // replaces the Secret for one Target
 }
 
 // connection is an open session and what it has just read.
@@ -108,8 +110,15 @@ func (h *Hosts) open(ctx context.Context, m *machine.Machine, node *corev1.Node)
 	return nil, errNoMethod
 }
 
-// password ignores the byte order mark and the line ending that an editor adds to a file.
+// passwordIn ignores the byte order mark and the line ending that an editor adds to a file.
+func passwordIn(secret *corev1.Secret, key string) string {
+	return strings.TrimRight(strings.TrimPrefix(string(secret.Data[key]), "\ufeff"), "\r\n")
+}
+
 func (h *Hosts) password(ctx context.Context, key string) (string, error) {
+	if h.knownPassword != "" {
+		return h.knownPassword, nil
+	}
 	secret, err := h.Kube.CoreV1().Secrets(metav1.NamespaceSystem).Get(ctx, machine.PasswordSecret, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) {
 		return "", fmt.Errorf("%w: run `kubectl -n kube-system create secret generic %s --from-file=%s=FILE`", errNoPassword, machine.PasswordSecret, key)
@@ -117,7 +126,7 @@ func (h *Hosts) password(ctx context.Context, key string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("read the BMC's password: %w", err)
 	}
-	password := strings.TrimRight(strings.TrimPrefix(string(secret.Data[key]), "\ufeff"), "\r\n")
+	password := passwordIn(secret, key)
 	if password == "" {
 		return "", fmt.Errorf("%w: add the key %q to the Secret kube-system/%s", errNoPassword, key, machine.PasswordSecret)
 	}

@@ -90,6 +90,7 @@ func (r *Runner) newControllerManager(factory informers.SharedInformerFactory, m
 		LoadBalancer:           balancer,
 		Power:                  r.Power(),
 		Autoscaler:             autoscaler,
+		Paused:                 r.Paused,
 		ControlPlane:           controlPlane,
 		Workers:                r.Config.Workers, Log: r.Log, Registerer: metrics,
 	})

@@ -50,6 +50,8 @@ type Runner struct {
 	Power func() controllers.PowerConfig
 	// Autoscaler returns the autoscaler's configuration.
 	Autoscaler func() (controllers.AutoscalerConfig, error)
+	// Paused reports whether a site power-off has paused evictions and autoscaling.
+	Paused func() bool
 	// CheckLeader returns an error if the cluster has no leader.
 	CheckLeader func() error
 	// Fatal exits the process.

@@ -201,7 +201,7 @@ func (c *controller) reconcile(ctx context.Context, name string) error {
 		return c.evacuate(ctx, n, &c.incidentOf(n).evacuation)
 	case n.Lease.State == fencing.Revoked:
 		err = c.completeProof(ctx, n, &c.incidentOf(n).proof)
-	case suspected && current.allowsRevoking(n.record) && !autoscaling.Suspended(node):
+	case suspected && current.allowsRevoking(n.record) && !autoscaling.Suspended(node) && !c.paused():
 		err = c.checkSuspect(ctx, n, &c.incidentOf(n).proof)
 	default:
 		c.incidents.Delete(name)

@@ -24,7 +24,7 @@ import (
 
 var errNotReady = errors.New("this peer has not synced its caches yet: see `controld status`")
 
-// Config holds the dependencies of a Manager. All fields are required.
+// Config holds the dependencies of a Manager. All fields except Paused are required.
 type Config struct {
 	Records   records.Store
 	ClusterID func() uint64
@@ -37,7 +37,9 @@ type Config struct {
 	// CheckVersions returns an error if a peer lacks fencing or might be rolled back to a version that does. The returned
 	// version guards the write that enables fencing.
 	CheckVersions func(ctx context.Context) (records.Version, error)
-	Log           *slog.Logger
+	// Paused reports whether a site power-off forbids revoking leases.
+	Paused func() bool
+	Log    *slog.Logger
 }
 
 // Manager connects the parts of fencing on one peer. It is safe for concurrent use.
@@ -109,6 +111,8 @@ func (m *Manager) cachesSynced() bool {
 	}
 	return true
 }
+
+func (m *Manager) paused() bool { return m.cfg.Paused != nil && m.cfg.Paused() }
 
 func (m *Manager) enqueue(node string) {
 	if c := m.leader.Load(); c != nil {

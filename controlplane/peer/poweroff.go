@@ -1,0 +1,65 @@
+package peer
+
+import (
+	"context"
+	"net/http"
+	"time"
+)
+
+// PoweroffPath is the admin route of `controld poweroff`.
+const PoweroffPath = "/v1/poweroff"
+
+// PoweroffRequest asks for a power-off of the whole site.
+type PoweroffRequest struct {
+	// Deadline is the time after which all hosts must be off.
+	Deadline time.Duration `json:"deadline"`
+	DryRun   bool          `json:"dryRun,omitempty"`
+}
+
+// PoweroffPlan describes what a power-off does.
+type PoweroffPlan struct {
+	Phases []PoweroffPhase `json:"phases"`
+	Notes  []string        `json:"notes,omitempty"`
+}
+
+// PoweroffPhase is one phase of a PoweroffPlan.
+type PoweroffPhase struct {
+	Name        string        `json:"name"`
+	LatestStart time.Duration `json:"latestStart"`
+	// Subjects summarizes the pods or hosts of the phase.
+	Subjects string `json:"subjects"`
+}
+
+// PoweroffProgress is the state of the power-off that a peer coordinates.
+type PoweroffProgress struct {
+	// Phases names the phases that have begun. It is empty if no power-off is in progress.
+	Phases   []string `json:"phases,omitempty"`
+	Problems []string `json:"problems,omitempty"`
+	// Done is set when the peers are about to power off.
+	Done bool `json:"done,omitempty"`
+}
+
+// PoweroffCancellation is the result of a cancellation.
+type PoweroffCancellation struct {
+	// Found is false if this peer knew of no power-off and no power-on.
+	Found    bool     `json:"found"`
+	Problems []string `json:"problems,omitempty"`
+}
+
+// Poweroff starts a power-off of the site, or joins the one in progress. It does not wait.
+func (a *Admin) Poweroff(ctx context.Context, request PoweroffRequest) (plan PoweroffPlan, err error) {
+	err = a.call(ctx, http.MethodPost, PoweroffPath, request, &plan)
+	return plan, err
+}
+
+// PoweroffProgress returns the progress of the power-off that was started on this peer.
+func (a *Admin) PoweroffProgress(ctx context.Context) (progress PoweroffProgress, err error) {
+	err = a.call(ctx, http.MethodGet, PoweroffPath, nil, &progress)
+	return progress, err
+}
+
+// CancelPoweroff cancels a power-off, or ends the wait for missing hosts after a power-on.
+func (a *Admin) CancelPoweroff(ctx context.Context) (result PoweroffCancellation, err error) {
+	err = a.call(ctx, http.MethodDelete, PoweroffPath, nil, &result)
+	return result, err
+}

@@ -1,0 +1,44 @@
+package controlplane
+
+import (
+	"context"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/tripod-cluster/tripod/controlplane/internal/poweroff"
+	"github.com/tripod-cluster/tripod/controlplane/internal/timeline"
+	"github.com/tripod-cluster/tripod/internal/health"
+	"github.com/tripod-cluster/tripod/internal/records"
+	"github.com/tripod-cluster/tripod/internal/sitepower"
+)
+
+// newPoweroffManager needs only the open store. The manager uses the other components once they run.
+func (p *Peer) newPoweroffManager(runtimeDir string) *poweroff.Manager {
+	return poweroff.New(poweroff.Config{
+		StateDir: p.cfg.StateDir, RuntimeDir: runtimeDir, PKI: p.pkiDir(), Boot: sitepower.CurrentBoot(), Drill: p.id.Alone,
+		Records: records.Store{Local: p.store, Proposer: p.writes}, ClusterID: p.node.ClusterID, Voters: p.powerConfig().Voters,
+		ListHosts: p.listHosts, Post: p.hostClient().Post, Power: p.powerHosts,
+		NodeGracePeriod: time.Duration(p.cfg.NodeMonitorGracePeriod), Log: p.log,
+		Pods: func() ([]*corev1.Pod, error) {
+			_, _, pods, err := p.api.CachedNodesAndPods()
+			return pods, err
+		},
+		Snapshot: func(ctx context.Context) error {
+			_, err := p.snapshots.Save(ctx, true)
+			return err
+		},
+		Upgrading: func() bool {
+			plan, err := p.artifacts.Upgrades.Plan()
+			return err == nil && plan.Runs()
+		},
+		Record: func(message string) { p.timeline.Record(timeline.KindPower, "site", message) },
+	})
+}
+
+func (p *Peer) poweroffWarnings() []health.Warning {
+	if p.poweroff == nil {
+		return nil
+	}
+	return p.poweroff.Warnings()
+}
