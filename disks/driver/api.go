@@ -86,6 +86,9 @@ func (d *Driver) Volumes() (out disks.Volumes) {
 			continue // the pool's status reports the error
 		}
 		for _, v := range all {
+			if v.Name == disks.ProbeVolume {
+				continue
+			}
 			out.Volumes = append(out.Volumes, disks.VolumeInfo{Handle: disks.Handle(pool, v.Name), Size: v.Size, FSType: v.FSType, Created: v.Created, Owner: v.Owner, Blank: v.Blank})
 		}
 	}

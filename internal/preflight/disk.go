@@ -42,7 +42,7 @@ func DiskSpace(dir string, required, recommended uint64) Result {
 // if the 90th percentile exceeds limit.
 func FsyncLatency(dir string, limit time.Duration) Result {
 	const check = "fsync-latency"
-	latency, err := measureFsync(nearestExisting(dir))
+	latency, err := MeasureFsync(nearestExisting(dir))
 	if err != nil {
 		return Warn(check, fmt.Sprintf("cannot measure the fsync latency of %s: %v", dir, err), "run this as root, and check that the disk is writable")
 	}
@@ -53,7 +53,8 @@ func FsyncLatency(dir string, limit time.Duration) Result {
 	return Pass(check, message)
 }
 
-func measureFsync(dir string) (time.Duration, error) {
+// MeasureFsync returns the 90th percentile of the time of small synchronous appends to a temporary file in dir.
+func MeasureFsync(dir string) (time.Duration, error) {
 	file, err := os.CreateTemp(dir, ".preflight-")
 	if err != nil {
 		return 0, err

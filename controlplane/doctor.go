@@ -1,0 +1,87 @@
+package controlplane
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/tripod-cluster/tripod/apiserver"
+	"github.com/tripod-cluster/tripod/controlplane/internal/diagnosis"
+	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/doctor"
+	"github.com/tripod-cluster/tripod/internal/doctor/hostprobe"
+	"github.com/tripod-cluster/tripod/internal/health"
+)
+
+const (
+	// doctorFsyncLimit is lower than a node's, because every API write waits for the peers' disks.
+	doctorFsyncLimit    = 50 * time.Millisecond
+	doctorQuorumTimeout = 2 * time.Second
+)
+
+func (p *Peer) registerDoctorRoutes(mux *http.ServeMux) {
+	mux.HandleFunc("POST "+doctor.AdminPath, func(w http.ResponseWriter, r *http.Request) {
+		var options doctor.Options
+		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 1<<20)).Decode(&options); err != nil {
+			peer.WriteRefusal(w, http.StatusBadRequest, fmt.Errorf("read request: %w", err))
+			return
+		}
+		report, err := p.runDoctor(r.Context(), options)
+		peerhttp.Reply(w, report, err)
+	})
+}
+
+func (p *Peer) registerDoctorAPI(conf *apiserver.Config) {
+	conf.Handlers[doctor.PeerPath] = apiserver.PeersOnly(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		peerhttp.Reply(w, p.inspectForDoctor(r.Context()), nil)
+	}))
+}
+
+func (p *Peer) runDoctor(ctx context.Context, options doctor.Options) (doctor.Report, error) {
+	if p.id.Alone {
+		return doctor.Report{}, errors.New("this peer runs a test restore, and must not probe the original cluster: use `controld status` here")
+	}
+	return diagnosis.Coordinator{
+		Hosts: p.listHosts, Client: p.hostClient(), InspectSelf: p.inspectForDoctor, API: p.doctorAPI(), Catalog: p.artifacts.Supply.Catalog,
+		HasQuorum: func(ctx context.Context) bool {
+			ctx, cancel := context.WithTimeout(ctx, doctorQuorumTimeout)
+			defer cancel()
+			return p.storeSync.WaitUntilCurrent(ctx) == nil
+		},
+	}.Run(ctx, options)
+}
+
+func (p *Peer) inspectForDoctor(ctx context.Context) doctor.Inspection {
+	started := time.Now()
+	results := doctor.RunAll(
+		func() []doctor.Result {
+			return doctor.CheckStatus.FromWarnings(slices.DeleteFunc(p.Status(ctx).Health, isClusterAdvice))
+		},
+		func() []doctor.Result { return hostprobe.Disks(p.id.Name, doctorFsyncLimit, p.cfg.StateDir) },
+		func() []doctor.Result { return hostprobe.Links(p.id.Name) },
+		func() []doctor.Result { return p.doctorAPI().CheckExtensions(ctx) },
+	)
+	return doctor.Inspection{Started: started, Finished: time.Now(), Results: results}
+}
+
+// isClusterAdvice selects the notes that explain no fault of a host, such as a missing recovery key.
+func isClusterAdvice(w health.Warning) bool { return w.Severity == health.SeverityInfo && w.Host == "" }
+
+// doctorAPI returns nil until the API server has filled its caches.
+func (p *Peer) doctorAPI() *diagnosis.API {
+	client, err := p.api.Client()
+	if err != nil {
+		return nil
+	}
+	caches := p.api.Server().Informers()
+	if !caches.Core().V1().Pods().Informer().HasSynced() || !caches.Core().V1().Services().Informer().HasSynced() ||
+		!caches.Discovery().V1().EndpointSlices().Informer().HasSynced() || !caches.Networking().V1().NetworkPolicies().Informer().HasSynced() {
+		return nil
+	}
+	return &diagnosis.API{Peer: p.id.Name, Client: client, Informers: caches}
+}

@@ -1,0 +1,64 @@
+package noded
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"net/netip"
+	"path/filepath"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/internal/doctor"
+	"github.com/tripod-cluster/tripod/internal/doctor/hostprobe"
+	"github.com/tripod-cluster/tripod/nodeagent/peers"
+	"github.com/tripod-cluster/tripod/noded/internal/nodeprobe"
+)
+
+// registerDoctorRoutes adds the routes of `controld doctor`. resolvers are the name servers that pods get.
+func (d *daemon) registerDoctorRoutes(handlers map[string]http.Handler, resolvers []string) {
+	d.prober = nodeprobe.New(nodeprobe.Config{
+		Node: d.nodeName, Network: d.podNetwork, PodCIDRs: d.startupCIDRs.Pods, Inspect: d.inspectForDoctor,
+		APIService: d.apiServiceAddress, Resolvers: resolvers, Domain: d.cfg.ClusterDomain,
+		Pools: d.storage.pools, Images: d.agent.ImageService(), Registry: d.registryTransport, Log: d.log,
+	})
+	handlers["POST "+doctor.NodePath] = d.prober.Handler()
+}
+
+func (d *daemon) inspectForDoctor(ctx context.Context) doctor.Inspection {
+	started, cfg := time.Now(), d.config()
+	dirs := []string{cfg.StateDir, "/var/log"}
+	for _, snapshotterDir := range d.agent.ImageDirs() {
+		dirs = append(dirs, filepath.Dir(snapshotterDir))
+	}
+	results := doctor.RunAll(
+		func() []doctor.Result { return doctor.CheckStatus.FromWarnings(d.fullStatus(ctx).Health) },
+		func() []doctor.Result { return hostprobe.Disks(d.nodeName, slowFsync, dirs...) },
+		func() []doctor.Result { return hostprobe.Links(d.nodeName) },
+		func() []doctor.Result {
+			return nodeprobe.UpstreamDNS(ctx, d.nodeName, "/etc/resolv.conf", cfg.DNSAddress(d.startupCIDRs))
+		},
+	)
+	return doctor.Inspection{Started: started, Finished: time.Now(), Results: results, Announced: d.l2Announcer.Addresses()}
+}
+
+// apiServiceAddress returns the address of the Service `kubernetes`, or an invalid one if the node does not know it.
+func (d *daemon) apiServiceAddress() netip.AddrPort {
+	service, err := d.serviceInformers.Core().V1().Services().Lister().Services(metav1.NamespaceDefault).Get("kubernetes")
+	if err != nil || len(service.Spec.Ports) == 0 {
+		return netip.AddrPort{}
+	}
+	address, _ := netip.ParseAddr(service.Spec.ClusterIP)
+	return netip.AddrPortFrom(address, uint16(service.Spec.Ports[0].Port))
+}
+
+// registryTransport returns a transport that does not fail over to another peer.
+func (d *daemon) registryTransport(peer string) (http.RoundTripper, func(), error) {
+	set, err := peers.New(peer)
+	if err != nil {
+		return nil, nil, err
+	}
+	client := peers.NewClient(peers.ClientConfig{Set: set, Roots: d.clusterCAs.Roots, Certificate: d.clientCertManager.Certificate, Logger: slog.New(slog.DiscardHandler)})
+	return client, client.CloseConnections, nil
+}
