@@ -10,6 +10,7 @@ import (
 	"time"
 
 	utilnet "k8s.io/apimachinery/pkg/util/net"
+	"k8s.io/apiserver/pkg/apis/audit"
 
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/networks"
@@ -127,6 +128,12 @@ type Config struct {
 	// PreinstalledCRDs names the CRDs that controld installs and that manifests include too. A request to create one of
 	// them replaces the stored CRD if the policy allows it and the user may update that CRD.
 	PreinstalledCRDs map[string]ReplacePolicy
+
+	// ObserveLatency gets the duration of each resource request that is not long-running. It may be nil.
+	ObserveLatency func(seconds float64)
+	// ObserveAudit gets each audit event, except those of dry-run deletions. It must not block, or keep or modify the
+	// event. It may be nil.
+	ObserveAudit func(*audit.Event)
 
 	// SecretCipher encrypts the Secrets that EncryptionConfig does not. It may be nil.
 	SecretCipher SecretCipher

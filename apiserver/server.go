@@ -118,6 +118,7 @@ func (s *Server) build() error {
 	if err := installPreinstalledCRDs(front, s.settings.PreinstalledCRDs); err != nil {
 		return fmt.Errorf("client of CRDs: %w", err)
 	}
+	installObservers(s.settings, front, s.generic, &config.ApiExtensions.GenericConfig.Config)
 	inside(front, splice.Middleware)
 	inside(front, withCheaperWatches)
 	inside(front, s.closeWhenCutOff)

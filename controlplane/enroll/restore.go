@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/backup/etcddb"
+	"github.com/tripod-cluster/tripod/controlplane/internal/timeline"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/store"
@@ -162,7 +163,13 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 	held := raftfsm.Contained{Cluster: info.Origin.Cluster, Index: info.Origin.Index}
 	n := old.Successor(held, led)
 	n.ID = cluster
-	return begin(ctx, svc, o.Config, r.id, old, n, s, o.Out, again)
+	if err := begin(ctx, svc, o.Config, r.id, old, n, s, o.Out, again); err != nil {
+		return err
+	}
+	if err := timeline.Append(o.Config.StateDir, timeline.KindRestore, "cluster", "The cluster was restored from snapshot "+filepath.Base(o.Path)); err != nil {
+		say("warning: the restore succeeded, but is missing from the timeline: %v\n", err)
+	}
+	return nil
 }
 
 // read loads and checks the snapshot.

@@ -1,0 +1,76 @@
+package controlplane
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"path/filepath"
+	"sync"
+
+	"k8s.io/apiserver/pkg/apis/audit"
+
+	"github.com/tripod-cluster/tripod/apiserver"
+	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/internal/report"
+	"github.com/tripod-cluster/tripod/controlplane/internal/timeline"
+	"github.com/tripod-cluster/tripod/controlplane/internal/timeline/sources"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/admincredential"
+	"github.com/tripod-cluster/tripod/internal/health"
+	"github.com/tripod-cluster/tripod/supply"
+)
+
+// openTimeline starts the recorder, which the caller must close.
+func (p *Peer) openTimeline() {
+	p.timeline = timeline.NewRecorder(p.cfg.StateDir, p.log)
+	p.apiLatency = sources.NewAPILatency()
+	p.health.Subscribe(func(change health.Change) { p.timeline.Add(sources.HealthEntries(change)...) })
+}
+
+// runTimeline records elections, restores, upgrades and samples until ctx ends.
+func (p *Peer) runTimeline(ctx context.Context) error {
+	watcher := sources.PeerWatcher{Recorder: p.timeline, Raft: p.node, Identity: p.id, Version: p.version, StateDir: p.cfg.StateDir, Log: p.log}
+	sampler := sources.Sampler{Recorder: p.timeline, Peer: p.id.Name, APILatency: p.apiLatency, Fsync: p.node.FsyncDurations()}
+	var wg sync.WaitGroup
+	wg.Go(func() { watcher.Run(ctx) })
+	wg.Go(func() { sampler.Run(ctx) })
+	if _, err := p.api.Await(ctx); err == nil { // Before that, the store may be replaying old upgrades.
+		sources.RecordUpgrades(ctx, p.timeline, p.artifacts.Upgrades)
+	}
+	wg.Wait()
+	return nil
+}
+
+func (p *Peer) registerTimelineAPI(conf *apiserver.Config) {
+	conf.ObserveLatency = p.apiLatency.Observe
+	conf.ObserveAudit = func(event *audit.Event) { p.timeline.Add(sources.ChangeEntries(event)...) }
+	conf.Handlers[report.TimelinePath] = apiserver.PeersOnly(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		peerhttp.Reply(w, p.timelineHistory(), nil)
+	}))
+}
+
+func (p *Peer) recordNodesAndPods(api *apiserver.Server) error {
+	core := api.Informers().Core().V1()
+	_, nodesErr := core.Nodes().Informer().AddEventHandler(sources.NodeHandler(p.timeline))
+	_, podsErr := core.Pods().Informer().AddEventHandler(sources.PodHandler(p.timeline))
+	return errors.Join(nodesErr, podsErr)
+}
+
+// recordCommands leaves out the requests of timers, the uploads that precede a change of the supply, and doctor, which
+// changes nothing. A power-off records its own entries.
+func (p *Peer) recordCommands(next http.Handler) http.Handler {
+	return sources.RecordCommands(p.timeline, p.id.Name, next, admincredential.SyncPath, supply.Path+"blobs/", "/v1/doctor", peer.PoweroffPath)
+}
+
+func (p *Peer) timelineHistory() timeline.History {
+	history := p.timeline.History()
+	if p.cfg.AuditLog == "none" && p.cfg.AuditWebhook == "" {
+		history.Problems = append(history.Problems, "users' changes are not recorded, because auditing is off")
+	}
+	return history
+}
+
+// RecordNamespaceRestore adds the restore of a namespace from a snapshot to this peer's timeline.
+func RecordNamespaceRestore(cfg peer.Config, namespace, snapshot string) error {
+	return timeline.Append(cfg.StateDir, timeline.KindRestore, "namespace "+namespace, "The namespace was restored from snapshot "+filepath.Base(snapshot))
+}
