@@ -1,0 +1,50 @@
+package report
+
+import (
+	"bytes"
+	"errors"
+	"reflect"
+	"strings"
+	"testing"
+)
+
+func render(t *testing.T, in Input, redact func(string) string) []byte {
+	t.Helper()
+	var page bytes.Buffer
+	check(t, Write(&page, in, redact))
+	return page.Bytes()
+}
+
+func TestWrite_RedactsFreeTextButNotConstants(t *testing.T) {
+	in := siteWithText("hunter2")
+	page := string(render(t, in, strings.NewReplacer("hunter2", "x", "change", "x").Replace))
+	if i := strings.Index(page, "hunter2"); i >= 0 {
+		t.Errorf("got the secret after %q, want it redacted", page[i-40:i])
+	}
+	if !strings.Contains(page, `"kind":"change"`) {
+		t.Error("the kind was redacted, want it unchanged")
+	}
+	if !reflect.DeepEqual(in, siteWithText("hunter2")) {
+		t.Error("Write modified its input")
+	}
+}
+
+func TestWrite_OmitsDetailsIfSecretsAreUnreadable(t *testing.T) {
+	in := brokenSite()
+	in.Warnings[0].Message, in.Histories["host1"].Entries[0].Message = "hunter2", "The upgrade stopped: hunter2"
+	in.RedactionError = errors.New("the KMS is down")
+	page := string(render(t, in, strings.Clone))
+	for text, want := range map[string]bool{"hunter2": false, "The upgrade stopped": true, "the KMS is down": true} {
+		if got := strings.Contains(page, text); got != want {
+			t.Errorf("the page contains %q: got %t, want %t", text, got, want)
+		}
+	}
+}
+
+func TestNodeRow_NotShownAsHealthyWithoutQuorum(t *testing.T) {
+	in := healthySite(1)
+	in.Status.Ready = false
+	if got := nodeRow(in.Nodes[0], in); got.Level == levelOK || got.State != "Last seen Ready" {
+		t.Errorf("got %+v, want the state marked as outdated", got)
+	}
+}

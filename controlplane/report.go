@@ -1,0 +1,119 @@
+package controlplane
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"syscall"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/internal/report"
+	"github.com/tripod-cluster/tripod/controlplane/internal/timeline"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/health"
+	"github.com/tripod-cluster/tripod/internal/redact"
+)
+
+// Report returns the redacted HTML page of `controld report`. If the local daemon is not running, Report makes it
+// from this peer's files.
+func Report(ctx context.Context, loadConfig func() (peer.Config, error), version string) ([]byte, error) {
+	switch page, err := reportFromDaemon(ctx); {
+	case errors.Is(err, fs.ErrPermission):
+		return nil, fmt.Errorf("open %s: permission denied: run this as root", peer.AdminSocket)
+	case err == nil:
+		return page, nil
+	case !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ECONNREFUSED):
+		// Loading a second copy of the store could exhaust the memory of a peer that is only slow.
+		return nil, fmt.Errorf("get the report from controld: %w; check `controld status`, or try another peer", err)
+	}
+	cfg, err := loadConfig()
+	if err != nil {
+		return nil, err
+	}
+	in, err := offlineReportInput(cfg, version)
+	if err != nil {
+		return nil, err
+	}
+	nodes, redactor, err := offlineNodesAndRedactor(ctx, cfg)
+	in.Nodes, in.RedactionError = nodes, err
+	if redactor == nil { // The store is unreadable, but the timeline may show why.
+		redactor = redact.New()
+	}
+	var page bytes.Buffer
+	err = report.Write(&page, in, redactor.Text)
+	return page.Bytes(), err
+}
+
+func (p *Peer) registerReportRoute(mux *http.ServeMux) {
+	mux.HandleFunc("GET "+report.Path, p.serveReport)
+}
+
+// serveReport serves report.Path. It needs no quorum.
+func (p *Peer) serveReport(w http.ResponseWriter, r *http.Request) {
+	redactor, err := p.newRedactor(r.Context())
+	in := p.collectReport(r.Context())
+	in.RedactionError = err
+	var page bytes.Buffer
+	if err := report.Write(&page, in, redactor.Text); err != nil {
+		peerhttp.Reply(w, nil, err)
+		return
+	}
+	w.Header().Set("Content-Type", "text/html; charset=utf-8")
+	_, _ = page.WriteTo(w) // It fails only if the client has disconnected.
+}
+
+func (p *Peer) collectReport(ctx context.Context) report.Input {
+	in := report.Input{Time: time.Now(), Status: p.Status(ctx)}
+	// The tracker has every warning of a code. The status has a limited number, but also those of incomplete checks.
+	in.Warnings = p.health.Active()
+	tracked := map[health.Code]bool{}
+	for _, w := range in.Warnings {
+		tracked[w.Code] = true
+	}
+	for _, w := range in.Status.Health {
+		if !tracked[w.Code] {
+			in.Warnings = append(in.Warnings, w)
+		}
+	}
+	hosts, err := p.listHosts(ctx)
+	if err != nil {
+		in.Gaps = append(in.Gaps, fmt.Sprintf("The nodes are missing: %v", err))
+	}
+	collector := report.Collector{Hosts: hosts, Client: p.hostClient(), LocalHistory: p.timelineHistory}
+	if kube, _, pods, err := p.api.CachedNodesAndPods(); err == nil { // The collector reports a missing API server.
+		collector.Kube, collector.Pods = kube, pods
+	}
+	collector.Complete(ctx, &in)
+	return in
+}
+
+// writeOfflineReport writes the report of a peer whose controld is not running, from its files.
+func writeOfflineReport(_ context.Context, cfg peer.Config, version string, nodes []*corev1.Node, w io.Writer, scrub func(string) string) error {
+	in, err := offlineReportInput(cfg, version)
+	if err != nil {
+		return err
+	}
+	in.Nodes = nodes
+	return report.Write(w, in, scrub)
+}
+
+func offlineReportInput(cfg peer.Config, version string) (report.Input, error) {
+	id, err := peer.ReadIdentity(cfg.StateDir)
+	if err != nil {
+		return report.Input{}, err
+	}
+	return report.Input{
+		Time:      time.Now(),
+		Status:    peer.Status{Name: id.Name, Version: version, Peers: []peer.PeerStatus{{Name: id.Name, Address: id.Address, Version: version}}},
+		Warnings:  []health.Warning{health.New(health.PeerNotServing, id.Name, "controld is not running or did not answer").WithNextStep("Run `controld status` on that host to see why.")},
+		Histories: map[string]timeline.History{id.Name: timeline.Read(cfg.StateDir)},
+		Gaps:      []string{"The other peers, the cluster's warnings and the nodes' usage are missing, because this report was made from the files of one peer."},
+	}, nil
+}
