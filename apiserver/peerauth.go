@@ -32,6 +32,17 @@ func IsPeer(r *http.Request) bool {
 	return ok
 }
 
+// PeersOnly returns a handler that refuses every request for which IsPeer is false, whatever RBAC allows.
+func PeersOnly(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !IsPeer(r) {
+			http.Error(w, "this route is only for control-plane peers", http.StatusForbidden)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
 // authenticatePeers makes the server accept certificates of the peer CA. The server also names that CA in the TLS
 // handshake, which tells other peers that they can present their Raft certificate.
 func authenticatePeers(c *genericapiserver.Config, dir pki.Dir) error {

@@ -55,6 +55,12 @@ func (n *Node) LocalState(ctx context.Context) (*Offline, error) {
 	if o.LastIndex == 0 {
 		return nil, ErrNoState
 	}
+	for i, configured := range o.Members { // After a restart, the names and URLs may be only in the log.
+		if m, ok := f.members[configured.ID]; ok {
+			m.PeerAddr, m.Voter = configured.PeerAddr, configured.Voter
+			o.Members[i] = m
+		}
+	}
 	o.Cluster, o.Replaced, o.Removed = f.cluster, f.replaced, slices.Sorted(maps.Keys(f.removed))
 	return o, nil
 }

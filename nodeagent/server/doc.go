@@ -6,7 +6,8 @@
 // the API server reviews; what a caller may do is asked by SubjectAccessReview on
 // nodes/<subresource>, as a kubelet does, with the answers cached. Nothing but
 // /healthz is served to a caller without a name, and that only on the separate
-// health address.
+// health address. The routes below /operations/ are only for peers, and need no
+// API server: see internal/operationsauth.
 //
 // Streams (exec, attach, port-forward) are handed to the runtime's own streaming
 // server: the package asks CRI for its address and passes the upgraded connection

@@ -16,6 +16,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	internalapi "k8s.io/cri-api/pkg/apis"
 
+	"github.com/tripod-cluster/tripod/internal/operationsauth"
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/nodeagent/stats"
 )
@@ -143,6 +144,10 @@ func (s *Server) routes() {
 // Handler is the whole API with authentication and authorization.
 func (s *Server) Handler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if operationsauth.IsRoute(r.URL.Path) {
+			s.serveOperations(w, r)
+			return
+		}
 		user, err := s.auth.authenticate(r)
 		if errors.Is(err, errTooManyReviews) {
 			w.Header().Set("Retry-After", "1")
@@ -166,6 +171,15 @@ func (s *Server) Handler() http.Handler {
 		}
 		s.mux.ServeHTTP(w, r)
 	})
+}
+
+// serveOperations admits only peers, and does not contact the API server.
+func (s *Server) serveOperations(w http.ResponseWriter, r *http.Request) {
+	if r.TLS == nil || !operationsauth.IsPeer(r.TLS.PeerCertificates, s.cfg.ClientCAs()) {
+		http.Error(w, "Unauthorized: this route requires a valid operations certificate of a control-plane peer", http.StatusUnauthorized)
+		return
+	}
+	s.mux.ServeHTTP(w, r)
 }
 
 // HealthHandler answers /healthz alone, to anybody who reaches it.

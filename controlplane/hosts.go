@@ -1,0 +1,29 @@
+package controlplane
+
+import (
+	"context"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
+)
+
+// hostClient returns a client for requests to the peers and nodes.
+func (p *Peer) hostClient() *hostclient.Client { return hostclient.New(p.pkiDir()) }
+
+// listHosts returns the peers and nodes, as hostclient.Directory.List does.
+func (p *Peer) listHosts(ctx context.Context) (hostclient.Hosts, error) {
+	return hostclient.Directory{Raft: p.node, APIPort: p.cfg.APIPort, CachedNodes: p.syncedNodes}.List(ctx)
+}
+
+// syncedNodes returns the cached Nodes, or false if the cache has not synced.
+func (p *Peer) syncedNodes() ([]*corev1.Node, bool) {
+	if p.id.Alone { // The Nodes of a test restore belong to the production cluster, and must not be contacted.
+		return nil, true
+	}
+	server := p.api.Server()
+	if server == nil || !server.Informers().Core().V1().Nodes().Informer().HasSynced() {
+		return nil, false
+	}
+	return p.api.CachedNodes(), true
+}
