@@ -1,0 +1,92 @@
+package supportbundle
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/client-go/kubernetes/scheme"
+)
+
+const pageSize = 200
+
+// RangeFunc reads keys from a store.
+type RangeFunc func(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error)
+
+// ObjectReader reads objects from a peer's store without the API server.
+type ObjectReader struct {
+	Range RangeFunc
+	// Decrypt is called for each encrypted value.
+	Decrypt func(key string, stored []byte) ([]byte, error)
+}
+
+// errStop ends an iteration, which then returns it.
+var errStop = errors.New("the iteration was stopped")
+
+// eachValue visits the decrypted values under a prefix that ends with a slash. It continues after a value that fails,
+// and returns the first such error.
+func (r *ObjectReader) eachValue(ctx context.Context, prefix string, visit func([]byte) error) (first error) {
+	request := &pb.RangeRequest{Key: []byte(prefix), RangeEnd: []byte(strings.TrimSuffix(prefix, "/") + "0"), Limit: pageSize, Serializable: true}
+	for ctx.Err() == nil {
+		page, err := r.Range(ctx, request)
+		if err != nil {
+			return fmt.Errorf("read the store: %w", err)
+		}
+		for _, kv := range page.Kvs {
+			plain, err := r.decrypt(string(kv.Key), kv.Value)
+			if err == nil {
+				err = visit(plain)
+			}
+			if errors.Is(err, errStop) {
+				return err
+			}
+			if err != nil {
+				first = cmp.Or(first, fmt.Errorf("read %s: %w", kv.Key, err))
+			}
+			request.Key = append(bytes.Clone(kv.Key), 0)
+		}
+		if !page.More {
+			return first
+		}
+	}
+	return ctx.Err()
+}
+
+// eachObject is like eachValue for the objects under /registry/RESOURCE/. Custom resources are unstructured.
+func (r *ObjectReader) eachObject(ctx context.Context, resource string, visit func(runtime.Object) error) error {
+	return r.eachValue(ctx, "/registry/"+resource+"/", func(plain []byte) error {
+		object, _, err := scheme.Codecs.UniversalDeserializer().Decode(plain, nil, nil)
+		if runtime.IsNotRegisteredError(err) {
+			object, _, err = unstructured.UnstructuredJSONScheme.Decode(plain, nil, nil)
+		}
+		if err != nil {
+			return errors.New("the object cannot be decoded") // The decoder's message can quote the object.
+		}
+		return visit(object)
+	})
+}
+
+func (r *ObjectReader) decrypt(key string, stored []byte) ([]byte, error) {
+	if bytes.HasPrefix(stored, []byte("k8s:enc:")) {
+		return r.Decrypt(key, stored)
+	}
+	return stored, nil
+}
+
+// Nodes returns the stored Nodes. If some cannot be read, it returns the others together with an error.
+func (r *ObjectReader) Nodes(ctx context.Context) (nodes []*corev1.Node, err error) {
+	err = r.eachObject(ctx, "minions", func(object runtime.Object) error {
+		if node, ok := object.(*corev1.Node); ok {
+			nodes = append(nodes, node)
+		}
+		return nil
+	})
+	return nodes, err
+}

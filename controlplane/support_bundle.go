@@ -1,0 +1,134 @@
+package controlplane
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"math"
+	"net"
+	"net/http"
+	"path/filepath"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/tripod-cluster/tripod/apiserver"
+	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
+	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/internal/report"
+	"github.com/tripod-cluster/tripod/controlplane/internal/supportbundle"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/hostdiagnostics"
+	"github.com/tripod-cluster/tripod/internal/redact"
+	"github.com/tripod-cluster/tripod/pki"
+)
+
+// peerEndpointsPath is guarded by requireSyncedStore, so a response also shows that the daemon has loaded its store.
+const peerEndpointsPath = "/v1/peer-endpoints"
+
+// MinSupportBundleBytes is the lowest value of SupportBundleOptions.MaxBytes.
+const MinSupportBundleBytes = supportbundle.MinBytes
+
+type (
+	// SupportBundleOptions are the limits and the selection of hosts for WriteSupportBundle.
+	SupportBundleOptions = supportbundle.Options
+	// SupportBundleResult counts what a support bundle has and lacks.
+	SupportBundleResult = supportbundle.Result
+)
+
+func (p *Peer) registerSupportBundleRoutes(mux *http.ServeMux) {
+	mux.HandleFunc("GET "+peerEndpointsPath, func(w http.ResponseWriter, _ *http.Request) {
+		peerhttp.Reply(w, hostclient.Peers(p.node.Members(), p.node.ID(), p.cfg.APIPort), nil)
+	})
+}
+
+func registerDiagnosticsAPI(conf *apiserver.Config) {
+	conf.Handlers[hostdiagnostics.PeerPath] = apiserver.PeersOnly(hostdiagnostics.NewHandler())
+}
+
+// WriteSupportBundle writes a support bundle to w. It must run as root on a peer, whose controld may be stopped.
+func WriteSupportBundle(ctx context.Context, cfg peer.Config, w io.Writer, options SupportBundleOptions) (SupportBundleResult, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	id, _ := peer.ReadIdentity(cfg.StateDir) // A host whose init or join failed still has files to collect.
+	self := hostclient.Host{Role: hostclient.RolePeer, Name: cmp.Or(id.Name, "localhost"), Self: true}
+	sources := supportbundle.Sources{
+		Config: cfg, SkipNodes: id.Alone, CollectLocal: hostdiagnostics.Collect,
+		Client: hostclient.New(pki.Dir(filepath.Join(cfg.StateDir, "pki"))),
+		Origin: "from the running controld on " + self.Name,
+		Report: func(ctx context.Context, nodes []*corev1.Node, redactor *redact.Redactor) ([]byte, error) {
+			if page, err := reportFromDaemon(ctx); err == nil {
+				return page, nil
+			}
+			var page bytes.Buffer
+			err := writeOfflineReport(ctx, cfg, options.Version, nodes, &page, redactor.Text)
+			return page.Bytes(), err
+		},
+	}
+	fmt.Fprintln(options.Progress, "Reading this peer's store")
+	peers, read, err := openRunningStore(ctx)
+	if err != nil && ctx.Err() == nil {
+		sources.Origin = "from the Raft log on " + self.Name + ", whose controld is stopped or has not loaded its store"
+		peers, read, err = openStoppedStore(cfg)
+	}
+	if err != nil {
+		sources.Origin = "none, because the store on " + self.Name + " cannot be read"
+		read = func(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error) { return nil, err }
+	}
+	sources.Peers = append([]hostclient.Host{self}, slices.DeleteFunc(peers, func(h hostclient.Host) bool { return h.Self })...)
+	sources.Objects = newObjectReader(ctx, cfg, read)
+	return supportbundle.Write(ctx, w, sources, options)
+}
+
+// openRunningStore connects to the local daemon's etcd socket, until ctx ends.
+func openRunningStore(ctx context.Context) (peers []hostclient.Host, read supportbundle.RangeFunc, err error) {
+	if err := peerhttp.Get(ctx, adminHTTPClient(10*time.Second), "http://controld"+peerEndpointsPath, &peers); err != nil {
+		return nil, nil, err
+	}
+	conn, err := grpc.NewClient("unix://"+filepath.Join(filepath.Dir(peer.AdminSocket), "etcd.sock"), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		return nil, nil, err
+	}
+	context.AfterFunc(ctx, func() { _ = conn.Close() })
+	return peers, func(ctx context.Context, request *pb.RangeRequest) (*pb.RangeResponse, error) {
+		return pb.NewKVClient(conn).Range(ctx, request, grpc.MaxCallRecvMsgSize(math.MaxInt32))
+	}, nil
+}
+
+func openStoppedStore(cfg peer.Config) ([]hostclient.Host, supportbundle.RangeFunc, error) {
+	state, err := supportbundle.ReadRaftCopy(filepath.Join(cfg.StateDir, "raft"))
+	if err != nil {
+		return nil, nil, err
+	}
+	return hostclient.Peers(state.Members, state.ID, cfg.APIPort), rangeOver(state.Store), nil
+}
+
+// reportFromDaemon returns the report that the local daemon has created and redacted.
+func reportFromDaemon(ctx context.Context) ([]byte, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://controld"+report.Path, nil)
+	if err != nil {
+		return nil, err
+	}
+	response, err := adminHTTPClient(90 * time.Second).Do(request)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("controld responded with %s", response.Status)
+	}
+	return io.ReadAll(response.Body)
+}
+
+func adminHTTPClient(timeout time.Duration) *http.Client {
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return (&net.Dialer{}).DialContext(ctx, "unix", peer.AdminSocket)
+	}
+	return &http.Client{Timeout: timeout, Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
+}
