@@ -86,6 +86,7 @@ var apiRoutes = map[string][]Route{
 		rows(nodeAndAdmin(200), "/tripod/v1/networks", "/tripod/v1/security"),
 		rows(node(200), "/tripod/v1/nodes", "/tripod/v1/policies", "/tripod/v1/reachability", "/tripod/v1/upkeep"),
 		rows(admin(200), "/tripod/v1/cis", "/tripod/v1/node-probes", "/tripod/v1/problems", "/tripod/v1/vip-link"),
+		rows(authenticated(403), "/tripod/v1/diagnostics", "/tripod/v1/doctor", "/tripod/v1/poweroff", "/tripod/v1/timeline"), // only for peers
 	),
 	"supply": slices.Concat(rows(authenticated(403), supplyPatterns...), rows(pullers(200), "/v2/", "/v2/_catalog")),
 	"apiserver": slices.Concat(
@@ -123,7 +124,8 @@ var adminRoutes = map[string][]Route{
 		"GET /v1/certificates", "POST /v1/certificates/retire", "POST /v1/certificates/rotate", "POST /v1/certificates/names",
 		"POST /v1/certificates/csr", "DELETE /v1/certificates/csr", "POST /v1/certificates/import",
 		"GET /v1/encryption", "POST /v1/encryption/rotate", "GET /v1/security", "POST /v1/security", "GET /v1/audit/cis",
-		"GET /v1/power", "POST /v1/power",
+		"GET /v1/power", "POST /v1/power", "GET /v1/poweroff", "POST /v1/poweroff", "DELETE /v1/poweroff",
+		"POST /v1/doctor", "GET /v1/report", "GET /v1/peer-endpoints", "GET /v1/readdress", "POST /v1/readdress", "DELETE /v1/readdress",
 		"GET /v1/fencing", "POST /v1/fencing",
 		"GET /v1/upgrade", "POST /v1/upgrade", "POST /v1/upgrade/{word}", "POST /v1/admin-series/revoke", "POST /v1/admin-series/sync",
 	),
@@ -143,18 +145,24 @@ var nodeRoutes = map[string][]Route{
 		streamRows(admin(400), "/attach", "/{container}"),
 		streamRows(admin(404), "/portForward", ""),
 	),
-	"noded": {
+	"noded": append([]Route{
 		{"GET /configz/cis", admin(200), ""},
 		{"GET /supply/", nodeAndAdmin(404), ""},
 		{"POST /poweroff", admin(400), ""},
 		{"/disks/", admin(404), ""},
-	},
+	}, operationsRoutes...),
 	"disks": {
 		{"GET /disks/pools", admin(200), ""},
 		{"GET /disks/volumes", admin(200), ""},
 		{"POST /disks/{method}", admin(501), ""},
 	},
 }
+
+// operationsRoutes need a peer's operations certificate, which none of the identities has.
+var operationsRoutes = rows(all(401),
+	"GET /operations/diagnostics", "GET /operations/warnings", "POST /operations/poweroff", "POST /operations/readdress",
+	"POST /operations/doctor/", "POST /operations/doctor/inspect", "POST /operations/doctor/start", "POST /operations/doctor/probe", "POST /operations/doctor/finish",
+)
 
 // streamRows returns the four routes of a kind of stream: with GET and POST, each with and without the pod's UID.
 func streamRows(want Statuses, prefix, suffix string) (routes []Route) {
