@@ -49,6 +49,7 @@ func checkDebianDefaults(t *testing.T, release debianDefaults) {
 		{"machine ID", `grep -c -E '^[0-9a-f]{32}$' /etc/machine-id`, "1"},
 		{"memory limit of a service", `systemd-run -q --unit limited -p Type=exec -p MemoryMax=50M sleep 60; cd /sys/fs/cgroup
 			cat system.slice/limited.service/memory.max 2>/dev/null || cat memory/system.slice/limited.service/memory.limit_in_bytes`, "52428800"},
+		{"processes that could get CAP_SYS_TIME (bit 25)", `sed -n 's/^Cap[A-Za-z]*:\t//p' /proc/[0-9]*/status 2>/dev/null | while read -r set; do echo $((0x$set >> 25 & 1)); done | sort -u`, "0"},
 		{"failed units", `systemctl list-units --failed --no-legend --plain`, ""},
 	} {
 		if got := in(c.script); got != c.want {
