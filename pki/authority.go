@@ -24,6 +24,8 @@ const (
 	LeafLifetime = 365 * 24 * time.Hour
 	// backdate tolerates hosts whose clocks are a little behind the issuer's.
 	backdate = 5 * time.Minute
+	// longBackdate keeps a new certificate with the full lifetime valid on peers that boot with clocks hours apart.
+	longBackdate = 48 * time.Hour
 )
 
 // Authority is a certificate authority with its key.
@@ -95,7 +97,14 @@ type Leaf struct {
 	Server        bool          // usable as a TLS server
 	Client        bool          // usable as a TLS client
 	Lifetime      time.Duration // from now; 0 means LeafLifetime
-	Backdate      time.Duration // valid from so long before now; 0 means five minutes
+	Backdate      time.Duration // valid from so long before now; 0 means two days, or five minutes below LeafLifetime
+}
+
+func (l Leaf) backdate() time.Duration {
+	if cmp.Or(l.Lifetime, LeafLifetime) < LeafLifetime {
+		return cmp.Or(l.Backdate, backdate)
+	}
+	return cmp.Or(l.Backdate, longBackdate)
 }
 
 // Issue makes a new key and a certificate for it, valid from before now. Chain follows
@@ -167,7 +176,7 @@ func (a *Authority) sign(l Leaf, pub crypto.PublicKey, now time.Time) ([]byte, e
 		Subject:               pkix.Name{CommonName: l.CommonName, Organization: l.Organizations},
 		DNSNames:              l.DNSNames,
 		IPAddresses:           l.IPs,
-		NotBefore:             later(now.Add(-cmp.Or(l.Backdate, backdate)), a.Cert.NotBefore).UTC(),
+		NotBefore:             later(now.Add(-l.backdate()), a.Cert.NotBefore).UTC(),
 		NotAfter:              earlier(now.Add(cmp.Or(l.Lifetime, LeafLifetime)), a.Cert.NotAfter).UTC(),
 		KeyUsage:              x509.KeyUsageDigitalSignature,
 		BasicConstraintsValid: true,

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"math/big"
+	"slices"
 	"time"
 
 	certv1 "k8s.io/api/certificates/v1"
@@ -16,6 +17,15 @@ import (
 
 // backdate tolerates clocks of other hosts that are behind; upstream's value.
 const backdate = 5 * time.Minute
+
+// backdateFor backdates a node's certificate by up to two days, so that it works when a site boots with clocks hours
+// apart. Nodes renew at a fraction of the validity period, so a short lifetime gets less.
+func backdateFor(req *x509.CertificateRequest, life time.Duration) time.Duration {
+	if !slices.Contains(req.Subject.Organization, "system:nodes") {
+		return backdate
+	}
+	return max(backdate, min(48*time.Hour, life/100))
+}
 
 // authority signs with the cluster CA.
 type authority struct {
@@ -84,7 +94,7 @@ func (a *authority) sign(req *x509.CertificateRequest, usages []certv1.KeyUsage,
 		IPAddresses:           req.IPAddresses,
 		EmailAddresses:        req.EmailAddresses,
 		URIs:                  req.URIs,
-		NotBefore:             now.Add(-backdate).UTC(),
+		NotBefore:             now.Add(-backdateFor(req, min(life, a.cert.NotAfter.Sub(now)))).UTC(),
 		NotAfter:              now.Add(life).UTC(),
 		BasicConstraintsValid: true,
 	}
