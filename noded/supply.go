@@ -98,6 +98,9 @@ func (d *daemon) runPackageUpgradeRelay(ctx context.Context) {
 			if err = cmp.Or(err, json.Unmarshal(b, &w)); err != nil {
 				return w, err
 			}
+			if w.Time != nil {
+				d.timeSettings.Store(w.Time)
+			}
 			d.supply.mu.Lock()
 			d.supply.imageStateKnown, d.supply.hasImages = true, w.Images
 			d.supply.mu.Unlock()

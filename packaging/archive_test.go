@@ -52,7 +52,7 @@ func ubuntuPackages(release string) map[string]map[string][]testPackage {
 		testPackage{"containerd", v1, ""},
 		testPackage{"libxtables12", v1, ""},
 		testPackage{"iptables", v1, "Depends: libxtables12 (= " + v1 + ")\n"})
-	for _, name := range []string{"dbus", "apparmor", "nfs-common", "open-iscsi", "lvm2", "thin-provisioning-tools"} {
+	for _, name := range []string{"dbus", "apparmor", "nfs-common", "open-iscsi", "lvm2", "thin-provisioning-tools", "chrony"} {
 		main = append(main, testPackage{name, v1, ""})
 	}
 	return map[string]map[string][]testPackage{

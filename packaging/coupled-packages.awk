@@ -47,5 +47,6 @@ END {
       if (other in by_default && relations[i] ~ /\(</ && source[other] == source[name]) coupled[other]
     }
   }
+  if ("chrony" in bundled) delete coupled["systemd-timesyncd"] # The two packages conflict.
   for (name in coupled) if (!(name in bundled)) print name
 }

@@ -12,6 +12,7 @@ import (
 	"net"
 	"regexp"
 	"strings"
+	"time"
 )
 
 // Role is what a join token admits.
@@ -111,6 +112,16 @@ var ErrWrongCluster = errors.New("the server does not belong to the cluster of t
 // may be an older one than that which signed the server's certificate. Certificate
 // time errors are returned as x509.CertificateInvalidError with reason Expired.
 func PinnedTLS(hash string, found func(*x509.Certificate)) *tls.Config {
+	return pinnedTLSAt(hash, found, time.Time{})
+}
+
+// VerifyPinnedAt makes the check of PinnedTLS on a finished handshake, as of the given time.
+func VerifyPinnedAt(cs tls.ConnectionState, hash string, at time.Time) error {
+	return pinnedTLSAt(hash, nil, at).VerifyConnection(cs)
+}
+
+// pinnedTLSAt uses the time of the handshake if at is zero.
+func pinnedTLSAt(hash string, found func(*x509.Certificate), at time.Time) *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS12,
 		ServerName:         ServerName,
@@ -132,7 +143,7 @@ func PinnedTLS(hash string, found func(*x509.Certificate)) *tls.Config {
 			}
 			pool := x509.NewCertPool()
 			pool.AddCert(root)
-			_, err := cs.PeerCertificates[0].Verify(x509.VerifyOptions{Roots: pool, Intermediates: between, DNSName: ServerName})
+			_, err := cs.PeerCertificates[0].Verify(x509.VerifyOptions{Roots: pool, Intermediates: between, DNSName: ServerName, CurrentTime: at})
 			if err == nil && found != nil {
 				found(root)
 			}

@@ -1,5 +1,7 @@
 package upkeep
 
+import "github.com/tripod-cluster/tripod/internal/timesync"
+
 // Path is the API path at which a node gets its DesiredState (GET, with its current Tag as ?after=) and sends its
 // Report (POST).
 const Path = "/tripod/v1/upkeep"
@@ -16,6 +18,8 @@ type DesiredState struct {
 	Upgrading bool `json:"upgrading,omitempty"`
 	// Order is the task to carry out, or nil if there is none.
 	Order *Task `json:"order,omitempty"`
+	// Time is for noded, not for the Agent. It is nil if the peer runs a release without a time service.
+	Time *timesync.Settings `json:"time,omitempty"`
 }
 
 // Action is the operation that a Task performs.

@@ -11,7 +11,9 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/enroll"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/joinclock"
 	"github.com/tripod-cluster/tripod/internal/jointoken"
+	"github.com/tripod-cluster/tripod/internal/timesync"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -20,7 +22,7 @@ const enrollTimeout = 5 * time.Minute
 
 func joinCommand(f *flags) *cobra.Command {
 	var name, advertise, tokenFile, output string
-	var reset bool
+	var reset, setClock bool
 	var ignored enroll.IgnoredChecks
 	c := &cobra.Command{
 		Use:   "join TOKEN@HOST",
@@ -30,7 +32,9 @@ func joinCommand(f *flags) *cobra.Command {
 			"`controld token --role peer` on an existing peer. If the argument is \"-\", it is\n" +
 			"read from standard input.\n\n" +
 			"If the command fails or is interrupted, run it again. On a peer of the same\n" +
-			"cluster it changes nothing, even if the token has expired.",
+			"cluster it changes nothing, even if the token has expired.\n\n" +
+			"If the clock is wrong, the command first offers to set it. On a host without a\n" +
+			"time source, it installs chrony, which follows the other peers.",
 		Example: `  # Use the token that controld token printed
   controld join tripod1.peer.ID.SECRET.HASH@192.0.2.11
 
@@ -55,6 +59,10 @@ func joinCommand(f *flags) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			clockSet, err := joinclock.Offer(c.Context(), line, joinclock.Options{SetClock: setClock, NoPrompt: output != "", In: c.InOrStdin(), Out: out})
+			if err != nil {
+				return err
+			}
 			ctx, cancel := context.WithTimeout(c.Context(), enrollTimeout)
 			defer cancel()
 			o := enroll.JoinOptions{Config: cfg, ConfigPath: f.config, Line: line, Name: name, Advertise: advertise, IgnoredChecks: ignored, Out: out}
@@ -71,6 +79,9 @@ func joinCommand(f *flags) *cobra.Command {
 				return err
 			}
 			result := newChangeResult(outcome)
+			if timesync.Local().InstallChrony(ctx, "controld", out) || clockSet {
+				result.Changed = true
+			}
 			return printer(c, output, result, func(w io.Writer) error {
 				if !outcome.Enrolled {
 					return printRepeated(w, result)
@@ -84,6 +95,7 @@ func joinCommand(f *flags) *cobra.Command {
 	c.Flags().StringVar(&advertise, "advertise", "", "address at which other hosts reach this one (default: the source address of the route to HOST)")
 	c.Flags().StringVar(&tokenFile, "token-file", "", jointoken.FileFlagUsage)
 	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	c.Flags().BoolVar(&setClock, "set-clock", false, joinclock.FlagUsage)
 	addIgnoredChecksFlag(c, &ignored)
 	c.Flags().BoolVar(&reset, "reset", false, "first delete this host's data of its current cluster, like 'controld reset --yes'")
 	return c

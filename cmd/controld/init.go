@@ -11,6 +11,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/enroll"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/timesync"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -63,7 +64,7 @@ func initCommand(global *flags) *cobra.Command {
 		Long: `Run the preflight checks, create the CAs of a new cluster, start controld as its
 first peer, and write an admin kubeconfig. Then print the recovery key and the
 join commands for other hosts. With --token-file and --recovery-key-file, no
-secret is printed.
+secret is printed. On a host without a time source, also install chrony.
 
 If the command fails or is interrupted, run it again. Repeating it with the same
 flags changes nothing, and flags that contradict the cluster are an error.`,
@@ -134,6 +135,9 @@ func (f *initFlags) run(c *cobra.Command, global *flags) error {
 			return fmt.Errorf("the cluster is running, but a token was not registered: %w", err)
 		}
 		result.Changed = result.Changed || registered
+	}
+	if timesync.Local().InstallChrony(ctx, "controld", o.Out) {
+		result.Changed = true
 	}
 	// The key comes last, so that no later failure can lose a key that is printed only once.
 	if err := setRecoveryKey(ctx, admin, keyFile, keepExistingKey, &result); err != nil {

@@ -15,8 +15,10 @@ import (
 	"github.com/spf13/cobra"
 	v1 "k8s.io/api/core/v1"
 
+	"github.com/tripod-cluster/tripod/internal/joinclock"
 	"github.com/tripod-cluster/tripod/internal/jointoken"
 	"github.com/tripod-cluster/tripod/internal/preflight"
+	"github.com/tripod-cluster/tripod/internal/timesync"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/noded"
@@ -24,10 +26,10 @@ import (
 
 // joinFlags are the flags of `noded join`.
 type joinFlags struct {
-	force, noStart          bool
-	name, tokenFile, output string
-	ignoredChecks           []string
-	wait                    time.Duration
+	force, noStart, setClock bool
+	name, tokenFile, output  string
+	ignoredChecks            []string
+	wait                     time.Duration
 }
 
 // joinResult is the output of `noded join -o json`.
@@ -48,7 +50,9 @@ func joinCommand(load func() (config.Config, error)) *cobra.Command {
 			"The host is not changed until the preflight checks have passed and the cluster\n" +
 			"has issued the node's certificate. If the command is interrupted, run it again\n" +
 			"to resume. On a node that has joined, it restarts nothing unless the\n" +
-			"configuration has changed, and it accepts a token that has expired.",
+			"configuration has changed, and it accepts a token that has expired.\n\n" +
+			"If the clock is wrong, the command offers to set it before the checks. On a host\n" +
+			"without a time source, it installs chrony, which follows the peers.",
 		Example: `  # Use the token that controld token printed
   noded join tripod1.node.ID.SECRET.HASH@192.0.2.11
 
@@ -72,10 +76,15 @@ func joinCommand(load func() (config.Config, error)) *cobra.Command {
 			if flags.output == "json" {
 				progress = cmd.ErrOrStderr()
 			}
+			clockSet, err := joinclock.Offer(cmd.Context(), line, joinclock.Options{SetClock: flags.setClock, NoPrompt: flags.output != "", In: cmd.InOrStdin(), Out: progress})
+			if err != nil {
+				return err
+			}
 			result, err := flags.join(cmd.Context(), line, load, progress)
 			if err != nil || flags.output == "" {
 				return err
 			}
+			result.Changed = result.Changed || clockSet
 			encoder := json.NewEncoder(cmd.OutOrStdout())
 			encoder.SetIndent("", "  ")
 			return encoder.Encode(result)
@@ -85,6 +94,7 @@ func joinCommand(load func() (config.Config, error)) *cobra.Command {
 	f.StringVar(&flags.name, "node-name", "", "name of the node (default: nodeName in the configuration, or the host name)")
 	f.BoolVar(&flags.force, "force", false, "join even if this host is already a node or its name appears to be in use")
 	f.BoolVar(&flags.noStart, "no-start", false, "prepare everything, but do not enable and start noded")
+	f.BoolVar(&flags.setClock, "set-clock", false, joinclock.FlagUsage)
 	f.DurationVar(&flags.wait, "wait", 3*time.Minute, "how long to wait for the node to be Ready")
 	f.StringVar(&flags.tokenFile, "token-file", "", jointoken.FileFlagUsage)
 	f.StringSliceVar(&flags.ignoredChecks, "ignore-preflight-errors", nil, "names of preflight checks whose failure does not stop the join, such as networks,reachability")
@@ -137,6 +147,9 @@ func (f joinFlags) join(ctx context.Context, line string, load func() (config.Co
 	}
 	if err := bootstrap.Join(ctx, o); err != nil {
 		return result, err
+	}
+	if timesync.Local().InstallChrony(ctx, "noded", progress) {
+		result.Changed = true
 	}
 	remaining := toleratedProblems(status)
 	result.Warnings = append(result.Warnings, remaining...)

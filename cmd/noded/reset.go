@@ -21,6 +21,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/dataplane/modes"
 	"github.com/tripod-cluster/tripod/disks/pools"
+	"github.com/tripod-cluster/tripod/internal/timesync"
 	"github.com/tripod-cluster/tripod/netpolicy/guard"
 	"github.com/tripod-cluster/tripod/nodeagent"
 	"github.com/tripod-cluster/tripod/nodeagent/bandwidth"
@@ -126,6 +127,7 @@ func reset(ctx context.Context, cfg config.Config, clear bool, out io.Writer) er
 	step("release LoadBalancer IPs", noded.ResetBalancers(cfg))
 	step("remove device plugin sockets", noded.ResetDevices())
 	step("remove containerd's registry mirror configuration", noded.ResetSupply())
+	step("remove chrony's configuration for the cluster", timesync.Local().Reset(ctx, "noded"))
 	step("remove Service rules", cleanRules(ctx, cfg))
 	// Pods that still run keep their isolation, and the runtime needs the CNI configuration and plugins to stop them later.
 	if stopErr == nil {

@@ -243,7 +243,7 @@ func (j *joinClient) explain(err error) error {
 		return refusedError{fmt.Errorf("%s: %w: get a new join command from `controld token` on a peer of the right cluster", j.host, pki.ErrWrongCluster)}
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		return refusedError{fixableError{fmt.Sprintf("the certificate of %s is valid from %s to %s, but the clock of this host says %s",
-			j.host, invalid.Cert.NotBefore.Format(time.RFC3339), invalid.Cert.NotAfter.Format(time.RFC3339), time.Now().UTC().Format(time.RFC3339)), "set the clocks (timedatectl; chrony or systemd-timesyncd keep them), then run this again"}}
+			j.host, invalid.Cert.NotBefore.Format(time.RFC3339), invalid.Cert.NotAfter.Format(time.RFC3339), time.Now().UTC().Format(time.RFC3339)), "join with --set-clock to take the cluster's time, or correct the wrong clock with timedatectl"}}
 	}
 	return fixableError{fmt.Sprintf("reach %s: %v", j.host, err), "check that controld runs there and that no firewall blocks the port"}
 }

@@ -13,10 +13,12 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostidentity"
+	"github.com/tripod-cluster/tripod/controlplane/internal/readdress"
 	"github.com/tripod-cluster/tripod/controlplane/kubeconfig"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/admincredential"
 	"github.com/tripod-cluster/tripod/internal/security"
+	"github.com/tripod-cluster/tripod/internal/timesync"
 )
 
 // Reset stops the peer on this host and deletes what it knows of its cluster:
@@ -34,6 +36,9 @@ func Reset(ctx context.Context, c peer.Config, out io.Writer) error {
 	}
 	defer svc.close()
 	if err := svc.stop(ctx, out); err != nil {
+		return err
+	}
+	if err := timesync.Local().Reset(ctx, "controld"); err != nil {
 		return err
 	}
 	for _, p := range []string{filepath.Join(c.StateDir, "peer.json"), filepath.Join(c.StateDir, "raft.mark"), filepath.Join(c.StateDir, "raft.mark.2"), hostidentity.File(c.StateDir), peer.AdminKubeconfig, kubeconfig.BreakGlassPath, vipDropIn} {
@@ -54,7 +59,7 @@ func resetState(c peer.Config, out io.Writer) error {
 			return fmt.Errorf("move the applications aside: %w", err)
 		}
 	}
-	for _, d := range []string{"raft", "pki", "tmp", "applications", security.FileName, admincredential.FileName} {
+	for _, d := range []string{"raft", "pki", "tmp", "timeline", "poweroff.json", "power-on.json", "applications", security.FileName, admincredential.FileName, readdress.StateFile, readdress.PendingEditsFile} {
 		p := filepath.Join(c.StateDir, d)
 		if err := os.RemoveAll(p); err != nil {
 			return fmt.Errorf("remove %s: %w", p, err)

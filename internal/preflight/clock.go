@@ -23,7 +23,7 @@ func clockResult(now time.Time, synchronized bool) Result {
 	const check = "clock"
 	message := "the time is " + now.UTC().Format(time.RFC3339)
 	if !synchronized {
-		return Warn(check, message+", and the clock is not synchronized", "check the time, and point chrony or systemd-timesyncd on all hosts at the same time server")
+		return Warn(check, message+", and the clock is not synchronized", "check the time with timedatectl; a host without a time source follows the peers through chrony")
 	}
 	return Pass(check, message+", and the clock is synchronized")
 }
@@ -41,5 +41,5 @@ func ClockOffset(local, remote time.Time, server string) Result {
 	}
 	return Fail(check, fmt.Sprintf("the clock of this host is %v %s that of %s (%s here, %s there)",
 		offset.Abs().Round(time.Second), direction, server, local.UTC().Format(time.RFC3339), remote.UTC().Format(time.RFC3339)),
-		"set the clocks (timedatectl; chrony or systemd-timesyncd keep them), then run this again")
+		"join with --set-clock to take the cluster's time, or correct the wrong clock with timedatectl")
 }

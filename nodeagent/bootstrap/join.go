@@ -304,7 +304,7 @@ func (j *joiner) clock(ctx context.Context) error {
 		return fmt.Errorf("ask %s for its time: %w", j.Server, err)
 	}
 	if off := here.Sub(there); off > clockTolerance || off < -clockTolerance {
-		return fmt.Errorf("the clocks differ by %s: here it is %s, at %s it is %s: set this host's clock (`timedatectl set-time`, or `timedatectl set-ntp true`; see `timedatectl status`) and run the same command again",
+		return fmt.Errorf("the clocks differ by %s: here it is %s, at %s it is %s: join with --set-clock to take the cluster's time, or set this host's clock (`timedatectl set-time`, or `timedatectl set-ntp true`; see `timedatectl status`) and run the same command again",
 			off.Abs().Round(time.Second), here.UTC().Format(time.DateTime+" MST"), j.Server, there.UTC().Format(time.DateTime+" MST"))
 	}
 	return nil

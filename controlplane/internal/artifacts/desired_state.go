@@ -43,6 +43,8 @@ func (d *desiredStateProvider) refreshDesiredState() error {
 		return err
 	}
 	common := upkeep.DesiredState{Images: c.Images > 0, Upgrading: plan.Open()}
+	var timeErr error // It must not hold back an upgrade.
+	common.Time, timeErr = d.timeSettings()
 	var peerApt *upkeep.Apt
 	if c.Packages > 0 {
 		if common.Apt, err = d.apt.aptSettings(); err != nil {
@@ -53,7 +55,7 @@ func (d *desiredStateProvider) refreshDesiredState() error {
 		}
 	}
 	d.setDesiredState(common, peerApt, plan)
-	return nil
+	return timeErr
 }
 
 // setDesiredState wakes only the hosts that a change may affect. An upgrade has several steps for each host, so waking all

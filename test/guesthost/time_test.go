@@ -1,0 +1,57 @@
+package guesthost
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tripod-cluster/tripod/test/cluster"
+	"github.com/tripod-cluster/tripod/test/fleet"
+)
+
+// The virtual machine is the only test host with a clock of its own, so only this test steps a clock.
+func TestClock_IsSetByJoinAndChrony(t *testing.T) {
+	for i := 1; i <= cluster.Hosts; i++ {
+		t.Cleanup(func() {
+			_, err := testCluster.Sh(context.Background(), i, fleet.PurgeChronyScript)
+			must(t, err)
+		})
+		_, err := testCluster.Sh(t.Context(), i, fleet.InstallChronyScript)
+		must(t, err)
+	}
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Log(runOnHost(t, "journalctl -n 60 -u chrony"))
+		}
+		runOnHost(t, "touch /etc/tripod/time-sync.disabled; dpkg --purge chrony")
+	})
+	clockIsRight := func() error {
+		before := time.Now().Unix()
+		got := readInts(t, "date +%%s")[0]
+		if after := time.Now().Unix(); got < before-2 || got > after+2 {
+			return fmt.Errorf("the clock is %d s off", got-after)
+		}
+		return nil
+	}
+	token, err := testCluster.Script(1, "controld token --role node -o token")
+	must(t, err)
+	join := "noded join " + strings.TrimSpace(token)
+
+	if out := runOnHost(t, "date -s '-3 years'; ! %s 2>&1", join); !strings.Contains(out, "--set-clock") {
+		t.Errorf("got %q, want a refusal that names --set-clock", out)
+	}
+	runOnHost(t, "echo y | script -qec '%s' /dev/null; test ! -e /usr/sbin/chronyd", join)
+	must(t, clockIsRight())
+
+	runOnHost(t, "rm /etc/tripod/time-sync.disabled; date -s '+5 hours'; %s --set-clock", join)
+	must(t, clockIsRight())
+	runOnHost(t, "chronyc waitsync 120 0 0 2; grep -q enforce /proc/$(systemctl show -P MainPID chrony)/attr/current")
+
+	runOnHost(t, "systemctl stop chrony; date -s '-20 years'; systemctl start chrony")
+	await(t, "chrony corrects a clock that was wrong when it started", clockIsRight)
+	runOnHost(t, "date -s '+3 hours'")
+	await(t, "chrony corrects a clock that jumped later", clockIsRight)
+	waitForHealthyNode(t)
+}
