@@ -52,6 +52,9 @@ func (f Fleet) Families() string {
 
 // Addr is the address of host i, which counts from 1: of IPv4, unless the hosts have none.
 func (f Fleet) Addr(i int) string {
+	if changed, err := os.ReadFile(filepath.Join(cmp.Or(f.Dir, "/var/lib/tripod-fleet"), strconv.Itoa(i), "address")); err == nil {
+		return strings.TrimSpace(string(changed))
+	}
 	if f.Families() == "ipv6" {
 		return f.Addr6(i)
 	}
@@ -144,6 +147,12 @@ func (f Fleet) Freeze(ctx context.Context, i int) error { return f.verb(ctx, "fr
 
 // Thaw lets the processes of a frozen host run again.
 func (f Fleet) Thaw(ctx context.Context, i int) error { return f.verb(ctx, "thaw", i) }
+
+// SetAddress gives host i another IPv4 address in any /24, at once if the host is up, and at later boots.
+func (f Fleet) SetAddress(ctx context.Context, i int, address string) error {
+	_, err := f.Do(ctx, "set-address", strconv.Itoa(i), address)
+	return err
+}
 
 // Down removes the whole fleet. It is no error if there is none.
 func (f Fleet) Down(ctx context.Context) error {
