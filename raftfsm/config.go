@@ -45,6 +45,13 @@ type Config struct {
 	// its ID as a DNS name.
 	TLS func() (server, client *tls.Config, err error)
 
+	// AlternateAddresses, if set, returns other addresses (host:port) at which a member with the address addr may be. It
+	// lets peers that have all moved elect a leader, which then commits their addresses as ordinary membership changes.
+	// A wrong address is harmless, because TLS verifies the member's ID. It is called for every new connection.
+	AlternateAddresses func(member PeerID, addr string) []string
+	// OnExchange, if set, answers another member's Node.Exchange. It may be called concurrently, and before Open returns.
+	OnExchange func(message []byte) (reply []byte, err error)
+
 	// ClientURLs and APIURLs are told to the cluster: where this peer serves etcd
 	// clients and the Kubernetes API. Version is this program's.
 	ClientURLs []string

@@ -9,7 +9,7 @@
 //
 //   - raftStorage: the directory lock, log, vote and snapshots (storage.go)
 //   - raftServer: the Raft instance and its configuration (raftserver.go)
-//   - peerNetwork: the peer port and connections (peernetwork.go)
+//   - peerNetwork: the peer port and connections (peernetwork.go, alternate_addresses.go)
 //   - leadTracker: the current leader (leadership.go)
 //   - failureDetector, peerLinks: heartbeats, and whether a silent peer is busy or has failed (failuredetector.go,
 //     peerlink.go, peerprobe.go)

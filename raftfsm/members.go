@@ -410,7 +410,7 @@ func (ms *membership) announce() {
 		pause := 2 * time.Second
 		switch who := ms.lead.current(); {
 		case who.id != 0:
-			if rec, ok := ms.fsm.member(ms.env.id); ok && !rec.equal(ms.selfMember()) {
+			if ms.needsAnnouncement() {
 				ctx, cancel := context.WithTimeout(ms.env.ctx, ms.env.cfg.RequestTimeout)
 				if err := ms.addNonvoter(ctx, ms.selfMember()); err != nil && !ms.env.stopping() {
 					ms.env.log.Warn("this peer could not announce its addresses and version", "error", err)
@@ -438,6 +438,17 @@ func (ms *membership) announce() {
 			}
 		}
 	}
+}
+
+// needsAnnouncement reports whether this peer's member record or its address in the Raft configuration is outdated. They
+// are separate log entries, and a leader can fail between the two.
+func (ms *membership) needsAnnouncement() bool {
+	record, recorded := ms.fsm.member(ms.env.id)
+	server, configured := ms.raft.server(ms.env.id)
+	self := ms.selfMember()
+	moved := configured && string(server.Address) != self.PeerAddr &&
+		slices.Contains(ms.peers.streams.alternatesOf(ms.env.id, string(server.Address)), self.PeerAddr)
+	return recorded && (moved || !record.equal(self))
 }
 
 // seekLeader asks the other members for the leader. They may say that this peer was removed; or the leader

@@ -98,6 +98,8 @@ func (n *Node) serve(c net.Conn, from PeerID) {
 			go func() { done(nil, n.members.serveMember(ctx, body)) }()
 		case rpcTakeIn:
 			go func() { done(n.members.admitLearner(ctx, from)) }()
+		case rpcExchange:
+			go func() { done(n.serveExchange(body)) }()
 		case rpcSeek:
 			n.members.requestSeek()
 			done(nil, nil)

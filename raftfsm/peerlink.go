@@ -16,6 +16,7 @@ const maxHeartbeatInterval = 250 * time.Millisecond
 
 // peerLink is the probe and the heartbeat sender for one other member.
 type peerLink struct {
+	address    string // in the Raft configuration; guarded by peerLinks.mu
 	probe      peerProbe
 	heartbeats chan uint64 // the term of the next heartbeat
 	close      context.CancelFunc
@@ -37,12 +38,16 @@ func (l *peerLinks) sync() {
 	defer l.mu.Unlock()
 	for _, s := range l.raft.GetConfiguration().Configuration().Servers {
 		id, err := ParsePeerID(string(s.ID))
+		if link := l.byID[id]; link != nil && link.address != string(s.Address) {
+			l.peers.streams.onAddressChange(id, link.address, string(s.Address))
+			link.address = string(s.Address)
+		}
 		if err != nil || id == l.env.id || l.byID[id] != nil {
 			continue
 		}
 		ctx, cancel := context.WithCancel(l.env.ctx)
 		dial := func(ctx context.Context) (net.Conn, error) { return l.peers.dialRPC(ctx, id) }
-		link := &peerLink{probe: peerProbe{env: l.env, dial: dial}, heartbeats: make(chan uint64, 1), close: cancel}
+		link := &peerLink{address: string(s.Address), probe: peerProbe{env: l.env, dial: dial}, heartbeats: make(chan uint64, 1), close: cancel}
 		l.byID[id] = link
 		l.env.wg.Go(func() { link.probe.run(ctx) })
 		l.env.wg.Go(func() { l.runHeartbeats(ctx, id, link.heartbeats) })

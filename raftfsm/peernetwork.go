@@ -64,6 +64,7 @@ func (pn *peerNetwork) listen(left []uint64, serve func(net.Conn, PeerID), onRep
 	pn.streams = &streams{
 		self: pn.env.id, tls: pn.env.cfg.TLS, faults: pn.env.cfg.faults, log: pn.env.log, ln: ln, advertise: pn.env.cfg.AdvertisePeer,
 		cluster: pn.fsm.clusterID, left: left, admit: pn.admitConnection, removed: pn.onRemovedFromCluster, claimed: onReplace, rpc: serve, roster: pn.serveRoster, metrics: pn.env.metrics,
+		alternates: pn.env.cfg.AlternateAddresses,
 	}
 	pn.streams.prepare()
 	return nil

@@ -25,10 +25,11 @@ const (
 	rpcStatus
 	rpcLease
 	rpcMember
-	rpcSeek           // ask the others who leads: they know something about you
-	rpcTakeIn         // the caller returned without its log, or is new; see rejoin.go
-	replyOK   rpcKind = 0x80
-	replyErr  rpcKind = 0x81
+	rpcSeek             // ask the others who leads: they know something about you
+	rpcTakeIn           // the caller returned without its log, or is new; see rejoin.go
+	rpcExchange         // see Node.Exchange
+	replyOK     rpcKind = 0x80
+	replyErr    rpcKind = 0x81
 )
 
 const (

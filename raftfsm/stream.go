@@ -55,6 +55,8 @@ type streams struct {
 	log       *slog.Logger
 	ln        net.Listener
 	advertise string
+	// alternates is Config.AlternateAddresses.
+	alternates func(PeerID, string) []string
 	// cluster is the cluster's ID as far as known, 0 before.
 	cluster func() uint64
 	// left are clusters that this peer must not be taken into again.
@@ -277,9 +279,9 @@ func (s *streams) dial(ctx context.Context, peer PeerID, addr, proto string) (ne
 	return s.wrap(c, peer, untrack), nil
 }
 
-// connect makes a TLS connection, with a deadline by which the hellos are to be done.
+// connectAt makes a TLS connection, with a deadline by which the hellos are to be done.
 // The other side chooses among the protocols.
-func (s *streams) connect(ctx context.Context, peer PeerID, addr string, protos ...string) (c *tls.Conn, untrack func(), err error) {
+func (s *streams) connectAt(ctx context.Context, peer PeerID, addr string, protos ...string) (c *tls.Conn, untrack func(), err error) {
 	if s.faults.dial != nil {
 		if err := s.faults.dial(peer); err != nil {
 			return nil, nil, err
