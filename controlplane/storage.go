@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/internal/readdress"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/internal/storespace"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
@@ -25,6 +26,12 @@ func (p *Peer) openStore(reg prometheus.Registerer, raftLog *slog.Logger) error 
 	if err != nil {
 		return fmt.Errorf("identity: %w", err)
 	}
+	if p.addresses, err = readdress.Open(p.cfg.StateDir, p.id); err != nil {
+		return err
+	}
+	if err := p.addresses.CheckNotReplaced(context.Background(), p.answersAt); err != nil {
+		return err
+	}
 	p.store = store.New(store.Options{})
 	p.node, err = raftfsm.Open(raftfsm.Config{
 		Dir: filepath.Join(p.cfg.StateDir, "raft"), Mark: filepath.Join(p.cfg.StateDir, "raft.mark"), Member: p.id.Phase == peer.PhaseMember,
@@ -34,7 +41,7 @@ func (p *Peer) openStore(reg prometheus.Registerer, raftLog *slog.Logger) error 
 		ClientURLs: p.cfg.EtcdURLs(p.id.Address),
 		APIURLs:    []string{"https://" + peerhttp.HostPort(p.id.Address, p.cfg.APIPort)},
 		Version:    p.version, Logger: raftLog, Registerer: reg, OnFatal: p.fatal,
-		HeartbeatTimeout: time.Duration(p.cfg.ElectionTimeout),
+		HeartbeatTimeout: time.Duration(p.cfg.ElectionTimeout), AlternateAddresses: p.addresses.AlternateAddresses, OnExchange: p.addresses.HandleExchange,
 	})
 	if err != nil {
 		return err

@@ -149,7 +149,7 @@ func identityChecks(c peer.Config, id peer.Identity) preflight.Report {
 		return report
 	case hostidentity.LacksAddress(id):
 		return append(report, preflight.Fail(addressCheck, fmt.Sprintf("this host no longer has %s, the address of the peer %s", id.Address, id.Name),
-			"give it back, or run `controld member remove "+id.Name+"` on another peer and `controld join --reset` here; on a clone, only run `controld reset --yes`"))
+			"give it back, or run `controld readdress "+id.Address+"=NEW`; on a clone, only run `controld reset --yes`"))
 	}
 	return append(report, preflight.Pass(addressCheck, "this peer uses the address "+id.Address+" (chosen when it became a peer)"))
 }

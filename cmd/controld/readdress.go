@@ -1,0 +1,216 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tripod-cluster/tripod/controlplane"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/addressmap"
+	"github.com/tripod-cluster/tripod/internal/health"
+)
+
+// restartWait is how long `controld readdress` waits for a daemon that does not respond and may only be restarting.
+const restartWait = 30 * time.Second
+
+type readdressOptions struct {
+	dryRun, cancel bool
+	wait           time.Duration
+	output         string
+}
+
+func readdressCommand() *cobra.Command {
+	var o readdressOptions
+	c := &cobra.Command{
+		Use:   "readdress [OLD=NEW...]",
+		Short: "Change the IP addresses of a peer or of the whole site",
+		Long: `Move peers, nodes, the virtual IP and load balancers to new IP addresses. OLD
+and NEW are addresses, CIDRs or ranges of equal size. A narrower mapping
+overrides a wider one. No data is lost, and no host has to join again.
+
+Run the command on one peer, before or after you change the hosts' network
+configuration. It needs no quorum. Each host switches when it has its new
+address in place of the old one, also if it boots later.
+
+If the command is interrupted, the change continues. Without arguments, the
+command shows the progress, and the objects that you must change yourself.`,
+		Example: `  controld readdress 192.0.2.13=192.0.2.23
+  controld readdress 192.0.2.0/24=198.51.100.0/24 --dry-run
+  controld readdress`,
+		Args: cobra.ArbitraryArgs,
+		RunE: func(c *cobra.Command, mapping []string) error {
+			if err := o.validate(mapping); err != nil {
+				return err
+			}
+			return o.run(c, mapping)
+		},
+	}
+	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "check the mapping and show the changes, but change nothing")
+	c.Flags().BoolVar(&o.cancel, "cancel", false, "cancel a planned change that has not started")
+	c.Flags().DurationVar(&o.wait, "wait", 5*time.Minute, "how long to wait for the change to complete")
+	c.Flags().StringVarP(&o.output, "output", "o", "", "output format: json (default: text)")
+	return c
+}
+
+func readdressFilesCommand(f *flags) *cobra.Command {
+	return &cobra.Command{
+		Use:   "readdress-files",
+		Short: "Update this peer's files after an address change",
+		Long: `Write the new addresses to controld.yaml and this peer's kubeconfigs.
+controld-readdress.service runs this command.`,
+		Example: "  controld readdress-files",
+		Args:    cobra.NoArgs,
+		Hidden:  true,
+		RunE: func(*cobra.Command, []string) error {
+			cfg, err := f.load()
+			if err != nil {
+				return err
+			}
+			return controlplane.UpdateReaddressedFiles(cfg, f.config)
+		},
+	}
+}
+
+func (o readdressOptions) validate(mapping []string) error {
+	switch {
+	case o.output != "" && o.output != "json":
+		return fmt.Errorf("-o %s is not known (known: json)", o.output)
+	case o.wait <= 0:
+		return errors.New("--wait must be positive, such as 10m")
+	case o.cancel && (o.dryRun || len(mapping) > 0):
+		return errors.New("--cancel cannot be combined with a mapping or with --dry-run")
+	case o.dryRun && len(mapping) == 0:
+		return errors.New("--dry-run needs a mapping, such as 192.0.2.0/24=198.51.100.0/24")
+	case len(mapping) == 0:
+		return nil
+	}
+	_, err := addressmap.Parse(mapping)
+	return err
+}
+
+func (o readdressOptions) run(c *cobra.Command, mapping []string) (err error) {
+	ctx, admin := c.Context(), peer.NewAdmin(peer.AdminSocket)
+	var status peer.ReaddressStatus
+	switch {
+	case o.cancel:
+		err = admin.Call(ctx, http.MethodDelete, peer.ReaddressPath, nil, &status)
+	case len(mapping) == 0:
+		err = admin.Call(ctx, http.MethodGet, peer.ReaddressPath+"?manual=true", nil, &status)
+	default:
+		status, err = submitReaddress(ctx, admin, peer.ReaddressRequest{Mapping: mapping, DryRun: o.dryRun})
+	}
+	if err != nil {
+		return err
+	}
+	if len(mapping) > 0 && !o.dryRun && status.Phase != peer.ReaddressPlanned {
+		if status.Phase == peer.ReaddressInProgress {
+			_, _ = fmt.Fprint(c.ErrOrStderr(), formatAddressChanges(status))
+		}
+		if status, err = awaitReaddress(ctx, admin, o.wait, c.ErrOrStderr()); err != nil {
+			return err
+		}
+	}
+	return printer(c, o.output, status, func(w io.Writer) error {
+		_, err := fmt.Fprintln(w, formatAddressChanges(status)+o.summary(status))
+		return err
+	})
+}
+
+// submitReaddress repeats the request while controld is down, because an earlier run of the command may be restarting it.
+func submitReaddress(ctx context.Context, admin *peer.Admin, request peer.ReaddressRequest) (status peer.ReaddressStatus, err error) {
+	for began := time.Now(); ; time.Sleep(time.Second) {
+		err = admin.Call(ctx, http.MethodPost, peer.ReaddressPath, request, &status)
+		_, disconnected := errors.AsType[*url.Error](err)
+		if !disconnected && !errors.Is(err, peer.ErrNotRunning) || ctx.Err() != nil || time.Since(began) > restartWait {
+			return status, err
+		}
+	}
+}
+
+// awaitReaddress returns the final status once every reachable host is done. controld may restart meanwhile.
+func awaitReaddress(ctx context.Context, admin *peer.Admin, limit time.Duration, progress io.Writer) (final peer.ReaddressStatus, err error) {
+	polling, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	shown, lastActivity := "controld to respond", time.Now()
+	for {
+		var status peer.ReaddressStatus
+		waiting := "hosts that are unreachable or still have their old address"
+		switch err := admin.Call(polling, http.MethodGet, peer.ReaddressPath, nil, &status); {
+		case polling.Err() != nil:
+			return final, fmt.Errorf("stopped waiting for %s: the change continues, and `controld readdress` shows its progress", shown)
+		case err != nil:
+			waiting, lastActivity = "controld to restart on this host", time.Now()
+		case status.Phase == peer.ReaddressInProgress:
+			waiting, lastActivity = health.Printable(status.Waiting), time.Now()
+		case status.Phase == peer.ReaddressPlanned: // The only peer that has moved is restarting.
+			waiting, lastActivity = "a peer to start at its new address", time.Now()
+		case status.Phase != peer.ReaddressPartial || time.Since(lastActivity) > restartWait:
+			err := admin.Call(ctx, http.MethodGet, peer.ReaddressPath+"?manual=true", nil, &final)
+			return final, err
+		}
+		if waiting != shown {
+			shown = waiting
+			_, _ = fmt.Fprintln(progress, "waiting for", waiting)
+		}
+		select {
+		case <-polling.Done():
+		case <-time.After(time.Second):
+		}
+	}
+}
+
+func formatAddressChanges(status peer.ReaddressStatus) string {
+	var text strings.Builder
+	if len(status.Changes) > 0 {
+		table := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
+		_, _ = fmt.Fprintln(table, "KIND\tNAME\tOLD\tNEW\tSTATE")
+		for _, c := range status.Changes {
+			cells := []string{c.Kind, c.Name, c.From, c.To, strings.TrimSuffix(string(c.State)+": "+c.Problem, ": ")}
+			for i := range cells {
+				cells[i] = health.Printable(cells[i])
+			}
+			_, _ = fmt.Fprintln(table, strings.TrimSpace(strings.Join(cells, "\t")))
+		}
+		_ = table.Flush() // A strings.Builder does not fail.
+		text.WriteString("\n")
+	}
+	if len(status.Manual) > 0 {
+		text.WriteString("Check these yourself, because they are not changed automatically:\n")
+		for _, line := range status.Manual {
+			text.WriteString("  " + health.Printable(line) + "\n")
+		}
+		text.WriteString("\n")
+	}
+	for _, note := range status.Notes {
+		text.WriteString(health.Printable(note) + "\n")
+	}
+	return text.String()
+}
+
+func (o readdressOptions) summary(status peer.ReaddressStatus) string {
+	const outside = "\nUpdate DNS records, /etc/hosts, firewalls and copies of kubeconfigs that name the old addresses."
+	switch {
+	case o.dryRun:
+		return "This was a dry run. Nothing was changed."
+	case o.cancel:
+		return "The planned address change is cancelled."
+	case status.Phase == peer.ReaddressPlanned:
+		return "The address change is planned. Each host switches when it has its new address in place of the old one."
+	case status.Phase == peer.ReaddressInProgress:
+		return "The address change is waiting for " + health.Printable(status.Waiting) + "."
+	case status.Phase == peer.ReaddressPartial:
+		return "The cluster serves at its new addresses. The remaining hosts follow when they are reachable at theirs." + outside
+	case status.Phase == peer.ReaddressComplete:
+		return "The address change is complete." + outside
+	}
+	return "No address change has been requested. See `controld readdress --help`."
+}

@@ -1,0 +1,128 @@
+package readdress
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/internal/addressmap"
+	"github.com/tripod-cluster/tripod/raftfsm"
+)
+
+// requestTimeout limits one request to one address of a peer or node.
+const requestTimeout = 3 * time.Second
+
+// Raft is the part of raftfsm.Node that this package uses.
+type Raft interface {
+	Members() []raftfsm.Member
+	Exchange(ctx context.Context, member raftfsm.PeerID, addr string, message []byte) ([]byte, error)
+}
+
+// exchangeRequest offers a peer's history to another peer.
+type exchangeRequest struct {
+	History history `json:"readdressHistory"`
+}
+
+// peerReport is the reply to an exchangeRequest.
+type peerReport struct {
+	storedState
+	Name          string       `json:"name"`
+	Address       string       `json:"address"`
+	HostAddresses []netip.Addr `json:"hostAddresses"`
+	Serving       bool         `json:"serving"`
+	Problem       string       `json:"problem,omitempty"`
+}
+
+// HandleExchange implements raftfsm.Config.OnExchange.
+func (s *State) HandleExchange(message []byte) ([]byte, error) {
+	var request exchangeRequest
+	if err := json.Unmarshal(message, &request); err != nil {
+		return nil, fmt.Errorf("decode the address changes: %w", err)
+	}
+	adoptErr := s.adopt(request.History)
+	report, err := s.report()
+	if err != nil {
+		return nil, err
+	}
+	if adoptErr != nil {
+		report.Problem = adoptErr.Error()
+	}
+	return json.Marshal(report)
+}
+
+func (s *State) report() (peerReport, error) {
+	own, err := addressmap.HostAddresses()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return peerReport{storedState: s.stored, Name: s.identity.Name, Address: s.identity.Address, HostAddresses: own, Serving: s.serving != nil && s.serving(), Problem: s.problem}, err
+}
+
+// peerView is a member and its report. If err is set, the report has only the name and address from Raft.
+type peerView struct {
+	peerReport
+	id          string
+	raftAddress string
+	err         error
+}
+
+// exchangeWithAll exchanges the history with the members, and returns their reports sorted by name. It also looks for
+// each member at the address that the proposed mapping, which may be nil, would give it.
+func (s *State) exchangeWithAll(ctx context.Context, raft Raft, members []raftfsm.Member, proposed addressmap.Mapping) []peerView {
+	views := make([]peerView, len(members))
+	var wg sync.WaitGroup
+	for i, member := range members {
+		wg.Go(func() {
+			view := peerView{id: member.ID.String(), raftAddress: peerhttp.Host(member.PeerAddr)}
+			view.peerReport, view.err = s.exchangeWith(ctx, raft, member, proposed)
+			view.Name, view.Address = cmp.Or(view.Name, member.Name, view.id), cmp.Or(view.Address, view.raftAddress)
+			views[i] = view
+		})
+	}
+	wg.Wait()
+	slices.SortFunc(views, func(a, b peerView) int { return cmp.Compare(a.Name, b.Name) })
+	return views
+}
+
+func (s *State) exchangeWith(ctx context.Context, raft Raft, member raftfsm.Member, proposed addressmap.Mapping) (report peerReport, err error) {
+	if member.ID.String() == s.identity.ID {
+		return s.report()
+	}
+	message, err := json.Marshal(exchangeRequest{History: s.get().History})
+	if err != nil {
+		return report, err
+	}
+	host, port, _ := net.SplitHostPort(member.PeerAddr) // The dial reports a malformed address.
+	var reply []byte
+	for _, address := range slices.Compact([]string{host, proposed.Translate(host)}) {
+		attempt, cancel := context.WithTimeout(ctx, requestTimeout)
+		reply, err = raft.Exchange(attempt, member.ID, net.JoinHostPort(address, port), message)
+		cancel()
+		if err == nil || errors.Is(err, errors.ErrUnsupported) {
+			break
+		}
+	}
+	if err == nil {
+		err = json.Unmarshal(reply, &report)
+	}
+	if err != nil {
+		return peerReport{}, err
+	}
+	return report, s.adopt(report.History)
+}
+
+// memberAddresses returns the addresses in the Raft configuration by peer ID.
+func memberAddresses(raft Raft) map[string]string {
+	addresses := map[string]string{}
+	for _, member := range raft.Members() {
+		addresses[member.ID.String()] = peerhttp.Host(member.PeerAddr)
+	}
+	return addresses
+}

@@ -1,0 +1,81 @@
+package controlplane
+
+import (
+	"context"
+	"errors"
+	"net/http"
+
+	"k8s.io/client-go/dynamic"
+
+	"github.com/tripod-cluster/tripod/controlplane/internal/dualstack"
+	"github.com/tripod-cluster/tripod/controlplane/internal/hostidentity"
+	"github.com/tripod-cluster/tripod/controlplane/internal/leader"
+	"github.com/tripod-cluster/tripod/controlplane/internal/readdress"
+	"github.com/tripod-cluster/tripod/controlplane/kubeconfig"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/health"
+	"github.com/tripod-cluster/tripod/internal/records"
+)
+
+// UpdateReaddressedFiles edits controld.yaml and this peer's kubeconfigs after an address change. It requires root.
+func UpdateReaddressedFiles(cfg peer.Config, configFile string) error {
+	return readdress.UpdateFiles(cfg, configFile, peer.AdminKubeconfig, kubeconfig.BreakGlassPath)
+}
+
+// startReaddress starts this peer's part in address changes. configured is the configuration before
+// readdress.FallbackListeners, and usingFallback says whether that changed it.
+func (p *Peer) startReaddress(start func(string, func(context.Context) error), o Options, configured peer.Config, usingFallback bool) {
+	updater := &readdress.PeerUpdater{State: p.addresses, Raft: p.node, Config: p.cfg, Ready: p.readiness.Ready, CheckNextStart: o.nextStart, Log: p.log}
+	start("address history", updater.Share)
+	start("replacement check", func(ctx context.Context) error { return p.addresses.WatchReplacement(ctx, p.answersAt) })
+	start("address changes", func(ctx context.Context) error {
+		if updater.Apply(ctx) {
+			return dualstack.ErrRestart
+		}
+		return nil
+	})
+	start("listen addresses", func(ctx context.Context) error {
+		if readdress.AwaitListenerChange(ctx, configured, p.id.Address, usingFallback) {
+			p.log.Info("this peer's address has disappeared or returned; restarting to open its ports again", "address", p.id.Address)
+			return dualstack.ErrRestart
+		}
+		return nil
+	})
+}
+
+// answersAt reports whether a server with this peer's Raft ID listens at an address.
+func (p *Peer) answersAt(ctx context.Context, address string) bool {
+	_, client, err := p.hostCerts().PeerTLS()
+	return err == nil && hostidentity.OriginalAnswers(ctx, peer.Identity{ID: p.id.ID, Address: address}, p.cfg.PeerPort, client)
+}
+
+func (p *Peer) registerReaddressRoutes(mux *http.ServeMux) {
+	service := &readdress.Service{
+		State: p.addresses, Raft: p.node, Config: p.cfg, Records: records.Store{Local: p.store, Proposer: p.writes},
+		ListHosts: p.listHosts, API: p.readdressClient, APINames: p.pkiDir().APINames,
+	}
+	service.RegisterAdmin(mux)
+}
+
+func (p *Peer) readdressTask() *leader.Task {
+	updater := &readdress.ClusterUpdater{
+		State: p.addresses, Raft: p.node, APIPort: p.cfg.APIPort, Records: records.Store{Local: p.store, Proposer: p.writes},
+		Nodes: p.syncedNodes, API: p.readdressClient, Post: p.hostClient().Post, Log: p.log,
+	}
+	return leader.NewTask("readdress", leader.ReadyAtOnce(updater.Run))
+}
+
+func (p *Peer) readdressClient() (dynamic.Interface, error) {
+	if !p.readiness.Ready() {
+		return nil, errors.New("this peer does not serve the Kubernetes API yet")
+	}
+	return dynamic.NewForConfig(p.api.Server().LoopbackConfig())
+}
+
+// readdressWarnings reports an address change that this peer cannot apply.
+func (p *Peer) readdressWarnings() []health.Warning {
+	if p.addresses == nil || p.addresses.Problem() == "" {
+		return nil
+	}
+	return []health.Warning{health.Newf(health.ReaddressFailing, p.id.Name, "peer %s cannot complete the address change: %s", p.id.Name, p.addresses.Problem())}
+}
