@@ -107,7 +107,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "Number of unschedulable pods: {{ $value }}."
-      description: Find them with `kubectl get pods -A --field-selector status.phase=Pending`. `controld why pod NAMESPACE/NAME` on the leader explains why a pod cannot be scheduled.
+      description: Find them with `kubectl get pods -A --field-selector status.phase=Pending`. `controld why pod NAMESPACE/NAME` on any peer explains why a pod cannot be scheduled.
   # Only pods that were placed at the first attempt count, because the others have waited for room in the cluster.
   - alert: TripodSchedulingSlow
     expr: histogram_quantile(0.99, sum by (le) (rate(scheduler_pod_scheduling_sli_duration_seconds_bucket{attempts="1"}[5m]))) > 1
@@ -185,3 +185,364 @@ groups:
     annotations:
       summary: Node {{ $labels.node }} cannot program the rules for {{ $value }} Service ports.
       description: "`noded status` and `journalctl -u noded -p warning` on that node show the kernel's error."
+
+# `make docs` generates the rest of this file from the catalog of health warnings.
+- name: tripod-health
+  rules:
+  - alert: TripodApplicationFailing
+    expr: max by (code, node) (tripod_health_warnings{code="application-failing"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "An application or one of its Jobs has failed."
+      description: "Read the full error in `controld applications`, and correct the manifests or the package. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodAutoscalingFailing
+    expr: max by (code, node) (tripod_health_warnings{code="autoscaling-failing"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "The autoscaler cannot start or stop a host."
+      description: "Run `controld why node NAME`, and check the host and its BMC. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodBGPFailing
+    expr: max by (code, node) (tripod_health_warnings{code="bgp-failing"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A BGP session or advertisement is failing."
+      description: "Compare the BGPPeer object with the router's configuration, and check the connection to the router. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodCABackupFailing
+    expr: max by (code, node) (tripod_health_warnings{code="ca-backup-failing"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "Snapshots may lack the CAs."
+      description: "Read `journalctl -u controld` on that peer. Keep the older snapshots until the cause is fixed. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodCAExpiring
+    expr: max by (code, node) (tripod_health_warnings{code="ca-expiring"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "The cluster's CAs expire soon."
+      description: "Rotate the CAs. `controld certificates` shows their expiry dates. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodClusterDNSFailing
+    expr: max by (code, node) (tripod_health_warnings{code="cluster-dns-failing"}) > 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "A node's DNS server has a problem."
+      description: "Read `journalctl -u noded -p warning`, and check that no other program uses the DNS address. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodContainerRuntimeFailing
+    expr: max by (code, node) (tripod_health_warnings{code="container-runtime-failing"}) > 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "containerd is down or misconfigured."
+      description: "Check `systemctl status containerd` and /etc/containerd/config.toml. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodEncryptionFailing
+    expr: max by (code, node) (tripod_health_warnings{code="encryption-failing"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "Encryption at rest has a problem."
+      description: "Fix the key or the object that `controld status` names. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodFencingAgentFailing
+    expr: max by (code, node) (tripod_health_warnings{code="fencing-agent-failing"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "Fencing has a problem on a node."
+      description: "Run `noded fencing status` on that node. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodFencingDegraded
+    expr: max by (code, node) (tripod_health_warnings{code="fencing-degraded"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A node is fenced, or fencing does not protect it."
+      description: "Run `controld fencing status` for the state of each node. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodHostNetworkConflict
+    expr: max by (code, node) (tripod_health_warnings{code="host-network-conflict"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A firewall rule or a network setting of the host blocks pod traffic."
+      description: "Remove or change the rule, route or setting that `noded status` names. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodImageArchiveInvalid
+    expr: max by (code, node) (tripod_health_warnings{code="image-archive-invalid"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "An image archive cannot be imported."
+      description: "Replace or remove the archive that `noded status` names. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodLeaderTaskFailing
+    expr: max by (code, node) (tripod_health_warnings{code="leader-task-failing"}) > 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "A controller or another task of the leader is failing."
+      description: "Read `journalctl -u controld` on the leader, and fix the cause. controld restarts the task automatically. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodLoadBalancerAnnouncementFailing
+    expr: max by (code, node) (tripod_health_warnings{code="load-balancer-announcement-failing"}) > 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "A node cannot announce a LoadBalancer address."
+      description: "Check that the node has a working interface in the network of the address pool. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodNetworkPoliciesFailing
+    expr: max by (code, node) (tripod_health_warnings{code="network-policies-failing"}) > 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "A node cannot update its network policy rules."
+      description: "Read `journalctl -u noded -p warning`, and check that the node reaches the peers. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodNodeCertificateExpired
+    expr: max by (code, node) (tripod_health_warnings{code="node-certificate-expired"}) > 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "A node's client certificate has expired."
+      description: "Check the host's clock. If it is correct, join the node again with a new token. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodNodeConfigInvalid
+    expr: max by (code, node) (tripod_health_warnings{code="node-config-invalid"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "noded cannot start again with its configuration file."
+      description: "Correct /etc/noded/noded.yaml, and validate it with `noded config --check`. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodNodeConfigUnsupported
+    expr: max by (code, node) (tripod_health_warnings{code="node-config-unsupported"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A node cannot apply some of its settings."
+      description: "Correct or remove those settings in /etc/noded/noded.yaml. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodNodeHeartbeatFailing
+    expr: max by (code, node) (tripod_health_warnings{code="node-heartbeat-failing"}) > 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "A node cannot renew its Lease."
+      description: "Check that the peers are serving, and that the node reaches their API port, TCP 6443 by default. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodNodeNotReady
+    expr: max by (code, node) (tripod_health_warnings{code="node-not-ready"}) > 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "A node is NotReady."
+      description: "Check the host's power and network, and then `noded status` and `journalctl -u noded` there. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodNodeNotRegistered
+    expr: max by (code, node) (tripod_health_warnings{code="node-not-registered"}) > 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "A node cannot register."
+      description: "Fix the error from the API server. After a timeout, run `controld status` on a peer. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodNodeOffline
+    expr: max by (code, node) (tripod_health_warnings{code="node-offline"}) > 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "A node runs its pods without the control plane."
+      description: "Start the peers, or repair the network between them and the node. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodNodeSupplyFailing
+    expr: max by (code, node) (tripod_health_warnings{code="node-supply-failing"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A node cannot use the built-in registry or apt repository."
+      description: "Read `journalctl -u noded -p warning`, and fix the cause. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodNodeUnreachable
+    expr: max by (code, node) (tripod_health_warnings{code="node-unreachable"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "No peer can connect to a node."
+      description: "Allow connections from the peers to the node's kubelet API, TCP 10250 by default. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodPeerAddressMissing
+    expr: max by (code, node) (tripod_health_warnings{code="peer-address-missing"}) > 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "A peer's host has lost its address."
+      description: "Give the host its address back, or move the peer to the new address with `controld readdress`. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodPeerCertificateExpiring
+    expr: max by (code, node) (tripod_health_warnings{code="peer-certificate-expiring"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A peer's certificate was not renewed."
+      description: "Look for the renewal error in `journalctl -u controld` on that peer, and check its clock. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodPeerDataOutdated
+    expr: max by (code, node) (tripod_health_warnings{code="peer-data-outdated"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A peer has lost its newest Raft data."
+      description: "Check that the right disk is mounted at /var/lib/controld, and let the peer catch up with the leader. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodPeerKernelTableFull
+    expr: max by (code, node) (tripod_health_warnings{code="peer-kernel-table-full"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A kernel table on a peer is nearly full."
+      description: "Raise the named limit in /etc/sysctl.d, and run `sysctl --system`. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodPeerLagging
+    expr: max by (code, node) (tripod_health_warnings{code="peer-lagging"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A peer is far behind the leader."
+      description: "Check that peer's disk latency with `controld doctor`, and its CPU load. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodPeerNotRejoined
+    expr: max by (code, node) (tripod_health_warnings{code="peer-not-rejoined"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A peer has not rejoined after a restore."
+      description: "Start controld on that peer, or remove it with `controld member remove NAME`. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodPeerNotServing
+    expr: max by (code, node) (tripod_health_warnings{code="peer-not-serving"}) > 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "A peer runs, but does not serve."
+      description: "Resolve what the peer is waiting for, which `controld status` shows there. `journalctl -u controld` has the details. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodPodNetworkFailing
+    expr: max by (code, node) (tripod_health_warnings{code="pod-network-failing"}) > 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "A node's pod network is not ready."
+      description: "Read `journalctl -u noded -p warning`, and check the node's address and CNI plugins. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodPodSandboxUnavailable
+    expr: max by (code, node) (tripod_health_warnings{code="pod-sandbox-unavailable"}) > 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "containerd cannot start pods."
+      description: "Provide the sandbox image, or correct the containerd setting that `noded status` names. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodPodSandboxesFailing
+    expr: max by (code, node) (tripod_health_warnings{code="pod-sandboxes-failing"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "Several pods in a row have failed to start."
+      description: "Read the Events of those pods and `journalctl -u containerd`. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodPowerControlFailing
+    expr: max by (code, node) (tripod_health_warnings{code="power-control-failing"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "Power control of a host does not work."
+      description: "Check the BMC's address and credentials in the host's Machine object. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodReaddressFailing
+    expr: max by (code, node) (tripod_health_warnings{code="readdress-failing"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A peer cannot complete an address change."
+      description: "Correct the cause that the message names. `controld readdress` shows the progress. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodRevokedKeyTrusted
+    expr: max by (code, node) (tripod_health_warnings{code="revoked-key-trusted"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A peer trusts a revoked signing key."
+      description: "Revoke the key on every peer. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodSecurityRolloutBlocked
+    expr: max by (code, node) (tripod_health_warnings{code="security-rollout-blocked"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A host cannot apply the security settings."
+      description: "Read `journalctl -u controld -u noded` on that host, and fix the cause. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodServingCertificateInvalid
+    expr: max by (code, node) (tripod_health_warnings{code="serving-certificate-invalid"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A node has no valid serving certificate."
+      description: "Check the node's clock, `kubectl get csr` and the leader's journal. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodSiteCertificateExpiring
+    expr: max by (code, node) (tripod_health_warnings{code="site-certificate-expiring"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A certificate of the site CA is near or past its expiry."
+      description: "Have the site CA sign a new chain, and install it with `controld certificates import`. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodSitePoweringOff
+    expr: max by (code, node) (tripod_health_warnings{code="site-powering-off"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "The site is powering off."
+      description: "Wait until the hosts are off, or run `controld poweroff --cancel` on a peer. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodSitePoweringOn
+    expr: max by (code, node) (tripod_health_warnings{code="site-powering-on"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "The site is waiting for its hosts after a power-off."
+      description: "Switch the missing hosts on. If one will not return, run `controld poweroff --cancel` so that its pods can move. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodSplitBrain
+    expr: max by (code, node) (tripod_health_warnings{code="split-brain"}) > 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "Two copies of the cluster exist."
+      description: "Decide which copy to keep, and run the command from the message on the peers that it names. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodStaticPodFailing
+    expr: max by (code, node) (tripod_health_warnings{code="static-pod-failing"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A static pod has a problem."
+      description: "Correct or remove the manifest that `noded status` names. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodStoragePoolFailing
+    expr: max by (code, node) (tripod_health_warnings{code="storage-pool-failing"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A storage pool has a problem."
+      description: "Check that the pool's disk is present and has free space. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodTimeNotSynchronized
+    expr: max by (code, node) (tripod_health_warnings{code="time-not-synchronized"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A host cannot get the time from the peers."
+      description: "Run `chronyc sources` on the host. Check that chrony runs on the peers, and that UDP port 123 and TCP port 4460 are open there. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodTimeSetupFailed
+    expr: max by (code, node) (tripod_health_warnings{code="time-setup-failed"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A host's time service does not work."
+      description: "Read `journalctl -u chrony` on the host, correct the cause, and run `systemctl restart chrony`. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodUnclassified
+    expr: max by (code, node) (tripod_health_warnings{code="unclassified"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A daemon of an earlier release reports a problem."
+      description: "Follow the advice in the message. The problem gets a code of its own when that host is upgraded. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodVIPLinkDown
+    expr: max by (code, node) (tripod_health_warnings{code="vip-link-down"}) > 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "The interface of the virtual IP has no link."
+      description: "Check that interface's cable and switch port. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodVolumeMissing
+    expr: max by (code, node) (tripod_health_warnings{code="volume-missing"}) > 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "A pod's local volume is missing."
+      description: "Mount the disk that holds the volume, or restore the data from a backup. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodVolumeUnstageBlocked
+    expr: max by (code, node) (tripod_health_warnings{code="volume-unstage-blocked"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A node cannot release a volume."
+      description: "Check what still uses the volume on that node, and read the CSI driver's log. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."

@@ -175,3 +175,19 @@ tests:
   promql_expr_test:
   - {expr: &nodeDown 'count(ALERTS{alertname="TripodNodeDown"})', eval_time: 25m, exp_samples: []}
   - {expr: *nodeDown, eval_time: 35m, exp_samples: [{labels: '{}', value: 1}]}
+
+- name: a lasting health warning fires once for all peers and once for each node
+  interval: 1m
+  input_series:
+  - {series: 'tripod_health_warnings{instance="a", code="split-brain", severity="critical"}', values: 1x20}
+  - {series: 'tripod_health_warnings{instance="b", code="split-brain", severity="critical"}', values: 1x20}
+  - {series: 'tripod_health_warnings{instance="a", code="even-voter-count", severity="info"}', values: 1x20}
+  - {series: 'tripod_health_warnings{node="m", code="bgp-failing", severity="warning"}', values: 1x10 stale}
+  - {series: 'tripod_health_warnings{node="n", code="bgp-failing", severity="warning"}', values: 1x20}
+  promql_expr_test:
+  - {expr: &health 'count by (alertname, node, severity) (ALERTS{alertstate="firing", code!=""})', eval_time: 4m, exp_samples: []}
+  - expr: *health
+    eval_time: 16m
+    exp_samples:
+    - {labels: '{alertname="TripodSplitBrain", severity="critical"}', value: 1}
+    - {labels: '{alertname="TripodBGPFailing", node="n", severity="warning"}', value: 1}

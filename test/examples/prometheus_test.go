@@ -71,8 +71,8 @@ var (
 	// opening parenthesis.
 	seriesSelectorPattern = regexp.MustCompile(`\b(up|[a-z]+(?:_[a-z]+)+)\b(\{[^}]*\}|\()?`)
 	// optionalSeries matches series that a healthy peer may lack: those of snapshot destinations that the fleet does
-	// not have, that of hosts that are switched off, and one that appears ten minutes after startup.
-	optionalSeries = regexp.MustCompile(`place!="directory"|^controld_snapshot_check_success$|^controld_node_switched_off$`)
+	// not have, that of hosts that are switched off, health warnings, and one that appears ten minutes after startup.
+	optionalSeries = regexp.MustCompile(`place!="directory"|^controld_snapshot_check_success$|^controld_node_switched_off$|^tripod_health_warnings\{`)
 )
 
 func (s exampleCluster) checkRuleSeriesExist(t *testing.T) {

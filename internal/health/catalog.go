@@ -1,0 +1,64 @@
+package health
+
+import (
+	"cmp"
+	"slices"
+)
+
+// Code identifies a kind of warning. It consists of lower-case words joined by hyphens, and is stable across releases.
+type Code string
+
+// Severity says how soon an operator should act.
+type Severity string
+
+const (
+	// SeverityCritical means that something does not work, or that one more failure causes an outage.
+	SeverityCritical Severity = "critical"
+	// SeverityWarning means that an operator should act within a day.
+	SeverityWarning Severity = "warning"
+	// SeverityInfo is advice. It changes no exit code and has no alert.
+	SeverityInfo Severity = "info"
+)
+
+// Rank is lowest for the most urgent severity. An unknown severity ranks as SeverityWarning.
+func (s Severity) Rank() int {
+	switch s {
+	case SeverityCritical:
+		return 0
+	case SeverityInfo:
+		return 2
+	}
+	return 1
+}
+
+// Definition describes a kind of warning.
+type Definition struct {
+	Code     Code
+	Severity Severity
+	// Title is a short sentence without a final period.
+	Title string
+	// NextStep says what to do, in whole sentences with commands between backquotes.
+	NextStep string
+	// Page optionally names the page of the manual that has the details, such as "backup.md#restore".
+	Page string
+	// OnDemand is set if only a command makes the check, so that no alert can be based on it.
+	OnDemand bool
+	// Alert names the alert rule on another metric that covers this warning. If it is empty, a rule is generated.
+	Alert string
+}
+
+var catalog = slices.SortedFunc(
+	slices.Values(slices.Concat(controlPlaneDefinitions, nodeDefinitions, doctorDefinitions, timeDefinitions, poweroffDefinitions, readdressDefinitions)),
+	func(a, b Definition) int { return cmp.Compare(a.Code, b.Code) })
+
+// Catalog returns all definitions, sorted by code.
+func Catalog() []Definition { return slices.Clone(catalog) }
+
+// Lookup returns the definition of a code. A host with a later release may report codes that have none here.
+func Lookup(code Code) (Definition, bool) {
+	i, found := slices.BinarySearchFunc(catalog, code, func(d Definition, code Code) int { return cmp.Compare(d.Code, code) })
+	if !found {
+		return Definition{}, false
+	}
+	return catalog[i], true
+}

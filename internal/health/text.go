@@ -1,0 +1,35 @@
+package health
+
+import (
+	"fmt"
+	"strings"
+	"unicode"
+)
+
+// Format returns warnings as lines for a terminal. Each message has a line of its own that starts with prefix, and its
+// details are indented below it. Consecutive warnings with the same next step show it once.
+func Format(prefix string, warnings []Warning) string {
+	var b strings.Builder
+	for i, w := range warnings {
+		details := fmt.Sprintf("%s (%s)", w.Code, w.Severity)
+		if !w.Since.IsZero() {
+			details += " since " + w.Since.UTC().Format("2006-01-02 15:04:05 MST")
+		}
+		fmt.Fprintf(&b, "%s%s\n    %s\n", prefix, Printable(w.Message), Printable(details))
+		if w.NextStep != "" && (i+1 == len(warnings) || warnings[i+1].NextStep != w.NextStep) {
+			fmt.Fprintf(&b, "    Next step: %s\n", Printable(w.NextStep))
+		}
+	}
+	return b.String()
+}
+
+// Printable replaces line breaks and other unprintable characters with spaces, so that text from a user or a node cannot
+// control a terminal or forge a line.
+func Printable(text string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsPrint(r) {
+			return r
+		}
+		return ' '
+	}, text)
+}
