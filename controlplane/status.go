@@ -14,15 +14,35 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostidentity"
 	"github.com/tripod-cluster/tripod/controlplane/internal/problems"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/autoscaling"
+	"github.com/tripod-cluster/tripod/internal/health"
 	"github.com/tripod-cluster/tripod/internal/machine"
 )
 
 // Status is the cluster as this peer sees it. What cannot be had within a few
 // seconds is left out, with the reason.
 func (p *Peer) Status(ctx context.Context) peer.Status {
-	ctx, cancel := context.WithTimeout(ctx, 4*time.Second)
+	// A client that hangs up must not make the checks fail, because their results are recorded.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), statusTimeout)
 	defer cancel()
+	started := time.Now()
+	s := p.basicStatus(ctx)
+	listed, listError := p.nodes(ctx)
+	if listError == "" { // Otherwise the checks use the cached nodes.
+		s.Nodes = listed
+	}
+	s.NodesError = listError
+	p.runBasicChecks(&s, started)
+	p.runDetailedChecks(ctx, &s, started)
+	if listError != "" {
+		s.Nodes = nil
+	}
+	health.Sort(s.Health)
+	s.Health = health.Limit(s.Health, maxWarningsPerCode)
+	return s
+}
+
+// basicStatus returns the fields that peer.Status.BasicWarnings needs. It makes no API request.
+func (p *Peer) basicStatus(ctx context.Context) peer.Status {
 	raft := p.node.Status(ctx)
 	waiting, term := p.readiness.Waiting(), p.leader.CurrentTerm()
 	s := peer.Status{
@@ -30,7 +50,7 @@ func (p *Peer) Status(ctx context.Context) peer.Status {
 		Ready: waiting == "", Waiting: waiting, Term: raft.Term, Revision: p.store.Revision(), CertificatesExpire: p.certs.FirstExpiry(),
 	}
 	if !s.Ready && hostidentity.LacksAddress(p.id) { // the missing leader is only a consequence
-		s.Waiting = "this host to get its address " + p.id.Address + " back"
+		s.Waiting = "this host to get its address " + p.id.Address + " back, or for `controld readdress`"
 	}
 	if why := storeProblem(raft, p.cfg.StateDir); why != "" {
 		s.Ready, s.Waiting = false, why
@@ -63,22 +83,9 @@ func (p *Peer) Status(ctx context.Context) peer.Status {
 	s.ClusterID = backup.ClusterName(p.node.ClusterID())
 	s.Space = p.space.Status()
 	s.Snapshots = p.snapshots.Status()
-	s.Encryption = p.encryptionStatus()
 	p.addRestoreStatus(&s)
-	s.Authorities = p.certs.Status()
-	s.Nodes, s.NodesError = p.nodes(ctx)
-	s.Supply = p.artifacts.Status(ctx)
-	if s.Problems = p.problems.HostProblems(); s.Ready {
-		s.Problems = append(s.Problems, p.problems.OtherPeerProblems(ctx, s.Peers)...)
-		s.Supply.Worries = append(s.Supply.Worries, p.artifacts.RevocationWarnings(ctx, s.Peers)...)
-		p.problems.MarkUnreachableNodes(ctx, s.Peers, s.Nodes)
-		s.Problems = append(s.Problems, p.powerManager().Problems(ctx)...)
-		s.Problems = append(s.Problems, autoscaling.Problems(p.api.CachedNodes())...)
-		if !p.id.Alone { // a test restore has no nodes to fence
-			s.Problems = append(s.Problems, p.fencing.Warnings()...)
-		}
-		s.Security = p.securityStatus()
-		s.Supply.Notes = p.artifacts.VersionNotes(s.Peers, s.Nodes)
+	for _, n := range p.api.CachedNodes() {
+		s.Nodes = append(s.Nodes, nodeStatus(n))
 	}
 	if term != nil {
 		s.Duties = term.Status()
@@ -97,20 +104,26 @@ func (p *Peer) nodes(ctx context.Context) ([]peer.NodeStatus, string) {
 	}
 	out := make([]peer.NodeStatus, 0, len(l.Items))
 	for i := range l.Items {
-		n := &l.Items[i]
-		s := peer.NodeStatus{Name: n.Name}
-		s.Ready, s.Reason = nodeReady(n)
-		s.Short = nodeShort(n)
-		s.SwitchedOff = machine.OffOnPurpose(n)
-		s.NoServingCertificate = problems.LacksServingCertificate(n, time.Now())
-		for _, a := range n.Status.Addresses {
-			if a.Type == corev1.NodeInternalIP && s.Address == "" {
-				s.Address = a.Address
-			}
-		}
-		out = append(out, s)
+		out = append(out, nodeStatus(&l.Items[i]))
 	}
 	return out, ""
+}
+
+func nodeStatus(n *corev1.Node) peer.NodeStatus {
+	s := peer.NodeStatus{Name: n.Name}
+	s.Ready, s.Reason = nodeReady(n)
+	if s.Ready != string(corev1.ConditionTrue) {
+		s.NotReadySince = machine.NodeCondition(n, corev1.NodeReady).LastTransitionTime.UTC()
+	}
+	s.Short = nodeShort(n)
+	s.SwitchedOff = machine.OffOnPurpose(n)
+	s.NoServingCertificate = problems.LacksServingCertificate(n, time.Now())
+	for _, a := range n.Status.Addresses {
+		if a.Type == corev1.NodeInternalIP && s.Address == "" {
+			s.Address = a.Address
+		}
+	}
+	return s
 }
 
 // nodeShort is what a node runs short of, with its words.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/health"
 )
 
 // The status warns well before a certificate or CA expires, and names the command to run.
@@ -25,16 +26,16 @@ func TestStatus_CertificateWarnings(t *testing.T) {
 		{"a missing recovery key is only a hint", 200 * day, 5 * 365 * day, 0, "", "", "controld recovery-key"},
 		{"unreadable sealed document", 200 * day, 5 * 365 * day, 0, "it is damaged", "it is damaged", ""},
 	} {
-		st := peer.Status{CertificatesExpire: now.Add(c.certs), Authorities: peer.AuthoritiesStatus{Generation: 1, Ends: now.Add(c.ca), RecoveryKeys: c.recovery, Problem: c.problem}}
+		st := peer.Status{Ready: true, Leader: "host1", CertificatesExpire: now.Add(c.certs), Authorities: peer.AuthoritiesStatus{Generation: 1, Ends: now.Add(c.ca), RecoveryKeys: c.recovery, Problem: c.problem}}
 		var got string
-		for _, err := range certificateWarnings(st, now) {
-			got += err.Error()
+		if err := statusError(st); err != nil {
+			got = err.Error()
 		}
 		if c.wantWarning == "" && got != "" || !strings.Contains(got, c.wantWarning) {
 			t.Errorf("%s: got warnings %q, want %q", c.name, got, c.wantWarning)
 		}
 		var out strings.Builder
-		printRecoveryKeyHint(&out, st.Authorities)
+		printAdvice(&out, "", st.HealthWarnings(now), health.RecoveryKeyMissing)
 		if c.wantHint == "" && out.Len() > 0 || !strings.Contains(out.String(), c.wantHint) {
 			t.Errorf("%s: got hint %q, want %q", c.name, out.String(), c.wantHint)
 		}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -25,8 +24,8 @@ func TestStatus_SiteCAWarnings(t *testing.T) {
 		{1825, 1000, 700, "does not rotate them automatically"},
 	} {
 		site := peer.SiteCertificate{Subject: "CN=Root", Starts: now.AddDate(0, 0, c.left-c.lifetime), Ends: now.AddDate(0, 0, c.left)}
-		st := peer.Status{Authorities: peer.AuthoritiesStatus{Ends: now.AddDate(0, 0, c.caLeft), SiteCertificate: site}}
-		if got := fmt.Sprint(errors.Join(certificateWarnings(st, now)...)); !strings.Contains(got, c.want) {
+		st := peer.Status{Ready: true, Leader: "host1", Authorities: peer.AuthoritiesStatus{Ends: now.AddDate(0, 0, c.caLeft), SiteCertificate: site}}
+		if got := fmt.Sprint(statusError(st)); !strings.Contains(got, c.want) {
 			t.Errorf("%+v: got %s, want %q", c, got, c.want)
 		}
 	}

@@ -14,11 +14,11 @@ import (
 
 func TestStatus_LegacyClusterNamesHardenWithoutWarning(t *testing.T) {
 	st := peer.Status{Ready: true, Leader: "a"}
-	before := len(worries(st))
+	before := len(problemMessages(st))
 	st.Security = &peer.SecurityStatus{}
 	var out strings.Builder
-	if err := printStatus(&out, st); err != nil || !strings.Contains(out.String(), "controld harden") || len(worries(st)) != before {
-		t.Errorf("got %q, %v and the warnings %v; want the command and no new warning", out.String(), err, worries(st))
+	if err := printStatus(&out, st); err != nil || !strings.Contains(out.String(), "controld harden") || len(problemMessages(st)) != before {
+		t.Errorf("got %q, %v and the warnings %v; want the command and no new warning", out.String(), err, problemMessages(st))
 	}
 }
 
@@ -47,9 +47,9 @@ func TestAwaitSecurityRollout_OutlastsRestartAndNamesPendingHost(t *testing.T) {
 
 func TestStatus_BlockedSecurityRolloutIsProblem(t *testing.T) {
 	st := peer.Status{Ready: true, Leader: "a", Security: &peer.SecurityStatus{Pending: []string{"peer b (bad key)"}}}
-	before := len(worries(st))
+	before := len(problemMessages(st))
 	st.Security.Blocked = st.Security.Pending
-	if got := worries(st); len(got) != before+1 {
+	if got := problemMessages(st); len(got) != before+1 {
 		t.Errorf("got the problems %v, want one for the blocked peer", got)
 	}
 }

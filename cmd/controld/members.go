@@ -86,20 +86,6 @@ func printPeers(w io.Writer, peers []peer.PeerStatus) error {
 	return t.Flush()
 }
 
-// printVoterCountNote points out an even number of voters. It does not affect the exit code, because every cluster passes
-// through that state while it grows.
-func printVoterCountNote(w io.Writer, peers []peer.PeerStatus) {
-	voters := 0
-	for _, p := range peers {
-		if p.Voter || p.Expected {
-			voters++
-		}
-	}
-	if voters > 0 && voters%2 == 0 {
-		fmt.Fprintf(w, "note: %d voting peers tolerate no more failures than %d: add or remove a peer to get an odd number\n", voters, voters-1)
-	}
-}
-
 func replaceCommand() *cobra.Command {
 	var with string
 	var wait time.Duration

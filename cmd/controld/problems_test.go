@@ -1,7 +1,6 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -10,11 +9,11 @@ import (
 )
 
 func TestStatus_ReportsProblemsLagAndMissingCertificates(t *testing.T) {
-	got := fmt.Sprint(errors.Join(worries(peer.Status{
+	got := fmt.Sprint(statusError(peer.Status{
 		Leader: "a", Problems: []string{"peer b does not serve"},
 		Peers: []peer.PeerStatus{{Name: "c", Reachable: true, Voter: true, Lag: 50_000}},
 		Nodes: []peer.NodeStatus{{Name: "n", Ready: "True", NoServingCertificate: true}},
-	})...))
+	}))
 	for _, want := range []string{"peer b does not serve", "50000 entries behind", "node n has no valid serving certificate"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("got %q, want it to contain %q", got, want)

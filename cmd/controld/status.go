@@ -15,6 +15,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/enroll"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/health"
 )
 
 // The exit codes of `controld status`.
@@ -48,8 +49,9 @@ func statusCommand(f *flags) *cobra.Command {
 		Use:   "status",
 		Short: "Show the health of the cluster",
 		Long: `Show the peers, leader, nodes and snapshots as this peer sees them, and report
-any problems. Also warn, without changing the exit code, if the loss of one host
-would stop something that has more than one replica.
+each problem with its code, severity, start time and next step. Also warn,
+without changing the exit code, if the loss of one host would stop something
+that has more than one replica.
 
 Exit codes:
   0  the cluster is healthy
@@ -72,6 +74,7 @@ Exit codes:
 				return err
 			}
 			addHostLossWarnings(c.Context(), peer.NewAdmin(peer.AdminSocket), &st)
+			addCommandWarnings(&st, time.Now())
 			switch output {
 			case "json":
 				e := json.NewEncoder(c.OutOrStdout())
@@ -85,100 +88,50 @@ Exit codes:
 			if err != nil {
 				return err
 			}
-			if !st.Ready {
-				why := fmt.Errorf("this peer is not serving: waiting for %s", st.Waiting)
-				return codeError{errors.Join(slices.Concat([]error{why}, problems(st), splitBrainWarnings(st))...), exitNotReady}
-			}
-			if w := worries(st); len(w) > 0 {
-				return codeError{errors.Join(w...), exitDegraded}
-			}
-			return nil
+			return statusError(st)
 		},
 	}
 	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
 	return c
 }
 
-// maxLag is how many Raft entries a healthy peer may be behind under load.
-const maxLag = 10_000
-
-func problems(st peer.Status) []error {
-	var errs []error
-	for _, p := range st.Problems {
-		errs = append(errs, errors.New(p))
+// addCommandWarnings completes st.Health with the checks that the daemon does not make: it cannot read the admin
+// kubeconfig, and simulating the loss of each host is too expensive to repeat in the background.
+func addCommandWarnings(st *peer.Status, now time.Time) {
+	st.Health = st.HealthWarnings(now)
+	if err := adminKubeconfigWarning(now); err != nil {
+		st.Health = append(st.Health, health.New(health.AdminKubeconfigExpiring, st.Name, err.Error()))
 	}
-	return errs
+	if st.HostLoss != nil {
+		st.Health = append(st.Health, health.FromMessages(health.HostLossRisk, "", st.HostLoss.Messages...)...)
+	}
+	health.Sort(st.Health)
 }
 
-// worries is what an operator should look at.
-func worries(st peer.Status) []error {
-	w := problems(st)
-	add := func(f string, a ...any) { w = append(w, fmt.Errorf(f, a...)) }
-	if st.Leader == "" {
-		add("no leader is known, so writes are blocked: a quorum of the peers must be running and able to reach each other")
+// statusError returns the problems in st with the exit code for them, or nil if there are none.
+func statusError(st peer.Status) error {
+	problems := health.Problems(st.HealthWarnings(time.Now()))
+	if st.Ready && len(problems) == 0 {
+		return nil
 	}
-	if s := st.Security; s != nil && len(s.Blocked) > 0 {
-		add("the security settings cannot be applied on %s: fix the cause there, and the rollout continues", summarizeHosts(s.Blocked))
-	}
-	for _, p := range st.Peers {
-		switch {
-		case p.Expected && !p.Reachable:
-			add("peer %s (%s) has not rejoined since the cluster was replaced: start controld there; if its data or certificates are lost, run `controld join --reset`; if it is permanently gone, run `controld member remove %s` here", p.Name, p.Address, p.Name)
-		case !p.Reachable:
-			add("peer %s (%s) does not answer: see `systemctl status controld` there", p.Name, p.Address)
-		case p.DiskFull:
-			add("the disk of peer %s (%s) is full, with %d MiB left: free some space under /var/lib/controld there, or the peer will fall behind", p.Name, p.Address, p.DiskFree>>20)
-		case p.Behind != "":
-			add("peer %s (%s) returned without its newest data (%s): it votes again once it has caught up with the leader; if this persists, run `controld member remove %s` here and `controld join --reset` there", p.Name, p.Address, p.Behind, p.Name)
-		case !p.Voter:
-			add("peer %s (%s) does not vote yet: if this persists, run `controld join` there again", p.Name, p.Address)
-		case p.Lag > maxLag:
-			add("peer %s (%s) is %d entries behind: if the lag does not shrink, check its disk and `journalctl -u controld` there", p.Name, p.Address, p.Lag)
+	code := exitDegraded
+	if !st.Ready {
+		code = exitNotReady
+		// The reason for the exit code comes first.
+		if i := slices.IndexFunc(problems, func(w health.Warning) bool { return w.Code == health.PeerNotServing }); i > 0 {
+			problems = slices.Concat(problems[i:i+1], problems[:i], problems[i+1:])
 		}
 	}
-	for _, n := range st.Nodes {
-		if n.SwitchedOff {
-			continue
-		}
-		if n.Ready != "True" {
-			add("node %s is not ready (%s): see `kubectl describe node %s`", n.Name, n.Reason, n.Name)
-		}
-		if n.Unreachable != "" {
-			add("no peer can reach node %s (%s), so kubectl logs and exec fail there: if the host is up, open that port in the firewall, or set nodeIP in its /etc/noded/noded.yaml to an address that the peers can reach", n.Name, n.Unreachable)
-		}
-		if n.NoServingCertificate {
-			add("node %s has no valid serving certificate, so kubectl logs and exec fail there: see `kubectl get csr` and the leader's journal", n.Name)
-		}
-		for _, what := range slices.Sorted(maps.Keys(n.Short)) {
-			add("node %s has %s (%s): it rejects new pods that do not tolerate this, and may evict pods: see `noded status` there", n.Name, what, n.Short[what])
+	return codeError{errors.New(strings.TrimSuffix(health.Format("", problems), "\n")), code}
+}
+
+// printAdvice prints the messages of the warnings that have the given code.
+func printAdvice(out io.Writer, prefix string, warnings []health.Warning, code health.Code) {
+	for _, w := range warnings {
+		if w.Code == code {
+			fmt.Fprintln(out, prefix+health.Printable(w.Message))
 		}
 	}
-	if st.NodesError != "" {
-		add("cannot list nodes: %s", st.NodesError)
-	}
-	for _, d := range st.Duties {
-		if !d.Healthy {
-			add("%s is not healthy: %s %s", d.Name, d.Message, d.LastError)
-		}
-	}
-	if err := st.Space.Problem(); err != nil {
-		w = append(w, err)
-	}
-	for _, p := range st.Snapshots {
-		if err := p.Problem(); err != nil {
-			w = append(w, err)
-		}
-	}
-	w = append(w, splitBrainWarnings(st)...)
-	if st.Supply != nil {
-		for _, why := range st.Supply.Worries {
-			add("%s", why)
-		}
-	}
-	if st.Encryption != nil && st.Encryption.Problem != "" {
-		add("%s", st.Encryption.Problem)
-	}
-	return append(w, certificateWarnings(st, time.Now())...)
 }
 
 func printStatus(out io.Writer, st peer.Status) error {
@@ -198,16 +151,13 @@ func printStatus(out io.Writer, st peer.Status) error {
 	if err := printPeers(out, st.Peers); err != nil {
 		return err
 	}
-	printVoterCountNote(out, st.Peers)
+	warnings := st.HealthWarnings(time.Now())
+	printAdvice(out, "note: ", warnings, health.EvenVoterCount)
 	printSnapshots(out, st.Snapshots)
 	if s := st.Supply; s != nil && s.Packages+s.Images > 0 {
 		fmt.Fprintf(out, "supply: %s, %s, %s; room for %s\n", plural(s.Packages, "package"), plural(s.Images, "image"), formatMebibytes(s.Used), formatMebibytes(s.Room))
 	}
-	if st.Supply != nil {
-		for _, note := range st.Supply.Notes {
-			fmt.Fprintf(out, "note: %s\n", note)
-		}
-	}
+	printAdvice(out, "note: ", warnings, health.VersionMismatch)
 	if st.Encryption != nil {
 		for _, r := range st.Encryption.Rules {
 			fmt.Fprintf(out, "encrypted at rest: %s\n", r)
@@ -215,10 +165,9 @@ func printStatus(out io.Writer, st peer.Status) error {
 	}
 	printSecurityStatus(out, st.Security)
 	printRestores(out, st)
+	printAdvice(out, "note: ", warnings, health.TimeNoSource)
 	printHostLossWarnings(out, st.HostLoss)
-	if st.Ready { // else it may not have the document yet that says so
-		printRecoveryKeyHint(out, st.Authorities)
-	}
+	printAdvice(out, "", warnings, health.RecoveryKeyMissing)
 	t := tabwriter.NewWriter(out, 0, 4, 2, ' ', 0)
 	fmt.Fprintln(t, "\nNODE\tADDRESS\tREADY\tREASON")
 	for _, n := range st.Nodes {

@@ -1,11 +1,12 @@
 package main
 
 import (
-	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/health"
 )
 
 // During disaster recovery a peer may wait with an empty store. It must not advise creating a new recovery key, because
@@ -32,9 +33,9 @@ func TestStatus_WarnsOfNodePressure(t *testing.T) {
 		{Name: "a", Ready: "True", Reason: "KubeletReady"},
 		{Name: "b", Ready: "True", Reason: "KubeletReady", Short: map[string]string{"DiskPressure": "1 MiB free"}},
 	}}
-	before := len(worries(peer.Status{Ready: true, Leader: "host1"}))
-	w := worries(st)
-	if len(w) != before+1 || !strings.Contains(errors.Join(w...).Error(), "node b has DiskPressure (1 MiB free)") {
+	before := len(problemMessages(peer.Status{Ready: true, Leader: "host1"}))
+	w := problemMessages(st)
+	if len(w) != before+1 || !strings.Contains(statusError(st).Error(), "node b has DiskPressure (1 MiB free)") {
 		t.Errorf("got %v, want one more warning, about DiskPressure on node b", w)
 	}
 	var out strings.Builder
@@ -45,7 +46,7 @@ func TestStatus_WarnsOfNodePressure(t *testing.T) {
 
 func TestStatus_WarnsOfUnreachableNode(t *testing.T) {
 	st := peer.Status{Nodes: []peer.NodeStatus{{Name: "a", Ready: "True", Unreachable: "192.0.2.1:10250: i/o timeout"}}}
-	if got := errors.Join(worries(st)...).Error(); !strings.Contains(got, "no peer can reach node a (192.0.2.1:10250") {
+	if got := statusError(st).Error(); !strings.Contains(got, "no peer can reach node a (192.0.2.1:10250") {
 		t.Errorf("got %s, want a warning about node a", got)
 	}
 }
@@ -58,5 +59,24 @@ func TestStatus_NotesEvenNumberOfVoters(t *testing.T) {
 			t.Errorf("%d voters: got %s, %v; want the note %t", voters, &out, err, want)
 		}
 		st.Peers = append(st.Peers, peer.PeerStatus{Voter: true})
+	}
+}
+
+func problemMessages(st peer.Status) []string {
+	return health.Messages(health.Problems(st.HealthWarnings(time.Now())))
+}
+
+func TestStatus_ExitCodeFollowsTheWarnings(t *testing.T) {
+	st := peer.Status{Ready: true, Health: []health.Warning{health.New(health.EvenVoterCount, "", "advice")}}
+	if err := statusError(st); err != nil {
+		t.Errorf("advice alone: got %v, want no error", err)
+	}
+	st.Health = append(st.Health, health.New(health.PeerDiskFull, "b", "the disk is full"))
+	if err := statusError(st); exitCode(err) != exitDegraded || !strings.HasPrefix(err.Error(), "the disk is full\n    peer-disk-full (critical)") {
+		t.Errorf("got %v with exit code %d, want the full disk and %d", err, exitCode(err), exitDegraded)
+	}
+	st.Ready, st.Health = false, append(st.Health, health.New(health.PeerNotServing, "a", "not serving"))
+	if err := statusError(st); exitCode(err) != exitNotReady || !strings.HasPrefix(err.Error(), "not serving\n") {
+		t.Errorf("got %v with exit code %d, want the reason first and %d", err, exitCode(err), exitNotReady)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/backup"
+	"github.com/tripod-cluster/tripod/internal/health"
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/pki"
 )
@@ -45,6 +46,9 @@ type Status struct {
 	Duties []DutyStatus `json:"duties,omitempty"`
 	// Problems are faults of this host's network, and those that the other peers report of themselves.
 	Problems []string `json:"problems,omitempty"`
+	// Health lists all warnings, including those that other fields describe. It is nil in the answer of an earlier
+	// release, so read it with HealthWarnings.
+	Health []health.Warning `json:"health"`
 	// HostLoss is added by `controld status`, and is not part of the admin socket's answer.
 	HostLoss *HostLossStatus `json:"hostLoss,omitempty"`
 	// CertificatesExpire is when the first certificate of this peer ends; they are
@@ -108,6 +112,8 @@ type NodeStatus struct {
 	Address string `json:"address"`
 	Ready   string `json:"ready"` // True, False, Unknown
 	Reason  string `json:"reason,omitempty"`
+	// NotReadySince is when the Ready condition last changed. It is zero while the node is Ready.
+	NotReadySince time.Time `json:"notReadySince,omitzero"`
 	// Short is what the node runs short of, by the name of its condition (DiskPressure,
 	// MemoryPressure, PIDPressure), with the node's words.
 	Short map[string]string `json:"short,omitempty"`

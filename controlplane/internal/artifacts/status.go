@@ -2,7 +2,6 @@ package artifacts
 
 import (
 	"context"
-	"fmt"
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -10,17 +9,18 @@ import (
 	"github.com/tripod-cluster/tripod/applications"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/upgrade"
+	"github.com/tripod-cluster/tripod/internal/health"
 )
 
 // warnings returns the problems of the supply, the current upgrade and the applications that need an operator's
 // attention.
-func (s *Server) warnings(ctx context.Context) (warnings []string) {
+func (s *Server) warnings(ctx context.Context) (warnings []health.Warning) {
 	if err := s.Supply.LocalStatus().Problem(); err != nil && !s.Identity.Alone {
-		warnings = append(warnings, err.Error())
+		warnings = append(warnings, health.New(health.SupplyIncomplete, s.Identity.Name, err.Error()))
 	}
 	if plan, err := s.Upgrades.Plan(); err == nil && plan.Open() && !plan.Runs() {
 		first, _, _ := strings.Cut(plan.Stopped[0], "\n")
-		warnings = append(warnings, fmt.Sprintf("an upgrade has stopped (%s): see `controld upgrade status`", first))
+		warnings = append(warnings, health.Newf(health.UpgradeStopped, "", "an upgrade has stopped (%s): see `controld upgrade status`", first))
 	}
 	if !s.Readiness.Ready() {
 		return warnings
@@ -28,23 +28,24 @@ func (s *Server) warnings(ctx context.Context) (warnings []string) {
 	all, _ := s.Applications(ctx) // API errors are reported elsewhere in the status
 	for _, a := range all {
 		if first, _, _ := strings.Cut(a.Problem, "\n"); a.State == applications.Failing || a.State == applications.Broken {
-			warnings = append(warnings, fmt.Sprintf("application %s is %s (%s): see `controld applications`", a.Name, a.State, first))
+			warnings = append(warnings, health.Newf(health.ApplicationFailing, "", "application %s is %s (%s): see `controld applications`", a.Name, a.State, first).WithSubject(a.Name))
 		}
 		for _, job := range a.FailedJobs {
-			warnings = append(warnings, fmt.Sprintf("Job %s of application %s has failed: see `controld applications`", job, a.Name))
+			warnings = append(warnings, health.Newf(health.ApplicationFailing, "", "Job %s of application %s has failed: see `controld applications`", job, a.Name).WithSubject(job))
 		}
 	}
 	return warnings
 }
 
-// Status returns the supply section of `controld status`.
-func (s *Server) Status(ctx context.Context) *peer.SupplyStatus {
-	out := &peer.SupplyStatus{Worries: s.warnings(ctx)}
+// Status returns the supply section of `controld status`, and the warnings whose messages it contains.
+func (s *Server) Status(ctx context.Context) (*peer.SupplyStatus, []health.Warning) {
+	warnings := s.warnings(ctx)
+	out := &peer.SupplyStatus{Worries: health.Messages(warnings)}
 	if c, err := s.Supply.Catalog(); err == nil {
 		out.Packages, out.Images = c.Packages, c.Images
 	}
 	out.Used, out.Room = s.Supply.Shelf.Space()
-	return out
+	return out, warnings
 }
 
 // RevocationWarnings names the reachable peers that still accept a signing key that another peer has revoked.

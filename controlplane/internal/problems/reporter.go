@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"net"
 	"net/http"
 	"net/netip"
@@ -19,6 +18,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/internal/reachability"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/health"
 	"github.com/tripod-cluster/tripod/internal/kerneltables"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/raftfsm"
@@ -27,6 +27,9 @@ import (
 // Path is where a peer tells the others of problems that only it can see, so that `controld status` reports them on
 // every peer.
 const Path = "/tripod/v1/problems"
+
+// warningsQuery asks Path for whole warnings. Without it, and from an earlier release, the answer is a list of messages.
+const warningsQuery = "format=warnings"
 
 // Raft is the part of raftfsm.Node that this package uses.
 type Raft interface {
@@ -43,48 +46,57 @@ type Reporter struct {
 	// LeaderTasks returns the health of the leader's tasks, or nil on a follower.
 	LeaderTasks func() []peer.DutyStatus
 	Nodes       *reachability.Monitor
+	// HostChecks returns the warnings of other components about this host.
+	HostChecks func() []health.Warning
+	// WithSince adds the time at which this peer first saw each warning.
+	WithSince func([]health.Warning) []health.Warning
 }
 
-// HostProblems returns the problems of this host's network configuration, which can change while controld runs.
-func (r *Reporter) HostProblems() []string {
-	var problems []string
+// HostProblems returns the problems of this host, such as its network configuration, which can change while controld runs.
+func (r *Reporter) HostProblems() []health.Warning {
+	var problems []health.Warning
 	if own, err := net.InterfaceAddrs(); err == nil {
 		problems = addressProblems(r.Identity, own)
 	}
 	if vip, err := netip.ParseAddr(r.Identity.Cluster.VIP); err == nil && r.Raft.IsLeader() {
 		// If there is no such interface, the leader's task reports that.
 		if link, err := announce.Interface(vip); err == nil && link.Attrs().RawFlags&syscall.IFF_RUNNING == 0 {
-			problems = append(problems, fmt.Sprintf("peer %s holds the virtual IP on %s, which has no link: check its cable and its switch port", r.Identity.Name, link.Attrs().Name))
+			problems = append(problems, health.Newf(health.VIPLinkDown, r.Identity.Name, "peer %s holds the virtual IP on %s, which has no link: check its cable and its switch port", r.Identity.Name, link.Attrs().Name))
 		}
 	}
 	for _, warning := range kerneltables.Warnings() { // controld may not change sysctls.
-		problems = append(problems, fmt.Sprintf("on peer %s, %s", r.Identity.Name, warning))
+		problems = append(problems, health.Newf(health.PeerKernelTableFull, r.Identity.Name, "on peer %s, %s", r.Identity.Name, warning))
 	}
-	return problems
+	return append(problems, r.HostChecks()...)
 }
 
-func addressProblems(id peer.Identity, own []net.Addr) []string {
+func addressProblems(id peer.Identity, own []net.Addr) []health.Warning {
 	if slices.ContainsFunc(own, func(a net.Addr) bool {
 		n, ok := a.(*net.IPNet)
 		return ok && n.IP.Equal(net.ParseIP(id.Address))
 	}) {
 		return nil
 	}
-	return []string{fmt.Sprintf("the host of peer %[1]s no longer has its address %[2]s: give it back, or run `controld member remove %[1]s` on another peer and `controld join --reset` on that host; if it is a clone and the original still runs, only run `controld reset --yes` on the clone", id.Name, id.Address)}
+	return []health.Warning{health.Newf(health.PeerAddressMissing, id.Name, "the host of peer %[1]s no longer has its address %[2]s: give it back, or run `controld readdress %[2]s=NEW`, with subnets if the whole site has moved; if it is a clone and the original still runs, only run `controld reset --yes` on the clone", id.Name, id.Address)}
 }
 
 // ServeHTTP returns the problems of this host and of its leader tasks to another peer.
-func (r *Reporter) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
-	peerhttp.Reply(w, append(r.HostProblems(), failingTasks(r.Identity.Name, r.LeaderTasks())...), nil)
+func (r *Reporter) ServeHTTP(w http.ResponseWriter, request *http.Request) {
+	warnings := r.WithSince(append(r.HostProblems(), failingTasks(r.Identity.Name, r.LeaderTasks())...))
+	if request.URL.RawQuery == warningsQuery {
+		peerhttp.Reply(w, warnings, nil)
+		return
+	}
+	peerhttp.Reply(w, health.Messages(health.Problems(warnings)), nil)
 }
 
-// failingTasks returns a message for each leader task that has failed. It omits tasks that are still starting, as all
+// failingTasks returns a warning for each leader task that has failed. It omits tasks that are still starting, as all
 // are after an election.
-func failingTasks(leader string, tasks []peer.DutyStatus) []string {
-	var problems []string
+func failingTasks(leader string, tasks []peer.DutyStatus) []health.Warning {
+	var problems []health.Warning
 	for _, d := range tasks {
 		if !d.Healthy && d.LastError != "" {
-			problems = append(problems, fmt.Sprintf("%s is not healthy on the leader, %s: %s", d.Name, leader, d.LastError))
+			problems = append(problems, health.Newf(health.LeaderTaskFailing, leader, "%s is not healthy on the leader, %s: %s", d.Name, leader, d.LastError).WithSubject(d.Name))
 		}
 	}
 	return problems
@@ -92,11 +104,11 @@ func failingTasks(leader string, tasks []peer.DutyStatus) []string {
 
 // OtherPeerProblems fetches the problems of the other voters that are reachable over Raft. Unreachable peers are reported
 // separately.
-func (r *Reporter) OtherPeerProblems(ctx context.Context, peers []peer.PeerStatus) []string {
+func (r *Reporter) OtherPeerProblems(ctx context.Context, peers []peer.PeerStatus) []health.Warning {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	members := r.Raft.Members()
-	found := make([][]string, len(members))
+	found := make([][]health.Warning, len(members))
 	var wg sync.WaitGroup
 	for i, m := range members {
 		if m.ID != r.Raft.ID() && len(m.APIURLs) > 0 && slices.ContainsFunc(peers, func(s peer.PeerStatus) bool { return s.Name == m.Name && s.Reachable && s.Voter }) {
@@ -109,21 +121,29 @@ func (r *Reporter) OtherPeerProblems(ctx context.Context, peers []peer.PeerStatu
 
 // fetchPeerProblems fetches the problems of one peer. It returns nil if the peer is slow or runs a release without Path,
 // because neither proves a problem.
-func fetchPeerProblems(ctx context.Context, client *http.Client, name, url string) []string {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url+Path, nil)
+func fetchPeerProblems(ctx context.Context, client *http.Client, name, url string) []health.Warning {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url+Path+"?"+warningsQuery, nil)
 	if err != nil {
 		return nil
 	}
 	resp, err := client.Do(req)
 	if errors.Is(err, syscall.ECONNREFUSED) {
-		return []string{fmt.Sprintf("peer %s does not serve the Kubernetes API at %s: see `controld status` there", name, url)}
+		return []health.Warning{health.Newf(health.PeerNotServing, name, "peer %s does not serve the Kubernetes API at %s: see `controld status` there", name, url)}
 	}
 	if err != nil {
 		return nil
 	}
 	defer func() { _ = resp.Body.Close() }()
-	var problems []string
-	if peer.DecodeAnswer(resp, &problems) != nil {
+	var body json.RawMessage
+	if peer.DecodeAnswer(resp, &body) != nil {
+		return nil
+	}
+	var messages []string
+	if json.Unmarshal(body, &messages) == nil {
+		return health.FromMessages(health.Unclassified, name, messages...)
+	}
+	var problems []health.Warning
+	if json.Unmarshal(body, &problems) != nil {
 		return nil
 	}
 	return problems

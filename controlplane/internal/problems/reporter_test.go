@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/health"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -37,7 +39,7 @@ func TestProblems_OfAnotherPeer(t *testing.T) {
 	down.Close()
 	for url, want := range map[string]string{leader.URL: "virtual-address is not healthy", older.URL: "", down.URL: "does not serve"} {
 		got := fetchPeerProblems(t.Context(), leader.Client(), "a", url)
-		if want == "" && len(got) != 0 || want != "" && (len(got) != 1 || !strings.Contains(got[0], want)) {
+		if want == "" && len(got) != 0 || want != "" && (len(got) != 1 || !strings.Contains(got[0].Message, want)) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
@@ -64,5 +66,30 @@ func TestProblems_NodeWithoutServingCertificate(t *testing.T) {
 		if got := LacksServingCertificate(n, now); got != c.want {
 			t.Errorf("%s: got %t, want %t", name, got, c.want)
 		}
+	}
+}
+
+func TestProblems_BetweenMixedVersions(t *testing.T) {
+	var tracker health.Tracker
+	since := time.Date(2027, 1, 2, 3, 4, 5, 0, time.UTC)
+	local := []health.Warning{health.New(health.VIPLinkDown, "a", "no link")}
+	want := tracker.Update("host", since, local)[0]
+	current := httptest.NewServer(&Reporter{
+		Identity: peer.Identity{Name: "a", Address: "127.0.0.1"}, LeaderTasks: func() []peer.DutyStatus { return nil },
+		HostChecks: func() []health.Warning { return local },
+		WithSince:  func(w []health.Warning) []health.Warning { return tracker.WithSince("host", time.Now(), w) },
+	})
+	defer current.Close()
+	if got := fetchPeerProblems(t.Context(), current.Client(), "a", current.URL); !slices.Contains(got, want) {
+		t.Errorf("between current peers: got %v, want %v", got, want)
+	}
+	var messages []string
+	if err := peerhttp.Get(t.Context(), current.Client(), current.URL+Path, &messages); err != nil || !slices.Contains(messages, "no link") {
+		t.Errorf("to an earlier release: got %q, %v, want the message", messages, err)
+	}
+	earlier := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { peerhttp.Reply(w, []string{"no link"}, nil) }))
+	defer earlier.Close()
+	if got := fetchPeerProblems(t.Context(), earlier.Client(), "b", earlier.URL); !slices.Equal(got, health.FromMessages(health.Unclassified, "b", "no link")) {
+		t.Errorf("from an earlier release: got %v, want one unclassified warning", got)
 	}
 }

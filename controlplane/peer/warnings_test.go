@@ -1,0 +1,39 @@
+package peer
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+)
+
+func TestHealthWarnings_CodeHostAndSubject(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*Status)
+		want   []string
+	}{
+		"healthy":           {func(*Status) {}, nil},
+		"joining":           {func(s *Status) { *s = Status{Name: "a", NodesError: "not ready"} }, []string{"peer-not-serving/a/"}},
+		"no quorum":         {func(s *Status) { s.Leader, s.Peers[0].Reachable = "", false }, []string{"quorum-lost//", "peer-unreachable/b/"}},
+		"full disk":         {func(s *Status) { s.Peers[0].DiskFull, s.Peers[0].Lag = true, 2*maxLag }, []string{"peer-disk-full/b/"}},
+		"node down":         {func(s *Status) { s.Nodes[0].Ready = "Unknown" }, []string{"node-not-ready/n/"}},
+		"node switched off": {func(s *Status) { s.Nodes[0] = NodeStatus{SwitchedOff: true, Unreachable: "timeout"} }, nil},
+		"pressure":          {func(s *Status) { s.Nodes[0].Short = map[string]string{"DiskPressure": ""} }, []string{"node-pressure/n/DiskPressure"}},
+		"failing task":      {func(s *Status) { s.Duties = []DutyStatus{{Name: "scheduler"}} }, []string{"leader-task-failing/a/scheduler"}},
+		"split brain":       {func(s *Status) { s.Rivals = []ConflictingCluster{{ClusterID: "1f"}} }, []string{"split-brain//1f"}},
+		"earlier release":   {func(s *Status) { s.Supply = &SupplyStatus{Worries: []string{"stopped"}} }, []string{"unclassified//"}},
+	} {
+		s := Status{
+			Name: "a", Ready: true, Leader: "b", Authorities: AuthoritiesStatus{RecoveryKeys: 1},
+			Peers: []PeerStatus{{Name: "b", Voter: true, Reachable: true}}, Nodes: []NodeStatus{{Name: "n", Ready: "True"}},
+		}
+		c.change(&s)
+		var got []string
+		for _, w := range s.HealthWarnings(time.Now()) {
+			got = append(got, fmt.Sprintf("%s/%s/%s", w.Code, w.Host, w.Subject))
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
