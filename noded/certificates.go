@@ -9,6 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/tripod-cluster/tripod/internal/health"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/pki"
 )
@@ -53,14 +54,14 @@ func (d *daemon) reportCertificates(ctx context.Context) {
 }
 
 // certificateProblems describes each node certificate that has expired at the local time now, with the next step.
-func (s Status) certificateProblems(now time.Time) []string {
-	var out []string
+func (s Status) certificateProblems(now time.Time) []health.Warning {
+	var out []health.Warning
 	clock := fmt.Sprintf("if this host's clock is wrong (it says %s), set it: see `timedatectl`", FormatTime(now))
 	if !s.ClientCert.IsZero() && now.After(s.ClientCert) {
-		out = append(out, fmt.Sprintf("the node's certificate expired on %s: run `noded join TOKEN@HOST` with a new token from `controld token --role node`; %s", FormatTime(s.ClientCert), clock))
+		out = append(out, health.Newf(health.NodeCertificateExpired, s.Node, "the node's certificate expired on %s: run `noded join TOKEN@HOST` with a new token from `controld token --role node`; %s", FormatTime(s.ClientCert), clock))
 	}
 	if !s.ServingCert.IsZero() && now.After(s.ServingCert) {
-		out = append(out, fmt.Sprintf("the serving certificate expired on %s: kubectl logs and exec do not work; noded requests a new one when it reaches the cluster; %s", FormatTime(s.ServingCert), clock))
+		out = append(out, health.Newf(health.ServingCertificateInvalid, s.Node, "the serving certificate expired on %s: kubectl logs and exec do not work; noded requests a new one when it reaches the cluster; %s", FormatTime(s.ServingCert), clock))
 	}
 	return out
 }

@@ -68,15 +68,6 @@ func (s storage) handlers() map[string]http.Handler {
 	return map[string]http.Handler{disks.Path: s.driver.Handler()}
 }
 
-func poolProblems(all []disks.Pool) (out []string) {
-	for _, p := range all {
-		if p.Message != "" {
-			out = append(out, p.Message)
-		}
-	}
-	return out
-}
-
 // formerNodeNameFile has the name that the node had before a reset. It is in pools.Folder, which a reset keeps.
 const formerNodeNameFile = "node-name"
 

@@ -12,6 +12,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
+	"github.com/tripod-cluster/tripod/internal/health"
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 )
@@ -37,7 +38,7 @@ func TestStatus_ExpiredCertificates(t *testing.T) {
 	if p := s.certificateProblems(now); len(p) != 0 {
 		t.Errorf("valid certificates: got problems %v, want none", p)
 	}
-	p := s.certificateProblems(now.Add(2 * time.Hour))
+	p := health.Messages(s.certificateProblems(now.Add(2 * time.Hour)))
 	if len(p) != 2 || !strings.Contains(p[0], "noded join TOKEN@HOST") || !strings.Contains(p[0], "timedatectl") {
 		t.Errorf("got %v, want two problems, with advice to rejoin and to check the clock", p)
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // healthyStatusInterval is how often the `systemctl status` line is refreshed while the node is healthy. Each refresh
-// reads and validates the configuration.
+// reads and validates the configuration, and updates the components' health warnings.
 const healthyStatusInterval = 30 * time.Second
 
 // notifySystemd sends readiness, status and watchdog notifications to systemd. Readiness and the watchdog depend only on the
@@ -64,7 +64,7 @@ func notifyStopping() {
 
 // systemdStatusLine is what `systemctl status` shows.
 func (d *daemon) systemdStatusLine() (line string, healthy bool) {
-	s := d.status()
+	s := d.checkComponents()
 	line = fmt.Sprintf("node %s, %d pods, API %s, proxy mode %s", s.Node, s.Pods, s.Peer, s.ProxyMode)
 	if p := s.Problems(time.Now()); len(p) > 0 {
 		return line + "; " + p[0], false

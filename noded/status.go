@@ -21,7 +21,7 @@ import (
 	"github.com/tripod-cluster/tripod/announce/services"
 	"github.com/tripod-cluster/tripod/dataplane"
 	"github.com/tripod-cluster/tripod/disks"
-	"github.com/tripod-cluster/tripod/internal/preflight"
+	"github.com/tripod-cluster/tripod/internal/health"
 	"github.com/tripod-cluster/tripod/netpolicy/guard"
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
@@ -89,43 +89,15 @@ type Status struct {
 	SandboxFailures string `json:"sandboxFailures,omitempty"`
 
 	Fencing []string `json:"fencingProblems,omitempty"`
+
+	// Health lists all warnings, including those that other fields describe. It is nil in the answer of an earlier
+	// release, so read it with HealthWarnings.
+	Health []health.Warning `json:"health"`
 }
 
 // Problems lists the node's problems at the local time now.
 func (s Status) Problems(now time.Time) []string {
-	var out []string
-	for _, p := range []string{s.SyncLoop, s.Heartbeat, s.RuntimeProblem, s.Sandbox, s.SandboxFailures, s.Reachability.Problem(), s.Network, s.Proxy, s.DNS, s.Balancing, s.Routing, s.Policies.Problem, s.Supply} {
-		if p != "" {
-			out = append(out, p)
-		}
-	}
-	if s.Absent != "" {
-		out = append(out, "the node is not registered: "+s.Absent)
-	}
-	if s.Configuration != "" {
-		out = append(out, "noded is running, but its next start will fail, also after a reboot: "+s.Configuration)
-	}
-	if s.Doubts != "" {
-		out = append(out, "noded.yaml has settings that this node cannot apply: "+s.Doubts)
-	}
-	if s.Alone > 0 {
-		out = append(out, fmt.Sprintf("no peer has answered since noded started: %d pods are running from the local checkpoint, without Service updates or new tokens", s.Alone))
-	}
-	out = append(out, s.Fencing...)
-	out = append(out, s.Pressures...)
-	out = append(out, s.Static...)
-	out = append(out, s.Archives...)
-	out = append(out, s.Others...)
-	out = append(out, poolProblems(s.Pools)...)
-	out = append(out, s.Missing...)
-	out = append(out, s.Unstages...)
-	if s.Running && s.Ready != "True" {
-		out = append(out, "the node's Ready condition is "+s.Ready)
-	}
-	if s.Running && s.ServingCert.IsZero() {
-		out = append(out, "the serving certificate has not been issued: kubectl logs and exec do not work yet; see `kubectl get csr`")
-	}
-	return append(out, s.certificateProblems(now)...)
+	return health.Messages(health.Problems(s.HealthWarnings(now)))
 }
 
 // status collects the state of every component, without network requests.
@@ -205,26 +177,8 @@ func (d *daemon) serveStatus(ctx context.Context, l net.Listener) error {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/connection", d.serveConnectionVerdict)
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), 3*time.Second)
-		defer cancel()
-		s := d.status()
-		if v, err := d.agent.Pods().Runtime().Version(ctx, ""); err != nil {
-			s.RuntimeProblem = "containerd does not answer: " + err.Error()
-		} else {
-			s.Runtime = v.RuntimeName + "://" + v.RuntimeVersion
-			s.RuntimeProblem = d.agent.CgroupDriverMismatch(ctx)
-			s.Sandbox, s.SandboxPending = d.agent.SandboxProblem(ctx)
-			s.SandboxFailures = d.agent.SandboxFailures()
-		}
-		s.Warnings = d.hostWarnings(ctx)
-		if s.Heartbeat == "" && s.Absent == "" { // Otherwise the request would only time out.
-			s.Reachability = d.checkReachability(r.Context())
-			if s.Reachability != nil && s.Reachability.result().Status == preflight.Warning {
-				s.Warnings = append(s.Warnings, s.Reachability.result().String())
-			}
-		}
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(s)
+		_ = json.NewEncoder(w).Encode(d.fullStatus(r.Context()))
 	})
 	srv := &http.Server{ReadHeaderTimeout: 5 * time.Second, Handler: mux}
 	stop := context.AfterFunc(ctx, func() { srv.Close() })

@@ -4,6 +4,7 @@ import (
 	"context"
 	"path/filepath"
 
+	"github.com/tripod-cluster/tripod/internal/health"
 	"github.com/tripod-cluster/tripod/internal/kerneltables"
 	"github.com/tripod-cluster/tripod/internal/preflight"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
@@ -11,7 +12,7 @@ import (
 )
 
 // hostWarnings repeats the preflight checks whose results explain failures of a node that is Ready.
-func (d *daemon) hostWarnings(ctx context.Context) (warnings []string) {
+func (d *daemon) hostWarnings(ctx context.Context) (warnings []health.Warning) {
 	stateDir := d.config().StateDir
 	report := preflight.Report{hostcheck.ExecutableVolumes(filepath.Join(stateDir, "pods")), bootstrap.Paths{Root: stateDir}.CheckIdentity()}
 	// Routes into the cluster's CIDRs are left out, because an operator or another CNI may route the pods.
@@ -21,11 +22,11 @@ func (d *daemon) hostWarnings(ctx context.Context) (warnings []string) {
 	}
 	for _, result := range report {
 		if result.Status != preflight.OK {
-			warnings = append(warnings, result.String())
+			warnings = append(warnings, health.New(health.HostSettingRisky, d.nodeName, result.String()).WithSubject(result.Check))
 		}
 	}
 	if cluster := d.lastReportedCIDRs.Load(); cluster != nil && d.podNetwork.Other() == "" {
-		warnings = append(warnings, podNetworkWarnings(d.startupCIDRs.Pods, cluster.Pods)...)
+		warnings = append(warnings, health.FromMessages(health.HostSettingRisky, d.nodeName, podNetworkWarnings(d.startupCIDRs.Pods, cluster.Pods)...)...)
 	}
-	return append(warnings, kerneltables.Warnings()...)
+	return append(warnings, health.FromMessages(health.NodeKernelTableFull, d.nodeName, kerneltables.Warnings()...)...)
 }

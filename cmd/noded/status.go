@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"k8s.io/component-base/version"
 
+	"github.com/tripod-cluster/tripod/internal/health"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/noded"
@@ -25,7 +27,7 @@ func statusCommand(load func() (config.Config, error)) *cobra.Command {
 		Use:   "status",
 		Short: "Show the health of this node",
 		Long: `Show the node's API peer, container runtime, pods, Services and certificates,
-and report any problems.
+and report each problem with its code, severity, start time and next step.
 
 Exit codes:
   0  the node is healthy
@@ -39,11 +41,12 @@ Exit codes:
 				return err
 			}
 			s, err := noded.GetStatus(cmd.Context())
-			var problems []string
+			var causes []string
 			if err != nil {
-				s, problems = offline(load, err)
+				s, causes = offline(load, err)
 			}
-			problems = append(problems, s.Problems(time.Now())...)
+			s.Health = slices.Insert(s.HealthWarnings(time.Now()), 0, health.FromMessages(health.NodedNotRunning, s.Node, causes...)...)
+			problems := s.Problems(time.Now())
 			if output == "json" {
 				enc := json.NewEncoder(cmd.OutOrStdout())
 				enc.SetIndent("", "  ")
@@ -54,7 +57,7 @@ Exit codes:
 					return err
 				}
 			} else {
-				printStatus(cmd.OutOrStdout(), s, problems)
+				printStatus(cmd.OutOrStdout(), s)
 			}
 			switch {
 			case !s.Running:
@@ -98,7 +101,7 @@ func offline(load func() (config.Config, error), cause error) (noded.Status, []s
 	return s, []string{"noded is not running: run `systemctl enable --now noded`, and see `journalctl -u noded`"}
 }
 
-func printStatus(out io.Writer, s noded.Status, problems []string) {
+func printStatus(out io.Writer, s noded.Status) {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	row := func(k, format string, args ...any) { fmt.Fprintf(w, "%s\t%s\n", k, fmt.Sprintf(format, args...)) }
 	if s.Node != "" {
@@ -141,13 +144,8 @@ func printStatus(out io.Writer, s noded.Status, problems []string) {
 		row("certificates", "client until %s, serving until %s", noded.FormatTime(s.ClientCert), noded.FormatTime(s.ServingCert))
 	}
 	w.Flush()
-	for _, p := range problems {
-		fmt.Fprintf(out, "! %s\n", p)
-	}
-	for _, warning := range s.Warnings {
-		fmt.Fprintf(out, "warning: %s\n", warning)
-	}
-	if len(problems) == 0 && len(s.Warnings) == 0 {
+	fmt.Fprint(out, health.Format("! ", health.Problems(s.Health)), health.Format("warning: ", health.Advice(s.Health)))
+	if len(s.Health) == 0 {
 		fmt.Fprintln(out, "all is well")
 	}
 }

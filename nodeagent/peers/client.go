@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -178,6 +179,11 @@ func (c *Client) check(ctx context.Context, cur string) {
 
 // ready asks one peer whether it can serve.
 func (c *Client) ready(ctx context.Context, peer string) error {
+	return c.probe(ctx, peer, "/readyz")
+}
+
+// probe requests a readiness path from one peer, over a connection of its own.
+func (c *Client) probe(ctx context.Context, peer, path string) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	tc := trusting(c.tls, c.roots)
@@ -190,7 +196,7 @@ func (c *Client) ready(ctx context.Context, peer string) error {
 		DisableKeepAlives: true,
 	}
 	defer t.CloseIdleConnections()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+ServerName+"/readyz", nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+ServerName+path, nil)
 	if err != nil {
 		return err
 	}
@@ -199,7 +205,10 @@ func (c *Client) ready(ctx context.Context, peer string) error {
 		return err
 	}
 	defer resp.Body.Close()
-	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, 64<<10))
+	body, _ := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
+	if bytes.Contains(body, []byte(failedLeaderCheck)) {
+		return errNoLeader
+	}
 	if resp.StatusCode != http.StatusOK {
 		return errors.New("/readyz returned " + resp.Status)
 	}

@@ -56,7 +56,7 @@ func newCluster(t *testing.T, n int) *cluster {
 		p := &peer{stall: make(chan struct{})}
 		p.srv = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if p.sick.Load() {
-				http.Error(w, "no leader", http.StatusInternalServerError)
+				http.Error(w, "[-]raft-leader failed: reason withheld", http.StatusInternalServerError)
 				return
 			}
 			switch r.URL.Path {
