@@ -71,6 +71,9 @@ type service struct {
 	// lostSharedAddrs lists shared addresses that the Service lost after an edit. It gets them back when it can share them
 	// again.
 	lostSharedAddrs []netip.Addr
+	// previousAddrs lists the addresses in the annotation of a Service that has none in its status, as after the Service
+	// was restored from a backup. It gets them back if they are free.
+	previousAddrs []pool.Allocation
 }
 
 func (s *service) key() string { return s.namespace + "/" + s.name }
@@ -122,9 +125,10 @@ func planAllocations(services []*service, pools []*addressPool, taken map[netip.
 	for _, s := range services {
 		out[s.uid] = p.restoreSharedAddress(s, out[s.uid])
 	}
-	// Serve explicit requests first, so that automatic assignment does not take a requested address.
+	// Serve explicit requests first and restored Services next, so that automatic assignment does not take their addresses.
 	slices.SortStableFunc(services, func(a, b *service) int {
-		return boolInt(len(a.requestedAddrs) == 0) - boolInt(len(b.requestedAddrs) == 0)
+		return cmp.Or(boolInt(len(a.requestedAddrs) == 0)-boolInt(len(b.requestedAddrs) == 0),
+			boolInt(len(a.previousAddrs) == 0)-boolInt(len(b.previousAddrs) == 0))
 	})
 	for _, s := range services {
 		a := p.assignMissingAddrs(s, out[s.uid])
@@ -231,6 +235,9 @@ func (p *planner) assignMissingAddrs(s *service, a allocation) allocation {
 			continue
 		}
 		g, why := p.findAddress(s, family)
+		if previous, ok := p.previousAddress(s, family); ok {
+			g, why = previous, ""
+		}
 		if why != "" {
 			missing = append(missing, why)
 			partialOK = partialOK && len(s.requestedAddrsInFamily(family)) == 0

@@ -50,6 +50,9 @@ func readService(o *corev1.Service, unconfirmed []pool.Allocation, pools []*addr
 		return nil
 	}
 	s.unconfirmedAddrs = unconfirmed
+	if len(s.assignedAddrs) == 0 {
+		s.previousAddrs = annotated
+	}
 	s.grantedSharingDigest, s.lostSharedAddrs = recordedSharingDigest(o), parseLostSharedAddrs(o)
 	for _, f := range o.Spec.IPFamilies {
 		s.ipFamilies = append(s.ipFamilies, map[corev1.IPFamily]int{corev1.IPv4Protocol: 32, corev1.IPv6Protocol: 128}[f])
