@@ -26,21 +26,37 @@ func restoreCommand(f *flags) *cobra.Command {
 	var keyFile, name string
 	var place enroll.Place
 	var rev *enroll.Revision
+	var partial namespaceRestore
 	c := &cobra.Command{
 		Use:   "restore SNAPSHOT",
-		Short: "Restore the cluster from a snapshot",
+		Short: "Restore the cluster or one namespace from a snapshot",
 		Long: "Replace the cluster with a new one that has the snapshot's data and the current\n" +
 			"certificates, and wait until it serves. This host becomes the first peer. The\n" +
 			"other peers set their data aside and rejoin automatically, so run the command on\n" +
 			"one peer only. The snapshot is verified before anything is changed.\n\n" +
+			"With --namespace, the cluster keeps running. The namespace's deleted objects are\n" +
+			"created again, its changed objects are reverted, and newer objects are kept.\n" +
+			"PVCs are bound to their old volumes if those still exist. The exit code is then\n" +
+			"2 if the restore ended with warnings, for example about a deleted volume.\n\n" +
 			whichSnapshot,
 		Example: `  # Restore on an existing peer
   controld snapshot restore /mnt/backup/cluster.db --yes
 
   # Restore on a new host after all peers are lost
-  controld snapshot restore /mnt/backup/cluster.db --recovery-key recovery.key --yes`,
+  controld snapshot restore /mnt/backup/cluster.db --recovery-key recovery.key --yes
+
+  # Preview the restore of one namespace
+  controld snapshot restore /mnt/backup/cluster.db --namespace shop --dry-run`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
+			isPartial, err := restoresNamespace(c)
+			if err != nil {
+				return err
+			}
+			if isPartial {
+				partial.source.keyFile, partial.source.skipHashCheck, partial.source.discardSecrets = keyFile, skip, discardSecrets
+				return partial.run(c, f, args[0], yes)
+			}
 			cfg, err := f.load()
 			if err != nil {
 				return err
@@ -67,9 +83,10 @@ func restoreCommand(f *flags) *cobra.Command {
 		},
 	}
 	rev = revisionFlags(c)
+	partial.addFlags(c)
 	c.Flags().BoolVar(&skip, "skip-hash-check", false, "accept a snapshot whose checksum is missing or wrong")
 	c.Flags().BoolVar(&discardSecrets, "discard-unreadable-secrets", false, "restore without the Secrets whose encryption key is lost")
-	c.Flags().BoolVar(&yes, "yes", false, "confirm that the cluster is replaced")
+	c.Flags().BoolVar(&yes, "yes", false, "confirm that the cluster is replaced, or that the namespace is restored")
 	c.Flags().BoolVar(&alone, "alone", false, "test the restore on a spare host, without contacting other peers, nodes or backup destinations")
 	c.Flags().StringVar(&keyFile, "recovery-key", "", "file with the recovery key, or - for standard input; needed on a host that is not a peer")
 	c.Flags().StringVar(&name, "name", "", "name of this peer, with --recovery-key (default: the host name in lower case)")

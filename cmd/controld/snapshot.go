@@ -32,7 +32,7 @@ also restore snapshots from etcd 3.4 and later.`,
 		Example: `  controld snapshot save
   controld snapshot list`,
 	}
-	c.AddCommand(saveCommand(f), listCommand(f), inspectCommand(f), verifyCommand(f), restoreCommand(f))
+	c.AddCommand(saveCommand(f), listCommand(f), inspectCommand(f), verifyCommand(f), snapshotDiffCommand(f), restoreCommand(f))
 	return c
 }
 

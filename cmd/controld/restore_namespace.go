@@ -1,0 +1,90 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tripod-cluster/tripod/controlplane"
+	"github.com/tripod-cluster/tripod/internal/namespacerestore"
+)
+
+// namespaceRestore is `controld snapshot restore --namespace`.
+type namespaceRestore struct {
+	source  namespaceSource
+	options namespacerestore.Options
+	dryRun  bool
+	output  string
+}
+
+func (r *namespaceRestore) addFlags(c *cobra.Command) {
+	c.Flags().StringVarP(&r.source.namespace, "namespace", "n", "", "restore only the objects of this namespace, while the cluster keeps running")
+	c.Flags().BoolVar(&r.dryRun, "dry-run", false, "with --namespace: show the plan and change nothing")
+	c.Flags().BoolVar(&r.options.OnlyDeleted, "only-deleted", false, "with --namespace: do not revert objects that have changed")
+	c.Flags().StringSliceVar(&r.options.Exclude, "exclude", nil, "with --namespace: leave out KIND or KIND/NAME; may be repeated")
+	c.Flags().StringVarP(&r.output, "output", "o", "", "with --namespace: output format: json (default: text)")
+}
+
+// restoresNamespace reports which kind of restore the flags ask for, and rejects flags of the other kind. An empty
+// --namespace, as from an unset shell variable, must never replace the whole cluster.
+func restoresNamespace(c *cobra.Command) (bool, error) {
+	selected := c.Flags().Changed("namespace")
+	for _, name := range []string{"dry-run", "only-deleted", "exclude", "output"} {
+		if !selected && c.Flags().Changed(name) {
+			return false, fmt.Errorf("--%s needs --namespace; to preview a restore of the whole cluster, leave out --yes", name)
+		}
+	}
+	for _, name := range []string{"alone", "name", "advertise", "vip", "bump-revision", "mark-compacted"} {
+		if selected && c.Flags().Changed(name) {
+			return false, fmt.Errorf("--%s applies only to a restore of the whole cluster: leave it out when you use --namespace", name)
+		}
+	}
+	return selected, nil
+}
+
+func (r *namespaceRestore) run(c *cobra.Command, f *flags, snapshot string, confirmed bool) error {
+	if err := checkNamespaceOutput(r.output); err != nil {
+		return err
+	}
+	cluster, saved, live, err := r.source.load(c, f, snapshot)
+	if err != nil {
+		return err
+	}
+	plan, err := namespacerestore.NewPlan(saved, live, r.options)
+	if err != nil {
+		return err
+	}
+	cluster.Preflight(c.Context(), plan)
+	if r.dryRun || !confirmed {
+		err := printer(c, r.output, plan, func(w io.Writer) error { plan.PrintPreview(w); return nil })
+		if err == nil && !r.dryRun {
+			return errors.New("nothing was changed: add --yes to restore the namespace")
+		}
+		return err
+	}
+	err = cluster.Apply(c.Context(), plan, func(step *namespacerestore.Step, retrying bool) {
+		if r.output == "" {
+			step.Print(c.OutOrStdout(), retrying)
+		}
+	})
+	if err == nil {
+		r.recordInTimeline(c, f, snapshot)
+	}
+	err = errors.Join(err, printer(c, r.output, plan, func(w io.Writer) error { plan.PrintResult(w); return nil }))
+	if err == nil && plan.Warnings() > 0 {
+		return codeError{fmt.Errorf("the restore ended with %s", plural(plan.Warnings(), "warning")), exitDegraded}
+	}
+	return err
+}
+
+func (r *namespaceRestore) recordInTimeline(c *cobra.Command, f *flags, snapshot string) {
+	cfg, err := f.load()
+	if err == nil {
+		err = controlplane.RecordNamespaceRestore(cfg, r.source.namespace, snapshot)
+	}
+	if err != nil {
+		c.PrintErrf("note: the restore is missing from the timeline of `controld report`: %v\n", err)
+	}
+}

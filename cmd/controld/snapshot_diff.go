@@ -1,0 +1,117 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+
+	"filippo.io/age"
+	"github.com/spf13/cobra"
+	"k8s.io/client-go/tools/clientcmd"
+
+	"github.com/tripod-cluster/tripod/controlplane"
+	"github.com/tripod-cluster/tripod/controlplane/enroll"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/internal/namespacerestore"
+)
+
+func snapshotDiffCommand(f *flags) *cobra.Command {
+	var source namespaceSource
+	var output string
+	c := &cobra.Command{
+		Use:   "diff SNAPSHOT",
+		Short: "Show what has changed in a namespace since a snapshot",
+		Long: "List the objects of a namespace that were deleted, changed or added since the\n" +
+			"snapshot, with the changed fields. Status, generated objects such as the pods of\n" +
+			"a Deployment, and the values of Secrets are not shown. The command changes\n" +
+			"nothing, and exits 0 whether or not there are differences.\n\n" +
+			whichSnapshot,
+		Example: "  controld snapshot diff /mnt/backup/cluster.db --namespace shop",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			if err := checkNamespaceOutput(output); err != nil {
+				return err
+			}
+			_, saved, live, err := source.load(c, f, args[0])
+			if err != nil {
+				return err
+			}
+			differences := namespacerestore.Compare(saved, live)
+			return printer(c, output, differences, func(w io.Writer) error {
+				namespacerestore.PrintDifferences(w, differences)
+				return nil
+			})
+		},
+	}
+	c.Flags().StringVarP(&source.namespace, "namespace", "n", "", "namespace to compare (required)")
+	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	c.Flags().StringVar(&source.keyFile, "recovery-key", "", "file with the recovery key, or - for standard input; needed if this peer's keys cannot decrypt the Secrets")
+	c.Flags().BoolVar(&source.discardSecrets, "discard-unreadable-secrets", false, "ignore the snapshot's Secrets whose encryption key is lost")
+	c.Flags().BoolVar(&source.skipHashCheck, "skip-hash-check", false, "accept a snapshot whose checksum is missing or wrong")
+	return c
+}
+
+// checkNamespaceOutput rejects an unknown format before any work is done.
+func checkNamespaceOutput(output string) error {
+	if output != "" && output != "json" {
+		return fmt.Errorf("-o %s is not known (known: json)", output)
+	}
+	return nil
+}
+
+// namespaceSource holds the flags that select a namespace in a snapshot and decrypt it.
+type namespaceSource struct {
+	namespace, keyFile            string
+	skipHashCheck, discardSecrets bool
+}
+
+// load reads the namespace from the snapshot and from the cluster, as the administrator.
+func (s namespaceSource) load(c *cobra.Command, f *flags, snapshot string) (cluster *namespacerestore.Cluster, saved, live *namespacerestore.State, err error) {
+	if saved, err = s.readSnapshot(c, f, snapshot); err != nil {
+		return nil, nil, nil, err
+	}
+	config, err := clientcmd.BuildConfigFromFlags("", peer.AdminKubeconfig)
+	if err != nil {
+		return nil, nil, nil, fmt.Errorf("read the admin kubeconfig: %w: run this as root on a peer", err)
+	}
+	config.Proxy = http.ProxyURL(nil) // A proxy in the shell's environment is not for the cluster's own API.
+	if cluster, err = namespacerestore.Connect(config); err != nil {
+		return nil, nil, nil, err
+	}
+	live, err = cluster.Read(c.Context(), saved)
+	return cluster, saved, live, err
+}
+
+func (s namespaceSource) readSnapshot(c *cobra.Command, f *flags, snapshot string) (*namespacerestore.State, error) {
+	if err := namespacerestore.CheckName(s.namespace); err != nil {
+		return nil, err
+	}
+	cfg, err := f.load()
+	if err != nil {
+		return nil, err
+	}
+	var key age.Identity
+	text, err := enroll.ReadRecoveryKey(c.InOrStdin(), s.keyFile)
+	if err == nil && text != "" {
+		key, err = seal.ParseRecoveryKey(text)
+	}
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithCancel(c.Context())
+	defer cancel() // stops the KMS plugin clients
+	path, done, err := fetch(ctx, cfg, snapshot)
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	source := namespacerestore.Source{
+		Path: path, SkipHashCheck: s.skipHashCheck, DiscardSecrets: s.discardSecrets, DocumentKey: seal.Key,
+		NewDecrypt: func(document []byte) namespacerestore.Decrypt {
+			return controlplane.SnapshotDecrypter(ctx, cfg, document, key)
+		},
+	}
+	return namespacerestore.ReadSnapshot(ctx, source, s.namespace)
+}

@@ -1,0 +1,14 @@
+// Package namespacerestore compares one namespace with a snapshot, and restores its objects through the Kubernetes API
+// while the cluster keeps running.
+//
+// ReadSnapshot loads the namespace from a snapshot file, and Cluster.Read loads its current state. Compare and NewPlan
+// are pure functions of the two. Cluster.Apply executes a plan.
+//
+// Invariants:
+//   - Nothing is deleted. Outside the namespace, only the claimRef of a PersistentVolume is written, and only if the
+//     volume is not reserved for another PVC.
+//   - No workload is created before the namespace's PVCs, Secrets and NetworkPolicies.
+//   - No Job runs again until the operator resumes it.
+//   - Running an interrupted restore again completes it.
+//   - No output contains a value from a Secret.
+package namespacerestore

@@ -1,0 +1,145 @@
+package namespacerestore
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+)
+
+type object = unstructured.Unstructured
+
+// The kinds that need special handling in several places, in the form of Ref.Kind.
+const (
+	kindNamespace   = "Namespace"
+	kindClaim       = "PersistentVolumeClaim"
+	kindPod         = "Pod"
+	kindSecret      = "Secret"
+	kindService     = "Service"
+	kindJob         = "Job.batch"
+	kindStatefulSet = "StatefulSet.apps"
+	kindPolicy      = "NetworkPolicy.networking.k8s.io"
+)
+
+// Ref identifies an object within the namespace, or the Namespace object itself.
+type Ref struct {
+	// Kind is KIND for the core API group, and otherwise KIND.GROUP.
+	Kind string `json:"kind"`
+	Name string `json:"name"`
+}
+
+// String returns the form that kubectl accepts, such as deployment.apps/web.
+func (r Ref) String() string { return strings.ToLower(r.Kind) + "/" + r.Name }
+
+func (r Ref) compare(other Ref) int {
+	return cmp.Or(cmp.Compare(r.Kind, other.Kind), cmp.Compare(r.Name, other.Name))
+}
+
+// matches reports whether a pattern of the form KIND[.GROUP][/NAME] selects the object.
+func (r Ref) matches(pattern string) bool {
+	kind, name, hasName := strings.Cut(pattern, "/")
+	withoutGroup, _, _ := strings.Cut(r.Kind, ".")
+	return (strings.EqualFold(kind, r.Kind) || strings.EqualFold(kind, withoutGroup)) && (!hasName || name == r.Name)
+}
+
+func refOf(o *object) Ref {
+	return Ref{Kind: o.GroupVersionKind().GroupKind().String(), Name: o.GetName()}
+}
+
+// State is a namespace at one time.
+type State struct {
+	namespace string
+	objects   map[Ref]*object
+	// volumes has the PersistentVolumes that the snapshot's PVCs name. The live state also has those that are reserved for
+	// the namespace.
+	volumes map[string]*corev1.PersistentVolume
+	// unserved has the kinds in the snapshot that the API does not serve, with their API versions.
+	unserved map[string]string
+	// unreadable has the reason for each object that could not be read. A Ref without a name stands for a whole kind.
+	unreadable map[Ref]string
+}
+
+func newState(namespace string) *State {
+	return &State{
+		namespace: namespace, objects: map[Ref]*object{}, volumes: map[string]*corev1.PersistentVolume{},
+		unserved: map[string]string{}, unreadable: map[Ref]string{},
+	}
+}
+
+func (s *State) sortedRefs() []Ref { return slices.SortedFunc(maps.Keys(s.objects), Ref.compare) }
+
+// dropGenerated removes the objects that the cluster creates from other objects.
+func (s *State) dropGenerated() {
+	maps.DeleteFunc(s.objects, s.isGenerated)
+}
+
+// transientKinds describe the running cluster, so an old copy is of no use.
+var transientKinds = []string{
+	"Event", "Event.events.k8s.io", "Lease.coordination.k8s.io", "LeaseCandidate.coordination.k8s.io",
+	"CSIStorageCapacity.storage.k8s.io", "PodCertificateRequest.certificates.k8s.io",
+}
+
+func (s *State) isGenerated(ref Ref, o *object) bool {
+	owner := metav1.GetControllerOfNoCopy(o)
+	if slices.Contains(transientKinds, ref.Kind) || owner != nil && owner.APIVersion == "v1" && owner.Kind == kindPod {
+		return true
+	}
+	isAPIService := s.namespace == metav1.NamespaceDefault && ref.Name == "kubernetes"
+	switch ref.Kind {
+	case kindPod, kindJob, "ReplicaSet.apps", "ControllerRevision.apps":
+		return owner != nil
+	case "EndpointSlice.discovery.k8s.io":
+		return owner != nil || isAPIService
+	case kindService:
+		return isAPIService
+	case "Endpoints":
+		service := s.objects[Ref{kindService, ref.Name}]
+		return isAPIService || service != nil && field(service, "spec", "selector") != nil
+	case "ConfigMap":
+		return ref.Name == "kube-root-ca.crt"
+	case kindSecret: // Join tokens and application records have their own commands.
+		return s.namespace == metav1.NamespaceSystem &&
+			slices.Contains([]string{string(corev1.SecretTypeBootstrapToken), "tripod.dev/application"}, text(o, "type"))
+	}
+	return false
+}
+
+// field returns the value at a path without copying it, or nil.
+func field(o *object, path ...string) any {
+	value, _, _ := unstructured.NestedFieldNoCopy(o.Object, path...)
+	return value
+}
+
+// text returns the string at a path, or "".
+func text(o *object, path ...string) string {
+	value, _ := field(o, path...).(string)
+	return value
+}
+
+// section returns the map at a path without copying it, or nil.
+func section(o *object, path ...string) map[string]any {
+	value, _ := field(o, path...).(map[string]any)
+	return value
+}
+
+// items returns the maps in the list at a path without copying them.
+func items(o *object, path ...string) []map[string]any {
+	list, _ := field(o, path...).([]any)
+	var found []map[string]any
+	for _, item := range list {
+		if m, ok := item.(map[string]any); ok {
+			found = append(found, m)
+		}
+	}
+	return found
+}
+
+func deleteKeys(m map[string]any, keys ...string) {
+	for _, key := range keys {
+		delete(m, key)
+	}
+}

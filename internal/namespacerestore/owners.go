@@ -1,0 +1,67 @@
+package namespacerestore
+
+import (
+	"context"
+	"slices"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/types"
+)
+
+// isUnfinished reports whether a restore has written the object, and restoreMetadata has not followed yet.
+func isUnfinished(live *object) bool {
+	return slices.ContainsFunc(live.GetManagedFields(), func(e metav1.ManagedFieldsEntry) bool { return e.Manager == fieldManager })
+}
+
+// restoreMetadata gives a restored object its field managers and, if it was created again, its owners. This is the last
+// step, because dependents are created before their owners: an operator must find its Secrets and PVCs when it starts.
+func (c *Cluster) restoreMetadata(ctx context.Context, saved *object) error {
+	client, err := c.resource(saved.GroupVersionKind(), saved.GetNamespace())
+	if err != nil {
+		return err
+	}
+	live, err := client.Get(ctx, saved.GetName(), metav1.GetOptions{})
+	if apierrors.IsNotFound(err) { // Its controller has already removed it.
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	var owners []metav1.OwnerReference
+	if live.GetUID() != saved.GetUID() && len(live.GetOwnerReferences()) == 0 {
+		if owners, err = c.currentOwners(ctx, saved); err != nil {
+			return err
+		}
+	}
+	patch, err := metadataPatch(saved, live, owners)
+	if err == nil {
+		// Another manager's name keeps the new owner references from marking the object as unfinished.
+		_, err = client.Patch(ctx, saved.GetName(), types.MergePatchType, patch, metav1.PatchOptions{FieldManager: fieldManager + "-owners"})
+	}
+	return err
+}
+
+// currentOwners returns the saved owner references with the current UIDs. It leaves out owners that are missing or being
+// deleted, because the garbage collector would then delete the object.
+func (c *Cluster) currentOwners(ctx context.Context, saved *object) ([]metav1.OwnerReference, error) {
+	var owners []metav1.OwnerReference
+	for _, ref := range saved.GetOwnerReferences() {
+		var owner *object
+		client, err := c.resource(schema.FromAPIVersionAndKind(ref.APIVersion, ref.Kind), saved.GetNamespace())
+		if err == nil {
+			owner, err = client.Get(ctx, ref.Name, metav1.GetOptions{})
+		}
+		switch {
+		case meta.IsNoMatchError(err), apierrors.IsNotFound(err):
+		case err != nil:
+			return nil, err
+		case owner.GetDeletionTimestamp() == nil:
+			ref.UID = owner.GetUID()
+			owners = append(owners, ref)
+		}
+	}
+	return owners, nil
+}
