@@ -58,7 +58,7 @@ SYSTEM_SHORT := $(addprefix ./test/,compat etcdsuite linearizability)
 SYSTEM := $(addprefix ./test/,benchapi benchpolicy benchscheduling benchservices benchstore fleet internal/benchscale) $(SYSTEM_SHORT)
 # The slowest packages start first. Tests that need the fleet or the guest are not unit tests.
 SLOW := ./raftfsm ./announce/services ./netpolicy/rules ./dataplane/flow ./nodeagent/bootstrap ./apiserver
-UNIT = $(filter-out $(shell go list $(SYSTEM)),$(shell go list $(SLOW) ./... | grep -v -E '/test/(autoscaling|e2e|examples|bench|benchnode|guesthost|site|releases|requirements|hosts|updates|automation|security)(/|$$)|/test/fencing$$|/test/upgrade$$'))
+UNIT = $(filter-out $(shell go list $(SYSTEM)),$(shell go list $(SLOW) ./... | grep -v -E '/test/(autoscaling|doctor|poweroff|sitemove|e2e|examples|bench|benchnode|guesthost|site|releases|requirements|hosts|updates|automation|security)(/|$$)|/test/fencing$$|/test/upgrade$$'))
 
 .PHONY: examples examples-test site chaos bench-supply runtimes claims upstream upstream-node conformance conformance-build conformance-quick etcd-suite overload help deps build deb repo bundle images up redeploy down test check vet unit race system guest guest-storage guest-node years upgrade e2e linearizability bench bench-store bench-api bench-scale bench-scheduling bench-node bench-dataplane powercuts fuzz lint clean
 
@@ -116,8 +116,8 @@ down: ## remove the fleet and everything else that `make up` created on this mac
 	@echo "down: the fleet is gone"
 
 .PHONY: docs docs-test
-docs: ## rewrite the generated parts of the manual: commands, configuration keys, metrics, benchmark tables and charts
-	@go test -vet=off -timeout 60m ./test/figure/chart ./test/internal/scalereport ./test/compat -run '^TestManual_' -update
+docs: ## rewrite the generated parts of the manual: commands, configuration keys, metrics, health warnings and their alerts, benchmark tables and charts
+	@go test -vet=off -timeout 60m ./test/figure/chart ./test/internal/scalereport ./internal/health ./test/compat -run '^TestManual_' -update
 
 vet: ## go vet
 	@.ci/gotest vet go vet ./...
@@ -208,6 +208,13 @@ releases-test: deb images ## test a cluster of Debian 12 and 13 hosts, on a sepa
 hosts-test: repo images ## test hosts with several networks, a proxy, a changed address or a cloned disk, on a separate fleet
 	@test/hosts/run
 
+.PHONY: doctor-test site-move-test
+doctor-test: repo images ## inject twelve faults that `controld doctor` must name, on a separate fleet; RUN=subtest pattern
+	@test/doctor/run -run '/$(RUN)'
+
+site-move-test: repo images ## move a site with PostgreSQL to other addresses, on a separate fleet; RUN=pattern; SHORT=1: one move
+	@test/sitemove/run -run '$(RUN)' $(if $(filter-out 0,$(SHORT)),-short)
+
 security-test: repo images ## test trust boundaries, security profiles, encryption at rest and a site CA, on a separate fleet; RUN=pattern; SHORT=1: the access table
 	@test/security/run -run '$(if $(SHORT),^TestAccess_,$(RUN))'
 
@@ -218,6 +225,10 @@ requirements-test: repo images ## test five peers, role labels, standalone sched
 .PHONY: autoscaling-test
 autoscaling-test: repo images ## test the autoscaler and power commands on six hosts with simulated BMCs, on a separate fleet; SHORT=1: two hosts
 	@test/autoscaling/run $(if $(filter-out 0,$(SHORT)),-short)
+
+.PHONY: poweroff-test
+poweroff-test: repo images ## test controld poweroff and the power-on with simulated BMCs, on a separate fleet
+	@test/poweroff/run
 
 .PHONY: fencing-test
 fencing-test: repo images ## test and time the failover of PostgreSQL, and maintenance with fencing on, on a separate fleet; RUN=pattern; SHORT=1: one cable cut

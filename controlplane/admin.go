@@ -72,8 +72,12 @@ func (p *Peer) adminHandler() http.Handler {
 	p.adminAccess().RegisterAdmin(mux)
 	p.registerInitRoutes(mux)
 	p.registerWhatifRoutes(mux)
+	p.registerReportRoute(mux)
+	p.registerDoctorRoutes(mux)
 	p.registerRestoreRoutes(mux)
+	p.registerReaddressRoutes(mux)
 	p.registerEncryptionRoutes(mux)
+	p.registerSupportBundleRoutes(mux)
 	p.certs.RegisterAdmin(mux)
 	p.security.RegisterAdmin(mux)
 	p.dualStack.RegisterAdmin(mux)
@@ -81,12 +85,13 @@ func (p *Peer) adminHandler() http.Handler {
 	p.fencing.RegisterAdmin(mux)
 	p.apps.RegisterAdmin(mux)
 	p.powerManager().RegisterAdmin(mux)
+	p.poweroff.RegisterAdmin(mux)
 	return requireSyncedStore(p.storeSync, mux)
 }
 
 // serveAdmin serves until ctx ends.
 func (p *Peer) serveAdmin(ctx context.Context, l net.Listener) error {
-	srv := &http.Server{Handler: p.adminHandler(), ReadHeaderTimeout: 5 * time.Second}
+	srv := &http.Server{Handler: p.recordCommands(p.adminHandler()), ReadHeaderTimeout: 5 * time.Second}
 	stop := context.AfterFunc(ctx, func() { srv.Close() })
 	defer stop()
 	if err := srv.Serve(l); !errors.Is(err, http.ErrServerClosed) {

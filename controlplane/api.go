@@ -20,6 +20,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/reachability"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/heap"
+	"github.com/tripod-cluster/tripod/internal/sitepower"
 	"github.com/tripod-cluster/tripod/netpolicy/feed"
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/pki"
@@ -82,6 +83,7 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 	conf.PreinstalledCRDs = map[string]apiserver.ReplacePolicy{clusternetworkpolicy.DefinitionName: clusternetworkpolicy.Replaces}
 	conf.Handlers[apivip.LinkPath] = http.HandlerFunc(p.vip.ServeLink)
 	conf.Handlers[cis.Path] = http.HandlerFunc(p.serveCISState)
+	conf.Handlers[sitepower.PeerPath] = apiserver.PeersOnly(p.poweroff.Sequence)
 	conf.Handlers[whatifPath] = http.HandlerFunc(p.serveLocalWhatif)
 	conf.Handlers[whatifWarningsPath] = http.HandlerFunc(p.serveLocalWhatifWarnings)
 	conf.Handlers[whyPath] = http.HandlerFunc(p.serveLocalWhy)
@@ -92,6 +94,9 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 	conf.Before = func(next http.Handler) http.Handler { return p.tokenIssuer().WithPublicRoutes(withSupplyRoutes(next)) }
 	p.registerSecurityAPI(&conf)
 	p.registerFencingAPI(&conf)
+	p.registerTimelineAPI(&conf)
+	p.registerDoctorAPI(&conf)
+	registerDiagnosticsAPI(&conf)
 	startNodeFeed := p.registerNodeFeed(&conf)
 	if conf.Also, err = p.vip.Listen(); err != nil {
 		return err
@@ -113,6 +118,9 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 		return err
 	}
 	api.Informers().Core().V1().Nodes().Informer() // for localapi.Handle.CachedNodesAndPods
+	if err := p.recordNodesAndPods(api); err != nil {
+		return err
+	}
 	if err := controllers.IndexPods(api.Informers().Core().V1().Pods().Informer()); err != nil {
 		return err
 	}

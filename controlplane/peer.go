@@ -28,12 +28,16 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/membership"
 	"github.com/tripod-cluster/tripod/controlplane/internal/nodefencing"
 	"github.com/tripod-cluster/tripod/controlplane/internal/noproxy"
+	"github.com/tripod-cluster/tripod/controlplane/internal/poweroff"
 	"github.com/tripod-cluster/tripod/controlplane/internal/problems"
+	"github.com/tripod-cluster/tripod/controlplane/internal/readdress"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/internal/snapshots"
 	"github.com/tripod-cluster/tripod/controlplane/internal/storespace"
 	"github.com/tripod-cluster/tripod/controlplane/internal/systemd"
+	"github.com/tripod-cluster/tripod/controlplane/internal/timeline"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/health"
 	"github.com/tripod-cluster/tripod/internal/whatif"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/scheduling/profile"
@@ -53,6 +57,7 @@ type Peer struct {
 	store     *store.Store
 	storeSync *readiness.StoreSync
 	space     storespace.Manager
+	addresses *readdress.State
 
 	readiness  *readiness.Tracker
 	api        *localapi.Handle
@@ -67,7 +72,11 @@ type Peer struct {
 	membership *membership.Manager
 	leader     *leader.Runner
 	problems   *problems.Reporter
+	health     health.Tracker
 	fencing    *nodefencing.Manager
+	timeline   *timeline.Recorder
+	apiLatency prometheus.Histogram
+	poweroff   *poweroff.Manager
 }
 
 // Options are what Run needs beside the configuration.
@@ -113,6 +122,8 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	if err != nil {
 		return err
 	}
+	configured := cfg
+	cfg, usingFallback := readdress.FallbackListeners(cfg, id.Address)
 	if err := errors.Join(refuseClone(ctx, cfg, id, o.Log), noproxy.ExemptCluster(id), cfg.CheckPeerAddress(id.Address)); err != nil {
 		return err
 	}
@@ -150,6 +161,9 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 		return err
 	}
 	defer p.node.Close()
+	p.openTimeline()
+	defer p.timeline.Close()
+	p.poweroff = p.newPoweroffManager(o.RuntimeDir)
 	if err := p.createComponents(profiles, metrics, termMetrics); err != nil {
 		return err
 	}
@@ -185,16 +199,21 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	})
 	part("store quota", p.space.Run)
 	part("snapshots", p.snapshots.Run)
+	part("site power-off", p.poweroff.Run)
 	part("cluster check", p.stopOnSplitBrain)
+	part("timeline", p.runTimeline)
+	part("health checks", p.runHealthChecks)
 	if !id.Alone {
 		part("supply", p.artifacts.Supply.Run)
 		part("desired state", p.artifacts.SyncDesiredStates)
 		part("applications", p.apps.PublishManifests)
 		part("fencing", p.fencing.Run)
 		part("node reachability", p.problems.Nodes.Run)
+		p.startReaddress(part, o, configured, usingFallback)
 	}
 	if !id.Alone && o.RuntimeDir == filepath.Dir(peer.AdminSocket) { // another peer than the host's own has no say in its packages
 		part("upkeep", p.artifacts.RelayToLocalAgent)
+		part("time synchronization", p.runTimeSync)
 	}
 	started()
 	systemd.Notify(daemon.SdNotifyReady)

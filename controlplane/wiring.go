@@ -75,10 +75,11 @@ func (p *Peer) createComponents(profiles *profile.Config, reg prometheus.Registe
 	}
 	p.leader = &leader.Runner{
 		Config: p.cfg, Identity: p.id, Profiles: profiles, PKI: p.pkiDir(), Raft: p.node, API: p.api, Metrics: termMetrics,
-		CAChanged: p.certs.CAChanged, CheckLeader: p.readiness.CheckLeader, Power: p.powerConfig, Autoscaler: p.autoscalerConfig, Fatal: p.fatal, Log: p.log,
+		CAChanged: p.certs.CAChanged, CheckLeader: p.readiness.CheckLeader, Power: p.powerConfig, Autoscaler: p.autoscalerConfig, Paused: p.poweroff.Paused, Fatal: p.fatal, Log: p.log,
 		NewTasks: func() []*leader.Task { return p.leaderTasks(peerClient) },
 	}
 	p.problems = &problems.Reporter{Identity: p.id, Raft: p.node, PeerClient: peerClient, LeaderTasks: p.leader.Status, Nodes: reachability.NewMonitor(p.api.CachedNodes)}
+	p.connectHealth(reg)
 	return nil
 }
 
@@ -92,7 +93,9 @@ func (p *Peer) leaderTasks(peerClient *http.Client) []*leader.Task {
 		leader.NewTask("node-roles", leader.ReadyAtOnce(noderole.Labeler{Members: p.node.Members, API: p.api, PKI: p.pkiDir(), Log: p.log}.Run)),
 		leader.NewTask("applications", p.apps.Apply),
 		leader.NewTask("supply", leader.ReadyAtOnce(p.artifacts.Supply.Collect)),
-		leader.NewTask("upgrade", leader.ReadyAtOnce(p.artifacts.Upgrades.Lead)),
+		leader.NewTask("upgrade", leader.ReadyAtOnce(p.poweroff.UnlessPaused(p.artifacts.Upgrades.Lead))),
+		p.readdressTask(),
+		leader.NewTask("power-on", leader.ReadyAtOnce(p.poweroff.Lead)),
 	}, p.vip.LeaderTasks(p.node, p.api, peerClient)...)
 }
 

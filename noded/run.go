@@ -39,11 +39,14 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/disks/driver"
 	"github.com/tripod-cluster/tripod/internal/evidence"
+	"github.com/tripod-cluster/tripod/internal/health"
 	"github.com/tripod-cluster/tripod/internal/journal"
 	"github.com/tripod-cluster/tripod/internal/kubelog"
 	"github.com/tripod-cluster/tripod/internal/nodefeed"
 	"github.com/tripod-cluster/tripod/internal/security"
+	"github.com/tripod-cluster/tripod/internal/sitepower"
 	"github.com/tripod-cluster/tripod/internal/sockets"
+	"github.com/tripod-cluster/tripod/internal/timesync"
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/nodeagent"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
@@ -56,6 +59,8 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
 	"github.com/tripod-cluster/tripod/nodeagent/plugins"
 	"github.com/tripod-cluster/tripod/nodeagent/server"
+	"github.com/tripod-cluster/tripod/noded/internal/addresschange"
+	"github.com/tripod-cluster/tripod/noded/internal/nodeprobe"
 	"github.com/tripod-cluster/tripod/noded/internal/poweroff"
 	"github.com/tripod-cluster/tripod/supply/relay"
 )
@@ -89,6 +94,7 @@ type daemon struct {
 	nodeIPs              []netip.Addr                      // the node IPs, at most one per IP family
 	primaryIP            netip.Addr                        // the primary node IP
 	apiPeers             *peers.Set
+	addressChange        *addresschange.Handler
 	client               *peers.Client
 	clock                clustertime.Clock
 	kube                 kubernetes.Interface
@@ -105,6 +111,7 @@ type daemon struct {
 	draClaims            *dra.Claims
 	devices              *deviceManager
 	agent                *nodeagent.Agent
+	sitePoweroff         *sitepower.Sequence
 	server               *server.Server
 	dataplane            *dataplane.Dataplane
 	l2Announcer          *services.L2Announcer
@@ -116,6 +123,10 @@ type daemon struct {
 	policy               networkPolicyGate
 
 	supply supplyState
+	prober *nodeprobe.Prober
+
+	timeSettings atomic.Pointer[timesync.Settings] // nil until a peer has sent them
+	health       health.Tracker
 
 	apiRequestMetrics     requestMetrics
 	leaseResourceVersions chan string // resource versions of the Lease, for watchRevisionRollback
@@ -205,7 +216,7 @@ func (d *daemon) initIdentity() error {
 		return err
 	}
 	d.startupCIDRs = known.With(d.cfg.Networks())
-	if d.nodeIPs, err = nodeIPs(d.cfg, d.startupCIDRs, d.apiPeers.Candidates()); err != nil {
+	if d.nodeIPs, err = d.startupNodeIPs(); err != nil {
 		return err
 	}
 	d.primaryIP = d.nodeIPs[0]
@@ -221,6 +232,7 @@ func (d *daemon) initComponents() error {
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	reg.MustRegister(d.clientMetrics()...)
+	reg.MustRegister(d.healthMetrics())
 
 	d.nodeInformers = informers.NewSharedInformerFactory(d.kube, 0)
 	d.nodeInformers.Networking().V1().ServiceCIDRs().Informer()
@@ -293,9 +305,15 @@ func (d *daemon) initComponents() error {
 	d.csi.agent = d.agent
 	d.csi.plugins.AddBuiltin(plugins.Plugin{Type: registration.CSIPlugin, Name: disks.Driver, Endpoint: driver.Socket, Versions: []string{"1.0.0"}})
 	handlers := d.storage.handlers()
+	d.addressChange = d.newAddressChangeHandler()
+	handlers[readdressRoute] = d.addressChange
 	handlers["GET "+relay.Path] = d.blobRelay()
 	handlers["GET "+evidence.NodePath] = http.HandlerFunc(d.serveEvidence)
 	handlers["POST /poweroff"] = poweroff.NewHandler(d.log)
+	d.registerDoctorRoutes(handlers, resolvers)
+	d.sitePoweroff = poweroff.NewSiteSequence(d.agent, d.log)
+	handlers["POST "+sitepower.NodePath] = d.sitePoweroff
+	d.registerDiagnostics(handlers)
 	d.server, err = server.New(server.Config{
 		NodeName: d.nodeName, Address: cfg.APIAddress(), Pods: d.agent.Pods(), Client: d.dedicatedClients.accessReviews, TokenClient: d.dedicatedClients.tokenReviews,
 		Certificate: func() (*tls.Certificate, error) { return d.servingCertManager.Certificate() }, ClientCAs: d.clusterCAs.Roots,
@@ -409,7 +427,7 @@ func (d *daemon) run(ctx context.Context) error {
 	signal.Notify(hup, syscall.SIGHUP)
 	defer signal.Stop(hup)
 
-	api, err := d.server.Listen()
+	api, err := d.listenKubeletAPI()
 	if err != nil {
 		return err
 	}
@@ -454,6 +472,7 @@ func (d *daemon) run(ctx context.Context) error {
 	}
 	start("node agent", d.agent.Run)
 	start("graceful shutdown", forever(d.handleHostShutdown))
+	start("site power-off", d.sitePoweroff.Run)
 	start("CSI drivers", forever(d.csi.run))
 	start("DRA drivers", forever(d.draClaims.Drivers.Run))
 	start("device plugins", forever(d.devices.run))
@@ -462,6 +481,10 @@ func (d *daemon) run(ctx context.Context) error {
 	start("cluster revision watch", d.watchRevisionRollback)
 	start("machine identity", forever(d.refreshMachineIdentity))
 	start("node IP watch", d.watchPrimaryIP)
+	start("address change", d.awaitAddressChange)
+	if d.cfg.Address != "" {
+		start("listen address watch", func(ctx context.Context) error { return d.watchListenAddress(ctx, api) })
+	}
 	start("node capacity watch", d.watchHostCapacity)
 	if d.startupCIDRs.Has(d.startupCIDRs.First().Other()) {
 		start("secondary node IP watch", d.watchSecondaryIP)
@@ -473,7 +496,8 @@ func (d *daemon) run(ctx context.Context) error {
 	start("network policies", d.policy.enforcer.Run)
 	start("network policy feed", forever(func(ctx context.Context) { d.policy.watchPolicyFeed(ctx, d.kube.CoreV1().RESTClient()) }))
 	start("local volumes", func(ctx context.Context) error { return d.storage.run(ctx, driver.Socket) })
-	start("node API", func(ctx context.Context) error { return d.server.Run(ctx, api) })
+	start("doctor probes", forever(d.prober.Run))
+	start("node API", func(ctx context.Context) error { return d.serveKubeletAPI(ctx, api) })
 	start("health", func(ctx context.Context) error { return d.server.RunHealth(ctx, health) })
 	start("status", func(ctx context.Context) error { return d.serveStatus(ctx, status) })
 	start("service rules", d.dataplane.Run)
@@ -487,7 +511,9 @@ func (d *daemon) run(ctx context.Context) error {
 	start("serving certificate", forever(func(ctx context.Context) { d.servingCertManager.Run(ctx, d.kube) }))
 	start("API peers", forever(func(ctx context.Context) { d.client.Run(ctx, peerCheckPeriod) }))
 	start("package upgrades", forever(d.runPackageUpgradeRelay))
+	start("time synchronization", forever(d.runTimeSync))
 	start("systemd", forever(d.notifySystemd))
+	start("health checks", forever(d.runHealthChecks))
 	start("reload", forever(func(ctx context.Context) {
 		for {
 			select {

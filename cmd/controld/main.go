@@ -57,7 +57,7 @@ func root() *cobra.Command {
 	}
 	c.PersistentFlags().StringVar(&f.config, "config", peer.DefaultConfigPath, "configuration file")
 	addVersionFlag(c)
-	c.AddCommand(preflightCommand(f), initCommand(f), joinCommand(f), tokenCommand(), kubeconfigCommand(f), certificatesCommand(), encryptionCommand(), statusCommand(f), whyCommand(), whatifCommand(), auditCommand(), memberCommand(), nodeCommand(), networksCommand(), hardenCommand(), fencingCommand(), supplyCommand(), upgradeCommand(), applicationsCommand(f), upkeepCommand(), snapshotCommand(f), recoverCommand(f), followCommand(f), recoveryKeyCommand(), resetCommand(f), configCommand(f), runCommand(f), schedulerCommand(), versionCommand())
+	c.AddCommand(preflightCommand(f), initCommand(f), joinCommand(f), tokenCommand(), kubeconfigCommand(f), certificatesCommand(), encryptionCommand(), statusCommand(f), whyCommand(), doctorCommand(f), reportCommand(f), whatifCommand(), auditCommand(), supportBundleCommand(f), memberCommand(), nodeCommand(), poweroffCommand(), networksCommand(), readdressCommand(), readdressFilesCommand(f), hardenCommand(), fencingCommand(), supplyCommand(), upgradeCommand(), applicationsCommand(f), upkeepCommand(), timeSyncCommand(), snapshotCommand(f), recoverCommand(f), followCommand(f), recoveryKeyCommand(), resetCommand(f), configCommand(f), runCommand(f), schedulerCommand(), versionCommand())
 	cliargs.Explain(c)
 	return c
 }
