@@ -1,5 +1,5 @@
 // Package poweroff shuts the host down when the control plane asks for it. This is how a host with Wake-on-LAN, which
-// has no BMC, is switched off, and how every node takes part in `controld poweroff`.
+// has no BMC, is switched off.
 package poweroff
 
 import (
@@ -50,7 +50,7 @@ func (h *handler) powerOff(ctx context.Context, bootID string, mac net.HardwareA
 	if strings.TrimSpace(string(current)) != bootID {
 		return errors.New("the host has booted since the request was made")
 	}
-	if err := enableWakeOnLAN(mac); err != nil {
+	if err := EnableWakeOnLAN(mac); err != nil {
 		return err
 	}
 	h.log.Warn("shutting the host down at the request of the control plane")

@@ -20,9 +20,9 @@ type wakeSettings struct {
 	_                           [6]byte
 }
 
-// enableWakeOnLAN does what `ethtool -s INTERFACE wol g` does, which many drivers need after each boot. It covers all
+// EnableWakeOnLAN does what `ethtool -s INTERFACE wol g` does, which many drivers need after each boot. It covers all
 // interfaces with the address, because bonds, bridges and VLANs share that of a physical one.
-func enableWakeOnLAN(mac net.HardwareAddr) error {
+func EnableWakeOnLAN(mac net.HardwareAddr) error {
 	links, err := netlink.LinkList()
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
 		return fmt.Errorf("list the network interfaces: %w", err)

@@ -1,4 +1,5 @@
-package poweroff
+// Package sitephases does the work of a node in each phase of `controld poweroff`: it stops pods, and powers the host off.
+package sitephases
 
 import (
 	"bytes"
@@ -14,6 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/internal/sitepower"
+	"github.com/tripod-cluster/tripod/noded/internal/poweroff"
 )
 
 const (
@@ -31,8 +33,8 @@ type Agent interface {
 	Open()
 }
 
-// NewSiteSequence returns this node's part in `controld poweroff`.
-func NewSiteSequence(agent Agent, log *slog.Logger) *sitepower.Sequence {
+// NewSequence returns this node's part in `controld poweroff`.
+func NewSequence(agent Agent, log *slog.Logger) *sitepower.Sequence {
 	phases := &sitePhases{agent: agent}
 	return sitepower.NewSequence(sitepower.Config{
 		StateFile: siteStateFile, Boot: sitepower.CurrentBoot(), Log: log,
@@ -100,7 +102,7 @@ func prepareWakeOnLAN(address string) error {
 	if err != nil {
 		return fmt.Errorf("enable Wake-on-LAN: %w", err)
 	}
-	return enableWakeOnLAN(mac)
+	return poweroff.EnableWakeOnLAN(mac)
 }
 
 // startPoweroffTarget bypasses logind, because the pods have had their time, and inhibitor locks must not extend the
