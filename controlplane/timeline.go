@@ -16,7 +16,6 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/timeline/sources"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/admincredential"
-	"github.com/tripod-cluster/tripod/internal/health"
 	"github.com/tripod-cluster/tripod/supply"
 )
 
@@ -24,7 +23,7 @@ import (
 func (p *Peer) openTimeline() {
 	p.timeline = timeline.NewRecorder(p.cfg.StateDir, p.log)
 	p.apiLatency = sources.NewAPILatency()
-	p.health.Subscribe(func(change health.Change) { p.timeline.Add(sources.HealthEntries(change)...) })
+	p.health.Subscribe(sources.HealthHandler(p.timeline))
 }
 
 // runTimeline records elections, restores, upgrades and samples until ctx ends.

@@ -79,7 +79,7 @@ const maxTextBytes = 1024
 // stamped returns the entry as it is stored: with the current time, with text of limited length, and without
 // recognizable credentials.
 func (e Entry) stamped() Entry {
-	e.Time = time.Now().UTC()
+	e.Time, e.RateGroup = time.Now().UTC(), ""
 	e.Object, e.Message, e.User, e.Key = Truncate(e.Object), Truncate(redact.Patterns(e.Message)), Truncate(e.User), Truncate(e.Key)
 	return e
 }

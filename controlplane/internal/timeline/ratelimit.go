@@ -14,7 +14,7 @@ const (
 	maxBuckets = 256
 )
 
-// rateLimits has a token bucket for each kind and user, so that a busy script does not hide another user's change.
+// rateLimits has a token bucket for each kind, user and group, so that a busy script does not hide another user's change.
 type rateLimits map[bucketKey]*bucket
 
 type bucketKey struct {

@@ -30,7 +30,7 @@ func ChangeEntries(event *audit.Event) []timeline.Entry {
 		return nil
 	}
 	ref := event.ObjectRef
-	e := timeline.Entry{Kind: timeline.KindChange, Message: changeVerbs[event.Verb], User: event.User.Username}
+	e := timeline.Entry{Kind: timeline.KindChange, Message: changeVerbs[event.Verb], User: event.User.Username, RateGroup: ref.Resource}
 	switch {
 	case ref.Namespace == "" || ref.Resource == "namespaces":
 		e.Object = strings.TrimSpace(ref.Resource + " " + ref.Name)

@@ -20,6 +20,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/upgrade"
 	"github.com/tripod-cluster/tripod/internal/fencing/fencednode"
+	"github.com/tripod-cluster/tripod/internal/health"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
@@ -106,6 +107,24 @@ func TestRecordCommands_OnlySuccessfulWrites(t *testing.T) {
 		}
 	})
 	wantEntries(t, timeline.Read(dir).Entries, "command|peer a|A controld command requested POST /v1/token|")
+}
+
+func TestHealthHandler_SkipsBriefStartupWarnings(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		recorder := timeline.NewRecorder(dir, slog.Default())
+		handle := HealthHandler(recorder)
+		raise := func(code health.Code, host string, duration time.Duration) {
+			handle(health.Change{Warning: health.New(code, host, "")})
+			time.Sleep(duration)
+			handle(health.Change{Warning: health.New(code, host, ""), Cleared: true})
+		}
+		raise(health.PeerNotServing, "starting", 20*time.Second)
+		raise(health.PeerNotServing, "stuck", time.Minute)
+		raise(health.QuorumLost, "", time.Second)
+		recorder.Close()
+		wantEntries(t, timeline.Read(dir).Entries, "health|stuck|", "health|stuck|peer-not-serving is no longer", "health|cluster|", "health|cluster|quorum-lost is no longer")
+	})
 }
 
 func TestUpgradeEntry_Stages(t *testing.T) {
