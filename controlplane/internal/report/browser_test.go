@@ -47,8 +47,8 @@ func checkBrokenSite(b browser) {
 	b.want("$('h1').className", "critical")
 	b.wantText("section article", "Critical")
 	b.wantText("section article", "since 2026-12-30 09:00:00Next step: ")
-	b.want("$$('#nodes .badge').map(b => b.classList[1]).join()", "critical,critical,warning,ok,ok")
-	b.wantText("#nodes tbody", "host3Fenced")
+	b.want("$$('#nodes .badge').map(b => b.classList[1]).join()", "critical,warning,ok,critical,ok,warning,ok,ok")
+	b.wantText("#nodes tbody tr", "host3Fenced")
 	b.wantText("#gaps", "host3")
 	b.wantText("figure .legend", "host1 480 ms") // a spike of one sample
 	b.press("/" + keyTab + keyTab + "D")

@@ -35,6 +35,8 @@ type hostRow struct {
 	State    string `json:"state"`
 	Level    level  `json:"level"`
 	Problems string `json:"problems,omitempty"`
+	// ProblemLevel rates the worst of the Problems, as Level rates the State.
+	ProblemLevel level `json:"problemLevel,omitempty"`
 
 	// These fields are set for peers.
 	Version       string  `json:"version,omitempty"`
@@ -121,10 +123,10 @@ func (r hostRow) withWarnings(warnings []health.Warning) hostRow {
 	for _, w := range warnings {
 		codes = append(codes, string(w.Code))
 	}
-	if r.Problems = strings.Join(slices.Compact(codes), ", "); r.Problems != "" && r.Level != levelCritical {
-		r.Level = levelWarning
+	if r.Problems = strings.Join(slices.Compact(codes), ", "); r.Problems != "" {
+		r.ProblemLevel = levelWarning
 		if warnings[0].Severity == health.SeverityCritical {
-			r.Level = levelCritical
+			r.ProblemLevel = levelCritical
 		}
 	}
 	return r

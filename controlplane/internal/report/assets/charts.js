@@ -12,7 +12,9 @@ const seriesColor = index => `var(--series-${index % 5})`;
 function axisLabel(range, fraction) {
   const text = formatTime(timeAt(range, fraction));
   const hours = (range.end - range.start) / HOUR;
-  return hours > 24 * 60 ? text.slice(0, 10) : text.slice(hours > 12 ? 5 : 11, 16);
+  if (hours > 24 * 60) return text.slice(0, 10);
+  const day = new Date(text.slice(0, 10)).toLocaleDateString('en-US', {month: 'short', day: 'numeric', timeZone: 'UTC'});
+  return (hours > 12 ? `${day}, ` : '') + text.slice(11, 16);
 }
 
 // bucketPeaks keeps the highest value of each bucket, so that a short spike stays visible in a long period.

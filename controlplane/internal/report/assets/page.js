@@ -10,7 +10,7 @@ const LEVELS = ['critical', 'warning', 'info', 'ok'];
 const METRICS = [
   {field: 'api', title: 'API latency', detail: '99th percentile', format: formatMillis, base: 10},
   {field: 'fsync', title: 'Raft fsync time', detail: '99th percentile', format: formatMillis, base: 10},
-  {field: 'memory', title: 'controld memory', detail: 'resident', format: formatBytes, base: 2},
+  {field: 'memory', title: 'Peer memory', detail: 'resident set of controld', format: formatBytes, base: 2},
 ];
 const FREQUENT_ENTRIES = 300;
 const VISIBLE_WARNINGS = 3;
@@ -36,7 +36,8 @@ function loadData() {
 
 const data = loadData();
 const sum = (items, valueOf) => items.reduce((total, item) => total + (valueOf(item) ?? 0), 0);
-const hasProblem = host => host.level === 'critical' || host.level === 'warning';
+const hasProblem = host => host.level === 'critical' || host.problems;
+const healthRank = host => (hasProblem(host) ? 0 : LEVELS.length) + LEVELS.indexOf(host.level);
 
 // matching returns the items that contain every word of the search. A word with a leading minus excludes items.
 function matching(items) {
@@ -124,18 +125,18 @@ function usageColumn(title, field, format) {
 
 const hostColumns = (...specific) => [
   {title: 'Name', width: 16, key: host => host.name, cell: host => searchLink(host.name)},
-  {title: 'State', width: 13, key: host => LEVELS.indexOf(host.level), cell: host => [badge(host.level, host.state), host.cordoned && muted(' cordoned')]},
+  {title: 'State', width: 13, key: healthRank, cell: host => [badge(host.level, host.state), host.cordoned && muted(' cordoned')]},
   {title: 'Address', width: 12, key: host => host.address},
   ...specific,
-  {title: 'Warnings', width: 19, descending: true, key: host => host.problems ?? ''},
+  {title: 'Warnings', width: 19, descending: true, key: host => host.problems ?? '', cell: host => host.problems && badge(host.problemLevel, host.problems)},
 ];
 
 const tables = {
   peers: new Table(byId('peer-table'), {label: 'Peers', pageSize: 15, sortBy: 0, columns: hostColumns(
-    {title: 'Version', width: 16, key: peer => peer.version ?? ''},
+    {title: 'Version', width: 17, key: peer => peer.version ?? ''},
     numberColumn('Memory', 8, 'residentBytes', formatBytes),
     numberColumn('Disk free', 8, 'diskFree', formatBytes),
-    numberColumn('Raft lag', 8, 'lag', formatCount),
+    numberColumn('Raft lag', 7, 'lag', formatCount),
   )}),
   nodes: new Table(byId('node-table'), {label: 'Nodes', pageSize: 15, sortBy: 1, columns: hostColumns(
     usageColumn('CPU', 'cpu', millicores => plural(millicores / 1000, 'core')),
@@ -146,8 +147,8 @@ const tables = {
     {title: 'Time', width: 13, descending: true, key: e => e.time, cell: e => html('span', {class: 'muted', title: `By the clock of ${e.peer}`}, formatTime(e.time))},
     {title: 'Kind', width: 11, key: e => e.label, cell: e => badge(e.warning ? 'warning' : 'info', e.label)},
     {title: 'Object', width: 22, key: e => e.object ?? ''},
-    {title: 'What happened', width: 39, key: e => e.message},
-    {title: 'User', width: 15, descending: true, key: e => e.user ?? '', cell: e => searchLink(e.user)},
+    {title: 'What happened', width: 35, key: e => e.message},
+    {title: 'User', width: 19, descending: true, key: e => e.user ?? '', cell: e => searchLink(e.user)},
   ]}),
 };
 
