@@ -57,6 +57,7 @@ func TestText_KeepsDiagnosticText(t *testing.T) {
 	r.AddSetting("SERVER", "192.0.2.7:6443")
 	r.AddArguments([]string{"controller", "--timeout", "--root=/var/lib/kubelet"})
 	r.Add("true")
+	r.Add("2030-01-02T03:04:05Z was the last rotation")
 	for _, name := range []string{"kube-system", "orders-database-primary", "registry.example/shop/web:1.2"} {
 		r.Add(name)
 		r.Allow(name)
@@ -69,6 +70,7 @@ func TestText_KeepsDiagnosticText(t *testing.T) {
 		"Readiness probe failed: HTTP probe failed with statuscode: 503",
 		`Liveness probe failed: Get "http://10.0.0.4:80/": dial tcp 10.0.0.4:80: connect: connection refused`,
 		"secretKeyFile: /etc/controld/s3.key",
+		"2030-01-02T03:04:59Z started",
 		"get token: connection refused for system:serviceaccount:auth:deployer",
 	} {
 		if got := r.Text(text); got != text {
@@ -135,4 +137,17 @@ func FuzzLog_KnownValueNeverRemains(f *testing.F) {
 			t.Errorf("got %q, want no %q in it", got, value)
 		}
 	})
+}
+
+func BenchmarkLog(b *testing.B) {
+	r := New()
+	for i := range 10000 {
+		r.Add(strconv.Itoa(i*7919) + "-some-secret-value")
+	}
+	text := strings.Repeat(`2030-01-02T03:04:05.678901+0000 containerd[412]: level=info msg="StartContainer for `+
+		`\"9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08\" returns successfully"`+"\n", 1000)
+	b.SetBytes(int64(len(text)))
+	for b.Loop() {
+		r.Log(text)
+	}
 }

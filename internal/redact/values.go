@@ -11,7 +11,10 @@ import (
 // matched on its own. Lines of fewer than 6 bytes are ignored, because they occur in any text.
 func (r *Redactor) Add(value string) {
 	for line := range strings.Lines(value) {
-		r.known.add(strings.TrimSpace(line))
+		// A fragment of a timestamp would match the time of every log entry in the same minute.
+		for _, part := range timestamp.Split(line, -1) {
+			r.known.add(strings.TrimSpace(part))
+		}
 	}
 	r.AddEmbedded(value)
 	for _, s := range runs(value, 8, func(c byte) bool { return c > ' ' && strings.IndexByte(`"'=:,;@/\()[]{}<>`, c) < 0 }) {
@@ -77,6 +80,7 @@ func (r *Redactor) Err() error {
 
 var (
 	sensitiveName = regexp.MustCompile(`(?i)(?:` + credentialName + `|pass|key|pin|^-[ap])$`)
+	timestamp     = regexp.MustCompile(`\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:?\d\d)?`)
 	flagName      = regexp.MustCompile(`^(?:-[a-zA-Z]|--?[a-z][a-z._-]*)$`)
 	// ordinaryValue matches a short word, a short number with an optional unit, a date or time, and a simple path.
 	ordinaryValue = regexp.MustCompile(`^(?:[A-Za-z][a-z]{0,9}|[A-Z]{1,10}|[\d.]{1,7}[A-Za-z]{0,2}|\d{4}-\d\d-\d\d[\dTZ:.+ -]*|(?:unix://)?/[a-z/._-]+)$`)
