@@ -47,7 +47,7 @@ func checkBrokenSite(b browser) {
 	b.want("$('h1').className", "critical")
 	b.wantText("section article", "Critical")
 	b.wantText("section article", "since 2026-12-30 09:00:00Next step: ")
-	b.want("$$('#nodes .badge').map(b => b.classList[1]).join()", "critical,warning,ok,critical,ok,warning,ok,ok")
+	b.want("$$('#nodes .badge').map(b => b.classList[1]).join()", "critical,critical,ok,critical,ok,warning,ok,ok")
 	b.wantText("#nodes tbody tr", "host3Fenced")
 	b.wantText("#gaps", "host3")
 	b.wantText("figure .legend", "host1 480 ms") // a spike of one sample
@@ -62,13 +62,13 @@ func checkKeyboard(b browser) {
 	b.press("/HOST3 -evicted")
 	b.want(counts, "1 1 1 2")
 	b.press(keyEscape + "1" + keyTab + "C" + keyEscape + "3" + keyTab + keyTab + " ")
-	b.want(counts, "1 3 3 10")
+	b.want(counts, "2 3 3 10")
 	b.press("4" + strings.Repeat(keyTab, 4) + keyHome)
 	b.wantText("figure:focus .legend", "Around 2026-12-23")
 	b.press(keyEnter)
 	b.wantText("tr:focus", "The upgrade to 0.2.0 finished")
 	b.press("4" + keyTab + keyTab + "O")
-	b.want(counts, "1 3 3 1")
+	b.want(counts, "2 3 3 1")
 	b.wantText("#timeline tbody", "OOM-killed")
 }
 

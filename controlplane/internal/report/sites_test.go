@@ -26,9 +26,9 @@ func addEntries(in Input, entries ...timeline.Entry) {
 	in.Histories["host1"] = history
 }
 
-func addWarning(in *Input, severity health.Severity, code health.Code, host, message string) {
+func addWarning(in *Input, code health.Code, host, message string) {
 	w := health.New(code, host, message)
-	w.Severity, w.Since = severity, minutesAgo(180)
+	w.Since = minutesAgo(180)
 	in.Warnings = append(in.Warnings, w)
 }
 
@@ -67,8 +67,8 @@ func healthySite(nodes int) Input {
 	addEntries(in,
 		timeline.Entry{Time: minutesAgo(8123), Kind: timeline.KindUpgrade, Object: "cluster", Message: "The upgrade to 0.2.0 finished"},
 		timeline.Entry{Time: minutesAgo(8011), Kind: timeline.KindElection, Object: "peer host1", Message: "host1 is the leader in term 7"},
-		timeline.Entry{Time: minutesAgo(4242), Kind: timeline.KindChange, Object: "configmaps shop/settings", Message: "Updated", User: "bob"},
-		timeline.Entry{Time: minutesAgo(1507), Kind: timeline.KindChange, Object: "deployments shop/web", Message: "Patched scale", User: "alice"})
+		timeline.Entry{Time: minutesAgo(4242), Kind: timeline.KindChange, Object: "configmaps shop/settings", Message: "Updated", User: "deployer"},
+		timeline.Entry{Time: minutesAgo(1507), Kind: timeline.KindChange, Object: "deployments shop/web", Message: "Patched scale", User: "admin"})
 	return in
 }
 
@@ -90,13 +90,13 @@ func brokenSite() Input {
 	in.Gaps = []string{"The charts of peer host3, and the changes made through it, are missing: no route to host"}
 	spike := &in.Histories["host1"].Samples[minutesPerWeek-180]
 	spike.APIMillis, spike.FsyncMillis = 480, 27
-	addWarning(&in, health.SeverityWarning, health.NodePressure, "host4", "the node is short of memory, and is evicting pods")
-	addWarning(&in, health.SeverityWarning, health.PeerUnreachable, "host3", "the peer at 10.20.0.13 does not answer")
-	addWarning(&in, health.SeverityCritical, health.PeerDiskFull, "host2", "only 90 MiB are free for the store")
+	addWarning(&in, health.NodePressure, "host4", "the node is short of memory, and is evicting pods")
+	addWarning(&in, health.PeerUnreachable, "host3", "the peer at 10.20.0.13 does not answer")
+	addWarning(&in, health.PeerDiskFull, "host2", "only 90 MiB are free for the store")
 	addEntries(in,
 		timeline.Entry{Time: minutesAgo(179), Kind: timeline.KindFencing, Warning: true, Object: "node host3", Message: "The node was fenced"},
 		timeline.Entry{Time: minutesAgo(178), Kind: timeline.KindEviction, Warning: true, Object: "pod shop/db-0", Message: "The pod was evicted from host3"},
-		timeline.Entry{Time: minutesAgo(96), Kind: timeline.KindChange, Object: "statefulsets shop/db", Message: "Patched", User: "alice"},
+		timeline.Entry{Time: minutesAgo(96), Kind: timeline.KindChange, Object: "statefulsets shop/db", Message: "Patched", User: "admin"},
 		timeline.Entry{Time: minutesAgo(91), Kind: timeline.KindOOM, Warning: true, Object: "pod shop/db-0", Message: "Container postgres was OOM-killed on host4 (memory limit 2Gi)"},
 		timeline.Entry{Time: minutesAgo(12), Kind: timeline.KindEviction, Warning: true, Object: "pod shop/web-6d5f7-x2k9q", Message: "The pod was evicted from host4 (TerminationByKubelet)"})
 	return in
@@ -107,10 +107,10 @@ func largeSite() Input {
 	in := healthySite(5000)
 	for _, node := range in.Nodes[1200:1450] {
 		loseNode(in, node)
-		addWarning(&in, health.SeverityWarning, health.NodeNotReady, node.Name, "the node has stopped reporting")
+		addWarning(&in, health.NodeNotReady, node.Name, "the node has stopped reporting")
 	}
 	templates := []timeline.Entry{
-		{Kind: timeline.KindChange, Message: "Deleted", User: "alice"},
+		{Kind: timeline.KindChange, Message: "Deleted", User: "admin"},
 		{Kind: timeline.KindAutomation, Message: "Created", User: "system:serviceaccount:ci:runner"},
 		{Kind: timeline.KindEviction, Message: "The pod was evicted from host77 (EvictionByEvictionAPI)"},
 		{Kind: timeline.KindOOM, Message: "Container main was OOM-killed on host912 (memory limit 512Mi)", Warning: true},

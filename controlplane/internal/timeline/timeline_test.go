@@ -103,7 +103,7 @@ func TestRecorder_BusyUserIsCountedAndHidesNobody(t *testing.T) {
 		for range burstEntries + 5000 {
 			r.Add(Entry{Kind: KindChange, User: "script"})
 		}
-		r.Add(Entry{Kind: KindChange, User: "alice", Message: "Deleted"})
+		r.Add(Entry{Kind: KindChange, User: "admin", Message: "Deleted"})
 		r.Add(Entry{Kind: KindChange, User: "script", RateGroup: "other", Message: "Created"})
 		r.Close()
 		wantMessages(t, Read(dir).Entries[burstEntries:], "Deleted", "Created", "Further entries of this kind were counted but not recorded: 5000")

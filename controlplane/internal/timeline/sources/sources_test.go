@@ -77,13 +77,13 @@ func TestPodEntries_EachKillAndEvictionOnce(t *testing.T) {
 
 func TestChangeEntries_OnlyEffectiveWritesByUsers(t *testing.T) {
 	with := func(change func(*audit.Event)) []timeline.Entry {
-		e := &audit.Event{Stage: audit.StageResponseComplete, Verb: "patch", User: authenticationv1.UserInfo{Username: "alice"},
+		e := &audit.Event{Stage: audit.StageResponseComplete, Verb: "patch", User: authenticationv1.UserInfo{Username: "admin"},
 			ObjectRef: &audit.ObjectReference{Resource: "deployments", Namespace: "shop", Name: "web"}, ResponseStatus: &metav1.Status{Code: 200}}
 		change(e)
 		return ChangeEntries(e)
 	}
-	wantEntries(t, with(func(e *audit.Event) { e.ObjectRef.Subresource = "scale" }), "change|deployments shop/web|Patched scale|alice")
-	wantEntries(t, with(func(e *audit.Event) { e.ImpersonatedUser = &authenticationv1.UserInfo{Username: "bob"} }), "change|deployments shop/web|Patched|alice as bob")
+	wantEntries(t, with(func(e *audit.Event) { e.ObjectRef.Subresource = "scale" }), "change|deployments shop/web|Patched scale|admin")
+	wantEntries(t, with(func(e *audit.Event) { e.ImpersonatedUser = &authenticationv1.UserInfo{Username: "deployer"} }), "change|deployments shop/web|Patched|admin as deployer")
 	wantEntries(t, with(func(e *audit.Event) { e.RequestURI = "/x?fieldManager=dryRun=All" }), "change|")
 	wantEntries(t, with(func(e *audit.Event) { e.User.Username = "system:serviceaccount:ci:deploy" }), "automation|")
 	wantEntries(t, with(func(e *audit.Event) { e.RequestURI = "/x?dryRun=All" }))
