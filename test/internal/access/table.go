@@ -162,6 +162,7 @@ var nodeRoutes = map[string][]Route{
 var operationsRoutes = rows(all(401),
 	"GET /operations/diagnostics", "GET /operations/warnings", "POST /operations/poweroff", "POST /operations/readdress",
 	"POST /operations/doctor/", "POST /operations/doctor/inspect", "POST /operations/doctor/start", "POST /operations/doctor/probe", "POST /operations/doctor/finish",
+	"/operations/readdress", // the server that replaces the kubelet API while its listen address is missing
 )
 
 // streamRows returns the four routes of a kind of stream: with GET and POST, each with and without the pod's UID.
