@@ -73,7 +73,7 @@ func (c *Cluster) applyPhase(ctx context.Context, steps []*Step, progress func(s
 	for {
 		var again []*Step
 		for _, step := range steps {
-			err := retry.RetryOnConflict(retry.DefaultRetry, func() error { return c.write(ctx, step) })
+			err := retry.OnError(retry.DefaultRetry, isConcurrentWrite, func() error { return c.write(ctx, step) })
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
@@ -100,12 +100,16 @@ func (c *Cluster) applyPhase(ctx context.Context, steps []*Step, progress func(s
 	}
 }
 
+func isConcurrentWrite(err error) bool {
+	return apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err)
+}
+
 func isTemporary(err error) bool {
 	var transport *url.Error
 	// A reverted ResourceQuota takes effect when its controller has updated the status.
 	isQuotaError := apierrors.IsForbidden(err) && strings.Contains(err.Error(), "quota")
 	var status apierrors.APIStatus
-	return errors.As(err, &transport) || apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err) ||
+	return errors.As(err, &transport) || isConcurrentWrite(err) ||
 		apierrors.IsTooManyRequests(err) || isQuotaError || errors.As(err, &status) && status.Status().Code >= 500
 }
 
