@@ -62,6 +62,7 @@ import (
 	"github.com/tripod-cluster/tripod/noded/internal/addresschange"
 	"github.com/tripod-cluster/tripod/noded/internal/nodeprobe"
 	"github.com/tripod-cluster/tripod/noded/internal/poweroff"
+	"github.com/tripod-cluster/tripod/noded/internal/sitephases"
 	"github.com/tripod-cluster/tripod/supply/relay"
 )
 
@@ -311,7 +312,7 @@ func (d *daemon) initComponents() error {
 	handlers["GET "+evidence.NodePath] = http.HandlerFunc(d.serveEvidence)
 	handlers["POST /poweroff"] = poweroff.NewHandler(d.log)
 	d.registerDoctorRoutes(handlers, resolvers)
-	d.sitePoweroff = poweroff.NewSiteSequence(d.agent, d.log)
+	d.sitePoweroff = sitephases.NewSequence(d.agent, d.log)
 	handlers["POST "+sitepower.NodePath] = d.sitePoweroff
 	d.registerDiagnostics(handlers)
 	d.server, err = server.New(server.Config{
