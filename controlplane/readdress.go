@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"time"
 
 	"k8s.io/client-go/dynamic"
 
@@ -65,8 +66,12 @@ func (p *Peer) readdressTask() *leader.Task {
 	return leader.NewTask("readdress", leader.ReadyAtOnce(updater.Run))
 }
 
+// readdressClient checks for a quorum first. A peer that has just lost its address still counts as ready, and its API
+// requests would hang.
 func (p *Peer) readdressClient() (dynamic.Interface, error) {
-	if !p.readiness.Ready() {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	defer cancel()
+	if !p.readiness.Ready() || p.node.ReadIndex(ctx) != nil {
 		return nil, errors.New("this peer does not serve the Kubernetes API yet")
 	}
 	return dynamic.NewForConfig(p.api.Server().LoopbackConfig())

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -111,8 +112,10 @@ func (o readdressOptions) run(c *cobra.Command, mapping []string) (err error) {
 	if err != nil {
 		return err
 	}
-	if len(mapping) > 0 && !o.dryRun && status.Phase != peer.ReaddressPlanned {
-		if status.Phase == peer.ReaddressInProgress {
+	// A peer that does not answer may be restarting at its new address.
+	mayHaveMoved := func(c peer.AddressChange) bool { return c.State == peer.AddressUnreachable && c.From != c.To }
+	if len(mapping) > 0 && !o.dryRun && (status.Phase != peer.ReaddressPlanned || slices.ContainsFunc(status.Changes, mayHaveMoved)) {
+		if status.Phase != peer.ReaddressComplete {
 			_, _ = fmt.Fprint(c.ErrOrStderr(), formatAddressChanges(status))
 		}
 		if status, err = awaitReaddress(ctx, admin, o.wait, c.ErrOrStderr()); err != nil {
@@ -127,12 +130,13 @@ func (o readdressOptions) run(c *cobra.Command, mapping []string) (err error) {
 
 // submitReaddress repeats the request while controld is down, because an earlier run of the command may be restarting it.
 func submitReaddress(ctx context.Context, admin *peer.Admin, request peer.ReaddressRequest) (status peer.ReaddressStatus, err error) {
-	for began := time.Now(); ; time.Sleep(time.Second) {
+	for waited := time.Duration(0); ; waited += time.Second {
 		err = admin.Call(ctx, http.MethodPost, peer.ReaddressPath, request, &status)
 		_, disconnected := errors.AsType[*url.Error](err)
-		if !disconnected && !errors.Is(err, peer.ErrNotRunning) || ctx.Err() != nil || time.Since(began) > restartWait {
+		if !disconnected && !errors.Is(err, peer.ErrNotRunning) || ctx.Err() != nil || waited >= restartWait {
 			return status, err
 		}
+		time.Sleep(time.Second)
 	}
 }
 
@@ -151,9 +155,7 @@ func awaitReaddress(ctx context.Context, admin *peer.Admin, limit time.Duration,
 			waiting, lastActivity = "controld to restart on this host", time.Now()
 		case status.Phase == peer.ReaddressInProgress:
 			waiting, lastActivity = health.Printable(status.Waiting), time.Now()
-		case status.Phase == peer.ReaddressPlanned: // The only peer that has moved is restarting.
-			waiting, lastActivity = "a peer to start at its new address", time.Now()
-		case status.Phase != peer.ReaddressPartial || time.Since(lastActivity) > restartWait:
+		case status.Phase == peer.ReaddressComplete || time.Since(lastActivity) > restartWait:
 			err := admin.Call(ctx, http.MethodGet, peer.ReaddressPath+"?manual=true", nil, &final)
 			return final, err
 		}
@@ -178,7 +180,7 @@ func formatAddressChanges(status peer.ReaddressStatus) string {
 			for i := range cells {
 				cells[i] = health.Printable(cells[i])
 			}
-			_, _ = fmt.Fprintln(table, strings.TrimSpace(strings.Join(cells, "\t")))
+			_, _ = fmt.Fprintln(table, strings.Join(cells, "\t"))
 		}
 		_ = table.Flush() // A strings.Builder does not fail.
 		text.WriteString("\n")

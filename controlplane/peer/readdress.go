@@ -16,7 +16,7 @@ type ReaddressPhase string
 
 // The phases of an address change.
 const (
-	ReaddressNone       ReaddressPhase = "None"       // No change was requested.
+	ReaddressNone       ReaddressPhase = "None"       // No change was requested, or this is a dry run.
 	ReaddressPlanned    ReaddressPhase = "Planned"    // No peer has its new address yet.
 	ReaddressInProgress ReaddressPhase = "InProgress" // Hosts or objects are being updated.
 	ReaddressPartial    ReaddressPhase = "Partial"    // Only hosts that are unreachable or have their old address remain.

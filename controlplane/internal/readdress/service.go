@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -153,7 +154,19 @@ func (s *Service) submit(ctx context.Context, request peer.ReaddressRequest) (st
 		s.addManualSteps(ctx, &status, mapping)
 	}
 	if request.DryRun {
+		for i := range status.Changes {
+			if status.Changes[i].State != peer.AddressUnreachable {
+				status.Changes[i].State = ""
+			}
+		}
+		status.Phase, status.Waiting = peer.ReaddressNone, ""
 		return status, nil
+	}
+	if replaces && m.repeats(previous) && maps.Equal(m.Peers, previous.Peers) {
+		return status, nil
+	}
+	if err := ctx.Err(); err != nil { // An interrupted preflight check may have missed a peer.
+		return status, err
 	}
 	notes, err := s.publish(ctx, h.with(m))
 	status.Notes = append(status.Notes, notes...)
