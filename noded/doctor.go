@@ -20,7 +20,8 @@ import (
 func (d *daemon) registerDoctorRoutes(handlers map[string]http.Handler, resolvers []string) {
 	d.prober = nodeprobe.New(nodeprobe.Config{
 		Node: d.nodeName, Network: d.podNetwork, PodCIDRs: d.startupCIDRs.Pods, Inspect: d.inspectForDoctor,
-		APIService: d.apiServiceAddress, Resolvers: resolvers, Domain: d.cfg.ClusterDomain,
+		HasIsolatedPods: func() bool { return d.policy.enforcer.Status().Pods > 0 },
+		APIService:      d.apiServiceAddress, Resolvers: resolvers, Domain: d.cfg.ClusterDomain,
 		Pools: d.storage.pools, Images: d.agent.ImageService(), Registry: d.registryTransport, Log: d.log,
 	})
 	handlers["POST "+doctor.NodePath] = d.prober.Handler()

@@ -57,6 +57,9 @@ func testHealthy(t *testing.T) {
 			t.Errorf("got\n%s\nwant no findings and no skipped checks", out)
 		}
 	}
+	for range 5 {
+		must(t, checkHealthy(diagnose(t, 1)))
+	}
 	expectPassed(t, expectFindings(t), doctor.CheckPodNetwork, 12) // There are six directions in two IP families.
 }
 
@@ -163,7 +166,7 @@ func testLostQuorum(t *testing.T) {
 	for _, step := range []string{"true", "systemctl restart controld"} { // After the restart, the peer has no API server.
 		run(t, 1, step)
 		await(t, "controld status -o json | grep quorum-lost")
-		report := expectFindings(t, finding{health.QuorumLost, 0, "quorum", "Start controld"}, finding{health.DaemonUnreachable, 0, hosts.Addr(3), "systemctl start controld"})
+		report := expectFindings(t, finding{health.QuorumLost, 0, "quorum", "start controld"}, finding{health.DaemonUnreachable, 0, hosts.Addr(3), "systemctl start controld"})
 		expectPassed(t, report, doctor.CheckPodNetwork, 12)
 		expectPassed(t, report, doctor.CheckClusterDNS, 3)
 		expectPassed(t, report, doctor.CheckVolumes, 3)
@@ -174,9 +177,7 @@ func testLostQuorum(t *testing.T) {
 func testRemainingProbes(t *testing.T) {
 	addFirewallRule(t, 1, "inet", "prerouting", `iifname "cni0" meta l4proto { tcp, udp } th dport { 53, 6443 } drop`)
 	address := run(t, 1, "kubectl -n shop get service web -o 'jsonpath={.status.loadBalancer.ingress[0].ip}'")
-	for host := 1; host <= 3; host++ {
-		addFirewallRule(t, host, "arp", "input", "arp daddr ip "+address+" drop")
-	}
+	addFirewallRule(t, onSwitch, "bridge", "forward", "arp saddr ip "+address+" drop")
 	inject(t, 2, "mount --bind /bin/false /sbin/mkfs.ext4", "umount /sbin/mkfs.ext4")
 	inject(t, 3, "mount -t tmpfs -o ro none /etc/containerd/certs.d", "umount /etc/containerd/certs.d")
 	expectFindings(t,

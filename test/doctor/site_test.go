@@ -25,8 +25,8 @@ type site struct {
 // the machine's disk.
 const smallStateDisk = `
 mountpoint -q /var/lib/controld && exit
-truncate -s 600M /var/state.img
-mkfs.ext4 -q -m 0 /var/state.img
+truncate -s 4G /var/state.img
+mkfs.ext4 -q -m 0 -N 8192 -J size=16 /var/state.img
 systemctl stop controld
 mv /var/lib/controld /var/lib/controld.old
 mkdir /var/lib/controld
@@ -55,11 +55,12 @@ spec:
       containers: [{name: web, image: "tripod.local/web:1", imagePullPolicy: Always}]
 ---`
 
+// The session affinity keeps a probe's retries on one backend, so that they cannot hide a backend that it never reaches.
 const serviceAndPolicy = `
 apiVersion: v1
 kind: Service
 metadata: {name: web, namespace: shop}
-spec: {type: LoadBalancer, ipFamilyPolicy: RequireDualStack, selector: {app: web}, ports: [{port: 80, targetPort: 8080}]}
+spec: {type: LoadBalancer, sessionAffinity: ClientIP, ipFamilyPolicy: RequireDualStack, selector: {app: web}, ports: [{port: 80, targetPort: 8080}]}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy

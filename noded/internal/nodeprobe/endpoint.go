@@ -19,6 +19,17 @@ const threadNamespace = "/proc/thread-self/ns/net"
 // dialFunc opens a connection. The address must be an IP address with a port, and not a name.
 type dialFunc func(ctx context.Context, protocol, address string) (net.Conn, error)
 
+// withIPv6FromHost opens IPv6 connections from the host. While a node enforces network policies, its bridge passes IPv6
+// only between the addresses of real pods, so an endpoint cannot reach the pods on its own node.
+func withIPv6FromHost(dial dialFunc) dialFunc {
+	return func(ctx context.Context, protocol, address string) (net.Conn, error) {
+		if target, err := netip.ParseAddrPort(address); err == nil && target.Addr().Is6() {
+			return (&net.Dialer{}).DialContext(ctx, protocol, address)
+		}
+		return dial(ctx, protocol, address)
+	}
+}
+
 // endpoint is a network namespace on the pod network. It acknowledges the packets of other nodes' endpoints.
 type endpoint struct {
 	namespace  *os.File

@@ -46,6 +46,8 @@ type Config struct {
 	Network PodNetwork
 	// PodCIDRs are the cluster's pod networks.
 	PodCIDRs []netip.Prefix
+	// HasIsolatedPods reports whether a network policy selects a pod on this node.
+	HasIsolatedPods func() bool
 	// Inspect makes the checks that need no session.
 	Inspect func(context.Context) doctor.Inspection
 	// APIService returns the address of the Service `kubernetes`, or the zero value if the node does not know it.
@@ -167,10 +169,14 @@ func (p *Prober) probe(ctx context.Context, request doctor.ProbeRequest) (respon
 			response.LargestPacket = probePaths(ctx, dial, request.Endpoints, p.cfg.PodCIDRs, s.endpoint.attachment.MTU)
 		})
 	}
+	dialPods := dial // It is for targets whose backends may be pods on this node.
+	if p.cfg.HasIsolatedPods() {
+		dialPods = withIPv6FromHost(dial)
+	}
 	response.Results = doctor.RunAll(
-		func() []doctor.Result { return p.probeClusterDNS(ctx, dial) },
+		func() []doctor.Result { return p.probeClusterDNS(ctx, dialPods) },
 		func() []doctor.Result { return []doctor.Result{p.probeService(ctx, dial, request.AllPeersServe)} },
-		func() []doctor.Result { return p.probeLoadBalancers(ctx, dial, request.LoadBalancers) },
+		func() []doctor.Result { return p.probeLoadBalancers(ctx, dialPods, request.LoadBalancers) },
 		func() []doctor.Result { return p.probeSupply(ctx, request.Registries, request.Images) },
 		p.probeVolumes,
 	)

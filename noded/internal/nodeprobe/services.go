@@ -5,6 +5,8 @@ import (
 	"errors"
 	"net/netip"
 	"slices"
+	"sync"
+	"syscall"
 	"time"
 
 	"github.com/tripod-cluster/tripod/announce"
@@ -71,8 +73,8 @@ func (p *Prober) probeAnnouncement(ctx context.Context, target doctor.LoadBalanc
 	case target.Announcer == p.cfg.Node:
 		return check.Skip(noOtherNode)
 	}
-	switch mac, err := announce.Probe(ctx, target.Address); {
-	case mac != nil:
+	switch answered, err := isAnswered(ctx, target.Address); {
+	case answered:
 		return check.Pass()
 	case target.Announcer == "":
 		return p.loadBalancerFailure(target, "no node that responds announces it")
@@ -84,6 +86,37 @@ func (p *Prober) probeAnnouncement(ctx context.Context, target doctor.LoadBalanc
 	return p.loadBalancerFailure(target, target.Announcer+" announces it, but ARP or NDP requests get no answer")
 }
 
+// isAnswered reports whether another machine claims an address by ARP or NDP. Unlike announce.Probe, it ignores the
+// requests of other nodes, which may be probing the same address.
+func isAnswered(ctx context.Context, address netip.Addr) (bool, error) {
+	link, err := announce.Interface(address)
+	if err != nil {
+		return false, err
+	}
+	claimed := make(chan struct{})
+	onClaim := sync.OnceFunc(func() { close(claimed) })
+	conn, err := announce.Open(link, address, func(a announce.Advertisement) {
+		if a.Addr == address && !a.Asks {
+			onClaim()
+		}
+	})
+	if err != nil {
+		return false, err
+	}
+	defer conn.Close()
+	for range networkAttempts {
+		if err := errors.Join(ctx.Err(), conn.Probe(address)); err != nil {
+			return false, err
+		}
+		select {
+		case <-claimed:
+			return true, nil
+		case <-time.After(attemptTimeout):
+		}
+	}
+	return false, nil
+}
+
 // probeLoadBalancerPorts passes if any port accepts a connection, because Services often list ports that are not in use.
 func (p *Prober) probeLoadBalancerPorts(ctx context.Context, dial dialFunc, target doctor.LoadBalancer) doctor.Result {
 	const check = doctor.CheckLoadBalancers
@@ -93,6 +126,8 @@ func (p *Prober) probeLoadBalancerPorts(ctx context.Context, dial dialFunc, targ
 		return check.Skip("the Service " + target.Service + " has no TCP port to connect to")
 	case slices.Contains(errs, nil):
 		return check.Pass()
+	case errors.Is(errs[0], syscall.ENETUNREACH) && !target.L2:
+		return check.Skip("the node has no route to the address of the Service " + target.Service)
 	case target.Restricted || p.cfg.Network.Other() != "":
 		return check.Skip("the Service " + target.Service + " accepted no connection, which a network policy or its source ranges may intend")
 	}
