@@ -17,6 +17,8 @@ const maxRequestBytes = 16 << 10
 
 // Request starts, advances or cancels a host's Sequence.
 type Request struct {
+	// DryRun makes the host respond without changing anything.
+	DryRun bool `json:"dryRun,omitempty"`
 	// Cancel ends the sequence. The host then ignores the IDs of this request and of all earlier ones.
 	Cancel bool `json:"cancel,omitempty"`
 	// IDs identifies the commands that the request belongs to.

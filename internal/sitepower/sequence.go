@@ -25,7 +25,7 @@ const (
 // ErrTooLate means that a power-off cannot be cancelled.
 var ErrTooLate = errors.New("hosts are already powering off: wait until they are off, and switch them on again")
 
-// Config has the dependencies of a Sequence. All fields are required.
+// Config has the dependencies of a Sequence. All fields except OnShutdown are required.
 type Config struct {
 	StateFile string
 	Boot      Boot
@@ -34,7 +34,9 @@ type Config struct {
 	RunPhase func(ctx context.Context, phase Phase, host Host) error
 	// Resume undoes the phases after a cancellation.
 	Resume func(context.Context)
-	Log    *slog.Logger
+	// OnShutdown is called if the daemon begins to stop while the hosts are powering off.
+	OnShutdown func()
+	Log        *slog.Logger
 }
 
 // Sequence runs the phases of a site power-off on one host. It is safe for concurrent use.
@@ -77,6 +79,9 @@ func (s *Sequence) Status() Status {
 func (s *Sequence) Apply(r Request) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if r.DryRun {
+		return nil
+	}
 	if r.Cancel {
 		return s.cancelLocked(r.IDs)
 	}
@@ -147,6 +152,9 @@ func (s *Sequence) Run(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
+			if s.cfg.OnShutdown != nil && s.Status().Phase >= Nodes {
+				s.cfg.OnShutdown()
+			}
 			return nil
 		case <-s.started:
 		}

@@ -67,10 +67,44 @@ func (m *Manager) start(ctx context.Context, request peer.PoweroffRequest) (plan
 	if err != nil {
 		plan.Notes = append(plan.Notes, "this peer cannot list the pods, but the nodes stop them in the same order")
 	}
+	if request.DryRun {
+		plan.Notes = append(plan.Notes, m.probeHosts(ctx, hosts)...)
+	}
 	if m.cfg.Upgrading() {
 		plan.Notes = append(plan.Notes, "the upgrade in progress is paused, and continues when the hosts are back; a host that is installing packages finishes that first, even after the deadline")
 	}
 	return plan, nil
+}
+
+// probeHosts returns notes on the running hosts that would not take part.
+func (m *Manager) probeHosts(ctx context.Context, hosts []host) (notes []string) {
+	var endpoints []hostclient.Host
+	for _, h := range hosts {
+		if h.isUp() && h.node != nil {
+			endpoints = append(endpoints, hostclient.ForNode(h.node))
+		} else if h.isUp() && !h.peer.Self {
+			endpoints = append(endpoints, *h.peer)
+		}
+	}
+	probe := func(ctx context.Context, h hostclient.Host) (sitepower.Status, error) {
+		return post(ctx, m.cfg, h, sitepower.Request{DryRun: true})
+	}
+	var old, silent []string
+	for _, r := range hostclient.FanOut(ctx, endpoints, hostclient.Limits{Concurrency: 256}, probe) {
+		if errors.Is(r.Err, hostclient.ErrUnsupported) {
+			old = append(old, r.Host.Name)
+		} else if r.Err != nil {
+			silent = append(silent, r.Host.Name)
+		}
+	}
+	const consequence = ", so their pods will not stop in order, and without a BMC they may stay on: "
+	if len(old) > 0 {
+		notes = append(notes, "these hosts run an earlier release"+consequence+summarize(old))
+	}
+	if len(silent) > 0 {
+		notes = append(notes, "these hosts do not answer"+consequence+summarize(silent))
+	}
+	return notes
 }
 
 // coordinate applies a schedule to the local sequence, and starts a coordinator unless one is running.

@@ -89,7 +89,10 @@ func TestStart_DoesNotWaitForDeadOrOldNodes(t *testing.T) {
 			nodes = append(nodes, testNode(fmt.Sprint("node", i), "1", "True"))
 		}
 		runManager(t, testConfig(t, nodes...), func(m *Manager) {
-			_, err := m.start(t.Context(), peer.PoweroffRequest{Deadline: time.Hour, DryRun: true})
+			plan, err := m.start(t.Context(), peer.PoweroffRequest{Deadline: time.Hour, DryRun: true})
+			if notes := fmt.Sprint(plan.Notes); !strings.Contains(notes, "stay on: old") || !strings.Contains(notes, "stay on: dead") {
+				t.Errorf("got the notes %s, want the dead and the old node", notes)
+			}
 			if must(t, err); m.Paused() {
 				t.Fatal("got a pause after a dry run, want none")
 			}

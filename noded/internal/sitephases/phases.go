@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"os"
 	"os/exec"
 	"sync/atomic"
 	"time"
@@ -24,6 +25,8 @@ const (
 	// finalStatusTime limits the report that the node is shutting down.
 	finalStatusTime = 2 * time.Second
 	commandTimeout  = 30 * time.Second
+	// exitTimeout limits the stop of noded, which can take more than 30 seconds while no API server answers.
+	exitTimeout = 3 * time.Second
 )
 
 // Agent is the part of nodeagent.Agent that a site power-off uses.
@@ -39,6 +42,12 @@ func NewSequence(agent Agent, log *slog.Logger) *sitepower.Sequence {
 	return sitepower.NewSequence(sitepower.Config{
 		StateFile: siteStateFile, Boot: sitepower.CurrentBoot(), Log: log,
 		RunPhase: phases.run, Resume: phases.resume,
+		OnShutdown: func() {
+			time.AfterFunc(exitTimeout, func() {
+				log.Info("exiting without waiting for the remaining components, because the site is powering off")
+				os.Exit(0)
+			})
+		},
 	})
 }
 
