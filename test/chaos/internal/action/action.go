@@ -49,6 +49,8 @@ var handlersByKind = map[string]actionHandler{
 	"failover":            {(*Runner).failOver, nil},
 	"power-off":           {(*Runner).switchOff, (*Runner).switchOn},
 	"power-cycle":         {(*Runner).cyclePower, nil},
+	"poweroff":            {(*Runner).powerSiteOff, (*Runner).powerSiteOn},
+	"readdress":           {(*Runner).movePeer, (*Runner).movePeerBack},
 	"whatif":              {(*Runner).checkWhatif, nil},
 }
 

@@ -60,6 +60,9 @@ func (r *Runner) runStepWith(ctx context.Context, step schedule.Step, action act
 	if kind.IsFault || kind.StopsHost {
 		record.ImpairedHosts = r.targetHosts(step)
 	}
+	if kind.StopsSite {
+		record.ImpairedHosts = r.testbed.AllHosts()
+	}
 	if kind.ExpiresLease {
 		record.SilencedHosts = r.targetHosts(step)
 	}

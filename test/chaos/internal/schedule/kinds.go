@@ -25,7 +25,8 @@ type Kind struct {
 	MinDuration, MaxDuration time.Duration // range of a generated step's duration
 	IsFault                  bool          // false for what an operator does on purpose
 	Disruptive               bool          // an operator action that restarts or removes daemons, or changes their certificates
-	StopsHost                bool          // an operator action that switches its host off
+	StopsHost                bool          // an operator action that switches its host off or disconnects it
+	StopsSite                bool          // an operator action that switches every host off
 	ExpiresLease             bool          // the host cannot renew its fencing lease, so it may be fenced
 	PrerequisiteKind         string        // a kind of which a step must come earlier
 	NeedsWorker              bool          // the action uses the first host that is no peer
@@ -83,6 +84,10 @@ var Kinds = []Kind{
 		MinDuration: 20 * second, MaxDuration: 50 * second, LockedResources: combineLocks(hostLock(""), fixedLocks("store"))},
 	{Name: "power-cycle", Disruptive: true, StopsHost: true, ExpiresLease: true, Target: FirstWorker, NeedsWorker: true, Arguments: []string{"graceful", "hard"}, Weight: 1,
 		MinDuration: 20 * second, MaxDuration: 30 * second, LockedResources: combineLocks(hostLock(""), fixedLocks("store"))},
+	{Name: "poweroff", Disruptive: true, StopsSite: true, Target: Peer, Weight: 1, MinDuration: 20 * second, MaxDuration: 40 * second,
+		LockedResources: fixedLocks("host", "cordon", "store")},
+	{Name: "readdress", Disruptive: true, StopsHost: true, ExpiresLease: true, Target: Peer, Arguments: []string{"planned", "unplanned"}, Weight: 2,
+		MinDuration: 20 * second, MaxDuration: 40 * second, LockedResources: combineLocks(controlPlaneLock, hostLock(""), fixedLocks("store"))},
 	{Name: "whatif", Arguments: []string{"failure", "drain"}, Weight: 3, MinDuration: 2 * second, MaxDuration: 5 * second, LockedResources: fixedLocks()},
 }
 

@@ -1,9 +1,13 @@
 package testbed
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
 // SwitchAddress returns the address at which the hosts reach a port of the switch.
@@ -16,6 +20,18 @@ func (b *Testbed) ListenOnSwitch(port int) (listener net.Listener, err error) {
 		return err
 	})
 	return listener, err
+}
+
+// AwaitNodeAddress waits until a peer serves the API at its current address, and its Node has that address.
+func (b *Testbed) AwaitNodeAddress(ctx context.Context, peer int) error {
+	want := corev1.NodeAddress{Type: corev1.NodeInternalIP, Address: b.Addr(peer)}
+	return Retry(ctx, func(ctx context.Context) error {
+		node, err := b.PeerAPI[peer-1].CoreV1().Nodes().Get(ctx, b.Host(peer), metav1.GetOptions{})
+		if err == nil && !slices.Contains(node.Status.Addresses, want) {
+			err = fmt.Errorf("node %s has the addresses %v, want %s", node.Name, node.Status.Addresses, want.Address)
+		}
+		return err
+	})
 }
 
 // HostNumber returns the number of a node's host, or 0 if the name is unknown.

@@ -35,7 +35,7 @@ func (b *Testbed) PowerOff(ctx context.Context, host int) error {
 // shutdown, and would block the power of the other hosts meanwhile.
 func (b *Testbed) ShutDown(ctx context.Context, host int) error {
 	err := Retry(ctx, func(ctx context.Context) error {
-		if _, err := b.Do(ctx, "pid", strconv.Itoa(host)); err != nil && strings.Contains(err.Error(), "is off") {
+		if b.hasStopped(ctx, host) {
 			return nil
 		}
 		// Without logind, as just after a boot, systemctl would bypass it too. logind refuses a repeated request.
@@ -47,6 +47,23 @@ func (b *Testbed) ShutDown(ctx context.Context, host int) error {
 	}
 	b.power[host].off.Store(err == nil)
 	return err
+}
+
+// AwaitOff waits until a host has powered itself off, and removes its network.
+func (b *Testbed) AwaitOff(ctx context.Context, host int) error {
+	err := Retry(ctx, func(ctx context.Context) error {
+		if b.hasStopped(ctx, host) {
+			return b.Kill(ctx, host)
+		}
+		return fmt.Errorf("host %d is still on", host)
+	})
+	b.power[host].off.Store(err == nil)
+	return err
+}
+
+func (b *Testbed) hasStopped(ctx context.Context, host int) bool {
+	_, err := b.Do(ctx, "pid", strconv.Itoa(host))
+	return err != nil && strings.Contains(err.Error(), "is off")
 }
 
 // PowerOn boots a host and connects its second link.

@@ -55,11 +55,11 @@ func FromEnv(topology schedule.Topology) (*Testbed, error) {
 	}
 	b.Sh = b.Fleet.Sh
 	var err error
-	if b.API, err = b.client(b.VIP()); err != nil {
+	if b.API, err = b.client(b.VIP); err != nil {
 		return nil, err
 	}
 	for peer := 1; peer <= b.Peers; peer++ {
-		client, err := b.client(b.Addr(peer))
+		client, err := b.client(func() string { return b.Addr(peer) })
 		if err != nil {
 			return nil, err
 		}
@@ -68,12 +68,16 @@ func FromEnv(topology schedule.Topology) (*Testbed, error) {
 	return b, nil
 }
 
-func (b *Testbed) client(address string) (kubernetes.Interface, error) {
-	config, err := clientcmd.BuildConfigFromFlags("https://"+net.JoinHostPort(address, "6443"), b.kubeconfig)
+// client looks the address up for each connection, because the readdress action changes it.
+func (b *Testbed) client(address func() string) (kubernetes.Interface, error) {
+	config, err := clientcmd.BuildConfigFromFlags("https://"+net.JoinHostPort(address(), "6443"), b.kubeconfig)
 	if err != nil {
 		return nil, fmt.Errorf("read the administrator's kubeconfig: %w", err)
 	}
-	config.Dial, config.QPS, config.Timeout = b.Dial, -1, requestTimeout
+	config.ServerName, config.QPS, config.Timeout = "kubernetes", -1, requestTimeout
+	config.Dial = func(ctx context.Context, network, _ string) (net.Conn, error) {
+		return b.Dial(ctx, network, net.JoinHostPort(address(), "6443"))
+	}
 	// With HTTP/1.1 a timeout closes the connection. HTTP/2 would go on using one to a host that has lost power.
 	config.NextProtos = []string{"http/1.1"}
 	return kubernetes.NewForConfig(config)

@@ -1,0 +1,75 @@
+package action
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/tripod-cluster/tripod/test/chaos/internal/schedule"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
+)
+
+// powerSiteOff waits for a healthy cluster first, because a host that counts as down is not started at power-on.
+func (r *Runner) powerSiteOff(ctx context.Context, step schedule.Step) error {
+	if err := testbed.Retry(ctx, r.testbed.CheckDaemonsHealthy); err != nil {
+		return err
+	}
+	if err := r.testbed.Shell(ctx, step.Host, "controld poweroff --yes --deadline 4m"); err != nil {
+		return err
+	}
+	for _, host := range r.testbed.AllHosts() {
+		if err := r.testbed.AwaitOff(ctx, host); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// powerSiteOn begins with the host after the step's, and leaves the first worker to the cluster and its BMC.
+func (r *Runner) powerSiteOn(ctx context.Context, step schedule.Step) error {
+	for i := range r.testbed.Hosts() {
+		if host := (step.Host+i)%r.testbed.Hosts() + 1; host != r.testbed.Peers+1 {
+			if err := r.testbed.PowerOn(ctx, host); err != nil {
+				return err
+			}
+		}
+	}
+	return testbed.Retry(ctx, r.testbed.CheckDaemonsHealthy)
+}
+
+// A host's last octet is its number plus one of these offsets.
+const usualAddressOffset, movedAddressOffset = 10, 100
+
+func (r *Runner) movePeer(ctx context.Context, step schedule.Step) error {
+	return r.readdressPeer(ctx, step, movedAddressOffset)
+}
+
+func (r *Runner) movePeerBack(ctx context.Context, step schedule.Step) error {
+	return r.readdressPeer(ctx, step, usualAddressOffset)
+}
+
+// readdressPeer changes a peer's address. A planned step runs the command only before the change, and any other step
+// only afterwards.
+func (r *Runner) readdressPeer(ctx context.Context, step schedule.Step, offset int) error {
+	if err := r.testbed.AwaitPeers(ctx); err != nil {
+		return err
+	}
+	address := fmt.Sprintf("%s.%d", r.testbed.Net, offset+step.Host)
+	command := "controld readdress " + r.testbed.Addr(step.Host) + "=" + address
+	first := func() error { return r.testbed.SetAddress(ctx, step.Host, address) }
+	second := func() error { return r.testbed.RetryShell(ctx, step.Host, command) }
+	if step.Argument == "planned" {
+		first, second = second, first
+	}
+	if err := first(); err != nil {
+		return err
+	}
+	if err := second(); err != nil {
+		return err
+	}
+	if err := r.testbed.AwaitNodeAddress(ctx, step.Host); err != nil {
+		return err
+	}
+	return testbed.Retry(ctx, func(ctx context.Context) error {
+		return r.testbed.Shell(ctx, step.Host, `controld readdress -o json | tee /dev/stderr | grep '"phase": *"Complete"'`)
+	})
+}
