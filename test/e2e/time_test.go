@@ -110,6 +110,7 @@ func TestTimeSync_HostLifecycle(t *testing.T) {
 	in(t, spare, "noded reset --yes; test ! -e /var/lib/tripod-time; test $(chronyc -c sources | wc -l) = 0; "+noTimeConfig)
 
 	t.Log("a peer keeps a source of its own, which is two hours off, and the others follow that peer")
+	runOnHosts(t, "chronyc makestep 1 0", 1, 2) // With -x, chronyd cannot step, so it has to track the offset instead.
 	in(t, spare, `printf 'allow\nlocal stratum 3\n' >/etc/chrony/conf.d/site.conf; systemctl restart chrony`)
 	in(t, 3, "echo server "+address+" iburst minpoll 2 offset 7200 >/etc/chrony/sources.d/site.sources; chronyc reload sources")
 	for i := 1; i <= hosts; i++ {
