@@ -52,6 +52,9 @@ func (r *namespaceRestore) run(c *cobra.Command, f *flags, snapshot string, conf
 	if err != nil {
 		return err
 	}
+	for i, pattern := range r.options.Exclude {
+		r.options.Exclude[i] = cluster.ExpandPattern(pattern)
+	}
 	plan, err := namespacerestore.NewPlan(saved, live, r.options)
 	if err != nil {
 		return err

@@ -97,7 +97,23 @@ func (c *Cluster) Read(ctx context.Context, saved *State) (*State, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list the PersistentVolumes: %w", err)
 	}
-	return live, nil
+	live.poolRanges, err = c.readPoolRanges(ctx)
+	return live, err
+}
+
+// ExpandPattern replaces a plural or a short name in an exclusion pattern, such as sts/db, by the kind.
+func (c *Cluster) ExpandPattern(pattern string) string {
+	alias, _, _ := strings.Cut(pattern, "/")
+	for _, group := range c.Groups {
+		for _, resources := range group.VersionedResources {
+			for _, r := range resources {
+				if alias == r.Name || alias == r.Name+"."+group.Group.Name || slices.Contains(r.ShortNames, alias) {
+					return schema.GroupKind{Group: group.Group.Name, Kind: r.Kind}.String() + pattern[len(alias):]
+				}
+			}
+		}
+	}
+	return pattern
 }
 
 // namespacedKinds returns the kinds that a namespace can hold, by Ref.Kind. Discovery lists preferred versions first.

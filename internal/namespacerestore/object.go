@@ -9,6 +9,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+
+	"github.com/tripod-cluster/tripod/announce/pool"
 )
 
 type object = unstructured.Unstructured
@@ -61,6 +63,8 @@ type State struct {
 	unserved map[string]string
 	// unreadable has the reason for each object that could not be read. A Ref without a name stands for a whole kind.
 	unreadable map[Ref]string
+	// poolRanges has the addresses of the AddressPools. Only the live state has them.
+	poolRanges []pool.Range
 }
 
 func newState(namespace string) *State {
@@ -100,7 +104,7 @@ func (s *State) isGenerated(ref Ref, o *object) bool {
 		service := s.objects[Ref{kindService, ref.Name}]
 		return isAPIService || service != nil && field(service, "spec", "selector") != nil
 	case "ConfigMap":
-		return ref.Name == "kube-root-ca.crt"
+		return ref.Name == "kube-root-ca.crt" || s.namespace == metav1.NamespaceSystem && ref.Name == "controld-clock"
 	case kindSecret: // Join tokens and application records have their own commands.
 		return s.namespace == metav1.NamespaceSystem &&
 			slices.Contains([]string{string(corev1.SecretTypeBootstrapToken), "tripod.dev/application"}, text(o, "type"))

@@ -165,6 +165,8 @@ func (s *Step) planCreation(saved, live *State) {
 	switch {
 	case s.Kind == kindClaim:
 		s.planVolume(saved, live)
+	case live.unavailableAddress(s.saved) != "":
+		s.Warning = fmt.Sprintf("it requests the address %s, which is in no AddressPool now, so it stays pending: edit the Service, or repeat `controld readdress` if the site has moved", live.unavailableAddress(s.saved))
 	case s.Kind == kindJob:
 		s.Note = "it is suspended, because it may have finished since the snapshot: set spec.suspend to false to run it"
 	case s.Kind == kindPod:
@@ -199,6 +201,8 @@ func (s *Step) planReversion(live *State, options Options) {
 		s.Note = "a HorizontalPodAutoscaler controls its replicas"
 	case len(fields) == 0:
 		s.Note = "its changes cannot be reverted"
+	case live.unavailableAddress(s.saved) != "":
+		s.Warning = fmt.Sprintf("reverting it would request the address %s, which is in no AddressPool now: undo any other change yourself", live.unavailableAddress(s.saved))
 	case scalingDeletesVolumes(s.saved, s.live):
 		s.Warning = "reverting it would scale it down and delete PVCs: scale it yourself, and run the restore again"
 	default:

@@ -11,11 +11,12 @@ import (
 )
 
 const (
-	shop        = `{apiVersion: v1, kind: Namespace, metadata: {name: shop}}`
-	boundClaim  = `{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data, uid: old}, spec: {volumeName: pv1}}`
-	statefulSet = `{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: db}, spec: {replicas: 1}}`
-	deleting    = `deletionTimestamp: "2026-01-01T00:00:00Z"`
-	autoscaler  = `{apiVersion: autoscaling/v2, kind: HorizontalPodAutoscaler, metadata: {name: db}, spec: {scaleTargetRef: {kind: StatefulSet, name: db}}}`
+	shop          = `{apiVersion: v1, kind: Namespace, metadata: {name: shop}}`
+	boundClaim    = `{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: data, uid: old}, spec: {volumeName: pv1}}`
+	statefulSet   = `{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: db}, spec: {replicas: 1}}`
+	deleting      = `deletionTimestamp: "2026-01-01T00:00:00Z"`
+	autoscaler    = `{apiVersion: autoscaling/v2, kind: HorizontalPodAutoscaler, metadata: {name: db}, spec: {scaleTargetRef: {kind: StatefulSet, name: db}}}`
+	pinnedService = `{apiVersion: v1, kind: Service, metadata: {name: web, annotations: {network.tripod.dev/given: 192.0.2.7@default}}, spec: {loadBalancerIP: 192.0.2.7}}`
 )
 
 func volumeFor(claim, policy string) string {
@@ -82,6 +83,8 @@ func TestNewPlan_DecidesForEachObject(t *testing.T) {
 		"suspended Job": {saved: []string{job(`spec: {suspend: false}`)}, live: []string{job(`spec: {suspend: true}`)}, action: Keep},
 		"scaled up":     {saved: []string{scaled(1)}, live: []string{scaled(3)}, action: Keep, warning: "delete PVCs"},
 		"scaled down":   {saved: []string{scaled(3)}, live: []string{scaled(1)}, action: Revert},
+		"address moved": {saved: []string{pinnedService}, live: []string{strings.ReplaceAll(pinnedService, "192.0.2.7", "198.51.100.7")}, action: Keep, warning: "in no AddressPool"},
+		"address gone":  {saved: []string{pinnedService}, action: Create, warning: "stays pending"},
 		"autoscaled":    {saved: []string{scaled(3), autoscaler}, live: []string{scaled(1), autoscaler}, action: Keep},
 
 		"volume released":    {saved: []string{boundClaim}, live: []string{volumeFor("data", "Retain")}, action: Create, volume: "pv1"},
