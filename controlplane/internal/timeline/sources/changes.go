@@ -1,12 +1,10 @@
 package sources
 
 import (
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
 
-	"github.com/felixge/httpsnoop"
 	"k8s.io/apiserver/pkg/apis/audit"
 	"k8s.io/apiserver/pkg/authentication/user"
 
@@ -66,16 +64,4 @@ func isChange(event *audit.Event) bool {
 	_, rawQuery, _ := strings.Cut(event.RequestURI, "?")
 	query, _ := url.ParseQuery(rawQuery) // The API server also ignores malformed parameters.
 	return !query.Has("dryRun")
-}
-
-// RecordCommands records the successful requests to next, except reads and those whose path has an ignored prefix.
-func RecordCommands(recorder *timeline.Recorder, peer string, next http.Handler, ignored ...string) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		isRead := r.Method == http.MethodGet || r.Method == http.MethodHead
-		if isRead || slices.ContainsFunc(ignored, func(prefix string) bool { return strings.HasPrefix(r.URL.Path, prefix) }) {
-			next.ServeHTTP(w, r)
-		} else if httpsnoop.CaptureMetrics(next, w, r).Code/100 == 2 {
-			recorder.Record(timeline.KindCommand, "peer "+peer, "A controld command requested "+r.Method+" "+r.URL.Path)
-		}
-	})
 }

@@ -44,6 +44,8 @@ func nodeEntries(before, after *corev1.Node) []timeline.Entry {
 	}
 	if boot := before.Status.NodeInfo.BootID; boot != "" && boot != after.Status.NodeInfo.BootID {
 		add(timeline.KindNode, false, "The host rebooted")
+		// A restore brings back an old boot ID, and the node then reports the same boot again.
+		entries[0].Key = after.Name + "/" + after.Status.NodeInfo.BootID
 	}
 	switch ready := readyCondition(after); {
 	case ready.Status == readyCondition(before).Status:

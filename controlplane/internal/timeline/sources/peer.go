@@ -84,9 +84,9 @@ func (w PeerWatcher) object() string { return "peer " + w.Identity.Name }
 
 func (w PeerWatcher) recordStart(previous runState) {
 	if previous.Running {
-		w.Recorder.RecordWarning(timeline.KindPeer, w.object(), "controld started; its previous run ended without a normal shutdown")
+		w.Recorder.RecordWarning(timeline.KindPeer, w.object(), "controld started with version "+w.Version+"; its previous run ended without a normal shutdown")
 	} else {
-		w.Recorder.Record(timeline.KindPeer, w.object(), "controld started")
+		w.Recorder.Record(timeline.KindPeer, w.object(), "controld started with version "+w.Version)
 	}
 	if previous.Release != "" && previous.Release != w.Version {
 		w.Recorder.Record(timeline.KindUpgrade, w.object(), "The version of controld changed from "+previous.Release+" to "+w.Version)

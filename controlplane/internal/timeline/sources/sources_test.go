@@ -2,6 +2,7 @@ package sources
 
 import (
 	"context"
+	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -47,6 +48,15 @@ func TestNodeEntries_LostFencedAndBack(t *testing.T) {
 	wantEntries(t, nodeEntries(ready, node("False", "1")), "node|node n|The node became NotReady")
 	wantEntries(t, nodeEntries(ready, fenced), "node|node n|The node was lost", "fencing|node n|The node was fenced")
 	wantEntries(t, nodeEntries(fenced, node("True", "2")), "node|node n|The host rebooted", "node|node n|The node became Ready", "fencing|node n|The node is no longer")
+}
+
+func TestNodeEntries_RestoreRepeatsNoReboot(t *testing.T) {
+	var before, after corev1.Node
+	before.Status.NodeInfo.BootID, after.Status.NodeInfo.BootID = "1", "2"
+	entries := nodeEntries(&before, &after)
+	after.ResourceVersion = "1000000000"
+	entries = append(entries, nodeEntries(&before, &after)...)
+	wantEntries(t, timeline.Merge(map[string][]timeline.Entry{"a": entries}), "node|node |The host rebooted")
 }
 
 func TestPodEntries_EachKillAndEvictionOnce(t *testing.T) {
@@ -97,16 +107,26 @@ func TestChangeEntries_OnlyEffectiveWritesByUsers(t *testing.T) {
 
 func TestRecordCommands_OnlySuccessfulWrites(t *testing.T) {
 	dir := t.TempDir()
-	synctest.Test(t, func(*testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		recorder := timeline.NewRecorder(dir, slog.Default())
 		defer recorder.Close()
 		mux := http.NewServeMux()
-		mux.HandleFunc("/v1/", func(http.ResponseWriter, *http.Request) {})
+		mux.HandleFunc("/v1/", func(w http.ResponseWriter, r *http.Request) {
+			body, _ := io.ReadAll(r.Body)
+			_, _ = w.Write(body)
+		})
+		for _, body := range []string{`{"dryRun":true}`, strings.Repeat("x", 100<<10)} {
+			echo := httptest.NewRecorder()
+			RecordCommands(recorder, "a", mux).ServeHTTP(echo, httptest.NewRequest("POST", "/v1/new", strings.NewReader(body)))
+			if echo.Body.String() != body {
+				t.Errorf("the handler got %d bytes, want %d", echo.Body.Len(), len(body))
+			}
+		}
 		for path, method := range map[string]string{"/v1/status": "GET", "/missing": "POST", "/v1/ignored": "POST", "/v1/token?secret=1": "POST"} {
 			RecordCommands(recorder, "a", mux, "/v1/ignored").ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(method, path, nil))
 		}
 	})
-	wantEntries(t, timeline.Read(dir).Entries, "command|peer a|A controld command requested POST /v1/token|")
+	wantEntries(t, timeline.Read(dir).Entries, "command|peer a|Requested POST /v1/new|", "command|peer a|Created a join token|")
 }
 
 func TestHealthHandler_SkipsBriefStartupWarnings(t *testing.T) {
@@ -191,7 +211,7 @@ func TestPeerWatcher_ComparesWithThePreviousRun(t *testing.T) {
 		}
 		w.Recorder.Close()
 		const election, stopped = "election|peer a|a is the leader in term 2", "peer|peer a|controld stopped"
-		wantEntries(t, timeline.Read(dir).Entries, election, election, "peer|peer a|controld started; its previous run", stopped, "peer|peer a|controld started|", stopped,
+		wantEntries(t, timeline.Read(dir).Entries, election, election, "peer|peer a|controld started with version 2; its previous run", stopped, "peer|peer a|controld started with version 2|", stopped,
 			"upgrade|peer a|The version of controld changed from 1 to 2", "restore|cluster|", "address|peer a|")
 	})
 }
