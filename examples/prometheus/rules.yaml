@@ -405,7 +405,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: "A peer runs, but does not serve."
-      description: "Resolve what the peer is waiting for, which `controld status` shows there. `journalctl -u controld` has the details. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+      description: "Fix the other problems that the peer reports. If there are none, read `journalctl -u controld` there. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodPodNetworkFailing
     expr: max by (code, node) (tripod_health_warnings{code="pod-network-failing"}) > 0
     for: 5m

@@ -49,13 +49,13 @@ var controlPlaneDefinitions = []Definition{
 	{
 		Code: PeerNotServing, Severity: SeverityCritical,
 		Title:    "A peer runs, but does not serve",
-		NextStep: "Resolve what the peer is waiting for, which `controld status` shows there. `journalctl -u controld` has the details.",
+		NextStep: "Fix the other problems that the peer reports. If there are none, read `journalctl -u controld` there.",
 		Page:     "troubleshooting-control-plane.md#the-cluster-has-no-leader-or-a-peer-is-unhealthy",
 	},
 	{
 		Code: PeerUnreachable, Severity: SeverityCritical, Alert: "TripodPeerDown",
 		Title:    "A peer does not answer",
-		NextStep: "Check the host's power, its network cable and `systemctl status controld`. If it is permanently gone, run `controld member remove NAME` and join another host.",
+		NextStep: "Check the host's power, its network cable and `systemctl status controld`. If it is permanently gone and the others have a quorum, run `controld member remove NAME` and join another host.",
 		Page:     "troubleshooting-control-plane.md#the-cluster-has-no-leader-or-a-peer-is-unhealthy",
 	},
 	{
