@@ -80,8 +80,8 @@ func runSupportBundle(ctx context.Context, out io.Writer, cfg peer.Config, path 
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(out, "Wrote %s (%s) with files from %d of %d hosts.\nItems listed in its index.txt: %s.\n",
-		path, formatMebibytes(info.Size()), result.Hosts-result.MissingHosts, result.Hosts, result.Totals)
+	_, err = fmt.Fprintf(out, "Wrote %s (%d KiB) with files from %d of %d hosts.\nItems listed in its index.txt: %s.\n",
+		path, (info.Size()+1023)/1024, result.Hosts-result.MissingHosts, result.Hosts, result.Totals)
 	return err
 }
 

@@ -86,7 +86,8 @@ func bootstrapTokenSpans(text string) []span {
 	candidates := runs(text, length, func(c byte) bool { return isLower(c) || isDigit(c) || c == '.' })
 	return slices.DeleteFunc(candidates, func(s span) bool {
 		word := strings.TrimRight(text[s.start:s.end], ".")
-		return len(word) != length || word[idLength] != '.' || strings.Count(word, ".") != 1
+		return len(word) != length || word[idLength] != '.' || strings.Count(word, ".") != 1 ||
+			word[idLength+1] == '1' && count(word[idLength+1:], isHex) == 16 // An Event's name ends with a hexadecimal time.
 	})
 }
 

@@ -70,6 +70,7 @@ func TestText_KeepsDiagnosticText(t *testing.T) {
 		"Readiness probe failed: HTTP probe failed with statuscode: 503",
 		`Liveness probe failed: Get "http://10.0.0.4:80/": dial tcp 10.0.0.4:80: connect: connection refused`,
 		"secretKeyFile: /etc/controld/s3.key",
+		"Event pinned.18f63b2c9a41d07e",
 		"2030-01-02T03:04:59Z started",
 		"get token: connection refused for system:serviceaccount:auth:deployer",
 	} {
