@@ -27,13 +27,8 @@ func TestReaddress_PlanAndLoadBalancer(t *testing.T) {
 	ns := namespace(t)
 	t.Cleanup(func() { kubectl(t, "delete", "--ignore-not-found", "addresspool", ns) })
 	manifest(t, ns, fmt.Sprintf("apiVersion: network.tripod.dev/v1\nkind: AddressPool\nmetadata: {name: %s}\nspec: {namespaces: [%[1]s], addresses: [%q]}\n", ns, from))
-	eventually(t, time.Minute, "the controller knows the pool", func() error {
-		if kubectl(t, "get", "addresspool", ns, "-o", "jsonpath={.status}") == "" {
-			return fmt.Errorf("AddressPool %s has no status", ns)
-		}
-		return nil
-	})
 	manifest(t, ns, strings.Replace(site, "type: NodePort", "type: LoadBalancer", 1))
+	kubectl(t, "-n", ns, "annotate", "service", "site", "network.tripod.dev/pool="+ns)
 	awaitAnswer := func(address string) {
 		eventually(t, time.Minute, address+" answers", func() error {
 			_, err := get(webFrom(outside()), "http://"+net.JoinHostPort(address, "80"))

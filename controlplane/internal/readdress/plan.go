@@ -1,9 +1,11 @@
 package readdress
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/tripod-cluster/tripod/announce/pool"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
@@ -58,6 +60,18 @@ func (p peerView) hasOnly(address string) bool {
 	return has(p.HostAddresses, address) && (address == p.Address || !has(p.HostAddresses, p.Address))
 }
 
+// describeAddresses lists the first few routable addresses of the peer's host.
+func (p peerView) describeAddresses() string {
+	const maxListed = 4
+	var listed []string
+	for _, address := range p.HostAddresses {
+		if address.IsGlobalUnicast() && len(listed) < maxListed {
+			listed = append(listed, address.String())
+		}
+	}
+	return cmp.Or(strings.Join(listed, ", "), "no address")
+}
+
 // checkPeers refuses a move that a reachable peer could not complete.
 func checkPeers(m move, peers []peerView) error {
 	for _, p := range peers {
@@ -66,7 +80,7 @@ func checkPeers(m move, peers []peerView) error {
 			return fmt.Errorf("peer %s runs a release that cannot change addresses: upgrade it first", p.Name)
 		case p.err != nil || has(p.HostAddresses, p.Address) || has(p.HostAddresses, t.To):
 		case t.changes():
-			return fmt.Errorf("the host of peer %s has neither its old address %s nor the new address %s: compare the mapping with `ip address` on that host", p.Name, p.Address, t.To)
+			return fmt.Errorf("the host of peer %s has neither its old address %s nor the new address %s, but %s: correct the mapping", p.Name, p.Address, t.To, p.describeAddresses())
 		default:
 			return fmt.Errorf("the host of peer %s no longer has its address %s, and no mapping covers it: add %[2]s=NEW", p.Name, p.Address)
 		}

@@ -13,11 +13,11 @@ func TestPreflight_RefusesUnsafeMoves(t *testing.T) {
 	elsewhere[2].HostAddresses, outdated[2].err = addresses("203.0.113.13"), errors.ErrUnsupported
 	site, collision := historyOf(t, siteMapping).last(), historyOf(t, "192.0.2.11=192.0.2.12").last()
 	for want, err := range map[string]error{
-		"neither its old address": checkPeers(site, elsewhere),
-		"add 192.0.2.13=NEW":      checkPeers(collision, elsewhere),
-		"upgrade it first":        checkPeers(site, outdated),
-		"would both have":         checkCollisions(statusOf(collision, threePeers(), progress{}).Changes),
-		"pod or Service network":  checkNetworks(mustParse(t, "192.0.2.0/24=10.244.3.0/24"), peer.DefaultCluster()),
+		"but 203.0.113.13":       checkPeers(site, elsewhere),
+		"add 192.0.2.13=NEW":     checkPeers(collision, elsewhere),
+		"upgrade it first":       checkPeers(site, outdated),
+		"would both have":        checkCollisions(statusOf(collision, threePeers(), progress{}).Changes),
+		"pod or Service network": checkNetworks(mustParse(t, "192.0.2.0/24=10.244.3.0/24"), peer.DefaultCluster()),
 	} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want an error with %q", err, want)

@@ -73,12 +73,28 @@ func (s *Service) exchange(ctx context.Context, proposed addressmap.Mapping) []p
 	return s.State.exchangeWithAll(ctx, s.Raft, s.Raft.Members(), proposed)
 }
 
+// fillInNames names unreachable peers, of which Raft knows only the IDs after a start without a quorum. It may replay the log.
+func (s *Service) fillInNames(ctx context.Context, peers []peerView) {
+	if !slices.ContainsFunc(peers, func(p peerView) bool { return p.Name == p.id }) {
+		return
+	}
+	hosts, _ := s.ListHosts(ctx) // It returns the peers even with an error.
+	for _, host := range hosts.Peers {
+		if i := slices.IndexFunc(peers, func(p peerView) bool { return p.Name == host.ID }); i >= 0 {
+			peers[i].Name = host.Name
+		}
+	}
+}
+
 func (s *Service) status(ctx context.Context, withManualSteps bool) (peer.ReaddressStatus, error) {
 	peers := s.exchange(ctx, nil)
 	last := s.State.get().History.last()
 	record, _, err := readProgress(s.Records)
 	if last.ID == "" || err != nil {
 		return peer.ReaddressStatus{Phase: peer.ReaddressNone}, err
+	}
+	if withManualSteps {
+		s.fillInNames(ctx, peers)
 	}
 	status := statusOf(last, peers, record)
 	if withManualSteps {
@@ -125,6 +141,7 @@ func (s *Service) submit(ctx context.Context, request peer.ReaddressRequest) (st
 		return status, err
 	}
 	peers := s.exchange(ctx, mapping)
+	s.fillInNames(ctx, peers)
 	stored := s.State.get()
 	h, previous := stored.History, stored.History.last()
 	replaces := previous.ID != "" && !previous.started(peers)

@@ -18,8 +18,8 @@ func statusOf(m move, peers []peerView, record progress) peer.ReaddressStatus {
 		if !listed {
 			t = transition{From: p.Address, To: p.Address}
 		}
-		if slices.Contains(p.Applied, m.ID) && !has(p.HostAddresses, p.Address) && !has(p.HostAddresses, t.To) {
-			p.Problem = "its host no longer has the address " + p.Address + ", so it needs a new mapping"
+		if p.err == nil && !has(p.HostAddresses, p.Address) && !has(p.HostAddresses, t.To) {
+			p.Problem = fmt.Sprintf("its host has %s instead of %s, so it needs another mapping", p.describeAddresses(), p.Address)
 		}
 		s.Changes = append(s.Changes, peer.AddressChange{Kind: kindPeer, Name: p.Name, From: t.From, To: t.To, State: peerState(m, p, started), Problem: p.Problem})
 	}
