@@ -42,7 +42,7 @@ func DiskSpace(dir string, required, recommended uint64) Result {
 // if the 90th percentile exceeds limit.
 func FsyncLatency(dir string, limit time.Duration) Result {
 	const check = "fsync-latency"
-	latency, err := MeasureFsync(nearestExisting(dir))
+	latency, err := MeasureFsync(nearestExisting(dir), 90)
 	if err != nil {
 		return Warn(check, fmt.Sprintf("cannot measure the fsync latency of %s: %v", dir, err), "run this as root, and check that the disk is writable")
 	}
@@ -53,8 +53,8 @@ func FsyncLatency(dir string, limit time.Duration) Result {
 	return Pass(check, message)
 }
 
-// MeasureFsync returns the 90th percentile of the time of small synchronous appends to a temporary file in dir.
-func MeasureFsync(dir string) (time.Duration, error) {
+// MeasureFsync returns a percentile (0 to 99) of the time of small synchronous appends to a temporary file in dir.
+func MeasureFsync(dir string, percentile int) (time.Duration, error) {
 	file, err := os.CreateTemp(dir, ".preflight-")
 	if err != nil {
 		return 0, err
@@ -77,7 +77,7 @@ func MeasureFsync(dir string) (time.Duration, error) {
 		samples, total = append(samples, elapsed), total+elapsed
 	}
 	slices.Sort(samples)
-	return samples[len(samples)*9/10], nil
+	return samples[len(samples)*percentile/100], nil
 }
 
 // nearestExisting returns dir, or its nearest parent that exists.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -83,6 +84,7 @@ func skipOn(host, reason string, checks ...doctor.Check) (results []doctor.Resul
 
 // checkResponses explains why daemons did not respond, and records the checks that are missing for that reason.
 func checkResponses(hosts []inspectedHost) (results []doctor.Result) {
+	lacksAddress := slices.ContainsFunc(hosts, isSelfWithoutAddress)
 	addressIsUp := map[string]bool{}
 	for _, h := range hosts {
 		addressIsUp[h.Host.Address] = addressIsUp[h.Host.Address] || h.Value.connected || !isSilence(h.Err) && !errors.Is(h.Err, errTimeLimit)
@@ -96,6 +98,9 @@ func checkResponses(hosts []inspectedHost) (results []doctor.Result) {
 		case errors.Is(h.Err, hostclient.ErrUnsupported):
 			reason = h.Err.Error()
 			results = append(results, doctor.CheckHosts.Pass())
+		case lacksAddress && isSilence(h.Err):
+			reason = "unreachable while this peer lacks its address"
+			results = append(results, skipOn(h.Host.Name, reason, doctor.CheckHosts)...)
 		default:
 			results = append(results, doctor.CheckHosts.Fail(explainFailure(h, addressIsUp[h.Host.Address])))
 		}
@@ -105,6 +110,12 @@ func checkResponses(hosts []inspectedHost) (results []doctor.Result) {
 		}
 	}
 	return results
+}
+
+func isSelfWithoutAddress(h inspectedHost) bool {
+	return h.Host.Self && slices.ContainsFunc(h.Value.Results, func(r doctor.Result) bool {
+		return r.Warning != nil && r.Warning.Code == health.PeerAddressMissing && r.Warning.Host == h.Host.Name
+	})
 }
 
 // isSilence reports whether a request failed without any reply from the host.

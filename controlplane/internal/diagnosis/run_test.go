@@ -203,3 +203,12 @@ func TestAcceptResults_LimitsWhatANodeCanSay(t *testing.T) {
 		t.Errorf("got %+v, want %d findings with this peer's advice", got, maxNodeWarningsPerCode)
 	}
 }
+
+func TestCheckResponses_BlamesNoHostAfterASiteMove(t *testing.T) {
+	self := inspectedHost{Host: hostclient.Host{Name: "h0", Self: true}}
+	self.Value.Results = []doctor.Result{doctor.CheckStatus.Fail(health.New(health.PeerAddressMissing, "h0", ""))}
+	other := inspectedHost{Host: hostclient.Host{Name: "h1", Role: hostclient.RoleNode}, Err: syscall.ENETUNREACH}
+	if got := doctor.Summarize(checkResponses([]inspectedHost{self, other})); len(got.Findings) > 0 || got.Checks[0].Skipped != 1 {
+		t.Errorf("got %+v, want a skipped host and no findings", got)
+	}
+}

@@ -88,7 +88,7 @@ func describeShortage(stat unix.Statfs_t) string {
 func checkLatency(host, dir string, limit time.Duration) doctor.Result {
 	var latencies []time.Duration
 	for range latencyAttempts {
-		latency, err := preflight.MeasureFsync(dir)
+		latency, err := preflight.MeasureFsync(dir, 50) // On a busy host, higher percentiles measure the wait for a CPU.
 		if err != nil {
 			return doctor.CheckDiskLatency.Fail(health.Newf(health.DiskFailing, host, "cannot write to %s: %v", dir, err).WithSubject(dir))
 		}
@@ -97,6 +97,6 @@ func checkLatency(host, dir string, limit time.Duration) doctor.Result {
 		}
 		latencies = append(latencies, latency)
 	}
-	return doctor.CheckDiskLatency.Fail(health.Newf(health.DiskSlow, host, "fsync in %s takes %v (90th percentile), and the limit is %v",
+	return doctor.CheckDiskLatency.Fail(health.Newf(health.DiskSlow, host, "fsync in %s takes %v (median), and the limit is %v",
 		dir, slices.Min(latencies).Round(time.Millisecond), limit).WithSubject(dir))
 }
