@@ -216,7 +216,8 @@ func (s *Sequence) runPhase(ctx context.Context, phase Phase) error {
 		case <-ctx.Done():
 			if errors.Is(ctx.Err(), context.Canceled) {
 				select {
-				case <-result:
+				case err := <-result:
+					return err
 				case <-time.After(cancelTime):
 				}
 			}

@@ -55,7 +55,12 @@ func (h *testHost) start() {
 	h.Sequence = NewSequence(h.cfg)
 	done := make(chan error)
 	go func() { done <- h.Run(ctx) }()
-	h.stop = func() { cancel(); <-done }
+	h.stop = func() {
+		cancel()
+		if err := <-done; err != nil {
+			h.t.Error(err)
+		}
+	}
 }
 
 func (h *testHost) request(id string, phase Phase, deadline time.Duration) {

@@ -70,7 +70,7 @@ func runManager(t *testing.T, cfg Config, f func(*Manager)) {
 	ctx, cancel := context.WithCancel(t.Context())
 	m, done := New(cfg), make(chan error)
 	go func() { done <- m.Run(ctx) }()
-	defer func() { cancel(); <-done }()
+	defer func() { cancel(); must(t, <-done) }()
 	synctest.Wait()
 	f(m)
 }

@@ -30,7 +30,7 @@ func (m *Manager) afterBoot(ctx context.Context) {
 		return
 	}
 	if file.BootID != m.cfg.Boot.ID && !m.cfg.Drill {
-		m.cfg.Record("A peer has started after the power-off of the site")
+		m.cfg.Record("controld has started while the site is powering on")
 		m.awaitQuorum(ctx, file)
 		// The limit ends the pause of a peer whose store is full.
 		for began := time.Now(); time.Since(began) < maxWait && m.pause.publishPowerOn(ctx, file) != nil; {
