@@ -167,9 +167,9 @@ func TestSupportBundle_HasNoPlantedSecret(t *testing.T) {
 	message, inEvent := planted.leakMessage(inStore...)
 	apply(t, ns, fmt.Sprintf(`{"apiVersion": "v1", "kind": "Event", "metadata": {"name": "leak"}, "type": "Warning", "reason": "Evicted",
 		"involvedObject": {"kind": "Pod", "namespace": %q, "name": "planted"}, "lastTimestamp": %q, "message": %q}`, ns, time.Now().UTC().Format(time.RFC3339), message))
-	message, inReport := planted.leakMessage("secret", "environment", "argument") // The timeline records disruptions.
+	message, inReport := planted.leakMessage("secret", "environment", "argument") // The timeline records the reason of a disruption.
 	kubectl(t, "-n", ns, "patch", "pod", "planted", "--subresource", "status", "-p", fmt.Sprintf(`{"status": {"conditions": [{"type": "DisruptionTarget",
-		"status": "True", "reason": "TerminationByKubelet", "lastTransitionTime": %q, "message": %q}]}}`, time.Now().UTC().Format(time.RFC3339), message))
+		"status": "True", "lastTransitionTime": %q, "reason": %[2]q, "message": %[2]q}]}}`, time.Now().UTC().Format(time.RFC3339), message))
 	message, inJournal := planted.leakMessage(append(inStore, "host configuration")...)
 	logAsNoded(t, 2, message+planted["ServiceAccount token"]+" "+planted["CA key"])
 	eventually(t, 3*time.Minute, "the probe and the hook leak their values into Events", func() error {

@@ -108,16 +108,27 @@ func podEntries(before, after *corev1.Pod) []timeline.Entry {
 func evictionReason(pod *corev1.Pod) (reason, detail string) {
 	for i := range pod.Status.Conditions {
 		if c := &pod.Status.Conditions[i]; c.Type == corev1.DisruptionTarget && c.Status == corev1.ConditionTrue {
-			if c.Reason == corev1.PodReasonTerminationByKubelet { // noded words this message itself, from names and quantities.
-				return c.Reason, c.Message
-			}
-			return c.Reason, ""
+			return c.Reason, evictionCause(c.Message)
 		}
 	}
 	if pod.Status.Reason == "Evicted" { // A pod that exceeds its own storage limit gets no condition.
-		return pod.Status.Reason, pod.Status.Message
+		return pod.Status.Reason, evictionCause(pod.Status.Message)
 	}
 	return "", ""
+}
+
+// evictionCause classifies noded's eviction message. The message itself is not kept, because the timeline outlives any
+// Secret that it might quote.
+func evictionCause(message string) string {
+	for _, resource := range []string{"memory", "ephemeral-storage", "inodes", "pids"} {
+		if strings.Contains(message, "low on resource: "+resource) {
+			return "the node was low on " + resource
+		}
+	}
+	if strings.Contains(message, "exceed") && strings.Contains(message, "limit") {
+		return "it exceeded a storage limit"
+	}
+	return ""
 }
 
 type oomKill struct {

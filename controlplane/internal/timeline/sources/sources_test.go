@@ -78,7 +78,9 @@ func TestPodEntries_EachKillAndEvictionOnce(t *testing.T) {
 	evicted.Status.Conditions = []corev1.PodCondition{{Type: corev1.DisruptionTarget, Status: "True", Reason: "Why", Message: "detail"}}
 	wantEntries(t, podEntries(running, evicted), "eviction|pod ns/p|The pod was evicted from n (Why)|")
 	evicted.Status.Conditions[0].Reason = corev1.PodReasonTerminationByKubelet
-	wantEntries(t, podEntries(running, evicted), "eviction|pod ns/p|The pod was evicted from n (TerminationByKubelet): detail")
+	wantEntries(t, podEntries(running, evicted), "eviction|pod ns/p|The pod was evicted from n (TerminationByKubelet)|")
+	evicted.Status.Conditions[0].Message = "The node was low on resource: memory. detail"
+	wantEntries(t, podEntries(running, evicted), "eviction|pod ns/p|The pod was evicted from n (TerminationByKubelet): the node was low on memory|")
 	wantEntries(t, podEntries(evicted, evicted))
 	if got := testing.AllocsPerRun(10, func() { podEntries(running, running) }); got != 0 {
 		t.Errorf("got %v allocations for an ordinary update, want 0", got)
