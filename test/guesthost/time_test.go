@@ -3,6 +3,8 @@ package guesthost
 import (
 	"context"
 	"fmt"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -10,6 +12,16 @@ import (
 	"github.com/tripod-cluster/tripod/test/cluster"
 	"github.com/tripod-cluster/tripod/test/fleet"
 )
+
+// copyChronyFromBundle gives the host the bundle's indexes and chrony, because its disk does not have the bundle.
+func copyChronyFromBundle(t *testing.T) {
+	const script = `tar -c InRelease Packages* dists pool/*/chrony_* | "$0" in tar -xC /srv/repo`
+	cmd := exec.CommandContext(t.Context(), "bash", "-o", "pipefail", "-c", script, filepath.Join(fleet.Top(), "test/guest/host"))
+	cmd.Dir = filepath.Join(testCluster.State, "repo")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("copy the bundle: %v\n%s", err, out)
+	}
+}
 
 // The virtual machine is the only test host with a clock of its own, so only this test steps a clock.
 func TestClock_IsSetByJoinAndChrony(t *testing.T) {
@@ -27,6 +39,7 @@ func TestClock_IsSetByJoinAndChrony(t *testing.T) {
 		}
 		runOnHost(t, "touch /etc/tripod/time-sync.disabled; dpkg --purge chrony")
 	})
+	copyChronyFromBundle(t)
 	clockIsRight := func() error {
 		before := time.Now().Unix()
 		got := readInts(t, "date +%%s")[0]
@@ -45,7 +58,7 @@ func TestClock_IsSetByJoinAndChrony(t *testing.T) {
 	runOnHost(t, "echo y | script -qec '%s' /dev/null; test ! -e /usr/sbin/chronyd", join)
 	must(t, clockIsRight())
 
-	runOnHost(t, "rm /etc/tripod/time-sync.disabled; date -s '+5 hours'; %s --set-clock", join)
+	t.Log(runOnHost(t, "rm /etc/tripod/time-sync.disabled; date -s '+5 hours'; %s --set-clock", join))
 	must(t, clockIsRight())
 	runOnHost(t, "chronyc waitsync 120 0 0 2; grep -q enforce /proc/$(systemctl show -P MainPID chrony)/attr/current")
 
