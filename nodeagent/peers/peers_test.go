@@ -35,6 +35,8 @@ type peer struct {
 	asked atomic.Int64
 	sick  atomic.Bool   // answers 500 to everything, as one without quorum
 	stall chan struct{} // requests to /stall end with it
+	// electing makes a sick peer recover after one check of the quorum.
+	electing atomic.Bool
 }
 
 func newCluster(t *testing.T, n int) *cluster {
@@ -56,6 +58,9 @@ func newCluster(t *testing.T, n int) *cluster {
 		p := &peer{stall: make(chan struct{})}
 		p.srv = httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if p.sick.Load() {
+				if r.URL.Query().Has("exclude") && p.electing.Swap(false) {
+					p.sick.Store(false)
+				}
 				http.Error(w, "[-]raft-leader failed: reason withheld", http.StatusInternalServerError)
 				return
 			}

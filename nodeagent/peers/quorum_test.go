@@ -28,6 +28,8 @@ func TestPeersWithoutQuorum_OnlyIfAPeerSaysSoAndNoneIsReady(t *testing.T) {
 		}
 	}
 	expect("the other peer is down", current.addr)
+	current.electing.Store(true)
+	expect("an election ends during the check")
 	client.CloseConnections()
 	current.srv.Close()
 	expect("no peer answers")
