@@ -242,7 +242,8 @@ func (c *controller) writeCapacities(ctx context.Context, node string, pools []d
 		}
 	}
 	for _, k := range want {
-		if _, err := api.Create(ctx, k, metav1.CreateOptions{}); err != nil && !apierrors.IsAlreadyExists(err) {
+		// An object that the cache lacks may have an older value. An exact value cannot wait for the next poll.
+		if _, err := api.Create(ctx, k, metav1.CreateOptions{}); err != nil && (exact || !apierrors.IsAlreadyExists(err)) {
 			return fmt.Errorf("write the capacity of node %s for class %s: %w", node, k.StorageClassName, err)
 		}
 	}
