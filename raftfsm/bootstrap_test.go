@@ -48,3 +48,30 @@ func TestBootstrapTogether(t *testing.T) {
 		t.Fatalf("a late founder has a=%q in cluster %d", late.get(t, "a"), late.ClusterID())
 	}
 }
+
+// A learner refuses most etcd requests, so its caller must not start to serve clients before the promotion.
+func TestBootstrapTogether_DemotedFounderVotesOnReturn(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 0, nil)
+	var founders []Member
+	for range 3 {
+		p := c.open()
+		founders = append(founders, Member{ID: p.id, PeerAddr: p.cfg.AdvertisePeer})
+	}
+	bootstrap := func(p *peer) {
+		if err := p.BootstrapTogether(c.ctx(), 42, founders); err != nil {
+			t.Error(err)
+		}
+	}
+	var wg sync.WaitGroup
+	wg.Go(func() { bootstrap(c.peers[0]) })
+	wg.Go(func() { bootstrap(c.peers[1]) })
+	wg.Wait()
+	late := c.peers[2]
+	c.until("the leader has demoted the third founder", func() bool { return c.member(late, late.id).WantsVote })
+
+	bootstrap(late)
+	if late.Learner() {
+		t.Error("got a learner after BootstrapTogether, want a voter")
+	}
+}

@@ -94,10 +94,15 @@ func (n *Node) Bootstrap(ctx context.Context) error {
 	return nil
 }
 
+var errAwaitingPromotion = errors.New("this peer is a learner and has not been promoted yet")
+
 // BootstrapTogether makes this peer a founding voter of a new cluster. Every founder calls it, on its own
 // Node, with the same cluster ID (not 0) and the same founders, of which ID and PeerAddr count; those of a
 // majority suffice. It returns once the cluster knows this peer. On a peer that already has state it only sees to
 // that, so it may be called at every start until it has returned nil once.
+//
+// A leader that reaches a founder before this call cannot tell it from a voter that lost its log, and demotes it.
+// The call then returns only after the peer has been promoted again.
 func (n *Node) BootstrapTogether(ctx context.Context, cluster uint64, founders []Member) error {
 	founders = slices.Clone(founders)
 	slices.SortFunc(founders, compareMembers) // all write the same first entry
@@ -119,6 +124,9 @@ func (n *Node) BootstrapTogether(ctx context.Context, cluster uint64, founders [
 		}
 		if _, known := n.fsm.member(n.env.id); err == nil && !known {
 			err = n.prop.recordMember(ctx, n.members.selfMember())
+		}
+		if self, _ := n.fsm.member(n.env.id); err == nil && self.WantsVote && n.Learner() {
+			err = errAwaitingPromotion
 		}
 		if err == nil {
 			return nil
