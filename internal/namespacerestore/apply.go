@@ -32,9 +32,18 @@ func (c *Cluster) Preflight(ctx context.Context, plan *Plan) {
 		err := retry.RetryOnConflict(retry.DefaultRetry, func() error { return c.write(ctx, step, metav1.DryRunAll) })
 		if apierrors.IsInvalid(err) {
 			step.Action = Keep
-			step.Warning = "it cannot be reverted in place: delete it and run the restore again. The API said: " + step.describe(err)
+			step.Warning = "it cannot be reverted in place: " + step.adviceAfterRejection() + ". The API said: " + step.describe(err)
 		}
 	}
+}
+
+// adviceAfterRejection never suggests deleting an object that may take volumes with it. An operator rejects, for example,
+// a return to a smaller volume size, and an admission policy may reject the update of any kind.
+func (s *Step) adviceAfterRejection() string {
+	if slices.Contains([]string{kindNamespace, kindClaim, kindStatefulSet}, s.Kind) || isCustomResource(s.saved) {
+		return "undo the changes that you can by hand, because deleting it may also delete volumes and their data"
+	}
+	return "if a field is immutable, delete it and run the restore again"
 }
 
 // Apply executes a plan and records the result in each step. It calls progress when a step has ended, or begins to wait.

@@ -9,8 +9,10 @@ import (
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/api/meta/testrestmapper"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/dynamic/fake"
 	"k8s.io/client-go/kubernetes/scheme"
 	clienttesting "k8s.io/client-go/testing"
@@ -78,5 +80,29 @@ func TestApply_WaitsForAWebhookUpToTheLimit(t *testing.T) {
 				t.Errorf("outage of %s: got %v, want success %t", outage, err, wantSuccess)
 			}
 		})
+	}
+}
+
+func TestPreflight_SuggestsNoDeletionThatLosesVolumes(t *testing.T) {
+	for source, wantDeletion := range map[string]bool{
+		configMap("a", "x"): true, shop: false, boundClaim: false, statefulSet: false,
+		`{apiVersion: example.com/v1, kind: Database, metadata: {name: db}}`: false,
+	} {
+		saved, live := parseObject(t, source), parseObject(t, source)
+		live.SetLabels(map[string]string{"edited": "yes"})
+		api := fake.NewSimpleDynamicClient(runtime.NewScheme(), live)
+		api.PrependReactor("update", "*", func(clienttesting.Action) (bool, runtime.Object, error) {
+			return true, nil, apierrors.NewInvalid(schema.GroupKind{}, saved.GetName(), nil)
+		})
+		mapper, scope := meta.NewDefaultRESTMapper(nil), meta.RESTScopeNamespace
+		if source == shop {
+			scope = meta.RESTScopeRoot
+		}
+		mapper.Add(saved.GroupVersionKind(), scope)
+		step := &Step{Ref: refOf(saved), Action: Revert, saved: saved, live: live}
+		(&Cluster{Client: api, Mapper: mapper}).Preflight(t.Context(), &Plan{Steps: []*Step{step}})
+		if step.Action != Keep || strings.Contains(step.Warning, "delete it and") != wantDeletion {
+			t.Errorf("%s: got %s with warning %q, want keep, and the advice to delete it: %t", step.Ref, step.Action, step.Warning, wantDeletion)
+		}
 	}
 }

@@ -180,10 +180,7 @@ func (s *Step) planCreation(saved, live *State) {
 
 func (s *Step) planReversion(live *State, options Options) {
 	if was := volumeName(s.saved); was != "" && was != volumeName(s.live) {
-		s.Warning = fmt.Sprintf("it no longer uses volume %s, which does not exist any more", was)
-		if live.volumes[was] != nil {
-			s.Warning = fmt.Sprintf("it no longer uses volume %s: to return to that volume, stop the PVC's pods, delete the PVC and run the restore again", was)
-		}
+		s.Warning = live.describeReplacedVolume(s.Name, was)
 		return
 	}
 	autoscaled := live.isAutoscaled(s.live)

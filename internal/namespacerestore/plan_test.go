@@ -92,7 +92,8 @@ func TestNewPlan_DecidesForEachObject(t *testing.T) {
 		"volume reused":      {saved: []string{boundClaim}, live: []string{volumeFor("other", "Retain")}, action: Create, volume: "pv1", warning: "belongs to PVC shop/other"},
 		"volume deleted":     {saved: []string{boundClaim, volumeFor("data", "Delete")}, action: Create, warning: "without the old data"},
 		"volume forgotten":   {saved: []string{boundClaim, volumeFor("data", "Retain")}, action: Create, volume: "pv1", warning: "may still exist"},
-		"volume replaced":    {saved: []string{boundClaim}, live: []string{strings.Replace(boundClaim, "pv1", "pv2", 1), volumeFor("data", "Retain")}, action: Keep, warning: "return to that volume"},
+		"volume replaced":    {saved: []string{boundClaim}, live: []string{strings.Replace(boundClaim, "pv1", "pv2", 1), volumeFor("data", "Retain")}, action: Keep, warning: "current volume to Retain"},
+		"volume passed on":   {saved: []string{boundClaim}, live: []string{strings.Replace(boundClaim, "pv1", "pv2", 1), volumeFor("other", "Retain")}, action: Keep, warning: "belongs to PVC shop/other"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			plan, err := NewPlan(stateOf(t, append(c.saved, shop)...), stateOf(t, append(c.live, shop)...), c.options)

@@ -61,6 +61,19 @@ func (s *Step) planVolume(saved, live *State) {
 	}
 }
 
+// describeReplacedVolume returns the warning for an existing PVC that no longer uses the named volume. It suggests deleting
+// the PVC only if a restore would then bind that volume.
+func (s *State) describeReplacedVolume(claim, name string) string {
+	prefix := "it no longer uses volume " + name
+	switch volume := s.volumes[name]; {
+	case volume == nil || volume.DeletionTimestamp != nil:
+		return prefix + ", which does not exist any more"
+	case !isFreeFor(volume, s.namespace, claim):
+		return fmt.Sprintf("%s, which now belongs to PVC %s/%s", prefix, volume.Spec.ClaimRef.Namespace, volume.Spec.ClaimRef.Name)
+	}
+	return prefix + ": to return to that volume, set the reclaim policy of the PVC's current volume to Retain, stop its pods, delete the PVC and run the restore again"
+}
+
 func (s *Step) bindTo(volume *corev1.PersistentVolume, others []*corev1.PersistentVolume) {
 	s.volume, s.Note = volume, "it is bound to its old volume "+volume.Name
 	section(s.toCreate, "spec")["volumeName"] = volume.Name
