@@ -160,6 +160,9 @@ func (s *Step) planCreation(saved, live *State) {
 	case s.Kind == "VolumeSnapshot.snapshot.storage.k8s.io":
 		s.Warning = "a new VolumeSnapshot would not have the old data: if its VolumeSnapshotContent was retained, create a VolumeSnapshot from that"
 		return
+	case live.creationDeletesVolumes(s.saved):
+		s.Warning = "it would adopt more pods than it had replicas, scale down and delete their PVCs: delete those pods, which keeps their PVCs, and run the restore again"
+		return
 	}
 	s.Action, s.toCreate = Create, forCreation(s.saved)
 	switch {

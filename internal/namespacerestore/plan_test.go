@@ -198,3 +198,17 @@ func TestOutput_HasNoSecretValuesOrControlCharacters(t *testing.T) {
 		t.Errorf("got %q, want no Secret value and no escape character", got)
 	}
 }
+
+func TestNewPlan_StatefulSetKeepsThePVCsOfOrphanedPods(t *testing.T) {
+	const set = `{apiVersion: apps/v1, kind: StatefulSet, metadata: {name: db}, spec: {replicas: 2, persistentVolumeClaimRetentionPolicy: {whenScaled: Delete}}}`
+	for pod, want := range map[string]Action{"db-1": Create, "db-2": Skip, "db-tool-2": Create} {
+		plan, err := NewPlan(stateOf(t, shop, set), stateOf(t, shop, `{apiVersion: v1, kind: Pod, metadata: {name: `+pod+`}}`), Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		step := plan.Steps[slices.IndexFunc(plan.Steps, func(s *Step) bool { return s.Kind == kindStatefulSet })]
+		if step.Action != want || (step.Warning != "") != (want == Skip) {
+			t.Errorf("with the pod %s: got %s with warning %q, want %s", pod, step.Action, step.Warning, want)
+		}
+	}
+}

@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -107,17 +109,37 @@ func isFreeFor(volume *corev1.PersistentVolume, namespace, claim string) bool {
 
 // scalingDeletesVolumes reports whether reverting a StatefulSet would remove replicas together with their PVCs.
 func scalingDeletesVolumes(saved, live *object) bool {
-	if refOf(saved).Kind != kindStatefulSet || text(saved, "spec", "persistentVolumeClaimRetentionPolicy", "whenScaled") != "Delete" {
-		return false
-	}
-	ordinals := func(o *object) (first, end int64) {
-		first, _ = field(o, "spec", "ordinals", "start").(int64)
-		replicas, _ := field(o, "spec", "replicas").(int64)
-		return first, first + replicas
-	}
 	savedFirst, savedEnd := ordinals(saved)
 	liveFirst, liveEnd := ordinals(live)
-	return savedFirst > liveFirst || savedEnd < liveEnd
+	return deletesClaimsWhenScaled(saved) && (savedFirst > liveFirst || savedEnd < liveEnd)
+}
+
+// creationDeletesVolumes reports whether a deleted StatefulSet has left pods that it would remove together with their
+// PVCs. Pods are left by `kubectl delete --cascade=orphan`.
+func (s *State) creationDeletesVolumes(saved *object) bool {
+	if !deletesClaimsWhenScaled(saved) {
+		return false
+	}
+	first, end := ordinals(saved)
+	for ref := range s.objects {
+		suffix, hasPrefix := strings.CutPrefix(ref.Name, saved.GetName()+"-")
+		ordinal, err := strconv.ParseInt(suffix, 10, 32)
+		if ref.Kind == kindPod && hasPrefix && err == nil && (ordinal < first || ordinal >= end) {
+			return true
+		}
+	}
+	return false
+}
+
+func deletesClaimsWhenScaled(o *object) bool {
+	return refOf(o).Kind == kindStatefulSet && text(o, "spec", "persistentVolumeClaimRetentionPolicy", "whenScaled") == "Delete"
+}
+
+// ordinals returns the range of a StatefulSet's pod numbers, which excludes end.
+func ordinals(set *object) (first, end int64) {
+	first, _ = field(set, "spec", "ordinals", "start").(int64)
+	replicas, _ := field(set, "spec", "replicas").(int64)
+	return first, first + replicas
 }
 
 // reserveVolume replaces the volume's reference to the deleted PVC with one that has no UID. Only a PVC of that name can
