@@ -8,7 +8,7 @@
 //   - Nothing is deleted. Outside the namespace, only the claimRef of a PersistentVolume is written, and only if the
 //     volume is not reserved for another PVC.
 //   - No workload is created before the namespace's PVCs, Secrets and NetworkPolicies.
-//   - No Job runs again until the operator resumes it.
+//   - No Job, and no pod that runs to completion, runs again until the operator resumes it.
 //   - Running an interrupted restore again completes it.
 //   - No output contains a value from a Secret.
 package namespacerestore

@@ -13,6 +13,9 @@ import (
 	"github.com/tripod-cluster/tripod/announce/pool"
 )
 
+// restoredPodGate is the scheduling gate that does for a pod what spec.suspend does for a Job.
+const restoredPodGate = "tripod.dev/restored"
+
 // controllerAnnotations hold a controller's state, not a user's intent.
 var controllerAnnotations = []string{
 	"deployment.kubernetes.io/revision", "deprecated.daemonset.template.generation", corev1.ServiceAccountUIDKey, pool.GivenKey,
@@ -88,6 +91,11 @@ func forCreation(saved *object) *object {
 		copyField(o, saved, "metadata", "annotations", pool.GivenKey)
 	case ref.Kind == kindJob:
 		_ = unstructured.SetNestedField(o.Object, true, "spec", "suspend") // It fails only if spec is not a map.
+	case runsToCompletion(saved):
+		if !slices.ContainsFunc(items(o, "spec", "schedulingGates"), func(gate map[string]any) bool { return gate["name"] == restoredPodGate }) {
+			gates, _ := field(o, "spec", "schedulingGates").([]any)
+			section(o, "spec")["schedulingGates"] = append(gates, map[string]any{"name": restoredPodGate})
+		}
 	case isCustomResource(saved): // The API server ignores the status if it is a subresource.
 		copyField(o, saved, "status")
 	}

@@ -157,6 +157,9 @@ func (s *Step) planCreation(saved, live *State) {
 	case hasFinished(s.saved):
 		s.Note = "it had finished, and would run again"
 		return
+	case runsToCompletion(s.saved) && hasNodeNameFromUser(s.saved): // Such a pod cannot have a scheduling gate.
+		s.Warning = "it may have finished since the snapshot, and would start at once because it names its node: create it again yourself if it should run"
+		return
 	case s.Kind == "VolumeSnapshot.snapshot.storage.k8s.io":
 		s.Warning = "a new VolumeSnapshot would not have the old data: if its VolumeSnapshotContent was retained, create a VolumeSnapshot from that"
 		return
@@ -172,6 +175,8 @@ func (s *Step) planCreation(saved, live *State) {
 		s.Warning = fmt.Sprintf("it requests the address %s, which is in no AddressPool now, so it stays pending: edit the Service, or repeat `controld readdress` if the site has moved", live.unavailableAddress(s.saved))
 	case s.Kind == kindJob:
 		s.Note = "it is suspended, because it may have finished since the snapshot: set spec.suspend to false to run it"
+	case runsToCompletion(s.saved):
+		s.Note = "it is not scheduled, because it may have finished since the snapshot: remove its scheduling gate " + restoredPodGate + " to run it"
 	case s.Kind == kindPod:
 		s.Note = "its containers run again from the start"
 	case isAccountToken(s.saved):
@@ -227,6 +232,12 @@ func (s *State) isAutoscaled(workload *object) bool {
 		}
 	}
 	return false
+}
+
+// runsToCompletion reports whether an object is a pod that ends when its containers succeed.
+func runsToCompletion(o *object) bool {
+	policy := corev1.RestartPolicy(text(o, "spec", "restartPolicy"))
+	return refOf(o).Kind == kindPod && (policy == corev1.RestartPolicyNever || policy == corev1.RestartPolicyOnFailure)
 }
 
 func hasFinished(o *object) bool {

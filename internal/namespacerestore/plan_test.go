@@ -212,3 +212,28 @@ func TestNewPlan_StatefulSetKeepsThePVCsOfOrphanedPods(t *testing.T) {
 		}
 	}
 }
+
+func TestNewPlan_PodThatMayHaveFinishedDoesNotStart(t *testing.T) {
+	const pinned = `, managedFields: [{fieldsV1: {"f:spec": {"f:nodeName": {}}}}]`
+	for _, c := range []struct {
+		metadata, spec string
+		action         Action
+		gates          int
+	}{
+		{"", "restartPolicy: Always", Create, 0},
+		{"", "restartPolicy: Never, nodeName: a", Create, 1},
+		{"", "restartPolicy: OnFailure, schedulingGates: [{name: other}]", Create, 2},
+		{"", "restartPolicy: Never, schedulingGates: [{name: tripod.dev/restored}]", Create, 1},
+		{pinned, "restartPolicy: Never, nodeName: a", Skip, 0},
+	} {
+		pod := `{apiVersion: v1, kind: Pod, metadata: {name: p` + c.metadata + `}, spec: {` + c.spec + `}}`
+		plan, err := NewPlan(stateOf(t, shop, pod), stateOf(t, shop), Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		step := plan.Steps[0]
+		if step.Action != c.action || step.Action == Create && len(items(step.toCreate, "spec", "schedulingGates")) != c.gates {
+			t.Errorf("%s: got %s of %v, want %s with %d scheduling gates", c.spec, step.Action, step.toCreate, c.action, c.gates)
+		}
+	}
+}
