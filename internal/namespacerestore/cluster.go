@@ -64,8 +64,14 @@ func (c *Cluster) resource(kind schema.GroupVersionKind, namespace string) (dyna
 func (c *Cluster) Read(ctx context.Context, saved *State) (*State, error) {
 	live := newState(saved.namespace)
 	kinds := c.namespacedKinds()
-	for ref, o := range saved.objects {
-		kinds[ref.Kind] = o.GroupVersionKind()
+	served := maps.Clone(kinds)
+	for _, ref := range saved.sortedRefs() {
+		kind := saved.objects[ref].GroupVersionKind()
+		if _, err := c.resource(kind, ""); meta.IsNoMatchError(err) && !served[ref.Kind].Empty() {
+			live.unreadable[ref] = fmt.Sprintf("the snapshot has it in %s, which the cluster does not serve: serve that version in its CRD, and run the command again", kind.GroupVersion())
+		} else {
+			kinds[ref.Kind] = kind
+		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(kinds)) {
 		err := c.readKind(ctx, kinds[name], live)
@@ -79,6 +85,7 @@ func (c *Cluster) Read(ctx context.Context, saved *State) (*State, error) {
 			return nil, fmt.Errorf("read the objects of kind %s: %w: check the cluster with `controld doctor`", name, err)
 		}
 	}
+	c.readSavedVersions(ctx, saved, live)
 	// An object that a controller has adopted since the snapshot still exists.
 	all := maps.Clone(live.objects)
 	live.dropGenerated()
@@ -99,6 +106,26 @@ func (c *Cluster) Read(ctx context.Context, saved *State) (*State, error) {
 	}
 	live.poolRanges, err = c.readPoolRanges(ctx)
 	return live, err
+}
+
+// readSavedVersions reads an object again if its kind was listed in another version than the snapshot has for it. After a
+// CRD has changed its storage version, each object stays in the old version until it is next written.
+func (c *Cluster) readSavedVersions(ctx context.Context, saved, live *State) {
+	for ref, was := range saved.objects {
+		if is := live.objects[ref]; is == nil || is.GetAPIVersion() == was.GetAPIVersion() || live.unreadable[ref] != "" {
+			continue
+		}
+		var is *object
+		client, err := c.resource(was.GroupVersionKind(), saved.namespace)
+		if err == nil {
+			is, err = client.Get(ctx, ref.Name, metav1.GetOptions{})
+		}
+		if err != nil {
+			live.unreadable[ref] = fmt.Sprintf("it cannot be read in %s: %v", was.GetAPIVersion(), err)
+		} else {
+			live.objects[ref] = is
+		}
+	}
 }
 
 // ExpandPattern replaces a plural or a short name in an exclusion pattern, such as sts/db, by the kind.

@@ -1,6 +1,7 @@
 package namespacerestore
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -48,7 +49,7 @@ func Compare(saved, live *State) []Difference {
 	differences := []Difference{}
 	for ref, was := range saved.objects {
 		is := live.objects[ref]
-		if reason := live.unreadable[Ref{Kind: ref.Kind}]; reason != "" {
+		if reason := cmp.Or(live.unreadable[Ref{Kind: ref.Kind}], live.unreadable[ref]); reason != "" {
 			differences = append(differences, Difference{Ref: ref, Change: Unknown, Reason: reason})
 		} else if is == nil || is.GetDeletionTimestamp() != nil && was.GetDeletionTimestamp() == nil {
 			differences = append(differences, Difference{Ref: ref, Change: Deleted})
@@ -60,7 +61,9 @@ func Compare(saved, live *State) []Difference {
 		differences = append(differences, Difference{Ref: ref, Change: Unknown, Reason: reason})
 	}
 	for ref, reason := range live.unreadable {
-		differences = append(differences, Difference{Ref: Ref{ref.Kind, anyName}, Change: Unknown, Reason: reason})
+		if ref.Name == "" {
+			differences = append(differences, Difference{Ref: Ref{ref.Kind, anyName}, Change: Unknown, Reason: reason})
+		}
 	}
 	for ref := range live.objects {
 		if saved.objects[ref] == nil && saved.unreadable[ref] == "" {
