@@ -111,7 +111,8 @@ func (c Coordinator) inspect(ctx context.Context, hosts []hostclient.Host) []ins
 		case stage.Err() != nil:
 			err = errTimeLimit
 		case host.Self:
-			i.Inspection = c.InspectSelf(ctx)
+			connected.Store(true)
+			i.Inspection, err = c.inspectSelf(ctx)
 		case host.Role == hostclient.RolePeer:
 			err = c.Client.Post(ctx, host, doctor.PeerPath, struct{}{}, &i.Inspection)
 		default:
@@ -120,4 +121,16 @@ func (c Coordinator) inspect(ctx context.Context, hosts []hostclient.Host) []ins
 		i.received, i.connected, i.Results = time.Now(), connected.Load(), acceptResults(host, i.Results)
 		return i, err
 	})
+}
+
+// inspectSelf returns when ctx ends, because the status checks read files, which blocks while a file system hangs.
+func (c Coordinator) inspectSelf(ctx context.Context) (doctor.Inspection, error) {
+	done := make(chan doctor.Inspection, 1)
+	go func() { done <- c.InspectSelf(ctx) }()
+	select {
+	case result := <-done:
+		return result, nil
+	case <-ctx.Done():
+		return doctor.Inspection{}, ctx.Err()
+	}
 }

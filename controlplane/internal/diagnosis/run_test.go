@@ -171,6 +171,24 @@ func TestRun_EndsWhen5000NodesHang(t *testing.T) {
 	})
 }
 
+func TestRun_EndsWhenThisPeerHangs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeCluster(3)
+		c.hosts.Peers[0].Self = true
+		report, err := Coordinator{
+			Client: c, HasQuorum: func(context.Context) bool { return true },
+			Hosts: func(context.Context) (hostclient.Hosts, error) { return c.hosts, nil },
+			InspectSelf: func(context.Context) doctor.Inspection {
+				<-t.Context().Done()
+				return doctor.Inspection{}
+			},
+		}.Run(t.Context(), doctor.Options{})
+		if got := report.Findings; err != nil || len(got) != 1 || got[0].Code != health.DaemonUnreachable || got[0].Host != "h0" {
+			t.Errorf("got %+v and the error %v, want one finding that controld on h0 does not respond", got, err)
+		}
+	})
+}
+
 func TestRun_FinishesSessionsWhenCancelled(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
