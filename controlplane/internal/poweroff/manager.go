@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
 	"sync"
@@ -99,6 +100,8 @@ func (m *Manager) runPhase(ctx context.Context, phase sitepower.Phase, _ sitepow
 		return m.beginPause(ctx)
 	case sitepower.Snapshot:
 		return m.cfg.Snapshot(ctx)
+	case sitepower.Nodes:
+		return m.refreshPause(ctx)
 	case sitepower.Peers:
 		return os.WriteFile(filepath.Join(m.cfg.RuntimeDir, triggerFile), nil, 0o600)
 	}
@@ -122,6 +125,22 @@ func (m *Manager) beginPause(ctx context.Context) error {
 		m.cfg.Log.Warn("cannot save the BMC logins; this peer will not start the other peers", "err", err)
 	}
 	return m.pause.begin(ctx, expected, sealed)
+}
+
+// refreshPause records the hosts that have booted since the pause began, as when the mains fail again during a power-on.
+// With its earlier boot ID on record, such a host would count as started already, and would stay off.
+func (m *Manager) refreshPause(ctx context.Context) error {
+	if _, err := m.cfg.Pods(); err != nil {
+		return nil //nolint:nilerr // Listing the hosts without an API server would replay the log. The other peers do this.
+	}
+	daemons, err := m.cfg.ListHosts(ctx)
+	if err != nil {
+		return err
+	}
+	if recorded := m.pause.expected(); maps.Equal(recorded, expectedHosts(mergeHosts(daemons, nil, nil), recorded)) {
+		return nil
+	}
+	return m.beginPause(ctx)
 }
 
 func (m *Manager) resume(ctx context.Context) {

@@ -186,3 +186,26 @@ func TestCancel_ReportsAnUnreachableHostEveryTime(t *testing.T) {
 		})
 	})
 }
+
+func TestPoweroff_RecordsHostsThatBootMeanwhile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var bootID atomic.Value
+		bootID.Store("1")
+		cfg := testConfig(t)
+		cfg.ListHosts = func(context.Context) (hostclient.Hosts, error) {
+			return hostclient.Hosts{Nodes: hostclient.Nodes([]*corev1.Node{testNode("late", bootID.Load().(string), "True")})}, nil
+		}
+		cfg.Snapshot = func(context.Context) error { bootID.Store("2"); return nil }
+		runManager(t, cfg, func(m *Manager) {
+			_, err := m.start(t.Context(), peer.PoweroffRequest{Deadline: time.Hour})
+			must(t, err)
+			for !m.progress().Done {
+				time.Sleep(time.Second)
+			}
+			off := []host{{name: "late", node: testNode("late", "2", "False"), target: &power.Target{}}}
+			if expected := m.pause.expected(); len(targetsToStart(off, expected)) != 1 {
+				t.Errorf("got no host to start with the boot IDs %v, want the host that booted during the power-off", expected)
+			}
+		})
+	})
+}
