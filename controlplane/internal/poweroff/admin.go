@@ -159,19 +159,20 @@ func (m *Manager) cancel(ctx context.Context) (result peer.PoweroffCancellation,
 	if err := m.Sequence.Apply(request); err != nil {
 		return result, err
 	}
-	others := slices.DeleteFunc(slices.Concat(hosts.Peers, hosts.Nodes), func(h hostclient.Host) bool {
-		return h.Self || h.Node != nil && machine.OffOnPurpose(h.Node)
-	})
+	others := cancellationTargets(hosts)
+	presumedOff := func(h hostclient.Host, err error) bool {
+		return errors.Is(err, hostclient.ErrUnreachable) && (poweringOn || h.Node != nil && machine.OffOnPurpose(h.Node))
+	}
 	send := func(ctx context.Context, h hostclient.Host) (_ struct{}, err error) {
 		for range cancelAttempts {
-			if _, err = post(ctx, m.cfg, h, request); !errors.Is(err, hostclient.ErrUnreachable) || poweringOn || !sitepower.Sleep(ctx, time.Second) {
+			if _, err = post(ctx, m.cfg, h, request); !errors.Is(err, hostclient.ErrUnreachable) || presumedOff(h, err) || !sitepower.Sleep(ctx, time.Second) {
 				break
 			}
 		}
 		return struct{}{}, err
 	}
 	for _, r := range hostclient.FanOut(ctx, others, hostclient.Limits{Concurrency: 256}, send) {
-		if r.Err != nil && (!poweringOn || !errors.Is(r.Err, hostclient.ErrUnreachable)) && !errors.Is(r.Err, hostclient.ErrUnsupported) {
+		if r.Err != nil && !presumedOff(r.Host, r.Err) && !errors.Is(r.Err, hostclient.ErrUnsupported) {
 			result.Problems = append(result.Problems, fmt.Sprintf("%s %s did not confirm the cancellation (%v): if it is running, repeat this command", r.Host.Role, r.Host.Name, r.Err))
 		}
 	}
@@ -180,6 +181,20 @@ func (m *Manager) cancel(ctx context.Context) (result peer.PoweroffCancellation,
 		result.Problems = append(result.Problems, fmt.Sprintf("evictions and fencing stay paused (%v): repeat this command when the cluster has a quorum", err))
 	}
 	return result, nil
+}
+
+// cancellationTargets includes the nodes that were switched off on purpose, because one may be running again and have
+// joined the power-off. They come last, so that their timeouts do not delay the others.
+func cancellationTargets(hosts hostclient.Hosts) []hostclient.Host {
+	var running, off []hostclient.Host
+	for _, h := range slices.Concat(hosts.Peers, hosts.Nodes) {
+		if h.Node != nil && machine.OffOnPurpose(h.Node) {
+			off = append(off, h)
+		} else if !h.Self {
+			running = append(running, h)
+		}
+	}
+	return slices.Concat(running, off)
 }
 
 func limitProblems(problems []string) []string {

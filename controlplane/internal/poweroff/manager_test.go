@@ -209,3 +209,27 @@ func TestPoweroff_RecordsHostsThatBootMeanwhile(t *testing.T) {
 		})
 	})
 }
+
+func TestCancel_ReachesARunningHostThatIsMarkedAsOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		starting, dead := testNode("starting", "1", "True"), testNode("dead", "1", "Unknown")
+		starting.Spec.Taints = []corev1.Taint{{Key: machine.PoweredOffTaint}}
+		dead.Spec.Taints = starting.Spec.Taints
+		cfg := testConfig(t, starting, dead)
+		var cancelled atomic.Bool
+		respond := cfg.Post
+		cfg.Post = func(ctx context.Context, h hostclient.Host, path string, in, out any) error {
+			if h.Name == starting.Name && in.(sitepower.Request).Cancel {
+				cancelled.Store(true)
+			}
+			return respond(ctx, h, path, in, out)
+		}
+		runManager(t, cfg, func(m *Manager) {
+			_, err := m.start(t.Context(), peer.PoweroffRequest{Deadline: time.Hour})
+			must(t, err)
+			if got, err := m.cancel(t.Context()); err != nil || len(got.Problems) != 0 || !cancelled.Load() {
+				t.Errorf("got %+v, %v and cancelled=%v, want the running host cancelled and no problem", got, err, cancelled.Load())
+			}
+		})
+	})
+}
