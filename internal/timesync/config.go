@@ -38,13 +38,16 @@ maxslewrate 1000
 maxdrift 500
 `
 
+	// The strata of orphanConfig and confirmCommand are the highest that leave the nodes a valid one. chrony treats every
+	// source at or above its own local stratum as an orphan, and would otherwise ignore a peer that follows a site's server
+	// with the default local stratum of 10.
 	orphanConfig = `# Without a better source, the peer with the lowest reference ID is the reference.
-local stratum 12 orphan distance 0
+local stratum 14 orphan distance 0
 `
 	// confirmCommand gives a peer whose clock agrees with another peer's a better stratum until chronyd restarts. A peer that
 	// starts with a wrong clock therefore follows the running peers, and they ignore it. With the distance 0, a peer
 	// always advertises that stratum, so it can replace the reference at once.
-	confirmCommand = "local stratum 11 orphan distance 0"
+	confirmCommand = "local stratum 13 orphan distance 0"
 
 	bootCheckScript = `# This runs before chronyd starts. The argument is controld or noded.
 status=` + statusFile + `

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -35,5 +37,18 @@ func TestBootCheck_DistrustsOnlyImplausibleClocks(t *testing.T) {
 		if got := string(out); err != nil || strings.Contains(got, "sets @5000") != c.sets || strings.Contains(got, "waits") != c.waits {
 			t.Errorf("%s: got %q (%v), want sets=%v and waits=%v", c.name, got, err, c.sets, c.waits)
 		}
+	}
+}
+
+func TestOrphanStrata_YieldToAPeerThatFollowsASiteServer(t *testing.T) {
+	const chronyDefaultLocalStratum, highestStratum = 10, 15
+	stratumOf := func(config string) int {
+		stratum, err := strconv.Atoi(regexp.MustCompile(`local stratum (\d+)`).FindStringSubmatch(config)[1])
+		must(t, err)
+		return stratum
+	}
+	follower, confirmed, unconfirmed := chronyDefaultLocalStratum+1, stratumOf(confirmCommand), stratumOf(orphanConfig)
+	if confirmed <= follower || unconfirmed <= confirmed || unconfirmed >= highestStratum {
+		t.Errorf("got the strata %d and %d, want them ascending, above %d and below %d", confirmed, unconfirmed, follower, highestStratum)
 	}
 }
