@@ -53,7 +53,13 @@ func (o Options) offer(ctx context.Context, line string, synchronized bool, step
 		return false, nil
 	}
 	if synchronized {
-		return false, fmt.Errorf("%s, but a time service synchronizes this host and would undo a change: check `timedatectl` here and on the peers, and correct the wrong side", check.Message)
+		refusal := fmt.Errorf("%s, but a time service synchronizes this host and would undo a change: check `timedatectl` here and on the peers, and correct the wrong side", check.Message)
+		if o.SetClock {
+			return false, refusal
+		}
+		// The join decides whether the offset is an error. On a host that has already joined, it is not.
+		fmt.Fprintln(o.Out, "warning:", refusal)
+		return false, nil
 	}
 	fmt.Fprintln(o.Out, check.Message)
 	if !o.SetClock && !o.confirm(ctx) {

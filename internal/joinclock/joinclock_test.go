@@ -69,3 +69,12 @@ func TestOffer_NeedsConsentAndAnAuthenticatedCluster(t *testing.T) {
 		}
 	}
 }
+
+func TestOffer_OnlyWarnsOnASynchronizedHostWithoutTheFlag(t *testing.T) {
+	var out strings.Builder
+	o := Options{In: strings.NewReader("y\n"), Out: &out}
+	set, err := o.offer(t.Context(), startCluster(t, time.Hour, 0, false), true, func(context.Context, time.Time) error { return nil })
+	if set || err != nil || !strings.HasPrefix(out.String(), "warning:") {
+		t.Errorf("got set=%v, %v and the output %q, want only a warning", set, err, out.String())
+	}
+}
