@@ -23,6 +23,7 @@ const requestTimeout = 3 * time.Second
 // Raft is the part of raftfsm.Node that this package uses.
 type Raft interface {
 	Members() []raftfsm.Member
+	Expected() []raftfsm.Member
 	Exchange(ctx context.Context, member raftfsm.PeerID, addr string, message []byte) ([]byte, error)
 }
 
@@ -118,10 +119,11 @@ func (s *State) exchangeWith(ctx context.Context, raft Raft, member raftfsm.Memb
 	return report, s.adopt(report.History)
 }
 
-// memberAddresses returns the addresses in the Raft configuration by peer ID.
+// memberAddresses returns the members' addresses by peer ID. It includes the peers that have yet to rejoin after a
+// restore, because a planned move must keep waiting for them.
 func memberAddresses(raft Raft) map[string]string {
 	addresses := map[string]string{}
-	for _, member := range raft.Members() {
+	for _, member := range slices.Concat(raft.Expected(), raft.Members()) {
 		addresses[member.ID.String()] = peerhttp.Host(member.PeerAddr)
 	}
 	return addresses
