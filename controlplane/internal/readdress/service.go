@@ -1,6 +1,7 @@
 package readdress
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -27,6 +28,8 @@ const (
 	// searchTimeout limits each search of the API objects.
 	searchTimeout = 20 * time.Second
 )
+
+var errNotRejoined = errors.New("the peer has not rejoined since the restore")
 
 // Service serves `controld readdress` on the admin socket. It needs no quorum. All fields are required.
 type Service struct {
@@ -68,9 +71,18 @@ func (s *Service) serveChange(w http.ResponseWriter, change func() (peer.Readdre
 	peerhttp.Reply(w, status, err)
 }
 
-// exchange brings the history of all reachable peers up to date, and returns their reports.
+// exchange brings the history of all reachable peers up to date, and returns their reports. A peer that has not rejoined
+// after a restore is listed as unreachable if the last move waits for it.
 func (s *Service) exchange(ctx context.Context, proposed addressmap.Mapping) []peerView {
-	return s.State.exchangeWithAll(ctx, s.Raft, s.Raft.Members(), proposed)
+	peers := s.State.exchangeWithAll(ctx, s.Raft, s.Raft.Members(), proposed)
+	last := s.State.get().History.last()
+	for _, member := range s.Raft.Expected() {
+		id, address := member.ID.String(), peerhttp.Host(member.PeerAddr)
+		if t := last.Peers[id]; t.changes() && t.To != address && !slices.ContainsFunc(peers, func(p peerView) bool { return p.id == id }) {
+			peers = append(peers, peerView{peerReport: peerReport{Name: cmp.Or(member.Name, id), Address: address}, id: id, raftAddress: address, err: errNotRejoined})
+		}
+	}
+	return peers
 }
 
 // fillInNames names unreachable peers, of which Raft knows only the IDs after a start without a quorum. It may replay the log.
