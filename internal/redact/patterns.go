@@ -17,6 +17,8 @@ const (
 	credentialName = `(?:pass(?:word|wd|phrase)|_pass|_pwd|secret|token|credentials?|auth|(?:api|access|secret|private)[_-]?key|key-data)`
 	// credentialValue is a value in escaped quotes, in double quotes, in single quotes or without quotes.
 	credentialValue = `(?:\\+"(.+?)\\+"|"((?:[^"\\\n]|\\.)+)|'([^'\n]+)|([^\s"'\\][^\s"]*))`
+	// queryText is the query of a URL. Go's JSON encoder writes an ampersand as an escape sequence.
+	queryText = `(?:[^\s"\\]|\\+u0026)+`
 )
 
 var credentialKeywords = []string{"pass", "pwd", "secret", "token", "credential", "auth", "key"}
@@ -38,7 +40,9 @@ var notAnAssignment = regexp.MustCompile(`^(?:(?:[Ss]ecret|token|credentials?|au
 
 // untrustedPatterns match text that is not a secret by itself, but in which an application can put any secret.
 var untrustedPatterns = []pattern{
-	{[]string{"?"}, regexp.MustCompile(`https?://[^\s"?]+\?([^\s"\\]+)`)},
+	{[]string{"?"}, regexp.MustCompile(`https?://[^\s"?]+\?(` + queryText + `)`)},
+	// The API server logs the URI of a failed request without a host. The query of `kubectl exec` is its command.
+	{[]string{"?"}, regexp.MustCompile(`/[^\s"?]*\?([\w.-]+=` + queryText + `)`)},
 	// The first alternatives keep the results of network probes, which noded words itself.
 	{[]string{" probe "}, regexp.MustCompile(`(?s)(?i:liveness|readiness|startup) probe (?:failed|warning|errored[a-z ]*): ` +
 		`(?:HTTP probe failed with statuscode: \d+$|(?:Get "[^"]*": )?(?:dial tcp \S+ [a-z/: ]+|context deadline exceeded(?: \(Client[\w. ]+\))?)$|(?:command timed out: )?(.+))`)},
