@@ -14,10 +14,14 @@ const Marker = "[REDACTED]"
 
 // Redactor removes known values, and the matches of the patterns, from text. Once all values have been added, it is safe
 // for concurrent use.
-type Redactor struct{ known *valueIndex }
+type Redactor struct {
+	known *valueIndex
+	// settings has the hashes of the names and values that AddSetting has already processed.
+	settings map[uint64]struct{}
+}
 
 // New returns a Redactor without known values.
-func New() *Redactor { return &Redactor{known: newValueIndex()} }
+func New() *Redactor { return &Redactor{known: newValueIndex(), settings: map[uint64]struct{}{}} }
 
 // Patterns redacts one message by pattern only.
 func Patterns(message string) string {

@@ -80,6 +80,18 @@ func TestText_KeepsDiagnosticText(t *testing.T) {
 	}
 }
 
+func TestAddSetting_RepeatedSettingIsSkipped(t *testing.T) {
+	r := New()
+	if got := testing.AllocsPerRun(10, func() { r.AddSetting("SERVER", "https://auth.shop.svc:8443") }); got != 0 {
+		t.Errorf("got %v allocations for a repeated setting, want none", got)
+	}
+	r.AddSetting("MODE", "sunshine")
+	r.AddSetting("PASSWORD", "sunshine")
+	if got := r.Text("sunshine"); got != Marker {
+		t.Errorf("got %q for a value that was repeated under a credential's name, want %q", got, Marker)
+	}
+}
+
 func TestPatterns_UnknownSecrets(t *testing.T) {
 	// The text between « and » must be replaced.
 	for _, example := range []string{

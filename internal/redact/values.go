@@ -2,6 +2,7 @@ package redact
 
 import (
 	"errors"
+	"hash/maphash"
 	"net/netip"
 	"regexp"
 	"strings"
@@ -40,9 +41,21 @@ func (r *Redactor) AddEmbedded(text string) {
 // AddSetting is like Add for a value that may or may not be secret, such as that of an environment variable. Unless the
 // name marks it as a credential, it ignores an ordinary value such as "warning", whose removal would ruin a log.
 func (r *Redactor) AddSetting(name, value string) {
-	if len(value) >= minLength && (!isOrdinary(value) || sensitiveName.MatchString(name)) {
+	if len(value) >= minLength && r.isNewSetting(name, value) && (!isOrdinary(value) || sensitiveName.MatchString(name)) {
 		r.Add(value)
 	}
+}
+
+// isNewSetting reports whether a setting is seen for the first time. All replicas of a workload have the same settings,
+// and running the patterns on each of them would take minutes in a large cluster.
+func (r *Redactor) isNewSetting(name, value string) bool {
+	const maxSettings = 1 << 20
+	hash := maphash.Comparable(r.known.seed, [2]string{name, value})
+	_, seen := r.settings[hash]
+	if len(r.settings) < maxSettings {
+		r.settings[hash] = struct{}{}
+	}
+	return !seen
 }
 
 // AddArguments calls AddSetting for the arguments of a command, with the flags as their names.
