@@ -85,7 +85,9 @@ func Write(ctx context.Context, w io.Writer, sources Sources, options Options) (
 	reserve := options.MaxBytes / 16
 	c := &collector{Sources: sources, options: options, abort: abort, archive: newArchive(w, options.MaxBytes-reserve, time.Now())}
 
-	nodes, nodesErr := c.Objects.Nodes(collecting)
+	readingStore, stopReading := context.WithTimeout(collecting, options.Timeout/2) // The rest is for the hosts.
+	defer stopReading()
+	nodes, nodesErr := c.Objects.Nodes(readingStore)
 	if c.SkipNodes {
 		nodes = nil
 	}
@@ -93,17 +95,15 @@ func Write(ctx context.Context, w io.Writer, sources Sources, options Options) (
 	if err != nil {
 		return Result{}, err
 	}
-	redaction := c.loadRedactor(collecting)
+	redaction := c.loadRedactor(readingStore)
 	c.index = &index{redactor: c.redactor, linesByState: map[string][]string{}}
 	if nodesErr != nil {
 		c.index.add(stateMissing, "hosts", "the list of nodes is incomplete: "+nodesErr.Error())
 	}
 	c.progress("Summarizing objects")
-	summarizing, stopSummarizing := context.WithTimeout(collecting, options.Timeout/2) // The rest is for the hosts.
-	defer stopSummarizing()
-	c.addSummaries(summarizing, c.archive.freeBytes()/4)
+	c.addSummaries(readingStore, c.archive.freeBytes()/4)
 	c.progress("Creating the report")
-	c.addReport(summarizing, nodes)
+	c.addReport(readingStore, nodes)
 	c.progress("Collecting files from the hosts")
 	divideSpace(targets, c.archive.freeBytes())
 	result := Result{Hosts: len(targets), MissingHosts: c.addHosts(collecting, targets)}

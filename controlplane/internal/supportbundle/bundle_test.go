@@ -30,10 +30,14 @@ type fakeCluster struct {
 	t       *testing.T
 	store   *store.Store
 	options Options
+	decrypt func(key string, stored []byte) ([]byte, error)
 }
 
+var errKMSDown = errors.New("the KMS plugin is down")
+
 func newFakeCluster(t *testing.T, nodes ...string) *fakeCluster {
-	c := &fakeCluster{t, store.New(store.Options{}), Options{MaxBytes: MinBytes, Timeout: time.Minute, Progress: io.Discard}}
+	c := &fakeCluster{t: t, store: store.New(store.Options{}), options: Options{MaxBytes: MinBytes, Timeout: time.Minute, Progress: io.Discard}}
+	c.decrypt = func(string, []byte) ([]byte, error) { return nil, errKMSDown }
 	for _, name := range nodes {
 		c.put("minions/"+name, `{"apiVersion": "v1", "kind": "Node", "metadata": {"name": "`+name+`"}}`)
 	}
@@ -74,14 +78,14 @@ func (c *fakeCluster) Do(ctx context.Context, host hostclient.Host, _, path stri
 	return &http.Response{Body: io.NopCloser(bytes.NewReader(body))}, err
 }
 
+func (c *fakeCluster) objects() *ObjectReader {
+	return &ObjectReader{Decrypt: c.decrypt, Range: func(_ context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) { return c.store.Range(r) }}
+}
+
 func (c *fakeCluster) write(ctx context.Context, w io.Writer) error {
 	_, err := Write(ctx, w, Sources{
-		Peers: []hostclient.Host{{Role: hostclient.RolePeer, Name: "peer1", Self: true}, {Role: hostclient.RolePeer, Name: "peer2"}},
-		Objects: &ObjectReader{
-			Range:   func(_ context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) { return c.store.Range(r) },
-			Decrypt: func(string, []byte) ([]byte, error) { return nil, errors.New("the KMS plugin is down") },
-		},
-		Client: c, CollectLocal: fullJournal,
+		Peers:   []hostclient.Host{{Role: hostclient.RolePeer, Name: "peer1", Self: true}, {Role: hostclient.RolePeer, Name: "peer2"}},
+		Objects: c.objects(), Client: c, CollectLocal: fullJournal,
 		Report: func(context.Context, []*corev1.Node, *redact.Redactor) ([]byte, error) { return []byte("<html>"), nil },
 	}, c.options)
 	return err
@@ -189,6 +193,41 @@ func TestWrite_UnreadableSecretWithholdsFreeText(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestWrite_KMSPluginTimesOutForEverySecret(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, "worker")
+		for i := range 100 {
+			c.put(fmt.Sprintf("secrets/shop/s%03d", i), "k8s:enc:kms:v2:site:data")
+		}
+		c.put("secrets/tools/readable", "k8s:enc:aesgcm:v1:key1:data")
+		c.decrypt = func(_ string, stored []byte) ([]byte, error) {
+			if bytes.HasPrefix(stored, []byte("k8s:enc:kms:")) {
+				time.Sleep(3 * time.Second)
+				return nil, errKMSDown
+			}
+			return []byte(`{"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "readable"}}`), nil
+		}
+		files := c.bundle()
+		expectText(t, files["index.txt"], "3 of 3 collected", errKMSDown.Error())
+		expectText(t, files["objects/nodes.jsonl"], "worker")
+		expectText(t, files["objects/secrets.jsonl"], "readable")
+	})
+}
+
+func TestWrite_SlowStoreLeavesTimeForHosts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, "worker")
+		for i := range 1000 {
+			c.put(fmt.Sprintf("secrets/shop/s%03d", i), "k8s:enc:kms:v1:site:data")
+		}
+		c.decrypt = func(string, []byte) ([]byte, error) {
+			time.Sleep(100 * time.Millisecond)
+			return []byte(`{"apiVersion": "v1", "kind": "Secret"}`), nil
+		}
+		expectText(t, c.bundle()["index.txt"], "3 of 3 collected", "PARTIAL")
+	})
 }
 
 func TestWrite_Failures(t *testing.T) {

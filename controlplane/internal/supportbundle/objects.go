@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	corev1 "k8s.io/api/core/v1"
@@ -15,16 +16,29 @@ import (
 	"k8s.io/client-go/kubernetes/scheme"
 )
 
-const pageSize = 200
+const (
+	pageSize = 200
+	// maxFailingDecryptTime limits the time that failed decryptions may take for each encryption provider. While a KMS
+	// plugin is down, every value waits for the plugin's timeout.
+	maxFailingDecryptTime = 5 * time.Second
+)
 
 // RangeFunc reads keys from a store.
 type RangeFunc func(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error)
 
-// ObjectReader reads objects from a peer's store without the API server.
+// ObjectReader reads objects from a peer's store without the API server. It is not safe for concurrent use.
 type ObjectReader struct {
 	Range RangeFunc
-	// Decrypt is called for each encrypted value.
+	// Decrypt is called for each encrypted value, unless its provider has used up maxFailingDecryptTime.
 	Decrypt func(key string, stored []byte) ([]byte, error)
+
+	failures map[string]decryptFailures // by provider
+}
+
+// decryptFailures holds the total duration of a provider's failed decryptions, and the last error.
+type decryptFailures struct {
+	duration time.Duration
+	err      error
 }
 
 // errStop ends an iteration, which then returns it.
@@ -74,10 +88,24 @@ func (r *ObjectReader) eachObject(ctx context.Context, resource string, visit fu
 }
 
 func (r *ObjectReader) decrypt(key string, stored []byte) ([]byte, error) {
-	if bytes.HasPrefix(stored, []byte("k8s:enc:")) {
-		return r.Decrypt(key, stored)
+	if !bytes.HasPrefix(stored, []byte("k8s:enc:")) {
+		return stored, nil
 	}
-	return stored, nil
+	fields := bytes.SplitN(stored, []byte(":"), 6) // The format is k8s:enc:TYPE:VERSION:NAME:DATA.
+	provider := string(bytes.Join(fields[:len(fields)-1], []byte(":")))
+	failed := r.failures[provider]
+	if failed.duration >= maxFailingDecryptTime {
+		return nil, failed.err
+	}
+	start := time.Now()
+	plain, err := r.Decrypt(key, stored)
+	if err != nil {
+		if r.failures == nil {
+			r.failures = map[string]decryptFailures{}
+		}
+		r.failures[provider] = decryptFailures{failed.duration + time.Since(start), err}
+	}
+	return plain, err
 }
 
 // Nodes returns the stored Nodes. If some cannot be read, it returns the others together with an error.
