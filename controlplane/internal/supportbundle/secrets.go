@@ -23,6 +23,7 @@ import (
 // scannedResources have secret values or public names. They are named as in the store's keys.
 var scannedResources = []string{
 	"secrets", "pods", "configmaps", "deployments", "replicasets", "statefulsets", "daemonsets", "jobs", "cronjobs",
+	"controllers", // ReplicationControllers
 	"persistentvolumes", "namespaces", "minions", "services/specs",
 }
 
@@ -47,6 +48,7 @@ func NewRedactor(ctx context.Context, objects *ObjectReader, cfg peer.Config) (*
 		redactor.Add(token.Secret)
 		return nil
 	})
+	err = cmp.Or(err, addHardenedApplications(ctx, redactor, objects))
 	for _, resource := range scannedResources {
 		err = cmp.Or(err, objects.eachObject(ctx, resource, func(object runtime.Object) error {
 			addObject(redactor, object)
@@ -82,7 +84,9 @@ func addObject(redactor *redact.Redactor, object runtime.Object) {
 	case *corev1.Secret:
 		addSecret(redactor, o)
 	case *corev1.ConfigMap:
-		addConfigMap(redactor, o)
+		for key, value := range o.Data {
+			addConfigMapValue(redactor, key, value)
+		}
 	case *corev1.Node:
 		for _, address := range o.Status.Addresses {
 			redactor.Allow(address.Address)
@@ -91,6 +95,10 @@ func addObject(redactor *redact.Redactor, object runtime.Object) {
 		redactor.AddEmbedded(strings.Join(o.Spec.MountOptions, "\n"))
 	case *corev1.Pod:
 		addPodSpec(redactor, &o.Spec)
+	case *corev1.ReplicationController:
+		if o.Spec.Template != nil {
+			addPodSpec(redactor, &o.Spec.Template.Spec)
+		}
 	case *appsv1.Deployment:
 		addPodSpec(redactor, &o.Spec.Template.Spec)
 	case *appsv1.ReplicaSet:
@@ -109,6 +117,8 @@ func addObject(redactor *redact.Redactor, object runtime.Object) {
 func addSecret(redactor *redact.Redactor, secret *corev1.Secret) {
 	switch secret.Type {
 	case "helm.sh/release.v1": // A release is large and compressed, and its objects are scanned anyway.
+	case applicationSecretType:
+		addApplication(redactor, secret.Data)
 	case corev1.SecretTypeBootstrapToken: // Its other values, such as its expiry time, occur in ordinary messages.
 		redactor.Add(string(secret.Data["token-secret"]))
 	default:
@@ -118,14 +128,12 @@ func addSecret(redactor *redact.Redactor, secret *corev1.Secret) {
 	}
 }
 
-// addConfigMap treats a short value like an environment variable, and any other value like a configuration file.
-func addConfigMap(redactor *redact.Redactor, configMap *corev1.ConfigMap) {
-	for key, value := range configMap.Data {
-		if value = strings.TrimSpace(value); len(value) <= 1024 && !strings.Contains(value, "\n") {
-			redactor.AddSetting(key, value)
-		} else {
-			redactor.AddEmbedded(value)
-		}
+// addConfigMapValue treats a short value like an environment variable, and any other value like a configuration file.
+func addConfigMapValue(redactor *redact.Redactor, key, value string) {
+	if value = strings.TrimSpace(value); len(value) <= 1024 && !strings.Contains(value, "\n") {
+		redactor.AddSetting(key, value)
+	} else {
+		redactor.AddEmbedded(value)
 	}
 }
 
