@@ -63,6 +63,12 @@ type peerSeries struct {
 
 func newPageData(in Input) pageData {
 	warnings := slices.Clone(in.Warnings)
+	for i, w := range warnings {
+		// Nodes choose these times, and one that cannot be encoded would leave the whole page empty.
+		if _, err := w.Since.MarshalJSON(); err != nil {
+			warnings[i].Since = time.Time{}
+		}
+	}
 	health.Sort(warnings)
 	byHost := map[string][]health.Warning{}
 	for _, w := range health.Problems(warnings) {

@@ -2,6 +2,7 @@ package report
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"reflect"
 	"strings"
@@ -38,6 +39,14 @@ func TestWrite_OmitsDetailsIfSecretsAreUnreadable(t *testing.T) {
 		if got := strings.Contains(page, text); got != want {
 			t.Errorf("the page contains %q: got %t, want %t", text, got, want)
 		}
+	}
+}
+
+func TestWrite_WarningWithUnencodableTime(t *testing.T) {
+	in := brokenSite()
+	check(t, json.Unmarshal([]byte(`{"message": "from a node", "since": "2030-01-02T03:04:05+24:00"}`), &in.Warnings[0]))
+	if !bytes.Contains(render(t, in, strings.Clone), []byte(`"message":"from a node"`)) {
+		t.Error("got a page without its data, want the warning without its time")
 	}
 }
 
