@@ -4,6 +4,7 @@ import (
 	"context"
 	"path/filepath"
 	"sync"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	corev1 "k8s.io/api/core/v1"
@@ -15,10 +16,13 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
+// redactorTimeout leaves the daemon time to collect a report before reportFromDaemon gives up.
+const redactorTimeout = 40 * time.Second
+
 // newRedactor returns a redactor that knows the cluster's secret values. It needs no quorum, and reads every Secret and
 // pod. The redactor is never nil. An error means that it lacks some values.
 func (p *Peer) newRedactor(ctx context.Context) (*redact.Redactor, error) {
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithTimeout(ctx, redactorTimeout)
 	defer cancel() // This stops the clients of KMS plugins.
 	objects := p.store
 	if p.api.Server() == nil { // The store may not have applied the Raft log yet.
