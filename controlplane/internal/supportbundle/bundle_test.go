@@ -180,12 +180,15 @@ func TestWrite_UnreadableSecretWithholdsFreeText(t *testing.T) {
 	c := newFakeCluster(t)
 	c.put("secrets/shop/db", "k8s:enc:kms:v2:site:data")
 	c.put("pods/shop/web", `{"apiVersion": "v1", "kind": "Pod", "status": {"conditions": [{"message": "free text"}]}}`)
+	c.put("tripod.dev/machines/worker", `{"apiVersion": "tripod.dev/v1alpha1", "kind": "Machine", "status": {"problem": "free text"}}`)
 	for _, allow := range []bool{false, true} {
 		c.options.AllowPartialRedaction = allow
 		files := c.bundle()
 		expectText(t, files["index.txt"], "PARTIAL", "the KMS plugin is down")
-		if got := files["objects/pods.jsonl"]; strings.Contains(got, "free text") != allow {
-			t.Errorf("got %s, want the message only with partial redaction allowed", got)
+		for _, path := range []string{"objects/pods.jsonl", "objects/machines.jsonl"} {
+			if got := files[path]; strings.Contains(got, "free text") != allow {
+				t.Errorf("%s: got %s, want the message only with partial redaction allowed", path, got)
+			}
 		}
 		for _, path := range []string{"report.html", "objects/events.jsonl", "hosts/peer1/noded/status.txt", "hosts/peer1/journal/noded.log"} {
 			if _, got := files[path]; got != allow {

@@ -72,6 +72,7 @@ func deleteMessages(value any) {
 		}
 	case map[string]any:
 		delete(v, "message")
+		delete(v, "problem") // A Machine has the error of its BMC there.
 		for _, field := range v {
 			deleteMessages(field)
 		}
