@@ -49,26 +49,33 @@ func (p *pageEnds) nearest(list pagedList, key string) (best pageEnd, found bool
 	return best, found
 }
 
-// countRemaining returns the number of keys after a page that has no selector. Over all pages of a list, a peer counts
-// each key at most twice, even if other peers serve some of the pages.
-func (s *rangeScan) countRemaining(page []*version) (int64, error) {
-	end := pageEnd{list: pagedList{s.restoreCount, s.rev, s.keys.key}, nextKey: page[len(page)-1].stored.Key() + "\x00"}
-	earlier, known := s.r.pageEnds.nearest(end.list, end.nextKey)
+// countFrom returns the number of keys of list from nextKey on, and remembers it. Over all pages of a list, a peer
+// counts each key at most twice, even if other peers serve some of the pages.
+func (p *pageEnds) countFrom(list pagedList, nextKey string, countKeys func(from, to string) (int64, error)) (int64, error) {
+	end := pageEnd{list: list, nextKey: nextKey}
 	var err error
-	switch {
-	case s.keyCount >= 0:
-		end.remaining = s.keyCount - int64(len(page))
-	case known:
+	if earlier, known := p.nearest(list, nextKey); known {
 		var passed int64
-		passed, err = s.countKeys(earlier.nextKey, end.nextKey)
+		passed, err = countKeys(earlier.nextKey, nextKey)
 		end.remaining = earlier.remaining - passed
-	default:
-		end.remaining, err = s.countKeys(end.nextKey, clientv3.GetPrefixRangeEnd(s.keys.key))
+	} else {
+		end.remaining, err = countKeys(nextKey, clientv3.GetPrefixRangeEnd(list.prefix))
 	}
 	if err == nil {
-		s.r.pageEnds.add(end)
+		p.add(end)
 	}
 	return end.remaining, err
+}
+
+// countRemaining returns the number of keys after a page that has no selector.
+func (s *rangeScan) countRemaining(page []*version) (int64, error) {
+	list, nextKey := pagedList{s.restoreCount, s.rev, s.keys.key}, page[len(page)-1].stored.Key()+"\x00"
+	if s.keyCount < 0 {
+		return s.r.pageEnds.countFrom(list, nextKey, s.countKeys)
+	}
+	remaining := s.keyCount - int64(len(page))
+	s.r.pageEnds.add(pageEnd{list: list, nextKey: nextKey, remaining: remaining})
+	return remaining, nil
 }
 
 func (s *rangeScan) countKeys(from, to string) (int64, error) {
