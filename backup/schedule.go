@@ -160,7 +160,7 @@ func (s *Schedule) Run(ctx context.Context) error {
 	t := time.NewTicker(lookEvery)
 	defer t.Stop()
 	for {
-		if s.cfg.Ready() && s.due() {
+		if s.cfg.Ready() && !neverWritten(s.cfg.Store) && s.due() {
 			s.once()
 		}
 		select {
@@ -170,6 +170,9 @@ func (s *Schedule) Run(ctx context.Context) error {
 		}
 	}
 }
+
+// neverWritten reports whether a store is still in its initial state. A restore would refuse a snapshot of it.
+func neverWritten(s *store.Store) bool { return s.Revision() <= 1 }
 
 // due tells whether the next one is to be taken.
 func (s *Schedule) due() bool {
@@ -225,7 +228,7 @@ func (s *Schedule) Save(kind Kind) (File, error) {
 // SaveStale writes a manual snapshot of a state that may lack acknowledged writes. Unlike Save, it does not count as a
 // successful backup in the metrics, and it deletes no older snapshot to make room.
 func (s *Schedule) SaveStale(state *store.Store, o etcddb.Origin) (File, error) {
-	if state.Revision() <= 1 { // nothing was ever written to it
+	if neverWritten(state) {
 		return File{}, errors.New("no snapshot was taken: this peer holds no data; use another peer")
 	}
 	s.saving.Lock()
