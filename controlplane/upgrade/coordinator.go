@@ -59,7 +59,12 @@ type Coordinator struct {
 	PKI pki.Dir
 	// Fencing, if it is set, makes a cluster that uses fencing refuse releases without it.
 	Fencing FencingUsage
+	// SitePowerPause, if it is set, reports whether a power-off or power-on of the site keeps Lead from running.
+	SitePowerPause func() bool
 }
+
+const sitePowerWait = "the upgrade waits until the site is powered on again and its hosts are back: see `controld status`; " +
+	"if a host will not return, run `controld poweroff --cancel`"
 
 // Progress is what `controld upgrade status -o json` prints.
 type Progress struct {
@@ -95,6 +100,9 @@ func (k *Coordinator) Progress(id string) (p Progress, err error) {
 	}
 	if err == nil && p.Runs() {
 		_, err = k.Records.Get(waitReasonsKey, &p.Waits)
+		if k.SitePowerPause != nil && k.SitePowerPause() { // The stored reasons are from before the pause.
+			p.Waits = []string{sitePowerWait}
+		}
 	}
 	return p, err
 }

@@ -224,6 +224,16 @@ func TestProgress_WithoutAQuorum(t *testing.T) {
 	}
 }
 
+func TestProgress_NamesThePauseForAPowerOff(t *testing.T) {
+	k := newFakeClusterWithDatabase(t, Plan{Stage: Install}).coordinator
+	for _, paused := range []bool{true, false} {
+		k.SitePowerPause = func() bool { return paused }
+		if p, err := k.Progress(""); err != nil || slices.Contains(p.Waits, sitePowerWait) != paused {
+			t.Errorf("got the reasons %q and error %v, want the power-off among them: %t", p.Waits, err, paused)
+		}
+	}
+}
+
 func TestUpgradeTask_IrreversibleOnlyForPeers(t *testing.T) {
 	p := Plan{ID: "id", Stage: Install, OneWay: "the store format changes", Hosts: []Host{{Role: Peer, Name: "a"}, {Role: Node, Name: "a"}}}
 	for at, want := range []bool{true, false} {
