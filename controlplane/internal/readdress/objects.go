@@ -133,6 +133,22 @@ func updateObjects(ctx context.Context, client dynamic.Interface, mapping addres
 	return changes, firstErr
 }
 
+// keptAddresses returns the assigned load balancer addresses that are not among the changes. From and To are equal.
+func keptAddresses(ctx context.Context, client dynamic.Interface, changes []peer.AddressChange) (kept []peer.AddressChange, err error) {
+	moving := map[string]bool{}
+	for _, c := range changes {
+		moving[c.From] = true
+	}
+	err = eachObject(ctx, client, services, func(service *unstructured.Unstructured) {
+		for _, allocation := range pool.ParseAllocations(service.GetAnnotations()[pool.GivenKey]) {
+			if address := allocation.Addr.String(); !moving[address] {
+				kept = append(kept, peer.AddressChange{Kind: service.GetKind(), Name: cache.MetaObjectToName(service).String(), From: address, To: address})
+			}
+		}
+	})
+	return kept, err
+}
+
 // eachObject lists a resource in pages. A resource that is not installed has no objects.
 func eachObject(ctx context.Context, client dynamic.Interface, resource schema.GroupVersionResource, visit func(*unstructured.Unstructured)) error {
 	options := metav1.ListOptions{Limit: listPageSize}

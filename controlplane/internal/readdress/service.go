@@ -234,7 +234,7 @@ func (s *Service) preflight(ctx context.Context, m move, peers []peerView, objec
 		status.Changes = append(status.Changes, peer.AddressChange{Kind: kindNode, Name: node.Name, From: node.Address, To: m.Mapping.Translate(node.Address)})
 	}
 	status.Changes = append(status.Changes, objects...)
-	err = checkCollisions(status.Changes)
+	err = checkCollisions(slices.Concat(status.Changes, s.keptAddresses(ctx, objects)))
 	status.Changes = slices.DeleteFunc(status.Changes, func(c peer.AddressChange) bool { return c.Kind == kindNode && c.From == c.To })
 	// The Node of a host that is long gone cannot be deleted without the API, and must not block the move.
 	if _, apiErr := s.API(); err != nil && apiErr != nil {
@@ -281,6 +281,18 @@ func (s *Service) objectChanges(ctx context.Context, mapping addressmap.Mapping)
 	ctx, cancel := context.WithTimeout(ctx, searchTimeout)
 	defer cancel()
 	return updateObjects(ctx, client, mapping, true)
+}
+
+// keptAddresses returns what it can read, because a move must also work without the API.
+func (s *Service) keptAddresses(ctx context.Context, changes []peer.AddressChange) []peer.AddressChange {
+	client, err := s.API()
+	if err != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, searchTimeout)
+	defer cancel()
+	kept, _ := keptAddresses(ctx, client, changes)
+	return kept
 }
 
 func (s *Service) addManualSteps(ctx context.Context, status *peer.ReaddressStatus, mapping addressmap.Mapping) {

@@ -1,9 +1,17 @@
 package readdress
 
 import (
+	"context"
 	"strings"
 	"testing"
 
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/client-go/dynamic"
+	"k8s.io/client-go/dynamic/fake"
+
+	"github.com/tripod-cluster/tripod/announce/pool"
+	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
@@ -26,5 +34,26 @@ func TestService_PlanWaitsForAPeerThatHasNotRejoined(t *testing.T) {
 	}
 	if _, err := service.cancel(t.Context()); err == nil || !strings.Contains(err.Error(), "peer host2 does not answer") {
 		t.Errorf("got %v from the cancellation, want an error that names host2", err)
+	}
+}
+
+func TestService_RefusesTheAddressOfALoadBalancer(t *testing.T) {
+	balancer := &unstructured.Unstructured{Object: map[string]any{"apiVersion": "v1", "kind": "Service"}}
+	balancer.SetName("shop")
+	balancer.SetAnnotations(map[string]string{pool.GivenKey: "192.0.2.200@main"})
+	service := Service{
+		State: &State{},
+		API: func() (dynamic.Interface, error) {
+			return fake.NewSimpleDynamicClient(runtime.NewScheme(), balancer), nil
+		},
+		ListHosts: func(context.Context) (hostclient.Hosts, error) { return hostclient.Hosts{}, nil },
+	}
+	m := newMove(mustParse(t, "192.0.2.13=192.0.2.200"), nil, threePeers(), "")
+	if _, err := service.preflight(t.Context(), m, threePeers(), nil); err == nil || !strings.Contains(err.Error(), "Service shop would both have") {
+		t.Errorf("got %v, want a refusal that names the Service", err)
+	}
+	moved := []peer.AddressChange{{Kind: "Service", Name: "shop", From: "192.0.2.200", To: "192.0.2.201"}}
+	if got := service.keptAddresses(t.Context(), moved); len(got) != 0 {
+		t.Errorf("got the kept addresses %v, want none for a Service that moves", got)
 	}
 }
