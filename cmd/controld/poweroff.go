@@ -127,7 +127,7 @@ func reportPoweroffProblems(out io.Writer, problems []string) error {
 		fmt.Fprintln(out, "!", health.Printable(problem))
 	}
 	if len(problems) > 0 {
-		return codeError{errors.New("not every step succeeded: check the hosts that are listed above"), exitDegraded}
+		return codeError{errors.New("not every step succeeded: see the problems above, and check the power of the hosts"), exitDegraded}
 	}
 	return nil
 }

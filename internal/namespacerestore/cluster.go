@@ -43,7 +43,7 @@ func Connect(config *rest.Config) (*Cluster, error) {
 	}
 	groups, err := restmapper.GetAPIGroupResources(discoverer)
 	if err != nil {
-		return nil, fmt.Errorf("discover the API's resources: %w: check the cluster with `controld status`", err)
+		return nil, fmt.Errorf("discover the API's resources: %w: this command needs a quorum; check the cluster with `controld status`", err)
 	}
 	return &Cluster{Client: client, Groups: groups, Mapper: restmapper.NewDiscoveryRESTMapper(groups), RetryFor: 2 * time.Minute}, nil
 }
