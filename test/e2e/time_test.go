@@ -11,7 +11,8 @@ import (
 	"github.com/tripod-cluster/tripod/test/fleet"
 )
 
-const hasConfirmedClock = `test $(chronyc -c tracking | cut -d, -f3) = 11`
+// hasConfirmedClock checks for the stratum of confirmCommand in internal/timesync.
+const hasConfirmedClock = `test $(chronyc -c tracking | cut -d, -f3) = 13`
 
 const noTimeConfig = `for f in /etc/chrony/conf.d/tripod.conf /etc/chrony/tripod/* /etc/systemd/system/chrony.service.d/tripod.conf; do ! ls $f || exit 1; done`
 
