@@ -59,7 +59,7 @@ func (p *Peer) createComponents(profiles *profile.Config, reg prometheus.Registe
 	p.artifacts.Upgrades.Drains = p.whatif
 	p.fencing = p.newFencingManager(kv)
 	p.artifacts.Upgrades.Fencing = p.fencing
-	p.artifacts.Upgrades.SitePowerPause = p.poweroff.Paused
+	p.artifacts.Upgrades.SitePower = p.poweroff
 	reg.MustRegister(p.fencing.Metrics(), p.powerMetrics(), p.space.Metrics())
 	p.certs = certs.NewManager(certs.Config{
 		Host: p.hostCerts(), Raft: p.node, Store: p.store, Proposer: p.writes, Sync: p.storeSync, API: p.api,

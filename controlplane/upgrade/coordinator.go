@@ -59,8 +59,14 @@ type Coordinator struct {
 	PKI pki.Dir
 	// Fencing, if it is set, makes a cluster that uses fencing refuse releases without it.
 	Fencing FencingUsage
-	// SitePowerPause, if it is set, reports whether a power-off or power-on of the site keeps Lead from running.
-	SitePowerPause func() bool
+	// SitePower, if it is set, lets Progress say that a power-off of the site holds the upgrade.
+	SitePower SitePower
+}
+
+// SitePower is the state of `controld poweroff`.
+type SitePower interface {
+	// Paused reports whether a power-off or power-on of the site keeps Lead from running.
+	Paused() bool
 }
 
 const sitePowerWait = "the upgrade waits until the site is powered on again and its hosts are back: see `controld status`; " +
@@ -100,7 +106,7 @@ func (k *Coordinator) Progress(id string) (p Progress, err error) {
 	}
 	if err == nil && p.Runs() {
 		_, err = k.Records.Get(waitReasonsKey, &p.Waits)
-		if k.SitePowerPause != nil && k.SitePowerPause() { // The stored reasons are from before the pause.
+		if k.SitePower != nil && k.SitePower.Paused() { // The stored reasons are from before the pause.
 			p.Waits = []string{sitePowerWait}
 		}
 	}

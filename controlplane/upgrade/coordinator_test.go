@@ -224,10 +224,14 @@ func TestProgress_WithoutAQuorum(t *testing.T) {
 	}
 }
 
+type fakeSitePower bool
+
+func (p fakeSitePower) Paused() bool { return bool(p) }
+
 func TestProgress_NamesThePauseForAPowerOff(t *testing.T) {
 	k := newFakeClusterWithDatabase(t, Plan{Stage: Install}).coordinator
 	for _, paused := range []bool{true, false} {
-		k.SitePowerPause = func() bool { return paused }
+		k.SitePower = fakeSitePower(paused)
 		if p, err := k.Progress(""); err != nil || slices.Contains(p.Waits, sitePowerWait) != paused {
 			t.Errorf("got the reasons %q and error %v, want the power-off among them: %t", p.Waits, err, paused)
 		}
