@@ -74,7 +74,7 @@ func (w *watcher) handOff() error {
 		return nil
 	}
 	h.resource, h.keys, h.selector, h.deadline, h.rev = w.r, w.keys, w.selector, deadline, w.backlogEndRev
-	_ = w.send(watch.Modified, handoffMarker{h}, true) // If this fails, the response ends and the client resumes by itself.
+	_ = w.send(watch.Modified, handoffMarker{h}) // If this fails, the response ends and the client resumes by itself.
 	return errClosed
 }
 

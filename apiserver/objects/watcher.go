@@ -15,11 +15,11 @@ import (
 
 const (
 	// A watch is closed when its client has read no event for stallTimeout, or when it is behind by maxQueuedChanges changes
-	// or by more than the store's history. The client then resumes from its last event. During the initial events it
-	// would have to start over, so the timeout is longer there.
-	stallTimeout        = 5 * time.Second
-	initialStallTimeout = 30 * time.Second
-	maxQueuedChanges    = 1 << 17
+	// or by more than the store's history. The client then resumes from its last event. The timeout is longer while
+	// a watch starts; see currentStallTimeout.
+	stallTimeout      = 5 * time.Second
+	startStallTimeout = 30 * time.Second
+	maxQueuedChanges  = 1 << 17
 	// eventBufferSize lets the handler flush several events at a time.
 	eventBufferSize = 16
 	// As upstream does, a watch sends a bookmark every bookmarkInterval, and one finalBookmarkLead before its deadline.
@@ -50,6 +50,9 @@ type watcher struct {
 
 	sendingRev int64 // revision of the change that run is sending; 0 during the initial state
 	sentRev    int64 // revision of the last change that was sent
+
+	inBacklog  bool // true during sendBacklog
+	sentEvents int  // the number of events that have been written to out
 
 	mu            sync.Mutex
 	queue         []*change
@@ -189,7 +192,7 @@ func (w *watcher) run(first func() error) {
 		if !errors.As(err, &status) {
 			status = apierrors.NewInternalError(err)
 		}
-		_ = w.send(watch.Error, new(status.Status()), false) // the watch ends even if this fails
+		_ = w.send(watch.Error, new(status.Status())) // the watch ends even if this fails
 	}
 	_ = w.stream.flush()
 	w.cancel()
@@ -203,6 +206,8 @@ func (w *watcher) run(first func() error) {
 // sendBacklog sends the initial state and the changes from before the watch was registered.
 func (w *watcher) sendBacklog() error {
 	defer flowcontrol.WatchInitialized(w.ctx)
+	w.inBacklog = true
+	defer func() { w.inBacklog = false }()
 	state, missed := w.initialState, w.missedChanges
 	w.initialState, w.missedChanges = nil, nil
 	w.r.metrics.initialEvents.Add(float64(len(state)))
@@ -316,10 +321,10 @@ func (w *watcher) sendVersion(kind watch.EventType, v *version, backlog, initial
 		if err != nil {
 			return err
 		}
-		return w.send(kind, o, initial)
+		return w.send(kind, o)
 	}
 	if !backlog || !v.needsDecorator() {
-		return w.send(kind, &eventObject{r: w.r, v: v, isInitialEvent: initial && w.externalClient}, initial)
+		return w.send(kind, &eventObject{r: w.r, v: v, isInitialEvent: initial && w.externalClient})
 	}
 	// A registry's decorator only changes objects that were written long ago, so upstream skips it for live events too.
 	f, err := w.r.decodedRepresentation(v)
@@ -329,7 +334,7 @@ func (w *watcher) sendVersion(kind watch.EventType, v *version, backlog, initial
 	if w.externalClient {
 		w.r.cacheDecoded(v, f)
 	}
-	return w.send(kind, f.object.DeepCopyObject(), initial)
+	return w.send(kind, f.object.DeepCopyObject())
 }
 
 func (w *watcher) sendBookmark(rev int64, endsState bool) error {
@@ -348,7 +353,7 @@ func (w *watcher) sendBookmark(rev int64, endsState bool) error {
 			return err
 		}
 	}
-	return w.send(watch.Bookmark, o, endsState)
+	return w.send(watch.Bookmark, o)
 }
 
 // behindCompaction tells whether the oldest change that has not been sent is compacted. The store no longer holds its bytes,
@@ -365,14 +370,21 @@ func (w *watcher) behindCompaction() bool {
 	return oldest != 0 && oldest < w.r.c.Store.CompactRevision()
 }
 
-func (w *watcher) send(kind watch.EventType, o runtime.Object, initial bool) error {
+func (w *watcher) send(kind watch.EventType, o runtime.Object) error {
 	if w.ctx.Err() != nil {
 		return errClosed
 	}
 	if w.stream != nil {
 		return w.sendToStream(kind, o)
 	}
-	e := watch.Event{Type: kind, Object: o}
+	if err := w.sendToChannel(watch.Event{Type: kind, Object: o}); err != nil {
+		return err
+	}
+	w.sentEvents++
+	return nil
+}
+
+func (w *watcher) sendToChannel(e watch.Event) error {
 	select {
 	case w.out <- e:
 		return nil
@@ -388,15 +400,11 @@ func (w *watcher) send(kind watch.EventType, o runtime.Object, initial bool) err
 			return errClosed
 		}
 	}
-	if kind != watch.Error && w.behindCompaction() {
+	if e.Type != watch.Error && w.behindCompaction() {
 		w.r.metrics.terminatedWatchers.Inc()
 		return errClosed
 	}
-	timeout := stallTimeout
-	if initial {
-		timeout = initialStallTimeout
-	}
-	stalled := time.NewTimer(timeout)
+	stalled := time.NewTimer(w.currentStallTimeout())
 	defer stalled.Stop()
 	select {
 	case w.out <- e:
@@ -406,6 +414,16 @@ func (w *watcher) send(kind watch.EventType, o runtime.Object, initial bool) err
 	case <-w.ctx.Done():
 	}
 	return errClosed
+}
+
+// currentStallTimeout returns how long to wait for room in out, which is full. The timeout is longer until the backlog is
+// sent and the handler has read an event. When many watches start at once, it is the server that keeps their handlers
+// waiting, and closing them would only add to its load. A client that is cut off in the initial state must also start over.
+func (w *watcher) currentStallTimeout() time.Duration {
+	if w.inBacklog || w.sentEvents <= eventBufferSize {
+		return startStallTimeout
+	}
+	return stallTimeout
 }
 
 func (w *watcher) sendToStream(kind watch.EventType, o runtime.Object) error {
