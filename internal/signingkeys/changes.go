@@ -67,7 +67,7 @@ func managedSuffix(key Key) string { return "." + key.Fingerprint + ".gpg" }
 
 // checkNoWiderCopy fails if a file that Add does not manage would override the key's scope.
 func (s Store) checkNoWiderCopy(key Key) error {
-	all, _ := s.readAll() // an unreadable file gives no key a scope
+	all, _ := s.readAll(readKeys) // an unreadable file gives no key a scope
 	for _, other := range all {
 		if other.Fingerprint == key.Fingerprint && !key.Scope.Includes(other.Scope) && !strings.HasSuffix(other.File, managedSuffix(key)) {
 			return fmt.Errorf("%s gives the key %s the scope %s: pass that scope, or remove the file", other.File, key.Fingerprint, other.Scope)

@@ -50,12 +50,17 @@ func (s Store) List() ([]Key, error) {
 
 // ListWithRevoked is like List, but includes revoked keys. One that no key file contains has the name "unknown" and no
 // scope.
-func (s Store) ListWithRevoked() (keys []Key, err error) {
+func (s Store) ListWithRevoked() ([]Key, error) { return s.list(readKeys) }
+
+// keyReader returns the keys in a file.
+type keyReader func(file string, scope supply.KeyScope) ([]Key, error)
+
+func (s Store) list(read keyReader) (keys []Key, err error) {
 	revoked, err := os.ReadDir(s.Root + revokedDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("read the revoked keys: %w", err)
 	}
-	all, err := s.readAll()
+	all, err := s.readAll(read)
 	for _, key := range all {
 		if indexOf(keys, key.Fingerprint) < 0 {
 			keys = append(keys, key)
@@ -66,7 +71,7 @@ func (s Store) ListWithRevoked() (keys []Key, err error) {
 			keys[i].Revoked = true
 		} else if _, err := hex.DecodeString(e.Name()); err == nil { // skips temporary files
 			key := Key{Signer: supply.Signer{Name: "unknown", Fingerprint: e.Name()}, File: filepath.Join(s.Root+revokedDir, e.Name()), Revoked: true}
-			if saved, _ := readKeys(key.File, ""); len(saved) > 0 { // the revocation holds whatever the file contains
+			if saved, _ := read(key.File, ""); len(saved) > 0 { // the revocation holds whatever the file contains
 				key.Keyring = saved[0].Keyring
 			}
 			keys = append(keys, key)
@@ -80,7 +85,7 @@ func indexOf(keys []Key, fingerprint string) int {
 }
 
 // readAll returns every copy of every key in the key files, and ignores revocations.
-func (s Store) readAll() (keys []Key, err error) {
+func (s Store) readAll(read keyReader) (keys []Key, err error) {
 	var errs []error
 	for _, source := range []struct {
 		path  string
@@ -95,7 +100,7 @@ func (s Store) readAll() (keys []Key, err error) {
 		{"/etc/apt/trusted.gpg.d", supply.ApplicationScope},
 	} {
 		for _, file := range keyFiles(s.Root + source.path) {
-			found, err := readKeys(file, source.scope)
+			found, err := read(file, source.scope)
 			if !errors.Is(err, fs.ErrNotExist) {
 				errs = append(errs, err)
 			}
@@ -119,11 +124,15 @@ func keyFiles(path string) (files []string) {
 	return files
 }
 
-func readKeys(file string, scope supply.KeyScope) (keys []Key, err error) {
+func readKeys(file string, scope supply.KeyScope) ([]Key, error) {
 	content, err := os.ReadFile(file)
 	if err != nil {
 		return nil, err
 	}
+	return parseKeys(file, content, scope)
+}
+
+func parseKeys(file string, content []byte, scope supply.KeyScope) (keys []Key, err error) {
 	var keyring apt.Keyring
 	if err := keyring.Add([]byte(strings.TrimPrefix(string(content), "\ufeff"))); err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)

@@ -36,16 +36,8 @@ func (s Server) Handler() http.Handler {
 }
 
 // KeyFingerprints returns the keys that the server trusts and those that are revoked. It uses only s.Root.
-func (s Server) KeyFingerprints() (f supply.KeyFingerprints) {
-	keys, _ := signingkeys.Store{Root: s.Root}.ListWithRevoked() // the server does not trust a key that it cannot read
-	for _, key := range keys {
-		if key.Revoked {
-			f.Revoked = append(f.Revoked, key.Fingerprint)
-		} else {
-			f.Trusted = append(f.Trusted, key.Fingerprint)
-		}
-	}
-	return f
+func (s Server) KeyFingerprints() supply.KeyFingerprints {
+	return signingkeys.Store{Root: s.Root}.Fingerprints()
 }
 
 func (s Server) serveAdd(w http.ResponseWriter, r *http.Request) {
