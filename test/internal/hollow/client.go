@@ -16,6 +16,8 @@ const (
 	requestTimeout = time.Minute
 	// maxRetries is how often client-go repeats a request that a busy server has rejected.
 	maxRetries = 10
+	// maxRetryPause limits the backoff of callUntilSuccess.
+	maxRetryPause = 10 * time.Second
 )
 
 // client is a node's connection to the control plane. It moves to another peer when its peer refuses to connect.
@@ -107,12 +109,27 @@ func (c *client) attempt(ctx context.Context, kind string, r request) (body []by
 }
 
 // callWithRetries repeats a request until it succeeds, its object is gone or exists already, or a few attempts have
-// failed. Node authorization may refuse the first request for a new pod.
+// failed.
 func (c *client) callWithRetries(ctx context.Context, kind string, r request) ([]byte, error) {
 	for pause := 100 * time.Millisecond; ; pause *= 2 {
 		body, err := c.call(ctx, kind, r)
 		if err == nil || hasStatus(err, http.StatusNotFound) || hasStatus(err, http.StatusConflict) || pause > 30*time.Second || !sleep(ctx, pause) {
 			return body, err
+		}
+	}
+}
+
+// callUntilSuccess repeats a request whatever the error is, until ctx ends. An API server that has not yet seen a pod
+// answers its node with 403 or 404, and node agents keep trying for as long as the pod exists.
+func (c *client) callUntilSuccess(ctx context.Context, kind string, r request) error {
+	for pause := 100 * time.Millisecond; ; pause = min(2*pause, maxRetryPause) {
+		_, err := c.call(ctx, kind, r)
+		if err == nil || ctx.Err() != nil {
+			return ctx.Err()
+		}
+		c.stats.recordError(err)
+		if !sleep(ctx, pause) {
+			return ctx.Err()
 		}
 	}
 }

@@ -21,7 +21,7 @@ func (n *node) startPod(ctx context.Context, ref podRef, encoded []byte, slot in
 	err := pod.Unmarshal(encoded)
 	call := func(kind string, r request) {
 		if err == nil {
-			_, err = n.client.callWithRetries(ctx, kind, r)
+			err = n.client.callUntilSuccess(ctx, kind, r)
 		}
 	}
 	report := func(status corev1.PodStatus) {

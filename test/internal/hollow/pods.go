@@ -22,6 +22,7 @@ func (p podRef) path() string { return namespacePath(p.namespace) + "/pods/" + p
 type podState struct {
 	podRef
 	ready, starting, deleting bool
+	cancelStart               context.CancelFunc // nil unless this node has begun to start the pod
 }
 
 // podManager tracks the pods of a node, and sends the periodic requests for them.
@@ -104,9 +105,17 @@ func (m *podManager) forgetAll() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for i := range m.pods {
-		m.setReady(&m.pods[i], false)
+		m.release(&m.pods[i])
 	}
 	m.pods = nil
+}
+
+// release ends the node's work for a pod. The caller holds mu.
+func (m *podManager) release(p *podState) {
+	m.setReady(p, false)
+	if p.cancelStart != nil {
+		p.cancelStart()
+	}
 }
 
 // onPod handles an event of the pod watch.
@@ -121,7 +130,7 @@ func (m *podManager) onPod(encoded []byte, deleted bool) {
 		return
 	case deleted:
 		namespace := m.pods[i].namespace
-		m.setReady(&m.pods[i], false)
+		m.release(&m.pods[i])
 		m.pods = slices.Delete(m.pods, i, i+1)
 		m.releaseRootCA(namespace)
 		return
@@ -169,8 +178,10 @@ func (m *podManager) admit(ref podRef, encoded []byte) podState {
 			return state
 		}
 		encoded = slices.Clone(encoded)
+		ctx, cancel := context.WithCancel(m.ctx)
+		state.cancelStart = cancel
 		m.inBackground(func() {
-			if err := m.node.startPod(m.ctx, ref, encoded, slot); err != nil {
+			if err := m.node.startPod(ctx, ref, encoded, slot); err != nil && ctx.Err() == nil {
 				cluster.recordError(err)
 			}
 		})
