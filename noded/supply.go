@@ -24,8 +24,12 @@ import (
 // Upkeep locates the files that noded exchanges with its package upgrade agent.
 var Upkeep = upkeep.Place{Daemon: "noded"}
 
-// mirrorResyncInterval is how soon a failed write of the registry mirrors is retried, and a deleted file is restored.
-const mirrorResyncInterval = 5 * time.Minute
+const (
+	// mirrorResyncInterval is how soon a deleted file of registry mirrors is restored.
+	mirrorResyncInterval = 5 * time.Minute
+	// mirrorRetryInterval is how soon a failed write of that file is retried.
+	mirrorRetryInterval = 15 * time.Second
+)
 
 // supplyState records whether the supply has images, and the last error in configuring containerd for it.
 type supplyState struct {
@@ -38,6 +42,17 @@ func (s *supplyState) Problem() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mirrorConfigError
+}
+
+// resync calls update periodically until ctx ends, and more often while its last call has failed.
+func (s *supplyState) resync(ctx context.Context, update func()) {
+	var last time.Time
+	wait.Until(func() {
+		if s.Problem() != "" || time.Since(last) >= mirrorResyncInterval {
+			last = time.Now()
+			update()
+		}
+	}, mirrorRetryInterval, ctx.Done())
 }
 
 func registryMirrors(stateDir string) relay.Mirrors {
@@ -68,6 +83,7 @@ func (d *daemon) updateRegistryMirrors() {
 		}
 		all = relay.Nearest(d.apiPeers.Serving(), own, d.nodeName)
 	}
+	previousError := s.mirrorConfigError
 	s.mirrorConfigError = ""
 	m := registryMirrors(d.config().StateDir)
 	if n, err := d.nodeInformers.Core().V1().Nodes().Lister().Get(d.nodeName); err == nil {
@@ -75,7 +91,9 @@ func (d *daemon) updateRegistryMirrors() {
 	}
 	if err := m.Set(all); err != nil {
 		s.mirrorConfigError = err.Error()
-		d.log.Warn("cannot configure the peers as containerd's registry mirrors", "err", err)
+		if previousError == "" { // The status shows the latest error.
+			d.log.Warn("cannot configure the peers as containerd's registry mirrors", "err", err)
+		}
 	}
 }
 
@@ -90,7 +108,7 @@ func (d *daemon) runPackageUpgradeRelay(ctx context.Context) {
 	_, _ = d.nodeInformers.Core().V1().Nodes().Informer().AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: onNodeUpdate, UpdateFunc: func(_, o any) { onNodeUpdate(o) }})
 	var resync sync.WaitGroup
 	defer resync.Wait()
-	resync.Go(func() { wait.Until(d.updateRegistryMirrors, mirrorResyncInterval, ctx.Done()) })
+	resync.Go(func() { d.supply.resync(ctx, d.updateRegistryMirrors) })
 	api := d.kube.CoreV1().RESTClient()
 	upkeep.TaskRelay{Place: Upkeep, Log: d.log,
 		Next: func(ctx context.Context, after string) (w upkeep.DesiredState, err error) {
