@@ -9,16 +9,41 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/internal/testpods"
 )
 
+// newTestPodManager returns the pod manager of a node whose API server is the handler.
+func newTestPodManager(t *testing.T, handler http.HandlerFunc) *podManager {
+	t.Helper()
+	server := httptest.NewUnstartedServer(handler)
+	server.EnableHTTP2 = true
+	server.StartTLS()
+	t.Cleanup(server.Close)
+	cluster := New(t.Context(), Config{OnPod: func(string, bool) {}})
+	n := &node{cluster: cluster, behavior: &Behavior{rootCACacheTime: time.Minute}, client: &client{
+		dialer: newDialer(), servers: []string{server.Listener.Addr().String()}, tls: server.Client().Transport.(*http.Transport).TLSClientConfig,
+		pingAfter: func() time.Duration { return time.Minute }, stats: &cluster.Stats,
+	}}
+	t.Cleanup(n.client.disconnect)
+	return newPodManager(t.Context(), n)
+}
+
+func podInPhase(index int, phase corev1.PodPhase) *corev1.Pod {
+	pod := testpods.NewWorkload(0).Pod(index, 0, index)
+	pod.Status = corev1.PodStatus{Phase: phase}
+	return pod
+}
+
+func encodedPod(pod *corev1.Pod) []byte { return unwrap(testpods.Encode(pod)) }
+
 // An API server whose cache lacks a new pod refuses its token: the authorizer with 403, and admission with 404.
 func TestPodStart_RetriesUntilThePodIsDeleted(t *testing.T) {
 	refusals := []int{http.StatusForbidden, http.StatusNotFound}
 	var tokenRequests, patches atomic.Int64
-	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	pods := newTestPodManager(t, func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasSuffix(r.URL.Path, "/status") {
 			patches.Add(1)
 		} else if strings.HasSuffix(r.URL.Path, "/token") {
@@ -26,29 +51,58 @@ func TestPodStart_RetriesUntilThePodIsDeleted(t *testing.T) {
 				w.WriteHeader(refusals[(n-1)%int64(len(refusals))])
 			}
 		}
-	}))
-	server.EnableHTTP2 = true
-	server.StartTLS()
-	defer server.Close()
-	cluster := New(t.Context(), Config{OnPod: func(string, bool) {}})
-	n := &node{cluster: cluster, behavior: &Behavior{rootCACacheTime: time.Minute}, client: &client{
-		dialer: newDialer(), servers: []string{server.Listener.Addr().String()}, tls: server.Client().Transport.(*http.Transport).TLSClientConfig,
-		pingAfter: func() time.Duration { return time.Minute }, stats: &cluster.Stats,
-	}}
-	defer n.client.disconnect()
-	pods := newPodManager(t.Context(), n)
-	pendingPod := func(index int) []byte {
-		pod := testpods.NewWorkload(0).Pod(index, 0, index)
-		pod.Status = corev1.PodStatus{Phase: corev1.PodPending}
-		return unwrap(testpods.Encode(pod))
-	}
+	})
 
-	pods.onPod(pendingPod(0), false)
+	pods.onPod(encodedPod(podInPhase(0, corev1.PodPending)), false)
 	poll.Until(t, time.Minute, "the pod starts after both refusals", func() bool { return patches.Load() == statusPatchesPerPod })
 
-	refused, before := pendingPod(1), tokenRequests.Load()
+	refused, before := encodedPod(podInPhase(1, corev1.PodPending)), tokenRequests.Load()
 	pods.onPod(refused, false)
 	poll.Until(t, time.Minute, "the second pod's token is requested again", func() bool { return tokenRequests.Load() > before+1 })
 	pods.onPod(refused, true)
 	poll.Until(t, time.Minute, "the start of the deleted pod ends", func() bool { return len(pods.workers) == 0 })
+}
+
+func TestPodStart_ResumesAfterANewList(t *testing.T) {
+	var listed atomic.Bool
+	var patches, accepted atomic.Int64
+	pods := newTestPodManager(t, func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case !strings.HasSuffix(r.URL.Path, "/status"):
+		case listed.Load():
+			accepted.Add(1)
+		case patches.Add(1) >= statusPatchesPerPod:
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+	})
+	pods.onPod(encodedPod(podInPhase(0, corev1.PodPending)), false)
+	poll.Until(t, time.Minute, "the last status update is refused", func() bool { return patches.Load() >= statusPatchesPerPod })
+
+	pods.forgetAll()
+	listed.Store(true)
+	pods.onPod(encodedPod(podInPhase(0, corev1.PodRunning)), false)
+	poll.Until(t, time.Minute, "the node sends the pod's status again", func() bool { return accepted.Load() >= statusPatchesPerPod })
+	if got := pods.node.cluster.StartedPods.Load(); got != 1 {
+		t.Errorf("got %d started pods, want 1", got)
+	}
+}
+
+func TestPodStart_FailingStartsDoNotBlockDeletion(t *testing.T) {
+	var deletions atomic.Int64
+	pods := newTestPodManager(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodDelete {
+			deletions.Add(1)
+		} else {
+			w.WriteHeader(http.StatusForbidden)
+		}
+	})
+	for i := range cap(pods.workers) {
+		pods.onPod(encodedPod(podInPhase(i, corev1.PodPending)), false)
+	}
+	poll.Until(t, time.Minute, "the starts hold all workers", func() bool { return len(pods.workers) == cap(pods.workers) })
+
+	terminating := podInPhase(0, corev1.PodPending)
+	terminating.DeletionTimestamp = new(metav1.Now())
+	pods.onPod(encodedPod(terminating), false)
+	poll.Until(t, time.Minute, "the node deletes the pod", func() bool { return deletions.Load() == 1 })
 }

@@ -34,6 +34,8 @@ type podManager struct {
 	mu       sync.Mutex
 	pods     []podState
 	nextSlot int
+	// interrupted has the UIDs of the pods whose start a new list has canceled.
+	interrupted map[string]bool
 	// rootCARead has the time at which a namespace's CA ConfigMap was last read.
 	rootCARead    map[string]time.Time
 	rootCASampled time.Time // the last read in any namespace
@@ -41,7 +43,8 @@ type podManager struct {
 }
 
 func newPodManager(ctx context.Context, n *node) *podManager {
-	m := &podManager{ctx: ctx, node: n, workers: make(chan struct{}, 16), rootCARead: map[string]time.Time{}, rootCAWatches: map[string]context.CancelFunc{}}
+	m := &podManager{ctx: ctx, node: n, workers: make(chan struct{}, 16), interrupted: map[string]bool{},
+		rootCARead: map[string]time.Time{}, rootCAWatches: map[string]context.CancelFunc{}}
 	// Stats has the errors of these requests.
 	m.forEachPodEvery(tokenInterval, func(p podRef) { _, _ = n.client.call(ctx, "serviceaccounts/token", tokenRequest(p)) })
 	if n.behavior.rootCACacheTime > 0 {
@@ -101,10 +104,14 @@ func (m *podManager) rootCAExpired(namespace string) bool {
 	return true
 }
 
+// forgetAll prepares for a new list of the pods, after which admit resumes the unfinished starts.
 func (m *podManager) forgetAll() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for i := range m.pods {
+	for i, p := range m.pods {
+		if p.starting && p.cancelStart != nil {
+			m.interrupted[p.uid] = true
+		}
 		m.release(&m.pods[i])
 	}
 	m.pods = nil
@@ -150,6 +157,9 @@ func (m *podManager) onPod(encoded []byte, deleted bool) {
 	}
 	if field(meta, metaDeletionTimestamp) != nil && !p.deleting {
 		p.deleting = true
+		if p.cancelStart != nil { // Failing starts could otherwise hold all workers.
+			p.cancelStart()
+		}
 		m.sendInBackground("pods", write(http.MethodDelete, p.path(), "v1", metav1.NewDeleteOptions(0)))
 	}
 }
@@ -170,13 +180,17 @@ func (m *podManager) sendInBackground(kind string, r request) {
 func (m *podManager) admit(ref podRef, encoded []byte) podState {
 	cluster, slot := m.node.cluster, m.nextSlot
 	m.nextSlot++
-	state := podState{podRef: ref, starting: string(field(encoded, objectStatus, podPhase)) == string(corev1.PodPending)}
-	if state.starting {
+	resumed := m.interrupted[ref.uid]
+	delete(m.interrupted, ref.uid)
+	state := podState{podRef: ref, starting: resumed || string(field(encoded, objectStatus, podPhase)) == string(corev1.PodPending)}
+	if state.starting && !resumed {
 		leavePending := cluster.LeavePodsPending.Load()
 		cluster.StartedPods.Add(1)
 		if cluster.cfg.OnPod(ref.name, false); leavePending {
 			return state
 		}
+	}
+	if state.starting && !hasCondition(encoded, podConditionsField, "Ready") {
 		encoded = slices.Clone(encoded)
 		ctx, cancel := context.WithCancel(m.ctx)
 		state.cancelStart = cancel
