@@ -92,7 +92,8 @@ func readUntilMarker(t *testing.T, socket interface {
 	}
 }
 
-// sendUDP sends a datagram. A local rule that drops it is not an error.
+// sendUDP sends a datagram and waits until the kernel has forwarded it, so that a later datagram on a shorter path cannot
+// overtake it. A local rule that drops it is not an error.
 func (s *netNS) sendUDP(ip string, port int, payload []byte) {
 	s.t.Helper()
 	s.mustRunInside(func() error {
@@ -104,11 +105,37 @@ func (s *netNS) sendUDP(ip string, port int, payload []byte) {
 			return err
 		}
 		defer c.Close()
-		if _, err := c.Write(payload); !errors.Is(err, unix.EPERM) {
+		if _, err := c.Write(payload); err != nil && !errors.Is(err, unix.EPERM) {
 			return err
 		}
-		return nil
+		return waitForForwarding()
 	})
+}
+
+// waitForForwarding waits until the packets that the calling thread has sent have crossed every virtual link on their
+// paths. The thread must be pinned. A packet joins the CPU's receive queue again at each link, and a busy kernel
+// processes that queue after the system call has returned. A loopback datagram uses the same queue, so its arrival
+// proves that every earlier packet has crossed one more link.
+func waitForForwarding() error {
+	const maxLinks = 8
+	c, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	if err := c.SetDeadline(time.Now().Add(30 * time.Second)); err != nil {
+		return err
+	}
+	b := make([]byte, 1)
+	for range maxLinks {
+		if _, err := c.WriteTo(b, c.LocalAddr()); err != nil {
+			return err
+		}
+		if _, err := c.Read(b); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // programServices writes the rules of a proxy mode on the host, and returns a function that removes them.
