@@ -3,6 +3,7 @@ package hollow
 import (
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -84,6 +85,27 @@ func TestPodStart_ResumesAfterANewList(t *testing.T) {
 	poll.Until(t, time.Minute, "the node sends the pod's status again", func() bool { return accepted.Load() >= statusPatchesPerPod })
 	if got := pods.node.cluster.StartedPods.Load(); got != 1 {
 		t.Errorf("got %d started pods, want 1", got)
+	}
+}
+
+// The benchmark times a pod from its first notification, and waits for the second one.
+func TestPodStart_NewListDoesNotRepeatNotifications(t *testing.T) {
+	pending, running, ready := podInPhase(0, corev1.PodPending), podInPhase(0, corev1.PodRunning), podInPhase(0, corev1.PodRunning)
+	ready.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}}
+	for name, listed := range map[string]*corev1.Pod{"pending": pending, "running": running, "ready": ready} {
+		t.Run("the list has a "+name+" pod", func(t *testing.T) {
+			pods := newTestPodManager(t, func(http.ResponseWriter, *http.Request) {})
+			var notifications []bool
+			pods.node.cluster.cfg.OnPod = func(_ string, isReady bool) { notifications = append(notifications, isReady) }
+
+			pods.onPod(encodedPod(pending), false)
+			pods.forgetAll()
+			pods.onPod(encodedPod(listed), false)
+			pods.onPod(encodedPod(ready), false)
+			if want := []bool{false, true}; !slices.Equal(notifications, want) {
+				t.Errorf("got the notifications %v, want %v", notifications, want)
+			}
+		})
 	}
 }
 
