@@ -11,7 +11,7 @@ import (
 type Stats struct {
 	ReadyPods     atomic.Int64 // pods that their node's watch shows as ready
 	StartedPods   atomic.Int64 // pods that arrived as pending
-	DisruptedPods atomic.Int64 // pods that the control plane marked as not ready
+	DisruptedPods atomic.Int64 // watch events with a healthy pod that the control plane has marked as not ready
 	SliceEvents   atomic.Int64 // EndpointSlice changes received, summed over the nodes
 	Relists       atomic.Int64 // watches of built-in resources that could not resume
 	BrokenStreams atomic.Int64 // watches and streams that are waiting to be opened

@@ -11,7 +11,7 @@ type Metric struct {
 var (
 	FillTime      = Metric{"fillTime", "Time to grow from the previous size", "s", "fill"}
 	LoadElections = Metric{"loadElections", "Elections during the measurements, except the failover", "", "fill"}
-	DisruptedPods = Metric{"disruptedPods", "Pods marked as not ready because heartbeats were late", "", "fill"}
+	DisruptedPods = Metric{"disruptedPods", "Watch events with a healthy pod that is marked as not ready", "", "fill"}
 	Services      = Metric{"services", "Services", "", "fill"}
 	Policies      = Metric{"policies", "NetworkPolicies", "", "fill"}
 	PeakMemory    = Metric{"peakMemory", "Peak resident memory of a peer", "MiB", "fill"}
