@@ -11,9 +11,9 @@ import (
 )
 
 // AmendRestoredState edits the state with which a restored or recovered cluster begins, so that no node mounts a
-// volume that another node may still have mounted, no volume is deleted that was rescued after the snapshot, and no pod
-// is scheduled that has finished since. replaced is the state before the restore, or nil. A failure is reported to out
-// and does not stop the restore, which may be the only way to get the cluster back.
+// volume that another node may still have mounted, no volume is deleted that was rescued after the snapshot, no pod is
+// scheduled that has finished since, and no pod has an outdated address. replaced is the state before the restore, or nil.
+// A failure is reported to out and does not stop the restore, which may be the only way to get the cluster back.
 func AmendRestoredState(ctx context.Context, restored, replaced *store.Store, encryptionConfig string, out io.Writer) {
 	marked, err := restorestate.InvalidateAttachments(ctx, restored, replaced, encryptionConfig)
 	if marked > 0 {
@@ -37,4 +37,7 @@ func AmendRestoredState(ctx context.Context, restored, replaced *store.Store, en
 	keepFailovers(ctx, restored, replaced, encryptionConfig, out)
 	keepNodesDown(ctx, restored, replaced, encryptionConfig, out)
 	keepFinishedPods(ctx, restored, replaced, encryptionConfig, out)
+	if err := restorestate.UpdatePodAddresses(ctx, restored, replaced, encryptionConfig); err != nil {
+		_, _ = fmt.Fprintf(out, "Warning: network policies may use the old addresses of some pods until their nodes report, such as %s\n", firstError(err))
+	}
 }

@@ -7,4 +7,5 @@
 //   - A pod that has finished since the snapshot must not run again.
 //   - A StatefulSet pod that has failed over since the snapshot must not also start on its old node.
 //   - Workloads must not return to a node that has been fenced or switched off since the snapshot.
+//   - Network policies and Services must not use a pod's old address, which another pod may have by now.
 package restorestate
