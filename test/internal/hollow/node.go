@@ -30,7 +30,8 @@ func (n *node) start(ctx context.Context, from snapshot) error {
 	pods := newPodManager(running, n)
 	n.stop = func() {
 		cancel()
-		pods.forgetAll()
+		pods.beginList() // An empty list releases all pods.
+		pods.endList()
 	}
 	var opening sync.WaitGroup
 	newState := func() *streamState { return newStreamState(running, n.client.stats, &opening) }
@@ -49,7 +50,7 @@ func (n *node) start(ctx context.Context, from snapshot) error {
 		case spec == ownNodeWatch:
 			w.onObject = n.heartbeat.onNode
 		case spec.path == podsPath:
-			w.onList, w.onObject = pods.forgetAll, pods.onPod
+			w.onList, w.onListed, w.onObject = pods.beginList, pods.endList, pods.onPod
 		case spec.path == slicesPath:
 			w.onObject = func([]byte, bool) { n.cluster.SliceEvents.Add(1) }
 		}

@@ -61,30 +61,47 @@ func TestPodStart_RetriesUntilThePodIsDeleted(t *testing.T) {
 	pods.onPod(refused, false)
 	poll.Until(t, time.Minute, "the second pod's token is requested again", func() bool { return tokenRequests.Load() > before+1 })
 	pods.onPod(refused, true)
-	poll.Until(t, time.Minute, "the start of the deleted pod ends", func() bool { return len(pods.workers) == 0 })
+	poll.Until(t, time.Minute, "the start of the deleted pod ends", func() bool { return len(pods.starts) == 0 })
 }
 
-func TestPodStart_ResumesAfterANewList(t *testing.T) {
+func TestPodStart_ContinuesAcrossANewList(t *testing.T) {
 	var listed atomic.Bool
-	var patches, accepted atomic.Int64
+	var tokenRequests, accepted, refused atomic.Int64
 	pods := newTestPodManager(t, func(w http.ResponseWriter, r *http.Request) {
 		switch {
+		case strings.HasSuffix(r.URL.Path, "/token"):
+			tokenRequests.Add(1)
 		case !strings.HasSuffix(r.URL.Path, "/status"):
-		case listed.Load():
+		case listed.Load() || accepted.Load() < statusPatchesPerPod-1:
 			accepted.Add(1)
-		case patches.Add(1) >= statusPatchesPerPod:
+		default:
+			refused.Add(1)
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
 	})
 	pods.onPod(encodedPod(podInPhase(0, corev1.PodPending)), false)
-	poll.Until(t, time.Minute, "the last status update is refused", func() bool { return patches.Load() >= statusPatchesPerPod })
+	poll.Until(t, time.Minute, "the last status update is refused", func() bool { return refused.Load() > 0 })
 
-	pods.forgetAll()
-	listed.Store(true)
+	pods.beginList()
 	pods.onPod(encodedPod(podInPhase(0, corev1.PodRunning)), false)
-	poll.Until(t, time.Minute, "the node sends the pod's status again", func() bool { return accepted.Load() >= statusPatchesPerPod })
-	if got := pods.node.cluster.StartedPods.Load(); got != 1 {
-		t.Errorf("got %d started pods, want 1", got)
+	pods.endList()
+	listed.Store(true)
+	poll.Until(t, time.Minute, "the start ends", func() bool { return len(pods.starts) == 0 })
+	if started := pods.node.cluster.StartedPods.Load(); started != 1 || tokenRequests.Load() != 1 || accepted.Load() != statusPatchesPerPod {
+		t.Errorf("got %d starts, %d token requests and %d status updates, want 1, 1 and %d", started, tokenRequests.Load(), accepted.Load(), statusPatchesPerPod)
+	}
+}
+
+func TestPodStart_EndsIfANewListLacksThePod(t *testing.T) {
+	pods := newTestPodManager(t, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNotFound) })
+	pods.onPod(encodedPod(podInPhase(0, corev1.PodPending)), false)
+	poll.Until(t, time.Minute, "the start begins", func() bool { return len(pods.starts) == 1 })
+
+	pods.beginList()
+	pods.endList()
+	poll.Until(t, time.Minute, "the start ends", func() bool { return len(pods.starts) == 0 })
+	if len(pods.unlisted) > 0 {
+		t.Errorf("the node still remembers %v, want no pod", pods.unlisted)
 	}
 }
 
@@ -99,8 +116,9 @@ func TestPodStart_NewListDoesNotRepeatNotifications(t *testing.T) {
 			pods.node.cluster.cfg.OnPod = func(_ string, isReady bool) { notifications = append(notifications, isReady) }
 
 			pods.onPod(encodedPod(pending), false)
-			pods.forgetAll()
+			pods.beginList()
 			pods.onPod(encodedPod(listed), false)
+			pods.endList()
 			pods.onPod(encodedPod(ready), false)
 			if want := []bool{false, true}; !slices.Equal(notifications, want) {
 				t.Errorf("got the notifications %v, want %v", notifications, want)
@@ -118,12 +136,12 @@ func TestPodStart_FailingStartsDoNotBlockDeletion(t *testing.T) {
 			w.WriteHeader(http.StatusForbidden)
 		}
 	})
-	for i := range cap(pods.workers) {
+	for i := range cap(pods.starts) + 1 {
 		pods.onPod(encodedPod(podInPhase(i, corev1.PodPending)), false)
 	}
-	poll.Until(t, time.Minute, "the starts hold all workers", func() bool { return len(pods.workers) == cap(pods.workers) })
+	poll.Until(t, time.Minute, "the starts hold all workers", func() bool { return len(pods.starts) == cap(pods.starts) })
 
-	terminating := podInPhase(0, corev1.PodPending)
+	terminating := podInPhase(cap(pods.starts)+1, corev1.PodRunning)
 	terminating.DeletionTimestamp = new(metav1.Now())
 	pods.onPod(encodedPod(terminating), false)
 	poll.Until(t, time.Minute, "the node deletes the pod", func() bool { return deletions.Load() == 1 })

@@ -27,15 +27,17 @@ type podState struct {
 
 // podManager tracks the pods of a node, and sends the periodic requests for them.
 type podManager struct {
-	ctx     context.Context
-	node    *node
-	workers chan struct{} // limits concurrent requests, to stay below the server's limit on streams
+	ctx  context.Context
+	node *node
+	// starts and updates limit the concurrent requests, to stay below the server's limit on streams. They are separate,
+	// because a failing start keeps its place.
+	starts, updates workerPool
 
 	mu       sync.Mutex
 	pods     []podState
 	nextSlot int
-	// interrupted has the UIDs of the pods whose start a new list has canceled.
-	interrupted map[string]bool
+	// unlisted has the starting pods that a new list has not shown yet, by UID.
+	unlisted map[string]podState
 	// rootCARead has the time at which a namespace's CA ConfigMap was last read.
 	rootCARead    map[string]time.Time
 	rootCASampled time.Time // the last read in any namespace
@@ -43,7 +45,7 @@ type podManager struct {
 }
 
 func newPodManager(ctx context.Context, n *node) *podManager {
-	m := &podManager{ctx: ctx, node: n, workers: make(chan struct{}, 16), interrupted: map[string]bool{},
+	m := &podManager{ctx: ctx, node: n, starts: make(workerPool, 16), updates: make(workerPool, 16), unlisted: map[string]podState{},
 		rootCARead: map[string]time.Time{}, rootCAWatches: map[string]context.CancelFunc{}}
 	// Stats has the errors of these requests.
 	m.forEachPodEvery(tokenInterval, func(p podRef) { _, _ = n.client.call(ctx, "serviceaccounts/token", tokenRequest(p)) })
@@ -104,17 +106,28 @@ func (m *podManager) rootCAExpired(namespace string) bool {
 	return true
 }
 
-// forgetAll prepares for a new list of the pods, after which admit resumes the unfinished starts.
-func (m *podManager) forgetAll() {
+// beginList prepares for a new list of the pods. Their starts continue meanwhile.
+func (m *podManager) beginList() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for i, p := range m.pods {
 		if p.starting && p.cancelStart != nil {
-			m.interrupted[p.uid] = true
+			m.unlisted[p.uid] = p
+		} else {
+			m.release(&m.pods[i])
 		}
-		m.release(&m.pods[i])
 	}
 	m.pods = nil
+}
+
+// endList ends the starts of the pods that the list did not have.
+func (m *podManager) endList() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, p := range m.unlisted {
+		m.release(&p)
+	}
+	clear(m.unlisted)
 }
 
 // release ends the node's work for a pod. The caller holds mu.
@@ -157,44 +170,47 @@ func (m *podManager) onPod(encoded []byte, deleted bool) {
 	}
 	if field(meta, metaDeletionTimestamp) != nil && !p.deleting {
 		p.deleting = true
-		if p.cancelStart != nil { // Failing starts could otherwise hold all workers.
+		if p.cancelStart != nil {
 			p.cancelStart()
 		}
 		m.sendInBackground("pods", write(http.MethodDelete, p.path(), "v1", metav1.NewDeleteOptions(0)))
 	}
 }
 
-func (m *podManager) inBackground(f func()) {
+// workerPool runs at most as many functions at a time as its capacity.
+type workerPool chan struct{}
+
+func (w workerPool) run(f func()) {
 	go func() {
-		m.workers <- struct{}{}
-		defer func() { <-m.workers }()
+		w <- struct{}{}
+		defer func() { <-w }()
 		f()
 	}()
 }
 
 func (m *podManager) sendInBackground(kind string, r request) {
-	m.inBackground(func() { _, _ = m.node.client.callWithRetries(m.ctx, kind, r) }) // Stats has the error.
+	m.updates.run(func() { _, _ = m.node.client.callWithRetries(m.ctx, kind, r) }) // Stats has the error.
 }
 
 // admit handles a pod that the node has not seen before. The caller holds mu.
 func (m *podManager) admit(ref podRef, encoded []byte) podState {
+	if state, starting := m.unlisted[ref.uid]; starting {
+		delete(m.unlisted, ref.uid)
+		return state
+	}
 	cluster, slot := m.node.cluster, m.nextSlot
 	m.nextSlot++
-	resumed := m.interrupted[ref.uid]
-	delete(m.interrupted, ref.uid)
-	state := podState{podRef: ref, starting: resumed || string(field(encoded, objectStatus, podPhase)) == string(corev1.PodPending)}
-	if state.starting && !resumed {
+	state := podState{podRef: ref, starting: string(field(encoded, objectStatus, podPhase)) == string(corev1.PodPending)}
+	if state.starting {
 		leavePending := cluster.LeavePodsPending.Load()
 		cluster.StartedPods.Add(1)
 		if cluster.cfg.OnPod(ref.name, false); leavePending {
 			return state
 		}
-	}
-	if state.starting && !hasCondition(encoded, podConditionsField, "Ready") {
 		encoded = slices.Clone(encoded)
 		ctx, cancel := context.WithCancel(m.ctx)
 		state.cancelStart = cancel
-		m.inBackground(func() {
+		m.starts.run(func() {
 			if err := m.node.startPod(ctx, ref, encoded, slot); err != nil && ctx.Err() == nil {
 				cluster.recordError(err)
 			}

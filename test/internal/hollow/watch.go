@@ -78,6 +78,7 @@ type watcher struct {
 
 	// The following functions are optional.
 	onList   func() // called before the initial events
+	onListed func() // called after them
 	onObject func(object []byte, deleted bool)
 }
 
@@ -157,6 +158,9 @@ func (w *watcher) handleJSON(line []byte) error {
 // advance records the resource version of an event.
 func (w *watcher) advance(kind string, version []byte) {
 	bookmark := kind == "BOOKMARK"
+	if bookmark && len(w.version) == 0 && w.onListed != nil {
+		w.onListed()
+	}
 	if bookmark || len(w.version) > 0 { // Initial events are not ordered by resource version.
 		w.version = append(w.version[:0], version...)
 	}
