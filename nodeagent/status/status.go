@@ -99,6 +99,7 @@ func Compute(in Input) v1.PodStatus {
 			}
 		}
 	}
+	c.clearReleasedAddresses(&st)
 	c.conditions(&st, initialized)
 	c.resize(&st)
 	c.sums(&st)

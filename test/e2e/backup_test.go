@@ -160,7 +160,7 @@ func TestRestoreUnderARunningCluster(t *testing.T) {
 		}
 		return err
 	})
-	// A node never clears an address, and this pod has not run since the restore.
+	// The pod has not run since the restore, and a node does not clear the address of a finished pod.
 	if address := kubectl(t, "-n", ns, "get", "pod", "one-shot", "-o", "jsonpath={.status.podIP}"); address != "" {
 		t.Errorf("the pod that was deleted after the snapshot was restored with its old address %s, want none", address)
 	}
