@@ -146,3 +146,19 @@ func TestPodStart_FailingStartsDoNotBlockDeletion(t *testing.T) {
 	pods.onPod(encodedPod(terminating), false)
 	poll.Until(t, time.Minute, "the node deletes the pod", func() bool { return deletions.Load() == 1 })
 }
+
+func TestPodStart_NewListRepeatsTheDeletion(t *testing.T) {
+	var deletions atomic.Int64
+	pods := newTestPodManager(t, func(_ http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodDelete {
+			deletions.Add(1)
+		}
+	})
+	terminating := podInPhase(0, corev1.PodPending)
+	terminating.DeletionTimestamp = new(metav1.Now())
+	pods.onPod(encodedPod(terminating), false)
+
+	pods.beginList()
+	pods.onPod(encodedPod(terminating), false)
+	poll.Until(t, time.Minute, "the node deletes the pod again", func() bool { return deletions.Load() == 2 })
+}

@@ -196,6 +196,7 @@ func (m *podManager) sendInBackground(kind string, r request) {
 func (m *podManager) admit(ref podRef, encoded []byte) podState {
 	if state, starting := m.unlisted[ref.uid]; starting {
 		delete(m.unlisted, ref.uid)
+		state.deleting = false // The deletion may have failed, so it is sent again.
 		return state
 	}
 	cluster, slot := m.node.cluster, m.nextSlot
