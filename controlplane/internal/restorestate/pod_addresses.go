@@ -2,6 +2,7 @@ package restorestate
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -36,9 +37,12 @@ func UpdatePodAddresses(ctx context.Context, restored, replaced *store.Store, en
 		if err := c.decode(ctx, podResource, kv, pod); err != nil || pod.Spec.HostNetwork || podFinished(pod) {
 			return err
 		}
-		// An unreadable pod counts as stopped. That can only block its traffic until its node reports.
+		exists := c.get(ctx, replaced, podResource, string(kv.Key), latest)
+		if !exists && hasKey(replaced, string(kv.Key)) {
+			return errors.New("the pod cannot be read in the replaced state")
+		}
 		var current corev1.PodStatus
-		if c.get(ctx, replaced, podResource, string(kv.Key), latest) && latest.UID == pod.UID && latest.Spec.NodeName == pod.Spec.NodeName && !podFinished(latest) {
+		if exists && latest.UID == pod.UID && latest.Spec.NodeName == pod.Spec.NodeName && !podFinished(latest) {
 			current = latest.Status
 		}
 		if slices.Equal(pod.Status.PodIPs, current.PodIPs) {

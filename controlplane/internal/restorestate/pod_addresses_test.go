@@ -2,6 +2,7 @@ package restorestate
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -97,14 +98,23 @@ func TestUpdatePodAddresses_FollowsTheReplacedState(t *testing.T) {
 }
 
 func TestUpdatePodAddresses_ContinuesAfterAnUnreadablePod(t *testing.T) {
-	restored, got := stateWithPod(t, "a", 0, addressedPod(nil)), &corev1.Pod{}
-	if err := put(restored, []byte(podPrefix+"a/damaged"), []byte("damaged")); err != nil {
-		t.Fatal(err)
-	}
-	if err := UpdatePodAddresses(t.Context(), restored, stateWithPod(t, "a", 20, nil), ""); err == nil || !strings.Contains(err.Error(), "a/damaged") {
-		t.Errorf("got the error %v, want one that names the unreadable pod", err)
-	}
-	if !(&storageCodec{}).get(t.Context(), restored, podResource, addressedPodKey, got) || len(got.Status.PodIPs) > 0 {
-		t.Errorf("got the addresses %v for the other pod, want none", got.Status.PodIPs)
+	const damagedKey = podPrefix + "a/damaged"
+	readable := []byte(`{"apiVersion":"v1","kind":"Pod"}`)
+	for name, c := range map[string]struct{ old, latest []byte }{
+		"in the snapshot":       {[]byte("damaged"), readable},
+		"in the replaced state": {readable, []byte("damaged")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			restored, replaced, got := stateWithPod(t, "a", 0, addressedPod(nil)), stateWithPod(t, "a", 20, nil), &corev1.Pod{}
+			if err := errors.Join(put(restored, []byte(damagedKey), c.old), put(replaced, []byte(damagedKey), c.latest)); err != nil {
+				t.Fatal(err)
+			}
+			if err := UpdatePodAddresses(t.Context(), restored, replaced, ""); err == nil || !strings.Contains(err.Error(), damagedKey) {
+				t.Errorf("got the error %v, want one that names the unreadable pod", err)
+			}
+			if !(&storageCodec{}).get(t.Context(), restored, podResource, addressedPodKey, got) || len(got.Status.PodIPs) > 0 {
+				t.Errorf("got the addresses %v for the other pod, want none", got.Status.PodIPs)
+			}
+		})
 	}
 }
