@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -31,6 +32,15 @@ type watermark struct {
 
 func (m watermark) equal(o watermark) bool {
 	return m.ID == o.ID && m.Cluster == o.Cluster && m.Boot == o.Boot && m.Term == o.Term && m.LastTerm == o.LastTerm && m.LastIndex == o.LastIndex && maps.Equal(m.Others, o.Others)
+}
+
+// progressIn returns the recorded progress of another peer in a cluster, whose ID is 0 if it is not known yet. A peer that
+// has lost its directory keeps its watermark when it joins a restored cluster, where terms and indexes start again.
+func (m watermark) progressIn(cluster uint64, id PeerID) peerProgress {
+	if cluster != 0 && m.Cluster != 0 && cluster != m.Cluster {
+		return peerProgress{}
+	}
+	return m.Others[id]
 }
 
 // watermarkInterval is how far the watermark may lag behind the log. The lag matters only if the peer crashes and its
@@ -162,10 +172,11 @@ func (m *watermarkStore) writeCurrentStateLocked() {
 	if err != nil || index == 0 {
 		return // The log was just truncated.
 	}
-	next := watermark{ID: m.env.id, Cluster: m.fsm.clusterID(), Boot: m.env.boot, Term: m.raft.CurrentTerm(), LastTerm: term, LastIndex: index, Others: map[PeerID]peerProgress{}}
+	cluster := cmp.Or(m.fsm.clusterID(), m.current.Cluster) // Others must not lose the ID of its cluster.
+	next := watermark{ID: m.env.id, Cluster: cluster, Boot: m.env.boot, Term: m.raft.CurrentTerm(), LastTerm: term, LastIndex: index, Others: map[PeerID]peerProgress{}}
 	for _, o := range m.raft.members() {
 		if o.ID != m.env.id {
-			next.Others[o.ID] = m.progressSinceStartup(o.ID).merge(m.current.Others[o.ID])
+			next.Others[o.ID] = m.progressSinceStartup(o.ID).merge(m.current.progressIn(cluster, o.ID))
 		}
 	}
 	m.write(next)
@@ -173,9 +184,10 @@ func (m *watermarkStore) writeCurrentStateLocked() {
 
 // storedProgress returns the progress of another peer as recorded in the watermark.
 func (m *watermarkStore) storedProgress(id PeerID) peerProgress {
+	cluster := m.fsm.clusterID()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.current.Others[id]
+	return m.current.progressIn(cluster, id)
 }
 
 // recordVote records the term of a vote before the vote is granted.

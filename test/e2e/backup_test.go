@@ -20,6 +20,9 @@ func TestDisasterRecovery(t *testing.T) {
 	const file = "/root/disaster.db"
 	in(t, 1, "rm -f "+file+" && controld snapshot save "+file+" && controld snapshot inspect "+file)
 	kubectl(t, "-n", ns, "create", "configmap", "lost", "--from-literal=k=v")
+	// Another peer now leads, in a later term than the restored cluster's first, and records the progress of the others.
+	runOnHosts(t, "systemctl restart controld", 1)
+	whole(t)
 	before, err := status(1)
 	if err != nil {
 		t.Fatal(err)
@@ -63,6 +66,11 @@ func TestDisasterRecovery(t *testing.T) {
 	waitReady(t, ns, "app=sleeper", 2)
 	kubectl(t, "-n", ns, "scale", "deployment/sleeper", "--replicas=3")
 	waitReady(t, ns, "app=sleeper", 3)
+
+	// What the peers saw of each other in the old cluster must not keep them from voting.
+	runOnHosts(t, "systemctl stop controld", 1, 2, 3)
+	runOnHosts(t, "systemctl start controld", 1, 2, 3)
+	whole(t)
 }
 
 // appender appends its pod's UID to a local volume five times a second. It ignores SIGTERM, so it writes until its
