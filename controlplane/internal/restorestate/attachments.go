@@ -162,3 +162,13 @@ func (c *storageCodec) encode(ctx context.Context, resource schema.GroupResource
 	}
 	return c.transformers.TransformerForResource(resource).TransformToStorage(ctx, data, value.DefaultContext(kv.Key))
 }
+
+// putPod stores the pod in place of kv.
+func (c *storageCodec) putPod(ctx context.Context, s *store.Store, kv *mvccpb.KeyValue, pod *corev1.Pod) error {
+	pod.SetGroupVersionKind(corev1.SchemeGroupVersion.WithKind("Pod"))
+	data, err := c.encode(ctx, podResource, kv, pod)
+	if err != nil {
+		return err
+	}
+	return put(s, kv.Key, data)
+}

@@ -49,12 +49,7 @@ func UpdatePodAddresses(ctx context.Context, restored, replaced *store.Store, en
 			return nil
 		}
 		pod.Status.PodIP, pod.Status.PodIPs = current.PodIP, current.PodIPs
-		pod.SetGroupVersionKind(corev1.SchemeGroupVersion.WithKind("Pod"))
-		data, err := c.encode(ctx, podResource, kv, pod)
-		if err != nil {
-			return err
-		}
-		return put(restored, kv.Key, data)
+		return c.putPod(ctx, restored, kv, pod)
 	})
 }
 

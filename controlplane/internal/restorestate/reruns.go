@@ -98,11 +98,7 @@ func KeepFinishedPods(ctx context.Context, restored, replaced *store.Store, encr
 			return nil
 		}
 		pod.Spec, pod.Status, pod.Generation = latest.Spec, latest.Status, latest.Generation
-		pod.SetGroupVersionKind(corev1.SchemeGroupVersion.WithKind("Pod"))
-		data, err := c.encode(ctx, podResource, kv, pod)
-		if err == nil {
-			err = put(restored, kv.Key, data)
-		}
+		err := c.putPod(ctx, restored, kv, pod)
 		if err == nil {
 			kept = append(kept, pod.Namespace+"/"+pod.Name)
 		}
