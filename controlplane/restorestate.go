@@ -12,7 +12,7 @@ import (
 
 // AmendRestoredState edits the state with which a restored or recovered cluster begins, so that no node mounts a
 // volume that another node may still have mounted, no volume is deleted that was rescued after the snapshot, no pod is
-// scheduled that has finished since, and pods have the addresses that replaced knows. replaced is the state before the
+// scheduled that has finished since, and pods have their latest known addresses. replaced is the state before the
 // restore, or nil. A failure is reported to out and does not stop the restore, which may be the only way to get the
 // cluster back.
 func AmendRestoredState(ctx context.Context, restored, replaced *store.Store, encryptionConfig string, out io.Writer) {

@@ -172,7 +172,8 @@ func (m *watermarkStore) writeCurrentStateLocked() {
 	if err != nil || index == 0 {
 		return // The log was just truncated.
 	}
-	cluster := cmp.Or(m.fsm.clusterID(), m.current.Cluster) // Others must not lose the ID of its cluster.
+	// Until the FSM knows the cluster ID, keep the stored one. It says which cluster the progress in Others belongs to.
+	cluster := cmp.Or(m.fsm.clusterID(), m.current.Cluster)
 	next := watermark{ID: m.env.id, Cluster: cluster, Boot: m.env.boot, Term: m.raft.CurrentTerm(), LastTerm: term, LastIndex: index, Others: map[PeerID]peerProgress{}}
 	for _, o := range m.raft.members() {
 		if o.ID != m.env.id {
