@@ -83,7 +83,7 @@ func (n *Node) serve(c net.Conn, from PeerID) {
 			n.prop.forwardedHere(from, body, done)
 		case rpcStatus:
 			st := n.state()
-			st.Seen = n.watermark.progressOf(from)
+			st.Seen, st.SeenIn = n.watermark.progressOf(from)
 			done(json.Marshal(st))
 		case rpcReadIndex:
 			go func() {

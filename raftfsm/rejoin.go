@@ -326,6 +326,9 @@ func (p *rejoiner) staleReasonFromPeers() (reason string) {
 		p.env.wg.Go(func() {
 			for {
 				st, err := p.peers.queryPeerState(ctx, id)
+				if differentClusters(st.SeenIn, p.dirAtStartup.clusterID) {
+					st.Seen = peerProgress{}
+				}
 				if err == nil || errors.Is(err, errRefused) {
 					answers <- st.Seen.staleReason(p.dirAtStartup, p.env.boot)
 					return

@@ -191,3 +191,24 @@ func TestRejoin_VotesAgainAfterDirectoryIsRemounted(t *testing.T) {
 		t.Fatal("the earlier write is missing, want a=1")
 	}
 }
+
+// After a restore, a peer with an empty directory still has the watermark of the old cluster. The terms and indexes in
+// it say nothing about a voter of the restored cluster.
+func TestRejoin_IgnoresProgressFromAnotherCluster(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 2, func(c *Config) { c.HeartbeatTimeout = time.Second })
+	voter, emptied := c.leader(), c.followers()[0]
+	old := watermark{ID: emptied.id, Cluster: voter.ClusterID() + 1, Others: map[PeerID]peerProgress{voter.id: {Term: 100, LastTerm: 100, LastIndex: 1000}}}
+	file := emptied.watermark.file
+	c.stop(voter)
+	c.stop(emptied)
+	if err := errors.Join(os.RemoveAll(emptied.cfg.Dir), file.store(old)); err != nil {
+		t.Fatal(err)
+	}
+	c.start(emptied)
+	c.start(voter)
+	c.until("the voter has asked the other peer", func() bool { s, _ := voter.rejoin.currentState(); return s != stateChecking })
+	if state, reason := voter.rejoin.currentState(); state != stateActive {
+		t.Errorf("the voter does not take part in elections: %s", reason)
+	}
+}

@@ -69,6 +69,8 @@ type peerState struct {
 	DiskStalled bool `json:"diskStalled,omitempty"`
 	// Seen is what it knows of who asks.
 	Seen peerProgress `json:"seen,omitzero"`
+	// SeenIn is the ID of the cluster that Seen belongs to. It is 0 if that is unknown, and in older releases.
+	SeenIn uint64 `json:"seenIn,omitempty"`
 }
 
 func (n *Node) state() peerState {

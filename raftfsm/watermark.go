@@ -37,11 +37,14 @@ func (m watermark) equal(o watermark) bool {
 // progressIn returns the recorded progress of another peer in a cluster, whose ID is 0 if it is not known yet. A peer that
 // has lost its directory keeps its watermark when it joins a restored cluster, where terms and indexes start again.
 func (m watermark) progressIn(cluster uint64, id PeerID) peerProgress {
-	if cluster != 0 && m.Cluster != 0 && cluster != m.Cluster {
+	if differentClusters(cluster, m.Cluster) {
 		return peerProgress{}
 	}
 	return m.Others[id]
 }
+
+// differentClusters reports whether two cluster IDs are known and differ.
+func differentClusters(a, b uint64) bool { return a != 0 && b != 0 && a != b }
 
 // watermarkInterval is how far the watermark may lag behind the log. The lag matters only if the peer crashes and its
 // directory is then rolled back to a point in the same run.
@@ -183,14 +186,6 @@ func (m *watermarkStore) writeCurrentStateLocked() {
 	m.write(next)
 }
 
-// storedProgress returns the progress of another peer as recorded in the watermark.
-func (m *watermarkStore) storedProgress(id PeerID) peerProgress {
-	cluster := m.fsm.clusterID()
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.current.progressIn(cluster, id)
-}
-
 // recordVote records the term of a vote before the vote is granted.
 func (m *watermarkStore) recordVote(term uint64) {
 	m.mu.Lock()
@@ -233,9 +228,14 @@ func (m *watermarkStore) run() {
 	}
 }
 
-// progressOf returns the progress of another peer, as observed in this run and in earlier runs.
-func (m *watermarkStore) progressOf(id PeerID) peerProgress {
-	return m.progressSinceStartup(id).merge(m.storedProgress(id))
+// progressOf returns the progress of another peer, as observed in this run and in earlier runs, and the ID of the cluster
+// in which it was observed. While the directory is empty, that is the watermark's cluster, which may have been replaced.
+func (m *watermarkStore) progressOf(id PeerID) (progress peerProgress, cluster uint64) {
+	cluster, progress = m.fsm.clusterID(), m.progressSinceStartup(id)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	cluster = cmp.Or(cluster, m.current.Cluster)
+	return progress.merge(m.current.progressIn(cluster, id)), cluster
 }
 
 // progressSinceStartup returns the progress of another peer, as observed since this peer started.
