@@ -34,12 +34,8 @@ func withoutDRARequests(pod *v1.Pod) *v1.Pod {
 	return &p
 }
 
-// phaseToReport delays the terminal phase of a pod with ResourceClaims until they are unprepared. Once the cluster sees
-// a terminal phase, it allocates the pod's devices to other pods.
-func phaseToReport(in pods.Input, phase v1.PodPhase) v1.PodPhase {
-	claims := len(in.Pod.Spec.ResourceClaims) > 0 || in.Pod.Status.ExtendedResourceClaimStatus != nil
-	if claims && !in.Cleaned && (phase == v1.PodSucceeded || phase == v1.PodFailed) {
-		return in.Pod.Status.Phase
-	}
-	return phase
+// holdsClaims reports whether a pod has ResourceClaims that may still be prepared. Its terminal phase must wait for them,
+// because once the cluster sees a terminal phase, it allocates the pod's devices to other pods.
+func holdsClaims(in pods.Input) bool {
+	return !in.Cleaned && (len(in.Pod.Spec.ResourceClaims) > 0 || in.Pod.Status.ExtendedResourceClaimStatus != nil)
 }

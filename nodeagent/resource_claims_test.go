@@ -54,6 +54,7 @@ func TestPhase_TerminalOnlyAfterClaimsReleased(t *testing.T) {
 	for want, err := range map[v1.PodPhase]error{v1.PodRunning: errors.New("the driver is unavailable"), v1.PodSucceeded: nil} {
 		h, p := newHost(t), podOf("p", "-/-/-/-")
 		p.Spec.RestartPolicy, p.Spec.ResourceClaims, p.Status.Phase = v1.RestartPolicyNever, []v1.PodResourceClaim{{Name: "gpu"}}, v1.PodRunning
+		p.Status.PodIP, p.Status.PodIPs = "10.0.0.9", []v1.PodIP{{IP: "10.0.0.9"}}
 		h.run(p)
 		h.containers["p-a"].State, h.boxes[0].State = runtimeapi.ContainerState_CONTAINER_EXITED, runtimeapi.PodSandboxState_SANDBOX_NOTREADY
 		n := agentOn(t, h, t.TempDir())
@@ -63,8 +64,13 @@ func TestPhase_TerminalOnlyAfterClaimsReleased(t *testing.T) {
 		if _, _, got := n.workers.get(p.UID).advance(t.Context()); !errors.Is(got, err) {
 			t.Fatalf("got error %v, want %v", got, err)
 		}
-		if got := n.workers.pods.get(p.UID).Status.Phase; got != want {
-			t.Errorf("got phase %s, want %s", got, want)
+		got := n.workers.pods.get(p.UID).Status
+		if got.Phase != want {
+			t.Errorf("got phase %s, want %s", got.Phase, want)
+		}
+		// The sandbox has released the address, and network policies still select a pod that is reported as running.
+		if hasAddress := got.PodIP != ""; hasAddress != (want == v1.PodSucceeded) {
+			t.Errorf("got the address %q in the phase %s, want an address only for the finished pod", got.PodIP, got.Phase)
 		}
 	}
 }

@@ -440,8 +440,8 @@ func (w *worker) publish(inAPI *v1.Pod, in pods.Input, d pods.Decision, change s
 	for id, s := range w.deps.probes.States(w.ref.UID) {
 		ready[id] = status.Readiness{Started: s.Started, Ready: s.Ready && in.Pause == nil}
 	}
-	st := status.Compute(status.Input{Pod: in.Pod, Observed: in.Observed, Waiting: d.Waiting, Probes: ready, Done: d.Done, Stop: in.Stop, Resize: change, HostIPs: w.deps.network.hostIPs(), Now: w.deps.now()})
-	st.Phase = phaseToReport(in, st.Phase)
+	st := status.Compute(status.Input{Pod: in.Pod, Observed: in.Observed, Waiting: d.Waiting, Probes: ready, Done: d.Done, Stop: in.Stop, Resize: change,
+		HostIPs: w.deps.network.hostIPs(), Now: w.deps.now(), DelayTerminalPhase: holdsClaims(in)})
 	w.setDeviceHealth(in.Pod, &st)
 	if w.resizes && !change.Running && in.Stop == nil && !d.Done {
 		w.deps.events.resize(in.Pod, v1.EventTypeNormal, "ResizeCompleted", "completed", "")

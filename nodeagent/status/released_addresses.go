@@ -6,8 +6,7 @@ import v1 "k8s.io/api/core/v1"
 // pod may have them by now, and network policies would grant it this pod's access. Policies ignore finished pods, so those
 // keep their addresses.
 func (c computer) clearReleasedAddresses(st *v1.PodStatus) {
-	finished := st.Phase == v1.PodSucceeded || st.Phase == v1.PodFailed
-	if !finished && !c.in.Pod.Spec.HostNetwork && c.in.Observed.ReadySandbox() == nil && !c.in.Observed.Live() {
+	if !isTerminal(st.Phase) && !c.in.Pod.Spec.HostNetwork && c.in.Observed.ReadySandbox() == nil && !c.in.Observed.Live() {
 		st.PodIP, st.PodIPs = "", nil
 	}
 }

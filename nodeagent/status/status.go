@@ -44,6 +44,8 @@ type Input struct {
 	Resize   Resize
 	HostIPs  []string
 	Now      time.Time
+	// DelayTerminalPhase keeps the phase that the API has, instead of reporting Succeeded or Failed.
+	DelayTerminalPhase bool
 }
 
 // Resize is how far a change of the pod's resources is.
@@ -99,7 +101,6 @@ func Compute(in Input) v1.PodStatus {
 			}
 		}
 	}
-	c.clearReleasedAddresses(&st)
 	c.conditions(&st, initialized)
 	c.resize(&st)
 	c.sums(&st)
@@ -107,8 +108,14 @@ func Compute(in Input) v1.PodStatus {
 		// Of a pod that was refused there is nothing to say but why. kubectl would show what a container waits for instead.
 		st.InitContainerStatuses, st.ContainerStatuses, st.EphemeralContainerStatuses = nil, nil, nil
 	}
+	if in.DelayTerminalPhase && isTerminal(st.Phase) {
+		st.Phase = old.Phase
+	}
+	c.clearReleasedAddresses(&st)
 	return st
 }
+
+func isTerminal(phase v1.PodPhase) bool { return phase == v1.PodSucceeded || phase == v1.PodFailed }
 
 // maxMessageBytes is what the termination messages of a pod's containers share, in equal parts.
 const maxMessageBytes = 12 << 10
