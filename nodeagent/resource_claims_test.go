@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"time"
 
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -51,26 +52,35 @@ func TestPrepare_FailureSetsEventReason(t *testing.T) {
 }
 
 func TestPhase_TerminalOnlyAfterClaimsReleased(t *testing.T) {
-	for want, err := range map[v1.PodPhase]error{v1.PodRunning: errors.New("the driver is unavailable"), v1.PodSucceeded: nil} {
-		h, p := newHost(t), podOf("p", "-/-/-/-")
-		p.Spec.RestartPolicy, p.Spec.ResourceClaims, p.Status.Phase = v1.RestartPolicyNever, []v1.PodResourceClaim{{Name: "gpu"}}, v1.PodRunning
-		p.Status.PodIP, p.Status.PodIPs = "10.0.0.9", []v1.PodIP{{IP: "10.0.0.9"}}
-		h.run(p)
-		h.containers["p-a"].State, h.boxes[0].State = runtimeapi.ContainerState_CONTAINER_EXITED, runtimeapi.PodSandboxState_SANDBOX_NOTREADY
-		n := agentOn(t, h, t.TempDir())
-		n.parts = parts.List{failingPart{err: err}}
-		n.rewire()
-		n.watch.onPodAddedOrChanged(p)
-		if _, _, got := n.workers.get(p.UID).advance(t.Context()); !errors.Is(got, err) {
-			t.Fatalf("got error %v, want %v", got, err)
-		}
-		got := n.workers.pods.get(p.UID).Status
-		if got.Phase != want {
-			t.Errorf("got phase %s, want %s", got.Phase, want)
-		}
+	const address = "10.0.0.9"
+	h, p := newHost(t), podOf("p", "-/-/-/-")
+	p.Spec.RestartPolicy, p.Spec.ResourceClaims = v1.RestartPolicyNever, []v1.PodResourceClaim{{Name: "gpu"}}
+	p.Status = v1.PodStatus{Phase: v1.PodRunning, PodIP: address, PodIPs: []v1.PodIP{{IP: address}}}
+	h.run(p)
+	h.containers["p-a"].State, h.boxes[0].State = runtimeapi.ContainerState_CONTAINER_EXITED, runtimeapi.PodSandboxState_SANDBOX_NOTREADY
+	driver := &failingPart{}
+	n := agentOn(t, h, t.TempDir())
+	n.parts = parts.List{driver}
+	n.rewire()
+	for _, step := range []struct {
+		err     error
+		phase   v1.PodPhase
+		address string
+	}{
 		// The sandbox has released the address, and network policies still select a pod that is reported as running.
-		if hasAddress := got.PodIP != ""; hasAddress != (want == v1.PodSucceeded) {
-			t.Errorf("got the address %q in the phase %s, want an address only for the finished pod", got.PodIP, got.Phase)
+		{errors.New("the driver is unavailable"), v1.PodRunning, ""},
+		{nil, v1.PodSucceeded, address},
+	} {
+		driver.err = step.err
+		n.watch.onPodAddedOrChanged(p)
+		w := n.workers.get(p.UID)
+		w.known.PrepareAfter = time.Time{} // The backoff after a failed cleanup has passed.
+		if _, _, err := w.advance(t.Context()); !errors.Is(err, step.err) {
+			t.Fatalf("got error %v, want %v", err, step.err)
+		}
+		p = withStatus(p, n.workers.pods.get(p.UID).Status) // The API returns the reported status.
+		if p.Status.Phase != step.phase || p.Status.PodIP != step.address {
+			t.Errorf("got the phase %s and the address %q, want %s and %q", p.Status.Phase, p.Status.PodIP, step.phase, step.address)
 		}
 	}
 }

@@ -1,12 +1,21 @@
 package status
 
-import v1 "k8s.io/api/core/v1"
+import (
+	"slices"
 
-// clearReleasedAddresses removes the addresses of a pod that waits for a sandbox, as after a reboot or a restore. Another
-// pod may have them by now, and network policies would grant it this pod's access. Policies ignore finished pods, so those
-// keep their addresses.
-func (c computer) clearReleasedAddresses(st *v1.PodStatus) {
-	if !isTerminal(st.Phase) && !c.in.Pod.Spec.HostNetwork && c.in.Observed.ReadySandbox() == nil && !c.in.Observed.Live() {
+	v1 "k8s.io/api/core/v1"
+)
+
+// reportReleasedAddresses removes the addresses of a pod that has no sandbox and is not reported as finished, as after a
+// reboot or a restore. Another pod may have them by now, and network policies would grant it this pod's access. Policies
+// ignore finished pods, so those show their last addresses.
+func (c computer) reportReleasedAddresses(st *v1.PodStatus) {
+	switch {
+	case isTerminal(st.Phase):
+		if st.PodIP == "" && len(c.in.LastIPs) > 0 {
+			st.PodIP, st.PodIPs = c.in.LastIPs[0].IP, slices.Clone(c.in.LastIPs)
+		}
+	case !c.in.Pod.Spec.HostNetwork && c.in.Observed.ReadySandbox() == nil && !c.in.Observed.Live():
 		st.PodIP, st.PodIPs = "", nil
 	}
 }

@@ -46,6 +46,8 @@ type Input struct {
 	Now      time.Time
 	// DelayTerminalPhase keeps the phase that the API has, instead of reporting Succeeded or Failed.
 	DelayTerminalPhase bool
+	// LastIPs are the last addresses that the pod had. The status in the API may have none by now.
+	LastIPs []v1.PodIP
 }
 
 // Resize is how far a change of the pod's resources is.
@@ -111,7 +113,7 @@ func Compute(in Input) v1.PodStatus {
 	if in.DelayTerminalPhase && isTerminal(st.Phase) {
 		st.Phase = old.Phase
 	}
-	c.clearReleasedAddresses(&st)
+	c.reportReleasedAddresses(&st)
 	return st
 }
 
