@@ -209,6 +209,6 @@ func TestRejoin_IgnoresProgressFromAnotherCluster(t *testing.T) {
 	c.start(voter)
 	c.until("the voter has asked the other peer", func() bool { s, _ := voter.rejoin.currentState(); return s != stateChecking })
 	if state, reason := voter.rejoin.currentState(); state != stateActive {
-		t.Errorf("the voter does not take part in elections: %s", reason)
+		t.Errorf("got the state %d with the reason %q, want an active voter", state, reason)
 	}
 }

@@ -6,9 +6,10 @@ import (
 	"time"
 )
 
-// TestNetworkPolicy_ReleasedAddressLosesAccess checks an allowed client that cannot start after a power cut, because the
-// file that it mounts is gone. Its address is free again, so a policy must not admit whichever pod gets it next.
-func TestNetworkPolicy_ReleasedAddressLosesAccess(t *testing.T) {
+// TestNetworkPolicy_ReleasedAddressIsCleared checks an allowed client that cannot start after a power cut, because the
+// file that it mounts is gone. Its address is free again, so its status must no longer have it. Otherwise the policy
+// would admit whichever pod gets that address next.
+func TestNetworkPolicy_ReleasedAddressIsCleared(t *testing.T) {
 	enter(t, stageBeforeRestart)
 	w := newPolicyFixture(t)
 	w.restrictIngress()
