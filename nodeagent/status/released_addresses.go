@@ -6,10 +6,10 @@ import (
 	v1 "k8s.io/api/core/v1"
 )
 
-// reportReleasedAddresses removes the addresses of a pod that has no sandbox and is not reported as finished, as after a
+// clearOrRestoreAddresses removes the addresses of a pod that has no sandbox and is not reported as finished, as after a
 // reboot or a restore. Another pod may have them by now, and network policies would grant it this pod's access. Policies
-// ignore finished pods, so those show their last addresses.
-func (c computer) reportReleasedAddresses(st *v1.PodStatus) {
+// ignore finished pods, so it restores the last addresses of those.
+func (c computer) clearOrRestoreAddresses(st *v1.PodStatus) {
 	switch {
 	case isTerminal(st.Phase):
 		if st.PodIP == "" && len(c.in.LastIPs) > 0 {

@@ -113,7 +113,7 @@ func Compute(in Input) v1.PodStatus {
 	if in.DelayTerminalPhase && isTerminal(st.Phase) {
 		st.Phase = old.Phase
 	}
-	c.reportReleasedAddresses(&st)
+	c.clearOrRestoreAddresses(&st)
 	return st
 }
 
