@@ -8,12 +8,16 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/go-logr/logr"
 	"k8s.io/klog/v2"
 )
 
 // Redirect sends what Kubernetes' libraries log in this process to h. Information becomes debug, and so do the errors
 // of routine; other warnings and errors stay what they are.
-func Redirect(h slog.Handler) { klog.SetSlogLogger(slog.New(handler{h})) }
+func Redirect(h slog.Handler) {
+	filtered := logr.FromSlogHandler(handler{h})
+	klog.SetLoggerWithOptions(filtered, klog.ContextualLogger(true), klog.WriteKlogBuffer(unstructuredWriter(filtered, slog.New(h))))
+}
 
 // routine is in what the libraries log as errors and then mend by themselves, or what the going away of a client or the
 // end of the process brings. They format errors into text, so there is no type to look for.

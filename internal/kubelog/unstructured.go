@@ -1,0 +1,25 @@
+package kubelog
+
+import (
+	"log/slog"
+	"strings"
+
+	"github.com/go-logr/logr"
+)
+
+// unstructuredWriter returns the function that receives the output of calls such as klog.Errorf and klog.Fatalf. Without
+// it, klog passes a fatal message on as information, which is hidden, and the process exits without an explanation.
+func unstructuredWriter(filtered logr.Logger, unfiltered *slog.Logger) func([]byte) {
+	return func(line []byte) {
+		// The header starts with the first letter of the severity, and ends with "file:line] ".
+		header, message, _ := strings.Cut(strings.TrimSuffix(string(line), "\n"), "] ")
+		switch {
+		case strings.HasPrefix(header, "F"):
+			unfiltered.Error("exiting after a fatal error in a Kubernetes library", "error", message)
+		case strings.HasPrefix(header, "E"):
+			filtered.Error(nil, message)
+		default:
+			filtered.Info(message)
+		}
+	}
+}
