@@ -14,6 +14,8 @@ import (
 	"strconv"
 	"strings"
 
+	v1 "k8s.io/api/core/v1"
+
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 
@@ -147,7 +149,7 @@ func cutProtocol(to string) (rest, proto string, ok bool) {
 }
 
 // resolveEndpoint returns the IPs for s, which is an IP address or the name of a local pod.
-func (d *daemon) resolveEndpoint(s string) (addrs []netip.Addr, err error) {
+func (d *daemon) resolveEndpoint(s string) ([]netip.Addr, error) {
 	if a, err := netip.ParseAddr(strings.Trim(s, "[]")); err == nil {
 		if a = a.Unmap(); a.Is6() && a.IsLinkLocalUnicast() {
 			return nil, fmt.Errorf("%s is a link-local address: while a policy selects any pod on this node, link-local traffic between its pods is blocked", a)
@@ -158,18 +160,9 @@ func (d *daemon) resolveEndpoint(s string) (addrs []netip.Addr, err error) {
 		s = "default/" + s
 	}
 	for _, p := range d.agent.Pods().AllPods() {
-		if p.Namespace+"/"+p.Name != s {
-			continue
+		if p.Namespace+"/"+p.Name == s {
+			return currentPodAddresses(p)
 		}
-		for _, ip := range p.Status.PodIPs {
-			if a, err := netip.ParseAddr(ip.IP); err == nil {
-				addrs = append(addrs, a.Unmap())
-			}
-		}
-		if len(addrs) == 0 {
-			return nil, fmt.Errorf("pod %s has no address yet", s)
-		}
-		return addrs, nil
 	}
 	return nil, fmt.Errorf("pod %s is not on this node: use its IP address (kubectl get pod -o wide)", s)
 }
@@ -199,4 +192,20 @@ func AskConnection(ctx context.Context, from, to string) (c Connection, err erro
 		return c, errors.New(strings.TrimSpace(string(b)))
 	}
 	return c, json.Unmarshal(b, &c)
+}
+
+// currentPodAddresses rejects a finished pod, because its status still shows addresses that it has released.
+func currentPodAddresses(p *v1.Pod) (addrs []netip.Addr, err error) {
+	if p.Status.Phase == v1.PodSucceeded || p.Status.Phase == v1.PodFailed {
+		return nil, fmt.Errorf("pod %s/%s has finished, and another pod may have its address now: name a running pod", p.Namespace, p.Name)
+	}
+	for _, ip := range p.Status.PodIPs {
+		if a, err := netip.ParseAddr(ip.IP); err == nil {
+			addrs = append(addrs, a.Unmap())
+		}
+	}
+	if len(addrs) == 0 {
+		return nil, fmt.Errorf("pod %s/%s has no address yet", p.Namespace, p.Name)
+	}
+	return addrs, nil
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	v1 "k8s.io/api/core/v1"
+
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 
@@ -52,6 +54,19 @@ func TestEvaluateConnection_DualStack(t *testing.T) {
 			func(c netpolicy.Conn) *netpolicy.Decision { return new(st.Decide(c)) })
 		if c.Allowed != x.allowed || !slices.ContainsFunc(append(c.Why, fmt.Sprint(err)), func(l string) bool { return strings.HasPrefix(l, x.wantLine) }) {
 			t.Errorf("%v to %v: got %+v, %v, want allowed=%t and %q", x.from, x.to, c, err, x.allowed, x.wantLine)
+		}
+	}
+}
+
+func TestCurrentPodAddresses_RejectsFinishedPods(t *testing.T) {
+	want := []netip.Addr{netip.MustParseAddr("10.0.0.2")}
+	for phase, finished := range map[v1.PodPhase]bool{v1.PodPending: false, v1.PodRunning: false, v1.PodSucceeded: true, v1.PodFailed: true} {
+		got, err := currentPodAddresses(&v1.Pod{Status: v1.PodStatus{Phase: phase, PodIPs: []v1.PodIP{{IP: "10.0.0.2"}}}})
+		if finished && (err == nil || !strings.Contains(err.Error(), "has finished")) {
+			t.Errorf("%s: got %v and %v, want an error that says that the pod has finished", phase, got, err)
+		}
+		if !finished && (err != nil || !slices.Equal(got, want)) {
+			t.Errorf("%s: got %v and %v, want %v", phase, got, err, want)
 		}
 	}
 }
