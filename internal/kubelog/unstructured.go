@@ -15,10 +15,11 @@ func unstructuredWriter(filtered logr.Logger, unfiltered *slog.Logger) func([]by
 		header, message, _ := strings.Cut(strings.TrimSuffix(string(line), "\n"), "] ")
 		switch {
 		case strings.HasPrefix(header, "F"):
-			unfiltered.Error("exiting after a fatal error in a Kubernetes library", "error", message)
+			location := header[strings.LastIndex(header, " ")+1:]
+			unfiltered.Error("exiting after a fatal error in a Kubernetes library", "error", message, "location", location)
 		case strings.HasPrefix(header, "E"):
 			filtered.Error(nil, message)
-		default:
+		default: // As with any logr logger, klog's warnings count as information.
 			filtered.Info(message)
 		}
 	}

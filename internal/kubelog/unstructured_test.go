@@ -32,8 +32,8 @@ func TestRedirect_LogsWhyALibraryExits(t *testing.T) {
 				var wg sync.WaitGroup
 				wg.Go(func() { exit(reason) })
 				wg.Wait()
-				if got := out.String(); !strings.Contains(got, "level=ERROR") || !strings.Contains(got, `error="`+reason+`"`) {
-					t.Errorf("the log is %q, want an error with the reason", got)
+				if got := out.String(); !strings.Contains(got, "level=ERROR") || !strings.Contains(got, `error="`+reason+`" location=unstructured_test.go:`) {
+					t.Errorf("the log is %q, want an error with the reason and its location", got)
 				}
 			})
 		}
@@ -47,6 +47,7 @@ func TestRedirect_LevelsOfUnstructuredMessages(t *testing.T) {
 	}{
 		"error":         {klog.Error, "item [1] is invalid", "ERROR"},
 		"routine error": {klog.Error, "etcdserver: no leader", "DEBUG"},
+		"warning":       {klog.Warning, "Skipping an API", "DEBUG"},
 		"information":   {klog.Info, "Fetched [1] item", "DEBUG"},
 	} {
 		t.Run(name, func(t *testing.T) {
