@@ -124,8 +124,11 @@ func (p *Plane) Usage(i int) (sum Usage, err error) {
 		cpu, cpuErr := load.CPU(c.cmd.Process.Pid)
 		resident, residentErr := load.Memory(c.cmd.Process.Pid, "VmRSS")
 		peak, peakErr := load.Memory(c.cmd.Process.Pid, "VmHWM")
-		if errors.Join(cpuErr, residentErr, peakErr) != nil {
-			return sum, fmt.Errorf("%s on %s has exited", c.Name, c.host)
+		if err := errors.Join(cpuErr, residentErr, peakErr); err != nil {
+			if c.hasExited() {
+				err = errors.New(c.cmd.ProcessState.String())
+			}
+			return sum, fmt.Errorf("%s on %s has exited: %w", c.Name, c.host, err)
 		}
 		sum = Usage{sum.CPU + c.earlierCPU + cpu, sum.ResidentMiB + resident, sum.PeakMiB + peak}
 	}
