@@ -1,15 +1,11 @@
 package apiserver
 
 import (
-	"context"
 	"fmt"
 	"iter"
-	"log/slog"
-	"time"
 
 	rbacv1 "k8s.io/api/rbac/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/component-helpers/auth/rbac/reconciliation"
 	"k8s.io/metrics/pkg/apis/metrics"
@@ -145,7 +141,7 @@ func userBinding(name, role, user string) rbacv1.ClusterRoleBinding {
 // ensureBootstrap is the post-start hook: it repeats until the objects are as
 // above, or an operator has taken one over (its autoupdate annotation says
 // false). Extra rules and subjects that were added by hand stay. Only a hardened
-// server exits if it cannot write them.
+// server stays unready until it has written them.
 func ensureBootstrap(hook genericapiserver.PostStartHookContext, hardened bool) error {
 	client, err := kubernetes.NewForConfig(hook.LoopbackClientConfig)
 	if err != nil {
@@ -155,16 +151,7 @@ func ensureBootstrap(hook genericapiserver.PostStartHookContext, hardened bool) 
 		reconcileBootstrapBestEffort(hook, client)
 		return nil
 	}
-	var last error
-	err = wait.PollUntilContextTimeout(hook, 500*time.Millisecond, time.Minute, true, func(ctx context.Context) (bool, error) {
-		if last = reconcileHardened(ctx, client); last != nil {
-			slog.Debug("bootstrap RBAC objects not written yet", "err", last)
-		}
-		return last == nil, nil
-	})
-	if err != nil && hook.Err() == nil {
-		return fmt.Errorf("write the bootstrap RBAC objects: %w", last)
-	}
+	reconcileHardenedUntilDone(hook, client)
 	return nil
 }
 

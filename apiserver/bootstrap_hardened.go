@@ -3,6 +3,8 @@ package apiserver
 import (
 	"context"
 	"fmt"
+	"log/slog"
+	"time"
 
 	flowcontrolv1 "k8s.io/api/flowcontrol/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
@@ -13,6 +15,27 @@ import (
 	"github.com/tripod-cluster/tripod/internal/admincredential"
 	"github.com/tripod-cluster/tripod/internal/controllerauth"
 )
+
+// reconcileHardenedUntilDone retries reconcileHardened until it succeeds or ctx ends. It has no deadline, because a failed
+// post-start hook ends the process, and the restart would only add load to a cluster that is already too slow.
+func reconcileHardenedUntilDone(ctx context.Context, client kubernetes.Interface) {
+	graceEnd := time.Now().Add(bootstrapGracePeriod)
+	for pause := 500 * time.Millisecond; ; {
+		err := reconcileHardened(ctx, client)
+		if err == nil || ctx.Err() != nil {
+			return
+		}
+		if time.Now().After(graceEnd) {
+			pause = min(2*pause, 10*time.Second)
+			slog.Warn("this peer is not ready, because it cannot write the built-in roles and bindings; retrying. If an admission policy or webhook rejects them, exempt the user system:apiserver from it", "err", err)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(pause):
+		}
+	}
+}
 
 // reconcileHardened writes the objects of every cluster, and those that the administrator and the controllers need
 // outside of system:masters. It stops at the first error.
