@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"runtime"
 	"strings"
 	"sync"
 	"time"
@@ -16,10 +17,6 @@ import (
 	"github.com/tripod-cluster/tripod/scheduling"
 	"github.com/tripod-cluster/tripod/scheduling/profile"
 )
-
-// stopTimeout is how long the tasks have to stop after a term ends. If they take longer, the process exits, because two
-// peers must not act as the leader for long.
-const stopTimeout = 15 * time.Second
 
 // controllersTask is the name of the task that runs the controllers and the scheduler.
 const controllersTask = "controllers-and-scheduler"
@@ -111,10 +108,8 @@ func (r *Runner) runTerm(ctx context.Context, term uint64) {
 		superviseTasks(ctx, log, tasks)
 	}()
 	<-ctx.Done()
-	select {
-	case <-done:
-	case <-time.After(stopTimeout):
-		r.Fatal(fmt.Errorf("the tasks of term %d did not stop within %v of its end: %s", term, stopTimeout, strings.Join(runningTasks(tasks), ", ")))
+	if ended := time.Now(); !waitForStop(done, runtime.Gosched) {
+		r.Fatal(fmt.Errorf("the tasks of term %d did not stop within %v of its end: %s", term, time.Since(ended).Round(time.Second), strings.Join(runningTasks(tasks), ", ")))
 	}
 	r.setTerm(nil)
 	r.Metrics.current.Store(nil)
