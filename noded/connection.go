@@ -159,10 +159,9 @@ func (d *daemon) resolveEndpoint(s string) ([]netip.Addr, error) {
 	if !strings.Contains(s, "/") {
 		s = "default/" + s
 	}
-	for _, p := range d.agent.Pods().AllPods() {
-		if p.Namespace+"/"+p.Name == s {
-			return currentPodAddresses(p)
-		}
+	namespace, name, _ := strings.Cut(s, "/")
+	if p, ok := d.agent.Pods().PodByName(namespace, name); ok {
+		return currentPodAddresses(p)
 	}
 	return nil, fmt.Errorf("pod %s is not on this node: use its IP address (kubectl get pod -o wide)", s)
 }
