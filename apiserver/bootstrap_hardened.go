@@ -16,22 +16,31 @@ import (
 	"github.com/tripod-cluster/tripod/internal/controllerauth"
 )
 
-// reconcileHardenedUntilDone retries reconcileHardened until it succeeds or ctx ends. It has no deadline, because a failed
-// post-start hook ends the process, and the restart would only add load to a cluster that is already too slow.
-func reconcileHardenedUntilDone(ctx context.Context, client kubernetes.Interface) {
-	graceEnd := time.Now().Add(bootstrapGracePeriod)
-	for pause := 500 * time.Millisecond; ; {
-		err := reconcileHardened(ctx, client)
-		if err == nil || ctx.Err() != nil {
-			return
+// maxRejectionTime is how long a hardened server retries while its bootstrap objects are rejected, for example by a
+// webhook. It then exits, because a peer that cannot become ready must not keep the Raft leadership.
+const maxRejectionTime = time.Minute
+
+// reconcileHardenedWithRetries retries reconcileHardened until it succeeds or ctx ends. An error ends the process, so
+// timeouts and throttling are retried without a limit: a restart would only add load to a cluster that is too slow.
+func reconcileHardenedWithRetries(ctx context.Context, client kubernetes.Interface) error {
+	var rejectedSince time.Time
+	for {
+		err, pause := reconcileHardened(ctx, client), 500*time.Millisecond
+		switch {
+		case err == nil || ctx.Err() != nil:
+			return nil
+		case apierrors.IsTimeout(err) || apierrors.IsServerTimeout(err) || apierrors.IsTooManyRequests(err):
+			slog.Warn("the cluster is too slow to confirm the built-in roles and bindings; this peer stays unready and retries", "err", err)
+			rejectedSince, pause = time.Time{}, 5*time.Second
+		case rejectedSince.IsZero():
+			rejectedSince = time.Now()
+		case time.Since(rejectedSince) >= maxRejectionTime:
+			return fmt.Errorf("write the bootstrap RBAC objects: %w", err)
 		}
-		if time.Now().After(graceEnd) {
-			pause = min(2*pause, 10*time.Second)
-			slog.Warn("this peer is not ready, because it cannot write the built-in roles and bindings; retrying. If an admission policy or webhook rejects them, exempt the user system:apiserver from it", "err", err)
-		}
+		slog.Debug("bootstrap RBAC objects not written yet", "err", err)
 		select {
 		case <-ctx.Done():
-			return
+			return nil
 		case <-time.After(pause):
 		}
 	}

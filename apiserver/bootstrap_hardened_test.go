@@ -2,6 +2,7 @@ package apiserver
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -38,36 +39,61 @@ func TestReconcileHardened_FailureLeavesAdminGroupUnbound(t *testing.T) {
 	}
 }
 
-func TestReconcileHardenedUntilDone_OutlastsAnOverload(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		client, overloadEnd := fake.NewClientset(), time.Now().Add(10*time.Minute)
-		client.PrependReactor("get", "clusterroles", func(clienttesting.Action) (bool, runtime.Object, error) {
-			if time.Now().After(overloadEnd) {
-				return false, nil, nil
-			}
-			time.Sleep(time.Minute)
-			return true, nil, apierrors.NewTimeoutError("the store is too slow", 0)
+func TestReconcileHardenedWithRetries_GivesUpOnlyAfterLastingRejections(t *testing.T) {
+	timeout, throttled := apierrors.NewTimeoutError("the store is too slow", 0), apierrors.NewTooManyRequests("try again later", 1)
+	rejected := apierrors.NewInternalError(errors.New("failed calling webhook"))
+	for _, c := range []struct {
+		name string
+		// In the first ten minutes, reads of roles take delay and then return the replies in turn. nil is a success.
+		delay   time.Duration
+		replies []error
+		want    error
+	}{
+		{"slow replies", 2 * time.Minute, []error{nil}, nil},
+		{"timeouts", time.Minute, []error{timeout}, nil},
+		{"throttling", 0, []error{throttled}, nil},
+		{"other errors between timeouts", time.Minute, []error{rejected, timeout}, nil},
+		{"a failing webhook", 0, []error{rejected}, rejected},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				client, start, reads := fake.NewClientset(), time.Now(), 0
+				client.PrependReactor("get", "clusterroles", func(clienttesting.Action) (bool, runtime.Object, error) {
+					if time.Since(start) > 10*time.Minute {
+						return false, nil, nil
+					}
+					time.Sleep(c.delay)
+					reply := c.replies[reads%len(c.replies)]
+					reads++
+					return reply != nil, nil, reply
+				})
+				if err := reconcileHardenedWithRetries(t.Context(), client); !errors.Is(err, c.want) {
+					t.Fatalf("got %v, want %v", err, c.want)
+				}
+				if after := time.Since(start); c.want != nil && after != maxRejectionTime {
+					t.Errorf("gave up after %v, want %v", after, maxRejectionTime)
+				}
+				_, err := client.RbacV1().ClusterRoleBindings().Get(t.Context(), admincredential.Group, metav1.GetOptions{})
+				if got, want := err == nil, c.want == nil; got != want {
+					t.Errorf("the admin binding exists: got %t, want %t", got, want)
+				}
+			})
 		})
-		reconcileHardenedUntilDone(t.Context(), client)
-		if _, err := client.RbacV1().ClusterRoleBindings().Get(t.Context(), admincredential.Group, metav1.GetOptions{}); err != nil {
-			t.Errorf("the admin binding: got %v, want it to be written after the overload", err)
-		}
-	})
+	}
 }
 
-func TestReconcileHardenedUntilDone_BlocksUntilTheServerStops(t *testing.T) {
+func TestReconcileHardenedWithRetries_EndsWithoutErrorWhenTheServerStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client := fake.NewClientset()
-		client.PrependReactor("create", "*", func(clienttesting.Action) (bool, runtime.Object, error) {
-			return true, nil, apierrors.NewServiceUnavailable("the webhook is down")
+		client.PrependReactor("*", "*", func(clienttesting.Action) (bool, runtime.Object, error) {
+			return true, nil, apierrors.NewTimeoutError("the store is too slow", 0)
 		})
 		const uptime = 3 * time.Minute
 		ctx, cancel := context.WithTimeout(t.Context(), uptime)
 		defer cancel()
 		start := time.Now()
-		reconcileHardenedUntilDone(ctx, client)
-		if got := time.Since(start); got != uptime {
-			t.Errorf("returned after %v, want %v", got, uptime)
+		if err := reconcileHardenedWithRetries(ctx, client); err != nil || time.Since(start) != uptime {
+			t.Errorf("got %v after %v, want no error after %v", err, time.Since(start), uptime)
 		}
 	})
 }
