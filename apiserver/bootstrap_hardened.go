@@ -29,7 +29,7 @@ func reconcileHardenedWithRetries(ctx context.Context, client kubernetes.Interfa
 		switch {
 		case err == nil || ctx.Err() != nil:
 			return nil
-		case apierrors.IsTimeout(err) || apierrors.IsServerTimeout(err) || apierrors.IsTooManyRequests(err):
+		case isSlowOrUnavailable(err):
 			slog.Warn("the cluster is too slow to confirm the built-in roles and bindings; this peer stays unready and retries", "err", err)
 			rejectedSince, pause = time.Time{}, 5*time.Second
 		case rejectedSince.IsZero():
@@ -44,6 +44,12 @@ func reconcileHardenedWithRetries(ctx context.Context, client kubernetes.Interfa
 		case <-time.After(pause):
 		}
 	}
+}
+
+// isSlowOrUnavailable reports whether err is a timeout or throttling. The store answers with 503 if a read times out or
+// if there is no leader. A webhook that cannot be called causes a 500 instead.
+func isSlowOrUnavailable(err error) bool {
+	return apierrors.IsTimeout(err) || apierrors.IsServerTimeout(err) || apierrors.IsTooManyRequests(err) || apierrors.IsServiceUnavailable(err)
 }
 
 // reconcileHardened writes the objects of every cluster, and those that the administrator and the controllers need

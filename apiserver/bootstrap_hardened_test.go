@@ -51,6 +51,7 @@ func TestReconcileHardenedWithRetries_GivesUpOnlyAfterLastingRejections(t *testi
 	}{
 		{"slow replies", 2 * time.Minute, []error{nil}, nil},
 		{"timeouts", time.Minute, []error{timeout}, nil},
+		{"reads that time out in the store", time.Minute, []error{apierrors.NewServiceUnavailable("the store did not answer in time")}, nil},
 		{"throttling", 0, []error{throttled}, nil},
 		{"other errors between timeouts", time.Minute, []error{rejected, timeout}, nil},
 		{"a failing webhook", 0, []error{rejected}, rejected},
