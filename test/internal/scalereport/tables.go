@@ -238,7 +238,8 @@ func (all Results) conditions() string {
 			partsByReason[r.Stalls[part]] = append(partsByReason[r.Stalls[part]], part)
 		}
 		for _, reason := range slices.Sorted(maps.Keys(partsByReason)) {
-			lines = append(lines, fmt.Sprintf("- %s, %s, no result for `%s`: %s.\n", name, r.size(), strings.Join(partsByReason[reason], "`, `"), docgen.Escape(reason)))
+			firstLine, _, _ := strings.Cut(reason, "\n") // A reason can quote a whole response, such as that of /readyz.
+			lines = append(lines, fmt.Sprintf("- %s, %s, no result for `%s`: %s.\n", name, r.size(), strings.Join(partsByReason[reason], "`, `"), docgen.Escape(firstLine)))
 		}
 	}
 	return cmp.Or(strings.Join(lines, ""), noResults)
