@@ -17,7 +17,7 @@ import (
 )
 
 // maxRejectionTime is how long a hardened server retries while its bootstrap objects are rejected, for example by a
-// webhook. It then exits, because a peer that cannot become ready must not keep the Raft leadership.
+// webhook. It then exits with the reason.
 const maxRejectionTime = time.Minute
 
 // reconcileHardenedWithRetries retries reconcileHardened until it succeeds or ctx ends. An error ends the process, so
@@ -30,12 +30,12 @@ func reconcileHardenedWithRetries(ctx context.Context, client kubernetes.Interfa
 		case err == nil || ctx.Err() != nil:
 			return nil
 		case isSlowOrUnavailable(err):
-			slog.Warn("the cluster is too slow to confirm the built-in roles and bindings; this peer stays unready and retries", "err", err)
+			slog.Warn("requests for the built-in roles and bindings time out or are throttled; this peer stays unready and retries. Check the quorum, the peers' CPUs and the admission webhooks", "err", err)
 			rejectedSince, pause = time.Time{}, 5*time.Second
 		case rejectedSince.IsZero():
 			rejectedSince = time.Now()
 		case time.Since(rejectedSince) >= maxRejectionTime:
-			return fmt.Errorf("write the bootstrap RBAC objects: %w", err)
+			return fmt.Errorf("write the bootstrap RBAC objects: %w; if an admission policy or webhook rejects them, exempt the user system:apiserver from it", err)
 		}
 		slog.Debug("bootstrap RBAC objects not written yet", "err", err)
 		select {
@@ -47,7 +47,7 @@ func reconcileHardenedWithRetries(ctx context.Context, client kubernetes.Interfa
 }
 
 // isSlowOrUnavailable reports whether err is a timeout or throttling. The store answers with 503 if a read times out or
-// if there is no leader. A webhook that cannot be called causes a 500 instead.
+// if there is no leader. Webhooks that use up a write's deadline also cause a timeout.
 func isSlowOrUnavailable(err error) bool {
 	return apierrors.IsTimeout(err) || apierrors.IsServerTimeout(err) || apierrors.IsTooManyRequests(err) || apierrors.IsServiceUnavailable(err)
 }
