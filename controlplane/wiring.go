@@ -25,6 +25,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/internal/whatif"
 	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/scheduling/profile"
 )
 
@@ -97,7 +98,17 @@ func (p *Peer) leaderTasks(peerClient *http.Client) []*leader.Task {
 		leader.NewTask("upgrade", leader.ReadyAtOnce(p.poweroff.UnlessPaused(p.artifacts.Upgrades.Lead))),
 		p.readdressTask(),
 		leader.NewTask("power-on", leader.ReadyAtOnce(p.poweroff.Lead)),
+		leader.NewTask("startup-handover", leader.ReadyAtOnce(p.startupHandover(peerClient).Run)),
 	}, p.vip.LeaderTasks(p.node, p.api, peerClient)...)
+}
+
+func (p *Peer) startupHandover(peerClient *http.Client) readiness.Handover {
+	return readiness.Handover{
+		HasBeenReady: p.readiness.HasBeenReady, Transfer: p.node.TransferLeadership, Log: p.log,
+		Successors: func(ctx context.Context) []raftfsm.Member {
+			return readiness.Successors(ctx, peerClient, p.node.ID(), p.node.Status(ctx).Peers)
+		},
+	}
 }
 
 func (p *Peer) pkiDir() pki.Dir { return pki.Dir(filepath.Join(p.cfg.StateDir, "pki")) }

@@ -12,6 +12,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/leader"
 	"github.com/tripod-cluster/tripod/controlplane/internal/membership"
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/vip"
 	"github.com/tripod-cluster/tripod/raftfsm"
@@ -28,11 +29,7 @@ type Raft interface {
 // LinkPath is where a peer tells the leader whether its interface for the virtual IP has a link.
 const LinkPath = "/tripod/v1/vip-link"
 
-const (
-	vipLinkTimeout = time.Second
-	// vipMinDiskFree is twice the free space below which a leader gives up the leadership (raftfsm.Config.MinFreeBytes).
-	vipMinDiskFree = 192 << 20
-)
+const vipLinkTimeout = time.Second
 
 // hasLink reports whether the interface in the virtual IP's network has a link. It also returns false if there is no
 // such interface, because network managers remove the addresses of an interface that loses its link.
@@ -75,23 +72,21 @@ func (v Address) handoverTask(raft Raft, peerClient *http.Client, holder *leader
 	}))
 }
 
-// vipCandidates returns the other voters that report a link. It skips a peer whose disk is nearly full, which would hand the
-// leadership back.
+// vipCandidates returns the possible successors that report a link.
 func vipCandidates(ctx context.Context, client *http.Client, self raftfsm.PeerID, peers []raftfsm.PeerStatus) []string {
+	successors := readiness.Successors(ctx, client, self, peers)
 	ctx, cancel := context.WithTimeout(ctx, vipLinkTimeout)
 	defer cancel()
-	linked := make([]bool, len(peers))
+	linked := make([]bool, len(successors))
 	var wg sync.WaitGroup
-	for i, s := range peers {
-		if s.Member.ID != self && s.Member.Voter && s.Reachable && s.DiskFree >= vipMinDiskFree && len(s.Member.APIURLs) > 0 {
-			wg.Go(func() { linked[i] = peerHasVIPLink(ctx, client, s.Member.APIURLs[0]) })
-		}
+	for i, m := range successors {
+		wg.Go(func() { linked[i] = peerHasVIPLink(ctx, client, m.APIURLs[0]) })
 	}
 	wg.Wait()
 	var names []string
-	for i, s := range peers {
+	for i, m := range successors {
 		if linked[i] {
-			names = append(names, s.Member.Name)
+			names = append(names, m.Name)
 		}
 	}
 	return names

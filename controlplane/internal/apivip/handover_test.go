@@ -13,7 +13,11 @@ import (
 func TestVIPCandidates_OnlyPeersThatCanServeTheAddress(t *testing.T) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/linked"+LinkPath, func(w http.ResponseWriter, _ *http.Request) { peerhttp.Reply(w, true, nil) })
+	mux.HandleFunc("/starting"+LinkPath, func(w http.ResponseWriter, _ *http.Request) { peerhttp.Reply(w, true, nil) })
 	mux.HandleFunc("/without-vip"+LinkPath, Address{}.ServeLink)
+	for _, ready := range []string{"/linked", "/without-vip", "/not-found"} {
+		mux.HandleFunc(ready+"/readyz", func(http.ResponseWriter, *http.Request) {})
+	}
 	server := httptest.NewServer(mux)
 	defer server.Close()
 	var peers []raftfsm.PeerStatus
@@ -24,6 +28,7 @@ func TestVIPCandidates_OnlyPeersThatCanServeTheAddress(t *testing.T) {
 	}
 	self := add("self", "/linked").Member.ID
 	add("no link", "/without-vip")
+	add("not ready", "/starting")
 	add("older release", "/not-found")
 	add("nearly full disk", "/linked").DiskFree = 100 << 20
 	add("unreachable", "/linked").Reachable = false
