@@ -104,7 +104,7 @@ func (p *Peer) leaderTasks(peerClient *http.Client) []*leader.Task {
 
 func (p *Peer) startupHandover(peerClient *http.Client) readiness.Handover {
 	return readiness.Handover{
-		HasBeenReady: p.readiness.HasBeenReady, Transfer: p.node.TransferLeadership, Log: p.log,
+		HasBeenReady: p.api.HasBeenReady, Transfer: p.node.TransferLeadership, Log: p.log,
 		Successors: func(ctx context.Context) []raftfsm.Member {
 			return readiness.Successors(ctx, peerClient, p.node.ID(), p.node.Status(ctx).Peers)
 		},

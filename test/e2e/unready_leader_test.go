@@ -62,6 +62,10 @@ func TestUnreadyLeader_TransfersTheLeadership(t *testing.T) {
 	if in(t, starting, showInvocation) != invocation {
 		t.Error("the unready peer lost the leadership only because it exited")
 	}
+	const transferLine = "this peer leads but has not become ready"
+	if journal := in(t, starting, "journalctl --sync; journalctl -o cat _SYSTEMD_INVOCATION_ID="+strings.TrimSpace(invocation)); !strings.Contains(journal, transferLine) {
+		t.Errorf("the journal of the unready peer lacks %q:\n%s", transferLine, journal)
+	}
 
 	removePolicy()
 	whole(t)

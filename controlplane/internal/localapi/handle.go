@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	v1 "k8s.io/api/core/v1"
@@ -22,6 +23,8 @@ type Handle struct {
 	Waiting func() string
 	// SecretEncryption manages the keys with which the API server encrypts Secrets.
 	SecretEncryption *encryption.Manager
+
+	hasBeenReady atomic.Bool
 
 	mu     sync.Mutex
 	server *apiserver.Server
@@ -61,6 +64,7 @@ func (h *Handle) Await(ctx context.Context) (*apiserver.Server, error) {
 	for {
 		api := h.Server()
 		if api != nil && api.Ready() == nil {
+			h.hasBeenReady.Store(true)
 			return api, nil
 		}
 		select {
@@ -70,6 +74,9 @@ func (h *Handle) Await(ctx context.Context) (*apiserver.Server, error) {
 		}
 	}
 }
+
+// HasBeenReady reports whether Await has ever succeeded. Every peer calls it at its start, to prepare its scheduler.
+func (h *Handle) HasBeenReady() bool { return h.hasBeenReady.Load() }
 
 // Encryption returns the status of the operator's encryptionConfig, or nil if there is none or the API server does not exist yet.
 func (h *Handle) Encryption() *peer.EncryptionStatus {

@@ -26,9 +26,8 @@ type Tracker struct {
 	peerPort  int
 	log       *slog.Logger
 
-	mu           sync.Mutex
-	waitingFor   string
-	hasBeenReady bool
+	mu         sync.Mutex
+	waitingFor string
 }
 
 // NewTracker returns the tracker of a peer that is not ready yet. peerPort is the Raft port, for messages.
@@ -46,20 +45,12 @@ func (t *Tracker) Waiting() string {
 // Ready reports whether both the store and the Kubernetes API are serving.
 func (t *Tracker) Ready() bool { return t.Waiting() == "" }
 
-// HasBeenReady reports whether the peer has been ready at any time since it started.
-func (t *Tracker) HasBeenReady() bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.hasBeenReady
-}
-
 // SetWaiting records what the peer is waiting for, and reports a change to systemd and the log. "" means that the peer
 // is ready.
 func (t *Tracker) SetWaiting(what string) {
 	t.mu.Lock()
 	before := t.waitingFor
 	t.waitingFor = what
-	t.hasBeenReady = t.hasBeenReady || what == ""
 	t.mu.Unlock()
 	if before == what {
 		return

@@ -37,16 +37,3 @@ func TestSetWaiting_LogsOnlyMajorChanges(t *testing.T) {
 		t.Errorf("got %d lines, want 5:\n%s", n, &out)
 	}
 }
-
-func TestHasBeenReady_StaysTrueAfterTheFirstReadiness(t *testing.T) {
-	tracker := NewTracker(nil, nil, 0, slog.New(slog.DiscardHandler))
-	for _, step := range []struct {
-		waitingFor string
-		want       bool
-	}{{"the Kubernetes API to start", false}, {"", true}, {"the Kubernetes API: checks fail: etcd", true}} {
-		tracker.SetWaiting(step.waitingFor)
-		if got := tracker.HasBeenReady(); got != step.want {
-			t.Errorf("waiting for %q: got %t, want %t", step.waitingFor, got, step.want)
-		}
-	}
-}
