@@ -24,6 +24,7 @@ const maxRejectionTime = time.Minute
 // timeouts and throttling are retried without a limit: a restart would only add load to a cluster that is too slow.
 func reconcileHardenedWithRetries(ctx context.Context, client kubernetes.Interface) error {
 	var rejectedSince time.Time
+	var warned bool
 	for {
 		err, pause := reconcileHardened(ctx, client), 500*time.Millisecond
 		switch {
@@ -36,6 +37,9 @@ func reconcileHardenedWithRetries(ctx context.Context, client kubernetes.Interfa
 			rejectedSince = time.Now()
 		case time.Since(rejectedSince) >= maxRejectionTime:
 			return fmt.Errorf("write the bootstrap RBAC objects: %w; if an admission policy or webhook rejects them, exempt the user system:apiserver from it", err)
+		case !warned && time.Since(rejectedSince) >= bootstrapGracePeriod:
+			warned = true
+			slog.Warn(rejectedBootstrapWarning, "err", err)
 		}
 		slog.Debug("bootstrap RBAC objects not written yet", "err", err)
 		select {

@@ -3,6 +3,9 @@ package apiserver
 import (
 	"context"
 	"errors"
+	"log"
+	"log/slog"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -97,4 +100,26 @@ func TestReconcileHardenedWithRetries_EndsWithoutErrorWhenTheServerStops(t *test
 			t.Errorf("got %v after %v, want no error after %v", err, time.Since(start), uptime)
 		}
 	})
+}
+
+func TestReconcileHardenedWithRetries_LogsARejectionOnceBeforeGivingUp(t *testing.T) {
+	var logged strings.Builder
+	defer log.SetFlags(log.Flags()) // slog.SetDefault also redirects package log
+	defer log.SetOutput(log.Writer())
+	defer slog.SetDefault(slog.Default())
+	slog.SetDefault(slog.New(slog.NewTextHandler(&logged, nil)))
+	synctest.Test(t, func(t *testing.T) {
+		client := fake.NewClientset()
+		client.PrependReactor("create", "clusterroles", func(a clienttesting.Action) (bool, runtime.Object, error) {
+			return true, nil, apierrors.NewForbidden(a.GetResource().GroupResource(), "", errors.New("denied by no-roles"))
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), 2*bootstrapGracePeriod)
+		defer cancel()
+		if err := reconcileHardenedWithRetries(ctx, client); err != nil {
+			t.Fatal(err)
+		}
+	})
+	if got := strings.Count(logged.String(), "denied by no-roles"); got != 1 {
+		t.Errorf("the reason was logged %d times, want once:\n%s", got, &logged)
+	}
 }

@@ -9,9 +9,11 @@ import (
 	"k8s.io/client-go/kubernetes"
 )
 
-// bootstrapGracePeriod is how long failed writes delay the readiness of a server that is not hardened. It covers the
-// errors that are normal at startup, such as conflicts with another peer.
+// bootstrapGracePeriod is how long failed writes cause no warning, and delay the readiness of a server that is not
+// hardened. It covers the errors that are normal at startup, such as conflicts with another peer.
 const bootstrapGracePeriod = 5 * time.Second
+
+const rejectedBootstrapWarning = "cannot write the built-in roles and bindings; retrying. If an admission policy or webhook rejects them, exempt the user system:apiserver from it"
 
 // reconcileBootstrapBestEffort writes the bootstrap RBAC objects of a cluster that is not hardened. It returns when they
 // are written, or at the first error after bootstrapGracePeriod, and then retries in the background until ctx ends.
@@ -43,7 +45,7 @@ func reconcileBootstrapBestEffort(ctx context.Context, client kubernetes.Interfa
 			}
 			if waiting.Err() != nil {
 				pause = min(2*pause, 5*time.Minute)
-				slog.Warn("cannot write the built-in roles and bindings; retrying. If an admission policy or webhook rejects them, exempt the user system:apiserver from it", "err", errors.Join(failures...))
+				slog.Warn(rejectedBootstrapWarning, "err", errors.Join(failures...))
 			}
 			select {
 			case <-ctx.Done():
