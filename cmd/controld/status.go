@@ -134,6 +134,13 @@ func printAdvice(out io.Writer, prefix string, warnings []health.Warning, code h
 	}
 }
 
+// leaderHoldsVIP reports whether the leader can be named as the holder of the virtual IP. Only the leader knows the state
+// of that task. A follower assumes it while it is ready itself, because an unready leader would hand over to it.
+func leaderHoldsVIP(st peer.Status) bool {
+	notHeld := func(task peer.DutyStatus) bool { return task.Name == "virtual-address" && !task.Healthy }
+	return st.Leader != "" && st.Ready && !slices.ContainsFunc(st.Duties, notHeld)
+}
+
 func printStatus(out io.Writer, st peer.Status) error {
 	state := "serving"
 	if !st.Ready {
@@ -142,7 +149,7 @@ func printStatus(out io.Writer, st peer.Status) error {
 	vip := ""
 	if st.Cluster.VIP != "" {
 		vip = ", virtual address " + st.Cluster.VIP
-		if st.Leader != "" {
+		if leaderHoldsVIP(st) {
 			vip += " at " + st.Leader
 		}
 	}

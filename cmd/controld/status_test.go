@@ -80,3 +80,21 @@ func TestStatus_ExitCodeFollowsTheWarnings(t *testing.T) {
 		t.Errorf("got %v with exit code %d, want the reason first and %d", err, exitCode(err), exitNotReady)
 	}
 }
+
+func TestStatus_NamesOnlyALeaderThatHoldsTheVirtualIP(t *testing.T) {
+	for name, c := range map[string]struct {
+		status peer.Status
+		want   bool
+	}{
+		"ready follower":        {peer.Status{Ready: true}, true},
+		"ready leader":          {peer.Status{Ready: true, Duties: []peer.DutyStatus{{Name: "virtual-address", Healthy: true}}}, true},
+		"unready peer":          {peer.Status{}, false},
+		"leader without a link": {peer.Status{Ready: true, Duties: []peer.DutyStatus{{Name: "virtual-address"}}}, false},
+	} {
+		c.status.Leader, c.status.Cluster.VIP = "host2", "192.0.2.10"
+		var out strings.Builder
+		if err := printStatus(&out, c.status); err != nil || strings.Contains(out.String(), "192.0.2.10 at host2") != c.want {
+			t.Errorf("%s: got %s, %v; want the holder named: %t", name, out.String(), err, c.want)
+		}
+	}
+}

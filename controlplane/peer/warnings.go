@@ -100,19 +100,20 @@ func (p PeerStatus) warnings() []health.Warning {
 	warn := func(code health.Code, format string, args ...any) []health.Warning {
 		return []health.Warning{health.Newf(code, cmp.Or(p.Name, p.Address), format, args...)}
 	}
+	name := cmp.Or(p.Name, p.ID) // after a restart, the members have no names until a leader confirms the log
 	switch {
 	case p.Expected && !p.Reachable:
-		return warn(health.PeerNotRejoined, "peer %s (%s) has not rejoined since the cluster was replaced: start controld there; if its data or certificates are lost, run `controld join --reset`; if it is permanently gone, run `controld member remove %s` here", p.Name, p.Address, p.Name)
+		return warn(health.PeerNotRejoined, "peer %s (%s) has not rejoined since the cluster was replaced: start controld there; if its data or certificates are lost, run `controld join --reset`; if it is permanently gone, run `controld member remove %s` here", name, p.Address, name)
 	case !p.Reachable:
-		return warn(health.PeerUnreachable, "peer %s (%s) does not answer: see `systemctl status controld` there", p.Name, p.Address)
+		return warn(health.PeerUnreachable, "peer %s (%s) does not answer: see `systemctl status controld` there", name, p.Address)
 	case p.DiskFull:
-		return warn(health.PeerDiskFull, "the disk of peer %s (%s) is full, with %d MiB left: free some space under /var/lib/controld there, or the peer will fall behind", p.Name, p.Address, p.DiskFree>>20)
+		return warn(health.PeerDiskFull, "the disk of peer %s (%s) is full, with %d MiB left: free some space under /var/lib/controld there, or the peer will fall behind", name, p.Address, p.DiskFree>>20)
 	case p.Behind != "":
-		return warn(health.PeerDataOutdated, "peer %s (%s) returned without its newest data (%s): it votes again once it has caught up with the leader; if this persists, run `controld member remove %s` here and `controld join --reset` there", p.Name, p.Address, p.Behind, p.Name)
+		return warn(health.PeerDataOutdated, "peer %s (%s) returned without its newest data (%s): it votes again once it has caught up with the leader; if this persists, run `controld member remove %s` here and `controld join --reset` there", name, p.Address, p.Behind, name)
 	case !p.Voter:
-		return warn(health.PeerNotVoting, "peer %s (%s) does not vote yet: if this persists, run `controld join` there again", p.Name, p.Address)
+		return warn(health.PeerNotVoting, "peer %s (%s) does not vote yet: if this persists, run `controld join` there again", name, p.Address)
 	case p.Lag > maxLag:
-		return warn(health.PeerLagging, "peer %s (%s) is %d entries behind: if the lag does not shrink, check its disk and `journalctl -u controld` there", p.Name, p.Address, p.Lag)
+		return warn(health.PeerLagging, "peer %s (%s) is %d entries behind: if the lag does not shrink, check its disk and `journalctl -u controld` there", name, p.Address, p.Lag)
 	}
 	return nil
 }

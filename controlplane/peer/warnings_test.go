@@ -3,6 +3,7 @@ package peer
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -35,5 +36,12 @@ func TestHealthWarnings_CodeHostAndSubject(t *testing.T) {
 		if !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
+	}
+}
+
+func TestPeerWarnings_UseTheIDWhileTheNameIsUnknown(t *testing.T) {
+	got := PeerStatus{ID: "1f", Address: "192.0.2.12"}.warnings()
+	if want := "peer 1f (192.0.2.12) does not answer"; len(got) != 1 || !strings.HasPrefix(got[0].Message, want) {
+		t.Errorf("got %+v, want one warning that begins with %q", got, want)
 	}
 }
