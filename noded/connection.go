@@ -163,7 +163,7 @@ func (d *daemon) resolveEndpoint(s string) ([]netip.Addr, error) {
 	if p, ok := d.agent.Pods().PodByName(namespace, name); ok {
 		return currentPodAddresses(p)
 	}
-	return nil, fmt.Errorf("pod %s is not on this node: use its IP address (kubectl get pod -o wide)", s)
+	return nil, fmt.Errorf("this node has no pod %s: for a pod on another node, use its IP address (kubectl get pod -o wide)", s)
 }
 
 func (d *daemon) serveConnectionVerdict(w http.ResponseWriter, r *http.Request) {
