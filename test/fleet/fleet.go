@@ -148,6 +148,15 @@ func (f Fleet) Freeze(ctx context.Context, i int) error { return f.verb(ctx, "fr
 // Thaw lets the processes of a frozen host run again.
 func (f Fleet) Thaw(ctx context.Context, i int) error { return f.verb(ctx, "thaw", i) }
 
+// Throttle limits controld on host i to a percentage of one CPU. The limit outlasts a restart of controld, but not a boot.
+func (f Fleet) Throttle(ctx context.Context, i, percent int) error {
+	_, err := f.Do(ctx, "throttle", strconv.Itoa(i), strconv.Itoa(percent))
+	return err
+}
+
+// Unthrottle removes the limit of Throttle.
+func (f Fleet) Unthrottle(ctx context.Context, i int) error { return f.verb(ctx, "unthrottle", i) }
+
 // SetAddress gives host i another IPv4 address in any /24, at once if the host is up, and at later boots.
 func (f Fleet) SetAddress(ctx context.Context, i int, address string) error {
 	_, err := f.Do(ctx, "set-address", strconv.Itoa(i), address)
