@@ -6,36 +6,108 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/coreos/go-iptables/iptables"
+	"k8s.io/apimachinery/pkg/util/sets"
+
+	"github.com/tripod-cluster/tripod/netrules"
 )
 
 // hostPortChain has one rule per sandbox with host ports. The rule's comment contains the sandbox ID.
 const hostPortChain = "CNI-HOSTPORT-DNAT"
 
-// restoreHostPorts reruns the portmap plugin for running pods whose rules are missing, and returns hints for failures.
-// The runtime runs the plugin only once per pod, and every reload of firewalld or nftables.service flushes the rules.
-func (n *Network) restoreHostPorts(ctx context.Context) (hints []string) {
-	rules := map[family]func() (string, error){}
-	for _, f := range families {
-		rules[f] = sync.OnceValues(func() (string, error) { return hostPortRules(f) })
+// hostPortRuleOwner matches the sandbox ID in the comment of a rule of the built-in network, as `iptables -S` quotes it.
+var hostPortRuleOwner = regexp.MustCompile(`dnat name: \\"` + cniName + `\\" id: \\"([\w.-]+)\\"`)
+
+// errNATTableUnreadable means that nft has written rules to the nat table that iptables cannot parse.
+var errNATTableUnreadable = errors.New("iptables cannot read the nat table")
+
+// syncHostPorts makes the rules of the portmap plugin match the running pods, and returns hints for failures. The runtime
+// runs the plugin only once per pod, but a firewall's reload flushes the rules or replaces them with saved ones.
+func (n *Network) syncHostPorts(ctx context.Context) (hints []string) {
+	// A new sandbox gets its address lease, then its rules, and then its cache entry. They are read in the reverse order.
+	sandboxes := slices.DeleteFunc(n.readCachedSandboxes("portMappings"), func(s sandbox) bool {
+		return s.NetworkName != cniName || len(s.CapabilityArgs.PortMappings) == 0
+	})
+	rules := map[family]string{}
+	for _, cidr := range n.cfg.ClusterCIDRs {
+		f := familyOf(cidr.Addr())
+		switch listed, err := hostPortRules(f); {
+		case err == nil:
+			rules[f] = listed
+		case errors.Is(err, errNATTableUnreadable):
+			hints = append(hints, fmt.Sprintf("new pods with a hostPort cannot start: %v, probably because it was loaded from the output of `nft list ruleset`: "+
+				"remove the table `%[2]s nat` from /etc/nftables.conf, and run `nft delete table %[2]s nat`", err, map[family]string{ipv4: "ip", ipv6: "ip6"}[f]))
+		}
 	}
-	for _, s := range n.readCachedSandboxes("portMappings") {
-		if s.NetworkName != cniName || len(s.CapabilityArgs.PortMappings) == 0 {
+	if err := n.removeOrphanedHostPorts(ctx, rules[ipv4]+rules[ipv6], sandboxes); err != nil {
+		hints = append(hints, fmt.Sprintf("a hostPort may lead to a pod that no longer exists, and its rules cannot be removed: %v: "+
+			"run `iptables -t nat -F %s`, and noded restores the rules of the running pods", err, hostPortChain))
+	}
+	return append(hints, n.restoreHostPorts(ctx, rules, sandboxes)...)
+}
+
+// removeOrphanedHostPorts removes the rules of sandboxes that do not exist, which would take precedence over those of
+// newer pods. A sandbox that the runtime is still setting up has no cache entry yet, but already has an address lease.
+func (n *Network) removeOrphanedHostPorts(ctx context.Context, rules string, sandboxes []sandbox) error {
+	ids := sets.New[string]()
+	for _, match := range hostPortRuleOwner.FindAllStringSubmatch(rules, -1) {
+		ids.Insert(match[1])
+	}
+	leases := sync.OnceValues(n.readIPLeases)
+	var errs []error
+	for id := range ids {
+		orphan := sandbox{ContainerID: id, NetworkName: cniName}
+		if i := slices.IndexFunc(sandboxes, func(s sandbox) bool { return s.ContainerID == id }); i >= 0 {
+			if sandboxes[i].attachment().hostVeth != nil {
+				continue
+			}
+		} else if held, err := leases(); err != nil {
+			return err
+		} else if held.Has(orphan.ipLeaseContent()) {
 			continue
 		}
+		// The plugin finds the rules by the ID, but does nothing unless it is given some mapping.
+		orphan.CapabilityArgs.PortMappings = []json.RawMessage{[]byte(`{"hostPort": 1, "containerPort": 1, "protocol": "tcp"}`)}
+		errs = append(errs, n.runPortmapPlugin(ctx, "DEL", orphan))
+	}
+	return errors.Join(errs...)
+}
+
+// readIPLeases returns the contents of host-local's lease files.
+func (n *Network) readIPLeases() (sets.Set[string], error) {
+	dir, leases := filepath.Join(n.cfg.ipamDir, cniName), sets.New[string]()
+	files, err := os.ReadDir(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	for _, file := range files {
+		content, err := os.ReadFile(filepath.Join(dir, file.Name()))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, err
+		}
+		leases.Insert(string(content))
+	}
+	return leases, nil
+}
+
+// restoreHostPorts reruns the portmap plugin for running pods whose rules are missing, and returns hints for failures.
+func (n *Network) restoreHostPorts(ctx context.Context, rules map[family]string, sandboxes []sandbox) (hints []string) {
+	for _, s := range sandboxes {
 		lacks := func(ip netip.Addr) bool {
-			have, err := rules[familyOf(ip)]()
-			return err == nil && !strings.Contains(have, s.ContainerID)
+			have, listed := rules[familyOf(ip)]
+			return listed && !strings.Contains(have, s.ContainerID)
 		}
 		if a := s.attachment(); a.hostVeth != nil && slices.ContainsFunc(a.ips, lacks) {
 			n.mended[s.ContainerID] = s
@@ -61,10 +133,20 @@ func hostPortRules(f family) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if exists, err := ipt.ChainExists("nat", hostPortChain); !exists {
-		return "", err
-	}
 	rules, err := ipt.List("nat", hostPortChain)
+	if failure, ok := errors.AsType[*iptables.Error](err); ok && failure.ExitStatus() == 1 {
+		// iptables 1.8.9 also calls a chain incompatible if it does not exist.
+		if count, _ := netrules.CountRules(f, "nat", hostPortChain); count > 0 && !failure.IsNotExist() {
+			return "", errNATTableUnreadable
+		}
+		return "", nil
+	}
+	// nft does not save the comments, which say whose rules these are.
+	if slices.ContainsFunc(rules, func(rule string) bool {
+		return strings.Contains(rule, "-j CNI-DN-") && !strings.Contains(rule, "dnat name:")
+	}) {
+		return "", errNATTableUnreadable
+	}
 	return strings.Join(rules, "\n"), err
 }
 

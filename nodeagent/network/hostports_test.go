@@ -40,6 +40,42 @@ func TestHostPorts_RestoredAfterFlush(t *testing.T) {
 	}
 }
 
+func TestHostPorts_SurviveSavedRules(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
+	s := siteConfig{podFamilies: dualStack, hostFamilies: dualStack}.buildSite(t)
+	a, saved := s.hosts[0], t.TempDir()
+	old := a.addPod(8088)
+	starting := a.addPod(8089) // The runtime has not written this pod's cache entry yet.
+	starting.serveSourceAddress(":8080")
+	removeFile(t, a.cniResultFile(cniName, starting))
+	a.sh("for t in iptables ip6tables; do $t-save >%s/$t; done", saved)
+	a.mustRunInside(func() error { return a.runCNIPlugins("DEL", old) })
+	a.addPod(8088).serveSourceAddress(":8080")
+	a.sh("for t in iptables ip6tables; do $t-restore %s/$t; done", saved)
+	a.expectHint()
+	for _, f := range dualStack {
+		for _, port := range []int{8088, 8089} {
+			s.externalHost.expectSourceAddress(joinHostPort(a.ip[f], port), hostIP(f, externalHostNumber))
+		}
+	}
+}
+
+func TestHostPorts_UnreadableTableIsReportedWithItsFix(t *testing.T) {
+	if nettest.ParallelProcess(t) {
+		return
+	}
+	s := newSite(t, VXLANAuto)
+	a := s.hosts[0]
+	a.addPod(8088).serveSourceAddress(":8080")
+	a.sh("nft list table ip nat >%[1]s/nat; nft delete table ip nat; nft -f %[1]s/nat", t.TempDir())
+	a.expectHint("iptables cannot read the nat table", "nft delete table ip nat")
+	a.sh("nft delete table ip nat")
+	a.expectHint()
+	s.externalHost.expectSourceAddress(joinHostPort(a.ip[ipv4], 8088), hostIP(ipv4, externalHostNumber))
+}
+
 func TestLinkOf_ReturnsHostVethOfPod(t *testing.T) {
 	a := newSite(t, VXLANAuto).hosts[0]
 	for _, p := range []*pod{a.pod, a.addPod()} {

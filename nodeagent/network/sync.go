@@ -45,7 +45,7 @@ func (n *Network) Sync(ctx context.Context) error {
 			errs = append(errs, err)
 			more, err = n.adoptSandboxes(p)
 		}
-		more = append(more, n.restoreHostPorts(ctx)...)
+		more = append(more, n.syncHostPorts(ctx)...)
 	}
 	if n.Other() != other {
 		errs = append(errs, n.syncPodFilter(ctx))
