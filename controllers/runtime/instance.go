@@ -43,6 +43,9 @@ type instance struct {
 	queue workqueue.TypedRateLimitingInterface[string]
 	log   *slog.Logger
 
+	retries workqueue.TypedRateLimiter[string] // the queue's backoff after errors
+	rate    keyRateLimiter
+
 	failed  chan error // the first failure
 	workers sync.WaitGroup
 	failing reconcileFailures
@@ -58,13 +61,14 @@ type work struct {
 }
 
 func newInstance(sup *supervised) (in *instance, err error) {
+	retries := workqueue.NewTypedItemExponentialFailureRateLimiter[string](5*time.Millisecond, 5*time.Minute)
 	in = &instance{
-		sup: sup,
-		queue: workqueue.NewTypedRateLimitingQueue(
-			workqueue.NewTypedItemExponentialFailureRateLimiter[string](5*time.Millisecond, 5*time.Minute)),
-		log:    sup.log,
-		failed: make(chan error, 1),
-		busy:   map[int]work{},
+		sup:     sup,
+		queue:   workqueue.NewTypedRateLimitingQueue(retries),
+		retries: retries,
+		log:     sup.log,
+		failed:  make(chan error, 1),
+		busy:    map[int]work{},
 	}
 	defer in.catch("construction", func(p *PanicError) {
 		in.queue.ShutDown()
@@ -268,7 +272,7 @@ func (in *instance) worker(ctx context.Context, n int) {
 			in.queue.Done(key)
 			return
 		}
-		if wait := in.sup.heldBack(key); wait > 0 {
+		if wait := max(in.sup.heldBack(key), in.rate.take(key, time.Now())); wait > 0 {
 			in.queue.AddAfter(key, wait)
 			in.queue.Done(key)
 			continue
@@ -323,7 +327,7 @@ func (in *instance) process(ctx context.Context, n int, key string) {
 			in.sup.setError(err)
 			in.log.Warn("reconcile failed, will be retried", "key", key, "err", err, "failures", in.queue.NumRequeues(key)+1)
 		}
-		in.queue.AddRateLimited(key)
+		in.queue.AddAfter(key, max(in.retries.When(key), minRetryDelay(err)))
 	case after > 0:
 		in.queue.Forget(key)
 		in.queue.AddAfter(key, after)
