@@ -19,6 +19,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/client-go/tools/record"
 
+	"github.com/tripod-cluster/tripod/controllers/internal/podbackoff"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/elapsed"
 	"github.com/tripod-cluster/tripod/controllers/runtime/revision"
@@ -35,6 +36,7 @@ type controller struct {
 	history  revision.History
 	writer   runtime.PodWriter
 	inFlight *runtime.Expectations
+	backoff  *podbackoff.Tracker
 	events   record.EventRecorder
 	ran      *elapsed.Record
 
@@ -67,6 +69,7 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 		history:  revision.History{Client: d.Client, ByOwner: revisions, Kind: kind},
 		writer:   runtime.PodWriter{Client: d.Client, Events: d.Recorder, InFlight: inFlight},
 		inFlight: inFlight, events: d.Recorder, ran: d.Elapsed, ownedClaims: ownedClaims,
+		backoff: podbackoff.New(d.Clock, d.Recorder),
 	}
 	pods := runtime.PodEvents{
 		Queue: q, Kind: kind.GroupKind(), InFlight: inFlight,
@@ -99,6 +102,7 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	set, err := c.sets.StatefulSets(namespace).Get(name)
 	if apierrors.IsNotFound(err) {
 		c.inFlight.Forget(key)
+		c.backoff.Forget(key)
 		return 0, nil
 	}
 	if err != nil {
@@ -123,7 +127,8 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 		current = revisions[i]
 	}
 	s := observe(set, current.Name, update.Name, pods, c.ran.Lasted)
-	var again time.Duration
+	var again, delay time.Duration
+	s.delayed, delay = c.backoff.Observe(key, set, set, pods)
 	var manageErr error
 	if settled && set.DeletionTimestamp == nil {
 		again, manageErr = c.manage(ctx, key, s, current, update)
@@ -139,8 +144,10 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	if manageErr == nil && set.DeletionTimestamp == nil {
 		manageErr = c.history.Delete(ctx, surplus(set, revisions, s, pods))
 	}
-	if again > 0 && (after == 0 || again < after) {
-		after = again
+	for _, wait := range []time.Duration{again, delay} {
+		if wait > 0 && (after == 0 || wait < after) {
+			after = wait
+		}
 	}
 	return after, manageErr
 }

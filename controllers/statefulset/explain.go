@@ -42,7 +42,7 @@ func (s state) waits() (waits []runtime.Wait) {
 	if s.set.Status.ObservedGeneration < s.set.Generation {
 		add(me, "the controller to observe its latest generation")
 	}
-	missing, old, held := 0, 0, 0
+	missing, old, held := s.omitted(), 0, 0
 	var blocker *numbered
 	for i := range s.replicas {
 		n := &s.replicas[i]

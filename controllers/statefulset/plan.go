@@ -8,6 +8,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
 )
@@ -21,6 +22,7 @@ type state struct {
 	replicas        []numbered                    // wanted, by number; pod is nil where there is none
 	condemned       []numbered                    // the others, by number
 	since           func(time.Time) time.Duration // how long ago a date was
+	delayed         sets.Set[string]              // names of failed pods whose replacement is in backoff
 }
 
 type numbered struct {
@@ -41,25 +43,38 @@ type creation struct {
 	revision string
 }
 
+// maxMissing limits the missing replicas that one reconcile considers. Its memory thus depends on the pods that exist,
+// and not on spec.replicas, which may be two billion.
+const maxMissing = 500
+
 func observe(set *appsv1.StatefulSet, current, update string, pods []*corev1.Pod, since func(time.Time) time.Duration) state {
-	s := state{set: set, current: current, update: update, since: since, replicas: make([]numbered, count(set))}
-	for i := range s.replicas {
-		s.replicas[i].ordinal = first(set) + i
-	}
+	s := state{set: set, current: current, update: update, since: since}
+	end, existing := first(set)+count(set), sets.New[int]()
 	for _, p := range pods {
 		n, ok := ordinalOf(set.Name, p.Name)
-		if !ok {
+		if !ok || existing.Has(n) {
 			continue
 		}
-		if i := n - first(set); i >= 0 && i < len(s.replicas) {
-			s.replicas[i].pod = p
+		if n >= first(set) && n < end {
+			s.replicas = append(s.replicas, numbered{n, p})
+			existing.Insert(n)
 		} else {
 			s.condemned = append(s.condemned, numbered{n, p})
 		}
 	}
-	slices.SortFunc(s.condemned, func(a, b numbered) int { return cmp.Compare(a.ordinal, b.ordinal) })
+	for n := first(set); n < end && len(s.replicas) < len(existing)+maxMissing; n++ {
+		if !existing.Has(n) {
+			s.replicas = append(s.replicas, numbered{ordinal: n})
+		}
+	}
+	byOrdinal := func(a, b numbered) int { return cmp.Compare(a.ordinal, b.ordinal) }
+	slices.SortFunc(s.replicas, byOrdinal)
+	slices.SortFunc(s.condemned, byOrdinal)
 	return s
 }
+
+// omitted is the number of missing replicas beyond maxMissing, which s.replicas does not list.
+func (s state) omitted() int { return count(s.set) - len(s.replicas) }
 
 func revisionOf(p *corev1.Pod) string { return p.Labels[appsv1.StatefulSetRevisionLabel] }
 
@@ -82,7 +97,7 @@ func (s state) maxUnavailable() int {
 	if ru == nil || ru.MaxUnavailable == nil {
 		return 1
 	}
-	n, err := intstr.GetScaledValueFromIntOrPercent(ru.MaxUnavailable, len(s.replicas), false)
+	n, err := intstr.GetScaledValueFromIntOrPercent(ru.MaxUnavailable, count(s.set), false)
 	if err != nil {
 		return 1 // validation let no such value in
 	}
@@ -140,6 +155,9 @@ func (s state) decide() plan {
 	} else if s.ordered(&p) {
 		s.roll(&p)
 	}
+	// A failed pod stays during its backoff, so that its status shows the cause.
+	p.delete = slices.DeleteFunc(p.delete, func(pod *corev1.Pod) bool { return s.delayed.Has(pod.Name) })
+	p.create = slices.DeleteFunc(p.create, func(c creation) bool { return s.delayed.Has(podName(s.set, c.ordinal)) })
 	return p
 }
 
@@ -194,13 +212,13 @@ func (s state) ordered(p *plan) bool {
 
 // roll replaces outdated pods, from the highest number down.
 func (s state) roll(p *plan) {
-	budget := s.maxUnavailable()
+	budget := s.maxUnavailable() - s.omitted()
 	for _, n := range s.replicas {
 		if !s.available(n.pod) {
 			budget--
 		}
 	}
-	served := true // all above are updated and available
+	served := s.omitted() == 0 // all above are updated and available
 	for _, n := range slices.Backward(s.replicas) {
 		ok := s.available(n.pod)
 		if s.outdated(n) && !podstate.Terminal(n.pod) {
@@ -254,7 +272,7 @@ func (s state) status() (appsv1.StatefulSetStatus, time.Duration) {
 			out.UpdatedReplicas++
 		}
 	}
-	want := int32(len(s.replicas))
+	want := int32(count(s.set))
 	if s.current != s.update && out.Replicas == want && out.UpdatedReplicas == want && out.AvailableReplicas == want {
 		out.CurrentRevision, out.CurrentReplicas = s.update, out.UpdatedReplicas
 	}

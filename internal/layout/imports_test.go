@@ -42,7 +42,8 @@ var rooms = []room{
 	{pkgs: []string{"metricsapi"}, why: "it knows nodes by what they serve"},
 	{pkgs: []string{"apiserver"}, own: []string{"internal/security/podsecurity", "internal/evidence", "internal/controllerauth", "internal/security", "internal/records", "internal/admincredential", "announce/pool", "apiserver/...", "internal/intern", "internal/kubelog", "metricsapi", "store", "pki", "networks"}, test: []string{"internal/machine", "internal/testca", "etcdapi"}, why: "apiserver is a front door of the store, beside etcdapi"},
 
-	{pkgs: []string{"controllers/runtime/..."}, own: []string{"internal/cacheindex", "controllers/runtime/...", "internal/listen"}, never: kubernetesMachinery, why: "controllers see Kubernetes clients only"},
+	{pkgs: []string{"controllers/runtime/..."}, own: []string{"internal/cacheindex", "controllers/runtime/...", "controllers/internal/podbackoff", "internal/listen"}, never: kubernetesMachinery, why: "controllers see Kubernetes clients only"},
+	{pkgs: []string{"controllers/internal/podbackoff"}, never: kubernetesMachinery, why: "it only looks at pods"},
 	{pkgs: []string{"controllers/kubedns", "controllers/nodeipam"}, own: []string{"controllers/runtime/...", "networks"}, never: kubernetesMachinery, why: "they divide the cluster's networks as nodes expect"},
 	{pkgs: []string{"controllers/clusternetworkpolicy"}, own: []string{"controllers/runtime/...", "netpolicy/kube"}, never: kubernetesMachinery, why: "it tells of a policy what the nodes are told"},
 	{pkgs: []string{"controllers/diskprovisioner"}, own: []string{"controllers/runtime/...", "disks"}, never: kubernetesMachinery, why: "it asks nodes for volumes in the words of disks"},
@@ -56,7 +57,7 @@ var rooms = []room{
 	{pkgs: []string{"controlplane/internal/nodepower"}, own: []string{"controlplane/internal/peerhttp", "controlplane/peer", "internal/machine", "internal/power", "raftfsm"}, why: "it connects the admin socket and Raft to package power"},
 	{pkgs: []string{"controllers/loadbalancer"}, own: []string{"announce/pool", "controllers/runtime/..."}, never: kubernetesMachinery, why: "it gives addresses in the words that nodes know them by"},
 	{pkgs: []string{"controllers/attachdetach", "controllers/podgc"}, own: []string{"internal/cacheindex", "controllers/runtime/...", "internal/fencing/fencednode"}, never: kubernetesMachinery, why: "they distinguish the taint of fencing from an operator's"},
-	{pkgs: []string{"controllers/*"}, own: []string{"internal/cacheindex", "controllers/runtime/..."}, never: kubernetesMachinery, why: "a controller sees Kubernetes clients and controllers/runtime, never another controller"},
+	{pkgs: []string{"controllers/*"}, own: []string{"internal/cacheindex", "controllers/internal/podbackoff", "controllers/runtime/..."}, never: kubernetesMachinery, why: "a controller sees Kubernetes clients and controllers/runtime, never another controller"},
 	{pkgs: []string{"controllers"}, own: []string{"internal/cacheindex", "internal/machine", "internal/power", "internal/controllerauth", "controllers/..."}, test: []string{"disks"}, never: kubernetesMachinery, why: "controllers see Kubernetes clients only"},
 
 	{pkgs: []string{"scheduling/cluster"}, own: []string{"internal/resourcesum"}, never: kubernetesMachinery, why: "the scheduler's view stands alone"},

@@ -19,6 +19,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/utils/clock"
 
+	"github.com/tripod-cluster/tripod/controllers/internal/podbackoff"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/elapsed"
 	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
@@ -52,6 +53,7 @@ type engine struct {
 	clock    clock.PassiveClock
 	ran      *elapsed.Record
 	inFlight *runtime.Expectations
+	backoff  *podbackoff.Tracker
 }
 
 // New builds a controller of owners, which are of type T in the informer.
@@ -64,7 +66,8 @@ func New[T metav1.Object](d runtime.Deps, q runtime.Queue, owners cache.SharedIn
 	inFlight := runtime.NewExpectations(d.Clock.Now)
 	e := &engine{
 		owner: o, client: d.Client, pods: index, clock: d.Clock, ran: d.Elapsed, inFlight: inFlight,
-		writer: runtime.PodWriter{Client: d.Client, Events: d.Recorder, InFlight: inFlight},
+		writer:  runtime.PodWriter{Client: d.Client, Events: d.Recorder, InFlight: inFlight},
+		backoff: podbackoff.New(d.Clock, d.Recorder),
 	}
 	events := runtime.PodEvents{
 		Queue: q, Kind: o.Kind.GroupKind(), InFlight: inFlight, Adopters: o.Adopters,
@@ -90,6 +93,7 @@ func (e *engine) reconcile(ctx context.Context, key string) (time.Duration, erro
 	rs, object, err := e.owner.Get(namespace, name)
 	if apierrors.IsNotFound(err) {
 		e.inFlight.Forget(key)
+		e.backoff.Forget(key)
 		return 0, nil
 	}
 	if err != nil {
@@ -101,14 +105,16 @@ func (e *engine) reconcile(ctx context.Context, key string) (time.Duration, erro
 	}
 	// Asked before the cache is read: what is satisfied now is in it.
 	settled := e.inFlight.Satisfied(key)
-	active, terminating, err := e.claim(ctx, rs, selector)
+	owned := e.pods.OwnedBy(rs.UID)
+	delayed, delay := e.backoff.Observe(key, rs, object, owned)
+	active, terminating, err := e.claim(ctx, rs, selector, owned)
 	if err != nil {
 		return 0, err
 	}
 	now := e.clock.Now()
 	var manageErr error
 	if settled && rs.DeletionTimestamp == nil {
-		manageErr = e.manage(ctx, key, rs, object, active, now)
+		manageErr = e.manage(ctx, key, rs, object, active, len(delayed), now)
 	}
 	next, after := status(rs, active, terminating, manageErr, now, e.ran.Lasted)
 	if !e.owner.CountsTerminating {
@@ -121,12 +127,15 @@ func (e *engine) reconcile(ctx context.Context, key string) (time.Duration, erro
 			return 0, errors.Join(manageErr, fmt.Errorf("update status of %s %s: %w", e.owner.Kind.Kind, key, err))
 		}
 	}
+	if delay > 0 && (after == 0 || delay < after) {
+		after = delay
+	}
 	return after, manageErr
 }
 
 // claim returns the pods of rs, adopting and releasing where that is due.
-func (e *engine) claim(ctx context.Context, rs *appsv1.ReplicaSet, selector labels.Selector) (active, terminating []*corev1.Pod, err error) {
-	candidates := slices.Concat(e.pods.OwnedBy(rs.UID), e.pods.Orphans(rs.Namespace))
+func (e *engine) claim(ctx context.Context, rs *appsv1.ReplicaSet, selector labels.Selector, owned []*corev1.Pod) (active, terminating []*corev1.Pod, err error) {
+	candidates := slices.Concat(owned, e.pods.Orphans(rs.Namespace))
 	candidates = slices.DeleteFunc(candidates, podstate.Terminal)
 	mine, err := runtime.Dependents(ctx, &runtime.Claim{
 		Owner: rs, Kind: e.owner.Kind, Selector: selector,
@@ -137,7 +146,7 @@ func (e *engine) claim(ctx context.Context, rs *appsv1.ReplicaSet, selector labe
 	return active, terminating, err
 }
 
-func (e *engine) manage(ctx context.Context, key string, rs *appsv1.ReplicaSet, object apiruntime.Object, active []*corev1.Pod, now time.Time) error {
+func (e *engine) manage(ctx context.Context, key string, rs *appsv1.ReplicaSet, object apiruntime.Object, active []*corev1.Pod, delayed int, now time.Time) error {
 	var related []*corev1.Pod
 	if len(active) > int(*rs.Spec.Replicas) {
 		for _, s := range e.owner.Siblings(rs) {
@@ -145,7 +154,7 @@ func (e *engine) manage(ctx context.Context, key string, rs *appsv1.ReplicaSet, 
 		}
 	}
 	p := decide(rs, active, related, now)
-	create := make([]*corev1.Pod, p.create)
+	create := make([]*corev1.Pod, min(p.create, max(int(*rs.Spec.Replicas)-len(active)-delayed, 0)))
 	for i := range create {
 		create[i] = runtime.PodFrom(&rs.Spec.Template, rs, e.owner.Kind)
 	}
