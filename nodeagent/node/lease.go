@@ -2,7 +2,9 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -17,7 +19,9 @@ const (
 	leaseSeconds = 40
 	renewEvery   = 10 * time.Second
 	renewRetry   = time.Second
-	renewTimeout = 5 * time.Second
+	// renewTimeout outlasts a hanging admission webhook with the default timeout of 10 s.
+	renewTimeout = 15 * time.Second
+	readTimeout  = 5 * time.Second
 )
 
 // lostAfterAnnotation says after how long a silence the control plane gives the node up. The node asks by an empty one;
@@ -30,27 +34,43 @@ func (m *Manager) Patient() bool {
 	return err == nil && grace >= leaseSeconds*time.Second
 }
 
-// renewLease renews the node's Lease until ctx ends. A renewal that failed is
-// tried again soon. Where the control plane is patient every other one is left
-// out, which leaves time for three that get no answer (docs/decisions/0026).
+// renewInterval is the time between the starts of two renewals (docs/decisions/0026).
+func (m *Manager) renewInterval() time.Duration {
+	if m.Patient() {
+		return 2 * renewEvery
+	}
+	return renewEvery
+}
+
+// renewLease renews the node's Lease until ctx ends. A renewal that reaches a peer counts as a heartbeat even if it
+// fails, so those retries slow down to the usual interval. A renewal that reaches no peer is retried soon.
 func (m *Manager) renewLease(ctx context.Context) {
 	var held *coordinationv1.Lease
 	m.heartbeat.record(nil) // The node has just registered.
-	for {
-		next := renewEvery
-		l, err := m.renew(ctx, held)
+	for backoff := renewRetry; ; {
+		began, next := time.Now(), renewEvery
+		attempt, cancel := context.WithTimeout(ctx, min(renewTimeout, m.renewInterval()))
+		l, err := m.renew(attempt, held)
+		timedOut := attempt.Err() != nil
+		cancel()
+		switch {
+		case ctx.Err() != nil:
+			return
+		case err == nil:
+			backoff = renewRetry
+		case timedOut:
+			next, backoff = backoff, m.renewInterval()
+		case !isAPIResponse(err), held != nil && (apierrors.IsConflict(err) || apierrors.IsNotFound(err)):
+			next = time.Since(began) + renewRetry
+		default:
+			next, backoff = backoff-rand.N(backoff/10), min(2*backoff, m.renewInterval())
+		}
 		if err != nil {
-			if ctx.Err() != nil {
-				return
-			}
 			m.cfg.Log.Warn("cannot renew the node's Lease; retrying", "node", m.cfg.Name, "err", err)
-			next, l = renewRetry, nil // read it anew
 		}
 		if recovered := m.heartbeat.record(err); recovered {
 			// The control plane may have marked the node Unknown meanwhile, and the watch may not say so.
-			began := time.Now()
 			unchanged := m.nodeIsReadyAndUnchanged(ctx)
-			next -= time.Since(began)
 			m.mu.Lock()
 			m.untold = m.untold || !unchanged
 			m.mu.Unlock()
@@ -60,10 +80,10 @@ func (m *Manager) renewLease(ctx context.Context) {
 			m.cfg.LeaseRenewed(l.ResourceVersion)
 		}
 		held = l
-		if !sleep(ctx, next) {
+		if !sleep(ctx, next-time.Since(began)) {
 			return
 		}
-		if err == nil && m.Patient() && !sleep(ctx, renewEvery) {
+		if err == nil && !sleep(ctx, m.renewInterval()-time.Since(began)) {
 			return
 		}
 	}
@@ -72,16 +92,22 @@ func (m *Manager) renewLease(ctx context.Context) {
 // nodeIsReadyAndUnchanged reports whether the API has the cached version of the Node, and shows it as ready. The read is
 // much cheaper than a status update. If every failed renewal caused one of those, overloaded peers could not recover.
 func (m *Manager) nodeIsReadyAndUnchanged(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, renewTimeout)
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	current, err := m.cfg.Client.CoreV1().Nodes().Get(ctx, m.cfg.Name, metav1.GetOptions{})
 	return err == nil && current.ResourceVersion == m.Node().ResourceVersion &&
 		slices.ContainsFunc(current.Status.Conditions, func(c v1.NodeCondition) bool { return c.Type == v1.NodeReady && c.Status == v1.ConditionTrue })
 }
 
+// isAPIResponse reports whether err is a peer's answer.
+func isAPIResponse(err error) bool {
+	var status apierrors.APIStatus
+	return errors.As(err, &status)
+}
+
+// renew writes the Lease, and reads it first if held is nil. It returns the Lease for the next attempt also with an
+// error, unless the stored one may differ from it.
 func (m *Manager) renew(ctx context.Context, held *coordinationv1.Lease) (*coordinationv1.Lease, error) {
-	ctx, cancel := context.WithTimeout(ctx, renewTimeout)
-	defer cancel()
 	leases := m.cfg.Client.CoordinationV1().Leases(v1.NamespaceNodeLease)
 	m.mu.Lock()
 	ref := m.ref
@@ -106,7 +132,10 @@ func (m *Manager) renew(ctx context.Context, held *coordinationv1.Lease) (*coord
 	clearManagedFields(l)
 	got, err := leases.Update(ctx, l, metav1.UpdateOptions{})
 	if err != nil {
-		return nil, fmt.Errorf("update lease: %w", err)
+		if !apierrors.IsForbidden(err) && !apierrors.IsInvalid(err) && !apierrors.IsBadRequest(err) && !apierrors.IsTooManyRequests(err) && !apierrors.IsInternalError(err) {
+			held = nil
+		}
+		return held, fmt.Errorf("update lease: %w", err)
 	}
 	return got, nil
 }
@@ -152,7 +181,7 @@ func (m *Manager) HeartbeatProblem() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if age := time.Since(h.succeeded); h.err != nil && age > leaseSeconds*time.Second {
-		return fmt.Errorf("the node's Lease has not been renewed for %s, so the cluster considers this node unreachable; check the network and `controld status` on a peer: %w", age.Round(time.Second), h.err)
+		return fmt.Errorf("the node's Lease has not been renewed for %s, so the cluster may consider this node unreachable; check the network and `controld status` on a peer: %w", age.Round(time.Second), h.err)
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"os"
 	"reflect"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -37,6 +38,8 @@ const (
 	tellEvery    = 5 * time.Minute  // how often an unchanged status is told
 	callTimeout  = 10 * time.Second
 	registerMost = 7 * time.Second // longest pause between tries to register
+
+	maxStatusRetryDelay = 40 * time.Second
 )
 
 // Config of a Manager.
@@ -99,7 +102,9 @@ type Manager struct {
 	imageDirs []string // on the file systems of the images, as the runtime last told; run's goroutine alone changes them, under mu
 
 	// For run's goroutine alone.
-	fine time.Time // when pods could last run here, or since when there is this Manager
+	fine       time.Time // when pods could last run here, or since when there is this Manager
+	retryAt    time.Time // before this time, only a kick repeats a status update that a peer has failed
+	retryDelay time.Duration
 
 	statfs func(string, *unix.Statfs_t) error
 }
@@ -177,12 +182,22 @@ func (m *Manager) Node() *v1.Node {
 func (m *Manager) Told(n *v1.Node) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if markedLost(n) && !markedLost(m.node) {
+		m.Kick()
+	}
 	m.node = n
 	// After a restore the Node may be another object of the same name. A Lease that names the old one as its owner
 	// would be garbage collected after each renewal.
 	if m.ref != nil && m.ref.UID != n.UID {
 		m.ref = &metav1.OwnerReference{APIVersion: "v1", Kind: "Node", Name: n.Name, UID: n.UID}
 	}
+}
+
+// markedLost reports whether the control plane has set the Node's status to Unknown for a lack of heartbeats.
+func markedLost(n *v1.Node) bool {
+	return n != nil && slices.ContainsFunc(n.Status.Conditions, func(c v1.NodeCondition) bool {
+		return c.Type == v1.NodeReady && c.Reason == "NodeStatusUnknown"
+	})
 }
 
 // Kick makes the status be looked at now.
@@ -230,6 +245,7 @@ func (m *Manager) Run(ctx context.Context) {
 			return
 		case <-tick.C:
 		case <-m.kick:
+			m.retryAt = time.Time{}
 		}
 	}
 }
@@ -330,8 +346,17 @@ func (m *Manager) update(ctx context.Context) error {
 	if !untold && same(base, want) && time.Since(told) < tellEvery {
 		return nil
 	}
-	err := m.tell(ctx, base, want)
-	if err != nil {
+	var err error
+	postponed := time.Now().Before(m.retryAt)
+	if !postponed {
+		if err = m.tell(ctx, base, want); isAPIResponse(err) || errors.Is(err, context.DeadlineExceeded) {
+			m.retryAt = time.Now().Add(m.retryDelay)
+			m.retryDelay = min(2*m.retryDelay+statusEvery, maxStatusRetryDelay)
+		} else {
+			m.retryDelay = 0
+		}
+	}
+	if postponed || err != nil {
 		m.mu.Lock()
 		m.untold = true
 		m.mu.Unlock()

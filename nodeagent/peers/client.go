@@ -1,18 +1,16 @@
 package peers
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
-	"io"
 	"log/slog"
 	"net"
 	"net/http"
 	"sync"
 	"time"
 
+	"golang.org/x/time/rate"
 	"k8s.io/client-go/rest"
 )
 
@@ -23,7 +21,7 @@ const (
 	PingAfter = 2 * time.Second
 	// PingTimeout is how long the answer to a ping may take: longer than a busy
 	// peer stalls, since a cut connection is noticed sooner, by its kernel.
-	PingTimeout = 10 * time.Second
+	PingTimeout = 30 * time.Second
 	// SkippedCheckDelay is how long Run postpones a periodic check that ClientConfig.SkipCheck lets it omit.
 	SkippedCheckDelay = 5 * time.Second
 	// probeTimeout bounds one look at a peer's /readyz.
@@ -38,15 +36,17 @@ type Client struct {
 	set       *Set
 	log       *slog.Logger
 	transport *http.Transport
-	tls       *tls.Config // without roots
-	roots     func() *x509.CertPool
+	prober    *prober
+	pacer     pacer
 
 	skipCheck     func(skipped int) bool
 	skippedChecks int // used only by Run
 
-	mu      sync.Mutex
-	probing bool
-	probed  time.Time
+	mu           sync.Mutex
+	probing      bool
+	probed       time.Time
+	suspicions   *rate.Limiter
+	checkBackoff checkBackoff
 }
 
 // ClientConfig is what NewClient needs.
@@ -77,21 +77,24 @@ func NewClient(c ClientConfig) *Client {
 			return crt, nil
 		}
 	}
+	handshake := func(ctx context.Context, raw net.Conn) (net.Conn, error) {
+		t := tls.Client(raw, trusting(tc, c.Roots))
+		return t, t.HandshakeContext(ctx)
+	}
+	var dials sharedDial
 	return &Client{
-		set: c.Set, log: c.Logger, tls: tc, roots: c.Roots, skipCheck: c.SkipCheck,
+		set: c.Set, log: c.Logger, skipCheck: c.SkipCheck, suspicions: newProbeLimiter(),
+		prober: &prober{handshake: handshake},
 		transport: &http.Transport{
 			DialContext: c.Set.DialContext,
 			// The handshake is part of finding a peer that answers.
 			DialTLSContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-				return c.Set.dial(ctx, func(ctx context.Context, raw net.Conn) (net.Conn, error) {
-					t := tls.Client(raw, trusting(tc, c.Roots))
-					return t, t.HandshakeContext(ctx)
-				})
+				return dials.do(ctx, func() (net.Conn, error) { return c.Set.dial(ctx, handshake) })
 			},
-			TLSClientConfig:       tc,
+			// With HTTP/2, this makes all waiting requests share one dial. A full connection still gets a successor.
+			MaxConnsPerHost:       1,
+			TLSClientConfig:       tc.Clone(),
 			ForceAttemptHTTP2:     true,
-			MaxIdleConnsPerHost:   4,
-			IdleConnTimeout:       90 * time.Second,
 			ExpectContinueTimeout: time.Second,
 			HTTP2:                 &http.HTTP2Config{SendPingTimeout: PingAfter, PingTimeout: PingTimeout},
 		},
@@ -123,7 +126,7 @@ func (c *Client) Config(userAgent string) *rest.Config {
 // RoundTrip sends one request. An answer or error that speaks for a peer that
 // cannot serve makes the Set look at its health.
 func (c *Client) RoundTrip(r *http.Request) (*http.Response, error) {
-	resp, err := c.transport.RoundTrip(r)
+	resp, err := c.pacer.roundTrip(c.transport, r)
 	switch {
 	case err != nil && r.Context().Err() == nil:
 		c.suspect()
@@ -138,81 +141,16 @@ func (c *Client) RoundTrip(r *http.Request) (*http.Response, error) {
 func (c *Client) suspect() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.probing || time.Since(c.probed) < probeEvery {
+	if c.probing || time.Since(c.probed) < probeEvery || c.checkBackoff.active() || !c.suspicions.Allow() {
 		return
 	}
 	c.probing = true
 	go func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 2*probeTimeout)
-		defer cancel()
-		c.Check(ctx)
+		c.check(context.Background(), c.set.Serving())
 		c.mu.Lock()
 		c.probing, c.probed = false, time.Now()
 		c.mu.Unlock()
 	}()
-}
-
-// Check looks at /readyz of the peers in use, over connections of its own. If one
-// is not ready and another peer is, the Set leaves it. Where none is ready nothing
-// changes: moving about would not help.
-func (c *Client) Check(ctx context.Context) {
-	for _, peer := range c.set.InUse() {
-		c.check(ctx, peer)
-	}
-}
-
-func (c *Client) check(ctx context.Context, cur string) {
-	err := c.ready(ctx, cur)
-	if err == nil {
-		return
-	}
-	for _, other := range c.set.Candidates() {
-		if other == cur || c.ready(ctx, other) != nil {
-			continue
-		}
-		c.log.Warn("switching away from an API peer that is not ready", "peer", cur, "err", err)
-		c.set.Leave(cur)
-		c.transport.CloseIdleConnections()
-		return
-	}
-}
-
-// ready asks one peer whether it can serve.
-func (c *Client) ready(ctx context.Context, peer string) error {
-	return c.probe(ctx, peer, "/readyz")
-}
-
-// probe requests a readiness path from one peer, over a connection of its own.
-func (c *Client) probe(ctx context.Context, peer, path string) error {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-	tc := trusting(c.tls, c.roots)
-	tc.NextProtos = []string{"http/1.1"}
-	t := &http.Transport{
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", peer)
-		},
-		TLSClientConfig:   tc,
-		DisableKeepAlives: true,
-	}
-	defer t.CloseIdleConnections()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+ServerName+path, nil)
-	if err != nil {
-		return err
-	}
-	resp, err := t.RoundTrip(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	body, _ := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
-	if bytes.Contains(body, []byte(failedLeaderCheck)) {
-		return errNoLeader
-	}
-	if resp.StatusCode != http.StatusOK {
-		return errors.New("/readyz returned " + resp.Status)
-	}
-	return nil
 }
 
 // Run looks at the current peer's health every period until ctx ends, beside the
@@ -243,4 +181,5 @@ func (c *Client) Run(ctx context.Context, period time.Duration) {
 func (c *Client) CloseConnections() {
 	c.transport.CloseIdleConnections()
 	c.set.CloseConnections()
+	c.prober.close()
 }

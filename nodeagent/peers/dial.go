@@ -18,9 +18,13 @@ const (
 	dialTimeout = 2 * time.Second
 	// handshakeTimeout bounds one peer's TLS handshake: a busy peer is slow, and
 	// where there are others they are tried beside it long before.
-	handshakeTimeout = 10 * time.Second
+	handshakeTimeout = 30 * time.Second
 	// nextDialAfter is how long a silent peer delays the attempt at the next.
 	nextDialAfter = 500 * time.Millisecond
+	// firstHandshakeWait replaces nextDialAfter once the peer's kernel has accepted the connection. If a second handshake
+	// is slow too, the peers are probably overloaded, and a third one starts only after laterHandshakeWait.
+	firstHandshakeWait = 2 * time.Second
+	laterHandshakeWait = 15 * time.Second
 	// userTimeout is how long written bytes, pings among them, may stay without
 	// an acknowledgement before the kernel gives the connection up. Kernels
 	// acknowledge however busy the process behind them is, so this tells a cut
@@ -70,12 +74,17 @@ func (s *Set) dial(ctx context.Context, shake func(context.Context, net.Conn) (n
 		err  error
 	}
 	results := make(chan result, len(list)) // room for all: no dialler is left blocked
+	connected := make(chan struct{}, len(list))
+	handshakeWait := firstHandshakeWait
 	started, finished := 0, 0
 	start := func() {
 		peer := list[started]
 		started++
 		go func() {
-			c, err := s.attempt(ctx, peer, shake)
+			c, err := s.attempt(ctx, peer, func(ctx context.Context, c net.Conn) (net.Conn, error) {
+				connected <- struct{}{}
+				return shake(ctx, c)
+			})
 			results <- result{c, peer, err}
 		}()
 	}
@@ -112,6 +121,9 @@ func (s *Set) dial(ctx context.Context, shake func(context.Context, net.Conn) (n
 			} else if finished == started {
 				return nil, fmt.Errorf("no API peer answers (%d tried): %w", len(list), errors.Join(errs...))
 			}
+		case <-connected:
+			timer.Reset(handshakeWait)
+			handshakeWait = laterHandshakeWait
 		case <-timer.C:
 			if started < len(list) {
 				start()
@@ -123,8 +135,7 @@ func (s *Set) dial(ctx context.Context, shake func(context.Context, net.Conn) (n
 
 // attempt connects to one peer.
 func (s *Set) attempt(ctx context.Context, peer string, shake func(context.Context, net.Conn) (net.Conn, error)) (net.Conn, error) {
-	d := net.Dialer{Timeout: dialTimeout, KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 3}}
-	raw, err := d.DialContext(ctx, "tcp", peer)
+	raw, err := dialTCP(ctx, peer)
 	if err != nil {
 		return nil, err
 	}
@@ -142,8 +153,10 @@ func (s *Set) attempt(ctx context.Context, peer string, shake func(context.Conte
 	return up, nil
 }
 
-// track makes a connection one that the Set can close.
-func (s *Set) track(c net.Conn, peer string) *conn {
+// dialTCP opens a connection that the kernel closes within seconds if the peer's host disappears.
+func dialTCP(ctx context.Context, peer string) (net.Conn, error) {
+	d := net.Dialer{Timeout: dialTimeout, KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 3}}
+	c, err := d.DialContext(ctx, "tcp", peer)
 	if tc, ok := c.(*net.TCPConn); ok {
 		if raw, err := tc.SyscallConn(); err == nil {
 			// Without it a dead peer holds a connection for as long as the
@@ -153,6 +166,11 @@ func (s *Set) track(c net.Conn, peer string) *conn {
 			})
 		}
 	}
+	return c, err
+}
+
+// track makes a connection one that the Set can close.
+func (s *Set) track(c net.Conn, peer string) *conn {
 	pc := &conn{Conn: c, set: s, peer: peer, opened: time.Now()}
 	s.mu.Lock()
 	s.conns[pc] = struct{}{}

@@ -10,6 +10,9 @@
 // closes every connection to it, so that watches do not stay behind. While
 // Client.Run runs, a silent peer is left after 3.5 seconds if another one is ready.
 //
+// A Client sends less to slow peers: it dials once for all waiting requests, reuses
+// the connections of its probes, and paces the requests that a peer rejects.
+//
 // The list is refreshed from the cluster (the addresses of Service
 // default/kubernetes) and kept in a file, so a node that boots while the peer it
 // joined through is gone still finds the others. Addresses the operator gave are

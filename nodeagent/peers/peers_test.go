@@ -204,6 +204,7 @@ func TestASilentPeerIsLeftAndItsWatchesEnd(t *testing.T) {
 		t.Fatal(err)
 	}
 	cl := c.client(s)
+	cl.transport.HTTP2.PingTimeout = 10 * time.Second
 	if who := getAnyhow(t, cl); who != c.peers[0].addr {
 		t.Fatalf("%s answered first", who)
 	}

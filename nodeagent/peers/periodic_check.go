@@ -2,35 +2,96 @@ package peers
 
 import (
 	"context"
-	"io"
+	"errors"
 	"net/http"
+	"sync"
+	"time"
+
+	"k8s.io/apimachinery/pkg/util/wait"
 )
 
-// checkPeriodically is like Check, but first asks over the existing connection. A TLS handshake from every node in every
-// period would be a large part of an idle peer's work.
+const minCheckBackoff, maxCheckBackoff = 5 * time.Second, time.Minute
+
+// checkBackoff suspends the checks while they time out, because they add to the peers' load.
+type checkBackoff struct {
+	mu    sync.Mutex
+	delay time.Duration
+	until time.Time
+}
+
+func (b *checkBackoff) active() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return time.Now().Before(b.until)
+}
+
+func (b *checkBackoff) record(timedOut bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.delay = min(max(2*b.delay, minCheckBackoff), maxCheckBackoff); !timedOut {
+		b.delay = 0
+	}
+	b.until = time.Now().Add(wait.Jitter(b.delay, 0.2))
+}
+
 func (c *Client) checkPeriodically(ctx context.Context) {
 	if c.skipCheck != nil && c.skipCheck(c.skippedChecks) {
 		c.skippedChecks++
 		return
 	}
 	c.skippedChecks = 0
-	if len(c.set.InUse()) != 1 || !c.readyOverSharedConnection(ctx) {
+	if !c.checkBackoff.active() {
 		c.Check(ctx)
 	}
 }
 
-func (c *Client) readyOverSharedConnection(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+ServerName+"/readyz", nil)
-	if err != nil {
-		return false
+// Check requests /readyz from the peers in use. If one is not ready and another peer is, the Set leaves it. If no peer
+// is ready, nothing changes.
+func (c *Client) Check(ctx context.Context) { c.check(ctx, c.set.Candidates()) }
+
+func (c *Client) check(ctx context.Context, alternatives []string) {
+	inUse := c.set.InUse()
+	for _, peer := range inUse {
+		var transport http.RoundTripper = c.transport
+		if len(inUse) > 1 {
+			transport = c.prober.transport(peer)
+		}
+		err := probe(ctx, transport, readyPath, probeTimeout)
+		c.checkBackoff.record(errors.Is(err, errProbeTimeout))
+		if len(inUse) == 1 {
+			// The probe may have connected to another peer. Without a connection, the next dial chooses one.
+			peer, _ = c.set.mostSilent()
+		}
+		if err != nil && peer != "" {
+			c.replace(ctx, peer, transport, err, alternatives)
+		}
 	}
-	resp, err := c.transport.RoundTrip(req)
-	if err != nil {
-		return false
+}
+
+// replace leaves a peer whose probe over transport has failed, if one of the alternatives is ready.
+func (c *Client) replace(ctx context.Context, peer string, transport http.RoundTripper, failure error, alternatives []string) {
+	timeout := probeTimeout
+	if errors.Is(failure, errProbeTimeout) {
+		timeout = comparisonTime // A switch reopens every watch, so the other peer must be much faster.
 	}
-	defer resp.Body.Close()
-	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, 64<<10))
-	return resp.StatusCode == http.StatusOK
+	for _, other := range alternatives {
+		if other == peer || probe(ctx, c.prober.transport(other), readyPath, timeout) != nil {
+			continue
+		}
+		// All peers recover together at the end of an election.
+		if probe(ctx, transport, readyPath, comparisonTime) != nil {
+			c.log.Warn("switching away from an API peer that is not ready", "peer", peer, "err", failure)
+			c.switchPeer(peer, other)
+		}
+		return
+	}
+}
+
+// switchPeer closes the connections to one peer, and makes the next dial start with another.
+func (c *Client) switchPeer(from, to string) {
+	c.set.mu.Lock()
+	c.set.current = to
+	c.set.mu.Unlock()
+	c.set.Leave(from)
+	c.transport.CloseIdleConnections()
 }

@@ -25,7 +25,7 @@ var errNoLeader = errors.New("/readyz reports that the peer knows no leader")
 func (c *Client) PeersWithoutQuorum(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, quorumCheckTimeout)
 	defer cancel()
-	if c.readyOverSharedConnection(ctx) {
+	if probe(ctx, c.transport, readyPath, probeTimeout) == nil {
 		return nil
 	}
 	leaderless := c.leaderlessPeers(ctx, c.set.Candidates())
@@ -46,7 +46,7 @@ func (c *Client) leaderlessPeers(ctx context.Context, candidates []string) []str
 	var wg sync.WaitGroup
 	for i, peer := range candidates {
 		// Without a quorum, the check of the store would only wait for its timeout.
-		wg.Go(func() { results[i] = c.probe(ctx, peer, "/readyz?exclude=etcd") })
+		wg.Go(func() { results[i] = probe(ctx, c.prober.transport(peer), "/readyz?exclude=etcd", probeTimeout) })
 	}
 	wg.Wait()
 	var leaderless []string

@@ -12,6 +12,8 @@ const (
 	silentAfter = PingAfter + 500*time.Millisecond
 	// comparisonTime is the time in which the other peer must complete a handshake and report that it is ready.
 	comparisonTime = time.Second
+	// attemptsPerPeer comparisons use the same peer. They span an election, and each further peer costs a handshake.
+	attemptsPerPeer = 4
 	// switchCooldown keeps a node from moving back and forth between overloaded peers.
 	switchCooldown = 30 * time.Second
 )
@@ -47,13 +49,18 @@ func (s *Set) mostSilent() (peer string, silence time.Duration) {
 // leaveSilentPeers leaves a frozen or unplugged peer long before PingTimeout, but only for a peer that answers promptly.
 // If this host, the network or all peers are overloaded, no peer does, and the node stays.
 func (c *Client) leaveSilentPeers(ctx context.Context) {
+	limit := newProbeLimiter()
 	for attempt := 0; ctx.Err() == nil; {
 		peer, silence := c.set.mostSilent()
 		wait := silentAfter - silence
-		if wait <= 0 {
-			if c.leaveIfStillSilent(ctx, peer, attempt) {
-				wait = switchCooldown
-			}
+		switch {
+		case wait > 0:
+			attempt = 0
+		case !limit.Allow():
+			wait = comparisonTime
+		case c.leaveIfStillSilent(ctx, peer, attempt):
+			wait = switchCooldown
+		default:
 			attempt++
 		}
 		select {
@@ -68,14 +75,17 @@ func (c *Client) leaveIfStillSilent(ctx context.Context, peer string, attempt in
 	comparison, cancel := context.WithTimeout(ctx, comparisonTime)
 	defer cancel()
 	others := slices.DeleteFunc(c.set.Serving(), func(p string) bool { return p == peer })
-	ready := len(others) > 0 && c.ready(comparison, others[attempt%len(others)]) == nil
+	var other string
+	if len(others) > 0 {
+		other = others[attempt/attemptsPerPeer%len(others)]
+	}
+	ready := other != "" && probe(ctx, c.prober.transport(other), readyPath, comparisonTime) == nil
 	<-comparison.Done()
 	still, silence := c.set.mostSilent()
 	if !ready || still != peer || silence < silentAfter+comparisonTime {
 		return false
 	}
 	c.log.Warn("switching away from an API peer that does not answer", "peer", peer, "silence", silence.Round(time.Millisecond))
-	c.set.Leave(peer)
-	c.transport.CloseIdleConnections()
+	c.switchPeer(peer, other)
 	return true
 }

@@ -66,13 +66,16 @@ func (m *Manager) Set(pod *v1.Pod, st v1.PodStatus) {
 	w := *pod
 	w.Status = st
 	m.mu.Lock()
+	unchanged := false
 	if before := m.want[pod.UID]; before != nil {
 		w.Status = keepTimes(st, pod.Status, before.Status, m.base[pod.UID].Status)
+		unchanged = before.ResourceVersion == pod.ResourceVersion && Equal(before.Status, w.Status)
 	}
 	m.want[pod.UID], m.have[pod.UID], m.base[pod.UID] = &w, pod, pod
 	last := m.last[pod.UID]
 	m.mu.Unlock()
-	if !Equal(pod.Status, w.Status) && !last.has(pod, w.Status) {
+	awaitsRetry := unchanged && m.queue.NumRequeues(pod.UID) > 0
+	if !awaitsRetry && !Equal(pod.Status, w.Status) && !last.has(pod, w.Status) {
 		m.queue.Add(pod.UID)
 	}
 }

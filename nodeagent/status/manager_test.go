@@ -1,12 +1,16 @@
 package status
 
 import (
+	"errors"
 	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	v1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes/fake"
+	ktesting "k8s.io/client-go/testing"
 )
 
 func TestManager_StalePodCausesNoSecondWrite(t *testing.T) {
@@ -43,4 +47,21 @@ func TestManager_RestoresOverwrittenCondition(t *testing.T) {
 	if m.queue.Len() != 1 {
 		t.Error("got no queued update, want one")
 	}
+}
+
+func TestManager_UnchangedStatusKeepsItsBackoff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := pod(v1.RestartPolicyAlways)
+		c := fake.NewClientset(p)
+		c.PrependReactor("patch", "pods", func(ktesting.Action) (bool, runtime.Object, error) { return true, nil, errors.New("refused") })
+		m := NewManager(c, slog.New(slog.DiscardHandler), nil)
+		go m.Run(t.Context())
+		for range 60 {
+			m.Set(p, Compute(Input{Pod: p, Now: time.Now()}))
+			<-time.After(time.Second)
+		}
+		if got := len(c.Actions()); got < 6 || got > 12 {
+			t.Errorf("got %d writes in a minute, want 6 to 12", got)
+		}
+	})
 }

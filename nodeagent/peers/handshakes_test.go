@@ -1,0 +1,98 @@
+package peers
+
+import (
+	"crypto/x509"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// countingClient returns a connected client whose handshakes take at least delay, and the number of further handshakes.
+func countingClient(t *testing.T, c *cluster, delay time.Duration) (*Client, *atomic.Int64) {
+	s, err := New(c.addrs()...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var handshakes atomic.Int64
+	client := NewClient(ClientConfig{Set: s, Roots: func() *x509.CertPool {
+		handshakes.Add(1)
+		<-time.After(delay)
+		return c.ca.Pool()
+	}})
+	t.Cleanup(client.CloseConnections)
+	getAnyhow(t, client)
+	handshakes.Store(0)
+	return client, &handshakes
+}
+
+func TestClient_FailoverCostsAtMostTwoHandshakes(t *testing.T) {
+	for _, delay := range []time.Duration{0, 700 * time.Millisecond, 2500 * time.Millisecond} {
+		t.Run(delay.String(), func(t *testing.T) {
+			t.Parallel()
+			c := newCluster(t, 4)
+			client, handshakes := countingClient(t, c, delay)
+			dead := c.peer(client.set.Current()).srv
+			dead.CloseClientConnections()
+			dead.Close()
+			var informers sync.WaitGroup
+			for range 11 {
+				informers.Go(func() { getAnyhow(t, client) })
+			}
+			if informers.Wait(); handshakes.Load() > 2 {
+				t.Errorf("got %d handshakes, want at most 2", handshakes.Load())
+			}
+		})
+	}
+}
+
+func TestClient_ProbesCostOneHandshakePerPeer(t *testing.T) {
+	c := newCluster(t, 3)
+	client, handshakes := countingClient(t, c, 0)
+	for _, p := range c.peers {
+		p.sick.Store(true)
+	}
+	for attempt := range 3 {
+		client.Check(t.Context())
+		client.leaveIfStillSilent(t.Context(), client.set.Current(), attempt)
+	}
+	if got := handshakes.Load(); got != 2 {
+		t.Errorf("got %d handshakes, want one for each of the two other peers", got)
+	}
+}
+
+func TestClient_FullConnectionDoesNotBlockRequests(t *testing.T) {
+	client, handshakes := countingClient(t, newCluster(t, 1), 0)
+	for range 300 { // The server allows 250 streams per connection.
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+ServerName+"/stall", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := client.RoundTrip(req); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got := handshakes.Load(); got != 1 {
+		t.Errorf("got %d further connections, want 1", got)
+	}
+}
+
+func TestClient_WaitingRequestsShareAFailedDial(t *testing.T) {
+	c := newCluster(t, 1)
+	client, handshakes := countingClient(t, c, time.Second)
+	c.ca = newCluster(t, 0).ca
+	client.probed = time.Now().Add(time.Hour) // No check adds a dial.
+	client.CloseConnections()
+	var requests sync.WaitGroup
+	for range 11 {
+		requests.Go(func() {
+			if _, err := get(t, client); err == nil {
+				t.Error("got an answer from an untrusted peer")
+			}
+		})
+	}
+	if requests.Wait(); handshakes.Load() > 2 {
+		t.Errorf("got %d handshakes, want at most 2", handshakes.Load())
+	}
+}
