@@ -9,7 +9,7 @@ import (
 const (
 	// peerCheckPeriod is how often the node checks that its peer is ready, unless maySkipPeerCheck allows a longer pause.
 	peerCheckPeriod = 15 * time.Second
-	// writeOverdueAfter is the longest interval between Lease renewals, plus the timeout of one.
+	// writeOverdueAfter is the longest interval between Lease renewals, plus five seconds for the response.
 	writeOverdueAfter = 25 * time.Second
 )
 

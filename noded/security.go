@@ -60,13 +60,14 @@ func (d *daemon) watchSecurity(ctx context.Context) error {
 	return pollWithRetries(ctx, d.pollInterval, d.syncSecurity)
 }
 
-// maxPollRetryDelay is the longest pause after a poll that has failed.
-const maxPollRetryDelay = 30 * time.Second
+// pollRetryDelay is the longest pause after one failed poll. Further failures get the usual interval, so that overloaded
+// peers are not polled more often.
+const pollRetryDelay = 30 * time.Second
 
 // pollWithRetries calls poll until it returns an error or ctx ends.
 func pollWithRetries(ctx context.Context, interval func() time.Duration, poll func(context.Context) (retry bool, err error)) error {
 	// The first polls follow each other quickly, because the Node may not be registered or cached yet.
-	for pause, limit := time.Second, time.Second; ; {
+	for pause, limit, failed := time.Second, time.Second, false; ; {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -77,9 +78,10 @@ func pollWithRetries(ctx context.Context, interval func() time.Duration, poll fu
 			return err
 		}
 		limit = min(2*limit, interval())
-		if pause = limit; retry {
-			pause = min(limit, maxPollRetryDelay)
+		if pause = limit; retry && !failed {
+			pause = min(limit, pollRetryDelay)
 		}
+		failed = retry
 	}
 }
 

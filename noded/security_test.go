@@ -67,7 +67,7 @@ func TestWithSecurityProfile_KeepsConfiguredPIDLimit(t *testing.T) {
 	}
 }
 
-func TestPollWithRetries_FailureShortensALongInterval(t *testing.T) {
+func TestPollWithRetries_OnlyTheFirstFailureShortensALongInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for interval, want := range map[time.Duration][]int{
 			15 * time.Second: {1, 2, 4, 8, 15, 15, 15, 15, 15, 15, 15, 15},
@@ -80,7 +80,7 @@ func TestPollWithRetries_FailureShortensALongInterval(t *testing.T) {
 				if len(got) == len(want) {
 					return false, errRestart
 				}
-				return len(got) == 10, nil
+				return len(got) >= 10, nil
 			})
 			if !errors.Is(err, errRestart) || !slices.Equal(got, want) {
 				t.Errorf("got pauses of %v seconds and the error %v, want %v and a restart", got, err, want)

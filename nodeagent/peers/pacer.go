@@ -25,17 +25,13 @@ type pacer struct {
 // className groups the requests that a peer treats alike, so that rejected Events do not delay pod statuses. It returns
 // "" for requests whose callers pace themselves, such as heartbeats and informers.
 func className(r *http.Request) string {
-	if strings.HasPrefix(r.URL.Path, "/tripod/v1/") {
-		route, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/tripod/v1/"), "/")
-		return r.Method + " /" + route
+	switch parts := strings.Split(r.URL.Path, "/"); {
+	case len(parts) > 3 && parts[1] == "tripod": // /tripod/v1/ROUTE
+		return r.Method + " /" + parts[3]
+	case len(parts) > 5 && parts[1] == "api" && parts[3] == "namespaces": // /api/v1/namespaces/NAME/RESOURCE
+		return r.Method + " " + parts[5]
 	}
-	path, namespaced := strings.CutPrefix(r.URL.Path, "/api/v1/namespaces/")
-	if !namespaced {
-		return ""
-	}
-	_, path, _ = strings.Cut(path, "/")
-	resource, _, _ := strings.Cut(path, "/")
-	return r.Method + " " + resource
+	return ""
 }
 
 func (p *pacer) class(name string) *requestClass {
