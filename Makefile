@@ -284,8 +284,9 @@ fencing-model: ## check the fencing lease protocol under simulated faults; SCHED
 
 # FACTOR multiplies the numbers of clients and objects that the unit tests use.
 FACTOR ?= 4
-overload: ## test the API server with stalled watches, watch storms and unpaginated lists
+overload: ## test the API server with stalled watches, watch storms and unpaginated lists, and starved peers with 300 nodes; PHASE=3m
 	@TRIPOD_OVERLOAD_FACTOR=$(FACTOR) .ci/gotest overload go test ./apiserver -count=1 -v -run 'HurtNobody|AtOnce' -timeout 30m
+	@.ci/gotest overload-nodes go test ./test/internal/overload -count=1 -vet=off -v -timeout 60m -nodes 300 -phase $(or $(PHASE),3m)
 	@grep -h -E 'watches|lists' $(T)/logs/overload.log
 
 etcd-suite: deps ## run etcd's tests against the store through an etcd-compatible server; output in .tripod/etcd-suite
