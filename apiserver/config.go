@@ -131,6 +131,9 @@ type Config struct {
 
 	// ObserveLatency gets the duration of each resource request that is not long-running. It may be nil.
 	ObserveLatency func(seconds float64)
+	// ObserveHeartbeat gets a node's name when one of its heartbeats has been authenticated, even if the request then
+	// fails. It must not block. It may be nil.
+	ObserveHeartbeat func(node string)
 	// ObserveAudit gets each audit event, except those of dry-run deletions. It must not block, or keep or modify the
 	// event. It may be nil.
 	ObserveAudit func(*audit.Event)

@@ -10,13 +10,18 @@ import (
 	"k8s.io/apiserver/pkg/audit"
 	"k8s.io/apiserver/pkg/endpoints/request"
 	genericapiserver "k8s.io/apiserver/pkg/server"
+
+	"github.com/tripod-cluster/tripod/apiserver/internal/fairness"
 )
 
 // dryRunAnnotation marks the audit event of a dry run. A deletion has that option in its body, which is not audited.
 const dryRunAnnotation = "tripod.dev/dry-run"
 
-// installObservers connects Config.ObserveLatency and Config.ObserveAudit.
+// installObservers connects Config.ObserveHeartbeat, Config.ObserveLatency and Config.ObserveAudit.
 func installObservers(s *settings, front *genericapiserver.Config, delegates ...*genericapiserver.Config) {
+	if s.ObserveHeartbeat != nil {
+		front.Authentication.Authenticator = fairness.ObserveHeartbeats(front.Authentication.Authenticator, s.ObserveHeartbeat)
+	}
 	if s.ObserveLatency != nil {
 		inside(front, func(next http.Handler) http.Handler {
 			return withLatencyObserver(next, front.LongRunningFunc, s.ObserveLatency)

@@ -29,6 +29,7 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/horizontalpodautoscaler"
 	"github.com/tripod-cluster/tripod/controllers/loadbalancer"
 	"github.com/tripod-cluster/tripod/controllers/nodeipam"
+	"github.com/tripod-cluster/tripod/controllers/nodelifecycle"
 	"github.com/tripod-cluster/tripod/controllers/persistentvolume"
 	"github.com/tripod-cluster/tripod/controllers/resourcequota"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
@@ -81,6 +82,8 @@ type Config struct {
 	// NodeMonitorGracePeriod is how long a node may be silent before it counts
 	// as lost: 40 s.
 	NodeMonitorGracePeriod time.Duration
+	// NodeLiveness keeps nodes alive whose Leases cannot be written. It may be nil.
+	NodeLiveness *NodeLiveness
 	// TerminatedPodThreshold is how many ended pods are kept: 12500.
 	TerminatedPodThreshold int
 
@@ -126,6 +129,9 @@ type Config struct {
 // QuotaUsage returns what the objects of a namespace use of a resource quota,
 // without plain counts of objects.
 type QuotaUsage = resourcequota.Usage
+
+// NodeLiveness supplies evidence about nodes that needs no write to the store.
+type NodeLiveness = nodelifecycle.Liveness
 
 // SignAccountToken makes the token of a Secret of a ServiceAccount.
 type SignAccountToken = serviceaccounttoken.Sign

@@ -178,7 +178,7 @@ var registrations = []registration{
 	{
 		name: "nodelifecycle", component: "node-controller",
 		build: func(d runtime.Deps, q runtime.Queue, c *Config) (runtime.Controller, error) {
-			return nodelifecycle.New(d, q, c.NodeMonitorGracePeriod)
+			return nodelifecycle.NewWithLiveness(d, q, c.NodeMonitorGracePeriod, c.NodeLiveness)
 		},
 	},
 	{

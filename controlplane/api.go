@@ -94,6 +94,7 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 	conf.Before = func(next http.Handler) http.Handler { return p.tokenIssuer().WithPublicRoutes(withSupplyRoutes(next)) }
 	p.registerSecurityAPI(&conf)
 	p.registerFencingAPI(&conf)
+	p.recordHeartbeats(ctx, &conf)
 	p.registerTimelineAPI(&conf)
 	p.registerDoctorAPI(&conf)
 	registerDiagnosticsAPI(&conf)

@@ -23,6 +23,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/certs"
 	"github.com/tripod-cluster/tripod/controlplane/internal/dualstack"
 	"github.com/tripod-cluster/tripod/controlplane/internal/hardening"
+	"github.com/tripod-cluster/tripod/controlplane/internal/heartbeats"
 	"github.com/tripod-cluster/tripod/controlplane/internal/leader"
 	"github.com/tripod-cluster/tripod/controlplane/internal/localapi"
 	"github.com/tripod-cluster/tripod/controlplane/internal/membership"
@@ -73,6 +74,7 @@ type Peer struct {
 	leader     *leader.Runner
 	problems   *problems.Reporter
 	health     health.Tracker
+	heartbeats *heartbeats.Recorder
 	fencing    *nodefencing.Manager
 	timeline   *timeline.Recorder
 	apiLatency prometheus.Histogram

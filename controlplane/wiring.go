@@ -81,6 +81,7 @@ func (p *Peer) createComponents(profiles *profile.Config, reg prometheus.Registe
 		NewTasks: func() []*leader.Task { return p.leaderTasks(peerClient) },
 	}
 	p.problems = &problems.Reporter{Identity: p.id, Raft: p.node, PeerClient: peerClient, LeaderTasks: p.leader.Status, Nodes: reachability.NewMonitor(p.api.CachedNodes)}
+	p.connectHeartbeats(peerClient)
 	p.connectHealth(reg)
 	return nil
 }

@@ -1,6 +1,7 @@
 package nodelifecycle
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -24,7 +26,6 @@ import (
 	"k8s.io/utils/clock"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
-	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
 )
 
 type controller struct {
@@ -37,6 +38,9 @@ type controller struct {
 	queue  runtime.Queue
 	grace  time.Duration
 	pulse  *pulse
+
+	detector  *failureDetector
+	markLimit *rate.Limiter
 
 	mu        sync.Mutex
 	evictedAt map[string]time.Time // zone to when a node of it last got a NoExecute taint
@@ -51,6 +55,11 @@ type controller struct {
 // New builds the controller. A node that has been silent for grace counts as
 // lost.
 func New(d runtime.Deps, q runtime.Queue, grace time.Duration) (runtime.Controller, error) {
+	return NewWithLiveness(d, q, grace, nil)
+}
+
+// NewWithLiveness is like New, but also considers the given evidence before a node counts as lost. liveness may be nil.
+func NewWithLiveness(d runtime.Deps, q runtime.Queue, grace time.Duration, liveness *Liveness) (runtime.Controller, error) {
 	core := d.Informers.Core().V1()
 	index, err := runtime.NewPodIndex(core.Pods().Informer())
 	if err != nil {
@@ -59,10 +68,12 @@ func New(d runtime.Deps, q runtime.Queue, grace time.Duration) (runtime.Controll
 	c := &controller{
 		client: d.Client, nodes: core.Nodes().Lister(), pods: index, events: d.Recorder, clock: d.Clock, log: d.Log,
 		queue: q, grace: grace, pulse: newPulse(d.Clock), evictedAt: map[string]time.Time{},
+		markLimit: rate.NewLimiter(marksPerSecond, markBurst),
 	}
+	c.detector = &failureDetector{Liveness: *cmp.Or(liveness, &leasesOnly), pulse: c.pulse, nodes: c.nodes, clock: d.Clock, grace: grace, probes: map[string]probeResult{}}
 	leases := coordinationinformers.NewLeaseInformer(d.Client, corev1.NamespaceNodeLease, 0, cache.Indexers{})
 	return runtime.Controller{
-		Workers: 8,
+		Workers: 32, // The probe of a dead host occupies a worker for seconds.
 		Private: []cache.SharedInformer{leases},
 		Sources: []runtime.Source{
 			runtime.On(core.Nodes().Informer(), runtime.Handlers[*corev1.Node]{
@@ -93,22 +104,10 @@ func New(d runtime.Deps, q runtime.Queue, grace time.Duration) (runtime.Controll
 					}
 				}
 			}),
-			runtime.On(core.Pods().Informer(), runtime.Handlers[*corev1.Pod]{
-				Update: func(_, p *corev1.Pod) { c.podChanged(p) },
-			}),
 		},
+		Synced:    []cache.InformerSynced{core.Pods().Informer().HasSynced},
 		Reconcile: c.reconcile,
 	}, nil
-}
-
-// podChanged wakes the node of a pod that is ready though its node is lost.
-func (c *controller) podChanged(p *corev1.Pod) {
-	if p.Spec.NodeName == "" || !podstate.Ready(p) {
-		return
-	}
-	if n, err := c.nodes.Get(p.Spec.NodeName); err == nil && readiness(n) == corev1.ConditionUnknown {
-		c.queue.Add(n.Name)
-	}
 }
 
 // surveyed looks whether all zones are down, and on a change of that has every
@@ -146,7 +145,7 @@ func (c *controller) reconcile(ctx context.Context, name string) (time.Duration,
 	c.surveyed()
 	node, err := c.nodes.Get(name)
 	if apierrors.IsNotFound(err) {
-		c.pulse.forget(name)
+		c.detector.forget(name)
 		return 0, nil
 	}
 	if err != nil {
@@ -156,17 +155,15 @@ func (c *controller) reconcile(ctx context.Context, name string) (time.Duration,
 	if err != nil {
 		return 0, err
 	}
-	wait, err := c.taint(ctx, node)
-	if err != nil {
-		return 0, err
-	}
-	if wait > 0 {
-		next = min(next, wait)
-	}
+	taintWait, taintErr := c.taint(ctx, node)
+	var markWait time.Duration
 	if readiness(node) != corev1.ConditionTrue {
-		return next, c.markPods(ctx, node)
+		markWait, err = c.markPods(ctx, node)
+	} else {
+		*c.pulse.markingPass(name) = markingPass{}
+		err = c.tellGrace(ctx, node)
 	}
-	return next, c.tellGrace(ctx, node)
+	return min(next, cmp.Or(taintWait, next), cmp.Or(markWait, next)), errors.Join(taintErr, err)
 }
 
 // lostAfterAnnotation is on the nodes that want to know how long they may be silent.
@@ -200,8 +197,8 @@ func (c *controller) watchSilence(ctx context.Context, node **corev1.Node) (time
 	if !changed {
 		return grace, nil
 	}
-	if c.pulse.overloaded() && c.pulse.silence(n.Name) < grace+overloadExtension {
-		return overloadRecheck, nil
+	if left := c.detector.timeLeft(ctx, n, grace); left > 0 {
+		return left, nil
 	}
 	lease, err := c.client.CoordinationV1().Leases(corev1.NamespaceNodeLease).Get(ctx, n.Name, metav1.GetOptions{})
 	switch {
@@ -221,7 +218,7 @@ func (c *controller) watchSilence(ctx context.Context, node **corev1.Node) (time
 	if err != nil {
 		return 0, fmt.Errorf("mark the status of node %s as unknown: %w", n.Name, err)
 	}
-	c.log.Warn("node stopped sending heartbeats", "node", n.Name, "silent", c.pulse.silence(n.Name).Round(time.Second))
+	c.log.Warn("node stopped sending heartbeats", "node", n.Name, "silent", c.detector.silence(n.Name).Round(time.Second))
 	c.events.Eventf(nodeRef(n), corev1.EventTypeNormal, "NodeNotReady", "Node %s status is now: NodeNotReady", n.Name)
 	*node = got
 	return grace, nil
@@ -238,6 +235,7 @@ func (c *controller) taint(ctx context.Context, n *corev1.Node) (time.Duration, 
 	c.mu.Lock()
 	zones, suspended := c.zones, c.allDown
 	c.mu.Unlock()
+	suspended = suspended || c.detector.returned(ctx, n)
 	var wait time.Duration
 	list, changed, needed := taints(n, func() bool {
 		wait = c.turn(zoneOf(n), zones[zoneOf(n)])
@@ -278,41 +276,4 @@ func (c *controller) turn(zone string, z zoneState) time.Duration {
 	}
 	c.evictedAt[zone] = now
 	return 0
-}
-
-// markPods makes the node's pods not ready. On a lost node it does so always; on
-// one that is alive but not ready once, for it may report its pods ready again.
-func (c *controller) markPods(ctx context.Context, n *corev1.Node) error {
-	ready := condition(n.Status.Conditions, corev1.NodeReady)
-	if ready == nil {
-		return nil
-	}
-	if ready.Status == corev1.ConditionFalse {
-		if last := c.pulse.marked(n.Name); last.Equal(&ready.LastTransitionTime) {
-			return nil
-		}
-	}
-	pods := c.pods.OnNode(n.Name)
-	errs := make([]error, len(pods))
-	runtime.Parallel(len(pods), 16, func(i int) { errs[i] = c.markPod(ctx, pods[i]) })
-	if err := errors.Join(errs...); err != nil {
-		return err
-	}
-	c.pulse.setMarked(n.Name, ready.LastTransitionTime)
-	return nil
-}
-
-func (c *controller) markPod(ctx context.Context, pod *corev1.Pod) error {
-	if !podstate.Ready(pod) {
-		return nil
-	}
-	now := metav1.NewTime(c.clock.Now())
-	there, err := runtime.SetPodCondition(ctx, c.client, pod, corev1.PodCondition{
-		Type: corev1.PodReady, Status: corev1.ConditionFalse, LastTransitionTime: now,
-	})
-	if err != nil || !there {
-		return err // another pod of the name has a key of its own
-	}
-	c.events.Event(pod, corev1.EventTypeWarning, "NodeNotReady", "Node is not ready")
-	return nil
 }

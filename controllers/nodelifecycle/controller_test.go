@@ -55,6 +55,7 @@ func TestReconcile_DoesNotListAllNodesEachTime(t *testing.T) {
 	store := cache.NewIndexer(cache.MetaNamespaceKeyFunc, nil)
 	nodes := &countingLister{NodeLister: corelisters.NewNodeLister(store)}
 	c := &controller{nodes: nodes, clock: clock.RealClock{}, pulse: newPulse(clock.RealClock{}), grace: time.Hour}
+	c.detector = &failureDetector{Liveness: leasesOnly}
 	for i := range 10 {
 		n := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint(i)}}
 		n.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}

@@ -12,8 +12,10 @@
 // its Lease or of a heartbeat in its conditions; clocks of nodes do not matter.
 // Before a node is declared silent its Lease is read from the API server, so that
 // a cache that is behind harms nobody. After a change of the leader every node
-// gets the full grace period again. The grace period is longer while the heartbeats
-// of many nodes arrive late (overload.go).
+// gets the full grace period again. A heartbeat that reached any API server counts
+// even if it was not stored, and a node's host is probed if the control plane may
+// be the cause of the silence (liveness.go). Pods are marked once, at a bounded
+// rate (pod_marking.go).
 //
 // NoExecute taints are put on slowly when much is broken: one node per 10 s in
 // each zone, less or not at all when most of a zone is down, and none (those

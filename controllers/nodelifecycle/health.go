@@ -16,14 +16,13 @@ type pulse struct {
 
 	mu    sync.Mutex
 	nodes map[string]*beat
-	late  lateRenewals
 }
 
 type beat struct {
 	heard     time.Time // on our clock
 	renewed   metav1.MicroTime
 	heartbeat metav1.Time
-	marked    metav1.Time // the Ready transition whose pods have been marked
+	pass      markingPass
 }
 
 func newPulse(c clock.PassiveClock) *pulse { return &pulse{clock: c, nodes: map[string]*beat{}} }
@@ -50,7 +49,6 @@ func (p *pulse) lease(l *coordinationv1.Lease) bool {
 	if b.renewed.Equal(l.Spec.RenewTime) {
 		return false
 	}
-	p.late.record(b.heard, p.clock.Now())
 	b.renewed, b.heard = *l.Spec.RenewTime, p.clock.Now()
 	return true
 }
@@ -88,15 +86,8 @@ func (p *pulse) forget(name string) {
 	delete(p.nodes, name)
 }
 
-// marked returns and sets the Ready transition whose pods have been marked.
-func (p *pulse) marked(name string) metav1.Time {
+func (p *pulse) markingPass(name string) *markingPass {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.get(name).marked
-}
-
-func (p *pulse) setMarked(name string, t metav1.Time) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.get(name).marked = t
+	return &p.get(name).pass
 }

@@ -106,12 +106,17 @@ func delayOf(r *http.Request, streams map[string]Delay) Delay {
 		return Delay{}
 	case r.Method != http.MethodGet:
 		return delayOfWrite(r.URL.Path)
-	case r.URL.Path == "/api/v1/pods" || !strings.Contains(r.URL.RawQuery, "watch=true"):
+	case r.URL.Path == "/api/v1/pods" || selectsOneNode(r) || !strings.Contains(r.URL.RawQuery, "watch=true"):
 		return ShortDelay
 	case strings.Contains(r.URL.RawQuery, "sendInitialEvents=true"):
 		return LongDelay
 	}
 	return resumedWatchDelay
+}
+
+// selectsOneNode matches a node's watch of its own Node, from which it learns that it must repair its status.
+func selectsOneNode(r *http.Request) bool {
+	return r.URL.Path == "/api/v1/nodes" && strings.Contains(r.URL.RawQuery, "fieldSelector=metadata.name")
 }
 
 func delayOfWrite(path string) Delay {

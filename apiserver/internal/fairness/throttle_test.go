@@ -114,7 +114,7 @@ func TestDelayOf_ByClientAndPath(t *testing.T) {
 		{}: {"PUT /apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/a", "PATCH /api/v1/nodes/a/status",
 			"POST /tripod/v1/fencing/lease", "GET /readyz"},
 		ShortDelay: {"GET /api/v1/namespaces/a/secrets/b", "GET /api/v1/namespaces/a/serviceaccounts/b", "GET /api/v1/pods?watch=true",
-			"POST /api/v1/nodes", "PATCH /api/v1/namespaces/a/persistentvolumeclaims/b/status"},
+			"GET /api/v1/nodes?fieldSelector=metadata.name%3Da&watch=true", "POST /api/v1/nodes", "PATCH /api/v1/namespaces/a/persistentvolumeclaims/b/status"},
 		LongDelay:         {"GET /api/v1/nodes?sendInitialEvents=true&watch=true", "GET /tripod/v1/upkeep"},
 		resumedWatchDelay: {"GET /api/v1/services?resourceVersion=7&watch=true"},
 		podWriteDelay:     {"PATCH /api/v1/namespaces/events/pods/events/status", "DELETE /api/v1/namespaces/a/pods/b"},

@@ -86,6 +86,7 @@ func (r *Runner) newControllerManager(factory informers.SharedInformerFactory, m
 		RestConfig: limited, Informers: factory, QuotaUsage: usage, SignAccountToken: sign, TrustsAccountKey: trusts, PolicyCheck: check,
 		Signer: ca.Key, CACert: ca.Chain(), RootCA: ca.TrustPEM(), ClusterCIDRs: nets.Pods, AddPodCIDR: api.AddPodCIDR,
 		NodeMonitorGracePeriod: time.Duration(r.Config.NodeMonitorGracePeriod),
+		NodeLiveness:           r.NodeLiveness,
 		TokenFor:               api.ControllerTokens(),
 		LoadBalancer:           balancer,
 		Power:                  r.Power(),

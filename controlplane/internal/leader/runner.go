@@ -47,6 +47,8 @@ type Runner struct {
 	Power func() controllers.PowerConfig
 	// Autoscaler returns the autoscaler's configuration.
 	Autoscaler func() (controllers.AutoscalerConfig, error)
+	// NodeLiveness gives the node controller the heartbeats of all peers.
+	NodeLiveness *controllers.NodeLiveness
 	// Paused reports whether a site power-off has paused evictions and autoscaling.
 	Paused func() bool
 	// CheckLeader returns an error if the cluster has no leader.

@@ -86,7 +86,7 @@ var apiRoutes = map[string][]Route{
 		rows(nodeAndAdmin(200), "/tripod/v1/networks", "/tripod/v1/security"),
 		rows(node(200), "/tripod/v1/nodes", "/tripod/v1/policies", "/tripod/v1/reachability", "/tripod/v1/upkeep"),
 		rows(admin(200), "/tripod/v1/cis", "/tripod/v1/node-probes", "/tripod/v1/problems", "/tripod/v1/vip-link"),
-		rows(authenticated(403), "/tripod/v1/diagnostics", "/tripod/v1/doctor", "/tripod/v1/poweroff", "/tripod/v1/timeline"), // only for peers
+		rows(authenticated(403), "/tripod/v1/diagnostics", "/tripod/v1/doctor", "/tripod/v1/heartbeats", "/tripod/v1/poweroff", "/tripod/v1/timeline"), // only for peers
 	),
 	"supply": slices.Concat(rows(authenticated(403), supplyPatterns...), rows(pullers(200), "/v2/", "/v2/_catalog")),
 	"apiserver": slices.Concat(
@@ -94,6 +94,7 @@ var apiRoutes = map[string][]Route{
 		rows(authenticated(200), "/apis", "/apis/", "/openapi/v3"),
 		[]Route{
 			{"/api/v1/", Statuses{401, 403, 200, 403, 403, 401, 403, 200}, "/api/v1/namespaces/shop/secrets"},
+			{"/api/v1/nodes", nodeAndAdmin(200), ""},
 			{"/api/v1/pods", admin(200), ""},
 			{"/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/", admin(404), "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/other"},
 			{"/apis/metrics.k8s.io/", authenticated(200), "/apis/metrics.k8s.io/v1beta1"},

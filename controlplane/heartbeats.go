@@ -1,0 +1,32 @@
+package controlplane
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/tripod-cluster/tripod/apiserver"
+	"github.com/tripod-cluster/tripod/controllers"
+	"github.com/tripod-cluster/tripod/controlplane/internal/heartbeats"
+	"github.com/tripod-cluster/tripod/controlplane/internal/reachability"
+)
+
+// connectHeartbeats gives the leader's node controller the heartbeats that arrive at any peer.
+func (p *Peer) connectHeartbeats(peerClient *http.Client) {
+	p.heartbeats = heartbeats.NewRecorder()
+	all := &heartbeats.Collector{Local: p.heartbeats, Client: peerClient, OtherPeers: func() (urls []string) {
+		for _, m := range p.node.Members() {
+			if m.ID != p.node.ID() && len(m.APIURLs) > 0 {
+				urls = append(urls, m.APIURLs[0])
+			}
+		}
+		return urls
+	}}
+	p.leader.NodeLiveness = &controllers.NodeLiveness{LastHeartbeat: all.LastHeartbeat, Refresh: all.Refresh, MayBeRunning: reachability.MayBeRunning}
+}
+
+// recordHeartbeats records the heartbeats that reach the API server until ctx ends, and serves them to the leader.
+func (p *Peer) recordHeartbeats(ctx context.Context, conf *apiserver.Config) {
+	conf.ObserveHeartbeat = p.heartbeats.Record
+	conf.Handlers[heartbeats.Path] = apiserver.PeersOnly(p.heartbeats)
+	go p.heartbeats.Run(ctx)
+}
