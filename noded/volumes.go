@@ -2,6 +2,7 @@ package noded
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"path/filepath"
 
@@ -39,7 +40,8 @@ func (d *daemon) additionalVolumePlugins(cfg config.Config) (kinds []kind.Kind, 
 	}
 	return append(kinds, d.csi.volumes), func() ([]v1.UniqueVolumeName, error) {
 		in, err := d.csi.volumes.InUse()
-		return append(in, disks.InUse()...), err
+		luns, lunErr := disks.VolumesInUse()
+		return append(in, luns...), errors.Join(err, lunErr)
 	}
 }
 

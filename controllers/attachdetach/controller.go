@@ -430,8 +430,11 @@ func (c *controller) report(want map[string]attachable, have []*storagev1.Volume
 }
 
 func (c *controller) tellBlocked(v attachable, other string) {
-	c.tell(v.pod, corev1.EventTypeWarning, "FailedAttachVolume",
-		fmt.Sprintf("Multi-Attach error for volume %q Volume is already exclusively attached to node %s and can't be attached to another", v.persistent, other))
+	message := fmt.Sprintf("Multi-Attach error for volume %q Volume is already exclusively attached to node %s and can't be attached to another", v.persistent, other)
+	if v.driver == iscsiAttacherName {
+		message += fmt.Sprintf(". If that host is powered off, run `kubectl taint node %s %s=:NoExecute`", other, corev1.TaintNodeOutOfService)
+	}
+	c.tell(v.pod, corev1.EventTypeWarning, "FailedAttachVolume", message)
 }
 
 // tell makes an event on a pod, unless it was the last one on that matter; an

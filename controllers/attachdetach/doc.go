@@ -11,7 +11,7 @@
 // is deleted the node's status, read anew, must not list the volume as in use,
 // and the volume is taken from volumesAttached first, so that the kubelet does
 // not begin to mount it. Only three things override a volume in use: the node is
-// not ready and the detaching has waited six minutes, fencing has released the
+// not ready and a CSI volume has waited six minutes, fencing has released the
 // volume, or a person has put the taint node.kubernetes.io/out-of-service on the node.
 //
 // A restore rolls attachments back while the nodes keep their mounts. MarkRestored

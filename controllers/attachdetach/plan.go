@@ -147,9 +147,10 @@ func mayDetach(node *corev1.Node, h held, now time.Time) bool {
 	return !inUse(node, h) || outOfService(node) || releasedByFencing(node, h) || forced(node, h, now)
 }
 
-// forced reports whether the node is not ready and had its time.
+// forced reports whether the node is not ready and had its time. Detaching an iSCSI disk does nothing at the target,
+// so a silent node could keep writing to it.
 func forced(node *corev1.Node, h held, now time.Time) bool {
-	return !ready(node) && now.Sub(h.since) >= maxWaitForUnmount
+	return h.va.Spec.Attacher != iscsiAttacherName && !ready(node) && now.Sub(h.since) >= maxWaitForUnmount
 }
 
 func inUse(node *corev1.Node, h held) bool {

@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
@@ -163,16 +164,8 @@ func probeForData(ctx context.Context, device string) (string, error) {
 			return
 		}
 		defer f.Close()
-		b := make([]byte, dataProbeBytes)
-		n, err := f.ReadAt(b, 0)
-		switch {
-		case n == 0:
-			done <- result{err: fmt.Errorf("read %s: %w", device, errors.Join(err, errors.New("check that a disk is attached")))}
-		case slices.ContainsFunc(b[:n], func(c byte) bool { return c != 0 }):
-			done <- result{content: "data of an unknown kind"}
-		default:
-			done <- result{}
-		}
+		content, err := describeStart(f, device)
+		done <- result{content, err}
 	}()
 	select {
 	case a := <-done:
@@ -180,6 +173,18 @@ func probeForData(ctx context.Context, device string) (string, error) {
 	case <-ctx.Done():
 		return "", fmt.Errorf("%s does not respond: %w", device, ctx.Err())
 	}
+}
+
+func describeStart(r io.ReaderAt, device string) (string, error) {
+	b := make([]byte, dataProbeBytes)
+	n, err := r.ReadAt(b, 0)
+	switch {
+	case slices.ContainsFunc(b[:n], func(c byte) bool { return c != 0 }):
+		return "data of an unknown kind", nil
+	case n == 0 || err != nil && !errors.Is(err, io.EOF): // The unreadable part may hold a file system.
+		return "", fmt.Errorf("read %s: %w", device, errors.Join(err, errors.New("check that a disk is attached")))
+	}
+	return "", nil
 }
 
 // format creates the file system. It cannot be cancelled, because a partial file system would later be taken for

@@ -3,6 +3,7 @@ package iscsi
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -34,7 +35,8 @@ func (k *Kind) checkpointFile(uid types.UID, volume string) string {
 func (k *Kind) saveCheckpoint(file string, d disk, loggedIn bool) (n checkpoint, known bool, err error) {
 	old, err := readCheckpoint(file)
 	known = err == nil
-	n = checkpoint{Disk: d, Claim: old.Claim, Granted: old.Granted, Made: !loggedIn || slices.ContainsFunc(k.targetCheckpoints(d.IQN), func(o checkpoint) bool { return o.Made })}
+	others, _ := k.targetCheckpoints(d.IQN) // In doubt, the session counts as the operator's and stays open.
+	n = checkpoint{Disk: d, Claim: old.Claim, Granted: old.Granted, Made: !loggedIn || slices.ContainsFunc(others, func(o checkpoint) bool { return o.Made })}
 	return n, known, writeCheckpoint(file, n)
 }
 
@@ -70,13 +72,21 @@ func (k *Kind) checkpointFiles(uid types.UID) []string {
 	return found
 }
 
-// targetCheckpoints returns the checkpoints of all pods that use a target.
-func (k *Kind) targetCheckpoints(iqn string) []checkpoint {
-	var out []checkpoint
-	for _, f := range k.checkpointFiles("*") {
-		if n, err := readCheckpoint(f); err == nil && n.Disk.IQN == iqn {
-			out = append(out, n)
+// readCheckpoints returns the readable checkpoints of a pod, or of all pods for "*". After an error, any LUN may be in use.
+func (k *Kind) readCheckpoints(uid types.UID) (all []checkpoint, _ error) {
+	var errs []error
+	for _, file := range k.checkpointFiles(uid) {
+		if n, err := readCheckpoint(file); err == nil {
+			all = append(all, n)
+		} else if !errors.Is(err, fs.ErrNotExist) { // The volume may just have been released.
+			errs = append(errs, fmt.Errorf("%w: stop the pod, reboot the host and remove %s", err, file))
 		}
 	}
-	return out
+	return all, errors.Join(errs...)
+}
+
+// targetCheckpoints returns the checkpoints of all pods that use a target. With an error, the list may be incomplete.
+func (k *Kind) targetCheckpoints(iqn string) ([]checkpoint, error) {
+	all, err := k.readCheckpoints("*")
+	return slices.DeleteFunc(all, func(n checkpoint) bool { return n.Disk.IQN != iqn }), err
 }

@@ -10,11 +10,8 @@ import (
 
 // BlockDevices implements kind.BlockDeviceLister.
 func (k *Kind) BlockDevices(uid types.UID) (devices []string, _ error) {
-	for _, file := range k.checkpointFiles(uid) {
-		n, err := readCheckpoint(file)
-		if err != nil { // The volume has just been released.
-			continue
-		}
+	checkpoints, readErr := k.readCheckpoints(uid)
+	for _, n := range checkpoints {
 		sessions, err := k.initiator.sessionsForTarget(n.Disk.IQN)
 		if err != nil {
 			return nil, err
@@ -23,5 +20,5 @@ func (k *Kind) BlockDevices(uid types.UID) (devices []string, _ error) {
 			devices = append(devices, filepath.Join(k.initiator.devDir, cmp.Or(k.initiator.multipathDevice(path), filepath.Base(path))))
 		}
 	}
-	return devices, nil
+	return devices, readErr
 }

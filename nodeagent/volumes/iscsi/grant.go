@@ -73,16 +73,23 @@ func (k *Kind) waitForControllerAttach(ctx context.Context, name v1.UniqueVolume
 	}
 }
 
-// InUse returns the single-node volumes that this node has mounted or is about to mount.
+// InUse is like VolumesInUse, but omits the volumes whose checkpoints cannot be read.
 func (k *Kind) InUse() []v1.UniqueVolumeName {
-	var out []v1.UniqueVolumeName
-	for _, f := range k.checkpointFiles("*") {
-		if n, err := readCheckpoint(f); err == nil && n.Claim != "" {
-			out = append(out, n.Claim)
+	names, _ := k.VolumesInUse()
+	return names
+}
+
+// VolumesInUse returns the single-node volumes that this node has mounted or is about to mount. With an error, the list may
+// be incomplete and must not be reported, because the controller would give the missing volumes to another node.
+func (k *Kind) VolumesInUse() (names []v1.UniqueVolumeName, _ error) {
+	checkpoints, err := k.readCheckpoints("*")
+	for _, n := range checkpoints {
+		if n.Claim != "" {
+			names = append(names, n.Claim)
 		}
 	}
-	slices.Sort(out)
-	return slices.Compact(out)
+	slices.Sort(names)
+	return slices.Compact(names), err
 }
 
 // bootID returns the kernel's ID of the current boot. After a reboot, a disk may have been reassigned to another node.

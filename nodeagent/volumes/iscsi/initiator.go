@@ -203,14 +203,24 @@ func (h initiator) deviceBusy(lunPath string) (dev string, busy bool) {
 	return dev, errors.Is(err, unix.EBUSY)
 }
 
+func (h initiator) checkLUNUnused(d disk) error {
+	sessions, err := h.sessionsForTarget(d.IQN)
+	for _, path := range h.lunPaths(sessions, strconv.Itoa(int(d.LUN))) {
+		if dev, busy := h.deviceBusy(path); busy {
+			return fmt.Errorf("%s is still in use on this host or has pending writes", dev)
+		}
+	}
+	return err
+}
+
 // deleteDevices removes an unused LUN's devices from the kernel, because the LUN may refer to a different disk the next
 // time.
 func (h initiator) deleteDevices(ctx context.Context, sessions []string, d disk) error {
+	if err := h.checkLUNUnused(d); err != nil {
+		return err
+	}
 	paths := h.lunPaths(sessions, strconv.Itoa(int(d.LUN)))
 	for _, w := range paths {
-		if dev, busy := h.deviceBusy(w); busy {
-			return fmt.Errorf("%s is still in use on this host or has pending writes", dev)
-		}
 		if name := h.multipathDevice(w); name != "" {
 			// Use --retry, because udev briefly opens a device after it is unmounted.
 			if _, err := (hosttool.Tool{Name: "dmsetup", Package: "dmsetup"}).Run(ctx, "remove", "--retry", "--", readSysfsAttribute(w, "holders", name, "dm/name")); err != nil {

@@ -278,11 +278,21 @@ func (k *Kind) releaseVolume(ctx context.Context, file string, n checkpoint) err
 	if _, err := os.Stat(file); errors.Is(err, os.ErrNotExist) { // an earlier attempt has finished in the meantime
 		return nil
 	}
+	users, err := k.targetCheckpoints(n.Disk.IQN)
+	if err != nil {
+		return err
+	}
 	targetUsers, lunUsers := 0, 0
-	for _, o := range k.targetCheckpoints(n.Disk.IQN) {
+	for _, o := range users {
 		targetUsers++
 		if o.Disk.LUN == n.Disk.LUN {
 			lunUsers++
+		}
+	}
+	// The operator's session stays open, but another node must not get the disk before its unmount has completed.
+	if !n.Made && lunUsers == 1 && n.Claim != "" {
+		if err := k.initiator.checkLUNUnused(n.Disk); err != nil {
+			return err
 		}
 	}
 	if n.Made && lunUsers == 1 {
