@@ -33,6 +33,7 @@ func hostFencingConfig(cfg Config) podfence.Config {
 	return podfence.Config{
 		StateDir: filepath.Join(cfg.RootDir, "fencing"), RuntimeDir: agentapi.RuntimeDir, PodNamespaces: "/run/netns/cni-*",
 		Agent: agentapi.NewClient(agentapi.Socket), StartAgent: agentapi.StartService,
+		CheckQuorum: podfence.LocalPeer(podfence.ControldSocket).CheckQuorum, Sync: discard.SyncReachable,
 		Reboot: discard.Reboot, CleanupTimeout: podfence.DefaultCleanupTimeout, Logger: cfg.Logger,
 	}
 }
@@ -70,11 +71,13 @@ func (n *fencingNode) Snapshot(ctx context.Context) (podfence.Snapshot, error) {
 	for _, uid := range slices.Concat(n.cgroups.Pods(), n.volumes.Pods()) {
 		s.Pods[uid] = podfence.Pod{}
 	}
+	hostPaths := map[types.UID][]string{}
 	n.workers.forEach(func(w *worker) {
 		var pod *v1.Pod
 		var desired bool
 		w.lock(func() { pod, desired = w.pod, w.stop == nil && !w.gone && !w.done.Load() })
 		if _, onHost := s.Pods[w.UID()]; pod != nil && (desired || onHost) {
+			hostPaths[pod.UID] = writableHostPaths(pod)
 			s.Pods[pod.UID] = podfence.Pod{
 				Class: n.classify(pod), Name: pod.Namespace + "/" + pod.Name, Desired: desired,
 				Cgroup: n.tree.Pod(pod.UID, cri.QOS(pod)), HostNetwork: pod.Spec.HostNetwork,
@@ -91,14 +94,43 @@ func (n *fencingNode) Snapshot(ctx context.Context) (podfence.Snapshot, error) {
 	s.Lingers = host.Lingers
 	for uid, pod := range s.Pods {
 		devices, err := n.volumes.BlockDevices(uid)
-		pod.UnknownVolumes = err != nil && n.tree.FindPod(uid) != "" // Without a cgroup, the pod has mounted nothing.
-		pod.Volumes = host.VolumesOf(string(uid), devices)
+		movable, movableErr := n.movableVolumes(uid)
+		pod.UnknownVolumes = errors.Join(err, movableErr) != nil && n.tree.FindPod(uid) != "" // Without a cgroup, the pod has mounted nothing.
+		pod.Volumes = host.VolumesOf(string(uid), devices, movable...)
+		pod.SharedHostPath = pod.Class != nil && !pod.Class.Exempt && slices.ContainsFunc(hostPaths[uid], host.IsShared)
 		if pod.Cgroup == "" {
 			pod.Cgroup = n.tree.FindPod(uid)
 		}
 		s.Pods[uid] = pod
 	}
 	return s, nil
+}
+
+// movableVolumes names the CSI volumes that a replacement of the pod would use on another node.
+func (n *fencingNode) movableVolumes(uid types.UID) (names []string, _ error) {
+	all, err := n.volumes.LastingCSIVolumes(uid)
+	for _, pv := range all {
+		if !podclass.IsLocal(pv, n.name) {
+			names = append(names, pv.Name)
+		}
+	}
+	return names, err
+}
+
+func writableHostPaths(pod *v1.Pod) (paths []string) {
+	for _, volume := range pod.Spec.Volumes {
+		if volume.HostPath == nil {
+			continue
+		}
+		for _, c := range pods.Containers(pod) {
+			for _, mount := range c.VolumeMounts {
+				if mount.Name == volume.Name && !mount.ReadOnly {
+					paths = append(paths, filepath.Join(volume.HostPath.Path, mount.SubPath))
+				}
+			}
+		}
+	}
+	return paths
 }
 
 func (n *fencingNode) classify(pod *v1.Pod) *podclass.Class {

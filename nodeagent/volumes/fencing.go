@@ -3,8 +3,15 @@ package volumes
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
 
 	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
@@ -20,6 +27,38 @@ func (m *Manager) MountedVolume(pod *v1.Pod, claim string) *v1.PersistentVolume 
 		}
 	}
 	return nil
+}
+
+// LastingCSIVolumes returns the CSI PersistentVolumes that were mounted for a pod and that outlast it, unlike its
+// ephemeral volumes. An error means that the pod may have a volume that this list or the mount table does not show.
+func (m *Manager) LastingCSIVolumes(uid types.UID) (volumes []*v1.PersistentVolume, _ error) {
+	files, err := os.ReadDir(filepath.Dir(m.checkpointFile(uid, "")))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	for _, file := range files {
+		name, isCheckpoint := strings.CutSuffix(file.Name(), ".json")
+		if !isCheckpoint {
+			continue
+		}
+		saved, ok := m.readCheckpoint(uid, name)
+		if !ok {
+			if _, statErr := file.Info(); !errors.Is(statErr, fs.ErrNotExist) {
+				err = errors.Join(err, fmt.Errorf("cannot read %s", m.checkpointFile(uid, name)))
+			}
+			continue
+		}
+		if saved.PV.Spec.CSI == nil || metav1.IsControlledBy(saved.Claim, &metav1.ObjectMeta{UID: uid}) {
+			continue
+		}
+		volumes = append(volumes, saved.PV)
+		// The directory is missing for a block volume. Listing it does not access the volume.
+		entries, _ := os.ReadDir(m.kubeletDir(uid).path("volumes", csiPlugin, saved.PV.Name))
+		if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Type() == fs.ModeSymlink }) {
+			err = errors.Join(err, fmt.Errorf("the driver has published %s as a symbolic link", saved.PV.Name))
+		}
+	}
+	return volumes, err
 }
 
 // BlockDevices returns the device files of a pod's attached volumes, including those that the mount table does not show.

@@ -1,19 +1,15 @@
 package discard
 
 import (
-	"context"
-	"errors"
+	"cmp"
 	"fmt"
-	"net/netip"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
-
-	"github.com/tripod-cluster/tripod/internal/hosttool"
 )
 
 var (
@@ -23,8 +19,6 @@ var (
 	hostBusAdapter = regexp.MustCompile(`/host\d+/(rport-|session)`)
 	// localVirtualDisk matches the names of RAM disks, ZFS volumes, and device mapper devices with nothing below them.
 	localVirtualDisk = regexp.MustCompile(`^(ram|zram|zd|dm-)\d`)
-
-	dmsetup = hosttool.Tool{Name: "dmsetup", Package: "dmsetup"}
 )
 
 // blockDeviceNumber returns MAJOR:MINOR of a block device file, or "".
@@ -36,61 +30,84 @@ func blockDeviceNumber(path string) string {
 	return fmt.Sprintf("%d:%d", unix.Major(st.Rdev), unix.Minor(st.Rdev))
 }
 
-func (h *Host) describeBlockDevice(v Volume, number string) (_ Volume, remote bool) {
+func (h *Host) describeBlockDevice(v Volume, number string, movable bool) (_ Volume, shared bool) {
 	dir, err := filepath.EvalSymlinks(h.sysfs + "/dev/block/" + number)
 	if number == "" || err != nil {
-		return v, false
+		// A disk file system has lost its disk. Any other has made its device number up, as Lustre does.
+		v.Unfilterable = movable || !slices.Contains([]string{"ext4", "xfs", "btrfs"}, v.Type)
+		return v, v.Unfilterable
 	}
 	v.Block = dir
-	h.addDisks(&v, dir)
-	return v, len(v.Disks) > 0
+	members := []string{dir}
+	if found, _ := filepath.Glob(h.sysfs + "/fs/btrfs/*/devices/" + filepath.Base(dir)); len(found) > 0 {
+		members, _ = filepath.Glob(filepath.Dir(found[0]) + "/*")
+	}
+	for _, member := range members {
+		h.addDisks(&v, member, movable)
+	}
+	return v, len(v.Disks) > 0 || v.Unfilterable
 }
 
-// addDisks adds the network disks at the bottom of the device stack that begins at a sysfs directory.
-func (h *Host) addDisks(v *Volume, dir string) {
+// addDisks adds the shared disks at the bottom of the device stack that begins at a path in sysfs.
+func (h *Host) addDisks(v *Volume, path string, movable bool) {
+	dir, err := filepath.EvalSymlinks(path)
+	if err != nil {
+		v.Unfilterable = true
+		return
+	}
 	if readAttribute(dir, "partition") != "" {
 		dir = filepath.Dir(dir)
 	}
+	lower, _ := filepath.Glob(dir + "/slaves/*")
 	if uuid := readAttribute(dir, "dm/uuid"); strings.HasPrefix(uuid, "mpath-") {
 		v.Multipath = append(v.Multipath, uuid)
+		v.Unfilterable = v.Unfilterable || len(lower) == 0 // It may queue writes for paths that are not known.
 	}
-	name := filepath.Base(dir)
-	lower, _ := filepath.Glob(dir + "/slaves/*")
 	switch {
-	case strings.HasPrefix(name, "drbd") || strings.HasPrefix(name, "rbd"):
+	case hasDriver(dir, "drbd"): // It writes to the local replica, and replicates on any port, from any pod or over RDMA.
+		v.Unfilterable = true
+	case hasDriver(dir, "rbd") || hasDriver(dir, "nbd"):
 		v.UnknownServers = true
 	case len(lower) > 0:
 		for _, link := range lower {
-			if below, err := filepath.EvalSymlinks(link); err == nil {
-				h.addDisks(v, below)
-			}
+			h.addDisks(v, link, movable)
 		}
 		return
 	case iscsiSession.MatchString(dir):
 		v.addPortals(iscsiSession.FindString(dir))
-	case hostBusAdapter.MatchString(dir):
-		v.Unfilterable = true
-	case strings.HasPrefix(name, "nvme"):
-		transport := nvmeTransport(dir)
-		if transport == "pcie" {
-			return
+	case hasDriver(dir, "nvme") && nvmeTransport(dir) == "tcp":
+		v.UnknownServers = true // Discovery can add a path at any time.
+		for _, controller := range nvmeControllers(dir) {
+			address := parseOptions(readAttribute(controller, "address"))
+			v.addServer(address["traddr"], cmp.Or(address["trsvcid"], "0"))
 		}
-		v.UnknownServers, v.Unfilterable = true, v.Unfilterable || transport == "fc" || transport == "rdma"
-	case strings.HasPrefix(name, "loop"):
-		m := h.containing(readAttribute(dir, "loop/backing_file"))
-		if m == nil || strings.HasPrefix(m.Source, "/dev/loop") {
-			return
-		}
-		if _, remote := h.describeMount(m); !remote {
-			return
-		}
-		v.UnknownServers = true
-	case strings.Contains(dir, "/devices/virtual/") && !localVirtualDisk.MatchString(name):
-		v.UnknownServers = true
-	default:
+	case !movable && h.looksLocal(dir):
 		return
+	default:
+		v.Unfilterable = true
 	}
 	v.Disks = append(v.Disks, dir)
+}
+
+// looksLocal reports whether nothing in sysfs suggests that other hosts can reach a disk.
+func (h *Host) looksLocal(dir string) bool {
+	switch {
+	case hasDriver(dir, "nvme"):
+		return nvmeTransport(dir) == "pcie"
+	case hasDriver(dir, "loop"):
+		m := h.containing(readAttribute(dir, "loop/backing_file"))
+		if m == nil {
+			return true
+		}
+		// The path may be from another mount namespace, and lead back to this device here.
+		rest := *h
+		rest.mounts = slices.DeleteFunc(slices.Clone(h.mounts), func(o *mountinfo.Info) bool { return o == m })
+		_, shared := rest.describeMount(m, false)
+		return !shared
+	case strings.Contains(dir, "/devices/virtual/"):
+		return localVirtualDisk.MatchString(filepath.Base(dir))
+	}
+	return !hostBusAdapter.MatchString(dir)
 }
 
 // addPortals adds the portal of a session's login, and the one to which the target may have redirected it.
@@ -105,58 +122,37 @@ func (v *Volume) addPortals(session string) {
 	}
 }
 
-// nvmeTransport returns the transport of a namespace, whose parent is a controller or a subsystem with controllers.
-func nvmeTransport(dir string) string {
-	if controllers, _ := filepath.Glob(filepath.Dir(dir) + "/nvme*/transport"); len(controllers) > 0 {
-		return readAttribute(controllers[0])
+// nvmeControllers returns the controllers of a namespace, whose parent is a controller or a subsystem with controllers.
+func nvmeControllers(disk string) (controllers []string) {
+	parent := filepath.Dir(disk)
+	if exists(parent + "/transport") {
+		return []string{parent}
 	}
-	return readAttribute(filepath.Dir(dir), "transport")
+	attributes, _ := filepath.Glob(parent + "/nvme*/transport")
+	for _, attribute := range attributes {
+		controllers = append(controllers, filepath.Dir(attribute))
+	}
+	return controllers
 }
 
-// deleteISCSIDisks removes the volume's iSCSI disks from the kernel, which fails their requests permanently. Other LUNs of
-// the same session are not lost: they continue when the session reconnects.
-func (v Volume) deleteISCSIDisks(ctx context.Context) error {
-	var errs []error
-	for _, name := range v.multipathMaps() {
-		_, err := dmsetup.Run(ctx, "message", name, "0", "fail_if_no_path")
-		errs = append(errs, err)
-	}
-	for _, disk := range v.Disks {
-		switch {
-		case !iscsiSession.MatchString(disk) || !exists(disk):
-		case readAttribute(disk, "device/state") == "running":
-			// Deleting a running disk would wait for a cache flush. The kernel skips that once the session has failed.
-			errs = append(errs, resetConnections(func(to netip.AddrPort) bool { return matches(v.Servers, to) }),
-				fmt.Errorf("the iSCSI session of %s has not failed yet", filepath.Base(disk)))
-		default:
-			errs = append(errs, os.WriteFile(disk+"/device/delete", []byte("1"), 0))
+// nvmeTransport returns the transport that all controllers of a namespace have, or "".
+func nvmeTransport(disk string) (transport string) {
+	for i, controller := range nvmeControllers(disk) {
+		own := readAttribute(controller, "transport")
+		if i > 0 && own != transport {
+			return ""
 		}
+		transport = own
 	}
-	return errors.Join(errs...)
+	return transport
 }
 
-// multipathMaps returns the names of the volume's multipath maps that still exist.
-func (v Volume) multipathMaps() (names []string) {
-	all, _ := filepath.Glob("/sys/block/dm-*/dm")
-	for _, dir := range all {
-		if slices.Contains(v.Multipath, readAttribute(dir, "uuid")) {
-			names = append(names, readAttribute(dir, "name"))
-		}
-	}
-	return names
-}
+func hasDriver(disk, driver string) bool { return strings.HasPrefix(filepath.Base(disk), driver) }
 
-// verifyDisksRemoved also removes the multipath maps, which would otherwise get new paths at the next login.
-func (v Volume) verifyDisksRemoved(ctx context.Context) error {
-	for _, name := range v.multipathMaps() {
-		if _, err := dmsetup.Run(ctx, "remove", "--retry", "--", name); err != nil {
-			return err
-		}
-	}
-	for _, disk := range v.Disks {
-		if exists(disk) && readAttribute(disk, "size") != "0" { // NBD and loop devices stay, without a size.
-			return fmt.Errorf("the disk %s is still connected", filepath.Base(disk))
-		}
-	}
-	return nil
+// isDisconnectedWith reports whether disconnecting a disk also disconnects the volume. The namespaces of an NVMe
+// subsystem share its controllers.
+func (v Volume) isDisconnectedWith(disk string) bool {
+	return slices.ContainsFunc(v.Disks, func(own string) bool {
+		return own == disk || hasDriver(own, "nvme") && filepath.Dir(own) == filepath.Dir(disk)
+	})
 }

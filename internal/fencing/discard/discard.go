@@ -40,8 +40,13 @@ type Plan struct {
 func Run(ctx context.Context, p Plan) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	return abandonAtEnd(ctx, func() error { return p.run(ctx) })
+}
+
+// abandonAtEnd runs f, and stops waiting for it when ctx ends.
+func abandonAtEnd(ctx context.Context, f func() error) error {
 	done := make(chan error, 1)
-	go func() { done <- p.run(ctx) }()
+	go func() { done <- f() }()
 	select {
 	case err := <-done:
 		return err
@@ -55,7 +60,7 @@ func (p Plan) run(ctx context.Context) error {
 		return err
 	}
 	for _, v := range p.Volumes {
-		if err := p.retry(ctx, "discard the pending writes to "+v.Source, v.dropWrites); err != nil {
+		if err := p.retry(ctx, "discard the pending writes to "+v.Source, func(ctx context.Context) error { return p.dropWrites(ctx, v) }); err != nil {
 			return err
 		}
 	}
@@ -90,7 +95,7 @@ func (p Plan) stopProcesses(ctx context.Context) error {
 		go v.shutDownFileSystem() // It blocks until the disk's requests fail.
 		aborts.Go(func() {
 			for sleep(ctx, abortInterval) {
-				_ = v.abortRequests(ctx) // dropWrites reports a lasting error.
+				_ = p.abortRequests(ctx, v) // dropWrites reports a lasting error.
 			}
 		})
 	}
@@ -113,9 +118,13 @@ func (p Plan) retry(ctx context.Context, step string, attempt func(context.Conte
 }
 
 // abortRequests fails the requests that wait for the volume's server.
-func (v Volume) abortRequests(ctx context.Context) error {
+func (p Plan) abortRequests(ctx context.Context, v Volume) error {
 	if v.Block != "" {
-		return v.deleteISCSIDisks(ctx)
+		host, err := ReadHost()
+		if err != nil {
+			return err
+		}
+		return host.disconnectDisks(ctx, v, p.Volumes)
 	}
 	mount, err := openMount(v)
 	if mount == nil {
@@ -125,11 +134,11 @@ func (v Volume) abortRequests(ctx context.Context) error {
 	return mount.abortRequests()
 }
 
-func (v Volume) dropWrites(ctx context.Context) error {
+func (p Plan) dropWrites(ctx context.Context, v Volume) error {
 	if v.isNFS() {
 		return v.dropNFSWrites(ctx)
 	}
-	return v.abortRequests(ctx)
+	return p.abortRequests(ctx, v)
 }
 
 // verifyReleased returns nil if the kernel has nothing left of the volume that could write.

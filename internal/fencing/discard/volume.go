@@ -1,7 +1,6 @@
 package discard
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -16,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Volume is a file system or a raw block device whose data is on another host. It is valid until a reboot.
+// Volume is a file system or a raw block device that another host may use too. It is valid until a reboot.
 type Volume struct {
 	// Device is MAJOR:MINOR. It and the next two fields are as in the mount table. Type is empty for a raw device.
 	Device string `json:"device"`
@@ -33,14 +32,15 @@ type Volume struct {
 	Servers []netip.AddrPort `json:"servers,omitempty"`
 	// UnknownServers means that Servers is incomplete.
 	UnknownServers bool `json:"unknownServers,omitempty"`
-	// Unfilterable means that the traffic bypasses the kernel's packet filter, as with Fibre Channel and RDMA.
+	// Unfilterable means that the packet filter is not known to stop the writes. Device is empty if the host also uses the
+	// file system, so that it must not be discarded.
 	Unfilterable bool `json:"unfilterable,omitempty"`
 }
 
 // Overlaps reports whether discarding v also discards data of other.
 func (v Volume) Overlaps(other Volume) bool {
-	return v.Device == other.Device && v.Type == other.Type && v.Instance == other.Instance ||
-		slices.ContainsFunc(v.Disks, func(disk string) bool { return slices.Contains(other.Disks, disk) })
+	return v.Device != "" && v.Device == other.Device && v.Type == other.Type && v.Instance == other.Instance ||
+		slices.ContainsFunc(v.Disks, other.isDisconnectedWith)
 }
 
 // NeedsRelease reports whether Plan.Release must unmount the volume. An NFS mount stays, because it remains usable and
@@ -59,9 +59,6 @@ func (v *Volume) addServer(address, port string) {
 	}
 }
 
-// localTypes are the file systems without a block device that never use the network.
-var localTypes = []string{"tmpfs", "ramfs", "rootfs", "devtmpfs", "hugetlbfs", "overlay", "erofs", "zfs", "proc", "sysfs", "cgroup", "cgroup2", "nsfs", "bpf"}
-
 // stagingPath is part of every path at which a CSI driver stages a volume.
 const stagingPath = "/plugins/kubernetes.io/csi/"
 
@@ -69,9 +66,9 @@ var errStillActive = errors.New("it is unmounted, but the kernel still uses it")
 
 // Host is a snapshot of the mount table. Its methods never access a mounted file system, which might hang.
 type Host struct {
-	mounts []*mountinfo.Info
-	sysfs  string
-	own    []string // the devices of the host's own file systems
+	mounts               []*mountinfo.Info
+	sysfs, procfs, devfs string
+	own                  []string // the devices of the host's own file systems
 }
 
 // ReadHost reads the mount table. The file systems that hold the root directory and ownDirs never count as volumes, even
@@ -81,7 +78,7 @@ func ReadHost(ownDirs ...string) (*Host, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the mount table: %w", err)
 	}
-	h := &Host{mounts: mounts, sysfs: "/sys"}
+	h := &Host{mounts: mounts, sysfs: "/sys", procfs: "/proc", devfs: "/dev"}
 	for _, dir := range append([]string{"/"}, ownDirs...) {
 		if resolved, err := filepath.EvalSymlinks(dir); err == nil {
 			dir = resolved
@@ -91,55 +88,6 @@ func ReadHost(ownDirs ...string) (*Host, error) {
 		}
 	}
 	return h, nil
-}
-
-// VolumesOf returns the network volumes that are mounted for a pod, and those among its raw block devices.
-func (h *Host) VolumesOf(podUID string, devices []string) []Volume {
-	var volumes []Volume
-	add := func(v Volume, remote bool) {
-		if remote && !slices.ContainsFunc(volumes, func(o Volume) bool { return o.Device == v.Device }) {
-			volumes = append(volumes, v)
-		}
-	}
-	dir := "/" + podUID + "/volumes/"
-	for _, m := range h.mounts {
-		if strings.Contains(m.Mountpoint, dir) {
-			add(h.describeMount(m))
-		}
-	}
-	for _, path := range devices {
-		number := blockDeviceNumber(path)
-		add(h.describeBlockDevice(Volume{Device: number, Source: path}, number))
-	}
-	return volumes
-}
-
-func (h *Host) describeMount(m *mountinfo.Info) (v Volume, remote bool) {
-	v = Volume{Device: deviceOf(m), Type: m.FSType, Source: m.Source}
-	switch {
-	case slices.Contains(localTypes, m.FSType) || slices.Contains(h.own, v.Device):
-		return v, false
-	case m.FSType == "btrfs": // Its device number is not that of its disk.
-		return h.describeBlockDevice(v, blockDeviceNumber(m.Source))
-	case m.Major != 0:
-		return h.describeBlockDevice(v, v.Device)
-	}
-	if v.Instance = h.instance(v.Device); !v.isNFS() {
-		v.UnknownServers = true
-		return v, true
-	}
-	options := parseOptions(m.VFSOptions)
-	port := "0" // NFSv3 asks the server for its ports.
-	if m.FSType == "nfs4" {
-		port = cmp.Or(options["port"], "2049")
-	}
-	v.addServer(options["addr"], port)
-	v.Unfilterable = strings.HasPrefix(options["proto"], "rdma")
-	// With pNFS or session trunking, the server names further addresses. The kernel loads a layout driver on demand.
-	layoutDrivers, _ := filepath.Glob(h.sysfs + "/module/nfs_layout_*")
-	v.UnknownServers = v.UnknownServers || m.FSType == "nfs4" && len(layoutDrivers) > 0 || options["max_connect"] != ""
-	_, readOnly := options["ro"]
-	return v, !readOnly
 }
 
 // Lingers reports whether a volume that its pod has released may still write that pod's data: it is only staged, or its

@@ -17,13 +17,26 @@ func must(t *testing.T, err error) {
 	}
 }
 
+// addProcess adds a process with a network namespace and open files to the fake procfs.
+func addProcess(t *testing.T, h *Host, pid, network string, files ...string) {
+	dir := filepath.Join(h.procfs, pid)
+	must(t, os.MkdirAll(dir+"/ns", 0o755))
+	must(t, os.MkdirAll(dir+"/fd", 0o755))
+	must(t, os.Symlink(network, dir+"/ns/net"))
+	for fd, file := range files {
+		must(t, os.Symlink(file, fmt.Sprintf("%s/fd/%d", dir, fd)))
+	}
+}
+
 // fakeHost has the given mount table, and a sysfs with one disk of each kind.
 func fakeHost(t *testing.T, table string) *Host {
 	const session = "devices/platform/host2/session1/"
+	const sasDisk = "devices/pci0000:00/host4/port-4:0/end_device-4:0/target4:0:0/4:0:0:1/block/sde"
 	const connection = session + "connection1:0/iscsi_connection/connection1:0/"
 	mounts, err := mountinfo.GetMountsFromReader(strings.NewReader(table), nil)
 	must(t, err)
-	h := &Host{mounts: mounts, sysfs: t.TempDir(), own: []string{"8:48"}}
+	h := &Host{mounts: mounts, sysfs: t.TempDir(), procfs: t.TempDir(), devfs: t.TempDir(), own: []string{"8:48"}}
+	addProcess(t, h, "thread-self", "host")
 	create := func(name string) string {
 		path := filepath.Join(h.sysfs, name)
 		must(t, os.MkdirAll(filepath.Dir(path), 0o755))
@@ -32,10 +45,18 @@ func fakeHost(t *testing.T, table string) *Host {
 	for name, content := range map[string]string{
 		connection + "persistent_address": "192.0.2.1", connection + "persistent_port": "3260",
 		connection + "address": "192.0.2.2", connection + "port": "3261",
-		"devices/virtual/nvme-subsystem/nvme-subsys0/nvme0/transport": "pcie",
-		"devices/virtual/nvme-subsystem/nvme-subsys1/nvme1/transport": "tcp",
-		"class/bdi/0:79/uevent": "",
-		"class/bdi/0:77/uevent": "",
+		"devices/virtual/nvme-subsystem/nvme-subsys0/nvme0/transport":         "pcie",
+		"devices/virtual/nvme-subsystem/nvme-subsys1/nvme1/transport":         "tcp",
+		"devices/virtual/nvme-subsystem/nvme-subsys1/nvme1/address":           "traddr=192.0.2.3,trsvcid=8420,src_addr=192.0.2.7",
+		"devices/virtual/nvme-subsystem/nvme-subsys1/nvme1/delete_controller": "",
+		"devices/virtual/nvme-subsystem/nvme-subsys2/nvme2/transport":         "tcp",
+		"devices/virtual/nvme-subsystem/nvme-subsys2/nvme3/transport":         "rdma",
+		"devices/virtual/block/dm-2/dm/uuid":                                  "mpath-lost",
+		"devices/virtual/block/loop1/loop/backing_file":                       "/mnt/nas/image",
+		"devices/virtual/block/nbd0/pid":                                      "7",
+		"class/infiniband/mlx5_0/uevent":                                      "",
+		"class/bdi/0:79/uevent":                                               "",
+		"class/bdi/0:77/uevent":                                               "",
 	} {
 		must(t, os.WriteFile(create(name), []byte(content+"\n"), 0o644))
 	}
@@ -49,7 +70,20 @@ func fakeHost(t *testing.T, table string) *Host {
 		"dev/block/259:0": "devices/virtual/nvme-subsystem/nvme-subsys0/nvme0n1",
 		"dev/block/259:1": "devices/virtual/nvme-subsystem/nvme-subsys1/nvme1n1",
 		"dev/block/254:0": "devices/virtual/block/dm-0",
+		"dev/block/254:1": "devices/virtual/block/dm-1",
+		"dev/block/254:2": "devices/virtual/block/dm-2",
+		"dev/block/7:1":   "devices/virtual/block/loop1",
+		"dev/block/8:64":  sasDisk,
+		"dev/block/8:80":  "devices/pci0000:00/0000:3b:00.0/host5/target5:0:0/5:0:0:0/block/sdf",
+		"dev/block/147:0": "devices/virtual/block/drbd0",
+		"dev/block/250:0": "devices/virtual/block/scinia",
+		"dev/block/251:0": "devices/rbd/0/block/rbd0",
+		"dev/block/259:2": "devices/virtual/nvme-subsystem/nvme-subsys1/nvme1n2",
+		"dev/block/259:3": "devices/virtual/nvme-subsystem/nvme-subsys2/nvme2n1",
+		"dev/block/259:4": "devices/virtual/nvme-subsystem/nvme-subsys3/nvme4n1",
 
+		"devices/virtual/block/dm-1/slaves/sdb": session + "target2:0:0/2:0:0:0/block/sdb",
+		"devices/virtual/block/dm-1/slaves/sde": sasDisk,
 		"devices/virtual/block/dm-0/slaves/sdb": session + "target2:0:0/2:0:0:0/block/sdb",
 	} {
 		must(t, os.Symlink(filepath.Dir(create(target+"/size")), create(link)))
@@ -75,7 +109,7 @@ func TestVolumesOf_KindsOfStorage(t *testing.T) {
 		{"device mapper on iSCSI", "254:0", "ext4 /dev/dm-0 rw", portals},
 		{"Fibre Channel", "8:32", "ext4 /dev/sdc rw", "[] unfilterable"},
 		{"NBD", "43:0", "ext4 /dev/nbd0 rw", "[] unknown"},
-		{"NVMe over TCP", "259:1", "ext4 /dev/nvme1n1 rw", "[] unknown"},
+		{"NVMe over TCP", "259:1", "ext4 /dev/nvme1n1 rw", "[192.0.2.3:8420] unknown"},
 	} {
 		h := fakeHost(t, fmt.Sprintf("2 1 %s / /pods/a/volumes/data rw - %s\n", c.device, c.mount))
 		got := ""

@@ -89,7 +89,7 @@ func (m *Manager) startError(status agentapi.Status, pod *v1.Pod) error {
 	case r.Confirmed != epoch(status):
 		return errUnconfirmed
 	case r.Exemption == podclass.UnfilterableStorage && !status.Disabled:
-		return errors.New("no packet filter can stop the pod's storage, and the control plane has not recorded its exemption from fencing yet")
+		return errors.New("the packet filter is not known to cut off the pod's storage, and the control plane has not recorded its exemption from fencing yet")
 	}
 	return nil
 }

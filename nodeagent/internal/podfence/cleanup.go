@@ -15,6 +15,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/internal/fencing/agentapi"
 	"github.com/tripod-cluster/tripod/internal/fencing/discard"
+	"github.com/tripod-cluster/tripod/internal/fencing/podclass"
 )
 
 // DefaultCleanupTimeout is longer than a CSI call and than the default recovery of an iSCSI session, two minutes each.
@@ -33,18 +34,16 @@ func (m *Manager) cleanUp(ctx context.Context, status agentapi.Status) {
 	if !m.report(ctx, agentapi.CleanupReport{Lease: status.Cleanup, Killed: true}) {
 		return
 	}
-	limited, cancel := context.WithTimeout(ctx, m.cfg.CleanupTimeout)
-	defer cancel()
-	if err := discard.Run(limited, m.discardPlan(affected)); err != nil {
-		if ctx.Err() == nil {
-			m.reboot(ctx, status.Cleanup)
-		}
+	if !m.discardOrReboot(ctx, status.Cleanup, m.discardPlan(affected)) {
 		return
 	}
 	m.mu.Lock()
 	for uid := range affected {
 		r := m.recordOf(uid)
 		r.Volumes, r.Addresses, r.Mounting, r.Confirmed = nil, nil, false, ""
+		if r.CleanedUp = !m.exempt(status, uid); r.CleanedUp && r.Exemption == podclass.UnfilterableStorage {
+			r.Exemption = ""
+		}
 	}
 	m.mu.Unlock()
 	if !m.report(ctx, agentapi.CleanupReport{Lease: status.Cleanup, Killed: true, Done: true}) {
@@ -166,44 +165,4 @@ func (m *Manager) stopPods(ctx context.Context, affected map[types.UID]record) e
 		return errs[i]
 	}
 	return nil
-}
-
-// reboot resets the host, which is the only other way to be sure that its unwritten data is gone.
-func (m *Manager) reboot(ctx context.Context, lease string) {
-	m.mu.Lock()
-	reason := fmt.Sprintf("after %s, the cleanup of the fenced pods was still trying to %s", m.cfg.CleanupTimeout, m.cleanupStep)
-	m.mu.Unlock()
-	m.cfg.Logger.Error("resetting the host to discard the unwritten data of its fenced pods", "reason", reason)
-	saving, saved := context.WithTimeout(ctx, callTimeout) // The disk may hang too.
-	go func() {
-		defer saved()
-		m.saveRebootReason(saving, reason)
-	}()
-	<-saving.Done()
-	err := m.cfg.Reboot()
-	m.cfg.Logger.Error("cannot reset the host; its fenced pods stay cut off", "err", err)
-	m.saveRebootReason(ctx, "")
-	m.report(ctx, agentapi.CleanupReport{Lease: lease, Killed: true, Problem: fmt.Sprintf("%s, and noded cannot reset the host (%v): switch the host off and on", reason, err)})
-}
-
-// reportReboot explains a reset that ended the previous boot.
-func (m *Manager) reportReboot(ctx context.Context) {
-	m.mu.Lock()
-	reason := m.saved.RebootReason
-	m.mu.Unlock()
-	if reason != "" {
-		m.cfg.Logger.Warn("noded reset this host to discard the unwritten data of its fenced pods", "reason", reason)
-		m.cfg.Node.Event(v1.EventTypeWarning, "FencingReboot", "noded reset the host: "+reason)
-		m.saveRebootReason(ctx, "")
-	}
-}
-
-func (m *Manager) saveRebootReason(ctx context.Context, reason string) {
-	if !m.publisher.lock(ctx) {
-		return
-	}
-	defer m.publisher.unlock()
-	if err := m.saveState(func(s *savedState) { s.RebootReason = reason }); err != nil {
-		m.cfg.Logger.Warn("cannot update the recorded reason for a reset of the host", "err", err)
-	}
 }

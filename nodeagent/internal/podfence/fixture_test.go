@@ -42,7 +42,7 @@ type fixture struct {
 	calls     []string
 	lingers   bool
 
-	agentErr, assignedErr, releaseErr error
+	agentErr, assignedErr, releaseErr, quorumErr error
 }
 
 var leased = agentapi.Status{Lease: "first", MayStart: true, Armed: true, Exempt: []string{"daemon"}}
@@ -55,8 +55,10 @@ func newFixture(t *testing.T) *fixture {
 	}}
 	f.cfg = Config{
 		StateDir: t.TempDir(), RuntimeDir: t.TempDir(), Node: f, Agent: f, CleanupTimeout: time.Hour, Logger: slog.New(slog.DiscardHandler),
-		StartAgent: func(context.Context) error { f.note("start agent"); return nil },
-		Reboot:     func() error { f.note("reboot"); return errors.New("not permitted") },
+		StartAgent:  func(context.Context) error { f.note("start agent"); return nil },
+		CheckQuorum: func(context.Context) (err error) { f.with(func() { err = f.quorumErr }); return err },
+		Sync:        func(context.Context) error { f.note("sync"); return errRefused },
+		Reboot:      func() error { f.note("reboot"); return errors.New("not permitted") },
 	}
 	f.restart()
 	return f

@@ -4,7 +4,7 @@
 //   - starts the agent and follows its status (manager.go);
 //   - tells it the addresses, cgroups and storage servers of all pods (workloads.go);
 //   - keeps a pod from mounting volumes and starting containers until the lease covers it (barrier.go);
-//   - removes the pods of a lost lease and their unwritten data (cleanup.go).
+//   - removes the pods of a lost lease and their unwritten data (cleanup.go), or else resets the host (reboot.go).
 //
 // It does nothing while fencing is off. docs/decisions/0034-fencing-by-lease.md has the safety argument.
 package podfence
@@ -58,6 +58,8 @@ type Pod struct {
 	Volumes     []discard.Volume
 	// UnknownVolumes means that Volumes may be incomplete, because a record of the pod cannot be read.
 	UnknownVolumes bool
+	// SharedHostPath means that the pod can write to network storage that the host has mounted.
+	SharedHostPath bool
 }
 
 // Snapshot is the state of the node's pods.
@@ -98,10 +100,11 @@ type Config struct {
 	Node          Node
 	Agent         Agent
 	StartAgent    func(context.Context) error
-	// Reboot is called when a cleanup has not finished within CleanupTimeout.
-	Reboot         func() error
-	CleanupTimeout time.Duration
-	Logger         *slog.Logger
+	// A cleanup that has not finished within CleanupTimeout calls Sync and Reboot, as soon as CheckQuorum returns nil.
+	CheckQuorum, Sync func(context.Context) error
+	Reboot            func() error
+	CleanupTimeout    time.Duration
+	Logger            *slog.Logger
 }
 
 // Manager connects the pods of a node to its fencing agent. It is safe for concurrent use.

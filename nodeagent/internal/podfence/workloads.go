@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/tripod-cluster/tripod/internal/fencing/agentapi"
@@ -30,6 +31,8 @@ type record struct {
 	Mounting bool `json:"mounting,omitempty"`
 	// Confirmed is the epoch in which the control plane has confirmed that the pod is still assigned to this node.
 	Confirmed string `json:"confirmed,omitempty"`
+	// CleanedUp means that a cleanup has removed the pod, so that it may run elsewhere unless Confirmed is set again.
+	CleanedUp bool `json:"cleanedUp,omitempty"`
 
 	desired, unknownVolumes bool
 	// touched is the number of snapshots that had begun when a worker last used the record. Those may lack the pod.
@@ -93,7 +96,10 @@ func (m *Manager) update(ctx context.Context, number uint64) (status agentapi.St
 		return status, false, err
 	}
 	complete = snapshot.Listed && snapshot.RuntimeError == nil
-	m.merge(snapshot, number)
+	for _, name := range m.merge(snapshot, number) {
+		m.cfg.Node.Event(v1.EventTypeWarning, "FencingExemptStorage",
+			fmt.Sprintf("Fencing will not replace pod %s if this node fails, because the packet filter is not known to cut off its storage", name))
+	}
 	// After a failure, the agent keeps the exemptions that are on disk, and cannot arm the lease if nothing is.
 	if err := m.saveState(func(s *savedState) {
 		s.enforcing = s.enforcing || m.status.Lease != "" || m.status.Cleanup != ""
@@ -126,8 +132,8 @@ func (m *Manager) recordOf(uid types.UID) *record {
 	return r
 }
 
-// merge updates the records from a snapshot.
-func (m *Manager) merge(snapshot Snapshot, number uint64) {
+// merge updates the records from a snapshot. It returns the names of the pods that their storage has just made exempt.
+func (m *Manager) merge(snapshot Snapshot, number uint64) (exempted []string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for uid := range snapshot.Pods {
@@ -149,16 +155,24 @@ func (m *Manager) merge(snapshot Snapshot, number uint64) {
 		if snapshot.RuntimeError == nil && (!keep || len(pod.Addresses) > 0) {
 			r.Addresses = pod.Addresses
 		}
+		wasFenced := r.Exemption == ""
 		if pod.Class != nil && (!pod.Class.Incomplete || r.Exemption == podclass.OptedOut) {
 			r.Exemption = pod.Class.Reason
 		}
-		if r.Exemption != podclass.StaticPod && slices.ContainsFunc(volumes, func(v discard.Volume) bool { return v.Unfilterable }) {
+		unfilterable := pod.UnknownVolumes || pod.SharedHostPath || slices.ContainsFunc(volumes, func(v discard.Volume) bool { return v.Unfilterable })
+		// The leader cannot see this reason, and may have replaced the pod. An exemption would let it start here too.
+		mayRunElsewhere := m.status.Cleanup != "" && !m.exempt(m.status, uid) || r.CleanedUp && r.Confirmed == ""
+		if unfilterable && !mayRunElsewhere && r.Exemption != podclass.StaticPod {
+			if wasFenced && r.Exemption == "" && pod.Desired {
+				exempted = append(exempted, r.Name)
+			}
 			r.Exemption = podclass.UnfilterableStorage
 		}
 		if !present && !keep && len(volumes) == 0 && r.touched < number {
 			delete(m.records, uid)
 		}
 	}
+	return exempted
 }
 
 // exempt reports whether a pod may run without a lease. The caller holds m.mu.
@@ -182,7 +196,7 @@ func (m *Manager) workloads(complete bool) agentapi.Workloads {
 			Static: r.Exemption == podclass.StaticPod || m.exempt(m.status, uid) && !slices.Contains(m.status.Exempt, string(uid)),
 		}
 		for _, v := range r.Volumes {
-			pod.Storage, pod.UnknownStorage = append(pod.Storage, v.Servers...), pod.UnknownStorage || v.UnknownServers
+			pod.Storage, pod.UnknownStorage = append(pod.Storage, v.Servers...), pod.UnknownStorage || v.UnknownServers || v.Unfilterable
 		}
 		w.Pods = append(w.Pods, pod)
 	}
