@@ -1,6 +1,10 @@
 package netrules
 
-import "golang.org/x/sys/unix"
+import (
+	"fmt"
+
+	"golang.org/x/sys/unix"
+)
 
 // Inet is the family of a table that sees both IPv4 and IPv6 packets (NFPROTO_INET). A rule in such a table must match
 // FamilyIs before it reads an address.
@@ -17,6 +21,15 @@ func MarkIs(mark uint32) Match {
 // SourcePortField is the packet's source port.
 func SourcePortField() Field {
 	return payloadField("th sport", TypePort, unix.NFT_PAYLOAD_TRANSPORT_HEADER, 0, 2, headerTransport, 1)
+}
+
+// ToPortRange matches packets whose destination port is between first and last, inclusive.
+func ToPortRange(first, last uint16) Match {
+	return Match{fmt.Sprintf("th dport %d-%d", first, last), func(w *attrEncoder) {
+		PortField().loadIntoRegister(w, unix.NFT_REG_1)
+		w.cmp(unix.NFT_CMP_GTE, []byte{byte(first >> 8), byte(first)})
+		w.cmp(unix.NFT_CMP_LTE, []byte{byte(last >> 8), byte(last)})
+	}}
 }
 
 // TCPFlagsAre matches packets with exactly these TCP flags. The rule must match the protocol first.

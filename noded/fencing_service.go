@@ -3,8 +3,6 @@ package noded
 import (
 	"context"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/tripod-cluster/tripod/internal/fencing/agentapi"
 	"github.com/tripod-cluster/tripod/internal/journal"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
@@ -14,11 +12,12 @@ import (
 // RunFencingAgent is the main function of noded-fencing.service. It returns when fencing is off, or after ctx has ended.
 func RunFencingAgent(ctx context.Context, load func() (config.Config, error)) error {
 	log := journal.New(nil)
-	// Under memory pressure, the kernel would otherwise evict the agent's code and make renewals wait for the disk.
-	if err := unix.Mlockall(unix.MCL_CURRENT | unix.MCL_ONFAULT); err != nil {
-		log.Info("cannot lock the fencing agent's code in memory", "err", err)
-	}
-	return service.Run(ctx, agentapi.RuntimeDir, load, log)
+	go func() { // A restart must not wait for the disk before its first renewal.
+		if err := service.LockProgram(); err != nil {
+			log.Info("cannot lock the fencing agent's code in memory", "err", err)
+		}
+	}()
+	return service.Run(ctx, agentapi.RuntimeDir, load, log, service.SystemdHost{})
 }
 
 // CheckFencingReset fails if the node's fencing state makes a reset unsafe. It changes nothing.

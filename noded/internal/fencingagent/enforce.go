@@ -24,7 +24,7 @@ func (a *Agent) filterRules() packetfilter.Rules {
 	} else if a.lease.Armed {
 		rules.Mode = packetfilter.Leased
 	}
-	for _, pod := range a.workloads.Pods {
+	for _, pod := range possiblePods(a.lease, a.workloads) {
 		if pod.HostNetwork {
 			pod.Addresses = nil // They are the host's.
 		}
@@ -35,6 +35,7 @@ func (a *Agent) filterRules() packetfilter.Rules {
 		rules.FencedPods = append(rules.FencedPods, pod.Addresses...)
 		rules.Storage = append(rules.Storage, pod.Storage...)
 		rules.WholeHost = rules.WholeHost || usesHostTraffic(pod)
+		rules.UnknownStorage = rules.UnknownStorage || pod.UnknownStorage
 	}
 	servers := a.cfg.Network.Peers()
 	for _, witness := range a.lease.Witnesses {

@@ -89,8 +89,21 @@ func (a *Agent) saveLease() bool {
 	return err == nil
 }
 
+// lostPods reports whether the complete list of pods, with which the lease was armed, is no longer known.
+func lostPods(lease leaseState, workloads agentapi.Workloads) bool {
+	return lease.Armed && workloads.Incomplete
+}
+
+// possiblePods adds a pod with unknown storage if the list was lost.
+func possiblePods(lease leaseState, workloads agentapi.Workloads) []agentapi.Pod {
+	if lostPods(lease, workloads) {
+		return append(slices.Clone(workloads.Pods), agentapi.Pod{UID: "(unknown)", UnknownStorage: true})
+	}
+	return workloads.Pods
+}
+
 // SavedState returns the fenced pods and whether they are blocked, whether or not an agent is running.
 func SavedState(runtimeDir string, now time.Duration) (fenced []agentapi.Pod, blocked bool) {
 	lease, workloads := loadState(runtimeDir)
-	return slices.DeleteFunc(workloads.Pods, func(pod agentapi.Pod) bool { return !lease.fences(pod) }), lease.Blocked(now)
+	return slices.DeleteFunc(possiblePods(lease, workloads), func(pod agentapi.Pod) bool { return !lease.fences(pod) }), lease.Blocked(now)
 }

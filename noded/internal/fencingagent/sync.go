@@ -34,7 +34,7 @@ type syncState struct {
 // wantsRelease reports whether the lease should be disarmed. The caller holds mu.
 func (a *Agent) wantsRelease() bool {
 	cannotEnforce := a.problems[packetFilter] != "" || a.problems[leaseTimers] != "" || a.problems[cgroupFreezer] != ""
-	return a.stopping || a.sync.disabled || a.lease.Forced || cannotEnforce
+	return a.stopping || a.sync.disabled || a.lease.Forced || cannotEnforce || lostPods(a.lease, a.workloads)
 }
 
 // newRequest advances holder, which may be a copy. The caller holds mu.

@@ -43,6 +43,8 @@ type Rules struct {
 	// WholeHost covers all that the host sends, except for the essential traffic and that to ExemptPods.
 	WholeHost  bool
 	ExemptPods []netip.Addr
+	// UnknownStorage also covers what ExemptPods send to the ports of Ceph.
+	UnknownStorage bool
 	// TCPPorts and UDPPorts are essential as source and as destination, in addition to SSH, DNS and the like.
 	TCPPorts, UDPPorts []uint16
 }

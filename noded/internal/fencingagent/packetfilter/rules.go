@@ -43,12 +43,16 @@ var (
 	drop            = netrules.Verdict(netrules.Drop, "")
 
 	// Tunnels are essential for exempt pods. The rules have already seen the packets inside them.
-	essentialProtocols = []byte{unix.IPPROTO_ICMP, unix.IPPROTO_ICMPV6, unix.IPPROTO_IGMP, unix.IPPROTO_IPIP, unix.IPPROTO_ESP}
+	essentialProtocols = []byte{unix.IPPROTO_ICMP, unix.IPPROTO_ICMPV6, unix.IPPROTO_IGMP, unix.IPPROTO_IPIP, unix.IPPROTO_IPV6, unix.IPPROTO_GRE, unix.IPPROTO_ESP, unix.IPPROTO_AH}
 	tunnelPorts        = []uint16{4789, 6081, 8472, 51820, 51821, 51871} // VXLAN, Geneve and WireGuard of other CNIs
 	tcpServerPorts     = []uint16{22, 179}                               // SSH, BGP
 	tcpClientPorts     = []uint16{53, 179}                               // DNS, BGP
 	udpServerPorts     = []uint16{123}                                   // NTP
 	udpClientPorts     = []uint16{53, 67, 123, 547}                      // DNS, DHCP, NTP, DHCPv6
+	// A renewal needs the host's routes and its IPsec keys.
+	routingProtocols = []byte{88, 89, 112}                              // EIGRP, OSPF, VRRP
+	routingPorts     = []uint16{520, 521, 3784, 3785, 4784, 6696, 6784} // RIP, BFD and Babel, over UDP
+	ikePorts         = []uint16{500, 4500}
 	// An exempt pod or a local process can be a gateway to shared storage, so these ports are never essential.
 	storagePorts = []uint16{445, 2049, 3260, 4420, 10809} // SMB, NFS, iSCSI, NVMe, NBD
 )
@@ -85,7 +89,7 @@ func schema() netrules.Schema {
 		}
 	}
 	essential := []netrules.TableRule{rule(sourcePort.In(sourcePortSet), accept), rule(destinationPort.In(destinationPortSet), accept)}
-	for _, protocol := range essentialProtocols {
+	for _, protocol := range slices.Concat(essentialProtocols, routingProtocols) {
 		essential = append(essential, rule(netrules.ProtocolField().Is(protocol), accept))
 	}
 	const rst, ack = 0x04, 0x10
@@ -137,10 +141,22 @@ func storageRules() []netrules.TableRule {
 
 func toPort(port uint16) netrules.Match { return netrules.PortField().Is(byte(port>>8), byte(port)) }
 
+// cephRules cover the default ports of Ceph's monitors, OSDs and metadata servers. Other programs use that range too, so
+// an essential port in it stays open.
+func cephRules(from ...netrules.Match) (rules []netrules.TableRule) {
+	for _, ports := range []netrules.Match{toPort(3300), toPort(6789), netrules.ToPortRange(6800, 7568)} {
+		rules = append(rules, rule(slices.Concat([]netrules.Match{isTCP, ports}, from, []netrules.Match{jump(serverChain)})...))
+	}
+	return rules
+}
+
 // exemptPodRules cover a CSI node plugin that mounts the volumes of fenced pods from its own address.
-func exemptPodRules(wholeHost bool) []netrules.TableRule {
+func exemptPodRules(r Rules) []netrules.TableRule {
 	rules := storageRules()
-	if wholeHost {
+	if r.UnknownStorage {
+		rules = append(rules, cephRules()...)
+	}
+	if r.WholeHost {
 		for _, port := range storagePorts {
 			rules = append(rules, rule(isTCP, toPort(port), jump(fenceChain)))
 		}
@@ -157,6 +173,7 @@ func hostRules(wholeHost bool) []netrules.TableRule {
 	for _, port := range storagePorts {
 		rules = append(rules, rule(isTCP, toPort(port), netrules.FromThisHost(), jump(fenceChain)))
 	}
+	rules = append(rules, cephRules(netrules.FromThisHost())...)
 	rules = append(rules, lookups(destination, exemptSet, accept)...)
 	return append(rules, rule(jump(essentialChain)), rule(netrules.ToThisHost(), accept), rule(netrules.FromThisHost(), jump(fenceChain)))
 }
@@ -166,7 +183,7 @@ func hold(table *netrules.IncrementalTable, r Rules) []*netrules.Item {
 	items := []*netrules.Item{
 		table.HoldChain(leaseChain, leaseRules(r.Mode)),
 		table.HoldChain(hostChain, hostRules(r.WholeHost)),
-		table.HoldChain(exemptChain, exemptPodRules(r.WholeHost)),
+		table.HoldChain(exemptChain, exemptPodRules(r)),
 	}
 	address := func(set string, a netip.Addr, rest netrules.Tuple) {
 		family := netrules.IPv6
@@ -195,7 +212,7 @@ func hold(table *netrules.IncrementalTable, r Rules) []*netrules.Item {
 	}
 	ports(sourcePortSet, unix.IPPROTO_TCP, r.TCPPorts, tcpServerPorts)
 	ports(destinationPortSet, unix.IPPROTO_TCP, r.TCPPorts, tcpClientPorts)
-	ports(sourcePortSet, unix.IPPROTO_UDP, r.UDPPorts, udpServerPorts)
-	ports(destinationPortSet, unix.IPPROTO_UDP, r.UDPPorts, udpClientPorts, tunnelPorts)
+	ports(sourcePortSet, unix.IPPROTO_UDP, r.UDPPorts, udpServerPorts, ikePorts)
+	ports(destinationPortSet, unix.IPPROTO_UDP, r.UDPPorts, udpClientPorts, tunnelPorts, routingPorts, ikePorts)
 	return items
 }

@@ -17,14 +17,23 @@ import (
 	"github.com/tripod-cluster/tripod/noded/internal/fencingagent/watchdog"
 )
 
-// CheckReset fails if a reset would flush stale data to a volume that another node may be using.
-func CheckReset(runtimeDir string) error {
+// podWithSharedStorage names a fenced pod that uses storage on another host, if any, and reports whether it is cut off.
+func podWithSharedStorage(runtimeDir string) (name string, blocked bool) {
 	fenced, blocked := fencingagent.SavedState(runtimeDir, bootTime())
 	for _, pod := range fenced {
-		if blocked && (len(pod.Storage) > 0 || pod.UnknownStorage) {
-			return fmt.Errorf("this node's fencing lease has expired, and pod %s may have unwritten data for a volume that another node now uses: "+
-				"discard that data with `systemctl reboot --force --force`, and then run `noded reset` again", cmp.Or(pod.Name, pod.UID))
+		if len(pod.Storage) > 0 || pod.UnknownStorage {
+			return cmp.Or(pod.Name, pod.UID), blocked
 		}
+	}
+	return "", false
+}
+
+// CheckReset fails if a reset would flush stale data to a volume that another node may be using. The later steps repeat
+// the check, because the lease can expire at any time.
+func CheckReset(runtimeDir string) error {
+	if pod, blocked := podWithSharedStorage(runtimeDir); blocked {
+		return fmt.Errorf("this node's fencing lease has expired, and pod %s may have unwritten data for a volume that another node now uses: "+
+			"discard that data with `systemctl reboot --force --force`, and then run `noded reset` again", pod)
 	}
 	return nil
 }
@@ -35,6 +44,9 @@ func PrepareReset(ctx context.Context, runtimeDir string) error {
 	fenced, blocked := fencingagent.SavedState(runtimeDir, bootTime())
 	if !blocked {
 		return nil
+	}
+	if err := CheckReset(runtimeDir); err != nil {
+		return err
 	}
 	if err := stopUnit(ctx, runtimeDir); err != nil {
 		return err
@@ -51,6 +63,9 @@ func PrepareReset(ctx context.Context, runtimeDir string) error {
 // Reset stops the agent, which releases the lease if it can, and removes the packet filter and the runtime directory.
 // The pods must have stopped.
 func Reset(ctx context.Context, runtimeDir string) error {
+	if err := CheckReset(runtimeDir); err != nil {
+		return err
+	}
 	if err := stopUnit(ctx, runtimeDir); err != nil {
 		return err
 	}

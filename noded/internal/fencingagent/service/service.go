@@ -2,7 +2,6 @@
 package service
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +9,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"time"
 
@@ -34,7 +32,7 @@ const (
 
 // Run runs the agent until fencing is off, or until ctx ends. It fails only if it could not renew a lease at all. Other
 // errors become problems in the status, because an agent that exits lets its lease expire.
-func Run(ctx context.Context, runtimeDir string, load func() (config.Config, error), log *slog.Logger) error {
+func Run(ctx context.Context, runtimeDir string, load func() (config.Config, error), log *slog.Logger, host Host) error {
 	lock, err := lockDir(runtimeDir)
 	if err != nil {
 		return err
@@ -78,6 +76,11 @@ func Run(ctx context.Context, runtimeDir string, load func() (config.Config, err
 		defer stop()
 		defer local.Close()
 		waitForStop(ctx, agent, witness)
+		if err := prepareExit(running, agent, host, runtimeDir, log); err != nil {
+			// When systemd kills the process, the watchdog resets the host.
+			log.Error("cannot reset the host; keeping the packet filter and the watchdog: switch the host off", "err", err)
+			<-running.Done()
+		}
 	}()
 	_, _ = systemd.SdNotify(false, systemd.SdNotifyReady) // This fails outside of systemd.
 	agent.Run(running)
@@ -87,7 +90,7 @@ func Run(ctx context.Context, runtimeDir string, load func() (config.Config, err
 	return nil
 }
 
-// waitForStop returns when the agent may end.
+// waitForStop returns when the service is stopped or no longer needed.
 func waitForStop(ctx context.Context, agent *fencingagent.Agent, witness *witnessServer) {
 	for ctx.Err() == nil && (!agent.Finished() || witness.inUse()) {
 		select {
@@ -95,19 +98,6 @@ func waitForStop(ctx context.Context, agent *fencingagent.Agent, witness *witnes
 		case <-time.After(time.Second):
 		}
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
-	defer cancel()
-	// If a shutdown has left pods behind, the armed lease lets the cluster start them elsewhere.
-	if agent.Status().FencedPods == 0 || !hostIsShuttingDown(ctx) {
-		agent.Release(ctx)
-	}
-}
-
-func hostIsShuttingDown(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, releaseTimeout/3)
-	defer cancel()
-	state, _ := exec.CommandContext(ctx, "systemctl", "is-system-running").Output() // It fails for every state but "running".
-	return string(bytes.TrimSpace(state)) == "stopping"
 }
 
 // systemdNotifier returns a function that keeps the line in `systemctl status` and the service's watchdog up to date.

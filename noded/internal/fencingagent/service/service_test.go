@@ -132,7 +132,7 @@ func TestRun_LeaseLifecycleWithTheKernelAndTLS(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	run := func() error {
-		return Run(ctx, runtimeDir, func() (config.Config, error) { return cfg, nil }, slog.Default())
+		return Run(ctx, runtimeDir, func() (config.Config, error) { return cfg, nil }, slog.Default(), &fakeHost{state: StateRunning})
 	}
 	result := make(chan error, 1)
 	go func() { result <- run() }()
