@@ -19,6 +19,7 @@ func anyUnfilterable(volumes []Volume) bool {
 }
 
 func TestVolumesOf_UnknownPathIsUnfilterable(t *testing.T) {
+	h := fakeHost(t, "")
 	for _, c := range []struct {
 		name, device, mount  string
 		ifMovable, otherwise bool
@@ -50,7 +51,7 @@ func TestVolumesOf_UnknownPathIsUnfilterable(t *testing.T) {
 		{"CephFS", "0:50", "ceph 192.0.2.9:/ rw", false, false},
 		{"FUSE", "0:50", "fuse.sshfs nas: rw", false, false},
 	} {
-		h := fakeHost(t, nasMount+csiMount(c.device, c.mount))
+		h.mounts = parseMounts(t, nasMount+csiMount(c.device, c.mount))
 		if got := h.VolumesOf("a", nil, "pv"); len(got) != 1 || anyUnfilterable(got) != c.ifMovable {
 			t.Errorf("%s, movable: got %+v, want one volume, unfilterable: %v", c.name, got, c.ifMovable)
 		}

@@ -17,6 +17,12 @@ func must(t *testing.T, err error) {
 	}
 }
 
+func parseMounts(t *testing.T, table string) []*mountinfo.Info {
+	mounts, err := mountinfo.GetMountsFromReader(strings.NewReader(table), nil)
+	must(t, err)
+	return mounts
+}
+
 // addProcess adds a process with a network namespace and open files to the fake procfs.
 func addProcess(t *testing.T, h *Host, pid, network string, files ...string) {
 	dir := filepath.Join(h.procfs, pid)
@@ -33,9 +39,7 @@ func fakeHost(t *testing.T, table string) *Host {
 	const session = "devices/platform/host2/session1/"
 	const sasDisk = "devices/pci0000:00/host4/port-4:0/end_device-4:0/target4:0:0/4:0:0:1/block/sde"
 	const connection = session + "connection1:0/iscsi_connection/connection1:0/"
-	mounts, err := mountinfo.GetMountsFromReader(strings.NewReader(table), nil)
-	must(t, err)
-	h := &Host{mounts: mounts, sysfs: t.TempDir(), procfs: t.TempDir(), devfs: t.TempDir(), own: []string{"8:48"}}
+	h := &Host{mounts: parseMounts(t, table), sysfs: t.TempDir(), procfs: t.TempDir(), devfs: t.TempDir(), own: []string{"8:48"}}
 	addProcess(t, h, "thread-self", "host")
 	create := func(name string) string {
 		path := filepath.Join(h.sysfs, name)
@@ -92,6 +96,7 @@ func fakeHost(t *testing.T, table string) *Host {
 }
 
 func TestVolumesOf_KindsOfStorage(t *testing.T) {
+	h := fakeHost(t, "")
 	const portals = "[192.0.2.1:3260 192.0.2.2:3261]"
 	for _, c := range []struct{ name, device, mount, want string }{
 		{"tmpfs", "0:50", "tmpfs tmpfs rw", ""},
@@ -111,7 +116,7 @@ func TestVolumesOf_KindsOfStorage(t *testing.T) {
 		{"NBD", "43:0", "ext4 /dev/nbd0 rw", "[] unknown"},
 		{"NVMe over TCP", "259:1", "ext4 /dev/nvme1n1 rw", "[192.0.2.3:8420] unknown"},
 	} {
-		h := fakeHost(t, fmt.Sprintf("2 1 %s / /pods/a/volumes/data rw - %s\n", c.device, c.mount))
+		h.mounts = parseMounts(t, fmt.Sprintf("2 1 %s / /pods/a/volumes/data rw - %s\n", c.device, c.mount))
 		got := ""
 		for _, v := range append(h.VolumesOf("a", nil), h.VolumesOf("another", nil)...) {
 			got += fmt.Sprint(v.Servers)
