@@ -89,6 +89,8 @@ type Status struct {
 	SandboxFailures string `json:"sandboxFailures,omitempty"`
 
 	Fencing []string `json:"fencingProblems,omitempty"`
+	// FrozenPods counts the pods that are frozen because the fencing lease has expired.
+	FrozenPods int `json:"frozenPods,omitempty"`
 
 	// Health lists all warnings, including those that other fields describe. It is nil in the answer of an earlier
 	// release, so read it with HealthWarnings.
@@ -117,7 +119,7 @@ func (d *daemon) status() Status {
 	s.Silent, s.Supply = d.failureDetector.Silent(), d.supply.Problem()
 	s.Missing, s.Unstages = d.storage.driver.Missing(), d.csi.volumes.BlockedUnstages()
 	s.Policies = d.policy.enforcer.Status()
-	s.Fencing = d.agent.FencingProblems()
+	s.Fencing, s.FrozenPods = d.agent.FencingProblems(), d.agent.FrozenPods()
 	s.Pressures, s.Absent = d.agent.Pressures(), text(d.agent.RegistrationError())
 	s.Heartbeat, s.Archives = text(d.agent.HeartbeatProblem()), d.agent.ImageProblems()
 	s.Static, s.Alone = d.agent.StaticProblems(), d.agent.OfflinePodCount()

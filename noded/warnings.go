@@ -38,6 +38,9 @@ func (s Status) componentWarnings(now time.Time) []health.Warning {
 	add := func(code health.Code, messages ...string) {
 		w = append(w, health.FromMessages(code, s.Node, messages...)...)
 	}
+	if s.FrozenPods > 0 {
+		add(health.PodsFrozen, fmt.Sprintf("fencing has frozen %d of the node's pods: its lease has expired, because it reaches neither the control plane nor enough witnesses", s.FrozenPods))
+	}
 	add(health.NodeSyncStuck, s.SyncLoop)
 	add(health.NodeHeartbeatFailing, s.Heartbeat)
 	add(health.PodNetworkFailing, s.Network)

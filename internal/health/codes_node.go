@@ -27,6 +27,7 @@ const (
 	NodeConfigInvalid               Code = "node-config-invalid"
 	NodeConfigUnsupported           Code = "node-config-unsupported"
 	FencingAgentFailing             Code = "fencing-agent-failing"
+	PodsFrozen                      Code = "pods-frozen"
 	StaticPodFailing                Code = "static-pod-failing"
 	ImageArchiveInvalid             Code = "image-archive-invalid"
 	StoragePoolFailing              Code = "storage-pool-failing"
@@ -185,6 +186,12 @@ var nodeDefinitions = []Definition{
 		Title:    "Fencing has a problem on a node",
 		NextStep: "Run `noded fencing status` on that node.",
 		Page:     "fencing.md#troubleshooting",
+	},
+	{
+		Code: PodsFrozen, Severity: SeverityCritical,
+		Title:    "Fencing has frozen the pods of a node",
+		NextStep: "Reconnect the node, or bring the other hosts back. If it is the only host left, see `noded fencing release --help`.",
+		Page:     "fencing-nodes.md#run-pods-on-a-lone-surviving-node",
 	},
 	{
 		Code: StaticPodFailing, Severity: SeverityWarning,
