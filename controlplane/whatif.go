@@ -82,7 +82,7 @@ func (p *Peer) loadWhatifCluster(ctx context.Context) (cluster whatif.Cluster, e
 	if err != nil {
 		return cluster, fmt.Errorf("read the state of fencing: %w", err)
 	}
-	cluster.Fencing = whatif.Fencing{Enabled: status.Enabled, Fenceable: p.fencing.Fenceable(), Witnesses: map[string][]string{}}
+	cluster.Fencing = whatif.Fencing{Enabled: status.Enabled, Paused: status.Paused, LeaseSeconds: status.LeaseSeconds, Fenceable: p.fencing.Fenceable(), Witnesses: map[string][]string{}}
 	for _, node := range status.Nodes {
 		if node.State == peer.FencingArmed || node.State == peer.FencingReleasing {
 			cluster.Fencing.Witnesses[node.Name] = node.Witnesses

@@ -19,14 +19,14 @@ import (
 func fencingCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "fencing",
-		Short: "Replace the pods of a failed host within seconds",
+		Short: "Replace the pods of a failed host automatically",
 		Long: `With fencing, every node holds a lease, and its pods lose access to the network
 and to storage when the lease expires. The cluster can then safely start them on
 other nodes, StatefulSet pods included. Fencing is disabled by default. Run these
 commands on any peer.`,
 		Example: "  controld fencing enable\n  controld fencing status",
 	}
-	c.AddCommand(fencingEnableCommand(), fencingDisableCommand(), fencingStatusCommand())
+	c.AddCommand(fencingEnableCommand(), fencingDisableCommand(), fencingStatusCommand(), fencingFenceCommand())
 	return c
 }
 
@@ -34,15 +34,20 @@ func fencingEnableCommand() *cobra.Command {
 	request := peer.FencingRequest{Enabled: true}
 	c := &cobra.Command{
 		Use:   "enable",
-		Short: "Enable fencing, or change its limit",
+		Short: "Enable fencing, or change its settings",
 		Long: `Enable fencing, and wait until every Ready node has armed its lease. Running pods
 are not restarted. Nodes and peers must reach every node on TCP port 10261.
 
+A host that is cut off for longer than the lease time loses its pods. Choose a
+time that outlasts the failovers of your switches. The command warns about bonds
+that fail over too slowly.
+
 The exit code is 2 if some nodes are not armed. Fencing is still enabled then,
 and those nodes arm their leases when the reported cause is fixed.`,
-		Example: "  controld fencing enable\n  controld fencing enable --max-fenced 2",
+		Example: "  controld fencing enable\n  controld fencing enable --lease-time 6s --max-fenced 2",
 	}
 	c.Flags().StringVar(&request.MaxFenced, "max-fenced", "", "number or percentage of nodes that may be fenced at once (default: unchanged, initially 49%)")
+	c.Flags().StringVar(&request.LeaseTime, "lease-time", "", "how long a disconnected node keeps running its pods, from 6s to 300s (default: unchanged, initially 40s)")
 	return withFencingChange(c, &request)
 }
 
@@ -67,6 +72,9 @@ func withFencingChange(c *cobra.Command, request *peer.FencingRequest) *cobra.Co
 		}
 		if c.Flags().Changed("max-fenced") && request.MaxFenced == "" {
 			return errors.New("--max-fenced is empty: use a number of nodes or a percentage")
+		}
+		if c.Flags().Changed("lease-time") && request.LeaseTime == "" {
+			return errors.New("--lease-time is empty: use a duration such as 40s")
 		}
 		admin := peer.NewAdmin(peer.AdminSocket)
 		if err := admin.SetFencing(c.Context(), *request); err != nil {
@@ -135,7 +143,10 @@ func pendingFencingNodes(status peer.FencingStatus) (pending []error, wait bool)
 		switch n.State {
 		case peer.FencingOff, peer.FencingSuspended:
 		case peer.FencingArmed:
-			wait = wait || n.Ready && n.WitnessesChanging
+			wait = wait || n.Ready && (n.WitnessesChanging || n.LeaseTimeChanging)
+			if n.LeaseTimeChanging {
+				pending = append(pending, fmt.Errorf("node %s still has a lease time of %ds: see `noded fencing status` there", n.Name, n.LeaseSeconds))
+			}
 		default:
 			pending = append(pending, fmt.Errorf("node %s is %s: %s", n.Name, n.State, n.Reason))
 			lacksWitness := status.Enabled && len(status.Nodes) == 1 && n.Lease != ""
@@ -152,7 +163,8 @@ func fencingStatusCommand() *cobra.Command {
 		Use:   "status",
 		Short: "Show the fencing state of every node",
 		Long: `Show whether fencing is enabled, and each node's state, witnesses and watchdog.
-The exit code is 2 if a node is fenced or a problem needs an operator.`,
+The exit code is 2 if a node is fenced, fencing is paused, or a problem needs an
+operator.`,
 		Example: "  controld fencing status\n  controld fencing status -o json",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -187,6 +199,12 @@ func printFencingStatus(out io.Writer, status peer.FencingStatus) error {
 	printf := func(format string, a ...any) { _, _ = fmt.Fprintf(table, format, a...) } // Flush reports errors
 	if status.Enabled {
 		printf("Fencing is enabled. Fenced nodes: %d of at most %d (--max-fenced %s).\n", status.Fenced, status.Limit, status.MaxFenced)
+		if status.LeaseSeconds > 0 {
+			printf("The lease time is %ds.\n", status.LeaseSeconds)
+		}
+		if status.Paused {
+			printf("Fencing is paused, so no failed node is fenced now.\n")
+		}
 	} else {
 		printf("Fencing is disabled.\n")
 	}
@@ -196,6 +214,13 @@ func printFencingStatus(out io.Writer, status peer.FencingStatus) error {
 			printf("%s%s\t%s\t%s\t%s\t%d\n", header, n.Name, n.State, cmp.Or(strings.Join(n.Witnesses, ","), "-"), cmp.Or(n.Watchdog, "-"), n.ExemptPods)
 			header = ""
 		}
+	}
+	const maxAdvice = 10
+	for _, advice := range status.Advice[:min(len(status.Advice), maxAdvice)] {
+		printf("warning: %s\n", advice)
+	}
+	if more := len(status.Advice) - maxAdvice; more > 0 {
+		printf("`controld fencing status -o json` lists %d more.\n", more)
 	}
 	return table.Flush()
 }

@@ -21,6 +21,7 @@ func TestAwaitFencing_WaitsOnlyWhileItCanHelp(t *testing.T) {
 	}{
 		"armed":             {nodes{armed, {State: peer.FencingSuspended}}, false, false},
 		"witnesses change":  {nodes{armed, {Ready: true, State: peer.FencingArmed, WitnessesChanging: true}}, true, false},
+		"old lease time":    {nodes{armed, {Name: "the cause", Ready: true, State: peer.FencingArmed, LeaseTimeChanging: true}}, true, true},
 		"a node cannot arm": {nodes{armed, {Ready: true, State: peer.FencingUnarmed, Reason: "the cause"}}, true, true},
 		"a node is down":    {nodes{armed, {State: peer.FencingUnarmed, Reason: "the cause"}}, false, true},
 		"a node is joining": {nodes{armed, {Joining: true, State: peer.FencingUnarmed, Reason: "the cause"}}, true, true},
@@ -60,5 +61,35 @@ func TestExplainUnarmedNodes_WithoutWarnings(t *testing.T) {
 	}})
 	if got := out.String(); !strings.Contains(got, "a has just become Ready") || !strings.Contains(got, "why node b") || strings.Contains(got, "Node c") {
 		t.Errorf("got %q, want notes on a and b only", got)
+	}
+}
+
+func TestAwaitFencing_PrintsAdviceAndPause(t *testing.T) {
+	var out strings.Builder
+	err := awaitFencing(t.Context(), &out, func(context.Context) (peer.FencingStatus, error) {
+		return peer.FencingStatus{Enabled: true, Paused: true, LeaseSeconds: 40, Advice: []string{"a slow bond"}}, nil
+	}, true, time.Minute)
+	for _, want := range []string{"lease time is 40s", "paused", "warning: a slow bond"} {
+		if err != nil || !strings.Contains(out.String(), want) {
+			t.Errorf("got %q and %v, want %q", &out, err, want)
+		}
+	}
+}
+
+func TestAwaitFenced_SucceedsOnlyWithTheProof(t *testing.T) {
+	for final, wantError := range map[peer.FencingState]bool{peer.FencingFenced: false, peer.FencingUnproven: true, peer.FencingArmed: true} {
+		synctest.Test(t, func(t *testing.T) {
+			start := time.Now()
+			err := awaitFenced(t.Context(), func(context.Context) (peer.FencingStatus, error) {
+				state := final
+				if time.Since(start) < 10*time.Second {
+					state = peer.FencingRevoked
+				}
+				return peer.FencingStatus{Nodes: []peer.FencingNode{{Name: "a", State: state}}}, nil
+			}, "a", time.Minute)
+			if (err != nil) != wantError || time.Since(start) < 10*time.Second {
+				t.Errorf("%s: got %v after %v, want an error: %t", final, err, time.Since(start), wantError)
+			}
+		})
 	}
 }

@@ -9,6 +9,9 @@ import (
 // FencingPath is the admin route for fencing. GET returns a FencingStatus, and POST takes a FencingRequest.
 const FencingPath = "/v1/fencing"
 
+// FenceNodePath is the admin route that fences a running node. POST takes a FenceNodeRequest.
+const FenceNodePath = "/v1/fencing/fence"
+
 // FencingState is the fencing state of one node.
 type FencingState string
 
@@ -43,6 +46,12 @@ type FencingStatus struct {
 	Fenced   int           `json:"fenced"`
 	Nodes    []FencingNode `json:"nodes"`
 	Warnings []string      `json:"warnings,omitempty"`
+	// LeaseSeconds is the configured lease time.
+	LeaseSeconds int `json:"leaseSeconds,omitempty"`
+	// Paused means that no node is fenced automatically until a power-off of the site has ended.
+	Paused bool `json:"paused,omitempty"`
+	// Advice lists host settings that do not suit the lease time. It does not affect the exit code.
+	Advice []string `json:"advice,omitempty"`
 }
 
 // FencingNode is one node in a FencingStatus.
@@ -64,6 +73,9 @@ type FencingNode struct {
 	FencedAt   time.Time `json:"fencedAt,omitzero"`
 	// Proof is "witnesses" or "bmc" for a fenced node.
 	Proof string `json:"proof,omitempty"`
+	// LeaseSeconds is the lease time of an armed lease. LeaseTimeChanging is set until the node has applied the setting.
+	LeaseSeconds      int  `json:"leaseSeconds,omitempty"`
+	LeaseTimeChanging bool `json:"leaseTimeChanging,omitempty"`
 }
 
 // FencingRequest enables or disables fencing.
@@ -71,6 +83,13 @@ type FencingRequest struct {
 	Enabled bool `json:"enabled"`
 	// MaxFenced is a number or a percentage of nodes. If it is empty, the limit does not change.
 	MaxFenced string `json:"maxFenced,omitempty"`
+	// LeaseTime is a duration such as "40s". If it is empty, the lease time does not change.
+	LeaseTime string `json:"leaseTime,omitempty"`
+}
+
+// FenceNodeRequest names the node to fence.
+type FenceNodeRequest struct {
+	Node string `json:"node"`
 }
 
 // Fencing returns the fencing state of the cluster.
@@ -83,4 +102,9 @@ func (a *Admin) Fencing(ctx context.Context) (FencingStatus, error) {
 // SetFencing stores the fencing settings. It does not wait for the nodes.
 func (a *Admin) SetFencing(ctx context.Context, request FencingRequest) error {
 	return a.call(ctx, http.MethodPost, FencingPath, request, nil)
+}
+
+// FenceNode cordons a node and revokes its lease. It does not wait until the node is fenced.
+func (a *Admin) FenceNode(ctx context.Context, node string) error {
+	return a.call(ctx, http.MethodPost, FenceNodePath, FenceNodeRequest{Node: node}, nil)
 }

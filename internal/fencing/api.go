@@ -4,8 +4,11 @@ import "time"
 
 // Nodes of different versions rely on each other's timing, so Duration may never grow and Margin may never shrink.
 const (
-	// Duration is how long a renewal lasts, counted from before its request was sent.
+	// Duration is the shortest lease time, and the only one that release 29571a3 knows. The lease time is how long a
+	// renewal lasts, counted from before its request was sent.
 	Duration = 6 * time.Second
+	// MaxLeaseTime is the longest lease time.
+	MaxLeaseTime = 5 * time.Minute
 	// Margin is the leader's additional wait for clock drift and for writes in flight.
 	Margin = 3 * time.Second
 	// RenewInterval is the time between two renewals at the witnesses.
@@ -60,10 +63,15 @@ type SyncRequest struct {
 	WitnessVersion uint64   `json:"witnessVersion,omitempty"`
 	Armed          bool     `json:"armed,omitempty"`
 	Exempt         []string `json:"exempt,omitempty"`
+	// ArmedFor replaces Armed if the lease time is longer than Duration. See Lease.ArmedFor.
+	ArmedFor time.Duration `json:"armedForNanoseconds,omitempty"`
 	// CleanedUp is the revoked lease whose pods the node has removed.
 	CleanedUp string     `json:"cleanedUp,omitempty"`
 	Report    NodeReport `json:"report"`
 }
+
+// IsArmed reports whether the request allows the leader to fence the node.
+func (r SyncRequest) IsArmed() bool { return r.Armed || r.ArmedFor > 0 }
 
 // NodeReport is what a node says about itself. Safety does not depend on it.
 type NodeReport struct {
@@ -76,6 +84,18 @@ type NodeReport struct {
 	Watchdog string `json:"watchdog,omitempty"`
 	// Problem says why the node cannot arm its lease or finish a cleanup, and what to do.
 	Problem string `json:"problem,omitempty"`
+	// FollowsLeaseTime is false for an agent that ignores SyncResponse.LeaseTime.
+	FollowsLeaseTime bool   `json:"followsLeaseTime,omitempty"`
+	Bonds            []Bond `json:"bonds,omitempty"`
+}
+
+// Bond describes a bonded network interface with at least two members.
+type Bond struct {
+	Name string `json:"name"`
+	// Failover is how long the bond may keep using a failed member. It is 0 if the bond does not monitor its members, or
+	// if its settings cannot be read.
+	Failover time.Duration `json:"failoverNanoseconds,omitempty"`
+	SlowLACP bool          `json:"slowLACP,omitempty"`
 }
 
 // SyncResponse is the committed record after a SyncRequest.
@@ -83,6 +103,8 @@ type SyncResponse struct {
 	Lease Lease `json:"lease"`
 	// Enabled is false if fencing is off, in which case the holder releases its lease.
 	Enabled bool `json:"enabled"`
+	// LeaseTime is the cluster's setting. Zero means Duration.
+	LeaseTime time.Duration `json:"leaseTimeNanoseconds,omitempty"`
 	// SyncAfterSeconds asks for the next request sooner than SyncInterval, because witnesses are expected to change.
 	SyncAfterSeconds int `json:"syncAfterSeconds,omitempty"`
 }

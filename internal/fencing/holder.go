@@ -14,9 +14,14 @@ type Holder struct {
 	Lease          string       `json:"lease,omitempty"`
 	Witnesses      []WitnessRef `json:"witnesses,omitempty"`
 	WitnessVersion uint64       `json:"witnessVersion,omitempty"`
-	// Armed means that fenced pods must lose access at Expiry.
-	Armed  bool          `json:"armed,omitempty"`
+	// Armed means that fenced pods must lose access at the Deadline.
+	Armed bool `json:"armed,omitempty"`
+	// Expiry is the last renewal plus Duration, whatever the lease time, because a downgraded agent continues from it.
 	Expiry time.Duration `json:"expiry,omitempty"`
+	// LeaseTime is in effect, and WantedLeaseTime is what the requests announce. Zero means Duration. LeaseTime never
+	// exceeds the value in any request that the record may reflect.
+	LeaseTime       time.Duration `json:"leaseTimeNanoseconds,omitempty"`
+	WantedLeaseTime time.Duration `json:"wantedLeaseTimeNanoseconds,omitempty"`
 	// Releasing means that the last request asked to disarm the lease.
 	Releasing bool `json:"releasing,omitempty"`
 	// Exempt holds the UIDs of the pods that may run without a lease.
@@ -26,9 +31,17 @@ type Holder struct {
 	CleanedUp string `json:"cleanedUp,omitempty"`
 }
 
+// Deadline returns when the lease expires, or 0 if it has never been renewed.
+func (h *Holder) Deadline() time.Duration {
+	if h.Expiry == 0 {
+		return 0
+	}
+	return h.Expiry + max(0, h.LeaseTime-Duration)
+}
+
 // Blocked reports whether the fenced pods that exist must be without access.
 func (h *Holder) Blocked(now time.Duration) bool {
-	return h.Cleanup != "" || h.Armed && now >= h.Expiry
+	return h.Cleanup != "" || h.Armed && now >= h.Deadline()
 }
 
 // MayStart reports whether the node may start fenced pods.
@@ -48,15 +61,20 @@ func (h *Holder) NewRequest(exempt []string, release bool) SyncRequest {
 	h.Sequence++
 	h.Releasing = release || len(h.Witnesses) == 0
 	h.Exempt = slices.DeleteFunc(slices.Clone(h.Exempt), func(uid string) bool { return !slices.Contains(exempt, uid) })
-	return SyncRequest{
+	req := SyncRequest{
 		Holder: h.ID, Sequence: h.Sequence, Lease: h.Lease, WitnessVersion: h.WitnessVersion,
 		Armed: h.Armed && !h.Releasing, Exempt: exempt, CleanedUp: h.CleanedUp,
 	}
+	if req.Armed && h.WantedLeaseTime > Duration {
+		req.Armed, req.ArmedFor = false, h.WantedLeaseTime
+	}
+	return req
 }
 
 // Synced applies the control plane's answer to a request that was created at or after the time sent. It reports whether
 // Expiry moved to sent plus Duration.
-func (h *Holder) Synced(req SyncRequest, lease Lease, sent, now time.Duration) bool {
+func (h *Holder) Synced(req SyncRequest, answer SyncResponse, sent, now time.Duration) bool {
+	lease := answer.Lease
 	switch {
 	case req.Holder != h.ID || req.Sequence != h.Sequence || h.Cleanup != "":
 		return false
@@ -73,6 +91,10 @@ func (h *Holder) Synced(req SyncRequest, lease Lease, sent, now time.Duration) b
 	// A new lease starts disarmed in the record. It must do so here too, because it may not have working witnesses yet.
 	h.Armed = h.Armed && !h.Releasing && h.Lease == lease.ID
 	h.Lease, h.Witnesses, h.WitnessVersion, h.Exempt = lease.ID, lease.Witnesses, lease.WitnessVersion, lease.Exempt
+	h.LeaseTime, h.WantedLeaseTime = answer.LeaseTime, answer.LeaseTime
+	if req.IsArmed() { // A longer lease time applies only after the next request has announced it.
+		h.LeaseTime = min(h.LeaseTime, req.ArmedFor)
+	}
 	return h.extend(sent)
 }
 

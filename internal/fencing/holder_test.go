@@ -20,7 +20,7 @@ func TestHolder_NewLeaseAfterRestore(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			h.Synced(req, lease, c.answered-time.Second, c.answered)
+			h.Synced(req, SyncResponse{Lease: lease}, c.answered-time.Second, c.answered)
 			if got := h.Cleanup != ""; got != c.wantCleanup {
 				t.Errorf("cleanup needed: got %v, want %v", got, c.wantCleanup)
 			}

@@ -14,6 +14,9 @@ const (
 	Active State = "Active"
 	// Revoked leases cannot be renewed through Raft, but the holder's pods may still run.
 	Revoked State = "Revoked"
+	// RevokedExtended replaces Revoked for a lease with ArmedFor. A leader of release 29571a3 would wait only for
+	// Duration, but it leaves a lease in this state alone.
+	RevokedExtended State = "RevokedExtended"
 	// Fenced leases have provably expired.
 	Fenced State = "Fenced"
 )
@@ -27,10 +30,13 @@ type Lease struct {
 	Holder string `json:"holder"`
 	// Sequence is that of the holder's last request. A change of ID or Sequence is a renewal.
 	Sequence uint64 `json:"sequence"`
-	// Armed means that the node stops its pods when the lease expires.
-	Armed          bool         `json:"armed,omitempty"`
-	Witnesses      []WitnessRef `json:"witnesses,omitempty"`
-	WitnessVersion uint64       `json:"witnessVersion"`
+	// Armed means that the node stops its pods at most Duration after its last renewal.
+	Armed bool `json:"armed,omitempty"`
+	// ArmedFor makes the same promise for a longer lease time. Armed is then false, so that a peer that does not know
+	// this field never fences the node.
+	ArmedFor       time.Duration `json:"armedForNanoseconds,omitempty"`
+	Witnesses      []WitnessRef  `json:"witnesses,omitempty"`
+	WitnessVersion uint64        `json:"witnessVersion"`
 	// PreviousWitnesses may still be in use, until the holder confirms WitnessVersion.
 	PreviousWitnesses []WitnessRef `json:"previousWitnesses,omitempty"`
 	// Exempt holds the UIDs of the pods that keep running without a lease.
@@ -61,7 +67,10 @@ func Sync(current Lease, req SyncRequest, witnesses []WitnessRef, newID string) 
 		next = Lease{ID: newID, State: Active, Holder: req.Holder, Witnesses: witnesses, WitnessVersion: 1}
 	default:
 		next = current
-		next.Armed = req.Armed && req.Lease == current.ID
+		next.Armed, next.ArmedFor = false, 0
+		if req.Lease == current.ID {
+			next.Armed, next.ArmedFor = req.Armed, req.ArmedFor
+		}
 		if req.Lease == current.ID && req.WitnessVersion == current.WitnessVersion {
 			next.PreviousWitnesses = nil
 			if !slices.Equal(witnesses, current.Witnesses) {
@@ -74,8 +83,32 @@ func Sync(current Lease, req SyncRequest, witnesses []WitnessRef, newID string) 
 	return next, true, nil
 }
 
-// Revocable reports whether the leader may move the lease to the state Revoked.
-func (l Lease) Revocable() bool { return l.State == Active && l.Armed && len(l.Witnesses) > 0 }
+// IsArmed reports whether the node stops its pods when the lease expires.
+func (l Lease) IsArmed() bool { return l.Armed || l.ArmedFor > 0 }
+
+// LeaseTime returns the longest time for which the pods of an armed lease may run after a renewal.
+func (l Lease) LeaseTime() time.Duration { return max(Duration, l.ArmedFor) }
+
+// Revocable reports whether the leader may call Revoke.
+func (l Lease) Revocable() bool { return l.State == Active && l.IsArmed() && len(l.Witnesses) > 0 }
+
+// Revoke ends the renewals through Raft, once the caller has committed the lease.
+func (l *Lease) Revoke() {
+	if l.State = Revoked; l.ArmedFor > 0 {
+		l.State = RevokedExtended
+	}
+}
+
+// IsRevoked reports whether the lease is revoked, but not yet proven to have expired.
+func (l Lease) IsRevoked() bool { return l.State == Revoked || l.State == RevokedExtended }
+
+// ExpiredAfter returns the silence that proves that a lease has expired and that its writes have arrived. Margin covers
+// the clock drift during Duration. The rest of the lease time takes a ninth longer on a clock that is 10% slow.
+func ExpiredAfter(leaseTime time.Duration) time.Duration {
+	extension := max(0, leaseTime-Duration)
+	drift := (extension/9 + time.Second - 1).Truncate(time.Second)
+	return Duration + Margin + extension + drift
+}
 
 // RenewalQuorum returns how many of n witnesses must renew a lease.
 func RenewalQuorum(n int) int { return max(1, (n+1)/2) }
@@ -102,7 +135,7 @@ func (l Lease) Silence(sinceSync time.Duration, answers map[string]WitnessStatus
 }
 
 // FinalSilence is like Silence, but counts only parties that will never renew the lease again. The leader may move the
-// lease to the state Fenced when the result reaches Duration plus Margin.
+// lease to the state Fenced when the result reaches ExpiredAfter(l.LeaseTime()).
 func (l Lease) FinalSilence(sinceSync time.Duration, answers map[string]WitnessStatus) time.Duration {
 	if l.State == Active {
 		return 0

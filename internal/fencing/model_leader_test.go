@@ -7,18 +7,32 @@ import (
 
 func (m *model) commit(lease Lease) { m.record, m.version = lease, m.version+1 }
 
-func (m *model) serveSync(req SyncRequest) (Lease, error) {
-	next, write, err := Sync(m.record, req, m.wantedWitnesses(), m.newID())
+func (m *model) serveSync(req SyncRequest) (SyncResponse, error) {
+	current, leaseTime := m.record, m.leaseTime
+	if m.pickOldPeer() {
+		current, leaseTime = m.readByOldPeer(), 0
+		req.Armed, req.ArmedFor = req.Armed || m.oldPeerSeesArmed && req.IsArmed(), 0
+	}
+	next, write, err := Sync(current, req, m.wantedWitnesses(), m.newID())
 	if write {
 		if next.ID == m.record.ID && next.WitnessVersion != m.record.WitnessVersion {
 			m.seen["witness change"]++
 		}
-		if next.ID == m.record.ID && m.record.Armed && !next.Armed {
+		if next.ID == m.record.ID && m.record.IsArmed() && !next.IsArmed() {
 			m.seen["release"]++
 		}
 		m.commit(next)
 	}
-	return next, err
+	return SyncResponse{Lease: next, LeaseTime: leaseTime}, err
+}
+
+func (m *model) pickOldPeer() bool { return m.rand.IntN(modelPeers) < m.oldPeers }
+
+// readByOldPeer returns the record without the field that release 29571a3 drops when it decodes it.
+func (m *model) readByOldPeer() Lease {
+	lease := m.record
+	lease.ArmedFor = 0
+	return lease
 }
 
 // modelLeader acts on a copy of the record, which may be stale.
@@ -26,6 +40,7 @@ type modelLeader struct {
 	m       *model
 	clock   clock
 	stopped bool
+	old     bool // whether it runs release 29571a3
 	lease   Lease
 	version int
 	seenAt  time.Duration
@@ -33,7 +48,7 @@ type modelLeader struct {
 }
 
 func (m *model) startLeader() {
-	l := &modelLeader{m: m, clock: m.newClock(), answers: map[string]WitnessStatus{}}
+	l := &modelLeader{m: m, old: m.pickOldPeer(), clock: m.newClock(), answers: map[string]WitnessStatus{}}
 	m.leader = l
 	m.repeat(500*time.Millisecond, func() bool {
 		if !m.oneIn(4) {
@@ -49,6 +64,11 @@ func (l *modelLeader) read() {
 		l.seenAt, l.answers = l.clock(), map[string]WitnessStatus{}
 	}
 	l.lease, l.version = l.m.record, l.m.version
+	if l.old {
+		l.lease = l.m.readByOldPeer()
+	} else if l.m.leaderWaitsForSetting && l.lease.IsRevoked() {
+		l.lease.ArmedFor = l.m.leaseTime
+	}
 	if l.m.ignorePreviousWitnesses {
 		l.lease.PreviousWitnesses = nil
 	}
@@ -65,6 +85,20 @@ func (l *modelLeader) update(unconditional bool, change func(*Lease)) {
 	})
 }
 
+func (l *modelLeader) seesRevoked() bool {
+	if l.old && !l.m.oldLeaderSeesRevoked {
+		return l.lease.State == Revoked
+	}
+	return l.lease.IsRevoked()
+}
+
+func (l *modelLeader) expiredAfter() time.Duration {
+	if l.m.noDriftAllowance {
+		return l.lease.LeaseTime() + l.m.margin
+	}
+	return ExpiredAfter(l.lease.LeaseTime()) - Margin + l.m.margin
+}
+
 func (l *modelLeader) step() {
 	m, sinceSync := l.m, l.clock()-l.seenAt
 	switch {
@@ -72,11 +106,11 @@ func (l *modelLeader) step() {
 		l.askWitnesses()
 		// Safety must not depend on the reason for a revocation, so some have none.
 		if l.lease.Silence(sinceSync, l.answers) >= Duration || m.lossy && m.oneIn(100) {
-			l.update(m.unconditionalRevocation, func(r *Lease) { r.State = Revoked })
+			l.update(m.unconditionalRevocation, (*Lease).Revoke)
 		}
-	case l.lease.State == Revoked:
+	case l.seesRevoked():
 		l.askWitnesses()
-		if l.lease.FinalSilence(sinceSync, l.answers) >= Duration+m.margin {
+		if l.lease.FinalSilence(sinceSync, l.answers) >= l.expiredAfter() {
 			l.fence("fenced by lease")
 		} else if m.node.off && m.now-m.node.offSince >= maxWriteDelay && m.oneIn(8) {
 			l.fence("fenced by BMC")
@@ -93,6 +127,12 @@ func (l *modelLeader) fence(proof string) {
 	m := l.m
 	l.update(false, func(r *Lease) {
 		m.seen[proof]++
+		if r.ArmedFor > 0 {
+			m.seen["fenced with a longer lease time"]++
+		}
+		if l.old {
+			m.seen["fenced by an old leader"]++
+		}
 		r.State = Fenced
 		if m.pod != nil && (m.ignoreExemptions || !slices.Contains(r.Exempt, m.pod.uid)) {
 			r.Deleting, m.pod.replaced = []string{m.pod.uid}, true
@@ -101,7 +141,7 @@ func (l *modelLeader) fence(proof string) {
 }
 
 func (l *modelLeader) askWitnesses() {
-	m, answers, revoke := l.m, l.answers, l.lease.State == Revoked
+	m, answers, revoke := l.m, l.answers, l.seesRevoked()
 	lease := LeaseRef{Node: modelNodeName, Lease: l.lease.ID}
 	for _, ref := range slices.Concat(l.lease.Witnesses, l.lease.PreviousWitnesses) {
 		m.send(peerHost, hostOf(ref), func() {

@@ -35,6 +35,7 @@ type modelNode struct {
 	off                      bool
 	offSince, pausedUntil    time.Duration
 	release, exempt, changed bool
+	old                      bool // whether the agent runs release 29571a3
 }
 
 func (m *model) boot() {
@@ -129,9 +130,19 @@ func (n *modelNode) sync() {
 	n.changed = false
 	for range 1 + n.m.rand.IntN(2) { // The request may go to several peers.
 		n.m.send(holderHost, peerHost, func() {
-			if lease, err := n.m.serveSync(req); err == nil {
-				n.receive(peerHost, func() { n.holder.Synced(req, lease, sent, n.clock()) })
+			if answer, err := n.m.serveSync(req); err == nil {
+				n.receive(peerHost, func() { n.applyAnswer(req, answer, sent) })
 			}
 		})
+	}
+}
+
+func (n *modelNode) applyAnswer(req SyncRequest, answer SyncResponse, sent time.Duration) {
+	if n.old {
+		answer.LeaseTime = 0
+	}
+	n.holder.Synced(req, answer, sent, n.clock())
+	if n.m.leaseTimeGrowsAtOnce {
+		n.holder.LeaseTime = n.holder.WantedLeaseTime
 	}
 }

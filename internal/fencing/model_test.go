@@ -20,6 +20,11 @@ type variant struct {
 	ignorePreviousWitnesses bool
 	unconditionalRevocation bool
 	ignoreExemptions        bool
+	leaseTimeGrowsAtOnce    bool
+	leaderWaitsForSetting   bool
+	oldPeerSeesArmed        bool
+	oldLeaderSeesRevoked    bool
+	noDriftAllowance        bool
 }
 
 func TestModel_NeverTwoHolders(t *testing.T) {
@@ -31,7 +36,8 @@ func TestModel_NeverTwoHolders(t *testing.T) {
 			t.Fatalf("TRIPOD_TEST_SEED=%d: %s", seed, m.violation)
 		}
 	}
-	for _, event := range []string{"fenced by lease", "fenced by BMC", "cleanup", "release", "witness change", "leader change", "restore", "pause", "reboot", "partition"} {
+	for _, event := range []string{"fenced by lease", "fenced by BMC", "cleanup", "release", "witness change", "leader change", "restore", "pause", "reboot", "partition",
+		"fenced with a longer lease time", "fenced by an old leader", "agent downgrade"} {
 		if seen[event] == 0 {
 			t.Errorf("no schedule had the event %q", event)
 		}
@@ -50,6 +56,11 @@ func TestModel_FindsViolationInBrokenVariants(t *testing.T) {
 		"IgnorePreviousWitnesses": {margin: Margin, ignorePreviousWitnesses: true},
 		"UnconditionalRevocation": {margin: Margin, unconditionalRevocation: true},
 		"IgnoreExemptions":        {margin: Margin, ignoreExemptions: true},
+		"LeaseTimeGrowsAtOnce":    {margin: Margin, leaseTimeGrowsAtOnce: true},
+		"LeaderWaitsForSetting":   {margin: Margin, leaderWaitsForSetting: true},
+		"OldPeerSeesArmed":        {margin: Margin, oldPeerSeesArmed: true},
+		"OldLeaderSeesRevoked":    {margin: Margin, oldLeaderSeesRevoked: true},
+		"NoDriftAllowance":        {margin: Margin, noDriftAllowance: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			const limit = 100_000
@@ -71,7 +82,7 @@ func TestModel_ControlPlaneFaultsBlockNoPod(t *testing.T) {
 	for seed := first; seed < first+*schedules/10; seed++ {
 		m := newModel(seed, variant{margin: Margin}, seen)
 		m.lossy = false
-		m.run([]func(){m.changeLeader, m.stopControlPlane, m.changeWitnesses, m.toggleRelease, m.restore})
+		m.run([]func(){m.changeLeader, m.stopControlPlane, m.changeWitnesses, m.toggleRelease, m.restore, m.changeLeaseTime, m.changePeerReleases, m.changeAgentRelease})
 		if seen["blocked write"] > 0 || seen["cleanup"] > 0 {
 			t.Fatalf("TRIPOD_TEST_SEED=%d: got events %v, want no blocked write and no cleanup", seed, seen)
 		}

@@ -32,6 +32,10 @@ type Peer struct {
 // Fencing is the state of fencing. The zero value means that it is disabled.
 type Fencing struct {
 	Enabled bool
+	// Paused means that no node is fenced until a power-off of the site has ended.
+	Paused bool
+	// LeaseSeconds is the configured lease time. Zero means the shortest.
+	LeaseSeconds int
 	// Fenceable reports whether a node would be fenced if it failed now. It is required if Enabled is set.
 	Fenceable func(node string) bool
 	// Witnesses has the witnesses of every node with an armed lease.

@@ -20,7 +20,10 @@ import (
 	"github.com/tripod-cluster/tripod/internal/whatif/report"
 )
 
-const fencingSeconds = int64((fencing.Duration + fencing.Margin) / time.Second)
+// delaySeconds returns how long after its failure a node is fenced.
+func (f Fencing) delaySeconds() int64 {
+	return int64(fencing.ExpiredAfter(time.Duration(f.LeaseSeconds)*time.Second) / time.Second)
+}
 
 var unreachableTaint = v1.Taint{Key: v1.TaintNodeUnreachable, Effect: v1.TaintEffectNoExecute}
 
@@ -33,6 +36,8 @@ func (a *Analyzer) fencingObstacle(node string, quorum report.Quorum) string {
 		return "the control plane would lose its quorum"
 	case !a.cluster.Fencing.Fenceable(node) && machine.OffOnPurpose(a.hosts[node].node):
 		return "the host is already switched off"
+	case !a.cluster.Fencing.Fenceable(node) && a.cluster.Fencing.Paused:
+		return "fencing is paused until the hosts are back from the site's power-off"
 	case !a.cluster.Fencing.Fenceable(node):
 		return "the node cannot be fenced now (see `controld fencing status`)"
 	}
@@ -57,10 +62,10 @@ func (a *Analyzer) failNode(node *v1.Node, answer report.Host) (displaced []*dis
 		case !answer.Fenced:
 			a.evictByTaint(d, int64(a.cluster.NodeGracePeriod/time.Second), answer.NotFencedBecause)
 		case class.Exempt:
-			a.evictByTaint(d, fencingSeconds, "it is exempt from fencing because "+class.Message)
+			a.evictByTaint(d, min(a.cluster.Fencing.delaySeconds(), int64(a.cluster.NodeGracePeriod/time.Second)), "it is exempt from fencing because "+class.Message)
 		default:
 			a.sim.RemovePod(pod)
-			d.delaySeconds = fencingSeconds
+			d.delaySeconds = a.cluster.Fencing.delaySeconds()
 		}
 		if pod.DeletionTimestamp == nil {
 			displaced = append(displaced, d)

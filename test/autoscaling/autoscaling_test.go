@@ -32,7 +32,7 @@ func TestAutoscaling_FollowsTheLoadWithoutAFailedRequest(t *testing.T) {
 		peers, workers = []int{1}, []int{2}
 	}
 	s := install(t, peers, workers)
-	s.controld(t, "fencing enable")
+	s.controld(t, "fencing enable --lease-time 6s")
 	s.startBMCs(t)
 	step("WrongBMCIsRefused", s.testPowerOffIsRefused)
 	if !testing.Short() {

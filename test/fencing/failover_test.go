@@ -29,11 +29,13 @@ type fault struct {
 	whileFenced func(*failover, *testing.T)
 	// reboots means that the exempt pods restart too.
 	reboots bool
+	// staysConnected means that the exempt pods remain reachable, unlike in the failure that whatif predicts.
+	staysConnected bool
 }
 
 func TestFailover_MovesTheDatabaseWithoutLosingRows(t *testing.T) {
 	useFleet(t)
-	host(1).run(t, "controld fencing enable")
+	host(1).run(t, "controld fencing enable --lease-time 6s")
 	volume := deployWorkloads(t)
 	writers := startWriters(t, failoverRequestTimeout)
 
@@ -45,6 +47,7 @@ func TestFailover_MovesTheDatabaseWithoutLosingRows(t *testing.T) {
 		{name: "LeaderCableCut", onLeader: true, inject: site.Cut, repair: site.Heal},
 		{name: "LeaderPowerCut", onLeader: true, inject: site.Kill, repair: site.Start, reboots: true},
 		{name: "LeaderFreeze", onLeader: true, inject: site.Freeze, repair: site.Thaw},
+		{name: "Operator", inject: fenceByCommand, repair: uncordon, staysConnected: true},
 		{name: "StoppedDaemons", inject: stopDaemonsAndCut, repair: continueDaemons, whileFenced: (*failover).checkKernelBlocksAlone},
 	}
 	if testing.Short() {
@@ -57,7 +60,9 @@ func TestFailover_MovesTheDatabaseWithoutLosingRows(t *testing.T) {
 			prediction := predictFailure(t, f.victim)
 			f.injectAndMeasure(t)
 			f.checkFenced(t)
-			f.checkPrediction(t, prediction)
+			if !f.staysConnected {
+				f.checkPrediction(t, prediction)
+			}
 			if f.whileFenced != nil {
 				f.whileFenced(f, t)
 			}
@@ -68,6 +73,16 @@ func TestFailover_MovesTheDatabaseWithoutLosingRows(t *testing.T) {
 			return // The next fault needs three healthy hosts.
 		}
 	}
+}
+
+func fenceByCommand(ctx context.Context, i int) error {
+	_, err := site.Sh(ctx, int(host(i).next()), "controld fencing fence --yes "+host(i).name())
+	return err
+}
+
+func uncordon(_ context.Context, i int) error {
+	_, err := site.Kubectl("uncordon", host(i).name())
+	return err
 }
 
 // stopDaemonsAndCut also keeps systemd from restarting the daemons, which it would do when they miss their keepalives.

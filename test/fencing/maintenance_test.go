@@ -28,7 +28,7 @@ func TestMaintenance_DisturbsNoPod(t *testing.T) {
 	useFleet(t)
 	host(1).run(t, "controld fencing disable")
 	baseline := startBaseline(t)
-	host(1).run(t, "controld fencing enable")
+	host(1).run(t, "controld fencing enable --lease-time 6s")
 	leases := waitForFencingState(t, peer.FencingArmed)
 	baseline.check(t)
 
@@ -41,6 +41,8 @@ func TestMaintenance_DisturbsNoPod(t *testing.T) {
 		{"RestartPeers", restartEverywhere("controld")},
 		{"Upgrade", upgradeCluster},
 		{"StopControlPlane", func(t *testing.T) { stopControlPlane(t, baseline.writers) }},
+		{"LengthenLeaseTime", func(t *testing.T) { host(1).run(t, "controld fencing enable --lease-time 20s") }},
+		{"ShortenLeaseTime", func(t *testing.T) { host(1).run(t, "controld fencing enable --lease-time 6s") }},
 	} {
 		t.Run(step.name, func(t *testing.T) {
 			step.run(t)

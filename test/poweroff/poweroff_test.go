@@ -19,7 +19,7 @@ func TestPoweroff_OnAFleet(t *testing.T) {
 	}
 	s := newSite(t)
 	s.startBMCs(t)
-	s.sh(t, 1, "controld fencing enable")
+	s.sh(t, 1, "controld fencing enable --lease-time 6s")
 	// The pods are on different hosts, so only the site-wide phases can order them.
 	s.createPod(t, "application", worker, 4, "")
 	s.createPod(t, "database", 2, 2, databaseVolume)

@@ -24,12 +24,18 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
+// expiredAfter applies to the lease time with which a testCluster starts.
+const expiredAfter = fencing.Duration + fencing.Margin
+
 // testCluster has two peers on one store, and hosts that run the real holder and witness. Its time is simulated.
 type testCluster struct {
-	t          *testing.T
-	kube       *fake.Clientset
-	peers      [2]*Manager
-	clusterID  atomic.Uint64
+	t         *testing.T
+	kube      *fake.Clientset
+	peers     [2]*Manager
+	clusterID atomic.Uint64
+	paused    atomic.Bool
+	// syncsFail means that the peers receive the requests for renewals, but cannot answer them.
+	syncsFail  bool
 	started    time.Time
 	stopLeader func()
 
@@ -49,6 +55,12 @@ type testHost struct {
 	down, cutFromPeers, bmcOff bool
 	// blocksPeers means that a firewall drops the connections from the peers to the witness.
 	blocksPeers bool
+	// cutFromWitnesses means that the host's own renewals do not arrive.
+	cutFromWitnesses bool
+	// address is where the witness listens, if that matters.
+	address  string
+	bonds    []fencing.Bond
+	oldAgent bool
 }
 
 func must(t *testing.T, err error) {
@@ -89,6 +101,7 @@ func withCluster(t *testing.T, nodes int, test func(*testing.T, *testCluster)) {
 		for i := range c.peers {
 			c.peers[i] = New(Config{
 				Records: kv, ClusterID: c.clusterID.Load, AskWitness: c.askWitness, ConfirmOff: c.confirmOff, Log: slog.New(slog.DiscardHandler),
+				Paused:        c.paused.Load,
 				PeerMatcher:   func() func(*corev1.Node) bool { return func(*corev1.Node) bool { return false } },
 				CheckVersions: func(context.Context) (records.Version, error) { return records.Version{Key: "/plan"}, nil },
 			})
@@ -106,7 +119,7 @@ func withCluster(t *testing.T, nodes int, test func(*testing.T, *testCluster)) {
 		factory.Start(t.Context().Done())
 		synctest.Wait()
 		c.stopLeader = c.lead(0)
-		c.configure(true, "")
+		c.setLeaseTime("6s")
 		c.advance(6 * time.Second)
 		for name := range c.hosts {
 			if s := c.status(name); s.State != peer.FencingArmed || s.WitnessesChanging || c.node(name).Annotations[fencing.Annotation] != fencing.Enabled {
@@ -137,10 +150,15 @@ func (c *testCluster) configure(enabled bool, maxFenced string) {
 	must(c.t, c.peers[1].Configure(c.t.Context(), peer.FencingRequest{Enabled: enabled, MaxFenced: maxFenced}))
 }
 
+func (c *testCluster) setLeaseTime(text string) {
+	c.t.Helper()
+	must(c.t, c.peers[1].Configure(c.t.Context(), peer.FencingRequest{Enabled: true, LeaseTime: text}))
+}
+
 func (c *testCluster) askWitness(ctx context.Context, w fencing.WitnessRef, path string, ref fencing.LeaseRef) (fencing.WitnessStatus, error) {
 	c.mu.Lock()
 	h := c.hosts[w.Node]
-	if h.down || h.cutFromPeers || h.blocksPeers {
+	if h.down || h.cutFromPeers || h.blocksPeers || h.address != "" && h.address != w.Address {
 		c.mu.Unlock()
 		<-ctx.Done()
 		return fencing.WitnessStatus{}, ctx.Err()
@@ -180,12 +198,12 @@ func (c *testCluster) advance(d time.Duration) {
 }
 
 func (c *testCluster) runHost(h *testHost, now time.Duration) {
-	report := fencing.NodeReport{WitnessID: h.name, WitnessPort: fencing.DefaultWitnessPort}
+	report := fencing.NodeReport{WitnessID: h.name, WitnessPort: fencing.DefaultWitnessPort, Bonds: h.bonds, FollowsLeaseTime: !h.oldAgent}
 	round, renewals, wasArmed, answered := h.holder.NewRound(now), 0, h.holder.Armed, map[string]time.Duration{}
 	for _, w := range round.Witnesses {
 		last, known := h.answered[w.Node]
 		other := c.hosts[w.Node]
-		if !other.down && other.witness.Renew(h.name, fencing.RenewRequest{Lease: round.Lease, WitnessID: w.ID}, now).Renewed {
+		if !other.down && !h.cutFromWitnesses && other.witness.Renew(h.name, fencing.RenewRequest{Lease: round.Lease, WitnessID: w.ID}, now).Renewed {
 			renewals++
 		}
 		if !other.down || !known {
@@ -212,12 +230,28 @@ func (c *testCluster) runHost(h *testHost, now time.Duration) {
 	h.holder.FinishCleanup(h.holder.Cleanup)
 	request := h.holder.NewRequest(h.exempt, h.release)
 	request.Report = report
+	if c.syncsFail {
+		ctx, cancel := context.WithCancel(c.t.Context())
+		cancel()
+		for _, p := range c.peers {
+			if _, err := p.sync(ctx, h.name, request); err == nil {
+				c.t.Fatal("a request succeeded after its timeout")
+			}
+		}
+		return
+	}
 	response, err := c.peers[1].sync(c.t.Context(), h.name, request)
 	must(c.t, err)
-	h.holder.Synced(request, response.Lease, now, now)
+	if h.oldAgent {
+		response.LeaseTime = 0
+	}
+	h.holder.Synced(request, response, now, now)
 	h.release, h.nextSync = !response.Enabled, now+fencing.SyncInterval
 	if response.SyncAfterSeconds > 0 {
 		h.nextSync = now + time.Duration(response.SyncAfterSeconds)*time.Second
+	}
+	if h.holder.Armed && max(fencing.Duration, response.LeaseTime) != response.Lease.LeaseTime() {
+		h.nextSync = 0
 	}
 }
 

@@ -41,7 +41,7 @@ type controller struct {
 	// watchPods subscribes to pod events when it is first called, so that they cost nothing until a node is fenced.
 	watchPods func()
 	// background runs a function that may outlast a reconciliation, but not the term.
-	background func(timeout time.Duration, f func(context.Context))
+	background spawner
 	// revoking serializes the revocations, which would otherwise conflict with each other.
 	revoking sync.Mutex
 	// incidents maps a node's name to its *incident.
@@ -76,13 +76,7 @@ func (m *Manager) Lead(ctx context.Context, ready func()) error {
 	defer cancel(nil)
 	c.queue = workqueue.NewTypedRateLimitingQueue(workqueue.NewTypedItemExponentialFailureRateLimiter[string](10*time.Millisecond, 5*time.Second))
 	defer c.queue.ShutDown()
-	c.background = func(timeout time.Duration, f func(context.Context)) {
-		running.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, timeout)
-			defer cancel()
-			f(ctx)
-		})
-	}
+	c.background = newSpawner(ctx, &running)
 	c.watchPods = sync.OnceFunc(func() { running.Go(func() { cancel(subscribe(ctx, c.kube.pods.Informer(), c.onPod)) }) })
 	m.leader.Store(c)
 	defer m.leader.Store(nil)
@@ -196,16 +190,17 @@ func (c *controller) reconcile(ctx context.Context, name string) error {
 	}
 	_, checking := c.incidents.Load(name)
 	suspected := c.suspects.take(name) || checking || n.Obstacle != ""
+	paused := c.checkPaused()
 	switch {
 	case n.Lease.State == fencing.Fenced:
 		return c.evacuate(ctx, n, &c.incidentOf(n).evacuation)
-	case n.Lease.State == fencing.Revoked:
+	case n.Lease.IsRevoked():
 		err = c.completeProof(ctx, n, &c.incidentOf(n).proof)
-	case suspected && current.allowsRevoking(n.record) && !autoscaling.Suspended(node) && !c.paused():
-		err = c.checkSuspect(ctx, n, &c.incidentOf(n).proof)
+	case suspected && current.allowsRevoking(n.record) && !autoscaling.Suspended(node) && !paused:
+		err = c.checkSuspect(ctx, n, current, &c.incidentOf(n).proof)
 	default:
 		c.incidents.Delete(name)
-		if n.Lease.ID == "" || !current.Enabled && !n.Lease.Armed && n.overdue() {
+		if n.Lease.ID == "" || !current.Enabled && !n.Lease.IsArmed() && n.overdue() {
 			err = c.deleteRecord(ctx, n.entry)
 		}
 	}

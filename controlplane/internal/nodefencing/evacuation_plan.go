@@ -49,12 +49,14 @@ func (k *kubeAPI) workloadsOn(node string) workloads {
 func planEvacuation(r record, w workloads, deleted sets.Set[types.UID]) record {
 	released, kept, unknownExempt := sets.New(r.ReleasedVolumes...), sets.New[string](), sets.New(r.Lease.Exempt...)
 	r.Pods, r.Lease.Deleting = nil, nil
+	unknownVolumes := false
 	for _, pod := range w.pods {
 		// A node knows a static pod by the UID in the annotation of its mirror pod.
 		unknownExempt.Delete(string(pod.UID), pod.Annotations[corev1.MirrorPodAnnotationKey])
 		if slices.Contains(r.Lease.Exempt, string(pod.UID)) || podclass.Classify(pod, w.volumeOf).Exempt {
 			if !finished(pod) {
 				kept.Insert(w.volumeNames(pod)...)
+				unknownVolumes = unknownVolumes || w.hasUnknownVolume(pod)
 			}
 			continue
 		}
@@ -64,8 +66,8 @@ func planEvacuation(r record, w workloads, deleted sets.Set[types.UID]) record {
 			r.Lease.Deleting = append(r.Lease.Deleting, string(pod.UID))
 		}
 	}
-	// An attached volume without a pod is unused, unless its pod was exempt and was force-deleted.
-	if unknownExempt.Len() == 0 {
+	// An attached volume without a pod is unused, unless an exempt pod was force-deleted or its volumes are not known.
+	if unknownExempt.Len() == 0 && !unknownVolumes {
 		released.Insert(w.attached...)
 	}
 	r.ReleasedVolumes = sets.List(released.Difference(kept))
@@ -79,6 +81,13 @@ func (w workloads) volumeNames(pod *corev1.Pod) (names []string) {
 		}
 	}
 	return names
+}
+
+func (w workloads) hasUnknownVolume(pod *corev1.Pod) bool {
+	return slices.ContainsFunc(pod.Spec.Volumes, func(v corev1.Volume) bool {
+		claim := podclass.ClaimName(pod, &v)
+		return claim != "" && w.volumeOf(pod.Namespace, claim) == nil
+	})
 }
 
 // needsDeletion is false for a finished pod that is kept for its result, or that waits only for its finalizers.

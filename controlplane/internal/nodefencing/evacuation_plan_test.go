@@ -36,3 +36,13 @@ func TestPlanEvacuation_PodsAndVolumes(t *testing.T) {
 		}
 	}
 }
+
+func TestPlanEvacuation_KeepsUnknownVolumeOfExemptPod(t *testing.T) {
+	w := workloads{
+		pods: []*corev1.Pod{testPod("daemon", "n1", "DaemonSet", "data")}, attached: []string{"pv"},
+		volumeOf: func(_, _ string) *corev1.PersistentVolume { return nil },
+	}
+	if got := planEvacuation(record{}, w, nil).ReleasedVolumes; len(got) > 0 {
+		t.Errorf("got the released volumes %q, want none", got)
+	}
+}

@@ -2,6 +2,7 @@ package nodefencing
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -40,6 +41,8 @@ type leaseCache struct {
 	current          settings
 	settingsRevision int64
 	settingsErr      error
+	leaseTime        storedLeaseTime
+	leaseTimeErr     error
 }
 
 // run applies changes as they happen, which keeps renewalSeen accurate on a peer that nobody asks.
@@ -61,7 +64,9 @@ func (c *leaseCache) settings() (settings, records.Version, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.catchUp()
-	return c.current, records.Version{Key: settingsKey, Revision: c.settingsRevision}, c.settingsErr
+	current := c.current
+	current.leaseSeconds = c.leaseTime.Seconds
+	return current, records.Version{Key: settingsKey, Revision: c.settingsRevision}, errors.Join(c.settingsErr, c.leaseTimeErr)
 }
 
 // get returns a node's record even if it is void. If there is none, the revision is 0.
@@ -112,6 +117,7 @@ func (c *leaseCache) reload() {
 	c.watcher, _ = c.store.Watch(store.WatchOptions{Key: []byte(keyPrefix), RangeEnd: []byte(keyRangeEnd), StartRevision: all.Header.Revision + 1})
 	c.entries = map[string]entry{}
 	c.remove(settingsKey)
+	c.remove(leaseTimeKey)
 	for _, kv := range all.Kvs {
 		c.put(kv)
 	}
@@ -127,14 +133,17 @@ func (c *leaseCache) put(kv *mvccpb.KeyValue) {
 		}
 		return
 	}
+	if key == leaseTimeKey {
+		c.leaseTime = storedLeaseTime{}
+		c.leaseTimeErr = decode(key, kv.Value, &c.leaseTime, &c.leaseTime.Format)
+		return
+	}
 	node, ok := strings.CutPrefix(key, leasePrefix)
 	if !ok {
 		return
 	}
 	e := entry{version: records.Version{Key: key, Revision: kv.ModRevision}, renewalSeen: time.Now()}
-	if e.err = decode(key, kv.Value, &e.record, &e.Format); e.err != nil {
-		e.record = record{}
-	}
+	e.record, e.err = decodeRecord(key, kv.Value)
 	before, existed := c.entries[node]
 	if existed && before.renewal() == e.renewal() {
 		e.renewalSeen = before.renewalSeen
@@ -149,6 +158,8 @@ func (c *leaseCache) remove(key string) {
 	if key == settingsKey {
 		c.current, c.settingsRevision, c.settingsErr = settings{}, 0, nil
 		c.onSettings()
+	} else if key == leaseTimeKey {
+		c.leaseTime, c.leaseTimeErr = storedLeaseTime{}, nil
 	} else if node, ok := strings.CutPrefix(key, leasePrefix); ok {
 		delete(c.entries, node)
 		c.onLease(node)

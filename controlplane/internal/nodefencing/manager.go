@@ -47,12 +47,14 @@ type Manager struct {
 	cfg       Config
 	leases    *leaseCache
 	suspects  suspectList
+	contacts  contactLog
 	witnesses witnessPoolCache
 	monitor   witnessMonitor
 	requests  requestLimiter
 	metrics   *metrics
 	api       atomic.Pointer[kubeAPI]    // nil before Connect
 	leader    atomic.Pointer[controller] // nil on a follower
+	lastPause atomic.Pointer[time.Time]  // when a pause was last seen, or nil
 }
 
 type kubeAPI struct {
@@ -112,7 +114,14 @@ func (m *Manager) cachesSynced() bool {
 	return true
 }
 
-func (m *Manager) paused() bool { return m.cfg.Paused != nil && m.cfg.Paused() }
+// checkPaused reports whether fencing is paused, and remembers the time if it is.
+func (m *Manager) checkPaused() bool {
+	paused := m.cfg.Paused != nil && m.cfg.Paused()
+	if paused {
+		m.lastPause.Store(new(time.Now()))
+	}
+	return paused
+}
 
 func (m *Manager) enqueue(node string) {
 	if c := m.leader.Load(); c != nil {
@@ -169,7 +178,7 @@ func fencedAndLimit(s settings, nodes []nodeLease) (fenced, limit int) {
 			continue
 		}
 		total++
-		if n.revokedOrFenced() {
+		if n.revokedOrFenced() || n.err != nil { // An unreadable record may be that of a fenced node.
 			fenced++
 		}
 	}

@@ -2,7 +2,10 @@ package nodefencing
 
 import (
 	"context"
+	"errors"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/fencing"
 )
 
 const (
@@ -18,8 +21,15 @@ type powerCheck struct {
 	off     time.Time
 }
 
-// offSince returns when the BMC reported the host as off, or the zero time. It starts a read if one is due.
-func (c *controller) offSince(node string, check *powerCheck) time.Time {
+// offSince returns when the BMC reported the host as off, or the zero time. It starts a read if one is due. A BMC can be
+// wrong, so its answer does not count while the lease is known to be valid or the node has just been heard.
+func (c *controller) offSince(n nodeLease, answers witnessAnswers, check *powerCheck) time.Time {
+	node, leaseTime := n.node.Name, n.Lease.LeaseTime()
+	heard := c.contacts.get(node)
+	if answers.anyRenewalWithin(leaseTime) || min(n.sinceSync(), time.Since(heard.requested), time.Since(heard.witnessLast)) < leaseTime {
+		*check = powerCheck{started: check.started}
+		return time.Time{}
+	}
 	select {
 	case check.off = <-check.result:
 		check.result = nil
@@ -32,7 +42,7 @@ func (c *controller) offSince(node string, check *powerCheck) time.Time {
 	check.result, check.started = result, time.Now()
 	c.background(bmcTimeout, func(ctx context.Context) {
 		defer close(result)
-		switch off, err := c.cfg.ConfirmOff(ctx, node); {
+		switch off, err := c.confirmOff(ctx, n); {
 		case err == nil && off:
 			result <- time.Now()
 			c.queue.Add(node)
@@ -41,4 +51,19 @@ func (c *controller) offSince(node string, check *powerCheck) time.Time {
 		}
 	})
 	return time.Time{}
+}
+
+// confirmOff reports whether the BMC says that the host is off, and the host's own witness does not answer.
+func (c *controller) confirmOff(ctx context.Context, n nodeLease) (bool, error) {
+	off, err := c.cfg.ConfirmOff(ctx, n.node.Name)
+	own := fencing.WitnessRef{Node: n.node.Name, Address: witnessAddress(n.node, n.Lease.Report.WitnessPort)}
+	if err != nil || !off || own.Address == "" {
+		return off, err
+	}
+	probeCtx, cancel := context.WithTimeout(ctx, witnessTimeout)
+	defer cancel()
+	if _, err := c.cfg.AskWitness(probeCtx, own, fencing.StatusPath, fencing.LeaseRef{Node: own.Node, Lease: n.Lease.ID}); err == nil {
+		return false, errors.New("the BMC reports that the host is off, but the host answers: check the BMC")
+	}
+	return true, ctx.Err()
 }

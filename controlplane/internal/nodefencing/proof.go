@@ -2,7 +2,6 @@ package nodefencing
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -15,11 +14,11 @@ import (
 )
 
 const (
-	// expiredAfter is the silence that proves that a lease has expired.
-	expiredAfter = fencing.Duration + fencing.Margin
-	// revokeAfter leaves just enough time to store the revocation before expiredAfter. A node that returns earlier keeps
-	// its pods.
-	revokeAfter    = expiredAfter - 500*time.Millisecond
+	// revocationTime is just enough to store a revocation before the lease has provably expired. A node that returns
+	// earlier keeps its pods.
+	revocationTime = 500 * time.Millisecond
+	// checkInterval is the time between two checks of a silent node. It must be shorter than maxContactGap.
+	checkInterval  = 2 * time.Second
 	witnessTimeout = 2 * time.Second
 	retryInterval  = 500 * time.Millisecond
 	// obstacleInterval is the time between two checks of a node that cannot be fenced.
@@ -30,58 +29,55 @@ const (
 
 // proofProgress holds the timers of a proof. It holds no answers of witnesses, which are requested again for each decision.
 type proofProgress struct {
-	// revokeNotBefore is set while enough witnesses answer, and unansweredSince while they do not.
-	revokeNotBefore, unansweredSince time.Time
+	// unansweredSince is set while too few witnesses answer.
+	unansweredSince time.Time
+	// blockedBy is the limit that last prevented the revocation, at the time blockedAt.
+	blockedBy     string
+	blockedAt     time.Time
+	graceReported bool
 	// Only a read that began after the revocation is a proof, so the two never share a result.
 	powerBeforeRevocation, powerAfterRevocation powerCheck
 }
 
-// observationTime returns how long the leader watches a node before it revokes its lease, given the silence that the
-// witnesses first reported. After an outage of the whole network every node has been silent for long, and the healthy ones
-// need time to reconnect. In an ordinary failure, this time ends before the lease does.
-func observationTime(silence time.Duration) time.Duration {
-	if silence < revokeAfter-fencing.RenewInterval {
-		return 2 * fencing.RenewInterval
-	}
-	return min(silence/3, 10*time.Second)
-}
-
 // checkSuspect decides whether to revoke an active lease.
-func (c *controller) checkSuspect(ctx context.Context, n nodeLease, p *proofProgress) error {
+func (c *controller) checkSuspect(ctx context.Context, n nodeLease, current settings, p *proofProgress) error {
 	if n.sinceSync() < fencing.SuspectAfter {
 		return c.closeIncident(ctx, n)
 	}
-	answers, failures := c.askWitnesses(n, fencing.StatusPath, func(a witnessAnswers) bool {
+	answers, failures := c.askWitnesses(c.background, n, fencing.StatusPath, func(a witnessAnswers) bool {
 		return n.Lease.Silence(n.sinceSync(), a) >= fencing.SuspectAfter
 	})
 	silence := n.Lease.Silence(n.sinceSync(), answers)
 	switch {
 	case silence >= fencing.SuspectAfter:
-	case answers.anyRecentRenewal():
+	case answers.anyRenewalWithin(fencing.SuspectAfter):
 		return c.closeIncident(ctx, n)
 	default:
-		return c.checkWithoutQuorum(ctx, n, p, len(answers) > 0, failures)
+		return c.checkWithoutQuorum(ctx, n, p, answers, failures)
 	}
 	p.unansweredSince = time.Time{}
-	if p.revokeNotBefore.IsZero() {
-		p.revokeNotBefore = time.Now().Add(observationTime(silence))
-	}
-	if wait := max(revokeAfter-silence, time.Until(p.revokeNotBefore)); wait > 0 {
-		c.queue.AddAfter(n.node.Name, wait)
+	// A node whose requests arrive is not silent, even if the peers fail to store its renewals.
+	silence = min(silence, time.Since(c.contacts.get(n.node.Name).requested))
+	// A node that has not applied a longer setting freezes its pods early, but does not lose them early.
+	if wait := fencing.ExpiredAfter(max(current.leaseTime(), n.Lease.LeaseTime())) - revocationTime - silence; wait > 0 {
+		c.queue.AddAfter(n.node.Name, min(wait, checkInterval))
 		return nil
 	}
-	return c.revoke(ctx, n)
+	if wait := c.remainingGrace(n, current, p, answers); wait > 0 {
+		c.queue.AddAfter(n.node.Name, min(wait, checkInterval))
+		return c.reportGrace(ctx, n, p)
+	}
+	return c.revoke(ctx, n, p)
 }
 
 // checkWithoutQuorum handles an active lease of which too few witnesses answer. The node may well be renewing its lease at
-// the others, so the lease is revoked only if the BMC reports that the host is off.
-func (c *controller) checkWithoutQuorum(ctx context.Context, n nodeLease, p *proofProgress, reportedSilent bool, failures error) error {
-	p.revokeNotBefore = time.Time{}
-	if !c.offSince(n.node.Name, &p.powerBeforeRevocation).IsZero() {
+// the others, so the lease is revoked only if the node has missed its periodic request and the BMC reports that it is off.
+func (c *controller) checkWithoutQuorum(ctx context.Context, n nodeLease, p *proofProgress, answers witnessAnswers, failures error) error {
+	if n.overdue() && !c.offSince(n, answers, &p.powerBeforeRevocation).IsZero() {
 		p.powerBeforeRevocation.off = time.Time{} // If the limit blocks the revocation, the next attempt needs a new read.
-		return c.revoke(ctx, n)
+		return c.revoke(ctx, n, p)
 	}
-	if !reportedSilent && !n.overdue() || n.Obstacle == peer.FencingBlocked && c.limitReached(n) {
+	if len(answers) == 0 && !n.overdue() || n.Obstacle == peer.FencingBlocked && c.limitReached(n) {
 		c.queue.AddAfter(n.node.Name, obstacleInterval)
 		return nil
 	}
@@ -101,6 +97,10 @@ func (c *controller) retryUnproven(ctx context.Context, n nodeLease, p *proofPro
 
 func (c *controller) closeIncident(ctx context.Context, n nodeLease) error {
 	c.incidents.Delete(n.node.Name)
+	return c.clearObstacle(ctx, n)
+}
+
+func (c *controller) clearObstacle(ctx context.Context, n nodeLease) error {
 	if n.Obstacle == "" {
 		return nil
 	}
@@ -122,15 +122,22 @@ func (c *controller) reportObstacle(ctx context.Context, n nodeLease, obstacle p
 	return nil
 }
 
-func (c *controller) limitReached(n nodeLease) bool {
-	current, _, _ := c.leases.settings() // reconcile has checked the error.
-	fenced, limit := fencedAndLimit(current, c.allNodes())
+func (m *Manager) limitReached(n nodeLease) bool {
+	current, _, _ := m.leases.settings() // The caller has checked the error.
+	fenced, limit := fencedAndLimit(current, m.allNodes())
 	return fenced >= limit && !machine.OffOnPurpose(n.node)
 }
 
-// revoke moves a lease to the state Revoked if the limit allows it. The transaction also rewrites the settings and is
-// conditional on them, so it fails after any other revocation, even by another leader, and after fencing was disabled.
-func (c *controller) revoke(ctx context.Context, n nodeLease) error {
+// storeRevocation revokes a lease. The transaction also rewrites the settings and is conditional on them, so it fails
+// after any other revocation, even by another peer, and after fencing was disabled.
+func (m *Manager) storeRevocation(ctx context.Context, n nodeLease, current settings, version records.Version) error {
+	n.Lease.Revoke()
+	n.Obstacle = ""
+	return m.cfg.Records.Write(ctx, map[string]any{n.version.Key: n.record, settingsKey: current}, n.version, version)
+}
+
+// revoke revokes the lease of a silent node if the limit allows it.
+func (c *controller) revoke(ctx context.Context, n nodeLease, p *proofProgress) error {
 	c.revoking.Lock()
 	defer c.revoking.Unlock()
 	current, version, err := c.leases.settings()
@@ -138,10 +145,10 @@ func (c *controller) revoke(ctx context.Context, n nodeLease) error {
 		return records.ErrChanged
 	}
 	if c.limitReached(n) {
+		p.blockedBy, p.blockedAt = current.maxFenced(), time.Now()
 		return c.reportObstacle(ctx, n, peer.FencingBlocked, fmt.Errorf("the limit of %s is reached", current.maxFenced()))
 	}
-	n.Lease.State, n.Obstacle = fencing.Revoked, ""
-	if err := c.cfg.Records.Write(ctx, map[string]any{n.version.Key: n.record, settingsKey: current}, n.version, version); err != nil {
+	if err := c.storeRevocation(ctx, n, current, version); err != nil {
 		return err
 	}
 	c.cfg.Log.Warn("revoked the fencing lease of a silent node", "node", n.node.Name)
@@ -150,16 +157,18 @@ func (c *controller) revoke(ctx context.Context, n nodeLease) error {
 
 // completeProof moves a revoked lease to the state Fenced as soon as it has provably expired.
 func (c *controller) completeProof(ctx context.Context, n nodeLease, p *proofProgress) error {
-	answers, failures := c.askWitnesses(n, fencing.RevokePath, func(a witnessAnswers) bool { return n.Lease.FinalSilence(expiredAfter, a) > 0 })
+	expiredAfter := fencing.ExpiredAfter(n.Lease.LeaseTime())
+	answers, failures := c.askWitnesses(c.background, n, fencing.RevokePath, func(a witnessAnswers) bool { return n.Lease.FinalSilence(expiredAfter, a) > 0 })
 	silence := n.Lease.FinalSilence(n.sinceSync(), answers)
 	if silence >= expiredAfter {
 		return c.markFenced(ctx, n, proofWitnesses, "its witnesses have not renewed its lease for "+silence.Round(100*time.Millisecond).String())
 	}
 	if silence > 0 {
-		c.queue.AddAfter(n.node.Name, expiredAfter-silence)
-		return nil
+		c.queue.AddAfter(n.node.Name, min(expiredAfter-silence, checkInterval))
+		p.unansweredSince = time.Time{}
+		return c.clearObstacle(ctx, n)
 	}
-	off := c.offSince(n.node.Name, &p.powerAfterRevocation)
+	off := c.offSince(n, answers, &p.powerAfterRevocation)
 	if off.IsZero() {
 		return c.retryUnproven(ctx, n, p, failures)
 	}
@@ -180,44 +189,4 @@ func (c *controller) markFenced(ctx context.Context, n nodeLease, proof, evidenc
 	c.cfg.Log.Warn("fenced a node", "node", n.node.Name, "evidence", evidence, "pods", len(n.Pods))
 	c.nodeEvent(n.node.Name, corev1.EventTypeWarning, "NodeFenced", fmt.Sprintf("The node is fenced, because %s. Pods to replace: %d", evidence, len(n.Pods)))
 	return nil
-}
-
-// witnessAnswers is keyed by the node name of the witness.
-type witnessAnswers map[string]fencing.WitnessStatus
-
-func (a witnessAnswers) anyRecentRenewal() bool {
-	for _, status := range a {
-		if status.Silence < fencing.SuspectAfter {
-			return true
-		}
-	}
-	return false
-}
-
-// askWitnesses asks all witnesses in parallel. It returns as soon as the answers are enough, so that a dead witness
-// delays nothing. The error lists the requests that have failed by then.
-func (c *controller) askWitnesses(n nodeLease, path string, enough func(witnessAnswers) bool) (witnessAnswers, error) {
-	type result struct {
-		witness string
-		status  fencing.WitnessStatus
-		err     error
-	}
-	witnesses := allWitnesses(n.Lease)
-	results := make(chan result, len(witnesses))
-	for _, w := range witnesses {
-		c.background(witnessTimeout, func(ctx context.Context) {
-			status, err := c.cfg.AskWitness(ctx, w, path, fencing.LeaseRef{Node: n.node.Name, Lease: n.Lease.ID})
-			results <- result{w.Node, status, err}
-		})
-	}
-	answers := witnessAnswers{}
-	var failures []error
-	for range witnesses {
-		if r := <-results; r.err != nil {
-			failures = append(failures, fmt.Errorf("witness %s: %w", r.witness, r.err))
-		} else if answers[r.witness] = r.status; enough(answers) {
-			break
-		}
-	}
-	return answers, errors.Join(failures...)
 }

@@ -18,29 +18,27 @@ func (m *Manager) Fenceable() func(node string) bool {
 	if err != nil || !current.Enabled || !m.cachesSynced() {
 		return func(string) bool { return false }
 	}
-	nodes, expected := m.allNodes(), witnessAnswers{}
+	nodes, paused, available := m.allNodes(), m.checkPaused(), map[string]bool{}
 	for _, n := range nodes {
-		if _, ok := n.witness(); ok {
-			expected[n.node.Name] = fencing.WitnessStatus{Silence: expiredAfter}
-		}
+		_, available[n.node.Name] = n.witness()
 	}
 	fenced, limit := fencedAndLimit(current, nodes)
 	fenceable := make(map[string]bool, len(nodes))
 	for _, n := range nodes {
-		allowed := n.Lease.State == fencing.Revoked || current.allowsRevoking(n.record) && fenced < limit
-		fenceable[n.node.Name] = n.Lease.State == fencing.Fenced || allowed && n.Lease.Silence(expiredAfter, expected) > 0
+		allowed := n.Lease.IsRevoked() || current.allowsRevoking(n.record) && fenced < limit && !paused
+		fenceable[n.node.Name] = n.Lease.State == fencing.Fenced || allowed && hasRevocationQuorum(n.Lease, func(witness string) bool { return available[witness] })
 	}
 	return func(node string) bool { return fenceable[node] }
 }
 
-// IsWitness reports whether the armed lease of a running node depends on the named node.
+// IsWitness reports whether the armed lease of a running node may depend on the named node.
 func (m *Manager) IsWitness(node string) bool {
-	current, _, _ := m.leases.settings() // Unreadable settings allow no fencing.
-	if !current.Enabled || !m.cachesSynced() {
-		return current.Enabled
+	current, _, err := m.leases.settings()
+	if err != nil || !current.Enabled || !m.cachesSynced() {
+		return err != nil || current.Enabled
 	}
 	return slices.ContainsFunc(m.allNodes(), func(n nodeLease) bool {
-		return current.allowsRevoking(n.record) && !machine.OffOnPurpose(n.node) && hasWitness(n.Lease, node)
+		return n.err != nil || current.allowsRevoking(n.record) && !machine.OffOnPurpose(n.node) && hasWitness(n.Lease, node)
 	})
 }
 
@@ -50,12 +48,18 @@ func (m *Manager) Explain(node *corev1.Node) string {
 	if err != nil {
 		return fmt.Sprintf("The fencing state is unknown: %v.", err)
 	}
-	s := describeNode(m.leaseOf(node), current)
+	n := m.leaseOf(node)
+	s := describeNode(n, current)
+	if s.State == peer.FencingArmed && m.checkPaused() {
+		return "The node would not be fenced now, because " + pauseReason + "."
+	}
 	text := "The node " + statePhrases[s.State]
 	if s.Reason != "" {
 		text += ": " + strings.TrimSuffix(s.Reason, ".")
 	}
 	switch {
+	case s.State == peer.FencingArmed && n.overdue():
+		text += ". It has stopped contacting the peers, and will be fenced unless it renews its lease at " + strings.Join(s.Witnesses, ", ")
 	case s.State == peer.FencingArmed:
 		text += ". It renews its lease at " + strings.Join(s.Witnesses, ", ")
 	case s.State == peer.FencingFenced && s.ExemptPods > 0:

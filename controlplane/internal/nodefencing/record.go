@@ -12,10 +12,11 @@ import (
 )
 
 const (
-	keyPrefix   = "/tripod/fencing/"
-	keyRangeEnd = "/tripod/fencing0"
-	settingsKey = keyPrefix + "settings"
-	leasePrefix = keyPrefix + "leases/"
+	keyPrefix    = "/tripod/fencing/"
+	keyRangeEnd  = "/tripod/fencing0"
+	settingsKey  = keyPrefix + "settings"
+	leaseTimeKey = keyPrefix + "lease-time"
+	leasePrefix  = keyPrefix + "leases/"
 	// format is the number of the stored format of the settings and the records.
 	format = 1
 )
@@ -35,6 +36,8 @@ type record struct {
 	Epoch   string           `json:"epoch,omitempty"`
 	Lease   fencing.Lease    `json:"lease"`
 	Avoided []avoidedWitness `json:"avoided,omitempty"`
+	// Requested means that an operator has revoked the lease. The node gets no new one while it is cordoned.
+	Requested bool `json:"requested,omitempty"`
 
 	// The leader writes the remaining fields, and the next renewal clears them.
 
@@ -56,7 +59,7 @@ type podRef struct {
 }
 
 func (r record) revokedOrFenced() bool {
-	return r.Lease.State == fencing.Revoked || r.Lease.State == fencing.Fenced
+	return r.Lease.IsRevoked() || r.Lease.State == fencing.Fenced
 }
 
 // renewalID identifies one renewal through Raft.
@@ -66,6 +69,18 @@ type renewalID struct {
 }
 
 func (r record) renewal() renewalID { return renewalID{r.Lease.ID, r.Lease.Sequence} }
+
+// decodeRecord returns an empty record and an error if this version cannot tell what the record means.
+func decodeRecord(key string, value []byte) (record, error) {
+	var r record
+	if err := decode(key, value, &r, &r.Format); err != nil {
+		return record{}, err
+	}
+	if r.Lease.State != fencing.Active && !r.revokedOrFenced() {
+		return record{}, fmt.Errorf("%s in the store has the unknown state %q: upgrade this peer", key, r.Lease.State)
+	}
+	return r, nil
+}
 
 // decode reads a stored value. number must point to the format field of into.
 func decode(key string, value []byte, into any, number *int) error {

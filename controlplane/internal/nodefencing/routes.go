@@ -26,6 +26,7 @@ const (
 	maxRequestsPerNode = 8
 	requestTimeout     = fencing.Duration
 	maxIDLength        = 128
+	maxBonds           = 16
 	maxProblemLength   = 1024
 )
 
@@ -39,6 +40,10 @@ func (m *Manager) ServeSync(w http.ResponseWriter, r *http.Request) {
 		}
 		request.Report.Problem = printable(request.Report.Problem, maxProblemLength)
 		request.Report.Watchdog = printable(request.Report.Watchdog, maxIDLength)
+		request.Report.Bonds = request.Report.Bonds[:min(len(request.Report.Bonds), maxBonds)]
+		for i, bond := range request.Report.Bonds {
+			request.Report.Bonds[i].Name = printable(bond.Name, maxIDLength)
+		}
 		switch response, err := m.sync(ctx, node, request); {
 		case errors.Is(err, fencing.ErrStaleRequest):
 			peer.WriteRefusal(w, http.StatusConflict, err)
@@ -98,6 +103,8 @@ func validateSync(r fencing.SyncRequest) error {
 		return errors.New("the request needs a holder and a sequence number")
 	case slices.ContainsFunc(ids, func(id string) bool { return len(id) > maxIDLength }):
 		return fmt.Errorf("an ID in the request is longer than %d bytes", maxIDLength)
+	case r.ArmedFor != 0 && (r.Armed || r.ArmedFor <= fencing.Duration || r.ArmedFor > fencing.MaxLeaseTime):
+		return fmt.Errorf("the lease time %v is not valid in this request", r.ArmedFor)
 	case r.Report.WitnessPort < 0 || r.Report.WitnessPort > math.MaxUint16:
 		return fmt.Errorf("the witness port %d is out of range", r.Report.WitnessPort)
 	}
@@ -132,6 +139,14 @@ func (m *Manager) RegisterAdmin(mux *http.ServeMux) {
 			ctx, cancel := context.WithTimeout(r.Context(), 30*time.Second)
 			defer cancel()
 			peerhttp.Reply(w, struct{}{}, m.Configure(ctx, request))
+		}
+	})
+	mux.HandleFunc("POST "+peer.FenceNodePath, func(w http.ResponseWriter, r *http.Request) {
+		var request peer.FenceNodeRequest
+		if readRequest(w, r, &request) {
+			ctx, cancel := context.WithTimeout(r.Context(), 30*time.Second)
+			defer cancel()
+			peerhttp.Reply(w, struct{}{}, m.FenceNode(ctx, request.Node))
 		}
 	})
 }

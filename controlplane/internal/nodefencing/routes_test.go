@@ -30,6 +30,7 @@ func TestServeSync_StatusCodes(t *testing.T) {
 			{"system:node:n1", `{}`, http.StatusBadRequest},
 			{"system:node:n1", `{"holder":"h","sequence":3,"report":{"witnessPort":65536}}`, http.StatusBadRequest},
 			{"system:node:n1", strings.Repeat(" ", maxRequestBytes) + valid, http.StatusBadRequest},
+			{"system:node:n1", `{"holder":"h","sequence":3,"armed":true,"armedForNanoseconds":40000000000}`, http.StatusBadRequest},
 			{"system:node:n2", valid, http.StatusServiceUnavailable},
 			{"system:node:n3", valid, http.StatusTooManyRequests},
 			{"system:node:unknown", valid, http.StatusNotFound},

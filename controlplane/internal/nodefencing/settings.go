@@ -25,6 +25,8 @@ type settings struct {
 	// Epoch changes each time that fencing is enabled. A record of an earlier epoch is never revoked, because its node may
 	// have been reinstalled or downgraded while fencing was off.
 	Epoch string `json:"epoch,omitempty"`
+	// leaseSeconds comes from leaseTimeKey, which is only written together with the settings. It is 0 without that key.
+	leaseSeconds int
 }
 
 func (s settings) maxFenced() string { return cmp.Or(s.MaxFenced, defaultMaxFenced) }
@@ -52,14 +54,18 @@ func (m *Manager) Configure(ctx context.Context, request peer.FencingRequest) er
 	if _, err := limitFor(cmp.Or(request.MaxFenced, defaultMaxFenced), 0); err != nil {
 		return err
 	}
+	leaseSeconds, err := parseLeaseTime(request.LeaseTime)
+	if err != nil {
+		return err
+	}
 	for {
-		if err := m.tryConfigure(ctx, request); !errors.Is(err, records.ErrChanged) {
+		if err := m.tryConfigure(ctx, request, leaseSeconds); !errors.Is(err, records.ErrChanged) {
 			return err
 		}
 	}
 }
 
-func (m *Manager) tryConfigure(ctx context.Context, request peer.FencingRequest) error {
+func (m *Manager) tryConfigure(ctx context.Context, request peer.FencingRequest, leaseSeconds int) error {
 	if err := m.cfg.Records.ReadIndex(ctx); err != nil {
 		return fmt.Errorf("read the fencing settings: %w: see `controld status`", err)
 	}
@@ -69,6 +75,7 @@ func (m *Manager) tryConfigure(ctx context.Context, request peer.FencingRequest)
 	}
 	next := current
 	next.Enabled, next.MaxFenced = request.Enabled, cmp.Or(request.MaxFenced, current.MaxFenced)
+	next.leaseSeconds = cmp.Or(leaseSeconds, current.leaseSeconds)
 	if next == current {
 		return nil
 	}
@@ -80,11 +87,16 @@ func (m *Manager) tryConfigure(ctx context.Context, request peer.FencingRequest)
 			return fmt.Errorf("cannot enable fencing: %w", err)
 		}
 		next.Epoch, guards = rand.Text(), append(guards, plan)
+		next.leaseSeconds = cmp.Or(next.leaseSeconds, defaultLeaseSeconds)
 	}
-	if err := m.cfg.Records.Write(ctx, map[string]any{settingsKey: next}, guards...); err != nil {
+	values := map[string]any{settingsKey: next}
+	if next.leaseSeconds != current.leaseSeconds {
+		values[leaseTimeKey] = storedLeaseTime{Format: format, Seconds: next.leaseSeconds}
+	}
+	if err := m.cfg.Records.Write(ctx, values, guards...); err != nil {
 		return err
 	}
-	m.cfg.Log.Info("changed the fencing settings", "enabled", next.Enabled, "maxFenced", next.maxFenced())
+	m.cfg.Log.Info("changed the fencing settings", "enabled", next.Enabled, "maxFenced", next.maxFenced(), "leaseTime", next.leaseTime())
 	return nil
 }
 
@@ -101,7 +113,10 @@ func (m *Manager) CheckUnused() (records.Version, error) {
 		return version, errNotReady
 	}
 	for _, n := range m.allNodes() {
-		if n.revokedOrFenced() || n.Lease.Armed && !autoscaling.Suspended(n.node) {
+		if n.err != nil {
+			return version, n.err
+		}
+		if n.revokedOrFenced() || n.Lease.IsArmed() && !autoscaling.Suspended(n.node) {
 			return version, fmt.Errorf("node %s has not released its fencing lease: bring it back, or power it off and delete its Node", n.node.Name)
 		}
 	}
@@ -109,11 +124,12 @@ func (m *Manager) CheckUnused() (records.Version, error) {
 }
 
 // EnabledIn reports whether fencing is enabled in a store that does not serve, such as a snapshot. s may be nil.
+// Unreadable settings count as enabled.
 func EnabledIn(s *store.Store) bool {
 	if s == nil {
 		return false
 	}
 	var stored settings
 	_, err := records.Store{Local: s}.Get(settingsKey, &stored)
-	return err == nil && stored.Enabled
+	return err != nil || stored.Enabled
 }

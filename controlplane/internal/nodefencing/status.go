@@ -20,10 +20,21 @@ const (
 	armingTime = time.Minute
 	// maxWarnings keeps the output of `controld status` on the screen.
 	maxWarnings = 10
+
+	pauseReason = "fencing is paused until the hosts are back from the site's power-off: see `controld status`"
 )
 
 // Status returns the fencing state of all nodes, as of this peer's local store.
 func (m *Manager) Status() (peer.FencingStatus, error) {
+	status, err := m.nodeStatus()
+	if status.Paused = status.Enabled && m.checkPaused(); status.Paused {
+		status.Warnings = slices.Insert(status.Warnings, 0, pauseReason)
+	}
+	return status, err
+}
+
+// nodeStatus omits a pause, which `controld status` reports as a part of the power-off.
+func (m *Manager) nodeStatus() (peer.FencingStatus, error) {
 	if !m.cachesSynced() {
 		return peer.FencingStatus{}, errNotReady
 	}
@@ -36,11 +47,17 @@ func (m *Manager) Status() (peer.FencingStatus, error) {
 	pool := newWitnessPool(nodes, m.cfg.PeerMatcher())
 	status := peer.FencingStatus{Enabled: current.Enabled, MaxFenced: current.maxFenced(), Nodes: make([]peer.FencingNode, 0, len(nodes))}
 	status.Fenced, status.Limit = fencedAndLimit(current, nodes)
+	if current.Enabled {
+		status.LeaseSeconds = int(current.leaseTime().Seconds())
+	}
 	for _, n := range nodes {
 		s := describeNode(n, current)
 		s.WitnessesChanging = s.State == peer.FencingArmed &&
-			(len(n.Lease.PreviousWitnesses) > 0 || !slices.Equal(n.Lease.Witnesses, pool.choose(n.node, n.Avoided, now)))
+			(len(n.Lease.PreviousWitnesses) > 0 || !slices.Equal(n.Lease.Witnesses, pool.choose(n.node, n.Lease.Witnesses, n.Avoided, now)))
 		status.Nodes = append(status.Nodes, s)
+		if current.Enabled {
+			status.Advice = append(status.Advice, leaseTimeAdvice(n, current.leaseTime())...)
+		}
 		if needsAttention(n, s) {
 			status.Warnings = append(status.Warnings, fmt.Sprintf("node %s %s: %s", s.Name, statePhrases[s.State], s.Reason))
 		}
@@ -59,7 +76,7 @@ func (m *Manager) Warnings() []string {
 	} else if version.Revision == 0 {
 		return nil
 	}
-	status, _ := m.Status() // A peer whose caches have not synced reports that itself.
+	status, _ := m.nodeStatus() // A peer whose caches have not synced reports that itself.
 	return status.Warnings
 }
 
@@ -81,7 +98,7 @@ func needsAttention(n nodeLease, s peer.FencingNode) bool {
 	case peer.FencingOff, peer.FencingSuspended:
 		return false
 	case peer.FencingUnarmed: // A node that is not Ready has a warning already.
-		return s.Ready && time.Since(readyCondition(n.node).LastTransitionTime.Time) > armingTime
+		return n.err != nil || s.Ready && time.Since(readyCondition(n.node).LastTransitionTime.Time) > armingTime
 	case peer.FencingRevoked, peer.FencingFenced:
 		return !machine.OffOnPurpose(n.node) || len(n.Pods) > 0
 	}
@@ -95,6 +112,10 @@ func describeNode(n nodeLease, current settings) peer.FencingNode {
 	}
 	s.Joining = !s.Ready && readyCondition(n.node).Status != corev1.ConditionUnknown && time.Since(n.node.CreationTimestamp.Time) < 2*armingTime
 	s.State, s.Reason = stateOf(n, current)
+	if n.Lease.IsArmed() {
+		s.LeaseSeconds = int(n.Lease.LeaseTime().Seconds())
+	}
+	s.LeaseTimeChanging = s.State == peer.FencingArmed && n.Lease.Report.FollowsLeaseTime && n.Lease.LeaseTime() != current.leaseTime()
 	return s
 }
 
@@ -104,13 +125,13 @@ func stateOf(n nodeLease, current settings) (state peer.FencingState, reason str
 		return peer.FencingUnarmed, n.err.Error()
 	case n.Lease.State == fencing.Fenced:
 		return peer.FencingFenced, fencedReason(n)
-	case n.Lease.State == fencing.Revoked && n.Obstacle != "":
+	case n.Lease.IsRevoked() && n.Obstacle != "":
 		return n.Obstacle, obstacleReason(n)
-	case n.Lease.State == fencing.Revoked:
+	case n.Lease.IsRevoked():
 		return peer.FencingRevoked, "its lease is revoked, and the leader is waiting for it to expire"
-	case !current.Enabled && !n.Lease.Armed:
+	case !current.Enabled && !n.Lease.IsArmed():
 		return peer.FencingOff, ""
-	case autoscaling.Suspended(n.node) || machine.OffOnPurpose(n.node) && !n.Lease.Armed:
+	case autoscaling.Suspended(n.node) || machine.OffOnPurpose(n.node) && !n.Lease.IsArmed():
 		return peer.FencingSuspended, "its host was switched off on purpose"
 	case !current.Enabled:
 		return peer.FencingReleasing, "it has not confirmed that fencing is disabled; if the host is up, see `noded fencing status` there"
@@ -128,6 +149,9 @@ func fencedReason(n nodeLease) string {
 		evidence = "its BMC reported that the host was off"
 	}
 	next := "it returns to service automatically when the host is back and has cleaned up"
+	if n.Requested && n.node.Spec.Unschedulable {
+		next = "an operator has fenced it, so run `kubectl uncordon " + n.node.Name + "` when it is repaired"
+	}
 	if len(n.Pods) > 0 {
 		next = "its pods are being deleted; if this persists, see `journalctl -u controld` on the leader"
 	}
@@ -138,8 +162,12 @@ func obstacleReason(n nodeLease) string {
 	if n.Obstacle == peer.FencingBlocked {
 		return "it is silent, but the limit on fenced nodes is reached; bring a fenced host back, or raise the limit with `controld fencing enable --max-fenced`"
 	}
-	return fmt.Sprintf("it is silent, but too few of its witnesses (%s) answer to prove that its pods have stopped; bring them back, or power the host off and, unless its BMC confirms that, run `kubectl taint node %s %s=:NoExecute`",
-		strings.Join(witnessNames(allWitnesses(n.Lease)), ", "), n.node.Name, corev1.TaintNodeOutOfService)
+	return fmt.Sprintf("it is silent, but too few of its witnesses (%s) answer to prove that its pods have stopped; bring them back, or power the host off and, unless its BMC confirms that, %s",
+		strings.Join(witnessNames(allWitnesses(n.Lease)), ", "), outOfServiceStep(n))
+}
+
+func outOfServiceStep(n nodeLease) string {
+	return fmt.Sprintf("run `kubectl taint node %s %s=:NoExecute`", n.node.Name, corev1.TaintNodeOutOfService)
 }
 
 func unarmedReason(n nodeLease, current settings) string {

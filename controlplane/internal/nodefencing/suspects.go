@@ -45,6 +45,8 @@ func (l *suspectList) take(node string) bool {
 func (m *Manager) reportSuspects(sender string, report fencing.SuspectReport) {
 	for _, ref := range report.Leases {
 		if lease := m.leases.get(ref.Node).Lease; lease.ID == ref.Lease && hasWitness(lease, sender) {
+			m.contacts.witnessHeard(sender)
+			m.contacts.update(ref.Node, func(c *contact) { c.reportedSilent = time.Now() })
 			m.suspects.add(ref.Node)
 			m.enqueue(ref.Node)
 		}

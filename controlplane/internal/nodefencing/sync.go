@@ -17,6 +17,7 @@ import (
 
 // sync grants or renews the lease of a node.
 func (m *Manager) sync(ctx context.Context, node string, request fencing.SyncRequest) (fencing.SyncResponse, error) {
+	m.contacts.update(node, func(c *contact) { c.requested = time.Now() })
 	if !m.cachesSynced() {
 		return fencing.SyncResponse{}, errNotReady
 	}
@@ -44,10 +45,15 @@ func (m *Manager) trySync(ctx context.Context, name string, request fencing.Sync
 	if n.version != stored.version {
 		return response, records.ErrChanged
 	}
+	if held, err := m.heldByOperator(ctx, n, current); err != nil {
+		return response, err
+	} else if held {
+		request.CleanedUp = ""
+	}
 	now := time.Now()
 	avoided := updateAvoided(n.record, request.Report.Unresponsive, now)
 	pool, changing := m.witnesses.get(func() *witnessPool { return newWitnessPool(m.allNodes(), m.cfg.PeerMatcher()) })
-	lease, write, err := fencing.Sync(n.Lease, request, pool.choose(node, avoided, now), rand.Text())
+	lease, write, err := fencing.Sync(n.Lease, request, pool.choose(node, n.Lease.Witnesses, avoided, now), rand.Text())
 	if err != nil {
 		return response, err
 	}
@@ -60,7 +66,7 @@ func (m *Manager) trySync(ctx context.Context, name string, request fencing.Sync
 			return response, err
 		}
 	}
-	response = fencing.SyncResponse{Lease: lease, Enabled: current.Enabled}
+	response = fencing.SyncResponse{Lease: lease, Enabled: current.Enabled, LeaseTime: current.leaseTime()}
 	// The shorter intervals grow with the cluster, which bounds the rate of writes.
 	switch {
 	case lease.State != fencing.Active || lease.ID != request.Lease || lease.WitnessVersion != request.WitnessVersion:

@@ -39,6 +39,7 @@ func (m *Manager) monitorWitnesses(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-time.After(probeRoundInterval):
+			m.checkPaused() // This peer may become the leader after the pause.
 			m.probeWitnesses(ctx)
 		}
 	}

@@ -31,19 +31,22 @@ type candidate struct {
 	ref        fencing.WitnessRef
 	position   uint64
 	zone, rack string
+	// seemsDown limits the candidate to the nodes that already use it. They know better whether it answers.
+	seemsDown bool
 }
 
 // witnessPool holds the nodes that can be witnesses, on two hash rings. All peers compute the same choice from it, and a
 // node that joins or leaves affects only its neighbors on the ring. A pool is immutable.
 type witnessPool struct {
 	workers, peers []candidate
-	nodes          int
+	// available counts the candidates that do not seem to be down.
+	nodes, available int
 }
 
 func newWitnessPool(nodes []nodeLease, isPeer func(*corev1.Node) bool) *witnessPool {
 	pool := &witnessPool{nodes: len(nodes)}
 	for _, n := range nodes {
-		ref, ok := n.witness()
+		ref, ok := n.announcedWitness()
 		if !ok || autoscaling.HasTaint(n.node, autoscaling.DrainingTaint) {
 			continue
 		}
@@ -51,7 +54,10 @@ func newWitnessPool(nodes []nodeLease, isPeer func(*corev1.Node) bool) *witnessP
 		if isPeer(n.node) {
 			ring = &pool.peers
 		}
-		*ring = append(*ring, candidate{ref, ringPosition(ref.Node), zoneOf(n.node), rackOf(n.node)})
+		*ring = append(*ring, candidate{ref, ringPosition(ref.Node), zoneOf(n.node), rackOf(n.node), n.seemsDown()})
+		if !n.seemsDown() {
+			pool.available++
+		}
 	}
 	for _, ring := range [][]candidate{pool.workers, pool.peers} {
 		slices.SortFunc(ring, func(a, b candidate) int { return cmp.Compare(a.position, b.position) })
@@ -59,21 +65,33 @@ func newWitnessPool(nodes []nodeLease, isPeer func(*corev1.Node) bool) *witnessP
 	return pool
 }
 
-// witness returns the node's witness, or false if it has none or is known to be down.
+// witness returns the node's witness, or false if it has none or seems to be down.
 func (n nodeLease) witness() (fencing.WitnessRef, bool) {
-	report := n.Lease.Report
+	ref, ok := n.announcedWitness()
+	return ref, ok && !n.seemsDown()
+}
+
+// seemsDown reports whether the peers have lost contact with the node. The cause may be on their side.
+func (n nodeLease) seemsDown() bool {
 	// Either sign alone is not enough: all nodes are overdue after an outage of the control plane, and a witness works
 	// while noded is stopped.
-	down := n.overdue() && readyCondition(n.node).Status == corev1.ConditionUnknown
-	if n.Lease.State != fencing.Active || n.Obstacle != "" || down || machine.OffOnPurpose(n.node) || report.WitnessID == "" || report.WitnessPort == 0 {
-		return fencing.WitnessRef{}, false
-	}
-	for _, a := range n.node.Status.Addresses {
-		if ip, err := netip.ParseAddr(a.Address); a.Type == corev1.NodeInternalIP && err == nil {
-			return fencing.WitnessRef{Node: n.node.Name, ID: report.WitnessID, Address: netip.AddrPortFrom(ip, uint16(report.WitnessPort)).String()}, true
+	return n.Obstacle != "" || n.overdue() && readyCondition(n.node).Status == corev1.ConditionUnknown
+}
+
+// announcedWitness returns the node's witness, or false if it has none, has lost its lease or was switched off.
+func (n nodeLease) announcedWitness() (fencing.WitnessRef, bool) {
+	ref := fencing.WitnessRef{Node: n.node.Name, ID: n.Lease.Report.WitnessID, Address: witnessAddress(n.node, n.Lease.Report.WitnessPort)}
+	return ref, n.Lease.State == fencing.Active && !machine.OffOnPurpose(n.node) && ref.ID != "" && ref.Address != ""
+}
+
+// witnessAddress returns "" if the node has no address or the port is 0.
+func witnessAddress(node *corev1.Node, port int) string {
+	for _, a := range node.Status.Addresses {
+		if ip, err := netip.ParseAddr(a.Address); a.Type == corev1.NodeInternalIP && err == nil && port != 0 {
+			return netip.AddrPortFrom(ip, uint16(port)).String()
 		}
 	}
-	return fencing.WitnessRef{}, false
+	return ""
 }
 
 func ringPosition(node string) uint64 {
@@ -108,8 +126,10 @@ func (s spread) cost(domain string) int {
 
 // choose returns the witnesses for a node, sorted by name. If there are other workers, they are at least half of the
 // result, so that the lease stays valid while all peer hosts are off.
-func (p *witnessPool) choose(node *corev1.Node, avoided []avoidedWitness, now time.Time) []fencing.WitnessRef {
-	usable := func(c candidate) bool { return c.ref.Node != node.Name && !isAvoided(avoided, c.ref.Node, now) }
+func (p *witnessPool) choose(node *corev1.Node, current []fencing.WitnessRef, avoided []avoidedWitness, now time.Time) []fencing.WitnessRef {
+	usable := func(c candidate) bool {
+		return c.ref.Node != node.Name && !isAvoided(avoided, c.ref.Node, now) && (!c.seemsDown || slices.Contains(current, c.ref))
+	}
 	position := ringPosition(node.Name)
 	workers, peers := successors(p.workers, position, usable), successors(p.peers, position, usable)
 	fromWorkers := min(len(workers), fencing.MaxWitnesses)
@@ -149,7 +169,7 @@ func successors(ring []candidate, position uint64, usable func(candidate) bool) 
 }
 
 // complete reports whether every node of the cluster can be a witness.
-func (p *witnessPool) complete() bool { return len(p.workers)+len(p.peers) == p.nodes }
+func (p *witnessPool) complete() bool { return p.available == p.nodes }
 
 // witnessPoolCache shares one pool among the requests of a short period.
 type witnessPoolCache struct {

@@ -28,7 +28,7 @@ func TestChoose_WorkersRenewWithoutPeerHosts(t *testing.T) {
 	for workers := 2; workers < 8; workers++ {
 		nodes := append(nodesWithWitnesses("worker", workers), nodesWithWitnesses("peer", 3)...)
 		for _, n := range nodes {
-			got := witnessNames(newWitnessPool(nodes, namedPeer).choose(n.node, nil, time.Now()))
+			got := witnessNames(newWitnessPool(nodes, namedPeer).choose(n.node, nil, nil, time.Now()))
 			if len(got) < 2 || strings.Count(fmt.Sprint(got), "worker") < fencing.RenewalQuorum(len(got)) {
 				t.Errorf("%s with %d workers: got %q, want a renewal quorum of workers", n.node.Name, workers, got)
 			}
@@ -44,7 +44,7 @@ func TestChoose_BalancedStableAndInOtherRacks(t *testing.T) {
 		racks[n.node.Name] = rackOf(n.node)
 	}
 	for _, n := range nodes {
-		chosen, used := pool.choose(n.node, nil, time.Now()), map[string]bool{rackOf(n.node): true}
+		chosen, used := pool.choose(n.node, nil, nil, time.Now()), map[string]bool{rackOf(n.node): true}
 		for _, w := range chosen {
 			used[racks[w.Node]] = true
 			if load[w.Node]++; load[w.Node] > 2*fencing.MaxWitnesses {
@@ -54,7 +54,7 @@ func TestChoose_BalancedStableAndInOtherRacks(t *testing.T) {
 		if len(used) != 1+fencing.MaxWitnesses {
 			t.Fatalf("%s: got the racks %v, want a different one for each witness", n.node.Name, used)
 		}
-		if !slices.Equal(chosen, smaller.choose(n.node, nil, time.Now())) {
+		if !slices.Equal(chosen, smaller.choose(n.node, nil, nil, time.Now())) {
 			changed++
 		}
 	}
@@ -75,7 +75,7 @@ func TestChoose_LeaseSurvivesLossOfAnotherRackOrZone(t *testing.T) {
 			domainOf, domains = rackOf, site.racks
 		}
 		for _, n := range nodes {
-			chosen, uses := newWitnessPool(nodes, namedPeer).choose(n.node, nil, time.Now()), map[string]int{}
+			chosen, uses := newWitnessPool(nodes, namedPeer).choose(n.node, nil, nil, time.Now()), map[string]int{}
 			for _, w := range chosen {
 				uses[domainOf(byName[w.Node])]++
 			}

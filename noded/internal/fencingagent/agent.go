@@ -90,6 +90,7 @@ type Agent struct {
 	watchdog    watchdog.State
 	witnessID   string
 	witnessPort int
+	bonds       []fencing.Bond
 }
 
 // New returns an Agent that continues the lease of an earlier process, if there was one since the boot.
@@ -160,6 +161,9 @@ func (a *Agent) Finished() bool {
 func (a *Agent) SetWitness(id string, port int) {
 	a.update(func() { a.witnessID, a.witnessPort = id, port })
 }
+
+// SetBonds reports the host's bonds to the control plane.
+func (a *Agent) SetBonds(bonds []fencing.Bond) { a.update(func() { a.bonds = bonds }) }
 
 func released(s agentapi.Status) bool { return !s.Armed && s.Cleanup == "" }
 

@@ -35,7 +35,7 @@ type cluster struct {
 	mu sync.Mutex // guards the fields below, and those of the nodes' fakes
 
 	controlPlaneDown, witnessesDown, disabled bool
-	latency                                   time.Duration
+	latency, leaseTime                        time.Duration
 }
 
 // node implements Network, Filter, Timers and Watchdog.
@@ -182,7 +182,7 @@ func (n *node) Sync(ctx context.Context, req fencing.SyncRequest) (fencing.SyncR
 		covered := func(pod agentapi.Pod) bool {
 			return slices.Contains(req.Exempt, pod.UID) || slices.Contains(n.rules.FencedPods, pod.Addresses[0])
 		}
-		if req.Armed && !n.dead && (n.rules.Mode == packetfilter.Open || !covered(database) || !covered(daemon)) {
+		if req.IsArmed() && !n.dead && (n.rules.LeaseTime > max(fencing.Duration, req.ArmedFor) || n.rules.Mode == packetfilter.Open || !covered(database) || !covered(daemon)) {
 			n.t.Errorf("the request %+v promises more than the filter %+v enforces", req, n.rules)
 		}
 	})
@@ -203,7 +203,7 @@ func (n *node) Sync(ctx context.Context, req fencing.SyncRequest) (fencing.SyncR
 	}
 	n.record = next
 	n.syncs++
-	return fencing.SyncResponse{Lease: next, Enabled: !n.disabled}, err
+	return fencing.SyncResponse{Lease: next, Enabled: !n.disabled, LeaseTime: n.leaseTime}, err
 }
 
 func (n *node) Renew(ctx context.Context, ref fencing.WitnessRef, lease string) (bool, error) {
@@ -257,7 +257,7 @@ func (n *node) Start(now time.Duration) (*packetfilter.Timer, error) {
 }
 
 func (n *node) Confirm(timer *packetfilter.Timer) error {
-	n.kernel(func() { n.timerEnd = max(n.timerEnd, timer.Start+fencing.Duration) })
+	n.kernel(func() { n.timerEnd = max(n.timerEnd, timer.Start+max(fencing.Duration, n.rules.LeaseTime)) })
 	return nil
 }
 

@@ -48,6 +48,7 @@ func (a *Agent) filterRules() packetfilter.Rules {
 		}
 	}
 	slices.Sort(rules.TCPPorts)
+	rules.LeaseTime = a.lease.LeaseTime
 	return rules
 }
 
@@ -119,7 +120,7 @@ func (a *Agent) runWatchdog(ctx context.Context) {
 	for {
 		a.mu.Lock()
 		now, state, armed := a.cfg.Now(), a.watchdog, a.lease.Armed
-		timeout := watchdogTimeout(a.lease.Expiry-now, a.lease.Blocked(now) && a.frozen && a.problems[packetFilter] == "")
+		timeout := watchdogTimeout(a.lease.Deadline()-now, a.lease.Blocked(now) && a.frozen && a.problems[packetFilter] == "")
 		a.mu.Unlock()
 
 		done := ctx.Err() != nil

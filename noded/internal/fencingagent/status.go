@@ -112,7 +112,7 @@ func (a *Agent) publish() (agentapi.Status, <-chan struct{}) {
 		close(a.published.changed)
 		a.published = publishedStatus{s, make(chan struct{})}
 	}
-	s.Remaining = max(0, a.lease.Expiry-now)
+	s.Remaining = max(0, a.lease.Deadline()-now)
 	for _, witness := range a.lease.Witnesses {
 		if state := a.rounds.witnesses[witness]; state != nil {
 			s.Witnesses = append(s.Witnesses, agentapi.WitnessHealth{Node: witness.Node, Address: witness.Address, Problem: state.problem})

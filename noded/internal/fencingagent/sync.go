@@ -48,7 +48,7 @@ func (a *Agent) newRequest(holder *fencing.Holder) fencing.SyncRequest {
 	req := holder.NewRequest(exempt, a.wantsRelease())
 	req.Report = fencing.NodeReport{
 		WitnessID: a.witnessID, WitnessPort: a.witnessPort, Unresponsive: a.unresponsiveWitnesses(),
-		Watchdog: a.watchdog.Name, Problem: strings.Join(a.localProblems(), "; "),
+		Watchdog: a.watchdog.Name, Problem: strings.Join(a.localProblems(), "; "), FollowsLeaseTime: true, Bonds: a.bonds,
 	}
 	return req
 }
@@ -60,7 +60,7 @@ func (a *Agent) syncDue() bool {
 		// A round gets one interval to reach its quorum. After that, the control plane renews at every interval.
 		witnessesFail := now-a.rounds.lastQuorum >= 2*fencing.RenewInterval
 		pause := tick
-		if a.lease.Blocked(now) {
+		if now >= a.lease.Expiry {
 			pause = fencing.RenewInterval
 		}
 		if witnessesFail && a.lease.Expiry-now <= fencing.Duration-fencing.RenewInterval && now-a.sync.finishedAt >= pause {
@@ -90,7 +90,7 @@ func (a *Agent) syncIfDue(ctx context.Context) {
 
 	// The leader relies on the filter as soon as it reads that the lease is armed. After a failure, the next request
 	// asks for a release.
-	if !saved || req.Armed && a.applyFilter() != nil {
+	if !saved || req.IsArmed() && a.applyFilter() != nil {
 		return
 	}
 	callCtx, cancel := context.WithTimeout(ctx, requestTimeout)
@@ -129,7 +129,7 @@ func (a *Agent) applyAnswer(req fencing.SyncRequest, answer fencing.SyncResponse
 		return // A forced release came in between.
 	}
 	now, before := a.sync.finishedAt, a.lease.Holder
-	if a.lease.Synced(req, answer.Lease, at.start, now) {
+	if a.lease.Synced(req, answer, at.start, now) {
 		a.confirm(at)
 	}
 	a.lease.Forced = false

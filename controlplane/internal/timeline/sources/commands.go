@@ -40,6 +40,7 @@ var commandDescriptions = map[string]string{
 	"POST /v1/upgrade":                      "Started the preflight check of an upgrade",
 	"POST " + admincredential.RevokePath:    "Revoked admin certificates",
 	"POST " + peer.FencingPath:              "Set the fencing settings",
+	"POST " + peer.FenceNodePath:            "Requested the fencing of a node",
 	"POST " + peer.PowerPath:                "Requested a power action for a node",
 	"POST " + peer.ReaddressPath:            "Requested an address change",
 	"DELETE " + peer.ReaddressPath:          "Cancelled an address change",

@@ -13,6 +13,7 @@ import (
 	"errors"
 	"net/netip"
 	"reflect"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -36,6 +37,8 @@ const (
 
 // Rules describes the traffic that the filter covers.
 type Rules struct {
+	// LeaseTime is how long a confirmed timer passes traffic, in whole seconds. Zero means fencing.Duration.
+	LeaseTime  time.Duration
 	Mode       Mode
 	FencedPods []netip.Addr
 	// Storage lists servers that the host contacts for fenced pods. Port 0 means all but the essential traffic.

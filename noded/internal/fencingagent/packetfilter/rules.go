@@ -181,7 +181,8 @@ func hostRules(wholeHost bool) []netrules.TableRule {
 // hold adds the variable part of the table.
 func hold(table *netrules.IncrementalTable, r Rules) []*netrules.Item {
 	items := []*netrules.Item{
-		table.HoldChain(leaseChain, leaseRules(r.Mode)),
+		table.HoldChain(leaseChain, append(extendedLeaseRules(r), leaseRules(r.Mode)...)),
+		table.HoldChain(extensionChain, extensionCommandRules(r.LeaseTime)),
 		table.HoldChain(hostChain, hostRules(r.WholeHost)),
 		table.HoldChain(exemptChain, exemptPodRules(r)),
 	}

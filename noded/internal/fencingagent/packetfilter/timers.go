@@ -47,7 +47,8 @@ func commandDispatchRule() netrules.TableRule {
 }
 
 // commandRules drop each command that they execute, which the sender sees as EPERM.
-func commandRules() (rules []netrules.TableRule) {
+func commandRules() []netrules.TableRule {
+	rules := []netrules.TableRule{rule(jump(extensionChain))}
 	for slot := range byte(slots) {
 		run, confirm := timerKey(slot, running), timerKey(slot, confirmed)
 		rules = append(rules,

@@ -69,6 +69,7 @@ func Run(ctx context.Context, runtimeDir string, load func() (config.Config, err
 	}
 	reload()
 	go repeat(running, reloadInterval, reload)
+	go reportBonds(running, agent.SetBonds)
 	local := &http.Server{Handler: agent.Handler(), ReadHeaderTimeout: 10 * time.Second}
 	go func() { _ = local.Serve(listener) }() // It retries temporary errors, and returns after Close.
 	go repeat(running, time.Second, systemdNotifier(agent))

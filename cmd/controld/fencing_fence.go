@@ -1,0 +1,74 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+)
+
+func fencingFenceCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "fence NODE",
+		Short: "Replace the pods of a broken node that still renews its lease",
+		Long: `Cordon a node and revoke its lease, for example after its disk or its storage
+network has failed. Its pods are killed without a grace period, lose their
+unwritten data, and start elsewhere after the lease time. Exempt pods stay. If
+the node can still stop its pods, use kubectl drain instead.
+
+The node stays fenced until you run kubectl uncordon. The exit code is 2 if the
+lease was revoked, but the node is not fenced when the command ends.`,
+		Example: "  controld fencing fence worker-3 --yes",
+		Args:    cobra.ExactArgs(1),
+	}
+	yes := c.Flags().Bool("yes", false, "confirm that the node's pods are killed")
+	timeout := c.Flags().Duration("timeout", 7*time.Minute, "how long to wait until the node is fenced; 0 does not wait")
+	c.RunE = func(c *cobra.Command, args []string) error {
+		node, admin := args[0], peer.NewAdmin(peer.AdminSocket)
+		if *timeout < 0 {
+			return fmt.Errorf("--timeout %v is negative: use a duration such as 2m, or 0", *timeout)
+		}
+		if !*yes {
+			return fmt.Errorf("nothing was changed: this kills the pods of node %s; check `controld whatif node %[1]s`, and add --yes", node)
+		}
+		if err := admin.FenceNode(c.Context(), node); err != nil {
+			return err
+		}
+		_, err := fmt.Fprintf(c.OutOrStdout(), "Node %s is cordoned and its lease is revoked. Run `kubectl uncordon %[1]s` when it is repaired.\n", node)
+		if err != nil || *timeout == 0 {
+			return err
+		}
+		_, _ = fmt.Fprintln(c.OutOrStdout(), "Waiting for the lease to expire.")
+		if err := awaitFenced(c.Context(), admin.Fencing, node, *timeout); err != nil {
+			return codeError{err, exitDegraded}
+		}
+		_, err = fmt.Fprintf(c.OutOrStdout(), "Node %s is fenced, and its pods are being replaced.\n", node)
+		return err
+	}
+	return c
+}
+
+// awaitFenced waits for the proof that a revoked lease has expired.
+func awaitFenced(ctx context.Context, getStatus func(context.Context) (peer.FencingStatus, error), node string, timeout time.Duration) error {
+	for deadline := time.Now().Add(timeout); ; time.Sleep(500 * time.Millisecond) {
+		status, err := getStatus(ctx)
+		switch i := slices.IndexFunc(status.Nodes, func(n peer.FencingNode) bool { return n.Name == node }); {
+		case err != nil: // This peer may be restarting.
+		case i < 0:
+			return fmt.Errorf("node %s has been deleted", node)
+		case status.Nodes[i].State == peer.FencingFenced:
+			return nil
+		case status.Nodes[i].State == peer.FencingRevoked || status.Nodes[i].State == peer.FencingUnproven:
+			err = fmt.Errorf("node %s is not fenced yet: %s", node, status.Nodes[i].Reason)
+		default:
+			return fmt.Errorf("node %s has taken a new lease: check that it is still cordoned and that all peers are upgraded", node)
+		}
+		if ctx.Err() != nil || !time.Now().Before(deadline) {
+			return fmt.Errorf("%w; the cluster continues by itself: see `controld fencing status`", err)
+		}
+	}
+}
