@@ -21,6 +21,7 @@ import (
 func kubeconfigCommand(f *flags) *cobra.Command {
 	var user, lifetime, output, renew, server string
 	var groups []string
+	var yes bool
 	c := &cobra.Command{
 		Use:   "kubeconfig",
 		Short: "Create or renew a kubeconfig",
@@ -43,7 +44,10 @@ user, bind RBAC roles to the user or to its groups.`,
 				if user != "" || output != "" || server != "" || len(groups) > 0 || c.Flags().Changed("lifetime") {
 					return errors.New("--renew keeps the file's user, groups and lifetime: do not combine it with other flags")
 				}
-				return renewKubeconfig(c, p, renew)
+				return renewKubeconfig(c, p, renew, yes)
+			}
+			if yes {
+				return errors.New("--yes needs --renew")
 			}
 			if err := p.UseServer(server); err != nil {
 				return err
@@ -78,6 +82,7 @@ user, bind RBAC roles to the user or to its groups.`,
 	c.Flags().StringVarP(&output, "output", "o", "", "file to create, with mode 0600 (default: standard output)")
 	c.Flags().StringVar(&renew, "renew", "", "renew this cluster's certificates in the given kubeconfig, in place, if they are due")
 	c.Flags().StringVar(&server, "server", "", "name or address from the API certificate to connect to, as HOST, HOST:PORT or a URL (default: the virtual IP, or this peer)")
+	c.Flags().BoolVar(&yes, "yes", false, "with --renew, also renew a certificate that has expired, is from a retired CA, or is in system:masters and from an older CA")
 	c.AddCommand(revokeAdminCommand(f))
 	return c
 }
@@ -114,16 +119,21 @@ func isDirectory(path string) bool {
 	return err == nil && i.IsDir()
 }
 
-func renewKubeconfig(c *cobra.Command, p *kubeconfig.Peer, path string) error {
-	renew := p.RenewFile
-	if abs, err := filepath.Abs(path); err == nil && abs == peer.AdminKubeconfig {
-		renew = p.RefreshAdmin
+func renewKubeconfig(c *cobra.Command, p *kubeconfig.Peer, path string, confirmed bool) (err error) {
+	var renewal kubeconfig.Renewal
+	if abs, absErr := filepath.Abs(path); absErr == nil && abs == peer.AdminKubeconfig {
+		renewal.Changed, err = p.RefreshAdmin(path, time.Now())
+	} else {
+		renewal, err = p.RenewUserFile(path, time.Now(), confirmed)
 	}
-	changed, err := renew(path, time.Now())
-	if err != nil || !changed {
+	if err != nil || !renewal.Changed {
 		return err
 	}
-	_, err = fmt.Fprintf(c.OutOrStdout(), "certificates in %s renewed\n", path)
+	report := "certificates in " + path + " renewed\n"
+	for _, identity := range renewal.Issued {
+		report += "  " + identity.String() + "\n"
+	}
+	_, err = fmt.Fprint(c.OutOrStdout(), report)
 	return err
 }
 

@@ -126,36 +126,43 @@ func (p *Peer) RefreshAdmin(path string, now time.Time) (changed bool, err error
 	}
 	var breakGlassErr error
 	if state.hardened {
-		if _, breakGlassErr = p.renewFile(breakGlassBeside(path), now, state.renewedGroups); errors.Is(breakGlassErr, fs.ErrNotExist) {
+		if _, breakGlassErr = p.renewFile(breakGlassBeside(path), now, renewalPolicy{groupsOf: state.renewedGroups, confirmed: true}); errors.Is(breakGlassErr, fs.ErrNotExist) {
 			breakGlassErr = p.writeBreakGlass(breakGlassBeside(path), now)
 		}
 	}
-	changed, err = p.renewFile(path, now, state.updateAdminGroups)
-	return changed, errors.Join(err, breakGlassErr)
+	renewal, err := p.renewFile(path, now, renewalPolicy{groupsOf: state.updateAdminGroups, confirmed: true})
+	return renewal.Changed, errors.Join(err, breakGlassErr)
 }
 
 // RenewFile applies Renew to a file, and reports whether the file changed.
 func (p *Peer) RenewFile(path string, now time.Time) (changed bool, err error) {
-	state, err := p.loadAdminState()
-	if err != nil {
-		return false, err
-	}
-	return p.renewFile(path, now, state.renewedGroups)
+	renewal, err := p.RenewUserFile(path, now, false)
+	return renewal.Changed, err
 }
 
-func (p *Peer) renewFile(path string, now time.Time, groupsOf groupsFunc) (changed bool, err error) {
+// RenewUserFile is like RenewFile, and also returns the renewed identities. Only if confirmed is set does it renew a
+// certificate that has expired, is from a retired CA, or is in system:masters and from a CA that has been rotated.
+func (p *Peer) RenewUserFile(path string, now time.Time, confirmed bool) (Renewal, error) {
+	state, err := p.loadAdminState()
+	if err != nil {
+		return Renewal{}, err
+	}
+	return p.renewFile(path, now, renewalPolicy{groupsOf: state.renewedGroups, confirmed: confirmed})
+}
+
+func (p *Peer) renewFile(path string, now time.Time, policy renewalPolicy) (Renewal, error) {
 	old, err := os.ReadFile(path)
 	if err != nil {
-		return false, fmt.Errorf("read kubeconfig: %w", err)
+		return Renewal{}, fmt.Errorf("read kubeconfig: %w", err)
 	}
-	renewed, err := p.renew(old, now, groupsOf)
+	renewed, issued, err := p.renew(old, now, policy)
 	if err != nil {
-		return false, fmt.Errorf("renew %s: %w", path, err)
+		return Renewal{}, fmt.Errorf("renew %s: %w", path, err)
 	}
 	if bytes.Equal(renewed, old) {
-		return false, nil
+		return Renewal{}, nil
 	}
-	return true, atomicfile.Replace(path, bytes.NewReader(renewed))
+	return Renewal{Changed: true, Issued: issued}, atomicfile.Replace(path, bytes.NewReader(renewed))
 }
 
 func breakGlassBeside(adminPath string) string {

@@ -114,27 +114,29 @@ func Ends(file []byte) (time.Time, error) {
 // Renew returns the kubeconfig with the current CA bundle and renewed client certificates. It renews a certificate of
 // this cluster after a third of its lifetime, or when its CA has been rotated. Servers, contexts, comments and other
 // clusters are preserved. The result equals file if nothing is due. A revoked admin certificate is an error. In a
-// hardened cluster, an admin certificate in system:masters is replaced with a revocable one.
+// hardened cluster, an admin certificate in system:masters is replaced with a revocable one. A certificate without its
+// private key is an error, and so is one that RenewUserFile renews only after a confirmation.
 func (p *Peer) Renew(file []byte, now time.Time) ([]byte, error) {
 	state, err := p.loadAdminState()
 	if err != nil {
 		return nil, err
 	}
-	return p.renew(file, now, state.renewedGroups)
+	renewed, _, err := p.renew(file, now, renewalPolicy{groupsOf: state.renewedGroups})
+	return renewed, err
 }
 
-func (p *Peer) renew(file []byte, now time.Time, groupsOf groupsFunc) ([]byte, error) {
+func (p *Peer) renew(file []byte, now time.Time, policy renewalPolicy) (_ []byte, issued []Identity, _ error) {
 	c, err := parse(file)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	known, err := p.pki.Generations()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	ca, err := p.pki.Authority()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	out, replaced := file, map[string]bool{}
 	put := func(old, to []byte) (err error) {
@@ -149,7 +151,7 @@ func (p *Peer) renew(file []byte, now time.Time, groupsOf groupsFunc) ([]byte, e
 	for _, g := range known {
 		signer, err := pki.ParseCert(g.Bundle.CA.Cert)
 		if err != nil {
-			return nil, fmt.Errorf("CA generation %d: %w", g.Number, err)
+			return nil, nil, fmt.Errorf("CA generation %d: %w", g.Number, err)
 		}
 		signers = append(signers, signer)
 	}
@@ -165,7 +167,7 @@ func (p *Peer) renew(file []byte, now time.Time, groupsOf groupsFunc) ([]byte, e
 		}
 		if retired || slices.ContainsFunc(signers, old.Equal) {
 			if err := put(cl.Cluster.CA, ca.TrustPEM()); err != nil {
-				return nil, err
+				return nil, nil, err
 			}
 		}
 	}
@@ -180,25 +182,29 @@ func (p *Peer) renew(file []byte, now time.Time, groupsOf groupsFunc) ([]byte, e
 		if !signed {
 			continue
 		}
-		groups, err := groupsOf(x.Subject)
+		groups, err := policy.groupsOf(x.Subject)
 		if err != nil {
-			return nil, fmt.Errorf("user %s: %w", u.Name, err)
+			return nil, nil, fmt.Errorf("user %s: %w", u.Name, err)
 		}
 		if good && x.CheckSignatureFrom(ca.Cert) == nil && sameGroups(groups, x.Subject.Organization) {
 			continue
 		}
+		if err := policy.check(u.User.Cert, u.User.Key, signers[:len(known)], now); err != nil {
+			return nil, nil, fmt.Errorf("entry %q: %w", u.Name, err)
+		}
 		cert, key, err := ca.Issue(pki.Leaf{CommonName: x.Subject.CommonName, Organizations: groups, Client: true, Lifetime: min(lifetime, pki.LeafLifetime)}, now)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		if replaced[string(u.User.Cert)] {
 			continue
 		}
 		if err := cmp.Or(put(u.User.Cert, cert), put(u.User.Key, key)); err != nil {
-			return nil, fmt.Errorf("user %s: %w", u.Name, err)
+			return nil, nil, fmt.Errorf("user %s: %w", u.Name, err)
 		}
+		issued = append(issued, Identity{x.Subject.CommonName, groups})
 	}
-	return out, nil
+	return out, issued, nil
 }
 
 // base64Char matches one character of a base64 value.
