@@ -77,8 +77,12 @@ func printSecretEncryption(out io.Writer, status peer.SecretEncryption) error {
 		}
 		printf("%s\t%s\t%d\t%s\n", key.Name, key.Created.Format(time.DateOnly), status.Counts.ByClusterKey[key.Name], state)
 	}
-	for _, provider := range slices.Sorted(maps.Keys(status.Counts.ByProvider)) {
-		printf("%s\t-\t%d\tfrom encryptionConfig\n", provider, status.Counts.ByProvider[provider])
+	operatorKeys := status.Counts.ByProviderKey
+	if len(operatorKeys) == 0 { // A daemon of an earlier release counts only by provider.
+		operatorKeys = status.Counts.ByProvider
+	}
+	for _, key := range slices.Sorted(maps.Keys(operatorKeys)) {
+		printf("%s\t-\t%d\tfrom encryptionConfig\n", key, operatorKeys[key])
 	}
 	if status.Counts.Unencrypted > 0 {
 		printf("none\t-\t%d\tnot encrypted\n", status.Counts.Unencrypted)

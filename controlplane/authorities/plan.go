@@ -29,6 +29,8 @@ type Observation struct {
 	Leading bool
 	// Document is the sealed document in the store, or nil if it is missing or cannot be decrypted.
 	Document *seal.Contents
+	// LastDocument is the last document that this peer could decrypt, if any. It is set only if Document is nil.
+	LastDocument seal.Contents
 	// Known are the generations in this peer's directory, newest first.
 	Known []pki.Generation
 	// Cluster and Encryption are this peer's local settings. Encryption is empty if encryption at rest is off or the
@@ -63,7 +65,11 @@ func Next(s Observation) Step {
 		if !s.Leading {
 			return Step{}
 		}
-		return Step{What: "created the sealed document with the cluster's CAs and settings", Write: &seal.Contents{Cluster: s.Cluster, Authorities: s.Known, Encryption: s.Encryption}}
+		doc := seal.Contents{Cluster: s.Cluster, Authorities: s.Known, Encryption: s.LastDocument.Encryption, Recovery: s.LastDocument.Recovery}
+		if len(doc.Encryption) == 0 {
+			doc.Encryption = s.Encryption
+		}
+		return Step{What: "created the sealed document with the cluster's CAs and settings", Write: &doc}
 	}
 	doc := *s.Document
 	newest := doc.Authorities[0]

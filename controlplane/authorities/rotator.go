@@ -31,7 +31,7 @@ const (
 	sealedDocumentBackupKey = seal.Key + ".replaced"
 )
 
-// Config holds the dependencies of a CARotator. All fields except Serves, Nodes and Now are required.
+// Config holds the dependencies of a CARotator. All fields except EncryptionToSeal, Serves, Nodes and Now are required.
 type Config struct {
 	Store    *store.Store
 	Proposer store.Proposer
@@ -41,7 +41,9 @@ type Config struct {
 	Cluster  peer.Cluster
 	// Encryption returns the active EncryptionConfiguration, or nil if there is none.
 	Encryption func() []byte
-	Leading    func() bool
+	// EncryptionToSeal returns the active configuration, with the keys of the sealed one that stored values still need.
+	EncryptionToSeal func(sealed, active []byte) ([]byte, error)
+	Leading          func() bool
 	// Serves reports whether the peer's API is ready, and thus serves the CIDRs in Cluster.
 	Serves func() bool
 	// Members returns the names of the cluster's peers by ID.
@@ -173,6 +175,13 @@ func (k *CARotator) observeRotationState(ctx context.Context, nodes bool) (Obser
 	if s.Document, rev, err = k.readSealedDocument(s.Known); err != nil && (errors.Is(err, seal.ErrNewer) || !s.Leading) {
 		return s, rev, err
 	}
+	if s.Document == nil {
+		s.LastDocument = k.lastDocument()
+	} else if s.Leading && k.EncryptionToSeal != nil {
+		if s.Encryption, err = k.EncryptionToSeal(s.Document.Encryption, s.Encryption); err != nil {
+			return s, rev, err
+		}
+	}
 	rs, err := k.Reports()
 	if err != nil {
 		return s, rev, err
@@ -184,6 +193,17 @@ func (k *CARotator) observeRotationState(ctx context.Context, nodes bool) (Obser
 		k.addNodesByCAGeneration(ctx, &s)
 	}
 	return s, rev, nil
+}
+
+// lastDocument returns the document that this process decrypted last, or else the peer's local copy.
+func (k *CARotator) lastDocument() seal.Contents {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.cachedDocument != nil {
+		return *k.cachedDocument
+	}
+	local, _ := seal.OpenLocalCopy(k.Dir) // Only a hardened peer has a copy.
+	return local
 }
 
 // addNodesByCAGeneration adds to s.Users the nodes that hold certificates of each CA generation.

@@ -24,6 +24,9 @@ func (s Status) certificateWarnings(now time.Time) []health.Warning {
 	// A peer that is not ready may not have loaded the recovery keys yet.
 	if s.Ready && a.RecoveryKeys == 0 && a.Problem == "" {
 		w = append(w, health.New(health.RecoveryKeyMissing, "", "recovery key: none; if all hosts are lost, a snapshot alone cannot restore the cluster: create a key with `controld recovery-key`"))
+		if s.Security != nil && s.Security.Settings.Hardened() {
+			w = append(w, health.New(health.SecretsUnrecoverable, "", "the Secrets in new snapshots cannot be decrypted if all peers are lost: run `controld recovery-key`"))
+		}
 	}
 	return w
 }

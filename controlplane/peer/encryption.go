@@ -30,6 +30,8 @@ type SecretCounts struct {
 	ByClusterKey map[string]int `json:"byClusterKey"`
 	// ByProvider is indexed by the providers of the operator's encryptionConfig, such as "kms".
 	ByProvider map[string]int `json:"byProvider"`
+	// ByProviderKey splits ByProvider by key. Its indexes have the form "secretbox key1".
+	ByProviderKey map[string]int `json:"byProviderKey,omitempty"`
 }
 
 // SecretEncryption returns the state of encryption in this peer's replica of the store.

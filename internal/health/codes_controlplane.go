@@ -19,6 +19,7 @@ const (
 	StoreSpaceLow           Code = "store-space-low"
 	SnapshotsFailing        Code = "snapshots-failing"
 	RecoveryKeyMissing      Code = "recovery-key-missing"
+	SecretsUnrecoverable    Code = "secrets-unrecoverable"
 	PeerCertificateExpiring Code = "peer-certificate-expiring"
 	CAExpiring              Code = "ca-expiring"
 	SiteCertificateExpiring Code = "site-certificate-expiring"
@@ -141,6 +142,12 @@ var controlPlaneDefinitions = []Definition{
 		Title:    "The cluster has no recovery key",
 		NextStep: "Run `controld recovery-key`, and keep the key outside the cluster.",
 		Page:     "backup.md",
+	},
+	{
+		Code: SecretsUnrecoverable, Severity: SeverityWarning,
+		Title:    "A hardened cluster has no recovery key for its Secrets",
+		NextStep: "Run `controld recovery-key`, and keep the key outside the cluster.",
+		Page:     "encryption-at-rest.md",
 	},
 	{
 		Code: PeerCertificateExpiring, Severity: SeverityWarning,

@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/tripod-cluster/tripod/controlplane/authorities"
+	"github.com/tripod-cluster/tripod/controlplane/internal/encryption"
 	"github.com/tripod-cluster/tripod/controlplane/internal/localapi"
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
@@ -63,6 +64,7 @@ func NewManager(c Config) *Manager {
 		Store: c.Store, Proposer: c.Proposer, Dir: c.PKI, Peer: c.Identity.ID, Name: c.Identity.Name, Cluster: c.Identity.Cluster,
 		Encryption: m.encryptionConfigIfLoaded, Leading: c.Raft.IsLeader, Serves: c.Ready, Members: c.MemberNames,
 		Nodes: m.nodesByCAGeneration, Adopted: m.onCAChange, Log: c.Log,
+		EncryptionToSeal: (&encryption.OperatorKeyRetainer{Store: c.Store}).ConfigToSeal,
 	})
 	return m
 }

@@ -317,3 +317,18 @@ func TestRotate_DamagedValueDoesNotBlockNextRotation(t *testing.T) {
 	c.sync()
 	c.rotate(true)
 }
+
+func TestRecoveryKey_SurvivesDeletedDocument(t *testing.T) {
+	c := newCluster(t, true)
+	secret, public, err := seal.NewRecoveryKey()
+	must(t, err)
+	must(t, c.rotator(c.local).SetRecovery(t.Context(), public))
+	c.sync()
+	c.propose(c.local, &pb.InternalRaftRequest{DeleteRange: &pb.DeleteRangeRequest{Key: []byte(seal.Key)}})
+	c.sync()
+	key, err := seal.ParseRecoveryKey(secret)
+	must(t, err)
+	if _, err := seal.Open(c.stored(seal.Key), key); err != nil {
+		t.Errorf("got %v, want the recovery key to open the new document", err)
+	}
+}

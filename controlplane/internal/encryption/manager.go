@@ -27,6 +27,8 @@ type Manager struct {
 	// ChangeDocument updates the sealed document, as authorities.CARotator.Change does.
 	ChangeDocument func(context.Context, func(authorities.Observation) (*seal.Contents, error)) error
 	Leading        func() bool
+	// OperatorConfig is the path of the operator's EncryptionConfiguration, or empty.
+	OperatorConfig string
 	// Quota is the store's size limit in bytes.
 	Quota int64
 	Log   *slog.Logger

@@ -2,6 +2,9 @@ package encryption
 
 import (
 	"fmt"
+	"maps"
+	"os"
+	"slices"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
@@ -22,6 +25,7 @@ func (m *Manager) Status() peer.SecretEncryption {
 	for _, key := range set.keys {
 		status.Keys = append(status.Keys, peer.EncryptionKey{Name: key.Name, Created: key.Created})
 	}
+	status.Problem = m.missingOperatorKey(status.Counts.ByProviderKey)
 	for _, kv := range values {
 		if !needsRewrite(kv.Value, set.keys) {
 			continue
@@ -36,4 +40,20 @@ func (m *Manager) Status() peer.SecretEncryption {
 		status.Problem = errStoreNearlyFull.Error()
 	}
 	return status
+}
+
+// missingOperatorKey describes the first key that values use and the operator's configuration lacks, or returns "".
+func (m *Manager) missingOperatorKey(valuesByKey map[string]int) string {
+	file, readErr := os.ReadFile(m.OperatorConfig)
+	config, err := parseOperatorConfig(file)
+	if err != nil || readErr != nil && m.OperatorConfig != "" {
+		return "" // The API server keeps the previous configuration, and reports the file.
+	}
+	keys := keysOfRules(config.Resources...)
+	for _, name := range slices.Sorted(maps.Keys(valuesByKey)) {
+		if !slices.ContainsFunc(keys, func(k operatorKey) bool { return k.name() == name }) {
+			return fmt.Sprintf("encryptionConfig lacks the key %q, which %d of the Secrets need: put it back on every peer, or save a snapshot and restore it", name, valuesByKey[name])
+		}
+	}
+	return ""
 }

@@ -51,12 +51,13 @@ func Count(s *store.Store) (peer.SecretCounts, error) {
 }
 
 func countValues(values []*mvccpb.KeyValue) peer.SecretCounts {
-	counts := peer.SecretCounts{ByClusterKey: map[string]int{}, ByProvider: map[string]int{}}
+	counts := peer.SecretCounts{ByClusterKey: map[string]int{}, ByProvider: map[string]int{}, ByProviderKey: map[string]int{}}
 	for _, kv := range values {
 		if name := seal.SecretKeyName(kv.Value); name != "" {
 			counts.ByClusterKey[name]++
 		} else if provider := operatorProvider(kv.Value); provider != "" {
 			counts.ByProvider[provider]++
+			counts.ByProviderKey[operatorKeyName(kv.Value)]++
 		} else {
 			counts.Unencrypted++
 		}
