@@ -79,6 +79,10 @@ func (r *reconciler) advanceHooks(ctx context.Context, op *operation) error {
 func (r *reconciler) startHook(ctx context.Context, op *operation, hook ChartObject) error {
 	o, mark := hook.Object.DeepCopy(), fmt.Sprintf("%s/%s/%d", op.ID, op.hookEvent(), len(op.Hooks))
 	run := hookRun{Ref: refOf(o), DeletePolicies: hook.Hook.DeletePolicies}
+	if runsToCompletion(run.Ref) && r.record.hooksRanBeforeRestore(op) {
+		op.Hooks = append(op.Hooks, hookRun{Ref: run.Ref, Succeeded: true})
+		return nil
+	}
 	if ttl, found, _ := unstructured.NestedInt64(o.Object, "spec", "ttlSecondsAfterFinished"); found && isJob(run.Ref) {
 		run.TTL = &ttl
 		unstructured.RemoveNestedField(o.Object, "spec", "ttlSecondsAfterFinished")
@@ -120,7 +124,9 @@ func (r *reconciler) awaitHook(ctx context.Context, op *operation) error {
 		return fmt.Errorf("%s hook %s: %w", op.hookEvent(), run, err)
 	}
 	failure := "it was deleted before it finished"
-	if live != nil && live.GetUID() == run.UID {
+	if r.record.hooksRanBeforeRestore(op) {
+		run.Succeeded, failure = true, ""
+	} else if live != nil && live.GetUID() == run.UID {
 		run.Succeeded, failure = hookOutcome(live)
 	}
 	if !run.Succeeded && failure == "" {

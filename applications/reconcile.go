@@ -62,6 +62,7 @@ func (r *reconciler) reconcile(ctx context.Context) error {
 		}
 		op.Phase = step.next
 	}
+	record.forgetFinishedHooks(op)
 	if op.Type == opDelete {
 		record.setManifests(nil) // The next save deletes the record.
 		r.Log.Info("removed an application", "application", record.Name)
