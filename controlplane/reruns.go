@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/restorestate"
 	"github.com/tripod-cluster/tripod/store"
@@ -13,7 +14,9 @@ import (
 // maxListedNames keeps the rest of a restore's output on the screen.
 const maxListedNames = 20
 
-// ReportReruns tells the operator which pods, Jobs and CronJobs of a snapshot may repeat their work after a restore.
+// ReportReruns tells the operator which pods, Jobs and CronJobs of a snapshot have work that may have been done since.
+//
+// Deprecated: AmendRestoredState keeps that work from running again, and prints what needs a decision.
 func ReportReruns(ctx context.Context, restored *store.Store, encryptionConfig string, out io.Writer) {
 	reportFailoverRisk(restored, out)
 	found, err := restorestate.FindReruns(ctx, restored, encryptionConfig)
@@ -22,11 +25,18 @@ func ReportReruns(ctx context.Context, restored *store.Store, encryptionConfig s
 	if err != nil {
 		lists += fmt.Sprintf("  Pods, Jobs or CronJobs that cannot be read now, such as %s\n", firstError(err))
 	}
-	if lists != "" {
-		_, _ = fmt.Fprintf(out, "Work that was done after the snapshot may run again:\n%s"+
-			"To prevent that, stop noded on every host before the restore. Pods keep running, but cluster DNS and LoadBalancer\n"+
-			"addresses are down while noded is stopped. In the restored cluster, suspend the CronJobs and delete the Jobs and\n"+
-			"pods that must not run. Then start noded again.\n", lists)
+	printSection(out, "This work may have been done after the snapshot", lists)
+}
+
+// preventReruns keeps Jobs, CronJobs and unscheduled pods from repeating their work, and names those that need a decision.
+func preventReruns(ctx context.Context, restored, replaced *store.Store, encryptionConfig string, out io.Writer) {
+	held, err := restorestate.PreventReruns(ctx, restored, replaced, encryptionConfig, time.Now())
+	printSection(out, "Some work is held back, because it may have been done after the snapshot",
+		formatNameList("These Jobs are suspended. Delete each, or run\n  `kubectl -n NAMESPACE patch job NAME -p '{\"spec\":{\"suspend\":false}}'`", held.SuspendedJobs),
+		formatNameList("These pods are not scheduled. Delete each, or run\n  `kubectl -n NAMESPACE patch pod NAME -p '{\"spec\":{\"schedulingGates\":null}}'`", held.GatedPods),
+		formatNameList("These runs of CronJobs are not restored", held.OmittedJobs))
+	if err != nil {
+		_, _ = fmt.Fprintf(out, "Warning: some Jobs or pods could not be checked and may run again, such as %s\n", firstError(err))
 	}
 }
 

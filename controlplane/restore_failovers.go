@@ -10,10 +10,10 @@ import (
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// reportFailoverRisk warns, before a restore changes anything, that it can undo a failover.
+// reportFailoverRisk warns that a restore can undo a failover.
 func reportFailoverRisk(restored *store.Store, out io.Writer) {
 	if nodefencing.EnabledIn(restored) {
-		_, _ = fmt.Fprint(out, "Fencing is enabled in the snapshot. A pod that has moved since may start on its old node while its replacement\n"+
+		_, _ = fmt.Fprint(out, "Fencing is enabled. A pod that has moved since the snapshot may start on its old node while its replacement\n"+
 			"still runs. If such a pod writes to NFS or a ReadWriteMany volume, scale it to zero before the restore.\n"+
 			"See \"Restore and recovery\" in the manual's page on fencing.\n")
 	}

@@ -2,20 +2,58 @@ package controlplane
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/restorestate"
+	"github.com/tripod-cluster/tripod/controlplane/internal/supportbundle"
+	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// AmendRestoredState edits the state with which a restored or recovered cluster begins, so that no node mounts a
-// volume that another node may still have mounted, no volume is deleted that was rescued after the snapshot, no pod is
-// scheduled that has finished since, and pods have their latest known addresses. replaced is the state before the
-// restore, or nil. A failure is reported to out and does not stop the restore, which may be the only way to get the
-// cluster back.
+// ReadLiveState reads a copy of a peer's Raft directory, for the preview of a restore. The peer may be running.
+func ReadLiveState(dir string) (*raftfsm.Offline, error) { return supportbundle.ReadRaftCopy(dir) }
+
+// AmendRestoredState edits the state with which a restored cluster begins, so that no volume is mounted twice or deleted,
+// no finished work runs again, and no pod has an address that is not confirmed. replaced is the state before the restore,
+// or nil if that is lost or older than the snapshot. A failure is reported to out and does not stop the restore, which may
+// be the only way to get the cluster back.
 func AmendRestoredState(ctx context.Context, restored, replaced *store.Store, encryptionConfig string, out io.Writer) {
+	ProtectVolumes(ctx, restored, replaced, encryptionConfig, out)
+	snapshots, snapshotErr := restorestate.RetainVolumeSnapshots(ctx, restored, replaced, encryptionConfig)
+	taints, taintErr := restorestate.RemoveStaleTaints(ctx, restored, replaced, encryptionConfig)
+	printSection(out, "Some objects differ from the snapshot", formatNameList("These VolumeSnapshotContents keep the policy Retain", snapshots),
+		formatNameList("These taints are not restored, because the nodes may be in use again", taints))
+	reportFailoverRisk(restored, out)
+	keepFailovers(ctx, restored, replaced, encryptionConfig, out)
+	keepNodesDown(ctx, restored, replaced, encryptionConfig, out)
+	keepFinishedPods(ctx, restored, replaced, encryptionConfig, out)
+	preventReruns(ctx, restored, replaced, encryptionConfig, out)
+	if err := restorestate.UpdatePodAddresses(ctx, restored, replaced, encryptionConfig); err != nil {
+		_, _ = fmt.Fprintf(out, "Warning: network policies may use the old addresses of some pods until their nodes report, such as %s\n", firstError(err))
+	}
+	review, reviewErr := restorestate.FindObjectsToReview(ctx, restored, replaced, encryptionConfig)
+	printSection(out, "Review these objects",
+		formatNameList("These PVCs return as Bound, but their PersistentVolumes were deleted. If one cannot be mounted, recreate it", review.ClaimsWithoutVolume),
+		formatNameList("These were deleted, and grant access again", review.ReturningAccess),
+		formatNameList("These were being deleted. Their deletion continues, with all their objects", review.Terminating))
+	if err := errors.Join(snapshotErr, taintErr, reviewErr); err != nil {
+		_, _ = fmt.Fprintf(out, "Warning: some objects could not be checked, such as %s\n", firstError(err))
+	}
+}
+
+// printSection prints results of formatNameList under a title, or nothing if all are empty.
+func printSection(out io.Writer, title string, lists ...string) {
+	if text := strings.Join(lists, ""); text != "" {
+		_, _ = fmt.Fprint(out, title, ":\n", text)
+	}
+}
+
+// ProtectVolumes is the part of AmendRestoredState that a recovery needs too: no node mounts a volume that another node
+// may still have mounted, and no volume is deleted that may have been rescued since.
+func ProtectVolumes(ctx context.Context, restored, replaced *store.Store, encryptionConfig string, out io.Writer) {
 	marked, err := restorestate.InvalidateAttachments(ctx, restored, replaced, encryptionConfig)
 	if marked > 0 {
 		_, _ = fmt.Fprintln(out, "ReadWriteOnce volumes of iSCSI targets and of CSI drivers that attach are not mounted again until every node has\n"+
@@ -27,18 +65,12 @@ func AmendRestoredState(ctx context.Context, restored, replaced *store.Store, en
 	}
 	retained, err := restorestate.RetainVolumes(ctx, restored, replaced, encryptionConfig)
 	if len(retained) > 0 {
-		_, _ = fmt.Fprintf(out, "These PersistentVolumes now have the reclaim policy Retain instead of Delete, because they were about to be deleted\n"+
-			"in the restored state or were set to Retain later, and may hold newer data:\n  %s\n"+
+		_, _ = fmt.Fprintf(out, "These PersistentVolumes get the reclaim policy Retain, because the restored cluster could delete or reuse them,\n"+
+			"and they may hold newer data:\n  %s\n"+
 			"To undo that: kubectl patch pv NAME -p '{\"spec\":{\"persistentVolumeReclaimPolicy\":\"Delete\"}}'\n", strings.Join(retained, "\n  "))
 	}
 	if err != nil {
 		_, _ = fmt.Fprintf(out, "Warning: some PersistentVolumes could not be checked. If one was about to be deleted in the restored state, it will be\n"+
 			"deleted, even if it has been used again since. The cause:\n%v\n", err)
-	}
-	keepFailovers(ctx, restored, replaced, encryptionConfig, out)
-	keepNodesDown(ctx, restored, replaced, encryptionConfig, out)
-	keepFinishedPods(ctx, restored, replaced, encryptionConfig, out)
-	if err := restorestate.UpdatePodAddresses(ctx, restored, replaced, encryptionConfig); err != nil {
-		_, _ = fmt.Fprintf(out, "Warning: network policies may use the old addresses of some pods until their nodes report, such as %s\n", firstError(err))
 	}
 }

@@ -73,6 +73,9 @@ func joinCommand(f *flags) *cobra.Command {
 				if err := enroll.Reset(ctx, cfg, out); err != nil {
 					return err
 				}
+				if o.Config, err = f.load(); err != nil { // The reset removes the settings of a test restore.
+					return err
+				}
 			}
 			outcome, err := enroll.EnsureJoined(ctx, o)
 			if err != nil {

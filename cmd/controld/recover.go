@@ -34,7 +34,7 @@ peer: the one with the most recent data.`,
 			}
 			ctx, cancel := context.WithTimeout(c.Context(), enrollTimeout)
 			defer cancel()
-			return enroll.Recover(ctx, enroll.RecoverOptions{Config: cfg, Revision: *rev, AcceptDataLoss: accept, Out: c.OutOrStdout(), Amend: controlplane.AmendRestoredState})
+			return enroll.Recover(ctx, enroll.RecoverOptions{Config: cfg, Revision: *rev, AcceptDataLoss: accept, Out: c.OutOrStdout(), Amend: controlplane.ProtectVolumes})
 		},
 	}
 	rev = revisionFlags(c)

@@ -33,7 +33,9 @@ func restoreCommand(f *flags) *cobra.Command {
 		Long: "Replace the cluster with a new one that has the snapshot's data and the current\n" +
 			"certificates, and wait until it serves. This host becomes the first peer. The\n" +
 			"other peers set their data aside and rejoin automatically, so run the command on\n" +
-			"one peer only. The snapshot is verified before anything is changed.\n\n" +
+			"one peer only. The snapshot is verified and decrypted before anything is changed.\n" +
+			"Keys, revocations and finished Jobs are not rolled back. Without --yes, the\n" +
+			"command only prints what it would do.\n\n" +
 			"With --namespace, the cluster keeps running. The namespace's deleted objects are\n" +
 			"created again, its changed objects are reverted, and newer objects are kept.\n" +
 			"PVCs are bound to their old volumes if those still exist. The exit code is then\n" +
@@ -74,10 +76,16 @@ func restoreCommand(f *flags) *cobra.Command {
 			defer cancel()
 			err = enroll.Restore(ctx, enroll.RestoreOptions{
 				Config: cfg, ConfigPath: f.config, Path: path, SkipHashCheck: skip, Revision: *rev, Place: place, RecoveryKey: key, Name: name, Alone: alone, Yes: yes, Out: c.OutOrStdout(),
-				Amend: controlplane.AmendRestoredState, Preview: controlplane.ReportReruns, DiscardUnreadableSecrets: discardSecrets,
+				Amend: controlplane.AmendRestoredState, ReadLiveState: controlplane.ReadLiveState, DiscardUnreadableSecrets: discardSecrets,
 			})
-			if err != nil || alone || key == "" {
+			if err != nil || alone {
 				return err
+			}
+			if err := cancelRestoredUpgrade(ctx, c.OutOrStdout()); err != nil {
+				c.PrintErrf("warning: if `controld status` reports a stopped upgrade, run `controld upgrade cancel`: %v\n", err)
+			}
+			if key == "" {
+				return nil
 			}
 			return printJoinLines(ctx, c, []pki.Role{pki.RolePeer, pki.RoleNode}, 0)
 		},

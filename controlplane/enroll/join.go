@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/internal/jointoken"
 	"github.com/tripod-cluster/tripod/internal/preflight"
 	"github.com/tripod-cluster/tripod/internal/security"
@@ -166,7 +165,7 @@ func joinEncryption(o JoinOptions, keys []byte) error {
 		return err
 	}
 	r := RestoreOptions{Config: o.Config, ConfigPath: o.ConfigPath}
-	return r.restoreEncryptionConfig(&seal.Contents{Encryption: keys}, func(f string, a ...any) { fmt.Fprintf(o.Out, f, a...) })
+	return r.installEncryptionConfig(keys, func(f string, a ...any) { fmt.Fprintf(o.Out, f, a...) })
 }
 
 // refusedError is a refusal that asking again does not change.

@@ -46,7 +46,7 @@ func Reset(ctx context.Context, c peer.Config, out io.Writer) error {
 			return fmt.Errorf("remove %s: %w", p, err)
 		}
 	}
-	return resetState(c, out)
+	return errors.Join(resetState(c, out), resetEncryptionConfig(c, peer.DefaultConfigPath, out))
 }
 
 // resetState deletes the data and keys in the state directory, and says what it keeps.

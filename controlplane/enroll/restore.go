@@ -1,7 +1,6 @@
 package enroll
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,13 +43,16 @@ type RestoreOptions struct {
 	RecoveryKey, Name, ConfigPath string
 	// Alone restores for a drill, on a spare host: nobody else notices.
 	Alone bool
-	// DiscardUnreadableSecrets omits the Secrets and application records whose key is lost, instead of refusing.
+	// DiscardUnreadableSecrets omits the encrypted objects whose key is lost, instead of refusing.
 	DiscardUnreadableSecrets bool
 	// Yes does it; else it is only said what would be done.
 	Yes bool
 	Out io.Writer
 	// Amend, if set, is called unless this is a drill.
 	Amend AmendFunc
+	// ReadLiveState, if set, reads a Raft directory without changing or locking it. Without Yes, the restore then runs
+	// in memory, including Amend, and prints its effects.
+	ReadLiveState func(dir string) (*raftfsm.Offline, error)
 	// Preview, if set, is called before anything is changed, also without Yes, unless this is a drill. It tells the
 	// operator more about the effects of restoring state, which it must not change.
 	Preview func(ctx context.Context, state *store.Store, encryptionConfig string, out io.Writer)
@@ -107,7 +109,13 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 	if r.id, err = o.Place.resolveAddresses(o.Config, r.id, say); err != nil {
 		return err
 	}
-	if err := o.keepSecretsReadable(s, r, say); err != nil {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel() // releases the keys
+	keys, err := o.loadKeys(ctx, s, r, active)
+	if err != nil {
+		return err
+	}
+	if err := o.keepSecretsReadable(ctx, s, keys, say); err != nil {
 		return err
 	}
 	if v := r.id.Cluster.VIP; v != "" && (r.isNewHost || o.Place.VIP != "") {
@@ -119,9 +127,14 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 	o.announce(info, s.Revision(), r, led, say)
 	announceSecurityChange(o.Config.StateDir, s, say)
 	if o.Preview != nil && !o.Alone {
-		o.Preview(ctx, s, cmp.Or(o.Config.EncryptionConfig, defaultEncryptionConfigPath), o.Out)
+		o.Preview(ctx, s, keys.Active.Path, o.Out)
 	}
 	if !o.Yes {
+		if o.ReadLiveState != nil {
+			if err := o.prepareState(ctx, s, o.readReplacedForPreview(r, say), info.Revision, r, keys, say); err != nil {
+				return err
+			}
+		}
 		return fmt.Errorf("%w: run it with --yes", ErrNotConfirmed)
 	}
 	cluster := raftfsm.NewClusterID()
@@ -137,28 +150,12 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 	if err := r.installPeerIDAndCAs(o.Config); err != nil {
 		return again(err)
 	}
-	if err := o.restoreEncryptionConfig(r.sealedDocument, say); err != nil {
+	if err := o.installEncryptionConfig(keys.activeConfig, say); err != nil {
 		return again(err)
 	}
-	old := &raftfsm.Offline{}
-	if r.isNewHost && !o.Alone { // looking for a state would make files that are then put aside
-		old = fromOrigin(info.Origin)
-	} else if !o.Alone {
-		if old, err = raftfsm.ReadOffline(raftDir(o.Config), nil); err != nil {
-			if !errors.Is(err, raftfsm.ErrNoState) {
-				say("this host's data cannot be read and is set aside (%v); the list of peers is taken from the snapshot\n", err)
-			}
-			old = fromOrigin(info.Origin)
-		}
-	}
-	if err := o.Revision.raiseAbove(s, old.Store, say); err != nil {
+	old := o.readReplaced(r, info, say)
+	if err := o.prepareState(ctx, s, old.Store, info.Revision, r, keys, say); err != nil {
 		return again(err)
-	}
-	if err := o.keepRecoveryKey(s, old.Store, r.id.Cluster, say); err != nil {
-		return again(err)
-	}
-	if o.Amend != nil && !o.Alone {
-		o.Amend(ctx, s, old.Store, cmp.Or(o.Config.EncryptionConfig, defaultEncryptionConfigPath), o.Out)
 	}
 	held := raftfsm.Contained{Cluster: info.Origin.Cluster, Index: info.Origin.Index}
 	n := old.Successor(held, led)
@@ -195,9 +192,6 @@ func (o *RestoreOptions) announce(info etcddb.Info, revision int64, r restoreTar
 		say("This host becomes %s, the first peer of a new cluster with the snapshot's data, at revision %d. The cluster keeps\nthe CAs, networks and virtual IP of the snapshot.\n", r.id.Name, revision)
 	default:
 		say("A restore replaces this host's cluster with a new one that has the snapshot's data, at revision %d, and %s as its first peer.\nEverything written since the snapshot will be lost. %s\n", revision, r.id.Name, others(led))
-	}
-	if !o.Alone && o.RecoveryKey == "" && r.sealedDocument != nil && len(r.sealedDocument.Recovery) > 0 {
-		say("The recovery key from the time of the snapshot becomes valid again. If you no longer have that key, run `controld recovery-key` afterwards.\n")
 	}
 	if info.LeasesMissing > 0 {
 		say("%d keys refer to a lease that is not in the snapshot; they are restored without a lease.\n", info.LeasesMissing)

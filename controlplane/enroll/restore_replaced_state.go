@@ -1,15 +1,13 @@
 package enroll
 
 import (
+	"context"
 	"errors"
-	"fmt"
-	"path/filepath"
+	"strings"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
-	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/controlplane/seal"
-	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/backup/etcddb"
+	"github.com/tripod-cluster/tripod/controlplane/internal/restorestate"
+	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -26,39 +24,82 @@ func (r Revision) raiseAbove(s, replaced *store.Store, printf func(string, ...an
 	return nil
 }
 
-// keepRecoveryKey carries the current recovery key into s if this peer's CAs cannot decrypt the sealed document in s.
-// The restored leader would otherwise replace that document with one that has no recovery key. It must run after
-// keepSecretsReadable, which handles snapshots that need the cluster's encryption keys. replaced may be nil.
-func (o *RestoreOptions) keepRecoveryKey(s, replaced *store.Store, cluster peer.Cluster, printf func(string, ...any)) error {
-	dir := pki.Dir(filepath.Join(o.Config.StateDir, "pki"))
-	own, err := seal.PeerIdentity(dir)
+// readReplaced reads the state that the restore replaces. If that is lost, the result has no Store.
+func (o *RestoreOptions) readReplaced(r restoreTarget, info etcddb.Info, printf func(string, ...any)) *raftfsm.Offline {
+	if o.Alone {
+		return &raftfsm.Offline{}
+	}
+	if r.isNewHost { // Looking for a state would create files that are then set aside.
+		return fromOrigin(info.Origin)
+	}
+	old, err := raftfsm.ReadOffline(raftDir(o.Config), nil)
+	if err != nil {
+		if !errors.Is(err, raftfsm.ErrNoState) {
+			printf("this host's data cannot be read and is set aside (%v); the list of peers is taken from the snapshot\n", err)
+		}
+		return fromOrigin(info.Origin)
+	}
+	return old
+}
+
+// readReplacedForPreview reads that state while the peer may be running. It returns nil if it cannot.
+func (o *RestoreOptions) readReplacedForPreview(r restoreTarget, printf func(string, ...any)) *store.Store {
+	if r.isNewHost || o.Alone {
+		return nil
+	}
+	old, err := o.ReadLiveState(raftDir(o.Config))
+	if err != nil {
+		printf("This preview assumes that this host's data is lost, because it cannot be read now: %v\n", err)
+		return nil
+	}
+	return old.Store
+}
+
+// prepareState turns the snapshot s into the first state of the new cluster, and prints what differs from a plain
+// rollback. It changes only s, so that the preview can run it too. replaced is nil if that state is lost.
+func (o *RestoreOptions) prepareState(ctx context.Context, s, replaced *store.Store, snapshotRevision int64, r restoreTarget, keys *restoreKeys, printf func(string, ...any)) error {
+	if err := o.Revision.raiseAbove(s, replaced, printf); err != nil {
+		return err
+	}
+	// The revision of another cluster, whose sealed document this peer cannot open, is not comparable.
+	if replaced != nil && r.sealedDocument != nil && replaced.Revision() < snapshotRevision {
+		replaced = nil
+	}
+	if !r.isNewHost {
+		if err := o.keepCurrentKeys(s, replaced, r, keys, printf); err != nil {
+			return err
+		}
+	}
+	if o.Alone {
+		return nil
+	}
+	if err := o.carryForward(ctx, s, replaced, keys, printf); err != nil {
+		printf("warning: a revocation may be undone, or a hook may run again, because a record cannot be read: %.500s\n", err)
+	}
+	if o.Amend != nil {
+		o.Amend(ctx, s, replaced, keys.Active.Path, o.Out)
+	}
+	networks, err := r.id.Cluster.Networks()
 	if err != nil {
 		return err
 	}
-	if _, err := openSealedDocument(s, own); !errors.Is(err, seal.ErrNoKey) {
-		return nil
+	overlapping, _ := restorestate.OverlappingServiceCIDRs(ctx, s, keys.Keyring, networks.Pods) // `noded status` reports them too.
+	for _, name := range overlapping {
+		printf("warning: the ServiceCIDR %s overlaps the pod network: delete it afterwards, and recreate the Services that have its addresses\n", name)
 	}
-	printf("This peer does not have the snapshot's CAs, so the cluster keeps its current CAs.\n")
-	var document seal.Contents
-	if replaced != nil {
-		document, _ = openSealedDocument(replaced, own) // a failure is reported as a missing key below
-	}
-	if len(document.Recovery) == 0 {
-		printf("warning: the restored cluster has no recovery key: run `controld recovery-key`\n")
-		return nil
-	}
-	// No value in s needs the encryption keys, and they would prevent a rollback to an earlier release.
-	document.Cluster, document.SecretKeys = cluster, nil
-	if document.Authorities, err = dir.Generations(); err != nil {
-		return err
-	}
-	sealed, err := seal.Seal(document)
-	if err != nil {
-		return err
-	}
-	if err := s.Apply(&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte(seal.Key), Value: sealed}}).Err; err != nil {
-		return fmt.Errorf("add the recovery key to the restored data: %w", err)
-	}
-	printf("The current recovery key stays valid.\n")
 	return nil
+}
+
+func (o *RestoreOptions) carryForward(ctx context.Context, s, replaced *store.Store, keys *restoreKeys, printf func(string, ...any)) error {
+	if replaced == nil {
+		printf("This host has no data that is newer than the snapshot. Afterwards, repeat any later revocation, replacement of a key,\n" +
+			"retirement of CAs and change of the fencing settings, and add later bundles again. An application that is upgraded\n" +
+			"again runs its hooks again.\n")
+		return keepAdminRevocation(o.Config.StateDir, s, printf)
+	}
+	kept, err := restorestate.CarryForward(ctx, s, replaced, keys.Keyring)
+	if len(kept) > 0 {
+		printf("These have changed since the snapshot, and are not rolled back:\n  %s\n", strings.Join(kept, "\n  "))
+	}
+	return err
 }

@@ -2,7 +2,6 @@ package enroll
 
 import (
 	"errors"
-	"fmt"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -62,15 +61,8 @@ func TestRestore_UnhardenedSnapshotWithRetiredCAsKeepsRecoveryKey(t *testing.T) 
 	replaced := store.New(store.Options{})
 	check(replaced.Apply(&pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte(seal.Key), Value: sealed}}).Err)
 
-	r, err = o.resolveTarget(s)
+	_, err = restoreInMemory(t, o, s, replaced)
 	check(err)
-	var out strings.Builder
-	check(o.keepRecoveryKey(s, nil, r.id.Cluster, func(format string, a ...any) { fmt.Fprintf(&out, format, a...) }))
-	if !strings.Contains(out.String(), "controld recovery-key") {
-		t.Errorf("without the replaced state: got %q, want the advice to create a key", out.String())
-	}
-
-	check(o.keepRecoveryKey(s, replaced, r.id.Cluster, t.Logf))
 	key, err := seal.ParseRecoveryKey(recoveryKey)
 	check(err)
 	got, err := openSealedDocument(s, key)

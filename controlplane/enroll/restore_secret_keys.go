@@ -1,13 +1,16 @@
 package enroll
 
 import (
+	"context"
+	"errors"
 	"fmt"
-	"path/filepath"
+	"io/fs"
+	"os"
 	"slices"
-
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"strings"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/encryption"
+	"github.com/tripod-cluster/tripod/controlplane/internal/restorestate"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/internal/records"
@@ -30,70 +33,64 @@ func isSnapshotOfOwnCluster(s *store.Store, snapshot seal.Contents, id peer.Iden
 	return own.Cluster == snapshot.Cluster && slices.ContainsFunc(own.Recovery, func(key string) bool { return slices.Contains(snapshot.Recovery, key) })
 }
 
-// keepSecretsReadable handles a snapshot whose sealed document this peer's CAs cannot decrypt, usually because its CAs
-// have been retired. The restored leader would replace that document and lose the keys of the Secrets. So the keys are
-// sealed for this peer's CAs: those of the snapshot if the recovery key was given, and otherwise this peer's own. Only
-// s, which is in memory, is changed.
-func (o *RestoreOptions) keepSecretsReadable(s *store.Store, r restoreTarget, printf func(string, ...any)) error {
-	if r.sealedDocument != nil && !r.hasRetiredCAs {
-		return nil
+// restoreKeys are the encryption keys of a restore.
+type restoreKeys struct {
+	restorestate.Keyring
+	// activeConfig is the text of Keyring.Active.
+	activeConfig []byte
+	// hardened is false if the snapshot uses none of the cluster's own keys. The restored cluster then gets none, because
+	// they would prevent a rollback to an earlier release.
+	hardened bool
+}
+
+// loadKeys collects the keys on this host and in the snapshot s. They are valid until ctx ends. A peer that is running
+// keeps its encryptionConfig even if it has none, because the other peers have the same setting.
+func (o *RestoreOptions) loadKeys(ctx context.Context, s *store.Store, r restoreTarget, running bool) (*restoreKeys, error) {
+	var snapshot seal.Contents
+	if r.sealedDocument != nil {
+		snapshot = *r.sealedDocument
 	}
 	counts, err := encryption.Count(s)
-	if err != nil || len(counts.ByClusterKey) == 0 {
-		return err
-	}
-	document, err := o.documentForOwnCAs(r)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	edits, err := deletionsOfUnreadable(s, document.SecretKeys)
-	if err != nil {
-		return err
+	keys := &restoreKeys{hardened: len(snapshot.SecretKeys)+len(counts.ByClusterKey) > 0}
+	if keys.Cluster = snapshot.SecretKeys; keys.hardened && !r.isNewHost {
+		own, _ := o.ownDocument(nil)
+		keys.Cluster = unionOfKeys(own.SecretKeys, snapshot.SecretKeys)
+		slices.SortStableFunc(keys.Cluster, func(a, b seal.SecretKey) int { return b.Created.Compare(a.Created) })
 	}
-	if len(edits) > 0 {
-		if !o.DiscardUnreadableSecrets {
-			return fmt.Errorf("this host has no key for %d of the snapshot's Secrets and application records: pass the recovery key from the time of the snapshot with --recovery-key FILE; if that key is lost, --discard-unreadable-secrets restores everything else", len(edits))
-		}
-		printf("These Secrets and application records cannot be decrypted and are not restored:\n")
-		for _, deletion := range edits {
-			printf("  %s\n", deletion.DeleteRange.Key)
+	path := encryptionConfigPath(o.Config)
+	if o.Config.EncryptionConfig != "" || len(snapshot.Encryption) > 0 && (!running || o.Alone) {
+		if keys.activeConfig, err = os.ReadFile(path); errors.Is(err, fs.ErrNotExist) && len(snapshot.Encryption) > 0 {
+			keys.activeConfig, err = snapshot.Encryption, nil
 		}
 	}
-	sealed, err := seal.Seal(document)
+	if err == nil {
+		keys.Active, err = restorestate.LoadOperatorKeys(ctx, keys.activeConfig)
+	}
 	if err != nil {
-		return err
+		return nil, fmt.Errorf("encryption configuration %s: %w: correct the file, or the setting encryptionConfig", path, err)
 	}
-	for _, edit := range append(edits, &pb.InternalRaftRequest{Put: &pb.PutRequest{Key: []byte(seal.Key), Value: sealed}}) {
-		if result := s.Apply(edit); result.Err != nil {
-			return fmt.Errorf("update the encryption keys of the restored data: %w", result.Err)
-		}
-	}
-	return s.Rebase(0, true) // the history may need keys that the document lacks
+	keys.Snapshot, _ = restorestate.LoadOperatorKeys(ctx, snapshot.Encryption) // A value that needs it is reported as unreadable.
+	return keys, nil
 }
 
-// documentForOwnCAs returns a document with this peer's CAs and the best available keys for the snapshot's Secrets.
-func (o *RestoreOptions) documentForOwnCAs(r restoreTarget) (seal.Contents, error) {
-	dir := pki.Dir(filepath.Join(o.Config.StateDir, "pki"))
-	document, err := seal.OpenLocalCopy(dir) // without a copy, the caller finds that keys are missing
-	if r.sealedDocument != nil {
-		if err != nil {
-			document = *r.sealedDocument
-		}
-		document.SecretKeys = r.sealedDocument.SecretKeys
+// keepSecretsReadable decrypts every encrypted value of the snapshot, and refuses the restore if one has no key. Only s,
+// which is in memory, is changed.
+func (o *RestoreOptions) keepSecretsReadable(ctx context.Context, s *store.Store, keys *restoreKeys, printf func(string, ...any)) error {
+	rewritten, unreadable, err := keys.MakeReadable(ctx, s)
+	switch {
+	case err != nil:
+		return fmt.Errorf("encrypt the snapshot's objects with the current keys: %.500s", err)
+	case len(unreadable) == 0:
+	case !o.DiscardUnreadableSecrets:
+		return fmt.Errorf("this host has no key for %d of the snapshot's Secrets and other encrypted objects, such as %s: pass the recovery key from the time of the snapshot with --recovery-key FILE, add the key to encryptionConfig, or start its KMS plugin; if the key is lost, --discard-unreadable-secrets restores everything else", len(unreadable), unreadable[0])
+	default:
+		printf("These objects cannot be decrypted and are not restored:\n  %s\n", strings.Join(unreadable, "\n  "))
 	}
-	document.Cluster = r.id.Cluster
-	document.Authorities, err = dir.Generations()
-	return document, err
-}
-
-// deletionsOfUnreadable returns a deletion for each value whose key is not among keys.
-func deletionsOfUnreadable(s *store.Store, keys seal.SecretKeys) ([]*pb.InternalRaftRequest, error) {
-	values, err := encryption.ProtectedValues(s, 0)
-	var deletions []*pb.InternalRaftRequest
-	for _, kv := range values {
-		if name := seal.SecretKeyName(kv.Value); name != "" && !keys.Has(name) {
-			deletions = append(deletions, &pb.InternalRaftRequest{DeleteRange: &pb.DeleteRangeRequest{Key: kv.Key}})
-		}
+	if rewritten > 0 {
+		printf("encryptionConfig has changed since the snapshot, so %d objects are rewritten for the current setting.\n", rewritten)
 	}
-	return deletions, err
+	return nil
 }

@@ -77,9 +77,7 @@ func TestRestore_SecretsOfSnapshotWithRetiredCAs(t *testing.T) {
 			if !c.recoveryKey {
 				o.RecoveryKey = ""
 			}
-			if r, err = o.resolveTarget(s); err == nil {
-				err = o.keepSecretsReadable(s, r, t.Logf)
-			}
+			_, err = restoreInMemory(t, o, s, nil)
 			if c.wantError != "" {
 				if err == nil || !strings.Contains(err.Error(), c.wantError) {
 					t.Fatalf("got %v, want an error with %q", err, c.wantError)

@@ -1,6 +1,9 @@
 package enroll
 
 import (
+	"crypto/rand"
+	"encoding/json"
+
 	"github.com/tripod-cluster/tripod/internal/admincredential"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/internal/security"
@@ -13,7 +16,6 @@ func announceSecurityChange(stateDir string, s *store.Store, printf func(string,
 	if err != nil || !current.Hardened() {
 		return // A damaged copy must not prevent a restore.
 	}
-	announceUndoneRevocation(stateDir, s, printf)
 	var restored security.Settings
 	if _, err := (records.Store{Local: s}).Get(security.Key, &restored); err != nil || restored == current {
 		return
@@ -24,14 +26,20 @@ func announceSecurityChange(stateDir string, s *store.Store, printf func(string,
 	}
 }
 
-// announceUndoneRevocation warns if admin kubeconfigs have been revoked since the snapshot.
-func announceUndoneRevocation(stateDir string, s *store.Store, printf func(string, ...any)) {
-	current, _, err := admincredential.Load(stateDir)
-	if err != nil || current.ID == "" {
-		return
-	}
+// keepAdminRevocation keeps admin kubeconfigs revoked on a peer that has lost its store but has its copy of the series.
+func keepAdminRevocation(stateDir string, s *store.Store, printf func(string, ...any)) error {
+	series, _, _ := admincredential.Load(stateDir) // A damaged copy must not prevent a restore.
 	var restored admincredential.Series
-	if _, err := (records.Store{Local: s}).Get(admincredential.Key, &restored); err == nil && restored != current {
-		printf("warning: the admin kubeconfigs from the time of the snapshot become valid again: run `controld kubeconfig revoke-admin` afterwards\n")
+	if _, err := (records.Store{Local: s}).Get(admincredential.Key, &restored); err != nil || series.ID == "" || series == restored {
+		return err
 	}
+	if restored.ID != "" { // Either series may have revoked the other.
+		series.ID = rand.Text()
+		printf("All admin kubeconfigs are revoked. Each peer reissues its own; create others with `controld kubeconfig`.\n")
+	}
+	value, err := json.Marshal(series)
+	if err != nil {
+		return err
+	}
+	return putKey(s, admincredential.Key, value)
 }

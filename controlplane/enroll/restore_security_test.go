@@ -1,12 +1,10 @@
 package enroll
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/admincredential"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/store"
@@ -35,24 +33,6 @@ func TestRestore_AnnouncesChangedSecuritySettings(t *testing.T) {
 		announceSecurityChange(dir, s, func(format string, a ...any) { got += fmt.Sprintf(format, a...) })
 		if !strings.Contains(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("from %q to %q: got %q, want %q", c.current, c.snapshot, got, c.want)
-		}
-	}
-}
-
-func TestRestore_WarnsOfUndoneRevocation(t *testing.T) {
-	for id, wantWarning := range map[string]bool{"in-snapshot": false, "later": true} {
-		dir, s := t.TempDir(), store.New(store.Options{})
-		if err := errors.Join(
-			security.Sync(dir, security.Settings{Profile: security.Standard}),
-			admincredential.Save(dir, admincredential.Series{ID: id}),
-			records.Store{Local: s, Proposer: store.NewLocal(s)}.Write(t.Context(), map[string]any{admincredential.Key: admincredential.Series{ID: "in-snapshot"}}),
-		); err != nil {
-			t.Fatal(err)
-		}
-		got := ""
-		announceSecurityChange(dir, s, func(format string, a ...any) { got += fmt.Sprintf(format, a...) })
-		if strings.Contains(got, "revoke-admin") != wantWarning {
-			t.Errorf("current series %s: got %q, want warning=%v", id, got, wantWarning)
 		}
 	}
 }

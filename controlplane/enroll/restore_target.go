@@ -53,7 +53,7 @@ type restoreTarget struct {
 // resolveTarget decides the host's identity after the restore. An existing peer keeps its identity. With the recovery
 // key, any other host becomes a new peer of the snapshot's cluster.
 func (o *RestoreOptions) resolveTarget(s *store.Store) (restoreTarget, error) {
-	dir := pki.Dir(filepath.Join(o.Config.StateDir, "pki"))
+	dir := o.pkiDir()
 	id, err := peer.ReadIdentity(o.Config.StateDir)
 	r := restoreTarget{id: id, isNewHost: errors.Is(err, peer.NoIdentity)}
 	if err != nil && !r.isNewHost {
@@ -66,6 +66,8 @@ func (o *RestoreOptions) resolveTarget(s *store.Store) (restoreTarget, error) {
 		if own, err := seal.PeerIdentity(dir); err == nil {
 			if doc, err := openSealedDocument(s, own); err == nil {
 				r.sealedDocument = &doc
+			} else if errors.Is(err, seal.ErrNewer) {
+				return r, err
 			}
 		}
 		return r, nil
@@ -165,46 +167,6 @@ func ReadRecoveryKey(in io.Reader, file string) (string, error) {
 		return "", fmt.Errorf("read the recovery key: %s is empty", file)
 	}
 	return string(b), nil
-}
-
-// defaultEncryptionConfigPath is the default path of a restored EncryptionConfiguration.
-const defaultEncryptionConfigPath = "/etc/controld/encryption.yaml"
-
-// restoreEncryptionConfig writes the snapshot's EncryptionConfiguration to this host and prints its path. It never
-// overwrites existing keys.
-func (o *RestoreOptions) restoreEncryptionConfig(doc *seal.Contents, printf func(string, ...any)) error {
-	if doc == nil || len(doc.Encryption) == 0 {
-		return nil
-	}
-	path := o.Config.EncryptionConfig
-	if path == "" {
-		path = defaultEncryptionConfigPath
-	}
-	have, err := os.ReadFile(path)
-	switch {
-	case err == nil && bytes.Equal(have, doc.Encryption):
-	case err == nil:
-		snapshotCopy := path + ".snapshot"
-		if err := writeSecretFile(snapshotCopy, doc.Encryption); err != nil {
-			return err
-		}
-		printf("The snapshot's encryption keys differ from those in %s and were written to %s.\nAdd the missing keys, or the objects that they encrypted cannot be read.\n", path, snapshotCopy)
-	case errors.Is(err, fs.ErrNotExist):
-		if err := writeSecretFile(path, doc.Encryption); err != nil {
-			return err
-		}
-		printf("The keys for encryption at rest were written to %s.\n", path)
-	default:
-		return fmt.Errorf("read the encryption configuration: %w", err)
-	}
-	if o.Config.EncryptionConfig != "" {
-		return nil
-	}
-	if err := setConfigKey(o.ConfigPath, "encryptionConfig", path); err != nil {
-		return err
-	}
-	printf("Set encryptionConfig in %s to that file.\n", o.ConfigPath)
-	return nil
 }
 
 // writeSecretFile writes a secret file that only the service user can read.

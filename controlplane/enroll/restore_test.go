@@ -1,7 +1,6 @@
 package enroll
 
 import (
-	"fmt"
 	"io"
 	"os"
 	"reflect"
@@ -10,7 +9,6 @@ import (
 
 	"github.com/tripod-cluster/tripod/backup/etcddb"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -58,29 +56,6 @@ func TestRecoverSaysWhatMayBeLost(t *testing.T) {
 	for _, want := range []string{"revision 1", "entry is 120 of term 9", "p2 (192.0.2.2:2380) votes", "p3 (192.0.2.3:2380) does not vote", "votes, this peer", "lost permanently"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("it does not say %q:\n%s", want, text)
-		}
-	}
-}
-
-// The document in a snapshot names the recovery key of its time: a restore undoes that the
-// operator made a new one since, and threw the old one away.
-func TestARestoreSaysThatAnOldRecoveryKeyIsBack(t *testing.T) {
-	with := &seal.Contents{Recovery: []string{"age1old"}}
-	for what, c := range map[string]struct {
-		o    RestoreOptions
-		doc  *seal.Contents
-		says bool
-	}{
-		"a key was in force":       {RestoreOptions{}, with, true},
-		"there was none":           {RestoreOptions{}, &seal.Contents{}, false},
-		"of an etcd server":        {RestoreOptions{}, nil, false},
-		"the operator has the key": {RestoreOptions{RecoveryKey: "it"}, with, false},
-		"a drill":                  {RestoreOptions{Alone: true}, with, false},
-	} {
-		var text strings.Builder
-		c.o.announce(etcddb.Info{}, 1, restoreTarget{sealedDocument: c.doc}, true, func(f string, a ...any) { fmt.Fprintf(&text, f, a...) })
-		if strings.Contains(text.String(), "controld recovery-key") != c.says {
-			t.Errorf("%s: %s", what, text.String())
 		}
 	}
 }

@@ -4,7 +4,10 @@
 //   - No node may mount a volume because of an attachment that was rolled back. controllers/attachdetach rebuilds the
 //     attachments from what the nodes report.
 //   - A volume that was rescued after the snapshot must not be deleted.
-//   - A pod that has finished since the snapshot must not run again.
+//   - Revocations, and the other keys that keyRules marks, must not be rolled back.
+//   - Every value must be readable with the keys that the cluster has now.
+//   - Pods, Jobs, CronJob runs and hooks that have finished since the snapshot must not run again.
+//   - A taint that was removed must not evict pods or detach volumes.
 //   - A StatefulSet pod that has failed over since the snapshot must not also start on its old node.
 //   - Workloads must not return to a node that has been fenced or switched off since the snapshot.
 //   - Network policies and Services must not use a pod's old address, which another pod may have by now.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -55,11 +54,7 @@ func KeepNodesDown(ctx context.Context, restored, replaced *store.Store, encrypt
 			names, message = &result.SwitchedOff, "The host was switched off before the restore. Run `controld node power on "+node.Name+"`."
 		}
 		markUnreachable(node, message)
-		node.SetGroupVersionKind(corev1.SchemeGroupVersion.WithKind("Node"))
-		data, err := c.encode(ctx, nodeResource, kv, node)
-		if err == nil {
-			err = put(restored, kv.Key, data)
-		}
+		err := c.putObject(ctx, restored, nodeResource, kv, node)
 		if err == nil {
 			down[node.Name], *names = true, append(*names, node.Name)
 		}
@@ -73,7 +68,7 @@ func KeepNodesDown(ctx context.Context, restored, replaced *store.Store, encrypt
 		if err := c.decode(ctx, podResource, kv, pod); err != nil || !down[pod.Spec.NodeName] || !replaceable(pod) || c.mayBeRunning(ctx, replaced, string(kv.Key)) {
 			return err
 		}
-		err := restored.Apply(&pb.InternalRaftRequest{DeleteRange: &pb.DeleteRangeRequest{Key: kv.Key}}).Err
+		err := deleteKey(restored, kv.Key)
 		if err == nil {
 			result.OmittedPods = append(result.OmittedPods, pod.Namespace+"/"+pod.Name)
 		}

@@ -5,9 +5,10 @@ import (
 	"context"
 	"encoding/json"
 	"path"
+	"slices"
 	"strings"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -16,6 +17,14 @@ import (
 
 	"github.com/tripod-cluster/tripod/store"
 )
+
+const (
+	crdPrefix = "/registry/apiextensions.k8s.io/customresourcedefinitions/"
+	// maxOwnerDepth ends the search in a cycle of owners.
+	maxOwnerDepth = 8
+)
+
+var crdResource = schema.GroupResource{Group: "apiextensions.k8s.io", Resource: "customresourcedefinitions"}
 
 // protobufMagic begins every object that the API server stores as protobuf.
 var protobufMagic = []byte("k8s\x00")
@@ -32,11 +41,27 @@ func awaitsGarbageCollection(ctx context.Context, c *storageCodec, s *store.Stor
 			}
 			continue
 		}
-		if owner := c.ownerMetadata(ctx, s, claim.Namespace, ref); owner != nil && owner.DeletionTimestamp == nil {
+		if c.ownerStays(ctx, s, claim.Namespace, ref, maxOwnerDepth) {
 			return false
 		}
 	}
 	return len(claim.OwnerReferences) > 0
+}
+
+// ownerStays reports whether an owner exists, and neither it, its CRD nor all of its own owners are being deleted.
+func (c *storageCodec) ownerStays(ctx context.Context, s *store.Store, namespace string, ref metav1.OwnerReference, depth int) bool {
+	owner := c.ownerMetadata(ctx, s, namespace, ref)
+	if owner == nil || owner.DeletionTimestamp != nil || depth == 0 {
+		return false
+	}
+	resource, _ := meta.UnsafeGuessKindToResource(schema.FromAPIVersionAndKind(ref.APIVersion, ref.Kind))
+	if kv := getKey(s, crdPrefix+resource.GroupResource().String()); kv != nil {
+		if crd, err := c.metadata(ctx, crdResource, kv); err != nil || crd.DeletionTimestamp != nil {
+			return false
+		}
+	}
+	return len(owner.OwnerReferences) == 0 ||
+		slices.ContainsFunc(owner.OwnerReferences, func(next metav1.OwnerReference) bool { return c.ownerStays(ctx, s, namespace, next, depth-1) })
 }
 
 // ownerMetadata returns the metadata of the object that ref names, or nil. Without a running API server, the name of the resource
@@ -45,15 +70,11 @@ func (c *storageCodec) ownerMetadata(ctx context.Context, s *store.Store, namesp
 	resource, _ := meta.UnsafeGuessKindToResource(schema.FromAPIVersionAndKind(ref.APIVersion, ref.Kind))
 	for _, group := range []string{"", resource.Group} { // only the keys of custom resources have the group
 		for _, scope := range []string{namespace, ""} {
-			found, err := s.Range(&pb.RangeRequest{Key: []byte(path.Join("/registry", group, resource.Resource, scope, ref.Name))})
-			if err != nil || len(found.Kvs) == 0 {
+			kv := getKey(s, path.Join("/registry", group, resource.Resource, scope, ref.Name))
+			if kv == nil {
 				continue
 			}
-			data, err := c.decrypt(ctx, resource.GroupResource(), found.Kvs[0])
-			if err != nil {
-				continue
-			}
-			if owner, err := decodeMetadata(data); err == nil && owner.UID == ref.UID {
+			if owner, err := c.metadata(ctx, resource.GroupResource(), kv); err == nil && owner.UID == ref.UID {
 				return owner
 			}
 		}
@@ -61,8 +82,12 @@ func (c *storageCodec) ownerMetadata(ctx context.Context, s *store.Store, namesp
 	return nil
 }
 
-// decodeMetadata reads the metadata of a stored object of any kind.
-func decodeMetadata(data []byte) (*metav1.PartialObjectMetadata, error) {
+// metadata reads the metadata of a stored object of any kind.
+func (c *storageCodec) metadata(ctx context.Context, resource schema.GroupResource, kv *mvccpb.KeyValue) (*metav1.PartialObjectMetadata, error) {
+	data, err := c.decrypt(ctx, resource, kv)
+	if err != nil {
+		return nil, err
+	}
 	object := &metav1.PartialObjectMetadata{}
 	data, isProtobuf := bytes.CutPrefix(data, protobufMagic)
 	if !isProtobuf {

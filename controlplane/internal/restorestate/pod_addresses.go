@@ -7,6 +7,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -17,22 +18,16 @@ const systemNamespaceKey = "/registry/namespaces/kube-system"
 // Its addresses from the snapshot may belong to another pod by now, to which network policies would grant its access
 // until the node reports again.
 //
-// It changes a pod only if replaced knows what became of it. That is not the case if replaced belongs to another cluster,
-// or is older than the pod's record. The arguments and the handling of errors are those of InvalidateAttachments.
+// If replaced is lost or belongs to another cluster, no address is confirmed, and all are removed. EndpointSlices lose the
+// old addresses too. The arguments and the handling of errors are those of InvalidateAttachments.
 func UpdatePodAddresses(ctx context.Context, restored, replaced *store.Store, encryptionConfig string) error {
-	if replaced == nil {
-		return nil
-	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the connections to KMS plugins
 	c := &storageCodec{encryptionConfig: encryptionConfig}
 	if !c.sameCluster(ctx, restored, replaced) {
-		return nil
+		replaced = store.New(store.Options{})
 	}
-	return forEachKey(restored, podPrefix, func(kv *mvccpb.KeyValue) error {
-		if kv.ModRevision > replaced.Revision() {
-			return nil
-		}
+	err := forEachKey(restored, podPrefix, func(kv *mvccpb.KeyValue) error {
 		pod, latest := &corev1.Pod{}, &corev1.Pod{}
 		if err := c.decode(ctx, podResource, kv, pod); err != nil || pod.Spec.HostNetwork || podFinished(pod) {
 			return err
@@ -49,7 +44,30 @@ func UpdatePodAddresses(ctx context.Context, restored, replaced *store.Store, en
 			return nil
 		}
 		pod.Status.PodIP, pod.Status.PodIPs = current.PodIP, current.PodIPs
-		return c.putPod(ctx, restored, kv, pod)
+		return c.putObject(ctx, restored, podResource, kv, pod)
+	})
+	return errors.Join(err, c.removeStaleEndpoints(ctx, restored))
+}
+
+// removeStaleEndpoints removes the endpoints whose pod does not have their address, because nodes may read the
+// EndpointSlices before the controller has corrected them.
+func (c *storageCodec) removeStaleEndpoints(ctx context.Context, s *store.Store) error {
+	resource := discoveryv1.Resource("endpointslices")
+	return forEachKey(s, "/registry/endpointslices/", func(kv *mvccpb.KeyValue) error {
+		slice := &discoveryv1.EndpointSlice{}
+		if err := c.decode(ctx, resource, kv, slice); err != nil || slice.Labels[discoveryv1.LabelManagedBy] != "endpointslice-controller.k8s.io" {
+			return err
+		}
+		before := len(slice.Endpoints)
+		slice.Endpoints = slices.DeleteFunc(slice.Endpoints, func(e discoveryv1.Endpoint) bool {
+			pod := &corev1.Pod{}
+			return e.TargetRef != nil && (!c.get(ctx, s, podResource, podPrefix+e.TargetRef.Namespace+"/"+e.TargetRef.Name, pod) ||
+				!slices.ContainsFunc(pod.Status.PodIPs, func(ip corev1.PodIP) bool { return slices.Contains(e.Addresses, ip.IP) }))
+		})
+		if len(slice.Endpoints) == before {
+			return nil
+		}
+		return c.putObject(ctx, s, resource, kv, slice)
 	})
 }
 
@@ -57,5 +75,5 @@ func UpdatePodAddresses(ctx context.Context, restored, replaced *store.Store, en
 func (c *storageCodec) sameCluster(ctx context.Context, restored, replaced *store.Store) bool {
 	resource := corev1.Resource("namespaces")
 	var old, latest corev1.Namespace
-	return c.get(ctx, restored, resource, systemNamespaceKey, &old) && c.get(ctx, replaced, resource, systemNamespaceKey, &latest) && old.UID == latest.UID
+	return replaced != nil && c.get(ctx, restored, resource, systemNamespaceKey, &old) && c.get(ctx, replaced, resource, systemNamespaceKey, &latest) && old.UID == latest.UID
 }

@@ -70,10 +70,9 @@ func TestUpdatePodAddresses_FollowsTheReplacedState(t *testing.T) {
 		"on another node":          {nil, later(func(p *corev1.Pod) { p.Spec.NodeName = "n2" }), nil},
 		"host network":             {func(p *corev1.Pod) { p.Spec.HostNetwork = true }, deleted, unchanged},
 		"finished in the snapshot": {fail, deleted, unchanged},
-		"lost state":               {nil, nil, unchanged},
-		"empty state":              {nil, newStoreWithValues(t, nil), unchanged},
-		"another cluster":          {nil, stateWithPod(t, "b", 20, nil), unchanged},
-		"older than the pod":       {nil, stateWithPod(t, "a", 0, nil), unchanged},
+		"lost state":               {nil, nil, nil},
+		"empty state":              {nil, newStoreWithValues(t, nil), nil},
+		"another cluster":          {nil, stateWithPod(t, "b", 20, addressedPod(nil)), nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			restored, got := stateWithPod(t, "a", 10, addressedPod(c.inSnapshot)), &corev1.Pod{}

@@ -98,7 +98,7 @@ func KeepFinishedPods(ctx context.Context, restored, replaced *store.Store, encr
 			return nil
 		}
 		pod.Spec, pod.Status, pod.Generation = latest.Spec, latest.Status, latest.Generation
-		err := c.putPod(ctx, restored, kv, pod)
+		err := c.putObject(ctx, restored, podResource, kv, pod)
 		if err == nil {
 			kept = append(kept, pod.Namespace+"/"+pod.Name)
 		}

@@ -3,11 +3,8 @@ package restorestate
 import (
 	"context"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -23,9 +20,10 @@ var (
 	namespaceResource = corev1.Resource("namespaces")
 )
 
-// RetainVolumes changes the reclaim policy from Delete to Retain for the PersistentVolumes in restored whose deletion
+// RetainVolumes changes the reclaim policy to Retain for the PersistentVolumes in restored whose deletion
 // was pending, and returns their names. Such a volume may have been rescued and used again since the snapshot, and the
-// restored cluster would delete it within seconds. It does the same for volumes that have the policy Retain in replaced.
+// restored cluster would delete it within seconds. It does the same for volumes that have the policy Retain or another PVC
+// in replaced. A volume that was unclaimed stays reserved for that PVC, so that no other one gets its data.
 //
 // The arguments and the handling of errors are those of InvalidateAttachments.
 func RetainVolumes(ctx context.Context, restored, replaced *store.Store, encryptionConfig string) ([]string, error) {
@@ -35,21 +33,24 @@ func RetainVolumes(ctx context.Context, restored, replaced *store.Store, encrypt
 	var retained []string
 	err := forEachKey(restored, volumePrefix, func(kv *mvccpb.KeyValue) error {
 		pv := &corev1.PersistentVolume{}
-		if err := c.decode(ctx, volumeResource, kv, pv); err != nil || pv.Spec.PersistentVolumeReclaimPolicy != corev1.PersistentVolumeReclaimDelete {
+		if err := c.decode(ctx, volumeResource, kv, pv); err != nil {
 			return err
 		}
 		latest := &corev1.PersistentVolume{}
-		retainedSince := replaced != nil && c.get(ctx, replaced, volumeResource, string(kv.Key), latest) &&
-			latest.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain
-		if !retainedSince && !deletionPending(ctx, c, restored, pv) {
+		known := replaced != nil && c.get(ctx, replaced, volumeResource, string(kv.Key), latest)
+		claim := latest.Spec.ClaimRef
+		switch {
+		case claim != nil && pv.Spec.ClaimRef == nil:
+			pv.Spec.ClaimRef = &corev1.ObjectReference{APIVersion: claim.APIVersion, Kind: claim.Kind, Namespace: claim.Namespace, Name: claim.Name}
+		case pv.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain:
+			return nil
+		case known && latest.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain:
+		case claim != nil && claim.UID != pv.Spec.ClaimRef.UID:
+		case !deletionPending(ctx, c, restored, pv):
 			return nil
 		}
 		pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
-		pv.SetGroupVersionKind(corev1.SchemeGroupVersion.WithKind("PersistentVolume"))
-		data, err := c.encode(ctx, volumeResource, kv, pv)
-		if err == nil {
-			err = put(restored, kv.Key, data)
-		}
+		err := c.putObject(ctx, restored, volumeResource, kv, pv)
 		if err == nil {
 			retained = append(retained, pv.Name)
 		}
@@ -74,11 +75,5 @@ func deletionPending(ctx context.Context, c *storageCodec, s *store.Store, pv *c
 	}
 	boundElsewhere := claim.Spec.VolumeName != "" && claim.Spec.VolumeName != pv.Name
 	return claim.UID != ref.UID || boundElsewhere || claim.DeletionTimestamp != nil || namespace.DeletionTimestamp != nil ||
-		awaitsGarbageCollection(ctx, c, s, claim)
-}
-
-// get reads one object, and reports whether it exists and could be read.
-func (c *storageCodec) get(ctx context.Context, s *store.Store, resource schema.GroupResource, key string, into runtime.Object) bool {
-	found, err := s.Range(&pb.RangeRequest{Key: []byte(key)})
-	return err == nil && len(found.Kvs) == 1 && c.decode(ctx, resource, found.Kvs[0], into) == nil
+		awaitsGarbageCollection(ctx, c, s, claim) || c.mayBeScaledAway(ctx, s, claim)
 }

@@ -1,0 +1,90 @@
+package restorestate
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"path"
+	"strings"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/client-go/kubernetes/scheme"
+
+	"github.com/tripod-cluster/tripod/applications"
+	"github.com/tripod-cluster/tripod/store"
+)
+
+// An application's record is under applicationPrefix in a hardened cluster, and otherwise a Secret in kube-system.
+const (
+	applicationPrefix  = "/tripod/applications/"
+	systemSecretPrefix = "/registry/secrets/kube-system/"
+	recordNamePrefix   = "application-"
+)
+
+// hardenedRecord is a value under applicationPrefix.
+type hardenedRecord struct {
+	Annotations map[string]string `json:"annotations,omitempty"`
+	Data        map[string][]byte `json:"data"`
+}
+
+// findRecord returns the stored record of an application, or nil.
+func findRecord(s *store.Store, application string) *mvccpb.KeyValue {
+	if kv := getKey(s, applicationPrefix+recordNamePrefix+application); kv != nil {
+		return kv
+	}
+	return getKey(s, systemSecretPrefix+recordNamePrefix+application)
+}
+
+func isHardenedRecord(kv *mvccpb.KeyValue) bool {
+	return strings.HasPrefix(string(kv.Key), applicationPrefix)
+}
+
+// keepFinishedHooks notes in each restored record which hooks have run since the snapshot, and returns the names of those
+// applications.
+func keepFinishedHooks(ctx context.Context, restored, replaced *store.Store, keys Keyring) (names []string, err error) {
+	amend := func(kv *mvccpb.KeyValue) error {
+		name := strings.TrimPrefix(path.Base(string(kv.Key)), recordNamePrefix)
+		record, err := keys.readRecord(ctx, kv)
+		latest, latestErr := keys.readRecord(ctx, findRecord(replaced, name))
+		if err := errors.Join(err, latestErr); err != nil || !applications.KeepFinishedHooks(record, latest) {
+			return err
+		}
+		var plain []byte
+		if isHardenedRecord(kv) {
+			plain, err = json.Marshal(hardenedRecord{record.Annotations, record.Data})
+		} else {
+			plain, err = marshalObject(record)
+		}
+		if err != nil {
+			return err
+		}
+		names = append(names, name)
+		return keys.put(ctx, restored, kv, plain)
+	}
+	err = errors.Join(forEachKey(restored, applicationPrefix, amend), forEachKey(restored, systemSecretPrefix+recordNamePrefix, amend))
+	return names, err
+}
+
+// readRecord returns nil if kv is nil.
+func (k Keyring) readRecord(ctx context.Context, kv *mvccpb.KeyValue) (*corev1.Secret, error) {
+	if kv == nil {
+		return nil, nil
+	}
+	plain, err := k.decrypt(ctx, kv)
+	if err != nil {
+		return nil, err
+	}
+	record := &corev1.Secret{}
+	if isHardenedRecord(kv) {
+		var stored hardenedRecord
+		err = json.Unmarshal(plain, &stored)
+		record.Name, record.Annotations, record.Data = path.Base(string(kv.Key)), stored.Annotations, stored.Data
+	} else {
+		_, _, err = scheme.Codecs.UniversalDeserializer().Decode(plain, nil, record)
+	}
+	if err != nil { // not wrapped: it may quote the manifests
+		return nil, errors.New("the application's record is damaged")
+	}
+	return record, nil
+}

@@ -1,0 +1,64 @@
+package restorestate
+
+import (
+	"encoding/json"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/controlplane/seal"
+)
+
+func TestKeyRules_CoverEveryStoredKey(t *testing.T) {
+	page, err := os.ReadFile("../../../docs/store.md")
+	keys := regexp.MustCompile("`(/tripod/[^`]+)`").FindAllStringSubmatch(string(page), -1)
+	if err != nil || len(keys) == 0 {
+		t.Fatalf("got no keys from docs/store.md: %v", err)
+	}
+	for _, match := range keys {
+		if !slices.ContainsFunc(keyRules, func(r keyRule) bool {
+			return strings.HasPrefix(match[1], r.prefix) || strings.HasPrefix(r.prefix, match[1])
+		}) {
+			t.Errorf("got no rule for %s, want one in keyRules that says what a restore does with it", match[1])
+		}
+	}
+}
+
+func TestCarryForward_MarksFinishedHooksInBothRecordFormats(t *testing.T) {
+	const hardenedKey = applicationPrefix + "application-shop"
+	clusterKeys := seal.SecretKeys{seal.NewSecretKey(time.Now())}
+	recordAt := func(digest string) hardenedRecord {
+		return hardenedRecord{map[string]string{"tripod.dev/release": `{"operation":{"type":"upgrade","phase":"done","digest":"` + digest + `"}}`},
+			map[string][]byte{"record": []byte(`{"stamp":"s","applied":"s"}`)}}
+	}
+	hardened := func(record hardenedRecord) map[string][]byte {
+		value, err := json.Marshal(record)
+		if err == nil {
+			value, err = clusterKeys[0].Encrypt(hardenedKey, value)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		return map[string][]byte{hardenedKey: value}
+	}
+	old := recordAt("v1")
+	legacy := map[string][]byte{systemSecretPrefix + "application-shop": encodeObject(t, &corev1.Secret{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Secret"},
+		ObjectMeta: metav1.ObjectMeta{Name: "application-shop", Annotations: old.Annotations}, Data: old.Data})}
+	for keyCount, snapshot := range []map[string][]byte{legacy, hardened(old)} {
+		restored, keys := newStoreWithValues(t, snapshot), Keyring{Cluster: clusterKeys[:keyCount], Replaced: clusterKeys}
+		if _, err := CarryForward(t.Context(), restored, newStoreWithValues(t, hardened(recordAt("v2"))), keys); err != nil {
+			t.Fatal(err)
+		}
+		stored := findRecord(restored, "shop")
+		got, err := keys.readRecord(t.Context(), stored)
+		if err != nil || got.Annotations["tripod.dev/finished-hooks"] != `{"v2":"done"}` || len(got.Data) != 1 || isEncrypted(stored) != (keyCount > 0) {
+			t.Errorf("%s: got %v, %v, want the record with the hooks of v2 finished, encrypted as before", stored.Key, got, err)
+		}
+	}
+}

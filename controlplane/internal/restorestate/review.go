@@ -1,0 +1,83 @@
+package restorestate
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+
+	"github.com/tripod-cluster/tripod/store"
+)
+
+// Review names the restored objects about which only the operator can decide.
+type Review struct {
+	// ClaimsWithoutVolume are Bound, but their PersistentVolume was deleted after the snapshot.
+	ClaimsWithoutVolume []string
+	// ReturningAccess has the bindings, ServiceAccounts and Nodes that were deleted after the snapshot.
+	ReturningAccess []string
+	// Terminating has the namespaces and CRDs whose deletion will continue, with all their objects.
+	Terminating []string
+}
+
+// FindObjectsToReview changes nothing. The arguments and the handling of errors are those of InvalidateAttachments.
+func FindObjectsToReview(ctx context.Context, restored, replaced *store.Store, encryptionConfig string) (review Review, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel() // ends the connections to KMS plugins
+	c := &storageCodec{encryptionConfig: encryptionConfig}
+	findTerminating := func(prefix string, resource schema.GroupResource) error {
+		return forEachKey(restored, prefix, func(kv *mvccpb.KeyValue) error {
+			object, err := c.metadata(ctx, resource, kv)
+			if err == nil && object.DeletionTimestamp != nil {
+				review.Terminating = append(review.Terminating, resource.Resource+"/"+object.Name)
+			}
+			return err
+		})
+	}
+	err = errors.Join(findTerminating(namespacePrefix, namespaceResource), findTerminating(crdPrefix, crdResource))
+	if !c.sameCluster(ctx, restored, replaced) {
+		return review, err
+	}
+	findReturning := func(prefix, kind string) error {
+		return forEachKey(restored, prefix, func(kv *mvccpb.KeyValue) error {
+			if !hasKey(replaced, string(kv.Key)) {
+				review.ReturningAccess = append(review.ReturningAccess, kind+" "+strings.TrimPrefix(string(kv.Key), prefix))
+			}
+			return nil
+		})
+	}
+	err = errors.Join(err, findReturning("/registry/clusterrolebindings/", "ClusterRoleBinding"), findReturning(nodePrefix, "Node"),
+		findReturning("/registry/rolebindings/", "RoleBinding"), findReturning("/registry/serviceaccounts/", "ServiceAccount"),
+		forEachKey(restored, claimPrefix, func(kv *mvccpb.KeyValue) error {
+			claim := &corev1.PersistentVolumeClaim{}
+			err := c.decode(ctx, claimResource, kv, claim)
+			if err == nil && claim.Status.Phase == corev1.ClaimBound && !hasKey(replaced, volumePrefix+claim.Spec.VolumeName) {
+				review.ClaimsWithoutVolume = append(review.ClaimsWithoutVolume, claim.Namespace+"/"+claim.Name)
+			}
+			return err
+		}))
+	return review, err
+}
+
+// OverlappingServiceCIDRs names the ServiceCIDRs that overlap the pod network, which may have grown since the snapshot.
+func OverlappingServiceCIDRs(ctx context.Context, restored *store.Store, keys Keyring, podNetwork []netip.Prefix) (names []string, err error) {
+	c := &storageCodec{transformers: keys.Active.transformers}
+	overlaps := func(cidr string) bool {
+		prefix, err := netip.ParsePrefix(cidr)
+		return err == nil && slices.ContainsFunc(podNetwork, prefix.Overlaps)
+	}
+	err = forEachKey(restored, "/registry/servicecidrs/", func(kv *mvccpb.KeyValue) error {
+		serviceCIDR := &networkingv1.ServiceCIDR{}
+		err := c.decode(ctx, networkingv1.Resource("servicecidrs"), kv, serviceCIDR)
+		if slices.ContainsFunc(serviceCIDR.Spec.CIDRs, overlaps) {
+			names = append(names, serviceCIDR.Name)
+		}
+		return err
+	})
+	return names, err
+}
