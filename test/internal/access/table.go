@@ -127,7 +127,7 @@ var adminRoutes = map[string][]Route{
 		"GET /v1/encryption", "POST /v1/encryption/rotate", "GET /v1/security", "POST /v1/security", "GET /v1/audit/cis",
 		"GET /v1/power", "POST /v1/power", "GET /v1/poweroff", "POST /v1/poweroff", "DELETE /v1/poweroff",
 		"POST /v1/doctor", "GET /v1/report", "GET /v1/peer-endpoints", "GET /v1/readdress", "POST /v1/readdress", "DELETE /v1/readdress",
-		"GET /v1/fencing", "POST /v1/fencing",
+		"GET /v1/fencing", "POST /v1/fencing", "POST /v1/fencing/fence",
 		"GET /v1/upgrade", "POST /v1/upgrade", "POST /v1/upgrade/{word}", "POST /v1/admin-series/revoke", "POST /v1/admin-series/sync",
 	),
 }

@@ -224,6 +224,7 @@ func TestFilter_RepairsChangesByOtherPrograms(t *testing.T) {
 	s := nettest.NewStage(t)
 	s.Far.Serve("udp", 80)
 	rules := Rules{Mode: Leased, FencedPods: addresses(s.A), WholeHost: true, Storage: []netip.AddrPort{netip.MustParseAddrPort("172.30.0.9:2049")}}
+	rules.LeaseTime = 40 * time.Second
 	f := install(t, rules)
 	_, err := new(Timers).Start(0)
 	must(t, err)
