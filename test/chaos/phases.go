@@ -79,8 +79,13 @@ func (c *chaosRun) setUp(ctx context.Context) (err error) {
 	return testbed.Retry(ctx, c.sampleClusterAndVolumes)
 }
 
-// startServers starts the singleton's server and the first worker's BMC on the switch.
+// startServers starts the hanging webhook, the singleton's server and the first worker's BMC on the switch.
 func (c *chaosRun) startServers(ctx context.Context) error {
+	webhook, err := c.testbed.ListenOnSwitch(action.WebhookPort)
+	if err != nil {
+		return err
+	}
+	c.servers = append(c.servers, webhook)
 	singleton, err := workload.ServeSingleton(c.testbed, c.recorder)
 	if err != nil {
 		return err

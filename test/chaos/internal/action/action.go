@@ -51,6 +51,10 @@ var handlersByKind = map[string]actionHandler{
 	"power-cycle":         {(*Runner).cyclePower, nil},
 	"poweroff":            {(*Runner).powerSiteOff, (*Runner).powerSiteOn},
 	"readdress":           {(*Runner).movePeer, (*Runner).movePeerBack},
+	"cancel-readdress":    {(*Runner).movePeerEarly, (*Runner).cancelMove},
+	"starve-peers":        {(*Runner).starvePeers, (*Runner).unthrottlePeers},
+	"slow-disk":           {(*Runner).slowDisk, (*Runner).unthrottleDisk},
+	"hang-webhook":        {(*Runner).addHangingWebhook, (*Runner).removeHangingWebhook},
 	"whatif":              {(*Runner).checkWhatif, nil},
 }
 

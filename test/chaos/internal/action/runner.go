@@ -66,6 +66,10 @@ func (r *Runner) runStepWith(ctx context.Context, step schedule.Step, action act
 	if kind.ExpiresLease {
 		record.SilencedHosts = r.targetHosts(step)
 	}
+	if step.DisturbsPods() {
+		record.DisturbedHosts = slices.Concat(record.ImpairedHosts, record.SilencedHosts)
+	}
+	record.ChangedWorkloads = step.ChangedWorkloads()
 	var index int
 	r.recorder.WithHistory(func(h *history.History) { index, h.Steps = len(h.Steps), append(h.Steps, record) })
 	testbed.Logf("start %s", step)

@@ -66,10 +66,46 @@ func (r *Runner) readdressPeer(ctx context.Context, step schedule.Step, offset i
 	if err := second(); err != nil {
 		return err
 	}
+	return r.awaitReaddress(ctx, step)
+}
+
+// awaitReaddress waits until the peer serves at its current address, and reports that the change is complete.
+func (r *Runner) awaitReaddress(ctx context.Context, step schedule.Step) error {
 	if err := r.testbed.AwaitNodeAddress(ctx, step.Host); err != nil {
 		return err
 	}
 	return testbed.Retry(ctx, func(ctx context.Context) error {
 		return r.testbed.Shell(ctx, step.Host, `controld readdress -o json | tee /dev/stderr | grep '"phase": *"Complete"'`)
 	})
+}
+
+// plannedNet is the subnet of a move that is called off. Like the fleet's other subnets, it exists only on the switch.
+const plannedNet = "172.31.190"
+
+// movePeerEarly plans a move of the whole site, and lets one peer move before the others.
+func (r *Runner) movePeerEarly(ctx context.Context, step schedule.Step) error {
+	if err := r.testbed.AwaitPeers(ctx); err != nil {
+		return err
+	}
+	if err := r.testbed.RetryShell(ctx, step.Host, "controld readdress "+r.testbed.Net+".0/24="+plannedNet+".0/24"); err != nil {
+		return err
+	}
+	address := fmt.Sprintf("%s.%d", plannedNet, usualAddressOffset+step.Host)
+	if err := r.testbed.SetAddress(ctx, step.Host, address); err != nil {
+		return err
+	}
+	return testbed.Retry(ctx, func(ctx context.Context) error {
+		return r.testbed.Shell(ctx, step.Host, "timeout 20 controld status | tee /dev/stderr | grep -F '("+address+")'")
+	})
+}
+
+// cancelMove gives the peer its usual address again, and cancels the move on another peer.
+func (r *Runner) cancelMove(ctx context.Context, step schedule.Step) error {
+	if err := r.testbed.SetAddress(ctx, step.Host, fmt.Sprintf("%s.%d", r.testbed.Net, usualAddressOffset+step.Host)); err != nil {
+		return err
+	}
+	if err := r.testbed.RetryShell(ctx, r.remainingPeer(step), "controld readdress --cancel"); err != nil {
+		return err
+	}
+	return r.awaitReaddress(ctx, step)
 }

@@ -61,6 +61,9 @@ func (r *Runner) restoreSnapshot(ctx context.Context, _ schedule.Step) error {
 			return err
 		}
 	}
+	if err := workload.DeleteSuspendedJobs(ctx, r.testbed); err != nil {
+		return err
+	}
 	// The snapshot may have the cordon of a drain that has ended since.
 	return workload.UncordonAll(ctx, r.testbed)
 }

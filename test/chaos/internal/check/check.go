@@ -35,6 +35,8 @@ var invariants = []struct {
 	{name: "single-writer", always: interleavedWriters},
 	{name: "single-instance", always: concurrentSingletons, settled: silentSingleton},
 	{name: "no-needless-fencing", always: unexplainedFencings},
+	{name: "healthy-pods-run", always: interruptedPods},
+	{name: "healthy-pods-serve", always: interruptedTraffic, settled: unreachableResidents},
 	{name: "no-taints", settled: remainingTaints},
 	{name: "volume-growth", settled: unexpandedVolumes},
 	{name: "run-once", always: repeatedJobRuns},

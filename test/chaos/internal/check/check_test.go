@@ -105,8 +105,9 @@ func TestRunOnce_RerunAllowedOnlyIfPodRestoredUnscheduled(t *testing.T) {
 		{"one pod twice", 10, 20, "p", "j", "", "pod p ran"},
 		{"one Job in two pods", 10, 20, "q", "j", "", "again in pod q"},
 		{"started before the snapshot", 90, 220, "p", "j", "", "pod p ran"},
-		{"unscheduled in the snapshot", 110, 220, "p", "j", "", ""},
-		{"scheduled in the snapshot", 110, 220, "p", "j", "n", "pod p ran"},
+		{"started after the snapshot", 110, 220, "p", "j", "", "pod p ran"},
+		{"scheduled during the restore", 202, 220, "p", "j", "", ""},
+		{"scheduled in the snapshot", 202, 220, "p", "j", "n", "pod p ran"},
 		{"twice before the restore", 110, 120, "p", "j", "", "pod p ran"},
 		{"twice long after the restore", 400, 420, "p", "j", "", "pod p ran"},
 	} {
@@ -315,7 +316,7 @@ func TestVolumeGrowth_FileSystemMustReachRequestedSize(t *testing.T) {
 func TestRunOnce_RerunAllowedOnlyForJobsInSnapshot(t *testing.T) {
 	for created, want := range map[int]string{99: "", 105: "pod p ran"} {
 		h := &history.History{Restores: sampleRestores, JobRequestTimeByUID: map[string]time.Time{"j": timeAtSecond(created)}, LogsByHost: map[int]history.WorkloadLog{
-			1: {JobRuns: []history.JobRun{{At: timeAtSecond(110), PodUID: "p", JobUID: "j"}, {At: timeAtSecond(220), PodUID: "p", JobUID: "j"}}},
+			1: {JobRuns: []history.JobRun{{At: timeAtSecond(202), PodUID: "p", JobUID: "j"}, {At: timeAtSecond(220), PodUID: "p", JobUID: "j"}}},
 		}}
 		expectViolation(t, "created at "+formatTimeOfDay(timeAtSecond(created)), SafetyViolations(h), "run-once", want)
 	}

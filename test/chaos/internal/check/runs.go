@@ -33,11 +33,11 @@ func repeatedJobRuns(h *history.History) (found []Violation) {
 // its noded or containerd was paused.
 const stalePodStartWindow = 90 * time.Second
 
-// restoreAllowsRerun reports whether a restore excuses the second run. That is documented for a Job that the snapshot has,
-// if it lacks the pod or has it without a node. A Job whose creation was not acknowledged counts as in the snapshot.
+// restoreAllowsRerun reports whether a restore excuses the second run. The restoring peer cannot know of a pod that the
+// other peers bind after it has stopped. A Job whose creation was not acknowledged counts as in the snapshot.
 func restoreAllowsRerun(h *history.History, first, second history.JobRun) bool {
 	return slices.ContainsFunc(h.Restores, func(r history.Restore) bool {
-		return h.JobRequestTimeByUID[first.JobUID].Before(r.SnapshotTaken.Ended) && !oneSecondInterval(first.At).Ended.Before(r.SnapshotTaken.Began) &&
+		return h.JobRequestTimeByUID[first.JobUID].Before(r.SnapshotTaken.Ended) && !oneSecondInterval(first.At).Ended.Before(r.Began) &&
 			r.Overlaps(first.At.Add(-stalePodStartWindow), oneSecondInterval(second.At).Ended) &&
 			!scheduledBefore(h, first.PodUID, r.SnapshotTaken.Began)
 	})

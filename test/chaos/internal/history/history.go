@@ -37,11 +37,12 @@ type History struct {
 	VolumeSizesByPod    map[string][]VolumeSize   // by ledger pod; the first is from before the schedule
 	LogsByHost          map[int]WorkloadLog       // by host
 
-	APISamples          []APISample
-	SamplesByHost       map[int][]HostSample // by host
-	ProbesByTarget      map[string][]Probe   // by target
-	StatusCommandRuns   []StatusCommandRun
-	ARPSamplesByAddress map[string][]ARPSample // by address
+	APISamples           []APISample
+	SamplesByHost        map[int][]HostSample // by host
+	ProbesByTarget       map[string][]Probe   // by target
+	ResidentProbesByHost map[int][]Probe      // requests to the node port of each host's resident pod
+	StatusCommandRuns    []StatusCommandRun
+	ARPSamplesByAddress  map[string][]ARPSample // by address
 }
 
 // Impaired reports whether an accident was active on a host at some time from began to ended.
@@ -57,6 +58,9 @@ type Step struct {
 	SilencedHosts []int // the hosts that it keeps from renewing their fencing lease
 	Disruptive    bool  // it may make the commands of other steps fail
 	Failed        bool
+
+	DisturbedHosts   []int    // the hosts whose pods it may stop or take out of their Services
+	ChangedWorkloads []string // the workloads whose pods it asks to delete, or whose clients it redirects
 }
 
 // Restore is a restore command. Ended is zero while it runs.
@@ -142,6 +146,13 @@ type Pod struct {
 	VolumeNode string // the node of its volume, if it has one
 	MilliCPU   int64
 	Finished   bool
+
+	Workload    string // the label "app"
+	Host        int    // the number of Node
+	Created     time.Time
+	ReadySince  time.Time // zero if the pod is not ready
+	Restarts    int32
+	Terminating bool
 }
 
 // Node is what the checkers need of a Node.
@@ -163,6 +174,9 @@ type HostResource struct {
 	Kind  string
 	Owner string // see APISample.HostResourceOwners
 }
+
+// LoadBalancerTarget begins the keys of History.ProbesByTarget that lead to the workload web.
+const LoadBalancerTarget = "the load balancer of service "
 
 // Probe is a request of a client outside the cluster.
 type Probe struct {
@@ -192,13 +206,14 @@ type Recorder struct {
 // NewRecorder returns a Recorder with an empty history.
 func NewRecorder() *Recorder {
 	return &Recorder{history: History{
-		JobRequestTimeByUID: map[string]time.Time{},
-		VolumeRecordsByPod:  map[string][]VolumeRecord{},
-		VolumeSizesByPod:    map[string][]VolumeSize{},
-		LogsByHost:          map[int]WorkloadLog{},
-		SamplesByHost:       map[int][]HostSample{},
-		ProbesByTarget:      map[string][]Probe{},
-		ARPSamplesByAddress: map[string][]ARPSample{},
+		JobRequestTimeByUID:  map[string]time.Time{},
+		VolumeRecordsByPod:   map[string][]VolumeRecord{},
+		VolumeSizesByPod:     map[string][]VolumeSize{},
+		LogsByHost:           map[int]WorkloadLog{},
+		SamplesByHost:        map[int][]HostSample{},
+		ProbesByTarget:       map[string][]Probe{},
+		ResidentProbesByHost: map[int][]Probe{},
+		ARPSamplesByAddress:  map[string][]ARPSample{},
 	}}
 }
 

@@ -80,7 +80,16 @@ func (s *apiSample) addPods(ctx context.Context, b *testbed.Testbed) error {
 	}
 	for _, p := range list.Items {
 		pod := history.Pod{Name: p.Name, UID: string(p.UID), Node: p.Spec.NodeName,
-			Finished: p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed}
+			Finished: p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed,
+			Workload: p.Labels["app"], Host: b.HostNumber(p.Spec.NodeName), Created: p.CreationTimestamp.Time, Terminating: p.DeletionTimestamp != nil}
+		for _, condition := range p.Status.Conditions {
+			if condition.Type == corev1.PodReady && condition.Status == corev1.ConditionTrue {
+				pod.ReadySince = condition.LastTransitionTime.Time
+			}
+		}
+		for _, container := range p.Status.ContainerStatuses {
+			pod.Restarts += container.RestartCount
+		}
 		for _, container := range p.Spec.Containers {
 			pod.MilliCPU += container.Resources.Requests.Cpu().MilliValue()
 		}

@@ -61,7 +61,9 @@ func (o *Observer) allSamplers() []sampler {
 			sampler{2 * time.Second, func(context.Context) error { return o.sampleARP(lb.bridge, lb.address) }})
 	}
 	for _, host := range o.testbed.AllHosts() {
-		samplers = append(samplers, sampler{time.Minute, func(ctx context.Context) error { return workload.ReadLog(ctx, o.testbed, o.recorder, host) }})
+		samplers = append(samplers,
+			sampler{time.Second, func(ctx context.Context) error { return o.probeResident(ctx, host) }},
+			sampler{time.Minute, func(ctx context.Context) error { return workload.ReadLog(ctx, o.testbed, o.recorder, host) }})
 	}
 	for peer := 1; peer <= o.testbed.Peers; peer++ {
 		samplers = append(samplers,

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/workload"
 )
 
 // loadBalancer is a Service of type LoadBalancer, and the bridge of its address's segment.
@@ -33,31 +34,46 @@ func (o *Observer) findLoadBalancers(ctx context.Context) error {
 }
 
 func (o *Observer) probeAPI(ctx context.Context) error {
-	return o.probe(ctx, "the API at the virtual IP", func() error {
+	return o.probe(ctx, appendToTarget("the API at the virtual IP"), func() error {
 		_, err := o.testbed.API.CoreV1().Namespaces().Get(ctx, testbed.Namespace, metav1.GetOptions{})
 		return err
 	})
 }
 
 func (o *Observer) probeLoadBalancer(ctx context.Context, lb loadBalancer) error {
+	return o.probe(ctx, appendToTarget(history.LoadBalancerTarget+lb.service), func() error { return o.getHealth(lb.address) })
+}
+
+func (o *Observer) probeResident(ctx context.Context, host int) error {
+	record := func(h *history.History, p history.Probe) {
+		h.ResidentProbesByHost[host] = append(h.ResidentProbesByHost[host], p)
+	}
+	return o.probe(ctx, record, func() error { return o.getHealth(o.testbed.Addr(host) + ":" + workload.ResidentPort) })
+}
+
+func (o *Observer) getHealth(address string) error {
 	client := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DialContext: o.testbed.Dial, DisableKeepAlives: true}}
-	return o.probe(ctx, "the load balancer of service "+lb.service, func() error {
-		response, err := client.Get("http://" + lb.address + "/healthz")
-		if err != nil {
-			return err
-		}
-		if err := response.Body.Close(); err != nil {
-			return err
-		}
-		if response.StatusCode != http.StatusOK {
-			return fmt.Errorf("status %s", response.Status)
-		}
-		return nil
-	})
+	response, err := client.Get("http://" + address + "/healthz")
+	if err != nil {
+		return err
+	}
+	if err := response.Body.Close(); err != nil {
+		return err
+	}
+	if response.StatusCode != http.StatusOK {
+		return fmt.Errorf("status %s", response.Status)
+	}
+	return nil
+}
+
+func appendToTarget(target string) func(*history.History, history.Probe) {
+	return func(h *history.History, p history.Probe) {
+		h.ProbesByTarget[target] = append(h.ProbesByTarget[target], p)
+	}
 }
 
 // probe records the result of a request, unless the end of the run interrupted it.
-func (o *Observer) probe(ctx context.Context, target string, request func() error) error {
+func (o *Observer) probe(ctx context.Context, record func(*history.History, history.Probe), request func() error) error {
 	began := time.Now()
 	err := request()
 	if ctx.Err() != nil {
@@ -67,6 +83,6 @@ func (o *Observer) probe(ctx context.Context, target string, request func() erro
 	if err != nil {
 		probe.Error = err.Error()
 	}
-	o.recorder.WithHistory(func(h *history.History) { h.ProbesByTarget[target] = append(h.ProbesByTarget[target], probe) })
+	o.recorder.WithHistory(func(h *history.History) { record(h, probe) })
 	return nil
 }

@@ -57,6 +57,10 @@ var Kinds = []Kind{
 	{Name: "restart-fencing", Target: AnyHost, Arguments: []string{"kill", "restart"}, Weight: 4, MinDuration: 5 * second, MaxDuration: 10 * second, IsFault: true,
 		LockedResources: hostLock("/noded-fencing")},
 	{Name: "stop-control-plane", Weight: 2, MinDuration: 15 * second, MaxDuration: 60 * second, IsFault: true, LockedResources: combineLocks(controlPlaneLock, fixedLocks("store"))},
+	{Name: "starve-peers", Weight: 4, MinDuration: 30 * second, MaxDuration: 100 * second, IsFault: true, LockedResources: combineLocks(controlPlaneLock, fixedLocks("store"))},
+	{Name: "slow-disk", Target: Peer, Weight: 4, MinDuration: 20 * second, MaxDuration: 80 * second, IsFault: true, LockedResources: hostLock("/controld")},
+	// The lock keeps the webhook out of snapshots.
+	{Name: "hang-webhook", Arguments: []string{"Ignore", "Fail"}, Weight: 4, MinDuration: 30 * second, MaxDuration: 70 * second, IsFault: true, LockedResources: fixedLocks("store")},
 
 	{Name: "rollout", Arguments: []string{"web", "ledger"}, Weight: 5, MinDuration: 10 * second, MaxDuration: 20 * second, LockedResources: workloadLock},
 	{Name: "scale", Arguments: []string{"web", "ledger"}, Weight: 3, MinDuration: 10 * second, MaxDuration: 40 * second, LockedResources: workloadLock},
@@ -88,6 +92,8 @@ var Kinds = []Kind{
 		LockedResources: fixedLocks("host", "cordon", "store")},
 	{Name: "readdress", Disruptive: true, StopsHost: true, ExpiresLease: true, Target: Peer, Arguments: []string{"planned", "unplanned"}, Weight: 2,
 		MinDuration: 20 * second, MaxDuration: 40 * second, LockedResources: combineLocks(controlPlaneLock, hostLock(""), fixedLocks("store"))},
+	{Name: "cancel-readdress", Disruptive: true, StopsHost: true, ExpiresLease: true, Target: Peer, Weight: 3,
+		MinDuration: 15 * second, MaxDuration: 30 * second, LockedResources: combineLocks(controlPlaneLock, hostLock(""), fixedLocks("store"))},
 	{Name: "whatif", Arguments: []string{"failure", "drain"}, Weight: 3, MinDuration: 2 * second, MaxDuration: 5 * second, LockedResources: fixedLocks()},
 }
 

@@ -19,6 +19,9 @@ func (b *Testbed) RetryOnPeers(ctx context.Context, script string) (out string, 
 
 // SetFencing runs `controld fencing` with "enable" or "disable", until every node has applied the setting.
 func (b *Testbed) SetFencing(ctx context.Context, verb string) error {
+	if verb == "enable" {
+		verb += " --lease-time 6s" // The shortest lease expires most often.
+	}
 	_, err := b.RetryOnPeers(ctx, "timeout 90 controld fencing "+verb+" --timeout 1m")
 	return err
 }

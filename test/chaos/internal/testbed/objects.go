@@ -21,7 +21,7 @@ const (
 	AppsPath = "/apis/apps/v1/namespaces/" + Namespace
 )
 
-var clusterScoped = map[string]bool{"Namespace": true, "AddressPool": true, "PriorityClass": true, "Machine": true}
+var clusterScoped = map[string]bool{"Namespace": true, "AddressPool": true, "PriorityClass": true, "Machine": true, "ValidatingWebhookConfiguration": true}
 
 // Apply applies YAML documents on the server, by default in Namespace.
 func (b *Testbed) Apply(ctx context.Context, manifests string) error {

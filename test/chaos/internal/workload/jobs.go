@@ -30,6 +30,14 @@ func CreateJobs(ctx context.Context, b *testbed.Testbed, recorder *history.Recor
 	return nil
 }
 
+// DeleteSuspendedJobs deletes the Jobs that a restore has suspended because they may have run since the snapshot.
+func DeleteSuspendedJobs(ctx context.Context, b *testbed.Testbed) error {
+	options := metav1.DeleteOptions{PropagationPolicy: new(metav1.DeletePropagationBackground)}
+	return testbed.Retry(ctx, func(ctx context.Context) error {
+		return b.API.BatchV1().Jobs(testbed.Namespace).DeleteCollection(ctx, options, metav1.ListOptions{LabelSelector: "tripod.dev/suspended-by-restore"})
+	})
+}
+
 // jobsFinished returns an error unless every Job has completed or failed. An accident may make one fail.
 func jobsFinished(ctx context.Context, b *testbed.Testbed) error {
 	jobs, err := b.API.BatchV1().Jobs(testbed.Namespace).List(ctx, metav1.ListOptions{})

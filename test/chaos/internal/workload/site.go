@@ -21,6 +21,9 @@ const ApplicationNamespace = "chaos-shop"
 // HighPriorityPodPath is the API path of the pod in manifests/urgent.yaml.
 const HighPriorityPodPath = testbed.CorePath + "/pods/urgent"
 
+// ResidentPort is the node port in manifests/resident.yaml.
+const ResidentPort = "30010"
+
 // logDir is the directory on each host to which the pods log.
 const logDir = "/var/lib/chaos"
 
@@ -37,7 +40,7 @@ func Manifest(b *testbed.Testbed, names ...string) string {
 		}
 		documents = append(documents, string(content))
 	}
-	return strings.NewReplacer("HOST_COUNT", strconv.Itoa(b.Hosts()), "LOG_DIR", logDir, "SECOND_NET", testbed.SecondNet, "SINGLETON_SERVER", b.SwitchAddress(singletonPort)).
+	return strings.NewReplacer("HOST_COUNT", strconv.Itoa(b.Hosts()), "LOG_DIR", logDir, "RESIDENT_PORT", ResidentPort, "SECOND_NET", testbed.SecondNet, "SINGLETON_SERVER", b.SwitchAddress(singletonPort)).
 		Replace(strings.Join(documents, "---\n"))
 }
 
@@ -51,7 +54,7 @@ func Deploy(ctx context.Context, b *testbed.Testbed) error {
 		return err
 	}
 	// The Services come first, because the client pods find them in their environment.
-	if err := b.RetryApply(ctx, Manifest(b, "network", "ledger", "singleton", "web", "filler", "client")); err != nil {
+	if err := b.RetryApply(ctx, Manifest(b, "network", "ledger", "singleton", "web", "filler", "client", "resident")); err != nil {
 		return err
 	}
 	return testbed.Retry(ctx, func(ctx context.Context) error { return checkWorkloadsReady(ctx, b) })
@@ -89,12 +92,14 @@ func checkWorkloadsReady(ctx context.Context, b *testbed.Testbed) error {
 			return fmt.Errorf("statefulset %s has %d updated and %d ready pods, want %d", set.Name, s.UpdatedReplicas, s.ReadyReplicas, want)
 		}
 	}
-	client, err := apps.DaemonSets(testbed.Namespace).Get(ctx, "client", metav1.GetOptions{})
-	if err != nil {
-		return err
-	}
-	if got := int(client.Status.NumberReady); got != b.Hosts() {
-		return fmt.Errorf("daemonset client has %d ready pods, want %d", got, b.Hosts())
+	for _, name := range []string{"client", "resident"} {
+		set, err := apps.DaemonSets(testbed.Namespace).Get(ctx, name, metav1.GetOptions{})
+		if err != nil {
+			return err
+		}
+		if got := int(set.Status.NumberReady); got != b.Hosts() {
+			return fmt.Errorf("daemonset %s has %d ready pods, want %d", name, got, b.Hosts())
+		}
 	}
 	return jobsFinished(ctx, b)
 }
