@@ -1,7 +1,10 @@
 package peers
 
 import (
+	"context"
 	"crypto/x509"
+	"io"
+	"net"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -94,5 +97,19 @@ func TestClient_WaitingRequestsShareAFailedDial(t *testing.T) {
 	}
 	if requests.Wait(); handshakes.Load() > 2 {
 		t.Errorf("got %d handshakes, want at most 2", handshakes.Load())
+	}
+}
+
+func TestProbeDialer_PausesAfterASlowHandshake(t *testing.T) {
+	handshakes := 0
+	d := probeDialer{peer: newCluster(t, 1).addrs()[0], handshake: func(context.Context, net.Conn) (net.Conn, error) {
+		handshakes++
+		<-time.After(probeTimeout + time.Millisecond)
+		return nil, io.EOF
+	}}
+	for range 2 {
+		if _, err := d.dial(t.Context(), "", ""); err == nil || handshakes != 1 {
+			t.Errorf("got %v after %d handshakes, want an error after 1", err, handshakes)
+		}
 	}
 }

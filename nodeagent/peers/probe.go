@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -17,6 +18,8 @@ const (
 	readyPath = "/readyz"
 	// probeIdleTimeout is longer than any pause between probes during an overload.
 	probeIdleTimeout = 2 * time.Minute
+	// slowHandshakePause is how long a peer gets no new probe connection after a handshake that outlasted its probe.
+	slowHandshakePause = time.Minute
 )
 
 var errProbeTimeout = errors.New("/readyz did not answer in time")
@@ -69,27 +72,10 @@ func (p *prober) transport(peer string) *http.Transport {
 	}
 	p.idle.Reset(probeIdleTimeout)
 	if p.transports[peer] == nil {
-		p.transports[peer] = &http.Transport{
-			ForceAttemptHTTP2: true, MaxConnsPerHost: 1,
-			DialTLSContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return p.dial(ctx, peer) },
-		}
+		dialer := &probeDialer{peer: peer, handshake: p.handshake}
+		p.transports[peer] = &http.Transport{ForceAttemptHTTP2: true, MaxConnsPerHost: 1, DialTLSContext: dialer.dial}
 	}
 	return p.transports[peer]
-}
-
-func (p *prober) dial(ctx context.Context, peer string) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
-	defer cancel()
-	raw, err := dialTCP(ctx, peer)
-	if err != nil {
-		return nil, err
-	}
-	conn, err := p.handshake(ctx, raw)
-	if err != nil {
-		_ = raw.Close() // The handshake's error is the cause.
-		return nil, err
-	}
-	return conn, nil
 }
 
 // close closes the connections on which no probe is running.
@@ -99,4 +85,32 @@ func (p *prober) close() {
 	for _, t := range p.transports {
 		t.CloseIdleConnections()
 	}
+}
+
+type probeDialer struct {
+	peer      string
+	handshake func(context.Context, net.Conn) (net.Conn, error)
+	slowAt    atomic.Pointer[time.Time]
+}
+
+func (d *probeDialer) dial(ctx context.Context, _, _ string) (net.Conn, error) {
+	if at := d.slowAt.Load(); at != nil && time.Since(*at) < slowHandshakePause {
+		return nil, errProbeTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	defer cancel()
+	raw, err := dialTCP(ctx, d.peer)
+	if err != nil {
+		return nil, err
+	}
+	began := time.Now()
+	conn, err := d.handshake(ctx, raw)
+	if time.Since(began) > probeTimeout {
+		d.slowAt.Store(new(time.Now()))
+	}
+	if err != nil {
+		_ = raw.Close() // The handshake's error is the cause.
+		return nil, err
+	}
+	return conn, nil
 }
