@@ -3,6 +3,7 @@ package overload
 import (
 	"context"
 	"flag"
+	"log/slog"
 	"os"
 	"sync"
 	"testing"
@@ -10,6 +11,7 @@ import (
 
 	admissionv1 "k8s.io/api/admissionregistration/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/klog/v2"
 
 	"github.com/tripod-cluster/tripod/test/plane"
 )
@@ -17,7 +19,7 @@ import (
 var (
 	nodeCount = flag.Int("nodes", 0, "the number of simulated nodes; 0 skips the test")
 	phase     = flag.Duration("phase", 3*time.Minute, "the duration of each fault, at least 70s")
-	peerCPUs  = flag.Float64("peer-cpus", 0.02, "the CPUs of each starved peer")
+	peerCPUs  = flag.Float64("peer-cpus", 0.04, "the CPUs of each starved peer")
 )
 
 const (
@@ -29,6 +31,7 @@ func TestMain(m *testing.M) {
 	if flag.Parse(); *nodeCount == 0 {
 		os.Exit(m.Run())
 	}
+	klog.SetSlogLogger(slog.New(slog.DiscardHandler)) // Every informer of every node would log each failure.
 	plane.Main(m, false)
 }
 
@@ -39,6 +42,10 @@ func TestOverload_MarksOnlyDeadNodesAndRecovers(t *testing.T) {
 	c := startCluster(t, *nodeCount)
 	t.Run("RefusedWrites", c.testRefusedWrites)
 	t.Run("StarvedPeers", c.testStarvedPeers)
+	for i := range c.plane.Peers() {
+		_, err := c.plane.Usage(i) // It fails if the peer has exited.
+		must(t, err)
+	}
 	t.Run("Failover", c.testFailover)
 }
 
@@ -112,13 +119,13 @@ func (c *cluster) testStarvedPeers(t *testing.T) {
 	}
 
 	<-time.After(recoveryTime)
-	c.expectOnlyDeadNodesMarked(t)
 	got := c.writeLatency(t)
 	t.Logf("write latency: %s before the overload, and %s at %s after it", normal, got, recoveryTime)
 	if limit := 2*normal + 50*time.Millisecond; got > limit {
 		t.Errorf("got a write latency of %s, want at most %s", got, limit)
 	}
 	c.awaitRenewals(t)
+	c.expectOnlyDeadNodesMarked(t)
 }
 
 // testFailover also refuses the Leases, so the new leader depends on the heartbeats that the remaining peers receive.
