@@ -5,6 +5,7 @@ const (
 	TimeNoSource        Code = "time-no-source"
 	TimeNotSynchronized Code = "time-not-synchronized"
 	TimeSetupFailed     Code = "time-setup-failed"
+	TimeSourceRefused   Code = "time-source-refused"
 )
 
 var timeDefinitions = []Definition{
@@ -15,6 +16,10 @@ var timeDefinitions = []Definition{
 	{
 		Code: TimeNotSynchronized, Severity: SeverityWarning, Title: "A host cannot get the time from the peers", Page: "time.md#check-the-clocks",
 		NextStep: "Run `chronyc sources` on the host. Check that chrony runs on the peers, and that UDP port 123 and TCP port 4460 are open there.",
+	},
+	{
+		Code: TimeSourceRefused, Severity: SeverityWarning, Title: "chrony refuses a host's time source", Page: "time.md#use-a-time-server-of-the-site",
+		NextStep: "Run `chronyc selectdata -a -v` on the host. Remove unreachable NTS sources from chrony's configuration, or raise maxdistance, and run `systemctl restart chrony`.",
 	},
 	{
 		Code: TimeSetupFailed, Severity: SeverityWarning, Title: "A host's time service does not work", Page: "time.md#check-the-clocks",

@@ -42,12 +42,13 @@ maxdrift 500
 	// source at or above its own local stratum as an orphan, and would otherwise ignore a peer that follows a site's server
 	// with the default local stratum of 10.
 	orphanConfig = `# Without a better source, the peer with the lowest reference ID is the reference.
-local stratum 14 orphan distance 0
-`
+local stratum 14 orphan distance 0`
 	// confirmCommand gives a peer whose clock agrees with another peer's a better stratum until chronyd restarts. A peer that
 	// starts with a wrong clock therefore follows the running peers, and they ignore it. With the distance 0, a peer
 	// always advertises that stratum, so it can replace the reference at once.
 	confirmCommand = "local stratum 13 orphan distance 0"
+	// noOrphanDelay follows both from chrony 4.7, where an orphan otherwise serves no time for 300 s (chrony.conf(5)).
+	noOrphanDelay = " waitunsynced 0"
 
 	bootCheckScript = `# This runs before chronyd starts. The argument is controld or noded.
 status=` + statusFile + `
@@ -79,7 +80,7 @@ Before=time-sync.target
 )
 
 // serviceFiles returns the files that chrony reads only when it starts, by path. An empty file must not exist.
-func serviceFiles(s *Settings, mode Mode, hasAccessRules bool) map[string]string {
+func serviceFiles(s *Settings, mode Mode, hasAccessRules bool, localOptions string) map[string]string {
 	files := map[string]string{configFile: "", caFile: "", certFile: "", keyFile: "", dropInFile: "", bootCheckFile: ""}
 	config := ""
 	if s.Server != nil && mode != Disabled {
@@ -95,7 +96,7 @@ func serviceFiles(s *Settings, mode Mode, hasAccessRules bool) map[string]string
 		files[caFile], files[dropInFile] = encodePEM("CERTIFICATE", s.CAs...), header+fmt.Sprintf(clientDropIn, s.owner())
 		files[bootCheckFile] = header + bootCheckScript
 		if s.Server != nil {
-			config += orphanConfig
+			config += orphanConfig + localOptions + "\n"
 			files[dropInFile] += peerDropIn
 		}
 	}

@@ -21,7 +21,10 @@ var (
 // InstallChrony installs chrony if daemon runs under systemd and the host has no time source, and reports whether it did.
 // A failure is only printed, because the host works without chrony.
 func (h Host) InstallChrony(ctx context.Context, daemon string, out io.Writer) bool {
-	if h.exists(optOutFile) || h.exists(chronyProgram) || !h.exists("/run/systemd/system") || h.exists(containerMarker) || !h.isActive(ctx, daemon+".service") {
+	if h.exists(optOutFile) || h.exists(chronyProgram) || !h.exists("/run/systemd/system") || h.exists(containerMarker) {
+		return false
+	}
+	if active, _ := h.isActive(ctx, daemon+".service"); !active { // The status reports a host without a time source.
 		return false
 	}
 	if h.clockIsManaged() || h.runsTimeDaemon(otherTimeDaemons...) {

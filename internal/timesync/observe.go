@@ -2,10 +2,11 @@ package timesync
 
 import (
 	"context"
+	"fmt"
 	"math"
+	"math/bits"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -62,15 +63,26 @@ func (h Host) read(path string) string {
 	return string(content)
 }
 
-func (h Host) isActive(ctx context.Context, unit string) bool {
+// isActive returns an error if systemd did not answer, which says nothing about the unit.
+func (h Host) isActive(ctx context.Context, unit string) (bool, error) {
+	const notActive, noSuchUnit = 3, 4 // the exit codes of systemctl(1)
 	_, err := h.run(ctx, "systemctl", "is-active", "--quiet", unit)
-	return err == nil
+	if code := hosttool.Code(err); code == notActive || code == noSuchUnit || err != nil && !h.exists("/run/systemd/system") {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 func (h Host) observe(ctx context.Context) (o observation, err error) {
 	o.optedOut, o.chronyInstalled = h.exists(optOutFile), h.exists(chronyProgram)
-	o.chronyRunning = o.chronyInstalled && h.isActive(ctx, chronyUnit)
-	o.externalSource = h.runsTimeDaemon(otherTimeDaemons...) || !o.chronyInstalled && h.clockIsManaged()
+	if o.chronyInstalled {
+		if o.chronyRunning, err = h.isActive(ctx, chronyUnit); err != nil {
+			return o, err
+		}
+	}
+	otherDaemon := h.runsTimeDaemon(otherTimeDaemons...)
+	o.externalSource = otherDaemon || !o.chronyInstalled && h.clockIsManaged()
+	o.externalUnsynchronized = otherDaemon && !h.synchronized()
 	if o.optedOut || !o.chronyRunning {
 		return o, nil
 	}
@@ -93,15 +105,13 @@ func (h Host) clockIsManaged() bool {
 	return h.exists(containerMarker) || h.synchronized() || h.runsTimeDaemon("chronyd")
 }
 
-var accessRule = regexp.MustCompile(`(?m)^\s*(allow|deny)\b`)
-
-// hasAccessRules reports whether the operator has chosen which clients chrony serves.
-func (h Host) hasAccessRules() bool {
-	files, _ := filepath.Glob(h.root + "/etc/chrony/conf.d/*.conf") // The pattern is valid.
-	return slices.ContainsFunc(append(files, "/etc/chrony/chrony.conf"), func(path string) bool {
-		path = strings.TrimPrefix(path, h.root)
-		return path != configFile && accessRule.MatchString(h.read(path))
-	})
+// chronyDelaysOrphanMode reports whether chrony has version 4.7 or later.
+func (h Host) chronyDelaysOrphanMode(ctx context.Context) (bool, error) {
+	out, err := h.run(ctx, "chronyc", "-v")
+	var major, minor int
+	_, version, _ := strings.Cut(out, " version ")
+	_, _ = fmt.Sscanf(version, "%d.%d", &major, &minor) // An unknown version gets no option that could keep it from starting.
+	return major > 4 || major == 4 && minor >= 7, err
 }
 
 // parseSources parses the lines of `chronyc -c sources`, which begin with mode, state, name, stratum, poll, reach, age
@@ -111,8 +121,9 @@ func parseSources(report string) (sources []source) {
 		if f := strings.Split(line, ","); len(f) > 7 && len(f[0]) == 1 {
 			// A server that answers but has no time itself has the stratum 0, as does every reference clock.
 			reachable := f[5] != "0" && (f[3] != "0" || f[0] == "#")
+			reach, _ := strconv.ParseUint(f[5], 8, 8)   // It has a bit for each of the last eight polls.
 			offset, err := strconv.ParseFloat(f[7], 64) // It is exactly 0 before the first sample.
-			sources = append(sources, source{name: f[2], reachable: reachable, selected: f[1] == "*", agrees: reachable && err == nil && offset != 0 && math.Abs(offset) < 1})
+			sources = append(sources, source{name: f[2], reachable: reachable, answers: bits.OnesCount64(reach), selected: f[1] == "*", agrees: reachable && err == nil && offset != 0 && math.Abs(offset) < 1})
 		}
 	}
 	return sources

@@ -46,7 +46,7 @@ func (h Host) Reconcile(ctx context.Context, s *Settings, log *slog.Logger) erro
 	before := h.readStatus()
 	next := before
 	if boot := strings.TrimSpace(h.read(bootIDFile)); boot != before.Boot {
-		next = status{Format: statusFormat, Mode: before.Mode, Applied: before.Applied, PeersAnswered: before.PeersAnswered, Boot: boot}
+		next = status{Format: statusFormat, Mode: before.Mode, Applied: before.Applied, PeersAnswered: before.PeersAnswered, RefusedConfig: before.RefusedConfig, Boot: boot}
 	}
 	next.Owner = s.owner()
 	if err := h.advance(ctx, s, &next); err != nil {
@@ -73,10 +73,17 @@ func (h Host) advance(ctx context.Context, s *Settings, st *status) error {
 	if h.exists(sourcesFile) { // The last run may have been interrupted before it recorded the mode.
 		st.Mode = FollowsPeers
 	}
+	if o.ownRefused = st.RefusedConfig != "" && st.RefusedConfig == h.operatorConfigHash() && now-st.RefusedAt < refusalPeriod; !o.ownRefused {
+		st.RefusedConfig = ""
+	}
 	if st.SourceLostAt = cmp.Or(st.SourceLostAt, now); o.ownSourceWorks(st.Mode) || !o.chronyInstalled {
 		st.SourceLostAt = 0
 	}
-	st.Mode = chooseMode(o, st.Mode, now-st.SourceLostAt)
+	previous := st.Mode
+	st.Mode = chooseMode(o, previous, now-st.SourceLostAt)
+	if previous != FollowsPeers && st.Mode == FollowsPeers && o.ownSourceHasSamples() {
+		o.ownRefused, st.RefusedConfig, st.RefusedAt = true, h.operatorConfigHash(), now
+	}
 	switch {
 	case st.Mode == Disabled || !o.chronyInstalled:
 		err = h.apply(ctx, s, Disabled, o, st)
@@ -95,7 +102,15 @@ func (h Host) advance(ctx context.Context, s *Settings, st *status) error {
 
 // apply writes chrony's files, and makes a running chronyd use them.
 func (h Host) apply(ctx context.Context, s *Settings, mode Mode, o observation, st *status) error {
-	files, hash := serviceFiles(s, mode, h.hasAccessRules()), ""
+	localOptions := ""
+	if mode == FollowsPeers && s.Server != nil {
+		if delays, err := h.chronyDelaysOrphanMode(ctx); err != nil {
+			return err
+		} else if delays {
+			localOptions = noOrphanDelay
+		}
+	}
+	files, hash := serviceFiles(s, mode, h.hasAccessRules(), localOptions), ""
 	if files[configFile] != "" {
 		hash = fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, files))) // fmt sorts the keys of a map.
 	}
@@ -118,7 +133,7 @@ func (h Host) apply(ctx context.Context, s *Settings, mode Mode, o observation, 
 		return nil
 	}
 	if s.Server != nil && (len(s.Peers) == 0 || slices.ContainsFunc(o.peerSources, func(s source) bool { return s.agrees })) {
-		if _, err := h.run(ctx, "chronyc", confirmCommand); err != nil {
+		if _, err := h.run(ctx, "chronyc", confirmCommand+localOptions); err != nil {
 			return err
 		}
 	}
@@ -156,7 +171,10 @@ func (h Host) restartChrony(ctx context.Context) error {
 			return err
 		}
 	}
-	if _, err := h.run(ctx, "systemctl", "daemon-reload"); err != nil || !h.isActive(ctx, chronyUnit) {
+	if _, err := h.run(ctx, "systemctl", "daemon-reload"); err != nil {
+		return err
+	}
+	if active, err := h.isActive(ctx, chronyUnit); !active {
 		return err
 	}
 	_, err := h.run(ctx, "systemctl", "try-restart", chronyUnit)

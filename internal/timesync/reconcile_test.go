@@ -1,8 +1,8 @@
 package timesync
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"log/slog"
 	"os"
 	"strings"
@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/internal/health"
+	"github.com/tripod-cluster/tripod/internal/hosttool"
 )
 
 const (
@@ -26,8 +27,9 @@ type fakeHost struct {
 	Host
 	t        *testing.T
 	now      time.Duration
-	output   map[string]string // by program
+	output   map[string]string // by command or program
 	failing  string            // commands that contain this text fail
+	exitCode int               // of a failing command; by default that of an inactive unit
 	commands string
 }
 
@@ -37,9 +39,9 @@ func newFakeHost(t *testing.T) *fakeHost {
 	f.run = func(_ context.Context, program string, args ...string) (string, error) {
 		command := program + " " + strings.Join(args, " ")
 		if f.commands += command + "\n"; f.failing != "" && strings.Contains(command, f.failing) {
-			return "", errors.New("failed")
+			return "", &hosttool.ExitError{Name: program, Code: cmp.Or(f.exitCode, 3)}
 		}
-		return f.output[program], nil
+		return cmp.Or(f.output[command], f.output[program]), nil
 	}
 	f.put("/run/systemd/system/unit", "")
 	f.put("/run/controld/admin.sock", "")
@@ -79,6 +81,69 @@ func TestReconcile_FollowsPeersOnlyWhileOwnSourceIsLost(t *testing.T) {
 	f.expect(s, siteServerDown, FollowsPeers, true)
 	f.expect(s, siteServerDown+peerSelected, FollowsPeers, false)
 	f.expect(s, siteServerUp+peerSelected, OwnSource, true)
+}
+
+func TestReconcile_FollowsPeersWhileChronyRefusesTheOwnSource(t *testing.T) {
+	for _, state := range []string{"?", "-", "x", "~"} {
+		f, s, refused := newChronyHost(t), nodeSettings(t, testSecrets...), strings.Replace(siteServerUp, "*", state, 1)
+		for _, retry := range []func(){func() { f.now += refusalPeriod }, func() { f.put("/etc/chrony/conf.d/site.conf", "maxdistance 16") }} {
+			f.expect(s, refused, OwnSource, false)
+			f.now += gracePeriod
+			f.expect(s, refused, FollowsPeers, true)
+			f.now += gracePeriod
+			f.expect(s, siteServerUp+peerSelected, FollowsPeers, false) // The peers can satisfy the need for an NTS source.
+			if got := f.Warnings("noded", "a"); len(got) != 1 || got[0].Code != health.TimeSourceRefused {
+				t.Errorf("state %s: got %v, want a warning about the source", state, got)
+			}
+			retry()
+			f.expect(s, refused+peerSelected, OwnSource, true)
+		}
+		f.now += gracePeriod
+		f.expect(s, siteServerUp, OwnSource, false)
+	}
+}
+
+func TestReconcile_OrphanServesAtOnceInEveryVersion(t *testing.T) {
+	for version, want := range map[string]bool{"4.3": false, "4.6.1": false, "4.7": true, "4.10": true, "5.0": true} {
+		f, s := newChronyHost(t), peerSettings(t)
+		f.output["chronyc -v"] = "chronyc (chrony) version " + version + " (+READLINE)\n"
+		f.expect(s, "", FollowsPeers, true)
+		f.expect(s, "^,*,192.0.2.12,11,2,7,1,0.00001,0,0\n", FollowsPeers, false)
+		for _, text := range []string{f.read(configFile), f.commands} {
+			if strings.Contains(text, "orphan distance 0 waitunsynced 0\n") != want {
+				t.Errorf("%s: got %q, want waitunsynced=%t", version, text, want)
+			}
+		}
+	}
+}
+
+func TestReconcile_UnknownUnitStateDoesNotSkipTheRestart(t *testing.T) {
+	f, s := newChronyHost(t), peerSettings(t)
+	f.failing, f.exitCode = "is-active", 1
+	must(t, f.Reconcile(t.Context(), s, discard))
+	f.failing = ""
+	f.expect(s, siteServerUp, OwnSource, true)
+}
+
+func TestReconcile_ReportsAnotherDaemonWithoutASource(t *testing.T) {
+	f := newFakeHost(t)
+	f.startProcess("ntpd", "0000000002000000")
+	for synchronized, want := range map[bool]health.Code{false: health.TimeNoSource, true: ""} {
+		f.synchronized = func() bool { return synchronized }
+		f.expect(nodeSettings(t, testSecrets...), "", External, false)
+		if got := f.readStatus().Code; got != want {
+			t.Errorf("synchronized=%t: got %q, want %q", synchronized, got, want)
+		}
+	}
+}
+
+func TestAccessRules_InAnIncludedFile(t *testing.T) {
+	f := newChronyHost(t)
+	f.put("/etc/chrony/conf.d/site.conf", "include /etc/chrony/clients")
+	f.put("/etc/chrony/clients", "Allow 192.0.2.0/24")
+	if !f.hasAccessRules() {
+		t.Error("got no access rules, want the included one")
+	}
 }
 
 func TestReconcile_KeepsOtherSources(t *testing.T) {

@@ -18,10 +18,13 @@ type status struct {
 	Applied string `json:"applied,omitempty"`
 	// PeersAnswered is set once a peer has served the time to this host.
 	PeersAnswered bool `json:"peersAnswered,omitempty"`
+	// RefusedConfig is the hash of the operator's configuration with which chrony selected none of the own sources.
+	RefusedConfig string `json:"refusedConfig,omitempty"`
 
 	// The other fields are valid only during this boot. Their times count from its start, because the clock may jump.
 	Boot         string        `json:"boot"`
 	SourceLostAt time.Duration `json:"sourceLostAt,omitempty"`
+	RefusedAt    time.Duration `json:"refusedAt,omitempty"`
 	ProblemAt    time.Duration `json:"problemAt,omitempty"`
 	Code         health.Code   `json:"code,omitempty"`
 	Problem      string        `json:"problem,omitempty"`
