@@ -61,9 +61,15 @@ func (h *Hosts) Node(ctx context.Context, name string) (*corev1.Node, error) {
 }
 
 // Probe reads the power of a host now, and returns what prevents switching it. node is nil if the host has not joined.
+// It returns Off without an error only if the chassis agrees, because callers take that as proof.
 func (h *Hosts) Probe(ctx context.Context, m *machine.Machine, node *corev1.Node) (machine.PowerState, error) {
 	c := h.connect(ctx, m, node)
 	defer c.close()
+	if c.power == machine.PowerOff && c.problem() == nil {
+		if err := bmc.VerifyOff(ctx, c.session); err != nil {
+			return machine.PowerUnknown, err
+		}
+	}
 	return c.power, c.problem()
 }
 

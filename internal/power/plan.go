@@ -44,9 +44,10 @@ func failure(format string, args ...any) step {
 	return step{phase: machine.Failed, message: fmt.Sprintf(format, args...)}
 }
 
-// isPermanent reports whether an error lasts until the operator acts.
+// isPermanent reports whether an error lasts until the operator acts. bmc.ErrRejected may not, because a BMC that is
+// starting rejects valid requests. It ends a request only before the first command, so that no host is left off.
 func isPermanent(err error) bool {
-	return errors.Is(err, bmc.ErrRejected) || errors.Is(err, bmc.ErrLogin) || errors.Is(err, bmc.ErrUntrusted) ||
+	return errors.Is(err, bmc.ErrLogin) || errors.Is(err, bmc.ErrUntrusted) ||
 		errors.Is(err, errNoPassword) || errors.Is(err, errNoMethod) || errors.Is(err, errWrongHost)
 }
 
@@ -55,7 +56,7 @@ func nextStep(r *machine.Request, o observation) step {
 	switch {
 	case o.foreign:
 		return failure("the request was canceled, because it was restored from a snapshot or copied: repeat it if it is still needed")
-	case isPermanent(o.readErr):
+	case isPermanent(o.readErr), errors.Is(o.readErr, bmc.ErrRejected) && (r.Phase == machine.Pending || !o.hasBMC):
 		return failure("%v", o.readErr)
 	case r.Phase == machine.Pending:
 		return startStep(r, o)
@@ -143,7 +144,7 @@ func timeoutStep(r *machine.Request, text string) step {
 // stepAfterSendError returns the state of a request whose command returned an error.
 func stepAfterSendError(sent step, err error) step {
 	switch {
-	case isPermanent(err):
+	case isPermanent(err), errors.Is(err, bmc.ErrRejected) && sent.command != bmc.On:
 		return failure("%v", err)
 	case errors.Is(err, bmc.ErrBusy) && sent.phase == machine.PoweringOff:
 		return step{phase: machine.Pending, message: err.Error()}

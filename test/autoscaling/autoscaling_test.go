@@ -57,7 +57,7 @@ func TestAutoscaling_FollowsTheLoadWithoutAFailedRequest(t *testing.T) {
 		}
 	}
 	stopRequests()
-	step("HostWithoutBMCShutsDown", s.testShutdownWithoutBMC)
+	step("UnwakeableHostStaysOn", s.testUnwakeableHostStaysOn)
 	step("LeaderIsPowerCycled", s.testPowerCycleOfTheLeader)
 }
 

@@ -107,15 +107,14 @@ func (s *site) testPowerCommands(t *testing.T) {
 	s.awaitInService(t, hosts...)
 }
 
-// Fleet hosts have no firmware, so only the shutdown of a Wake-on-LAN host can be tested here.
-func (s *site) testShutdownWithoutBMC(t *testing.T) {
+// The interfaces of fleet hosts are virtual, and cannot wake them.
+func (s *site) testUnwakeableHostStaysOn(t *testing.T) {
 	const host = 5
 	mac, err := s.Script(host, "cat /sys/class/net/eth0/address")
 	must(t, err)
 	s.applyMachine(t, host, machine.Spec{WakeOnLAN: &machine.WakeOnLAN{MAC: strings.TrimSpace(mac)}})
-	s.controld(t, "node power off --force --wait 0 "+s.Host(host))
-	s.awaitNodes(t, "is off", []int{host}, func(_ int, node *corev1.Node) bool { return machine.OffByOperator(node) && !s.isRunning(host) })
-	must(t, s.Kill(t.Context(), host)) // This removes the host's network namespace, which would still answer.
+	must(t, s.controldSays("node power off --force "+s.Host(host), false, "cannot enable Wake-on-LAN"))
+	s.awaitNodes(t, "stays on", []int{host}, func(_ int, node *corev1.Node) bool { return !machine.OffByOperator(node) && s.isRunning(host) })
 }
 
 func (s *site) testPowerCycleOfTheLeader(t *testing.T) {

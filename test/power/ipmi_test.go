@@ -82,6 +82,17 @@ func TestIPMI_BMCAnswersWithCipherSuiteZero(t *testing.T) {
 	wantError(t, err, "other algorithms")
 }
 
+func TestIPMI_NoFreeSessionIsNoLoginFailure(t *testing.T) {
+	spec := startFaultyIPMI(t, func(response []byte) {
+		if response[5] == 0x13 { // This is the status "insufficient resources" in RAKP message 2.
+			response[17] = 1
+		}
+	})
+	if _, err := bmc.OpenIPMI(t.Context(), spec, bmcsim.Password); !errors.Is(err, bmc.ErrBusy) {
+		t.Errorf("got %v, want ErrBusy", err)
+	}
+}
+
 func TestIPMI_ResponseWithAWrongAuthCode(t *testing.T) {
 	var corrupt atomic.Bool
 	spec := startFaultyIPMI(t, func(response []byte) {

@@ -18,6 +18,7 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/internal/machine"
+	"github.com/tripod-cluster/tripod/internal/power"
 	"github.com/tripod-cluster/tripod/internal/power/bmc"
 	"github.com/tripod-cluster/tripod/test/internal/bmcsim"
 )
@@ -124,6 +125,58 @@ func TestRedfish_BusyBMCGetsThePowerOffAgain(t *testing.T) {
 	spec.Username, spec.PasswordKey = bmcsim.Username, sim.Spec().Redfish.PasswordKey
 	newCluster(t, machine.Spec{Redfish: &spec}).run(off)
 	h.wantActions(t, "shutdown")
+}
+
+func TestConfirmOff_NeedsTheChassisToAgree(t *testing.T) {
+	for chassis, want := range map[string]bool{
+		`{"PowerState":"Off"}`: true, `{}`: true, `{"PowerState":"On","Links":{"ComputerSystems":[{},{}]}}`: true,
+		`{"PowerState":"On"}`: false, `{"PowerState":"PoweringOff"}`: false, `{"PowerState":null}`: false, `<html>`: false,
+	} {
+		spec := serveRedfish(t, func(w http.ResponseWriter, r *http.Request) {
+			_, _ = io.WriteString(w, map[string]string{
+				"/redfish/v1/Systems": `{"Members":[{"@odata.id":"/system"}]}`,
+				"/system":             `{"UUID":"` + hostUUID + `","PowerState":"Off","Links":{"Chassis":[{"@odata.id":"/chassis"}]}}`,
+				"/chassis":            chassis,
+			}[r.URL.Path])
+		})
+		for key := range bmcsim.Secret().Data {
+			spec.PasswordKey = key
+		}
+		if got, err := newCluster(t, machine.Spec{Redfish: &spec}).ConfirmOff(t.Context(), nodeName); got != want || (err == nil) != want {
+			t.Errorf("%s: got %t, %v, want %t", chassis, got, err, want)
+		}
+	}
+}
+
+func TestRedfish_BMCThatIsNotReadyLeavesNoHostOff(t *testing.T) {
+	for _, fault := range []struct {
+		method string
+		status int
+	}{{http.MethodGet, 200}, {http.MethodGet, 400}, {http.MethodGet, 403}, {http.MethodGet, 404}, {http.MethodPost, 400}} {
+		t.Run(fmt.Sprint(fault), func(t *testing.T) {
+			h := &host{}
+			sim := bmcsim.StartRedfish(t, loopback, h.simulated(), bmcsim.Quirks{})
+			var failures atomic.Int32
+			spec := serveRedfish(t, func(w http.ResponseWriter, r *http.Request) {
+				if h.off.Load() && r.Method == fault.method && failures.Add(1) <= 2 {
+					w.WriteHeader(fault.status)
+					_, _ = io.WriteString(w, `{"Members":[]}`)
+					return
+				}
+				sim.ServeHTTP(w, r)
+			})
+			spec.Username, spec.PasswordKey = bmcsim.Username, sim.Spec().Redfish.PasswordKey
+			newCluster(t, machine.Spec{Redfish: &spec}).run(machine.Request{Action: machine.ActionCycle})
+			h.wantActions(t, "shutdown", "on")
+
+			h.off.Store(true)
+			failures.Store(0)
+			target := power.Target{Machine: &machine.Machine{Spec: machine.Spec{Redfish: &spec}}, Password: bmcsim.Password}
+			if retry, err := target.PowerOn(t.Context(), nil); !retry || err == nil {
+				t.Errorf("at the start of the site: got retry=%t, %v, want an error and a retry", retry, err)
+			}
+		})
+	}
 }
 
 // fence_redfish is an independent client, so this shows that the simulator speaks Redfish.

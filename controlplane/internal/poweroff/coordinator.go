@@ -191,7 +191,7 @@ func (c *coordinator) shutDownRemainingHosts(ctx context.Context) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, p := range c.hosts {
-		if p.powersItselfOff() || p.target == nil || p.offOnPurpose() {
+		if p.powersItselfOff() || p.target == nil || p.isKnownOff() {
 			continue
 		}
 		calls.Go(func() {
@@ -214,7 +214,7 @@ func (c *coordinator) problems() (problems []string) {
 	defer c.mu.Unlock()
 	for _, p := range c.hosts {
 		if !p.powersItselfOff() {
-			if !p.shutDownByBMC && !p.offOnPurpose() {
+			if !p.shutDownByBMC && !p.isKnownOff() {
 				cause := cmp.Or(p.bmcErr, p.daemons[0].err, hostclient.ErrUnreachable)
 				problems = append(problems, fmt.Sprintf("%s may still be on (%v): run `systemctl poweroff` there", p.name, cause))
 			}

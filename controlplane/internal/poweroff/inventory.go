@@ -29,6 +29,11 @@ func (h host) ready() corev1.ConditionStatus {
 
 func (h host) offOnPurpose() bool { return h.node != nil && machine.OffOnPurpose(h.node) }
 
+// isKnownOff also needs the last reading of the power, because a Node keeps its taint while its host boots.
+func (h host) isKnownOff() bool {
+	return h.offOnPurpose() && (h.target == nil || h.target.Machine.Status.Power == machine.PowerOff && !h.target.Machine.Status.Request.Active())
+}
+
 // isUp reports whether the cluster considers the host to be running.
 func (h host) isUp() bool {
 	return !h.offOnPurpose() && (h.voting || h.ready() == corev1.ConditionTrue || h.ready() == corev1.ConditionFalse)

@@ -105,6 +105,12 @@ func (s *ipmiSession) handshake(ctx context.Context, login machine.Login, suite 
 	if isNetworkError(ctx, err) {
 		return unreachableError(s.address, err)
 	}
+	if status, ok := errors.AsType[*types.RmcpStatusError](err); ok {
+		switch status.StatusCode() {
+		case types.RmcpStatusCodeNoResToCreateSess, types.RmcpStatusCodeNoResToCreateSessAtRole, types.RmcpStatusCodeInvalidSessionID, types.RmcpStatusCodeInactiveSessionID:
+			return fmt.Errorf("%w: %w; if this lasts, close its other sessions or restart the BMC", ErrBusy, status)
+		}
+	}
 	return loginError(login)
 }
 

@@ -21,10 +21,16 @@ type resetAction struct {
 	ActionInfo string          `json:"@Redfish.ActionInfo"`
 }
 
+type resourceLink struct {
+	Link string `json:"@odata.id"`
+}
+
 type redfishSession struct {
 	client     *redfishClient
 	systemLink string
 	reset      *resetAction // nil before the first Read
+	// chassisLinks are decoded only by VerifyOff, so that a malformed list does not prevent a power-on.
+	chassisLinks json.RawMessage
 }
 
 // OpenRedfish finds the host among the BMC's systems.
@@ -38,13 +44,12 @@ func OpenRedfish(ctx context.Context, spec machine.Redfish, password string) (Se
 }
 
 func (s *redfishSession) findSystem(ctx context.Context, id string) error {
-	var systems struct {
-		Members []struct {
-			Link string `json:"@odata.id"`
-		}
-	}
+	var systems struct{ Members []resourceLink }
 	if err := s.client.get(ctx, "/redfish/v1/Systems", &systems); err != nil {
 		return err
+	}
+	if len(systems.Members) == 0 {
+		return fmt.Errorf("%w: it lists no system yet; if this lasts, restart the BMC", ErrBusy)
 	}
 	var ids []string
 	for _, member := range systems.Members {
@@ -60,6 +65,7 @@ func (s *redfishSession) findSystem(ctx context.Context, id string) error {
 func (s *redfishSession) Read(ctx context.Context) (Reading, error) {
 	var system struct {
 		UUID, PowerState string
+		Links            struct{ Chassis json.RawMessage }
 		Actions          struct {
 			Reset resetAction `json:"#ComputerSystem.Reset"`
 		}
@@ -67,7 +73,7 @@ func (s *redfishSession) Read(ctx context.Context) (Reading, error) {
 	if err := s.client.get(ctx, s.systemLink, &system); err != nil {
 		return Reading{}, err
 	}
-	s.reset = &system.Actions.Reset
+	s.reset, s.chassisLinks = &system.Actions.Reset, system.Links.Chassis
 	switch strings.TrimSpace(system.PowerState) {
 	case "Off":
 		return Reading{machine.PowerOff, system.UUID}, nil

@@ -114,7 +114,7 @@ func (c *redfishClient) do(ctx context.Context, method, link string, payload []b
 		case response.StatusCode/100 == 2:
 			return body, nil
 		case response.StatusCode/100 != 3:
-			return nil, c.statusError(request.URL.Path, response.StatusCode, body)
+			return nil, c.statusError(method, request.URL.Path, response.StatusCode, body)
 		}
 		link = response.Header.Get("Location")
 	}
@@ -140,7 +140,7 @@ func (c *redfishClient) newRequest(ctx context.Context, method, link string, pay
 	return request, nil
 }
 
-func (c *redfishClient) statusError(path string, code int, body []byte) error {
+func (c *redfishClient) statusError(method, path string, code int, body []byte) error {
 	message := errorMessage(body)
 	detail := fmt.Sprintf("%.100q returned HTTP %d %.200q", path, code, message)
 	switch {
@@ -151,6 +151,8 @@ func (c *redfishClient) statusError(path string, code int, body []byte) error {
 		return fmt.Errorf("%w: %s; if this lasts, close its other sessions or restart the BMC", ErrBusy, detail)
 	case code == http.StatusForbidden:
 		return fmt.Errorf("%w: %s; check the account's role and the BMC's license, or use IPMI", ErrRejected, detail)
+	case code < http.StatusInternalServerError && method == http.MethodGet: // A BMC that is starting answers with 400 or 404.
+		return fmt.Errorf("%w: %s; if this lasts, check that Redfish is enabled, or use IPMI", ErrBusy, detail)
 	case code < http.StatusInternalServerError:
 		return fmt.Errorf("%w: %s; check that Redfish is enabled, or use IPMI", ErrRejected, detail)
 	}

@@ -17,6 +17,7 @@ import (
 
 type handler struct {
 	bootIDPath string
+	enableWake func(net.HardwareAddr) error
 	shutDown   func(context.Context) error
 	log        *slog.Logger
 }
@@ -24,7 +25,7 @@ type handler struct {
 // NewHandler returns the handler of the kubelet API's POST /poweroff. The parameter bootID must be the host's current
 // boot ID, and mac the address of one of its interfaces. A 4xx status means that the host stays on.
 func NewHandler(log *slog.Logger) http.Handler {
-	return &handler{bootIDPath: "/proc/sys/kernel/random/boot_id", shutDown: shutDown, log: log}
+	return &handler{bootIDPath: "/proc/sys/kernel/random/boot_id", enableWake: EnableWakeOnLAN, shutDown: shutDown, log: log}
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -50,7 +51,7 @@ func (h *handler) powerOff(ctx context.Context, bootID string, mac net.HardwareA
 	if strings.TrimSpace(string(current)) != bootID {
 		return errors.New("the host has booted since the request was made")
 	}
-	if err := EnableWakeOnLAN(mac); err != nil {
+	if err := h.enableWake(mac); err != nil {
 		return err
 	}
 	h.log.Warn("shutting the host down at the request of the control plane")

@@ -3,6 +3,7 @@ package poweroff
 import (
 	"context"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -10,14 +11,17 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
 )
 
 func TestMain(m *testing.M) { nettest.Main(m) }
 
 func TestHandler_ShutsDownOnlyThisHostAndBoot(t *testing.T) {
-	const mac = "00:00:5e:00:53:01"
-	if output, err := exec.Command("ip", "link", "add", "address", mac, "type", "veth").CombinedOutput(); err != nil {
+	const mac, virtual = "00:00:5e:00:53:01", "00:00:5e:00:53:03"
+	if output, err := exec.Command("ip", "link", "add", "address", virtual, "type", "veth").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, output)
 	}
 	bootIDPath := filepath.Join(t.TempDir(), "boot_id")
@@ -26,6 +30,7 @@ func TestHandler_ShutsDownOnlyThisHostAndBoot(t *testing.T) {
 	}
 	for query, want := range map[string]int{
 		"bootID=current&mac=" + mac:            http.StatusAccepted,
+		"bootID=current&mac=" + virtual:        http.StatusConflict,
 		"bootID=earlier&mac=" + mac:            http.StatusConflict,
 		"bootID=current&mac=00:00:5e:00:53:02": http.StatusConflict,
 		"bootID=current":                       http.StatusBadRequest,
@@ -33,9 +38,38 @@ func TestHandler_ShutsDownOnlyThisHostAndBoot(t *testing.T) {
 	} {
 		down, response := false, httptest.NewRecorder()
 		h := &handler{bootIDPath: bootIDPath, log: slog.New(slog.DiscardHandler), shutDown: func(context.Context) error { down = true; return nil }}
+		h.enableWake = func(address net.HardwareAddr) error {
+			if address.String() == mac { // No virtual interface supports Wake-on-LAN.
+				return nil
+			}
+			return EnableWakeOnLAN(address)
+		}
 		h.ServeHTTP(response, httptest.NewRequest(http.MethodPost, "/poweroff?"+query, nil))
 		if response.Code != want || down != (want == http.StatusAccepted) {
 			t.Errorf("%s: got status %d (%s) and shutdown %t, want status %d", query, response.Code, response.Body, down, want)
+		}
+	}
+}
+
+func TestEnableWakeOnLAN_NeedsTheNICThatOwnsTheAddress(t *testing.T) {
+	capable, incapable, generated := net.HardwareAddr{1}, net.HardwareAddr{2}, net.HardwareAddr{3}
+	for _, test := range []struct {
+		bond, requested net.HardwareAddr
+		want            bool
+	}{{capable, capable, true}, {generated, capable, true}, {incapable, incapable, false}, {generated, generated, false}} {
+		links := []netlink.Link{
+			&netlink.Bond{LinkAttrs: netlink.LinkAttrs{Name: "bond0", HardwareAddr: test.bond}},
+			&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "eth0", HardwareAddr: test.bond, PermHWAddr: capable, Slave: &netlink.BondSlave{}}},
+			&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "eth1", HardwareAddr: test.bond, PermHWAddr: incapable, Slave: &netlink.BondSlave{}}},
+		}
+		err := enableOnLinks(links, test.requested, func(name string) error {
+			if name != "eth0" {
+				return unix.EOPNOTSUPP
+			}
+			return nil
+		})
+		if (err == nil) != test.want {
+			t.Errorf("%s on a bond with %s: got %v, want success=%t", test.requested, test.bond, err, test.want)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"unsafe"
 
 	"github.com/vishvananda/netlink"
@@ -20,35 +21,49 @@ type wakeSettings struct {
 	_                           [6]byte
 }
 
-// EnableWakeOnLAN does what `ethtool -s INTERFACE wol g` does, which many drivers need after each boot. It covers all
-// interfaces with the address, because bonds, bridges and VLANs share that of a physical one.
+// EnableWakeOnLAN does what `ethtool -s INTERFACE wol g` does, which many drivers need after each boot. It fails
+// unless a physical interface will wake the host at that address.
 func EnableWakeOnLAN(mac net.HardwareAddr) error {
 	links, err := netlink.LinkList()
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
 		return fmt.Errorf("list the network interfaces: %w", err)
 	}
-	var found, enabled bool
+	return enableOnLinks(links, mac, enableOnInterface)
+}
+
+// enableOnLinks prefers the interface whose permanent address is mac. Bonds, bridges and VLANs only borrow an address.
+func enableOnLinks(links []netlink.Link, mac net.HardwareAddr, enable func(name string) error) error {
+	owns := func(link netlink.Link) bool { return bytes.Equal(permanentAddress(link.Attrs()), mac) }
+	hasOwner, enabled := slices.ContainsFunc(links, owns), false
 	var failures []error
 	for _, link := range links {
 		attrs := link.Attrs()
-		if !bytes.Equal(attrs.HardwareAddr, mac) && !bytes.Equal(attrs.PermHWAddr, mac) {
+		if !owns(link) && (hasOwner || !bytes.Equal(attrs.HardwareAddr, mac)) {
 			continue
 		}
-		found = true
-		switch err := enableOnInterface(attrs.Name); {
-		case err == nil:
+		if _, inBond := attrs.Slave.(*netlink.BondSlave); inBond && !hasOwner {
+			failures = append(failures, fmt.Errorf("%s has that address only in its bond, and its own is %s", attrs.Name, permanentAddress(attrs)))
+		} else if err := enable(attrs.Name); err != nil {
+			failures = append(failures, fmt.Errorf("%s: %w", attrs.Name, err))
+		} else {
 			enabled = true
-		case !errors.Is(err, unix.EOPNOTSUPP): // A virtual interface has no such setting.
-			failures = append(failures, fmt.Errorf("enable Wake-on-LAN on %s: %w", attrs.Name, err))
 		}
 	}
-	if !found {
+	switch {
+	case enabled:
+		return nil
+	case len(failures) == 0:
 		return fmt.Errorf("the host has no interface with the MAC address %s: correct the Machine's spec.wakeOnLAN.mac", mac)
 	}
-	if enabled {
-		return nil
+	return fmt.Errorf("cannot enable Wake-on-LAN for %s (%w): set the Machine's spec.wakeOnLAN.mac to the permanent address of a NIC that supports it", mac, errors.Join(failures...))
+}
+
+// permanentAddress returns nil for a virtual interface. Before Linux 5.6, only the members of a bond report one.
+func permanentAddress(attrs *netlink.LinkAttrs) net.HardwareAddr {
+	if member, ok := attrs.Slave.(*netlink.BondSlave); ok && len(attrs.PermHWAddr) == 0 {
+		return member.PermHardwareAddr
 	}
-	return errors.Join(failures...)
+	return attrs.PermHWAddr
 }
 
 func enableOnInterface(name string) error {
