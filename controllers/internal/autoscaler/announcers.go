@@ -17,6 +17,8 @@ import (
 type announcerGroup struct {
 	task  string // what the nodes can do
 	nodes []string
+	// serving are those of the nodes that have reported that they handle Services. Only they can replace another.
+	serving []string
 }
 
 // announcedAddresses returns the load balancer addresses that are announced on L2, and whether any is announced by BGP.
@@ -49,9 +51,12 @@ func announcerGroups(nodes []*corev1.Node, addresses []netip.Addr, bgpPeers []un
 	}
 	add := func(task string, capable func(*corev1.Node) bool) {
 		group := announcerGroup{task: task}
-		for node := range eligible {
+		for node, report := range eligible {
 			if capable(node) {
 				group.nodes = append(group.nodes, node.Name)
+				if report != nil && report.Serving {
+					group.serving = append(group.serving, node.Name)
+				}
 			}
 		}
 		groups = append(groups, group)
@@ -88,7 +93,7 @@ func (p *planner) announcerBlocker(name string) string {
 		return other != name && node != nil && !node.Spec.Unschedulable
 	}
 	for _, group := range p.announcers {
-		if !slices.ContainsFunc(group.nodes, canTakeOver) && slices.Contains(group.nodes, name) {
+		if !slices.ContainsFunc(group.serving, canTakeOver) && slices.Contains(group.nodes, name) {
 			return "no remaining node could " + group.task
 		}
 	}

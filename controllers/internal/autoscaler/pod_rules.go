@@ -2,6 +2,7 @@ package autoscaler
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -68,8 +69,8 @@ func (p *planner) evictionBlocker(pod *corev1.Pod) string {
 		return "belongs to a " + kind + " that no longer exists"
 	case safe == "true":
 		return ""
-	case safe == "false", safe == "on-completion":
-		return "has the annotation " + safeToEvictAnnotation + "=" + safe
+	case safe != "": // A misspelled "false" must protect the pod too.
+		return "has the annotation " + safeToEvictAnnotation + "=" + fmt.Sprintf("%.40s", safe)
 	case kind == "":
 		return "has no controller"
 	case p.settings.skipCustomOwners && !slices.Contains([]string{"ReplicaSet", "ReplicationController", "StatefulSet", "Job"}, kind):

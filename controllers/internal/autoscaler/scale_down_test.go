@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
+	"github.com/tripod-cluster/tripod/announce/pool"
 	"github.com/tripod-cluster/tripod/internal/autoscaling"
 )
 
@@ -39,6 +40,7 @@ var blockers = map[string]func(*fixture, *host){
 	"no longer exists":     func(f *fixture, _ *host) { f.ownerExists = func(*corev1.Pod) bool { return false } },
 	"safe-to-evict=false":  func(f *fixture, _ *host) { f.pods[0].Annotations[safeToEvictAnnotation] = "false" },
 	"on-completion":        func(f *fixture, _ *host) { f.pods[0].Annotations[safeToEvictAnnotation] = "on-completion" },
+	"safe-to-evict=False":  func(f *fixture, _ *host) { f.pods[0].Annotations[safeToEvictAnnotation] = "False" },
 	"no controller":        func(f *fixture, _ *host) { f.pods[0].OwnerReferences = nil },
 	"custom controller":    func(f *fixture, _ *host) { f.pods[0].OwnerReferences[0].Kind = "Cluster" },
 	"system pod":           func(f *fixture, _ *host) { f.pods[0].Namespace = metav1.NamespaceSystem },
@@ -76,6 +78,20 @@ func TestScaleDown_BlockersApplyBeforeAndDuringADrain(t *testing.T) {
 				f.expectInService(h)
 			}
 		})
+	}
+}
+
+func TestScaleDown_NeedsAnotherAnnouncerThatIsKnownToServe(t *testing.T) {
+	for report, want := range map[string]autoscaling.Phase{
+		``: autoscaling.On, `{"networks":["192.0.2.0/24"]}`: autoscaling.On, `{"networks":["192.0.2.0/24"],"serving":true}`: autoscaling.Draining,
+	} {
+		f := newFixture(t)
+		h, other := f.addHost("a", "4"), f.fixed[0]
+		f.addPod("1", "a")
+		other.Annotations, other.Status.DeclaredFeatures, other.Status.NodeInfo.BootID = map[string]string{pool.NodeReportKey: report}, []string{pool.NodeReportFeature}, ""
+		f.announcers = announcerGroups([]*corev1.Node{other, h.node}, []netip.Addr{netip.MustParseAddr("192.0.2.1")}, nil)
+		f.scanUntilDue()
+		f.expect(h, want, "")
 	}
 }
 
