@@ -58,6 +58,8 @@ func (p *Peer) runDoctor(ctx context.Context, options doctor.Options) (doctor.Re
 
 func (p *Peer) inspectForDoctor(ctx context.Context) doctor.Inspection {
 	started := time.Now()
+	vip := make(chan *doctor.VIPProbe, 1)
+	go func() { vip <- hostprobe.VirtualIP(ctx, p.id.Cluster.VIP, p.cfg.APIPort) }()
 	results := doctor.RunAll(
 		func() []doctor.Result {
 			return doctor.CheckStatus.FromWarnings(slices.DeleteFunc(p.Status(ctx).Health, isClusterAdvice))
@@ -66,7 +68,8 @@ func (p *Peer) inspectForDoctor(ctx context.Context) doctor.Inspection {
 		func() []doctor.Result { return hostprobe.Links(p.id.Name) },
 		func() []doctor.Result { return p.doctorAPI().CheckExtensions(ctx) },
 	)
-	return doctor.Inspection{Started: started, Finished: time.Now(), Results: results}
+	probe := <-vip
+	return doctor.Inspection{Started: started, Finished: time.Now(), Results: results, VIP: probe}
 }
 
 // isClusterAdvice selects the notes that explain no fault of a host, such as a missing recovery key.

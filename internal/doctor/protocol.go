@@ -47,6 +47,22 @@ type Inspection struct {
 	Results  []Result  `json:"results"`
 	// Announced lists the LoadBalancer addresses that a node announces on an L2 network.
 	Announced []netip.Addr `json:"announced,omitempty"`
+	// VIP is nil for a node, and for a peer with an earlier release.
+	VIP *VIPProbe `json:"vip,omitempty"`
+}
+
+// VIPProbe is one peer's view of the virtual IP of the API.
+type VIPProbe struct {
+	// Address is the zero value if the cluster has no virtual IP.
+	Address      netip.Addr `json:"address,omitzero"`
+	ConnectError string     `json:"connectError,omitempty"`
+	// Held is set if the peer announces the address, and Configured if the host's own configuration has it.
+	Held       bool `json:"held,omitempty"`
+	Configured bool `json:"configured,omitempty"`
+	// Claimants are the MAC addresses that answered by ARP or NDP. ProbeError says why they are unknown.
+	Claimants  []string `json:"claimants,omitempty"`
+	ProbeError string   `json:"probeError,omitempty"`
+	OwnMACs    []string `json:"ownMACs,omitempty"`
 }
 
 // Session identifies a run on a node, so that runs can overlap.

@@ -22,6 +22,7 @@ const (
 	CheckClusterDNS     Check = "cluster-dns"
 	CheckUpstreamDNS    Check = "upstream-dns"
 	CheckService        Check = "service"
+	CheckVirtualIP      Check = "virtual-ip"
 	CheckLoadBalancers  Check = "load-balancers"
 	CheckImagePull      Check = "image-pull"
 	CheckVolumes        Check = "volumes"
@@ -34,6 +35,7 @@ const (
 var Checks = []Check{
 	CheckHosts, CheckStatus, CheckDiskSpace, CheckDiskLatency, CheckLinks, CheckClocks, CheckPodNetwork, CheckClusterDNS,
 	CheckUpstreamDNS, CheckService, CheckLoadBalancers, CheckImagePull, CheckVolumes, CheckWebhooks, CheckAggregatedAPIs, CheckWorkloads,
+	CheckVirtualIP,
 }
 
 // Result is the outcome of a check for one object, such as a disk or an address. The check has passed if Warning and

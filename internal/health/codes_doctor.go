@@ -26,6 +26,8 @@ const (
 	AggregatedAPIFailing    Code = "aggregated-api-failing"
 	ImageUnavailable        Code = "image-unavailable"
 	OOMLoop                 Code = "oom-loop"
+	VIPUnreachable          Code = "vip-unreachable"
+	VIPConflict             Code = "vip-conflict"
 )
 
 var doctorDefinitions = []Definition{
@@ -108,6 +110,16 @@ var doctorDefinitions = []Definition{
 		Code: ServiceUnreachable, Severity: SeverityCritical, OnDemand: true, Page: "services.md",
 		Title:    "Pods cannot connect to a Service",
 		NextStep: "Run `noded status` on the node, and allow the API port from the pod network in the firewalls of the node and the peers.",
+	},
+	{
+		Code: VIPUnreachable, Severity: SeverityCritical, OnDemand: true, Page: "ports.md",
+		Title:    "The API is unreachable at the virtual IP",
+		NextStep: "Allow the API port for the virtual IP in the peers' firewalls. If it is not a usable address of their network, change it with `controld readdress OLD=NEW`.",
+	},
+	{
+		Code: VIPConflict, Severity: SeverityCritical, OnDemand: true, Page: "doctor.md#checks",
+		Title:    "A machine other than the leader has the virtual IP",
+		NextStep: "Remove the address from that machine and from DHCP ranges, or change the virtual IP with `controld readdress OLD=NEW`.",
 	},
 	{
 		Code: LoadBalancerUnreachable, Severity: SeverityCritical, OnDemand: true, Page: "loadbalancers.md",

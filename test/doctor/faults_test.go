@@ -37,6 +37,7 @@ func TestDoctor_NamesEachFault(t *testing.T) {
 		{"OOMLoop", testOOMLoop},
 		{"LostQuorum", testLostQuorum},
 		{"RemainingProbes", testRemainingProbes},
+		{"VirtualIP", testVirtualIP},
 		{"Interrupted", testInterrupted},
 	} {
 		selected := false
@@ -186,6 +187,16 @@ func testRemainingProbes(t *testing.T) {
 		finding{health.LoadBalancerUnreachable, 0, "ARP or NDP requests get no answer", "controld why service"},
 		finding{health.VolumeProbeFailed, 2, "mkfs.ext4", "dmesg"},
 		finding{health.SupplyPullFailed, 3, "containerd cannot pull", "registry"})
+}
+
+func testVirtualIP(t *testing.T) {
+	vip := hosts.Net + ".10"
+	for host := 1; host <= 3; host++ {
+		addFirewallRule(t, host, "inet", "input", "ip daddr "+vip+" tcp dport 6443 drop")
+	}
+	expectFindings(t, finding{health.VIPUnreachable, 0, vip, "firewalls"})
+	inject(t, onSwitch, "ip address add "+vip+"/32 dev br0", "ip address delete "+vip+"/32 dev br0")
+	expectFindings(t, finding{health.VIPConflict, 0, vip, "Remove the address"})
 }
 
 func testInterrupted(t *testing.T) {

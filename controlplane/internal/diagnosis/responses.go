@@ -24,7 +24,7 @@ var errTimeLimit = errors.New("the run reached its time limit before it got to t
 
 // The checks that a daemon's inspection covers.
 var inspectionChecks = map[hostclient.Role][]doctor.Check{
-	hostclient.RolePeer: {doctor.CheckStatus, doctor.CheckDiskSpace, doctor.CheckDiskLatency, doctor.CheckLinks, doctor.CheckClocks, doctor.CheckWebhooks, doctor.CheckAggregatedAPIs},
+	hostclient.RolePeer: {doctor.CheckStatus, doctor.CheckDiskSpace, doctor.CheckDiskLatency, doctor.CheckLinks, doctor.CheckClocks, doctor.CheckWebhooks, doctor.CheckAggregatedAPIs, doctor.CheckVirtualIP},
 	hostclient.RoleNode: {doctor.CheckStatus, doctor.CheckDiskSpace, doctor.CheckDiskLatency, doctor.CheckLinks, doctor.CheckClocks, doctor.CheckUpstreamDNS},
 }
 

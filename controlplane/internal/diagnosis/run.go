@@ -81,7 +81,7 @@ func (c Coordinator) Run(ctx context.Context, options doctor.Options) (doctor.Re
 		return hasQuorum && r.Warning != nil && r.Warning.Code == health.QuorumLost
 	})
 	results = slices.Concat(results, checkResponses(inspected), checkClocks(responded), c.API.checkWorkloads(),
-		c.probe(ctx, responded, len(hosts.Peers), hasQuorum, options))
+		checkVirtualIP(responded, len(hosts.Peers), hasQuorum), c.probe(ctx, responded, len(hosts.Peers), hasQuorum, options))
 	report := doctor.Summarize(results)
 	report.Peers, report.Nodes = len(hosts.Peers), len(hosts.Nodes)
 	return report, ctx.Err()

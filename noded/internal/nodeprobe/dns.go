@@ -10,6 +10,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/tripod-cluster/tripod/internal/doctor"
+	"github.com/tripod-cluster/tripod/internal/doctor/hostprobe"
 	"github.com/tripod-cluster/tripod/internal/health"
 )
 
@@ -17,7 +18,7 @@ import (
 const resolvedStub, resolvedServersFile = "127.0.0.53", "/run/systemd/resolve/resolv.conf"
 
 func exchange(ctx context.Context, dial dialFunc, protocol, server string, query *dns.Msg) (response *dns.Msg, err error) {
-	err = retry(ctx, func(ctx context.Context) error {
+	err = hostprobe.Retry(ctx, func(ctx context.Context) error {
 		conn, err := dial(ctx, protocol, net.JoinHostPort(server, "53"))
 		if err != nil {
 			return err

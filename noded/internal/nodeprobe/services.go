@@ -5,50 +5,20 @@ import (
 	"errors"
 	"net/netip"
 	"slices"
-	"sync"
 	"syscall"
-	"time"
 
 	"github.com/tripod-cluster/tripod/announce"
 	"github.com/tripod-cluster/tripod/internal/doctor"
+	"github.com/tripod-cluster/tripod/internal/doctor/hostprobe"
 	"github.com/tripod-cluster/tripod/internal/health"
 )
-
-const (
-	networkAttempts = 3
-	attemptTimeout  = time.Second
-)
-
-// retry calls attempt until it succeeds, so that one lost packet is no finding. It returns the last error.
-func retry(ctx context.Context, attempt func(context.Context) error) (err error) {
-	for range networkAttempts {
-		ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
-		err = attempt(ctx)
-		cancel()
-		if err == nil {
-			break
-		}
-	}
-	return err
-}
-
-// connect completes a TCP handshake, and sends no data.
-func connect(ctx context.Context, dial dialFunc, target netip.AddrPort) error {
-	return retry(ctx, func(ctx context.Context) error {
-		conn, err := dial(ctx, "tcp", target.String())
-		if err != nil {
-			return err
-		}
-		return conn.Close()
-	})
-}
 
 func (p *Prober) probeService(ctx context.Context, dial dialFunc, allPeersServe bool) doctor.Result {
 	service := p.cfg.APIService()
 	if !service.IsValid() {
 		return doctor.CheckService.Skip("the node has not received the Services yet")
 	}
-	switch err := connect(ctx, dial, service); {
+	switch err := hostprobe.Connect(ctx, dial, service); {
 	case err == nil:
 		return doctor.CheckService.Pass()
 	case !allPeersServe:
@@ -73,8 +43,8 @@ func (p *Prober) probeAnnouncement(ctx context.Context, target doctor.LoadBalanc
 	case target.Announcer == p.cfg.Node:
 		return check.Skip(noOtherNode)
 	}
-	switch answered, err := isAnswered(ctx, target.Address); {
-	case answered:
+	switch claimants, err := hostprobe.Claimants(ctx, target.Address); {
+	case len(claimants) > 0:
 		return check.Pass()
 	case target.Announcer == "":
 		return p.loadBalancerFailure(target, "no node that responds announces it")
@@ -86,41 +56,10 @@ func (p *Prober) probeAnnouncement(ctx context.Context, target doctor.LoadBalanc
 	return p.loadBalancerFailure(target, target.Announcer+" announces it, but ARP or NDP requests get no answer")
 }
 
-// isAnswered reports whether another machine claims an address by ARP or NDP. Unlike announce.Probe, it ignores the
-// requests of other nodes, which may be probing the same address.
-func isAnswered(ctx context.Context, address netip.Addr) (bool, error) {
-	link, err := announce.Interface(address)
-	if err != nil {
-		return false, err
-	}
-	claimed := make(chan struct{})
-	onClaim := sync.OnceFunc(func() { close(claimed) })
-	conn, err := announce.Open(link, address, func(a announce.Advertisement) {
-		if a.Addr == address && !a.Asks {
-			onClaim()
-		}
-	})
-	if err != nil {
-		return false, err
-	}
-	defer conn.Close()
-	for range networkAttempts {
-		if err := errors.Join(ctx.Err(), conn.Probe(address)); err != nil {
-			return false, err
-		}
-		select {
-		case <-claimed:
-			return true, nil
-		case <-time.After(attemptTimeout):
-		}
-	}
-	return false, nil
-}
-
 // probeLoadBalancerPorts passes if any port accepts a connection, because Services often list ports that are not in use.
 func (p *Prober) probeLoadBalancerPorts(ctx context.Context, dial dialFunc, target doctor.LoadBalancer) doctor.Result {
 	const check = doctor.CheckLoadBalancers
-	errs := doctor.Map(target.Ports, func(port uint16) error { return connect(ctx, dial, netip.AddrPortFrom(target.Address, port)) })
+	errs := doctor.Map(target.Ports, func(port uint16) error { return hostprobe.Connect(ctx, dial, netip.AddrPortFrom(target.Address, port)) })
 	switch {
 	case len(errs) == 0:
 		return check.Skip("the Service " + target.Service + " has no TCP port to connect to")
