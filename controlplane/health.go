@@ -72,7 +72,7 @@ func detailedCheckDelay(found []health.Warning) time.Duration {
 
 // runBasicChecks adds the warnings of the basic checks to the result of basicStatus, and records them.
 func (p *Peer) runBasicChecks(s *peer.Status, started time.Time) {
-	reported := append(p.problems.HostProblems(), p.poweroffWarnings()...)
+	reported := slices.Concat(p.problems.HostProblems(), p.poweroffWarnings(), p.sharedAddressWarnings())
 	s.Problems = health.Messages(health.Problems(reported))
 	warnings := append(s.BasicWarnings(), reported...)
 	if !s.Ready && slices.ContainsFunc(reported, func(w health.Warning) bool { return w.Code == health.PeerAddressMissing }) {

@@ -23,11 +23,28 @@ func UpdateReaddressedFiles(cfg peer.Config, configFile string) error {
 	return readdress.UpdateFiles(cfg, configFile, peer.AdminKubeconfig, kubeconfig.BreakGlassPath)
 }
 
+func (p *Peer) openAddressState() (*readdress.State, error) {
+	ranges, err := p.cfg.LoadBalancerRanges()
+	if err != nil {
+		return nil, err
+	}
+	return readdress.Open(p.cfg.StateDir, p.id, ranges...)
+}
+
+func (p *Peer) majorityAcceptsPool(ctx context.Context) bool {
+	return p.addresses.MajorityAcceptsPool(ctx, p.node)
+}
+
 // startReaddress starts this peer's part in address changes. configured is the configuration before
 // readdress.FallbackListeners, and usingFallback says whether that changed it.
 func (p *Peer) startReaddress(start func(string, func(context.Context) error), o Options, configured peer.Config, usingFallback bool) {
 	updater := &readdress.PeerUpdater{State: p.addresses, Raft: p.node, Config: p.cfg, Ready: p.readiness.Ready, CheckNextStart: o.nextStart, Log: p.log}
-	start("address history", updater.Share)
+	start("address history", func(ctx context.Context) error {
+		if updater.Monitor(ctx) {
+			return dualstack.ErrRestart
+		}
+		return nil
+	})
 	start("replacement check", func(ctx context.Context) error { return p.addresses.WatchReplacement(ctx, p.answersAt) })
 	start("address changes", func(ctx context.Context) error {
 		if updater.Apply(ctx) {
@@ -83,4 +100,12 @@ func (p *Peer) readdressWarnings() []health.Warning {
 		return nil
 	}
 	return []health.Warning{health.Newf(health.ReaddressFailing, p.id.Name, "peer %s cannot complete the address change: %s", p.id.Name, p.addresses.Problem())}
+}
+
+// sharedAddressWarnings returns the warnings that each peer finds for itself, and that the others therefore do not fetch.
+func (p *Peer) sharedAddressWarnings() []health.Warning {
+	if p.addresses == nil {
+		return nil
+	}
+	return p.addresses.Warnings()
 }

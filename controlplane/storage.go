@@ -11,7 +11,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
-	"github.com/tripod-cluster/tripod/controlplane/internal/readdress"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/internal/storespace"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
@@ -26,7 +25,7 @@ func (p *Peer) openStore(reg prometheus.Registerer, raftLog *slog.Logger) error 
 	if err != nil {
 		return fmt.Errorf("identity: %w", err)
 	}
-	if p.addresses, err = readdress.Open(p.cfg.StateDir, p.id); err != nil {
+	if p.addresses, err = p.openAddressState(); err != nil {
 		return err
 	}
 	if err := p.addresses.CheckNotReplaced(context.Background(), p.answersAt); err != nil {

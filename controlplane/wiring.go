@@ -78,7 +78,8 @@ func (p *Peer) createComponents(profiles *profile.Config, reg prometheus.Registe
 	p.leader = &leader.Runner{
 		Config: p.cfg, Identity: p.id, Profiles: profiles, PKI: p.pkiDir(), Raft: p.node, API: p.api, Metrics: termMetrics,
 		CAChanged: p.certs.CAChanged, CheckLeader: p.readiness.CheckLeader, Power: p.powerConfig, Autoscaler: p.autoscalerConfig, Paused: p.poweroff.Paused, Fatal: p.fatal, Log: p.log,
-		NewTasks: func() []*leader.Task { return p.leaderTasks(peerClient) },
+		MayChangeDefaultPool: p.majorityAcceptsPool,
+		NewTasks:             func() []*leader.Task { return p.leaderTasks(peerClient) },
 	}
 	p.problems = &problems.Reporter{Identity: p.id, Raft: p.node, PeerClient: peerClient, LeaderTasks: p.leader.Status, Nodes: reachability.NewMonitor(p.api.CachedNodes)}
 	p.connectHeartbeats(peerClient)

@@ -56,7 +56,7 @@ command shows the progress, and the objects that you must change yourself.`,
 		},
 	}
 	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "check the mapping and show the changes, but change nothing")
-	c.Flags().BoolVar(&o.cancel, "cancel", false, "cancel a planned change that has not started")
+	c.Flags().BoolVar(&o.cancel, "cancel", false, "cancel the last change, also if some hosts have moved")
 	c.Flags().DurationVar(&o.wait, "wait", 5*time.Minute, "how long to wait for the change to complete")
 	c.Flags().StringVarP(&o.output, "output", "o", "", "output format: json (default: text)")
 	return c
@@ -103,11 +103,12 @@ func (o readdressOptions) run(c *cobra.Command, mapping []string) (err error) {
 	var status peer.ReaddressStatus
 	switch {
 	case o.cancel:
-		err = admin.Call(ctx, http.MethodDelete, peer.ReaddressPath, nil, &status)
+		err = retryWhileRestarting(ctx, func() error { return admin.Call(ctx, http.MethodDelete, peer.ReaddressPath, nil, &status) })
 	case len(mapping) == 0:
 		err = admin.Call(ctx, http.MethodGet, peer.ReaddressPath+"?manual=true", nil, &status)
 	default:
-		status, err = submitReaddress(ctx, admin, peer.ReaddressRequest{Mapping: mapping, DryRun: o.dryRun})
+		request := peer.ReaddressRequest{Mapping: mapping, DryRun: o.dryRun}
+		err = retryWhileRestarting(ctx, func() error { return admin.Call(ctx, http.MethodPost, peer.ReaddressPath, request, &status) })
 	}
 	if err != nil {
 		return err
@@ -128,13 +129,13 @@ func (o readdressOptions) run(c *cobra.Command, mapping []string) (err error) {
 	})
 }
 
-// submitReaddress repeats the request while controld is down, because an earlier run of the command may be restarting it.
-func submitReaddress(ctx context.Context, admin *peer.Admin, request peer.ReaddressRequest) (status peer.ReaddressStatus, err error) {
+// retryWhileRestarting repeats a request while controld is down, because an address change may be restarting it.
+func retryWhileRestarting(ctx context.Context, call func() error) error {
 	for waited := time.Duration(0); ; waited += time.Second {
-		err = admin.Call(ctx, http.MethodPost, peer.ReaddressPath, request, &status)
+		err := call()
 		_, disconnected := errors.AsType[*url.Error](err)
 		if !disconnected && !errors.Is(err, peer.ErrNotRunning) || ctx.Err() != nil || waited >= restartWait {
-			return status, err
+			return err
 		}
 		time.Sleep(time.Second)
 	}
@@ -203,8 +204,14 @@ func (o readdressOptions) summary(status peer.ReaddressStatus) string {
 	switch {
 	case o.dryRun:
 		return "This was a dry run. Nothing was changed."
-	case o.cancel:
+	case o.cancel && status.Phase == peer.ReaddressNone:
 		return "The planned address change is cancelled."
+	case status.Cancelled && status.Phase == peer.ReaddressComplete:
+		return "The address change is cancelled, and all hosts are back at their previous addresses."
+	case status.Cancelled && status.Phase == peer.ReaddressInProgress && !o.cancel:
+		return "The address change is cancelled. The return is waiting for " + health.Printable(status.Waiting) + "."
+	case status.Cancelled:
+		return "The address change is cancelled. Each host that has moved switches back when it has its previous address again.\n`controld readdress` shows the progress."
 	case status.Phase == peer.ReaddressPlanned:
 		return "The address change is planned. Each host switches when it has its new address in place of the old one."
 	case status.Phase == peer.ReaddressInProgress:

@@ -173,6 +173,7 @@ func printStatus(out io.Writer, st peer.Status) error {
 	printSecurityStatus(out, st.Security)
 	printRestores(out, st)
 	printAdvice(out, "note: ", warnings, health.TimeNoSource)
+	printAdvice(out, "note: ", warnings, health.ReaddressPlanned)
 	printHostLossWarnings(out, st.HostLoss)
 	printAdvice(out, "", warnings, health.RecoveryKeyMissing)
 	t := tabwriter.NewWriter(out, 0, 4, 2, ' ', 0)

@@ -30,6 +30,9 @@ const queueKey = "services"
 type Config struct {
 	// Addresses are the ranges of the default AddressPool. If it is empty, no pool is created.
 	Addresses []pool.Range
+	// MayChangeDefaultPool, if set, must return true before an existing default pool is changed to Addresses. It keeps a
+	// leader whose configuration differs from the other peers' from moving the pool.
+	MayChangeDefaultPool func(context.Context) bool
 	// Reserved are addresses that no Service may get, such as the control plane's own.
 	Reserved []netip.Addr
 	// Networks are the cluster's pod and Service CIDRs. Addresses in them are never assigned.
@@ -50,6 +53,8 @@ type controller struct {
 	reservedAddrs    []netip.Addr
 	clusterCIDRs     []netip.Prefix
 
+	mayChangeDefaultPool func(context.Context) bool // may be nil
+
 	// uncachedWrites tracks the writes to Services that the cache does not show yet. Only the worker accesses it.
 	uncachedWrites map[types.UID]writeState
 	nodeReports    nodeReportCache // only the worker accesses it
@@ -64,7 +69,7 @@ func New(d runtime.Deps, q runtime.Queue, custom dynamic.Interface, cfg Config) 
 	c := &controller{
 		client: d.Client, dynamic: custom, services: core.Services().Lister(), nodes: core.Nodes().Lister(), queue: q, events: d.Recorder, log: d.Log,
 		configuredRanges: cfg.Addresses, reservedAddrs: cfg.Reserved, clusterCIDRs: cfg.Networks, uncachedWrites: map[types.UID]writeState{}, reportedProblems: map[types.UID]allocation{},
-		slices: endpoints.Lister(),
+		slices: endpoints.Lister(), mayChangeDefaultPool: cfg.MayChangeDefaultPool,
 	}
 	isRelevant := func(s *corev1.Service) bool {
 		return s.Spec.Type == corev1.ServiceTypeLoadBalancer || isManaged(s)

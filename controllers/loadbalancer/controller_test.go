@@ -134,6 +134,20 @@ func TestDefaultPool_CreatedFromConfig(t *testing.T) {
 	}
 }
 
+func TestDefaultPool_ChangesOnlyWithConsent(t *testing.T) {
+	custom := fakePoolClient(nil)
+	earlier := &controller{dynamic: custom, configuredRanges: parseRanges(t, "192.0.2.128")}
+	if err := earlier.ensureDefaultPool(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	var consent atomic.Bool
+	c := runtimetest.New(t, newLoadBalancer("a", nil), newLoadBalancer("b", nil))
+	startController(t, c, custom, Config{Addresses: parseRanges(t, "192.0.2.129"), MayChangeDefaultPool: func(context.Context) bool { return consent.Load() }})
+	waitAddresses(t, c, map[string]string{"a": "192.0.2.128", "b": ""})
+	consent.Store(true)
+	waitAddresses(t, c, map[string]string{"a": "192.0.2.128", "b": "192.0.2.129"})
+}
+
 func TestDefaultPool_UnchangedWithoutAnnotation(t *testing.T) {
 	custom := fakePoolClient(map[string]string{defaultPoolName: "192.0.2.1"})
 	c := &controller{dynamic: custom, configuredRanges: parseRanges(t, "192.0.2.128/28")}

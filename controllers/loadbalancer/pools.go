@@ -123,14 +123,23 @@ func (c *poolObject) missingBGPPeers(peers []string) []string {
 	return nil
 }
 
+// poolChangeRetryInterval is the pause between two attempts to change the default pool after errPoolChangeRefused.
+const poolChangeRetryInterval = 5 * time.Second
+
+var errPoolChangeRefused = errors.New("a majority of the peers has not confirmed this peer's loadBalancerAddresses")
+
 // watchPools installs the CRDs and the default pool, and then watches AddressPools and BGPPeers until ctx ends.
 func (c *controller) watchPools(ctx context.Context) error {
+	var changePending bool
 	for lastError := ""; ; {
 		err := c.ensureCRDs(ctx)
 		if err == nil {
 			err = c.ensureDefaultPool(ctx)
 		}
-		if err == nil {
+		if changePending = errors.Is(err, errPoolChangeRefused); changePending {
+			c.log.Warn("the default AddressPool keeps its addresses for now", "err", err)
+		}
+		if err == nil || changePending {
 			break
 		}
 		if ctx.Err() != nil {
@@ -160,6 +169,14 @@ func (c *controller) watchPools(ctx context.Context) error {
 	if cache.WaitForCacheSync(ctx.Done(), pools.HasSynced, peers.HasSynced) {
 		c.pools.Store(&informerStores{pools.GetStore(), peers.GetStore()})
 		c.queue.Add(queueKey)
+	}
+	for changePending {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(poolChangeRetryInterval):
+			changePending = c.ensureDefaultPool(ctx) != nil
+		}
 	}
 	<-ctx.Done()
 	return nil
@@ -196,6 +213,9 @@ func (c *controller) ensureDefaultPool(ctx context.Context) error {
 	now, _, _ := unstructured.NestedSlice(have.Object, "spec", "addresses")
 	if reflect.DeepEqual(now, addresses) {
 		return nil
+	}
+	if c.mayChangeDefaultPool != nil && !c.mayChangeDefaultPool(ctx) {
+		return errPoolChangeRefused
 	}
 	next := have.DeepCopy()
 	if err := unstructured.SetNestedSlice(next.Object, addresses, "spec", "addresses"); err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/tripod-cluster/tripod/announce"
 	"github.com/tripod-cluster/tripod/controlplane/kubeconfig"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/addressmap"
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/pki"
@@ -190,6 +191,9 @@ func vipFree(ctx context.Context, addr string) error {
 	a, err := netip.ParseAddr(addr)
 	if err != nil {
 		return fmt.Errorf("vip: %w", err)
+	}
+	if err := addressmap.CheckAssignable(a); err != nil {
+		return fixableError{"vip: " + err.Error(), "choose a free address of the network"}
 	}
 	if hasAddress(a) == nil {
 		return fixableError{fmt.Sprintf("the virtual IP %s is in use by this host", addr), "remove it from its interface, or choose a free address of the network"}

@@ -384,7 +384,7 @@ func begin(ctx context.Context, svc *service, c peer.Config, id peer.Identity, o
 	if err != nil {
 		return again(err)
 	}
-	if err := installIdentity(c, id); err != nil {
+	if err := installIdentity(c, id, cluster); err != nil {
 		return again(err)
 	}
 	if err := own(c.StateDir); err != nil {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/tripod-cluster/tripod/announce"
+	"github.com/tripod-cluster/tripod/controlplane/internal/readdress"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
@@ -18,6 +19,7 @@ type Place struct {
 
 // resolveAddresses returns id with the addresses for this host, and prints a changed address.
 func (p Place) resolveAddresses(c peer.Config, id peer.Identity, out func(format string, a ...any)) (peer.Identity, error) {
+	previousVIP := id.Cluster.VIP
 	switch v := strings.ToLower(strings.TrimSpace(p.VIP)); v {
 	case "":
 	case "none":
@@ -48,12 +50,18 @@ func (p Place) resolveAddresses(c peer.Config, id peer.Identity, out func(format
 	if id.Address != "" && id.Address != addr.String() {
 		out("This peer is now at %s; it was at %s.\n", addr, id.Address)
 	}
+	if previousVIP == "" && id.Cluster.VIP != "" {
+		out("warning: a peer without a virtual IP lacks the capabilities to announce one. Remove each other peer after the restore, and run `controld join --reset` there.\n")
+	} else if previousVIP != id.Cluster.VIP {
+		out("The virtual IP changes from %s to %s, also on the peers that follow. Update the kubeconfigs on other machines.\n", previousVIP, first(id.Cluster.VIP, "none"))
+	}
 	id.Address = addr.String()
 	return id, nil
 }
 
 // installIdentity writes a restored peer's identity, the admin kubeconfig, and the systemd drop-in for the virtual IP.
-func installIdentity(c peer.Config, id peer.Identity) error {
+// The other peers of the new cluster adopt its virtual IP.
+func installIdentity(c peer.Config, id peer.Identity, cluster uint64) error {
 	id.Phase = peer.PhaseMember
-	return errors.Join(peer.WriteIdentity(c.StateDir, id), WriteAdminKubeconfig(c, id), grantVIP(id.Cluster.VIP != ""))
+	return errors.Join(peer.WriteIdentity(c.StateDir, id), readdress.MarkRestored(c.StateDir, cluster), WriteAdminKubeconfig(c, id), grantVIP(id.Cluster.VIP != ""))
 }

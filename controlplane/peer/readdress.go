@@ -1,7 +1,7 @@
 package peer
 
 // ReaddressPath is the admin route of `controld readdress`. POST takes a ReaddressRequest, GET reports the progress of
-// the latest change, and DELETE cancels a planned one. GET searches for manual steps only with the query manual=true.
+// the latest change, and DELETE cancels it. GET searches for manual steps only with the query manual=true.
 const ReaddressPath = "/v1/readdress"
 
 // ReaddressRequest asks for an address change.
@@ -49,6 +49,8 @@ type AddressChange struct {
 type ReaddressStatus struct {
 	Mapping []string       `json:"mapping,omitempty"`
 	Phase   ReaddressPhase `json:"phase"`
+	// Cancelled is set if the change was cancelled. The other fields then describe the return to the old addresses.
+	Cancelled bool `json:"cancelled,omitempty"`
 	// Waiting completes "waiting for" in the phase InProgress.
 	Waiting string `json:"waiting,omitempty"`
 	// Changes lists everything that a new request changes. Later it lists the peers and the nodes that are not done.

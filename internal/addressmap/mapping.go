@@ -72,13 +72,7 @@ func Parse(rules []string) (Mapping, error) {
 			return nil, err
 		}
 	}
-	slices.SortFunc(m, func(a, b Rule) int {
-		if order := distance(a.From.First, a.From.Last).Cmp(distance(b.From.First, b.From.Last)); order != 0 {
-			return order
-		}
-		return a.From.First.Compare(b.From.First)
-	})
-	m = slices.Compact(m)
+	m = m.sorted()
 	for i, a := range m {
 		for j, b := range m {
 			if overlaps(a.To, b.From) {
@@ -90,6 +84,38 @@ func Parse(rules []string) (Mapping, error) {
 		}
 	}
 	return m, nil
+}
+
+// sorted puts narrower rules first and removes duplicates, in place.
+func (m Mapping) sorted() Mapping {
+	slices.SortFunc(m, func(a, b Rule) int {
+		if order := distance(a.From.First, a.From.Last).Cmp(distance(b.From.First, b.From.Last)); order != 0 {
+			return order
+		}
+		return a.From.First.Compare(b.From.First)
+	})
+	return slices.Compact(m)
+}
+
+// Reverse swaps OLD and NEW in each rule.
+func (m Mapping) Reverse() (reverse Mapping) {
+	for _, r := range m {
+		reverse = append(reverse, Rule{From: r.To, To: r.From})
+	}
+	return reverse.sorted()
+}
+
+// ReverseExceptions returns the rules that must precede those of Reverse to restore the given addresses and ranges. They
+// are needed for one that is in a new range already, and where two rules have the same new range.
+func (m Mapping) ReverseExceptions(inUse []string) (exceptions Mapping) {
+	reverse := m.Reverse()
+	for _, text := range inUse {
+		var rule Rule
+		if rule.UnmarshalText([]byte(m.Translate(text)+"="+text)) == nil && reverse.Translate(rule.From.String()) != rule.To.String() {
+			exceptions = append(exceptions, rule)
+		}
+	}
+	return exceptions.sorted()
 }
 
 // Strings returns the rules as Parse reads them.

@@ -38,8 +38,11 @@ func TestSite_MovesWithoutDataLoss(t *testing.T) {
 		return
 	}
 	t.Run("RestoreOfAnEarlierSnapshot", testRestore)
+	t.Run("CancelledAfterOnePeerMoved", testCancelledMove)
+	t.Run("CancelledWithoutQuorum", testCancelWithoutQuorum)
 	t.Run("PlannedWithLateHosts", testPlannedMove)
 	t.Run("OneRunningPeer", testOnePeer)
+	t.Run("RestoreWithAnotherVirtualIP", testRestoreWithVIP)
 }
 
 func prepareHosts(t *testing.T) {
@@ -109,6 +112,71 @@ func testRestore(t *testing.T) {
 	host(1).run(t, "controld snapshot restore --yes /root/before.db")
 	host(1).await(t, "controld readdress", complete)
 	checkSite(t)
+	checkData()
+}
+
+func testRestoreWithVIP(t *testing.T) {
+	usual, other := worker.subnet()+".10", worker.subnet()+".9"
+	host(1).run(t, "rm -f /root/vip.db; controld snapshot save /root/vip.db; controld snapshot restore --yes --vip "+other+" /root/vip.db")
+	for _, h := range peers {
+		h.await(t, "kubectl --request-timeout 5s get --raw /readyz; kubectl config view; controld status || true", "https://"+other+":6443", "virtual address "+other+" at")
+	}
+	host(1).run(t, "controld readdress "+other+"="+usual, complete)
+	checkSite(t)
+}
+
+// moveHost gives a running host its address in another subnet.
+func moveHost(t *testing.T, h host, subnet string) {
+	t.Helper()
+	must(t, site.SetAddress(t.Context(), int(h), strings.Replace(h.address(), h.subnet(), subnet, 1)))
+}
+
+// startMove plans a move of the site, and waits until the given peers have made it.
+func startMove(t *testing.T, early ...host) (subnet string) {
+	t.Helper()
+	subnet, readdress := nextMove()
+	host(1).run(t, readdress, "is planned")
+	host(1).run(t, "controld status || true", "is planned")
+	for _, h := range early {
+		moveHost(t, h, subnet)
+	}
+	for _, h := range early {
+		h.await(t, "controld status || true", h.name()+" ("+h.address()+")")
+	}
+	return subnet
+}
+
+// checkReturned waits until nothing is left of a cancelled move to a subnet.
+func checkReturned(t *testing.T, subnet string) {
+	t.Helper()
+	host(1).await(t, "controld readdress", "all hosts are back")
+	checkSite(t)
+	for _, h := range allHosts {
+		h.await(t, "! grep -rsF "+subnet+". /etc/controld /etc/noded /var/lib/controld/peer.json | grep .")
+	}
+}
+
+func testCancelledMove(t *testing.T) {
+	const untouched = "systemctl show -p InvocationID controld; kubectl get addresspools -o 'jsonpath={.items[*].metadata.generation}'"
+	checkData, before := writeData(t), host(1).run(t, untouched)
+	subnet := startMove(t, boundPeer)
+	moveHost(t, boundPeer, worker.subnet())
+	boundPeer.await(t, "! controld status", "controld readdress --cancel")
+	t.Log(host(1).run(t, "controld readdress --cancel", "is cancelled"))
+	checkReturned(t, subnet)
+	checkData()
+	host(1).run(t, untouched, before)
+}
+
+// A majority moves the load balancers, and the peer that is left behind cancels the change.
+func testCancelWithoutQuorum(t *testing.T) {
+	checkData := writeData(t)
+	subnet := startMove(t, 2, boundPeer)
+	host(2).await(t, "kubectl --request-timeout 5s get service web", subnet+".200")
+	t.Log(host(1).run(t, "controld readdress --cancel", "is cancelled"))
+	moveHost(t, 2, worker.subnet())
+	moveHost(t, boundPeer, worker.subnet())
+	checkReturned(t, subnet)
 	checkData()
 }
 

@@ -135,7 +135,7 @@ func (r *Runner) loadBalancerConfig() (c loadbalancer.Config, err error) {
 	if err != nil {
 		return c, err
 	}
-	c.Networks = nets.All()
+	c.Networks, c.MayChangeDefaultPool = nets.All(), r.MayChangeDefaultPool
 	if r.Identity.Cluster.VIP != "" {
 		vip, err := netip.ParseAddr(r.Identity.Cluster.VIP)
 		if err != nil {

@@ -51,6 +51,8 @@ type Runner struct {
 	NodeLiveness *controllers.NodeLiveness
 	// Paused reports whether a site power-off has paused evictions and autoscaling.
 	Paused func() bool
+	// MayChangeDefaultPool reports whether a majority of the peers accepts this peer's loadBalancerAddresses.
+	MayChangeDefaultPool func(context.Context) bool
 	// CheckLeader returns an error if the cluster has no leader.
 	CheckLeader func() error
 	// Fatal exits the process.

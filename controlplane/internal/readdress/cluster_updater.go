@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"reflect"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -37,7 +38,8 @@ const (
 // progress is the leader's record in the store.
 type progress struct {
 	Version int `json:"version"`
-	// NodesListed holds the IDs of the moves for which the nodes were added to Nodes.
+	// NodesListed holds the IDs of the moves for which the nodes were added to Nodes. A move changes no object before it
+	// is listed here.
 	NodesListed []string `json:"nodesListed,omitempty"`
 	// Nodes holds the nodes that are not done, by name.
 	Nodes map[string]nodeProgress `json:"nodes,omitempty"`
@@ -74,7 +76,7 @@ type ClusterUpdater struct {
 	Log  *slog.Logger
 }
 
-// Run works on the moves that this peer has applied, until ctx ends. It is idle once they are complete.
+// Run works on the moves that this peer and a majority have applied, until ctx ends. It is idle once they are complete.
 func (u *ClusterUpdater) Run(ctx context.Context) error {
 	var last progress
 	for lastChange := time.Now(); ctx.Err() == nil; {
@@ -108,19 +110,24 @@ func (u *ClusterUpdater) reconcile(ctx context.Context, moves []move) (progress,
 	if err != nil || apiErr != nil || !synced {
 		return progress{}, err
 	}
+	if len(except(moves, before.ObjectsUpdated)) > 0 {
+		if moves = movesOfMajority(moves, u.State.exchangeWithAll(ctx, u.Raft, u.Raft.Members(), nil)); len(moves) == 0 {
+			return before, nil
+		}
+	}
 	nodes := hostclient.Nodes(cached)
-	next := progress{Version: formatVersion, NodesListed: withIDs(before.NodesListed, moves), ObjectsUpdated: before.ObjectsUpdated}
+	next := progress{Version: formatVersion, NodesListed: withIDs(before.NodesListed, moves), ObjectsUpdated: withIDs(before.ObjectsUpdated, before.skippedMoves(moves))}
 	pending := listNodes(before.Nodes, nodes, except(moves, before.NodesListed))
 	var updatingNodes sync.WaitGroup
 	updatingNodes.Go(func() { next.Nodes = u.updateNodes(ctx, nodes, pending, moves) })
 	// Each move is recorded before the next one starts, because a sequence of mappings is not idempotent.
-	if outstanding := except(moves, before.ObjectsUpdated); len(outstanding) > 0 {
+	if outstanding := except(moves, next.ObjectsUpdated); len(outstanding) > 0 && slices.Contains(before.NodesListed, outstanding[0].ID) {
 		objectsCtx, cancel := context.WithTimeout(ctx, objectsTimeout)
 		defer cancel()
 		if _, err := updateObjects(objectsCtx, client, outstanding[0].Mapping, false); err != nil {
 			next.ObjectsProblem = fmt.Sprintf("%.500s", err)
 		} else {
-			next.ObjectsUpdated = withIDs(before.ObjectsUpdated, outstanding[:1])
+			next.ObjectsUpdated = withIDs(next.ObjectsUpdated, outstanding[:1])
 		}
 	}
 	updatingNodes.Wait()
@@ -128,6 +135,19 @@ func (u *ClusterUpdater) reconcile(ctx context.Context, moves []move) (progress,
 		return next, nil
 	}
 	return next, u.Records.Write(ctx, map[string]any{progressKey: next}, version)
+}
+
+// skippedMoves returns the moves that must not be applied to the objects: those that are cancelled, and the cancellations
+// of those that have changed no object. The objects would otherwise pass through a network that no host has.
+func (p progress) skippedMoves(moves []move) (skipped []move) {
+	for _, m := range moves {
+		cancelled, isCancellation := strings.CutSuffix(m.ID, cancelSuffix)
+		untouched := isCancellation && !slices.Contains(p.NodesListed, cancelled)
+		if untouched || slices.Contains(idsOf(moves), m.cancellationID()) {
+			skipped = append(skipped, m)
+		}
+	}
+	return skipped
 }
 
 // listNodes adds every node to pending for each of the moves.

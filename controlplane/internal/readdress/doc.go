@@ -9,8 +9,10 @@
 //  3. When a host has its new address, its PeerUpdater changes the peer's identity and restarts controld. Before the
 //     start, [UpdateFiles] runs as root and edits /etc/controld. The peer issues new certificates, and announces its
 //     address as an ordinary membership change.
-//  4. On the leader, [ClusterUpdater] sends the addresses to the nodes and edits the API objects. Its progress is in the
-//     store, so a restore of an older snapshot makes it repeat the work.
+//  4. Once a majority has applied the move, the leader's [ClusterUpdater] sends the addresses to the nodes and edits the
+//     API objects. Its progress is in the store, so a restore of an older snapshot makes it repeat the work.
+//
+// A cancellation is a move in the opposite direction. A peer that has not moved applies both at once, which changes nothing.
 //
 // The history affects only where peers dial. It never changes the Raft log or the set of voters, so peers that disagree
 // about it cannot lose data. Every step is idempotent.

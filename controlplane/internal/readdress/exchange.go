@@ -24,6 +24,9 @@ const requestTimeout = 3 * time.Second
 type Raft interface {
 	Members() []raftfsm.Member
 	Expected() []raftfsm.Member
+	ClusterID() uint64
+	IsLeader() bool
+	TransferLeadership(ctx context.Context, to raftfsm.PeerID) error
 	Exchange(ctx context.Context, member raftfsm.PeerID, addr string, message []byte) ([]byte, error)
 }
 
@@ -40,6 +43,16 @@ type peerReport struct {
 	HostAddresses []netip.Addr `json:"hostAddresses"`
 	Serving       bool         `json:"serving"`
 	Problem       string       `json:"problem,omitempty"`
+	// Settings is nil if the peer runs an earlier release.
+	Settings *settings `json:"settings,omitempty"`
+}
+
+// settings are the addresses of the cluster with which a peer is running.
+type settings struct {
+	VIP string `json:"vip,omitempty"`
+	// VIPLink is set if the host has an interface with a link in the network of the virtual IP.
+	VIPLink bool     `json:"vipLink,omitempty"`
+	Pool    []string `json:"pool,omitempty"`
 }
 
 // HandleExchange implements raftfsm.Config.OnExchange.
@@ -60,10 +73,11 @@ func (s *State) HandleExchange(message []byte) ([]byte, error) {
 }
 
 func (s *State) report() (peerReport, error) {
-	own, err := addressmap.HostAddresses()
+	running := &settings{VIP: s.identity.Cluster.VIP, VIPLink: s.hasLink(s.identity.Cluster.VIP), Pool: s.pool}
+	own, err := s.hostAddresses()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return peerReport{storedState: s.stored, Name: s.identity.Name, Address: s.identity.Address, HostAddresses: own, Serving: s.serving != nil && s.serving(), Problem: s.problem}, err
+	return peerReport{storedState: s.stored, Name: s.identity.Name, Address: s.identity.Address, HostAddresses: own, Serving: s.serving != nil && s.serving(), Problem: s.problem, Settings: running}, err
 }
 
 // peerView is a member and its report. If err is set, the report has only the name and address from Raft.
@@ -71,6 +85,7 @@ type peerView struct {
 	peerReport
 	id          string
 	raftAddress string
+	nonvoter    bool
 	err         error
 }
 
@@ -81,7 +96,7 @@ func (s *State) exchangeWithAll(ctx context.Context, raft Raft, members []raftfs
 	var wg sync.WaitGroup
 	for i, member := range members {
 		wg.Go(func() {
-			view := peerView{id: member.ID.String(), raftAddress: peerhttp.Host(member.PeerAddr)}
+			view := peerView{id: member.ID.String(), raftAddress: peerhttp.Host(member.PeerAddr), nonvoter: !member.Voter}
 			view.peerReport, view.err = s.exchangeWith(ctx, raft, member, proposed)
 			view.Name, view.Address = cmp.Or(view.Name, member.Name, view.id), cmp.Or(view.Address, view.raftAddress)
 			views[i] = view

@@ -1,10 +1,12 @@
 package readdress
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/tripod-cluster/tripod/internal/addressmap"
 )
@@ -19,7 +21,11 @@ type move struct {
 	// Peers has every member at the time of the request, by Raft ID.
 	Peers map[string]transition `json:"peers"`
 	VIP   transition            `json:"vip,omitzero"`
+	// ReverseExceptions cover the addresses that a swap of OLD and NEW would not restore.
+	ReverseExceptions addressmap.Mapping `json:"reverseExceptions,omitempty"`
 }
+
+func (m move) String() string { return strings.Join(m.Mapping.Strings(), " ") }
 
 // transition holds an address before and after a move. The two may be equal.
 type transition struct {
@@ -52,7 +58,7 @@ func (h history) supersedes(other history) bool {
 // with appends a move. Its ID is the same on two peers that get the same request while they cannot reach each other.
 func (h history) with(m move) history {
 	digest := sha256.Sum256(fmt.Append(nil, m.Mapping))
-	m.ID = fmt.Sprintf("%d-%x", h.Serial+1, digest[:8])
+	m.ID = cmp.Or(m.ID, fmt.Sprintf("%d-%x", h.Serial+1, digest[:8]))
 	return history{Serial: h.Serial + 1, Moves: slices.Concat(h.Moves[max(0, len(h.Moves)+1-maxMoves):], []move{m})}
 }
 

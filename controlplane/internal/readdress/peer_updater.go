@@ -2,7 +2,6 @@ package readdress
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -10,17 +9,15 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/addressmap"
-	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
 const (
 	checkInterval = time.Second
 	// restartDelay lets the response to the request that brought a move leave before the sockets close.
-	restartDelay  = 250 * time.Millisecond
-	shareInterval = 3 * time.Second
+	restartDelay = 250 * time.Millisecond
 )
 
-// PeerUpdater shares the history with the other peers and applies it to this one. All fields are required.
+// PeerUpdater shares the history with the other peers and applies it to this one. All exported fields are required.
 type PeerUpdater struct {
 	State  *State
 	Raft   Raft
@@ -30,28 +27,8 @@ type PeerUpdater struct {
 	// CheckNextStart returns the error with which a restart would fail.
 	CheckNextStart func() error
 	Log            *slog.Logger
-}
 
-// Share exchanges the history with every member once at startup and once after each change, until ctx ends.
-func (u *PeerUpdater) Share(ctx context.Context) error {
-	known := map[string]history{}
-	for ctx.Err() == nil {
-		stored, changed := u.State.watch()
-		joining := memberAddresses(u.Raft)[u.State.identity.ID] == ""
-		behind := slices.DeleteFunc(u.Raft.Members(), func(m raftfsm.Member) bool {
-			theirs, asked := known[m.ID.String()]
-			return asked && !stored.History.supersedes(theirs)
-		})
-		for _, view := range u.State.exchangeWithAll(ctx, u.Raft, behind, nil) {
-			if view.err == nil {
-				known[view.id] = view.History
-			} else if errors.Is(view.err, errors.ErrUnsupported) { // It asks for the history after its upgrade.
-				known[view.id] = stored.History
-			}
-		}
-		pause(ctx, changed, shareInterval, joining || len(behind) > 0)
-	}
-	return nil
+	restarting bool // is set once the files are ready for a restart, and needs State.requestMu
 }
 
 // Apply applies moves as they become due. It returns true when controld must restart, and false when ctx ends.
@@ -82,10 +59,10 @@ func (u *PeerUpdater) applyDue() (restart bool, err error) {
 	u.State.requestMu.Lock()
 	defer u.State.requestMu.Unlock()
 	pending := u.State.get().pending()
-	if len(pending) == 0 {
-		return false, nil
+	if len(pending) == 0 || u.restarting {
+		return u.restarting, nil
 	}
-	own, err := addressmap.HostAddresses()
+	own, err := u.State.hostAddresses()
 	if err != nil {
 		return false, err
 	}
@@ -105,7 +82,8 @@ func (u *PeerUpdater) applyDue() (restart bool, err error) {
 		}
 	}
 	err = u.State.markApplied(due)
-	return restart && err == nil, err
+	u.restarting = restart && err == nil
+	return u.restarting, err
 }
 
 // prepareRestart writes the files from which the next process takes its addresses.

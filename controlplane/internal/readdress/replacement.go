@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"time"
-
-	"github.com/tripod-cluster/tripod/internal/addressmap"
 )
 
 const replacementCheckInterval = 5 * time.Second
@@ -30,7 +28,7 @@ func (s *State) CheckNotReplaced(ctx context.Context, answersAt Probe) error {
 		return nil
 	}
 	// The addresses are read after the probe, because this host may just have received the new one.
-	own, err := addressmap.HostAddresses()
+	own, err := s.hostAddresses()
 	if err != nil {
 		return err
 	}

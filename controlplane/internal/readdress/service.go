@@ -8,14 +8,12 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
-	"net/netip"
 	"slices"
-	"strings"
 	"time"
 
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/dynamic"
 
-	"github.com/tripod-cluster/tripod/announce"
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
@@ -115,21 +113,6 @@ func (s *Service) status(ctx context.Context, withManualSteps bool) (peer.Readdr
 	return status, nil
 }
 
-func (s *Service) cancel(ctx context.Context) (peer.ReaddressStatus, error) {
-	peers := s.exchange(ctx, nil)
-	h := s.State.get().History
-	if len(h.Moves) == 0 || h.last().started(peers) {
-		return peer.ReaddressStatus{}, errors.New("no address change is waiting to start: to undo one that has started, run `controld readdress NEW=OLD`")
-	}
-	for _, p := range peers {
-		if p.err != nil && h.last().Peers[p.id].changes() {
-			return peer.ReaddressStatus{}, fmt.Errorf("peer %s does not answer and may have moved already: start or remove it, then cancel again", p.Name)
-		}
-	}
-	notes, err := s.publish(ctx, h.withoutLast())
-	return peer.ReaddressStatus{Phase: peer.ReaddressNone, Notes: notes}, err
-}
-
 // publish stores a history and sends it to the other peers. It returns a note for each peer that does not have it.
 func (s *Service) publish(ctx context.Context, h history) (notes []string, err error) {
 	if err := s.State.adopt(h); err != nil {
@@ -156,6 +139,9 @@ func (s *Service) submit(ctx context.Context, request peer.ReaddressRequest) (st
 	s.fillInNames(ctx, peers)
 	stored := s.State.get()
 	h, previous := stored.History, stored.History.last()
+	if !request.DryRun && previous.isCancelledBy(mapping, peers) {
+		return s.cancel(ctx)
+	}
 	replaces := previous.ID != "" && !previous.started(peers)
 	if replaces {
 		h = h.withoutLast()
@@ -166,18 +152,26 @@ func (s *Service) submit(ctx context.Context, request peer.ReaddressRequest) (st
 	if err != nil {
 		return status, err
 	}
+	if replaces && previous.isCancellation() && m.repeats(h.last()) && !request.DryRun { // This resumes the cancelled move.
+		status = statusOf(h.last(), peers, record)
+		status.Notes, err = s.publish(ctx, h)
+		return status, err
+	}
 	// Objects can get old addresses again, for example from a restored namespace. Those need a new move.
-	if !replaces && m.repeats(previous) && (len(objects) == 0 || !slices.Contains(record.ObjectsUpdated, previous.ID)) {
+	if !replaces && m.repeats(previous) && !m.VIP.changes() && (len(objects) == 0 || !slices.Contains(record.ObjectsUpdated, previous.ID)) {
 		return statusOf(previous, peers, record), nil
 	}
-	if status, err = s.preflight(ctx, m, peers, objects); err != nil {
+	if err := checkPartialReturn(m, h.last(), peers); err != nil {
+		return status, err
+	}
+	if status, err = s.preflight(ctx, &m, peers, objects); err != nil {
 		return status, err
 	}
 	if !slices.ContainsFunc(status.Changes, func(c peer.AddressChange) bool { return c.From != c.To }) && len(record.Nodes) == 0 {
 		return status, errors.Join(errors.New("the mapping matches no peer, node, virtual IP, AddressPool or Service: write the old address first, as OLD=NEW"), objectsErr)
 	}
 	if replaces && !slices.Equal(mapping, previous.Mapping) {
-		status.Notes = append(status.Notes, "This replaces the planned change "+strings.Join(previous.Mapping.Strings(), " ")+".")
+		status.Notes = append(status.Notes, "This replaces the planned change "+previous.String()+".")
 	}
 	if request.DryRun || status.Phase == peer.ReaddressPlanned {
 		s.addManualSteps(ctx, &status, mapping)
@@ -217,10 +211,10 @@ func (s *Service) checkRequest(request peer.ReaddressRequest) (addressmap.Mappin
 	return mapping, checkNetworks(mapping, self.Cluster)
 }
 
-// preflight validates a new move and lists its changes.
-func (s *Service) preflight(ctx context.Context, m move, peers []peerView, objects []peer.AddressChange) (peer.ReaddressStatus, error) {
-	status := statusOf(m, peers, progress{})
-	if err := checkPeers(m, peers); err != nil {
+// preflight validates a new move, lists its changes, and sets its ReverseExceptions.
+func (s *Service) preflight(ctx context.Context, m *move, peers []peerView, objects []peer.AddressChange) (peer.ReaddressStatus, error) {
+	status := statusOf(*m, peers, progress{})
+	if err := checkPeers(*m, peers); err != nil {
 		return status, err
 	}
 	if m.VIP.To != "" {
@@ -235,6 +229,13 @@ func (s *Service) preflight(ctx context.Context, m move, peers []peerView, objec
 	}
 	status.Changes = append(status.Changes, objects...)
 	err = checkCollisions(slices.Concat(status.Changes, s.keptAddresses(ctx, objects)))
+	var inUse []string
+	for _, c := range status.Changes {
+		// Once the hosts have moved, a node may have registered its new address already.
+		if c.From != c.To || c.Kind != kindNode || status.Phase == peer.ReaddressPlanned {
+			inUse = append(inUse, c.From)
+		}
+	}
 	status.Changes = slices.DeleteFunc(status.Changes, func(c peer.AddressChange) bool { return c.Kind == kindNode && c.From == c.To })
 	// The Node of a host that is long gone cannot be deleted without the API, and must not block the move.
 	if _, apiErr := s.API(); err != nil && apiErr != nil {
@@ -244,33 +245,30 @@ func (s *Service) preflight(ctx context.Context, m move, peers []peerView, objec
 	if err != nil {
 		return status, err
 	}
-	return status, checkVIP(ctx, m.VIP, m.Peers[s.State.identity.ID])
+	own, addressErr := s.State.hostAddresses()
+	subnets, subnetErr := addressmap.HostSubnets()
+	if err := errors.Join(addressErr, subnetErr); err != nil {
+		return status, err
+	}
+	pools := s.poolRanges(ctx)
+	m.ReverseExceptions = m.Mapping.ReverseExceptions(append(inUse, pools...))
+	status.Notes = append(status.Notes, subnetWarnings(*m, peers, pools, subnets)...)
+	return status, checkVIP(ctx, m.VIP, m.Peers[s.State.identity.ID], peers, own)
 }
 
-// checkVIP checks that the virtual IP is usable, provided that this host is in its final network.
-func checkVIP(ctx context.Context, vip, self transition) error {
-	own, err := addressmap.HostAddresses()
-	if err != nil || vip.To == "" || !has(own, self.To) || !vip.changes() && !self.changes() {
-		return err
+// poolRanges returns the ranges of the AddressPools, as far as it can read them, and those of the configuration.
+func (s *Service) poolRanges(ctx context.Context) []string {
+	ranges := slices.Clone(s.State.pool)
+	if client, err := s.API(); err == nil {
+		ctx, cancel := context.WithTimeout(ctx, searchTimeout)
+		defer cancel()
+		_ = eachObject(ctx, client, addressPools, func(object *unstructured.Unstructured) { // A move must also work without the API.
+			listed, _, _ := unstructured.NestedStringSlice(object.Object, "spec", "addresses")
+			ranges = append(ranges, listed...)
+		})
 	}
-	address, err := netip.ParseAddr(vip.To)
-	if err == nil {
-		_, err = announce.Interface(address)
-	}
-	if err != nil {
-		return fmt.Errorf("%w: map the virtual IP to a free address of the peers' network, with %s=NEW", err, vip.From)
-	}
-	if !vip.changes() {
-		return nil
-	}
-	owner, err := announce.Probe(ctx, address)
-	if err != nil {
-		return fmt.Errorf("check whether the virtual IP %s is free: %w", address, err)
-	}
-	if owner != nil || has(own, vip.To) {
-		return fmt.Errorf("the new virtual IP %s is in use: choose a free address with %s=NEW", address, vip.From)
-	}
-	return nil
+	slices.Sort(ranges)
+	return slices.Compact(ranges)
 }
 
 func (s *Service) objectChanges(ctx context.Context, mapping addressmap.Mapping) ([]peer.AddressChange, error) {

@@ -32,8 +32,8 @@ func TestService_PlanWaitsForAPeerThatHasNotRejoined(t *testing.T) {
 	if got := statusOf(state.get().History.last(), service.exchange(t.Context(), nil), progress{}); got.Phase != peer.ReaddressPlanned {
 		t.Errorf("got the phase %s, want %s", got.Phase, peer.ReaddressPlanned)
 	}
-	if _, err := service.cancel(t.Context()); err == nil || !strings.Contains(err.Error(), "peer host2 does not answer") {
-		t.Errorf("got %v from the cancellation, want an error that names host2", err)
+	if got, err := state.get().History.cancelled(service.exchange(t.Context(), nil), progress{}); err != nil || !got.last().isCancellation() {
+		t.Errorf("got %+v, %v, want a cancellation that host2 can apply if it has moved", got, err)
 	}
 }
 
@@ -49,7 +49,7 @@ func TestService_RefusesTheAddressOfALoadBalancer(t *testing.T) {
 		ListHosts: func(context.Context) (hostclient.Hosts, error) { return hostclient.Hosts{}, nil },
 	}
 	m := newMove(mustParse(t, "192.0.2.13=192.0.2.200"), nil, threePeers(), "")
-	if _, err := service.preflight(t.Context(), m, threePeers(), nil); err == nil || !strings.Contains(err.Error(), "Service shop would both have") {
+	if _, err := service.preflight(t.Context(), &m, threePeers(), nil); err == nil || !strings.Contains(err.Error(), "Service shop would both have") {
 		t.Errorf("got %v, want a refusal that names the Service", err)
 	}
 	moved := []peer.AddressChange{{Kind: "Service", Name: "shop", From: "192.0.2.200", To: "192.0.2.201"}}

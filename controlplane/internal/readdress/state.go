@@ -8,12 +8,17 @@ import (
 	"io"
 	"io/fs"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"syscall"
 
+	"github.com/tripod-cluster/tripod/announce/pool"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/addressmap"
+	"github.com/tripod-cluster/tripod/internal/health"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
@@ -34,30 +39,43 @@ type storedState struct {
 	Applied []string `json:"applied,omitempty"`
 	// CopySeenAt is the address at which another host has answered with this peer's Raft ID.
 	CopySeenAt string `json:"copySeenAt,omitempty"`
+	// VIPCluster is the ID of the restored cluster whose virtual IP this peer has.
+	VIPCluster uint64 `json:"vipCluster,omitempty"`
 }
 
 func (s storedState) pending() []move { return except(s.History.Moves, s.Applied) }
 
 func (s storedState) applied() []move { return except(s.History.Moves, idsOf(s.pending())) }
 
+// lastApplied returns the newest applied move, or the zero value.
+func (s storedState) lastApplied() move { return history{Moves: s.applied()}.last() }
+
 // State is a peer's copy of the history, and its own progress. It is safe for concurrent use.
 type State struct {
-	dir      string
-	identity peer.Identity // as of the start of this process
+	dir           string
+	identity      peer.Identity // as of the start of this process
+	pool          []string      // loadBalancerAddresses in a canonical form
+	hostAddresses func() ([]netip.Addr, error)
+	hasLink       func(address string) bool
 
 	requestMu sync.Mutex // serializes the operator's changes and the application of moves
 	writeMu   sync.Mutex // is held during a write, which must not delay Raft's dials
 
-	mu      sync.Mutex
-	stored  storedState
-	changed chan struct{} // is closed and replaced when stored changes
-	serving func() bool   // is nil during startup and before a restart
-	problem string
+	mu         sync.Mutex
+	stored     storedState
+	changed    chan struct{} // is closed and replaced when stored changes
+	serving    func() bool   // is nil during startup and before a restart
+	problem    string
+	comparison []health.Warning // the lasting result of compareSettings
 }
 
-// Open reads the state of the peer with the given identity.
-func Open(stateDir string, identity peer.Identity) (*State, error) {
-	s := &State{dir: stateDir, identity: identity, changed: make(chan struct{})}
+// Open reads the state of the peer with the given identity and loadBalancerAddresses.
+func Open(stateDir string, identity peer.Identity, ranges ...pool.Range) (*State, error) {
+	s := &State{dir: stateDir, identity: identity, hostAddresses: addressmap.HostAddresses, hasLink: hasLink, changed: make(chan struct{})}
+	for _, r := range ranges {
+		s.pool = append(s.pool, r.String())
+	}
+	slices.Sort(s.pool)
 	if err := readVersioned(filepath.Join(stateDir, StateFile), &s.stored); err != nil {
 		return nil, fmt.Errorf("%w: if you delete the file, this peer gets the address changes from the other peers", err)
 	}
@@ -67,7 +85,15 @@ func Open(stateDir string, identity peer.Identity) (*State, error) {
 // AlternateAddresses implements raftfsm.Config.AlternateAddresses.
 func (s *State) AlternateAddresses(member raftfsm.PeerID, addr string) (alternates []string) {
 	host, port, _ := net.SplitHostPort(addr) // The dial reports a malformed address.
-	for _, address := range s.get().History.alternates(member.String(), host) {
+	stored := s.get()
+	addresses := stored.History.alternates(member.String(), host)
+	// Until this peer has returned from a cancelled move, it may need a quorum with others that are still there.
+	for _, m := range stored.pending() {
+		if t := m.Peers[member.String()]; m.isCancellation() && t.changes() && t.To == host {
+			addresses = append(addresses, t.From)
+		}
+	}
+	for _, address := range addresses {
 		alternates = append(alternates, net.JoinHostPort(address, port))
 	}
 	return alternates
@@ -84,6 +110,12 @@ func (s *State) setCondition(serving func() bool, problem string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.serving, s.problem = serving, problem
+}
+
+func (s *State) setComparison(warnings []health.Warning) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.comparison = warnings
 }
 
 func (s *State) get() storedState {
@@ -114,7 +146,17 @@ func (s *State) markApplied(moves []move) error {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 	next := s.get()
-	next.Applied = append(idsOf(next.applied()), idsOf(moves)...)
+	applied := append(next.applied(), moves...)
+	// Another peer may have removed a plan from the history while this one applied it.
+	next.History, next.Applied = next.History.keeping(applied), idsOf(applied)
+	return s.store(next)
+}
+
+func (s *State) recordVIPCluster(cluster uint64) error {
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	next := s.get()
+	next.VIPCluster = cluster
 	return s.store(next)
 }
 

@@ -12,7 +12,7 @@ import (
 // statusOf summarizes a move from the peers' reports and the leader's record.
 func statusOf(m move, peers []peerView, record progress) peer.ReaddressStatus {
 	started := m.started(peers)
-	s := peer.ReaddressStatus{Mapping: m.Mapping.Strings(), Phase: peer.ReaddressPlanned}
+	s := peer.ReaddressStatus{Mapping: m.Mapping.Strings(), Phase: peer.ReaddressPlanned, Cancelled: m.isCancellation()}
 	for _, p := range peers {
 		t, listed := m.Peers[p.id]
 		if !listed {
@@ -67,10 +67,12 @@ func waitingFor(m move, peers []peerView, record progress, changes []peer.Addres
 		return strings.ToLower(changes[i].Kind) + " " + changes[i].Name
 	}
 	switch {
+	case vipProblem(peers) != "":
+		return "a usable virtual IP, because " + vipProblem(peers)
 	case slices.Contains(record.ObjectsUpdated, m.ID):
 		return ""
 	case record.ObjectsProblem != "":
 		return "the load balancers: " + record.ObjectsProblem + " (if this persists, correct or delete that object)"
 	}
-	return "the leader to have its new address and update the nodes and load balancers"
+	return "a majority of the peers and the leader to switch, and to update the nodes and load balancers"
 }
