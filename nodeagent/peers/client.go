@@ -139,6 +139,9 @@ func (c *Client) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // suspect starts at most one look at the current peer's health at a time.
 func (c *Client) suspect() {
+	if len(c.set.Candidates()) < 2 {
+		return // There is no peer to switch to, and the check could reconnect after CloseConnections.
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.probing || time.Since(c.probed) < probeEvery || c.checkBackoff.active() || !c.suspicions.Allow() {

@@ -46,6 +46,15 @@ func (p *pacer) class(name string) *requestClass {
 	return p.classes[name]
 }
 
+// reset ends the pauses of all classes.
+func (p *pacer) reset() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, class := range p.classes {
+		class.reset()
+	}
+}
+
 func (p *pacer) roundTrip(next http.RoundTripper, r *http.Request) (*http.Response, error) {
 	name := className(r)
 	if name == "" {

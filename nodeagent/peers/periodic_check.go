@@ -87,11 +87,14 @@ func (c *Client) replace(ctx context.Context, peer string, transport http.RoundT
 	}
 }
 
-// switchPeer closes the connections to one peer, and makes the next dial start with another.
+// switchPeer closes the connections to one peer, and makes the next dial start with another. That peer is ready, so the
+// backoff that the first one caused ends.
 func (c *Client) switchPeer(from, to string) {
 	c.set.mu.Lock()
 	c.set.current = to
 	c.set.mu.Unlock()
 	c.set.Leave(from)
 	c.transport.CloseIdleConnections()
+	c.pacer.reset()
+	c.checkBackoff.record(false)
 }
