@@ -97,6 +97,9 @@ func (n *fencingNode) Snapshot(ctx context.Context) (podfence.Snapshot, error) {
 		movable, movableErr := n.movableVolumes(uid)
 		pod.UnknownVolumes = errors.Join(err, movableErr) != nil && n.tree.FindPod(uid) != "" // Without a cgroup, the pod has mounted nothing.
 		pod.Volumes = host.VolumesOf(string(uid), devices, movable...)
+		if pod.UnknownVolumes && errors.Is(movableErr, volumes.ErrPublishedAsLink) {
+			pod.Volumes = append(pod.Volumes, discard.Volume{Source: "a linked CSI volume", Unfilterable: true})
+		}
 		pod.SharedHostPath = pod.Class != nil && !pod.Class.Exempt && slices.ContainsFunc(hostPaths[uid], host.IsShared)
 		if pod.Cgroup == "" {
 			pod.Cgroup = n.tree.FindPod(uid)

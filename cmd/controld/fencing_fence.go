@@ -17,7 +17,8 @@ func fencingFenceCommand() *cobra.Command {
 		Short: "Replace the pods of a broken node that still renews its lease",
 		Long: `Cordon a node and revoke its lease, for example after its disk or its storage
 network has failed. Its pods are killed without a grace period, lose their
-unwritten data, and start elsewhere after the lease time. Exempt pods stay. If
+unwritten data, and start elsewhere after the lease time. Exempt pods stay, but
+noded resets the host if it cannot remove the other pods within 3 minutes. If
 the node can still stop its pods, use kubectl drain instead.
 
 The node stays fenced until you run kubectl uncordon. The exit code is 2 if the

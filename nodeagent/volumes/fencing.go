@@ -29,6 +29,9 @@ func (m *Manager) MountedVolume(pod *v1.Pod, claim string) *v1.PersistentVolume 
 	return nil
 }
 
+// ErrPublishedAsLink means that the mount table does not show which storage a CSI volume uses.
+var ErrPublishedAsLink = errors.New("the driver has published the volume as a symbolic link")
+
 // LastingCSIVolumes returns the CSI PersistentVolumes that were mounted for a pod and that outlast it, unlike its
 // ephemeral volumes. An error means that the pod may have a volume that this list or the mount table does not show.
 func (m *Manager) LastingCSIVolumes(uid types.UID) (volumes []*v1.PersistentVolume, _ error) {
@@ -55,7 +58,7 @@ func (m *Manager) LastingCSIVolumes(uid types.UID) (volumes []*v1.PersistentVolu
 		// The directory is missing for a block volume. Listing it does not access the volume.
 		entries, _ := os.ReadDir(m.kubeletDir(uid).path("volumes", csiPlugin, saved.PV.Name))
 		if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Type() == fs.ModeSymlink }) {
-			err = errors.Join(err, fmt.Errorf("the driver has published %s as a symbolic link", saved.PV.Name))
+			err = errors.Join(err, fmt.Errorf("%s: %w", saved.PV.Name, ErrPublishedAsLink))
 		}
 	}
 	return volumes, err

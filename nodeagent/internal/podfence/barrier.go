@@ -182,7 +182,8 @@ func (m *Manager) begin(ctx context.Context, pod *v1.Pod, mounting bool) (contex
 	m.operations[op] = struct{}{}
 	needsLease, err := m.needsLease(pod), m.startError(m.status, pod)
 	if err == nil && mounting {
-		m.recordOf(pod.UID).Mounting = true
+		r := m.recordOf(pod.UID)
+		r.Mounting, r.inspected = true, r.inspected && len(r.Volumes) > 0 // A repeated mount adds no storage.
 	}
 	m.mu.Unlock()
 	if err == nil && needsLease {

@@ -27,14 +27,15 @@ func (m *Manager) discardOrReboot(ctx context.Context, lease string, plan discar
 		m.mu.Lock()
 		reason := fmt.Sprintf("after %s, the cleanup of the fenced pods was still trying to %s", m.cfg.CleanupTimeout, m.cleanupStep)
 		m.mu.Unlock()
-		err := m.reboot(ctx, reason)
-		m.report(ctx, agentapi.CleanupReport{Lease: lease, Killed: true, Problem: fmt.Sprintf("%v; %s", err, reason)})
+		if err := m.reboot(ctx, reason, func() bool { return len(done) == 0 }); err != nil {
+			m.report(ctx, agentapi.CleanupReport{Lease: lease, Killed: true, Problem: fmt.Sprintf("%v; %s", err, reason)})
+		}
 	}
 }
 
 // reboot resets the host, which is the only other way to be sure that its unwritten data is gone. If it returns, the error
-// says why it has not done so.
-func (m *Manager) reboot(ctx context.Context, reason string) error {
+// says why it has not done so, and nil means that the reset is no longer needed.
+func (m *Manager) reboot(ctx context.Context, reason string, stillNeeded func() bool) error {
 	const waiting = "noded must reset this host, but waits: %w: check the peers with `controld status`, or reboot this host anyway"
 	if err := m.cfg.CheckQuorum(ctx); err != nil {
 		return fmt.Errorf(waiting, err)
@@ -52,6 +53,9 @@ func (m *Manager) reboot(ctx context.Context, reason string) error {
 	}
 	if err := m.cfg.CheckQuorum(ctx); err != nil { // Another peer may have failed during the sync.
 		return fmt.Errorf(waiting, err)
+	}
+	if !stillNeeded() {
+		return nil
 	}
 	return fmt.Errorf("noded cannot reset the host (%w): switch the host off and on", m.cfg.Reboot())
 }

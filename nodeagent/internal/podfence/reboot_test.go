@@ -1,8 +1,10 @@
 package podfence
 
 import (
+	"context"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -34,4 +36,18 @@ func TestReboot_CleanupCanFinishDuringTheWait(t *testing.T) {
 	f := newStuckFixture(t)
 	f.with(func() { f.releaseErr = nil })
 	f.await("open filter")
+}
+
+func TestReboot_CleanupCanFinishDuringTheSync(t *testing.T) {
+	f := newFixture(t)
+	synctest.Test(t, func(t *testing.T) {
+		syncing, cfg := make(chan struct{}), f.cfg
+		cfg.Sync = func(context.Context) error { close(syncing); time.Sleep(10 * time.Second); return nil }
+		m := New(cfg)
+		plan := m.discardPlan(nil)
+		plan.Stop = func(context.Context) error { <-syncing; return nil }
+		if done := m.discardOrReboot(t.Context(), "first", plan); !done || len(f.history()) > 0 {
+			t.Errorf("got %t and the calls %q, want a finished cleanup without a reboot or a problem", done, f.history())
+		}
+	})
 }

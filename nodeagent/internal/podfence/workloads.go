@@ -35,12 +35,30 @@ type record struct {
 	CleanedUp bool `json:"cleanedUp,omitempty"`
 
 	desired, unknownVolumes bool
+	// inspected means that all volumes were identified after they were mounted. A later read error then exempts nothing,
+	// because the pods of a node whose system disk has failed must remain replaceable.
+	inspected bool
 	// touched is the number of snapshots that had begun when a worker last used the record. Those may lack the pod.
 	touched uint64
 }
 
 // incomplete reports whether the pod may use storage that is not in Volumes.
 func (r *record) incomplete() bool { return r.Mounting || r.unknownVolumes }
+
+// withLostDisks keeps the earlier description of each volume whose disks have disappeared, as they do after a failure of
+// the storage network. Such a volume would otherwise count as unknown storage and exempt its pod.
+func (r *record) withLostDisks(current []discard.Volume) []discard.Volume {
+	volumes := slices.Clone(current)
+	for i, v := range current {
+		for _, old := range r.Volumes {
+			if v.Unfilterable && len(v.Disks) == 0 && len(old.Disks) > 0 && old.Overlaps(v) {
+				volumes[i] = old
+				break
+			}
+		}
+	}
+	return volumes
+}
 
 // exemptBeforeReboot stands in for the reason until the pod's spec is known.
 const exemptBeforeReboot podclass.Reason = "ExemptBeforeReboot"
@@ -143,6 +161,7 @@ func (m *Manager) merge(snapshot Snapshot, number uint64) (exempted []string) {
 		// What disappears behind a closed filter may have left unsent data, so that a cleanup must still know of it.
 		keep := (m.status.Blocked || m.agentErr != nil) && m.saved.enforcing && !m.exempt(m.status, uid) || m.cleaning[uid]
 		pod, present := snapshot.Pods[uid]
+		pod.Volumes = r.withLostDisks(pod.Volumes)
 		volumes := slices.Clone(pod.Volumes)
 		for _, old := range r.Volumes {
 			unchanged := slices.ContainsFunc(pod.Volumes, func(v discard.Volume) bool { return reflect.DeepEqual(v, old) })
@@ -159,7 +178,8 @@ func (m *Manager) merge(snapshot Snapshot, number uint64) (exempted []string) {
 		if pod.Class != nil && (!pod.Class.Incomplete || r.Exemption == podclass.OptedOut) {
 			r.Exemption = pod.Class.Reason
 		}
-		unfilterable := pod.UnknownVolumes || pod.SharedHostPath || slices.ContainsFunc(volumes, func(v discard.Volume) bool { return v.Unfilterable })
+		r.inspected = r.inspected || present && !r.incomplete()
+		unfilterable := pod.UnknownVolumes && !r.inspected || pod.SharedHostPath || slices.ContainsFunc(volumes, func(v discard.Volume) bool { return v.Unfilterable })
 		// The leader cannot see this reason, and may have replaced the pod. An exemption would let it start here too.
 		mayRunElsewhere := m.status.Cleanup != "" && !m.exempt(m.status, uid) || r.CleanedUp && r.Confirmed == ""
 		if unfilterable && !mayRunElsewhere && r.Exemption != podclass.StaticPod {
