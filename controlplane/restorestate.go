@@ -25,7 +25,8 @@ func AmendRestoredState(ctx context.Context, restored, replaced *store.Store, en
 	snapshots, snapshotErr := restorestate.RetainVolumeSnapshots(ctx, restored, replaced, encryptionConfig)
 	taints, taintErr := restorestate.RemoveStaleTaints(ctx, restored, replaced, encryptionConfig)
 	printSection(out, "Some objects differ from the snapshot", formatNameList("These VolumeSnapshotContents keep the policy Retain", snapshots),
-		formatNameList("These taints are not restored, because the nodes may be in use again", taints))
+		formatNameList("These taints are not restored, because the nodes or devices may be in use again", taints))
+	readinessErr := restorestate.KeepReadiness(ctx, restored, replaced, encryptionConfig)
 	reportFailoverRisk(restored, out)
 	keepFailovers(ctx, restored, replaced, encryptionConfig, out)
 	keepNodesDown(ctx, restored, replaced, encryptionConfig, out)
@@ -37,9 +38,10 @@ func AmendRestoredState(ctx context.Context, restored, replaced *store.Store, en
 	review, reviewErr := restorestate.FindObjectsToReview(ctx, restored, replaced, encryptionConfig)
 	printSection(out, "Review these objects",
 		formatNameList("These PVCs return as Bound, but their PersistentVolumes were deleted. If one cannot be mounted, recreate it", review.ClaimsWithoutVolume),
+		formatNameList("These PersistentVolumes are newer than the snapshot. Their data stays, but a new PVC may get an empty volume", review.NewerVolumes),
 		formatNameList("These were deleted, and grant access again", review.ReturningAccess),
 		formatNameList("These were being deleted. Their deletion continues, with all their objects", review.Terminating))
-	if err := errors.Join(snapshotErr, taintErr, reviewErr); err != nil {
+	if err := errors.Join(snapshotErr, taintErr, readinessErr, reviewErr); err != nil {
 		_, _ = fmt.Fprintf(out, "Warning: some objects could not be checked, such as %s\n", firstError(err))
 	}
 }

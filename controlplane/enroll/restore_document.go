@@ -39,6 +39,9 @@ func (o *RestoreOptions) keepCurrentKeys(s, replaced *store.Store, r restoreTarg
 		return err
 	}
 	own, isCurrent := o.ownDocument(replaced)
+	if isCurrent && r.sealedDocument != nil { // The replaced state may come from the restore of an earlier snapshot.
+		isCurrent = documentRevision(replaced) >= documentRevision(s)
+	}
 	if keys.Replaced = own.SecretKeys; isCurrent && keys.hardened {
 		keys.Cluster = unionOfKeys(own.SecretKeys, keys.Cluster)
 	}
@@ -56,6 +59,15 @@ func (o *RestoreOptions) keepCurrentKeys(s, replaced *store.Store, r restoreTarg
 		return err
 	}
 	return putKey(s, seal.Key, sealed)
+}
+
+// documentRevision returns the revision of the last write of the sealed document, or 0 if s has none.
+func documentRevision(s *store.Store) int64 {
+	found, err := s.Range(&pb.RangeRequest{Key: []byte(seal.Key)})
+	if err != nil || len(found.Kvs) == 0 {
+		return 0
+	}
+	return found.Kvs[0].ModRevision
 }
 
 // keepUnreadableDocument copies the document in s to where the leader keeps one that it cannot decrypt.

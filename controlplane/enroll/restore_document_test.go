@@ -75,6 +75,8 @@ func storedValue(t *testing.T, s *store.Store, key string) []byte {
 
 func TestRestore_KeepsNewestKeysAndRetirement(t *testing.T) {
 	old, current := hardenedDocuments(t)
+	restoredEarlier := stateWithDocument(t, old, 100, nil)
+	must(t, restoredEarlier.Rebase(1000, true))
 	for name, c := range map[string]struct {
 		peer             seal.Contents
 		snapshot, state  *store.Store
@@ -82,6 +84,7 @@ func TestRestore_KeepsNewestKeysAndRetirement(t *testing.T) {
 	}{
 		"current peer":         {current, stateWithDocument(t, old, 100, nil), stateWithDocument(t, current, 200, nil), 1},
 		"peer without a store": {current, stateWithDocument(t, old, 100, nil), nil, 2},
+		"second restore":       {old, stateWithDocument(t, current, 200, nil), restoredEarlier, 2},
 		"peer that is behind":  {old, stateWithDocument(t, current, 200, nil), stateWithDocument(t, old, 100, nil), 2},
 	} {
 		o := peerWithDocument(t, c.peer)

@@ -73,7 +73,7 @@ func (o *RestoreOptions) prepareState(ctx context.Context, s, replaced *store.St
 	if o.Alone {
 		return nil
 	}
-	if err := o.carryForward(ctx, s, replaced, keys, printf); err != nil {
+	if err := o.carryForward(ctx, s, replaced, snapshotRevision, keys, printf); err != nil {
 		printf("warning: a revocation may be undone, or a hook may run again, because a record cannot be read: %.500s\n", err)
 	}
 	if o.Amend != nil {
@@ -90,14 +90,14 @@ func (o *RestoreOptions) prepareState(ctx context.Context, s, replaced *store.St
 	return nil
 }
 
-func (o *RestoreOptions) carryForward(ctx context.Context, s, replaced *store.Store, keys *restoreKeys, printf func(string, ...any)) error {
+func (o *RestoreOptions) carryForward(ctx context.Context, s, replaced *store.Store, snapshotRevision int64, keys *restoreKeys, printf func(string, ...any)) error {
 	if replaced == nil {
 		printf("This host has no data that is newer than the snapshot. Afterwards, repeat any later revocation, replacement of a key,\n" +
 			"retirement of CAs and change of the fencing settings, and add later bundles again. An application that is upgraded\n" +
-			"again runs its hooks again.\n")
+			"again runs its hooks again. Services and network policies ignore each pod until its node reports its address.\n")
 		return keepAdminRevocation(o.Config.StateDir, s, printf)
 	}
-	kept, err := restorestate.CarryForward(ctx, s, replaced, keys.Keyring)
+	kept, err := restorestate.CarryForward(ctx, s, replaced, snapshotRevision, keys.Keyring)
 	if len(kept) > 0 {
 		printf("These have changed since the snapshot, and are not rolled back:\n  %s\n", strings.Join(kept, "\n  "))
 	}

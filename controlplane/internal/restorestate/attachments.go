@@ -39,6 +39,7 @@ func InvalidateAttachments(ctx context.Context, restored, replaced *store.Store,
 	if replaced != nil {
 		errs = append(errs, copyNewerAttachmentsAndNodes(ctx, c, restored, replaced))
 	}
+	errs = append(errs, c.cancelDetachments(ctx, restored))
 	marked := 0
 	errs = append(errs, forEachKey(restored, nodePrefix, func(kv *mvccpb.KeyValue) error {
 		node := &corev1.Node{}
@@ -52,6 +53,19 @@ func InvalidateAttachments(ctx context.Context, restored, replaced *store.Store,
 		return err
 	}))
 	return marked, errors.Join(errs...)
+}
+
+// cancelDetachments undoes the pending deletion of VolumeAttachments, because a CSI driver would detach a volume that the
+// node may have mounted again. The attach/detach controller deletes those that the node does not report in use.
+func (c *storageCodec) cancelDetachments(ctx context.Context, s *store.Store) error {
+	return forEachKey(s, attachmentPrefix, func(kv *mvccpb.KeyValue) error {
+		va := &storagev1.VolumeAttachment{}
+		if err := c.decode(ctx, attachmentResource, kv, va); err != nil || va.DeletionTimestamp == nil || !hasKey(s, nodePrefix+va.Spec.NodeName) {
+			return err
+		}
+		va.DeletionTimestamp, va.DeletionGracePeriodSeconds = nil, nil
+		return c.putObject(ctx, s, attachmentResource, kv, va)
+	})
 }
 
 // copyNewerAttachmentsAndNodes copies the attachments of restored PersistentVolumes, and the nodes with attached volumes, that only

@@ -43,8 +43,8 @@ var keyRules = []keyRule{
 	{"/registry/secrets/kube-system/bootstrap-token-", onlyCurrent, "join tokens"},
 	{peerTokensPrefix, onlyCurrent, "join tokens"},
 	{"/tripod/preshared-tokens/", preferCurrent, "join tokens"},
-	{"/tripod/fencing/settings", onlyCurrent, "fencing settings"},
-	{"/tripod/fencing/lease-time", onlyCurrent, "fencing settings"},
+	{"/tripod/fencing/settings", preferCurrent, "fencing settings"},
+	{"/tripod/fencing/lease-time", preferCurrent, "fencing settings"},
 	{"/tripod/supply/", preferCurrent, "packages and images in the supply"},
 
 	{seal.Key, fromSnapshot, ""},                      // Package enroll puts the current CAs and keys into it.
@@ -65,10 +65,13 @@ var keyRules = []keyRule{
 
 // CarryForward copies the state that only moves forward from replaced to restored. It describes what would otherwise
 // have been rolled back. It continues after errors.
-func CarryForward(ctx context.Context, restored, replaced *store.Store, keys Keyring) (kept []string, err error) {
+func CarryForward(ctx context.Context, restored, replaced *store.Store, snapshotRevision int64, keys Keyring) (kept []string, err error) {
+	if c := (&storageCodec{transformers: keys.Active.transformers}); !c.sameCluster(ctx, restored, replaced) {
+		snapshotRevision = 0 // The revisions are not comparable.
+	}
 	for _, rule := range keyRules {
 		before := restored.Revision()
-		err = errors.Join(err, rule.apply(ctx, restored, replaced, keys))
+		err = errors.Join(err, rule.apply(ctx, restored, replaced, snapshotRevision, keys))
 		if restored.Revision() != before && !slices.Contains(kept, rule.subject) {
 			kept = append(kept, rule.subject)
 		}
@@ -80,7 +83,7 @@ func CarryForward(ctx context.Context, restored, replaced *store.Store, keys Key
 	return kept, errors.Join(err, hooksErr)
 }
 
-func (r keyRule) apply(ctx context.Context, restored, replaced *store.Store, keys Keyring) error {
+func (r keyRule) apply(ctx context.Context, restored, replaced *store.Store, snapshotRevision int64, keys Keyring) error {
 	if r.policy == fromSnapshot {
 		return nil
 	}
@@ -95,7 +98,8 @@ func (r keyRule) apply(ctx context.Context, restored, replaced *store.Store, key
 		return deleteErr
 	}
 	return errors.Join(deleteErr, forEachKey(replaced, r.prefix, func(kv *mvccpb.KeyValue) error {
-		if bytes.Equal(kv.Value, getKey(restored, string(kv.Key)).GetValue()) {
+		// After the restore of an earlier snapshot, replaced has a higher revision but may have older values.
+		if kv.ModRevision <= snapshotRevision || bytes.Equal(kv.Value, getKey(restored, string(kv.Key)).GetValue()) {
 			return nil
 		}
 		plain, err := keys.decrypt(ctx, kv)

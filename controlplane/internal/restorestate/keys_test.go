@@ -52,7 +52,7 @@ func TestCarryForward_MarksFinishedHooksInBothRecordFormats(t *testing.T) {
 		ObjectMeta: metav1.ObjectMeta{Name: "application-shop", Annotations: old.Annotations}, Data: old.Data})}
 	for keyCount, snapshot := range []map[string][]byte{legacy, hardened(old)} {
 		restored, keys := newStoreWithValues(t, snapshot), Keyring{Cluster: clusterKeys[:keyCount], Replaced: clusterKeys}
-		if _, err := CarryForward(t.Context(), restored, newStoreWithValues(t, hardened(recordAt("v2"))), keys); err != nil {
+		if _, err := CarryForward(t.Context(), restored, newStoreWithValues(t, hardened(recordAt("v2"))), 0, keys); err != nil {
 			t.Fatal(err)
 		}
 		stored := findRecord(restored, "shop")

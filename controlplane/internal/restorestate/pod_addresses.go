@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	"k8s.io/utils/ptr"
 
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -18,8 +21,8 @@ const systemNamespaceKey = "/registry/namespaces/kube-system"
 // Its addresses from the snapshot may belong to another pod by now, to which network policies would grant its access
 // until the node reports again.
 //
-// If replaced is lost or belongs to another cluster, no address is confirmed, and all are removed. EndpointSlices lose the
-// old addresses too. The arguments and the handling of errors are those of InvalidateAttachments.
+// If replaced is lost or belongs to another cluster, no address is confirmed, and all are removed. EndpointSlices are
+// updated to match. The arguments and the handling of errors are those of InvalidateAttachments.
 func UpdatePodAddresses(ctx context.Context, restored, replaced *store.Store, encryptionConfig string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the connections to KMS plugins
@@ -46,27 +49,40 @@ func UpdatePodAddresses(ctx context.Context, restored, replaced *store.Store, en
 		pod.Status.PodIP, pod.Status.PodIPs = current.PodIP, current.PodIPs
 		return c.putObject(ctx, restored, podResource, kv, pod)
 	})
-	return errors.Join(err, c.removeStaleEndpoints(ctx, restored))
+	return errors.Join(err, c.updateEndpoints(ctx, restored))
 }
 
-// removeStaleEndpoints removes the endpoints whose pod does not have their address, because nodes may read the
-// EndpointSlices before the controller has corrected them.
-func (c *storageCodec) removeStaleEndpoints(ctx context.Context, s *store.Store) error {
+// updateEndpoints gives each endpoint its pod's address, or removes it if the pod has none, and marks those of ready pods as
+// ready. Nodes may read the EndpointSlices before the controller has corrected them.
+func (c *storageCodec) updateEndpoints(ctx context.Context, s *store.Store) error {
 	resource := discoveryv1.Resource("endpointslices")
 	return forEachKey(s, "/registry/endpointslices/", func(kv *mvccpb.KeyValue) error {
 		slice := &discoveryv1.EndpointSlice{}
 		if err := c.decode(ctx, resource, kv, slice); err != nil || slice.Labels[discoveryv1.LabelManagedBy] != "endpointslice-controller.k8s.io" {
 			return err
 		}
-		before := len(slice.Endpoints)
-		slice.Endpoints = slices.DeleteFunc(slice.Endpoints, func(e discoveryv1.Endpoint) bool {
-			pod := &corev1.Pod{}
-			return e.TargetRef != nil && (!c.get(ctx, s, podResource, podPrefix+e.TargetRef.Namespace+"/"+e.TargetRef.Name, pod) ||
-				!slices.ContainsFunc(pod.Status.PodIPs, func(ip corev1.PodIP) bool { return slices.Contains(e.Addresses, ip.IP) }))
-		})
-		if len(slice.Endpoints) == before {
+		var updated []discoveryv1.Endpoint
+		for _, e := range slice.Endpoints {
+			if e.TargetRef != nil {
+				pod := &corev1.Pod{}
+				exists := c.get(ctx, s, podResource, podPrefix+e.TargetRef.Namespace+"/"+e.TargetRef.Name, pod)
+				i := slices.IndexFunc(pod.Status.PodIPs, func(ip corev1.PodIP) bool {
+					return strings.Contains(ip.IP, ":") == (slice.AddressType == discoveryv1.AddressTypeIPv6)
+				})
+				if !exists || i < 0 {
+					continue
+				}
+				e.Addresses, e.NodeName = []string{pod.Status.PodIPs[i].IP}, &pod.Spec.NodeName
+				if podReady(pod) {
+					e.Conditions = discoveryv1.EndpointConditions{Ready: ptr.To(true), Serving: ptr.To(true), Terminating: ptr.To(false)}
+				}
+			}
+			updated = append(updated, e)
+		}
+		if equality.Semantic.DeepEqual(updated, slice.Endpoints) {
 			return nil
 		}
+		slice.Endpoints = updated
 		return c.putObject(ctx, s, resource, kv, slice)
 	})
 }

@@ -19,6 +19,8 @@ import (
 type Review struct {
 	// ClaimsWithoutVolume are Bound, but their PersistentVolume was deleted after the snapshot.
 	ClaimsWithoutVolume []string
+	// NewerVolumes has the PersistentVolumes that were created after the snapshot.
+	NewerVolumes []string
 	// ReturningAccess has the bindings, ServiceAccounts and Nodes that were deleted after the snapshot.
 	ReturningAccess []string
 	// Terminating has the namespaces and CRDs whose deletion will continue, with all their objects.
@@ -53,6 +55,12 @@ func FindObjectsToReview(ctx context.Context, restored, replaced *store.Store, e
 	}
 	err = errors.Join(err, findReturning("/registry/clusterrolebindings/", "ClusterRoleBinding"), findReturning(nodePrefix, "Node"),
 		findReturning("/registry/rolebindings/", "RoleBinding"), findReturning("/registry/serviceaccounts/", "ServiceAccount"),
+		forEachKey(replaced, volumePrefix, func(kv *mvccpb.KeyValue) error {
+			if !hasKey(restored, string(kv.Key)) {
+				review.NewerVolumes = append(review.NewerVolumes, strings.TrimPrefix(string(kv.Key), volumePrefix))
+			}
+			return nil
+		}),
 		forEachKey(restored, claimPrefix, func(kv *mvccpb.KeyValue) error {
 			claim := &corev1.PersistentVolumeClaim{}
 			err := c.decode(ctx, claimResource, kv, claim)

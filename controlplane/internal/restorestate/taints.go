@@ -14,7 +14,7 @@ import (
 
 // RemoveStaleTaints removes the taints that would take pods or volumes from a node that has been repaired since the
 // snapshot, and returns them as "NODE TAINT". An out-of-service taint stays only if replaced confirms it. Another NoExecute
-// taint is removed if replaced lacks it and it would evict a restored pod.
+// taint is removed if replaced lacks it and it would evict a restored pod, or is on a device.
 //
 // The arguments and the handling of errors are those of InvalidateAttachments.
 func RemoveStaleTaints(ctx context.Context, restored, replaced *store.Store, encryptionConfig string) (removed []string, err error) {
@@ -47,7 +47,8 @@ func RemoveStaleTaints(ctx context.Context, restored, replaced *store.Store, enc
 		}
 		return c.putObject(ctx, restored, nodeResource, kv, node)
 	})
-	return removed, errors.Join(podErr, err)
+	ofDevices, deviceErr := c.removeStaleDeviceTaints(ctx, restored, replaced)
+	return append(removed, ofDevices...), errors.Join(podErr, err, deviceErr)
 }
 
 func evictsAny(taint corev1.Taint, tolerationsByPod [][]corev1.Toleration) bool {
