@@ -13,6 +13,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/util/retry"
+
+	"github.com/tripod-cluster/tripod/internal/apiwarnings"
 )
 
 const fieldManager = "controld-restore"
@@ -22,18 +24,32 @@ var metadataBackoff = wait.Backoff{Steps: 10, Duration: 10 * time.Millisecond, F
 
 var errChangedMeanwhile = errors.New("another client changed it during the restore")
 
-// Preflight sends each planned update as a server-side dry run. An update that the API rejects as invalid, usually
-// because a field is immutable, becomes a warning. Creations cannot be checked, because they depend on each other.
+// Preflight sends the planned updates and new workloads as server-side dry runs, and adds the API's warnings to the plan.
+// An update that the API rejects as invalid, usually because a field is immutable, becomes a warning. A rejected
+// creation does not, because it may depend on an earlier step.
 func (c *Cluster) Preflight(ctx context.Context, plan *Plan) {
+	namespaceChanges := slices.ContainsFunc(plan.Steps, func(s *Step) bool { return s.Kind == kindNamespace && s.writes() })
 	for _, step := range plan.Steps {
-		if step.Action != Revert {
+		if step.Action != Revert && (step.phase() != phaseWorkloads || namespaceChanges) {
 			continue
 		}
-		err := retry.RetryOnConflict(retry.DefaultRetry, func() error { return c.write(ctx, step, metav1.DryRunAll) })
-		if apierrors.IsInvalid(err) {
+		warnings, err := c.writeWithWarnings(ctx, step, metav1.DryRunAll)
+		switch {
+		case step.Action == Revert && apierrors.IsInvalid(err):
 			step.Action = Keep
 			step.Warning = "it cannot be reverted in place: " + step.adviceAfterRejection() + ". The API said: " + step.describe(err)
+		case !namespaceChanges || step.Kind == kindNamespace: // The labels of the Namespace select the policies that warn.
+			step.addAPIWarnings(warnings)
 		}
+	}
+}
+
+func (s *Step) addAPIWarnings(warnings []string) {
+	for _, warning := range warnings {
+		if s.Kind == kindSecret {
+			warning = "(hidden, because it may quote a value)"
+		}
+		s.warn("the API warns: %s", warning)
 	}
 }
 
@@ -49,15 +65,21 @@ func (s *Step) adviceAfterRejection() string {
 // Apply executes a plan and records the result in each step. It calls progress when a step has ended, or begins to wait.
 func (c *Cluster) Apply(ctx context.Context, plan *Plan, progress func(step *Step, retrying bool)) error {
 	written, failed := slices.Clone(plan.unfinished), 0
+	var postponed []*Step
 	for current := range phaseNone {
 		steps := slices.DeleteFunc(slices.Clone(plan.Steps), func(s *Step) bool { return s.phase() != current })
-		if err := c.applyPhase(ctx, steps, progress); err != nil {
+		if current == phaseAfterWorkloads {
+			steps = slices.Concat(postponed, steps)
+		}
+		left, err := c.applyPhase(ctx, steps, current == phaseConfiguration, progress)
+		if err != nil {
 			return fmt.Errorf("the restore was interrupted: run the command again to complete it: %w", err)
 		}
+		postponed = append(postponed, left...)
 		for _, step := range steps {
 			if step.Done {
 				written = append(written, step.saved)
-			} else {
+			} else if !slices.Contains(left, step) {
 				failed++
 			}
 		}
@@ -76,15 +98,22 @@ func (c *Cluster) Apply(ctx context.Context, plan *Plan, progress func(step *Ste
 	return nil
 }
 
-// applyPhase repeats the steps that fail temporarily. It returns an error only if ctx ends.
-func (c *Cluster) applyPhase(ctx context.Context, steps []*Step, progress func(step *Step, retrying bool)) error {
+// applyPhase repeats the steps that fail temporarily. It returns an error only if ctx ends. With mayPostpone, it
+// returns the remaining steps once they only wait for a webhook in their own namespace.
+func (c *Cluster) applyPhase(ctx context.Context, steps []*Step, mayPostpone bool, progress func(step *Step, retrying bool)) ([]*Step, error) {
 	var firstFailure time.Time
 	for {
 		var again []*Step
+		postpone := mayPostpone
 		for _, step := range steps {
-			err := retry.OnError(retry.DefaultRetry, isConcurrentWrite, func() error { return c.write(ctx, step) })
+			if slices.ContainsFunc(again, step.mustFollow) {
+				again = append(again, step)
+				continue
+			}
+			warnings, err := c.writeWithWarnings(ctx, step)
+			step.addAPIWarnings(warnings)
 			if ctx.Err() != nil {
-				return ctx.Err()
+				return nil, ctx.Err()
 			}
 			if err != nil && firstFailure.IsZero() {
 				firstFailure = time.Now()
@@ -92,21 +121,27 @@ func (c *Cluster) applyPhase(ctx context.Context, steps []*Step, progress func(s
 			retrying, reported := isTemporary(err) && time.Since(firstFailure) < c.RetryFor, step.Error != ""
 			step.Done, step.Error = err == nil, step.describe(err)
 			if retrying {
+				postpone = postpone && isWebhookDown(err, step.saved.GetNamespace())
 				again = append(again, step)
 			}
 			if !retrying || !reported {
 				progress(step, retrying)
 			}
 		}
-		if steps = again; len(steps) == 0 {
-			return nil
+		if steps = again; len(steps) == 0 || postpone {
+			return steps, nil
 		}
 		select {
 		case <-ctx.Done():
-			return ctx.Err()
+			return nil, ctx.Err()
 		case <-time.After(time.Second):
 		}
 	}
+}
+
+// isWebhookDown reports whether a request failed at a webhook in the namespace. Only the error's text has the URL.
+func isWebhookDown(err error, namespace string) bool {
+	return strings.Contains(err.Error(), "failed calling webhook") && strings.Contains(err.Error(), "."+namespace+".svc")
 }
 
 func isConcurrentWrite(err error) bool {
@@ -147,12 +182,28 @@ func invalidFields(err error) []string {
 	return fields
 }
 
+// writeWithWarnings repeats write after a conflict, and returns the API's warnings if it succeeds.
+func (c *Cluster) writeWithWarnings(ctx context.Context, step *Step, dryRun ...string) (warnings []string, err error) {
+	ctx = apiwarnings.Collect(ctx, &warnings)
+	if err := retry.OnError(retry.DefaultRetry, isConcurrentWrite, func() error { return c.write(ctx, step, dryRun...) }); err != nil {
+		return nil, err
+	}
+	// A deprecated API version, such as that of Endpoints, says nothing about the result of the restore.
+	deprecation := step.saved.GetAPIVersion() + " " + step.saved.GetKind() + " is deprecated"
+	return slices.DeleteFunc(warnings, func(w string) bool { return strings.HasPrefix(w, deprecation) }), nil
+}
+
 // write executes one step. It reads the object first, so it can be repeated after a request with an unknown outcome.
-// dryRun applies only to a Revert step.
+// dryRun must not be set for the creation of a PVC or a Service.
 func (c *Cluster) write(ctx context.Context, step *Step, dryRun ...string) error {
 	client, err := c.resource(step.saved.GroupVersionKind(), step.saved.GetNamespace())
 	if err != nil {
 		return err
+	}
+	if step.scaleTarget != nil {
+		if err := c.confirmNotScaledUp(ctx, step.scaleTarget); err != nil {
+			return err
+		}
 	}
 	live, err := client.Get(ctx, step.Name, metav1.GetOptions{})
 	if apierrors.IsNotFound(err) && step.Action == Create {
@@ -162,7 +213,7 @@ func (c *Cluster) write(ctx context.Context, step *Step, dryRun ...string) error
 			}
 		}
 		for {
-			_, err := client.Create(ctx, step.toCreate, metav1.CreateOptions{FieldManager: fieldManager})
+			_, err := client.Create(ctx, step.toCreate, metav1.CreateOptions{FieldManager: fieldManager, DryRun: dryRun})
 			if step.Kind != kindService || !step.dropUnavailableAddresses(rejectedServiceFields(err)) {
 				return err
 			}
@@ -177,7 +228,7 @@ func (c *Cluster) write(ctx context.Context, step *Step, dryRun ...string) error
 		return errChangedMeanwhile
 	case len(changedFields(update, live)) == 0, step.Action == Create && isUnfinished(live):
 		return nil
-	case step.Action == Create && step.Ref != (Ref{"ServiceAccount", "default"}): // A controller creates that one with the namespace.
+	case step.Action == Create && step.Ref != (Ref{kindAccount, "default"}): // A controller creates that one with the namespace.
 		return errChangedMeanwhile
 	case step.Action == Revert && (live.GetUID() != step.live.GetUID() || len(changedFields(step.live, live)) > 0):
 		return errChangedMeanwhile

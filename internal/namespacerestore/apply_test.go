@@ -2,8 +2,12 @@ package namespacerestore
 
 import (
 	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,6 +19,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/dynamic/fake"
 	"k8s.io/client-go/kubernetes/scheme"
+	"k8s.io/client-go/rest"
 	clienttesting "k8s.io/client-go/testing"
 )
 
@@ -105,4 +110,76 @@ func TestPreflight_SuggestsNoDeletionThatLosesVolumes(t *testing.T) {
 			t.Errorf("%s: got %s with warning %q, want keep, and the advice to delete it: %t", step.Ref, step.Action, step.Warning, wantDeletion)
 		}
 	}
+}
+
+func TestApply_WorkloadsWaitOnlyForWebhooksOfOtherNamespaces(t *testing.T) {
+	for namespace, wantSuccess := range map[string]bool{"shop": true, "other": false} {
+		synctest.Test(t, func(t *testing.T) {
+			api, start, running := fakeAPI(t, shop), time.Now(), false
+			api.PrependReactor("create", "*", func(action clienttesting.Action) (bool, runtime.Object, error) {
+				running = running || action.GetResource().Resource == "statefulsets"
+				return !running, nil, apierrors.NewInternalError(errors.New(`failed calling webhook "h": Post "https://hook.` + namespace + `.svc:443/"`))
+			})
+			_, err := applyTo(t, api, stateOf(t, shop, statefulSet, configMap("a", "x")), stateOf(t, shop))
+			if (err == nil) != wantSuccess || (time.Since(start) == 0) != wantSuccess {
+				t.Errorf("webhook in %s: got %v after %s, want immediate success: %t", namespace, err, time.Since(start), wantSuccess)
+			}
+		})
+	}
+}
+
+func TestApply_StatefulSetScaledUpAfterPlanning(t *testing.T) {
+	api := fakeAPI(t, shop, database(5, "Delete"), databaseAutoscaler(1, 5))
+	writes, err := applyTo(t, api, stateOf(t, shop, databaseAutoscaler(1, 2)), stateOf(t, shop, database(2, "Delete"), databaseAutoscaler(1, 5)))
+	if len(writes) != 0 || err == nil {
+		t.Errorf("got %q, %v, want no write and an error", writes, err)
+	}
+}
+
+func TestApply_FinishedJobDoesNotBecomeAnOwner(t *testing.T) {
+	claim := source("v1 PersistentVolumeClaim", "data, uid: old, ownerReferences: [{apiVersion: batch/v1, kind: Job, name: j}]", "spec: {}")
+	for condition, want := range map[string]int{"Complete": 0, "Suspended": 1} {
+		api := fakeAPI(t, shop, source("batch/v1 Job", "j", `status: {conditions: [{type: `+condition+`, status: "True"}]}`))
+		if _, err := applyTo(t, api, stateOf(t, shop, claim), stateOf(t, shop)); err != nil {
+			t.Fatal(err)
+		}
+		got, err := api.Tracker().Get(schema.GroupVersionResource{Version: "v1", Resource: "persistentvolumeclaims"}, "shop", "data")
+		if err != nil || len(got.(*object).GetOwnerReferences()) != want {
+			t.Errorf("%s Job: got %v, %v, want %d owners", condition, got, err, want)
+		}
+	}
+}
+
+func TestApply_ReportsTheWarningsOfTheAPI(t *testing.T) {
+	var created atomic.Int32
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		switch {
+		case r.Method == http.MethodPost:
+			if !r.URL.Query().Has("dryRun") {
+				created.Add(1)
+			}
+			w.Header().Set("Warning", `299 - "would violate PodSecurity"`)
+			_, _ = io.Copy(w, r.Body)
+		case r.URL.Path == "/apis":
+			_, _ = io.WriteString(w, "{}")
+		default:
+			http.NotFound(w, r)
+		}
+	}))
+	defer server.Close()
+	cluster, err := Connect(&rest.Config{Host: server.URL})
+	if err != nil {
+		t.Fatal(err)
+	}
+	cluster.Mapper = testrestmapper.TestOnlyStaticRESTMapper(scheme.Scheme)
+	saved := stateOf(t, shop, statefulSet, source("v1 Secret", "login", ""))
+	preview, plan := planFor(t, saved, stateOf(t, shop)), planFor(t, saved, stateOf(t, shop))
+	cluster.Preflight(t.Context(), preview)
+	wantStep(t, preview, "create db", "would violate PodSecurity")
+	if err := cluster.Apply(t.Context(), plan, func(*Step, bool) {}); err != nil || created.Load() != 2 {
+		t.Fatalf("got %v and %d creations, want 2", err, created.Load())
+	}
+	wantStep(t, plan, "create db", "would violate PodSecurity")
+	wantStep(t, plan, "create login", "hidden")
 }

@@ -17,6 +17,8 @@ import (
 	"k8s.io/client-go/kubernetes/scheme"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/restmapper"
+
+	"github.com/tripod-cluster/tripod/internal/apiwarnings"
 )
 
 // Cluster reads and writes namespaces through the Kubernetes API.
@@ -32,7 +34,7 @@ type Cluster struct {
 // Connect discovers the cluster's resources. An aggregated API that is down is left out.
 func Connect(config *rest.Config) (*Cluster, error) {
 	config = rest.CopyConfig(config)
-	config.QPS, config.Burst, config.Timeout, config.WarningHandler = 200, 200, time.Minute, rest.NoWarnings{}
+	config.QPS, config.Burst, config.Timeout, config.WarningHandlerWithContext = 200, 200, time.Minute, apiwarnings.Handler{}
 	client, err := dynamic.NewForConfig(config)
 	if err != nil {
 		return nil, fmt.Errorf("create the API client: %w", err)
@@ -103,6 +105,9 @@ func (c *Cluster) Read(ctx context.Context, saved *State) (*State, error) {
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list the PersistentVolumes: %w", err)
+	}
+	if err := c.readAddressHolders(ctx, saved, live); err != nil {
+		return nil, err
 	}
 	live.poolRanges, err = c.readPoolRanges(ctx)
 	return live, err

@@ -7,6 +7,8 @@
 // Invariants:
 //   - Nothing is deleted. Outside the namespace, only the claimRef of a PersistentVolume is written, and only if the
 //     volume is not reserved for another PVC.
+//   - Every built-in kind has a rule in kinds.go. Its checks put into the plan what controllers, allocators and admission
+//     plugins will do with the object, and cancel a step after which a built-in controller would delete a PVC.
 //   - No workload is created before the namespace's PVCs, Secrets and NetworkPolicies.
 //   - No Job, and no pod that runs to completion, runs again until the operator resumes it.
 //   - Running an interrupted restore again completes it.

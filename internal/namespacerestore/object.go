@@ -25,6 +25,20 @@ const (
 	kindJob         = "Job.batch"
 	kindStatefulSet = "StatefulSet.apps"
 	kindPolicy      = "NetworkPolicy.networking.k8s.io"
+	kindAccount     = "ServiceAccount"
+	kindConfigMap   = "ConfigMap"
+	kindLimitRange  = "LimitRange"
+	kindQuota       = "ResourceQuota"
+	kindAutoscaler  = "HorizontalPodAutoscaler.autoscaling"
+	kindBudget      = "PodDisruptionBudget.policy"
+	kindDaemonSet   = "DaemonSet.apps"
+	kindDeployment  = "Deployment.apps"
+	kindReplicaSet  = "ReplicaSet.apps"
+	kindRevision    = "ControllerRevision.apps"
+	kindPodGroup    = "PodGroup.scheduling.k8s.io"
+
+	kindCompositePodGroup     = "CompositePodGroup.scheduling.k8s.io"
+	kindReplicationController = "ReplicationController"
 )
 
 // Ref identifies an object within the namespace, or the Namespace object itself.
@@ -56,6 +70,7 @@ func refOf(o *object) Ref {
 type State struct {
 	namespace string
 	objects   map[Ref]*object
+	byKind    map[string][]*object
 	// volumes has the PersistentVolumes that the snapshot's PVCs name. The live state also has those that are reserved for
 	// the namespace.
 	volumes map[string]*corev1.PersistentVolume
@@ -65,26 +80,35 @@ type State struct {
 	unreadable map[Ref]string
 	// poolRanges has the addresses of the AddressPools. Only the live state has them.
 	poolRanges []pool.Range
+	// addressHolders has the Services of all namespaces by their IP addresses and node ports. Only the live state has them.
+	addressHolders map[string][]*object
 }
 
 func newState(namespace string) *State {
 	return &State{
 		namespace: namespace, objects: map[Ref]*object{}, volumes: map[string]*corev1.PersistentVolume{},
-		unserved: map[string]string{}, unreadable: map[Ref]string{},
+		unserved: map[string]string{}, unreadable: map[Ref]string{}, addressHolders: map[string][]*object{},
 	}
 }
 
 func (s *State) sortedRefs() []Ref { return slices.SortedFunc(maps.Keys(s.objects), Ref.compare) }
 
-// dropGenerated removes the objects that the cluster creates from other objects.
+// dropGenerated removes the objects that the cluster creates from other objects. Only ofKind still returns them.
 func (s *State) dropGenerated() {
+	s.byKind = map[string][]*object{}
+	for _, ref := range s.sortedRefs() {
+		s.byKind[ref.Kind] = append(s.byKind[ref.Kind], s.objects[ref])
+	}
 	maps.DeleteFunc(s.objects, s.isGenerated)
 }
 
-// transientKinds describe the running cluster, so an old copy is of no use.
-var transientKinds = []string{
-	"Event", "Event.events.k8s.io", "Lease.coordination.k8s.io", "LeaseCandidate.coordination.k8s.io",
-	"CSIStorageCapacity.storage.k8s.io", "PodCertificateRequest.certificates.k8s.io",
+// ofKind returns all objects of a kind, sorted by name. The caller must not change the slice.
+func (s *State) ofKind(kind string) []*object { return s.byKind[kind] }
+
+// isLeaderLock reports whether a ConfigMap or an Endpoints object serves as a Lease, for an old client-go or for Patroni.
+func isLeaderLock(o *object) bool {
+	a := o.GetAnnotations()
+	return field(o, "data") == nil && (a["control-plane.alpha.kubernetes.io/leader"] != "" || a["leader"] != "" && a["renewTime"] != "")
 }
 
 func (s *State) isGenerated(ref Ref, o *object) bool {
@@ -94,7 +118,7 @@ func (s *State) isGenerated(ref Ref, o *object) bool {
 	}
 	isAPIService := s.namespace == metav1.NamespaceDefault && ref.Name == "kubernetes"
 	switch ref.Kind {
-	case kindPod, kindJob, "ReplicaSet.apps", "ControllerRevision.apps":
+	case kindPod, kindJob, kindReplicaSet, kindRevision, kindPodGroup, kindCompositePodGroup:
 		return owner != nil
 	case "EndpointSlice.discovery.k8s.io":
 		return owner != nil || isAPIService
@@ -102,9 +126,9 @@ func (s *State) isGenerated(ref Ref, o *object) bool {
 		return isAPIService
 	case "Endpoints":
 		service := s.objects[Ref{kindService, ref.Name}]
-		return isAPIService || service != nil && field(service, "spec", "selector") != nil
-	case "ConfigMap":
-		return ref.Name == "kube-root-ca.crt" || s.namespace == metav1.NamespaceSystem && ref.Name == "controld-clock"
+		return isAPIService || isLeaderLock(o) || service != nil && field(service, "spec", "selector") != nil
+	case kindConfigMap:
+		return isLeaderLock(o) || ref.Name == "kube-root-ca.crt" || s.namespace == metav1.NamespaceSystem && ref.Name == "controld-clock"
 	case kindSecret: // Join tokens and application records have their own commands.
 		return s.namespace == metav1.NamespaceSystem &&
 			slices.Contains([]string{string(corev1.SecretTypeBootstrapToken), "tripod.dev/application"}, text(o, "type"))
@@ -121,6 +145,18 @@ func field(o *object, path ...string) any {
 // text returns the string at a path, or "".
 func text(o *object, path ...string) string {
 	value, _ := field(o, path...).(string)
+	return value
+}
+
+// texts returns the list of strings at a path, or nil.
+func texts(o *object, path ...string) []string {
+	values, _, _ := unstructured.NestedStringSlice(o.Object, path...)
+	return values
+}
+
+// number returns the integer at a path, or 0.
+func number(o *object, path ...string) int64 {
+	value, _ := field(o, path...).(int64)
 	return value
 }
 

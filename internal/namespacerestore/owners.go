@@ -45,7 +45,8 @@ func (c *Cluster) restoreMetadata(ctx context.Context, saved *object) error {
 }
 
 // currentOwners returns the saved owner references with the current UIDs. It leaves out owners that are missing or being
-// deleted, because the garbage collector would then delete the object.
+// deleted, because the garbage collector would then delete the object. The same goes for a finished Job or pod, which a
+// TTL or a history limit is about to delete.
 func (c *Cluster) currentOwners(ctx context.Context, saved *object) ([]metav1.OwnerReference, error) {
 	var owners []metav1.OwnerReference
 	for _, ref := range saved.GetOwnerReferences() {
@@ -58,7 +59,7 @@ func (c *Cluster) currentOwners(ctx context.Context, saved *object) ([]metav1.Ow
 		case meta.IsNoMatchError(err), apierrors.IsNotFound(err):
 		case err != nil:
 			return nil, err
-		case owner.GetDeletionTimestamp() == nil:
+		case owner.GetDeletionTimestamp() == nil && !hasFinished(owner):
 			ref.UID = owner.GetUID()
 			owners = append(owners, ref)
 		}

@@ -5,12 +5,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	storagevolume "k8s.io/component-helpers/storage/volume"
 )
 
 var volumeResource = corev1.SchemeGroupVersion.WithResource("persistentvolumes")
@@ -33,6 +32,22 @@ func (s *State) volumeNames() []string {
 	return names
 }
 
+func checkVolume(p *planner, s *Step) {
+	if s.Action != Create {
+		return
+	}
+	s.planVolume(p.saved, p.live)
+	switch spec := section(s.toCreate, "spec"); {
+	case volumeName(s.toCreate) == "":
+		s.allocation = allocatesFirstFree
+	case s.toCreate.GetAnnotations()[corev1.BetaStorageClassAnnotation] != "":
+	case s.volume != nil:
+		spec["storageClassName"] = storagevolume.GetPersistentVolumeClass(s.volume)
+	case spec["storageClassName"] == nil: // Admission would add the default class, which its volume does not have.
+		spec["storageClassName"] = ""
+	}
+}
+
 // planVolume decides which volume a deleted PVC gets. While the data may still exist, the PVC waits for its old volume,
 // so that no application starts with an empty one.
 func (s *Step) planVolume(saved, live *State) {
@@ -46,7 +61,7 @@ func (s *Step) planVolume(saved, live *State) {
 	case len(others) > 0: // The PVC got this volume after the snapshot.
 		s.bindTo(others[0], others[1:])
 		if name != "" {
-			s.warn(fmt.Sprintf("its volume in the snapshot, %s, is no longer available", name))
+			s.warn("its volume in the snapshot, %s, is no longer available", name)
 		}
 	case name == "":
 		s.Note = "it had no volume at the time of the snapshot, and gets a new one"
@@ -56,7 +71,7 @@ func (s *Step) planVolume(saved, live *State) {
 		delete(section(s.toCreate, "spec"), "volumeName")
 		s.Warning = fmt.Sprintf("its volume %s was deleted, so it gets a new volume without the old data: restore the data from your volume backup", name)
 		if source := text(s.saved, "spec", "dataSourceRef", "name"); source != "" {
-			s.warn(fmt.Sprintf("the new volume is filled from the data source %s, and the PVC stays Pending while that is missing", source))
+			s.warn("the new volume is filled from the data source %s, and the PVC stays Pending while that is missing", source)
 		}
 	default:
 		s.Warning = fmt.Sprintf("PersistentVolume %s is missing, but its data may still exist, so the PVC stays Pending: create that PersistentVolume again, or delete this PVC and create a new one", name)
@@ -79,11 +94,14 @@ func (s *State) describeReplacedVolume(claim, name string) string {
 func (s *Step) bindTo(volume *corev1.PersistentVolume, others []*corev1.PersistentVolume) {
 	s.volume, s.Note = volume, "it is bound to its old volume "+volume.Name
 	section(s.toCreate, "spec")["volumeName"] = volume.Name
+	if class := volume.Spec.VolumeAttributesClassName; class != nil { // The old class would make the driver modify the volume.
+		section(s.toCreate, "spec")["volumeAttributesClassName"] = *class
+	}
 	if volume.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimDelete {
 		s.warn("the deletion of that volume may already have begun: check that the PVC stays Bound and has its data")
 	}
 	for _, other := range others {
-		s.warn(fmt.Sprintf("volume %s also belonged to this PVC: check which of them has the data that you need", other.Name))
+		s.warn("volume %s also belonged to this PVC: check which of them has the data that you need", other.Name)
 	}
 }
 
@@ -105,41 +123,6 @@ func (s *State) otherVolumesOf(claim, except string) []*corev1.PersistentVolume 
 func isFreeFor(volume *corev1.PersistentVolume, namespace, claim string) bool {
 	ref := volume.Spec.ClaimRef
 	return ref == nil || ref.Namespace == namespace && ref.Name == claim
-}
-
-// scalingDeletesVolumes reports whether reverting a StatefulSet would remove replicas together with their PVCs.
-func scalingDeletesVolumes(saved, live *object) bool {
-	savedFirst, savedEnd := ordinals(saved)
-	liveFirst, liveEnd := ordinals(live)
-	return deletesClaimsWhenScaled(saved) && (savedFirst > liveFirst || savedEnd < liveEnd)
-}
-
-// creationDeletesVolumes reports whether a deleted StatefulSet has left pods that it would remove together with their
-// PVCs. Pods are left by `kubectl delete --cascade=orphan`.
-func (s *State) creationDeletesVolumes(saved *object) bool {
-	if !deletesClaimsWhenScaled(saved) {
-		return false
-	}
-	first, end := ordinals(saved)
-	for ref := range s.objects {
-		suffix, hasPrefix := strings.CutPrefix(ref.Name, saved.GetName()+"-")
-		ordinal, err := strconv.ParseInt(suffix, 10, 32)
-		if ref.Kind == kindPod && hasPrefix && err == nil && (ordinal < first || ordinal >= end) {
-			return true
-		}
-	}
-	return false
-}
-
-func deletesClaimsWhenScaled(o *object) bool {
-	return refOf(o).Kind == kindStatefulSet && text(o, "spec", "persistentVolumeClaimRetentionPolicy", "whenScaled") == "Delete"
-}
-
-// ordinals returns the range of a StatefulSet's pod numbers, which excludes end.
-func ordinals(set *object) (first, end int64) {
-	first, _ = field(set, "spec", "ordinals", "start").(int64)
-	replicas, _ := field(set, "spec", "replicas").(int64)
-	return first, first + replicas
 }
 
 // reserveVolume replaces the volume's reference to the deleted PVC with one that has no UID. Only a PVC of that name can
