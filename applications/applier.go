@@ -183,8 +183,10 @@ func (c *controller) parseRecordManifests(records map[string]*Record) {
 
 // objectClaim says that an application has an object among its manifests.
 type objectClaim struct {
-	record *Record
-	object *unstructured.Unstructured // nil if the application's manifests cannot be read
+	record    *Record
+	object    *unstructured.Unstructured // nil if the application's manifests cannot be read
+	chart     *Chart
+	operation *operation // the one that applies the object
 }
 
 // claimsByObject returns the applications that want each object.
@@ -205,10 +207,10 @@ func (c *controller) claimsByObject(objects *objectClient, records map[string]*R
 		default:
 			op := r.release.Operation
 			if op == nil || op.Stamp != r.Stamp && !r.release.hasUnfinishedOperationFor(p.digest) {
-				op = r.release.nextOperation(p.digest, r.Version)
+				op = r.release.withUnfinishedInstallation().nextOperation(p.digest, r.Version)
 			}
 			for _, o := range p.chart.objects(op.Rendering) {
-				add(refOf(o), objectClaim{record: r, object: o})
+				add(refOf(o), objectClaim{record: r, object: o, chart: p.chart, operation: op})
 			}
 		}
 	}

@@ -45,6 +45,9 @@ type Chart struct {
 	HookTimeout metav1.Duration `json:"hookTimeout,omitzero"`
 	// UpgradeError is why the chart could not be rendered for an upgrade. If it is set, an upgrade to this chart fails.
 	UpgradeError string `json:"upgradeError,omitempty"`
+	// Generated has the random passwords and keys in Objects. The values that the cluster already has take their place. If
+	// it is nil, as in a package from an earlier release, they are inferred from the differences between the renderings.
+	Generated [][]byte `json:"generated,omitzero"`
 }
 
 // ChartObject is an object from a chart's templates.
@@ -66,6 +69,9 @@ type Hook struct {
 
 // Document returns the chart as one object for Format.
 func (c Chart) Document() (*unstructured.Unstructured, error) {
+	if len(c.Generated) > 0 {
+		c.UpgradeError = cmp.Or(c.UpgradeError, needsGeneratedValues)
+	}
 	text, err := json.Marshal(map[string]any{"apiVersion": chartAPIVersion, "kind": chartKind, "metadata": map[string]any{"name": c.Release}, "spec": c})
 	if err != nil {
 		return nil, err
@@ -117,6 +123,9 @@ func decodeRenderedChart(objects []*unstructured.Unstructured) (*Chart, error) {
 		}
 	}
 	chart = cmp.Or(chart, &Chart{})
+	if chart.UpgradeError == needsGeneratedValues {
+		chart.UpgradeError = ""
+	}
 	chart.Objects = append(chart.Objects, plain...)
 	return chart, nil
 }

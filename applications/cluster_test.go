@@ -53,6 +53,8 @@ type testCluster struct {
 var testKinds = map[string]schema.GroupVersionKind{
 	"namespaces": {Version: "v1", Kind: "Namespace"}, "configmaps": {Version: "v1", Kind: "ConfigMap"}, "pods": {Version: "v1", Kind: "Pod"},
 	"serviceaccounts": {Version: "v1", Kind: "ServiceAccount"}, "jobs": {Group: "batch", Version: "v1", Kind: "Job"},
+	"secrets": {Version: "v1", Kind: "Secret"}, "statefulsets": {Group: "apps", Version: "v1", Kind: "StatefulSet"},
+	"databases": {Group: "example.com", Version: "v1", Kind: "Database"}, "horizontalpodautoscalers": {Group: "autoscaling", Version: "v2", Kind: "HorizontalPodAutoscaler"},
 	"customresourcedefinitions": {Group: "apiextensions.k8s.io", Version: "v1", Kind: "CustomResourceDefinition"},
 }
 

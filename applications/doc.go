@@ -11,7 +11,9 @@
 // handled as a Chart without hooks.
 //
 // Invariants:
-//   - An object is changed or deleted only if it has the Annotation. It is deleted only if it also has the UID that was applied.
+//   - An object is changed or deleted only if it has the Annotation. It is deleted only if it also has the UID that was applied,
+//     or the application's field manager.
+//   - Pruning deletes no generated password, and no StatefulSet or custom resource while it owns a PVC.
 //   - Nothing is pruned before the new objects are applied, or while a file that may have received the objects is unreadable.
 //   - The outcome of a hook is stored before the next hook starts, and before the hook's object is deleted.
 package applications

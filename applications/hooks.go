@@ -70,7 +70,14 @@ func (r *reconciler) advanceHooks(ctx context.Context, op *operation) error {
 			return r.cleanUpHooks(ctx, op)
 		}
 		hook := hooks[len(op.Hooks)]
-		if err := r.startHook(ctx, op, hook); err != nil {
+		err := r.loadGeneratedValues(ctx, op)
+		if err == nil {
+			hook.Object, err = r.generated.Apply(hook.Object)
+		}
+		if err == nil {
+			err = r.startHook(ctx, op, hook)
+		}
+		if err != nil {
 			return fmt.Errorf("%s hook %s: %w", op.hookEvent(), refOf(hook.Object), err)
 		}
 	}
@@ -94,7 +101,7 @@ func (r *reconciler) startHook(ctx context.Context, op *operation, hook ChartObj
 	if live == nil || live.GetAnnotations()[hookRunAnnotation] != mark {
 		// The Job or Pod of an earlier run is replaced whatever the policy says: its outcome must not count for this run.
 		replace := len(run.DeletePolicies) == 0 || slices.Contains(run.DeletePolicies, beforeHookCreation) || runsToCompletion(run.Ref)
-		if live != nil && replace && r.mayDeleteHook(live) && !deletionLosesData(run.Ref) {
+		if live != nil && replace && r.mayDeleteHook(live) && !deletionLosesData(run.Ref) && !storesGeneratedValues(o) {
 			if err := r.deleteAndWait(ctx, run.Ref, live); err != nil {
 				return err
 			}

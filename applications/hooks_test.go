@@ -331,3 +331,18 @@ func TestManifestWatcher_InstallLeavesOtherEntriesAlone(t *testing.T) {
 		c.wantHistory("+ConfigMap/notes +ConfigMap/shop")
 	})
 }
+
+func TestHooks_FailedInstallationIsUpgradedOnceItsObjectsExist(t *testing.T) {
+	for event, want := range map[string]string{"pre-install": "install", "post-install": "upgrade"} {
+		withTestCluster(t, func(c *testCluster) {
+			c.installChart("1", append(hooksForEveryEvent("1"), newHookObject(job("check"), event, 1))...)
+			c.finishJob("check", "Failed")
+			c.takeHistory()
+			c.installChart("2", hooksForEveryEvent("2")...)
+			if got := c.takeHistory(); !strings.HasPrefix(got, "+ConfigMap/pre-"+want) {
+				c.Errorf("after a failed %s hook: got %q, want the pre-%s hook first", event, got, want)
+			}
+			c.wantField("ConfigMap/mode", "data.v", want)
+		})
+	}
+}

@@ -19,6 +19,9 @@ import (
 	"k8s.io/client-go/discovery/cached/memory"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/restmapper"
+
+	"github.com/tripod-cluster/tripod/internal/apiwarnings"
+	"github.com/tripod-cluster/tripod/internal/generatedvalues"
 )
 
 // objectClient reads, applies and prunes objects of any kind during one round over all applications.
@@ -153,7 +156,7 @@ func (c *objectClient) apply(ctx context.Context, r *Record, manifest *unstructu
 	}
 	options := metav1.ApplyOptions{FieldManager: fieldManager(r.Name), Force: owns && live != nil}
 	var warnings []string
-	ctx = collectWarnings(ctx, &warnings)
+	ctx = apiwarnings.Collect(ctx, &warnings)
 	applied, err := resource.Apply(ctx, o.GetName(), o, options)
 	if live != nil && isJob(ref) && isImmutableFieldError(err) && !isExemptFromPruning(live) {
 		// A Job cannot be changed, and the Job of a new version must run.
@@ -170,6 +173,9 @@ func (c *objectClient) apply(ctx context.Context, r *Record, manifest *unstructu
 		return nil, err
 	}
 	r.uids[ref] = applied.GetUID()
+	for _, name := range generatedvalues.Replaced(live, applied) {
+		warnings = append(warnings, "the manifests have replaced the generated value in "+name+", which a database or another service may still expect")
+	}
 	r.addWarnings(ref, warnings)
 	return applied, nil
 }
@@ -194,26 +200,6 @@ func isImmutableFieldError(err error) bool {
 	})
 }
 
-// prune deletes an object that has left an application, if it is that application's own and no other one wants it.
-func (c *objectClient) prune(ctx context.Context, r *Record, ref Ref) error {
-	live, err := c.get(ctx, ref)
-	if err != nil || live == nil {
-		return err
-	}
-	if claims := c.claims[c.normalizeRef(ref)]; len(claims) > 0 {
-		return c.transferToOtherApplication(ctx, r, live, claims)
-	}
-	switch {
-	case !r.owns(ref, live):
-		c.Log.Info("not pruning an object that the application does not own", "application", r.Name, "object", ref.String())
-	case deletionLosesData(ref) || isExemptFromPruning(live):
-		c.Log.Info("not pruning an object that may hold data; delete it when nobody needs it", "application", r.Name, "object", ref.String())
-	default:
-		return c.delete(ctx, live)
-	}
-	return nil
-}
-
 // transferToOtherApplication applies another application's version of an object. An application that is not fully applied does that
 // itself later, after its hooks.
 func (c *objectClient) transferToOtherApplication(ctx context.Context, from *Record, live *unstructured.Unstructured, claims []objectClaim) error {
@@ -224,7 +210,11 @@ func (c *objectClient) transferToOtherApplication(ctx context.Context, from *Rec
 	if i < 0 || live.GetDeletionTimestamp() != nil || isNamespace(refOf(live)) {
 		return nil
 	}
-	if _, err := c.apply(ctx, claims[i].record, claims[i].object); err != nil {
+	values, err := c.resolveGeneratedValues(ctx, claims[i].chart, claims[i].operation)
+	if err != nil {
+		return err
+	}
+	if err := c.applyWithValues(ctx, claims[i].record, claims[i].object, values); err != nil {
 		return err
 	}
 	return claims[i].record.save(ctx, c.recordStore())

@@ -8,7 +8,8 @@ import (
 
 // releaseState is the stored lifecycle state of an application, like that of a Helm release.
 type releaseState struct {
-	// Deployed is the last revision whose operation succeeded. It is nil before the first, and once a deletion prunes.
+	// Deployed is the last revision whose operation succeeded, or an installation that was replaced after it had applied
+	// objects. It is nil before the first, and once a deletion prunes.
 	Deployed *revision `json:"deployed,omitempty"`
 	// InstallDigest identifies the manifests of the installation. A rollback to them restores their install rendering.
 	InstallDigest string `json:"installDigest,omitempty"`
@@ -86,6 +87,15 @@ func (s releaseState) hasUnfinishedOperationFor(digest string) bool {
 		return digest == ""
 	}
 	return digest == op.Digest
+}
+
+// withUnfinishedInstallation counts an installation as deployed once it has begun to apply objects. Its workloads may have
+// data by now, so as in Helm the next version is an upgrade.
+func (s releaseState) withUnfinishedInstallation() releaseState {
+	if op := s.Operation; s.Deployed == nil && op != nil && op.Type == opInstall && (op.Phase == phaseApply || op.Phase == phasePostHooks) {
+		s.Deployed, s.InstallDigest = new(op.revision), op.Digest
+	}
+	return s
 }
 
 // nextOperation returns the operation that leads to the manifests with this digest and package version; the digest "" stands for a

@@ -88,11 +88,12 @@ func (r *Record) owns(ref Ref, live *unstructured.Unstructured) bool {
 	if live.GetAnnotations()[Annotation] != r.Name {
 		return false
 	}
-	if uid := r.uids[ref]; uid != "" {
-		return uid == live.GetUID()
+	if uid := r.uids[ref]; uid == live.GetUID() || uid == "" && len(live.GetManagedFields()) == 0 {
+		return true
 	}
-	// The record has format 1, or its leader stopped before it stored the UID. A copy has other field managers.
-	return len(live.GetManagedFields()) == 0 || hasManager(live, legacyFieldManager) || hasManager(live, fieldManager(r.Name))
+	// A namespace restore gives an object a new UID and its old field managers. A copy has other field managers. The UID is
+	// missing if the record has format 1, or its leader stopped before it stored the UID.
+	return hasManager(live, legacyFieldManager) || hasManager(live, fieldManager(r.Name))
 }
 
 func hasManager(live *unstructured.Unstructured, manager string) bool {

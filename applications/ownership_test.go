@@ -181,3 +181,15 @@ func TestApplier_LaterFormatIsLeftAlone(t *testing.T) {
 		c.wantHistory("")
 	})
 }
+
+// A namespace restore creates objects with new UIDs and with their old field managers.
+func TestApplier_PrunesRestoredObject(t *testing.T) {
+	withTestCluster(t, func(c *testCluster) {
+		c.install("shop.yaml", configMap("a", ""))
+		c.mu.Lock()
+		c.objects["ConfigMap/a"].SetUID("restored")
+		c.mu.Unlock()
+		c.uninstall("shop.yaml")
+		c.wantHistory("+ConfigMap/a -ConfigMap/a")
+	})
+}

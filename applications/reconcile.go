@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+
+	"github.com/tripod-cluster/tripod/internal/generatedvalues"
 )
 
 // reconciler advances the operation of one application as far as it can without waiting.
@@ -17,6 +19,8 @@ type reconciler struct {
 	record *Record
 	content
 	attempt *attempt
+	// generated is nil until loadGeneratedValues has run.
+	generated *generatedvalues.Substitution
 
 	// records and manifestsByApplication cover all applications, as they were listed for this round.
 	records                map[string]*Record
@@ -105,9 +109,11 @@ func (r *reconciler) beginOperation(ctx context.Context) error {
 			return err
 		}
 	}
+	*state = state.withUnfinishedInstallation()
 	for _, other := range r.recordsWithSameHelmRelease() {
 		if state.Deployed == nil && digest != "" {
-			state.Deployed, state.InstallDigest = other.release.Deployed, other.release.InstallDigest
+			inherited := other.release.withUnfinishedInstallation()
+			state.Deployed, state.InstallDigest = inherited.Deployed, inherited.InstallDigest
 		}
 	}
 	state.Operation = state.nextOperation(digest, record.Version)
@@ -157,6 +163,9 @@ func (r *reconciler) runPreparePhase(ctx context.Context, op *operation) error {
 	if err := r.checkOwnership(ctx, r.record.Name, all); err != nil {
 		return err
 	}
+	if err := r.checkDataIsKept(ctx, op, objects); err != nil {
+		return err
+	}
 	needed := slices.Clone(r.chart.CRDs)
 	for _, o := range objects {
 		if isNamespace(refOf(o)) && len(needed)+len(preHooks) > 0 {
@@ -176,9 +185,21 @@ func (r *reconciler) runPreparePhase(ctx context.Context, op *operation) error {
 	return pending
 }
 
+// checkDataIsKept fails if applying the objects would lose a generated value or a PVC. It runs before the first hook, and
+// again before the objects are applied.
+func (r *reconciler) checkDataIsKept(ctx context.Context, op *operation, objects []*unstructured.Unstructured) error {
+	if err := r.loadGeneratedValues(ctx, op); err != nil {
+		return err
+	}
+	return r.checkScaleDown(ctx, op, objects)
+}
+
 // applyAndPrune applies the application's objects, and then prunes the others that it had.
 func (r *reconciler) applyAndPrune(ctx context.Context, op *operation) error {
 	record, objects := r.record, r.desiredObjects(op)
+	if err := r.checkDataIsKept(ctx, op, objects); err != nil {
+		return err
+	}
 	var current []Ref
 	for _, o := range objects {
 		if current = append(current, refOf(o)); !slices.Contains(record.Objects, refOf(o)) {
@@ -198,7 +219,7 @@ func (r *reconciler) applyAndPrune(ctx context.Context, op *operation) error {
 			continue
 		}
 		warningsBefore := len(record.Warnings)
-		_, err := r.apply(ctx, record, o)
+		err := r.applyWithValues(ctx, record, o, r.generated)
 		// New warnings are lost if the record cannot be saved, so a retry applies their object again.
 		if r.attempt.appliedObjects[o] = err == nil && len(record.Warnings) == warningsBefore; err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", refOf(o), err))
@@ -207,62 +228,9 @@ func (r *reconciler) applyAndPrune(ctx context.Context, op *operation) error {
 	if len(errs) > 0 { // Keep the old objects, which may be the only working ones.
 		return errors.Join(errs...)
 	}
-	obsolete := r.obsoleteObjects(op, current)
-	if len(obsolete) > 0 {
-		if err := r.checkPruneAllowed(ctx); err != nil {
-			return err
-		}
-	}
-	for _, ref := range obsolete {
-		if err := r.prune(ctx, record, ref); err != nil {
-			errs = append(errs, fmt.Errorf("prune %s: %w", ref, err))
-		}
-	}
-	if len(errs) == 0 {
-		record.Objects = current
-	}
-	return errors.Join(errs...)
-}
-
-// obsoleteObjects returns the recorded objects that the application no longer has, the last first.
-func (r *reconciler) obsoleteObjects(op *operation, current []Ref) (obsolete []Ref) {
-	keep := map[Ref]bool{}
-	for _, ref := range current {
-		keep[r.normalizeRef(ref)] = true
-	}
-	if op.Type != opDelete { // Packages of format 1 had hooks and crds/ as ordinary objects, and the application may need them.
-		for _, o := range r.chart.CRDs {
-			keep[r.normalizeRef(refOf(o))] = true
-		}
-		for _, o := range r.chart.Objects {
-			if o.Hook != nil {
-				keep[r.normalizeRef(refOf(o.Object))] = true
-			}
-		}
-	}
-	for _, ref := range slices.Backward(r.record.Objects) {
-		if !keep[r.normalizeRef(ref)] {
-			obsolete = append(obsolete, ref)
-		}
-	}
-	return obsolete
-}
-
-// checkPruneAllowed confirms, just before anything is deleted, that no application has changed since the list of this round.
-func (r *reconciler) checkPruneAllowed(ctx context.Context) error {
-	if reason := r.record.Hold.Reason; reason != "" {
-		return waitingError(reason)
-	}
-	now, err := ListFrom(ctx, r.recordStore())
-	if err != nil {
+	if err := r.pruneAll(ctx, op, r.obsoleteObjects(op, current)); err != nil {
 		return err
 	}
-	changed := now[r.record.Name] == nil
-	for name, record := range now {
-		changed = changed || r.records[name] == nil || r.records[name].Stamp != record.Stamp
-	}
-	if changed {
-		return waitingError("pruning waits for the latest change of the applications")
-	}
+	record.Objects = current
 	return nil
 }

@@ -219,7 +219,9 @@ func (r *Record) markRemoved(skipHooks bool) {
 	r.Stamp, r.Hold, r.Problem, r.Waiting = "", pruneHold{}, "", ""
 	// An installation that was refused has nothing to uninstall. Its hooks would act on the objects that were in its way.
 	neverStarted := r.release.Deployed == nil && len(r.Objects) == 0 && (op == nil || op.Type == opInstall && op.Phase == phasePrepare)
-	if c, err := readContent(r.compressedManifests); skipHooks || neverStarted || err != nil || !c.chart.hasDeleteHooks() {
+	c, err := readContent(r.compressedManifests)
+	// The removal needs the manifests to run their hooks, and to recognize the objects with generated values.
+	if skipHooks || neverStarted || err != nil || !c.chart.hasDeleteHooks() && len(c.chart.generatedValues()) == 0 {
 		r.setManifests(nil)
 	}
 }

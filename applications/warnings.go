@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"slices"
+
+	"github.com/tripod-cluster/tripod/internal/apiwarnings"
 )
 
 // maxWarnings limits the warnings in a record, which must fit in a Secret together with the manifests.
@@ -13,18 +15,9 @@ const maxWarnings = 20
 // WarningHandlerWithContext in the configuration of Applier.Dynamic.
 type WarningHandler struct{}
 
-type warningListKey struct{}
-
 // HandleWarningHeaderWithContext implements rest.WarningHandlerWithContext.
-func (WarningHandler) HandleWarningHeaderWithContext(ctx context.Context, _ int, _, text string) {
-	if list, ok := ctx.Value(warningListKey{}).(*[]string); ok && text != "" {
-		*list = append(*list, text)
-	}
-}
-
-// collectWarnings returns a context whose requests append their warnings to list. The requests must not be concurrent.
-func collectWarnings(ctx context.Context, list *[]string) context.Context {
-	return context.WithValue(ctx, warningListKey{}, list)
+func (WarningHandler) HandleWarningHeaderWithContext(ctx context.Context, code int, agent, text string) {
+	apiwarnings.Handler{}.HandleWarningHeaderWithContext(ctx, code, agent, text)
 }
 
 func (r *Record) addWarnings(object Ref, texts []string) {

@@ -12,6 +12,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"text/template"
+	"time"
 
 	"helm.sh/helm/v4/pkg/chart/common"
 	commonutil "helm.sh/helm/v4/pkg/chart/common/util"
@@ -33,28 +35,31 @@ import (
 type renderedChart struct {
 	crds    []object
 	objects []applications.ChartObject // ordinary objects, and then hooks
+	lookups []string                   // the kind and name of each object that the templates looked up
 }
 
 // chartContents renders a chart for an installation and for an upgrade. A chart that renders the same both times and has neither
 // hooks nor crds/ becomes plain manifests.
 func (r Recipe) chartContents(ctx context.Context, source string) (sourceContents, error) {
-	install, err := r.render(ctx, source, applications.ForInstall)
+	now := time.Now() // It is the same for all renderings, so that only random values differ.
+	install, err := r.render(ctx, source, applications.ForInstall, now)
 	if err != nil {
 		return sourceContents{}, err
 	}
 	quiet := r
 	quiet.Notice = func(string) {}
-	again, err := quiet.render(ctx, source, applications.ForInstall)
+	again, err := quiet.render(ctx, source, applications.ForInstall, now)
 	if err != nil {
 		return sourceContents{}, err
 	}
-	for _, o := range install.objects {
-		if !slices.ContainsFunc(again.objects, sameObjectAs(o)) {
-			r.printNotice("%s changes each time the chart is rendered, so each package replaces its passwords or keys: set them as values", kindAndName(o.Object))
-		}
-	}
 	c := applications.Chart{Release: r.releaseName(), Namespace: cmp.Or(r.Namespace, "default"), CRDs: install.crds, HookTimeout: metav1.Duration{Duration: r.HookTimeout}}
-	upgrade, err := quiet.render(ctx, source, applications.ForUpgrade)
+	upgrade, err := quiet.render(ctx, source, applications.ForUpgrade, now)
+	pairs := [][2]renderedChart{{install, again}}
+	if err == nil {
+		var upgradeAgain renderedChart
+		upgradeAgain, err = quiet.render(ctx, source, applications.ForUpgrade, now)
+		pairs = append(pairs, [2]renderedChart{upgrade, upgradeAgain})
+	}
 	if ctx.Err() != nil {
 		return sourceContents{}, ctx.Err()
 	}
@@ -63,6 +68,12 @@ func (r Recipe) chartContents(ctx context.Context, source string) (sourceContent
 		c.UpgradeError, upgrade = err.Error(), install
 	}
 	c.Objects = mergeRenderings(install.objects, upgrade.objects)
+	kept := valuesToKeep(pairs...)
+	r.printRandomObjects(install, again, kept)
+	c.Generated = make([][]byte, len(kept))
+	for i, value := range kept {
+		c.Generated[i] = []byte(value)
+	}
 
 	all := slices.Clone(c.CRDs)
 	for _, o := range c.Objects {
@@ -106,7 +117,7 @@ func mergeRenderings(install, upgrade []applications.ChartObject) (merged []appl
 	return merged
 }
 
-func (r Recipe) render(ctx context.Context, source string, rendering applications.Rendering) (out renderedChart, err error) {
+func (r Recipe) render(ctx context.Context, source string, rendering applications.Rendering, now time.Time) (out renderedChart, err error) {
 	values, err := r.loadValues()
 	if err != nil {
 		return out, err
@@ -133,7 +144,14 @@ func (r Recipe) render(ctx context.Context, source string, rendering application
 	if err != nil {
 		return out, err
 	}
-	files, err := engine.Engine{}.RenderWithContext(ctx, c, top)
+	functions := template.FuncMap{
+		"now": func() time.Time { return now },
+		"lookup": func(_, kind, _, name string) map[string]any {
+			out.lookups = append(out.lookups, kind+" "+name)
+			return map[string]any{}
+		},
+	}
+	files, err := engine.Engine{CustomTemplateFuncs: functions}.RenderWithContext(ctx, c, top)
 	if err != nil {
 		return out, err
 	}
