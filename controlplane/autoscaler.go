@@ -9,7 +9,7 @@ func (p *Peer) autoscalerConfig() (controllers.AutoscalerConfig, error) {
 		return controllers.AutoscalerConfig{}, err
 	}
 	return controllers.AutoscalerConfig{
-		Simulate: p.leader.Simulate, IsWitness: p.fencing.IsWitness, CAGeneration: generations[0].Number,
+		Simulate: p.simulate, IsWitness: p.fencing.IsWitness, CAGeneration: generations[0].Number,
 		Upgrade: func() (controllers.UpgradeState, error) {
 			plan, err := p.artifacts.Upgrades.Plan()
 			return controllers.UpgradeState{InProgress: plan.Open(), Skip: plan.Skip}, err

@@ -12,11 +12,22 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
+// PodSecurityCheck returns why Pod Security admission would reject a new pod, or "".
+type PodSecurityCheck func(namespace string, meta *metav1.ObjectMeta, spec *v1.PodSpec) string
+
+// SetPodSecurity makes NeverRecreated apply the check. Without one, every replacement is admitted.
+func (s *Simulation) SetPodSecurity(check PodSecurityCheck) { s.podSecurity = check }
+
 // NeverRecreated reports whether no controller would replace a pod that is lost together with the other pods of its
 // node, and returns the explanation.
 func (s *Simulation) NeverRecreated(pod *v1.Pod) (Placement, bool) {
 	if metav1.GetControllerOfNoCopy(pod) == nil {
 		return Placement{Reason: NoController, Message: "no controller would recreate it"}, true
+	}
+	if s.podSecurity != nil {
+		if reason := s.podSecurity(pod.Namespace, &pod.ObjectMeta, &pod.Spec); reason != "" {
+			return Placement{Reason: PodSecurity, Message: "Pod Security would reject its replacement: " + reason}, true
+		}
 	}
 	job, ok := s.ControllerOf(pod).(*batchv1.Job)
 	if !ok {

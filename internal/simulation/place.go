@@ -29,6 +29,7 @@ const (
 	NoController      Reason = "NoController"
 	OtherScheduler    Reason = "OtherScheduler"
 	JobFails          Reason = "JobFails"
+	PodSecurity       Reason = "PodSecurity"
 	OrderedStart      Reason = "OrderedStart"
 	Pinned            Reason = "Pinned"
 	ToleratesTaints   Reason = "ToleratesTaints"

@@ -57,6 +57,7 @@ type Simulation struct {
 	podsByController map[types.UID][]*v1.Pod // It is built on first use.
 	lowestPriority   int32
 	undo             []func()
+	podSecurity      PodSecurityCheck
 }
 
 // New creates a simulation. It takes time and memory in proportion to the number of pods.

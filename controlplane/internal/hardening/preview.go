@@ -11,7 +11,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 	podsecurityapi "k8s.io/pod-security-admission/api"
-	"k8s.io/pod-security-admission/policy"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/security/podsecurity"
@@ -86,29 +85,21 @@ func newPodSecurityCheck(ctx context.Context, kube kubernetes.Interface, c podse
 	if err != nil {
 		return nil, fmt.Errorf("list namespaces: %w", err)
 	}
-	evaluator, err := policy.NewEvaluator(policy.DefaultChecks(), nil)
-	if err != nil {
-		return nil, fmt.Errorf("load the Pod Security checks: %w", err)
-	}
-	defaults, exempt := c.PodSecurity.Defaults, c.PodSecurity.Exemptions
-	levels := map[string]podsecurityapi.LevelVersion{} // of the namespaces that get the default level
+	var withDefaultLevel []*corev1.Namespace
 	for _, ns := range namespaces.Items {
-		if ns.Labels[podsecurityapi.EnforceLevelLabel] == "" && !slices.Contains(exempt.Namespaces, ns.Name) {
-			// A missing or invalid version is parsed as the latest one.
-			version, _ := podsecurityapi.ParseVersion(cmp.Or(ns.Labels[podsecurityapi.EnforceVersionLabel], defaults.EnforceVersion))
-			levels[ns.Name] = podsecurityapi.LevelVersion{Level: podsecurityapi.Level(defaults.Enforce), Version: version}
+		if ns.Labels[podsecurityapi.EnforceLevelLabel] == "" {
+			withDefaultLevel = append(withDefaultLevel, &ns)
 		}
+	}
+	checker, err := podsecurity.NewChecker(c.PodSecurity, withDefaultLevel)
+	if err != nil {
+		return nil, err
 	}
 	return func(w workload) string {
-		level, applies := levels[w.object.GetNamespace()]
-		if class := w.template.Spec.RuntimeClassName; !applies || class != nil && slices.Contains(exempt.RuntimeClasses, *class) {
-			return ""
+		if reason := checker.Rejection(w.object.GetNamespace(), &w.template.ObjectMeta, &w.template.Spec); reason != "" {
+			return "new pods are rejected: " + reason
 		}
-		result := policy.AggregateCheckResults(evaluator.EvaluatePod(level, &w.template.ObjectMeta, &w.template.Spec))
-		if result.Allowed {
-			return ""
-		}
-		return "new pods are rejected: " + result.ForbiddenReason()
+		return ""
 	}, nil
 }
 

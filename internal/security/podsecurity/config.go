@@ -1,4 +1,5 @@
-// Package podsecurity merges the CIS profile's Pod Security defaults into an operator's admission configuration.
+// Package podsecurity merges the CIS profile's Pod Security defaults into an operator's admission configuration, and
+// predicts which pods a configuration rejects.
 package podsecurity
 
 import (
@@ -39,24 +40,36 @@ func Merge(path string) (Config, error) {
 	return c, nil
 }
 
-func merge(path string) (c Config, err error) {
+// Read is like Merge for a peer without the profile: it adds no defaults.
+func Read(path string) (c Config, err error) {
 	if c.Admission, err = readAdmission(path); err != nil {
 		return c, err
 	}
+	if plugin := c.plugin(); plugin.Configuration != nil {
+		err = yaml.UnmarshalStrict(plugin.Configuration.Raw, &c.PodSecurity)
+	} else if plugin.Path != "" {
+		err = readYAML(plugin.Path, &c.PodSecurity)
+	}
+	c.Overridden = c.PodSecurity.Defaults.Enforce != ""
+	return c, err
+}
+
+// plugin returns the entry of Plugin in Admission, and adds it if it is missing.
+func (c *Config) plugin() *apiserverv1.AdmissionPluginConfiguration {
 	i := slices.IndexFunc(c.Admission.Plugins, func(p apiserverv1.AdmissionPluginConfiguration) bool { return p.Name == Plugin })
 	if i < 0 {
 		i = len(c.Admission.Plugins)
 		c.Admission.Plugins = append(c.Admission.Plugins, apiserverv1.AdmissionPluginConfiguration{Name: Plugin})
 	}
-	plugin := &c.Admission.Plugins[i]
-	if plugin.Configuration != nil {
-		err = yaml.UnmarshalStrict(plugin.Configuration.Raw, &c.PodSecurity)
-	} else if plugin.Path != "" {
-		err = readYAML(plugin.Path, &c.PodSecurity)
-	}
-	if c.Overridden = c.PodSecurity.Defaults.Enforce != ""; err != nil || c.Overridden {
+	return &c.Admission.Plugins[i]
+}
+
+func merge(path string) (Config, error) {
+	c, err := Read(path)
+	if err != nil || c.Overridden {
 		return c, err
 	}
+	plugin := c.plugin()
 	addDefaults(&c.PodSecurity)
 	raw, err := json.Marshal(c.PodSecurity)
 	plugin.Path, plugin.Configuration = "", &runtime.Unknown{Raw: raw}
