@@ -69,7 +69,7 @@ func (p *Peer) serveLocalWhatifWarnings(w http.ResponseWriter, r *http.Request) 
 
 // loadWhatifCluster returns the current state for a prediction. It works only on the leader.
 func (p *Peer) loadWhatifCluster(ctx context.Context) (cluster whatif.Cluster, err error) {
-	if cluster.Simulation, err = p.leader.Simulate(); err != nil {
+	if cluster.Simulation, err = p.simulate(); err != nil {
 		return cluster, err
 	}
 	cluster.NodeGracePeriod = time.Duration(p.cfg.NodeMonitorGracePeriod)
