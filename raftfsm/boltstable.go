@@ -30,7 +30,8 @@ const (
 // A bolt file alone is not enough: a changed byte in it goes unseen, takes an older vote
 // for the newest in silence, or ends the process while it is read. So it is opened only
 // when it is, byte for byte, what was written last; else it is made anew from the sealed
-// file, to which every acknowledged value was written as well.
+// file, to which every acknowledged value was written as well. The bolt file therefore
+// needs no fsync of its own.
 type boltStable struct {
 	*stableFile // answers reads
 	log         *slog.Logger
@@ -60,7 +61,7 @@ func openBoltStable(files fileSystem, dir string, log *slog.Logger) (*boltStable
 			return nil, fmt.Errorf("remove %s to rebuild it: %w", s.path, err)
 		}
 	}
-	s.bolt, err = raftboltdb.New(raftboltdb.Options{Path: s.path, BoltOptions: &bbolt.Options{Timeout: time.Second}})
+	s.bolt, err = raftboltdb.New(raftboltdb.Options{Path: s.path, NoSync: true, BoltOptions: &bbolt.Options{Timeout: time.Second, NoGrowSync: true}})
 	if err != nil {
 		return nil, fmt.Errorf("open %s, which holds the raft term and vote: %w", s.path, err)
 	}

@@ -11,6 +11,14 @@ import (
 	"golang.org/x/sync/singleflight"
 )
 
+const (
+	// maxElectionTime is how long the library lets a candidate wait for votes. The campaigner starts the next election
+	// earlier, unless the voters are still writing to slow disks.
+	maxElectionTime = time.Minute
+	// diskCallsPerVote counts the term, the vote, the watermark, and a periodic write of the watermark before that.
+	diskCallsPerVote = 4
+)
+
 // campaigner starts elections while this peer has no leader. The only way to make hashicorp/raft campaign before its own
 // timeout skips the pre-vote, so the campaigner holds the pre-vote itself, with the library's messages. A peer that cannot
 // win therefore never raises its term.
@@ -26,8 +34,29 @@ type campaigner struct {
 	results   chan preVoteResult
 	lastRival atomic.Pointer[time.Time] // when another peer last asked for a pre-vote that it is likely to get
 
+	lastVote    atomic.Pointer[castVote]
+	decidedTerm atomic.Uint64 // the last term that had a leader
+
 	next      time.Time // of the next pre-vote
 	elections int       // started since there was last a leader
+}
+
+// castVote is a vote of this peer, and the time by which a voter with an equally fast disk has stored its own.
+type castVote struct {
+	term      uint64
+	othersDue time.Time
+}
+
+// onVote is called when this peer's vote is on disk.
+func (c *campaigner) onVote(term uint64) {
+	c.lastVote.Store(&castVote{term, time.Now().Add(min(diskCallsPerVote*c.storage.disk.report().Wait, maxElectionTime))})
+}
+
+// awaitsResult reports whether the election in which this peer has voted needs more time. The peer neither starts nor
+// supports another one meanwhile. With slow disks, each election would otherwise be cancelled by the next.
+func (c *campaigner) awaitsResult() bool {
+	vote := c.lastVote.Load()
+	return vote != nil && vote.term > c.decidedTerm.Load() && time.Now().Before(vote.othersDue)
 }
 
 // preVoteResult is a pre-vote that a quorum has granted, unless newerTerm is set.
@@ -56,11 +85,15 @@ func (c *campaigner) onTermOrLeaderChange(hasLeader bool) {
 	c.schedule(wait, 2*wait)
 }
 
-// onPreVoteRequest is called before Raft answers the pre-vote of another peer.
-func (c *campaigner) onPreVoteRequest(request *raft.RequestPreVoteRequest) {
+// onPreVoteRequest is called before Raft answers the pre-vote of another peer. It returns false to refuse the pre-vote.
+func (c *campaigner) onPreVoteRequest(request *raft.RequestPreVoteRequest) bool {
+	if c.awaitsResult() {
+		return false
+	}
 	if leader, _ := c.raft.LeaderWithID(); leader == "" && request.LastLogIndex >= c.raft.LastIndex() {
 		c.lastRival.Store(new(time.Now()))
 	}
+	return true
 }
 
 // yieldsToRival postpones the campaign if another peer is about to start an election. Two candidates would split the vote.
@@ -79,7 +112,8 @@ func (c *campaigner) yieldsToRival() bool {
 func (c *campaigner) eligible(term uint64) bool {
 	self, member := c.raft.server(c.env.id)
 	leader, _ := c.raft.LeaderWithID()
-	return member && self.Suffrage == raft.Voter && leader == "" && c.raft.CurrentTerm() == term && !c.storage.disk.stalled.Load()
+	return member && self.Suffrage == raft.Voter && leader == "" && c.raft.CurrentTerm() == term &&
+		!c.storage.disk.stalled.Load() && !c.awaitsResult()
 }
 
 // startIfDue starts a pre-vote if it is time for one, and returns the time until the next.

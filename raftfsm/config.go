@@ -51,6 +51,8 @@ type Config struct {
 	AlternateAddresses func(member PeerID, addr string) []string
 	// OnExchange, if set, answers another member's Node.Exchange. It may be called concurrently, and before Open returns.
 	OnExchange func(message []byte) (reply []byte, err error)
+	// Memory, if set, gives this peer's PeerStatus.Memory. It must not block, and may be called before Open returns.
+	Memory func() MemoryUsage
 
 	// ClientURLs and APIURLs are told to the cluster: where this peer serves etcd
 	// clients and the Kubernetes API. Version is this program's.

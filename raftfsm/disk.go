@@ -15,13 +15,16 @@ const (
 	// that long after each of its system calls.
 	starvedAfter   = 50 * time.Millisecond
 	maxStallFactor = 5
+	// maxSyncsPerCall covers an append that starts a new log segment.
+	maxSyncsPerCall = 6
 )
 
 // diskWatch watches the calls to the disk that are under way, and the space left.
 // hashicorp/raft writes its log from its main loop: while such a call hangs, a leader
 // neither commits nor steps down, but its heartbeats go on and keep others from
 // electing. So heartbeats are withheld when a call takes longer than stall, and the
-// process is ended when it takes longer than deadline.
+// process is ended when it takes longer than deadline. The stall limit grows while the other
+// voters' disks are slow too, because a new leader would then be no faster.
 type diskWatch struct {
 	slow, stall, deadline time.Duration
 	minFree               int64
@@ -36,9 +39,23 @@ type diskWatch struct {
 	mu    sync.Mutex
 	calls map[uint64]diskCall
 	next  uint64
+
+	lastCheck  time.Time
+	lastCall   time.Duration
+	appends    appendLatency
+	quorumWait time.Duration // see quorumDiskWait
 }
 
+type diskCallKind int
+
+const (
+	blockingCall   diskCallKind = iota // Raft waits for it
+	appendCall                         // a blocking call whose duration is comparable between peers
+	backgroundCall                     // no commit waits for it, so it is never a stall
+)
+
 type diskCall struct {
+	kind   diskCallKind
 	what   string
 	began  time.Time
 	warned bool
@@ -68,16 +85,22 @@ func freeBytes(dir string) (int64, error) {
 }
 
 // begin notes a call; the returned func notes its end.
-func (w *diskWatch) begin(what string) (end func()) {
+func (w *diskWatch) begin(what string) (end func()) { return w.beginKind(blockingCall, what) }
+
+func (w *diskWatch) beginKind(kind diskCallKind, what string) (end func()) {
 	w.mu.Lock()
 	id := w.next
 	w.next++
-	w.calls[id] = diskCall{what: what, began: time.Now()}
+	w.calls[id] = diskCall{kind: kind, what: what, began: time.Now()}
 	w.mu.Unlock()
 	return func() {
 		w.mu.Lock()
 		c := w.calls[id]
 		delete(w.calls, id)
+		w.lastCall = time.Since(c.began)
+		if kind == appendCall && !w.checkOverdue() {
+			w.appends.observe(time.Now(), w.lastCall-c.paused)
+		}
 		idle := len(w.calls) == 0
 		w.mu.Unlock()
 		if idle {
@@ -89,9 +112,32 @@ func (w *diskWatch) begin(what string) (end func()) {
 	}
 }
 
+// checkOverdue reports whether this process has just been short of CPU, which check has yet to subtract from the running
+// calls. The caller holds mu.
+func (w *diskWatch) checkOverdue() bool { return time.Since(w.lastCheck) > w.interval()+starvedAfter }
+
+func (w *diskWatch) interval() time.Duration {
+	return max(min(w.stall/4, 250*time.Millisecond), 5*time.Millisecond)
+}
+
+func (w *diskWatch) report() diskReport {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	r := diskReport{Latency: w.appends.average, Slow: w.appends.slow, Wait: w.lastCall}
+	for _, c := range w.calls {
+		r.Wait = max(r.Wait, time.Since(c.began))
+	}
+	return r
+}
+
+func (w *diskWatch) setQuorumWait(wait time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.quorumWait = wait
+}
+
 func (w *diskWatch) run(stop <-chan struct{}) {
-	interval := max(min(w.stall/4, 250*time.Millisecond), 5*time.Millisecond)
-	tick, checked := time.NewTicker(interval), time.Now()
+	tick, checked := time.NewTicker(w.interval()), time.Now()
 	defer tick.Stop()
 	space := time.NewTicker(time.Second)
 	defer space.Stop()
@@ -121,6 +167,7 @@ func (w *diskWatch) check(now time.Time, starved time.Duration) {
 	var dead *diskCall
 	stalled := false
 	w.mu.Lock()
+	w.lastCheck = now
 	for id, c := range w.calls {
 		took := now.Sub(c.began)
 		if took > w.slow && !c.warned {
@@ -129,7 +176,8 @@ func (w *diskWatch) check(now time.Time, starved time.Duration) {
 		}
 		c.paused += min(starved, took)
 		w.calls[id] = c
-		if took-c.paused > w.stall || took > maxStallFactor*w.stall {
+		overdue := took-c.paused > w.stall || took > maxStallFactor*w.stall
+		if overdue && c.kind != backgroundCall && took > maxSyncsPerCall*w.quorumWait {
 			stalled = true
 		}
 		if took > w.deadline {

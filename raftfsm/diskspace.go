@@ -25,6 +25,7 @@ type diskSpaceMonitor struct {
 	leadership    *leadTracker
 	members       *membership
 	clusterStatus func(context.Context) Status // queries all members
+	slowDisk      *slowDiskMonitor             // shares the results of clusterStatus
 
 	quorumOutOfSpace atomic.Bool // too few voters have free space
 }
@@ -61,11 +62,15 @@ func (r *diskSpaceMonitor) run() {
 			return
 		case <-time.After(diskSpaceCheckInterval):
 		}
+		var peers []PeerStatus
+		if r.leadership.isLeader() || r.slowDisk.needsPeers() {
+			peers = r.clusterStatus(r.env.ctx).Peers
+		}
+		r.slowDisk.check(peers)
 		if r.leadership.readyTerm() == 0 {
 			r.quorumOutOfSpace.Store(false)
 			continue
 		}
-		peers := r.clusterStatus(r.env.ctx).Peers
 		quorumFull, full := quorumLacksSpace(peers)
 		if was := r.quorumOutOfSpace.Swap(quorumFull); quorumFull && !was {
 			r.env.log.Error("too few peers have disk space for the log: no writes are accepted; free some space", "full", strings.Join(full, ", "))

@@ -20,6 +20,7 @@
 //   - membership: membership changes (members.go, reconfigure.go)
 //   - snapshotter: snapshots and log truncation (compact.go)
 //   - diskSpaceMonitor: full disks (diskspace.go)
+//   - slowDiskMonitor: slow disks (slowdisk.go, disklatency.go)
 //   - rejoiner, watermarkStore: restarts with lost state (rejoin.go, watermark.go)
 //   - recruiter: the peers of a replaced cluster (expect.go)
 //   - splitBrainResolver, uptimeTracker: two clusters with the same origin (splitbrain.go, uptime.go)

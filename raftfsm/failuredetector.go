@@ -25,7 +25,7 @@ func (c *Config) busyTimeout() time.Duration {
 	return max(minBusyTimeout, 2*c.HeartbeatTimeout)
 }
 
-// libraryTimeout returns the heartbeat, election and lease timeout of hashicorp/raft. Those timers are only a fallback,
+// libraryTimeout returns the heartbeat and lease timeout of hashicorp/raft. Those timers are only a fallback,
 // because the failure detector acts before them.
 func (c *Config) libraryTimeout() time.Duration { return c.busyTimeout() + c.ElectionTimeout }
 
@@ -89,6 +89,9 @@ func (d *failureDetector) check() time.Duration {
 	if leader != d.leader || term != d.term {
 		d.leader, d.term, d.since = leader, term, time.Now()
 		d.campaign.onTermOrLeaderChange(leader != "")
+		if leader != "" {
+			d.campaign.decidedTerm.Store(term)
+		}
 	}
 	switch {
 	case d.raft.leadsIn(term):

@@ -61,7 +61,12 @@ func (t *transport) deliver(r raft.RPC) {
 	defer t.delivering.Unlock()
 	switch request := r.Command.(type) {
 	case *raft.RequestPreVoteRequest:
-		t.onPreVoteRequest(request)
+		// The main loop may be storing a vote, which the decision must take into account.
+		if t.awaitMainLoop() && !t.onPreVoteRequest(request) {
+			term, _ := t.role()
+			r.Respond(&raft.RequestPreVoteResponse{RPCHeader: localHeader, Term: term}, nil)
+			return
+		}
 	case *raft.TimeoutNowRequest:
 		t.endCandidacy() // The loser of an election can remain a candidate until the library's timeout.
 	}

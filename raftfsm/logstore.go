@@ -393,7 +393,7 @@ func (s *logStore) StoreLogs(es []*raft.Log) error {
 
 // append writes es to the disk.
 func (s *logStore) append(es []*raft.Log) error {
-	end := s.disk.begin("append to the raft log")
+	end := s.disk.beginKind(appendCall, "append to the raft log")
 	began := time.Now()
 	err := s.LogStore.StoreLogs(es)
 	s.appended(time.Since(began))

@@ -394,7 +394,7 @@ func (ms *membership) transferHere(ctx context.Context, to PeerID) error {
 		if p.Member.ID == ms.env.id || !p.Member.Voter || !p.Reachable || p.Behind != "" || (to != 0 && p.Member.ID != to) {
 			continue
 		}
-		if best.Member.ID == 0 || best.DiskFull && !p.DiskFull || best.DiskFull == p.DiskFull && p.Applied > best.Applied {
+		if best.Member.ID == 0 || betterSuccessor(p, best) {
 			best = p
 		}
 	}

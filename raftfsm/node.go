@@ -39,6 +39,7 @@ type Node struct {
 	members   *membership
 	snapshots *snapshotter
 	diskSpace *diskSpaceMonitor
+	slowDisk  *slowDiskMonitor
 
 	// Rejoining after this peer lost state.
 	watermark *watermarkStore
@@ -82,7 +83,7 @@ func (n *Node) serve(c net.Conn, from PeerID) {
 		case rpcPropose:
 			n.prop.forwardedHere(from, body, done)
 		case rpcStatus:
-			st := n.state()
+			st := n.fullState()
 			st.Seen, st.SeenIn = n.watermark.progressOf(from)
 			done(json.Marshal(st))
 		case rpcReadIndex:

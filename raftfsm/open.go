@@ -80,7 +80,11 @@ func (n *Node) open() error {
 	if err != nil {
 		return diskHint(err)
 	}
-	stable.voted, n.storage.logs.cutting = n.watermark.recordVote, n.watermark.beginTruncate
+	stable.voted = func(term uint64) {
+		n.watermark.recordVote(term)
+		n.detector.campaign.onVote(term)
+	}
+	n.storage.logs.cutting = n.watermark.beginTruncate
 	if err := errors.Join(n.storage.loadClusterID(), n.splitBrain.loadYield()); err != nil {
 		return err
 	}

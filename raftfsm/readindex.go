@@ -175,7 +175,8 @@ const slowReadWindow = 20 * time.Second
 // leader, its disk works, and a read has completed in the last 20 s. It does not block.
 func (n *Node) MayBeSlow() bool {
 	last, disk := n.reads.lastSuccess.Load(), n.storage.disk
-	return n.lead.current().id != 0 && !disk.stalled.Load() && !disk.full.Load() && last != nil && time.Since(*last) < slowReadWindow
+	return n.lead.current().id != 0 && !disk.stalled.Load() && !disk.full.Load() && !n.slowDisk.outlier.Load() &&
+		last != nil && time.Since(*last) < slowReadWindow
 }
 
 // ReadIndex returns when the local store holds every write that was acknowledged anywhere before the call.

@@ -120,7 +120,7 @@ func (p *rejoiner) currentState() (rejoinState, string) {
 // with its old configuration.
 func (p *rejoiner) raftTimeoutsForState() (heartbeat, election time.Duration) {
 	if s, _ := p.currentState(); s == stateActive || s == stateChecking {
-		return p.env.cfg.libraryTimeout(), p.env.cfg.libraryTimeout()
+		return p.env.cfg.libraryTimeout(), max(p.env.cfg.libraryTimeout(), maxElectionTime)
 	}
 	return noElectionTimeout, noElectionTimeout
 }

@@ -49,6 +49,21 @@ type PeerStatus struct {
 	DiskFree    int64
 	DiskFull    bool   // DiskFree is below Config.MinFreeBytes of the one who asked
 	Behind      string // see Status
+	// DiskLatency is the recent average duration of the peer's log appends, or 0 if it is unknown.
+	DiskLatency time.Duration
+	// DiskSlow is set if the appends have been slow for 10 s, and either take Config.DiskSlow or are much slower than
+	// those of a quorum of other voters.
+	DiskSlow bool
+	// Memory is the result of the peer's Config.Memory, or zero.
+	Memory MemoryUsage
+
+	disk diskReport
+}
+
+// MemoryUsage is how much memory a peer needs and how much it has, in bytes.
+type MemoryUsage struct {
+	Used     int64 `json:"used"`
+	Capacity int64 `json:"capacity"`
 }
 
 // peerState is what a peer says about itself.
@@ -66,7 +81,9 @@ type peerState struct {
 	// Apart: it takes no part in elections and majorities, as a new one does not before it was taken in.
 	Apart bool `json:"apart,omitempty"`
 	// DiskStalled is set while a disk call hangs. A leader sends no heartbeats then.
-	DiskStalled bool `json:"diskStalled,omitempty"`
+	DiskStalled bool        `json:"diskStalled,omitempty"`
+	Disk        diskReport  `json:"disk,omitzero"`
+	Memory      MemoryUsage `json:"memory,omitzero"`
 	// Seen is what it knows of who asks.
 	Seen peerProgress `json:"seen,omitzero"`
 	// SeenIn is the ID of the cluster that Seen belongs to. It is 0 if that is unknown, and in older releases.
@@ -84,9 +101,19 @@ func (n *Node) state() peerState {
 	}
 }
 
+// fullState adds the measurements that only status requests need.
+func (n *Node) fullState() peerState {
+	s := n.state()
+	s.Disk = n.storage.disk.report()
+	if n.env.cfg.Memory != nil {
+		s.Memory = n.env.cfg.Memory()
+	}
+	return s
+}
+
 // Status asks all members and waits for each at most one second, or until ctx ends.
 func (n *Node) Status(ctx context.Context) Status {
-	self := n.state()
+	self := n.fullState()
 	s := Status{
 		ID: n.env.id, Name: n.env.cfg.Name, Cluster: n.ClusterID(), Leader: self.Leader,
 		IsLeader: n.lead.readyTerm() != 0, Term: self.Term, Commit: self.Commit, Applied: self.Applied, Last: self.Last,
@@ -114,6 +141,7 @@ func (n *Node) Status(ctx context.Context) Status {
 			} else {
 				p.Reachable, p.Term, p.Applied, p.DiskFree = true, st.Term, st.Applied, st.DiskFree
 				p.Behind, p.DiskFull = st.Behind, st.DiskFree < n.env.cfg.MinFreeBytes
+				p.disk, p.DiskLatency, p.Memory = st.Disk, st.Disk.Latency, st.Memory
 				p.Lag = s.Commit - min(st.Applied, s.Commit)
 				if st.Version != "" {
 					p.Version = st.Version
@@ -123,6 +151,9 @@ func (n *Node) Status(ctx context.Context) Status {
 		})
 	}
 	wg.Wait()
+	for i, p := range s.Peers {
+		s.Peers[i].DiskSlow = p.disk.Slow && (p.DiskLatency >= n.env.cfg.DiskSlow || fasterQuorum(s.Peers, p.Member.ID, p.disk) != nil)
+	}
 	s.NoRoom, _ = quorumLacksSpace(s.Peers)
 	return s
 }

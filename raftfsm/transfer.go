@@ -53,3 +53,14 @@ func (ms *membership) transferTo(ctx context.Context, target Member) error {
 	}
 	return nil
 }
+
+// betterSuccessor prefers a peer with disk space, then one with a fast disk, and then the one that has applied more.
+func betterSuccessor(a, b PeerStatus) bool {
+	switch {
+	case a.DiskFull != b.DiskFull:
+		return b.DiskFull
+	case a.DiskSlow != b.DiskSlow:
+		return b.DiskSlow
+	}
+	return a.Applied > b.Applied
+}

@@ -66,8 +66,8 @@ type transport struct {
 	onStart func()
 	// onHeartbeat is called after each heartbeat of the current leader.
 	onHeartbeat func()
-	// onPreVoteRequest is called before Raft gets a pre-vote request.
-	onPreVoteRequest func(*raft.RequestPreVoteRequest)
+	// onPreVoteRequest is called before Raft gets a pre-vote request. It returns false to refuse it.
+	onPreVoteRequest func(*raft.RequestPreVoteRequest) bool
 	// heartbeatTimeout is the silence of a follower that counts as an interruption.
 	heartbeatTimeout time.Duration
 
@@ -246,7 +246,7 @@ func (t *transport) RequestVote(id raft.ServerID, addr raft.ServerAddress, a *ra
 	if !t.part() {
 		return errNotAdmitted
 	}
-	err := t.NetworkTransport.RequestVote(id, addr, a, resp)
+	err := t.awaitVote(id, addr, a, resp)
 	if err == nil && resp.Granted {
 		t.mu.Lock()
 		s := t.saw[id]
@@ -255,6 +255,21 @@ func (t *transport) RequestVote(id raft.ServerID, addr raft.ServerAddress, a *ra
 		t.mu.Unlock()
 	}
 	return err
+}
+
+// awaitVote repeats a request that has timed out while the election lasts, because a slow disk can need longer than
+// rpcTimeout for a vote. The voter answers the repetition from its stored vote.
+func (t *transport) awaitVote(id raft.ServerID, addr raft.ServerAddress, a *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	for {
+		began := time.Now()
+		err := t.NetworkTransport.RequestVote(id, addr, a, resp)
+		if err == nil || errors.Is(err, errNotSent) || time.Since(began) < rpcTimeout {
+			return err
+		}
+		if term, state := t.role(); term != a.Term || state != raft.Candidate {
+			return err
+		}
+	}
 }
 
 func (t *transport) toldCommit(id raft.ServerID, term uint64) uint64 {

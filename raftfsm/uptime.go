@@ -116,7 +116,7 @@ func (l *uptimeTracker) save() {
 	if cluster == 0 || a.Continuous == 0 || !l.isUptimeKnown() || !l.lastSaved.IsZero() && time.Since(l.lastSaved) < uptimeSaveInterval {
 		return
 	}
-	defer l.storage.disk.begin("write the cluster uptime")()
+	defer l.storage.disk.beginKind(backgroundCall, "write the cluster uptime")()
 	now := l.env.cfg.faults.clock()
 	if err := l.file.store(uptimeRecord{Cluster: cluster, Began: now.Add(-max(a.Continuous, a.WithOutages)), Led: now}); err != nil {
 		l.env.log.Debug("cannot store the cluster uptime", "error", err)

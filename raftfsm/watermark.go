@@ -101,6 +101,16 @@ type watermarkStore struct {
 	current         watermark
 	lastWriteTime   time.Time
 	lastWriteFailed bool
+
+	// currentMu is also held to change current. Status requests take only this lock, because mu is held across disk writes.
+	currentMu sync.Mutex
+}
+
+// setCurrent replaces current. The caller holds mu.
+func (m *watermarkStore) setCurrent(next watermark) {
+	m.currentMu.Lock()
+	defer m.currentMu.Unlock()
+	m.current = next
 }
 
 // readWatermark reads Config.Mark. The watermark only helps to detect a stale directory, so a read error does not
@@ -124,7 +134,7 @@ func (m *watermarkStore) checkDirStale(dir raftDirState) (reason string, onlyMem
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if dir.unrelatedTo(m.current, m.env.id) {
-		m.current = watermark{}
+		m.setCurrent(watermark{})
 	}
 	if m.current.ID != 0 {
 		reason = dir.staleReason(m.current)
@@ -147,10 +157,10 @@ func (m *watermarkStore) write(next watermark) {
 	if m.file.path == "" || next.equal(m.current) {
 		return
 	}
-	defer m.storage.disk.begin("write the raft watermark")()
+	defer m.storage.disk.beginKind(backgroundCall, "write the raft watermark")()
 	err := m.file.store(next)
 	if err == nil {
-		m.current = next
+		m.setCurrent(next)
 	}
 	if failed := err != nil; failed != m.lastWriteFailed {
 		m.lastWriteFailed = failed
@@ -232,8 +242,8 @@ func (m *watermarkStore) run() {
 // in which it was observed. While the directory is empty, that is the watermark's cluster, which may have been replaced.
 func (m *watermarkStore) progressOf(id PeerID) (progress peerProgress, cluster uint64) {
 	cluster, progress = m.fsm.clusterID(), m.progressSinceStartup(id)
-	m.mu.Lock()
-	defer m.mu.Unlock()
+	m.currentMu.Lock()
+	defer m.currentMu.Unlock()
 	cluster = cmp.Or(cluster, m.current.Cluster)
 	return progress.merge(m.current.progressIn(cluster, id)), cluster
 }

@@ -52,7 +52,8 @@ func (n *Node) wireComponents(markFile *sealedFile, stored watermark, left []uin
 		detector: n.detector, changing: make(chan struct{}, 1), seek: make(chan struct{}, 1),
 	}
 	n.snapshots = &snapshotter{env: n.env, fsm: n.fsm, storage: n.storage, raft: n.raft}
-	n.diskSpace = &diskSpaceMonitor{env: n.env, storage: n.storage, leadership: n.lead, members: n.members, clusterStatus: n.Status}
+	n.slowDisk = &slowDiskMonitor{env: n.env, storage: n.storage, leadership: n.lead, members: n.members}
+	n.diskSpace = &diskSpaceMonitor{env: n.env, storage: n.storage, leadership: n.lead, members: n.members, clusterStatus: n.Status, slowDisk: n.slowDisk}
 
 	n.watermark = &watermarkStore{
 		env: n.env, fsm: n.fsm, storage: n.storage, raft: n.raft, peers: n.peers,
