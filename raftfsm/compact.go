@@ -34,7 +34,7 @@ func (sn *snapshotter) run() {
 	}
 	sn.snapped.Store(&found)
 	sn.storage.logs.written.Store(sn.logBytesSince(found.index))
-	wait := min(time.Second, sn.env.cfg.SnapshotInterval)
+	wait, lastAtStart := min(time.Second, sn.env.cfg.SnapshotInterval), sn.raft.LastIndex()
 	for {
 		select {
 		case <-sn.env.stop:
@@ -43,6 +43,9 @@ func (sn *snapshotter) run() {
 		}
 		wait = sn.env.cfg.SnapshotInterval
 		applied, _ := sn.fsm.applied()
+		if applied < lastAtStart { // The first election or the replay of the log is still running.
+			wait = min(time.Second, wait)
+		}
 		last := sn.snapped.Load()
 		entries := applied - min(applied, last.index)
 		bytes := sn.storage.logs.written.Load()
