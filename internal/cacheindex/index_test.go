@@ -117,3 +117,22 @@ func TestLabels_AvoidsACommonLabel(t *testing.T) {
 		t.Errorf("got %d candidates, want 2", got)
 	}
 }
+
+func TestLabels_ManyLabelsTakeOneEntry(t *testing.T) {
+	pods := newInformer()
+	index := must(ByLabel[*corev1.Pod](pods))
+	many := labels.Set{"app": "db"}
+	for i := range 200 {
+		many[strconv.Itoa(i)] = "x"
+	}
+	put(t, pods, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "x", Name: "many", Labels: many}})
+	put(t, pods, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "x", Name: "few", Labels: labels.Set{"app": "db"}}})
+	if got := len(index.index.Values()); got != 2 {
+		t.Errorf("got %d index entries, want 2", got)
+	}
+	for selector, want := range map[string]int{"app=db": 2, "7=x": 1, "app=web": 0} {
+		if got := len(index.List("x", must(labels.Parse(selector)))); got != want {
+			t.Errorf("%s: got %d pods, want %d", selector, got, want)
+		}
+	}
+}

@@ -23,6 +23,9 @@ const (
 	// A label is common if more than commonLabelObjects objects in a namespace have it.
 	commonLabelObjects = 32
 	maxCommonLabels    = 4096
+	// An object with more than maxIndexedLabels labels is instead a candidate for every selector in its namespace. Each
+	// distinct label costs a set in the index, which is many times the size of the label.
+	maxIndexedLabels = 32
 )
 
 // Labels finds the objects that match a label selector.
@@ -34,7 +37,13 @@ type Labels[T metav1.Object] struct {
 
 // ByLabel adds the index to the informer, which must also have the namespace index.
 func ByLabel[T metav1.Object](informer cache.SharedIndexInformer) (Labels[T], error) {
-	index, err := Add(informer, "tripod-label", func(object T) []string {
+	index, err := Add(informer, "tripod-label", func(object metav1.Object) []string {
+		if query, ok := object.(labelQuery); ok {
+			return query.values
+		}
+		if len(object.GetLabels()) > maxIndexedLabels {
+			return []string{manyLabelsValue(object.GetNamespace())}
+		}
 		values := make([]string, 0, len(object.GetLabels()))
 		for key, value := range object.GetLabels() {
 			if !unindexedLabels[key] {
@@ -43,8 +52,16 @@ func ByLabel[T metav1.Object](informer cache.SharedIndexInformer) (Labels[T], er
 		}
 		return values
 	})
-	return Labels[T]{index, lru.New(maxCommonLabels)}, err
+	return Labels[T]{Index[T](index), lru.New(maxCommonLabels)}, err
 }
+
+// labelQuery looks up several index values in one atomic read.
+type labelQuery struct {
+	metav1.Object
+	values []string
+}
+
+func manyLabelsValue(namespace string) string { return namespace + "/*" }
 
 func labelValue(namespace, key, value string) string { return namespace + "/" + key + "=" + value }
 
@@ -77,7 +94,7 @@ func (x Labels[T]) candidates(namespace string, selector labels.Selector) []T {
 	if rarest == "" {
 		return Index[T]{x.index.indexer, cache.NamespaceIndex}.Get(namespace)
 	}
-	objects := x.index.Get(rarest)
+	objects := typed[T](x.index.indexer.Index(x.index.name, labelQuery{values: []string{rarest, manyLabelsValue(namespace)}}))
 	if len(objects) > commonLabelObjects || fewest > 0 {
 		x.commonLabels.Add(rarest, len(objects))
 	}
