@@ -1,6 +1,7 @@
 package namespace
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,6 +38,10 @@ type resource struct {
 // discoveryAge is how old discovery may be when a pass begins. A pass that finds
 // nothing is repeated with a fresh one before a namespace is let go.
 const discoveryAge = 10 * time.Second
+
+// pageSize bounds the objects that one request makes the API server hold in memory. A namespace must be deletable even
+// if its objects fill the peers' memory.
+const pageSize = 50
 
 var podResource = schema.GroupVersionResource{Version: "v1", Resource: "pods"}
 
@@ -139,7 +144,7 @@ func (c *content) clearResource(ctx context.Context, namespace string, r resourc
 	opts := metav1.DeleteOptions{PropagationPolicy: &background}
 	if slices.ContainsFunc(left, func(o metav1.PartialObjectMetadata) bool { return o.DeletionTimestamp == nil }) {
 		deleted := false
-		if r.collection {
+		if r.collection && len(left) <= pageSize {
 			err = api.DeleteCollection(ctx, opts, metav1.ListOptions{})
 			deleted = err == nil
 			if apierrors.IsMethodNotSupported(err) || apierrors.IsNotFound(err) {
@@ -147,14 +152,7 @@ func (c *content) clearResource(ctx context.Context, namespace string, r resourc
 			}
 		}
 		if !deleted && err == nil {
-			for i := range left {
-				if left[i].DeletionTimestamp != nil {
-					continue
-				}
-				if derr := api.Delete(ctx, left[i].Name, opts); derr != nil && !apierrors.IsNotFound(derr) && !apierrors.IsMethodNotSupported(derr) {
-					err = derr
-				}
-			}
+			err = deleteByName(ctx, api, left, opts)
 		}
 		if err != nil {
 			return left, wrap(err, "delete", namespace, r)
@@ -164,9 +162,22 @@ func (c *content) clearResource(ctx context.Context, namespace string, r resourc
 	return left, wrap(err, "list", namespace, r)
 }
 
+func deleteByName(ctx context.Context, api metadata.ResourceInterface, objects []metav1.PartialObjectMetadata, opts metav1.DeleteOptions) error {
+	errs := make([]error, len(objects))
+	runtime.Parallel(len(objects), 4, func(i int) {
+		if objects[i].DeletionTimestamp != nil {
+			return
+		}
+		if err := api.Delete(ctx, objects[i].Name, opts); !apierrors.IsNotFound(err) && !apierrors.IsMethodNotSupported(err) {
+			errs[i] = err
+		}
+	})
+	return cmp.Or(errs...)
+}
+
 func list(ctx context.Context, api metadata.ResourceInterface) ([]metav1.PartialObjectMetadata, error) {
 	var out []metav1.PartialObjectMetadata
-	opts := metav1.ListOptions{Limit: 2000}
+	opts := metav1.ListOptions{Limit: pageSize}
 	for {
 		l, err := api.List(ctx, opts)
 		if apierrors.IsNotFound(err) || apierrors.IsMethodNotSupported(err) {
@@ -175,7 +186,9 @@ func list(ctx context.Context, api metadata.ResourceInterface) ([]metav1.Partial
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, l.Items...)
+		for _, o := range l.Items { // Labels, annotations and managed fields can be most of an object.
+			out = append(out, metav1.PartialObjectMetadata{ObjectMeta: metav1.ObjectMeta{Name: o.Name, Finalizers: o.Finalizers, DeletionTimestamp: o.DeletionTimestamp}})
+		}
 		if opts.Continue = l.Continue; opts.Continue == "" {
 			return out, nil
 		}
