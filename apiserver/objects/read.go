@@ -258,6 +258,7 @@ func (r *Resource) setListItems(ctx context.Context, list runtime.Object, versio
 		return fmt.Errorf("the items of %T are not a slice", list)
 	}
 	items, decoded := reflect.MakeSlice(slice.Type(), len(versions), len(versions)), make([]*representation, len(versions))
+	bulkDeletion := isBulkDeletion(ctx, list, versions)
 	for i, v := range versions {
 		if ctx.Err() != nil {
 			return storage.NewTimeoutError(v.stored.Key(), "request did not complete within requested timeout")
@@ -265,7 +266,15 @@ func (r *Resource) setListItems(ctx context.Context, list runtime.Object, versio
 		if decoded[i], err = r.decodedRepresentation(v); err != nil {
 			return errDelegateToEtcd3
 		}
-		r.cacheDecoded(v, decoded[i])
+		if bulkDeletion {
+			identity, err := r.identityOf(decoded[i].object)
+			if err != nil {
+				return err
+			}
+			decoded[i] = &representation{object: identity}
+		} else {
+			r.cacheDecoded(v, decoded[i])
+		}
 		items.Index(i).Set(reflect.ValueOf(decoded[i].object).Elem())
 	}
 	slice.Set(items)
