@@ -162,7 +162,8 @@ func (w *diskWatch) run(stop <-chan struct{}) {
 }
 
 // check examines the running calls. starved is the time since the last check if this process was short of CPU, and
-// otherwise 0. That time does not count towards a stall, until a call has taken maxStallFactor times the limit.
+// otherwise 0. That time does not count towards a stall or the deadline, until a call has taken maxStallFactor times
+// that limit.
 func (w *diskWatch) check(now time.Time, starved time.Duration) {
 	var dead *diskCall
 	stalled := false
@@ -180,7 +181,7 @@ func (w *diskWatch) check(now time.Time, starved time.Duration) {
 		if overdue && c.kind != backgroundCall && took > maxSyncsPerCall*w.quorumWait {
 			stalled = true
 		}
-		if took > w.deadline {
+		if took-c.paused > w.deadline || took > maxStallFactor*w.deadline {
 			dead = &c
 		}
 	}

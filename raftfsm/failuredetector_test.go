@@ -304,3 +304,16 @@ func TestDiskWatch_PausedProcessIsNoStall(t *testing.T) {
 		t.Error("a lasting lack of CPU hides a hung disk")
 	}
 }
+
+func TestDiskWatch_PausedProcessDoesNotExit(t *testing.T) {
+	var fatal error
+	w := newDiskWatch(&Config{Dir: t.TempDir(), Logger: quiet(t), DiskDeadline: time.Minute}, func(err error) { fatal = err })
+	defer w.begin("test")()
+	resumed := time.Now().Add(2 * time.Minute)
+	if w.check(resumed, 2*time.Minute); fatal != nil {
+		t.Errorf("after a pause of the process: got %v, want no error", fatal)
+	}
+	if w.check(resumed.Add(10*time.Minute), time.Hour); fatal == nil {
+		t.Error("got no error, want one although the lack of CPU lasts")
+	}
+}
