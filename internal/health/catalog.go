@@ -48,7 +48,7 @@ type Definition struct {
 }
 
 var catalog = slices.SortedFunc(
-	slices.Values(slices.Concat(controlPlaneDefinitions, nodeDefinitions, doctorDefinitions, timeDefinitions, poweroffDefinitions, readdressDefinitions)),
+	slices.Values(slices.Concat(controlPlaneDefinitions, resourceDefinitions, nodeDefinitions, doctorDefinitions, timeDefinitions, poweroffDefinitions, readdressDefinitions)),
 	func(a, b Definition) int { return cmp.Compare(a.Code, b.Code) })
 
 // Catalog returns all definitions, sorted by code.

@@ -21,10 +21,8 @@ import (
 // controller, so an error returned here affects all of them.
 func (t *Term) runControllers(ctx context.Context, ready func()) error {
 	r := t.runner
-	var s *standby
-	select {
-	case s = <-r.standbys:
-	case <-ctx.Done():
+	s := r.standbys.take(ctx)
+	if s == nil {
 		return nil
 	}
 	defer s.stop()

@@ -59,7 +59,7 @@ type Runner struct {
 	Fatal func(error)
 	Log   *slog.Logger
 
-	standbys chan *standby
+	standbys standbySupervisor
 
 	mu   sync.Mutex
 	term *Term // nil unless this peer is the leader
@@ -149,7 +149,7 @@ func (t *Term) Status() []peer.DutyStatus {
 func (r *Runner) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	r.standbys = make(chan *standby)
+	r.standbys.offers = make(chan *standby)
 	failed := make(chan error, 1)
 	if !r.Identity.Alone {
 		go func() {

@@ -39,7 +39,7 @@ type standby struct {
 	stopped   chan struct{} // closed when the scheduler has stopped
 }
 
-// prepareStandbys offers one standby after another on r.standbys until ctx ends.
+// prepareStandbys starts the caches, and keeps a standby ready until ctx ends.
 func (r *Runner) prepareStandbys(ctx context.Context) error {
 	api, err := r.API.Await(ctx)
 	if err != nil {
@@ -62,14 +62,9 @@ func (r *Runner) prepareStandbys(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for ctx.Err() == nil {
-		s := startStandby(ctx, caches, scheduling.Config{Client: schedulerClient, Profiles: r.Profiles, Log: r.Log})
-		select {
-		case r.standbys <- s:
-		case <-ctx.Done():
-		}
-		<-s.stopped
-	}
+	r.standbys.run(ctx, r.Log, func() *standby {
+		return startStandby(ctx, caches, scheduling.Config{Client: schedulerClient, Profiles: r.Profiles, Log: r.Log})
+	})
 	return nil
 }
 
