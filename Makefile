@@ -289,6 +289,10 @@ overload: ## test the API server with stalled watches, watch storms and unpagina
 	@.ci/gotest overload-nodes go test ./test/internal/overload -count=1 -vet=off -v -timeout 60m -nodes 300 -phase $(or $(PHASE),3m)
 	@grep -h -E 'watches|lists' $(T)/logs/overload.log
 
+.PHONY: memory-limit
+memory-limit: ## flood a peer that has 1 GiB of memory with objects, restart it and delete them
+	@TRIPOD_MEMORY_LIMIT=1 .ci/gotest memory-limit go test ./test/internal/memorylimit -count=1 -vet=off -v -timeout 60m
+
 etcd-suite: deps ## run etcd's tests against the store through an etcd-compatible server; output in .tripod/etcd-suite
 	@rm -rf $(T)/etcd-suite && mkdir -p $(T)/etcd-suite
 	@TRIPOD_ETCD_SUITE=$(CURDIR)/$(T)/etcd-suite go test ./test/etcdsuite -count=1 -v -timeout 180m

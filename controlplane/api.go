@@ -67,7 +67,7 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 	keyring := p.api.SecretEncryption.Keyring
 	policies := &feed.Server{}
 	conf := apiserver.Config{
-		Store: p.store, Proposer: keyring, SecretCipher: keyring, Leaser: p.node, MayBePartitioned: p.node.MayBePartitioned, MayBeSlow: p.node.MayBeSlow, EtcdSocket: socket,
+		Store: p.store, Proposer: p.guard.KubernetesProposer(keyring), SecretCipher: keyring, Leaser: p.node, MayBePartitioned: p.node.MayBePartitioned, MayBeSlow: p.node.MayBeSlow, EtcdSocket: socket,
 		BindAddress: p.cfg.ListenAddress, Port: p.cfg.APIPort, AdvertiseAddress: p.id.Address, PKI: p.pkiDir(),
 		ServiceCIDR: p.id.Cluster.ServiceCIDR, NodePorts: p.id.Cluster.NodePortRange,
 		RuntimeDir:      filepath.Join(runtimeDir, "apiserver"),
@@ -76,7 +76,7 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 		Security:        p.security.Active(),
 		Handlers:        map[string]http.Handler{peer.JoinPath: http.HandlerFunc(p.membership.ServeJoin), pki.TrustPath: http.HandlerFunc(p.certs.ServeTrust), feed.Path: policies, networks.Path: http.HandlerFunc(p.dualStack.ServeNetworks)},
 		Streams:         []string{feed.Path},
-		ReadyChecks:     map[string]func() error{"raft-leader": p.readiness.CheckLeader},
+		ReadyChecks:     map[string]func() error{"raft-leader": p.readiness.CheckLeader, "raft-disk": p.node.CheckDisk},
 		Components:      map[string]func() error{"scheduler": p.leader.SchedulerHealth, "controller-manager": p.leader.ControllersHealth},
 	}
 	conf.Handlers[problems.Path] = p.problems

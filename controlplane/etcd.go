@@ -29,7 +29,8 @@ func (p *Peer) serveEtcd(socket string, metrics prometheus.Gatherer, startCompon
 	cluster := members.New(p.node, p.store, members.Options{Rules: raftfsm.Rules{Strict: true}, AddRefused: errMemberAddUnsupported})
 	srv := etcdapi.New(etcdapi.Config{
 		SnapshotOrigin: p.snapshots.Origin,
-		Store:          p.store, Proposer: p.writes, Leaser: p.node, Cluster: cluster, Members: cluster, Logger: p.log, QuotaBytes: p.space.Quota, Metrics: metrics,
+		Store:          p.store, Proposer: p.guard.EtcdProposer(p.writes), Leaser: p.guard.EtcdLeaser(p.node),
+		Cluster: cluster, Members: cluster, Logger: p.log, QuotaBytes: p.space.Quota, Metrics: metrics,
 		// The operator's client certificate on each peer authenticates as the etcd user root.
 		ClientCertAuth: true,
 	})

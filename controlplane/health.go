@@ -37,7 +37,9 @@ const (
 // connectHealth connects the health tracker to the metrics and to the exchange of problems between peers.
 func (p *Peer) connectHealth(reg prometheus.Registerer) {
 	reg.MustRegister(healthmetrics.Collector{Tracker: &p.health})
-	p.problems.HostChecks = func() []health.Warning { return append(p.timeWarnings(), p.readdressWarnings()...) }
+	p.problems.HostChecks = func() []health.Warning {
+		return slices.Concat(p.timeWarnings(), p.readdressWarnings(), p.leader.StandbyWarnings())
+	}
 	p.problems.WithSince = func(w []health.Warning) []health.Warning { return p.health.WithSince(basicChecks, time.Now(), w) }
 }
 
@@ -73,6 +75,7 @@ func detailedCheckDelay(found []health.Warning) time.Duration {
 // runBasicChecks adds the warnings of the basic checks to the result of basicStatus, and records them.
 func (p *Peer) runBasicChecks(s *peer.Status, started time.Time) {
 	reported := slices.Concat(p.problems.HostProblems(), p.poweroffWarnings(), p.sharedAddressWarnings())
+	reported = append(reported, p.guard.Memory.Warnings()...)
 	s.Problems = health.Messages(health.Problems(reported))
 	warnings := append(s.BasicWarnings(), reported...)
 	if !s.Ready && slices.ContainsFunc(reported, func(w health.Warning) bool { return w.Code == health.PeerAddressMissing }) {

@@ -58,6 +58,7 @@ type Peer struct {
 	store     *store.Store
 	storeSync *readiness.StoreSync
 	space     storespace.Manager
+	guard     storespace.Guard
 	addresses *readdress.State
 
 	readiness  *readiness.Tracker
@@ -199,6 +200,7 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	part("watchdog", func(ctx context.Context) error {
 		return systemd.Watchdog(ctx, func() { p.node.Members(); p.store.Revision() })
 	})
+	part("memory monitor", p.guard.Memory.Run)
 	part("store quota", p.space.Run)
 	part("snapshots", p.snapshots.Run)
 	part("site power-off", p.poweroff.Run)

@@ -61,6 +61,9 @@ func (p *Peer) basicStatus(ctx context.Context) peer.Status {
 			ID: m.Member.ID.String(), Name: m.Member.Name, Address: host, Voter: m.Member.Voter,
 			Leader: m.Member.ID == raft.Leader, Reachable: m.Reachable, Applied: m.Applied, Lag: m.Lag, Version: m.Version, Behind: m.Behind, DiskFree: m.DiskFree, DiskFull: m.DiskFull,
 		}
+		if m.DiskSlow {
+			ps.SlowDiskMillis = m.DiskLatency.Milliseconds()
+		}
 		if ps.ID == p.id.ID { // after a restart, the members have no names until a leader confirms the log
 			ps.Name = p.id.Name
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"runtime"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -32,9 +33,16 @@ func (p *Peer) openStore(reg prometheus.Registerer, raftLog *slog.Logger) error 
 		return err
 	}
 	p.store = store.New(store.Options{})
+	memory := &storespace.MemoryMonitor{
+		Process: storespace.Process{Live: heap.Live, Capacity: heap.MemoryCapacity, Collect: runtime.GC},
+		Store:   p.store, Self: id, Name: p.id.Name, Log: p.log,
+		Status: func(ctx context.Context) raftfsm.Status { return p.node.Status(ctx) },
+	}
+	reg.MustRegister(memory.Metrics()...)
+	p.guard.Memory = memory
 	p.node, err = raftfsm.Open(raftfsm.Config{
 		Dir: filepath.Join(p.cfg.StateDir, "raft"), Mark: filepath.Join(p.cfg.StateDir, "raft.mark"), Member: p.id.Phase == peer.PhaseMember,
-		ID: id, Name: p.id.Name, Store: p.store,
+		ID: id, Name: p.id.Name, Store: p.store, Memory: memory.Local,
 		ListenPeer: peerhttp.HostPort(p.cfg.PeerAddress(), p.cfg.PeerPort), AdvertisePeer: peerhttp.HostPort(p.id.Address, p.cfg.PeerPort),
 		TLS:        p.hostCerts().PeerTLS,
 		ClientURLs: p.cfg.EtcdURLs(p.id.Address),
@@ -46,7 +54,7 @@ func (p *Peer) openStore(reg prometheus.Registerer, raftLog *slog.Logger) error 
 		return err
 	}
 	p.storeSync = &readiness.StoreSync{ReadIndex: p.node.ReadIndex}
-	p.space = storespace.Manager{Store: p.store, Proposer: p.node, Self: id, Members: p.node.Members, Quota: storespace.QuotaFor(heap.MemoryCapacity()), Log: p.log}
+	p.space = storespace.Manager{Store: p.store, Proposer: p.node, Self: id, Members: p.node.Members, Quota: storespace.QuotaFor(heap.MemoryCapacity()), Memory: memory, Log: p.log}
 	// The etcd API and the Kubernetes API share one quota, which rejects writes before the store outgrows the peers' memory.
 	p.writes = store.WithQuota(p.node, p.store, p.space.Quota, uint64(id))
 	return nil

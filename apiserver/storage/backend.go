@@ -19,6 +19,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 
 	"github.com/tripod-cluster/tripod/apiserver/objects"
+	"github.com/tripod-cluster/tripod/internal/heap"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -38,6 +39,14 @@ const (
 	keptBytes = 256 << 20
 	keptFor   = 2 * time.Minute
 )
+
+// cacheBytes lowers keptBytes on a peer with little memory, where one list would otherwise exhaust it.
+func cacheBytes() int64 {
+	if memory := int64(heap.MemoryCapacity()); memory > 0 {
+		return min(keptBytes, memory/32)
+	}
+	return keptBytes
+}
 
 // Options configures a Backend. Store, Proposer and Leaser are required.
 type Options struct {
@@ -100,7 +109,7 @@ func New(o Options) (*Backend, error) {
 		leaser:           o.Leaser,
 		requestTimeout:   o.RequestTimeout,
 		progressInterval: o.ProgressInterval,
-		budget:           objects.NewBudget(keptBytes, keptFor),
+		budget:           objects.NewBudget(cacheBytes(), keptFor),
 		schemes:          o.Schemes,
 	}
 	b.leader = newLeaderWatch(o.Proposer, o.LeaderTimeout)

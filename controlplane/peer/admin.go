@@ -104,6 +104,8 @@ type PeerStatus struct {
 	// DiskFree is what is left for its store, in bytes; DiskFull: less than a leader needs to take writes.
 	DiskFree int64 `json:"diskFree,omitempty"`
 	DiskFull bool  `json:"diskFull,omitempty"`
+	// SlowDiskMillis is the average duration of a write to the Raft log, if the disk counts as slow.
+	SlowDiskMillis int64 `json:"slowDiskMillis,omitempty"`
 }
 
 // NodeStatus is one node.

@@ -112,6 +112,8 @@ func (p PeerStatus) warnings() []health.Warning {
 		return warn(health.PeerDataOutdated, "peer %s (%s) returned without its newest data (%s): it votes again once it has caught up with the leader; if this persists, run `controld member remove %s` here and `controld join --reset` there", name, p.Address, p.Behind, name)
 	case !p.Voter:
 		return warn(health.PeerNotVoting, "peer %s (%s) does not vote yet: if this persists, run `controld join` there again", name, p.Address)
+	case p.SlowDiskMillis > 0:
+		return warn(health.PeerDiskSlow, "the disk of peer %s (%s) is slow, and takes %d ms for a write: check `dmesg` and the other users of that disk there", name, p.Address, p.SlowDiskMillis)
 	case p.Lag > maxLag:
 		return warn(health.PeerLagging, "peer %s (%s) is %d entries behind: if the lag does not shrink, check its disk and `journalctl -u controld` there", name, p.Address, p.Lag)
 	}

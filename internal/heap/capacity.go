@@ -7,11 +7,30 @@ import (
 	"path"
 	"strconv"
 	"strings"
+	"sync/atomic"
+	"time"
 )
+
+// capacityMaxAge is how long a changed limit, such as from `systemctl set-property`, can go unnoticed.
+const capacityMaxAge = 10 * time.Second
+
+type capacityReading struct {
+	bytes uint64
+	at    time.Time
+}
+
+var lastCapacity atomic.Pointer[capacityReading]
 
 // MemoryCapacity returns the host's memory or the memory limit of this process's cgroup, whichever is less, in bytes. It
 // returns 0 if the host's memory is unknown.
-func MemoryCapacity() uint64 { return memoryCapacity(os.DirFS("/")) }
+func MemoryCapacity() uint64 {
+	reading := lastCapacity.Load()
+	if reading == nil || time.Since(reading.at) > capacityMaxAge {
+		reading = &capacityReading{memoryCapacity(os.DirFS("/")), time.Now()}
+		lastCapacity.Store(reading)
+	}
+	return reading.bytes
+}
 
 func memoryCapacity(root fs.FS) uint64 {
 	read := func(name string) string {

@@ -49,7 +49,7 @@ func nextPercent(c cycle, limit float64) int {
 // sets GOGC.
 func Bound() {
 	if os.Getenv("GOGC") == "" {
-		runtime.SetFinalizer(&tuner{percent: 100, memory: MemoryCapacity()}, (*tuner).afterCollection)
+		runtime.SetFinalizer(&tuner{percent: 100}, (*tuner).afterCollection)
 	}
 }
 
@@ -97,7 +97,6 @@ func heapLimit(capacity uint64) float64 {
 // tuner is unreachable, so its finalizer runs after every collection.
 type tuner struct {
 	percent int
-	memory  uint64
 	// These are the runtime's totals at the previous collection.
 	allocated, gcSeconds, availableSeconds float64
 }
@@ -115,7 +114,7 @@ func (t *tuner) afterCollection() {
 		return
 	}
 	stacks := float64(samples[5].Value.Uint64())
-	live, limit := float64(samples[0].Value.Uint64())+stacks, heapLimit(t.memory)
+	live, limit := float64(samples[0].Value.Uint64())+stacks, heapLimit(MemoryCapacity())
 	percent := nextPercent(cycle{
 		live: live, scannable: float64(samples[1].Value.Uint64()) + stacks,
 		allocated: allocated - t.allocated, gcCPUs: (gcSeconds - t.gcSeconds) / elapsed,

@@ -37,7 +37,7 @@ var rooms = []room{
 
 	{pkgs: []string{"apiserver/inprocess", "apiserver/splice"}, why: "they know HTTP, and nothing of the store"},
 	{pkgs: []string{"apiserver/objects"}, own: []string{"internal/controllerauth", "apiserver/splice", "store"}, test: []string{"apiserver/...", "internal/intern"}, why: "lists and watches are made of the store's bytes"},
-	{pkgs: []string{"apiserver/storage"}, own: []string{"apiserver/objects", "store"}, test: []string{"apiserver/..."}, why: "the API's storage is over the store"},
+	{pkgs: []string{"apiserver/storage"}, own: []string{"apiserver/objects", "internal/heap", "store"}, test: []string{"apiserver/..."}, why: "the API's storage is over the store"},
 	{pkgs: []string{"apiserver/internal/..."}, own: []string{"store"}, test: []string{"apiserver/..."}, why: "the API's storage is over the store"},
 	{pkgs: []string{"metricsapi"}, why: "it knows nodes by what they serve"},
 	{pkgs: []string{"apiserver"}, own: []string{"internal/security/podsecurity", "internal/evidence", "internal/controllerauth", "internal/security", "internal/records", "internal/admincredential", "announce/pool", "apiserver/...", "internal/intern", "internal/kubelog", "metricsapi", "store", "pki", "networks"}, test: []string{"internal/machine", "internal/testca", "etcdapi"}, why: "apiserver is a front door of the store, beside etcdapi"},

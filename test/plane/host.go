@@ -22,6 +22,7 @@ import (
 type host struct {
 	name, addr       string
 	netnsPath        string // path of the network namespace, or empty for the test's own
+	cgroup           string // directory of the cgroup for new processes, or empty for the test's own
 	dir              string // state directory, with certificates under pki as in controld
 	pki              pki.Dir
 	kubeconfig       string   // an administrator's, for this host's API

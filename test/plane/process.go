@@ -49,6 +49,9 @@ func start(t testing.TB, h *host, p program, args ...string) *Process {
 	if h.netnsPath != "" {
 		line = append([]string{"nsenter", "--net=" + h.netnsPath}, line...)
 	}
+	if h.cgroup != "" {
+		line = append([]string{"sh", "-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, h.cgroup}, line...)
+	}
 	c.cmd = exec.Command(line[0], line[1:]...)
 	c.cmd.Stdout, c.cmd.Stderr = log, log
 	c.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}

@@ -1,5 +1,8 @@
 // Package storespace keeps the store within the peers' memory.
 //
+// MemoryMonitor measures the peers' heaps, and Guard refuses new and growing objects before the memory or the quota runs
+// out. Deletions, heartbeats and status updates continue. Neither stores anything, so both work right after a restart.
+//
 // Each peer derives a quota from its own memory, raises the NOSPACE alarm under its own ID when one of its writes would
 // exceed it, and clears that alarm when there is room again. Every peer writes a Lease every few seconds, so the smallest
 // quota applies to the cluster without any agreement between the peers, whatever their versions.
@@ -44,8 +47,9 @@ type Manager struct {
 	Self     raftfsm.PeerID
 	Members  func() []raftfsm.Member
 	// Quota is this peer's limit on Store.Size, in bytes.
-	Quota int64
-	Log   *slog.Logger
+	Quota  int64
+	Memory *MemoryMonitor
+	Log    *slog.Logger
 }
 
 // Run clears this peer's alarm whenever the store has room again, until ctx ends. An operator who deletes objects may not

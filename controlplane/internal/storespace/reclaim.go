@@ -22,17 +22,27 @@ const (
 
 	// The history may take minHistoryLimit bytes or an eighth of the current values, whichever is more.
 	minHistoryLimit = 512 << 20
-	// minHistoryAge gives clients time to resume a watch or to finish a paginated list, however large the history is.
+	// minHistoryAge gives clients time to resume a watch or to finish a paginated list, unless the history is large
+	// and objects are being refused.
 	minHistoryAge = time.Minute
+
+	// On small peers, Events and the history are limited to these fractions of the memory instead.
+	eventDivisor, historyDivisor = 32, 16
 )
 
 // Lead deletes excess Events, compacts excess history and clears the alarms of other peers, until ctx ends. Only the
 // leader runs it.
 func (m *Manager) Lead(ctx context.Context) error {
 	var revisions revisionSamples
+	var previous int64 // the revision at the last check
 	return m.repeat(ctx, func(ctx context.Context) error {
 		oldEnough := revisions.add(time.Now(), m.Store.Revision())
-		return errors.Join(m.limitHistory(ctx, oldEnough), m.clearOtherAlarms(ctx), m.limitEvents(ctx, maxEventBytes))
+		u := m.Memory.usage()
+		if u.pressure() != noPressure && m.Store.HistorySize() > u.share(2*historyDivisor, minHistoryLimit/4) {
+			oldEnough = previous
+		}
+		previous = m.Store.Revision()
+		return errors.Join(m.limitHistory(ctx, u, oldEnough), m.clearOtherAlarms(ctx), m.limitEvents(ctx, u.share(eventDivisor, maxEventBytes)))
 	})
 }
 
@@ -55,13 +65,13 @@ func (s *revisionSamples) add(now time.Time, revision int64) (oldEnough int64) {
 
 // limitHistory compacts the older half of the history if it is too large, and as much as possible if that relieves a
 // nearly full store. It never compacts beyond the revision oldEnough.
-func (m *Manager) limitHistory(ctx context.Context, oldEnough int64) error {
+func (m *Manager) limitHistory(ctx context.Context, u usage, oldEnough int64) error {
 	history, compacted := m.Store.HistorySize(), max(m.Store.CompactRevision(), 0)
 	var target int64
 	switch {
-	case m.Store.Full(), !m.hasRoom(m.Quota) && history > m.Quota/100:
+	case m.Store.Full(), u.memoryPressure() != noPressure, !m.hasRoom(m.Quota) && history > m.Quota/100:
 		target = oldEnough
-	case history > max(minHistoryLimit, (m.Store.Size()-history)/8):
+	case history > max(u.share(historyDivisor, minHistoryLimit), (m.Store.Size()-history)/8):
 		target = min(oldEnough, compacted+(m.Store.Revision()-compacted+1)/2)
 	}
 	if target <= compacted {

@@ -22,6 +22,7 @@ func newPeers() (small, large *Manager) {
 	s := store.New(store.Options{})
 	members := func() []raftfsm.Member { return []raftfsm.Member{{ID: 1, Name: "small"}, {ID: 2, Name: "large"}} }
 	small = &Manager{Store: s, Proposer: store.NewLocal(s), Self: 1, Members: members, Quota: QuotaFor(8 << 30), Log: slog.New(slog.DiscardHandler)}
+	small.Memory = &MemoryMonitor{Store: s, Process: Process{Live: func() (int64, uint64) { return 0, 0 }, Capacity: func() uint64 { return 32 << 30 }}}
 	large = new(*small)
 	large.Self, large.Quota = 2, QuotaFor(32<<30)
 	return small, large
