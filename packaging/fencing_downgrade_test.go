@@ -12,13 +12,14 @@ func TestCheckDowngrade_RefusesReleaseWithoutFencingWhileEnabled(t *testing.T) {
 	for _, c := range []struct {
 		field                string
 		enabled, wantRefused bool
-	}{{"", true, true}, {"", false, false}, {"Tripod-Fencing-Format: 1\n", true, false}} {
+	}{{"", true, true}, {"", false, false}, {"Tripod-Fencing-Format: 1\n", true, true}, {"Tripod-Fencing-Format: 2\n", true, false}, {"Tripod-Fencing-Format: 10\n", true, false}} {
 		root := t.TempDir()
 		writeFile(t, root+"/package/DEBIAN/control", "Package: controld\nVersion: 1\nTripod-Security-Format: 1\n"+c.field+
 			"Architecture: all\nMaintainer: nobody <nobody@example.invalid>\nDescription: test\n")
 		must(t, os.Chmod(root+"/package/DEBIAN", 0o755))
 		mustRun(t, exec.Command("dpkg-deb", "--root-owner-group", "-Znone", "--build", root+"/package", root+"/package.deb"))
 		writeFile(t, root+"/bin/controld", fmt.Sprintf("#!/bin/sh\necho '{\"enabled\": %t}'\nexit 2\n", c.enabled))
+		writeFile(t, root+"/bin/dpkg-query", "#!/bin/sh\necho 2\n") // the installed package's format
 		check := exec.Command("sh", "deb/check-downgrade")
 		check.Env, check.Stdin = []string{"PATH=" + root + "/bin:/usr/bin:/bin"}, strings.NewReader(root+"/package.deb\n")
 		out, err := check.CombinedOutput()

@@ -23,6 +23,7 @@ func TestApt_RefusesEarlierReleaseOnHardenedPeer(t *testing.T) {
 		"never hardened":         {earlier, scripts, "", false},
 		"restored":               {earlier, scripts, `{"format":1}`, false},
 		"release with hardening": {earlier + "Tripod-Security-Format: 1\n", scripts, hardened, false},
+		"earlier format":         {earlier + "Tripod-Security-Format: 1\n", scripts, `{"format":2,"profile":"standard"}`, true},
 		"another package":        {"Package: other\n", scripts, hardened, false},
 		// A downgrade or a removal leaves the apt configuration behind, which must not break apt.
 		"script is gone": {earlier, "/nonexistent", hardened, false},

@@ -61,6 +61,8 @@ type Coordinator struct {
 	Fencing FencingUsage
 	// SitePower, if it is set, lets Progress say that a power-off of the site holds the upgrade.
 	SitePower SitePower
+
+	snapshots snapshotTaker
 }
 
 // SitePower is the state of `controld poweroff`.
@@ -88,6 +90,9 @@ func (k *Coordinator) Plan() (Plan, error) {
 func (k *Coordinator) readPlan() (Plan, records.Version, error) {
 	var s storedPlan
 	v, err := k.Records.Get(planKey, &s)
+	if err == nil && s.Format > planFormat && s.Open() {
+		return Plan{}, v, fmt.Errorf("the upgrade that is under way has format %d, but this version reads only format %d: finish or cancel it on a peer of the later version, or upgrade this peer with apt", s.Format, planFormat)
+	}
 	return s.plan().stopIfRestored(k.Cluster.ID()), v, err
 }
 
@@ -331,8 +336,8 @@ type stageState struct {
 	drainSimulated          bool
 }
 
-func (k *Coordinator) reconcileStep(ctx context.Context, t *stageState) (more bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+func (k *Coordinator) reconcileStep(term context.Context, t *stageState) (more bool, err error) {
+	ctx, cancel := context.WithTimeout(term, time.Minute)
 	defer cancel()
 	if err := k.Records.ReadIndex(ctx); err != nil { // an outdated plan would cordon and drain the wrong node
 		return false, fmt.Errorf("%w: %w", errStoreUnavailable, err)
@@ -368,7 +373,10 @@ func (k *Coordinator) reconcileStep(ctx context.Context, t *stageState) (more bo
 	if len(values) == 0 {
 		return true, nil
 	}
-	return true, k.Records.Write(ctx, values, v)
+	// The step may have used up its time, and that failure must be stored too.
+	writeCtx, cancelWrite := context.WithTimeout(term, 20*time.Second)
+	defer cancelWrite()
+	return true, k.Records.Write(writeCtx, values, v)
 }
 
 // runStage performs the action of the current stage and observes the cluster.
@@ -387,7 +395,7 @@ func (k *Coordinator) runStage(ctx context.Context, p Plan, s *Observation, t *s
 		return err
 	}
 	if p.Stage == Snapshot { // first, because it takes long and the health must be recent
-		if s.Snapshot, err = awaitSnapshot(ctx, k.Cluster.Snapshot); err != nil {
+		if s.Snapshot, err = k.snapshots.await(ctx, p.ID, k.Cluster.Snapshot); err != nil {
 			return err
 		}
 	}

@@ -6,28 +6,12 @@ import (
 	"fmt"
 
 	"github.com/tripod-cluster/tripod/internal/records"
-	"github.com/tripod-cluster/tripod/supply"
-	"github.com/tripod-cluster/tripod/supply/apt"
-)
-
-const (
-	// fencingFormatControlField is present in every controld package that supports fencing.
-	fencingFormatControlField = "Tripod-Fencing-Format"
-	// lastReleaseWithoutFencing is used for versions whose package is not in the supply.
-	lastReleaseWithoutFencing = "0.1.0~991"
 )
 
 // FencingUsage reports whether the cluster depends on fencing.
 type FencingUsage interface {
 	// CheckUnused returns an error if it does, and the version of the fencing settings.
 	CheckUnused() (records.Version, error)
-}
-
-func supportsFencing(c *supply.Catalog, version string) bool {
-	if control, ok := targetPackageControlFields(c, version); ok {
-		return control.Get(fencingFormatControlField) != ""
-	}
-	return apt.Compare(version, lastReleaseWithoutFencing) > 0
 }
 
 // refuseReleaseWithoutFencing returns an error if the plan would install a release that predates fencing while fencing is
@@ -46,7 +30,7 @@ func (k *Coordinator) refuseReleaseWithoutFencing(p Plan) ([]records.Version, er
 		return nil, err
 	}
 	for _, version := range p.versionsToInstall() {
-		if !supportsFencing(catalog, version) {
+		if !fencingFormat.readableBy(catalog, version, fencingFormat.current) {
 			return nil, fmt.Errorf("version %s does not support fencing, and %w", version, inUse)
 		}
 	}
@@ -73,7 +57,7 @@ func (k *Coordinator) CheckFencingSupport(ctx context.Context, ownVersion string
 		return plan, err
 	}
 	for _, m := range members {
-		if m.Role == Peer && m.Package != "" && m.Package != ownVersion && !supportsFencing(catalog, m.Package) {
+		if m.Role == Peer && m.Package != "" && m.Package != ownVersion && !fencingFormat.readableBy(catalog, m.Package, fencingFormat.current) {
 			return plan, fmt.Errorf("%s has version %s installed: upgrade it", m.Host, m.Package)
 		}
 	}

@@ -6,23 +6,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/internal/security"
-	"github.com/tripod-cluster/tripod/supply"
-	"github.com/tripod-cluster/tripod/supply/apt"
 )
-
-const (
-	// securityFormatControlField is present in every controld package that can run in a hardened cluster.
-	securityFormatControlField = "Tripod-Security-Format"
-	// lastReleaseWithoutHardening is used for versions whose package is not in the supply.
-	lastReleaseWithoutHardening = "0.1.0~991"
-)
-
-func supportsHardening(c *supply.Catalog, version string) bool {
-	if control, ok := targetPackageControlFields(c, version); ok {
-		return control.Get(securityFormatControlField) != ""
-	}
-	return apt.Compare(version, lastReleaseWithoutHardening) > 0
-}
 
 // versionsToInstall returns the versions of controld and noded that a plan is going to install.
 func (p Plan) versionsToInstall() (versions []string) {
@@ -46,7 +30,8 @@ func (p Plan) versionsToInstall() (versions []string) {
 // refuseUnhardenedRelease returns an error if the plan would install a release that predates hardening in a cluster
 // that is hardened or uses the site's PKI. The returned version of the settings must guard the write of the plan.
 func (k *Coordinator) refuseUnhardenedRelease(p Plan) (records.Version, error) {
-	settings, err := k.Records.Get(security.Key, nil)
+	var stored security.Record
+	settings, err := k.Records.Get(security.Key, &stored)
 	if err != nil || settings.Revision == 0 && !k.usesSitePKI() {
 		return settings, err
 	}
@@ -56,7 +41,7 @@ func (k *Coordinator) refuseUnhardenedRelease(p Plan) (records.Version, error) {
 	}
 	for _, version := range p.versionsToInstall() {
 		switch {
-		case supportsHardening(catalog, version):
+		case securityFormat.readableBy(catalog, version, stored.Format):
 		case settings.Revision == 0:
 			return settings, fmt.Errorf("this cluster uses a site CA, a pending CSR or extra API names, which version %s does not support: first remove them with `controld certificates rotate --self-signed`, `controld certificates csr --cancel` or `controld certificates names remove`", version)
 		default:
@@ -94,7 +79,7 @@ func (k *Coordinator) HardeningBlockers(ctx context.Context, ownVersion string) 
 		return nil, plan, err
 	}
 	for _, m := range members {
-		if m.Package != "" && m.Package != ownVersion && !supportsHardening(catalog, m.Package) {
+		if m.Package != "" && m.Package != ownVersion && !securityFormat.readableBy(catalog, m.Package, securityFormat.current) {
 			blockers = append(blockers, fmt.Sprintf("%s has version %s installed: upgrade it", m.Host, m.Package))
 		}
 	}

@@ -13,15 +13,8 @@ import (
 	"github.com/tripod-cluster/tripod/supply/apt"
 )
 
-// Control fields of the controld Debian package. The running version reads them to check that it can upgrade to the
-// package.
-const (
-	kubernetesVersionControlField = "Tripod-Kubernetes"
-	storeFormatControlField       = "Tripod-Store-Format"
-)
-
-// storeFormat is the store format of this version; see docs/store.md.
-const storeFormat = "1"
+// kubernetesVersionControlField is the field in which the controld package declares its Kubernetes version.
+const kubernetesVersionControlField = "Tripod-Kubernetes"
 
 // maxNodeSkew is the number of Kubernetes minor versions by which a node may be older than the peers.
 const maxNodeSkew = 3
@@ -69,8 +62,7 @@ func newPlan(id string, q Request, members []Member, c *supply.Catalog) (Plan, e
 		if !ok {
 			return p, fmt.Errorf("the supply has no controld %s: add its bundle with `controld supply add`", p.To)
 		}
-		if f := control.Get(storeFormatControlField); f != "" && f != storeFormat {
-			p.OneWay = fmt.Sprintf("controld %s uses store format %s, which this version cannot read: the only rollback is to install the earlier packages and run `controld snapshot restore`", p.To, f)
+		if p.OneWay = oneWayReason(p.To, control); p.OneWay != "" {
 			p.Notes = append(p.Notes, p.OneWay)
 		}
 	}

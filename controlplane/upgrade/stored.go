@@ -16,17 +16,22 @@ const maxStoredPlanBytes = 900 << 10
 // field can read it.
 const deduplicationThresholdBytes = 128 << 10
 
+// planFormat is the format of storedPlan. A plan without a number has format 1. Two releases share each plan, so a
+// later format may be written only when every peer reads it.
+const planFormat = 1
+
 // storedPlan is the storage format of a Plan. Most hosts change the same packages, so identical package lists are stored
 // once.
 type storedPlan struct {
 	Plan
+	Format  int               `json:"format,omitempty"`
 	Befores []upkeep.Versions `json:"befores,omitempty"`
 	// Of holds, for each of Hosts, the index of its package list in Befores.
 	Of []int `json:"of,omitempty"`
 }
 
 func (p Plan) storedPlan() storedPlan {
-	s, indexes := storedPlan{Plan: p}, map[string]int{}
+	s, indexes := storedPlan{Plan: p, Format: planFormat}, map[string]int{}
 	if b, err := json.Marshal(p); err == nil && len(b) <= deduplicationThresholdBytes {
 		return s
 	}
@@ -47,6 +52,9 @@ func (s storedPlan) plan() Plan {
 		if i < len(s.Hosts) && at >= 0 && at < len(s.Befores) {
 			s.Hosts[i].Before = s.Befores[at]
 		}
+	}
+	if s.Format > planFormat {
+		s.OneWay = "cannot roll back: a later version recorded the last upgrade: run the command on a peer of that version, or downgrade the hosts with apt"
 	}
 	return s.Plan
 }

@@ -1,0 +1,45 @@
+package upgrade
+
+import (
+	"fmt"
+	"strconv"
+
+	"github.com/tripod-cluster/tripod/supply"
+	"github.com/tripod-cluster/tripod/supply/apt"
+)
+
+// A packageFormat is a stored format whose number the controld package declares in a control field; see docs/store.md.
+type packageFormat struct {
+	name, controlField string
+	current            int    // the number that this version declares
+	lastReleaseWithout string // used for versions whose package is not in the supply
+}
+
+var (
+	storeFormat    = packageFormat{"store", "Tripod-Store-Format", 1, "0.1.0~362"}
+	securityFormat = packageFormat{"security", "Tripod-Security-Format", 1, "0.1.0~991"}
+	fencingFormat  = packageFormat{"fencing", "Tripod-Fencing-Format", 1, "0.1.0~991"}
+
+	packageFormats = []packageFormat{storeFormat, securityFormat, fencingFormat}
+)
+
+// readableBy reports whether a version of controld can read the format with the given number.
+func (f packageFormat) readableBy(c *supply.Catalog, version string, number int) bool {
+	control, ok := targetPackageControlFields(c, version)
+	if !ok {
+		return number <= 1 && apt.Compare(version, f.lastReleaseWithout) > 0
+	}
+	declared, err := strconv.Atoi(control.Get(f.controlField))
+	return err == nil && declared >= max(number, 1)
+}
+
+// oneWayReason explains why an upgrade to a package could not be rolled back. It returns "" if it could.
+func oneWayReason(version string, control apt.Paragraph) string {
+	for _, f := range packageFormats {
+		declared := control.Get(f.controlField)
+		if number, err := strconv.Atoi(declared); declared != "" && (err != nil || number > f.current) {
+			return fmt.Sprintf("controld %s uses %s format %s, which this version cannot read: the only rollback is to install the earlier packages and run `controld snapshot restore`", version, f.name, declared)
+		}
+	}
+	return ""
+}
