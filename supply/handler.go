@@ -34,6 +34,7 @@ func (k *Replicator) Handler() http.Handler {
 	mux.HandleFunc("POST "+Path+addToSuitesRoute, add)
 	mux.HandleFunc("POST "+Path+"remove", jsonHandler(func(ctx context.Context, names []string) (any, error) { return k.Remove(ctx, names...) }))
 	mux.HandleFunc("POST "+Path+"keep", jsonHandler(func(ctx context.Context, q keepRequest) (any, error) { return k.SetKept(ctx, q.Kept, q.Names...) }))
+	mux.HandleFunc("POST "+Path+"store-revocations", jsonHandler(func(ctx context.Context, _ struct{}) (any, error) { return nil, k.storeRevocations(ctx) }))
 	mux.HandleFunc("POST "+Path+"offer", jsonHandler(func(_ context.Context, blobs map[digest.Digest]int64) (any, error) {
 		for d := range blobs {
 			if _, ok := k.Shelf.Retain(d); ok {

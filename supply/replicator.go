@@ -332,6 +332,9 @@ func (k *Replicator) fetchBlob(ctx context.Context, d digest.Digest, size int64)
 
 // Run keeps the local blob store in sync with the catalog until ctx is canceled.
 func (k *Replicator) Run(ctx context.Context) error {
+	var revocations sync.WaitGroup
+	defer revocations.Wait()
+	revocations.Go(func() { k.keepRevocationsStored(ctx) })
 	changed := k.Records.Changes(ctx, Dir)
 	previous := &Catalog{}
 	for backoff := time.Second; ; {

@@ -2,13 +2,71 @@ package supply
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/records"
 )
+
+// RevokedKeysPrefix and a fingerprint form the store key of a revoked signing key. These keys are never changed or
+// deleted, so two states are merged by their union. A key revokes whatever its format is.
+const RevokedKeysPrefix = "/tripod/revoked-signing-keys/"
+
+type revocation struct {
+	Format int `json:"format"`
+}
+
+// RevokedKeys returns the fingerprints of the signing keys that any peer has revoked, from the local store.
+func (k *Replicator) RevokedKeys() ([]string, error) {
+	revoked, err := records.List[json.RawMessage](k.Records, RevokedKeysPrefix)
+	return slices.Sorted(maps.Keys(revoked)), err
+}
+
+// storeRevocations adds this peer's revocations to the store.
+func (k *Replicator) storeRevocations(ctx context.Context) error {
+	stored, err := k.RevokedKeys()
+	if err != nil || k.SigningKeys == nil {
+		return err
+	}
+	missing := map[string]any{}
+	for _, fingerprint := range k.SigningKeys().Revoked {
+		if !slices.Contains(stored, fingerprint) {
+			missing[RevokedKeysPrefix+fingerprint] = revocation{Format: 1}
+		}
+	}
+	if len(missing) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	defer cancel()
+	return k.Records.Write(ctx, missing)
+}
+
+// keepRevocationsStored covers the revocations that no command could store: those of an earlier release, and those made
+// while the peer was down or had no quorum.
+func (k *Replicator) keepRevocationsStored(ctx context.Context) {
+	for {
+		if err := k.storeRevocations(ctx); err != nil && ctx.Err() == nil {
+			k.Log.Warn("cannot store this peer's revoked signing keys in the cluster; retrying", "err", err)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(time.Minute):
+		}
+	}
+}
+
+// StoreRevocations makes the peer add the revocations in its key files to the store.
+func (c Client) StoreRevocations(ctx context.Context) error {
+	return c.call(ctx, http.MethodPost, "store-revocations", nil, nil)
+}
 
 // KeyFingerprints lists the signing keys of one peer.
 type KeyFingerprints struct {

@@ -31,7 +31,7 @@ type ItemStatus struct {
 	// Suite is the release whose hosts are offered a package, or AllSuites. It is empty for an image.
 	Suite string `json:"suite,omitempty"`
 	Provenance
-	// SignerRevoked reports that this peer has revoked the key that signed the item.
+	// SignerRevoked reports that the key that signed the item is revoked.
 	SignerRevoked bool `json:"signerRevoked,omitempty"`
 }
 

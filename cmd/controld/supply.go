@@ -223,8 +223,12 @@ func addBatchToSupply(ctx context.Context, out io.Writer, d intake.Batch, paths 
 	})
 	d.Supply = &client
 	defer d.Close()
-	keys := d.TrustHostKeys(signingkeys.Store{})
-	if own, err := client.BlobStoreStatus(ctx); err == nil && own.Error == "" {
+	own, err := client.BlobStoreStatus(ctx)
+	if err != nil {
+		return fmt.Errorf("nothing was added: read the revoked signing keys: %w", err)
+	}
+	keys := d.TrustHostKeys(signingkeys.Store{RevokedInCluster: own.SigningKeys.Revoked})
+	if own.Error == "" {
 		d.Limit = 2*(own.Used+own.Room) + 1<<30 // a compressed bundle may hold compressed archives, and both are expanded
 	}
 	// Exit directly on an interrupt: reading a large bundle ignores the context, and there is nothing to clean up.

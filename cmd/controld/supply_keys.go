@@ -2,9 +2,11 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"text/tabwriter"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -18,12 +20,13 @@ func supplyKeysCommand() *cobra.Command {
 		Use:   "keys",
 		Short: "List the signing keys that this peer trusts or has revoked",
 		Long: `List this peer's trusted and revoked signing keys for the supply. Each peer has
-its own list. In a hardened cluster, Tripod's packages need a key of the scope
-tripod, and the base system's need one of the scope system or tripod.`,
+its own trusted keys, and all share the revocations. In a hardened cluster,
+Tripod's packages need a key of the scope tripod, and the base system's need one
+of the scope system or tripod.`,
 		Example: "  controld supply keys",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			keys, err := signingkeys.Store{}.ListWithRevoked()
+			keys, err := hostSigningKeys(c.Context()).ListWithRevoked()
 			if err != nil && len(keys) == 0 {
 				return fmt.Errorf("%w: run this command as root", err)
 			}
@@ -62,9 +65,10 @@ revoked key unless you pass --undo-revocation.`,
   controld supply keys add --scope system os-mirror.asc`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			add := signingkeys.Store{}.Add
+			keys := hostSigningKeys(c.Context())
+			add := keys.Add
 			if undoRevocation {
-				add = signingkeys.Store{}.Reinstate
+				add = keys.Reinstate
 			}
 			added, err := add(args[0], supply.KeyScope(scope))
 			printAddedKeys(c.OutOrStdout(), added)
@@ -72,22 +76,23 @@ revoked key unless you pass --undo-revocation.`,
 		},
 	}
 	c.Flags().StringVar(&scope, "scope", string(supply.ApplicationScope), "what the key may supply: application, system or tripod")
-	c.Flags().BoolVar(&undoRevocation, "undo-revocation", false, "trust the key again if it is revoked")
+	c.Flags().BoolVar(&undoRevocation, "undo-revocation", false, "trust a revoked key again on this peer")
 	return c
 }
 
 func supplyKeysRemoveCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "remove KEY",
-		Short: "Stop trusting a signing key on this peer",
+		Short: "Revoke a signing key in the whole cluster",
 		Long: `Revoke the key with the given name or fingerprint, even if a package installs
-it. Run this on every peer. The items that the key signed stay in the supply.`,
+it. All peers refuse it from then on. The items that it signed stay in the
+supply.`,
 		Example: "  controld supply keys remove site.key",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			old, err := signingkeys.Store{}.Revoke(args[0])
 			if err == nil {
-				printRevokedKey(c.OutOrStdout(), old)
+				storeRevocation(c, old)
 			}
 			return err
 		},
@@ -104,10 +109,10 @@ stay in the supply.`,
 		Example: "  controld supply keys replace tripod-archive-keyring tripod-2027.gpg",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
-			old, added, err := signingkeys.Store{}.Replace(args[0], args[1])
+			old, added, err := hostSigningKeys(c.Context()).Replace(args[0], args[1])
 			printAddedKeys(c.OutOrStdout(), added)
 			if err == nil {
-				printRevokedKey(c.OutOrStdout(), old)
+				storeRevocation(c, old)
 			}
 			return err
 		},
@@ -120,8 +125,33 @@ func printAddedKeys(w io.Writer, keys []signingkeys.Key) {
 	}
 }
 
-func printRevokedKey(w io.Writer, k signingkeys.Key) {
-	fmt.Fprintf(w, "this peer no longer trusts %s\nRepeat this on the other peers. `controld supply list` marks the items that the key signed.\n", k.Signer)
+// hostSigningKeys returns this host's keys with the cluster's revocations. The keys can also be managed while controld is
+// down, when nothing can be added to the supply.
+func hostSigningKeys(ctx context.Context) (keys signingkeys.Store) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	if client, err := supplyClient(ctx); err == nil {
+		if status, err := client.BlobStoreStatus(ctx); err == nil {
+			keys.RevokedInCluster = status.SigningKeys.Revoked
+		}
+	}
+	return keys
+}
+
+// storeRevocation passes a revocation on to the cluster, and prints where it holds.
+func storeRevocation(c *cobra.Command, k signingkeys.Key) {
+	_, _ = fmt.Fprintf(c.OutOrStdout(), "this peer no longer trusts %s\n", k.Signer)
+	ctx, cancel := context.WithTimeout(c.Context(), 30*time.Second)
+	defer cancel()
+	client, err := supplyClient(ctx)
+	if err == nil {
+		err = client.StoreRevocations(ctx)
+	}
+	if err != nil {
+		c.PrintErrln("warning: the other peers learn of the revocation only when this peer runs with a quorum:", err)
+		return
+	}
+	_, _ = fmt.Fprintln(c.OutOrStdout(), "The revocation is stored in the cluster. `controld supply list` marks the items that the key signed.")
 }
 
 // formatProvenance names an item's signer with the last 16 digits of its fingerprint.

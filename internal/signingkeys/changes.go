@@ -20,7 +20,7 @@ func (s Store) Add(file string, scope supply.KeyScope) ([]Key, error) {
 	return s.add(file, scope, false)
 }
 
-// Reinstate is like Add, but undoes the revocations of the file's keys.
+// Reinstate is like Add, but undoes the revocations of the file's keys on this host.
 func (s Store) Reinstate(file string, scope supply.KeyScope) ([]Key, error) {
 	return s.add(file, scope, true)
 }
@@ -33,8 +33,12 @@ func (s Store) add(file string, scope supply.KeyScope, undoRevocation bool) ([]K
 	if err != nil {
 		return nil, err
 	}
+	revoked, err := s.revokedFingerprints()
+	if err != nil {
+		return nil, err
+	}
 	for _, key := range keys {
-		if _, err := os.Lstat(filepath.Join(s.Root+revokedDir, key.Fingerprint)); err == nil && !undoRevocation {
+		if slices.Contains(revoked, key.Fingerprint) && !undoRevocation {
 			return nil, fmt.Errorf("the key %s in %s is revoked on this peer: use the publisher's new key; only if you are sure that this one was not stolen, add it with `controld supply keys add --undo-revocation`", key.Fingerprint, file)
 		}
 		if err := s.checkNoWiderCopy(key); err != nil {
@@ -45,6 +49,11 @@ func (s Store) add(file string, scope supply.KeyScope, undoRevocation bool) ([]K
 		keys[i].File = filepath.Join(s.Root+scopeDirs[scope], keys[i].Name+managedSuffix(keys[i]))
 		if err := s.install(keys[i]); err != nil {
 			return nil, err
+		}
+		if undoRevocation {
+			if err := s.writeFile(filepath.Join(s.Root+reinstatedDir, keys[i].Fingerprint), nil); err != nil {
+				return nil, err
+			}
 		}
 	}
 	return keys, nil
@@ -107,6 +116,9 @@ func (s Store) Revoke(nameOrFingerprint string) (Key, error) {
 	if err != nil || key.Revoked {
 		return key, err
 	}
+	if err := os.RemoveAll(filepath.Join(s.Root+reinstatedDir, key.Fingerprint)); err != nil {
+		return key, err
+	}
 	public, _ := key.Keyring.Export() // an empty file revokes the key too
 	return key, s.writeFile(filepath.Join(s.Root+revokedDir, key.Fingerprint), public)
 }
@@ -140,9 +152,9 @@ func (s Store) Replace(nameOrFingerprint, file string) (old Key, added []Key, er
 }
 
 // find returns the only trusted key that matches. If none does, it returns the matching revoked key of the narrowest
-// scope.
+// scope. It ignores the cluster's revocations, so that a command selects the same key when it is repeated on another peer.
 func (s Store) find(nameOrFingerprint string, except ...Key) (Key, error) {
-	keys, err := s.ListWithRevoked()
+	keys, err := Store{Root: s.Root}.ListWithRevoked()
 	keys = slices.DeleteFunc(keys, func(k Key) bool {
 		return indexOf(except, k.Fingerprint) >= 0 || k.Name != nameOrFingerprint && !strings.EqualFold(k.Fingerprint, strings.ReplaceAll(nameOrFingerprint, " ", ""))
 	})

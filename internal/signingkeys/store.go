@@ -1,7 +1,7 @@
 // Package signingkeys manages the public keys with which a peer verifies what is added to the supply.
 //
 // The keys are files that only root can change. They are not in the cluster's store, so that neither the daemon nor a
-// restored snapshot can make a key trusted.
+// restored snapshot can make a key trusted. Revocations are in both places.
 package signingkeys
 
 import (
@@ -24,6 +24,9 @@ const (
 	// revokedDir has a file, named by its fingerprint, for each key that is not trusted wherever it is found. The file
 	// may hold the public key, which identifies the key's signatures after its other files are gone.
 	revokedDir = siteDir + "/revoked"
+	// reinstatedDir has an empty file, named by its fingerprint, for each key that this host trusts although the cluster
+	// may list it as revoked.
+	reinstatedDir = siteDir + "/reinstated"
 )
 
 var scopeDirs = map[supply.KeyScope]string{supply.ApplicationScope: siteDir, supply.SystemScope: siteDir + "/system", supply.TripodScope: siteDir + "/tripod"}
@@ -31,6 +34,8 @@ var scopeDirs = map[supply.KeyScope]string{supply.ApplicationScope: siteDir, sup
 // Store is the set of key files of one host.
 type Store struct {
 	Root string // file system root; empty except in tests
+	// RevokedInCluster has the fingerprints of the keys that any peer has revoked.
+	RevokedInCluster []string
 }
 
 // Key is a trusted or revoked key.
@@ -56,9 +61,9 @@ func (s Store) ListWithRevoked() ([]Key, error) { return s.list(readKeys) }
 type keyReader func(file string, scope supply.KeyScope) ([]Key, error)
 
 func (s Store) list(read keyReader) (keys []Key, err error) {
-	revoked, err := os.ReadDir(s.Root + revokedDir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("read the revoked keys: %w", err)
+	revoked, err := s.revokedFingerprints()
+	if err != nil {
+		return nil, err
 	}
 	all, err := s.readAll(read)
 	for _, key := range all {
@@ -66,11 +71,11 @@ func (s Store) list(read keyReader) (keys []Key, err error) {
 			keys = append(keys, key)
 		}
 	}
-	for _, e := range revoked {
-		if i := indexOf(keys, e.Name()); i >= 0 {
+	for _, fingerprint := range revoked {
+		if i := indexOf(keys, fingerprint); i >= 0 {
 			keys[i].Revoked = true
-		} else if _, err := hex.DecodeString(e.Name()); err == nil { // skips temporary files
-			key := Key{Signer: supply.Signer{Name: "unknown", Fingerprint: e.Name()}, File: filepath.Join(s.Root+revokedDir, e.Name()), Revoked: true}
+		} else if _, err := hex.DecodeString(fingerprint); err == nil { // skips temporary files
+			key := Key{Signer: supply.Signer{Name: "unknown", Fingerprint: fingerprint}, File: filepath.Join(s.Root+revokedDir, fingerprint), Revoked: true}
 			if saved, _ := read(key.File, ""); len(saved) > 0 { // the revocation holds whatever the file contains
 				key.Keyring = saved[0].Keyring
 			}
@@ -78,6 +83,22 @@ func (s Store) list(read keyReader) (keys []Key, err error) {
 		}
 	}
 	return keys, err
+}
+
+func (s Store) revokedFingerprints() (revoked []string, err error) {
+	files, err := os.ReadDir(s.Root + revokedDir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("read the revoked keys: %w", err)
+	}
+	for _, file := range files {
+		revoked = append(revoked, file.Name())
+	}
+	for _, fingerprint := range s.RevokedInCluster {
+		if _, err := os.Lstat(filepath.Join(s.Root+reinstatedDir, fingerprint)); err != nil {
+			revoked = append(revoked, fingerprint)
+		}
+	}
+	return revoked, nil
 }
 
 func indexOf(keys []Key, fingerprint string) int {

@@ -1,10 +1,14 @@
 package intake
 
 import (
+	"context"
 	"os"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/supply"
 	st "github.com/tripod-cluster/tripod/supply/supplytest"
 )
@@ -56,4 +60,51 @@ func TestRevocationWarnings_NamePeersThatStillTrustTheKey(t *testing.T) {
 	_, err = second.Revoke(key.Fingerprint)
 	st.Must(t, err)
 	wantWarnings(0)
+}
+
+func TestRevokedKey_IsRefusedByPeerThatNeverRevokedIt(t *testing.T) {
+	peers := st.Peers(t, 2, 1<<30)
+	first, later := newVerifyingPeerOf(t, peers[0].Keeper, true), newVerifyingPeerOf(t, peers[1].Keeper, true)
+	key, err := first.keys.Revoke("site")
+	st.Must(t, err)
+	st.Must(t, first.client.StoreRevocations(t.Context()))
+
+	deb, control := st.Deb(t, "tool", "1")
+	bundle := packageBundle(t, "site", deb, control)
+	if err := later.add(bundle); err == nil || !strings.Contains(err.Error(), "not signed by a key") {
+		t.Errorf("got %v, want the daemon to refuse the bundle", err)
+	}
+	status, err := later.client.BlobStoreStatus(t.Context())
+	st.Must(t, err)
+	later.keys.RevokedInCluster = status.SigningKeys.Revoked
+	if _, err := later.keys.Add(key.File, key.Scope); err == nil || !strings.Contains(err.Error(), "is revoked") {
+		t.Errorf("got %v, want the command to refuse the key", err)
+	}
+
+	_, err = later.keys.Reinstate(key.File, key.Scope)
+	st.Must(t, err)
+	st.Must(t, later.add(bundle))
+	later.wantSigners("tool_1_all=site")
+	if got := peers[0].RevocationWarnings(t.Context(), []string{"p1"}); len(got) != 1 {
+		t.Errorf("got the warnings %q, want one about the peer that undid the revocation", got)
+	}
+	_, err = later.keys.Revoke("site")
+	st.Must(t, err)
+	if got := peers[0].RevocationWarnings(t.Context(), []string{"p1"}); len(got) != 0 {
+		t.Errorf("got the warnings %q after the second revocation, want none", got)
+	}
+}
+
+func TestRun_StoresExistingRevocations(t *testing.T) {
+	peers := st.Peers(t, 2, 1<<30)
+	key, err := newVerifyingPeerOf(t, peers[0].Keeper, true).keys.Revoke("site")
+	st.Must(t, err)
+	newVerifyingPeerOf(t, peers[1].Keeper, true)
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan error)
+	go func() { done <- peers[0].Run(ctx) }()
+	defer func() { cancel(); st.Must(t, <-done) }()
+	poll.Until(t, 30*time.Second, "the other peer knows the revocation", func() bool {
+		return slices.Contains(peers[1].SigningKeys().Revoked, key.Fingerprint)
+	})
 }

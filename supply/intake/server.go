@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"time"
 
 	"github.com/tripod-cluster/tripod/internal/signingkeys"
 	"github.com/tripod-cluster/tripod/supply"
@@ -35,9 +36,25 @@ func (s Server) Handler() http.Handler {
 	return mux
 }
 
-// KeyFingerprints returns the keys that the server trusts and those that are revoked. It uses only s.Root.
+// KeyFingerprints returns the keys that the server trusts and those that are revoked. If s.Supply is nil, it
+// knows only the revocations of this host.
 func (s Server) KeyFingerprints() supply.KeyFingerprints {
-	return signingkeys.Store{Root: s.Root}.Fingerprints()
+	keys := signingkeys.Store{Root: s.Root}
+	if s.Supply != nil {
+		keys.RevokedInCluster, _ = s.Supply.RevokedKeys() // serveAdd reports the error, and adds nothing.
+	}
+	return keys.Fingerprints()
+}
+
+// currentKeys returns the host's keys with every revocation that the cluster has committed.
+func (s Server) currentKeys(ctx context.Context) (signingkeys.Store, error) {
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
+	defer cancel()
+	if err := s.Supply.Records.ReadIndex(ctx); err != nil {
+		return signingkeys.Store{}, fmt.Errorf("read the revoked signing keys: %w: see `controld status`", err)
+	}
+	revoked, err := s.Supply.RevokedKeys()
+	return signingkeys.Store{Root: s.Root, RevokedInCluster: revoked}, err
 }
 
 func (s Server) serveAdd(w http.ResponseWriter, r *http.Request) {
@@ -51,7 +68,13 @@ func (s Server) serveAdd(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "read the request: "+err.Error(), http.StatusBadRequest)
 		return
 	}
-	err := s.recordSigners(r.Context(), request, io.MultiReader(decoder.Buffered(), r.Body))
+	keys, err := s.currentKeys(r.Context())
+	if err != nil {
+		_, _ = io.Copy(io.Discard, r.Body) // as below
+		http.Error(w, "nothing was added: "+err.Error(), supply.Code(err))
+		return
+	}
+	err = s.recordSigners(r.Context(), keys, request, io.MultiReader(decoder.Buffered(), r.Body))
 	_, _ = io.Copy(io.Discard, r.Body) // a client that is still sending would not see the response
 	if s.Hardened() {
 		if err == nil {
@@ -73,8 +96,8 @@ func (s Server) serveAdd(w http.ResponseWriter, r *http.Request) {
 }
 
 // recordSigners overwrites the signer of every item. It fails if an item is neither signed nor marked as unsigned.
-func (s Server) recordSigners(ctx context.Context, request submission, inline io.Reader) error {
-	keys, keysErr := signingkeys.Store{Root: s.Root}.List()
+func (s Server) recordSigners(ctx context.Context, store signingkeys.Store, request submission, inline io.Reader) error {
+	keys, keysErr := store.List()
 	err := newSignatureVerifier(s.Supply.Shelf, keys, request).verify(ctx, request.Files, inline)
 	if err != nil {
 		return err

@@ -25,6 +25,10 @@ type verifyingPeer struct {
 }
 
 func newVerifyingPeer(t *testing.T, hardened bool) verifyingPeer {
+	return newVerifyingPeerOf(t, st.Peers(t, 1, 1<<30)[0].Keeper, hardened)
+}
+
+func newVerifyingPeerOf(t *testing.T, replicator *supply.Replicator, hardened bool) verifyingPeer {
 	host := files{"var/lib/dpkg/status": []byte("Package: dash\nEssential: yes\nPre-Depends: libc6 (>= 2)\n\nPackage: noded\nDepends: nftables\n\nPackage: tool\n")}
 	for secret, path := range map[string]string{"tripod": "usr/share/keyrings/tripod-archive-keyring.gpg", "debian": "usr/share/keyrings/debian-archive-keyring.gpg",
 		"site": "etc/controld/keyrings/site.gpg", "vendor": "etc/apt/trusted.gpg.d/vendor.gpg"} {
@@ -34,8 +38,7 @@ func newVerifyingPeer(t *testing.T, hardened bool) verifyingPeer {
 		st.Must(t, err)
 	}
 	root := st.Dir(t, host)
-	replicator := st.Peers(t, 1, 1<<30)[0].Keeper
-	replicator.SigningKeys = Server{Root: root}.KeyFingerprints
+	replicator.SigningKeys = Server{Supply: replicator, Root: root}.KeyFingerprints
 	server := httptest.NewServer(Server{Supply: replicator, Root: root, Hardened: func() bool { return hardened }}.Handler())
 	t.Cleanup(server.Close)
 	return verifyingPeer{t, signingkeys.Store{Root: root}, supply.Client{HTTP: server.Client(), URL: server.URL}}

@@ -52,12 +52,16 @@ func TestSupply_TrustBoundaries(t *testing.T) {
 	first.run(t, "controld supply list | grep tool-$(hostname)_", ", revoked")
 	first.run(t, bundleFunction+"bundle next plain 2; controld supply add --suite all /root/b.tar; controld supply list | grep 'plain_2.* next ('")
 
-	t.Log("Every peer reports a revocation that one of them lacks.")
-	first.run(t, "controld supply keys remove tripod-archive-keyring")
+	t.Log("A revocation holds on every peer, and all report a peer that has undone it.")
+	first.run(t, "controld supply keys remove tripod-archive-keyring", "stored in the cluster")
+	second.await(t, "controld supply keys | grep ^tripod-archive-keyring", "revoked")
+	second.expectFailure(t, "controld supply add /srv/repo", "signed by a revoked key")
+	const undo = "controld supply keys add --undo-revocation --scope tripod /usr/share/keyrings/tripod-archive-keyring.gpg"
+	first.run(t, undo)
 	for _, h := range []host{first, second} {
 		h.await(t, "controld status 2>&1 || true", "still trusts a signing key")
 	}
-	first.run(t, "controld supply keys add --undo-revocation --scope tripod /usr/share/keyrings/tripod-archive-keyring.gpg")
+	second.run(t, undo)
 	second.run(t, "! (controld status 2>&1 || true) | grep 'still trusts'")
 
 	t.Log("cluster-admin cannot use the supply's API.")

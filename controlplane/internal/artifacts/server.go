@@ -73,7 +73,8 @@ func Open(c Config) *Server {
 	s := &Server{Config: c}
 	cluster := upgradeClusterAdapter{raft: c.Raft, api: c.API, peerClient: c.PeerClient, takeSnapshot: c.Snapshot}
 	s.Supply = &supply.Replicator{Name: c.Identity.Name, Shelf: blobs, Records: c.Records, Others: s.otherPeers, Needs: s.artifactsInUse, Keep: c.Keep,
-		ClusterID: cluster.ID, Log: c.Log, Release: localRelease, NodeReleases: s.nodeReleases, SigningKeys: intake.Server{}.KeyFingerprints}
+		ClusterID: cluster.ID, Log: c.Log, Release: localRelease, NodeReleases: s.nodeReleases}
+	s.Supply.SigningKeys = intake.Server{Supply: s.Supply}.KeyFingerprints
 	s.Upgrades = &upgrade.Coordinator{Records: c.Records, Supply: s.Supply, Cluster: cluster, Log: c.Log}
 	s.apt = &aptConfigurator{pki: c.PKI, peerName: c.Identity.Name, raft: c.Raft, upgrades: s.Upgrades, supply: s.Supply}
 	s.desired = &desiredStateProvider{supply: s.Supply, upgrades: s.Upgrades, apt: s.apt, raft: c.Raft}
