@@ -1,9 +1,8 @@
 // Package hostidentity checks that a peer's state directory belongs to the host that it is on.
 //
-// Two hosts with one Raft ID could vote twice, so a clone of a peer must not start. A host counts as a clone if it has
-// neither the recorded machine ID nor the peer's address. A new machine ID alone is accepted, because it also results from
-// a reinstalled operating system or a disk that was moved to a spare server. A clone that keeps the machine ID is
-// recognized when the original answers at the peer's address.
+// Two hosts with one Raft ID could vote twice, so a clone of a peer must not start. A host counts as a clone if its
+// machine ID or its firmware's UUID differs from the recorded one, or if the original has answered at the peer's address.
+// A disk that was moved to a spare server looks the same, so the operator confirms that case by deleting the record.
 package hostidentity
 
 import (
@@ -18,32 +17,63 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// File returns the path of the recorded machine ID.
+// systemUUIDSources are the files with the firmware's UUID. Only root can read the first, so controld.service copies it.
+var systemUUIDSources = []string{"/sys/class/dmi/id/product_uuid", "/run/controld-system-uuid"}
+
+// File returns the path of the recorded machine ID. Without this file, any host is accepted.
 func File(stateDir string) string { return filepath.Join(stateDir, "machine-id") }
 
-// Check fails if this host, whose machine ID is given, is a clone of the peer.
+// uuidFile is next to the certificates, so that every release's reset removes it.
+func uuidFile(stateDir string) string { return filepath.Join(stateDir, "pki", "system-uuid") }
+
+// Check fails if this host, whose machine ID is given, may be a clone of the peer.
 func Check(stateDir string, id peer.Identity, machineID string) preflight.Result {
-	if machineID != "" && !LacksAddress(id) {
-		return preflight.Pass("machine-identity", "this host is the peer "+id.Name)
+	const check = "machine-identity"
+	fix := "on a clone, run `controld reset --yes`, which does not affect the original; if this host replaces " + id.Name +
+		" and the original will never start again, delete " + File(stateDir) + " and run `systemctl restart controld`"
+	recordedID, isRecorded := readLine(File(stateDir))
+	recordedUUID, _ := readLine(uuidFile(stateDir))
+	switch uuid := systemUUID(); {
+	case recordedID == cloneMarker:
+		return preflight.Fail(check, "another host has answered as the peer "+id.Name+", so this host appears to be a clone", fix)
+	case isRecorded && recordedUUID != "" && uuid != "" && uuid != recordedUUID:
+		return preflight.Fail(check, stateDir+" was created on a machine with another system UUID, so this host appears to be a clone", fix)
 	}
-	fix := "run `controld reset --yes` on this host, which does not affect the original; if this host replaces " + id.Name + ", give it the address " + id.Address + " instead"
-	if recorded(stateDir) == cloneMarker && LacksAddress(id) {
-		return preflight.Fail("machine-identity", "another host has answered as the peer "+id.Name+", so this host appears to be a clone", fix)
-	}
-	return preflight.MachineIdentity(recorded(stateDir), machineID, stateDir, fix)
+	return preflight.MachineIdentity(recordedID, machineID, stateDir, fix)
 }
 
-// Record stores the machine ID, provided that this host has the peer's address.
+// Record stores the machine ID and the system UUID, provided that this host has the peer's address and passes Check.
 func Record(stateDir string, id peer.Identity, machineID string) error {
-	if machineID == "" || machineID == recorded(stateDir) || LacksAddress(id) {
+	if LacksAddress(id) || Check(stateDir, id, machineID).Status == preflight.Failed {
+		return nil
+	}
+	recordedID, isRecorded := readLine(File(stateDir))
+	recordedUUID, _ := readLine(uuidFile(stateDir))
+	// The UUID comes first, because the other file would make a previous machine's UUID valid again.
+	if uuid := systemUUID(); uuid != recordedUUID && (uuid != "" || !isRecorded) {
+		if err := pki.WriteFile(uuidFile(stateDir), []byte(uuid+"\n"), 0o600); err != nil {
+			return err
+		}
+	}
+	if recordedID != "" {
 		return nil
 	}
 	return pki.WriteFile(File(stateDir), []byte(machineID+"\n"), 0o600)
 }
 
-func recorded(stateDir string) string {
-	text, _ := os.ReadFile(File(stateDir)) // earlier releases recorded nothing
-	return strings.TrimSpace(string(text))
+// systemUUID returns "" on a machine without DMI.
+func systemUUID() string {
+	for _, file := range systemUUIDSources {
+		if uuid, ok := readLine(file); ok {
+			return strings.ToLower(uuid)
+		}
+	}
+	return ""
+}
+
+func readLine(file string) (line string, ok bool) {
+	text, err := os.ReadFile(file)
+	return strings.TrimSpace(string(text)), err == nil
 }
 
 // LacksAddress reports whether it is certain that no interface of this host has the peer's address.

@@ -32,7 +32,7 @@ func OriginalAnswers(ctx context.Context, id peer.Identity, port int, client *tl
 	return true
 }
 
-// MarkClone makes Check fail until this host gets the peer's address, so that the clone does not start while the original
+// MarkClone makes Check fail until the operator deletes the record, so that the clone does not start while the original
 // restarts.
 func MarkClone(stateDir string) error {
 	return pki.WriteFile(File(stateDir), []byte(cloneMarker+"\n"), 0o600)
