@@ -1,7 +1,8 @@
 // Command compat records what a release offers to other programs, as text files with one feature on each line:
-// the exported Go API, commands and flags, configuration keys, JSON output, exit codes, HTTP routes and metric names.
-// Its tests fail when the current source lacks a line that is recorded in testdata. Additions pass.
-// The tests named TestManual_* generate the manual's command, configuration and metrics references from the same data.
+// the exported Go API, commands and flags, configuration keys, JSON output, exit codes, HTTP routes, metric names and
+// the fields of stored JSON. Its tests fail when the current source lacks a line that is recorded in testdata.
+// Additions pass. The tests named TestManual_* generate the manual's command, configuration and metrics references
+// from the same data.
 //
 //	compat SOURCE OUTPUT
 //
@@ -30,6 +31,7 @@ var surfaces = []compatibilitySurface{
 	{"exit-codes", listExitCodeFeatures},
 	{"routes", listHTTPRouteFeatures},
 	{"metrics", metricNames},
+	{"stored-fields", storedFields},
 }
 
 func main() {

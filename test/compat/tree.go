@@ -37,6 +37,7 @@ type sourcePackage struct {
 
 	files []*ast.File
 	info  *types.Info
+	types *types.Package
 }
 
 // path returns the import path without the module's.
@@ -105,10 +106,11 @@ func (t *sourceTree) typeCheck(match func(*sourcePackage) bool) ([]*sourcePackag
 			files = append(files, f)
 		}
 		info := newInfo()
-		if _, err := (&types.Config{Importer: t.importer}).Check(p.ImportPath, t.fset, files, info); err != nil {
+		checked, err := (&types.Config{Importer: t.importer}).Check(p.ImportPath, t.fset, files, info)
+		if err != nil {
 			return nil, err
 		}
-		p.files, p.info = files, info
+		p.files, p.info, p.types = files, info, checked
 	}
 	return matched, nil
 }

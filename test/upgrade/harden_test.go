@@ -48,11 +48,17 @@ var (
 	cisTLS13Behavior = securityBehavior{seccompDefault: true, podPIDLimit: security.PodPIDLimit}
 )
 
+// Later releases create clusters with the standard profile.
+const lastReleaseWithoutHardening = "0.1.0~991"
+
 // checkHardening checks that an upgraded cluster behaves as before, and then applies each profile under load.
-func checkHardening(t *testing.T, c cluster.Cluster) {
+func checkHardening(t *testing.T, c cluster.Cluster, alreadyHardened bool) {
 	kube, err := c.Client("")
 	must(t, err)
-	if out, err := c.Script(1, "controld status"); err != nil || !strings.Contains(out, "`controld harden`") || strings.Contains(out, "encrypted at rest:") {
+	initialBehavior := releasedBehavior
+	if alreadyHardened {
+		initialBehavior = standardBehavior
+	} else if out, err := c.Script(1, "controld status"); err != nil || !strings.Contains(out, "`controld harden`") || strings.Contains(out, "encrypted at rest:") {
 		t.Errorf("got the status %q, %v; want exit code 0, no encryption, and the command that hardens the cluster", out, err)
 	}
 	_, err = c.Sh(t.Context(), 1, "controld recovery-key >/dev/null") // the first release created none
@@ -61,7 +67,7 @@ func checkHardening(t *testing.T, c cluster.Cluster) {
 	if len(preview.Warnings) > 0 || !slices.ContainsFunc(preview.Affected, func(a peer.AffectedWorkload) bool { return a.Name == "hello" && a.Control == "seccomp" }) {
 		t.Errorf("got the preview %+v, want seccomp for the Deployment hello and no warning", preview)
 	}
-	checkSecurityBehavior(t, c, "after the upgrade", releasedBehavior)
+	checkSecurityBehavior(t, c, "after the upgrade", initialBehavior)
 
 	written, stop := startStrictClients(t, c, kube)
 	harden(t, c, "")

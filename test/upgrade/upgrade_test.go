@@ -163,7 +163,8 @@ func TestUpgrade_UnderWrites(t *testing.T) {
 	const snapshot = "/root/before-hardening.db"
 	_, err = testCluster.Sh(t.Context(), 1, "controld snapshot save "+snapshot)
 	must(t, err)
-	checkHardening(t, testCluster)
+	alreadyHardened := before[0] != firstRelease && before[0] != lastReleaseWithoutHardening
+	checkHardening(t, testCluster, alreadyHardened)
 	awaitHealthy("after hardening")
 	if now := runningContainers(t, ctx, k); !slices.Equal(pods, now) {
 		t.Errorf("containers after hardening %v, before %v", now, pods)
@@ -171,7 +172,7 @@ func TestUpgrade_UnderWrites(t *testing.T) {
 	if site != nil {
 		site.checkWorking("after hardening", 2)
 	}
-	checkRestoreUndoesHardening(t, testCluster, snapshot)
+	checkRestoreUndoesHardening(t, testCluster, snapshot, alreadyHardened)
 }
 
 // controldVersions returns the installed controld version of each host.

@@ -1,0 +1,19 @@
+package readdress
+
+import (
+	"testing"
+
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/testrelease"
+)
+
+func TestReleasedState_OpensWhole(t *testing.T) {
+	testrelease.Each(t, func(t *testing.T, host testrelease.Host) {
+		stored := host.Read(host.PeerDir + "/readdress.json")
+		identity, err := peer.ReadIdentity(host.PeerDir)
+		host.Must(err)
+		state, err := Open(host.PeerDir, identity)
+		host.Must(err)
+		host.WantWhole(stored, state.get())
+	})
+}

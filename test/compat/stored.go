@@ -1,0 +1,117 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"go/token"
+	"go/types"
+	"strings"
+)
+
+// storedTypes maps the name of each JSON format in docs/store.md to the package and the type that decode it. It omits
+// plain values, lists and maps, which have no fields.
+var storedTypes = map[string]struct{ pkg, expr string }{
+	"/tripod/admin/series":         {"internal/admincredential", "Series"},
+	"/tripod/applications/":        {"controlplane/internal/apps", "storedRecord"},
+	"/tripod/cluster":              {"controlplane/seal", "Contents"},
+	"/tripod/fencing/leases/":      {"controlplane/internal/nodefencing", "record"},
+	"/tripod/fencing/settings":     {"controlplane/internal/nodefencing", "settings"},
+	"/tripod/peer-tokens/":         {"controlplane/internal/membership", "peerToken"},
+	"/tripod/peers/":               {"controlplane/authorities", "Report"},
+	"/tripod/poweroff/pause":       {"controlplane/internal/poweroff", "pauseRecord"},
+	"/tripod/poweroff/wait":        {"controlplane/internal/poweroff", "waitRecord"},
+	"/tripod/readdress":            {"controlplane/internal/readdress", "progress"},
+	"/tripod/replaced":             {"raftfsm", "replacementAgreement"},
+	"/tripod/security":             {"internal/security", "Record"},
+	"/tripod/security/peers/":      {"controlplane/internal/hardening", "peerReport"},
+	"/tripod/supply/idle":          {"supply", "map[string]Idle"},
+	"/tripod/supply/items/":        {"supply", "Item"},
+	"/tripod/upgrade/plan":         {"controlplane/upgrade", "storedPlan"},
+	"Application record":           {"applications", "Record"},
+	"tripod.dev/release":           {"applications", "releaseState"},
+	"autoscaling.tripod.dev/state": {"internal/autoscaling", "State"},
+
+	".told":                {"applications", "ledger"},
+	"KIND.jsonl":           {"controlplane/internal/timeline", "Entry"},
+	"authorities.json":     {"pki", "[]Generation"},
+	"last-run.json":        {"controlplane/internal/timeline/sources", "runState"},
+	"lived.json":           {"raftfsm", "uptimeRecord"},
+	"meta.json":            {"raftfsm", "snapMeta"},
+	"peer.json":            {"controlplane/peer", "Identity"},
+	"power-on.json":        {"controlplane/internal/poweroff", "powerOnFile"},
+	"poweroff.json":        {"internal/sitepower", "state"},
+	"raft.mark":            {"raftfsm", "watermark"},
+	"raft/peer.json":       {"raftfsm", "identity"},
+	"readdress-edits.json": {"controlplane/internal/readdress", "pendingEdits"},
+	"readdress.json":       {"controlplane/internal/readdress", "storedState"},
+	"replace.json":         {"raftfsm", "replacement"},
+	"samples.jsonl":        {"controlplane/internal/timeline", "Sample"},
+	"yields.json":          {"raftfsm", "yieldRecord"},
+
+	"order.json":  {"upkeep", "acceptedTask"},
+	"report.json": {"upkeep", "Report"},
+	"status.json": {"internal/timesync", "status"},
+	"time.json":   {"internal/timesync", "Settings"},
+	"upkeep.json": {"upkeep", "DesiredState"},
+
+	".ended":               {"nodeagent", "terminationRecord"},
+	"allocation.json":      {"nodeagent", "allocation"},
+	"bgp.json":             {"announce/services", "routePlan"},
+	"claims/VOLUME.json":   {"nodeagent/volumes", "bindingCheckpoint"},
+	"device-plugins.json":  {"nodeagent/deviceplugins", "map[string]resourceState"},
+	"dns.json":             {"nodeagent/clusterdns", "[]Service"},
+	"finished-pods":        {"nodeagent", "podOutcome"},
+	"hardware.json":        {"nodeagent/hardware", "allocationRecord"},
+	"imported-images.json": {"nodeagent/images", "map[string]record"},
+	"iscsi/VOLUME.json":    {"nodeagent/volumes/iscsi", "checkpoint"},
+	"joined.json":          {"nodeagent/bootstrap", "Joined"},
+	"lease.json":           {"noded/internal/fencingagent", "leaseState"},
+	"machine.json":         {"nodeagent/bootstrap", "machineIdentity"},
+	"networks.json":        {"networks", "Networks"},
+	"noded-pods.json":      {"nodeagent/internal/podfence", "savedRecords"},
+	"noded.json":           {"nodeagent/internal/podfence", "savedState"},
+	"peers.json":           {"nodeagent/peers", "file"},
+	"policies.json":        {"netpolicy", "State"},
+	"pool.json":            {"disks/images", "poolIdentity"},
+	"pulled-images.json":   {"nodeagent/images", "pullRecordsFile"},
+	"resource-claims":      {"nodeagent/dra", "claimRecord"},
+	"settings.json":        {"noded/internal/fencingagent/service", "settings"},
+	"userns.json":          {"nodeagent/userns", "Range"},
+	"volume.json":          {"disks/images", "imageMetadata"},
+	"witness.json":         {"noded/internal/fencingagent/witness", "stateFile"},
+	"workloads.json":       {"internal/fencing/agentapi", "Workloads"},
+}
+
+// kubernetesFields are the fields that hold Kubernetes API types, which upstream keeps compatible.
+var kubernetesFields = map[string][]string{
+	"allocation.json":    {".granted.*", ".held.*"},
+	"claims/VOLUME.json": {".claim", ".volume"},
+	"finished-pods":      {".containers[]", ".initContainers[]"},
+}
+
+// storedFields lists the fields of the JSON that peers and nodes store.
+func storedFields(tree *sourceTree, _ features) (features, error) {
+	out := features{}
+	for name, stored := range storedTypes {
+		packages, err := tree.typeCheck(func(p *sourcePackage) bool { return p.path() == stored.pkg })
+		if err != nil {
+			return nil, err
+		}
+		if len(packages) == 0 {
+			return nil, fmt.Errorf("the package %s of %s does not exist: update storedTypes", stored.pkg, name)
+		}
+		t, err := types.Eval(tree.fset, packages[0].types, token.NoPos, stored.expr)
+		if err != nil {
+			return nil, fmt.Errorf("find the type of %s: %w: update storedTypes", name, err)
+		}
+		visitJSONFields(func(path, kind string, _ types.Type) {
+			for _, field := range kubernetesFields[name] {
+				if strings.HasPrefix(path, field+".") {
+					path, kind = field, "kubernetes"
+				}
+			}
+			out.add(name, "%s %s", cmp.Or(path, "."), kind)
+		}, "", t.Type, nil)
+	}
+	return out, nil
+}
