@@ -211,9 +211,7 @@ func customize(config *app.Config, s *settings, backend *storage.Backend) error 
 		return []metrics.Monitor{storeMonitor{s.Store}}, nil
 	})
 
-	if s.Security.Hardened() {
-		crd.GenericConfig.AdmissionControl = admission.NewChainHandler(crd.GenericConfig.AdmissionControl, crdpaths.Validator{})
-	}
+	crd.GenericConfig.AdmissionControl = admission.NewChainHandler(crd.GenericConfig.AdmissionControl, crdpaths.Validator{})
 
 	v, err := newVersion(kube.EffectiveVersion, s.Version)
 	if err != nil {
