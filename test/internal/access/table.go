@@ -112,7 +112,7 @@ var supplyPatterns = []string{
 	"GET /tripod/v1/supply/blobs/{digest}", "PUT /tripod/v1/supply/blobs/{digest}",
 	"GET /tripod/v1/supply/host-releases", "GET /tripod/v1/supply/inventory", "GET /tripod/v1/supply/shelf", "GET /tripod/v1/supply/status",
 	"POST /tripod/v1/supply/add", "POST /tripod/v1/supply/add-to-suites", "POST /tripod/v1/supply/add-verified",
-	"POST /tripod/v1/supply/keep", "POST /tripod/v1/supply/offer", "POST /tripod/v1/supply/remove",
+	"POST /tripod/v1/supply/keep", "POST /tripod/v1/supply/offer", "POST /tripod/v1/supply/remove", "POST /tripod/v1/supply/store-revocations",
 }
 
 var adminRoutes = map[string][]Route{
