@@ -186,6 +186,7 @@ var rooms = []room{
 	{pkgs: []string{"internal/namespacerestore"}, test: []string{"store"}, own: []string{"announce/pool", "backup/etcddb", "internal/apiwarnings"}, why: "it reads a snapshot file, and writes only through the Kubernetes API"},
 	{pkgs: []string{"internal/sitepower"}, own: []string{"internal/atomicfile"}, why: "both daemons run the same power-off sequence"},
 	{pkgs: []string{"internal/timesync"}, own: []string{"internal/atomicfile", "internal/health", "internal/hosttool", "internal/preflight"}, why: "both daemons configure chrony"},
+	{pkgs: []string{"internal/testrelease"}, own: []string{"backup/etcddb", "store"}, never: everythingOfK8s, why: "tests only"},
 	{pkgs: []string{"internal/..."}, why: "nothing of the product"},
 	{pkgs: []string{"test/figure"}, only: nothing, why: "the form of benchmarks' results, for every package's benchmarks"},
 	{pkgs: []string{"test/figure/chart"}, test: []string{"internal/docgen", "test/figure"}, only: nothing, why: "it reads result files, and needs nothing of the product"},
@@ -229,7 +230,7 @@ func checkImports(tr tree) ([]string, error) {
 			if imp == "internal/poll" && (f.test || within(f.dir, pollingTestSupport)) {
 				continue
 			}
-			if f.test && (imp == "internal/testseed" || imp == "internal/testalloc" || imp == "internal/testpods" || imp == "cmd/internal/helptest") {
+			if f.test && (imp == "internal/testseed" || imp == "internal/testalloc" || imp == "internal/testpods" || imp == "internal/testrelease" || imp == "cmd/internal/helptest") {
 				continue
 			}
 			// A test of the package's own API is in the directory that it imports.

@@ -14,6 +14,7 @@ var storedTypes = map[string]struct{ pkg, expr string }{
 	"/tripod/admin/series":         {"internal/admincredential", "Series"},
 	"/tripod/applications/":        {"controlplane/internal/apps", "storedRecord"},
 	"/tripod/cluster":              {"controlplane/seal", "Contents"},
+	"/tripod/fencing/lease-time":   {"controlplane/internal/nodefencing", "storedLeaseTime"},
 	"/tripod/fencing/leases/":      {"controlplane/internal/nodefencing", "record"},
 	"/tripod/fencing/settings":     {"controlplane/internal/nodefencing", "settings"},
 	"/tripod/peer-tokens/":         {"controlplane/internal/membership", "peerToken"},
