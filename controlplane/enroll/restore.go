@@ -17,6 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/backup/etcddb"
 	"github.com/tripod-cluster/tripod/controlplane/internal/timeline"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/preflight"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -107,6 +108,9 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 	}
 	say := func(format string, a ...any) { fmt.Fprintf(o.Out, format, a...) }
 	if r.id, err = o.Place.resolveAddresses(o.Config, r.id, say); err != nil {
+		return err
+	}
+	if err := checkKeptFiles(o.Config.StateDir, r.id, preflight.MachineID("")); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -265,6 +269,9 @@ func Recover(ctx context.Context, o RecoverOptions) error {
 	}
 	defer svc.close()
 	if id, err = (Place{}).resolveAddresses(o.Config, id, func(format string, a ...any) { fmt.Fprintf(o.Out, format, a...) }); err != nil {
+		return err
+	}
+	if err := checkKeptFiles(o.Config.StateDir, id, preflight.MachineID("")); err != nil {
 		return err
 	}
 	running := svc.active(ctx)
