@@ -13,7 +13,6 @@ import (
 	"slices"
 	"strings"
 	"text/template"
-	"time"
 
 	"helm.sh/helm/v4/pkg/chart/common"
 	commonutil "helm.sh/helm/v4/pkg/chart/common/util"
@@ -41,23 +40,23 @@ type renderedChart struct {
 // chartContents renders a chart for an installation and for an upgrade. A chart that renders the same both times and has neither
 // hooks nor crds/ becomes plain manifests.
 func (r Recipe) chartContents(ctx context.Context, source string) (sourceContents, error) {
-	now := time.Now() // It is the same for all renderings, so that only random values differ.
-	install, err := r.render(ctx, source, applications.ForInstall, now)
+	functions := repeatableFunctions()
+	install, err := r.render(ctx, source, applications.ForInstall, functions)
 	if err != nil {
 		return sourceContents{}, err
 	}
 	quiet := r
 	quiet.Notice = func(string) {}
-	again, err := quiet.render(ctx, source, applications.ForInstall, now)
+	again, err := quiet.render(ctx, source, applications.ForInstall, functions)
 	if err != nil {
 		return sourceContents{}, err
 	}
 	c := applications.Chart{Release: r.releaseName(), Namespace: cmp.Or(r.Namespace, "default"), CRDs: install.crds, HookTimeout: metav1.Duration{Duration: r.HookTimeout}}
-	upgrade, err := quiet.render(ctx, source, applications.ForUpgrade, now)
+	upgrade, err := quiet.render(ctx, source, applications.ForUpgrade, functions)
 	pairs := [][2]renderedChart{{install, again}}
 	if err == nil {
 		var upgradeAgain renderedChart
-		upgradeAgain, err = quiet.render(ctx, source, applications.ForUpgrade, now)
+		upgradeAgain, err = quiet.render(ctx, source, applications.ForUpgrade, functions)
 		pairs = append(pairs, [2]renderedChart{upgrade, upgradeAgain})
 	}
 	if ctx.Err() != nil {
@@ -117,7 +116,7 @@ func mergeRenderings(install, upgrade []applications.ChartObject) (merged []appl
 	return merged
 }
 
-func (r Recipe) render(ctx context.Context, source string, rendering applications.Rendering, now time.Time) (out renderedChart, err error) {
+func (r Recipe) render(ctx context.Context, source string, rendering applications.Rendering, functions template.FuncMap) (out renderedChart, err error) {
 	values, err := r.loadValues()
 	if err != nil {
 		return out, err
@@ -144,12 +143,10 @@ func (r Recipe) render(ctx context.Context, source string, rendering application
 	if err != nil {
 		return out, err
 	}
-	functions := template.FuncMap{
-		"now": func() time.Time { return now },
-		"lookup": func(_, kind, _, name string) map[string]any {
-			out.lookups = append(out.lookups, kind+" "+name)
-			return map[string]any{}
-		},
+	functions = maps.Clone(functions)
+	functions["lookup"] = func(_, kind, _, name string) map[string]any {
+		out.lookups = append(out.lookups, kind+" "+name)
+		return map[string]any{}
 	}
 	files, err := engine.Engine{CustomTemplateFuncs: functions}.RenderWithContext(ctx, c, top)
 	if err != nil {

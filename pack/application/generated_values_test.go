@@ -66,3 +66,15 @@ func TestChart_ListsTheValuesThatAnUpgradeKeeps(t *testing.T) {
 		}
 	}
 }
+
+func TestChart_HashOfGivenPasswordIsNotGenerated(t *testing.T) {
+	const data = `stringData: {a: '{{ bcrypt $p }}', b: '{{ htpasswd "app" $p }}', c: '{{ encryptAES "key" $p }}'}`
+	template := `{{ $p := "given" }}` + "\n" + manifest("Secret", "given", data) +
+		"\n{{ $p = randAlphaNum 20 }}\n" + manifest("Secret", "random", data)
+	objects, values := packedRendering(t, template, applications.ForUpgrade)
+	for name, want := range map[string]int{"given": 0, "random": 3} {
+		if got := values.Fields(objects[name]); len(got) != want {
+			t.Errorf("Secret %s: got generated values in %q, want %d fields", name, got, want)
+		}
+	}
+}
