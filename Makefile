@@ -209,7 +209,7 @@ hosts-test: repo images ## test hosts with several networks, a proxy, a changed 
 	@test/hosts/run
 
 .PHONY: doctor-test site-move-test
-doctor-test: repo images ## inject twelve faults that `controld doctor` must name, on a separate fleet; RUN=subtest pattern
+doctor-test: repo images ## inject faults that `controld doctor` must name, on a separate fleet; RUN=subtest pattern
 	@test/doctor/run -run '/($(RUN))'
 
 site-move-test: repo images ## move a site with PostgreSQL to other addresses, on a separate fleet; RUN=pattern; SHORT=1: one move
