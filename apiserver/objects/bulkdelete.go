@@ -13,14 +13,14 @@ const maxDeletionListBytes = 8 << 20
 
 // isBulkDeletion reports whether a large list is read only to delete its items. Upstream keeps such a list in memory
 // until the end, although it needs only the names and reads each object again. The finalizer of a CRD is the only
-// caller that lists custom resources outside a request.
+// caller that lists custom resources outside a request. A client's deletion is excluded, because its response is the list.
 func isBulkDeletion(ctx context.Context, list runtime.Object, versions []*version) bool {
-	_, deletion := list.(runtime.Unstructured)
-	if info, ok := request.RequestInfoFrom(ctx); ok {
-		deletion = info.Verb == "deletecollection"
+	_, custom := list.(runtime.Unstructured)
+	if _, inRequest := request.RequestInfoFrom(ctx); inRequest || !custom {
+		return false
 	}
 	size := 0
-	for i := 0; deletion && i < len(versions); i++ {
+	for i := range versions {
 		size += versions[i].stored.ValueLen()
 	}
 	return size > maxDeletionListBytes
