@@ -115,6 +115,9 @@ func (u *ClusterUpdater) reconcile(ctx context.Context, moves []move) (progress,
 			return before, nil
 		}
 	}
+	if before.listsMoveAfter(moves[len(moves)-1], u.State.get().History.Moves) {
+		return before, nil // A node would count as done without having received the later move.
+	}
 	nodes := hostclient.Nodes(cached)
 	next := progress{Version: formatVersion, NodesListed: withIDs(before.NodesListed, moves), ObjectsUpdated: withIDs(before.ObjectsUpdated, before.skippedMoves(moves))}
 	pending := listNodes(before.Nodes, nodes, except(moves, before.NodesListed))
@@ -135,6 +138,12 @@ func (u *ClusterUpdater) reconcile(ctx context.Context, moves []move) (progress,
 		return next, nil
 	}
 	return next, u.Records.Write(ctx, map[string]any{progressKey: next}, version)
+}
+
+// listsMoveAfter reports whether the nodes were listed for a move that follows last among the known moves.
+func (p progress) listsMoveAfter(last move, known []move) bool {
+	later := known[slices.Index(idsOf(known), last.ID)+1:]
+	return slices.ContainsFunc(later, func(m move) bool { return slices.Contains(p.NodesListed, m.ID) })
 }
 
 // skippedMoves returns the moves that must not be applied to the objects: those that are cancelled, and the cancellations

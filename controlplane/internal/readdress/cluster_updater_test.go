@@ -1,8 +1,11 @@
 package readdress
 
 import (
+	"context"
 	"errors"
 	"testing"
+
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
@@ -43,4 +46,47 @@ func TestNodeState_DoneOnlyWhenRegistered(t *testing.T) {
 			t.Errorf("got %s, want %+v", got, test)
 		}
 	}
+}
+
+func TestReconcile_NodeIsNotDoneWithEarlierMappings(t *testing.T) {
+	const thirdNet, address = "203.0.113", "10.9.0.4"
+	s := newSite(t)
+	p := s.peers[0]
+	must(t, p.readdress(siteMapping))
+	s.move(newNet, s.peers...)
+	must(t, p.readdress(newNet+".0/24="+thirdNet+".0/24"))
+	s.routed = true
+	s.move(thirdNet, s.peers[:2]...)
+	moves := p.State.get().applied()
+	if len(moves) != 2 {
+		t.Fatalf("got %d applied moves, want 2", len(moves))
+	}
+	record, version, err := readProgress(s.records)
+	must(t, err)
+	record.NodesListed, record.ObjectsUpdated = idsOf(moves), idsOf(moves[:1])
+	record.Nodes = map[string]nodeProgress{"worker": {transition: transition{From: address, To: address}}}
+	must(t, s.records.Write(t.Context(), map[string]any{progressKey: record}, version))
+
+	node := &corev1.Node{Status: corev1.NodeStatus{Addresses: []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: address}}}}
+	node.Name = "worker"
+	expect := func(condition string, leader *sitePeer, wantMappings, wantPending int) {
+		t.Helper()
+		mappings := 0
+		u := ClusterUpdater{State: leader.State, Raft: leader, Records: s.records, API: leader.client}
+		u.Nodes = func() ([]*corev1.Node, bool) { return []*corev1.Node{node}, true }
+		u.Post = func(_ context.Context, _ hostclient.Host, _ string, in, out any) error {
+			mappings = len(in.(addressmap.NodeUpdate).Mappings)
+			out.(*addressmap.NodeReply).Address = address
+			return nil
+		}
+		got, err := u.reconcile(t.Context(), leader.State.get().applied())
+		if err != nil || mappings != wantMappings || len(got.Nodes) != wantPending {
+			t.Fatalf("%s: got %d mappings sent, %d pending nodes and %v, want %d and %d", condition, mappings, len(got.Nodes), err, wantMappings, wantPending)
+		}
+	}
+	s.peers[1].subnet = "10.9.1" // No peer dials this subnet.
+	expect("an exchange fails", p, 0, 1)
+	s.peers[1].subnet = thirdNet
+	expect("the leader has not moved", s.peers[2], 0, 1)
+	expect("a majority confirms both moves", p, 2, 0)
 }
