@@ -7,6 +7,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane"
 	"github.com/tripod-cluster/tripod/controlplane/enroll"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -81,7 +82,7 @@ func restoreCommand(f *flags) *cobra.Command {
 			if err != nil || alone {
 				return err
 			}
-			if err := cancelRestoredUpgrade(ctx, c.OutOrStdout()); err != nil {
+			if err := cancelRestoredUpgrade(ctx, peer.NewAdmin(peer.AdminSocket), c.OutOrStdout()); err != nil {
 				c.PrintErrf("warning: if `controld status` reports a stopped upgrade, run `controld upgrade cancel`: %v\n", err)
 			}
 			if key == "" {
