@@ -24,8 +24,10 @@ func AmendRestoredState(ctx context.Context, restored, replaced *store.Store, en
 	ProtectVolumes(ctx, restored, replaced, encryptionConfig, out)
 	snapshots, snapshotErr := restorestate.RetainVolumeSnapshots(ctx, restored, replaced, encryptionConfig)
 	taints, taintErr := restorestate.RemoveStaleTaints(ctx, restored, replaced, encryptionConfig)
-	printSection(out, "Some objects differ from the snapshot", formatNameList("These VolumeSnapshotContents keep the policy Retain", snapshots),
-		formatNameList("These taints are not restored, because the nodes or devices may be in use again", taints))
+	devices, deviceErr := restorestate.PreventDeviceEvictions(ctx, restored, replaced, encryptionConfig)
+	printSection(out, "Some objects differ from the snapshot", formatNameList("These VolumeSnapshotContents get the policy Retain", snapshots),
+		formatNameList("These taints are not restored, because the nodes or devices may be in use again", taints),
+		formatNameList("These taints change from NoExecute to NoSchedule, because the devices may be in use again", devices))
 	readinessErr := restorestate.KeepReadiness(ctx, restored, replaced, encryptionConfig)
 	reportFailoverRisk(restored, out)
 	keepFailovers(ctx, restored, replaced, encryptionConfig, out)
@@ -41,7 +43,7 @@ func AmendRestoredState(ctx context.Context, restored, replaced *store.Store, en
 		formatNameList("These PersistentVolumes are newer than the snapshot. Their data stays, but a new PVC may get an empty volume", review.NewerVolumes),
 		formatNameList("These were deleted, and grant access again", review.ReturningAccess),
 		formatNameList("These were being deleted. Their deletion continues, with all their objects", review.Terminating))
-	if err := errors.Join(snapshotErr, taintErr, readinessErr, reviewErr); err != nil {
+	if err := errors.Join(snapshotErr, taintErr, deviceErr, readinessErr, reviewErr); err != nil {
 		_, _ = fmt.Fprintf(out, "Warning: some objects could not be checked, such as %s\n", firstError(err))
 	}
 }

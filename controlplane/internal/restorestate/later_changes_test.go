@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
@@ -104,5 +105,51 @@ func TestFindObjectsToReview_NamesNewerVolumes(t *testing.T) {
 	review, err := FindObjectsToReview(t.Context(), restored, clusterState(t, "a", 0, map[string]string{volumePrefix + "old": "{}", volumePrefix + "new": "{}"}), "")
 	if want := []string{"new"}; err != nil || !slices.Equal(review.NewerVolumes, want) {
 		t.Errorf("got %q, %v, want %q", review.NewerVolumes, err, want)
+	}
+}
+
+func TestPreventDeviceEvictions_OnlyWithoutReplacedState(t *testing.T) {
+	values := map[string]string{
+		deviceTaintRulePrefix + "r": `{"apiVersion":"resource.k8s.io/v1beta2","kind":"DeviceTaintRule","spec":{"taint":{"effect":"NoExecute"}}}`,
+		resourceSlicePrefix + "s": `{"apiVersion":"resource.k8s.io/v1","kind":"ResourceSlice","spec":{"pool":{"name":"n1"},
+			"devices":[{"name":"healthy"},{"name":"gpu","taints":[{"effect":"NoExecute"}]}]}}`,
+	}
+	restored := clusterState(t, "a", 0, values)
+	if got, err := PreventDeviceEvictions(t.Context(), restored, clusterState(t, "a", 0, values), ""); err != nil || len(got) > 0 {
+		t.Errorf("got %q, %v, want confirmed taints to stay", got, err)
+	}
+	got, err := PreventDeviceEvictions(t.Context(), restored, nil, "")
+	if want := []string{"DeviceTaintRule r", "device n1/gpu"}; err != nil || !slices.Equal(got, want) {
+		t.Errorf("got %q, %v, want %q", got, err, want)
+	}
+	for key := range values {
+		if stored := string(getKey(restored, key).GetValue()); !strings.Contains(stored, "NoSchedule") {
+			t.Errorf("%s: got %q, want the effect NoSchedule", key, stored)
+		}
+	}
+}
+
+func TestRetainVolumeSnapshots_PendingDeletionWithoutReplacedState(t *testing.T) {
+	const key, live, terminating = snapshotContentPrefix + "c", `{"uid":"u"}`, `{"uid":"u","deletionTimestamp":"2020-02-02T00:00:00Z"}`
+	for _, c := range []struct {
+		content, snapshot, namespace string
+		want                         bool
+	}{
+		{live, live, live, false},
+		{terminating, live, live, true},
+		{live, terminating, live, true},
+		{live, `{"uid":"other"}`, live, true},
+		{live, live, terminating, true},
+	} {
+		restored := clusterState(t, "a", 0, map[string]string{
+			namespacePrefix + "shop":                                   `{"apiVersion":"v1","kind":"Namespace","metadata":` + c.namespace + `}`,
+			"/registry/snapshot.storage.k8s.io/volumesnapshots/shop/s": `{"metadata":` + c.snapshot + `}`,
+			key: `{"apiVersion":"snapshot.storage.k8s.io/v1","kind":"VolumeSnapshotContent","metadata":` + c.content + `,
+				"spec":{"deletionPolicy":"Delete","volumeSnapshotRef":{"namespace":"shop","name":"s","uid":"u"}}}`,
+		})
+		names, err := RetainVolumeSnapshots(t.Context(), restored, nil, "")
+		if stored := string(getKey(restored, key).GetValue()); err != nil || (len(names) == 1) != c.want || strings.Contains(stored, "Retain") != c.want {
+			t.Errorf("got %q, %v and %s, want %+v", names, err, stored, c)
+		}
 	}
 }
