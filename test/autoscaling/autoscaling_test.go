@@ -58,6 +58,7 @@ func TestAutoscaling_FollowsTheLoadWithoutAFailedRequest(t *testing.T) {
 	}
 	stopRequests()
 	step("UnwakeableHostStaysOn", s.testUnwakeableHostStaysOn)
+	step("HostShutsDownThroughLogind", s.testShutdownThroughLogind)
 	step("LeaderIsPowerCycled", s.testPowerCycleOfTheLeader)
 }
 

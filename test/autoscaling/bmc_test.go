@@ -1,8 +1,12 @@
 package autoscaling
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -115,6 +119,28 @@ func (s *site) testUnwakeableHostStaysOn(t *testing.T) {
 	s.applyMachine(t, host, machine.Spec{WakeOnLAN: &machine.WakeOnLAN{MAC: strings.TrimSpace(mac)}})
 	must(t, s.controldSays("node power off --force "+s.Host(host), false, "cannot enable Wake-on-LAN"))
 	s.awaitNodes(t, "stays on", []int{host}, func(_ int, node *corev1.Node) bool { return !machine.OffByOperator(node) && s.isRunning(host) })
+}
+
+// noded's handler runs in its package's test binary, which replaces only the Wake-on-LAN setup.
+func (s *site) testShutdownThroughLogind(t *testing.T) {
+	const host = 5
+	path := filepath.Join(t.TempDir(), "poweroff.test")
+	if out, err := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-o", path, "../../noded/internal/poweroff").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	program, err := os.ReadFile(path)
+	must(t, err)
+	command := s.Command(t.Context(), "in", strconv.Itoa(host), "sh", "-euc", `cat >/root/poweroff.test
+		chmod +x /root/poweroff.test
+		TRIPOD_SHUTDOWN_BOOT_ID=$(cat /proc/sys/kernel/random/boot_id) /root/poweroff.test -test.v -test.run ShutsDownFleetHost`)
+	command.Stdin = bytes.NewReader(program)
+	out, err := command.CombinedOutput() // The shutdown may kill the command.
+	if !bytes.Contains(out, []byte("shutting the host down")) {
+		t.Fatalf("got %v and %s, want the start of a shutdown", err, out)
+	}
+	t.Logf("the handler's test returned %v: %s", err, out)
+	s.awaitNodes(t, "is off", []int{host}, func(int, *corev1.Node) bool { return !s.isRunning(host) })
+	must(t, s.Kill(t.Context(), host)) // This removes the host's network namespace, which would still answer.
 }
 
 func (s *site) testPowerCycleOfTheLeader(t *testing.T) {

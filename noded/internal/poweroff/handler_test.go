@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/vishvananda/netlink"
@@ -48,6 +49,23 @@ func TestHandler_ShutsDownOnlyThisHostAndBoot(t *testing.T) {
 		if response.Code != want || down != (want == http.StatusAccepted) {
 			t.Errorf("%s: got status %d (%s) and shutdown %t, want status %d", query, response.Code, response.Body, down, want)
 		}
+	}
+}
+
+// This test powers its host off. test/autoscaling runs it on a fleet host, and checks that the host goes off.
+func TestHandler_ShutsDownFleetHost(t *testing.T) {
+	bootID := os.Getenv("TRIPOD_SHUTDOWN_BOOT_ID")
+	if bootID == "" {
+		t.Skip("run `make autoscaling-test`")
+	}
+	if container, err := os.ReadFile("/run/systemd/container"); err != nil || strings.TrimSpace(string(container)) != "fleet" {
+		t.Fatalf("got the container type %q, %v, want a fleet host", container, err)
+	}
+	h, response := NewHandler(slog.Default()).(*handler), httptest.NewRecorder()
+	h.enableWake = func(net.HardwareAddr) error { return nil }
+	h.ServeHTTP(response, httptest.NewRequest(http.MethodPost, "/poweroff?mac=00:00:5e:00:53:01&bootID="+bootID, nil))
+	if response.Code != http.StatusAccepted {
+		t.Errorf("got status %d (%s), want 202", response.Code, response.Body)
 	}
 }
 
