@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -43,6 +45,14 @@ func (c *objectClient) releaseClaims(ctx context.Context, application string, li
 	visited := map[types.UID]bool{}
 	for _, claim := range claims.Items {
 		owners := claim.OwnerReferences
+		if i := slices.IndexFunc(owners, func(o metav1.OwnerReference) bool { return o.UID == live.GetUID() }); i >= 0 && isStatefulSet(ref) && !isFromTemplate(live, claim.Name) {
+			// The StatefulSet controller releases only the PVCs of its templates.
+			claim.OwnerReferences = slices.Delete(owners, i, i+1)
+			if _, err := c.Kube.CoreV1().PersistentVolumeClaims(claim.Namespace).Update(ctx, &claim, metav1.UpdateOptions{}); err != nil {
+				return "", fmt.Errorf("remove it from the ownerReferences of PVC %s: %w", claim.Name, err)
+			}
+			continue
+		}
 		if live.GetNamespace() == "" { // A cluster-scoped object may own the PVC's namespace.
 			owners = append(owners, metav1.OwnerReference{Kind: "Namespace", Name: claim.Namespace, UID: types.UID(claim.Namespace)})
 		}
@@ -51,6 +61,18 @@ func (c *objectClient) releaseClaims(ctx context.Context, application string, li
 		}
 	}
 	return "", nil
+}
+
+// isFromTemplate reports whether a PVC is named after one of a StatefulSet's volumeClaimTemplates.
+func isFromTemplate(set *unstructured.Unstructured, claim string) bool {
+	templates, _, _ := unstructured.NestedSlice(set.Object, "spec", "volumeClaimTemplates")
+	return slices.ContainsFunc(templates, func(item any) bool {
+		template, _ := item.(map[string]any)
+		name, _, _ := unstructured.NestedString(template, "metadata", "name")
+		ordinal, ok := strings.CutPrefix(claim, name+"-"+set.GetName()+"-")
+		_, err := strconv.ParseUint(ordinal, 10, 31)
+		return ok && err == nil
+	})
 }
 
 // leadsToOwner follows owner references upwards. It stops at a pod, whose PVCs are ephemeral.

@@ -21,14 +21,14 @@ func (c *testCluster) referenceTo(key string) []metav1.OwnerReference {
 }
 
 func (c *testCluster) createClaim(owner string) *v1.PersistentVolumeClaim {
-	claim := &v1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "data", OwnerReferences: c.referenceTo(owner)}}
+	claim := &v1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "data-db-0", OwnerReferences: c.referenceTo(owner)}}
 	must(c.T, c.kube.Tracker().Add(claim))
 	return claim
 }
 
 func TestPrune_StatefulSetReleasesItsPVCsFirst(t *testing.T) {
 	withTestCluster(t, func(c *testCluster) {
-		c.install("shop.yaml", statefulSet(""))
+		c.install("shop.yaml", statefulSet("volumeClaimTemplates: [{metadata: {name: data}}]"))
 		claim := c.createClaim("StatefulSet/db")
 		c.uninstall("shop.yaml")
 		c.wantField("StatefulSet/db", "spec.persistentVolumeClaimRetentionPolicy.whenDeleted", "Retain")
@@ -38,6 +38,20 @@ func TestPrune_StatefulSetReleasesItsPVCsFirst(t *testing.T) {
 		c.settle()
 		c.wantHistory("+StatefulSet/db -StatefulSet/db")
 		c.wantState("shop", "", "")
+	})
+}
+
+func TestPrune_ReleasesPVCThatIsNotFromATemplate(t *testing.T) {
+	withTestCluster(t, func(c *testCluster) {
+		c.install("shop.yaml", statefulSet("volumeClaimTemplates: [{metadata: {name: logs}}]"))
+		name := c.createClaim("StatefulSet/db").Name
+		c.uninstall("shop.yaml")
+		c.wantHistory("+StatefulSet/db -StatefulSet/db")
+		c.wantState("shop", "", "")
+		claim, err := c.kube.CoreV1().PersistentVolumeClaims("default").Get(c.Context(), name, metav1.GetOptions{})
+		if err != nil || len(claim.OwnerReferences) > 0 {
+			c.Errorf("got %v, %v, want a PVC without an owner", claim, err)
+		}
 	})
 }
 
