@@ -97,7 +97,9 @@ func compareRenderings(rendering, again []*object, accept func(*object, differen
 		counterparts[key] = counterparts[key][1:]
 		for name, f := range fieldsOf(o) {
 			for _, d := range textDifferences(f.text, others[name].text) {
-				if accept(o, d) {
+				// A list may have the keys of a map in a random order.
+				isMoved := f.inline && slices.ContainsFunc(sortedKeys(others), func(name string) bool { return others[name].text == f.text })
+				if !isMoved && accept(o, d) {
 					values = append(values, d.own)
 				}
 			}
@@ -127,6 +129,12 @@ func textDifferences(own, other string) (found []difference) {
 	sortedWords := func(text string) []string { return slices.Sorted(slices.Values(words.FindAllString(text, -1))) }
 	if all := sortedWords(own); len(all) > 1 && slices.Equal(all, sortedWords(other)) {
 		return nil
+	}
+	if items, otherItems := strings.Split(own, itemEnd), strings.Split(other, itemEnd); len(items) > 1 && len(items) == len(otherItems) {
+		for i, item := range items {
+			found = append(found, textDifferences(item, otherItems[i])...)
+		}
+		return found
 	}
 	for i, line := range ownLines {
 		found = append(found, lineDifferences(line, otherLines[i])...)

@@ -21,6 +21,8 @@ func (v Values) locate(value, text, other string) (string, bool) {
 	if after != "" { // The rest of the line may have changed. A value of the same form is still certain to be complete.
 		ends = append(ends, `(`+wordPattern+`)`+regexp.QuoteMeta(after[:1]))
 	}
+	// In a list, another item may have taken the place.
+	anyLength := !strings.HasSuffix(text, itemEnd) || pemBlocks.MatchString(value)
 	var starts []string
 	for _, word := range slices.Backward(words.FindAllStringIndex(before, -1)) {
 		if starts = append(starts, `(?:\A|[^\w+/-])`+v.pattern(before[word[0]:])); len(starts) == maxContextWords {
@@ -36,7 +38,7 @@ func (v Values) locate(value, text, other string) (string, bool) {
 			if err != nil || soleMatch(place, text) != value { // It does not compile for text that is not UTF-8.
 				continue
 			}
-			if found := soleMatch(place, other); found != "" && (i == 0 || len(found) == len(value)) {
+			if found := soleMatch(place, other); found != "" && (i == 0 && anyLength || len(found) == len(value)) {
 				return found, true
 			}
 		}

@@ -34,9 +34,10 @@ func Resolve(values Values, targets []Target, useRecorded bool) (*Substitution, 
 	}
 	// A field that is nothing but a value is the most reliable source, so those come first.
 	all := s.occurrences(targets)
+	s.sources = all
 	for _, o := range all {
 		if o.text == o.value && o.live != "" {
-			s.kept[o.manifest][o.name] = keptField{field: field{o.path, o.live}}
+			s.kept[o.manifest][o.name] = keptField{field: field{o.path, o.live, o.inline}}
 			s.current[o.value] = cmp.Or(s.current[o.value], o.live)
 		}
 	}
@@ -61,18 +62,28 @@ type occurrence struct {
 	manifest    *object
 	name, value string
 	live        string // the field's text in the cluster
+	recorded    bool   // whether the live object's annotation names the field
+	// mayHaveMoved is set if the live object has a generated value in an inline field that the manifest lacks.
+	mayHaveMoved bool
 }
 
+// occurrences leaves out inline copies of other fields, which follow their originals.
 func (s *Substitution) occurrences(targets []Target) (all []occurrence) {
+	var originals Values
 	for _, t := range targets {
-		fields, live := fieldsOf(t.Manifest), fieldsOf(t.Live)
+		fields, live, recorded := fieldsOf(t.Manifest), fieldsOf(t.Live), sortedKeys(recordedPositions(t.Live))
+		mayHaveMoved := slices.ContainsFunc(recorded, func(name string) bool { return live[name].inline && len(s.values.in(fields[name].text)) == 0 })
 		for _, name := range sortedKeys(fields) {
-			for _, value := range s.values.in(fields[name].text) {
-				all = append(all, occurrence{fields[name], t.Manifest, name, value, live[name].text})
+			f := fields[name]
+			for _, value := range s.values.in(f.text) {
+				all = append(all, occurrence{f, t.Manifest, name, value, live[name].text, slices.Contains(recorded, name), mayHaveMoved})
+				if !f.inline {
+					originals = append(originals, value, encode(value), encode(f.text))
+				}
 			}
 		}
 	}
-	return all
+	return slices.DeleteFunc(all, func(o occurrence) bool { return o.inline && !o.recorded && len(originals.in(o.value)) > 0 })
 }
 
 // keepInstallOnlyFields covers a chart that generates a value for an installation, and only looks it up for an upgrade.
@@ -80,7 +91,11 @@ func (s *Substitution) keepInstallOnlyFields(t Target) {
 	fields, live := fieldsOf(t.Manifest), fieldsOf(t.Live)
 	for name, f := range fieldsOf(t.AtInstall) {
 		if len(s.values.in(f.text)) > 0 && fields[name].text == "" && live[name].text != "" {
-			s.kept[t.Manifest][name] = keptField{field: live[name]}
+			if !f.inline {
+				s.kept[t.Manifest][name] = keptField{field: live[name]}
+			} else if empty, ok := fields[name]; ok {
+				s.kept[t.Manifest][name] = keptField{field: field{empty.path, live[name].text, true}}
+			}
 		}
 	}
 }
@@ -104,7 +119,7 @@ func (s *Substitution) keepRecordedValues(t Target) {
 			if !slices.ContainsFunc(recorded, func(value string) bool { return !strings.Contains(f.text, value) }) {
 				s.kept[t.Manifest][name] = keptField{f, positionOf(recorded, f.text)}
 			}
-		case isSecret(t.Manifest): // The newer version may have encrypted data with this key.
+		case isSecret(t.Manifest) && !live[name].inline: // The newer version may have encrypted data with this key.
 			s.kept[t.Manifest][name] = keptField{live[name], position}
 		}
 	}
@@ -114,8 +129,8 @@ func (s *Substitution) checkResolved(o occurrence, all []occurrence) error {
 	if s.current[o.value] != "" || s.replacer.Replace(o.value) != o.value {
 		return nil
 	}
-	if o.live != "" {
-		return fmt.Errorf("%s: %s has a generated value whose current counterpart cannot be found: pack the chart with the current password or key as a value, or remove that field from the object to accept a new one", keyOf(o.manifest), o.name)
+	if o.live != "" || o.mayHaveMoved {
+		return fmt.Errorf("%s: %s has a generated value whose current counterpart cannot be found: pack the chart with that password or key as a value, or add its setting to that field in the cluster; use the current value unless the setting is new", keyOf(o.manifest), o.name)
 	}
 	for _, ca := range all {
 		if current := s.current[ca.value]; ca.live != "" && current != "" && current != ca.value && isSignedBy(o.value, ca.value) {

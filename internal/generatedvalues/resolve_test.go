@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+
+	"sigs.k8s.io/yaml"
 )
 
 const alphanumeric = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
@@ -82,5 +84,70 @@ func TestInfer_IgnoresDeliberateDifferences(t *testing.T) {
 		if got := Infer([]*object{secret(install)}, []*object{secret(upgrade)}); len(got) > 0 {
 			t.Errorf("%q and %q: got %q, want no value", install, upgrade, got)
 		}
+	}
+}
+
+func TestResolve_ValuesInListsAndAnnotations(t *testing.T) {
+	for name, c := range map[string]struct {
+		was, is string
+		refused bool
+	}{
+		"env":                {was: "env: [{name: A, value: KEPT}]", is: "env: [{name: B, value: b}, {name: A, value: KEPT}]"},
+		"args":               {was: "args: [--password, KEPT]", is: "args: [-v, --password, KEPT, 1]"},
+		"unnamed item":       {was: "users: [{p: KEPT}]", is: "users: [{p: KEPT, role: a}]"},
+		"annotation":         {was: "metadata: {annotations: {a: KEPT}}", is: "metadata: {annotations: {a: KEPT}}"},
+		"pod annotation":     {was: "t: {metadata: {annotations: {password: KEPT}}}", is: "t: {metadata: {annotations: {password: KEPT}}}"},
+		"rollout":            {was: "t: {metadata: {annotations: {rollme: NEW, a: NEW, checksum/secret: NEW}}}", is: "t: {metadata: {annotations: {rollme: at NEW, a: NEW, checksum/secret: NEW}}}"},
+		"checksum in env":    {was: "env: [{name: CONFIG_HASH, value: NEW}]", is: "env: [{name: CONFIG_HASH, value: NEW}]"},
+		"new copy":           {was: "args: [-v]", is: "args: [-v, NEW], password: NEW"},
+		"renamed env":        {"env: [{name: A, value: KEPT}]", "env: [{name: B, value: KEPT}]", true},
+		"displaced argument": {"args: [login, -v, KEPT]", "args: [login, KEPT]", true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			render := func(text, kept, replaced string) *object {
+				o := &object{}
+				if err := yaml.Unmarshal([]byte("{"+strings.NewReplacer("KEPT", kept, "NEW", replaced).Replace(text)+"}"), &o.Object); err != nil {
+					t.Fatal(err)
+				}
+				o.SetName("db")
+				return o
+			}
+			apply := func(text, value string, live *object) (*object, error) {
+				o := render(text, value, value)
+				return applyOver(Detect([]*object{o}, []*object{render(text, "planted0", "planted0")}), Target{Manifest: o, Live: live}, false)
+			}
+			live, err := apply(c.was, "planted1", nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			got, err := apply(c.is, "planted2", live)
+			if (err != nil) != c.refused {
+				t.Fatalf("got %v, want refused %t", err, c.refused)
+			}
+			if c.refused {
+				return
+			}
+			annotations := got.GetAnnotations()
+			if delete(annotations, annotation); len(annotations) == 0 {
+				annotations = nil
+			}
+			got.SetAnnotations(annotations)
+			if want := render(c.is, "planted1", "planted2"); fmt.Sprint(got) != fmt.Sprint(want) {
+				t.Errorf("got %v, want %v", got, want)
+			}
+		})
+	}
+}
+
+func TestResolve_AdviceForNewValueKeepsTheOthers(t *testing.T) {
+	values, manifest := Values{"planted1", "planted2"}, secret("a=planted1\nb=planted2\n")
+	_, err := applyOver(values, Target{Manifest: manifest, Live: secret("a=original\n")}, false)
+	if got := fmt.Sprint(err); !strings.Contains(got, "add its setting") || strings.Contains(got, "remove") {
+		t.Errorf("got %v, want the advice to add the setting", err)
+	}
+	const edited = "a=original\nb=chosen\n"
+	o, err := applyOver(values, Target{Manifest: manifest, Live: secret(edited)}, false)
+	if got := fieldsOf(o)["data.key"].text; err != nil || got != edited {
+		t.Errorf("got %q, %v, want %q", got, err, edited)
 	}
 }

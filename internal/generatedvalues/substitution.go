@@ -14,6 +14,8 @@ import (
 // Substitution replaces the generated values of a package with those that the cluster has.
 type Substitution struct {
 	values Values
+	// sources are the places from which the next upgrade reads the values.
+	sources []occurrence
 	// current maps a value to its counterpart in the cluster. A value without one is new, and is applied as it is.
 	current map[string]string
 	// kept has the fields of each manifest whose final text comes from the same field in the cluster.
@@ -70,18 +72,21 @@ func (s *Substitution) Apply(manifest *unstructured.Unstructured) (*unstructured
 			values[i] = cmp.Or(s.current[value], value)
 		}
 		f.text = cmp.Or(s.current[f.text], s.replacer.Replace(f.text))
-		fields[name], positions[name] = f, positionOf(values, f.text)
+		fields[name] = f
+		if !f.inline || slices.ContainsFunc(s.sources, func(o occurrence) bool { return o.manifest == manifest && o.name == name }) {
+			positions[name] = positionOf(values, f.text)
+		}
 	}
 	for name, f := range s.kept[manifest] {
 		fields[name], positions[name] = f.field, f.position
-	}
-	if len(fields) == 0 {
-		return o, nil
 	}
 	for name, f := range fields {
 		if f.setIn(o) != nil { // The error may quote a value.
 			return nil, fmt.Errorf("cannot keep %s, because its parent is not a map in the manifest: correct the chart", name)
 		}
+	}
+	if len(positions) == 0 {
+		return o, nil
 	}
 	recorded, err := json.Marshal(positions)
 	if err != nil {
