@@ -5,27 +5,37 @@ import (
 	"strings"
 	"testing"
 
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apiserver/pkg/endpoints/request"
-	"k8s.io/kubernetes/pkg/apis/core"
+	kstorage "k8s.io/apiserver/pkg/storage"
 )
 
-func TestGetList_LargeDeletionGetsOnlyNames(t *testing.T) {
+func TestGetList_OnlyTheFinalizerOfALargeCRDGetsBareNames(t *testing.T) {
 	r := podRig(t)
 	for i := range 9 {
-		r.putPod("here", fmt.Sprint("pod-", i), "", map[string]string{"padding": strings.Repeat("x", 1<<20)})
+		r.putRawValue(fmt.Sprint("here/", i), fmt.Appendf(nil,
+			`{"apiVersion":"example.com/v1","kind":"Thing","metadata":{"namespace":"here","name":"%d","labels":{"padding":%q}}}`, i, strings.Repeat("x", 1<<20)))
 	}
-	pods := r.newResource()
+	r.config.Triggers, r.config.Attrs, r.config.Codec = nil, kstorage.DefaultNamespaceScopedAttr, unstructured.UnstructuredJSONScheme
+	r.config.New = func() runtime.Object { return &unstructured.Unstructured{} }
+	things := r.newResource()
 	for _, c := range []struct {
-		verb, field string
+		verb, field string // The finalizer has no verb.
 		wantLabels  int
-	}{{"deletecollection", "", 0}, {"deletecollection", "metadata.name!=pod-8,metadata.name!=pod-7", 1}, {"list", "", 1}} {
-		var list core.PodList
-		ctx := request.WithRequestInfo(t.Context(), &request.RequestInfo{Verb: c.verb})
-		if err := pods.GetList(ctx, root, podListOptions("", c.field, 0), &list); err != nil {
+	}{{"", "", 0}, {"", "metadata.name!=8,metadata.name!=7", 1}, {"deletecollection", "", 1}, {"list", "", 1}} {
+		var list unstructured.UnstructuredList
+		ctx := t.Context()
+		if c.verb != "" {
+			ctx = request.WithRequestInfo(ctx, &request.RequestInfo{Verb: c.verb})
+		}
+		options := podListOptions("", c.field, 0)
+		options.Predicate.GetAttrs = r.config.Attrs
+		if err := things.GetList(ctx, root, options, &list); err != nil {
 			t.Fatal(err)
 		}
-		if got := list.Items[0]; got.Namespace != "here" || got.Name != "pod-0" || len(got.Labels) != c.wantLabels {
-			t.Errorf("%+v: got %s/%s with %d labels", c, got.Namespace, got.Name, len(got.Labels))
+		if got := list.Items[0]; got.GetNamespace() != "here" || got.GetName() != "0" || len(got.GetLabels()) != c.wantLabels {
+			t.Errorf("%+v: got %s/%s with %d labels", c, got.GetNamespace(), got.GetName(), len(got.GetLabels()))
 		}
 	}
 }
