@@ -99,7 +99,7 @@ var controlPlaneDefinitions = []Definition{
 		Code: PeerKernelTableFull, Severity: SeverityWarning,
 		Title:    "A kernel table on a peer is nearly full",
 		NextStep: "Raise the named limit in /etc/sysctl.d, and run `sysctl --system`.",
-		Page:     "scale.md",
+		Page:     "pod-network.md#kernel-settings",
 	},
 	{
 		Code: EvenVoterCount, Severity: SeverityInfo,

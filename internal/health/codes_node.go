@@ -233,6 +233,6 @@ var nodeDefinitions = []Definition{
 		Code: NodeKernelTableFull, Severity: SeverityInfo,
 		Title:    "A kernel table on a node is nearly full",
 		NextStep: "Raise the named limit in /etc/sysctl.d, and run `sysctl --system`.",
-		Page:     "scale.md",
+		Page:     "pod-network.md#kernel-settings",
 	},
 }

@@ -18,7 +18,7 @@ import (
 
 // markdown leaves out GitHub's automatic links, because the bare URLs in the manual are examples.
 var markdown = goldmark.New(
-	goldmark.WithExtensions(extension.Table, extension.Strikethrough, extension.TaskList),
+	goldmark.WithExtensions(extension.Table, extension.TaskList),
 	goldmark.WithRendererOptions(renderer.WithNodeRenderers(util.Prioritized(nodeRenderer{}, 0))),
 )
 
