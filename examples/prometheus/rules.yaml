@@ -357,6 +357,13 @@ groups:
     annotations:
       summary: "No peer can connect to a node."
       description: "Allow connections from the peers to the node's kubelet API, TCP 10250 by default. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodObjectsRefused
+    expr: max by (code, node) (tripod_health_warnings{code="objects-refused"}) > 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "The peers have no room for new objects."
+      description: "Stop the client that creates too many objects, and delete them. If all are needed, give the peers more memory. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodPeerAddressMissing
     expr: max by (code, node) (tripod_health_warnings{code="peer-address-missing"}) > 0
     for: 5m
@@ -364,6 +371,13 @@ groups:
     annotations:
       summary: "A peer's host has lost its address."
       description: "Give the host its address back, or move the peer to the new address with `controld readdress`. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodPeerAddressesDiffer
+    expr: max by (code, node) (tripod_health_warnings{code="peer-addresses-differ"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "The peers disagree on the virtual IP or on loadBalancerAddresses."
+      description: "Complete or cancel the change that `controld readdress` shows. If there is none, correct the peer that differs. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodPeerCertificateExpiring
     expr: max by (code, node) (tripod_health_warnings{code="peer-certificate-expiring"}) > 0
     for: 15m
@@ -378,6 +392,13 @@ groups:
     annotations:
       summary: "A peer has lost its newest Raft data."
       description: "Check that the right disk is mounted at /var/lib/controld, and let the peer catch up with the leader. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodPeerDiskSlow
+    expr: max by (code, node) (tripod_health_warnings{code="peer-disk-slow"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A peer's disk is too slow for the Raft log."
+      description: "Check `dmesg` on that peer for disk errors, and look for a RAID rebuild or another workload that saturates the disk. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodPeerKernelTableFull
     expr: max by (code, node) (tripod_health_warnings{code="peer-kernel-table-full"}) > 0
     for: 15m
@@ -392,6 +413,13 @@ groups:
     annotations:
       summary: "A peer is far behind the leader."
       description: "Check that peer's disk latency with `controld doctor`, and its CPU load. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodPeerMemoryLow
+    expr: max by (code, node) (tripod_health_warnings{code="peer-memory-low"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "The peers' memory is nearly at its limit."
+      description: "Delete unneeded objects, or give the peers more memory. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodPeerNotRejoined
     expr: max by (code, node) (tripod_health_warnings{code="peer-not-rejoined"}) > 0
     for: 15m
@@ -427,6 +455,13 @@ groups:
     annotations:
       summary: "Several pods in a row have failed to start."
       description: "Read the Events of those pods and `journalctl -u containerd`. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodPodsFrozen
+    expr: max by (code, node) (tripod_health_warnings{code="pods-frozen"}) > 0
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "Fencing has frozen the pods of a node."
+      description: "Reconnect the node, or bring the other hosts back. If it is the only host left, see `noded fencing release --help`. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodPowerControlFailing
     expr: max by (code, node) (tripod_health_warnings{code="power-control-failing"}) > 0
     for: 15m
@@ -448,6 +483,13 @@ groups:
     annotations:
       summary: "A peer trusts a revoked signing key."
       description: "Revoke the key on every peer. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodSecretsUnrecoverable
+    expr: max by (code, node) (tripod_health_warnings{code="secrets-unrecoverable"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A hardened cluster has no recovery key for its Secrets."
+      description: "Run `controld recovery-key`, and keep the key outside the cluster. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodSecurityRolloutBlocked
     expr: max by (code, node) (tripod_health_warnings{code="security-rollout-blocked"}) > 0
     for: 15m
@@ -490,6 +532,13 @@ groups:
     annotations:
       summary: "Two copies of the cluster exist."
       description: "Decide which copy to keep, and run the command from the message on the peers that it names. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodStandbyFailing
+    expr: max by (code, node) (tripod_health_warnings{code="standby-failing"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "A follower's standby scheduler is failing."
+      description: "Read `journalctl -u controld` on that peer. controld restarts the scheduler automatically, but a failover to that peer may take longer. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodStaticPodFailing
     expr: max by (code, node) (tripod_health_warnings{code="static-pod-failing"}) > 0
     for: 15m
@@ -518,6 +567,13 @@ groups:
     annotations:
       summary: "A host's time service does not work."
       description: "Read `journalctl -u chrony` on the host, correct the cause, and run `systemctl restart chrony`. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
+  - alert: TripodTimeSourceRefused
+    expr: max by (code, node) (tripod_health_warnings{code="time-source-refused"}) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "chrony refuses a host's time source."
+      description: "Run `chronyc selectdata -a -v` on the host. Remove unreachable NTS sources from chrony's configuration, or raise maxdistance, and run `systemctl restart chrony`. For details, run {{ with $labels.node }}`noded status` on {{ . }}{{ else }}`controld status` on the peers{{ end }}."
   - alert: TripodUnclassified
     expr: max by (code, node) (tripod_health_warnings{code="unclassified"}) > 0
     for: 15m
