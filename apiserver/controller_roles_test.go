@@ -102,8 +102,9 @@ func neededCalls(t *testing.T, graph callGraph, controller, dir string) map[apiC
 func TestControllerRoles_MatchTheCallsInTheSource(t *testing.T) {
 	graph, c := loadCallGraph(t), startWithHardenedRoles(t)
 	dirs := map[string]string{"scheduler": "scheduling", "clock": "controllers/runtime/elapsed"}
+	libraries := []string{"runtime", "podbackoff"} // Their calls count for the controllers that use them.
 	for _, f := range graph {
-		if name, ok := strings.CutPrefix(strings.Replace(f.pkg, "/internal/", "/", 1), "controllers/"); ok && name != "runtime" && !strings.Contains(name, "/") {
+		if name, ok := strings.CutPrefix(strings.Replace(f.pkg, "/internal/", "/", 1), "controllers/"); ok && !slices.Contains(libraries, name) && !strings.Contains(name, "/") {
 			dirs[name] = f.pkg
 		}
 	}
