@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
 // WebDriver's codes for special keys.
@@ -95,6 +97,8 @@ func (b browser) open(t *testing.T, in Input) browser {
 			t.Errorf("got console messages %q, want none", messages)
 		}
 	})
+	// On a busy machine, the navigation can return before the page's script has run.
+	poll.Until(t, time.Minute, "the page's script has run", func() bool { return b.eval("document.onkeydown !== null") == true })
 	return b
 }
 
