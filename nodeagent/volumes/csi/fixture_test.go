@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -120,7 +121,14 @@ func (r *fixture) startDriver() {
 	}()
 	r.killDriver = cancel
 	r.t.Cleanup(func() { cancel(); <-ended })
-	poll.Until(r.t, 20*time.Second, "the driver serves", func() bool { _, err := os.Stat(r.driverSocketPath()); return err == nil })
+	// The socket's file exists before the driver listens on it.
+	poll.UntilNoError(r.t, 20*time.Second, "the driver serves", func() error {
+		conn, err := net.Dial("unix", r.driverSocketPath())
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	})
 }
 
 // restartNoded simulates a noded restart, which keeps only the state on disk.
