@@ -107,6 +107,9 @@ func (s *Set) dial(ctx context.Context, shake func(context.Context, net.Conn) (n
 					}()
 				}
 				s.mu.Lock()
+				if s.current != "" && s.current != r.peer {
+					s.failedOverAt = time.Now()
+				}
 				s.current = r.peer
 				if s.bad == r.peer {
 					s.bad = ""
@@ -131,6 +134,17 @@ func (s *Set) dial(ctx context.Context, shake func(context.Context, net.Conn) (n
 			}
 		}
 	}
+}
+
+// failoverSettleTime is how long the remaining peers may be busy with an election and with the nodes of the lost peer.
+const failoverSettleTime = 10 * time.Second
+
+// settling reports whether this node has just lost its peer. It compares no peers then: all of them look slow or not
+// ready, and each comparison would cost them another handshake.
+func (s *Set) settling() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return time.Since(s.failedOverAt) < failoverSettleTime
 }
 
 // attempt connects to one peer.

@@ -50,6 +50,29 @@ func TestClient_FailoverCostsAtMostTwoHandshakes(t *testing.T) {
 	}
 }
 
+func TestClient_ElectionAfterAFailoverCostsNoFurtherHandshake(t *testing.T) {
+	c := newCluster(t, 3)
+	client, handshakes := countingClient(t, c, 0)
+	dead := c.peer(client.set.Current()).srv
+	dead.CloseClientConnections()
+	dead.Close()
+	getAnyhow(t, client)
+	survivor, before := client.set.Current(), handshakes.Load()
+	c.peer(survivor).sick.Store(true) // It has not learned of the new leader yet.
+	client.checkPeriodically(t.Context())
+	client.leaveIfStillSilent(t.Context(), survivor, 0)
+	client.leaveIfStillSilent(t.Context(), survivor, attemptsPerPeer)
+	if got := handshakes.Load() - before; got != 0 || client.set.Current() != survivor {
+		t.Fatalf("got %d further handshakes and the peer %s, want none and %s", got, client.set.Current(), survivor)
+	}
+	client.set.mu.Lock()
+	client.set.failedOverAt = time.Now().Add(-failoverSettleTime)
+	client.set.mu.Unlock()
+	if client.checkPeriodically(t.Context()); client.set.Current() == survivor {
+		t.Error("the node stays with a peer that is still not ready after the election")
+	}
+}
+
 func TestClient_ProbesCostOneHandshakePerPeer(t *testing.T) {
 	c := newCluster(t, 3)
 	client, handshakes := countingClient(t, c, 0)

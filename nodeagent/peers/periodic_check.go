@@ -62,7 +62,7 @@ func (c *Client) check(ctx context.Context, alternatives []string) {
 			// The probe may have connected to another peer. Without a connection, the next dial chooses one.
 			peer, _ = c.set.mostSilent()
 		}
-		if err != nil && peer != "" {
+		if err != nil && peer != "" && !c.set.settling() {
 			c.replace(ctx, peer, transport, err, alternatives)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"time"
 
 	"github.com/tripod-cluster/tripod/pki"
 )
@@ -32,6 +33,8 @@ type Set struct {
 	current string   // the one dialled last with success; "" before the first
 	bad     string   // the one left last because it could not serve: tried at the very end
 	conns   map[*conn]struct{}
+
+	failedOverAt time.Time // when a dial last replaced the current peer
 }
 
 // file is the persisted form.

@@ -56,7 +56,7 @@ func (c *Client) leaveSilentPeers(ctx context.Context) {
 		switch {
 		case wait > 0:
 			attempt = 0
-		case !limit.Allow():
+		case c.set.settling() || !limit.Allow():
 			wait = comparisonTime
 		case c.leaveIfStillSilent(ctx, peer, attempt):
 			wait = switchCooldown
@@ -79,7 +79,7 @@ func (c *Client) leaveIfStillSilent(ctx context.Context, peer string, attempt in
 	if len(others) > 0 {
 		other = others[attempt/attemptsPerPeer%len(others)]
 	}
-	ready := other != "" && probe(ctx, c.prober.transport(other), readyPath, comparisonTime) == nil
+	ready := other != "" && !c.set.settling() && probe(ctx, c.prober.transport(other), readyPath, comparisonTime) == nil
 	<-comparison.Done()
 	still, silence := c.set.mostSilent()
 	if !ready || still != peer || silence < silentAfter+comparisonTime {
