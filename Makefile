@@ -15,7 +15,7 @@ export TMPDIR ?= /var/tmp
 endif
 # Fewer garbage collections make the compiler and the linker faster. Tests must not inherit this setting.
 LESS_GC := GOGC=400 GOMEMLIMIT=2GiB
-# FIPS=1 links the frozen version of Go's FIPS 140-3 module and enables it. See docs/fips.md.
+# FIPS=1 links the frozen version of Go's FIPS 140-3 module and enables it. See docs/security/fips.md.
 $(if $(filter-out 0 1,$(FIPS)),$(error FIPS is 0 or 1, not $(FIPS)))
 FIPS_MODULE := $(if $(filter 1,$(FIPS)),v1.0.0)
 BUILD := $(LESS_GC) $(if $(FIPS_MODULE),GOFIPS140=$(FIPS_MODULE)) go build
@@ -48,7 +48,7 @@ PROGRAMS := ./cmd/controld ./cmd/noded ./cmd/kubectl ./cmd/tripod-pack
 
 # PGO=FILE optimizes controld with a CPU profile. That recompiles all its dependencies, so it is only for releases.
 ifneq ($(PGO),)
-$(if $(shell test -f '$(PGO)' -a -s '$(PGO)' && echo ok),,$(error PGO=$(PGO) is missing or empty: docs/packing.md shows how to record a profile))
+$(if $(shell test -f '$(PGO)' -a -s '$(PGO)' && echo ok),,$(error PGO=$(PGO) is missing or empty: docs/applications/packing.md shows how to record a profile))
 $(if $(filter-out build deb bundle,$(MAKECMDGOALS)),$(error PGO applies only to the targets build, deb and bundle))
 endif
 WITHOUT_PGO := $(filter-out $(if $(PGO),./cmd/controld),$(PROGRAMS))
@@ -312,7 +312,7 @@ bench-api: ## benchmark the Kubernetes API against upstream's control plane, thr
 	@echo "building upstream's control plane $(KUBE) (a first build takes about 10 minutes on 2 cores)"
 	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test ./test/benchapi -count=1 -v -run '^TestBench/$(PART)' -timeout 90m
 
-# docs/scale.md describes these variables.
+# docs/benchmarks/scale.md describes these variables.
 SCALE_OPTIONS := SIDES NODES MILLION_NODES PARTS FILL WINDOW STALL LIMIT APPEND
 bench-scale: ## benchmark up to 5000 simulated nodes against the last release and upstream, and a million pods; SIDES=tripod NODES=100,1000; .tripod/bench/scale.json
 	@mkdir -p $(T)/bench $(T)/plane

@@ -12,7 +12,7 @@ import (
 
 // Parse reads YAML documents or a stream of JSON objects, with or without a byte order mark and with any line endings.
 // A List yields its items. Parse reads all of the input or fails, because an object that it missed would be pruned.
-// It refuses input that exceeds a limit in docs/input-limits.md.
+// It refuses input that exceeds a limit in docs/reference/input-limits.md.
 func Parse(file []byte) (objects []*unstructured.Unstructured, err error) {
 	return new(manifest.Parser).Parse(file)
 }

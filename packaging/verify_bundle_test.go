@@ -29,7 +29,7 @@ func TestVerifyBundle_ScriptAndManual(t *testing.T) {
 	if err != nil || fingerprint == "" {
 		t.Fatalf("got %q (%v), want the directory accepted", out, err)
 	}
-	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(readFile(t, "../docs/verifying-bundles.md"), -1)
+	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(readFile(t, "../docs/applications/verifying-bundles.md"), -1)
 	const signAgain = `"$pack" key ../../k; cp ../../k.gpg tripod-archive-keyring.gpg; "$pack" bundle --key ../../k -o ../../b *.deb *.gpg setup; rm -r ./*; cp ../../b/* .`
 	for _, c := range []struct {
 		change, want  string

@@ -22,7 +22,7 @@ const cisProfileEffects = `  Namespaces without a Pod Security label enforce the
 `
 
 const stepsAfterHardening = `
-Next steps (see /usr/share/doc/controld/docs/hardening.md):
+Next steps (see /usr/share/doc/controld/docs/security/hardening.md):
   Make sure that you have the recovery key. A restore on new hosts needs it to read Secrets.
   Take a new snapshot. Earlier ones may hold unencrypted Secrets; delete them when you no longer need them.
   The Raft files on each peer can hold unencrypted Secrets for days. Never delete these files; to

@@ -10,7 +10,7 @@ import "github.com/tripod-cluster/tripod/internal/health"
 // Check is the stable name of a check.
 type Check string
 
-// The checks, which docs/doctor.md describes.
+// The checks, which docs/troubleshoot/doctor.md describes.
 const (
 	CheckHosts          Check = "hosts"
 	CheckStatus         Check = "status"

@@ -39,7 +39,7 @@ type Definition struct {
 	Title string
 	// NextStep says what to do, in whole sentences with commands between backquotes.
 	NextStep string
-	// Page optionally names the page of the manual that has the details, such as "backup.md#restore".
+	// Page optionally names the page of the manual that has the details, such as "recover/backup.md#restore".
 	Page string
 	// OnDemand is set if only a command makes the check, so that no alert can be based on it.
 	OnDemand bool

@@ -10,11 +10,11 @@ var poweroffDefinitions = []Definition{
 	{
 		Code: SitePoweringOff, Severity: SeverityWarning, Title: "The site is powering off",
 		NextStep: "Wait until the hosts are off, or run `controld poweroff --cancel` on a peer.",
-		Page:     "site-poweroff.md#cancel-a-power-off",
+		Page:     "availability/site-poweroff.md#cancel-a-power-off",
 	},
 	{
 		Code: SitePoweringOn, Severity: SeverityWarning, Title: "The site is waiting for its hosts after a power-off",
 		NextStep: "Switch the missing hosts on. If one will not return, run `controld poweroff --cancel` so that its pods can move.",
-		Page:     "site-poweroff.md#power-the-site-on",
+		Page:     "availability/site-poweroff.md#power-the-site-on",
 	},
 }

@@ -8,15 +8,15 @@ const (
 )
 
 var readdressDefinitions = []Definition{{
-	Code: ReaddressFailing, Severity: SeverityWarning, Page: "readdress.md",
+	Code: ReaddressFailing, Severity: SeverityWarning, Page: "operate/readdress.md",
 	Title:    "A peer cannot complete an address change",
 	NextStep: "Correct the cause that the message names. `controld readdress` shows the progress.",
 }, {
-	Code: ReaddressPlanned, Severity: SeverityInfo, Page: "readdress.md#progress",
+	Code: ReaddressPlanned, Severity: SeverityInfo, Page: "operate/readdress.md#progress",
 	Title:    "An address change is waiting for the hosts",
 	NextStep: "Give the hosts the addresses that `controld readdress` lists, or run `controld readdress --cancel`.",
 }, {
-	Code: PeerAddressesDiffer, Severity: SeverityWarning, Page: "readdress.md#if-the-peers-disagree",
+	Code: PeerAddressesDiffer, Severity: SeverityWarning, Page: "operate/readdress.md#if-the-peers-disagree",
 	Title:    "The peers disagree on the virtual IP or on loadBalancerAddresses",
 	NextStep: "Complete or cancel the change that `controld readdress` shows. If there is none, correct the peer that differs.",
 }}

@@ -13,13 +13,13 @@ var resourceDefinitions = []Definition{
 		Code: ObjectsRefused, Severity: SeverityCritical,
 		Title:    "The peers have no room for new objects",
 		NextStep: "Stop the client that creates too many objects, and delete them. If all are needed, give the peers more memory.",
-		Page:     "troubleshooting-control-plane.md#new-objects-are-refused",
+		Page:     "troubleshoot/troubleshooting-control-plane.md#new-objects-are-refused",
 	},
 	{
 		Code: PeerMemoryLow, Severity: SeverityWarning,
 		Title:    "The peers' memory is nearly at its limit",
 		NextStep: "Delete unneeded objects, or give the peers more memory.",
-		Page:     "troubleshooting-control-plane.md#new-objects-are-refused",
+		Page:     "troubleshoot/troubleshooting-control-plane.md#new-objects-are-refused",
 	},
 	{
 		Code: PeerDiskSlow, Severity: SeverityWarning,

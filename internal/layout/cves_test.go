@@ -6,7 +6,7 @@ import (
 )
 
 func TestCVETable_NamesExistingTests(t *testing.T) {
-	const page = "docs/kubernetes-cves.md"
+	const page = "docs/reference/kubernetes-cves.md"
 	all := checkout(t)
 	files := tree{page: all[page]}
 	for _, name := range all.names("_test.go") {

@@ -16,7 +16,7 @@ import (
 // Reason says why a pod gets no node. The values are part of the JSON of `controld whatif`.
 type Reason string
 
-// The reasons. docs/whatif.md describes them.
+// The reasons. docs/availability/whatif.md describes them.
 const (
 	NoRoom            Reason = "NoRoom"
 	NoNode            Reason = "NoNode"

@@ -7,7 +7,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/whatif/report"
 )
 
-// These reasons apply before the scheduler sees a replacement. docs/whatif.md describes them.
+// These reasons apply before the scheduler sees a replacement. docs/availability/whatif.md describes them.
 const (
 	reasonDaemonSet       simulation.Reason = "DaemonSet"
 	reasonStaticPod       simulation.Reason = "StaticPod"

@@ -25,7 +25,7 @@ var (
 	fragmentationFirstSeed = flag.Uint64("fragmentation-first-seed", 0, "first seed; use other seeds for tuning than for the manual")
 )
 
-// fragmentation holds the measures that docs/bin-packing.md defines, in percent.
+// fragmentation holds the measures that docs/workloads/bin-packing.md defines, in percent.
 type fragmentation struct {
 	stranded, freeAtFirstRefusal float64
 	// imbalance is the difference between the shares of CPU and memory that the placed pods request in total.
@@ -33,7 +33,7 @@ type fragmentation struct {
 }
 
 func TestPackingProfile_Fragmentation(t *testing.T) {
-	page, err := os.ReadFile("../../docs/bin-packing.md")
+	page, err := os.ReadFile("../../docs/workloads/bin-packing.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,7 +9,7 @@ import (
 
 // The examples in the manual must be valid scheduler configurations.
 func TestLoad_DocumentedExamples(t *testing.T) {
-	page, err := os.ReadFile("../../docs/scheduling.md")
+	page, err := os.ReadFile("../../docs/workloads/scheduling.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,6 +27,6 @@ func TestLoad_DocumentedExamples(t *testing.T) {
 		}
 	}
 	if len(blocks) < 2 {
-		t.Errorf("got %d examples in docs/scheduling.md, want at least 2", len(blocks))
+		t.Errorf("got %d examples in docs/workloads/scheduling.md, want at least 2", len(blocks))
 	}
 }

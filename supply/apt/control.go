@@ -26,7 +26,7 @@ const (
 )
 
 // Paragraphs iterates over the paragraphs of a control file, such as a Packages index. It holds one paragraph in memory
-// at a time. The iteration ends with an error if the file cannot be read or exceeds a limit in docs/input-limits.md.
+// at a time. The iteration ends with an error if the file cannot be read or exceeds a limit in docs/reference/input-limits.md.
 func Paragraphs(r io.Reader) iter.Seq2[Paragraph, error] {
 	return func(yield func(Paragraph, error) bool) {
 		limited := &io.LimitedReader{R: r, N: maxIndexBytes + 1}

@@ -1,6 +1,6 @@
 // Command chaos runs a small site on a fleet under a seeded schedule of operator actions and accidents, and checks
 // invariants during the run and after the cluster has settled. test/chaos/run builds the fleet and starts this
-// command. See docs/chaos.md.
+// command. See docs/develop/chaos.md.
 package main
 
 import (

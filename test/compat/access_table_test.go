@@ -49,7 +49,7 @@ func TestAccessTable_HasEveryRoute(t *testing.T) {
 		})
 	}
 	for _, route := range inSource.missingFrom(inTable) {
-		t.Errorf("the route %s has no row in test/internal/access: add one, and update docs/threat-model.md", route)
+		t.Errorf("the route %s has no row in test/internal/access: add one, and update docs/security/threat-model.md", route)
 	}
 	for _, route := range inTable.missingFrom(inSource) {
 		t.Errorf("the row %s in test/internal/access has no route in the source", route)

@@ -44,7 +44,7 @@ func TestManual_MetricsReferenceIsCurrent(t *testing.T) {
 		comparePage(t, name, func(page string) (string, error) { return docgen.FillBlocks(page, table) })
 	}
 	for source := range unlisted {
-		t.Errorf("the manual lacks the metrics of %s: add it to the name of a generated block in docs/metrics-controld.md or docs/metrics-noded.md, and run `make docs`", source)
+		t.Errorf("the manual lacks the metrics of %s: add it to the name of a generated block in docs/reference/metrics-controld.md or docs/reference/metrics-noded.md, and run `make docs`", source)
 	}
 }
 

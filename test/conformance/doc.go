@@ -10,7 +10,7 @@
 // fails the run, as one does that is not listed and fails.
 //
 // With -others it runs upstream's tests beyond conformance that scope.go has no reason to leave out, and expected-others.txt
-// lists what is known to fail. How each ended is kept in zz_upstream.txt, and the tables of docs/conformance.md are written
+// lists what is known to fail. How each ended is kept in zz_upstream.txt, and the tables of docs/reference/conformance.md are written
 // from that; -table only does the latter, with the results in DIR of a run that was killed.
 //
 // The directory of -out holds summary.txt, junit.xml, failed/ (what each failed test said), results.json (what -resume

@@ -9,7 +9,7 @@ import (
 )
 
 // addRuntimeHandlerScript adds the containerd runtime handler that upstream's RuntimeClass tests expect: runc under a second
-// name, configured as docs/devices.md describes for GPUs. It stays in place and affects no other test.
+// name, configured as docs/workloads/devices.md describes for GPUs. It stays in place and affects no other test.
 const addRuntimeHandlerScript = `f=/etc/containerd/config.toml
 ! grep -q 'runtimes.test-handler' $f || exit 0
 of=$(sed -n 's/^ *\[\(plugins\..*\.runtimes\)\.runc\]$/\1/p' $f)

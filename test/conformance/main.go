@@ -43,7 +43,7 @@ func main() {
 	flag.BoolVar(&o.quick, "quick", false, "run the tests of quick.txt, some of every SIG")
 	flag.BoolVar(&o.others, "others", false, "upstream's other tests, those that any cluster can run, in place of conformance")
 	flag.BoolVar(&o.node, "node", false, "with -others: those of test/e2e_node, on host 1; its program and ginkgo are in node/ of -images")
-	flag.BoolVar(&o.table, "table", false, "run nothing; regenerate the table in docs/conformance.md from what earlier runs recorded, and from the results in -out, if given")
+	flag.BoolVar(&o.table, "table", false, "run nothing; regenerate the table in docs/reference/conformance.md from what earlier runs recorded, and from the results in -out, if given")
 	flag.IntVar(&o.procs, "procs", 4, "tests at a time")
 	flag.DurationVar(&o.kill, "kill", 0, "kill the peers in rotation at this interval while the tests run; 0: never")
 	flag.Parse()

@@ -13,7 +13,7 @@ import (
 )
 
 // recordFile holds the latest result of each upstream test outside the conformance suite. It is committed, every run
-// updates it, and the table in docs/conformance.md is generated from it.
+// updates it, and the table in docs/reference/conformance.md is generated from it.
 const recordFile = "zz_upstream.txt"
 
 // These states appear only in recordFile.

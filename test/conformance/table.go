@@ -12,7 +12,7 @@ import (
 
 // The page that contains the generated table, and the markers around the table.
 const (
-	tablePage  = "docs/conformance.md"
+	tablePage  = "docs/reference/conformance.md"
 	tableBegin = "<!-- written by test/conformance from zz_upstream.txt -->\n"
 	tableEnd   = "<!-- end of what is written -->\n"
 )

@@ -233,7 +233,7 @@ touch /run/gpu-runtime-ran
 case "$*" in *" checkpoint "*) while [ "$1" != --image-path ]; do shift; done; mkdir -p "$2"; touch "$2/pstree.img"; exit ;; esac
 exec runc "$@"`
 
-// addRuntimeClass adds a runtime handler as docs/devices.md describes, and returns the pod field that selects it.
+// addRuntimeClass adds a runtime handler as docs/workloads/devices.md describes, and returns the pod field that selects it.
 func (h runtimeHost) addRuntimeClass(t *testing.T) string {
 	in(t, h.hostIndex, "cat >/usr/local/bin/gpu-runtime <<'X'\n"+fakeRuntime+"\nX\nchmod +x /usr/local/bin/gpu-runtime")
 	file, plugin, head := "/etc/containerd/config.toml", "io.containerd.grpc.v1.cri", ""

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// To programs, a fleet host must look like a fresh Debian installation. docs/test-fleet.md lists the differences.
+// To programs, a fleet host must look like a fresh Debian installation. docs/develop/test-fleet.md lists the differences.
 func TestHost_MatchesDebianDefaults(t *testing.T) {
 	for _, release := range []debianDefaults{
 		{codename: "bookworm", tmpMount: "/", tools: "wget gpgv"}, // apt 2 depends on gpgv.

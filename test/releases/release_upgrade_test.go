@@ -19,7 +19,7 @@ export APT_CONFIG="$PWD/apt.conf"
 
 // releaseUpgrade moves the peer from Debian 12 to 13 with the commands of the manual, while a Deployment runs.
 func (s site) releaseUpgrade(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join(fleet.Top(), "docs/os-upgrade.md"))
+	page, err := os.ReadFile(filepath.Join(fleet.Top(), "docs/operate/os-upgrade.md"))
 	must(t, err)
 	var blocks []string
 	for _, m := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1) {

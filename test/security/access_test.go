@@ -109,7 +109,7 @@ func checkListeners(t *testing.T) {
 	}, poll.Every(2*time.Second))
 	for _, socket := range sockets {
 		if !slices.ContainsFunc(access.Listeners, func(l access.Listener) bool { return l.Socket == socket }) {
-			t.Errorf("the listener %s has no entry in test/internal/access: add one, and update docs/threat-model.md", socket)
+			t.Errorf("the listener %s has no entry in test/internal/access: add one, and update docs/security/threat-model.md", socket)
 		}
 	}
 }

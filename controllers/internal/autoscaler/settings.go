@@ -13,7 +13,7 @@ import (
 // settingsConfigMap is the optional ConfigMap in kube-system that overrides the defaults.
 const settingsConfigMap = "cluster-autoscaler-settings"
 
-// settings holds the cluster-wide configuration. docs/autoscaling.md describes each key.
+// settings holds the cluster-wide configuration. docs/availability/autoscaling.md describes each key.
 type settings struct {
 	scanInterval, newPodDelay, provisionTime         time.Duration
 	initialBackoff, maxBackoff                       time.Duration

@@ -22,7 +22,7 @@ func TestParseSettings_KeepsTheDefaultOfAnInvalidKey(t *testing.T) {
 }
 
 func TestSettings_ManualListsEveryDefault(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/autoscaling.md")
+	page, err := os.ReadFile("../../../docs/availability/autoscaling.md")
 	if err != nil {
 		t.Fatal(err)
 	}

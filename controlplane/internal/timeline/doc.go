@@ -4,5 +4,5 @@
 // the history back. Merge combines the peers' entries.
 //
 // Each kind of entry has its own files and rate limit, so a flood of one kind cannot displace another. Files rotate by
-// size and never by age, so a wrong clock deletes nothing. docs/report.md describes the format and the limits.
+// size and never by age, so a wrong clock deletes nothing. docs/troubleshoot/report.md describes the format and the limits.
 package timeline

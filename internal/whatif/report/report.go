@@ -1,4 +1,4 @@
-// Package report defines the JSON that `controld whatif` prints. docs/whatif.md describes it for users.
+// Package report defines the JSON that `controld whatif` prints. docs/availability/whatif.md describes it for users.
 package report
 
 // Scenario is what happens to a host.

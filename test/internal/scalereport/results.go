@@ -1,5 +1,5 @@
 // Package scalereport stores the results of `make bench-scale` and formats them as Markdown tables, for the terminal and
-// for docs/scale.md.
+// for docs/benchmarks/scale.md.
 package scalereport
 
 import (

@@ -16,7 +16,7 @@ const (
 	noResults   = "This has not been measured.\n"
 )
 
-// Sections are the tables of a report, by the name of their block in docs/scale.md.
+// Sections are the tables of a report, by the name of their block in docs/benchmarks/scale.md.
 var Sections = []struct {
 	Name   string
 	Format func(Results) string

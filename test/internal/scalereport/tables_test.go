@@ -10,7 +10,7 @@ import (
 )
 
 func TestManual_ScalePageIsCurrent(t *testing.T) {
-	const file = "../../../docs/scale.md"
+	const file = "../../../docs/benchmarks/scale.md"
 	results, err := Read("../../../docs/benchmarks/scale/results.json")
 	if err != nil {
 		t.Fatal(err)

@@ -99,7 +99,7 @@ func (r *Runner) resetDaemon(ctx context.Context, host int, daemon string) error
 	return r.testbed.RetryShell(ctx, host, daemon+" reset --yes")
 }
 
-// resetNode removes a node as docs/adding-and-removing-nodes.md describes. Its volumes stay on the host.
+// resetNode removes a node as docs/operate/adding-and-removing-nodes.md describes. Its volumes stay on the host.
 func (r *Runner) resetNode(ctx context.Context, step schedule.Step) error {
 	if err := r.drain(ctx, step); err != nil {
 		return err

@@ -62,7 +62,7 @@ func countImpairedPeers(t Topology, steps []Step) int {
 func validateNextStep(t Topology, earlier []Step, next Step) error {
 	kind, ok := KindByName(next.Action)
 	if !ok {
-		return errors.New("unknown action; docs/chaos.md lists the actions")
+		return errors.New("unknown action; docs/develop/chaos.md lists the actions")
 	}
 	if err := validateStepFields(t, kind, next); err != nil {
 		return err
