@@ -40,6 +40,7 @@ func (p *Peer) connectHealth(reg prometheus.Registerer) {
 	p.problems.HostChecks = func() []health.Warning {
 		return slices.Concat(p.timeWarnings(), p.readdressWarnings(), p.leader.StandbyWarnings())
 	}
+	p.problems.Waiting = func() string { return p.readiness.Waiting() }
 	p.problems.WithSince = func(w []health.Warning) []health.Warning { return p.health.WithSince(basicChecks, time.Now(), w) }
 }
 

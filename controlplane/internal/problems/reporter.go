@@ -31,6 +31,11 @@ const Path = "/tripod/v1/problems"
 // warningsQuery asks Path for whole warnings. Without it, and from an earlier release, the answer is a list of messages.
 const warningsQuery = "format=warnings"
 
+// answerTimeout is how long another peer may take to answer before it counts as not serving.
+const answerTimeout = 2500 * time.Millisecond
+
+var errNoAnswer = errors.New("the peer did not answer in time")
+
 // Raft is the part of raftfsm.Node that this package uses.
 type Raft interface {
 	ID() raftfsm.PeerID
@@ -46,6 +51,8 @@ type Reporter struct {
 	// LeaderTasks returns the health of the leader's tasks, or nil on a follower.
 	LeaderTasks func() []peer.DutyStatus
 	Nodes       *reachability.Monitor
+	// Waiting returns what this peer waits for before it serves, or "" if it serves.
+	Waiting func() string
 	// HostChecks returns the warnings of other components about this host.
 	HostChecks func() []health.Warning
 	// WithSince adds the time at which this peer first saw each warning.
@@ -83,6 +90,9 @@ func addressProblems(id peer.Identity, own []net.Addr) []health.Warning {
 // ServeHTTP returns the problems of this host and of its leader tasks to another peer.
 func (r *Reporter) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 	warnings := r.WithSince(append(r.HostProblems(), failingTasks(r.Identity.Name, r.LeaderTasks())...))
+	if waiting := r.Waiting(); waiting != "" {
+		warnings = append(warnings, health.Newf(health.PeerNotServing, r.Identity.Name, "peer %s is not serving: waiting for %s", r.Identity.Name, waiting))
+	}
 	if request.URL.RawQuery == warningsQuery {
 		peerhttp.Reply(w, warnings, nil)
 		return
@@ -105,7 +115,7 @@ func failingTasks(leader string, tasks []peer.DutyStatus) []health.Warning {
 // OtherPeerProblems fetches the problems of the other voters that are reachable over Raft. Unreachable peers are reported
 // separately.
 func (r *Reporter) OtherPeerProblems(ctx context.Context, peers []peer.PeerStatus) []health.Warning {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	ctx, cancel := context.WithTimeoutCause(ctx, answerTimeout, errNoAnswer)
 	defer cancel()
 	members := r.Raft.Members()
 	found := make([][]health.Warning, len(members))
@@ -119,21 +129,26 @@ func (r *Reporter) OtherPeerProblems(ctx context.Context, peers []peer.PeerStatu
 	return slices.Concat(found...)
 }
 
-// fetchPeerProblems fetches the problems of one peer. It returns nil if the peer is slow or runs a release without Path,
-// because neither proves a problem.
+// fetchPeerProblems fetches the problems of one peer. It returns nil if the peer runs a release without Path, or if ctx
+// ends for another reason than errNoAnswer, because neither proves a problem.
 func fetchPeerProblems(ctx context.Context, client *http.Client, name, url string) []health.Warning {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url+Path+"?"+warningsQuery, nil)
 	if err != nil {
 		return nil
 	}
+	notServing := []health.Warning{health.Newf(health.PeerNotServing, name, "peer %s does not serve the Kubernetes API at %s: see `controld status` there", name, url)}
 	resp, err := client.Do(req)
-	if errors.Is(err, syscall.ECONNREFUSED) {
-		return []health.Warning{health.Newf(health.PeerNotServing, name, "peer %s does not serve the Kubernetes API at %s: see `controld status` there", name, url)}
-	}
 	if err != nil {
+		// A starting peer opens its port before it answers there.
+		if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(context.Cause(ctx), errNoAnswer) {
+			return notServing
+		}
 		return nil
 	}
 	defer func() { _ = resp.Body.Close() }()
+	if resp.StatusCode == http.StatusServiceUnavailable {
+		return notServing
+	}
 	var body json.RawMessage
 	if peer.DecodeAnswer(resp, &body) != nil {
 		return nil

@@ -1,6 +1,7 @@
 package problems
 
 import (
+	"context"
 	"encoding/json"
 	"net"
 	"net/http"
@@ -76,6 +77,7 @@ func TestProblems_BetweenMixedVersions(t *testing.T) {
 	want := tracker.Update("host", since, local)[0]
 	current := httptest.NewServer(&Reporter{
 		Identity: peer.Identity{Name: "a", Address: "127.0.0.1"}, LeaderTasks: func() []peer.DutyStatus { return nil },
+		Waiting:    func() string { return "" },
 		HostChecks: func() []health.Warning { return local },
 		WithSince:  func(w []health.Warning) []health.Warning { return tracker.WithSince("host", time.Now(), w) },
 	})
@@ -91,5 +93,35 @@ func TestProblems_BetweenMixedVersions(t *testing.T) {
 	defer earlier.Close()
 	if got := fetchPeerProblems(t.Context(), earlier.Client(), "b", earlier.URL); !slices.Equal(got, health.FromMessages(health.Unclassified, "b", "no link")) {
 		t.Errorf("from an earlier release: got %v, want one unclassified warning", got)
+	}
+}
+
+func TestProblems_StartingPeerIsNotHealthy(t *testing.T) {
+	for name, newHandler := range map[string]func(expire func()) http.HandlerFunc{
+		"it does not answer": func(expire func()) http.HandlerFunc {
+			return func(_ http.ResponseWriter, r *http.Request) { expire(); <-r.Context().Done() }
+		},
+		"it refuses requests": func(func()) http.HandlerFunc {
+			return func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }
+		},
+		"it is not ready": func(func()) http.HandlerFunc {
+			return (&Reporter{
+				Identity: peer.Identity{Name: "a", Address: "127.0.0.1"}, LeaderTasks: func() []peer.DutyStatus { return nil },
+				Waiting:    func() string { return "the API server" },
+				HostChecks: func() []health.Warning { return nil },
+				WithSince:  func(w []health.Warning) []health.Warning { return w },
+			}).ServeHTTP
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			ctx, cancel := context.WithCancelCause(t.Context())
+			defer cancel(nil)
+			starting := httptest.NewServer(newHandler(func() { cancel(errNoAnswer) }))
+			defer starting.Close()
+			got := fetchPeerProblems(ctx, starting.Client(), "a", starting.URL)
+			if !slices.ContainsFunc(got, func(w health.Warning) bool { return w.Code == health.PeerNotServing && w.Host == "a" }) {
+				t.Errorf("got %v, want a warning that peer a does not serve", got)
+			}
+		})
 	}
 }
