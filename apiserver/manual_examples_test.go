@@ -34,7 +34,7 @@ func manualExample(t *testing.T, page, kind string) string {
 
 func TestManual_OIDCExampleAuthenticates(t *testing.T) {
 	c := start(t)
-	example := strings.Replace(manualExample(t, "oidc.md", "AuthenticationConfiguration"), "https://login.example.com/realms/main", c.outside.https.URL, 1)
+	example := strings.Replace(manualExample(t, "security/oidc.md", "AuthenticationConfiguration"), "https://login.example.com/realms/main", c.outside.https.URL, 1)
 	example = regexp.MustCompile(`(?s)\|\s+-----BEGIN.*END CERTIFICATE-----`).ReplaceAllLiteralString(example, fmt.Sprintf("%q", c.outside.ca()))
 	requireNoError(t, c.outside.write("authentication.yaml", example))
 	defer func() { requireNoError(t, c.outside.writeAuthentication("oidc:")) }()
@@ -53,7 +53,7 @@ func TestManual_OIDCExampleAuthenticates(t *testing.T) {
 }
 
 func TestManual_AuditPolicyExampleHasTheDescribedLevels(t *testing.T) {
-	example, err := policy.LoadPolicyFromBytes([]byte(manualExample(t, "audit-log.md", "Policy")))
+	example, err := policy.LoadPolicyFromBytes([]byte(manualExample(t, "security/audit-log.md", "Policy")))
 	requireNoError(t, err)
 	for call, want := range map[apiCall]audit.Level{
 		{"create", "rbac.authorization.k8s.io", "rolebindings"}: audit.LevelRequestResponse,

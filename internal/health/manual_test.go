@@ -37,7 +37,7 @@ func alertName(d Definition) string {
 }
 
 func TestManual_WarningListIsCurrent(t *testing.T) {
-	const file = manualDir + "warnings.md"
+	const file = manualDir + "reference/warnings.md"
 	page, err := docgen.FillBlocks(readFile(t, file), func(severity string) (string, error) {
 		table := docgen.Header("Code", "Meaning", "Next step")
 		for _, d := range Catalog() {
@@ -51,7 +51,7 @@ func TestManual_WarningListIsCurrent(t *testing.T) {
 			if d.Page != "" {
 				name, _, _ := strings.Cut(d.Page, "#")
 				heading, _, _ := strings.Cut(readFile(t, manualDir+name), "\n")
-				nextStep += fmt.Sprintf(" See [%s](%s).", strings.TrimPrefix(heading, "# "), d.Page)
+				nextStep += fmt.Sprintf(" See [%s](../%s).", strings.TrimPrefix(heading, "# "), d.Page)
 			}
 			table += docgen.Row("`"+string(d.Code)+"`", meaning, nextStep)
 		}

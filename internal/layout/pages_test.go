@@ -170,12 +170,15 @@ func checkMentionedPathsExist(tr tree) []string {
 	return bad
 }
 
-// checkIndexLinksToEveryPage finds pages that the index of the manual does not link to.
+// checkIndexLinksToEveryPage finds pages that the index of the manual does not link to. The decision records
+// have their own index.
 func checkIndexLinksToEveryPage(tr tree) []string {
 	const index = "docs/README.md"
 	var bad []string
 	for _, n := range tr.names(".md") {
-		if path.Dir(n) == "docs" && n != index && !strings.Contains(tr[index], "]("+path.Base(n)+")") {
+		page, inManual := strings.CutPrefix(n, "docs/")
+		isDecision := path.Dir(page) == "decisions" && path.Base(page) != "README.md"
+		if inManual && !isDecision && n != index && !strings.Contains(tr[index], "]("+page+")") {
 			bad = append(bad, index+" does not lead to "+n)
 		}
 	}
@@ -278,6 +281,8 @@ func TestDocChecks_DetectInvalidReferences(t *testing.T) {
 		"no file":              {"files", tree{"x/y/z.go": "", "a.md": "`x/y/w.go`"}, "names x/y/w.go"},
 		"an index":             {"index", tree{"docs/README.md": "[x](x.md)", "docs/x.md": ""}, ""},
 		"a page nobody finds":  {"index", tree{"docs/README.md": "x.md", "docs/x.md": ""}, "does not lead to docs/x.md"},
+		"a page in a folder":   {"index", tree{"docs/README.md": "[x](a/x.md)", "docs/a/x.md": "", "docs/decisions/a.md": ""}, ""},
+		"the wrong folder":     {"index", tree{"docs/README.md": "[x](x.md)", "docs/a/x.md": ""}, "does not lead to docs/a/x.md"},
 		"a decision":           {"decisions", tree{"docs/decisions/README.md": "| [0001](a.md) | Do it |\n", "docs/decisions/a.md": "# 0001: do it\n"}, ""},
 		"another title":        {"decisions", tree{"docs/decisions/README.md": "| [0001](a.md) | Do it |\n", "docs/decisions/a.md": "# 0001: do not\n"}, "calls a.md"},
 		"a decision left out":  {"decisions", tree{"docs/decisions/a.md": "# 0001: do it\n"}, "leaves out"},

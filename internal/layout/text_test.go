@@ -212,7 +212,7 @@ func checkMessages(tr tree) []string {
 	}
 	var bad []string
 	for _, n := range tr.names(".md") {
-		if strings.HasPrefix(n, "docs/troubleshooting") {
+		if strings.HasPrefix(n, "docs/troubleshoot/troubleshooting") {
 			bad = append(bad, unknownMessages(n, tr[n], source.String())...)
 		}
 	}

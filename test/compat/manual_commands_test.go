@@ -12,19 +12,19 @@ import (
 	"github.com/tripod-cluster/tripod/internal/docgen"
 )
 
-const manualDir = "../../docs"
+const referenceDir = "../../docs/reference"
 
 // comparePage fails if a page of the manual differs from what regenerate makes of it. With -update, it rewrites the page.
 func comparePage(t *testing.T, name string, regenerate func(page string) (string, error)) {
 	t.Helper()
-	file := filepath.Join(manualDir, name)
+	file := filepath.Join(referenceDir, name)
 	page, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
 	want, err := regenerate(string(page))
 	if err != nil {
-		t.Errorf("docs/%s: %v", name, err)
+		t.Errorf("docs/reference/%s: %v", name, err)
 		return
 	}
 	docgen.Compare(t, file, want)

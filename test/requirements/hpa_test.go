@@ -86,7 +86,7 @@ func TestHPA_ScalesOnPodsObjectAndExternalMetrics(t *testing.T) {
 	adapter.load.Store(30)
 	adapter.register(t)
 	var manifest string
-	for _, metric := range strings.Split(manualBlock(t, "usage.md", "type: External"), "  - type: ")[1:] {
+	for _, metric := range strings.Split(manualBlock(t, "workloads/usage.md", "type: External"), "  - type: ")[1:] {
 		name := "by-" + strings.ToLower(strings.Fields(metric)[0])
 		manifest += deployment(name, 1, 10, "") + fmt.Sprintf(`---
 apiVersion: autoscaling/v2

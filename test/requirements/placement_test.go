@@ -9,7 +9,7 @@ import (
 
 const rackLabel = "topology.tripod.dev/rack"
 
-const secondScheduler = "second-scheduler.md"
+const secondScheduler = "workloads/second-scheduler.md"
 
 // startScheduler follows the manual on each host, with the given configuration.
 func startScheduler(t *testing.T, config string, on ...host) {
@@ -67,7 +67,7 @@ func TestPackingProfile_FillsNodesNearTheService(t *testing.T) {
 	awaitHealthy(t)
 	first.await(t, "kubectl get pods -o name", "")
 	// A standalone scheduler saves five restarts of controld. It must leave the default profile to the leader.
-	config := strings.Replace(manualBlock(t, "bin-packing.md", "KubeSchedulerConfiguration"), "- schedulerName: default-scheduler\n", "", 1)
+	config := strings.Replace(manualBlock(t, "workloads/bin-packing.md", "KubeSchedulerConfiguration"), "- schedulerName: default-scheduler\n", "", 1)
 	startScheduler(t, config, first)
 	for h, place := range map[host]string{1: "a1", 2: "b1", 3: "a2", 4: "b2", 5: "a1"} {
 		first.run(t, fmt.Sprintf("kubectl label --overwrite node %s topology.kubernetes.io/zone=%s %s=%s", h.name(), place[:1], rackLabel, place))

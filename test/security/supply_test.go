@@ -80,7 +80,7 @@ func TestSupply_TrustBoundaries(t *testing.T) {
 
 // verifyAndInstallBundle runs the manual's commands on a bare host, with an intact and with a changed bundle.
 func verifyAndInstallBundle(t *testing.T, h host, verifier string) {
-	page, err := os.ReadFile(filepath.Join(fleet.Top(), "docs", "verifying-bundles.md"))
+	page, err := os.ReadFile(filepath.Join(fleet.Top(), "docs/applications/verifying-bundles.md"))
 	must(t, err)
 	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1)
 	if len(blocks) != 5 {

@@ -28,7 +28,7 @@ func TestPages_InstallBackUpAndUpgrade(t *testing.T) {
 
 // TestPages_QuickStart runs every command of the quick start. It uses and then removes the fleet of `make up`.
 func TestPages_QuickStart(t *testing.T) {
-	page := readPage(t, "quick-start.md")
+	page := readPage(t, "start/quick-start.md")
 	down := page.nextCommandBlock(t, "make down")
 	defer runInSourceTree(t, down, 0)
 	runInSourceTree(t, page.nextCommandBlock(t, "make up"), 0)
@@ -104,7 +104,7 @@ func (s site) bootWithBundle(makeBundle commandBlock, hosts int) {
 }
 
 func followInstallationPage(s site) {
-	page := readPage(s.T, "air-gapped-installation.md")
+	page := readPage(s.T, "install/air-gapped-installation.md")
 	next := func(keyword string) commandBlock { return page.nextCommandBlock(s.T, keyword) }
 	s.bootWithBundle(next("make bundle"), 4)
 	for _, keyword := range []string{"hostname", "df "} {
@@ -136,7 +136,7 @@ func followInstallationPage(s site) {
 
 // takeSnapshotFromPage runs the commands of the backup page that do not disturb the cluster, and returns the page.
 func takeSnapshotFromPage(s site) manualPage {
-	page := readPage(s.T, "backup.md")
+	page := readPage(s.T, "recover/backup.md")
 	s.runBlock(page.nextCommandBlock(s.T, "snapshot save"), 2)
 	s.runBlock(page.nextCommandBlock(s.T, "snapshot verify"), 2)
 	return page
@@ -163,7 +163,7 @@ func followBackupPage(s site) {
 }
 
 func followUpgradePage(s site) {
-	page := readPage(s.T, "upgrade.md")
+	page := readPage(s.T, "operate/upgrade.md")
 	next := func(keyword string) commandBlock { return page.nextCommandBlock(s.T, keyword) }
 	installed := s.daemonVersions()[0]
 	s.runBlock(next("supply add").withReplacements("tripod-VERSION-amd64.tar", s.copyToHost(1, "later.tar")), 1)

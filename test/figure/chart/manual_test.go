@@ -14,18 +14,18 @@ import (
 	"github.com/tripod-cluster/tripod/internal/docgen"
 )
 
-const manualDir = "../../../docs"
+const benchmarksDir = "../../../docs/benchmarks"
 
-// publishedResults returns the files in docs/benchmarks by their path below docs.
+// publishedResults returns the files in docs/benchmarks by name.
 func publishedResults(t *testing.T) map[string]results {
 	t.Helper()
-	files, err := filepath.Glob(manualDir + "/benchmarks/*.json")
+	files, err := filepath.Glob(benchmarksDir + "/*.json")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("got %d files in docs/benchmarks (%v), want at least one", len(files), err)
 	}
 	all := map[string]results{}
 	for _, file := range files {
-		if all["benchmarks/"+filepath.Base(file)], err = readResults(file); err != nil {
+		if all[filepath.Base(file)], err = readResults(file); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -49,10 +49,10 @@ func TestManual_BenchmarkPagesAreCurrent(t *testing.T) {
 			return "", err
 		}
 		image := strings.TrimSuffix(file, ".json") + ".svg"
-		docgen.Compare(t, filepath.Join(manualDir, image), svg)
+		docgen.Compare(t, filepath.Join(benchmarksDir, image), svg)
 		return fmt.Sprintf("![%s: a bar chart of the ratios in the table below](%s)\n\n%s", r.Title, image, resultTable(r)), nil
 	}
-	pages, err := filepath.Glob(manualDir + "/speed*.md")
+	pages, err := filepath.Glob(benchmarksDir + "/speed*.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,7 +68,7 @@ func TestManual_BenchmarkPagesAreCurrent(t *testing.T) {
 		docgen.Compare(t, file, want)
 	}
 	for file := range unused {
-		t.Errorf("got no page that shows docs/%s, want a generated block with that name in one of docs/speed*.md", file)
+		t.Errorf("got no page that shows %s, want a generated block with that name in one of docs/benchmarks/speed*.md", file)
 	}
 }
 
