@@ -230,6 +230,9 @@ func checkImports(tr tree) ([]string, error) {
 			if imp == "internal/poll" && (f.test || within(f.dir, pollingTestSupport)) {
 				continue
 			}
+			if imp == "internal/prerequisite" && (f.test || slices.Contains(f.others, "testing")) {
+				continue
+			}
 			if f.test && (imp == "internal/testseed" || imp == "internal/testalloc" || imp == "internal/testpods" || imp == "internal/testrelease" || imp == "cmd/internal/helptest") {
 				continue
 			}

@@ -2,25 +2,24 @@
 package mountstest
 
 import (
-	"errors"
 	"fmt"
 	"os"
-	"os/exec"
-	"runtime"
 	"syscall"
 	"testing"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 const inNamespaceEnv = "TRIPOD_TEST_MOUNTS"
 
-// Main runs a package's tests in the namespace. Call it from TestMain. It requires root.
+// Main runs a package's tests in the namespace. Call it from TestMain.
 func Main(m *testing.M) {
 	Enter()
 	os.Exit(m.Run())
 }
 
 // Enter re-executes the program in a new mount namespace and returns only in that child. The parent exits with the
-// child's status.
+// child's status. Without root it uses a user namespace. If the kernel forbids that, no test runs.
 func Enter() {
 	if os.Getenv(inNamespaceEnv) != "" {
 		// The new namespace starts with private propagation.
@@ -30,18 +29,6 @@ func Enter() {
 		}
 		return
 	}
-	c := exec.Command("/proc/self/exe", os.Args[1:]...)
-	c.Env = append(os.Environ(), inNamespaceEnv+"=1")
-	c.Stdin, c.Stdout, c.Stderr = os.Stdin, os.Stdout, os.Stderr
-	c.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL}
-	runtime.LockOSThread() // Pdeathsig fires when the thread that started the child exits
-	err := c.Run()
-	if e := (*exec.ExitError)(nil); errors.As(err, &e) && e.ExitCode() > 0 {
-		os.Exit(e.ExitCode())
-	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "run the tests in a new mount namespace:", err)
-		os.Exit(1)
-	}
-	os.Exit(0)
+	prerequisite.NamespacesForPackage()
+	prerequisite.Rerun(&syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}, inNamespaceEnv+"=1")
 }
