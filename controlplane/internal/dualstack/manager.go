@@ -19,6 +19,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/authorities"
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/networks"
@@ -96,6 +97,7 @@ func (m *Manager) currentNetworks(ctx context.Context) (networks.Networks, error
 type peerState struct {
 	name      string
 	reachable bool
+	raft      raftfsm.PeerStatus
 	canExpand bool              // its version can expand the pod network
 	networks  networks.Networks // empty if the peer's version cannot add an IP family
 }
@@ -110,7 +112,7 @@ func (m *Manager) peerStates(ctx context.Context) ([]peerState, error) {
 	}
 	var out []peerState
 	for _, status := range m.Raft.Status(ctx).Peers {
-		s := peerState{name: status.Member.Name, reachable: status.Reachable}
+		s := peerState{name: status.Member.Name, reachable: status.Reachable, raft: status}
 		if i := slices.IndexFunc(reports, func(r authorities.Report) bool { return r.ID == status.Member.ID.String() }); i >= 0 {
 			s.networks, s.canExpand = reports[i].Networks, reports[i].PodNetworkExpansion
 		}
@@ -124,16 +126,14 @@ func (m *Manager) peerStates(ctx context.Context) ([]peerState, error) {
 // already serve n, and the other peers must have a quorum without it. A peer that fails to come back therefore halts
 // the rollout, and the cluster stays available.
 func mayRestart(name string, all []peerState, n networks.Networks) bool {
-	others := 0
+	var statuses []raftfsm.PeerStatus
 	for _, s := range all {
 		if s.name < name && !s.networks.Equal(n) {
 			return false
 		}
-		if s.name != name && s.reachable {
-			others++
-		}
+		statuses = append(statuses, s.raft)
 	}
-	return others >= min(len(all)/2+1, len(all)-1) // one or two peers always lose quorum during a restart
+	return readiness.QuorumAllowsRestart(name, statuses)
 }
 
 // Run returns ErrRestart once the cluster's networks have grown and it is this peer's turn to restart. If

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"time"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/internal/security"
+	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
 // ErrRestart asks for a clean shutdown, so that systemd starts the peer again with the new settings.
@@ -96,10 +98,11 @@ func (m *Manager) storeReport(ctx context.Context, report peerReport, guards ...
 
 // peerState combines a peer's Raft status with its report.
 type peerState struct {
-	id, name, version        string
-	reachable, voter, leader bool
-	report                   peerReport
-	reportVersion            records.Version
+	id, name, version string
+	reachable, leader bool
+	raft              raftfsm.PeerStatus
+	report            peerReport
+	reportVersion     records.Version
 }
 
 func (m *Manager) observePeers(ctx context.Context) (peers []peerState, err error) {
@@ -109,10 +112,7 @@ func (m *Manager) observePeers(ctx context.Context) (peers []peerState, err erro
 	for _, p := range status.Peers {
 		s := peerState{
 			id: p.Member.ID.String(), name: p.Member.Name, version: p.Version,
-			reachable: p.Reachable, voter: p.Member.Voter, leader: p.Member.ID == status.Leader,
-		}
-		if p.Behind != "" || p.DiskFull { // such a peer answers, but cannot help to commit writes
-			s.reachable = false
+			raft: p, reachable: readiness.CanCommit(p), leader: p.Member.ID == status.Leader,
 		}
 		if s.reportVersion, err = m.deps.Records.Get(security.PeerReportsPrefix+s.id, &s.report); err != nil {
 			return nil, err
@@ -125,29 +125,22 @@ func (m *Manager) observePeers(ctx context.Context) (peers []peerState, err erro
 // mayRestart reports whether the peer with the ID self may restart: no other peer is restarting, and the others keep a
 // quorum. The leader restarts last, so that the leadership and the virtual IP move only once.
 func mayRestart(self string, peers []peerState, want security.Settings) bool {
-	var voters, otherVoters, available int
+	var name string
+	var statuses []raftfsm.PeerStatus
 	var isLeader, othersOutdated bool
 	for _, p := range peers {
-		if p.voter {
-			voters++
-		}
+		statuses = append(statuses, p.raft)
 		if p.id == self {
-			isLeader = p.leader
+			name, isLeader = p.name, p.leader
 			continue
 		}
 		if p.report.Restarting {
 			return false
-		}
-		if p.voter {
-			otherVoters++
-			if p.reachable {
-				available++
-			}
 		}
 		othersOutdated = othersOutdated || p.reachable && p.report.Settings != want
 	}
 	if isLeader && othersOutdated {
 		return false
 	}
-	return available >= min(voters/2+1, otherVoters) // one or two peers always lose quorum during a restart
+	return readiness.QuorumAllowsRestart(name, statuses)
 }
