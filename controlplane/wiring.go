@@ -74,6 +74,9 @@ func (p *Peer) createComponents(profiles *profile.Config, reg prometheus.Registe
 	p.membership = &membership.Manager{
 		Identity: p.id, PKI: p.pkiDir(), Raft: p.node, Sync: p.storeSync, Secrets: secrets,
 		Document: p.certs.Rotator.Document, CheckRemoval: p.artifacts.Supply.CheckPeerRemoval, Log: p.log,
+		StepDownTarget: func(ctx context.Context) (raftfsm.PeerID, error) {
+			return readiness.StepDownTarget(ctx, peerClient, p.node.Status(ctx))
+		},
 	}
 	p.leader = &leader.Runner{
 		Config: p.cfg, Identity: p.id, Profiles: profiles, PKI: p.pkiDir(), Raft: p.node, API: p.api, Metrics: termMetrics,

@@ -41,7 +41,9 @@ type Manager struct {
 	Document func() (*seal.Contents, error)
 	// CheckRemoval returns an error if the named peer must not be removed.
 	CheckRemoval func(ctx context.Context, name string) error
-	Log          *slog.Logger
+	// StepDownTarget returns the next leader, or 0 to let Raft choose.
+	StepDownTarget func(context.Context) (raftfsm.PeerID, error)
+	Log            *slog.Logger
 }
 
 func (m *Manager) addNonvoter(ctx context.Context, q peer.JoinRequest) error {
@@ -90,7 +92,11 @@ func (m *Manager) Remove(ctx context.Context, nameOrID string) error {
 
 // StepDown transfers the leadership to another peer.
 func (m *Manager) StepDown(ctx context.Context) error {
+	target, err := m.StepDownTarget(ctx)
+	if err != nil {
+		return err
+	}
 	ctx, cancel := context.WithTimeout(ctx, ChangeTimeout)
 	defer cancel()
-	return m.Raft.TransferLeadership(ctx, 0)
+	return m.Raft.TransferLeadership(ctx, target)
 }

@@ -2,7 +2,9 @@ package readiness
 
 import (
 	"context"
+	"errors"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -36,6 +38,30 @@ func Successors(ctx context.Context, client *http.Client, self raftfsm.PeerID, p
 		}
 	}
 	return members
+}
+
+// StepDownTarget returns the peer that takes over when an operator asks the leader to step down. It returns 0, which leaves
+// the choice to Raft, if readiness makes no difference. It fails if the leader is the only ready voter.
+func StepDownTarget(ctx context.Context, client *http.Client, status raftfsm.Status) (raftfsm.PeerID, error) {
+	ready := Successors(ctx, client, 0, status.Peers)
+	var target raftfsm.PeerStatus
+	allReady := true
+	for _, p := range status.Peers {
+		switch {
+		case p.Member.ID == status.Leader || !p.Member.Voter || !p.Reachable || p.Behind != "":
+		case !slices.ContainsFunc(ready, func(m raftfsm.Member) bool { return m.ID == p.Member.ID }):
+			allReady = false
+		case target.Member.ID == 0 || p.Applied > target.Applied:
+			target = p
+		}
+	}
+	switch {
+	case allReady || len(ready) == 0 || status.Leader == 0:
+		return 0, nil
+	case target.Member.ID == 0:
+		return 0, errors.New("cannot transfer the leadership: no other voting peer is ready and has enough free disk space: see `controld status`")
+	}
+	return target.Member.ID, nil
 }
 
 func isAPIReady(ctx context.Context, client *http.Client, url string) bool {

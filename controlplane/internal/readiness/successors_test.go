@@ -31,3 +31,27 @@ func TestSuccessors_OnlyReadyVotersThatWouldKeepTheLeadership(t *testing.T) {
 		t.Errorf("got %+v, want only the peer named fit", got)
 	}
 }
+
+func TestStepDownTarget_AvoidsPeersThatAreNotReady(t *testing.T) {
+	mux := http.NewServeMux()
+	mux.HandleFunc("/r/readyz", func(http.ResponseWriter, *http.Request) {})
+	server := httptest.NewServer(mux)
+	defer server.Close()
+	// Each letter is a voter that is ready (r), starting (s) or down (d). The first one leads.
+	for peers, want := range map[string]struct {
+		target  raftfsm.PeerID
+		refused bool
+	}{
+		"rsr": {target: 3}, "srs": {target: 2}, "rss": {refused: true}, "rsd": {refused: true},
+		"rrr": {}, "rrd": {}, "sss": {}, "r": {},
+	} {
+		status := raftfsm.Status{Leader: 1}
+		for i, c := range peers {
+			member := raftfsm.Member{ID: raftfsm.PeerID(i + 1), Voter: true, APIURLs: []string{server.URL + "/" + string(c)}}
+			status.Peers = append(status.Peers, raftfsm.PeerStatus{Member: member, Reachable: c != 'd', DiskFree: 1 << 30})
+		}
+		if got, err := StepDownTarget(t.Context(), server.Client(), status); got != want.target || (err != nil) != want.refused {
+			t.Errorf("%s: got %v, %v, want %+v", peers, got, err, want)
+		}
+	}
+}
