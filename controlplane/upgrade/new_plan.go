@@ -62,6 +62,11 @@ func newPlan(id string, q Request, members []Member, c *supply.Catalog) (Plan, e
 		if !ok {
 			return p, fmt.Errorf("the supply has no controld %s: add its bundle with `controld supply add`", p.To)
 		}
+		if q.To == "" {
+			if err := p.checkKeepsFIPS(members); err != nil {
+				return p, err
+			}
+		}
 		if p.OneWay = oneWayReason(p.To, control); p.OneWay != "" {
 			p.Notes = append(p.Notes, p.OneWay)
 		}
@@ -86,6 +91,20 @@ func newPlan(id string, q Request, members []Member, c *supply.Catalog) (Plan, e
 	}
 	p.Hosts = slices.Concat(groups[:]...)
 	return p, nil
+}
+
+// isFIPSBuild recognizes the package versions of `make FIPS=1`.
+func isFIPSBuild(packageVersion string) bool { return strings.HasSuffix(packageVersion, "+fips") }
+
+// checkKeepsFIPS fails if the plan would replace a member's FIPS build with an ordinary build.
+func (p Plan) checkKeepsFIPS(members []Member) error {
+	for _, m := range members {
+		if isFIPSBuild(m.Package) && !isFIPSBuild(p.To) && !p.skipsHost(m.Host) {
+			return fmt.Errorf("%[1]s has the FIPS build %[2]s, but the highest version in the supply, %[3]s, is not a FIPS build: "+
+				"choose a FIPS build with --to, or leave FIPS mode with `controld upgrade --to %[3]s`", m.Host, m.Package, p.To)
+		}
+	}
+	return nil
 }
 
 // checkSkew returns the members' version conflicts with the plan's target, whose Kubernetes version is kubernetes.
