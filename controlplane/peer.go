@@ -106,6 +106,22 @@ func checked(cfg peer.Config) (*profile.Config, error) {
 	return profile.LoadFile(cfg.SchedulerConfig)
 }
 
+// CheckConfig runs the checks of the configuration with which Run begins. It skips those that need the peer's identity
+// if that cannot be read, as on a host that has not joined yet.
+func CheckConfig(cfg peer.Config) error {
+	if id, err := peer.ReadIdentity(cfg.StateDir); err == nil {
+		cfg, _ = readdress.FallbackListeners(cfg, id.Address)
+		if err := cfg.CheckPeerAddress(id.Address); err != nil {
+			return err
+		}
+		if id.Alone {
+			cfg = restoreDrillConfig(cfg)
+		}
+	}
+	_, err := checked(cfg)
+	return err
+}
+
 // nextStart says why it would fail, for what somebody has left in controld.yaml or the files that it names.
 func (o Options) nextStart() error {
 	if o.Load == nil {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/dataplane/modes"
 	"github.com/tripod-cluster/tripod/nodeagent"
+	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/nodeagent/node"
@@ -54,5 +55,23 @@ func (d *daemon) checkConfigForNextStart() (changed []string, warnings, err erro
 	if nets := d.lastReportedCIDRs.Load(); nets != nil {
 		all = append(all, c.NetworkWarnings(*nets)...)
 	}
-	return config.Changed(d.config(), c), errors.Join(all...), errors.Join(checkNodeName(c, d.nodeName), modes.Usable(c.Proxy.Mode), checkResourceManagerPolicies(c))
+	return config.Changed(d.config(), c), errors.Join(all...), checkStartAs(c, d.nodeName)
+}
+
+// CheckStart returns the errors in a parsed configuration that would prevent noded from starting on this node. It checks
+// nothing on a host without a readable node certificate, where the file may be meant for another host.
+func CheckStart(c config.Config) error {
+	pair, err := bootstrap.Paths{Root: c.StateDir}.LoadClient()
+	if err != nil {
+		return nil //nolint:nilerr // `noded join` checks the configuration against the host.
+	}
+	name, err := bootstrap.NodeName(pair)
+	if err != nil {
+		return err
+	}
+	return checkStartAs(c, name)
+}
+
+func checkStartAs(c config.Config, nodeName string) error {
+	return errors.Join(checkNodeName(c, nodeName), modes.Usable(c.Proxy.Mode), checkResourceManagerPolicies(c))
 }

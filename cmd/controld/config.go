@@ -4,6 +4,7 @@ import (
 	"github.com/spf13/cobra"
 	"sigs.k8s.io/yaml"
 
+	"github.com/tripod-cluster/tripod/controlplane"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
@@ -26,7 +27,7 @@ values at its next start.`,
 				}
 			}
 			if check {
-				return nil
+				return controlplane.CheckConfig(cfg)
 			}
 			b, err := yaml.Marshal(cfg)
 			if err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/cliargs"
 	"github.com/tripod-cluster/tripod/internal/journal"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
+	"github.com/tripod-cluster/tripod/noded"
 )
 
 // exitCode is an error that only sets the exit status: what it means is printed already.
@@ -94,6 +95,9 @@ at its next start.`,
 				c, err = load()
 			}
 			if check {
+				if err == nil {
+					err = noded.CheckStart(c)
+				}
 				return err
 			}
 			if err = errors.Join(err, c.Doubts); err != nil {

@@ -1,0 +1,33 @@
+package main
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
+	"github.com/tripod-cluster/tripod/pki"
+)
+
+func TestConfigCheck_RejectsAnotherNameOnAJoinedNode(t *testing.T) {
+	ca, err := pki.NewAuthority("test", time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	path := bootstrap.Paths{Root: dir}.ClientCert()
+	cert, key, err := ca.Issue(pki.Leaf{CommonName: bootstrap.UserPrefix + "n1", Organizations: []string{bootstrap.NodesGroup}, Client: true}, time.Now())
+	if err := errors.Join(err, os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, slices.Concat(cert, key), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := call(t, "nodeName: n1\nstateDir: "+dir, "config", "--check"); err != nil {
+		t.Errorf("the same name: %v", err)
+	}
+	if _, err := call(t, "nodeName: n2\nstateDir: "+dir, "config", "--check"); err == nil || !strings.Contains(err.Error(), "joined as n1") {
+		t.Errorf("another name: got %v, want an error with the node's name", err)
+	}
+}
