@@ -30,3 +30,9 @@ func PrepareFencingReset(ctx context.Context) error {
 
 // ResetFencing stops the fencing agent and removes its packet filter. The pods must have stopped.
 func ResetFencing(ctx context.Context) error { return service.Reset(ctx, agentapi.RuntimeDir) }
+
+func (d *daemon) removeStaleFencingFilter() {
+	if err := service.RemoveStaleFilter(agentapi.RuntimeDir); err != nil {
+		d.log.Warn("cannot check for a stale nftables table of the fencing agent", "err", err)
+	}
+}

@@ -154,6 +154,7 @@ func newDaemon(cfg config.Config, load func() (config.Config, error)) (*daemon, 
 	if d.security.Profile == security.CIS {
 		restrictServiceFiles(systemdUnitDirs, configFile(cfg), d.log)
 	}
+	d.removeStaleFencingFilter()
 	return d, d.initComponents()
 }
 
