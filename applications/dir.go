@@ -35,8 +35,10 @@ type entry struct {
 	err                error
 }
 
+var manifestExtensions = []string{".yaml", ".yml", ".json"}
+
 func isManifest(name string) bool {
-	return slices.Contains([]string{".yaml", ".yml", ".json"}, strings.ToLower(filepath.Ext(name)))
+	return slices.Contains(manifestExtensions, strings.ToLower(filepath.Ext(name)))
 }
 
 // ValidName returns an error if name is not a valid application name.
@@ -49,6 +51,15 @@ func ValidName(name string) error {
 
 var backupSuffix = regexp.MustCompile(`(~|\.(bak|old|orig|dpkg-\w+))$`)
 
+const maxDirectoryDepth = 8
+
+// isIgnored reports whether a path at the top of the applications directory is not an application.
+func isIgnored(path string) bool {
+	name := strings.ToLower(filepath.Base(path))
+	fi, err := os.Stat(path)
+	return strings.HasPrefix(name, ".") || name == "lost+found" || backupSuffix.MatchString(name) || err == nil && !fi.IsDir() && !isManifest(name)
+}
+
 // scanDirectory lists the applications in dir without reading their files. It ignores the backup files of editors and
 // dpkg.
 func scanDirectory(dir string) (map[string]entry, error) {
@@ -59,40 +70,60 @@ func scanDirectory(dir string) (map[string]entry, error) {
 	all := map[string]entry{}
 	for _, n := range names {
 		path, name := filepath.Join(dir, n.Name()), strings.ToLower(n.Name())
-		fi, err := os.Stat(path)
-		switch isDir := err == nil && fi.IsDir(); {
-		case strings.HasPrefix(name, ".") || name == "lost+found" || backupSuffix.MatchString(name) || !isDir && !isManifest(name) && err == nil:
+		if isIgnored(path) {
 			continue
-		case isManifest(name) && !isDir:
+		}
+		if fi, err := os.Stat(path); isManifest(name) && (err != nil || !fi.IsDir()) {
 			name = strings.TrimSuffix(name, filepath.Ext(name))
 		}
 		e := all[name]
-		e.err = errors.Join(e.err, ValidName(name), e.addPath(path, 8))
+		e.err = errors.Join(e.err, ValidName(name), e.addPath(path, path, maxDirectoryDepth))
 		all[name] = e
 	}
 	return all, nil
 }
 
-func (e *entry) addPath(path string, depth int) error {
+// wasRenamedToIgnored reports whether dir has an application's files, with the given metadata hash, under an ignored name
+// such as shop.yaml.bak. The backup of an earlier version has another hash.
+func wasRenamedToIgnored(dir, application, hash string) (bool, error) {
+	names, err := os.ReadDir(dir)
+	namePattern := regexp.MustCompile("(?i)" + regexp.QuoteMeta(application))
+	for _, n := range names {
+		path, stem := filepath.Join(dir, n.Name()), namePattern.FindString(n.Name())
+		if stem == "" || !isIgnored(path) {
+			continue
+		}
+		for _, extension := range append([]string{""}, manifestExtensions...) {
+			var e entry
+			if e.addPath(path, filepath.Join(dir, stem+extension), maxDirectoryDepth) == nil && e.fileMetadataHash == hash {
+				return true, nil
+			}
+		}
+	}
+	return false, err
+}
+
+// addPath adds the manifests at path, and hashes them as if they were at originalPath.
+func (e *entry) addPath(path, originalPath string, depth int) error {
 	fi, err := os.Stat(path)
 	switch {
 	case err != nil:
 		return err
 	case depth == 0:
 		return fmt.Errorf("%s is nested too deeply", path)
-	case fi.Mode().IsRegular() && isManifest(path):
+	case fi.Mode().IsRegular() && isManifest(originalPath):
 		e.files = append(e.files, path)
 		e.modTimeNanos = max(e.modTimeNanos, fi.ModTime().UnixNano())
 		if st, ok := fi.Sys().(*syscall.Stat_t); ok {
 			e.fileModesAndOwners += fmt.Sprintln(st.Mode, st.Uid, st.Gid)
 		}
-		e.fileMetadataHash = fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, e.fileMetadataHash, path, fi.Size(), " ", fi.ModTime().UnixNano())))
+		e.fileMetadataHash = fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, e.fileMetadataHash, originalPath, fi.Size(), " ", fi.ModTime().UnixNano())))
 	case fi.IsDir():
 		e.dirs = append(e.dirs, path)
 		names, err := os.ReadDir(path)
 		for _, n := range names {
 			if !strings.HasPrefix(n.Name(), ".") && n.Name() != "lost+found" {
-				err = errors.Join(err, e.addPath(filepath.Join(path, n.Name()), depth-1))
+				err = errors.Join(err, e.addPath(filepath.Join(path, n.Name()), filepath.Join(originalPath, n.Name()), depth-1))
 			}
 		}
 		return err

@@ -248,3 +248,34 @@ func withoutPermissionOverride(f func() error) error {
 	}()
 	return <-done
 }
+
+func TestDirectory_RenameToIgnoredNameKeepsApplication(t *testing.T) {
+	for to, from := range map[string]string{"shop.yaml.bak": "shop.yaml", "shop.off": "shop.yml", ".Shop.yaml": "Shop.yaml", "shop.old": "shop"} {
+		t.Run(to, func(t *testing.T) {
+			withTestCluster(t, func(c *testCluster) {
+				file := from
+				if !isManifest(from) {
+					must(c.T, os.Mkdir(c.manifestPath(from), 0o700))
+					file += "/a.yaml"
+				}
+				c.install(file, configMap("a", ""))
+				must(c.T, os.Rename(c.manifestPath(from), c.manifestPath(to)))
+				c.syncDirectory()
+				c.wantHistory("+ConfigMap/a")
+				c.wantState("shop", Applied, "controld applications remove shop")
+				must(c.T, c.watcher.Remove(c.Context(), "shop", false))
+				c.settle()
+				c.wantHistory("-ConfigMap/a")
+			})
+		})
+	}
+}
+
+func TestDirectory_EarlierBackupDoesNotPreventRemoval(t *testing.T) {
+	withTestCluster(t, func(c *testCluster) {
+		c.writeManifestFile("shop.yaml~", configMap("a", ""))
+		c.install("shop.yaml", configMap("a", ""))
+		c.uninstall("shop.yaml")
+		c.wantHistory("+ConfigMap/a -ConfigMap/a")
+	})
+}

@@ -181,6 +181,13 @@ func (s *directorySync) storeRemovals(ctx context.Context) error {
 		// An absent file that the ledger does not list was not removed just now: the directory is another one, or the
 		// record came back with a snapshot.
 		removed := explicit || s.ledger[name] != ""
+		if removed && !explicit {
+			renamed, err := wasRenamedToIgnored(s.Dir, name, s.ledger[name])
+			if err != nil {
+				return err
+			}
+			removed = !renamed
+		}
 		if removed && !explicit && blocker != "" {
 			s.deferredRemovalReasons[name] = "its file is gone, but " + blocker
 			continue
