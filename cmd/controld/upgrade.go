@@ -17,6 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/upgrade"
 	"github.com/tripod-cluster/tripod/internal/journal"
+	"github.com/tripod-cluster/tripod/internal/prompt"
 	"github.com/tripod-cluster/tripod/upkeep"
 )
 
@@ -64,6 +65,9 @@ command again to resume an unfinished upgrade.`,
 				return errors.New("another upgrade is in progress: run `controld upgrade` without flags to resume it; see `controld upgrade status`")
 			case p.Open():
 				return postAndWatchUpgrade(c, "/resume?"+url.Values{"skip": q.Skip}.Encode(), nil)
+			}
+			if err := confirmUpgradeAfterRollback(c, p.Plan, prompt.IsTerminal(c.InOrStdin())); err != nil {
+				return err
 			}
 			q.Reboot = q.System && !noReboot
 			if !c.Flags().Changed("drain") {
@@ -119,6 +123,20 @@ that it has now.`,
 		c.AddCommand(sub)
 	}
 	return c
+}
+
+// confirmUpgradeAfterRollback guards `controld upgrade` without flags, with which the operator may only want to watch a
+// rollback that has ended in the meantime. A script gets a note instead of a question.
+func confirmUpgradeAfterRollback(c *cobra.Command, last upgrade.Plan, interactive bool) error {
+	if !last.Back || c.Flags().NFlag() > 0 {
+		return nil
+	}
+	last.Back = false // Describe the upgrade, not its rollback.
+	fmt.Fprintf(c.ErrOrStderr(), "note: the rollback of %s has ended; this command starts a new upgrade to the highest version in the supply\n", describeUpgradeTarget(last))
+	if interactive && !prompt.Confirm(c.Context(), c.InOrStdin(), c.ErrOrStderr(), "Start a new upgrade?") {
+		return errors.New("no upgrade was started: `controld upgrade status` shows the result of the rollback, and --to VERSION upgrades without asking")
+	}
+	return nil
 }
 
 // flagsMatchRunningUpgrade reports whether the given flags match those of the upgrade in progress.

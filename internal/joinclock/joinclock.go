@@ -2,14 +2,11 @@
 package joinclock
 
 import (
-	"bufio"
 	"context"
 	"crypto/tls"
 	"fmt"
 	"io"
 	"net/http"
-	"os"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -17,6 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/hosttool"
 	"github.com/tripod-cluster/tripod/internal/jointoken"
 	"github.com/tripod-cluster/tripod/internal/preflight"
+	"github.com/tripod-cluster/tripod/internal/prompt"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -37,7 +35,7 @@ type Options struct {
 // Offer sets the clock if it differs too much from the cluster's and the operator agrees, and reports whether it did.
 // line is TOKEN@HOST. If the cluster cannot be reached or authenticated, Offer does nothing, and the join reports why.
 func Offer(ctx context.Context, line string, o Options) (bool, error) {
-	if !o.SetClock && (o.NoPrompt || !isTerminal(o.In)) {
+	if !o.SetClock && (o.NoPrompt || !prompt.IsTerminal(o.In)) {
 		return false, nil
 	}
 	return o.offer(ctx, line, preflight.Clock().Status == preflight.OK, stepClock)
@@ -62,7 +60,7 @@ func (o Options) offer(ctx context.Context, line string, synchronized bool, step
 		return false, nil
 	}
 	fmt.Fprintln(o.Out, check.Message)
-	if !o.SetClock && !o.confirm(ctx) {
+	if !o.SetClock && !prompt.Confirm(ctx, o.In, o.Out, "Set this host's clock to the cluster's time?") {
 		return false, ctx.Err()
 	}
 	if err := step(ctx, clusterNow()); err != nil {
@@ -70,21 +68,6 @@ func (o Options) offer(ctx context.Context, line string, synchronized bool, step
 	}
 	fmt.Fprintln(o.Out, "set the clock to", clusterNow().UTC().Format(time.RFC3339))
 	return true, nil
-}
-
-func (o Options) confirm(ctx context.Context) bool {
-	fmt.Fprint(o.Out, "Set this host's clock to the cluster's time? [y/N] ")
-	answers := make(chan string, 1)
-	go func() {
-		line, _ := bufio.NewReader(o.In).ReadString('\n') // The end of the input means no.
-		answers <- strings.ToLower(strings.TrimSpace(line))
-	}()
-	select {
-	case answer := <-answers:
-		return answer == "y" || answer == "yes"
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // clusterClock returns a clock that is within a second of the server's. The server's certificate must come from the
@@ -130,13 +113,4 @@ func stepClock(ctx context.Context, to time.Time) error {
 	// Not every host has hwclock. The kernel also sets the hardware clock once chrony has synchronized.
 	_, _ = hosttool.Tool{Name: "hwclock"}.Run(ctx, "--systohc")
 	return nil
-}
-
-func isTerminal(in io.Reader) bool {
-	file, ok := in.(*os.File)
-	if !ok {
-		return false
-	}
-	_, err := unix.IoctlGetTermios(int(file.Fd()), unix.TCGETS)
-	return err == nil
 }
