@@ -152,8 +152,11 @@ func (c Cluster) Leader() (int, error) {
 }
 
 // Whole says by an error what is missing: every peer votes, answers and serves, and every node is ready.
-func (c Cluster) Whole() error {
-	for i := 1; i <= Hosts; i++ {
+func (c Cluster) Whole() error { return c.CheckMembers(Hosts, Hosts) }
+
+// CheckMembers is like Whole for a cluster of any size whose first hosts are the peers.
+func (c Cluster) CheckMembers(peers, nodes int) error {
+	for i := 1; i <= peers; i++ {
 		s, err := c.Status(i)
 		if err != nil {
 			return err
@@ -173,7 +176,7 @@ func (c Cluster) Whole() error {
 				ready++
 			}
 		}
-		if up != Hosts || ready != Hosts {
+		if up != peers || ready != nodes {
 			return fmt.Errorf("host %d sees %d voters up and %d nodes ready", i, up, ready)
 		}
 	}

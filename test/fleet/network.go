@@ -18,8 +18,9 @@ func (f Fleet) Switch() string { return strings.TrimSuffix(f.Host(0), "0") + "sw
 
 // Inside runs fn in a network namespace of the fleet. Sockets stay in the namespace in which fn opened them.
 func (f Fleet) Inside(namespace string, fn func() error) error {
-	done := make(chan error, 1)
+	done := make(chan error, 2)
 	go func() {
+		defer func() { done <- errors.New("the function did not return") }() // It may call t.Fatal.
 		runtime.LockOSThread() // The thread is never unlocked, so it ends with this goroutine.
 		handle, err := netns.GetFromName(namespace)
 		if err == nil {

@@ -4,6 +4,7 @@
 # .tripod/repo on hosts that have an older version, one host after the other.
 # Leaves .tripod/kubeconfig and .tripod/etcd/{ca.crt,client.crt,client.key}. Whole output: .tripod/logs/up.log
 # FLEET_RUNTIME: 1.7 or 2, for that containerd in place of Debian's on the hosts that are no nodes yet.
+# FLEET_PEERS, FLEET_WORKERS: how many hosts run both daemons (3), and how many more run only noded (0).
 # FLEET_PROFILE: the security profile of a new cluster.
 # FLEET_DEMO=0: stops when the nodes are ready, without deploying demo.yaml.
 # TRIPOD_STATE: another directory than .tripod; the repository in it is the one that the hosts have at /srv/repo.
@@ -19,7 +20,9 @@ case $families in ipv6) pool=$pool6 ;; dual) pool="$pool4, $pool6" dual=--dual-s
 # url ADDRESS, host N: as a URL has an address, and the fleet's Nth.
 url() { case $1 in *:*) echo "[$1]" ;; *) echo "$1" ;; esac; }
 host() { url "$("$fleet" address "$1")"; }
-HOSTS="1 2 3"
+peers=${FLEET_PEERS:-3}
+nodes=$((peers + ${FLEET_WORKERS:-0}))
+HOSTS=$(seq $nodes)
 mkdir -p "$T/logs" "$T/etcd"
 log=$T/logs/up.log; : >"$log"
 began=$SECONDS
@@ -65,17 +68,18 @@ await() {
 }
 
 install_packages() {        # on one host
-  local i=$1
+  local i=$1 packages="noded kubectl"
+  [ "$i" -gt "$peers" ] || packages="controld $packages"
   "$fleet" in "$i" sh -euc '
     /srv/repo/setup >/dev/null
     DEBIAN_FRONTEND=noninteractive apt-get install -y -qq -o Dpkg::Use-Pty=0 -o Dpkg::Options::=--force-confdef \
-      -o Dpkg::Options::=--force-confold -o Dpkg::Options::=--force-unsafe-io controld noded kubectl' >"$T/logs/install-$i.log" 2>&1 </dev/null
+      -o Dpkg::Options::=--force-confold -o Dpkg::Options::=--force-unsafe-io $0' "$packages" >"$T/logs/install-$i.log" 2>&1 </dev/null
 }
-installed() { "$fleet" in "$1" dpkg-query -W -f '${Version}' controld 2>/dev/null </dev/null || true; }
+installed() { "$fleet" in "$1" dpkg-query -W -f '${Version}' noded 2>/dev/null </dev/null || true; }
 newest=$(ls "$T"/repo/controld_*.deb | sort -V | tail -n 1 | sed -E 's/.*controld_(.*)_[a-z0-9]+\.deb/\1/')
 
-step "booting three hosts"
-"$fleet" up 3 2>&1 | tee -a "$log"
+step "booting $nodes hosts"
+"$fleet" up $nodes 2>&1 | tee -a "$log"
 for i in ${FLEET_RELEASE:+$HOSTS}; do
   release=$(ask "$i" sh -c '. /etc/os-release; echo "$VERSION_CODENAME"')
   [[ ,$FLEET_RELEASE, == *,$release,* ]] || { echo "host $i runs $release, not $FLEET_RELEASE: run make down first" >&2; exit 1; }
@@ -101,7 +105,7 @@ done
 enabled() { ask "$1" systemctl is-enabled "$2" >/dev/null; }
 
 # Addresses of the segment for load balancers; the released controld, which test/upgrade begins with, knows no such key.
-for i in $HOSTS; do
+for i in $(seq "$peers"); do
   enabled "$i" controld && continue
   where=$i; at "$i" sed -i "s/^#loadBalancerAddresses:.*/loadBalancerAddresses: [$pool]/" /etc/controld/controld.yaml
 done
@@ -110,7 +114,7 @@ if ! enabled 1 controld; then
   step "controld init --vip $VIP${dual:+ $dual}" 1
   at 1 controld init --vip "$VIP" $dual ${FLEET_PROFILE:+--profile "$FLEET_PROFILE"}
 fi
-for i in 2 3; do
+for i in $(seq 2 "$peers"); do
   enabled "$i" controld && continue
   step "controld join" "$i"
   token=$(ask 1 controld token --role peer -o token); where=$i
@@ -130,7 +134,7 @@ for i in $HOSTS; do
   enabled "$i" noded && continue
   if [ -n "${FLEET_RUNTIME-}" ]; then step "containerd $FLEET_RUNTIME" "$i"; "$here/runtime" "$i" "$FLEET_RUNTIME" >>"$log" 2>&1; fi
   step "images and noded join" "$i"
-  at "$i" sh -euc 'for f in /srv/images/*.tar; do n=$(basename "$f"); [ "$n" = pause.tar ] && continue
+  at "$i" sh -euc 'for f in /srv/images/*.tar; do n=$(basename "$f"); [ -e "$f" ] && [ "$n" != pause.tar ] || continue
     cp "$f" /var/lib/noded/images/."$n".part; mv /var/lib/noded/images/."$n".part /var/lib/noded/images/"$n"; done'
   # The released noded, which test/upgrade begins with, does not know evictionHard, and refuses what it does not know.
   "$fleet" in "$i" sh -euc 'knows=$(grep -c "^#evictionHard:" /etc/noded/noded.yaml || true)
@@ -140,13 +144,13 @@ for i in $HOSTS; do
   at "$i" noded join "$token"
 done
 
-step "three nodes, ready"
+step "$nodes nodes, ready"
 nodes_ready() {
   local out; out=$(kubectl get nodes --no-headers 2>&1) || { echo "$out"; return 1; }
   awk '{printf "%s %s  ", $1, $2}' <<<"$out"
-  [ "$(awk '$2=="Ready"' <<<"$out" | wc -l)" = 3 ]
+  [ "$(awk '$2=="Ready"' <<<"$out" | wc -l)" = $nodes ]
 }
-await 180 "three ready nodes" nodes_ready
+await 180 "$nodes ready nodes" nodes_ready
 
 [ "${FLEET_DEMO:-1}" != 0 ] || exit 0
 step "application: test/fleet/demo.yaml"

@@ -1,0 +1,114 @@
+package testbed
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/poll"
+)
+
+// Timeout limits every wait. It is below the five minutes after which the pods of a lost node move without fencing.
+const Timeout = 4 * time.Minute
+
+// Await calls check once a second until it returns nil.
+func Await(t testing.TB, what string, check func() error) {
+	t.Helper()
+	poll.UntilNoError(t, Timeout, what, check, poll.Every(time.Second))
+}
+
+// Await repeats Try until it succeeds, and returns the output.
+func (h Host) Await(t testing.TB, script string, texts ...string) (out string) {
+	t.Helper()
+	Await(t, "the command succeeds", func() (err error) {
+		out, err = h.Try(script, texts...)
+		return err
+	})
+	return out
+}
+
+// AwaitEqual repeats Try until the output is exactly want.
+func (h Host) AwaitEqual(t testing.TB, script, want string) {
+	t.Helper()
+	Await(t, script, func() error {
+		got, err := h.Try(script)
+		if err == nil && got != want {
+			err = fmt.Errorf("%s: got %q, want %q", h, got, want)
+		}
+		return err
+	})
+}
+
+// AwaitOff waits until the host has powered itself off, and removes its network stack.
+func (h Host) AwaitOff(t testing.TB) {
+	t.Helper()
+	poll.Until(t, Timeout, h.Name()+" is off", func() bool { return !h.IsOn() }, poll.Every(time.Second))
+	h.Kill(t)
+}
+
+// Status returns the output of `controld status`, even if that reports a problem.
+func (h Host) Status() (peer.Status, error) { return h.bed.Cluster().Status(h.Number) }
+
+// Leader waits until a peer knows the Raft leader, and returns the leader.
+func (b *Testbed) Leader(t testing.TB) (leader Host) {
+	t.Helper()
+	Await(t, "the cluster has a leader", func() error {
+		errs := []error{errors.New("no peer knows a leader")}
+		for _, h := range b.Hosts() {
+			status, err := h.Status()
+			if named, found := b.HostNamed(status.Leader); found {
+				leader = named
+				return nil
+			}
+			errs = append(errs, err)
+		}
+		return errors.Join(errs...)
+	})
+	return leader
+}
+
+// CheckHealthy returns an error unless each peer of the Spec serves, reaches all peers as voters, and sees all nodes
+// ready. It ignores health warnings.
+func (b *Testbed) CheckHealthy() error {
+	if b.spec.Peers == 0 {
+		return errors.New("the testbed has no peers: use Cluster().CheckMembers for a cluster that the test has created")
+	}
+	return b.Cluster().CheckMembers(b.spec.Peers, b.spec.nodes())
+}
+
+// AwaitHealthy waits until CheckHealthy succeeds.
+func (b *Testbed) AwaitHealthy(t testing.TB) {
+	t.Helper()
+	Await(t, "the cluster is healthy", b.CheckHealthy)
+}
+
+// AwaitFencingState waits until all nodes are ready and in a state, as host 1 sees them. An armed node must have every
+// other peer as a witness. It returns the lease IDs by node name.
+func (b *Testbed) AwaitFencingState(t testing.TB, want peer.FencingState) map[string]string {
+	t.Helper()
+	leases := map[string]string{}
+	Await(t, "the fencing state is "+string(want), func() error {
+		status, err := Decode[peer.FencingStatus](b.Host(1), "controld fencing status -o json")
+		if err != nil {
+			return err
+		}
+		if len(status.Nodes) != b.spec.nodes() {
+			return fmt.Errorf("got %+v, want %d nodes", status, b.spec.nodes())
+		}
+		for _, node := range status.Nodes {
+			witnesses := b.spec.Peers
+			if h, _ := b.HostNamed(node.Name); h.Number <= b.spec.Peers {
+				witnesses--
+			}
+			lacksWitness := want == peer.FencingArmed && (node.WitnessesChanging || len(node.Witnesses) != witnesses)
+			if node.State != want || !node.Ready || lacksWitness {
+				return fmt.Errorf("got %+v", node)
+			}
+			leases[node.Name] = node.Lease
+		}
+		return nil
+	})
+	return leases
+}
