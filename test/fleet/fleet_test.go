@@ -11,14 +11,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 // scratch is a fleet of its own, so that the tests leave alone what `make up` made.
 func scratch(t *testing.T) (Fleet, context.Context) {
 	t.Helper()
-	if os.Getuid() != 0 {
-		t.Fatal("the fleet needs root, for namespaces and control groups")
-	}
+	prerequisite.Root(t)
 	pid := os.Getpid()
 	// an address range and a name by process, so that two runs do not meet
 	f := Fleet{

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/test/cluster"
 	"github.com/tripod-cluster/tripod/test/fleet"
 )
@@ -32,10 +33,13 @@ type Testbed struct {
 	cleaner *cleaner
 }
 
-// New starts a testbed and closes it at the end of the test.
+// New starts a testbed and closes it at the end of the test. It checks for root and the packages with package prerequisite.
 func New(t testing.TB, spec Spec) *Testbed {
 	t.Helper()
 	spec.Name = cmp.Or(spec.Name, strings.ReplaceAll(t.Name(), "/", "-"))
+	if err := configure(spec).checkPrerequisites(); err != nil {
+		prerequisite.Missing(t, "%v", err)
+	}
 	withBMCs := spec.BMCs
 	spec.BMCs = false
 	b, err := Start(t.Context(), spec)
@@ -54,6 +58,9 @@ func Main(m *testing.M, spec Spec, use func(*Testbed)) {
 	flag.Parse()
 	if flag.Lookup("test.list").Value.String() != "" || flag.Lookup("test.run").Value.String() == "^$" {
 		os.Exit(m.Run())
+	}
+	if err := configure(spec).checkPrerequisites(); err != nil {
+		prerequisite.MissingForPackage("%v", err)
 	}
 	code := 0
 	b, err := Start(context.Background(), spec)
@@ -146,7 +153,7 @@ func fleetFromEnv(defaults fleet.Fleet) fleet.Fleet {
 }
 
 func (b *Testbed) checkPrerequisites() error {
-	if os.Geteuid() != 0 {
+	if !prerequisite.IsRoot() {
 		return errors.New("the test fleet needs root")
 	}
 	path, target := BuildPath("repo", "Packages"), "repo images"
