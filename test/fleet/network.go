@@ -21,7 +21,7 @@ func (f Fleet) Inside(namespace string, fn func() error) error {
 	done := make(chan error, 2)
 	go func() {
 		defer func() { done <- errors.New("the function did not return") }() // It may call t.Fatal.
-		runtime.LockOSThread() // The thread is never unlocked, so it ends with this goroutine.
+		runtime.LockOSThread()                                               // The thread is never unlocked, so it ends with this goroutine.
 		handle, err := netns.GetFromName(namespace)
 		if err == nil {
 			err = errors.Join(netns.Set(handle), handle.Close())
