@@ -21,9 +21,9 @@ var firstReleasePages = strings.Fields(`api backup certificates claims conforman
 
 // newPageByOldPage maps a page that a released file points to, to the page that has that subject now.
 var newPageByOldPage = map[string]string{
-	"operating.md": "api.md",
-	"devices.md":   "cpu-management.md",
-	"supply.md":    "supply-garbage-collection.md",
+	"operating.md": "reference/api.md",
+	"devices.md":   "workloads/cpu-management.md",
+	"supply.md":    "applications/supply-garbage-collection.md",
 }
 
 var documentationPath = regexp.MustCompile(`/usr/share/doc/[a-zA-Z0-9/._-]*[a-zA-Z0-9_-]`)

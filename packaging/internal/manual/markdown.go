@@ -24,17 +24,17 @@ var markdown = goldmark.New(
 
 // page is a parsed Markdown file.
 type page struct {
-	name   string // the path in the source tree
-	title  string // the first heading, or name if there is none
-	source []byte
-	root   ast.Node
-	links  []link
+	name    string // the path in the source tree
+	title   string // the first heading, or name if there is none
+	source  []byte
+	root    ast.Node
+	links   []link
+	anchors map[string]bool
 }
 
 // parsePage parses a Markdown file and gives each heading the anchor that GitHub gives it.
 func parsePage(name string, source []byte) *page {
-	p := &page{name: name, source: source, root: markdown.Parser().Parse(text.NewReader(source))}
-	anchors := map[string]bool{}
+	p := &page{name: name, source: source, anchors: map[string]bool{}, root: markdown.Parser().Parse(text.NewReader(source))}
 	walk(p.root, func(n ast.Node) {
 		switch n := n.(type) {
 		case *ast.Heading:
@@ -42,7 +42,7 @@ func parsePage(name string, source []byte) *page {
 			if p.title == "" {
 				p.title = heading
 			}
-			n.SetAttributeString("id", newAnchor(heading, anchors))
+			n.SetAttributeString("id", newAnchor(heading, p.anchors))
 		case *ast.Link:
 			p.links = append(p.links, newLink(name, &n.Destination, false))
 		case *ast.Image:

@@ -103,10 +103,8 @@ func (s *site) isText(name string) bool {
 func (s *site) htmlPath(name string) string {
 	readme := path.Join(name, "README.md")
 	switch {
-	case name == indexPage:
-		return "index.html"
 	case s.manual.pages[name] != nil:
-		return strings.TrimSuffix(name, ".md") + ".html"
+		return pageHTMLPath(name)
 	case s.manual.pages[readme] != nil:
 		return s.htmlPath(readme)
 	case s.manual.isDirectory(name):
@@ -117,7 +115,15 @@ func (s *site) htmlPath(name string) string {
 	return name
 }
 
-// relativeURL returns the URL of the file to on the page from. Both are paths in the html directory.
+// pageHTMLPath returns the path in the html directory for a Markdown page.
+func pageHTMLPath(name string) string {
+	if name == indexPage {
+		return "index.html"
+	}
+	return strings.TrimSuffix(name, ".md") + ".html"
+}
+
+// relativeURL returns the URL of the file to on the page from. Both paths are relative to the same directory.
 func relativeURL(from, to, fragment string) string {
 	up := ""
 	dir := path.Dir(from)
