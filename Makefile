@@ -312,7 +312,7 @@ bench-api: ## benchmark the Kubernetes API against upstream's control plane, thr
 	@echo "building upstream's control plane $(KUBE) (a first build takes about 10 minutes on 2 cores)"
 	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test ./test/benchapi -count=1 -v -run '^TestBench/$(PART)' -timeout 90m
 
-# docs/benchmarks/scale.md describes these variables.
+# test/internal/benchscale/doc.go describes these variables.
 SCALE_OPTIONS := SIDES NODES MILLION_NODES PARTS FILL WINDOW STALL LIMIT APPEND
 bench-scale: ## benchmark up to 5000 simulated nodes against the last release and upstream, and a million pods; SIDES=tripod NODES=100,1000; .tripod/bench/scale.json
 	@mkdir -p $(T)/bench $(T)/plane

@@ -95,30 +95,24 @@ func TestPublishedResults_RatiosAgreeWithTheFigures(t *testing.T) {
 	}
 }
 
-// resultTable returns a Markdown table without the columns that are empty in every row. A missed target is bold.
+// resultTable returns a Markdown table without the columns that are empty in every row. A ratio below 1 is bold.
 func resultTable(r results) string {
-	boldIf := func(missed bool, text string) string {
-		if missed && text != "" {
-			return "**" + text + "**"
+	ratio := func(n json.Number) string {
+		if n != "" && floatOrZero(n) < 1 {
+			return "**" + n.String() + "**"
 		}
-		return text
-	}
-	ratio := func(n, target json.Number) string {
-		return boldIf(floatOrZero(n) < floatOrZero(target), formatWithUnit(n, ""))
+		return formatWithUnit(n, "")
 	}
 	type column struct {
 		title string
 		cell  func(result) string
 	}
 	columns := slices.DeleteFunc([]column{
-		{"Tripod", func(f result) string {
-			return boldIf(f.MaxOurs != "" && floatOrZero(f.Ours) > floatOrZero(f.MaxOurs), formatWithUnit(f.Ours, f.Unit))
-		}},
+		{"Tripod", func(f result) string { return formatWithUnit(f.Ours, f.Unit) }},
 		{r.Other, func(f result) string { return formatWithUnit(f.Peer, f.Unit) }},
-		{"Ratio", func(f result) string { return ratio(f.Ratio, f.Target) }},
-		{"Ratio, 1 host", func(f result) string { return ratio(f.OneHostRatio, f.Target) }},
-		{"CPU ratio", func(f result) string { return formatWithUnit(f.CPURatio, "") }},
-		{"Target", func(f result) string { return cmp.Or(formatWithUnit(f.Target, ""), formatWithUnit(f.MaxOurs, f.Unit)) }},
+		{"Ratio", func(f result) string { return ratio(f.Ratio) }},
+		{"Ratio, 1 host", func(f result) string { return ratio(f.OneHostRatio) }},
+		{"CPU ratio", func(f result) string { return ratio(f.CPURatio) }},
 	}, func(c column) bool {
 		return !slices.ContainsFunc(r.Figures, func(f result) bool { return c.cell(f) != "" })
 	})
@@ -142,17 +136,17 @@ func resultTable(r results) string {
 	return table + footnote
 }
 
-func TestResultTable_MarksMissedTargetsAndMissingFigures(t *testing.T) {
+func TestResultTable_MarksWorseRatiosAndMissingFigures(t *testing.T) {
 	got := resultTable(results{Other: "etcd", Figures: []result{
 		{Name: "a", Unit: "/s", Ours: "1500", Peer: "1000", Ratio: "1.5", Target: "1.5"},
-		{Name: "b", Ratio: "1.0", Target: "2", Busy: true},
+		{Name: "b", Ratio: "0.9", Target: "2", Busy: true},
 		{Name: "c", Unit: "ms", Ours: "206", MaxOurs: "100"},
 	}})
-	want := `| Measurement | Tripod | etcd | Ratio | Target |
-|---|---:|---:|---:|---:|
-| a | 1,500/s | 1,000/s | 1.5 | 1.5 |
-| b ¹ | – | – | **1.0** | 2 |
-| c | **206 ms** | – | – | 100 ms |
+	want := `| Measurement | Tripod | etcd | Ratio |
+|---|---:|---:|---:|
+| a | 1,500/s | 1,000/s | 1.5 |
+| b ¹ | – | – | **0.9** |
+| c | 206 ms | – | – |
 
 ¹ Measured while the machine was also doing other work.
 `

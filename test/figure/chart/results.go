@@ -17,7 +17,7 @@ type results struct {
 	Figures []result `json:"figures"`
 }
 
-// A result is a figure.Figure with the additional columns of the manual's tables. Numbers keep the digits that the
+// A result is a figure.Figure with the additional fields of a published file. Numbers keep the digits that the
 // file has, and are empty where the file has null or nothing.
 type result struct {
 	Name  string      `json:"name"`
@@ -28,7 +28,7 @@ type result struct {
 
 	OneHostRatio json.Number `json:"oneHostRatio"` // the ratio on one host instead of three
 	CPURatio     json.Number `json:"cpuRatio"`
-	Target       json.Number `json:"target"`  // the goal for Ratio and OneHostRatio
+	Target       json.Number `json:"target"`  // the goal for Ratio and OneHostRatio; the manual shows no goals
 	MaxOurs      json.Number `json:"maxOurs"` // the goal for Ours, where the goal is no ratio
 	Busy         bool        `json:"busy"`    // measured while the machine was also doing other work
 }

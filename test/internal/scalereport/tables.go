@@ -16,7 +16,7 @@ const (
 	noResults   = "This has not been measured.\n"
 )
 
-// Sections are the tables of a report, by the name of their block in docs/benchmarks/scale.md.
+// Sections are the tables of the report that the benchmark prints.
 var Sections = []struct {
 	Name   string
 	Format func(Results) string
@@ -191,12 +191,21 @@ func (all Results) comparison() string {
 		return noResults
 	}
 	runs := Results{ours, all.find(Release, 3, nodes), upstream}
-	text := table(runs.metricRows(runs.row((*Run).name, ours.size()), Failover, Restart, ours.FillElections(), IdleCPU, PodCPU, Memory,
-		Bind, Scheduling, SchedulingAlone, PodStartup, MutatingCall, ClusterList, EndpointDelay))
+	text := runs.comparisonTable()
 	if a, b := ours.Values[Failover.Key], upstream.Values[Failover.Key]; a > 0 && b > 0 && nodes >= 1000 {
 		text += fmt.Sprintf("\nAfter the leader is killed, Tripod binds a pod %.1f times as fast as upstream. The aim is 10 times: %s.\n", b/a, passIf(b/a >= 10))
 	}
 	return text + runs.saturationNote()
+}
+
+func (all Results) comparisonTable() string {
+	return all.figureTable(Failover, Restart, all[0].FillElections(), IdleCPU, PodCPU, Memory,
+		Bind, Scheduling, SchedulingAlone, PodStartup, MutatingCall, ClusterList, EndpointDelay)
+}
+
+// figureTable shows runs of the same size side by side.
+func (all Results) figureTable(metrics ...Metric) string {
+	return table(all.metricRows(all.row((*Run).name, all[0].size()), metrics...))
 }
 
 func (all Results) objectives() string {

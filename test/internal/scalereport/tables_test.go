@@ -1,37 +1,9 @@
 package scalereport
 
 import (
-	"errors"
-	"os"
 	"strings"
 	"testing"
-
-	"github.com/tripod-cluster/tripod/internal/docgen"
 )
-
-func TestManual_ScalePageIsCurrent(t *testing.T) {
-	const file = "../../../docs/benchmarks/scale.md"
-	results, err := Read("../../../docs/benchmarks/scale/results.json")
-	if err != nil {
-		t.Fatal(err)
-	}
-	page, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	want, err := docgen.FillBlocks(string(page), func(name string) (string, error) {
-		for _, s := range Sections {
-			if s.Name == name {
-				return s.Format(results), nil
-			}
-		}
-		return "", errors.New("the report has no such section")
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	docgen.Compare(t, file, want)
-}
 
 func TestAims_OnlyAMeasuredValuePasses(t *testing.T) {
 	var results Results
