@@ -1,5 +1,7 @@
 # Judges the code that came after the first release; older code stays as it is until somebody changes it.
 version: "2"
+run:
+  build-tags: [cluster, system]
 linters:
   default: none
   enable: [errcheck, govet, ineffassign, staticcheck, unused]

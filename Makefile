@@ -18,15 +18,17 @@ LESS_GC := GOGC=400 GOMEMLIMIT=2GiB
 # FIPS=1 links the frozen version of Go's FIPS 140-3 module and enables it. See docs/security/fips.md.
 $(if $(filter-out 0 1,$(FIPS)),$(error FIPS is 0 or 1, not $(FIPS)))
 FIPS_MODULE := $(if $(filter 1,$(FIPS)),v1.0.0)
-BUILD := $(LESS_GC) $(if $(FIPS_MODULE),GOFIPS140=$(FIPS_MODULE)) go build
+BUILD := $(LESS_GC) $(if $(FIPS_MODULE),GOFIPS140=$(FIPS_MODULE)) .ci/gobuild
 
+# A source archive has no history, even if it was unpacked inside another repository.
+GIT := $(if $(wildcard .git),git,false)
 # Versions: 0.1.0~COMMITS for packages, so that a later commit is a later version; +TIME while there is something
 # uncommitted. The Kubernetes version is the one that go.mod requires.
-COMMITS := $(shell git rev-list --count HEAD 2>/dev/null || echo 0)
-DIRTY := $(shell test -z "$$(git status --porcelain 2>/dev/null | head -n 1)" || date +%s)
+COMMITS := $(shell $(GIT) rev-list --count HEAD 2>/dev/null || echo 0)
+DIRTY := $(shell test -z "$$($(GIT) status --porcelain 2>/dev/null | head -n 1)" || date +%s)
 VERSION := 0.1.0~$(COMMITS)$(if $(DIRTY),+$(DIRTY))$(if $(FIPS_MODULE),+fips)
-COMMIT := $(shell git rev-parse HEAD 2>/dev/null || echo unknown)
-export SOURCE_DATE_EPOCH := $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
+COMMIT := $(shell $(GIT) rev-parse HEAD 2>/dev/null || echo unknown)
+export SOURCE_DATE_EPOCH := $(shell $(GIT) log -1 --format=%ct 2>/dev/null || stat -c %Y go.mod)
 KUBE := $(shell sed -n 's/^[[:space:]]*k8s.io\/kubernetes \(v[0-9.]*\).*/\1/p' go.mod | head -n 1)
 # The version in the binaries depends only on the commit, so that an edit does not relink unaffected binaries.
 STAMP := $(foreach p,k8s.io/component-base/version k8s.io/client-go/pkg/version,\
@@ -53,24 +55,67 @@ $(if $(filter-out build deb bundle,$(MAKECMDGOALS)),$(error PGO applies only to 
 endif
 WITHOUT_PGO := $(filter-out $(if $(PGO),./cmd/controld),$(PROGRAMS))
 
-# System tests build the product in a subprocess or boot hosts. Go's test cache cannot see what they depend on.
-SYSTEM_SHORT := $(addprefix ./test/,compat etcdsuite linearizability)
-SYSTEM := $(addprefix ./test/,benchapi benchpolicy benchscheduling benchservices benchstore fleet internal/benchscale) $(SYSTEM_SHORT)
-# The slowest packages start first. Tests that need the fleet or the guest are not unit tests.
-SLOW := ./raftfsm ./announce/services ./netpolicy/rules ./dataplane/flow ./nodeagent/bootstrap ./apiserver
-UNIT = $(filter-out $(shell go list $(SYSTEM)),$(shell go list $(SLOW) ./... | grep -v -E '/test/(autoscaling|doctor|poweroff|sitemove|e2e|examples|bench|benchnode|guesthost|site|releases|requirements|hosts|updates|automation|security)(/|$$)|/test/fencing$$|/test/upgrade$$'))
+# $(call only_goals,TARGETS) is not empty if the command line names no other target.
+only_goals = $(if $(filter-out $(1) down clean,$(MAKECMDGOALS)),,1)
+# DEPS is the smallest set of packaging/build-deps that serves the targets on the command line.
+BUILD_GOALS := build deb repo bundle images examples
+DEPS := $(strip $(if $(call only_goals,$(BUILD_GOALS)),build,$(if $(call only_goals,$(BUILD_GOALS) up redeploy),fleet,\
+  $(if $(filter deps automation-test,$(MAKECMDGOALS)),full,test))))
 
-.PHONY: examples examples-test site chaos bench-supply runtimes claims upstream upstream-node conformance conformance-build conformance-quick etcd-suite overload help deps build deb repo bundle images up redeploy down test check vet unit race system guest guest-storage guest-node years upgrade e2e linearizability bench bench-store bench-api bench-scale bench-scheduling bench-node bench-dataplane powercuts fuzz lint clean
+# The demo needs one image besides those of `make deb`, and only the packages of the hosts' Debian release.
+# Releases that are already in the repository stay there, because running hosts may use them.
+IMAGES :=
+ifneq ($(call only_goals,up redeploy),)
+IMAGES := nginx
+export BUNDLE_RELEASES ?= $(sort $(or $(RELEASE),$(FLEET_RELEASE),$(shell . /etc/os-release; echo "$${VERSION_CODENAME-}")) \
+  $(patsubst $(T)/repo/dists/debian-%,%,$(wildcard $(T)/repo/dists/debian-*)))
+endif
+# `make up` installs and downloads while it compiles.
+ifeq ($(MAKECMDGOALS),up)
+MAKEFLAGS += -j2
+deps build: | preflight check-release
+repo: prefetch
+endif
+
+TAGS := -tags cluster,system
+IS_SHORT := $(filter-out 0,$(SHORT))
+# $(call suite,PACKAGES,TIMEOUT,FLAGS) runs a Go suite with the build tags, and names its log and results after the
+# target. It bypasses Go's test cache, which cannot see the programs and hosts that a suite depends on.
+suite = .ci/gotest $@ go test $(1) -count=1 -v -timeout $(2) $(3)
+# fleet_suite is for suites on the fleet of `make test-fleet`. After a failure, it collects the hosts' logs.
+fleet_suite = $(call suite,$(1),$(2),$(3)) || { $(FLEET) collect $(T)/logs/fleet; exit 1; }
+
+# No target is a file.
+.PHONY: $(shell sed -n -E 's/^([a-z0-9-]+):.*/\1/p' Makefile)
+
+##@ Start here
+
+FLEET_OPTIONS = $(if $(SECURITY_PROFILE),FLEET_PROFILE=$(SECURITY_PROFILE)) $(if $(RELEASE),FLEET_RELEASE=$(RELEASE)) \
+  $(if $(FAMILIES),FLEET_FAMILIES=$(FAMILIES)) $(if $(PROXY_MODE),FLEET_MODE=$(PROXY_MODE)) $(if $(RUNTIME),FLEET_RUNTIME=$(RUNTIME))
+up: preflight repo images ## start a three-host test cluster (the fleet) with a demo application; RELEASE=bookworm or trixie; FAMILIES=ipv6 or dual; PROXY_MODE=iptables; RUNTIME=1.7 or 2; SECURITY_PROFILE=cis
+	@$(FLEET_OPTIONS) test/fleet/up.sh
+
+down: ## remove the fleet and everything else that `make up` created on this machine
+	@$(FLEET) down
+	@rm -rf $(T)/kubeconfig $(T)/etcd
+	@echo "down: the fleet is gone"
+
+check: ## lint and test the changed packages and their importers, without root; BASE=commit
+	@.ci/check
+
+test: ## run unit tests, lint, the race detector, compatibility checks and the life of one cluster; FULL=1: also all shards; SERIAL=1: no lint in the background; STAGES='unit race'; NO_BUILD=1
+	@.ci/all test $(if $(filter-out 0,$(FULL)),shards)
 
 help: ## list the targets
-	@sed -n -E 's/^([a-z0-9-]+):[^#]*## (.*)/  make \1 \t\2/p' $(MAKEFILE_LIST) | expand -t 18
+	@awk '/^##@/ { printf "%s%s\n", groups++ ? "\n" : "", substr($$0, 5) } \
+	  /^[a-z0-9-]+:.* ## / { name = $$1; sub(/:/, "", name); sub(/^[^#]*## /, ""); sub(/; [A-Z]/, "\n&"); sub(/\n; /, sprintf("\n%28s", "")); \
+	    printf "  make %-18s %s\n", name, $$0 }' Makefile
 
-deps: ## install the Debian packages that building and testing need
-	@packaging/build-deps
+##@ Build
 
 build: ## build static controld, noded, kubectl, tripod-pack and etcdctl in .tripod/bin
 	@mkdir -p $(T)/bin
-	@echo "building $(VERSION) (a first build of Kubernetes' API takes about 15 minutes on 2 cores)"
+	@echo "building $(VERSION)"
 	@$(BUILD) -ldflags '$(LDFLAGS)' -o $(T)/bin/ $(if $(CROSS),$(PROGRAMS),$(WITHOUT_PGO))
 	@$(BUILD) -ldflags '-s -w' -o $(T)/bin/etcdctl go.etcd.io/etcd/etcdctl/v3
 	@$(if $(CROSS),GOARCH=$(ARCH) $(BUILD) -ldflags '$(LDFLAGS)' -o $(A)/bin/ $(WITHOUT_PGO))
@@ -90,163 +135,148 @@ bundle: check-release deb ## build the signed air-gap bundle .tripod/tripod-VERS
 	  BUNDLE_EXTRA=$$extra BUNDLE_RELEASES='$(RELEASE)' packaging/build-repo $(A)/deb "$(BUNDLE_DIR)/tripod-$$(dpkg-deb --field $(A)/deb/controld_*.deb Version)-$(ARCH).tar" $(A)/images
 
 # Refuses an unknown release before the long build.
-.PHONY: check-release
 check-release:
 	@for release in $$(tr , ' ' <<<'$(RELEASE)'); do FETCH_RELEASE=$$release packaging/debian-sources --suite >/dev/null; done
 
 images: deps ## build the image archives for the demo and the tests in .tripod/images
-	@images/build $(T)/images
+	@images/build $(T)/images $(IMAGES)
 
 examples: deps build ## package an Ingress controller and Prometheus in .tripod/tripod-examples-VERSION-ARCH.tar; VALUES=file
 	@examples/build '$(VERSION)' $(T)
 
-examples-test: export IMAGE_SOURCE ?= packages,registry
-examples-test: up examples ## install, test and remove the example packages on the fleet
-	@.ci/gotest examples go test ./test/examples -count=1 -v -timeout 30m || { $(FLEET) collect $(T)/logs/fleet; exit 1; }
+docs: ## rewrite the generated parts of the manual: commands, configuration keys, metrics, health warnings and their alerts, benchmark tables and charts
+	@go test $(TAGS) -vet=off -timeout 60m ./test/figure/chart ./test/internal/scalereport ./internal/health ./test/compat -run '^TestManual_' -update
 
-up: repo images ## start a three-host test cluster (the fleet) with a demo application; RELEASE=bookworm or trixie; FAMILIES=ipv6 or dual; PROXY_MODE=iptables; RUNTIME=1.7 or 2; SECURITY_PROFILE=cis
-	@$(if $(SECURITY_PROFILE),FLEET_PROFILE=$(SECURITY_PROFILE)) $(if $(RELEASE),FLEET_RELEASE=$(RELEASE)) $(if $(FAMILIES),FLEET_FAMILIES=$(FAMILIES)) $(if $(PROXY_MODE),FLEET_MODE=$(PROXY_MODE)) $(if $(RUNTIME),FLEET_RUNTIME=$(RUNTIME)) test/fleet/up.sh
+deps: ## install the Debian packages for building and testing; DEPS=build, fleet, test or full (the default)
+	@packaging/build-deps $(DEPS)
+
+preflight:
+	@.ci/preflight fleet
+
+prefetch: deps
+	@$(FLEET_OPTIONS) .ci/prefetch
 
 redeploy: repo images ## upgrade the running fleet's packages to this tree
 	@test/fleet/up.sh upgrade
 
-down: ## remove the fleet and everything else that `make up` created on this machine
-	@$(FLEET) down
-	@rm -rf $(T)/kubeconfig $(T)/etcd
-	@echo "down: the fleet is gone"
+clean: down ## remove the fleet and all build output
+	@rm -rf $(T)
 
-.PHONY: docs docs-test
-docs: ## rewrite the generated parts of the manual: commands, configuration keys, metrics, health warnings and their alerts, benchmark tables and charts
-	@go test -vet=off -timeout 60m ./test/figure/chart ./test/internal/scalereport ./internal/health ./test/compat -run '^TestManual_' -update
+##@ More testing
 
-vet: ## go vet
-	@.ci/gotest vet go vet ./...
+test-long: ## run one shard of the other suites, which test/tiers.txt lists; SHARD=n
+	@.ci/all '$(SHARD)'
 
-unit: deps ## unit tests, including those that need root for network namespaces; WITHOUT_RACE=1: omit the packages that `make race` covers
-	@.ci/gotest unit go test -p 4 -vet=off -timeout 30m $(filter-out $(if $(WITHOUT_RACE),$(shell go list $(RACE))),$(UNIT))
+release-test: ## run every tier, except for the stages that have already passed; RECORD=file
+	@.ci/all test shards release
+
+lint: lint-go lintian ## run the linters for Go code and for Debian packages
+
+# Hosts get their images when they join, so those of an earlier `make up` lack the test images.
+test-fleet: preflight repo images ## start the fleet as `make up` does, with the images and packages that the suites need
+	@$(FLEET_OPTIONS) test/fleet/up.sh
+	@for host in 1 2 3; do $(FLEET) in $$host sh -euc 'cd /var/lib/noded/images; for file in /srv/images/*.tar; do name=$${file##*/}; \
+	  [ $$name = pause.tar ] || [ -e $$name ] || { cp $$file .$$name.part; mv .$$name.part $$name; }; done' </dev/null; done
+
+lint-setup:
+	@! test/upgrade/released history 2>/dev/null || $(LESS_GC) .ci/lint-setup >/dev/null || echo "cannot download or build golangci-lint: lint will fail, but the tests still run"
+
+released-packages: build
+	@RELEASE=$$(test/upgrade/released last) test/upgrade/released packages >/dev/null
+
+##@ Suites without a cluster
+
+lint-go: ## gofmt, and golangci-lint on the code that is newer than the first release
+	@.ci/gotest lint .ci/lint all
+
+lintian: deb ## lintian on the Debian packages
+	@lintian --allow-root --fail-on error $(T)/deb/*.deb
+
+vet: ## go vet on all code
+	@.ci/gotest vet go vet $(TAGS) ./...
+
+# SOURCE_DATE_EPOCH changes with every commit, which would invalidate the cached results of the tests that read it.
+CACHED_TEST = env -u SOURCE_DATE_EPOCH .ci/gotest $@ go test -tags= -timeout 30m
+# The slowest packages start first.
+UNIT := ./raftfsm ./announce/services ./netpolicy/rules ./dataplane/flow ./nodeagent/bootstrap ./apiserver ./...
+unit: deps ## all tests without a build tag; WITHOUT_RACE=1: omit the packages that `make race` covers
+	@$(CACHED_TEST) -p 4 $(if $(filter-out 0,$(WITHOUT_RACE)),$$(go list -e -find $(UNIT) | grep -v -x -F "$$(go list -find $(RACE))"),$(UNIT))
 
 # The race detector needs cgo, so these packages and their dependencies are compiled a second time.
 RACE := ./raftfsm ./store ./apiserver/objects ./scheduling ./scheduling/cluster ./scheduling/engine ./dataplane ./dataplane/kube \
   ./nodeagent $(addprefix ./nodeagent/,node peers probes status)
+# Race reports take their stack traces from Go's own tables, not from DWARF.
+RACE_FLAGS := -race -gcflags=all=-dwarf=false
 race: deps ## unit tests of the most concurrent packages under Go's race detector; RACE=packages
-	@CGO_ENABLED=1 $(LESS_GC) go list -race -export $(RACE) >/dev/null
-	@CGO_ENABLED=1 .ci/gotest race go test -race -p 2 -vet=off -timeout 30m $(RACE)
+	@echo "compiling for the race detector"
+	@CGO_ENABLED=1 $(LESS_GC) go list $(RACE_FLAGS) -export $(RACE) >/dev/null
+	@CGO_ENABLED=1 $(CACHED_TEST) -p 2 $(RACE_FLAGS) $(RACE)
 
-system: deps build ## tests that start the product's processes or boot hosts: etcd's suite, linearizability, short runs of the benchmarks; SHORT=1: without the benchmarks and test/fleet
-	@.ci/gotest system go test -p 2 -count=1 -vet=off -timeout 30m $(if $(filter-out 0,$(SHORT)),$(SYSTEM_SHORT),$(SYSTEM))
-	@.ci/gotest examples-build go test ./test/examples -count=1 -vet=off -run '^TestBuild'
+compat: ## compare the interfaces with those of each release, and the generated pages with their sources
+	@$(call suite,./test/compat,30m)
 
-check: deps ## for daily work: vet, lint and the unit tests of changed packages and their importers; BASE=commit
-	@.ci/check $(UNIT)
+SYSTEM_SHORT := ./test/etcdsuite ./test/linearizability
+SYSTEM := ./test/benchapi ./test/benchpolicy ./test/benchscheduling ./test/benchservices ./test/benchstore ./test/fleet \
+  ./test/internal/benchscale ./dataplane/bench $(SYSTEM_SHORT)
+system: deps build $(if $(WITHOUT_COMPAT),,compat) ## short runs of etcd's suite, linearizability and the benchmarks, and the tests of the fleet itself; SHORT=1: only the first two; WITHOUT_COMPAT=1: omit `make compat`
+	@$(call suite,$(if $(IS_SHORT),$(SYSTEM_SHORT),$(SYSTEM)),30m,-p 2)
+	@.ci/gotest examples-build go test ./test/examples -count=1 -run '^TestBuild'
 
-# These tests need the source tree, mkfs or a regular root mount, which the guest lacks. `make unit` runs them.
-ON_A_HOST := ^Test(Purge|Reset|PodsHaveVolumes)
-guest: repo images ## tests that need a kernel of their own, under QEMU: packet flow in every service mode, noded's reload, volumes
-	@GUEST_FLAGS='-timeout 25m' .ci/gotest guest test/guest/run ./dataplane/ipvs,./dataplane/flow,./cmd/noded -test.v -test.skip '$(ON_A_HOST)'
-	@GUEST_FLAGS='-timeout 20m' .ci/gotest guest-network test/guest/network ./nodeagent/network -test.v -test.run '^Test(WireGuard|SourceChecks)_'
-	@GUEST_FLAGS='-timeout 30m' .ci/gotest guest-volumes test/guest/storage ./nodeagent/volumes/nfs,./nodeagent/volumes/iscsi -test.v -test.run '^TestKernelPods'
+etcd-suite: deps ## run etcd's tests against the store through an etcd-compatible server; output in .tripod/etcd-suite
+	@rm -rf $(T)/etcd-suite && mkdir -p $(T)/etcd-suite
+	@TRIPOD_ETCD_SUITE=$(CURDIR)/$(T)/etcd-suite $(call suite,./test/etcdsuite,180m)
 
-guest-storage: deps ## all volume tests that need QEMU: LVM, NFS and iSCSI server failures, online ext4 expansion, SELinux
-	@GUEST_FLAGS='-timeout 1h' .ci/gotest guest-storage test/guest/storage ./nodeagent/volumes/nfs,./nodeagent/volumes/iscsi,./disks/lvm,./disks/images -test.v -test.run 'Kernel|Group|Crash|RealSize'
-	@GUEST_FLAGS='-append security=selinux' .ci/gotest guest-selinux test/guest/storage ./nodeagent/volumes/csi -test.v -test.run 'WithTheLabel'
-	@GUEST_FLAGS='-timeout 30m' .ci/gotest guest-fencing test/guest/fencing discard
+linearizability: ## check three or five store servers under faults with etcd's robustness validators; TIME=30m (default 10m) SEED=n
+	@mkdir -p $(T)/linearizability
+	@$(call suite,./test/linearizability,24h,-run '^TestLong$$' -time $(or $(TIME),10m) -seed $(or $(SEED),0) -keep $(CURDIR)/$(T)/linearizability)
 
-.PHONY: fencing-watchdog
-fencing-watchdog: deps ## under QEMU, the watchdog resets a host whose fencing agent hangs, and no other
-	@.ci/gotest fencing-watchdog test/guest/fencing watchdog
+# CUTS=300 sets the number of power cuts, and SEED=N replays a run.
+CUTS ?= 100
+powercuts: ## check that simulated power cuts under load lose no acknowledged write
+	@RAFTFSM_CUTS=$(CUTS) RAFTFSM_SEED=$(or $(SEED),$$SRANDOM) $(call suite,./raftfsm,60m,-run '^TestPowerCut')
+	@grep -h -E 'acknowledged over|seed' $(T)/logs/powercuts.log
 
-guest-node: up ## noded on cgroup v2 with systemd and swap, in a virtual machine that joins the fleet; SHORT=1: eviction and swap
-	@.ci/gotest guest-node go test ./test/guesthost -count=1 -v -timeout 90m $(if $(SHORT),-short -run 'Platform|IsEvicted|StayOutOfSwap')
+fencing-model: ## check the fencing lease protocol under simulated faults; SCHEDULES=100000 SEED=n
+	@TRIPOD_TEST_SEED=$(SEED) $(call suite,./internal/fencing,24h,-run '^TestModel_' -schedules $(or $(SCHEDULES),100000))
 
-.PHONY: guest-conformance arm64
-guest-conformance: up conformance-build ## the quick conformance set with its pods in the Debian 13 virtual machine
-	@test/guest/conformance
+# FACTOR multiplies the numbers of clients and objects that the unit tests use.
+FACTOR ?= 4
+overload: ## test the API server with stalled watches, watch storms and unpaginated lists, and starved peers with 300 nodes; PHASE=3m
+	@TRIPOD_OVERLOAD_FACTOR=$(FACTOR) $(call suite,./apiserver,30m,-run 'HurtNobody|AtOnce')
+	@.ci/gotest overload-nodes go test ./test/internal/overload -count=1 -vet=off -v -timeout 60m -nodes 300 -phase $(or $(PHASE),3m)
+	@grep -h -E 'watches|lists' $(T)/logs/overload.log
 
-arm64: deb ## run the arm64 programs under emulation: init, writes, a restart and a crash
-	@$(MAKE) build ARCH=arm64
-	@test/arm64/run
+memory-limit: ## flood a peer that has 1 GiB of memory with objects, restart it and delete them
+	@TRIPOD_MEMORY_LIMIT=1 $(call suite,./test/internal/memorylimit,60m)
 
-e2e: up ## end-to-end tests on the fleet; SHORT=1: the tests in test/e2e/short.txt
-	@pattern=$(if $(filter-out 0,$(SHORT)),$$(test/e2e/short-pattern)); \
-	  .ci/gotest e2e go test -p 1 ./test/e2e/... $(if $(filter-out 0,$(SHORT)),,./test/benchnode) -run "$$pattern" -count=1 -v -timeout 60m || { $(FLEET) collect $(T)/logs/fleet; exit 1; }
+FUZZTIME ?= 2m
+FUZZ = $(sort $(shell grep -rl --include='*_test.go' '^func Fuzz' */ | xargs dirname))
+fuzz: ## each fuzz target of the store and the parsers in turn, for FUZZTIME (2m)
+	@.ci/fuzz $(FUZZTIME) $(FUZZ)
+
+##@ Suites on the fleet of `make up`
+
+e2e: test-fleet ## end-to-end tests on the fleet; SHORT=1: the tests in test/e2e/short.txt; SLICE=1/3: a third of the others; RUN=pattern
+	@pattern=$(if $(IS_SHORT),$$(test/e2e/short-pattern),$(if $(SLICE),$$(.ci/e2e-slice '$(SLICE)'),'$(RUN)')); \
+	  $(call fleet_suite,./test/e2e $(if $(IS_SHORT)$(SLICE)$(RUN),,./test/benchnode -p 1),60m,-run "$$pattern")
+
+benchnode-test: test-fleet ## a short run of the node benchmark, which a whole `make e2e` includes
+	@$(call fleet_suite,./test/benchnode,30m)
 
 # The default is a node's pod limit. `make e2e` uses fewer.
 CLAIMS ?= 110
-claims: up ## create and delete pods with PVCs on one host and check for leaks; CLAIMS=110
-	@CLAIMS=$(CLAIMS) .ci/gotest claims go test ./test/e2e -count=1 -v -run '^TestPVCChurn_NoLeaks$$' -timeout 120m || { $(FLEET) collect $(T)/logs/fleet; exit 1; }
+claims: test-fleet ## create and delete pods with PVCs on one host and check for leaks; CLAIMS=110
+	@CLAIMS=$(CLAIMS) $(call fleet_suite,./test/e2e,120m,-run '^TestPVCChurn_NoLeaks$$')
 	@grep -h -E 'round [0-9]' $(T)/logs/claims.log
 
 RUNTIMES ?= 1.7 2
-runtimes: up ## upgrade a host to containerd 1.7 and 2 under running pods; test user namespaces and checkpoints; RUNTIMES='1.7 2'
+runtimes: test-fleet ## upgrade a host to containerd 1.7 and 2 under running pods; test user namespaces and checkpoints; RUNTIMES='1.7 2'
 	@for v in $(RUNTIMES); do test/fleet/runtime build $$v >/dev/null; done
-	@RUNTIMES='$(RUNTIMES)' .ci/gotest runtimes go test ./test/e2e -count=1 -v -run '^TestContainerd_FeaturesByVersion$$' -timeout 45m || { $(FLEET) collect $(T)/logs/fleet; exit 1; }
+	@RUNTIMES='$(RUNTIMES)' $(call fleet_suite,./test/e2e,45m,-run '^TestContainerd_FeaturesByVersion$$')
 
-# A step takes about 10 s; STEPS=5 for a short run.
-years: repo images ## simulate eleven years of unattended certificate renewal with an offset clock; STEPS=67 DAYS=60
-	@.ci/gotest years test/years/run -steps $(or $(STEPS),67) -days $(or $(DAYS),60)
-
-upgrade: repo images ## test a rolling upgrade from each release under write load, on a separate fleet; RELEASE=commit
-	@test/upgrade/run
-
-.PHONY: upgrade-flat
-upgrade-flat: bundle ## test `controld upgrade` from 5edfa3c and its flat repository, on a separate fleet
-	@test/upgrade/from-flat-bundle
-
-site: bundle ## test air-gapped installation, the supply, applications and upgrades on a separate fleet; EARLIER=commit; SHORT=1: no kills or reboots
-	@test/site/run $(if $(SHORT),-short)
-
-docs-test: bundle ## run the commands of the quick start, installation, backup and upgrade pages on fleets; removes the fleet of `make up`
-	@test/site/run pages
-
-.PHONY: readme-test releases-test hosts-test security-test updates-test automation-test
-readme-test: deb ## run the README's installation on bare hosts, on a separate fleet; RELEASE=trixie; SHORT=1: two hosts, without Prometheus
-	@$(if $(RELEASE),FLEET_RELEASE=$(RELEASE)) test/site/run-readme $(if $(SHORT),-short)
-
-releases-test: deb images ## test a cluster of Debian 12 and 13 hosts, on a separate fleet; SHORT=1: without the upgrade of a host from 12 to 13
-	@test/releases/run $(if $(SHORT),-short)
-
-hosts-test: repo images ## test hosts with several networks, a proxy, a changed address or a cloned disk, on a separate fleet
-	@test/hosts/run
-
-.PHONY: doctor-test site-move-test
-doctor-test: repo images ## inject faults that `controld doctor` must name, on a separate fleet; RUN=subtest pattern
-	@test/doctor/run -run '/($(RUN))'
-
-site-move-test: repo images ## move a site with PostgreSQL to other addresses, on a separate fleet; RUN=pattern; SHORT=1: one move
-	@test/sitemove/run -run '$(RUN)' $(if $(filter-out 0,$(SHORT)),-short)
-
-security-test: repo images ## test trust boundaries, security profiles, encryption at rest and a site CA, on a separate fleet; RUN=pattern; SHORT=1: the access table
-	@test/security/run -run '$(if $(SHORT),^TestAccess_,$(RUN))'
-
-.PHONY: requirements-test
-requirements-test: repo images ## test five peers, role labels, standalone schedulers, packing, the latency alert and the HPA, on a separate fleet; RUN=pattern; SHORT=1: the loss of two peers
-	@test/requirements/run -run '$(if $(SHORT),^TestFivePeers_,$(RUN))'
-
-.PHONY: autoscaling-test
-autoscaling-test: repo images ## test the autoscaler and power commands on six hosts with simulated BMCs, on a separate fleet; SHORT=1: two hosts
-	@test/autoscaling/run $(if $(filter-out 0,$(SHORT)),-short)
-
-.PHONY: poweroff-test
-poweroff-test: repo images ## test controld poweroff and the power-on with simulated BMCs, on a separate fleet
-	@test/poweroff/run
-
-.PHONY: fencing-test
-fencing-test: repo images ## test and time the failover of PostgreSQL, and maintenance with fencing on, on a separate fleet; RUN=pattern; SHORT=1: one cable cut
-	@test/fencing/run -run '$(RUN)' $(if $(filter-out 0,$(SHORT)),-short)
-
-updates-test: bundle ## test an update bundle that is built from a site's inventory, on a separate fleet
-	@test/updates/run
-
-automation-test: bundle ## run the manual's Ansible playbook twice, on a separate fleet
-	@test/automation/run "$(BUNDLE_DIR)/tripod-$$(dpkg-deb --field $(T)/deb/controld_*.deb Version)-$(ARCH).tar"
-
-chaos: SCHEDULE ?= $(if $(filter-out 0,$(SHORT)),test/chaos/schedules/short.txt)
-chaos: repo images ## operator actions and accidents on a fleet of its own, with invariants checked; TIME=30m (default 10m) SEED=n SCHEDULE=file PEERS=5 WORKERS=2; SHORT=1: a fixed schedule of two minutes
-	$(if $(and $(SCHEDULE),$(TIME)$(SEED)$(PEERS)$(WORKERS)),$(error a schedule file sets the time, seed and hosts: use either SCHEDULE or SHORT, or TIME, SEED, PEERS and WORKERS))
-	@test/chaos/run $(if $(SCHEDULE),-replay '$(SCHEDULE)',-time $(or $(TIME),10m) -seed $(or $(SEED),0) -peers $(or $(PEERS),3) -workers $(or $(WORKERS),1))
-
-test: deps ## everything that CI runs, with the time of each stage; FULL=1: also the long stages; SERIAL=1: one stage at a time
-	@.ci/all
+examples-test: export IMAGE_SOURCE ?= packages,registry
+examples-test: test-fleet examples ## install, test and remove the example packages on the fleet
+	@$(call fleet_suite,./test/examples,30m)
 
 # Upstream's tests get their Kubernetes version from linker flags.
 conformance-build: deps
@@ -260,57 +290,130 @@ conformance-build: deps
 CONFORMANCE = go run ./test/conformance -bin $(T)/bin -kubectl $(T)/bin/kubectl -images $(T)/images/conformance
 
 # FOCUS='\[sig-apps\]' SKIP=… choose, RESUME=1 runs only what failed or did not run last time, PROCS=4 tests at a time.
-conformance: up conformance-build ## Kubernetes' conformance tests; FOCUS=… SKIP=… RESUME=1 KILL=2m; summary and junit in .tripod/conformance
+conformance: test-fleet conformance-build ## Kubernetes' conformance tests; FOCUS=… SKIP=… RESUME=1 KILL=2m; summary and junit in .tripod/conformance
 	@$(CONFORMANCE) -out $(T)/conformance -focus '$(FOCUS)' -skip '$(SKIP)' -procs $(or $(PROCS),4) $(if $(RESUME),-resume) $(if $(KILL),-kill $(KILL))
 
-upstream: up conformance-build ## upstream e2e tests beyond conformance, by default apps, auth and api-machinery; FOCUS SKIP RESUME PROCS as for conformance; ROUTED=1: behind a BGP router
+conformance-quick: test-fleet conformance-build ## some conformance tests of every SIG, in a few minutes
+	@$(CONFORMANCE) -out $(T)/conformance-quick -quick
+
+upstream: test-fleet conformance-build ## upstream e2e tests beyond conformance, by default apps, auth and api-machinery; FOCUS SKIP RESUME PROCS as for conformance; ROUTED=1: behind a BGP router
 	@$(if $(ROUTED),test/fleet/routed) $(CONFORMANCE) -out $(T)/upstream -others -focus '$(or $(FOCUS),\[sig-(apps|auth|api-machinery)\])' -skip '$(SKIP)' -procs $(or $(PROCS),4) $(if $(RESUME),-resume)
 
-upstream-node: up conformance-build ## upstream e2e_node tests that need no kubelet process, on host 1; FOCUS SKIP RESUME PROCS as for conformance
+upstream-node: test-fleet conformance-build ## upstream e2e_node tests that need no kubelet process, on host 1; FOCUS SKIP RESUME PROCS as for conformance
 	@mkdir -p $(T)/images/conformance/node && cp $(T)/bin/ginkgo $(T)/images/conformance/node/
 	@go test -c -vet=off -ldflags '-s -w' -o $(T)/images/conformance/node/ k8s.io/kubernetes/test/e2e_node
 	@$(CONFORMANCE) -out $(T)/upstream-node -others -node -focus '$(FOCUS)' -skip '$(SKIP)' -procs $(or $(PROCS),4) $(if $(RESUME),-resume)
 
-conformance-quick: up conformance-build ## some conformance tests of every SIG, in a few minutes
-	@$(CONFORMANCE) -out $(T)/conformance-quick -quick
+##@ Suites on a fleet of their own
 
-linearizability: ## check three or five store servers under faults with etcd's robustness validators; TIME=30m (default 10m) SEED=n
-	@mkdir -p $(T)/linearizability
-	@go test ./test/linearizability -run '^TestLong$$' -count=1 -v -timeout 24h -time $(or $(TIME),10m) -seed $(or $(SEED),0) -keep $(CURDIR)/$(T)/linearizability
+lifecycle-test: repo images bundle released-packages ## one cluster from the last release through an upgrade, the short e2e tests, fencing, recovery and a restore
+	@$(call suite,./test/internal/lifecycle,60m)
 
-.PHONY: fencing-model
-fencing-model: ## check the fencing lease protocol under simulated faults; SCHEDULES=100000 SEED=n
-	@TRIPOD_TEST_SEED=$(SEED) go test ./internal/fencing -count=1 -v -timeout 24h -run '^TestModel_' -schedules $(or $(SCHEDULES),100000)
+upgrade: repo images ## test a rolling upgrade from each release under write load; RELEASE=commit
+	@test/upgrade/run
 
-# FACTOR multiplies the numbers of clients and objects that the unit tests use.
-FACTOR ?= 4
-overload: ## test the API server with stalled watches, watch storms and unpaginated lists, and starved peers with 300 nodes; PHASE=3m
-	@TRIPOD_OVERLOAD_FACTOR=$(FACTOR) .ci/gotest overload go test ./apiserver -count=1 -v -run 'HurtNobody|AtOnce' -timeout 30m
-	@.ci/gotest overload-nodes go test ./test/internal/overload -count=1 -vet=off -v -timeout 60m -nodes 300 -phase $(or $(PHASE),3m)
-	@grep -h -E 'watches|lists' $(T)/logs/overload.log
+upgrade-flat: bundle ## test `controld upgrade` from 5edfa3c and its flat repository
+	@test/upgrade/from-flat-bundle
 
-.PHONY: memory-limit
-memory-limit: ## flood a peer that has 1 GiB of memory with objects, restart it and delete them
-	@TRIPOD_MEMORY_LIMIT=1 .ci/gotest memory-limit go test ./test/internal/memorylimit -count=1 -vet=off -v -timeout 60m
+site: bundle ## test air-gapped installation, the supply, applications and upgrades on a separate fleet; EARLIER=commit; SHORT=1: no kills or reboots
+	@test/site/run $(if $(IS_SHORT),-short)
 
-etcd-suite: deps ## run etcd's tests against the store through an etcd-compatible server; output in .tripod/etcd-suite
-	@rm -rf $(T)/etcd-suite && mkdir -p $(T)/etcd-suite
-	@TRIPOD_ETCD_SUITE=$(CURDIR)/$(T)/etcd-suite go test ./test/etcdsuite -count=1 -v -timeout 180m
+docs-test: bundle ## run the commands of the quick start, installation, backup and upgrade pages on fleets; removes the fleet of `make up`
+	@test/site/run pages
 
-bench: up ## run the benchmarks, print tables and write .tripod/bench/NAME.json
+readme-test: deb ## run the README's installation on bare hosts; RELEASE=trixie; SHORT=1: two hosts, without Prometheus
+	@$(if $(RELEASE),FLEET_RELEASE=$(RELEASE)) test/site/run-readme $(if $(IS_SHORT),-short)
+
+updates-test: bundle ## test an update bundle that is built from a site's inventory
+	@test/updates/run
+
+automation-test: bundle ## run the manual's Ansible playbook twice
+	@test/automation/run "$(BUNDLE_DIR)/tripod-$$(dpkg-deb --field $(T)/deb/controld_*.deb Version)-$(ARCH).tar"
+
+releases-test: deb images ## test a cluster of Debian 12 and 13 hosts; SHORT=1: without the upgrade of a host from 12 to 13
+	@test/releases/run $(if $(IS_SHORT),-short)
+
+hosts-test: repo images ## test hosts with several networks, a proxy, a changed address or a cloned disk
+	@test/hosts/run
+
+doctor-test: repo images ## inject faults that `controld doctor` must name; RUN=subtest pattern
+	@test/doctor/run -run '/($(RUN))'
+
+site-move-test: repo images ## move a site with PostgreSQL to other addresses; RUN=pattern; SHORT=1: one move
+	@test/sitemove/run -run '$(RUN)' $(if $(IS_SHORT),-short)
+
+security-test: repo images ## test trust boundaries, security profiles, encryption at rest and a site CA; RUN=pattern; SHORT=1: the access table
+	@test/security/run -run '$(if $(IS_SHORT),^TestAccess_,$(RUN))'
+
+requirements-test: repo images ## test five peers, role labels, standalone schedulers, packing, the latency alert and the HPA; RUN=pattern; SHORT=1: the loss of two peers
+	@test/requirements/run -run '$(if $(IS_SHORT),^TestFivePeers_,$(RUN))'
+
+autoscaling-test: repo images ## test the autoscaler and power commands on six hosts with simulated BMCs; SHORT=1: two hosts
+	@test/autoscaling/run $(if $(IS_SHORT),-short)
+
+poweroff-test: repo images ## test controld poweroff and the power-on with simulated BMCs
+	@test/poweroff/run
+
+fencing-test: repo images ## test and time the failover of PostgreSQL, and maintenance with fencing on; RUN=pattern; SHORT=1: one cable cut
+	@test/fencing/run -run '$(RUN)' $(if $(IS_SHORT),-short)
+
+# A step takes about 10 s; STEPS=5 for a short run.
+years: repo images ## simulate eleven years of unattended certificate renewal with an offset clock; STEPS=67 DAYS=60
+	@.ci/gotest years test/years/run -steps $(or $(STEPS),67) -days $(or $(DAYS),60)
+
+chaos: SCHEDULE ?= $(if $(IS_SHORT),test/chaos/schedules/short.txt)
+chaos: repo images ## operator actions and accidents on a fleet of its own, with invariants checked; TIME=30m (default 10m) SEED=n SCHEDULE=file PEERS=5 WORKERS=2; SHORT=1: a fixed schedule of two minutes
+	$(if $(and $(SCHEDULE),$(TIME)$(SEED)$(PEERS)$(WORKERS)),$(error a schedule file sets the time, seed and hosts: use either SCHEDULE or SHORT, or TIME, SEED, PEERS and WORKERS))
+	@test/chaos/run $(if $(SCHEDULE),-replay '$(SCHEDULE)',-time $(or $(TIME),10m) -seed $(or $(SEED),0) -peers $(or $(PEERS),3) -workers $(or $(WORKERS),1))
+
+##@ Suites under emulation
+
+# `make unit` sends packets through the nftables and iptables modes on this machine's kernel, which may lack IPVS.
+guest-ipvs: deps ## packets through a ClusterIP and a NodePort in IPVS mode, under QEMU
+	@GUEST_FLAGS='-timeout 10m' .ci/gotest $@ test/guest/run ./dataplane/flow -test.v -test.run '^TestFlows$$/ipvs/ipv4/./(a_pod_reaches_a_cluster|node_port_from_outside)'
+	@grep -q -e '--- PASS: TestFlows/ipvs/ipv4/' $(T)/logs/$@.log || { echo "$@: no scenario ran: correct the pattern in the Makefile" >&2; exit 1; }
+
+# These tests need the source tree, mkfs or a regular root mount, which the guest lacks. `make unit` runs them.
+ON_A_HOST := ^Test(Purge|Reset|PodsHaveVolumes)
+guest: repo images ## tests that need a kernel of their own, under QEMU: packet flow in every service mode, noded's reload, volumes
+	@GUEST_FLAGS='-timeout 25m' .ci/gotest guest test/guest/run ./dataplane/ipvs,./dataplane/flow,./cmd/noded -test.v -test.skip '$(ON_A_HOST)'
+	@GUEST_FLAGS='-timeout 20m' .ci/gotest guest-network test/guest/network ./nodeagent/network -test.v -test.run '^Test(WireGuard|SourceChecks)_'
+	@GUEST_FLAGS='-timeout 30m' .ci/gotest guest-volumes test/guest/storage ./nodeagent/volumes/nfs,./nodeagent/volumes/iscsi -test.v -test.run '^TestKernelPods'
+
+guest-storage: deps ## all volume tests that need QEMU: LVM, NFS and iSCSI server failures, online ext4 expansion, SELinux
+	@GUEST_FLAGS='-timeout 1h' .ci/gotest guest-storage test/guest/storage ./nodeagent/volumes/nfs,./nodeagent/volumes/iscsi,./disks/lvm,./disks/images -test.v -test.run 'Kernel|Group|Crash|RealSize'
+	@GUEST_FLAGS='-append security=selinux' .ci/gotest guest-selinux test/guest/storage ./nodeagent/volumes/csi -test.v -test.run 'WithTheLabel'
+	@GUEST_FLAGS='-timeout 30m' .ci/gotest guest-fencing test/guest/fencing discard
+
+fencing-watchdog: deps ## under QEMU, the watchdog resets a host whose fencing agent hangs, and no other
+	@.ci/gotest fencing-watchdog test/guest/fencing watchdog
+
+guest-node: test-fleet ## noded on cgroup v2 with systemd and swap, in a virtual machine that joins the fleet; SHORT=1: eviction and swap
+	@$(call suite,./test/guesthost,90m,$(if $(IS_SHORT),-short -run 'Platform|IsEvicted|StayOutOfSwap'))
+
+guest-conformance: test-fleet conformance-build ## the quick conformance set with its pods in the Debian 13 virtual machine
+	@test/guest/conformance
+
+arm64: deb ## run the arm64 programs under emulation: init, writes, a restart and a crash
+	@$(MAKE) build ARCH=arm64
+	@test/arm64/run
+
+##@ Benchmarks
+
+bench: test-fleet ## run the benchmarks, print tables and write .tripod/bench/NAME.json
 	@mkdir -p $(T)/bench
-	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test -p 1 $$(go list ./... | grep '/bench$$') -count=1 -v -run '^TestBench' -timeout 60m
+	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test $(TAGS) -vet=off -p 1 ./dataplane/bench ./test/bench -count=1 -v -run '^TestBench' -timeout 60m
 
 # To run one part: make bench-store PART=puts (puts, reads, watch, embedded, million).
 PART ?= .
 bench-store: ## benchmark the store against etcd, three processes each; .tripod/bench/store.json
 	@mkdir -p $(T)/bench
-	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test ./test/benchstore -count=1 -v -run '^TestBench/$(PART)' -timeout 30m
+	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test $(TAGS) -vet=off ./test/benchstore -count=1 -v -run '^TestBench/$(PART)' -timeout 30m
 
 bench-api: ## benchmark the Kubernetes API against upstream's control plane, three peers and one; PART=writes (pods, watches, deployment); .tripod/bench/api.json
 	@mkdir -p $(T)/bench
 	@echo "building upstream's control plane $(KUBE) (a first build takes about 10 minutes on 2 cores)"
-	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test ./test/benchapi -count=1 -v -run '^TestBench/$(PART)' -timeout 90m
+	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test $(TAGS) -vet=off ./test/benchapi -count=1 -v -run '^TestBench/$(PART)' -timeout 90m
 
 # test/internal/benchscale/doc.go describes these variables.
 SCALE_OPTIONS := SIDES NODES MILLION_NODES PARTS FILL WINDOW STALL LIMIT APPEND
@@ -322,18 +425,18 @@ endif
 	@echo "building the control planes (a first build takes about 10 minutes on 2 cores)"
 	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench TRIPOD_SCALE_RELEASE=$(CURDIR)/$(T)/plane/release/usr/bin/controld \
 	  $(foreach v,$(SCALE_OPTIONS),TRIPOD_SCALE_$(v)='$($(v))') $(if $(filter 1,$(PROFILES)),TRIPOD_BENCH_PROFILES=$(CURDIR)/$(T)/bench/scale-profiles) \
-	  go test ./test/internal/benchscale -count=1 -vet=off -v -run '^TestBench$$' -timeout 0
+	  go test $(TAGS) -vet=off ./test/internal/benchscale -count=1 -v -run '^TestBench$$' -timeout 0
 
 bench-scheduling: ## benchmark the scheduler against kube-scheduler, on one API server; PART=growth (plain, spread, …); .tripod/bench/scheduling.json
 	@mkdir -p $(T)/bench
 	@echo "building kube-scheduler $(KUBE) (a first build takes minutes)"
-	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test ./test/benchscheduling -count=1 -v -run '^TestBench/$(PART)' -timeout 120m
+	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test $(TAGS) -vet=off ./test/benchscheduling -count=1 -v -run '^TestBench/$(PART)' -timeout 120m
 
-bench-node: up ## benchmark noded against upstream's kubelet and kube-proxy, on two hosts of the fleet; PART=pods (rest, volumes); .tripod/bench/node.json
+bench-node: test-fleet ## benchmark noded against upstream's kubelet and kube-proxy, on two hosts of the fleet; PART=pods (rest, volumes); .tripod/bench/node.json
 	@mkdir -p $(T)/bench $(T)/plane
 	@echo "building kubelet and kube-proxy $(KUBE) (a first build takes minutes)"
 	@go build -ldflags '-s -w' -o $(T)/plane/ k8s.io/kubernetes/cmd/kubelet k8s.io/kubernetes/cmd/kube-proxy
-	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test ./test/benchnode -count=1 -v -run '^TestBench/$(PART)' -timeout 150m
+	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test $(TAGS) -vet=off ./test/benchnode -count=1 -v -run '^TestBench/$(PART)' -timeout 150m
 
 bench-supply: bundle ## benchmark ten 200 MB image pulls from the supply against a single registry, and idle peers with up to 250 nodes
 	@test/site/run -pulls
@@ -345,26 +448,8 @@ ifneq ($(PART),policies)
 	@go build -ldflags '-s -w' -o $(T)/plane/ k8s.io/kubernetes/cmd/kube-proxy
 	@$(if $(findstring ipvs,$(or $(MODES),ipvs)),test/guest/kernel $${GUEST_RELEASE:-bookworm} >/dev/null)
 	@$(if $(MODES),TRIPOD_BENCH_MODES=$(MODES)) $(if $(SERVICES),TRIPOD_BENCH_SERVICES=$(SERVICES)) \
-		TRIPOD_BENCH=$(CURDIR)/$(T)/bench TRIPOD_BENCH_PEER=$${TRIPOD_BENCH_PEER:-$(CURDIR)/$(T)/plane/kube-proxy} go test ./test/benchservices -count=1 -v -run '^TestBench/$(PART)' -timeout 120m
+		TRIPOD_BENCH=$(CURDIR)/$(T)/bench TRIPOD_BENCH_PEER=$${TRIPOD_BENCH_PEER:-$(CURDIR)/$(T)/plane/kube-proxy} go test $(TAGS) -vet=off ./test/benchservices -count=1 -v -run '^TestBench/$(PART)' -timeout 120m
 endif
 ifneq ($(PART),services)
-	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test ./test/benchpolicy -count=1 -v -run '^TestBench/$(PART)' -timeout 60m
+	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test $(TAGS) -vet=off ./test/benchpolicy -count=1 -v -run '^TestBench/$(PART)' -timeout 60m
 endif
-
-# CUTS=300 sets the number of power cuts, and SEED=N replays a run.
-CUTS ?= 100
-powercuts: ## check that simulated power cuts under load lose no acknowledged write
-	@RAFTFSM_CUTS=$(CUTS) RAFTFSM_SEED=$(or $(SEED),$$SRANDOM) .ci/gotest powercuts go test ./raftfsm -count=1 -v -run '^TestPowerCut' -timeout 60m
-	@grep -h -E 'acknowledged over|seed' $(T)/logs/powercuts.log
-
-FUZZTIME ?= 2m
-FUZZ := ./store ./raftfsm ./etcdapi $(wildcard ./backup ./backup/*) ./supply/archive ./internal/updatebundle ./supply/oci ./supply/apt ./applications/internal/manifest ./announce ./announce/bgp ./alive
-fuzz: ## each fuzz target of the store and the parsers in turn, for FUZZTIME (2m)
-	@.ci/fuzz $(FUZZTIME) $(FUZZ)
-
-lint: deb ## gofmt, go vet, golangci-lint on new code, lintian
-	@.ci/lint all
-	@lintian --allow-root --fail-on error $(T)/deb/*.deb
-
-clean: down ## remove the fleet and all build output
-	@rm -rf $(T)
