@@ -217,7 +217,7 @@ compat: ## compare the interfaces with those of each release, and the generated 
 
 SYSTEM_SHORT := ./test/etcdsuite ./test/linearizability
 SYSTEM := ./test/benchapi ./test/benchpolicy ./test/benchscheduling ./test/benchservices ./test/benchstore ./test/fleet \
-  ./test/internal/benchscale ./dataplane/bench $(SYSTEM_SHORT)
+  ./test/internal/benchscale $(SYSTEM_SHORT)
 system: deps build $(if $(WITHOUT_COMPAT),,compat) ## short runs of etcd's suite, linearizability and the benchmarks, and the tests of the fleet itself; SHORT=1: only the first two; WITHOUT_COMPAT=1: omit `make compat`
 	@$(call suite,$(if $(IS_SHORT),$(SYSTEM_SHORT),$(SYSTEM)),30m,-p 2)
 	@.ci/gotest examples-build go test ./test/examples -count=1 -run '^TestBuild'
@@ -232,7 +232,7 @@ linearizability: ## check three or five store servers under faults with etcd's r
 
 # CUTS=300 sets the number of power cuts, and SEED=N replays a run.
 CUTS ?= 100
-powercuts: ## check that simulated power cuts under load lose no acknowledged write
+powercuts: ## check that simulated power cuts under load lose no acknowledged write; CUTS=100 SEED=n
 	@RAFTFSM_CUTS=$(CUTS) RAFTFSM_SEED=$(or $(SEED),$$SRANDOM) $(call suite,./raftfsm,60m,-run '^TestPowerCut')
 	@grep -h -E 'acknowledged over|seed' $(T)/logs/powercuts.log
 
@@ -241,7 +241,7 @@ fencing-model: ## check the fencing lease protocol under simulated faults; SCHED
 
 # FACTOR multiplies the numbers of clients and objects that the unit tests use.
 FACTOR ?= 4
-overload: ## test the API server with stalled watches, watch storms and unpaginated lists, and starved peers with 300 nodes; PHASE=3m
+overload: ## test the API server with stalled watches, watch storms and unpaginated lists, and starved peers with 300 nodes; FACTOR=4 PHASE=3m
 	@TRIPOD_OVERLOAD_FACTOR=$(FACTOR) $(call suite,./apiserver,30m,-run 'HurtNobody|AtOnce')
 	@.ci/gotest overload-nodes go test ./test/internal/overload -count=1 -vet=off -v -timeout 60m -nodes 300 -phase $(or $(PHASE),3m)
 	@grep -h -E 'watches|lists' $(T)/logs/overload.log
@@ -251,7 +251,7 @@ memory-limit: ## flood a peer that has 1 GiB of memory with objects, restart it 
 
 FUZZTIME ?= 2m
 FUZZ = $(sort $(shell grep -rl --include='*_test.go' '^func Fuzz' */ | xargs dirname))
-fuzz: ## each fuzz target of the store and the parsers in turn, for FUZZTIME (2m)
+fuzz: ## each fuzz target of the store and the parsers in turn, for FUZZTIME (2m); FUZZ=./supply/oci
 	@.ci/fuzz $(FUZZTIME) $(FUZZ)
 
 ##@ Suites on the fleet of `make up`

@@ -73,8 +73,12 @@ func follow(command []string, r *report) error {
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	// The signal fails only if the command has already ended.
-	defer context.AfterFunc(interrupted, func() { _ = cmd.Process.Signal(syscall.SIGTERM) })()
+	// The signal usually reaches the whole process group, and a second one would end a script's cleanup. It is
+	// therefore passed on only after a delay. That fails only if the command has ended by then.
+	defer context.AfterFunc(interrupted, func() {
+		time.Sleep(30 * time.Second)
+		_ = cmd.Process.Signal(syscall.SIGTERM)
+	})()
 	result := make(chan error, 1)
 	go func() {
 		result <- cmd.Wait()
