@@ -25,15 +25,8 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/security"
-	"github.com/tripod-cluster/tripod/test/cluster"
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // securityBehavior is what clients can observe of one host's security settings.
 type securityBehavior struct {
@@ -50,36 +43,31 @@ var (
 	cisTLS13Behavior = securityBehavior{seccompDefault: true, podPIDLimit: security.PodPIDLimit}
 )
 
-// Later releases create clusters with the standard profile.
-const lastReleaseWithoutHardening = "0.1.0~991"
-
 // checkHardening checks that an upgraded cluster behaves as before, and then applies each profile under load.
-func checkHardening(t *testing.T, c cluster.Cluster, alreadyHardened bool) {
-	kube, err := c.Client("")
-	must(t, err)
+func checkHardening(t *testing.T, bed *testbed.Testbed, alreadyHardened bool) {
+	kube := bed.Client(t)
 	initialBehavior := releasedBehavior
 	if alreadyHardened {
 		initialBehavior = standardBehavior
-	} else if out, err := c.Script(1, "controld status"); err != nil || !strings.Contains(out, "`controld harden`") || strings.Contains(out, "encrypted at rest:") {
+	} else if out, err := bed.Host(1).Try("controld status"); err != nil || !strings.Contains(out, "`controld harden`") || strings.Contains(out, "encrypted at rest:") {
 		t.Errorf("got the status %q, %v; want exit code 0, no encryption, and the command that hardens the cluster", out, err)
 	}
-	_, err = c.Sh(t.Context(), 1, "controld recovery-key >/dev/null") // the first release created none
-	must(t, err)
-	preview := harden(t, c, "--profile cis --dry-run")
+	bed.Host(1).Run(t, "controld recovery-key >/dev/null") // the first release created none
+	preview := harden(t, bed, "--profile cis --dry-run")
 	if len(preview.Warnings) > 0 || !slices.ContainsFunc(preview.Affected, func(a peer.AffectedWorkload) bool { return a.Name == "hello" && a.Control == "seccomp" }) {
 		t.Errorf("got the preview %+v, want seccomp for the Deployment hello and no warning", preview)
 	}
-	checkSecurityBehavior(t, c, "after the upgrade", initialBehavior)
+	checkSecurityBehavior(t, bed, "after the upgrade", initialBehavior)
 
-	written, stop := startStrictClients(t, c, kube)
-	harden(t, c, "")
-	checkSecurityBehavior(t, c, "with the standard profile", standardBehavior)
-	harden(t, c, "--profile cis --tls-min-version 1.3")
-	checkSecurityBehavior(t, c, "with the CIS profile", cisTLS13Behavior)
+	written, stop := startStrictClients(t, bed, kube)
+	harden(t, bed, "")
+	checkSecurityBehavior(t, bed, "with the standard profile", standardBehavior)
+	harden(t, bed, "--profile cis --tls-min-version 1.3")
+	checkSecurityBehavior(t, bed, "with the CIS profile", cisTLS13Behavior)
 	stop()
 
 	secrets, err := kube.CoreV1().Secrets(namespace).List(t.Context(), metav1.ListOptions{LabelSelector: "test=harden"})
-	must(t, err)
+	testbed.Must(t, err)
 	if len(secrets.Items) != *written {
 		t.Errorf("got %d Secrets, want %d", len(secrets.Items), *written)
 	}
@@ -88,31 +76,30 @@ func checkHardening(t *testing.T, c cluster.Cluster, alreadyHardened bool) {
 			t.Errorf("got the value %q, want %q", got, s.Name)
 		}
 	}
-	if again := harden(t, c, ""); again.Changed {
+	if again := harden(t, bed, ""); again.Changed {
 		t.Errorf("repeated command: got %+v, want no change", again)
 	}
 }
 
-func harden(t *testing.T, c cluster.Cluster, flags string) (r peer.HardenResult) {
+func harden(t *testing.T, bed *testbed.Testbed, flags string) (r peer.HardenResult) {
 	t.Helper()
-	progress, err := c.Sh(t.Context(), 1, "controld harden -o json "+flags+" 2>&1 >/root/harden.json || { cat /root/harden.json; exit 1; }")
+	progress, err := bed.Host(1).Try("controld harden -o json " + flags + " 2>&1 >/root/harden.json || { cat /root/harden.json; exit 1; }")
 	t.Logf("controld harden %s:\n%s", flags, progress)
-	must(t, err)
-	out, err := c.In(t.Context(), 1, "cat", "/root/harden.json")
-	must(t, err)
-	must(t, json.Unmarshal([]byte(out), &r))
+	testbed.Must(t, err)
+	out := bed.Host(1).Run(t, "cat /root/harden.json")
+	testbed.Must(t, json.Unmarshal([]byte(out), &r))
 	return r
 }
 
 // startStrictClients writes and reads Secrets through the virtual IP with a default client-go client, and requests the
 // application's page through every node. Any error fails the test. written may be read after stop.
-func startStrictClients(t *testing.T, c cluster.Cluster, kube kubernetes.Interface) (written *int, stop func()) {
+func startStrictClients(t *testing.T, bed *testbed.Testbed, kube kubernetes.Interface) (written *int, stop func()) {
 	running, cancel := context.WithCancel(t.Context())
 	var clients sync.WaitGroup
 	stop = func() { cancel(); clients.Wait() }
 	t.Cleanup(stop)
 	repeat := func(what string, request func() error) {
-		must(t, request())
+		testbed.Must(t, request())
 		clients.Go(func() {
 			for pace := time.Tick(100 * time.Millisecond); running.Err() == nil; <-pace {
 				if err := request(); err != nil {
@@ -137,10 +124,10 @@ func startStrictClients(t *testing.T, c cluster.Cluster, kube kubernetes.Interfa
 		_, err := secrets.Get(t.Context(), "harden-0", metav1.GetOptions{})
 		return err
 	})
-	web := &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DialContext: c.Dial, DisableKeepAlives: true}}
-	for host := 1; host <= cluster.Hosts; host++ {
-		repeat("a request to the node port of "+c.Host(host), func() error {
-			resp, err := web.Get("http://" + net.JoinHostPort(c.Addr(host), "30080"))
+	web := bed.HTTPClient(10 * time.Second)
+	for _, host := range bed.Peers() {
+		repeat("a request to the node port of "+host.Name(), func() error {
+			resp, err := web.Get("http://" + net.JoinHostPort(host.Addr(), "30080"))
 			if err != nil {
 				return err
 			}
@@ -155,34 +142,34 @@ func startStrictClients(t *testing.T, c cluster.Cluster, kube kubernetes.Interfa
 	return written, stop
 }
 
-func checkSecurityBehavior(t *testing.T, c cluster.Cluster, when string, want securityBehavior) {
+func checkSecurityBehavior(t *testing.T, bed *testbed.Testbed, when string, want securityBehavior) {
 	t.Helper()
-	for host := 1; host <= cluster.Hosts; host++ {
-		if got := observeSecurityBehavior(t, c, host); got != want {
-			t.Errorf("%s, host %d:\ngot  %+v\nwant %+v", when, host, got, want)
+	for _, host := range bed.Peers() {
+		if got := observeSecurityBehavior(t, bed, host); got != want {
+			t.Errorf("%s, host %s:\ngot  %+v\nwant %+v", when, host, got, want)
 		}
 	}
 }
 
-func observeSecurityBehavior(t *testing.T, c cluster.Cluster, host int) (b securityBehavior) {
-	kube, err := c.Client(c.Addr(host))
-	must(t, err)
+func observeSecurityBehavior(t *testing.T, bed *testbed.Testbed, host testbed.Host) (b securityBehavior) {
+	kube, err := bed.Cluster().Client(host.Addr())
+	testbed.Must(t, err)
 	_, err = kube.RESTClient().Get().AbsPath("/debug/pprof/heap").DoRaw(t.Context())
 	if b.profiling = err == nil; !apierrors.IsNotFound(err) {
-		must(t, err)
+		testbed.Must(t, err)
 	}
 	_, err = kube.CoreV1().Pods(namespace).Create(t.Context(), &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Name: "privileged"},
 		Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "c", Image: "none", SecurityContext: &corev1.SecurityContext{Privileged: new(true)}}}},
 	}, metav1.CreateOptions{DryRun: []string{metav1.DryRunAll}})
 	if b.privilegedPods = err == nil; !apierrors.IsForbidden(err) {
-		must(t, err)
+		testbed.Must(t, err)
 	}
 	b.yearLongTokens = podTokenLifetime(t, kube) > 2*time.Hour
 
 	acceptsTLS12 := func(port string, suites ...uint16) bool {
-		conn, err := c.Dial(t.Context(), "tcp", net.JoinHostPort(c.Addr(host), port))
-		must(t, err)
+		conn, err := bed.Fleet.Dial(t.Context(), "tcp", net.JoinHostPort(host.Addr(), port))
+		testbed.Must(t, err)
 		defer conn.Close()
 		return tls.Client(conn, &tls.Config{InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12, CipherSuites: suites}).HandshakeContext(t.Context()) == nil
 	}
@@ -196,9 +183,9 @@ func observeSecurityBehavior(t *testing.T, c cluster.Cluster, host int) (b secur
 			PodPidsLimit   int
 		}
 	}
-	raw, err := kube.RESTClient().Get().AbsPath("/api/v1/nodes", c.Host(host), "proxy/configz").DoRaw(t.Context())
-	must(t, err)
-	must(t, json.Unmarshal(raw, &configz))
+	raw, err := kube.RESTClient().Get().AbsPath("/api/v1/nodes", host.Name(), "proxy/configz").DoRaw(t.Context())
+	testbed.Must(t, err)
+	testbed.Must(t, json.Unmarshal(raw, &configz))
 	b.seccompDefault, b.podPIDLimit = configz.KubeletConfig.SeccompDefault, max(configz.KubeletConfig.PodPidsLimit, 0)
 	return b
 }
@@ -206,7 +193,7 @@ func observeSecurityBehavior(t *testing.T, c cluster.Cluster, host int) (b secur
 // podTokenLifetime requests a token as a node does for a pod's default volume, and reads the token's own expiry.
 func podTokenLifetime(t *testing.T, kube kubernetes.Interface) time.Duration {
 	pods, err := kube.CoreV1().Pods(namespace).List(t.Context(), metav1.ListOptions{LabelSelector: "app=hello"})
-	must(t, err)
+	testbed.Must(t, err)
 	pod := pods.Items[0]
 	token, err := kube.CoreV1().ServiceAccounts(namespace).CreateToken(t.Context(), pod.Spec.ServiceAccountName, &authenticationv1.TokenRequest{
 		Spec: authenticationv1.TokenRequestSpec{
@@ -214,10 +201,10 @@ func podTokenLifetime(t *testing.T, kube kubernetes.Interface) time.Duration {
 			BoundObjectRef:    &authenticationv1.BoundObjectReference{APIVersion: "v1", Kind: "Pod", Name: pod.Name},
 		},
 	}, metav1.CreateOptions{})
-	must(t, err)
+	testbed.Must(t, err)
 	payload, err := base64.RawURLEncoding.DecodeString(strings.Split(token.Status.Token, ".")[1])
-	must(t, err)
+	testbed.Must(t, err)
 	var claims struct{ Iat, Exp int64 }
-	must(t, json.Unmarshal(payload, &claims))
+	testbed.Must(t, json.Unmarshal(payload, &claims))
 	return time.Duration(claims.Exp-claims.Iat) * time.Second
 }

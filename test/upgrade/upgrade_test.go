@@ -6,7 +6,8 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http"
+	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -16,89 +17,90 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
-	"github.com/tripod-cluster/tripod/internal/poll"
-	"github.com/tripod-cluster/tripod/test/cluster"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/test/internal/catalog"
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
-const stepTimeout = 5 * time.Minute
+const (
+	// firstRelease has no tripod-pack, local volumes, load balancers, network policies, applications or supply.
+	firstRelease = "83773f7"
+	// lastFlatRelease is the last release with a flat repository, and without security profiles.
+	lastFlatRelease = "5edfa3c"
+)
 
-// eventually polls until the condition returns nil.
-func eventually(t *testing.T, what string, holds func() error) {
+func requireHistory(t *testing.T) {
 	t.Helper()
-	poll.UntilNoError(t, stepTimeout, what, holds, poll.Every(200*time.Millisecond))
+	if out, err := exec.Command("./released", "history").CombinedOutput(); err != nil {
+		prerequisite.Missing(t, "the released commits: %v: %s", err, out)
+	}
 }
 
-// TestUpgrade_UnderWrites upgrades a cluster of released packages, installed by test/upgrade/cluster, with apt, one
-// host at a time and under write load. No acknowledged write is lost, writes stall about as long as for a peer restart,
-// pods keep running, and the cluster works afterwards. The cluster is then hardened with no failed request.
+// TestUpgrade_UnderWrites upgrades a cluster of each release, or of RELEASE alone, with apt, one host at a time and
+// under write load. No acknowledged write is lost, writes stall about as long as for a peer restart, pods keep running,
+// and the cluster works afterwards. The cluster is then hardened with no failed request.
 func TestUpgrade_UnderWrites(t *testing.T) {
-	testCluster, err := cluster.FromEnv()
-	if err != nil {
-		t.Fatal(err)
+	requireHistory(t)
+	releases := os.Getenv("RELEASE")
+	if releases == "" {
+		out, err := exec.Command("./released", "list").Output()
+		testbed.Must(t, err)
+		releases = string(out)
 	}
+	for release := range strings.FieldsSeq(releases) {
+		t.Run(release, func(t *testing.T) { testUpgradeFrom(t, fmt.Sprintf("%.7s", release)) })
+	}
+}
+
+func testUpgradeFrom(t *testing.T, release string) {
+	bed := testbed.New(t, testbed.Spec{Peers: 3, Version: release, Release: "bookworm", Images: []string{"nginx", "client"}, Demo: true})
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Minute)
 	defer cancel()
-	in := func(host int, script string) string {
-		t.Helper()
-		out, err := testCluster.Sh(ctx, host, script)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return strings.TrimSpace(out)
-	}
 	var peers []*rest.Config
 	var clients []kubernetes.Interface
-	for i := 1; i <= cluster.Hosts; i++ {
-		c, err := testCluster.RESTConfig(testCluster.Addr(i))
-		if err != nil {
-			t.Fatal(err)
-		}
-		k, err := kubernetes.NewForConfig(c)
-		if err != nil {
-			t.Fatal(err)
-		}
-		peers, clients = append(peers, c), append(clients, k)
+	for _, h := range bed.Peers() {
+		config, err := bed.Cluster().RESTConfig(h.Addr())
+		testbed.Must(t, err)
+		client, err := kubernetes.NewForConfig(config)
+		testbed.Must(t, err)
+		peers, clients = append(peers, config), append(clients, client)
 	}
-	awaitHealthy := func(when string) {
-		t.Helper()
-		eventually(t, when+": every peer says that all is well", func() error {
-			for i := 1; i <= cluster.Hosts; i++ {
-				if _, err := testCluster.In(ctx, i, "controld", "status"); err != nil {
-					return err
-				}
-			}
-			return nil
-		})
+	before := controldVersions(t, bed)
+	bed.AwaitNoWarnings(t)
+	app, hasApplication := catalog.On(bed), release != firstRelease
+	var inventory catalog.Inventory
+	if hasApplication {
+		app.AddToSupply(t)
+		app.Install(t, 1)
+		app.Check(t, "before the upgrade", 1)
+		inventory = app.Inventory(t)
+		t.Logf("before the upgrade:\n%s", inventory)
 	}
-	before := controldVersions(in)
-	awaitHealthy("before")
-	var site *applicationFixture
-	if before[0] != firstRelease {
-		site = installApplicationFixture(t, testCluster)
-	}
+	bed.Local(t, `BUNDLE_RELEASES=bookworm packaging/build-repo .tripod/deb "$TRIPOD_STATE/repo"`)
 	pods := runningContainers(t, ctx, clients[0])
 	w := startWriter(t, peers)
 
 	// Measure the failover time of the released version on this machine as a baseline.
-	for i := 1; i <= cluster.Hosts; i++ {
-		in(i, "systemctl restart controld")
-		awaitHealthy(fmt.Sprintf("controld of host %d restarted", i))
+	for _, h := range bed.Peers() {
+		h.Run(t, "systemctl restart controld")
+		bed.AwaitNoWarnings(t)
 	}
 	failover, _ := w.takeLongestGap()
 
-	for i := 1; i <= cluster.Hosts; i++ {
-		in(i, "/srv/repo/setup >/dev/null && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq -o Dpkg::Options::=--force-confold --only-upgrade controld noded kubectl >/dev/null")
-		awaitHealthy(fmt.Sprintf("host %d upgraded", i))
+	for _, h := range bed.Peers() {
+		h.Run(t, "/srv/repo/setup >/dev/null && apt-get install -y -qq -o Dpkg::Options::=--force-confold --only-upgrade controld noded kubectl >/dev/null")
+		bed.AwaitNoWarnings(t)
 		gap, n := w.takeLongestGap()
-		t.Logf("host %d upgraded: longest time without an acknowledged write %s, %d writes so far", i, gap.Round(time.Millisecond), n)
+		t.Logf("%s upgraded: longest time without an acknowledged write %s, %d writes so far", h, gap.Round(time.Millisecond), n)
 		if gap > 2*failover+5*time.Second { // the machine may be busy with something else
-			t.Errorf("upgrading host %d kept writes waiting for %s; a restart of a peer does for %s", i, gap, failover)
+			t.Errorf("upgrading %s kept writes waiting for %s; a restart of a peer does for %s", h, gap, failover)
 		}
-		if site != nil {
-			site.checkUnchanged(fmt.Sprintf("host %d upgraded", i))
+		if hasApplication {
+			app.Check(t, h.Name()+" upgraded", 1)
+			app.CheckUnchanged(t, inventory)
 		}
 	}
-	after := controldVersions(in)
+	after := controldVersions(t, bed)
 	for i := range after {
 		if after[i] == before[i] || after[i] != after[0] {
 			t.Errorf("host %d has %s, had %s", i+1, after[i], before[i])
@@ -106,7 +108,7 @@ func TestUpgrade_UnderWrites(t *testing.T) {
 	}
 	for i, k := range clients {
 		var lost []string
-		eventually(t, "list through host "+testCluster.Host(i+1), func() (err error) { lost, err = w.stopAndFindLostWrites(ctx, k); return err })
+		testbed.Await(t, "list through host "+bed.Host(i+1).Name(), func() (err error) { lost, err = w.stopAndFindLostWrites(ctx, k); return err })
 		if len(lost) > 0 {
 			t.Errorf("host %d lacks %d acknowledged writes: %v", i+1, len(lost), lost)
 		}
@@ -115,13 +117,16 @@ func TestUpgrade_UnderWrites(t *testing.T) {
 		t.Errorf("containers after the upgrade %v, before %v", now, pods)
 	}
 
-	if site != nil {
-		site.checkChangesWork()
+	if hasApplication {
+		// The new version must use what the release stored: the volume, and the supply's package and image.
+		bed.Kubectl(t, "-n", catalog.Namespace, "delete", "pod", catalog.VolumePod)
+		app.Install(t, 2)
+		app.Check(t, "after the application's update", 2)
 	}
 
 	// A rollout exercises the API, the controllers, the scheduler, the node, the network and the Service.
-	k := clients[cluster.Hosts-1]
-	eventually(t, "a rollout begins", func() error {
+	k := clients[len(clients)-1]
+	testbed.Await(t, "a rollout begins", func() error {
 		d, err := k.AppsV1().Deployments(namespace).Get(ctx, "hello", metav1.GetOptions{})
 		if err != nil {
 			return err
@@ -130,7 +135,7 @@ func TestUpgrade_UnderWrites(t *testing.T) {
 		_, err = k.AppsV1().Deployments(namespace).Update(ctx, d, metav1.UpdateOptions{})
 		return err
 	})
-	eventually(t, "the rollout is through", func() error {
+	testbed.Await(t, "the rollout is through", func() error {
 		d, err := k.AppsV1().Deployments(namespace).Get(ctx, "hello", metav1.GetOptions{})
 		if err != nil {
 			return err
@@ -140,10 +145,10 @@ func TestUpgrade_UnderWrites(t *testing.T) {
 		}
 		return nil
 	})
-	web := &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DialContext: testCluster.Dial, DisableKeepAlives: true}}
-	for i := 1; i <= cluster.Hosts; i++ {
-		eventually(t, "the page by the node port of "+testCluster.Host(i), func() error {
-			resp, err := web.Get("http://" + testCluster.Addr(i) + ":30080/")
+	web := bed.HTTPClient(5 * time.Second)
+	for _, h := range bed.Peers() {
+		testbed.Await(t, "the page by the node port of "+h.Name(), func() error {
+			resp, err := web.Get("http://" + h.Addr() + ":30080/")
 			if err != nil {
 				return err
 			}
@@ -156,31 +161,30 @@ func TestUpgrade_UnderWrites(t *testing.T) {
 		})
 	}
 
-	eventually(t, "the pods of the previous revision are gone", func() error {
+	testbed.Await(t, "the pods of the previous revision are gone", func() error {
 		if pods = runningContainers(t, ctx, k); len(pods) != 3 {
 			return fmt.Errorf("got %d containers, want 3", len(pods))
 		}
 		return nil
 	})
 	const snapshot = "/root/before-hardening.db"
-	_, err = testCluster.Sh(t.Context(), 1, "controld snapshot save "+snapshot)
-	must(t, err)
-	alreadyHardened := before[0] != firstRelease && before[0] != lastReleaseWithoutHardening
-	checkHardening(t, testCluster, alreadyHardened)
-	awaitHealthy("after hardening")
+	bed.Host(1).Run(t, "controld snapshot save "+snapshot)
+	alreadyHardened := release != firstRelease && release != lastFlatRelease
+	checkHardening(t, bed, alreadyHardened)
+	bed.AwaitNoWarnings(t)
 	if now := runningContainers(t, ctx, k); !slices.Equal(pods, now) {
 		t.Errorf("containers after hardening %v, before %v", now, pods)
 	}
-	if site != nil {
-		site.checkWorking("after hardening", 2)
+	if hasApplication {
+		app.Check(t, "after hardening", 2)
 	}
-	checkRestoreUndoesHardening(t, testCluster, snapshot, alreadyHardened)
+	checkRestoreUndoesHardening(t, bed, snapshot, alreadyHardened)
 }
 
 // controldVersions returns the installed controld version of each host.
-func controldVersions(in func(int, string) string) (out []string) {
-	for i := 1; i <= cluster.Hosts; i++ {
-		out = append(out, in(i, "dpkg-query -W -f '${Version}' controld"))
+func controldVersions(t *testing.T, bed *testbed.Testbed) (out []string) {
+	for _, h := range bed.Peers() {
+		out = append(out, h.Run(t, "dpkg-query -W -f '${Version}' controld"))
 	}
 	return out
 }
@@ -188,7 +192,7 @@ func controldVersions(in func(int, string) string) (out []string) {
 // runningContainers returns the sorted container IDs of the application.
 func runningContainers(t *testing.T, ctx context.Context, k kubernetes.Interface) (ids []string) {
 	t.Helper()
-	eventually(t, "list of pods", func() error {
+	testbed.Await(t, "list of pods", func() error {
 		pods, err := k.CoreV1().Pods(namespace).List(ctx, metav1.ListOptions{LabelSelector: "app=hello"})
 		if err != nil {
 			return err

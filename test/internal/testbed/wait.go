@@ -84,6 +84,17 @@ func (b *Testbed) AwaitHealthy(t testing.TB) {
 	Await(t, "the cluster is healthy", b.CheckHealthy)
 }
 
+// AwaitNoWarnings waits until `controld status` exits with 0 on all peers.
+func (b *Testbed) AwaitNoWarnings(t testing.TB) {
+	t.Helper()
+	Await(t, "no peer reports a problem", func() error {
+		return InParallel(b.Peers(), func(h Host) error {
+			_, err := h.Try("controld status")
+			return err
+		})
+	})
+}
+
 // AwaitFencingState waits until all nodes are ready and in a state, as host 1 sees them. An armed node must have every
 // other peer as a witness. It returns the lease IDs by node name.
 func (b *Testbed) AwaitFencingState(t testing.TB, want peer.FencingState) map[string]string {

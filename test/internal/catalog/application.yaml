@@ -1,4 +1,4 @@
-# The application that runs through an upgrade. Its own image exists only in the supply. `cluster` sets @VERSION@.
+# The application that runs through an upgrade. Its own image exists only in the supply. packScript sets @VERSION@.
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: server}
