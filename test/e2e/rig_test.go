@@ -23,11 +23,13 @@ import (
 	"github.com/tripod-cluster/tripod/internal/poll"
 	access "github.com/tripod-cluster/tripod/test/cluster"
 	"github.com/tripod-cluster/tripod/test/fleet"
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 const hosts = access.Hosts
 
 var (
+	bed *testbed.Testbed
 	// there is the cluster under test; FLEET_* and TRIPOD_STATE in the environment
 	// choose another than the one of `make up`.
 	there   access.Cluster
@@ -38,17 +40,13 @@ var (
 func kubeconfig() string { return there.Kubeconfig() }
 
 func TestMain(m *testing.M) {
-	var err error
-	if there, err = access.FromEnv(); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
 	if err := liftParallelLimit(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
-	cluster, state = there.Fleet, there.State
-	os.Exit(m.Run())
+	testbed.Main(m, testbed.Spec{Name: "e2e", Attach: true}, func(b *testbed.Testbed) {
+		bed, there, cluster, state = b, b.Cluster(), b.Fleet, b.State
+	})
 }
 
 // dial opens a connection from the fleet's switch, which is where a client
@@ -124,7 +122,7 @@ func create(ctx context.Context, try func() error) error {
 
 // web is an HTTP client outside the hosts that opens a connection a request.
 func web(timeout time.Duration) *http.Client {
-	return &http.Client{Timeout: timeout, Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
+	return bed.HTTPClient(timeout)
 }
 
 // kubectl runs the real kubectl through the virtual address and returns its
@@ -162,11 +160,7 @@ func tryKubectl(args ...string) (string, error) { return there.Kubectl(args...) 
 // apply applies a manifest from text.
 func apply(t testing.TB, namespace, manifest string) string {
 	t.Helper()
-	out, err := tryApply(namespace, manifest)
-	if err != nil {
-		t.Fatalf("kubectl apply: %v\n%s", err, manifest)
-	}
-	return out
+	return bed.Apply(t, namespace, manifest)
 }
 
 func tryApply(namespace, manifest string) (string, error) { return there.Apply(namespace, manifest) }
@@ -199,19 +193,14 @@ func status(i int) (peer.Status, error) { return there.Status(i) }
 // leader is the number of the host whose controld leads, as the others see it.
 func leader(t testing.TB) int {
 	t.Helper()
-	var found int
-	eventually(t, time.Minute, "a leader", func() (err error) {
-		found, err = there.Leader()
-		return err
-	})
-	return found
+	return bed.Leader(t).Number
 }
 
 // whole waits until every peer votes, answers and serves, and every node is
 // ready. Tests that break something call it when they have mended it.
 func whole(t testing.TB) {
 	t.Helper()
-	eventually(t, 4*time.Minute, "the cluster is whole", there.Whole)
+	bed.AwaitHealthy(t)
 }
 
 // namespace makes a namespace for the test and removes it afterwards.

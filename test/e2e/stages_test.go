@@ -3,16 +3,16 @@
 package e2e
 
 import (
-	"errors"
 	"flag"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 // A stage is a period of the suite in which several tests run in parallel. The stages follow each other in the order of
@@ -87,9 +87,8 @@ var stages = map[stage]struct {
 	stageNodedRestart:   {"restart of noded", func(t *testing.T) { in(t, faultHost, "systemctl restart noded") }},
 	stageBeforePowerCut: {"before the power cut", func(*testing.T) {}},
 	stagePowerCut: {"power cut", func(t *testing.T) {
-		if err := errors.Join(cluster.Kill(t.Context(), faultHost), cluster.Start(t.Context(), faultHost)); err != nil {
-			t.Fatal(err)
-		}
+		bed.Host(faultHost).Kill(t)
+		bed.Host(faultHost).Start(t)
 	}},
 	stageAfterPowerCut:      {"after the power cut", func(t *testing.T) { whole(t) }},
 	stageExpandedPodNetwork: {"expanded pod network", func(t *testing.T) { whole(t) }},
@@ -260,13 +259,12 @@ func liftParallelLimit() error {
 // runOnHosts runs a shell script on several hosts at the same time.
 func runOnHosts(t *testing.T, script string, on ...int) {
 	t.Helper()
-	errs := make([]error, slices.Max(on)+1)
-	var wg sync.WaitGroup
+	var selected []testbed.Host
 	for _, i := range on {
-		wg.Go(func() { _, errs[i] = tryIn(i, script) })
+		selected = append(selected, bed.Host(i))
 	}
-	wg.Wait()
-	if err := errors.Join(errs...); err != nil {
-		t.Fatal(err)
-	}
+	testbed.Must(t, testbed.InParallel(selected, func(h testbed.Host) error {
+		_, err := h.Try(script)
+		return err
+	}))
 }
