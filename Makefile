@@ -182,7 +182,7 @@ lint-setup:
 	@! test/upgrade/released history 2>/dev/null || $(LESS_GC) .ci/lint-setup >/dev/null || echo "cannot download or build golangci-lint: lint will fail, but the tests still run"
 
 released-packages: build
-	@RELEASE=$$(test/upgrade/released last) test/upgrade/released packages >/dev/null
+	@! test/upgrade/released history || RELEASE=$$(test/upgrade/released last) test/upgrade/released packages >/dev/null
 
 ##@ Suites without a cluster
 

@@ -14,7 +14,7 @@ import (
 const tierTable = "test/tiers.txt"
 
 var (
-	tierRow        = regexp.MustCompile(`^(test|release|[1-9]\d*) +([a-z0-9-]+) +(?:-|history|no-history) +([a-z0-9-]+)(?: [A-Z_]+=\S+)*$`)
+	tierRow        = regexp.MustCompile(`^(test|release|[1-9]\d*) +([a-z0-9-]+) +(?:-|history) +([a-z0-9-]+)(?: [A-Z_]+=\S+)*$`)
 	e2eSlice       = regexp.MustCompile(`SLICE=\d+/(\d+)`)
 	suiteBuildTag  = regexp.MustCompile(`(?m)^//go:build (.*[ (])?(cluster|system)\b`)
 	makeAssignment = regexp.MustCompile(`(?m)^([A-Z_]+) [:?]?= (.*)`)
