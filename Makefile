@@ -309,6 +309,9 @@ upstream-node: test-fleet conformance-build ## upstream e2e_node tests that need
 lifecycle-test: repo images bundle released-packages ## one cluster from the last release through an upgrade, the short e2e tests, fencing, recovery and a restore
 	@$(call suite,./test/internal/lifecycle,60m)
 
+testbed-test: repo images ## test the testbed that the other suites are built on
+	@$(call suite,./test/internal/testbed,30m)
+
 upgrade: repo images ## test a rolling upgrade from each release under write load; RELEASE=commit
 	@test/upgrade/run
 
