@@ -14,32 +14,35 @@ import (
 )
 
 func TestVolumeGroup_GrownRawVolumeHasNoOldData(t *testing.T) {
-	thick, _ := newPools(t)
-	checkGrowthIsZeroed(t, thick, thick)
+	forEachVolumeGroup(t, func(t *testing.T, thick, _ *Pool) {
+		checkGrowthIsZeroed(t, thick, thick)
+	})
 }
 
 func TestVolumeGroup_GrownRawVolumeAfterSwitchToThin(t *testing.T) {
-	thick, thin := newPools(t)
-	checkGrowthIsZeroed(t, thick, thin)
+	forEachVolumeGroup(t, func(t *testing.T, thick, thin *Pool) {
+		checkGrowthIsZeroed(t, thick, thin)
+	})
 }
 
 func TestVolumeGroup_GrownRawVolumeOpensDuringZeroing(t *testing.T) {
-	p, _ := newPools(t)
-	createVolume(t, p, disks.VolumeSpec{Name: "a", Size: 4 * mib})
-	openFile, openErr := p.openDeviceFile, errors.New("the expansion zeroed nothing")
-	p.openDeviceFile = func(path string) (*os.File, error) {
-		if strings.HasSuffix(path, scratchSuffix) {
-			var d disks.Device
-			if d, openErr = p.Open(t.Context(), "a"); openErr == nil {
-				d.Close()
+	forEachVolumeGroup(t, func(t *testing.T, p, _ *Pool) {
+		createVolume(t, p, disks.VolumeSpec{Name: "a", Size: 4 * mib})
+		openFile, openErr := p.openDeviceFile, errors.New("the expansion zeroed nothing")
+		p.openDeviceFile = func(path string) (*os.File, error) {
+			if strings.HasSuffix(path, scratchSuffix) {
+				var d disks.Device
+				if d, openErr = p.Open(t.Context(), "a"); openErr == nil {
+					d.Close()
+				}
 			}
+			return openFile(path)
 		}
-		return openFile(path)
-	}
-	growVolume(t, p, "a", 8*mib)
-	if openErr != nil {
-		t.Errorf("open during the expansion: %v", openErr)
-	}
+		growVolume(t, p, "a", 8*mib)
+		if openErr != nil {
+			t.Errorf("open during the expansion: %v", openErr)
+		}
+	})
 }
 
 func growVolume(t *testing.T, p *Pool, name string, size int64) {

@@ -18,25 +18,30 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/disks/loop"
 	"github.com/tripod-cluster/tripod/internal/hosttool"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 const mib = 1 << 20
 
-// newPools returns a thick and a thin pool in a 1 GiB volume group, half of which is the thin pool. The group is real
-// if the kernel has device-mapper, as in test/guest. Otherwise it is a fake based on recorded output of lvm2 2.03.16.
-func newPools(t *testing.T) (thick, thin *Pool) {
-	t.Helper()
-	if f, err := os.OpenFile("/dev/mapper/control", os.O_RDWR, 0); err == nil {
-		f.Close()
+// forEachVolumeGroup runs a test with a thick and a thin pool in a 1 GiB volume group, half of which is the thin pool.
+// The subtest Fake is based on recorded output of lvm2 2.03.16. The subtest Kernel uses a real volume group.
+func forEachVolumeGroup(t *testing.T, test func(t *testing.T, thick, thin *Pool)) {
+	thickConfig, thinConfig := Config{Name: "thick", Group: "tripodtest"}, Config{Name: "thin", Group: "tripodtest", Thin: "thin"}
+	t.Run("Fake", func(t *testing.T) {
+		r := &fakeLVM{dir: t.TempDir(), free: 508 * mib, lvs: []map[string]string{{"lv_name": "thin", "lv_size": strconv.Itoa(512 * mib), "lv_tags": "", "lv_time": "2026-12-20 15:41:08 +0000", "pool_lv": "", "lv_attr": "twi-aotz--"}}}
+		thick, thin := New(thickConfig), New(thinConfig)
+		for _, p := range []*Pool{thick, thin} {
+			p.runCommand, p.openDeviceFile = r.run, r.open
+		}
+		test(t, thick, thin)
+	})
+	t.Run("Kernel", func(t *testing.T) {
+		if os.Getenv("TRIPOD_GUEST") == "" {
+			t.Skip("a real volume group would be visible to the whole machine: run `make guest-storage`")
+		}
 		createRealVolumeGroup(t)
-		return New(Config{Name: "thick", Group: "tripodtest"}), New(Config{Name: "thin", Group: "tripodtest", Thin: "thin"})
-	}
-	r := &fakeLVM{dir: t.TempDir(), free: 508 * mib, lvs: []map[string]string{{"lv_name": "thin", "lv_size": strconv.Itoa(512 * mib), "lv_tags": "", "lv_time": "2026-12-20 15:41:08 +0000", "pool_lv": "", "lv_attr": "twi-aotz--"}}}
-	thick, thin = New(Config{Name: "thick", Group: "tripodtest"}), New(Config{Name: "thin", Group: "tripodtest", Thin: "thin"})
-	for _, p := range []*Pool{thick, thin} {
-		p.runCommand, p.openDeviceFile = r.run, r.open
-	}
-	return thick, thin
+		test(t, New(thickConfig), New(thinConfig))
+	})
 }
 
 func createRealVolumeGroup(t *testing.T) {
@@ -217,6 +222,9 @@ func must[T any](t *testing.T) func(T, error) T {
 // createVolume creates a volume, retrying while the creation is in progress.
 func createVolume(t *testing.T, p *Pool, w disks.VolumeSpec) disks.Volume {
 	t.Helper()
+	if w.FSType != "" {
+		prerequisite.Programs(t, "mkfs."+w.FSType)
+	}
 	for {
 		v, err := p.Create(t.Context(), w)
 		if disks.CodeOf(err) != disks.Aborted || t.Context().Err() != nil {
@@ -226,172 +234,178 @@ func createVolume(t *testing.T, p *Pool, w disks.VolumeSpec) disks.Volume {
 }
 
 func TestVolumeGroup_VolumeLifecycle(t *testing.T) {
-	thick, thin := newPools(t)
-	for _, p := range []*Pool{thick, thin} {
-		t.Run(p.cfg.Name, func(t *testing.T) {
-			before := p.Pool(t.Context())
-			if before.Message != "" || before.Method != disks.LVM || before.Free < 256*mib || before.Volumes != 0 {
-				t.Fatalf("got %+v, want a healthy, empty pool with at least 256 MiB free", before)
-			}
-			w := disks.VolumeSpec{Name: "pvc-1", Size: 62 * mib, FSType: "ext4"}
-			v := createVolume(t, p, w)
-			if again := createVolume(t, p, w); v.Size != 64*mib || again.Size != v.Size || again.FSType != "ext4" {
-				t.Fatalf("got %+v and then %+v, want the same ext4 volume of 64 MiB", v, again)
-			}
-			w.FSType = ""
-			if _, err := p.Create(t.Context(), w); disks.CodeOf(err) != disks.AlreadyExists {
-				t.Fatal(err)
-			}
-			createVolume(t, p, disks.VolumeSpec{Name: "raw"})
-			if _, err := p.Create(t.Context(), disks.VolumeSpec{Name: "big", Size: 2000 * mib}); disks.CodeOf(err) != disks.ResourceExhausted {
-				t.Fatal(err)
-			}
-			for range 2 {
-				if v := must[disks.Volume](t)(p.Grow(t.Context(), "pvc-1", 100*mib, 0)); v.Size != 100*mib {
-					t.Fatalf("got %+v, want 100 MiB", v)
+	forEachVolumeGroup(t, func(t *testing.T, thick, thin *Pool) {
+		for _, p := range []*Pool{thick, thin} {
+			t.Run(p.cfg.Name, func(t *testing.T) {
+				before := p.Pool(t.Context())
+				if before.Message != "" || before.Method != disks.LVM || before.Free < 256*mib || before.Volumes != 0 {
+					t.Fatalf("got %+v, want a healthy, empty pool with at least 256 MiB free", before)
 				}
-			}
-			d := must[disks.Device](t)(p.Open(t.Context(), "pvc-1"))
-			if b := make([]byte, 2); true {
-				if _, err := d.ReadAt(b, 1024+0x38); err != nil || b[0] != 0x53 || b[1] != 0xef {
-					t.Fatalf("got %x, %v, want the ext4 magic number", b, err)
+				w := disks.VolumeSpec{Name: "pvc-1", Size: 62 * mib, FSType: "ext4"}
+				v := createVolume(t, p, w)
+				if again := createVolume(t, p, w); v.Size != 64*mib || again.Size != v.Size || again.FSType != "ext4" {
+					t.Fatalf("got %+v and then %+v, want the same ext4 volume of 64 MiB", v, again)
 				}
-			}
-			d.Close()
-			if p.cfg.Thin != "" {
-				s := must[disks.Snapshot](t)(p.Snap(t.Context(), "s", "pvc-1"))
-				if s.Volume != "pvc-1" || s.Size != 100*mib || len(must[[]disks.Snapshot](t)(p.Snapshots())) != 1 {
-					t.Fatalf("got %+v, want a single snapshot of pvc-1 with 100 MiB", s)
-				}
-				c := createVolume(t, p, disks.VolumeSpec{Name: "copy", Size: 120 * mib, FSType: "ext4", From: disks.Source{Snapshot: "s"}})
-				if c.Size != 120*mib || must[disks.Volume](t)(p.Volume("copy")).From.Snapshot != "s" {
-					t.Fatalf("got %+v, want 120 MiB restored from snapshot s", c)
-				}
-				// The thin pool must not be overcommitted. 324 of its 512 MiB are allocated so far.
-				createVolume(t, p, disks.VolumeSpec{Name: "last", Size: 100 * mib})
-				if _, err := p.Snap(t.Context(), "s2", "pvc-1"); disks.CodeOf(err) != disks.ResourceExhausted {
+				w.FSType = ""
+				if _, err := p.Create(t.Context(), w); disks.CodeOf(err) != disks.AlreadyExists {
 					t.Fatal(err)
 				}
-				if err := p.Unsnap(t.Context(), "s"); err != nil {
+				createVolume(t, p, disks.VolumeSpec{Name: "raw"})
+				if _, err := p.Create(t.Context(), disks.VolumeSpec{Name: "big", Size: 2000 * mib}); disks.CodeOf(err) != disks.ResourceExhausted {
 					t.Fatal(err)
 				}
-			} else if _, err := p.Snap(t.Context(), "s", "pvc-1"); disks.CodeOf(err) != disks.Unimplemented {
-				t.Fatal(err)
-			}
-			for _, name := range []string{"pvc-1", "raw", "copy", "last", "never"} {
-				if err := p.Delete(t.Context(), name); err != nil {
+				for range 2 {
+					if v := must[disks.Volume](t)(p.Grow(t.Context(), "pvc-1", 100*mib, 0)); v.Size != 100*mib {
+						t.Fatalf("got %+v, want 100 MiB", v)
+					}
+				}
+				d := must[disks.Device](t)(p.Open(t.Context(), "pvc-1"))
+				if b := make([]byte, 2); true {
+					if _, err := d.ReadAt(b, 1024+0x38); err != nil || b[0] != 0x53 || b[1] != 0xef {
+						t.Fatalf("got %x, %v, want the ext4 magic number", b, err)
+					}
+				}
+				d.Close()
+				if p.cfg.Thin != "" {
+					s := must[disks.Snapshot](t)(p.Snap(t.Context(), "s", "pvc-1"))
+					if s.Volume != "pvc-1" || s.Size != 100*mib || len(must[[]disks.Snapshot](t)(p.Snapshots())) != 1 {
+						t.Fatalf("got %+v, want a single snapshot of pvc-1 with 100 MiB", s)
+					}
+					c := createVolume(t, p, disks.VolumeSpec{Name: "copy", Size: 120 * mib, FSType: "ext4", From: disks.Source{Snapshot: "s"}})
+					if c.Size != 120*mib || must[disks.Volume](t)(p.Volume("copy")).From.Snapshot != "s" {
+						t.Fatalf("got %+v, want 120 MiB restored from snapshot s", c)
+					}
+					// The thin pool must not be overcommitted. 324 of its 512 MiB are allocated so far.
+					createVolume(t, p, disks.VolumeSpec{Name: "last", Size: 100 * mib})
+					if _, err := p.Snap(t.Context(), "s2", "pvc-1"); disks.CodeOf(err) != disks.ResourceExhausted {
+						t.Fatal(err)
+					}
+					if err := p.Unsnap(t.Context(), "s"); err != nil {
+						t.Fatal(err)
+					}
+				} else if _, err := p.Snap(t.Context(), "s", "pvc-1"); disks.CodeOf(err) != disks.Unimplemented {
 					t.Fatal(err)
 				}
-			}
-			if after := p.Pool(t.Context()); after.Free != before.Free || after.Volumes != 0 {
-				t.Fatalf("got %+v before and %+v after, want all space freed", before, after)
-			}
-		})
-	}
+				for _, name := range []string{"pvc-1", "raw", "copy", "last", "never"} {
+					if err := p.Delete(t.Context(), name); err != nil {
+						t.Fatal(err)
+					}
+				}
+				if after := p.Pool(t.Context()); after.Free != before.Free || after.Volumes != 0 {
+					t.Fatalf("got %+v before and %+v after, want all space freed", before, after)
+				}
+			})
+		}
+	})
 }
 
 func TestMaintenance_RemovesIncompleteVolumeAfterCrash(t *testing.T) {
-	p, _ := newPools(t)
-	v := logicalVolume{name: volumePrefix + "half", size: 16 * mib}
-	if err := p.allocateLV(t.Context(), v, []string{"-L", "16777216b", p.cfg.Group}); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := p.Volume("half"); disks.CodeOf(err) != disks.NotFound {
-		t.Fatal(err)
-	}
-	if err := p.Keep(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if s := must[volumeGroupState](t)(p.readVolumeGroupState(t.Context())); len(s.lvs) != 0 {
-		t.Fatalf("got %+v, want no logical volumes", s.lvs)
-	}
-}
-
-// Two pools in one volume group see each other's incomplete volumes.
-func TestMaintenance_KeepsIncompleteVolumeOfOtherPool(t *testing.T) {
-	thick, thin := newPools(t)
-	v := logicalVolume{name: volumePrefix + "v", size: 16 * mib}
-	for p, args := range map[*Pool][]string{thick: {"-L", "16777216b", "tripodtest"}, thin: {"-V", "16777216b", "--thinpool", "thin", "tripodtest"}} {
-		if err := p.allocateLV(t.Context(), v, args); err != nil {
+	forEachVolumeGroup(t, func(t *testing.T, p, _ *Pool) {
+		v := logicalVolume{name: volumePrefix + "half", size: 16 * mib}
+		if err := p.allocateLV(t.Context(), v, []string{"-L", "16777216b", p.cfg.Group}); err != nil {
 			t.Fatal(err)
 		}
-		other := map[*Pool]*Pool{thick: thin, thin: thick}[p]
-		if err := other.Keep(t.Context()); err != nil {
+		if _, err := p.Volume("half"); disks.CodeOf(err) != disks.NotFound {
 			t.Fatal(err)
-		}
-		if s := must[volumeGroupState](t)(p.readVolumeGroupState(t.Context())); len(s.lvs) != 1 {
-			t.Fatalf("pool %s removed a volume that pool %s was still creating", other.cfg.Name, p.cfg.Name)
 		}
 		if err := p.Keep(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-	}
+		if s := must[volumeGroupState](t)(p.readVolumeGroupState(t.Context())); len(s.lvs) != 0 {
+			t.Fatalf("got %+v, want no logical volumes", s.lvs)
+		}
+	})
+}
+
+// Two pools in one volume group see each other's incomplete volumes.
+func TestMaintenance_KeepsIncompleteVolumeOfOtherPool(t *testing.T) {
+	forEachVolumeGroup(t, func(t *testing.T, thick, thin *Pool) {
+		v := logicalVolume{name: volumePrefix + "v", size: 16 * mib}
+		for p, args := range map[*Pool][]string{thick: {"-L", "16777216b", "tripodtest"}, thin: {"-V", "16777216b", "--thinpool", "thin", "tripodtest"}} {
+			if err := p.allocateLV(t.Context(), v, args); err != nil {
+				t.Fatal(err)
+			}
+			other := map[*Pool]*Pool{thick: thin, thin: thick}[p]
+			if err := other.Keep(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			if s := must[volumeGroupState](t)(p.readVolumeGroupState(t.Context())); len(s.lvs) != 1 {
+				t.Fatalf("pool %s removed a volume that pool %s was still creating", other.cfg.Name, p.cfg.Name)
+			}
+			if err := p.Keep(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+	})
 }
 
 // All volumes of an overcommitted thin pool fail when it fills up, so no other allocation may happen between the
 // free-space check and lvextend.
 func TestGrow_HoldsSpaceLock(t *testing.T) {
-	_, p := newPools(t)
-	run, grown := p.runCommand, 0
-	p.runCommand = func(ctx context.Context, args ...string) (string, error) {
-		if args[0] == "lvextend" {
-			grown++
-			if p.spaceMu.TryLock() {
-				p.spaceMu.Unlock()
-				t.Errorf("%q ran without the space lock", args)
+	forEachVolumeGroup(t, func(t *testing.T, _, p *Pool) {
+		run, grown := p.runCommand, 0
+		p.runCommand = func(ctx context.Context, args ...string) (string, error) {
+			if args[0] == "lvextend" {
+				grown++
+				if p.spaceMu.TryLock() {
+					p.spaceMu.Unlock()
+					t.Errorf("%q ran without the space lock", args)
+				}
+			}
+			return run(ctx, args...)
+		}
+		createVolume(t, p, disks.VolumeSpec{Name: "v", Size: 16 * mib})
+		must[disks.Volume](t)(p.Grow(t.Context(), "v", 32*mib, 0))
+		createVolume(t, p, disks.VolumeSpec{Name: "copy", Size: 64 * mib, From: disks.Source{Volume: "v"}})
+		for _, name := range []string{"copy", "v"} {
+			if err := p.Delete(t.Context(), name); err != nil {
+				t.Error(err)
 			}
 		}
-		return run(ctx, args...)
-	}
-	createVolume(t, p, disks.VolumeSpec{Name: "v", Size: 16 * mib})
-	must[disks.Volume](t)(p.Grow(t.Context(), "v", 32*mib, 0))
-	createVolume(t, p, disks.VolumeSpec{Name: "copy", Size: 64 * mib, From: disks.Source{Volume: "v"}})
-	for _, name := range []string{"copy", "v"} {
-		if err := p.Delete(t.Context(), name); err != nil {
-			t.Error(err)
+		if grown != 2 {
+			t.Errorf("got %d lvextend calls, want 2", grown)
 		}
-	}
-	if grown != 2 {
-		t.Errorf("got %d lvextend calls, want 2", grown)
-	}
+	})
 }
 
 // Without zeroing, a new volume would expose the data of deleted ones.
 func TestCreate_RejectsThinPoolWithoutZeroing(t *testing.T) {
-	_, p := newPools(t)
-	run := p.runCommand
-	p.runCommand = func(ctx context.Context, args ...string) (string, error) {
-		out, err := run(ctx, args...)
-		return regexp.MustCompile(`"twi-(..)tz`).ReplaceAllString(out, `"twi-${1}t-`), err
-	}
-	if _, err := p.Create(t.Context(), disks.VolumeSpec{Name: "v"}); disks.CodeOf(err) != disks.FailedPrecondition || !strings.Contains(err.Error(), "lvchange --zero y tripodtest/thin") {
-		t.Fatal(err)
-	}
+	forEachVolumeGroup(t, func(t *testing.T, _, p *Pool) {
+		run := p.runCommand
+		p.runCommand = func(ctx context.Context, args ...string) (string, error) {
+			out, err := run(ctx, args...)
+			return regexp.MustCompile(`"twi-(..)tz`).ReplaceAllString(out, `"twi-${1}t-`), err
+		}
+		if _, err := p.Create(t.Context(), disks.VolumeSpec{Name: "v"}); disks.CodeOf(err) != disks.FailedPrecondition || !strings.Contains(err.Error(), "lvchange --zero y tripodtest/thin") {
+			t.Fatal(err)
+		}
+	})
 }
 
 // Two hosts can see the same disk, for example on a SAN, and would destroy the volume group by both writing to it.
 func TestVolumeGroup_ExclusiveToOneHost(t *testing.T) {
-	_, first := newPools(t)
-	first.cfg.Host = "n1"
-	second := New(Config{Name: "thin", Host: "n2", Group: first.cfg.Group, Thin: first.cfg.Thin})
-	second.runCommand, second.openDeviceFile = first.runCommand, first.openDeviceFile
-	if err := first.Keep(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	createVolume(t, first, disks.VolumeSpec{Name: "v", Size: 16 * mib, FSType: "ext4"})
-	if p := second.Pool(t.Context()); p.Method != disks.None || !strings.Contains(p.Message, "belongs to host n1") {
-		t.Errorf("got %+v, want an unavailable pool that names host n1", p)
-	}
-	if _, err := second.Create(t.Context(), disks.VolumeSpec{Name: "w", Size: 16 * mib, FSType: "ext4"}); disks.CodeOf(err) != disks.FailedPrecondition {
-		t.Error(err)
-	}
-	if err := second.Delete(t.Context(), "v"); err == nil || !strings.Contains(err.Error(), "belongs to host n1") {
-		t.Errorf("deleting the other host's volume: got %v, want an error with \"belongs to host n1\"", err)
-	}
-	if _, err := first.runCommand(t.Context(), "vgchange", "--deltag", tagHost+"n1", first.cfg.Group); err != nil {
-		t.Fatal(err)
-	}
-	if err := second.Delete(t.Context(), "v"); err != nil {
-		t.Error(err)
-	}
+	forEachVolumeGroup(t, func(t *testing.T, _, first *Pool) {
+		first.cfg.Host = "n1"
+		second := New(Config{Name: "thin", Host: "n2", Group: first.cfg.Group, Thin: first.cfg.Thin})
+		second.runCommand, second.openDeviceFile = first.runCommand, first.openDeviceFile
+		if err := first.Keep(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		createVolume(t, first, disks.VolumeSpec{Name: "v", Size: 16 * mib, FSType: "ext4"})
+		if p := second.Pool(t.Context()); p.Method != disks.None || !strings.Contains(p.Message, "belongs to host n1") {
+			t.Errorf("got %+v, want an unavailable pool that names host n1", p)
+		}
+		if _, err := second.Create(t.Context(), disks.VolumeSpec{Name: "w", Size: 16 * mib, FSType: "ext4"}); disks.CodeOf(err) != disks.FailedPrecondition {
+			t.Error(err)
+		}
+		if err := second.Delete(t.Context(), "v"); err == nil || !strings.Contains(err.Error(), "belongs to host n1") {
+			t.Errorf("deleting the other host's volume: got %v, want an error with \"belongs to host n1\"", err)
+		}
+		if _, err := first.runCommand(t.Context(), "vgchange", "--deltag", tagHost+"n1", first.cfg.Group); err != nil {
+			t.Fatal(err)
+		}
+		if err := second.Delete(t.Context(), "v"); err != nil {
+			t.Error(err)
+		}
+	})
 }
