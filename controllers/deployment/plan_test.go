@@ -182,10 +182,13 @@ func TestRollbackMakesAnOldRevisionTheNewest(t *testing.T) {
 	d := deploymentOf(1, intstr.FromInt(1), intstr.FromInt(0))
 	rs := setOf("web-1", time.Hour, 0, 0)
 	rs.Annotations = map[string]string{revisionAnnotation: "1"}
-	annotate(d, rs, 3)
-	annotate(d, rs, 3)
-	if rs.Annotations[revisionAnnotation] != "3" || rs.Annotations[historyAnnotation] != "1" {
-		t.Errorf("annotations %v", rs.Annotations)
+	replaced := setOf("web-2", time.Minute, 1, 1)
+	replaced.Annotations = map[string]string{revisionAnnotation: "2"}
+	for pass := range 2 { // The second pass must change nothing.
+		rs = new(controller).wanted(&rollout{d: d, new: rs, old: []*appsv1.ReplicaSet{replaced}}, rs, nil)
+		if rs.Annotations[revisionAnnotation] != "3" || rs.Annotations[historyAnnotation] != "1" {
+			t.Errorf("pass %d: got the annotations %v, want revision 3 with the history 1", pass, rs.Annotations)
+		}
 	}
 }
 

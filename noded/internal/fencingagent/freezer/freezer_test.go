@@ -1,6 +1,7 @@
 package freezer
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -10,10 +11,12 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 // TestFreezer_FreezesAndThawsAProcess covers both cgroup versions on a host with the hybrid layout.
 func TestFreezer_FreezesAndThawsAProcess(t *testing.T) {
+	prerequisite.Root(t)
 	roots := []string{Root}
 	if _, err := os.Stat(Root + "/unified/cgroup.controllers"); err == nil {
 		roots = append(roots, Root+"/unified")
@@ -52,7 +55,12 @@ func TestFreezer_FreezesAndThawsAProcess(t *testing.T) {
 }
 
 func TestFreezer_ReportsAMissingController(t *testing.T) {
-	if New(t.TempDir()).Apply(nil) == nil {
-		t.Error("got no error without a freezer hierarchy")
+	root := t.TempDir()
+	err := New(root).Apply(nil)
+	if !errors.Is(err, os.ErrNotExist) || !strings.Contains(err.Error(), root+"/freezer") || !strings.Contains(err.Error(), "boot the host with cgroup v2") {
+		t.Errorf("got %v, want an error that names the missing hierarchy and advises cgroup v2", err)
+	}
+	if err := errors.Join(os.Mkdir(root+"/freezer", 0o755), New(root).Apply(nil)); err != nil {
+		t.Errorf("with the hierarchy: got %v, want no error", err)
 	}
 }
