@@ -9,9 +9,11 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func TestIsolated_OwnFirewallDropsOutgoingPackets(t *testing.T) {
+	prerequisite.Programs(t, "nft")
 	nft := func(t *testing.T, commands string) {
 		t.Helper()
 		if out, err := exec.Command("nft", commands).CombinedOutput(); err != nil {

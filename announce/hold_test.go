@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
-	"os"
 	"runtime"
 	"testing"
 	"time"
@@ -16,14 +15,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 // withVethPair creates two network namespaces joined by a veth pair and runs f in the first.
 func withVethPair(t *testing.T, f func(self, other netns.NsHandle)) {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Fatal("this test makes network namespaces: run it as root")
-	}
+	prerequisite.File(t, "/proc/sys/net/ipv6")
+	prerequisite.Namespaces(t)
 	runtime.LockOSThread() // never unlocked: the thread ends with the test's goroutine
 	origin, err := netns.Get()
 	if err != nil {

@@ -8,11 +8,13 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/internal/testca"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
 func TestSiteCA_ServedWithoutRestart(t *testing.T) {
+	prerequisite.Programs(t, "openssl")
 	c, root := start(t), testca.NewRoot(t)
 	all, err := c.dir.Generations()
 	if err != nil {

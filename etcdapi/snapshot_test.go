@@ -24,6 +24,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tripod-cluster/tripod/backup/etcddb"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -56,6 +57,7 @@ var toolsBuilt bool
 // tool is the path of one of etcd's programs.
 func tool(t *testing.T, name string) string {
 	t.Helper()
+	prerequisite.Module(t, "go.etcd.io/etcd/etcdutl/v3")
 	toolsBuilt = true
 	dir, err := tools()
 	if err != nil {

@@ -3,9 +3,12 @@ package netrules
 import (
 	"os/exec"
 	"testing"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func TestTable_DetectsAndRepairsExternalChanges(t *testing.T) {
+	prerequisite.Programs(t, "nft")
 	table, err := OpenTable(IPv4, "ours")
 	if err != nil {
 		t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 
 	"k8s.io/client-go/util/cert"
 
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
@@ -18,6 +19,7 @@ import (
 
 // configureTestLink creates the interface test0 in this package's network namespace, and runs a script.
 func configureTestLink(t *testing.T, script string) {
+	prerequisite.Programs(t, "ip")
 	run := func(script string) {
 		if out, err := exec.Command("sh", "-ec", script).CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v: %s", script, err, out)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/pack"
 	pt "github.com/tripod-cluster/tripod/pack/packtest"
 	"github.com/tripod-cluster/tripod/supply/intake"
@@ -69,6 +70,7 @@ func importBundle(t *testing.T, keyFile, bundle string) (names []string, err err
 // downloadWithApt fetches the package shop from a bundle, using an apt that is isolated from this machine's configuration.
 func downloadWithApt(t *testing.T, keyFile, bundle string) error {
 	t.Helper()
+	prerequisite.Programs(t, "apt-get")
 	root := pt.Dir(t, map[string]string{"status": "", "lists/partial/.keep": "", "etc/apt.conf.d/.keep": "", "etc/preferences.d/.keep": "",
 		"etc/sources.list.d/b.sources": "Types: deb\nURIs: file:" + bundle + "\nSuites: ./\nSigned-By: " + keyFile + ".gpg\n"})
 	conf := pt.File(t, "apt.conf", fmt.Sprintf(`Dir "%[1]s"; Dir::Etc "%[1]s/etc"; Dir::State "%[1]s"; Dir::State::status "%[1]s/status"; Dir::Cache "%[1]s"; APT::Sandbox::User "";`+"\n", root))

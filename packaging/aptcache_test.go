@@ -8,9 +8,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func TestAptCache_DownloadOnly(t *testing.T) {
+	prerequisite.Programs(t, "apt-get", "dpkg-deb")
 	scripts, err := filepath.Abs("deb")
 	must(t, err)
 	const fields = "Package: test\nArchitecture: all\nMaintainer: nobody <nobody@example.invalid>\nDescription: test\n"

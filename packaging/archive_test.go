@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/supply/apt"
 )
 
@@ -24,6 +25,7 @@ func (p testPackage) control(architecture string) string {
 // build writes the package to dir and returns its path. It is compressed with zstd, as Ubuntu's packages are.
 func (p testPackage) build(t *testing.T, dir, architecture string, files map[string]string) string {
 	t.Helper()
+	prerequisite.Programs(t, "dpkg-deb")
 	tree := t.TempDir()
 	writeFile(t, tree+"/DEBIAN/control", p.control(architecture))
 	for name, content := range files {
@@ -81,6 +83,7 @@ func archiveKey(t *testing.T, seed string) (apt.Key, string) {
 // ubuntuArchive writes a signed archive with Ubuntu's layout, and returns the environment that makes the scripts use it.
 func ubuntuArchive(t *testing.T, architecture string, releases ...string) []string {
 	t.Helper()
+	prerequisite.Programs(t, "apt-get", "dpkg-deb")
 	dir := t.TempDir()
 	key, keyring := archiveKey(t, "ubuntu")
 	for _, release := range releases {
@@ -157,6 +160,7 @@ func TestFetchDebs_RejectsAnotherKeyDespiteTheCache(t *testing.T) {
 }
 
 func TestDebianSources_UsesTheMachinesMirrors(t *testing.T) {
+	prerequisite.Programs(t, "apt-get", "dpkg-deb")
 	suite, err := runScript([]string{"FETCH_RELEASE="}, "./debian-sources", "--suite")
 	must(t, err)
 	_, own, _ := strings.Cut(strings.TrimSpace(suite), "-")
@@ -178,6 +182,7 @@ func TestDebianSources_UsesTheMachinesMirrors(t *testing.T) {
 }
 
 func TestBuildRepo_RejectsBadReleasesFirst(t *testing.T) {
+	prerequisite.Programs(t, "apt-get", "dpkg-deb")
 	for releases, want := range map[string]string{"bookworm,sid": `unknown release "sid"`, ",": "the list of releases is empty"} {
 		out, err := runScript([]string{"BUNDLE_RELEASES=" + releases}, "./build-repo", t.TempDir(), t.TempDir())
 		if err == nil || !strings.Contains(out, want) {

@@ -6,9 +6,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func TestNodedPostrm_MountsInKubeletDirectory(t *testing.T) {
+	prerequisite.Namespaces(t)
+	prerequisite.Programs(t, "unshare", "mount")
 	postrm, err := os.ReadFile("deb/noded.postrm")
 	if err != nil {
 		t.Fatal(err)

@@ -6,9 +6,12 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func TestCheckDowngrade_RefusesReleaseWithoutFencingWhileEnabled(t *testing.T) {
+	prerequisite.Programs(t, "dpkg-deb")
 	for _, c := range []struct {
 		field                string
 		enabled, wantRefused bool

@@ -7,9 +7,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func TestApt_RefusesEarlierReleaseOnHardenedPeer(t *testing.T) {
+	prerequisite.Programs(t, "apt-get", "dpkg-deb")
 	scripts, err := filepath.Abs("deb")
 	must(t, err)
 	const earlier = "Package: controld\n"

@@ -11,6 +11,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 // firstReleasePages are the pages that release 0.1.0~991 installed in the docs directory of each daemon.
@@ -65,6 +67,7 @@ func TestInstalledManual_InEachPackage(t *testing.T) {
 // Scripts stand in for the binaries and for the build steps that need them, so nothing large is compiled.
 func buildPackages(t *testing.T) string {
 	t.Helper()
+	prerequisite.Programs(t, "dpkg-buildpackage", "dh")
 	tree := t.TempDir()
 	source, err := filepath.Abs("..")
 	must(t, err)

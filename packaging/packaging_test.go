@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 // unit reads a unit file into section.key → values.
@@ -193,6 +195,7 @@ func TestPurgeKeepsTheKeys(t *testing.T) {
 }
 
 func TestScriptsParse(t *testing.T) {
+	prerequisite.Programs(t, "bash")
 	for shell, patterns := range map[string][]string{
 		"sh":   {"deb/*.preinst", "deb/*.postinst", "deb/protect-application-packages", "deb/*.postrm", "deb/*.prerm", "setup"},
 		"bash": {"deb/apt-download-hook", "build-debs", "build-deps", "build-repo", "debian-sources", "fetch-debs", "signing-key", "third-party-notices", "../images/build", "../images/debian-tree", "../.ci/*", "../test/fleet/fleet", "../test/fleet/*.sh"},

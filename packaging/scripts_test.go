@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/supply/apt"
 )
 
@@ -36,6 +37,7 @@ func writeFile(t *testing.T, path, content string) {
 // buildPackage writes a package with the given extra control fields and files.
 func buildPackage(t *testing.T, path, fields string, files map[string]string) {
 	t.Helper()
+	prerequisite.Programs(t, "dpkg-deb")
 	tree := t.TempDir()
 	writeFile(t, tree+"/DEBIAN/control", "Package: test\nVersion: 1\nArchitecture: all\nMaintainer: nobody <nobody@example.invalid>\nDescription: test\n"+fields)
 	for name, content := range files {
@@ -126,6 +128,7 @@ func TestAptCache_ApplicationPackagesAreForRootOnly(t *testing.T) {
 }
 
 func TestSetup_VerifiesWithGpgvOrSqv(t *testing.T) {
+	prerequisite.Programs(t, "gpgv", "sqv")
 	key, err := apt.NewKey("maker", []byte("secret"))
 	must(t, err)
 	public, err := key.Public()
@@ -173,6 +176,7 @@ func TestSetup_VerifiesWithGpgvOrSqv(t *testing.T) {
 }
 
 func TestThirdPartyNotices_CoverEveryLinkedModule(t *testing.T) {
+	prerequisite.Programs(t, "bash")
 	cache, bin := t.TempDir(), t.TempDir()
 	for name, content := range map[string]string{"go/LICENSE": "Go's licence", "example.com/!big@v1.0.0/LICENSE.txt": "licence of Big", "example.com/!big@v1.0.0/NOTICE": "notice of Big",
 		"example.com/fork@v2.0.0/COPYING": "licence of the fork"} {

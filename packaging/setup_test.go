@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 const (
@@ -24,6 +25,7 @@ const (
 // buildUbuntuBundle runs build-repo for jammy and noble, with empty packages of version 0.2, and returns the directory.
 func buildUbuntuBundle(t *testing.T) string {
 	t.Helper()
+	prerequisite.Programs(t, "apt-get", "dpkg-deb")
 	top := t.TempDir()
 	state, bundle := top+"/.tripod", top+"/the operator's bundle"
 	must(t, os.CopyFS(top+"/packaging", os.DirFS(".")))
@@ -149,9 +151,7 @@ func (h aptHost) wantRefusal(args string, messages ...string) {
 }
 
 func TestSetup_UbuntuBundle(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("mount namespaces need root; CI runs this test as root in `make unit`")
-	}
+	prerequisite.Root(t)
 	bundle := buildUbuntuBundle(t)
 	wantText(t, readFile(t, bundle+"/README.txt"), "Tripod 0.2", "ubuntu-jammy, ubuntu-noble")
 	for name, test := range map[string]func(*testing.T, string){

@@ -1,7 +1,6 @@
 package packaging
 
 import (
-	"cmp"
 	"os"
 	"os/exec"
 	"path"
@@ -9,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func TestUdevRules_HideVolumesAndNothingElse(t *testing.T) {
@@ -70,16 +71,15 @@ LVM_SYSTEM_DIR=/run/lvm-test lvm pvcreate --quiet "$loop"
 `
 
 func TestUdevRules_HostDoesNotScanLVMInsideAVolume(t *testing.T) {
-	udev := cmp.Or(os.Getenv("TRIPOD_CACHE"), "/var/cache/tripod") + "/udev"
-	if _, err := os.Stat(udev); err != nil {
-		t.Fatalf("%v: run packaging/build-deps", err)
-	}
+	prerequisite.LoopDevices(t)
+	prerequisite.Programs(t, "losetup", "lvm")
+	udev := prerequisite.UnpackedPackage(t, "udev")
 	for file, want := range map[string]bool{"volumes/pvc-0a1b/disk": false, "machines/web/disk": true} {
 		cmd := exec.CommandContext(t.Context(), "sh", "-c", udevScript, "sh", udev, file, t.TempDir())
 		cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
 		out, err := cmd.CombinedOutput()
 		if err != nil {
-			t.Fatalf("%s (the test needs root): %v\n%s", file, err, out)
+			t.Fatalf("%s: %v\n%s", file, err, out)
 		}
 		if got := strings.Contains(string(out), "lvm pvscan"); got != want {
 			t.Errorf("%s: udev runs pvscan: got %t, want %t\n%s", file, got, want, out)

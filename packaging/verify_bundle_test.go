@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 // pathWithVerifier returns a PATH that has the base system's tools and only one of gpgv and sqv.
@@ -22,6 +24,7 @@ func pathWithVerifier(t *testing.T, verifier string) string {
 
 // The manual's commands for sqv need Debian 13's version, so test/security runs those.
 func TestVerifyBundle_ScriptAndManual(t *testing.T) {
+	prerequisite.Programs(t, "gpgv", "sqv")
 	bundle := buildUbuntuBundle(t)
 	keyring := bundle + "/tripod-archive-keyring.gpg"
 	out, err := exec.Command("deb/tripod-verify-bundle", "--keyring", keyring, bundle).CombinedOutput()

@@ -12,10 +12,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/internal/testca"
 )
 
 func downloadWithApt(t *testing.T, url string, roots []byte) error {
+	prerequisite.Programs(t, "/usr/lib/apt/apt-helper")
 	out, err := exec.CommandContext(t.Context(), "/usr/lib/apt/apt-helper", "-o", "APT::Sandbox::User=root", "-o", "Acquire::https::Proxy=DIRECT", "-o", "Acquire::Retries=0",
 		"-o", "Acquire::https::CaInfo="+testca.File(t, roots), "download-file", url+"/file", filepath.Join(t.TempDir(), "file")).CombinedOutput()
 	if err != nil {

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 // newCAGenerations creates n CA generations one year apart, newest first.
@@ -97,6 +99,7 @@ func TestCrossSigning_OldCATrustsNewCertificates(t *testing.T) {
 // verifyWithOpenSSL verifies a server's chain as an OpenSSL client would.
 func verifyWithOpenSSL(t *testing.T, chain, roots []byte) error {
 	t.Helper()
+	prerequisite.Programs(t, "openssl")
 	dir := t.TempDir()
 	write := func(name string, b []byte) string {
 		p := filepath.Join(dir, name)

@@ -13,6 +13,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func must(t *testing.T, err error) {
@@ -68,6 +70,7 @@ func TestApt_ListsAreFetchedWhenAnUpgradeBringsThePeerPassword(t *testing.T) {
 
 // controld and noded on one host both write apt's files. The real apt decides which password it sends.
 func TestApt_NodedKeepsPeerPasswordWhileHostIsPeer(t *testing.T) {
+	prerequisite.Programs(t, "/usr/lib/apt/apt-helper")
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, password, _ := r.BasicAuth()
 		_, _ = io.WriteString(w, password)

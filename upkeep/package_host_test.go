@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 // packageHost runs the real apt and dpkg in a temporary root directory, with two repositories: "supply" and "mirror".
@@ -17,6 +19,7 @@ type packageHost struct {
 }
 
 func newPackageHost(t *testing.T) packageHost {
+	prerequisite.Programs(t, "apt-get", "dpkg", "dpkg-deb")
 	h := packageHost{newAgent(t), t}
 	h.run("mkdir -p supply mirror etc/apt/apt.conf.d var/lib/dpkg var/lib/apt/lists var/cache/apt/archives var/log/apt; touch var/lib/dpkg/status")
 	writeFile(t, h.Root+"/tools/dpkg", fmt.Sprintf("#!/bin/sh\nexec /usr/bin/dpkg --root=%s --log=/dev/null --force-script-chrootless,not-root,bad-path,unsafe-io \"$@\"\n", h.Root))

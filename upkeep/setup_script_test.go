@@ -5,6 +5,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 // runSetupScript runs the script with its files below root. install always fails, as that of uutils does on a second
@@ -62,6 +64,7 @@ func TestScript_FailsIfOldAptOnlyWarns(t *testing.T) {
 
 // The real apt evaluates the pins against the lists of a peer that has one repository for all hosts.
 func TestApt_PeerWithoutSuitesGivesSystemPackagesOnlyToDebian12(t *testing.T) {
+	prerequisite.Programs(t, "apt-cache")
 	for codename, want := range map[string]int{"bookworm": 2, "trixie": 1} {
 		root := t.TempDir()
 		writeFile(t, root+"/etc/os-release", "ID=debian\nVERSION_CODENAME="+codename+"\n")

@@ -29,6 +29,7 @@ import (
 	"github.com/tripod-cluster/tripod/announce/bgp/birdtest"
 	"github.com/tripod-cluster/tripod/announce/pool"
 	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/internal/rtnetlink"
 )
 
@@ -62,6 +63,7 @@ func parseUnstructured(t *testing.T, text string) *unstructured.Unstructured {
 // newBGPFixture takes the BGPPeer's spec and BIRD's configuration for each node, in which %d is the last part of the
 // node's address.
 func newBGPFixture(t *testing.T, peer, neighbour string) *bgpFixture {
+	prerequisite.Programs(t, "iptables", "ip6tables")
 	hosts := newL2Network(t, 3)
 	const header = "{apiVersion: network.tripod.dev/v1, kind: "
 	r := &bgpFixture{T: t, nodes: map[string]*host{"a": hosts[0], "b": hosts[1]}, router: hosts[2], dir: t.TempDir(), events: record.NewFakeRecorder(1000),

@@ -24,6 +24,7 @@ import (
 	"github.com/tripod-cluster/tripod/announce/pool"
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
 	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/internal/rtnetlink"
 )
 
@@ -187,6 +188,7 @@ func (h *host) inNetns(t *testing.T, f func() error) {
 
 func (h *host) runShellScript(t *testing.T, script string) {
 	t.Helper()
+	prerequisite.Programs(t, "ip")
 	h.inNetns(t, func() error {
 		if out, err := exec.Command("sh", "-ec", script).CombinedOutput(); err != nil {
 			return fmt.Errorf("%w: %s", err, out)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
@@ -23,6 +22,7 @@ import (
 	featuregatetesting "k8s.io/component-base/featuregate/testing"
 
 	"github.com/tripod-cluster/tripod/apiserver/objects"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func podAttrs(obj runtime.Object) (labels.Set, fields.Set, error) {
@@ -59,11 +59,7 @@ func newCached(t *testing.T) (*rig, kstorage.Interface) {
 func TestDecoratedAreUpstreams(t *testing.T) {
 	var found []string
 	for _, module := range []string{"k8s.io/kubernetes", "k8s.io/apiextensions-apiserver", "k8s.io/kube-aggregator"} {
-		dir, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", module).Output()
-		if err != nil {
-			t.Fatal(err)
-		}
-		source := os.DirFS(strings.TrimSpace(string(dir)) + "/pkg/registry")
+		source := os.DirFS(prerequisite.Module(t, module) + "/pkg/registry")
 		if err := fs.WalkDir(source, ".", func(path string, _ fs.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 				return err

@@ -8,12 +8,14 @@ import (
 
 	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/disks/pools"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/noded"
 )
 
 // An operator who resets a host in order to rejoin it expects to keep the volume data.
 func TestReset_DeletesVolumesOnlyOnRequest(t *testing.T) {
+	prerequisite.LoopDevices(t)
 	cfg := config.Default()
 	cfg.StateDir = t.TempDir()
 	cfg.EvictionHard = map[string]config.Value{"nodefs.available": "0", "imagefs.available": "0"} // the test machine's disk may be nearly full

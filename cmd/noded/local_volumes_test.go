@@ -20,6 +20,7 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/disks/driver"
 	"github.com/tripod-cluster/tripod/disks/images"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/nodeagent/csi"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts"
 	"github.com/tripod-cluster/tripod/nodeagent/plugins"
@@ -30,6 +31,8 @@ import (
 // This test connects the node agent's CSI client to the local volume driver. A pod gets a volume of the requested size,
 // a second pod finds the data, and no mount is left afterwards.
 func TestPodsHaveVolumes_FromLocalPool(t *testing.T) {
+	prerequisite.LoopDevices(t)
+	prerequisite.Programs(t, "mkfs.ext4")
 	top, err := os.MkdirTemp("", "d") // socket paths are limited in length
 	if err != nil {
 		t.Fatal(err)

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/store"
@@ -54,9 +55,10 @@ func must(t *testing.T, errs ...error) {
 // the namespaces of the process, so HTTP and Raft clients still reach the test's servers on the loopback interface.
 func enterIsolatedNamespaces(t *testing.T) {
 	t.Helper()
+	prerequisite.Namespaces(t)
 	runtime.LockOSThread() // The thread and its namespaces end with the test.
 	if err := unix.Unshare(unix.CLONE_NEWNS | unix.CLONE_NEWNET); err != nil {
-		t.Fatalf("create namespaces (the test needs root): %v", err)
+		t.Fatalf("create namespaces: %v", err)
 	}
 	must(t, unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""))
 	must(t, unix.Mount("tmpfs", "/etc", "tmpfs", 0, ""))

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/store"
@@ -198,7 +199,7 @@ func TestSetConfigKey_PreservesFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		gid := os.Getgid()
-		if os.Getuid() == 0 { // simulate the service's group
+		if prerequisite.IsRoot() { // simulate the service's group
 			gid = 12345
 		}
 		if err := os.Chown(path, -1, gid); err != nil {

@@ -11,9 +11,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tripod-cluster/tripod/announce"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func TestHolder_ReleasesTheAddressFromItsInterface(t *testing.T) {
+	prerequisite.Namespaces(t)
 	runtime.LockOSThread() // never unlocked, so the thread and its network namespace end with the test
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		t.Fatalf("make a network namespace, which needs root: %v", err)

@@ -8,11 +8,14 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 // The port on the virtual address is open where the address is not, beside that of all addresses, and stays so while
 // its process is away: who comes meanwhile is served by the next one.
 func TestPortOfTheVirtualAddressOutlivesItsProcess(t *testing.T) {
+	prerequisite.Root(t) // for IP_TRANSPARENT
 	away, err := Listen(netip.MustParseAddrPort("192.0.2.1:0"), nil)
 	if err != nil {
 		t.Fatalf("an address that no interface has: %v", err)

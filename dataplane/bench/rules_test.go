@@ -17,6 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane"
 	"github.com/tripod-cluster/tripod/dataplane/iptables"
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/test/figure"
 )
 
@@ -110,6 +111,7 @@ func change(saved []byte, name string) []byte {
 }
 
 func TestBenchServiceRules(t *testing.T) {
+	prerequisite.Programs(t, "iptables-nft-save", "iptables-nft-restore")
 	dir := os.Getenv("TRIPOD_BENCH")
 	n, runs := 100, 3
 	if dir != "" {

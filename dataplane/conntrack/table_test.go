@@ -13,9 +13,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tripod-cluster/tripod/dataplane"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func TestCleanConcurrently_MatchesUnfilteredListing(t *testing.T) {
+	prerequisite.Namespaces(t)
 	must := func(err error) {
 		t.Helper()
 		if err != nil {

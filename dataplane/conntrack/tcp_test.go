@@ -12,9 +12,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tripod-cluster/tripod/dataplane"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func TestClean_DeletesOnlyUnrepliedTCPToUnreachableHost(t *testing.T) {
+	prerequisite.Namespaces(t)
 	runtime.LockOSThread() // the thread, and its namespace, end with the test
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		t.Fatalf("make a network namespace (the test needs root): %v", err)

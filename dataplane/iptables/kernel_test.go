@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/dataplane"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func addr(s string) netip.Addr         { return netip.MustParseAddr(s) }
@@ -63,6 +64,7 @@ func open(t *testing.T) *Backend {
 
 func run(t *testing.T, name string, args ...string) string {
 	t.Helper()
+	prerequisite.Programs(t, name)
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 	out, err := exec.CommandContext(ctx, name, args...).CombinedOutput()
@@ -88,6 +90,7 @@ func sync(t *testing.T, b *Backend, services ...*dataplane.Service) {
 }
 
 func TestIptablesPrintsEveryRule(t *testing.T) {
+	prerequisite.Programs(t, "iptables-nft-restore")
 	b := open(t)
 	sctp := named(web("10.244.1.5:8080"), "signal", "10.96.0.12")
 	sctp.Protocol = dataplane.SCTP

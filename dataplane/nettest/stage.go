@@ -11,6 +11,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 // The stage's addresses.
@@ -48,6 +50,8 @@ type Stage struct {
 // NewStage builds a Stage in the namespace that Main made. It fails the test where it cannot.
 func NewStage(t testing.TB) *Stage {
 	t.Helper()
+	prerequisite.File(t, "/proc/sys/net/ipv6")
+	prerequisite.File(t, "/proc/sys/net/bridge") // the module br_netfilter
 	must := func(err error) {
 		t.Helper()
 		if err != nil {

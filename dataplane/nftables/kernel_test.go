@@ -16,6 +16,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/dataplane"
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func must(t *testing.T, err error) {
@@ -40,6 +41,7 @@ func startBackend(t *testing.T, all ...*dataplane.Service) *Backend {
 
 func nft(t *testing.T, script string) string {
 	t.Helper()
+	prerequisite.Programs(t, "nft")
 	cmd := exec.Command("nft", "-f", "-")
 	cmd.Stdin = strings.NewReader(script + "\n")
 	out, err := cmd.CombinedOutput()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/disks/filesystem"
 	"github.com/tripod-cluster/tripod/disks/loop"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 // Disk mounts a new file system of the given type and size and returns its mount point.
@@ -29,6 +30,8 @@ func Seconds(t testing.TB, size int64) string {
 
 func mountNewFileSystem(t testing.TB, fs string, size int64, mkfs func(path string) error) string {
 	t.Helper()
+	prerequisite.LoopDevices(t)
+	prerequisite.Programs(t, "mkfs."+fs)
 	must := func(err error) {
 		t.Helper()
 		if err != nil {

@@ -20,6 +20,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/disks/images"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 // newDriver returns a driver with no in-memory state, as after a crash.
@@ -40,6 +41,8 @@ func volumeCapability(fs string) *csi.VolumeCapability {
 
 func createVolume(t *testing.T, d *Driver, name, fs string) *csi.Volume {
 	t.Helper()
+	prerequisite.LoopDevices(t)
+	prerequisite.Programs(t, "mkfs.ext4")
 	r, err := d.CreateVolume(t.Context(), &csi.CreateVolumeRequest{Name: name, VolumeCapabilities: []*csi.VolumeCapability{volumeCapability(fs)}, CapacityRange: &csi.CapacityRange{RequiredBytes: 16 * mib}})
 	if err != nil {
 		t.Fatal(err)
@@ -165,6 +168,8 @@ func TestNodeStage_DoesNotReformatDamagedVolume(t *testing.T) {
 }
 
 func TestVolumeLifecycle_Concurrent(t *testing.T) {
+	prerequisite.LoopDevices(t)
+	prerequisite.Programs(t, "mkfs.ext4")
 	const n = 40
 	dir, at := t.TempDir(), t.TempDir()
 	d := newDriver(dir)
@@ -215,6 +220,8 @@ func TestVolumeLifecycle_Concurrent(t *testing.T) {
 }
 
 func TestHandler_JSONAPI(t *testing.T) {
+	prerequisite.LoopDevices(t)
+	prerequisite.Programs(t, "mkfs.ext4")
 	d := newDriver(t.TempDir())
 	s := httptest.NewServer(d.Handler())
 	defer s.Close()

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func TestPublish_SingleWriterBelowASharedBindMount(t *testing.T) {
@@ -46,6 +47,8 @@ func TestPublish_SingleWriterBelowASharedBindMount(t *testing.T) {
 }
 
 func TestStage_WhileProgramsAreStarted(t *testing.T) {
+	prerequisite.LoopDevices(t)
+	prerequisite.Programs(t, "mkfs.ext4")
 	d, at := newDriver(t.TempDir()), t.TempDir()
 	createVolume(t, d, "v", "ext4")
 	v := disks.Volume{Name: "v", FSType: "ext4", Size: 16 * mib}

@@ -18,6 +18,7 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/disks/disktest"
 	"github.com/tripod-cluster/tripod/disks/filesystem"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts/mountstest"
 )
 
@@ -27,6 +28,8 @@ const mib = 1 << 20
 
 func newPool(t *testing.T, dir string) *Pool {
 	t.Helper()
+	prerequisite.LoopDevices(t)
+	prerequisite.Programs(t, "mkfs.ext4")
 	return New(Config{Name: "default", Dir: dir, MakeDir: true, Known: func(string) error { return nil }, Spare: func(int64) int64 { return 0 }, Log: slog.New(slog.DiscardHandler)})
 }
 
@@ -88,6 +91,7 @@ func usedBytes(t *testing.T, dir string) int64 {
 }
 
 func TestVolume_RealSizeAndOnlineExpansion(t *testing.T) {
+	prerequisite.Programs(t, "mkfs.xfs", "mkfs.btrfs")
 	for _, fs := range disks.FileSystems {
 		t.Run(fs, func(t *testing.T) {
 			size := max(filesystem.Smallest(fs), 64*mib)
@@ -324,6 +328,7 @@ func TestMaintenance_KeepsCreationInProgress(t *testing.T) {
 
 // An empty directory may be the mount point of a disk that is not mounted.
 func TestPool_DiskNotMounted(t *testing.T) {
+	prerequisite.LoopDevices(t)
 	dir := filepath.Join(t.TempDir(), "data")
 	p := newPool(t, dir)
 	p.cfg.MakeDir = false
@@ -381,6 +386,7 @@ func TestOpen_RejectsImageMovedWhileMounted(t *testing.T) {
 }
 
 func TestSnapshotsAndClones(t *testing.T) {
+	prerequisite.Programs(t, "mkfs.xfs", "mkfs.btrfs")
 	for _, host := range []string{"ext4", "xfs", "btrfs"} {
 		for _, fs := range disks.FileSystems {
 			t.Run(fs+" on "+host, func(t *testing.T) {

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"testing/iotest"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 // Surviving a power failure depends on this order: sync the file, rename it, sync the directory.
@@ -111,7 +113,7 @@ func TestReplace_KeepsOwnerModeAndSymlink(t *testing.T) {
 		t.Fatal(err)
 	}
 	uid, gid := os.Getuid(), os.Getgid()
-	if uid == 0 { // Only root can change the owner.
+	if prerequisite.IsRoot() { // Only root can change the owner.
 		uid, gid = 12345, 12346
 	}
 	if err := errors.Join(os.Chown(path, uid, gid), os.Symlink("f", link)); err != nil {

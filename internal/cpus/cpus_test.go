@@ -6,9 +6,12 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func TestOnline_IgnoresCPUAffinity(t *testing.T) {
+	prerequisite.Programs(t, "taskset", "getconf")
 	if os.Getenv("PINNED") != "" {
 		fmt.Println(Online())
 		return

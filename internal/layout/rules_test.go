@@ -149,8 +149,8 @@ func root() {
 `
 
 func TestTracesAreHostsAndFolders(t *testing.T) {
-	got := traces([]string{"https://proxy.example.net/mod,direct", "off", "/home/x/go/pkg/mod"}, "/home/x/src")
-	if want := "proxy.example.net /home/x/go/pkg/mod /home/x/src/ /home/x/shared"; strings.Join(got, " ") != want {
+	got := traces([]string{"https://proxy.example.net/mod,direct", "off", "/home/x/modules"}, "/home/x/src")
+	if want := "proxy.example.net /home/x/modules /home/x/src/ /home/x/shared"; strings.Join(got, " ") != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	if got := traces(nil, "/src"); len(got) != 0 {

@@ -56,7 +56,7 @@ func readCheckout(t *testing.T) tree {
 	root := top(t)
 	out, err := exec.Command("git", "-C", root, "ls-files", "-z", "--cached", "--others", "--exclude-standard").Output()
 	names := strings.Split(strings.Trim(string(out), "\x00"), "\x00")
-	if err != nil {
+	if err != nil || len(out) == 0 { // A source archive may be in an ignored directory of another repository.
 		names = nil
 		if err := fs.WalkDir(os.DirFS(root), ".", func(p string, d fs.DirEntry, err error) error {
 			if err == nil && d.IsDir() && (p == ".git" || p == ".tripod" || p == "bin" || p == "debian") {

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 // Subordinate holds the usual extensions of a subordinate CA, in the syntax of OpenSSL's configuration.
@@ -62,6 +64,7 @@ func File(t testing.TB, content []byte) string {
 // OpenSSL runs openssl and returns its standard output.
 func OpenSSL(t testing.TB, args ...string) []byte {
 	t.Helper()
+	prerequisite.Programs(t, "openssl")
 	var stderr bytes.Buffer
 	cmd := exec.CommandContext(t.Context(), "openssl", args...)
 	cmd.Stderr = &stderr

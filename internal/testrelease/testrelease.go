@@ -16,6 +16,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/tripod-cluster/tripod/backup/etcddb"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -29,6 +30,7 @@ type Host struct {
 // Each runs a subtest for each recorded release.
 func Each(t *testing.T, test func(*testing.T, Host)) {
 	t.Helper()
+	prerequisite.Programs(t, "tar", "gzip")
 	dir, err := os.Getwd()
 	var archives []string
 	for ; err == nil && len(archives) == 0 && dir != "/"; dir = filepath.Dir(dir) {

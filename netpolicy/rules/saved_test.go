@@ -7,12 +7,14 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 
 // Operators save their firewall with `nft list ruleset`. A single line that nft cannot parse makes the whole file fail
 // to load.
 func TestRules_NftSaveAndRestore(t *testing.T) {
+	prerequisite.Programs(t, "nft")
 	if nettest.ParallelProcess(t) {
 		return
 	}

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts/mountstest"
 )
 
@@ -18,6 +19,8 @@ func TestMain(m *testing.M) { mountstest.Main(m) }
 // newLoopDevice attaches a zeroed file to a loop device and returns both paths.
 func newLoopDevice(t *testing.T) (device, file string) {
 	t.Helper()
+	prerequisite.LoopDevices(t)
+	prerequisite.Programs(t, "losetup", "blkid", "mount", "mkfs.ext4")
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, ""); err != nil { // this machine's disk may be slow
 		t.Fatal(err)

@@ -14,6 +14,8 @@ import (
 	"github.com/godbus/dbus/v5"
 	libcgroups "github.com/opencontainers/cgroups"
 	libsystemd "github.com/opencontainers/cgroups/systemd"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 const testSlice = "tripodtest.slice"
@@ -22,6 +24,7 @@ const testSlice = "tripodtest.slice"
 // test. It returns the library's manager for testSlice. The v1 and v2 managers share the code that calls systemd.
 func startFakeSystemd(t *testing.T, methods map[string]any) libcgroups.Manager {
 	t.Helper()
+	prerequisite.Programs(t, "dbus-daemon")
 	address := "unix:path=" + t.TempDir() + "/bus"
 	daemon := exec.CommandContext(t.Context(), "dbus-daemon", "--session", "--nofork", "--print-address", "--address="+address)
 	out, err := daemon.StdoutPipe()

@@ -9,11 +9,14 @@ import (
 	"testing"
 
 	v1 "k8s.io/api/core/v1"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 // newKernelManager returns a Manager for real cgroups, rooted in a cgroup that is private to the test.
 func newKernelManager(t *testing.T) *Manager {
 	t.Helper()
+	prerequisite.Root(t)
 	m, err := New(Cgroupfs)
 	if err != nil {
 		t.Fatal(err)

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts"
 )
 
@@ -50,6 +51,7 @@ func TestRemove_MainThreadKeepsNamespace(t *testing.T) {
 
 // A mounted file system may fail every request, like a network file system whose server is gone.
 func TestRemove_ToleratesDisconnectedFileSystem(t *testing.T) {
+	prerequisite.Device(t, "/dev/fuse")
 	top, host := t.TempDir(), t.TempDir()
 	must(t, os.MkdirAll(top+"/pod/v", 0o755))
 	fuse, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0)
@@ -70,6 +72,7 @@ func TestRemove_ToleratesDisconnectedFileSystem(t *testing.T) {
 
 // Resolving the path of a nested mount accesses the outer file system, which may hang.
 func TestUnmount_HungParentFileSystem(t *testing.T) {
+	prerequisite.Device(t, "/dev/fuse")
 	outer := t.TempDir()
 	inner := outer + "/inner"
 	must(t, unix.Mount("tmpfs", outer, "tmpfs", 0, ""), os.Mkdir(inner, 0o755), unix.Mount("tmpfs", inner, "tmpfs", 0, ""))

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/dataplane"
 	"github.com/tripod-cluster/tripod/dataplane/modes"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 // packetSocket sends and captures the frames of one interface.
@@ -24,6 +25,7 @@ type packetSocket struct {
 
 func (s *netNS) openPacketSocket(name string) *packetSocket {
 	s.t.Helper()
+	prerequisite.Root(s.t) // for SO_RCVBUFFORCE
 	p := &packetSocket{t: s.t}
 	s.mustRunInside(func() error {
 		link, err := net.InterfaceByName(name)

@@ -17,6 +17,7 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/netrules"
 )
 
@@ -36,6 +37,7 @@ func TestADropPolicyInForwardDoesNotStopPods(t *testing.T) {
 }
 
 func TestTheDNSAddressIsThePodsOwnNode(t *testing.T) {
+	prerequisite.Programs(t, "iptables-save", "ip6tables-save")
 	if nettest.ParallelProcess(t) {
 		return
 	}
@@ -260,6 +262,7 @@ func TestARestartWithoutTheAPIKeepsTheNodeReady(t *testing.T) {
 }
 
 func TestResetLeavesNothing(t *testing.T) {
+	prerequisite.Programs(t, "iptables-save", "ip6tables-save")
 	s := siteConfig{podFamilies: dualStack, hostFamilies: dualStack, vxlan: VXLANAlways}.buildSite(t)
 	a := s.hosts[0]
 	a.mustRunInside(func() error { return Reset(a.cniConfDir) })

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func TestMain(m *testing.M) { nettest.Main(m) }
@@ -29,6 +30,9 @@ type netNS struct {
 
 func newNetNS(t *testing.T) *netNS {
 	t.Helper()
+	prerequisite.File(t, "/proc/sys/net/ipv6")
+	prerequisite.File(t, "/proc/sys/net/bridge") // the module br_netfilter
+	prerequisite.Programs(t, "ip", "nft")
 	s := &netNS{t: t, fd: -1}
 	done := make(chan error)
 	go func() {
@@ -153,6 +157,7 @@ func (s *netNS) expectSourceAddress(addr, src string) {
 // runCommand runs a program in the namespace, and returns what it printed.
 func (s *netNS) runCommand(args ...string) (out string) {
 	s.t.Helper()
+	prerequisite.Programs(s.t, args[0])
 	s.mustRunInside(func() error {
 		b, err := exec.Command(args[0], args[1:]...).CombinedOutput()
 		if out = string(b); err != nil {

@@ -5,9 +5,12 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func TestRoutes_KeepsForeignRoutesWithTheSameProtocol(t *testing.T) {
+	prerequisite.Programs(t, "ip")
 	a := newSite(t, VXLANAuto).hosts[0]
 	foreign := map[string]string{
 		"198.18.1.0/24":  "blackhole 198.18.1.0/24",

@@ -27,6 +27,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 const (
@@ -116,6 +117,7 @@ func (k siteConfig) buildSite(t *testing.T) *site {
 		h := &host{netNS: newNetNS(t), site: s, number: i, name: fmt.Sprintf("n%d", i), cniConfDir: t.TempDir(), cniBinDir: t.TempDir(), ipLeaseDir: t.TempDir(), cniResultsDir: t.TempDir()}
 		h.ip = s.connectToSwitch(h.netNS, i)
 		for _, p := range []string{"bridge", "host-local", "portmap", "loopback"} {
+			prerequisite.Programs(t, filepath.Join(pluginDir, p))
 			if err := os.Symlink(filepath.Join(pluginDir, p), filepath.Join(h.cniBinDir, p)); err != nil {
 				t.Fatal(err)
 			}

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 	v1 "k8s.io/api/core/v1"
 
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
@@ -28,6 +29,7 @@ func fileGID(t *testing.T, path string) uint32 {
 
 // An NFS server with root_squash refuses chown, and the reading of private directories.
 func TestApplyFSGroup_OnlyWarnsWhenChownIsRefused(t *testing.T) {
+	prerequisite.Root(t)
 	dir := t.TempDir()
 	if err := errors.Join(os.Chmod(filepath.Dir(dir), 0o755), os.Chmod(dir, 0o777), os.Mkdir(dir+"/private", 0o700)); err != nil {
 		t.Fatal(err)
@@ -46,6 +48,7 @@ func TestApplyFSGroup_OnlyWarnsWhenChownIsRefused(t *testing.T) {
 }
 
 func TestSetVolumeOwnership_OnRootMismatchResumesWalk(t *testing.T) {
+	prerequisite.Root(t)
 	dir := t.TempDir()
 	deep := filepath.Join(append([]string{dir}, slices.Repeat([]string{"d"}, 100)...)...)
 	if err := errors.Join(os.MkdirAll(deep, 0o700), os.WriteFile(deep+"/file", nil, 0o400)); err != nil {

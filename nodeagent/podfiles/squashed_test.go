@@ -7,10 +7,13 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 // NFS servers squash root by default, so chown fails. A subPath must still be created with the volume's mode.
 func TestOpenBeneath_RootSquash(t *testing.T) {
+	prerequisite.Root(t)
 	volume := t.TempDir()
 	for dir, mode := range map[string]os.FileMode{filepath.Dir(volume): 0o755, volume: 0o777} {
 		if err := os.Chmod(dir, mode); err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts/mountstest"
 )
 
@@ -80,6 +81,7 @@ func TestSpace_LocalFileSystem(t *testing.T) {
 
 // Space must not hang on an unresponsive file system, simulated here by a FUSE mount without a server.
 func TestSpace_TimesOutOnHungFileSystem(t *testing.T) {
+	prerequisite.Device(t, "/dev/fuse")
 	fuse, err := os.OpenFile("/dev/fuse", os.O_RDWR, 0)
 	must(t, err)
 	defer fuse.Close() // unblocks pending requests

@@ -7,9 +7,12 @@ import (
 	"golang.org/x/sys/unix"
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func TestFSGroup_ReadOnlyClaimIsNotChanged(t *testing.T) {
+	prerequisite.Root(t)
 	r, data := newRig(t), t.TempDir()
 	r.claim(t, "c", v1.PersistentVolumeSource{Local: &v1.LocalVolumeSource{Path: data}})
 	p := pod(claimVolume("c"))

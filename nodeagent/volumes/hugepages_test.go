@@ -8,10 +8,12 @@ import (
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts"
 )
 
 func TestEmptyDir_HugePages(t *testing.T) {
+	prerequisite.Root(t)
 	for name, c := range map[string]struct {
 		medium   v1.StorageMedium
 		requests []string

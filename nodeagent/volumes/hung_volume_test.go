@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 	v1 "k8s.io/api/core/v1"
 
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
@@ -26,6 +27,7 @@ func (s *hungNFS) Mount(context.Context, *kind.Volume) (kind.Location, error) {
 
 // A pod must be able to terminate while its subPath setup is blocked on an unresponsive server.
 func TestSubPath_CancelOnHungVolume(t *testing.T) {
+	prerequisite.Device(t, "/dev/fuse")
 	fuse, err := os.OpenFile("/dev/fuse", os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)

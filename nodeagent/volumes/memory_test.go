@@ -7,11 +7,14 @@ import (
 	"testing"
 
 	v1 "k8s.io/api/core/v1"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 // Like any tmpfs, a memory-backed volume and its subPaths have the sticky bit, so users cannot delete each other's
 // files.
 func TestEmptyDir_MemoryHasStickyBit(t *testing.T) {
+	prerequisite.Root(t)
 	r := newRig(t)
 	group := int64(123)
 	p := pod(v1.Volume{Name: "v", VolumeSource: v1.VolumeSource{EmptyDir: &v1.EmptyDirVolumeSource{Medium: v1.StorageMediumMemory}}})

@@ -12,6 +12,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	ktesting "k8s.io/client-go/testing"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 // claim makes a claim with a volume that is bound to it in the API.
@@ -99,6 +101,7 @@ func TestPersistentVolumeOutlivesItsPod(t *testing.T) {
 }
 
 func TestPersistentVolumeFollowsTheGroupOfThePod(t *testing.T) {
+	prerequisite.Root(t)
 	r := newRig(t)
 	data := t.TempDir()
 	if err := os.WriteFile(filepath.Join(data, "f"), nil, 0o600); err != nil {

@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/nodeagent/env"
 )
 
@@ -32,6 +33,7 @@ func podWithFSGroup(uid string, group int64, v v1.Volume) *v1.Pod {
 
 // A volume keeps the fsGroup of the first pod that mounted it for as long as any pod uses it.
 func TestFSGroup_SharedVolumeKeepsFirstGroup(t *testing.T) {
+	prerequisite.Root(t)
 	for name, path := range map[string]func(data, link string) string{
 		"same path": func(data, _ string) string { return data }, "over a link": func(_, link string) string { return link },
 	} {
@@ -176,6 +178,7 @@ func TestUsedImages_RootWithGlobCharacters(t *testing.T) {
 
 // The fsGroup applies to files with any name, and never to the targets of symlinks.
 func TestFSGroup_UnusualNamesAndSymlinks(t *testing.T) {
+	prerequisite.Root(t)
 	data, outside := t.TempDir(), t.TempDir()
 	writeTestFile(t, outside+"/f")
 	for _, d := range []string{"B\xfccher", "new\nline", ".hidden", "a b"} {

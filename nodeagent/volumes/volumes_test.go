@@ -23,6 +23,7 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 	ktesting "k8s.io/client-go/testing"
 
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/nodeagent/env"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts"
 )
@@ -197,6 +198,7 @@ func TestContentIsKeptWhileTheAPIIsAway(t *testing.T) {
 }
 
 func TestEmptyDirSurvivesAndMemoryIsBounded(t *testing.T) {
+	prerequisite.Root(t)
 	r := newRig(t)
 	size := resource.MustParse("1Mi")
 	group := int64(4321)
@@ -249,6 +251,7 @@ func TestTokenIsRenewed(t *testing.T) {
 }
 
 func tokenIsRenewed(t *testing.T, ahead time.Duration) {
+	prerequisite.Root(t)
 	r := newRig(t)
 	r.ahead = ahead
 	p := pod(v1.Volume{Name: "v", VolumeSource: v1.VolumeSource{Projected: &v1.ProjectedVolumeSource{Sources: []v1.VolumeProjection{

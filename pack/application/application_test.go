@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/applications"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	pt "github.com/tripod-cluster/tripod/pack/packtest"
 	"github.com/tripod-cluster/tripod/supply"
 	"github.com/tripod-cluster/tripod/supply/apt"
@@ -30,6 +31,7 @@ type builtPackage struct{ file, root, notices string }
 
 func tryBuildPackage(t *testing.T, r Recipe) (m builtPackage, err error) {
 	t.Helper()
+	prerequisite.Programs(t, "dpkg-deb")
 	r.Name, r.Version, r.Kubernetes, r.Date = cmp.Or(r.Name, "shop"), cmp.Or(r.Version, "1.0"), "1.37.2", apt.Epoch
 	r.Notice = func(text string) { m.notices += text + "\n" }
 	dir := t.TempDir()

@@ -14,6 +14,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/pack"
 	"github.com/tripod-cluster/tripod/supply/archive"
 )
@@ -68,6 +69,7 @@ func Read(t *testing.T, path ...string) string {
 // Run runs a program and returns its output. It fails the test if the program fails.
 func Run(t *testing.T, name string, args ...string) string {
 	t.Helper()
+	prerequisite.Programs(t, name)
 	out, err := exec.Command(name, args...).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s %q: %v\n%s", name, args, err, out)

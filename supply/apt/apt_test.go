@@ -7,9 +7,12 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func TestCompare_MatchesDpkg(t *testing.T) {
+	prerequisite.Programs(t, "dpkg")
 	r := rand.New(rand.NewPCG(1, 2))
 	version := func() string {
 		v := []string{"", "", "1:", "0:"}[r.IntN(4)] + "1"

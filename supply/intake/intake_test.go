@@ -13,6 +13,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/supply/apt"
 	. "github.com/tripod-cluster/tripod/supply/supplytest"
 )
@@ -122,6 +123,7 @@ func TestRead_BundleMustMatchSignature(t *testing.T) {
 }
 
 func TestRead_DebianMirrorAndAptLists(t *testing.T) {
+	prerequisite.Programs(t, "xz", "/usr/lib/apt/apt-helper")
 	deb, control := Deb(t, "libx", "1:2.0-1")
 	index := []byte(apt.Entry("Package: absent\nVersion: 1\nArchitecture: all\n", indexEntry("pool/a/absent_1_all.deb", nil)) + apt.Entry(apt.Paragraph(control), indexEntry("pool/l/libx_2.0-1_all.deb", deb)))
 	xz := exec.Command("xz")

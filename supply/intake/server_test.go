@@ -11,6 +11,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/internal/signingkeys"
 	"github.com/tripod-cluster/tripod/supply"
 	"github.com/tripod-cluster/tripod/supply/apt"
@@ -129,6 +130,7 @@ func TestServer_ChecksTheNameInsideThePackage(t *testing.T) {
 }
 
 func TestServer_AcceptsLargePackage(t *testing.T) {
+	prerequisite.Programs(t, "dpkg-deb")
 	_, control := st.Deb(t, "large", "1")
 	dir := st.Dir(t, files{"p/DEBIAN/control": []byte(control), "p/data": make([]byte, 1<<20)})
 	st.Must(t, os.Chmod(dir+"/p/DEBIAN", 0o755))

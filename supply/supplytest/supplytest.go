@@ -21,6 +21,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/store"
 	"github.com/tripod-cluster/tripod/supply"
@@ -148,6 +149,7 @@ func Dir(t testing.TB, files map[string][]byte) string {
 
 // Deb builds a package with dpkg-deb and returns it with its control file.
 func Deb(t testing.TB, name, version string) (deb []byte, control string) {
+	prerequisite.Programs(t, "dpkg-deb")
 	control = fmt.Sprintf("Package: %s\nVersion: %s\nArchitecture: all\nMaintainer: nobody <nobody@example.invalid>\nDescription: for a test\n", name, version)
 	dir, file := Dir(t, map[string][]byte{"DEBIAN/control": []byte(control)}), filepath.Join(t.TempDir(), "p.deb")
 	Must(t, os.Chmod(filepath.Join(dir, "DEBIAN"), 0o755))

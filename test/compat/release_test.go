@@ -7,10 +7,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 // TestReleases_EveryFeatureIsStillOffered compares the current source with each release in testdata.
 func TestReleases_EveryFeatureIsStillOffered(t *testing.T) {
+	prerequisite.Root(t)
+	prerequisite.Programs(t, "unshare")
 	releases, err := os.ReadDir("testdata")
 	if err != nil || len(releases) == 0 {
 		t.Fatalf("got %d releases in testdata (%v), want at least one", len(releases), err)

@@ -20,6 +20,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/machine"
 	"github.com/tripod-cluster/tripod/internal/power"
 	"github.com/tripod-cluster/tripod/internal/power/bmc"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/test/internal/bmcsim"
 )
 
@@ -185,7 +186,7 @@ func TestRedfishSimulator_AcceptedByFenceRedfish(t *testing.T) {
 	programs, _ := filepath.Glob(unpacked + "/usr/sbin/fence_redfish")
 	libraries, _ := filepath.Glob(unpacked + "/usr/share/fence")
 	if len(programs) == 0 {
-		t.Fatal("fence_redfish is missing: run packaging/build-deps")
+		prerequisite.Missing(t, "fence_redfish, which `make deps` unpacks")
 	}
 	h, quirks := &host{}, bmcsim.AllQuirks
 	quirks.RSAKeyExchange = false // Newer versions of Python do not offer it.

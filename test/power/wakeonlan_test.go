@@ -16,6 +16,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/internal/machine"
 	"github.com/tripod-cluster/tripod/internal/power"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 // proxyClientset adds the REST client, which a fake clientset lacks, for requests to noded.
@@ -39,6 +40,7 @@ func (c *cluster) setReady(status corev1.ConditionStatus) {
 }
 
 func newWakeOnLANCluster(t *testing.T, noded http.HandlerFunc) *cluster {
+	prerequisite.Programs(t, "ip")
 	const setup = "ip link add lan type veth peer name switch && ip addr add 192.0.2.1/25 dev lan && ip link set lan up && ip link set switch up"
 	check(t, exec.Command("sh", "-c", setup).Run())
 	t.Cleanup(func() { check(t, exec.Command("ip", "link", "del", "lan").Run()) })

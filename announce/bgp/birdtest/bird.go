@@ -4,7 +4,6 @@ package birdtest
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -13,11 +12,9 @@ import (
 	"strings"
 	"testing"
 	"time"
-)
 
-// binDir is where packaging/build-deps unpacks BIRD. Installing the package instead would start a router on the
-// machine.
-var binDir = cmp.Or(os.Getenv("TRIPOD_CACHE"), "/var/cache/tripod") + "/bird2/usr/sbin/"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
+)
 
 // baseConfig exports all routes learned by BGP to the kernel, merging equal-cost paths (ECMP).
 const baseConfig = `
@@ -30,21 +27,21 @@ template bgp node { passive; direct; error wait time 1, 1; }
 `
 
 // Router is a BIRD process that runs until its test ends.
-type Router struct{ socket string }
+type Router struct{ birdcl, socket string }
 
 // Start runs BIRD in the network namespace at the given path. protocols is BIRD configuration whose BGP protocols use
 // the template `from node`.
 func Start(t testing.TB, namespace, protocols string) *Router {
 	t.Helper()
-	if _, err := os.Stat(binDir + "bird"); err != nil {
-		t.Fatalf("%v: run packaging/build-deps", err)
-	}
+	// The package is only unpacked, because installing it would start a router on the machine.
+	binDir := prerequisite.UnpackedPackage(t, "bird2") + "/usr/sbin/"
+	prerequisite.Programs(t, "nsenter")
 	dir, err := os.MkdirTemp("", "bird") // t.TempDir may be too long for a socket path.
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	r, file := &Router{filepath.Join(dir, "socket")}, filepath.Join(dir, "bird.conf")
+	r, file := &Router{binDir + "birdcl", filepath.Join(dir, "socket")}, filepath.Join(dir, "bird.conf")
 	if err := os.WriteFile(file, []byte(baseConfig+protocols), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -71,7 +68,7 @@ func Start(t testing.TB, namespace, protocols string) *Router {
 
 // Ask returns the output of a birdcl command, followed by the error if it failed.
 func (r *Router) Ask(command string) string {
-	out, err := exec.Command(binDir+"birdcl", "-s", r.socket, command).CombinedOutput()
+	out, err := exec.Command(r.birdcl, "-s", r.socket, command).CombinedOutput()
 	if err != nil {
 		return fmt.Sprintf("%s(%v)", out, err)
 	}

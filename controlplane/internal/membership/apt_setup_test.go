@@ -16,6 +16,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/setupsignature"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -51,6 +52,7 @@ func minimalHostEnvironment(t *testing.T) []string {
 	if _, err := exec.LookPath(verifier); err != nil {
 		verifier = "sqv"
 	}
+	prerequisite.Programs(t, verifier, "/usr/lib/apt/apt-helper")
 	for _, tool := range []string{"sh", "mktemp", "rm", "mkdir", "cat", "sed", "base64", verifier} {
 		path, err := exec.LookPath(tool)
 		must(t, err)

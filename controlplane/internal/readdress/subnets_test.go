@@ -7,11 +7,13 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 const hostByHost = "192.0.2.11=198.51.100.11 192.0.2.12=198.51.100.12 192.0.2.13=198.51.100.13"
 
 func TestPreflight_UnusableVirtualIP(t *testing.T) {
+	prerequisite.Programs(t, "ip")
 	t.Cleanup(func() { must(t, exec.Command("ip", "link", "delete", "site0").Run()) })
 	must(t, exec.Command("sh", "-ec", "ip link add site0 type veth; ip address add 192.0.2.11/24 dev site0").Run())
 	service := newSite(t).peers[0].service()

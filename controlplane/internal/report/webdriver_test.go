@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 // WebDriver's codes for special keys.
@@ -36,15 +37,14 @@ func check(t *testing.T, err error) {
 }
 
 func startBrowser(t *testing.T) browser {
+	prerequisite.Programs(t, "chromedriver", "chromium")
 	home := t.TempDir()
 	driver := exec.Command("chromedriver", "--port=0")
 	driver.Env = append(os.Environ(), "HOME="+home, "TZ=Asia/Tokyo")
 	driver.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	output, err := driver.StdoutPipe()
 	check(t, err)
-	if err := driver.Start(); err != nil {
-		t.Fatalf("%v: make deps installs chromium and chromium-driver", err)
-	}
+	check(t, driver.Start())
 	t.Cleanup(func() {
 		check(t, syscall.Kill(-driver.Process.Pid, syscall.SIGKILL))
 		_ = driver.Wait() // It reports the signal.

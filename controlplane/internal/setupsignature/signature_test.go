@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -36,9 +37,7 @@ func TestVerifyAndRun_RunsOnlyTheClustersScript(t *testing.T) {
 	must(t, err)
 	for _, verifier := range []string{"gpgv", "sqv"} {
 		t.Run(verifier, func(t *testing.T) {
-			if _, err := exec.LookPath(verifier); err != nil {
-				t.Skipf("%s is not installed", verifier)
-			}
+			prerequisite.Programs(t, verifier)
 			bin := t.TempDir()
 			for _, tool := range []string{"sh", "cat", "sed", "base64", verifier} {
 				path, err := exec.LookPath(tool)

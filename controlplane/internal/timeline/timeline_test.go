@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func check(t *testing.T, err error) {
@@ -73,9 +75,7 @@ func TestAppend_FloodIsBoundedAndKeepsOtherKinds(t *testing.T) {
 }
 
 func TestAppend_AsRootKeepsTheOwner(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root")
-	}
+	prerequisite.Root(t)
 	dir := t.TempDir()
 	check(t, os.Chown(dir, 123, 123))
 	check(t, Append(dir, KindPower, "", "off"))
@@ -111,9 +111,7 @@ func TestRecorder_BusyUserIsCountedAndHidesNobody(t *testing.T) {
 }
 
 func TestRecorder_FullDiskLosesNothing(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root to mount a small file system")
-	}
+	prerequisite.Root(t)
 	dir := t.TempDir()
 	check(t, syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=8k"))
 	t.Cleanup(func() { check(t, syscall.Unmount(dir, 0)) })

@@ -8,11 +8,13 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func TestMain(m *testing.M) { nettest.Main(m) }
 
 func TestVirtualIP_FindsEveryClaimantAndAClosedPort(t *testing.T) {
+	prerequisite.Programs(t, "ip")
 	// The other end of the pair and its macvlan stand for two machines, because every interface answers for a local address.
 	const setup = `ip link add near type veth peer name far address 00:00:5e:00:53:01
 		ip link add second link far address 00:00:5e:00:53:02 type macvlan

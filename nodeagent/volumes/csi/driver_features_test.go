@@ -15,6 +15,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
@@ -75,6 +76,7 @@ func TestMount_UnsupportedLifecycleMode(t *testing.T) {
 
 // The driver applies the fsGroup if it has VOLUME_MOUNT_GROUP. Otherwise the node does, according to the fsGroupPolicy.
 func TestMount_FSGroupPolicy(t *testing.T) {
+	prerequisite.Root(t)
 	policy := func(p storagev1.FSGroupPolicy) fixtureOption {
 		return withCSIDriver(func(s *storagev1.CSIDriverSpec) { s.FSGroupPolicy = &p })
 	}

@@ -17,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts"
 	"github.com/tripod-cluster/tripod/nodeagent/volumes"
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
@@ -33,6 +34,8 @@ func (r *fixture) requireNoError(err error) {
 // back to the image during a test unless someone flushes the file system.
 func (r *fixture) putVolumeOnExt4(name string) (image string) {
 	r.t.Helper()
+	prerequisite.LoopDevices(r.t)
+	prerequisite.Programs(r.t, "mkfs.ext4", "debugfs", "mount")
 	image = filepath.Join(r.t.TempDir(), "image")
 	r.requireNoError(errors.Join(os.WriteFile(image, nil, 0o600), os.Truncate(image, 8<<20)))
 	dir := filepath.Join(r.disk, "volumes", name, "data")
@@ -152,6 +155,7 @@ func TestUnmountStorage_FlushesWithoutTheDriver(t *testing.T) {
 }
 
 func TestFSGroup_AppliedForEachPod(t *testing.T) {
+	prerequisite.Root(t)
 	r := newFixture(t, withoutCapability(spec.NodeServiceCapability_RPC_VOLUME_MOUNT_GROUP))
 	cfg := r.cfg
 	cfg.Own = nil // use the default, as noded does

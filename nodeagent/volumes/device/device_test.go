@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts/mountstest"
 	"github.com/tripod-cluster/tripod/nodeagent/podfiles"
@@ -21,6 +22,8 @@ import (
 func TestMain(m *testing.M) { mountstest.Main(m) }
 
 func TestMount_BlockAndFilesystemModes(t *testing.T) {
+	prerequisite.LoopDevices(t)
+	prerequisite.Programs(t, "losetup", "blkid", "mount", "mkfs.ext4")
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, ""); err != nil {
 		t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes/fake"
 
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts"
 	"github.com/tripod-cluster/tripod/nodeagent/podfiles"
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
@@ -22,6 +23,9 @@ import (
 // After an operator enlarges the device and updates the PersistentVolume and the PVC, the file system is resized online
 // and the PVC's expansion completes.
 func TestRefresh_ExpandsLocalVolume(t *testing.T) {
+	prerequisite.Programs(t, "mkfs.xfs", "xfs_growfs")
+	prerequisite.LoopDevices(t)
+	prerequisite.Programs(t, "losetup", "blkid", "mount", "mkfs.ext4")
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, ""); err != nil {
 		t.Fatal(err)

@@ -6,6 +6,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func TestCheckpoint_UnreadableFileIsNotAnUnusedDisk(t *testing.T) {
@@ -27,6 +29,8 @@ func TestCheckpoint_UnreadableFileIsNotAnUnusedDisk(t *testing.T) {
 }
 
 func TestRelease_BusyDiskOfAnOperatorSessionStaysInUse(t *testing.T) {
+	prerequisite.LoopDevices(t)
+	prerequisite.Programs(t, "losetup")
 	check := func(errs ...error) {
 		t.Helper()
 		if err := errors.Join(errs...); err != nil {

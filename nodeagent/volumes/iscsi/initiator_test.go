@@ -14,6 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 // sampleRecord is a shortened node record as open-iscsi 2.1.8 writes it for `-o new`.
@@ -174,6 +176,8 @@ func TestSession_SharedAcrossPortalLists(t *testing.T) {
 
 // Other programs on the host, such as the vendor's CSI driver, may use LUNs through a session that noded opened.
 func TestRelease_KeepsSessionWithBusyLUN(t *testing.T) {
+	prerequisite.LoopDevices(t)
+	prerequisite.Programs(t, "losetup")
 	k, _ := newFakeTarget(t)
 	mustAttachVolume(t, k, "a", volumeSourceWithPortal("192.0.2.9"))
 	file := t.TempDir() + "/disk"

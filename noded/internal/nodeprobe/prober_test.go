@@ -26,6 +26,7 @@ import (
 	"github.com/tripod-cluster/tripod/disks/driver"
 	"github.com/tripod-cluster/tripod/disks/images"
 	"github.com/tripod-cluster/tripod/internal/doctor"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func TestMain(m *testing.M) { nettest.Main(m) }
@@ -123,6 +124,7 @@ func TestSuspectedRules_OmitsIdleCounters(t *testing.T) {
 }
 
 func TestLeftoverVolume_IsHiddenAndDeletedAtStart(t *testing.T) {
+	prerequisite.LoopDevices(t)
 	pool := images.New(images.Config{Name: "default", Dir: t.TempDir(), Known: func(string) error { return nil }, Spare: func(int64) int64 { return 0 }, Log: discard})
 	for _, name := range []string{"database", disks.ProbeVolume} {
 		_, err := pool.Create(t.Context(), disks.VolumeSpec{Name: name})

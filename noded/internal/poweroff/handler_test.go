@@ -16,11 +16,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func TestMain(m *testing.M) { nettest.Main(m) }
 
 func TestHandler_ShutsDownOnlyThisHostAndBoot(t *testing.T) {
+	prerequisite.Programs(t, "ip")
 	const mac, virtual = "00:00:5e:00:53:01", "00:00:5e:00:53:03"
 	if output, err := exec.Command("ip", "link", "add", "address", virtual, "type", "veth").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, output)

@@ -2,7 +2,6 @@ package bmcsim
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/hex"
 	"fmt"
 	"net"
@@ -17,6 +16,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/internal/machine"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 const (
@@ -50,10 +50,7 @@ func (i *IPMI) Spec() machine.Spec { return machine.Spec{IPMI: &machine.IPMI{Log
 func StartIPMI(t testing.TB, address string, host Host) *IPMI {
 	t.Helper()
 	// The package is only unpacked, because installing it would load IPMI drivers on this machine.
-	program := cmp.Or(os.Getenv("TRIPOD_CACHE"), "/var/cache/tripod") + "/openipmi/usr/bin/ipmi_sim"
-	if _, err := os.Stat(program); err != nil {
-		t.Fatalf("%v: run packaging/build-deps", err)
-	}
+	program := prerequisite.UnpackedPackage(t, "openipmi") + "/usr/bin/ipmi_sim"
 	guid, err := hex.DecodeString(strings.ReplaceAll(host.UUID, "-", ""))
 	check(t, err)
 	slices.Reverse(guid) // This is IPMI's byte order.

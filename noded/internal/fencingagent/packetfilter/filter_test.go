@@ -14,6 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
 	"github.com/tripod-cluster/tripod/internal/fencing"
 	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func TestMain(m *testing.M) { nettest.Main(m) }
@@ -42,6 +43,7 @@ func addresses(h *nettest.Host) []netip.Addr {
 
 func run(t *testing.T, input string, command ...string) string {
 	t.Helper()
+	prerequisite.Programs(t, command[0])
 	cmd := exec.Command(command[0], command[1:]...)
 	cmd.Stdin = strings.NewReader(input)
 	out, err := cmd.CombinedOutput()

@@ -23,6 +23,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/fencing"
 	"github.com/tripod-cluster/tripod/internal/fencing/agentapi"
 	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/noded/internal/fencingagent/transport"
@@ -116,6 +117,7 @@ func startControlPlane(t *testing.T, ca *pki.Authority, witness fencing.WitnessR
 }
 
 func TestRun_LeaseLifecycleWithTheKernelAndTLS(t *testing.T) {
+	prerequisite.Programs(t, "nft")
 	if nettest.ParallelProcess(t) {
 		return
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/fencing"
 	"github.com/tripod-cluster/tripod/internal/fencing/agentapi"
 	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/noded/internal/fencingagent"
 	"github.com/tripod-cluster/tripod/noded/internal/fencingagent/watchdog"
@@ -88,6 +89,7 @@ func TestPrepareExit_ResetsOnlyIfStaleWritesArePossible(t *testing.T) {
 }
 
 func TestRun_ShutdownResetsTheHostBehindTheProtectedFilter(t *testing.T) {
+	prerequisite.Programs(t, "nft")
 	if nettest.ParallelProcess(t) {
 		return
 	}
