@@ -172,6 +172,9 @@ release-test: ## run every tier, except for the stages that have already passed;
 
 lint: lint-go lintian ## run the linters for Go code and for Debian packages
 
+vet: ## go vet on all code, which lint-go includes
+	@.ci/gotest vet go vet $(TAGS) ./...
+
 # Hosts get their images when they join, so those of an earlier `make up` lack the test images.
 test-fleet: preflight repo images ## start the fleet as `make up` does, with the images and packages that the suites need
 	@$(FLEET_OPTIONS) test/fleet/up.sh
@@ -186,14 +189,11 @@ released-packages: build
 
 ##@ Suites without a cluster
 
-lint-go: ## gofmt, and golangci-lint on the code that is newer than the first release
+lint-go: ## gofmt, go vet, and golangci-lint on the code that is newer than the first release
 	@.ci/gotest lint .ci/lint all
 
 lintian: deb ## lintian on the Debian packages
 	@lintian --allow-root --fail-on error $(T)/deb/*.deb
-
-vet: ## go vet on all code
-	@.ci/gotest vet go vet $(TAGS) ./...
 
 # SOURCE_DATE_EPOCH changes with every commit, which would invalidate the cached results of the tests that read it.
 CACHED_TEST = env -u SOURCE_DATE_EPOCH .ci/gotest $@ go test -tags= -timeout 30m
