@@ -1,9 +1,14 @@
 package netrules
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
+)
 
 // The kernel resizes a set's hash table in the background after a large write, so this Read races with the resize.
 func TestRead_FindsAllElementsAfterLargeWrite(t *testing.T) {
+	prerequisite.Root(t) // The transaction may exceed the socket buffer limit of a user namespace.
 	elements, _ := benchBatches()
 	elements = elements[:24_700] // just above 75% of 32,768 buckets, where the hash table grows
 	table, err := OpenIncrementalTable(IPv4, benchTable, Schema{Sets: []SetType{benchMap}})

@@ -6,10 +6,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 // Purging noded keeps and reports local volumes, and removes everything else.
 func TestNodedPurge_KeepsOnlyVolumes(t *testing.T) {
+	prerequisite.Namespaces(t)
+	prerequisite.Programs(t, "unshare", "mount")
 	b, err := os.ReadFile("deb/noded.postrm")
 	if err != nil {
 		t.Fatal(err)

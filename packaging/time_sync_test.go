@@ -5,9 +5,12 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func TestPrerm_RemovesChronyConfigurationOnRemovalAndDowngrade(t *testing.T) {
+	prerequisite.Programs(t, "dpkg")
 	for _, daemon := range []string{"controld", "noded"} {
 		for _, c := range []struct {
 			owner, args string

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/applications"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func writeTestFile(t *testing.T, path, text string) string {
@@ -27,6 +28,7 @@ func writeTestFile(t *testing.T, path, text string) string {
 // simulateDpkgMaintainerScript simulates the environment of a maintainer script of the package shop 1.0. In its dpkg database,
 // controld has the given selection state.
 func simulateDpkgMaintainerScript(t *testing.T, selection string) {
+	prerequisite.Programs(t, "dpkg-query")
 	dir := t.TempDir()
 	const fields = " ok installed\nVersion: 1.0\nArchitecture: all\nMaintainer: nobody\nDescription: a test\n\n"
 	writeTestFile(t, dir+"/status", "Package: controld\nStatus: "+selection+fields+"Package: shop\nStatus: install"+fields)

@@ -33,7 +33,7 @@ import (
 // daemonEnv makes a process of the test binary noded itself.
 const daemonEnv = "TRIPOD_TEST_NODED"
 
-// TestMain runs the tests in a network namespace of their own, as root; nothing of the machine's network is touched.
+// TestMain runs the tests in a network namespace of their own; nothing of the machine's network is touched.
 func TestMain(m *testing.M) {
 	if os.Getenv(daemonEnv) == "" {
 		mountstest.Enter()

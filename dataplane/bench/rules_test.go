@@ -111,6 +111,7 @@ func change(saved []byte, name string) []byte {
 }
 
 func TestBenchServiceRules(t *testing.T) {
+	prerequisite.Root(t) // The transaction may exceed the socket buffer limit of a user namespace.
 	prerequisite.Programs(t, "iptables-nft-save", "iptables-nft-restore")
 	dir := os.Getenv("TRIPOD_BENCH")
 	n, runs := 100, 3

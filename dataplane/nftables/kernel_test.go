@@ -129,6 +129,7 @@ func TestUpdate_MatchesFullSyncAndSurvivesRestart(t *testing.T) {
 }
 
 func TestTables_NftSaveAndRestore(t *testing.T) {
+	prerequisite.Root(t) // The transaction may exceed the socket buffer limit of a user namespace.
 	startBackend(t, randomServices()...)
 	if out := nft(t, "list ruleset"); !strings.Contains(out, `comment "shop/s7"`) || strings.Contains(out, "invalid type") {
 		t.Errorf("nft printed:\n%s", out)

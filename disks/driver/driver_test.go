@@ -80,6 +80,7 @@ func unstage(t *testing.T, dir, id, staging, target string) {
 }
 
 func TestVolumeLifecycle_IdempotentAcrossRestarts(t *testing.T) {
+	prerequisite.Programs(t, "mkfs.xfs", "mkfs.btrfs")
 	for _, fs := range append([]string{""}, disks.FileSystems...) {
 		t.Run("fs="+fs, func(t *testing.T) {
 			dir, at := t.TempDir(), t.TempDir()

@@ -10,10 +10,12 @@ import (
 
 	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/disks/disktest"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 // Every kind of write must be detected, even immediately after the volume's creation.
 func TestDeleteUntouched_DetectsWrites(t *testing.T) {
+	prerequisite.Programs(t, "mkfs.xfs", "mkfs.btrfs")
 	device := func(writeToVolume func(*testing.T, disks.Device)) func(*testing.T, *Pool) {
 		return func(t *testing.T, p *Pool) {
 			d := must[disks.Device](t)(p.Open(t.Context(), "v"))

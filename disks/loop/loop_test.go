@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func createFile(t *testing.T, path string, size int64) *os.File {
@@ -57,6 +59,7 @@ func waitDetached(t *testing.T, f *os.File) {
 }
 
 func TestAttach_ConcurrentCallsShareDevice(t *testing.T) {
+	prerequisite.LoopDevices(t)
 	f := createFile(t, filepath.Join(t.TempDir(), "a"), 4<<20)
 	names := make([]string, 16)
 	var wg sync.WaitGroup
@@ -90,6 +93,7 @@ func TestAttach_ConcurrentCallsShareDevice(t *testing.T) {
 
 // Files with the same path occur when fleet hosts share a kernel, and when a host's disk was moved.
 func TestAttach_DistinguishesFilesWithSameName(t *testing.T) {
+	prerequisite.LoopDevices(t)
 	newPath := func() string {
 		dir := filepath.Join(t.TempDir(), "namesake") // not v/disk, which concurrent tests of other packages attach
 		if err := os.Mkdir(dir, 0o700); err != nil {
@@ -128,6 +132,7 @@ func TestAttach_DistinguishesFilesWithSameName(t *testing.T) {
 }
 
 func TestHold_KeepsDeviceAttached(t *testing.T) {
+	prerequisite.LoopDevices(t)
 	f := createFile(t, filepath.Join(t.TempDir(), "kept"), 1<<20)
 	d := attach(t, f)
 	if err := d.Hold(true); err != nil {
@@ -146,6 +151,7 @@ func TestHold_KeepsDeviceAttached(t *testing.T) {
 }
 
 func TestGrow_MatchesFileSize(t *testing.T) {
+	prerequisite.LoopDevices(t)
 	f := createFile(t, filepath.Join(t.TempDir(), "grows"), 1<<20)
 	d := attach(t, f)
 	defer d.Close()

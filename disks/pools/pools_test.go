@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func openPools(state string, specs ...Spec) map[string]disks.Backend {
@@ -16,6 +17,7 @@ func openPools(state string, specs ...Spec) map[string]disks.Backend {
 }
 
 func TestOpen_DetectsWrongDisk(t *testing.T) {
+	prerequisite.LoopDevices(t)
 	state, data := t.TempDir(), filepath.Join(t.TempDir(), "data")
 	spec := Spec{Name: "fast", Directory: data}
 	poolMessage := func() string { return openPools(state, spec)["fast"].Pool(t.Context()).Message }
@@ -63,6 +65,7 @@ func TestOpen_DetectsWrongDisk(t *testing.T) {
 }
 
 func TestOpen_StateDirectoryMoved(t *testing.T) {
+	prerequisite.LoopDevices(t)
 	state := filepath.Join(t.TempDir(), "noded")
 	if err := os.Mkdir(state, 0o700); err != nil {
 		t.Fatal(err)

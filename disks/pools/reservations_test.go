@@ -5,9 +5,11 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func TestReservations_CountOnlyReservedVolumesOfThatFileSystem(t *testing.T) {
+	prerequisite.LoopDevices(t)
 	state := t.TempDir()
 	all := Open(Config{StateDir: state, Log: slog.New(slog.DiscardHandler), Spare: func(int64) int64 { return 0 },
 		Pools: []Spec{{Name: "default"}, {Name: "second", Directory: t.TempDir()}, {Name: "sparse", Directory: t.TempDir(), OvercommitRatio: 2}}})

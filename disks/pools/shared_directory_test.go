@@ -6,9 +6,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func TestOpen_RejectsSharedDirectory(t *testing.T) {
+	prerequisite.LoopDevices(t)
 	state, link := t.TempDir(), filepath.Join(t.TempDir(), "link")
 	if err := os.Symlink(filepath.Join(state, Folder), link); err != nil {
 		t.Fatal(err)

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	v1 "k8s.io/api/core/v1"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 const samplePSI = "some avg10=1.50 avg60=0.25 avg300=0.00 total=2000000\nfull avg10=0.50 avg60=0.00 avg300=0.00 total=1000\n"
@@ -93,6 +95,7 @@ func TestRead_SameStatsOnV1AndV2(t *testing.T) {
 }
 
 func TestRead_RealCgroups(t *testing.T) {
+	prerequisite.Root(t) // A user's or a container's cgroup may have no memory accounting.
 	m, err := New(Cgroupfs)
 	if err != nil {
 		t.Fatal(err)
