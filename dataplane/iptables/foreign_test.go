@@ -9,6 +9,7 @@ import (
 	"github.com/google/nftables"
 
 	"github.com/tripod-cluster/tripod/dataplane"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 // manyServices have so many rules that reading them takes many messages.
@@ -40,6 +41,7 @@ func newUnrelatedTableWriter(t *testing.T) func() {
 }
 
 func TestMaintain_WritesToOtherTablesCauseNoFullRead(t *testing.T) {
+	prerequisite.Root(t) // The transaction may exceed the socket buffer limit of a user namespace.
 	b, services := open(t), manyServices()
 	sync(t, b, services...)
 	want := saved(t)
@@ -69,6 +71,7 @@ func TestMaintain_WritesToOtherTablesCauseNoFullRead(t *testing.T) {
 }
 
 func TestSync_SucceedsWhileOtherTablesChange(t *testing.T) {
+	prerequisite.Root(t) // The transaction may exceed the socket buffer limit of a user namespace.
 	b, services := open(t), manyServices()
 	sync(t, b, services...)
 	want := saved(t)

@@ -279,6 +279,8 @@ func sorted(s string) string {
 }
 
 func TestForeignRulesStay(t *testing.T) {
+	prerequisite.Root(t) // iptables-legacy locks a file in /run.
+	prerequisite.Programs(t, "iptables-legacy")
 	run(t, "iptables-nft", "-t", "nat", "-N", "DOCKER")
 	run(t, "iptables-nft", "-t", "nat", "-A", "PREROUTING", "-m", "addrtype", "--dst-type", "LOCAL", "-j", "DOCKER")
 	run(t, "iptables-nft", "-P", "FORWARD", "DROP")

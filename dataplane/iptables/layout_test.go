@@ -16,6 +16,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/dataplane"
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 func must(t testing.TB, err error) {
@@ -68,6 +69,7 @@ func openWithReleasedLayout(t *testing.T) *Backend {
 }
 
 func TestUpdate_MatchesFullSyncAndSurvivesRestart(t *testing.T) {
+	prerequisite.Root(t) // The transaction may exceed the socket buffer limit of a user namespace.
 	r := rand.New(rand.NewPCG(1, 1))
 	b, current := open(t), map[dataplane.ID]*dataplane.Service{}
 	sync(t, b)
@@ -137,6 +139,7 @@ func TestRollback_FindsItsOwnFingerprints(t *testing.T) {
 }
 
 func TestLayoutChange_DropsNoConnection(t *testing.T) {
+	prerequisite.Root(t) // The transaction may exceed the socket buffer limit of a user namespace.
 	stage := nettest.NewStage(t)
 	stage.Far.Serve("tcp", 8080)
 	var all []*dataplane.Service // enough for several transactions

@@ -12,6 +12,8 @@ import (
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
+
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 )
 
 // The rulesets reproduce what other programs install.
@@ -53,6 +55,10 @@ func TestFirewall_CoexistsWithForeignRules(t *testing.T) {
 				if _, err := os.Stat("/proc/net/ip6_tables_names"); err != nil && variant == "legacy" {
 					t.Skip("this kernel has no legacy iptables loaded")
 				}
+				if variant == "legacy" {
+					prerequisite.Root(t) // iptables-legacy locks a file in /run.
+				}
+				prerequisite.Programs(t, "iptables-"+variant)
 				s := siteConfig{podFamilies: dualStack, hostFamilies: dualStack}.buildSite(t)
 				a, b := s.hosts[0], s.hosts[1]
 				b.mustRunInside(removeRules) // On host b, the foreign rules are written before noded's.
