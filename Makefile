@@ -340,25 +340,27 @@ hosts-test: repo images ## test hosts with several networks, a proxy, a changed 
 	@test/hosts/run
 
 doctor-test: repo images ## inject faults that `controld doctor` must name; RUN=subtest pattern
-	@test/doctor/run -run '/($(RUN))'
+	@$(call suite,./test/doctor,40m,-run '/($(RUN))')
 
 site-move-test: repo images ## move a site with PostgreSQL to other addresses; RUN=pattern; SHORT=1: one move
-	@test/sitemove/run -run '$(RUN)' $(if $(IS_SHORT),-short)
+	@$(call suite,./test/sitemove,70m,-failfast -run '$(RUN)' $(if $(IS_SHORT),-short))
 
 security-test: repo images ## test trust boundaries, security profiles, encryption at rest and a site CA; RUN=pattern; SHORT=1: the access table
-	@test/security/run -run '$(if $(IS_SHORT),^TestAccess_,$(RUN))'
+	@$(call suite,./test/security,60m,-run '$(if $(IS_SHORT),^TestAccess_,$(RUN))')
 
 requirements-test: repo images ## test five peers, role labels, standalone schedulers, packing, the latency alert and the HPA; RUN=pattern; SHORT=1: the loss of two peers
 	@test/requirements/run -run '$(if $(IS_SHORT),^TestFivePeers_,$(RUN))'
 
 autoscaling-test: repo images ## test the autoscaler and power commands on six hosts with simulated BMCs; SHORT=1: two hosts
-	@test/autoscaling/run $(if $(IS_SHORT),-short)
+	@$(call suite,./test/autoscaling,40m,$(if $(IS_SHORT),-short))
+	@sed -n 's/.*: measured: //p' $(T)/logs/$@.log
 
 poweroff-test: repo images ## test controld poweroff and the power-on with simulated BMCs
-	@test/poweroff/run
+	@$(call suite,./test/poweroff,40m)
 
 fencing-test: repo images ## test and time the failover of PostgreSQL, and maintenance with fencing on; RUN=pattern; SHORT=1: one cable cut
-	@test/fencing/run -run '$(RUN)' $(if $(IS_SHORT),-short)
+	@$(call suite,./test/fencing,100m,-failfast -run '$(RUN)' $(if $(IS_SHORT),-short))
+	@sed -n 's/.*: measured: //p' $(T)/logs/$@.log
 
 # A step takes about 10 s; STEPS=5 for a short run.
 years: repo images ## simulate eleven years of unattended certificate renewal with an offset clock; STEPS=67 DAYS=60
@@ -367,7 +369,8 @@ years: repo images ## simulate eleven years of unattended certificate renewal wi
 chaos: SCHEDULE ?= $(if $(IS_SHORT),test/chaos/schedules/short.txt)
 chaos: repo images ## operator actions and accidents on a fleet of its own, with invariants checked; TIME=30m (default 10m) SEED=n SCHEDULE=file PEERS=5 WORKERS=2; SHORT=1: a fixed schedule of two minutes
 	$(if $(and $(SCHEDULE),$(TIME)$(SEED)$(PEERS)$(WORKERS)),$(error a schedule file sets the time, seed and hosts: use either SCHEDULE or SHORT, or TIME, SEED, PEERS and WORKERS))
-	@test/chaos/run $(if $(SCHEDULE),-replay '$(SCHEDULE)',-time $(or $(TIME),10m) -seed $(or $(SEED),0) -peers $(or $(PEERS),3) -workers $(or $(WORKERS),1))
+	@go build -ldflags '-s -w' -o $(T)/bin/chaos ./test/chaos
+	@exec $(T)/bin/chaos $(if $(SCHEDULE),-replay '$(SCHEDULE)',-time $(or $(TIME),10m) -seed $(or $(SEED),0) -peers $(or $(PEERS),3) -workers $(or $(WORKERS),1))
 
 ##@ Suites under emulation
 

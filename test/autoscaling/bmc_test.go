@@ -3,13 +3,8 @@
 package autoscaling
 
 import (
-	"bytes"
-	"context"
 	"fmt"
-	"os"
-	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -18,6 +13,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/internal/machine"
 	"github.com/tripod-cluster/tripod/test/internal/bmcsim"
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 // bmc is the simulated BMC of a fleet host.
@@ -28,68 +24,49 @@ type bmc struct {
 	shutdowns, powerCuts  atomic.Int32
 }
 
-// isRunning asks the fleet and not the cluster.
-func (s *site) isRunning(host int) bool {
-	_, err := s.Do(context.Background(), "pid", strconv.Itoa(host))
-	return err == nil
-}
-
 // startBMCs gives Redfish to the hosts with even numbers, and IPMI to the others.
 func (s *site) startBMCs(t *testing.T) {
-	s.apply(t, bmcsim.Secret())
-	for _, host := range s.hosts() {
-		node, err := s.node(t.Context(), host)
-		must(t, err)
-		b := &bmc{}
-		run := func(action func(context.Context, int) error) {
-			if err := action(context.Background(), host); err != nil {
-				t.Error(err)
-			}
-		}
+	for _, host := range s.Hosts() {
+		b, power := &bmc{}, host.Chassis(t)
 		chassis := bmcsim.Host{
-			UUID: node.Status.NodeInfo.SystemUUID,
-			IsOn: func() bool { return b.hanging.Load() || s.isRunning(host) },
+			UUID: power.UUID,
+			IsOn: func() bool { return b.hanging.Load() || power.IsOn() },
 			PowerOn: func() {
 				if b.hanging.Store(b.failNextBoot.Swap(false)); !b.hanging.Load() {
-					run(s.Start)
+					power.PowerOn()
 				}
 			},
 			PowerOff: func() {
 				b.powerCuts.Add(1)
 				b.hanging.Store(false)
-				run(s.Kill)
+				power.PowerOff()
 			},
 			Shutdown: func() {
 				b.shutdowns.Add(1)
-				if addresses, err := s.Script(host, "ip -o address show dev eth0"); err != nil || strings.Contains(addresses, "inet "+s.Net+".2") {
-					t.Errorf("host %d before its shutdown: got %v and\n%s\nwant no load balancer address", host, err, addresses)
+				if addresses, err := host.Try("ip -o address show dev eth0"); err != nil || strings.Contains(addresses, "inet "+s.Fleet.Net+".2") {
+					t.Errorf("%s before its shutdown: got %v and\n%s\nwant no load balancer address", host, err, addresses)
 				}
-				run(s.Stop)
+				power.Shutdown()
 			},
 		}
-		if host%2 == 0 {
-			b.spec = bmcsim.StartRedfish(t, s.Gateway()+":0", chassis, bmcsim.AllQuirks).Spec()
+		if host.Number%2 == 0 {
+			b.spec = host.StartRedfish(t, chassis)
 		} else {
-			b.spec = bmcsim.StartIPMI(t, s.Gateway()+":0", chassis).Spec()
+			b.spec = host.StartIPMI(t, chassis)
 		}
-		s.bmcs[host] = b
+		s.bmcs[host.Number] = b
 	}
-}
-
-func (s *site) applyMachine(t *testing.T, host int, spec machine.Spec) {
-	t.Helper()
-	s.apply(t, map[string]any{"apiVersion": "tripod.dev/v1", "kind": "Machine", "metadata": map[string]string{"name": s.Host(host)}, "spec": spec})
 }
 
 func (s *site) testPowerOffIsRefused(t *testing.T) {
 	host := s.workers[0]
 	wrongPin := *s.bmcs[host].spec.Redfish
 	wrongPin.Fingerprint = strings.Repeat("ab", 32)
-	for message, spec := range map[string]machine.Spec{"fingerprint": {Redfish: &wrongPin}, "belongs to node " + s.Host(1): s.bmcs[1].spec} {
-		s.applyMachine(t, host, spec)
-		must(t, s.controldSays("node power off --hard "+s.Host(host), false, message))
+	for message, spec := range map[string]machine.Spec{"fingerprint": {Redfish: &wrongPin}, "belongs to node " + s.Host(1).Name(): s.bmcs[1].spec} {
+		s.Host(host).ApplyMachine(t, spec)
+		testbed.Must(t, s.controldSays("node power off --hard "+s.Host(host).Name(), false, message))
 	}
-	if !s.isRunning(host) || !s.isRunning(1) {
+	if !s.Host(host).IsOn() || !s.Host(1).IsOn() {
 		t.Fatal("a refused request has switched a host off")
 	}
 }
@@ -97,18 +74,18 @@ func (s *site) testPowerOffIsRefused(t *testing.T) {
 func (s *site) testPowerCommands(t *testing.T) {
 	hosts := s.workers[:2] // one with each protocol
 	for _, host := range hosts {
-		s.applyMachine(t, host, s.bmcs[host].spec)
+		s.Host(host).ApplyMachine(t, s.bmcs[host].spec)
 	}
 	for _, action := range []string{"off", "on"} {
-		inParallel(t, hosts, func(host int) error {
-			if err := s.controldSays("node power "+action+" "+s.Host(host), true, "is "+action); err != nil {
+		testbed.Must(t, testbed.InParallel(s.Workers()[:len(hosts)], func(host testbed.Host) error {
+			if err := s.controldSays("node power "+action+" "+host.Name(), true, "is "+action); err != nil {
 				return err
 			}
-			if action == "off" && s.isRunning(host) {
-				return fmt.Errorf("host %d is reported as off, but still runs", host)
+			if action == "off" && host.IsOn() {
+				return fmt.Errorf("%s is reported as off, but still runs", host)
 			}
 			return nil
-		})
+		}))
 	}
 	s.awaitInService(t, hosts...)
 }
@@ -116,42 +93,35 @@ func (s *site) testPowerCommands(t *testing.T) {
 // The interfaces of fleet hosts are virtual, and cannot wake them.
 func (s *site) testUnwakeableHostStaysOn(t *testing.T) {
 	const host = 5
-	mac, err := s.Script(host, "cat /sys/class/net/eth0/address")
-	must(t, err)
-	s.applyMachine(t, host, machine.Spec{WakeOnLAN: &machine.WakeOnLAN{MAC: strings.TrimSpace(mac)}})
-	must(t, s.controldSays("node power off --force "+s.Host(host), false, "cannot enable Wake-on-LAN"))
-	s.awaitNodes(t, "stays on", []int{host}, func(_ int, node *corev1.Node) bool { return !machine.OffByOperator(node) && s.isRunning(host) })
+	mac := s.Host(host).Run(t, "cat /sys/class/net/eth0/address")
+	s.Host(host).ApplyMachine(t, machine.Spec{WakeOnLAN: &machine.WakeOnLAN{MAC: mac}})
+	testbed.Must(t, s.controldSays("node power off --force "+s.Host(host).Name(), false, "cannot enable Wake-on-LAN"))
+	s.awaitNodes(t, "stays on", []int{host}, func(_ int, node *corev1.Node) bool { return !machine.OffByOperator(node) && s.Host(host).IsOn() })
 }
 
 // noded's handler runs in its package's test binary, which replaces only the Wake-on-LAN setup.
 func (s *site) testShutdownThroughLogind(t *testing.T) {
 	const host = 5
 	path := filepath.Join(t.TempDir(), "poweroff.test")
-	if out, err := exec.CommandContext(t.Context(), "go", "test", "-c", "-vet=off", "-o", path, "../../noded/internal/poweroff").CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	program, err := os.ReadFile(path)
-	must(t, err)
-	command := s.Command(t.Context(), "in", strconv.Itoa(host), "sh", "-euc", `cat >/root/poweroff.test
-		chmod +x /root/poweroff.test
-		TRIPOD_SHUTDOWN_BOOT_ID=$(cat /proc/sys/kernel/random/boot_id) /root/poweroff.test -test.v -test.run ShutsDownFleetHost`)
-	command.Stdin = bytes.NewReader(program)
-	out, err := command.CombinedOutput() // The shutdown may kill the command.
-	if !bytes.Contains(out, []byte("shutting the host down")) {
+	s.Local(t, `go test -c -vet=off -o "$1" ./noded/internal/poweroff`, path)
+	s.Host(host).CopyFile(t, path, "/root/poweroff.test")
+	// The shutdown may kill the command.
+	out, err := s.Host(host).Try(`chmod +x /root/poweroff.test
+		TRIPOD_SHUTDOWN_BOOT_ID=$(cat /proc/sys/kernel/random/boot_id) /root/poweroff.test -test.v -test.run ShutsDownFleetHost 2>&1`)
+	if !strings.Contains(out, "shutting the host down") {
 		t.Fatalf("got %v and %s, want the start of a shutdown", err, out)
 	}
 	t.Logf("the handler's test returned %v: %s", err, out)
-	s.awaitNodes(t, "is off", []int{host}, func(int, *corev1.Node) bool { return !s.isRunning(host) })
-	must(t, s.Kill(t.Context(), host)) // This removes the host's network namespace, which would still answer.
+	s.awaitNodes(t, "is off", []int{host}, func(int, *corev1.Node) bool { return !s.Host(host).IsOn() })
+	s.Host(host).Kill(t) // This removes the host's network namespace, which would still answer.
 }
 
 func (s *site) testPowerCycleOfTheLeader(t *testing.T) {
-	leader, err := s.Leader()
-	must(t, err)
-	_, err = s.Script(leader%len(s.peers)+1, "controld node power cycle --hard --force "+s.Host(leader))
-	must(t, err)
-	await(t, "the peer is back", func() error {
-		status, err := s.Status(leader)
+	leader, err := s.Cluster().Leader()
+	testbed.Must(t, err)
+	s.Host(leader%len(s.peers)+1).Run(t, "controld node power cycle --hard --force "+s.Host(leader).Name())
+	testbed.Await(t, "the peer is back", func() error {
+		status, err := s.Host(leader).Status()
 		if err == nil && !status.Ready {
 			err = fmt.Errorf("it waits for %s", status.Waiting)
 		}

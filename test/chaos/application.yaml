@@ -1,4 +1,4 @@
-# The packaged application of a chaos run. test/chaos/run builds it in two versions.
+# The packaged application of a chaos run. fleet.go builds it in two versions.
 apiVersion: v1
 kind: Secret
 metadata: {name: shop}

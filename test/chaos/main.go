@@ -1,6 +1,5 @@
 // Command chaos runs a small site on a fleet under a seeded schedule of operator actions and accidents, and checks
-// invariants during the run and after the cluster has settled. test/chaos/run builds the fleet and starts this
-// command. See docs/develop/chaos.md.
+// invariants during the run and after the cluster has settled. See docs/develop/chaos.md.
 package main
 
 import (
@@ -37,13 +36,22 @@ func main() {
 		fmt.Print(s.Format())
 		return
 	}
+	os.Exit(runInterruptibly(func(ctx context.Context) error { return runOnFleet(ctx, s) }))
+}
+
+// runInterruptibly cancels run on SIGINT or SIGTERM, waits for it, and returns the program's exit code.
+func runInterruptibly(run func(context.Context) error) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err = runAndReport(ctx, s)
-	stop()
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "chaos:", err)
-		os.Exit(1)
+	defer stop()
+	err := run(ctx)
+	if err == nil {
+		return 0
 	}
+	fmt.Fprintln(os.Stderr, "chaos:", err)
+	if ctx.Err() != nil {
+		return 130
+	}
+	return 1
 }
 
 func chooseSchedule() (schedule.Schedule, error) {

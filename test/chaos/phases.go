@@ -11,17 +11,17 @@ import (
 	"github.com/tripod-cluster/tripod/test/chaos/internal/action"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/bmc"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/check"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/driver"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/observe"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/schedule"
-	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/workload"
 )
 
 // chaosRun is one run of a schedule.
 type chaosRun struct {
 	schedule schedule.Schedule
-	testbed  *testbed.Testbed
+	driver   *driver.Driver
 	recorder *history.Recorder
 	observer *observe.Observer // set by setUp
 	servers  []io.Closer       // started by setUp
@@ -43,7 +43,7 @@ func (c *chaosRun) execute(ctx context.Context) error {
 		{"waiting for the cluster to settle", c.awaitRecoveryAndCheck},
 		{"removing the site", c.tearDown},
 	} {
-		testbed.Logf("%s", phase.name)
+		driver.Logf("%s", phase.name)
 		if err := phase.run(ctx); err != nil {
 			return fmt.Errorf("%s: %w", phase.name, err)
 		}
@@ -52,48 +52,48 @@ func (c *chaosRun) execute(ctx context.Context) error {
 }
 
 func (c *chaosRun) setUp(ctx context.Context) (err error) {
-	if err := c.testbed.AddRemainingHosts(ctx); err != nil {
+	if err := c.driver.AddSecondNetwork(ctx); err != nil {
 		return err
 	}
-	if err := workload.Reset(ctx, c.testbed); err != nil {
+	if err := workload.Reset(ctx, c.driver); err != nil {
 		return err
 	}
 	if err := c.startServers(ctx); err != nil {
 		return err
 	}
-	if err := c.testbed.SetFencing(ctx, "enable"); err != nil {
+	if err := c.driver.SetFencing(ctx, "enable"); err != nil {
 		return err
 	}
-	if err := workload.InstallApplication(ctx, c.testbed, 1, "1"); err != nil {
+	if err := workload.InstallApplication(ctx, c.driver, 1, "1"); err != nil {
 		return err
 	}
-	if err := testbed.Retry(ctx, c.testbed.CheckDaemonsHealthy); err != nil {
+	if err := driver.Retry(ctx, c.driver.CheckDaemonsHealthy); err != nil {
 		return err
 	}
-	if err := workload.Deploy(ctx, c.testbed); err != nil {
+	if err := workload.Deploy(ctx, c.driver); err != nil {
 		return err
 	}
-	if c.observer, err = observe.New(ctx, c.testbed, c.recorder); err != nil {
+	if c.observer, err = observe.New(ctx, c.driver, c.recorder); err != nil {
 		return err
 	}
-	return testbed.Retry(ctx, c.sampleClusterAndVolumes)
+	return driver.Retry(ctx, c.sampleClusterAndVolumes)
 }
 
 // startServers starts the hanging webhook, the singleton's server and the first worker's BMC on the switch.
 func (c *chaosRun) startServers(ctx context.Context) error {
-	webhook, err := c.testbed.ListenOnSwitch(action.WebhookPort)
+	webhook, err := c.driver.ListenOnSwitch(action.WebhookPort)
 	if err != nil {
 		return err
 	}
 	c.servers = append(c.servers, webhook)
-	singleton, err := workload.ServeSingleton(c.testbed, c.recorder)
+	singleton, err := workload.ServeSingleton(c.driver, c.recorder)
 	if err != nil {
 		return err
 	}
-	if c.servers = append(c.servers, singleton); c.testbed.Workers == 0 {
+	if c.servers = append(c.servers, singleton); c.driver.Workers == 0 {
 		return nil
 	}
-	server, err := bmc.Start(ctx, c.testbed, c.testbed.Peers+1)
+	server, err := bmc.Start(ctx, c.driver, c.driver.Peers+1)
 	if err == nil {
 		c.servers = append(c.servers, server)
 	}
@@ -102,7 +102,7 @@ func (c *chaosRun) startServers(ctx context.Context) error {
 
 // sampleClusterAndVolumes takes every observation once, and measures the volumes.
 func (c *chaosRun) sampleClusterAndVolumes(ctx context.Context) error {
-	if err := workload.MeasureVolumes(ctx, c.testbed, c.recorder); err != nil {
+	if err := workload.MeasureVolumes(ctx, c.driver, c.recorder); err != nil {
 		return err
 	}
 	return c.observer.SampleAll(ctx)
@@ -115,25 +115,25 @@ func (c *chaosRun) runSchedule(ctx context.Context) error {
 		var group sync.WaitGroup
 		defer group.Wait()
 		defer stop(nil)
-		group.Go(func() { workload.Write(ctx, c.testbed, c.recorder) })
-		group.Go(func() { stop(workload.CreateJobs(ctx, c.testbed, c.recorder)) })
-		return action.NewRunner(c.testbed, c.recorder).Run(ctx, c.schedule)
+		group.Go(func() { workload.Write(ctx, c.driver, c.recorder) })
+		group.Go(func() { stop(workload.CreateJobs(ctx, c.driver, c.recorder)) })
+		return action.NewRunner(c.driver, c.recorder).Run(ctx, c.schedule)
 	})
 }
 
 // awaitRecoveryAndCheck waits until the site and the cluster are healthy again, and then checks the data.
 func (c *chaosRun) awaitRecoveryAndCheck(ctx context.Context) error {
 	err := c.whileObserving(ctx, func(ctx context.Context) error {
-		if err := workload.Deploy(ctx, c.testbed); err != nil {
+		if err := workload.Deploy(ctx, c.driver); err != nil {
 			return err
 		}
-		if err := workload.ReadVolumes(ctx, c.testbed, c.recorder); err != nil {
+		if err := workload.ReadVolumes(ctx, c.driver, c.recorder); err != nil {
 			return err
 		}
-		if err := testbed.Retry(ctx, c.testbed.CheckArmed); err != nil {
+		if err := driver.Retry(ctx, c.driver.CheckArmed); err != nil {
 			return err
 		}
-		return testbed.Retry(ctx, c.testbed.CheckDaemonsHealthy)
+		return driver.Retry(ctx, c.driver.CheckDaemonsHealthy)
 	})
 	if err != nil {
 		return err
@@ -143,7 +143,7 @@ func (c *chaosRun) awaitRecoveryAndCheck(ctx context.Context) error {
 
 // tearDown deletes the site, and waits until the hosts have nothing left of it.
 func (c *chaosRun) tearDown(ctx context.Context) error {
-	if err := workload.Remove(ctx, c.testbed); err != nil {
+	if err := workload.Remove(ctx, c.driver); err != nil {
 		return err
 	}
 	return c.awaitSettled(ctx, c.observer.SampleResources)
@@ -157,7 +157,7 @@ func (c *chaosRun) whileObserving(ctx context.Context, f func(context.Context) e
 	defer stop(nil)
 	group.Go(func() { c.observer.Run(ctx) })
 	group.Go(func() {
-		testbed.Every(ctx, 10*time.Second, func(context.Context) {
+		driver.Every(ctx, 10*time.Second, func(context.Context) {
 			if err := c.check(check.SafetyViolations); err != nil {
 				stop(err)
 			}
@@ -171,7 +171,7 @@ func (c *chaosRun) whileObserving(ctx context.Context, f func(context.Context) e
 }
 
 func (c *chaosRun) awaitSettled(ctx context.Context, sample func(context.Context) error) error {
-	return testbed.Retry(ctx, func(ctx context.Context) error {
+	return driver.Retry(ctx, func(ctx context.Context) error {
 		if err := sample(ctx); err != nil {
 			return err
 		}

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/test/chaos/internal/check"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/driver"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/schedule"
-	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
 	"github.com/tripod-cluster/tripod/test/fleet"
 )
 
@@ -32,11 +32,7 @@ func (v violations) Error() string {
 }
 
 // runAndReport runs a schedule, and leaves the schedule, the history and, after a failure, the journals in .tripod/chaos.
-func runAndReport(ctx context.Context, s schedule.Schedule) error {
-	bed, err := testbed.FromEnv(s.Topology)
-	if err != nil {
-		return err
-	}
+func runAndReport(ctx context.Context, d *driver.Driver, s schedule.Schedule) (err error) {
 	dir := filepath.Join(fleet.Top(), ".tripod", "chaos", fmt.Sprintf("seed-%d-%s", s.Seed, time.Now().Format("20060102-150405")))
 	schedulePath := filepath.Join(dir, "schedule.txt")
 	if err := os.MkdirAll(dir, 0o755); err != nil {
@@ -45,9 +41,9 @@ func runAndReport(ctx context.Context, s schedule.Schedule) error {
 	if err := os.WriteFile(schedulePath, []byte(s.Format()), 0o644); err != nil {
 		return err
 	}
-	testbed.Logf("seed %d, %d steps, results in %s", s.Seed, len(s.Steps), dir)
+	driver.Logf("seed %d, %d steps, results in %s", s.Seed, len(s.Steps), dir)
 
-	run := &chaosRun{schedule: s, testbed: bed, recorder: history.NewRecorder()}
+	run := &chaosRun{schedule: s, driver: d, recorder: history.NewRecorder()}
 	failure := run.execute(ctx)
 	var summary string
 	run.recorder.WithHistory(func(h *history.History) {
@@ -57,11 +53,11 @@ func runAndReport(ctx context.Context, s schedule.Schedule) error {
 		}
 	})
 	if failure == nil {
-		testbed.Logf("seed %d passed, with %s", s.Seed, summary)
+		driver.Logf("seed %d passed, with %s", s.Seed, summary)
 		return err
 	}
-	testbed.Logf("seed %d failed while %v\n%sreplay it with: make chaos SCHEDULE=%s", s.Seed, failure, summary, schedulePath)
-	return errors.Join(fmt.Errorf("seed %d failed; the journals are in %s", s.Seed, dir), err, collectDiagnostics(bed, dir))
+	driver.Logf("seed %d failed while %v\n%sreplay it with: make chaos SCHEDULE=%s", s.Seed, failure, summary, schedulePath)
+	return errors.Join(fmt.Errorf("seed %d failed; the journals are in %s", s.Seed, dir), err, collectDiagnostics(d, dir))
 }
 
 func saveHistory(path string, h *history.History) error {
@@ -73,13 +69,13 @@ func saveHistory(path string, h *history.History) error {
 }
 
 // collectDiagnostics saves the journals and, if the API answers, its objects. It also runs after an interrupt.
-func collectDiagnostics(bed *testbed.Testbed, dir string) error {
+func collectDiagnostics(d *driver.Driver, dir string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	defer cancel()
-	if err := bed.Collect(ctx, dir); err != nil {
+	if err := d.Collect(ctx, dir); err != nil {
 		return err
 	}
-	objects, err := bed.Kubectl(ctx, "get", "nodes,all,persistentvolumeclaims,persistentvolumes,events", "--all-namespaces", "--output=wide")
+	objects, err := d.Kubectl(ctx, "get", "nodes,all,persistentvolumeclaims,persistentvolumes,events", "--all-namespaces", "--output=wide")
 	if err != nil {
 		objects = err.Error()
 	}

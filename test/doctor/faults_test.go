@@ -5,7 +5,6 @@ package doctor
 import (
 	"context"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -13,12 +12,10 @@ import (
 	"github.com/tripod-cluster/tripod/internal/doctor"
 	"github.com/tripod-cluster/tripod/internal/health"
 	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 func TestDoctor_NamesEachFault(t *testing.T) {
-	if os.Getenv("TRIPOD_DOCTOR_TEST") == "" {
-		t.Skip("needs its own fleet: run `make doctor-test`")
-	}
 	s := setUpSite(t)
 	awaitHealthy(t)
 	for _, test := range []struct {
@@ -55,13 +52,13 @@ func TestDoctor_NamesEachFault(t *testing.T) {
 
 // testHealthy runs the command on all peers at the same time.
 func testHealthy(t *testing.T) {
-	for _, out := range doctor.Map([]int{1, 2, 3}, func(host int) string { return fmt.Sprint(try(host, "controld doctor; echo exit code 0")) }) {
+	for _, out := range doctor.Map([]int{1, 2, 3}, func(host int) string { return fmt.Sprint(bed.Host(host).Try("controld doctor; echo exit code 0")) }) {
 		if !strings.Contains(out, "No problems found.\nexit code 0") || strings.Contains(out, "Skipped:") {
 			t.Errorf("got\n%s\nwant no findings and no skipped checks", out)
 		}
 	}
 	for range 5 {
-		must(t, checkHealthy(diagnose(t, 1)))
+		testbed.Must(t, checkHealthy(diagnose(t, 1)))
 	}
 	expectPassed(t, expectFindings(t), doctor.CheckPodNetwork, 12) // There are six directions in two IP families.
 }
@@ -82,17 +79,17 @@ else echo "$device wiops=%s" >system.slice/controld.service/io.max; fi`
 
 // testWrongClock changes the clock of the peer that runs the command, which must not blame the other hosts.
 func testWrongClock(t *testing.T) {
-	t.Cleanup(func() { must(t, hosts.SetClockOffset(context.Background(), 1, 0)) })
-	must(t, hosts.SetClockOffset(t.Context(), 1, -(3*time.Hour+30*time.Second)))
+	t.Cleanup(func() { testbed.Must(t, bed.Fleet.SetClockOffset(context.Background(), 1, 0)) })
+	testbed.Must(t, bed.Fleet.SetClockOffset(t.Context(), 1, -(3*time.Hour+30*time.Second)))
 	expectFindings(t, finding{health.ClockOffset, 1, "the clock is 3h0m", "chronyc"}, finding{health.ClockOffset, 1, "behind", ""})
 }
 
 func testCutCable(t *testing.T) {
-	t.Cleanup(func() { must(t, hosts.Heal(context.Background(), 3)) })
-	must(t, hosts.Cut(t.Context(), 3))
-	report := expectFindings(t, finding{health.HostUnreachable, 3, hosts.Addr(3), "cable"})
+	t.Cleanup(func() { bed.Host(3).Heal(t) })
+	bed.Host(3).Cut(t)
+	report := expectFindings(t, finding{health.HostUnreachable, 3, bed.Host(3).Addr(), "cable"})
 	expectPassed(t, report, doctor.CheckPodNetwork, 4)
-	must(t, checkFindings(diagnose(t, 3), []finding{{health.LinkDown, 3, "eth0", "cable"}}))
+	testbed.Must(t, checkFindings(diagnose(t, 3), []finding{{health.LinkDown, 3, "eth0", "cable"}}))
 }
 
 func testLostSecondLink(t *testing.T) {
@@ -105,7 +102,7 @@ func testMTUMismatch(t *testing.T) {
 	for host := 1; host <= 3; host++ { // A virtual switch passes offloaded TCP segments of any size, unlike a real one.
 		inject(t, host, "ip link set eth0 gso_max_segs 1", "ip link set eth0 gso_max_segs 65535")
 	}
-	setMTU := "ip link set v" + hosts.Host(3) + " mtu "
+	setMTU := "ip link set v" + bed.Host(3).Name() + " mtu "
 	inject(t, onSwitch, setMTU+"1400", setMTU+"1500")
 	expectFindings(t, finding{health.MTUMismatch, 3, "pod MTU 1500", "switch ports"})
 }
@@ -118,18 +115,18 @@ func addFirewallRule(t *testing.T, host int, family, hook, rule string) {
 func testForeignFirewallRule(t *testing.T) {
 	addFirewallRule(t, 2, "inet", "forward", "ip saddr 10.0.0.0/8 counter drop")
 	const fix = "nft delete rule inet site filter handle 2"
-	report := expectFindings(t, finding{health.PodTrafficBlocked, 2, hosts.Host(1) + ", " + hosts.Host(3), "firewall"}, finding{health.FirewallRuleSuspected, 2, "dropped", fix})
+	report := expectFindings(t, finding{health.PodTrafficBlocked, 2, bed.Host(1).Name() + ", " + bed.Host(3).Name(), "firewall"}, finding{health.FirewallRuleSuspected, 2, "dropped", fix})
 	if strings.Contains(text(report), "INPUT") {
 		t.Error("got a finding for the rule in INPUT, want none because it dropped nothing")
 	}
-	run(t, 2, fix)
+	bed.Host(2).Run(t, fix)
 	expectPassed(t, diagnose(t, 1), doctor.CheckPodNetwork, 12)
 }
 
 func (s *site) testDeadUpstreamDNS(t *testing.T) {
 	s.dnsIsDead.Store(true)
 	defer s.dnsIsDead.Store(false)
-	report := expectFindings(t, finding{health.UpstreamDNSUnreachable, 0, switchAddress(), "/etc/resolv.conf"})
+	report := expectFindings(t, finding{health.UpstreamDNSUnreachable, 0, bed.Cluster().Gateway(), "/etc/resolv.conf"})
 	expectPassed(t, report, doctor.CheckClusterDNS, 3)
 }
 
@@ -151,13 +148,13 @@ func createPod(t *testing.T, container string) {
 
 func testMissingImage(t *testing.T) {
 	createPod(t, `image: "tripod.local/absent:1"`)
-	await(t, "kubectl -n shop get pod broken | grep ImagePull")
+	bed.Host(1).Await(t, "kubectl -n shop get pod broken | grep ImagePull")
 	expectFindings(t, finding{health.ImageUnavailable, 0, "tripod.local/absent:1", "controld supply add"})
 }
 
 func testOOMLoop(t *testing.T) {
 	createPod(t, `image: "tripod.local/client:1", resources: {limits: {memory: 32Mi}}, command: [sh, -c, "sleep 1; exec dd if=/dev/zero of=/dev/null bs=96M count=1"]`)
-	await(t, `kubectl -n shop get pod broken -o 'jsonpath={range .status.containerStatuses[0]}{.restartCount} {.state.waiting.reason} {.lastState.terminated.reason}{end}' | grep '[2-9] CrashLoopBackOff OOMKilled'`)
+	bed.Host(1).Await(t, `kubectl -n shop get pod broken -o 'jsonpath={range .status.containerStatuses[0]}{.restartCount} {.state.waiting.reason} {.lastState.terminated.reason}{end}' | grep '[2-9] CrashLoopBackOff OOMKilled'`)
 	expectFindings(t, finding{health.OOMLoop, 0, "32Mi (pods: shop/broken)", "resources.limits.memory"})
 }
 
@@ -165,11 +162,11 @@ func testLostQuorum(t *testing.T) {
 	for _, host := range []int{2, 3} {
 		inject(t, host, "systemctl stop controld", "systemctl start controld")
 	}
-	run(t, 2, "code=0; controld doctor || code=$?; [ $code = 4 ]")
+	bed.Host(2).Run(t, "code=0; controld doctor || code=$?; [ $code = 4 ]")
 	for _, step := range []string{"true", "systemctl restart controld"} { // After the restart, the peer has no API server.
-		run(t, 1, step)
-		await(t, "controld status -o json | grep quorum-lost")
-		report := expectFindings(t, finding{health.QuorumLost, 0, "quorum", "start controld"}, finding{health.DaemonUnreachable, 0, hosts.Addr(3), "systemctl start controld"})
+		bed.Host(1).Run(t, step)
+		bed.Host(1).Await(t, "controld status -o json | grep quorum-lost")
+		report := expectFindings(t, finding{health.QuorumLost, 0, "quorum", "start controld"}, finding{health.DaemonUnreachable, 0, bed.Host(3).Addr(), "systemctl start controld"})
 		expectPassed(t, report, doctor.CheckPodNetwork, 12)
 		expectPassed(t, report, doctor.CheckClusterDNS, 3)
 		expectPassed(t, report, doctor.CheckVolumes, 3)
@@ -179,7 +176,7 @@ func testLostQuorum(t *testing.T) {
 // testRemainingProbes breaks the paths that none of the twelve faults touches, to show that their probes can fail.
 func testRemainingProbes(t *testing.T) {
 	addFirewallRule(t, 1, "inet", "prerouting", `iifname "cni0" meta l4proto { tcp, udp } th dport { 53, 6443 } drop`)
-	address := run(t, 1, "kubectl -n shop get service web -o 'jsonpath={.status.loadBalancer.ingress[0].ip}'")
+	address := bed.Host(1).Run(t, "kubectl -n shop get service web -o 'jsonpath={.status.loadBalancer.ingress[0].ip}'")
 	addFirewallRule(t, onSwitch, "bridge", "forward", "arp saddr ip "+address+" drop")
 	inject(t, 2, "mount --bind /bin/false /sbin/mkfs.ext4", "umount /sbin/mkfs.ext4")
 	inject(t, 3, "mount -t tmpfs -o ro none /etc/containerd/certs.d", "umount /etc/containerd/certs.d")
@@ -192,7 +189,7 @@ func testRemainingProbes(t *testing.T) {
 }
 
 func testVirtualIP(t *testing.T) {
-	vip := hosts.Net + ".10"
+	vip := bed.Fleet.VIP()
 	for host := 1; host <= 3; host++ {
 		addFirewallRule(t, host, "inet", "input", "ip daddr "+vip+" tcp dport 6443 drop")
 	}
@@ -204,9 +201,9 @@ func testVirtualIP(t *testing.T) {
 func testInterrupted(t *testing.T) {
 	const state = "ls /sys/class/net; grep -rl tripod-doctor /run/tripod-cni || true; find /var/lib/noded/disks -ignore_readdir_race -name '*tripod-doctor*'"
 	addFirewallRule(t, 1, "inet", "forward", "udp dport 10262 drop") // The retries keep the probes running for seconds.
-	before := run(t, 1, state)
+	before := bed.Host(1).Run(t, state)
 	for _, interrupt := range []string{"kill -KILL $!", "kill -KILL $(systemctl show -P MainPID noded)"} {
-		run(t, 1, "controld doctor >/dev/null 2>&1 &\ntimeout 30 sh -c 'until grep -rq tripod-doctor /run/tripod-cni; do sleep 0.05; done'\n"+interrupt+"; wait")
-		poll.UntilEqual(t, doctor.SessionLifetime/2, "the probe is removed after "+interrupt, before, func() string { return run(t, 1, state) }, poll.Every(time.Second))
+		bed.Host(1).Run(t, "controld doctor >/dev/null 2>&1 &\ntimeout 30 sh -c 'until grep -rq tripod-doctor /run/tripod-cni; do sleep 0.05; done'\n"+interrupt+"; wait")
+		poll.UntilEqual(t, doctor.SessionLifetime/2, "the probe is removed after "+interrupt, before, func() string { return bed.Host(1).Run(t, state) }, poll.Every(time.Second))
 	}
 }

@@ -16,6 +16,8 @@ import (
 
 	"github.com/miekg/dns"
 	"k8s.io/client-go/util/cert"
+
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 // site gives every check a target. Its DNS server, webhook and aggregated API run in this process, on the switch.
@@ -97,25 +99,23 @@ kind: APIService
 metadata: {name: v1.example.com}
 spec: {group: example.com, version: v1, groupPriorityMinimum: 100, versionPriority: 1, service: {namespace: shop, name: extension}, caBundle: %[2]s}`
 
-func switchAddress() string { return hosts.Net + ".1" }
-
 func setUpSite(t *testing.T) *site {
 	s := &site{}
-	run(t, 3, smallStateDisk)
-	await(t, "controld status")
-	run(t, 1, "controld supply add --unsigned /srv/images/web.tar"+namespaces)
-	run(t, 1, "kubectl taint --overwrite node "+hosts.Host(2)+" dedicated=test:NoExecute")
-	inject(t, onSwitch, "ip link add second up type veth peer name eth1 netns "+hosts.Host(2), "ip link delete second")
-	run(t, 2, "ip address add 198.51.100.12/24 dev eth1; ip link set eth1 up")
+	bed.Host(3).Run(t, smallStateDisk)
+	bed.Host(1).Await(t, "controld status")
+	bed.Host(1).Run(t, "controld supply add --unsigned /srv/images/web.tar"+namespaces)
+	bed.Host(1).Run(t, "kubectl taint --overwrite node "+bed.Host(2).Name()+" dedicated=test:NoExecute")
+	inject(t, onSwitch, "ip link add second up type veth peer name eth1 netns "+bed.Host(2).Name(), "ip link delete second")
+	bed.Host(2).Run(t, "ip address add 198.51.100.12/24 dev eth1; ip link set eth1 up")
 	// A firewall that blocks nothing of the cluster's is no finding.
 	inject(t, 2, "iptables -A INPUT -p tcp --dport 23 -j DROP", "iptables -D INPUT -p tcp --dport 23 -j DROP")
 	s.serveDNS(t)
 	for host := 1; host <= 3; host++ {
-		inject(t, host, "echo nameserver "+switchAddress()+" >/etc/resolv.conf", ": >/etc/resolv.conf")
+		inject(t, host, "echo nameserver "+bed.Cluster().Gateway()+" >/etc/resolv.conf", ": >/etc/resolv.conf")
 	}
 	apply(t, fmt.Sprintf(webServers, "shop")+fmt.Sprintf(webServers, "isolated")+serviceAndPolicy)
-	run(t, 1, "kubectl -n shop rollout status daemonset/web; kubectl -n isolated rollout status daemonset/web")
-	apply(t, fmt.Sprintf(extensions, switchAddress(), base64.StdEncoding.EncodeToString(s.serveExtensions(t))))
+	bed.Host(1).Run(t, "kubectl -n shop rollout status daemonset/web; kubectl -n isolated rollout status daemonset/web")
+	apply(t, fmt.Sprintf(extensions, bed.Cluster().Gateway(), base64.StdEncoding.EncodeToString(s.serveExtensions(t))))
 	return s
 }
 
@@ -125,8 +125,8 @@ func (s *site) serveDNS(t *testing.T) {
 			_ = w.WriteMsg(new(dns.Msg).SetRcode(query, dns.RcodeNameError))
 		}
 	})}
-	must(t, hosts.Inside(hosts.Switch(), func() (err error) {
-		server.PacketConn, err = net.ListenPacket("udp", switchAddress()+":53")
+	testbed.Must(t, bed.Fleet.Inside(bed.Fleet.Switch(), func() (err error) {
+		server.PacketConn, err = net.ListenPacket("udp", bed.Cluster().Gateway()+":53")
 		return err
 	}))
 	go func() { _ = server.ActivateAndServe() }()
@@ -136,9 +136,9 @@ func (s *site) serveDNS(t *testing.T) {
 // serveExtensions starts the webhook and the aggregated API, and returns their CA bundle.
 func (s *site) serveExtensions(t *testing.T) []byte {
 	chain, key, err := cert.GenerateSelfSignedCertKey("extension.shop.svc", nil, nil)
-	must(t, err)
+	testbed.Must(t, err)
 	pair, err := tls.X509KeyPair(chain, key)
-	must(t, err)
+	testbed.Must(t, err)
 	mux := http.NewServeMux()
 	mux.HandleFunc("/apis/example.com/v1", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
@@ -157,8 +157,8 @@ func (s *site) serveExtensions(t *testing.T) []byte {
 		fmt.Fprintf(w, `{"apiVersion":"admission.k8s.io/v1","kind":"AdmissionReview","response":{"uid":%q,"allowed":%t}}`, review.Request.UID, review.Request.Namespace != "default")
 	})
 	var listener net.Listener
-	must(t, hosts.Inside(hosts.Switch(), func() (err error) {
-		listener, err = tls.Listen("tcp", switchAddress()+":8443", &tls.Config{Certificates: []tls.Certificate{pair}})
+	testbed.Must(t, bed.Fleet.Inside(bed.Fleet.Switch(), func() (err error) {
+		listener, err = tls.Listen("tcp", bed.Cluster().Gateway()+":8443", &tls.Config{Certificates: []tls.Certificate{pair}})
 		return err
 	}))
 	server := &http.Server{Handler: mux, ErrorLog: log.New(io.Discard, "", 0)}

@@ -12,6 +12,8 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 // watchObjects returns a task that calls handle for every change of an object, and for every object once a second.
@@ -32,8 +34,8 @@ func watchObjects[T runtime.Object](client cache.Getter, resource string, exampl
 
 // startAttacher takes the place of CSI's external-attacher, using the peer on the given host. It confirms every attach
 // and detach without telling the storage server, so a detach does not fence the old node.
-func startAttacher(t *testing.T, via host) (stop func()) {
-	api := via.client(t).StorageV1()
+func startAttacher(t *testing.T, via testbed.Host) (stop func()) {
+	api := via.Client(t).StorageV1()
 	return inBackground(t, watchObjects(api.RESTClient(), "volumeattachments", &storagev1.VolumeAttachment{},
 		func(ctx context.Context, attachment *storagev1.VolumeAttachment) {
 			attachment = attachment.DeepCopy()

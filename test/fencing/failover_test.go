@@ -5,6 +5,7 @@ package fencing
 import (
 	"context"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -16,6 +17,8 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/fencing/agentapi"
+	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 // failoverRequestTimeout makes the writers give up their old connections before the earliest possible failover.
@@ -36,19 +39,18 @@ type fault struct {
 }
 
 func TestFailover_MovesTheDatabaseWithoutLosingRows(t *testing.T) {
-	useFleet(t)
-	host(1).run(t, "controld fencing enable --lease-time 6s")
+	bed.Host(1).Run(t, "controld fencing enable --lease-time 6s")
 	volume := deployWorkloads(t)
 	writers := startWriters(t, failoverRequestTimeout)
 
 	faults := []fault{
 		// This fault is first because the database has not yet left the host of the exempt pods.
-		{name: "CableCut", inject: site.Cut, repair: site.Heal, whileFenced: (*failover).checkOnlyExemptPodsAnswer},
-		{name: "PowerCut", inject: site.Kill, repair: site.Start, reboots: true},
-		{name: "Freeze", inject: site.Freeze, repair: site.Thaw},
-		{name: "LeaderCableCut", onLeader: true, inject: site.Cut, repair: site.Heal},
-		{name: "LeaderPowerCut", onLeader: true, inject: site.Kill, repair: site.Start, reboots: true},
-		{name: "LeaderFreeze", onLeader: true, inject: site.Freeze, repair: site.Thaw},
+		{name: "CableCut", inject: bed.Fleet.Cut, repair: bed.Fleet.Heal, whileFenced: (*failover).checkOnlyExemptPodsAnswer},
+		{name: "PowerCut", inject: bed.Fleet.Kill, repair: bed.Fleet.Start, reboots: true},
+		{name: "Freeze", inject: bed.Fleet.Freeze, repair: bed.Fleet.Thaw},
+		{name: "LeaderCableCut", onLeader: true, inject: bed.Fleet.Cut, repair: bed.Fleet.Heal},
+		{name: "LeaderPowerCut", onLeader: true, inject: bed.Fleet.Kill, repair: bed.Fleet.Start, reboots: true},
+		{name: "LeaderFreeze", onLeader: true, inject: bed.Fleet.Freeze, repair: bed.Fleet.Thaw},
 		{name: "Operator", inject: fenceByCommand, repair: uncordon, staysConnected: true},
 		{name: "StoppedDaemons", inject: stopDaemonsAndCut, repair: continueDaemons, whileFenced: (*failover).checkKernelBlocksAlone},
 	}
@@ -68,7 +70,7 @@ func TestFailover_MovesTheDatabaseWithoutLosingRows(t *testing.T) {
 			if f.whileFenced != nil {
 				f.whileFenced(f, t)
 			}
-			must(t, f.repair(t.Context(), int(f.victim)))
+			testbed.Must(t, f.repair(t.Context(), f.victim.Number))
 			f.checkReturn(t)
 		})
 		if !passed {
@@ -78,25 +80,25 @@ func TestFailover_MovesTheDatabaseWithoutLosingRows(t *testing.T) {
 }
 
 func fenceByCommand(ctx context.Context, i int) error {
-	_, err := site.Sh(ctx, int(host(i).next()), "controld fencing fence --yes "+host(i).name())
+	_, err := bed.Fleet.Sh(ctx, nextHost(bed.Host(i)).Number, "controld fencing fence --yes "+bed.Host(i).Name())
 	return err
 }
 
 func uncordon(_ context.Context, i int) error {
-	_, err := site.Kubectl("uncordon", host(i).name())
+	_, err := bed.TryKubectl("uncordon", bed.Host(i).Name())
 	return err
 }
 
 // stopDaemonsAndCut also keeps systemd from restarting the daemons, which it would do when they miss their keepalives.
 func stopDaemonsAndCut(ctx context.Context, i int) error {
-	if _, err := site.Sh(ctx, i, "systemctl service-watchdogs no; systemctl kill --signal=STOP noded noded-fencing"); err != nil {
+	if _, err := bed.Fleet.Sh(ctx, i, "systemctl service-watchdogs no; systemctl kill --signal=STOP noded noded-fencing"); err != nil {
 		return err
 	}
-	return site.Cut(ctx, i)
+	return bed.Fleet.Cut(ctx, i)
 }
 
 func continueDaemons(ctx context.Context, i int) error {
-	_, err := site.Sh(ctx, i, "systemctl kill --signal=CONT noded noded-fencing; systemctl service-watchdogs yes")
+	_, err := bed.Fleet.Sh(ctx, i, "systemctl kill --signal=CONT noded noded-fencing; systemctl service-watchdogs yes")
 	return err
 }
 
@@ -106,7 +108,7 @@ type failover struct {
 	volume  *sharedVolume
 	writers *writers
 
-	victim, survivor host
+	victim, survivor testbed.Host
 	// client uses the survivor's peer.
 	client kubernetes.Interface
 	// pods and leases are the victim's pods and all lease IDs before the fault.
@@ -116,34 +118,34 @@ type failover struct {
 
 // prepare makes the database's host the victim, and moves the stateless pod there too.
 func (f *failover) prepare(t *testing.T) {
-	f.victim = hostNamed(t, waitForPod(t, host(1).client(t), "db", allHosts...).Spec.NodeName)
-	f.survivor = f.victim.next()
-	f.client = f.survivor.client(t)
+	f.victim = hostOf(t, waitForPod(t, bed.Host(1).Client(t), "db", bed.Hosts()...))
+	f.survivor = nextHost(f.victim)
+	f.client = f.survivor.Client(t)
 	if _, found := podsOn(t, f.client, f.victim)["web"]; !found {
 		scheduleOnlyOn(t, f.victim, func() {
-			f.survivor.kubectl(t, "delete", "pods", "--selector=app=web")
+			f.survivor.Kubectl(t, "-n", namespace, "delete", "pods", "--selector=app=web")
 			waitForPod(t, f.client, "web", f.victim)
 		})
 	}
-	waitFor(t, "a healthy cluster", site.Whole)
+	bed.AwaitHealthy(t)
 	if f.onLeader {
-		f.victim.becomeLeader(t)
+		makeLeader(t, f.victim)
 	} else {
-		f.survivor.becomeLeader(t)
+		makeLeader(t, f.survivor)
 	}
 	startAttacher(t, f.survivor)
 	f.writers.waitForProgress(t)
-	f.leases = waitForFencingState(t, peer.FencingArmed)
+	f.leases = bed.AwaitFencingState(t, peer.FencingArmed)
 	f.pods = podsOn(t, f.client, f.victim)
-	must(t, f.victim.requestPod(f.pods["web"], 60))
+	testbed.Must(t, requestPod(f.victim, f.pods["web"], 60))
 	f.waitForExemptions(t)
 }
 
 // waitForExemptions is needed because a new pod is fenced until the control plane has recorded its exemption.
 func (f *failover) waitForExemptions(t *testing.T) {
-	waitFor(t, "the exemptions of "+f.victim.name(), func() error {
-		var status agentapi.Status
-		if err := f.victim.decode("noded fencing status -o json", &status); err != nil {
+	testbed.Await(t, "the exemptions of "+f.victim.Name(), func() error {
+		status, err := testbed.Decode[agentapi.Status](f.victim, "noded fencing status -o json")
+		if err != nil {
 			return err
 		}
 		for app, pod := range f.pods {
@@ -160,8 +162,8 @@ func (f *failover) injectAndMeasure(t *testing.T) {
 	earlierMounts := len(f.volume.Mounts())
 	start := time.Now()
 	defer timeline.print(t, start)
-	t.Logf("%s fails", f.victim.name())
-	must(t, f.inject(t.Context(), int(f.victim)))
+	t.Logf("%s fails", f.victim.Name())
+	testbed.Must(t, f.inject(t.Context(), f.victim.Number))
 
 	timeline.waitFor(t, eventTainted)
 	first := f.writers.waitForCommit(t, "a commit by a new instance", func(c commit) bool {
@@ -179,16 +181,16 @@ func (f *failover) injectAndMeasure(t *testing.T) {
 }
 
 func (f *failover) checkFenced(t *testing.T) {
-	must(t, f.volume.Check())
+	testbed.Must(t, f.volume.Check())
 	f.writers.checkNoRowLost(t, f.survivor)
-	node, err := f.client.CoreV1().Nodes().Get(t.Context(), f.victim.name(), metav1.GetOptions{})
-	must(t, err)
+	node, err := f.client.CoreV1().Nodes().Get(t.Context(), f.victim.Name(), metav1.GetOptions{})
+	testbed.Must(t, err)
 	for _, condition := range node.Status.Conditions {
 		if condition.Type == v1.NodeReady && condition.Status == v1.ConditionTrue {
 			t.Errorf("the fenced node has the condition %+v, want it not to be ready", condition)
 		}
 	}
-	why := f.survivor.run(t, "controld why node "+f.victim.name()+" || test $? = 2")
+	why := f.survivor.Run(t, "controld why node "+f.victim.Name()+" || test $? = 2")
 	t.Logf("controld why node:\n%s", why)
 	for _, want := range []string{"is fenced", "its lease had expired"} {
 		if !strings.Contains(why, want) {
@@ -199,11 +201,11 @@ func (f *failover) checkFenced(t *testing.T) {
 
 func (f *failover) checkOnlyExemptPodsAnswer(t *testing.T) {
 	for _, app := range exemptApps {
-		if err := f.victim.requestPod(f.pods[app], 60); err != nil {
+		if err := requestPod(f.victim, f.pods[app], 60); err != nil {
 			t.Errorf("the exempt pod of %s does not answer on its disconnected node: %v", app, err)
 		}
 	}
-	if f.victim.requestPod(f.pods["web"], 1) == nil {
+	if requestPod(f.victim, f.pods["web"], 1) == nil {
 		t.Error("the old stateless pod still answers on its fenced node")
 	}
 }
@@ -213,9 +215,9 @@ func (f *failover) checkKernelBlocksAlone(t *testing.T) {
 	if bytes, _ := f.volume.pendingData(t, f.victim); bytes == 0 {
 		t.Fatal("the old instance has no pending write, so the test would prove nothing")
 	}
-	must(t, site.Heal(t.Context(), int(f.victim)))
-	waitFor(t, "the victim's network", func() error {
-		conn, err := site.Dial(t.Context(), "tcp", f.victim.address("6443"))
+	f.victim.Heal(t)
+	testbed.Await(t, "the victim's network", func() error {
+		conn, err := bed.Fleet.Dial(t.Context(), "tcp", net.JoinHostPort(f.victim.Addr(), "6443"))
 		if err != nil {
 			return err
 		}
@@ -223,15 +225,15 @@ func (f *failover) checkKernelBlocksAlone(t *testing.T) {
 	})
 	_, nextAttempt := f.volume.pendingData(t, f.victim)
 	time.Sleep(nextAttempt + time.Second)
-	if f.survivor.requestPod(f.pods["web"], 2) == nil {
+	if requestPod(f.survivor, f.pods["web"], 2) == nil {
 		t.Error("the old stateless pod answers another host")
 	}
-	must(t, f.volume.Check())
+	testbed.Must(t, f.volume.Check())
 	if bytes, _ := f.volume.pendingData(t, f.victim); bytes == 0 {
 		t.Error("the old instance's write is no longer pending, want the packet filter to hold it back")
 	}
-	states := f.victim.run(t, "for unit in noded noded-fencing; do ps -o state= -p $(systemctl show -P MainPID $unit); done")
-	if states != "T\nT\n" {
+	states := f.victim.Run(t, "for unit in noded noded-fencing; do ps -o state= -p $(systemctl show -P MainPID $unit); done")
+	if states != "T\nT" {
 		t.Errorf("the daemons have the process states %q, want both to be still stopped", states)
 	}
 }
@@ -239,23 +241,23 @@ func (f *failover) checkKernelBlocksAlone(t *testing.T) {
 // checkReturn checks that the repaired host cleans up and rejoins without an operator.
 func (f *failover) checkReturn(t *testing.T) {
 	start := time.Now()
-	waitFor(t, "the removal of the taint", func() error {
-		node, err := f.client.CoreV1().Nodes().Get(t.Context(), f.victim.name(), metav1.GetOptions{})
+	poll.UntilNoError(t, testbed.Timeout, "the removal of the taint", func() error {
+		node, err := f.client.CoreV1().Nodes().Get(t.Context(), f.victim.Name(), metav1.GetOptions{})
 		if err == nil && isOutOfService(node) {
 			return fmt.Errorf("got the taints %v", node.Spec.Taints)
 		}
 		return err
-	})
+	}, poll.Every(500*time.Millisecond))
 	t.Logf("measured: %6.1f s  from the repair until the taint is removed", time.Since(start).Seconds())
-	if mounts := f.victim.run(t, "grep fuse.sshfs /proc/mounts || true"); mounts != "" {
+	if mounts := f.victim.Run(t, "grep fuse.sshfs /proc/mounts || true"); mounts != "" {
 		t.Errorf("the node is back in service with the old mounts:\n%s", mounts)
 	}
-	for node, lease := range waitForFencingState(t, peer.FencingArmed) {
-		if got, want := lease != f.leases[node], node == f.victim.name(); got != want {
+	for node, lease := range bed.AwaitFencingState(t, peer.FencingArmed) {
+		if got, want := lease != f.leases[node], node == f.victim.Name(); got != want {
 			t.Errorf("%s has a new lease: got %v, want %v", node, got, want)
 		}
 	}
-	live := f.victim.liveContainers(t)
+	live := liveContainers(t, f.victim)
 	for app, old := range f.pods {
 		exempt := slices.Contains(exemptApps, app)
 		if got, want := slices.Contains(live, containerID(old)), exempt && !f.reboots; got != want {
@@ -267,6 +269,6 @@ func (f *failover) checkReturn(t *testing.T) {
 	}
 	f.volume.waitForNoPendingData(t, f.victim)
 	f.writers.waitForProgress(t)
-	must(t, f.volume.Check())
+	testbed.Must(t, f.volume.Check())
 	f.writers.checkNoRowLost(t, f.victim)
 }

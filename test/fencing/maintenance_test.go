@@ -3,13 +3,9 @@
 package fencing
 
 import (
-	"errors"
 	"maps"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -18,7 +14,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/fencing"
-	"github.com/tripod-cluster/tripod/test/fleet"
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 const controlPlaneOutage = 5 * time.Minute
@@ -27,11 +23,10 @@ func TestMaintenance_DisturbsNoPod(t *testing.T) {
 	if testing.Short() {
 		t.Skip("the short run has only one failover")
 	}
-	useFleet(t)
-	host(1).run(t, "controld fencing disable")
+	bed.Host(1).Run(t, "controld fencing disable")
 	baseline := startBaseline(t)
-	host(1).run(t, "controld fencing enable --lease-time 6s")
-	leases := waitForFencingState(t, peer.FencingArmed)
+	bed.Host(1).Run(t, "controld fencing enable --lease-time 6s")
+	leases := bed.AwaitFencingState(t, peer.FencingArmed)
 	baseline.check(t)
 
 	for _, step := range []struct {
@@ -43,13 +38,13 @@ func TestMaintenance_DisturbsNoPod(t *testing.T) {
 		{"RestartPeers", restartEverywhere("controld")},
 		{"Upgrade", upgradeCluster},
 		{"StopControlPlane", func(t *testing.T) { stopControlPlane(t, baseline.writers) }},
-		{"LengthenLeaseTime", func(t *testing.T) { host(1).run(t, "controld fencing enable --lease-time 20s") }},
-		{"ShortenLeaseTime", func(t *testing.T) { host(1).run(t, "controld fencing enable --lease-time 6s") }},
+		{"LengthenLeaseTime", func(t *testing.T) { bed.Host(1).Run(t, "controld fencing enable --lease-time 20s") }},
+		{"ShortenLeaseTime", func(t *testing.T) { bed.Host(1).Run(t, "controld fencing enable --lease-time 6s") }},
 	} {
 		t.Run(step.name, func(t *testing.T) {
 			step.run(t)
 			outlastLease()
-			if got := waitForFencingState(t, peer.FencingArmed); !maps.Equal(got, leases) {
+			if got := bed.AwaitFencingState(t, peer.FencingArmed); !maps.Equal(got, leases) {
 				t.Errorf("got the leases %v, want the same as before, %v", got, leases)
 			}
 			baseline.check(t)
@@ -59,15 +54,12 @@ func TestMaintenance_DisturbsNoPod(t *testing.T) {
 		}
 	}
 	t.Run("Disable", func(t *testing.T) {
-		host(1).run(t, "controld fencing disable")
-		waitForFencingState(t, peer.FencingOff)
-		for _, h := range allHosts {
-			waitFor(t, "the fencing agent of "+h.name()+" to exit", func() error {
-				_, err := h.try(`test "$(systemctl is-active noded-fencing)" = inactive`)
-				return err
-			})
-			if tables := h.run(t, "nft list tables"); strings.Contains(tables, "tripod_fencing") {
-				t.Errorf("%s still has the packet filter:\n%s", h.name(), tables)
+		bed.Host(1).Run(t, "controld fencing disable")
+		bed.AwaitFencingState(t, peer.FencingOff)
+		for _, h := range bed.Hosts() {
+			h.Await(t, `test "$(systemctl is-active noded-fencing)" = inactive`)
+			if tables := h.Run(t, "nft list tables"); strings.Contains(tables, "tripod_fencing") {
+				t.Errorf("%s still has the packet filter:\n%s", h.Name(), tables)
 			}
 		}
 		outlastLease()
@@ -80,38 +72,32 @@ func outlastLease() { time.Sleep(fencing.Duration + fencing.Margin) }
 
 func runOnAllHostsAtOnce(t *testing.T, script string) {
 	t.Helper()
-	errs := make([]error, len(allHosts))
-	var running sync.WaitGroup
-	for i, h := range allHosts {
-		running.Go(func() { _, errs[i] = h.try(script) })
-	}
-	running.Wait()
-	must(t, errors.Join(errs...))
+	testbed.Must(t, testbed.InParallel(bed.Hosts(), func(h testbed.Host) error {
+		_, err := h.Try(script)
+		return err
+	}))
 }
 
 // restartEverywhere restarts a unit on one host after the other, and then on all hosts at once.
 func restartEverywhere(unit string) func(*testing.T) {
 	return func(t *testing.T) {
-		for _, h := range allHosts {
-			h.run(t, "systemctl restart "+unit)
+		for _, h := range bed.Hosts() {
+			h.Run(t, "systemctl restart "+unit)
 		}
 		runOnAllHostsAtOnce(t, "systemctl restart "+unit)
 	}
 }
 
 func upgradeCluster(t *testing.T) {
-	build := exec.CommandContext(t.Context(), filepath.Join(fleet.Top(), "test/fleet/upgrade-bundle"), filepath.Join(site.State, "files/upgrade.tar"))
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build the bundle: %v\n%s", err, out)
-	}
-	_, err := site.Sh(t.Context(), 1, "controld supply add /srv/fencing/upgrade.tar; controld upgrade")
-	must(t, err)
-	for _, h := range allHosts {
-		if versions := h.run(t, "dpkg-query --show controld noded"); strings.Count(versions, "+next") != 2 {
-			t.Errorf("%s has these versions after the upgrade, want both to end in +next:\n%s", h.name(), versions)
+	bed.Local(t, `test/fleet/upgrade-bundle "$TRIPOD_FILES/upgrade.tar"`)
+	_, err := bed.Fleet.Sh(t.Context(), 1, "controld supply add /srv/fencing/upgrade.tar; controld upgrade")
+	testbed.Must(t, err)
+	for _, h := range bed.Hosts() {
+		if versions := h.Run(t, "dpkg-query --show controld noded"); strings.Count(versions, "+next") != 2 {
+			t.Errorf("%s has these versions after the upgrade, want both to end in +next:\n%s", h.Name(), versions)
 		}
-		if program := h.run(t, "readlink /proc/$(systemctl show -P MainPID noded-fencing)/exe"); strings.Contains(program, "(deleted)") {
-			t.Errorf("the fencing agent of %s still runs the old program", h.name())
+		if program := h.Run(t, "readlink /proc/$(systemctl show -P MainPID noded-fencing)/exe"); strings.Contains(program, "(deleted)") {
+			t.Errorf("the fencing agent of %s still runs the old program", h.Name())
 		}
 	}
 }
@@ -121,7 +107,7 @@ func stopControlPlane(t *testing.T, writers *writers) {
 	runOnAllHostsAtOnce(t, "systemctl stop controld")
 	defer runOnAllHostsAtOnce(t, "systemctl start controld")
 	time.Sleep(controlPlaneOutage / 2)
-	firstHost.run(t, "systemctl restart --no-block noded noded-fencing")
+	firstHost.Run(t, "systemctl restart --no-block noded noded-fencing")
 	time.Sleep(controlPlaneOutage / 2)
 	writers.waitForProgress(t)
 }
@@ -137,10 +123,10 @@ type baseline struct {
 }
 
 func startBaseline(t *testing.T) *baseline {
-	b := &baseline{volume: deployWorkloads(t), writers: startWriters(t, timeout)}
+	b := &baseline{volume: deployWorkloads(t), writers: startWriters(t, testbed.Timeout)}
 	apply(t, namespace, "spread.yaml")
-	client := host(1).client(t)
-	for _, h := range allHosts {
+	client := bed.Host(1).Client(t)
+	for _, h := range bed.Hosts() {
 		waitForPod(t, client, "daemon", h)
 		b.monitors = append(b.monitors, startPodMonitor(t, waitForPod(t, client, "spread", h)))
 	}
@@ -152,16 +138,16 @@ func startBaseline(t *testing.T) *baseline {
 
 // check fails if any pod was stopped, restarted, replaced or cut off since the start.
 func (b *baseline) check(t *testing.T) {
-	waitFor(t, "a healthy cluster", site.Whole)
-	client := host(1).client(t)
-	live := map[host][]string{}
-	for _, h := range allHosts {
-		live[h] = h.liveContainers(t)
+	bed.AwaitHealthy(t)
+	client := bed.Host(1).Client(t)
+	live := map[testbed.Host][]string{}
+	for _, h := range bed.Hosts() {
+		live[h] = liveContainers(t, h)
 	}
 	for _, old := range b.pods {
-		h := hostNamed(t, old.Spec.NodeName)
+		h := hostOf(t, old)
 		if pod := waitForPod(t, client, old.Labels["app"], h); containerID(pod) != containerID(old) || !slices.Contains(live[h], containerID(old)) {
-			t.Errorf("the container of %s on %s was stopped; the pod now has the status %v", old.Name, h.name(), &pod.Status)
+			t.Errorf("the container of %s on %s was stopped; the pod now has the status %v", old.Name, h.Name(), &pod.Status)
 		}
 	}
 	for _, monitor := range b.monitors {

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	v1 "k8s.io/api/core/v1"
+
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 // podMonitor notices when a pod of the web image is frozen or cut off. It relies neither on the product's own status nor
@@ -26,10 +28,10 @@ type podMonitor struct {
 }
 
 func startPodMonitor(t *testing.T, pod v1.Pod) *podMonitor {
-	h := hostNamed(t, pod.Spec.NodeName)
+	h := hostOf(t, pod)
 	m := &podMonitor{pod: pod, freezers: findFreezers(t, h, pod)}
-	waitFor(t, pod.Name+" to answer", func() error { return h.next().requestPod(pod, 5) })
-	must(t, site.Inside(h.next().name(), func() (err error) {
+	testbed.Await(t, pod.Name+" answers", func() error { return requestPod(nextHost(h), pod, 5) })
+	testbed.Must(t, bed.Fleet.Inside(nextHost(h).Name(), func() (err error) {
 		m.conn, err = net.Dial("udp", net.JoinHostPort(pod.Status.PodIP, "8080"))
 		return err
 	}))
@@ -43,7 +45,7 @@ func startPodMonitor(t *testing.T, pod v1.Pod) *podMonitor {
 		defer m.conn.Close()
 		for ; ctx.Err() == nil; time.Sleep(requestInterval) {
 			if err := m.probe(); err != nil {
-				t.Errorf("%s on %s at %s: %v", pod.Name, h.name(), time.Now().Format(time.TimeOnly), err)
+				t.Errorf("%s on %s at %s: %v", pod.Name, h.Name(), time.Now().Format(time.TimeOnly), err)
 				return
 			}
 		}
@@ -52,12 +54,12 @@ func startPodMonitor(t *testing.T, pod v1.Pod) *podMonitor {
 }
 
 // findFreezers returns the files of this machine that show whether the pod is frozen, for cgroup v1 and v2.
-func findFreezers(t *testing.T, h host, pod v1.Pod) (files []string) {
+func findFreezers(t *testing.T, h testbed.Host, pod v1.Pod) (files []string) {
 	// The systemd cgroup driver writes a UID with underscores.
-	group := h.name() + "/kubepods*/*burstable*/*pod" + strings.ReplaceAll(string(pod.UID), "-", "?") + "*"
+	group := h.Name() + "/kubepods*/*burstable*/*pod" + strings.ReplaceAll(string(pod.UID), "-", "?") + "*"
 	for _, pattern := range []string{"freezer/%s/freezer.state", "unified/%s/cgroup.freeze", "%s/cgroup.freeze"} {
 		found, err := filepath.Glob("/sys/fs/cgroup/" + fmt.Sprintf(pattern, group))
-		must(t, err)
+		testbed.Must(t, err)
 		files = append(files, found...)
 	}
 	if len(files) == 0 {
@@ -83,7 +85,7 @@ func (m *podMonitor) probe() error {
 
 func (m *podMonitor) checkNoPacketLost(t *testing.T) {
 	t.Helper()
-	waitFor(t, m.pod.Name+" on "+m.pod.Spec.NodeName+" to echo every datagram", func() error {
+	testbed.Await(t, m.pod.Name+" on "+m.pod.Spec.NodeName+" echoes every datagram", func() error {
 		if got, want := m.echoed.Load(), m.sent.Load(); got != want {
 			return fmt.Errorf("got %d echoes, want %d", got, want)
 		}

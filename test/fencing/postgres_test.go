@@ -12,6 +12,8 @@ import (
 	"io"
 	"net"
 	"time"
+
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 // postgresConn is a client for the simple query flow of PostgreSQL's protocol 3.0, without authentication.
@@ -25,12 +27,12 @@ type postgresConn struct {
 func dialNodePort(ctx context.Context, network, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, 250*time.Millisecond)
 	defer cancel()
-	return site.Dial(ctx, network, address)
+	return bed.Fleet.Dial(ctx, network, address)
 }
 
 // connectPostgres connects to the database's Service through a host. The timeout applies to each request.
-func connectPostgres(ctx context.Context, via host, timeout time.Duration) (*postgresConn, error) {
-	conn, err := dialNodePort(ctx, "tcp", via.address("30432"))
+func connectPostgres(ctx context.Context, via testbed.Host, timeout time.Duration) (*postgresConn, error) {
+	conn, err := dialNodePort(ctx, "tcp", net.JoinHostPort(via.Addr(), "30432"))
 	if err != nil {
 		return nil, err
 	}

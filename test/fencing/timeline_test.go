@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"maps"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -17,6 +18,8 @@ import (
 	v1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/client-go/kubernetes"
+
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 const (
@@ -32,7 +35,7 @@ type timeline struct {
 }
 
 // startTimeline observes the failover from the victim, on which the stateless pod has the name oldWebPod.
-func startTimeline(t *testing.T, client kubernetes.Interface, victim host, oldWebPod string) *timeline {
+func startTimeline(t *testing.T, client kubernetes.Interface, victim testbed.Host, oldWebPod string) *timeline {
 	l := &timeline{events: map[string]time.Time{}}
 	addIf := func(happened bool, event string) {
 		if happened {
@@ -41,20 +44,20 @@ func startTimeline(t *testing.T, client kubernetes.Interface, victim host, oldWe
 	}
 	inBackground(t,
 		watchObjects(client.CoreV1().RESTClient(), "nodes", &v1.Node{}, func(_ context.Context, node *v1.Node) {
-			addIf(node.Name == victim.name() && isOutOfService(node), eventTainted)
+			addIf(node.Name == victim.Name() && isOutOfService(node), eventTainted)
 		}),
 		watchObjects(client.CoreV1().RESTClient(), "pods", &v1.Pod{}, func(_ context.Context, pod *v1.Pod) {
-			if app := pod.Labels["app"]; slices.Contains(movableApps, app) && pod.Spec.NodeName != victim.name() {
+			if app := pod.Labels["app"]; slices.Contains(movableApps, app) && pod.Spec.NodeName != victim.Name() {
 				addIf(pod.Spec.NodeName != "", "the new "+app+" pod is scheduled")
 				addIf(isReady(pod), "the new "+app+" pod is running")
 			}
 		}),
 		watchObjects(client.StorageV1().RESTClient(), "volumeattachments", &storagev1.VolumeAttachment{}, func(_ context.Context, a *storagev1.VolumeAttachment) {
-			addIf(a.Spec.NodeName != victim.name() && a.Status.Attached, "the volume is attached to the new node")
+			addIf(a.Spec.NodeName != victim.Name() && a.Status.Attached, "the volume is attached to the new node")
 		}),
 		func(ctx context.Context) {
 			for ; ctx.Err() == nil; time.Sleep(requestInterval) {
-				if page, err := getWebPage(victim.next()); err == nil && !strings.Contains(page, oldWebPod) {
+				if page, err := getWebPage(nextHost(victim)); err == nil && !strings.Contains(page, oldWebPod) {
 					l.add(eventWebAnswers, time.Now())
 					return
 				}
@@ -68,9 +71,9 @@ func isOutOfService(node *v1.Node) bool {
 }
 
 // getWebPage requests the stateless pod's page, which contains the pod's name, through a host's NodePort.
-func getWebPage(via host) (string, error) {
+func getWebPage(via testbed.Host) (string, error) {
 	client := http.Client{Timeout: 2 * time.Second, Transport: &http.Transport{DialContext: dialNodePort, DisableKeepAlives: true}}
-	response, err := client.Get("http://" + via.address("30080"))
+	response, err := client.Get("http://" + net.JoinHostPort(via.Addr(), "30080"))
 	if err != nil {
 		return "", err
 	}
@@ -95,7 +98,7 @@ func (l *timeline) snapshot() map[string]time.Time {
 
 func (l *timeline) waitFor(t *testing.T, event string) {
 	t.Helper()
-	waitFor(t, "the event that "+event, func() error {
+	testbed.Await(t, "the event that "+event, func() error {
 		if _, seen := l.snapshot()[event]; !seen {
 			return errors.New("it has not happened")
 		}
@@ -103,7 +106,7 @@ func (l *timeline) waitFor(t *testing.T, event string) {
 	})
 }
 
-// print logs the events with their times since the fault. The script run shows the lines that start with "measured:".
+// print logs the events with their times since the fault. `make fencing-test` shows the lines that start with "measured:".
 func (l *timeline) print(t *testing.T, fault time.Time) {
 	events := l.snapshot()
 	t.Logf("measured: %s, at %s", t.Name(), fault.Format("15:04:05.000"))

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/test/fencing/internal/storage"
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 // sharedVolume is a directory that the test process serves on the fleet's switch.
@@ -22,9 +23,9 @@ type sharedVolume struct {
 
 func startSharedVolume(t *testing.T) *sharedVolume {
 	root, err := os.OpenRoot(t.TempDir())
-	must(t, err)
-	listener, err := site.Listen()
-	must(t, err)
+	testbed.Must(t, err)
+	listener, err := bed.Cluster().Listen()
+	testbed.Must(t, err)
 	v := &sharedVolume{address: listener.Addr().(*net.TCPAddr)}
 	inBackground(t, func(ctx context.Context) {
 		defer root.Close()
@@ -37,17 +38,17 @@ func startSharedVolume(t *testing.T) *sharedVolume {
 
 // pendingData returns how many bytes the host's kernel still wants to deliver to the storage server, and the time until
 // its next attempt. It includes the sockets of processes that have exited.
-func (v *sharedVolume) pendingData(t *testing.T, h host) (bytes int, nextAttempt time.Duration) {
+func (v *sharedVolume) pendingData(t *testing.T, h testbed.Host) (bytes int, nextAttempt time.Duration) {
 	t.Helper()
 	const clockTick = 10 * time.Millisecond
-	for line := range strings.Lines(h.run(t, "cat /proc/net/tcp")) {
+	for line := range strings.Lines(h.Run(t, "cat /proc/net/tcp")) {
 		columns := strings.Fields(line)
 		if !strings.HasSuffix(columns[2], fmt.Sprintf(":%04X", v.address.Port)) {
 			continue
 		}
 		var sendQueue, receiveQueue, timer, ticks int
 		_, err := fmt.Sscanf(columns[4]+" "+columns[5], "%x:%x %x:%x", &sendQueue, &receiveQueue, &timer, &ticks)
-		must(t, err)
+		testbed.Must(t, err)
 		if sendQueue > 0 {
 			bytes += sendQueue
 			nextAttempt = max(nextAttempt, time.Duration(ticks)*clockTick)
@@ -58,9 +59,9 @@ func (v *sharedVolume) pendingData(t *testing.T, h host) (bytes int, nextAttempt
 
 // waitForNoPendingData waits until the host has either discarded or delivered its writes. Until then, the checker could
 // miss a write that TCP retransmits later.
-func (v *sharedVolume) waitForNoPendingData(t *testing.T, h host) {
+func (v *sharedVolume) waitForNoPendingData(t *testing.T, h testbed.Host) {
 	t.Helper()
-	waitFor(t, h.name()+" to have no data for the storage server", func() error {
+	testbed.Await(t, h.Name()+" has no data for the storage server", func() error {
 		if bytes, _ := v.pendingData(t, h); bytes > 0 {
 			return fmt.Errorf("got %d bytes", bytes)
 		}

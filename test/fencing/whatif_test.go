@@ -13,14 +13,15 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/tripod-cluster/tripod/internal/whatif/report"
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 // defaultTolerationSeconds is how long a pod stays on an unreachable node without fencing.
 const defaultTolerationSeconds = 300
 
-func predictFailure(t *testing.T, victim host) report.Host {
-	var answer report.Report
-	must(t, victim.next().decode("controld whatif node "+victim.name()+" -o json", &answer))
+func predictFailure(t *testing.T, victim testbed.Host) report.Host {
+	answer, err := testbed.Decode[report.Report](nextHost(victim), "controld whatif node "+victim.Name()+" -o json")
+	testbed.Must(t, err)
 	if len(answer.Hosts) != 1 {
 		t.Fatalf("controld whatif: got %+v, want one host", answer)
 	}
@@ -48,7 +49,7 @@ func (f *failover) checkPrediction(t *testing.T, prediction report.Host) {
 			predicted[service.Name] = service.Outcome
 		}
 	}
-	waitFor(t, "the Services to be as whatif predicted", func() error {
+	testbed.Await(t, "the Services are as whatif predicted", func() error {
 		list, err := f.client.DiscoveryV1().EndpointSlices(namespace).List(t.Context(), metav1.ListOptions{})
 		if err != nil {
 			return err
@@ -64,7 +65,7 @@ func (f *failover) checkPodPrediction(t *testing.T, predicted report.Pod, old v1
 	if want := predicted.Outcome == report.Moves && predicted.AfterSeconds < defaultTolerationSeconds; deleted != want {
 		t.Errorf("fencing deleted %s: got %v, but whatif predicted %+v", old.Name, deleted, predicted)
 	} else if deleted {
-		node := waitForPod(t, f.client, old.Labels["app"], allHosts...).Spec.NodeName
+		node := waitForPod(t, f.client, old.Labels["app"], bed.Hosts()...).Spec.NodeName
 		t.Logf("%s moved to %s; whatif predicted %s, or else one of %v", old.Name, node, predicted.To, predicted.Alternatives)
 		if node != predicted.To && !slices.Contains(predicted.Alternatives, node) {
 			t.Errorf("whatif did not predict the node of %s", old.Name)

@@ -15,13 +15,11 @@ import (
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
+
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
-const (
-	namespace = "fencing"
-	// firstHost runs all workloads at the start of a test.
-	firstHost host = 3
-)
+const namespace = "fencing"
 
 // These are the values of the label "app" in movable.yaml and exempt.yaml.
 var (
@@ -31,24 +29,21 @@ var (
 
 // deployWorkloads replaces the workloads of an earlier test with a new database and the other pods, on firstHost.
 func deployWorkloads(t *testing.T) *sharedVolume {
-	stopAttacher := startAttacher(t, 1)
+	stopAttacher := startAttacher(t, bed.Host(1))
 	defer stopAttacher()
-	host(1).kubectl(t, "delete", "--ignore-not-found", "namespace/"+namespace, "pv/shared", "pv/local")
-	host(1).kubectl(t, "create", "namespace", namespace)
-	for _, h := range allHosts {
-		waitFor(t, "the images on "+h.name(), func() error {
-			_, err := h.try(`test "$(ctr -n k8s.io images list -q | grep -cE '^tripod.local/(postgres|web):1$')" = 2`)
-			return err
-		})
+	bed.Host(1).Kubectl(t, "delete", "--ignore-not-found", "namespace/"+namespace, "pv/shared", "pv/local")
+	bed.Host(1).Kubectl(t, "create", "namespace", namespace)
+	for _, h := range bed.Hosts() {
+		h.Await(t, `test "$(ctr -n k8s.io images list -q | grep -cE '^tripod.local/(postgres|web):1$')" = 2`)
 	}
 	apply(t, "kube-system", "driver.yaml")
-	host(1).kubectl(t, "-n", "kube-system", "rollout", "status", "daemonset/shared-csi")
+	bed.Host(1).Kubectl(t, "-n", "kube-system", "rollout", "status", "daemonset/shared-csi")
 
 	volume := startSharedVolume(t)
 	scheduleOnlyOn(t, firstHost, func() {
 		apply(t, namespace, "movable.yaml", "STORAGE_HOST", volume.address.IP.String(), "STORAGE_PORT", strconv.Itoa(volume.address.Port))
-		apply(t, namespace, "exempt.yaml", "LOCAL_NODE", firstHost.name())
-		client := host(1).client(t)
+		apply(t, namespace, "exempt.yaml", "LOCAL_NODE", firstHost.Name())
+		client := bed.Host(1).Client(t)
 		for _, app := range slices.Concat(movableApps, exemptApps) {
 			waitForPod(t, client, app, firstHost)
 		}
@@ -60,23 +55,22 @@ func deployWorkloads(t *testing.T) *sharedVolume {
 func apply(t *testing.T, namespace, file string, replacements ...string) {
 	t.Helper()
 	manifest, err := os.ReadFile(filepath.Join("testdata", file))
-	must(t, err)
-	_, err = site.Apply(namespace, strings.NewReplacer(replacements...).Replace(string(manifest)))
-	must(t, err)
+	testbed.Must(t, err)
+	bed.Apply(t, namespace, strings.NewReplacer(replacements...).Replace(string(manifest)))
 }
 
 // scheduleOnlyOn cordons the other nodes during create. A node selector would exempt the pods from fencing.
-func scheduleOnlyOn(t *testing.T, h host, create func()) {
+func scheduleOnlyOn(t *testing.T, h testbed.Host, create func()) {
 	t.Helper()
-	others := "--selector=" + v1.LabelHostname + "!=" + h.name()
-	h.kubectl(t, "cordon", others)
-	defer h.kubectl(t, "uncordon", others)
+	others := "--selector=" + v1.LabelHostname + "!=" + h.Name()
+	h.Kubectl(t, "cordon", others)
+	defer h.Kubectl(t, "uncordon", others)
 	create()
 }
 
 func listPods(t *testing.T, client kubernetes.Interface, options metav1.ListOptions) (pods []v1.Pod) {
 	t.Helper()
-	waitFor(t, "the list of pods", func() error {
+	testbed.Await(t, "the list of pods", func() error {
 		list, err := client.CoreV1().Pods(namespace).List(t.Context(), options)
 		if err == nil {
 			pods = list.Items
@@ -87,22 +81,22 @@ func listPods(t *testing.T, client kubernetes.Interface, options metav1.ListOpti
 }
 
 // podsOn returns the pods of a host by their label "app".
-func podsOn(t *testing.T, client kubernetes.Interface, h host) map[string]v1.Pod {
+func podsOn(t *testing.T, client kubernetes.Interface, h testbed.Host) map[string]v1.Pod {
 	t.Helper()
 	pods := map[string]v1.Pod{}
-	for _, pod := range listPods(t, client, metav1.ListOptions{FieldSelector: "spec.nodeName=" + h.name()}) {
+	for _, pod := range listPods(t, client, metav1.ListOptions{FieldSelector: "spec.nodeName=" + h.Name()}) {
 		pods[pod.Labels["app"]] = pod
 	}
 	return pods
 }
 
 // waitForPod returns a ready pod of the application on one of the hosts.
-func waitForPod(t *testing.T, client kubernetes.Interface, app string, hosts ...host) (found v1.Pod) {
+func waitForPod(t *testing.T, client kubernetes.Interface, app string, hosts ...testbed.Host) (found v1.Pod) {
 	t.Helper()
-	waitFor(t, fmt.Sprintf("a ready pod of %s on hosts %v", app, hosts), func() error {
+	testbed.Await(t, fmt.Sprintf("a ready pod of %s on hosts %v", app, hosts), func() error {
 		var states []string
 		for _, pod := range listPods(t, client, metav1.ListOptions{LabelSelector: "app=" + app}) {
-			if isReady(&pod) && slices.Contains(hosts, hostNamed(t, pod.Spec.NodeName)) {
+			if isReady(&pod) && slices.Contains(hosts, hostOf(t, pod)) {
 				found = pod
 				return nil
 			}
@@ -128,13 +122,13 @@ func containerID(pod v1.Pod) string {
 }
 
 // liveContainers asks containerd for the IDs of the containers that have processes, because the API may be out of date.
-func (h host) liveContainers(t *testing.T) []string {
+func liveContainers(t *testing.T, h testbed.Host) []string {
 	t.Helper()
-	return strings.Fields(h.run(t, "ctr -n k8s.io tasks list -q"))
+	return strings.Fields(h.Run(t, "ctr -n k8s.io tasks list -q"))
 }
 
 // requestPod sends an HTTP request from the host to a pod that runs the web image.
-func (h host) requestPod(pod v1.Pod, timeoutSeconds int) error {
-	_, err := h.try(fmt.Sprintf("wget -nv -t 1 -T %d -O /dev/null http://%s/", timeoutSeconds, net.JoinHostPort(pod.Status.PodIP, "8080")))
+func requestPod(h testbed.Host, pod v1.Pod, timeoutSeconds int) error {
+	_, err := h.Try(fmt.Sprintf("wget -nv -t 1 -T %d -O /dev/null http://%s/", timeoutSeconds, net.JoinHostPort(pod.Status.PodIP, "8080")))
 	return err
 }

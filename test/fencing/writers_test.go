@@ -14,6 +14,8 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
+
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 const requestInterval = 100 * time.Millisecond
@@ -22,7 +24,7 @@ const requestInterval = 100 * time.Millisecond
 type commit struct {
 	id       int64
 	instance types.UID
-	via      host
+	via      testbed.Host
 	at       time.Time
 }
 
@@ -39,13 +41,13 @@ type writers struct {
 // startWriters starts writers that reconnect when a request fails or takes longer than requestTimeout.
 func startWriters(t *testing.T, requestTimeout time.Duration) *writers {
 	w := &writers{}
-	for _, h := range allHosts {
+	for _, h := range bed.Hosts() {
 		inBackground(t, func(ctx context.Context) {
 			for ; ctx.Err() == nil; time.Sleep(requestInterval) {
 				err := w.writeUntilError(ctx, h, requestTimeout)
 				w.mu.Lock()
 				w.failures++
-				w.lastError = fmt.Errorf("write through %s: %w", h.name(), err)
+				w.lastError = fmt.Errorf("write through %s: %w", h.Name(), err)
 				w.mu.Unlock()
 			}
 		})
@@ -53,7 +55,7 @@ func startWriters(t *testing.T, requestTimeout time.Duration) *writers {
 	return w
 }
 
-func (w *writers) writeUntilError(ctx context.Context, via host, requestTimeout time.Duration) error {
+func (w *writers) writeUntilError(ctx context.Context, via testbed.Host, requestTimeout time.Duration) error {
 	conn, err := connectPostgres(ctx, via, requestTimeout)
 	if err != nil {
 		return err
@@ -88,7 +90,7 @@ func (w *writers) failed() (count int, last error) {
 // waitForCommit returns the earliest commit that matches.
 func (w *writers) waitForCommit(t *testing.T, what string, matches func(commit) bool) (first commit) {
 	t.Helper()
-	waitFor(t, what, func() error {
+	testbed.Await(t, what, func() error {
 		commits := w.acknowledged()
 		if i := slices.IndexFunc(commits, matches); i >= 0 {
 			first = commits[i]
@@ -104,23 +106,23 @@ func (w *writers) waitForCommit(t *testing.T, what string, matches func(commit) 
 func (w *writers) waitForProgress(t *testing.T) {
 	t.Helper()
 	last := w.lastID.Load()
-	for _, h := range allHosts {
-		w.waitForCommit(t, "a commit through "+h.name(), func(c commit) bool { return c.via == h && c.id > last })
+	for _, h := range bed.Hosts() {
+		w.waitForCommit(t, "a commit through "+h.Name(), func(c commit) bool { return c.via == h && c.id > last })
 	}
 }
 
 // checkNoRowLost checks that the database has every row that any instance has acknowledged.
-func (w *writers) checkNoRowLost(t *testing.T, via host) {
+func (w *writers) checkNoRowLost(t *testing.T, via testbed.Host) {
 	t.Helper()
 	commits := w.acknowledged()
 	var conn *postgresConn
-	waitFor(t, "a connection to the database", func() (err error) {
-		conn, err = connectPostgres(t.Context(), via, timeout)
+	testbed.Await(t, "a connection to the database", func() (err error) {
+		conn, err = connectPostgres(t.Context(), via, testbed.Timeout)
 		return err
 	})
 	defer conn.Close()
 	rows, err := conn.query("SELECT id FROM client_rows")
-	must(t, err)
+	testbed.Must(t, err)
 	stored, total := sets.New(rows...), len(commits)
 	if lost := slices.DeleteFunc(commits, func(c commit) bool { return stored.Has(strconv.FormatInt(c.id, 10)) }); len(lost) > 0 {
 		t.Fatalf("%d of %d acknowledged rows are lost; the first is %+v", len(lost), total, lost[0])

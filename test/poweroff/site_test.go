@@ -3,14 +3,10 @@
 package poweroff
 
 import (
-	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"net/http"
-	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -22,9 +18,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/internal/poll"
-	"github.com/tripod-cluster/tripod/test/cluster"
-	"github.com/tripod-cluster/tripod/test/fleet"
-	"github.com/tripod-cluster/tripod/test/internal/bmcsim"
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 const (
@@ -32,11 +26,9 @@ const (
 	worker    = 4
 )
 
-var allHosts = []int{1, 2, 3, worker}
-
 // site has three peers and one worker. Its pods report their events to a server on the switch.
 type site struct {
-	cluster.Cluster
+	*testbed.Testbed
 	kube        kubernetes.Interface
 	eventServer string
 	podUIDs     map[string]types.UID
@@ -45,30 +37,16 @@ type site struct {
 	events []string
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-func await(t *testing.T, what string, check func() error) {
-	t.Helper()
-	poll.UntilNoError(t, 4*time.Minute, what, check, poll.Every(time.Second))
-}
-
 func newSite(t *testing.T) *site {
-	s := &site{podUIDs: map[string]types.UID{}, Cluster: cluster.Cluster{
-		Fleet: fleet.Fleet{Dir: os.Getenv("FLEET_DIR"), Net: os.Getenv("FLEET_NET"), Prefix: os.Getenv("FLEET_PREFIX")}, State: os.Getenv("TRIPOD_STATE"),
-	}}
-	config, err := s.RESTConfig(s.Addr(1))
-	must(t, err)
+	s := &site{podUIDs: map[string]types.UID{}, Testbed: testbed.New(t, testbed.Spec{Name: "poweroff", Peers: 3, Workers: 1, Images: []string{"web", "client"}})}
+	config, err := s.Cluster().RESTConfig(s.Host(1).Addr())
+	testbed.Must(t, err)
 	// With HTTP/1.1, a timeout closes a connection to a host that has powered off.
 	config.Timeout, config.NextProtos = 10*time.Second, []string{"http/1.1"}
 	s.kube, err = kubernetes.NewForConfig(config)
-	must(t, err)
-	listener, err := s.Listen()
-	must(t, err)
+	testbed.Must(t, err)
+	listener, err := s.Cluster().Listen()
+	testbed.Must(t, err)
 	server := &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -96,43 +74,13 @@ func (s *site) awaitEvent(t *testing.T, event string) {
 	})
 }
 
-func (s *site) sh(t *testing.T, host int, script string) string {
-	t.Helper()
-	out, err := s.Sh(t.Context(), host, script)
-	must(t, err)
-	return out
-}
-
-func (s *site) apply(t *testing.T, object any) {
-	t.Helper()
-	manifest, err := json.Marshal(object)
-	must(t, err)
-	_, err = s.Apply(metav1.NamespaceSystem, string(manifest))
-	must(t, err)
-}
-
-func (s *site) isOn(host int) bool {
-	_, err := s.Do(context.Background(), "pid", strconv.Itoa(host))
-	return err == nil
-}
-
 // startBMCs gives every host a BMC until the end of the test.
 func (s *site) startBMCs(t *testing.T) {
-	s.apply(t, bmcsim.Secret())
-	for _, host := range allHosts {
-		node, err := s.kube.CoreV1().Nodes().Get(t.Context(), s.Host(host), metav1.GetOptions{})
-		must(t, err)
-		unexpected := func() { t.Errorf("host %d was switched off by its BMC, want it to power itself off", host) }
-		chassis := bmcsim.Host{
-			UUID: node.Status.NodeInfo.SystemUUID, IsOn: func() bool { return s.isOn(host) }, PowerOff: unexpected, Shutdown: unexpected,
-			PowerOn: func() {
-				if err := s.Start(context.Background(), host); err != nil {
-					t.Error(err)
-				}
-			},
-		}
-		spec := bmcsim.StartRedfish(t, s.Gateway()+":0", chassis, bmcsim.AllQuirks).Spec()
-		s.apply(t, map[string]any{"apiVersion": "tripod.dev/v1", "kind": "Machine", "metadata": map[string]string{"name": s.Host(host)}, "spec": spec})
+	for _, host := range s.Hosts() {
+		unexpected := func() { t.Errorf("%s was switched off by its BMC, want it to power itself off", host) }
+		chassis := host.Chassis(t)
+		chassis.PowerOff, chassis.Shutdown = unexpected, unexpected
+		host.ApplyMachine(t, host.StartRedfish(t, chassis))
 	}
 }
 
@@ -169,14 +117,13 @@ spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 320Mi}}}`
 // createPod creates a pod that needs stopSeconds to stop. moreSpec continues its manifest.
 func (s *site) createPod(t *testing.T, name string, host, stopSeconds int, moreSpec string) {
 	t.Helper()
-	_, err := s.Apply(namespace, fmt.Sprintf(podManifest, name, s.Host(host), s.eventServer, stopSeconds, moreSpec))
-	must(t, err)
+	s.Apply(t, namespace, fmt.Sprintf(podManifest, name, s.Host(host).Name(), s.eventServer, stopSeconds, moreSpec))
 	pod, err := s.kube.CoreV1().Pods(namespace).Get(t.Context(), name, metav1.GetOptions{})
-	must(t, err)
+	testbed.Must(t, err)
 	s.podUIDs[name] = pod.UID
 	t.Cleanup(func() {
 		delete(s.podUIDs, name)
-		if _, err := s.Kubectl("delete", "pod", name, "--grace-period=1", "--wait=false", "--request-timeout=5s"); err != nil {
+		if _, err := s.TryKubectl("delete", "pod", name, "--grace-period=1", "--wait=false", "--request-timeout=5s"); err != nil {
 			t.Error(err)
 		}
 	})
@@ -185,12 +132,12 @@ func (s *site) createPod(t *testing.T, name string, host, stopSeconds int, moreS
 // awaitInService waits until the pause has ended, and the original pods have containers that run.
 func (s *site) awaitInService(t *testing.T) {
 	t.Helper()
-	await(t, "the site is in service", func() error {
-		if _, err := s.Script(1, "controld status"); err != nil {
+	testbed.Await(t, "the site is in service", func() error {
+		if _, err := s.Host(1).Try("controld status"); err != nil {
 			return err
 		}
 		for _, name := range slices.Sorted(maps.Keys(s.podUIDs)) {
-			if _, err := s.Kubectl("exec", name, "--", "true"); err != nil {
+			if _, err := s.TryKubectl("exec", name, "--", "true"); err != nil {
 				return err
 			}
 		}
@@ -203,7 +150,7 @@ func (s *site) checkNothingMoved(t *testing.T) {
 	t.Helper()
 	for name, uid := range s.podUIDs {
 		pod, err := s.kube.CoreV1().Pods(namespace).Get(t.Context(), name, metav1.GetOptions{})
-		must(t, err)
+		testbed.Must(t, err)
 		if pod.UID != uid || pod.DeletionTimestamp != nil || pod.Status.Phase != corev1.PodRunning {
 			t.Errorf("pod %s: got UID %s, deletion at %v and phase %s, want the running pod %s", name, pod.UID, pod.DeletionTimestamp, pod.Status.Phase, uid)
 		}
@@ -213,11 +160,11 @@ func (s *site) checkNothingMoved(t *testing.T) {
 // awaitOff fails unless all hosts have powered themselves off by the deadline.
 func (s *site) awaitOff(t *testing.T, deadline time.Time) {
 	t.Helper()
-	for _, host := range allHosts {
-		poll.Until(t, max(time.Until(deadline), time.Second), s.Host(host)+" is off", func() bool { return !s.isOn(host) }, poll.Every(time.Second))
+	for _, host := range s.Hosts() {
+		poll.Until(t, max(time.Until(deadline), time.Second), host.Name()+" is off", func() bool { return !host.IsOn() }, poll.Every(time.Second))
 	}
 	t.Logf("all hosts were off %v before the deadline", time.Until(deadline).Round(time.Second))
-	for _, host := range allHosts {
-		must(t, s.Kill(t.Context(), host)) // This removes the host's network.
+	for _, host := range s.Hosts() {
+		host.Kill(t) // This removes the host's network.
 	}
 }

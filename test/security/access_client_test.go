@@ -17,6 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/jointoken"
 	"github.com/tripod-cluster/tripod/test/internal/access"
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 // credential is what an identity presents to host 1. The zero value is anonymous.
@@ -29,14 +30,14 @@ type credential struct {
 func joinTokenCredential(t *testing.T, line string) credential {
 	t.Helper()
 	token, _, err := jointoken.Parse(line)
-	must(t, err)
+	testbed.Must(t, err)
 	return credential{bearer: token.Bearer()}
 }
 
 func certificateCredential(t *testing.T, certPEM, keyPEM []byte) credential {
 	t.Helper()
 	certificate, err := tls.X509KeyPair(certPEM, keyPEM)
-	must(t, err)
+	testbed.Must(t, err)
 	return credential{certificate: certificate}
 }
 
@@ -48,10 +49,10 @@ func (c credential) tlsConfig() *tls.Config {
 
 // dialListener connects to host 1 from the switch, or from the host itself if the address is local to it.
 func dialListener(ctx context.Context, network, address string) (conn net.Conn, err error) {
-	if strings.HasPrefix(address, hosts.Addr(1)+":") {
-		return hosts.Dial(ctx, network, address)
+	if strings.HasPrefix(address, bed.Host(1).Addr()+":") {
+		return bed.Fleet.Dial(ctx, network, address)
 	}
-	err = hosts.Inside(hosts.Host(1), func() (err error) {
+	err = bed.Fleet.Inside(bed.Host(1).Name(), func() (err error) {
 		conn, err = (&net.Dialer{FallbackDelay: -1}).DialContext(ctx, network, address)
 		return err
 	})
@@ -70,7 +71,7 @@ func (c credential) httpStatus(t *testing.T, method, server, path string) (int, 
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, method, server+path, strings.NewReader(requestBodies[path]))
-	must(t, err)
+	testbed.Must(t, err)
 	request.Header.Set(peer.JoinVersionHeader, fmt.Sprint(peer.JoinVersion))
 	if c.bearer != "" {
 		request.Header.Set("Authorization", "Bearer "+c.bearer)
@@ -85,7 +86,7 @@ func (c credential) httpStatus(t *testing.T, method, server, path string) (int, 
 		return response.StatusCode, ""
 	}
 	body, err := io.ReadAll(io.LimitReader(response.Body, 400))
-	must(t, err)
+	testbed.Must(t, err)
 	return response.StatusCode, string(body)
 }
 
@@ -93,9 +94,9 @@ func (c credential) httpStatus(t *testing.T, method, server, path string) (int, 
 func (c credential) handshakeStatus(t *testing.T, address string) (int, string) {
 	t.Helper()
 	conn, err := dialListener(t.Context(), "tcp", address)
-	must(t, err)
+	testbed.Must(t, err)
 	defer conn.Close()
-	must(t, conn.SetDeadline(time.Now().Add(15*time.Second)))
+	testbed.Must(t, conn.SetDeadline(time.Now().Add(15*time.Second)))
 	_, err = tls.Client(conn, c.tlsConfig()).Read(make([]byte, 1)) // In TLS 1.3, the alert follows the handshake.
 	if text := fmt.Sprint(err); !strings.Contains(text, "remote error: tls:") || !strings.Contains(text, "certificate") {
 		return 0, text
@@ -106,7 +107,7 @@ func (c credential) handshakeStatus(t *testing.T, address string) (int, string) 
 // unixSocketStatus returns access.Refused if the user nobody may not connect to a socket of host 1, and otherwise 0.
 func unixSocketStatus(t *testing.T, path string) (int, string) {
 	t.Helper()
-	out := host(1).run(t, `LC_ALL=C setpriv --reuid=65534 --regid=65534 --clear-groups perl -MIO::Socket::UNIX -e 'print IO::Socket::UNIX->new(Peer => $ARGV[0]) ? "connected" : $!' `+path)
+	out := bed.Host(1).Run(t, `LC_ALL=C setpriv --reuid=65534 --regid=65534 --clear-groups perl -MIO::Socket::UNIX -e 'print IO::Socket::UNIX->new(Peer => $ARGV[0]) ? "connected" : $!' `+path)
 	if out != "Permission denied" {
 		return 0, out
 	}

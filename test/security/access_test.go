@@ -18,10 +18,10 @@ import (
 // TestAccess_EveryRouteAndListener tries every row of access.Listeners with every identity.
 func TestAccess_EveryRouteAndListener(t *testing.T) {
 	bootHosts(t, 1)
-	host(1).run(t, "controld init")
-	host(1).joinNode(t)
+	bed.Host(1).Run(t, "controld init")
+	addNode(t, bed.Host(1))
 	credentials := createIdentities(t)
-	host(1).run(t, "controld fencing enable --timeout 5s || [ $? = 2 ]") // A single node has no witness, so it stays unarmed.
+	bed.Host(1).Run(t, "controld fencing enable --timeout 5s || [ $? = 2 ]") // A single node has no witness, so it stays unarmed.
 
 	t.Run("the table has every route", func(t *testing.T) {
 		const name = "TestAccessTable_HasEveryRoute"
@@ -47,31 +47,31 @@ func TestAccess_EveryRouteAndListener(t *testing.T) {
 }
 
 func createIdentities(t *testing.T) map[string]credential {
-	h := host(1)
-	h.run(t, `kubectl create namespace shop
+	h := bed.Host(1)
+	h.Run(t, `kubectl create namespace shop
 kubectl -n shop create serviceaccount owner
 kubectl -n shop create rolebinding owner --clusterrole admin --serviceaccount shop:owner
 kubectl -n kube-system create serviceaccount pusher
 kubectl create clusterrolebinding pusher --clusterrole tripod:image-pusher --serviceaccount kube-system:pusher`)
-	h.await(t, "kubectl -n shop get serviceaccount default")
-	h.run(t, "kubectl -n shop run web --image tripod.local/nginx:1; kubectl -n shop wait --for condition=Ready --timeout 3m pod/web")
-	h.await(t, "kubectl -n shop logs web") // The node has its serving certificate.
-	node, admin := []byte(h.run(t, "cat /var/lib/noded/pki/client.pem")), h.adminConfig(t)
+	h.Await(t, "kubectl -n shop get serviceaccount default")
+	h.Run(t, "kubectl -n shop run web --image tripod.local/nginx:1; kubectl -n shop wait --for condition=Ready --timeout 3m pod/web")
+	h.Await(t, "kubectl -n shop logs web") // The node has its serving certificate.
+	node, admin := []byte(h.Run(t, "cat /var/lib/noded/pki/client.pem")), h.RESTConfig(t)
 	return map[string]credential{
 		"anonymous":       {},
-		"pod":             {bearer: h.run(t, "kubectl -n shop create token default --bound-object-kind Pod --bound-object-name web")},
-		"namespace admin": {bearer: h.run(t, "kubectl -n shop create token owner")},
+		"pod":             {bearer: h.Run(t, "kubectl -n shop create token default --bound-object-kind Pod --bound-object-name web")},
+		"namespace admin": {bearer: h.Run(t, "kubectl -n shop create token owner")},
 		"node":            certificateCredential(t, node, node),
-		"node token":      joinTokenCredential(t, h.run(t, "controld token --role node -o token")),
-		"peer token":      joinTokenCredential(t, h.run(t, "controld token --role peer -o token")),
-		"image pusher":    {bearer: h.run(t, "kubectl -n kube-system create token pusher")},
+		"node token":      joinTokenCredential(t, h.Run(t, "controld token --role node -o token")),
+		"peer token":      joinTokenCredential(t, h.Run(t, "controld token --role peer -o token")),
+		"image pusher":    {bearer: h.Run(t, "kubectl -n kube-system create token pusher")},
 		"cluster-admin":   certificateCredential(t, admin.CertData, admin.KeyData),
 	}
 }
 
 // newProbe returns a function that sends a request to a listener, and returns the status and details of the response.
 func newProbe(t *testing.T, listener access.Listener) func(c credential, method, path string) (int, string) {
-	network, address, _ := strings.Cut(strings.Replace(listener.Socket, "*", hosts.Addr(1), 1), " ")
+	network, address, _ := strings.Cut(strings.Replace(listener.Socket, "*", bed.Host(1).Addr(), 1), " ")
 	// These protocols have no place for a credential, so one attempt stands for all identities.
 	var status int
 	var detail string
@@ -120,9 +120,9 @@ var ssLocalAddress = regexp.MustCompile(`(?:LISTEN|UNCONN) +\d+ +\d+ +(\S+)`)
 
 // listeningSockets returns the sockets of the daemons on host 1, and those of the kernel, which serves noded's tunnels.
 func listeningSockets(t *testing.T) (sockets []string) {
-	normalize := strings.NewReplacer("0.0.0.0:", "*:", "[::]:", "*:", hosts.Addr(1)+":", "HOST:")
+	normalize := strings.NewReplacer("0.0.0.0:", "*:", "[::]:", "*:", bed.Host(1).Addr()+":", "HOST:")
 	for network, filter := range map[string]string{"tcp": "tcp", "udp": "udp", "raw": "raw", "unix": "unix_stream,unix_seqpacket"} {
-		for line := range strings.Lines(host(1).run(t, "ss -Hlnp -A "+filter)) {
+		for line := range strings.Lines(bed.Host(1).Run(t, "ss -Hlnp -A "+filter)) {
 			ofDaemon := strings.Contains(line, `("controld",`) || strings.Contains(line, `("noded",`)
 			ofKernel := network != "unix" && !strings.Contains(line, "users:")
 			if address := ssLocalAddress.FindStringSubmatch(line); address != nil && (ofDaemon || ofKernel) {

@@ -16,7 +16,7 @@ import (
 
 // cisFailures runs the audit on host 1 and checks its exit code. It returns the failed controls by number.
 func cisFailures(t *testing.T) (map[string]peer.AuditControl, error) {
-	out := host(1).run(t, `code=0; controld audit cis -o json >/tmp/cis.json 2>/tmp/cis.err || code=$?; echo $code; cat /tmp/cis.json /tmp/cis.err`)
+	out := bed.Host(1).Run(t, `code=0; controld audit cis -o json >/tmp/cis.json 2>/tmp/cis.err || code=$?; echo $code; cat /tmp/cis.json /tmp/cis.err`)
 	code, body, _ := strings.Cut(out, "\n")
 	var report peer.AuditReport
 	if err := json.NewDecoder(strings.NewReader(body)).Decode(&report); err != nil {
@@ -57,20 +57,20 @@ func awaitCISFailures(t *testing.T, want ...string) (failures map[string]peer.Au
 
 func TestCISAudit_ReportsEachUndoneControl(t *testing.T) {
 	bootHosts(t, 3)
-	host(1).run(t, "controld init --profile cis")
-	host(1).run(t, "controld audit cis", " 0 failed")
-	host(2).joinPeer(t)
-	host(3).joinPeer(t)
-	host(1).joinNode(t)
-	host(2).joinNode(t)
+	bed.Host(1).Run(t, "controld init --profile cis")
+	bed.Host(1).Run(t, "controld audit cis", " 0 failed")
+	bed.Host(2).JoinPeer(t, bed.Host(1))
+	bed.Host(3).JoinPeer(t, bed.Host(1))
+	addNode(t, bed.Host(1))
+	addNode(t, bed.Host(2))
 	awaitCISFailures(t)
 
 	// All changes are made on a host other than the one that runs the audit.
-	target := host(2)
-	name := target.run(t, "hostname")
-	target.writeFile(t, "/etc/controld/bodies.yaml", "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: Request, verbs: [delete]}]\n")
-	target.writeFile(t, "/etc/controld/anonymous.yaml", "apiVersion: apiserver.config.k8s.io/v1\nkind: AuthenticationConfiguration\nanonymous: {enabled: true}\n")
-	target.run(t, "chmod 644 /etc/controld/bodies.yaml /etc/controld/anonymous.yaml")
+	target := bed.Host(2)
+	name := target.Run(t, "hostname")
+	target.WriteFile(t, "/etc/controld/bodies.yaml", "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: Request, verbs: [delete]}]\n")
+	target.WriteFile(t, "/etc/controld/anonymous.yaml", "apiVersion: apiserver.config.k8s.io/v1\nkind: AuthenticationConfiguration\nanonymous: {enabled: true}\n")
+	target.Run(t, "chmod 644 /etc/controld/bodies.yaml /etc/controld/anonymous.yaml")
 
 	type change struct{ control, undo, restore string }
 	file := func(control, command, bad, good, path string) change {
@@ -93,17 +93,17 @@ func TestCISAudit_ReportsEachUndoneControl(t *testing.T) {
 		setting("4.2.13", "noded", "podPidsLimit: 0"),
 	} {
 		t.Logf("undoing control %s", c.control)
-		target.run(t, c.undo)
+		target.Run(t, c.undo)
 		if got := awaitCISFailures(t, c.control)[c.control].Findings[0].Hosts; !slices.Equal(got, []string{name}) {
 			t.Errorf("control %s: got the hosts %v, want only %s", c.control, got, name)
 		}
-		target.run(t, c.restore)
+		target.Run(t, c.restore)
 		awaitCISFailures(t)
 	}
 
-	host(1).run(t, "kubectl create clusterrolebinding everyone --clusterrole=system:kubelet-api-admin --group=system:authenticated")
+	bed.Host(1).Run(t, "kubectl create clusterrolebinding everyone --clusterrole=system:kubelet-api-admin --group=system:authenticated")
 	awaitCISFailures(t, "4.2.2")
 
-	target.run(t, "systemctl stop noded controld")
-	host(1).await(t, "! controld audit cis", "The peer "+name+" could not be inspected", "The node "+name+" could not be inspected", "FAIL    1.1.11", "FAIL    4.1.1")
+	target.Run(t, "systemctl stop noded controld")
+	bed.Host(1).Await(t, "! controld audit cis", "The peer "+name+" could not be inspected", "The node "+name+" could not be inspected", "FAIL    1.1.11", "FAIL    4.1.1")
 }

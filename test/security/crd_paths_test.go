@@ -25,7 +25,7 @@ spec:
     additionalPrinterColumns: [{name: Value, type: string, jsonPath: %q}]
 END`
 	withRange := fmt.Sprintf(apply, ".spec.items[*] range")
-	host(1).expectFailure(t, withRange, "uses range")
-	host(1).run(t, fmt.Sprintf(apply, ".spec.range"), "created")
-	host(1).expectFailure(t, withRange, "uses range")
+	bed.Host(1).ExpectFailure(t, withRange, "uses range")
+	bed.Host(1).Run(t, fmt.Sprintf(apply, ".spec.range"), "created")
+	bed.Host(1).ExpectFailure(t, withRange, "uses range")
 }

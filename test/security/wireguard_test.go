@@ -8,25 +8,22 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/tripod-cluster/tripod/test/fleet"
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 // TestWireGuard_BetweenVirtualMachines uses two emulated nodes, because the fleet's kernel may lack WireGuard.
 func TestWireGuard_BetweenVirtualMachines(t *testing.T) {
 	bootHosts(t, 1)
-	peer, clientNode, serverNode := host(1), hosts.Prefix+"vm", hosts.Prefix+"vm2"
-	peer.run(t, "controld init")
-	virtualMachine(t, 1, "up")
-	virtualMachine(t, 2, "up")
-	peer.run(t, fmt.Sprintf(`kubectl run client --image tripod.local/client:1 --overrides '{"spec":{"nodeName":%q}}' --command -- sleep infinity
+	peer, clientNode, serverNode := bed.Host(1), bed.Fleet.Prefix+"vm", bed.Fleet.Prefix+"vm2"
+	peer.Run(t, "controld init")
+	bed.Local(t, "GUEST_NUMBER=1 exec test/guest/host up")
+	bed.Local(t, "GUEST_NUMBER=2 exec test/guest/host up")
+	peer.Run(t, fmt.Sprintf(`kubectl run client --image tripod.local/client:1 --overrides '{"spec":{"nodeName":%q}}' --command -- sleep infinity
 kubectl run web --image tripod.local/web:1 --overrides '{"spec":{"nodeName":%q}}'
 kubectl expose pod web --port 80 --target-port 8080
 kubectl wait --for condition=Ready --timeout 5m pod/web pod/client`, clientNode, serverNode))
@@ -35,56 +32,46 @@ kubectl wait --for condition=Ready --timeout 5m pod/web pod/client`, clientNode,
 	expectEncrypted := func(when string, want bool) {
 		t.Helper()
 		marker, captured := rand.Text(), captureSwitchTraffic(t)
-		peer.await(t, "kubectl exec client -- curl -fs -m 20 -o /dev/null -w '%{size_download}' -H X-Marker:"+strings.Repeat(marker, 200)+" http://web/size?n=100000", "100000")
+		peer.Await(t, "kubectl exec client -- curl -fs -m 20 -o /dev/null -w '%{size_download}' -H X-Marker:"+strings.Repeat(marker, 200)+" http://web/size?n=100000", "100000")
 		if got := !bytes.Contains(captured(), []byte(marker)); got != want {
 			t.Fatalf("%s: got encrypted=%v, want %v", when, got, want)
 		}
 	}
 	expectEncrypted("by default", false)
 
-	peer.run(t, "controld harden --pod-encryption wireguard")
+	peer.Run(t, "controld harden --pod-encryption wireguard")
 	expectEncrypted("after harden", true)
 
 	publicKey := "kubectl get node " + serverNode + ` -o 'jsonpath={.metadata.annotations.tripod\.dev/wireguard-public-key}'`
-	oldKey := peer.run(t, publicKey, "=")
-	peer.run(t, "kubectl annotate node "+serverNode+" tripod.dev/wireguard-public-key-")
-	peer.await(t, publicKey+" | grep -vF "+oldKey, "=")
+	oldKey := peer.Run(t, publicKey, "=")
+	peer.Run(t, "kubectl annotate node "+serverNode+" tripod.dev/wireguard-public-key-")
+	peer.Await(t, publicKey+" | grep -vF "+oldKey, "=")
 	expectEncrypted("after a key rotation", true)
 
 	// The snapshot has the public key that the node loses when it reboots.
-	peer.run(t, "controld snapshot save /root/encrypted.db")
-	virtualMachine(t, 2, "reboot")
+	peer.Run(t, "controld snapshot save /root/encrypted.db")
+	bed.Local(t, "GUEST_NUMBER=2 exec test/guest/host reboot")
 	expectEncrypted("after a reboot", true)
-	currentKey := peer.run(t, publicKey, "=")
-	peer.run(t, "controld snapshot restore --yes /root/encrypted.db")
-	peer.await(t, publicKey, currentKey)
+	currentKey := peer.Run(t, publicKey, "=")
+	peer.Run(t, "controld snapshot restore --yes /root/encrypted.db")
+	peer.Await(t, publicKey, currentKey)
 	expectEncrypted("after a restore", true)
 
-	peer.run(t, "controld harden --pod-encryption none")
-	peer.await(t, "kubectl get nodes -o yaml >/root/nodes.yaml; ! grep wireguard-public-key /root/nodes.yaml")
+	peer.Run(t, "controld harden --pod-encryption none")
+	peer.Await(t, "kubectl get nodes -o yaml >/root/nodes.yaml; ! grep wireguard-public-key /root/nodes.yaml")
 	expectEncrypted("after turning encryption off", false)
-}
-
-// virtualMachine runs a command of test/guest/host.
-func virtualMachine(t *testing.T, number int, command string) {
-	t.Helper()
-	cmd := exec.CommandContext(t.Context(), filepath.Join(fleet.Top(), "test", "guest", "host"), command)
-	cmd.Env = append(os.Environ(), fmt.Sprint("GUEST_NUMBER=", number))
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%s of virtual machine %d: %v\n%s", command, number, err, out)
-	}
 }
 
 // captureSwitchTraffic records the frames on all ports of the fleet's switch. stop returns them, concatenated.
 func captureSwitchTraffic(t *testing.T) (stop func() []byte) {
 	var fd int
 	allProtocols := binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, unix.ETH_P_ALL))
-	must(t, hosts.Inside(hosts.Switch(), func() (err error) {
+	testbed.Must(t, bed.Fleet.Inside(bed.Fleet.Switch(), func() (err error) {
 		fd, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, int(allProtocols))
 		return err
 	}))
-	t.Cleanup(func() { must(t, unix.Close(fd)) })
-	must(t, unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 64<<20))
+	t.Cleanup(func() { testbed.Must(t, unix.Close(fd)) })
+	testbed.Must(t, unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 64<<20))
 	return func() (frames []byte) {
 		stats, err := unix.GetsockoptTpacketStats(fd, unix.SOL_PACKET, unix.PACKET_STATISTICS)
 		if err != nil || stats.Drops > 0 {
@@ -95,7 +82,7 @@ func captureSwitchTraffic(t *testing.T) (stop func() []byte) {
 			if errors.Is(err, unix.EAGAIN) {
 				return frames
 			}
-			must(t, err)
+			testbed.Must(t, err)
 			frames = append(frames, frame[:n]...)
 		}
 	}

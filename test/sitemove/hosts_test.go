@@ -4,103 +4,57 @@ package sitemove
 
 import (
 	"context"
-	"fmt"
-	"os"
-	"slices"
-	"strconv"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/tripod-cluster/tripod/internal/poll"
-	"github.com/tripod-cluster/tripod/test/fleet"
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
-// host is the number of a fleet host.
-type host int
-
-const (
-	// boundPeer and worker have their addresses in their configuration files.
-	boundPeer host = 3
-	worker    host = 4
-
-	otherSubnet = "198.51.100"
-	waitLimit   = 4 * time.Minute
-)
+const otherSubnet = "198.51.100"
 
 var (
-	site     = fleet.Fleet{Dir: os.Getenv("FLEET_DIR"), Net: os.Getenv("FLEET_NET"), Prefix: os.Getenv("FLEET_PREFIX")}
-	peers    = []host{1, 2, boundPeer}
-	allHosts = []host{1, 2, boundPeer, worker}
+	bed *testbed.Testbed
+	// boundPeer and worker have their addresses in their configuration files.
+	boundPeer, worker testbed.Host
 )
 
-func (h host) name() string    { return site.Host(int(h)) }
-func (h host) address() string { return site.Addr(int(h)) }
-
-// subnet returns the first three octets of the host's address.
-func (h host) subnet() string { return h.address()[:strings.LastIndexByte(h.address(), '.')] }
-
-// check runs a script, and returns an error unless it succeeds and prints all of texts.
-func (h host) check(t *testing.T, script string, texts ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(t.Context(), 2*waitLimit)
-	defer cancel()
-	out, err := site.Sh(ctx, int(h), "exec 2>&1; export KUBECONFIG=/etc/controld/admin.kubeconfig SUBNET="+h.subnet()+" ADDRESS="+h.address()+"\n"+script)
-	if err == nil && slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(out, text) }) {
-		err = fmt.Errorf("host %d: %s\ngot\n%s\nwant %q", h, script, out, texts)
-	}
-	return strings.TrimSpace(out), err
+func TestMain(m *testing.M) {
+	// The worker starts bare, because its addresses must be configured before it joins.
+	spec := testbed.Spec{Name: "sitemove", Peers: 3, Bare: 1, Images: []string{"web"}, BeforeBoot: prepareFiles}
+	testbed.Main(m, spec, func(b *testbed.Testbed) { bed, boundPeer, worker = b, b.Host(3), b.Host(4) })
 }
 
-func (h host) run(t *testing.T, script string, texts ...string) string {
-	t.Helper()
-	out, err := h.check(t, script, texts...)
-	must(t, err)
-	return out
+func prepareFiles(b *testbed.Testbed) error {
+	return b.Stream(context.Background(), `cp test/fleet/noded.yaml test/sitemove/testdata/workloads.yaml "$TRIPOD_FILES"
+		images/build "$TRIPOD_FILES" postgres`)
 }
 
-// await repeats a script until it succeeds and prints all of texts.
-func (h host) await(t *testing.T, script string, texts ...string) {
-	t.Helper()
-	poll.UntilNoError(t, waitLimit, script, func() error {
-		_, err := h.check(t, script, texts...)
-		return err
-	}, poll.Every(2*time.Second))
-}
+// subnetOf returns the first three octets of the host's address.
+func subnetOf(h testbed.Host) string { return h.Addr()[:strings.LastIndexByte(h.Addr(), '.')] }
 
 // awaitFromOutside repeats a command on the switch until it succeeds.
 func awaitFromOutside(t *testing.T, command ...string) {
 	t.Helper()
-	poll.UntilNoError(t, waitLimit, strings.Join(command, " "), func() error {
-		_, err := site.Run(t.Context(), command...)
+	testbed.Await(t, strings.Join(command, " "), func() error {
+		_, err := bed.Fleet.Run(t.Context(), command...)
 		return err
-	}, poll.Every(time.Second))
+	})
 }
 
 // powerOffAndShip powers the site off, and configures its hosts for another subnet.
 func powerOffAndShip(t *testing.T, subnet string) {
 	t.Helper()
-	host(1).run(t, "controld poweroff --yes --deadline 3m")
-	for _, h := range allHosts {
-		poll.Until(t, waitLimit, h.name()+" is off", func() bool {
-			_, err := site.Do(t.Context(), "pid", strconv.Itoa(int(h)))
-			return err != nil
-		}, poll.Every(time.Second))
-		must(t, site.Stop(t.Context(), int(h)))
-		must(t, site.SetAddress(t.Context(), int(h), strings.Replace(h.address(), h.subnet(), subnet, 1)))
+	bed.Host(1).Run(t, "controld poweroff --yes --deadline 3m")
+	for _, h := range bed.Hosts() {
+		h.AwaitOff(t)
+		moveHost(t, h, subnet)
 	}
 }
 
-func boot(t *testing.T, hosts ...host) {
+func boot(t *testing.T, hosts ...testbed.Host) {
 	t.Helper()
 	t.Logf("booting the hosts %v", hosts)
 	for _, h := range hosts {
-		must(t, site.Start(t.Context(), int(h)))
-	}
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
+		h.Start(t)
 	}
 }

@@ -6,8 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -15,8 +13,8 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/health"
-	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/internal/testseed"
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 const (
@@ -26,13 +24,10 @@ const (
 )
 
 func TestSite_MovesWithoutDataLoss(t *testing.T) {
-	if os.Getenv("TRIPOD_SITE_MOVE_TEST") == "" {
-		t.Skip("needs its own fleet: run `make site-move-test`")
-	}
-	if os.Getenv("REUSE") == "" {
+	if !bed.Reused {
 		prepareHosts(t)
 	}
-	if _, err := host(1).check(t, "test -e /root/before.db"); err != nil {
+	if _, err := bed.Host(1).Try("test -e /root/before.db"); err != nil {
 		deployWorkloads(t)
 	}
 	t.Run("AfterBootInAnotherSubnet", testUnplannedMove)
@@ -48,102 +43,101 @@ func TestSite_MovesWithoutDataLoss(t *testing.T) {
 }
 
 func prepareHosts(t *testing.T) {
-	must(t, site.Up(t.Context(), int(worker)))
-	boundPeer.run(t, `echo "listenAddress: $ADDRESS" >>/etc/controld/controld.yaml; systemctl restart controld`)
-	worker.run(t, `/srv/repo/setup; DEBIAN_FRONTEND=noninteractive apt-get install -y -qq -o Dpkg::Options::=--force-unsafe-io noded
-		{ cat /srv/sitemove/noded.yaml; echo "nodeIP: $ADDRESS"; echo "address: $ADDRESS"; } >/etc/noded/noded.yaml
-		cp /srv/sitemove/postgres.tar /var/lib/noded/images/`)
-	worker.run(t, "noded join "+host(1).run(t, "controld token --role node -o token"))
+	boundPeer.Run(t, `echo "listenAddress: $ADDRESS" >>/etc/controld/controld.yaml; systemctl restart controld`)
+	worker.Install(t, "noded")
+	worker.Run(t, `{ cat /srv/files/noded.yaml; echo "nodeIP: $ADDRESS"; echo "address: $ADDRESS"; } >/etc/noded/noded.yaml
+		cp /srv/files/postgres.tar /var/lib/noded/images/`)
+	worker.Run(t, "noded join "+bed.Host(1).Run(t, "controld token --role node -o token"))
 }
 
 func deployWorkloads(t *testing.T) {
 	// With an image and a package in the supply, the hosts get registry mirrors and apt sources.
-	host(1).run(t, `mkdir -p /tmp/sample/DEBIAN
+	bed.Host(1).Run(t, `mkdir -p /tmp/sample/DEBIAN
 		printf 'Package: sample\nVersion: 1\nArchitecture: all\nMaintainer: Test\nDescription: Sample\n' >/tmp/sample/DEBIAN/control
 		dpkg-deb -b /tmp/sample
 		controld supply add --unsigned /srv/images/web.tar /tmp/sample.deb
-		sed "s/SUBNET/$SUBNET/; s/WORKER/`+worker.name()+`/" /srv/sitemove/workloads.yaml | kubectl apply -f -
+		sed "s/SUBNET/`+subnetOf(bed.Host(1))+`/; s/WORKER/`+worker.Name()+`/" /srv/files/workloads.yaml | kubectl apply -f -
 		controld fencing enable`)
-	host(1).await(t, psql+"-c 'CREATE TABLE IF NOT EXISTS orders (id serial PRIMARY KEY, item text)'")
+	bed.Host(1).Await(t, psql+"-c 'CREATE TABLE IF NOT EXISTS orders (id serial PRIMARY KEY, item text)'")
 	checkSite(t)
-	host(1).run(t, "controld snapshot save /root/before.db")
+	bed.Host(1).Run(t, "controld snapshot save /root/before.db")
 }
 
 // nextMove returns the subnet that the site is not in, and the command that moves it there.
 func nextMove() (subnet, command string) {
-	if subnet = otherSubnet; worker.subnet() == otherSubnet {
-		subnet = site.Net
+	if subnet = otherSubnet; subnetOf(worker) == otherSubnet {
+		subnet = bed.Fleet.Net
 	}
-	return subnet, fmt.Sprintf("controld readdress %s.0/24=%s.0/24", worker.subnet(), subnet)
+	return subnet, fmt.Sprintf("controld readdress %s.0/24=%s.0/24", subnetOf(worker), subnet)
 }
 
 func testUnplannedMove(t *testing.T) {
 	random := rand.New(rand.NewPCG(testseed.Get(t), 0))
-	order, operator := slices.Clone(allHosts), peers[random.IntN(len(peers))]
+	order, operator := bed.Hosts(), bed.Peers()[random.IntN(len(bed.Peers()))]
 	random.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
 	for i, hours := range []time.Duration{5, -3, 2, -7} {
-		must(t, site.SetClockOffsetAtBoot(t.Context(), int(order[i]), hours*time.Hour))
+		testbed.Must(t, bed.Fleet.SetClockOffsetAtBoot(t.Context(), order[i].Number, hours*time.Hour))
 	}
-	checkData, clusterID, oldSubnet := writeData(t), status(t).ClusterID, worker.subnet()
+	checkData, clusterID, oldSubnet := writeData(t), status(t).ClusterID, subnetOf(worker)
 	subnet, readdress := nextMove()
 	powerOffAndShip(t, subnet)
 	boot(t, order...)
-	for _, h := range peers {
-		h.await(t, "! controld status", "no longer has its address "+oldSubnet, "controld readdress")
+	for _, h := range bed.Peers() {
+		h.Await(t, "! controld status", "no longer has its address "+oldSubnet, "controld readdress")
 	}
 
-	const history = "cksum /var/lib/controld/readdress.json || true"
-	historyBefore := operator.run(t, history)
-	operator.run(t, "! "+strings.Replace(readdress, "="+subnet, "=203.0.113", 1), "neither its old address")
-	t.Log(operator.run(t, readdress+" --dry-run", worker.address(), subnet+".10", "Nothing was changed"))
-	operator.run(t, history, historyBefore)
-	operator.run(t, "! "+readdress+" --wait 1ms", "the change continues")
-	t.Log(operator.run(t, readdress, complete, "ConfigMap default/printer"))
+	const history = "cksum /var/lib/controld/readdress.json 2>&1 || true"
+	historyBefore := operator.Run(t, history)
+	operator.Run(t, "! "+strings.Replace(readdress, "="+subnet, "=203.0.113", 1), "neither its old address")
+	t.Log(operator.Run(t, readdress+" --dry-run", worker.Addr(), subnet+".10", "Nothing was changed"))
+	operator.Run(t, history, historyBefore)
+	operator.Run(t, "! "+readdress+" --wait 1ms", "the change continues")
+	t.Log(operator.Run(t, readdress, complete, "ConfigMap default/printer"))
 	checkSite(t)
 	checkData()
 	if got := status(t).ClusterID; got != clusterID {
 		t.Errorf("got the cluster ID %s, want %s", got, clusterID)
 	}
-	for _, h := range allHosts {
-		h.await(t, "! grep -rsF "+oldSubnet+". /etc/controld /etc/noded /etc/containerd /etc/apt /var/lib/noded/peers.json /var/lib/controld/peer.json | grep .")
+	for _, h := range bed.Hosts() {
+		h.Await(t, "! grep -rsF "+oldSubnet+". /etc/controld /etc/noded /etc/containerd /etc/apt /var/lib/noded/peers.json /var/lib/controld/peer.json | grep .")
 	}
 }
 
 func testRestore(t *testing.T) {
 	checkData := writeData(t)
-	host(1).run(t, "controld snapshot restore --yes /root/before.db")
-	host(1).await(t, "controld readdress", complete)
+	bed.Host(1).Run(t, "controld snapshot restore --yes /root/before.db")
+	bed.Host(1).Await(t, "controld readdress", complete)
 	checkSite(t)
 	checkData()
 }
 
 func testRestoreWithVIP(t *testing.T) {
-	usual, other := worker.subnet()+".10", worker.subnet()+".9"
-	host(1).run(t, "rm -f /root/vip.db; controld snapshot save /root/vip.db; controld snapshot restore --yes --vip "+other+" /root/vip.db")
-	for _, h := range peers {
-		h.await(t, "kubectl --request-timeout 5s get --raw /readyz; kubectl config view; controld status || true", "https://"+other+":6443", "virtual address "+other+" at")
+	usual, other := subnetOf(worker)+".10", subnetOf(worker)+".9"
+	bed.Host(1).Run(t, "rm -f /root/vip.db; controld snapshot save /root/vip.db; controld snapshot restore --yes --vip "+other+" /root/vip.db")
+	for _, h := range bed.Peers() {
+		h.Await(t, "kubectl --request-timeout 5s get --raw /readyz; kubectl config view; controld status || true", "https://"+other+":6443", "virtual address "+other+" at")
 	}
-	host(1).run(t, "controld readdress "+other+"="+usual, complete)
+	bed.Host(1).Run(t, "controld readdress "+other+"="+usual, complete)
 	checkSite(t)
 }
 
-// moveHost gives a running host its address in another subnet.
-func moveHost(t *testing.T, h host, subnet string) {
+// moveHost gives a host its address in another subnet.
+func moveHost(t *testing.T, h testbed.Host, subnet string) {
 	t.Helper()
-	must(t, site.SetAddress(t.Context(), int(h), strings.Replace(h.address(), h.subnet(), subnet, 1)))
+	testbed.Must(t, bed.Fleet.SetAddress(t.Context(), h.Number, strings.Replace(h.Addr(), subnetOf(h), subnet, 1)))
 }
 
 // startMove plans a move of the site, and waits until the given peers have made it.
-func startMove(t *testing.T, early ...host) (subnet string) {
+func startMove(t *testing.T, early ...testbed.Host) (subnet string) {
 	t.Helper()
 	subnet, readdress := nextMove()
-	host(1).run(t, readdress, "is planned")
-	host(1).run(t, "controld status || true", "is planned")
+	bed.Host(1).Run(t, readdress, "is planned")
+	bed.Host(1).Run(t, "controld status || true", "is planned")
 	for _, h := range early {
 		moveHost(t, h, subnet)
 	}
 	for _, h := range early {
-		h.await(t, "controld status || true", h.name()+" ("+h.address()+")")
+		h.Await(t, "controld status || true", h.Name()+" ("+h.Addr()+")")
 	}
 	return subnet
 }
@@ -151,33 +145,33 @@ func startMove(t *testing.T, early ...host) (subnet string) {
 // checkReturned waits until nothing is left of a cancelled move to a subnet.
 func checkReturned(t *testing.T, subnet string) {
 	t.Helper()
-	host(1).await(t, "controld readdress", "all hosts are back")
+	bed.Host(1).Await(t, "controld readdress", "all hosts are back")
 	checkSite(t)
-	for _, h := range allHosts {
-		h.await(t, "! grep -rsF "+subnet+". /etc/controld /etc/noded /var/lib/controld/peer.json | grep .")
+	for _, h := range bed.Hosts() {
+		h.Await(t, "! grep -rsF "+subnet+". /etc/controld /etc/noded /var/lib/controld/peer.json | grep .")
 	}
 }
 
 func testCancelledMove(t *testing.T) {
 	const untouched = "systemctl show -p InvocationID controld; kubectl get addresspools -o 'jsonpath={.items[*].metadata.generation}'"
-	checkData, before := writeData(t), host(1).run(t, untouched)
+	checkData, before := writeData(t), bed.Host(1).Run(t, untouched)
 	subnet := startMove(t, boundPeer)
-	moveHost(t, boundPeer, worker.subnet())
-	boundPeer.await(t, "! controld status", "controld readdress --cancel")
-	t.Log(host(1).run(t, "controld readdress --cancel", "is cancelled"))
+	moveHost(t, boundPeer, subnetOf(worker))
+	boundPeer.Await(t, "! controld status", "controld readdress --cancel")
+	t.Log(bed.Host(1).Run(t, "controld readdress --cancel", "is cancelled"))
 	checkReturned(t, subnet)
 	checkData()
-	host(1).run(t, untouched, before)
+	bed.Host(1).Run(t, untouched, before)
 }
 
 // A majority moves the load balancers, and the peer that is left behind cancels the change.
 func testCancelWithoutQuorum(t *testing.T) {
 	checkData := writeData(t)
-	subnet := startMove(t, 2, boundPeer)
-	host(2).await(t, "kubectl --request-timeout 5s get service web", subnet+".200")
-	t.Log(host(1).run(t, "controld readdress --cancel", "is cancelled"))
-	moveHost(t, 2, worker.subnet())
-	moveHost(t, boundPeer, worker.subnet())
+	subnet := startMove(t, bed.Host(2), boundPeer)
+	bed.Host(2).Await(t, "kubectl --request-timeout 5s get service web", subnet+".200")
+	t.Log(bed.Host(1).Run(t, "controld readdress --cancel", "is cancelled"))
+	moveHost(t, bed.Host(2), subnetOf(worker))
+	moveHost(t, boundPeer, subnetOf(worker))
 	checkReturned(t, subnet)
 	checkData()
 }
@@ -185,14 +179,14 @@ func testCancelWithoutQuorum(t *testing.T) {
 func testPlannedMove(t *testing.T) {
 	checkData := writeData(t)
 	subnet, readdress := nextMove()
-	t.Log(host(2).run(t, readdress, "is planned", subnet+".224/29", subnet+".226"))
+	t.Log(bed.Host(2).Run(t, readdress, "is planned", subnet+".224/29", subnet+".226"))
 	checkSite(t)
 	powerOffAndShip(t, subnet)
-	boot(t, boundPeer, 1)
-	host(1).await(t, "controld readdress -o json", `"phase": "Partial"`)
-	host(1).await(t, "kubectl --request-timeout 5s get service web", subnet+".200")
-	boot(t, worker, 2)
-	host(2).await(t, "controld readdress", complete)
+	boot(t, boundPeer, bed.Host(1))
+	bed.Host(1).Await(t, "controld readdress -o json", `"phase": "Partial"`)
+	bed.Host(1).Await(t, "kubectl --request-timeout 5s get service web", subnet+".200")
+	boot(t, worker, bed.Host(2))
+	bed.Host(2).Await(t, "controld readdress", complete)
 	checkSite(t)
 	checkData()
 }
@@ -200,29 +194,29 @@ func testPlannedMove(t *testing.T) {
 // The leader loses its address without warning, and then returns to it by plan.
 func testOnePeer(t *testing.T) {
 	checkData, leaderName := writeData(t), status(t).Leader
-	i := slices.IndexFunc(peers, func(h host) bool { return h.name() == leaderName })
-	if i < 0 {
+	leader, found := bed.HostNamed(leaderName)
+	if !found || leader == worker {
 		t.Fatalf("got the leader %q, want one of the peers", leaderName)
 	}
-	leader, other := peers[i], peers[(i+1)%len(peers)]
+	other := bed.Host(leader.Number%len(bed.Peers()) + 1)
 	const process = "systemctl show -p InvocationID controld noded"
-	original, changed, otherProcess := leader.address(), leader.subnet()+".77", other.run(t, process)
+	original, changed, otherProcess := leader.Addr(), subnetOf(leader)+".77", other.Run(t, process)
 
-	must(t, site.SetAddress(t.Context(), int(leader), changed))
-	t.Log(leader.run(t, "controld readdress "+original+"="+changed, complete))
+	testbed.Must(t, bed.Fleet.SetAddress(t.Context(), leader.Number, changed))
+	t.Log(leader.Run(t, "controld readdress "+original+"="+changed, complete))
 	checkSite(t)
 
-	other.run(t, "controld readdress "+changed+"="+original, "is planned")
-	must(t, site.SetAddress(t.Context(), int(leader), original))
-	other.run(t, "controld readdress "+changed+"="+original, complete)
+	other.Run(t, "controld readdress "+changed+"="+original, "is planned")
+	testbed.Must(t, bed.Fleet.SetAddress(t.Context(), leader.Number, original))
+	other.Run(t, "controld readdress "+changed+"="+original, complete)
 	checkSite(t)
 	checkData()
-	other.run(t, process, otherProcess)
+	other.Run(t, process, otherProcess)
 }
 
 func status(t *testing.T) (s peer.Status) {
 	t.Helper()
-	must(t, json.Unmarshal([]byte(host(1).run(t, "controld status -o json 2>/dev/null || true")), &s))
+	testbed.Must(t, json.Unmarshal([]byte(bed.Host(1).Run(t, "controld status -o json 2>/dev/null || true")), &s))
 	return s
 }
 
@@ -230,9 +224,9 @@ func status(t *testing.T) (s peer.Status) {
 // joined again.
 func writeData(t *testing.T) (check func()) {
 	t.Helper()
-	host(1).run(t, psql+"-c 'INSERT INTO orders (item) SELECT md5(random()::text) FROM generate_series(1, 5000)'", "INSERT 0 5000")
+	bed.Host(1).Run(t, psql+"-c 'INSERT INTO orders (item) SELECT md5(random()::text) FROM generate_series(1, 5000)'", "INSERT 0 5000")
 	fingerprint := func() string {
-		text := host(1).run(t, psql+`-c "SELECT count(*), md5(string_agg(id || item, ',' ORDER BY id)) FROM orders"
+		text := bed.Host(1).Run(t, psql+`-c "SELECT count(*), md5(string_agg(id || item, ',' ORDER BY id)) FROM orders"
 			kubectl get nodes -o 'jsonpath={.items[*].metadata.uid}'`)
 		for _, p := range status(t).Peers {
 			text += " " + p.ID
@@ -251,30 +245,30 @@ func writeData(t *testing.T) (check func()) {
 // checkSite waits until the API, Services, load balancers and the supply work at the hosts' current addresses.
 func checkSite(t *testing.T) {
 	t.Helper()
-	subnet := worker.subnet()
+	subnet := subnetOf(worker)
 	var peerAddresses []string
-	for _, h := range peers {
-		h.await(t, "kubectl --request-timeout 5s --server https://$ADDRESS:6443 get --raw /readyz; kubectl config view", "https://"+subnet+".10:6443")
-		peerAddresses = append(peerAddresses, h.address())
+	for _, h := range bed.Peers() {
+		h.Await(t, "kubectl --request-timeout 5s --server https://$ADDRESS:6443 get --raw /readyz; kubectl config view", "https://"+subnet+".10:6443")
+		peerAddresses = append(peerAddresses, h.Addr())
 	}
 	slices.Sort(peerAddresses)
-	kubeconfig := filepath.Join(os.Getenv("TRIPOD_STATE"), "kubeconfig") // It was copied before the first move.
+	kubeconfig := bed.Kubeconfig() // It was copied before the first move.
 	awaitFromOutside(t, "kubectl", "--kubeconfig", kubeconfig, "--server", "https://"+subnet+".10:6443", "--request-timeout", "5s", "get", "nodes")
-	host(1).await(t, `echo "[$(kubectl get endpointslice kubernetes -o 'jsonpath={.endpoints[*].addresses[0]}' | xargs -n 1 | sort | xargs)]"`, fmt.Sprint(peerAddresses))
-	for _, h := range allHosts {
-		host(1).await(t, "kubectl get -o wide node "+h.name()+"; kubectl --request-timeout 5s get --raw /api/v1/nodes/"+h.name()+"/proxy/healthz", " Ready ", h.address()+" ")
-		h.await(t, "wget -qO- -t 1 -T 3 http://10.96.0.80/", "host=web-")
-		h.await(t, "cat /etc/containerd/certs.d/_default/hosts.toml", peerAddresses...)
-		h.await(t, "cat /etc/apt/tripod-supply/mirrors", peerAddresses...)
-		awaitFromOutside(t, "wget", "-qO-", "-t", "1", "-T", "3", "http://"+h.address()+":30080/")
+	bed.Host(1).Await(t, `echo "[$(kubectl get endpointslice kubernetes -o 'jsonpath={.endpoints[*].addresses[0]}' | xargs -n 1 | sort | xargs)]"`, fmt.Sprint(peerAddresses))
+	for _, h := range bed.Hosts() {
+		bed.Host(1).Await(t, "kubectl get -o wide node "+h.Name()+"; kubectl --request-timeout 5s get --raw /api/v1/nodes/"+h.Name()+"/proxy/healthz", " Ready ", h.Addr()+" ")
+		h.Await(t, "wget -qO- -t 1 -T 3 http://10.96.0.80/", "host=web-")
+		h.Await(t, "cat /etc/containerd/certs.d/_default/hosts.toml", peerAddresses...)
+		h.Await(t, "cat /etc/apt/tripod-supply/mirrors", peerAddresses...)
+		awaitFromOutside(t, "wget", "-qO-", "-t", "1", "-T", "3", "http://"+h.Addr()+":30080/")
 	}
 	awaitFromOutside(t, "wget", "-qO-", "-t", "1", "-T", "3", "http://"+subnet+".200/")
 	awaitFromOutside(t, "timeout", "3", "bash", "-c", ": </dev/tcp/"+subnet+".226/5432")
-	host(1).await(t, psql+"-c 'SELECT 1'")
-	worker.await(t, "noded fencing status", peerAddresses...)
-	host(1).await(t, "noded fencing status", worker.address()+":10261: ok")
-	host(1).await(t, "controld fencing status")
-	poll.UntilNoError(t, waitLimit, "the cluster is healthy", func() error {
+	bed.Host(1).Await(t, psql+"-c 'SELECT 1'")
+	worker.Await(t, "noded fencing status", peerAddresses...)
+	bed.Host(1).Await(t, "noded fencing status", worker.Addr()+":10261: ok")
+	bed.Host(1).Await(t, "controld fencing status")
+	testbed.Await(t, "the cluster is healthy", func() error {
 		// The clocks stay wrong, which a peer rightly reports when it finds snapshots from its future.
 		problems := slices.DeleteFunc(health.Problems(status(t).Health), func(w health.Warning) bool {
 			return strings.Contains(w.Message, "the clock of this host is behind")
@@ -283,5 +277,5 @@ func checkSite(t *testing.T) {
 			return fmt.Errorf("got %+v, want no problem", problems)
 		}
 		return nil
-	}, poll.Every(2*time.Second))
+	})
 }

@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/tripod-cluster/tripod/test/chaos/internal/driver"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/schedule"
-	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
 )
 
 func (r *Runner) powerOff(ctx context.Context, step schedule.Step) error {
 	for _, host := range r.targetHosts(step) {
-		if err := r.testbed.PowerOff(ctx, host); err != nil {
+		if err := r.driver.PowerOff(ctx, host); err != nil {
 			return err
 		}
 	}
@@ -20,7 +20,7 @@ func (r *Runner) powerOff(ctx context.Context, step schedule.Step) error {
 
 func (r *Runner) powerOn(ctx context.Context, step schedule.Step) error {
 	for _, host := range r.targetHosts(step) {
-		if err := r.testbed.PowerOn(ctx, host); err != nil {
+		if err := r.driver.PowerOn(ctx, host); err != nil {
 			return err
 		}
 	}
@@ -31,9 +31,9 @@ func (r *Runner) powerOn(ctx context.Context, step schedule.Step) error {
 // clients on the switch still pass such a filter.
 func (r *Runner) partitionHost(ctx context.Context, step schedule.Step) error {
 	if step.Argument == "cable" {
-		return r.testbed.Cut(ctx, step.Host)
+		return r.driver.Cut(ctx, step.Host)
 	}
-	client := r.testbed.Net + ".1"
+	client := r.driver.Net + ".1"
 	var chains []string
 	if step.Argument != "outbound" {
 		chains = append(chains, "chain inbound { type filter hook prerouting priority -500; iifname eth0 ip saddr != "+client+" drop; }")
@@ -41,19 +41,19 @@ func (r *Runner) partitionHost(ctx context.Context, step schedule.Step) error {
 	if step.Argument != "inbound" {
 		chains = append(chains, "chain outbound { type filter hook postrouting priority 500; oifname eth0 ip daddr != "+client+" drop; }")
 	}
-	return r.testbed.Shell(ctx, step.Host, "nft -f - <<END\ntable ip chaos {\n"+strings.Join(chains, "\n")+"\n}\nEND")
+	return r.driver.Shell(ctx, step.Host, "nft -f - <<END\ntable ip chaos {\n"+strings.Join(chains, "\n")+"\n}\nEND")
 }
 
 func (r *Runner) healPartition(ctx context.Context, step schedule.Step) error {
 	if step.Argument == "cable" {
-		return r.testbed.Heal(ctx, step.Host)
+		return r.driver.Heal(ctx, step.Host)
 	}
-	return r.testbed.Shell(ctx, step.Host, "nft delete table ip chaos")
+	return r.driver.Shell(ctx, step.Host, "nft delete table ip chaos")
 }
 
 // signalDaemon sends a signal to the main process of the step's daemon. It waits for one if the daemon is restarting.
 func (r *Runner) signalDaemon(ctx context.Context, step schedule.Step, signal string) error {
-	return r.testbed.RetryShell(ctx, step.Host, fmt.Sprintf("systemctl kill --kill-whom=main --signal=%s %s", signal, step.Argument))
+	return r.driver.RetryShell(ctx, step.Host, fmt.Sprintf("systemctl kill --kill-whom=main --signal=%s %s", signal, step.Argument))
 }
 
 // killDaemon needs no healing, because systemd restarts the daemon.
@@ -70,24 +70,24 @@ func (r *Runner) resumeDaemon(ctx context.Context, step schedule.Step) error {
 	return r.signalDaemon(ctx, step, "CONT")
 }
 
-const diskFillerPath = testbed.StateDir + "/chaos-filler"
+const diskFillerPath = driver.StateDir + "/chaos-filler"
 
 // fillDisk allocates all free blocks of the peer's state file system. The blocks are not written, so its sparse image
 // does not grow.
 func (r *Runner) fillDisk(ctx context.Context, step schedule.Step) error {
-	return r.testbed.RetryShell(ctx, step.Host, fmt.Sprintf(`mountpoint -q %[1]s
+	return r.driver.RetryShell(ctx, step.Host, fmt.Sprintf(`mountpoint -q %[1]s
 fallocate -l 5G %[2]s || true
-[ "$(stat -f -c %%a %[1]s)" -lt 16 ]`, testbed.StateDir, diskFillerPath))
+[ "$(stat -f -c %%a %[1]s)" -lt 16 ]`, driver.StateDir, diskFillerPath))
 }
 
 func (r *Runner) freeDisk(ctx context.Context, step schedule.Step) error {
-	return r.testbed.Shell(ctx, step.Host, "rm "+diskFillerPath)
+	return r.driver.Shell(ctx, step.Host, "rm "+diskFillerPath)
 }
 
 func (r *Runner) loseSecondLink(ctx context.Context, step schedule.Step) error {
-	return r.testbed.SetSecondLink(ctx, step.Host, "down")
+	return r.driver.SetSecondLink(ctx, step.Host, "down")
 }
 
 func (r *Runner) restoreSecondLink(ctx context.Context, step schedule.Step) error {
-	return r.testbed.SetSecondLink(ctx, step.Host, "up")
+	return r.driver.SetSecondLink(ctx, step.Host, "up")
 }

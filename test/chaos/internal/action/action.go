@@ -1,13 +1,13 @@
-// Package action carries out the steps of a schedule on the testbed. Every fault stays inside the namespaces and disks
+// Package action carries out the steps of a schedule on the fleet. Every fault stays inside the namespaces and disks
 // of the fleet's hosts.
 package action
 
 import (
 	"context"
 
+	"github.com/tripod-cluster/tripod/test/chaos/internal/driver"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/schedule"
-	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
 )
 
 // actionFunc is the start or the healing of an action.
@@ -60,7 +60,7 @@ var handlersByKind = map[string]actionHandler{
 
 // Runner carries out a schedule.
 type Runner struct {
-	testbed  *testbed.Testbed
+	driver   *driver.Driver
 	recorder *history.Recorder
 
 	// The lock "store" of the schedule keeps steps from using this field concurrently.
@@ -68,14 +68,14 @@ type Runner struct {
 }
 
 // NewRunner returns a Runner that records its steps in the history.
-func NewRunner(bed *testbed.Testbed, recorder *history.Recorder) *Runner {
-	return &Runner{testbed: bed, recorder: recorder}
+func NewRunner(d *driver.Driver, recorder *history.Recorder) *Runner {
+	return &Runner{driver: d, recorder: recorder}
 }
 
 // targetHosts returns the step's host, or all hosts if it names none.
 func (r *Runner) targetHosts(step schedule.Step) []int {
 	if step.Host == 0 {
-		return r.testbed.AllHosts()
+		return r.driver.AllHosts()
 	}
 	return []int{step.Host}
 }

@@ -5,14 +5,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tripod-cluster/tripod/test/chaos/internal/driver"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/schedule"
-	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
 )
 
 // fakeRunner returns a Runner for three peers and a worker, on which sh answers every script.
 func fakeRunner(sh func(host int, script string) (string, error)) *Runner {
-	return NewRunner(&testbed.Testbed{
+	return NewRunner(&driver.Driver{
 		Topology: schedule.Topology{Peers: 3, Workers: 1},
 		Sh:       func(_ context.Context, host int, script string) (string, error) { return sh(host, script) },
 	}, history.NewRecorder())

@@ -8,8 +8,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/tripod-cluster/tripod/test/chaos/internal/driver"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
-	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
 )
 
 func TestCheckPreemption_RequiresNodeWithoutFillerPod(t *testing.T) {
@@ -21,7 +21,7 @@ func TestCheckPreemption_RequiresNodeWithoutFillerPod(t *testing.T) {
 			{ObjectMeta: metav1.ObjectMeta{Name: "urgent"}, Spec: corev1.PodSpec{NodeName: c.node}},
 			{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"app": "filler"}}, Spec: corev1.PodSpec{NodeName: "a"}},
 		})
-		if (err != nil) != c.failed || errors.Is(err, testbed.ErrFinal) != c.final {
+		if (err != nil) != c.failed || errors.Is(err, driver.ErrFinal) != c.final {
 			t.Errorf("node %q: got %v, want error %v and final %v", c.node, err, c.failed, c.final)
 		}
 	}
@@ -53,7 +53,7 @@ func TestCheckPreemption_WaitsForATerminatingHighPriorityPod(t *testing.T) {
 			{ObjectMeta: metav1.ObjectMeta{Name: "urgent", DeletionTimestamp: &metav1.Time{}}, Spec: corev1.PodSpec{NodeName: node}},
 			{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"app": "filler"}}, Spec: corev1.PodSpec{NodeName: "a"}},
 		})
-		if err == nil || errors.Is(err, testbed.ErrFinal) {
+		if err == nil || errors.Is(err, driver.ErrFinal) {
 			t.Errorf("node %s: got %v, want an error that is retried", node, err)
 		}
 	}

@@ -9,18 +9,18 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/tripod-cluster/tripod/test/chaos/internal/driver"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/schedule"
-	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/workload"
 )
 
 func (r *Runner) disableFencing(ctx context.Context, _ schedule.Step) error {
-	return r.testbed.SetFencing(ctx, "disable")
+	return r.driver.SetFencing(ctx, "disable")
 }
 
 func (r *Runner) enableFencing(ctx context.Context, _ schedule.Step) error {
-	return r.testbed.SetFencing(ctx, "enable")
+	return r.driver.SetFencing(ctx, "enable")
 }
 
 // restartFencingAgent leaves an agent alone that is not running, because fencing may be disabled.
@@ -29,15 +29,15 @@ func (r *Runner) restartFencingAgent(ctx context.Context, step schedule.Step) er
 	if step.Argument == "kill" {
 		script = "if systemctl is-active -q noded-fencing; then systemctl kill --kill-whom=main --signal=KILL noded-fencing; fi"
 	}
-	return r.testbed.RetryShell(ctx, step.Host, script)
+	return r.driver.RetryShell(ctx, step.Host, script)
 }
 
 func (r *Runner) freezeHost(ctx context.Context, step schedule.Step) error {
-	return r.testbed.Freeze(ctx, step.Host)
+	return r.driver.Freeze(ctx, step.Host)
 }
 
 func (r *Runner) thawHost(ctx context.Context, step schedule.Step) error {
-	return r.testbed.Thaw(ctx, step.Host)
+	return r.driver.Thaw(ctx, step.Host)
 }
 
 func (r *Runner) stopControlPlane(ctx context.Context, _ schedule.Step) error {
@@ -50,10 +50,10 @@ func (r *Runner) startControlPlane(ctx context.Context, _ schedule.Step) error {
 
 func (r *Runner) onAllPeers(ctx context.Context, script string) (err error) {
 	results := make(chan error)
-	for peer := 1; peer <= r.testbed.Peers; peer++ {
-		go func() { results <- r.testbed.RetryShell(ctx, peer, script) }()
+	for peer := 1; peer <= r.driver.Peers; peer++ {
+		go func() { results <- r.driver.RetryShell(ctx, peer, script) }()
 	}
-	for range r.testbed.Peers {
+	for range r.driver.Peers {
 		err = errors.Join(err, <-results)
 	}
 	return err
@@ -63,7 +63,7 @@ func (r *Runner) onAllPeers(ctx context.Context, script string) (err error) {
 // Random accidents alone would let a run pass in which fencing never moves anything.
 func (r *Runner) failOver(ctx context.Context, step schedule.Step) error {
 	var predicted []string
-	err := testbed.Retry(ctx, func(ctx context.Context) (err error) {
+	err := driver.Retry(ctx, func(ctx context.Context) (err error) {
 		if step.Host, err = r.singletonHostInHealthyCluster(ctx); err == nil {
 			predicted, err = r.predictSingletonMove(ctx, step.Host)
 		}
@@ -82,7 +82,7 @@ func (r *Runner) failOver(ctx context.Context, step schedule.Step) error {
 }
 
 func (r *Runner) singletonHostInHealthyCluster(ctx context.Context) (int, error) {
-	nodes, err := r.testbed.API.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
+	nodes, err := r.driver.API.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return 0, err
 	}
@@ -95,7 +95,7 @@ func (r *Runner) singletonHostInHealthyCluster(ctx context.Context) (int, error)
 	if time.Since(latest.Ended) > 3*time.Second {
 		return 0, errors.New("the singleton does not act")
 	}
-	return latest.Host, r.testbed.CheckArmed(ctx)
+	return latest.Host, r.driver.CheckArmed(ctx)
 }
 
 func (r *Runner) latestSingleton() (latest history.SingletonSpan) {
@@ -105,16 +105,16 @@ func (r *Runner) latestSingleton() (latest history.SingletonSpan) {
 
 func (r *Runner) awaitSingletonMove(ctx context.Context, from int, predicted []string) error {
 	began := time.Now()
-	return testbed.Retry(ctx, func(context.Context) error {
+	return driver.Retry(ctx, func(context.Context) error {
 		latest := r.latestSingleton()
-		node := r.testbed.Host(latest.Host)
+		node := r.driver.Host(latest.Host)
 		switch {
 		case latest.Host == from:
 			return fmt.Errorf("pod %s has not left %s", workload.SingletonPod, node)
 		case !slices.Contains(predicted, node):
-			return fmt.Errorf("%w: pod %s moved to %s, but controld whatif predicted one of %v", testbed.ErrFinal, workload.SingletonPod, node, predicted)
+			return fmt.Errorf("%w: pod %s moved to %s, but controld whatif predicted one of %v", driver.ErrFinal, workload.SingletonPod, node, predicted)
 		}
-		testbed.Logf("the singleton acts on %s after %v", node, latest.Began.Sub(began).Round(time.Second))
+		driver.Logf("the singleton acts on %s after %v", node, latest.Began.Sub(began).Round(time.Second))
 		return nil
 	})
 }

@@ -59,7 +59,7 @@ func TestResetDaemon_RetriedOnlyAfterFaultOnItsHost(t *testing.T) {
 			r.recorder.WithHistory(func(h *history.History) {
 				h.Steps = []history.Step{{Interval: history.Since(time.Now()), ImpairedHosts: []int{impaired}, Disruptive: true}}
 			})
-			expectError(t, "an accident on "+r.testbed.Host(impaired), r.resetDaemon(t.Context(), 4, "noded"), want)
+			expectError(t, "an accident on "+r.driver.Host(impaired), r.resetDaemon(t.Context(), 4, "noded"), want)
 		})
 	}
 }

@@ -4,16 +4,16 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/tripod-cluster/tripod/test/chaos/internal/driver"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/schedule"
-	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
 )
 
 // starvedCPUPercent is less than a peer needs for the site's requests.
 const starvedCPUPercent = 2
 
 func (r *Runner) starvePeers(ctx context.Context, _ schedule.Step) error {
-	for peer := 1; peer <= r.testbed.Peers; peer++ {
-		if err := r.testbed.Throttle(ctx, peer, starvedCPUPercent); err != nil {
+	for peer := 1; peer <= r.driver.Peers; peer++ {
+		if err := r.driver.Throttle(ctx, peer, starvedCPUPercent); err != nil {
 			return err
 		}
 	}
@@ -21,8 +21,8 @@ func (r *Runner) starvePeers(ctx context.Context, _ schedule.Step) error {
 }
 
 func (r *Runner) unthrottlePeers(ctx context.Context, _ schedule.Step) error {
-	for peer := 1; peer <= r.testbed.Peers; peer++ {
-		if err := r.testbed.Unthrottle(ctx, peer); err != nil {
+	for peer := 1; peer <= r.driver.Peers; peer++ {
+		if err := r.driver.Unthrottle(ctx, peer); err != nil {
 			return err
 		}
 	}
@@ -41,9 +41,9 @@ func (r *Runner) unthrottleDisk(ctx context.Context, step schedule.Step) error {
 
 // limitDiskWrites fails unless the limit has reached the cgroup, of version 1 or 2.
 func (r *Runner) limitDiskWrites(ctx context.Context, host int, bytesPerSecond int64) error {
-	return r.testbed.RetryShell(ctx, host, fmt.Sprintf(`systemctl set-property --runtime controld "IOWriteBandwidthMax=$(findmnt -no SOURCE %[1]s) %[2]d"
+	return r.driver.RetryShell(ctx, host, fmt.Sprintf(`systemctl set-property --runtime controld "IOWriteBandwidthMax=$(findmnt -no SOURCE %[1]s) %[2]d"
 cd /sys/fs/cgroup
-grep -qsw %[2]d blkio/system.slice/controld.service/blkio.throttle.write_bps_device system.slice/controld.service/io.max`, testbed.StateDir, bytesPerSecond))
+grep -qsw %[2]d blkio/system.slice/controld.service/blkio.throttle.write_bps_device system.slice/controld.service/io.max`, driver.StateDir, bytesPerSecond))
 }
 
 // WebhookPort is a port of the switch on which the chaos command listens, but never answers.
@@ -51,7 +51,7 @@ const WebhookPort = 8444
 
 // addHangingWebhook sends every write to WebhookPort, with the step's argument as the failure policy.
 func (r *Runner) addHangingWebhook(ctx context.Context, step schedule.Step) error {
-	return r.testbed.RetryApply(ctx, fmt.Sprintf(`apiVersion: admissionregistration.k8s.io/v1
+	return r.driver.RetryApply(ctx, fmt.Sprintf(`apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration
 metadata: {name: hanging}
 webhooks:
@@ -62,9 +62,9 @@ webhooks:
   timeoutSeconds: 8
   sideEffects: None
   admissionReviewVersions: [v1]
-`, r.testbed.SwitchAddress(WebhookPort), step.Argument))
+`, r.driver.SwitchAddress(WebhookPort), step.Argument))
 }
 
 func (r *Runner) removeHangingWebhook(ctx context.Context, _ schedule.Step) error {
-	return r.testbed.RetryDelete(ctx, "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations/hanging")
+	return r.driver.RetryDelete(ctx, "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations/hanging")
 }

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tripod-cluster/tripod/test/chaos/internal/driver"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/schedule"
-	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
 )
 
 // Run carries out the steps, and returns when all have been healed. It stops at the first step that fails, or when
@@ -27,7 +27,7 @@ func dispatchSteps(ctx context.Context, s schedule.Schedule, run func(context.Co
 	var previous time.Duration
 	for i, step := range s.Steps {
 		// A delay shifts all later steps, so that they keep their distances and overlaps.
-		testbed.Wait(ctx, step.Start-previous)
+		driver.Wait(ctx, step.Start-previous)
 		previous = step.Start
 		for len(ended) > 0 || schedule.Conflict(s.Topology, slices.Collect(maps.Values(active)), step) != nil {
 			delete(active, <-ended)
@@ -61,7 +61,7 @@ func (r *Runner) runStepWith(ctx context.Context, step schedule.Step, action act
 		record.ImpairedHosts = r.targetHosts(step)
 	}
 	if kind.StopsSite {
-		record.ImpairedHosts = r.testbed.AllHosts()
+		record.ImpairedHosts = r.driver.AllHosts()
 	}
 	if kind.ExpiresLease {
 		record.SilencedHosts = r.targetHosts(step)
@@ -72,16 +72,16 @@ func (r *Runner) runStepWith(ctx context.Context, step schedule.Step, action act
 	record.ChangedWorkloads = step.ChangedWorkloads()
 	var index int
 	r.recorder.WithHistory(func(h *history.History) { index, h.Steps = len(h.Steps), append(h.Steps, record) })
-	testbed.Logf("start %s", step)
+	driver.Logf("start %s", step)
 
 	if !kind.IsFault {
-		ctx = testbed.WithDisturbanceCheck(ctx, func(began time.Time) (found bool) {
+		ctx = driver.WithDisturbanceCheck(ctx, func(began time.Time) (found bool) {
 			r.recorder.WithHistory(func(h *history.History) { found = disruptedByOtherStep(h.Steps, index, history.Since(began)) })
 			return found
 		})
 	}
 	err := action.start(r, ctx, step)
-	if err == nil && !testbed.Wait(ctx, step.Duration-time.Since(record.Began)) {
+	if err == nil && !driver.Wait(ctx, step.Duration-time.Since(record.Began)) {
 		err = ctx.Err()
 	}
 	if err == nil && action.heal != nil {
@@ -91,7 +91,7 @@ func (r *Runner) runStepWith(ctx context.Context, step schedule.Step, action act
 		return ctx.Err() // The step stays open in the history.
 	}
 	r.recorder.WithHistory(func(h *history.History) { h.Steps[index].Ended, h.Steps[index].Failed = time.Now(), err != nil })
-	testbed.Logf("end   %s", step)
+	driver.Logf("end   %s", step)
 	return err
 }
 

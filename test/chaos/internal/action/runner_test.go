@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/tripod-cluster/tripod/test/chaos/internal/driver"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/schedule"
-	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
 )
 
 func TestActionHandlers_MatchScheduleKinds(t *testing.T) {
@@ -42,7 +42,7 @@ func TestDispatch_DelaysAStepThatConflictsWithAnOverdueOne(t *testing.T) {
 			mu.Lock()
 			got = append(got, time.Since(began))
 			mu.Unlock()
-			testbed.Wait(ctx, 30*time.Second)
+			driver.Wait(ctx, 30*time.Second)
 			return nil
 		})
 		if want := []time.Duration{0, 30 * time.Second, 35 * time.Second}; err != nil || !slices.Equal(got, want) {

@@ -24,7 +24,7 @@ func newRunnerWithSnapshot(firstResult error) *Runner {
 		return `{"peers": [` + voter + "," + voter + "," + voter + "]}", nil
 	})
 	api := fake.NewClientset()
-	r.testbed.API, r.testbed.PeerAPI = api, []kubernetes.Interface{api, api, api}
+	r.driver.API, r.driver.PeerAPI = api, []kubernetes.Interface{api, api, api}
 	r.latestSnapshot.host = 1
 	return r
 }

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tripod-cluster/tripod/test/chaos/internal/driver"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/schedule"
-	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
 )
 
 // nextVersionSuffix ends the version of the packages that test/chaos/run builds for the upgrade.
@@ -37,8 +37,8 @@ func (r *Runner) rollBack(ctx context.Context, _ schedule.Step) error {
 // runUpgradeCommand runs a script, on one peer after the other, until it succeeds.
 func (r *Runner) runUpgradeCommand(ctx context.Context, script string) error {
 	attempts := 0
-	return testbed.RetryCommandFor(ctx, time.Duration(r.testbed.Hosts())*upgradeTimeoutPerHost, func(ctx context.Context) error {
-		err := r.testbed.Shell(ctx, attempts%r.testbed.Peers+1, script)
+	return driver.RetryCommandFor(ctx, time.Duration(r.driver.Hosts())*upgradeTimeoutPerHost, func(ctx context.Context) error {
+		err := r.driver.Shell(ctx, attempts%r.driver.Peers+1, script)
 		attempts++
 		// The command only watches. The cluster may have finished the rollback after an accident ended an earlier attempt.
 		if err != nil && attempts > 1 && strings.Contains(err.Error(), nothingToRollBack) {
@@ -50,11 +50,11 @@ func (r *Runner) runUpgradeCommand(ctx context.Context, script string) error {
 
 // checkVersions returns an error unless every daemon's package has the wanted version. It waits for hosts that are off.
 func (r *Runner) checkVersions(ctx context.Context, wantNext bool) error {
-	for _, host := range r.testbed.AllHosts() {
-		for _, daemon := range r.testbed.Daemons(host) {
+	for _, host := range r.driver.AllHosts() {
+		for _, daemon := range r.driver.Daemons(host) {
 			var version string
-			err := testbed.Retry(ctx, func(ctx context.Context) (err error) {
-				version, err = r.testbed.Sh(ctx, host, "dpkg-query --show --showformat='${Version}' "+daemon)
+			err := driver.Retry(ctx, func(ctx context.Context) (err error) {
+				version, err = r.driver.Sh(ctx, host, "dpkg-query --show --showformat='${Version}' "+daemon)
 				return err
 			})
 			if err != nil {

@@ -22,7 +22,7 @@ type whatifReport struct {
 }
 
 func (r *Runner) askWhatif(ctx context.Context, arguments string) (report whatifReport, err error) {
-	out, err := r.testbed.RetryOnPeers(ctx, "timeout 30 controld whatif node --json "+arguments)
+	out, err := r.driver.RetryOnPeers(ctx, "timeout 30 controld whatif node --json "+arguments)
 	if err != nil {
 		return report, err
 	}
@@ -39,8 +39,8 @@ func (r *Runner) checkWhatif(ctx context.Context, step schedule.Step) error {
 	if err != nil {
 		return err
 	}
-	if len(report.Hosts) < r.testbed.Hosts()-1 { // One host may be joining again.
-		return fmt.Errorf("controld whatif lists %d of %d hosts", len(report.Hosts), r.testbed.Hosts())
+	if len(report.Hosts) < r.driver.Hosts()-1 { // One host may be joining again.
+		return fmt.Errorf("controld whatif lists %d of %d hosts", len(report.Hosts), r.driver.Hosts())
 	}
 	for _, host := range report.Hosts {
 		for _, pod := range host.Pods {
@@ -55,7 +55,7 @@ func (r *Runner) checkWhatif(ctx context.Context, step schedule.Step) error {
 
 // predictSingletonMove returns the nodes to which the singleton may move if its host fails.
 func (r *Runner) predictSingletonMove(ctx context.Context, from int) ([]string, error) {
-	report, err := r.askWhatif(ctx, r.testbed.Host(from))
+	report, err := r.askWhatif(ctx, r.driver.Host(from))
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-// Package bmc gives a host of the testbed a simulated Redfish BMC on the switch, and declares it to the cluster.
+// Package bmc gives a host of the fleet a simulated Redfish BMC on the switch, and declares it to the cluster.
 package bmc
 
 import (
@@ -11,25 +11,25 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
-	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/driver"
 	"github.com/tripod-cluster/tripod/test/internal/bmcsim"
 )
 
 const port = 8443
 
 // Start serves until the result is closed. The BMC also reports power cuts, so fencing can use it as a proof.
-func Start(ctx context.Context, b *testbed.Testbed, host int) (io.Closer, error) {
+func Start(ctx context.Context, d *driver.Driver, host int) (io.Closer, error) {
 	action := func(switchHost func(context.Context, int) error) func() {
 		return func() {
 			// The step fails too, because the host does not reach the requested state.
 			if err := switchHost(ctx, host); err != nil {
-				testbed.Logf("the BMC cannot switch host %d: %v", host, err)
+				driver.Logf("the BMC cannot switch host %d: %v", host, err)
 			}
 		}
 	}
-	chassis := bmcsim.Host{IsOn: func() bool { return b.IsOn(host) }, PowerOn: action(b.PowerOn), PowerOff: action(b.PowerOff), Shutdown: action(b.ShutDown)}
-	err := testbed.Retry(ctx, func(ctx context.Context) error {
-		node, err := b.API.CoreV1().Nodes().Get(ctx, b.Host(host), metav1.GetOptions{})
+	chassis := bmcsim.Host{IsOn: func() bool { return d.IsOn(host) }, PowerOn: action(d.PowerOn), PowerOff: action(d.PowerOff), Shutdown: action(d.ShutDown)}
+	err := driver.Retry(ctx, func(ctx context.Context) error {
+		node, err := d.API.CoreV1().Nodes().Get(ctx, d.Host(host), metav1.GetOptions{})
 		if err != nil {
 			return err
 		}
@@ -43,18 +43,18 @@ func Start(ctx context.Context, b *testbed.Testbed, host int) (io.Closer, error)
 	}
 	var server *bmcsim.Redfish
 	owner := &simulatorOwner{}
-	err = b.Inside(b.Switch(), func() error {
-		server = bmcsim.StartRedfish(owner, b.SwitchAddress(port), chassis, bmcsim.AllQuirks)
+	err = d.Inside(d.Switch(), func() error {
+		server = bmcsim.StartRedfish(owner, d.SwitchAddress(port), chassis, bmcsim.AllQuirks)
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	machine := map[string]any{"apiVersion": "tripod.dev/v1", "kind": "Machine", "metadata": map[string]string{"name": b.Host(host)}, "spec": server.Spec()}
+	machine := map[string]any{"apiVersion": "tripod.dev/v1", "kind": "Machine", "metadata": map[string]string{"name": d.Host(host)}, "spec": server.Spec()}
 	for _, object := range []any{bmcsim.Secret(), machine} {
 		manifest, err := yaml.Marshal(object)
 		if err == nil {
-			err = b.RetryApply(ctx, string(manifest))
+			err = d.RetryApply(ctx, string(manifest))
 		}
 		if err != nil {
 			return nil, errors.Join(err, owner.Close())

@@ -11,8 +11,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/tripod-cluster/tripod/test/chaos/internal/driver"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
-	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/workload"
 )
 
@@ -42,8 +42,8 @@ type apiSample struct {
 func (o *Observer) sampleAPI(ctx context.Context) error {
 	began := time.Now()
 	s := apiSample{nodeByPVC: map[string]string{}}
-	for _, add := range []func(context.Context, *testbed.Testbed) error{s.addVolumes, s.addPods, s.addNodes, s.addServices, s.addDeletionCheckedCollections} {
-		if err := add(ctx, o.testbed); err != nil {
+	for _, add := range []func(context.Context, *driver.Driver) error{s.addVolumes, s.addPods, s.addNodes, s.addServices, s.addDeletionCheckedCollections} {
+		if err := add(ctx, o.driver); err != nil {
 			return err
 		}
 	}
@@ -58,8 +58,8 @@ func (s *apiSample) addToDeletionCheck(key string, object metav1.ObjectMeta) {
 	}
 }
 
-func (s *apiSample) addVolumes(ctx context.Context, b *testbed.Testbed) error {
-	list, err := b.API.CoreV1().PersistentVolumes().List(ctx, metav1.ListOptions{})
+func (s *apiSample) addVolumes(ctx context.Context, d *driver.Driver) error {
+	list, err := d.API.CoreV1().PersistentVolumes().List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return err
 	}
@@ -73,15 +73,15 @@ func (s *apiSample) addVolumes(ctx context.Context, b *testbed.Testbed) error {
 	return nil
 }
 
-func (s *apiSample) addPods(ctx context.Context, b *testbed.Testbed) error {
-	list, err := b.API.CoreV1().Pods("").List(ctx, metav1.ListOptions{})
+func (s *apiSample) addPods(ctx context.Context, d *driver.Driver) error {
+	list, err := d.API.CoreV1().Pods("").List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return err
 	}
 	for _, p := range list.Items {
 		pod := history.Pod{Name: p.Name, UID: string(p.UID), Node: p.Spec.NodeName,
 			Finished: p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed,
-			Workload: p.Labels["app"], Host: b.HostNumber(p.Spec.NodeName), Created: p.CreationTimestamp.Time, Terminating: p.DeletionTimestamp != nil}
+			Workload: p.Labels["app"], Host: d.HostNumber(p.Spec.NodeName), Created: p.CreationTimestamp.Time, Terminating: p.DeletionTimestamp != nil}
 		for _, condition := range p.Status.Conditions {
 			if condition.Type == corev1.PodReady && condition.Status == corev1.ConditionTrue {
 				pod.ReadySince = condition.LastTransitionTime.Time
@@ -108,8 +108,8 @@ func (s *apiSample) addPods(ctx context.Context, b *testbed.Testbed) error {
 	return nil
 }
 
-func (s *apiSample) addNodes(ctx context.Context, b *testbed.Testbed) error {
-	list, err := b.API.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
+func (s *apiSample) addNodes(ctx context.Context, d *driver.Driver) error {
+	list, err := d.API.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return err
 	}
@@ -128,8 +128,8 @@ func (s *apiSample) addNodes(ctx context.Context, b *testbed.Testbed) error {
 	return nil
 }
 
-func (s *apiSample) addServices(ctx context.Context, b *testbed.Testbed) error {
-	list, err := b.API.CoreV1().Services("").List(ctx, metav1.ListOptions{})
+func (s *apiSample) addServices(ctx context.Context, d *driver.Driver) error {
+	list, err := d.API.CoreV1().Services("").List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return err
 	}
@@ -143,9 +143,9 @@ func (s *apiSample) addServices(ctx context.Context, b *testbed.Testbed) error {
 	return nil
 }
 
-func (s *apiSample) addDeletionCheckedCollections(ctx context.Context, b *testbed.Testbed) error {
+func (s *apiSample) addDeletionCheckedCollections(ctx context.Context, d *driver.Driver) error {
 	for _, path := range deletionCheckedCollections {
-		body, err := b.API.CoreV1().RESTClient().Get().AbsPath(path).SetHeader("Accept", "application/json").DoRaw(ctx)
+		body, err := d.API.CoreV1().RESTClient().Get().AbsPath(path).SetHeader("Accept", "application/json").DoRaw(ctx)
 		if err != nil {
 			return fmt.Errorf("list %s: %w", path, err)
 		}

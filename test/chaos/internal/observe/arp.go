@@ -27,7 +27,7 @@ var (
 func (o *Observer) sampleARP(bridge, address string) error {
 	began := time.Now()
 	var responders []string
-	err := o.testbed.Inside(o.testbed.Switch(), func() (err error) {
+	err := o.driver.Inside(o.driver.Switch(), func() (err error) {
 		responders, err = findARPResponders(bridge, net.ParseIP(address).To4())
 		return err
 	})

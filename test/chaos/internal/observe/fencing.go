@@ -13,11 +13,11 @@ import (
 
 // sampleFencings reads both taints and events: a taint can come and go between two samples, and an event can be lost.
 func (o *Observer) sampleFencings(ctx context.Context) error {
-	nodes, err := o.testbed.API.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
+	nodes, err := o.driver.API.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return err
 	}
-	events, err := o.testbed.API.CoreV1().Events(metav1.NamespaceDefault).List(ctx, metav1.ListOptions{FieldSelector: "reason=NodeFenced"})
+	events, err := o.driver.API.CoreV1().Events(metav1.NamespaceDefault).List(ctx, metav1.ListOptions{FieldSelector: "reason=NodeFenced"})
 	if err != nil {
 		return err
 	}
@@ -41,7 +41,7 @@ func (o *Observer) recordFencing(node string, at time.Time) {
 	if at.Before(o.created) {
 		return // It belongs to an earlier run on the same fleet.
 	}
-	host := o.testbed.HostNumber(node)
+	host := o.driver.HostNumber(node)
 	o.recorder.WithHistory(func(h *history.History) {
 		if !slices.ContainsFunc(h.Fencings, func(f history.Fencing) bool { return f.Host == host && f.At.Sub(at).Abs() < sameFencingWithin }) {
 			h.Fencings = append(h.Fencings, history.Fencing{Host: host, At: at})

@@ -17,7 +17,7 @@ var ruleFilterSedScript string
 
 func (o *Observer) sampleHost(ctx context.Context, host int) error {
 	began := time.Now()
-	out, err := o.testbed.Sh(ctx, host, "rule_filter=$(cat <<'END'\n"+ruleFilterSedScript+"END\n)\n"+resourcesScript)
+	out, err := o.driver.Sh(ctx, host, "rule_filter=$(cat <<'END'\n"+ruleFilterSedScript+"END\n)\n"+resourcesScript)
 	if err != nil {
 		return err
 	}
@@ -60,7 +60,7 @@ func isStatusSampleDue(h *history.History, last, now time.Time) bool {
 
 func (o *Observer) sampleStatus(ctx context.Context, peer int) error {
 	began := time.Now()
-	code, _, err := o.testbed.ExitCode(ctx, peer, "timeout 20 controld status")
+	code, _, err := o.driver.ExitCode(ctx, peer, "timeout 20 controld status")
 	if err != nil {
 		return err
 	}

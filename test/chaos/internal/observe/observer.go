@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tripod-cluster/tripod/test/chaos/internal/driver"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
-	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/workload"
 )
 
@@ -29,21 +29,21 @@ func (s sampler) sampleOnce(ctx context.Context) error {
 
 // Observer takes the observations of a run.
 type Observer struct {
-	testbed       *testbed.Testbed
+	driver        *driver.Driver
 	recorder      *history.Recorder
 	loadBalancers []loadBalancer
 	created       time.Time
 }
 
 // New returns an Observer of the deployed site. It waits until the site's load balancers have addresses.
-func New(ctx context.Context, bed *testbed.Testbed, recorder *history.Recorder) (*Observer, error) {
-	o := &Observer{testbed: bed, recorder: recorder, created: time.Now()}
-	return o, testbed.Retry(ctx, o.findLoadBalancers)
+func New(ctx context.Context, d *driver.Driver, recorder *history.Recorder) (*Observer, error) {
+	o := &Observer{driver: d, recorder: recorder, created: time.Now()}
+	return o, driver.Retry(ctx, o.findLoadBalancers)
 }
 
 // resourceSamplers observe the hosts and then the API, which is the order that the check for leftovers needs.
 func (o *Observer) resourceSamplers() (samplers []sampler) {
-	for _, host := range o.testbed.AllHosts() {
+	for _, host := range o.driver.AllHosts() {
 		samplers = append(samplers, sampler{30 * time.Second, func(ctx context.Context) error { return o.sampleHost(ctx, host) }})
 	}
 	return append(samplers, sampler{10 * time.Second, o.sampleAPI})
@@ -53,22 +53,22 @@ func (o *Observer) allSamplers() []sampler {
 	samplers := []sampler{
 		{2 * time.Second, o.probeAPI},
 		{5 * time.Second, o.sampleFencings},
-		{2 * time.Second, func(context.Context) error { return o.sampleARP(testbed.FirstBridge, o.testbed.VIP()) }},
+		{2 * time.Second, func(context.Context) error { return o.sampleARP(driver.FirstBridge, o.driver.VIP()) }},
 	}
 	for _, lb := range o.loadBalancers {
 		samplers = append(samplers,
 			sampler{2 * time.Second, func(ctx context.Context) error { return o.probeLoadBalancer(ctx, lb) }},
 			sampler{2 * time.Second, func(context.Context) error { return o.sampleARP(lb.bridge, lb.address) }})
 	}
-	for _, host := range o.testbed.AllHosts() {
+	for _, host := range o.driver.AllHosts() {
 		samplers = append(samplers,
 			sampler{time.Second, func(ctx context.Context) error { return o.probeResident(ctx, host) }},
-			sampler{time.Minute, func(ctx context.Context) error { return workload.ReadLog(ctx, o.testbed, o.recorder, host) }})
+			sampler{time.Minute, func(ctx context.Context) error { return workload.ReadLog(ctx, o.driver, o.recorder, host) }})
 	}
-	for peer := 1; peer <= o.testbed.Peers; peer++ {
+	for peer := 1; peer <= o.driver.Peers; peer++ {
 		samplers = append(samplers,
 			o.statusSampler(peer),
-			sampler{30 * time.Second, func(ctx context.Context) error { return workload.AuditWrites(ctx, o.testbed, o.recorder, peer) }})
+			sampler{30 * time.Second, func(ctx context.Context) error { return workload.AuditWrites(ctx, o.driver, o.recorder, peer) }})
 	}
 	return append(samplers, o.resourceSamplers()...)
 }
@@ -77,7 +77,7 @@ func (o *Observer) allSamplers() []sampler {
 func (o *Observer) Run(ctx context.Context) {
 	var group sync.WaitGroup
 	for _, s := range o.allSamplers() {
-		group.Go(func() { testbed.Every(ctx, s.interval, func(ctx context.Context) { _ = s.sampleOnce(ctx) }) })
+		group.Go(func() { driver.Every(ctx, s.interval, func(ctx context.Context) { _ = s.sampleOnce(ctx) }) })
 	}
 	group.Wait()
 }

@@ -8,8 +8,8 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/tripod-cluster/tripod/test/chaos/internal/driver"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
-	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/workload"
 )
 
@@ -19,9 +19,9 @@ type loadBalancer struct {
 }
 
 func (o *Observer) findLoadBalancers(ctx context.Context) error {
-	o.loadBalancers = []loadBalancer{{service: "web", bridge: testbed.FirstBridge}, {service: "web-second", bridge: testbed.SecondBridge}}
+	o.loadBalancers = []loadBalancer{{service: "web", bridge: driver.FirstBridge}, {service: "web-second", bridge: driver.SecondBridge}}
 	for i, lb := range o.loadBalancers {
-		service, err := o.testbed.API.CoreV1().Services(testbed.Namespace).Get(ctx, lb.service, metav1.GetOptions{})
+		service, err := o.driver.API.CoreV1().Services(driver.Namespace).Get(ctx, lb.service, metav1.GetOptions{})
 		if err != nil {
 			return err
 		}
@@ -35,7 +35,7 @@ func (o *Observer) findLoadBalancers(ctx context.Context) error {
 
 func (o *Observer) probeAPI(ctx context.Context) error {
 	return o.probe(ctx, appendToTarget("the API at the virtual IP"), func() error {
-		_, err := o.testbed.API.CoreV1().Namespaces().Get(ctx, testbed.Namespace, metav1.GetOptions{})
+		_, err := o.driver.API.CoreV1().Namespaces().Get(ctx, driver.Namespace, metav1.GetOptions{})
 		return err
 	})
 }
@@ -48,11 +48,11 @@ func (o *Observer) probeResident(ctx context.Context, host int) error {
 	record := func(h *history.History, p history.Probe) {
 		h.ResidentProbesByHost[host] = append(h.ResidentProbesByHost[host], p)
 	}
-	return o.probe(ctx, record, func() error { return o.getHealth(o.testbed.Addr(host) + ":" + workload.ResidentPort) })
+	return o.probe(ctx, record, func() error { return o.getHealth(o.driver.Addr(host) + ":" + workload.ResidentPort) })
 }
 
 func (o *Observer) getHealth(address string) error {
-	client := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DialContext: o.testbed.Dial, DisableKeepAlives: true}}
+	client := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DialContext: o.driver.Dial, DisableKeepAlives: true}}
 	response, err := client.Get("http://" + address + "/healthz")
 	if err != nil {
 		return err

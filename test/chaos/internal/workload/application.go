@@ -3,10 +3,10 @@ package workload
 import (
 	"context"
 
-	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/driver"
 )
 
 // InstallApplication installs a version of the packaged application on a peer. test/chaos/run builds versions 1 and 2.
-func InstallApplication(ctx context.Context, b *testbed.Testbed, peer int, version string) error {
-	return b.RetryShell(ctx, peer, "dpkg --install /srv/chaos/chaos-shop_"+version+"_all.deb")
+func InstallApplication(ctx context.Context, d *driver.Driver, peer int, version string) error {
+	return d.RetryShell(ctx, peer, "dpkg --install /srv/chaos/chaos-shop_"+version+"_all.deb")
 }

@@ -10,20 +10,20 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
+	"github.com/tripod-cluster/tripod/test/chaos/internal/driver"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
-	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
 )
 
 // CreateJobs creates a Job that must run once every ten seconds, until ctx ends.
-func CreateJobs(ctx context.Context, b *testbed.Testbed, recorder *history.Recorder) error {
+func CreateJobs(ctx context.Context, d *driver.Driver, recorder *history.Recorder) error {
 	var job batchv1.Job
-	if err := yaml.UnmarshalStrict([]byte(Manifest(b, "job")), &job); err != nil {
+	if err := yaml.UnmarshalStrict([]byte(Manifest(d, "job")), &job); err != nil {
 		return fmt.Errorf("parse job.yaml: %w", err)
 	}
-	testbed.Every(ctx, 10*time.Second, func(ctx context.Context) {
+	driver.Every(ctx, 10*time.Second, func(ctx context.Context) {
 		// Accidents make requests fail. The invariant workloads-ran notices if all of them do.
 		began := time.Now()
-		if created, err := b.API.BatchV1().Jobs(testbed.Namespace).Create(ctx, &job, metav1.CreateOptions{}); err == nil {
+		if created, err := d.API.BatchV1().Jobs(driver.Namespace).Create(ctx, &job, metav1.CreateOptions{}); err == nil {
 			recorder.WithHistory(func(h *history.History) { h.JobRequestTimeByUID[string(created.UID)] = began })
 		}
 	})
@@ -31,16 +31,16 @@ func CreateJobs(ctx context.Context, b *testbed.Testbed, recorder *history.Recor
 }
 
 // DeleteSuspendedJobs deletes the Jobs that a restore has suspended because they may have run since the snapshot.
-func DeleteSuspendedJobs(ctx context.Context, b *testbed.Testbed) error {
+func DeleteSuspendedJobs(ctx context.Context, d *driver.Driver) error {
 	options := metav1.DeleteOptions{PropagationPolicy: new(metav1.DeletePropagationBackground)}
-	return testbed.Retry(ctx, func(ctx context.Context) error {
-		return b.API.BatchV1().Jobs(testbed.Namespace).DeleteCollection(ctx, options, metav1.ListOptions{LabelSelector: "tripod.dev/suspended-by-restore"})
+	return driver.Retry(ctx, func(ctx context.Context) error {
+		return d.API.BatchV1().Jobs(driver.Namespace).DeleteCollection(ctx, options, metav1.ListOptions{LabelSelector: "tripod.dev/suspended-by-restore"})
 	})
 }
 
 // jobsFinished returns an error unless every Job has completed or failed. An accident may make one fail.
-func jobsFinished(ctx context.Context, b *testbed.Testbed) error {
-	jobs, err := b.API.BatchV1().Jobs(testbed.Namespace).List(ctx, metav1.ListOptions{})
+func jobsFinished(ctx context.Context, d *driver.Driver) error {
+	jobs, err := d.API.BatchV1().Jobs(driver.Namespace).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return err
 	}

@@ -6,13 +6,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tripod-cluster/tripod/test/chaos/internal/driver"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
-	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
 )
 
 // ReadLog records what the pods on a host have logged so far.
-func ReadLog(ctx context.Context, b *testbed.Testbed, recorder *history.Recorder, host int) error {
-	text, err := b.In(ctx, host, "cat", logDir+"/workloads")
+func ReadLog(ctx context.Context, d *driver.Driver, recorder *history.Recorder, host int) error {
+	text, err := d.In(ctx, host, "cat", logDir+"/workloads")
 	if err != nil {
 		return err
 	}
@@ -27,12 +27,12 @@ func ReadLog(ctx context.Context, b *testbed.Testbed, recorder *history.Recorder
 
 // ReadVolumes records the content of every ledger volume. It waits for a record that is newer than the call, so that
 // the loss of the last records cannot be mistaken for an early read.
-func ReadVolumes(ctx context.Context, b *testbed.Testbed, recorder *history.Recorder) error {
+func ReadVolumes(ctx context.Context, d *driver.Driver, recorder *history.Recorder) error {
 	began := time.Now()
-	for ordinal := range b.Hosts() {
+	for ordinal := range d.Hosts() {
 		pod := fmt.Sprintf("ledger-%d", ordinal)
-		err := testbed.Retry(ctx, func(ctx context.Context) error {
-			text, err := b.Kubectl(ctx, "exec", pod, "--", "cat", "/data/records")
+		err := driver.Retry(ctx, func(ctx context.Context) error {
+			text, err := d.Kubectl(ctx, "exec", pod, "--", "cat", "/data/records")
 			if err != nil {
 				return err
 			}

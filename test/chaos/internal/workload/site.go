@@ -12,14 +12,14 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
+	"github.com/tripod-cluster/tripod/test/chaos/internal/driver"
 )
 
 // ApplicationNamespace holds the packaged application and the objects of the manifest file.
 const ApplicationNamespace = "chaos-shop"
 
 // HighPriorityPodPath is the API path of the pod in manifests/urgent.yaml.
-const HighPriorityPodPath = testbed.CorePath + "/pods/urgent"
+const HighPriorityPodPath = driver.CorePath + "/pods/urgent"
 
 // ResidentPort is the node port in manifests/resident.yaml.
 const ResidentPort = "30010"
@@ -31,7 +31,7 @@ const logDir = "/var/lib/chaos"
 var manifests embed.FS
 
 // Manifest returns the named files of manifests/ as one stream, with their placeholders filled in.
-func Manifest(b *testbed.Testbed, names ...string) string {
+func Manifest(d *driver.Driver, names ...string) string {
 	var documents []string
 	for _, name := range names {
 		content, err := manifests.ReadFile("manifests/" + name + ".yaml")
@@ -40,30 +40,30 @@ func Manifest(b *testbed.Testbed, names ...string) string {
 		}
 		documents = append(documents, string(content))
 	}
-	return strings.NewReplacer("HOST_COUNT", strconv.Itoa(b.Hosts()), "LOG_DIR", logDir, "RESIDENT_PORT", ResidentPort, "SECOND_NET", testbed.SecondNet, "SINGLETON_SERVER", b.SwitchAddress(singletonPort)).
+	return strings.NewReplacer("HOST_COUNT", strconv.Itoa(d.Hosts()), "LOG_DIR", logDir, "RESIDENT_PORT", ResidentPort, "SECOND_NET", driver.SecondNet, "SINGLETON_SERVER", d.SwitchAddress(singletonPort)).
 		Replace(strings.Join(documents, "---\n"))
 }
 
 // Deploy brings the site to its initial specification and waits until it is ready. It also undoes what a restore has
 // brought back of a step that was active during the snapshot.
-func Deploy(ctx context.Context, b *testbed.Testbed) error {
-	if err := UncordonAll(ctx, b); err != nil {
+func Deploy(ctx context.Context, d *driver.Driver) error {
+	if err := UncordonAll(ctx, d); err != nil {
 		return err
 	}
-	if err := b.RetryDelete(ctx, HighPriorityPodPath); err != nil {
+	if err := d.RetryDelete(ctx, HighPriorityPodPath); err != nil {
 		return err
 	}
 	// The Services come first, because the client pods find them in their environment.
-	if err := b.RetryApply(ctx, Manifest(b, "network", "ledger", "singleton", "web", "filler", "client", "resident")); err != nil {
+	if err := d.RetryApply(ctx, Manifest(d, "network", "ledger", "singleton", "web", "filler", "client", "resident")); err != nil {
 		return err
 	}
-	return testbed.Retry(ctx, func(ctx context.Context) error { return checkWorkloadsReady(ctx, b) })
+	return driver.Retry(ctx, func(ctx context.Context) error { return checkWorkloadsReady(ctx, d) })
 }
 
 // UncordonAll makes every node schedulable.
-func UncordonAll(ctx context.Context, b *testbed.Testbed) error {
-	for _, host := range b.AllHosts() {
-		if err := b.Uncordon(ctx, host); err != nil {
+func UncordonAll(ctx context.Context, d *driver.Driver) error {
+	for _, host := range d.AllHosts() {
+		if err := d.Uncordon(ctx, host); err != nil {
 			return err
 		}
 	}
@@ -72,18 +72,18 @@ func UncordonAll(ctx context.Context, b *testbed.Testbed) error {
 
 // checkWorkloadsReady returns an error unless every controller of the site has exactly its replicas, all ready and up to date,
 // and every Job has finished.
-func checkWorkloadsReady(ctx context.Context, b *testbed.Testbed) error {
-	apps := b.API.AppsV1()
+func checkWorkloadsReady(ctx context.Context, d *driver.Driver) error {
+	apps := d.API.AppsV1()
 	deployments, err := apps.Deployments("").List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return err
 	}
-	for _, d := range deployments.Items {
-		if s, want := d.Status, *d.Spec.Replicas; s.ObservedGeneration != d.Generation || s.Replicas != want || s.UpdatedReplicas != want || s.ReadyReplicas != want {
-			return fmt.Errorf("deployment %s has %d pods, %d updated and %d ready, want %d", d.Name, s.Replicas, s.UpdatedReplicas, s.ReadyReplicas, want)
+	for _, deployment := range deployments.Items {
+		if s, want := deployment.Status, *deployment.Spec.Replicas; s.ObservedGeneration != deployment.Generation || s.Replicas != want || s.UpdatedReplicas != want || s.ReadyReplicas != want {
+			return fmt.Errorf("deployment %s has %d pods, %d updated and %d ready, want %d", deployment.Name, s.Replicas, s.UpdatedReplicas, s.ReadyReplicas, want)
 		}
 	}
-	sets, err := apps.StatefulSets(testbed.Namespace).List(ctx, metav1.ListOptions{})
+	sets, err := apps.StatefulSets(driver.Namespace).List(ctx, metav1.ListOptions{})
 	if err != nil {
 		return err
 	}
@@ -93,24 +93,24 @@ func checkWorkloadsReady(ctx context.Context, b *testbed.Testbed) error {
 		}
 	}
 	for _, name := range []string{"client", "resident"} {
-		set, err := apps.DaemonSets(testbed.Namespace).Get(ctx, name, metav1.GetOptions{})
+		set, err := apps.DaemonSets(driver.Namespace).Get(ctx, name, metav1.GetOptions{})
 		if err != nil {
 			return err
 		}
-		if got := int(set.Status.NumberReady); got != b.Hosts() {
-			return fmt.Errorf("daemonset %s has %d ready pods, want %d", name, got, b.Hosts())
+		if got := int(set.Status.NumberReady); got != d.Hosts() {
+			return fmt.Errorf("daemonset %s has %d ready pods, want %d", name, got, d.Hosts())
 		}
 	}
-	return jobsFinished(ctx, b)
+	return jobsFinished(ctx, d)
 }
 
 // Reset removes the site and the logs of an earlier run on the same fleet.
-func Reset(ctx context.Context, b *testbed.Testbed) error {
-	if err := Remove(ctx, b); err != nil {
+func Reset(ctx context.Context, d *driver.Driver) error {
+	if err := Remove(ctx, d); err != nil {
 		return err
 	}
-	for _, host := range b.AllHosts() {
-		if err := b.Shell(ctx, host, "rm -f "+logDir+"/workloads"); err != nil {
+	for _, host := range d.AllHosts() {
+		if err := d.Shell(ctx, host, "rm -f "+logDir+"/workloads"); err != nil {
 			return err
 		}
 	}
@@ -118,19 +118,19 @@ func Reset(ctx context.Context, b *testbed.Testbed) error {
 }
 
 // Remove deletes the site's namespace, and waits until it and its PersistentVolumes are gone.
-func Remove(ctx context.Context, b *testbed.Testbed) error {
-	if err := b.RetryDelete(ctx, testbed.CorePath); err != nil {
+func Remove(ctx context.Context, d *driver.Driver) error {
+	if err := d.RetryDelete(ctx, driver.CorePath); err != nil {
 		return err
 	}
-	return testbed.Retry(ctx, func(ctx context.Context) error {
-		namespace, err := b.API.CoreV1().Namespaces().Get(ctx, testbed.Namespace, metav1.GetOptions{})
+	return driver.Retry(ctx, func(ctx context.Context) error {
+		namespace, err := d.API.CoreV1().Namespaces().Get(ctx, driver.Namespace, metav1.GetOptions{})
 		if err == nil {
 			return fmt.Errorf("namespace %s still exists: %v", namespace.Name, namespace.Status.Conditions)
 		}
 		if !apierrors.IsNotFound(err) {
 			return err
 		}
-		volumes, err := b.API.CoreV1().PersistentVolumes().List(ctx, metav1.ListOptions{})
+		volumes, err := d.API.CoreV1().PersistentVolumes().List(ctx, metav1.ListOptions{})
 		if err == nil && len(volumes.Items) > 0 {
 			err = fmt.Errorf("%d PersistentVolumes still exist, such as %s", len(volumes.Items), volumes.Items[0].Name)
 		}

@@ -7,19 +7,19 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/tripod-cluster/tripod/test/chaos/internal/driver"
 	"github.com/tripod-cluster/tripod/test/chaos/internal/history"
-	"github.com/tripod-cluster/tripod/test/chaos/internal/testbed"
 )
 
 // MeasureVolumes records the requested and the actual size of every ledger volume.
-func MeasureVolumes(ctx context.Context, b *testbed.Testbed, recorder *history.Recorder) error {
-	for ordinal := range b.Hosts() {
+func MeasureVolumes(ctx context.Context, d *driver.Driver, recorder *history.Recorder) error {
+	for ordinal := range d.Hosts() {
 		pod := fmt.Sprintf("ledger-%d", ordinal)
-		claim, err := b.API.CoreV1().PersistentVolumeClaims(testbed.Namespace).Get(ctx, "data-"+pod, metav1.GetOptions{})
+		claim, err := d.API.CoreV1().PersistentVolumeClaims(driver.Namespace).Get(ctx, "data-"+pod, metav1.GetOptions{})
 		if err != nil {
 			return err
 		}
-		out, err := b.Kubectl(ctx, "exec", pod, "--", "stat", "-f", "-c", "%b %S", "/data")
+		out, err := d.Kubectl(ctx, "exec", pod, "--", "stat", "-f", "-c", "%b %S", "/data")
 		if err != nil {
 			return err
 		}

@@ -3,11 +3,9 @@
 package doctor
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -17,42 +15,32 @@ import (
 	"github.com/tripod-cluster/tripod/internal/doctor"
 	"github.com/tripod-cluster/tripod/internal/health"
 	"github.com/tripod-cluster/tripod/internal/poll"
-	"github.com/tripod-cluster/tripod/test/fleet"
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
-var hosts = fleet.Fleet{Dir: os.Getenv("FLEET_DIR"), Net: os.Getenv("FLEET_NET"), Prefix: os.Getenv("FLEET_PREFIX")}
+var bed *testbed.Testbed
+
+func TestMain(m *testing.M) {
+	spec := testbed.Spec{Name: "doctor", Peers: 3, Families: "dual", Profile: "cis", Images: []string{"web", "client"}}
+	testbed.Main(m, spec, func(b *testbed.Testbed) { bed = b })
+}
 
 // onSwitch is the host number that stands for the network namespace of the fleet's switch.
 const onSwitch = 0
 
-func try(host int, script string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
-	defer cancel()
-	if host == onSwitch {
-		return hosts.Run(ctx, "sh", "-euc", script)
-	}
-	return hosts.Sh(ctx, host, "export KUBECONFIG=/etc/controld/admin.kubeconfig\n"+script)
-}
-
-func run(t *testing.T, host int, script string) string {
-	t.Helper()
-	out, err := try(host, script)
-	must(t, err)
-	return out
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // inject runs a script now, and the script that undoes it when the test ends.
 func inject(t *testing.T, host int, fault, repair string) {
 	t.Helper()
-	t.Cleanup(func() { run(t, host, repair) })
-	run(t, host, fault)
+	run := func(script string) {
+		t.Helper()
+		if host == onSwitch {
+			bed.Local(t, `exec test/fleet/fleet run sh -euc "$1"`, script)
+		} else {
+			bed.Host(host).Run(t, script)
+		}
+	}
+	t.Cleanup(func() { run(repair) })
+	run(fault)
 }
 
 // apply creates objects for the duration of a test.
@@ -65,7 +53,7 @@ func apply(t *testing.T, manifest string) {
 // diagnose runs the command, and checks that its exit code agrees with its findings.
 func diagnose(t *testing.T, host int) (report doctor.Report) {
 	t.Helper()
-	out, err := try(host, "controld doctor -o json")
+	out, err := bed.Host(host).Try("controld doctor -o json")
 	var exit *exec.ExitError
 	exitedWith2 := errors.As(err, &exit) && exit.ExitCode() == 2
 	if json.Unmarshal([]byte(out), &report) != nil || err != nil && !exitedWith2 || exitedWith2 != (len(report.Findings) > 0) {
@@ -88,13 +76,15 @@ type finding struct {
 }
 
 func (f finding) matches(w health.Warning) bool {
-	return w.Code == f.code && (f.host == 0 || w.Host == hosts.Host(f.host)) && strings.Contains(w.Message, f.message) && strings.Contains(w.NextStep, f.fix)
+	return w.Code == f.code && (f.host == 0 || w.Host == bed.Host(f.host).Name()) && strings.Contains(w.Message, f.message) && strings.Contains(w.NextStep, f.fix)
 }
 
 // checkFindings returns an error unless the report has each finding, and blames no other host with the same code.
 func checkFindings(report doctor.Report, want []finding) error {
 	for _, f := range want {
-		blamesOther := func(w health.Warning) bool { return w.Code == f.code && f.host != 0 && w.Host != hosts.Host(f.host) }
+		blamesOther := func(w health.Warning) bool {
+			return w.Code == f.code && f.host != 0 && w.Host != bed.Host(f.host).Name()
+		}
 		if !slices.ContainsFunc(report.Findings, f.matches) || slices.ContainsFunc(report.Findings, blamesOther) {
 			return fmt.Errorf("got\n%s\nwant the finding %+v, for that host only", text(report), f)
 		}
@@ -107,18 +97,9 @@ func expectFindings(t *testing.T, want ...finding) doctor.Report {
 	t.Helper()
 	start := time.Now()
 	report := diagnose(t, 1)
-	must(t, checkFindings(report, want))
+	testbed.Must(t, checkFindings(report, want))
 	t.Logf("after %v:\n%s", time.Since(start).Round(time.Millisecond), text(report))
 	return report
-}
-
-// await repeats a script on host 1 until it succeeds.
-func await(t *testing.T, script string) {
-	t.Helper()
-	poll.UntilNoError(t, 2*time.Minute, script, func() error {
-		_, err := try(1, script)
-		return err
-	}, poll.Every(time.Second))
 }
 
 // checkHealthy returns an error unless every check has run in full and found nothing.

@@ -1,4 +1,4 @@
-package testbed
+package driver
 
 import (
 	"context"
@@ -7,10 +7,10 @@ import (
 )
 
 // RetryOnPeers runs a script with RetryCommand, on one peer after the other, and returns its standard output.
-func (b *Testbed) RetryOnPeers(ctx context.Context, script string) (out string, err error) {
+func (d *Driver) RetryOnPeers(ctx context.Context, script string) (out string, err error) {
 	attempts := 0
 	err = RetryCommand(ctx, func(ctx context.Context) (err error) {
-		out, err = b.Sh(ctx, attempts%b.Peers+1, script)
+		out, err = d.Sh(ctx, attempts%d.Peers+1, script)
 		attempts++
 		return err
 	})
@@ -18,17 +18,17 @@ func (b *Testbed) RetryOnPeers(ctx context.Context, script string) (out string, 
 }
 
 // SetFencing runs `controld fencing` with "enable" or "disable", until every node has applied the setting.
-func (b *Testbed) SetFencing(ctx context.Context, verb string) error {
+func (d *Driver) SetFencing(ctx context.Context, verb string) error {
 	if verb == "enable" {
 		verb += " --lease-time 6s" // The shortest lease expires most often.
 	}
-	_, err := b.RetryOnPeers(ctx, "timeout 90 controld fencing "+verb+" --timeout 1m")
+	_, err := d.RetryOnPeers(ctx, "timeout 90 controld fencing "+verb+" --timeout 1m")
 	return err
 }
 
 // CheckArmed returns an error unless every node has an armed lease with its final witnesses.
-func (b *Testbed) CheckArmed(ctx context.Context) error {
-	out, err := b.Sh(ctx, 1, "timeout 20 controld fencing status -o json")
+func (d *Driver) CheckArmed(ctx context.Context) error {
+	out, err := d.Sh(ctx, 1, "timeout 20 controld fencing status -o json")
 	if err != nil {
 		return err
 	}
@@ -47,8 +47,8 @@ func (b *Testbed) CheckArmed(ctx context.Context) error {
 			armed++
 		}
 	}
-	if armed != b.Hosts() {
-		return fmt.Errorf("%d of %d nodes are armed: %s", armed, b.Hosts(), out)
+	if armed != d.Hosts() {
+		return fmt.Errorf("%d of %d nodes are armed: %s", armed, d.Hosts(), out)
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-package testbed
+package driver
 
 import (
 	"cmp"
@@ -24,7 +24,7 @@ const (
 var clusterScoped = map[string]bool{"Namespace": true, "AddressPool": true, "PriorityClass": true, "Machine": true, "ValidatingWebhookConfiguration": true}
 
 // Apply applies YAML documents on the server, by default in Namespace.
-func (b *Testbed) Apply(ctx context.Context, manifests string) error {
+func (d *Driver) Apply(ctx context.Context, manifests string) error {
 	for document := range strings.SplitSeq(manifests, "---\n") {
 		var object metav1.PartialObjectMetadata
 		if err := yaml.Unmarshal([]byte(document), &object); err != nil {
@@ -38,7 +38,7 @@ func (b *Testbed) Apply(ctx context.Context, manifests string) error {
 		if !clusterScoped[object.Kind] {
 			prefix = path.Join(prefix, "namespaces", cmp.Or(object.Namespace, Namespace))
 		}
-		err := b.API.CoreV1().RESTClient().Patch(types.ApplyPatchType).AbsPath(prefix, resource.Resource, object.Name).
+		err := d.API.CoreV1().RESTClient().Patch(types.ApplyPatchType).AbsPath(prefix, resource.Resource, object.Name).
 			Param("fieldManager", "chaos").Param("force", "true").Body([]byte(document)).Do(ctx).Error()
 		if err != nil {
 			return fmt.Errorf("apply %s %s: %w", object.Kind, object.Name, err)
@@ -48,21 +48,21 @@ func (b *Testbed) Apply(ctx context.Context, manifests string) error {
 }
 
 // RetryApply applies manifests until that succeeds.
-func (b *Testbed) RetryApply(ctx context.Context, manifests string) error {
-	return Retry(ctx, func(ctx context.Context) error { return b.Apply(ctx, manifests) })
+func (d *Driver) RetryApply(ctx context.Context, manifests string) error {
+	return Retry(ctx, func(ctx context.Context) error { return d.Apply(ctx, manifests) })
 }
 
 // RetryPatch sends a JSON merge patch to an API path until that succeeds.
-func (b *Testbed) RetryPatch(ctx context.Context, path, patch string) error {
+func (d *Driver) RetryPatch(ctx context.Context, path, patch string) error {
 	return Retry(ctx, func(ctx context.Context) error {
-		return b.API.CoreV1().RESTClient().Patch(types.MergePatchType).AbsPath(path).Body([]byte(patch)).Do(ctx).Error()
+		return d.API.CoreV1().RESTClient().Patch(types.MergePatchType).AbsPath(path).Body([]byte(patch)).Do(ctx).Error()
 	})
 }
 
 // RetryDelete deletes the object at an API path, if it exists. It does not wait for the object to go.
-func (b *Testbed) RetryDelete(ctx context.Context, path string) error {
+func (d *Driver) RetryDelete(ctx context.Context, path string) error {
 	return Retry(ctx, func(ctx context.Context) error {
-		if err := b.API.CoreV1().RESTClient().Delete().AbsPath(path).Do(ctx).Error(); !apierrors.IsNotFound(err) {
+		if err := d.API.CoreV1().RESTClient().Delete().AbsPath(path).Do(ctx).Error(); !apierrors.IsNotFound(err) {
 			return err
 		}
 		return nil
@@ -70,9 +70,9 @@ func (b *Testbed) RetryDelete(ctx context.Context, path string) error {
 }
 
 // Uncordon makes a host's node schedulable, if the API has it.
-func (b *Testbed) Uncordon(ctx context.Context, host int) error {
+func (d *Driver) Uncordon(ctx context.Context, host int) error {
 	return Retry(ctx, func(ctx context.Context) error {
-		_, err := b.API.CoreV1().Nodes().Patch(ctx, b.Host(host), types.MergePatchType, []byte(`{"spec": {"unschedulable": null}}`), metav1.PatchOptions{})
+		_, err := d.API.CoreV1().Nodes().Patch(ctx, d.Host(host), types.MergePatchType, []byte(`{"spec": {"unschedulable": null}}`), metav1.PatchOptions{})
 		if apierrors.IsNotFound(err) {
 			return nil
 		}

@@ -1,4 +1,4 @@
-package testbed
+package driver
 
 import (
 	"context"

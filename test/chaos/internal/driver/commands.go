@@ -1,4 +1,4 @@
-package testbed
+package driver
 
 import (
 	"context"
@@ -38,14 +38,14 @@ func RetryCommandFor(ctx context.Context, limit time.Duration, command func(cont
 }
 
 // RetryShell runs a script on a host with RetryCommand.
-func (b *Testbed) RetryShell(ctx context.Context, host int, script string) error {
-	return RetryCommand(ctx, func(ctx context.Context) error { return b.Shell(ctx, host, script) })
+func (d *Driver) RetryShell(ctx context.Context, host int, script string) error {
+	return RetryCommand(ctx, func(ctx context.Context) error { return d.Shell(ctx, host, script) })
 }
 
 // RetryKubectl runs kubectl with RetryCommand.
-func (b *Testbed) RetryKubectl(ctx context.Context, args ...string) error {
+func (d *Driver) RetryKubectl(ctx context.Context, args ...string) error {
 	return RetryCommand(ctx, func(ctx context.Context) error {
-		_, err := b.Kubectl(ctx, args...)
+		_, err := d.Kubectl(ctx, args...)
 		return err
 	})
 }

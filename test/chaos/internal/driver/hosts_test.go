@@ -1,4 +1,4 @@
-package testbed
+package driver
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/tripod-cluster/tripod/test/chaos/internal/schedule"
 )
@@ -13,8 +14,8 @@ import (
 func TestExtend_DoesNotRepeatAFailedJoin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		joins := 0
-		b := &Testbed{Topology: schedule.Topology{Peers: 3, Workers: 1}}
-		b.Sh = func(_ context.Context, _ int, script string) (string, error) {
+		d := &Driver{Topology: schedule.Topology{Peers: 3, Workers: 1}}
+		d.Sh = func(_ context.Context, _ int, script string) (string, error) {
 			switch {
 			case strings.HasPrefix(script, "noded join"):
 				joins++
@@ -24,7 +25,8 @@ func TestExtend_DoesNotRepeatAFailedJoin(t *testing.T) {
 			}
 			return "output", nil
 		}
-		if err := b.AddRemainingHosts(t.Context()); err == nil || joins != 1 {
+		undisturbed := WithDisturbanceCheck(t.Context(), func(time.Time) bool { return false })
+		if err := d.Join(undisturbed, 4, "noded", 1); err == nil || joins != 1 {
 			t.Errorf("got %d joins and error %v, want one join and its error", joins, err)
 		}
 	})
