@@ -10,7 +10,7 @@ import (
 	"github.com/tripod-cluster/tripod/test/chaos/internal/schedule"
 )
 
-// nextVersionSuffix ends the version of the packages that test/chaos/run builds for the upgrade.
+// nextVersionSuffix ends the version of the packages that test/chaos/fleet.go builds for the upgrade.
 const nextVersionSuffix = "+next"
 
 // upgradeTimeoutPerHost limits an upgrade or a rollback, which handles one host after the other.

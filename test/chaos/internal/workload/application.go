@@ -6,7 +6,7 @@ import (
 	"github.com/tripod-cluster/tripod/test/chaos/internal/driver"
 )
 
-// InstallApplication installs a version of the packaged application on a peer. test/chaos/run builds versions 1 and 2.
+// InstallApplication installs a version of the packaged application on a peer. test/chaos/fleet.go builds versions 1 and 2.
 func InstallApplication(ctx context.Context, d *driver.Driver, peer int, version string) error {
 	return d.RetryShell(ctx, peer, "dpkg --install /srv/chaos/chaos-shop_"+version+"_all.deb")
 }
