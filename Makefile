@@ -261,7 +261,7 @@ e2e: test-fleet ## end-to-end tests on the fleet; SHORT=1: the tests in test/e2e
 	  $(call fleet_suite,./test/e2e $(if $(IS_SHORT)$(SLICE)$(RUN),,./test/benchnode -p 1),60m,-run "$$pattern")
 
 benchnode-test: test-fleet ## a short run of the node benchmark, which a whole `make e2e` includes
-	@$(call fleet_suite,./test/benchnode,30m)
+	@$(call suite,./test/benchnode,30m)
 
 # The default is a node's pod limit. `make e2e` uses fewer.
 CLAIMS ?= 110
@@ -276,7 +276,7 @@ runtimes: test-fleet ## upgrade a host to containerd 1.7 and 2 under running pod
 
 examples-test: export IMAGE_SOURCE ?= packages,registry
 examples-test: test-fleet examples ## install, test and remove the example packages on the fleet
-	@$(call fleet_suite,./test/examples,30m)
+	@$(call suite,./test/examples,30m)
 
 # Upstream's tests get their Kubernetes version from linker flags.
 conformance-build: deps
@@ -318,26 +318,29 @@ upgrade: repo images ## test a rolling upgrade from each release under write loa
 upgrade-flat: bundle ## test `controld upgrade` from 5edfa3c and its flat repository
 	@test/upgrade/from-flat-bundle
 
+print_figures = sed -n 's/.*figure: /figure: /p' $(T)/logs/$@.log
 site: bundle ## test air-gapped installation, the supply, applications and upgrades on a separate fleet; EARLIER=commit; SHORT=1: no kills or reboots
-	@test/site/run $(if $(IS_SHORT),-short)
+	@$(call suite,./test/site,90m,-skip '^Test(Pages|Readme)_' $(if $(IS_SHORT),-short))
+	@$(print_figures)
 
 docs-test: bundle ## run the commands of the quick start, installation, backup and upgrade pages on fleets; removes the fleet of `make up`
-	@test/site/run pages
+	@$(call suite,./test/site,60m,-run '^TestPages_')
 
 readme-test: deb ## run the README's installation on bare hosts; RELEASE=trixie; SHORT=1: two hosts, without Prometheus
-	@$(if $(RELEASE),FLEET_RELEASE=$(RELEASE)) test/site/run-readme $(if $(IS_SHORT),-short)
+	@$(if $(RELEASE),FLEET_RELEASE=$(RELEASE)) $(call suite,./test/site,45m,-run '^TestReadme_' $(if $(IS_SHORT),-short))
 
 updates-test: bundle ## test an update bundle that is built from a site's inventory
-	@test/updates/run
+	@$(call suite,./test/updates,30m)
+	@$(print_figures)
 
 automation-test: bundle ## run the manual's Ansible playbook twice
-	@test/automation/run "$(BUNDLE_DIR)/tripod-$$(dpkg-deb --field $(T)/deb/controld_*.deb Version)-$(ARCH).tar"
+	@$(call suite,./test/automation,60m,-bundle "$(BUNDLE_DIR)/tripod-$$(dpkg-deb --field $(T)/deb/controld_*.deb Version)-$(ARCH).tar")
 
 releases-test: deb images ## test a cluster of Debian 12 and 13 hosts; SHORT=1: without the upgrade of a host from 12 to 13
-	@test/releases/run $(if $(IS_SHORT),-short)
+	@$(call suite,./test/releases,60m,$(if $(IS_SHORT),-short))
 
 hosts-test: repo images ## test hosts with several networks, a proxy, a changed address or a cloned disk
-	@test/hosts/run
+	@$(call suite,./test/hosts,40m)
 
 doctor-test: repo images ## inject faults that `controld doctor` must name; RUN=subtest pattern
 	@$(call suite,./test/doctor,40m,-run '/($(RUN))')
@@ -349,7 +352,7 @@ security-test: repo images ## test trust boundaries, security profiles, encrypti
 	@$(call suite,./test/security,60m,-run '$(if $(IS_SHORT),^TestAccess_,$(RUN))')
 
 requirements-test: repo images ## test five peers, role labels, standalone schedulers, packing, the latency alert and the HPA; RUN=pattern; SHORT=1: the loss of two peers
-	@test/requirements/run -run '$(if $(IS_SHORT),^TestFivePeers_,$(RUN))'
+	@$(call suite,./test/requirements,40m,-run '$(if $(IS_SHORT),^TestFivePeers_,$(RUN))')
 
 autoscaling-test: repo images ## test the autoscaler and power commands on six hosts with simulated BMCs; SHORT=1: two hosts
 	@$(call suite,./test/autoscaling,40m,$(if $(IS_SHORT),-short))
@@ -364,7 +367,7 @@ fencing-test: repo images ## test and time the failover of PostgreSQL, and maint
 
 # A step takes about 10 s; STEPS=5 for a short run.
 years: repo images ## simulate eleven years of unattended certificate renewal with an offset clock; STEPS=67 DAYS=60
-	@.ci/gotest years test/years/run -steps $(or $(STEPS),67) -days $(or $(DAYS),60)
+	@$(call suite,./test/years,24h,-run '^TestYears_' -steps $(or $(STEPS),67) -days $(or $(DAYS),60))
 
 chaos: SCHEDULE ?= $(if $(IS_SHORT),test/chaos/schedules/short.txt)
 chaos: repo images ## operator actions and accidents on a fleet of its own, with invariants checked; TIME=30m (default 10m) SEED=n SCHEDULE=file PEERS=5 WORKERS=2; SHORT=1: a fixed schedule of two minutes
@@ -445,7 +448,8 @@ bench-node: test-fleet ## benchmark noded against upstream's kubelet and kube-pr
 	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test $(TAGS) -vet=off ./test/benchnode -count=1 -v -run '^TestBench/$(PART)' -timeout 150m
 
 bench-supply: bundle ## benchmark ten 200 MB image pulls from the supply against a single registry, and idle peers with up to 250 nodes
-	@test/site/run -pulls
+	@$(call suite,./test/site,60m,-run '^TestSite_' -pulls)
+	@$(print_figures)
 
 bench-dataplane: deps ## benchmark service rules against kube-proxy, and network policies; PART=services (policies), MODES=iptables,ipvs, SERVICES=1000; .tripod/bench/PART.json
 	@mkdir -p $(T)/bench $(T)/plane

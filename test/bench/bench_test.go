@@ -16,17 +16,13 @@ import (
 
 	access "github.com/tripod-cluster/tripod/test/cluster"
 	"github.com/tripod-cluster/tripod/test/figure"
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 var cluster access.Cluster
 
 func TestMain(m *testing.M) {
-	var err error
-	if cluster, err = access.FromEnv(); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
-	os.Exit(m.Run())
+	testbed.Main(m, testbed.Spec{Name: "bench", Attach: true}, func(b *testbed.Testbed) { cluster = b.Cluster() })
 }
 
 // TestBench measures the daemons at rest first, before anything has made them work.

@@ -14,8 +14,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
-	access "github.com/tripod-cluster/tripod/test/cluster"
+	"github.com/tripod-cluster/tripod/test/cluster"
 	"github.com/tripod-cluster/tripod/test/figure"
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 	"github.com/tripod-cluster/tripod/test/load"
 )
 
@@ -56,20 +57,15 @@ func fullScale(t *testing.T) scale {
 
 var (
 	// out is the directory for node.json. If it is empty, the kubelet is not measured.
-	out     = os.Getenv("TRIPOD_BENCH")
-	cluster access.Cluster
+	out = os.Getenv("TRIPOD_BENCH")
+	bed *testbed.Testbed
 )
 
 // The hosts that are measured.
 const nodedHost, kubeletHost = 2, 3
 
 func TestMain(m *testing.M) {
-	var err error
-	if cluster, err = access.FromEnv(); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
-	os.Exit(m.Run())
+	testbed.Main(m, testbed.Spec{Name: "benchnode", Attach: true}, func(b *testbed.Testbed) { bed = b })
 }
 
 // node is a host with the node agent under measurement.
@@ -85,14 +81,14 @@ type node struct {
 // newNode describes a host whose agents run as the given systemd units.
 func newNode(t *testing.T, agent string, host int, units ...string) node {
 	t.Helper()
-	n := node{agentName: agent, host: host, runtimeProcess: unitProcess(t, host, "containerd"), apiUsers: []string{"system:node:" + cluster.Host(host)}}
+	n := node{agentName: agent, host: host, runtimeProcess: unitProcess(t, host, "containerd"), apiUsers: []string{"system:node:" + bed.Host(host).Name()}}
 	for _, u := range units {
 		n.agentProcesses = append(n.agentProcesses, unitProcess(t, host, u))
 	}
 	return n
 }
 
-func (n node) name() string { return cluster.Host(n.host) }
+func (n node) name() string { return bed.Host(n.host).Name() }
 
 // benchFixture is the fixture shared by all parts of the benchmark.
 type benchFixture struct {
@@ -103,17 +99,13 @@ type benchFixture struct {
 
 // TestBench measures if TRIPOD_BENCH names the directory for node.json. Otherwise it is a smoke test of each part.
 func TestBench(t *testing.T) {
-	eventually(t, "the cluster is healthy", cluster.Whole)
-	r := &benchFixture{scale: smokeScale}
-	var err error
-	if r.client, err = cluster.Client(""); err != nil {
-		t.Fatal(err)
-	}
+	eventually(t, "the cluster is healthy", bed.CheckHealthy)
+	r := &benchFixture{scale: smokeScale, client: bed.Client(t)}
 	if out != "" {
 		r.scale = fullScale(t)
 		for _, host := range []int{nodedHost, kubeletHost} {
 			drainNode(t, host)
-			runOnHost(t, host, "systemctl restart containerd noded") // start fresh, like the kubelet
+			bed.Host(host).Run(t, "systemctl restart containerd noded") // start fresh, like the kubelet
 		}
 		r.nodes = []node{r.switchToKubelet(t, kubeletHost)}
 	}
@@ -146,8 +138,8 @@ func TestBench(t *testing.T) {
 // drainNode drains a node and keeps it cordoned until the test ends.
 func drainNode(t *testing.T, host int) {
 	t.Helper()
-	kubectl(t, "drain", cluster.Host(host), "--ignore-daemonsets", "--delete-emptydir-data", "--force", "--timeout=120s")
-	t.Cleanup(func() { kubectl(t, "uncordon", cluster.Host(host)) })
+	bed.Kubectl(t, "drain", bed.Host(host).Name(), "--ignore-daemonsets", "--delete-emptydir-data", "--force", "--timeout=120s")
+	t.Cleanup(func() { bed.Kubectl(t, "uncordon", bed.Host(host).Name()) })
 }
 
 // pinPodToNode makes a pod schedule on this node, even while the node is cordoned.
@@ -183,37 +175,11 @@ func (r *benchFixture) createNamespace(t *testing.T) string {
 	return ns.Name
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-func kubectl(t *testing.T, args ...string) string {
-	t.Helper()
-	output, err := cluster.Kubectl(args...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return output
-}
-
-// runOnHost runs a shell script in a host.
-func runOnHost(t *testing.T, host int, script string) string {
-	t.Helper()
-	output, err := cluster.Script(host, script)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return output
-}
-
 // waitTimeout is long enough for a busy machine.
 const waitTimeout = 4 * time.Minute
 
 // eventually polls until f returns nil, and fails with its last error after the timeout.
 func eventually(t *testing.T, what string, f func() error) {
 	t.Helper()
-	access.Eventually(t, waitTimeout, what, f)
+	cluster.Eventually(t, waitTimeout, what, f)
 }

@@ -3,7 +3,6 @@
 package benchnode
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"os"
@@ -13,6 +12,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 // kubeletInstallDir is the directory of the kubelet's program and configuration on its host.
@@ -65,16 +66,16 @@ systemctl start noded
 func (r *benchFixture) switchToKubelet(t *testing.T, host int) node {
 	t.Helper()
 	n := node{host: host}
-	fill := strings.NewReplacer("DIR", kubeletInstallDir, "VIP", cluster.VIP())
-	runOnHost(t, n.host, "systemctl stop noded")
+	fill := strings.NewReplacer("DIR", kubeletInstallDir, "VIP", bed.Fleet.VIP())
+	bed.Host(n.host).Run(t, "systemctl stop noded")
 	t.Cleanup(func() {
 		logJournalTail(t, n, "bench-kubelet")
-		runOnHost(t, n.host, fill.Replace(kubeletTeardownScript))
-		eventually(t, "the cluster is healthy", cluster.Whole)
+		bed.Host(n.host).Run(t, fill.Replace(kubeletTeardownScript))
+		eventually(t, "the cluster is healthy", bed.CheckHealthy)
 	})
-	runOnHost(t, n.host, fill.Replace(kubeletSetupScript))
+	bed.Host(n.host).Run(t, fill.Replace(kubeletSetupScript))
 	copyBinaryToHost(t, n.host, "kubelet")
-	runOnHost(t, n.host, fill.Replace("systemd-run -q --unit bench-kubelet -p Delegate=yes -p LimitNOFILE=1048576 DIR/kubelet --config DIR/config.yaml --kubeconfig DIR/kubeconfig"))
+	bed.Host(n.host).Run(t, fill.Replace("systemd-run -q --unit bench-kubelet -p Delegate=yes -p LimitNOFILE=1048576 DIR/kubelet --config DIR/config.yaml --kubeconfig DIR/kubeconfig"))
 	eventually(t, "the kubelet says that its node is ready", func() error {
 		got, err := r.client.CoreV1().Nodes().Get(t.Context(), n.name(), metav1.GetOptions{})
 		if err != nil {
@@ -97,14 +98,14 @@ func (r *benchFixture) switchToKubelet(t *testing.T, host int) node {
 func logJournalTail(t *testing.T, n node, unit string) {
 	t.Helper()
 	if t.Failed() {
-		t.Logf("the journal of %s ends with:\n%s", unit, runOnHost(t, n.host, "journalctl -q --no-pager -o cat -n 40 -u "+unit+" | cut -c1-400"))
+		t.Logf("the journal of %s ends with:\n%s", unit, bed.Host(n.host).Run(t, "journalctl -q --no-pager -o cat -n 40 -u "+unit+" | cut -c1-400"))
 	}
 }
 
 // copyBinaryToHost copies one of upstream's programs to a host.
 func copyBinaryToHost(t *testing.T, host int, program string) {
 	t.Helper()
-	f, err := os.Open(filepath.Join(cluster.State, "plane", program))
+	f, err := os.Open(filepath.Join(bed.State, "plane", program))
 	if err != nil {
 		t.Fatalf("%v: make bench-node builds it", err)
 	}
@@ -115,11 +116,6 @@ func copyBinaryToHost(t *testing.T, host int, program string) {
 // writeHostFile creates a file on a host.
 func writeHostFile(t *testing.T, host int, path, mode string, content io.Reader) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
-	defer cancel()
-	c := cluster.Command(ctx, "in", fmt.Sprint(host), "sh", "-c", `umask 077 && cat >"$0" && chmod "$1" "$0"`, path, mode)
-	c.Stdin = content
-	if output, err := c.CombinedOutput(); err != nil {
-		t.Fatalf("write %s on host %d: %v: %s", path, host, err, output)
-	}
+	_, err := bed.Host(host).Exec(t.Context(), content, fmt.Sprintf("umask 077; cat >%s; chmod %s %[1]s", testbed.Quote(path), mode))
+	testbed.Must(t, err)
 }

@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/tripod-cluster/tripod/test/figure"
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 // benchPodLatency measures pod startup and deletion latency.
@@ -114,6 +115,6 @@ func runConcurrently(t *testing.T, n int, request func(i int) error) time.Time {
 		wg.Go(func() { errs[i] = request(i) })
 	}
 	wg.Wait()
-	must(t, errors.Join(errs...))
+	testbed.Must(t, errors.Join(errs...))
 	return began
 }

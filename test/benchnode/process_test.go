@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 // clockTick is the unit of the times in /proc/PID/stat on every Linux.
@@ -20,16 +22,16 @@ type procDir string
 
 func unitProcess(t *testing.T, host int, unit string) procDir {
 	t.Helper()
-	first, err := cluster.Do(t.Context(), "pid", strconv.Itoa(host))
-	must(t, err)
-	own := runOnHost(t, host, "systemctl show -p MainPID --value "+unit)
-	return procDir(fmt.Sprintf("/proc/%s/root/proc/%s", strings.TrimSpace(first), strings.TrimSpace(own)))
+	first, err := bed.Fleet.Do(t.Context(), "pid", strconv.Itoa(host))
+	testbed.Must(t, err)
+	own := bed.Host(host).Run(t, "systemctl show -p MainPID --value "+unit)
+	return procDir(fmt.Sprintf("/proc/%s/root/proc/%s", strings.TrimSpace(first), own))
 }
 
 func (p procDir) read(t *testing.T, file string) string {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join(string(p), file))
-	must(t, err)
+	testbed.Must(t, err)
 	return string(b)
 }
 
@@ -41,7 +43,7 @@ func (p procDir) cpuTime(t *testing.T) time.Duration {
 	// The name in parentheses can contain any character. Fields 12 to 15 after it are utime, stime, cutime and cstime.
 	for _, field := range strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:])[11:15] {
 		n, err := strconv.Atoi(field)
-		must(t, err)
+		testbed.Must(t, err)
 		ticks += n
 	}
 	return time.Duration(ticks) * clockTick

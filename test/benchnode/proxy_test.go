@@ -11,6 +11,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	rbacv1 "k8s.io/api/rbac/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 // kubeProxyStartScript runs kube-proxy with its defaults, but leaves the conntrack table size alone, which is global to this
@@ -39,29 +41,29 @@ func (r *benchFixture) startKubeProxy(t *testing.T, n node, fill *strings.Replac
 	t.Helper()
 	ns := r.createNamespace(t)
 	account, err := r.client.CoreV1().ServiceAccounts(ns).Create(t.Context(), &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Name: "kube-proxy"}}, metav1.CreateOptions{})
-	must(t, err)
+	testbed.Must(t, err)
 	bindings := r.client.RbacV1().ClusterRoleBindings()
 	_, err = bindings.Create(t.Context(), &rbacv1.ClusterRoleBinding{
 		ObjectMeta: metav1.ObjectMeta{Name: ns},
 		RoleRef:    rbacv1.RoleRef{Kind: "ClusterRole", Name: "system:node-proxier"},
 		Subjects:   []rbacv1.Subject{{Kind: rbacv1.ServiceAccountKind, Namespace: ns, Name: account.Name}},
 	}, metav1.CreateOptions{})
-	must(t, err)
-	t.Cleanup(func() { must(t, bindings.Delete(context.Background(), ns, metav1.DeleteOptions{})) })
+	testbed.Must(t, err)
+	t.Cleanup(func() { testbed.Must(t, bindings.Delete(context.Background(), ns, metav1.DeleteOptions{})) })
 	day := int64(24 * 3600)
 	token, err := r.client.CoreV1().ServiceAccounts(ns).CreateToken(t.Context(), account.Name,
 		&authenticationv1.TokenRequest{Spec: authenticationv1.TokenRequestSpec{ExpirationSeconds: &day}}, metav1.CreateOptions{})
-	must(t, err)
+	testbed.Must(t, err)
 	writeHostFile(t, n.host, kubeletInstallDir+"/proxy.token", "600", strings.NewReader(token.Status.Token))
 	copyBinaryToHost(t, n.host, "kube-proxy")
 
 	t.Cleanup(func() {
 		logJournalTail(t, n, "bench-kube-proxy")
-		runOnHost(t, n.host, kubeProxyStopScript)
+		bed.Host(n.host).Run(t, kubeProxyStopScript)
 	})
-	runOnHost(t, n.host, fill.Replace(kubeProxyStartScript))
+	bed.Host(n.host).Run(t, fill.Replace(kubeProxyStartScript))
 	eventually(t, "kube-proxy has written the rules of the API's Service", func() error {
-		_, err := cluster.Script(n.host, "nft list ruleset | grep -q 'chain service-.*default/kubernetes/tcp/https'")
+		_, err := bed.Host(n.host).Try("nft list ruleset | grep -q 'chain service-.*default/kubernetes/tcp/https'")
 		return err
 	})
 	return "system:serviceaccount:" + ns + ":" + account.Name

@@ -13,7 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	access "github.com/tripod-cluster/tripod/test/cluster"
+	"github.com/tripod-cluster/tripod/test/cluster"
 	"github.com/tripod-cluster/tripod/test/figure"
 )
 
@@ -66,15 +66,13 @@ func (r *benchFixture) installCSIDriver(t *testing.T) {
 	var names []string
 	for _, n := range r.nodes {
 		names = append(names, n.name())
-		t.Cleanup(func() { runOnHost(t, n.host, "rm -rf /var/lib/csidriver") })
+		t.Cleanup(func() { bed.Host(n.host).Run(t, "rm -rf /var/lib/csidriver") })
 	}
 	t.Cleanup(func() {
-		kubectl(t, "delete", "csidriver", access.CSIDriver)
-		kubectl(t, "-n", ns, "delete", "daemonset", "driver", "--cascade=foreground")
+		bed.Kubectl(t, "delete", "csidriver", cluster.CSIDriver)
+		bed.Kubectl(t, "-n", ns, "delete", "daemonset", "driver", "--cascade=foreground")
 	})
-	if _, err := cluster.Apply(ns, access.CSIDriverOn(names...)); err != nil {
-		t.Fatal(err)
-	}
+	bed.Apply(t, ns, cluster.CSIDriverOn(names...))
 	for _, n := range r.nodes {
 		eventually(t, "the driver registers on "+n.name(), func() error {
 			c, err := r.client.StorageV1().CSINodes().Get(t.Context(), n.name(), metav1.GetOptions{})
@@ -82,7 +80,7 @@ func (r *benchFixture) installCSIDriver(t *testing.T) {
 				return err
 			}
 			for _, d := range c.Spec.Drivers {
-				if d.Name == access.CSIDriver {
+				if d.Name == cluster.CSIDriver {
 					return nil
 				}
 			}
@@ -103,7 +101,7 @@ type startupTimingsList []*startupTimings
 // createVolume creates a volume and a PersistentVolume that is pre-bound to the named PVC.
 func (r *benchFixture) createVolume(t *testing.T, n node, ns, name string) {
 	t.Helper()
-	runOnHost(t, n.host, fmt.Sprintf(`d=/var/lib/csidriver/volumes/%[1]s; mkdir -p $d/data; echo '{"ID":"%[1]s","Bytes":1048576}' >$d/volume.json`, name))
+	bed.Host(n.host).Run(t, fmt.Sprintf(`d=/var/lib/csidriver/volumes/%[1]s; mkdir -p $d/data; echo '{"ID":"%[1]s","Bytes":1048576}' >$d/volume.json`, name))
 	_, err := r.client.CoreV1().PersistentVolumes().Create(t.Context(), &corev1.PersistentVolume{
 		ObjectMeta: metav1.ObjectMeta{Name: ns + "-" + name},
 		Spec: corev1.PersistentVolumeSpec{
@@ -111,7 +109,7 @@ func (r *benchFixture) createVolume(t *testing.T, n node, ns, name string) {
 			AccessModes:                   []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce},
 			PersistentVolumeReclaimPolicy: corev1.PersistentVolumeReclaimRetain,
 			ClaimRef:                      &corev1.ObjectReference{Namespace: ns, Name: name},
-			PersistentVolumeSource:        corev1.PersistentVolumeSource{CSI: &corev1.CSIPersistentVolumeSource{Driver: access.CSIDriver, VolumeHandle: name}},
+			PersistentVolumeSource:        corev1.PersistentVolumeSource{CSI: &corev1.CSIPersistentVolumeSource{Driver: cluster.CSIDriver, VolumeHandle: name}},
 		},
 	}, metav1.CreateOptions{})
 	if err != nil {
@@ -194,7 +192,7 @@ func (r *benchFixture) deletePodsAndWait(t *testing.T, ns string, names ...strin
 // readMountAndStartTimes fills in the mount and process start times, which are recorded only on the host.
 func (r *benchFixture) readMountAndStartTimes(t *testing.T, n node, all startupTimingsList) {
 	t.Helper()
-	output := runOnHost(t, n.host, "cd /var/lib/csidriver; grep NodePublishVolume done; cd volumes; stat -c '%.9Y started %n' */data/started")
+	output := bed.Host(n.host).Run(t, "cd /var/lib/csidriver; grep NodePublishVolume done; cd volumes; stat -c '%.9Y started %n' */data/started")
 	mounted, started := map[string]time.Time{}, map[string]time.Time{}
 	for line := range strings.Lines(output) {
 		var when, what, which string

@@ -14,8 +14,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
-	access "github.com/tripod-cluster/tripod/test/cluster"
+	"github.com/tripod-cluster/tripod/test/cluster"
 	"github.com/tripod-cluster/tripod/test/figure"
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 // Kinds of writes. A request counts for the first kind that matches.
@@ -50,9 +51,9 @@ func flowSchemaName(n node, kind int) string { return fmt.Sprintf("bench-%s-%d",
 func (r *benchFixture) newWriteCounter(t *testing.T) writeCounter {
 	t.Helper()
 	c := writeCounter{nodes: r.nodes}
-	for i := 1; i <= access.Hosts; i++ {
-		peer, err := cluster.Client(cluster.Addr(i))
-		must(t, err)
+	for i := 1; i <= cluster.Hosts; i++ {
+		peer, err := bed.Cluster().Client(bed.Fleet.Addr(i))
+		testbed.Must(t, err)
 		c.peers = append(c.peers, peer)
 	}
 	schemas := r.client.FlowcontrolV1().FlowSchemas()
@@ -74,8 +75,10 @@ func (r *benchFixture) newWriteCounter(t *testing.T) writeCounter {
 					}}}},
 				},
 			}, metav1.CreateOptions{})
-			must(t, err)
-			t.Cleanup(func() { must(t, schemas.Delete(context.Background(), flowSchemaName(n, kind), metav1.DeleteOptions{})) })
+			testbed.Must(t, err)
+			t.Cleanup(func() {
+				testbed.Must(t, schemas.Delete(context.Background(), flowSchemaName(n, kind), metav1.DeleteOptions{}))
+			})
 		}
 	}
 	// Wait until every peer has loaded the last FlowSchema. A request is counted even if it is then rejected.
@@ -100,10 +103,10 @@ func (c writeCounter) read(t *testing.T) []writeCounts {
 	sums := map[string]float64{}
 	for _, peer := range c.peers {
 		page, err := peer.CoreV1().RESTClient().Get().AbsPath("/metrics").DoRaw(t.Context())
-		must(t, err)
+		testbed.Must(t, err)
 		for _, m := range dispatchedMetricPattern.FindAllStringSubmatch(string(page), -1) {
 			n, err := strconv.ParseFloat(m[2], 64)
-			must(t, err)
+			testbed.Must(t, err)
 			sums[m[1]] += n
 		}
 	}

@@ -49,14 +49,14 @@ func (s exampleCluster) checkIngressResponds(t *testing.T) {
 	trusted := x509.NewCertPool()
 	trusted.AppendCertsFromPEM(chain)
 	cluster.Eventually(t, time.Minute, "the page, at the address that the Ingress shows", func() error {
-		address, err := s.Kubectl("-n", "default", "get", "ingress", "hello", "-o", "jsonpath={.status.loadBalancer.ingress[0].ip}")
+		address, err := s.TryKubectl("-n", "default", "get", "ingress", "hello", "-o", "jsonpath={.status.loadBalancer.ingress[0].ip}")
 		if err != nil || address == "" {
 			return fmt.Errorf("it shows no address: %v", err)
 		}
 		client := http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{
 			TLSClientConfig: &tls.Config{RootCAs: trusted}, DisableKeepAlives: true,
 			DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
-				return s.Dial(ctx, network, net.JoinHostPort(address, "443"))
+				return s.Fleet.Dial(ctx, network, net.JoinHostPort(address, "443"))
 			},
 		}}
 		answer, err := client.Get("https://hello.example/")

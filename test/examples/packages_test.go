@@ -4,38 +4,34 @@ package examples
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/tripod-cluster/tripod/test/cluster"
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 // packages lists the example packages. Each installs into a namespace of the same name.
 const packages = "tripod-ingress tripod-prometheus"
 
-const aptGetCommand = "DEBIAN_FRONTEND=noninteractive apt-get -y -qq -o Dpkg::Use-Pty=0 "
+const aptGetCommand = "apt-get -y -qq -o Dpkg::Use-Pty=0 "
 
 // exampleCluster is the cluster under test.
-type exampleCluster struct{ cluster.Cluster }
+type exampleCluster struct{ *testbed.Testbed }
 
 func TestExamples(t *testing.T) {
-	c, err := cluster.FromEnv()
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := exampleCluster{c}
-	cluster.Eventually(t, 2*time.Minute, "the cluster is healthy", s.Whole)
+	s := exampleCluster{testbed.New(t, testbed.Spec{Name: "examples", Attach: true})}
+	cluster.Eventually(t, 2*time.Minute, "the cluster is healthy", s.CheckHealthy)
 	s.addBundle(t)
 	t.Cleanup(func() {
-		s.runOnHost(t, 1, aptGetCommand+"purge "+packages)
-		s.kubectl(t, "delete namespace --ignore-not-found "+packages)
+		s.Host(1).Run(t, aptGetCommand+"purge "+packages)
+		s.Host(1).Run(t, "kubectl delete namespace --ignore-not-found "+packages)
 	})
-	s.runOnHost(t, 1, aptGetCommand+"update; "+aptGetCommand+"install "+packages)
-	s.kubectl(t, "-n tripod-ingress rollout status deployment/ingress --timeout=4m")
-	s.kubectl(t, "-n tripod-prometheus rollout status deployment/prometheus --timeout=4m")
+	s.Host(1).Run(t, aptGetCommand+"update; "+aptGetCommand+"install "+packages)
+	s.Host(1).Run(t, "kubectl -n tripod-ingress rollout status deployment/ingress --timeout=4m")
+	s.Host(1).Run(t, "kubectl -n tripod-prometheus rollout status deployment/prometheus --timeout=4m")
 
 	t.Run("an Ingress answers from outside with its certificate", s.checkIngressResponds)
 	t.Run("all peers and nodes are scraped", s.checkAllTargetsScraped)
@@ -50,24 +46,16 @@ func (s exampleCluster) addBundle(t *testing.T) {
 	if err != nil || len(found) != 1 {
 		t.Fatalf("bundles of the examples in %s: %q, %v: run `make examples`", s.State, found, err)
 	}
-	bundle, err := os.Open(found[0])
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer bundle.Close()
-	add := s.Command(t.Context(), "in", "1", "sh", "-euc", `trap 'rm -f "$0"' EXIT; cat >"$0"; timeout 300 controld supply add "$0"`, "/var/tmp/examples.tar")
-	add.Stdin = bundle
-	if out, err := add.CombinedOutput(); err != nil {
-		t.Fatalf("controld supply add: %v\n%s", err, out)
-	}
+	s.Host(1).CopyFile(t, found[0], "/var/tmp/examples.tar")
+	s.Host(1).Run(t, "trap 'rm -f /var/tmp/examples.tar' EXIT; timeout 300 controld supply add /var/tmp/examples.tar")
 }
 
 func (s exampleCluster) checkRemovalPrunesObjects(t *testing.T) {
-	s.runOnHost(t, 1, aptGetCommand+"remove "+packages)
+	s.Host(1).Run(t, aptGetCommand+"remove "+packages)
 	cluster.Eventually(t, 2*time.Minute, "the packages' objects are deleted", func() error {
 		const kinds = "deployments,pods,services,configmaps,serviceaccounts,networkpolicies,poddisruptionbudgets,clusterroles,clusterrolebindings,ingressclasses"
-		all, err := s.Kubectl("get", kinds, "-A", "-o", `jsonpath={range .items[*]}{.kind} {.metadata.namespace} {.metadata.name} {"\n"}{end}`)
-		for line := range strings.Lines(all) {
+		all, err := s.TryKubectl("get", kinds, "-A", "-o", `jsonpath={range .items[*]}{.kind} {.metadata.namespace} {.metadata.name} {"\n"}{end}`)
+		for line := range strings.Lines(all + " \n") { // TryKubectl trims the end of the last line.
 			ours := strings.Contains(line, " tripod-ingress ") || strings.Contains(line, " tripod-prometheus ") || strings.Contains(line, " traefik ")
 			inEveryNamespace := strings.HasSuffix(line, " default \n") || strings.HasSuffix(line, " kube-root-ca.crt \n")
 			if ours && !inEveryNamespace {
@@ -76,33 +64,14 @@ func (s exampleCluster) checkRemovalPrunesObjects(t *testing.T) {
 		}
 		return err
 	})
-	if phase := s.kubectl(t, "-n tripod-prometheus get pvc prometheus -o jsonpath={.status.phase}"); phase != "Bound" {
+	if phase := s.Host(1).Run(t, "kubectl -n tripod-prometheus get pvc prometheus -o jsonpath={.status.phase}"); phase != "Bound" {
 		t.Errorf("the claim of Prometheus is %q, want it Bound still", phase)
 	}
-}
-
-// kubectl runs kubectl with space-separated arguments.
-func (s exampleCluster) kubectl(t *testing.T, words string) string {
-	t.Helper()
-	out, err := s.Kubectl(strings.Fields(words)...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return out
 }
 
 // apply applies a manifest, and deletes the objects in names when the test ends.
 func (s exampleCluster) apply(t *testing.T, namespace, names, manifest string) {
 	t.Helper()
-	t.Cleanup(func() { s.kubectl(t, "-n "+namespace+" delete --ignore-not-found "+names) })
-	if _, err := s.Apply(namespace, manifest); err != nil {
-		t.Fatal(err)
-	}
-}
-
-func (s exampleCluster) runOnHost(t *testing.T, host int, script string) {
-	t.Helper()
-	if _, err := s.Script(host, script); err != nil {
-		t.Fatal(err)
-	}
+	t.Cleanup(func() { s.Host(1).Run(t, "kubectl -n "+namespace+" delete --ignore-not-found "+names) })
+	s.Apply(t, namespace, manifest)
 }

@@ -20,7 +20,7 @@ import (
 
 // queryAPI calls the Prometheus API from inside its pod, because its NetworkPolicy denies all other clients.
 func (s exampleCluster) queryAPI(path string, data any) error {
-	out, err := s.Kubectl("-n", "tripod-prometheus", "exec", "deployment/prometheus", "--", "wget", "-qO-", "http://127.0.0.1:9090/api/v1/"+path)
+	out, err := s.TryKubectl("-n", "tripod-prometheus", "exec", "deployment/prometheus", "--", "wget", "-qO-", "http://127.0.0.1:9090/api/v1/"+path)
 	if err != nil {
 		return err
 	}
@@ -58,10 +58,10 @@ func (s exampleCluster) rules() (all []rule, err error) {
 func (s exampleCluster) checkAllTargetsScraped(t *testing.T) {
 	for i := 1; i <= cluster.Hosts; i++ {
 		for _, want := range []string{
-			fmt.Sprintf(`up{job="apiserver", instance=%q} == 1`, net.JoinHostPort(s.Addr(i), "6443")),
-			fmt.Sprintf(`up{job="kubelet", metrics_path="/metrics", node=%q} == 1`, s.Host(i)),
-			fmt.Sprintf(`node_memory_working_set_bytes{metrics_path="/metrics/resource", node=%q}`, s.Host(i)),
-			fmt.Sprintf(`container_memory_working_set_bytes{metrics_path="/metrics/cadvisor", node=%q}`, s.Host(i)),
+			fmt.Sprintf(`up{job="apiserver", instance=%q} == 1`, net.JoinHostPort(s.Host(i).Addr(), "6443")),
+			fmt.Sprintf(`up{job="kubelet", metrics_path="/metrics", node=%q} == 1`, s.Host(i).Name()),
+			fmt.Sprintf(`node_memory_working_set_bytes{metrics_path="/metrics/resource", node=%q}`, s.Host(i).Name()),
+			fmt.Sprintf(`container_memory_working_set_bytes{metrics_path="/metrics/cadvisor", node=%q}`, s.Host(i).Name()),
 		} {
 			cluster.Eventually(t, 2*time.Minute, "a scrape", func() error { return s.checkQueryHasSeries(want) })
 		}
@@ -80,7 +80,7 @@ var (
 func (s exampleCluster) checkRuleSeriesExist(t *testing.T) {
 	// A restarted peer exports no snapshot metric until its next snapshot.
 	if s.checkQueryHasSeries("controld_snapshot_last_success_timestamp_seconds") != nil {
-		s.runOnHost(t, 1, "controld snapshot save")
+		s.Host(1).Run(t, "controld snapshot save")
 	}
 	rules, err := s.rules()
 	if err != nil {
@@ -121,7 +121,7 @@ func (s exampleCluster) checkNoAlertsWhenIdle(t *testing.T) {
 // startFakeAlertmanager starts a fake Alertmanager, configured as the manual describes. The result becomes true when it receives
 // the alert for the node.
 func (s exampleCluster) startFakeAlertmanager(t *testing.T, alert, node string) *atomic.Bool {
-	l, err := s.Listen()
+	l, err := s.Cluster().Listen()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -147,18 +147,18 @@ func (s exampleCluster) startFakeAlertmanager(t *testing.T, alert, node string) 
 func (s exampleCluster) checkAlertFiresWhenNodedStops(t *testing.T) {
 	// Avoid the host of Prometheus, whose noded must deliver the ConfigMap.
 	host := cluster.Hosts
-	if s.kubectl(t, "-n tripod-prometheus get pods -o jsonpath={.items[0].spec.nodeName}") == s.Host(host) {
+	if s.Host(1).Run(t, "kubectl -n tripod-prometheus get pods -o 'jsonpath={.items[0].spec.nodeName}'") == s.Host(host).Name() {
 		host--
 	}
-	received := s.startFakeAlertmanager(t, "TripodNodeDown", s.Host(host))
+	received := s.startFakeAlertmanager(t, "TripodNodeDown", s.Host(host).Name())
 	t.Cleanup(func() {
-		s.runOnHost(t, host, "systemctl start noded")
-		cluster.Eventually(t, 2*time.Minute, "the cluster is healthy", s.Whole)
+		s.Host(host).Run(t, "systemctl start noded")
+		cluster.Eventually(t, 2*time.Minute, "the cluster is healthy", s.CheckHealthy)
 	})
-	s.runOnHost(t, host, "systemctl stop noded")
+	s.Host(host).Run(t, "systemctl stop noded")
 	cluster.Eventually(t, 4*time.Minute, "the alert", func() error {
 		if !received.Load() {
-			return fmt.Errorf("got no alert for %s", s.Host(host))
+			return fmt.Errorf("got no alert for %s", s.Host(host).Name())
 		}
 		return nil
 	})

@@ -12,6 +12,8 @@ import (
 
 	v1 "k8s.io/api/core/v1"
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
+
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 func getFromNode(t *testing.T, path string) []byte {
@@ -26,7 +28,7 @@ func getFromNode(t *testing.T, path string) []byte {
 
 func getStatsSummary(t *testing.T) (s statsapi.Summary) {
 	t.Helper()
-	must(t, json.Unmarshal(getFromNode(t, "stats/summary"), &s))
+	testbed.Must(t, json.Unmarshal(getFromNode(t, "stats/summary"), &s))
 	return s
 }
 
@@ -44,7 +46,7 @@ func (s testNamespace) statsOf(all statsapi.Summary, pod string) statsapi.PodSta
 // resize patches the resources of a pod's container and waits until they are applied.
 func (s testNamespace) resize(name, resources string) *v1.Pod {
 	s.Helper()
-	s.kubectl("patch", "pod", name, "--subresource=resize", "-p", `{"spec": {"containers": [{"name": "c", "resources": `+resources+`}]}}`)
+	bed.Kubectl(s, "-n", s.name, "patch", "pod", name, "--subresource=resize", "-p", `{"spec": {"containers": [{"name": "c", "resources": `+resources+`}]}}`)
 	return s.waitForPod(name, "is resized", func(p *v1.Pod) bool {
 		has, wants := containerStatus(p).Resources, p.Spec.Containers[0].Resources
 		return has != nil && has.String() == wants.String() && !strings.Contains(p.Status.String(), "PodResize")
@@ -88,18 +90,18 @@ func TestStats_MatchUsage(t *testing.T) {
 			continue
 		}
 		got, err := strconv.ParseFloat(string(m[1]), 64)
-		must(t, err)
+		testbed.Must(t, err)
 		within(name, got, bounds[0], bounds[1])
 	}
 
 	var top string
 	await(t, "kubectl top has the pod", func() (err error) {
-		top, err = testCluster.Kubectl("top", "pod", "-n", s.name, "known", "--no-headers")
+		top, err = bed.TryKubectl("top", "pod", "-n", s.name, "known", "--no-headers")
 		return err
 	})
 	var cpu, memory float64
 	_, err := fmt.Sscanf(top, "known %fm %fMi", &cpu, &memory)
-	must(t, err)
+	testbed.Must(t, err)
 	within("top's millicores", cpu, 50, 300)
 	within("top's MiB", memory, 50, 75)
 }
@@ -154,7 +156,7 @@ func TestLimits_SurviveResizeAndReload(t *testing.T) {
 	s.waitForFiles("growing") // more than its first limit
 	s.wantNotRestarted(growing)
 	s.wantNotRestarted(forking)
-	s.kubectl("delete", "pods", "--all", "--grace-period=1")
+	bed.Kubectl(s, "-n", s.name, "delete", "pods", "--all", "--grace-period=1")
 	await(t, "nothing of the pods is left with systemd or the kernel", func() error {
 		if left := runOnHost(t, "{ systemctl list-units --all --plain --no-legend; find %s /run/systemd -maxdepth 2; } | grep -e -pod -e cri-containerd-[0-9a-f] || true", podsCgroup); left != "" {
 			return fmt.Errorf("got %s", left)
@@ -175,10 +177,10 @@ func TestShutdown_TerminatesPodsByPriority(t *testing.T) {
 		t.Errorf("logind has the locks %s", locks)
 	}
 	_, err := runGuestHostTool("stop")
-	must(t, err)
+	testbed.Must(t, err)
 	s.waitForPod("job", "has failed", func(p *v1.Pod) bool { return p.Status.Phase == v1.PodFailed && p.Status.Reason == "Terminated" })
 	_, err = runGuestHostTool("up")
-	must(t, err)
+	testbed.Must(t, err)
 	if ends := strings.Fields(runOnHost(t, "cat %s/ends", s.dir())); strings.Join(ends, " ") != "job db needed" {
 		t.Errorf("got the termination order %v, want job, db, needed", ends)
 	}

@@ -11,6 +11,8 @@ import (
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/watch"
+
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 // startBatchSize is how many pods start together. With more, the emulated runtime would exceed noded's timeout.
@@ -62,7 +64,7 @@ func TestMemoryPressure_PodIsEvicted(t *testing.T) {
 	s.apply(s.podManifest("neighbour", guaranteed, allocateMemoryScript(20, "neighbour"), hostNetwork))
 	neighbour := s.waitForRunning("neighbour")
 	changes, err := api.CoreV1().Nodes().Watch(t.Context(), metav1.ListOptions{FieldSelector: "metadata.name=" + node, TimeoutSeconds: new(int64(2 * stepTimeout.Seconds()))})
-	must(t, err)
+	testbed.Must(t, err)
 	defer changes.Stop()
 	// Use enough memory to cross the eviction threshold, but not enough to trigger the OOM killer.
 	s.apply(s.podManifest("greedy", bestEffort, allocateMemoryScript(int(room/mib)-80, "greedy"), hostNetwork))

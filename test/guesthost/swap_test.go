@@ -4,7 +4,6 @@ package guesthost
 
 import (
 	"bytes"
-	"cmp"
 	"crypto/rand"
 	"os"
 	"path/filepath"
@@ -12,6 +11,8 @@ import (
 	"testing"
 
 	v1 "k8s.io/api/core/v1"
+
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 // disableMemoryProtection restarts noded for this test with extra settings, and without memory eviction and memory
@@ -40,8 +41,8 @@ func forceSwap(t *testing.T) []byte {
 	runOnHost(t, `cd $(mktemp -d); mkfifo held
 		sh -c 'x=$0$1; for i in 1 2 3 4 5 6 7 8 9 10 11 12; do x=$x$x; done; : >held; : <held' %s %s &
 		: <held; trap ': >held' EXIT; %s`, first, second, want)
-	disk, err := os.ReadFile(filepath.Join(cmp.Or(testCluster.Dir, "/var/lib/tripod-fleet"), "guest/swap"))
-	must(t, err)
+	disk, err := os.ReadFile(filepath.Join(bed.Fleet.Dir, "guest/swap"))
+	testbed.Must(t, err)
 	if !bytes.Contains(disk, []byte(first+second)) {
 		t.Fatal("no process of the host was swapped")
 	}
@@ -53,7 +54,7 @@ const burstable = `requests: {memory: 200Mi}`
 func TestNoSwap_PodsStayOutOfSwap(t *testing.T) {
 	disableHugePages(t)
 	s, secret := newTestNamespace(t), rand.Text()
-	s.kubectl("create", "secret", "generic", "s", "--from-literal=word="+secret)
+	bed.Kubectl(s, "-n", s.name, "create", "secret", "generic", "s", "--from-literal=word="+secret)
 	var pods []*v1.Pod
 	classes := map[string]string{"guaranteed": guaranteed, "burstable": burstable, "best-effort": bestEffort}
 	for name, resources := range classes {

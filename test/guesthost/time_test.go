@@ -3,7 +3,6 @@
 package guesthost
 
 import (
-	"context"
 	"fmt"
 	"os/exec"
 	"path/filepath"
@@ -13,13 +12,14 @@ import (
 
 	"github.com/tripod-cluster/tripod/test/cluster"
 	"github.com/tripod-cluster/tripod/test/fleet"
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 // copyChronyFromBundle gives the host the bundle's indexes and chrony, because its disk does not have the bundle.
 func copyChronyFromBundle(t *testing.T) {
 	const script = `tar -c InRelease Packages* dists pool/*/chrony_* | "$0" in tar -xC /srv/repo`
 	cmd := exec.CommandContext(t.Context(), "bash", "-o", "pipefail", "-c", script, filepath.Join(fleet.Top(), "test/guest/host"))
-	cmd.Dir = filepath.Join(testCluster.State, "repo")
+	cmd.Dir = filepath.Join(bed.State, "repo")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("copy the bundle: %v\n%s", err, out)
 	}
@@ -29,11 +29,9 @@ func copyChronyFromBundle(t *testing.T) {
 func TestClock_IsSetByJoinAndChrony(t *testing.T) {
 	for i := 1; i <= cluster.Hosts; i++ {
 		t.Cleanup(func() {
-			_, err := testCluster.Sh(context.Background(), i, fleet.PurgeChronyScript)
-			must(t, err)
+			bed.Host(i).Run(t, fleet.PurgeChronyScript)
 		})
-		_, err := testCluster.Sh(t.Context(), i, fleet.InstallChronyScript)
-		must(t, err)
+		bed.Host(i).Run(t, fleet.InstallChronyScript)
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -50,18 +48,17 @@ func TestClock_IsSetByJoinAndChrony(t *testing.T) {
 		}
 		return nil
 	}
-	token, err := testCluster.Script(1, "controld token --role node -o token")
-	must(t, err)
-	join := "noded join " + strings.TrimSpace(token)
+	token := bed.Host(1).Run(t, "controld token --role node -o token")
+	join := "noded join " + token
 
 	if out := runOnHost(t, "date -s '-3 years'; ! %s 2>&1", join); !strings.Contains(out, "--set-clock") {
 		t.Errorf("got %q, want a refusal that names --set-clock", out)
 	}
 	runOnHost(t, "echo y | script -qec '%s' /dev/null; test ! -e /usr/sbin/chronyd", join)
-	must(t, clockIsRight())
+	testbed.Must(t, clockIsRight())
 
 	t.Log(runOnHost(t, "rm /etc/tripod/time-sync.disabled; date -s '+5 hours'; %s --set-clock", join))
-	must(t, clockIsRight())
+	testbed.Must(t, clockIsRight())
 	runOnHost(t, "chronyc waitsync 120 0 0 2; grep -q enforce /proc/$(systemctl show -P MainPID chrony)/attr/current")
 
 	runOnHost(t, "systemctl stop chrony; date -s '-20 years'; systemctl start chrony")

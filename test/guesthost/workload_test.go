@@ -12,6 +12,8 @@ import (
 
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 // serverManifest is a web server on the node %s that serves a local volume. With externalTrafficPolicy Local, only that
@@ -46,9 +48,9 @@ const policyManifest = `---
 // TestWorkload shares its pods between the subtests, because pods start slowly on the emulated host.
 func TestWorkload(t *testing.T) {
 	s, page := newTestNamespace(t), rand.Text()
-	gateway := netip.MustParseAddr(testCluster.Gateway())
+	gateway := netip.MustParseAddr(bed.Cluster().Gateway())
 	s.apply(fmt.Sprintf(policyManifest, netip.PrefixFrom(gateway, gateway.BitLen())), fmt.Sprintf(serverManifest, node),
-		fmt.Sprintf(clientManifest, "same-node", node), fmt.Sprintf(clientManifest, "other-node", testCluster.Host(1)))
+		fmt.Sprintf(clientManifest, "same-node", node), fmt.Sprintf(clientManifest, "other-node", bed.Host(1).Name()))
 	for _, name := range []string{"server", "same-node", "other-node"} {
 		s.waitForRunning(name)
 	}
@@ -73,7 +75,7 @@ type workload struct {
 
 func (s testNamespace) runInPod(pod, script string) string {
 	s.Helper()
-	return strings.TrimSpace(s.kubectl("exec", pod, "--", "sh", "-ec", script))
+	return bed.Kubectl(s, "-n", s.name, "exec", pod, "--", "sh", "-ec", script)
 }
 
 func (w workload) checkConfinement() {
@@ -108,11 +110,11 @@ func (w workload) checkLoadBalancer() {
 			return fmt.Errorf("got the status %v, want an address", &service.Status)
 		}
 		address := service.Status.LoadBalancer.Ingress[0].IP
-		page, err := testCluster.Run(w.Context(), "curl", "-sS", "--noproxy", "*", "-m", "10", "http://"+net.JoinHostPort(address, "80"))
+		page, err := bed.Fleet.Run(w.Context(), "curl", "-sS", "--noproxy", "*", "-m", "10", "http://"+net.JoinHostPort(address, "80"))
 		if strings.TrimSpace(page) != w.page {
 			return fmt.Errorf("got the page %q and the error %v, want %q", page, err, w.page)
 		}
-		if neighbour, err := testCluster.Run(w.Context(), "ip", "neigh", "show", address); !strings.Contains(neighbour, mac) {
+		if neighbour, err := bed.Fleet.Run(w.Context(), "ip", "neigh", "show", address); !strings.Contains(neighbour, mac) {
 			return fmt.Errorf("got the neighbour entry %q and the error %v, want the MAC address %s", neighbour, err, mac)
 		}
 		return nil
@@ -121,8 +123,8 @@ func (w workload) checkLoadBalancer() {
 
 // checkPolicy grants access to one client and revokes it from the other.
 func (w workload) checkPolicy(allowed, denied string) {
-	w.kubectl("label", "--overwrite", "pod", denied, "access=revoked")
-	w.kubectl("label", "--overwrite", "pod", allowed, "access=granted")
+	bed.Kubectl(w, "-n", w.name, "label", "--overwrite", "pod", denied, "access=revoked")
+	bed.Kubectl(w, "-n", w.name, "label", "--overwrite", "pod", allowed, "access=granted")
 	await(w.T, "pod "+allowed+" reaches the Service by its name", func() error {
 		if got := w.runInPod(allowed, "curl -sS -m 10 http://server 2>&1 || true"); got != w.page {
 			return fmt.Errorf("got %q, want %q", got, w.page)
@@ -139,7 +141,7 @@ func (w workload) checkPolicy(allowed, denied string) {
 func (w workload) checkReboot() {
 	before := waitForHealthyNode(w.T).Status.NodeInfo.BootID
 	_, err := runGuestHostTool("reboot")
-	must(w.T, err)
+	testbed.Must(w.T, err)
 	if waitForHealthyNode(w.T).Status.NodeInfo.BootID == before {
 		w.Fatalf("got the boot ID %s again, want a new one", before)
 	}
@@ -158,7 +160,7 @@ func (w workload) checkReboot() {
 }
 
 func (w workload) checkVolumeDeletion() {
-	w.kubectl("delete", "pods,pvc", "--all")
+	bed.Kubectl(w, "-n", w.name, "delete", "pods,pvc", "--all")
 	await(w.T, "the volume and its loop device are removed", func() error {
 		if left := runOnHost(w.T, "losetup --all; ls /var/lib/noded/disks/volumes"); left != "" {
 			return fmt.Errorf("got %q, want nothing", left)

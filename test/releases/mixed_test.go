@@ -22,30 +22,30 @@ func TestMixedCluster(t *testing.T) {
 // install sets up the Debian 12 host from its bundle, and the Debian 13 host from the supply.
 func (s site) install(t *testing.T) {
 	for host := range initialSuites {
-		s.onHost(t, host, "echo force-unsafe-io >/etc/dpkg/dpkg.cfg.d/test")
+		s.Host(host).Run(t, "echo force-unsafe-io >/etc/dpkg/dpkg.cfg.d/test")
 	}
-	s.onHost(t, peerHost, `/media/stick/bundle-bookworm/setup
+	s.Host(peerHost).Run(t, `/media/stick/bundle-bookworm/setup
 		apt-get install -y controld noded kubectl
-		controld init --vip `+s.VIP()+` >/dev/null
+		controld init --vip `+s.Fleet.VIP()+` >/dev/null
 		controld supply add /media/stick/bundle-bookworm`)
-	setup := "exec 2>&1\n" + s.onHost(t, peerHost, "controld token --role node -o apt")
+	setup := "exec 2>&1\n" + s.Host(peerHost).Run(t, "controld token --role node -o apt")
 
 	const warning = "no system packages for " + trixie
-	if out := s.onHost(t, workerHost, setup); !strings.Contains(out, warning) {
+	if out := s.Host(workerHost).Run(t, setup); !strings.Contains(out, warning) {
 		t.Errorf("without the host's suite: got %q, want %q", out, warning)
 	}
 	if got := strings.Join(s.offered(t, workerHost), " "); strings.Contains(got, "containerd_") || !strings.Contains(got, "noded_") {
 		t.Errorf("without the host's suite: got %s, want only Tripod's packages", got)
 	}
-	s.onHost(t, peerHost, "controld supply add /media/stick/bundle-trixie")
-	if out := s.onHost(t, workerHost, setup); strings.Contains(out, warning) {
+	s.Host(peerHost).Run(t, "controld supply add /media/stick/bundle-trixie")
+	if out := s.Host(workerHost).Run(t, setup); strings.Contains(out, warning) {
 		t.Errorf("with the host's suite: got %q, want no warning", out)
 	}
-	s.onHost(t, workerHost, "apt-get install -y noded")
+	s.Host(workerHost).Run(t, "apt-get install -y noded")
 	for host := range initialSuites {
-		s.onHost(t, host, "cp /media/stick/noded.yaml /etc/noded/; noded join "+s.onHost(t, peerHost, "controld token --role node -o token"))
+		s.Host(host).JoinNode(t, s.Host(peerHost))
 	}
-	if out := s.onHost(t, peerHost, "controld supply"); !strings.Contains(out, "Only for "+bookworm) || !strings.Contains(out, "Only for "+trixie) {
+	if out := s.Host(peerHost).Run(t, "controld supply"); !strings.Contains(out, "Only for "+bookworm) || !strings.Contains(out, "Only for "+trixie) {
 		t.Errorf("got\n%s\nwant a heading for each suite", out)
 	}
 }
@@ -68,17 +68,17 @@ build debian-bookworm probe-c 2; build debian-trixie probe-c 2
 
 func (s site) systemUpgrade(t *testing.T) {
 	s.offSite(t, buildUpdates)
-	if _, err := s.Sh(t.Context(), peerHost, "controld supply add --unsigned /media/stick/initial"); err == nil || !strings.Contains(err.Error(), "the hosts run Debian") {
+	if _, err := s.Host(peerHost).Try("controld supply add --unsigned /media/stick/initial"); err == nil || !strings.Contains(err.Error(), "the hosts run Debian") {
 		t.Errorf("packages of an unknown release: got %v, want --suite required", err)
 	}
 	before := map[int][]string{}
 	for host := range initialSuites {
-		s.onHost(t, host, "dpkg --install /media/stick/initial/*.deb")
+		s.Host(host).Run(t, "dpkg --install /media/stick/initial/*.deb")
 		before[host] = s.installed(t, host)
 	}
-	t.Log(s.onHost(t, peerHost, "controld supply add /media/stick/updates; controld upgrade --system --no-reboot"))
+	t.Log(s.Host(peerHost).Run(t, "controld supply add /media/stick/updates; controld upgrade --system --no-reboot"))
 	for host, suite := range initialSuites {
-		if got := s.onHost(t, host, "sort -u /usr/share/probes/*"); got != suite {
+		if got := s.Host(host).Run(t, "sort -u /usr/share/probes/*"); got != suite {
 			t.Errorf("host %d: got updates from %q, want all from %s", host, got, suite)
 		}
 		own := s.bundled(t, suite)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/test/fleet"
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 const latencyBuckets = "scheduler_pod_scheduling_sli_duration_seconds_bucket"
@@ -23,7 +24,8 @@ const latencyBuckets = "scheduler_pod_scheduling_sli_duration_seconds_bucket"
 // A webhook delays real bindings. promtool then evaluates the shipped rules over the leader's histogram, with the measured
 // increase repeated every minute, so that the test does not have to last as long as the rule waits.
 func TestSchedulingAlert_FiresOnSlowBindings(t *testing.T) {
-	leader := awaitHealthy(t)
+	bed.AwaitHealthy(t)
+	leader := bed.Leader(t)
 	address, caBundle := serveTLS(t, http.HandlerFunc(admitSlowly), nil)
 	apply(t, fmt.Sprintf(`
 apiVersion: admissionregistration.k8s.io/v1
@@ -35,13 +37,13 @@ webhooks:
   sideEffects: None
   clientConfig: {url: "https://%s", caBundle: %s}
   rules: [{apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [pods/binding, configmaps]}]`, address, caBundle))
-	leader.await(t, "kubectl create configmap probe --dry-run=server 2>&1 | grep -o delayed", "delayed")
+	leader.AwaitEqual(t, "kubectl create configmap probe --dry-run=server 2>&1 | grep -o delayed", "delayed")
 
 	before := scrapeLatency(t, leader)
 	apply(t, deployment("slow", 2, 10, ""))
 	var after map[string]float64
 	const total = latencyBuckets + `{attempts="1",le="+Inf"}`
-	poll.UntilEqual(t, timeout, "the histogram counts both pods", before[total]+2, func() float64 {
+	poll.UntilEqual(t, testbed.Timeout, "the histogram counts both pods", before[total]+2, func() float64 {
 		after = scrapeLatency(t, leader)
 		return after[total]
 	}, poll.Every(time.Second))
@@ -51,7 +53,7 @@ webhooks:
 		fmt.Fprintf(&series, "  - {series: '%s', values: '%[2]vx20 %[2]v+%[3]vx20'}\n", name, before[name], value-before[name])
 	}
 	dir := t.TempDir()
-	must(t, os.WriteFile(filepath.Join(dir, "test.yaml"), fmt.Appendf(nil, `
+	testbed.Must(t, os.WriteFile(filepath.Join(dir, "test.yaml"), fmt.Appendf(nil, `
 rule_files: [%q]
 evaluation_interval: 1m
 tests:
@@ -81,14 +83,14 @@ func admitSlowly(w http.ResponseWriter, r *http.Request) {
 	replyJSON(w, `{"apiVersion":"admission.k8s.io/v1","kind":"AdmissionReview","response":{"uid":%q,"allowed":true,"warnings":["delayed"]}}`, review.Request.UID)
 }
 
-func scrapeLatency(t *testing.T, peer host) map[string]float64 {
+func scrapeLatency(t *testing.T, peer testbed.Host) map[string]float64 {
 	t.Helper()
 	values := map[string]float64{}
-	for line := range strings.Lines(peer.run(t, "kubectl get --raw /metrics")) {
+	for line := range strings.Lines(peer.Run(t, "kubectl get --raw /metrics")) {
 		if strings.HasPrefix(line, latencyBuckets) {
 			fields := strings.Fields(line)
 			value, err := strconv.ParseFloat(fields[1], 64)
-			must(t, err)
+			testbed.Must(t, err)
 			values[fields[0]] = value
 		}
 	}

@@ -30,7 +30,7 @@ func (a *metricsAdapter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case load == 0:
 		http.NotFound(w, r)
 	case path == customAPI+"/namespaces/default/pods/*/sessions" && selector == "app=by-pods":
-		out, err := first.try("kubectl get pods -l app=by-pods -o 'jsonpath={.items[*].metadata.name}'")
+		out, err := first.Try("kubectl get pods -l app=by-pods -o 'jsonpath={.items[*].metadata.name}'")
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 			return
@@ -54,7 +54,7 @@ func (a *metricsAdapter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // register serves the adapter through API aggregation, with certificates verified in both directions.
 func (a *metricsAdapter) register(t *testing.T) {
 	frontProxyCA := x509.NewCertPool()
-	frontProxyCA.AppendCertsFromPEM([]byte(first.run(t, "kubectl -n kube-system get configmap extension-apiserver-authentication -o jsonpath={.data.requestheader-client-ca-file}")))
+	frontProxyCA.AppendCertsFromPEM([]byte(first.Run(t, "kubectl -n kube-system get configmap extension-apiserver-authentication -o jsonpath={.data.requestheader-client-ca-file}")))
 	address, caBundle := serveTLS(t, a, frontProxyCA)
 	manifest := fmt.Sprintf(`
 apiVersion: v1
@@ -78,12 +78,12 @@ metadata: {name: %[2]s.%[1]s}
 spec: {group: %[1]s, version: %[2]s, groupPriorityMinimum: 100, versionPriority: 100, caBundle: %[3]s, service: {namespace: default, name: adapter}}`, group, version, caBundle)
 	}
 	apply(t, manifest)
-	first.await(t, "kubectl get apiservices | grep -c 'default/adapter *True'", "2")
+	first.AwaitEqual(t, "kubectl get apiservices | grep -c 'default/adapter *True'", "2")
 }
 
 // Each metric of the manual's example scales its own Deployment. All have a target of 10 per pod.
 func TestHPA_ScalesOnPodsObjectAndExternalMetrics(t *testing.T) {
-	awaitHealthy(t)
+	bed.AwaitHealthy(t)
 	adapter := &metricsAdapter{}
 	adapter.load.Store(30)
 	adapter.register(t)
@@ -103,12 +103,12 @@ spec:
 	}
 	apply(t, manifest)
 	const replicas = "kubectl get deployment by-pods by-object by-external -o 'jsonpath={range .items[*]}{.status.readyReplicas}/{.spec.replicas} {end}'"
-	first.await(t, replicas, "3/3 3/3 3/3")
+	first.AwaitEqual(t, replicas, "3/3 3/3 3/3")
 
 	adapter.load.Store(0)
-	first.await(t, `kubectl get hpa -o 'jsonpath={.items[*].status.conditions[?(@.type=="ScalingActive")].reason}'`, "FailedGetExternalMetric FailedGetObjectMetric FailedGetPodsMetric")
-	first.await(t, replicas, "3/3 3/3 3/3")
+	first.AwaitEqual(t, `kubectl get hpa -o 'jsonpath={.items[*].status.conditions[?(@.type=="ScalingActive")].reason}'`, "FailedGetExternalMetric FailedGetObjectMetric FailedGetPodsMetric")
+	first.AwaitEqual(t, replicas, "3/3 3/3 3/3")
 
 	adapter.load.Store(20)
-	first.await(t, replicas, "2/2 2/2 2/2")
+	first.AwaitEqual(t, replicas, "2/2 2/2 2/2")
 }

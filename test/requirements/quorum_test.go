@@ -11,42 +11,44 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 func TestFivePeers_SurviveTheLossOfTwo(t *testing.T) {
-	leader := awaitHealthy(t)
-	followers := slices.DeleteFunc(slices.Clone(allHosts), func(h host) bool { return h == leader })
-	lost, third, client := []host{leader, followers[0]}, followers[1], followers[2]
+	bed.AwaitHealthy(t)
+	leader := bed.Leader(t)
+	followers := slices.DeleteFunc(bed.Hosts(), func(h testbed.Host) bool { return h == leader })
+	lost, third, client := []testbed.Host{leader, followers[0]}, followers[1], followers[2]
 	write := "echo '{\"apiVersion\":\"v1\",\"kind\":\"ConfigMap\",\"metadata\":{\"generateName\":\"write-\"}}' | kubectl create --validate=false --request-timeout=5s -o name -f -"
-	writer := startWriter(t, client, write+" --server https://"+hosts.VIP()+":6443")
+	writer := startWriter(t, client, write+" --server https://"+bed.Fleet.VIP()+":6443")
 	writer.awaitWrites(t)
 
 	for _, h := range lost {
-		must(t, hosts.Kill(t.Context(), int(h)))
+		h.Kill(t)
 	}
 	writer.awaitWrites(t)
 	t.Log("Three peers accept writes at the virtual IP. Their controllers and scheduler must also start a pod.")
-	client.run(t, withInput("kubectl apply -f -", deployment("survivor", 1, 10, "nodeSelector: {kubernetes.io/hostname: "+client.name()+"}")))
-	client.await(t, "kubectl get deployment survivor -o jsonpath={.status.readyReplicas}", "1")
-	client.run(t, "kubectl delete deployment survivor")
+	client.Run(t, withInput("kubectl apply -f -", deployment("survivor", 1, 10, "nodeSelector: {kubernetes.io/hostname: "+client.Name()+"}")))
+	client.AwaitEqual(t, "kubectl get deployment survivor -o jsonpath={.status.readyReplicas}", "1")
+	client.Run(t, "kubectl delete deployment survivor")
 
-	must(t, hosts.Cut(t.Context(), int(third)))
-	if out, err := client.try(write); err == nil {
+	third.Cut(t)
+	if out, err := client.Try(write); err == nil {
 		t.Errorf("two of five peers acknowledged the write of %s, want a failure", out)
 	}
-	must(t, hosts.Heal(t.Context(), int(third)))
+	third.Heal(t)
 	writer.awaitWrites(t)
 	writer.stop()
 
 	for _, h := range lost {
-		must(t, hosts.Start(t.Context(), int(h)))
+		h.Start(t)
 	}
-	awaitHealthy(t)
-	for _, h := range allHosts {
-		stored := strings.Fields(h.run(t, "kubectl get configmaps -o name --server https://"+hosts.Addr(int(h))+":6443"))
+	bed.AwaitHealthy(t)
+	for _, h := range bed.Hosts() {
+		stored := strings.Fields(h.Run(t, "kubectl get configmaps -o name --server https://"+h.Addr()+":6443"))
 		for _, name := range writer.acknowledged() {
 			if !slices.Contains(stored, name) {
-				t.Errorf("host %d lacks the acknowledged %s", h, name)
+				t.Errorf("%s lacks the acknowledged %s", h, name)
 			}
 		}
 	}
@@ -62,14 +64,14 @@ type writer struct {
 	lastErr error
 }
 
-func startWriter(t *testing.T, h host, command string) *writer {
+func startWriter(t *testing.T, h testbed.Host, command string) *writer {
 	done := make(chan struct{})
 	var wg sync.WaitGroup
 	w := &writer{stop: sync.OnceFunc(func() { close(done); wg.Wait() })}
 	t.Cleanup(w.stop)
 	wg.Go(func() {
 		for {
-			name, err := h.try(command)
+			name, err := h.Try(command)
 			w.mu.Lock()
 			if w.lastErr = err; err == nil {
 				w.names = append(w.names, name)
@@ -95,7 +97,7 @@ func (w *writer) acknowledged() []string {
 func (w *writer) awaitWrites(t *testing.T) {
 	t.Helper()
 	want := len(w.acknowledged()) + 3
-	poll.UntilNoError(t, timeout, "writes succeed", func() error {
+	poll.UntilNoError(t, testbed.Timeout, "writes succeed", func() error {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if len(w.names) < want {

@@ -15,7 +15,7 @@ const (
 )
 
 func TestRoleLabel_FollowsMembership(t *testing.T) {
-	awaitHealthy(t)
+	bed.AwaitHealthy(t)
 	// Neither Node has a host. The first reports a peer's host name and address, and the second has an operator's label.
 	apply(t, fmt.Sprintf(`
 apiVersion: v1
@@ -27,35 +27,35 @@ status:
 ---
 apiVersion: v1
 kind: Node
-metadata: {name: manual, labels: {%s: ""}}`, hosts.Addr(int(last)), last.name(), roleLabel))
-	awaitRoles := func(peers ...host) {
+metadata: {name: manual, labels: {%s: ""}}`, last.Addr(), last.Name(), roleLabel))
+	awaitRoles := func(peers ...int) {
 		t.Helper()
 		want := []string{"manual"}
-		for _, h := range peers {
-			want = append(want, h.name())
+		for _, number := range peers {
+			want = append(want, bed.Host(number).Name())
 		}
 		slices.Sort(want)
-		first.await(t, `kubectl get nodes | awk '$3 == "control-plane" {print $1}'`, strings.Join(want, "\n"))
+		first.AwaitEqual(t, `kubectl get nodes | awk '$3 == "control-plane" {print $1}'`, strings.Join(want, "\n"))
 	}
-	awaitRoles(allHosts...)
-	first.await(t, "kubectl get nodes -l "+peerLabel+" -o 'jsonpath={.items[*].spec.taints}'", "")
+	awaitRoles(1, 2, 3, 4, 5)
+	first.AwaitEqual(t, "kubectl get nodes -l "+peerLabel+" -o 'jsonpath={.items[*].spec.taints}'", "")
 	for _, label := range []string{roleLabel, peerLabel} {
-		first.await(t, "kubectl --as system:node:claimant --as-group system:nodes label node claimant "+label+"= 2>&1 | grep -o 'not allowed to modify labels'", "not allowed to modify labels")
+		first.AwaitEqual(t, "kubectl --as system:node:claimant --as-group system:nodes label node claimant "+label+"= 2>&1 | grep -o 'not allowed to modify labels'", "not allowed to modify labels")
 	}
 
 	t.Log("Host 5 stops being a peer, host 2 opts out, and noded stops on host 3.")
-	first.run(t, "rm -f roles.db; controld snapshot save /root/roles.db")
-	host(3).run(t, "systemctl stop noded")
-	first.run(t, "kubectl annotate node "+host(2).name()+" tripod.dev/control-plane-role=false; controld member remove "+last.name())
-	last.run(t, "controld reset --yes")
+	first.Run(t, "rm -f /root/roles.db; controld snapshot save /root/roles.db")
+	bed.Host(3).Run(t, "systemctl stop noded")
+	first.Run(t, "kubectl annotate node "+bed.Host(2).Name()+" tripod.dev/control-plane-role=false; controld member remove "+last.Name())
+	last.Run(t, "controld reset --yes")
 	awaitRoles(1, 3, 4)
-	host(3).run(t, "systemctl start noded")
+	bed.Host(3).Run(t, "systemctl start noded")
 
 	t.Log("The snapshot has no opt-out, and has the role on host 5, which is still not a peer.")
-	first.run(t, "controld snapshot restore --yes /root/roles.db")
+	first.Run(t, "controld snapshot restore --yes /root/roles.db")
 	awaitRoles(1, 2, 3, 4)
 
-	first.await(t, `{ controld status || true; } | grep -cE ' (leader|voter) +up '`, "4")
-	must(t, last.joinAsPeer())
-	awaitRoles(allHosts...)
+	first.AwaitEqual(t, `{ controld status || true; } | grep -cE ' (leader|voter) +up '`, "4")
+	last.JoinPeer(t, first)
+	awaitRoles(1, 2, 3, 4, 5)
 }

@@ -13,24 +13,23 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/internal/testca"
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 // serveTLS serves handler on the fleet's switch, under its address and the name adapter.default.svc. It returns the
 // address, and the CA bundle in base64. With clientCAs, it requires a client certificate.
 func serveTLS(t *testing.T, handler http.Handler, clientCAs *x509.CertPool) (*net.TCPAddr, string) {
 	t.Helper()
-	address := hosts.Net + ".1"
+	address := bed.Cluster().Gateway()
 	chain, key := testca.NewRoot(t).Issue("/CN=adapter", "subjectAltName=DNS:adapter.default.svc,IP:"+address)
 	pair, err := tls.X509KeyPair(chain, key)
-	must(t, err)
+	testbed.Must(t, err)
 	server := &httptest.Server{Config: &http.Server{Handler: handler}, TLS: &tls.Config{Certificates: []tls.Certificate{pair}, ClientCAs: clientCAs}}
 	if clientCAs != nil {
 		server.TLS.ClientAuth = tls.RequireAndVerifyClientCert
 	}
-	must(t, hosts.Inside(hosts.Switch(), func() (err error) {
-		server.Listener, err = net.Listen("tcp", address+":0")
-		return err
-	}))
+	server.Listener, err = bed.Cluster().Listen()
+	testbed.Must(t, err)
 	server.StartTLS()
 	t.Cleanup(server.Close)
 	return server.Listener.Addr().(*net.TCPAddr), base64.StdEncoding.EncodeToString(chain)

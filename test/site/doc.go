@@ -2,8 +2,9 @@
 // first host gets a bundle, and everything else comes from the cluster's supply and upgrades. `make site` runs the
 // tests on a separate fleet and removes it afterwards.
 //
-// The cluster starts with the packages of an earlier commit. With -short, as in `make test`, it starts with the current
-// packages under a lower version, and the kill and reboot steps are omitted.
+// The cluster starts with the packages of an earlier commit. The variable EARLIER selects the commit. With
+// EARLIER=none, -short or -pulls, it starts with the current packages under a lower version. -short also omits the kill
+// and reboot steps.
 //
 // A gap is the longest time between two successes of a client that tries every 10 ms with a 500 ms timeout. Gaps are
 // measured for writes through the virtual IP, new external connections to a LoadBalancer IP, and cluster DNS lookups on

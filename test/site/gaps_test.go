@@ -15,6 +15,8 @@ import (
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 // longestGapBetweenSuccesses tries until ctx ends, and returns the longest time between two successes.
@@ -33,7 +35,7 @@ func longestGapBetweenSuccesses(ctx context.Context, try func(context.Context) e
 
 func (s site) queryClusterDNS(ctx context.Context, host int) error {
 	var conn net.Conn
-	if err := s.Inside(s.Host(host), func() (err error) { conn, err = net.Dial("udp", "10.96.0.10:53"); return err }); err != nil {
+	if err := s.Fleet.Inside(s.Host(host).Name(), func() (err error) { conn, err = net.Dial("udp", "10.96.0.10:53"); return err }); err != nil {
 		return err
 	}
 	defer conn.Close()
@@ -51,14 +53,14 @@ func (s site) measureDowntimeDuring(what string, f func()) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer stop()
-	maps, prefix, acknowledged := s.api().CoreV1().ConfigMaps("default"), fmt.Sprint("w", time.Now().Unix(), "-"), 0
+	maps, prefix, acknowledged := s.Client(s).CoreV1().ConfigMaps("default"), fmt.Sprint("w", time.Now().Unix(), "-"), 0
 	var writes, requests time.Duration
 	dnsGaps := make([]time.Duration, 4)
 	var written []period
 	down := make([][]period, 3)
 	for i := range down {
-		peer, err := s.Client(s.Addr(i + 1))
-		s.must(err)
+		peer, err := s.Cluster().Client(s.Host(i + 1).Addr())
+		testbed.Must(s, err)
 		wg.Go(func() { down[i] = recordPeerOutages(ctx, peer) })
 	}
 	wg.Go(func() {
@@ -66,7 +68,7 @@ func (s site) measureDowntimeDuring(what string, f func()) {
 			began := time.Now()
 			_, err := maps.Create(ctx, &v1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint(prefix, acknowledged)}}, metav1.CreateOptions{})
 			if err != nil && !apierrors.IsAlreadyExists(err) { // AlreadyExists means that an earlier attempt with an unknown outcome succeeded
-				if k, _ := s.Client(""); k != nil { // the address may have moved
+				if k, _ := s.Cluster().Client(""); k != nil { // the address may have moved
 					maps = k.CoreV1().ConfigMaps("default")
 				}
 				return err
@@ -90,8 +92,8 @@ func (s site) measureDowntimeDuring(what string, f func()) {
 	wg.Wait()
 	s.Logf("figure: %s took %s; longest gaps: writes %d ms, requests through a Service %d ms, look-ups %d ms", what, time.Since(began).Round(time.Second),
 		writes.Milliseconds(), requests.Milliseconds(), slices.Max(dnsGaps).Milliseconds())
-	all, err := s.api().CoreV1().ConfigMaps("default").List(s.Context(), metav1.ListOptions{})
-	s.must(err)
+	all, err := s.Client(s).CoreV1().ConfigMaps("default").List(s.Context(), metav1.ListOptions{})
+	testbed.Must(s, err)
 	stored := slices.DeleteFunc(all.Items, func(c v1.ConfigMap) bool {
 		return !strings.HasPrefix(c.Name, prefix) || c.Name == fmt.Sprint(prefix, acknowledged)
 	})

@@ -43,7 +43,7 @@ func (s site) checkHandovers(byPeer [][]period, writes []period) {
 	for i, all := range byPeer {
 		for _, outage := range all {
 			if !slices.ContainsFunc(writes, outage.contains) {
-				s.Errorf("got no acknowledged write in the %s that %s was down, want the other peers to serve meanwhile", outage.to.Sub(outage.from), s.Host(i+1))
+				s.Errorf("got no acknowledged write in the %s that %s was down, want the other peers to serve meanwhile", outage.to.Sub(outage.from), s.Host(i+1).Name())
 			}
 		}
 	}

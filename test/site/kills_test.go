@@ -13,10 +13,11 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/upgrade"
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 func (s site) initPID(host int) (string, error) {
-	pid, err := s.Command(s.Context(), "pid", fmt.Sprint(host)).Output()
+	pid, err := s.Fleet.Command(s.Context(), "pid", fmt.Sprint(host)).Output()
 	return strings.TrimSpace(string(pid)), err
 }
 
@@ -24,7 +25,7 @@ func (s site) initPID(host int) (string, error) {
 func (s site) awaitUpgradeStage(asked int, stage upgrade.Stage, role upgrade.Role) (p upgrade.Plan) {
 	s.Helper()
 	pid, err := s.initPID(asked)
-	s.must(err)
+	testbed.Must(s, err)
 	admin := peer.NewAdmin("/proc/" + pid + "/root" + peer.AdminSocket)
 	for end := time.Now().Add(stepTimeout); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
 		p = upgrade.Plan{}
@@ -46,25 +47,25 @@ func hostNumber(host string) int { return int(host[len(host)-1] - '0') }
 func (s site) prepareLeaderKill() (leader int, kill func()) {
 	s.Helper()
 	s.awaitHealthy()
-	leader, err := s.Leader()
-	s.must(err)
+	leader, err := s.Cluster().Leader()
+	testbed.Must(s, err)
 	pid, err := s.initPID(leader)
-	s.must(err)
+	testbed.Must(s, err)
 	socket, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM, 0)
-	s.must(err)
+	testbed.Must(s, err)
 	defer unix.Close(socket)
-	s.must(unix.Connect(socket, &unix.SockaddrUnix{Name: "/proc/" + pid + "/root" + peer.AdminSocket}))
+	testbed.Must(s, unix.Connect(socket, &unix.SockaddrUnix{Name: "/proc/" + pid + "/root" + peer.AdminSocket}))
 	who, err := unix.GetsockoptUcred(socket, unix.SOL_SOCKET, unix.SO_PEERCRED)
-	s.must(err)
-	return leader, func() { s.must(unix.Kill(int(who.Pid), unix.SIGKILL)) }
+	testbed.Must(s, err)
+	return leader, func() { testbed.Must(s, unix.Kill(int(who.Pid), unix.SIGKILL)) }
 }
 
 func (s site) killLeader() {
 	s.Helper()
-	s.await("the leader is killed", func() error {
-		leader, err := s.Leader()
+	testbed.Await(s, "the leader is killed", func() error {
+		leader, err := s.Cluster().Leader()
 		if err == nil {
-			_, err = s.tryRunOnHost(leader, nil, "systemctl kill --signal=KILL controld")
+			_, err = s.Host(leader).Try("systemctl kill --signal=KILL controld")
 		}
 		return err
 	})
@@ -73,7 +74,7 @@ func (s site) killLeader() {
 // startUpgrade starts an upgrade and kills the command, so that the cluster has to continue on its own.
 // Older versions announce the preflight check with "looking whether".
 func (s site) startUpgrade(host int, flags string) {
-	s.runOn(host, "setsid controld upgrade %s >/tmp/said 2>&1 & until [ -s /tmp/said ]; do sleep 0.01; done; kill -9 $!; grep -e 'running the preflight check' -e 'looking whether' /tmp/said; rm /tmp/said", flags)
+	s.Host(host).Run(s, fmt.Sprintf("setsid controld upgrade %s >/tmp/said 2>&1 & until [ -s /tmp/said ]; do sleep 0.01; done; kill -9 $!; grep -e 'running the preflight check' -e 'looking whether' /tmp/said; rm /tmp/said", flags))
 }
 
 // awaitUnpackScript exits while dpkg is writing a daemon's new binary.
@@ -81,19 +82,19 @@ const awaitUnpackScript = "timeout 300 sh -c 'until [ -s /usr/bin/%s.dpkg-new ];
 
 // upgradeWithKills kills processes and a host in each stage of an upgrade, which must finish without intervention.
 func upgradeWithKills(s site, earlier, now string) {
-	s.runOn(1, "controld supply remove $(controld supply | grep -o '[a-z-]*_[^ ]*+\\(noded\\|controld\\)_[a-z0-9]*')")
+	s.Host(1).Run(s, "controld supply remove $(controld supply | grep -o '[a-z-]*_[^ ]*+\\(noded\\|controld\\)_[a-z0-9]*')")
 	byHand := "apt-get update -qq; " + aptInstallCommand + "--allow-downgrades -o Dpkg::Options::=--force-confold "
 	for host := 1; host <= 4; host++ {
-		s.runOn(host, "%s noded=%s", byHand, earlier)
+		s.Host(host).Run(s, fmt.Sprintf("%s noded=%s", byHand, earlier))
 		if host < 4 {
-			s.runOn(host, "%s controld=%s kubectl=%[2]s", byHand, earlier)
+			s.Host(host).Run(s, fmt.Sprintf("%s controld=%s kubectl=%[2]s", byHand, earlier))
 			s.awaitHealthy()
 		}
 	}
 	// Grow the store, so that the snapshot lasts long enough to kill the leader during it.
-	s.runOn(1, "kubectl cordon %s; for i in $(seq 60); do head -c 700000 /dev/urandom >/tmp/f; kubectl create configmap large-$i --from-file=/tmp/f; done", s.Host(3))
+	s.Host(1).Run(s, fmt.Sprintf("kubectl cordon %s; for i in $(seq 60); do head -c 700000 /dev/urandom >/tmp/f; kubectl create configmap large-$i --from-file=/tmp/f; done", s.Host(3).Name()))
 
-	s.runOn(4, "systemctl stop noded-upkeep.path")
+	s.Host(4).Run(s, "systemctl stop noded-upkeep.path")
 	leader, kill := s.prepareLeaderKill()
 	other := leader%3 + 1
 	s.startUpgrade(other, "--drain")
@@ -102,34 +103,34 @@ func upgradeWithKills(s site, earlier, now string) {
 	// Host 4 cannot complete the preflight check until the next kill is prepared.
 	leader, kill = s.prepareLeaderKill()
 	other = leader%3 + 1
-	s.runOn(4, "systemctl start noded-upkeep.path")
+	s.Host(4).Run(s, "systemctl start noded-upkeep.path")
 	s.awaitUpgradeStage(other, upgrade.Snapshot, "")
 	kill()
 
 	p := s.awaitUpgradeStage(other, upgrade.Install, upgrade.Peer)
-	if strings.HasSuffix(p.Snapshot, s.Host(leader)) {
+	if strings.HasSuffix(p.Snapshot, s.Host(leader).Name()) {
 		s.Errorf("the snapshot was over before the kill: %s", p.Snapshot)
 	}
 	first := hostNumber(p.Hosts[p.At].Name)
-	s.runOn(first, awaitUnpackScript+"; systemctl kill --signal=KILL controld-upkeep", "controld")
+	s.Host(first).Run(s, fmt.Sprintf(awaitUnpackScript+"; systemctl kill --signal=KILL controld-upkeep", "controld"))
 	s.awaitUpgradeStage(first, upgrade.Settle, upgrade.Peer)
 	s.killLeader()
 
 	s.awaitUpgradeStage(first, upgrade.Drain, upgrade.Node)
 	s.killLeader()
-	s.runOn(4, awaitUnpackScript, "noded")
-	s.runFleetCommand("kill", 4)
-	s.runFleetCommand("start", 4)
+	s.Host(4).Run(s, fmt.Sprintf(awaitUnpackScript, "noded"))
+	s.Host(4).Kill(s)
+	s.Host(4).Start(s)
 
 	s.awaitUpgradeStage(first, upgrade.Done, "")
 	s.wantVersion(now)
-	s.await("the admin's cordon is all that is left", func() error {
-		if out, err := s.tryRunOnHost(1, nil, `kubectl get nodes -o 'jsonpath={.items[*].spec.taints[*].key} {.items[?(@.spec.unschedulable)].metadata.name}'`); out != "node.kubernetes.io/unschedulable "+s.Host(3) {
+	testbed.Await(s, "the admin's cordon is all that is left", func() error {
+		if out, err := s.Host(1).Try(`kubectl get nodes -o 'jsonpath={.items[*].spec.taints[*].key} {.items[?(@.spec.unschedulable)].metadata.name}'`); out != "node.kubernetes.io/unschedulable "+s.Host(3).Name() {
 			return errors.Join(errors.New(out), err)
 		}
 		return nil
 	})
-	s.runOn(1, "kubectl uncordon %s; kubectl delete configmap $(seq -f large-%%g 60)", s.Host(3))
+	s.Host(1).Run(s, fmt.Sprintf("kubectl uncordon %s; kubectl delete configmap $(seq -f large-%%g 60)", s.Host(3).Name()))
 	s.awaitShopVersion("first")
 	s.awaitHealthy()
 }
@@ -137,34 +138,23 @@ func upgradeWithKills(s site, earlier, now string) {
 // checkOSUpgradeWithReboots upgrades OS packages with reboots. A rebooting fleet host stays off until the test starts it, which
 // shows that the other hosts wait for it.
 func checkOSUpgradeWithReboots(s site) {
-	s.runOnEach([]int{2, 4}, "apt-get update -qq; %s --allow-downgrades libsite=1", aptInstallCommand)
+	s.runOnEach([]int{2, 4}, fmt.Sprintf("apt-get update -qq; %s --allow-downgrades libsite=1", aptInstallCommand))
 	s.startUpgrade(1, "--system")
 	for _, host := range []int{2, 4} {
-		s.awaitPowerOff(host)
+		s.Host(host).AwaitOff(s)
 		s.awaitUpgradeStage(1, upgrade.Reboot, upgrade.Node)
 		if host == 4 {
 			s.killLeader()
-		} else if v := s.runOn(4, "dpkg-query -W -f '${Version}' libsite"); v != "1" {
+		} else if v := s.Host(4).Run(s, "dpkg-query -W -f '${Version}' libsite"); v != "1" {
 			s.Errorf("the next host has %s already", v)
 		}
 		s.awaitShopVersion("first")
-		s.runFleetCommand("start", host)
+		s.Host(host).Start(s)
 	}
 	if p := s.awaitUpgradeStage(1, upgrade.Done, ""); len(p.Hosts) != 2 {
 		s.Errorf("got the updated hosts %v, want two", p.Hosts)
 	}
 	s.runOnEach([]int{2, 4}, "dpkg-query -W -f '${Version}' libsite | grep -x 2")
-	s.runOn(3, "dpkg-query -W -f '${Version}' shop | grep -x 1")
+	s.Host(3).Run(s, "dpkg-query -W -f '${Version}' shop | grep -x 1")
 	s.awaitHealthy()
-}
-
-// awaitPowerOff waits for a host to reboot. A fleet host then stays off until the test starts it.
-func (s site) awaitPowerOff(host int) {
-	s.Helper()
-	s.await(s.Host(host)+" reboots", func() error {
-		if _, err := s.initPID(host); err == nil {
-			return errors.New("the host is still running")
-		}
-		return nil
-	})
 }

@@ -12,17 +12,15 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/test/fleet"
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 // TestPages_InstallBackUpAndUpgrade runs every command of three pages on four bare hosts.
 func TestPages_InstallBackUpAndUpgrade(t *testing.T) {
-	s := newSite(t)
-	defer func() {
-		if !t.Failed() && os.Getenv("KEEP") == "" {
-			s.runFleetCommand("down") // The quick start boots another fleet.
-		}
-	}()
+	s := newSite(t, "pages", "")
+	s.buildBundles("later")
 	s.step("installation", followInstallationPage)
 	s.step("backup and restore", followBackupPage)
 	s.step("upgrade and rollback", followUpgradePage)
@@ -30,6 +28,7 @@ func TestPages_InstallBackUpAndUpgrade(t *testing.T) {
 
 // TestPages_QuickStart runs every command of the quick start. It uses and then removes the fleet of `make up`.
 func TestPages_QuickStart(t *testing.T) {
+	prerequisite.Root(t)
 	page := readPage(t, "start/quick-start.md")
 	down := page.nextCommandBlock(t, "make down")
 	defer runInSourceTree(t, down, 0)
@@ -73,9 +72,9 @@ func compareWithPage(t *testing.T, b commandBlock, output string) {
 // runBlock runs a block in /root of each host in turn, with the fleet's addresses. It returns the last output.
 func (s site) runBlock(b commandBlock, hosts ...int) (output string) {
 	s.Helper()
-	b = b.withReplacements("192.0.2.", s.Net+".", "amd64", s.runOn(hosts[0], "dpkg --print-architecture"))
+	b = b.withReplacements("192.0.2.", s.Fleet.Net+".", "amd64", s.Host(hosts[0]).Run(s, "dpkg --print-architecture"))
 	for _, host := range hosts {
-		output = s.runOn(host, "cd /root\n%s", b.script)
+		output = s.Host(host).Run(s, "exec 2>&1; cd /root\n"+b.script)
 		compareWithPage(s.T, b, output)
 	}
 	return output
@@ -100,9 +99,9 @@ func (s site) bootWithBundle(makeBundle commandBlock, hosts int) {
 	s.Helper()
 	makeBundle.script += fmt.Sprintf(" -o deb BUNDLE_DIR=%q IMAGE_SOURCE=${IMAGE_SOURCE:-packages,registry}", s.State)
 	bundle := s.findInOutput(runInSourceTree(s.T, makeBundle, 0), `tripod-[^/\s]+\.tar`)
-	s.runFleetCommand("up", hosts)
-	s.runOn(1, "mv %s /root", s.copyToHost(1, bundle))
-	s.must(os.Remove(filepath.Join(s.State, bundle)))
+	testbed.Must(s, s.Fleet.Up(s.Context(), hosts))
+	s.Host(1).Run(s, fmt.Sprintf("mv %s /root", s.copyToHost(1, bundle)))
+	testbed.Must(s, os.Remove(filepath.Join(s.State, bundle)))
 }
 
 func followInstallationPage(s site) {
@@ -114,7 +113,7 @@ func followInstallationPage(s site) {
 	}
 	s.runBlock(next("tar -xf"), 1)
 	s.runBlock(next("apt-get install"), 1)
-	s.runOn(1, nodeSettings)
+	s.Host(1).Run(s, nodeSettings)
 	for _, keyword := range []string{"preflight", "controld init", "supply add"} {
 		s.runBlock(next(keyword), 1)
 	}
@@ -123,7 +122,7 @@ func followInstallationPage(s site) {
 		token := `tripod1\.` + role + `\.\S+`
 		return b.withReplacements(s.findInOutput(b.script, token), s.findInOutput(printed, token))
 	}
-	s.runOnEach([]int{2, 3, 4}, "%s", s.findInOutput(printed, aptSetupLine))
+	s.runOnEach([]int{2, 3, 4}, s.findInOutput(printed, aptSetupLine))
 	s.runBlock(next("apt-get install"), 2, 3)
 	s.runBlock(withToken(next("controld join"), "peer"), 2, 3)
 	s.runBlock(next("apt-get install"), 4)
@@ -145,22 +144,22 @@ func takeSnapshotFromPage(s site) manualPage {
 }
 
 func followBackupPage(s site) {
-	s.runOn(2, "kubectl create configmap before-snapshot")
+	s.Host(2).Run(s, "kubectl create configmap before-snapshot")
 	page := takeSnapshotFromPage(s)
-	s.runOn(2, "controld snapshot save; kubectl delete configmap before-snapshot; kubectl create configmap after-snapshot")
+	s.Host(2).Run(s, "controld snapshot save; kubectl delete configmap before-snapshot; kubectl create configmap after-snapshot")
 	name := s.findInOutput(s.runBlock(page.nextCommandBlock(s.T, "snapshot list"), 2), `manual-\S+\.db`)
 
-	s.wantFailure(2, page.nextCommandBlock(s.T, "snapshot restore").withReplacements("SNAPSHOT", name).script, "nothing was changed")
-	s.runOn(2, "kubectl get configmap after-snapshot")
+	s.Host(2).ExpectFailure(s, page.nextCommandBlock(s.T, "snapshot restore").withReplacements("SNAPSHOT", name).script, "nothing was changed")
+	s.Host(2).Run(s, "kubectl get configmap after-snapshot")
 	s.runBlock(page.nextCommandBlock(s.T, "restore --yes").withReplacements("SNAPSHOT", name), 2)
 	s.awaitHealthy()
 	s.runBlock(page.nextCommandBlock(s.T, "controld status"), 2)
-	s.runOn(1, "kubectl get configmap before-snapshot")
-	s.wantFailure(1, "kubectl get configmap after-snapshot", "NotFound")
+	s.Host(1).Run(s, "kubectl get configmap before-snapshot")
+	s.Host(1).ExpectFailure(s, "kubectl get configmap after-snapshot", "NotFound")
 
-	s.runOn(2, "cd /root; touch s3-access s3-secret backup-key")
+	s.Host(2).Run(s, "cd /root; touch s3-access s3-secret backup-key")
 	s.runBlock(page.nextCommandBlock(s.T, "install -o"), 2)
-	s.runOn(2, "runuser -u controld cat /etc/controld/s3-secret")
+	s.Host(2).Run(s, "runuser -u controld cat /etc/controld/s3-secret")
 	page.requireAllRan(s.T)
 }
 
@@ -177,20 +176,20 @@ func followUpgradePage(s site) {
 	s.wantVersion(installed)
 
 	// The worker has version 1 of a system package, and the supply has version 2.
-	s.runOn(1, "install -D -t /etc/controld/keyrings %s", s.copyToHost(1, "site-key.gpg"))
+	s.Host(1).Run(s, "install -D -t /etc/controld/keyrings "+s.copyToHost(1, "site-key.gpg"))
 	s.addToSupply(1, "shop.tar")
-	s.runOn(4, "apt-get update -qq; %s libsite=1", aptInstallCommand)
+	s.Host(4).Run(s, fmt.Sprintf("apt-get update -qq; %s libsite=1", aptInstallCommand))
 	script, result := next("--system").script, make(chan error, 1)
 	go func() {
-		_, err := s.tryRunOnHost(1, nil, "%s", script)
+		_, err := s.Host(1).Try(script)
 		result <- err
 	}()
-	s.awaitPowerOff(4)
-	s.runFleetCommand("start", 4)
-	s.must(<-result)
-	s.runOn(4, "dpkg-query -W -f '${Version}' libsite | grep -x 2")
+	s.Host(4).AwaitOff(s)
+	s.Host(4).Start(s)
+	testbed.Must(s, <-result)
+	s.Host(4).Run(s, "dpkg-query -W -f '${Version}' libsite | grep -x 2")
 
-	s.runBlock(next("kubectl annotate").withReplacements("NODE", s.Host(4)), 1)
+	s.runBlock(next("kubectl annotate").withReplacements("NODE", s.Host(4).Name()), 1)
 	s.awaitHealthy()
 	page.requireAllRan(s.T)
 }

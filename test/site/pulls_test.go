@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"oras.land/oras-go/v2/registry/remote"
+
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 const (
@@ -26,10 +28,10 @@ const (
 func (s site) buildLargeImage() string {
 	root := s.TempDir()
 	f, err := os.Create(filepath.Join(root, "noise"))
-	s.must(err)
+	testbed.Must(s, err)
 	_, err = io.CopyN(f, rand.Reader, 194e6)
-	s.must(err)
-	s.must(f.Close())
+	testbed.Must(s, err)
+	testbed.Must(s, f.Close())
 	archive := filepath.Join(s.TempDir(), "large.tar")
 	for _, c := range [][]string{{"cp", filepath.Join(s.State, "web"), root}, {filepath.Join(s.State, "pack"), "-o", archive, "-name", "large.example/large:1", "-root", root, "-entrypoint", "/web"}} {
 		if out, err := exec.Command(c[0], c[1:]...).CombinedOutput(); err != nil {
@@ -42,7 +44,7 @@ func (s site) buildLargeImage() string {
 // linkCounters returns the megabytes that each host has sent and received.
 func (s site) linkCounters() (sent, received []int) {
 	for host := 1; host <= registryHost; host++ {
-		f := strings.Fields(s.runOn(host, "cd /sys/class/net/eth0/statistics; cat tx_bytes rx_bytes"))
+		f := strings.Fields(s.Host(host).Run(s, "cd /sys/class/net/eth0/statistics; cat tx_bytes rx_bytes"))
 		out, _ := strconv.Atoi(f[0])
 		in, _ := strconv.Atoi(f[1])
 		sent, received = append(sent, out/1e6), append(received, in/1e6)
@@ -51,39 +53,38 @@ func (s site) linkCounters() (sent, received []int) {
 }
 
 func measureParallelPulls(s site) {
-	s.runFleetCommand("up", registryHost)
+	testbed.Must(s, s.Fleet.Up(s.Context(), registryHost))
 	s.joinBareHosts(1, 5, 6, 7)
 	s.joinBareHosts(1, 8, 9, 10)
 	debs, err := filepath.Glob(filepath.Join(s.State, "registry/*.deb"))
-	s.must(err)
+	testbed.Must(s, err)
 	for _, deb := range debs {
 		s.copyToHost(registryHost, "registry/"+filepath.Base(deb))
 	}
-	s.runOn(registryHost, `%s /srv/*.deb; echo '{version: 0.1, storage: {filesystem: {rootdirectory: /var/lib/docker-registry}}, http: {addr: ":5000"}}' >/etc/docker/registry/config.yml
-		systemctl restart docker-registry`, aptInstallCommand)
-	one, err := remote.NewRepository(s.Addr(registryHost) + ":5000/large")
-	s.must(err)
-	one.PlainHTTP, one.Client = true, &http.Client{Transport: &http.Transport{DialContext: s.Dial}}
+	s.Host(registryHost).Run(s, fmt.Sprintf(`%s /srv/*.deb; echo '{version: 0.1, storage: {filesystem: {rootdirectory: /var/lib/docker-registry}}, http: {addr: ":5000"}}' >/etc/docker/registry/config.yml
+		systemctl restart docker-registry`, aptInstallCommand))
+	one, err := remote.NewRepository(s.Host(registryHost).Addr() + ":5000/large")
+	testbed.Must(s, err)
+	one.PlainHTTP, one.Client = true, &http.Client{Transport: &http.Transport{DialContext: s.Fleet.Dial}}
 	for _, to := range []*remote.Repository{one, s.repository("supply.example/large", s.pusherToken())} {
 		archive := s.buildLargeImage()
-		s.await("the push", func() error { return s.push(archive, to) })
+		testbed.Await(s, "the push", func() error { return s.push(archive, to) })
 	}
 	s.awaitHealthy()
 
 	const shape = "tc qdisc replace dev %s root tbf rate 100mbit burst 256kb latency 50ms"
 	for host := 1; host <= registryHost; host++ {
-		s.runOn(host, shape+`; mkdir -p /etc/containerd/certs.d/registry.example; echo '[host."http://%s:5000"]' >/etc/containerd/certs.d/registry.example/hosts.toml`, "eth0", s.Addr(registryHost))
-		_, err := s.Cluster.Run(s.Context(), strings.Fields(fmt.Sprintf(shape, "v"+s.Host(host)))...)
-		s.must(err)
+		s.Host(host).Run(s, fmt.Sprintf(shape+`; mkdir -p /etc/containerd/certs.d/registry.example; echo '[host."http://%s:5000"]' >/etc/containerd/certs.d/registry.example/hosts.toml`, "eth0", s.Host(registryHost).Addr()))
+		_, err := s.Fleet.Run(s.Context(), strings.Fields(fmt.Sprintf(shape, "v"+s.Host(host).Name()))...)
+		testbed.Must(s, err)
 	}
 	var took []time.Duration
 	for _, from := range []string{"supply", "registry"} {
 		sentBefore, receivedBefore := s.linkCounters()
 		began := time.Now()
-		_, err := s.Apply("default", fmt.Sprintf(`{apiVersion: apps/v1, kind: DaemonSet, metadata: {name: %s}, spec: {selector: {matchLabels: {app: %[1]s}},
+		s.Apply(s, "default", fmt.Sprintf(`{apiVersion: apps/v1, kind: DaemonSet, metadata: {name: %s}, spec: {selector: {matchLabels: {app: %[1]s}},
 			template: {metadata: {labels: {app: %[1]s}}, spec: {containers: [{name: c, image: "%[1]s.example/large:1"}]}}}}`, from))
-		s.must(err)
-		s.runOn(1, "kubectl wait daemonset/%s --for=jsonpath='{.status.numberReady}'=%d --timeout=10m", from, nodeCount)
+		s.Host(1).Run(s, fmt.Sprintf("kubectl wait daemonset/%s --for=jsonpath='{.status.numberReady}'=%d --timeout=10m", from, nodeCount))
 		took = append(took, time.Since(began))
 		sent, received := s.linkCounters()
 		for i := range sent {

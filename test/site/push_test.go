@@ -5,6 +5,7 @@ package site
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"fmt"
 	"net/http"
 	"path/filepath"
 	"strings"
@@ -13,41 +14,43 @@ import (
 	"oras.land/oras-go/v2/content/oci"
 	"oras.land/oras-go/v2/registry/remote"
 	"oras.land/oras-go/v2/registry/remote/auth"
+
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 // push copies the one image of an archive into a repository.
 func (s site) push(archive string, to *remote.Repository) error {
 	from, err := oci.NewFromTar(s.Context(), archive)
-	s.must(err)
+	testbed.Must(s, err)
 	var tag string
-	s.must(from.Tags(s.Context(), "", func(tags []string) error { tag = tags[0]; return nil }))
+	testbed.Must(s, from.Tags(s.Context(), "", func(tags []string) error { tag = tags[0]; return nil }))
 	_, err = oras.Copy(s.Context(), from, tag, to, "1", oras.DefaultCopyOptions)
 	return err
 }
 
 // repository returns a client for a repository in the supply that authenticates with the token.
 func (s site) repository(path, token string) *remote.Repository {
-	conf, err := s.RESTConfig("")
-	s.must(err)
+	conf, err := s.Cluster().RESTConfig("")
+	testbed.Must(s, err)
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(conf.CAData)
-	r, err := remote.NewRepository(s.Addr(0) + ":6443/" + path)
-	s.must(err)
-	r.Client = &auth.Client{Client: &http.Client{Transport: &http.Transport{DialContext: s.Dial, TLSClientConfig: &tls.Config{RootCAs: roots}}}, Cache: auth.NewCache(),
+	r, err := remote.NewRepository(s.Fleet.VIP() + ":6443/" + path)
+	testbed.Must(s, err)
+	r.Client = &auth.Client{Client: &http.Client{Transport: &http.Transport{DialContext: s.Fleet.Dial, TLSClientConfig: &tls.Config{RootCAs: roots}}}, Cache: auth.NewCache(),
 		Credential: auth.StaticCredential(r.Reference.Registry, auth.Credential{Username: "any", Password: token})}
 	return r
 }
 
 func (s site) pusherToken() (token string) {
-	return s.runOn(1, `{ kubectl create namespace image-builds; kubectl -n image-builds create serviceaccount builder
+	return s.Host(1).Run(s, `{ kubectl create namespace image-builds; kubectl -n image-builds create serviceaccount builder
 		kubectl create clusterrolebinding builder --clusterrole=tripod:image-pusher --serviceaccount=image-builds:builder; } >/dev/null
 		kubectl -n image-builds create token builder`)
 }
 
 func checkImagePush(s site) {
 	archive := filepath.Join(s.State, "pushed.tar")
-	apt := s.runOn(4, "sed -n '$s/.* //p' /etc/apt/auth.conf.d/tripod-supply.conf")
-	for token, want := range map[string]string{"wrong": "401", apt: "401", s.runOn(1, "kubectl create token default"): "403"} {
+	apt := s.Host(4).Run(s, "sed -n '$s/.* //p' /etc/apt/auth.conf.d/tripod-supply.conf")
+	for token, want := range map[string]string{"wrong": "401", apt: "401", s.Host(1).Run(s, "kubectl create token default"): "403"} {
 		r := s.repository("docker.io/library/pushed", token)
 		_, pull := s.repository("shop.example/shop", token).Resolve(s.Context(), "1")
 		for _, err := range []error{s.push(archive, r), pull} {
@@ -57,15 +60,15 @@ func checkImagePush(s site) {
 		}
 	}
 	r := s.repository("docker.io/library/pushed", s.pusherToken())
-	s.await("the push", func() error { return s.push(archive, r) }) // the role's binding takes a moment
-	s.runOn(1, `kubectl run pushed --image=pushed:1 --image-pull-policy=Always --overrides='{"spec": {"nodeName": "%s"}}'; kubectl wait --for=condition=Ready pod/pushed --timeout=2m`, s.Host(4))
-	s.wantFailure(2, "controld supply remove pushed:1", "needed by pod default/pushed")
-	s.runOn(2, "kubectl delete pod pushed; controld supply keep pushed:1")
-	s.wantFailure(1, "controld supply remove pushed:1", "is pinned")
-	s.runOn(2, "controld supply keep --undo pushed:1; controld supply remove pushed:1")
-	s.runOn(2, "kubectl run absent --image=absent:1")
-	s.await("the pod's events explain how to add the missing image", func() error {
-		_, err := s.tryRunOnHost(2, nil, "kubectl describe pod absent | grep 'controld supply add'; kubectl delete pod absent")
+	testbed.Await(s, "the push", func() error { return s.push(archive, r) }) // the role's binding takes a moment
+	s.Host(1).Run(s, fmt.Sprintf(`kubectl run pushed --image=pushed:1 --image-pull-policy=Always --overrides='{"spec": {"nodeName": "%s"}}'; kubectl wait --for=condition=Ready pod/pushed --timeout=2m`, s.Host(4).Name()))
+	s.Host(2).ExpectFailure(s, "controld supply remove pushed:1", "needed by pod default/pushed")
+	s.Host(2).Run(s, "kubectl delete pod pushed; controld supply keep pushed:1")
+	s.Host(1).ExpectFailure(s, "controld supply remove pushed:1", "is pinned")
+	s.Host(2).Run(s, "controld supply keep --undo pushed:1; controld supply remove pushed:1")
+	s.Host(2).Run(s, "kubectl run absent --image=absent:1")
+	testbed.Await(s, "the pod's events explain how to add the missing image", func() error {
+		_, err := s.Host(2).Try("kubectl describe pod absent | grep 'controld supply add'; kubectl delete pod absent")
 		return err
 	})
 }

@@ -5,37 +5,30 @@ package site
 import (
 	"fmt"
 	"io"
-	"net/http"
-	"os"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/test/cluster"
-	"github.com/tripod-cluster/tripod/test/fleet"
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 // TestReadme_InstallsAnApplicationBehindAnIngress runs every command of the README's installation on bare hosts.
 func TestReadme_InstallsAnApplicationBehindAnIngress(t *testing.T) {
-	hosts := fleet.Fleet{Dir: os.Getenv("FLEET_DIR"), Net: os.Getenv("FLEET_NET"), Prefix: os.Getenv("FLEET_PREFIX")}
-	s := site{t, cluster.Cluster{State: os.Getenv("TRIPOD_STATE"), Fleet: hosts}}
-	if s.State == "" || s.Net == "" {
-		t.Fatal("no fleet is configured: run `make readme-test`")
-	}
+	s := newSite(t, "readme", "")
 	section := s.findInOutput(readSourceFile(t, "README.md"), `(?s)\n## Install it\n.*?\n## `)
-	url := strings.Replace(s.findInOutput(section, `http://192\.0\.2\.\d+/`), "192.0.2", s.Net, 1)
+	url := strings.Replace(s.findInOutput(section, `http://192\.0\.2\.\d+/`), "192.0.2", s.Fleet.Net, 1)
 	followReadme(s, parsePage(section))
 
 	s.step("the volume outlives the pod", func(s site) {
 		before, oldPod := s.awaitVisit(url)
-		s.runOn(1, "kubectl delete pod %s", oldPod)
+		s.Host(1).Run(s, "kubectl delete pod "+oldPod)
 		if after, pod := s.awaitVisit(url); after <= before || pod == oldPod {
 			s.Errorf("got visit %d from %s, want a visit after %d from a pod other than %s", after, pod, before, oldPod)
 		}
 	})
 	s.step("the cluster is healthy", func(s site) {
-		s.await("both status commands succeed", func() error {
-			_, err := s.tryRunOnHost(1, nil, "controld status; noded status")
+		testbed.Await(s, "both status commands succeed", func() error {
+			_, err := s.Host(1).Try("controld status; noded status")
 			return err
 		})
 	})
@@ -48,7 +41,7 @@ func followReadme(s site, page manualPage) {
 	hosts := 3
 	if testing.Short() {
 		hosts = 2
-		makeBundle = makeBundle.withReplacements(",prometheus", "", "bookworm,trixie", os.Getenv("FLEET_RELEASE"))
+		makeBundle = makeBundle.withReplacements(",prometheus", "", "bookworm,trixie", s.Local(s, `. /etc/os-release; echo "${FLEET_RELEASE:-$VERSION_CODENAME}"`))
 		applications = applications.withReplacements(" tripod-prometheus", "")
 	}
 	applications.script = "unset KUBECONFIG\n" + applications.script // The README must set it itself.
@@ -60,12 +53,12 @@ func followReadme(s site, page manualPage) {
 	})
 	s.step("other hosts", func(s site) {
 		for host := 2; host <= hosts; host++ {
-			s.runOn(host, "%s", s.findInOutput(printed, aptSetupLine))
+			s.Host(host).Run(s, s.findInOutput(printed, aptSetupLine))
 			s.runBlock(otherHosts, host)
 			if !testing.Short() {
-				s.runOn(host, "%s", s.findInOutput(printed, `controld join tripod1\..*`))
+				s.Host(host).Run(s, s.findInOutput(printed, `controld join tripod1\..*`))
 			}
-			s.runOn(host, "%s\n%s", nodeSettings, s.findInOutput(printed, `noded join tripod1\..*`))
+			s.Host(host).Run(s, fmt.Sprintf("%s\n%s", nodeSettings, s.findInOutput(printed, `noded join tripod1\..*`)))
 		}
 	})
 	s.step("applications", func(s site) { s.runBlock(applications, 1) })
@@ -75,8 +68,8 @@ func followReadme(s site, page manualPage) {
 // example's Service has only a cluster IP, so the page can come only through the Ingress.
 func (s site) awaitVisit(url string) (count int, pod string) {
 	s.Helper()
-	client := http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DialContext: s.Dial, DisableKeepAlives: true}}
-	s.await("the Ingress serves the page", func() error {
+	client := s.HTTPClient(10 * time.Second)
+	testbed.Await(s, "the Ingress serves the page", func() error {
 		response, err := client.Get(url)
 		if err != nil {
 			return err

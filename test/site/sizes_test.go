@@ -15,13 +15,15 @@ import (
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
+
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 const podsPerNode = 30
 
 // simulateNode simulates a node until ctx is done. It returns once the node's pods are created.
 func (s site) simulateNode(ctx context.Context, n int) error {
-	conf, err := s.RESTConfig(s.Addr(n%3 + 1))
+	conf, err := s.Cluster().RESTConfig(s.Host(n%3 + 1).Addr())
 	if err != nil {
 		return err
 	}
@@ -65,15 +67,15 @@ func (s site) simulateNode(ctx context.Context, n int) error {
 }
 
 func measureIdlePeers(s site) {
-	s.runOn(1, "kubectl delete daemonset supply registry")
+	s.Host(1).Run(s, "kubectl delete daemonset supply registry")
 	for host := 1; host <= 3; host++ {
-		s.runOn(host, "tc qdisc del dev eth0 root")
-		_, err := s.Cluster.Run(s.Context(), "tc", "qdisc", "del", "dev", "v"+s.Host(host), "root")
-		s.must(err)
+		s.Host(host).Run(s, "tc qdisc del dev eth0 root")
+		_, err := s.Fleet.Run(s.Context(), "tc", "qdisc", "del", "dev", "v"+s.Host(host).Name(), "root")
+		testbed.Must(s, err)
 	}
 	// Memory in MiB, and processor time in hundredths of a second.
 	read := func(host int) (memory, spent float64) {
-		f := strings.Fields(s.runOn(host, `cd /proc/$(systemctl show --value -p MainPID controld); awk '/^Pss:/ {print $2 / 1024}' smaps_rollup; awk '{print $14 + $15}' stat`))
+		f := strings.Fields(s.Host(host).Run(s, `cd /proc/$(systemctl show --value -p MainPID controld); awk '/^Pss:/ {print $2 / 1024}' smaps_rollup; awk '{print $14 + $15}' stat`))
 		memory, _ = strconv.ParseFloat(f[0], 64)
 		spent, _ = strconv.ParseFloat(f[1], 64)
 		return memory, spent
@@ -85,9 +87,9 @@ func measureIdlePeers(s site) {
 			n := all
 			g.Go(func() error { return s.simulateNode(s.Context(), n) })
 		}
-		s.must(g.Wait())
-		leader, err := s.Leader()
-		s.must(err)
+		testbed.Must(s, g.Wait())
+		leader, err := s.Cluster().Leader()
+		testbed.Must(s, err)
 		const rest = 30 * time.Second
 		time.Sleep(rest / 2) // let the peers become idle before the measurement
 		_, leaderBefore := read(leader)

@@ -1,2 +1,2 @@
-// Package updates tests update bundles on one fleet host, and measures their size. The script run starts the test.
+// Package updates tests update bundles on one fleet host, and measures their size. `make updates-test` runs it.
 package updates

@@ -10,14 +10,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/opencontainers/go-digest"
 
-	"github.com/tripod-cluster/tripod/internal/poll"
 	pt "github.com/tripod-cluster/tripod/pack/packtest"
 	"github.com/tripod-cluster/tripod/supply/intake"
-	"github.com/tripod-cluster/tripod/test/fleet"
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 // The layers are padded with this many bytes that do not compress.
@@ -38,27 +36,22 @@ spec:
       containers: [{name: web, image: "tripod.local/shop:%s", imagePullPolicy: Always, command: [/web]}]
 `
 
-// site is the host that the script run has booted. It sees the directory media as /srv/media.
+// prepareMedia puts Tripod's bundle and the application's program on the media.
+const prepareMedia = `mkdir "$TRIPOD_FILES/tripod"
+tar -xf "$1" -C "$TRIPOD_FILES/tripod" --strip-components=1
+go build -ldflags '-s -w' -o "$TRIPOD_FILES/web" ./images/web`
+
+// site is one host, which sees the directory media as /srv/media.
 type site struct {
 	t     *testing.T
+	host  testbed.Host
 	media string
-}
-
-func (s site) try(script string) (string, error) {
-	return fleet.Fleet{}.Sh(s.t.Context(), 1, "export DEBIAN_FRONTEND=noninteractive KUBECONFIG=/etc/controld/admin.kubeconfig; cd /srv/media\n"+script)
-}
-
-func (s site) run(script string) string {
-	s.t.Helper()
-	out, err := s.try(script)
-	pt.Must(s.t, err)
-	return out
 }
 
 // pack runs tripod-pack outside the site, in the media directory.
 func (s site) pack(args ...string) {
 	s.t.Helper()
-	s.t.Log(pt.Run(s.t, "env", append([]string{"-C", s.media, filepath.Join(fleet.Top(), ".tripod/bin/tripod-pack")}, args...)...))
+	s.t.Log(pt.Run(s.t, "env", append([]string{"-C", s.media, testbed.BuildPath("bin", "tripod-pack")}, args...)...))
 }
 
 func (s site) glob(patterns ...string) (paths []string) {
@@ -93,14 +86,8 @@ func (s site) tripodInputs() []string {
 
 func (s site) installShop(version string) {
 	s.t.Helper()
-	s.run("apt-get clean; apt-get update; apt-get install -y --allow-downgrades shop=" + version)
-	poll.UntilNoError(s.t, 5*time.Minute, "the pod serves version "+version, func() error {
-		got, err := s.try("kubectl exec deployment/shop -- /web get 'http://127.0.0.1:8080/files?path=/page'")
-		if err == nil && got != "version "+version {
-			err = fmt.Errorf("got %q", got)
-		}
-		return err
-	}, poll.Every(2*time.Second))
+	s.host.Run(s.t, "apt-get clean; apt-get update; apt-get install -y --allow-downgrades shop="+version)
+	s.host.AwaitEqual(s.t, "kubectl exec deployment/shop -- /web get 'http://127.0.0.1:8080/files?path=/page'", "version "+version)
 }
 
 func (s site) reportSize(file, description string) int64 {
@@ -111,27 +98,26 @@ func (s site) reportSize(file, description string) int64 {
 }
 
 func TestUpdateBundle_OneChangedLayer(t *testing.T) {
-	s := site{t, os.Getenv("UPDATES_MEDIA")}
-	if s.media == "" {
-		t.Fatal("UPDATES_MEDIA is not set: start this test with test/updates/run")
-	}
-	bundle := []string{"bundle", "--key", os.Getenv("SIGNING_KEY")}
+	bed := testbed.New(t, testbed.Spec{Name: "updates", Bare: 1, WithoutRepository: true, FilesAt: "/srv/media"})
+	bed.Local(t, prepareMedia, bed.Bundle(t))
+	s := site{t, bed.Host(1), bed.Files}
+	bundle := []string{"bundle", "--key", bed.Local(t, "packaging/signing-key")}
 	tripod := s.tripodInputs()
 	base := pt.Tar(t, map[string]string{"web": pt.Read(t, s.media, "web"), "libraries": string(sha3.SumSHAKE128(nil, baseLayerPadding))})
 
 	t.Log("Install Tripod and version 1 from the full bundle.")
 	s.buildShop(base, "1")
 	s.pack(slices.Concat(bundle, tripod, []string{"-o", "full-1", "shop_1_all.deb"})...)
-	s.run(`full-1/setup
+	s.host.Run(t, `cd /srv/media; full-1/setup
 		apt-get install -y -o Dpkg::Options::=--force-unsafe-io controld noded kubectl
 		controld init >/dev/null
-		controld supply add full-1
-		cp noded.yaml /etc/noded/noded.yaml
-		controld token --role node -o token | noded join -`)
+		controld supply add full-1`)
+	s.host.ConfigureNode(t)
+	s.host.Run(t, "controld token --role node -o token | noded join -")
 	s.installShop("1")
 
 	t.Log("Export the inventory and build the updates.")
-	inventory := pt.File(t, "site.json", s.run("controld supply inventory /root/site.json >&2; cat /root/site.json"))
+	inventory := pt.File(t, "site.json", s.host.Run(t, "controld supply inventory /root/site.json >&2; cat /root/site.json"))
 	s.buildShop(base, "2", "--inventory", inventory)
 	s.pack(slices.Concat(bundle, tripod, []string{"-o", "full-2.tar", "shop_2_all.deb"})...)
 	s.pack("reduce", "--inventory", inventory, "-o", "update.tar", "full-2.tar")
@@ -146,22 +132,21 @@ func TestUpdateBundle_OneChangedLayer(t *testing.T) {
 	pt.Must(t, os.Remove(filepath.Join(s.media, "full-2.tar")))
 
 	t.Log("Upgrade, and roll back.")
-	t.Log(s.run("controld supply add update.tar"))
+	t.Log(s.host.Run(t, "cd /srv/media; controld supply add update.tar"))
 	s.installShop("2")
 	s.installShop("1")
 
 	t.Log("Lose the supply's files, as after a restore on a new host. The inventory is now stale.")
-	s.run("rm /var/lib/controld/supply/sha256/*")
+	s.host.Run(t, "rm /var/lib/controld/supply/sha256/*")
 	const state = "controld supply inventory; ls /var/lib/controld/supply/sha256"
-	before := s.run(state)
-	_, err := s.try("controld supply add shop-update.tar")
-	t.Log(err)
-	pt.Refused(t, err, "nothing was added", digest.FromBytes(base).String()+" in shop_2_all.deb", "controld supply inventory")
-	if after := s.run(state); after != before {
+	before := s.host.Run(t, state)
+	t.Log(s.host.ExpectFailure(t, "cd /srv/media; controld supply add shop-update.tar",
+		"nothing was added", digest.FromBytes(base).String()+" in shop_2_all.deb", "controld supply inventory"))
+	if after := s.host.Run(t, state); after != before {
 		t.Errorf("after the refused update: got the supply\n%s\nwant\n%s", after, before)
 	}
 
 	t.Log("Recover by adding the bundles in their original order.")
-	s.run("controld supply add full-1; controld supply add shop-update.tar")
+	s.host.Run(t, "cd /srv/media; controld supply add full-1; controld supply add shop-update.tar")
 	s.installShop("2")
 }

@@ -1,5 +1,5 @@
 // Command years simulates years of cluster operation in minutes, to test that certificates, tokens, leases and CAs
-// renew automatically. On a dedicated host (see the script run) it starts unmodified controld, noded and containerd
+// renew automatically. On a dedicated host (see years_test.go) it starts unmodified controld, noded and containerd
 // with an adjustable wall clock (offsetClock), and a pod behind a Service. It then advances the clock in steps and
 // waits after each until everything works again without intervention.
 //
@@ -18,11 +18,14 @@ import (
 // firstCAExpiryDays is the day by which everything issued by the first CAs has expired.
 const firstCAExpiryDays = 10*365 + 3
 
+var (
+	steps     = flag.Int("steps", 67, "how many times the clock is set")
+	days      = flag.Int("days", 60, "days in a step")
+	timeout   = flag.Duration("patience", 9*time.Minute, "how long a condition may take to come true")
+	keepGoing = flag.Bool("go-on", false, "go on after a step that failed")
+)
+
 func main() {
-	steps := flag.Int("steps", 67, "how many times the clock is set")
-	days := flag.Int("days", 60, "days in a step")
-	timeout := flag.Duration("patience", 9*time.Minute, "how long a condition may take to come true")
-	keepGoing := flag.Bool("go-on", false, "go on after a step that failed")
 	flag.Parse()
 	if os.Getenv("TRIPOD_HOST") != "years" {
 		fmt.Fprintln(os.Stderr, "years needs a host of its own: run it by make years")

@@ -3,13 +3,12 @@
 package guesthost
 
 import (
-	"bytes"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -22,7 +21,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
 	"github.com/tripod-cluster/tripod/test/cluster"
-	"github.com/tripod-cluster/tripod/test/fleet"
+	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
 const (
@@ -44,9 +43,9 @@ evictionPressureTransitionPeriod: 2s
 var (
 	keepHostRunning = flag.Bool("keep", false, "leave the host on")
 
-	testCluster cluster.Cluster
-	api         *kubernetes.Clientset
-	node        string
+	bed  *testbed.Testbed
+	api  *kubernetes.Clientset
+	node string
 )
 
 func TestMain(m *testing.M) {
@@ -60,13 +59,14 @@ func TestMain(m *testing.M) {
 }
 
 func run(m *testing.M) (code int, err error) {
-	if testCluster, err = cluster.FromEnv(); err != nil {
+	if bed, err = testbed.Start(context.Background(), testbed.Spec{Name: "guesthost", Attach: true}); err != nil {
 		return 0, err
 	}
-	if api, err = testCluster.Client(""); err != nil {
+	defer func() { err = errors.Join(err, bed.Close(code != 0 || err != nil)) }()
+	if api, err = bed.Cluster().Client(""); err != nil {
 		return 0, err
 	}
-	node = strings.TrimSuffix(testCluster.Host(0), "0") + "vm"
+	node = bed.Fleet.Prefix + "vm"
 	if !*keepHostRunning {
 		defer func() {
 			if _, down := runGuestHostTool("down"); err == nil {
@@ -75,35 +75,33 @@ func run(m *testing.M) (code int, err error) {
 		}()
 	}
 	out, err := runGuestHostTool("up")
-	if fmt.Print(out); err != nil {
+	if fmt.Println(out); err != nil {
 		return 0, err
 	}
 	return m.Run(), nil
 }
 
-// runGuestHostTool runs test/guest/host, and returns its standard output.
+// runGuestHostTool runs test/guest/host, and returns its trimmed standard output.
 func runGuestHostTool(args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 4*stepTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, filepath.Join(fleet.Top(), "test/guest/host"), args...)
-	var errs bytes.Buffer
-	cmd.Stderr, cmd.WaitDelay, cmd.Env = &errs, 5*time.Second, append(os.Environ(), "GUEST_SETTINGS="+nodedConfigYAML)
+	command := []string{"GUEST_SETTINGS=" + nodedConfigYAML}
 	if !testing.Short() {
-		cmd.Env = append(cmd.Env, "GUEST_CPUS=2") // The tests of CPU weights need two.
+		command = append(command, "GUEST_CPUS=2") // The tests of CPU weights need two.
 	}
-	out, err := cmd.Output()
+	out, err := bed.TryLocal(ctx, `exec env "$@"`, slices.Concat(command, []string{"test/guest/host"}, args)...)
 	if err != nil {
-		err = fmt.Errorf("host %s: %w\n%s%s", strings.Join(args, " "), err, out, &errs)
+		err = fmt.Errorf("host %s: %w", strings.Join(args, " "), err)
 	}
-	return string(out), err
+	return out, err
 }
 
 // runOnHost runs a script on the host.
 func runOnHost(t *testing.T, script string, args ...any) string {
 	t.Helper()
 	out, err := runGuestHostTool("in", "sh", "-euc", fmt.Sprintf(script, args...))
-	must(t, err)
-	return strings.TrimSpace(out)
+	testbed.Must(t, err)
+	return out
 }
 
 // readInts runs a script on the host and parses its output as integers.
@@ -111,17 +109,10 @@ func readInts(t *testing.T, script string, args ...any) (out []int64) {
 	t.Helper()
 	for f := range strings.FieldsSeq(runOnHost(t, script, args...)) {
 		n, err := strconv.ParseInt(f, 10, 64)
-		must(t, err)
+		testbed.Must(t, err)
 		out = append(out, n)
 	}
 	return out
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // await polls only once a second, because each poll can cost the emulated host more than 100 ms.
@@ -138,14 +129,13 @@ type testNamespace struct {
 
 func newTestNamespace(t *testing.T) testNamespace {
 	ns, err := api.CoreV1().Namespaces().Create(t.Context(), &v1.Namespace{ObjectMeta: metav1.ObjectMeta{GenerateName: "guest-"}}, metav1.CreateOptions{})
-	must(t, err)
+	testbed.Must(t, err)
 	t.Cleanup(func() {
 		if t.Failed() {
 			journal, _ := runGuestHostTool("in", "journalctl", "--no-pager", "-n", "60", "-u", "noded", "--since", "-"+strconv.Itoa(int(time.Since(ns.CreationTimestamp.Time).Seconds()))+"s") // it may be off
 			t.Log(journal)
 		}
-		_, err := testCluster.Kubectl("delete", "-n", ns.Name, "pods", "--all", "--grace-period=1", "--wait=false")
-		must(t, err)
+		bed.Kubectl(t, "delete", "-n", ns.Name, "pods", "--all", "--grace-period=1", "--wait=false")
 		cluster.Eventually(t, 3*stepTimeout, "the pods are gone", func() error { // deleting 51 pods exceeds the timeout of one kubectl command
 			left, err := api.CoreV1().Pods(ns.Name).List(context.Background(), metav1.ListOptions{})
 			if err == nil && len(left.Items) > 0 {
@@ -153,7 +143,7 @@ func newTestNamespace(t *testing.T) testNamespace {
 			}
 			return err
 		})
-		must(t, api.CoreV1().Namespaces().Delete(context.Background(), ns.Name, metav1.DeleteOptions{}))
+		testbed.Must(t, api.CoreV1().Namespaces().Delete(context.Background(), ns.Name, metav1.DeleteOptions{}))
 	})
 	await(t, "the namespace takes pods", func() error {
 		_, err := api.CoreV1().ServiceAccounts(ns.Name).Get(t.Context(), "default", metav1.GetOptions{})
@@ -185,15 +175,7 @@ const hostNetwork = "hostNetwork: true,"
 
 func (s testNamespace) apply(manifests ...string) {
 	s.Helper()
-	_, err := testCluster.Apply(s.name, strings.Join(manifests, ""))
-	must(s.T, err)
-}
-
-func (s testNamespace) kubectl(args ...string) string {
-	s.Helper()
-	out, err := testCluster.Kubectl(append([]string{"-n", s.name}, args...)...)
-	must(s.T, err)
-	return out
+	bed.Apply(s, s.name, strings.Join(manifests, ""))
 }
 
 // waitForPod returns the pod once it satisfies the condition.
