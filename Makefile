@@ -266,13 +266,13 @@ benchnode-test: test-fleet ## a short run of the node benchmark, which a whole `
 # The default is a node's pod limit. `make e2e` uses fewer.
 CLAIMS ?= 110
 claims: test-fleet ## create and delete pods with PVCs on one host and check for leaks; CLAIMS=110
-	@CLAIMS=$(CLAIMS) $(call fleet_suite,./test/e2e,120m,-run '^TestPVCChurn_NoLeaks$$')
+	@CLAIMS=$(CLAIMS) $(call suite,./test/e2e,120m,-run '^TestPVCChurn_NoLeaks$$')
 	@grep -h -E 'round [0-9]' $(T)/logs/claims.log
 
 RUNTIMES ?= 1.7 2
 runtimes: test-fleet ## upgrade a host to containerd 1.7 and 2 under running pods; test user namespaces and checkpoints; RUNTIMES='1.7 2'
 	@for v in $(RUNTIMES); do test/fleet/runtime build $$v >/dev/null; done
-	@RUNTIMES='$(RUNTIMES)' $(call fleet_suite,./test/e2e,45m,-run '^TestContainerd_FeaturesByVersion$$')
+	@RUNTIMES='$(RUNTIMES)' $(call suite,./test/e2e,45m,-run '^TestContainerd_FeaturesByVersion$$')
 
 examples-test: export IMAGE_SOURCE ?= packages,registry
 examples-test: test-fleet examples ## install, test and remove the example packages on the fleet
@@ -306,17 +306,18 @@ upstream-node: test-fleet conformance-build ## upstream e2e_node tests that need
 
 ##@ Suites on a fleet of their own
 
-lifecycle-test: repo images bundle released-packages ## one cluster from the last release through an upgrade, the short e2e tests, fencing, recovery and a restore
-	@$(call suite,./test/internal/lifecycle,60m)
+lifecycle-test: repo images bundle released-packages ## one cluster from the last release through an upgrade, the short e2e tests, fencing, recovery and a restore; RUN=step
+	@$(call suite,./test/internal/lifecycle,60m,-run '/($(RUN))')
 
 testbed-test: repo images ## test the testbed that the other suites are built on
 	@$(call suite,./test/internal/testbed,30m)
 
 upgrade: repo images ## test a rolling upgrade from each release under write load; RELEASE=commit
-	@test/upgrade/run
+	@$(call suite,./test/upgrade,135m,-run '^TestUpgrade_UnderWrites$$')
+	@grep -h 'longest time' $(T)/logs/upgrade.log
 
 upgrade-flat: bundle ## test `controld upgrade` from 5edfa3c and its flat repository
-	@test/upgrade/from-flat-bundle
+	@$(call suite,./test/upgrade,45m,-run '^TestUpgrade_FromFlatBundle$$')
 
 print_figures = sed -n 's/.*figure: /figure: /p' $(T)/logs/$@.log
 site: bundle ## test air-gapped installation, the supply, applications and upgrades on a separate fleet; EARLIER=commit; SHORT=1: no kills or reboots
