@@ -35,6 +35,7 @@ const (
 type controller struct {
 	services   corelisters.ServiceLister
 	pods       cacheindex.Labels[*corev1.Pod]
+	podsByNode cacheindex.Index[*corev1.Pod]
 	selectors  cacheindex.Selectors[*corev1.Service]
 	nodes      corelisters.NodeLister
 	slices     cacheindex.Index[*discoveryv1.EndpointSlice]
@@ -63,6 +64,9 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 	if c.pods, err = cacheindex.ByLabel[*corev1.Pod](core.Pods().Informer()); err != nil {
 		return runtime.Controller{}, err
 	}
+	if c.podsByNode, err = cacheindex.PodsByNode(core.Pods().Informer()); err != nil {
+		return runtime.Controller{}, err
+	}
 	if c.selectors, err = cacheindex.ServicesBySelector(core.Services().Informer()); err != nil {
 		return runtime.Controller{}, err
 	}
@@ -89,6 +93,9 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 				},
 				Delete: func(*corev1.Node) { q.Add(topologyKey) },
 			}),
+			runtime.On(core.Nodes().Informer(), runtime.Handlers[*corev1.Node]{
+				Add: c.queueServicesOnNode, Delete: c.queueServicesOnNode,
+			}).SkipInitialList(),
 		},
 		Reconcile: c.reconcile,
 	}, nil
@@ -108,6 +115,14 @@ func (c *controller) podChanged(key *endpointsliceutil.PodProjectionKey) {
 	}
 	for _, s := range c.selectors.Affected(key.Namespace, key.OldLabels, key.Labels, key.PodChanged) {
 		c.queue.Add(s.Namespace + "/" + s.Name)
+	}
+}
+
+// queueServicesOnNode queues the Services of a node's pods, which are endpoints only while the Node exists. Other nodes
+// drop their routes to a deleted Node and stop monitoring it at once, long before its pods are garbage collected.
+func (c *controller) queueServicesOnNode(n *corev1.Node) {
+	for _, p := range c.podsByNode.Get(n.Name) {
+		c.podChanged(endpointsliceutil.GetPodUpdateProjectionKey(nil, p))
 	}
 }
 
