@@ -62,6 +62,9 @@ func (c Coordinator) Run(ctx context.Context, options doctor.Options) (doctor.Re
 	} else if err := validateOptions(options, hosts.Nodes); err != nil {
 		return doctor.Report{}, err
 	}
+	if err == nil { // An unknown node would look like a deleted one.
+		results = append(results, c.API.checkVolumeNodes(ctx, hosts.Nodes)...)
+	}
 	targets := slices.Clone(hosts.Peers)
 	for _, node := range hosts.Nodes {
 		if machine.OffOnPurpose(node.Node) {
