@@ -218,6 +218,10 @@ func (r *reconciler) applyAndPrune(ctx context.Context, op *operation) error {
 		if r.attempt.appliedObjects[o] && record.uids[refOf(o)] != "" {
 			continue
 		}
+		if record.jobRanBeforeRestore(refOf(o)) {
+			record.addWarnings(refOf(o), []string{"it was created and deleted before the restore; to run it again, reinstall the package or touch the application's file"})
+			continue
+		}
 		warningsBefore := len(record.Warnings)
 		err := r.applyWithValues(ctx, record, o, r.generated)
 		// New warnings are lost if the record cannot be saved, so a retry applies their object again.

@@ -37,13 +37,16 @@ func AmendRestoredState(ctx context.Context, restored, replaced *store.Store, en
 	if err := restorestate.UpdatePodAddresses(ctx, restored, replaced, encryptionConfig); err != nil {
 		_, _ = fmt.Fprintf(out, "Warning: network policies may use the old addresses of some pods until their nodes report, such as %s\n", firstError(err))
 	}
+	stopped, workloads, stoppedErr := restorestate.FindStoppedPods(ctx, restored, replaced, encryptionConfig)
+	printSection(out, "Running pods that are newer than the snapshot stop all at once, and the snapshot's pods replace them",
+		formatNameList(fmt.Sprintf("%d in total. A workload that loses all its pods is unavailable meanwhile", stopped), workloads))
 	review, reviewErr := restorestate.FindObjectsToReview(ctx, restored, replaced, encryptionConfig)
 	printSection(out, "Review these objects",
 		formatNameList("These PVCs return as Bound, but their PersistentVolumes were deleted. If one cannot be mounted, recreate it", review.ClaimsWithoutVolume),
 		formatNameList("These PersistentVolumes are newer than the snapshot. Their data stays, but a new PVC may get an empty volume", review.NewerVolumes),
 		formatNameList("These were deleted, and grant access again", review.ReturningAccess),
 		formatNameList("These were being deleted. Their deletion continues, with all their objects", review.Terminating))
-	if err := errors.Join(snapshotErr, taintErr, deviceErr, readinessErr, reviewErr); err != nil {
+	if err := errors.Join(snapshotErr, taintErr, deviceErr, readinessErr, stoppedErr, reviewErr); err != nil {
 		_, _ = fmt.Fprintf(out, "Warning: some objects could not be checked, such as %s\n", firstError(err))
 	}
 }
@@ -67,7 +70,10 @@ func ProtectVolumes(ctx context.Context, restored, replaced *store.Store, encryp
 		_, _ = fmt.Fprintf(out, "Warning: some volume attachments could not be invalidated, so a volume that has moved to another node since the\n"+
 			"snapshot may be mounted twice. Power off the nodes that use such volumes now. The cause:\n%v\n", err)
 	}
-	retained, err := restorestate.RetainVolumes(ctx, restored, replaced, encryptionConfig)
+	retained, alreadyRetained, err := restorestate.RetainVolumes(ctx, restored, replaced, encryptionConfig)
+	if len(alreadyRetained) > 0 {
+		_, _ = fmt.Fprintf(out, "These PersistentVolumes keep their current reclaim policy Retain:\n  %s\n", strings.Join(alreadyRetained, "\n  "))
+	}
 	if len(retained) > 0 {
 		_, _ = fmt.Fprintf(out, "These PersistentVolumes get the reclaim policy Retain, because the restored cluster could delete or reuse them,\n"+
 			"and they may hold newer data:\n  %s\n"+

@@ -150,6 +150,7 @@ func TestRestore_ProtectsData(t *testing.T) {
 		"owner's owner is gone":    {objects{v, c, set(controlledBy("db.example/v1", "Cluster", "db"), 3)}, nil, texts{v.key: "Retain"}},
 		"volume was claimed since": {objects{volume("v", "", "")}, objects{v}, texts{v.key: `"name":"data-db-2"},"persistentVolumeReclaimPolicy":"Retain"`}},
 		"volume has another PVC":   {objects{v, c, set("", 3)}, objects{boundTo("other")}, texts{v.key: "Retain"}},
+		"operator has set Retain":  {objects{v, c, set("", 3)}, objects{volume("v", "", "spec: {persistentVolumeReclaimPolicy: Retain}")}, texts{v.key: "Retain", "": "!To undo"}},
 		"volume was deleted":       {objects{v, c, set("", 3)}, objects{}, texts{"": "shop/data-db-2"}},
 		"volume snapshot was kept": {objects{doomed}, objects{content("s", "", "spec: {deletionPolicy: Retain}")}, texts{doomed.key: "Retain"}},
 		"namespace is terminating": {objects{storedNamespace("shop", `deletionTimestamp: "2020-02-02T00:00:00Z"`, "")}, nil, texts{"": "namespaces/shop"}},
@@ -175,5 +176,20 @@ func TestRestore_DistrustsTaintsAddressesAndAccess(t *testing.T) {
 		"address is confirmed":    {objects{p, slice}, objects{p}, texts{p.key: "10.244.1.2", slice.key: "10.244.1.2"}},
 		"address is unconfirmed":  {objects{p, slice}, nil, texts{p.key: "!10.244.1.2", slice.key: "!10.244.1.2"}},
 		"binding was deleted":     {objects{binding}, objects{}, texts{"": "RoleBinding shop/ann"}},
+	})
+}
+
+func TestRestore_CountsThePodsThatItStops(t *testing.T) {
+	type objects = []storedObject
+	type texts = map[string]string
+	const running = "spec: {nodeName: n1}, status: {phase: Running}"
+	owner := controlledBy("apps/v1", "StatefulSet", "db")
+	first, second := storedPod("db-0", owner, running), storedPod("db-1", owner, running)
+	recreated := storedObject{second.key, strings.Replace(second.manifest, "uid: db-1", "uid: new", 1)}
+	web := storedPod("web-abc-x", "labels: {pod-template-hash: abc}, "+controlledBy("apps/v1", "ReplicaSet", "web-abc"), running)
+	runRestoreCases(t, map[string]restoreCase{
+		"pod was recreated": {objects{first, second}, objects{first, recreated}, texts{"": "StatefulSet shop/db: 1 of 2"}},
+		"pod is newer":      {objects{}, objects{web}, texts{"": "Deployment shop/web: 1 of 1"}},
+		"pod is the same":   {objects{first}, objects{first}, texts{"": "!Running pods"}},
 	})
 }

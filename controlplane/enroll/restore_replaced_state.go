@@ -74,7 +74,7 @@ func (o *RestoreOptions) prepareState(ctx context.Context, s, replaced *store.St
 		return nil
 	}
 	if err := o.carryForward(ctx, s, replaced, snapshotRevision, keys, printf); err != nil {
-		printf("warning: a revocation may be undone, or a hook may run again, because a record cannot be read: %.500s\n", err)
+		printf("warning: a revocation may be undone, a generated password may be lost, or a hook may run again, because a record cannot be read: %.500s\n", err)
 	}
 	if o.Amend != nil {
 		o.Amend(ctx, s, replaced, keys.Active.Path, o.Out)
@@ -95,11 +95,23 @@ func (o *RestoreOptions) carryForward(ctx context.Context, s, replaced *store.St
 		printf("This host has no data that is newer than the snapshot. Afterwards, repeat any later revocation, replacement of a key,\n" +
 			"retirement of CAs and change of the fencing settings, and add later bundles again. An application that is upgraded\n" +
 			"again runs its hooks again. Services and network policies ignore each pod until its node reports its address.\n")
+		printf("Passwords and keys that charts generated after the snapshot are lost. An application that is applied again may get\n" +
+			"other values than its volumes expect, and runs its Jobs again. Pods that are newer than the snapshot stop all at once.\n")
 		return keepAdminRevocation(o.Config.StateDir, s, printf)
 	}
 	kept, err := restorestate.CarryForward(ctx, s, replaced, snapshotRevision, keys.Keyring)
-	if len(kept) > 0 {
-		printf("These have changed since the snapshot, and are not rolled back:\n  %s\n", strings.Join(kept, "\n  "))
+	generated, rolledBack, generatedErr := restorestate.KeepGeneratedValues(ctx, s, replaced, keys.Keyring)
+	reapplied, reappliedErr := restorestate.FindReappliedApplications(ctx, s, replaced, keys.Keyring)
+	printList := func(title string, items []string) {
+		if len(items) > 0 {
+			printf("%s:\n  %s\n", title, strings.Join(items, "\n  "))
+		}
 	}
-	return err
+	printList("These have changed since the snapshot, and are not rolled back", kept)
+	printList("These generated passwords and keys are newer than the snapshot, and are kept", generated)
+	printList("These generated passwords and keys return to the snapshot. If a volume needs a current value, copy it before the restore", rolledBack)
+	printList("These applications are applied again as they are installed on the peers. Until then, the snapshot's version runs on\n"+
+		"the current volumes. To go back for good, install the snapshot's version, or remove a newer application, on each peer\n"+
+		"that has it", reapplied)
+	return errors.Join(err, generatedErr, reappliedErr)
 }

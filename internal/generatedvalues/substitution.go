@@ -88,14 +88,18 @@ func (s *Substitution) Apply(manifest *unstructured.Unstructured) (*unstructured
 	if len(positions) == 0 {
 		return o, nil
 	}
+	return o, recordPositions(o, positions)
+}
+
+func recordPositions(o *object, positions map[string]position) error {
 	recorded, err := json.Marshal(positions)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if existing, _, _ := unstructured.NestedFieldNoCopy(o.Object, "metadata", "annotations"); existing == nil {
 		o.SetAnnotations(map[string]string{})
 	}
-	return o, unstructured.SetNestedField(o.Object, string(recorded), "metadata", "annotations", annotation)
+	return unstructured.SetNestedField(o.Object, string(recorded), "metadata", "annotations", annotation)
 }
 
 func (s *Substitution) replaceCopies(node any) any {

@@ -40,15 +40,21 @@ func isHardenedRecord(kv *mvccpb.KeyValue) bool {
 	return strings.HasPrefix(string(kv.Key), applicationPrefix)
 }
 
-// keepFinishedHooks notes in each restored record which hooks have run since the snapshot, and returns the names of those
-// applications.
+// keepFinishedHooks notes in each restored record which hooks and ordinary Jobs have run since the snapshot, and returns
+// the names of the applications with such hooks.
 func keepFinishedHooks(ctx context.Context, restored, replaced *store.Store, keys Keyring) (names []string, err error) {
 	amend := func(kv *mvccpb.KeyValue) error {
 		name := strings.TrimPrefix(path.Base(string(kv.Key)), recordNamePrefix)
 		record, err := keys.readRecord(ctx, kv)
 		latest, latestErr := keys.readRecord(ctx, findRecord(replaced, name))
-		if err := errors.Join(err, latestErr); err != nil || !applications.KeepFinishedHooks(record, latest) {
+		if err := errors.Join(err, latestErr); err != nil {
 			return err
+		}
+		keptJobs := applications.KeepFinishedJobs(record, latest, func(job string) bool { return hasKey(replaced, jobPrefix+job) })
+		if applications.KeepFinishedHooks(record, latest) {
+			names = append(names, name)
+		} else if !keptJobs {
+			return nil
 		}
 		var plain []byte
 		if isHardenedRecord(kv) {
@@ -59,7 +65,6 @@ func keepFinishedHooks(ctx context.Context, restored, replaced *store.Store, key
 		if err != nil {
 			return err
 		}
-		names = append(names, name)
 		return keys.put(ctx, restored, kv, plain)
 	}
 	err = errors.Join(forEachKey(restored, applicationPrefix, amend), forEachKey(restored, systemSecretPrefix+recordNamePrefix, amend))

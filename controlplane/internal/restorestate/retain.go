@@ -24,14 +24,14 @@ var (
 // was pending, and returns their names. Such a volume may have been rescued and used again since the snapshot, and the
 // restored cluster would delete it within seconds. It does the same for volumes that have the policy Retain or another PVC
 // in replaced. A volume that was unclaimed stays reserved for that PVC, so that no other one gets its data.
+// Volumes that have the policy Retain in replaced are named in alreadyRetained instead of retained.
 //
 // The arguments and the handling of errors are those of InvalidateAttachments.
-func RetainVolumes(ctx context.Context, restored, replaced *store.Store, encryptionConfig string) ([]string, error) {
+func RetainVolumes(ctx context.Context, restored, replaced *store.Store, encryptionConfig string) (retained, alreadyRetained []string, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the connections to KMS plugins
 	c := &storageCodec{encryptionConfig: encryptionConfig}
-	var retained []string
-	err := forEachKey(restored, volumePrefix, func(kv *mvccpb.KeyValue) error {
+	err = forEachKey(restored, volumePrefix, func(kv *mvccpb.KeyValue) error {
 		pv := &corev1.PersistentVolume{}
 		if err := c.decode(ctx, volumeResource, kv, pv); err != nil {
 			return err
@@ -51,12 +51,14 @@ func RetainVolumes(ctx context.Context, restored, replaced *store.Store, encrypt
 		}
 		pv.Spec.PersistentVolumeReclaimPolicy = corev1.PersistentVolumeReclaimRetain
 		err := c.putObject(ctx, restored, volumeResource, kv, pv)
-		if err == nil {
+		if err == nil && latest.Spec.PersistentVolumeReclaimPolicy == corev1.PersistentVolumeReclaimRetain {
+			alreadyRetained = append(alreadyRetained, pv.Name)
+		} else if err == nil {
 			retained = append(retained, pv.Name)
 		}
 		return err
 	})
-	return retained, err
+	return retained, alreadyRetained, err
 }
 
 // deletionPending reports whether controllers would reclaim the volume without any further request. A claim or

@@ -86,7 +86,7 @@ func TestRetainVolumes_PendingDeletions(t *testing.T) {
 				replaced = newStoreWithValues(t, map[string][]byte{"/registry/persistentvolumes/v": encodeObject(t, &s.pv)})
 			}
 
-			names, err := RetainVolumes(t.Context(), restored, replaced, "")
+			names, alreadyRetained, err := RetainVolumes(t.Context(), restored, replaced, "")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -97,7 +97,10 @@ func TestRetainVolumes_PendingDeletions(t *testing.T) {
 			if policy := got.Spec.PersistentVolumeReclaimPolicy; policy != c.want {
 				t.Errorf("got the policy %s, want %s", policy, c.want)
 			}
-			if slices.Contains(names, "v") != (c.want == retain) {
+			if slices.Contains(alreadyRetained, "v") != (s.latest == retain) {
+				t.Errorf("got %q as already retained, want the volume only if the replaced state retains it", alreadyRetained)
+			}
+			if slices.Contains(slices.Concat(names, alreadyRetained), "v") != (c.want == retain) {
 				t.Errorf("got the names %q, want the volume named only if it was changed", names)
 			}
 		})
