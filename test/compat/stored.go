@@ -29,6 +29,7 @@ var storedTypes = map[string]struct{ pkg, expr string }{
 	"/tripod/supply/items/":        {"supply", "Item"},
 	"/tripod/upgrade/plan":         {"controlplane/upgrade", "storedPlan"},
 	"Application record":           {"applications", "Record"},
+	"tripod.dev/finished-jobs":     {"applications", "finishedJobs"},
 	"tripod.dev/release":           {"applications", "releaseState"},
 	"autoscaling.tripod.dev/state": {"internal/autoscaling", "State"},
 
