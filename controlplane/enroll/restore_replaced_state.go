@@ -111,7 +111,7 @@ func (o *RestoreOptions) carryForward(ctx context.Context, s, replaced *store.St
 	printList("These generated passwords and keys are newer than the snapshot, and are kept", generated)
 	printList("These generated passwords and keys return to the snapshot. If a volume needs a current value, copy it before the restore", rolledBack)
 	printList("These applications are applied again as they are installed on the peers. Until then, the snapshot's version runs on\n"+
-		"the current volumes. To go back for good, install the snapshot's version, or remove a newer application, on each peer\n"+
+		"the current volumes. To keep that version, install it, or remove a newer application, on each peer\n"+
 		"that has it", reapplied)
 	return errors.Join(err, generatedErr, reappliedErr)
 }
