@@ -51,11 +51,11 @@ func TestReload(t *testing.T) {
 		t.Fatal("the host's rules are not those of mode nftables")
 	}
 	// reload changes the file, reloads, and waits until the journal has all of words. systemctl fails for a file that
-	// noded cannot read, and for no other.
+	// noded cannot start with, and for no other.
 	reload := func(change string, words ...string) {
 		t.Helper()
 		expect := ""
-		if words[0] == "configuration not reloaded" {
+		if words[0] != "configuration reloaded" {
 			expect = "! "
 		}
 		cursor := strings.TrimSpace(in(t, i, "journalctl -u noded -n 0 --show-cursor | sed -n 's/^-- cursor: //p'"))
