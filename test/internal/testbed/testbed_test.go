@@ -22,6 +22,7 @@ func TestNew_ClonesShareNoIdentity(t *testing.T) {
 	}
 	b.Host(1).Run(t, "echo damaged >/usr/bin/noded")
 	b.Host(2).Await(t, "noded --help; dpkg --audit; systemctl is-active containerd", "join")
+	b.Host(2).Run(t, `perl -e 'rename("/var/lib/noded", "/var/lib/moved") or die $!'`) // mv would fall back to copying.
 	b.Host(3).ExpectFailure(t, "noded --help", "not found")
 }
 
