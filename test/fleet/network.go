@@ -7,6 +7,7 @@ import (
 	"net"
 	"runtime"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/vishvananda/netns"
@@ -21,7 +22,15 @@ func (f Fleet) Inside(namespace string, fn func() error) error {
 	done := make(chan error, 2)
 	go func() {
 		defer func() { done <- errors.New("the function did not return") }() // It may call t.Fatal.
-		runtime.LockOSThread()                                               // The thread is never unlocked, so it ends with this goroutine.
+		runtime.LockOSThread()
+		if syscall.Gettid() == syscall.Getpid() {
+			// The main thread never ends, and Down kills a process whose main thread is on the switch. While it is
+			// locked here, the nested call gets another thread.
+			defer runtime.UnlockOSThread()
+			done <- f.Inside(namespace, fn)
+			return
+		}
+		// The thread is never unlocked, so it ends with this goroutine.
 		handle, err := netns.GetFromName(namespace)
 		if err == nil {
 			err = errors.Join(netns.Set(handle), handle.Close())
