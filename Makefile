@@ -391,7 +391,7 @@ guest: repo images ## tests that need a kernel of their own, under QEMU: packet 
 	@GUEST_FLAGS='-timeout 30m' .ci/gotest guest-volumes test/guest/storage ./nodeagent/volumes/nfs,./nodeagent/volumes/iscsi -test.v -test.run '^TestKernelPods'
 
 guest-storage: deps ## all volume tests that need QEMU: LVM, NFS and iSCSI server failures, online ext4 expansion, SELinux
-	@GUEST_FLAGS='-timeout 1h' .ci/gotest guest-storage test/guest/storage ./nodeagent/volumes/nfs,./nodeagent/volumes/iscsi,./disks/lvm,./disks/images -test.v -test.run 'Kernel|Group|Crash|RealSize'
+	@GUEST_FLAGS='-timeout 1h' .ci/gotest guest-storage test/guest/storage ./nodeagent/volumes/nfs,./nodeagent/volumes/iscsi,./disks/lvm,./disks/images -test.v -test.run 'Kernel|Group|Crash|RealSize|OfOtherPool|HoldsSpaceLock|WithoutZeroing|WithoutLVMCommands|KeepsOpenedVolume'
 	@GUEST_FLAGS='-append security=selinux' .ci/gotest guest-selinux test/guest/storage ./nodeagent/volumes/csi -test.v -test.run 'WithTheLabel'
 	@GUEST_FLAGS='-timeout 30m' .ci/gotest guest-fencing test/guest/fencing discard
 

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/tripod-cluster/tripod/internal/prerequisite"
 	"github.com/tripod-cluster/tripod/test/internal/testbed"
@@ -25,7 +26,7 @@ var (
 // Each step continues with the hosts as the previous one left them.
 func TestPlaybook_InstallsAndRepeats(t *testing.T) {
 	prerequisite.Programs(t, "ansible-playbook")
-	bed = testbed.New(t, testbed.Spec{Name: "automation", Bare: 3, WithoutRepository: true})
+	bed = testbed.New(t, testbed.Spec{Name: "automation", WaitLimit: 3 * time.Minute, Bare: 3, WithoutRepository: true})
 	first, second, worker = bed.Host(1), bed.Host(2), bed.Host(3)
 	for _, step := range []struct {
 		name string

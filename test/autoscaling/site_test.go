@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -24,7 +25,7 @@ type site struct {
 }
 
 func newSite(t *testing.T, peers, workers []int) *site {
-	bed := testbed.New(t, testbed.Spec{Name: "autoscaling", Peers: len(peers), Workers: len(workers), Images: []string{"web"}})
+	bed := testbed.New(t, testbed.Spec{Name: "autoscaling", WaitLimit: 3 * time.Minute, Peers: len(peers), Workers: len(workers), Images: []string{"web"}})
 	s := &site{Testbed: bed, peers: peers, workers: workers, kube: bed.Host(1).Client(t), bmcs: map[int]*bmc{}}
 	t.Cleanup(func() {
 		if t.Failed() {

@@ -164,6 +164,9 @@ func (c Cluster) CheckMembers(peers, nodes int) error {
 		if !s.Ready {
 			return fmt.Errorf("host %d waits for %s", i, s.Waiting)
 		}
+		if s.Leader == "" {
+			return fmt.Errorf("host %d knows no leader", i)
+		}
 		up := 0
 		for _, p := range s.Peers {
 			if p.Voter && p.Reachable {

@@ -21,7 +21,7 @@ import (
 var bed *testbed.Testbed
 
 func TestMain(m *testing.M) {
-	spec := testbed.Spec{Name: "doctor", Peers: 3, Families: "dual", Profile: "cis", Images: []string{"web", "client"}}
+	spec := testbed.Spec{Name: "doctor", WaitLimit: 2 * time.Minute, Peers: 3, Families: "dual", Profile: "cis", Images: []string{"web", "client"}}
 	testbed.Main(m, spec, func(b *testbed.Testbed) { bed = b })
 }
 

@@ -193,7 +193,12 @@ func status(i int) (peer.Status, error) { return there.Status(i) }
 // leader is the number of the host whose controld leads, as the others see it.
 func leader(t testing.TB) int {
 	t.Helper()
-	return bed.Leader(t).Number
+	var found int
+	eventually(t, time.Minute, "a leader", func() (err error) {
+		found, err = there.Leader()
+		return err
+	})
+	return found
 }
 
 // whole waits until every peer votes, answers and serves, and every node is

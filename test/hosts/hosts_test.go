@@ -8,6 +8,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
@@ -34,7 +35,7 @@ var (
 
 // Each step continues with the hosts as the previous one left them.
 func TestOrdinaryHosts(t *testing.T) {
-	bed = testbed.New(t, testbed.Spec{Name: "hosts", Bare: 2, Release: cmp.Or(os.Getenv("FLEET_RELEASE"), "trixie"), Images: []string{"web"}})
+	bed = testbed.New(t, testbed.Spec{Name: "hosts", WaitLimit: 3 * time.Minute, Bare: 2, Release: cmp.Or(os.Getenv("FLEET_RELEASE"), "trixie"), Images: []string{"web"}})
 	peer, worker, clone = bed.Host(1), bed.Host(2), bed.Host(3)
 	for _, step := range []struct {
 		name string

@@ -5,6 +5,7 @@ package releases
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
@@ -21,7 +22,7 @@ type site struct{ *testbed.Testbed }
 
 // newSite boots a host of each release, and builds a bundle for each.
 func newSite(t *testing.T) site {
-	s := site{testbed.New(t, testbed.Spec{Name: "releases", Bare: 2, Release: "bookworm,trixie", WithoutRepository: true, FilesAt: "/media/stick"})}
+	s := site{testbed.New(t, testbed.Spec{Name: "releases", WaitLimit: 5 * time.Minute, Bare: 2, Release: "bookworm,trixie", WithoutRepository: true, FilesAt: "/media/stick"})}
 	for _, release := range []string{"bookworm", "trixie"} {
 		s.Local(t, `BUNDLE_RELEASES=$1 packaging/build-repo .tripod/deb "$TRIPOD_FILES/bundle-$1"`, release)
 	}

@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/tripod-cluster/tripod/test/fleet"
 	"github.com/tripod-cluster/tripod/test/internal/testbed"
@@ -22,7 +23,7 @@ var (
 )
 
 func TestMain(m *testing.M) {
-	testbed.Main(m, testbed.Spec{Name: "requirements", Peers: 5}, func(b *testbed.Testbed) {
+	testbed.Main(m, testbed.Spec{Name: "requirements", WaitLimit: 3 * time.Minute, Peers: 5}, func(b *testbed.Testbed) {
 		bed, first, last = b, b.Host(1), b.Host(5)
 	})
 }

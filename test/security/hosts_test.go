@@ -4,6 +4,7 @@ package security
 
 import (
 	"testing"
+	"time"
 
 	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
@@ -15,7 +16,7 @@ var bed *testbed.Testbed
 // noded and containerd, so the tests also cover peers that are not nodes.
 func bootHosts(t *testing.T, n int) {
 	t.Helper()
-	bed = testbed.New(t, testbed.Spec{Images: []string{"web", "client", "nginx"}, Env: []string{"FLEET_PACKAGES=controld kubectl"}})
+	bed = testbed.New(t, testbed.Spec{WaitLimit: 3 * time.Minute, Images: []string{"web", "client", "nginx"}, Env: []string{"FLEET_PACKAGES=controld kubectl"}})
 	testbed.Must(t, bed.Fleet.Up(t.Context(), n))
 }
 

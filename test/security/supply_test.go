@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/tripod-cluster/tripod/supply/apt"
 	"github.com/tripod-cluster/tripod/test/fleet"
@@ -25,7 +26,7 @@ bundle() {
 `
 
 func TestSupply_TrustBoundaries(t *testing.T) {
-	bed = testbed.New(t, testbed.Spec{Bare: 2, Release: "bookworm,trixie"})
+	bed = testbed.New(t, testbed.Spec{WaitLimit: 3 * time.Minute, Bare: 2, Release: "bookworm,trixie"})
 	first, second := bed.Host(1), bed.Host(2)
 	verifyAndInstallBundle(t, first, "gpgv")
 	verifyAndInstallBundle(t, second, "sqv")

@@ -29,7 +29,7 @@ type site struct {
 
 // newSite returns a testbed whose hosts the test boots later. An empty release selects the default.
 func newSite(t *testing.T, name, release string) site {
-	return site{t, testbed.New(t, testbed.Spec{Name: name, Release: release, WithoutRepository: true})}
+	return site{t, testbed.New(t, testbed.Spec{Name: name, WaitLimit: 5 * time.Minute, Release: release, WithoutRepository: true})}
 }
 
 // buildBundles runs the script build-bundles, whose header lists the names.

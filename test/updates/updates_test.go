@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 
@@ -98,7 +99,7 @@ func (s site) reportSize(file, description string) int64 {
 }
 
 func TestUpdateBundle_OneChangedLayer(t *testing.T) {
-	bed := testbed.New(t, testbed.Spec{Name: "updates", Bare: 1, WithoutRepository: true, FilesAt: "/srv/media"})
+	bed := testbed.New(t, testbed.Spec{Name: "updates", WaitLimit: 5 * time.Minute, Bare: 1, WithoutRepository: true, FilesAt: "/srv/media"})
 	bed.Local(t, prepareMedia, bed.Bundle(t))
 	s := site{t, bed.Host(1), bed.Files}
 	bundle := []string{"bundle", "--key", bed.Local(t, "packaging/signing-key")}

@@ -94,7 +94,7 @@ func TestUpgrade_FromFlatBundle(t *testing.T) {
 
 func installFlatSite(t *testing.T) flatSite {
 	s := flatSite{allowed: map[string][]string{}}
-	s.Testbed = testbed.New(t, testbed.Spec{Bare: 3, Release: "bookworm,bookworm,trixie", WithoutRepository: true})
+	s.Testbed = testbed.New(t, testbed.Spec{WaitLimit: 3 * time.Minute, Bare: 3, Release: "bookworm,bookworm,trixie", WithoutRepository: true})
 	packages := s.Local(t, "RELEASE=$1 test/upgrade/released packages", lastFlatRelease)
 	const version = `dpkg-deb --field "$1"/controld_*.deb Version`
 	s.oldVersion, s.newVersion = s.Local(t, version, packages), s.Local(t, version, testbed.BuildPath("deb"))

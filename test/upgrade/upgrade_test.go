@@ -53,7 +53,7 @@ func TestUpgrade_UnderWrites(t *testing.T) {
 }
 
 func testUpgradeFrom(t *testing.T, release string) {
-	bed := testbed.New(t, testbed.Spec{Peers: 3, Version: release, Release: "bookworm", Images: []string{"nginx", "client"}, Demo: true})
+	bed := testbed.New(t, testbed.Spec{WaitLimit: 5 * time.Minute, Peers: 3, Version: release, Release: "bookworm", Images: []string{"nginx", "client"}, Demo: true})
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Minute)
 	defer cancel()
 	var peers []*rest.Config

@@ -3,6 +3,7 @@ package testbed
 import (
 	"errors"
 	"fmt"
+	"time"
 )
 
 // Spec describes a testbed. Hosts are numbered from 1, in the order Peers, Workers, Spare, Bare. A testbed without
@@ -46,6 +47,8 @@ type Spec struct {
 	WithoutRepository bool
 	// Env holds more variables for test/fleet/fleet and up.sh, such as FLEET_MODE=iptables.
 	Env []string
+	// WaitLimit limits each wait of this package. The default is Timeout.
+	WaitLimit time.Duration
 
 	// BeforeBoot runs when the testbed's directories exist. BeforeInstall runs after the hosts have booted, and before
 	// the cluster is created. Both are optional, and neither runs on a reused fleet.

@@ -85,6 +85,7 @@ func Start(ctx context.Context, spec Spec) (*Testbed, error) {
 		return nil, err
 	}
 	b := configure(spec)
+	specWaitLimit.Store(int64(spec.WaitLimit))
 	if err := b.checkPrerequisites(); err != nil {
 		return nil, err
 	}

@@ -1,8 +1,10 @@
 package testbed
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -10,13 +12,19 @@ import (
 	"github.com/tripod-cluster/tripod/internal/poll"
 )
 
-// Timeout limits every wait. It is below the five minutes after which the pods of a lost node move without fencing.
+// Timeout is the default limit of a wait. It is below the five minutes after which the pods of a lost node move without
+// fencing.
 const Timeout = 4 * time.Minute
+
+// specWaitLimit holds Spec.WaitLimit. A process has one testbed at a time.
+var specWaitLimit atomic.Int64
+
+func waitLimit() time.Duration { return cmp.Or(time.Duration(specWaitLimit.Load()), Timeout) }
 
 // Await calls check once a second until it returns nil.
 func Await(t testing.TB, what string, check func() error) {
 	t.Helper()
-	poll.UntilNoError(t, Timeout, what, check, poll.Every(time.Second))
+	poll.UntilNoError(t, waitLimit(), what, check, poll.Every(time.Second))
 }
 
 // Await repeats Try until it succeeds, and returns the output.
@@ -44,7 +52,7 @@ func (h Host) AwaitEqual(t testing.TB, script, want string) {
 // AwaitOff waits until the host has powered itself off, and removes its network stack.
 func (h Host) AwaitOff(t testing.TB) {
 	t.Helper()
-	poll.Until(t, Timeout, h.Name()+" is off", func() bool { return !h.IsOn() }, poll.Every(time.Second))
+	poll.Until(t, waitLimit(), h.Name()+" is off", func() bool { return !h.IsOn() }, poll.Every(time.Second))
 	h.Kill(t)
 }
 
