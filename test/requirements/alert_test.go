@@ -43,7 +43,7 @@ webhooks:
 	apply(t, deployment("slow", 2, 10, ""))
 	var after map[string]float64
 	const total = latencyBuckets + `{attempts="1",le="+Inf"}`
-	poll.UntilEqual(t, testbed.Timeout, "the histogram counts both pods", before[total]+2, func() float64 {
+	poll.UntilEqual(t, waitLimit, "the histogram counts both pods", before[total]+2, func() float64 {
 		after = scrapeLatency(t, leader)
 		return after[total]
 	}, poll.Every(time.Second))

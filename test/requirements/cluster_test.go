@@ -22,8 +22,10 @@ var (
 	first, last testbed.Host
 )
 
+const waitLimit = 3 * time.Minute
+
 func TestMain(m *testing.M) {
-	testbed.Main(m, testbed.Spec{Name: "requirements", WaitLimit: 3 * time.Minute, Peers: 5}, func(b *testbed.Testbed) {
+	testbed.Main(m, testbed.Spec{Name: "requirements", WaitLimit: waitLimit, Peers: 5}, func(b *testbed.Testbed) {
 		bed, first, last = b, b.Host(1), b.Host(5)
 	})
 }

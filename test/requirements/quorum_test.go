@@ -97,7 +97,7 @@ func (w *writer) acknowledged() []string {
 func (w *writer) awaitWrites(t *testing.T) {
 	t.Helper()
 	want := len(w.acknowledged()) + 3
-	poll.UntilNoError(t, testbed.Timeout, "writes succeed", func() error {
+	poll.UntilNoError(t, waitLimit, "writes succeed", func() error {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if len(w.names) < want {
