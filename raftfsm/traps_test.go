@@ -154,6 +154,15 @@ func TestTransferToAStuckPeerIsRefused(t *testing.T) {
 		t.Fatal("the leadership is gone")
 	}
 	t.Logf("refused and written after it in %v", time.Since(began))
+	// A write returns before the followers have applied it.
+	c.until("the other follower has applied the writes", func() bool {
+		for _, p := range l.Status(c.ctx()).Peers {
+			if p.Member.ID != l.id && p.Member.ID != stuck.id {
+				return p.Reachable && p.Lag == 0
+			}
+		}
+		return false
+	})
 	// The peer that keeps up gets it.
 	if err := l.TransferLeadership(c.ctx(), 0); err != nil {
 		t.Fatal(err)
