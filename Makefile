@@ -145,7 +145,7 @@ examples: deps build ## package an Ingress controller and Prometheus in .tripod/
 	@examples/build '$(VERSION)' $(T)
 
 docs: ## rewrite the generated parts of the manual: commands, configuration keys, metrics, health warnings and their alerts, benchmark tables and charts
-	@go test $(TAGS) -vet=off -timeout 60m ./test/figure/chart ./test/internal/scalereport ./internal/health ./test/compat -run '^TestManual_' -update
+	@go test $(TAGS) -vet=off -timeout 60m ./test/figure/chart ./test/internal/scalereport ./internal/diagnostics/health ./test/compat -run '^TestManual_' -update
 
 deps: ## install the Debian packages for building and testing; DEPS=build, fleet, test or full (the default)
 	@packaging/build-deps $(DEPS)

@@ -9,7 +9,7 @@ import (
 	"os"
 	"slices"
 
-	"github.com/tripod-cluster/tripod/internal/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 )
 
 // loadState returns the nodes that the previous process considered dead.

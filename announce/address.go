@@ -10,7 +10,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/tripod-cluster/tripod/internal/rtnetlink"
+	"github.com/tripod-cluster/tripod/internal/host/rtnetlink"
 )
 
 // ErrNoNetwork is wrapped by the error of Interface if no interface is on a subnet that contains the address.

@@ -14,8 +14,8 @@ import (
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
-	"github.com/tripod-cluster/tripod/internal/poll"
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 // withVethPair creates two network namespaces joined by a veth pair and runs f in the first.

@@ -12,7 +12,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/tripod-cluster/tripod/internal/rtnetlink"
+	"github.com/tripod-cluster/tripod/internal/host/rtnetlink"
 )
 
 // ipvsDevice has the addresses of all Services in IPVS mode. They are not the host's own.

@@ -12,8 +12,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/tripod-cluster/tripod/internal/admincredential"
-	"github.com/tripod-cluster/tripod/internal/controllerauth"
+	"github.com/tripod-cluster/tripod/internal/auth/admincredential"
+	"github.com/tripod-cluster/tripod/internal/auth/controllerauth"
 )
 
 // maxRejectionTime is how long a hardened server retries while its bootstrap objects are rejected, for example by a

@@ -16,7 +16,7 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
 
-	"github.com/tripod-cluster/tripod/internal/admincredential"
+	"github.com/tripod-cluster/tripod/internal/auth/admincredential"
 )
 
 func TestReconcileHardened_FlowControlAPIDisabled(t *testing.T) {

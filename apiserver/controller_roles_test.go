@@ -16,8 +16,8 @@ import (
 	"k8s.io/component-helpers/auth/rbac/validation"
 
 	"github.com/tripod-cluster/tripod/apiserver"
-	"github.com/tripod-cluster/tripod/internal/controllerauth"
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/auth/controllerauth"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
 // declaredCalls lists, as "VERBS GROUP RESOURCE", the requests whose resource the source analysis cannot see: those of

@@ -13,7 +13,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/tripod-cluster/tripod/apiserver/objects"
-	"github.com/tripod-cluster/tripod/internal/intern"
+	"github.com/tripod-cluster/tripod/internal/kube/intern"
 )
 
 // addDirectInformers adds the informers that read from the storage rather than through the API. They are those of the

@@ -15,7 +15,7 @@ import (
 	"k8s.io/apiserver/pkg/storage/value"
 	"sigs.k8s.io/yaml"
 
-	"github.com/tripod-cluster/tripod/internal/evidence"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/evidence"
 )
 
 // EffectiveOptions returns the security options that the server runs with. The authentication and authorization

@@ -18,7 +18,7 @@ import (
 	"k8s.io/client-go/dynamic"
 	"sigs.k8s.io/yaml"
 
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
 // shipsCRD has two versions that a webhook converts: v1 has spec.length, v2

@@ -12,7 +12,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/tripod-cluster/tripod/apiserver/internal/fairness"
-	"github.com/tripod-cluster/tripod/internal/controllerauth"
+	"github.com/tripod-cluster/tripod/internal/auth/controllerauth"
 )
 
 // UseSchedulerPriority gives the requests of a loopback configuration the scheduler's priority level. Do not use it for

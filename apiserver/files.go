@@ -5,7 +5,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/tripod-cluster/tripod/internal/controllerauth"
+	"github.com/tripod-cluster/tripod/internal/auth/controllerauth"
 )
 
 // auditPolicy records who changed what, who read Secrets, and who opened a stream into a pod or node. Those streams need a

@@ -12,7 +12,7 @@ import (
 	"k8s.io/apiserver/pkg/authentication/user"
 	"k8s.io/client-go/rest"
 
-	"github.com/tripod-cluster/tripod/internal/controllerauth"
+	"github.com/tripod-cluster/tripod/internal/auth/controllerauth"
 )
 
 // internalGroup is the group of all internal users. The audit policy matches on it.

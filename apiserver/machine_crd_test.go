@@ -12,9 +12,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/yaml"
 	"k8s.io/client-go/dynamic"
 
-	"github.com/tripod-cluster/tripod/internal/controllerauth"
-	"github.com/tripod-cluster/tripod/internal/machine"
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/auth/controllerauth"
+	"github.com/tripod-cluster/tripod/internal/power/machine"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
 // installMachineCRD returns a client with the role of the power controller, and an administrator's client.

@@ -8,8 +8,8 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/tripod-cluster/tripod/internal/admincredential"
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/auth/admincredential"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
 func TestPrepareHardening_DryRunFindsRejectingPolicy(t *testing.T) {

@@ -35,7 +35,7 @@ import (
 	"github.com/tripod-cluster/tripod/apiserver/internal/nodestream"
 	"github.com/tripod-cluster/tripod/apiserver/splice"
 	"github.com/tripod-cluster/tripod/apiserver/storage"
-	"github.com/tripod-cluster/tripod/internal/intern"
+	"github.com/tripod-cluster/tripod/internal/kube/intern"
 )
 
 // Server is the Kubernetes API of one peer.

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/poll"
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
-	"github.com/tripod-cluster/tripod/internal/testca"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testca"
 	"github.com/tripod-cluster/tripod/pki"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
-	"github.com/tripod-cluster/tripod/internal/generatedvalues"
+	"github.com/tripod-cluster/tripod/internal/bundle/generatedvalues"
 )
 
 // needsGeneratedValues is stored as the UpgradeError of a chart with generated values. Only a controld that would

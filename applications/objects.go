@@ -20,8 +20,8 @@ import (
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/restmapper"
 
-	"github.com/tripod-cluster/tripod/internal/apiwarnings"
-	"github.com/tripod-cluster/tripod/internal/generatedvalues"
+	"github.com/tripod-cluster/tripod/internal/bundle/generatedvalues"
+	"github.com/tripod-cluster/tripod/internal/kube/apiwarnings"
 )
 
 // objectClient reads, applies and prunes objects of any kind during one round over all applications.

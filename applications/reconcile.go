@@ -10,7 +10,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
-	"github.com/tripod-cluster/tripod/internal/generatedvalues"
+	"github.com/tripod-cluster/tripod/internal/bundle/generatedvalues"
 )
 
 // reconciler advances the operation of one application as far as it can without waiting.

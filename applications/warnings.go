@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/tripod-cluster/tripod/internal/apiwarnings"
+	"github.com/tripod-cluster/tripod/internal/kube/apiwarnings"
 )
 
 // maxWarnings limits the warnings in a record, which must fit in a Secret together with the manifests.

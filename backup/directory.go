@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/backup/etcddb"
-	"github.com/tripod-cluster/tripod/internal/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 	"github.com/tripod-cluster/tripod/store"
 )
 

@@ -7,8 +7,8 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
-	"github.com/tripod-cluster/tripod/internal/machine"
 	"github.com/tripod-cluster/tripod/internal/power"
+	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
 
 // PowerConfig is what the controllers of Machines need from Raft. With the zero value, they do not run.

@@ -9,7 +9,7 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/podgc"
 	"github.com/tripod-cluster/tripod/controllers/resourceclaim"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
-	"github.com/tripod-cluster/tripod/internal/cacheindex"
+	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
 )
 
 // startRank orders the start of the controllers. A new term often follows the loss of a host, so the controllers that

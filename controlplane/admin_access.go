@@ -3,7 +3,7 @@ package controlplane
 import (
 	"context"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/adminaccess"
+	"github.com/tripod-cluster/tripod/controlplane/internal/security/adminaccess"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
 

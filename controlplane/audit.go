@@ -4,8 +4,8 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/cis"
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/internal/security/cis"
 	"github.com/tripod-cluster/tripod/controlplane/kubeconfig"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )

@@ -6,10 +6,10 @@ import (
 	"log/slog"
 	"path/filepath"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/certs"
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostidentity"
+	"github.com/tripod-cluster/tripod/controlplane/internal/security/certs"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/preflight"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
 	"github.com/tripod-cluster/tripod/pki"
 )
 

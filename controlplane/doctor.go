@@ -10,12 +10,12 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/apiserver"
-	"github.com/tripod-cluster/tripod/controlplane/internal/diagnosis"
+	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/diagnosis"
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/doctor"
-	"github.com/tripod-cluster/tripod/internal/doctor/hostprobe"
-	"github.com/tripod-cluster/tripod/internal/health"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor/hostprobe"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
 const (

@@ -9,9 +9,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/autoscaling"
-	"github.com/tripod-cluster/tripod/internal/health"
-	"github.com/tripod-cluster/tripod/internal/health/healthmetrics"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health/healthmetrics"
+	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 )
 
 // The groups of a peer's health checks.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/tripod-cluster/tripod/apiserver"
 	"github.com/tripod-cluster/tripod/controllers"
+	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/reachability"
 	"github.com/tripod-cluster/tripod/controlplane/internal/heartbeats"
-	"github.com/tripod-cluster/tripod/controlplane/internal/reachability"
 )
 
 // connectHeartbeats gives the leader's node controller the heartbeats that arrive at any peer.

@@ -20,25 +20,25 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/apivip"
 	"github.com/tripod-cluster/tripod/controlplane/internal/apps"
 	"github.com/tripod-cluster/tripod/controlplane/internal/artifacts"
-	"github.com/tripod-cluster/tripod/controlplane/internal/certs"
-	"github.com/tripod-cluster/tripod/controlplane/internal/dualstack"
-	"github.com/tripod-cluster/tripod/controlplane/internal/hardening"
+	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/problems"
+	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/timeline"
+	"github.com/tripod-cluster/tripod/controlplane/internal/fencing"
 	"github.com/tripod-cluster/tripod/controlplane/internal/heartbeats"
 	"github.com/tripod-cluster/tripod/controlplane/internal/leader"
 	"github.com/tripod-cluster/tripod/controlplane/internal/localapi"
 	"github.com/tripod-cluster/tripod/controlplane/internal/membership"
-	"github.com/tripod-cluster/tripod/controlplane/internal/nodefencing"
+	"github.com/tripod-cluster/tripod/controlplane/internal/networks"
 	"github.com/tripod-cluster/tripod/controlplane/internal/noproxy"
-	"github.com/tripod-cluster/tripod/controlplane/internal/poweroff"
-	"github.com/tripod-cluster/tripod/controlplane/internal/problems"
+	"github.com/tripod-cluster/tripod/controlplane/internal/power/poweroff"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readdress"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
+	"github.com/tripod-cluster/tripod/controlplane/internal/security/certs"
+	"github.com/tripod-cluster/tripod/controlplane/internal/security/hardening"
 	"github.com/tripod-cluster/tripod/controlplane/internal/snapshots"
 	"github.com/tripod-cluster/tripod/controlplane/internal/storespace"
 	"github.com/tripod-cluster/tripod/controlplane/internal/systemd"
-	"github.com/tripod-cluster/tripod/controlplane/internal/timeline"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/health"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/whatif"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/scheduling/profile"
@@ -68,7 +68,7 @@ type Peer struct {
 	apps       *apps.Manager
 	artifacts  *artifacts.Server
 	certs      *certs.Manager
-	dualStack  *dualstack.Manager
+	dualStack  *networks.Manager
 	security   *hardening.Manager
 	whatif     *whatif.Service
 	membership *membership.Manager
@@ -76,7 +76,7 @@ type Peer struct {
 	problems   *problems.Reporter
 	health     health.Tracker
 	heartbeats *heartbeats.Recorder
-	fencing    *nodefencing.Manager
+	fencing    *fencing.Manager
 	timeline   *timeline.Recorder
 	apiLatency prometheus.Histogram
 	poweroff   *poweroff.Manager
@@ -257,7 +257,7 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	<-apiDone // its last words are writes: the store is there until then
 	p.node.Close()
 	stopEtcd()
-	if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) && !errors.Is(cause, dualstack.ErrRestart) && !errors.Is(cause, hardening.ErrRestart) {
+	if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) && !errors.Is(cause, networks.ErrRestart) && !errors.Is(cause, hardening.ErrRestart) {
 		return cause
 	}
 	return nil

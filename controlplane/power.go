@@ -7,9 +7,9 @@ import (
 	"k8s.io/client-go/dynamic"
 
 	"github.com/tripod-cluster/tripod/controllers"
-	"github.com/tripod-cluster/tripod/controlplane/internal/nodepower"
-	"github.com/tripod-cluster/tripod/internal/machine"
+	"github.com/tripod-cluster/tripod/controlplane/internal/power/nodepower"
 	"github.com/tripod-cluster/tripod/internal/power"
+	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
 
 // powerManager may be called before the API server exists.

@@ -6,11 +6,11 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/poweroff"
-	"github.com/tripod-cluster/tripod/controlplane/internal/timeline"
-	"github.com/tripod-cluster/tripod/internal/health"
+	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/timeline"
+	"github.com/tripod-cluster/tripod/controlplane/internal/power/poweroff"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/power/sitepower"
 	"github.com/tripod-cluster/tripod/internal/records"
-	"github.com/tripod-cluster/tripod/internal/sitepower"
 )
 
 // newPoweroffManager needs only the open store. The manager uses the other components once they run.

@@ -8,13 +8,13 @@ import (
 
 	"k8s.io/client-go/dynamic"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/dualstack"
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostidentity"
 	"github.com/tripod-cluster/tripod/controlplane/internal/leader"
+	"github.com/tripod-cluster/tripod/controlplane/internal/networks"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readdress"
 	"github.com/tripod-cluster/tripod/controlplane/kubeconfig"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/health"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
 
@@ -41,21 +41,21 @@ func (p *Peer) startReaddress(start func(string, func(context.Context) error), o
 	updater := &readdress.PeerUpdater{State: p.addresses, Raft: p.node, Config: p.cfg, Ready: p.readiness.Ready, CheckNextStart: o.nextStart, Log: p.log}
 	start("address history", func(ctx context.Context) error {
 		if updater.Monitor(ctx) {
-			return dualstack.ErrRestart
+			return networks.ErrRestart
 		}
 		return nil
 	})
 	start("replacement check", func(ctx context.Context) error { return p.addresses.WatchReplacement(ctx, p.answersAt) })
 	start("address changes", func(ctx context.Context) error {
 		if updater.Apply(ctx) {
-			return dualstack.ErrRestart
+			return networks.ErrRestart
 		}
 		return nil
 	})
 	start("listen addresses", func(ctx context.Context) error {
 		if readdress.AwaitListenerChange(ctx, configured, p.id.Address, usingFallback) {
 			p.log.Info("this peer's address has disappeared or returned; restarting to open its ports again", "address", p.id.Address)
-			return dualstack.ErrRestart
+			return networks.ErrRestart
 		}
 		return nil
 	})

@@ -9,10 +9,10 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/supportbundle"
+	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/supportbundle"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
-	"github.com/tripod-cluster/tripod/internal/redact"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/redact"
 	"github.com/tripod-cluster/tripod/store"
 )
 

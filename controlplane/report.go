@@ -13,12 +13,12 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/report"
+	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/timeline"
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
-	"github.com/tripod-cluster/tripod/controlplane/internal/report"
-	"github.com/tripod-cluster/tripod/controlplane/internal/timeline"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/health"
-	"github.com/tripod-cluster/tripod/internal/redact"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/redact"
 )
 
 // Report returns the redacted HTML page of `controld report`. If the local daemon is not running, Report makes it

@@ -5,14 +5,14 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/nodefencing"
+	"github.com/tripod-cluster/tripod/controlplane/internal/fencing"
 	"github.com/tripod-cluster/tripod/controlplane/internal/restorestate"
 	"github.com/tripod-cluster/tripod/store"
 )
 
 // reportFailoverRisk warns that a restore can undo a failover.
 func reportFailoverRisk(restored *store.Store, out io.Writer) {
-	if nodefencing.EnabledIn(restored) {
+	if fencing.EnabledIn(restored) {
 		_, _ = fmt.Fprint(out, "Fencing is enabled. A pod that has moved since the snapshot may start on its old node while its replacement\n"+
 			"still runs. If such a pod writes to NFS or a ReadWriteMany volume, scale it to zero before the restore.\n"+
 			"See \"Restore and recovery\" in the manual's page on fencing.\n")
@@ -21,7 +21,7 @@ func reportFailoverRisk(restored *store.Store, out io.Writer) {
 
 // keepFailovers keeps a restore from moving StatefulSet pods back to nodes that were fenced after the snapshot.
 func keepFailovers(ctx context.Context, restored, replaced *store.Store, encryptionConfig string, out io.Writer) {
-	if !nodefencing.EnabledIn(restored) && !nodefencing.EnabledIn(replaced) {
+	if !fencing.EnabledIn(restored) && !fencing.EnabledIn(replaced) {
 		return
 	}
 	kept, rolledBack, err := restorestate.KeepMovedPods(ctx, restored, replaced, encryptionConfig)

@@ -7,8 +7,8 @@ import (
 	"io"
 	"strings"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/supportbundle"
 	"github.com/tripod-cluster/tripod/controlplane/internal/restorestate"
-	"github.com/tripod-cluster/tripod/controlplane/internal/supportbundle"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/store"
 )

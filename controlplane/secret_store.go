@@ -1,7 +1,7 @@
 package controlplane
 
 import (
-	"github.com/tripod-cluster/tripod/controlplane/internal/secretstore"
+	"github.com/tripod-cluster/tripod/controlplane/internal/security/secretstore"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/tripod-cluster/tripod/apiserver"
-	"github.com/tripod-cluster/tripod/controlplane/internal/hardening"
+	"github.com/tripod-cluster/tripod/controlplane/internal/security/hardening"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/internal/security"

@@ -5,7 +5,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/internal/security/podsecurity"
-	"github.com/tripod-cluster/tripod/internal/simulation"
+	"github.com/tripod-cluster/tripod/internal/whatif/simulation"
 )
 
 // simulate returns the leader's simulation of the cluster, with this peer's Pod Security settings.

@@ -11,11 +11,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/tripod-cluster/tripod/backup"
+	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/problems"
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostidentity"
-	"github.com/tripod-cluster/tripod/controlplane/internal/problems"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/health"
-	"github.com/tripod-cluster/tripod/internal/machine"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
 
 // Status is the cluster as this peer sees it. What cannot be had within a few

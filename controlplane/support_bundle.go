@@ -19,13 +19,13 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/apiserver"
+	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/report"
+	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/supportbundle"
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
-	"github.com/tripod-cluster/tripod/controlplane/internal/report"
-	"github.com/tripod-cluster/tripod/controlplane/internal/supportbundle"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/hostdiagnostics"
-	"github.com/tripod-cluster/tripod/internal/redact"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/hostdiagnostics"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/redact"
 	"github.com/tripod-cluster/tripod/pki"
 )
 

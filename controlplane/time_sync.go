@@ -3,7 +3,7 @@ package controlplane
 import (
 	"context"
 
-	"github.com/tripod-cluster/tripod/internal/health"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/timesync"
 )
 

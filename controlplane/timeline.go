@@ -10,12 +10,12 @@ import (
 	"k8s.io/apiserver/pkg/apis/audit"
 
 	"github.com/tripod-cluster/tripod/apiserver"
+	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/report"
+	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/timeline"
+	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/timeline/sources"
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
-	"github.com/tripod-cluster/tripod/controlplane/internal/report"
-	"github.com/tripod-cluster/tripod/controlplane/internal/timeline"
-	"github.com/tripod-cluster/tripod/controlplane/internal/timeline/sources"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/admincredential"
+	"github.com/tripod-cluster/tripod/internal/auth/admincredential"
 	"github.com/tripod-cluster/tripod/supply"
 )
 

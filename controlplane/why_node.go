@@ -14,9 +14,9 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/restorestate"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/autoscaling"
 	"github.com/tripod-cluster/tripod/internal/fencing/fencednode"
-	"github.com/tripod-cluster/tripod/internal/machine"
+	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
+	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
 
 func isNodeKind(kind string) bool {

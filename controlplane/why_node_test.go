@@ -7,7 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/restorestate"
-	"github.com/tripod-cluster/tripod/internal/autoscaling"
+	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 )
 
 func TestExplainNodeObject_HostIsOff(t *testing.T) {

@@ -11,16 +11,16 @@ import (
 	"github.com/tripod-cluster/tripod/backup"
 	"github.com/tripod-cluster/tripod/controlplane/internal/apps"
 	"github.com/tripod-cluster/tripod/controlplane/internal/artifacts"
-	"github.com/tripod-cluster/tripod/controlplane/internal/certs"
-	"github.com/tripod-cluster/tripod/controlplane/internal/dualstack"
+	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/problems"
+	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/reachability"
 	"github.com/tripod-cluster/tripod/controlplane/internal/leader"
 	"github.com/tripod-cluster/tripod/controlplane/internal/localapi"
 	"github.com/tripod-cluster/tripod/controlplane/internal/membership"
+	"github.com/tripod-cluster/tripod/controlplane/internal/networks"
 	"github.com/tripod-cluster/tripod/controlplane/internal/noderole"
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
-	"github.com/tripod-cluster/tripod/controlplane/internal/problems"
-	"github.com/tripod-cluster/tripod/controlplane/internal/reachability"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
+	"github.com/tripod-cluster/tripod/controlplane/internal/security/certs"
 	"github.com/tripod-cluster/tripod/controlplane/internal/snapshots"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/internal/whatif"
@@ -67,7 +67,7 @@ func (p *Peer) createComponents(profiles *profile.Config, reg prometheus.Registe
 		Ready: p.readiness.Ready, MemberNames: p.memberNames, EncryptionConfig: p.cfg.EncryptionConfig,
 	})
 	p.api.SecretEncryption = p.newEncryptionManager(keyring)
-	p.dualStack = &dualstack.Manager{
+	p.dualStack = &networks.Manager{
 		Identity: p.id, StateDir: p.cfg.StateDir, Raft: p.node, ReadIndex: p.writes.ReadIndex, Rotator: p.certs.Rotator,
 		Client: p.api.Client, NodeCertificates: p.certs.NodeCertificates, Log: p.log,
 	}

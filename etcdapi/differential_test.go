@@ -21,7 +21,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/tripod-cluster/tripod/internal/testseed"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testseed"
 )
 
 // startEtcd runs a real etcd of one member in this process, and returns a

@@ -24,7 +24,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/tripod-cluster/tripod/backup/etcddb"
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 	"github.com/tripod-cluster/tripod/store"
 )
 

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/tripod-cluster/tripod/internal/testseed"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testseed"
 )
 
 // watchSide is one server's stream of watches, and what came of each watch.

@@ -14,7 +14,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
 
-	"github.com/tripod-cluster/tripod/internal/testseed"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testseed"
 	"github.com/tripod-cluster/tripod/store"
 )
 

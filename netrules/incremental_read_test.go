@@ -3,7 +3,7 @@ package netrules
 import (
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 // The kernel resizes a set's hash table in the background after a large write, so this Read races with the resize.

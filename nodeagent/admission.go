@@ -12,7 +12,7 @@ import (
 	resourcehelper "k8s.io/component-helpers/resource"
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 
-	"github.com/tripod-cluster/tripod/internal/resourcesum"
+	"github.com/tripod-cluster/tripod/internal/kube/resourcesum"
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 )
 

@@ -14,7 +14,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
-	"github.com/tripod-cluster/tripod/internal/containerdinfo"
+	"github.com/tripod-cluster/tripod/internal/host/containerdinfo"
 	"github.com/tripod-cluster/tripod/nodeagent/cri"
 	"github.com/tripod-cluster/tripod/nodeagent/images"
 	"github.com/tripod-cluster/tripod/nodeagent/internal/sandboxcheck"

@@ -8,7 +8,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/tripod-cluster/tripod/internal/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 	"github.com/tripod-cluster/tripod/nodeagent/internal/evictor"
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 )

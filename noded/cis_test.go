@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/evidence"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/evidence"
 )
 
 func TestRestrictServiceFiles_ChangesOnlyFilesOfNoded(t *testing.T) {

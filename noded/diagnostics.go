@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"net/http"
 
-	"github.com/tripod-cluster/tripod/internal/hostdiagnostics"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/hostdiagnostics"
 )
 
 // registerDiagnostics adds the routes that peers read for the support bundle and the report.

@@ -10,10 +10,10 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/tripod-cluster/tripod/internal/doctor"
-	"github.com/tripod-cluster/tripod/internal/doctor/hostprobe"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor/hostprobe"
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
-	"github.com/tripod-cluster/tripod/noded/internal/nodeprobe"
+	"github.com/tripod-cluster/tripod/noded/internal/diagnostics/nodeprobe"
 )
 
 // registerDoctorRoutes adds the routes of `controld doctor`. resolvers are the name servers that pods get.

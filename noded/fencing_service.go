@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"github.com/tripod-cluster/tripod/internal/fencing/agentapi"
-	"github.com/tripod-cluster/tripod/internal/journal"
+	"github.com/tripod-cluster/tripod/internal/host/journal"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
-	"github.com/tripod-cluster/tripod/noded/internal/fencingagent/service"
+	"github.com/tripod-cluster/tripod/noded/internal/fencing/fencingagent/service"
 )
 
 // RunFencingAgent is the main function of noded-fencing.service. It returns when fencing is off, or after ctx has ended.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/health"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
 func TestHealthWarnings_FrozenPodsAreCritical(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/tripod-cluster/tripod/alive"
-	"github.com/tripod-cluster/tripod/internal/autoscaling"
+	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 )
 
 // newNodeFailureDetector creates the node failure detector and keeps its host list in sync with the Node objects.

@@ -1,6 +1,6 @@
 package noded
 
-import "github.com/tripod-cluster/tripod/internal/health"
+import "github.com/tripod-cluster/tripod/internal/diagnostics/health"
 
 func (d *daemon) poweroffWarnings() []health.Warning {
 	if d.sitePoweroff == nil {

@@ -9,13 +9,13 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/preflight"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/nodeagent"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/nodeagent/node"
-	"github.com/tripod-cluster/tripod/noded/internal/hostcheck"
+	"github.com/tripod-cluster/tripod/noded/internal/diagnostics/hostcheck"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/preflight"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
 )
 

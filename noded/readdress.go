@@ -9,11 +9,11 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/tripod-cluster/tripod/internal/addressmap"
 	"github.com/tripod-cluster/tripod/internal/fencing/agentapi"
+	"github.com/tripod-cluster/tripod/internal/readdress/addressmap"
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
-	"github.com/tripod-cluster/tripod/noded/internal/addresschange"
+	"github.com/tripod-cluster/tripod/noded/internal/readdress"
 )
 
 // readdressRoute is the pattern of the kubelet API route for `controld readdress`.
@@ -35,9 +35,9 @@ func (d *daemon) startupNodeIPs() ([]netip.Addr, error) {
 	return nil, err
 }
 
-func (d *daemon) newAddressChangeHandler() *addresschange.Handler {
+func (d *daemon) newAddressChangeHandler() *readdress.Handler {
 	started, subnet := d.cfg, subnetOf(d.primaryIP)
-	return &addresschange.Handler{
+	return &readdress.Handler{
 		ConfigFile: configFile(started), Peers: d.apiPeers, Address: d.primaryIP, Restart: make(chan struct{}, 1),
 		NeedsRestart: func(peers []string) (bool, error) {
 			next, err := d.loadConfig()
@@ -77,7 +77,7 @@ func (d *daemon) serveKubeletAPI(ctx context.Context, l kubeletListener) error {
 	if !l.fallback {
 		return d.server.Run(ctx, l.Listener)
 	}
-	server := addresschange.NewFallbackServer(d.addressChange, d.servingCertManager.Certificate, d.clusterCAs.Roots)
+	server := readdress.NewFallbackServer(d.addressChange, d.servingCertManager.Certificate, d.clusterCAs.Roots)
 	server.ErrorLog = slog.NewLogLogger(d.log.Handler(), slog.LevelDebug)
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
 	return server.ServeTLS(l, "", "")

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/dataplane/modes"
-	"github.com/tripod-cluster/tripod/internal/journal"
+	"github.com/tripod-cluster/tripod/internal/host/journal"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 )
 

@@ -38,13 +38,13 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane/modes"
 	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/disks/driver"
-	"github.com/tripod-cluster/tripod/internal/evidence"
-	"github.com/tripod-cluster/tripod/internal/health"
-	"github.com/tripod-cluster/tripod/internal/journal"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/evidence"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/host/journal"
 	"github.com/tripod-cluster/tripod/internal/kubelog"
 	"github.com/tripod-cluster/tripod/internal/nodefeed"
+	"github.com/tripod-cluster/tripod/internal/power/sitepower"
 	"github.com/tripod-cluster/tripod/internal/security"
-	"github.com/tripod-cluster/tripod/internal/sitepower"
 	"github.com/tripod-cluster/tripod/internal/sockets"
 	"github.com/tripod-cluster/tripod/internal/timesync"
 	"github.com/tripod-cluster/tripod/networks"
@@ -59,10 +59,10 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
 	"github.com/tripod-cluster/tripod/nodeagent/plugins"
 	"github.com/tripod-cluster/tripod/nodeagent/server"
-	"github.com/tripod-cluster/tripod/noded/internal/addresschange"
-	"github.com/tripod-cluster/tripod/noded/internal/nodeprobe"
-	"github.com/tripod-cluster/tripod/noded/internal/poweroff"
-	"github.com/tripod-cluster/tripod/noded/internal/sitephases"
+	"github.com/tripod-cluster/tripod/noded/internal/diagnostics/nodeprobe"
+	"github.com/tripod-cluster/tripod/noded/internal/power/poweroff"
+	"github.com/tripod-cluster/tripod/noded/internal/power/sitephases"
+	"github.com/tripod-cluster/tripod/noded/internal/readdress"
 	"github.com/tripod-cluster/tripod/supply/relay"
 )
 
@@ -95,7 +95,7 @@ type daemon struct {
 	nodeIPs              []netip.Addr                      // the node IPs, at most one per IP family
 	primaryIP            netip.Addr                        // the primary node IP
 	apiPeers             *peers.Set
-	addressChange        *addresschange.Handler
+	addressChange        *readdress.Handler
 	client               *peers.Client
 	clock                clustertime.Clock
 	kube                 kubernetes.Interface

@@ -4,11 +4,11 @@ import (
 	"context"
 	"path/filepath"
 
-	"github.com/tripod-cluster/tripod/internal/health"
-	"github.com/tripod-cluster/tripod/internal/kerneltables"
-	"github.com/tripod-cluster/tripod/internal/preflight"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
+	"github.com/tripod-cluster/tripod/internal/host/kerneltables"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
-	"github.com/tripod-cluster/tripod/noded/internal/hostcheck"
+	"github.com/tripod-cluster/tripod/noded/internal/diagnostics/hostcheck"
 )
 
 // hostWarnings repeats the preflight checks whose results explain failures of a node that is Ready.

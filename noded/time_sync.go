@@ -5,7 +5,7 @@ import (
 	"context"
 	"os"
 
-	"github.com/tripod-cluster/tripod/internal/health"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/timesync"
 )
 

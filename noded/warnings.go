@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/health"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
 // HealthWarnings returns s.Health. If s comes from an earlier release, it derives the warnings from the other fields, at

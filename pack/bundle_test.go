@@ -14,7 +14,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 	"github.com/tripod-cluster/tripod/pack"
 	pt "github.com/tripod-cluster/tripod/pack/packtest"
 	"github.com/tripod-cluster/tripod/supply/intake"

@@ -8,7 +8,7 @@ import (
 	"path"
 	"strings"
 
-	"github.com/tripod-cluster/tripod/internal/updatebundle"
+	"github.com/tripod-cluster/tripod/internal/bundle/updatebundle"
 	"github.com/tripod-cluster/tripod/supply/apt"
 	"github.com/tripod-cluster/tripod/supply/archive"
 	"github.com/tripod-cluster/tripod/supply/intake"

@@ -12,7 +12,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
-	"github.com/tripod-cluster/tripod/internal/osrelease"
+	"github.com/tripod-cluster/tripod/internal/host/osrelease"
 	"github.com/tripod-cluster/tripod/supply/apt"
 	"github.com/tripod-cluster/tripod/supply/archive"
 	"github.com/tripod-cluster/tripod/supply/intake"

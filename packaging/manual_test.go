@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 // firstReleasePages are the pages that release 0.1.0~991 installed in the docs directory of each daemon.

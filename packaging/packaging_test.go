@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 // unit reads a unit file into section.key → values.

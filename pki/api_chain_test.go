@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
-	"github.com/tripod-cluster/tripod/internal/testca"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testca"
 )
 
 func downloadWithApt(t *testing.T, url string, roots []byte) error {

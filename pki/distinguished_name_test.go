@@ -3,7 +3,7 @@ package pki
 import (
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/testca"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testca"
 )
 
 func TestFormatName_ActiveDirectorySubject(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/tripod-cluster/tripod/internal/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 )
 
 // WriteFile writes data to path by rename, synced, with the given mode, so that

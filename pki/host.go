@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 )
 
 // Host holds the names and addresses in a peer's certificates.

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/testca"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testca"
 )
 
 func noError(t *testing.T, err error) {

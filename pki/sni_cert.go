@@ -4,7 +4,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 )
 
 // APIServerSNI is the certificate for clients that ask for one of the extra DNS names in a cluster under a site CA.

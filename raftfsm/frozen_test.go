@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
 // A leader is frozen for longer than a lease lasts, while the others elect and the lease is kept alive there. When

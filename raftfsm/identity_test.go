@@ -10,7 +10,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
 // capturedLog collects a log that the test reads while peers write it.

@@ -18,7 +18,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/hashicorp/raft-wal/types"
 
-	"github.com/tripod-cluster/tripod/internal/pacedwriter"
+	"github.com/tripod-cluster/tripod/internal/host/pacedwriter"
 )
 
 const (

@@ -20,7 +20,7 @@ import (
 	"k8s.io/dynamic-resource-allocation/deviceclass/extendedresourcecache"
 	"k8s.io/klog/v2"
 
-	"github.com/tripod-cluster/tripod/internal/cacheindex"
+	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
 	"github.com/tripod-cluster/tripod/scheduling/engine"
 	"github.com/tripod-cluster/tripod/scheduling/plugin"
 )

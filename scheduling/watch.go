@@ -16,7 +16,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/component-helpers/storage/volume"
 
-	"github.com/tripod-cluster/tripod/internal/listen"
+	"github.com/tripod-cluster/tripod/internal/kube/listen"
 	"github.com/tripod-cluster/tripod/scheduling/cluster"
 	"github.com/tripod-cluster/tripod/scheduling/plugin"
 )

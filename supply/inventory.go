@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tripod-cluster/tripod/internal/inventory"
+	"github.com/tripod-cluster/tripod/internal/bundle/inventory"
 )
 
 // inventory lists the catalog's items, and marks those that an update bundle must not rely on.

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/tripod-cluster/tripod/internal/osrelease"
+	"github.com/tripod-cluster/tripod/internal/host/osrelease"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
-	"github.com/tripod-cluster/tripod/internal/pacedwriter"
+	"github.com/tripod-cluster/tripod/internal/host/pacedwriter"
 	"github.com/tripod-cluster/tripod/supply/oci"
 )
 

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/atomicfile"
-	"github.com/tripod-cluster/tripod/internal/osrelease"
+	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/osrelease"
 )
 
 const (

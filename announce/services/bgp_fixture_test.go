@@ -28,9 +28,9 @@ import (
 
 	"github.com/tripod-cluster/tripod/announce/bgp/birdtest"
 	"github.com/tripod-cluster/tripod/announce/pool"
-	"github.com/tripod-cluster/tripod/internal/poll"
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
-	"github.com/tripod-cluster/tripod/internal/rtnetlink"
+	"github.com/tripod-cluster/tripod/internal/host/rtnetlink"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 const bgpServiceIPv4, bgpServiceIPv6 = "198.51.100.7", "2001:db8:7::7"

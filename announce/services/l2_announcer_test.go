@@ -26,7 +26,7 @@ import (
 	"github.com/tripod-cluster/tripod/announce"
 	"github.com/tripod-cluster/tripod/announce/pool"
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 	"github.com/tripod-cluster/tripod/netrules"
 )
 

@@ -23,9 +23,9 @@ import (
 
 	"github.com/tripod-cluster/tripod/announce/pool"
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
-	"github.com/tripod-cluster/tripod/internal/poll"
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
-	"github.com/tripod-cluster/tripod/internal/rtnetlink"
+	"github.com/tripod-cluster/tripod/internal/host/rtnetlink"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 func TestMain(m *testing.M) { nettest.Main(m) }

@@ -12,7 +12,7 @@ import (
 	"github.com/tripod-cluster/tripod/announce"
 	"github.com/tripod-cluster/tripod/announce/pool"
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
 func TestL2_SkipsAddressUsedByAnotherMachine(t *testing.T) {

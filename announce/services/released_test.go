@@ -4,7 +4,7 @@ import (
 	"net/netip"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/testrelease"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testrelease"
 )
 
 func TestReleasedAddresses_OpenWhole(t *testing.T) {

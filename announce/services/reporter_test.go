@@ -19,7 +19,7 @@ import (
 	"github.com/tripod-cluster/tripod/announce"
 	"github.com/tripod-cluster/tripod/announce/pool"
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
 // reportingNode is a node whose noded publishes a report.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/announce"
-	"github.com/tripod-cluster/tripod/internal/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 )
 
 // saveState publishes the held addresses and stores them for the next process.

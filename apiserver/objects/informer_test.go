@@ -17,8 +17,8 @@ import (
 	"k8s.io/kubernetes/pkg/apis/core"
 
 	"github.com/tripod-cluster/tripod/apiserver/objects"
-	"github.com/tripod-cluster/tripod/internal/intern"
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/kube/intern"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
 func podSource(pods *objects.Resource) *objects.InformerSource {

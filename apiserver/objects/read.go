@@ -19,7 +19,7 @@ import (
 	"k8s.io/apiserver/pkg/storage"
 
 	"github.com/tripod-cluster/tripod/apiserver/splice"
-	"github.com/tripod-cluster/tripod/internal/controllerauth"
+	"github.com/tripod-cluster/tripod/internal/auth/controllerauth"
 	"github.com/tripod-cluster/tripod/store"
 )
 

@@ -16,7 +16,7 @@ import (
 	"k8s.io/kubernetes/pkg/apis/core"
 	podregistry "k8s.io/kubernetes/pkg/registry/core/pod"
 
-	"github.com/tripod-cluster/tripod/internal/testpods"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testpods"
 )
 
 const (

@@ -22,7 +22,7 @@ import (
 	featuregatetesting "k8s.io/component-base/featuregate/testing"
 
 	"github.com/tripod-cluster/tripod/apiserver/objects"
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 func podAttrs(obj runtime.Object) (labels.Set, fields.Set, error) {

@@ -17,7 +17,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/tripod-cluster/tripod/internal/pacedwriter"
+	"github.com/tripod-cluster/tripod/internal/host/pacedwriter"
 	"github.com/tripod-cluster/tripod/store"
 )
 

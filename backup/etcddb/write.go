@@ -19,7 +19,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/tripod-cluster/tripod/internal/pacedwriter"
+	"github.com/tripod-cluster/tripod/internal/host/pacedwriter"
 	"github.com/tripod-cluster/tripod/store"
 )
 

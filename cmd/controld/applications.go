@@ -21,7 +21,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/applications"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 )
 
 // applyTimeout is how long an installation waits. An application's own webhook may have to start before its other

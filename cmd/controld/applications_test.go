@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/applications"
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 func writeTestFile(t *testing.T, path, text string) string {

@@ -11,9 +11,9 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/enroll"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/joinclock"
-	"github.com/tripod-cluster/tripod/internal/jointoken"
+	"github.com/tripod-cluster/tripod/internal/auth/jointoken"
 	"github.com/tripod-cluster/tripod/internal/timesync"
+	"github.com/tripod-cluster/tripod/internal/timesync/joinclock"
 	"github.com/tripod-cluster/tripod/pki"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/cliargs"
-	"github.com/tripod-cluster/tripod/internal/journal"
+	"github.com/tripod-cluster/tripod/internal/host/journal"
 )
 
 // version is set at link time.

@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/controlplane/enroll"
-	"github.com/tripod-cluster/tripod/internal/jointoken"
+	"github.com/tripod-cluster/tripod/internal/auth/jointoken"
 )
 
 func preflightCommand(global *flags) *cobra.Command {

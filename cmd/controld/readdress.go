@@ -16,8 +16,8 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/addressmap"
-	"github.com/tripod-cluster/tripod/internal/health"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/readdress/addressmap"
 )
 
 // restartWait is how long `controld readdress` waits for a daemon that does not respond and may only be restarting.

@@ -12,7 +12,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/heap"
-	"github.com/tripod-cluster/tripod/internal/journal"
+	"github.com/tripod-cluster/tripod/internal/host/journal"
 )
 
 func runCommand(f *flags) *cobra.Command {

@@ -16,7 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/backup"
 	"github.com/tripod-cluster/tripod/backup/etcddb"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 )
 
 // fetchFor bounds how long another machine is asked for a list or a snapshot.

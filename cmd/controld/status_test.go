@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/health"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
 // During disaster recovery a peer may wait with an empty store. It must not advise creating a new recovery key, because

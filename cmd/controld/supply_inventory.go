@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tripod-cluster/tripod/internal/atomicfile"
-	"github.com/tripod-cluster/tripod/internal/inventory"
+	"github.com/tripod-cluster/tripod/internal/bundle/inventory"
+	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 )
 
 func supplyInventoryCommand() *cobra.Command {

@@ -20,7 +20,7 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/disks/driver"
 	"github.com/tripod-cluster/tripod/disks/images"
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 	"github.com/tripod-cluster/tripod/nodeagent/csi"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts"
 	"github.com/tripod-cluster/tripod/nodeagent/plugins"

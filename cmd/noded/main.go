@@ -14,7 +14,7 @@ import (
 	"k8s.io/component-base/version"
 
 	"github.com/tripod-cluster/tripod/internal/cliargs"
-	"github.com/tripod-cluster/tripod/internal/journal"
+	"github.com/tripod-cluster/tripod/internal/host/journal"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/noded"
 )

@@ -25,7 +25,7 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane/ipvs"
 	"github.com/tripod-cluster/tripod/dataplane/modes"
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts/mountstest"
 	"github.com/tripod-cluster/tripod/noded"
 )

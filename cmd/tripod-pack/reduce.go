@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tripod-cluster/tripod/internal/inventory"
-	"github.com/tripod-cluster/tripod/internal/updatebundle"
+	"github.com/tripod-cluster/tripod/internal/bundle/inventory"
+	"github.com/tripod-cluster/tripod/internal/bundle/updatebundle"
 	"github.com/tripod-cluster/tripod/pack"
 	"github.com/tripod-cluster/tripod/pack/application"
 	"github.com/tripod-cluster/tripod/supply/archive"

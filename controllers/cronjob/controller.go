@@ -17,7 +17,7 @@ import (
 	"k8s.io/utils/clock"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
-	"github.com/tripod-cluster/tripod/internal/cacheindex"
+	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
 )
 
 var (

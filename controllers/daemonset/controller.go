@@ -23,8 +23,8 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/elapsed"
 	"github.com/tripod-cluster/tripod/controllers/runtime/revision"
-	"github.com/tripod-cluster/tripod/internal/autoscaling"
-	"github.com/tripod-cluster/tripod/internal/cacheindex"
+	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
+	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 )
 
 var kind = appsv1.SchemeGroupVersion.WithKind("DaemonSet")

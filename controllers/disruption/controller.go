@@ -28,7 +28,7 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/elapsed"
 	"github.com/tripod-cluster/tripod/controllers/runtime/scales"
-	"github.com/tripod-cluster/tripod/internal/cacheindex"
+	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
 )
 
 // podKey marks queue keys of pods, against those of budgets.

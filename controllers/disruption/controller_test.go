@@ -20,7 +20,7 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/runtimetest"
 	"github.com/tripod-cluster/tripod/controllers/runtime/scales"
-	"github.com/tripod-cluster/tripod/internal/cacheindex"
+	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
 )
 
 func start(t *testing.T, c *runtimetest.Cluster, s *scales.Client) {

@@ -18,7 +18,7 @@ import (
 	endpointsliceutil "k8s.io/endpointslice/util"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
-	"github.com/tripod-cluster/tripod/internal/cacheindex"
+	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
 )
 
 // Label that tells whose Endpoints these are, and its value.

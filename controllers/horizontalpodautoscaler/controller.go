@@ -25,7 +25,7 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
 	"github.com/tripod-cluster/tripod/controllers/runtime/scales"
-	"github.com/tripod-cluster/tripod/internal/cacheindex"
+	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
 )
 
 // period is how often each autoscaler is looked at; upstream's default.

@@ -23,7 +23,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controllers/runtime/runtimetest"
 	"github.com/tripod-cluster/tripod/controllers/runtime/scales"
-	"github.com/tripod-cluster/tripod/internal/cacheindex"
+	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
 )
 
 // rig is an autoscaler whose looks the test makes itself.

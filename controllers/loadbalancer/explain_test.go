@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime/runtimetest"
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
 func TestExplain_WithoutAnyPool(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/replicas"
-	"github.com/tripod-cluster/tripod/internal/cacheindex"
+	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
 )
 
 var kind = appsv1.SchemeGroupVersion.WithKind("ReplicaSet")

@@ -14,7 +14,7 @@ import (
 	dto "github.com/prometheus/client_model/go"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
 const patience = 60 * time.Second

@@ -3,7 +3,7 @@ package runtime
 import (
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/tripod-cluster/tripod/internal/cacheindex"
+	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
 )
 
 // Index finds the objects of an informer by a value made of each. The objects

@@ -13,7 +13,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/client-go/util/workqueue"
 
-	"github.com/tripod-cluster/tripod/internal/listen"
+	"github.com/tripod-cluster/tripod/internal/kube/listen"
 )
 
 // PanicError is a panic that was caught in a controller.

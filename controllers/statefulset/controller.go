@@ -23,7 +23,7 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/elapsed"
 	"github.com/tripod-cluster/tripod/controllers/runtime/revision"
-	"github.com/tripod-cluster/tripod/internal/cacheindex"
+	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
 )
 
 var kind = appsv1.SchemeGroupVersion.WithKind("StatefulSet")

@@ -10,7 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/tripod-cluster/tripod/controlplane/seal"
-	"github.com/tripod-cluster/tripod/internal/testca"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testca"
 	"github.com/tripod-cluster/tripod/pki"
 )
 

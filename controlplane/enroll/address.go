@@ -10,7 +10,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/tripod-cluster/tripod/announce"
-	"github.com/tripod-cluster/tripod/internal/rtnetlink"
+	"github.com/tripod-cluster/tripod/internal/host/rtnetlink"
 )
 
 // chooseAddress returns the address at which other hosts reach this one, and a phrase that says why it was chosen. In order

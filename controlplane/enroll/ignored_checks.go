@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tripod-cluster/tripod/internal/preflight"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
 )
 
 // ignorableChecks are the checks whose failure leaves a complete plan and endangers no other host.

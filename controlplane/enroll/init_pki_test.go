@@ -8,7 +8,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/security"
-	"github.com/tripod-cluster/tripod/internal/testca"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testca"
 )
 
 func expectErrorText(t *testing.T, err error, want string) {

@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/jointoken"
-	"github.com/tripod-cluster/tripod/internal/preflight"
+	"github.com/tripod-cluster/tripod/internal/auth/jointoken"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
 )
 
 // joinPlan is a join that the cluster has accepted, but that has changed nothing yet.

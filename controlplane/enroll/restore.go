@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/backup/etcddb"
-	"github.com/tripod-cluster/tripod/controlplane/internal/timeline"
+	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/timeline"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/preflight"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/store"
 )

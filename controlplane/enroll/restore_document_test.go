@@ -14,7 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/restorestate"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
-	"github.com/tripod-cluster/tripod/internal/admincredential"
+	"github.com/tripod-cluster/tripod/internal/auth/admincredential"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/store"
 )

@@ -7,7 +7,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostidentity"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readdress"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/preflight"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
 )
 
 // checkKeptFiles fails if a file that a restore or recovery keeps would prevent controld from starting afterwards.

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/encryption"
 	"github.com/tripod-cluster/tripod/controlplane/internal/restorestate"
+	"github.com/tripod-cluster/tripod/controlplane/internal/security/encryption"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/internal/records"

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/admincredential"
-	"github.com/tripod-cluster/tripod/internal/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/auth/admincredential"
+	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/pki"
 )

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/admincredential"
+	"github.com/tripod-cluster/tripod/internal/auth/admincredential"
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/pki"
 )

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/backup"
-	"github.com/tripod-cluster/tripod/internal/health"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/pki"
 )

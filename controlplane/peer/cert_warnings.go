@@ -3,7 +3,7 @@ package peer
 import (
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/health"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
 // certificateWarnings returns the certificate and CA problems that `controld status` reports.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/health"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
 // maxLag is how many Raft entries a healthy peer may be behind under load.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/internal/records"
-	"github.com/tripod-cluster/tripod/internal/testrelease"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testrelease"
 	"github.com/tripod-cluster/tripod/upkeep"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	v1 "k8s.io/api/core/v1"
 
-	"github.com/tripod-cluster/tripod/internal/autoscaling"
-	"github.com/tripod-cluster/tripod/internal/machine"
+	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
+	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
 
 // hostStartAllowance is how long the wait for suspended nodes does not count against a stage's timeout.

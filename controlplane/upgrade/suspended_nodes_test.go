@@ -6,7 +6,7 @@ import (
 
 	v1 "k8s.io/api/core/v1"
 
-	"github.com/tripod-cluster/tripod/internal/autoscaling"
+	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 )
 
 func suspendedWith(record string) func(*v1.Node) {

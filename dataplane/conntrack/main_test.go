@@ -3,7 +3,7 @@ package conntrack
 import (
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 func TestMain(m *testing.M) {

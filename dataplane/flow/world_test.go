@@ -14,7 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane/conntrack"
 	"github.com/tripod-cluster/tripod/dataplane/modes"
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
 func TestMain(m *testing.M) { nettest.Main(m) }

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/dataplane"
-	"github.com/tripod-cluster/tripod/internal/sysctl"
+	"github.com/tripod-cluster/tripod/internal/host/sysctl"
 	"github.com/tripod-cluster/tripod/netrules"
 )
 

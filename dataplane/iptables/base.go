@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/tripod-cluster/tripod/dataplane"
-	"github.com/tripod-cluster/tripod/internal/sysctl"
+	"github.com/tripod-cluster/tripod/internal/host/sysctl"
 	"github.com/tripod-cluster/tripod/netrules"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/google/nftables"
 
 	"github.com/tripod-cluster/tripod/dataplane"
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 // manyServices have so many rules that reading them takes many messages.

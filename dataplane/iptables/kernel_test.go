@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/dataplane"
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 func addr(s string) netip.Addr         { return netip.MustParseAddr(s) }

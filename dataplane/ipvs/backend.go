@@ -16,8 +16,8 @@ import (
 
 	"github.com/moby/ipvs"
 	"github.com/tripod-cluster/tripod/dataplane"
-	"github.com/tripod-cluster/tripod/internal/rtnetlink"
-	"github.com/tripod-cluster/tripod/internal/sysctl"
+	"github.com/tripod-cluster/tripod/internal/host/rtnetlink"
+	"github.com/tripod-cluster/tripod/internal/host/sysctl"
 	"github.com/tripod-cluster/tripod/netrules"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"

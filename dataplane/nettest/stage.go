@@ -12,7 +12,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 // The stage's addresses.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/dataplane"
-	"github.com/tripod-cluster/tripod/internal/sysctl"
+	"github.com/tripod-cluster/tripod/internal/host/sysctl"
 )
 
 // Config configures a Backend. The zero value is valid.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/disks/filesystem"
 	"github.com/tripod-cluster/tripod/disks/loop"
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 // Disk mounts a new file system of the given type and size and returns its mount point.

@@ -20,7 +20,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/disks/images"
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 // newDriver returns a driver with no in-memory state, as after a crash.

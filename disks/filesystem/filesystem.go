@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/tripod-cluster/tripod/disks"
-	"github.com/tripod-cluster/tripod/internal/hosttool"
+	"github.com/tripod-cluster/tripod/internal/host/hosttool"
 )
 
 // fsProperties describes how to create and mount one type of file system.

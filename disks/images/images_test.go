@@ -18,7 +18,7 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/disks/disktest"
 	"github.com/tripod-cluster/tripod/disks/filesystem"
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts/mountstest"
 )
 

@@ -17,7 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/disks/filesystem"
 	"github.com/tripod-cluster/tripod/disks/loop"
-	"github.com/tripod-cluster/tripod/internal/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 )
 
 // imageMetadata is the content of volume.json, for volumes and snapshots. The size is taken from the image file.

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 func createFile(t *testing.T, path string, size int64) *os.File {

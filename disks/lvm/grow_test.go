@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/disks"
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
 func TestVolumeGroup_GrownRawVolumeHasNoOldData(t *testing.T) {

@@ -22,7 +22,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/disks/filesystem"
-	"github.com/tripod-cluster/tripod/internal/hosttool"
+	"github.com/tripod-cluster/tripod/internal/host/hosttool"
 )
 
 // Config configures a Pool.

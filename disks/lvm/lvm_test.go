@@ -17,8 +17,8 @@ import (
 
 	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/disks/loop"
-	"github.com/tripod-cluster/tripod/internal/hosttool"
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/host/hosttool"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 const mib = 1 << 20

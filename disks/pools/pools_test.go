@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/disks"
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 func openPools(state string, specs ...Spec) map[string]disks.Backend {

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/disks"
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 func TestReservations_CountOnlyReservedVolumesOfThatFileSystem(t *testing.T) {

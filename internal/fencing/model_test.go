@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/testseed"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testseed"
 )
 
 var schedules = flag.Uint64("schedules", 2000, "number of schedules that the model runs")

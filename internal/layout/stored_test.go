@@ -14,7 +14,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/testrelease"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testrelease"
 )
 
 const storePage = "docs/store.md"
@@ -25,9 +25,9 @@ var (
 	stateDirName     = regexp.MustCompile(`([sS]tateDir|RootDir|[rR]untimeDir|\.Root)$`)
 
 	// storesNothing are the folders that hold no part of the daemons, or only read the state of others.
-	storesNothing = []string{"test/...", "images/...", "pack/...", "packaging/...", "examples/...", "supply/supplytest", "internal/testrelease",
-		"internal/hostdiagnostics", "internal/imagearchive", "controlplane/internal/supportbundle", "nodeagent/cgroups",
-		"noded/internal/hostcheck", "noded/internal/nodeprobe"}
+	storesNothing = []string{"test/...", "images/...", "pack/...", "packaging/...", "examples/...", "supply/supplytest", "internal/testsupport/testrelease",
+		"internal/diagnostics/hostdiagnostics", "internal/imagearchive", "controlplane/internal/diagnostics/supportbundle", "nodeagent/cgroups",
+		"noded/internal/diagnostics/hostcheck", "noded/internal/diagnostics/nodeprobe"}
 	// notStored are names that look like Tripod's stored data, with what they are instead.
 	notStored = map[string]string{
 		"/tripod/fencing0":    "the end of a key range",

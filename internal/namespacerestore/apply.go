@@ -14,7 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/util/retry"
 
-	"github.com/tripod-cluster/tripod/internal/apiwarnings"
+	"github.com/tripod-cluster/tripod/internal/kube/apiwarnings"
 )
 
 const fieldManager = "controld-restore"

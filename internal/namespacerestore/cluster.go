@@ -18,7 +18,7 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/restmapper"
 
-	"github.com/tripod-cluster/tripod/internal/apiwarnings"
+	"github.com/tripod-cluster/tripod/internal/kube/apiwarnings"
 )
 
 // Cluster reads and writes namespaces through the Kubernetes API.

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/machine"
 	"github.com/tripod-cluster/tripod/internal/power/bmc"
+	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
 
 func TestNextStep_InvariantsInEveryState(t *testing.T) {

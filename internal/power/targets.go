@@ -8,8 +8,8 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/tripod-cluster/tripod/internal/machine"
 	"github.com/tripod-cluster/tripod/internal/power/bmc"
+	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
 
 // Target is all that is needed to switch a host without the store, for a power-off of the whole site.

@@ -12,8 +12,8 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/tripod-cluster/tripod/internal/machine"
 	"github.com/tripod-cluster/tripod/internal/power/bmc"
+	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
 
 const wakeOnLANPort = 9

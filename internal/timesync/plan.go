@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/health"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
 // Mode says where a host gets its time.

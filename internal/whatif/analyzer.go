@@ -13,9 +13,9 @@ import (
 
 	v1 "k8s.io/api/core/v1"
 
-	"github.com/tripod-cluster/tripod/internal/autoscaling"
-	"github.com/tripod-cluster/tripod/internal/simulation"
+	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 	"github.com/tripod-cluster/tripod/internal/whatif/report"
+	"github.com/tripod-cluster/tripod/internal/whatif/simulation"
 )
 
 // peerLabel holds the ID of the peer that runs on a node's host.

@@ -3,8 +3,8 @@ package whatif
 import (
 	v1 "k8s.io/api/core/v1"
 
-	"github.com/tripod-cluster/tripod/internal/simulation"
 	"github.com/tripod-cluster/tripod/internal/whatif/report"
+	"github.com/tripod-cluster/tripod/internal/whatif/simulation"
 )
 
 // These reasons apply before the scheduler sees a replacement. docs/availability/whatif.md describes them.

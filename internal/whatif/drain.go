@@ -8,8 +8,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
-	"github.com/tripod-cluster/tripod/internal/simulation"
 	"github.com/tripod-cluster/tripod/internal/whatif/report"
+	"github.com/tripod-cluster/tripod/internal/whatif/simulation"
 )
 
 // drainNode applies a cordon and the evictions to the simulation.

@@ -15,9 +15,9 @@ import (
 	"github.com/tripod-cluster/tripod/internal/fencing"
 	"github.com/tripod-cluster/tripod/internal/fencing/fencednode"
 	"github.com/tripod-cluster/tripod/internal/fencing/podclass"
-	"github.com/tripod-cluster/tripod/internal/machine"
-	"github.com/tripod-cluster/tripod/internal/simulation"
+	"github.com/tripod-cluster/tripod/internal/power/machine"
 	"github.com/tripod-cluster/tripod/internal/whatif/report"
+	"github.com/tripod-cluster/tripod/internal/whatif/simulation"
 )
 
 // delaySeconds returns how long after its failure a node is fenced.

@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/component-helpers/storage/volume"
 
-	"github.com/tripod-cluster/tripod/internal/simulation"
+	"github.com/tripod-cluster/tripod/internal/whatif/simulation"
 	"github.com/tripod-cluster/tripod/scheduling/schedtest"
 )
 

@@ -10,8 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	corehelpers "k8s.io/component-helpers/scheduling/corev1"
 
-	"github.com/tripod-cluster/tripod/internal/simulation"
 	"github.com/tripod-cluster/tripod/internal/whatif/report"
+	"github.com/tripod-cluster/tripod/internal/whatif/simulation"
 )
 
 // lowestScaleUpPriority is the default priority below which a pending pod makes the autoscaler start no host.

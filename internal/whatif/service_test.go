@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/simulation"
 	"github.com/tripod-cluster/tripod/internal/whatif/report"
+	"github.com/tripod-cluster/tripod/internal/whatif/simulation"
 )
 
 func TestServiceReport_PagesCoverEveryHostOnce(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 

@@ -18,7 +18,7 @@ import (
 	"github.com/google/nftables"
 
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 	"github.com/tripod-cluster/tripod/netpolicy"
 	"github.com/tripod-cluster/tripod/netpolicy/rules"
 	"github.com/tripod-cluster/tripod/netrules"

@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/yaml"
 
-	"github.com/tripod-cluster/tripod/internal/staticpod"
+	"github.com/tripod-cluster/tripod/internal/kube/staticpod"
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 

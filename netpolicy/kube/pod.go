@@ -8,7 +8,7 @@ import (
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
-	"github.com/tripod-cluster/tripod/internal/staticpod"
+	"github.com/tripod-cluster/tripod/internal/kube/staticpod"
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 

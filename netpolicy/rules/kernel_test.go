@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 	"github.com/tripod-cluster/tripod/netpolicy"
 	"github.com/tripod-cluster/tripod/netrules"
 )

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/tripod-cluster/tripod/internal/hosttool"
+	"github.com/tripod-cluster/tripod/internal/host/hosttool"
 )
 
 // Grow resizes the file system that is mounted on dir to fill its device.

@@ -3,7 +3,7 @@ package bootstrap
 import (
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/testrelease"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testrelease"
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
 )
 

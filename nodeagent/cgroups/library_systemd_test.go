@@ -15,7 +15,7 @@ import (
 	libcgroups "github.com/opencontainers/cgroups"
 	libsystemd "github.com/opencontainers/cgroups/systemd"
 
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 const testSlice = "tripodtest.slice"

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
 const t0 = "2026-11-30T10:00:0%d.000000000Z"

@@ -21,7 +21,7 @@ import (
 	ktesting "k8s.io/client-go/testing"
 	registration "k8s.io/kubelet/pkg/apis/pluginregistration/v1"
 
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 	"github.com/tripod-cluster/tripod/nodeagent/plugins"
 	"github.com/tripod-cluster/tripod/test/csidriver"
 )

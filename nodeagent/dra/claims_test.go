@@ -17,7 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	drabeta "k8s.io/kubelet/pkg/apis/dra/v1beta1"
 
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 	"github.com/tripod-cluster/tripod/nodeagent/parts"
 )
 

@@ -14,7 +14,7 @@ import (
 	healthalpha "k8s.io/kubelet/pkg/apis/dra-health/v1alpha1"
 	drapb "k8s.io/kubelet/pkg/apis/dra/v1"
 
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
 func TestRegister_RejectsUnsupportedVersion(t *testing.T) {

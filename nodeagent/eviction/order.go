@@ -10,7 +10,7 @@ import (
 	resourcehelper "k8s.io/component-helpers/resource"
 	corehelper "k8s.io/component-helpers/scheduling/corev1"
 
-	"github.com/tripod-cluster/tripod/internal/resourcesum"
+	"github.com/tripod-cluster/tripod/internal/kube/resourcesum"
 	"github.com/tripod-cluster/tripod/nodeagent/cri"
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 )

@@ -4,7 +4,7 @@ import (
 	"log/slog"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/testrelease"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testrelease"
 )
 
 func TestReleasedImageRecords_OpenWhole(t *testing.T) {

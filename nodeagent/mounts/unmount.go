@@ -8,7 +8,7 @@ import (
 
 	"github.com/moby/sys/mountinfo"
 
-	"github.com/tripod-cluster/tripod/internal/hosttool"
+	"github.com/tripod-cluster/tripod/internal/host/hosttool"
 )
 
 // ErrUnmountTimeout is returned by Unmount if the file system did not respond in time.

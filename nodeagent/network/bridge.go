@@ -7,7 +7,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/tripod-cluster/tripod/internal/rtnetlink"
+	"github.com/tripod-cluster/tripod/internal/host/rtnetlink"
 )
 
 // bridgeLinkLocal is the source of the host's neighbour solicitations to pods. The kernel's own link-local address

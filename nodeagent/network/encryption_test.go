@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/poll"
 	"github.com/tripod-cluster/tripod/internal/security"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 	"github.com/tripod-cluster/tripod/nodeagent/internal/wireguard"
 )
 

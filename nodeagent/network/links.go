@@ -11,8 +11,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/tripod-cluster/tripod/internal/rtnetlink"
-	"github.com/tripod-cluster/tripod/internal/sysctl"
+	"github.com/tripod-cluster/tripod/internal/host/rtnetlink"
+	"github.com/tripod-cluster/tripod/internal/host/sysctl"
 )
 
 // findUplink finds the interface that has the node's address.

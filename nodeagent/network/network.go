@@ -17,8 +17,8 @@ import (
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/tripod-cluster/tripod/internal/rtnetlink"
-	"github.com/tripod-cluster/tripod/internal/sysctl"
+	"github.com/tripod-cluster/tripod/internal/host/rtnetlink"
+	"github.com/tripod-cluster/tripod/internal/host/sysctl"
 )
 
 const (

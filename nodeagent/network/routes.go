@@ -10,7 +10,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/tripod-cluster/tripod/internal/rtnetlink"
+	"github.com/tripod-cluster/tripod/internal/host/rtnetlink"
 )
 
 // RouteProtocol is the protocol number of noded's routes. OVN uses the same number, so iproute2 shows it as "proto 84" or

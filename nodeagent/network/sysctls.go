@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/cpus"
-	"github.com/tripod-cluster/tripod/internal/kerneltables"
-	"github.com/tripod-cluster/tripod/internal/sysctl"
+	"github.com/tripod-cluster/tripod/internal/host/cpus"
+	"github.com/tripod-cluster/tripod/internal/host/kerneltables"
+	"github.com/tripod-cluster/tripod/internal/host/sysctl"
 )
 
 // sysctlCheckInterval is how often the sysctls are verified. A reset causes no notification, and without forwarding no pod

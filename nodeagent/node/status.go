@@ -17,7 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
-	"github.com/tripod-cluster/tripod/internal/cpus"
+	"github.com/tripod-cluster/tripod/internal/host/cpus"
 	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
 )
 

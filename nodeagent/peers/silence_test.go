@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
 func TestLeaveIfStillSilent_NeedsASilentPeerAndAReadyOne(t *testing.T) {

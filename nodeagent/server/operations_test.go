@@ -7,7 +7,7 @@ import (
 
 	"k8s.io/client-go/rest"
 
-	"github.com/tripod-cluster/tripod/internal/operationsauth"
+	"github.com/tripod-cluster/tripod/internal/auth/operationsauth"
 	"github.com/tripod-cluster/tripod/pki"
 )
 

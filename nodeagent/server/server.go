@@ -16,7 +16,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	internalapi "k8s.io/cri-api/pkg/apis"
 
-	"github.com/tripod-cluster/tripod/internal/operationsauth"
+	"github.com/tripod-cluster/tripod/internal/auth/operationsauth"
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/nodeagent/stats"
 )

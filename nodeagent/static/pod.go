@@ -20,7 +20,7 @@ import (
 	kjson "sigs.k8s.io/json"
 	kyaml "sigs.k8s.io/yaml"
 
-	"github.com/tripod-cluster/tripod/internal/staticpod"
+	"github.com/tripod-cluster/tripod/internal/kube/staticpod"
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	v1 "k8s.io/api/core/v1"
 
-	"github.com/tripod-cluster/tripod/internal/staticpod"
+	"github.com/tripod-cluster/tripod/internal/kube/staticpod"
 )
 
 const webManifest = `apiVersion: v1

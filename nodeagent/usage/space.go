@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/tripod-cluster/tripod/internal/hosttool"
+	"github.com/tripod-cluster/tripod/internal/host/hosttool"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts"
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )

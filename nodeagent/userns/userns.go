@@ -18,7 +18,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/tripod-cluster/tripod/internal/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/applications"
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 	pt "github.com/tripod-cluster/tripod/pack/packtest"
 	"github.com/tripod-cluster/tripod/supply"
 	"github.com/tripod-cluster/tripod/supply/apt"

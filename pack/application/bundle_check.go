@@ -11,8 +11,8 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/tripod-cluster/tripod/applications"
-	"github.com/tripod-cluster/tripod/internal/inventory"
-	"github.com/tripod-cluster/tripod/internal/updatebundle"
+	"github.com/tripod-cluster/tripod/internal/bundle/inventory"
+	"github.com/tripod-cluster/tripod/internal/bundle/updatebundle"
 	"github.com/tripod-cluster/tripod/pack"
 	"github.com/tripod-cluster/tripod/supply/apt"
 	"github.com/tripod-cluster/tripod/supply/archive"

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tripod-cluster/tripod/internal/generatedvalues"
+	"github.com/tripod-cluster/tripod/internal/bundle/generatedvalues"
 )
 
 func (c renderedChart) manifests() (all []object) {

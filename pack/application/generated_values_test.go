@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/applications"
-	"github.com/tripod-cluster/tripod/internal/generatedvalues"
+	"github.com/tripod-cluster/tripod/internal/bundle/generatedvalues"
 	pt "github.com/tripod-cluster/tripod/pack/packtest"
 )
 

@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/kubernetes/scheme"
 
-	"github.com/tripod-cluster/tripod/internal/inventory"
+	"github.com/tripod-cluster/tripod/internal/bundle/inventory"
 	"github.com/tripod-cluster/tripod/pack"
 	"github.com/tripod-cluster/tripod/supply/archive"
 	"github.com/tripod-cluster/tripod/supply/oci"

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/testalloc"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testalloc"
 )
 
 // repeatingReader repeats a text without end.

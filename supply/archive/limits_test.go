@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/testalloc"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testalloc"
 )
 
 // tarEntries returns entries filled with the letter x, without the end marker, so that results can be concatenated.

@@ -21,7 +21,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
-	"github.com/tripod-cluster/tripod/internal/signingkeys"
+	"github.com/tripod-cluster/tripod/internal/bundle/signingkeys"
 	"github.com/tripod-cluster/tripod/supply"
 	"github.com/tripod-cluster/tripod/supply/apt"
 	"github.com/tripod-cluster/tripod/supply/archive"

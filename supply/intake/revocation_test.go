@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 	"github.com/tripod-cluster/tripod/supply"
 	st "github.com/tripod-cluster/tripod/supply/supplytest"
 )

@@ -9,7 +9,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/signingkeys"
+	"github.com/tripod-cluster/tripod/internal/bundle/signingkeys"
 	"github.com/tripod-cluster/tripod/supply"
 )
 

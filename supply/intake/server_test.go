@@ -11,8 +11,8 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
-	"github.com/tripod-cluster/tripod/internal/signingkeys"
+	"github.com/tripod-cluster/tripod/internal/bundle/signingkeys"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 	"github.com/tripod-cluster/tripod/supply"
 	"github.com/tripod-cluster/tripod/supply/apt"
 	st "github.com/tripod-cluster/tripod/supply/supplytest"

@@ -10,8 +10,8 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
-	"github.com/tripod-cluster/tripod/internal/signingkeys"
-	"github.com/tripod-cluster/tripod/internal/updatebundle"
+	"github.com/tripod-cluster/tripod/internal/bundle/signingkeys"
+	"github.com/tripod-cluster/tripod/internal/bundle/updatebundle"
 	"github.com/tripod-cluster/tripod/supply"
 	"github.com/tripod-cluster/tripod/supply/apt"
 	"github.com/tripod-cluster/tripod/supply/archive"

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tripod-cluster/tripod/internal/osrelease"
+	"github.com/tripod-cluster/tripod/internal/host/osrelease"
 	"github.com/tripod-cluster/tripod/supply"
 	"github.com/tripod-cluster/tripod/supply/apt"
 )

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/testalloc"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testalloc"
 	"github.com/tripod-cluster/tripod/supply/archive"
 )
 

@@ -13,7 +13,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tripod-cluster/tripod/internal/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 )
 
 // MirrorsFile is containerd's default hosts.toml. containerd reads it on every pull from a registry that has no

@@ -12,8 +12,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/tripod-cluster/tripod/internal/autoscaling"
-	"github.com/tripod-cluster/tripod/internal/machine"
+	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
+	"github.com/tripod-cluster/tripod/internal/power/machine"
 	"github.com/tripod-cluster/tripod/internal/whatif/report"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/test/internal/testbed"

@@ -11,7 +11,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/tripod-cluster/tripod/internal/machine"
+	"github.com/tripod-cluster/tripod/internal/power/machine"
 	"github.com/tripod-cluster/tripod/test/internal/bmcsim"
 	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
@@ -103,7 +103,7 @@ func (s *site) testUnwakeableHostStaysOn(t *testing.T) {
 func (s *site) testShutdownThroughLogind(t *testing.T) {
 	const host = 5
 	path := filepath.Join(t.TempDir(), "poweroff.test")
-	s.Local(t, `go test -c -vet=off -o "$1" ./noded/internal/poweroff`, path)
+	s.Local(t, `go test -c -vet=off -o "$1" ./noded/internal/power/poweroff`, path)
 	s.Host(host).CopyFile(t, path, "/root/poweroff.test")
 	// The shutdown may kill the command.
 	out, err := s.Host(host).Try(`chmod +x /root/poweroff.test

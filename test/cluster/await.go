@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
 // Eventually polls until f returns nil. After the timeout it fails the test with the last error.

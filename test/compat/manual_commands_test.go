@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/docgen"
+	"github.com/tripod-cluster/tripod/internal/testsupport/docgen"
 )
 
 const referenceDir = "../../docs/reference"

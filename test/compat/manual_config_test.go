@@ -14,7 +14,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/docgen"
+	"github.com/tripod-cluster/tripod/internal/testsupport/docgen"
 )
 
 // TestManual_ConfigurationReferenceIsCurrent takes the keys and types from the Go types, and the defaults from the

@@ -14,7 +14,7 @@ import (
 
 	dto "github.com/prometheus/client_model/go"
 
-	"github.com/tripod-cluster/tripod/internal/docgen"
+	"github.com/tripod-cluster/tripod/internal/testsupport/docgen"
 	"github.com/tripod-cluster/tripod/nodeagent/stats"
 )
 

@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/doctor"
-	"github.com/tripod-cluster/tripod/internal/health"
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/doctor"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor"
 )
 
 // This test enters no stage, because other tests break pods and pools on purpose. test/doctor injects the faults.

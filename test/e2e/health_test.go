@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/health"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
 // statusWarning runs a daemon's status command on a host, checks its exit code and returns the warning with the code.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
 // TestJournal_NoFloodDuringOutage stops two of three peers. The daemons on the remaining host must log warnings about

@@ -14,8 +14,8 @@ import (
 	"github.com/bougou/go-ipmi/pkg/server"
 	"github.com/bougou/go-ipmi/pkg/transport/udp"
 
-	"github.com/tripod-cluster/tripod/internal/machine"
 	"github.com/tripod-cluster/tripod/internal/power/bmc"
+	"github.com/tripod-cluster/tripod/internal/power/machine"
 	"github.com/tripod-cluster/tripod/test/internal/bmcsim"
 )
 

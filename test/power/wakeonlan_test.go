@@ -14,9 +14,9 @@ import (
 	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/rest"
 
-	"github.com/tripod-cluster/tripod/internal/machine"
 	"github.com/tripod-cluster/tripod/internal/power"
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/power/machine"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 // proxyClientset adds the REST client, which a fake clientset lacks, for requests to noded.

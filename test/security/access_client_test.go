@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/jointoken"
+	"github.com/tripod-cluster/tripod/internal/auth/jointoken"
 	"github.com/tripod-cluster/tripod/test/internal/access"
 	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )

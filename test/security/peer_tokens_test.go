@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
 func TestPeerTokensAndApplications_OutOfReachOfClusterAdmin(t *testing.T) {

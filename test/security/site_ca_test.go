@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/poll"
-	"github.com/tripod-cluster/tripod/internal/testca"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testca"
 	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 	"github.com/tripod-cluster/tripod/test/fleet"
 	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )

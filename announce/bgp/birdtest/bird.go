@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 // baseConfig exports all routes learned by BGP to the kernel, merging equal-cost paths (ECMP).

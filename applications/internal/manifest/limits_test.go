@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/testalloc"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testalloc"
 )
 
 const (

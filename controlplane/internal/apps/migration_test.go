@@ -14,8 +14,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/tripod-cluster/tripod/applications"
-	"github.com/tripod-cluster/tripod/controlplane/internal/secretstore"
-	"github.com/tripod-cluster/tripod/controlplane/internal/secretstore/secretstoretest"
+	"github.com/tripod-cluster/tripod/controlplane/internal/security/secretstore"
+	"github.com/tripod-cluster/tripod/controlplane/internal/security/secretstore/secretstoretest"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
 

@@ -1,6 +1,6 @@
 package artifacts
 
-import "github.com/tripod-cluster/tripod/internal/osrelease"
+import "github.com/tripod-cluster/tripod/internal/host/osrelease"
 
 // localRelease returns PRETTY_NAME from this host's os-release, or "" if it cannot be read.
 func localRelease() string {

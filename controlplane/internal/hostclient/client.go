@@ -17,7 +17,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/operationsauth"
+	"github.com/tripod-cluster/tripod/internal/auth/operationsauth"
 	"github.com/tripod-cluster/tripod/pki"
 )
 

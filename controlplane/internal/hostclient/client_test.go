@@ -16,7 +16,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/tripod-cluster/tripod/internal/operationsauth"
+	"github.com/tripod-cluster/tripod/internal/auth/operationsauth"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/store"

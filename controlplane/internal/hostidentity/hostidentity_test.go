@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/preflight"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
 )
 
 func TestCheck_RefusesAnotherMachineUntilConfirmed(t *testing.T) {

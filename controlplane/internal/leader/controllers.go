@@ -14,7 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/controllers"
 	"github.com/tripod-cluster/tripod/controllers/loadbalancer"
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
-	"github.com/tripod-cluster/tripod/internal/controllerauth"
+	"github.com/tripod-cluster/tripod/internal/auth/controllerauth"
 )
 
 // runControllers activates the standby scheduler and then runs the controllers. The controller manager supervises each

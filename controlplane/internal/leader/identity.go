@@ -7,7 +7,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/tripod-cluster/tripod/apiserver"
-	"github.com/tripod-cluster/tripod/internal/controllerauth"
+	"github.com/tripod-cluster/tripod/internal/auth/controllerauth"
 )
 
 // ControllerConfig returns a client configuration with the credentials that the named controller has when this peer is

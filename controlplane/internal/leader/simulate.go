@@ -3,7 +3,7 @@ package leader
 import (
 	"errors"
 
-	"github.com/tripod-cluster/tripod/internal/simulation"
+	"github.com/tripod-cluster/tripod/internal/whatif/simulation"
 	"github.com/tripod-cluster/tripod/scheduling"
 )
 

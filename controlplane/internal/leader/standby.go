@@ -12,7 +12,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/warmcache"
-	"github.com/tripod-cluster/tripod/internal/controllerauth"
+	"github.com/tripod-cluster/tripod/internal/auth/controllerauth"
 	"github.com/tripod-cluster/tripod/scheduling"
 )
 

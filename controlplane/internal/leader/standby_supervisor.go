@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/health"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
 // standbySupervisor keeps a working standby ready for the next term.

@@ -16,7 +16,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/setupsignature"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 	"github.com/tripod-cluster/tripod/pki"
 )
 

@@ -14,7 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/secretstore"
+	"github.com/tripod-cluster/tripod/controlplane/internal/security/secretstore"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/pki"
 )

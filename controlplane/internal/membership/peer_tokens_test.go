@@ -24,7 +24,7 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
-	"github.com/tripod-cluster/tripod/controlplane/internal/secretstore/secretstoretest"
+	"github.com/tripod-cluster/tripod/controlplane/internal/security/secretstore/secretstoretest"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/pki"

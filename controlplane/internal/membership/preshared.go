@@ -12,7 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/jointoken"
+	"github.com/tripod-cluster/tripod/internal/auth/jointoken"
 	"github.com/tripod-cluster/tripod/pki"
 )
 

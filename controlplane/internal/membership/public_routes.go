@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/jointoken"
+	"github.com/tripod-cluster/tripod/internal/auth/jointoken"
 )
 
 // WithPublicRoutes serves the two routes that a new host uses before it can verify the cluster, and therefore without

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/addressmap"
+	"github.com/tripod-cluster/tripod/internal/readdress/addressmap"
 )
 
 // cancelSuffix follows the ID of a move in the ID of its cancellation, which is a move in the opposite direction. The link

@@ -9,7 +9,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/addressmap"
+	"github.com/tripod-cluster/tripod/internal/readdress/addressmap"
 )
 
 func TestListNodes_CombinesMoves(t *testing.T) {

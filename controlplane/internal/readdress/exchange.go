@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
-	"github.com/tripod-cluster/tripod/internal/addressmap"
+	"github.com/tripod-cluster/tripod/internal/readdress/addressmap"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
 

@@ -11,7 +11,7 @@ import (
 	"slices"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/addressmap"
+	"github.com/tripod-cluster/tripod/internal/readdress/addressmap"
 )
 
 // PendingEditsFile, in the state directory, makes systemd run controld-readdress.service before controld starts. The

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/addressmap"
+	"github.com/tripod-cluster/tripod/internal/readdress/addressmap"
 )
 
 const siteMapping = "192.0.2.0/24=198.51.100.0/24"

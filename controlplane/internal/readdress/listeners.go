@@ -6,7 +6,7 @@ import (
 	"net/netip"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/addressmap"
+	"github.com/tripod-cluster/tripod/internal/readdress/addressmap"
 )
 
 // FallbackListeners returns a configuration with which a peer can start although its host lacks the peer's address, and

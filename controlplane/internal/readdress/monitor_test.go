@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/health"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
 func TestMonitor_MinorityPeerYieldsAndAllReportIt(t *testing.T) {

@@ -14,8 +14,8 @@ import (
 
 	"github.com/tripod-cluster/tripod/announce/pool"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/addressmap"
-	"github.com/tripod-cluster/tripod/internal/machine"
+	"github.com/tripod-cluster/tripod/internal/power/machine"
+	"github.com/tripod-cluster/tripod/internal/readdress/addressmap"
 )
 
 // maxReferences is the number of API objects that are reported.

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/testrelease"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testrelease"
 )
 
 func TestReleasedState_OpensWhole(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/addressmap"
+	"github.com/tripod-cluster/tripod/internal/readdress/addressmap"
 )
 
 // MarkRestored makes the peers that follow a restore adopt this peer's virtual IP. cluster is the ID of the new cluster.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/announce"
 	"github.com/tripod-cluster/tripod/announce/pool"
-	"github.com/tripod-cluster/tripod/internal/addressmap"
+	"github.com/tripod-cluster/tripod/internal/readdress/addressmap"
 )
 
 // checkVIP refuses a virtual IP that is unusable in the networks that this host has now.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 const hostByHost = "192.0.2.11=198.51.100.11 192.0.2.12=198.51.100.12 192.0.2.13=198.51.100.13"

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tripod-cluster/tripod/internal/health"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
 // Warnings reports a pending address change, and the result of the last comparison of the peers' settings.

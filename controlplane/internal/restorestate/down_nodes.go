@@ -11,7 +11,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/internal/fencing/fencednode"
 	"github.com/tripod-cluster/tripod/internal/fencing/podclass"
-	"github.com/tripod-cluster/tripod/internal/machine"
+	"github.com/tripod-cluster/tripod/internal/power/machine"
 	"github.com/tripod-cluster/tripod/store"
 )
 

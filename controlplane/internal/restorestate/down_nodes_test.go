@@ -7,7 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/tripod-cluster/tripod/internal/machine"
+	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
 
 const (

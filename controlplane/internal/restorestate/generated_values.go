@@ -14,7 +14,7 @@ import (
 	"k8s.io/client-go/kubernetes/scheme"
 
 	"github.com/tripod-cluster/tripod/applications"
-	"github.com/tripod-cluster/tripod/internal/generatedvalues"
+	"github.com/tripod-cluster/tripod/internal/bundle/generatedvalues"
 	"github.com/tripod-cluster/tripod/store"
 )
 

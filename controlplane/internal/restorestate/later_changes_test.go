@@ -12,7 +12,7 @@ import (
 	resourcev1 "k8s.io/api/resource/v1"
 	storagev1 "k8s.io/api/storage/v1"
 
-	"github.com/tripod-cluster/tripod/internal/admincredential"
+	"github.com/tripod-cluster/tripod/internal/auth/admincredential"
 	"github.com/tripod-cluster/tripod/store"
 )
 

@@ -10,8 +10,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 
-	"github.com/tripod-cluster/tripod/internal/poll"
-	"github.com/tripod-cluster/tripod/internal/testpods"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testpods"
 	"github.com/tripod-cluster/tripod/scheduling/schedtest"
 )
 

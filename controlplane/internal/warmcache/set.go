@@ -19,7 +19,7 @@ import (
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes/scheme"
 
-	"github.com/tripod-cluster/tripod/internal/listen"
+	"github.com/tripod-cluster/tripod/internal/kube/listen"
 )
 
 // warmTypes are the types that every peer caches: all that the scheduler reads, the workloads, and the large ones that

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
 func TestMain(m *testing.M) { nettest.Main(m) }

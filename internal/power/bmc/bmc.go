@@ -9,7 +9,7 @@ import (
 	"net"
 	"strings"
 
-	"github.com/tripod-cluster/tripod/internal/machine"
+	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
 
 var (

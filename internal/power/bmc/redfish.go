@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tripod-cluster/tripod/internal/machine"
+	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
 
 // resetAction is the #ComputerSystem.Reset action of DMTF's ComputerSystem schema.

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/machine"
+	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
 
 const (

@@ -16,7 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/fencing/agentapi"
 	"github.com/tripod-cluster/tripod/internal/fencing/discard"
 	"github.com/tripod-cluster/tripod/internal/fencing/podclass"
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 	"github.com/tripod-cluster/tripod/nodeagent/node"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/fencing/agentapi"
 	"github.com/tripod-cluster/tripod/internal/fencing/discard"
 	"github.com/tripod-cluster/tripod/internal/fencing/podclass"
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
 func TestWorkloads_StorageThatIsNotKnownToBeCutOffExempts(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 const inNamespaceEnv = "TRIPOD_TEST_MOUNTS"

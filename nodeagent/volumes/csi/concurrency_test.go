@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
 // If a pod terminates during a driver call, the mount goes no further and nothing is left on the node.

@@ -22,7 +22,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes/fake"
 
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 	"github.com/tripod-cluster/tripod/nodeagent/csi"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts/mountstest"

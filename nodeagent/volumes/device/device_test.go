@@ -12,7 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts"
 	"github.com/tripod-cluster/tripod/nodeagent/mounts/mountstest"
 	"github.com/tripod-cluster/tripod/nodeagent/podfiles"

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/tripod-cluster/tripod/internal/hosttool"
+	"github.com/tripod-cluster/tripod/internal/host/hosttool"
 )
 
 // initiator accesses the host's iSCSI state in sysfs, /dev and open-iscsi's node database. The database is in db or

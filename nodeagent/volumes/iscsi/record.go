@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/atomicfile"
-	"github.com/tripod-cluster/tripod/internal/hosttool"
+	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/hosttool"
 )
 
 // defaultSettings apply to the node records that noded creates. They disable login at boot and automatic LUN scans, and

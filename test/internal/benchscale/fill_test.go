@@ -14,7 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
-	"github.com/tripod-cluster/tripod/internal/testpods"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testpods"
 	report "github.com/tripod-cluster/tripod/test/internal/scalereport"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/tripod-cluster/tripod/internal/testpods"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testpods"
 	"github.com/tripod-cluster/tripod/test/internal/hollow"
 	report "github.com/tripod-cluster/tripod/test/internal/scalereport"
 	"github.com/tripod-cluster/tripod/test/plane"

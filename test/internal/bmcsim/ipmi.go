@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/machine"
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/power/machine"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/uuid"
 
-	"github.com/tripod-cluster/tripod/internal/testpods"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testpods"
 )
 
 // Load is like Register, but writes the nodes' objects directly to the store. They get the managed fields of the first

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/testpods"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testpods"
 )
 
 const (

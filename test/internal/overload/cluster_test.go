@@ -21,7 +21,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
-	"github.com/tripod-cluster/tripod/internal/machine"
+	"github.com/tripod-cluster/tripod/internal/power/machine"
 	"github.com/tripod-cluster/tripod/test/plane"
 )
 

@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/docgen"
+	"github.com/tripod-cluster/tripod/internal/testsupport/docgen"
 )
 
 // manualTable returns the content of a generated block. Unlike the benchmark's own report, the manual shows no aims,

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/tripod-cluster/tripod/internal/docgen"
+	"github.com/tripod-cluster/tripod/internal/testsupport/docgen"
 )
 
 const (

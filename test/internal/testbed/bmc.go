@@ -7,7 +7,7 @@ import (
 	"net"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/machine"
+	"github.com/tripod-cluster/tripod/internal/power/machine"
 	"github.com/tripod-cluster/tripod/test/internal/bmcsim"
 )
 

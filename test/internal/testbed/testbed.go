@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 	"github.com/tripod-cluster/tripod/test/cluster"
 	"github.com/tripod-cluster/tripod/test/fleet"
 )

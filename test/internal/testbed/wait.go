@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
 // Timeout is the default limit of a wait. It is below the five minutes after which the pods of a lost node move without

@@ -1,0 +1,141 @@
+package diagnosis
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+)
+
+const (
+	maxResultsPerNode      = 4 * doctor.MaxTargets
+	maxNodeWarningsPerCode = 5
+	maxTextBytes           = 1000
+)
+
+var errTimeLimit = errors.New("the run reached its time limit before it got to the host")
+
+// The checks that a daemon's inspection covers.
+var inspectionChecks = map[hostclient.Role][]doctor.Check{
+	hostclient.RolePeer: {doctor.CheckStatus, doctor.CheckDiskSpace, doctor.CheckDiskLatency, doctor.CheckLinks, doctor.CheckClocks, doctor.CheckWebhooks, doctor.CheckAggregatedAPIs, doctor.CheckVirtualIP},
+	hostclient.RoleNode: {doctor.CheckStatus, doctor.CheckDiskSpace, doctor.CheckDiskLatency, doctor.CheckLinks, doctor.CheckClocks, doctor.CheckUpstreamDNS},
+}
+
+// probeChecks are the active probes that every node in the sample runs.
+var probeChecks = []doctor.Check{doctor.CheckPodNetwork, doctor.CheckClusterDNS, doctor.CheckService, doctor.CheckImagePull, doctor.CheckVolumes}
+
+var daemonNames = map[hostclient.Role]string{hostclient.RolePeer: "controld", hostclient.RoleNode: "noded"}
+
+// acceptResults attributes results to the host that sent them. A node can report only a bounded amount, and only about
+// itself. Its severities and fixes are replaced with the catalog's, because an operator runs the fixes as root.
+func acceptResults(host hostclient.Host, results []doctor.Result) (accepted []doctor.Result) {
+	isNode := host.Role == hostclient.RoleNode
+	if isNode {
+		results = results[:min(len(results), maxResultsPerNode)]
+	}
+	warningsByCode := map[health.Code]int{}
+	for _, result := range results {
+		result.Reporter, result.SkipReason = host.Name, truncate(result.SkipReason)
+		if result.Warning != nil && isNode {
+			w := nodeWarning(host.Name, *result.Warning)
+			if warningsByCode[w.Code]++; warningsByCode[w.Code] > maxNodeWarningsPerCode {
+				result.Warning, result.SkipReason = nil, "further findings of the same kind are not listed"
+			} else {
+				result.Warning = &w
+			}
+		}
+		accepted = append(accepted, result)
+	}
+	return accepted
+}
+
+func nodeWarning(node string, reported health.Warning) health.Warning {
+	w := health.New(reported.Code, node, truncate(reported.Message))
+	if _, known := health.Lookup(w.Code); !known { // The node may run a later release.
+		w = health.New(health.UnknownNodeProblem, node, w.Message)
+	}
+	if reported.Severity == health.SeverityInfo {
+		w.Severity = health.SeverityInfo
+	}
+	w.Subject, w.Since = truncate(reported.Subject), reported.Since
+	return w
+}
+
+func truncate(text string) string {
+	if len(text) <= maxTextBytes {
+		return text
+	}
+	return strings.ToValidUTF8(text[:maxTextBytes], "") + "..."
+}
+
+func skipOn(host, reason string, checks ...doctor.Check) (results []doctor.Result) {
+	for _, check := range checks {
+		results = append(results, doctor.Result{Check: check, SkipReason: reason, Reporter: host})
+	}
+	return results
+}
+
+// checkResponses explains why daemons did not respond, and records the checks that are missing for that reason.
+func checkResponses(hosts []inspectedHost) (results []doctor.Result) {
+	lacksAddress := slices.ContainsFunc(hosts, isSelfWithoutAddress)
+	addressIsUp := map[string]bool{}
+	for _, h := range hosts {
+		addressIsUp[h.Host.Address] = addressIsUp[h.Host.Address] || h.Value.connected || !isSilence(h.Err) && !errors.Is(h.Err, errTimeLimit)
+	}
+	for _, h := range hosts {
+		reason := "no response"
+		switch {
+		case h.Err == nil:
+			results = append(results, doctor.CheckHosts.Pass())
+			continue
+		case errors.Is(h.Err, hostclient.ErrUnsupported):
+			reason = h.Err.Error()
+			results = append(results, doctor.CheckHosts.Pass())
+		case lacksAddress && isSilence(h.Err):
+			reason = "unreachable while this peer lacks its address"
+			results = append(results, skipOn(h.Host.Name, reason, doctor.CheckHosts)...)
+		default:
+			results = append(results, doctor.CheckHosts.Fail(explainFailure(h, addressIsUp[h.Host.Address])))
+		}
+		results = append(results, skipOn(h.Host.Name, reason, inspectionChecks[h.Host.Role]...)...)
+		if h.Host.Role == hostclient.RoleNode {
+			results = append(results, skipOn(h.Host.Name, reason, probeChecks...)...)
+		}
+	}
+	return results
+}
+
+func isSelfWithoutAddress(h inspectedHost) bool {
+	return h.Host.Self && slices.ContainsFunc(h.Value.Results, func(r doctor.Result) bool {
+		return r.Warning != nil && r.Warning.Code == health.PeerAddressMissing && r.Warning.Host == h.Host.Name
+	})
+}
+
+// isSilence reports whether a request failed without any reply from the host.
+func isSilence(err error) bool {
+	var netErr net.Error
+	return errors.Is(err, syscall.EHOSTUNREACH) || errors.Is(err, syscall.ENETUNREACH) || errors.Is(err, context.DeadlineExceeded) ||
+		errors.As(err, &netErr) && netErr.Timeout()
+}
+
+func explainFailure(h inspectedHost, addressIsUp bool) health.Warning {
+	host, err, daemon := h.Host, h.Err, daemonNames[h.Host.Role]
+	switch {
+	case isSilence(err) && h.Value.connected:
+		return health.Newf(health.DaemonUnreachable, host.Name, "%s accepts connections, but does not respond", daemon).WithSubject(daemon).
+			WithNextStep(fmt.Sprintf("Run `%[1]s status` on the host. If that hangs, check the host's load and disks, and restart %[1]s. Otherwise, look for an MTU mismatch on the way to the host.", daemon))
+	case isSilence(err) && !addressIsUp: // The message is the same for both daemons, so that the report has it once.
+		return health.Newf(health.HostUnreachable, host.Name, "no daemon at %s responds to this peer", truncate(host.Address))
+	case isSilence(err), errors.Is(err, syscall.ECONNREFUSED):
+		return health.Newf(health.DaemonUnreachable, host.Name, "cannot reach %s: %s", daemon, truncate(err.Error())).WithSubject(daemon).
+			WithNextStep(fmt.Sprintf("Run `%[1]s status` on the host. If it is stopped, run `systemctl start %[1]s`. If it is serving, open TCP port %d in the firewall.", daemon, host.Port))
+	}
+	return health.Newf(health.DoctorIncomplete, host.Name, "cannot check %s: %s", daemon, truncate(err.Error())).WithSubject(daemon)
+}

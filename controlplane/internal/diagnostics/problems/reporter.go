@@ -1,0 +1,178 @@
+package problems
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/tripod-cluster/tripod/announce"
+	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/reachability"
+	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/host/kerneltables"
+	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/raftfsm"
+)
+
+// Path is where a peer tells the others of problems that only it can see, so that `controld status` reports them on
+// every peer.
+const Path = "/tripod/v1/problems"
+
+// warningsQuery asks Path for whole warnings. Without it, and from an earlier release, the answer is a list of messages.
+const warningsQuery = "format=warnings"
+
+// answerTimeout is how long another peer may take to answer before it counts as not serving.
+const answerTimeout = 2500 * time.Millisecond
+
+var errNoAnswer = errors.New("the peer did not answer in time")
+
+// Raft is the part of raftfsm.Node that this package uses.
+type Raft interface {
+	ID() raftfsm.PeerID
+	IsLeader() bool
+	Members() []raftfsm.Member
+}
+
+// Reporter detects this peer's problems and fetches those of the other peers. All fields are required.
+type Reporter struct {
+	Identity   peer.Identity
+	Raft       Raft
+	PeerClient *http.Client
+	// LeaderTasks returns the health of the leader's tasks, or nil on a follower.
+	LeaderTasks func() []peer.DutyStatus
+	Nodes       *reachability.Monitor
+	// Waiting returns what this peer waits for before it serves, or "" if it serves.
+	Waiting func() string
+	// HostChecks returns the warnings of other components about this host.
+	HostChecks func() []health.Warning
+	// WithSince adds the time at which this peer first saw each warning.
+	WithSince func([]health.Warning) []health.Warning
+}
+
+// HostProblems returns the problems of this host, such as its network configuration, which can change while controld runs.
+func (r *Reporter) HostProblems() []health.Warning {
+	var problems []health.Warning
+	if own, err := net.InterfaceAddrs(); err == nil {
+		problems = addressProblems(r.Identity, own)
+	}
+	if vip, err := netip.ParseAddr(r.Identity.Cluster.VIP); err == nil && r.Raft.IsLeader() {
+		// If there is no such interface, the leader's task reports that.
+		if link, err := announce.Interface(vip); err == nil && link.Attrs().RawFlags&syscall.IFF_RUNNING == 0 {
+			problems = append(problems, health.Newf(health.VIPLinkDown, r.Identity.Name, "peer %s holds the virtual IP on %s, which has no link: check its cable and its switch port", r.Identity.Name, link.Attrs().Name))
+		}
+	}
+	for _, warning := range kerneltables.Warnings() { // controld may not change sysctls.
+		problems = append(problems, health.Newf(health.PeerKernelTableFull, r.Identity.Name, "on peer %s, %s", r.Identity.Name, warning))
+	}
+	return append(problems, r.HostChecks()...)
+}
+
+func addressProblems(id peer.Identity, own []net.Addr) []health.Warning {
+	if slices.ContainsFunc(own, func(a net.Addr) bool {
+		n, ok := a.(*net.IPNet)
+		return ok && n.IP.Equal(net.ParseIP(id.Address))
+	}) {
+		return nil
+	}
+	return []health.Warning{health.Newf(health.PeerAddressMissing, id.Name, "the host of peer %[1]s no longer has its address %[2]s: give it back, or run `controld readdress %[2]s=NEW`, with subnets if the whole site has moved; if it is a clone and the original still runs, only run `controld reset --yes` on the clone", id.Name, id.Address)}
+}
+
+// ServeHTTP returns the problems of this host and of its leader tasks to another peer.
+func (r *Reporter) ServeHTTP(w http.ResponseWriter, request *http.Request) {
+	warnings := r.WithSince(append(r.HostProblems(), failingTasks(r.Identity.Name, r.LeaderTasks())...))
+	if waiting := r.Waiting(); waiting != "" {
+		warnings = append(warnings, health.Newf(health.PeerNotServing, r.Identity.Name, "peer %s is not serving: waiting for %s", r.Identity.Name, waiting))
+	}
+	if request.URL.RawQuery == warningsQuery {
+		peerhttp.Reply(w, warnings, nil)
+		return
+	}
+	peerhttp.Reply(w, health.Messages(health.Problems(warnings)), nil)
+}
+
+// failingTasks returns a warning for each leader task that has failed. It omits tasks that are still starting, as all
+// are after an election.
+func failingTasks(leader string, tasks []peer.DutyStatus) []health.Warning {
+	var problems []health.Warning
+	for _, d := range tasks {
+		if !d.Healthy && d.LastError != "" {
+			problems = append(problems, health.Newf(health.LeaderTaskFailing, leader, "%s is not healthy on the leader, %s: %s", d.Name, leader, d.LastError).WithSubject(d.Name))
+		}
+	}
+	return problems
+}
+
+// OtherPeerProblems fetches the problems of the other voters that are reachable over Raft. Unreachable peers are reported
+// separately.
+func (r *Reporter) OtherPeerProblems(ctx context.Context, peers []peer.PeerStatus) []health.Warning {
+	ctx, cancel := context.WithTimeoutCause(ctx, answerTimeout, errNoAnswer)
+	defer cancel()
+	members := r.Raft.Members()
+	found := make([][]health.Warning, len(members))
+	var wg sync.WaitGroup
+	for i, m := range members {
+		if m.ID != r.Raft.ID() && len(m.APIURLs) > 0 && slices.ContainsFunc(peers, func(s peer.PeerStatus) bool { return s.Name == m.Name && s.Reachable && s.Voter }) {
+			wg.Go(func() { found[i] = fetchPeerProblems(ctx, r.PeerClient, m.Name, m.APIURLs[0]) })
+		}
+	}
+	wg.Wait()
+	return slices.Concat(found...)
+}
+
+// fetchPeerProblems fetches the problems of one peer. It returns nil if the peer runs a release without Path, or if ctx
+// ends for another reason than errNoAnswer, because neither proves a problem.
+func fetchPeerProblems(ctx context.Context, client *http.Client, name, url string) []health.Warning {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url+Path+"?"+warningsQuery, nil)
+	if err != nil {
+		return nil
+	}
+	notServing := []health.Warning{health.Newf(health.PeerNotServing, name, "peer %s does not serve the Kubernetes API at %s: see `controld status` there", name, url)}
+	resp, err := client.Do(req)
+	if err != nil {
+		// A starting peer opens its port before it answers there.
+		if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(context.Cause(ctx), errNoAnswer) {
+			return notServing
+		}
+		return nil
+	}
+	defer func() { _ = resp.Body.Close() }()
+	if resp.StatusCode == http.StatusServiceUnavailable {
+		return notServing
+	}
+	var body json.RawMessage
+	if peer.DecodeAnswer(resp, &body) != nil {
+		return nil
+	}
+	var messages []string
+	if json.Unmarshal(body, &messages) == nil {
+		return health.FromMessages(health.Unclassified, name, messages...)
+	}
+	var problems []health.Warning
+	if json.Unmarshal(body, &problems) != nil {
+		return nil
+	}
+	return problems
+}
+
+// LacksServingCertificate reports whether a node that has been Ready for five minutes lists no valid serving
+// certificate.
+func LacksServingCertificate(n *corev1.Node, now time.Time) bool {
+	var certs []pki.Certificate
+	if json.Unmarshal([]byte(n.Annotations[pki.CertificatesAnnotation]), &certs) != nil {
+		return false // it does not report its certificates
+	}
+	settled := slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {
+		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue && now.Sub(c.LastTransitionTime.Time) > 5*time.Minute
+	})
+	return settled && !slices.ContainsFunc(certs, func(c pki.Certificate) bool { return c.Name == "serving" && c.Ends.After(now) })
+}

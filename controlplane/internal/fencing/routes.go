@@ -1,0 +1,179 @@
+package fencing
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+	"unicode"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/fencing"
+)
+
+// The nodes' routes bypass the API server's priority and fairness and its timeout, so they have limits of their own.
+const (
+	maxRequestBytes    = 128 << 10
+	maxRequestsPerNode = 8
+	requestTimeout     = fencing.Duration
+	maxIDLength        = 128
+	maxBonds           = 16
+	maxProblemLength   = 1024
+)
+
+// ServeSync serves fencing.SyncPath.
+func (m *Manager) ServeSync(w http.ResponseWriter, r *http.Request) {
+	var request fencing.SyncRequest
+	m.serveNode(w, r, &request, func(ctx context.Context, node string) {
+		if err := validateSync(request); err != nil {
+			peer.WriteRefusal(w, http.StatusBadRequest, err)
+			return
+		}
+		request.Report.Problem = printable(request.Report.Problem, maxProblemLength)
+		request.Report.Watchdog = printable(request.Report.Watchdog, maxIDLength)
+		request.Report.Bonds = request.Report.Bonds[:min(len(request.Report.Bonds), maxBonds)]
+		for i, bond := range request.Report.Bonds {
+			request.Report.Bonds[i].Name = printable(bond.Name, maxIDLength)
+		}
+		switch response, err := m.sync(ctx, node, request); {
+		case errors.Is(err, fencing.ErrStaleRequest):
+			peer.WriteRefusal(w, http.StatusConflict, err)
+		case apierrors.IsNotFound(err):
+			peer.WriteRefusal(w, http.StatusNotFound, fmt.Errorf("node %s is not registered: see `noded status`", node))
+		default:
+			peerhttp.Reply(w, response, err)
+		}
+	})
+}
+
+// ServeSuspects serves fencing.SuspectsPath.
+func (m *Manager) ServeSuspects(w http.ResponseWriter, r *http.Request) {
+	var report fencing.SuspectReport
+	m.serveNode(w, r, &report, func(_ context.Context, node string) {
+		m.reportSuspects(node, report)
+		peerhttp.Reply(w, struct{}{}, nil)
+	})
+}
+
+// serveNode decodes a node's request into body, and calls handle with the name that the node authenticated as.
+func (m *Manager) serveNode(w http.ResponseWriter, r *http.Request, body any, handle func(ctx context.Context, node string)) {
+	node, err := peerhttp.NodeName(r)
+	switch {
+	case err != nil:
+		peer.WriteRefusal(w, http.StatusForbidden, err)
+		return
+	case r.Method != http.MethodPost:
+		peer.WriteRefusal(w, http.StatusMethodNotAllowed, errors.New("this endpoint accepts only POST"))
+		return
+	case !m.requests.acquire(node):
+		peer.WriteRefusal(w, http.StatusTooManyRequests, fmt.Errorf("node %s has too many fencing requests in progress", node))
+		return
+	}
+	defer m.requests.release(node)
+	// A request whose sender lost power must not hold its slot. Only test recorders lack deadlines.
+	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(requestTimeout))
+	if readRequest(w, r, body) {
+		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
+		defer cancel()
+		handle(ctx, node)
+	}
+}
+
+func readRequest(w http.ResponseWriter, r *http.Request, into any) bool {
+	err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequestBytes)).Decode(into)
+	if err != nil {
+		peer.WriteRefusal(w, http.StatusBadRequest, fmt.Errorf("read request: %w", err))
+	}
+	return err == nil
+}
+
+func validateSync(r fencing.SyncRequest) error {
+	ids := append([]string{r.Holder, r.Lease, r.CleanedUp, r.Report.WitnessID}, r.Exempt...)
+	switch {
+	case r.Holder == "" || r.Sequence == 0:
+		return errors.New("the request needs a holder and a sequence number")
+	case slices.ContainsFunc(ids, func(id string) bool { return len(id) > maxIDLength }):
+		return fmt.Errorf("an ID in the request is longer than %d bytes", maxIDLength)
+	case r.ArmedFor != 0 && (r.Armed || r.ArmedFor <= fencing.Duration || r.ArmedFor > fencing.MaxLeaseTime):
+		return fmt.Errorf("the lease time %v is not valid in this request", r.ArmedFor)
+	case r.Report.WitnessPort < 0 || r.Report.WitnessPort > math.MaxUint16:
+		return fmt.Errorf("the witness port %d is out of range", r.Report.WitnessPort)
+	}
+	return nil
+}
+
+// printable makes a node's text safe for an operator's terminal.
+func printable(text string, maxBytes int) string {
+	return strings.Map(func(r rune) rune {
+		if !unicode.IsPrint(r) {
+			return ' '
+		}
+		return r
+	}, text[:min(len(text), maxBytes)])
+}
+
+// RegisterAdmin adds the routes of `controld fencing` to the admin socket.
+func (m *Manager) RegisterAdmin(mux *http.ServeMux) {
+	mux.HandleFunc("GET "+peer.FencingPath, func(w http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeout(r.Context(), 3*time.Second)
+		defer cancel()
+		stale := m.cfg.Records.ReadIndex(ctx) != nil
+		status, err := m.Status()
+		if stale {
+			status.Warnings = append(status.Warnings, "this peer reaches no quorum, so this status may be out of date: see `controld status`")
+		}
+		peerhttp.Reply(w, status, err)
+	})
+	mux.HandleFunc("POST "+peer.FencingPath, func(w http.ResponseWriter, r *http.Request) {
+		var request peer.FencingRequest
+		if readRequest(w, r, &request) {
+			ctx, cancel := context.WithTimeout(r.Context(), 30*time.Second)
+			defer cancel()
+			peerhttp.Reply(w, struct{}{}, m.Configure(ctx, request))
+		}
+	})
+	mux.HandleFunc("POST "+peer.FenceNodePath, func(w http.ResponseWriter, r *http.Request) {
+		var request peer.FenceNodeRequest
+		if readRequest(w, r, &request) {
+			ctx, cancel := context.WithTimeout(r.Context(), 30*time.Second)
+			defer cancel()
+			peerhttp.Reply(w, struct{}{}, m.FenceNode(ctx, request.Node))
+		}
+	})
+}
+
+// requestLimiter counts the requests in progress by node, so that one node cannot delay the others.
+type requestLimiter struct {
+	mu       sync.Mutex
+	inFlight map[string]int
+}
+
+func (l *requestLimiter) acquire(node string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.inFlight[node] >= maxRequestsPerNode {
+		return false
+	}
+	if l.inFlight == nil {
+		l.inFlight = map[string]int{}
+	}
+	l.inFlight[node]++
+	return true
+}
+
+func (l *requestLimiter) release(node string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.inFlight[node]--; l.inFlight[node] == 0 {
+		delete(l.inFlight, node)
+	}
+}

@@ -1,0 +1,286 @@
+package networks
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/tripod-cluster/tripod/controlplane/authorities"
+	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/networks"
+	"github.com/tripod-cluster/tripod/raftfsm"
+)
+
+// ErrRestart asks for a clean shutdown so that systemd restarts the peer. The API server reads its CIDRs only once per
+// process.
+var ErrRestart = errors.New("this peer is restarting")
+
+// requestTimeout limits a request that reads or changes the cluster's CIDRs, which needs a quorum.
+const requestTimeout = 20 * time.Second
+
+// Raft is the part of raftfsm.Node that this package uses.
+type Raft interface {
+	Status(ctx context.Context) raftfsm.Status
+}
+
+// Manager serves the cluster's pod and Service CIDRs and applies changes to them. All fields are required.
+type Manager struct {
+	Identity  peer.Identity
+	StateDir  string
+	Raft      Raft
+	ReadIndex func(context.Context) error
+	// Rotator gives access to the sealed document, which holds the CIDRs, and to the peers' reports.
+	Rotator          *authorities.CARotator
+	Client           func() (kubernetes.Interface, error)
+	NodeCertificates func(context.Context) ([]peer.Certificates, error)
+	Log              *slog.Logger
+}
+
+// RegisterAdmin registers the admin routes of `controld networks`.
+func (m *Manager) RegisterAdmin(mux *http.ServeMux) {
+	mux.HandleFunc("GET /v1/networks", func(w http.ResponseWriter, r *http.Request) {
+		s, err := m.networksStatus(r.Context())
+		peerhttp.Reply(w, s, err)
+	})
+	mux.HandleFunc("POST /v1/networks/expand", m.serveExpand)
+	mux.HandleFunc("POST /v1/networks", func(w http.ResponseWriter, r *http.Request) {
+		var q peer.FamilyRequest
+		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 4096)).Decode(&q); err != nil {
+			peer.WriteRefusal(w, http.StatusBadRequest, fmt.Errorf("read request: %w", err))
+			return
+		}
+		peerhttp.Reply(w, struct{}{}, m.addIPFamily(r.Context(), q))
+	})
+}
+
+// ServeNetworks returns the cluster's pod and Service CIDRs to a node.
+func (m *Manager) ServeNetworks(w http.ResponseWriter, r *http.Request) {
+	n, err := m.currentNetworks(r.Context())
+	peerhttp.Reply(w, n, err)
+}
+
+// currentNetworks returns the cluster's current CIDRs, which may have grown since this process started. The
+// read is linearizable, because a stale response would remove the new addresses from a node.
+func (m *Manager) currentNetworks(ctx context.Context) (networks.Networks, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	var doc *seal.Contents
+	err := m.ReadIndex(ctx)
+	if err == nil {
+		doc, err = m.Rotator.Document()
+	}
+	if err != nil {
+		return networks.Networks{}, fmt.Errorf("read the cluster's networks: %w: see `controld status`", err)
+	}
+	if doc == nil {
+		return m.Identity.Cluster.Networks()
+	}
+	return m.Identity.Cluster.WithGrownNetworks(doc.Cluster).Networks()
+}
+
+// peerState is a peer's reachability and the CIDRs that it serves.
+type peerState struct {
+	name      string
+	reachable bool
+	raft      raftfsm.PeerStatus
+	canExpand bool              // its version can expand the pod network
+	networks  networks.Networks // empty if the peer's version cannot add an IP family
+}
+
+// peerStates returns the state of every peer, sorted by name.
+func (m *Manager) peerStates(ctx context.Context) ([]peerState, error) {
+	ctx, cancel := context.WithTimeout(ctx, 4*time.Second)
+	defer cancel()
+	reports, err := m.Rotator.Reports()
+	if err != nil {
+		return nil, err
+	}
+	var out []peerState
+	for _, status := range m.Raft.Status(ctx).Peers {
+		s := peerState{name: status.Member.Name, reachable: status.Reachable, raft: status}
+		if i := slices.IndexFunc(reports, func(r authorities.Report) bool { return r.ID == status.Member.ID.String() }); i >= 0 {
+			s.networks, s.canExpand = reports[i].Networks, reports[i].PodNetworkExpansion
+		}
+		out = append(out, s)
+	}
+	slices.SortFunc(out, func(a, b peerState) int { return strings.Compare(a.name, b.name) })
+	return out, nil
+}
+
+// mayRestart reports whether the named peer may restart to apply the CIDRs n. All peers before it in name order must
+// already serve n, and the other peers must have a quorum without it. A peer that fails to come back therefore halts
+// the rollout, and the cluster stays available.
+func mayRestart(name string, all []peerState, n networks.Networks) bool {
+	var statuses []raftfsm.PeerStatus
+	for _, s := range all {
+		if s.name < name && !s.networks.Equal(n) {
+			return false
+		}
+		statuses = append(statuses, s.raft)
+	}
+	return readiness.QuorumAllowsRestart(name, statuses)
+}
+
+// Run returns ErrRestart once the cluster's networks have grown and it is this peer's turn to restart. If
+// nextStart reports that the restart would fail, the peer keeps running.
+func (m *Manager) Run(ctx context.Context, nextStart func() error) error {
+	lastError := ""
+	for {
+		var extended peer.Cluster
+		select {
+		case <-ctx.Done():
+			return nil
+		case extended = <-m.Rotator.Grown():
+		}
+		n, err := extended.Networks()
+		if err != nil {
+			return err
+		}
+		all, err := m.peerStates(ctx)
+		if err == nil && !mayRestart(m.Identity.Name, all, n) {
+			continue
+		}
+		if err == nil {
+			err = nextStart()
+		}
+		if err == nil {
+			err = m.notifyNodesOfExpansion(ctx, n)
+		}
+		var id peer.Identity
+		if err == nil {
+			id, err = peer.ReadIdentity(m.StateDir) // `controld join` may have changed the file since this process started
+		}
+		if err == nil {
+			id.Cluster = extended
+			err = peer.WriteIdentity(m.StateDir, id)
+		}
+		if err != nil {
+			if err.Error() != lastError {
+				lastError = err.Error()
+				m.Log.Warn("cannot apply the cluster's new networks; retrying", "error", err)
+			}
+			continue
+		}
+		m.Log.Info("the cluster's networks have grown; restarting this peer to apply them", "networks", n.String())
+		return ErrRestart
+	}
+}
+
+func (m *Manager) networksStatus(ctx context.Context) (s peer.NetworksStatus, err error) {
+	if s.Networks, err = m.currentNetworks(ctx); err != nil {
+		return s, err
+	}
+	peers, err := m.peerStates(ctx)
+	if err != nil {
+		return s, err
+	}
+	for _, o := range peers {
+		if (len(s.Networks.Pods) > 1 || len(o.networks.Pods) > 0) && !o.networks.Equal(s.Networks) {
+			s.Waiting = append(s.Waiting, "peer "+o.name)
+		}
+	}
+	client, err := m.Client()
+	if err != nil {
+		return s, err
+	}
+	nodes, err := client.CoreV1().Nodes().List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return s, fmt.Errorf("list nodes: %w", err)
+	}
+	for i := range nodes.Items {
+		node := &nodes.Items[i]
+		entry := peer.NodeNetworks{Name: node.Name, Blocks: node.Spec.PodCIDRs}
+		for _, a := range node.Status.Addresses {
+			if a.Type == corev1.NodeInternalIP {
+				entry.Addresses = append(entry.Addresses, a.Address)
+			}
+		}
+		if s.Nodes = append(s.Nodes, entry); len(entry.Blocks) < len(s.Networks.Pods) {
+			s.Waiting = append(s.Waiting, "node "+node.Name)
+		}
+	}
+	return s, nil
+}
+
+// addIPFamily adds a second IP family to the sealed document. It is idempotent.
+func (m *Manager) addIPFamily(ctx context.Context, q peer.FamilyRequest) error {
+	if m.Identity.Alone {
+		return peerhttp.ErrDrill
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	return m.Rotator.Change(ctx, func(s authorities.Observation) (*seal.Contents, error) {
+		doc := *s.Document
+		current, err := s.Cluster.WithGrownNetworks(doc.Cluster).Networks()
+		if err != nil {
+			return nil, err
+		}
+		n, err := current.AddFamily(q.Family, q.Ranges)
+		if err == nil && !n.Equal(current) {
+			err = m.validateNewCIDRs(ctx, current, n.Secondary())
+		}
+		doc.Cluster = doc.Cluster.WithNetworks(n)
+		return &doc, err
+	})
+}
+
+// validateNewCIDRs rejects new CIDRs that are too small, overlap a network of this host, or cannot be applied by every peer and
+// node. Adding an IP family cannot be undone.
+func (m *Manager) validateNewCIDRs(ctx context.Context, current, added networks.Networks) error {
+	peers, err := m.peerStates(ctx)
+	if err != nil {
+		return err
+	}
+	nodes, err := m.NodeCertificates(ctx)
+	if err != nil {
+		return err
+	}
+	var behind []string
+	for _, s := range peers {
+		if !s.reachable || s.networks.CheckComplete() != nil {
+			behind = append(behind, "peer "+s.name)
+		}
+	}
+	for _, n := range nodes {
+		if n.Certificates == nil { // nodes of the first release report no certificates
+			behind = append(behind, "node "+n.Name)
+		}
+	}
+	if len(behind) > 0 {
+		return fmt.Errorf("these hosts are down or run a version that cannot add an IP family: %s: start and upgrade them, or remove them, then run this again", strings.Join(behind, ", "))
+	}
+	if err := checkRolloutFinished(peers, current); err != nil {
+		return err
+	}
+	pods := added.Pods[0]
+	if room := 1 << (networks.BlockBits(pods) - pods.Bits()); room < len(nodes) {
+		return fmt.Errorf("the cluster CIDR %s has room for only %d of the %d nodes, which need a /%d each: choose a larger CIDR", pods, room, len(nodes), networks.BlockBits(pods))
+	}
+	own, err := net.InterfaceAddrs()
+	if err != nil {
+		return fmt.Errorf("list this host's addresses: %w", err)
+	}
+	for _, a := range own {
+		if used, err := netip.ParsePrefix(a.String()); err == nil {
+			if err := added.CheckOverlap("a network of this host", used); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

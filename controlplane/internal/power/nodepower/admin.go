@@ -1,0 +1,102 @@
+package nodepower
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/power"
+	"github.com/tripod-cluster/tripod/internal/power/machine"
+)
+
+const maxReasonBytes = 256
+
+var actions = map[string]machine.Action{"on": machine.ActionOn, "off": machine.ActionOff, "cycle": machine.ActionCycle}
+
+// RegisterAdmin adds the routes of `controld node power` to the admin socket.
+func (m *Manager) RegisterAdmin(mux *http.ServeMux) {
+	mux.HandleFunc("GET "+peer.PowerPath, func(w http.ResponseWriter, r *http.Request) {
+		status, err := m.status(r.Context(), r.URL.Query().Get("node"), r.URL.Query().Get("probe") == "true")
+		peerhttp.Reply(w, status, err)
+	})
+	mux.HandleFunc("POST "+peer.PowerPath, func(w http.ResponseWriter, r *http.Request) {
+		var request peer.PowerRequest
+		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 1<<16)).Decode(&request); err != nil {
+			peer.WriteRefusal(w, http.StatusBadRequest, fmt.Errorf("read request: %w", err))
+			return
+		}
+		stored, err := m.submit(r.Context(), request)
+		peerhttp.Reply(w, progress(stored), err)
+	})
+}
+
+func (m *Manager) find(ctx context.Context, name string) (*power.Hosts, *machine.Machine, error) {
+	hosts, err := m.Hosts()
+	if err != nil {
+		return nil, nil, err
+	}
+	found, err := hosts.Machines.Get(ctx, name)
+	if apierrors.IsNotFound(err) {
+		err = fmt.Errorf("%w %q: list them with `kubectl get machines.tripod.dev`, or create one as `controld node power --help` shows", errNoMachine, name)
+	}
+	return hosts, found, err
+}
+
+func (m *Manager) status(ctx context.Context, name string, probe bool) (*peer.PowerStatus, error) {
+	hosts, found, err := m.find(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	s := found.Status
+	if probe {
+		node, err := hosts.Node(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		s.Problem = ""
+		if s.Power, err = hosts.Probe(ctx, found, node); err != nil {
+			s.Problem = err.Error()
+		}
+	}
+	return &peer.PowerStatus{Node: name, Method: found.Spec.Method(), Power: string(s.Power), Reason: s.Reason, Problem: s.Problem, Request: progress(s.Request)}, nil
+}
+
+// submit refuses early what the leader would refuse, so that such a request does not replace the previous one.
+func (m *Manager) submit(ctx context.Context, in peer.PowerRequest) (*machine.Request, error) {
+	request := machine.Request{Action: actions[in.Action], Requester: machine.ByOperator, Reason: in.Reason, Hard: in.Hard, IgnorePods: in.Force}
+	if request.Action == "" {
+		return nil, fmt.Errorf("the action %q is not known (known: on, off, cycle)", in.Action)
+	}
+	if len(in.Reason) > maxReasonBytes {
+		return nil, fmt.Errorf("the reason is too long: use at most %d bytes", maxReasonBytes)
+	}
+	hosts, found, err := m.find(ctx, in.Node)
+	if err != nil {
+		return nil, err
+	}
+	node, err := hosts.Node(ctx, in.Node)
+	if err != nil {
+		return nil, err
+	}
+	if err := hosts.Check(ctx, found, node, &request); err != nil {
+		return nil, err
+	}
+	if node == nil { // A host can be switched on before it has joined.
+		node = &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: in.Node}}
+	}
+	return hosts.Machines.Submit(ctx, node, request)
+}
+
+func progress(r *machine.Request) *peer.PowerProgress {
+	if r == nil {
+		return nil
+	}
+	return &peer.PowerProgress{ID: r.ID, Action: string(r.Action), Requester: string(r.Requester), Time: r.Time.UTC(), Phase: string(r.Phase), Message: r.Message}
+}

@@ -1,0 +1,94 @@
+// Package adminaccess revokes admin certificates, and copies the current certificate series from the store to the state
+// directory. A systemd path unit reissues the admin kubeconfig when that copy changes.
+package adminaccess
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"log/slog"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/internal/auth/admincredential"
+	"github.com/tripod-cluster/tripod/internal/records"
+	"github.com/tripod-cluster/tripod/internal/security"
+)
+
+// retryInterval is the delay after a failure to write the copy.
+const retryInterval = 10 * time.Second
+
+// copyMu keeps a slow writer from replacing the copy with an older series.
+var copyMu sync.Mutex
+
+var errNotHardened = errors.New("this cluster is not hardened, so its admin certificates are in system:masters and cannot be revoked: run `controld harden` first")
+
+// Manager serves one peer. All fields are required.
+type Manager struct {
+	StateDir string
+	Records  records.Store
+	Security func() security.Settings
+	Log      *slog.Logger
+}
+
+// Run keeps the copy up to date until ctx ends. Call it when the API server is ready: a kubeconfig that is issued from
+// the copy depends on a role binding that the server creates at startup.
+func (m Manager) Run(ctx context.Context) {
+	if !m.Security().Hardened() {
+		return
+	}
+	changes := m.Records.Changes(ctx, admincredential.Prefix)
+	for {
+		var retry <-chan time.Time
+		if err := m.copySeries(); err != nil {
+			m.Log.Error("cannot save the admin certificate series; retrying", "error", err)
+			retry = time.After(retryInterval)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-changes:
+		case <-retry:
+		}
+	}
+}
+
+// RegisterAdmin adds the routes to the admin socket.
+func (m Manager) RegisterAdmin(mux *http.ServeMux) {
+	mux.HandleFunc("POST "+admincredential.SyncPath, func(w http.ResponseWriter, _ *http.Request) {
+		peerhttp.Reply(w, struct{}{}, m.copySeries())
+	})
+	mux.HandleFunc("POST "+admincredential.RevokePath, func(w http.ResponseWriter, r *http.Request) {
+		peerhttp.Reply(w, struct{}{}, m.revoke(r.Context()))
+	})
+}
+
+func (m Manager) revoke(ctx context.Context) error {
+	if !m.Security().Hardened() {
+		return errNotHardened
+	}
+	next := admincredential.Series{ID: rand.Text()}
+	if err := m.Records.Write(ctx, map[string]any{admincredential.Key: next}); err != nil {
+		return err
+	}
+	m.Log.Info("revoked all admin certificates", "series", next.ID)
+	if err := m.Records.ReadIndex(ctx); err != nil {
+		return err
+	}
+	return m.copySeries()
+}
+
+func (m Manager) copySeries() error {
+	if !m.Security().Hardened() {
+		return errNotHardened
+	}
+	copyMu.Lock()
+	defer copyMu.Unlock()
+	var series admincredential.Series
+	if _, err := m.Records.Get(admincredential.Key, &series); err != nil {
+		return err
+	}
+	return admincredential.Save(m.StateDir, series)
+}

@@ -1,0 +1,237 @@
+package certs
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"slices"
+	"sync/atomic"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/controlplane/authorities"
+	"github.com/tripod-cluster/tripod/controlplane/internal/localapi"
+	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
+	"github.com/tripod-cluster/tripod/controlplane/internal/security/encryption"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/raftfsm"
+	"github.com/tripod-cluster/tripod/store"
+)
+
+// Raft is the part of raftfsm.Node that this package uses.
+type Raft interface {
+	IsLeader() bool
+	Members() []raftfsm.Member
+}
+
+// Config holds the dependencies of a Manager. All fields except EncryptionConfig are required.
+type Config struct {
+	Host
+	Raft             Raft
+	Store            *store.Store
+	Proposer         store.Proposer
+	Sync             *readiness.StoreSync
+	API              *localapi.Handle
+	Ready            func() bool              // whether this peer is serving
+	MemberNames      func() map[string]string // peer names by ID
+	EncryptionConfig string                   // path of the EncryptionConfiguration file
+}
+
+// Manager keeps this peer's CAs in sync with the cluster, and reports the certificates of peers and nodes.
+type Manager struct {
+	Config
+	// Rotator maintains the CAs in the sealed document and in the PKI directory.
+	Rotator *authorities.CARotator
+
+	// loadedEncryptionConfig is the encryption configuration that the API server last accepted. Only Rotator accesses it,
+	// through encryptionConfigIfLoaded, and it serializes those calls.
+	loadedEncryptionConfig []byte
+	caChanged              atomic.Pointer[chan struct{}]
+}
+
+// NewManager returns a Manager. The caller runs its Rotator.
+func NewManager(c Config) *Manager {
+	m := &Manager{Config: c}
+	changed := make(chan struct{})
+	m.caChanged.Store(&changed)
+	m.Rotator = authorities.New(authorities.Config{
+		Store: c.Store, Proposer: c.Proposer, Dir: c.PKI, Peer: c.Identity.ID, Name: c.Identity.Name, Cluster: c.Identity.Cluster,
+		Encryption: m.encryptionConfigIfLoaded, Leading: c.Raft.IsLeader, Serves: c.Ready, Members: c.MemberNames,
+		Nodes: m.nodesByCAGeneration, Adopted: m.onCAChange, Log: c.Log,
+		EncryptionToSeal: (&encryption.OperatorKeyRetainer{Store: c.Store}).ConfigToSeal,
+	})
+	return m
+}
+
+// CAChanged returns a channel that is closed after the next change of this peer's CAs.
+func (m *Manager) CAChanged() <-chan struct{} { return *m.caChanged.Load() }
+
+// onCAChange reissues this peer's certificates and then signals CAChanged.
+func (m *Manager) onCAChange() error {
+	next := make(chan struct{})
+	defer close(*m.caChanged.Swap(&next))
+	return m.Ensure()
+}
+
+// ServeTrust returns the CA bundle to any authenticated API user.
+func (m *Manager) ServeTrust(w http.ResponseWriter, r *http.Request) {
+	if r.Method != http.MethodGet {
+		peer.WriteRefusal(w, http.StatusMethodNotAllowed, errors.New("only GET is allowed"))
+		return
+	}
+	t, err := m.PKI.Trust()
+	peerhttp.Reply(w, t, err)
+}
+
+// NodeCertificates returns the certificates that each node reports. The list is nil for a node that reports none.
+func (m *Manager) NodeCertificates(ctx context.Context) ([]peer.Certificates, error) {
+	client, err := m.API.Client()
+	if err != nil {
+		return nil, err
+	}
+	l, err := client.CoreV1().Nodes().List(ctx, metav1.ListOptions{ResourceVersion: "0"})
+	if err != nil {
+		return nil, fmt.Errorf("list nodes: %w", err)
+	}
+	out := make([]peer.Certificates, 0, len(l.Items))
+	for i := range l.Items {
+		n := peer.Certificates{Name: l.Items[i].Name}
+		if json.Unmarshal([]byte(l.Items[i].Annotations[pki.CertificatesAnnotation]), &n.Certificates) != nil {
+			n.Certificates = nil
+		}
+		out = append(out, n)
+	}
+	return out, nil
+}
+
+// nodesByCAGeneration maps each CA generation to the nodes that hold certificates issued by it. A node that does not report
+// its certificates is listed under every generation.
+func (m *Manager) nodesByCAGeneration(ctx context.Context) (map[int][]string, error) {
+	nodes, err := m.NodeCertificates(ctx)
+	if err != nil {
+		return nil, err
+	}
+	known, err := m.PKI.Generations()
+	if err != nil {
+		return nil, err
+	}
+	out := map[int][]string{}
+	for _, g := range known {
+		for _, n := range nodes {
+			if n.Certificates == nil || slices.ContainsFunc(n.Certificates, func(c pki.Certificate) bool { return c.Generation == g.Number }) {
+				out[g.Number] = append(out[g.Number], "node "+n.Name)
+			}
+		}
+	}
+	return out, nil
+}
+
+// encryptionConfigIfLoaded returns the EncryptionConfiguration file if the API server has loaded it, and nil otherwise.
+func (m *Manager) encryptionConfigIfLoaded() []byte {
+	if m.EncryptionConfig == "" {
+		return nil
+	}
+	b, err := os.ReadFile(m.EncryptionConfig)
+	if err != nil {
+		return nil // `controld status` reports this error
+	}
+	// Asking the API server gathers all metrics of the process, so ask only after the file has changed.
+	if !bytes.Equal(b, m.loadedEncryptionConfig) {
+		if s := m.API.Encryption(); s == nil || s.Problem != "" {
+			return nil
+		}
+		m.loadedEncryptionConfig = b
+	}
+	return b
+}
+
+// RegisterAdmin registers the admin routes for CAs, certificates and the recovery key.
+func (m *Manager) RegisterAdmin(mux *http.ServeMux) {
+	m.registerSitePKI(mux)
+	mux.HandleFunc("POST /v1/recovery-key", func(w http.ResponseWriter, r *http.Request) {
+		var q struct{ Public string }
+		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 4096)).Decode(&q); err != nil {
+			peer.WriteRefusal(w, http.StatusBadRequest, fmt.Errorf("read request: %w", err))
+			return
+		}
+		peerhttp.Reply(w, struct{}{}, m.Rotator.SetRecovery(r.Context(), q.Public))
+	})
+	mux.HandleFunc("GET /v1/certificates", func(w http.ResponseWriter, r *http.Request) {
+		c, err := m.allCertificates(r.Context())
+		peerhttp.Reply(w, c, err)
+	})
+	mux.HandleFunc("POST /v1/certificates/rotate", func(w http.ResponseWriter, r *http.Request) {
+		rotation := authorities.Rotation
+		if r.URL.Query().Get("selfSigned") == "true" {
+			rotation = authorities.SelfSignedRotation
+		}
+		peerhttp.Reply(w, struct{}{}, m.Rotator.Change(r.Context(), rotation))
+	})
+	mux.HandleFunc("POST /v1/certificates/retire", func(w http.ResponseWriter, r *http.Request) {
+		peerhttp.Reply(w, struct{}{}, m.Rotator.Change(r.Context(), authorities.Retirement))
+	})
+}
+
+// allCertificates returns the cluster's CAs and the certificates that peers and nodes report.
+func (m *Manager) allCertificates(ctx context.Context) (peer.AllCertificates, error) {
+	var out peer.AllCertificates
+	known, err := m.PKI.Generations()
+	if err != nil {
+		return out, err
+	}
+	for _, g := range known {
+		out.Authorities = append(out.Authorities, peer.Authority{Generation: g.Number, Made: g.Made, Ends: g.Ends()})
+	}
+	out.SiteChain, out.CSRPending, out.APINames = describeSiteChain(known[0]), len(known[0].NextCAKey) > 0, known[0].Bundle.APINames
+	if err := m.Sync.WaitForInitialSync(ctx); err != nil {
+		// Expired certificates can be the reason why there is no quorum, so show this peer's from its files.
+		own, readErr := m.PKI.Certificates()
+		out.Peers, out.NodesError = []peer.Certificates{{Name: m.Identity.Name, Certificates: own}}, "only this peer is shown: "+err.Error()
+		return out, readErr
+	}
+	rs, err := m.Rotator.Reports()
+	if err != nil {
+		return out, err
+	}
+	for _, member := range m.Raft.Members() {
+		c := peer.Certificates{Name: member.Name}
+		if i := slices.IndexFunc(rs, func(r authorities.Report) bool { return r.ID == member.ID.String() }); i >= 0 {
+			c.Certificates = rs[i].Certificates
+		}
+		out.Peers = append(out.Peers, c)
+	}
+	if out.Nodes, err = m.NodeCertificates(ctx); err != nil {
+		out.NodesError = err.Error()
+	}
+	return out, nil
+}
+
+// Status returns the state of the CAs for `controld status`.
+func (m *Manager) Status() peer.AuthoritiesStatus {
+	var s peer.AuthoritiesStatus
+	known, err := m.PKI.Generations()
+	if err != nil {
+		s.Problem = err.Error()
+		return s
+	}
+	s.Generation, s.Ends = known[0].Number, known[0].Ends()
+	if chain := describeSiteChain(known[0]); len(chain) > 0 {
+		s.SiteCertificate = slices.MinFunc(chain, func(a, b peer.SiteCertificate) int { return a.Ends.Compare(b.Ends) })
+	}
+	doc, err := m.Rotator.Document()
+	switch {
+	case err != nil:
+		s.Problem = err.Error()
+	case doc != nil: // nil until the leader has created the document
+		if s.RecoveryKeys = len(doc.Recovery); s.RecoveryKeys > 0 {
+			s.RecoveryPublicKey = doc.Recovery[0]
+		}
+	}
+	return s
+}

@@ -1,0 +1,214 @@
+// Package nodeprobe runs the active probes of `controld doctor` on a node.
+//
+// Network probes are sent from an endpoint: a network namespace that the CNI plugin attaches like a pod's. Unlike a pod,
+// it needs no API server, image, toleration or admission, and no network policy selects it. Only noded's file
+// descriptors refer to the namespace and to the mount of a test volume, so the kernel removes both if noded dies.
+// Prober.Run removes the address lease and the volume at the next start.
+//
+// The enclosing server must admit only peers to the routes.
+package nodeprobe
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/singleflight"
+
+	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/nodeagent/network"
+)
+
+const (
+	maxSessions     = 4
+	maxRequestBytes = 1 << 20
+)
+
+// PodNetwork is the part of network.Network that the probes use.
+type PodNetwork interface {
+	Other() string
+	AttachProbe(netnsPath string) (*network.ProbeAttachment, error)
+	ReleaseProbeAddresses() error
+}
+
+// Config holds a Prober's dependencies.
+type Config struct {
+	Node    string
+	Network PodNetwork
+	// PodCIDRs are the cluster's pod networks.
+	PodCIDRs []netip.Prefix
+	// HasIsolatedPods reports whether a network policy selects a pod on this node.
+	HasIsolatedPods func() bool
+	// Inspect makes the checks that need no session.
+	Inspect func(context.Context) doctor.Inspection
+	// APIService returns the address of the Service `kubernetes`, or the zero value if the node does not know it.
+	APIService func() netip.AddrPort
+	// Resolvers are the name servers that pods get, and Domain is the cluster domain.
+	Resolvers []string
+	Domain    string
+	Pools     map[string]disks.Backend
+	Images    ImageService
+	// Registry returns a transport to one peer, and a function that closes its connections.
+	Registry func(peer string) (http.RoundTripper, func(), error)
+	Log      *slog.Logger
+}
+
+// Prober serves the routes below doctor.NodePath. It is safe for concurrent use.
+type Prober struct {
+	cfg Config
+	// volumeProbes lets overlapping runs share the one test volume of a pool.
+	volumeProbes singleflight.Group
+
+	mu       sync.Mutex
+	running  bool
+	sessions map[string]*session
+}
+
+// session is a node's state for one run.
+type session struct {
+	endpoint  *endpoint // nil if the node has none
+	dropRules dropCounters
+	expiry    *time.Timer
+}
+
+// New returns a Prober, which starts sessions only while Run is running.
+func New(cfg Config) *Prober { return &Prober{cfg: cfg, sessions: map[string]*session{}} }
+
+// Run removes what a killed process has left, waits until ctx ends, and then ends all sessions.
+func (p *Prober) Run(ctx context.Context) {
+	if err := p.cfg.Network.ReleaseProbeAddresses(); err != nil {
+		p.cfg.Log.Warn("cannot release the pod address of an interrupted doctor probe", "err", err)
+	}
+	p.removeLeftoverVolumes(ctx)
+	p.mu.Lock()
+	p.running = true
+	p.mu.Unlock()
+	<-ctx.Done()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.running = false
+	for id := range p.sessions {
+		p.endSessionLocked(id)
+	}
+}
+
+// Handler returns the handler for doctor.NodePath.
+func (p *Prober) Handler() http.Handler {
+	mux := http.NewServeMux()
+	mux.Handle("POST "+doctor.InspectPath, jsonHandler(func(ctx context.Context, _ struct{}) (doctor.Inspection, error) { return p.cfg.Inspect(ctx), nil }))
+	mux.Handle("POST "+doctor.StartPath, jsonHandler(p.start))
+	mux.Handle("POST "+doctor.ProbePath, jsonHandler(p.probe))
+	mux.Handle("POST "+doctor.FinishPath, jsonHandler(p.finish))
+	return mux
+}
+
+func jsonHandler[In, Out any](serve func(context.Context, In) (Out, error)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		var in In
+		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequestBytes)).Decode(&in); err != nil {
+			http.Error(w, "invalid request: "+err.Error(), http.StatusBadRequest)
+			return
+		}
+		out, err := serve(r.Context(), in)
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusConflict)
+			return
+		}
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(out) // Writing fails only if the peer has disconnected.
+	}
+}
+
+func (p *Prober) start(_ context.Context, request doctor.Session) (response doctor.Endpoint, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.endSessionLocked(request.ID)
+	switch {
+	case !p.running:
+		return response, errors.New("noded is starting or stopping")
+	case len(p.sessions) >= maxSessions:
+		return response, fmt.Errorf("%d other runs of controld doctor are in progress", maxSessions)
+	}
+	s := &session{dropRules: p.readDropCounters()}
+	s.expiry = time.AfterFunc(doctor.SessionLifetime, func() { p.endSession(request.ID) })
+	p.sessions[request.ID] = s
+	if p.cfg.Network.Other() != "" {
+		response.Results = append(response.Results, doctor.CheckPodNetwork.Skip("another CNI provides the pod network, so DNS and Services are probed from the host"))
+	} else if s.endpoint, err = newEndpoint(p.cfg.Network); err != nil {
+		response.Results = append(response.Results, doctor.CheckPodNetwork.Fail(health.Newf(health.PodAttachFailed, p.cfg.Node, "cannot attach a probe to the pod network: %v", err)))
+	} else {
+		response.Addresses, response.MTU = s.endpoint.attachment.Addresses, s.endpoint.attachment.MTU
+	}
+	return response, nil
+}
+
+func (p *Prober) probe(ctx context.Context, request doctor.ProbeRequest) (response doctor.ProbeResponse, err error) {
+	if max(len(request.Endpoints), len(request.LoadBalancers), len(request.Images), len(request.Registries)) > doctor.MaxTargets {
+		return response, fmt.Errorf("the request has more than %d targets of one kind", doctor.MaxTargets)
+	}
+	p.mu.Lock()
+	s := p.sessions[request.ID]
+	p.mu.Unlock()
+	if s == nil {
+		return response, errors.New("the session has expired, or noded has restarted")
+	}
+	var dial dialFunc = (&net.Dialer{}).DialContext
+	var paths sync.WaitGroup
+	if s.endpoint != nil {
+		dial = s.endpoint.dial
+		paths.Go(func() {
+			response.LargestPacket = probePaths(ctx, dial, request.Endpoints, p.cfg.PodCIDRs, s.endpoint.attachment.MTU)
+		})
+	}
+	dialPods := dial // It is for targets whose backends may be pods on this node.
+	if p.cfg.HasIsolatedPods() {
+		dialPods = withIPv6FromHost(dial)
+	}
+	response.Results = doctor.RunAll(
+		func() []doctor.Result { return p.probeClusterDNS(ctx, dialPods) },
+		func() []doctor.Result { return []doctor.Result{p.probeService(ctx, dial, request.AllPeersServe)} },
+		func() []doctor.Result { return p.probeLoadBalancers(ctx, dialPods, request.LoadBalancers) },
+		func() []doctor.Result { return p.probeSupply(ctx, request.Registries, request.Images) },
+		p.probeVolumes,
+	)
+	paths.Wait()
+	return response, nil
+}
+
+func (p *Prober) finish(_ context.Context, request doctor.Session) (response doctor.FinishResponse, _ error) {
+	if s := p.endSession(request.ID); s != nil && len(s.dropRules) > 0 {
+		response.Rules = suspectedRules(s.dropRules, p.readDropCounters())
+	}
+	return response, nil
+}
+
+// endSession returns the session that it has ended, or nil.
+func (p *Prober) endSession(id string) *session {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.endSessionLocked(id)
+}
+
+func (p *Prober) endSessionLocked(id string) *session {
+	s := p.sessions[id]
+	if s == nil {
+		return nil
+	}
+	delete(p.sessions, id)
+	s.expiry.Stop()
+	if s.endpoint != nil {
+		if err := s.endpoint.close(); err != nil {
+			p.cfg.Log.Warn("cannot detach a doctor probe from the pod network", "err", err)
+		}
+	}
+	return s
+}
