@@ -12,11 +12,11 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/certs"
 	"github.com/tripod-cluster/tripod/controlplane/members"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/etcdapi"
+	"github.com/tripod-cluster/tripod/internal/host/hostport"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
@@ -36,7 +36,7 @@ func (p *Peer) serveEtcd(socket string, metrics prometheus.Gatherer, startCompon
 	})
 	var port net.Listener
 	if !p.cfg.EtcdDisabled() {
-		port, err = net.Listen("tcp", peerhttp.HostPort(p.cfg.EtcdAddress(), p.cfg.EtcdPort))
+		port, err = net.Listen("tcp", hostport.Join(p.cfg.EtcdAddress(), p.cfg.EtcdPort))
 		if err != nil {
 			return nil, fmt.Errorf("open the etcd port: %w (another etcd on this host? set etcdPort or etcdListenAddress in %s)", err, peer.DefaultConfigPath)
 		}

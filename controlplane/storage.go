@@ -11,11 +11,11 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/internal/storespace"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/heap"
+	"github.com/tripod-cluster/tripod/internal/host/hostport"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -43,10 +43,10 @@ func (p *Peer) openStore(reg prometheus.Registerer, raftLog *slog.Logger) error 
 	p.node, err = raftfsm.Open(raftfsm.Config{
 		Dir: filepath.Join(p.cfg.StateDir, "raft"), Mark: filepath.Join(p.cfg.StateDir, "raft.mark"), Member: p.id.Phase == peer.PhaseMember,
 		ID: id, Name: p.id.Name, Store: p.store, Memory: memory.Local,
-		ListenPeer: peerhttp.HostPort(p.cfg.PeerAddress(), p.cfg.PeerPort), AdvertisePeer: peerhttp.HostPort(p.id.Address, p.cfg.PeerPort),
+		ListenPeer: hostport.Join(p.cfg.PeerAddress(), p.cfg.PeerPort), AdvertisePeer: hostport.Join(p.id.Address, p.cfg.PeerPort),
 		TLS:        p.hostCerts().PeerTLS,
 		ClientURLs: p.cfg.EtcdURLs(p.id.Address),
-		APIURLs:    []string{"https://" + peerhttp.HostPort(p.id.Address, p.cfg.APIPort)},
+		APIURLs:    []string{"https://" + hostport.Join(p.id.Address, p.cfg.APIPort)},
 		Version:    p.version, Logger: raftLog, Registerer: reg, OnFatal: p.fatal,
 		HeartbeatTimeout: time.Duration(p.cfg.ElectionTimeout), AlternateAddresses: p.addresses.AlternateAddresses, OnExchange: p.addresses.HandleExchange,
 	})

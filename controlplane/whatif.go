@@ -9,6 +9,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/host/hostport"
 	"github.com/tripod-cluster/tripod/internal/whatif"
 	"github.com/tripod-cluster/tripod/internal/whatif/report"
 )
@@ -75,7 +76,7 @@ func (p *Peer) loadWhatifCluster(ctx context.Context) (cluster whatif.Cluster, e
 	cluster.NodeGracePeriod = time.Duration(p.cfg.NodeMonitorGracePeriod)
 	for _, s := range p.node.Status(ctx).Peers {
 		cluster.Peers = append(cluster.Peers, whatif.Peer{
-			ID: s.Member.ID.String(), Name: s.Member.Name, Address: peerhttp.Host(s.Member.PeerAddr), Voter: s.Member.Voter, Up: s.Reachable && s.Behind == "" && !s.DiskFull,
+			ID: s.Member.ID.String(), Name: s.Member.Name, Address: hostport.Host(s.Member.PeerAddr), Voter: s.Member.Voter, Up: s.Reachable && s.Behind == "" && !s.DiskFull,
 		})
 	}
 	status, err := p.fencing.Status()

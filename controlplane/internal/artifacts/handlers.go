@@ -13,6 +13,7 @@ import (
 	"github.com/tripod-cluster/tripod/apiserver"
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/upgrade"
+	"github.com/tripod-cluster/tripod/internal/host/hostport"
 	"github.com/tripod-cluster/tripod/supply"
 	"github.com/tripod-cluster/tripod/supply/registry"
 	"github.com/tripod-cluster/tripod/supply/relay"
@@ -83,7 +84,7 @@ func (s *Server) relayURL(r *http.Request) string {
 			if _, err := netip.ParseAddr(a.Address); err != nil || a.Address == s.Identity.Address {
 				break
 			}
-			return "https://" + peerhttp.HostPort(a.Address, int(n.Status.DaemonEndpoints.KubeletEndpoint.Port)) + relay.Path
+			return "https://" + hostport.Join(a.Address, int(n.Status.DaemonEndpoints.KubeletEndpoint.Port)) + relay.Path
 		}
 	}
 	return ""

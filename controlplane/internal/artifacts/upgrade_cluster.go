@@ -11,8 +11,8 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/localapi"
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/upgrade"
+	"github.com/tripod-cluster/tripod/internal/host/hostport"
 )
 
 // upgradeClusterAdapter implements upgrade.Cluster.
@@ -39,7 +39,7 @@ func (u upgradeClusterAdapter) Peers(ctx context.Context) (members []upgrade.Mem
 	defer cancel()
 	s := u.raft.Status(ctx)
 	for _, o := range s.Peers {
-		m := upgrade.Member{Host: upgrade.Host{Role: upgrade.Peer, Name: o.Member.Name}, Addresses: []string{peerhttp.Host(o.Member.PeerAddr)}, Kubernetes: o.Version, Leader: o.Member.ID == s.Leader}
+		m := upgrade.Member{Host: upgrade.Host{Role: upgrade.Peer, Name: o.Member.Name}, Addresses: []string{hostport.Host(o.Member.PeerAddr)}, Kubernetes: o.Version, Leader: o.Member.ID == s.Leader}
 		switch {
 		case !o.Reachable:
 			m.Unwell = "is unreachable"

@@ -18,6 +18,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/auth/operationsauth"
+	"github.com/tripod-cluster/tripod/internal/host/hostport"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -94,7 +95,7 @@ func (c *Client) Do(ctx context.Context, host Host, method, path string, in any)
 		return nil, err
 	}
 	// A node writes its own address, so the address must not be parsed as part of a URL.
-	request.Host = peerhttp.HostPort(host.Address, host.Port)
+	request.Host = hostport.Join(host.Address, host.Port)
 	request.URL.Host = request.Host
 	request.Header.Set("Content-Type", "application/json")
 	request.Close = true // A connection that is kept could be dead after a partition or a reboot.

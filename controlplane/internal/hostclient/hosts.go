@@ -12,7 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/kubernetes/scheme"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/internal/host/hostport"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -107,7 +107,7 @@ func storedNodes(s *store.Store) ([]*corev1.Node, error) {
 func Peers(members []raftfsm.Member, self raftfsm.PeerID, apiPort int) []Host {
 	var hosts []Host
 	for _, m := range members {
-		address := peerhttp.Host(m.PeerAddr)
+		address := hostport.Host(m.PeerAddr)
 		hosts = append(hosts, Host{
 			Role: RolePeer, Name: cmp.Or(m.Name, address), Address: address, Port: cmp.Or(publishedPort(m), apiPort),
 			ID: m.ID.String(), Self: m.ID == self,

@@ -13,8 +13,8 @@ import (
 	"github.com/tripod-cluster/tripod/apiserver"
 	"github.com/tripod-cluster/tripod/controllers"
 	"github.com/tripod-cluster/tripod/controllers/loadbalancer"
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/internal/auth/controllerauth"
+	"github.com/tripod-cluster/tripod/internal/host/hostport"
 )
 
 // runControllers activates the standby scheduler and then runs the controllers. The controller manager supervises each
@@ -150,7 +150,7 @@ func (r *Runner) apiServerNamesAndIPs(services []netip.Prefix) controllers.Contr
 	return controllers.ControlPlane{ServiceCIDRs: services, VIP: vip, APINames: r.PKI.APINames, SourceKey: apiserver.SourceAddressKey, Peers: func() []controllers.ControlPlanePeer {
 		var peers []controllers.ControlPlanePeer
 		for _, m := range r.Raft.Members() {
-			if addr, err := netip.ParseAddr(peerhttp.Host(m.PeerAddr)); err == nil {
+			if addr, err := netip.ParseAddr(hostport.Host(m.PeerAddr)); err == nil {
 				peers = append(peers, controllers.ControlPlanePeer{Name: m.Name, Address: addr.Unmap()})
 			}
 		}

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/tripod-cluster/tripod/apiserver"
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/internal/setupsignature"
+	"github.com/tripod-cluster/tripod/internal/host/hostport"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -74,5 +74,5 @@ func (i *TokenIssuer) serveBootstrapScript(w http.ResponseWriter, _ *http.Reques
 }
 
 func (i *TokenIssuer) url(path string) string {
-	return "https://" + peerhttp.HostPort(i.Identity.Address, i.APIPort) + path
+	return "https://" + hostport.Join(i.Identity.Address, i.APIPort) + path
 }

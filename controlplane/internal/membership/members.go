@@ -8,11 +8,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/secretstore"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/internal/host/hostport"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
@@ -54,9 +54,9 @@ func (m *Manager) addNonvoter(ctx context.Context, q peer.JoinRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, ChangeTimeout)
 	defer cancel()
 	return m.Raft.AddNonvoter(ctx, raftfsm.Member{
-		ID: id, Name: q.Name, PeerAddr: peerhttp.HostPort(q.Address, q.PeerPort),
-		ClientURLs: []string{"https://" + peerhttp.HostPort(q.Address, q.EtcdPort)},
-		APIURLs:    []string{"https://" + peerhttp.HostPort(q.Address, q.APIPort)},
+		ID: id, Name: q.Name, PeerAddr: hostport.Join(q.Address, q.PeerPort),
+		ClientURLs: []string{"https://" + hostport.Join(q.Address, q.EtcdPort)},
+		APIURLs:    []string{"https://" + hostport.Join(q.Address, q.APIPort)},
 	})
 }
 

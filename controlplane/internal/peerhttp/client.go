@@ -6,7 +6,6 @@ import (
 	"errors"
 	"net"
 	"net/http"
-	"strconv"
 	"time"
 
 	"github.com/tripod-cluster/tripod/pki"
@@ -63,12 +62,3 @@ func (c idleTimeoutConn) Write(p []byte) (int, error) {
 	_ = c.SetDeadline(time.Now().Add(idleTimeout))
 	return c.Conn.Write(p)
 }
-
-// Host returns the host of a host:port address, or "" if the address is malformed.
-func Host(address string) string {
-	host, _, _ := net.SplitHostPort(address)
-	return host
-}
-
-// HostPort joins a host and a port number.
-func HostPort(host string, port int) string { return net.JoinHostPort(host, strconv.Itoa(port)) }

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/internal/host/hostport"
 	"github.com/tripod-cluster/tripod/internal/readdress/addressmap"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
@@ -96,7 +96,7 @@ func (s *State) exchangeWithAll(ctx context.Context, raft Raft, members []raftfs
 	var wg sync.WaitGroup
 	for i, member := range members {
 		wg.Go(func() {
-			view := peerView{id: member.ID.String(), raftAddress: peerhttp.Host(member.PeerAddr), nonvoter: !member.Voter}
+			view := peerView{id: member.ID.String(), raftAddress: hostport.Host(member.PeerAddr), nonvoter: !member.Voter}
 			view.peerReport, view.err = s.exchangeWith(ctx, raft, member, proposed)
 			view.Name, view.Address = cmp.Or(view.Name, member.Name, view.id), cmp.Or(view.Address, view.raftAddress)
 			views[i] = view
@@ -139,7 +139,7 @@ func (s *State) exchangeWith(ctx context.Context, raft Raft, member raftfsm.Memb
 func memberAddresses(raft Raft) map[string]string {
 	addresses := map[string]string{}
 	for _, member := range slices.Concat(raft.Expected(), raft.Members()) {
-		addresses[member.ID.String()] = peerhttp.Host(member.PeerAddr)
+		addresses[member.ID.String()] = hostport.Host(member.PeerAddr)
 	}
 	return addresses
 }

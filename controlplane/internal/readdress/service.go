@@ -17,6 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/host/hostport"
 	"github.com/tripod-cluster/tripod/internal/readdress/addressmap"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
@@ -75,7 +76,7 @@ func (s *Service) exchange(ctx context.Context, proposed addressmap.Mapping) []p
 	peers := s.State.exchangeWithAll(ctx, s.Raft, s.Raft.Members(), proposed)
 	last := s.State.get().History.last()
 	for _, member := range s.Raft.Expected() {
-		id, address := member.ID.String(), peerhttp.Host(member.PeerAddr)
+		id, address := member.ID.String(), hostport.Host(member.PeerAddr)
 		if t := last.Peers[id]; t.changes() && t.To != address && !slices.ContainsFunc(peers, func(p peerView) bool { return p.id == id }) {
 			peers = append(peers, peerView{peerReport: peerReport{Name: cmp.Or(member.Name, id), Address: address}, id: id, raftAddress: address, err: errNotRejoined})
 		}

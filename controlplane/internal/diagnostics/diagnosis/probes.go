@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/host/hostport"
 )
 
 // sessionTimeout applies to the start and to the end of a session.
@@ -35,7 +35,7 @@ func (c Coordinator) probe(ctx context.Context, responded []inspectedHost, peerC
 		if h.Host.Role == hostclient.RoleNode {
 			candidates = append(candidates, h.Host)
 		} else if !h.Host.Self || c.API != nil {
-			request.Registries = append(request.Registries, peerhttp.HostPort(h.Host.Address, h.Host.Port))
+			request.Registries = append(request.Registries, hostport.Join(h.Host.Address, h.Host.Port))
 		}
 	}
 	if len(candidates) == 0 {

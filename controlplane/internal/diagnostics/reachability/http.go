@@ -14,6 +14,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/host/hostport"
 )
 
 // ResultsPath is the URL path of ServeResults.
@@ -37,7 +38,7 @@ func (m *Monitor) results(ctx context.Context) results {
 		switch {
 		case h.unreachable():
 			found.Unreachable[t.node] = fmt.Sprintf("%s: %v", t.address, h.lastError)
-		case h.failures == 0 && !h.lastProbe.IsZero() && !local[peerhttp.Host(t.address)]:
+		case h.failures == 0 && !h.lastProbe.IsZero() && !local[hostport.Host(t.address)]:
 			found.Reachable = append(found.Reachable, t.node)
 		}
 	}
@@ -94,7 +95,7 @@ func (m *Monitor) ServeNodeProbe(w http.ResponseWriter, r *http.Request, client 
 	defer cancel()
 	if err := m.connect(ctx, result.Address); err != nil {
 		result.Error = err.Error()
-	} else if m.localIPs()[peerhttp.Host(result.Address)] {
+	} else if m.localIPs()[hostport.Host(result.Address)] {
 		result.Error = strings.TrimPrefix(m.Unreachable(ctx, client, peerURLs)[name], result.Address+": ")
 	}
 	result.Reachable = result.Error == ""

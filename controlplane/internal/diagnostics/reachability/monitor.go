@@ -12,7 +12,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/internal/host/hostport"
 )
 
 const (
@@ -177,7 +177,7 @@ func kubeletAddress(node *corev1.Node) string {
 	port := int(node.Status.DaemonEndpoints.KubeletEndpoint.Port)
 	for _, address := range node.Status.Addresses {
 		if address.Type == corev1.NodeInternalIP && port > 0 && net.ParseIP(address.Address).IsGlobalUnicast() {
-			return peerhttp.HostPort(address.Address, port)
+			return hostport.Join(address.Address, port)
 		}
 	}
 	return ""

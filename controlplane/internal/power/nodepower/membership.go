@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/internal/host/hostport"
 	"github.com/tripod-cluster/tripod/internal/power"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
@@ -25,7 +25,7 @@ type Membership struct{ Raft Raft }
 func (m Membership) Peers() []power.Peer {
 	var peers []power.Peer
 	for _, member := range slices.Concat(m.Raft.Members(), m.Raft.Expected()) {
-		address, _ := netip.ParseAddr(peerhttp.Host(member.PeerAddr)) // Without an address, the peer is matched by name.
+		address, _ := netip.ParseAddr(hostport.Host(member.PeerAddr)) // Without an address, the peer is matched by name.
 		if !slices.ContainsFunc(peers, func(p power.Peer) bool { return p.Name == member.Name }) {
 			peers = append(peers, power.Peer{ID: member.ID.String(), Name: member.Name, Address: address.Unmap()})
 		}

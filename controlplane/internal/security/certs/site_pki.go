@@ -16,6 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/internal/host/hostport"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
@@ -100,7 +101,7 @@ func (m *Manager) checkNamesAreFree(ctx context.Context, names []string) error {
 func rejectNamesOfNodes(names []string, nodes []corev1.Node, peers []raftfsm.Member) error {
 	for _, name := range names {
 		if slices.ContainsFunc(peers, func(p raftfsm.Member) bool {
-			return strings.EqualFold(p.Name, name) || peerhttp.Host(p.PeerAddr) == name
+			return strings.EqualFold(p.Name, name) || hostport.Host(p.PeerAddr) == name
 		}) {
 			continue
 		}

@@ -10,9 +10,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/evidence"
+	"github.com/tripod-cluster/tripod/internal/host/hostport"
 )
 
 // nodeState is a node's report about itself, and what the auditing peer observes on the node's kubelet API.
@@ -31,7 +31,7 @@ func inspectNode(ctx context.Context, node *corev1.Node, kubeletClient tls.Certi
 	if address == "" || port == 0 {
 		return nil, errors.New("the Node's status has no address and port")
 	}
-	e := endpoint{address: peerhttp.HostPort(address, port), serverName: address, roots: c.roots}
+	e := endpoint{address: hostport.Join(address, port), serverName: address, roots: c.roots}
 	response, err := e.get(ctx, evidence.NodePath, kubeletClient)
 	if err != nil {
 		return nil, err

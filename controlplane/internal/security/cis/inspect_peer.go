@@ -23,9 +23,9 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/evidence"
+	"github.com/tripod-cluster/tripod/internal/host/hostport"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -165,7 +165,7 @@ func (i *PeerInspector) dialAddress(listeners []netip.AddrPort, port int) (addre
 			continue
 		}
 		if l.Addr().IsUnspecified() || l.Addr().String() == i.Address {
-			return peerhttp.HostPort(i.Address, port)
+			return hostport.Join(i.Address, port)
 		}
 		address = l.String()
 	}
