@@ -216,11 +216,11 @@ compat: ## compare the interfaces with those of each release, and the generated 
 	@$(call suite,./test/compat,30m)
 
 SYSTEM_SHORT := ./test/etcdsuite ./test/linearizability
-SYSTEM := ./test/benchapi ./test/benchpolicy ./test/benchscheduling ./test/benchservices ./test/benchstore ./test/fleet \
-  ./test/internal/benchscale $(SYSTEM_SHORT)
+SYSTEM := ./test/benchapi ./test/internal/bench/policy ./test/benchscheduling ./test/internal/bench/services ./test/benchstore ./test/fleet \
+  ./test/internal/bench/scale $(SYSTEM_SHORT)
 system: deps build $(if $(WITHOUT_COMPAT),,compat) ## short runs of etcd's suite, linearizability and the benchmarks, and the tests of the fleet itself; SHORT=1: only the first two; WITHOUT_COMPAT=1: omit `make compat`
 	@$(call suite,$(if $(IS_SHORT),$(SYSTEM_SHORT),$(SYSTEM)),30m,-p 2)
-	@.ci/gotest examples-build go test ./test/examples -count=1 -run '^TestBuild'
+	@.ci/gotest examples-build go test ./test/internal/suites/examples -count=1 -run '^TestBuild'
 
 etcd-suite: deps ## run etcd's tests against the store through an etcd-compatible server; output in .tripod/etcd-suite
 	@rm -rf $(T)/etcd-suite && mkdir -p $(T)/etcd-suite
@@ -243,11 +243,11 @@ fencing-model: ## check the fencing lease protocol under simulated faults; SCHED
 FACTOR ?= 4
 overload: ## test the API server with stalled watches, watch storms and unpaginated lists, and starved peers with 300 nodes; FACTOR=4 PHASE=3m
 	@TRIPOD_OVERLOAD_FACTOR=$(FACTOR) $(call suite,./apiserver,30m,-run 'HurtNobody|AtOnce')
-	@.ci/gotest overload-nodes go test ./test/internal/overload -count=1 -vet=off -v -timeout 60m -nodes 300 -phase $(or $(PHASE),3m)
+	@.ci/gotest overload-nodes go test ./test/internal/suites/overload -count=1 -vet=off -v -timeout 60m -nodes 300 -phase $(or $(PHASE),3m)
 	@grep -h -E 'watches|lists' $(T)/logs/overload.log
 
 memory-limit: ## flood a peer that has 1 GiB of memory with objects, restart it and delete them
-	@TRIPOD_MEMORY_LIMIT=1 $(call suite,./test/internal/memorylimit,60m)
+	@TRIPOD_MEMORY_LIMIT=1 $(call suite,./test/internal/suites/memorylimit,60m)
 
 FUZZTIME ?= 2m
 FUZZ = $(sort $(shell grep -rl --include='*_test.go' '^func Fuzz' */ | xargs dirname))
@@ -258,10 +258,10 @@ fuzz: ## each fuzz target of the store and the parsers in turn, for FUZZTIME (2m
 
 e2e: test-fleet ## end-to-end tests on the fleet; SHORT=1: the tests in test/e2e/short.txt; SLICE=1/3: a third of the others; RUN=pattern
 	@pattern=$(if $(IS_SHORT),$$(test/e2e/short-pattern),$(if $(SLICE),$$(.ci/e2e-slice '$(SLICE)'),'$(RUN)')); \
-	  $(call fleet_suite,./test/e2e $(if $(IS_SHORT)$(SLICE)$(RUN),,./test/benchnode -p 1),60m,-run "$$pattern")
+	  $(call fleet_suite,./test/e2e $(if $(IS_SHORT)$(SLICE)$(RUN),,./test/internal/bench/node -p 1),60m,-run "$$pattern")
 
 benchnode-test: test-fleet ## a short run of the node benchmark, which a whole `make e2e` includes
-	@$(call suite,./test/benchnode,30m)
+	@$(call suite,./test/internal/bench/node,30m)
 
 # The default is a node's pod limit. `make e2e` uses fewer.
 CLAIMS ?= 110
@@ -276,7 +276,7 @@ runtimes: test-fleet ## upgrade a host to containerd 1.7 and 2 under running pod
 
 examples-test: export IMAGE_SOURCE ?= packages,registry
 examples-test: test-fleet examples ## install, test and remove the example packages on the fleet
-	@$(call suite,./test/examples,30m)
+	@$(call suite,./test/internal/suites/examples,30m)
 
 # Upstream's tests get their Kubernetes version from linker flags.
 conformance-build: deps
@@ -307,7 +307,7 @@ upstream-node: test-fleet conformance-build ## upstream e2e_node tests that need
 ##@ Suites on a fleet of their own
 
 lifecycle-test: repo images bundle released-packages ## one cluster from the last release through an upgrade, the short e2e tests, fencing, recovery and a restore; RUN=step
-	@$(call suite,./test/internal/lifecycle,60m,-run '/($(RUN))')
+	@$(call suite,./test/internal/suites/lifecycle,60m,-run '/($(RUN))')
 
 testbed-test: repo images ## test the testbed that the other suites are built on
 	@$(call suite,./test/internal/testbed,30m)
@@ -321,54 +321,54 @@ upgrade-flat: bundle ## test `controld upgrade` from 5edfa3c and its flat reposi
 
 print_figures = sed -n 's/.*figure: /figure: /p' $(T)/logs/$@.log
 site: bundle ## test air-gapped installation, the supply, applications and upgrades on a separate fleet; EARLIER=commit; SHORT=1: no kills or reboots
-	@$(call suite,./test/site,90m,-skip '^Test(Pages|Readme)_' $(if $(IS_SHORT),-short))
+	@$(call suite,./test/internal/suites/site,90m,-skip '^Test(Pages|Readme)_' $(if $(IS_SHORT),-short))
 	@$(print_figures)
 
 docs-test: bundle ## run the commands of the quick start, installation, backup and upgrade pages on fleets; removes the fleet of `make up`
-	@$(call suite,./test/site,60m,-run '^TestPages_')
+	@$(call suite,./test/internal/suites/site,60m,-run '^TestPages_')
 
 readme-test: deb ## run the README's installation on bare hosts; RELEASE=trixie; SHORT=1: two hosts, without Prometheus
-	@$(if $(RELEASE),FLEET_RELEASE=$(RELEASE)) $(call suite,./test/site,45m,-run '^TestReadme_' $(if $(IS_SHORT),-short))
+	@$(if $(RELEASE),FLEET_RELEASE=$(RELEASE)) $(call suite,./test/internal/suites/site,45m,-run '^TestReadme_' $(if $(IS_SHORT),-short))
 
 updates-test: bundle ## test an update bundle that is built from a site's inventory
-	@$(call suite,./test/updates,30m)
+	@$(call suite,./test/internal/suites/updates,30m)
 	@$(print_figures)
 
 automation-test: bundle ## run the manual's Ansible playbook twice
-	@$(call suite,./test/automation,60m,-bundle "$(BUNDLE_DIR)/tripod-$$(dpkg-deb --field $(T)/deb/controld_*.deb Version)-$(ARCH).tar")
+	@$(call suite,./test/internal/suites/automation,60m,-bundle "$(BUNDLE_DIR)/tripod-$$(dpkg-deb --field $(T)/deb/controld_*.deb Version)-$(ARCH).tar")
 
 releases-test: deb images ## test a cluster of Debian 12 and 13 hosts; SHORT=1: without the upgrade of a host from 12 to 13
-	@$(call suite,./test/releases,60m,$(if $(IS_SHORT),-short))
+	@$(call suite,./test/internal/suites/releases,60m,$(if $(IS_SHORT),-short))
 
 hosts-test: repo images ## test hosts with several networks, a proxy, a changed address or a cloned disk
-	@$(call suite,./test/hosts,40m)
+	@$(call suite,./test/internal/suites/hosts,40m)
 
 doctor-test: repo images ## inject faults that `controld doctor` must name; RUN=subtest pattern
 	@$(call suite,./test/doctor,40m,-run '/($(RUN))')
 
 site-move-test: repo images ## move a site with PostgreSQL to other addresses; RUN=pattern; SHORT=1: one move
-	@$(call suite,./test/sitemove,70m,-failfast -run '$(RUN)' $(if $(IS_SHORT),-short))
+	@$(call suite,./test/internal/suites/sitemove,70m,-failfast -run '$(RUN)' $(if $(IS_SHORT),-short))
 
 security-test: repo images ## test trust boundaries, security profiles, encryption at rest and a site CA; RUN=pattern; SHORT=1: the access table
-	@$(call suite,./test/security,60m,-run '$(if $(IS_SHORT),^TestAccess_,$(RUN))')
+	@$(call suite,./test/internal/suites/security,60m,-run '$(if $(IS_SHORT),^TestAccess_,$(RUN))')
 
 requirements-test: repo images ## test five peers, role labels, standalone schedulers, packing, the latency alert and the HPA; RUN=pattern; SHORT=1: the loss of two peers
-	@$(call suite,./test/requirements,40m,-run '$(if $(IS_SHORT),^TestFivePeers_,$(RUN))')
+	@$(call suite,./test/internal/suites/requirements,40m,-run '$(if $(IS_SHORT),^TestFivePeers_,$(RUN))')
 
 autoscaling-test: repo images ## test the autoscaler and power commands on six hosts with simulated BMCs; SHORT=1: two hosts
-	@$(call suite,./test/autoscaling,40m,$(if $(IS_SHORT),-short))
+	@$(call suite,./test/internal/suites/autoscaling,40m,$(if $(IS_SHORT),-short))
 	@sed -n 's/.*: measured: //p' $(T)/logs/$@.log
 
 poweroff-test: repo images ## test controld poweroff and the power-on with simulated BMCs
-	@$(call suite,./test/poweroff,40m)
+	@$(call suite,./test/internal/suites/poweroff,40m)
 
 fencing-test: repo images ## test and time the failover of PostgreSQL, and maintenance with fencing on; RUN=pattern; SHORT=1: one cable cut
-	@$(call suite,./test/fencing,100m,-failfast -run '$(RUN)' $(if $(IS_SHORT),-short))
+	@$(call suite,./test/internal/suites/fencing,100m,-failfast -run '$(RUN)' $(if $(IS_SHORT),-short))
 	@sed -n 's/.*: measured: //p' $(T)/logs/$@.log
 
 # A step takes about 10 s; STEPS=5 for a short run.
 years: repo images ## simulate eleven years of unattended certificate renewal with an offset clock; STEPS=67 DAYS=60
-	@$(call suite,./test/years,24h,-run '^TestYears_' -steps $(or $(STEPS),67) -days $(or $(DAYS),60))
+	@$(call suite,./test/internal/suites/years,24h,-run '^TestYears_' -steps $(or $(STEPS),67) -days $(or $(DAYS),60))
 
 chaos: SCHEDULE ?= $(if $(IS_SHORT),test/chaos/schedules/short.txt)
 chaos: repo images ## operator actions and accidents on a fleet of its own, with invariants checked; TIME=30m (default 10m) SEED=n SCHEDULE=file PEERS=5 WORKERS=2; SHORT=1: a fixed schedule of two minutes
@@ -399,14 +399,14 @@ fencing-watchdog: deps ## under QEMU, the watchdog resets a host whose fencing a
 	@.ci/gotest fencing-watchdog test/guest/fencing watchdog
 
 guest-node: test-fleet ## noded on cgroup v2 with systemd and swap, in a virtual machine that joins the fleet; SHORT=1: eviction and swap
-	@$(call suite,./test/guesthost,90m,$(if $(IS_SHORT),-short -run 'Platform|IsEvicted|StayOutOfSwap'))
+	@$(call suite,./test/internal/suites/guesthost,90m,$(if $(IS_SHORT),-short -run 'Platform|IsEvicted|StayOutOfSwap'))
 
 guest-conformance: test-fleet conformance-build ## the quick conformance set with its pods in the Debian 13 virtual machine
 	@test/guest/conformance
 
 arm64: deb ## run the arm64 programs under emulation: init, writes, a restart and a crash
 	@$(MAKE) build ARCH=arm64
-	@test/arm64/run
+	@test/internal/suites/arm64/run
 
 ##@ Benchmarks
 
@@ -425,7 +425,7 @@ bench-api: ## benchmark the Kubernetes API against upstream's control plane, thr
 	@echo "building upstream's control plane $(KUBE) (a first build takes about 10 minutes on 2 cores)"
 	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test $(TAGS) -vet=off ./test/benchapi -count=1 -v -run '^TestBench/$(PART)' -timeout 90m
 
-# test/internal/benchscale/doc.go describes these variables.
+# test/internal/bench/scale/doc.go describes these variables.
 SCALE_OPTIONS := SIDES NODES MILLION_NODES PARTS FILL WINDOW STALL LIMIT APPEND
 bench-scale: ## benchmark up to 5000 simulated nodes against the last release and upstream, and a million pods; SIDES=tripod NODES=100,1000; .tripod/bench/scale.json
 	@mkdir -p $(T)/bench $(T)/plane
@@ -435,7 +435,7 @@ endif
 	@echo "building the control planes (a first build takes about 10 minutes on 2 cores)"
 	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench TRIPOD_SCALE_RELEASE=$(CURDIR)/$(T)/plane/release/usr/bin/controld \
 	  $(foreach v,$(SCALE_OPTIONS),TRIPOD_SCALE_$(v)='$($(v))') $(if $(filter 1,$(PROFILES)),TRIPOD_BENCH_PROFILES=$(CURDIR)/$(T)/bench/scale-profiles) \
-	  go test $(TAGS) -vet=off ./test/internal/benchscale -count=1 -v -run '^TestBench$$' -timeout 0
+	  go test $(TAGS) -vet=off ./test/internal/bench/scale -count=1 -v -run '^TestBench$$' -timeout 0
 
 bench-scheduling: ## benchmark the scheduler against kube-scheduler, on one API server; PART=growth (plain, spread, …); .tripod/bench/scheduling.json
 	@mkdir -p $(T)/bench
@@ -446,10 +446,10 @@ bench-node: test-fleet ## benchmark noded against upstream's kubelet and kube-pr
 	@mkdir -p $(T)/bench $(T)/plane
 	@echo "building kubelet and kube-proxy $(KUBE) (a first build takes minutes)"
 	@go build -ldflags '-s -w' -o $(T)/plane/ k8s.io/kubernetes/cmd/kubelet k8s.io/kubernetes/cmd/kube-proxy
-	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test $(TAGS) -vet=off ./test/benchnode -count=1 -v -run '^TestBench/$(PART)' -timeout 150m
+	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test $(TAGS) -vet=off ./test/internal/bench/node -count=1 -v -run '^TestBench/$(PART)' -timeout 150m
 
 bench-supply: bundle ## benchmark ten 200 MB image pulls from the supply against a single registry, and idle peers with up to 250 nodes
-	@$(call suite,./test/site,60m,-run '^TestSite_' -pulls)
+	@$(call suite,./test/internal/suites/site,60m,-run '^TestSite_' -pulls)
 	@$(print_figures)
 
 bench-dataplane: deps ## benchmark service rules against kube-proxy, and network policies; PART=services (policies), MODES=iptables,ipvs, SERVICES=1000; .tripod/bench/PART.json
@@ -459,8 +459,8 @@ ifneq ($(PART),policies)
 	@go build -ldflags '-s -w' -o $(T)/plane/ k8s.io/kubernetes/cmd/kube-proxy
 	@$(if $(findstring ipvs,$(or $(MODES),ipvs)),test/guest/kernel $${GUEST_RELEASE:-bookworm} >/dev/null)
 	@$(if $(MODES),TRIPOD_BENCH_MODES=$(MODES)) $(if $(SERVICES),TRIPOD_BENCH_SERVICES=$(SERVICES)) \
-		TRIPOD_BENCH=$(CURDIR)/$(T)/bench TRIPOD_BENCH_PEER=$${TRIPOD_BENCH_PEER:-$(CURDIR)/$(T)/plane/kube-proxy} go test $(TAGS) -vet=off ./test/benchservices -count=1 -v -run '^TestBench/$(PART)' -timeout 120m
+		TRIPOD_BENCH=$(CURDIR)/$(T)/bench TRIPOD_BENCH_PEER=$${TRIPOD_BENCH_PEER:-$(CURDIR)/$(T)/plane/kube-proxy} go test $(TAGS) -vet=off ./test/internal/bench/services -count=1 -v -run '^TestBench/$(PART)' -timeout 120m
 endif
 ifneq ($(PART),services)
-	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test $(TAGS) -vet=off ./test/benchpolicy -count=1 -v -run '^TestBench/$(PART)' -timeout 60m
+	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test $(TAGS) -vet=off ./test/internal/bench/policy -count=1 -v -run '^TestBench/$(PART)' -timeout 60m
 endif

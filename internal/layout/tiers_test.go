@@ -100,7 +100,7 @@ func checkTiers(tr tree) []string {
 	for name, text := range tr {
 		dir := path.Dir(name)
 		isSuite := strings.HasSuffix(name, "_test.go") && strings.Contains(text, "//go:build") && suiteBuildTag.MatchString(text) ||
-			path.Base(name) == "run" && path.Dir(dir) == "test"
+			path.Base(name) == "run" && within(dir, []string{"test/*", "test/internal/suites/*"})
 		if isSuite && !regexp.MustCompile(`(\./|[\s@])`+regexp.QuoteMeta(dir)+`(/run)?[\s,)]`).MatchString(commands) {
 			bad = append(bad, fmt.Sprintf("the suite in %s is in no tier: run it from a target that %s lists", dir, tierTable))
 		}
@@ -122,6 +122,7 @@ func TestTiers_OmissionsAreFound(t *testing.T) {
 		"test/a is in no tier":        {"test/a/a_test.go": tagged},
 		"test/ab is in no tier":       {"Makefile": "a: ## help\n\tgo test -tags= ./test/ab\n"},
 		"test/scripted is in no tier": {"test/scripted/run": ""},
+		"suites/b is in no tier":      {"test/internal/suites/b/run": ""},
 		"unknown target b":            {tierTable: row + "1 b - b\n"},
 		"shard 3 after shard 1":       {tierTable: row + "3 b - a\n"},
 		"stage a twice":               {tierTable: row + row},

@@ -12,7 +12,7 @@ import (
 	"github.com/tripod-cluster/tripod/test/internal/access"
 )
 
-// TestAccessTable_HasEveryRoute keeps a route from being added without a statement of who may use it. test/security
+// TestAccessTable_HasEveryRoute keeps a route from being added without a statement of who may use it. test/internal/suites/security
 // checks those statements against a cluster.
 func TestAccessTable_HasEveryRoute(t *testing.T) {
 	packages, err := currentTree(t).typeCheck(func(p *sourcePackage) bool {

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// No host changes its address here. test/sitemove covers that.
+// No host changes its address here. test/internal/suites/sitemove covers that.
 func TestReaddress_PlanAndLoadBalancer(t *testing.T) {
 	whole(t)
 	expect := func(host int, script, want string) {

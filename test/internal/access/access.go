@@ -1,5 +1,5 @@
 // Package access is the table of the daemons' listeners and routes, with the response that each identity gets in a
-// hardened cluster. test/compat compares it with the source, and test/security with a running host.
+// hardened cluster. test/compat compares it with the source, and test/internal/suites/security with a running host.
 package access
 
 import (

@@ -54,7 +54,7 @@ func TestHandler_ShutsDownOnlyThisHostAndBoot(t *testing.T) {
 	}
 }
 
-// This test powers its host off. test/autoscaling runs it on a fleet host, and checks that the host goes off.
+// This test powers its host off. test/internal/suites/autoscaling runs it on a fleet host, and checks that the host goes off.
 func TestHandler_ShutsDownFleetHost(t *testing.T) {
 	bootID := os.Getenv("TRIPOD_SHUTDOWN_BOOT_ID")
 	if bootID == "" {
