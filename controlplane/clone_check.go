@@ -9,6 +9,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostidentity"
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/certs"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
 	"github.com/tripod-cluster/tripod/pki"
 )
@@ -25,7 +26,7 @@ func refuseClone(ctx context.Context, cfg peer.Config, id peer.Identity, log *sl
 			}
 		}
 	}
-	if err := (preflight.Report{hostidentity.Check(stateDir, id, machineID)}).Err(); err != nil {
+	if err := (health.Report{hostidentity.Check(stateDir, id, machineID)}).Err(); err != nil {
 		return err
 	}
 	if err := hostidentity.Record(stateDir, id, machineID); err != nil {

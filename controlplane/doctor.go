@@ -18,11 +18,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
-const (
-	// doctorFsyncLimit is lower than a node's, because every API write waits for the peers' disks.
-	doctorFsyncLimit    = 50 * time.Millisecond
-	doctorQuorumTimeout = 2 * time.Second
-)
+const doctorQuorumTimeout = 2 * time.Second
 
 func (p *Peer) registerDoctorRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("POST "+doctor.AdminPath, func(w http.ResponseWriter, r *http.Request) {
@@ -60,13 +56,13 @@ func (p *Peer) inspectForDoctor(ctx context.Context) doctor.Inspection {
 	started := time.Now()
 	vip := make(chan *doctor.VIPProbe, 1)
 	go func() { vip <- hostprobe.VirtualIP(ctx, p.id.Cluster.VIP, p.cfg.APIPort) }()
-	results := doctor.RunAll(
-		func() []doctor.Result {
-			return doctor.CheckStatus.FromWarnings(slices.DeleteFunc(p.Status(ctx).Health, isClusterAdvice))
+	results := health.Run(
+		func() []health.Result {
+			return health.CheckStatus.FromWarnings(slices.DeleteFunc(p.Status(ctx).Health, isClusterAdvice))
 		},
-		func() []doctor.Result { return hostprobe.Disks(p.id.Name, doctorFsyncLimit, p.cfg.StateDir) },
-		func() []doctor.Result { return hostprobe.Links(p.id.Name) },
-		func() []doctor.Result { return p.doctorAPI().CheckExtensions(ctx) },
+		func() []health.Result { return hostprobe.Disks(p.id.Name, health.PeerMaxFsync, p.cfg.StateDir) },
+		func() []health.Result { return hostprobe.Links(p.id.Name) },
+		func() []health.Result { return p.doctorAPI().CheckExtensions(ctx) },
 	)
 	probe := <-vip
 	return doctor.Inspection{Started: started, Finished: time.Now(), Results: results, VIP: probe}

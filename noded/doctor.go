@@ -12,6 +12,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor/hostprobe"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
 	"github.com/tripod-cluster/tripod/noded/internal/diagnostics/nodeprobe"
 )
@@ -33,11 +34,11 @@ func (d *daemon) inspectForDoctor(ctx context.Context) doctor.Inspection {
 	for _, snapshotterDir := range d.agent.ImageDirs() {
 		dirs = append(dirs, filepath.Dir(snapshotterDir))
 	}
-	results := doctor.RunAll(
-		func() []doctor.Result { return doctor.CheckStatus.FromWarnings(d.fullStatus(ctx).Health) },
-		func() []doctor.Result { return hostprobe.Disks(d.nodeName, slowFsync, dirs...) },
-		func() []doctor.Result { return hostprobe.Links(d.nodeName) },
-		func() []doctor.Result {
+	results := health.Run(
+		func() []health.Result { return health.CheckStatus.FromWarnings(d.fullStatus(ctx).Health) },
+		func() []health.Result { return hostprobe.Disks(d.nodeName, health.NodeMaxFsync, dirs...) },
+		func() []health.Result { return hostprobe.Links(d.nodeName) },
+		func() []health.Result {
 			return nodeprobe.UpstreamDNS(ctx, d.nodeName, "/etc/resolv.conf", cfg.DNSAddress(d.startupCIDRs))
 		},
 	)

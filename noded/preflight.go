@@ -7,8 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"time"
 
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/nodeagent"
@@ -18,12 +18,6 @@ import (
 	"github.com/tripod-cluster/tripod/noded/internal/diagnostics/hostcheck"
 )
 
-const (
-	recommendedFreeBytes = 1 << 30
-	// slowFsync is the latency from which pods start noticeably later, because containerd syncs its database for each step.
-	slowFsync = 100 * time.Millisecond
-)
-
 // Preflight checks whether this host can be a node of a cluster. It needs root, and changes nothing.
 type Preflight struct {
 	Config  config.Config
@@ -31,16 +25,24 @@ type Preflight struct {
 }
 
 // All runs the checks of `noded preflight`.
-func (p Preflight) All(ctx context.Context) preflight.Report {
+func (p Preflight) All(ctx context.Context) health.Report {
 	paths := bootstrap.Paths{Root: p.Config.StateDir}
 	_, err := os.Stat(paths.ClientCert())
-	report := append(p.checkHost(ctx, err != nil), p.checkConfig(), paths.CheckIdentity())
-	report = append(report, bootstrap.CheckPeer(ctx, p.Cluster.Peers)...)
+	return health.Run(
+		func() []health.Result {
+			return append(p.checkHost(ctx, err != nil), p.checkConfig(), paths.CheckIdentity())
+		},
+		func() []health.Result { return bootstrap.CheckPeer(ctx, p.Cluster.Peers) },
+		func() []health.Result { return p.checkPorts(ctx) },
+	)
+}
+
+func (p Preflight) checkPorts(ctx context.Context) (report health.Report) {
 	status, err := GetStatus(ctx)
 	if err != nil {
 		return append(report, preflight.Port(p.Config.APIAddress(), "port in noded.yaml"), preflight.Port(p.Config.HealthAddress(), "healthPort in noded.yaml"))
 	}
-	report = append(report, preflight.Pass("port", "noded is listening on its ports"))
+	report = append(report, health.CheckPort.Pass("noded is listening on its ports"))
 	if status.Reachability != nil {
 		report = append(report, status.Reachability.result())
 	}
@@ -48,39 +50,38 @@ func (p Preflight) All(ctx context.Context) preflight.Report {
 }
 
 // ForJoin runs the checks that bootstrap.Join does not make itself.
-func (p Preflight) ForJoin(ctx context.Context) preflight.Report { return p.checkHost(ctx, true) }
+func (p Preflight) ForJoin(ctx context.Context) health.Report { return p.checkHost(ctx, true) }
 
-func (p Preflight) checkHost(ctx context.Context, beforeJoin bool) preflight.Report {
+func (p Preflight) checkHost(ctx context.Context, beforeJoin bool) health.Report {
 	var host hostcheck.Host
 	stateDir := p.Config.StateDir
 	runtime, imageDir := hostcheck.Containerd{Config: p.Config, Peers: p.Cluster.Peers, BeforeJoin: beforeJoin}.Check(ctx)
-	report := append(preflight.Report{preflight.Release("")}, host.Kernel()...)
+	report := append(health.Report{preflight.Release("")}, host.Kernel()...)
 	report = append(report, host.Cgroups(), preflight.Clock(),
-		p.checkDiskSpace(imageDir), preflight.FsyncLatency(stateDir, slowFsync), hostcheck.ExecutableVolumes(filepath.Join(stateDir, "pods")),
+		p.checkDiskSpace(imageDir), preflight.FsyncLatency(health.CheckFsyncLatency, "", stateDir, health.NodeMaxFsync), hostcheck.ExecutableVolumes(filepath.Join(stateDir, "pods")),
 		p.checkNetworks(), p.checkAddress(), host.Resolver(), host.Multipath(), hostcheck.Programs(), host.CNIPlugins(p.Config.Network.CNIBinDirs))
 	return append(report, runtime...)
 }
 
-func (p Preflight) checkConfig() preflight.Result {
-	const check = "configuration"
+func (p Preflight) checkConfig() health.Result {
 	if err := errors.Join(p.Config.Doubts, Check(p.Config)); err != nil {
-		return preflight.Fail(check, strings.ReplaceAll(err.Error(), "\n", "; "), "correct noded.yaml")
+		return health.CheckConfiguration.Fail(strings.ReplaceAll(err.Error(), "\n", "; "), "correct noded.yaml")
 	}
-	return preflight.Pass(check, "this host can apply noded.yaml")
+	return health.CheckConfiguration.Pass("this host can apply noded.yaml")
 }
 
 // checkDiskSpace fails if the node would have the condition DiskPressure.
-func (p Preflight) checkDiskSpace(imageDir string) preflight.Result {
+func (p Preflight) checkDiskSpace(imageDir string) health.Result {
 	agent := withPodSettings(p.Config, nodeagent.Config{})
 	shortages := node.DiskShortages(node.Config{RootDir: p.Config.StateDir, EvictionHard: agent.EvictionHard, Eviction: agent.Eviction}, imageDir)
 	if len(shortages) == 0 {
-		return preflight.DiskSpace(p.Config.StateDir, 0, recommendedFreeBytes)
+		return preflight.DiskSpace("", p.Config.StateDir, 0, health.NodeRecommendedBytes)
 	}
 	var messages, signals []string
 	for _, s := range shortages {
 		messages, signals = append(messages, fmt.Sprintf("%s (%s)", s, s.Amount(s.Left))), append(signals, s.Signal)
 	}
-	return preflight.Fail("disk-space", "DiskPressure keeps pods off this node, because "+strings.Join(messages, ", and "),
+	return health.CheckDiskSpace.Fail("DiskPressure keeps pods off this node, because "+strings.Join(messages, ", and "),
 		"free some space, or set a lower "+strings.Join(signals, " and ")+" under evictionHard in noded.yaml")
 }
 
@@ -93,34 +94,31 @@ func (p Preflight) cidrs() (cidrs networks.Networks, known bool) {
 	return cidrs.With(p.Config.Networks()), known
 }
 
-func (p Preflight) checkNetworks() preflight.Result {
+func (p Preflight) checkNetworks() health.Result {
 	cidrs, known := p.cidrs()
 	result := checkNetworkOverlap(cidrs)
 	if !known {
 		result.Message += " (assuming the default CIDRs)"
-		if result.Status == preflight.Failed {
-			result.Status = preflight.Warning
-		}
+		result = result.Tolerated()
 	}
 	return result
 }
 
-func checkNetworkOverlap(cidrs networks.Networks) preflight.Result {
+func checkNetworkOverlap(cidrs networks.Networks) health.Result {
 	return preflight.Networks(cidrs.All(), "move that network of the host out of the cluster's CIDRs, or create the cluster with other CIDRs")
 }
 
-func (p Preflight) checkAddress() preflight.Result {
-	const check = "address"
+func (p Preflight) checkAddress() health.Result {
 	cidrs, _ := p.cidrs()
 	if p.Config.NodeIP == "" && len(p.Cluster.Peers) == 0 {
-		return preflight.Warn(check, "the node's address depends on the route to the peers, and no peer is known", "run `noded preflight HOST` with the address of a peer")
+		return health.CheckAddress.Warn("the node's address depends on the route to the peers, and no peer is known", "run `noded preflight HOST` with the address of a peer")
 	}
 	address, reason, err := nodeIP(p.Config, cidrs.First(), p.Cluster.Peers)
 	switch {
 	case err != nil:
-		return preflight.Fail(check, err.Error(), "check `ip route get` for the address of a peer")
+		return health.CheckAddress.Fail(err.Error(), "check `ip route get` for the address of a peer")
 	case !isLocalAddress(address):
-		return preflight.Fail(check, fmt.Sprintf("no interface of this host has the address %s", address), "correct nodeIP in noded.yaml")
+		return health.CheckAddress.Fail(fmt.Sprintf("no interface of this host has the address %s", address), "correct nodeIP in noded.yaml")
 	}
-	return preflight.Pass(check, fmt.Sprintf("the node uses %s, %s", address, reason))
+	return health.CheckAddress.Pass(fmt.Sprintf("the node uses %s, %s", address, reason))
 }

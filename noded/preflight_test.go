@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 )
@@ -12,18 +12,18 @@ import (
 func TestPreflight_HostNetworkInsideTheServiceCIDR(t *testing.T) {
 	configureTestLink(t, "add 10.96.0.77/24")
 	var p Preflight
-	if got := p.checkNetworks(); got.Status != preflight.Warning {
+	if got := p.checkNetworks(); got.Status != health.StatusWarning {
 		t.Errorf("with unknown CIDRs: got %s (%v), want a warning", got.Status, got)
 	}
 	p.Cluster.Networks = networks.Default(networks.IPv4)
-	if got := p.checkNetworks(); got.Status != preflight.Failed || !strings.Contains(got.Message, "test0") {
+	if got := p.checkNetworks(); got.Status != health.StatusFailed || !strings.Contains(got.Message, "test0") {
 		t.Errorf("with the cluster's CIDRs: got %s (%v), want a failure that names the interface", got.Status, got)
 	}
 }
 
 func TestPreflight_NodeIPThatTheHostLacks(t *testing.T) {
 	configureTestLink(t, "add 203.0.113.17/24")
-	for nodeIP, want := range map[string]preflight.Status{"203.0.113.17": preflight.OK, "203.0.113.18": preflight.Failed, "": preflight.Warning} {
+	for nodeIP, want := range map[string]health.Status{"203.0.113.17": health.StatusOK, "203.0.113.18": health.StatusFailed, "": health.StatusWarning} {
 		if got := (Preflight{Config: config.Config{NodeIP: nodeIP}}).checkAddress(); got.Status != want {
 			t.Errorf("nodeIP %q: got %s (%v), want %s", nodeIP, got.Status, got, want)
 		}

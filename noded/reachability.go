@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
 )
 
@@ -39,16 +39,15 @@ func (r *Reachability) Problem() string {
 	return r.result().String()
 }
 
-func (r *Reachability) result() preflight.Result {
-	const check = "reachability"
-	result := preflight.Fail
+func (r *Reachability) result() health.Result {
+	result := health.CheckReachability.Fail
 	if r.Reachable {
 		if len(r.FailedPeers) == 0 {
-			return preflight.Pass(check, "a peer can connect to "+r.Address)
+			return health.CheckReachability.Pass("a peer can connect to " + r.Address)
 		}
-		result = preflight.Warn
+		result = health.CheckReachability.Warn
 	}
-	return result(check, fmt.Sprintf("controld at %s cannot connect to this node at %s (%s), so kubectl logs, exec and top fail there", strings.Join(r.FailedPeers, ", "), r.Address, r.Error),
+	return result(fmt.Sprintf("controld at %s cannot connect to this node at %s (%s), so kubectl logs, exec and top fail there", strings.Join(r.FailedPeers, ", "), r.Address, r.Error),
 		"open that port in the firewall, or set nodeIP in noded.yaml to an address that the peers reach and restart noded")
 }
 

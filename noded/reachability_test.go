@@ -4,18 +4,18 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
 func TestReachability_FailsOnlyIfNoPeerConnects(t *testing.T) {
 	for _, c := range []struct {
 		connects map[string]bool // Other peers do not answer.
-		status   preflight.Status
+		status   health.Status
 		text     string
 	}{
-		{map[string]bool{"a": true}, preflight.OK, ""},
-		{map[string]bool{"a": false, "c": true}, preflight.Warning, "at a cannot"},
-		{map[string]bool{"a": false, "c": false}, preflight.Failed, "at a, c cannot"},
+		{map[string]bool{"a": true}, health.StatusOK, ""},
+		{map[string]bool{"a": false, "c": true}, health.StatusWarning, "at a cannot"},
+		{map[string]bool{"a": false, "c": false}, health.StatusFailed, "at a, c cannot"},
 	} {
 		r := collectReachability("a", []string{"b", "c"}, func(peer string) *Reachability {
 			if reachable, answers := c.connects[peer]; answers {
@@ -23,7 +23,7 @@ func TestReachability_FailsOnlyIfNoPeerConnects(t *testing.T) {
 			}
 			return nil
 		})
-		if got := r.result(); got.Status != c.status || !strings.Contains(got.Message, c.text) || (r.Problem() != "") != (c.status == preflight.Failed) {
+		if got := r.result(); got.Status != c.status || !strings.Contains(got.Message, c.text) || (r.Problem() != "") != (c.status == health.StatusFailed) {
 			t.Errorf("%v: got %s (%v), want %s with %q", c.connects, got.Status, got, c.status, c.text)
 		}
 	}

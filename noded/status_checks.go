@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
-	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
 	"github.com/tripod-cluster/tripod/internal/host/kerneltables"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/noded/internal/diagnostics/hostcheck"
@@ -14,14 +13,14 @@ import (
 // hostWarnings repeats the preflight checks whose results explain failures of a node that is Ready.
 func (d *daemon) hostWarnings(ctx context.Context) (warnings []health.Warning) {
 	stateDir := d.config().StateDir
-	report := preflight.Report{hostcheck.ExecutableVolumes(filepath.Join(stateDir, "pods")), bootstrap.Paths{Root: stateDir}.CheckIdentity()}
+	report := health.Report{hostcheck.ExecutableVolumes(filepath.Join(stateDir, "pods")), bootstrap.Paths{Root: stateDir}.CheckIdentity()}
 	// Routes into the cluster's CIDRs are left out, because an operator or another CNI may route the pods.
-	report = append(report, preflight.Report{checkNetworkOverlap(d.startupCIDRs)}.With(preflight.Failed)...)
+	report = append(report, health.Report{checkNetworkOverlap(d.startupCIDRs)}.With(health.StatusFailed)...)
 	if settings, err := d.agent.RuntimeSettings(ctx); err == nil {
 		report = append(report, hostcheck.Mirrors(settings), hostcheck.Proxy(settings, d.apiPeers.Serving()))
 	}
 	for _, result := range report {
-		if result.Status != preflight.OK {
+		if result.Status != health.StatusOK {
 			warnings = append(warnings, health.New(health.HostSettingRisky, d.nodeName, result.String()).WithSubject(result.Check))
 		}
 	}

@@ -55,7 +55,7 @@ Exit codes:
 				return err
 			}
 			if err := adminKubeconfigWarning(time.Now()); err != nil { // The daemon cannot read this file.
-				report.AddFinding(doctor.CheckStatus, health.New(health.AdminKubeconfigExpiring, "", err.Error()))
+				report.AddFinding(health.CheckStatus, health.New(health.AdminKubeconfigExpiring, "", err.Error()))
 			}
 			if err := printer(c, output, report, report.WriteText); err != nil {
 				return err

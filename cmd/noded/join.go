@@ -16,7 +16,7 @@ import (
 	v1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/internal/auth/jointoken"
-	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/timesync"
 	"github.com/tripod-cluster/tripod/internal/timesync/joinclock"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
@@ -34,9 +34,9 @@ type joinFlags struct {
 
 // joinResult is the output of `noded join -o json`.
 type joinResult struct {
-	Changed  bool             `json:"changed"`
-	Node     string           `json:"node"`
-	Warnings preflight.Report `json:"warnings,omitempty"`
+	Changed  bool          `json:"changed"`
+	Node     string        `json:"node"`
+	Warnings health.Report `json:"warnings,omitempty"`
 }
 
 func joinCommand(load func() (config.Config, error)) *cobra.Command {
@@ -128,7 +128,7 @@ func (f joinFlags) join(ctx context.Context, line string, load func() (config.Co
 	o := bootstrap.Options{
 		CheckHost: func(ctx context.Context, cluster bootstrap.Cluster) error {
 			report := f.tolerate(noded.Preflight{Config: cfg, Cluster: cluster}.ForJoin(ctx), joined)
-			result.Warnings = report.With(preflight.Warning)
+			result.Warnings = report.With(health.StatusWarning)
 			return enforcePreflight(report, progress)
 		},
 		Running: func(ctx context.Context) (_ bootstrap.Running, err error) {
@@ -169,23 +169,19 @@ func checkIgnorable(checks []string) error {
 
 // tolerate turns the failures that must not stop this join into warnings. A host that has joined must always be able to
 // renew its certificate. Whether a missing sandbox image can be pulled is known only after noded has tried.
-func (f joinFlags) tolerate(report preflight.Report, joined bool) preflight.Report {
+func (f joinFlags) tolerate(report health.Report, joined bool) health.Report {
 	for i, r := range report {
-		if r.Status == preflight.Failed && (joined || r.Check == "sandbox-image" || slices.Contains(f.ignoredChecks, r.Check)) {
-			report[i].Status = preflight.Warning
+		if r.Status == health.StatusFailed && (joined || r.Check == "sandbox-image" || slices.Contains(f.ignoredChecks, r.Check)) {
+			report[i].Status = health.StatusWarning
 		}
 	}
 	return report
 }
 
-func enforcePreflight(report preflight.Report, progress io.Writer) error {
+func enforcePreflight(report health.Report, progress io.Writer) error {
 	var failed []string
-	for _, r := range report {
-		if r.Status == preflight.Failed {
-			failed = append(failed, r.Check)
-		} else if r.Status == preflight.OK && r.Check == "address" {
-			fmt.Fprintln(progress, r.Message)
-		}
+	for _, r := range report.With(health.StatusFailed) {
+		failed = append(failed, r.Check)
 	}
 	if err := report.Enforce(progress); err != nil {
 		return fmt.Errorf("this host has not joined, because preflight checks failed (%s): %w", strings.Join(slices.Compact(failed), ", "), err)
@@ -215,13 +211,13 @@ func (f joinFlags) toleratedPressure(joined bool) []v1.NodeConditionType {
 }
 
 // toleratedProblems returns warnings for the problems that did not stop a join.
-func toleratedProblems(s noded.Status) (report preflight.Report) {
+func toleratedProblems(s noded.Status) (report health.Report) {
 	const fix = "see `noded status`"
 	for _, pressure := range s.Pressures {
-		report = append(report, preflight.Warn("pressure", pressure, fix))
+		report = append(report, health.CheckPressure.Warn(pressure, fix))
 	}
 	if problem := s.Reachability.Problem(); problem != "" {
-		report = append(report, preflight.Warn("reachability", problem, fix))
+		report = append(report, health.CheckReachability.Warn(problem, fix))
 	}
 	return report
 }

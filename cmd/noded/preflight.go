@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"k8s.io/apimachinery/pkg/util/validation"
 
-	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
@@ -41,7 +41,7 @@ The exit status is 1 if a check failed. Warnings do not affect it.`,
 			}
 			cfg, err := load()
 			if err != nil {
-				return preflight.Report{preflight.Fail("configuration", err.Error(), "correct noded.yaml")}.Print(cmd.OutOrStdout(), output)
+				return health.Report{health.CheckConfiguration.Fail(err.Error(), "correct noded.yaml")}.Print(cmd.OutOrStdout(), output)
 			}
 			cluster := bootstrap.Paths{Root: cfg.StateDir}.SavedCluster()
 			if len(args) > 0 {
@@ -77,14 +77,13 @@ func peerArgument(argument string) (string, error) {
 }
 
 // checkNodeName only warns, because `noded join --node-name` can give another name.
-func checkNodeName(cfg config.Config) preflight.Result {
-	const check = "name"
+func checkNodeName(cfg config.Config) health.Result {
 	name, err := nodeName("", cfg)
 	if pair, loadErr := (bootstrap.Paths{Root: cfg.StateDir}).LoadClient(); loadErr == nil {
 		name, err = bootstrap.NodeName(pair)
 	}
 	if err != nil || len(validation.IsDNS1123Subdomain(name)) > 0 {
-		return preflight.Warn(check, fmt.Sprintf("%q is not a valid node name", name), "set a DNS name with hostnamectl, or join with --node-name")
+		return health.CheckName.Warn(fmt.Sprintf("%q is not a valid node name", name), "set a DNS name with hostnamectl, or join with --node-name")
 	}
-	return preflight.Pass(check, "the node's name is "+name)
+	return health.CheckName.Pass("the node's name is " + name)
 }

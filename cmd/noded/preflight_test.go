@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/noded"
 )
 
@@ -14,7 +14,7 @@ func TestJoinPreflight_StopsOnlyNewHosts(t *testing.T) {
 		ignored          []string
 		joined, wantStop bool
 	}{{nil, false, true}, {[]string{"kernel"}, false, true}, {[]string{"networks"}, false, false}, {nil, true, false}} {
-		report := joinFlags{ignoredChecks: c.ignored}.tolerate(preflight.Report{preflight.Fail("networks", "overlap", "fix")}, c.joined)
+		report := joinFlags{ignoredChecks: c.ignored}.tolerate(health.Report{health.CheckNetworks.Fail("overlap", "fix")}, c.joined)
 		if err := enforcePreflight(report, io.Discard); (err != nil) != c.wantStop {
 			t.Errorf("%+v: got %v", c, err)
 		}
@@ -42,7 +42,7 @@ func TestJoin_OnlyWarnsOfPressureAndReachabilityIfJoinedOrIgnored(t *testing.T) 
 			t.Errorf("%+v: got the problem %q and the tolerated pressure %v", c, problem, pressure)
 		}
 	}
-	if got := toleratedProblems(status).With(preflight.Warning); len(got) != 2 {
+	if got := toleratedProblems(status).With(health.StatusWarning); len(got) != 2 {
 		t.Errorf("got %v, want two warnings", got)
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
 // ignorableChecks are the checks whose failure leaves a complete plan and endangers no other host.
@@ -31,10 +31,10 @@ func (c *IgnoredChecks) String() string { return strings.Join(*c, ",") }
 func (*IgnoredChecks) Type() string { return "strings" }
 
 // apply turns the ignored failures in report into warnings, and returns it.
-func (c *IgnoredChecks) apply(report preflight.Report) preflight.Report {
+func (c *IgnoredChecks) apply(report health.Report) health.Report {
 	for i, result := range report {
-		if result.Status == preflight.Failed && slices.Contains(*c, result.Check) {
-			report[i].Status = preflight.Warning
+		if slices.Contains(*c, result.Check) {
+			report[i] = result.Tolerated()
 		}
 	}
 	return report

@@ -80,7 +80,7 @@ func (o InitOptions) createIdentity(ctx context.Context, svc *service) (peer.Ide
 		return peer.Identity{}, err
 	}
 	id, report := o.plan(ctx)
-	if err := enforce(o.IgnoredChecks.apply(report), o.Out); err != nil {
+	if err := o.IgnoredChecks.apply(report).Enforce(o.Out); err != nil {
 		return id, err
 	}
 	return o.found(id.Name, netip.MustParseAddr(id.Address), id.Cluster)

@@ -11,43 +11,42 @@ import (
 
 	"github.com/tripod-cluster/tripod/announce/pool"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
 // plan chooses and checks the name, address and networks of a new cluster's first peer. It changes nothing.
-func (o InitOptions) plan(ctx context.Context) (peer.Identity, preflight.Report) {
+func (o InitOptions) plan(ctx context.Context) (peer.Identity, health.Report) {
 	id, report := chooseNameAndAddress(o.Config, o.Name, o.Advertise, o.Cluster.VIP, "")
 	if err := checkNoEarlierPeer(o.Config.StateDir, peer.AdminKubeconfig); err != nil {
-		report = append(report, failedCheck("earlier-state", err, ""))
+		report = append(report, failedCheck(health.CheckEarlierState, err, ""))
 	}
 	if err := o.Security.validate(); err != nil {
-		report = append(report, failedCheck("settings", err, "see `controld init --help`"))
+		report = append(report, failedCheck(health.CheckSettings, err, "see `controld init --help`"))
 	}
 	if _, err := o.PKI.firstGeneration(o.Config.StateDir, time.Now()); err != nil {
-		report = append(report, failedCheck("certificates", err, "see `controld init --help`"))
+		report = append(report, failedCheck(health.CheckCertificates, err, "see `controld init --help`"))
 	}
 	address, err := netip.ParseAddr(id.Address)
 	if err != nil { // the address check has failed, and the remaining checks depend on it
 		return id, report
 	}
 	if id.Cluster, err = o.cluster(address); err != nil {
-		return id, append(report, failedCheck("settings", err, "see `controld init --help` for the network flags"))
+		return id, append(report, failedCheck(health.CheckSettings, err, "see `controld init --help` for the network flags"))
 	}
 	report = append(report, newNetworksCheck(id.Cluster))
 	if vip := id.Cluster.VIP; vip != "" {
-		result := preflight.Pass("virtual-ip", "no machine uses "+vip)
+		result := health.CheckVirtualIP.Pass("no machine uses " + vip)
 		if err := vipFree(ctx, vip); err != nil {
-			result = failedCheck("virtual-ip", err, "check that the interface on the virtual IP's network is up")
+			result = failedCheck(health.CheckVirtualIP, err, "check that the interface on the virtual IP's network is up")
 		}
 		report = append(report, result)
 	}
 	if len(o.LoadBalancerAddresses) > 0 {
-		const check = "load-balancer"
-		result := preflight.Pass(check, "LoadBalancer Services will get addresses from "+strings.Join(o.LoadBalancerAddresses, ", "))
+		result := health.CheckLoadBalancerRange.Pass("LoadBalancer Services will get addresses from " + strings.Join(o.LoadBalancerAddresses, ", "))
 		if err := o.checkLoadBalancerAddresses(id.Cluster); err != nil {
-			result = failedCheck(check, err, "correct --load-balancer-addresses")
+			result = failedCheck(health.CheckLoadBalancerRange, err, "correct --load-balancer-addresses")
 		} else if o.loadBalancerRangeContains(address) {
-			result = preflight.Warn(check, "the load balancer range contains this host's address "+id.Address+", so it may also contain addresses of other machines",
+			result = health.CheckLoadBalancerRange.Warn("the load balancer range contains this host's address "+id.Address+", so it may also contain addresses of other machines",
 				"use only free addresses in --load-balancer-addresses")
 		}
 		report = append(report, result)
@@ -56,10 +55,10 @@ func (o InitOptions) plan(ctx context.Context) (peer.Identity, preflight.Report)
 }
 
 // newNetworksCheck is stricter than existingNetworksCheck, because a new cluster can still choose other CIDRs.
-func newNetworksCheck(cluster peer.Cluster) preflight.Result {
+func newNetworksCheck(cluster peer.Cluster) health.Result {
 	const override = "to keep the ranges, pass --ignore-preflight-errors networks"
 	result := networksCheck(cluster, "choose other ranges with --service-cidr and --cluster-cidr")
-	if result.Status == preflight.Failed {
+	if result.Status == health.StatusFailed {
 		result.Fix += "; " + override
 		return result
 	}
@@ -69,7 +68,7 @@ func newNetworksCheck(cluster peer.Cluster) preflight.Result {
 		err = checkHostNetworks(n, own)
 	}
 	if err != nil {
-		return failedCheck(result.Check, err, override)
+		return failedCheck(health.CheckNetworks, err, override)
 	}
 	return result
 }

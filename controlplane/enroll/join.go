@@ -69,7 +69,7 @@ func EnsureJoined(ctx context.Context, o JoinOptions) (Outcome, error) {
 		return Outcome{}, err
 	}
 	plan, report := o.plan(ctx, id)
-	if err := enforce(report, o.Out); err != nil {
+	if err := report.Enforce(o.Out); err != nil {
 		return Outcome{}, err
 	}
 	if plan.client.nonce, err = o.nonceFile().ensure(); err != nil {

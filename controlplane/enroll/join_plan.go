@@ -6,7 +6,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/auth/jointoken"
-	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
 // joinPlan is a join that the cluster has accepted, but that has changed nothing yet.
@@ -18,10 +18,10 @@ type joinPlan struct {
 
 // plan asks the cluster whether it would admit this host, and checks the host against the answer. id is the identity of an
 // unfinished join, or zero to choose a new one. The plan is incomplete if a check failed.
-func (o JoinOptions) plan(ctx context.Context, id peer.Identity) (joinPlan, preflight.Report) {
-	var report preflight.Report
-	failed := func(err error) (joinPlan, preflight.Report) {
-		return joinPlan{}, append(report, failedCheck("cluster", err, "correct this, and run the command again"))
+func (o JoinOptions) plan(ctx context.Context, id peer.Identity) (joinPlan, health.Report) {
+	var report health.Report
+	failed := func(err error) (joinPlan, health.Report) {
+		return joinPlan{}, append(report, failedCheck(health.CheckCluster, err, "correct this, and run the command again"))
 	}
 	token, host, err := parsePeerToken(o.Line)
 	if err != nil {
@@ -49,6 +49,6 @@ func (o JoinOptions) plan(ctx context.Context, id peer.Identity) (joinPlan, pref
 	}
 	id.Cluster = response.Cluster
 	return joinPlan{id, client, response}, append(report,
-		preflight.Pass("cluster", fmt.Sprintf("%s accepts the token, the name and the address, and the clocks agree", host)),
+		health.CheckCluster.Pass(fmt.Sprintf("%s accepts the token, the name and the address, and the clocks agree", host)),
 		existingNetworksCheck(id), proxyCheck(id))
 }

@@ -9,23 +9,11 @@ import (
 	"os"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostidentity"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
-)
-
-const (
-	// minFree is the space, in bytes, below which a store is not started: raft-wal
-	// preallocates segments of 64 MiB, and a snapshot needs room beside the log.
-	minFree = 512 << 20
-	// recommendedFree leaves room for a bundle above the 2 GiB that the supply keeps free.
-	recommendedFree = 4 << 30
-	// recommendedFsync is low because every write waits for an fsync on a quorum of the peers.
-	recommendedFsync = 10 * time.Millisecond
-
-	addressCheck = "address"
 )
 
 var errNotRoot = errors.New("this needs access to controld's certificates and service: run it as root")
@@ -36,16 +24,16 @@ type fixableError struct{ problem, fix string }
 func (e fixableError) Error() string { return e.problem + ": " + e.fix }
 
 // failedCheck turns an error into a result. It uses fix unless the error has its own.
-func failedCheck(check string, err error, fix string) preflight.Result {
+func failedCheck(check health.Check, err error, fix string) health.Result {
 	if fixable, ok := errors.AsType[fixableError](err); ok {
-		return preflight.Fail(check, fixable.problem, fixable.fix)
+		return check.Fail(fixable.problem, fixable.fix)
 	}
-	return preflight.Fail(check, err.Error(), fix)
+	return check.Fail(err.Error(), fix)
 }
 
 // resultError returns the error of a failed check, or nil.
-func resultError(result preflight.Result) error {
-	if result.Status != preflight.Failed {
+func resultError(result health.Result) error {
+	if result.Status != health.StatusFailed {
 		return nil
 	}
 	return fixableError{result.Message, result.Fix}
@@ -53,7 +41,7 @@ func resultError(result preflight.Result) error {
 
 // Preflight runs the checks of Init, or those of Join if joinLine (TOKEN@HOST) is not empty. On a peer, it checks the host
 // against the peer's identity instead. It changes nothing.
-func Preflight(ctx context.Context, o InitOptions, joinLine string) (preflight.Report, error) {
+func Preflight(ctx context.Context, o InitOptions, joinLine string) (health.Report, error) {
 	if os.Geteuid() != 0 {
 		return nil, errNotRoot
 	}
@@ -62,7 +50,7 @@ func Preflight(ctx context.Context, o InitOptions, joinLine string) (preflight.R
 		return nil, err
 	}
 	defer svc.close()
-	var report preflight.Report
+	var report health.Report
 	switch id, err := peer.ReadIdentity(o.Config.StateDir); {
 	case err == nil:
 		report = append(identityChecks(o.Config, id), existingNetworksCheck(id), proxyCheck(id))
@@ -76,16 +64,6 @@ func Preflight(ctx context.Context, o InitOptions, joinLine string) (preflight.R
 	return o.IgnoredChecks.apply(append(hostChecks(o.Config, svc.active(ctx)), report...)), nil
 }
 
-// enforce prints the chosen address and the warnings, and returns the failures.
-func enforce(report preflight.Report, out io.Writer) error {
-	for _, result := range report.With(preflight.OK) {
-		if result.Check == addressCheck {
-			fmt.Fprintln(out, result.Message)
-		}
-	}
-	return report.Enforce(out)
-}
-
 // checkHost fails if the service could not start on this host, and prints the warnings.
 func checkHost(c peer.Config, running bool, ignored IgnoredChecks, out io.Writer) error {
 	if os.Geteuid() != 0 {
@@ -95,12 +73,12 @@ func checkHost(c peer.Config, running bool, ignored IgnoredChecks, out io.Writer
 }
 
 // hostChecks runs the checks that do not depend on a cluster.
-func hostChecks(c peer.Config, running bool) preflight.Report {
-	report := preflight.Report{
+func hostChecks(c peer.Config, running bool) health.Report {
+	report := health.Report{
 		preflight.Release(""),
 		preflight.Clock(),
-		preflight.DiskSpace(c.StateDir, minFree, recommendedFree),
-		preflight.FsyncLatency(c.StateDir, recommendedFsync),
+		preflight.DiskSpace("", c.StateDir, health.PeerRequiredBytes, health.PeerRecommendedBytes),
+		preflight.FsyncLatency(health.CheckFsyncLatency, "", c.StateDir, health.PeerRecommendedFsync),
 	}
 	if running { // our own service holds the ports
 		return report
@@ -112,9 +90,9 @@ func hostChecks(c peer.Config, running bool) preflight.Report {
 		if p.key == "etcdPort" && c.EtcdDisabled() {
 			continue
 		}
-		result := preflight.Pass("port", fmt.Sprintf("port %d (%s) is free", p.port, p.key))
+		result := health.CheckPort.Pass(fmt.Sprintf("port %d (%s) is free", p.port, p.key))
 		if err := checkPort(p.address, p.port, p.key); err != nil {
-			result = failedCheck("port", err, "")
+			result = failedCheck(health.CheckPort, err, "")
 		}
 		report = append(report, result)
 	}
@@ -126,54 +104,50 @@ func checkPort(host string, port int, key string) error {
 }
 
 // chooseNameAndAddress returns an identity with only the name and address of a new peer. It is incomplete if a check failed.
-func chooseNameAndAddress(c peer.Config, name, advertise, vip, remote string) (peer.Identity, preflight.Report) {
+func chooseNameAndAddress(c peer.Config, name, advertise, vip, remote string) (peer.Identity, health.Report) {
 	name, err := c.NewPeerName(name)
-	report := preflight.Report{preflight.Pass("name", "this peer will be named "+name)}
+	report := health.Report{health.CheckName.Pass("this peer will be named " + name)}
 	if err != nil {
-		report[0] = failedCheck("name", err, "alternatively, rename the host with `hostnamectl`")
+		report[0] = failedCheck(health.CheckName, err, "alternatively, rename the host with `hostnamectl`")
 	}
 	address, reason, err := chooseAddress(first(advertise, c.AdvertiseAddress), vip, remote)
 	if err != nil {
-		return peer.Identity{}, append(report, failedCheck(addressCheck, err, "set --advertise to an address of this host"))
+		return peer.Identity{}, append(report, failedCheck(health.CheckAddress, err, "set --advertise to an address of this host"))
 	}
 	return peer.Identity{Name: name, Address: address.String()}, append(report,
-		preflight.Pass(addressCheck, fmt.Sprintf("this peer will use the address %s (%s)", address, reason)),
+		health.CheckAddress.Pass(fmt.Sprintf("this peer will use the address %s (%s)", address, reason)),
 		preflight.MachineIdentity("", preflight.MachineID(""), c.StateDir, ""))
 }
 
 // identityChecks compares an existing peer's identity with this host.
-func identityChecks(c peer.Config, id peer.Identity) preflight.Report {
-	report := preflight.Report{hostidentity.Check(c.StateDir, id, preflight.MachineID(""))}
+func identityChecks(c peer.Config, id peer.Identity) health.Report {
+	report := health.Report{hostidentity.Check(c.StateDir, id, preflight.MachineID(""))}
 	switch {
 	case report.Err() != nil: // on a clone, the advice below would remove the original
 		return report
 	case hostidentity.LacksAddress(id):
-		return append(report, preflight.Fail(addressCheck, fmt.Sprintf("this host no longer has %s, the address of the peer %s", id.Address, id.Name),
+		return append(report, health.CheckAddress.Fail(fmt.Sprintf("this host no longer has %s, the address of the peer %s", id.Address, id.Name),
 			"give it back, or run `controld readdress "+id.Address+"=NEW`; on a clone, only run `controld reset --yes`"))
 	}
-	return append(report, preflight.Pass(addressCheck, "this peer uses the address "+id.Address+" (chosen when it became a peer)"))
+	return append(report, health.CheckAddress.Pass("this peer uses the address "+id.Address+" (chosen when it became a peer)"))
 }
 
-func networksCheck(cluster peer.Cluster, fix string) preflight.Result {
+func networksCheck(cluster peer.Cluster, fix string) health.Result {
 	n, err := cluster.Networks()
 	if err != nil {
-		return failedCheck("networks", err, fix)
+		return failedCheck(health.CheckNetworks, err, fix)
 	}
 	return preflight.Networks(n.All(), fix)
 }
 
 // existingNetworksCheck only warns, because the cluster's CIDRs cannot change any more, and a peer works as long as its own
 // address is outside them. The cluster checks that address when the host joins.
-func existingNetworksCheck(id peer.Identity) preflight.Result {
-	result := networksCheck(id.Cluster, "if this host needs that network, move it out of the cluster's pod and Service CIDRs")
-	if result.Status == preflight.Failed {
-		result.Status = preflight.Warning
-	}
-	return result
+func existingNetworksCheck(id peer.Identity) health.Result {
+	return networksCheck(id.Cluster, "if this host needs that network, move it out of the cluster's pod and Service CIDRs").Tolerated()
 }
 
 // proxyCheck examines the operator's shell. controld itself never uses a proxy for addresses of the cluster.
-func proxyCheck(id peer.Identity) preflight.Result {
+func proxyCheck(id peer.Identity) health.Result {
 	hosts := slices.DeleteFunc([]string{id.Cluster.VIP, id.Address}, func(host string) bool { return host == "" })
 	return preflight.Proxy("kubectl in this shell", os.Environ(), hosts, "in the shell's environment")
 }

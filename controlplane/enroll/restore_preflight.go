@@ -7,12 +7,12 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostidentity"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readdress"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
 // checkKeptFiles fails if a file that a restore or recovery keeps would prevent controld from starting afterwards.
 func checkKeptFiles(stateDir string, id peer.Identity, machineID string) error {
-	identityErr := preflight.Report{hostidentity.Check(stateDir, id, machineID)}.Err()
+	identityErr := health.Report{hostidentity.Check(stateDir, id, machineID)}.Err()
 	_, historyErr := readdress.Open(stateDir, id)
 	if err := errors.Join(identityErr, historyErr); err != nil {
 		return fmt.Errorf("nothing was changed, because controld would not start afterwards: %w", err)

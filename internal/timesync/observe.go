@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
 	"github.com/tripod-cluster/tripod/internal/host/hosttool"
 )
@@ -48,7 +49,7 @@ func Local() Host {
 			_ = unix.ClockGettime(unix.CLOCK_BOOTTIME, &now) // Every supported kernel has this clock.
 			return time.Duration(now.Nano())
 		},
-		synchronized: func() bool { return preflight.Clock().Status == preflight.OK },
+		synchronized: func() bool { return preflight.Clock().Status == health.StatusOK },
 	}
 }
 

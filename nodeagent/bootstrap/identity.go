@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
 	"github.com/tripod-cluster/tripod/pki"
 )
@@ -100,10 +101,9 @@ func (p Paths) CertifiedAddresses() (addresses []netip.Addr) {
 
 // CheckIdentity is the preflight check for a cloned node. It fails if the state was created on another machine and this
 // host lacks the node's address. With that address, the host was reinstalled or repaired, and the check only warns.
-func (p Paths) CheckIdentity() preflight.Result { return p.checkIdentity(identityOf(machine{})) }
+func (p Paths) CheckIdentity() health.Result { return p.checkIdentity(identityOf(machine{})) }
 
-func (p Paths) checkIdentity(current machineIdentity) preflight.Result {
-	const check = "machine-identity"
+func (p Paths) checkIdentity(current machineIdentity) health.Result {
 	recorded := p.recordedIdentity()
 	if !recorded.contradicts(current) {
 		return preflight.MachineIdentity(recorded.MachineID, current.MachineID, p.Root, "")
@@ -112,13 +112,13 @@ func (p Paths) checkIdentity(current machineIdentity) preflight.Result {
 	fix := fmt.Sprintf("on a clone, run `noded reset`, give the host its own name, and run `noded join`; "+
 		"if this is the only host with this state, delete %s and run `systemctl restart noded`", p.identityFile())
 	if slices.ContainsFunc(p.CertifiedAddresses(), hostHasAddress) {
-		return preflight.Warn(check, message+", but this host has the node's address, so noded records the new identity when it reaches the cluster", fix)
+		return health.CheckMachineIdentity.Warn(message+", but this host has the node's address, so noded records the new identity when it reaches the cluster", fix)
 	}
-	return preflight.Fail(check, message+", so this host appears to be a clone and must not act as that node", fix)
+	return health.CheckMachineIdentity.Fail(message+", so this host appears to be a clone and must not act as that node", fix)
 }
 
 // CloneError returns an error with the fix if CheckIdentity fails.
-func (p Paths) CloneError() error { return preflight.Report{p.CheckIdentity()}.Err() }
+func (p Paths) CloneError() error { return health.Report{p.CheckIdentity()}.Err() }
 
 func hostHasAddress(address netip.Addr) bool {
 	all, _ := net.InterfaceAddrs() // On error, the address counts as another host's.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -32,18 +32,18 @@ func TestCheckIdentity_DistinguishesClonesFromReinstalledHosts(t *testing.T) {
 	for _, c := range []struct {
 		name, nodeIP string
 		current      machineIdentity
-		want         preflight.Status
+		want         health.Status
 	}{
-		{"changed address", remoteAddress, original, preflight.OK},
-		{"unreadable system UUID", remoteAddress, machineIdentity{"id", ""}, preflight.OK},
-		{"reinstalled host", localAddress, machineIdentity{"new", "uuid"}, preflight.Warning},
-		{"copied state", remoteAddress, machineIdentity{"new", ""}, preflight.Failed},
-		{"cloned virtual machine", remoteAddress, machineIdentity{"id", "new"}, preflight.Failed},
+		{"changed address", remoteAddress, original, health.StatusOK},
+		{"unreadable system UUID", remoteAddress, machineIdentity{"id", ""}, health.StatusOK},
+		{"reinstalled host", localAddress, machineIdentity{"new", "uuid"}, health.StatusWarning},
+		{"copied state", remoteAddress, machineIdentity{"new", ""}, health.StatusFailed},
+		{"cloned virtual machine", remoteAddress, machineIdentity{"id", "new"}, health.StatusFailed},
 	} {
 		p := Paths{t.TempDir()}
 		must(t, os.Mkdir(p.Root+"/pki", 0o700))
 		writeServingCertificate(t, p, c.nodeIP)
-		if got := p.checkIdentity(c.current); got.Status != preflight.OK {
+		if got := p.checkIdentity(c.current); got.Status != health.StatusOK {
 			t.Errorf("%s, with the state of an earlier release: got %v, want ok", c.name, got)
 		}
 		must(t, p.saveIdentity(original))
@@ -52,7 +52,7 @@ func TestCheckIdentity_DistinguishesClonesFromReinstalledHosts(t *testing.T) {
 			t.Errorf("%s: got %s (%v), want %s", c.name, got.Status, got, c.want)
 		}
 		must(t, p.refreshIdentity(c.current))
-		if got := p.checkIdentity(c.current); got.Status != preflight.OK {
+		if got := p.checkIdentity(c.current); got.Status != health.StatusOK {
 			t.Errorf("%s, after a refresh: got %v, want ok", c.name, got)
 		}
 	}

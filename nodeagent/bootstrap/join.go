@@ -20,6 +20,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
@@ -292,7 +293,7 @@ func (j *joiner) reach(ctx context.Context) error {
 
 // clockTolerance is how far the clocks may be apart: certificates and tokens
 // are judged by both.
-const clockTolerance = time.Minute
+const clockTolerance = health.MaxJoinClockOffset
 
 // clock compares this host's clock with the server's. The answer's time is not
 // authenticated when the certificate could not be verified: it only words an error.

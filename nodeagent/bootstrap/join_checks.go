@@ -8,6 +8,7 @@ import (
 
 	v1 "k8s.io/api/core/v1"
 
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
@@ -33,17 +34,17 @@ func (p Paths) SavedCluster() (c Cluster) {
 
 // CheckPeer is the preflight check that a peer (HOST:PORT) answers and that its clock agrees with this host's. It tries
 // the servers in order.
-func CheckPeer(ctx context.Context, servers []string) preflight.Report {
-	const check, timeout = "peer", 5 * time.Second
-	var report preflight.Report
+func CheckPeer(ctx context.Context, servers []string) health.Report {
+	const timeout = 5 * time.Second
+	var report health.Report
 	for _, server := range servers {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		remote, local, err := serverTime(ctx, server)
 		cancel()
 		if err == nil {
-			return preflight.Report{preflight.Pass(check, server+" answers"), preflight.ClockOffset(local, remote, server)}
+			return health.Report{health.CheckPeer.Pass(server + " answers"), preflight.ClockOffset(local, remote, server)}
 		}
-		report = preflight.Report{preflight.Fail(check, "cannot reach the cluster at "+server+": "+err.Error(), "check that controld runs there and that no firewall blocks the port")}
+		report = health.Report{health.CheckPeer.Fail("cannot reach the cluster at "+server+": "+err.Error(), "check that controld runs there and that no firewall blocks the port")}
 	}
 	return report
 }
@@ -53,7 +54,7 @@ func (j *joiner) cloneError() error {
 	if _, err := LoadPair(j.paths.ClientCert()); err != nil {
 		return nil
 	}
-	return preflight.Report{j.paths.checkIdentity(identityOf(j.Host))}.Err()
+	return health.Report{j.paths.checkIdentity(identityOf(j.Host))}.Err()
 }
 
 func (j *joiner) checkHost(ctx context.Context, cluster Cluster) error {

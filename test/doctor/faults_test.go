@@ -52,7 +52,7 @@ func TestDoctor_NamesEachFault(t *testing.T) {
 
 // testHealthy runs the command on all peers at the same time.
 func testHealthy(t *testing.T) {
-	for _, out := range doctor.Map([]int{1, 2, 3}, func(host int) string { return fmt.Sprint(bed.Host(host).Try("controld doctor; echo exit code 0")) }) {
+	for _, out := range health.Map([]int{1, 2, 3}, func(host int) string { return fmt.Sprint(bed.Host(host).Try("controld doctor; echo exit code 0")) }) {
 		if !strings.Contains(out, "No problems found.\nexit code 0") || strings.Contains(out, "Skipped:") {
 			t.Errorf("got\n%s\nwant no findings and no skipped checks", out)
 		}
@@ -60,7 +60,7 @@ func testHealthy(t *testing.T) {
 	for range 5 {
 		testbed.Must(t, checkHealthy(diagnose(t, 1)))
 	}
-	expectPassed(t, expectFindings(t), doctor.CheckPodNetwork, 12) // There are six directions in two IP families.
+	expectPassed(t, expectFindings(t), health.CheckPodNetwork, 12) // There are six directions in two IP families.
 }
 
 func testFullDisk(t *testing.T) {
@@ -88,7 +88,7 @@ func testCutCable(t *testing.T) {
 	t.Cleanup(func() { bed.Host(3).Heal(t) })
 	bed.Host(3).Cut(t)
 	report := expectFindings(t, finding{health.HostUnreachable, 3, bed.Host(3).Addr(), "cable"})
-	expectPassed(t, report, doctor.CheckPodNetwork, 4)
+	expectPassed(t, report, health.CheckPodNetwork, 4)
 	testbed.Must(t, checkFindings(diagnose(t, 3), []finding{{health.LinkDown, 3, "eth0", "cable"}}))
 }
 
@@ -120,14 +120,14 @@ func testForeignFirewallRule(t *testing.T) {
 		t.Error("got a finding for the rule in INPUT, want none because it dropped nothing")
 	}
 	bed.Host(2).Run(t, fix)
-	expectPassed(t, diagnose(t, 1), doctor.CheckPodNetwork, 12)
+	expectPassed(t, diagnose(t, 1), health.CheckPodNetwork, 12)
 }
 
 func (s *site) testDeadUpstreamDNS(t *testing.T) {
 	s.dnsIsDead.Store(true)
 	defer s.dnsIsDead.Store(false)
 	report := expectFindings(t, finding{health.UpstreamDNSUnreachable, 0, bed.Cluster().Gateway(), "/etc/resolv.conf"})
-	expectPassed(t, report, doctor.CheckClusterDNS, 3)
+	expectPassed(t, report, health.CheckClusterDNS, 3)
 }
 
 func (s *site) testBrokenWebhook(t *testing.T) {
@@ -167,9 +167,9 @@ func testLostQuorum(t *testing.T) {
 		bed.Host(1).Run(t, step)
 		bed.Host(1).Await(t, "controld status -o json | grep quorum-lost")
 		report := expectFindings(t, finding{health.QuorumLost, 0, "quorum", "start controld"}, finding{health.DaemonUnreachable, 0, bed.Host(3).Addr(), "systemctl start controld"})
-		expectPassed(t, report, doctor.CheckPodNetwork, 12)
-		expectPassed(t, report, doctor.CheckClusterDNS, 3)
-		expectPassed(t, report, doctor.CheckVolumes, 3)
+		expectPassed(t, report, health.CheckPodNetwork, 12)
+		expectPassed(t, report, health.CheckClusterDNS, 3)
+		expectPassed(t, report, health.CheckVolumes, 3)
 	}
 }
 

@@ -116,9 +116,9 @@ func awaitHealthy(t *testing.T) {
 	poll.UntilNoError(t, 2*time.Minute, "the fleet is healthy", func() error { return checkHealthy(diagnose(t, 1)) }, poll.Every(2*time.Second))
 }
 
-func expectPassed(t *testing.T, report doctor.Report, name doctor.Check, want int) {
+func expectPassed(t *testing.T, report doctor.Report, name health.Check, want int) {
 	t.Helper()
-	if got := report.Checks[slices.Index(doctor.Checks, name)]; got.Passed != want {
+	if got := report.Checks[slices.Index(health.PhaseDoctor.Checks(), name)]; got.Passed != want {
 		t.Errorf("got %+v, want %d passed", got, want)
 	}
 }

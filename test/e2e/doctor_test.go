@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
 // This test enters no stage, because other tests break pods and pools on purpose. test/doctor injects the faults.
@@ -20,10 +21,10 @@ func TestDoctor_HealthyFleet(t *testing.T) {
 		return err
 	})
 	var report doctor.Report
-	if err := json.Unmarshal([]byte(out), &report); err != nil || len(report.Findings) > 0 || len(report.Checks) != len(doctor.Checks) {
+	if err := json.Unmarshal([]byte(out), &report); err != nil || len(report.Findings) > 0 || len(report.Checks) != len(health.PhaseDoctor.Checks()) {
 		t.Fatalf("got the error %v and\n%s\nwant all checks and no findings", err, out)
 	}
-	withoutTargets := []doctor.Check{doctor.CheckUpstreamDNS, doctor.CheckLoadBalancers, doctor.CheckImagePull, doctor.CheckWebhooks, doctor.CheckAggregatedAPIs}
+	withoutTargets := []health.Check{health.CheckUpstreamDNS, health.CheckLoadBalancers, health.CheckImagePull, health.CheckWebhooks, health.CheckAggregatedAPIs}
 	for _, check := range report.Checks {
 		if passed := check.Passed > 0 && check.Skipped == 0; !passed && (!slices.Contains(withoutTargets, check.Name) || len(check.Skips) == 0) {
 			t.Errorf("got %+v, want the check to pass, or to say that it has no target", check)

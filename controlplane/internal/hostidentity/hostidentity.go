@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
 	"github.com/tripod-cluster/tripod/pki"
 )
@@ -27,24 +28,23 @@ func File(stateDir string) string { return filepath.Join(stateDir, "machine-id")
 func uuidFile(stateDir string) string { return filepath.Join(stateDir, "pki", "system-uuid") }
 
 // Check fails if this host, whose machine ID is given, may be a clone of the peer.
-func Check(stateDir string, id peer.Identity, machineID string) preflight.Result {
-	const check = "machine-identity"
+func Check(stateDir string, id peer.Identity, machineID string) health.Result {
 	fix := "on a clone, run `controld reset --yes`, which does not affect the original; if this host replaces " + id.Name +
 		" and the original will never start again, delete " + File(stateDir) + " and run `systemctl restart controld`"
 	recordedID, isRecorded := readLine(File(stateDir))
 	recordedUUID, _ := readLine(uuidFile(stateDir))
 	switch uuid := systemUUID(); {
 	case recordedID == cloneMarker:
-		return preflight.Fail(check, "another host has answered as the peer "+id.Name+", so this host appears to be a clone", fix)
+		return health.CheckMachineIdentity.Fail("another host has answered as the peer "+id.Name+", so this host appears to be a clone", fix)
 	case isRecorded && recordedUUID != "" && uuid != "" && uuid != recordedUUID:
-		return preflight.Fail(check, stateDir+" was created on a machine with another system UUID, so this host appears to be a clone", fix)
+		return health.CheckMachineIdentity.Fail(stateDir+" was created on a machine with another system UUID, so this host appears to be a clone", fix)
 	}
 	return preflight.MachineIdentity(recordedID, machineID, stateDir, fix)
 }
 
 // Record stores the machine ID and the system UUID, provided that this host has the peer's address and passes Check.
 func Record(stateDir string, id peer.Identity, machineID string) error {
-	if LacksAddress(id) || Check(stateDir, id, machineID).Status == preflight.Failed {
+	if LacksAddress(id) || Check(stateDir, id, machineID).Status == health.StatusFailed {
 		return nil
 	}
 	recordedID, isRecorded := readLine(File(stateDir))

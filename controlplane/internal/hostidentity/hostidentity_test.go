@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
 func TestCheck_RefusesAnotherMachineUntilConfirmed(t *testing.T) {
@@ -24,22 +24,22 @@ func TestCheck_RefusesAnotherMachineUntilConfirmed(t *testing.T) {
 	for _, start := range []struct {
 		name, address, machineID, uuid string
 		before                         func(dir string) error
-		want                           preflight.Status
+		want                           health.Status
 	}{
-		{"state without a record", absent, "x", "x", nil, preflight.OK},
-		{"a release that records no UUID", present, "a", "", nil, preflight.OK},
-		{"the original", present, "a", "u", nil, preflight.OK},
-		{"the original without its address", absent, "a", "U", nil, preflight.OK},
-		{"the original without its UUID", present, "a", "", nil, preflight.OK},
-		{"a clone", absent, "b", "v", nil, preflight.Failed},
-		{"a clone with the machine ID", absent, "a", "v", nil, preflight.Failed},
-		{"a clone with the address", present, "b", "", nil, preflight.Failed},
-		{"a clone with both", present, "a", "v", nil, preflight.Failed},
-		{"that clone again", present, "a", "v", nil, preflight.Failed},
-		{"a confirmed spare server", present, "a", "w", confirm, preflight.OK},
-		{"the spare server again", present, "a", "w", nil, preflight.OK},
-		{"the former server", present, "a", "u", nil, preflight.Failed},
-		{"a known clone that takes the address", present, "a", "w", MarkClone, preflight.Failed},
+		{"state without a record", absent, "x", "x", nil, health.StatusOK},
+		{"a release that records no UUID", present, "a", "", nil, health.StatusOK},
+		{"the original", present, "a", "u", nil, health.StatusOK},
+		{"the original without its address", absent, "a", "U", nil, health.StatusOK},
+		{"the original without its UUID", present, "a", "", nil, health.StatusOK},
+		{"a clone", absent, "b", "v", nil, health.StatusFailed},
+		{"a clone with the machine ID", absent, "a", "v", nil, health.StatusFailed},
+		{"a clone with the address", present, "b", "", nil, health.StatusFailed},
+		{"a clone with both", present, "a", "v", nil, health.StatusFailed},
+		{"that clone again", present, "a", "v", nil, health.StatusFailed},
+		{"a confirmed spare server", present, "a", "w", confirm, health.StatusOK},
+		{"the spare server again", present, "a", "w", nil, health.StatusOK},
+		{"the former server", present, "a", "u", nil, health.StatusFailed},
+		{"a known clone that takes the address", present, "a", "w", MarkClone, health.StatusFailed},
 	} {
 		must(os.WriteFile(firmware, []byte(start.uuid+"\n"), 0o600))
 		if start.before != nil {

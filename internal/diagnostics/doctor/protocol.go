@@ -1,3 +1,7 @@
+// Package doctor defines the requests that a peer sends to the hosts for `controld doctor`, and the command's report.
+//
+// controlplane/internal/diagnostics/diagnosis coordinates a run, and noded/internal/diagnostics/nodeprobe runs the probes
+// on a node. Hosts may run different releases, so fields may be added to these types, but not changed.
 package doctor
 
 import (
@@ -44,7 +48,7 @@ type Inspection struct {
 	// Started and Finished are read from the daemon's clock.
 	Started  time.Time `json:"started"`
 	Finished time.Time `json:"finished"`
-	Results  []Result  `json:"results"`
+	Results  Results   `json:"results"`
 	// Announced lists the LoadBalancer addresses that a node announces on an L2 network.
 	Announced []netip.Addr `json:"announced,omitempty"`
 	// VIP is nil for a node, and for a peer with an earlier release.
@@ -75,7 +79,7 @@ type Endpoint struct {
 	Addresses []netip.Addr `json:"addresses,omitempty"`
 	MTU       int          `json:"mtu,omitempty"`
 	// Results explain why there are no addresses.
-	Results []Result `json:"results,omitempty"`
+	Results Results `json:"results,omitempty"`
 }
 
 // ProbeRequest lists the targets of a node's probes.
@@ -114,7 +118,7 @@ type Image struct {
 
 // ProbeResponse holds the outcomes of a ProbeRequest.
 type ProbeResponse struct {
-	Results []Result `json:"results"`
+	Results Results `json:"results"`
 	// LargestPacket has the size of the largest IP packet that each probed endpoint acknowledged, or 0.
 	LargestPacket map[netip.Addr]int `json:"largestPacket,omitempty"`
 }

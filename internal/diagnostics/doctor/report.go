@@ -28,11 +28,11 @@ type Report struct {
 
 // CheckSummary counts the results of one check.
 type CheckSummary struct {
-	Name    Check  `json:"name"`
-	Passed  int    `json:"passed"`
-	Failed  int    `json:"failed"`
-	Skipped int    `json:"skipped"`
-	Skips   []Skip `json:"skips,omitempty"`
+	Name    health.Check `json:"name"`
+	Passed  int          `json:"passed"`
+	Failed  int          `json:"failed"`
+	Skipped int          `json:"skipped"`
+	Skips   []Skip       `json:"skips,omitempty"`
 }
 
 // Skip is one reason for which a check did not run.
@@ -44,16 +44,17 @@ type Skip struct {
 }
 
 // Summarize builds a report. A problem that several hosts report is listed once, in the words of the first.
-func Summarize(results []Result) Report {
+func Summarize(results []health.Result) Report {
 	report := Report{Findings: []health.Warning{}, Omitted: map[health.Code]int{}}
-	summaries := map[Check]*CheckSummary{}
-	report.Checks = make([]CheckSummary, len(Checks))
-	for i, check := range Checks {
+	summaries := map[health.Check]*CheckSummary{}
+	checks := health.PhaseDoctor.Checks()
+	report.Checks = make([]CheckSummary, len(checks))
+	for i, check := range checks {
 		report.Checks[i].Name, summaries[check] = check, &report.Checks[i]
 	}
 	var warnings []health.Warning
 	for _, result := range withoutDuplicates(results) {
-		if summary := summaries[result.Check]; summary != nil { // A later release may have more checks.
+		if summary := summaries[health.Check(result.Check)]; summary != nil { // A later release may have more checks.
 			summary.add(result)
 		}
 		if result.Warning != nil {
@@ -76,7 +77,7 @@ func Summarize(results []Result) Report {
 }
 
 // AddFinding adds a problem to a finished report.
-func (r *Report) AddFinding(check Check, w health.Warning) {
+func (r *Report) AddFinding(check health.Check, w health.Warning) {
 	r.Findings = append(r.Findings, w)
 	health.Sort(r.Findings)
 	if i := slices.IndexFunc(r.Checks, func(s CheckSummary) bool { return s.Name == check }); i >= 0 {
@@ -84,7 +85,7 @@ func (r *Report) AddFinding(check Check, w health.Warning) {
 	}
 }
 
-func withoutDuplicates(results []Result) (unique []Result) {
+func withoutDuplicates(results []health.Result) (unique []health.Result) {
 	firstReporter := map[health.Warning]string{}
 	seen := map[health.Warning]bool{}
 	for _, result := range results {
@@ -107,11 +108,11 @@ func withoutDuplicates(results []Result) (unique []Result) {
 	return unique
 }
 
-func (s *CheckSummary) add(result Result) {
+func (s *CheckSummary) add(result health.Result) {
 	switch {
-	case result.SkipReason != "":
+	case result.Status == health.StatusSkipped:
 		s.Skipped++
-		s.addSkip(result.SkipReason, result.Reporter)
+		s.addSkip(result.Message, result.Reporter)
 	case result.Warning == nil:
 		s.Passed++
 	case result.Warning.Severity != health.SeverityInfo:

@@ -9,14 +9,14 @@ import (
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
-func reportedBy(reporter string, code health.Code, host, message string) Result {
-	result := CheckStatus.Fail(health.New(code, host, message))
+func reportedBy(reporter string, code health.Code, host, message string) health.Result {
+	result := health.CheckStatus.Found(health.New(code, host, message))
 	result.Reporter = reporter
 	return result
 }
 
 func TestSummarize_ListsEachProblemOnce(t *testing.T) {
-	report := Summarize([]Result{
+	report := Summarize([]health.Result{
 		reportedBy("a", health.LinkDown, "a", "eth1"),
 		reportedBy("a", health.LinkDown, "a", "eth1"),
 		reportedBy("a", health.LinkDown, "a", "eth2"),
@@ -31,17 +31,17 @@ func TestSummarize_ListsEachProblemOnce(t *testing.T) {
 }
 
 func TestWriteText_IsShortAndPrintableFor5000Nodes(t *testing.T) {
-	var results []Result
+	var results []health.Result
 	for i := range 5000 {
 		node := fmt.Sprint("node", i)
-		results = append(results, reportedBy(node, health.DiskFull, node, "\x1b[2J\nNo problems found."), Result{Check: CheckVolumes, SkipReason: "no room", Reporter: node})
+		results = append(results, reportedBy(node, health.DiskFull, node, "\x1b[2J\nNo problems found."), health.Result{Check: "volumes", Status: health.StatusSkipped, Message: "no room", Reporter: node})
 	}
 	var out strings.Builder
 	if err := Summarize(results).WriteText(&out); err != nil {
 		t.Fatal(err)
 	}
 	got := out.String()
-	for _, want := range []string{"4980 more with the code disk-full", "volumes: no room (node0, node1, node2, node3, node4 and 4995 more)", "Fix:   Free some space"} {
+	for _, want := range []string{"4980 more with the code disk-full", "volumes: no room (node0, node1, node2, node3, node4 and 4995 more)", "Next step: Free some space"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("got\n%s\nwant %q", got, want)
 		}

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"maps"
@@ -30,16 +31,8 @@ func (r Report) WriteText(out io.Writer) error {
 	}
 	for _, w := range slices.Concat(r.Notes, r.Findings) {
 		add("")
-		if w.Host == "" {
-			add("%s [%s]: %s", w.Severity, w.Code, w.Title())
-		} else {
-			add("%s [%s] on %s: %s", w.Severity, w.Code, w.Host, w.Title())
-		}
-		add("  Found: %s", w.Message)
-		if !w.Since.IsZero() {
-			add("  Since: %s", w.Since.UTC().Format("2006-01-02 15:04:05 MST"))
-		}
-		add("  Fix:   %s", w.NextStep)
+		add("%s: %s", cmp.Or(w.Host, "Cluster"), w.Title())
+		lines = append(lines, strings.TrimSuffix(health.Format("  ", []health.Warning{w}), "\n"))
 	}
 	add("")
 	for _, code := range slices.Sorted(maps.Keys(r.Omitted)) {

@@ -2,6 +2,7 @@ package health
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 )
 
@@ -47,18 +48,24 @@ type Definition struct {
 	Alert string
 }
 
-var catalog = slices.SortedFunc(
-	slices.Values(slices.Concat(controlPlaneDefinitions, resourceDefinitions, nodeDefinitions, doctorDefinitions, timeDefinitions, poweroffDefinitions, readdressDefinitions)),
-	func(a, b Definition) int { return cmp.Compare(a.Code, b.Code) })
+var catalog = map[Code]Definition{}
+
+// define adds a warning to the catalog.
+func define(d Definition) Code {
+	if _, taken := catalog[d.Code]; taken {
+		panic("the warning code " + d.Code + " is defined twice")
+	}
+	catalog[d.Code] = d
+	return d.Code
+}
 
 // Catalog returns all definitions, sorted by code.
-func Catalog() []Definition { return slices.Clone(catalog) }
+func Catalog() []Definition {
+	return slices.SortedFunc(maps.Values(catalog), func(a, b Definition) int { return cmp.Compare(a.Code, b.Code) })
+}
 
 // Lookup returns the definition of a code. A host with a later release may report codes that have none here.
 func Lookup(code Code) (Definition, bool) {
-	i, found := slices.BinarySearchFunc(catalog, code, func(d Definition, code Code) int { return cmp.Compare(d.Code, code) })
-	if !found {
-		return Definition{}, false
-	}
-	return catalog[i], true
+	definition, found := catalog[code]
+	return definition, found
 }

@@ -1,259 +1,220 @@
 package health
 
 // The codes of warnings about the peers and the cluster as a whole.
-const (
-	QuorumLost              Code = "quorum-lost"
-	PeerNotServing          Code = "peer-not-serving"
-	PeerUnreachable         Code = "peer-unreachable"
-	PeerNotRejoined         Code = "peer-not-rejoined"
-	PeerDiskFull            Code = "peer-disk-full"
-	PeerDataOutdated        Code = "peer-data-outdated"
-	PeerNotVoting           Code = "peer-not-voting"
-	PeerLagging             Code = "peer-lagging"
-	PeerAddressMissing      Code = "peer-address-missing"
-	PeerKernelTableFull     Code = "peer-kernel-table-full"
-	EvenVoterCount          Code = "even-voter-count"
-	VIPLinkDown             Code = "vip-link-down"
-	SplitBrain              Code = "split-brain"
-	LeaderTaskFailing       Code = "leader-task-failing"
-	StoreSpaceLow           Code = "store-space-low"
-	SnapshotsFailing        Code = "snapshots-failing"
-	RecoveryKeyMissing      Code = "recovery-key-missing"
-	SecretsUnrecoverable    Code = "secrets-unrecoverable"
-	PeerCertificateExpiring Code = "peer-certificate-expiring"
-	CAExpiring              Code = "ca-expiring"
-	SiteCertificateExpiring Code = "site-certificate-expiring"
-	CABackupFailing         Code = "ca-backup-failing"
-	AdminKubeconfigExpiring Code = "admin-kubeconfig-expiring"
-	EncryptionFailing       Code = "encryption-failing"
-	SecurityRolloutBlocked  Code = "security-rollout-blocked"
-	SupplyIncomplete        Code = "supply-incomplete"
-	RevokedKeyTrusted       Code = "revoked-key-trusted"
-	UpgradeStopped          Code = "upgrade-stopped"
-	VersionMismatch         Code = "version-mismatch"
-	ApplicationFailing      Code = "application-failing"
-	NodeListFailed          Code = "node-list-failed"
-	PowerControlFailing     Code = "power-control-failing"
-	AutoscalingFailing      Code = "autoscaling-failing"
-	FencingDegraded         Code = "fencing-degraded"
-	HostLossRisk            Code = "host-loss-risk"
-	Unclassified            Code = "unclassified"
-)
-
-var controlPlaneDefinitions = []Definition{
-	{
-		Code: QuorumLost, Severity: SeverityCritical, Alert: "TripodNoLeader",
+var (
+	QuorumLost = define(Definition{
+		Code: "quorum-lost", Severity: SeverityCritical, Alert: "TripodNoLeader",
 		Title:    "The cluster has no quorum",
 		NextStep: "Run `controld status` on the other peers: if one has a leader, only this host is cut off. Otherwise start controld on more than half of the peers, and check that they reach each other on the Raft port, TCP 2380 by default. If they are permanently lost, follow the manual's page on disaster recovery.",
 		Page:     "recover/disaster-recovery.md",
-	},
-	{
-		Code: PeerNotServing, Severity: SeverityCritical,
+	})
+	PeerNotServing = define(Definition{
+		Code: "peer-not-serving", Severity: SeverityCritical,
 		Title:    "A peer runs, but does not serve",
 		NextStep: "Fix the other problems that the peer reports. If there are none, read `journalctl -u controld` there.",
 		Page:     "troubleshoot/troubleshooting-control-plane.md#the-cluster-has-no-leader-or-a-peer-is-unhealthy",
-	},
-	{
-		Code: PeerUnreachable, Severity: SeverityCritical, Alert: "TripodPeerDown",
+	})
+	PeerUnreachable = define(Definition{
+		Code: "peer-unreachable", Severity: SeverityCritical, Alert: "TripodPeerDown",
 		Title:    "A peer does not answer",
 		NextStep: "Check the host's power, its network cable and `systemctl status controld`. If it is permanently gone and the others have a quorum, run `controld member remove NAME` and join another host.",
 		Page:     "troubleshoot/troubleshooting-control-plane.md#the-cluster-has-no-leader-or-a-peer-is-unhealthy",
-	},
-	{
-		Code: PeerNotRejoined, Severity: SeverityWarning,
+	})
+	PeerNotRejoined = define(Definition{
+		Code: "peer-not-rejoined", Severity: SeverityWarning,
 		Title:    "A peer has not rejoined after a restore",
 		NextStep: "Start controld on that peer, or remove it with `controld member remove NAME`.",
 		Page:     "recover/after-a-restore.md",
-	},
-	{
-		Code: PeerDiskFull, Severity: SeverityCritical, Alert: "TripodDiskNearlyFull",
+	})
+	PeerDiskFull = define(Definition{
+		Code: "peer-disk-full", Severity: SeverityCritical, Alert: "TripodDiskNearlyFull",
 		Title:    "A peer's disk is full",
 		NextStep: "Free space on the file system of /var/lib/controld. The peer continues automatically.",
 		Page:     "troubleshoot/troubleshooting-control-plane.md#a-disk-is-full",
-	},
-	{
-		Code: PeerDataOutdated, Severity: SeverityWarning,
+	})
+	PeerDataOutdated = define(Definition{
+		Code: "peer-data-outdated", Severity: SeverityWarning,
 		Title:    "A peer has lost its newest Raft data",
 		NextStep: "Check that the right disk is mounted at /var/lib/controld, and let the peer catch up with the leader.",
 		Page:     "troubleshoot/troubleshooting-control-plane.md#a-peer-has-lost-its-raft-data",
-	},
-	{
-		Code: PeerNotVoting, Severity: SeverityWarning, Alert: "TripodPeerDoesNotVote",
+	})
+	PeerNotVoting = define(Definition{
+		Code: "peer-not-voting", Severity: SeverityWarning, Alert: "TripodPeerDoesNotVote",
 		Title:    "A peer does not vote",
 		NextStep: "Wait for the peer to catch up. If it does not, run `controld join` there again.",
 		Page:     "troubleshoot/troubleshooting-control-plane.md#the-cluster-has-no-leader-or-a-peer-is-unhealthy",
-	},
-	{
-		Code: PeerLagging, Severity: SeverityWarning,
+	})
+	PeerLagging = define(Definition{
+		Code: "peer-lagging", Severity: SeverityWarning,
 		Title:    "A peer is far behind the leader",
 		NextStep: "Check that peer's disk latency with `controld doctor`, and its CPU load.",
 		Page:     "troubleshoot/troubleshooting-control-plane.md#the-cluster-has-no-leader-or-a-peer-is-unhealthy",
-	},
-	{
-		Code: PeerAddressMissing, Severity: SeverityCritical,
+	})
+	PeerAddressMissing = define(Definition{
+		Code: "peer-address-missing", Severity: SeverityCritical,
 		Title:    "A peer's host has lost its address",
 		NextStep: "Give the host its address back, or move the peer to the new address with `controld readdress`.",
 		Page:     "operate/readdress.md",
-	},
-	{
-		Code: PeerKernelTableFull, Severity: SeverityWarning,
+	})
+	PeerKernelTableFull = define(Definition{
+		Code: "peer-kernel-table-full", Severity: SeverityWarning,
 		Title:    "A kernel table on a peer is nearly full",
 		NextStep: "Raise the named limit in /etc/sysctl.d, and run `sysctl --system`.",
 		Page:     "networking/pod-network.md#kernel-settings",
-	},
-	{
-		Code: EvenVoterCount, Severity: SeverityInfo,
+	})
+	EvenVoterCount = define(Definition{
+		Code: "even-voter-count", Severity: SeverityInfo,
 		Title:    "The number of voting peers is even",
 		NextStep: "Add a peer with `controld join`, or remove one with `controld member remove NAME`.",
 		Page:     "install/high-availability.md",
-	},
-	{
-		Code: VIPLinkDown, Severity: SeverityCritical,
+	})
+	VIPLinkDown = define(Definition{
+		Code: "vip-link-down", Severity: SeverityCritical,
 		Title:    "The interface of the virtual IP has no link",
 		NextStep: "Check that interface's cable and switch port.",
 		Page:     "install/high-availability.md",
-	},
-	{
-		Code: SplitBrain, Severity: SeverityCritical,
+	})
+	SplitBrain = define(Definition{
+		Code: "split-brain", Severity: SeverityCritical,
 		Title:    "Two copies of the cluster exist",
 		NextStep: "Decide which copy to keep, and run the command from the message on the peers that it names.",
 		Page:     "recover/split-brain.md",
-	},
-	{
-		Code: LeaderTaskFailing, Severity: SeverityCritical,
+	})
+	LeaderTaskFailing = define(Definition{
+		Code: "leader-task-failing", Severity: SeverityCritical,
 		Title:    "A controller or another task of the leader is failing",
 		NextStep: "Read `journalctl -u controld` on the leader, and fix the cause. controld restarts the task automatically.",
 		Page:     "troubleshoot/troubleshooting-control-plane.md#the-cluster-has-no-leader-or-a-peer-is-unhealthy",
-	},
-	{
-		Code: StoreSpaceLow, Severity: SeverityCritical, Alert: "TripodStoreNearlyFull",
+	})
+	StoreSpaceLow = define(Definition{
+		Code: "store-space-low", Severity: SeverityCritical, Alert: "TripodStoreNearlyFull",
 		Title:    "The store is at or near its quota",
 		NextStep: "Delete unneeded objects, and stop any client that creates too many.",
 		Page:     "troubleshoot/troubleshooting-control-plane.md#the-store-has-reached-its-quota",
-	},
-	{
-		Code: SnapshotsFailing, Severity: SeverityWarning, Alert: "TripodSnapshotsFail",
+	})
+	SnapshotsFailing = define(Definition{
+		Code: "snapshots-failing", Severity: SeverityWarning, Alert: "TripodSnapshotsFail",
 		Title:    "Snapshots are missing, late or unreadable",
 		NextStep: "Check the destination's free space and credentials, and then run `controld snapshot save`.",
 		Page:     "troubleshoot/troubleshooting-backup.md",
-	},
-	{
-		Code: RecoveryKeyMissing, Severity: SeverityInfo,
+	})
+	RecoveryKeyMissing = define(Definition{
+		Code: "recovery-key-missing", Severity: SeverityInfo,
 		Title:    "The cluster has no recovery key",
 		NextStep: "Run `controld recovery-key`, and keep the key outside the cluster.",
 		Page:     "recover/backup.md",
-	},
-	{
-		Code: SecretsUnrecoverable, Severity: SeverityWarning,
+	})
+	SecretsUnrecoverable = define(Definition{
+		Code: "secrets-unrecoverable", Severity: SeverityWarning,
 		Title:    "A hardened cluster has no recovery key for its Secrets",
 		NextStep: "Run `controld recovery-key`, and keep the key outside the cluster.",
 		Page:     "security/encryption-at-rest.md",
-	},
-	{
-		Code: PeerCertificateExpiring, Severity: SeverityWarning,
+	})
+	PeerCertificateExpiring = define(Definition{
+		Code: "peer-certificate-expiring", Severity: SeverityWarning,
 		Title:    "A peer's certificate was not renewed",
 		NextStep: "Look for the renewal error in `journalctl -u controld` on that peer, and check its clock.",
 		Page:     "security/certificates.md",
-	},
-	{
-		Code: CAExpiring, Severity: SeverityWarning,
+	})
+	CAExpiring = define(Definition{
+		Code: "ca-expiring", Severity: SeverityWarning,
 		Title:    "The cluster's CAs expire soon",
 		NextStep: "Rotate the CAs. `controld certificates` shows their expiry dates.",
 		Page:     "security/ca-rotation.md",
-	},
-	{
-		Code: SiteCertificateExpiring, Severity: SeverityWarning,
+	})
+	SiteCertificateExpiring = define(Definition{
+		Code: "site-certificate-expiring", Severity: SeverityWarning,
 		Title:    "A certificate of the site CA is near or past its expiry",
 		NextStep: "Have the site CA sign a new chain, and install it with `controld certificates import`.",
 		Page:     "security/site-ca.md",
-	},
-	{
-		Code: CABackupFailing, Severity: SeverityWarning,
+	})
+	CABackupFailing = define(Definition{
+		Code: "ca-backup-failing", Severity: SeverityWarning,
 		Title:    "Snapshots may lack the CAs",
 		NextStep: "Read `journalctl -u controld` on that peer. Keep the older snapshots until the cause is fixed.",
 		Page:     "recover/backup.md",
-	},
-	{
-		Code: AdminKubeconfigExpiring, Severity: SeverityWarning, OnDemand: true,
+	})
+	AdminKubeconfigExpiring = define(Definition{
+		Code: "admin-kubeconfig-expiring", Severity: SeverityWarning, OnDemand: true,
 		Title:    "The admin kubeconfig was not renewed",
 		NextStep: "Check `systemctl status controld-kubeconfig.timer`, which should renew the file.",
 		Page:     "security/cluster-access.md",
-	},
-	{
-		Code: EncryptionFailing, Severity: SeverityWarning,
+	})
+	EncryptionFailing = define(Definition{
+		Code: "encryption-failing", Severity: SeverityWarning,
 		Title:    "Encryption at rest has a problem",
 		NextStep: "Fix the key or the object that `controld status` names.",
 		Page:     "security/encryption-at-rest.md",
-	},
-	{
-		Code: SecurityRolloutBlocked, Severity: SeverityWarning,
+	})
+	SecurityRolloutBlocked = define(Definition{
+		Code: "security-rollout-blocked", Severity: SeverityWarning,
 		Title:    "A host cannot apply the security settings",
 		NextStep: "Read `journalctl -u controld -u noded` on that host, and fix the cause.",
 		Page:     "security/hardening.md",
-	},
-	{
-		Code: SupplyIncomplete, Severity: SeverityWarning, Alert: "TripodSupplyIncomplete",
+	})
+	SupplyIncomplete = define(Definition{
+		Code: "supply-incomplete", Severity: SeverityWarning, Alert: "TripodSupplyIncomplete",
 		Title:    "A peer lacks packages or images",
 		NextStep: "Run `controld supply` to see each peer's missing items and free space.",
 		Page:     "applications/supply.md",
-	},
-	{
-		Code: RevokedKeyTrusted, Severity: SeverityWarning,
+	})
+	RevokedKeyTrusted = define(Definition{
+		Code: "revoked-key-trusted", Severity: SeverityWarning,
 		Title:    "A peer trusts a revoked signing key",
 		NextStep: "Revoke the key on every peer.",
 		Page:     "applications/supply-trust.md",
-	},
-	{
-		Code: UpgradeStopped, Severity: SeverityWarning, Alert: "TripodUpgradeStopped",
+	})
+	UpgradeStopped = define(Definition{
+		Code: "upgrade-stopped", Severity: SeverityWarning, Alert: "TripodUpgradeStopped",
 		Title:    "An upgrade has stopped",
 		NextStep: "Fix the cause and resume with `controld upgrade`, or roll back with `controld upgrade back`.",
 		Page:     "troubleshoot/troubleshooting-upgrades.md",
-	},
-	{
-		Code: VersionMismatch, Severity: SeverityInfo,
+	})
+	VersionMismatch = define(Definition{
+		Code: "version-mismatch", Severity: SeverityInfo,
 		Title:    "Installed versions differ between hosts or from the supply",
 		NextStep: "Add the missing bundle with `controld supply add`, or run `controld upgrade`.",
 		Page:     "operate/upgrade.md",
-	},
-	{
-		Code: ApplicationFailing, Severity: SeverityWarning,
+	})
+	ApplicationFailing = define(Definition{
+		Code: "application-failing", Severity: SeverityWarning,
 		Title:    "An application or one of its Jobs has failed",
 		NextStep: "Read the full error in `controld applications`, and correct the manifests or the package.",
 		Page:     "troubleshoot/troubleshooting-upgrades.md",
-	},
-	{
-		Code: NodeListFailed, Severity: SeverityWarning, OnDemand: true,
+	})
+	NodeListFailed = define(Definition{
+		Code: "node-list-failed", Severity: SeverityWarning, OnDemand: true,
 		Title:    "A peer cannot list the nodes",
 		NextStep: "Read `journalctl -u controld` on that peer, and check its CPU load.",
-	},
-	{
-		Code: PowerControlFailing, Severity: SeverityWarning,
+	})
+	PowerControlFailing = define(Definition{
+		Code: "power-control-failing", Severity: SeverityWarning,
 		Title:    "Power control of a host does not work",
 		NextStep: "Check the BMC's address and credentials in the host's Machine object.",
 		Page:     "availability/power.md",
-	},
-	{
-		Code: AutoscalingFailing, Severity: SeverityWarning,
+	})
+	AutoscalingFailing = define(Definition{
+		Code: "autoscaling-failing", Severity: SeverityWarning,
 		Title:    "The autoscaler cannot start or stop a host",
 		NextStep: "Run `controld why node NAME`, and check the host and its BMC.",
 		Page:     "availability/autoscaling.md",
-	},
-	{
-		Code: FencingDegraded, Severity: SeverityWarning,
+	})
+	FencingDegraded = define(Definition{
+		Code: "fencing-degraded", Severity: SeverityWarning,
 		Title:    "A node is fenced, or fencing does not protect it",
 		NextStep: "Run `controld fencing status` for the state of each node.",
 		Page:     "availability/fencing.md#troubleshooting",
-	},
-	{
-		Code: HostLossRisk, Severity: SeverityInfo, OnDemand: true,
+	})
+	HostLossRisk = define(Definition{
+		Code: "host-loss-risk", Severity: SeverityInfo, OnDemand: true,
 		Title:    "The loss of one host would stop a replicated workload",
 		NextStep: "Spread the replicas over more hosts, or add capacity.",
 		Page:     "availability/whatif.md",
-	},
-	{
-		Code: Unclassified, Severity: SeverityWarning,
+	})
+	Unclassified = define(Definition{
+		Code: "unclassified", Severity: SeverityWarning,
 		Title:    "A daemon of an earlier release reports a problem",
 		NextStep: "Follow the advice in the message. The problem gets a code of its own when that host is upgraded.",
 		Page:     "troubleshoot/troubleshooting.md#look-up-a-message",
-	},
-}
+	})
+)

@@ -1,8 +1,7 @@
-// Package health defines the warnings of controld and noded. The status commands, `controld doctor`, the metric
-// tripod_health_warnings, the alert rules and the manual's list of warnings all use its catalog.
+// Package health is the model of checks that preflight, the status commands, `controld doctor` and the upgrade share.
 //
-// To add a warning, add a Code and a Definition to one of the codes_*.go files, create the warning with New, and run
-// `make docs`. Operators' scripts and alerts match codes, so a released code is never renamed or reused.
-//
-// The package imports only the standard library.
+// A Check produces Results. A problem of a running cluster is a Warning with a Code, on which the metric
+// tripod_health_warnings and the alert rules are based. The catalog consists of checks.go, thresholds.go and the
+// codes_*.go files, and `make docs` generates the manual's lists from it. Operators' scripts and alerts match the names
+// of checks and codes, so a released name is never changed or reused.
 package health

@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"io"
 	"strings"
 	"unicode"
 )
@@ -32,4 +33,24 @@ func Printable(text string) string {
 		}
 		return ' '
 	}, text)
+}
+
+func (r Report) writeText(w io.Writer) error {
+	width := len("CHECK")
+	for _, result := range r {
+		width = max(width, len(result.Check))
+	}
+	var text strings.Builder
+	row := func(check string, status Status, detail string) {
+		fmt.Fprintf(&text, "%-*s  %-*s  %s\n", width, check, len(StatusWarning), status, Printable(detail))
+	}
+	row("CHECK", "STATUS", "DETAIL")
+	for _, result := range r {
+		row(result.Check, result.Status, result.Message)
+		if result.Fix != "" {
+			row("", "", "fix: "+result.Fix)
+		}
+	}
+	_, err := io.WriteString(w, text.String())
+	return err
 }

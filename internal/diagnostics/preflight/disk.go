@@ -8,53 +8,78 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
-// The fsync check stops after fsyncSamples writes or after fsyncBudget, whichever comes first.
+// A measurement stops after fsyncSamples writes or after fsyncBudget, whichever comes first.
 const (
 	fsyncSamples = 50
 	fsyncBudget  = time.Second
+	// A disk is slow only if this many measurements in a row say so, because one burst of writes is no fault.
+	fsyncAttempts = 3
 )
 
 // DiskSpace checks the file system that holds dir, which need not exist yet. It fails if the file system is read-only or
-// has less than required bytes free, and warns below recommended bytes.
-func DiskSpace(dir string, required, recommended uint64) Result {
-	const check = "disk-space"
+// has less than required bytes free. It warns below recommended bytes, and if the file system is almost full. host is
+// empty before an installation.
+func DiskSpace(host, dir string, required, recommended uint64) health.Result {
+	check := health.CheckDiskSpace
 	var stat unix.Statfs_t
 	if err := unix.Statfs(nearestExisting(dir), &stat); err != nil {
-		return Warn(check, fmt.Sprintf("cannot check the file system of %s: %v", dir, err), "check that its disk is mounted")
+		return check.Found(health.Newf(health.DiskFailing, host, "cannot read the file system of %s: %v", dir, err).WithSubject(dir))
 	}
 	free := stat.Bavail * uint64(stat.Bsize)
 	message := fmt.Sprintf("the file system of %s has %d MiB free", dir, free>>20)
 	fix := "free some space, or mount a larger disk at " + dir
-	switch {
+	switch shortage := describeShortage(stat); {
 	case stat.Flags&unix.ST_RDONLY != 0:
-		return Fail(check, fmt.Sprintf("the file system of %s is read-only", dir), "mount it read-write, and check `dmesg` for disk errors")
+		result := check.Fail(fmt.Sprintf("the file system of %s is read-only", dir), "mount it read-write, and check `dmesg` for disk errors")
+		result.Warning = new(health.New(health.DiskFailing, host, result.Message).WithSubject(dir))
+		return result
 	case free < required:
-		return Fail(check, fmt.Sprintf("%s, but needs at least %d MiB", message, required>>20), fix)
+		return check.Fail(fmt.Sprintf("%s, but needs at least %d MiB", message, required>>20), fix)
 	case free < recommended:
-		return Warn(check, fmt.Sprintf("%s, less than the recommended %d MiB", message, recommended>>20), fix)
+		return check.Warn(fmt.Sprintf("%s, less than the recommended %d MiB", message, recommended>>20), fix)
+	case shortage != "":
+		return check.Found(health.Newf(health.DiskFull, host, "the file system of %s has %s", dir, shortage).WithSubject(dir))
 	}
-	return Pass(check, message)
+	return check.Pass(message)
 }
 
-// FsyncLatency measures small synchronous appends on the file system that holds dir, which need not exist yet. It warns
-// if the 90th percentile exceeds limit.
-func FsyncLatency(dir string, limit time.Duration) Result {
-	const check = "fsync-latency"
-	latency, err := MeasureFsync(nearestExisting(dir), 90)
-	if err != nil {
-		return Warn(check, fmt.Sprintf("cannot measure the fsync latency of %s: %v", dir, err), "run this as root, and check that the disk is writable")
+// describeShortage returns "" if a file system has enough free blocks and inodes.
+func describeShortage(stat unix.Statfs_t) string {
+	free, size := stat.Bavail*uint64(stat.Bsize), stat.Blocks*uint64(stat.Bsize)
+	switch {
+	case free < min(health.MinFreeBytes, size/100*health.MinFreePercent):
+		return fmt.Sprintf("%d MiB of %d MiB free", free>>20, size>>20)
+	case stat.Ffree < min(health.MinFreeInodes, stat.Files/100*health.MinFreePercent): // Btrfs reports no inodes at all.
+		return fmt.Sprintf("%d of %d inodes free", stat.Ffree, stat.Files)
 	}
-	message := fmt.Sprintf("fsync in %s takes %v (90th percentile)", dir, latency.Round(time.Microsecond))
-	if latency > limit {
-		return Warn(check, fmt.Sprintf("%s, more than the recommended %v", message, limit), "put "+dir+" on an SSD that no other workload saturates")
-	}
-	return Pass(check, message)
+	return ""
 }
 
-// MeasureFsync returns a percentile (0 to 99) of the time of small synchronous appends to a temporary file in dir.
-func MeasureFsync(dir string, percentile int) (time.Duration, error) {
+// FsyncLatency warns if small synchronous appends take longer than limit on the file system that holds dir, which need
+// not exist yet. Preflight and doctor were released with different names for this check.
+func FsyncLatency(check health.Check, host, dir string, limit time.Duration) health.Result {
+	var latencies []time.Duration
+	for range fsyncAttempts {
+		latency, err := measureFsync(nearestExisting(dir))
+		if err != nil {
+			return check.Found(health.Newf(health.DiskFailing, host, "cannot write to %s: %v", dir, err).WithSubject(dir))
+		}
+		if latency <= limit {
+			return check.Pass(fmt.Sprintf("fsync in %s takes %v (median)", dir, latency.Round(time.Microsecond)))
+		}
+		latencies = append(latencies, latency)
+	}
+	return check.Found(health.Newf(health.DiskSlow, host, "fsync in %s takes %v (median), and the limit is %v",
+		dir, slices.Min(latencies).Round(time.Millisecond), limit).WithSubject(dir))
+}
+
+// measureFsync returns the median time of small synchronous appends to a temporary file in dir. On a busy host, higher
+// percentiles measure the wait for a CPU.
+func measureFsync(dir string) (time.Duration, error) {
 	file, err := os.CreateTemp(dir, ".preflight-")
 	if err != nil {
 		return 0, err
@@ -77,7 +102,7 @@ func MeasureFsync(dir string, percentile int) (time.Duration, error) {
 		samples, total = append(samples, elapsed), total+elapsed
 	}
 	slices.Sort(samples)
-	return samples[len(samples)*percentile/100], nil
+	return samples[len(samples)/2], nil
 }
 
 // nearestExisting returns dir, or its nearest parent that exists.

@@ -10,10 +10,9 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/host/rtnetlink"
 )
-
-const networksCheck = "networks"
 
 // hostNetwork is an address of this host with its prefix length, or the destination of one of its routes.
 type hostNetwork struct {
@@ -24,15 +23,15 @@ type hostNetwork struct {
 
 // Networks compares the cluster's pod and Service CIDRs with this host's addresses and routes. A host address inside a
 // CIDR is a failure, and any other overlap is a warning. fix tells the operator how to resolve an overlap.
-func Networks(cidrs []netip.Prefix, fix string) Result {
+func Networks(cidrs []netip.Prefix, fix string) health.Result {
 	host, err := hostNetworks()
 	if err != nil {
-		return Warn(networksCheck, "cannot list this host's networks: "+err.Error(), "compare the output of `ip address` and `ip route` with the cluster's CIDRs")
+		return health.CheckNetworks.Warn("cannot list this host's networks: "+err.Error(), "compare the output of `ip address` and `ip route` with the cluster's CIDRs")
 	}
 	return checkOverlap(cidrs, host, fix)
 }
 
-func checkOverlap(cidrs []netip.Prefix, host []hostNetwork, fix string) Result {
+func checkOverlap(cidrs []netip.Prefix, host []hostNetwork, fix string) health.Result {
 	var names, overlaps []string
 	for _, cidr := range cidrs {
 		names = append(names, cidr.String())
@@ -42,16 +41,16 @@ func checkOverlap(cidrs []netip.Prefix, host []hostNetwork, fix string) Result {
 			case n.route:
 				overlaps = append(overlaps, fmt.Sprintf("%s overlaps the route to %s", cidr, n.prefix))
 			case cidr.Contains(n.prefix.Addr()):
-				return Fail(networksCheck, fmt.Sprintf("%s overlaps %s, an address of this host on %s", cidr, n.prefix, n.link), fix)
+				return health.CheckNetworks.Fail(fmt.Sprintf("%s overlaps %s, an address of this host on %s", cidr, n.prefix, n.link), fix)
 			default:
 				overlaps = append(overlaps, fmt.Sprintf("%s overlaps the network %s on %s", cidr, n.prefix.Masked(), n.link))
 			}
 		}
 	}
 	if len(overlaps) > 0 {
-		return Warn(networksCheck, overlaps[0]+", so other machines in that range may become unreachable", fix)
+		return health.CheckNetworks.Warn(overlaps[0]+", so other machines in that range may become unreachable", fix)
 	}
-	return Pass(networksCheck, "no network of this host overlaps "+strings.Join(names, " or "))
+	return health.CheckNetworks.Pass("no network of this host overlaps " + strings.Join(names, " or "))
 }
 
 // hostNetworks lists the site's networks. It leaves out what the pod network and the Service proxy have configured, which

@@ -11,22 +11,23 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
 // Port checks that a daemon can listen on a TCP address (HOST:PORT, where HOST may be empty). setting says where to
 // configure another port, for example "apiPort in /etc/controld/controld.yaml". Skip this check while the daemon runs.
-func Port(address, setting string) Result {
-	const check = "port"
+func Port(address, setting string) health.Result {
 	_, port, _ := net.SplitHostPort(address) // Listen reports a malformed address
 	listener, err := net.Listen("tcp", address)
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		return Fail(check, fmt.Sprintf("port %s is in use by %s", port, cmp.Or(portOwner(port), "another program")), "stop it, or set "+setting+", then run this again")
+		return health.CheckPort.Fail(fmt.Sprintf("port %s is in use by %s", port, cmp.Or(portOwner(port), "another program")), "stop it, or set "+setting+", then run this again")
 	case err != nil:
-		return Fail(check, fmt.Sprintf("port %s cannot be bound: %v", port, err), "correct the listen address or "+setting)
+		return health.CheckPort.Fail(fmt.Sprintf("port %s cannot be bound: %v", port, err), "correct the listen address or "+setting)
 	}
 	listener.Close()
-	return Pass(check, "port "+port+" is free")
+	return health.CheckPort.Pass("port " + port + " is free")
 }
 
 // portOwner names the process that listens on a TCP port, from /proc.

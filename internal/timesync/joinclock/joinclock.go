@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tripod-cluster/tripod/internal/auth/jointoken"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
 	"github.com/tripod-cluster/tripod/internal/host/hosttool"
 	"github.com/tripod-cluster/tripod/internal/prompt"
@@ -38,7 +39,7 @@ func Offer(ctx context.Context, line string, o Options) (bool, error) {
 	if !o.SetClock && (o.NoPrompt || !prompt.IsTerminal(o.In)) {
 		return false, nil
 	}
-	return o.offer(ctx, line, preflight.Clock().Status == preflight.OK, stepClock)
+	return o.offer(ctx, line, preflight.Clock().Status == health.StatusOK, stepClock)
 }
 
 func (o Options) offer(ctx context.Context, line string, synchronized bool, step func(context.Context, time.Time) error) (bool, error) {
@@ -47,7 +48,7 @@ func (o Options) offer(ctx context.Context, line string, synchronized bool, step
 		return false, nil //nolint:nilerr // The join explains a bad token or an unreachable cluster.
 	}
 	check := preflight.ClockOffset(time.Now(), clusterNow(), server)
-	if check.Status == preflight.OK {
+	if check.Status == health.StatusOK {
 		return false, nil
 	}
 	if synchronized {

@@ -9,28 +9,27 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	apiregistrationv1 "k8s.io/kube-aggregator/pkg/apis/apiregistration/v1"
 
-	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
 const discoveryTimeout = 5 * time.Second
 
 // checkAggregatedAPIs requests the discovery document of each aggregated API through this peer's proxy.
-func (a *API) checkAggregatedAPIs(ctx context.Context) []doctor.Result {
-	const check = doctor.CheckAggregatedAPIs
+func (a *API) checkAggregatedAPIs(ctx context.Context) []health.Result {
+	check := health.CheckAggregatedAPIs
 	apis, err := list[apiregistrationv1.APIService](ctx, a, "/apis/apiregistration.k8s.io/v1/apiservices")
 	if err != nil {
-		return []doctor.Result{check.Skip("cannot list the APIServices: " + err.Error())}
+		return []health.Result{check.Skip("cannot list the APIServices: " + err.Error())}
 	}
 	if apis = slices.DeleteFunc(apis, func(api apiregistrationv1.APIService) bool { return api.Spec.Service == nil }); len(apis) == 0 {
-		return []doctor.Result{check.Skip("the cluster has none")}
+		return []health.Result{check.Skip("the cluster has none")}
 	}
-	return doctor.Map(apis, func(api apiregistrationv1.APIService) doctor.Result {
+	return health.Map(apis, func(api apiregistrationv1.APIService) health.Result {
 		ctx, cancel := context.WithTimeout(ctx, discoveryTimeout)
 		defer cancel()
 		_, err := a.Client.CoreV1().RESTClient().Get().AbsPath("/apis", api.Spec.Group, api.Spec.Version).MaxRetries(0).DoRaw(ctx)
 		if err == nil || apierrors.IsForbidden(err) { // A server with its own authorization has still responded.
-			return check.Pass()
+			return check.Pass("")
 		}
 		cause := err.Error()
 		for _, condition := range api.Status.Conditions {
@@ -38,7 +37,7 @@ func (a *API) checkAggregatedAPIs(ctx context.Context) []doctor.Result {
 				cause = condition.Message
 			}
 		}
-		return check.Fail(health.Newf(health.AggregatedAPIFailing, "", "the peer %s cannot reach the API %s, which also blocks the deletion of namespaces: %s", a.Peer, api.Name, truncate(cause)).
+		return check.Found(health.Newf(health.AggregatedAPIFailing, "", "the peer %s cannot reach the API %s, which also blocks the deletion of namespaces: %s", a.Peer, api.Name, truncate(cause)).
 			WithSubject(api.Name).
 			WithNextStep(fmt.Sprintf("Repair the pods of the Service %s/%s. If its application was removed, run `kubectl delete apiservice %s`.", api.Spec.Service.Namespace, api.Spec.Service.Name, api.Name)))
 	})

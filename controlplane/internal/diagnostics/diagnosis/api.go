@@ -8,7 +8,7 @@ import (
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
 const (
@@ -26,13 +26,13 @@ type API struct {
 }
 
 // CheckExtensions calls the admission webhooks and aggregated APIs from this peer.
-func (a *API) CheckExtensions(ctx context.Context) []doctor.Result {
+func (a *API) CheckExtensions(ctx context.Context) []health.Result {
 	if a == nil {
-		return skipOn("", apiNotStarted, doctor.CheckWebhooks, doctor.CheckAggregatedAPIs)
+		return skipOn("", apiNotStarted, health.CheckWebhooks, health.CheckAggregatedAPIs)
 	}
-	return doctor.RunAll(
-		func() []doctor.Result { return a.checkWebhooks(ctx) },
-		func() []doctor.Result { return a.checkAggregatedAPIs(ctx) },
+	return health.Run(
+		func() []health.Result { return a.checkWebhooks(ctx) },
+		func() []health.Result { return a.checkAggregatedAPIs(ctx) },
 	)
 }
 

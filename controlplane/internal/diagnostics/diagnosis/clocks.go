@@ -6,11 +6,9 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
-	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
 )
-
-const maxClockOffset = 2 * time.Second
 
 // clockOffset bounds how far a host's clock is ahead of this peer's, in seconds. The bounds hold however the delay of
 // the request was divided between its two directions.
@@ -23,7 +21,7 @@ func (o clockOffset) estimate() float64 { return (o.atLeast + o.atMost) / 2 }
 
 // checkClocks compares each clock with the median, because this peer's own clock may be the wrong one. The median is
 // that of the peers, or that of all hosts if fewer than three peers have responded. The peers must come first in hosts.
-func checkClocks(hosts []inspectedHost) (results []doctor.Result) {
+func checkClocks(hosts []inspectedHost) (results []health.Result) {
 	var offsets, references []clockOffset
 	seen := map[string]bool{}
 	for _, h := range hosts {
@@ -38,7 +36,7 @@ func checkClocks(hosts []inspectedHost) (results []doctor.Result) {
 		}
 	}
 	if len(offsets) < 2 {
-		return []doctor.Result{doctor.CheckClocks.Skip("there is no second host to compare with")}
+		return []health.Result{health.CheckClocks.Skip("there is no second host to compare with")}
 	}
 	median := offsets[0] // Between two hosts, the peer decides.
 	if len(references) < 3 {
@@ -54,13 +52,10 @@ func checkClocks(hosts []inspectedHost) (results []doctor.Result) {
 	return results
 }
 
-func compareClock(offset, reference clockOffset) doctor.Result {
-	if max(offset.atLeast-reference.atMost, reference.atLeast-offset.atMost) <= maxClockOffset.Seconds() {
-		return doctor.CheckClocks.Pass()
+func compareClock(offset, reference clockOffset) health.Result {
+	if max(offset.atLeast-reference.atMost, reference.atLeast-offset.atMost) <= health.MaxClockOffset.Seconds() {
+		return health.CheckClocks.Pass("")
 	}
-	difference, direction := time.Duration((offset.estimate()-reference.estimate())*float64(time.Second)), "ahead of"
-	if difference < 0 {
-		direction = "behind"
-	}
-	return doctor.CheckClocks.Fail(health.Newf(health.ClockOffset, offset.host, "the clock is %v %s that of %s", difference.Abs().Round(time.Second), direction, reference.host))
+	difference := time.Duration((offset.estimate() - reference.estimate()) * float64(time.Second))
+	return health.CheckClocks.Found(health.Newf(health.ClockOffset, offset.host, "the clock is %s that of %s", preflight.DescribeOffset(difference), reference.host))
 }

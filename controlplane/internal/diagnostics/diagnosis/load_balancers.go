@@ -21,8 +21,8 @@ import (
 const maxPortsPerAddress = 4
 
 // loadBalancers returns the addresses to probe, and results for the Services that cannot be probed.
-func (a *API) loadBalancers(ctx context.Context) (targets []doctor.LoadBalancer, results []doctor.Result) {
-	const check = doctor.CheckLoadBalancers
+func (a *API) loadBalancers(ctx context.Context) (targets []doctor.LoadBalancer, results []health.Result) {
+	check := health.CheckLoadBalancers
 	if a == nil {
 		return nil, skipOn("", apiNotStarted, check)
 	}
@@ -41,13 +41,13 @@ func (a *API) loadBalancers(ctx context.Context) (targets []doctor.LoadBalancer,
 		addresses := loadBalancerAddresses(service, mayHaveClusterPolicies || len(policies) > 0)
 		switch ready, total := a.countEndpoints(service); {
 		case isStuckPending(service, time.Now()):
-			results = append(results, check.Fail(health.Newf(health.LoadBalancerPending, "", "the Service %s has not been given an address", name).WithSubject(name)))
+			results = append(results, check.Found(health.Newf(health.LoadBalancerPending, "", "the Service %s has not been given an address", name).WithSubject(name)))
 		case len(addresses) == 0:
 			results = append(results, check.Skip("the Service "+name+" has no address that the nodes serve"))
 		case total == 0: // It may be scaled to zero on purpose.
 			results = append(results, check.Skip("the Service "+name+" has no endpoints"))
 		case ready == 0:
-			results = append(results, check.Fail(health.Newf(health.LoadBalancerUnreachable, "", "no endpoint of the Service %s is ready", name).
+			results = append(results, check.Found(health.Newf(health.LoadBalancerUnreachable, "", "no endpoint of the Service %s is ready", name).
 				WithSubject(name).WithNextStep(fmt.Sprintf("Run `controld why service %s`, and repair its pods.", name))))
 		default:
 			targets = append(targets, addresses...)

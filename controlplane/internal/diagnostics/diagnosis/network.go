@@ -30,11 +30,11 @@ type pathGroup struct {
 }
 
 // analyzeNetwork turns the nodes' measurements into one finding for each node that is likely at fault.
-func analyzeNetwork(nodes []*probedNode) []doctor.Result {
+func analyzeNetwork(nodes []*probedNode) []health.Result {
 	results, blocked, tooLarge := classifyPaths(nodes)
 	for _, group := range groupByNode(tooLarge) {
 		path := group.paths[0]
-		results = append(results, doctor.CheckPodNetwork.Fail(health.Newf(health.MTUMismatch, group.node.host.Name,
+		results = append(results, health.CheckPodNetwork.Found(health.Newf(health.MTUMismatch, group.node.host.Name,
 			"full-size packets are lost between pods on this node and on %s: from %s (pod MTU %d) to %s (pod MTU %d), the largest packet that arrived had %d bytes",
 			group.otherNodes(), path.from.host.Name, path.from.endpoint.MTU, path.to.host.Name, path.to.endpoint.MTU, path.largestPacket)))
 	}
@@ -45,21 +45,21 @@ func analyzeNetwork(nodes []*probedNode) []doctor.Result {
 		if !slices.ContainsFunc(group.paths, func(p failedPath) bool { return group.otherEnd(p) != group.otherEnd(path) }) {
 			suspected[group.otherEnd(path)] = true // Between only two nodes, either may be at fault.
 		}
-		results = append(results, doctor.CheckPodNetwork.Fail(health.Newf(health.PodTrafficBlocked, group.node.host.Name,
+		results = append(results, health.CheckPodNetwork.Found(health.Newf(health.PodTrafficBlocked, group.node.host.Name,
 			"packets are lost between pods on this node and on %s: for example, a probe from %s got no response from %s on %s",
 			group.otherNodes(), path.from.host.Name, path.address, path.to.host.Name)))
 	}
 	for _, n := range nodes {
 		if suspected[n] {
-			results = append(results, suspectFirewall(n, doctor.CheckPodNetwork)...)
+			results = append(results, suspectFirewall(n, health.CheckPodNetwork)...)
 		} else if i := slices.IndexFunc(n.response.Results, mayBeFirewall); i >= 0 {
-			results = append(results, suspectFirewall(n, n.response.Results[i].Check)...)
+			results = append(results, suspectFirewall(n, health.Check(n.response.Results[i].Check))...)
 		}
 	}
 	return results
 }
 
-func classifyPaths(nodes []*probedNode) (results []doctor.Result, blocked, tooLarge []failedPath) {
+func classifyPaths(nodes []*probedNode) (results []health.Result, blocked, tooLarge []failedPath) {
 	owners := map[netip.Addr]*probedNode{}
 	for _, n := range nodes {
 		for _, address := range n.endpoint.Addresses {
@@ -68,20 +68,20 @@ func classifyPaths(nodes []*probedNode) (results []doctor.Result, blocked, tooLa
 	}
 	for _, from := range nodes {
 		if len(from.endpoint.Addresses) > 0 && len(from.request.Endpoints) == 0 {
-			results = append(results, doctor.CheckPodNetwork.Skip("there is no second node to probe"))
+			results = append(results, health.CheckPodNetwork.Skip("there is no second node to probe"))
 		}
 		for _, address := range from.request.Endpoints {
 			size, probed := from.response.LargestPacket[address]
 			switch path := (failedPath{from, owners[address], address, size}); {
 			case path.to == nil: // The target failed during the run, which is reported separately.
 			case !probed:
-				results = append(results, skipOn(path.to.host.Name, "the node's pod CIDR is outside the pod network that other nodes know", doctor.CheckPodNetwork)...)
+				results = append(results, skipOn(path.to.host.Name, "the node's pod CIDR is outside the pod network that other nodes know", health.CheckPodNetwork)...)
 			case size == 0:
 				blocked = append(blocked, path)
 			case size < from.endpoint.MTU:
 				tooLarge = append(tooLarge, path)
 			default:
-				results = append(results, doctor.CheckPodNetwork.Pass())
+				results = append(results, health.CheckPodNetwork.Pass(""))
 			}
 		}
 	}
@@ -128,14 +128,14 @@ func listNames(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-func mayBeFirewall(result doctor.Result) bool {
-	return result.Warning != nil && (result.Check == doctor.CheckClusterDNS || result.Check == doctor.CheckService)
+func mayBeFirewall(result health.Result) bool {
+	return result.Warning != nil && (result.Is(health.CheckClusterDNS) || result.Is(health.CheckService))
 }
 
 // suspectFirewall names the rules that may explain a failed probe. A firewall alone is no finding.
-func suspectFirewall(n *probedNode, failed doctor.Check) (results []doctor.Result) {
+func suspectFirewall(n *probedNode, failed health.Check) (results []health.Result) {
 	for _, rule := range n.finish.Rules[:min(len(n.finish.Rules), maxNodeWarningsPerCode)] {
-		results = append(results, failed.Fail(firewallWarning(n.host.Name, rule)))
+		results = append(results, failed.Found(firewallWarning(n.host.Name, rule)))
 	}
 	return results
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/tripod-cluster/tripod/announce/pool"
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/supply"
 	"github.com/tripod-cluster/tripod/supply/oci"
 )
@@ -51,7 +52,7 @@ func assignEndpoints(nodes []*probedNode) {
 
 // assignLoadBalancers gives each address to one node. It prefers a node that is on the address's network and does not
 // announce the address itself. It returns a result for each address that is left over.
-func assignLoadBalancers(nodes []*probedNode, targets []doctor.LoadBalancer, responded []inspectedHost) (skipped []doctor.Result) {
+func assignLoadBalancers(nodes []*probedNode, targets []doctor.LoadBalancer, responded []inspectedHost) (skipped []health.Result) {
 	announcers := map[netip.Addr]string{}
 	for _, h := range responded {
 		for _, address := range h.Value.Announced {
@@ -67,7 +68,7 @@ func assignLoadBalancers(nodes []*probedNode, targets []doctor.LoadBalancer, res
 	for _, target := range targets {
 		available = slices.DeleteFunc(available, func(n *probedNode) bool { return len(n.request.LoadBalancers) == doctor.MaxTargets })
 		if len(available) == 0 {
-			skipped = append(skipped, doctor.CheckLoadBalancers.Skip("there are more addresses than the nodes can probe in one run"))
+			skipped = append(skipped, health.CheckLoadBalancers.Skip("there are more addresses than the nodes can probe in one run"))
 			continue
 		}
 		target.Announcer = announcers[target.Address]

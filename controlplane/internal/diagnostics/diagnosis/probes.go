@@ -28,7 +28,7 @@ type probedNode struct {
 }
 
 // probe runs the active probes.
-func (c Coordinator) probe(ctx context.Context, responded []inspectedHost, peerCount int, hasQuorum bool, options doctor.Options) (results []doctor.Result) {
+func (c Coordinator) probe(ctx context.Context, responded []inspectedHost, peerCount int, hasQuorum bool, options doctor.Options) (results []health.Result) {
 	request := doctor.ProbeRequest{Session: doctor.Session{ID: rand.Text()}}
 	var candidates []hostclient.Host
 	for _, h := range responded {
@@ -39,7 +39,7 @@ func (c Coordinator) probe(ctx context.Context, responded []inspectedHost, peerC
 		}
 	}
 	if len(candidates) == 0 {
-		return skipOn("", "there is no node that can run the probes", slices.Concat(probeChecks, []doctor.Check{doctor.CheckUpstreamDNS, doctor.CheckLoadBalancers})...)
+		return skipOn("", "there is no node that can run the probes", slices.Concat(probeChecks, []health.Check{health.CheckUpstreamDNS, health.CheckLoadBalancers})...)
 	}
 	request.AllPeersServe = len(request.Registries) == peerCount && hasQuorum
 	request.Images, results = c.supplyImages()
@@ -89,30 +89,30 @@ func withoutFailed(nodes []*probedNode) []*probedNode {
 	return slices.DeleteFunc(slices.Clone(nodes), func(n *probedNode) bool { return n.err != nil })
 }
 
-func (n *probedNode) results() []doctor.Result {
+func (n *probedNode) results() []health.Result {
 	if n.err == nil {
 		return acceptResults(n.host, slices.Concat(n.endpoint.Results, n.response.Results))
 	}
 	checks := probeChecks
 	if len(n.request.LoadBalancers) > 0 {
-		checks = append(slices.Clone(checks), doctor.CheckLoadBalancers)
+		checks = append(slices.Clone(checks), health.CheckLoadBalancers)
 	}
 	warning := health.Newf(health.DoctorIncomplete, n.host.Name, "cannot run the active probes: %s", truncate(n.err.Error()))
-	return append(skipOn(n.host.Name, "the probes did not finish", checks...), doctor.CheckHosts.Fail(warning))
+	return append(skipOn(n.host.Name, "the probes did not finish", checks...), health.CheckHosts.Found(warning))
 }
 
 // supplyImages returns the images for the pull probe, or the reason why there are none.
-func (c Coordinator) supplyImages() ([]doctor.Image, []doctor.Result) {
+func (c Coordinator) supplyImages() ([]doctor.Image, []health.Result) {
 	if c.API == nil {
-		return nil, skipOn("", apiNotStarted, doctor.CheckImagePull)
+		return nil, skipOn("", apiNotStarted, health.CheckImagePull)
 	}
 	catalog, err := c.Catalog()
 	if err != nil {
-		return nil, skipOn("", "cannot read the supply's catalog: "+err.Error(), doctor.CheckImagePull)
+		return nil, skipOn("", "cannot read the supply's catalog: "+err.Error(), health.CheckImagePull)
 	}
 	images := chooseImages(catalog.Items)
 	if len(images) == 0 {
-		return nil, skipOn("", "the supply has no images", doctor.CheckImagePull)
+		return nil, skipOn("", "the supply has no images", health.CheckImagePull)
 	}
 	return images, nil
 }

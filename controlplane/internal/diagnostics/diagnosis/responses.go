@@ -23,34 +23,34 @@ const (
 var errTimeLimit = errors.New("the run reached its time limit before it got to the host")
 
 // The checks that a daemon's inspection covers.
-var inspectionChecks = map[hostclient.Role][]doctor.Check{
-	hostclient.RolePeer: {doctor.CheckStatus, doctor.CheckDiskSpace, doctor.CheckDiskLatency, doctor.CheckLinks, doctor.CheckClocks, doctor.CheckWebhooks, doctor.CheckAggregatedAPIs, doctor.CheckVirtualIP},
-	hostclient.RoleNode: {doctor.CheckStatus, doctor.CheckDiskSpace, doctor.CheckDiskLatency, doctor.CheckLinks, doctor.CheckClocks, doctor.CheckUpstreamDNS},
+var inspectionChecks = map[hostclient.Role][]health.Check{
+	hostclient.RolePeer: {health.CheckStatus, health.CheckDiskSpace, health.CheckDiskLatency, health.CheckLinks, health.CheckClocks, health.CheckWebhooks, health.CheckAggregatedAPIs, health.CheckVirtualIP},
+	hostclient.RoleNode: {health.CheckStatus, health.CheckDiskSpace, health.CheckDiskLatency, health.CheckLinks, health.CheckClocks, health.CheckUpstreamDNS},
 }
 
 // probeChecks are the active probes that every node in the sample runs.
-var probeChecks = []doctor.Check{doctor.CheckPodNetwork, doctor.CheckClusterDNS, doctor.CheckService, doctor.CheckImagePull, doctor.CheckVolumes}
+var probeChecks = []health.Check{health.CheckPodNetwork, health.CheckClusterDNS, health.CheckService, health.CheckImagePull, health.CheckVolumes}
 
 var daemonNames = map[hostclient.Role]string{hostclient.RolePeer: "controld", hostclient.RoleNode: "noded"}
 
 // acceptResults attributes results to the host that sent them. A node can report only a bounded amount, and only about
 // itself. Its severities and fixes are replaced with the catalog's, because an operator runs the fixes as root.
-func acceptResults(host hostclient.Host, results []doctor.Result) (accepted []doctor.Result) {
+func acceptResults(host hostclient.Host, results []health.Result) (accepted []health.Result) {
 	isNode := host.Role == hostclient.RoleNode
 	if isNode {
 		results = results[:min(len(results), maxResultsPerNode)]
 	}
 	warningsByCode := map[health.Code]int{}
 	for _, result := range results {
-		result.Reporter, result.SkipReason = host.Name, truncate(result.SkipReason)
 		if result.Warning != nil && isNode {
-			w := nodeWarning(host.Name, *result.Warning)
+			check, w := health.Check(result.Check), nodeWarning(host.Name, *result.Warning)
 			if warningsByCode[w.Code]++; warningsByCode[w.Code] > maxNodeWarningsPerCode {
-				result.Warning, result.SkipReason = nil, "further findings of the same kind are not listed"
+				result = check.Skip("further findings of the same kind are not listed")
 			} else {
-				result.Warning = &w
+				result = check.Found(w)
 			}
 		}
+		result.Reporter, result.Message = host.Name, truncate(result.Message)
 		accepted = append(accepted, result)
 	}
 	return accepted
@@ -75,15 +75,15 @@ func truncate(text string) string {
 	return strings.ToValidUTF8(text[:maxTextBytes], "") + "..."
 }
 
-func skipOn(host, reason string, checks ...doctor.Check) (results []doctor.Result) {
+func skipOn(host, reason string, checks ...health.Check) (results []health.Result) {
 	for _, check := range checks {
-		results = append(results, doctor.Result{Check: check, SkipReason: reason, Reporter: host})
+		results = append(results, health.Result{Check: string(check), Status: health.StatusSkipped, Message: reason, Reporter: host})
 	}
 	return results
 }
 
 // checkResponses explains why daemons did not respond, and records the checks that are missing for that reason.
-func checkResponses(hosts []inspectedHost) (results []doctor.Result) {
+func checkResponses(hosts []inspectedHost) (results []health.Result) {
 	lacksAddress := slices.ContainsFunc(hosts, isSelfWithoutAddress)
 	addressIsUp := map[string]bool{}
 	for _, h := range hosts {
@@ -93,16 +93,16 @@ func checkResponses(hosts []inspectedHost) (results []doctor.Result) {
 		reason := "no response"
 		switch {
 		case h.Err == nil:
-			results = append(results, doctor.CheckHosts.Pass())
+			results = append(results, health.CheckHosts.Pass(""))
 			continue
 		case errors.Is(h.Err, hostclient.ErrUnsupported):
 			reason = h.Err.Error()
-			results = append(results, doctor.CheckHosts.Pass())
+			results = append(results, health.CheckHosts.Pass(""))
 		case lacksAddress && isSilence(h.Err):
 			reason = "unreachable while this peer lacks its address"
-			results = append(results, skipOn(h.Host.Name, reason, doctor.CheckHosts)...)
+			results = append(results, skipOn(h.Host.Name, reason, health.CheckHosts)...)
 		default:
-			results = append(results, doctor.CheckHosts.Fail(explainFailure(h, addressIsUp[h.Host.Address])))
+			results = append(results, health.CheckHosts.Found(explainFailure(h, addressIsUp[h.Host.Address])))
 		}
 		results = append(results, skipOn(h.Host.Name, reason, inspectionChecks[h.Host.Role]...)...)
 		if h.Host.Role == hostclient.RoleNode {
@@ -113,7 +113,7 @@ func checkResponses(hosts []inspectedHost) (results []doctor.Result) {
 }
 
 func isSelfWithoutAddress(h inspectedHost) bool {
-	return h.Host.Self && slices.ContainsFunc(h.Value.Results, func(r doctor.Result) bool {
+	return h.Host.Self && slices.ContainsFunc(h.Value.Results, func(r health.Result) bool {
 		return r.Warning != nil && r.Warning.Code == health.PeerAddressMissing && r.Warning.Host == h.Host.Name
 	})
 }

@@ -55,10 +55,10 @@ type inspectedHost = hostclient.Result[inspection]
 
 // Run checks the cluster. It fails only if the options are invalid or ctx ends.
 func (c Coordinator) Run(ctx context.Context, options doctor.Options) (doctor.Report, error) {
-	var results []doctor.Result
+	var results []health.Result
 	hosts, err := c.Hosts(ctx)
 	if err != nil {
-		results = append(results, doctor.CheckHosts.Fail(health.Newf(health.DoctorIncomplete, "", "not all nodes are known: %v", err)))
+		results = append(results, health.CheckHosts.Found(health.Newf(health.DoctorIncomplete, "", "not all nodes are known: %v", err)))
 	} else if err := validateOptions(options, hosts.Nodes); err != nil {
 		return doctor.Report{}, err
 	}
@@ -68,7 +68,7 @@ func (c Coordinator) Run(ctx context.Context, options doctor.Options) (doctor.Re
 	targets := slices.Clone(hosts.Peers)
 	for _, node := range hosts.Nodes {
 		if machine.OffOnPurpose(node.Node) {
-			results = append(results, skipOn(node.Name, "the node is switched off", doctor.CheckHosts)...)
+			results = append(results, skipOn(node.Name, "the node is switched off", health.CheckHosts)...)
 		} else {
 			targets = append(targets, node)
 		}
@@ -79,7 +79,7 @@ func (c Coordinator) Run(ctx context.Context, options doctor.Options) (doctor.Re
 		results = append(results, h.Value.Results...)
 	}
 	hasQuorum := c.HasQuorum(ctx)
-	results = slices.DeleteFunc(results, func(r doctor.Result) bool {
+	results = slices.DeleteFunc(results, func(r health.Result) bool {
 		// A host that is cut off sees no quorum. It reports its own problem too, and the advice to recover would do harm.
 		return hasQuorum && r.Warning != nil && r.Warning.Code == health.QuorumLost
 	})

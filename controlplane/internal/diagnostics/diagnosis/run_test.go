@@ -118,10 +118,10 @@ func TestRun_BlamesOnlyTheFaultyHost(t *testing.T) {
 			i.Started, i.Finished = i.Started.Add(3*time.Second), i.Finished.Add(3*time.Second)
 		}), []string{"clock-offset h0"}},
 		"isolated peer": {changeInspection("h2", func(i *doctor.Inspection) {
-			i.Results = doctor.CheckStatus.FromWarnings([]health.Warning{health.New(health.QuorumLost, "", ""), health.New(health.PeerNotServing, "h2", "")})
+			i.Results = health.CheckStatus.FromWarnings([]health.Warning{health.New(health.QuorumLost, "", ""), health.New(health.PeerNotServing, "h2", "")})
 		}), []string{"peer-not-serving h2"}},
 		"report about another host": {changeInspection("h4", func(i *doctor.Inspection) {
-			i.Results = []doctor.Result{doctor.CheckDiskSpace.Fail(health.New(health.DiskFull, "h0", "full"))}
+			i.Results = []health.Result{health.CheckDiskSpace.Found(health.New(health.DiskFull, "h0", "full"))}
 		}), []string{"disk-full h4"}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -152,7 +152,7 @@ func TestRun_Samples5000Nodes(t *testing.T) {
 	if got := c.calls[doctor.ProbePath]; len(got) != doctor.MaxProbedNodes || !slices.Contains(got, "h4321") {
 		t.Errorf("got probes on %q, want %d nodes with h4321", got, doctor.MaxProbedNodes)
 	}
-	if got := report.Checks[slices.Index(doctor.Checks, doctor.CheckPodNetwork)]; got.Passed != 450 || got.Skipped != 4949 {
+	if got := report.Checks[slices.Index(health.PhaseDoctor.Checks(), health.CheckPodNetwork)]; got.Passed != 450 || got.Skipped != 4949 {
 		t.Errorf("got %+v, want 450 paths and 4949 skipped nodes", got)
 	}
 }
@@ -212,9 +212,9 @@ func TestRun_RejectsAnUnknownNode(t *testing.T) {
 }
 
 func TestAcceptResults_LimitsWhatANodeCanSay(t *testing.T) {
-	var sent []doctor.Result
+	var sent []health.Result
 	for i := range 100 {
-		sent = append(sent, doctor.CheckStatus.Fail(health.Warning{Code: health.Code(fmt.Sprint(i)), Message: fmt.Sprint(i), Severity: health.SeverityCritical, NextStep: "own advice"}))
+		sent = append(sent, health.CheckStatus.Found(health.Warning{Code: health.Code(fmt.Sprint(i)), Message: fmt.Sprint(i), Severity: health.SeverityCritical, NextStep: "own advice"}))
 	}
 	got := doctor.Summarize(acceptResults(hostclient.Host{Role: hostclient.RoleNode, Name: "h1"}, sent)).Findings
 	if len(got) != maxNodeWarningsPerCode || got[0].NextStep == "own advice" || got[0].Code != health.UnknownNodeProblem {
@@ -224,7 +224,7 @@ func TestAcceptResults_LimitsWhatANodeCanSay(t *testing.T) {
 
 func TestCheckResponses_BlamesNoHostAfterASiteMove(t *testing.T) {
 	self := inspectedHost{Host: hostclient.Host{Name: "h0", Self: true}}
-	self.Value.Results = []doctor.Result{doctor.CheckStatus.Fail(health.New(health.PeerAddressMissing, "h0", ""))}
+	self.Value.Results = []health.Result{health.CheckStatus.Found(health.New(health.PeerAddressMissing, "h0", ""))}
 	other := inspectedHost{Host: hostclient.Host{Name: "h1", Role: hostclient.RoleNode}, Err: syscall.ENETUNREACH}
 	if got := doctor.Summarize(checkResponses([]inspectedHost{self, other})); len(got.Findings) > 0 || got.Checks[0].Skipped != 1 {
 		t.Errorf("got %+v, want a skipped host and no findings", got)

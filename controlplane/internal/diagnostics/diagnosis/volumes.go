@@ -10,20 +10,19 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/disks"
-	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
 // checkVolumeNodes reports each PVC that is bound to a volume of a deleted Node. nodes must be all nodes of the cluster.
 // It returns no passing result, which would hide that no storage pool was probed.
-func (a *API) checkVolumeNodes(ctx context.Context, nodes []hostclient.Host) (results []doctor.Result) {
-	const check = doctor.CheckVolumes
+func (a *API) checkVolumeNodes(ctx context.Context, nodes []hostclient.Host) (results []health.Result) {
+	check := health.CheckVolumes
 	if a == nil {
 		return skipOn("", apiNotStarted, check)
 	}
 	volumes, err := list[corev1.PersistentVolume](ctx, a, "/api/v1/persistentvolumes")
 	if err != nil {
-		return []doctor.Result{check.Skip("cannot list the PersistentVolumes: " + err.Error())}
+		return []health.Result{check.Skip("cannot list the PersistentVolumes: " + err.Error())}
 	}
 	// Names count as well as labels, because a Node that has just registered may lack the driver's label.
 	existing := sets.New[string]()
@@ -39,7 +38,7 @@ func (a *API) checkVolumeNodes(ctx context.Context, nodes []hostclient.Host) (re
 		warning := health.Newf(health.VolumeMissing, "", "no pod can use the PVC %s, because its volume %s is on the node %s, which is not in the cluster", subject, volume.Name, listNames(required))
 		nextStep := fmt.Sprintf("If the host still has its disk, join it again under the same name. If the data is lost, run `kubectl -n %s delete pvc %s --wait=false` and delete the PVC's pods. "+
 			"Create the PVC again unless a StatefulSet does, and restore its data from a backup.", claim.Namespace, claim.Name)
-		results = append(results, check.Fail(warning.WithSubject(subject).WithNextStep(nextStep)))
+		results = append(results, check.Found(warning.WithSubject(subject).WithNextStep(nextStep)))
 	}
 	return results
 }

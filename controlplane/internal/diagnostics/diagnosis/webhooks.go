@@ -20,7 +20,6 @@ import (
 	"k8s.io/apiserver/pkg/util/proxy"
 	"k8s.io/utils/ptr"
 
-	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
@@ -40,12 +39,12 @@ type webhook struct {
 
 // checkWebhooks connects to every webhook, and then sends dry-run requests through the API server. It sends no made-up
 // AdmissionReview, because a webhook may crash on an object that its rules would never select.
-func (a *API) checkWebhooks(ctx context.Context) []doctor.Result {
+func (a *API) checkWebhooks(ctx context.Context) []health.Result {
 	var hooks []webhook
 	for _, kind := range []string{"mutatingwebhookconfiguration", "validatingwebhookconfiguration"} {
 		configurations, err := list[admissionv1.ValidatingWebhookConfiguration](ctx, a, "/apis/admissionregistration.k8s.io/v1/"+kind+"s")
 		if err != nil {
-			return []doctor.Result{doctor.CheckWebhooks.Skip("cannot list the webhooks: " + err.Error())}
+			return []health.Result{health.CheckWebhooks.Skip("cannot list the webhooks: " + err.Error())}
 		}
 		for _, configuration := range configurations {
 			for _, hook := range configuration.Webhooks {
@@ -56,17 +55,17 @@ func (a *API) checkWebhooks(ctx context.Context) []doctor.Result {
 		}
 	}
 	if len(hooks) == 0 {
-		return []doctor.Result{doctor.CheckWebhooks.Skip("the cluster has none")}
+		return []health.Result{health.CheckWebhooks.Skip("the cluster has none")}
 	}
-	results := doctor.Map(hooks, func(hook webhook) doctor.Result {
+	results := health.Map(hooks, func(hook webhook) health.Result {
 		return a.webhookResult(hook, a.connectToWebhook(ctx, hook.ClientConfig))
 	})
-	if slices.ContainsFunc(results, func(r doctor.Result) bool { return r.Warning != nil }) {
-		return append(results, doctor.CheckWebhooks.Skip("no dry-run requests were sent, because a webhook is unreachable"))
+	if slices.ContainsFunc(results, func(r health.Result) bool { return r.Warning != nil }) {
+		return append(results, health.CheckWebhooks.Skip("no dry-run requests were sent, because a webhook is unreachable"))
 	}
 	for _, err := range a.createInDryRun(ctx) {
 		if errors.Is(err, context.DeadlineExceeded) {
-			results = append(results, doctor.CheckWebhooks.Fail(health.Newf(health.DoctorIncomplete, a.Peer,
+			results = append(results, health.CheckWebhooks.Found(health.Newf(health.DoctorIncomplete, a.Peer,
 				"a dry-run request did not finish within %v, because a webhook hangs or there is no quorum", dryRunTimeout).WithSubject("webhooks")))
 		}
 		for i, hook := range hooks { // Any other error, such as a denial, shows no fault of a webhook.
@@ -78,18 +77,18 @@ func (a *API) checkWebhooks(ctx context.Context) []doctor.Result {
 	return results
 }
 
-func (a *API) webhookResult(hook webhook, err error) doctor.Result {
+func (a *API) webhookResult(hook webhook, err error) health.Result {
 	switch {
 	case err == nil:
-		return doctor.CheckWebhooks.Pass()
+		return health.CheckWebhooks.Pass("")
 	case errors.Is(err, errBehindProxy):
-		return doctor.CheckWebhooks.Skip(err.Error())
+		return health.CheckWebhooks.Skip(err.Error())
 	}
 	effect := "fail"
 	if ptr.Deref(hook.FailurePolicy, admissionv1.Fail) == admissionv1.Ignore {
 		effect = "are admitted without it"
 	}
-	return doctor.CheckWebhooks.Fail(
+	return health.CheckWebhooks.Found(
 		health.Newf(health.WebhookFailing, "", "the peer %s cannot call the webhook %s, so the requests that it selects %s: %s", a.Peer, hook.Name, effect, truncate(err.Error())).
 			WithSubject(hook.configuration + "/" + hook.Name).
 			WithNextStep(fmt.Sprintf("Repair the webhook's pods, Service or caBundle. If its application was removed, run `kubectl delete %s`.", hook.configuration)))

@@ -8,7 +8,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
-	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
@@ -20,12 +19,12 @@ const (
 
 var imageErrorReasons = []string{"ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName"}
 
-func (a *API) checkWorkloads() []doctor.Result {
+func (a *API) checkWorkloads() []health.Result {
 	if a == nil {
-		return skipOn("", apiNotStarted, doctor.CheckWorkloads)
+		return skipOn("", apiNotStarted, health.CheckWorkloads)
 	}
 	pods, _ := a.Informers.Core().V1().Pods().Lister().List(labels.Everything()) // Listing a cache cannot fail.
-	return doctor.CheckWorkloads.FromWarnings(workloadWarnings(pods, time.Now()))
+	return health.CheckWorkloads.FromWarnings(workloadWarnings(pods, time.Now()))
 }
 
 // workloadWarnings returns one warning for each unavailable image, and one for each container of a workload that keeps

@@ -9,7 +9,6 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/host/rtnetlink"
 )
@@ -39,14 +38,14 @@ func (s linkState) evidenceOfUse() string {
 }
 
 // Links reports the network interfaces that are in use and have no link.
-func Links(host string) []doctor.Result {
+func Links(host string) []health.Result {
 	links, err := rtnetlink.List(netlink.LinkList)
 	if err != nil {
-		return []doctor.Result{doctor.CheckLinks.Skip("cannot list the interfaces: " + err.Error())}
+		return []health.Result{health.CheckLinks.Skip("cannot list the interfaces: " + err.Error())}
 	}
 	addresses, err := rtnetlink.List(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, netlink.FAMILY_ALL) })
 	if err != nil {
-		return []doctor.Result{doctor.CheckLinks.Skip("cannot list the addresses: " + err.Error())}
+		return []health.Result{health.CheckLinks.Skip("cannot list the addresses: " + err.Error())}
 	}
 	addressByLink, bondByIndex := map[int]string{}, map[int]string{}
 	for _, address := range addresses {
@@ -77,7 +76,7 @@ func Links(host string) []doctor.Result {
 			warnings = append(warnings, warning)
 		}
 	}
-	return doctor.CheckLinks.FromWarnings(warnings)
+	return health.CheckLinks.FromWarnings(warnings)
 }
 
 func hadCarrier(name string) bool {

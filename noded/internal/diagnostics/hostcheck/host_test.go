@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
 type files map[string]string
@@ -15,11 +15,11 @@ type files map[string]string
 // hostCase is a host's files, with the expected status and a part of the expected text.
 type hostCase struct {
 	files  files
-	status preflight.Status
+	status health.Status
 	text   string
 }
 
-func runHostCases(t *testing.T, check func(Host) preflight.Result, cases map[string]hostCase) {
+func runHostCases(t *testing.T, check func(Host) health.Result, cases map[string]hostCase) {
 	for name, c := range cases {
 		host := Host{Root: t.TempDir()}
 		for path, text := range c.files {
@@ -28,7 +28,7 @@ func runHostCases(t *testing.T, check func(Host) preflight.Result, cases map[str
 				t.Fatal(err)
 			}
 		}
-		if got := check(host); got.Status != c.status || !strings.Contains(got.String(), c.text) || (got.Fix == "") != (c.status == preflight.OK) {
+		if got := check(host); got.Status != c.status || !strings.Contains(got.String(), c.text) || (got.Fix == "") != (c.status == health.StatusOK) {
 			t.Errorf("%s: got %s (%v), want %s with %q", name, got.Status, got, c.status, c.text)
 		}
 	}
@@ -37,11 +37,11 @@ func runHostCases(t *testing.T, check func(Host) preflight.Result, cases map[str
 func TestAppArmor_ConfinedRuncNeedsTheSignalRule(t *testing.T) {
 	const profiles = "/sys/kernel/security/apparmor/profiles"
 	const withoutRule, withRule = "signal (receive) peer=unconfined,", "signal (receive) peer=runc,"
-	runHostCases(t, func(h Host) preflight.Result { return h.AppArmor("/containerd") }, map[string]hostCase{
-		"AppArmor 3":         {files{profiles: "lsb_release (enforce)\n", "/containerd": withoutRule, "/usr/sbin/runc": ""}, preflight.OK, ""},
-		"current containerd": {files{profiles: "runc (unconfined)\n", "/containerd": withRule, "/usr/sbin/runc": ""}, preflight.OK, ""},
-		"old containerd":     {files{profiles: "crun (unconfined)\nrunc (unconfined)\n", "/containerd": withoutRule, "/usr/sbin/runc": ""}, preflight.Failed, "Terminating"},
-		"runc elsewhere":     {files{profiles: "runc (unconfined)\n", "/containerd": withoutRule}, preflight.Warning, "Terminating"},
+	runHostCases(t, func(h Host) health.Result { return h.AppArmor("/containerd") }, map[string]hostCase{
+		"AppArmor 3":         {files{profiles: "lsb_release (enforce)\n", "/containerd": withoutRule, "/usr/sbin/runc": ""}, health.StatusOK, ""},
+		"current containerd": {files{profiles: "runc (unconfined)\n", "/containerd": withRule, "/usr/sbin/runc": ""}, health.StatusOK, ""},
+		"old containerd":     {files{profiles: "crun (unconfined)\nrunc (unconfined)\n", "/containerd": withoutRule, "/usr/sbin/runc": ""}, health.StatusFailed, "Terminating"},
+		"runc elsewhere":     {files{profiles: "runc (unconfined)\n", "/containerd": withoutRule}, health.StatusWarning, "Terminating"},
 	})
 }
 
@@ -52,40 +52,40 @@ func TestKernel_FailsOnlyForRequiredModules(t *testing.T) {
 		all, options = all+"kernel/"+f.module+".ko.xz:\n", options+"CONFIG_"+f.option+"=y\n"
 	}
 	without := func(module string) string { return strings.ReplaceAll(all, module, "other") }
-	runHostCases(t, func(h Host) preflight.Result { return h.Kernel()[0] }, map[string]hostCase{
-		"loadable":       {files{release: "6.12\n", index: all}, preflight.OK, "6.12"},
-		"built in":       {files{release: "6.12\n", "/boot/config-6.12": options}, preflight.OK, ""},
-		"loaded":         {files{release: "6.12\n", index: without("veth"), "/sys/module/veth/refcnt": ""}, preflight.OK, ""},
-		"required":       {files{release: "6.12\n", index: without("veth")}, preflight.Failed, "veth"},
-		"optional":       {files{release: "6.12\n", index: without("vxlan")}, preflight.Warning, "vxlan"},
-		"disabled":       {files{release: "6.12\n", index: all, "/etc/modprobe.d/site.conf": "install bridge /bin/false\r\n"}, preflight.Failed, "from /etc/modprobe.d/site.conf"},
-		"Ubuntu 20.04":   {files{release: "5.4.0-216-generic\n"}, preflight.Warning, "linux-generic-hwe"},
-		"no module list": {files{release: "6.12\n"}, preflight.Warning, "cannot check"},
+	runHostCases(t, func(h Host) health.Result { return h.Kernel()[0] }, map[string]hostCase{
+		"loadable":       {files{release: "6.12\n", index: all}, health.StatusOK, "6.12"},
+		"built in":       {files{release: "6.12\n", "/boot/config-6.12": options}, health.StatusOK, ""},
+		"loaded":         {files{release: "6.12\n", index: without("veth"), "/sys/module/veth/refcnt": ""}, health.StatusOK, ""},
+		"required":       {files{release: "6.12\n", index: without("veth")}, health.StatusFailed, "veth"},
+		"optional":       {files{release: "6.12\n", index: without("vxlan")}, health.StatusWarning, "vxlan"},
+		"disabled":       {files{release: "6.12\n", index: all, "/etc/modprobe.d/site.conf": "install bridge /bin/false\r\n"}, health.StatusFailed, "from /etc/modprobe.d/site.conf"},
+		"Ubuntu 20.04":   {files{release: "5.4.0-216-generic\n"}, health.StatusWarning, "linux-generic-hwe"},
+		"no module list": {files{release: "6.12\n"}, health.StatusWarning, "cannot check"},
 	})
 }
 
 func TestCgroups_NeedsCPUAndMemory(t *testing.T) {
 	const v2 = "/sys/fs/cgroup/cgroup.controllers"
 	runHostCases(t, Host.Cgroups, map[string]hostCase{
-		"v2":                {files{v2: "cpuset cpu io memory pids\n"}, preflight.OK, "v2"},
-		"v2 without memory": {files{v2: "cpuset cpu io pids\n"}, preflight.Failed, "memory"},
-		"v1 without pids":   {files{"/proc/self/mounts": "cgroup /a cgroup rw,cpu,cpuacct 0 0\ncgroup /b cgroup rw,memory 0 0\n"}, preflight.Warning, "v1 lacks the pids"},
+		"v2":                {files{v2: "cpuset cpu io memory pids\n"}, health.StatusOK, "v2"},
+		"v2 without memory": {files{v2: "cpuset cpu io pids\n"}, health.StatusFailed, "memory"},
+		"v1 without pids":   {files{"/proc/self/mounts": "cgroup /a cgroup rw,cpu,cpuacct 0 0\ncgroup /b cgroup rw,memory 0 0\n"}, health.StatusWarning, "v1 lacks the pids"},
 	})
 }
 
 func TestResolver_StubNeedsItsService(t *testing.T) {
 	const stub = "nameserver 127.0.0.53\n"
 	runHostCases(t, Host.Resolver, map[string]hostCase{
-		"no file": {nil, preflight.OK, ""},
-		"running": {files{"/etc/resolv.conf": stub, "/run/systemd/resolve/resolv.conf": ""}, preflight.OK, "systemd-resolved"},
-		"stopped": {files{"/etc/resolv.conf": stub}, preflight.Warning, "not running"},
+		"no file": {nil, health.StatusOK, ""},
+		"running": {files{"/etc/resolv.conf": stub, "/run/systemd/resolve/resolv.conf": ""}, health.StatusOK, "systemd-resolved"},
+		"stopped": {files{"/etc/resolv.conf": stub}, health.StatusWarning, "not running"},
 	})
 }
 
 func TestMultipath_WarnsUnlessRestricted(t *testing.T) {
 	runHostCases(t, Host.Multipath, map[string]hostCase{
-		"not running":      {nil, preflight.OK, ""},
-		"Ubuntu's default": {files{"/run/multipathd.pid": "1", "/etc/multipath.conf": "defaults {\n user_friendly_names yes\n}\n"}, preflight.Warning, "blacklist"},
-		"restricted":       {files{"/run/multipathd.pid": "1", "/etc/multipath/conf.d/a.conf": "blacklist {\n devnode sd\n}\n"}, preflight.OK, ""},
+		"not running":      {nil, health.StatusOK, ""},
+		"Ubuntu's default": {files{"/run/multipathd.pid": "1", "/etc/multipath.conf": "defaults {\n user_friendly_names yes\n}\n"}, health.StatusWarning, "blacklist"},
+		"restricted":       {files{"/run/multipathd.pid": "1", "/etc/multipath/conf.d/a.conf": "blacklist {\n devnode sd\n}\n"}, health.StatusOK, ""},
 	})
 }

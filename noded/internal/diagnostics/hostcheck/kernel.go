@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
 // kernelFeatures lists modules with their build options. A feature is optional if some configuration works without it.
@@ -30,15 +30,14 @@ var kernelFeatures = []struct {
 }
 
 // Kernel checks the version, and that each module that a node needs is loaded, built in or loadable. It loads none.
-func (h Host) Kernel() (report preflight.Report) {
-	const check = "kernel"
+func (h Host) Kernel() (report health.Report) {
 	release := strings.TrimSpace(h.read("/proc/sys/kernel/osrelease"))
 	modules := "/lib/modules/" + release
 	builtIn, loadable, options := h.read(modules+"/modules.builtin"), h.read(modules+"/modules.dep"), h.kernelOptions(release)
 	var major, minor int
 	// Local volumes need LOOP_CONFIGURE (5.8), and subPath needs openat2 (5.6).
 	if _, err := fmt.Sscanf(release, "%d.%d", &major, &minor); err == nil && (major < 5 || major == 5 && minor < 8) {
-		report = append(report, preflight.Warn(check, "Linux "+release+" is older than 5.8, so local PersistentVolumes and subPath mounts may fail",
+		report = append(report, health.CheckKernel.Warn("Linux "+release+" is older than 5.8, so local PersistentVolumes and subPath mounts may fail",
 			"install a newer kernel, such as linux-generic-hwe-20.04 on Ubuntu 20.04, and reboot"))
 	}
 	var unknown []string
@@ -47,26 +46,26 @@ func (h Host) Kernel() (report preflight.Report) {
 		if h.exists("/sys/module/"+f.module) || strings.Contains(builtIn, file) || strings.Contains(options, "CONFIG_"+f.option+"=y") {
 			continue
 		}
-		result := preflight.Fail
+		result := health.CheckKernel.Fail
 		if f.optional {
-			result = preflight.Warn
+			result = health.CheckKernel.Warn
 		}
 		subject := fmt.Sprintf("the kernel module %s, which is needed for %s,", f.module, f.purpose)
 		switch blocker := h.fileThatDisables(f.module); {
 		case blocker != "":
-			report = append(report, result(check, subject+" is disabled", "remove its install line from "+blocker))
+			report = append(report, result(subject+" is disabled", "remove its install line from "+blocker))
 		case loadable == "":
 			unknown = append(unknown, f.module)
 		case !strings.Contains(loadable, file):
-			report = append(report, result(check, subject+" is missing", "install the distribution's standard kernel with its modules, and reboot"))
+			report = append(report, result(subject+" is missing", "install the distribution's standard kernel with its modules, and reboot"))
 		}
 	}
 	if len(unknown) > 0 {
-		report = append(report, preflight.Warn(check, fmt.Sprintf("cannot check for %s, because %s lists no modules", strings.Join(unknown, ", "), modules),
+		report = append(report, health.CheckKernel.Warn(fmt.Sprintf("cannot check for %s, because %s lists no modules", strings.Join(unknown, ", "), modules),
 			"reboot if the kernel was upgraded, or install the modules of the running kernel"))
 	}
 	if len(report) == 0 {
-		report = append(report, preflight.Pass(check, "Linux "+release+" has the required modules"))
+		report = append(report, health.CheckKernel.Pass("Linux "+release+" has the required modules"))
 	}
 	return report
 }
@@ -100,8 +99,8 @@ func (h Host) glob(pattern string) []string {
 }
 
 // Cgroups checks the cgroup controllers, on cgroup v1 or v2.
-func (h Host) Cgroups() preflight.Result {
-	const check, controllersFile = "cgroups", "/sys/fs/cgroup/cgroup.controllers"
+func (h Host) Cgroups() health.Result {
+	const controllersFile = "/sys/fs/cgroup/cgroup.controllers"
 	version, controllers := "cgroup v2", strings.Fields(h.read(controllersFile))
 	if !h.exists(controllersFile) {
 		version = "cgroup v1"
@@ -115,11 +114,11 @@ func (h Host) Cgroups() preflight.Result {
 		if slices.Contains(controllers, name) {
 			continue
 		}
-		result := preflight.Warn
+		result := health.CheckCgroups.Warn
 		if name == "cpu" || name == "memory" {
-			result = preflight.Fail
+			result = health.CheckCgroups.Fail
 		}
-		return result(check, version+" lacks the "+name+" controller", "remove cgroup_disable from the kernel command line, or boot the distribution's standard kernel")
+		return result(version+" lacks the "+name+" controller", "remove cgroup_disable from the kernel command line, or boot the distribution's standard kernel")
 	}
-	return preflight.Pass(check, version+" with the cpu, memory, pids and cpuset controllers")
+	return health.CheckCgroups.Pass(version + " with the cpu, memory, pids and cpuset controllers")
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/miekg/dns"
 
-	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor/hostprobe"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
@@ -31,18 +30,18 @@ func exchange(ctx context.Context, dial dialFunc, protocol, server string, query
 }
 
 // probeClusterDNS looks up the Service `kubernetes` at each name server of the pods.
-func (p *Prober) probeClusterDNS(ctx context.Context, dial dialFunc) []doctor.Result {
+func (p *Prober) probeClusterDNS(ctx context.Context, dial dialFunc) []health.Result {
 	name, want := dns.Fqdn("kubernetes.default.svc."+p.cfg.Domain), p.cfg.APIService().Addr()
 	if !want.IsValid() {
-		return []doctor.Result{doctor.CheckClusterDNS.Skip("the node has not received the Services yet")}
+		return []health.Result{health.CheckClusterDNS.Skip("the node has not received the Services yet")}
 	}
-	return doctor.Map(p.cfg.Resolvers, func(server string) doctor.Result {
+	return health.Map(p.cfg.Resolvers, func(server string) health.Result {
 		for _, protocol := range []string{"udp", "tcp"} {
 			if err := expectAddress(ctx, dial, protocol, server, name, want); err != nil {
-				return doctor.CheckClusterDNS.Fail(health.Newf(health.DNSLookupFailed, p.cfg.Node, "pods cannot resolve %s at %s: %v", name, server, err).WithSubject(server))
+				return health.CheckClusterDNS.Found(health.Newf(health.DNSLookupFailed, p.cfg.Node, "pods cannot resolve %s at %s: %v", name, server, err).WithSubject(server))
 			}
 		}
-		return doctor.CheckClusterDNS.Pass()
+		return health.CheckClusterDNS.Pass("")
 	})
 }
 
@@ -64,10 +63,10 @@ func expectAddress(ctx context.Context, dial dialFunc, protocol, server, name st
 }
 
 // UpstreamDNS checks that every name server in resolvConf responds, except the node's own server.
-func UpstreamDNS(ctx context.Context, node, resolvConf string, own netip.Addr) []doctor.Result {
+func UpstreamDNS(ctx context.Context, node, resolvConf string, own netip.Addr) []health.Result {
 	servers, domains := readResolvConf(resolvConf, own)
 	if len(servers) == 0 {
-		return []doctor.Result{doctor.CheckUpstreamDNS.Skip(resolvConf + " lists no name server")}
+		return []health.Result{health.CheckUpstreamDNS.Skip(resolvConf + " lists no name server")}
 	}
 	if slices.Contains(servers, resolvedStub) {
 		more, _ := readResolvConf(resolvedServersFile, own)
@@ -76,17 +75,17 @@ func UpstreamDNS(ctx context.Context, node, resolvConf string, own netip.Addr) [
 	// Behind an air gap, a working server may never answer for names outside the site. So the queries ask for no
 	// recursion, and any response to any of them counts, even a refusal.
 	names := append([]string{".", "localhost"}, domains...)
-	return doctor.Map(servers, func(server string) doctor.Result {
-		errs := doctor.Map(names, func(name string) error {
+	return health.Map(servers, func(server string) health.Result {
+		errs := health.Map(names, func(name string) error {
 			query := new(dns.Msg).SetQuestion(dns.Fqdn(name), dns.TypeA)
 			query.RecursionDesired = false
 			_, err := exchange(ctx, (&net.Dialer{}).DialContext, "udp", server, query)
 			return err
 		})
 		if slices.Contains(errs, nil) {
-			return doctor.CheckUpstreamDNS.Pass()
+			return health.CheckUpstreamDNS.Pass("")
 		}
-		return doctor.CheckUpstreamDNS.Fail(health.Newf(health.UpstreamDNSUnreachable, node, "the name server %s does not respond: %v", server, errs[0]).WithSubject(server))
+		return health.CheckUpstreamDNS.Found(health.Newf(health.UpstreamDNSUnreachable, node, "the name server %s does not respond: %v", server, errs[0]).WithSubject(server))
 	})
 }
 

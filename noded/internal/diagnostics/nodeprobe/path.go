@@ -12,7 +12,7 @@ import (
 	"sort"
 	"time"
 
-	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
 // A probe is a UDP datagram that starts with probePrefix. The acknowledgement is the datagram's length in four bytes, so
@@ -46,7 +46,7 @@ func probePaths(ctx context.Context, dial dialFunc, targets []netip.Addr, podCID
 	targets = slices.DeleteFunc(slices.Clone(targets), func(target netip.Addr) bool {
 		return !slices.ContainsFunc(podCIDRs, func(cidr netip.Prefix) bool { return cidr.Contains(target) })
 	})
-	sizes := doctor.Map(targets, func(target netip.Addr) int {
+	sizes := health.Map(targets, func(target netip.Addr) int {
 		return largestPacket(ctx, dial, netip.AddrPortFrom(target, probePort), mtu)
 	})
 	largest := map[netip.Addr]int{}

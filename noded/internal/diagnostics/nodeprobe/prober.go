@@ -142,9 +142,9 @@ func (p *Prober) start(_ context.Context, request doctor.Session) (response doct
 	s.expiry = time.AfterFunc(doctor.SessionLifetime, func() { p.endSession(request.ID) })
 	p.sessions[request.ID] = s
 	if p.cfg.Network.Other() != "" {
-		response.Results = append(response.Results, doctor.CheckPodNetwork.Skip("another CNI provides the pod network, so DNS and Services are probed from the host"))
+		response.Results = append(response.Results, health.CheckPodNetwork.Skip("another CNI provides the pod network, so DNS and Services are probed from the host"))
 	} else if s.endpoint, err = newEndpoint(p.cfg.Network); err != nil {
-		response.Results = append(response.Results, doctor.CheckPodNetwork.Fail(health.Newf(health.PodAttachFailed, p.cfg.Node, "cannot attach a probe to the pod network: %v", err)))
+		response.Results = append(response.Results, health.CheckPodNetwork.Found(health.Newf(health.PodAttachFailed, p.cfg.Node, "cannot attach a probe to the pod network: %v", err)))
 	} else {
 		response.Addresses, response.MTU = s.endpoint.attachment.Addresses, s.endpoint.attachment.MTU
 	}
@@ -173,11 +173,11 @@ func (p *Prober) probe(ctx context.Context, request doctor.ProbeRequest) (respon
 	if p.cfg.HasIsolatedPods() {
 		dialPods = withIPv6FromHost(dial)
 	}
-	response.Results = doctor.RunAll(
-		func() []doctor.Result { return p.probeClusterDNS(ctx, dialPods) },
-		func() []doctor.Result { return []doctor.Result{p.probeService(ctx, dial, request.AllPeersServe)} },
-		func() []doctor.Result { return p.probeLoadBalancers(ctx, dialPods, request.LoadBalancers) },
-		func() []doctor.Result { return p.probeSupply(ctx, request.Registries, request.Images) },
+	response.Results = health.Run(
+		func() []health.Result { return p.probeClusterDNS(ctx, dialPods) },
+		func() []health.Result { return []health.Result{p.probeService(ctx, dial, request.AllPeersServe)} },
+		func() []health.Result { return p.probeLoadBalancers(ctx, dialPods, request.LoadBalancers) },
+		func() []health.Result { return p.probeSupply(ctx, request.Registries, request.Images) },
 		p.probeVolumes,
 	)
 	paths.Wait()

@@ -26,6 +26,7 @@ import (
 	"github.com/tripod-cluster/tripod/disks/driver"
 	"github.com/tripod-cluster/tripod/disks/images"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
@@ -57,7 +58,7 @@ func TestSessions_AreLimitedAndExpire(t *testing.T) {
 		synctest.Wait()
 		for i := range maxSessions {
 			endpoint, err := p.start(t.Context(), doctor.Session{ID: fmt.Sprint(i)})
-			if err != nil || len(endpoint.Results) != 1 || !strings.Contains(endpoint.Results[0].SkipReason, "another CNI") {
+			if err != nil || len(endpoint.Results) != 1 || !strings.Contains(endpoint.Results[0].Message, "another CNI") {
 				t.Fatalf("got %+v and the error %v, want a skipped pod network probe", endpoint, err)
 			}
 		}
@@ -91,7 +92,7 @@ func TestProbeLoadBalancerPorts_PolicyIsNoFinding(t *testing.T) {
 	p := New(Config{Network: fakeNetwork{}})
 	for _, restricted := range []bool{false, true} {
 		got := p.probeLoadBalancerPorts(t.Context(), refuse, doctor.LoadBalancer{Ports: []uint16{80}, Restricted: restricted})
-		if (got.SkipReason != "") != restricted || (got.Warning == nil) != restricted {
+		if (got.Status == health.StatusSkipped) != restricted || (got.Warning == nil) != restricted {
 			t.Errorf("restricted=%v: got %+v, want a skip if it is restricted and a finding otherwise", restricted, got)
 		}
 	}
@@ -100,7 +101,7 @@ func TestProbeLoadBalancerPorts_PolicyIsNoFinding(t *testing.T) {
 func TestUpstreamDNS_IgnoresTheNodesOwnServer(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "resolv.conf")
 	must(t, os.WriteFile(path, []byte("nameserver 127.0.0.10\n"), 0o600))
-	if got := UpstreamDNS(t.Context(), "a", path, netip.MustParseAddr("127.0.0.10")); len(got) != 1 || got[0].SkipReason == "" {
+	if got := UpstreamDNS(t.Context(), "a", path, netip.MustParseAddr("127.0.0.10")); len(got) != 1 || got[0].Status != health.StatusSkipped {
 		t.Errorf("got %+v, want a skip", got)
 	}
 }

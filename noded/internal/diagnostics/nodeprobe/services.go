@@ -13,30 +13,31 @@ import (
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
-func (p *Prober) probeService(ctx context.Context, dial dialFunc, allPeersServe bool) doctor.Result {
+func (p *Prober) probeService(ctx context.Context, dial dialFunc, allPeersServe bool) health.Result {
 	service := p.cfg.APIService()
 	if !service.IsValid() {
-		return doctor.CheckService.Skip("the node has not received the Services yet")
+		return health.CheckService.Skip("the node has not received the Services yet")
 	}
 	switch err := hostprobe.Connect(ctx, dial, service); {
 	case err == nil:
-		return doctor.CheckService.Pass()
+		return health.CheckService.Pass("")
 	case !allPeersServe:
-		return doctor.CheckService.Skip("the probe uses the Service default/kubernetes, and some peers behind it are not serving")
+		return health.CheckService.Skip("the probe uses the Service default/kubernetes, and some peers behind it are not serving")
 	default:
-		return doctor.CheckService.Fail(health.Newf(health.ServiceUnreachable, p.cfg.Node, "pods cannot connect to the Service default/kubernetes: %v", err))
+		return health.CheckService.Found(health.Newf(health.ServiceUnreachable, p.cfg.Node, "pods cannot connect to the Service default/kubernetes: %v", err))
 	}
 }
 
-func (p *Prober) probeLoadBalancers(ctx context.Context, dial dialFunc, targets []doctor.LoadBalancer) []doctor.Result {
-	return slices.Concat(doctor.Map(targets, func(target doctor.LoadBalancer) []doctor.Result {
+func (p *Prober) probeLoadBalancers(ctx context.Context, dial dialFunc, targets []doctor.LoadBalancer) []health.Result {
+	return slices.Concat(health.Map(targets, func(target doctor.LoadBalancer) []health.Result {
 		// The node's own Service rules handle the connection, so it says nothing about the announcement.
-		return []doctor.Result{p.probeAnnouncement(ctx, target), p.probeLoadBalancerPorts(ctx, dial, target)}
+		return []health.Result{p.probeAnnouncement(ctx, target), p.probeLoadBalancerPorts(ctx, dial, target)}
 	})...)
 }
 
-func (p *Prober) probeAnnouncement(ctx context.Context, target doctor.LoadBalancer) doctor.Result {
-	const check, noOtherNode = doctor.CheckLoadBalancers, "no second node is on the network of an address to verify its announcement"
+func (p *Prober) probeAnnouncement(ctx context.Context, target doctor.LoadBalancer) health.Result {
+	check := health.CheckLoadBalancers
+	const noOtherNode = "no second node is on the network of an address to verify its announcement"
 	switch {
 	case !target.L2:
 		return check.Skip("announcements by BGP or by another load balancer cannot be verified from inside the cluster")
@@ -45,7 +46,7 @@ func (p *Prober) probeAnnouncement(ctx context.Context, target doctor.LoadBalanc
 	}
 	switch claimants, err := hostprobe.Claimants(ctx, target.Address); {
 	case len(claimants) > 0:
-		return check.Pass()
+		return check.Pass("")
 	case target.Announcer == "":
 		return p.loadBalancerFailure(target, "no node that responds announces it")
 	case errors.Is(err, announce.ErrNoNetwork):
@@ -57,14 +58,14 @@ func (p *Prober) probeAnnouncement(ctx context.Context, target doctor.LoadBalanc
 }
 
 // probeLoadBalancerPorts passes if any port accepts a connection, because Services often list ports that are not in use.
-func (p *Prober) probeLoadBalancerPorts(ctx context.Context, dial dialFunc, target doctor.LoadBalancer) doctor.Result {
-	const check = doctor.CheckLoadBalancers
-	errs := doctor.Map(target.Ports, func(port uint16) error { return hostprobe.Connect(ctx, dial, netip.AddrPortFrom(target.Address, port)) })
+func (p *Prober) probeLoadBalancerPorts(ctx context.Context, dial dialFunc, target doctor.LoadBalancer) health.Result {
+	check := health.CheckLoadBalancers
+	errs := health.Map(target.Ports, func(port uint16) error { return hostprobe.Connect(ctx, dial, netip.AddrPortFrom(target.Address, port)) })
 	switch {
 	case len(errs) == 0:
 		return check.Skip("the Service " + target.Service + " has no TCP port to connect to")
 	case slices.Contains(errs, nil):
-		return check.Pass()
+		return check.Pass("")
 	case errors.Is(errs[0], syscall.ENETUNREACH) && !target.L2:
 		return check.Skip("the node has no route to the address of the Service " + target.Service)
 	case target.Restricted || p.cfg.Network.Other() != "":
@@ -73,8 +74,8 @@ func (p *Prober) probeLoadBalancerPorts(ctx context.Context, dial dialFunc, targ
 	return p.loadBalancerFailure(target, errs[0].Error())
 }
 
-func (p *Prober) loadBalancerFailure(target doctor.LoadBalancer, cause string) doctor.Result {
-	return doctor.CheckLoadBalancers.Fail(
+func (p *Prober) loadBalancerFailure(target doctor.LoadBalancer, cause string) health.Result {
+	return health.CheckLoadBalancers.Found(
 		health.Newf(health.LoadBalancerUnreachable, p.cfg.Node, "the address %s of the Service %s is unreachable: %s", target.Address, target.Service, cause).
 			WithSubject(target.Service + " " + target.Address.String()))
 }

@@ -31,21 +31,21 @@ type ImageService interface {
 	PullImage(context.Context, *runtimeapi.ImageSpec, *runtimeapi.AuthConfig, *runtimeapi.PodSandboxConfig) (string, error)
 }
 
-func (p *Prober) probeSupply(ctx context.Context, registries []string, images []doctor.Image) []doctor.Result {
+func (p *Prober) probeSupply(ctx context.Context, registries []string, images []doctor.Image) []health.Result {
 	if len(images) == 0 {
 		return nil // The peer reports the reason.
 	}
 	ctx, cancel := context.WithTimeout(ctx, pullTimeout)
 	defer cancel()
-	fromPeer := func(peer string) doctor.Result {
+	fromPeer := func(peer string) health.Result {
 		if err := p.downloadImage(ctx, peer, images[0]); err != nil {
-			return doctor.CheckImagePull.Fail(health.Newf(health.SupplyPullFailed, p.cfg.Node, "cannot download %s from the peer %s: %v", images[0].Repository, peer, err).WithSubject(peer))
+			return health.CheckImagePull.Found(health.Newf(health.SupplyPullFailed, p.cfg.Node, "cannot download %s from the peer %s: %v", images[0].Repository, peer, err).WithSubject(peer))
 		}
-		return doctor.CheckImagePull.Pass()
+		return health.CheckImagePull.Pass("")
 	}
-	return doctor.RunAll(
-		func() []doctor.Result { return doctor.Map(registries, fromPeer) },
-		func() []doctor.Result { return []doctor.Result{p.pullWithRuntime(ctx, images)} },
+	return health.Run(
+		func() []health.Result { return health.Map(registries, fromPeer) },
+		func() []health.Result { return []health.Result{p.pullWithRuntime(ctx, images)} },
 	)
 }
 
@@ -88,10 +88,10 @@ func download(ctx context.Context, transport http.RoundTripper, urlPrefix string
 
 // pullWithRuntime has containerd pull an image that it already has, by digest. That uses containerd's mirror settings and
 // certificates, but adds no image, which could not be removed safely because a pod may begin to use it.
-func (p *Prober) pullWithRuntime(ctx context.Context, images []doctor.Image) doctor.Result {
+func (p *Prober) pullWithRuntime(ctx context.Context, images []doctor.Image) health.Result {
 	present, err := p.cfg.Images.ListImages(ctx, nil)
 	if err != nil {
-		return doctor.CheckImagePull.Skip("containerd does not respond")
+		return health.CheckImagePull.Skip("containerd does not respond")
 	}
 	for _, image := range images {
 		reference := image.Repository + "@" + image.Manifest
@@ -99,11 +99,11 @@ func (p *Prober) pullWithRuntime(ctx context.Context, images []doctor.Image) doc
 			continue
 		}
 		if _, err := p.cfg.Images.PullImage(ctx, &runtimeapi.ImageSpec{Image: reference}, nil, nil); err != nil {
-			return doctor.CheckImagePull.Fail(health.Newf(health.SupplyPullFailed, p.cfg.Node, "containerd cannot pull %s: %v", reference, err).WithSubject("containerd"))
+			return health.CheckImagePull.Found(health.Newf(health.SupplyPullFailed, p.cfg.Node, "containerd cannot pull %s: %v", reference, err).WithSubject("containerd"))
 		}
-		return doctor.CheckImagePull.Pass()
+		return health.CheckImagePull.Pass("")
 	}
-	return doctor.CheckImagePull.Skip("containerd has no image of the supply to pull again, so only noded's download was tested")
+	return health.CheckImagePull.Skip("containerd has no image of the supply to pull again, so only noded's download was tested")
 }
 
 // hasOwnMirrors reports whether the operator has configured the image's registry, so that containerd bypasses the supply.

@@ -14,7 +14,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tripod-cluster/tripod/disks"
-	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
@@ -27,11 +26,11 @@ const (
 var errCleanupRunning = errors.New("noded has just started and is still checking the pool")
 
 // probeVolumes tests each pool. A test is not cancelled with its request, so that it always deletes its volume.
-func (p *Prober) probeVolumes() []doctor.Result {
+func (p *Prober) probeVolumes() []health.Result {
 	if len(p.cfg.Pools) == 0 {
-		return []doctor.Result{doctor.CheckVolumes.Skip("the node has no storage pool")}
+		return []health.Result{health.CheckVolumes.Skip("the node has no storage pool")}
 	}
-	return doctor.Map(slices.Sorted(maps.Keys(p.cfg.Pools)), func(name string) doctor.Result {
+	return health.Map(slices.Sorted(maps.Keys(p.cfg.Pools)), func(name string) health.Result {
 		var err error
 		select {
 		case outcome := <-p.volumeProbes.DoChan(name, func() (any, error) { return nil, testPool(p.cfg.Pools[name]) }):
@@ -41,13 +40,13 @@ func (p *Prober) probeVolumes() []doctor.Result {
 		}
 		switch {
 		case err == nil:
-			return doctor.CheckVolumes.Pass()
+			return health.CheckVolumes.Pass("")
 		case errors.Is(err, errCleanupRunning):
-			return doctor.CheckVolumes.Skip(err.Error())
+			return health.CheckVolumes.Skip(err.Error())
 		case disks.CodeOf(err) == disks.ResourceExhausted:
-			return doctor.CheckVolumes.Skip("the pool " + name + " has no room for another volume")
+			return health.CheckVolumes.Skip("the pool " + name + " has no room for another volume")
 		}
-		return doctor.CheckVolumes.Fail(health.Newf(health.VolumeProbeFailed, p.cfg.Node, "the test volume in the pool %s failed: %v", name, err).WithSubject(name))
+		return health.CheckVolumes.Found(health.Newf(health.VolumeProbeFailed, p.cfg.Node, "the test volume in the pool %s failed: %v", name, err).WithSubject(name))
 	})
 }
 

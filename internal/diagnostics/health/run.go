@@ -1,4 +1,4 @@
-package doctor
+package health
 
 import (
 	"slices"
@@ -23,7 +23,7 @@ func Map[In, Out any](items []In, probe func(In) Out) []Out {
 	return outcomes
 }
 
-// RunAll runs checks in parallel, and joins their results.
-func RunAll(checks ...func() []Result) []Result {
+// Run runs checks in parallel, and joins their results.
+func Run(checks ...func() []Result) []Result {
 	return slices.Concat(Map(checks, func(check func() []Result) []Result { return check() })...)
 }
