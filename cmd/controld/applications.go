@@ -14,13 +14,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/applications"
-	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 )
 
@@ -32,14 +31,13 @@ const applyTimeout = 2 * time.Minute
 type applicationsAPI func(ctx context.Context, method string, query url.Values) ([]applications.Status, error)
 
 func callApplicationsAPI(ctx context.Context, method string, query url.Values) (all []applications.Status, err error) {
-	err = peer.NewAdmin(peer.AdminSocket).Call(ctx, method, "/v1/applications?"+query.Encode(), nil, &all)
+	err = admin.Call(ctx, method, "/v1/applications?"+query.Encode(), nil, &all)
 	return all, err
 }
 
 func applicationsCommand(f *flags) *cobra.Command {
-	var output string
 	var noHooks bool
-	c := &cobra.Command{
+	c := cli.Reporting(&cobra.Command{
 		Use:   "applications",
 		Short: "List applications and their state",
 		Long: `List the applications that the cluster deploys from the peers' manifest
@@ -52,18 +50,19 @@ directories, with their state and the peers on which each is installed.`,
 			if err != nil {
 				return err
 			}
-			return printer(c, output, all, func(w io.Writer) error { return printApplications(w, all) })
+			return cli.Print(c, all, func(w io.Writer) error { return printApplications(w, all) })
 		},
-	}
-	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
-	c.AddCommand(&cobra.Command{
+	})
+	cli.AddExplicitForm(c, "list", "  controld applications list -o json")
+	c.AddCommand(cli.Changing(&cobra.Command{
 		Use:   "install NAME DIRECTORY",
 		Short: "Install an application from a directory",
 		Long: `Add the image archives in DIRECTORY/images to the supply, apply
 DIRECTORY/manifests.yaml, and wait until it is applied. An application package
 runs this command when it is installed.`,
-		Example: "  controld applications install shop /usr/share/tripod/applications/shop",
-		Args:    cobra.ExactArgs(2),
+		Example:           "  controld applications install shop /usr/share/tripod/applications/shop",
+		ValidArgsFunction: cli.Positional(completeApplications, cli.Files),
+		Args:              cobra.ExactArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
 			file, err := applicationFile(f, args[0])
 			if err != nil {
@@ -71,7 +70,7 @@ runs this command when it is installed.`,
 			}
 			return installApplication(c.Context(), callApplicationsAPI, c.OutOrStdout(), args[0], args[1], file)
 		},
-	})
+	}))
 	remove := &cobra.Command{
 		Use:   "remove NAME",
 		Short: "Remove an application from this peer",
@@ -80,7 +79,8 @@ more, the cluster deletes the application's objects, except for namespaces, PVCs
 and CRDs. An application package runs this command when it is removed.`,
 		Example: `  controld applications remove shop
   controld applications remove shop --no-hooks`,
-		Args: cobra.ExactArgs(1),
+		ValidArgsFunction: cli.Positional(completeApplications),
+		Args:              cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			file, err := applicationFile(f, args[0])
 			if err != nil {
@@ -95,8 +95,7 @@ and CRDs. An application package runs this command when it is removed.`,
 }
 
 func printApplications(w io.Writer, all []applications.Status) error {
-	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
-	fmt.Fprintln(t, "NAME\tSTATE\tOBJECTS\tON")
+	t := cli.NewTable(w, "NAME", "STATE", "OBJECTS", "ON")
 	for _, a := range all {
 		fmt.Fprintf(t, "%s\t%s\t%d\t%s\n", a.Name, a.State, a.Objects, strings.Join(a.Peers, ","))
 	}

@@ -1,15 +1,14 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"unicode"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
@@ -30,8 +29,7 @@ func auditCommand() *cobra.Command {
 }
 
 func auditCISCommand() *cobra.Command {
-	var output string
-	c := &cobra.Command{
+	c := cli.Reporting(&cobra.Command{
 		Use:   "cis",
 		Short: "Evaluate the CIS Kubernetes Benchmark",
 		Long: "Evaluate each control of the CIS Kubernetes Benchmark 1.12 against the running\n" +
@@ -44,29 +42,19 @@ func auditCISCommand() *cobra.Command {
   controld audit cis -o json`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			if output != "" && output != "json" {
-				return fmt.Errorf("-o %s is not known (known: json)", output)
-			}
-			report, err := peer.NewAdmin(peer.AdminSocket).AuditCIS(c.Context())
+			report, err := admin.AuditCIS(c.Context())
 			if err != nil {
 				return err
 			}
-			return writeAuditReport(c.OutOrStdout(), report, output == "json")
+			return writeAuditReport(c, report)
 		},
-	}
-	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	})
 	return c
 }
 
 // writeAuditReport prints the report, and returns an error with the exit code if an automated control has failed.
-func writeAuditReport(out io.Writer, report peer.AuditReport, asJSON bool) (err error) {
-	if asJSON {
-		encoder := json.NewEncoder(out)
-		encoder.SetIndent("", "  ")
-		err = encoder.Encode(report)
-	} else {
-		_, err = io.WriteString(out, formatAuditReport(report))
-	}
+func writeAuditReport(c *cobra.Command, report peer.AuditReport) error {
+	err := cli.Print(c, report, cli.Text("%s", formatAuditReport(report)))
 	var failed []string
 	for _, control := range report.Controls {
 		if control.Automated && control.Status == peer.AuditFail {
@@ -76,7 +64,7 @@ func writeAuditReport(out io.Writer, report peer.AuditReport, asJSON bool) (err 
 	if err != nil || len(failed) == 0 {
 		return err
 	}
-	return codeError{fmt.Errorf("automated controls failed: %s", strings.Join(shortenAuditList(failed), ", ")), exitDegraded}
+	return cli.Exit(cli.ExitDegraded, fmt.Errorf("automated controls failed: %s", strings.Join(shortenAuditList(failed), ", ")))
 }
 
 func formatAuditReport(report peer.AuditReport) string {
@@ -101,7 +89,7 @@ func formatAuditControl(b *strings.Builder, control peer.AuditControl) {
 	// Nodes and webhooks supply parts of the text, so control characters must not reach the terminal.
 	detail := func(prefix, text string) {
 		text = strings.Join(strings.FieldsFunc(text, unicode.IsControl), " ")
-		for _, line := range wrap(text, screen-indent-len(prefix)) {
+		for _, line := range cli.Wrap(text, cli.ScreenWidth-indent-len(prefix)) {
 			fmt.Fprintf(b, "%*s%s%s\n", indent, "", prefix, line)
 			prefix = strings.Repeat(" ", len(prefix))
 		}

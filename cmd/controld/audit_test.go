@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
@@ -18,8 +19,15 @@ func TestWriteAuditReport_OnlyAutomatedFailuresSetExitCode(t *testing.T) {
 				}}},
 			}
 			var out strings.Builder
-			err := writeAuditReport(&out, report, asJSON)
-			if (err != nil) != automated || automated && exitCode(err) != exitDegraded {
+			c := auditCISCommand()
+			c.SetOut(&out)
+			if asJSON {
+				if err := c.Flags().Set("output", "json"); err != nil {
+					t.Fatal(err)
+				}
+			}
+			err := writeAuditReport(c, report)
+			if (err != nil) != automated || automated && exitCode(err) != cli.ExitDegraded {
 				t.Errorf("automated=%t: got the error %v, want exit code 2 only for an automated control", automated, err)
 			}
 			if json.Valid([]byte(out.String())) != asJSON || strings.Contains(out.String(), "\x1b") {

@@ -1,21 +1,19 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
 func certificatesCommand() *cobra.Command {
-	var output string
-	c := &cobra.Command{
+	c := cli.Reporting(&cobra.Command{
 		Use:   "certificates",
 		Short: "List CAs and certificates with their expiry dates",
 		Long: `List the cluster's certificate authorities (CAs) and the certificates of all
@@ -23,22 +21,14 @@ peers and nodes, with their expiry dates and the component that renews each.`,
 		Example: "  controld certificates",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			all, err := peer.NewAdmin(peer.AdminSocket).Certificates(c.Context())
+			all, err := admin.Certificates(c.Context())
 			if err != nil {
 				return err
 			}
-			switch output {
-			case "json":
-				e := json.NewEncoder(c.OutOrStdout())
-				e.SetIndent("", "  ")
-				return e.Encode(all)
-			case "":
-				return printCertificates(c.OutOrStdout(), all)
-			}
-			return fmt.Errorf("-o %s is not known (known: json)", output)
+			return cli.Print(c, all, func(w io.Writer) error { return printCertificates(w, all) })
 		},
-	}
-	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	})
+	cli.AddExplicitForm(c, "status", "  controld certificates status -o json")
 	c.AddCommand(rotateCommand(), retireCommand(), csrCommand(), importCertificateCommand(), apiNamesCommand())
 	return c
 }
@@ -57,15 +47,14 @@ A cluster under a site CA does not: use the csr and import commands instead.`,
 		Example: "  controld certificates rotate",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			a := peer.NewAdmin(peer.AdminSocket)
-			rotate := a.RotateAuthorities
+			rotate := admin.RotateAuthorities
 			if selfSigned {
-				rotate = a.RotateToSelfSigned
+				rotate = admin.RotateToSelfSigned
 			}
 			if err := rotate(c.Context()); err != nil {
 				return err
 			}
-			all, err := a.Certificates(c.Context())
+			all, err := admin.Certificates(c.Context())
 			if err != nil {
 				return err
 			}
@@ -94,7 +83,7 @@ certificates have expired.`,
 			if !yes {
 				return errors.New("kubeconfigs and token Secrets that were created before the last rotation will stop working: create new ones, then run this with --yes")
 			}
-			if err := peer.NewAdmin(peer.AdminSocket).RetireAuthorities(c.Context()); err != nil {
+			if err := admin.RetireAuthorities(c.Context()); err != nil {
 				return err
 			}
 			_, err := fmt.Fprintln(c.OutOrStdout(), "Only the newest CAs are trusted now.")
@@ -106,7 +95,7 @@ certificates have expired.`,
 }
 
 func printCertificates(out io.Writer, all peer.AllCertificates) error {
-	t := tabwriter.NewWriter(out, 0, 4, 2, ' ', 0)
+	t := cli.NewTable(out)
 	date := func(d time.Time) string { return d.UTC().Format(time.DateOnly) }
 	fmt.Fprintln(t, "OF\tCERTIFICATE\tENDS\tSIGNED BY\tRENEWED BY")
 	for i, a := range all.Authorities {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/pki"
 )
@@ -19,7 +20,7 @@ func csrCommand() *cobra.Command {
 	var options peer.CSROptions
 	var output string
 	var cancel bool
-	c := &cobra.Command{
+	c := cli.Exporting(&cobra.Command{
 		Use:   "csr",
 		Short: "Create a CSR to make the cluster CA an intermediate of the site's CA",
 		Long: `Create the key of the next cluster CA, and write a certificate signing request
@@ -29,7 +30,6 @@ No certificate changes until you import the one that the site CA issues.`,
   controld certificates csr --renew -o cluster-ca.csr`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			admin := peer.NewAdmin(peer.AdminSocket)
 			if cancel {
 				if err := admin.CancelCSR(c.Context()); err != nil {
 					return err
@@ -43,11 +43,11 @@ No certificate changes until you import the one that the site CA issues.`,
 			}
 			return writeCSR(c, output, csr, "controld certificates import CERTIFICATE CHAIN")
 		},
-	}
+	})
 	c.Flags().StringVar(&options.Subject, "subject", "", caSubjectUsage)
 	c.Flags().BoolVar(&options.Renew, "renew", false, "request a new certificate for the current key and subject, which needs no rotation")
 	c.Flags().BoolVar(&cancel, "cancel", false, "discard the key of the pending CSR")
-	c.Flags().StringVarP(&output, "output", "o", "", "file to write (default: standard output)")
+	cli.AddOutputFileFlag(c, &output, "file to write (default: standard output)")
 	c.MarkFlagsMutuallyExclusive("subject", "renew", "cancel")
 	c.MarkFlagsMutuallyExclusive("output", "cancel")
 	return c
@@ -91,13 +91,13 @@ A certificate for a new key rotates the CAs without downtime. A certificate for
 the current key only replaces the chain that the API sends.`,
 		Example: `  controld certificates import cluster-ca.crt issuing-ca.crt root.crt
   controld certificates import certnew.p7b`,
-		Args: cobra.MinimumNArgs(1),
+		ValidArgsFunction: cli.Files,
+		Args:              cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, files []string) error {
 			certs, err := pki.ReadCertFiles(files)
 			if err != nil {
 				return err
 			}
-			admin := peer.NewAdmin(peer.AdminSocket)
 			if err := admin.ImportSiteCertificates(c.Context(), certs); err != nil {
 				return err
 			}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/enroll"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor"
@@ -15,9 +16,8 @@ import (
 )
 
 func doctorCommand(f *flags) *cobra.Command {
-	var output string
 	var options doctor.Options
-	c := &cobra.Command{
+	c := cli.Reporting(&cobra.Command{
 		Use:   "doctor",
 		Short: "Check all hosts and probe the cluster",
 		Long: `Check the daemons, disks, network links and clocks of all hosts. Probe the pod
@@ -39,17 +39,14 @@ Exit codes:
   controld doctor --node host17,host342`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			if output != "" && output != "json" {
-				return fmt.Errorf("-o %s is not known (known: json)", output)
-			}
-			if output == "" {
+			if !cli.JSON(c) {
 				fmt.Fprintln(c.ErrOrStderr(), "Checking the hosts and running the probes...")
 			}
 			var report doctor.Report
-			err := peer.NewAdmin(peer.AdminSocket).Call(c.Context(), http.MethodPost, doctor.AdminPath, options, &report)
+			err := admin.Call(c.Context(), http.MethodPost, doctor.AdminPath, options, &report)
 			if errors.Is(err, peer.ErrNotRunning) {
 				cause := notRunningError(f.load, func() string { return enroll.LastError(c.Context()) })
-				return codeError{errors.Join(cause, errors.New("to check the other hosts, run `controld doctor` on another peer")), exitNotRunning}
+				return cli.Exit(cli.ExitNotRunning, errors.Join(cause, errors.New("to check the other hosts, run `controld doctor` on another peer")))
 			}
 			if err != nil {
 				return err
@@ -57,16 +54,16 @@ Exit codes:
 			if err := adminKubeconfigWarning(time.Now()); err != nil { // The daemon cannot read this file.
 				report.AddFinding(health.CheckStatus, health.New(health.AdminKubeconfigExpiring, "", err.Error()))
 			}
-			if err := printer(c, output, report, report.WriteText); err != nil {
+			if err := cli.Print(c, report, report.WriteText); err != nil {
 				return err
 			}
 			if len(report.Findings) > 0 {
-				return codeError{fmt.Errorf("the report lists %s", plural(len(report.Findings), "problem")), exitDegraded}
+				return cli.Exit(cli.ExitDegraded, fmt.Errorf("the report lists %s", cli.Plural(len(report.Findings), "problem")))
 			}
 			return nil
 		},
-	}
+	})
 	c.Flags().StringSliceVar(&options.Nodes, "node", nil, fmt.Sprintf("nodes to include among the %d that run the active probes (default: a random sample)", doctor.MaxProbedNodes))
-	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	cli.CompleteFlag(c, "node", completeNodes)
 	return c
 }

@@ -2,17 +2,16 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"slices"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
@@ -33,8 +32,7 @@ sealed document.`,
 }
 
 func encryptionStatusCommand() *cobra.Command {
-	var output string
-	c := &cobra.Command{
+	c := cli.Reporting(&cobra.Command{
 		Use:   "status",
 		Short: "Show the keys and how many Secrets each one encrypts",
 		Long: `Count the Secrets and application records in the store by the key that encrypts
@@ -42,32 +40,22 @@ them. The exit code is 2 if there is a problem that needs an operator.`,
 		Example: "  controld encryption status -o json",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			if output != "" && output != "json" {
-				return fmt.Errorf("-o %s is not known (known: json)", output)
-			}
-			status, err := peer.NewAdmin(peer.AdminSocket).SecretEncryption(c.Context())
+			status, err := admin.SecretEncryption(c.Context())
 			if err != nil {
 				return err
 			}
-			if output == "json" {
-				encoder := json.NewEncoder(c.OutOrStdout())
-				encoder.SetIndent("", "  ")
-				err = encoder.Encode(status)
-			} else {
-				err = printSecretEncryption(c.OutOrStdout(), status)
-			}
+			err = cli.Print(c, status, func(w io.Writer) error { return printSecretEncryption(w, status) })
 			if err == nil && status.Problem != "" {
-				return codeError{errors.New(status.Problem), exitDegraded}
+				return cli.Exit(cli.ExitDegraded, errors.New(status.Problem))
 			}
 			return err
 		},
-	}
-	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	})
 	return c
 }
 
 func printSecretEncryption(out io.Writer, status peer.SecretEncryption) error {
-	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	table := cli.NewTable(out)
 	printf := func(format string, a ...any) { _, _ = fmt.Fprintf(table, format, a...) } // Flush reports errors
 	printf("KEY\tCREATED\tOBJECTS\tSTATE\n")
 	for i, key := range status.Keys {
@@ -110,7 +98,7 @@ Keys in encryptionConfig, and the Secrets that they encrypt, are not changed.`,
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			out := c.OutOrStdout()
-			started, err := peer.NewAdmin(peer.AdminSocket).RotateEncryptionKey(c.Context())
+			started, err := admin.RotateEncryptionKey(c.Context())
 			if err != nil {
 				return err
 			}
@@ -128,7 +116,7 @@ Keys in encryptionConfig, and the Secrets that they encrypt, are not changed.`,
 
 // awaitSecretsEncrypted prints the progress until the leader has rewritten all Secrets with the current key.
 func awaitSecretsEncrypted(ctx context.Context, out io.Writer) error {
-	return awaitRewrite(ctx, out, peer.NewAdmin(peer.AdminSocket).SecretEncryption, time.Second, rewriteStallTimeout)
+	return awaitRewrite(ctx, out, admin.SecretEncryption, time.Second, rewriteStallTimeout)
 }
 
 func awaitRewrite(ctx context.Context, out io.Writer, getStatus func(context.Context) (peer.SecretEncryption, error), interval, stallTimeout time.Duration) error {
@@ -145,7 +133,7 @@ func awaitRewrite(ctx context.Context, out io.Writer, getStatus func(context.Con
 		case status.Pending == 0:
 			return printRewriteResult(out, status)
 		default:
-			err = fmt.Errorf("%s left", plural(status.Pending, "object"))
+			err = fmt.Errorf("%s left", cli.Plural(status.Pending, "object"))
 			if status.Pending != pending {
 				pending, lastProgress = status.Pending, time.Now()
 				_, _ = fmt.Fprintf(out, "encrypting Secrets: %d left\n", pending)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/enroll"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/auth/jointoken"
@@ -21,7 +22,7 @@ import (
 const enrollTimeout = 5 * time.Minute
 
 func joinCommand(f *flags) *cobra.Command {
-	var name, advertise, tokenFile, output string
+	var name, advertise, tokenFile string
 	var reset, setClock bool
 	var ignored enroll.IgnoredChecks
 	c := &cobra.Command{
@@ -40,6 +41,7 @@ func joinCommand(f *flags) *cobra.Command {
 
   # Keep the token out of the process list
   controld join --token-file peer.token 192.0.2.11 -o json`,
+		ValidArgsFunction: cli.Values(),
 		Args: func(c *cobra.Command, args []string) error {
 			if tokenFile != "" && len(args) == 0 {
 				return nil
@@ -47,10 +49,7 @@ func joinCommand(f *flags) *cobra.Command {
 			return cobra.ExactArgs(1)(c, args)
 		},
 		RunE: func(c *cobra.Command, args []string) error {
-			out, err := progressWriter(c, output)
-			if err != nil {
-				return err
-			}
+			out := cli.ProgressWriter(c)
 			line, err := jointoken.ReadArgument(args, tokenFile, c.InOrStdin())
 			if err != nil {
 				return err
@@ -59,7 +58,7 @@ func joinCommand(f *flags) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			clockSet, err := joinclock.Offer(c.Context(), line, joinclock.Options{SetClock: setClock, NoPrompt: output != "", In: c.InOrStdin(), Out: out})
+			clockSet, err := joinclock.Offer(c.Context(), line, joinclock.Options{SetClock: setClock, Ask: cli.Prompter(c), Out: out})
 			if err != nil {
 				return err
 			}
@@ -85,7 +84,7 @@ func joinCommand(f *flags) *cobra.Command {
 			if timesync.Local().InstallChrony(ctx, "controld", out) || clockSet {
 				result.Changed = true
 			}
-			return printer(c, output, result, func(w io.Writer) error {
+			return cli.Print(c, result, func(w io.Writer) error {
 				if !outcome.Enrolled {
 					return printRepeated(w, result)
 				}
@@ -95,9 +94,10 @@ func joinCommand(f *flags) *cobra.Command {
 		},
 	}
 	c.Flags().StringVar(&name, "name", "", "name of this peer (default: the host name in lower case)")
+	cli.AliasFlag(c, "node-name", "name")
 	c.Flags().StringVar(&advertise, "advertise", "", "address at which other hosts reach this one (default: the source address of the route to HOST)")
 	c.Flags().StringVar(&tokenFile, "token-file", "", jointoken.FileFlagUsage)
-	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	cli.AddOutputFlag(c)
 	c.Flags().BoolVar(&setClock, "set-clock", false, joinclock.FlagUsage)
 	addIgnoredChecksFlag(c, &ignored)
 	c.Flags().BoolVar(&reset, "reset", false, "first delete this host's data of its current cluster, like 'controld reset --yes'")
@@ -105,15 +105,16 @@ func joinCommand(f *flags) *cobra.Command {
 }
 
 func tokenCommand() *cobra.Command {
-	var role, output string
+	var role string
 	var ttl time.Duration
 	var singleUse bool
-	c := &cobra.Command{
+	c := cli.Changing(&cobra.Command{
 		Use:   "token",
 		Short: "Create a join token and print the join command",
 		Long: `Create join tokens, and print the commands that join a host as a peer or as a
 node. If the supply has packages, also print the command that configures apt on
-a new host. Keep tokens secret.
+a new host. Keep tokens secret. -o token prints only TOKEN@HOST and needs --role,
+and -o apt prints only the apt setup command.
 
 In a hardened cluster, --single-use limits a peer token to the first host that
 joins with it. That host can still resume an interrupted join.`,
@@ -122,6 +123,7 @@ joins with it. That host can still resume an interrupted join.`,
   controld token --role peer --single-use`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
+			output := cli.Format(c)
 			roles := []pki.Role{pki.RolePeer, pki.RoleNode}
 			if role != "" {
 				roles = []pki.Role{pki.Role(role)}
@@ -130,8 +132,6 @@ joins with it. That host can still resume an interrupted join.`,
 				return errors.New("--single-use is only for peer tokens: use it with --role peer, and without -o apt")
 			}
 			switch output {
-			case "":
-				return printJoinCommands(c.Context(), c, roles, peer.TokenRequest{TTL: ttl, SingleUse: singleUse})
 			case "apt":
 				t, err := createToken(c.Context(), peer.TokenRequest{Role: pki.RoleNode, TTL: ttl})
 				if err == nil && t.Apt == "" {
@@ -152,19 +152,20 @@ joins with it. That host can still resume an interrupted join.`,
 				_, err = fmt.Fprintf(c.OutOrStdout(), "%s@%s\n", t.Word, t.Host)
 				return err
 			}
-			return fmt.Errorf("-o %s is not known (known: token, apt)", output)
+			return printJoinCommands(c.Context(), c, roles, peer.TokenRequest{TTL: ttl, SingleUse: singleUse})
 		},
-	}
+	})
 	c.AddCommand(tokenGenerateCommand(), tokenListCommand())
 	c.Flags().StringVar(&role, "role", "", "role of the joining host: peer or node (default: print a join command for each)")
 	c.Flags().BoolVar(&singleUse, "single-use", false, "let only one host join with the token (needs --role peer and a hardened cluster)")
 	c.Flags().DurationVar(&ttl, "ttl", 24*time.Hour, "how long the token is valid")
-	c.Flags().StringVarP(&output, "output", "o", "", "output format: token (only TOKEN@HOST; needs --role) or apt (only the apt setup command)")
+	cli.AddOutputFlag(c, "token", "apt")
+	cli.CompleteFlag(c, "role", cli.Values("peer", "node"))
 	return c
 }
 
 func createToken(ctx context.Context, request peer.TokenRequest) (peer.TokenResponse, error) {
-	token, err := peer.NewAdmin(peer.AdminSocket).Token(ctx, request)
+	token, err := admin.Token(ctx, request)
 	if err == nil && request.SingleUse && !token.SingleUse {
 		err = errors.New("the running controld is too old for --single-use: finish the upgrade, and run `controld harden`")
 	}
@@ -178,20 +179,23 @@ func printJoinLines(ctx context.Context, c *cobra.Command, roles []pki.Role, ttl
 // printJoinCommands creates a token with the request's limits for each role, and prints the commands that use them.
 func printJoinCommands(ctx context.Context, c *cobra.Command, roles []pki.Role, request peer.TokenRequest) error {
 	out := c.OutOrStdout()
-	tokens := make([]peer.TokenResponse, len(roles))
+	tokens := map[pki.Role]peer.TokenResponse{}
 	last := len(roles) - 1 // the node token, if one is asked for
 	for i, r := range roles {
 		var err error
 		request.Role, request.SkipApt = r, i != last
-		if tokens[i], err = createToken(ctx, request); err != nil {
+		if tokens[r], err = createToken(ctx, request); err != nil {
 			return err
 		}
 	}
-	if apt := tokens[last].Apt; apt != "" {
+	if cli.JSON(c) {
+		return cli.Print(c, tokens, nil)
+	}
+	if apt := tokens[roles[last]].Apt; apt != "" {
 		_, _ = fmt.Fprintf(out, "To install packages from the peers on a new host, run this on it:\n\n  %s\n\n", apt) // the next write reports a failure
 	}
-	for i, r := range roles {
-		t := tokens[i]
+	for _, r := range roles {
+		t := tokens[r]
 		program, what := "noded", "To join a host as a node, run this on it"
 		if r == pki.RolePeer {
 			program, what = "controld", "To join a host as a control-plane peer, run this on it"

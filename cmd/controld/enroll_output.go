@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/spf13/cobra"
-
 	"github.com/tripod-cluster/tripod/controlplane/enroll"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
@@ -24,18 +22,6 @@ type changeResult struct {
 
 func newChangeResult(outcome enroll.Outcome) changeResult {
 	return changeResult{Changed: outcome.Changed, Name: outcome.Identity.Name, Address: outcome.Identity.Address, Kubeconfig: peer.AdminKubeconfig}
-}
-
-// progressWriter validates the value of -o before a command changes anything, and returns the writer for its progress
-// lines. With JSON, standard output has only the result.
-func progressWriter(c *cobra.Command, output string) (io.Writer, error) {
-	switch output {
-	case "":
-		return c.OutOrStdout(), nil
-	case "json":
-		return c.ErrOrStderr(), nil
-	}
-	return nil, fmt.Errorf("-o %s is not known (known: json)", output)
 }
 
 // printRepeated reports an init or join on a host that was a peer before.

@@ -3,16 +3,15 @@ package main
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
@@ -76,7 +75,6 @@ func withFencingChange(c *cobra.Command, request *peer.FencingRequest) *cobra.Co
 		if c.Flags().Changed("lease-time") && request.LeaseTime == "" {
 			return errors.New("--lease-time is empty: use a duration such as 40s")
 		}
-		admin := peer.NewAdmin(peer.AdminSocket)
 		if err := admin.SetFencing(c.Context(), *request); err != nil {
 			return err
 		}
@@ -127,7 +125,7 @@ func awaitFencing(ctx context.Context, out io.Writer, getStatus func(context.Con
 			if err := printFencingStatus(out, status); err != nil || len(pending) == 0 {
 				return err
 			}
-			return codeError{errors.Join(pending...), exitDegraded}
+			return cli.Exit(cli.ExitDegraded, errors.Join(pending...))
 		}
 		select {
 		case <-ctx.Done():
@@ -157,9 +155,7 @@ func pendingFencingNodes(status peer.FencingStatus) (pending []error, wait bool)
 }
 
 func fencingStatusCommand() *cobra.Command {
-	var output string
-	var asJSON bool
-	c := &cobra.Command{
+	c := cli.Reporting(&cobra.Command{
 		Use:   "status",
 		Short: "Show the fencing state of every node",
 		Long: `Show whether fencing is enabled, and each node's state, witnesses and watchdog.
@@ -168,34 +164,27 @@ operator.`,
 		Example: "  controld fencing status\n  controld fencing status -o json",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			if output != "" && output != "json" {
-				return fmt.Errorf("-o %s is not known (known: json)", output)
-			}
-			status, err := peer.NewAdmin(peer.AdminSocket).Fencing(c.Context())
+			status, err := admin.Fencing(c.Context())
 			if err != nil {
 				return err
 			}
-			if asJSON || output == "json" {
-				encoder := json.NewEncoder(c.OutOrStdout())
-				encoder.SetIndent("", "  ")
-				err = encoder.Encode(status)
-			} else {
-				err = printFencingStatus(c.OutOrStdout(), status)
-				explainUnarmedNodes(c.OutOrStdout(), status)
-			}
+			err = cli.Print(c, status, func(w io.Writer) error {
+				err := printFencingStatus(w, status)
+				explainUnarmedNodes(w, status)
+				return err
+			})
 			if err == nil && len(status.Warnings) > 0 {
-				return codeError{errors.New(strings.Join(status.Warnings, "\n")), exitDegraded}
+				return cli.Exit(cli.ExitDegraded, errors.New(strings.Join(status.Warnings, "\n")))
 			}
 			return err
 		},
-	}
-	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
-	c.Flags().BoolVar(&asJSON, "json", false, "the same as -o json")
+	})
+	cli.AddJSONFlag(c)
 	return c
 }
 
 func printFencingStatus(out io.Writer, status peer.FencingStatus) error {
-	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	table := cli.NewTable(out)
 	printf := func(format string, a ...any) { _, _ = fmt.Fprintf(table, format, a...) } // Flush reports errors
 	if status.Enabled {
 		printf("Fencing is enabled. Fenced nodes: %d of at most %d (--max-fenced %s).\n", status.Fenced, status.Limit, status.MaxFenced)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
@@ -23,13 +24,14 @@ the node can still stop its pods, use kubectl drain instead.
 
 The node stays fenced until you run kubectl uncordon. The exit code is 2 if the
 lease was revoked, but the node is not fenced when the command ends.`,
-		Example: "  controld fencing fence worker-3 --yes",
-		Args:    cobra.ExactArgs(1),
+		Example:           "  controld fencing fence worker-3 --yes",
+		ValidArgsFunction: cli.Positional(completeNodes),
+		Args:              cobra.ExactArgs(1),
 	}
 	yes := c.Flags().Bool("yes", false, "confirm that the node's pods are killed")
 	timeout := c.Flags().Duration("timeout", 7*time.Minute, "how long to wait until the node is fenced; 0 does not wait")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		node, admin := args[0], peer.NewAdmin(peer.AdminSocket)
+		node := args[0]
 		if *timeout < 0 {
 			return fmt.Errorf("--timeout %v is negative: use a duration such as 2m, or 0", *timeout)
 		}
@@ -45,7 +47,7 @@ lease was revoked, but the node is not fenced when the command ends.`,
 		}
 		_, _ = fmt.Fprintln(c.OutOrStdout(), "Waiting for the lease to expire.")
 		if err := awaitFenced(c.Context(), admin.Fencing, node, *timeout); err != nil {
-			return codeError{err, exitDegraded}
+			return cli.Exit(cli.ExitDegraded, err)
 		}
 		_, err = fmt.Fprintf(c.OutOrStdout(), "Node %s is fenced, and its pods are being replaced.\n", node)
 		return err

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
@@ -35,7 +36,7 @@ func TestAwaitFencing_WaitsOnlyWhileItCanHelp(t *testing.T) {
 			if waited := time.Since(start) > 0; waited != c.wantWait || (err != nil) != c.wantError {
 				t.Errorf("%s: got %v after %v, want %+v", name, err, time.Since(start), c)
 			}
-			if err != nil && (exitCode(err) != exitDegraded || !strings.Contains(err.Error(), "the cause")) {
+			if err != nil && (exitCode(err) != cli.ExitDegraded || !strings.Contains(err.Error(), "the cause")) {
 				t.Errorf("%s: got %q with exit code %d, want the cause and exit code 2", name, err, exitCode(err))
 			}
 		})

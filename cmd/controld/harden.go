@@ -9,13 +9,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/security"
 )
 
 func hardenCommand() *cobra.Command {
 	var q peer.HardenRequest
-	var output string
 	var wait time.Duration
 	c := &cobra.Command{
 		Use:   "harden",
@@ -43,41 +43,35 @@ except by restoring an earlier snapshot.`,
 			if _, err := q.ApplyTo(security.Settings{}); err != nil {
 				return err
 			}
-			if output != "" && output != "json" {
-				return fmt.Errorf("-o %s is not known (known: json)", output)
-			}
 			if wait <= 0 {
 				return errors.New("--wait must be positive, such as 10m")
 			}
-			return runHarden(c, q, output, wait)
+			return runHarden(c, q, wait)
 		},
 	}
 	c.Flags().StringVar((*string)(&q.Profile), "profile", "", "security profile: standard or cis")
 	c.Flags().StringVar(&q.TLSMinVersion, "tls-min-version", "", "minimum TLS version on all ports: 1.2 or 1.3")
 	c.Flags().StringVar(&q.PodEncryption, "pod-encryption", "", "encryption of pod traffic between nodes: wireguard or none")
+	completeSecurityFlags(c)
 	c.Flags().BoolVar(&q.DryRun, "dry-run", false, "show the changes and affected workloads, and change nothing")
 	c.Flags().DurationVar(&wait, "wait", 15*time.Minute, "how long to wait for the change to complete")
-	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	cli.AddOutputFlag(c)
 	return c
 }
 
-func runHarden(c *cobra.Command, q peer.HardenRequest, output string, wait time.Duration) error {
-	admin := peer.NewAdmin(peer.AdminSocket)
+func runHarden(c *cobra.Command, q peer.HardenRequest, wait time.Duration) error {
 	result, err := admin.Harden(c.Context(), q)
 	if err != nil {
 		return err
 	}
 	if q.DryRun {
-		err := printer(c, output, result, func(w io.Writer) error { return printHardenPreview(w, result) })
+		err := cli.Print(c, result, func(w io.Writer) error { return printHardenPreview(w, result) })
 		if err == nil && len(result.Blockers) > 0 {
 			err = errors.New("the cluster is not ready for this change: resolve the listed blockers")
 		}
 		return err
 	}
-	progress := c.OutOrStdout()
-	if output != "" {
-		progress = c.ErrOrStderr()
-	}
+	progress := cli.ProgressWriter(c)
 	if result.Changed {
 		printHardenChanges(progress, result)
 		printRejectedWorkloads(progress, result.Affected)
@@ -94,7 +88,7 @@ func runHarden(c *cobra.Command, q peer.HardenRequest, output string, wait time.
 	for _, node := range status.OfflineNodes {
 		result.Warnings = append(result.Warnings, "node "+node+" is not ready, and applies the settings when it returns")
 	}
-	return printer(c, output, result, func(w io.Writer) error {
+	return cli.Print(c, result, func(w io.Writer) error {
 		printSecurityStatus(w, &status)
 		if !result.Previous.Hardened() {
 			fmt.Fprint(w, stepsAfterHardening)

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"text/tabwriter"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/security"
 )
@@ -57,7 +57,7 @@ func printHardenPreview(w io.Writer, r peer.HardenResult) error {
 	for _, blocker := range r.Blockers {
 		fmt.Fprintf(w, "blocker: %s\n", blocker)
 	}
-	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
+	t := cli.NewTable(w)
 	if len(r.Affected) > 0 {
 		fmt.Fprint(t, "\nCONTROL\tNAMESPACE\tWORKLOAD\tEFFECT\n")
 	} else if r.Settings.Profile == security.CIS {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/enroll"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/timesync"
@@ -33,6 +34,7 @@ func (f *clusterFlags) register(c *cobra.Command) {
 	fl.StringVar(&o.Security.PodEncryption, "pod-encryption", "", "encryption of pod traffic between nodes: wireguard or none (default: none)")
 	fl.StringSliceVar(&o.PKI.APINames, "api-name", nil, "extra DNS names or IP addresses for the API certificate, separated by commas (repeatable)")
 	fl.StringArrayVar(&o.PKI.CACertFiles, "ca-cert", nil, "file with the certificate that the site CA issued for the cluster CA, or with its chain up to the root (repeatable)")
+	completeSecurityFlags(c)
 	addIgnoredChecksFlag(c, &o.IgnoredChecks)
 }
 
@@ -51,14 +53,13 @@ type initFlags struct {
 	tokenFiles      []string
 	tokenTTL        time.Duration
 	recoveryKeyFile string
-	output          string
 	caCSRFile       string
 	caSubject       string
 }
 
 func initCommand(global *flags) *cobra.Command {
 	var f initFlags
-	c := &cobra.Command{
+	c := cli.Changing(&cobra.Command{
 		Use:   "init",
 		Short: "Create a new cluster on this host",
 		Long: `Run the preflight checks, create the CAs of a new cluster, start controld as its
@@ -85,13 +86,13 @@ flags changes nothing, and flags that contradict the cluster are an error.`,
   controld init --token-file tokens --recovery-key-file recovery.key -o json`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return f.run(c, global) },
-	}
+	})
 	f.cluster.register(c)
 	fl := c.Flags()
 	fl.StringArrayVar(&f.tokenFiles, "token-file", nil, `accept the pre-shared join tokens in this file, one per line, instead of creating tokens; "-" is standard input (repeatable)`)
 	fl.DurationVar(&f.tokenTTL, "token-ttl", 24*time.Hour, "how long the join tokens are valid")
 	fl.StringVar(&f.recoveryKeyFile, "recovery-key-file", "", recoveryKeyFileUsage)
-	fl.StringVarP(&f.output, "output", "o", "", "output format: json (default: text)")
+	cli.AddOutputFlag(c)
 	fl.StringVar(&f.caCSRFile, "ca-csr", "", `only create the key of the cluster CA, and write a CSR for the site CA to this file; "-" is standard output`)
 	fl.StringVar(&f.caSubject, "ca-subject", "", caSubjectUsage)
 	c.MarkFlagsMutuallyExclusive("ca-csr", "ca-cert")
@@ -114,9 +115,7 @@ func (f *initFlags) run(c *cobra.Command, global *flags) error {
 	if f.caSubject != "" {
 		return errors.New("--ca-subject needs --ca-csr")
 	}
-	if o.Out, err = progressWriter(c, f.output); err != nil {
-		return err
-	}
+	o.Out = cli.ProgressWriter(c)
 	tokens, err := readPresharedTokens(f.tokenFiles, c.InOrStdin())
 	keyFile, keyFileErr := openRecoveryKeyFile(f.recoveryKeyFile)
 	if err := errors.Join(err, keyFileErr, peer.CheckTokenTTL(f.tokenTTL)); err != nil {
@@ -128,7 +127,7 @@ func (f *initFlags) run(c *cobra.Command, global *flags) error {
 	if err != nil {
 		return err
 	}
-	result, admin := newChangeResult(outcome), peer.NewAdmin(peer.AdminSocket)
+	result := newChangeResult(outcome)
 	for _, token := range tokens {
 		registered, err := admin.RegisterToken(ctx, peer.PresharedTokenRequest{Token: token, TTL: f.tokenTTL})
 		if err != nil {
@@ -141,12 +140,12 @@ func (f *initFlags) run(c *cobra.Command, global *flags) error {
 	}
 	// The key comes last, so that no later failure can lose a key that is printed only once.
 	if err := setRecoveryKey(ctx, admin, keyFile, keepExistingKey, &result); err != nil {
-		if f.output != "" || f.recoveryKeyFile != "" {
+		if cli.JSON(c) || f.recoveryKeyFile != "" {
 			return fmt.Errorf("the cluster is running, but its recovery key was not set: %w", err)
 		}
 		fmt.Fprintf(o.Out, "No recovery key was created (%v): run `controld recovery-key`.\n\n", err)
 	}
-	return printer(c, f.output, result, func(w io.Writer) error {
+	return cli.Print(c, result, func(w io.Writer) error {
 		if !outcome.Enrolled {
 			return errors.Join(printRepeated(w, result), printRecoveryKey(w, result))
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/kubeconfig"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
@@ -22,7 +23,7 @@ func kubeconfigCommand(f *flags) *cobra.Command {
 	var user, lifetime, output, renew, server string
 	var groups []string
 	var yes bool
-	c := &cobra.Command{
+	c := cli.Exporting(&cobra.Command{
 		Use:   "kubeconfig",
 		Short: "Create or renew a kubeconfig",
 		Long: `Create a kubeconfig with a new client certificate, signed on this peer. Without
@@ -75,14 +76,14 @@ user, bind RBAC roles to the user or to its groups.`,
 			}
 			return writeKubeconfig(output, k)
 		},
-	}
+	})
 	c.Flags().StringVar(&user, "user", "", "user name (default: admin, the cluster administrator)")
 	c.Flags().StringArrayVar(&groups, "group", nil, "group of the user, or a comma-separated list of groups (repeatable)")
 	c.Flags().StringVar(&lifetime, "lifetime", "365d", "validity of the certificate, such as 90d or 12h; at most 365d")
-	c.Flags().StringVarP(&output, "output", "o", "", "file to create, with mode 0600 (default: standard output)")
+	cli.AddOutputFileFlag(c, &output, "file to create, with mode 0600 (default: standard output)")
 	c.Flags().StringVar(&renew, "renew", "", "renew this cluster's certificates in the given kubeconfig, in place, if they are due")
 	c.Flags().StringVar(&server, "server", "", "name or address from the API certificate to connect to, as HOST, HOST:PORT or a URL (default: the virtual IP, or this peer)")
-	c.Flags().BoolVar(&yes, "yes", false, "with --renew, also renew a certificate that has expired, is from a retired CA, or is in system:masters and from an older CA")
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "with --renew, also renew a certificate that has expired, is from a retired CA, or is in system:masters and from an older CA")
 	c.AddCommand(revokeAdminCommand(f))
 	return c
 }

@@ -35,7 +35,7 @@ before the cluster was hardened. To invalidate those, rotate and retire the CAs.
 			if err != nil {
 				return err
 			}
-			if err := peer.NewAdmin(peer.AdminSocket).Call(c.Context(), http.MethodPost, admincredential.RevokePath, nil, nil); err != nil {
+			if err := admin.Call(c.Context(), http.MethodPost, admincredential.RevokePath, nil, nil); err != nil {
 				return err
 			}
 			if _, err = os.Stat(peer.AdminKubeconfig); err == nil {

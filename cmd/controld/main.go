@@ -13,13 +13,16 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/cliargs"
 	"github.com/tripod-cluster/tripod/internal/host/journal"
 )
 
 // version is set at link time.
 var version = "dev"
+
+// admin is the client of this host's daemon. Tests replace it.
+var admin = peer.NewAdmin(peer.AdminSocket)
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
@@ -52,25 +55,24 @@ func root() *cobra.Command {
 			"the cluster with `controld status`.",
 		Example: `  controld init --vip 192.0.2.10
   controld status`,
-		SilenceErrors: true,
-		SilenceUsage:  true,
 	}
 	c.PersistentFlags().StringVar(&f.config, "config", peer.DefaultConfigPath, "configuration file")
 	addVersionFlag(c)
-	c.AddCommand(preflightCommand(f), initCommand(f), joinCommand(f), tokenCommand(), kubeconfigCommand(f), certificatesCommand(), encryptionCommand(), statusCommand(f), whyCommand(), doctorCommand(f), reportCommand(f), whatifCommand(), auditCommand(), supportBundleCommand(f), memberCommand(), nodeCommand(), poweroffCommand(), networksCommand(), readdressCommand(), readdressFilesCommand(f), hardenCommand(), fencingCommand(), supplyCommand(), upgradeCommand(), applicationsCommand(f), upkeepCommand(), timeSyncCommand(), snapshotCommand(f), recoverCommand(f), followCommand(f), recoveryKeyCommand(), resetCommand(f), configCommand(f), runCommand(f), schedulerCommand(), versionCommand())
-	cliargs.Explain(c)
+	cli.AddGroup(c, "Set up", preflightCommand(f), initCommand(f), joinCommand(f), tokenCommand(), configCommand(f), resetCommand(f))
+	cli.AddGroup(c, "Inspect", statusCommand(f), whyCommand(), whatifCommand(), doctorCommand(f), reportCommand(f), supportBundleCommand(f))
+	cli.AddGroup(c, "Operate", memberCommand(), nodeCommand(), upgradeCommand(), networksCommand(), readdressCommand(), fencingCommand(), poweroffCommand())
+	cli.AddGroup(c, "Run applications", supplyCommand(), applicationsCommand(f), schedulerCommand())
+	cli.AddGroup(c, "Secure", kubeconfigCommand(f), certificatesCommand(), encryptionCommand(), hardenCommand(), auditCommand())
+	cli.AddGroup(c, "Back up and recover", snapshotCommand(f), recoveryKeyCommand(), recoverCommand(f), followCommand(f))
+	c.AddCommand(runCommand(f), upkeepCommand(), timeSyncCommand(), readdressFilesCommand(f))
+	c.AddCommand(cli.VersionCommand("controld", version, version), cli.ManPageCommand("controld", 8))
+	cli.Finish(c)
 	return c
 }
 
-func versionCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:     "version",
-		Short:   "Print the version",
-		Example: "  controld version",
-		Args:    cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			_, err := fmt.Fprintln(c.OutOrStdout(), version)
-			return err
-		},
+func exitCode(err error) int {
+	if errors.Is(err, peer.ErrNotRunning) {
+		return cli.ExitNotRunning
 	}
+	return cli.ExitCode(err)
 }

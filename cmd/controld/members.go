@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/enroll"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/upkeep"
@@ -24,30 +24,29 @@ func memberCommand() *cobra.Command {
   controld member remove host3`,
 		Aliases: []string{"peer"},
 	}
-	var output string
-	list := &cobra.Command{
+	list := cli.Reporting(&cobra.Command{
 		Use:     "list",
 		Short:   "List the peers",
 		Example: "  controld member list",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			st, err := peer.NewAdmin(peer.AdminSocket).Status(c.Context())
+			st, err := admin.Status(c.Context())
 			if err != nil {
 				return err
 			}
-			return printer(c, output, st.Peers, func(w io.Writer) error { return printPeers(w, st.Peers) })
+			return cli.Print(c, st.Peers, func(w io.Writer) error { return printPeers(w, st.Peers) })
 		},
-	}
-	list.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	})
 	c.AddCommand(list, &cobra.Command{
 		Use:   "remove NAME|ID",
 		Short: "Remove a peer permanently",
 		Long: "Remove a peer from the cluster permanently. Run this command on a remaining\n" +
 			"peer, and then run `controld reset --yes` on the removed host.",
-		Example: "  controld member remove host3",
-		Args:    cobra.ExactArgs(1),
+		Example:           "  controld member remove host3",
+		ValidArgsFunction: cli.Positional(completePeers),
+		Args:              cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			if err := peer.NewAdmin(peer.AdminSocket).RemovePeer(c.Context(), args[0]); err != nil {
+			if err := admin.RemovePeer(c.Context(), args[0]); err != nil {
 				return err
 			}
 			_, err := fmt.Fprintf(c.OutOrStdout(), "%s is removed; run `controld reset --yes` on that host to delete its data\n", args[0])
@@ -58,15 +57,14 @@ func memberCommand() *cobra.Command {
 		Short:   "Transfer leadership to another peer",
 		Example: "  controld member step-down",
 		Args:    cobra.NoArgs,
-		RunE:    func(c *cobra.Command, _ []string) error { return peer.NewAdmin(peer.AdminSocket).StepDown(c.Context()) },
+		RunE:    func(c *cobra.Command, _ []string) error { return admin.StepDown(c.Context()) },
 	})
 	return c
 }
 
 // printPeers prints the table of peers.
 func printPeers(w io.Writer, peers []peer.PeerStatus) error {
-	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
-	fmt.Fprintln(t, "PEER\tADDRESS\tROLE\tSTATE\tLAG\tVERSION")
+	t := cli.NewTable(w, "PEER", "ADDRESS", "ROLE", "STATE", "LAG", "VERSION")
 	for _, p := range peers {
 		role, ps := "learner", "up"
 		if p.Voter {
@@ -97,15 +95,17 @@ then remove the peer OLD permanently. OLD and NEW are names or IDs. The command
 fails if the remaining peers would have no quorum.
 
 If the command is interrupted, run it again to resume.`,
-		Example: "  controld member replace host3 --with host4",
-		Args:    cobra.ExactArgs(1),
+		Example:           "  controld member replace host3 --with host4",
+		ValidArgsFunction: cli.Positional(completePeers),
+		Args:              cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			ctx, cancel := context.WithTimeout(c.Context(), wait)
 			defer cancel()
-			return enroll.Replace(ctx, peer.NewAdmin(peer.AdminSocket), args[0], with, c.OutOrStdout())
+			return enroll.Replace(ctx, admin, args[0], with, c.OutOrStdout())
 		},
 	}
 	c.Flags().StringVar(&with, "with", "", "name or ID of the new peer")
+	cli.CompleteFlag(c, "with", completePeers)
 	c.Flags().DurationVar(&wait, "wait", 15*time.Minute, "how long to wait for the new peer")
 	if err := c.MarkFlagRequired("with"); err != nil {
 		panic(err) // the flag is there

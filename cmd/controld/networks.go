@@ -5,18 +5,17 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/networks"
 )
 
 func networksCommand() *cobra.Command {
-	var output string
-	c := &cobra.Command{
+	c := cli.Reporting(&cobra.Command{
 		Use:   "networks",
 		Short: "Show the pod and Service CIDRs",
 		Long: `Show the cluster's pod and Service CIDRs, and the addresses and pod CIDRs of
@@ -24,20 +23,20 @@ each node.`,
 		Example: "  controld networks",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			s, err := peer.NewAdmin(peer.AdminSocket).Networks(c.Context())
+			s, err := admin.Networks(c.Context())
 			if err != nil {
 				return err
 			}
-			return printer(c, output, s, func(w io.Writer) error { return printNetworks(w, s) })
+			return cli.Print(c, s, func(w io.Writer) error { return printNetworks(w, s) })
 		},
-	}
-	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	})
+	cli.AddExplicitForm(c, "status", "  controld networks status -o json")
 	c.AddCommand(addFamilyCommand(), expandPodNetworkCommand())
 	return c
 }
 
 func printNetworks(w io.Writer, s peer.NetworksStatus) error {
-	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
+	t := cli.NewTable(w)
 	fmt.Fprintf(t, "pods\t%s\nservices\t%s\n", s.Networks.Pods, s.Networks.Services)
 	if len(s.Waiting) > 0 {
 		fmt.Fprintf(t, "not yet on\t%s\n", strings.Join(s.Waiting, ", "))
@@ -63,7 +62,8 @@ If the command is interrupted, the conversion continues. Run it again to watch
 the progress.`,
 		Example: `  controld networks add ipv6
   controld networks add ipv6 --cluster-cidr fd00:20:244::/48 --service-cidr fd00:20:96::/112`,
-		Args: cobra.ExactArgs(1),
+		ValidArgsFunction: cli.Positional(cli.Values("ipv6", "ipv4")),
+		Args:              cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) (err error) {
 			var q peer.FamilyRequest
 			if q.Family, err = networks.ParseFamily(args[0]); err != nil {
@@ -72,7 +72,6 @@ the progress.`,
 			if q.Ranges, err = networks.Parse(pods, services); err != nil {
 				return err
 			}
-			admin := peer.NewAdmin(peer.AdminSocket)
 			if err := admin.AddFamily(c.Context(), q); err != nil {
 				return err
 			}
@@ -104,14 +103,14 @@ running with their addresses. This cannot be undone.
 
 If the command is interrupted, the change continues. Run it again to watch the
 progress.`,
-		Example: "  controld networks expand 10.240.0.0/12",
-		Args:    cobra.ExactArgs(1),
+		Example:           "  controld networks expand 10.240.0.0/12",
+		ValidArgsFunction: cli.Values(),
+		Args:              cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			pods, err := networks.ParseRanges(args[0])
 			if err != nil {
 				return err
 			}
-			admin := peer.NewAdmin(peer.AdminSocket)
 			if err := admin.ExpandPodNetwork(c.Context(), peer.ExpandRequest{Pods: pods}); err != nil {
 				return err
 			}

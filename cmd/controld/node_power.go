@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
@@ -57,17 +58,17 @@ func powerSwitchCommand(action, short, long string) *cobra.Command {
 	request := peer.PowerRequest{Action: action}
 	var wait time.Duration
 	c := &cobra.Command{
-		Use:     action + " NAME",
-		Short:   short,
-		Long:    long + "\n\nThe leader carries out the request, even if this command is interrupted.",
-		Example: "  controld node power " + action + " host4 --reason maintenance",
-		Args:    cobra.ExactArgs(1),
+		Use:               action + " NAME",
+		Short:             short,
+		Long:              long + "\n\nThe leader carries out the request, even if this command is interrupted.",
+		Example:           "  controld node power " + action + " host4 --reason maintenance",
+		ValidArgsFunction: cli.Positional(completeNodes),
+		Args:              cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			if wait < 0 {
 				return errors.New("--wait must not be negative")
 			}
 			request.Node = args[0]
-			admin := peer.NewAdmin(peer.AdminSocket)
 			submitted, err := admin.RequestPower(c.Context(), request)
 			if err != nil {
 				return err
@@ -127,30 +128,29 @@ func awaitPowerRequest(ctx context.Context, out io.Writer, node, id string, read
 }
 
 func powerStatusCommand() *cobra.Command {
-	var output string
-	c := &cobra.Command{
+	c := cli.Reporting(&cobra.Command{
 		Use:   "status NAME",
 		Short: "Read the power of a host and test its BMC",
 		Long: `Ask a host's BMC from this peer, check its certificate, password and identity,
 and show the latest power request. The exit code is 2 if a check fails.`,
 		Example: `  controld node power status host4
   controld node power status host4 -o json`,
-		Args: cobra.ExactArgs(1),
+		ValidArgsFunction: cli.Positional(completeNodes),
+		Args:              cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			status, err := peer.NewAdmin(peer.AdminSocket).Power(c.Context(), args[0], true)
+			status, err := admin.Power(c.Context(), args[0], true)
 			if err != nil {
 				return err
 			}
-			err = printer(c, output, status, func(w io.Writer) error {
+			err = cli.Print(c, status, func(w io.Writer) error {
 				_, err := fmt.Fprintf(w, "power:        %s\nmethod:       %s\nlast change:  %s\n", status.Power, cmp.Or(status.Method, "none"), cmp.Or(status.Reason, "none recorded"))
 				return err
 			})
 			if err == nil && status.Problem != "" {
-				return codeError{errors.New(status.Problem), exitDegraded}
+				return cli.Exit(cli.ExitDegraded, errors.New(status.Problem))
 			}
 			return err
 		},
-	}
-	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	})
 	return c
 }

@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/power/sitepower"
@@ -35,7 +35,6 @@ The exit code is 2 if a host may stay on, or if a phase failed on a host.`,
   controld poweroff --cancel`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			admin := peer.NewAdmin(peer.AdminSocket)
 			if cancel {
 				return cancelPoweroff(c.Context(), c.OutOrStdout(), admin)
 			}
@@ -76,8 +75,7 @@ func runPoweroff(ctx context.Context, out io.Writer, admin *peer.Admin, request 
 }
 
 func printPoweroffPlan(out io.Writer, plan peer.PoweroffPlan) {
-	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "PHASE\tSTARTS WITHIN\tAPPLIES TO")
+	table := cli.NewTable(out, "PHASE", "STARTS WITHIN", "APPLIES TO")
 	for _, phase := range plan.Phases {
 		fmt.Fprintf(table, "%s\t%v\t%s\n", phase.Name, phase.LatestStart.Round(time.Second), health.Printable(phase.Subjects))
 	}
@@ -127,7 +125,7 @@ func reportPoweroffProblems(out io.Writer, problems []string) error {
 		fmt.Fprintln(out, "!", health.Printable(problem))
 	}
 	if len(problems) > 0 {
-		return codeError{errors.New("not every step succeeded: see the problems above, and check the power of the hosts"), exitDegraded}
+		return cli.Exit(cli.ExitDegraded, errors.New("not every step succeeded: see the problems above, and check the power of the hosts"))
 	}
 	return nil
 }

@@ -5,14 +5,15 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/enroll"
 	"github.com/tripod-cluster/tripod/internal/auth/jointoken"
 )
 
 func preflightCommand(global *flags) *cobra.Command {
 	var cluster clusterFlags
-	var tokenFile, output string
-	c := &cobra.Command{
+	var tokenFile string
+	c := cli.Reporting(&cobra.Command{
 		Use:   "preflight [TOKEN@HOST]",
 		Short: "Check whether this host can be a control-plane peer",
 		Long: "Run the checks of `controld init` or, with a token, those of `controld join`,\n" +
@@ -21,7 +22,8 @@ func preflightCommand(global *flags) *cobra.Command {
 			"The exit code is 1 if a check failed. Warnings do not affect it.",
 		Example: `  controld preflight --vip 192.0.2.10
   controld preflight --token-file peer.token 192.0.2.11 -o json`,
-		Args: cobra.MaximumNArgs(1),
+		ValidArgsFunction: cli.Values(),
+		Args:              cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			o, err := cluster.options(c, global)
 			if err != nil {
@@ -42,15 +44,15 @@ func preflightCommand(global *flags) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return report.Print(c.OutOrStdout(), output)
+			return report.Print(c.OutOrStdout(), cli.Format(c))
 		},
-	}
+	})
 	cluster.register(c)
 	c.Flags().StringVar(&tokenFile, "token-file", "", jointoken.FileFlagUsage)
-	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
 	return c
 }
 
 func addIgnoredChecksFlag(c *cobra.Command, checks *enroll.IgnoredChecks) {
 	c.Flags().Var(checks, "ignore-preflight-errors", "treat failures of these checks as warnings: disk-space or networks, separated by a comma")
+	cli.CompleteFlag(c, "ignore-preflight-errors", cli.Values("disk-space", "networks"))
 }

@@ -7,19 +7,21 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/internal/auth/jointoken"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
 func tokenGenerateCommand() *cobra.Command {
 	var role string
-	c := &cobra.Command{
+	c := cli.Reporting(&cobra.Command{
 		Use:   "generate --role peer|node",
 		Short: "Generate a pre-shared join token without a cluster",
 		Long: "Print a random join token. This needs neither a cluster nor root. The token\n" +
 			"becomes valid when you pass it to `controld init --token-file`.",
-		Example: "  controld token generate --role node",
-		Args:    cobra.NoArgs,
+		Example:           "  controld token generate --role node",
+		ValidArgsFunction: cli.Values(),
+		Args:              cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if pki.Role(role) != pki.RolePeer && pki.Role(role) != pki.RoleNode {
 				return fmt.Errorf("--role must be peer or node, not %q", role)
@@ -28,11 +30,12 @@ func tokenGenerateCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintln(c.OutOrStdout(), jointoken.Preshared(token))
-			return err
+			word := jointoken.Preshared(token)
+			return cli.Print(c, map[string]string{"word": word}, cli.Text("%s\n", word))
 		},
-	}
+	})
 	c.Flags().StringVar(&role, "role", "", "role of the joining hosts: peer or node")
+	cli.CompleteFlag(c, "role", cli.Values("peer", "node"))
 	return c
 }
 

@@ -9,11 +9,11 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
@@ -26,7 +26,6 @@ const restartWait = 30 * time.Second
 type readdressOptions struct {
 	dryRun, cancel bool
 	wait           time.Duration
-	output         string
 }
 
 func readdressCommand() *cobra.Command {
@@ -47,7 +46,8 @@ command shows the progress, and the objects that you must change yourself.`,
 		Example: `  controld readdress 192.0.2.13=192.0.2.23
   controld readdress 192.0.2.0/24=198.51.100.0/24 --dry-run
   controld readdress`,
-		Args: cobra.ArbitraryArgs,
+		ValidArgsFunction: cli.Values(),
+		Args:              cobra.ArbitraryArgs,
 		RunE: func(c *cobra.Command, mapping []string) error {
 			if err := o.validate(mapping); err != nil {
 				return err
@@ -58,19 +58,18 @@ command shows the progress, and the objects that you must change yourself.`,
 	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "check the mapping and show the changes, but change nothing")
 	c.Flags().BoolVar(&o.cancel, "cancel", false, "cancel the last change, also if some hosts have moved")
 	c.Flags().DurationVar(&o.wait, "wait", 5*time.Minute, "how long to wait for the change to complete")
-	c.Flags().StringVarP(&o.output, "output", "o", "", "output format: json (default: text)")
+	cli.AddOutputFlag(c)
 	return c
 }
 
 func readdressFilesCommand(f *flags) *cobra.Command {
-	return &cobra.Command{
+	return cli.Service(&cobra.Command{
 		Use:   "readdress-files",
 		Short: "Update this peer's files after an address change",
 		Long: `Write the new addresses to controld.yaml and this peer's kubeconfigs.
 controld-readdress.service runs this command.`,
 		Example: "  controld readdress-files",
 		Args:    cobra.NoArgs,
-		Hidden:  true,
 		RunE: func(*cobra.Command, []string) error {
 			cfg, err := f.load()
 			if err != nil {
@@ -78,13 +77,11 @@ controld-readdress.service runs this command.`,
 			}
 			return controlplane.UpdateReaddressedFiles(cfg, f.config)
 		},
-	}
+	})
 }
 
 func (o readdressOptions) validate(mapping []string) error {
 	switch {
-	case o.output != "" && o.output != "json":
-		return fmt.Errorf("-o %s is not known (known: json)", o.output)
 	case o.wait <= 0:
 		return errors.New("--wait must be positive, such as 10m")
 	case o.cancel && (o.dryRun || len(mapping) > 0):
@@ -99,7 +96,7 @@ func (o readdressOptions) validate(mapping []string) error {
 }
 
 func (o readdressOptions) run(c *cobra.Command, mapping []string) (err error) {
-	ctx, admin := c.Context(), peer.NewAdmin(peer.AdminSocket)
+	ctx := c.Context()
 	var status peer.ReaddressStatus
 	switch {
 	case o.cancel:
@@ -123,7 +120,7 @@ func (o readdressOptions) run(c *cobra.Command, mapping []string) (err error) {
 			return err
 		}
 	}
-	return printer(c, o.output, status, func(w io.Writer) error {
+	return cli.Print(c, status, func(w io.Writer) error {
 		_, err := fmt.Fprintln(w, formatAddressChanges(status)+o.summary(status))
 		return err
 	})
@@ -174,8 +171,7 @@ func awaitReaddress(ctx context.Context, admin *peer.Admin, limit time.Duration,
 func formatAddressChanges(status peer.ReaddressStatus) string {
 	var text strings.Builder
 	if len(status.Changes) > 0 {
-		table := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
-		_, _ = fmt.Fprintln(table, "KIND\tNAME\tOLD\tNEW\tSTATE")
+		table := cli.NewTable(&text, "KIND", "NAME", "OLD", "NEW", "STATE")
 		for _, c := range status.Changes {
 			cells := []string{c.Kind, c.Name, c.From, c.To, strings.TrimSuffix(string(c.State)+": "+c.Problem, ": ")}
 			for i := range cells {

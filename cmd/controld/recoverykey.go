@@ -9,12 +9,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 )
 
 func recoveryKeyCommand() *cobra.Command {
-	var path, output string
+	var path string
 	c := &cobra.Command{
 		Use:   "recovery-key",
 		Short: "Create a new recovery key and print it once",
@@ -29,26 +30,22 @@ previous key.`,
   controld recovery-key --recovery-key-file recovery.key -o json`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			progress, err := progressWriter(c, output)
-			if err != nil {
-				return err
-			}
 			file, err := openRecoveryKeyFile(path)
 			if err != nil {
 				return err
 			}
 			var result changeResult
-			if err := setRecoveryKey(c.Context(), peer.NewAdmin(peer.AdminSocket), file, replaceExistingKey, &result); err != nil {
+			if err := setRecoveryKey(c.Context(), admin, file, replaceExistingKey, &result); err != nil {
 				return err
 			}
 			if !result.Changed {
-				fmt.Fprintln(progress, "The key was not replaced, because the file exists. To create a new key, name a new file.")
+				fmt.Fprintln(cli.ProgressWriter(c), "The key was not replaced, because the file exists. To create a new key, name a new file.")
 			}
-			return printer(c, output, result, func(w io.Writer) error { return printRecoveryKey(w, result) })
+			return cli.Print(c, result, func(w io.Writer) error { return printRecoveryKey(w, result) })
 		},
 	}
 	c.Flags().StringVar(&path, "recovery-key-file", "", recoveryKeyFileUsage)
-	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	cli.AddOutputFlag(c)
 	return c
 }
 

@@ -11,12 +11,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 )
 
 func reportCommand(f *flags) *cobra.Command {
-	return &cobra.Command{
+	return cli.Reporting(&cobra.Command{
 		Use:   "report [FILE]",
 		Short: "Write an HTML report of the cluster's health and history",
 		Long: `Write one HTML page with the warnings, the peers and nodes, and a timeline of the
@@ -30,11 +31,15 @@ Run this command on any peer. It also works without a quorum and while controld
 is stopped. The exit code is 0 if the page was written, whatever it shows.`,
 		Example: `  controld report
   controld report /mnt/usb/site.html`,
-		Args: cobra.MaximumNArgs(1),
+		ValidArgsFunction: cli.Files,
+		Args:              cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			path := "tripod-report-" + time.Now().UTC().Format("20060102T150405Z") + ".html"
 			if len(args) == 1 {
 				path = args[0]
+			}
+			if path == "-" && cli.JSON(c) {
+				return errors.New("-o json describes the written file: give a file name instead of -")
 			}
 			if err := checkReportPath(path); err != nil {
 				return err
@@ -50,10 +55,9 @@ is stopped. The exit code is 0 if the page was written, whatever it shows.`,
 			if err := atomicfile.Write(path, bytes.NewReader(page), 0o600); err != nil {
 				return fmt.Errorf("write the report: %w", err)
 			}
-			fmt.Fprintf(c.OutOrStdout(), "wrote %s (%d KiB); open it in a web browser\n", path, len(page)>>10)
-			return nil
+			return cli.Print(c, map[string]string{"path": path}, cli.Text("wrote %s (%d KiB); open it in a web browser\n", path, len(page)>>10))
 		},
-	}
+	})
 }
 
 // checkReportPath refuses a path before any host is contacted.

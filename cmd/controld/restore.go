@@ -7,7 +7,6 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane"
 	"github.com/tripod-cluster/tripod/controlplane/enroll"
-	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -50,7 +49,8 @@ func restoreCommand(f *flags) *cobra.Command {
 
   # Preview the restore of one namespace
   controld snapshot restore /mnt/backup/cluster.db --namespace shop --dry-run`,
-		Args: cobra.ExactArgs(1),
+		ValidArgsFunction: f.completeSnapshots,
+		Args:              cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			isPartial, err := restoresNamespace(c)
 			if err != nil {
@@ -82,7 +82,7 @@ func restoreCommand(f *flags) *cobra.Command {
 			if err != nil || alone {
 				return err
 			}
-			if err := cancelRestoredUpgrade(ctx, peer.NewAdmin(peer.AdminSocket), c.OutOrStdout()); err != nil {
+			if err := cancelRestoredUpgrade(ctx, admin, c.OutOrStdout()); err != nil {
 				c.PrintErrf("warning: if `controld status` reports a stopped upgrade, run `controld upgrade cancel`: %v\n", err)
 			}
 			if key == "" {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane"
 	"github.com/tripod-cluster/tripod/internal/namespacerestore"
 )
@@ -16,7 +17,6 @@ type namespaceRestore struct {
 	source  namespaceSource
 	options namespacerestore.Options
 	dryRun  bool
-	output  string
 }
 
 func (r *namespaceRestore) addFlags(c *cobra.Command) {
@@ -24,7 +24,7 @@ func (r *namespaceRestore) addFlags(c *cobra.Command) {
 	c.Flags().BoolVar(&r.dryRun, "dry-run", false, "with --namespace: show the plan and change nothing")
 	c.Flags().BoolVar(&r.options.OnlyDeleted, "only-deleted", false, "with --namespace: do not revert objects that have changed")
 	c.Flags().StringSliceVar(&r.options.Exclude, "exclude", nil, "with --namespace: leave out KIND or KIND/NAME; may be repeated")
-	c.Flags().StringVarP(&r.output, "output", "o", "", "with --namespace: output format: json (default: text)")
+	cli.AddOutputFlag(c)
 }
 
 // restoresNamespace reports which kind of restore the flags ask for, and rejects flags of the other kind. An empty
@@ -45,9 +45,6 @@ func restoresNamespace(c *cobra.Command) (bool, error) {
 }
 
 func (r *namespaceRestore) run(c *cobra.Command, f *flags, snapshot string, confirmed bool) error {
-	if err := checkNamespaceOutput(r.output); err != nil {
-		return err
-	}
 	cluster, saved, live, err := r.source.load(c, f, snapshot)
 	if err != nil {
 		return err
@@ -61,23 +58,23 @@ func (r *namespaceRestore) run(c *cobra.Command, f *flags, snapshot string, conf
 	}
 	cluster.Preflight(c.Context(), plan)
 	if r.dryRun || !confirmed {
-		err := printer(c, r.output, plan, func(w io.Writer) error { plan.PrintPreview(w); return nil })
+		err := cli.Print(c, plan, func(w io.Writer) error { plan.PrintPreview(w); return nil })
 		if err == nil && !r.dryRun {
 			return errors.New("nothing was changed: add --yes to restore the namespace")
 		}
 		return err
 	}
 	err = cluster.Apply(c.Context(), plan, func(step *namespacerestore.Step, retrying bool) {
-		if r.output == "" {
+		if !cli.JSON(c) {
 			step.Print(c.OutOrStdout(), retrying)
 		}
 	})
 	if err == nil {
 		r.recordInTimeline(c, f, snapshot)
 	}
-	err = errors.Join(err, printer(c, r.output, plan, func(w io.Writer) error { plan.PrintResult(w); return nil }))
+	err = errors.Join(err, cli.Print(c, plan, func(w io.Writer) error { plan.PrintResult(w); return nil }))
 	if err == nil && plan.Warnings() > 0 {
-		return codeError{fmt.Errorf("the restore ended with %s", plural(plan.Warnings(), "warning")), exitDegraded}
+		return cli.Exit(cli.ExitDegraded, fmt.Errorf("the restore ended with %s", cli.Plural(plan.Warnings(), "warning")))
 	}
 	return err
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/heap"
@@ -16,14 +17,13 @@ import (
 )
 
 func runCommand(f *flags) *cobra.Command {
-	return &cobra.Command{
+	return cli.Service(&cobra.Command{
 		Use:   "run",
 		Short: "Run the control-plane daemon",
 		Long: `Run the control-plane daemon in the foreground. controld.service runs this
 command.`,
 		Example: "  controld run",
 		Args:    cobra.NoArgs,
-		Hidden:  true,
 		RunE: func(c *cobra.Command, _ []string) error {
 			cfg, err := peer.LoadConfig(f.config)
 			if err != nil {
@@ -59,5 +59,5 @@ command.`,
 			}
 			return nil
 		},
-	}
+	})
 }

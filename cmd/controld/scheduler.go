@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/internal/host/journal"
 	"github.com/tripod-cluster/tripod/scheduling/profile"
 	"github.com/tripod-cluster/tripod/scheduling/standalone"
@@ -13,7 +14,7 @@ import (
 
 func schedulerCommand() *cobra.Command {
 	var kubeconfig, file, metrics string
-	c := &cobra.Command{
+	c := cli.Changing(&cobra.Command{
 		Use:   "scheduler",
 		Short: "Run an additional scheduler",
 		Long: `Run a standalone scheduler for the pods whose schedulerName matches a profile in
@@ -34,7 +35,7 @@ elect a leader through a Lease.`,
 			}
 			return standalone.Run(c.Context(), standalone.Options{Kubeconfig: kubeconfig, Profiles: cfg, MetricsAddress: metrics, Log: journal.New(slog.LevelInfo)})
 		},
-	}
+	})
 	c.Flags().StringVar(&kubeconfig, "kubeconfig", "", "kubeconfig file (default: clientConnection.kubeconfig of the scheduler configuration)")
 	c.Flags().StringVar(&file, "scheduler-config", "", "KubeSchedulerConfiguration file")
 	c.Flags().StringVar(&metrics, "metrics-address", "", "ADDRESS:PORT on which to serve /metrics and pprof profiles, without authentication (default: disabled)")

@@ -2,19 +2,18 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/backup"
 	"github.com/tripod-cluster/tripod/backup/etcddb"
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 )
@@ -36,23 +35,9 @@ also restore snapshots from etcd 3.4 and later.`,
 	return c
 }
 
-// printer prints v as JSON, or as text.
-func printer(c *cobra.Command, output string, v any, text func(io.Writer) error) error {
-	switch output {
-	case "json":
-		e := json.NewEncoder(c.OutOrStdout())
-		e.SetIndent("", "  ")
-		return e.Encode(v)
-	case "":
-		return text(c.OutOrStdout())
-	}
-	return fmt.Errorf("-o %s is not known (known: json)", output)
-}
-
 func saveCommand(f *flags) *cobra.Command {
-	var output string
 	var allowStale bool
-	c := &cobra.Command{
+	c := cli.Changing(&cobra.Command{
 		Use:   "save [FILE]",
 		Short: "Take a snapshot now",
 		Long: `Save a snapshot to FILE or to the configured snapshot directory. Manual
@@ -62,7 +47,8 @@ The command fails if this peer cannot catch up with the cluster. Use
 --allow-stale to save the peer's data anyway.`,
 		Example: `  controld snapshot save
   controld snapshot save /mnt/backup/cluster.db`,
-		Args: cobra.MaximumNArgs(1),
+		ValidArgsFunction: cli.Files,
+		Args:              cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			cfg, err := f.load()
 			if err != nil {
@@ -74,7 +60,7 @@ The command fails if this peer cannot catch up with the cluster. Use
 				}
 			}
 			var s peer.SavedSnapshot
-			if admin := peer.NewAdmin(peer.AdminSocket); allowStale {
+			if allowStale {
 				s, err = admin.SaveSnapshotAllowStale(c.Context())
 			} else {
 				s.File, err = admin.SaveSnapshot(c.Context())
@@ -101,13 +87,13 @@ The command fails if this peer cannot catch up with the cluster. Use
 			if s.Stale {
 				c.PrintErrln("warning: this peer has no quorum, so the snapshot may lack recent writes; compare its revision with those of the other peers")
 			}
-			return printer(c, output, out, func(w io.Writer) error {
+			return cli.Print(c, out, func(w io.Writer) error {
 				_, err := fmt.Fprintf(w, "%s: revision %d, %d bytes\n", path, s.Revision, s.Bytes)
 				return err
 			})
 		},
-	}
-	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	})
+	cli.AddOutputFlag(c)
 	c.Flags().BoolVar(&allowStale, "allow-stale", false, "without a quorum, save what this peer has, which may lack recent writes")
 	return c
 }
@@ -148,8 +134,7 @@ func whose(cluster, own string) string {
 }
 
 func listCommand(f *flags) *cobra.Command {
-	var output string
-	c := &cobra.Command{
+	c := cli.Reporting(&cobra.Command{
 		Use:   "list",
 		Short: "List local and remote snapshots",
 		Long: "List the snapshots on this host and at the configured S3 and SSH destinations,\n" +
@@ -184,10 +169,9 @@ func listCommand(f *flags) *cobra.Command {
 					all = append(all, placed{d.Name(), s})
 				}
 			}
-			err = printer(c, output, all, func(w io.Writer) error {
-				st, _ := peer.NewAdmin(peer.AdminSocket).Status(ctx) // on the worst day nobody answers
-				t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
-				fmt.Fprintln(t, "SNAPSHOT\tTAKEN\tREVISION\tBYTES\tCLUSTER")
+			err = cli.Print(c, all, func(w io.Writer) error {
+				st, _ := admin.Status(ctx) // on the worst day nobody answers
+				t := cli.NewTable(w, "SNAPSHOT", "TAKEN", "REVISION", "BYTES", "CLUSTER")
 				for _, s := range all {
 					name := s.Name
 					if s.Place != backup.Local {
@@ -199,8 +183,7 @@ func listCommand(f *flags) *cobra.Command {
 			})
 			return errors.Join(err, failed)
 		},
-	}
-	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	})
 	return c
 }
 
@@ -214,16 +197,16 @@ func fetch(ctx context.Context, cfg peer.Config, ref string) (string, func(), er
 const whichSnapshot = "SNAPSHOT is a file, or a name that `controld snapshot list` shows."
 
 func inspectCommand(f *flags) *cobra.Command {
-	var output string
 	var skip bool
-	c := &cobra.Command{
+	c := cli.Reporting(&cobra.Command{
 		Use:   "inspect SNAPSHOT",
 		Short: "Check a snapshot's integrity and show its metadata",
 		Long: "Read the whole snapshot, run the same checks as a restore, and print its\n" +
 			"revision, size and origin.\n\n" +
 			whichSnapshot,
-		Example: "  controld snapshot inspect /mnt/backup/cluster.db",
-		Args:    cobra.ExactArgs(1),
+		Example:           "  controld snapshot inspect /mnt/backup/cluster.db",
+		ValidArgsFunction: f.completeSnapshots,
+		Args:              cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			cfg, err := f.load()
 			if err != nil {
@@ -238,16 +221,15 @@ func inspectCommand(f *flags) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return printer(c, output, info, func(w io.Writer) error { return printInfo(w, info) })
+			return cli.Print(c, info, func(w io.Writer) error { return printInfo(w, info) })
 		},
-	}
-	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	})
 	c.Flags().BoolVar(&skip, "skip-hash-check", false, "accept a snapshot whose checksum is missing or wrong")
 	return c
 }
 
 func printInfo(w io.Writer, i etcddb.Info) error {
-	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
+	t := cli.NewTable(w)
 	row := func(key string, format string, args ...any) {
 		fmt.Fprintf(t, "%s\t%s\n", key, fmt.Sprintf(format, args...))
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"k8s.io/client-go/tools/clientcmd"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane"
 	"github.com/tripod-cluster/tripod/controlplane/enroll"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
@@ -19,8 +20,7 @@ import (
 
 func snapshotDiffCommand(f *flags) *cobra.Command {
 	var source namespaceSource
-	var output string
-	c := &cobra.Command{
+	c := cli.Reporting(&cobra.Command{
 		Use:   "diff SNAPSHOT",
 		Short: "Show what has changed in a namespace since a snapshot",
 		Long: "List the objects of a namespace that were deleted, changed or added since the\n" +
@@ -28,37 +28,26 @@ func snapshotDiffCommand(f *flags) *cobra.Command {
 			"a Deployment, and the values of Secrets are not shown. The command changes\n" +
 			"nothing, and exits 0 whether or not there are differences.\n\n" +
 			whichSnapshot,
-		Example: "  controld snapshot diff /mnt/backup/cluster.db --namespace shop",
-		Args:    cobra.ExactArgs(1),
+		Example:           "  controld snapshot diff /mnt/backup/cluster.db --namespace shop",
+		ValidArgsFunction: f.completeSnapshots,
+		Args:              cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			if err := checkNamespaceOutput(output); err != nil {
-				return err
-			}
 			_, saved, live, err := source.load(c, f, args[0])
 			if err != nil {
 				return err
 			}
 			differences := namespacerestore.Compare(saved, live)
-			return printer(c, output, differences, func(w io.Writer) error {
+			return cli.Print(c, differences, func(w io.Writer) error {
 				namespacerestore.PrintDifferences(w, differences)
 				return nil
 			})
 		},
-	}
+	})
 	c.Flags().StringVarP(&source.namespace, "namespace", "n", "", "namespace to compare (required)")
-	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
 	c.Flags().StringVar(&source.keyFile, "recovery-key", "", "file with the recovery key, or - for standard input; needed if this peer's keys cannot decrypt the Secrets")
 	c.Flags().BoolVar(&source.discardSecrets, "discard-unreadable-secrets", false, "ignore the snapshot's Secrets whose encryption key is lost")
 	c.Flags().BoolVar(&source.skipHashCheck, "skip-hash-check", false, "accept a snapshot whose checksum is missing or wrong")
 	return c
-}
-
-// checkNamespaceOutput rejects an unknown format before any work is done.
-func checkNamespaceOutput(output string) error {
-	if output != "" && output != "json" {
-		return fmt.Errorf("-o %s is not known (known: json)", output)
-	}
-	return nil
 }
 
 // namespaceSource holds the flags that select a namespace in a snapshot and decrypt it.

@@ -1,51 +1,24 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/enroll"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
-// The exit codes of `controld status`.
-const (
-	exitError      = 1 // the command failed
-	exitDegraded   = 2 // the peer serves, but something needs a look
-	exitNotReady   = 3 // the peer runs, and waits
-	exitNotRunning = 4 // no daemon on this host
-)
-
-// codeError carries an exit code.
-type codeError struct {
-	error
-	code int
-}
-
-func exitCode(err error) int {
-	var c codeError
-	switch {
-	case errors.As(err, &c):
-		return c.code
-	case errors.Is(err, peer.ErrNotRunning):
-		return exitNotRunning
-	}
-	return exitError
-}
-
 func statusCommand(f *flags) *cobra.Command {
-	var output string
-	c := &cobra.Command{
+	c := cli.Reporting(&cobra.Command{
 		Use:   "status",
 		Short: "Show the health of the cluster",
 		Long: `Show the peers, leader, nodes and snapshots as this peer sees them, and report
@@ -63,35 +36,24 @@ Exit codes:
   controld status -o json`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			st, err := peer.NewAdmin(peer.AdminSocket).Status(c.Context())
+			st, err := admin.Status(c.Context())
 			if errors.Is(err, peer.ErrNotRunning) && enroll.Stopping(c.Context()) {
-				return codeError{errors.New("controld is not running on this host: it is still stopping; `systemctl status controld` shows when it has stopped"), exitNotRunning}
+				return cli.Exit(cli.ExitNotRunning, errors.New("controld is not running on this host: it is still stopping; `systemctl status controld` shows when it has stopped"))
 			}
 			if errors.Is(err, peer.ErrNotRunning) {
-				return codeError{notRunningError(f.load, func() string { return enroll.LastError(c.Context()) }), exitNotRunning}
+				return cli.Exit(cli.ExitNotRunning, notRunningError(f.load, func() string { return enroll.LastError(c.Context()) }))
 			}
 			if err != nil {
 				return err
 			}
-			addHostLossWarnings(c.Context(), peer.NewAdmin(peer.AdminSocket), &st)
+			addHostLossWarnings(c.Context(), admin, &st)
 			addCommandWarnings(&st, time.Now())
-			switch output {
-			case "json":
-				e := json.NewEncoder(c.OutOrStdout())
-				e.SetIndent("", "  ")
-				err = e.Encode(st)
-			case "":
-				err = printStatus(c.OutOrStdout(), st)
-			default:
-				return fmt.Errorf("-o %s is not known (known: json)", output)
-			}
-			if err != nil {
+			if err := cli.Print(c, st, func(w io.Writer) error { return printStatus(w, st) }); err != nil {
 				return err
 			}
 			return statusError(st)
 		},
-	}
-	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	})
 	return c
 }
 
@@ -114,15 +76,15 @@ func statusError(st peer.Status) error {
 	if st.Ready && len(problems) == 0 {
 		return nil
 	}
-	code := exitDegraded
+	code := cli.ExitDegraded
 	if !st.Ready {
-		code = exitNotReady
+		code = cli.ExitNotReady
 		// The reason for the exit code comes first.
 		if i := slices.IndexFunc(problems, func(w health.Warning) bool { return w.Code == health.PeerNotServing }); i > 0 {
 			problems = slices.Concat(problems[i:i+1], problems[:i], problems[i+1:])
 		}
 	}
-	return codeError{errors.New(strings.TrimSuffix(health.Format("", problems), "\n")), code}
+	return cli.Exit(code, errors.New(strings.TrimSuffix(health.Format("", problems), "\n")))
 }
 
 // printAdvice prints the messages of the warnings that have the given code.
@@ -162,7 +124,7 @@ func printStatus(out io.Writer, st peer.Status) error {
 	printAdvice(out, "note: ", warnings, health.EvenVoterCount)
 	printSnapshots(out, st.Snapshots)
 	if s := st.Supply; s != nil && s.Packages+s.Images > 0 {
-		fmt.Fprintf(out, "supply: %s, %s, %s; room for %s\n", plural(s.Packages, "package"), plural(s.Images, "image"), formatMebibytes(s.Used), formatMebibytes(s.Room))
+		fmt.Fprintf(out, "supply: %s, %s, %s; room for %s\n", cli.Plural(s.Packages, "package"), cli.Plural(s.Images, "image"), cli.Mebibytes(s.Used), cli.Mebibytes(s.Room))
 	}
 	printAdvice(out, "note: ", warnings, health.VersionMismatch)
 	if st.Encryption != nil {
@@ -176,7 +138,7 @@ func printStatus(out io.Writer, st peer.Status) error {
 	printAdvice(out, "note: ", warnings, health.ReaddressPlanned)
 	printHostLossWarnings(out, st.HostLoss)
 	printAdvice(out, "", warnings, health.RecoveryKeyMissing)
-	t := tabwriter.NewWriter(out, 0, 4, 2, ' ', 0)
+	t := cli.NewTable(out)
 	fmt.Fprintln(t, "\nNODE\tADDRESS\tREADY\tREASON")
 	for _, n := range st.Nodes {
 		reasons := append([]string{n.Reason}, slices.Sorted(maps.Keys(n.Short))...)

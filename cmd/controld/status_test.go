@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
@@ -72,12 +73,12 @@ func TestStatus_ExitCodeFollowsTheWarnings(t *testing.T) {
 		t.Errorf("advice alone: got %v, want no error", err)
 	}
 	st.Health = append(st.Health, health.New(health.PeerDiskFull, "b", "the disk is full"))
-	if err := statusError(st); exitCode(err) != exitDegraded || !strings.HasPrefix(err.Error(), "the disk is full\n    peer-disk-full (critical)") {
-		t.Errorf("got %v with exit code %d, want the full disk and %d", err, exitCode(err), exitDegraded)
+	if err := statusError(st); exitCode(err) != cli.ExitDegraded || !strings.HasPrefix(err.Error(), "the disk is full\n    peer-disk-full (critical)") {
+		t.Errorf("got %v with exit code %d, want the full disk and %d", err, exitCode(err), cli.ExitDegraded)
 	}
 	st.Ready, st.Health = false, append(st.Health, health.New(health.PeerNotServing, "a", "not serving"))
-	if err := statusError(st); exitCode(err) != exitNotReady || !strings.HasPrefix(err.Error(), "not serving\n") {
-		t.Errorf("got %v with exit code %d, want the reason first and %d", err, exitCode(err), exitNotReady)
+	if err := statusError(st); exitCode(err) != cli.ExitNotReady || !strings.HasPrefix(err.Error(), "not serving\n") {
+		t.Errorf("got %v with exit code %d, want the reason first and %d", err, exitCode(err), cli.ExitNotReady)
 	}
 }
 

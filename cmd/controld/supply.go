@@ -11,12 +11,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"text/tabwriter"
 
 	"github.com/opencontainers/go-digest"
 	"github.com/spf13/cobra"
 
-	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/internal/bundle/signingkeys"
 	"github.com/tripod-cluster/tripod/internal/host/osrelease"
 	"github.com/tripod-cluster/tripod/supply"
@@ -26,24 +25,28 @@ import (
 
 // supplyClient returns a client for the local peer's supply. It fails if controld is not running on this host.
 func supplyClient(ctx context.Context) (supply.Client, error) {
-	admin := peer.NewAdmin(peer.AdminSocket)
 	return supply.Client{HTTP: admin.HTTP(), URL: "http://controld"}, admin.Call(ctx, "GET", supply.Path+"shelf", nil, nil)
 }
 
 func supplyCommand() *cobra.Command {
-	var output string
-	c := &cobra.Command{
+	c := cli.Reporting(&cobra.Command{
 		Use:   "supply",
 		Short: "List the contents of the built-in registry and apt repository",
 		Long: `List the images and packages in the supply, which is the container registry and
 apt repository that the peers serve. Also show what uses each item, and the disk
-space of each peer.`,
+space of each peer. The signer is unknown if an earlier release added the item.`,
 		Example: "  controld supply",
 		Args:    cobra.NoArgs,
-		RunE:    func(c *cobra.Command, _ []string) error { return listSupply(c, output) },
-	}
-	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
-	c.AddCommand(supplyAddCommand(), supplyInventoryCommand(), supplyKeepCommand(), supplyKeysCommand(), supplyListCommand(), &cobra.Command{
+		RunE: func(c *cobra.Command, _ []string) error {
+			s, err := supplyStatus(c.Context())
+			if err != nil {
+				return err
+			}
+			return cli.Print(c, s, func(w io.Writer) error { return printSupply(w, s) })
+		},
+	})
+	cli.AddExplicitForm(c, "list", "  controld supply list -o json")
+	c.AddCommand(supplyAddCommand(), supplyInventoryCommand(), supplyKeepCommand(), supplyKeysCommand(), &cobra.Command{
 		Use:   "remove NAME...",
 		Short: "Remove unused packages or images",
 		Long: `Remove images, or packages given as NAME or NAME_VERSION, from the supply. Items
@@ -51,7 +54,8 @@ that are in use or pinned cannot be removed. NAME/SUITE removes a package from
 one suite only, and '*/SUITE' removes all packages of a suite.`,
 		Example: `  controld supply remove registry.example.com/shop/web:1.0
   controld supply remove shop_1.0`,
-		Args: cobra.MinimumNArgs(1),
+		ValidArgsFunction: completeSupplyItems,
+		Args:              cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			client, err := supplyClient(c.Context())
 			if err != nil {
@@ -67,36 +71,17 @@ one suite only, and '*/SUITE' removes all packages of a suite.`,
 	return c
 }
 
-func supplyListCommand() *cobra.Command {
-	var output string
-	c := &cobra.Command{
-		Use:   "list",
-		Short: "List the packages and images, and who signed them",
-		Long: "List the items of the supply with their users and signers, as `controld supply`\n" +
-			"does. The signer is unknown if an earlier release added the item.",
-		Example: "  controld supply list -o json",
-		Args:    cobra.NoArgs,
-		RunE:    func(c *cobra.Command, _ []string) error { return listSupply(c, output) },
-	}
-	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
-	return c
-}
-
-func listSupply(c *cobra.Command, output string) error {
-	client, err := supplyClient(c.Context())
+func supplyStatus(ctx context.Context) (supply.Status, error) {
+	client, err := supplyClient(ctx)
 	if err != nil {
-		return err
+		return supply.Status{}, err
 	}
-	s, err := client.Status(c.Context())
-	if err != nil {
-		return err
-	}
-	return printer(c, output, s, func(w io.Writer) error { return printSupply(w, s) })
+	return client.Status(ctx)
 }
 
 func supplyKeepCommand() *cobra.Command {
 	var undo bool
-	c := &cobra.Command{
+	c := cli.Changing(&cobra.Command{
 		Use:   "keep NAME...",
 		Short: "Pin packages or images to prevent their garbage collection",
 		Long: "Pin images or packages in the supply. Name an image as `controld supply` lists\n" +
@@ -104,7 +89,8 @@ func supplyKeepCommand() *cobra.Command {
 			"versions that the supply has now. A pinned image keeps its signatures.",
 		Example: `  controld supply keep registry.example.com/shop/web:1.0
   controld supply keep --undo shop_1.0`,
-		Args: cobra.MinimumNArgs(1),
+		ValidArgsFunction: completeSupplyItems,
+		Args:              cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			client, err := supplyClient(c.Context())
 			if err != nil {
@@ -120,16 +106,13 @@ func supplyKeepCommand() *cobra.Command {
 			}
 			return err
 		},
-	}
+	})
 	c.Flags().BoolVar(&undo, "undo", false, "remove the pin")
 	return c
 }
 
-func formatMebibytes(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }
-
 func printSupply(w io.Writer, s supply.Status) error {
-	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
-	fmt.Fprintln(t, "KIND\tNAME\tSIZE\tNEEDED BY\tSIGNED BY")
+	t := cli.NewTable(w, "KIND", "NAME", "SIZE", "NEEDED BY", "SIGNED BY")
 	section := func(i supply.ItemStatus) string {
 		if i.Suite == supply.AllSuites {
 			return ""
@@ -149,14 +132,14 @@ func printSupply(w io.Writer, s supply.Status) error {
 		if i.SignerRevoked {
 			signer += ", revoked"
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", i.Kind, i.Name, formatMebibytes(i.Size), i.NeededBy, signer)
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", i.Kind, i.Name, cli.Mebibytes(i.Size), i.NeededBy, signer)
 	}
 	fmt.Fprintln(t, "\nPEER\tHAS\tROOM\tLACKS")
 	for _, p := range s.Peers {
 		if p.Error != "" {
 			fmt.Fprintf(t, "%s\t?\t?\t%s\n", p.Name, p.Error)
 		} else {
-			fmt.Fprintf(t, "%s\t%s\t%s\t%d\n", p.Name, formatMebibytes(p.Used), formatMebibytes(p.Room), len(p.Lacks))
+			fmt.Fprintf(t, "%s\t%s\t%s\t%d\n", p.Name, cli.Mebibytes(p.Used), cli.Mebibytes(p.Room), len(p.Lacks))
 		}
 	}
 	return t.Flush()
@@ -164,7 +147,7 @@ func printSupply(w io.Writer, s supply.Status) error {
 
 func supplyAddCommand() *cobra.Command {
 	var options intake.Batch
-	c := &cobra.Command{
+	c := cli.Changing(&cobra.Command{
 		Use:   "add FILE|DIRECTORY...",
 		Short: "Verify packages and images and add them to the supply",
 		Long: `Add a bundle, packed or unpacked, or a directory with packages and their signed
@@ -189,14 +172,15 @@ If the command is interrupted, run it again.`,
 
   # Add a package for the Debian 13 hosts
   controld supply add --unsigned --suite debian-trixie tool_1.0_amd64.deb`,
-		Args: cobra.MinimumNArgs(1),
+		ValidArgsFunction: cli.Files,
+		Args:              cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			if err := supply.ValidateSuite(options.Suite); err != nil && c.Flags().Changed("suite") {
 				return err
 			}
 			return addBatchToSupply(c.Context(), c.OutOrStdout(), options, args...)
 		},
-	}
+	})
 	c.Flags().BoolVar(&options.Unsigned, "unsigned", false, "also accept packages and image archives that are not signed")
 	c.Flags().StringVar(&options.Suite, "suite", "", "release for packages whose repository names none, such as debian-trixie, or all (default: the hosts' release, if they all have the same)")
 	return c
@@ -264,20 +248,12 @@ func addBatchToSupply(ctx context.Context, out io.Writer, d intake.Batch, paths 
 	}
 	for _, suite := range slices.Sorted(maps.Keys(packagesBySuite)) {
 		if suite != supply.AllSuites {
-			fmt.Fprintf(out, "only for %s hosts: %s\n", suite, plural(packagesBySuite[suite], "package"))
+			fmt.Fprintf(out, "only for %s hosts: %s\n", suite, cli.Plural(packagesBySuite[suite], "package"))
 		}
 	}
-	fmt.Fprintf(out, "stored on a quorum of the peers: %s, %s, %s\n", plural(packages, "package"), plural(len(d.Items)-packages, "image"), formatMebibytes(all))
+	fmt.Fprintf(out, "stored on a quorum of the peers: %s, %s, %s\n", cli.Plural(packages, "package"), cli.Plural(len(d.Items)-packages, "image"), cli.Mebibytes(all))
 	if packages > 0 && !upkeep.AwaitApt(ctx) { // apt-get update may be the next command
 		fmt.Fprintln(out, "apt on this host is not configured for the supply yet: see `journalctl -u controld-upkeep`")
 	}
 	return nil
-}
-
-// plural formats a count with its noun, as in "1 image" and "2 images".
-func plural(n int, noun string) string {
-	if n != 1 {
-		noun += "s"
-	}
-	return fmt.Sprintf("%d %s", n, noun)
 }

@@ -8,19 +8,21 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/internal/bundle/inventory"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 )
 
 func supplyInventoryCommand() *cobra.Command {
-	return &cobra.Command{
+	return cli.Reporting(&cobra.Command{
 		Use:   "inventory [FILE]",
 		Short: "Export the list of packages and images for building small updates",
 		Long: `Write the names, digests and sizes of the supply's packages and images as JSON
 to FILE, or to standard output. The inventory contains no secrets. With it,
 tripod-pack builds update bundles that leave out what this cluster has.`,
-		Example: "  controld supply inventory site.json",
-		Args:    cobra.MaximumNArgs(1),
+		Example:           "  controld supply inventory site.json",
+		ValidArgsFunction: cli.Files,
+		Args:              cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			client, err := supplyClient(c.Context())
 			if err != nil {
@@ -46,10 +48,9 @@ tripod-pack builds update bundles that leave out what this cluster has.`,
 			if err := atomicfile.Write(args[0], bytes.NewReader(text), 0o644); err != nil {
 				return fmt.Errorf("write the inventory: %w", err)
 			}
-			_, err = fmt.Fprintf(c.OutOrStdout(), "wrote %s with %s\n", args[0], plural(len(list.Items), "item"))
-			return err
+			return cli.Print(c, map[string]string{"path": args[0]}, cli.Text("wrote %s with %s\n", args[0], cli.Plural(len(list.Items), "item")))
 		},
-	}
+	})
 }
 
 // warnOfUnreliableItems explains why update bundles will not leave out some of the items.
@@ -63,9 +64,9 @@ func warnOfUnreliableItems(c *cobra.Command, list inventory.Inventory) {
 		}
 	}
 	if incomplete > 0 {
-		c.PrintErrf("updates will not rely on %s whose files this peer lacks: see `controld supply`\n", plural(incomplete, "item"))
+		c.PrintErrf("updates will not rely on %s whose files this peer lacks: see `controld supply`\n", cli.Plural(incomplete, "item"))
 	}
 	if expiring > 0 {
-		c.PrintErrf("updates will not rely on %s that garbage collection is going to remove: see `controld supply`\n", plural(expiring, "unused item"))
+		c.PrintErrf("updates will not rely on %s that garbage collection is going to remove: see `controld supply`\n", cli.Plural(expiring, "unused item"))
 	}
 }

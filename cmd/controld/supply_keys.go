@@ -5,18 +5,17 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/internal/bundle/signingkeys"
 	"github.com/tripod-cluster/tripod/supply"
 )
 
 func supplyKeysCommand() *cobra.Command {
-	var output string
-	c := &cobra.Command{
+	c := cli.Reporting(&cobra.Command{
 		Use:   "keys",
 		Short: "List the signing keys that this peer trusts or has revoked",
 		Long: `List this peer's trusted and revoked signing keys for the supply. Each peer has
@@ -33,9 +32,8 @@ of the scope system or tripod.`,
 			if err != nil {
 				c.PrintErrln("warning:", err)
 			}
-			return printer(c, output, append([]signingkeys.Key{}, keys...), func(w io.Writer) error {
-				t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
-				fmt.Fprintln(t, "NAME\tSCOPE\tFINGERPRINT\tSTATE")
+			return cli.Print(c, append([]signingkeys.Key{}, keys...), func(w io.Writer) error {
+				t := cli.NewTable(w, "NAME", "SCOPE", "FINGERPRINT", "STATE")
 				for _, k := range keys {
 					state := "trusted"
 					if k.Revoked {
@@ -46,8 +44,7 @@ of the scope system or tripod.`,
 				return t.Flush()
 			})
 		},
-	}
-	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	})
 	c.AddCommand(supplyKeysAddCommand(), supplyKeysRemoveCommand(), supplyKeysReplaceCommand())
 	return c
 }
@@ -55,7 +52,7 @@ of the scope system or tripod.`,
 func supplyKeysAddCommand() *cobra.Command {
 	var scope string
 	var undoRevocation bool
-	c := &cobra.Command{
+	c := cli.Changing(&cobra.Command{
 		Use:   "add FILE",
 		Short: "Trust a signing key on this peer",
 		Long: `Trust the OpenPGP public keys in FILE on this peer, or change their scope. The
@@ -63,7 +60,8 @@ keys are listed under the file's name. A private key is refused, and so is a
 revoked key unless you pass --undo-revocation.`,
 		Example: `  controld supply keys add site.key.gpg
   controld supply keys add --scope system os-mirror.asc`,
-		Args: cobra.ExactArgs(1),
+		ValidArgsFunction: cli.Files,
+		Args:              cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			keys := hostSigningKeys(c.Context())
 			add := keys.Add
@@ -74,8 +72,9 @@ revoked key unless you pass --undo-revocation.`,
 			printAddedKeys(c.OutOrStdout(), added)
 			return err
 		},
-	}
+	})
 	c.Flags().StringVar(&scope, "scope", string(supply.ApplicationScope), "what the key may supply: application, system or tripod")
+	cli.CompleteFlag(c, "scope", cli.Values("application", "system", "tripod"))
 	c.Flags().BoolVar(&undoRevocation, "undo-revocation", false, "trust a revoked key again on this peer")
 	return c
 }
@@ -87,8 +86,9 @@ func supplyKeysRemoveCommand() *cobra.Command {
 		Long: `Revoke the key with the given name or fingerprint, even if a package installs
 it. All peers refuse it from then on. The items that it signed stay in the
 supply.`,
-		Example: "  controld supply keys remove site.key",
-		Args:    cobra.ExactArgs(1),
+		Example:           "  controld supply keys remove site.key",
+		ValidArgsFunction: cli.Positional(completeSigningKeys),
+		Args:              cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			old, err := signingkeys.Store{}.Revoke(args[0])
 			if err == nil {
@@ -106,8 +106,9 @@ func supplyKeysReplaceCommand() *cobra.Command {
 		Long: `Trust the public key in FILE with the scope of KEY, and revoke KEY, which is a
 name or a fingerprint. Run this on every peer. The items that the old key signed
 stay in the supply.`,
-		Example: "  controld supply keys replace tripod-archive-keyring tripod-2027.gpg",
-		Args:    cobra.ExactArgs(2),
+		Example:           "  controld supply keys replace tripod-archive-keyring tripod-2027.gpg",
+		ValidArgsFunction: cli.Positional(completeSigningKeys, cli.Files),
+		Args:              cobra.ExactArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
 			old, added, err := hostSigningKeys(c.Context()).Replace(args[0], args[1])
 			printAddedKeys(c.OutOrStdout(), added)

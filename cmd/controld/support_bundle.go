@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
@@ -22,7 +23,7 @@ import (
 func supportBundleCommand(f *flags) *cobra.Command {
 	options := controlplane.SupportBundleOptions{Version: version}
 	var maxSize string
-	c := &cobra.Command{
+	c := cli.Exporting(&cobra.Command{
 		Use:   "support-bundle FILE",
 		Short: "Collect diagnostics from all hosts into one archive",
 		Long: `Write a .tar.gz archive with the status, configuration, journals and kernel
@@ -35,7 +36,8 @@ down, and while controld is stopped. FILE must not exist. The exit code is 0
 whenever the archive was written, even if some hosts did not respond.`,
 		Example: `  controld support-bundle /var/tmp/site.tar.gz
   controld support-bundle --node worker7 --max-size 50Mi worker7.tar.gz`,
-		Args: cobra.ExactArgs(1),
+		ValidArgsFunction: cli.Files,
+		Args:              cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			options.MaxBytes, options.Progress = peer.Size(maxSize).Bytes(), c.ErrOrStderr()
 			switch {
@@ -54,11 +56,12 @@ whenever the archive was written, even if some hosts did not respond.`,
 			}
 			return runSupportBundle(c.Context(), c.OutOrStdout(), cfg, args[0], options)
 		},
-	}
+	})
 	c.Flags().StringVar(&maxSize, "max-size", "1Gi", "largest size of the archive before compression")
 	c.Flags().DurationVar(&options.Timeout, "timeout", 15*time.Minute, "stop collecting after this time, and write what was collected")
 	c.Flags().StringSliceVar(&options.Nodes, "node", nil, "collect host files only from these nodes and the peers")
 	c.Flags().BoolVar(&options.AllowPartialRedaction, "allow-partial-redaction", false, "include journals, Events and the report even if the Secrets cannot be read")
+	cli.CompleteFlag(c, "node", completeNodes)
 	return c
 }
 

@@ -3,12 +3,13 @@ package main
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/internal/host/journal"
 	"github.com/tripod-cluster/tripod/internal/timesync"
 )
 
 func timeSyncCommand() *cobra.Command {
-	return &cobra.Command{
+	return cli.Service(&cobra.Command{
 		Use:   "time-sync",
 		Short: "Apply this peer's pending time settings to chrony",
 		Long: `Configure chrony to serve the time to the cluster, and to follow the other peers
@@ -19,5 +20,5 @@ automatically.`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return timesync.Local().ServeRequest(c.Context(), journal.New(nil))
 		},
-	}
+	})
 }

@@ -3,16 +3,15 @@ package main
 import (
 	"fmt"
 	"io"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
 func tokenListCommand() *cobra.Command {
-	var output string
-	c := &cobra.Command{
+	c := cli.Reporting(&cobra.Command{
 		Use:   "list",
 		Short: "List the valid join tokens",
 		Long: `List the join tokens that are neither expired nor revoked, without their secrets.
@@ -20,20 +19,18 @@ To revoke one, delete the Secret bootstrap-token-ID in the namespace kube-system
 		Example: `  controld token list`,
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			tokens, err := peer.NewAdmin(peer.AdminSocket).Tokens(c.Context())
+			tokens, err := admin.Tokens(c.Context())
 			if err != nil {
 				return err
 			}
-			return printer(c, output, tokens, func(w io.Writer) error { return printTokens(w, tokens) })
+			return cli.Print(c, tokens, func(w io.Writer) error { return printTokens(w, tokens) })
 		},
-	}
-	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	})
 	return c
 }
 
 func printTokens(w io.Writer, tokens []peer.TokenInfo) error {
-	table := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
-	fmt.Fprintln(table, "ID\tROLE\tUSES LEFT\tEXPIRES")
+	table := cli.NewTable(w, "ID", "ROLE", "USES LEFT", "EXPIRES")
 	for _, token := range tokens {
 		uses, expires := "unlimited", "never"
 		if token.Used {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/upgrade"
 	"github.com/tripod-cluster/tripod/internal/host/journal"
@@ -22,7 +23,7 @@ import (
 )
 
 func getUpgrade(ctx context.Context, id string) (p upgrade.Progress, err error) {
-	err = peer.NewAdmin(peer.AdminSocket).Call(ctx, http.MethodGet, "/v1/upgrade?id="+id, nil, (*upgrade.CompactProgress)(&p))
+	err = admin.Call(ctx, http.MethodGet, "/v1/upgrade?id="+id, nil, (*upgrade.CompactProgress)(&p))
 	return p, err
 }
 
@@ -30,7 +31,7 @@ func getUpgrade(ctx context.Context, id string) (p upgrade.Progress, err error) 
 // progress.
 func postAndWatchUpgrade(c *cobra.Command, path string, request any) error {
 	var p upgrade.Progress
-	if err := peer.NewAdmin(peer.AdminSocket).Call(c.Context(), http.MethodPost, "/v1/upgrade"+path, request, (*upgrade.CompactProgress)(&p)); err != nil {
+	if err := admin.Call(c.Context(), http.MethodPost, "/v1/upgrade"+path, request, (*upgrade.CompactProgress)(&p)); err != nil {
 		return err
 	}
 	return watchUpgrade(c.Context(), c.OutOrStdout(), p)
@@ -150,8 +151,7 @@ func flagsMatchRunningUpgrade(c *cobra.Command, q, running upgrade.Request) bool
 }
 
 func upgradeStatusCommand() *cobra.Command {
-	var output string
-	c := &cobra.Command{
+	c := cli.Reporting(&cobra.Command{
 		Use:     "status",
 		Short:   "Show the progress of the last upgrade",
 		Example: "  controld upgrade status",
@@ -161,7 +161,7 @@ func upgradeStatusCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return printer(c, output, p, func(w io.Writer) error {
+			return cli.Print(c, p, func(w io.Writer) error {
 				if p.ID == "" {
 					_, err := fmt.Fprintln(w, "there has been no upgrade")
 					return err
@@ -173,8 +173,7 @@ func upgradeStatusCommand() *cobra.Command {
 				return printOutcome(w, p.Plan)
 			})
 		},
-	}
-	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	})
 	return c
 }
 
@@ -259,11 +258,11 @@ func printOutcome(out io.Writer, p upgrade.Plan) error {
 	switch {
 	case p.Runs():
 	case p.StoppedByRestore():
-		return codeError{fmt.Errorf("%w:%s\nA restore does not change installed packages, so hosts may already have the new version", errUpgradeStopped, why), exitDegraded}
+		return cli.Exit(cli.ExitDegraded, fmt.Errorf("%w:%s\nA restore does not change installed packages, so hosts may already have the new version", errUpgradeStopped, why))
 	case p.Stopped != nil && p.Stage == upgrade.Preflight:
-		return codeError{fmt.Errorf("the preflight check failed, and nothing has been changed:%s", why), exitDegraded}
+		return cli.Exit(cli.ExitDegraded, fmt.Errorf("the preflight check failed, and nothing has been changed:%s", why))
 	case p.Stopped != nil:
-		return codeError{fmt.Errorf("%w after %d of %d steps; the remaining hosts are unchanged:%s\n`controld upgrade` retries, `controld upgrade back` rolls back", errUpgradeStopped, p.At, len(p.Hosts), why), exitDegraded}
+		return cli.Exit(cli.ExitDegraded, fmt.Errorf("%w after %d of %d steps; the remaining hosts are unchanged:%s\n`controld upgrade` retries, `controld upgrade back` rolls back", errUpgradeStopped, p.At, len(p.Hosts), why))
 	case slices.Contains(p.Notes, upgrade.CancelledNote):
 	case len(p.Hosts) == 0:
 		fmt.Fprintf(out, "nothing to do: the hosts have %s\n", describeUpgradeTarget(p))
@@ -282,7 +281,7 @@ func printOutcome(out io.Writer, p upgrade.Plan) error {
 }
 
 func upkeepCommand() *cobra.Command {
-	return &cobra.Command{
+	return cli.Service(&cobra.Command{
 		Use:   "upkeep",
 		Short: "Run this host's pending package tasks",
 		Long: `Configure apt for the supply, and run the upgrade task that the cluster has
@@ -300,5 +299,5 @@ assigned to this host. controld-upkeep.service runs this command automatically.`
 				})
 			}}.Run(c.Context())
 		},
-	}
+	})
 }

@@ -1,11 +1,11 @@
 package main
 
 import (
-	"errors"
 	"io"
 	"strings"
 	"testing"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/upgrade"
 )
 
@@ -15,8 +15,7 @@ func TestPrintOutcome_ReportsHostsUnchangedOnlyWithoutRestore(t *testing.T) {
 		"the cluster has been restored or recovered since the upgrade began: run `controld upgrade cancel`": false,
 	} {
 		err := printOutcome(io.Discard, upgrade.Plan{ID: "1", Stage: upgrade.Snapshot, Stopped: []string{reason}})
-		var exit codeError
-		if !errors.As(err, &exit) || exit.code != exitDegraded || strings.Contains(err.Error(), "unchanged") != want {
+		if exitCode(err) != cli.ExitDegraded || strings.Contains(err.Error(), "unchanged") != want {
 			t.Errorf("%s: got %v; want exit code 2, and the word \"unchanged\": %t", reason, err, want)
 		}
 	}

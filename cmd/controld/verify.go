@@ -6,21 +6,21 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"text/tabwriter"
 
 	"filippo.io/age"
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/backup"
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane"
 	"github.com/tripod-cluster/tripod/controlplane/enroll"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 )
 
 func verifyCommand(f *flags) *cobra.Command {
-	var output, keyFile string
+	var keyFile string
 	var skip bool
-	c := &cobra.Command{
+	c := cli.Reporting(&cobra.Command{
 		Use:   "verify SNAPSHOT",
 		Short: "Check that a snapshot can restore the cluster",
 		Long: "Read the whole snapshot, run the same checks as a restore, and count the objects\n" +
@@ -34,8 +34,9 @@ func verifyCommand(f *flags) *cobra.Command {
 			"  0  the snapshot is fully usable\n" +
 			"  1  the snapshot is damaged or empty, or the command failed\n" +
 			"  2  some objects cannot be read, or the recovery key does not match",
-		Example: "  controld snapshot verify /mnt/backup/cluster.db --recovery-key recovery.key",
-		Args:    cobra.ExactArgs(1),
+		Example:           "  controld snapshot verify /mnt/backup/cluster.db --recovery-key recovery.key",
+		ValidArgsFunction: f.completeSnapshots,
+		Args:              cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			cfg, err := f.load()
 			if err != nil {
@@ -60,23 +61,22 @@ func verifyCommand(f *flags) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := printer(c, output, r, func(w io.Writer) error { return printReport(w, r) }); err != nil {
+			if err := cli.Print(c, r, func(w io.Writer) error { return printReport(w, r) }); err != nil {
 				return err
 			}
 			switch {
 			case key != nil && !r.Document.Found:
-				return codeError{fmt.Errorf("the snapshot has no sealed document for the recovery key to decrypt"), exitDegraded}
+				return cli.Exit(cli.ExitDegraded, fmt.Errorf("the snapshot has no sealed document for the recovery key to decrypt"))
 			case key != nil && !r.Document.Opened:
-				return codeError{fmt.Errorf("cannot decrypt the sealed document: %s", r.Document.Error), exitDegraded}
+				return cli.Exit(cli.ExitDegraded, fmt.Errorf("cannot decrypt the sealed document: %s", r.Document.Error))
 			case r.Unreadable > 0 && r.Document.Found && !r.Document.Opened:
-				return codeError{fmt.Errorf("%d objects cannot be read with the keys of this host: add --recovery-key FILE to check them with the keys in the snapshot", r.Unreadable), exitDegraded}
+				return cli.Exit(cli.ExitDegraded, fmt.Errorf("%d objects cannot be read with the keys of this host: add --recovery-key FILE to check them with the keys in the snapshot", r.Unreadable))
 			case r.Unreadable > 0 && (key == nil || r.Lost > 0): // a restore with the recovery key also has the sealed encryption keys
-				return codeError{fmt.Errorf("%d objects cannot be read with the keys of this host, and %d of them not with the keys in the sealed document either: %s", r.Unreadable, r.Lost, r.Because), exitDegraded}
+				return cli.Exit(cli.ExitDegraded, fmt.Errorf("%d objects cannot be read with the keys of this host, and %d of them not with the keys in the sealed document either: %s", r.Unreadable, r.Lost, r.Because))
 			}
 			return nil
 		},
-	}
-	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	})
 	c.Flags().StringVar(&keyFile, "recovery-key", "", "file with the recovery key, or - for standard input; checks that the key decrypts the sealed document")
 	c.Flags().BoolVar(&skip, "skip-hash-check", false, "accept a snapshot whose checksum is missing or wrong")
 	return c
@@ -86,8 +86,8 @@ func printReport(w io.Writer, r backup.Report) error {
 	if err := printInfo(w, r.Info); err != nil {
 		return err
 	}
-	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
-	encrypted := plural(int(r.Encrypted), "object")
+	t := cli.NewTable(w)
+	encrypted := cli.Plural(int(r.Encrypted), "object")
 	if r.Encrypted > 0 {
 		encrypted += fmt.Sprintf("; %d unreadable with this host's keys, %d also with the keys in the snapshot", r.Unreadable, r.Lost)
 	}
@@ -112,7 +112,7 @@ func describeSealedDocument(d backup.Document) string {
 	case !d.Opened:
 		return "not opened: " + d.Error
 	}
-	what := []string{plural(d.Authorities, "CA generation")}
+	what := []string{cli.Plural(d.Authorities, "CA generation")}
 	if d.Encryption {
 		what = append(what, "the encryption-at-rest keys")
 	}
@@ -140,7 +140,7 @@ func printSnapshots(out io.Writer, places []backup.PlaceStatus) {
 			newest += fmt.Sprintf("; last verified %s: %d keys", c.At.Local().Format(date), c.Keys)
 		}
 		if p.Others > 0 {
-			newest += "; " + plural(p.Others, "snapshot") + " from before a restore or from another cluster"
+			newest += "; " + cli.Plural(p.Others, "snapshot") + " from before a restore or from another cluster"
 		}
 		fmt.Fprintf(out, "newest snapshot (%s): %s\n", p.Place, newest)
 	}

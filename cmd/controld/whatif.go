@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/whatif/report"
 )
@@ -27,9 +28,8 @@ func whatifCommand() *cobra.Command {
 }
 
 func whatifNodeCommand() *cobra.Command {
-	var output string
-	var asJSON, drain bool
-	c := &cobra.Command{
+	var drain bool
+	c := cli.Reporting(&cobra.Command{
 		Use:     "node [NAME]",
 		Aliases: []string{"nodes"},
 		Short:   "Show what moves and what stops if a host fails",
@@ -47,30 +47,24 @@ Run this command on any peer. The exit code is 0 whatever the prediction is.`,
 
   # Check a drain before maintenance
   controld whatif node host2 --drain`,
-		Args: cobra.MaximumNArgs(1),
+		ValidArgsFunction: cli.Positional(completeNodes),
+		Args:              cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			if output != "" && output != "json" {
-				return fmt.Errorf("-o %s is not known (known: json)", output)
-			}
-			if asJSON {
-				output = "json"
-			}
 			if len(args) == 1 && args[0] == "" {
 				return errors.New("the name is empty: give the name of a node or a peer, or omit it for all hosts")
 			}
-			answer, err := fetchWhatif(c.Context(), peer.NewAdmin(peer.AdminSocket), url.Values{"host": args, "drain": {strconv.FormatBool(drain)}})
+			answer, err := fetchWhatif(c.Context(), admin, url.Values{"host": args, "drain": {strconv.FormatBool(drain)}})
 			if err != nil {
 				return err
 			}
 			if len(args) == 0 {
-				return printer(c, output, answer, answer.WriteSummary)
+				return cli.Print(c, answer, answer.WriteSummary)
 			}
-			return printer(c, output, answer, answer.WriteDetails)
+			return cli.Print(c, answer, answer.WriteDetails)
 		},
-	}
+	})
 	c.Flags().BoolVar(&drain, "drain", false, "simulate a drain and a shutdown instead of a failure")
-	c.Flags().BoolVar(&asJSON, "json", false, "print JSON, like -o json")
-	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	cli.AddJSONFlag(c)
 	return c
 }
 

@@ -1,21 +1,18 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"strings"
-	"text/tabwriter"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
 func whyCommand() *cobra.Command {
-	var output string
-	c := &cobra.Command{
+	c := cli.Reporting(&cobra.Command{
 		Use:   "why KIND [NAMESPACE/]NAME",
 		Short: "Explain what an object is waiting for",
 		Long: "Ask the object's controller, or the scheduler for a pod, what the object is\n" +
@@ -26,7 +23,8 @@ func whyCommand() *cobra.Command {
   controld why pvc shop/data-db-0
   controld why namespace shop
   controld why node worker-3`,
-		Args: cobra.ExactArgs(2),
+		ValidArgsFunction: cli.Positional(cli.Values("deployment", "statefulset", "job", "pvc", "service", "namespace", "pod", "node")),
+		Args:              cobra.ExactArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
 			namespace, name := "default", args[1]
 			if ns, n, ok := strings.Cut(args[1], "/"); ok {
@@ -35,22 +33,13 @@ func whyCommand() *cobra.Command {
 			if k := strings.ToLower(args[0]); k == "ns" || strings.HasPrefix(k, "namespace") {
 				namespace = ""
 			}
-			why, err := peer.NewAdmin(peer.AdminSocket).Why(c.Context(), args[0], namespace, name)
+			why, err := admin.Why(c.Context(), args[0], namespace, name)
 			if err != nil {
 				return err
 			}
-			switch output {
-			case "json":
-				e := json.NewEncoder(c.OutOrStdout())
-				e.SetIndent("", "  ")
-				return e.Encode(why)
-			case "":
-				return printWhy(c.OutOrStdout(), why)
-			}
-			return fmt.Errorf("-o %s is not known (known: json)", output)
+			return cli.Print(c, why, func(w io.Writer) error { return printWhy(w, why) })
 		},
-	}
-	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	})
 	return c
 }
 
@@ -58,7 +47,7 @@ func printWhy(out io.Writer, w peer.Why) error {
 	if len(w.Explanation) > 0 {
 		var lines []string
 		for _, paragraph := range w.Explanation {
-			lines = append(lines, wrap(paragraph, screen)...)
+			lines = append(lines, cli.Wrap(paragraph, cli.ScreenWidth)...)
 		}
 		_, err := fmt.Fprintln(out, strings.Join(lines, "\n"))
 		return err
@@ -72,7 +61,7 @@ func printWhy(out io.Writer, w peer.Why) error {
 		return err
 	}
 	fmt.Fprintf(out, "%s %s is waiting, according to %s:\n\n", w.Kind, name, w.By)
-	t := tabwriter.NewWriter(out, 0, 4, 2, ' ', 0)
+	t := cli.NewTable(out)
 	by := len("DECIDED BY")
 	for _, wait := range w.Waits {
 		by = max(by, len(wait.By))
@@ -80,30 +69,10 @@ func printWhy(out io.Writer, w peer.Why) error {
 	fmt.Fprintln(t, "DECIDED BY\tWAITS FOR")
 	for _, wait := range w.Waits {
 		decided := wait.By
-		for _, line := range wrap(wait.For, max(screen-by-2, screen/2)) {
+		for _, line := range cli.Wrap(wait.For, max(cli.ScreenWidth-by-2, cli.ScreenWidth/2)) {
 			fmt.Fprintf(t, "%s\t%s\n", decided, line)
 			decided = ""
 		}
 	}
 	return t.Flush()
-}
-
-// screen is how many columns a table has at most, but for words that are longer, such as images' names.
-const screen = 100
-
-// wrap breaks text between words into lines of at most width.
-func wrap(text string, width int) []string {
-	lines := []string{""}
-	for _, word := range strings.Fields(text) {
-		last := &lines[len(lines)-1]
-		switch {
-		case *last == "":
-			*last = word
-		case utf8.RuneCountInString(*last)+1+utf8.RuneCountInString(word) <= width:
-			*last += " " + word
-		default:
-			lines = append(lines, word)
-		}
-	}
-	return lines
 }

@@ -2,17 +2,16 @@ package main
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/internal/fencing/agentapi"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/noded"
@@ -43,19 +42,18 @@ func fencingCommand(load func() (config.Config, error)) *cobra.Command {
 }
 
 func fencingRunCommand(load func() (config.Config, error)) *cobra.Command {
-	return &cobra.Command{
+	return cli.Service(&cobra.Command{
 		Use:     "run",
 		Short:   "Run the fencing agent",
 		Long:    "Run the fencing agent in the foreground. noded-fencing.service runs this\ncommand.",
 		Example: "  noded fencing run",
 		Args:    cobra.NoArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return noded.RunFencingAgent(cmd.Context(), load) },
-	}
+	})
 }
 
 func fencingStatusCommand(agent *agentapi.Client) *cobra.Command {
-	var output string
-	c := &cobra.Command{
+	c := cli.Reporting(&cobra.Command{
 		Use:   "status",
 		Short: "Show this node's fencing lease",
 		Long: `Show the state of the lease, its witnesses and the watchdog. The command needs
@@ -70,9 +68,6 @@ Exit codes:
   noded fencing status -o json`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := checkOutputFormat(output); err != nil {
-				return err
-			}
 			s, err := agent.Status(cmd.Context(), "")
 			running := err == nil
 			if errors.Is(err, agentapi.ErrNotRunning) {
@@ -80,19 +75,17 @@ Exit codes:
 			} else if err != nil {
 				return err
 			}
-			switch out := cmd.OutOrStdout(); {
-			case output == "json":
-				encoder := json.NewEncoder(out)
-				encoder.SetIndent("", "  ")
-				err = encoder.Encode(struct {
-					Running bool `json:"running"`
-					agentapi.Status
-				}{running, s})
-			case running:
-				err = printFencingLease(out, s)
-			default:
-				_, err = fmt.Fprintln(out, s.Problems[0])
-			}
+			result := struct {
+				Running bool `json:"running"`
+				agentapi.Status
+			}{running, s}
+			err = cli.Print(cmd, result, func(w io.Writer) error {
+				if running {
+					return printFencingLease(w, s)
+				}
+				_, err := fmt.Fprintln(w, s.Problems[0])
+				return err
+			})
 			switch {
 			case err != nil:
 				return err
@@ -103,13 +96,12 @@ Exit codes:
 			}
 			return nil
 		},
-	}
-	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	})
 	return c
 }
 
 func printFencingLease(out io.Writer, s agentapi.Status) error {
-	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	table := cli.NewTable(out)
 	fmt.Fprintf(table, "state\t%s\n", s.Summary())
 	if s.Armed && !s.Blocked {
 		fmt.Fprintf(table, "expires in\t%s\n", s.Remaining.Round(100*time.Millisecond))

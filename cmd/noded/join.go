@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	v1 "k8s.io/api/core/v1"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/internal/auth/jointoken"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/timesync"
@@ -27,7 +27,7 @@ import (
 // joinFlags are the flags of `noded join`.
 type joinFlags struct {
 	force, noStart, setClock bool
-	name, tokenFile, output  string
+	name, tokenFile          string
 	ignoredChecks            []string
 	wait                     time.Duration
 }
@@ -41,7 +41,7 @@ type joinResult struct {
 
 func joinCommand(load func() (config.Config, error)) *cobra.Command {
 	var flags joinFlags
-	c := &cobra.Command{
+	c := cli.Changing(&cobra.Command{
 		Use:   "join TOKEN@HOST[:PORT]",
 		Short: "Join this host to a cluster as a node",
 		Long: "Join this host to a cluster and wait until the node can run pods. HOST is any\n" +
@@ -58,6 +58,7 @@ func joinCommand(load func() (config.Config, error)) *cobra.Command {
 
   # From automation
   noded join --token-file /root/node-token -o json 192.0.2.11`,
+		ValidArgsFunction: cli.Values(),
 		Args: func(cmd *cobra.Command, args []string) error {
 			if flags.tokenFile != "" && len(args) == 0 {
 				return nil
@@ -65,40 +66,34 @@ func joinCommand(load func() (config.Config, error)) *cobra.Command {
 			return cobra.ExactArgs(1)(cmd, args)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := checkOutputFormat(flags.output); err != nil {
-				return err
-			}
 			line, err := jointoken.ReadArgument(args, flags.tokenFile, cmd.InOrStdin())
 			if err != nil {
 				return err
 			}
-			progress := cmd.OutOrStdout()
-			if flags.output == "json" {
-				progress = cmd.ErrOrStderr()
-			}
-			clockSet, err := joinclock.Offer(cmd.Context(), line, joinclock.Options{SetClock: flags.setClock, NoPrompt: flags.output != "", In: cmd.InOrStdin(), Out: progress})
+			progress := cli.ProgressWriter(cmd)
+			clockSet, err := joinclock.Offer(cmd.Context(), line, joinclock.Options{SetClock: flags.setClock, Ask: cli.Prompter(cmd), Out: progress})
 			if err != nil {
 				return err
 			}
 			result, err := flags.join(cmd.Context(), line, load, progress)
-			if err != nil || flags.output == "" {
+			if err != nil {
 				return err
 			}
 			result.Changed = result.Changed || clockSet
-			encoder := json.NewEncoder(cmd.OutOrStdout())
-			encoder.SetIndent("", "  ")
-			return encoder.Encode(result)
+			return cli.Print(cmd, result, nil)
 		},
-	}
+	})
 	f := c.Flags()
 	f.StringVar(&flags.name, "node-name", "", "name of the node (default: nodeName in the configuration, or the host name)")
+	cli.AliasFlag(c, "name", "node-name")
 	f.BoolVar(&flags.force, "force", false, "join even if this host is already a node or its name appears to be in use")
 	f.BoolVar(&flags.noStart, "no-start", false, "prepare everything, but do not enable and start noded")
 	f.BoolVar(&flags.setClock, "set-clock", false, joinclock.FlagUsage)
 	f.DurationVar(&flags.wait, "wait", 3*time.Minute, "how long to wait for the node to be Ready")
 	f.StringVar(&flags.tokenFile, "token-file", "", jointoken.FileFlagUsage)
 	f.StringSliceVar(&flags.ignoredChecks, "ignore-preflight-errors", nil, "names of preflight checks whose failure does not stop the join, such as networks,reachability")
-	f.StringVarP(&flags.output, "output", "o", "", "output format: json, with progress on standard error (default: text)")
+	cli.CompleteFlag(c, "ignore-preflight-errors", cli.Values(ignorable...))
+	cli.AddOutputFlag(c)
 	return c
 }
 
@@ -156,9 +151,10 @@ func (f joinFlags) join(ctx context.Context, line string, load func() (config.Co
 	return result, remaining.Enforce(progress)
 }
 
+var ignorable = []string{"address", "apparmor", "cgroups", "containerd", "disk-space", "kernel", "networks", "reachability"}
+
 // checkIgnorable validates the value of --ignore-preflight-errors.
 func checkIgnorable(checks []string) error {
-	ignorable := []string{"address", "apparmor", "cgroups", "containerd", "disk-space", "kernel", "networks", "reachability"}
 	for _, check := range checks {
 		if !slices.Contains(ignorable, check) {
 			return fmt.Errorf("--ignore-preflight-errors does not accept %q: use any of %s", check, strings.Join(ignorable, ", "))

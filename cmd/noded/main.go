@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"k8s.io/component-base/version"
 
-	"github.com/tripod-cluster/tripod/internal/cliargs"
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/internal/host/journal"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/noded"
@@ -46,9 +46,7 @@ func command() *cobra.Command {
 		Long: "noded runs this host's pods through containerd. It does the work of kubelet,\n" +
 			"kube-proxy, the CNI plugin and cluster DNS.\n\n" +
 			"Join a cluster with `noded join`, and check the node with `noded status`.",
-		Example:       "  noded status",
-		SilenceErrors: true,
-		SilenceUsage:  true,
+		Example: "  noded status",
 	}
 	root.Version = versionLine()
 	root.SetVersionTemplate("{{.Version}}\n")
@@ -56,22 +54,12 @@ func command() *cobra.Command {
 	path := root.PersistentFlags().String("config", config.Path, "configuration file")
 	// The file at the default path may be missing: every key has a default.
 	load := func() (config.Config, error) { return config.Load(*path, *path == config.Path) }
-	root.AddCommand(runCommand(load), preflightCommand(load), joinCommand(load), resetCommand(load), statusCommand(load), whyCommand(), fencingCommand(load), configCommand(load), upkeepCommand(), versionCommand())
-	cliargs.Explain(root)
+	cli.AddGroup(root, "Set up", preflightCommand(load), joinCommand(load), configCommand(load), resetCommand(load))
+	cli.AddGroup(root, "Inspect and repair", statusCommand(load), whyCommand(), fencingCommand(load))
+	root.AddCommand(runCommand(load), upkeepCommand())
+	root.AddCommand(cli.VersionCommand("noded", version.Get().GitVersion, versionLine()), cli.ManPageCommand("noded", 8))
+	cli.Finish(root)
 	return root
-}
-
-func versionCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:     "version",
-		Short:   "Print the version",
-		Example: "  noded version",
-		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			fmt.Fprintln(cmd.OutOrStdout(), versionLine())
-			return nil
-		},
-	}
 }
 
 func versionLine() string {
@@ -81,7 +69,7 @@ func versionLine() string {
 
 func configCommand(load func() (config.Config, error)) *cobra.Command {
 	var defaults, check bool
-	c := &cobra.Command{
+	c := cli.Reporting(&cobra.Command{
 		Use:   "config",
 		Short: "Print or validate the configuration",
 		Long: `Print the configuration file merged with the defaults. noded uses these values
@@ -107,10 +95,9 @@ at its next start.`,
 			if err != nil {
 				return err
 			}
-			_, err = cmd.OutOrStdout().Write(b)
-			return err
+			return cli.Print(cmd, c, cli.Text("%s", b))
 		},
-	}
+	})
 	c.Flags().BoolVar(&defaults, "defaults", false, "print the built-in defaults and ignore the file")
 	c.Flags().BoolVar(&check, "check", false, "only validate the file: print nothing, and fail if it is invalid")
 	return c

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"k8s.io/apimachinery/pkg/util/validation"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
@@ -17,8 +18,7 @@ import (
 )
 
 func preflightCommand(load func() (config.Config, error)) *cobra.Command {
-	var output string
-	c := &cobra.Command{
+	c := cli.Reporting(&cobra.Command{
 		Use:   "preflight [HOST[:PORT]]",
 		Short: "Check whether this host can be a node",
 		Long: `Check the operating system, kernel, clock, disks, ports, networks and containerd,
@@ -31,17 +31,15 @@ address, the clock offset and the proxy settings.
 The exit status is 1 if a check failed. Warnings do not affect it.`,
 		Example: `  noded preflight 192.0.2.11
   noded preflight -o json`,
-		Args: cobra.MaximumNArgs(1),
+		ValidArgsFunction: cli.Values(),
+		Args:              cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := checkOutputFormat(output); err != nil {
-				return err
-			}
 			if os.Geteuid() != 0 {
 				return errors.New("noded preflight must run as root: use sudo")
 			}
 			cfg, err := load()
 			if err != nil {
-				return health.Report{health.CheckConfiguration.Fail(err.Error(), "correct noded.yaml")}.Print(cmd.OutOrStdout(), output)
+				return health.Report{health.CheckConfiguration.Fail(err.Error(), "correct noded.yaml")}.Print(cmd.OutOrStdout(), cli.Format(cmd))
 			}
 			cluster := bootstrap.Paths{Root: cfg.StateDir}.SavedCluster()
 			if len(args) > 0 {
@@ -52,18 +50,10 @@ The exit status is 1 if a check failed. Warnings do not affect it.`,
 				cluster.Peers = []string{peer}
 			}
 			report := noded.Preflight{Config: cfg, Cluster: cluster}.All(cmd.Context())
-			return append(report, checkNodeName(cfg)).Print(cmd.OutOrStdout(), output)
+			return append(report, checkNodeName(cfg)).Print(cmd.OutOrStdout(), cli.Format(cmd))
 		},
-	}
-	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	})
 	return c
-}
-
-func checkOutputFormat(format string) error {
-	if format != "" && format != "json" {
-		return fmt.Errorf("-o %s is not known: use -o json", format)
-	}
-	return nil
 }
 
 // peerArgument returns HOST:PORT. It also accepts the argument of `noded join`, and keeps the token out of errors and DNS

@@ -3,12 +3,13 @@ package main
 import (
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/noded"
 )
 
 func runCommand(load func() (config.Config, error)) *cobra.Command {
-	return &cobra.Command{
+	return cli.Service(&cobra.Command{
 		Use:     "run",
 		Short:   "Run the node daemon",
 		Long:    "Run the node daemon in the foreground. noded.service runs this command.",
@@ -21,5 +22,5 @@ func runCommand(load func() (config.Config, error)) *cobra.Command {
 			}
 			return noded.Run(cmd.Context(), cfg, load)
 		},
-	}
+	})
 }

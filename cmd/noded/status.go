@@ -2,19 +2,18 @@ package main
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 	"k8s.io/component-base/version"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
@@ -22,8 +21,7 @@ import (
 )
 
 func statusCommand(load func() (config.Config, error)) *cobra.Command {
-	var output string
-	c := &cobra.Command{
+	c := cli.Reporting(&cobra.Command{
 		Use:   "status",
 		Short: "Show the health of this node",
 		Long: `Show the node's API peer, container runtime, pods, Services and certificates,
@@ -37,9 +35,6 @@ Exit codes:
   noded status -o json`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := checkOutputFormat(output); err != nil {
-				return err
-			}
 			s, err := noded.GetStatus(cmd.Context())
 			var causes []string
 			if err != nil {
@@ -47,17 +42,12 @@ Exit codes:
 			}
 			s.Health = slices.Insert(s.HealthWarnings(time.Now()), 0, health.FromMessages(health.NodedNotRunning, s.Node, causes...)...)
 			problems := s.Problems(time.Now())
-			if output == "json" {
-				enc := json.NewEncoder(cmd.OutOrStdout())
-				enc.SetIndent("", "  ")
-				if err := enc.Encode(struct {
-					noded.Status
-					Problems []string `json:"problems"`
-				}{s, problems}); err != nil {
-					return err
-				}
-			} else {
-				printStatus(cmd.OutOrStdout(), s)
+			result := struct {
+				noded.Status
+				Problems []string `json:"problems"`
+			}{s, problems}
+			if err := cli.Print(cmd, result, func(w io.Writer) error { printStatus(w, s); return nil }); err != nil {
+				return err
 			}
 			switch {
 			case !s.Running:
@@ -67,8 +57,7 @@ Exit codes:
 			}
 			return nil
 		},
-	}
-	c.Flags().StringVarP(&output, "output", "o", "", "output format: json (default: text)")
+	})
 	return c
 }
 
@@ -102,7 +91,7 @@ func offline(load func() (config.Config, error), cause error) (noded.Status, []s
 }
 
 func printStatus(out io.Writer, s noded.Status) {
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	w := cli.NewTable(out)
 	row := func(k, format string, args ...any) { fmt.Fprintf(w, "%s\t%s\n", k, fmt.Sprintf(format, args...)) }
 	if s.Node != "" {
 		row("node", "%s (%s)", s.Node, orDash(cmp.Or(strings.Trim(fmt.Sprint(s.IPs), "[]"), s.IP)))

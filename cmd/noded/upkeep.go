@@ -7,13 +7,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/internal/host/journal"
 	"github.com/tripod-cluster/tripod/noded"
 	"github.com/tripod-cluster/tripod/upkeep"
 )
 
 func upkeepCommand() *cobra.Command {
-	return &cobra.Command{
+	return cli.Service(&cobra.Command{
 		Use:   "upkeep",
 		Short: "Run this host's pending package tasks",
 		Long: `Configure apt for the supply, and run the upgrade task that the cluster has
@@ -23,7 +24,7 @@ assigned to this host. noded-upkeep.service runs this command automatically.`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return upkeep.Agent{Place: noded.Upkeep, Log: journal.New(nil), Serves: checkHealthAfterUpgrade}.Run(c.Context())
 		},
-	}
+	})
 }
 
 // checkHealthAfterUpgrade is the health check after an upgrade. It requires only that noded can run pods and that the Node is

@@ -2,12 +2,13 @@ package main
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/noded"
 )
 
@@ -17,7 +18,7 @@ func whyCommand() *cobra.Command {
 		Short:   "Explain this node's network policy decisions",
 		Example: "  noded why connection shop/web shop/db:5432",
 	}
-	c.AddCommand(&cobra.Command{
+	c.AddCommand(cli.Reporting(&cobra.Command{
 		Use:   "connection FROM TO:PORT[/PROTOCOL]",
 		Short: "Show which network policy allows or denies a connection",
 		Long: `Show which network policy rule allows or denies a connection to or from a pod on
@@ -29,7 +30,8 @@ The exit code is 0 if the connection is allowed, and 1 if it is denied.`,
 		Example: `  noded why connection shop/web shop/db:5432
   noded why connection 10.244.3.7 shop/dns:53/udp
   noded why connection shop/web [fd00:244:3::7]:443`,
-		Args: cobra.ExactArgs(2),
+		ValidArgsFunction: cli.Values(),
+		Args:              cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			v, err := noded.AskConnection(cmd.Context(), args[0], args[1])
 			switch {
@@ -40,16 +42,15 @@ The exit code is 0 if the connection is allowed, and 1 if it is denied.`,
 			case err != nil:
 				return err
 			}
-			for _, w := range v.Why {
-				fmt.Fprintln(cmd.OutOrStdout(), w)
+			verdict := "forbidden"
+			if v.Allowed {
+				verdict = "allowed"
 			}
-			if !v.Allowed {
-				fmt.Fprintln(cmd.OutOrStdout(), "forbidden")
-				return exitCode(1)
+			if err := cli.Print(cmd, v, cli.Text("%s\n", strings.Join(append(v.Why, verdict), "\n"))); err != nil || v.Allowed {
+				return err
 			}
-			fmt.Fprintln(cmd.OutOrStdout(), "allowed")
-			return nil
+			return exitCode(1)
 		},
-	})
+	}))
 	return c
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/pack"
 	"github.com/tripod-cluster/tripod/pack/application"
 )
@@ -16,7 +17,7 @@ import (
 func applicationCommand() *cobra.Command {
 	var r application.Recipe
 	var dir string
-	c := &cobra.Command{
+	c := cli.Exporting(&cobra.Command{
 		Use:   "application --name NAME --version VERSION SOURCE",
 		Short: "Build a Debian package from manifests and images",
 		Long: `Build NAME_VERSION_all.deb and print its path. SOURCE is a Helm chart, a
@@ -27,7 +28,8 @@ peer adds its images to the supply and applies its manifests.`,
 
   # Package a Helm chart and pull its images
   tripod-pack application --name shop --version 1.0 --values values.yaml --pull ./chart`,
-		Args: cobra.ExactArgs(1),
+		ValidArgsFunction: cli.Files,
+		Args:              cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) (err error) {
 			if r.Name == "" || r.Version == "" {
 				return errors.New("a package needs --name and --version")
@@ -43,7 +45,7 @@ peer adds its images to the supply and applies its manifests.`,
 			}
 			return err
 		},
-	}
+	})
 	f := c.Flags()
 	f.StringVar(&r.Name, "name", "", "name of the package and the application (required)")
 	f.StringVar(&r.ReleaseName, "release-name", "", "the Helm release name of a chart (default: --name)")
@@ -56,6 +58,7 @@ peer adds its images to the supply and applies its manifests.`,
 	f.StringArrayVar(&r.Images, "image", nil, "image archive to include (repeatable)")
 	f.BoolVar(&r.Pull, "pull", false, "pull images that are not in an --image archive from their registries")
 	f.StringArrayVar(&r.Architectures, "arch", nil, "with --pull, the architecture to pull: amd64 or arm64 (default: both)")
+	cli.CompleteFlag(c, "arch", cli.Values("amd64", "arm64"))
 	f.BoolVar(&r.WithoutImages, "without-images", false, "omit images that are not in an --image archive; the cluster must already have them")
 	f.StringVar(&r.Inventory, "inventory", "", "file with a site's inventory; its images need no archive, and an update bundle can omit the package's layers")
 	f.StringArrayVar(&r.Depends, "depends", nil, "Debian package dependency, such as 'db (>= 2)' (repeatable)")

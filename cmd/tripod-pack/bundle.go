@@ -7,12 +7,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/pack"
 )
 
 func keyCommand() *cobra.Command {
 	var public string
-	c := &cobra.Command{
+	c := cli.Exporting(&cobra.Command{
 		Use:   "key FILE",
 		Short: "Create a key pair for signing bundles",
 		Long: `Write a new secret key to FILE and its public key to FILE.gpg, and print the
@@ -22,7 +23,8 @@ fingerprint. Neither file may exist. To make a peer trust the key, run
 
   # Export the public key again
   tripod-pack key --public site.gpg site.key`,
-		Args: cobra.ExactArgs(1),
+		ValidArgsFunction: cli.Files,
+		Args:              cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			get := pack.MakeKey
 			if public != "" {
@@ -37,7 +39,7 @@ fingerprint. Neither file may exist. To make a peer trust the key, run
 			}
 			return err
 		},
-	}
+	})
 	c.Flags().StringVar(&public, "public", "", "export the public key of the existing key FILE to this file, instead of creating a key")
 	return c
 }
@@ -46,7 +48,7 @@ func bundleCommand() *cobra.Command {
 	var keyFile, inventoryFile, out string
 	var sbom bool
 	var suites []string
-	c := &cobra.Command{
+	c := cli.Exporting(&cobra.Command{
 		Use:   "bundle --key FILE -o OUT INPUT...",
 		Short: "Build a signed bundle of packages and images",
 		Long: "Build a signed apt repository from Debian packages, image archives and other\n" +
@@ -58,6 +60,7 @@ func bundleCommand() *cobra.Command {
 
   # An update bundle, without the packages and layers that a site has
   tripod-pack bundle --key site.key --inventory site.json -o update.tar shop_1.1_all.deb`,
+		ValidArgsFunction: cli.Files,
 		Args: func(c *cobra.Command, inputs []string) error {
 			if len(suites) > 0 {
 				return nil
@@ -118,7 +121,7 @@ func bundleCommand() *cobra.Command {
 			}
 			return nil
 		},
-	}
+	})
 	c.Flags().StringVar(&keyFile, "key", "", "file with the secret signing key (required)")
 	c.Flags().StringVarP(&out, "output", "o", "", "archive (NAME.tar) or directory to write (required)")
 	c.Flags().StringArrayVar(&suites, "suite", nil, "add the .deb files of a directory for one release only, as SUITE=DIR (repeatable)")

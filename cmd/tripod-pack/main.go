@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/tripod-cluster/tripod/internal/cliargs"
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 )
 
 // version is set at link time.
@@ -35,21 +35,11 @@ air-gapped Tripod clusters. It needs neither root nor a cluster.`,
 		Example: `  tripod-pack key site.key
   tripod-pack application --name shop --version 1.0 --image web.tar shop.yaml
   tripod-pack bundle --key site.key -o site.tar shop_1.0_all.deb`,
-		Version:       version,
-		SilenceErrors: true,
-		SilenceUsage:  true,
+		Version: version,
 	}
 	c.SetVersionTemplate("{{.Version}}\n")
-	c.AddCommand(keyCommand(), bundleCommand(), reduceCommand(), applicationCommand(), &cobra.Command{
-		Use:     "version",
-		Short:   "Print the version",
-		Example: "  tripod-pack version",
-		Args:    cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			_, err := fmt.Fprintln(c.OutOrStdout(), version)
-			return err
-		},
-	})
-	cliargs.Explain(c)
+	cli.AddGroup(c, "Build", keyCommand(), bundleCommand(), reduceCommand(), applicationCommand())
+	c.AddCommand(cli.VersionCommand("tripod-pack", version, version), cli.ManPageCommand("tripod-pack", 1))
+	cli.Finish(c)
 	return c
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/internal/bundle/inventory"
 	"github.com/tripod-cluster/tripod/internal/bundle/updatebundle"
 	"github.com/tripod-cluster/tripod/pack"
@@ -19,14 +20,15 @@ import (
 
 func reduceCommand() *cobra.Command {
 	var inventoryFile, out string
-	c := &cobra.Command{
+	c := cli.Exporting(&cobra.Command{
 		Use:   "reduce --inventory FILE -o OUT BUNDLE",
 		Short: "Reduce a bundle to what a site lacks",
 		Long: "Write an update bundle: a copy of BUNDLE without the packages and image layers\n" +
 			"that a site already has. The site lists them with `controld supply inventory`.\n" +
 			"The update keeps the signature of BUNDLE, so this command needs no key.",
-		Example: "  tripod-pack reduce --inventory site.json -o update.tar shop-1.1.tar",
-		Args:    cobra.ExactArgs(1),
+		Example:           "  tripod-pack reduce --inventory site.json -o update.tar shop-1.1.tar",
+		ValidArgsFunction: cli.Files,
+		Args:              cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			if inventoryFile == "" || out == "" {
 				return errors.New("an update bundle needs --inventory FILE (export one with `controld supply inventory FILE`) and -o NAME.tar")
@@ -42,7 +44,7 @@ func reduceCommand() *cobra.Command {
 			}
 			return writeUpdate(c, full, inventoryFile, out)
 		},
-	}
+	})
 	c.Flags().StringVar(&inventoryFile, "inventory", "", "file with the site's inventory (required)")
 	c.Flags().StringVarP(&out, "output", "o", "", "archive (NAME.tar) to write (required)")
 	return c

@@ -41,7 +41,7 @@ func configurationKeys(tree *sourceTree, _ features) (features, error) {
 	return out, nil
 }
 
-// listJSONOutputFeatures lists the fields of the values that each command passes to a json.Encoder.
+// listJSONOutputFeatures lists the fields of the values that each command passes to cli.Print or a json.Encoder.
 func listJSONOutputFeatures(tree *sourceTree, _ features) (features, error) {
 	programs, err := tree.buildPrograms()
 	if err != nil {
@@ -89,6 +89,9 @@ func jsonEncodedTypes(p *sourcePackage, functions map[types.Object]function, bod
 		}
 		if p.calleeName(call) == "(*encoding/json.Encoder).Encode" {
 			found = append(found, typeOf(call.Args[0]))
+		}
+		if p.calleeName(call) == module+"cmd/internal/cli.Print" {
+			found = append(found, typeOf(call.Args[1]))
 		}
 		callee := p.callee(call)
 		if f, ok := functions[callee]; ok {

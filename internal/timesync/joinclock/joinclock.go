@@ -15,7 +15,6 @@ import (
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
 	"github.com/tripod-cluster/tripod/internal/host/hosttool"
-	"github.com/tripod-cluster/tripod/internal/prompt"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -27,16 +26,15 @@ const requestTimeout = 10 * time.Second
 
 // Options say how the operator gives consent.
 type Options struct {
-	SetClock bool // the value of --set-clock
-	NoPrompt bool
-	In       io.Reader // is read only if it is a terminal
+	SetClock bool                       // the value of --set-clock
+	Ask      func(question string) bool // nil if nobody can answer
 	Out      io.Writer
 }
 
 // Offer sets the clock if it differs too much from the cluster's and the operator agrees, and reports whether it did.
 // line is TOKEN@HOST. If the cluster cannot be reached or authenticated, Offer does nothing, and the join reports why.
 func Offer(ctx context.Context, line string, o Options) (bool, error) {
-	if !o.SetClock && (o.NoPrompt || !prompt.IsTerminal(o.In)) {
+	if !o.SetClock && o.Ask == nil {
 		return false, nil
 	}
 	return o.offer(ctx, line, preflight.Clock().Status == health.StatusOK, stepClock)
@@ -61,7 +59,7 @@ func (o Options) offer(ctx context.Context, line string, synchronized bool, step
 		return false, nil
 	}
 	fmt.Fprintln(o.Out, check.Message)
-	if !o.SetClock && !prompt.Confirm(ctx, o.In, o.Out, "Set this host's clock to the cluster's time?") {
+	if !o.SetClock && !o.Ask("Set this host's clock to the cluster's time?") {
 		return false, ctx.Err()
 	}
 	if err := step(ctx, clusterNow()); err != nil {

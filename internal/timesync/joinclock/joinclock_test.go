@@ -59,7 +59,7 @@ func TestOffer_NeedsConsentAndAnAuthenticatedCluster(t *testing.T) {
 		"synchronized host":   {offset: time.Hour, flag: true, synchronized: true},
 	} {
 		var steps []time.Duration
-		o := Options{SetClock: c.flag, In: strings.NewReader(c.answer), Out: io.Discard}
+		o := Options{SetClock: c.flag, Ask: func(string) bool { return c.answer == "Y\n" }, Out: io.Discard}
 		got, err := o.offer(t.Context(), startCluster(t, c.offset, c.age, c.otherCA), c.synchronized, func(_ context.Context, to time.Time) error {
 			steps = append(steps, time.Until(to))
 			return nil
@@ -72,7 +72,7 @@ func TestOffer_NeedsConsentAndAnAuthenticatedCluster(t *testing.T) {
 
 func TestOffer_OnlyWarnsOnASynchronizedHostWithoutTheFlag(t *testing.T) {
 	var out strings.Builder
-	o := Options{In: strings.NewReader("y\n"), Out: &out}
+	o := Options{Ask: func(string) bool { return true }, Out: &out}
 	set, err := o.offer(t.Context(), startCluster(t, time.Hour, 0, false), true, func(context.Context, time.Time) error { return nil })
 	if set || err != nil || !strings.HasPrefix(out.String(), "warning:") {
 		t.Errorf("got set=%v, %v and the output %q, want only a warning", set, err, out.String())

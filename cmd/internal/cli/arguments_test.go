@@ -1,4 +1,4 @@
-package cliargs
+package cli
 
 import (
 	"io"
@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func TestExplain_RejectsUnknownArguments(t *testing.T) {
+func TestFinish_RejectsUnknownArguments(t *testing.T) {
 	for line, want := range map[string]string{
 		"snapshot save /mnt/x.db": "",
 		"snapshot":                "",
@@ -25,7 +25,7 @@ func TestExplain_RejectsUnknownArguments(t *testing.T) {
 		save.Flags().Bool("quiet", false, "")
 		group.AddCommand(save)
 		root.AddCommand(group)
-		Explain(root)
+		Finish(root)
 		root.SetOut(io.Discard)
 		root.SetErr(io.Discard)
 		root.SetArgs(strings.Fields(line))

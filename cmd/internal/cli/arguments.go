@@ -1,5 +1,4 @@
-// Package cliargs makes cobra commands reject unknown arguments and include their usage in the error.
-package cliargs
+package cli
 
 import (
 	"fmt"
@@ -8,10 +7,12 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Explain adds the usage to the argument and flag errors of root and its subcommands, and makes command groups reject
+// Finish adds the usage to the argument and flag errors of root and its subcommands, and makes command groups reject
 // unknown subcommands. By default a group prints its help and succeeds, so a script with a typo would silently do
-// nothing.
-func Explain(root *cobra.Command) {
+// nothing. The caller of Execute prints the errors.
+func Finish(root *cobra.Command) {
+	root.SilenceErrors, root.SilenceUsage = true, true
+	declare(root, ClassParent)
 	root.SetFlagErrorFunc(withUsage)
 	wrapArgValidators(root)
 }
@@ -23,11 +24,15 @@ func wrapArgValidators(c *cobra.Command) {
 			if err := check(c, args); err != nil {
 				return withUsage(c, err)
 			}
-			return nil
+			return validateOutput(c)
 		}
 	case c.HasParent() && !c.Runnable():
+		declare(c, ClassParent)
 		c.Args = rejectUnknownCommand
 		c.RunE = func(c *cobra.Command, _ []string) error { return c.Help() }
+	}
+	if c.ValidArgsFunction == nil && c.Use == c.Name() {
+		c.ValidArgsFunction = Values()
 	}
 	for _, sub := range c.Commands() {
 		wrapArgValidators(sub)
@@ -50,4 +55,11 @@ func rejectUnknownCommand(c *cobra.Command, args []string) error {
 		}
 	}
 	return fmt.Errorf("unknown command %q for %q (known: %s)", args[0], c.CommandPath(), strings.Join(names, ", "))
+}
+
+// AliasFlag adds alias as another spelling of the flag name.
+func AliasFlag(c *cobra.Command, alias, name string) {
+	flag := *c.Flag(name)
+	flag.Name, flag.Shorthand, flag.Usage = alias, "", "the same as --"+name
+	c.Flags().AddFlag(&flag)
 }

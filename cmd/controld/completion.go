@@ -1,0 +1,67 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tripod-cluster/tripod/applications"
+	"github.com/tripod-cluster/tripod/backup"
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/bundle/signingkeys"
+	"github.com/tripod-cluster/tripod/supply"
+)
+
+var (
+	completePeers        = cli.Names(listPeers, func(p peer.PeerStatus) string { return cmp.Or(p.Name, p.ID) })
+	completeNodes        = cli.Names(listNodes, func(n peer.NodeStatus) string { return n.Name })
+	completeSupplyItems  = cli.Names(listSupplyItems, func(i supply.ItemStatus) string { return i.Name })
+	completeSigningKeys  = cli.Names(listSigningKeys, func(k signingkeys.Key) string { return k.Name })
+	completeAPINames     = cli.Names(listAPINames, func(name string) string { return name })
+	completeApplications = cli.Names(listApplications, func(a applications.Status) string { return a.Name })
+)
+
+func listPeers(ctx context.Context) ([]peer.PeerStatus, error) {
+	status, err := admin.Status(ctx)
+	return status.Peers, err
+}
+
+func listNodes(ctx context.Context) ([]peer.NodeStatus, error) {
+	status, err := admin.Status(ctx)
+	return status.Nodes, err
+}
+
+func listSupplyItems(ctx context.Context) ([]supply.ItemStatus, error) {
+	status, err := supplyStatus(ctx)
+	return status.Items, err
+}
+
+func listAPINames(ctx context.Context) ([]string, error) {
+	status, err := admin.Certificates(ctx)
+	return status.APINames, err
+}
+
+func listSigningKeys(context.Context) ([]signingkeys.Key, error) { return signingkeys.Store{}.List() }
+
+func listApplications(ctx context.Context) ([]applications.Status, error) {
+	return callApplicationsAPI(ctx, http.MethodGet, nil)
+}
+
+// completeSnapshots offers the snapshots on this host. The shell offers files if none of them matches.
+func (f *flags) completeSnapshots(*cobra.Command, []string, string) (names []string, _ cobra.ShellCompDirective) {
+	cfg, _ := f.load()
+	files, _ := backup.List(cfg.SnapshotDirectory)
+	for _, file := range files {
+		names = append(names, file.Name)
+	}
+	return names, cobra.ShellCompDirectiveDefault
+}
+
+func completeSecurityFlags(c *cobra.Command) {
+	cli.CompleteFlag(c, "profile", cli.Values("standard", "cis"))
+	cli.CompleteFlag(c, "tls-min-version", cli.Values("1.2", "1.3"))
+	cli.CompleteFlag(c, "pod-encryption", cli.Values("wireguard", "none"))
+}
