@@ -52,11 +52,17 @@ func TestInstalledManual_InEachPackage(t *testing.T) {
 				owners[file] = name
 			}
 		})
+		if page, ok := map[string]string{"controld": "man8/controld.8", "noded": "man8/noded.8", "tripod-pack": "man1/tripod-pack.1"}[name]; ok {
+			text := mustRun(t, exec.Command("zcat", filepath.Join(root, "usr/share/man", page+".gz")))
+			if !strings.HasPrefix(text, "stub\n") || !strings.Contains(text, ".SH EXIT STATUS") {
+				t.Errorf("%s: got %q, want the program's output and then the static sections", page, text)
+			}
+		}
 		switch name {
 		case "tripod-pack":
-			t.Run(name+"/NamedPathsExist", func(t *testing.T) { checkReferencedDocPaths(t, host, "man/tripod-pack.1") })
+			t.Run(name+"/NamedPathsExist", func(t *testing.T) { checkReferencedDocPaths(t, host, "man/tripod-pack.sections") })
 		case "controld", "noded":
-			t.Run(name+"/NamedPathsExist", func(t *testing.T) { checkReferencedDocPaths(t, host, "deb/"+name+".yaml", "man/"+name+".8") })
+			t.Run(name+"/NamedPathsExist", func(t *testing.T) { checkReferencedDocPaths(t, host, "deb/"+name+".yaml", "man/"+name+".sections") })
 			t.Run(name+"/Complete", func(t *testing.T) { checkManualComplete(t, host, "usr/share/doc/"+name) })
 			t.Run(name+"/ReleasedPathsStillWork", func(t *testing.T) { checkOldDocPathsStillExist(t, host, "usr/share/doc/"+name) })
 		}

@@ -40,7 +40,8 @@ func rotateCommand() *cobra.Command {
 		Short: "Rotate the CAs without downtime",
 		Long: `Create a new generation of the cluster's CAs and of the ServiceAccount signing
 key. Peers and nodes renew their certificates automatically. Certificates from
-the old CAs stay valid until those CAs are retired.
+the old CAs stay valid until those CAs are retired. Repeating the command within
+an hour does not start a second rotation.
 
 The cluster also rotates its CAs automatically, two years before they expire.
 A cluster under a site CA does not: use the csr and import commands instead.`,

@@ -18,7 +18,9 @@ func followCommand(f *flags) *cobra.Command {
 			"happen after a restore or recovery that the old cluster did not agree to.\n" +
 			"`controld status` shows both clusters.\n\n" +
 			"Run this command on each peer of the cluster that you want to abandon. The peer\n" +
-			"sets its data aside, without deleting it, and joins the other cluster.",
+			"sets its data aside, without deleting it, and joins the other cluster. If the\n" +
+			"other cluster is permanently gone, pass the ID of the peer's own cluster to make\n" +
+			"it serve again.",
 		Example: "  controld follow --yes",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {

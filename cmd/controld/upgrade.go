@@ -44,7 +44,8 @@ func upgradeCommand() *cobra.Command {
 		Use:   "upgrade",
 		Short: "Upgrade all hosts to the newest packages in the supply",
 		Long: `Run a preflight check, take a snapshot, and upgrade one host at a time: first
-the peers, then the nodes. The upgrade stops at the first failure.
+the peers, then the nodes. The upgrade stops at the first failure, and the exit
+code is then 2.
 
 The cluster performs the upgrade, and this command shows its progress. Run the
 command again to resume an unfinished upgrade.`,

@@ -9,3 +9,5 @@ import (
 func TestHelp_EveryCommand(t *testing.T) { helptest.CheckCommands(t, command) }
 
 func TestVersionFlag_MatchesVersionCommand(t *testing.T) { helptest.CheckVersion(t, command) }
+
+func TestManPage_HasEveryCommandAndFlag(t *testing.T) { helptest.CheckManPage(t, command) }

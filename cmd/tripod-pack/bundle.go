@@ -52,7 +52,10 @@ func bundleCommand() *cobra.Command {
 		Use:   "bundle --key FILE -o OUT INPUT...",
 		Short: "Build a signed bundle of packages and images",
 		Long: "Build a signed apt repository from Debian packages, image archives and other\n" +
-			"files. Load it into a cluster with `controld supply add`.",
+			"files. Load it into a cluster with `controld supply add`.\n\n" +
+			"An INPUT that ends in .deb is a package. One that ends in .tar, .tar.gz, .tgz,\n" +
+			".tar.zst or .tar.bz2 is an image archive. Other files are included unchanged.\n" +
+			"If OUT is a directory, any earlier bundle in it is replaced.",
 		Example: `  tripod-pack bundle --key site.key -o site.tar shop_1.0_all.deb web.tar
 
   # Packages that only Debian 13 hosts may install

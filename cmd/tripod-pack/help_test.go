@@ -9,3 +9,5 @@ import (
 func TestHelp_EveryCommand(t *testing.T) { helptest.CheckCommands(t, root) }
 
 func TestVersionFlag_MatchesVersionCommand(t *testing.T) { helptest.CheckVersion(t, root) }
+
+func TestManPage_HasEveryCommandAndFlag(t *testing.T) { helptest.CheckManPage(t, root) }

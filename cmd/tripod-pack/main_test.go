@@ -4,8 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/spf13/pflag"
-
 	pt "github.com/tripod-cluster/tripod/pack/packtest"
 )
 
@@ -35,18 +33,5 @@ func TestCommands_ManifestsToBundle(t *testing.T) {
 	for line, want := range map[string]string{"bundle " + deb: "--key FILE", "bundle --key k -o site.tar.gz " + deb: "not compressed", "application app.yaml": "--name and --version", "key k": "never overwritten"} {
 		_, err := run(line)
 		pt.Refused(t, err, want)
-	}
-}
-
-func TestManPage_HasEveryCommandAndFlag(t *testing.T) {
-	page := strings.ReplaceAll(pt.Read(t, "../../packaging/man/tripod-pack.1"), `\-`, "-")
-	for _, c := range root().Commands() {
-		words := []string{"tripod-pack " + c.Name()}
-		c.Flags().VisitAll(func(f *pflag.Flag) { words = append(words, "--"+f.Name) })
-		for _, w := range words {
-			if !strings.Contains(page, w) {
-				t.Errorf("the man page does not mention %s", w)
-			}
-		}
 	}
 }

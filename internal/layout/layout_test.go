@@ -46,11 +46,6 @@ func TestTroubleshootingQuotesMessagesThatExist(t *testing.T) {
 
 func TestArchitectureNamesEveryFolder(t *testing.T) { holds(t, checkMap(checkout(t)), nil) }
 
-func TestManualsMatchCommandLines(t *testing.T) {
-	bad, err := checkManuals(checkout(t), "controld", "noded")
-	holds(t, bad, err)
-}
-
 func TestAdviceNamesCommandsThatExist(t *testing.T) {
 	bad, err := checkAdvice(checkout(t), "controld", "noded")
 	holds(t, bad, err)

@@ -14,7 +14,7 @@ import (
 // commandsOf reads a daemon's commands and flags from its sources.
 func commandsOf(tr tree, daemon string) (commands, flags []string, err error) {
 	for _, n := range tr.names(".go") {
-		if !strings.HasPrefix(n, "cmd/"+daemon+"/") || strings.HasSuffix(n, "_test.go") {
+		if !strings.HasPrefix(n, "cmd/"+daemon+"/") && !strings.HasPrefix(n, "cmd/internal/") || strings.HasSuffix(n, "_test.go") {
 			continue
 		}
 		c, f, err := commandLine(n, tr[n])
@@ -48,43 +48,6 @@ func checkAdvice(tr tree, daemons ...string) ([]string, error) {
 		}
 	}
 	return bad, nil
-}
-
-// checkManuals compares the manual page of each daemon with its command line:
-// every command that is not hidden and every flag must be on the page, and the
-// page may show no long flag that the program does not take.
-func checkManuals(tr tree, daemons ...string) ([]string, error) {
-	var bad []string
-	for _, d := range daemons {
-		page := strings.ReplaceAll(tr["packaging/man/"+d+".8"], `\-`, "-")
-		commands, flags, err := commandsOf(tr, d)
-		if err != nil {
-			return nil, err
-		}
-		for _, c := range commands {
-			if c != d && !strings.Contains(page, c) {
-				bad = append(bad, fmt.Sprintf("%s(8) leaves out the command %s", d, c))
-			}
-		}
-		known := map[string]bool{"help": true}
-		for _, f := range flags {
-			known[f] = true
-			if !strings.Contains(page, "--"+f) {
-				bad = append(bad, fmt.Sprintf("%s(8) leaves out the flag --%s", d, f))
-			}
-		}
-		for _, w := range strings.FieldsFunc(page, func(r rune) bool { return !(r == '-' || r >= 'a' && r <= 'z' || r >= '0' && r <= '9') }) {
-			if f, ok := strings.CutPrefix(w, "--"); ok && !known[f] && !foreignFlags[f] {
-				bad = append(bad, fmt.Sprintf("%s(8) has the flag --%s, which %s does not take", d, f, d))
-			}
-		}
-	}
-	return bad, nil
-}
-
-// foreignFlags are flags of other programs that the pages mention.
-var foreignFlags = map[string]bool{
-	"role": true, // controld token, on noded's page
 }
 
 // commandLine reads the names of cobra commands and of their flags from a file.

@@ -28,7 +28,6 @@ func TestRulesCanFail(t *testing.T) {
 	}
 	one := func(file string, paths ...string) tree { return tree{file: imports(paths...)} }
 	imp, packages := must(checkImports), must(checkPackages)
-	manuals := must(func(tr tree) ([]string, error) { return checkManuals(tr, "d") })
 	advice := must(func(tr tree) ([]string, error) { return checkAdvice(tr, "d") })
 	hosts := func(tr tree) []string { return checkTraces(tr, []string{"proxy.example.net"}) }
 	for name, c := range map[string]struct {
@@ -125,12 +124,6 @@ func TestRulesCanFail(t *testing.T) {
 
 		"advice":          {advice, tree{"cmd/d/main.go": commands, "a.go": "run `d go --fast`, or d fly"}, ""},
 		"advice for none": {advice, tree{"cmd/d/main.go": commands, "a.md": "run `d fly`"}, "tells to run `d fly`"},
-
-		"a manual": {manuals, tree{"cmd/d/main.go": commands, "packaging/man/d.8": `.B d go
-.B \-\-fast \-\-config \-\-help`}, ""},
-		"a manual without a command":    {manuals, tree{"cmd/d/main.go": commands, "packaging/man/d.8": `\-\-fast \-\-config`}, "the command go"},
-		"a manual without a flag":       {manuals, tree{"cmd/d/main.go": commands, "packaging/man/d.8": `go \-\-config`}, "the flag --fast"},
-		"a manual with a flag too much": {manuals, tree{"cmd/d/main.go": commands, "packaging/man/d.8": `go \-\-config \-\-fast \-\-slow`}, "--slow, which d does not take"},
 	} {
 		bad := c.rule(c.tree)
 		switch {

@@ -33,17 +33,7 @@ func CheckCommands(t *testing.T, newRoot func() *cobra.Command) {
 // CheckVersion checks that --version prints the same text as the version command.
 func CheckVersion(t *testing.T, newRoot func() *cobra.Command) {
 	t.Helper()
-	output := func(arg string) string {
-		var out strings.Builder
-		root := newRoot()
-		root.SetOut(&out)
-		root.SetArgs([]string{arg})
-		if err := root.Execute(); err != nil {
-			t.Fatalf("%s: got %v, want success", arg, err)
-		}
-		return out.String()
-	}
-	if got, want := output("--version"), output("version"); got != want || strings.TrimSpace(got) == "" {
+	if got, want := output(t, newRoot(), "--version"), output(t, newRoot(), "version"); got != want || strings.TrimSpace(got) == "" {
 		t.Errorf("--version: got %q, want %q, which must not be empty", got, want)
 	}
 }
@@ -95,4 +85,37 @@ func dryRun(root *cobra.Command, args []string) error {
 	root.SetErr(io.Discard)
 	root.SetArgs(args)
 	return root.Execute()
+}
+
+// CheckManPage checks that the generated man page has every command, and each visible flag in that command's section.
+func CheckManPage(t *testing.T, newRoot func() *cobra.Command) {
+	t.Helper()
+	page := strings.ReplaceAll(output(t, newRoot(), "man-page"), `\-`, "-")
+	walkCommands(newRoot(), func(c *cobra.Command) {
+		heading := ".SH DESCRIPTION"
+		if c.HasParent() {
+			heading = fmt.Sprintf(`.SS "%s %s"`, c.Parent().CommandPath(), c.Use)
+		}
+		_, section, found := strings.Cut(page, heading)
+		if !found && c.Name() != "man-page" {
+			t.Errorf("got no %s in the man page, want every command", heading)
+		}
+		section, _, _ = strings.Cut(section, "\n.SS ")
+		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
+			if !f.Hidden && !strings.Contains(section, "--"+f.Name) {
+				t.Errorf("%s: got no --%s in the man page, want every flag", c.CommandPath(), f.Name)
+			}
+		})
+	})
+}
+
+func output(t *testing.T, root *cobra.Command, arg string) string {
+	t.Helper()
+	var out strings.Builder
+	root.SetOut(&out)
+	root.SetArgs([]string{arg})
+	if err := root.Execute(); err != nil {
+		t.Fatalf("%s: got %v, want success", arg, err)
+	}
+	return out.String()
 }
