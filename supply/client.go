@@ -1,9 +1,7 @@
 package supply
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -11,10 +9,11 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/opencontainers/go-digest"
+
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 // Client calls the HTTP API that Replicator.Handler serves.
@@ -26,58 +25,43 @@ type Client struct {
 // Content is the byte stream of a blob.
 type Content = io.ReadCloser
 
-func (c Client) do(ctx context.Context, method, path string, body io.Reader) (io.ReadCloser, error) {
-	req, err := http.NewRequestWithContext(ctx, method, c.URL+Path+path, body)
-	if err != nil {
-		return nil, err
-	}
-	resp, err := c.HTTP.Do(req)
+// Send makes Client a target for the rows of the route table. Its errors omit the URL, because callers name the peer.
+func (c Client) Send(route hostapi.Spec, r *http.Request) (*http.Response, error) {
+	response, err := hostapi.Endpoint{Client: c.HTTP, URL: c.URL}.Send(route, r)
 	if urlErr := (*url.Error)(nil); errors.As(err, &urlErr) {
 		return nil, urlErr.Err
 	}
-	if err != nil {
-		return nil, err
-	}
-	if resp.StatusCode == http.StatusOK {
-		return resp.Body, nil
-	}
-	defer resp.Body.Close()
-	message, _ := io.ReadAll(io.LimitReader(resp.Body, 4<<10))
-	if resp.StatusCode == http.StatusNotFound && (path == "offer" || path == "shelf") {
-		return nil, errors.New("the peer's version does not support the supply: upgrade it")
-	}
-	if resp.StatusCode == http.StatusNotFound && method == http.MethodGet && strings.HasPrefix(path, "blobs/") {
-		return nil, fs.ErrNotExist
-	}
-	if path == addToSuitesRoute && bytes.HasPrefix(message, []byte("404 page not found")) {
-		return nil, errors.New("nothing was added: the running controld is too old to keep the packages of each release apart: upgrade or restart it")
-	}
-	return nil, errors.New(string(bytes.TrimSpace(message)))
+	return response, err
 }
 
-func (c Client) call(ctx context.Context, method, path string, in, out any) error {
-	b, err := json.Marshal(in)
-	if err != nil {
-		return err
+const supplyUnsupported = "the peer's version does not support the supply: upgrade it"
+
+// explainUnsupported replaces hostapi.ErrUnsupported with a message that has the next step.
+func explainUnsupported(err error, message string) error {
+	if errors.Is(err, hostapi.ErrUnsupported) {
+		return errors.New(message)
 	}
-	body, err := c.do(ctx, method, path, bytes.NewReader(b))
-	if err != nil {
-		return err
+	return err
+}
+
+// withBody sets the raw body of a request, which closes it if it is an io.Closer.
+func withBody(body io.Reader) func(*http.Request) {
+	closer, ok := body.(io.ReadCloser)
+	if !ok {
+		closer = io.NopCloser(body)
 	}
-	defer body.Close()
-	return json.NewDecoder(body).Decode(&out)
+	return func(r *http.Request) { r.Body = closer }
 }
 
 // Status returns the status of the supply across all peers.
 func (c Client) Status(ctx context.Context) (s Status, err error) {
-	err = c.call(ctx, http.MethodGet, "status", nil, &s)
-	return s, err
+	return hostapi.Call(ctx, c, statusRoute, hostapi.None{})
 }
 
 // BlobStoreStatus returns the status of the peer's own blob store.
 func (c Client) BlobStoreStatus(ctx context.Context) (s BlobStoreStatus, err error) {
-	err = c.call(ctx, http.MethodGet, "shelf", nil, &s)
-	return s, err
+	s, err = hostapi.Call(ctx, c, blobStoreRoute, hostapi.None{})
+	return s, explainUnsupported(err, supplyUnsupported)
 }
 
 func (c Client) checkSuiteSupport(ctx context.Context) error {
@@ -90,7 +74,15 @@ func (c Client) checkSuiteSupport(ctx context.Context) error {
 
 // Blob downloads a blob from the peer's blob store. It returns fs.ErrNotExist if the peer lacks the blob.
 func (c Client) Blob(ctx context.Context, d digest.Digest) (Content, error) {
-	return c.do(ctx, http.MethodGet, "blobs/"+d.String(), nil)
+	response, err := hostapi.Open(ctx, c, getBlobRoute, blobRequest{d})
+	var status *hostapi.StatusError
+	if errors.Is(err, hostapi.ErrUnsupported) || errors.As(err, &status) && status.Code == http.StatusNotFound {
+		return nil, fs.ErrNotExist
+	}
+	if err != nil {
+		return nil, err
+	}
+	return response.Body, nil
 }
 
 // PushBlobs uploads the blobs that the peer is missing, provided that it has space for all of them. The peer retains
@@ -98,9 +90,9 @@ func (c Client) Blob(ctx context.Context, d digest.Digest) (Content, error) {
 func (c Client) PushBlobs(ctx context.Context, blobs map[digest.Digest]int64, open func(digest.Digest) (Content, error)) error {
 	sent := map[digest.Digest]int{}
 	for { // each offer restarts the retention period
-		var missing map[digest.Digest]int64
-		if err := c.call(ctx, http.MethodPost, "offer", blobs, &missing); err != nil || len(missing) == 0 {
-			return err
+		missing, err := hostapi.Call(ctx, c, offerRoute, blobs)
+		if err != nil || len(missing) == 0 {
+			return explainUnsupported(err, supplyUnsupported)
 		}
 		offered := time.Now()
 		for d := range missing {
@@ -111,11 +103,11 @@ func (c Client) PushBlobs(ctx context.Context, blobs map[digest.Digest]int64, op
 			if err != nil {
 				return fmt.Errorf("%s: %w", d, err)
 			}
-			body, err := c.do(ctx, http.MethodPut, "blobs/"+d.String(), content) // the request closes content
+			response, err := hostapi.Open(ctx, c, putBlobRoute, blobRequest{d}, withBody(content))
 			if err != nil {
 				return err
 			}
-			if body.Close(); time.Since(offered) > pendingTTL/10 {
+			if response.Body.Close(); time.Since(offered) > pendingTTL/10 {
 				break
 			}
 		}
@@ -125,28 +117,28 @@ func (c Client) PushBlobs(ctx context.Context, blobs map[digest.Digest]int64, op
 // Add calls Replicator.Add on the peer.
 func (c Client) Add(ctx context.Context, items []Item) error {
 	if slices.ContainsFunc(items, Item.isSuiteRecord) {
-		return c.call(ctx, http.MethodPost, addToSuitesRoute, items, nil)
+		_, err := hostapi.Call(ctx, c, AddToSuitesRoute, items)
+		return explainUnsupported(err, "nothing was added: the running controld is too old to keep the packages of each release apart: upgrade or restart it")
 	}
-	return c.call(ctx, http.MethodPost, "add", items, nil)
+	_, err := hostapi.Call(ctx, c, AddRoute, items)
+	return err
 }
 
 // AddVerified sends a request to AddVerifiedRoute.
 func (c Client) AddVerified(ctx context.Context, request io.Reader) error {
-	body, err := c.do(ctx, http.MethodPost, AddVerifiedRoute, request)
+	response, err := hostapi.Open(ctx, c, SubmissionRoute, hostapi.Raw{}, withBody(request))
 	if err != nil {
 		return err
 	}
-	return body.Close()
+	return response.Body.Close()
 }
 
 // Remove calls Replicator.Remove on the peer.
 func (c Client) Remove(ctx context.Context, names []string) (gone []string, err error) {
-	err = c.call(ctx, http.MethodPost, "remove", names, &gone)
-	return gone, err
+	return hostapi.Call(ctx, c, removeRoute, names)
 }
 
 // SetKept calls Replicator.SetKept on the peer.
 func (c Client) SetKept(ctx context.Context, kept bool, names []string) (changed []string, err error) {
-	err = c.call(ctx, http.MethodPost, "keep", keepRequest{Names: names, Kept: kept}, &changed)
-	return changed, err
+	return hostapi.Call(ctx, c, keepRoute, keepRequest{Names: names, Kept: kept})
 }

@@ -3,10 +3,11 @@ package supply
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 // pointReleasePattern matches a version such as Ubuntu's 24.04.2, whose last number does not change the suite.
@@ -32,8 +33,8 @@ func (k *Replicator) hostReleases(ctx context.Context) (releases []string, err e
 
 // CheckSingleRelease returns an error unless all nodes and reachable peers run the same release.
 func (c Client) CheckSingleRelease(ctx context.Context) error {
-	var releases []string
-	if err := c.call(ctx, http.MethodGet, "host-releases", nil, &releases); err != nil {
+	releases, err := hostapi.Call(ctx, c, hostReleasesRoute, hostapi.None{})
+	if err != nil {
 		return fmt.Errorf("the hosts' releases are unknown (%w)", err)
 	}
 	if len(releases) > 1 {

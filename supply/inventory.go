@@ -2,13 +2,11 @@ package supply
 
 import (
 	"context"
-	"errors"
 	"maps"
-	"net/http"
 	"slices"
-	"strings"
 
 	"github.com/tripod-cluster/tripod/internal/bundle/inventory"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 // inventory lists the catalog's items, and marks those that an update bundle must not rely on.
@@ -43,9 +41,6 @@ func (k *Replicator) inventory(ctx context.Context) (inventory.Inventory, error)
 
 // Inventory returns the names, digests and sizes of the supply's items.
 func (c Client) Inventory(ctx context.Context) (list inventory.Inventory, err error) {
-	err = c.call(ctx, http.MethodGet, "inventory", nil, &list)
-	if err != nil && strings.HasPrefix(err.Error(), "404 page not found") {
-		err = errors.New("the running controld is too old for inventories and update bundles: upgrade or restart it")
-	}
-	return list, err
+	list, err = hostapi.Call(ctx, c, inventoryRoute, hostapi.None{})
+	return list, explainUnsupported(err, "the running controld is too old for inventories and update bundles: upgrade or restart it")
 }

@@ -5,12 +5,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
 
@@ -65,7 +65,8 @@ func (k *Replicator) keepRevocationsStored(ctx context.Context) {
 
 // StoreRevocations makes the peer add the revocations in its key files to the store.
 func (c Client) StoreRevocations(ctx context.Context) error {
-	return c.call(ctx, http.MethodPost, "store-revocations", nil, nil)
+	_, err := hostapi.Call(ctx, c, storeRevocationsRoute, hostapi.None{})
+	return err
 }
 
 // KeyFingerprints lists the signing keys of one peer.

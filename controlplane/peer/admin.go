@@ -7,14 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
-	"net"
 	"net/http"
-	"net/url"
 	"time"
 
 	"github.com/tripod-cluster/tripod/backup"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/pki"
 )
@@ -211,16 +209,13 @@ type Refusal struct {
 
 // WriteRefusal answers an HTTP request with an error.
 func WriteRefusal(w http.ResponseWriter, code int, err error) {
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(code)
-	json.NewEncoder(w).Encode(Refusal{Error: err.Error()})
+	hostapi.ErrorFormat{}.Write(w, hostapi.WithStatus(code, err))
 }
 
 // Admin talks to the peer on this host through its admin socket, which only root
 // and the daemon's own user may open.
 type Admin struct {
-	client http.Client
-	socket string
+	socket hostapi.Socket
 }
 
 // ErrNotRunning says that no daemon listens on the admin socket.
@@ -228,42 +223,34 @@ var ErrNotRunning = errors.New("controld is not running on this host: `controld 
 
 // NewAdmin makes a client of the socket.
 func NewAdmin(socket string) *Admin {
-	return &Admin{socket: socket, client: http.Client{Transport: &http.Transport{
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return (&net.Dialer{}).DialContext(ctx, "unix", socket)
-		},
-	}}}
+	return &Admin{hostapi.Socket{Path: socket, Daemon: "controld", NotRunning: ErrNotRunning}}
 }
 
 // Status asks for the peer's view of the cluster.
 func (a *Admin) Status(ctx context.Context) (Status, error) {
-	var s Status
-	return s, a.call(ctx, http.MethodGet, "/v1/status", nil, &s)
+	return hostapi.Call(ctx, a, StatusRoute, hostapi.None{})
 }
 
 // Why asks what an object waits for.
 func (a *Admin) Why(ctx context.Context, kind, namespace, name string) (Why, error) {
-	var w Why
-	q := url.Values{"kind": {kind}, "namespace": {namespace}, "name": {name}}
-	return w, a.call(ctx, http.MethodGet, "/v1/why?"+q.Encode(), nil, &w)
+	return hostapi.Call(ctx, a, WhyRoute, WhyQuery{Kind: kind, Namespace: namespace, Name: name})
 }
 
 // Token asks for a new join token.
 func (a *Admin) Token(ctx context.Context, r TokenRequest) (TokenResponse, error) {
-	var t TokenResponse
-	return t, a.call(ctx, http.MethodPost, "/v1/token", r, &t)
+	return hostapi.Call(ctx, a, CreateTokenRoute, r)
 }
 
 // RemovePeer removes a peer by name or ID from the cluster, for good.
 func (a *Admin) RemovePeer(ctx context.Context, nameOrID string) error {
-	return a.call(ctx, http.MethodPost, "/v1/peers/remove", map[string]string{"peer": nameOrID}, nil)
+	return hostapi.Do(ctx, a, RemovePeerRoute, RemovePeerRequest{Peer: nameOrID})
 }
 
 // SaveSnapshot takes a snapshot of the store in the configured directory. It fails if the peer cannot catch up
 // with the cluster.
 func (a *Admin) SaveSnapshot(ctx context.Context) (backup.File, error) {
-	var f backup.File
-	return f, a.call(ctx, http.MethodPost, "/v1/snapshots", struct{}{}, &f)
+	saved, err := hostapi.Call(ctx, a, SaveSnapshotRoute, SnapshotQuery{})
+	return saved.File, err
 }
 
 // SavedSnapshot is the answer to POST /v1/snapshots.
@@ -275,17 +262,24 @@ type SavedSnapshot struct {
 
 // SaveSnapshotAllowStale is like SaveSnapshot, but a peer that cannot catch up saves what it has instead of refusing.
 func (a *Admin) SaveSnapshotAllowStale(ctx context.Context) (SavedSnapshot, error) {
-	var s SavedSnapshot
-	err := a.call(ctx, http.MethodPost, "/v1/snapshots?allowStale=true", struct{}{}, &s)
-	return s, err
+	return hostapi.Call(ctx, a, SaveSnapshotRoute, SnapshotQuery{AllowStale: true})
 }
 
 // StepDown hands the leadership to another peer.
 func (a *Admin) StepDown(ctx context.Context) error {
-	return a.call(ctx, http.MethodPost, "/v1/step-down", nil, nil)
+	return hostapi.Do(ctx, a, StepDownRoute, hostapi.None{})
 }
 
-func (a *Admin) call(ctx context.Context, method, path string, in, out any) error {
+// Send makes Admin a target for the rows of the route table.
+func (a *Admin) Send(route hostapi.Spec, r *http.Request) (*http.Response, error) {
+	return a.socket.Send(route, r)
+}
+
+// HTTP returns a client that sends every request to the admin socket, regardless of the URL's host.
+func (a *Admin) HTTP() *http.Client { return a.socket.HTTP() }
+
+// Call sends a JSON request to any admin route. It is for programs outside this module, which cannot use the route table.
+func (a *Admin) Call(ctx context.Context, method, path string, in, out any) error {
 	var body io.Reader
 	if in != nil {
 		b, err := json.Marshal(in)
@@ -298,16 +292,9 @@ func (a *Admin) call(ctx context.Context, method, path string, in, out any) erro
 	if err != nil {
 		return fmt.Errorf("make request: %w", err)
 	}
-	resp, err := a.client.Do(req)
+	resp, err := a.Send(hostapi.Spec{}, req)
 	if err != nil {
-		var op *net.OpError
-		if errors.As(err, &op) && op.Op == "dial" {
-			if errors.Is(err, fs.ErrPermission) {
-				return fmt.Errorf("open %s: permission denied: run this as root", a.socket)
-			}
-			return ErrNotRunning
-		}
-		return fmt.Errorf("ask controld: %w", err)
+		return err
 	}
 	defer resp.Body.Close()
 	return DecodeAnswer(resp, out)

@@ -2,8 +2,9 @@ package peer
 
 import (
 	"context"
-	"net/http"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 // AuditCISPath is the route of the admin socket that runs the CIS audit.
@@ -71,7 +72,5 @@ type AuditSummary struct {
 
 // AuditCIS evaluates the CIS Kubernetes Benchmark against the cluster and all of its hosts.
 func (a *Admin) AuditCIS(ctx context.Context) (AuditReport, error) {
-	var report AuditReport
-	err := a.call(ctx, http.MethodGet, AuditCISPath, nil, &report)
-	return report, err
+	return hostapi.Call(ctx, a, AuditCISRoute, hostapi.None{})
 }

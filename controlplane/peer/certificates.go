@@ -2,9 +2,9 @@ package peer
 
 import (
 	"context"
-	"net/http"
 	"time"
 
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -26,7 +26,7 @@ type AuthoritiesStatus struct {
 
 // SetRecoveryKey replaces all recovery keys of the sealed document with the given public key.
 func (a *Admin) SetRecoveryKey(ctx context.Context, public string) error {
-	return a.call(ctx, http.MethodPost, "/v1/recovery-key", map[string]string{"public": public}, nil)
+	return hostapi.Do(ctx, a, SetRecoveryKeyRoute, RecoveryKeyRequest{Public: public})
 }
 
 // AllCertificates lists the CAs and certificates of a cluster.
@@ -60,16 +60,15 @@ type Certificates struct {
 
 // Certificates returns the CAs and certificates of the whole cluster.
 func (a *Admin) Certificates(ctx context.Context) (AllCertificates, error) {
-	var c AllCertificates
-	return c, a.call(ctx, http.MethodGet, "/v1/certificates", nil, &c)
+	return hostapi.Call(ctx, a, CertificatesRoute, hostapi.None{})
 }
 
 // RotateAuthorities creates the next CA generation.
 func (a *Admin) RotateAuthorities(ctx context.Context) error {
-	return a.call(ctx, http.MethodPost, "/v1/certificates/rotate", nil, nil)
+	return hostapi.Do(ctx, a, RotateCAsRoute, RotationQuery{})
 }
 
 // RetireAuthorities stops trusting all CA generations except the newest.
 func (a *Admin) RetireAuthorities(ctx context.Context) error {
-	return a.call(ctx, http.MethodPost, "/v1/certificates/retire", nil, nil)
+	return hostapi.Do(ctx, a, RetireCAsRoute, hostapi.None{})
 }

@@ -4,9 +4,9 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"net/http"
 	"net/netip"
 
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/networks"
 )
 
@@ -124,13 +124,12 @@ type FamilyRequest struct {
 
 // Networks returns the cluster's CIDRs and the hosts that have not applied them yet.
 func (a *Admin) Networks(ctx context.Context) (s NetworksStatus, err error) {
-	err = a.call(ctx, http.MethodGet, "/v1/networks", nil, &s)
-	return s, err
+	return hostapi.Call(ctx, a, NetworksRoute, hostapi.None{})
 }
 
 // AddFamily adds a second IP family to the cluster. Peers and nodes then apply it automatically.
 func (a *Admin) AddFamily(ctx context.Context, r FamilyRequest) error {
-	return a.call(ctx, http.MethodPost, "/v1/networks", r, nil)
+	return hostapi.Do(ctx, a, AddFamilyRoute, r)
 }
 
 // ExpandRequest requests larger pod networks. An omitted IP family keeps its network.
@@ -140,5 +139,5 @@ type ExpandRequest struct {
 
 // ExpandPodNetwork replaces pod networks with larger ones that contain them. Peers and nodes then apply them automatically.
 func (a *Admin) ExpandPodNetwork(ctx context.Context, r ExpandRequest) error {
-	return a.call(ctx, http.MethodPost, "/v1/networks/expand", r, nil)
+	return hostapi.Do(ctx, a, ExpandPodNetworkRoute, r)
 }

@@ -2,8 +2,9 @@ package peer
 
 import (
 	"context"
-	"net/http"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 // SecretEncryption is the state of the encryption of Secrets and application records in the store.
@@ -36,14 +37,11 @@ type SecretCounts struct {
 
 // SecretEncryption returns the state of encryption in this peer's replica of the store.
 func (a *Admin) SecretEncryption(ctx context.Context) (SecretEncryption, error) {
-	var s SecretEncryption
-	err := a.call(ctx, http.MethodGet, "/v1/encryption", nil, &s)
-	return s, err
+	return hostapi.Call(ctx, a, EncryptionRoute, hostapi.None{})
 }
 
 // RotateEncryptionKey starts a rotation of the cluster's key. It returns false, and creates no key, if an earlier
 // rotation is still rewriting Secrets.
 func (a *Admin) RotateEncryptionKey(ctx context.Context) (started bool, err error) {
-	err = a.call(ctx, http.MethodPost, "/v1/encryption/rotate", struct{}{}, &started)
-	return started, err
+	return hostapi.Call(ctx, a, RotateEncryptionKeyRoute, hostapi.None{})
 }

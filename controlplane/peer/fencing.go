@@ -2,8 +2,9 @@ package peer
 
 import (
 	"context"
-	"net/http"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 // FencingPath is the admin route for fencing. GET returns a FencingStatus, and POST takes a FencingRequest.
@@ -94,17 +95,15 @@ type FenceNodeRequest struct {
 
 // Fencing returns the fencing state of the cluster.
 func (a *Admin) Fencing(ctx context.Context) (FencingStatus, error) {
-	var status FencingStatus
-	err := a.call(ctx, http.MethodGet, FencingPath, nil, &status)
-	return status, err
+	return hostapi.Call(ctx, a, FencingRoute, hostapi.None{})
 }
 
 // SetFencing stores the fencing settings. It does not wait for the nodes.
 func (a *Admin) SetFencing(ctx context.Context, request FencingRequest) error {
-	return a.call(ctx, http.MethodPost, FencingPath, request, nil)
+	return hostapi.Do(ctx, a, SetFencingRoute, request)
 }
 
 // FenceNode cordons a node and revokes its lease. It does not wait until the node is fenced.
 func (a *Admin) FenceNode(ctx context.Context, node string) error {
-	return a.call(ctx, http.MethodPost, FenceNodePath, FenceNodeRequest{Node: node}, nil)
+	return hostapi.Do(ctx, a, FenceNodeRoute, FenceNodeRequest{Node: node})
 }

@@ -3,8 +3,9 @@ package peer
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 const maxTokenTTL = 365 * 24 * time.Hour
@@ -26,12 +27,10 @@ type PresharedTokenRequest struct {
 // RegisterToken makes a pre-shared token valid. It changes nothing if the token was registered before, even if the token
 // has since expired or been revoked.
 func (a *Admin) RegisterToken(ctx context.Context, request PresharedTokenRequest) (changed bool, err error) {
-	err = a.call(ctx, http.MethodPost, "/v1/preshared-tokens", request, &changed)
-	return changed, err
+	return hostapi.Call(ctx, a, RegisterTokenRoute, request)
 }
 
 // EnsureDefaultAddressPool creates the AddressPool "default" unless it exists. It fails if the pool has other addresses.
 func (a *Admin) EnsureDefaultAddressPool(ctx context.Context, addresses []string) (changed bool, err error) {
-	err = a.call(ctx, http.MethodPost, "/v1/default-address-pool", addresses, &changed)
-	return changed, err
+	return hostapi.Call(ctx, a, DefaultAddressPoolRoute, addresses)
 }

@@ -2,10 +2,9 @@ package peer
 
 import (
 	"context"
-	"net/http"
-	"net/url"
-	"strconv"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 // PowerPath is the admin socket's route for the power of a host.
@@ -46,15 +45,10 @@ type PowerProgress struct {
 
 // Power returns the power of a host. With probe, this peer asks the BMC instead of reporting the leader's last result.
 func (a *Admin) Power(ctx context.Context, node string, probe bool) (PowerStatus, error) {
-	var status PowerStatus
-	query := url.Values{"node": {node}, "probe": {strconv.FormatBool(probe)}}
-	err := a.call(ctx, http.MethodGet, PowerPath+"?"+query.Encode(), nil, &status)
-	return status, err
+	return hostapi.Call(ctx, a, PowerRoute, PowerQuery{Node: node, Probe: probe})
 }
 
 // RequestPower stores a request for the leader. It does not wait for the result.
 func (a *Admin) RequestPower(ctx context.Context, request PowerRequest) (PowerProgress, error) {
-	var progress PowerProgress
-	err := a.call(ctx, http.MethodPost, PowerPath, request, &progress)
-	return progress, err
+	return hostapi.Call(ctx, a, RequestPowerRoute, request)
 }

@@ -2,8 +2,9 @@ package peer
 
 import (
 	"context"
-	"net/http"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 // PoweroffPath is the admin route of `controld poweroff`.
@@ -48,18 +49,15 @@ type PoweroffCancellation struct {
 
 // Poweroff starts a power-off of the site, or joins the one in progress. It does not wait.
 func (a *Admin) Poweroff(ctx context.Context, request PoweroffRequest) (plan PoweroffPlan, err error) {
-	err = a.call(ctx, http.MethodPost, PoweroffPath, request, &plan)
-	return plan, err
+	return hostapi.Call(ctx, a, PoweroffRoute, request)
 }
 
 // PoweroffProgress returns the progress of the power-off that was started on this peer.
 func (a *Admin) PoweroffProgress(ctx context.Context) (progress PoweroffProgress, err error) {
-	err = a.call(ctx, http.MethodGet, PoweroffPath, nil, &progress)
-	return progress, err
+	return hostapi.Call(ctx, a, PoweroffProgressRoute, hostapi.None{})
 }
 
 // CancelPoweroff cancels a power-off, or ends the wait for missing hosts after a power-on.
 func (a *Admin) CancelPoweroff(ctx context.Context) (result PoweroffCancellation, err error) {
-	err = a.call(ctx, http.MethodDelete, PoweroffPath, nil, &result)
-	return result, err
+	return hostapi.Call(ctx, a, CancelPoweroffRoute, hostapi.None{})
 }

@@ -4,9 +4,10 @@ import (
 	"context"
 	"errors"
 	"io"
-	"net/http"
 	"syscall"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 // PutAside is a data directory of this peer that a restore or recovery has replaced. It is kept until an operator
@@ -32,13 +33,13 @@ type ConflictingCluster struct {
 
 // Agree records the cluster's consent to being replaced by the cluster with the given ID; see raftfsm.Node.Agree.
 func (a *Admin) Agree(ctx context.Context, clusterID string) error {
-	return a.call(ctx, http.MethodPost, "/v1/agree", map[string]string{"clusterID": clusterID}, nil)
+	return hostapi.Do(ctx, a, AgreeRoute, ClusterIDRequest{ClusterID: clusterID})
 }
 
 // Follow makes this peer leave its cluster and join a conflicting one. clusterID may be empty if there is only one. The
 // peer restarts, possibly before it responds, so check its status for the result.
 func (a *Admin) Follow(ctx context.Context, clusterID string) error {
-	err := a.call(ctx, http.MethodPost, "/v1/follow", map[string]string{"clusterID": clusterID}, nil)
+	err := hostapi.Do(ctx, a, FollowRoute, ClusterIDRequest{ClusterID: clusterID})
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) {
 		return nil
 	}

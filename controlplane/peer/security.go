@@ -3,8 +3,8 @@ package peer
 import (
 	"cmp"
 	"context"
-	"net/http"
 
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/security"
 )
 
@@ -66,12 +66,10 @@ type AffectedWorkload struct {
 
 // Security returns the security settings and the progress of their rollout.
 func (a *Admin) Security(ctx context.Context) (s SecurityStatus, err error) {
-	err = a.call(ctx, http.MethodGet, "/v1/security", nil, &s)
-	return s, err
+	return hostapi.Call(ctx, a, SecurityRoute, hostapi.None{})
 }
 
 // Harden stores new security settings, or previews them. It does not wait for the rollout.
 func (a *Admin) Harden(ctx context.Context, q HardenRequest) (r HardenResult, err error) {
-	err = a.call(ctx, http.MethodPost, "/v1/security", q, &r)
-	return r, err
+	return hostapi.Call(ctx, a, HardenRoute, q)
 }

@@ -2,8 +2,9 @@ package peer
 
 import (
 	"context"
-	"net/http"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 // SiteCertificate describes one certificate of the chain from the cluster CA to the site's root.
@@ -35,27 +36,26 @@ type APINamesChange struct {
 
 // CreateCSR returns a PEM CSR for the cluster CA.
 func (a *Admin) CreateCSR(ctx context.Context, o CSROptions) ([]byte, error) {
-	var csr PEMData
-	err := a.call(ctx, http.MethodPost, "/v1/certificates/csr", o, &csr)
+	csr, err := hostapi.Call(ctx, a, CreateCSRRoute, o)
 	return []byte(csr.PEM), err
 }
 
 // CancelCSR discards the key of a pending CSR, if there is one.
 func (a *Admin) CancelCSR(ctx context.Context) error {
-	return a.call(ctx, http.MethodDelete, "/v1/certificates/csr", nil, nil)
+	return hostapi.Do(ctx, a, CancelCSRRoute, hostapi.None{})
 }
 
 // ImportSiteCertificates installs the certificate that the site CA issued for a CSR, and its chain.
 func (a *Admin) ImportSiteCertificates(ctx context.Context, certsPEM []byte) error {
-	return a.call(ctx, http.MethodPost, "/v1/certificates/import", PEMData{PEM: string(certsPEM)}, nil)
+	return hostapi.Do(ctx, a, ImportCertificatesRoute, PEMData{PEM: string(certsPEM)})
 }
 
 // RotateToSelfSigned is like RotateAuthorities, but also succeeds under a site CA, whose PKI the cluster then leaves.
 func (a *Admin) RotateToSelfSigned(ctx context.Context) error {
-	return a.call(ctx, http.MethodPost, "/v1/certificates/rotate?selfSigned=true", nil, nil)
+	return hostapi.Do(ctx, a, RotateCAsRoute, RotationQuery{SelfSigned: true})
 }
 
 // ChangeAPINames changes the extra names of the API certificate on all peers.
 func (a *Admin) ChangeAPINames(ctx context.Context, change APINamesChange) error {
-	return a.call(ctx, http.MethodPost, "/v1/certificates/names", change, nil)
+	return hostapi.Do(ctx, a, ChangeAPINamesRoute, change)
 }

@@ -1,10 +1,8 @@
 package peer
 
 import (
-	"context"
 	"fmt"
 	"math"
-	"net/http"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -52,11 +50,3 @@ func (c *Config) validateSupply() error {
 	}
 	return nil
 }
-
-// Call sends a JSON request to an admin route whose types are defined in another package.
-func (a *Admin) Call(ctx context.Context, method, path string, in, out any) error {
-	return a.call(ctx, method, path, in, out)
-}
-
-// HTTP returns a client that sends every request to the admin socket, regardless of the URL's host.
-func (a *Admin) HTTP() *http.Client { return &a.client }

@@ -2,9 +2,9 @@ package peer
 
 import (
 	"context"
-	"net/http"
 	"time"
 
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -21,6 +21,5 @@ type TokenInfo struct {
 
 // Tokens returns the join tokens that are neither expired nor revoked, sorted by ID.
 func (a *Admin) Tokens(ctx context.Context) (tokens []TokenInfo, err error) {
-	err = a.call(ctx, http.MethodGet, "/v1/token", nil, &tokens)
-	return tokens, err
+	return hostapi.Call(ctx, a, TokensRoute, hostapi.None{})
 }

@@ -10,13 +10,11 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/internal/bundle/signingkeys"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/supply"
 )
 
-const (
-	maxSubmissionSize = 256 << 20 // of the JSON part
-	maxErrorsListed   = 5
-)
+const maxErrorsListed = 5
 
 // Server is the daemon's side of `controld supply add`. It verifies signatures with the host's keys and records each
 // item's signer. In a hardened cluster it also refuses packages that their signer may not supply.
@@ -28,12 +26,18 @@ type Server struct {
 
 // Handler returns the supply's API, with every route that adds items replaced by one that verifies them.
 func (s Server) Handler() http.Handler {
-	mux := http.NewServeMux()
-	mux.Handle(supply.Path, s.Supply.Handler())
-	for _, route := range []string{"add", "add-to-suites", supply.AddVerifiedRoute} {
-		mux.HandleFunc("POST "+supply.Path+route, s.serveAdd)
+	return hostapi.NewMux(hostapi.AdminSocket, s.Routes())
+}
+
+// Routes returns the routes of Handler.
+func (s Server) Routes() []hostapi.Handler {
+	routes := s.Supply.Routes()
+	for i, route := range routes {
+		if route.Path == supply.AddRoute.Path || route.Path == supply.AddToSuitesRoute.Path {
+			routes[i].Handler = http.HandlerFunc(s.serveAdd)
+		}
 	}
-	return mux
+	return append(routes, hostapi.HandleRaw(supply.SubmissionRoute, s.serveAdd))
 }
 
 // KeyFingerprints returns the keys that the server trusts and those that are revoked. If s.Supply is nil, it
@@ -63,7 +67,7 @@ func (s Server) serveAdd(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path != supply.Path+supply.AddVerifiedRoute { // the older routes carry no signatures
 		target = &request.Items
 	}
-	decoder := json.NewDecoder(io.LimitReader(r.Body, maxSubmissionSize))
+	decoder := json.NewDecoder(io.LimitReader(r.Body, supply.SubmissionRoute.MaxRequestBytes))
 	if err := decoder.Decode(target); err != nil && !errors.Is(err, io.EOF) {
 		http.Error(w, "read the request: "+err.Error(), http.StatusBadRequest)
 		return

@@ -1,0 +1,22 @@
+package applications
+
+import "github.com/tripod-cluster/tripod/internal/hostapi"
+
+// Both routes return the status of all applications. They use the Kubernetes API, which waits for the store itself.
+var (
+	StatusRoute = hostapi.Define[hostapi.None, []Status](hostapi.Spec{
+		Method: "GET", Path: "/v1/applications", Listener: hostapi.AdminSocket, Store: hostapi.NeedsNothing,
+	})
+	ChangeRoute = hostapi.Define[ChangeRequest, []Status](hostapi.Spec{
+		Method: "POST", Path: "/v1/applications", Listener: hostapi.AdminSocket, Store: hostapi.NeedsNothing,
+		Timeline: "Installed, removed or synced applications",
+	})
+)
+
+// ChangeRequest names an application to install or to remove. If it names none, all applications are synced.
+type ChangeRequest struct {
+	Install string `query:"install"`
+	Remove  string `query:"remove"`
+	// Hooks is "false" for a removal that skips the application's hooks.
+	Hooks string `query:"hooks"`
+}
