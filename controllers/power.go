@@ -7,14 +7,17 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/power"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
 
-// PowerConfig is what the controllers of Machines need from Raft. With the zero value, they do not run.
+// PowerConfig is what the controllers of Machines need from their peer. With the zero value, they do not run.
 type PowerConfig struct {
 	// ClusterID is the Raft cluster ID, which every restore changes.
 	ClusterID uint64
+	// NodeTarget reaches a node's kubelet API.
+	NodeTarget func(*corev1.Node) hostapi.Target
 	// Peers returns all peers.
 	Peers func() []power.Peer
 	// Voters returns, by name, whether each voting peer can vote now.
@@ -27,8 +30,9 @@ func (c *Config) hasPowerControl() bool { return c.Dynamic != nil && c.Power.Pee
 func (c *Config) powerHosts(d runtime.Deps) *power.Hosts {
 	lister := d.Informers.Core().V1().Nodes().Lister()
 	return &power.Hosts{
-		Machines: machine.Client{Dynamic: c.Dynamic, ClusterID: c.Power.ClusterID},
-		Kube:     d.Client, Peers: c.Power.Peers, Voters: c.Power.Voters,
+		NodeTarget: c.Power.NodeTarget,
+		Machines:   machine.Client{Dynamic: c.Dynamic, ClusterID: c.Power.ClusterID},
+		Kube:       d.Client, Peers: c.Power.Peers, Voters: c.Power.Voters,
 		Nodes: func() []*corev1.Node {
 			nodes, _ := lister.List(labels.Everything()) // Listing a cache cannot fail.
 			return nodes

@@ -20,6 +20,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/cis"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/heap"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/power/sitepower"
 	"github.com/tripod-cluster/tripod/netpolicy/feed"
 	"github.com/tripod-cluster/tripod/networks"
@@ -82,8 +83,8 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 	conf.Handlers[problems.Path] = p.problems
 	conf.PreinstalledCRDs = map[string]apiserver.ReplacePolicy{clusternetworkpolicy.DefinitionName: clusternetworkpolicy.Replaces}
 	conf.Handlers[apivip.LinkPath] = http.HandlerFunc(p.vip.ServeLink)
-	conf.Handlers[cis.Path] = http.HandlerFunc(p.serveCISState)
-	conf.Handlers[sitepower.PeerPath] = apiserver.PeersOnly(p.poweroff.Sequence)
+	conf.Handlers[cis.PeerRoute.Path] = http.HandlerFunc(p.serveCISState)
+	conf.Handlers[sitepower.PeerRoute.Path] = apiserver.PeersOnly(hostapi.Handle(sitepower.PeerRoute, p.poweroff.Sequence.Serve))
 	conf.Handlers[whatifPath] = http.HandlerFunc(p.serveLocalWhatif)
 	conf.Handlers[whatifWarningsPath] = http.HandlerFunc(p.serveLocalWhatifWarnings)
 	conf.Handlers[whyPath] = http.HandlerFunc(p.serveLocalWhy)

@@ -33,7 +33,7 @@ func (p *Peer) registerDoctorRoutes(mux *http.ServeMux) {
 }
 
 func (p *Peer) registerDoctorAPI(conf *apiserver.Config) {
-	conf.Handlers[doctor.PeerPath] = apiserver.PeersOnly(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	conf.Handlers[doctor.InspectPeerRoute.Path] = apiserver.PeersOnly(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		peerhttp.Reply(w, p.inspectForDoctor(r.Context()), nil)
 	}))
 }
@@ -43,7 +43,7 @@ func (p *Peer) runDoctor(ctx context.Context, options doctor.Options) (doctor.Re
 		return doctor.Report{}, errors.New("this peer runs a test restore, and must not probe the original cluster: use `controld status` here")
 	}
 	return diagnosis.Coordinator{
-		Hosts: p.listHosts, Client: p.hostClient(), InspectSelf: p.inspectForDoctor, API: p.doctorAPI(), Catalog: p.artifacts.Supply.Catalog,
+		Hosts: p.listHosts, Target: p.hostClient().Target, InspectSelf: p.inspectForDoctor, API: p.doctorAPI(), Catalog: p.artifacts.Supply.Catalog,
 		HasQuorum: func(ctx context.Context) bool {
 			ctx, cancel := context.WithTimeout(ctx, doctorQuorumTimeout)
 			defer cancel()

@@ -18,7 +18,7 @@ import (
 
 func (p *Peer) newFencingManager(kv records.Store) *nodefencing.Manager {
 	return nodefencing.New(nodefencing.Config{
-		Records: kv, ClusterID: p.node.ClusterID, AskWitness: nodefencing.WitnessClient{PKI: p.pkiDir()}.Ask, Log: p.log,
+		Records: kv, ClusterID: p.node.ClusterID, AskWitness: nodefencing.WitnessClient{Target: p.hostClient().Target}.Ask, Log: p.log,
 		Paused: p.poweroff.Paused,
 		PeerMatcher: func() func(*corev1.Node) bool {
 			peers := p.powerConfig().Peers()
@@ -40,9 +40,9 @@ func (p *Peer) newFencingManager(kv records.Store) *nodefencing.Manager {
 // registerFencingAPI adds the nodes' routes. As streams they bypass priority and fairness, so that an overloaded API
 // server still renews leases.
 func (p *Peer) registerFencingAPI(conf *apiserver.Config) {
-	conf.Handlers[fencing.SyncPath] = http.HandlerFunc(p.fencing.ServeSync)
-	conf.Handlers[fencing.SuspectsPath] = http.HandlerFunc(p.fencing.ServeSuspects)
-	conf.Streams = append(conf.Streams, fencing.SyncPath, fencing.SuspectsPath)
+	conf.Handlers[fencing.SyncRoute.Path] = http.HandlerFunc(p.fencing.ServeSync)
+	conf.Handlers[fencing.SuspectsRoute.Path] = http.HandlerFunc(p.fencing.ServeSuspects)
+	conf.Streams = append(conf.Streams, fencing.SyncRoute.Path, fencing.SuspectsRoute.Path)
 }
 
 // connectFencing must be called after the API server is published and before it runs. Fencing acts as the node

@@ -6,10 +6,15 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 // hostClient returns a client for requests to the peers and nodes.
 func (p *Peer) hostClient() *hostclient.Client { return hostclient.New(p.pkiDir()) }
+
+func (p *Peer) nodeTarget(node *corev1.Node) hostapi.Target {
+	return p.hostClient().Target(hostclient.ForNode(node))
+}
 
 // listHosts returns the peers and nodes, as hostclient.Directory.List does.
 func (p *Peer) listHosts(ctx context.Context) (hostclient.Hosts, error) {

@@ -21,7 +21,7 @@ func (p *Peer) powerMetrics() nodepower.Collector {
 
 func (p *Peer) powerConfig() controllers.PowerConfig {
 	membership := nodepower.Membership{Raft: p.node}
-	return controllers.PowerConfig{ClusterID: p.node.ClusterID(), Peers: membership.Peers, Voters: membership.Voters}
+	return controllers.PowerConfig{ClusterID: p.node.ClusterID(), NodeTarget: p.nodeTarget, Peers: membership.Peers, Voters: membership.Voters}
 }
 
 func (p *Peer) powerHosts() (*power.Hosts, error) {
@@ -43,6 +43,6 @@ func (p *Peer) powerHosts() (*power.Hosts, error) {
 	config := p.powerConfig()
 	return &power.Hosts{
 		Machines: machine.Client{Dynamic: custom, ClusterID: config.ClusterID},
-		Kube:     kube, Nodes: p.api.CachedNodes, Peers: config.Peers, Voters: config.Voters,
+		Kube:     kube, Nodes: p.api.CachedNodes, NodeTarget: p.nodeTarget, Peers: config.Peers, Voters: config.Voters,
 	}, nil
 }

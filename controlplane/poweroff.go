@@ -18,7 +18,7 @@ func (p *Peer) newPoweroffManager(runtimeDir string) *poweroff.Manager {
 	return poweroff.New(poweroff.Config{
 		StateDir: p.cfg.StateDir, RuntimeDir: runtimeDir, PKI: p.pkiDir(), Boot: sitepower.CurrentBoot(), Drill: p.id.Alone,
 		Records: records.Store{Local: p.store, Proposer: p.writes}, ClusterID: p.node.ClusterID, Voters: p.powerConfig().Voters,
-		ListHosts: p.listHosts, Post: p.hostClient().Post, Power: p.powerHosts,
+		ListHosts: p.listHosts, Target: p.hostClient().Target, Power: p.powerHosts,
 		NodeGracePeriod: time.Duration(p.cfg.NodeMonitorGracePeriod), Log: p.log,
 		Pods: func() ([]*corev1.Pod, error) {
 			_, _, pods, err := p.api.CachedNodesAndPods()

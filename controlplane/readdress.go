@@ -78,7 +78,7 @@ func (p *Peer) registerReaddressRoutes(mux *http.ServeMux) {
 func (p *Peer) readdressTask() *leader.Task {
 	updater := &readdress.ClusterUpdater{
 		State: p.addresses, Raft: p.node, APIPort: p.cfg.APIPort, Records: records.Store{Local: p.store, Proposer: p.writes},
-		Nodes: p.syncedNodes, API: p.readdressClient, Post: p.hostClient().Post, Log: p.log,
+		Nodes: p.syncedNodes, API: p.readdressClient, Target: p.hostClient().Target, Log: p.log,
 	}
 	return leader.NewTask("readdress", leader.ReadyAtOnce(updater.Run))
 }

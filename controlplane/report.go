@@ -86,7 +86,7 @@ func (p *Peer) collectReport(ctx context.Context) report.Input {
 	if err != nil {
 		in.Gaps = append(in.Gaps, fmt.Sprintf("The nodes are missing: %v", err))
 	}
-	collector := report.Collector{Hosts: hosts, Client: p.hostClient(), LocalHistory: p.timelineHistory}
+	collector := report.Collector{Hosts: hosts, Target: p.hostClient().Target, LocalHistory: p.timelineHistory}
 	if kube, _, pods, err := p.api.CachedNodesAndPods(); err == nil { // The collector reports a missing API server.
 		collector.Kube, collector.Pods = kube, pods
 	}

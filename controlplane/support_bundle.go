@@ -49,7 +49,7 @@ func (p *Peer) registerSupportBundleRoutes(mux *http.ServeMux) {
 }
 
 func registerDiagnosticsAPI(conf *apiserver.Config) {
-	conf.Handlers[hostdiagnostics.PeerPath] = apiserver.PeersOnly(hostdiagnostics.NewHandler())
+	conf.Handlers[hostdiagnostics.PeerRoute.Path] = apiserver.PeersOnly(hostdiagnostics.NewHandler(hostdiagnostics.PeerRoute))
 }
 
 // WriteSupportBundle writes a support bundle to w. It must run as root on a peer, whose controld may be stopped.
@@ -60,7 +60,7 @@ func WriteSupportBundle(ctx context.Context, cfg peer.Config, w io.Writer, optio
 	self := hostclient.Host{Role: hostclient.RolePeer, Name: cmp.Or(id.Name, "localhost"), Self: true}
 	sources := supportbundle.Sources{
 		Config: cfg, SkipNodes: id.Alone, CollectLocal: hostdiagnostics.Collect,
-		Client: hostclient.New(pki.Dir(filepath.Join(cfg.StateDir, "pki"))),
+		Target: hostclient.New(pki.Dir(filepath.Join(cfg.StateDir, "pki"))).Target,
 		Origin: "from the running controld on " + self.Name,
 		Report: func(ctx context.Context, nodes []*corev1.Node, redactor *redact.Redactor) ([]byte, error) {
 			if page, err := reportFromDaemon(ctx); err == nil {

@@ -43,7 +43,7 @@ func (p *Peer) runTimeline(ctx context.Context) error {
 func (p *Peer) registerTimelineAPI(conf *apiserver.Config) {
 	conf.ObserveLatency = p.apiLatency.Observe
 	conf.ObserveAudit = func(event *audit.Event) { p.timeline.Add(sources.ChangeEntries(event)...) }
-	conf.Handlers[report.TimelinePath] = apiserver.PeersOnly(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	conf.Handlers[report.TimelineRoute.Path] = apiserver.PeersOnly(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		peerhttp.Reply(w, p.timelineHistory(), nil)
 	}))
 }

@@ -25,7 +25,7 @@ func (p *Peer) serveWhy(w http.ResponseWriter, r *http.Request) {
 	leader, _ := p.node.Leader()
 	for _, member := range p.node.Members() {
 		if member.ID == leader && leader != p.node.ID() && len(member.APIURLs) > 0 {
-			why, err := askLeaderWhy(r, peerhttp.NewClient(p.pkiDir()), member.Name, member.APIURLs[0])
+			why, err := askLeaderWhy(r, p.hostClient().Peers, member.Name, member.APIURLs[0])
 			peerhttp.Reply(w, why, err)
 			return
 		}

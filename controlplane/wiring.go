@@ -18,7 +18,6 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/membership"
 	"github.com/tripod-cluster/tripod/controlplane/internal/networks"
 	"github.com/tripod-cluster/tripod/controlplane/internal/noderole"
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/certs"
 	"github.com/tripod-cluster/tripod/controlplane/internal/snapshots"
@@ -34,7 +33,7 @@ func (p *Peer) createComponents(profiles *profile.Config, reg prometheus.Registe
 	kv := records.Store{Local: p.store, Proposer: p.writes}
 	keyring := p.newKeyring()
 	secrets := p.newSecretStore(keyring)
-	peerClient := peerhttp.NewClient(p.pkiDir())
+	peerClient := p.hostClient().Peers
 
 	p.readiness = readiness.NewTracker(p.node, p.storeSync, p.cfg.PeerPort, p.log)
 	p.api = &localapi.Handle{Waiting: p.readiness.Waiting}

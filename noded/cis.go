@@ -1,7 +1,7 @@
 package noded
 
 import (
-	"encoding/json"
+	"context"
 	"errors"
 	"log/slog"
 	"net/http"
@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/tripod-cluster/tripod/internal/diagnostics/evidence"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 )
@@ -45,19 +46,16 @@ func restrictServiceFiles(unitDirs []string, configPath string, log *slog.Logger
 }
 
 // serveEvidence reports the state of this host for `controld audit cis`.
-func (d *daemon) serveEvidence(w http.ResponseWriter, _ *http.Request) {
+func (d *daemon) serveEvidence(context.Context, hostapi.None) (evidence.Node, error) {
 	hostname, hostnameErr := os.Hostname()
 	listeners, listenersErr := evidence.Listeners()
 	cert, certErr := d.clientCertManager.Certificate()
 	if err := errors.Join(hostnameErr, listenersErr, certErr); err != nil {
-		http.Error(w, err.Error(), http.StatusInternalServerError)
-		return
+		return evidence.Node{}, hostapi.WithStatus(http.StatusInternalServerError, err)
 	}
 	cfg := withSecurityProfile(d.config(), d.security)
 	paths := bootstrap.Paths{Root: cfg.StateDir}
-	w.Header().Set("Content-Type", "application/json")
-	// Writing fails only if the client has disconnected.
-	_ = json.NewEncoder(w).Encode(evidence.Node{
+	return evidence.Node{
 		Hostname:                hostname,
 		UnitFiles:               serviceFiles(systemdUnitDirs),
 		ConfigFiles:             evidence.StatExisting(configFile(cfg)),
@@ -71,5 +69,5 @@ func (d *daemon) serveEvidence(w http.ResponseWriter, _ *http.Request) {
 		SeccompDefault:          cfg.SeccompDefault,
 		EnforcesNetworkPolicies: !d.policy.disabled && d.podNetwork.Other() == "",
 		NetworkPolicyProblem:    d.policy.enforcer.Status().Problem,
-	})
+	}, nil
 }

@@ -7,7 +7,6 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -62,10 +61,6 @@ func (s storage) run(ctx context.Context, socket string) error {
 		return err
 	}
 	return s.driver.Run(ctx, l)
-}
-
-func (s storage) handlers() map[string]http.Handler {
-	return map[string]http.Handler{disks.Path: s.driver.Handler()}
 }
 
 // formerNodeNameFile has the name that the node had before a reset. It is in pools.Folder, which a reset keeps.

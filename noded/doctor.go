@@ -17,15 +17,14 @@ import (
 	"github.com/tripod-cluster/tripod/noded/internal/diagnostics/nodeprobe"
 )
 
-// registerDoctorRoutes adds the routes of `controld doctor`. resolvers are the name servers that pods get.
-func (d *daemon) registerDoctorRoutes(handlers map[string]http.Handler, resolvers []string) {
-	d.prober = nodeprobe.New(nodeprobe.Config{
+// newProber creates the prober for `controld doctor`. resolvers are the name servers that pods get.
+func (d *daemon) newProber(resolvers []string) *nodeprobe.Prober {
+	return nodeprobe.New(nodeprobe.Config{
 		Node: d.nodeName, Network: d.podNetwork, PodCIDRs: d.startupCIDRs.Pods, Inspect: d.inspectForDoctor,
 		HasIsolatedPods: func() bool { return d.policy.enforcer.Status().Pods > 0 },
 		APIService:      d.apiServiceAddress, Resolvers: resolvers, Domain: d.cfg.ClusterDomain,
 		Pools: d.storage.pools, Images: d.agent.ImageService(), Registry: d.registryTransport, Log: d.log,
 	})
-	handlers["POST "+doctor.NodePath] = d.prober.Handler()
 }
 
 func (d *daemon) inspectForDoctor(ctx context.Context) doctor.Inspection {

@@ -10,14 +10,10 @@ import (
 	"strconv"
 
 	"github.com/tripod-cluster/tripod/internal/fencing/agentapi"
-	"github.com/tripod-cluster/tripod/internal/readdress/addressmap"
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/noded/internal/readdress"
 )
-
-// readdressRoute is the pattern of the kubelet API route for `controld readdress`.
-const readdressRoute = "POST " + addressmap.NodePath
 
 // startupNodeIPs returns the node IPs. A host that has booted in another network may have no route to any known peer. It
 // then starts with its previous address, so that the control plane can reach noded and send it the new addresses.

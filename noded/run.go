@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"net/http"
 	"net/netip"
 	"os"
 	"os/signal"
@@ -38,7 +37,6 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane/modes"
 	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/disks/driver"
-	"github.com/tripod-cluster/tripod/internal/diagnostics/evidence"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/host/journal"
 	"github.com/tripod-cluster/tripod/internal/kubelog"
@@ -60,10 +58,8 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/plugins"
 	"github.com/tripod-cluster/tripod/nodeagent/server"
 	"github.com/tripod-cluster/tripod/noded/internal/diagnostics/nodeprobe"
-	"github.com/tripod-cluster/tripod/noded/internal/power/poweroff"
 	"github.com/tripod-cluster/tripod/noded/internal/power/sitephases"
 	"github.com/tripod-cluster/tripod/noded/internal/readdress"
-	"github.com/tripod-cluster/tripod/supply/relay"
 )
 
 // Run runs the node daemon until ctx is cancelled or a component fails. Containers keep running afterwards. load
@@ -306,20 +302,13 @@ func (d *daemon) initComponents() error {
 	d.storage = openStorage(cfg, d.nodeName, d.log)
 	d.csi.agent = d.agent
 	d.csi.plugins.AddBuiltin(plugins.Plugin{Type: registration.CSIPlugin, Name: disks.Driver, Endpoint: driver.Socket, Versions: []string{"1.0.0"}})
-	handlers := d.storage.handlers()
 	d.addressChange = d.newAddressChangeHandler()
-	handlers[readdressRoute] = d.addressChange
-	handlers["GET "+relay.Path] = d.blobRelay()
-	handlers["GET "+evidence.NodePath] = http.HandlerFunc(d.serveEvidence)
-	handlers["POST /poweroff"] = poweroff.NewHandler(d.log)
-	d.registerDoctorRoutes(handlers, resolvers)
+	d.prober = d.newProber(resolvers)
 	d.sitePoweroff = sitephases.NewSequence(d.agent, d.log)
-	handlers["POST "+sitepower.NodePath] = d.sitePoweroff
-	d.registerDiagnostics(handlers)
 	d.server, err = server.New(server.Config{
 		NodeName: d.nodeName, Address: cfg.APIAddress(), Pods: d.agent.Pods(), Client: d.dedicatedClients.accessReviews, TokenClient: d.dedicatedClients.tokenReviews,
 		Certificate: func() (*tls.Certificate, error) { return d.servingCertManager.Certificate() }, ClientCAs: d.clusterCAs.Roots,
-		Healthy: d.agent.Healthy, Gatherer: reg, StateDir: cfg.StateDir, Handlers: handlers, Logger: d.log,
+		Healthy: d.agent.Healthy, Gatherer: reg, StateDir: cfg.StateDir, Routes: d.kubeletRoutes(), Logger: d.log,
 		DisableSystemLogs: !cfg.EnableSystemLogHandler, Security: d.security,
 		Configz: func() any {
 			return withSecurityProfile(d.config(), d.security).Configz(string(d.agent.CgroupDriver()), d.agent.PodLogsDir())

@@ -30,21 +30,8 @@ const (
 	TaintValue = "fenced"
 )
 
-// All routes take a POST with JSON over mutual TLS. A node's name always comes from its client certificate.
-const (
-	// SyncPath, on a peer, takes a node's SyncRequest and returns a SyncResponse.
-	SyncPath = "/tripod/v1/fencing/lease"
-	// SuspectsPath, on a peer, takes a node's SuspectReport.
-	SuspectsPath = "/tripod/v1/fencing/suspects"
-	// RenewPath, on a witness, takes a node's RenewRequest and returns a RenewResponse.
-	RenewPath = "/v1/renew"
-	// StatusPath, on a witness, takes a peer's LeaseRef and returns a WitnessStatus.
-	StatusPath = "/v1/status"
-	// RevokePath is like StatusPath, but revokes the lease first.
-	RevokePath = "/v1/revoke"
-	// DefaultWitnessPort is the TCP port of a witness.
-	DefaultWitnessPort = 10261
-)
+// DefaultWitnessPort is the TCP port of a witness.
+const DefaultWitnessPort = 10261
 
 // WitnessRef says where a witness listens.
 type WitnessRef struct {

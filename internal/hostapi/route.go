@@ -32,6 +32,7 @@ const (
 	Peers                    // the cluster's peers
 	Nodes                    // the cluster's nodes
 	Authorized               // any user whom the Kubernetes authorizer allows
+	Anonymous                // anybody who reaches a peer's API port; the handler checks any credentials
 )
 
 // StoreNeed is the state that a peer's store must reach before a request is handled.
@@ -54,6 +55,8 @@ type Spec struct {
 	Listener     Listener
 	Caller       Caller
 	Store        StoreNeed
+	// NodeRole names the ClusterRole that the API server creates to grant a route on PeerAPI to all nodes.
+	NodeRole string
 	// Timeline describes a successful request on the admin socket, and may contain the wildcards of Path. Every method
 	// except GET must state it.
 	Timeline string

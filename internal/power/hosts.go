@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/power/bmc"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
@@ -27,6 +28,8 @@ type Hosts struct {
 	Kube     kubernetes.Interface
 	// Nodes returns all Nodes from a cache that has synced.
 	Nodes func() []*corev1.Node
+	// NodeTarget reaches a node's kubelet API.
+	NodeTarget func(*corev1.Node) hostapi.Target
 	// Peers returns all peers, including those that do not vote.
 	Peers func() []Peer
 	// Voters asks the voting peers, and returns by name whether each one can vote now.
@@ -111,7 +114,7 @@ func (h *Hosts) open(ctx context.Context, m *machine.Machine, node *corev1.Node)
 		}
 		return bmc.OpenIPMI(ctx, *spec.IPMI, password)
 	case spec.WakeOnLAN != nil:
-		return openWakeOnLAN(h.Kube, m, node)
+		return openWakeOnLAN(h.NodeTarget, m, node)
 	}
 	return nil, errNoMethod
 }

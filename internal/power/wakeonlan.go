@@ -6,21 +6,24 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/client-go/kubernetes"
 
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/power/bmc"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
+	"github.com/tripod-cluster/tripod/internal/power/sitepower"
 )
 
-const wakeOnLANPort = 9
+const (
+	wakeOnLANPort          = 9
+	shutdownRequestTimeout = 30 * time.Second
+)
 
 // wakeOnLANSession stands in for a BMC. It infers the power from the Node, and asks noded to shut the host down.
 type wakeOnLANSession struct {
-	kube      kubernetes.Interface
+	target    func(*corev1.Node) hostapi.Target
 	status    machine.Status
 	node      *corev1.Node // nil if the host has not joined
 	mac       net.HardwareAddr
@@ -28,7 +31,7 @@ type wakeOnLANSession struct {
 }
 
 // openWakeOnLAN fails if there is no broadcast address, so that no host is switched off that could not be woken.
-func openWakeOnLAN(kube kubernetes.Interface, m *machine.Machine, node *corev1.Node) (bmc.Session, error) {
+func openWakeOnLAN(target func(*corev1.Node) hostapi.Target, m *machine.Machine, node *corev1.Node) (bmc.Session, error) {
 	mac, err := net.ParseMAC(m.Spec.WakeOnLAN.MAC)
 	if err != nil {
 		return nil, fmt.Errorf("%w: spec.wakeOnLAN.mac: %w", bmc.ErrRejected, err)
@@ -44,7 +47,7 @@ func openWakeOnLAN(kube kubernetes.Interface, m *machine.Machine, node *corev1.N
 	if broadcast == nil {
 		return nil, fmt.Errorf("%w: this peer shares no IPv4 network with a Node %s; set the Machine's spec.wakeOnLAN.broadcast", bmc.ErrRejected, m.Name)
 	}
-	return &wakeOnLANSession{kube: kube, status: m.Status, node: node, mac: mac, broadcast: broadcast}, nil
+	return &wakeOnLANSession{target: target, status: m.Status, node: node, mac: mac, broadcast: broadcast}, nil
 }
 
 // sharedBroadcastAddress returns the broadcast address of an own network that contains one of the addresses, or nil.
@@ -95,19 +98,17 @@ func (s *wakeOnLANSession) Send(ctx context.Context, command bmc.Command) error 
 }
 
 func (s *wakeOnLANSession) shutDown(ctx context.Context) error {
-	body, err := s.kube.CoreV1().RESTClient().Post().Resource("nodes").Name(s.node.Name).SubResource("proxy").Suffix("poweroff").
-		Param("bootID", s.node.Status.NodeInfo.BootID).Param("mac", s.mac.String()).MaxRetries(0).DoRaw(ctx)
-	var code int32
-	if status, ok := errors.AsType[*apierrors.StatusError](err); ok {
-		code = status.Status().Code
-	}
+	ctx, cancel := context.WithTimeout(ctx, shutdownRequestTimeout)
+	defer cancel()
+	err := hostapi.Do(ctx, s.target(s.node), sitepower.ShutdownRoute, sitepower.ShutdownRequest{BootID: s.node.Status.NodeInfo.BootID, MAC: s.mac.String()})
+	status, responded := errors.AsType[*hostapi.StatusError](err)
 	switch {
 	case err == nil:
 		return nil
-	case code == http.StatusNotFound:
+	case errors.Is(err, hostapi.ErrUnsupported):
 		return fmt.Errorf("%w: noded on %s is too old to shut its host down; upgrade it", bmc.ErrRejected, s.node.Name)
-	case code/100 == 4:
-		return fmt.Errorf("%w by noded on %s: %.300q", bmc.ErrRejected, s.node.Name, bytes.TrimSpace(body))
+	case responded && status.Code/100 == 4:
+		return fmt.Errorf("%w by noded on %s: %.300q", bmc.ErrRejected, s.node.Name, status.Message)
 	}
 	return fmt.Errorf("ask noded on %s to shut its host down: %w", s.node.Name, err)
 }

@@ -17,6 +17,7 @@ import (
 	internalapi "k8s.io/cri-api/pkg/apis"
 
 	"github.com/tripod-cluster/tripod/internal/auth/operationsauth"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/nodeagent/stats"
 )
@@ -53,6 +54,8 @@ type Config struct {
 	StateDir string              // checkpoints go below it; default /var/lib/noded
 	// Handlers serve what others have on this node, by path. Who may ask is decided here, as for all paths.
 	Handlers map[string]http.Handler
+	// Routes are noded's own routes. Those of other listeners than hostapi.KubeletAPI are ignored.
+	Routes []hostapi.Handler
 
 	DisableSystemLogs bool              // /logs/ is not served
 	Security          security.Settings // selects the TLS versions and cipher suites
@@ -78,6 +81,11 @@ func New(cfg Config) (*Server, error) {
 		return nil, errors.New("node API: no node name given")
 	case cfg.Pods == nil || cfg.Client == nil || cfg.Certificate == nil || cfg.ClientCAs == nil:
 		return nil, errors.New("node API: Pods, Client, Certificate and ClientCAs are required")
+	}
+	for _, route := range cfg.Routes {
+		if route.Listener&hostapi.KubeletAPI != 0 && route.Caller != callerOf(route.Path) {
+			return nil, fmt.Errorf("node API: the route %s has the wrong caller: paths below %s are for peers, and all others for authorized users", route.Pattern(), operationsauth.PathPrefix)
+		}
 	}
 	if cfg.Address == "" {
 		cfg.Address = ":10250"
@@ -109,7 +117,7 @@ func New(cfg Config) (*Server, error) {
 }
 
 func (s *Server) routes() {
-	m := http.NewServeMux()
+	m := hostapi.NewMux(hostapi.KubeletAPI, s.cfg.Routes)
 	for _, p := range []string{"/exec", "/attach", "/portForward"} {
 		h := map[string]http.HandlerFunc{"/exec": s.exec, "/attach": s.attach, "/portForward": s.portForward}[p]
 		tail := "/{container}"
@@ -141,10 +149,18 @@ func (s *Server) routes() {
 	s.mux = m
 }
 
+// callerOf decides by the path's prefix, so that a peer learns without a quorum that this release lacks a route.
+func callerOf(path string) hostapi.Caller {
+	if operationsauth.IsRoute(path) {
+		return hostapi.Peers
+	}
+	return hostapi.Authorized
+}
+
 // Handler is the whole API with authentication and authorization.
 func (s *Server) Handler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if operationsauth.IsRoute(r.URL.Path) {
+		if callerOf(r.URL.Path) == hostapi.Peers {
 			s.serveOperations(w, r)
 			return
 		}

@@ -155,7 +155,7 @@ func (c *testCluster) setLeaseTime(text string) {
 	must(c.t, c.peers[1].Configure(c.t.Context(), peer.FencingRequest{Enabled: true, LeaseTime: text}))
 }
 
-func (c *testCluster) askWitness(ctx context.Context, w fencing.WitnessRef, path string, ref fencing.LeaseRef) (fencing.WitnessStatus, error) {
+func (c *testCluster) askWitness(ctx context.Context, w fencing.WitnessRef, route fencing.WitnessRoute, ref fencing.LeaseRef) (fencing.WitnessStatus, error) {
 	c.mu.Lock()
 	h := c.hosts[w.Node]
 	if h.down || h.cutFromPeers || h.blocksPeers || h.address != "" && h.address != w.Address {
@@ -164,7 +164,7 @@ func (c *testCluster) askWitness(ctx context.Context, w fencing.WitnessRef, path
 		return fencing.WitnessStatus{}, ctx.Err()
 	}
 	defer c.mu.Unlock()
-	if path == fencing.RevokePath {
+	if route.Path == fencing.RevokeRoute.Path {
 		h.witness.Revoke(ref)
 	}
 	return h.witness.Status(ref, time.Since(c.started)), nil

@@ -30,8 +30,8 @@ type Config struct {
 	ClusterID func() uint64
 	// PeerMatcher returns a function that reports whether a node's host is currently a peer.
 	PeerMatcher func() func(*corev1.Node) bool
-	// AskWitness posts a lease to fencing.StatusPath or fencing.RevokePath of a witness.
-	AskWitness func(ctx context.Context, witness fencing.WitnessRef, path string, lease fencing.LeaseRef) (fencing.WitnessStatus, error)
+	// AskWitness posts a lease to fencing.StatusRoute or fencing.RevokeRoute of a witness.
+	AskWitness func(ctx context.Context, witness fencing.WitnessRef, route fencing.WitnessRoute, lease fencing.LeaseRef) (fencing.WitnessStatus, error)
 	// ConfirmOff reads a node's BMC, never a cache, and reports whether the host is off. Without a BMC it returns false.
 	ConfirmOff func(ctx context.Context, node string) (bool, error)
 	// CheckVersions returns an error if a peer lacks fencing or might be rolled back to a version that does. The returned

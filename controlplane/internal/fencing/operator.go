@@ -78,7 +78,7 @@ func (m *Manager) checkWitnessesAnswer(ctx context.Context, n nodeLease) error {
 	enough := func(a witnessAnswers) bool {
 		return hasRevocationQuorum(n.Lease, func(witness string) bool { _, ok := a[witness]; return ok })
 	}
-	if answers, failures := m.askWitnesses(newSpawner(ctx, &requests), n, fencing.StatusPath, enough); !enough(answers) {
+	if answers, failures := m.askWitnesses(newSpawner(ctx, &requests), n, fencing.StatusRoute, enough); !enough(answers) {
 		return fmt.Errorf("too few of its witnesses answer (%w): bring them back, or power the host off and %s", failures, outOfServiceStep(n))
 	}
 	return nil

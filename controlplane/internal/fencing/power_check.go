@@ -62,7 +62,7 @@ func (c *controller) confirmOff(ctx context.Context, n nodeLease) (bool, error) 
 	}
 	probeCtx, cancel := context.WithTimeout(ctx, witnessTimeout)
 	defer cancel()
-	if _, err := c.cfg.AskWitness(probeCtx, own, fencing.StatusPath, fencing.LeaseRef{Node: own.Node, Lease: n.Lease.ID}); err == nil {
+	if _, err := c.cfg.AskWitness(probeCtx, own, fencing.StatusRoute, fencing.LeaseRef{Node: own.Node, Lease: n.Lease.ID}); err == nil {
 		return false, errors.New("the BMC reports that the host is off, but the host answers: check the BMC")
 	}
 	return true, ctx.Err()

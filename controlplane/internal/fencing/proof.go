@@ -44,7 +44,7 @@ func (c *controller) checkSuspect(ctx context.Context, n nodeLease, current sett
 	if n.sinceSync() < fencing.SuspectAfter {
 		return c.closeIncident(ctx, n)
 	}
-	answers, failures := c.askWitnesses(c.background, n, fencing.StatusPath, func(a witnessAnswers) bool {
+	answers, failures := c.askWitnesses(c.background, n, fencing.StatusRoute, func(a witnessAnswers) bool {
 		return n.Lease.Silence(n.sinceSync(), a) >= fencing.SuspectAfter
 	})
 	silence := n.Lease.Silence(n.sinceSync(), answers)
@@ -158,7 +158,7 @@ func (c *controller) revoke(ctx context.Context, n nodeLease, p *proofProgress) 
 // completeProof moves a revoked lease to the state Fenced as soon as it has provably expired.
 func (c *controller) completeProof(ctx context.Context, n nodeLease, p *proofProgress) error {
 	expiredAfter := fencing.ExpiredAfter(n.Lease.LeaseTime())
-	answers, failures := c.askWitnesses(c.background, n, fencing.RevokePath, func(a witnessAnswers) bool { return n.Lease.FinalSilence(expiredAfter, a) > 0 })
+	answers, failures := c.askWitnesses(c.background, n, fencing.RevokeRoute, func(a witnessAnswers) bool { return n.Lease.FinalSilence(expiredAfter, a) > 0 })
 	silence := n.Lease.FinalSilence(n.sinceSync(), answers)
 	if silence >= expiredAfter {
 		return c.markFenced(ctx, n, proofWitnesses, "its witnesses have not renewed its lease for "+silence.Round(100*time.Millisecond).String())

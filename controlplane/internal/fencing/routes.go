@@ -30,7 +30,7 @@ const (
 	maxProblemLength   = 1024
 )
 
-// ServeSync serves fencing.SyncPath.
+// ServeSync serves fencing.SyncRoute.Path.
 func (m *Manager) ServeSync(w http.ResponseWriter, r *http.Request) {
 	var request fencing.SyncRequest
 	m.serveNode(w, r, &request, func(ctx context.Context, node string) {
@@ -55,7 +55,7 @@ func (m *Manager) ServeSync(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// ServeSuspects serves fencing.SuspectsPath.
+// ServeSuspects serves fencing.SuspectsRoute.Path.
 func (m *Manager) ServeSuspects(w http.ResponseWriter, r *http.Request) {
 	var report fencing.SuspectReport
 	m.serveNode(w, r, &report, func(_ context.Context, node string) {

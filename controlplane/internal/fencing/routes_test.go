@@ -37,7 +37,7 @@ func TestServeSync_StatusCodes(t *testing.T) {
 			{"admin", valid, http.StatusForbidden},
 		} {
 			ctx, w := request.WithUser(t.Context(), &user.DefaultInfo{Name: tc.user, Groups: []string{user.NodesGroup}}), httptest.NewRecorder()
-			m.ServeSync(w, httptest.NewRequestWithContext(ctx, http.MethodPost, fencing.SyncPath, strings.NewReader(tc.body)))
+			m.ServeSync(w, httptest.NewRequestWithContext(ctx, http.MethodPost, fencing.SyncRoute.Path, strings.NewReader(tc.body)))
 			if w.Code != tc.want {
 				t.Errorf("%s sent %.60q: got %d %s, want %d", tc.user, tc.body, w.Code, w.Body, tc.want)
 			}

@@ -2,13 +2,14 @@ package fencing
 
 import (
 	"crypto/tls"
+	"encoding/json"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"testing"
 	"time"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/internal/fencing"
 	"github.com/tripod-cluster/tripod/pki"
 )
@@ -29,13 +30,13 @@ func TestWitnessClient_AcceptsOnlyTheNamedNode(t *testing.T) {
 	pair, err := tls.X509KeyPair(cert, key)
 	must(t, err)
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		peerhttp.Reply(w, fencing.WitnessStatus{Revoked: true}, nil)
+		_ = json.NewEncoder(w).Encode(fencing.WitnessStatus{Revoked: true})
 	}))
 	server.TLS = &tls.Config{Certificates: []tls.Certificate{pair}, ClientCAs: ca.Pool(), ClientAuth: tls.RequireAndVerifyClientCert}
 	server.StartTLS()
 	defer server.Close()
 	for node, want := range map[string]bool{"n2": true, "n3": false} {
-		got, err := WitnessClient{dir}.Ask(t.Context(), fencing.WitnessRef{Node: node, Address: server.Listener.Addr().String()}, fencing.RevokePath, fencing.LeaseRef{})
+		got, err := WitnessClient{hostclient.New(dir).Target}.Ask(t.Context(), fencing.WitnessRef{Node: node, Address: server.Listener.Addr().String()}, fencing.RevokeRoute, fencing.LeaseRef{})
 		if got.Revoked != want || (err == nil) != want {
 			t.Errorf("%s: got %+v, %v; want success to be %t", node, got, err, want)
 		}

@@ -60,7 +60,7 @@ func (m *Manager) probeWitnesses(ctx context.Context) {
 	for _, witness := range m.monitor.due(slices.Collect(maps.Keys(nodes))) {
 		probes.Go(func() {
 			n := nodes[witness]
-			_, err := m.cfg.AskWitness(ctx, witness, fencing.StatusPath, fencing.LeaseRef{Node: witness.Node, Lease: n.Lease.ID})
+			_, err := m.cfg.AskWitness(ctx, witness, fencing.StatusRoute, fencing.LeaseRef{Node: witness.Node, Lease: n.Lease.ID})
 			m.monitor.record(witness, n.renewalSeen, err)
 		})
 	}

@@ -40,7 +40,7 @@ func newSpawner(ctx context.Context, running *sync.WaitGroup) spawner {
 
 // askWitnesses asks all witnesses in parallel. It returns as soon as the answers are enough, so that a dead witness
 // delays nothing. The error lists the requests that have failed by then.
-func (m *Manager) askWitnesses(background spawner, n nodeLease, path string, enough func(witnessAnswers) bool) (witnessAnswers, error) {
+func (m *Manager) askWitnesses(background spawner, n nodeLease, route fencing.WitnessRoute, enough func(witnessAnswers) bool) (witnessAnswers, error) {
 	type result struct {
 		witness string
 		status  fencing.WitnessStatus
@@ -50,7 +50,7 @@ func (m *Manager) askWitnesses(background spawner, n nodeLease, path string, eno
 	results := make(chan result, len(witnesses))
 	for _, w := range witnesses {
 		background(witnessTimeout, func(ctx context.Context) {
-			status, err := m.cfg.AskWitness(ctx, m.atCurrentAddress(w), path, fencing.LeaseRef{Node: n.node.Name, Lease: n.Lease.ID})
+			status, err := m.cfg.AskWitness(ctx, m.atCurrentAddress(w), route, fencing.LeaseRef{Node: n.node.Name, Lease: n.Lease.ID})
 			if err == nil {
 				m.contacts.witnessHeard(w.Node)
 			}

@@ -17,6 +17,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/tripod-cluster/tripod/internal/auth/operationsauth"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/store"
@@ -58,19 +59,42 @@ func startNode(t *testing.T) (*Client, Host) {
 	return New(dir), Host{Role: RoleNode, Name: "n1", Address: "127.0.0.1", Port: server.Listener.Addr().(*net.TCPAddr).Port}
 }
 
+func echoRoute[Body any](status int) hostapi.Route[Body, Body] {
+	return hostapi.Route[Body, Body]{Spec: hostapi.Spec{
+		Method: "POST", Path: "/operations/" + strconv.Itoa(status), Listener: hostapi.KubeletAPI, Caller: hostapi.Peers, MaxResponseBytes: 100,
+	}}
+}
+
+func TestClient_OtherRoutesVerifyTheWholeCertificate(t *testing.T) {
+	client, node := startNode(t)
+	ca, err := client.pki.Authority()
+	must(t, err)
+	cert, key, err := ca.Issue(pki.Leaf{CommonName: "kube-apiserver-kubelet-client", Client: true}, time.Now())
+	must(t, err)
+	must(t, pki.WriteFile(client.pki.KubeletClient().Cert, cert, 0o600))
+	must(t, pki.WriteFile(client.pki.KubeletClient().Key, key, 0o600))
+	for listener, caller := range map[hostapi.Listener]hostapi.Caller{hostapi.WitnessPort: hostapi.Peers, hostapi.KubeletAPI: hostapi.Authorized} {
+		route := echoRoute[string](200)
+		route.Listener, route.Caller = listener, caller
+		_, err := hostapi.Call(t.Context(), client.Target(node), route, "")
+		if _, rejected := errors.AsType[*tls.CertificateVerificationError](err); !rejected {
+			t.Errorf("listener %d: got %v, want a certificate error", listener, err)
+		}
+	}
+}
+
 func TestClient_NodeResponses(t *testing.T) {
 	client, node := startNode(t)
-	var got string
-	if err := client.Post(t.Context(), node, "/operations/200", "hello", &got); err != nil || got != "hello" {
+	if got, err := hostapi.Call(t.Context(), client.Target(node), echoRoute[string](200), "hello"); err != nil || got != "hello" {
 		t.Errorf("got %q, %v, want the request's body", got, err)
 	}
-	if err := client.Get(t.Context(), node, "/operations/403", nil); !errors.Is(err, ErrUnsupported) {
+	if _, err := hostapi.Call(t.Context(), client.Target(node), echoRoute[string](403), ""); !errors.Is(err, hostapi.ErrUnsupported) {
 		t.Errorf("got %v from an earlier release, want ErrUnsupported", err)
 	}
 	for _, code := range []int{302, 503} {
-		var status *StatusError
-		err := client.Post(t.Context(), node, "/operations/"+strconv.Itoa(code), map[string]string{"error": "busy"}, nil)
-		if want := (StatusError{Code: code, Message: "busy"}); !errors.As(err, &status) || *status != want {
+		var status *hostapi.StatusError
+		_, err := hostapi.Call(t.Context(), client.Target(node), echoRoute[map[string]string](code), map[string]string{"error": "busy"})
+		if want := (hostapi.StatusError{Code: code, Message: "busy"}); !errors.As(err, &status) || *status != want {
 			t.Errorf("got %v, want %+v", err, want)
 		}
 	}
@@ -81,7 +105,7 @@ func TestClient_RejectsWrongServer(t *testing.T) {
 	renamed.Name = "n2"
 	_, foreign := startNode(t)
 	for name, host := range map[string]Host{"another node": renamed, "another cluster": foreign} {
-		if err := client.Get(t.Context(), host, "/operations/200", nil); !errors.Is(err, ErrUnreachable) {
+		if _, err := hostapi.Call(t.Context(), client.Target(host), echoRoute[string](200), ""); !errors.Is(err, hostapi.ErrUnreachable) {
 			t.Errorf("%s: got %v, want ErrUnreachable", name, err)
 		}
 	}

@@ -1,6 +1,6 @@
 // Package hostclient lists a cluster's peers and nodes and sends requests to them. It needs no quorum.
 //
-// A [Directory] lists the hosts from this peer's own state. A [Client] calls a route on a node's kubelet API or on a
+// A [Directory] lists the hosts from this peer's own state. A [Client] reaches a node's kubelet API or witness, or a
 // peer's API port. It needs only the PKI directory, so a command that runs as root can also use it while controld is
 // stopped. [FanOut] calls many hosts at once.
 //

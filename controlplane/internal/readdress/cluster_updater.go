@@ -20,6 +20,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/readdress/addressmap"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
@@ -70,10 +71,9 @@ type ClusterUpdater struct {
 	// Nodes returns the cached Nodes, or false if the cache has not synced.
 	Nodes func() ([]*corev1.Node, bool)
 	// API returns a client, or an error while the API is not ready.
-	API func() (dynamic.Interface, error)
-	// Post is hostclient.Client.Post.
-	Post func(ctx context.Context, host hostclient.Host, path string, in, out any) error
-	Log  *slog.Logger
+	API    func() (dynamic.Interface, error)
+	Target hostclient.TargetFunc
+	Log    *slog.Logger
 }
 
 // Run works on the moves that this peer and a majority have applied, until ctx ends. It is idle once they are complete.
@@ -183,7 +183,7 @@ func (u *ClusterUpdater) updateNodes(ctx context.Context, nodes []hostclient.Hos
 	results := hostclient.FanOut(ctx, nodes, hostclient.Limits{Concurrency: nodeConcurrency}, func(ctx context.Context, node hostclient.Host) (reply addressmap.NodeReply, err error) {
 		for _, node.Address = range slices.Compact([]string{pending[node.Name].To, node.Address}) {
 			attempt, cancel := context.WithTimeout(ctx, requestTimeout)
-			err = u.Post(attempt, node, addressmap.NodePath, update, &reply)
+			reply, err = hostapi.Call(attempt, u.Target(node), addressmap.NodeRoute, update)
 			cancel()
 			if err == nil || nodeProblem(err) != "" {
 				break
@@ -214,7 +214,7 @@ func nodeProblem(err error) string {
 	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
 		return "its serving certificate has expired: check the clocks, or run `noded join --force TOKEN@HOST` on it"
 	}
-	if err == nil || errors.Is(err, hostclient.ErrUnreachable) {
+	if err == nil || errors.Is(err, hostapi.ErrUnreachable) {
 		return ""
 	}
 	return fmt.Sprintf("%.300s", err)
@@ -224,9 +224,9 @@ func nodeProblem(err error) string {
 func nodeState(t transition, registered string, reply addressmap.NodeReply, err error) peer.AddressState {
 	arrived := !t.changes() || registered != t.From
 	switch {
-	case errors.Is(err, hostclient.ErrUnreachable):
+	case errors.Is(err, hostapi.ErrUnreachable):
 		return peer.AddressUnreachable
-	case errors.Is(err, hostclient.ErrUnsupported) && arrived: // It learns the peers' addresses from the API.
+	case errors.Is(err, hostapi.ErrUnsupported) && arrived: // It learns the peers' addresses from the API.
 		return peer.AddressDone
 	case err != nil || reply.Restarting || reply.Address != registered:
 		return peer.AddressUpdating

@@ -9,6 +9,8 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/hostapi/hostapitest"
 	"github.com/tripod-cluster/tripod/internal/readdress/addressmap"
 )
 
@@ -33,14 +35,14 @@ func TestNodeState_DoneOnlyWhenRegistered(t *testing.T) {
 		err        error
 		want       peer.AddressState
 	}{
-		{"old", addressmap.NodeReply{}, hostclient.ErrUnreachable, peer.AddressUnreachable},
+		{"old", addressmap.NodeReply{}, hostapi.ErrUnreachable, peer.AddressUnreachable},
 		{"old", addressmap.NodeReply{Address: "old"}, nil, peer.AddressPending},
 		{"old", addressmap.NodeReply{Address: "old", Restarting: true}, nil, peer.AddressUpdating},
 		{"old", addressmap.NodeReply{Address: "new"}, nil, peer.AddressUpdating},
 		{"new", addressmap.NodeReply{}, errors.New("disk full"), peer.AddressUpdating},
 		{"new", addressmap.NodeReply{Address: "new"}, nil, peer.AddressDone},
-		{"old", addressmap.NodeReply{}, hostclient.ErrUnsupported, peer.AddressUpdating},
-		{"new", addressmap.NodeReply{}, hostclient.ErrUnsupported, peer.AddressDone},
+		{"old", addressmap.NodeReply{}, hostapi.ErrUnsupported, peer.AddressUpdating},
+		{"new", addressmap.NodeReply{}, hostapi.ErrUnsupported, peer.AddressDone},
 	} {
 		if got := nodeState(transition{From: "old", To: "new"}, test.registered, test.reply, test.err); got != test.want {
 			t.Errorf("got %s, want %+v", got, test)
@@ -74,10 +76,11 @@ func TestReconcile_NodeIsNotDoneWithEarlierMappings(t *testing.T) {
 		mappings := 0
 		u := ClusterUpdater{State: leader.State, Raft: leader, Records: s.records, API: leader.client}
 		u.Nodes = func() ([]*corev1.Node, bool) { return []*corev1.Node{node}, true }
-		u.Post = func(_ context.Context, _ hostclient.Host, _ string, in, out any) error {
-			mappings = len(in.(addressmap.NodeUpdate).Mappings)
-			out.(*addressmap.NodeReply).Address = address
-			return nil
+		u.Target = func(hostclient.Host) hostapi.Target {
+			return hostapitest.Func[addressmap.NodeUpdate, addressmap.NodeReply](func(_ context.Context, _ string, update addressmap.NodeUpdate) (addressmap.NodeReply, error) {
+				mappings = len(update.Mappings)
+				return addressmap.NodeReply{Address: address}, nil
+			})
 		}
 		got, err := u.reconcile(t.Context(), leader.State.get().applied())
 		if err != nil || mappings != wantMappings || len(got.Nodes) != wantPending {

@@ -13,19 +13,6 @@ import (
 const (
 	// AdminPath is on controld's admin socket. It takes Options and returns a Report.
 	AdminPath = "/v1/doctor"
-	// PeerPath returns a peer's Inspection.
-	PeerPath = "/tripod/v1/doctor"
-
-	// NodePath is the prefix of a node's routes.
-	NodePath = "/operations/doctor/"
-	// InspectPath returns a node's Inspection.
-	InspectPath = NodePath + "inspect"
-	// StartPath takes a Session, attaches a probe endpoint to the pod network, and returns the Endpoint.
-	StartPath = NodePath + "start"
-	// ProbePath takes a ProbeRequest and returns a ProbeResponse.
-	ProbePath = NodePath + "probe"
-	// FinishPath takes a Session, removes its endpoint, and returns a FinishResponse.
-	FinishPath = NodePath + "finish"
 )
 
 const (

@@ -3,10 +3,12 @@ package evidence
 import (
 	"net/netip"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
-// NodePath is the route of the kubelet API that serves a Node. It is authorized like /configz.
-const NodePath = "/configz/cis"
+// NodeRoute returns a node's report. It needs the permission for nodes/configz.
+var NodeRoute = hostapi.Define[hostapi.None, Node](hostapi.Spec{Method: "GET", Path: "/configz/cis", Listener: hostapi.KubeletAPI, Caller: hostapi.Authorized})
 
 // Node is what noded reports about itself and its host.
 type Node struct {

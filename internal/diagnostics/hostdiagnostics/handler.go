@@ -1,44 +1,47 @@
 package hostdiagnostics
 
 import (
-	"encoding/json"
+	"context"
 	"fmt"
 	"net/http"
-	"strconv"
+
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
-// The routes of NewHandler on a node's kubelet API and on a peer's API port.
-const (
-	NodePath = "/operations/diagnostics"
-	PeerPath = "/tripod/v1/diagnostics"
+var (
+	// NodeRoute and PeerRoute return the result of Collect.
+	NodeRoute = hostapi.Define[Request, Response](hostapi.Spec{Method: "GET", Path: "/operations/diagnostics", Listener: hostapi.KubeletAPI, Caller: hostapi.Peers})
+	PeerRoute = hostapi.Define[Request, Response](hostapi.Spec{Path: "/tripod/v1/diagnostics", Listener: hostapi.PeerAPI, Caller: hostapi.Peers})
+	// WarningsRoute lists a node's active health warnings.
+	WarningsRoute = hostapi.Define[hostapi.None, []health.Warning](hostapi.Spec{
+		Method: "GET", Path: "/operations/warnings", Listener: hostapi.KubeletAPI, Caller: hostapi.Peers, MaxResponseBytes: 512 << 10,
+	})
 )
 
-// WarningsPath is the route on which a node lists its active health warnings.
-const WarningsPath = "/operations/warnings"
+// Request limits the total size of the files.
+type Request struct {
+	MaxBytes int `query:"maxBytes"`
+}
 
-// Response is the body that the handler returns.
+// Response has a host's files.
 type Response struct {
 	Files []File `json:"files"`
 }
 
-// NewHandler returns a handler that calls Collect with the query parameter maxBytes. It runs one collection at a time,
-// and must be reachable only by peers.
-func NewHandler() http.Handler {
+// NewHandler returns the handler for NodeRoute or PeerRoute. It runs one collection at a time.
+func NewHandler(route hostapi.Route[Request, Response]) hostapi.Handler {
 	running := make(chan struct{}, 1)
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		maxBytes, err := strconv.Atoi(r.URL.Query().Get("maxBytes"))
-		if err != nil || maxBytes <= 0 {
-			http.Error(w, fmt.Sprintf("maxBytes must be a positive number; at most %d bytes are returned", MaxBytes), http.StatusBadRequest)
-			return
+	return hostapi.Handle(route, func(ctx context.Context, request Request) (Response, error) {
+		if request.MaxBytes <= 0 {
+			return Response{}, hostapi.WithStatus(http.StatusBadRequest, fmt.Errorf("maxBytes must be a positive number; at most %d bytes are returned", MaxBytes))
 		}
 		select {
 		case running <- struct{}{}:
-		case <-r.Context().Done():
-			return
+			defer func() { <-running }()
+			return Response{Files: Collect(ctx, request.MaxBytes)}, nil
+		case <-ctx.Done():
+			return Response{}, ctx.Err()
 		}
-		files := Collect(r.Context(), maxBytes)
-		<-running
-		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(Response{Files: files}) // Writing fails only if the client has disconnected.
 	})
 }

@@ -1,19 +1,23 @@
 package sitepower
 
 import (
-	"encoding/json"
+	"context"
 	"errors"
 	"net/http"
 	"slices"
+
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
-// The routes at which a Sequence is served. Only peers may call them.
-const (
-	NodePath = "/operations/poweroff"
-	PeerPath = "/tripod/v1/poweroff"
+// The routes at which a Sequence is served.
+var (
+	NodeRoute = hostapi.Define[Request, Status](hostapi.Spec{
+		Method: "POST", Path: "/operations/poweroff", Listener: hostapi.KubeletAPI, Caller: hostapi.Peers, MaxRequestBytes: 16 << 10,
+	})
+	PeerRoute = hostapi.Define[Request, Status](hostapi.Spec{
+		Method: "POST", Path: "/tripod/v1/poweroff", Listener: hostapi.PeerAPI, Caller: hostapi.Peers, MaxRequestBytes: 16 << 10,
+	})
 )
-
-const maxRequestBytes = 16 << 10
 
 // Request starts, advances or cancels a host's Sequence.
 type Request struct {
@@ -63,21 +67,10 @@ type Status struct {
 // Active reports whether a power-off is in progress.
 func (s Status) Active() bool { return len(s.IDs) > 0 }
 
-// ServeHTTP applies a posted Request. The caller must have authorized it.
-func (s *Sequence) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if r.Method != http.MethodPost {
-		http.Error(w, "use POST", http.StatusMethodNotAllowed)
-		return
+// Serve handles NodeRoute and PeerRoute.
+func (s *Sequence) Serve(_ context.Context, request Request) (Status, error) {
+	if err := s.Apply(request); err != nil {
+		return Status{}, hostapi.WithStatus(http.StatusBadRequest, err)
 	}
-	var request Request
-	err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequestBytes)).Decode(&request)
-	if err == nil {
-		err = s.Apply(request)
-	}
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
-	}
-	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(s.Status()) // Writing fails only if the client has disconnected.
+	return s.Status(), nil
 }

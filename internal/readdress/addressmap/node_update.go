@@ -1,9 +1,15 @@
 package addressmap
 
-import "net/netip"
+import (
+	"net/netip"
 
-// NodePath is the route of the kubelet API to which the leader posts a NodeUpdate.
-const NodePath = "/operations/readdress"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+)
+
+// NodeRoute tells a node about an address change.
+var NodeRoute = hostapi.Define[NodeUpdate, NodeReply](hostapi.Spec{
+	Method: "POST", Path: "/operations/readdress", Listener: hostapi.KubeletAPI, Caller: hostapi.Peers, MaxRequestBytes: 8 << 20,
+})
 
 // NodeUpdate tells a node about the cluster's address changes. It may be sent any number of times.
 type NodeUpdate struct {

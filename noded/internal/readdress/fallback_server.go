@@ -24,7 +24,7 @@ func NewFallbackServer(update http.Handler, certificate func() (*tls.Certificate
 			switch {
 			case !operationsauth.IsPeer(r.TLS.PeerCertificates, clusterCAs()):
 				http.Error(w, "Unauthorized", http.StatusUnauthorized)
-			case r.Method == http.MethodPost && r.URL.Path == addressmap.NodePath:
+			case r.Method == http.MethodPost && r.URL.Path == addressmap.NodeRoute.Path:
 				update.ServeHTTP(w, r)
 			default:
 				http.Error(w, "this node has lost the address in its noded.yaml: see `controld readdress --help`", http.StatusServiceUnavailable)

@@ -13,9 +13,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
 )
 
-const maxUpdateBytes = 8 << 20
-
-// Handler serves addressmap.NodePath. The caller must admit only peers.
+// Handler serves addressmap.NodeRoute. The caller must admit only peers.
 type Handler struct {
 	ConfigFile string
 	Peers      *peers.Set
@@ -30,9 +28,9 @@ type Handler struct {
 }
 
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	var update addressmap.NodeUpdate
-	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxUpdateBytes)).Decode(&update); err != nil {
-		http.Error(w, "read the address update: "+err.Error(), http.StatusBadRequest)
+	update, err := addressmap.NodeRoute.Decode(r)
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
 	var servers []string

@@ -37,7 +37,7 @@ func TestHandler_SavesPeersBeforeARestart(t *testing.T) {
 		}
 		h := &Handler{Peers: set, Restart: make(chan struct{}, 1), NeedsRestart: func([]string) (bool, error) { return test.restart, nil }}
 		response := httptest.NewRecorder()
-		h.ServeHTTP(response, httptest.NewRequest(http.MethodPost, addressmap.NodePath, strings.NewReader(test.body)))
+		h.ServeHTTP(response, httptest.NewRequest(http.MethodPost, addressmap.NodeRoute.Path, strings.NewReader(test.body)))
 		saved, err := peers.Open(path)
 		if err != nil {
 			t.Fatal(err)
@@ -49,7 +49,7 @@ func TestHandler_SavesPeersBeforeARestart(t *testing.T) {
 }
 
 func TestFallbackServer_RefusesClientsThatAreNotPeers(t *testing.T) {
-	request := httptest.NewRequest(http.MethodPost, "https://node"+addressmap.NodePath, nil)
+	request := httptest.NewRequest(http.MethodPost, "https://node"+addressmap.NodeRoute.Path, nil)
 	response := httptest.NewRecorder()
 	NewFallbackServer(&Handler{}, nil, x509.NewCertPool).Handler.ServeHTTP(response, request)
 	if response.Code != http.StatusUnauthorized {

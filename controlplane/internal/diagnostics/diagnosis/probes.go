@@ -12,6 +12,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/host/hostport"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 // sessionTimeout applies to the start and to the end of a session.
@@ -57,17 +58,17 @@ func (c Coordinator) probe(ctx context.Context, responded []inspectedHost, peerC
 	// A start is not cancelled, so that it cannot arrive after the request that ends its session.
 	forEachNode(context.WithoutCancel(ctx), nodes, sessionTimeout, func(sessionCtx context.Context, n *probedNode) {
 		if n.err = ctx.Err(); n.err == nil {
-			n.err = c.Client.Post(sessionCtx, n.host, doctor.StartPath, request.Session, &n.endpoint)
+			n.endpoint, n.err = hostapi.Call(sessionCtx, c.Target(n.host), doctor.StartRoute, request.Session)
 		}
 	})
 	started := withoutFailed(nodes)
 	assignEndpoints(started)
 	results = append(results, assignLoadBalancers(started, balancers, responded)...)
 	forEachNode(ctx, started, hostTimeout, func(ctx context.Context, n *probedNode) {
-		n.err = c.Client.Post(ctx, n.host, doctor.ProbePath, n.request, &n.response)
+		n.response, n.err = hostapi.Call(ctx, c.Target(n.host), doctor.ProbeRoute, n.request)
 	})
 	forEachNode(context.WithoutCancel(ctx), started, sessionTimeout, func(ctx context.Context, n *probedNode) {
-		_ = c.Client.Post(ctx, n.host, doctor.FinishPath, request.Session, &n.finish) // Otherwise the session expires.
+		n.finish, _ = hostapi.Call(ctx, c.Target(n.host), doctor.FinishRoute, request.Session) // Otherwise the session expires.
 	})
 	for _, n := range nodes {
 		results = append(results, n.results()...)

@@ -12,6 +12,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 const (
@@ -95,7 +96,7 @@ func checkResponses(hosts []inspectedHost) (results []health.Result) {
 		case h.Err == nil:
 			results = append(results, health.CheckHosts.Pass(""))
 			continue
-		case errors.Is(h.Err, hostclient.ErrUnsupported):
+		case errors.Is(h.Err, hostapi.ErrUnsupported):
 			reason = h.Err.Error()
 			results = append(results, health.CheckHosts.Pass(""))
 		case lacksAddress && isSilence(h.Err):

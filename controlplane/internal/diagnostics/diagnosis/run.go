@@ -16,6 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 	"github.com/tripod-cluster/tripod/supply"
 )
@@ -26,15 +27,10 @@ const (
 	inspectConcurrency = 256
 )
 
-// Client is the part of hostclient.Client that a run uses.
-type Client interface {
-	Post(ctx context.Context, host hostclient.Host, path string, in, out any) error
-}
-
 // Coordinator holds the dependencies of a run.
 type Coordinator struct {
 	Hosts  func(context.Context) (hostclient.Hosts, error)
-	Client Client
+	Target hostclient.TargetFunc
 	// InspectSelf inspects this peer, which may have no API port without a quorum.
 	InspectSelf func(context.Context) doctor.Inspection
 	// API is nil if this peer's API server has not started.
@@ -117,9 +113,9 @@ func (c Coordinator) inspect(ctx context.Context, hosts []hostclient.Host) []ins
 			connected.Store(true)
 			i.Inspection, err = c.inspectSelf(ctx)
 		case host.Role == hostclient.RolePeer:
-			err = c.Client.Post(ctx, host, doctor.PeerPath, struct{}{}, &i.Inspection)
+			i.Inspection, err = hostapi.Call(ctx, c.Target(host), doctor.InspectPeerRoute, hostapi.None{})
 		default:
-			err = c.Client.Post(ctx, host, doctor.InspectPath, struct{}{}, &i.Inspection)
+			i.Inspection, err = hostapi.Call(ctx, c.Target(host), doctor.InspectNodeRoute, hostapi.None{})
 		}
 		i.received, i.connected, i.Results = time.Now(), connected.Load(), acceptResults(host, i.Results)
 		return i, err

@@ -3,6 +3,7 @@ package diagnosis
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"net/netip"
 	"slices"
 	"sync"
@@ -16,6 +17,8 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/hostapi/hostapitest"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
 
@@ -44,7 +47,35 @@ func newFakeCluster(nodes int) *fakeCluster {
 	return c
 }
 
-func (c *fakeCluster) Post(ctx context.Context, host hostclient.Host, path string, in, out any) error {
+type fakeHost struct {
+	cluster *fakeCluster
+	host    hostclient.Host
+}
+
+func (c *fakeCluster) target(host hostclient.Host) hostapi.Target { return fakeHost{c, host} }
+
+func (h fakeHost) Send(route hostapi.Spec, r *http.Request) (*http.Response, error) {
+	switch route.Path {
+	case doctor.StartRoute.Path:
+		return serve(h, doctor.StartRoute, r)
+	case doctor.ProbeRoute.Path:
+		return serve(h, doctor.ProbeRoute, r)
+	case doctor.FinishRoute.Path:
+		return serve(h, doctor.FinishRoute, r)
+	case doctor.InspectPeerRoute.Path:
+		return serve(h, doctor.InspectPeerRoute, r)
+	}
+	return serve(h, doctor.InspectNodeRoute, r)
+}
+
+func serve[In, Out any](h fakeHost, route hostapi.Route[In, Out], r *http.Request) (*http.Response, error) {
+	return hostapitest.Func[In, Out](func(ctx context.Context, path string, in In) (out Out, err error) {
+		err = h.cluster.respond(ctx, h.host, path, in, &out)
+		return out, err
+	}).Send(route.Spec, r)
+}
+
+func (c *fakeCluster) respond(ctx context.Context, host hostclient.Host, path string, in, out any) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -69,7 +100,7 @@ func (c *fakeCluster) Post(ctx context.Context, host hostclient.Host, path strin
 
 func (c *fakeCluster) run(ctx context.Context, nodes ...string) (doctor.Report, error) {
 	return Coordinator{
-		Client: c, HasQuorum: func(context.Context) bool { return true },
+		Target: c.target, HasQuorum: func(context.Context) bool { return true },
 		Hosts: func(context.Context) (hostclient.Hosts, error) { return c.hosts, nil },
 	}.Run(ctx, doctor.Options{Nodes: nodes})
 }
@@ -110,7 +141,7 @@ func TestRun_BlamesOnlyTheFaultyHost(t *testing.T) {
 		"silent host":     {failHost("h1", syscall.EHOSTUNREACH, peer, node), []string{"host-unreachable h1"}},
 		"blocked port":    {failHost("h1", context.DeadlineExceeded, node), []string{"daemon-unreachable h1"}},
 		"stopped daemon":  {failHost("h4", syscall.ECONNREFUSED, node), []string{"daemon-unreachable h4"}},
-		"earlier release": {failHost("h1", hostclient.ErrUnsupported, peer, node), nil},
+		"earlier release": {failHost("h1", hostapi.ErrUnsupported, peer, node), nil},
 		"small MTU":       {limitPacketsTo(3, 1400), []string{"mtu-mismatch h3"}},
 		"firewall":        {limitPacketsTo(3, 0), []string{"pod-traffic-blocked h3", "firewall-rule-suspected h3"}},
 		"slow response":   {changeInspection("h1", func(*doctor.Inspection) { time.Sleep(15 * time.Second) }), nil},
@@ -146,10 +177,10 @@ func TestRun_Samples5000Nodes(t *testing.T) {
 	if err != nil || len(report.Findings) > 0 {
 		t.Fatalf("got %+v and the error %v, want no findings", report.Findings, err)
 	}
-	if got := c.calls[doctor.InspectPath]; len(got) != 4999 || slices.Contains(got, "h9") {
+	if got := c.calls[doctor.InspectNodeRoute.Path]; len(got) != 4999 || slices.Contains(got, "h9") {
 		t.Errorf("got %d inspected nodes, want all except the one that is switched off", len(got))
 	}
-	if got := c.calls[doctor.ProbePath]; len(got) != doctor.MaxProbedNodes || !slices.Contains(got, "h4321") {
+	if got := c.calls[doctor.ProbeRoute.Path]; len(got) != doctor.MaxProbedNodes || !slices.Contains(got, "h4321") {
 		t.Errorf("got probes on %q, want %d nodes with h4321", got, doctor.MaxProbedNodes)
 	}
 	if got := report.Checks[slices.Index(health.PhaseDoctor.Checks(), health.CheckPodNetwork)]; got.Passed != 450 || got.Skipped != 4949 {
@@ -176,7 +207,7 @@ func TestRun_EndsWhenThisPeerHangs(t *testing.T) {
 		c := newFakeCluster(3)
 		c.hosts.Peers[0].Self = true
 		report, err := Coordinator{
-			Client: c, HasQuorum: func(context.Context) bool { return true },
+			Target: c.target, HasQuorum: func(context.Context) bool { return true },
 			Hosts: func(context.Context) (hostclient.Hosts, error) { return c.hosts, nil },
 			InspectSelf: func(context.Context) doctor.Inspection {
 				<-t.Context().Done()
@@ -199,7 +230,7 @@ func TestRun_FinishesSessionsWhenCancelled(t *testing.T) {
 		}
 		return nil
 	}
-	if _, err := c.run(ctx); err == nil || len(c.calls[doctor.FinishPath]) != 3 {
+	if _, err := c.run(ctx); err == nil || len(c.calls[doctor.FinishRoute.Path]) != 3 {
 		t.Errorf("got the error %v and the calls %v, want an error and three finished sessions", err, c.calls)
 	}
 }

@@ -4,8 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -18,30 +16,27 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/hostdiagnostics"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 const (
 	// Path is the admin socket's route for the page.
 	Path = "/v1/report"
-	// TimelinePath is where a peer reads the timeline.History of another peer.
-	TimelinePath = "/tripod/v1/timeline"
 
 	collectTimeout         = 30 * time.Second
-	maxHistoryBytes        = 64 << 20
-	maxNodeWarningBytes    = 512 << 10
 	maxNodeWarningsPerCode = 10
 	maxWarningsPerNode     = 50
 )
 
-// HostClient is what Collector needs from hostclient.Client.
-type HostClient interface {
-	Do(ctx context.Context, host hostclient.Host, method, path string, in any) (*http.Response, error)
-}
+// TimelineRoute returns a peer's history to another peer.
+var TimelineRoute = hostapi.Define[hostapi.None, timeline.History](hostapi.Spec{
+	Path: "/tripod/v1/timeline", Listener: hostapi.PeerAPI, Caller: hostapi.Peers, MaxResponseBytes: 64 << 20,
+})
 
 // Collector gathers the parts of a report that other hosts have.
 type Collector struct {
 	Hosts  hostclient.Hosts
-	Client HostClient
+	Target hostclient.TargetFunc
 	// LocalHistory returns this peer's timeline.
 	LocalHistory func() timeline.History
 	// Kube is nil while the API server is not running. Pods are then unknown too.
@@ -70,7 +65,7 @@ func (c Collector) Complete(ctx context.Context, in *Input) {
 func (c Collector) addHistories(ctx context.Context, in *Input) (gaps []string) {
 	in.Histories = map[string]timeline.History{in.Status.Name: c.LocalHistory()}
 	others := slices.DeleteFunc(slices.Clone(c.Hosts.Peers), func(h hostclient.Host) bool { return h.Self })
-	for _, result := range getAll[timeline.History](ctx, c.Client, others, TimelinePath, maxHistoryBytes) {
+	for _, result := range getAll(ctx, c.Target, others, TimelineRoute) {
 		if result.Err != nil {
 			gaps = append(gaps, fmt.Sprintf("The charts of peer %s, and the changes made through it, are missing: %v", result.Host.Name, result.Err))
 		} else {
@@ -95,7 +90,7 @@ func (c Collector) addNodeWarnings(ctx context.Context, in *Input) (gaps []strin
 		knownToPeer[occurrence{w.Code, w.Host}] = true
 	}
 	var failures []string
-	for _, result := range getAll[[]health.Warning](ctx, c.Client, running, hostdiagnostics.WarningsPath, maxNodeWarningBytes) {
+	for _, result := range getAll(ctx, c.Target, running, hostdiagnostics.WarningsRoute) {
 		if result.Err != nil {
 			failures = append(failures, fmt.Sprintf("%s: %v", result.Host.Name, result.Err))
 			continue
@@ -142,14 +137,8 @@ func (c Collector) addUsage(ctx context.Context, in *Input) (gaps []string) {
 	return nil
 }
 
-func getAll[T any](ctx context.Context, client HostClient, hosts []hostclient.Host, path string, maxBytes int64) []hostclient.Result[T] {
-	return hostclient.FanOut(ctx, hosts, hostclient.Limits{}, func(ctx context.Context, host hostclient.Host) (value T, err error) {
-		response, err := client.Do(ctx, host, http.MethodGet, path, nil)
-		if err != nil {
-			return value, err
-		}
-		defer response.Body.Close()
-		err = json.NewDecoder(io.LimitReader(response.Body, maxBytes)).Decode(&value)
-		return value, err
+func getAll[T any](ctx context.Context, target hostclient.TargetFunc, hosts []hostclient.Host, route hostapi.Route[hostapi.None, T]) []hostclient.Result[T] {
+	return hostclient.FanOut(ctx, hosts, hostclient.Limits{}, func(ctx context.Context, host hostclient.Host) (T, error) {
+		return hostapi.Call(ctx, target(host), route, hostapi.None{})
 	})
 }

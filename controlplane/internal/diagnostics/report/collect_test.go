@@ -1,27 +1,32 @@
 package report
 
 import (
-	"context"
 	"io"
 	"net/http"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/timeline"
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/hostdiagnostics"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 // fakeHosts holds the response bodies by host name and path.
 type fakeHosts map[string]string
 
-func (f fakeHosts) Do(_ context.Context, host hostclient.Host, _, path string, _ any) (*http.Response, error) {
-	if body, ok := f[host.Name+path]; ok {
-		return &http.Response{Body: io.NopCloser(strings.NewReader(body))}, nil
+func (f fakeHosts) target(host hostclient.Host) hostapi.Target {
+	return hostapi.Endpoint{Client: &http.Client{Transport: f}, URL: "https://" + host.Name}
+}
+
+func (f fakeHosts) RoundTrip(r *http.Request) (*http.Response, error) {
+	if body, ok := f[r.URL.Host+r.URL.Path]; ok {
+		return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(strings.NewReader(body))}, nil
 	}
-	return nil, hostclient.ErrUnreachable
+	return nil, syscall.ECONNREFUSED
 }
 
 func TestCollector_ListsWhatIsMissing(t *testing.T) {
@@ -30,12 +35,12 @@ func TestCollector_ListsWhatIsMissing(t *testing.T) {
 	Collector{
 		Hosts:        hostclient.Hosts{Peers: []hostclient.Host{{Name: "host1", Self: true}, {Name: "host2"}, {Name: "host3"}}, Nodes: hostclient.Nodes(site.Nodes)},
 		LocalHistory: func() timeline.History { return timeline.History{} },
-		Client: fakeHosts{
-			"host2" + TimelinePath:                 `{"entries":[{"kind":"oom"}]}`,
-			"host1" + hostdiagnostics.WarningsPath: `[{"code":"quorum-lost"},{"code":"new-code","host":"host5"}]`,
-			"host2" + hostdiagnostics.WarningsPath: `null`,
-			"host4" + hostdiagnostics.WarningsPath: `[{"code":`,
-		},
+		Target: fakeHosts{
+			"host2" + TimelineRoute.Path:                 `{"entries":[{"kind":"oom"}]}`,
+			"host1" + hostdiagnostics.WarningsRoute.Path: `[{"code":"quorum-lost"},{"code":"new-code","host":"host5"}]`,
+			"host2" + hostdiagnostics.WarningsRoute.Path: `null`,
+			"host4" + hostdiagnostics.WarningsRoute.Path: `[{"code":`,
+		}.target,
 	}.Complete(t.Context(), &in)
 
 	if want := []health.Warning{{Code: health.QuorumLost}, {Code: "new-code", Host: "host1"}}; !slices.Equal(in.Warnings, want) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http"
 	"strings"
 	"time"
 
@@ -35,11 +34,6 @@ type Options struct {
 	Progress io.Writer
 }
 
-// HostClient is the part of hostclient.Client that this package uses.
-type HostClient interface {
-	Do(ctx context.Context, host hostclient.Host, method, path string, in any) (*http.Response, error)
-}
-
 // Sources are the inputs of a bundle.
 type Sources struct {
 	Config peer.Config
@@ -50,7 +44,7 @@ type Sources struct {
 	Origin string
 	// SkipNodes is set in a test restore, whose Nodes belong to another cluster.
 	SkipNodes    bool
-	Client       HostClient
+	Target       hostclient.TargetFunc
 	CollectLocal func(ctx context.Context, maxBytes int) []hostdiagnostics.File
 	// Report returns the redacted HTML page.
 	Report func(ctx context.Context, nodes []*corev1.Node, redactor *redact.Redactor) ([]byte, error)

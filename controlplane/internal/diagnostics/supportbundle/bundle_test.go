@@ -5,12 +5,9 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
-	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -22,6 +19,8 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/hostdiagnostics"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/redact"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/hostapi/hostapitest"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -60,12 +59,18 @@ func fullJournal(_ context.Context, maxBytes int) []hostdiagnostics.File {
 	return []hostdiagnostics.File{{Name: "journal/noded.log", Content: bytes.Repeat([]byte(line), maxBytes/len(line)), Truncated: true}, {Name: "noded/status.txt"}}
 }
 
-func (c *fakeCluster) Do(ctx context.Context, host hostclient.Host, _, path string, _ any) (*http.Response, error) {
-	maxBytes, _ := strconv.Atoi(path[strings.Index(path, "=")+1:])
+func fakeTarget(host hostclient.Host) hostapi.Target {
+	return hostapitest.Func[hostdiagnostics.Request, hostdiagnostics.Response](func(ctx context.Context, _ string, r hostdiagnostics.Request) (hostdiagnostics.Response, error) {
+		files, err := filesOfHost(ctx, host, r.MaxBytes)
+		return hostdiagnostics.Response{Files: files}, err
+	})
+}
+
+func filesOfHost(ctx context.Context, host hostclient.Host, maxBytes int) ([]hostdiagnostics.File, error) {
 	files := fullJournal(ctx, maxBytes)
 	switch {
 	case host.Name == "down", host.Name == "peer2" && host.Role == hostclient.RoleNode:
-		return nil, hostclient.ErrUnreachable
+		return nil, hostapi.ErrUnreachable
 	case host.Name == "hangs":
 		<-ctx.Done()
 		return nil, ctx.Err()
@@ -74,8 +79,7 @@ func (c *fakeCluster) Do(ctx context.Context, host hostclient.Host, _, path stri
 	case host.Name == "bad-path":
 		files[0].Name = "../peer1/journal/noded.log"
 	}
-	body, err := json.Marshal(hostdiagnostics.Response{Files: files})
-	return &http.Response{Body: io.NopCloser(bytes.NewReader(body))}, err
+	return files, nil
 }
 
 func (c *fakeCluster) objects() *ObjectReader {
@@ -85,7 +89,7 @@ func (c *fakeCluster) objects() *ObjectReader {
 func (c *fakeCluster) write(ctx context.Context, w io.Writer) error {
 	_, err := Write(ctx, w, Sources{
 		Peers:   []hostclient.Host{{Role: hostclient.RolePeer, Name: "peer1", Self: true}, {Role: hostclient.RolePeer, Name: "peer2"}},
-		Objects: c.objects(), Client: c, CollectLocal: fullJournal,
+		Objects: c.objects(), Target: fakeTarget, CollectLocal: fullJournal,
 		Report: func(context.Context, []*corev1.Node, *redact.Redactor) ([]byte, error) { return []byte("<html>"), nil },
 	}, c.options)
 	return err

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"regexp"
 	"strings"
 	"sync"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/hostdiagnostics"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 const (
@@ -87,11 +87,11 @@ func (c *collector) addHost(ctx context.Context, t target) error {
 func (c *collector) fetch(ctx context.Context, host hostclient.Host, maxBytes int) ([]hostdiagnostics.File, error) {
 	ctx, cancel := context.WithTimeout(ctx, hostdiagnostics.Timeout+20*time.Second)
 	defer cancel()
-	path := hostdiagnostics.NodePath
+	route := hostdiagnostics.NodeRoute
 	if host.Role == hostclient.RolePeer {
-		path = hostdiagnostics.PeerPath
+		route = hostdiagnostics.PeerRoute
 	}
-	response, err := c.Client.Do(ctx, host, http.MethodGet, fmt.Sprintf("%s?maxBytes=%d", path, maxBytes), nil)
+	response, err := hostapi.Open(ctx, c.Target(host), route, hostdiagnostics.Request{MaxBytes: maxBytes})
 	if err != nil {
 		return nil, err
 	}

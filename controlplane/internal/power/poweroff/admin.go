@@ -13,6 +13,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 	"github.com/tripod-cluster/tripod/internal/power/sitepower"
 )
@@ -91,7 +92,7 @@ func (m *Manager) probeHosts(ctx context.Context, hosts []host) (notes []string)
 	}
 	var old, silent []string
 	for _, r := range hostclient.FanOut(ctx, endpoints, hostclient.Limits{Concurrency: 256}, probe) {
-		if errors.Is(r.Err, hostclient.ErrUnsupported) {
+		if errors.Is(r.Err, hostapi.ErrUnsupported) {
 			old = append(old, r.Host.Name)
 		} else if r.Err != nil {
 			silent = append(silent, r.Host.Name)
@@ -161,18 +162,18 @@ func (m *Manager) cancel(ctx context.Context) (result peer.PoweroffCancellation,
 	}
 	others := cancellationTargets(hosts)
 	presumedOff := func(h hostclient.Host, err error) bool {
-		return errors.Is(err, hostclient.ErrUnreachable) && (poweringOn || h.Node != nil && machine.OffOnPurpose(h.Node))
+		return errors.Is(err, hostapi.ErrUnreachable) && (poweringOn || h.Node != nil && machine.OffOnPurpose(h.Node))
 	}
 	send := func(ctx context.Context, h hostclient.Host) (_ struct{}, err error) {
 		for range cancelAttempts {
-			if _, err = post(ctx, m.cfg, h, request); !errors.Is(err, hostclient.ErrUnreachable) || presumedOff(h, err) || !sitepower.Sleep(ctx, time.Second) {
+			if _, err = post(ctx, m.cfg, h, request); !errors.Is(err, hostapi.ErrUnreachable) || presumedOff(h, err) || !sitepower.Sleep(ctx, time.Second) {
 				break
 			}
 		}
 		return struct{}{}, err
 	}
 	for _, r := range hostclient.FanOut(ctx, others, hostclient.Limits{Concurrency: 256}, send) {
-		if r.Err != nil && !presumedOff(r.Host, r.Err) && !errors.Is(r.Err, hostclient.ErrUnsupported) {
+		if r.Err != nil && !presumedOff(r.Host, r.Err) && !errors.Is(r.Err, hostapi.ErrUnsupported) {
 			result.Problems = append(result.Problems, fmt.Sprintf("%s %s did not confirm the cancellation (%v): if it is running, repeat this command", r.Host.Role, r.Host.Name, r.Err))
 		}
 	}

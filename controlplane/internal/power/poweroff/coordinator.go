@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/power/sitepower"
 )
 
@@ -114,7 +115,7 @@ func (c *coordinator) follow(ctx context.Context, p *participant, d *daemon, spa
 		}
 		if err := c.send(ctx, p, d); err == nil {
 			knownDeadline = deadline
-		} else if errors.Is(err, hostclient.ErrUnsupported) || d.status.Phase >= sitepower.Nodes && !p.isPeer() {
+		} else if errors.Is(err, hostapi.ErrUnsupported) || d.status.Phase >= sitepower.Nodes && !p.isPeer() {
 			return // In the second case the host is off, and must stay on if it is started again.
 		}
 	}
@@ -148,18 +149,17 @@ func (c *coordinator) send(ctx context.Context, p *participant, d *daemon) error
 func post(ctx context.Context, cfg Config, to hostclient.Host, request sitepower.Request) (status sitepower.Status, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	path := sitepower.NodePath
+	route := sitepower.NodeRoute
 	if to.Role == hostclient.RolePeer {
-		path = sitepower.PeerPath
+		route = sitepower.PeerRoute
 	}
-	err = cfg.Post(ctx, to, path, request, &status)
-	return status, err
+	return hostapi.Call(ctx, cfg.Target(to), route, request)
 }
 
 // completed reports whether a phase need not wait for the daemon. A node has powered off when it no longer responds.
 func (d *daemon) completed(phase sitepower.Phase, p *participant) bool {
 	switch {
-	case d.err != nil && (!p.isUp() || errors.Is(d.err, hostclient.ErrUnsupported) || time.Since(d.failingSince) >= unreachableAfter):
+	case d.err != nil && (!p.isUp() || errors.Is(d.err, hostapi.ErrUnsupported) || time.Since(d.failingSince) >= unreachableAfter):
 		return true
 	case phase >= sitepower.Nodes && !p.isPeer():
 		return d.err != nil && d.status.Phase >= sitepower.Nodes
@@ -215,7 +215,7 @@ func (c *coordinator) problems() (problems []string) {
 	for _, p := range c.hosts {
 		if !p.powersItselfOff() {
 			if !p.shutDownByBMC && !p.isKnownOff() {
-				cause := cmp.Or(p.bmcErr, p.daemons[0].err, hostclient.ErrUnreachable)
+				cause := cmp.Or(p.bmcErr, p.daemons[0].err, hostapi.ErrUnreachable)
 				problems = append(problems, fmt.Sprintf("%s may still be on (%v): run `systemctl poweroff` there", p.name, cause))
 			}
 			continue

@@ -40,7 +40,7 @@ type Config struct {
 	// Voters returns, by name, whether each voting peer is up.
 	Voters    func(context.Context) map[string]bool
 	ListHosts func(context.Context) (hostclient.Hosts, error)
-	Post      func(ctx context.Context, host hostclient.Host, path string, in, out any) error
+	Target    hostclient.TargetFunc
 	// Power and Pods return an error until this peer's API server is ready.
 	Power     func() (*power.Hosts, error)
 	Pods      func() ([]*corev1.Pod, error)

@@ -17,6 +17,8 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/hostapi/hostapitest"
 	"github.com/tripod-cluster/tripod/internal/power"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 	"github.com/tripod-cluster/tripod/internal/power/sitepower"
@@ -47,21 +49,27 @@ func testConfig(t *testing.T, nodes ...*corev1.Node) Config {
 		ListHosts: func(context.Context) (hostclient.Hosts, error) {
 			return hostclient.Hosts{Peers: []hostclient.Host{{Name: "self", Self: true}}, Nodes: hostclient.Nodes(nodes)}, nil
 		},
-		Post: func(ctx context.Context, h hostclient.Host, _ string, in, out any) error {
+		Target: fakeHosts(func(ctx context.Context, h hostclient.Host, request sitepower.Request) (sitepower.Status, error) {
 			if _, isOff := off.Load(h.Name); isOff || h.Name == "dead" {
 				<-ctx.Done()
-				return hostclient.ErrUnreachable
+				return sitepower.Status{}, hostapi.ErrUnreachable
 			}
 			if h.Name == "old" {
-				return hostclient.ErrUnsupported
+				return sitepower.Status{}, hostapi.ErrUnsupported
 			}
-			request := in.(sitepower.Request)
 			if request.Phase >= sitepower.Nodes {
 				off.Store(h.Name, true)
 			}
-			*out.(*sitepower.Status) = sitepower.Status{IDs: request.IDs, Phase: request.Phase, Next: request.Phase + 1}
-			return nil
-		},
+			return sitepower.Status{IDs: request.IDs, Phase: request.Phase, Next: request.Phase + 1}, nil
+		}),
+	}
+}
+
+func fakeHosts(respond func(context.Context, hostclient.Host, sitepower.Request) (sitepower.Status, error)) hostclient.TargetFunc {
+	return func(h hostclient.Host) hostapi.Target {
+		return hostapitest.Func[sitepower.Request, sitepower.Status](func(ctx context.Context, _ string, request sitepower.Request) (sitepower.Status, error) {
+			return respond(ctx, h, request)
+		})
 	}
 }
 
@@ -217,13 +225,13 @@ func TestCancel_ReachesARunningHostThatIsMarkedAsOff(t *testing.T) {
 		dead.Spec.Taints = starting.Spec.Taints
 		cfg := testConfig(t, starting, dead)
 		var cancelled atomic.Bool
-		respond := cfg.Post
-		cfg.Post = func(ctx context.Context, h hostclient.Host, path string, in, out any) error {
-			if h.Name == starting.Name && in.(sitepower.Request).Cancel {
+		target := cfg.Target
+		cfg.Target = fakeHosts(func(ctx context.Context, h hostclient.Host, request sitepower.Request) (sitepower.Status, error) {
+			if h.Name == starting.Name && request.Cancel {
 				cancelled.Store(true)
 			}
-			return respond(ctx, h, path, in, out)
-		}
+			return hostapi.Call(ctx, target(h), sitepower.NodeRoute, request)
+		})
 		runManager(t, cfg, func(m *Manager) {
 			_, err := m.start(t.Context(), peer.PoweroffRequest{Deadline: time.Hour})
 			must(t, err)

@@ -2,7 +2,6 @@ package cis
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"maps"
@@ -18,8 +17,9 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -127,23 +127,21 @@ func (a *Auditor) inspectHosts(ctx context.Context, c *clusterState, nodes []*co
 	if err != nil {
 		return err
 	}
-	kubeletClient, err := tls.LoadX509KeyPair(a.PKI.KubeletClient().Cert, a.PKI.KubeletClient().Key)
-	if err != nil {
-		return fmt.Errorf("load the client certificate for nodes: %w", err)
-	}
+	client := hostclient.New(a.PKI)
+	defer client.Peers.CloseIdleConnections()
 	var group errgroup.Group
 	group.SetLimit(concurrentHosts)
 	c.peers, c.nodes = make([]host[PeerState], len(a.Peers)), make([]host[nodeState], len(nodes))
 	for n, name := range slices.Sorted(maps.Keys(a.Peers)) {
 		group.Go(func() error {
-			state, err := a.fetchPeerState(ctx, a.Peers[name])
+			state, err := fetchPeerState(ctx, client, a.Peers[name])
 			c.peers[n] = host[PeerState]{name, state, err}
 			return ctx.Err()
 		})
 	}
 	for n, node := range nodes {
 		group.Go(func() error {
-			state, err := inspectNode(ctx, node, kubeletClient, credentials)
+			state, err := inspectNode(ctx, client, hostclient.ForNode(node), credentials)
 			c.nodes[n] = host[nodeState]{node.Name, state, err}
 			return ctx.Err()
 		})
@@ -151,14 +149,11 @@ func (a *Auditor) inspectHosts(ctx context.Context, c *clusterState, nodes []*co
 	return group.Wait()
 }
 
-func (a *Auditor) fetchPeerState(ctx context.Context, urls []string) (*PeerState, error) {
+func fetchPeerState(ctx context.Context, client *hostclient.Client, urls []string) (*PeerState, error) {
 	if len(urls) == 0 {
 		return nil, errors.New("the peer has not published an API address")
 	}
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	client := peerhttp.NewClient(a.PKI)
-	defer client.CloseIdleConnections()
-	state := &PeerState{}
-	return state, peerhttp.Get(ctx, client, urls[0]+Path, state)
+	return hostapi.Call(ctx, hostapi.Endpoint{Client: client.Peers, URL: urls[0]}, PeerRoute, hostapi.None{})
 }

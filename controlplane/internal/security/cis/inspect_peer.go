@@ -26,12 +26,13 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/evidence"
 	"github.com/tripod-cluster/tripod/internal/host/hostport"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// Path is the route of the API port at which a peer serves its PeerState to the other peers.
-const Path = "/tripod/v1/cis"
+// PeerRoute returns a peer's state to the peer that runs an audit.
+var PeerRoute = hostapi.Define[hostapi.None, *PeerState](hostapi.Spec{Path: "/tripod/v1/cis", Listener: hostapi.PeerAPI, Caller: hostapi.Authorized})
 
 // PeerState is what a peer observes about itself. It holds no secrets.
 type PeerState struct {

@@ -15,6 +15,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/evidence"
 	"github.com/tripod-cluster/tripod/pki"
 )
@@ -31,6 +32,11 @@ func startServer(t *testing.T, config *tls.Config, handler http.HandlerFunc) (*h
 	t.Helper()
 	ca, err := pki.NewAuthority("test", time.Now())
 	must(t, err)
+	return startServerWithCA(t, ca, config, handler)
+}
+
+func startServerWithCA(t *testing.T, ca *pki.Authority, config *tls.Config, handler http.HandlerFunc) (*httptest.Server, endpoint) {
+	t.Helper()
 	cert, key, err := ca.Issue(pki.Leaf{CommonName: "system:node:n1", Server: true, IPs: []net.IP{net.IPv4(127, 0, 0, 1)}}, time.Now())
 	must(t, err)
 	pair, err := tls.X509KeyPair(cert, key)
@@ -78,13 +84,23 @@ func TestVerifyRefused_UnknownCA(t *testing.T) {
 }
 
 func TestInspectNode(t *testing.T) {
+	dir := pki.Dir(t.TempDir())
+	bundle, err := pki.NewBundle(time.Now())
+	must(t, err)
+	must(t, bundle.Write(dir))
+	ca, err := dir.Authority()
+	must(t, err)
+	cert, key, err := ca.Issue(pki.Leaf{CommonName: "kube-apiserver-kubelet-client", Client: true}, time.Now())
+	must(t, err)
+	must(t, pki.WriteFile(dir.KubeletClient().Cert, cert, 0o600))
+	must(t, pki.WriteFile(dir.KubeletClient().Key, key, 0o600))
 	for _, tc := range []struct {
 		name      string
 		status    int
 		wantError string
-	}{{"n1", 200, ""}, {"n2", 200, "not this node"}, {"n1", 404, "upgrade noded"}, {"n1", 302, "302"}} {
-		server, e := startServer(t, &tls.Config{}, func(w http.ResponseWriter, r *http.Request) {
-			if r.URL.Path != evidence.NodePath {
+	}{{"n1", 200, ""}, {"n2", 200, "not node n2"}, {"n1", 404, "upgrade noded"}, {"n1", 302, "302"}} {
+		server, e := startServerWithCA(t, ca, &tls.Config{}, func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path != evidence.NodeRoute.Path {
 				w.WriteHeader(http.StatusUnauthorized)
 				return
 			}
@@ -96,7 +112,7 @@ func TestInspectNode(t *testing.T) {
 		node.Name = tc.name
 		node.Status.Addresses = []corev1.NodeAddress{{Type: corev1.NodeInternalIP, Address: e.serverName}}
 		node.Status.DaemonEndpoints.KubeletEndpoint.Port = int32(server.Listener.Addr().(*net.TCPAddr).Port)
-		state, err := inspectNode(t.Context(), node, tls.Certificate{}, probeCredentials{roots: e.roots})
+		state, err := inspectNode(t.Context(), hostclient.New(dir), hostclient.ForNode(node), probeCredentials{roots: e.roots})
 		if tc.wantError != "" {
 			if err == nil || !strings.Contains(err.Error(), tc.wantError) {
 				t.Errorf("got the error %v, want %q", err, tc.wantError)

@@ -10,7 +10,6 @@ package nodeprobe
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -25,12 +24,12 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/nodeagent/network"
 )
 
 const (
-	maxSessions     = 4
-	maxRequestBytes = 1 << 20
+	maxSessions = 4
 )
 
 // PodNetwork is the part of network.Network that the probes use.
@@ -62,7 +61,7 @@ type Config struct {
 	Log      *slog.Logger
 }
 
-// Prober serves the routes below doctor.NodePath. It is safe for concurrent use.
+// Prober serves a node's routes for `controld doctor`. It is safe for concurrent use.
 type Prober struct {
 	cfg Config
 	// volumeProbes lets overlapping runs share the one test volume of a pool.
@@ -101,30 +100,13 @@ func (p *Prober) Run(ctx context.Context) {
 	}
 }
 
-// Handler returns the handler for doctor.NodePath.
-func (p *Prober) Handler() http.Handler {
-	mux := http.NewServeMux()
-	mux.Handle("POST "+doctor.InspectPath, jsonHandler(func(ctx context.Context, _ struct{}) (doctor.Inspection, error) { return p.cfg.Inspect(ctx), nil }))
-	mux.Handle("POST "+doctor.StartPath, jsonHandler(p.start))
-	mux.Handle("POST "+doctor.ProbePath, jsonHandler(p.probe))
-	mux.Handle("POST "+doctor.FinishPath, jsonHandler(p.finish))
-	return mux
-}
-
-func jsonHandler[In, Out any](serve func(context.Context, In) (Out, error)) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		var in In
-		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequestBytes)).Decode(&in); err != nil {
-			http.Error(w, "invalid request: "+err.Error(), http.StatusBadRequest)
-			return
-		}
-		out, err := serve(r.Context(), in)
-		if err != nil {
-			http.Error(w, err.Error(), http.StatusConflict)
-			return
-		}
-		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(out) // Writing fails only if the peer has disconnected.
+// Routes returns the handlers for the kubelet API.
+func (p *Prober) Routes() []hostapi.Handler {
+	return []hostapi.Handler{
+		hostapi.Handle(doctor.InspectNodeRoute, func(ctx context.Context, _ hostapi.None) (doctor.Inspection, error) { return p.cfg.Inspect(ctx), nil }),
+		hostapi.Handle(doctor.StartRoute, p.start),
+		hostapi.Handle(doctor.ProbeRoute, p.probe),
+		hostapi.Handle(doctor.FinishRoute, p.finish),
 	}
 }
 

@@ -13,6 +13,8 @@ import (
 	"strings"
 
 	"github.com/godbus/dbus/v5"
+
+	"github.com/tripod-cluster/tripod/internal/power/sitepower"
 )
 
 type handler struct {
@@ -22,21 +24,20 @@ type handler struct {
 	log        *slog.Logger
 }
 
-// NewHandler returns the handler of the kubelet API's POST /poweroff. The parameter bootID must be the host's current
-// boot ID, and mac the address of one of its interfaces. A 4xx status means that the host stays on.
+// NewHandler returns the handler of sitepower.ShutdownRoute.
 func NewHandler(log *slog.Logger) http.Handler {
 	return &handler{bootIDPath: "/proc/sys/kernel/random/boot_id", enableWake: EnableWakeOnLAN, shutDown: shutDown, log: log}
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	bootID := r.URL.Query().Get("bootID")
-	mac, err := net.ParseMAC(r.URL.Query().Get("mac"))
-	if err != nil || bootID == "" {
+	request, decodeErr := sitepower.ShutdownRoute.Decode(r)
+	mac, err := net.ParseMAC(request.MAC)
+	if decodeErr != nil || err != nil || request.BootID == "" {
 		http.Error(w, "the parameters bootID and mac are required", http.StatusBadRequest)
 		return
 	}
 	// The shutdown may close the connection before logind's answer has been read.
-	if err := h.powerOff(context.WithoutCancel(r.Context()), bootID, mac); err != nil {
+	if err := h.powerOff(context.WithoutCancel(r.Context()), request.BootID, mac); err != nil {
 		http.Error(w, err.Error(), http.StatusConflict)
 		return
 	}

@@ -10,28 +10,12 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/client-go/kubernetes"
-	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
-	"k8s.io/client-go/rest"
 
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/power"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
-
-// proxyClientset adds the REST client, which a fake clientset lacks, for requests to noded.
-type proxyClientset struct {
-	kubernetes.Interface
-	core proxyCoreClient
-}
-
-type proxyCoreClient struct {
-	typedcorev1.CoreV1Interface
-	rest rest.Interface
-}
-
-func (c proxyClientset) CoreV1() typedcorev1.CoreV1Interface { return c.core }
-func (c proxyCoreClient) RESTClient() rest.Interface         { return c.rest }
 
 func (c *cluster) setReady(status corev1.ConditionStatus) {
 	c.editNode(func(n *corev1.Node) {
@@ -47,7 +31,9 @@ func newWakeOnLANCluster(t *testing.T, noded http.HandlerFunc) *cluster {
 	server := httptest.NewServer(noded)
 	t.Cleanup(server.Close)
 	c := newCluster(t, machine.Spec{WakeOnLAN: &machine.WakeOnLAN{MAC: "00:00:5E:00:53:01"}})
-	c.Kube = proxyClientset{c.Kube, proxyCoreClient{c.Kube.CoreV1(), typedcorev1.NewForConfigOrDie(&rest.Config{Host: server.URL}).RESTClient()}}
+	c.NodeTarget = func(node *corev1.Node) hostapi.Target {
+		return hostapi.Endpoint{Client: server.Client(), URL: server.URL + "/" + node.Name}
+	}
 	c.editNode(func(n *corev1.Node) {
 		n.Status.Addresses = []corev1.NodeAddress{{Address: nodeName}, {Address: "192.0.2.4"}}
 	})
@@ -63,7 +49,7 @@ func TestWakeOnLAN_OffAndOn(t *testing.T) {
 	if got := c.step().Request; got.Phase != machine.PoweringOff || len(requests) != 1 {
 		t.Fatalf("got the phase %s (%s) and %d requests to noded, want PoweringOff and 1", got.Phase, got.Message, len(requests))
 	}
-	if got, want := <-requests, "POST /api/v1/nodes/host4/proxy/poweroff?bootID=first&mac=00%3A00%3A5e%3A00%3A53%3A01"; got != want {
+	if got, want := <-requests, "POST /host4/poweroff?bootID=first&mac=00%3A00%3A5e%3A00%3A53%3A01"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 	c.setReady(corev1.ConditionUnknown)

@@ -80,7 +80,7 @@ type controlPlane struct {
 func (c *controlPlane) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if r.URL.Path == fencing.SuspectsPath {
+	if r.URL.Path == fencing.SuspectsRoute.Path {
 		_ = json.NewDecoder(r.Body).Decode(&c.suspects)
 		return
 	}

@@ -57,7 +57,7 @@ func (c *Client) Peers() []string { return slices.Clone(c.credentials.current.Lo
 // Renew asks a witness to renew a lease, and reports whether it did.
 func (c *Client) Renew(ctx context.Context, witness fencing.WitnessRef, lease string) (bool, error) {
 	var answer fencing.RenewResponse
-	server, err := post(ctx, c.toWitnesses, witness.Address, fencing.RenewPath, fencing.RenewRequest{Lease: lease, WitnessID: witness.ID}, &answer)
+	server, err := post(ctx, c.toWitnesses, witness.Address, fencing.RenewRoute.Path, fencing.RenewRequest{Lease: lease, WitnessID: witness.ID}, &answer)
 	if err != nil {
 		return false, err
 	}
@@ -90,7 +90,7 @@ func (c *Client) Sync(ctx context.Context, req fencing.SyncRequest) (fencing.Syn
 		for _, peer := range to {
 			go func() {
 				r := result{peer: peer}
-				_, r.err = post(ctx, c.toPeers, peer, fencing.SyncPath, req, &r.answer)
+				_, r.err = post(ctx, c.toPeers, peer, fencing.SyncRoute.Path, req, &r.answer)
 				select {
 				case results <- r:
 				case <-ctx.Done():
@@ -133,7 +133,7 @@ func (c *Client) ReportSuspects(ctx context.Context, report fencing.SuspectRepor
 	var requests sync.WaitGroup
 	for _, peer := range c.Peers() {
 		requests.Go(func() {
-			_, _ = post(ctx, c.toPeers, peer, fencing.SuspectsPath, report, nil) // The caller repeats the report.
+			_, _ = post(ctx, c.toPeers, peer, fencing.SuspectsRoute.Path, report, nil) // The caller repeats the report.
 		})
 	}
 	requests.Wait()

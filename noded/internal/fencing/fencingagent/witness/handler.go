@@ -1,61 +1,65 @@
 package witness
 
 import (
+	"context"
 	"crypto/x509/pkix"
-	"encoding/json"
+	"errors"
 	"net/http"
-	"slices"
-	"strings"
 
 	"github.com/tripod-cluster/tripod/internal/fencing"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
-const (
-	controlPlaneUser = "kube-apiserver-kubelet-client"
-	maxRequestBytes  = 1024
-)
+const controlPlaneUser = "kube-apiserver-kubelet-client"
 
 // Handler serves the witness's routes. The server must verify client certificates against the cluster's CA.
 func (w *Witness) Handler() http.Handler {
-	mux := http.NewServeMux()
-	mux.HandleFunc("POST "+fencing.RenewPath, w.serveRenewal)
-	mux.HandleFunc("POST "+fencing.StatusPath, func(out http.ResponseWriter, r *http.Request) { w.serveControlPlane(out, r, false) })
-	mux.HandleFunc("POST "+fencing.RevokePath, func(out http.ResponseWriter, r *http.Request) { w.serveControlPlane(out, r, true) })
-	return http.MaxBytesHandler(mux, maxRequestBytes)
+	return hostapi.NewMux(hostapi.WitnessPort, []hostapi.Handler{
+		hostapi.Handle(fencing.RenewRoute, w.serveRenewal),
+		hostapi.Handle(fencing.StatusRoute, w.serveStatus),
+		hostapi.Handle(fencing.RevokeRoute, w.serveRevocation),
+	}, requireCaller)
 }
 
-func (w *Witness) serveRenewal(out http.ResponseWriter, r *http.Request) {
-	client := subject(r)
-	node, isNode := strings.CutPrefix(client.CommonName, "system:node:")
-	if !isNode || node == "" || !slices.Contains(client.Organization, "system:nodes") {
-		http.Error(out, "only a node may renew a lease", http.StatusForbidden)
-		return
-	}
-	var req fencing.RenewRequest
-	if json.NewDecoder(r.Body).Decode(&req) != nil || req.Lease == "" {
-		http.Error(out, "the request must be a JSON object with a lease", http.StatusBadRequest)
-		return
-	}
-	respond(out, w.Renew(node, req))
-}
-
-func (w *Witness) serveControlPlane(out http.ResponseWriter, r *http.Request, revoke bool) {
-	if subject(r).CommonName != controlPlaneUser {
-		http.Error(out, "only the control plane may inspect or revoke a lease", http.StatusForbidden)
-		return
-	}
-	var ref fencing.LeaseRef
-	if json.NewDecoder(r.Body).Decode(&ref) != nil || ref.Node == "" || ref.Lease == "" {
-		http.Error(out, "the request must be a JSON object with a node and a lease", http.StatusBadRequest)
-		return
-	}
-	if revoke {
-		if err := w.Revoke(ref); err != nil {
-			http.Error(out, err.Error(), http.StatusInternalServerError)
-			return
+func requireCaller(h hostapi.Handler) http.Handler {
+	return http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
+		client := subject(r)
+		node, isNode := hostapi.NodeName(client.CommonName, client.Organization)
+		switch {
+		case h.Caller == hostapi.Nodes && !isNode:
+			http.Error(out, "only a node may renew a lease", http.StatusForbidden)
+		case h.Caller != hostapi.Nodes && client.CommonName != controlPlaneUser:
+			http.Error(out, "only the control plane may inspect or revoke a lease", http.StatusForbidden)
+		default:
+			h.ServeHTTP(out, r.WithContext(hostapi.WithCallingNode(r.Context(), node)))
 		}
+	})
+}
+
+func (w *Witness) serveRenewal(ctx context.Context, request fencing.RenewRequest) (fencing.RenewResponse, error) {
+	if request.Lease == "" {
+		return fencing.RenewResponse{}, hostapi.WithStatus(http.StatusBadRequest, errors.New("the request must be a JSON object with a lease"))
 	}
-	respond(out, w.Status(ref))
+	return w.Renew(hostapi.CallingNode(ctx), request), nil
+}
+
+var errIncompleteRef = hostapi.WithStatus(http.StatusBadRequest, errors.New("the request must be a JSON object with a node and a lease"))
+
+func (w *Witness) serveStatus(_ context.Context, ref fencing.LeaseRef) (fencing.WitnessStatus, error) {
+	if ref.Node == "" || ref.Lease == "" {
+		return fencing.WitnessStatus{}, errIncompleteRef
+	}
+	return w.Status(ref), nil
+}
+
+func (w *Witness) serveRevocation(_ context.Context, ref fencing.LeaseRef) (fencing.WitnessStatus, error) {
+	if ref.Node == "" || ref.Lease == "" {
+		return fencing.WitnessStatus{}, errIncompleteRef
+	}
+	if err := w.Revoke(ref); err != nil {
+		return fencing.WitnessStatus{}, hostapi.WithStatus(http.StatusInternalServerError, err)
+	}
+	return w.Status(ref), nil
 }
 
 func subject(r *http.Request) pkix.Name {
@@ -63,9 +67,4 @@ func subject(r *http.Request) pkix.Name {
 		return pkix.Name{}
 	}
 	return r.TLS.VerifiedChains[0][0].Subject
-}
-
-func respond(out http.ResponseWriter, answer any) {
-	out.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(out).Encode(answer) // A client that misses the answer asks again.
 }

@@ -72,16 +72,16 @@ func TestHandler_AuthorizesByCertificate(t *testing.T) {
 		{node, valid, [3]int{200, 403, 403}},
 		{node, "{}", [3]int{400, 403, 403}},
 		{pkix.Name{CommonName: controlPlaneUser}, valid, [3]int{403, 200, 200}},
-		{pkix.Name{CommonName: controlPlaneUser}, strings.Repeat(" ", maxRequestBytes) + valid, [3]int{403, 400, 400}},
+		{pkix.Name{CommonName: controlPlaneUser}, strings.Repeat(" ", 1024) + valid, [3]int{403, 400, 400}},
 		{pkix.Name{CommonName: "system:node:b"}, valid, [3]int{403, 403, 403}},
 		{pkix.Name{CommonName: "admin", Organization: []string{"system:masters"}}, valid, [3]int{403, 403, 403}},
 	} {
 		w := open(t, t.TempDir())
-		for i, path := range []string{fencing.RenewPath, fencing.StatusPath, fencing.RevokePath} {
+		for i, path := range []string{fencing.RenewRoute.Path, fencing.StatusRoute.Path, fencing.RevokeRoute.Path} {
 			request, response := httptest.NewRequest(http.MethodPost, path, strings.NewReader(c.body)), httptest.NewRecorder()
 			request.TLS = &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{Subject: c.client}}}}
 			w.Handler().ServeHTTP(response, request)
-			if revoked := w.Status(lease).Revoked; response.Code != c.want[i] || revoked != (path == fencing.RevokePath && c.want[i] == 200) {
+			if revoked := w.Status(lease).Revoked; response.Code != c.want[i] || revoked != (path == fencing.RevokeRoute.Path && c.want[i] == 200) {
 				t.Errorf("%s at %s: got %d, want %d; revoked: %v", c.client, path, response.Code, c.want[i], revoked)
 			}
 		}

@@ -1,4 +1,4 @@
-package peerhttp
+package hostclient
 
 import (
 	"context"
@@ -11,8 +11,8 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// NewClient returns an HTTP client for the API ports of other peers. It reloads the certificates in dir for each connection.
-func NewClient(dir pki.Dir) *http.Client {
+// newPeerClient returns an HTTP client for the API ports of other peers. It reloads the certificates in dir for each connection.
+func newPeerClient(dir pki.Dir) *http.Client {
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
 		return dialPeer(ctx, dir, network, address)
 	}
