@@ -15,6 +15,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostidentity"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
 
@@ -116,7 +117,7 @@ func nodeStatus(n *corev1.Node) peer.NodeStatus {
 	s := peer.NodeStatus{Name: n.Name}
 	s.Ready, s.Reason = nodeReady(n)
 	if s.Ready != string(corev1.ConditionTrue) {
-		s.NotReadySince = machine.NodeCondition(n, corev1.NodeReady).LastTransitionTime.UTC()
+		s.NotReadySince = kubenode.ReadyCondition(n).LastTransitionTime.UTC()
 	}
 	s.Short = nodeShort(n)
 	s.SwitchedOff = machine.OffOnPurpose(n)
@@ -144,10 +145,8 @@ func nodeShort(n *corev1.Node) map[string]string {
 }
 
 func nodeReady(n *corev1.Node) (status, reason string) {
-	for _, c := range n.Status.Conditions {
-		if c.Type == corev1.NodeReady {
-			return string(c.Status), c.Reason
-		}
+	if c := kubenode.ReadyCondition(n); c.Type != "" {
+		return string(c.Status), c.Reason
 	}
 	return string(corev1.ConditionUnknown), "NeverReported"
 }

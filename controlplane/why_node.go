@@ -15,6 +15,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/restorestate"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/fencing/fencednode"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
@@ -64,7 +65,7 @@ func explainNodeObject(node *corev1.Node) []string {
 		}
 	}
 	sentences := []string{fmt.Sprintf("Node %s %s.", node.Name, readiness)}
-	if ready := machine.NodeCondition(node, corev1.NodeReady); ready.Reason == restorestate.DownReason {
+	if ready := kubenode.ReadyCondition(node); ready.Reason == restorestate.DownReason {
 		// A node can write its own conditions, so the message is quoted.
 		sentences = append(sentences, fmt.Sprintf("Its Ready condition says: %q", ready.Message))
 	}

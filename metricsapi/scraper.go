@@ -11,6 +11,8 @@ import (
 
 	"golang.org/x/time/rate"
 	v1 "k8s.io/api/core/v1"
+
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
 
 const (
@@ -84,12 +86,7 @@ func (r *scraper) usageByNode(ctx context.Context, nodes []*v1.Node) (map[string
 
 // isUnreachable reports whether a node's Ready condition is Unknown. A node that reports NotReady may still run pods.
 func isUnreachable(n *v1.Node) bool {
-	for _, c := range n.Status.Conditions {
-		if c.Type == v1.NodeReady {
-			return c.Status == v1.ConditionUnknown
-		}
-	}
-	return false
+	return kubenode.ReadyCondition(n).Status == v1.ConditionUnknown
 }
 
 // startScrapeRounds starts scraping the nodes whose results are stale, and returns the rounds that a request should wait for.

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/nodeagent/cri"
-	"github.com/tripod-cluster/tripod/nodeagent/internal/delay"
 	"github.com/tripod-cluster/tripod/nodeagent/internal/evictor"
 	"github.com/tripod-cluster/tripod/nodeagent/internal/mirrorpods"
 	"github.com/tripod-cluster/tripod/nodeagent/internal/nodeshutdown"

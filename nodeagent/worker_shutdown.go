@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/tripod-cluster/tripod/nodeagent/internal/delay"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 )
 

@@ -11,6 +11,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/tripod-cluster/tripod/alive"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 )
 
@@ -81,10 +82,8 @@ func internalIP(n *v1.Node) netip.Addr {
 
 // lastReadyHeartbeat returns when a node last reported itself Ready, or the zero time if it is not Ready.
 func lastReadyHeartbeat(n *v1.Node) time.Time {
-	for _, c := range n.Status.Conditions {
-		if c.Type == v1.NodeReady && c.Status == v1.ConditionTrue { // Unknown is written by the control plane, not by the node
-			return c.LastHeartbeatTime.Time
-		}
+	if c := kubenode.ReadyCondition(n); c.Status == v1.ConditionTrue { // Unknown is written by the control plane, not by the node
+		return c.LastHeartbeatTime.Time
 	}
 	return time.Time{}
 }

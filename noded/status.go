@@ -22,6 +22,7 @@ import (
 	"github.com/tripod-cluster/tripod/dataplane"
 	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/netpolicy/guard"
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
@@ -132,12 +133,10 @@ func (d *daemon) status() Status {
 	}
 	if n, err := d.nodeInformers.Core().V1().Nodes().Lister().Get(d.nodeName); err == nil {
 		s.PodCIDR, s.PodCIDRs = n.Spec.PodCIDR, n.Spec.PodCIDRs
-		for _, c := range n.Status.Conditions {
-			if c.Type == v1.NodeReady {
-				s.Ready = string(c.Status)
-				if c.Status != v1.ConditionTrue {
-					s.Ready += " (" + c.Reason + ": " + c.Message + ")"
-				}
+		if c := kubenode.ReadyCondition(n); c.Type != "" {
+			s.Ready = string(c.Status)
+			if c.Status != v1.ConditionTrue {
+				s.Ready += " (" + c.Reason + ": " + c.Message + ")"
 			}
 		}
 		s.Runtime = n.Status.NodeInfo.ContainerRuntimeVersion

@@ -11,6 +11,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/tripod-cluster/tripod/announce/pool"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
 
 // nodeInfo holds the properties of a Node that determine which node owns an address.
@@ -56,7 +57,7 @@ func (m nodeInfo) ownershipRank(a netip.Addr) (r int) {
 // newNodeInfo summarizes a Node. The node is alive if it is Ready and the failure detector considers it reachable.
 func newNodeInfo(n *corev1.Node, reachable bool) nodeInfo {
 	_, excluded := n.Labels[corev1.LabelNodeExcludeBalancers]
-	m := nodeInfo{name: n.Name, ready: ready(n), alive: reachable && ready(n), excluded: excluded, draining: n.Spec.Unschedulable || n.DeletionTimestamp != nil}
+	m := nodeInfo{name: n.Name, ready: kubenode.IsReady(n), alive: reachable && kubenode.IsReady(n), excluded: excluded, draining: n.Spec.Unschedulable || n.DeletionTimestamp != nil}
 	for _, a := range n.Status.Addresses {
 		ip, err := netip.ParseAddr(a.Address)
 		if ip = ip.Unmap(); err == nil && a.Type == corev1.NodeInternalIP && !m.internalIP(ip).IsValid() {
@@ -64,16 +65,6 @@ func newNodeInfo(n *corev1.Node, reachable bool) nodeInfo {
 		}
 	}
 	return m
-}
-
-// ready reports whether the Node's Ready condition is true.
-func ready(n *corev1.Node) bool {
-	for _, c := range n.Status.Conditions {
-		if c.Type == corev1.NodeReady {
-			return c.Status == corev1.ConditionTrue
-		}
-	}
-	return false
 }
 
 // serviceAddress is a LoadBalancer IP that some node must announce.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/announce/bgp"
 	"github.com/tripod-cluster/tripod/announce/pool"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
 
 // peerPlan holds the session settings and routes for one router.
@@ -144,7 +145,7 @@ func (s clusterSnapshot) bgpPoolFor(g pool.Allocation) *addressPool {
 
 // isFirstReadyNodeFor reports whether this node sorts before all other Ready nodes that peer with the router.
 func (s clusterSnapshot) isFirstReadyNodeFor(r *router) bool {
-	return !slices.ContainsFunc(s.nodes, func(n *corev1.Node) bool { return n.Name < s.self.Name && ready(n) && r.selects(n) })
+	return !slices.ContainsFunc(s.nodes, func(n *corev1.Node) bool { return n.Name < s.self.Name && kubenode.IsReady(n) && r.selects(n) })
 }
 
 // speakerCache caches clusterSnapshot.speakers, whose result depends only on the pool and the IP family.

@@ -29,6 +29,7 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
 	"github.com/tripod-cluster/tripod/internal/fencing/fencednode"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
 
 const (
@@ -160,7 +161,7 @@ func (c *controller) seeNode(o, n *corev1.Node) {
 		c.queueAll()
 	}
 	if o.Annotations[managed] != n.Annotations[managed] || o.Annotations[keepTerminated] != n.Annotations[keepTerminated] ||
-		hasUnverifiedAttachments(o) != hasUnverifiedAttachments(n) || ready(o) != ready(n) || outOfService(o) != outOfService(n) ||
+		hasUnverifiedAttachments(o) != hasUnverifiedAttachments(n) || kubenode.IsReady(o) != kubenode.IsReady(n) || outOfService(o) != outOfService(n) ||
 		!slices.Equal(fencednode.ReleasedVolumes(o), fencednode.ReleasedVolumes(n)) ||
 		!slices.Equal(o.Status.VolumesInUse, n.Status.VolumesInUse) || !slices.Equal(o.Status.VolumesAttached, n.Status.VolumesAttached) {
 		c.queue.Add(n.Name)

@@ -13,6 +13,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 
 	"github.com/tripod-cluster/tripod/internal/fencing/fencednode"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
 
 // maxWaitForUnmount is how long a node that is not ready keeps a volume that no
@@ -150,7 +151,7 @@ func mayDetach(node *corev1.Node, h held, now time.Time) bool {
 // forced reports whether the node is not ready and had its time. Detaching an iSCSI disk does nothing at the target,
 // so a silent node could keep writing to it.
 func forced(node *corev1.Node, h held, now time.Time) bool {
-	return h.va.Spec.Attacher != iscsiAttacherName && !ready(node) && now.Sub(h.since) >= maxWaitForUnmount
+	return h.va.Spec.Attacher != iscsiAttacherName && !kubenode.IsReady(node) && now.Sub(h.since) >= maxWaitForUnmount
 }
 
 func inUse(node *corev1.Node, h held) bool {
@@ -165,12 +166,6 @@ func outOfService(node *corev1.Node) bool {
 func releasedByFencing(node *corev1.Node, h held) bool {
 	name := h.va.Spec.Source.PersistentVolumeName
 	return name != nil && slices.Contains(fencednode.ReleasedVolumes(node), *name)
-}
-
-func ready(node *corev1.Node) bool {
-	return slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
-		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
-	})
 }
 
 // forSeveral reports whether the access modes let several nodes have the volume.

@@ -23,6 +23,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/elapsed"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
 
 var signers = map[string]bool{
@@ -142,7 +143,7 @@ func (c *controller) approveClient(ctx context.Context, csr *certv1.CertificateS
 	case apierrors.IsNotFound(err):
 	case err != nil:
 		return 0, fmt.Errorf("look up node %s: %w", name, err)
-	case nodeAlive(node):
+	case kubenode.IsReady(node):
 		return 0, c.decide(ctx, csr, certv1.CertificateDenied, "NodeNameTaken",
 			fmt.Sprintf("Node %s is in the cluster and ready. Join under another name, or stop that node and delete it first (kubectl delete node %s). One that has just been stopped counts as ready for a minute.", name, name))
 	}

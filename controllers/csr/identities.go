@@ -9,6 +9,8 @@ import (
 
 	certv1 "k8s.io/api/certificates/v1"
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
 
 // ControlPlane describes the names and addresses of the API. The cluster CA signs the API's certificates too, so a node's
@@ -130,7 +132,7 @@ func (cp ControlPlane) rejectSANsOfOtherHosts(csr *certv1.CertificateSigningRequ
 			}
 		}
 		// If the other node is down and the request came from its address, this node has taken over that address.
-		if conflict != "" && (nodeAlive(other) || !atSource) {
+		if conflict != "" && (kubenode.IsReady(other) || !atSource) {
 			return fmt.Errorf("node %s reports %s too; if that node is gone, delete it (kubectl delete node %s)", other.Name, conflict, other.Name)
 		}
 	}

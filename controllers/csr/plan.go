@@ -162,10 +162,3 @@ func expiresIn(csr *certv1.CertificateSigningRequest, ago func(time.Time) time.D
 	}
 	return keep - ago(since)
 }
-
-// nodeAlive reports whether node is there and ready.
-func nodeAlive(node *corev1.Node) bool {
-	return node != nil && slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
-		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
-	})
-}

@@ -21,6 +21,7 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/elapsed"
 	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
 
 // Provisioner is the provisioner name that StorageClasses use to select this controller.
@@ -155,7 +156,7 @@ func New(d runtime.Deps, q runtime.Queue, nodes Nodes, custom dynamic.Interface)
 					}
 				},
 				Update: func(o, n *corev1.Node) {
-					if isNodeReady(o) != isNodeReady(n) {
+					if kubenode.IsReady(o) != kubenode.IsReady(n) {
 						enqueueNode(n.Name)
 					}
 				},

@@ -16,6 +16,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
 
 // preResizeAnnotation holds, on a PV, the PVC's size before an expansion, until the file system has been resized.
@@ -69,7 +70,7 @@ func (c *controller) expand(ctx context.Context, claim *corev1.PersistentVolumeC
 		return 0, nil
 	}
 	name := nodeNameForPV(v)
-	if node, err := c.nodes.Get(name); err != nil || !isNodeReady(node) {
+	if node, err := c.nodes.Get(name); err != nil || !kubenode.IsReady(node) {
 		c.recordEvent(claim, corev1.EventTypeWarning, "VolumeResizeFailed", fmt.Sprintf("the volume is on node %s, which is not ready: it will be expanded when the node is ready again", name))
 		return recheckInterval, nil
 	}

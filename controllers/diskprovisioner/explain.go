@@ -11,6 +11,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
 
 // explain reports what a PVC of this driver is waiting for, with the node, pool and size.
@@ -92,7 +93,7 @@ func (c *controller) explainBoundClaim(claim *corev1.PersistentVolumeClaim) []ru
 	switch {
 	case apierrors.IsNotFound(err):
 		return []runtime.Wait{{For: fmt.Sprintf("node %s, which is gone and has its data: rejoin the host under this name, or delete the PVC and its pod to start with an empty volume", name), By: "you"}}
-	case err == nil && !isNodeReady(node):
+	case err == nil && !kubenode.IsReady(node):
 		return []runtime.Wait{{For: fmt.Sprintf("node %s, which is not ready and has its data", name), By: "node " + name}}
 	case err == nil:
 		if why := c.explainMissingVolume(name, v.Spec.CSI.VolumeHandle); why != "" {

@@ -12,6 +12,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
 
 const (
@@ -134,7 +135,7 @@ func decideProvisionStep(a claimState) provisionStep {
 	switch {
 	case a.selectedNode == nil:
 		unavailable = "node " + selected + " is gone"
-	case !isNodeReady(a.selectedNode):
+	case !kubenode.IsReady(a.selectedNode):
 		unavailable = "node " + selected + " is not ready"
 	default:
 		return provisionStep{action: actionCreate, node: selected}
@@ -201,12 +202,6 @@ func noSpaceMessage(class *storagev1.StorageClass, want int64, freeSpace []nodeS
 // poolNameForClass returns the name of the storage pool that a StorageClass uses.
 func poolNameForClass(class *storagev1.StorageClass) string {
 	return cmp.Or(class.Parameters[disks.ParameterPool], disks.DefaultPool)
-}
-
-func isNodeReady(node *corev1.Node) bool {
-	return slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
-		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
-	})
 }
 
 // nodeNameForPV returns the node that a volume is on, or "".

@@ -19,6 +19,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
 
 const (
@@ -70,7 +71,7 @@ func (c *controller) reconcileNode(ctx context.Context, name string) (time.Durat
 	if apierrors.IsNotFound(err) || !hasDriver(driver) {
 		return 0, c.forgetNode(ctx, name)
 	}
-	if !isNodeReady(node) {
+	if !kubenode.IsReady(node) {
 		return 0, nil // the scheduler skips the node, and it is polled when it is ready again
 	}
 	if err := c.refreshPools(ctx, name, false); err != nil {
@@ -277,7 +278,7 @@ func (c *controller) freeSpacePerNode(class *storagev1.StorageClass, claim *core
 		return nil // listing a cache cannot fail
 	}
 	for _, n := range nodes {
-		if !isNodeReady(n) || n.Spec.Unschedulable || !topologyAllowed(class.AllowedTopologies, n.Labels) {
+		if !kubenode.IsReady(n) || n.Spec.Unschedulable || !topologyAllowed(class.AllowedTopologies, n.Labels) {
 			continue
 		}
 		for _, k := range c.capacities.Get(n.Name) {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
 
 const (
@@ -70,7 +71,7 @@ func (c *controller) deleteVolume(ctx context.Context, v *corev1.PersistentVolum
 		return c.deletePVOfMissingNode(ctx, v, name)
 	case err != nil:
 		return 0, err
-	case !isNodeReady(node):
+	case !kubenode.IsReady(node):
 		c.events.Record(v, corev1.EventTypeWarning, "VolumeFailedDelete", fmt.Sprintf("node %s is not ready: the volume will be deleted when the node is ready again. If the host is permanently lost, delete the node", name))
 		return 0, nil // the PV is queued again when the node becomes ready
 	}

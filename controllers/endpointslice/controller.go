@@ -19,6 +19,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
 
 const (
@@ -87,7 +88,7 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 			runtime.On(core.Nodes().Informer(), runtime.Handlers[*corev1.Node]{
 				Add: func(*corev1.Node) { q.Add(topologyKey) },
 				Update: func(o, n *corev1.Node) {
-					if nodeReady(o) != nodeReady(n) || o.Labels[corev1.LabelTopologyZone] != n.Labels[corev1.LabelTopologyZone] {
+					if kubenode.IsReady(o) != kubenode.IsReady(n) || o.Labels[corev1.LabelTopologyZone] != n.Labels[corev1.LabelTopologyZone] {
 						q.Add(topologyKey)
 					}
 				},
@@ -99,12 +100,6 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 		},
 		Reconcile: c.reconcile,
 	}, nil
-}
-
-func nodeReady(n *corev1.Node) bool {
-	return slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {
-		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
-	})
 }
 
 // podChanged queues the Services that select the pod, or did. key is nil when

@@ -17,6 +17,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/tripod-cluster/tripod/announce/pool"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
 
 // nodeState is a Node with its parsed report, which is nil if its noded publishes none.
@@ -48,15 +49,9 @@ func (c *nodeReportCache) update(nodes []*corev1.Node) []nodeState {
 // nodeChanged reports whether an update changed anything that the controller reads of a Node.
 func nodeChanged(a, b *corev1.Node) bool {
 	return !slices.Equal(a.Status.Addresses, b.Status.Addresses) || !maps.Equal(a.Labels, b.Labels) ||
-		isReady(a) != isReady(b) || len(a.Status.Conditions) != len(b.Status.Conditions) ||
+		kubenode.IsReady(a) != kubenode.IsReady(b) || len(a.Status.Conditions) != len(b.Status.Conditions) ||
 		a.Annotations[pool.NodeReportKey] != b.Annotations[pool.NodeReportKey] || a.Status.NodeInfo.BootID != b.Status.NodeInfo.BootID ||
 		!slices.Equal(a.Status.DeclaredFeatures, b.Status.DeclaredFeatures)
-}
-
-func isReady(n *corev1.Node) bool {
-	return slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {
-		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
-	})
 }
 
 func hasLocalTrafficPolicy(s *corev1.Service) bool {
@@ -141,7 +136,7 @@ type announcerRequirement struct {
 
 func (x announcers) whyNotAnnounced(g pool.Allocation, endpoints map[string]bool) string {
 	needs := []announcerRequirement{
-		{func(n nodeState) bool { return isReady(n.Node) }, "no node is Ready: see `kubectl get nodes`"},
+		{func(n nodeState) bool { return kubenode.IsReady(n.Node) }, "no node is Ready: see `kubectl get nodes`"},
 		{func(n nodeState) bool { return len(endpoints) == 0 || endpoints[n.Name] }, "externalTrafficPolicy is Local, and no Ready node has a pod of the Service"},
 		{func(n nodeState) bool { return !labels.Set(n.Labels).Has(corev1.LabelNodeExcludeBalancers) },
 			"every eligible node has the label " + corev1.LabelNodeExcludeBalancers + ": remove it from one"},
@@ -149,7 +144,7 @@ func (x announcers) whyNotAnnounced(g pool.Allocation, endpoints map[string]bool
 	}
 	if g.Way.OnSegment() {
 		for _, n := range x.nodes {
-			if n.report != nil && n.report.Conflicts[g.Addr] != "" && isReady(n.Node) {
+			if n.report != nil && n.report.Conflicts[g.Addr] != "" && kubenode.IsReady(n.Node) {
 				return fmt.Sprintf("node %s found that the machine with Ethernet address %s uses %s: remove the address from that machine, or request another address (annotation %s)",
 					n.Name, n.report.Conflicts[g.Addr], g.Addr, pool.AddressesKey)
 			}

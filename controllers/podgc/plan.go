@@ -8,6 +8,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
 	"github.com/tripod-cluster/tripod/internal/fencing/fencednode"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
 
 // victim is a pod to delete.
@@ -61,8 +62,5 @@ func evictedFirst(a, b *corev1.Pod) int {
 // outOfService reports whether an operator has said that the node is off for
 // good, and it is not ready.
 func outOfService(n *corev1.Node) bool {
-	ready := slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {
-		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
-	})
-	return !ready && fencednode.OutOfServiceByOperator(n)
+	return !kubenode.IsReady(n) && fencednode.OutOfServiceByOperator(n)
 }

@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/version"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/supply"
@@ -287,7 +288,7 @@ func memberFromNode(n *v1.Node) Member {
 	for _, a := range n.Status.Addresses {
 		m.Addresses = append(m.Addresses, a.Address)
 	}
-	if slices.ContainsFunc(n.Status.Conditions, func(c v1.NodeCondition) bool { return c.Type == v1.NodeReady && c.Status == v1.ConditionTrue }) {
+	if kubenode.IsReady(n) {
 		m.Unwell = ""
 	}
 	return m

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/dataplane"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/host/rtnetlink"
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
@@ -208,7 +209,7 @@ func (s *sets) destroy(ctx context.Context) error {
 				break
 			}
 			var code nl.IPSetError
-			if errors.As(err, &code) && code == nl.IPSET_ERR_BUSY && pause(ctx, wait) {
+			if errors.As(err, &code) && code == nl.IPSET_ERR_BUSY && delay.Sleep(ctx, wait) {
 				continue
 			}
 			errs = append(errs, fmt.Errorf("destroy IP set %s: %w", n.of(s.f), err))
@@ -216,16 +217,4 @@ func (s *sets) destroy(ctx context.Context) error {
 		}
 	}
 	return errors.Join(errs...)
-}
-
-// pause waits; false: ctx ended first.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -11,14 +11,13 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
 
 const (
 	controlPlaneLabel = "node-role.kubernetes.io/control-plane"
-	// peerLabel holds the ID of the peer on a node's host. The leader sets it, and a node cannot change it.
-	peerLabel = corev1.LabelNamespaceNodeRestriction + "/tripod-peer"
 	// daemonPodAnnotation makes the autoscaler treat a pod like a DaemonSet pod.
 	daemonPodAnnotation = "cluster-autoscaler.kubernetes.io/daemonset-pod"
 )
@@ -30,7 +29,7 @@ type Peer struct {
 }
 
 func (p Peer) runsOn(node *corev1.Node) bool {
-	return p.Name == node.Name || p.ID != "" && node.Labels[peerLabel] == p.ID ||
+	return p.Name == node.Name || p.ID != "" && node.Labels[kubenode.PeerLabel] == p.ID ||
 		slices.ContainsFunc(node.Status.Addresses, func(a corev1.NodeAddress) bool { return a.Address == p.Address.String() })
 }
 

@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/util/retry"
 
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/power/bmc"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
@@ -150,7 +151,7 @@ func needsPoweredOffTaint(status machine.Status, node *corev1.Node) bool {
 	if status.Request.KeepsOff() && status.Request.Requester == machine.ByOperator {
 		return true
 	}
-	return machine.OffByOperator(node) && status.Power != machine.PowerOn && machine.NodeCondition(node, corev1.NodeReady).Status != corev1.ConditionTrue
+	return machine.OffByOperator(node) && status.Power != machine.PowerOn && !kubenode.IsReady(node)
 }
 
 func (r *Reconciler) setPoweredOffTaint(ctx context.Context, name string, wanted bool) error {

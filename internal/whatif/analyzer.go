@@ -13,13 +13,11 @@ import (
 
 	v1 "k8s.io/api/core/v1"
 
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 	"github.com/tripod-cluster/tripod/internal/whatif/report"
 	"github.com/tripod-cluster/tripod/internal/whatif/simulation"
 )
-
-// peerLabel holds the ID of the peer that runs on a node's host.
-const peerLabel = v1.LabelNamespaceNodeRestriction + "/tripod-peer"
 
 // Peer is a member of the control plane.
 type Peer struct {
@@ -84,7 +82,7 @@ func NewAnalyzer(cluster Cluster) *Analyzer {
 		if i := slices.IndexFunc(nodes, func(node *v1.Node) bool { return hasAddress(node, peer.Address) }); i >= 0 && a.sim.Node(name) == nil {
 			name = nodes[i].Name
 		}
-		if i := slices.IndexFunc(nodes, func(node *v1.Node) bool { return peer.ID != "" && node.Labels[peerLabel] == peer.ID }); i >= 0 {
+		if i := slices.IndexFunc(nodes, func(node *v1.Node) bool { return peer.ID != "" && node.Labels[kubenode.PeerLabel] == peer.ID }); i >= 0 {
 			name = nodes[i].Name
 		}
 		a.hosts[name] = host{name: name, node: a.sim.Node(name), peer: &peer}

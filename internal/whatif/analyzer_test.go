@@ -13,6 +13,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/announce/pool"
 	"github.com/tripod-cluster/tripod/internal/fencing"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 	"github.com/tripod-cluster/tripod/internal/whatif/report"
 )
@@ -131,7 +132,7 @@ func TestAnalyze_MatchesPeersAndNodes(t *testing.T) {
 	f := newFixture()
 	f.addNode("worker")
 	f.Peers[0].Name, f.Peers[1].Up = "peer-on-a", false
-	f.Peers[1].ID, f.Peers[1].Name, f.Peers[1].Address, f.state.Nodes[1].Labels[peerLabel] = "2", "peer-on-b", "raft-network", "2"
+	f.Peers[1].ID, f.Peers[1].Name, f.Peers[1].Address, f.state.Nodes[1].Labels[kubenode.PeerLabel] = "2", "peer-on-b", "raft-network", "2"
 	f.Peers = append(f.Peers, Peer{Name: "learner", Up: true})
 	a := NewAnalyzer(f.cluster())
 	if got, want := a.Hosts(), []string{"a", "b", "c", "learner", "worker"}; !slices.Equal(got, want) {

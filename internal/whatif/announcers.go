@@ -8,6 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/tripod-cluster/tripod/announce/pool"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/whatif/report"
 )
 
@@ -21,7 +22,7 @@ type loadBalancerAddress struct {
 func findSoleAnnouncers(nodes []*v1.Node, services []*v1.Service) map[string][]loadBalancerAddress {
 	reports := map[string]*pool.NodeReport{}
 	for _, node := range nodes {
-		if isNodeReady(node) && !metav1.HasLabel(node.ObjectMeta, v1.LabelNodeExcludeBalancers) {
+		if kubenode.IsReady(node) && !metav1.HasLabel(node.ObjectMeta, v1.LabelNodeExcludeBalancers) {
 			reports[node.Name] = pool.ReadNodeReport(node.Annotations[pool.NodeReportKey], node.Status.DeclaredFeatures, node.Status.NodeInfo.BootID)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/fencing"
 	"github.com/tripod-cluster/tripod/internal/fencing/fencednode"
 	"github.com/tripod-cluster/tripod/internal/fencing/podclass"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 	"github.com/tripod-cluster/tripod/internal/whatif/report"
 	"github.com/tripod-cluster/tripod/internal/whatif/simulation"
@@ -149,7 +150,7 @@ func (a *Analyzer) exclusiveClaim(pod *v1.Pod) string {
 // podsWithExpiredLease returns the fenced pods on the other nodes that could not renew their lease without the control
 // plane and without the lost host.
 func (a *Analyzer) podsWithExpiredLease(lost string) (pods []*v1.Pod) {
-	isDown := func(name string) bool { return name == lost || !isNodeReady(a.hosts[name].node) }
+	isDown := func(name string) bool { return name == lost || !kubenode.IsReady(a.hosts[name].node) }
 	for _, node := range slices.Sorted(maps.Keys(a.cluster.Fencing.Witnesses)) {
 		witnesses := a.cluster.Fencing.Witnesses[node]
 		if isDown(node) || len(witnesses) == 0 || len(slices.DeleteFunc(slices.Clone(witnesses), isDown)) >= fencing.RenewalQuorum(len(witnesses)) {
@@ -162,10 +163,4 @@ func (a *Analyzer) podsWithExpiredLease(lost string) (pods []*v1.Pod) {
 		}
 	}
 	return pods
-}
-
-func isNodeReady(node *v1.Node) bool {
-	return node != nil && slices.ContainsFunc(node.Status.Conditions, func(c v1.NodeCondition) bool {
-		return c.Type == v1.NodeReady && c.Status == v1.ConditionTrue
-	})
 }

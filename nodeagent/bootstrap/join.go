@@ -21,6 +21,8 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
@@ -488,12 +490,8 @@ func nameFree(ctx context.Context, c kubernetes.Interface, name, machineID strin
 	case err != nil && !apierrors.IsNotFound(err):
 		return fmt.Errorf("check whether node %s is alive: %w", name, err)
 	}
-	if alive == "" {
-		for _, cond := range n.Status.Conditions {
-			if cond.Type == v1.NodeReady && cond.Status == v1.ConditionTrue {
-				alive = "it is Ready"
-			}
-		}
+	if alive == "" && kubenode.IsReady(n) {
+		alive = "it is Ready"
 	}
 	if alive == "" {
 		return nil // a dead node's name: its replacement
@@ -646,7 +644,7 @@ func (j *joiner) await(ctx context.Context, limit time.Duration, what string, lo
 			said = time.Now()
 			j.say("waiting for %s (%s so far): %s", what, time.Since(began).Round(time.Second), state)
 		}
-		if !sleep(ctx, 500*time.Millisecond) {
+		if !delay.Sleep(ctx, 500*time.Millisecond) {
 			return fmt.Errorf("waited %s for %s: %s", time.Since(began).Round(time.Second), what, state)
 		}
 	}

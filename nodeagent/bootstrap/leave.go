@@ -16,6 +16,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
 )
 
@@ -89,7 +90,7 @@ func retryOnNodeNameConflict(ctx context.Context, waiting func(), ask func() ([]
 		if first {
 			waiting()
 		}
-		if !sleep(ctx, nodeNameConflictRetryDelay) {
+		if !delay.Sleep(ctx, nodeNameConflictRetryDelay) {
 			return nil, err
 		}
 	}

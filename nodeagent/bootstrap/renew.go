@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"k8s.io/client-go/kubernetes"
+
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 const (
@@ -92,7 +94,7 @@ func (m *Manager) Run(ctx context.Context, client kubernetes.Interface) {
 	m.jitter = rand.Float64()
 	for {
 		m.reconcile(ctx, client)
-		if !sleep(ctx, m.every) {
+		if !delay.Sleep(ctx, m.every) {
 			return
 		}
 	}
@@ -294,15 +296,4 @@ func statVersion(path string) fileVersion {
 		return fileVersion{}
 	}
 	return fileVersion{fi.ModTime(), fi.Size()}
-}
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
-	}
 }

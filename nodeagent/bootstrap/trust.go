@@ -14,6 +14,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/client-go/rest"
 
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -119,7 +120,7 @@ func (t *Trust) Run(ctx context.Context, c rest.Interface) {
 			}
 			warned = err != nil
 		}
-		if !sleep(ctx, certCheckInterval) {
+		if !delay.Sleep(ctx, certCheckInterval) {
 			return
 		}
 	}

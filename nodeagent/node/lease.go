@@ -13,6 +13,9 @@ import (
 	v1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/tripod-cluster/tripod/internal/host/delay"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
 
 const (
@@ -80,10 +83,10 @@ func (m *Manager) renewLease(ctx context.Context) {
 			m.cfg.LeaseRenewed(l.ResourceVersion)
 		}
 		held = l
-		if !sleep(ctx, next-time.Since(began)) {
+		if !delay.Sleep(ctx, next-time.Since(began)) {
 			return
 		}
-		if err == nil && !sleep(ctx, m.renewInterval()-time.Since(began)) {
+		if err == nil && !delay.Sleep(ctx, m.renewInterval()-time.Since(began)) {
 			return
 		}
 	}
@@ -95,8 +98,7 @@ func (m *Manager) nodeIsReadyAndUnchanged(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	current, err := m.cfg.Client.CoreV1().Nodes().Get(ctx, m.cfg.Name, metav1.GetOptions{})
-	return err == nil && current.ResourceVersion == m.Node().ResourceVersion &&
-		slices.ContainsFunc(current.Status.Conditions, func(c v1.NodeCondition) bool { return c.Type == v1.NodeReady && c.Status == v1.ConditionTrue })
+	return err == nil && current.ResourceVersion == m.Node().ResourceVersion && kubenode.IsReady(current)
 }
 
 // isAPIResponse reports whether err is a peer's answer.

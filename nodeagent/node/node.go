@@ -13,7 +13,6 @@ import (
 	"os"
 	"reflect"
 	"runtime"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -28,6 +27,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/strategicpatch"
 	"k8s.io/client-go/kubernetes"
 	internalapi "k8s.io/cri-api/pkg/apis"
+
+	"github.com/tripod-cluster/tripod/internal/host/delay"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
 
 // Version is the Kubernetes version whose behaviour this node has.
@@ -195,9 +197,7 @@ func (m *Manager) Told(n *v1.Node) {
 
 // markedLost reports whether the control plane has set the Node's status to Unknown for a lack of heartbeats.
 func markedLost(n *v1.Node) bool {
-	return n != nil && slices.ContainsFunc(n.Status.Conditions, func(c v1.NodeCondition) bool {
-		return c.Type == v1.NodeReady && c.Reason == "NodeStatusUnknown"
-	})
+	return kubenode.ReadyCondition(n).Reason == "NodeStatusUnknown"
 }
 
 // Kick makes the status be looked at now.
@@ -225,7 +225,7 @@ func (m *Manager) Run(ctx context.Context) {
 			return
 		}
 		m.cfg.Log.Warn("node not registered, will try again", "node", m.cfg.Name, "err", err)
-		if !sleep(ctx, pause) {
+		if !delay.Sleep(ctx, pause) {
 			return
 		}
 		pause = min(2*pause, registerMost)
@@ -247,17 +247,6 @@ func (m *Manager) Run(ctx context.Context) {
 		case <-m.kick:
 			m.retryAt = time.Time{}
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
 	}
 }
 

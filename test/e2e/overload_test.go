@@ -13,7 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/tripod-cluster/tripod/internal/power/machine"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
 
 const refuseNodeWrites = `
@@ -155,7 +155,7 @@ func (s *overloadedSite) expectOnlyTheDeadHostMarked(t *testing.T, within time.D
 		if err != nil {
 			t.Fatal(err)
 		}
-		if ready := machine.NodeCondition(node, corev1.NodeReady); ready.LastTransitionTime.After(s.began) {
+		if ready := kubenode.ReadyCondition(node); ready.LastTransitionTime.After(s.began) {
 			t.Errorf("node %s: got %v, want no change since %v", node.Name, ready, s.began)
 		}
 	}

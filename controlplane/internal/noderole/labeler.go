@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
@@ -68,7 +69,7 @@ func (l Labeler) sync(ctx context.Context, probeAll bool) error {
 	for _, member := range l.Members() {
 		id := member.ID.String()
 		nodeByPeer[id] = ""
-		if probeAll || !slices.ContainsFunc(nodes, func(node *corev1.Node) bool { return node.Labels[peerLabel] == id }) {
+		if probeAll || !slices.ContainsFunc(nodes, func(node *corev1.Node) bool { return node.Labels[kubenode.PeerLabel] == id }) {
 			ca, err := l.PKI.Authority()
 			if err != nil {
 				return fmt.Errorf("load the cluster CA: %w", err)

@@ -1,11 +1,13 @@
 package noderole
 
-import corev1 "k8s.io/api/core/v1"
+import (
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
+)
 
 const (
 	roleLabel = "node-role.kubernetes.io/control-plane"
-	// peerLabel holds the ID of the peer on whose host the node runs, whether or not the node has the role.
-	peerLabel = corev1.LabelNamespaceNodeRestriction + "/tripod-peer"
 	// managedLabel marks a roleLabel that this package has set.
 	managedLabel = corev1.LabelNamespaceNodeRestriction + "/tripod-managed-role"
 	// optOutAnnotation, with the value "false", keeps the role off a Node.
@@ -20,10 +22,10 @@ func labelChanges(node *corev1.Node, nodeByPeer map[string]string) map[string]an
 	peerID := peerOf(node, nodeByPeer)
 	wanted := peerID != "" && node.Annotations[optOutAnnotation] != "false"
 	changes := map[string]any{}
-	if peerID != node.Labels[peerLabel] {
-		changes[peerLabel] = peerID
+	if peerID != node.Labels[kubenode.PeerLabel] {
+		changes[kubenode.PeerLabel] = peerID
 		if peerID == "" {
-			changes[peerLabel] = nil
+			changes[kubenode.PeerLabel] = nil
 		}
 	}
 	switch {
@@ -39,7 +41,7 @@ func labelChanges(node *corev1.Node, nodeByPeer map[string]string) map[string]an
 
 // peerOf returns the ID of the peer on whose host a node runs, or "".
 func peerOf(node *corev1.Node, nodeByPeer map[string]string) string {
-	recorded := node.Labels[peerLabel]
+	recorded := node.Labels[kubenode.PeerLabel]
 	if name, isMember := nodeByPeer[recorded]; isMember && (name == "" || name == node.Name) {
 		return recorded
 	}

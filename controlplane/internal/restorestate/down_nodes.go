@@ -11,6 +11,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/internal/fencing/fencednode"
 	"github.com/tripod-cluster/tripod/internal/fencing/podclass"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -80,7 +81,7 @@ func KeepNodesDown(ctx context.Context, restored, replaced *store.Store, encrypt
 // markUnreachable also sets the taint, because the scheduler may run before the node lifecycle controller. That
 // controller removes the taint when the node reports.
 func markUnreachable(node *corev1.Node, message string) {
-	now, ready := metav1.Now(), machine.NodeCondition(node, corev1.NodeReady)
+	now, ready := metav1.Now(), kubenode.ReadyCondition(node)
 	ready.Type, ready.Status, ready.LastTransitionTime = corev1.NodeReady, corev1.ConditionUnknown, now
 	ready.Reason, ready.Message = DownReason, message
 	others := slices.DeleteFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool { return c.Type == corev1.NodeReady })

@@ -7,7 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/tripod-cluster/tripod/internal/power/machine"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
 
 const (
@@ -39,7 +39,7 @@ func TestKeepNodesDown_MarksNodesAsUnreachable(t *testing.T) {
 			t.Errorf("%s: got %v, %v; want %s", name, got, err, c.want)
 		}
 		(&storageCodec{}).get(t.Context(), restored, nodeResource, key, node)
-		ready, wantDown := machine.NodeCondition(node, corev1.NodeReady), c.nextStep != ""
+		ready, wantDown := kubenode.ReadyCondition(node), c.nextStep != ""
 		tainted := len(node.Spec.Taints) == 1 && node.Spec.Taints[0].Key == corev1.TaintNodeUnreachable
 		if tainted != wantDown || (ready.Status == corev1.ConditionUnknown) != wantDown || !strings.Contains(ready.Message, c.nextStep) {
 			t.Errorf("%s: got %v and the taints %v; want unreachable: %t, with %q", name, ready, node.Spec.Taints, wantDown, c.nextStep)

@@ -13,6 +13,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 
 	"github.com/tripod-cluster/tripod/internal/auth/admincredential"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -75,7 +76,7 @@ func TestKeepReadiness_PodOfRebootedNodeKeepsItsTraffic(t *testing.T) {
 		t.Fatal(err)
 	}
 	c, node, slice := &storageCodec{}, &corev1.Node{}, &discoveryv1.EndpointSlice{}
-	if !c.get(ctx, restored, nodeResource, nodePrefix+"n1", node) || !nodeReady(node) {
+	if !c.get(ctx, restored, nodeResource, nodePrefix+"n1", node) || !kubenode.IsReady(node) {
 		t.Errorf("got the node conditions %v, want Ready", node.Status.Conditions)
 	}
 	if !c.get(ctx, restored, discoveryv1.Resource("endpointslices"), sliceKey, slice) || len(slice.Endpoints) != 1 ||

@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/tripod-cluster/tripod/internal/power/machine"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/store"
 )
 
@@ -26,14 +26,14 @@ func KeepReadiness(ctx context.Context, restored, replaced *store.Store, encrypt
 	c := &storageCodec{encryptionConfig: encryptionConfig}
 	nodeErr := forEachKey(restored, nodePrefix, func(kv *mvccpb.KeyValue) error {
 		node, latest := &corev1.Node{}, &corev1.Node{}
-		if err := c.decode(ctx, nodeResource, kv, node); err != nil || nodeReady(node) {
+		if err := c.decode(ctx, nodeResource, kv, node); err != nil || kubenode.IsReady(node) {
 			return err
 		}
-		if !c.get(ctx, replaced, nodeResource, string(kv.Key), latest) || latest.UID != node.UID || !nodeReady(latest) {
+		if !c.get(ctx, replaced, nodeResource, string(kv.Key), latest) || latest.UID != node.UID || !kubenode.IsReady(latest) {
 			return nil
 		}
 		others := slices.DeleteFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool { return c.Type == corev1.NodeReady })
-		node.Status.Conditions = append(others, machine.NodeCondition(latest, corev1.NodeReady))
+		node.Status.Conditions = append(others, kubenode.ReadyCondition(latest))
 		return c.putObject(ctx, restored, nodeResource, kv, node)
 	})
 	return errors.Join(nodeErr, forEachKey(restored, podPrefix, func(kv *mvccpb.KeyValue) error {
@@ -48,10 +48,6 @@ func KeepReadiness(ctx context.Context, restored, replaced *store.Store, encrypt
 		pod.Status = latest.Status
 		return c.putObject(ctx, restored, podResource, kv, pod)
 	}))
-}
-
-func nodeReady(node *corev1.Node) bool {
-	return machine.NodeCondition(node, corev1.NodeReady).Status == corev1.ConditionTrue
 }
 
 func podReady(pod *corev1.Pod) bool {

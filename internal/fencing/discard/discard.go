@@ -13,6 +13,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 const (
@@ -94,7 +96,7 @@ func (p Plan) stopProcesses(ctx context.Context) error {
 	for _, v := range p.Volumes {
 		go v.shutDownFileSystem() // It blocks until the disk's requests fail.
 		aborts.Go(func() {
-			for sleep(ctx, abortInterval) {
+			for delay.Sleep(ctx, abortInterval) {
 				_ = p.abortRequests(ctx, v) // dropWrites reports a lasting error.
 			}
 		})
@@ -112,7 +114,7 @@ func (p Plan) retry(ctx context.Context, step string, attempt func(context.Conte
 		if ctx.Err() == nil {
 			p.Progress(fmt.Sprintf("%s: %v", step, err))
 		}
-		sleep(ctx, retryInterval)
+		delay.Sleep(ctx, retryInterval)
 	}
 	return ctx.Err()
 }
@@ -159,14 +161,4 @@ func (v Volume) verifyReleased(ctx context.Context) error {
 		return errStillActive
 	}
 	return nil
-}
-
-// sleep returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }

@@ -12,6 +12,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 // stallTime is how long a connection must go without an acknowledgement to count as blocked by the packet filter.
@@ -74,7 +76,7 @@ func resetStalledConnections(ctx context.Context, selected func(netip.AddrPort) 
 	if err != nil || len(queued) == 0 {
 		return err
 	}
-	if !sleep(ctx, stallTime) {
+	if !delay.Sleep(ctx, stallTime) {
 		return ctx.Err()
 	}
 	after, err := listConnections(selected)

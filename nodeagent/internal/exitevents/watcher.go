@@ -15,7 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/tripod-cluster/tripod/nodeagent/internal/delay"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 // eventFilter selects the exits of containers and sandboxes. The topic /tasks/exit fires earlier, but long before CRI

@@ -16,7 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	corehelper "k8s.io/component-helpers/scheduling/corev1"
 
-	"github.com/tripod-cluster/tripod/nodeagent/internal/delay"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/nodeagent/pods"
 )
 

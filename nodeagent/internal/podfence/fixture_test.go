@@ -20,8 +20,8 @@ import (
 	"github.com/tripod-cluster/tripod/internal/fencing/agentapi"
 	"github.com/tripod-cluster/tripod/internal/fencing/discard"
 	"github.com/tripod-cluster/tripod/internal/fencing/podclass"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
-	"github.com/tripod-cluster/tripod/nodeagent/internal/delay"
 )
 
 // A cleanup resets TCP connections, so the tests need a network namespace of their own.

@@ -27,7 +27,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/fencing/agentapi"
 	"github.com/tripod-cluster/tripod/internal/fencing/discard"
 	"github.com/tripod-cluster/tripod/internal/fencing/podclass"
-	"github.com/tripod-cluster/tripod/nodeagent/internal/delay"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/nodeagent/node"
 )
 

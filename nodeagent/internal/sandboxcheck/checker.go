@@ -15,7 +15,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/tripod-cluster/tripod/internal/host/containerdinfo"
-	"github.com/tripod-cluster/tripod/nodeagent/internal/delay"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 const (

@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 const (
@@ -88,7 +90,7 @@ func (c *client) send(ctx context.Context, r request, to receiver) {
 func (c *client) call(ctx context.Context, kind string, r request) ([]byte, error) {
 	for retries := 0; ; retries++ {
 		body, err := c.attempt(ctx, kind, r)
-		if !hasStatus(err, http.StatusTooManyRequests) || retries == maxRetries || !sleep(ctx, time.Second) {
+		if !hasStatus(err, http.StatusTooManyRequests) || retries == maxRetries || !delay.Sleep(ctx, time.Second) {
 			return body, err
 		}
 	}
@@ -113,7 +115,7 @@ func (c *client) attempt(ctx context.Context, kind string, r request) (body []by
 func (c *client) callWithRetries(ctx context.Context, kind string, r request) ([]byte, error) {
 	for pause := 100 * time.Millisecond; ; pause *= 2 {
 		body, err := c.call(ctx, kind, r)
-		if err == nil || hasStatus(err, http.StatusNotFound) || hasStatus(err, http.StatusConflict) || pause > 30*time.Second || !sleep(ctx, pause) {
+		if err == nil || hasStatus(err, http.StatusNotFound) || hasStatus(err, http.StatusConflict) || pause > 30*time.Second || !delay.Sleep(ctx, pause) {
 			return body, err
 		}
 	}
@@ -128,7 +130,7 @@ func (c *client) callUntilSuccess(ctx context.Context, kind string, r request) e
 			return ctx.Err()
 		}
 		c.stats.recordError(err)
-		if !sleep(ctx, pause) {
+		if !delay.Sleep(ctx, pause) {
 			return ctx.Err()
 		}
 	}

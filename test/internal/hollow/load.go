@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/uuid"
 
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/testsupport/testpods"
 )
 
@@ -59,7 +60,7 @@ func (n *node) readTemplate(ctx context.Context) (*nodeTemplate, error) {
 		if t.node.Annotations[corev1.ObjectTTLAnnotationKey] != "" {
 			return t, nil
 		}
-		if !sleep(ctx, 100*time.Millisecond) {
+		if !delay.Sleep(ctx, 100*time.Millisecond) {
 			return nil, fmt.Errorf("the Node %s lacks the annotation %s", n.name, corev1.ObjectTTLAnnotationKey)
 		}
 	}
@@ -79,7 +80,7 @@ func (n *node) load(ctx context.Context, writer *storeWriter, t *nodeTemplate) e
 		}
 		for {
 			version, err := writer.put(prefix+n.name, apiVersion, object)
-			if err == nil || !sleep(ctx, time.Second) {
+			if err == nil || !delay.Sleep(ctx, time.Second) {
 				meta.ResourceVersion = version
 				return err
 			}

@@ -29,16 +29,6 @@ func every(ctx context.Context, interval time.Duration, f func()) {
 	})
 }
 
-// sleep returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
-}
-
 // backoff returns the delay of client-go's reflector after a number of consecutive failures.
 func backoff(failures int) time.Duration {
 	d := min(400*time.Millisecond<<min(failures, 7), 30*time.Second)

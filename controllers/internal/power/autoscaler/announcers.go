@@ -11,6 +11,7 @@ import (
 	apiruntime "k8s.io/apimachinery/pkg/runtime"
 
 	"github.com/tripod-cluster/tripod/announce/pool"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
 
 // announcerGroup is a set of nodes of which one must stay on, or a load balancer becomes unreachable.
@@ -45,7 +46,7 @@ func announcerGroups(nodes []*corev1.Node, addresses []netip.Addr, bgpPeers []un
 	}
 	eligible := map[*corev1.Node]*pool.NodeReport{}
 	for _, node := range nodes {
-		if isReady(node) && !labels.Set(node.Labels).Has(corev1.LabelNodeExcludeBalancers) {
+		if kubenode.IsReady(node) && !labels.Set(node.Labels).Has(corev1.LabelNodeExcludeBalancers) {
 			eligible[node] = pool.ReadNodeReport(node.Annotations[pool.NodeReportKey], node.Status.DeclaredFeatures, node.Status.NodeInfo.BootID)
 		}
 	}

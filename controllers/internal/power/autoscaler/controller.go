@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 	"github.com/tripod-cluster/tripod/internal/whatif/simulation"
@@ -80,7 +81,7 @@ func New(d runtime.Deps, q runtime.Queue, config Config, machines machine.Client
 				}
 			},
 			Update: func(old, node *corev1.Node) {
-				if autoscaling.Suspended(node) && isReady(old) != isReady(node) {
+				if autoscaling.Suspended(node) && kubenode.IsReady(old) != kubenode.IsReady(node) {
 					scanSoon()
 				}
 			},

@@ -3,6 +3,7 @@ package autoscaler
 import (
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
@@ -35,7 +36,7 @@ func countNodes(nodes []*corev1.Node) nodeCounts {
 			counts.BeingDeleted++
 		case machine.OffOnPurpose(node):
 			counts.Suspended++
-		case isReady(node):
+		case kubenode.IsReady(node):
 			counts.Ready++
 		default:
 			counts.Unready.Total++

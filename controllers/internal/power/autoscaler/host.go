@@ -35,10 +35,6 @@ func (h host) operatorHold(state autoscaling.State) string {
 	return ""
 }
 
-func isReady(node *corev1.Node) bool {
-	return machine.NodeCondition(node, corev1.NodeReady).Status == corev1.ConditionTrue
-}
-
 // hasRecord ignores upstream's taints, which another autoscaler may have set.
 func hasRecord(node *corev1.Node) bool {
 	return metav1.HasAnnotation(node.ObjectMeta, autoscaling.StateAnnotation) || autoscaling.Suspended(node)

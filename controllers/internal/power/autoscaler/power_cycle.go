@@ -6,6 +6,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
@@ -27,13 +28,13 @@ func (p *planner) followPower(h *hostPlan) {
 	case phase == autoscaling.Off && h.state.Failures == 0 && isSwitchedOn(h.machine) && !machine.OffByOperator(h.node):
 		p.enter(h, autoscaling.Starting, "its power was switched on")
 	}
-	if (h.state.Phase == autoscaling.Off || h.state.Phase == autoscaling.Starting) && !isReady(h.node) {
+	if (h.state.Phase == autoscaling.Off || h.state.Phase == autoscaling.Starting) && !kubenode.IsReady(h.node) {
 		// Lift the cordon, because `kubectl cordon` does nothing on a node that already has one.
 		h.state.SeenNotReady, h.state.Cordoned = true, false
 	}
 	if h.state.Phase == autoscaling.Off {
 		h.state.Blocked = p.startBlocker(h)
-		if !isReady(h.node) && autoscaling.RejectsDaemonPods(h.node) {
+		if !kubenode.IsReady(h.node) && autoscaling.RejectsDaemonPods(h.node) {
 			h.remove = leftoverPods(h.pods)
 		}
 	}
@@ -41,7 +42,7 @@ func (p *planner) followPower(h *hostPlan) {
 
 // hasStarted distinguishes a running host from a Ready condition that is left over from before the power-off.
 func (p *planner) hasStarted(h *hostPlan) bool {
-	return isReady(h.node) && (h.state.SeenNotReady || h.node.Status.NodeInfo.BootID != h.state.BootID ||
+	return kubenode.IsReady(h.node) && (h.state.SeenNotReady || h.node.Status.NodeInfo.BootID != h.state.BootID ||
 		h.machine.Status.Power == machine.PowerOn && p.since(h.state.Since) > defaultSettings().provisionTime)
 }
 
@@ -65,14 +66,14 @@ func (p *planner) followShutdown(h *hostPlan) {
 	case h.machine.Status.Power == machine.PowerOff, request.KeepsOff() && request.BootID == h.state.BootID:
 		p.enter(h, autoscaling.Off, h.state.Reason)
 		h.state.Failures, h.outcome = 0, poweredOff
-	case !isReady(h.node) && request != nil && request.Action != machine.ActionOff:
+	case !kubenode.IsReady(h.node) && request != nil && request.Action != machine.ActionOff:
 		p.enter(h, autoscaling.Starting, "its power was switched on")
 	default:
 		reason := "its shutdown was interrupted"
 		if request != nil && request.Phase == machine.Failed {
 			reason = "its shutdown failed (" + request.Message + ")"
 		}
-		if isReady(h.node) {
+		if kubenode.IsReady(h.node) {
 			p.failScaleDown(h, autoscaling.On, reason)
 		} else {
 			p.failScaleDown(h, autoscaling.Off, reason)

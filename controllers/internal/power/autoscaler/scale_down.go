@@ -10,6 +10,7 @@ import (
 	corehelpers "k8s.io/component-helpers/scheduling/corev1"
 
 	"github.com/tripod-cluster/tripod/internal/fencing/podclass"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 	"github.com/tripod-cluster/tripod/internal/whatif/simulation"
 )
@@ -137,7 +138,7 @@ func (p *planner) hostBlocker(h *hostPlan) string {
 		return hold
 	case h.node.Annotations[scaleDownDisabledAnnotation] == "true":
 		return "the Node has the annotation " + scaleDownDisabledAnnotation
-	case !isReady(h.node):
+	case !kubenode.IsReady(h.node):
 		return "the node is not Ready"
 	case !h.machine.Controllable():
 		return noPowerControl

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
@@ -126,7 +127,7 @@ func (p *planner) start(h *hostPlan, reason string) {
 // isInitializing reports whether a host that has returned to service cannot take its pods yet. It then still counts as
 // starting, so that no second host is started for the same pods.
 func (p *planner) isInitializing(h *hostPlan) bool {
-	if h.state.Allocatable == nil || !isReady(h.node) || p.since(h.state.Since) >= p.settings.provisionTime {
+	if h.state.Allocatable == nil || !kubenode.IsReady(h.node) || p.since(h.state.Since) >= p.settings.provisionTime {
 		return false
 	}
 	for name, before := range h.state.Allocatable {

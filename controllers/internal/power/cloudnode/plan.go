@@ -9,6 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	storagehelpers "k8s.io/component-helpers/storage/volume"
 
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/power"
 	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
@@ -48,7 +49,7 @@ func initializedNode(node *corev1.Node, m *machine.Machine) *corev1.Node {
 }
 
 func isLost(node *corev1.Node) bool {
-	return machine.NodeCondition(node, corev1.NodeReady).Status == corev1.ConditionUnknown && !machine.OffOnPurpose(node)
+	return kubenode.ReadyCondition(node).Status == corev1.ConditionUnknown && !machine.OffOnPurpose(node)
 }
 
 // timeUntilRemoval returns false if the node is no candidate for removal. The time starts again with each power request,
@@ -57,7 +58,7 @@ func timeUntilRemoval(node *corev1.Node, m *machine.Machine, since func(time.Tim
 	if m == nil || m.Spec.RemoveNodeAfter == nil || !isLost(node) {
 		return 0, false
 	}
-	lostFor := min(since(machine.NodeCondition(node, corev1.NodeReady).LastTransitionTime.Time), since(m.CreationTimestamp.Time))
+	lostFor := min(since(kubenode.ReadyCondition(node).LastTransitionTime.Time), since(m.CreationTimestamp.Time))
 	if request := m.Status.Request; request != nil {
 		if request.Active() || request.KeepsOff() {
 			return 0, false

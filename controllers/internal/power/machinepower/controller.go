@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/wait"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/power"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
@@ -44,7 +45,7 @@ func New(d runtime.Deps, q runtime.Queue, hosts *power.Hosts) (runtime.Controlle
 			Add: c.enqueueNode,
 			Update: func(old, node *corev1.Node) {
 				if old.Status.NodeInfo.BootID != node.Status.NodeInfo.BootID ||
-					machine.NodeCondition(old, corev1.NodeReady).Status != machine.NodeCondition(node, corev1.NodeReady).Status {
+					kubenode.ReadyCondition(old).Status != kubenode.ReadyCondition(node).Status {
 					c.enqueueNode(node)
 				}
 			},

@@ -20,6 +20,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/host/kerneltables"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
@@ -171,8 +172,6 @@ func LacksServingCertificate(n *corev1.Node, now time.Time) bool {
 	if json.Unmarshal([]byte(n.Annotations[pki.CertificatesAnnotation]), &certs) != nil {
 		return false // it does not report its certificates
 	}
-	settled := slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {
-		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue && now.Sub(c.LastTransitionTime.Time) > 5*time.Minute
-	})
+	settled := kubenode.IsReady(n) && now.Sub(kubenode.ReadyCondition(n).LastTransitionTime.Time) > 5*time.Minute
 	return settled && !slices.ContainsFunc(certs, func(c pki.Certificate) bool { return c.Name == "serving" && c.Ends.After(now) })
 }

@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/internal/host/hostport"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
 
 const (
@@ -80,7 +81,7 @@ func (m *Monitor) syncTargets() {
 	defer m.mu.Unlock()
 	current := make(map[target]history, len(nodes))
 	for _, node := range nodes {
-		if t := (target{node.Name, kubeletAddress(node)}); t.address != "" && isReady(node) {
+		if t := (target{node.Name, kubeletAddress(node)}); t.address != "" && kubenode.IsReady(node) {
 			current[t] = m.targets[t]
 		}
 	}
@@ -181,10 +182,4 @@ func kubeletAddress(node *corev1.Node) string {
 		}
 	}
 	return ""
-}
-
-func isReady(node *corev1.Node) bool {
-	return slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
-		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
-	})
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/fencing/fencednode"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
 
@@ -98,12 +99,7 @@ func nodeRow(node *corev1.Node, in Input) hostRow {
 }
 
 func nodeState(node *corev1.Node) (string, level) {
-	var ready corev1.ConditionStatus
-	for _, c := range node.Status.Conditions {
-		if c.Type == corev1.NodeReady {
-			ready = c.Status
-		}
-	}
+	ready := kubenode.ReadyCondition(node).Status
 	switch {
 	case ready != corev1.ConditionTrue && machine.OffOnPurpose(node):
 		return "Switched off", levelInfo

@@ -8,6 +8,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/hostdiagnostics"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 )
 
 const (
@@ -63,9 +64,7 @@ func planTargets(hosts hostclient.Hosts, selected []string) ([]target, error) {
 
 // reportsNotReady is false for a silent node, which is probably off and would leave a large share unused.
 func reportsNotReady(node *corev1.Node) bool {
-	return slices.ContainsFunc(node.Status.Conditions, func(c corev1.NodeCondition) bool {
-		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionFalse
-	})
+	return kubenode.ReadyCondition(node).Status == corev1.ConditionFalse
 }
 
 // divideSpace sets the targets' limits. Each target gets the minimum, in order, while the space lasts. The remainder is

@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/power"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
@@ -24,7 +25,7 @@ type host struct {
 func (h host) isPeer() bool { return h.peer != nil }
 
 func (h host) ready() corev1.ConditionStatus {
-	return machine.NodeCondition(h.node, corev1.NodeReady).Status
+	return kubenode.ReadyCondition(h.node).Status
 }
 
 func (h host) offOnPurpose() bool { return h.node != nil && machine.OffOnPurpose(h.node) }

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/power"
-	"github.com/tripod-cluster/tripod/internal/power/sitepower"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
 
@@ -34,7 +34,7 @@ func (m *Manager) afterBoot(ctx context.Context) {
 		m.awaitQuorum(ctx, file)
 		// The limit ends the pause of a peer whose store is full.
 		for began := time.Now(); time.Since(began) < maxWait && m.pause.publishPowerOn(ctx, file) != nil; {
-			if !sitepower.Sleep(ctx, checkInterval) {
+			if !delay.Sleep(ctx, checkInterval) {
 				return
 			}
 		}
@@ -57,7 +57,7 @@ func (m *Manager) awaitQuorum(ctx context.Context, file *powerOnFile) {
 	defer starter.stop()
 	starting, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
-	for began := time.Now(); m.pause.file.Load() == file && !m.hasQuorum(ctx) && sitepower.Sleep(ctx, pollInterval); {
+	for began := time.Now(); m.pause.file.Load() == file && !m.hasQuorum(ctx) && delay.Sleep(ctx, pollInterval); {
 		if time.Since(began) >= joinTime {
 			starter.setTargets(starting, peers, nil)
 		}
@@ -100,7 +100,7 @@ func (m *Manager) awaitHosts(ctx context.Context, control *power.Hosts, record p
 	began, lastMissing, earlierWait := time.Now(), time.Now(), saved.Elapsed
 	var targets map[string]power.Target
 	var targetsRead time.Time
-	for pause := time.Duration(0); sitepower.Sleep(ctx, pause); pause = checkInterval {
+	for pause := time.Duration(0); delay.Sleep(ctx, pause); pause = checkInterval {
 		if _, current, _ := m.pause.read(); current != version || m.poweringOff() {
 			return
 		}

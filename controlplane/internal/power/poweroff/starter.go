@@ -8,8 +8,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/power"
-	"github.com/tripod-cluster/tripod/internal/power/sitepower"
 )
 
 const (
@@ -70,7 +70,7 @@ func (s *starter) keepStarting(ctx context.Context, target power.Target, nodes [
 			logged = err.Error()
 			s.log.Warn("cannot start a host after the site power-off", "host", target.Machine.Name, "retrying", retry, "err", err)
 		}
-		if !retry || !sitepower.Sleep(ctx, startInterval) {
+		if !retry || !delay.Sleep(ctx, startInterval) {
 			return
 		}
 	}

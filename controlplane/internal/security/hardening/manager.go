@@ -13,6 +13,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/raftfsm"
@@ -106,7 +107,7 @@ func (m *Manager) Settle(ctx context.Context) error {
 		cancel()
 		if err != nil {
 			m.log.Warn("cannot store the security settings; retrying", "error", err)
-			if !sleep(ctx, retryInterval) {
+			if !delay.Sleep(ctx, retryInterval) {
 				return ctx.Err()
 			}
 		}
@@ -146,14 +147,4 @@ func (m *Manager) catchUp(ctx context.Context) error {
 		return fmt.Errorf("read the security settings: %w: see `controld status`", err)
 	}
 	return nil
-}
-
-// sleep waits for d. It returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }

@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/internal/security"
 )
@@ -72,7 +73,7 @@ func (m *Manager) Status() (s peer.SecurityStatus, err error) {
 	for _, n := range nodes {
 		switch r, _ := nodeReport(n); {
 		case r.Settings == s.Settings:
-		case nodeIsReady(n):
+		case kubenode.IsReady(n):
 			pendingNodes = append(pendingNodes, withReason("node "+n.Name, r.Problem))
 			if r.Problem != "" {
 				s.Blocked = append(s.Blocked, withReason("node "+n.Name, r.Problem))
@@ -91,12 +92,6 @@ func (m *Manager) Status() (s peer.SecurityStatus, err error) {
 func nodeReport(n *corev1.Node) (r security.NodeReport, ok bool) {
 	err := json.Unmarshal([]byte(n.Annotations[security.NodeAnnotation]), &r)
 	return r, err == nil
-}
-
-func nodeIsReady(n *corev1.Node) bool {
-	return slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {
-		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
-	})
 }
 
 func withReason(host, reason string) string {

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 const (
@@ -62,7 +64,7 @@ func (d *writeDrain) drain(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
 	d.draining.Store(true)
-	for pause := drainPeriod; sleep(ctx, pause) && d.inFlight.Load() > 0; {
+	for pause := drainPeriod; delay.Sleep(ctx, pause) && d.inFlight.Load() > 0; {
 		pause = 50 * time.Millisecond
 	}
 }

@@ -12,8 +12,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
-	"github.com/tripod-cluster/tripod/internal/power/machine"
 	"github.com/tripod-cluster/tripod/internal/whatif/report"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/test/internal/testbed"
@@ -85,7 +85,7 @@ func (s *site) awaitOff(t *testing.T, hosts ...int) {
 func (s *site) awaitInService(t *testing.T, hosts ...int) {
 	t.Helper()
 	s.awaitNodes(t, "is in service", hosts, func(host int, node *corev1.Node) bool {
-		if len(node.Spec.Taints) > 0 || node.Spec.Unschedulable || machine.NodeCondition(node, corev1.NodeReady).Status != corev1.ConditionTrue {
+		if len(node.Spec.Taints) > 0 || node.Spec.Unschedulable || !kubenode.IsReady(node) {
 			return false
 		}
 		bootID, _ := s.Host(host).Try("cat /proc/sys/kernel/random/boot_id") // It is empty while the host is off.

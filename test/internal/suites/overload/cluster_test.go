@@ -21,7 +21,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
-	"github.com/tripod-cluster/tripod/internal/power/machine"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/test/plane"
 )
 
@@ -73,7 +73,7 @@ func startCluster(t *testing.T, size int) *cluster {
 			c.observe(pod.Spec.NodeName, podstate.Ready(pod) && pod.DeletionTimestamp == nil)
 		})
 		watch(t.Context(), t, core.Nodes().Informer(), func(n *corev1.Node) {
-			c.observe(n.Name, machine.NodeCondition(n, corev1.NodeReady).Status == corev1.ConditionTrue)
+			c.observe(n.Name, kubenode.IsReady(n))
 		})
 	}
 	return c

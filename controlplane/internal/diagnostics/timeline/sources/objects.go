@@ -10,6 +10,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/timeline"
 	"github.com/tripod-cluster/tripod/internal/fencing/fencednode"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
 
@@ -47,8 +48,8 @@ func nodeEntries(before, after *corev1.Node) []timeline.Entry {
 		// A restore brings back an old boot ID, and the node then reports the same boot again.
 		entries[0].Key = after.Name + "/" + after.Status.NodeInfo.BootID
 	}
-	switch ready := readyCondition(after); {
-	case ready.Status == readyCondition(before).Status:
+	switch ready := kubenode.ReadyCondition(after); {
+	case ready.Status == kubenode.ReadyCondition(before).Status:
 	case ready.Status == corev1.ConditionTrue:
 		add(timeline.KindNode, false, "The node became Ready")
 	case machine.OffOnPurpose(after):
@@ -66,15 +67,6 @@ func nodeEntries(before, after *corev1.Node) []timeline.Entry {
 		add(timeline.KindFencing, false, "The node is no longer fenced")
 	}
 	return entries
-}
-
-func readyCondition(node *corev1.Node) corev1.NodeCondition {
-	for _, c := range node.Status.Conditions {
-		if c.Type == corev1.NodeReady {
-			return c
-		}
-	}
-	return corev1.NodeCondition{}
 }
 
 // PodHandler records evictions and OOM kills.

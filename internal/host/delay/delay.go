@@ -6,12 +6,11 @@ import (
 	"time"
 )
 
-// Sleep waits for d and returns true. It returns false as soon as ctx is cancelled.
+// Sleep waits until d has passed or ctx has ended. It reports whether ctx is still active.
 func Sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():
-		return false
 	case <-time.After(d):
-		return true
 	}
+	return ctx.Err() == nil
 }
