@@ -11,13 +11,15 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/artifacts"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/internal/snapshots"
+	"github.com/tripod-cluster/tripod/controlplane/upgrade"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/supply"
 )
 
 func TestAdminSocket_Returns503UntilPeerCatchesUp(t *testing.T) {
 	behind := &readiness.StoreSync{ReadIndex: func(context.Context) error { return errors.New("no leader") }}
 	p := &Peer{storeSync: behind, snapshots: &snapshots.Manager{Config: snapshots.Config{Sync: behind}}, artifacts: &artifacts.Server{Supply: &supply.Replicator{}}}
-	admin := p.adminHandler()
+	admin := hostapi.NewMux(hostapi.AdminSocket, p.routes(), behind.Guard)
 	for _, route := range []string{
 		"POST /v1/snapshots", "POST /v1/peers/remove", "GET /v1/upgrade", "POST /v1/upgrade", "POST /v1/upgrade/cancel",
 		"GET " + supply.Path + "status", "POST " + supply.Path + "remove", "POST /v1/certificates/retire",
@@ -41,12 +43,25 @@ func TestStoreSync_QuorumLostAfterCatchingUp(t *testing.T) {
 		t.Fatal(err)
 	}
 	readIndexErr = errors.New("no leader")
-	guarded := requireSyncedStore(s, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	accept := func(http.ResponseWriter, *http.Request) {}
+	routes := []hostapi.Handler{hostapi.HandleRaw(upgrade.ProgressRoute, accept), hostapi.HandleRaw(upgrade.BeginRoute, accept)}
+	guarded := hostapi.NewMux(hostapi.AdminSocket, routes, s.Guard)
 	for method, want := range map[string]int{http.MethodGet: http.StatusOK, http.MethodPost: http.StatusServiceUnavailable} {
 		w := httptest.NewRecorder()
 		guarded.ServeHTTP(w, httptest.NewRequest(method, "/v1/upgrade", nil))
 		if w.Code != want {
 			t.Errorf("%s: got %d, want %d", method, w.Code, want)
+		}
+	}
+}
+
+// test/compat proves that the table has every released route, and this test that the socket serves the table.
+func TestAdminSocket_ServesEveryRowOfTheTable(t *testing.T) {
+	p := &Peer{artifacts: &artifacts.Server{Supply: &supply.Replicator{}}}
+	admin := hostapi.NewMux(hostapi.AdminSocket, p.routes())
+	for _, row := range hostapi.Table(hostapi.AdminSocket) {
+		if _, got := admin.Handler(httptest.NewRequest(row.Method, row.Path, nil)); got != row.Pattern() {
+			t.Errorf("got the handler of %q, want one for %s", got, row.Pattern())
 		}
 	}
 }

@@ -10,19 +10,17 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
-// serveCISAudit answers `controld audit cis` on the admin socket.
-func (p *Peer) serveCISAudit(w http.ResponseWriter, r *http.Request) {
+// auditCIS answers `controld audit cis` on the admin socket.
+func (p *Peer) auditCIS(ctx context.Context) (peer.AuditReport, error) {
 	client, _, pods, err := p.api.CachedNodesAndPods()
 	if err != nil {
-		peerhttp.Reply(w, nil, err)
-		return
+		return peer.AuditReport{}, err
 	}
 	auditor := cis.Auditor{PKI: p.pkiDir(), Client: client, Pods: pods, Peers: map[string][]string{}}
 	for _, member := range p.node.Members() {
 		auditor.Peers[member.Name] = member.APIURLs
 	}
-	report, err := auditor.Run(r.Context())
-	peerhttp.Reply(w, report, err)
+	return auditor.Run(ctx)
 }
 
 // serveCISState reports this peer's state to the peer that runs an audit.

@@ -2,9 +2,7 @@ package controlplane
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"net/http"
 	"slices"
 	"time"
@@ -12,24 +10,18 @@ import (
 	"github.com/tripod-cluster/tripod/apiserver"
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/diagnosis"
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
-	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor/hostprobe"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 const doctorQuorumTimeout = 2 * time.Second
 
-func (p *Peer) registerDoctorRoutes(mux *http.ServeMux) {
-	mux.HandleFunc("POST "+doctor.AdminPath, func(w http.ResponseWriter, r *http.Request) {
-		var options doctor.Options
-		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 1<<20)).Decode(&options); err != nil {
-			peer.WriteRefusal(w, http.StatusBadRequest, fmt.Errorf("read request: %w", err))
-			return
-		}
-		report, err := p.runDoctor(r.Context(), options)
-		peerhttp.Reply(w, report, err)
-	})
+func (p *Peer) doctorRoutes() []hostapi.Handler {
+	return []hostapi.Handler{
+		hostapi.Handle(doctor.RunRoute, p.runDoctor),
+	}
 }
 
 func (p *Peer) registerDoctorAPI(conf *apiserver.Config) {

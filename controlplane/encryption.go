@@ -2,12 +2,12 @@ package controlplane
 
 import (
 	"cmp"
+	"context"
 	"fmt"
-	"net/http"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/encryption"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 func (p *Peer) newKeyring() *encryption.Keyring {
@@ -18,15 +18,15 @@ func (p *Peer) newEncryptionManager(keyring *encryption.Keyring) *encryption.Man
 	return &encryption.Manager{Keyring: keyring, ChangeDocument: p.certs.Rotator.Change, Leading: p.node.IsLeader, OperatorConfig: p.cfg.EncryptionConfig, Quota: p.space.Quota, Log: p.log}
 }
 
-// registerEncryptionRoutes registers the admin routes of `controld encryption`.
-func (p *Peer) registerEncryptionRoutes(mux *http.ServeMux) {
-	mux.HandleFunc("GET /v1/encryption", func(w http.ResponseWriter, _ *http.Request) {
-		peerhttp.Reply(w, p.api.SecretEncryption.Status(), nil)
-	})
-	mux.HandleFunc("POST /v1/encryption/rotate", func(w http.ResponseWriter, r *http.Request) {
-		started, err := p.api.SecretEncryption.Rotate(r.Context())
-		peerhttp.Reply(w, started, err)
-	})
+func (p *Peer) encryptionRoutes() []hostapi.Handler {
+	return []hostapi.Handler{
+		hostapi.Handle(peer.EncryptionRoute, func(context.Context, hostapi.None) (peer.SecretEncryption, error) {
+			return p.api.SecretEncryption.Status(), nil
+		}),
+		hostapi.Handle(peer.RotateEncryptionKeyRoute, func(ctx context.Context, _ hostapi.None) (bool, error) {
+			return p.api.SecretEncryption.Rotate(ctx)
+		}),
+	}
 }
 
 // encryptionStatus combines the operator's encryptionConfig and the cluster's own key for `controld status`.

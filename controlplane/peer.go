@@ -39,6 +39,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/systemd"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/whatif"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/scheduling/profile"
@@ -199,7 +200,7 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 			}
 		})
 	}
-	admin, err := listenAdmin(filepath.Join(o.RuntimeDir, filepath.Base(peer.AdminSocket)))
+	admin, err := hostapi.ListenSocket(filepath.Join(o.RuntimeDir, filepath.Base(peer.AdminSocket)), 0o755)
 	if err != nil {
 		return err
 	}

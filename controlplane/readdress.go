@@ -3,7 +3,6 @@ package controlplane
 import (
 	"context"
 	"errors"
-	"net/http"
 	"time"
 
 	"k8s.io/client-go/dynamic"
@@ -15,6 +14,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/kubeconfig"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
 
@@ -67,12 +67,12 @@ func (p *Peer) answersAt(ctx context.Context, address string) bool {
 	return err == nil && hostidentity.OriginalAnswers(ctx, peer.Identity{ID: p.id.ID, Address: address}, p.cfg.PeerPort, client)
 }
 
-func (p *Peer) registerReaddressRoutes(mux *http.ServeMux) {
+func (p *Peer) readdressRoutes() []hostapi.Handler {
 	service := &readdress.Service{
 		State: p.addresses, Raft: p.node, Config: p.cfg, Records: records.Store{Local: p.store, Proposer: p.writes},
 		ListHosts: p.listHosts, API: p.readdressClient, APINames: p.pkiDir().APINames,
 	}
-	service.RegisterAdmin(mux)
+	return service.Routes()
 }
 
 func (p *Peer) readdressTask() *leader.Task {

@@ -8,28 +8,25 @@ import (
 	"io"
 	"io/fs"
 	"net/http"
-	"syscall"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/report"
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/timeline"
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/redact"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 // Report returns the redacted HTML page of `controld report`. If the local daemon is not running, Report makes it
 // from this peer's files.
 func Report(ctx context.Context, loadConfig func() (peer.Config, error), version string) ([]byte, error) {
 	switch page, err := reportFromDaemon(ctx); {
-	case errors.Is(err, fs.ErrPermission):
-		return nil, fmt.Errorf("open %s: permission denied: run this as root", peer.AdminSocket)
-	case err == nil:
-		return page, nil
-	case !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ECONNREFUSED):
+	case err == nil, errors.Is(err, fs.ErrPermission):
+		return page, err
+	case !errors.Is(err, peer.ErrNotRunning):
 		// Loading a second copy of the store could exhaust the memory of a peer that is only slow.
 		return nil, fmt.Errorf("get the report from controld: %w; check `controld status`, or try another peer", err)
 	}
@@ -51,18 +48,19 @@ func Report(ctx context.Context, loadConfig func() (peer.Config, error), version
 	return page.Bytes(), err
 }
 
-func (p *Peer) registerReportRoute(mux *http.ServeMux) {
-	mux.HandleFunc("GET "+report.Path, p.serveReport)
+func (p *Peer) reportRoutes() []hostapi.Handler {
+	return []hostapi.Handler{
+		hostapi.HandleRaw(report.PageRoute, p.serveReport),
+	}
 }
 
-// serveReport serves report.Path. It needs no quorum.
 func (p *Peer) serveReport(w http.ResponseWriter, r *http.Request) {
 	redactor, err := p.newRedactor(r.Context())
 	in := p.collectReport(r.Context())
 	in.RedactionError = err
 	var page bytes.Buffer
 	if err := report.Write(&page, in, redactor.Text); err != nil {
-		peerhttp.Reply(w, nil, err)
+		report.PageRoute.Errors.Write(w, err)
 		return
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")

@@ -1,8 +1,8 @@
 package controlplane
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
@@ -61,23 +61,20 @@ func (p *Peer) stopOnSplitBrain(ctx context.Context) error {
 	}
 }
 
-// registerRestoreRoutes registers the admin routes that `controld snapshot restore` and `controld follow` call.
-func (p *Peer) registerRestoreRoutes(mux *http.ServeMux) {
-	with := func(do func(context.Context, uint64) error) http.HandlerFunc {
-		return func(w http.ResponseWriter, r *http.Request) {
-			var q struct{ ClusterID string }
-			err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 4096)).Decode(&q)
-			var id uint64
-			if s := strings.TrimSpace(q.ClusterID); err == nil && s != "" {
-				id, err = strconv.ParseUint(s, 16, 64)
-			}
-			if err != nil {
-				peer.WriteRefusal(w, http.StatusBadRequest, fmt.Errorf("%q is not a cluster ID of 16 hex digits: `controld status` shows the IDs", q.ClusterID))
-				return
-			}
-			peerhttp.Reply(w, struct{}{}, do(r.Context(), id))
-		}
+func (p *Peer) restoreRoutes() []hostapi.Handler {
+	return []hostapi.Handler{
+		hostapi.Handle(peer.AgreeRoute, withClusterID(p.node.Agree)),
+		hostapi.Handle(peer.FollowRoute, withClusterID(func(_ context.Context, id uint64) error { return p.node.Follow(id) })),
 	}
-	mux.HandleFunc("POST /v1/agree", with(p.node.Agree))
-	mux.HandleFunc("POST /v1/follow", with(func(_ context.Context, id uint64) error { return p.node.Follow(id) }))
+}
+
+// withClusterID parses the ID in a request for apply. An empty ID is 0.
+func withClusterID(apply func(context.Context, uint64) error) func(context.Context, peer.ClusterIDRequest) (hostapi.None, error) {
+	return hostapi.NoResponse(func(ctx context.Context, q peer.ClusterIDRequest) error {
+		id, err := strconv.ParseUint(cmp.Or(strings.TrimSpace(q.ClusterID), "0"), 16, 64)
+		if err != nil {
+			return hostapi.WithStatus(http.StatusBadRequest, fmt.Errorf("%q is not a cluster ID of 16 hex digits: `controld status` shows the IDs", q.ClusterID))
+		}
+		return apply(ctx, id)
+	})
 }

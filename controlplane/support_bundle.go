@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"net"
-	"net/http"
 	"path/filepath"
 	"slices"
 	"time"
@@ -22,15 +20,17 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/report"
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/supportbundle"
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/hostdiagnostics"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/redact"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// peerEndpointsPath is guarded by requireSyncedStore, so a response also shows that the daemon has loaded its store.
-const peerEndpointsPath = "/v1/peer-endpoints"
+// A response on peerEndpointsRoute also shows that the daemon has loaded its store.
+var peerEndpointsRoute = hostapi.Define[hostapi.None, []hostclient.Host](hostapi.Spec{
+	Method: "GET", Path: "/v1/peer-endpoints", Listener: hostapi.AdminSocket, Store: hostapi.NeedsLoadedStore,
+})
 
 // MinSupportBundleBytes is the lowest value of SupportBundleOptions.MaxBytes.
 const MinSupportBundleBytes = supportbundle.MinBytes
@@ -42,10 +42,12 @@ type (
 	SupportBundleResult = supportbundle.Result
 )
 
-func (p *Peer) registerSupportBundleRoutes(mux *http.ServeMux) {
-	mux.HandleFunc("GET "+peerEndpointsPath, func(w http.ResponseWriter, _ *http.Request) {
-		peerhttp.Reply(w, hostclient.Peers(p.node.Members(), p.node.ID(), p.cfg.APIPort), nil)
-	})
+func (p *Peer) supportBundleRoutes() []hostapi.Handler {
+	return []hostapi.Handler{
+		hostapi.Handle(peerEndpointsRoute, func(context.Context, hostapi.None) ([]hostclient.Host, error) {
+			return hostclient.Peers(p.node.Members(), p.node.ID(), p.cfg.APIPort), nil
+		}),
+	}
 }
 
 func registerDiagnosticsAPI(conf *apiserver.Config) {
@@ -88,7 +90,9 @@ func WriteSupportBundle(ctx context.Context, cfg peer.Config, w io.Writer, optio
 
 // openRunningStore connects to the local daemon's etcd socket, until ctx ends.
 func openRunningStore(ctx context.Context) (peers []hostclient.Host, read supportbundle.RangeFunc, err error) {
-	if err := peerhttp.Get(ctx, adminHTTPClient(10*time.Second), "http://controld"+peerEndpointsPath, &peers); err != nil {
+	callCtx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	if peers, err = hostapi.Call(callCtx, peer.NewAdmin(peer.AdminSocket), peerEndpointsRoute, hostapi.None{}); err != nil {
 		return nil, nil, err
 	}
 	conn, err := grpc.NewClient("unix://"+filepath.Join(filepath.Dir(peer.AdminSocket), "etcd.sock"), grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -111,24 +115,12 @@ func openStoppedStore(cfg peer.Config) ([]hostclient.Host, supportbundle.RangeFu
 
 // reportFromDaemon returns the report that the local daemon has created and redacted.
 func reportFromDaemon(ctx context.Context) ([]byte, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://controld"+report.Path, nil)
-	if err != nil {
-		return nil, err
-	}
-	response, err := adminHTTPClient(90 * time.Second).Do(request)
+	ctx, cancel := context.WithTimeout(ctx, 90*time.Second)
+	defer cancel()
+	response, err := hostapi.Open(ctx, peer.NewAdmin(peer.AdminSocket), report.PageRoute, hostapi.None{})
 	if err != nil {
 		return nil, err
 	}
 	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("controld responded with %s", response.Status)
-	}
 	return io.ReadAll(response.Body)
-}
-
-func adminHTTPClient(timeout time.Duration) *http.Client {
-	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return (&net.Dialer{}).DialContext(ctx, "unix", peer.AdminSocket)
-	}
-	return &http.Client{Timeout: timeout, Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
 }

@@ -15,8 +15,6 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/timeline/sources"
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/auth/admincredential"
-	"github.com/tripod-cluster/tripod/supply"
 )
 
 // openTimeline starts the recorder, which the caller must close.
@@ -53,12 +51,6 @@ func (p *Peer) recordNodesAndPods(api *apiserver.Server) error {
 	_, nodesErr := core.Nodes().Informer().AddEventHandler(sources.NodeHandler(p.timeline))
 	_, podsErr := core.Pods().Informer().AddEventHandler(sources.PodHandler(p.timeline))
 	return errors.Join(nodesErr, podsErr)
-}
-
-// recordCommands leaves out the requests of timers, the uploads that precede a change of the supply, and doctor, which
-// changes nothing. A power-off records its own entries.
-func (p *Peer) recordCommands(next http.Handler) http.Handler {
-	return sources.RecordCommands(p.timeline, p.id.Name, next, admincredential.SyncPath, supply.Path+"blobs/", "/v1/doctor", peer.PoweroffPath)
 }
 
 func (p *Peer) timelineHistory() timeline.History {

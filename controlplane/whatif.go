@@ -10,6 +10,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/host/hostport"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/whatif"
 	"github.com/tripod-cluster/tripod/internal/whatif/report"
 )
@@ -26,9 +27,11 @@ const (
 	whatifWarningsWait = 2 * time.Second
 )
 
-func (p *Peer) registerWhatifRoutes(mux *http.ServeMux) {
-	mux.HandleFunc("GET /v1/whatif", serveOnLeader[report.Report](p, whatifPath, p.serveLocalWhatif))
-	mux.HandleFunc("GET /v1/whatif-warnings", serveOnLeader[report.Warnings](p, whatifWarningsPath, p.serveLocalWhatifWarnings))
+func (p *Peer) whatifRoutes() []hostapi.Handler {
+	return []hostapi.Handler{
+		hostapi.HandleRaw(report.Route, serveOnLeader[report.Report](p, whatifPath, p.serveLocalWhatif)),
+		hostapi.HandleRaw(report.WarningsRoute, serveOnLeader[report.Warnings](p, whatifWarningsPath, p.serveLocalWhatifWarnings)),
+	}
 }
 
 // serveOnLeader returns a handler that calls local on the leader, and forwards the query to the leader's path otherwise.

@@ -44,7 +44,7 @@ func (s Socket) Send(_ Spec, r *http.Request) (*http.Response, error) {
 	case s.NotRunning != nil && (errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ECONNREFUSED)):
 		return nil, s.NotRunning
 	}
-	return nil, fmt.Errorf("ask %s: %w", s.Daemon, errors.Unwrap(err))
+	return nil, fmt.Errorf("ask %s: %w", s.Daemon, err)
 }
 
 // ListenSocket replaces the Unix socket at path with one that only root and this process's user can open. It creates a

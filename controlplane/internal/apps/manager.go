@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"net/http"
 	"sync/atomic"
 
 	"k8s.io/client-go/dynamic"
@@ -13,8 +12,8 @@ import (
 	"github.com/tripod-cluster/tripod/apiserver"
 	"github.com/tripod-cluster/tripod/applications"
 	"github.com/tripod-cluster/tripod/controlplane/internal/localapi"
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/secretstore"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
 
@@ -108,25 +107,35 @@ func (m *Manager) Apply(ctx context.Context, ready func()) error {
 	return nil
 }
 
-// RegisterAdmin registers the admin route that returns the status of all applications. A POST first installs or
-// removes the named application, or publishes the whole directory.
-func (m *Manager) RegisterAdmin(mux *http.ServeMux) {
-	mux.HandleFunc("/v1/applications", func(w http.ResponseWriter, r *http.Request) {
-		var all []applications.Status
-		watcher, err := m.manifestWatcher()
-		if err == nil && r.Method == http.MethodPost {
-			switch query := r.URL.Query(); {
-			case query.Get("remove") != "":
-				err = watcher.Remove(r.Context(), query.Get("remove"), query.Get("hooks") == "false")
-			case query.Get("install") != "":
-				err = watcher.Install(r.Context(), query.Get("install"))
-			default:
-				err = watcher.SyncAll(r.Context(), "")
-			}
-		}
-		if err == nil {
-			all, err = watcher.Status(r.Context())
-		}
-		peerhttp.Reply(w, all, err)
-	})
+// Routes returns the routes of `controld applications`.
+func (m *Manager) Routes() []hostapi.Handler {
+	return []hostapi.Handler{
+		hostapi.Handle(applications.StatusRoute, hostapi.NoRequest(m.listApplications)),
+		hostapi.Handle(applications.ChangeRoute, m.changeApplications),
+	}
+}
+
+func (m *Manager) listApplications(ctx context.Context) ([]applications.Status, error) {
+	watcher, err := m.manifestWatcher()
+	if err != nil {
+		return nil, err
+	}
+	return watcher.Status(ctx)
+}
+
+func (m *Manager) changeApplications(ctx context.Context, q applications.ChangeRequest) ([]applications.Status, error) {
+	watcher, err := m.manifestWatcher()
+	switch {
+	case err != nil:
+	case q.Remove != "":
+		err = watcher.Remove(ctx, q.Remove, q.Hooks == "false")
+	case q.Install != "":
+		err = watcher.Install(ctx, q.Install)
+	default:
+		err = watcher.SyncAll(ctx, "")
+	}
+	if err != nil {
+		return nil, err
+	}
+	return watcher.Status(ctx)
 }

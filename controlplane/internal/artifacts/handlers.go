@@ -2,11 +2,9 @@ package artifacts
 
 import (
 	"context"
-	"encoding/json"
 	"net/http"
 	"net/netip"
 	"strings"
-	"time"
 
 	v1 "k8s.io/api/core/v1"
 
@@ -14,6 +12,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/upgrade"
 	"github.com/tripod-cluster/tripod/internal/host/hostport"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/supply"
 	"github.com/tripod-cluster/tripod/supply/registry"
 	"github.com/tripod-cluster/tripod/supply/relay"
@@ -34,7 +33,7 @@ func (s *Server) RegisterAPI(ctx context.Context, c *apiserver.Config) {
 	}
 	for path, h := range map[string]http.Handler{
 		registry.Path:       &registry.Server{Keeper: s.Supply, Port: s.APIPort, Relay: s.relayURL, User: peerhttp.UserName, Log: s.Log},
-		supply.Path:         restrictToReplication(s.hardened, apiserver.IsPeer, s.supplyHandler()),
+		supply.Path:         restrictToReplication(s.hardened, apiserver.IsPeer, s.supplyAPI().Handler()),
 		upkeep.Path:         http.HandlerFunc(s.desired.serveUpgradeAgent),
 		apiserver.PathSetup: http.HandlerFunc(s.apt.serveSetupScript),
 	} {
@@ -90,29 +89,23 @@ func (s *Server) relayURL(r *http.Request) string {
 	return ""
 }
 
-// RegisterAdmin registers the admin routes of `controld upgrade` and `controld supply`.
-func (s *Server) RegisterAdmin(mux *http.ServeMux) {
-	mux.Handle(supply.Path, s.supplyHandler())
-	mux.HandleFunc("GET /v1/upgrade", func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
-		defer cancel()
-		progress, err := s.Upgrades.CurrentProgress(ctx, r.URL.Query().Get("id"))
-		peerhttp.Reply(w, upgrade.CompactProgress(progress), err)
-	})
-	mux.HandleFunc("POST /v1/upgrade", func(w http.ResponseWriter, r *http.Request) {
-		var q upgrade.Request
-		var plan upgrade.Plan
-		err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 1<<20)).Decode(&q)
-		if s.Identity.Alone {
-			err = peerhttp.ErrDrill
-		}
-		if err == nil {
-			plan, err = s.Upgrades.Begin(r.Context(), q)
-		}
-		peerhttp.Reply(w, upgrade.CompactProgress{Plan: plan}, err)
-	})
-	mux.HandleFunc("POST /v1/upgrade/{word}", func(w http.ResponseWriter, r *http.Request) {
-		plan, err := s.Upgrades.Command(r.Context(), r.PathValue("word"), r.URL.Query()["skip"])
-		peerhttp.Reply(w, upgrade.CompactProgress{Plan: plan}, err)
-	})
+// Routes returns the routes of `controld upgrade` and `controld supply`.
+func (s *Server) Routes() []hostapi.Handler {
+	return append(s.supplyAPI().Routes(),
+		hostapi.Handle(upgrade.ProgressRoute, func(ctx context.Context, q upgrade.ProgressQuery) (upgrade.CompactProgress, error) {
+			progress, err := s.Upgrades.CurrentProgress(ctx, q.ID)
+			return upgrade.CompactProgress(progress), err
+		}),
+		hostapi.Handle(upgrade.BeginRoute, func(ctx context.Context, q upgrade.Request) (upgrade.CompactProgress, error) {
+			if s.Identity.Alone {
+				return upgrade.CompactProgress{}, peerhttp.ErrDrill
+			}
+			plan, err := s.Upgrades.Begin(ctx, q)
+			return upgrade.CompactProgress{Plan: plan}, err
+		}),
+		hostapi.Handle(upgrade.CommandRoute, func(ctx context.Context, q upgrade.CommandRequest) (upgrade.CompactProgress, error) {
+			plan, err := s.Upgrades.Command(ctx, q.Command, q.Skip)
+			return upgrade.CompactProgress{Plan: plan}, err
+		}),
+	)
 }

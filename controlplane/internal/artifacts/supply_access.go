@@ -10,9 +10,9 @@ import (
 
 func (s *Server) hardened() bool { return s.Security().Hardened() }
 
-// supplyHandler returns the whole API of the supply.
-func (s *Server) supplyHandler() http.Handler {
-	return intake.Server{Supply: s.Supply, Hardened: s.hardened}.Handler()
+// supplyAPI returns the whole API of the supply.
+func (s *Server) supplyAPI() intake.Server {
+	return intake.Server{Supply: s.Supply, Hardened: s.hardened}
 }
 
 // restrictToReplication guards the supply's API on the network. In a hardened cluster it serves only peers, which may

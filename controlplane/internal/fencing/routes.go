@@ -18,6 +18,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/fencing"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 // The nodes' routes bypass the API server's priority and fairness and its timeout, so they have limits of their own.
@@ -121,34 +122,22 @@ func printable(text string, maxBytes int) string {
 	}, text[:min(len(text), maxBytes)])
 }
 
-// RegisterAdmin adds the routes of `controld fencing` to the admin socket.
-func (m *Manager) RegisterAdmin(mux *http.ServeMux) {
-	mux.HandleFunc("GET "+peer.FencingPath, func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), 3*time.Second)
-		defer cancel()
-		stale := m.cfg.Records.ReadIndex(ctx) != nil
-		status, err := m.Status()
-		if stale {
-			status.Warnings = append(status.Warnings, "this peer reaches no quorum, so this status may be out of date: see `controld status`")
-		}
-		peerhttp.Reply(w, status, err)
-	})
-	mux.HandleFunc("POST "+peer.FencingPath, func(w http.ResponseWriter, r *http.Request) {
-		var request peer.FencingRequest
-		if readRequest(w, r, &request) {
-			ctx, cancel := context.WithTimeout(r.Context(), 30*time.Second)
-			defer cancel()
-			peerhttp.Reply(w, struct{}{}, m.Configure(ctx, request))
-		}
-	})
-	mux.HandleFunc("POST "+peer.FenceNodePath, func(w http.ResponseWriter, r *http.Request) {
-		var request peer.FenceNodeRequest
-		if readRequest(w, r, &request) {
-			ctx, cancel := context.WithTimeout(r.Context(), 30*time.Second)
-			defer cancel()
-			peerhttp.Reply(w, struct{}{}, m.FenceNode(ctx, request.Node))
-		}
-	})
+// Routes returns the routes of `controld fencing`.
+func (m *Manager) Routes() []hostapi.Handler {
+	return []hostapi.Handler{
+		hostapi.Handle(peer.FencingRoute, func(ctx context.Context, _ hostapi.None) (peer.FencingStatus, error) {
+			stale := m.cfg.Records.ReadIndex(ctx) != nil
+			status, err := m.Status()
+			if stale {
+				status.Warnings = append(status.Warnings, "this peer reaches no quorum, so this status may be out of date: see `controld status`")
+			}
+			return status, err
+		}),
+		hostapi.Handle(peer.SetFencingRoute, hostapi.NoResponse(m.Configure)),
+		hostapi.Handle(peer.FenceNodeRoute, hostapi.NoResponse(func(ctx context.Context, q peer.FenceNodeRequest) error {
+			return m.FenceNode(ctx, q.Node)
+		})),
+	}
 }
 
 // requestLimiter counts the requests in progress by node, so that one node cannot delay the others.

@@ -2,9 +2,7 @@ package networks
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"net/http"
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -20,15 +18,6 @@ import (
 // podNetworkAnnotation is set on the default ServiceCIDR, because nodes, including those of earlier releases, fetch the
 // cluster's networks whenever a ServiceCIDR changes. They do not read its value.
 const podNetworkAnnotation, defaultServiceCIDR = "network.tripod.dev/pod-network", "kubernetes"
-
-func (m *Manager) serveExpand(w http.ResponseWriter, r *http.Request) {
-	var q peer.ExpandRequest
-	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 4096)).Decode(&q); err != nil {
-		peer.WriteRefusal(w, http.StatusBadRequest, fmt.Errorf("read request: %w", err))
-		return
-	}
-	peerhttp.Reply(w, struct{}{}, m.expandPods(r.Context(), q.Pods))
-}
 
 // expandPods writes larger pod networks to the sealed document. It is idempotent.
 func (m *Manager) expandPods(ctx context.Context, pods networks.Ranges) error {

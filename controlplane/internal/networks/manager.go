@@ -2,7 +2,6 @@ package networks
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -22,6 +21,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
@@ -51,21 +51,15 @@ type Manager struct {
 	Log              *slog.Logger
 }
 
-// RegisterAdmin registers the admin routes of `controld networks`.
-func (m *Manager) RegisterAdmin(mux *http.ServeMux) {
-	mux.HandleFunc("GET /v1/networks", func(w http.ResponseWriter, r *http.Request) {
-		s, err := m.networksStatus(r.Context())
-		peerhttp.Reply(w, s, err)
-	})
-	mux.HandleFunc("POST /v1/networks/expand", m.serveExpand)
-	mux.HandleFunc("POST /v1/networks", func(w http.ResponseWriter, r *http.Request) {
-		var q peer.FamilyRequest
-		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 4096)).Decode(&q); err != nil {
-			peer.WriteRefusal(w, http.StatusBadRequest, fmt.Errorf("read request: %w", err))
-			return
-		}
-		peerhttp.Reply(w, struct{}{}, m.addIPFamily(r.Context(), q))
-	})
+// Routes returns the routes of `controld networks`.
+func (m *Manager) Routes() []hostapi.Handler {
+	return []hostapi.Handler{
+		hostapi.Handle(peer.NetworksRoute, hostapi.NoRequest(m.networksStatus)),
+		hostapi.Handle(peer.AddFamilyRoute, hostapi.NoResponse(m.addIPFamily)),
+		hostapi.Handle(peer.ExpandPodNetworkRoute, hostapi.NoResponse(func(ctx context.Context, q peer.ExpandRequest) error {
+			return m.expandPods(ctx, q.Pods)
+		})),
+	}
 }
 
 // ServeNetworks returns the cluster's pod and Service CIDRs to a node.

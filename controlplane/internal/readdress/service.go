@@ -3,11 +3,9 @@ package readdress
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"time"
 
@@ -18,12 +16,12 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/host/hostport"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/readdress/addressmap"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
 
 const (
-	maxRequestBytes = 1 << 20
 	// searchTimeout limits each search of the API objects.
 	searchTimeout = 20 * time.Second
 )
@@ -43,31 +41,23 @@ type Service struct {
 	APINames func() ([]string, error)
 }
 
-// RegisterAdmin registers peer.ReaddressPath.
-func (s *Service) RegisterAdmin(mux *http.ServeMux) {
-	mux.HandleFunc("GET "+peer.ReaddressPath, func(w http.ResponseWriter, r *http.Request) {
-		status, err := s.status(r.Context(), r.URL.Query().Get("manual") == "true")
-		peerhttp.Reply(w, status, err)
-	})
-	mux.HandleFunc("POST "+peer.ReaddressPath, func(w http.ResponseWriter, r *http.Request) {
-		var request peer.ReaddressRequest
-		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequestBytes)).Decode(&request); err != nil {
-			peer.WriteRefusal(w, http.StatusBadRequest, fmt.Errorf("read request: %w", err))
-			return
-		}
-		s.serveChange(w, func() (peer.ReaddressStatus, error) { return s.submit(r.Context(), request) })
-	})
-	mux.HandleFunc("DELETE "+peer.ReaddressPath, func(w http.ResponseWriter, r *http.Request) {
-		s.serveChange(w, func() (peer.ReaddressStatus, error) { return s.cancel(r.Context()) })
-	})
-}
-
-// serveChange keeps this peer from applying a move, and restarting, before it has responded.
-func (s *Service) serveChange(w http.ResponseWriter, change func() (peer.ReaddressStatus, error)) {
-	s.State.requestMu.Lock()
-	defer s.State.requestMu.Unlock()
-	status, err := change()
-	peerhttp.Reply(w, status, err)
+// Routes returns the routes of `controld readdress`.
+func (s *Service) Routes() []hostapi.Handler {
+	return []hostapi.Handler{
+		hostapi.Handle(peer.ReaddressStatusRoute, func(ctx context.Context, q peer.ReaddressQuery) (peer.ReaddressStatus, error) {
+			return s.status(ctx, q.Manual)
+		}),
+		hostapi.Handle(peer.ReaddressRoute, func(ctx context.Context, q peer.ReaddressRequest) (peer.ReaddressStatus, error) {
+			s.State.requestMu.Lock()
+			defer s.State.requestMu.Unlock()
+			return s.submit(ctx, q)
+		}),
+		hostapi.Handle(peer.CancelReaddressRoute, func(ctx context.Context, _ hostapi.None) (peer.ReaddressStatus, error) {
+			s.State.requestMu.Lock()
+			defer s.State.requestMu.Unlock()
+			return s.cancel(ctx)
+		}),
+	}
 }
 
 // exchange brings the history of all reachable peers up to date, and returns their reports. A peer that has not rejoined

@@ -20,9 +20,6 @@ import (
 )
 
 const (
-	// Path is the admin socket's route for the page.
-	Path = "/v1/report"
-
 	collectTimeout         = 30 * time.Second
 	maxNodeWarningsPerCode = 10
 	maxWarningsPerNode     = 50

@@ -2,16 +2,14 @@ package nodepower
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"net/http"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/power"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
@@ -20,21 +18,24 @@ const maxReasonBytes = 256
 
 var actions = map[string]machine.Action{"on": machine.ActionOn, "off": machine.ActionOff, "cycle": machine.ActionCycle}
 
-// RegisterAdmin adds the routes of `controld node power` to the admin socket.
-func (m *Manager) RegisterAdmin(mux *http.ServeMux) {
-	mux.HandleFunc("GET "+peer.PowerPath, func(w http.ResponseWriter, r *http.Request) {
-		status, err := m.status(r.Context(), r.URL.Query().Get("node"), r.URL.Query().Get("probe") == "true")
-		peerhttp.Reply(w, status, err)
-	})
-	mux.HandleFunc("POST "+peer.PowerPath, func(w http.ResponseWriter, r *http.Request) {
-		var request peer.PowerRequest
-		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 1<<16)).Decode(&request); err != nil {
-			peer.WriteRefusal(w, http.StatusBadRequest, fmt.Errorf("read request: %w", err))
-			return
-		}
-		stored, err := m.submit(r.Context(), request)
-		peerhttp.Reply(w, progress(stored), err)
-	})
+// Routes returns the routes of `controld node power`.
+func (m *Manager) Routes() []hostapi.Handler {
+	return []hostapi.Handler{
+		hostapi.Handle(peer.PowerRoute, func(ctx context.Context, q peer.PowerQuery) (peer.PowerStatus, error) {
+			status, err := m.status(ctx, q.Node, q.Probe)
+			if err != nil {
+				return peer.PowerStatus{}, err
+			}
+			return *status, nil
+		}),
+		hostapi.Handle(peer.RequestPowerRoute, func(ctx context.Context, q peer.PowerRequest) (peer.PowerProgress, error) {
+			stored, err := m.submit(ctx, q)
+			if err != nil {
+				return peer.PowerProgress{}, err
+			}
+			return *progress(stored), nil
+		}),
+	}
 }
 
 func (m *Manager) find(ctx context.Context, name string) (*power.Hosts, *machine.Machine, error) {

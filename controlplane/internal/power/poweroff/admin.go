@@ -3,15 +3,12 @@ package poweroff
 import (
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
@@ -25,23 +22,18 @@ const (
 
 var errDrill = errors.New("this host is running a test restore (--alone), which does not control the power of hosts")
 
-// RegisterAdmin adds the routes of `controld poweroff`. They need no quorum.
-func (m *Manager) RegisterAdmin(mux *http.ServeMux) {
-	mux.HandleFunc("POST "+peer.PoweroffPath, func(w http.ResponseWriter, r *http.Request) {
-		var request peer.PoweroffRequest
-		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 4096)).Decode(&request); err != nil {
-			peer.WriteRefusal(w, http.StatusBadRequest, fmt.Errorf("read request: %w", err))
-			return
-		}
-		plan, err := m.start(r.Context(), request)
-		peerhttp.Reply(w, plan, err)
-	})
-	mux.HandleFunc("GET "+peer.PoweroffPath, func(w http.ResponseWriter, _ *http.Request) { peerhttp.Reply(w, m.progress(), nil) })
-	mux.HandleFunc("DELETE "+peer.PoweroffPath, func(w http.ResponseWriter, r *http.Request) {
-		// An interrupted cancellation would let some of the hosts power off.
-		result, err := m.cancel(context.WithoutCancel(r.Context()))
-		peerhttp.Reply(w, result, err)
-	})
+// Routes returns the routes of `controld poweroff`.
+func (m *Manager) Routes() []hostapi.Handler {
+	return []hostapi.Handler{
+		hostapi.Handle(peer.PoweroffRoute, m.start),
+		hostapi.Handle(peer.PoweroffProgressRoute, func(context.Context, hostapi.None) (peer.PoweroffProgress, error) {
+			return m.progress(), nil
+		}),
+		hostapi.Handle(peer.CancelPoweroffRoute, func(ctx context.Context, _ hostapi.None) (peer.PoweroffCancellation, error) {
+			// An interrupted cancellation would let some of the hosts power off.
+			return m.cancel(context.WithoutCancel(ctx))
+		}),
+	}
 }
 
 func (m *Manager) start(ctx context.Context, request peer.PoweroffRequest) (plan peer.PoweroffPlan, err error) {

@@ -7,12 +7,11 @@ import (
 	"crypto/rand"
 	"errors"
 	"log/slog"
-	"net/http"
 	"sync"
 	"time"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/internal/auth/admincredential"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/internal/security"
 )
@@ -55,14 +54,16 @@ func (m Manager) Run(ctx context.Context) {
 	}
 }
 
-// RegisterAdmin adds the routes to the admin socket.
-func (m Manager) RegisterAdmin(mux *http.ServeMux) {
-	mux.HandleFunc("POST "+admincredential.SyncPath, func(w http.ResponseWriter, _ *http.Request) {
-		peerhttp.Reply(w, struct{}{}, m.copySeries())
-	})
-	mux.HandleFunc("POST "+admincredential.RevokePath, func(w http.ResponseWriter, r *http.Request) {
-		peerhttp.Reply(w, struct{}{}, m.revoke(r.Context()))
-	})
+// Routes returns the routes for the series of admin certificates.
+func (m Manager) Routes() []hostapi.Handler {
+	return []hostapi.Handler{
+		hostapi.Handle(admincredential.SyncRoute, hostapi.NoResponse(func(context.Context, hostapi.None) error {
+			return m.copySeries()
+		})),
+		hostapi.Handle(admincredential.RevokeRoute, hostapi.NoResponse(func(ctx context.Context, _ hostapi.None) error {
+			return m.revoke(ctx)
+		})),
+	}
 }
 
 func (m Manager) revoke(ctx context.Context) error {

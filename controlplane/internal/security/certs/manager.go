@@ -19,6 +19,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/encryption"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/store"
@@ -151,31 +152,29 @@ func (m *Manager) encryptionConfigIfLoaded() []byte {
 	return b
 }
 
-// RegisterAdmin registers the admin routes for CAs, certificates and the recovery key.
-func (m *Manager) RegisterAdmin(mux *http.ServeMux) {
-	m.registerSitePKI(mux)
-	mux.HandleFunc("POST /v1/recovery-key", func(w http.ResponseWriter, r *http.Request) {
-		var q struct{ Public string }
-		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 4096)).Decode(&q); err != nil {
-			peer.WriteRefusal(w, http.StatusBadRequest, fmt.Errorf("read request: %w", err))
-			return
-		}
-		peerhttp.Reply(w, struct{}{}, m.Rotator.SetRecovery(r.Context(), q.Public))
-	})
-	mux.HandleFunc("GET /v1/certificates", func(w http.ResponseWriter, r *http.Request) {
-		c, err := m.allCertificates(r.Context())
-		peerhttp.Reply(w, c, err)
-	})
-	mux.HandleFunc("POST /v1/certificates/rotate", func(w http.ResponseWriter, r *http.Request) {
-		rotation := authorities.Rotation
-		if r.URL.Query().Get("selfSigned") == "true" {
-			rotation = authorities.SelfSignedRotation
-		}
-		peerhttp.Reply(w, struct{}{}, m.Rotator.Change(r.Context(), rotation))
-	})
-	mux.HandleFunc("POST /v1/certificates/retire", func(w http.ResponseWriter, r *http.Request) {
-		peerhttp.Reply(w, struct{}{}, m.Rotator.Change(r.Context(), authorities.Retirement))
-	})
+// Routes returns the routes for CAs, certificates and the recovery key.
+func (m *Manager) Routes() []hostapi.Handler {
+	return []hostapi.Handler{
+		hostapi.Handle(peer.CertificatesRoute, hostapi.NoRequest(m.allCertificates)),
+		hostapi.Handle(peer.CreateCSRRoute, m.createCSR),
+		hostapi.Handle(peer.ImportCertificatesRoute, m.importSiteCertificates),
+		hostapi.Handle(peer.ChangeAPINamesRoute, m.changeAPINames),
+		hostapi.Handle(peer.CancelCSRRoute, hostapi.NoResponse(func(ctx context.Context, _ hostapi.None) error {
+			return m.Rotator.Change(ctx, authorities.CARequestCancellation)
+		})),
+		hostapi.Handle(peer.SetRecoveryKeyRoute, hostapi.NoResponse(func(ctx context.Context, q peer.RecoveryKeyRequest) error {
+			return m.Rotator.SetRecovery(ctx, q.Public)
+		})),
+		hostapi.Handle(peer.RotateCAsRoute, hostapi.NoResponse(func(ctx context.Context, q peer.RotationQuery) error {
+			if q.SelfSigned {
+				return m.Rotator.Change(ctx, authorities.SelfSignedRotation)
+			}
+			return m.Rotator.Change(ctx, authorities.Rotation)
+		})),
+		hostapi.Handle(peer.RetireCAsRoute, hostapi.NoResponse(func(ctx context.Context, _ hostapi.None) error {
+			return m.Rotator.Change(ctx, authorities.Retirement)
+		})),
+	}
 }
 
 // allCertificates returns the cluster's CAs and the certificates that peers and nodes report.

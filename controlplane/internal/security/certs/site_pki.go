@@ -2,10 +2,8 @@ package certs
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 
@@ -13,37 +11,12 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/tripod-cluster/tripod/controlplane/authorities"
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/internal/host/hostport"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
-
-const maxRequestSize = 2 << 20
-
-// registerSitePKI registers the admin routes for the site CA and the extra API names.
-func (m *Manager) registerSitePKI(mux *http.ServeMux) {
-	mux.HandleFunc("POST /v1/certificates/csr", jsonHandler(m.createCSR))
-	mux.HandleFunc("DELETE /v1/certificates/csr", func(w http.ResponseWriter, r *http.Request) {
-		peerhttp.Reply(w, struct{}{}, m.Rotator.Change(r.Context(), authorities.CARequestCancellation))
-	})
-	mux.HandleFunc("POST /v1/certificates/import", jsonHandler(m.importSiteCertificates))
-	mux.HandleFunc("POST /v1/certificates/names", jsonHandler(m.changeAPINames))
-}
-
-func jsonHandler[Request, Response any](handle func(context.Context, Request) (Response, error)) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		var request Request
-		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequestSize)).Decode(&request); err != nil {
-			peer.WriteRefusal(w, http.StatusBadRequest, fmt.Errorf("read request: %w", err))
-			return
-		}
-		response, err := handle(r.Context(), request)
-		peerhttp.Reply(w, response, err)
-	}
-}
 
 func (m *Manager) createCSR(ctx context.Context, o peer.CSROptions) (peer.PEMData, error) {
 	var csr []byte

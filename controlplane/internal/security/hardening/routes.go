@@ -1,34 +1,26 @@
 package hardening
 
 import (
-	"encoding/json"
-	"fmt"
+	"context"
 	"net/http"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/security"
 )
 
-// RegisterAdmin registers the admin routes of `controld harden`.
-func (m *Manager) RegisterAdmin(mux *http.ServeMux) {
-	mux.HandleFunc("GET /v1/security", func(w http.ResponseWriter, r *http.Request) {
-		var s peer.SecurityStatus
-		err := m.catchUp(r.Context())
-		if err == nil {
-			s, err = m.Status()
-		}
-		peerhttp.Reply(w, s, err)
-	})
-	mux.HandleFunc("POST /v1/security", func(w http.ResponseWriter, r *http.Request) {
-		var q peer.HardenRequest
-		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 4096)).Decode(&q); err != nil {
-			peer.WriteRefusal(w, http.StatusBadRequest, fmt.Errorf("read request: %w", err))
-			return
-		}
-		result, err := m.harden(r.Context(), q)
-		peerhttp.Reply(w, result, err)
-	})
+// Routes returns the routes of `controld harden`.
+func (m *Manager) Routes() []hostapi.Handler {
+	return []hostapi.Handler{
+		hostapi.Handle(peer.HardenRoute, m.harden),
+		hostapi.Handle(peer.SecurityRoute, func(ctx context.Context, _ hostapi.None) (peer.SecurityStatus, error) {
+			if err := m.catchUp(ctx); err != nil {
+				return peer.SecurityStatus{}, err
+			}
+			return m.Status()
+		}),
+	}
 }
 
 // ServeSettings returns the cluster's settings to a node. The read is linearizable, because a stale response would

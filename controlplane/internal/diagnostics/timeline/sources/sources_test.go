@@ -22,6 +22,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/upgrade"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/fencing/fencednode"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
@@ -112,23 +113,27 @@ func TestRecordCommands_OnlySuccessfulWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		recorder := timeline.NewRecorder(dir, slog.Default())
 		defer recorder.Close()
-		mux := http.NewServeMux()
-		mux.HandleFunc("/v1/", func(w http.ResponseWriter, r *http.Request) {
+		echoBody := func(w http.ResponseWriter, r *http.Request) {
 			body, _ := io.ReadAll(r.Body)
 			_, _ = w.Write(body)
-		})
+		}
+		mux := hostapi.NewMux(hostapi.AdminSocket, []hostapi.Handler{
+			hostapi.HandleRaw(upgrade.CommandRoute, echoBody), hostapi.HandleRaw(peer.StatusRoute, echoBody),
+			hostapi.HandleRaw(peer.PoweroffRoute, echoBody), hostapi.HandleRaw(peer.CreateTokenRoute, echoBody),
+			hostapi.HandleRaw(peer.StepDownRoute, http.NotFound),
+		}, RecordCommands(recorder, "a"))
 		for _, body := range []string{`{"dryRun":true}`, strings.Repeat("x", 100<<10)} {
 			echo := httptest.NewRecorder()
-			RecordCommands(recorder, "a", mux).ServeHTTP(echo, httptest.NewRequest("POST", "/v1/new", strings.NewReader(body)))
+			mux.ServeHTTP(echo, httptest.NewRequest("POST", "/v1/upgrade/pause", strings.NewReader(body)))
 			if echo.Body.String() != body {
 				t.Errorf("the handler got %d bytes, want %d", echo.Body.Len(), len(body))
 			}
 		}
-		for path, method := range map[string]string{"/v1/status": "GET", "/missing": "POST", "/v1/ignored": "POST", "/v1/token?secret=1": "POST"} {
-			RecordCommands(recorder, "a", mux, "/v1/ignored").ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(method, path, nil))
+		for path, method := range map[string]string{"/v1/status": "GET", "/v1/step-down": "POST", "/v1/poweroff": "POST", "/v1/token?secret=1": "POST"} {
+			mux.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(method, path, nil))
 		}
 	})
-	wantEntries(t, timeline.Read(dir).Entries, "command|peer a|Requested POST /v1/new|", "command|peer a|Created a join token|")
+	wantEntries(t, timeline.Read(dir).Entries, "command|peer a|Sent the command pause to the upgrade|", "command|peer a|Created a join token|")
 }
 
 func TestHealthHandler_SkipsBriefStartupWarnings(t *testing.T) {
