@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"go/constant"
 	"go/types"
@@ -61,6 +62,20 @@ func releasedTypeNames(packages []*types.Package, released features) map[*types.
 		}
 	}
 	return names
+}
+
+// movedInternalTypes has the released names of the internal types that exported signatures expose. Other modules can use
+// their fields and methods, but cannot name them, so a move breaks no program.
+var movedInternalTypes = map[string]string{
+	"internal/diagnostics/health.Report":      "internal/preflight.Report",
+	"internal/diagnostics/health.Result":      "internal/preflight.Result",
+	"internal/diagnostics/health.Warning":     "internal/health.Warning",
+	"internal/host/containerdinfo.Settings":   "internal/containerdinfo.Settings",
+	"internal/diagnostics/evidence.APIServer": "internal/evidence.APIServer",
+	"internal/bundle/inventory.Inventory":     "internal/inventory.Inventory",
+	"internal/bundle/signingkeys.Key":         "internal/signingkeys.Key",
+	"internal/bundle/signingkeys.Store":       "internal/signingkeys.Store",
+	"internal/whatif/simulation.Simulation":   "internal/simulation.Simulation",
 }
 
 func shortImportPath(p *types.Package) string { return strings.TrimPrefix(p.Path(), module) }
@@ -241,6 +256,7 @@ func (w *apiWriter) typeName(t *types.Named) string {
 		name = "unexported"
 	case o.Pkg() != w.pkg:
 		name = shortImportPath(o.Pkg()) + "." + name
+		name = cmp.Or(movedInternalTypes[name], name)
 	}
 	var args []string
 	for a := range t.TypeArgs().Types() {

@@ -36,12 +36,31 @@ func alertName(d Definition) string {
 	return name
 }
 
+func checkTable() string {
+	names := map[Phase]string{PhasePeer: "peer", PhaseNode: "node", PhaseStatus: "status", PhaseDoctor: "doctor", PhaseUpgrade: "upgrade"}
+	var rows []string
+	for _, d := range checkDefinitions {
+		var phases []string
+		for phase := PhasePeer; phase <= PhaseUpgrade; phase <<= 1 {
+			if d.phases&phase != 0 {
+				phases = append(phases, names[phase])
+			}
+		}
+		rows = append(rows, docgen.Row("`"+string(d.name)+"`", strings.Join(phases, ", "), d.passesIf))
+	}
+	slices.Sort(rows)
+	return docgen.Header("Check", "Phases", "Passes if") + strings.Join(rows, "")
+}
+
 func TestManual_WarningListIsCurrent(t *testing.T) {
 	const file = manualDir + "reference/warnings.md"
-	page, err := docgen.FillBlocks(readFile(t, file), func(severity string) (string, error) {
+	page, err := docgen.FillBlocks(readFile(t, file), func(block string) (string, error) {
+		if block == "checks" {
+			return checkTable(), nil
+		}
 		table := docgen.Header("Code", "Meaning", "Next step")
 		for _, d := range Catalog() {
-			if d.Severity != Severity(severity) {
+			if d.Severity != Severity(block) {
 				continue
 			}
 			meaning, nextStep := docgen.Escape(d.Title)+".", docgen.Escape(d.NextStep)
