@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/version"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/pki"
@@ -330,7 +331,7 @@ func (k *Coordinator) Lead(ctx context.Context) error {
 type stageState struct {
 	taskID                  string
 	startedAt, healthySince time.Time
-	blockingProblems        []string
+	blockingProblems        health.Report
 	warnings                []string
 	preflightDone           bool
 	awaitingStartSince      time.Time // when the stage began to wait for suspended nodes
@@ -420,7 +421,7 @@ func (k *Coordinator) runStage(ctx context.Context, p Plan, s *Observation, t *s
 		}
 		s.Staying, err = drain(ctx, kube, drained, since)
 	}
-	s.Obstacles, s.Warnings = t.blockingProblems, t.warnings
+	s.failedChecks, s.Warnings = t.blockingProblems, t.warnings
 	return err
 }
 
@@ -467,7 +468,7 @@ func (k *Coordinator) observeCluster(ctx context.Context, p Plan, s *Observation
 
 // preflight records in t the problems that block the upgrade, and warnings about what might delay it.
 func (k *Coordinator) preflight(ctx context.Context, p Plan, members []Member, kube kubernetes.Interface, pods []*v1.Pod, t *stageState) error {
-	var problems []string
+	var problems health.Report
 	if p.Drain {
 		budgets, err := kube.PolicyV1().PodDisruptionBudgets("").List(ctx, metav1.ListOptions{})
 		if err != nil {
@@ -482,7 +483,7 @@ func (k *Coordinator) preflight(ctx context.Context, p Plan, members []Member, k
 }
 
 // checkVersions returns the reasons why the cluster cannot move to the plan's Kubernetes version.
-func (k *Coordinator) checkVersions(ctx context.Context, p Plan, members []Member) (problems []string, err error) {
+func (k *Coordinator) checkVersions(ctx context.Context, p Plan, members []Member) (problems health.Report, err error) {
 	if p.System {
 		return problems, nil
 	}
@@ -493,7 +494,8 @@ func (k *Coordinator) checkVersions(ctx context.Context, p Plan, members []Membe
 	control, _ := targetPackageControlFields(c, p.To)
 	kubernetes, err := version.ParseGeneric(control.Get(kubernetesVersionControlField))
 	if err != nil {
-		return append(problems, fmt.Sprintf("controld %s does not declare its Kubernetes version (the first release does not): install it manually", p.To)), nil
+		return append(problems, health.CheckVersions.Fail(fmt.Sprintf("controld %s does not declare its Kubernetes version (the first release does not)", p.To),
+			"install it manually")), nil
 	}
 	problems = append(problems, checkSkew(p, kubernetes, members)...)
 	for _, m := range members {

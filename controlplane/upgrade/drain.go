@@ -1,6 +1,7 @@
 package upgrade
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -11,6 +12,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/client-go/kubernetes"
+
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
 // isDrainable reports whether a drain evicts the pod. DaemonSet pods, mirror pods and finished pods stay.
@@ -50,13 +53,14 @@ func drain(ctx context.Context, kube kubernetes.Interface, node string, since me
 
 // checkDrain is the preflight check of a drain. Pods that the drain would lose stop the upgrade. A disruption budget at zero
 // is only a warning: database operators keep such a budget for their primary, and move it when its node is cordoned.
-func checkDrain(pods []*v1.Pod, budgets []policyv1.PodDisruptionBudget, drained func(node string) bool) (problems, warnings []string) {
+func checkDrain(pods []*v1.Pod, budgets []policyv1.PodDisruptionBudget, drained func(node string) bool) (problems health.Report, warnings []string) {
 	pods = slices.DeleteFunc(slices.Clone(pods), func(p *v1.Pod) bool {
 		return !isDrainable(p) || !drained(p.Spec.NodeName) || p.DeletionTimestamp != nil
 	})
 	for _, p := range pods {
 		if metav1.GetControllerOf(p) == nil {
-			problems = append(problems, fmt.Sprintf("pod %s/%s has no controller and would not be recreated after the drain of %s: delete it, or --skip the node", p.Namespace, p.Name, p.Spec.NodeName))
+			problems = append(problems, health.CheckDrain.Fail(fmt.Sprintf("pod %s/%s has no controller and would not be recreated after the drain of %s", p.Namespace, p.Name, p.Spec.NodeName),
+				"delete it, or --skip the node"))
 		}
 	}
 	for _, b := range budgets {
@@ -66,7 +70,7 @@ func checkDrain(pods []*v1.Pod, budgets []policyv1.PodDisruptionBudget, drained 
 				b.Namespace, b.Name, b.Status.CurrentHealthy, b.Status.DesiredHealthy, stageTimeouts[Drain]))
 		}
 	}
-	slices.Sort(problems)
+	slices.SortFunc(problems, func(a, b health.Result) int { return cmp.Compare(a.Message, b.Message) })
 	slices.Sort(warnings)
 	return problems, warnings
 }

@@ -9,6 +9,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/util/version"
 
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/supply"
 	"github.com/tripod-cluster/tripod/supply/apt"
 )
@@ -108,7 +109,7 @@ func (p Plan) checkKeepsFIPS(members []Member) error {
 }
 
 // checkSkew returns the members' version conflicts with the plan's target, whose Kubernetes version is kubernetes.
-func checkSkew(p Plan, kubernetes *version.Version, members []Member) (problems []string) {
+func checkSkew(p Plan, kubernetes *version.Version, members []Member) (problems health.Report) {
 	for _, m := range members {
 		running, err := version.ParseGeneric(m.Kubernetes)
 		if err != nil {
@@ -117,18 +118,21 @@ func checkSkew(p Plan, kubernetes *version.Version, members []Member) (problems 
 		behind := int(kubernetes.Minor()) - int(running.Minor())
 		switch {
 		case m.Package != "" && apt.Compare(m.Package, p.To) > 0 && !slices.Contains(p.Skip, m.Name):
-			problems = append(problems, fmt.Sprintf("%s has %s, which is newer than %s: add its bundle, or roll back the last upgrade with `controld upgrade back`", m.Host, m.Package, p.To))
+			problems = append(problems, health.CheckVersions.Fail(fmt.Sprintf("%s has %s, which is newer than %s", m.Host, m.Package, p.To),
+				"add its bundle, or roll back the last upgrade with `controld upgrade back`"))
 		case m.Role == Peer && behind > 1:
-			problems = append(problems, fmt.Sprintf("%s runs Kubernetes %s, and %s is more than one minor version newer: first upgrade to an intermediate version with --to", m.Host, running, kubernetes))
+			problems = append(problems, health.CheckVersions.Fail(fmt.Sprintf("%s runs Kubernetes %s, and %s is more than one minor version newer", m.Host, running, kubernetes),
+				"first upgrade to an intermediate version with --to"))
 		case m.Role == Node && behind > maxNodeSkew:
-			problems = append(problems, fmt.Sprintf("%s runs Kubernetes %s, more than %d minor versions older than %s: first upgrade to the peers' version with --to", m.Host, running, maxNodeSkew, kubernetes))
+			problems = append(problems, health.CheckVersions.Fail(fmt.Sprintf("%s runs Kubernetes %s, more than %d minor versions older than %s", m.Host, running, maxNodeSkew, kubernetes),
+				"first upgrade to the peers' version with --to"))
 		}
 	}
 	return problems
 }
 
 // checkRemovedAPIs finds, in a peer's metrics, the requested APIs that the given Kubernetes version has removed.
-func checkRemovedAPIs(peer, metrics string, kubernetes *version.Version) (problems []string) {
+func checkRemovedAPIs(peer, metrics string, kubernetes *version.Version) (problems health.Report) {
 	for line := range strings.Lines(metrics) {
 		if !strings.HasPrefix(line, "apiserver_requested_deprecated_apis{") {
 			continue
@@ -139,8 +143,9 @@ func checkRemovedAPIs(peer, metrics string, kubernetes *version.Version) (proble
 			return value
 		}
 		if removedIn, err := version.ParseGeneric(label("removed_release")); err == nil && kubernetes.AtLeast(removedIn) {
-			problems = append(problems, fmt.Sprintf("a client has asked peer %s for %s of %s/%s, which Kubernetes %s removes: find the client in the audit log (k8s.io/removed-release), migrate it, then restart that peer",
-				peer, label("resource"), label("group"), label("version"), removedIn))
+			problems = append(problems, health.CheckRemovedAPIs.Fail(fmt.Sprintf("a client has asked peer %s for %s of %s/%s, which Kubernetes %s removes",
+				peer, label("resource"), label("group"), label("version"), removedIn),
+				"find the client in the audit log (k8s.io/removed-release), migrate it, then restart that peer"))
 		}
 	}
 	return problems

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/upkeep"
 )
 
@@ -89,6 +90,8 @@ type Plan struct {
 
 	Snapshot string   `json:"snapshot,omitempty"`
 	Notes    []string `json:"notes,omitempty"`
+	// Checks has the results of a plan that runs only the preflight check. Read it with CheckReport.
+	Checks health.Report `json:"checks,omitempty"`
 }
 
 // Open reports whether the plan has started and not finished. A failed preflight check counts as finished.
@@ -185,7 +188,9 @@ func (p Plan) OrderFor(role Role, name string) *upkeep.Task {
 type Observation struct {
 	// Reports holds the report of each host in the cluster, keyed by Host.String.
 	Reports map[string]upkeep.Report
-	// Obstacles lists the preflight failures other than health problems and errors that hosts report.
+	// failedChecks lists the preflight failures other than health problems and errors that hosts report.
+	failedChecks health.Report
+	// Obstacles lists further preflight failures, which a caller of Next may add.
 	Obstacles []string
 	// Warnings lists the preflight findings that might delay the upgrade later.
 	Warnings []string
@@ -282,33 +287,33 @@ func noReportMessage(h Host) string {
 
 // evaluatePreflight waits until all hosts have reported, so that one preflight check lists every problem.
 func (p Plan) evaluatePreflight(s Observation) (_ Plan, waits []string) {
-	problems := slices.Concat(s.Obstacles, s.Peers, s.Nodes)
+	problems := slices.Concat(s.failedChecks, resultsFor(health.CheckPlan.Fail, s.Obstacles), resultsFor(health.CheckHosts.Fail, slices.Concat(s.Peers, s.Nodes)))
 	var hosts []Host
-	warnings := s.Warnings[:min(len(s.Warnings), maxListedProblems)]
+	warnings := resultsFor(health.CheckDrain.Warn, s.Warnings[:min(len(s.Warnings), maxListedProblems)])
 	notes := slices.Clone(warnings)
 	oneWay := 0
 	for _, h := range p.Hosts {
 		switch r, isMember := s.Reports[h.String()]; {
 		case !isMember || p.skipsHost(h):
 		case r.Installed == nil:
-			problems = append(problems, h.String()+" has no upgrade agent (the first release has none): upgrade it manually once")
+			problems = append(problems, health.CheckPackages.Fail(h.String()+" has no upgrade agent (the first release has none)", "upgrade it manually once"))
 		case r.Order != p.taskID():
 			waits = append(waits, noReportMessage(h))
 		case r.Failed != "" && r.Problem != "":
-			problems = append(problems, h.String()+": "+r.Problem+"\n"+r.Failed)
+			problems = append(problems, health.CheckPackages.Fail(h.String()+": "+r.Problem+"\n"+r.Failed, ""))
 		case r.Failed != "":
-			problems = append(problems, h.String()+": "+r.Failed)
+			problems = append(problems, health.CheckPackages.Fail(h.String()+": "+r.Failed, ""))
 		case len(r.Before)+len(r.OneWay) > 0:
 			if hosts = append(hosts, Host{h.Role, h.Name, r.Before}); len(r.OneWay) == 0 {
 				continue
 			}
 			if oneWay++; oneWay <= maxListedProblems {
-				notes = append(notes, fmt.Sprintf("a rollback would not undo these packages on %s, because they are new or the supply lacks their earlier version: %s", h, strings.Join(r.OneWay, ", ")))
+				notes = append(notes, health.CheckPackages.Warn(fmt.Sprintf("a rollback would not undo these packages on %s, because they are new or the supply lacks their earlier version: %s", h, strings.Join(r.OneWay, ", ")), ""))
 			}
 		}
 	}
 	if oneWay > maxListedProblems {
-		notes = append(notes, fmt.Sprintf("a rollback would be incomplete on %d more hosts", oneWay-maxListedProblems))
+		notes = append(notes, health.CheckPackages.Warn(fmt.Sprintf("a rollback would be incomplete on %d more hosts", oneWay-maxListedProblems), ""))
 	}
 	if len(waits) == 0 {
 		problems = append(Plan{Hosts: hosts}.sizeLimitProblems(), problems...) // put this first, because a long list is truncated
@@ -319,13 +324,13 @@ func (p Plan) evaluatePreflight(s Observation) (_ Plan, waits []string) {
 	case len(waits) > 0 && len(unhealthy) == 0: // an unhealthy host may never report
 		return p, waits
 	case len(problems) > 0:
-		p.Stopped, p.Notes = problems, slices.Concat(p.Notes, warnings)
+		return p.withResults(slices.Concat(problems, warnings)), nil
 	case p.Check || len(hosts) == 0:
-		p.Hosts, p.Stage, p.Notes = hosts, Done, append(slices.Clone(p.Notes), notes...)
+		p.Hosts, p.Stage = hosts, Done
 	default:
-		p.Hosts, p.Stage, p.Notes = hosts, Snapshot, append(slices.Clone(p.Notes), notes...)
+		p.Hosts, p.Stage = hosts, Snapshot
 	}
-	return p, nil
+	return p.withResults(notes), nil
 }
 
 // advanceToHost moves on to the host at the given index, and then applies any pending command.

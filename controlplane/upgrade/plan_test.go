@@ -217,7 +217,7 @@ func TestPreflight_BlockingProblems(t *testing.T) {
 		checkRemovedAPIs("a", `apiserver_requested_deprecated_apis{group="g",removed_release="1.39",resource="olds",subresource="",version="v1beta1"} 1
 apiserver_requested_deprecated_apis{group="g",removed_release="1.40",resource="laters",subresource="",version="v1beta1"} 1
 apiserver_requested_deprecated_apis{group="",removed_release="",resource="endpoints",subresource="",version="v1"} 1`, to),
-		undrainable)
+		undrainable).Strings()
 	if !slices.EqualFunc(got, []string{"peer b runs", "node d runs", "node e has 10", "olds of g/v1beta1", "pod n/bare"}, strings.Contains) {
 		t.Errorf("got:\n%s", strings.Join(got, "\n"))
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/upkeep"
 )
 
@@ -81,10 +82,11 @@ func (p *CompactProgress) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// sizeLimitProblems returns a message if the plan does not fit in the store, and nil otherwise.
-func (p Plan) sizeLimitProblems() []string {
+// sizeLimitProblems returns a failure if the plan does not fit in the store, and nil otherwise.
+func (p Plan) sizeLimitProblems() health.Report {
 	if b, err := json.Marshal(p.storedPlan()); err == nil && len(b) <= maxStoredPlanBytes {
 		return nil
 	}
-	return []string{fmt.Sprintf("the packages of %d hosts differ too much for one upgrade: --skip some of them, and upgrade those next", len(p.Hosts))}
+	return health.Report{health.CheckPlan.Fail(fmt.Sprintf("the packages of %d hosts differ too much for one upgrade", len(p.Hosts)),
+		"--skip some of them, and upgrade those next")}
 }

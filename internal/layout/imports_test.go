@@ -26,7 +26,7 @@ var (
 
 // utilities may be imported without an entry in rooms by every package that is not isolated.
 // The importer's only and never lists then also apply to everything that the utility imports.
-var utilities = []string{"internal/host/...", "internal/kube/...", "internal/hostapi/..."}
+var utilities = []string{"internal/host/...", "internal/kube/...", "internal/hostapi/...", "internal/diagnostics/health"}
 
 // isolated lists the packages that may not import utilities. The store does no I/O, and the
 // others must share no code with the product.

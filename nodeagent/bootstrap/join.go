@@ -21,6 +21,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/security"
@@ -293,10 +294,6 @@ func (j *joiner) reach(ctx context.Context) error {
 	return j.clock(ctx)
 }
 
-// clockTolerance is how far the clocks may be apart: certificates and tokens
-// are judged by both.
-const clockTolerance = health.MaxJoinClockOffset
-
 // clock compares this host's clock with the server's. The answer's time is not
 // authenticated when the certificate could not be verified: it only words an error.
 func (j *joiner) clock(ctx context.Context) error {
@@ -306,11 +303,7 @@ func (j *joiner) clock(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("ask %s for its time: %w", j.Server, err)
 	}
-	if off := here.Sub(there); off > clockTolerance || off < -clockTolerance {
-		return fmt.Errorf("the clocks differ by %s: here it is %s, at %s it is %s: join with --set-clock to take the cluster's time, or set this host's clock (`timedatectl set-time`, or `timedatectl set-ntp true`; see `timedatectl status`) and run the same command again",
-			off.Abs().Round(time.Second), here.UTC().Format(time.DateTime+" MST"), j.Server, there.UTC().Format(time.DateTime+" MST"))
-	}
-	return nil
+	return health.Report{preflight.ClockOffset(here, there, j.Server)}.Err()
 }
 
 // clientset makes a client of the joined peers. Without a certificate it is the

@@ -122,8 +122,8 @@ func TestJoinRefusesAndRecovers(t *testing.T) {
 		"peer's token": {func(s *site) { s.o.Token.Role = pki.RolePeer }, func(s *site) { s.o.Token = s.api.token }, []string{`"peer"`, "controld token --role node"}},
 		"another cluster": {func(s *site) { s.o.Token.CAHash = strings.Repeat("ab", 32) }, func(s *site) { s.o.Token = s.api.token },
 			[]string{"does not belong to the cluster", "controld token --role node"}},
-		"clock behind": {func(s *site) { s.api.offset = time.Hour }, func(s *site) { s.api.offset = 0 }, []string{"clocks differ by", "timedatectl"}},
-		"clock ahead":  {func(s *site) { s.api.offset = -time.Hour }, func(s *site) { s.api.offset = 0 }, []string{"clocks differ by", "timedatectl"}},
+		"clock behind": {func(s *site) { s.api.offset = time.Hour }, func(s *site) { s.api.offset = 0 }, []string{"the clock of this host is", "timedatectl"}},
+		"clock ahead":  {func(s *site) { s.api.offset = -time.Hour }, func(s *site) { s.api.offset = 0 }, []string{"the clock of this host is", "timedatectl"}},
 		"clock before the certificate": {func(s *site) {
 			s.api.srv.Close()
 			s.api.serve(t, time.Now().Add(time.Hour))
@@ -134,7 +134,7 @@ func TestJoinRefusesAndRecovers(t *testing.T) {
 			s.api.serve(t, time.Now())
 			s.api.offset = 0
 			s.o.Server = s.api.addr()
-		}, []string{"clocks differ by", "timedatectl"}},
+		}, []string{"the clock of this host is", "timedatectl"}},
 		"the leader's clock ahead": {func(s *site) { s.api.signerAhead = 48 * time.Hour }, func(s *site) { s.api.signerAhead = 0 }, []string{"the leader's clock", "timedatectl"}},
 		"denied":                   {func(s *site) { s.api.deny = "no more nodes" }, func(s *site) { s.api.deny = "" }, []string{"refused", "no more nodes"}},
 		"name of a living host": {func(s *site) {

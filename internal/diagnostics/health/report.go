@@ -21,6 +21,14 @@ func (r Report) With(status Status) Report {
 	return matching
 }
 
+// Strings returns the text of each result.
+func (r Report) Strings() (texts []string) {
+	for _, result := range r {
+		texts = append(texts, result.String())
+	}
+	return texts
+}
+
 // Err returns an error with one line for each failed check, or nil if none failed.
 func (r Report) Err() error {
 	var errs []error
