@@ -1,15 +1,10 @@
 package noded
 
 import (
-	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
-	"net/http"
 	"net/netip"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -164,33 +159,6 @@ func (d *daemon) resolveEndpoint(s string) ([]netip.Addr, error) {
 		return currentPodAddresses(p)
 	}
 	return nil, fmt.Errorf("this node has no pod %s: for a pod on another node, use its IP address (kubectl get pod -o wide)", s)
-}
-
-func (d *daemon) serveConnectionVerdict(w http.ResponseWriter, r *http.Request) {
-	c, err := d.explainConnection(r.URL.Query().Get("from"), r.URL.Query().Get("to"))
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
-	}
-	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(c)
-}
-
-// AskConnection asks the local noded whether the network policies allow a connection, and why.
-func AskConnection(ctx context.Context, from, to string) (c Connection, err error) {
-	resp, err := getFromStatusSocket(ctx, "/connection?"+url.Values{"from": {from}, "to": {to}}.Encode())
-	if err != nil {
-		return c, err
-	}
-	defer resp.Body.Close()
-	b, err := io.ReadAll(io.LimitReader(resp.Body, 1<<20))
-	if err != nil {
-		return c, err
-	}
-	if resp.StatusCode != http.StatusOK {
-		return c, errors.New(strings.TrimSpace(string(b)))
-	}
-	return c, json.Unmarshal(b, &c)
 }
 
 // currentPodAddresses rejects a finished pod, because its status still shows addresses that it has released.

@@ -39,6 +39,7 @@ import (
 	"github.com/tripod-cluster/tripod/disks/driver"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/host/journal"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/kubelog"
 	"github.com/tripod-cluster/tripod/internal/nodefeed"
 	"github.com/tripod-cluster/tripod/internal/power/sitepower"
@@ -428,7 +429,7 @@ func (d *daemon) run(ctx context.Context) error {
 		return fmt.Errorf("health address: %w: another program has this port; find it with `ss -ltnp`, or set healthPort", err)
 	}
 	defer health.Close()
-	status, err := listenStatus()
+	status, err := hostapi.ListenSocket(StatusSocket, 0o700)
 	if err != nil {
 		return err
 	}

@@ -2,15 +2,7 @@ package noded
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
-	"fmt"
-	"io"
-	"io/fs"
-	"net"
-	"net/http"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -154,78 +146,6 @@ func (d *daemon) status() Status {
 		}
 	}
 	return s
-}
-
-func listenStatus() (net.Listener, error) {
-	if err := os.MkdirAll("/run/noded", 0o700); err != nil {
-		return nil, fmt.Errorf("create /run/noded: %w", err)
-	}
-	if err := os.Remove(StatusSocket); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("remove the old status socket: %w", err)
-	}
-	l, err := net.Listen("unix", StatusSocket)
-	if err != nil {
-		return nil, fmt.Errorf("status socket: %w", err)
-	}
-	if err := os.Chmod(StatusSocket, 0o600); err != nil {
-		l.Close()
-		return nil, fmt.Errorf("status socket: %w", err)
-	}
-	return l, nil
-}
-
-func (d *daemon) serveStatus(ctx context.Context, l net.Listener) error {
-	mux := http.NewServeMux()
-	mux.HandleFunc("/connection", d.serveConnectionVerdict)
-	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(d.fullStatus(r.Context()))
-	})
-	srv := &http.Server{ReadHeaderTimeout: 5 * time.Second, Handler: mux}
-	stop := context.AfterFunc(ctx, func() { srv.Close() })
-	defer stop()
-	return srv.Serve(l)
-}
-
-// GetStatus returns the status of the noded that runs on this host.
-func GetStatus(ctx context.Context) (s Status, err error) {
-	resp, err := getFromStatusSocket(ctx, "/status")
-	if err != nil {
-		return s, err
-	}
-	defer resp.Body.Close()
-	return s, json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&s)
-}
-
-// getFromStatusSocket sends a GET request to the local status socket.
-func getFromStatusSocket(ctx context.Context, path string) (*http.Response, error) {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	t := &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return (&net.Dialer{}).DialContext(ctx, "unix", StatusSocket)
-	}}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://noded"+path, nil)
-	if err != nil {
-		cancel()
-		return nil, err
-	}
-	resp, err := t.RoundTrip(req)
-	if err != nil {
-		cancel()
-		return nil, err
-	}
-	resp.Body = cancelOnClose{resp.Body, cancel}
-	return resp, nil
-}
-
-// cancelOnClose is a response body that cancels its request's context when it is closed.
-type cancelOnClose struct {
-	io.ReadCloser
-	cancel context.CancelFunc
-}
-
-func (b cancelOnClose) Close() error {
-	defer b.cancel()
-	return b.ReadCloser.Close()
 }
 
 // FormatTime formats t in UTC for display. The zero time becomes "-".

@@ -19,14 +19,6 @@ const (
 	Socket = RuntimeDir + "/agent.sock"
 )
 
-// The routes of the socket. Each takes a POST and returns a Status.
-const (
-	StatusPath    = "/v1/status"
-	WorkloadsPath = "/v1/workloads"
-	CleanupPath   = "/v1/cleanup"
-	ReleasePath   = "/v1/release"
-)
-
 // Workloads lists every pod that has processes or volumes on the host, or is about to.
 type Workloads struct {
 	// Enabled is whether noded believes that fencing is on. A change makes the agent ask the control plane, which decides.

@@ -2,12 +2,11 @@ package podfence
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
-	"net/http"
 	"syscall"
+
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 // ControldSocket is the admin socket of a peer on this host.
@@ -30,7 +29,8 @@ type peerStatus struct {
 // CheckQuorum fails if the control plane would have no quorum without this host, or if that is not known. It succeeds with
 // fewer than three voters, because no wait could make one of them dispensable.
 func (p LocalPeer) CheckQuorum(ctx context.Context) error {
-	status, err := p.status(ctx)
+	socket := hostapi.Socket{Path: string(p), Daemon: "controld", Timeout: 3 * callTimeout}
+	status, err := hostapi.Call(ctx, socket, peerStatusRoute, hostapi.None{})
 	if errors.Is(err, syscall.ENOENT) || errors.Is(err, syscall.ECONNREFUSED) {
 		return nil
 	}
@@ -55,23 +55,7 @@ func (p LocalPeer) CheckQuorum(ctx context.Context) error {
 	return nil
 }
 
-func (p LocalPeer) status(ctx context.Context) (status peerStatus, _ error) {
-	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", string(p))
-	}
-	client := http.Client{Timeout: 3 * callTimeout, Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://controld/v1/status", nil)
-	if err != nil {
-		return status, err
-	}
-	resp, err := client.Do(req)
-	if err != nil {
-		return status, err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return status, errors.New(resp.Status)
-	}
-	err = json.NewDecoder(resp.Body).Decode(&status)
-	return status, err
-}
+// peerStatusRoute repeats peer.StatusRoute, because a node imports nothing of the control plane.
+var peerStatusRoute = hostapi.Define[hostapi.None, peerStatus](hostapi.Spec{
+	Method: "GET", Path: "/v1/status", Listener: hostapi.AdminSocket, Store: hostapi.NeedsNothing,
+})

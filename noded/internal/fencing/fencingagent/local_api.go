@@ -3,7 +3,6 @@ package fencingagent
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -14,36 +13,31 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/internal/fencing/agentapi"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 const longPollTimeout = 20 * time.Second
 
 // Handler serves the routes of package agentapi. It trusts every client.
 func (a *Agent) Handler() http.Handler {
-	mux := http.NewServeMux()
-	mux.Handle("POST "+agentapi.StatusPath, route(a, func(ctx context.Context, r agentapi.StatusRequest) error {
-		ctx, cancel := context.WithTimeout(ctx, longPollTimeout)
-		defer cancel()
-		a.WaitForChange(ctx, r.Version)
-		return nil
-	}))
-	mux.Handle("POST "+agentapi.WorkloadsPath, route(a, a.setWorkloads))
-	mux.Handle("POST "+agentapi.CleanupPath, route(a, a.reportCleanup))
-	mux.Handle("POST "+agentapi.ReleasePath, route(a, a.forceRelease))
-	return http.MaxBytesHandler(mux, 16<<20)
+	return hostapi.NewMux(hostapi.FencingSocket, []hostapi.Handler{
+		hostapi.Handle(agentapi.StatusRoute, withStatus(a, func(ctx context.Context, r agentapi.StatusRequest) error {
+			ctx, cancel := context.WithTimeout(ctx, longPollTimeout)
+			defer cancel()
+			a.WaitForChange(ctx, r.Version)
+			return nil
+		})),
+		hostapi.Handle(agentapi.WorkloadsRoute, withStatus(a, a.setWorkloads)),
+		hostapi.Handle(agentapi.CleanupRoute, withStatus(a, a.reportCleanup)),
+		hostapi.Handle(agentapi.ReleaseRoute, withStatus(a, a.forceRelease)),
+	})
 }
 
-// route decodes a request, handles it, and answers with the status.
-func route[Request any](a *Agent, handle func(context.Context, Request) error) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		var request Request
-		if err := json.NewDecoder(r.Body).Decode(&request); err != nil {
-			http.Error(w, "invalid request: "+err.Error(), http.StatusBadRequest)
-		} else if err := handle(r.Context(), request); err != nil {
-			http.Error(w, err.Error(), http.StatusConflict)
-		} else {
-			_ = json.NewEncoder(w).Encode(a.Status()) // A client that misses the answer asks again.
-		}
+// withStatus handles a request, and then answers with the status.
+func withStatus[Request any](a *Agent, handle func(context.Context, Request) error) func(context.Context, Request) (agentapi.Status, error) {
+	return func(ctx context.Context, request Request) (agentapi.Status, error) {
+		err := handle(ctx, request)
+		return a.Status(), err
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -16,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tripod-cluster/tripod/internal/fencing/agentapi"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/noded/internal/fencing/fencingagent"
 	"github.com/tripod-cluster/tripod/noded/internal/fencing/fencingagent/freezer"
@@ -47,7 +47,7 @@ func Run(ctx context.Context, runtimeDir string, load func() (config.Config, err
 		return err
 	}
 	defer filter.Close()
-	listener, err := listenLocally(filepath.Join(runtimeDir, filepath.Base(agentapi.Socket)))
+	listener, err := hostapi.ListenSocket(filepath.Join(runtimeDir, filepath.Base(agentapi.Socket)), 0o700)
 	if err != nil {
 		return err
 	}
@@ -148,11 +148,4 @@ func lockDir(dir string) (*os.File, error) {
 		return nil, errors.Join(fmt.Errorf("the fencing agent is already running: see `systemctl status %s`", agentapi.Unit), file.Close())
 	}
 	return file, nil
-}
-
-func listenLocally(socket string) (net.Listener, error) {
-	if err := os.RemoveAll(socket); err != nil {
-		return nil, err
-	}
-	return net.Listen("unix", socket)
 }

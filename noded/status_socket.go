@@ -1,0 +1,50 @@
+package noded
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"time"
+
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+)
+
+var (
+	// Every other path returns the status. Earlier releases request /status.
+	statusRoute = hostapi.Define[hostapi.None, Status](hostapi.Spec{
+		Path: "/", Listener: hostapi.NodeSocket,
+		MaxResponseBytes: 1 << 20,
+	})
+	connectionRoute = hostapi.Define[connectionQuery, Connection](hostapi.Spec{
+		Path: "/connection", Listener: hostapi.NodeSocket,
+		MaxResponseBytes: 1 << 20, Errors: hostapi.ErrorFormat{PlainText: true, Status: func(error) int { return http.StatusBadRequest }},
+	})
+)
+
+type connectionQuery struct {
+	From string `query:"from"`
+	To   string `query:"to"`
+}
+
+func (d *daemon) serveStatus(ctx context.Context, l net.Listener) error {
+	return hostapi.Serve(ctx, l, hostapi.NewMux(hostapi.NodeSocket, []hostapi.Handler{
+		hostapi.Handle(statusRoute, func(ctx context.Context, _ hostapi.None) (Status, error) {
+			return d.fullStatus(ctx), nil
+		}),
+		hostapi.Handle(connectionRoute, func(_ context.Context, q connectionQuery) (Connection, error) {
+			return d.explainConnection(q.From, q.To)
+		}),
+	}))
+}
+
+var localDaemon = hostapi.Socket{Path: StatusSocket, Daemon: "noded", Timeout: 10 * time.Second}
+
+// GetStatus returns the status of the noded that runs on this host.
+func GetStatus(ctx context.Context) (Status, error) {
+	return hostapi.Call(ctx, localDaemon, statusRoute, hostapi.None{})
+}
+
+// AskConnection asks the local noded whether the network policies allow a connection, and why.
+func AskConnection(ctx context.Context, from, to string) (Connection, error) {
+	return hostapi.Call(ctx, localDaemon, connectionRoute, connectionQuery{From: from, To: to})
+}
