@@ -21,6 +21,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/heap"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/nodefeed"
 	"github.com/tripod-cluster/tripod/internal/power/sitepower"
 	"github.com/tripod-cluster/tripod/netpolicy/feed"
 	"github.com/tripod-cluster/tripod/networks"
@@ -75,7 +76,7 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 		PodEvictionWait: (*time.Duration)(&p.cfg.PodEvictionWait),
 		Options:         apiOptions(p.cfg),
 		Security:        p.security.Active(),
-		Handlers:        map[string]http.Handler{peer.JoinPath: http.HandlerFunc(p.membership.ServeJoin), pki.TrustPath: http.HandlerFunc(p.certs.ServeTrust), feed.Path: policies, networks.Path: http.HandlerFunc(p.dualStack.ServeNetworks)},
+		Handlers:        map[string]http.Handler{peer.JoinPath: http.HandlerFunc(p.membership.ServeJoin), pki.TrustPath: http.HandlerFunc(p.certs.ServeTrust), feed.Path: nodefeed.LimitAge(policies), networks.Path: http.HandlerFunc(p.dualStack.ServeNetworks)},
 		Streams:         []string{feed.Path},
 		ReadyChecks:     map[string]func() error{"raft-leader": p.readiness.CheckLeader, "raft-disk": p.node.CheckDisk},
 		Components:      map[string]func() error{"scheduler": p.leader.SchedulerHealth, "controller-manager": p.leader.ControllersHealth},
@@ -113,7 +114,8 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 	if err != nil {
 		return err
 	}
-	if err := startNodeFeed(ctx, api); err != nil {
+	checkReady, err := startNodeFeed(ctx, api)
+	if err != nil {
 		return err
 	}
 	if err := p.startPolicyFeed(ctx, api, policies); err != nil {
@@ -138,6 +140,6 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 		return err
 	}
 	go p.runAdminAccess(ctx)
-	go p.readiness.WatchAPI(ctx, api.Ready)
+	go p.readiness.WatchAPI(ctx, checkReady)
 	return api.Run(ctx)
 }

@@ -2,6 +2,7 @@ package controlplane
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -9,23 +10,35 @@ import (
 	"github.com/tripod-cluster/tripod/apiserver"
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/internal/nodefeed"
+	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/store"
 )
 
 // registerNodeFeed adds the route of the node feed. start must be called before the API server runs, and the feed ends with
-// its context.
-func (p *Peer) registerNodeFeed(conf *apiserver.Config) (start func(context.Context, *apiserver.Server) error) {
+// its context. It returns the API server's readiness check, extended to send each result to the nodes.
+func (p *Peer) registerNodeFeed(conf *apiserver.Config) (start func(context.Context, *apiserver.Server) (checkReady func() error, err error)) {
 	server := nodefeed.NewServer(nodeFeedStore{p.store, p.node}, peerhttp.NodeName)
-	conf.Handlers[nodefeed.Path] = server
+	conf.Handlers[nodefeed.Path] = nodefeed.LimitAge(server)
 	conf.Streams = append(conf.Streams, nodefeed.Path)
-	return func(ctx context.Context, api *apiserver.Server) error {
+	return func(ctx context.Context, api *apiserver.Server) (func() error, error) {
 		if _, err := api.Informers().Core().V1().Nodes().Informer().AddEventHandler(server.EventHandler()); err != nil {
-			return fmt.Errorf("watch the Nodes for the node feed: %w", err)
+			return nil, fmt.Errorf("watch the Nodes for the node feed: %w", err)
 		}
 		go server.Run(ctx)
-		return nil
+		go server.PublishSettings(ctx, p.nodeSettings, records.Store{Local: p.store}.Changes(ctx, "/tripod/"), p.log)
+		return func() error {
+			err := api.Ready()
+			server.SetReady(err == nil)
+			return err
+		}, nil
 	}
+}
+
+// nodeSettings reads the settings that the node feed sends. A feature that fails does not hold back the others.
+func (p *Peer) nodeSettings(ctx context.Context) (s nodefeed.Settings, err error) {
+	err = errors.Join(p.security.AddNodeSettings(&s), p.certs.AddNodeSettings(&s), p.dualStack.AddNodeSettings(ctx, &s), p.artifacts.AddNodeSettings(&s))
+	return s, err
 }
 
 // nodeFeedStore implements nodefeed.Store.

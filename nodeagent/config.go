@@ -90,7 +90,10 @@ type Config struct {
 	HeartbeatClient kubernetes.Interface
 	// LeaseRenewed, if set, is called with the Lease's resource version after each renewal. It must not block.
 	LeaseRenewed func(resourceVersion string)
-	// RootCAPollInterval, if set, can lengthen the 30 s between reads of the ConfigMap kube-root-ca.crt for running pods.
+	// RootCA, if set, returns the cluster's CA bundle in PEM, or "" if it is unknown. A copy of the ConfigMap
+	// kube-root-ca.crt is read again after 30 minutes if it has this bundle, and otherwise at the next refresh.
+	RootCA func() string
+	// RootCAPollInterval, if set, can lengthen the time between reads of the ConfigMap kube-root-ca.crt for running pods.
 	RootCAPollInterval func() time.Duration
 
 	Network    Network // optional: nil means the network needs no word from outside

@@ -30,9 +30,8 @@ type objects struct {
 	client kubernetes.Interface
 	mu     sync.Mutex
 	have   map[string]object
-	rootCA rootCASample
 
-	rootCAPollInterval func() time.Duration // may be nil
+	isCurrent func(object) bool // reports that an object older than objectTTL is still valid; may be nil
 }
 
 type object struct {
@@ -41,8 +40,8 @@ type object struct {
 	stale bool // to be fetched again, whatever its age
 }
 
-func newObjects(c kubernetes.Interface, rootCAPollInterval func() time.Duration) *objects {
-	return &objects{client: c, have: map[string]object{}, rootCAPollInterval: rootCAPollInterval}
+func newObjects(c kubernetes.Interface, isCurrent func(object) bool) *objects {
+	return &objects{client: c, have: map[string]object{}, isCurrent: isCurrent}
 }
 
 func (o *objects) ConfigMap(ctx context.Context, namespace, name string) (*v1.ConfigMap, error) {
@@ -81,9 +80,8 @@ func (o *objects) expire(namespace string) {
 func (o *objects) get(ctx context.Context, key string, fetch func(context.Context) (any, error)) (any, error) {
 	o.mu.Lock()
 	h, ok := o.have[key]
-	confirmed := o.rootCA.confirms(h)
 	o.mu.Unlock()
-	if ok && !h.stale && (confirmed || time.Since(h.at) < objectTTL) {
+	if ok && !h.stale && (time.Since(h.at) < objectTTL || o.isCurrent != nil && o.isCurrent(h)) {
 		return h.value, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, objectTimeout)
@@ -108,6 +106,5 @@ func (o *objects) get(ctx context.Context, key string, fetch func(context.Contex
 		}
 	}
 	o.have[key] = object{value: v, at: now}
-	o.rootCA.record(o.have[key], o.rootCAPollInterval)
 	return v, nil
 }

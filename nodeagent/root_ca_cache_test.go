@@ -12,14 +12,16 @@ import (
 	clienttesting "k8s.io/client-go/testing"
 )
 
-func TestObjects_OneRequestConfirmsAllCopiesOfTheRootCA(t *testing.T) {
+func TestObjects_TheClustersBundleConfirmsAllCopiesOfTheRootCA(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client, content := &fake.Clientset{}, "old"
 		client.AddReactor("get", "configmaps", func(a clienttesting.Action) (bool, runtime.Object, error) {
 			return true, &v1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: a.GetNamespace(), Name: a.(clienttesting.GetAction).GetName()}, Data: map[string]string{"ca.crt": content}}, nil
 		})
 		pollInterval := 15 * time.Second
-		cache := newObjects(client, func() time.Duration { return pollInterval })
+		bundle := content
+		cfg := Config{RootCA: func() string { return bundle }, RootCAPollInterval: func() time.Duration { return pollInterval }}
+		cache := newObjects(client, cfg.isCurrentRootCA)
 		refresh := func(name string, wantRequests int) {
 			t.Helper()
 			time.Sleep(refreshEvery)
@@ -34,26 +36,25 @@ func TestObjects_OneRequestConfirmsAllCopiesOfTheRootCA(t *testing.T) {
 			}
 		}
 		refresh(rootCAConfigMap, 3)
-		refresh(rootCAConfigMap, 1)
-		refresh(rootCAConfigMap, 2) // The copy in namespace a does not confirm the others twice in a row.
+		refresh(rootCAConfigMap, 0)
+		bundle = "new"
+		refresh(rootCAConfigMap, 3) // The controller has not updated the copies yet.
 		content = "new"
 		refresh(rootCAConfigMap, 3)
 		cache.expire("c")
-		refresh(rootCAConfigMap, 2)
+		refresh(rootCAConfigMap, 1)
 		time.Sleep(rootCAMaxAge)
 		refresh(rootCAConfigMap, 3)
 		refresh("other", 3)
 		refresh("other", 3)
 
-		pollInterval = 5 * time.Minute // The cluster has grown.
-		refresh(rootCAConfigMap, 1)
+		pollInterval = 5 * time.Hour // The cluster has grown.
 		refresh(rootCAConfigMap, 0)
 		cache.expire("c") // A new pod still gets the current content.
 		refresh(rootCAConfigMap, 1)
 		time.Sleep(rootCAMaxAge)
-		refresh(rootCAConfigMap, 1)
-		content = "newer"
-		time.Sleep(pollInterval)
+		refresh(rootCAConfigMap, 0)
+		content, bundle = "newer", "newer"
 		refresh(rootCAConfigMap, 3)
 	})
 }

@@ -156,7 +156,7 @@ func (a *Agent) wire(b *hostDependencies) {
 func (a *Agent) wireSources(b *hostDependencies, checkpoints *checkpoint.Store) *podSources {
 	cfg := a.cfg
 	sources := &podSources{
-		workers: a.workers, pods: a.workers.pods, objectCache: newObjects(cfg.Client, cfg.RootCAPollInterval), events: a.events,
+		workers: a.workers, pods: a.workers.pods, objectCache: newObjects(cfg.Client, cfg.isCurrentRootCA), events: a.events,
 		outcomes:      &outcomeStore{dir: filepath.Join(cfg.RootDir, OutcomesDir), maxRecords: maxPodOutcomeRecords},
 		terminations:  &terminationStore{dir: cfg.podsDir()},
 		releasePodIPs: func() { b.network.reservePodIPs(nil) },

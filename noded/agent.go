@@ -40,7 +40,7 @@ func loadCredentialProviders(cfg config.Config) ([]*providers.Provider, error) {
 // handleHostShutdown terminates pods gracefully when the host shuts down.
 func (d *daemon) handleHostShutdown(ctx context.Context) {
 	if grace, _ := d.config().ShutdownGrace(); grace > 0 {
-		shutdown.Run(ctx, shutdown.Config{Grace: grace, Close: d.agent.Close, Open: d.agent.Open, Log: d.log})
+		shutdown.Run(ctx, shutdown.Config{Grace: grace, Close: d.agent.Close, Open: d.agent.Open, Log: d.node.Log})
 	}
 	<-ctx.Done()
 }

@@ -81,8 +81,8 @@ func (d *daemon) initLoadBalancers(reg prometheus.Registerer) error {
 		}
 	})
 	cluster := services.Cluster{
-		Services: d.serviceInformers.Core().V1().Services(), Slices: d.serviceInformers.Discovery().V1().EndpointSlices(), Nodes: d.nodeInformers.Core().V1().Nodes(),
-		NodeName: d.nodeName, Logger: d.log, Events: d.events.NewRecorder(scheme.Scheme, v1.EventSource{Component: "loadbalancer", Host: d.nodeName}),
+		Services: d.serviceInformers.Core().V1().Services(), Slices: d.serviceInformers.Discovery().V1().EndpointSlices(), Nodes: d.node.Informers.Core().V1().Nodes(),
+		NodeName: d.node.Name, Logger: d.node.Log, Events: d.events.NewRecorder(scheme.Scheme, v1.EventSource{Component: "loadbalancer", Host: d.node.Name}),
 	}
 	d.l2Announcer = services.New(services.Config{Cluster: cluster, Alive: d.failureDetector.Alive, Changed: changed, StateFile: announcerStateFile(d.cfg),
 		Isolated: d.failureDetector.Isolated, Returning: d.failureDetector.Returning, Serves: readyAfterDelay(d.serviceRulesReady, podStatusDelay),
@@ -129,11 +129,11 @@ func hostShuttingDown() bool {
 // runBalancers runs the L2 announcer, its Node reporter, and the event broadcaster that it shares with the BGP speaker,
 // until ctx is cancelled.
 func (d *daemon) runBalancers(ctx context.Context) error {
-	d.events.StartRecordingToSink(&typedcore.EventSinkImpl{Interface: d.kube.CoreV1().Events("")})
+	d.events.StartRecordingToSink(&typedcore.EventSinkImpl{Interface: d.node.Kube.CoreV1().Events("")})
 	defer d.events.Shutdown()
 	bootID, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // if this fails, the Node status has no boot ID either
-	reporter := services.NewReporter(services.ReporterConfig{Keeper: d.l2Announcer, Nodes: d.kube.CoreV1().Nodes(),
-		BootID: strings.TrimSpace(string(bootID)), Ignore: d.startupCIDRs.All()})
+	reporter := services.NewReporter(services.ReporterConfig{Keeper: d.l2Announcer, Nodes: d.node.Kube.CoreV1().Nodes(),
+		BootID: strings.TrimSpace(string(bootID)), Ignore: d.networks.Active.All()})
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { reporter.Watch(ctx); return nil })
 	group.Go(func() error { return reporter.Run(ctx) })

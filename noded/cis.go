@@ -13,6 +13,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
+	"github.com/tripod-cluster/tripod/noded/internal/security/hardening"
 )
 
 // systemdUnitDirs are the directories that may hold noded.service or its drop-ins. /lib is a link to /usr/lib on the
@@ -49,11 +50,11 @@ func restrictServiceFiles(unitDirs []string, configPath string, log *slog.Logger
 func (d *daemon) serveEvidence(context.Context, hostapi.None) (evidence.Node, error) {
 	hostname, hostnameErr := os.Hostname()
 	listeners, listenersErr := evidence.Listeners()
-	cert, certErr := d.clientCertManager.Certificate()
+	cert, certErr := d.certs.Client.Certificate()
 	if err := errors.Join(hostnameErr, listenersErr, certErr); err != nil {
 		return evidence.Node{}, hostapi.WithStatus(http.StatusInternalServerError, err)
 	}
-	cfg := withSecurityProfile(d.config(), d.security)
+	cfg := hardening.WithProfile(d.config(), d.security)
 	paths := bootstrap.Paths{Root: cfg.StateDir}
 	return evidence.Node{
 		Hostname:                hostname,

@@ -6,7 +6,6 @@ import (
 
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
@@ -24,15 +23,12 @@ func (d *daemon) withNetworkCallbacks(c network.Config) network.Config {
 	c.OnTunnelSources = func(byNode map[netip.Addr]netip.Addr) { d.policy.enforcer.SetTunnelSources(byNode) }
 	c.CheckSources, c.Encrypt = d.security.Hardened(), d.security.PodEncryption == security.WireGuard
 	c.EncryptionRequested = func(ctx context.Context) bool {
-		record, err := bootstrap.FetchSecurity(ctx, d.kube.CoreV1().RESTClient())
+		record, err := bootstrap.FetchSecurity(ctx, d.node.Kube.CoreV1().RESTClient())
 		return err == nil && record.PodEncryption == security.WireGuard
 	}
-	c.PatchNode = func(ctx context.Context, patch []byte) error {
-		_, err := d.kube.CoreV1().Nodes().Patch(ctx, d.nodeName, types.MergePatchType, patch, metav1.PatchOptions{})
-		return err
-	}
+	c.PatchNode = d.node.Patch
 	c.GetNode = func(ctx context.Context) (*v1.Node, error) {
-		return d.kube.CoreV1().Nodes().Get(ctx, d.nodeName, metav1.GetOptions{})
+		return d.node.Kube.CoreV1().Nodes().Get(ctx, d.node.Name, metav1.GetOptions{})
 	}
 	return c
 }

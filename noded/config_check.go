@@ -52,10 +52,10 @@ func (d *daemon) checkConfigForNextStart() (changed []string, warnings, err erro
 		imageDirs = d.agent.ImageDirs()
 	}
 	all := []error{c.Doubts, validateConfig(c, imageDirs)}
-	if nets := d.lastReportedCIDRs.Load(); nets != nil {
+	if nets := d.networks.Reported(); nets != nil {
 		all = append(all, c.NetworkWarnings(*nets)...)
 	}
-	return config.Changed(d.config(), c), errors.Join(all...), checkStartAs(c, d.nodeName)
+	return config.Changed(d.config(), c), errors.Join(all...), checkStartAs(c, d.node.Name)
 }
 
 // CheckStart returns the errors in a parsed configuration that would prevent noded from starting on this node. It checks

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/nodeagent/config"
+	nodenetworks "github.com/tripod-cluster/tripod/noded/internal/networks"
 )
 
 // The file may become invalid long before the next restart, so the status must report it early.
@@ -29,7 +30,7 @@ func TestCheckNextStart_ChangedFile(t *testing.T) {
 		"nodeName: other\n":                      {changed: []string{"nodeName"}, problem: "joined as n1"},
 		"labels: {node-role.kubernetes.io/a: x}": {warning: "kubectl label node"},
 	} {
-		d := &daemon{nodeName: "n1", cfg: running, loadConfig: func() (config.Config, error) { return parse(text) }}
+		d := &daemon{node: testNode(running), networks: &nodenetworks.Manager{}, cfg: running, loadConfig: func() (config.Config, error) { return parse(text) }}
 		changed, warnings, err := d.checkConfigForNextStart()
 		if !slices.Equal(changed, want.changed) || !errorMatches(warnings, want.warning) || !errorMatches(err, want.problem) {
 			t.Errorf("%q: got changed %v, warnings %v, error %v, want %+v", text, changed, warnings, err, want)

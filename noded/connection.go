@@ -36,8 +36,8 @@ func (d *daemon) explainConnection(from, to string) (c Connection, err error) {
 		return c, err
 	}
 	dns := conn.Port == 53 && isLocalAddress(targets[0])
-	more, _ := d.serviceRanges()
-	if !dns && slices.ContainsFunc(append(more, d.startupCIDRs.Services...), func(p netip.Prefix) bool { return p.Contains(targets[0]) }) {
+	more, _ := d.networks.ServiceRanges()
+	if !dns && slices.ContainsFunc(append(more, d.networks.Active.Services...), func(p netip.Prefix) bool { return p.Contains(targets[0]) }) {
 		return c, fmt.Errorf("%s is a Service IP, but policies apply to the pods behind it: use the address and port of one of them (kubectl get endpointslices)", to)
 	}
 	st := d.policy.enforcer.Status()
@@ -50,7 +50,7 @@ func (d *daemon) explainConnection(from, to string) (c Connection, err error) {
 		kind = "WireGuard"
 	}
 	for i, from := range sources {
-		if tunnel, ok := d.policy.enforcer.TunnelSource(from); ok && d.startupCIDRs.Pods.Contains(targets[0]) {
+		if tunnel, ok := d.policy.enforcer.TunnelSource(from); ok && d.networks.Active.Pods.Contains(targets[0]) {
 			sources[i] = tunnel
 			tunnelled = append(tunnelled, fmt.Sprintf("the node at %s reaches this node's pods over %s, from its tunnel address %s", from, kind, tunnel))
 		}

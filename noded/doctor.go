@@ -20,10 +20,10 @@ import (
 // newProber creates the prober for `controld doctor`. resolvers are the name servers that pods get.
 func (d *daemon) newProber(resolvers []string) *nodeprobe.Prober {
 	return nodeprobe.New(nodeprobe.Config{
-		Node: d.nodeName, Network: d.podNetwork, PodCIDRs: d.startupCIDRs.Pods, Inspect: d.inspectForDoctor,
+		Node: d.node.Name, Network: d.podNetwork, PodCIDRs: d.networks.Active.Pods, Inspect: d.inspectForDoctor,
 		HasIsolatedPods: func() bool { return d.policy.enforcer.Status().Pods > 0 },
 		APIService:      d.apiServiceAddress, Resolvers: resolvers, Domain: d.cfg.ClusterDomain,
-		Pools: d.storage.pools, Images: d.agent.ImageService(), Registry: d.registryTransport, Log: d.log,
+		Pools: d.storage.pools, Images: d.agent.ImageService(), Registry: d.registryTransport, Log: d.node.Log,
 	})
 }
 
@@ -35,10 +35,10 @@ func (d *daemon) inspectForDoctor(ctx context.Context) doctor.Inspection {
 	}
 	results := health.Run(
 		func() []health.Result { return health.CheckStatus.FromWarnings(d.fullStatus(ctx).Health) },
-		func() []health.Result { return hostprobe.Disks(d.nodeName, health.NodeMaxFsync, dirs...) },
-		func() []health.Result { return hostprobe.Links(d.nodeName) },
+		func() []health.Result { return hostprobe.Disks(d.node.Name, health.NodeMaxFsync, dirs...) },
+		func() []health.Result { return hostprobe.Links(d.node.Name) },
 		func() []health.Result {
-			return nodeprobe.UpstreamDNS(ctx, d.nodeName, "/etc/resolv.conf", cfg.DNSAddress(d.startupCIDRs))
+			return nodeprobe.UpstreamDNS(ctx, d.node.Name, "/etc/resolv.conf", cfg.DNSAddress(d.networks.Active))
 		},
 	)
 	return doctor.Inspection{Started: started, Finished: time.Now(), Results: results, Announced: d.l2Announcer.Addresses()}
@@ -60,6 +60,6 @@ func (d *daemon) registryTransport(peer string) (http.RoundTripper, func(), erro
 	if err != nil {
 		return nil, nil, err
 	}
-	client := peers.NewClient(peers.ClientConfig{Set: set, Roots: d.clusterCAs.Roots, Certificate: d.clientCertManager.Certificate, Logger: slog.New(slog.DiscardHandler)})
+	client := peers.NewClient(peers.ClientConfig{Set: set, Roots: d.certs.CAs.Roots, Certificate: d.certs.Client.Certificate, Logger: slog.New(slog.DiscardHandler)})
 	return client, client.CloseConnections, nil
 }

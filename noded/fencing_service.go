@@ -33,6 +33,6 @@ func ResetFencing(ctx context.Context) error { return service.Reset(ctx, agentap
 
 func (d *daemon) removeStaleFencingFilter() {
 	if err := service.RemoveStaleFilter(agentapi.RuntimeDir); err != nil {
-		d.log.Warn("cannot check for a stale nftables table of the fencing agent", "err", err)
+		d.node.Log.Warn("cannot check for a stale nftables table of the fencing agent", "err", err)
 	}
 }

@@ -42,7 +42,7 @@ func (d *daemon) runHealthChecks(ctx context.Context) {
 			return
 		case <-time.After(hostCheckInterval):
 		}
-		d.checkHost(ctx, &Status{Node: d.nodeName})
+		d.checkHost(ctx, &Status{Node: d.node.Name})
 		if last := d.apiWrites.lastWrite.Load(); last == nil || time.Since(*last) >= writeOverdueAfter {
 			d.checkQuorum(ctx)
 		} else {

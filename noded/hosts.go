@@ -17,11 +17,11 @@ import (
 
 // newNodeFailureDetector creates the node failure detector and keeps its host list in sync with the Node objects.
 func (d *daemon) newNodeFailureDetector() (*alive.Watch, error) {
-	w, err := alive.New(alive.Config{Self: d.primaryIP, Port: d.cfg.Port, StateFile: filepath.Join(d.cfg.StateDir, "hosts.json"), Logger: d.log})
+	w, err := alive.New(alive.Config{Self: d.primaryIP, Port: d.cfg.Port, StateFile: filepath.Join(d.cfg.StateDir, "hosts.json"), Logger: d.node.Log})
 	if err != nil {
 		return nil, err
 	}
-	inf := d.nodeInformers.Core().V1().Nodes().Informer()
+	inf := d.node.Informers.Core().V1().Nodes().Informer()
 	var syncHosts func()
 	syncHosts = coalesceCalls(func() {
 		if !inf.HasSynced() { // the detector needs the complete list
@@ -31,7 +31,7 @@ func (d *daemon) newNodeFailureDetector() (*alive.Watch, error) {
 		nodes := map[string]netip.Addr{}
 		for _, o := range inf.GetStore().List() {
 			// Hosts that are switched off leave the ring, where they could be the only monitors of a running host.
-			if n := o.(*v1.Node); n.Name != d.nodeName && !autoscaling.Suspended(n) {
+			if n := o.(*v1.Node); n.Name != d.node.Name && !autoscaling.Suspended(n) {
 				nodes[n.Name] = internalIP(n)
 			}
 		}

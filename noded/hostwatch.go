@@ -11,51 +11,21 @@ import (
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
+	"github.com/tripod-cluster/tripod/noded/internal/feature"
 )
 
 const (
 	addressCheckInterval  = 5 * time.Second
 	capacityCheckInterval = 30 * time.Second
 	peerDialTimeout       = time.Second
-	// checksToConfirmChange is how many checks in a row must see the same change. An interface that is being set up again
-	// passes through states that must not restart noded.
-	checksToConfirmChange = 3
 )
 
-// restartOnChange calls changed every period, and returns errRestart once enough consecutive calls have described the
-// same change. changed returns "" while nothing has changed.
-func (d *daemon) restartOnChange(ctx context.Context, period time.Duration, what string, changed func() string) error {
-	t := time.NewTicker(period)
-	defer t.Stop()
-	last, seen := "", 0
-	for {
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-t.C:
-		}
-		if now := changed(); now != last {
-			last, seen = now, 0
-		}
-		if seen++; last == "" || seen < checksToConfirmChange {
-			continue
-		}
-		err := d.requestRestart(what+" has changed", "now", last)
-		if errors.Is(err, errRestart) {
-			return err
-		}
-		if seen == checksToConfirmChange {
-			d.log.Error(what+" has changed, and noded cannot restart to follow it; correct noded.yaml", "now", last, "err", err)
-		}
-	}
-}
-
-// watchPrimaryIP returns errRestart when the detected primary IP is no longer the address from which the host
+// watchPrimaryIP returns feature.ErrRestart when the detected primary IP is no longer the address from which the host
 // reaches the API peers. The restart updates the Node, the serving certificate, the routes and the Service rules.
 func (d *daemon) watchPrimaryIP(ctx context.Context) error {
 	subnet := subnetOf(d.primaryIP)
-	return d.restartOnChange(ctx, addressCheckInterval, "this host's address", func() string {
-		peers := d.apiPeers.Candidates()
+	return d.node.RestartOnChange(ctx, addressCheckInterval, "this host's address", func() string {
+		peers := d.node.Peers.Candidates()
 		next := replacementAddress(d.config(), d.primaryIP, subnet, peers)
 		if next.IsValid() && !d.announces(next) && anyPeerAnswers(ctx, peers) {
 			return next.String()
@@ -135,10 +105,10 @@ func isPeerAddress(ip netip.Addr, peers []string) bool {
 	})
 }
 
-// watchHostCapacity returns errRestart when the host has gained or lost CPUs, memory, huge pages or disk space. Admission,
+// watchHostCapacity returns feature.ErrRestart when the host has gained or lost CPUs, memory, huge pages or disk space. Admission,
 // the cgroups and the Node's status all use the capacity measured at startup.
 func (d *daemon) watchHostCapacity(ctx context.Context) error {
-	return d.restartOnChange(ctx, capacityCheckInterval, "this host's capacity", d.agent.CapacityChange)
+	return d.node.RestartOnChange(ctx, capacityCheckInterval, "this host's capacity", d.agent.CapacityChange)
 }
 
 // refreshMachineIdentity records the identity of a repaired or reinstalled host, so that a later change of its address does
@@ -148,7 +118,44 @@ func (d *daemon) refreshMachineIdentity(ctx context.Context) {
 		return
 	}
 	if err := (bootstrap.Paths{Root: d.config().StateDir}).RefreshIdentity(); err != nil {
-		d.log.Warn("cannot record this machine's new identity", "err", err)
+		d.node.Log.Warn("cannot record this machine's new identity", "err", err)
 	}
 	<-ctx.Done()
+}
+
+// watchSecondaryIP returns feature.ErrRestart when the host's address in the secondary IP family appears, changes or
+// disappears. Routers may assign it a few seconds after boot, and other nodes route pod traffic to it.
+func (d *daemon) watchSecondaryIP(ctx context.Context) error {
+	t := time.NewTicker(10 * time.Second)
+	defer t.Stop()
+	second := secondaryIPTracker{ips: d.nodeIPs}
+	for {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-t.C:
+		}
+		now, err := secondaryIPs(d.config(), d.primaryIP)
+		if err != nil || !second.nodeIPsOutdated(now) {
+			continue
+		}
+		if err := d.node.RequestRestart("this host's secondary IP has changed", "addresses", now); errors.Is(err, feature.ErrRestart) {
+			return err
+		}
+	}
+}
+
+// secondaryIPTracker compares the node IPs in use with the host's current addresses in the secondary IP family.
+type secondaryIPTracker struct {
+	ips                  []netip.Addr
+	checksWithoutAddress int // consecutive checks that found no address
+}
+
+func (w *secondaryIPTracker) nodeIPsOutdated(now []netip.Addr) bool {
+	if len(now) > 0 {
+		w.checksWithoutAddress = 0
+		return !slices.Contains(now, w.ips[len(w.ips)-1])
+	}
+	w.checksWithoutAddress++
+	return len(w.ips) > 1 && w.checksWithoutAddress >= 3 // an interface loses its address briefly while it is reconfigured
 }

@@ -12,9 +12,12 @@ import (
 	"time"
 
 	"github.com/vishvananda/netlink"
+	"k8s.io/client-go/informers"
+	"k8s.io/client-go/kubernetes/fake"
 
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
+	"github.com/tripod-cluster/tripod/noded/internal/feature"
 )
 
 // The tests of this package run in a network namespace of their own.
@@ -63,12 +66,12 @@ func TestRestartOnChange_NeedsALastingChange(t *testing.T) {
 		t.Fatal(err)
 	}
 	synctest.Test(t, func(t *testing.T) {
-		d := &daemon{cfg: cfg, loadConfig: func() (config.Config, error) { return cfg, nil }, log: slog.New(slog.DiscardHandler)}
+		d := &daemon{node: testNode(cfg)}
 		seen, checks := []string{"", "", "", "", "a", "a", "", "a", "b", "b", "b"}, 0
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		err := d.restartOnChange(ctx, time.Second, "something", func() string { checks++; return seen[min(checks, len(seen))-1] })
-		if !errors.Is(err, errRestart) || checks != len(seen) {
+		err := d.node.RestartOnChange(ctx, time.Second, "something", func() string { checks++; return seen[min(checks, len(seen))-1] })
+		if !errors.Is(err, feature.ErrRestart) || checks != len(seen) {
 			t.Errorf("got %v after %d checks, want a restart after %d", err, checks, len(seen))
 		}
 	})
@@ -119,7 +122,8 @@ func TestWatchPrimaryIP_RestartsOnlyIfAPeerAnswers(t *testing.T) {
 	}
 	follow := func(when string, want error) {
 		synctest.Test(t, func(t *testing.T) {
-			d := &daemon{cfg: cfg, loadConfig: func() (config.Config, error) { return cfg, nil }, log: slog.New(slog.DiscardHandler), apiPeers: set, primaryIP: netip.MustParseAddr("203.0.113.13")}
+			d := &daemon{node: testNode(cfg), primaryIP: netip.MustParseAddr("203.0.113.13")}
+			d.node.Peers = set
 			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 			defer cancel()
 			if got := d.watchPrimaryIP(ctx); !errors.Is(got, want) {
@@ -127,9 +131,15 @@ func TestWatchPrimaryIP_RestartsOnlyIfAPeerAnswers(t *testing.T) {
 			}
 		})
 	}
-	follow("the peer answers", errRestart)
+	follow("the peer answers", feature.ErrRestart)
 	if err := api.Close(); err != nil {
 		t.Fatal(err)
 	}
 	follow("no peer answers", context.DeadlineExceeded)
+}
+
+// testNode returns a node that may restart.
+func testNode(cfg config.Config) *feature.Node {
+	return &feature.Node{Name: "n1", Log: slog.New(slog.DiscardHandler), Informers: informers.NewSharedInformerFactory(&fake.Clientset{}, 0),
+		Config: func() config.Config { return cfg }, CheckNextStart: func() error { return nil }}
 }

@@ -28,7 +28,7 @@ func (d *daemon) kubeletRoutes() []hostapi.Handler {
 		hostapi.HandleRaw(addressmap.NodeRoute, d.addressChange.ServeHTTP),
 		hostapi.Handle(evidence.NodeRoute, d.serveEvidence),
 		hostapi.Handle(sitepower.NodeRoute, d.sitePoweroff.Serve),
-		hostapi.HandleRaw(sitepower.ShutdownRoute, poweroff.NewHandler(d.log).ServeHTTP),
+		hostapi.HandleRaw(sitepower.ShutdownRoute, poweroff.NewHandler(d.node.Log).ServeHTTP),
 		hostdiagnostics.NewHandler(hostdiagnostics.NodeRoute),
 		hostapi.Handle(hostdiagnostics.WarningsRoute, func(context.Context, hostapi.None) ([]health.Warning, error) { return d.health.Active(), nil }),
 	)

@@ -1,14 +1,11 @@
 package noded
 
 import (
-	"math"
 	"net/http"
 	"strconv"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-
-	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 )
 
 // requestMetrics measures this node's API requests, using client-go's metric names.
@@ -47,26 +44,3 @@ func (c metricsTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // WrappedRoundTripper lets client-go reach the transport below.
 func (c metricsTransport) WrappedRoundTripper() http.RoundTripper { return c.next }
-
-// clientMetrics returns the API request and certificate metrics. They use kubelet's names, so that existing alerts
-// work.
-func (d *daemon) clientMetrics() []prometheus.Collector {
-	out := []prometheus.Collector{d.apiRequestMetrics.count, d.apiRequestMetrics.duration}
-	for _, c := range []struct {
-		manager     *bootstrap.Manager
-		ttl, errors string
-	}{
-		{d.clientCertManager, "kubelet_certificate_manager_client_ttl_seconds", "kubelet_certificate_manager_client_expiration_renew_errors"},
-		{d.servingCertManager, "kubelet_certificate_manager_server_ttl_seconds", "kubelet_server_expiration_renew_errors"},
-	} {
-		out = append(out,
-			prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: c.ttl, Help: "Seconds until the certificate expires; +Inf if there is no certificate."}, func() float64 {
-				if expiry := c.manager.Expiry(); !expiry.IsZero() {
-					return math.Trunc(time.Until(expiry).Seconds())
-				}
-				return math.Inf(1)
-			}),
-			prometheus.NewCounterFunc(prometheus.CounterOpts{Name: c.errors, Help: "Number of failed certificate renewals."}, func() float64 { return float64(c.manager.Failures.Load()) }))
-	}
-	return out
-}

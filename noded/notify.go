@@ -17,7 +17,7 @@ const healthyStatusInterval = 30 * time.Second
 func (d *daemon) notifySystemd(ctx context.Context) {
 	interval, err := systemd.SdWatchdogEnabled(false)
 	if err != nil {
-		d.log.Warn("systemd's watchdog setting is unreadable", "err", err)
+		d.node.Log.Warn("systemd's watchdog setting is unreadable", "err", err)
 	}
 	every := 5 * time.Second
 	if interval > 0 {
@@ -38,7 +38,7 @@ func (d *daemon) notifySystemd(ctx context.Context) {
 				_, _ = systemd.SdNotify(false, systemd.SdNotifyWatchdog)
 			}
 		} else if ready {
-			d.log.Error("the sync loop is unhealthy; not notifying the systemd watchdog", "err", err)
+			d.node.Log.Error("the sync loop is unhealthy; not notifying the systemd watchdog", "err", err)
 		}
 		if time.Since(lastHealthy) >= healthyStatusInterval {
 			s, healthy := d.systemdStatusLine()

@@ -2,6 +2,7 @@ package noded
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -63,9 +64,13 @@ func (p networkPolicyGate) watchPolicyFeed(ctx context.Context, c rest.Interface
 		<-ctx.Done()
 	}
 	for ctx.Err() == nil {
+		opened := time.Now()
 		err := feed.Follow(ctx, func(ctx context.Context) (io.ReadCloser, error) {
 			return c.Get().AbsPath(feed.Path).SetHeader("Accept", "application/json").Stream(ctx)
 		}, p.enforcer.Update)
+		if errors.Is(err, feed.ErrClosed) && time.Since(opened) > time.Minute {
+			continue // The stream has probably reached its maximum age. Otherwise the next request fails.
+		}
 		pause := feedReconnectDelay
 		switch older := peerLacksPolicies(ctx, c, err); {
 		case older:

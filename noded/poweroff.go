@@ -10,5 +10,5 @@ func (d *daemon) poweroffWarnings() []health.Warning {
 	if !status.Active() {
 		return nil
 	}
-	return []health.Warning{health.Newf(health.SitePoweringOff, d.nodeName, "the site is powering off, and is in the %s phase", status.Phase)}
+	return []health.Warning{health.Newf(health.SitePoweringOff, d.node.Name, "the site is powering off, and is in the %s phase", status.Phase)}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/nodeagent/node"
 	"github.com/tripod-cluster/tripod/noded/internal/diagnostics/hostcheck"
+	nodenetworks "github.com/tripod-cluster/tripod/noded/internal/networks"
 )
 
 // Preflight checks whether this host can be a node of a cluster. It needs root, and changes nothing.
@@ -89,7 +90,7 @@ func (p Preflight) checkDiskSpace(imageDir string) health.Result {
 func (p Preflight) cidrs() (cidrs networks.Networks, known bool) {
 	cidrs = p.Cluster.Networks
 	if known = cidrs.CheckComplete() == nil; !known {
-		cidrs = defaultNetworks(p.Cluster.Peers)
+		cidrs = nodenetworks.Default(p.Cluster.Peers)
 	}
 	return cidrs.With(p.Config.Networks()), known
 }

@@ -28,7 +28,7 @@ type proxyPort struct {
 // and retries until the port is free.
 func (d *daemon) serveProxyPorts(ctx context.Context) {
 	health := &proxyPort{configKey: "proxy.healthPort", handler: kube.Healthz(d.dataplane, func() *v1.Node {
-		n, _ := d.nodeInformers.Core().V1().Nodes().Lister().Get(d.nodeName)
+		n, _ := d.node.Object()
 		return n
 	})}
 	mux := http.NewServeMux()
@@ -50,7 +50,7 @@ func (d *daemon) serveProxyPorts(ctx context.Context) {
 				retry = time.After(time.Second)
 			}
 			if err != nil && !alreadyTried {
-				d.log.Warn("cannot listen on a proxy port; retrying: find the program that uses it with `ss -ltnp`, or set the key to another port or to 0", "key", p.configKey, "err", err)
+				d.node.Log.Warn("cannot listen on a proxy port; retrying: find the program that uses it with `ss -ltnp`, or set the key to another port or to 0", "key", p.configKey, "err", err)
 			}
 		}
 		select {
@@ -68,7 +68,7 @@ type proxySettings struct{ d *daemon }
 func (s proxySettings) OtherProxy() bool { return s.d.config().Proxy.Mode == modes.None }
 
 func (s proxySettings) NodePortAddresses() []netip.Prefix {
-	return PlaneOptions(s.d.config(), nil, s.d.log).NodePortAddresses
+	return PlaneOptions(s.d.config(), nil, s.d.node.Log).NodePortAddresses
 }
 
 // open listens on port and closes any previous port. Port 0 disables the server.

@@ -53,8 +53,8 @@ func (r *Reachability) result() health.Result {
 
 // checkReachability returns nil if the current peer does not answer, or runs a release without this check.
 func (d *daemon) checkReachability(ctx context.Context) *Reachability {
-	current := d.apiPeers.Current()
-	others := slices.DeleteFunc(slices.Clone(d.apiPeers.Serving()), func(peer string) bool {
+	current := d.node.Peers.Current()
+	others := slices.DeleteFunc(slices.Clone(d.node.Peers.Serving()), func(peer string) bool {
 		address, err := netip.ParseAddrPort(peer)
 		return peer == current || err == nil && isLocalAddress(address.Addr()) // A peer on this host says nothing about the network.
 	})
@@ -99,7 +99,7 @@ func (d *daemon) askReachability(ctx context.Context, peer string) *Reachability
 	if err != nil {
 		return nil
 	}
-	client := peers.NewClient(peers.ClientConfig{Set: set, Roots: d.clusterCAs.Roots, Certificate: d.clientCertManager.Certificate, Logger: slog.New(slog.DiscardHandler)})
+	client := peers.NewClient(peers.ClientConfig{Set: set, Roots: d.certs.CAs.Roots, Certificate: d.certs.Client.Certificate, Logger: slog.New(slog.DiscardHandler)})
 	defer client.CloseConnections()
 	response, err := client.RoundTrip(request)
 	if err != nil {

@@ -12,19 +12,20 @@ import (
 	"github.com/tripod-cluster/tripod/internal/fencing/agentapi"
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
+	"github.com/tripod-cluster/tripod/noded/internal/feature"
 	"github.com/tripod-cluster/tripod/noded/internal/readdress"
 )
 
 // startupNodeIPs returns the node IPs. A host that has booted in another network may have no route to any known peer. It
 // then starts with its previous address, so that the control plane can reach noded and send it the new addresses.
 func (d *daemon) startupNodeIPs() ([]netip.Addr, error) {
-	ips, err := nodeIPs(d.cfg, d.startupCIDRs, d.apiPeers.Candidates())
+	ips, err := nodeIPs(d.cfg, d.networks.Active, d.node.Peers.Candidates())
 	if err == nil {
 		return ips, nil
 	}
 	for _, previous := range (bootstrap.Paths{Root: d.cfg.StateDir}).CertifiedAddresses() {
-		if networks.FamilyOf(previous) == d.startupCIDRs.First() {
-			d.log.Warn("starting with this node's previous address; if the site has new addresses, run `controld readdress` on a peer", "ip", previous.String(), "err", err)
+		if networks.FamilyOf(previous) == d.networks.Active.First() {
+			d.node.Log.Warn("starting with this node's previous address; if the site has new addresses, run `controld readdress` on a peer", "ip", previous.String(), "err", err)
 			return []netip.Addr{previous}, nil
 		}
 	}
@@ -34,7 +35,7 @@ func (d *daemon) startupNodeIPs() ([]netip.Addr, error) {
 func (d *daemon) newAddressChangeHandler() *readdress.Handler {
 	started, subnet := d.cfg, subnetOf(d.primaryIP)
 	return &readdress.Handler{
-		ConfigFile: configFile(started), Peers: d.apiPeers, Address: d.primaryIP, Restart: make(chan struct{}, 1),
+		ConfigFile: configFile(started), Peers: d.node.Peers, Address: d.primaryIP, Restart: make(chan struct{}, 1),
 		NeedsRestart: func(peers []string) (bool, error) {
 			next, err := d.loadConfig()
 			if err != nil {
@@ -64,7 +65,7 @@ func (d *daemon) listenKubeletAPI() (l kubeletListener, err error) {
 		l.Listener, err = d.server.Listen()
 		return l, err
 	}
-	d.log.Warn("this host has lost the address in noded.yaml, so the kubelet API accepts only `controld readdress`", "ip", d.cfg.Address)
+	d.node.Log.Warn("this host has lost the address in noded.yaml, so the kubelet API accepts only `controld readdress`", "ip", d.cfg.Address)
 	l.Listener, err = net.Listen("tcp", ":"+strconv.Itoa(d.cfg.Port))
 	return l, err
 }
@@ -73,15 +74,15 @@ func (d *daemon) serveKubeletAPI(ctx context.Context, l kubeletListener) error {
 	if !l.fallback {
 		return d.server.Run(ctx, l.Listener)
 	}
-	server := readdress.NewFallbackServer(d.addressChange, d.servingCertManager.Certificate, d.clusterCAs.Roots)
-	server.ErrorLog = slog.NewLogLogger(d.log.Handler(), slog.LevelDebug)
+	server := readdress.NewFallbackServer(d.addressChange, d.certs.Serving.Certificate, d.certs.CAs.Roots)
+	server.ErrorLog = slog.NewLogLogger(d.node.Log.Handler(), slog.LevelDebug)
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
 	return server.ServeTLS(l, "", "")
 }
 
-// watchListenAddress returns errRestart when the configured address of the kubelet API has disappeared or returned.
+// watchListenAddress returns feature.ErrRestart when the configured address of the kubelet API has disappeared or returned.
 func (d *daemon) watchListenAddress(ctx context.Context, l kubeletListener) error {
-	return d.restartOnChange(ctx, addressCheckInterval, "the listen address of the kubelet API", func() string {
+	return d.node.RestartOnChange(ctx, addressCheckInterval, "the listen address of the kubelet API", func() string {
 		switch lost := d.lostListenAddress(); {
 		case lost == l.fallback:
 			return ""
@@ -100,15 +101,15 @@ func (d *daemon) lostListenAddress() bool {
 		slices.Contains(bootstrap.Paths{Root: cfg.StateDir}.CertifiedAddresses(), address)
 }
 
-// awaitAddressChange returns errRestart when the control plane has sent addresses that need a restart.
+// awaitAddressChange returns feature.ErrRestart when the control plane has sent addresses that need a restart.
 func (d *daemon) awaitAddressChange(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-d.addressChange.Restart:
-		d.log.Info("the cluster's addresses have changed: restarting noded; pods keep running")
+		d.node.Log.Info("the cluster's addresses have changed: restarting noded; pods keep running")
 		d.rebindFencingAgent(ctx)
-		return errRestart
+		return feature.ErrRestart
 	}
 }
 
@@ -118,6 +119,6 @@ func (d *daemon) rebindFencingAgent(ctx context.Context) {
 		return
 	}
 	if output, err := exec.CommandContext(ctx, "systemctl", "try-restart", "--no-block", agentapi.Unit).CombinedOutput(); err != nil {
-		d.log.Warn("cannot restart the fencing agent with its new address; run `systemctl restart noded-fencing`", "err", err, "output", string(output))
+		d.node.Log.Warn("cannot restart the fencing agent with its new address; run `systemctl restart noded-fencing`", "err", err, "output", string(output))
 	}
 }

@@ -19,7 +19,7 @@ func (d *daemon) reload(ctx context.Context) {
 	ctx = journal.WithoutDeduplication(ctx)
 	next, err := d.loadConfig()
 	if err != nil {
-		d.log.ErrorContext(ctx, "configuration not reloaded; the previous one stays in effect", "err", err)
+		d.node.Log.ErrorContext(ctx, "configuration not reloaded; the previous one stays in effect", "err", err)
 		return
 	}
 	old := d.config()
@@ -27,26 +27,26 @@ func (d *daemon) reload(ctx context.Context) {
 		d.logLevel.Set(level)
 	}
 	if need := config.NeedRestart(old, next); len(need) > 0 {
-		d.log.WarnContext(ctx, "these keys changed and need `systemctl restart noded` (pods keep running)", "keys", strings.Join(need, ", "))
+		d.node.Log.WarnContext(ctx, "these keys changed and need `systemctl restart noded` (pods keep running)", "keys", strings.Join(need, ", "))
 	}
 	if sameProxyConfig(old.Proxy, next.Proxy) {
 		d.storeReloadedSettings(next)
-		d.log.Info("configuration reloaded")
+		d.node.Log.Info("configuration reloaded")
 		return
 	}
-	backend, err := modes.Open(PlaneOptions(next, d.startupCIDRs.Pods, d.log))
+	backend, err := modes.Open(PlaneOptions(next, d.networks.Active.Pods, d.node.Log))
 	if err != nil {
-		d.log.ErrorContext(ctx, "proxy mode not changed; the previous one stays in effect", "mode", next.Proxy.Mode, "err", err)
+		d.node.Log.ErrorContext(ctx, "proxy mode not changed; the previous one stays in effect", "mode", next.Proxy.Mode, "err", err)
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, proxyModeSwitchTimeout)
 	defer cancel()
 	if err := d.dataplane.SetBackend(ctx, backend); err != nil {
-		d.log.ErrorContext(ctx, "proxy mode not changed; the previous one stays in effect", "mode", next.Proxy.Mode, "err", err)
+		d.node.Log.ErrorContext(ctx, "proxy mode not changed; the previous one stays in effect", "mode", next.Proxy.Mode, "err", err)
 		return
 	}
 	d.storeReloadedSettings(next)
-	d.log.Info("configuration reloaded", "proxyMode", next.Proxy.Mode)
+	d.node.Log.Info("configuration reloaded", "proxyMode", next.Proxy.Mode)
 }
 
 // storeReloadedSettings stores the reloaded proxy settings and log level. All other settings keep their running values.

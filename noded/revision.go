@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"strconv"
+
+	"github.com/tripod-cluster/tripod/noded/internal/feature"
 )
 
 // revisionRollbackDetector detects a rollback of the cluster's revision. That happens when the peers return to the original
@@ -40,7 +42,7 @@ func (d *daemon) onLeaseRenewed(resourceVersion string) {
 	}
 }
 
-// watchRevisionRollback returns errRestart when the cluster's revision has decreased.
+// watchRevisionRollback returns feature.ErrRestart when the cluster's revision has decreased.
 func (d *daemon) watchRevisionRollback(ctx context.Context) error {
 	var watch revisionRollbackDetector
 	for {
@@ -48,14 +50,14 @@ func (d *daemon) watchRevisionRollback(ctx context.Context) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		case written := <-d.leaseResourceVersions:
-			if !watch.revisionDecreased(written, d.nodeInformers.Core().V1().Nodes().Informer().LastSyncResourceVersion(), d.serviceInformers.Core().V1().Services().Informer().LastSyncResourceVersion()) {
+			if !watch.revisionDecreased(written, d.node.Informers.Core().V1().Nodes().Informer().LastSyncResourceVersion(), d.serviceInformers.Core().V1().Services().Informer().LastSyncResourceVersion()) {
 				continue
 			}
-			err := d.requestRestart("the cluster's revision has decreased", "from", watch.highestRevision, "to", written)
-			if errors.Is(err, errRestart) {
+			err := d.node.RequestRestart("the cluster's revision has decreased", "from", watch.highestRevision, "to", written)
+			if errors.Is(err, feature.ErrRestart) {
 				return err
 			}
-			d.log.Error("the cluster's revision has decreased, and this node sees no changes until noded restarts; correct noded.yaml", "err", err)
+			d.node.Log.Error("the cluster's revision has decreased, and this node sees no changes until noded restarts; correct noded.yaml", "err", err)
 		}
 	}
 }

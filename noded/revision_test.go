@@ -3,7 +3,6 @@ package noded
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"testing"
 	"testing/synctest"
 
@@ -11,6 +10,7 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 
 	"github.com/tripod-cluster/tripod/nodeagent/config"
+	"github.com/tripod-cluster/tripod/noded/internal/feature"
 )
 
 func TestRevisionRollbackDetector_InformerAheadOfLease(t *testing.T) {
@@ -30,7 +30,7 @@ func TestWatchRevisionRollback_RestartsOnDecrease(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		factory := informers.NewSharedInformerFactory(fake.NewClientset(), 0)
-		d := &daemon{cfg: cfg, loadConfig: func() (config.Config, error) { return cfg, nil }, log: slog.New(slog.DiscardHandler), nodeInformers: factory, serviceInformers: factory, leaseResourceVersions: make(chan string, 1)}
+		d := &daemon{node: testNode(cfg), serviceInformers: factory, leaseResourceVersions: make(chan string, 1)}
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		ended := make(chan error, 1)
@@ -43,7 +43,7 @@ func TestWatchRevisionRollback_RestartsOnDecrease(t *testing.T) {
 			synctest.Wait()
 		}
 		cancel()
-		if err := <-ended; !errors.Is(err, errRestart) {
+		if err := <-ended; !errors.Is(err, feature.ErrRestart) {
 			t.Errorf("got %v, want a restart", err)
 		}
 	})

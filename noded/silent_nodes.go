@@ -20,7 +20,7 @@ const (
 // checkSilentNodes passes to the failure detector the heartbeats of nodes that answer no pings but stay Ready, until ctx is
 // cancelled. A firewall may be the cause, and the node feed does not send routine heartbeats.
 func (d *daemon) checkSilentNodes(ctx context.Context) {
-	nodes := d.nodeInformers.Core().V1().Nodes()
+	nodes := d.node.Informers.Core().V1().Nodes()
 	var selector silentNodeSelector
 	for {
 		select {
@@ -33,7 +33,7 @@ func (d *daemon) checkSilentNodes(ctx context.Context) {
 			return err != nil || lastReadyHeartbeat(n).IsZero()
 		})
 		for _, name := range selector.next(ready, len(nodes.Informer().GetStore().ListKeys())) {
-			if n, err := d.kube.CoreV1().Nodes().Get(ctx, name, metav1.GetOptions{ResourceVersion: "0"}); err == nil {
+			if n, err := d.node.Kube.CoreV1().Nodes().Get(ctx, name, metav1.GetOptions{ResourceVersion: "0"}); err == nil {
 				d.reportHeartbeat(n)
 			}
 		}

@@ -103,12 +103,11 @@ func (d *daemon) status() Status {
 		}
 		return err.Error()
 	}
-	s := Status{Running: true, Joined: true, Swaps: bootstrap.Swaps(), Version: version.Get().GitVersion, Node: d.nodeName, IP: d.primaryIP.String(), IPs: d.nodeIPs, Networks: d.startupCIDRs,
-		Peer: d.apiPeers.Current(), Peers: d.apiPeers.Candidates(), Ready: "Unknown",
+	s := Status{Running: true, Joined: true, Swaps: bootstrap.Swaps(), Version: version.Get().GitVersion, Node: d.node.Name, IP: d.primaryIP.String(), IPs: d.nodeIPs, Networks: d.networks.Active,
+		Peer: d.node.Peers.Current(), Peers: d.node.Peers.Candidates(), Ready: "Unknown",
 		SyncLoop: text(d.agent.Healthy()), Network: text(d.podNetwork.Ready()), Others: d.podNetwork.Hints(), Proxy: text(d.dataplane.Healthy()), ProxyMode: d.dataplane.Mode(),
-		Pools: d.storage.driver.Pools(context.Background()).Pools, ClientCert: d.clientCertManager.Expiry(), ServingCert: d.servingCertManager.Expiry()}
-	_, refused := d.serviceRanges()
-	s.Others = slices.Concat(refused, addressConflicts(d.startupCIDRs, d.nodeIPs), s.Others)
+		Pools: d.storage.driver.Pools(context.Background()).Pools, ClientCert: d.certs.Client.Expiry(), ServingCert: d.certs.Serving.Expiry()}
+	s.Others = slices.Concat(d.networks.Conflicts(d.nodeIPs), s.Others)
 	s.Silent, s.Supply = d.failureDetector.Silent(), d.supply.Problem()
 	s.Missing, s.Unstages = d.storage.driver.Missing(), d.csi.volumes.BlockedUnstages()
 	s.Policies = d.policy.enforcer.Status()
@@ -123,7 +122,7 @@ func (d *daemon) status() Status {
 	if d.dns != nil {
 		s.DNS = text(d.dns.Healthy())
 	}
-	if n, err := d.nodeInformers.Core().V1().Nodes().Lister().Get(d.nodeName); err == nil {
+	if n, err := d.node.Object(); err == nil {
 		s.PodCIDR, s.PodCIDRs = n.Spec.PodCIDR, n.Spec.PodCIDRs
 		if c := kubenode.ReadyCondition(n); c.Type != "" {
 			s.Ready = string(c.Status)

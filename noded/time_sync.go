@@ -16,10 +16,12 @@ func (d *daemon) runTimeSync(ctx context.Context) {
 		return
 	}
 	host := timesync.Local()
-	host.Watch(ctx, func() (*timesync.Settings, error) { return d.timeSettings.Load(), nil },
-		func(s *timesync.Settings) error { return host.Reconcile(ctx, s, d.log) }, d.log)
+	host.Watch(ctx, func() (*timesync.Settings, error) {
+		settings, _ := d.node.Feed.Settings()
+		return settings.Time, nil
+	}, func(s *timesync.Settings) error { return host.Reconcile(ctx, s, d.node.Log) }, d.node.Log)
 }
 
 func (d *daemon) timeWarnings() []health.Warning {
-	return timesync.Local().Warnings("noded", d.nodeName)
+	return timesync.Local().Warnings("noded", d.node.Name)
 }

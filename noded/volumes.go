@@ -33,7 +33,7 @@ func networkVolumePlugins(cfg config.Config, api kubernetes.Interface, log *slog
 // additionalVolumePlugins returns the volume plugins that are not built into the node agent, and a function that lists the
 // attachable volumes in use.
 func (d *daemon) additionalVolumePlugins(cfg config.Config) (kinds []kind.Kind, inUse func() ([]v1.UniqueVolumeName, error)) {
-	kinds, disks := networkVolumePlugins(cfg, d.kube, d.log)
+	kinds, disks := networkVolumePlugins(cfg, d.node.Kube, d.node.Log)
 	disks.Cluster = iscsi.Cluster{
 		Tell:    func(ctx context.Context) (*v1.Node, error) { return d.agent.ReportVolumesInUse(ctx) },
 		Changed: func() { d.agent.VolumesChanged() },

@@ -93,3 +93,16 @@ func (r *Reachability) warnings(node string) []health.Warning {
 	}
 	return health.FromMessages(health.NodeUnreachable, node, r.Problem())
 }
+
+// certificateProblems describes each node certificate that has expired at the local time now, with the next step.
+func (s Status) certificateProblems(now time.Time) []health.Warning {
+	var out []health.Warning
+	clock := fmt.Sprintf("if this host's clock is wrong (it says %s), set it: see `timedatectl`", FormatTime(now))
+	if !s.ClientCert.IsZero() && now.After(s.ClientCert) {
+		out = append(out, health.Newf(health.NodeCertificateExpired, s.Node, "the node's certificate expired on %s: run `noded join TOKEN@HOST` with a new token from `controld token --role node`; %s", FormatTime(s.ClientCert), clock))
+	}
+	if !s.ServingCert.IsZero() && now.After(s.ServingCert) {
+		out = append(out, health.Newf(health.ServingCertificateInvalid, s.Node, "the serving certificate expired on %s: kubectl logs and exec do not work; noded requests a new one when it reaches the cluster; %s", FormatTime(s.ServingCert), clock))
+	}
+	return out
+}

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"reflect"
 	"time"
 
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
@@ -52,6 +53,9 @@ type TaskRelay struct {
 	// Tell sends a Report to the cluster.
 	Tell func(context.Context, Report) error
 	Log  *slog.Logger
+	// AptSettings, if set, delivers the apt settings that replace those from Next while there is no task. A task keeps
+	// the settings that came with it, so that it cannot overtake them.
+	AptSettings <-chan *Apt
 }
 
 // Run relays desired states and reports until ctx is cancelled. It polls the report file only while a task is pending
@@ -59,6 +63,11 @@ type TaskRelay struct {
 func (c TaskRelay) Run(ctx context.Context) {
 	updates := make(chan DesiredState)
 	go c.watchDesiredState(ctx, updates)
+	if c.AptSettings != nil {
+		merged := make(chan DesiredState)
+		go mergeAptSettings(ctx, updates, c.AptSettings, merged)
+		updates = merged
+	}
 	var desired DesiredState
 	var reported []byte
 	var poll <-chan time.Time
@@ -71,7 +80,7 @@ func (c TaskRelay) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case update := <-updates:
-			delivered = delivered && update.Tag == desired.Tag
+			delivered = delivered && reflect.DeepEqual(update, desired)
 			desired, reported = update, nil // a restore may have reverted the cluster's copy of the report
 		case <-aptCheck.C:
 			// Repair on the second check, so that a script can run a bundle's setup and then install from the bundle.
@@ -101,6 +110,33 @@ func (c TaskRelay) Run(ctx context.Context) {
 			poll = time.After(2 * time.Second)
 		case desired.Order != nil && desired.Order.ID != r.Order, time.Since(written) < time.Minute:
 			poll = time.After(250 * time.Millisecond)
+		}
+	}
+}
+
+// mergeAptSettings implements TaskRelay.AptSettings. It sends no incomplete state, because the Agent would remove apt's
+// configuration or the downloaded packages.
+func mergeAptSettings(ctx context.Context, states <-chan DesiredState, settings <-chan *Apt, merged chan<- DesiredState) {
+	var state DesiredState
+	var apt *Apt
+	var aptKnown, pending bool
+	for {
+		if aptKnown && state.Order == nil && !reflect.DeepEqual(state.Apt, apt) {
+			state.Apt, pending = apt, true
+		}
+		var out chan<- DesiredState
+		if pending && state.Tag != "" && (aptKnown || state.Order != nil) {
+			out = merged
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case state = <-states:
+			pending = true
+		case apt = <-settings:
+			aptKnown = true
+		case out <- state:
+			pending = false
 		}
 	}
 }

@@ -354,3 +354,18 @@ func (k *CARotator) Document() (*seal.Contents, error) {
 	c, _, err := k.readSealedDocument(known)
 	return c, err
 }
+
+// CheckAdopted returns an error while this peer's CA files differ from the CAs in the local store.
+func (k *CARotator) CheckAdopted() error {
+	k.syncMu.Lock() // An adoption writes several files.
+	defer k.syncMu.Unlock()
+	known, err := k.Dir.Generations()
+	if err != nil {
+		return err
+	}
+	doc, _, err := k.readSealedDocument(known)
+	if doc != nil && !slices.EqualFunc(doc.Authorities, known, equalGenerations) {
+		return errors.New("this peer has not adopted the cluster's CAs yet: see `controld certificates`")
+	}
+	return err
+}

@@ -7,8 +7,10 @@ import (
 	"compress/flate"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
+	"strconv"
 	"time"
 
 	v1 "k8s.io/api/core/v1"
@@ -23,33 +25,46 @@ type Update struct {
 	deleted  []string
 }
 
-// Follow reads one connection to the feed, starting at pos, and returns the error that ended it. It calls apply for each
+// Follow reads the feed, starting at pos, and returns the error that ended it. It calls apply for each
 // complete batch, after advancing pos. If apply is nil, the Nodes are not decoded. A peer without the feed causes a
-// NotFound or Forbidden error.
-func Follow(ctx context.Context, api rest.Interface, pos *Position, apply func(Update) error) error {
+// NotFound or Forbidden error. A stream that reaches its maximum age is reopened at once.
+func (r *Receiver) Follow(ctx context.Context, api rest.Interface, pos *Position, apply func(Update) error) error {
+	defer r.setReady(false)
+	for {
+		err := r.readStream(ctx, api, pos, apply)
+		if lacksFeed(err) {
+			r.setLegacyPeer(true)
+		}
+		if !errors.Is(err, errMaxAge) {
+			return err
+		}
+	}
+}
+
+func (r *Receiver) readStream(ctx context.Context, api rest.Interface, pos *Position, apply func(Update) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	watchdog := time.AfterFunc(idleTimeout, func() { cancel(fmt.Errorf("no data received for %s", idleTimeout)) })
 	defer watchdog.Stop()
-	request := api.Get().AbsPath(Path)
+	request := api.Get().AbsPath(Path).SetHeader(settingsHeader, strconv.FormatUint(r.settingsDigest(), 10))
 	if *pos != (Position{}) {
 		request.SetHeader(positionHeader, pos.encode())
 	}
 	body, err := request.Stream(ctx)
 	if err == nil {
 		defer body.Close()
-		err = readBatches(bufio.NewReader(body), pos, apply, func() { watchdog.Reset(idleTimeout) })
+		err = r.readBatches(bufio.NewReader(body), pos, apply, func() { watchdog.Reset(idleTimeout) })
 	}
 	return fmt.Errorf("receive the Nodes: %w", cmp.Or(context.Cause(ctx), err))
 }
 
 // readBatches reads frames until there is an error. An incomplete batch has no effect.
-func readBatches(r *bufio.Reader, pos *Position, apply func(Update) error, onFrame func()) error {
+func (r *Receiver) readBatches(in *bufio.Reader, pos *Position, apply func(Update) error, onFrame func()) error {
 	var update Update
 	var header [frameHeaderBytes]byte
 	next := *pos
-	for {
-		if _, err := io.ReadFull(r, header[:]); err != nil {
+	for first := true; ; first = false {
+		if _, err := io.ReadFull(in, header[:]); err != nil {
 			return err
 		}
 		onFrame()
@@ -58,15 +73,29 @@ func readBatches(r *bufio.Reader, pos *Position, apply func(Update) error, onFra
 			return fmt.Errorf("a frame has %d bytes, and the limit is %d", length, maxPayloadBytes)
 		}
 		isChange := kind == frameBucket || kind == frameSet || kind == frameDelete
+		if first {
+			r.setLegacyPeer(kind != frameReadiness)
+		}
+		var payload []byte
 		var err error
-		if isChange && apply != nil {
-			err = update.readChange(r, kind, bucket, length)
-		} else {
-			_, err = r.Discard(int(length))
+		switch {
+		case isChange && apply != nil:
+			err = update.readChange(in, kind, bucket, length)
+		case kind == frameSettings:
+			payload = make([]byte, length)
+			_, err = io.ReadFull(in, payload)
+		default:
+			_, err = in.Discard(int(length))
 		}
 		switch {
 		case err != nil:
 			return err
+		case kind == frameMaxAge:
+			return errMaxAge
+		case kind == frameReadiness:
+			r.setReady(value == 1)
+		case kind == frameSettings:
+			r.receiveSettings(value, payload)
 		case isChange:
 			next.digests[bucket] = value
 		case kind == frameCommit:

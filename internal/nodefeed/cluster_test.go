@@ -145,7 +145,7 @@ func resume(t *testing.T, r *replica, p *testPeer) (received int, err error) {
 	api, _ := connect(t, p)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	err = Follow(ctx, api.RESTClient(), &r.position, func(u Update) error {
+	err = newReceiver().Follow(ctx, api.RESTClient(), &r.position, func(u Update) error {
 		r.apply(u)
 		received = len(u.set)
 		return errFirstBatchRead

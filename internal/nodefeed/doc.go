@@ -1,4 +1,5 @@
-// Package nodefeed tells every node about all Nodes, at a fraction of the cost of a watch.
+// Package nodefeed is the stream from a peer to each node. It carries all Nodes, the cluster's settings and the peer's
+// readiness.
 //
 // A node receives a projection of each Node (Project), and receives it again only when the projection changes. Routine
 // status updates therefore cost the other nodes nothing. A peer collects changes into batches, encodes each batch once,
@@ -8,6 +9,9 @@
 // digests and receives the buckets that differ. This needs no history, so it works on any peer and after a restore. The
 // node also sends the store revision of its last batch. A peer answers only if it has reached that revision, or if a
 // quorum confirms that the peer is current, as it may be at a lower revision after a restore.
+//
+// A node receives Settings only from a linearizable read that began after it connected. A stale or partitioned peer
+// therefore sends none, and a restored cluster is followed without comparing revisions.
 //
 // Server is the peer's side. NewInformer is the node's side, and uses an ordinary watch if the peer has no feed.
 // wire.go describes the format.

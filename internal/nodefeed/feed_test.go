@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"bytes"
 	"context"
-	"log/slog"
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
@@ -70,7 +69,7 @@ func TestPublisher_SendsOnlyChangesThatNodesRead(t *testing.T) {
 
 // startInformer returns a function that waits until the informer's handlers have seen exactly the Nodes of a peer.
 func startInformer(t *testing.T, api typedcore.CoreV1Interface) (await func(*testPeer)) {
-	informer := NewInformer(api, slog.New(slog.DiscardHandler))
+	informer := newReceiver().NewInformer(api)
 	var mu sync.Mutex
 	seen := map[string]*v1.Node{}
 	set := func(o any) {
@@ -207,7 +206,7 @@ func (w blockedWriter) Write(b []byte) (int, error) {
 }
 
 func (r *replica) read(data []byte) (batches int) {
-	_ = readBatches(bufio.NewReader(bytes.NewReader(data)), &r.position, func(u Update) error { // It always ends with an error.
+	_ = newReceiver().readBatches(bufio.NewReader(bytes.NewReader(data)), &r.position, func(u Update) error { // It always ends with an error.
 		r.apply(u)
 		batches++
 		return nil
@@ -227,7 +226,7 @@ func TestServer_SlowNodeSkipsBatches(t *testing.T) {
 		time.Sleep(time.Second)
 		close(w.unblocked)
 		time.Sleep(2 * heartbeatInterval)
-		_, unregister := p.register(context.Background(), "node-0") // A second stream of the node ends the first.
+		_, unregister := p.register(context.Background(), "node-0", &nodeStream{}) // A second stream of the node ends the first.
 		unregister()
 		stream.Wait()
 		r := &replica{}

@@ -3,7 +3,6 @@ package nodefeed
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"strconv"
 	"time"
 
@@ -23,9 +22,9 @@ const minReconnectDelay, maxReconnectDelay = 250 * time.Millisecond, 4 * time.Se
 var errFirstBatchRead = errors.New("the first batch was read")
 
 // NewInformer returns an informer of the projections of all Nodes. If a peer lacks or denies the feed, the informer lists and
-// watches the Nodes instead, and tries the feed again whenever that watch ends.
-func NewInformer(api typedcore.CoreV1Interface, log *slog.Logger) cache.SharedIndexInformer {
-	s := &source{api: api, log: log}
+// watches the Nodes instead, and tries the feed again whenever that watch ends. While it runs, it keeps r up to date.
+func (r *Receiver) NewInformer(api typedcore.CoreV1Interface) cache.SharedIndexInformer {
+	s := &source{api: api, receiver: r}
 	functions := &cache.ListWatch{ListWithContextFunc: s.list, WatchFuncWithContext: s.watch}
 	informer := cache.NewSharedIndexInformer(cache.ToListWatcherWithWatchListSemantics(functions, s), &v1.Node{}, 0, cache.Indexers{})
 	_ = informer.SetTransform(projectWatchedNode) // It fails only for a running informer.
@@ -42,8 +41,8 @@ func projectWatchedNode(o any) (any, error) {
 
 // source presents the feed to an informer as a list and a watch. The informer never calls them concurrently.
 type source struct {
-	api typedcore.CoreV1Interface
-	log *slog.Logger
+	api      typedcore.CoreV1Interface
+	receiver *Receiver
 
 	listed     *replica // the result of the last list, until a watch takes it over
 	usesWatch  bool     // the last list found no feed
@@ -59,7 +58,7 @@ func lacksFeed(err error) bool { return apierrors.IsNotFound(err) || apierrors.I
 func (s *source) fetch(ctx context.Context, resourceVersion string) (*replica, error) {
 	r := &replica{}
 	r.position.revision, _ = strconv.ParseInt(resourceVersion, 10, 64) // An empty version sets no lower bound.
-	err := Follow(ctx, s.api.RESTClient(), &r.position, func(u Update) error {
+	err := s.receiver.Follow(ctx, s.api.RESTClient(), &r.position, func(u Update) error {
 		r.apply(u)
 		return errFirstBatchRead
 	})
@@ -78,7 +77,7 @@ func (s *source) list(ctx context.Context, options metav1.ListOptions) (runtime.
 	case !lacksFeed(err):
 		return nil, err
 	case !s.usesWatch:
-		s.log.Info("the peer does not offer the node feed; watching all Nodes instead", "err", err)
+		s.receiver.log.Info("the peer does not offer the node feed; watching all Nodes instead", "err", err)
 	}
 	s.listed, s.usesWatch, s.hasWatched = nil, true, false
 	return s.api.Nodes().List(ctx, metav1.ListOptions{ResourceVersion: options.ResourceVersion})
@@ -110,7 +109,7 @@ func (s *source) follow(ctx context.Context, r *replica, events chan<- watch.Eve
 	defer close(events)
 	delay, warned := minReconnectDelay, false
 	for {
-		err := Follow(ctx, s.api.RESTClient(), &r.position, func(u Update) error {
+		err := s.receiver.Follow(ctx, s.api.RESTClient(), &r.position, func(u Update) error {
 			delay, warned = minReconnectDelay, false
 			for _, e := range r.apply(u) {
 				select {
@@ -126,7 +125,7 @@ func (s *source) follow(ctx context.Context, r *replica, events chan<- watch.Eve
 		}
 		if delay == maxReconnectDelay && !warned {
 			warned = true
-			s.log.Warn("cannot receive changes of Nodes; using the last known state and retrying", "err", err)
+			s.receiver.log.Warn("cannot receive changes of Nodes; using the last known state and retrying", "err", err)
 		}
 		select {
 		case <-ctx.Done():

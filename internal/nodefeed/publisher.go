@@ -59,10 +59,7 @@ func (p *publisher) OnDelete(o any) {
 
 func (p *publisher) enqueue(name string, n encodedNode) {
 	p.pending[name] = n
-	select {
-	case p.changed <- struct{}{}:
-	default:
-	}
+	signal(p.changed)
 }
 
 // publish makes a snapshot of the pending changes, if there are any.

@@ -3,8 +3,12 @@ package nodefeed
 import (
 	"bufio"
 	"context"
+	"errors"
+	"io"
 	"net/http"
+	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"k8s.io/client-go/tools/cache"
@@ -20,22 +24,33 @@ const (
 
 // Server serves the feed on one peer.
 type Server struct {
-	store     Store
-	nodeName  func(*http.Request) (string, error)
-	publisher *publisher
-	barrier   *barrier
-	stopped   chan struct{}
+	store      Store
+	nodeName   func(*http.Request) (string, error)
+	publisher  *publisher
+	barrier    *barrier
+	stopped    chan struct{}
+	subscribed chan struct{} // signals that a new stream waits for the settings
+	ready      atomic.Bool
 
 	mu      sync.Mutex
-	streams map[string]*context.CancelFunc // by node
+	streams map[string]*nodeStream // by node
+}
+
+// nodeStream is the open request of one node.
+type nodeStream struct {
+	cancel     context.CancelFunc
+	subscribes bool                            // the node has asked for settings and readiness
+	changed    chan struct{}                   // signals a change of the settings or the readiness
+	settings   atomic.Pointer[encodedSettings] // nil until a read has begun and ended during this stream
+	sentDigest uint64                          // of the settings that the node has; used only by the request's goroutine
 }
 
 // NewServer returns a Server. nodeName returns the name of the requesting node, or an error if the client is not a node.
-// The caller must add EventHandler to an informer of all Nodes, and call Run.
+// The caller must add EventHandler to an informer of all Nodes, and call Run and PublishSettings.
 func NewServer(store Store, nodeName func(*http.Request) (string, error)) *Server {
 	p := newPublisher(store.Revision)
 	return &Server{store: store, nodeName: nodeName, publisher: p, barrier: &barrier{store: store, publisher: p},
-		stopped: make(chan struct{}), streams: map[string]*context.CancelFunc{}}
+		stopped: make(chan struct{}), subscribed: make(chan struct{}, 1), streams: map[string]*nodeStream{}}
 }
 
 // EventHandler returns the receiver of Node events. It neither changes nor retains the objects.
@@ -66,19 +81,20 @@ func (s *Server) batchPause() time.Duration {
 }
 
 // register ends the node's previous stream. Streams bypass priority and fairness, so each node may have only one.
-func (s *Server) register(ctx context.Context, node string) (_ context.Context, unregister func()) {
-	ctx, cancel := context.WithCancel(ctx)
+func (s *Server) register(ctx context.Context, node string, stream *nodeStream) (_ context.Context, unregister func()) {
+	ctx, stream.cancel = context.WithCancel(ctx)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if previous := s.streams[node]; previous != nil {
-		(*previous)()
+		previous.cancel()
 	}
-	s.streams[node] = &cancel
+	s.streams[node] = stream
+	signal(s.subscribed)
 	return ctx, func() {
-		cancel()
+		stream.cancel()
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.streams[node] == &cancel {
+		if s.streams[node] == stream {
 			delete(s.streams, node)
 		}
 	}
@@ -100,7 +116,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	ctx, unregister := s.register(r.Context(), node)
+	digest, err := strconv.ParseUint(r.Header.Get(settingsHeader), 10, 64)
+	stream := &nodeStream{subscribes: err == nil, changed: make(chan struct{}, 1), sentDigest: digest}
+	ctx, unregister := s.register(r.Context(), node, stream)
 	defer unregister()
 	if err := s.barrier.wait(position.revision); err != nil {
 		http.Error(w, "this peer's Nodes may be out of date: "+err.Error(), http.StatusServiceUnavailable)
@@ -111,11 +129,14 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case <-ctx.Done():
 	case <-s.stopped:
 	case <-s.publisher.published():
-		s.stream(ctx, w, position)
+		s.stream(ctx, w, stream, position)
 	}
 }
 
-func (s *Server) stream(ctx context.Context, w http.ResponseWriter, from *Position) {
+func (s *Server) stream(ctx context.Context, w http.ResponseWriter, stream *nodeStream, from *Position) {
+	if stream.subscribes && s.sendReadinessAndSettings(w, stream) != nil {
+		return
+	}
 	heartbeat := time.NewTicker(heartbeatInterval)
 	defer heartbeat.Stop()
 	sent := s.publisher.current.Load()
@@ -123,9 +144,14 @@ func (s *Server) stream(ctx context.Context, w http.ResponseWriter, from *Positi
 	for err == nil && http.NewResponseController(w).Flush() == nil {
 		select {
 		case <-ctx.Done():
+			if errors.Is(context.Cause(ctx), errMaxAge) {
+				_, _ = w.Write(appendFrame(nil, frameMaxAge, 0, 0, nil)) // Without it, the node reconnects after a delay.
+			}
 			return
 		case <-s.stopped:
 			return
+		case <-stream.changed:
+			err = s.sendReadinessAndSettings(w, stream)
 		case <-heartbeat.C:
 			_, err = w.Write(appendFrame(nil, frameHeartbeat, 0, 0, nil))
 		case <-sent.superseded:
@@ -138,6 +164,20 @@ func (s *Server) stream(ctx context.Context, w http.ResponseWriter, from *Positi
 			sent = current
 		}
 	}
+}
+
+// sendReadinessAndSettings writes the peer's readiness, and the settings if the node lacks them.
+func (s *Server) sendReadinessAndSettings(w io.Writer, stream *nodeStream) error {
+	var ready uint64
+	if s.ready.Load() {
+		ready = 1
+	}
+	_, err := w.Write(appendFrame(nil, frameReadiness, 0, ready, nil))
+	if settings := stream.settings.Load(); err == nil && settings != nil && settings.digest != stream.sentDigest {
+		stream.sentDigest = settings.digest
+		_, err = w.Write(settings.frame)
+	}
+	return err
 }
 
 // sendBuckets writes the buckets that a node lacks. It combines them, because the HTTP/2 server makes a system call for

@@ -14,6 +14,8 @@ const Path = "/tripod/v1/nodes"
 const (
 	// positionHeader carries a Position: the revision and then the digests, as big-endian 64-bit numbers in base64.
 	positionHeader = "Tripod-Node-Position"
+	// settingsHeader asks for settings and readiness. It carries the digest of the node's settings in decimal, or 0.
+	settingsHeader = "Tripod-Node-Settings"
 	contentType    = "application/vnd.tripod.nodes"
 
 	bucketCount       = 256
@@ -35,6 +37,11 @@ const (
 	// frameCommit ends a batch. Its value is a store revision that is at least as new as everything sent so far.
 	frameCommit    = 'C'
 	frameHeartbeat = 'H'
+
+	// These frames are not part of a batch.
+	frameReadiness = 'R' // the value is 1 if the peer is ready; a peer that sends settings begins with this frame
+	frameSettings  = 'T' // the payload is Settings in JSON, and the value is its digest
+	frameMaxAge    = 'E' // ends the stream; the node reconnects at once
 )
 
 func appendFrame(b []byte, kind, bucket byte, value uint64, payload []byte) []byte {

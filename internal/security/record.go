@@ -12,24 +12,29 @@ const Format = 1
 type Record struct {
 	Format int `json:"format"`
 	Settings
-	// PeersPending is set only in responses at Path. It tells a running node not to restart before the peers have.
+	// PeersPending is set only in messages to nodes. It tells a running node not to restart before the peers have.
 	PeersPending bool `json:"peersPending,omitempty"`
 }
 
 // NewRecord returns a record in the current format.
 func NewRecord(s Settings) Record { return Record{Format: Format, Settings: s} }
 
-// Decode parses a record. It rejects a later format, which may require protections that this release lacks.
+// Decode parses a record. It rejects one that this release does not support.
 func Decode(b []byte) (Record, error) {
 	var r Record
 	if err := json.Unmarshal(b, &r); err != nil {
 		return Record{}, err
 	}
-	if r.Format > Format {
-		return Record{}, fmt.Errorf("the settings have format %d, but this release reads only format %d: upgrade this host", r.Format, Format)
-	}
-	if err := r.Validate(); err != nil {
+	if err := r.CheckSupported(); err != nil {
 		return Record{}, err
 	}
 	return r, nil
+}
+
+// CheckSupported rejects unknown values and a later format, which may require protections that this release lacks.
+func (r Record) CheckSupported() error {
+	if r.Format > Format {
+		return fmt.Errorf("the settings have format %d, but this release reads only format %d: upgrade this host", r.Format, Format)
+	}
+	return r.Validate()
 }

@@ -29,6 +29,9 @@ const (
 	idleTimeout       = 4 * heartbeatInterval // a node disconnects after this long without data
 )
 
+// ErrClosed means that the peer has ended the stream, because it is stopping or the stream has reached its maximum age.
+var ErrClosed = errors.New("the peer closed the connection")
+
 // Source provides each node's State and signals when it may have changed.
 type Source interface {
 	Watch(node string) (wake <-chan struct{}, stop func())
@@ -126,7 +129,7 @@ func Follow(ctx context.Context, open func(context.Context) (io.ReadCloser, erro
 				err = cause
 			}
 			if errors.Is(err, io.EOF) {
-				err = errors.New("the peer closed the connection")
+				err = ErrClosed
 			}
 			return fmt.Errorf("receive network policies: %w", err)
 		}

@@ -70,6 +70,7 @@ func (b Behavior) allowances(o Observation) map[string]allowance {
 	}
 	if b.nodeFeed {
 		add("get "+nodefeed.Path, 1, 2)
+		add("get /readyz", 0, startup) // `noded status` checks the quorum.
 	}
 	periodic("update leases", b.leaseInterval, 1)
 	periodic("patch nodes/status", nodeStatusInterval, startup)

@@ -16,11 +16,12 @@ const (
 	rootCA       = "kube-root-ca.crt"
 
 	// nodePlaceholder stands for the node's name in paths and selectors.
-	nodePlaceholder = "NODE"
+	nodePlaceholder    = "NODE"
+	resourceSlicesRead = "/apis/resource.k8s.io/v1/resourceslices?fieldSelector=spec.nodeName=" + nodePlaceholder
 
-	// rootCAMaxSamples is the longest time without a read of a namespace's CA ConfigMap, in sample intervals.
-	rootCAMaxSamples   = 60
-	nodeStatusInterval = 5 * time.Minute
+	// rootCAMaxAgeIntervals is how long the node feed confirms a cached CA ConfigMap, in scaled intervals.
+	rootCAMaxAgeIntervals = 60
+	nodeStatusInterval    = 5 * time.Minute
 	// tokenInterval is 80% of the lifetime of a pod's token.
 	tokenInterval = 48 * time.Minute
 	// volumeRefreshInterval is the mean time between noded's refreshes of a pod's projected volume.
@@ -46,9 +47,7 @@ type Behavior struct {
 	// clearsLeaseFields removes the managed fields of the node's Lease.
 	clearsLeaseFields bool
 	// rootCACacheTime is how long a namespace's CA ConfigMap is cached. If it is zero, the ConfigMap is watched instead.
-	rootCACacheTime time.Duration
-	// rootCASampleTime is how long a read of one namespace's copy also confirms the other copies, in a small cluster.
-	rootCASampleTime    time.Duration
+	rootCACacheTime     time.Duration
 	readsPodBeforePatch bool
 	// readsNodeAfterFailure avoids the status update after a failed Lease renewal if the Node is still ready.
 	readsNodeAfterFailure bool
@@ -66,14 +65,6 @@ type pollSpec struct {
 	path          string
 	interval      time.Duration
 	newConnection bool
-	scaled        bool // scaledInterval applies
-}
-
-func (p pollSpec) intervalAt(nodes int64) time.Duration {
-	if p.scaled {
-		return scaledInterval(p.interval, nodes)
-	}
-	return p.interval
 }
 
 // scaledInterval lengthens an interval in a large cluster, as noded does.
@@ -95,20 +86,15 @@ var (
 		{path: "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices", selectors: "labelSelector=kubernetes.io/service-name=kubernetes"},
 		{path: "/apis/network.tripod.dev/v1/bgppeers", custom: true},
 	})
-	nodedStartupReads = []string{"/tripod/v1/networks", "/tripod/v1/authorities", "/apis/resource.k8s.io/v1/resourceslices?fieldSelector=spec.nodeName=" + nodePlaceholder}
 )
 
 // Noded is the noded of this source tree with default settings. TestHollowNodes_MatchNoded in test/e2e compares the two.
 var Noded = Behavior{
 	clearsLeaseFields: true,
 	userAgent:         "noded/hollow", leaseInterval: 20 * time.Second, pingAfter: 2 * time.Second,
-	watches: nodedWatches,
-	polls: []pollSpec{
-		{path: "/readyz", interval: 15 * time.Second, scaled: true}, // noded rounds this up to a multiple of 5 s.
-		{path: "/tripod/v1/security", interval: 15 * time.Second, scaled: true},
-		{path: "/tripod/v1/authorities", interval: time.Hour},
-	},
-	startupReads: nodedStartupReads, tripodStreams: true, nodeFeed: true, readsNodeAfterFailure: true, rootCACacheTime: 10 * time.Second, rootCASampleTime: 30 * time.Second,
+	watches:       nodedWatches,
+	startupReads:  []string{"/tripod/v1/security", resourceSlicesRead},
+	tripodStreams: true, nodeFeed: true, readsNodeAfterFailure: true, rootCACacheTime: 10 * time.Second,
 }
 
 // ReleasedNoded is the noded of commit 5edfa3c.
@@ -119,7 +105,8 @@ var ReleasedNoded = Behavior{
 		{path: "/readyz", interval: 15 * time.Second, newConnection: true},
 		{path: "/tripod/v1/authorities", interval: time.Hour},
 	},
-	startupReads: nodedStartupReads, tripodStreams: true, rootCACacheTime: 10 * time.Second,
+	startupReads:  []string{"/tripod/v1/networks", "/tripod/v1/authorities", resourceSlicesRead},
+	tripodStreams: true, rootCACacheTime: 10 * time.Second,
 }
 
 // Kubelet is upstream's kubelet and kube-proxy, without a network plugin. The nodes need the role system:node-proxier.

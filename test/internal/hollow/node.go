@@ -64,9 +64,9 @@ func (n *node) start(ctx context.Context, from snapshot) error {
 		go n.followNodeFeed(running, newState(), &from.nodeFeed)
 	}
 	for _, poll := range n.behavior.polls {
-		repeat(running, rand.N(poll.intervalAt(n.cluster.size.Load())), func() time.Duration {
+		repeat(running, rand.N(poll.interval), func() time.Duration {
 			n.poll(running, poll)
-			return poll.intervalAt(n.cluster.size.Load())
+			return poll.interval
 		})
 	}
 	if from.resourceVersion == "" {
@@ -115,8 +115,14 @@ func (n *node) poll(ctx context.Context, poll pollSpec) {
 }
 
 func (n *node) followPolicies(ctx context.Context, state *streamState) {
+	opened := time.Now()
 	n.client.send(ctx, get(policiesPath), receiver{onHeader: state.opened, onEnd: func(err error) {
-		state.failed(ctx, policiesPath, err, func() { n.followPolicies(ctx, state) })
+		reopen := func() { n.followPolicies(ctx, state) }
+		if err == nil && time.Since(opened) > time.Minute { // The stream has reached its maximum age.
+			after(ctx, 0, reopen)
+			return
+		}
+		state.failed(ctx, policiesPath, err, reopen)
 	}})
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/url"
 
@@ -38,7 +39,7 @@ func (t streamTransport) follow(ctx context.Context, position *nodefeed.Position
 	if err != nil {
 		return err
 	}
-	return nodefeed.Follow(ctx, api, position, apply)
+	return nodefeed.NewReceiver(slog.Default()).Follow(ctx, api, position, apply)
 }
 
 // RoundTrip returns an error status as an error.

@@ -40,7 +40,6 @@ type podManager struct {
 	unlisted map[string]podState
 	// rootCARead has the time at which a namespace's CA ConfigMap was last read.
 	rootCARead    map[string]time.Time
-	rootCASampled time.Time // the last read in any namespace
 	rootCAWatches map[string]context.CancelFunc
 }
 
@@ -86,23 +85,19 @@ func (m *podManager) rootCAExpired(namespace string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	behavior, now := m.node.behavior, time.Now()
-	sampleTime := behavior.rootCASampleTime
-	if sampleTime > 0 {
-		sampleTime = scaledInterval(sampleTime, m.node.cluster.size.Load())
+	maxAge := behavior.rootCACacheTime
+	if behavior.nodeFeed {
+		maxAge = rootCAMaxAgeIntervals * scaledInterval(30*time.Second, m.node.cluster.size.Load())
 	}
-	maxAge := rootCAMaxSamples * max(sampleTime, behavior.rootCACacheTime)
 	// Random ages simulate a node that has been running for a long time.
-	if m.rootCASampled.IsZero() {
-		m.rootCASampled = now.Add(-rand.N(sampleTime + volumeRefreshInterval/5))
-	}
 	if m.rootCARead[namespace].IsZero() {
 		m.rootCARead[namespace] = now.Add(-rand.N(maxAge))
 	}
 	age := now.Sub(m.rootCARead[namespace])
-	if age < behavior.rootCACacheTime || age < maxAge && now.Sub(m.rootCASampled) < sampleTime {
+	if age < maxAge {
 		return false
 	}
-	m.rootCARead[namespace], m.rootCASampled = now, now
+	m.rootCARead[namespace] = now
 	return true
 }
 

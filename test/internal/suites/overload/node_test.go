@@ -51,9 +51,15 @@ func (n *simulatedNode) start(t *testing.T, addresses []string, roots *x509.Cert
 	n.peers, err = peers.New()
 	must(t, err)
 	must(t, n.peers.Update(addresses))
+	feed := nodefeed.NewReceiver(log)
+	var lastRenewal atomic.Pointer[time.Time]
 	transport := peers.NewClient(peers.ClientConfig{
 		Set: n.peers, Logger: log, Certificate: func() (*tls.Certificate, error) { return &certificate, nil },
 		Roots: func() *x509.CertPool { n.handshakes.Add(1); return roots },
+		SkipCheck: func(int) bool { // as noded does with up to 250 nodes
+			last := lastRenewal.Load()
+			return last != nil && time.Since(*last) < 25*time.Second && len(n.peers.InUse()) <= 1 && feed.PeerReadyWithin(0)
+		},
 	})
 	n.kill = func() {
 		n.killed.Store(true)
@@ -66,7 +72,11 @@ func (n *simulatedNode) start(t *testing.T, addresses []string, roots *x509.Cert
 	must(t, err)
 	manager, err := node.New(node.Config{
 		Name: n.name, Client: client, IPs: func() []netip.Addr { return []netip.Addr{nodeAddress} }, DaemonPort: int32(kubelet.Addr().(*net.TCPAddr).Port),
-		MaxPods: 110, RootDir: t.TempDir(), Runtime: idleRuntime{}, LeaseRenewed: func(string) { n.renewals.Add(1) }, Log: log,
+		MaxPods: 110, RootDir: t.TempDir(), Runtime: idleRuntime{}, Log: log,
+		LeaseRenewed: func(string) {
+			n.renewals.Add(1)
+			lastRenewal.Store(new(time.Now()))
+		},
 	})
 	must(t, err)
 	statuses := status.NewManager(client, log, nil)
@@ -85,7 +95,7 @@ func (n *simulatedNode) start(t *testing.T, addresses []string, roots *x509.Cert
 	all.Core().V1().Services().Informer()
 	all.Discovery().V1().EndpointSlices().Informer()
 	all.Start(ctx.Done())
-	go nodefeed.NewInformer(client.CoreV1(), log).RunWithContext(ctx)
+	go feed.NewInformer(client.CoreV1()).RunWithContext(ctx)
 	go transport.Run(ctx, 15*time.Second)
 	go manager.Run(ctx)
 	go statuses.Run(ctx)

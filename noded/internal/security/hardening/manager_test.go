@@ -1,17 +1,13 @@
-package noded
+package hardening
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
@@ -41,14 +37,16 @@ func TestStartupSecurity_PrefersPeerThenSavedCopy(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		client, err := kubernetes.NewForConfigAndClient(&rest.Config{Host: "http://peer"}, &http.Client{Transport: handlerTransport(func(w http.ResponseWriter, _ *http.Request) {
+		peer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(tc.status)
 			fmt.Fprint(w, cis)
-		})})
+		}))
+		t.Cleanup(peer.Close)
+		client, err := kubernetes.NewForConfig(&rest.Config{Host: peer.URL})
 		if err != nil {
 			t.Fatal(err)
 		}
-		got, err := startupSecurity(dir, client.CoreV1().RESTClient(), slog.New(slog.DiscardHandler))
+		got, err := StartupSettings(dir, client.CoreV1().RESTClient(), slog.New(slog.DiscardHandler))
 		if saved, _ := security.Load(dir); (err != nil) != tc.fails || got.Profile != tc.want || saved != got {
 			t.Errorf("%s: got %q, saved %q, error %v; want %+v", name, got, saved, err, tc)
 		}
@@ -60,31 +58,9 @@ func TestWithSecurityProfile_KeepsConfiguredPIDLimit(t *testing.T) {
 		profile          security.Profile
 		configured, want int
 	}{{security.Standard, -1, -1}, {security.CIS, -1, security.PodPIDLimit}, {security.CIS, 0, 0}, {security.CIS, 9000, 9000}} {
-		got := withSecurityProfile(config.Config{PodPidsLimit: tc.configured}, security.Settings{Profile: tc.profile})
+		got := WithProfile(config.Config{PodPidsLimit: tc.configured}, security.Settings{Profile: tc.profile})
 		if got.PodPidsLimit != tc.want || got.SeccompDefault != (tc.profile == security.CIS) {
 			t.Errorf("got the limit %d and seccompDefault %t, want %+v", got.PodPidsLimit, got.SeccompDefault, tc)
 		}
 	}
-}
-
-func TestPollWithRetries_OnlyTheFirstFailureShortensALongInterval(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		for interval, want := range map[time.Duration][]int{
-			15 * time.Second: {1, 2, 4, 8, 15, 15, 15, 15, 15, 15, 15, 15},
-			5 * time.Minute:  {1, 2, 4, 8, 16, 32, 64, 128, 256, 300, 30, 300},
-		} {
-			var got []int
-			last := time.Now()
-			err := pollWithRetries(t.Context(), func() time.Duration { return interval }, func(context.Context) (bool, error) {
-				got, last = append(got, int(time.Since(last)/time.Second)), time.Now()
-				if len(got) == len(want) {
-					return false, errRestart
-				}
-				return len(got) >= 10, nil
-			})
-			if !errors.Is(err, errRestart) || !slices.Equal(got, want) {
-				t.Errorf("got pauses of %v seconds and the error %v, want %v and a restart", got, err, want)
-			}
-		}
-	})
 }

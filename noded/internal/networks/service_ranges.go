@@ -1,4 +1,4 @@
-package noded
+package networks
 
 import (
 	"context"
@@ -18,19 +18,19 @@ import (
 
 // syncServiceCIDRRoutes keeps the pod network's routes in sync with the ServiceCIDR objects, because an administrator can add
 // more ranges.
-func (d *daemon) syncServiceCIDRRoutes(ctx context.Context) error {
-	changed, err := d.watchServiceCIDRs(ctx)
+func (m *Manager) syncServiceCIDRRoutes(ctx context.Context, setRoutes func([]netip.Prefix)) error {
+	changed, err := m.WatchServiceCIDRs(ctx)
 	if err != nil {
 		return err
 	}
-	if !cache.WaitForCacheSync(ctx.Done(), d.nodeInformers.Core().V1().Nodes().Informer().HasSynced) {
+	if !cache.WaitForCacheSync(ctx.Done(), m.Node.Informers.Core().V1().Nodes().Informer().HasSynced) {
 		return ctx.Err()
 	}
 	t := time.NewTicker(10 * time.Second) // rechecks for overlaps with new hosts
 	defer t.Stop()
 	for {
-		ranges, _ := d.serviceRanges()
-		d.podNetwork.SetServiceRanges(ranges)
+		ranges, _ := m.ServiceRanges()
+		setRoutes(ranges)
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -40,8 +40,8 @@ func (d *daemon) syncServiceCIDRRoutes(ctx context.Context) error {
 	}
 }
 
-// watchServiceCIDRs waits for the ServiceCIDR cache to sync, and returns a channel that signals each change.
-func (d *daemon) watchServiceCIDRs(ctx context.Context) (changed <-chan struct{}, err error) {
+// WatchServiceCIDRs waits for the ServiceCIDR cache to sync, and returns a channel that signals each change.
+func (m *Manager) WatchServiceCIDRs(ctx context.Context) (changed <-chan struct{}, err error) {
 	c := make(chan struct{}, 1)
 	notify := func(any) {
 		select {
@@ -49,7 +49,7 @@ func (d *daemon) watchServiceCIDRs(ctx context.Context) (changed <-chan struct{}
 		default:
 		}
 	}
-	cidrs := d.nodeInformers.Networking().V1().ServiceCIDRs().Informer()
+	cidrs := m.Node.Informers.Networking().V1().ServiceCIDRs().Informer()
 	_, err = cidrs.AddEventHandler(cache.ResourceEventHandlerFuncs{
 		AddFunc: notify, DeleteFunc: notify, UpdateFunc: func(_, o any) { notify(o) }})
 	if err == nil && !cache.WaitForCacheSync(ctx.Done(), cidrs.HasSynced) {
@@ -58,12 +58,13 @@ func (d *daemon) watchServiceCIDRs(ctx context.Context) (changed <-chan struct{}
 	return c, err
 }
 
-func (d *daemon) serviceRanges() (ranges []netip.Prefix, refused []string) {
-	cidrs, _ := d.nodeInformers.Networking().V1().ServiceCIDRs().Lister().List(labels.Everything()) // listing a cache cannot fail
-	return routableServiceCIDRs(cidrs, d.startupCIDRs.Services, func() []usedPrefix {
-		nodes, _ := d.nodeInformers.Core().V1().Nodes().Lister().List(labels.Everything())
+// ServiceRanges returns the additional Service ranges that are routed, and a message for each of the others.
+func (m *Manager) ServiceRanges() (ranges []netip.Prefix, refused []string) {
+	cidrs, _ := m.Node.Informers.Networking().V1().ServiceCIDRs().Lister().List(labels.Everything()) // listing a cache cannot fail
+	return routableServiceCIDRs(cidrs, m.Active.Services, func() []usedPrefix {
+		nodes, _ := m.Node.Informers.Core().V1().Nodes().Lister().List(labels.Everything())
 		local, _ := net.InterfaceAddrs() // on error, the addresses of peers and nodes are still protected
-		return usedPrefixes(d.startupCIDRs.Pods, local, d.apiPeers.Candidates(), nodes)
+		return usedPrefixes(m.Active.Pods, local, m.Node.Peers.Candidates(), nodes)
 	})
 }
 

@@ -1,0 +1,21 @@
+package hardening
+
+import (
+	"github.com/tripod-cluster/tripod/internal/nodefeed"
+	"github.com/tripod-cluster/tripod/internal/security"
+)
+
+// AddNodeSettings sets the security settings in s, from the local store.
+func (m *Manager) AddNodeSettings(s *nodefeed.Settings) error {
+	stored, _, err := m.stored()
+	if err == nil {
+		s.Security = new(m.nodeRecord(stored))
+	}
+	return err
+}
+
+func (m *Manager) nodeRecord(s security.Settings) security.Record {
+	record := security.NewRecord(s)
+	record.PeersPending = s.Hardened() && !m.AppliedByAllPeers()
+	return record
+}

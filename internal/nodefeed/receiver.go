@@ -1,0 +1,75 @@
+package nodefeed
+
+import (
+	"encoding/json"
+	"log/slog"
+	"sync"
+	"time"
+)
+
+// Receiver holds what a node has received apart from the Nodes: the settings, and the readiness of its peer. It is safe
+// for concurrent use.
+type Receiver struct {
+	log *slog.Logger
+
+	mu         sync.Mutex
+	settings   Settings
+	digest     uint64        // of the last settings frame; zero if the settings may differ from it
+	changed    chan struct{} // closed when settings are received
+	ready      bool
+	readyUntil time.Time // when ready last became false
+	legacyPeer bool      // the last peer that answered sends no settings
+}
+
+// NewReceiver returns a Receiver that knows no settings.
+func NewReceiver(log *slog.Logger) *Receiver {
+	return &Receiver{log: log, changed: make(chan struct{})}
+}
+
+// Settings returns the latest settings, and a channel that is closed when they may have changed.
+func (r *Receiver) Settings() (Settings, <-chan struct{}) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.settings, r.changed
+}
+
+// PeerReadyWithin reports whether the node has a stream from a peer that is ready, or had one less than d ago.
+func (r *Receiver) PeerReadyWithin(d time.Duration) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.ready || time.Since(r.readyUntil) < d
+}
+
+func (r *Receiver) setReady(ready bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.ready && !ready {
+		r.readyUntil = time.Now()
+	}
+	r.ready = ready
+}
+
+func (r *Receiver) settingsDigest() uint64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.digest
+}
+
+// receiveSettings only logs an invalid payload, because the stream must go on delivering the Nodes.
+func (r *Receiver) receiveSettings(digest uint64, payload []byte) {
+	var settings Settings
+	if err := json.Unmarshal(payload, &settings); err != nil {
+		r.log.Warn("cannot decode the cluster's settings; keeping the previous ones", "err", err)
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.store(settings, digest)
+}
+
+// store merges received settings. The caller holds mu.
+func (r *Receiver) store(settings Settings, digest uint64) {
+	r.settings, r.digest = r.settings.merge(settings), digest
+	close(r.changed)
+	r.changed = make(chan struct{})
+}

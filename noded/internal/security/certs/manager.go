@@ -1,0 +1,111 @@
+// Package certs keeps a node's CAs and certificates current, and reports them.
+package certs
+
+import (
+	"context"
+	"encoding/json"
+	"math"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/tripod-cluster/tripod/internal/nodefeed"
+	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
+	"github.com/tripod-cluster/tripod/noded/internal/feature"
+	"github.com/tripod-cluster/tripod/pki"
+)
+
+// Manager holds the cluster's CAs and the node's certificates.
+type Manager struct {
+	Node            *feature.Node
+	CAs             *bootstrap.Trust
+	Client, Serving *bootstrap.Manager
+
+	trust atomic.Pointer[pki.Trust] // nil until a peer has sent it
+}
+
+// Feature returns the Manager's tasks.
+func (m *Manager) Feature() feature.Feature {
+	applier := feature.Applier[pki.Trust]{Name: "CA bundle", Staggered: true, Field: func(s nodefeed.Settings) *pki.Trust { return s.Trust }, Apply: m.applyTrust}
+	return feature.Feature{Tasks: []feature.Task{
+		applier.Task(m.Node),
+		feature.Forever("certificate report", m.reportCertificates),
+		feature.Forever("client certificate", func(ctx context.Context) { m.Client.Run(ctx, m.Node.Kube) }),
+		feature.Forever("serving certificate", func(ctx context.Context) { m.Serving.Run(ctx, m.Node.Kube) }),
+	}}
+}
+
+func (m *Manager) applyTrust(_ context.Context, trust *pki.Trust) error {
+	m.trust.Store(trust) // Pods get the new bundle even if the node cannot save it.
+	return m.CAs.Update(*trust)
+}
+
+// RootCA returns the bundle that pods should have, or "" if it is not known yet.
+func (m *Manager) RootCA() string {
+	if trust := m.trust.Load(); trust != nil {
+		return trust.Bundle
+	}
+	return ""
+}
+
+// nodeCertificates lists the node's client and serving certificates, omitting any that it does not have yet.
+func nodeCertificates(client, serving *bootstrap.Manager) []pki.Certificate {
+	out := []pki.Certificate{}
+	for _, m := range []struct {
+		name    string
+		manager *bootstrap.Manager
+	}{{"client", client}, {"serving", serving}} {
+		if c, err := m.manager.Certificate(); err == nil {
+			out = append(out, pki.Certificate{Name: m.name, Ends: c.Leaf.NotAfter, Generation: pki.IssuerGeneration(c.Leaf)})
+		}
+	}
+	return out
+}
+
+// reportCertificates publishes the node's certificates in a Node annotation until ctx is cancelled. `controld
+// certificates` displays them, and the control plane does not retire a CA that signed one of them.
+func (m *Manager) reportCertificates(ctx context.Context) {
+	var reported string
+	for {
+		if n, err := m.Node.Object(); err == nil {
+			b, err := json.Marshal(nodeCertificates(m.Client, m.Serving))
+			// The UID is part of the comparison, because a re-created Node has lost the annotation.
+			if now := string(n.UID) + string(b); err == nil && now != reported {
+				patch, _ := json.Marshal(map[string]any{"metadata": map[string]any{"uid": n.UID, "annotations": map[string]string{pki.CertificatesAnnotation: string(b)}}})
+				if err = m.Node.Patch(ctx, patch); err == nil {
+					reported = now
+				} else if ctx.Err() == nil {
+					m.Node.Log.Warn("cannot report the node's certificates; retrying", "err", err)
+				}
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(10 * time.Second):
+		}
+	}
+}
+
+// Metrics returns the certificate metrics. They use kubelet's names, so that existing alerts work.
+func (m *Manager) Metrics() []prometheus.Collector {
+	var out []prometheus.Collector
+	for _, c := range []struct {
+		manager     *bootstrap.Manager
+		ttl, errors string
+	}{
+		{m.Client, "kubelet_certificate_manager_client_ttl_seconds", "kubelet_certificate_manager_client_expiration_renew_errors"},
+		{m.Serving, "kubelet_certificate_manager_server_ttl_seconds", "kubelet_server_expiration_renew_errors"},
+	} {
+		out = append(out,
+			prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: c.ttl, Help: "Seconds until the certificate expires; +Inf if there is no certificate."}, func() float64 {
+				if expiry := c.manager.Expiry(); !expiry.IsZero() {
+					return math.Trunc(time.Until(expiry).Seconds())
+				}
+				return math.Inf(1)
+			}),
+			prometheus.NewCounterFunc(prometheus.CounterOpts{Name: c.errors, Help: "Number of failed certificate renewals."}, func() float64 { return float64(c.manager.Failures.Load()) }))
+	}
+	return out
+}

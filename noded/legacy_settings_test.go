@@ -1,0 +1,41 @@
+package noded
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"testing"
+
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/rest"
+
+	"github.com/tripod-cluster/tripod/internal/security"
+	"github.com/tripod-cluster/tripod/networks"
+	"github.com/tripod-cluster/tripod/pki"
+)
+
+func TestFetchLegacySettings_TakesCAsOnlyFromAPeerWithAQuorum(t *testing.T) {
+	for name, c := range map[string]struct{ security, networks int }{
+		"all routes":           {http.StatusOK, http.StatusOK},
+		"no security settings": {http.StatusForbidden, http.StatusOK},
+		"no quorum":            {http.StatusServiceUnavailable, http.StatusServiceUnavailable},
+	} {
+		client := kubernetes.NewForConfigOrDie(&rest.Config{Host: "http://peer", Transport: handlerTransport(func(w http.ResponseWriter, r *http.Request) {
+			switch r.URL.Path {
+			case security.Path:
+				w.WriteHeader(c.security)
+				fmt.Fprint(w, `{"format":1}`)
+			case networks.Path:
+				w.WriteHeader(c.networks)
+				_ = json.NewEncoder(w).Encode(networks.Default(networks.IPv4))
+			case pki.TrustPath:
+				fmt.Fprint(w, `{"generation":1}`)
+			}
+		})})
+		got, err := fetchLegacySettings(t.Context(), client.CoreV1().RESTClient())
+		complete, quorum := c.security == http.StatusOK, c.networks == http.StatusOK
+		if (err == nil) != complete || (got.Security != nil) != complete || (got.Networks != nil) != quorum || (got.Trust != nil) != quorum {
+			t.Errorf("%s: got %+v, %v; want security settings %v, and networks and CAs %v", name, got, err, complete, quorum)
+		}
+	}
+}
