@@ -22,6 +22,8 @@ type PowerConfig struct {
 	Peers func() []power.Peer
 	// Voters returns, by name, whether each voting peer can vote now.
 	Voters func(context.Context) map[string]bool
+	// LockPeer, if it is set, takes the disruption lock before a peer is switched off, or says why that must wait.
+	LockPeer func(ctx context.Context, peer, step string) error
 }
 
 func (c *Config) hasPowerControl() bool { return c.Dynamic != nil && c.Power.Peers != nil }
@@ -32,7 +34,7 @@ func (c *Config) powerHosts(d runtime.Deps) *power.Hosts {
 	return &power.Hosts{
 		NodeTarget: c.Power.NodeTarget,
 		Machines:   machine.Client{Dynamic: c.Dynamic, ClusterID: c.Power.ClusterID},
-		Kube:       d.Client, Peers: c.Power.Peers, Voters: c.Power.Voters,
+		Kube:       d.Client, Peers: c.Power.Peers, Voters: c.Power.Voters, LockPeer: c.Power.LockPeer,
 		Nodes: func() []*corev1.Node {
 			nodes, _ := lister.List(labels.Everything()) // Listing a cache cannot fail.
 			return nodes

@@ -1,6 +1,12 @@
 package controlplane
 
-import "github.com/tripod-cluster/tripod/controllers"
+import (
+	"context"
+
+	"github.com/tripod-cluster/tripod/controllers"
+	"github.com/tripod-cluster/tripod/internal/operation"
+	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
+)
 
 // autoscalerConfig is called whenever the controllers start, which includes every change of the CAs.
 func (p *Peer) autoscalerConfig() (controllers.AutoscalerConfig, error) {
@@ -11,8 +17,17 @@ func (p *Peer) autoscalerConfig() (controllers.AutoscalerConfig, error) {
 	return controllers.AutoscalerConfig{
 		Simulate: p.simulate, IsWitness: p.fencing.IsWitness, CAGeneration: generations[0].Number,
 		Upgrade: func() (controllers.UpgradeState, error) {
-			plan, err := p.artifacts.Upgrades.Plan()
-			return controllers.UpgradeState{InProgress: plan.Open(), Skip: plan.Skip}, err
+			others, err := p.operations.List(context.Background(), operation.ScaleDown.Rule().WaitsFor...)
+			for _, other := range others {
+				if other.Kind != operation.Poweroff { // A power-off pauses the whole controller, and must not start hosts.
+					return controllers.UpgradeState{InProgress: true, Skip: other.SkippedNodes}, err
+				}
+			}
+			return controllers.UpgradeState{}, err
 		},
 	}, nil
+}
+
+func (p *Peer) scaleDowns(context.Context) ([]operation.Status, error) {
+	return autoscaling.ScaleDowns(p.api.CachedNodes()), nil
 }

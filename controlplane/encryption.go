@@ -15,7 +15,7 @@ func (p *Peer) newKeyring() *encryption.Keyring {
 }
 
 func (p *Peer) newEncryptionManager(keyring *encryption.Keyring) *encryption.Manager {
-	return &encryption.Manager{Keyring: keyring, ChangeDocument: p.certs.Rotator.Change, Leading: p.node.IsLeader, OperatorConfig: p.cfg.EncryptionConfig, Quota: p.space.Quota, Log: p.log}
+	return &encryption.Manager{Keyring: keyring, ChangeDocument: p.certs.Rotator.Change, Leading: p.node.IsLeader, Operations: p.operations, OperatorConfig: p.cfg.EncryptionConfig, Quota: p.space.Quota, Log: p.log}
 }
 
 func (p *Peer) encryptionRoutes() []hostapi.Handler {

@@ -31,9 +31,7 @@ func (p *Peer) newFencingManager(kv records.Store) *nodefencing.Manager {
 			}
 			return off, err
 		},
-		CheckVersions: func(ctx context.Context) (records.Version, error) {
-			return p.artifacts.Upgrades.CheckFencingSupport(ctx, p.version)
-		},
+		Operations: p.operations, OutdatedHosts: p.outdatedHosts,
 	})
 }
 

@@ -29,6 +29,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/membership"
 	"github.com/tripod-cluster/tripod/controlplane/internal/networks"
 	"github.com/tripod-cluster/tripod/controlplane/internal/noproxy"
+	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/controlplane/internal/power/poweroff"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readdress"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
@@ -40,6 +41,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/internal/whatif"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/scheduling/profile"
@@ -81,6 +83,7 @@ type Peer struct {
 	timeline   *timeline.Recorder
 	apiLatency prometheus.Histogram
 	poweroff   *poweroff.Manager
+	operations *operations.Registry
 }
 
 // Options are what Run needs beside the configuration.
@@ -183,11 +186,13 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	defer p.node.Close()
 	p.openTimeline()
 	defer p.timeline.Close()
+	p.operations = &operations.Registry{Self: id.Name, Records: records.Store{Local: p.store, Proposer: p.writes}, Raft: p.node}
 	p.poweroff = p.newPoweroffManager(o.RuntimeDir)
 	if err := p.createComponents(profiles, metrics, termMetrics); err != nil {
 		return err
 	}
 	p.connectSecurity(o)
+	p.operations.Sources = p.operationSources()
 
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -214,6 +219,7 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	part("CA rotation", p.certs.Rotator.Run)
 	part("networks", func(ctx context.Context) error { return p.dualStack.Run(ctx, o.nextStart) })
 	part("security settings", p.security.Run)
+	part("operation locks", p.operations.Run)
 	part("watchdog", func(ctx context.Context) error {
 		return systemd.Watchdog(ctx, func() { p.node.Members(); p.store.Revision() })
 	})

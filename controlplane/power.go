@@ -13,7 +13,9 @@ import (
 )
 
 // powerManager may be called before the API server exists.
-func (p *Peer) powerManager() *nodepower.Manager { return &nodepower.Manager{Hosts: p.powerHosts} }
+func (p *Peer) powerManager() *nodepower.Manager {
+	return &nodepower.Manager{Hosts: p.powerHosts, Operations: p.operations}
+}
 
 func (p *Peer) powerMetrics() nodepower.Collector {
 	return nodepower.Collector{Nodes: p.api.CachedNodes}
@@ -21,7 +23,7 @@ func (p *Peer) powerMetrics() nodepower.Collector {
 
 func (p *Peer) powerConfig() controllers.PowerConfig {
 	membership := nodepower.Membership{Raft: p.node}
-	return controllers.PowerConfig{ClusterID: p.node.ClusterID(), NodeTarget: p.nodeTarget, Peers: membership.Peers, Voters: membership.Voters}
+	return controllers.PowerConfig{ClusterID: p.node.ClusterID(), NodeTarget: p.nodeTarget, Peers: membership.Peers, Voters: membership.Voters, LockPeer: p.powerManager().LockPeer}
 }
 
 func (p *Peer) powerHosts() (*power.Hosts, error) {

@@ -28,11 +28,8 @@ func (p *Peer) newPoweroffManager(runtimeDir string) *poweroff.Manager {
 			_, err := p.snapshots.Save(ctx, true)
 			return err
 		},
-		Upgrading: func() bool {
-			plan, err := p.artifacts.Upgrades.Plan()
-			return err == nil && plan.Runs()
-		},
-		Record: func(message string) { p.timeline.Record(timeline.KindPower, "site", message) },
+		Operations: p.operations,
+		Record:     func(message string) { p.timeline.Record(timeline.KindPower, "site", message) },
 	})
 }
 

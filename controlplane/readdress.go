@@ -67,12 +67,15 @@ func (p *Peer) answersAt(ctx context.Context, address string) bool {
 	return err == nil && hostidentity.OriginalAnswers(ctx, peer.Identity{ID: p.id.ID, Address: address}, p.cfg.PeerPort, client)
 }
 
-func (p *Peer) readdressRoutes() []hostapi.Handler {
-	service := &readdress.Service{
+func (p *Peer) readdressService() *readdress.Service {
+	return &readdress.Service{
 		State: p.addresses, Raft: p.node, Config: p.cfg, Records: records.Store{Local: p.store, Proposer: p.writes},
-		ListHosts: p.listHosts, API: p.readdressClient, APINames: p.pkiDir().APINames,
+		ListHosts: p.listHosts, API: p.readdressClient, APINames: p.pkiDir().APINames, Operations: p.operations,
 	}
-	return service.Routes()
+}
+
+func (p *Peer) readdressRoutes() []hostapi.Handler {
+	return p.readdressService().Routes()
 }
 
 func (p *Peer) readdressTask() *leader.Task {

@@ -19,7 +19,7 @@ func (p *Peer) connectSecurity(o Options) {
 	p.artifacts.Upgrades.PKI = p.pkiDir()
 	p.security.Connect(hardening.Dependencies{
 		Version: p.version, Records: records.Store{Local: p.store, Proposer: p.writes}, Raft: p.node,
-		Ready: p.readiness.Ready, Kube: p.api.CachedNodesAndPods, UpgradeBlockers: p.artifacts.Upgrades.HardeningBlockers,
+		Ready: p.readiness.Ready, Kube: p.api.CachedNodesAndPods, Operations: p.operations, OutdatedHosts: p.outdatedHosts,
 		AdmissionConfig: p.cfg.AdmissionConfig, PodSecurityDisabled: slices.Contains(p.cfg.DisableAdmissionPlugins, podsecurity.Plugin),
 		CheckNextStart: func(s security.Settings) error { return p.checkNextStartWith(s, o) },
 		PrepareAPI:     p.prepareAPIForHardening, HasRecoveryKey: p.hasRecoveryKey,

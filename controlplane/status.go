@@ -16,6 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
+	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
 
@@ -26,6 +27,8 @@ func (p *Peer) Status(ctx context.Context) peer.Status {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), statusTimeout)
 	defer cancel()
 	started := time.Now()
+	unfinished := make(chan []operation.Status, 1) // The read is concurrent, because it waits if there is no quorum.
+	go func() { unfinished <- p.operations.Status(ctx) }()
 	s := p.basicStatus(ctx)
 	listed, listError := p.nodes(ctx)
 	if listError == "" { // Otherwise the checks use the cached nodes.
@@ -37,6 +40,7 @@ func (p *Peer) Status(ctx context.Context) peer.Status {
 	if listError != "" {
 		s.Nodes = nil
 	}
+	s.Operations = <-unfinished
 	health.Sort(s.Health)
 	s.Health = health.Limit(s.Health, maxWarningsPerCode)
 	return s

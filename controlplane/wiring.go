@@ -21,6 +21,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/certs"
 	"github.com/tripod-cluster/tripod/controlplane/internal/snapshots"
+	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/internal/whatif"
 	"github.com/tripod-cluster/tripod/pki"
@@ -59,16 +60,16 @@ func (p *Peer) createComponents(profiles *profile.Config, reg prometheus.Registe
 	p.artifacts.Upgrades.Drains = p.whatif
 	p.fencing = p.newFencingManager(kv)
 	p.artifacts.Upgrades.Fencing = p.fencing
-	p.artifacts.Upgrades.SitePower = p.poweroff
+	p.artifacts.Upgrades.Operations = p.operations
 	reg.MustRegister(p.fencing.Metrics(), p.powerMetrics(), p.space.Metrics())
 	p.certs = certs.NewManager(certs.Config{
 		Host: p.hostCerts(), Raft: p.node, Store: p.store, Proposer: p.writes, Sync: p.storeSync, API: p.api,
-		Ready: p.readiness.Ready, MemberNames: p.memberNames, EncryptionConfig: p.cfg.EncryptionConfig,
+		Ready: p.readiness.Ready, MemberNames: p.memberNames, EncryptionConfig: p.cfg.EncryptionConfig, Operations: p.operations,
 	})
 	p.api.SecretEncryption = p.newEncryptionManager(keyring)
 	p.dualStack = &networks.Manager{
 		Identity: p.id, StateDir: p.cfg.StateDir, Raft: p.node, ReadIndex: p.writes.ReadIndex, Rotator: p.certs.Rotator,
-		Client: p.api.Client, NodeCertificates: p.certs.NodeCertificates, Log: p.log,
+		Client: p.api.Client, NodeCertificates: p.certs.NodeCertificates, Operations: p.operations, Log: p.log,
 	}
 	p.membership = &membership.Manager{
 		Identity: p.id, PKI: p.pkiDir(), Raft: p.node, Sync: p.storeSync, Secrets: secrets,
@@ -99,7 +100,7 @@ func (p *Peer) leaderTasks(peerClient *http.Client) []*leader.Task {
 		leader.NewTask("node-roles", leader.ReadyAtOnce(noderole.Labeler{Members: p.node.Members, API: p.api, PKI: p.pkiDir(), Log: p.log}.Run)),
 		leader.NewTask("applications", p.apps.Apply),
 		leader.NewTask("supply", leader.ReadyAtOnce(p.artifacts.Supply.Collect)),
-		leader.NewTask("upgrade", leader.ReadyAtOnce(p.poweroff.UnlessPaused(p.artifacts.Upgrades.Lead))),
+		leader.NewTask("upgrade", leader.ReadyAtOnce(p.operations.UnlessSuspended(operation.Upgrade, p.artifacts.Upgrades.Lead))),
 		p.readdressTask(),
 		leader.NewTask("power-on", leader.ReadyAtOnce(p.poweroff.Lead)),
 		leader.NewTask("startup-handover", leader.ReadyAtOnce(p.startupHandover(peerClient).Run)),

@@ -64,6 +64,8 @@ type Status struct {
 	Encryption *EncryptionStatus `json:"encryption,omitempty"`
 	// Security is the cluster's security settings. It is nil while this peer is not ready.
 	Security *SecurityStatus `json:"security,omitempty"`
+	// Operations lists the operations that are planned or have not finished.
+	Operations []Operation `json:"operations,omitempty"`
 	// Rivals are other living clusters of this one's origin; StepsBack: this one does not
 	// serve, for one of them.
 	Rivals    []ConflictingCluster `json:"rivals,omitempty"`

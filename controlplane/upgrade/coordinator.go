@@ -16,8 +16,10 @@ import (
 	"k8s.io/apimachinery/pkg/util/version"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
+	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/supply"
@@ -61,16 +63,14 @@ type Coordinator struct {
 	PKI pki.Dir
 	// Fencing, if it is set, makes a cluster that uses fencing refuse releases without it.
 	Fencing FencingUsage
+	// Operations, if it is set, coordinates upgrades with the cluster's other operations.
+	Operations *operations.Registry
 	// SitePower, if it is set, lets Progress say that a power-off of the site holds the upgrade.
+	//
+	// Deprecated: Operations reports a power-off.
 	SitePower SitePower
 
 	snapshots snapshotTaker
-}
-
-// SitePower is the state of `controld poweroff`.
-type SitePower interface {
-	// Paused reports whether a power-off or power-on of the site keeps Lead from running.
-	Paused() bool
 }
 
 const sitePowerWait = "the upgrade waits until the site is powered on again and its hosts are back: see `controld status`; " +
@@ -113,7 +113,8 @@ func (k *Coordinator) Progress(id string) (p Progress, err error) {
 	}
 	if err == nil && p.Runs() {
 		_, err = k.Records.Get(waitReasonsKey, &p.Waits)
-		if k.SitePower != nil && k.SitePower.Paused() { // The stored reasons are from before the pause.
+		// The stored reasons are from before the pause.
+		if k.Operations.Suspended(context.Background(), operation.Upgrade) || k.SitePower != nil && k.SitePower.Paused() {
 			p.Waits = []string{sitePowerWait}
 		}
 	}
@@ -143,12 +144,13 @@ func (k *Coordinator) updatePlan(ctx context.Context, decide func(p Plan, more m
 		if err := k.Records.ReadIndex(ctx); err != nil {
 			return Plan{}, fmt.Errorf("read the upgrade: %w: see `controld status`", err)
 		}
-		p, v, err := k.readPlan()
+		previous, v, err := k.readPlan()
 		if err != nil {
-			return p, err
+			return previous, err
 		}
 		values := map[string]any{waitReasonsKey: nil}
-		if p, err = decide(p, values); err != nil {
+		p, err := decide(previous, values)
+		if err != nil {
 			return p, err
 		}
 		settings, err := k.refuseUnhardenedRelease(p)
@@ -162,6 +164,14 @@ func (k *Coordinator) updatePlan(ctx context.Context, decide func(p Plan, more m
 		if err := k.refuseReleaseWithSmallerQuota(p); err != nil {
 			return p, err
 		}
+		// The hold is lifted here too, because a leader of an earlier release would never clear Held.
+		if p.Held && p.Runs() {
+			var s Observation
+			if _, err := k.observeCluster(ctx, p, &s, &stageState{}); err == nil && len(p.otherUnhealthyPeers(s)) == 0 {
+				lock, err := k.prepareLock(ctx, previous, p, s, values)
+				guards, p.Held = append(guards, lock...), err != nil
+			}
+		}
 		p.Cluster = k.Cluster.ID()
 		values[planKey] = p.storedPlan()
 		if err := k.Records.Write(ctx, values, append(guards, v, settings)...); !errors.Is(err, records.ErrChanged) {
@@ -173,8 +183,16 @@ func (k *Coordinator) updatePlan(ctx context.Context, decide func(p Plan, more m
 // mayHaveChangedHosts reports whether the plan has changed any host, or may have.
 func (p Plan) mayHaveChangedHosts() bool { return p.Stage != Preflight && !p.Check && len(p.Hosts) > 0 }
 
-// Begin starts an upgrade. It fails if another one is in progress.
-func (k *Coordinator) Begin(ctx context.Context, q Request) (Plan, error) {
+// Begin starts an upgrade. It fails if another one, or a conflicting operation, is in progress.
+func (k *Coordinator) Begin(ctx context.Context, q Request) (p Plan, err error) {
+	err = k.Operations.Admit(ctx, operation.Upgrade, func(ctx context.Context) error {
+		p, err = k.storeNewPlan(ctx, q)
+		return err
+	})
+	return p, err
+}
+
+func (k *Coordinator) storeNewPlan(ctx context.Context, q Request) (Plan, error) {
 	return k.updatePlan(ctx, func(previous Plan, more map[string]any) (Plan, error) {
 		if previous.Open() {
 			return previous, errors.New("another upgrade is under way: see `controld upgrade status`")
@@ -205,7 +223,7 @@ func (k *Coordinator) lastEffectivePlan(p Plan) (Plan, error) {
 }
 
 // Command applies an operator's command to the stored plan; see the function Command. skip lists additional nodes to
-// leave unchanged.
+// leave unchanged. No other operation refuses a command, because a rollback may be its remedy.
 func (k *Coordinator) Command(ctx context.Context, command string, skip []string) (Plan, error) {
 	return k.updatePlan(ctx, func(p Plan, _ map[string]any) (_ Plan, err error) {
 		if command == "back" {
@@ -218,15 +236,7 @@ func (k *Coordinator) Command(ctx context.Context, command string, skip []string
 		if p, err = Command(p, command); err != nil {
 			return p, err
 		}
-		if err := k.refuseStalePlan(ctx, previous, p); err != nil || !p.Held || !p.Runs() {
-			return p, err
-		}
-		// The health is checked here too, because a leader of an earlier release would never clear Held.
-		var s Observation
-		if _, err := k.observeCluster(ctx, p, &s, &stageState{}); err == nil {
-			p.Held = len(p.otherUnhealthyPeers(s)) > 0
-		}
-		return p, nil
+		return p, k.refuseStalePlan(ctx, previous, p)
 	})
 }
 
@@ -362,6 +372,12 @@ func (k *Coordinator) reconcileStep(term context.Context, t *stageState) (more b
 	}
 	waits = waits[:min(len(waits), 10)]
 	values := map[string]any{}
+	var lock []records.Version
+	if s.Failure == nil && next.Runs() && !next.Held {
+		if lock, err = k.prepareLock(ctx, p, next, s, values); err != nil {
+			next.Held, waits = true, []string{err.Error()}
+		}
+	}
 	if !reflect.DeepEqual(next, p) {
 		h, _ := next.Current()
 		k.Log.Info("upgrade", "id", next.ID, "stage", next.Stage, "host", h.Name, "stopped", next.Stopped)
@@ -378,7 +394,7 @@ func (k *Coordinator) reconcileStep(term context.Context, t *stageState) (more b
 	// The step may have used up its time, and that failure must be stored too.
 	writeCtx, cancelWrite := context.WithTimeout(term, 20*time.Second)
 	defer cancelWrite()
-	return true, k.Records.Write(writeCtx, values, v)
+	return true, k.Records.Write(writeCtx, values, append(lock, v)...)
 }
 
 // runStage performs the action of the current stage and observes the cluster.

@@ -1,8 +1,13 @@
 package upgrade
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"slices"
 
+	"github.com/tripod-cluster/tripod/internal/operation"
+	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/upkeep"
 )
 
@@ -37,3 +42,38 @@ func (k *Coordinator) Tell(ctx context.Context, h Host, r upkeep.Report) error {
 //
 // Deprecated: Use [Plan.DrainedNode].
 func (p Plan) Emptied() string { return p.DrainedNode() }
+
+// SitePower is the state of `controld poweroff`.
+//
+// Deprecated: Coordinator.Operations reports a power-off.
+type SitePower interface {
+	// Paused reports whether a power-off or power-on of the site keeps Lead from running.
+	Paused() bool
+}
+
+// HardeningBlockers returns the reasons why the security settings must not change now.
+//
+// Deprecated: Use [Coordinator.OutdatedHosts] and [Coordinator.Unfinished].
+func (k *Coordinator) HardeningBlockers(ctx context.Context, ownVersion string) (blockers []string, plan records.Version, err error) {
+	return k.blockers(ctx, operation.Hardening, ownVersion)
+}
+
+// CheckFencingSupport returns the first reason why fencing must not be enabled now.
+//
+// Deprecated: Use [Coordinator.OutdatedHosts] and [Coordinator.Unfinished].
+func (k *Coordinator) CheckFencingSupport(ctx context.Context, ownVersion string) (records.Version, error) {
+	blockers, plan, err := k.blockers(ctx, operation.EnableFencing, ownVersion)
+	if len(blockers) > 0 {
+		err = errors.New(blockers[0])
+	}
+	return plan, err
+}
+
+func (k *Coordinator) blockers(ctx context.Context, kind operation.Kind, ownVersion string) ([]string, records.Version, error) {
+	blockers, plan, err := k.OutdatedHosts(ctx, kind, ownVersion)
+	open, openErr := k.Unfinished(ctx)
+	if conflict := operation.Conflict(kind, open); conflict != nil {
+		blockers = slices.Insert(blockers, 0, conflict.Error())
+	}
+	return blockers, plan, cmp.Or(err, openErr)
+}

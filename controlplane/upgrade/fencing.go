@@ -1,8 +1,6 @@
 package upgrade
 
 import (
-	"context"
-	"errors"
 	"fmt"
 
 	"github.com/tripod-cluster/tripod/internal/records"
@@ -35,31 +33,4 @@ func (k *Coordinator) refuseReleaseWithoutFencing(p Plan) ([]records.Version, er
 		}
 	}
 	return nil, nil
-}
-
-// CheckFencingSupport returns an error during an upgrade, which may still be rolled back, and if a peer's installed
-// package predates fencing. ownVersion is the version of this program. The returned version of the plan must guard the
-// write that enables fencing.
-func (k *Coordinator) CheckFencingSupport(ctx context.Context, ownVersion string) (records.Version, error) {
-	p, plan, err := k.readPlan()
-	if err != nil {
-		return plan, err
-	}
-	if p.Open() {
-		return plan, errors.New("an upgrade is under way: finish or cancel it (see `controld upgrade status`)")
-	}
-	members, _, err := k.membersAndReports(ctx)
-	if err != nil {
-		return plan, err
-	}
-	catalog, err := k.Supply.Catalog()
-	if err != nil {
-		return plan, err
-	}
-	for _, m := range members {
-		if m.Role == Peer && m.Package != "" && m.Package != ownVersion && !fencingFormat.readableBy(catalog, m.Package, fencingFormat.current) {
-			return plan, fmt.Errorf("%s has version %s installed: upgrade it", m.Host, m.Package)
-		}
-	}
-	return plan, nil
 }

@@ -1,9 +1,12 @@
 package upgrade
 
 import (
+	"context"
 	"fmt"
 	"strconv"
 
+	"github.com/tripod-cluster/tripod/internal/operation"
+	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/supply"
 	"github.com/tripod-cluster/tripod/supply/apt"
 )
@@ -21,6 +24,11 @@ var (
 	fencingFormat  = packageFormat{"fencing", "Tripod-Fencing-Format", 1, "0.1.0~991"}
 
 	packageFormats = []packageFormat{storeFormat, securityFormat, fencingFormat}
+
+	requiredFormats = map[operation.Kind]map[Role]packageFormat{
+		operation.Hardening:     {Peer: securityFormat, Node: securityFormat},
+		operation.EnableFencing: {Peer: fencingFormat},
+	}
 )
 
 // readableBy reports whether a version of controld can read the format with the given number.
@@ -42,4 +50,27 @@ func oneWayReason(version string, control apt.Paragraph) string {
 		}
 	}
 	return ""
+}
+
+// OutdatedHosts describes the hosts whose installed package cannot read what an operation stores. ownVersion is the
+// version of this program. The returned version of the plan must guard that write, because a rollback can start at any time.
+func (k *Coordinator) OutdatedHosts(ctx context.Context, kind operation.Kind, ownVersion string) (outdated []string, plan records.Version, err error) {
+	if _, plan, err = k.readPlan(); err != nil {
+		return nil, plan, err
+	}
+	members, _, err := k.membersAndReports(ctx)
+	if err != nil {
+		return nil, plan, err
+	}
+	catalog, err := k.Supply.Catalog()
+	if err != nil {
+		return nil, plan, err
+	}
+	for _, m := range members {
+		format, needed := requiredFormats[kind][m.Role]
+		if needed && m.Package != "" && m.Package != ownVersion && !format.readableBy(catalog, m.Package, format.current) {
+			outdated = append(outdated, fmt.Sprintf("%s has version %s installed: upgrade it", m.Host, m.Package))
+		}
+	}
+	return outdated, plan, nil
 }

@@ -1,7 +1,6 @@
 package upgrade
 
 import (
-	"context"
 	"fmt"
 
 	"github.com/tripod-cluster/tripod/internal/records"
@@ -57,31 +56,4 @@ func (k *Coordinator) usesSitePKI() bool {
 	}
 	generations, err := k.PKI.Generations()
 	return err == nil && len(generations) > 0 && generations[0].UsesSitePKI()
-}
-
-// HardeningBlockers returns the reasons why the security settings must not change now: an unfinished upgrade, and hosts
-// whose installed package predates hardening. ownVersion is the version of this program. The returned version of the
-// plan must guard the write of the settings.
-func (k *Coordinator) HardeningBlockers(ctx context.Context, ownVersion string) (blockers []string, plan records.Version, err error) {
-	p, plan, err := k.readPlan()
-	if err != nil {
-		return nil, plan, err
-	}
-	if p.Open() {
-		blockers = append(blockers, "an upgrade is under way: finish or cancel it (see `controld upgrade status`)")
-	}
-	members, _, err := k.membersAndReports(ctx)
-	if err != nil {
-		return nil, plan, err
-	}
-	catalog, err := k.Supply.Catalog()
-	if err != nil {
-		return nil, plan, err
-	}
-	for _, m := range members {
-		if m.Package != "" && m.Package != ownVersion && !securityFormat.readableBy(catalog, m.Package, securityFormat.current) {
-			blockers = append(blockers, fmt.Sprintf("%s has version %s installed: upgrade it", m.Host, m.Package))
-		}
-	}
-	return blockers, plan, nil
 }

@@ -1,6 +1,7 @@
 package upgrade
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/upkeep"
 )
 
@@ -81,7 +83,7 @@ type Plan struct {
 	Stage Stage  `json:"stage"`
 	// Try counts retries, so that a retried task has a new ID.
 	Try int `json:"try,omitempty"`
-	// Held withholds the install or reboot task until the leader has seen that all other peers are healthy.
+	// Held withholds the install or reboot task until all other peers are healthy and the plan has the disruption lock.
 	Held bool `json:"held,omitempty"`
 	// Stopped lists the reasons why the plan needs an operator before it can continue.
 	Stopped []string `json:"stopped,omitempty"`
@@ -140,21 +142,20 @@ func (p Plan) stageIsDisruptive() bool { return p.Stage == Install || p.Stage ==
 
 // otherUnhealthyPeers describes the unhealthy peers on hosts other than the current one. While there are any, the current host is
 // not drained, upgraded or rebooted, because the cluster could lose its quorum.
-func (p Plan) otherUnhealthyPeers(s Observation) (blockers []string) {
+func (p Plan) otherUnhealthyPeers(s Observation) []string {
 	h, ok := p.Current()
 	if !ok {
 		return nil
 	}
-	own := Host{Role: Peer, Name: h.Name}
-	if name, ok := s.PeerOfNode[h.Name]; ok && h.Role == Node {
-		own.Name = name
+	var unhealthy []operation.Peer
+	for _, text := range s.Peers {
+		name, problem, _ := strings.Cut(strings.TrimPrefix(text, "peer "), " ")
+		unhealthy = append(unhealthy, operation.Peer{Name: name, Problem: problem})
 	}
-	for _, problem := range s.Peers {
-		if !strings.HasPrefix(problem, own.String()+" ") {
-			blockers = append(blockers, fmt.Sprintf("%s: %s waits until the other peers are healthy", problem, h))
-		}
+	if err := operation.MayStop(cmp.Or(s.peerOn(h), h.Name), operation.Install, unhealthy); err != nil {
+		return []string{fmt.Sprintf("%v: %s waits until the other peers are healthy", err, h)}
 	}
-	return blockers
+	return nil
 }
 
 func (p Plan) taskID() string { return fmt.Sprintf("%s-%d-%s-%d", p.ID, p.At, p.Stage, p.Try) }

@@ -22,7 +22,7 @@ var (
 	errNoMethod   = errors.New("the Machine has no power control: add redfish, ipmi or wakeOnLAN to its spec")
 )
 
-// Hosts reaches the hosts of Machines. It has no state, and all exported fields are required.
+// Hosts reaches the hosts of Machines. It has no state, and all exported fields except LockPeer are required.
 type Hosts struct {
 	Machines machine.Client
 	Kube     kubernetes.Interface
@@ -34,6 +34,8 @@ type Hosts struct {
 	Peers func() []Peer
 	// Voters asks the voting peers, and returns by name whether each one can vote now.
 	Voters func(context.Context) map[string]bool
+	// LockPeer, if it is set, takes the disruption lock before a peer is switched off, or says why that must wait.
+	LockPeer func(ctx context.Context, peer, step string) error
 
 	knownPassword string // replaces the Secret for one Target
 }

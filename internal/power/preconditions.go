@@ -8,10 +8,10 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
+	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
@@ -37,6 +37,16 @@ func (p Peer) runsOn(node *corev1.Node) bool {
 func IsPeer(node *corev1.Node, peers []Peer) bool {
 	_, labeled := node.Labels[controlPlaneLabel]
 	return labeled || slices.ContainsFunc(peers, func(p Peer) bool { return p.runsOn(node) })
+}
+
+// PeerOn returns the name of the peer on a node's host, or "".
+func (h *Hosts) PeerOn(node *corev1.Node) string {
+	for _, p := range h.Peers() {
+		if p.runsOn(node) {
+			return p.Name
+		}
+	}
+	return ""
 }
 
 // Check returns why a request must not be carried out, as far as that can be known without the BMC. node may be nil.
@@ -69,50 +79,37 @@ func (h *Hosts) Check(ctx context.Context, m *machine.Machine, node *corev1.Node
 	return h.checkNoWorkloads(ctx, node.Name, request.Requester)
 }
 
-// checkQuorum counts a peer that is about to be switched off as down. Every request is stored before the leader checks it,
-// so two concurrent requests cannot overlook each other.
+// checkQuorum counts a peer that is about to be switched off as down.
 func (h *Hosts) checkQuorum(ctx context.Context, node *corev1.Node) error {
-	voters, peers := h.Voters(ctx), h.Peers()
-	leaving, err := h.peersBeingSwitchedOff(ctx, peers, node.Name)
+	requests, err := h.peerShutdowns(ctx)
 	if err != nil {
 		return fmt.Errorf("check the quorum: %w", err)
 	}
-	leaving = append(leaving, node)
-	remaining := 0
-	for _, p := range peers {
-		if voters[p.Name] && !slices.ContainsFunc(leaving, p.runsOn) {
-			remaining++
+	leaving, unidentified := map[string]bool{}, 0
+	requests = slices.DeleteFunc(requests, func(s shutdown) bool { return s.node.Name == node.Name })
+	for _, s := range append(requests, shutdown{node: node}) {
+		if name := h.PeerOn(s.node); name != "" {
+			leaving[name] = true
+		} else {
+			unidentified++ // Only its role label marks the node as a peer, so it may be any of them.
 		}
 	}
-	for _, n := range leaving {
-		if !slices.ContainsFunc(peers, func(p Peer) bool { return p.runsOn(n) }) {
-			remaining-- // Only its role label marks the node as a peer, so it may be any of them.
+	var voters []operation.Peer
+	for name, up := range h.Voters(ctx) {
+		voter := operation.Peer{Name: name, Voter: true, Problem: "is down or is being switched off"}
+		switch {
+		case !up || leaving[name]:
+		case unidentified > 0:
+			unidentified--
+		default:
+			voter.Problem = ""
 		}
+		voters = append(voters, voter)
 	}
-	if needed := len(voters)/2 + 1; remaining < needed {
-		return fmt.Errorf("without %s, %d of %d voting peers would be up, and a quorum needs %d: bring the other peers up first (see `controld status`), "+
-			"or run `systemctl poweroff` on the host to stop the control plane anyway", node.Name, max(0, remaining), len(voters), needed)
+	if err := operation.MayStop(node.Name, operation.PowerOff, voters); err != nil {
+		return fmt.Errorf("%w: bring the other peers up first (see `controld status`), or run `systemctl poweroff` on the host to stop the control plane anyway", err)
 	}
 	return nil
-}
-
-func (h *Hosts) peersBeingSwitchedOff(ctx context.Context, peers []Peer, except string) (nodes []*corev1.Node, _ error) {
-	for _, node := range h.Nodes() {
-		if node.Name == except || !IsPeer(node, peers) {
-			continue
-		}
-		m, err := h.Machines.Get(ctx, node.Name)
-		if apierrors.IsNotFound(err) {
-			continue
-		}
-		if err != nil {
-			return nil, err
-		}
-		if r := m.Status.Request; r.Active() && (r.Action != machine.ActionOn || r.Phase == machine.PoweringOff) {
-			nodes = append(nodes, node)
-		}
-	}
-	return nodes, nil
 }
 
 func (h *Hosts) checkNoWorkloads(ctx context.Context, node string, requester machine.Requester) error {

@@ -96,6 +96,8 @@ func (r *Reconciler) advance(ctx context.Context, m *machine.Machine, node *core
 	if next.command == bmc.ForceOff || next.command == bmc.Shutdown {
 		if err := r.Hosts.Check(sendCtx, m, node, &request); err != nil {
 			next = failure("%v", err)
+		} else if err := r.Hosts.lock(sendCtx, shutdown{node, &request}); err != nil {
+			next = step{phase: machine.Pending, message: err.Error()}
 		}
 	}
 	// The write fails if the Machine has changed, so no power-off is sent for a request that was replaced.

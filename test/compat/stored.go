@@ -17,6 +17,7 @@ var storedTypes = map[string]struct{ pkg, expr string }{
 	"/tripod/fencing/lease-time":   {"controlplane/internal/fencing", "storedLeaseTime"},
 	"/tripod/fencing/leases/":      {"controlplane/internal/fencing", "record"},
 	"/tripod/fencing/settings":     {"controlplane/internal/fencing", "settings"},
+	"/tripod/operations/":          {"controlplane/internal/operations", "holder"},
 	"/tripod/peer-tokens/":         {"controlplane/internal/membership", "peerToken"},
 	"/tripod/peers/":               {"controlplane/authorities", "Report"},
 	"/tripod/poweroff/pause":       {"controlplane/internal/power/poweroff", "pauseRecord"},

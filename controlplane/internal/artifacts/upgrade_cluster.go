@@ -11,6 +11,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/localapi"
+	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/controlplane/upgrade"
 	"github.com/tripod-cluster/tripod/internal/host/hostport"
 )
@@ -40,13 +41,10 @@ func (u upgradeClusterAdapter) Peers(ctx context.Context) (members []upgrade.Mem
 	s := u.raft.Status(ctx)
 	for _, o := range s.Peers {
 		m := upgrade.Member{Host: upgrade.Host{Role: upgrade.Peer, Name: o.Member.Name}, Addresses: []string{hostport.Host(o.Member.PeerAddr)}, Kubernetes: o.Version, Leader: o.Member.ID == s.Leader}
-		switch {
-		case !o.Reachable:
-			m.Unwell = "is unreachable"
-		case !o.Member.Voter || o.Behind != "" || o.Lag > maxHealthyRaftLag:
+		switch m.Unwell = operations.PeerHealth(o).Problem; {
+		case m.Unwell != "":
+		case !o.Member.Voter || o.Lag > maxHealthyRaftLag:
 			m.Unwell = "has not caught up"
-		case o.DiskFull:
-			m.Unwell = "has a full disk"
 		default:
 			if _, err := u.getFromPeer(ctx, m.Name, "/readyz"); err != nil {
 				m.Unwell = "is not ready: " + err.Error()

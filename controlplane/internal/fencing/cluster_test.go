@@ -20,6 +20,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/fencing"
+	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -101,9 +102,11 @@ func withCluster(t *testing.T, nodes int, test func(*testing.T, *testCluster)) {
 		for i := range c.peers {
 			c.peers[i] = New(Config{
 				Records: kv, ClusterID: c.clusterID.Load, AskWitness: c.askWitness, ConfirmOff: c.confirmOff, Log: slog.New(slog.DiscardHandler),
-				Paused:        c.paused.Load,
-				PeerMatcher:   func() func(*corev1.Node) bool { return func(*corev1.Node) bool { return false } },
-				CheckVersions: func(context.Context) (records.Version, error) { return records.Version{Key: "/plan"}, nil },
+				Paused:      c.paused.Load,
+				PeerMatcher: func() func(*corev1.Node) bool { return func(*corev1.Node) bool { return false } },
+				OutdatedHosts: func(context.Context, operation.Kind) ([]string, records.Version, error) {
+					return nil, records.Version{Key: "/plan"}, nil
+				},
 			})
 			if err := c.peers[i].Connect(c.kube, factory); err != nil {
 				t.Fatal(err)

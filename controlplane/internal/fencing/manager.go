@@ -16,8 +16,10 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/internal/fencing"
 	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
+	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
@@ -34,9 +36,9 @@ type Config struct {
 	AskWitness func(ctx context.Context, witness fencing.WitnessRef, route fencing.WitnessRoute, lease fencing.LeaseRef) (fencing.WitnessStatus, error)
 	// ConfirmOff reads a node's BMC, never a cache, and reports whether the host is off. Without a BMC it returns false.
 	ConfirmOff func(ctx context.Context, node string) (bool, error)
-	// CheckVersions returns an error if a peer lacks fencing or might be rolled back to a version that does. The returned
-	// version guards the write that enables fencing.
-	CheckVersions func(ctx context.Context) (records.Version, error)
+	Operations *operations.Registry
+	// OutdatedHosts describes the hosts whose package predates fencing. The returned version guards the write of the settings.
+	OutdatedHosts func(context.Context, operation.Kind) ([]string, records.Version, error)
 	// Paused reports whether a site power-off forbids revoking leases.
 	Paused func() bool
 	Log    *slog.Logger

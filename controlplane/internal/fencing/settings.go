@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/store"
@@ -80,15 +81,23 @@ func (m *Manager) tryConfigure(ctx context.Context, request peer.FencingRequest,
 		return nil
 	}
 	next.Format = format
-	guards := []records.Version{version}
-	if next.Enabled && !current.Enabled {
-		plan, err := m.cfg.CheckVersions(ctx)
-		if err != nil {
-			return fmt.Errorf("cannot enable fencing: %w", err)
-		}
-		next.Epoch, guards = rand.Text(), append(guards, plan)
-		next.leaseSeconds = cmp.Or(next.leaseSeconds, defaultLeaseSeconds)
+	if !next.Enabled || current.Enabled {
+		return m.storeSettings(ctx, current, next, version)
 	}
+	outdated, plan, err := m.cfg.OutdatedHosts(ctx, operation.EnableFencing)
+	if err != nil {
+		return fmt.Errorf("cannot enable fencing: %w", err)
+	}
+	next.Epoch, next.leaseSeconds = rand.Text(), cmp.Or(next.leaseSeconds, defaultLeaseSeconds)
+	return m.cfg.Operations.Admit(ctx, operation.EnableFencing, func(ctx context.Context) error {
+		if len(outdated) > 0 {
+			return fmt.Errorf("cannot enable fencing: %s", outdated[0])
+		}
+		return m.storeSettings(ctx, current, next, version, plan)
+	})
+}
+
+func (m *Manager) storeSettings(ctx context.Context, current, next settings, guards ...records.Version) error {
 	values := map[string]any{settingsKey: next}
 	if next.leaseSeconds != current.leaseSeconds {
 		values[leaseTimeKey] = storedLeaseTime{Format: format, Seconds: next.leaseSeconds}

@@ -8,10 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"github.com/tripod-cluster/tripod/controlplane/authorities"
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/networks"
 )
 
@@ -21,24 +18,8 @@ const podNetworkAnnotation, defaultServiceCIDR = "network.tripod.dev/pod-network
 
 // expandPods writes larger pod networks to the sealed document. It is idempotent.
 func (m *Manager) expandPods(ctx context.Context, pods networks.Ranges) error {
-	if m.Identity.Alone {
-		return peerhttp.ErrDrill
-	}
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	return m.Rotator.Change(ctx, func(s authorities.Observation) (*seal.Contents, error) {
-		doc := *s.Document
-		current, err := s.Cluster.WithGrownNetworks(doc.Cluster).Networks()
-		if err != nil {
-			return nil, err
-		}
-		expanded, err := current.ExpandPods(pods)
-		if err == nil && !expanded.Equal(current) {
-			err = m.validateExpansion(ctx, current, expanded)
-		}
-		doc.Cluster = doc.Cluster.WithNetworks(expanded)
-		return &doc, err
-	})
+	grow := func(current networks.Networks) (networks.Networks, error) { return current.ExpandPods(pods) }
+	return m.change(ctx, grow, m.validateExpansion)
 }
 
 // validateExpansion rejects pod networks that some host cannot apply, or whose new addresses are in use.

@@ -17,8 +17,8 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/controlplane/authorities"
+	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
-	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -40,10 +40,11 @@ type Raft interface {
 
 // Manager serves the cluster's pod and Service CIDRs and applies changes to them. All fields are required.
 type Manager struct {
-	Identity  peer.Identity
-	StateDir  string
-	Raft      Raft
-	ReadIndex func(context.Context) error
+	Identity   peer.Identity
+	StateDir   string
+	Raft       Raft
+	ReadIndex  func(context.Context) error
+	Operations *operations.Registry
 	// Rotator gives access to the sealed document, which holds the CIDRs, and to the peers' reports.
 	Rotator          *authorities.CARotator
 	Client           func() (kubernetes.Interface, error)
@@ -91,7 +92,6 @@ func (m *Manager) currentNetworks(ctx context.Context) (networks.Networks, error
 type peerState struct {
 	name      string
 	reachable bool
-	raft      raftfsm.PeerStatus
 	canExpand bool              // its version can expand the pod network
 	networks  networks.Networks // empty if the peer's version cannot add an IP family
 }
@@ -106,7 +106,7 @@ func (m *Manager) peerStates(ctx context.Context) ([]peerState, error) {
 	}
 	var out []peerState
 	for _, status := range m.Raft.Status(ctx).Peers {
-		s := peerState{name: status.Member.Name, reachable: status.Reachable, raft: status}
+		s := peerState{name: status.Member.Name, reachable: status.Reachable}
 		if i := slices.IndexFunc(reports, func(r authorities.Report) bool { return r.ID == status.Member.ID.String() }); i >= 0 {
 			s.networks, s.canExpand = reports[i].Networks, reports[i].PodNetworkExpansion
 		}
@@ -116,18 +116,10 @@ func (m *Manager) peerStates(ctx context.Context) ([]peerState, error) {
 	return out, nil
 }
 
-// mayRestart reports whether the named peer may restart to apply the CIDRs n. All peers before it in name order must
-// already serve n, and the other peers must have a quorum without it. A peer that fails to come back therefore halts
-// the rollout, and the cluster stays available.
-func mayRestart(name string, all []peerState, n networks.Networks) bool {
-	var statuses []raftfsm.PeerStatus
-	for _, s := range all {
-		if s.name < name && !s.networks.Equal(n) {
-			return false
-		}
-		statuses = append(statuses, s.raft)
-	}
-	return readiness.QuorumAllowsRestart(name, statuses)
+// hasTurn reports whether all peers before the named one in name order serve the CIDRs n. A peer that fails to come back
+// therefore halts the rollout, and the cluster stays available.
+func hasTurn(name string, all []peerState, n networks.Networks) bool {
+	return !slices.ContainsFunc(all, func(s peerState) bool { return s.name < name && !s.networks.Equal(n) })
 }
 
 // Run returns ErrRestart once the cluster's networks have grown and it is this peer's turn to restart. If
@@ -146,7 +138,7 @@ func (m *Manager) Run(ctx context.Context, nextStart func() error) error {
 			return err
 		}
 		all, err := m.peerStates(ctx)
-		if err == nil && !mayRestart(m.Identity.Name, all, n) {
+		if err == nil && !hasTurn(m.Identity.Name, all, n) {
 			continue
 		}
 		if err == nil {
@@ -154,6 +146,9 @@ func (m *Manager) Run(ctx context.Context, nextStart func() error) error {
 		}
 		if err == nil {
 			err = m.notifyNodesOfExpansion(ctx, n)
+		}
+		if err == nil {
+			err = m.Operations.Lock(ctx, restartOf(m.Identity.Name, n))
 		}
 		var id peer.Identity
 		if err == nil {
@@ -213,29 +208,16 @@ func (m *Manager) networksStatus(ctx context.Context) (s peer.NetworksStatus, er
 
 // addIPFamily adds a second IP family to the sealed document. It is idempotent.
 func (m *Manager) addIPFamily(ctx context.Context, q peer.FamilyRequest) error {
-	if m.Identity.Alone {
-		return peerhttp.ErrDrill
+	grow := func(current networks.Networks) (networks.Networks, error) {
+		return current.AddFamily(q.Family, q.Ranges)
 	}
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	return m.Rotator.Change(ctx, func(s authorities.Observation) (*seal.Contents, error) {
-		doc := *s.Document
-		current, err := s.Cluster.WithGrownNetworks(doc.Cluster).Networks()
-		if err != nil {
-			return nil, err
-		}
-		n, err := current.AddFamily(q.Family, q.Ranges)
-		if err == nil && !n.Equal(current) {
-			err = m.validateNewCIDRs(ctx, current, n.Secondary())
-		}
-		doc.Cluster = doc.Cluster.WithNetworks(n)
-		return &doc, err
-	})
+	return m.change(ctx, grow, m.validateNewCIDRs)
 }
 
 // validateNewCIDRs rejects new CIDRs that are too small, overlap a network of this host, or cannot be applied by every peer and
 // node. Adding an IP family cannot be undone.
-func (m *Manager) validateNewCIDRs(ctx context.Context, current, added networks.Networks) error {
+func (m *Manager) validateNewCIDRs(ctx context.Context, current, grown networks.Networks) error {
+	added := grown.Secondary()
 	peers, err := m.peerStates(ctx)
 	if err != nil {
 		return err

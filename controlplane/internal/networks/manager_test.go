@@ -3,11 +3,13 @@ package networks
 import (
 	"testing"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
+	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
-func TestMayRestart_OnePeerAtATime(t *testing.T) {
+func TestRollout_OnePeerAtATime(t *testing.T) {
 	one, both := networks.Default(networks.IPv4), networks.Default(networks.IPv4, networks.IPv6)
 	// Each letter is a peer: o serves the old CIDRs and n the new ones. Upper case means unreachable.
 	// The peers l (a non-voter), b (behind) and f (with a full disk) are reachable and serve the old CIDRs.
@@ -17,20 +19,21 @@ func TestMayRestart_OnePeerAtATime(t *testing.T) {
 		"oob": "", "oof": "", "ooOll": "", "oooof": "a", "ool": "a", "nnf": "c",
 	} {
 		var all []peerState
+		var health []operation.Peer
 		for i, c := range peers {
 			s := peerState{name: string(rune('a' + i)), reachable: c >= 'a', networks: one}
-			s.raft = raftfsm.PeerStatus{Member: raftfsm.Member{Name: s.name, Voter: c != 'l'}, Reachable: s.reachable, DiskFull: c == 'f'}
+			status := raftfsm.PeerStatus{Member: raftfsm.Member{Name: s.name, Voter: c != 'l'}, Reachable: s.reachable, DiskFull: c == 'f'}
 			if c == 'b' {
-				s.raft.Behind = "it has lost its log"
+				status.Behind = "it has lost its log"
 			}
 			if c == 'n' || c == 'N' {
 				s.networks = both
 			}
-			all = append(all, s)
+			all, health = append(all, s), append(health, operations.PeerHealth(status))
 		}
 		got := ""
 		for _, s := range all {
-			if s.reachable && !s.networks.Equal(both) && mayRestart(s.name, all, both) {
+			if s.reachable && !s.networks.Equal(both) && hasTurn(s.name, all, both) && operation.MayStop(s.name, restartOf(s.name, both).How, health) == nil {
 				got += s.name
 			}
 		}

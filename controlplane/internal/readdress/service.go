@@ -13,10 +13,12 @@ import (
 	"k8s.io/client-go/dynamic"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
+	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/host/hostport"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/readdress/addressmap"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
@@ -30,11 +32,12 @@ var errNotRejoined = errors.New("the peer has not rejoined since the restore")
 
 // Service serves `controld readdress` on the admin socket. It needs no quorum. All fields are required.
 type Service struct {
-	State     *State
-	Raft      Raft
-	Config    peer.Config
-	Records   records.Store
-	ListHosts func(context.Context) (hostclient.Hosts, error)
+	State      *State
+	Raft       Raft
+	Config     peer.Config
+	Records    records.Store
+	Operations *operations.Registry
+	ListHosts  func(context.Context) (hostclient.Hosts, error)
 	// API returns a client, or an error while the API is not ready.
 	API func() (dynamic.Interface, error)
 	// APINames returns the extra names and addresses of the API certificate.
@@ -145,7 +148,7 @@ func (s *Service) submit(ctx context.Context, request peer.ReaddressRequest) (st
 	}
 	if replaces && previous.isCancellation() && m.repeats(h.last()) && !request.DryRun { // This resumes the cancelled move.
 		status = statusOf(h.last(), peers, record)
-		status.Notes, err = s.publish(ctx, h)
+		status.Notes, err = s.start(ctx, h, peers)
 		return status, err
 	}
 	// Objects can get old addresses again, for example from a restored namespace. Those need a new move.
@@ -174,7 +177,10 @@ func (s *Service) submit(ctx context.Context, request peer.ReaddressRequest) (st
 			}
 		}
 		status.Phase, status.Waiting = peer.ReaddressNone, ""
-		return status, nil
+		if hasLostAddress(peers) {
+			return status, nil
+		}
+		return status, s.Operations.Check(ctx, operation.Readdress)
 	}
 	if replaces && m.repeats(previous) && maps.Equal(m.Peers, previous.Peers) {
 		return status, nil
@@ -182,7 +188,7 @@ func (s *Service) submit(ctx context.Context, request peer.ReaddressRequest) (st
 	if err := ctx.Err(); err != nil { // An interrupted preflight check may have missed a peer.
 		return status, err
 	}
-	notes, err := s.publish(ctx, h.with(m))
+	notes, err := s.start(ctx, h.with(m), peers)
 	status.Notes = append(status.Notes, notes...)
 	return status, err
 }

@@ -56,6 +56,7 @@ var keyRules = []keyRule{
 	{"/tripod/readdress", fromSnapshot, ""},           // The leader repeats later moves on the restored objects.
 	// These take effect only for the cluster ID that they name, which a restore changes.
 	{"/tripod/fencing/leases/", fromSnapshot, ""},
+	{"/tripod/operations/", fromSnapshot, ""},
 	{"/tripod/poweroff/", fromSnapshot, ""},
 	{"/tripod/replaced", fromSnapshot, ""},
 	{"/tripod/upgrade/", fromSnapshot, ""},

@@ -92,7 +92,7 @@ func (m *Manager) submit(ctx context.Context, in peer.PowerRequest) (*machine.Re
 	if node == nil { // A host can be switched on before it has joined.
 		node = &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: in.Node}}
 	}
-	return hosts.Machines.Submit(ctx, node, request)
+	return m.admit(ctx, hosts, node, request)
 }
 
 func progress(r *machine.Request) *peer.PowerProgress {

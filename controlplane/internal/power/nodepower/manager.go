@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/internal/power"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
@@ -24,7 +25,8 @@ var errNoMachine = errors.New("there is no Machine")
 // Manager has no state of its own.
 type Manager struct {
 	// Hosts returns an error until this peer's API server and Node cache are ready.
-	Hosts func() (*power.Hosts, error)
+	Hosts      func() (*power.Hosts, error)
+	Operations *operations.Registry
 }
 
 // ConfirmOff calls power.Hosts.ConfirmOff.

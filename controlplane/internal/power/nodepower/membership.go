@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/internal/host/hostport"
 	"github.com/tripod-cluster/tripod/internal/power"
 	"github.com/tripod-cluster/tripod/raftfsm"
@@ -38,7 +39,7 @@ func (m Membership) Voters(ctx context.Context) map[string]bool {
 	voters := map[string]bool{}
 	for _, p := range m.Raft.Status(ctx).Peers {
 		if p.Member.Voter {
-			voters[p.Member.Name] = p.Reachable && p.Behind == "" && !p.DiskFull
+			voters[p.Member.Name] = operations.PeerHealth(p).Problem == ""
 		}
 	}
 	return voters

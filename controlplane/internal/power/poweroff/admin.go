@@ -11,6 +11,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 	"github.com/tripod-cluster/tripod/internal/power/sitepower"
 )
@@ -63,7 +64,8 @@ func (m *Manager) start(ctx context.Context, request peer.PoweroffRequest) (plan
 	if request.DryRun {
 		plan.Notes = append(plan.Notes, m.probeHosts(ctx, hosts)...)
 	}
-	if m.cfg.Upgrading() {
+	// A power-off is not submitted for admission, because a UPS cannot wait.
+	if upgrades, _ := m.cfg.Operations.List(ctx, operation.Upgrade); len(upgrades) > 0 && upgrades[0].State == operation.Running {
 		plan.Notes = append(plan.Notes, "the upgrade in progress is paused, and continues when the hosts are back; a host that is installing packages finishes that first, even after the deadline")
 	}
 	return plan, nil

@@ -14,7 +14,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
+	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/power"
 	"github.com/tripod-cluster/tripod/internal/power/sitepower"
 	"github.com/tripod-cluster/tripod/internal/records"
@@ -42,10 +44,10 @@ type Config struct {
 	ListHosts func(context.Context) (hostclient.Hosts, error)
 	Target    hostclient.TargetFunc
 	// Power and Pods return an error until this peer's API server is ready.
-	Power     func() (*power.Hosts, error)
-	Pods      func() ([]*corev1.Pod, error)
-	Snapshot  func(context.Context) error
-	Upgrading func() bool
+	Power      func() (*power.Hosts, error)
+	Pods       func() ([]*corev1.Pod, error)
+	Snapshot   func(context.Context) error
+	Operations *operations.Registry
 	// NodeGracePeriod is how long a silent node keeps its Ready condition.
 	NodeGracePeriod time.Duration
 	// Record adds a sentence to the timeline.
@@ -155,30 +157,16 @@ func (m *Manager) poweringOff() bool { return m.Sequence.Status().Active() }
 // Paused reports whether evictions, fencing, autoscaling and upgrades must wait. It does not block.
 func (m *Manager) Paused() bool { return m.poweringOff() || m.pause.active() }
 
-// UnlessPaused wraps a leader task, so that a pause stops it like a loss of the leadership, and its end starts it again.
-func (m *Manager) UnlessPaused(task func(context.Context) error) func(context.Context) error {
-	await := func(ctx context.Context, paused bool) bool {
-		for ctx.Err() == nil && m.Paused() != paused {
-			sitepower.Sleep(ctx, time.Second)
+// Unfinished is the operations.Source of power-offs, which last until the hosts are back.
+func (m *Manager) Unfinished(context.Context) (found []operation.Status, _ error) {
+	for _, w := range m.Warnings() {
+		s := operation.Status{Kind: operation.Poweroff, State: operation.Running, Progress: w.Message, Cancel: "controld poweroff --cancel"}
+		if w.Code == health.SitePoweringOn {
+			s.State = operation.Waiting
 		}
-		return ctx.Err() == nil
+		found = append(found, s)
 	}
-	return func(ctx context.Context) error {
-		for await(ctx, false) {
-			running, stop := context.WithCancel(ctx)
-			go func() {
-				defer stop()
-				await(running, true)
-			}()
-			err := task(running)
-			failed := running.Err() == nil
-			stop()
-			if failed {
-				return err
-			}
-		}
-		return nil
-	}
+	return found, nil
 }
 
 // Warnings reports a power-off or power-on in progress. It does not block.

@@ -16,9 +16,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
+	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi/hostapitest"
+	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/power"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 	"github.com/tripod-cluster/tripod/internal/power/sitepower"
@@ -45,7 +47,6 @@ func testConfig(t *testing.T, nodes ...*corev1.Node) Config {
 		Power:     func() (*power.Hosts, error) { return nil, errors.New("no API server") },
 		Pods:      func() ([]*corev1.Pod, error) { return nil, nil },
 		Snapshot:  func(context.Context) error { return nil },
-		Upgrading: func() bool { return false },
 		ListHosts: func(context.Context) (hostclient.Hosts, error) {
 			return hostclient.Hosts{Peers: []hostclient.Host{{Name: "self", Self: true}}, Nodes: hostclient.Nodes(nodes)}, nil
 		},
@@ -148,7 +149,8 @@ func TestAwaitHosts_EndsThePauseAfterTheLimitDespiteElections(t *testing.T) {
 		m := New(testConfig(t, testNode("lost", "1", "Unknown")))
 		must(t, m.pause.writeRecord(t.Context(), bootIDs{"lost": "1"}, false))
 		var upgrading atomic.Bool
-		upgrade := m.UnlessPaused(func(context.Context) error { upgrading.Store(true); return nil })
+		registry := &operations.Registry{Sources: map[operation.Kind]operations.Source{operation.Poweroff: m.Unfinished}}
+		upgrade := registry.UnlessSuspended(operation.Upgrade, func(context.Context) error { upgrading.Store(true); return nil })
 		go func() { _ = upgrade(t.Context()) }()
 		for _, wantPaused := range []bool{true, false} {
 			term, cancel := context.WithTimeout(t.Context(), maxWait*2/3)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/authorities"
 	"github.com/tripod-cluster/tripod/controlplane/internal/localapi"
+	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/encryption"
@@ -39,6 +40,7 @@ type Config struct {
 	Proposer         store.Proposer
 	Sync             *readiness.StoreSync
 	API              *localapi.Handle
+	Operations       *operations.Registry
 	Ready            func() bool              // whether this peer is serving
 	MemberNames      func() map[string]string // peer names by ID
 	EncryptionConfig string                   // path of the EncryptionConfiguration file
@@ -167,9 +169,9 @@ func (m *Manager) Routes() []hostapi.Handler {
 		})),
 		hostapi.Handle(peer.RotateCAsRoute, hostapi.NoResponse(func(ctx context.Context, q peer.RotationQuery) error {
 			if q.SelfSigned {
-				return m.Rotator.Change(ctx, authorities.SelfSignedRotation)
+				return m.startRotation(ctx, authorities.SelfSignedRotation)
 			}
-			return m.Rotator.Change(ctx, authorities.Rotation)
+			return m.startRotation(ctx, authorities.Rotation)
 		})),
 		hostapi.Handle(peer.RetireCAsRoute, hostapi.NoResponse(func(ctx context.Context, _ hostapi.None) error {
 			return m.Rotator.Change(ctx, authorities.Retirement)

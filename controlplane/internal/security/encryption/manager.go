@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/authorities"
+	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/internal/operation"
 )
 
 const (
@@ -27,6 +29,7 @@ type Manager struct {
 	// ChangeDocument updates the sealed document, as authorities.CARotator.Change does.
 	ChangeDocument func(context.Context, func(authorities.Observation) (*seal.Contents, error)) error
 	Leading        func() bool
+	Operations     *operations.Registry
 	// OperatorConfig is the path of the operator's EncryptionConfiguration, or empty.
 	OperatorConfig string
 	// Quota is the store's size limit in bytes.
@@ -160,6 +163,14 @@ func (m *Manager) ensureKey(ctx context.Context) error {
 // Rotate makes a new key the current one. It returns false, and does nothing, while the values of an earlier rotation
 // are being rewritten, so that an interrupted command can be repeated.
 func (m *Manager) Rotate(ctx context.Context) (started bool, err error) {
+	err = m.Operations.Admit(ctx, operation.KeyRotation, func(ctx context.Context) error {
+		started, err = m.addKey(ctx)
+		return err
+	})
+	return started, err
+}
+
+func (m *Manager) addKey(ctx context.Context) (added bool, err error) {
 	return m.changeKeys(ctx, "rotated the encryption key for Secrets", func(keys seal.SecretKeys) (seal.SecretKeys, error) {
 		if len(keys) == 0 {
 			return nil, errors.New("the cluster has no encryption key of its own: `controld harden` creates one; to rotate a key in encryptionConfig, edit that file")

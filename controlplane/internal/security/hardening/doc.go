@@ -4,6 +4,6 @@
 // returns or is restored needs no extra restart. The copy in the state directory covers the time until then, and
 // carries the settings from `controld init` to the first peer.
 //
-// Each peer stores a report of the settings that it runs with. The reports also form the restart lock: a peer marks its
-// report before it restarts, and clears the mark when it serves again. A peer that does not come back halts the rollout.
+// Each peer stores a report of the settings that it runs with. It marks the report when it takes the disruption lock,
+// and clears the mark when it serves again. A peer that does not come back halts the rollout.
 package hardening

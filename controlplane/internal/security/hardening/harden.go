@@ -9,6 +9,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/auth/admincredential"
+	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/internal/security"
 )
@@ -51,22 +52,28 @@ func (m *Manager) harden(ctx context.Context, q peer.HardenRequest) (r peer.Hard
 			r.Warnings = append(r.Warnings, "the workloads were not checked against Pod Security: "+err.Error())
 		}
 	}
+	return r, m.deps.Operations.Admit(ctx, operation.Hardening, func(ctx context.Context) error {
+		return m.storeSettings(ctx, previous, want, version, plan)
+	})
+}
+
+func (m *Manager) storeSettings(ctx context.Context, previous, want security.Settings, guards ...records.Version) error {
 	if err := m.deps.PrepareAPI(ctx, false); err != nil {
-		return r, fmt.Errorf("the security settings were not changed: %w", err)
+		return fmt.Errorf("the security settings were not changed: %w", err)
 	}
 	// The admin group is bound now, so an interrupted command must not cancel the write.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTimeout)
 	defer cancel()
-	if err := m.deps.Records.Write(ctx, map[string]any{security.Key: security.NewRecord(want)}, version, plan); err != nil {
+	if err := m.deps.Records.Write(ctx, map[string]any{security.Key: security.NewRecord(want)}, guards...); err != nil {
 		if !previous.Hardened() {
 			// Removing the binding here could lock out the administrator: a write that timed out may still be
 			// committed, and a concurrent command may succeed.
 			err = fmt.Errorf("%w; the group %s is already bound to cluster-admin: repeat this command, or, if the cluster stays unhardened, run `kubectl delete clusterrolebinding %[2]s`", err, admincredential.Group)
 		}
-		return r, err
+		return err
 	}
 	m.log.Info("an operator changed the security settings", "from", previous.String(), "to", want.String())
-	return r, nil
+	return nil
 }
 
 // warnings returns the risks of a change that do not prevent it.
@@ -85,7 +92,10 @@ func (m *Manager) warnings() (warnings []string) {
 func (m *Manager) preflight(ctx context.Context, want security.Settings) (blockers []string, plan records.Version, err error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
-	if blockers, plan, err = m.deps.UpgradeBlockers(ctx, m.deps.Version); err != nil {
+	if conflict := m.deps.Operations.Check(ctx, operation.Hardening); conflict != nil {
+		return []string{conflict.Error()}, plan, nil //nolint:nilerr // The other checks would report the hosts that are restarting.
+	}
+	if blockers, plan, err = m.deps.OutdatedHosts(ctx, operation.Hardening); err != nil {
 		return nil, plan, err
 	}
 	if err := m.deps.CheckNextStart(want); err != nil {

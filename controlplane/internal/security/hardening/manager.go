@@ -12,8 +12,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
+	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/raftfsm"
@@ -40,9 +42,10 @@ type Dependencies struct {
 	// Ready reports whether this peer serves the Kubernetes API.
 	Ready func() bool
 	// Kube returns an API client, and all nodes and pods from the informer caches.
-	Kube func() (kubernetes.Interface, []*corev1.Node, []*corev1.Pod, error)
-	// UpgradeBlockers is upgrade.Coordinator.HardeningBlockers.
-	UpgradeBlockers func(ctx context.Context, ownVersion string) ([]string, records.Version, error)
+	Kube       func() (kubernetes.Interface, []*corev1.Node, []*corev1.Pod, error)
+	Operations *operations.Registry
+	// OutdatedHosts describes the hosts whose package predates hardening. The returned version guards the write of the settings.
+	OutdatedHosts func(context.Context, operation.Kind) ([]string, records.Version, error)
 	// CheckNextStart returns an error if this peer would not start with the given settings.
 	CheckNextStart func(security.Settings) error
 	// PrepareAPI is apiserver.Server.PrepareHardening.

@@ -19,7 +19,9 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/kubernetes/fake"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/raftfsm"
@@ -57,6 +59,8 @@ func newFakeCluster(t *testing.T, size int) *fakeCluster {
 	return c
 }
 
+func (c *fakeCluster) ClusterID() uint64 { return 1 }
+
 func (c *fakeCluster) Members() (members []raftfsm.Member) {
 	for _, p := range c.peers {
 		members = append(members, p.Member)
@@ -79,7 +83,8 @@ func (c *fakeCluster) start(i int, stateDir string, phase peer.Phase) {
 		CheckNextStart: func(security.Settings) error { return nil },
 		PrepareAPI:     func(context.Context, bool) error { return nil },
 		HasRecoveryKey: func() bool { return true },
-		UpgradeBlockers: func(context.Context, string) ([]string, records.Version, error) {
+		Operations:     &operations.Registry{Self: member.Name, Records: c.records, Raft: c, Sources: map[operation.Kind]operations.Source{operation.Hardening: m.Unfinished}},
+		OutdatedHosts: func(context.Context, operation.Kind) ([]string, records.Version, error) {
 			return nil, records.Version{Key: "/plan"}, nil
 		},
 	})

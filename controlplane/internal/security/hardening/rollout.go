@@ -3,19 +3,20 @@ package hardening
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
+	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
+	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/internal/security"
-	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
 // ErrRestart asks for a clean shutdown, so that systemd starts the peer again with the new settings.
 var ErrRestart = errors.New("this peer is restarting to apply the security settings")
 
 // Run keeps this peer's report current. It returns ErrRestart when the cluster's settings differ from the active ones
-// and this peer has taken the restart lock.
+// and this peer has taken the disruption lock.
 func (m *Manager) Run(ctx context.Context) error {
 	changed := m.deps.Records.Changes(ctx, security.Key) // the range includes the reports
 	for lastError := ""; ; {
@@ -66,12 +67,18 @@ func (m *Manager) reconcile(ctx context.Context) (done bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	guards := []records.Version{wantVersion}
-	for _, p := range peers {
-		guards = append(guards, p.reportVersion)
+	if !hasTurn(m.identity.ID, peers, want) {
+		return false, m.storeReport(ctx, report)
 	}
-	report.Restarting = mayRestart(m.identity.ID, peers, want)
-	if err := m.storeReport(ctx, report, guards...); err != nil || !report.Restarting {
+	restarting := report
+	restarting.Restarting = true
+	values := map[string]any{security.PeerReportsPrefix + m.identity.ID: restarting}
+	restart := operations.Disruption{Kind: operation.Hardening, Peer: m.identity.Name, How: operation.Restart, Step: m.identity.ID}
+	lock, err := m.deps.Operations.PrepareLock(ctx, restart, values)
+	if err != nil {
+		return false, errors.Join(err, m.storeReport(ctx, report))
+	}
+	if err := m.deps.Records.Write(ctx, values, slices.Concat(lock, legacyGuards(peers), []records.Version{wantVersion})...); err != nil {
 		return false, err
 	}
 	// With the new copy, the etcd port never opens with the previous settings. Settle reports a failure to save it.
@@ -80,7 +87,7 @@ func (m *Manager) reconcile(ctx context.Context) (done bool, err error) {
 }
 
 // storeReport stores this peer's report if it has changed, and with it deletes the reports of former peers.
-func (m *Manager) storeReport(ctx context.Context, report peerReport, guards ...records.Version) error {
+func (m *Manager) storeReport(ctx context.Context, report peerReport) error {
 	reports, err := records.List[peerReport](m.deps.Records, security.PeerReportsPrefix)
 	if err != nil || reports[m.identity.ID] == report {
 		return err
@@ -93,14 +100,13 @@ func (m *Manager) storeReport(ctx context.Context, report peerReport, guards ...
 		values[security.PeerReportsPrefix+id] = nil
 	}
 	values[security.PeerReportsPrefix+m.identity.ID] = report
-	return m.deps.Records.Write(ctx, values, guards...)
+	return m.deps.Records.Write(ctx, values)
 }
 
 // peerState combines a peer's Raft status with its report.
 type peerState struct {
 	id, name, version string
 	reachable, leader bool
-	raft              raftfsm.PeerStatus
 	report            peerReport
 	reportVersion     records.Version
 }
@@ -112,7 +118,7 @@ func (m *Manager) observePeers(ctx context.Context) (peers []peerState, err erro
 	for _, p := range status.Peers {
 		s := peerState{
 			id: p.Member.ID.String(), name: p.Member.Name, version: p.Version,
-			raft: p, reachable: readiness.CanCommit(p), leader: p.Member.ID == status.Leader,
+			reachable: operations.PeerHealth(p).Problem == "", leader: p.Member.ID == status.Leader,
 		}
 		if s.reportVersion, err = m.deps.Records.Get(security.PeerReportsPrefix+s.id, &s.report); err != nil {
 			return nil, err
@@ -122,25 +128,11 @@ func (m *Manager) observePeers(ctx context.Context) (peers []peerState, err erro
 	return peers, nil
 }
 
-// mayRestart reports whether the peer with the ID self may restart: no other peer is restarting, and the others keep a
-// quorum. The leader restarts last, so that the leadership and the virtual IP move only once.
-func mayRestart(self string, peers []peerState, want security.Settings) bool {
-	var name string
-	var statuses []raftfsm.PeerStatus
-	var isLeader, othersOutdated bool
-	for _, p := range peers {
-		statuses = append(statuses, p.raft)
-		if p.id == self {
-			name, isLeader = p.name, p.leader
-			continue
-		}
-		if p.report.Restarting {
-			return false
-		}
-		othersOutdated = othersOutdated || p.reachable && p.report.Settings != want
-	}
-	if isLeader && othersOutdated {
-		return false
-	}
-	return readiness.QuorumAllowsRestart(name, statuses)
+// hasTurn reports whether the peer with the ID self is next. A peer that has not come back with the new settings halts the
+// rollout. The leader restarts last, so that the leadership and the virtual IP move only once.
+func hasTurn(self string, peers []peerState, want security.Settings) bool {
+	isLeader := slices.ContainsFunc(peers, func(p peerState) bool { return p.id == self && p.leader })
+	return !slices.ContainsFunc(peers, func(p peerState) bool {
+		return p.id != self && (p.report.Restarting || isLeader && p.reachable && p.report.Settings != want)
+	})
 }

@@ -18,7 +18,7 @@ type peerReport struct {
 	// Version exposes a report that was left behind when the peer was rolled back to an earlier release.
 	Version  string            `json:"version"`
 	Settings security.Settings `json:"settings"`
-	// Restarting is set while the peer holds the restart lock.
+	// Restarting is set from when the peer takes the disruption lock until it serves again.
 	Restarting bool `json:"restarting,omitempty"`
 	// Problem says why the peer cannot restart.
 	Problem string `json:"problem,omitempty"`

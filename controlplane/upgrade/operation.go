@@ -1,0 +1,52 @@
+package upgrade
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
+	"github.com/tripod-cluster/tripod/internal/operation"
+	"github.com/tripod-cluster/tripod/internal/records"
+)
+
+// Unfinished describes the open plan, if there is one.
+func (k *Coordinator) Unfinished(context.Context) ([]operation.Status, error) {
+	p, err := k.Plan()
+	if err != nil || !p.Open() {
+		return nil, err
+	}
+	s := operation.Status{
+		Kind: operation.Upgrade, State: operation.Stopped, Cancel: "controld upgrade cancel", SkippedNodes: p.Skip,
+		Progress: fmt.Sprintf("%d of %d steps are done", p.At, len(p.Hosts)),
+	}
+	if p.Back {
+		s.Progress = fmt.Sprintf("%d of %d steps are rolled back", p.At, len(p.Hosts))
+	}
+	if p.Runs() {
+		s.State, s.Cancel, s.Steps = operation.Running, "controld upgrade pause; controld upgrade cancel", []string{p.hostStep()}
+	}
+	return []operation.Status{s}, nil
+}
+
+// hostStep identifies the turn of the current host, which lasts until the cluster is healthy again.
+func (p Plan) hostStep() string { return fmt.Sprintf("%s-%d", p.ID, p.At) }
+
+// peerOn returns the name of the peer that runs on a host, or "".
+func (s Observation) peerOn(h Host) string {
+	if h.Role == Peer {
+		return h.Name
+	}
+	return s.PeerOfNode[h.Name]
+}
+
+// prepareLock adds the disruption lock to the write that replaces the stored plan with next, if next may stop a peer.
+func (k *Coordinator) prepareLock(ctx context.Context, stored, next Plan, s Observation, values map[string]any) ([]records.Version, error) {
+	h, _ := next.Current()
+	restartsOnlyNoded := h.Role == Node && !next.System && !next.Reboot
+	if !next.stageIsDisruptive() || restartsOnlyNoded || s.peerOn(h) == "" {
+		return nil, nil
+	}
+	return k.Operations.PrepareLock(ctx, operations.Disruption{
+		Kind: operation.Upgrade, Peer: s.peerOn(h), How: operation.Install, Step: next.hostStep(), Follows: stored.hostStep(),
+	}, values)
+}
