@@ -26,7 +26,7 @@ var (
 
 // utilities may be imported without an entry in rooms by every package that is not isolated.
 // The importer's only and never lists then also apply to everything that the utility imports.
-var utilities = []string{"internal/host/...", "internal/kube/...", "internal/hostapi/...", "internal/diagnostics/health"}
+var utilities = []string{"internal/operation", "internal/host/...", "internal/kube/...", "internal/hostapi/...", "internal/diagnostics/health"}
 
 // isolated lists the packages that may not import utilities. The store does no I/O, and the
 // others must share no code with the product.
@@ -38,6 +38,7 @@ var testSupport = []string{"internal/testsupport/...", "cmd/internal/helptest"}
 // rooms says which packages each package may import.
 var rooms = []room{
 	{pkgs: []string{"internal/host/..."}, test: []string{"dataplane/nettest"}, never: kubernetesMachinery, why: "a utility imports only other utilities"},
+	{pkgs: []string{"internal/operation"}, test: []string{"internal/testsupport/docgen"}, only: nothing, why: "its rules do no I/O"},
 	{pkgs: []string{"internal/kube/..."}, never: kubernetesMachinery, why: "a utility imports only other utilities"},
 	{pkgs: []string{"internal/hostapi/..."}, own: []string{"pki", "internal/security", "internal/sockets"}, never: kubernetesMachinery, why: "it carries calls between hosts and knows no feature"},
 
@@ -69,7 +70,7 @@ var rooms = []room{
 	{pkgs: []string{"internal/power/machine"}, own: []string{"internal/power/autoscaling"}, never: kubernetesMachinery, why: "it defines a resource and contacts no host"},
 	{pkgs: []string{"internal/power/bmc"}, own: []string{"internal/power/machine"}, never: everythingOfK8s, why: "a BMC driver does not use the Kubernetes API"},
 	{pkgs: []string{"internal/power"}, own: []string{"internal/power/autoscaling", "internal/power/machine", "internal/power/bmc"}, never: kubernetesMachinery, why: "the controllers and every peer share it"},
-	{pkgs: []string{"controlplane/internal/power/nodepower"}, own: []string{"controlplane/internal/peerhttp", "controlplane/peer", "internal/power/machine", "internal/power", "raftfsm"}, why: "it connects the admin socket and Raft to package power"},
+	{pkgs: []string{"controlplane/internal/power/nodepower"}, own: []string{"controlplane/internal/operations", "controlplane/internal/peerhttp", "controlplane/peer", "internal/power/machine", "internal/power", "raftfsm"}, why: "it connects the admin socket and Raft to package power"},
 	{pkgs: []string{"controllers/loadbalancer"}, own: []string{"announce/pool", "controllers/runtime/..."}, never: kubernetesMachinery, why: "it gives addresses in the words that nodes know them by"},
 	{pkgs: []string{"controllers/attachdetach", "controllers/podgc"}, own: []string{"controllers/runtime/...", "internal/fencing/fencednode"}, never: kubernetesMachinery, why: "they distinguish the taint of fencing from an operator's"},
 	{pkgs: []string{"controllers/*"}, own: []string{"controllers/internal/podbackoff", "controllers/runtime/..."}, never: kubernetesMachinery, why: "a controller sees Kubernetes clients and controllers/runtime, never another controller"},
@@ -151,14 +152,14 @@ var rooms = []room{
 	{pkgs: []string{"supply/supplytest"}, own: []string{"internal/records", "store", "supply", "supply/oci"}, never: everythingOfK8s, why: "tests only"},
 	{pkgs: []string{"applications/internal/manifest"}, never: kubernetesMachinery, why: "it parses text and needs no cluster"},
 	{pkgs: []string{"applications"}, own: []string{"internal/bundle/generatedvalues", "applications/internal/manifest", "supply/apt"}, never: kubernetesMachinery, why: "it sees Kubernetes clients and a directory"},
-	{pkgs: []string{"controlplane/upgrade"}, own: []string{"internal/power/autoscaling", "internal/power/machine", "internal/security", "pki", "internal/records", "supply", "supply/apt", "upkeep"}, test: []string{"store"}, never: kubernetesMachinery, why: "it decides whose turn it is, and installs nothing"},
+	{pkgs: []string{"controlplane/upgrade"}, own: []string{"controlplane/internal/operations", "internal/power/autoscaling", "internal/power/machine", "internal/security", "pki", "internal/records", "supply", "supply/apt", "upkeep"}, test: []string{"raftfsm", "store"}, never: kubernetesMachinery, why: "it decides whose turn it is, and installs nothing"},
 	{pkgs: []string{"controlplane/vip"}, own: []string{"announce"}, never: everythingOfK8s, why: "it knows an address and no cluster"},
 	{pkgs: []string{"controlplane/peer"}, own: []string{"internal/diagnostics/health", "internal/security", "announce/pool", "backup", "pki", "networks"}, never: []string{"k8s.io/..."}, why: "it reads, checks and writes what a peer is"},
 	{pkgs: []string{"controlplane/seal"}, own: []string{"controlplane/peer", "pki"}, never: everythingOfK8s, why: "it seals what a cluster is, and stores nothing"},
 	{pkgs: []string{"controlplane/authorities"}, own: []string{"controlplane/peer", "controlplane/seal", "pki", "store", "networks"}, never: everythingOfK8s, why: "it keeps what is sealed in the store, and a peer's directory"},
 	{pkgs: []string{"internal/fencing/fencednode"}, own: []string{"internal/fencing"}, why: "it only reads and describes a Node"},
 	{pkgs: []string{"controlplane/internal/warmcache"}, test: []string{"scheduling", "scheduling/schedtest"}, never: kubernetesMachinery, why: "it sees only informers"},
-	{pkgs: []string{"controlplane/internal/fencing"}, own: []string{"controlplane/internal/peerhttp", "controlplane/peer", "internal/power/autoscaling", "internal/fencing/...", "internal/power/machine", "internal/records", "pki", "store"}, why: "it sees the store and Kubernetes clients, but not Raft or the API server"},
+	{pkgs: []string{"controlplane/internal/fencing"}, own: []string{"controlplane/internal/operations", "controlplane/internal/peerhttp", "controlplane/peer", "internal/power/autoscaling", "internal/fencing/...", "internal/power/machine", "internal/records", "pki", "store"}, why: "it sees the store and Kubernetes clients, but not Raft or the API server"},
 	{pkgs: []string{"controlplane/internal/restorestate"}, own: []string{"applications", "controlplane/seal", "internal/auth/admincredential", "internal/bundle/generatedvalues", "internal/security", "controllers/attachdetach", "internal/fencing/fencednode", "internal/fencing/podclass", "internal/power/machine", "store"}, why: "it edits a store that does not serve yet"},
 	{pkgs: []string{"controlplane/kubeconfig"}, own: []string{"internal/security", "internal/auth/admincredential", "controlplane/peer", "pki"}, never: []string{"k8s.io/..."}, why: "it makes files for users, and needs no cluster"},
 	{pkgs: []string{"controlplane/members"}, own: []string{"etcdapi", "raftfsm", "store"}, never: []string{"k8s.io/..."}, why: "it shows raftfsm's members to etcdapi"},
