@@ -2,6 +2,7 @@ package apiserver_test
 
 import (
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -104,8 +105,14 @@ func TestControllerRoles_MatchTheCallsInTheSource(t *testing.T) {
 	dirs := map[string]string{"scheduler": "scheduling", "clock": "controllers/runtime/elapsed"}
 	libraries := []string{"runtime", "podbackoff"} // Their calls count for the controllers that use them.
 	for _, f := range graph {
-		if name, ok := strings.CutPrefix(strings.Replace(f.pkg, "/internal/", "/", 1), "controllers/"); ok && !slices.Contains(libraries, name) && !strings.Contains(name, "/") {
+		name := path.Base(f.pkg)
+		if (path.Dir(f.pkg) == "controllers" || strings.HasPrefix(f.pkg, "controllers/internal/")) && !slices.Contains(libraries, name) {
 			dirs[name] = f.pkg
+		}
+	}
+	for controller := range declaredCalls {
+		if dirs[controller] == "" {
+			t.Errorf("found no package for the controller %s, want one", controller)
 		}
 	}
 	for controller, dir := range dirs {
