@@ -17,7 +17,7 @@ import (
 func listGoAPIFeatures(tree *sourceTree, released features) (features, error) {
 	var packages []*types.Package
 	for _, p := range tree.packages {
-		if p.Name == "main" || slices.Contains(strings.Split(p.path(), "/"), "internal") {
+		if p.Name == "main" || isInternal(p.ImportPath) {
 			continue
 		}
 		imported, err := tree.importer.Import(p.ImportPath)
@@ -76,6 +76,11 @@ var movedInternalTypes = map[string]string{
 	"internal/bundle/signingkeys.Key":         "internal/signingkeys.Key",
 	"internal/bundle/signingkeys.Store":       "internal/signingkeys.Store",
 	"internal/whatif/simulation.Simulation":   "internal/simulation.Simulation",
+}
+
+// isInternal reports whether a package belongs to this module and cannot be imported by other modules.
+func isInternal(importPath string) bool {
+	return strings.HasPrefix(importPath, module) && slices.Contains(strings.Split(importPath, "/"), "internal")
 }
 
 func shortImportPath(p *types.Package) string { return strings.TrimPrefix(p.Path(), module) }
@@ -254,6 +259,8 @@ func (w *apiWriter) typeName(t *types.Named) string {
 	case o.Pkg() == nil: // predeclared
 	case !o.Exported():
 		name = "unexported"
+	case isInternal(o.Pkg().Path()): // Other programs cannot name the package, so it may move to another folder.
+		name = "internal/" + o.Pkg().Name() + "." + name
 	case o.Pkg() != w.pkg:
 		name = shortImportPath(o.Pkg()) + "." + name
 		name = cmp.Or(movedInternalTypes[name], name)

@@ -69,6 +69,22 @@ func TestGoAPI_ReportsOnlyIncompatibleChanges(t *testing.T) {
 	}
 }
 
+func TestGoAPI_IgnoresOnlyTheFolderOfInternalTypes(t *testing.T) {
+	for importPath, want := range map[string]string{
+		module + "internal/q":       "internal/q.T",
+		module + "internal/group/q": "internal/q.T",
+		module + "p/internal/q":     "internal/q.T",
+		module + "group/q":          "group/q.T",
+		module + "notinternal/q":    "notinternal/q.T",
+		"example.com/internal/q":    "example.com/internal/q.T",
+	} {
+		name := types.NewTypeName(token.NoPos, types.NewPackage(importPath, "q"), "T", nil)
+		if got := new(apiWriter).typeName(types.NewNamed(name, types.Typ[types.Int], nil)); got != want {
+			t.Errorf("%s: got the type name %s, want %s", importPath, got, want)
+		}
+	}
+}
+
 func TestJSONFields_FollowEncodingJSON(t *testing.T) {
 	_, p := typeCheckSource(t, strings.ReplaceAll(`
 type T struct {
