@@ -202,19 +202,12 @@ func (c *controller) revisions(ctx context.Context, ds *appsv1.DaemonSet, select
 	if err != nil {
 		return nil, nil, err
 	}
-	current, all, err := c.history.Sync(ctx, ds, &ds.Spec.Template, all, ds.Status.CollisionCount)
-	if !errors.Is(err, revision.ErrCollision) {
-		return current, all, err
-	}
-	next := ds.DeepCopy()
-	if next.Status.CollisionCount == nil {
-		next.Status.CollisionCount = new(int32)
-	}
-	*next.Status.CollisionCount++
-	if _, err := c.client.AppsV1().DaemonSets(ds.Namespace).UpdateStatus(ctx, next, metav1.UpdateOptions{}); err != nil {
-		return nil, nil, fmt.Errorf("count hash collision of daemon set %s/%s: %w", ds.Namespace, ds.Name, err)
-	}
-	return nil, nil, runtime.Silent(err)
+	return c.history.SyncCountingCollisions(ctx, ds, &ds.Spec.Template, all, ds.Status.CollisionCount, func(count int32) error {
+		next := ds.DeepCopy()
+		next.Status.CollisionCount = &count
+		_, err := c.client.AppsV1().DaemonSets(ds.Namespace).UpdateStatus(ctx, next, metav1.UpdateOptions{})
+		return err
+	})
 }
 
 // sameTemplate tells whether a pod is of the current template, by its hash.

@@ -174,19 +174,12 @@ func (c *controller) revisions(ctx context.Context, set *appsv1.StatefulSet, sel
 	if err != nil {
 		return nil, nil, err
 	}
-	update, all, err := c.history.Sync(ctx, set, &set.Spec.Template, all, set.Status.CollisionCount)
-	if !errors.Is(err, revision.ErrCollision) {
-		return update, all, err
-	}
-	next := set.DeepCopy()
-	if next.Status.CollisionCount == nil {
-		next.Status.CollisionCount = new(int32)
-	}
-	*next.Status.CollisionCount++
-	if _, err := c.client.AppsV1().StatefulSets(set.Namespace).UpdateStatus(ctx, next, metav1.UpdateOptions{}); err != nil {
-		return nil, nil, fmt.Errorf("count hash collision of stateful set %s/%s: %w", set.Namespace, set.Name, err)
-	}
-	return nil, nil, runtime.Silent(err)
+	return c.history.SyncCountingCollisions(ctx, set, &set.Spec.Template, all, set.Status.CollisionCount, func(count int32) error {
+		next := set.DeepCopy()
+		next.Status.CollisionCount = &count
+		_, err := c.client.AppsV1().StatefulSets(set.Namespace).UpdateStatus(ctx, next, metav1.UpdateOptions{})
+		return err
+	})
 }
 
 // surplus returns the revisions that neither a pod nor the update has, beyond

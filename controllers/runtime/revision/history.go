@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 	appslisters "k8s.io/client-go/listers/apps/v1"
+	"k8s.io/utils/ptr"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 )
@@ -94,6 +95,19 @@ func (h History) Sync(ctx context.Context, owner metav1.Object, t *corev1.PodTem
 	all = append(all, r)
 	Sort(all)
 	return r, all, nil
+}
+
+// SyncCountingCollisions is like Sync, but after a collision it calls saveCount to write the increased count to the
+// owner's status. It then returns a silent error, so that the owner is reconciled again.
+func (h History) SyncCountingCollisions(ctx context.Context, owner metav1.Object, t *corev1.PodTemplateSpec, all []*appsv1.ControllerRevision, collisions *int32, saveCount func(int32) error) (*appsv1.ControllerRevision, []*appsv1.ControllerRevision, error) {
+	current, all, err := h.Sync(ctx, owner, t, all, collisions)
+	if !errors.Is(err, ErrCollision) {
+		return current, all, err
+	}
+	if err := saveCount(ptr.Deref(collisions, 0) + 1); err != nil {
+		return nil, nil, fmt.Errorf("count hash collision of %s %s/%s: %w", h.Kind.Kind, owner.GetNamespace(), owner.GetName(), err)
+	}
+	return nil, nil, runtime.Silent(err)
 }
 
 func (h History) create(ctx context.Context, owner metav1.Object, t *corev1.PodTemplateSpec, rev int64, collisions *int32) (*appsv1.ControllerRevision, error) {
