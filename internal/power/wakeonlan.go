@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/power/bmc"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 	"github.com/tripod-cluster/tripod/internal/power/sitepower"
@@ -72,7 +73,7 @@ func sharedBroadcastAddress(own []net.Addr, addresses []corev1.NodeAddress) net.
 
 // Read reports Off only for a node that fell silent after it was asked to shut down.
 func (s *wakeOnLANSession) Read(context.Context) (bmc.Reading, error) {
-	ready := machine.NodeCondition(s.node, corev1.NodeReady).Status
+	ready := kubenode.ReadyCondition(s.node).Status
 	switch request := s.status.Request; {
 	case ready == corev1.ConditionTrue, ready == corev1.ConditionFalse:
 		return bmc.Reading{Power: machine.PowerOn}, nil

@@ -10,18 +10,6 @@ import (
 // because a node cannot change its own taints.
 const PoweredOffTaint = "tripod.dev/powered-off"
 
-// NodeCondition returns a condition of a Node, or the zero value if the Node is nil or lacks it.
-func NodeCondition(node *corev1.Node, kind corev1.NodeConditionType) corev1.NodeCondition {
-	if node != nil {
-		for _, c := range node.Status.Conditions {
-			if c.Type == kind {
-				return c
-			}
-		}
-	}
-	return corev1.NodeCondition{}
-}
-
 // OffOnPurpose reports whether the operator or the autoscaler has switched the host off, or is doing so. Such a node
 // has not failed. This is no proof that the host is off, and it may still have pods.
 func OffOnPurpose(node *corev1.Node) bool { return OffByOperator(node) || autoscaling.Suspended(node) }

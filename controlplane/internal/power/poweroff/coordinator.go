@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/power/sitepower"
 )
@@ -86,7 +87,7 @@ func (c *coordinator) run(ctx context.Context) {
 		}
 	}
 	fallBack := sync.OnceFunc(func() { c.shutDownRemainingHosts(ctx) })
-	for sitepower.Sleep(ctx, pollInterval/2) && c.active() {
+	for delay.Sleep(ctx, pollInterval/2) && c.active() {
 		local := c.local.Status()
 		if local.Phase >= sitepower.Nodes {
 			fallBack()
@@ -100,7 +101,7 @@ func (c *coordinator) run(ctx context.Context) {
 // follow sends the local state to one daemon whenever that daemon is busy or its state is outdated.
 func (c *coordinator) follow(ctx context.Context, p *participant, d *daemon, spacing <-chan time.Time) {
 	var knownDeadline time.Time
-	for pause := time.Duration(0); sitepower.Sleep(ctx, pause); pause = pollInterval {
+	for pause := time.Duration(0); delay.Sleep(ctx, pause); pause = pollInterval {
 		local := c.local.Status()
 		deadline := time.Now().Add(local.Schedule[sitepower.PhaseCount])
 		if d.err == nil && d.completed(local.Phase, p) && knownDeadline.Sub(deadline) < time.Second {
