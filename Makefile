@@ -344,7 +344,7 @@ hosts-test: repo images ## test hosts with several networks, a proxy, a changed 
 	@$(call suite,./test/internal/suites/hosts,40m)
 
 doctor-test: repo images ## inject faults that `controld doctor` must name; RUN=subtest pattern
-	@$(call suite,./test/doctor,40m,-run '/($(RUN))')
+	@$(call suite,./test/internal/suites/doctor,40m,-run '/($(RUN))')
 
 site-move-test: repo images ## move a site with PostgreSQL to other addresses; RUN=pattern; SHORT=1: one move
 	@$(call suite,./test/internal/suites/sitemove,70m,-failfast -run '$(RUN)' $(if $(IS_SHORT),-short))

@@ -12,7 +12,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
-// This test enters no stage, because other tests break pods and pools on purpose. test/doctor injects the faults.
+// This test enters no stage, because other tests break pods and pools on purpose. test/internal/suites/doctor injects the faults.
 func TestDoctor_HealthyFleet(t *testing.T) {
 	whole(t)
 	var out string
