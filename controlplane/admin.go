@@ -47,6 +47,9 @@ func (p *Peer) coreRoutes() []hostapi.Handler {
 		hostapi.Handle(peer.CreateTokenRoute, func(ctx context.Context, q peer.TokenRequest) (peer.TokenResponse, error) {
 			return p.tokenIssuer().Create(ctx, q)
 		}),
+		hostapi.Handle(peer.DeleteTokenRoute, hostapi.NoResponse(func(ctx context.Context, q peer.DeleteTokenRequest) error {
+			return p.tokenIssuer().Delete(ctx, q.ID)
+		})),
 		hostapi.Handle(peer.RemovePeerRoute, hostapi.NoResponse(func(ctx context.Context, q peer.RemovePeerRequest) error {
 			return p.membership.Remove(ctx, q.Peer)
 		})),

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -35,7 +34,7 @@ peers and nodes, with their expiry dates and the component that renews each.`,
 
 func rotateCommand() *cobra.Command {
 	var selfSigned bool
-	c := &cobra.Command{
+	c := cli.Disruptive(&cobra.Command{
 		Use:   "rotate",
 		Short: "Rotate the CAs without downtime",
 		Long: `Create a new generation of the cluster's CAs and of the ServiceAccount signing
@@ -49,10 +48,12 @@ A cluster under a site CA does not: use the csr and import commands instead.`,
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			rotate := admin.RotateAuthorities
+			plan := cli.Plan{Effects: "This creates new CAs and a new ServiceAccount signing key. Every host renews its certificates."}
 			if selfSigned {
+				plan.Effects += " Clients that trust only the site's root can no longer connect."
 				rotate = admin.RotateToSelfSigned
 			}
-			if err := rotate(c.Context()); err != nil {
+			if sent, err := confirmAndSend(c, plan, rotate); !sent {
 				return err
 			}
 			all, err := admin.Certificates(c.Context())
@@ -62,14 +63,13 @@ A cluster under a site CA does not: use the csr and import commands instead.`,
 			_, err = fmt.Fprintf(c.OutOrStdout(), "CA generation %d now issues all certificates. Peers and nodes renew theirs automatically\nwithin an hour; `controld certificates` shows the progress. Existing copies of kubeconfigs\nkeep working until their certificates expire.\n", all.Authorities[0].Generation)
 			return err
 		},
-	}
+	})
 	c.Flags().BoolVar(&selfSigned, "self-signed", false, "leave the site's PKI: clients that trust only the site's root can no longer connect")
 	return c
 }
 
 func retireCommand() *cobra.Command {
-	var yes bool
-	c := &cobra.Command{
+	c := cli.Disruptive(&cobra.Command{
 		Use:   "retire",
 		Short: "Stop trusting the CAs from before the last rotation",
 		Long: `Stop trusting all CAs except the newest generation, for example after a key has
@@ -81,17 +81,18 @@ certificates have expired.`,
 		Example: "  controld certificates retire --yes",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			if !yes {
-				return errors.New("kubeconfigs and token Secrets that were created before the last rotation will stop working: create new ones, then run this with --yes")
+			const effect = "kubeconfigs and token Secrets that were created before the last rotation will stop working"
+			plan := cli.Plan{
+				Effects:    "This retires the old CAs, so " + effect + ".",
+				Unattended: cli.Refuse(effect + ": create new ones, then run this with --yes"),
 			}
-			if err := admin.RetireAuthorities(c.Context()); err != nil {
+			if sent, err := confirmAndSend(c, plan, admin.RetireAuthorities); !sent {
 				return err
 			}
 			_, err := fmt.Fprintln(c.OutOrStdout(), "Only the newest CAs are trusted now.")
 			return err
 		},
-	}
-	c.Flags().BoolVar(&yes, "yes", false, "confirm that credentials from before the last rotation stop working")
+	})
 	return c
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"strings"
@@ -30,9 +31,12 @@ All peers serve the new certificate within seconds, without a restart.`,
 		ValidArgsFunction: cli.Values(),
 		Args:              cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, names []string) error {
-			return changeAPINames(c, peer.APINamesChange{Add: splitAtCommas(names)})
+			if err := admin.ChangeAPINames(c.Context(), peer.APINamesChange{Add: splitAtCommas(names)}); err != nil {
+				return err
+			}
+			return printAPINames(c)
 		},
-	}), &cobra.Command{
+	}), cli.Disruptive(&cobra.Command{
 		Use:   "remove NAME...",
 		Short: "Remove extra DNS names or addresses from the API certificate",
 		Long: `Remove extra DNS names or IP addresses from the API certificate, and list the
@@ -41,20 +45,18 @@ remaining ones. Clients that verify a removed name can no longer connect.`,
 		ValidArgsFunction: completeAPINames,
 		Args:              cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, names []string) error {
-			return changeAPINames(c, peer.APINamesChange{Remove: splitAtCommas(names)})
+			change := peer.APINamesChange{Remove: splitAtCommas(names)}
+			plan := cli.Plan{Effects: "Clients will no longer be able to connect to the API as " + strings.Join(change.Remove, " or ") + "."}
+			if sent, err := confirmAndSend(c, plan, func(ctx context.Context) error { return admin.ChangeAPINames(ctx, change) }); !sent {
+				return err
+			}
+			return printAPINames(c)
 		},
-	})
+	}))
 	return c
 }
 
 func splitAtCommas(args []string) []string { return strings.Split(strings.Join(args, ","), ",") }
-
-func changeAPINames(c *cobra.Command, change peer.APINamesChange) error {
-	if err := admin.ChangeAPINames(c.Context(), change); err != nil {
-		return err
-	}
-	return printAPINames(c)
-}
 
 func printAPINames(c *cobra.Command) error {
 	all, err := admin.Certificates(c.Context())

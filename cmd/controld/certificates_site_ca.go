@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"io"
 	"os"
@@ -80,7 +81,7 @@ func holdsOtherThanCSR(path string) bool {
 }
 
 func importCertificateCommand() *cobra.Command {
-	return &cobra.Command{
+	return cli.Disruptive(&cobra.Command{
 		Use:   "import FILE...",
 		Short: "Install the certificate that the site's CA issued for the cluster CA",
 		Long: `Validate and install the certificate for the cluster's CSR. The files must also
@@ -98,7 +99,8 @@ the current key only replaces the chain that the API sends.`,
 			if err != nil {
 				return err
 			}
-			if err := admin.ImportSiteCertificates(c.Context(), certs); err != nil {
+			plan := cli.Plan{Effects: "This installs the certificate and its chain. If it is for a new key, the CAs are rotated."}
+			if sent, err := confirmAndSend(c, plan, func(ctx context.Context) error { return admin.ImportSiteCertificates(ctx, certs) }); !sent {
 				return err
 			}
 			all, err := admin.Certificates(c.Context())
@@ -108,7 +110,7 @@ the current key only replaces the chain that the API sends.`,
 			printImportResult(c.OutOrStdout(), all)
 			return nil
 		},
-	}
+	})
 }
 
 func printImportResult(out io.Writer, all peer.AllCertificates) {

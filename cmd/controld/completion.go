@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"net/http"
 
 	"github.com/spf13/cobra"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/bundle/signingkeys"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/supply"
 )
 
@@ -47,7 +47,7 @@ func listAPINames(ctx context.Context) ([]string, error) {
 func listSigningKeys(context.Context) ([]signingkeys.Key, error) { return signingkeys.Store{}.List() }
 
 func listApplications(ctx context.Context) ([]applications.Status, error) {
-	return callApplicationsAPI(ctx, http.MethodGet, nil)
+	return hostapi.Call(ctx, admin, applications.StatusRoute, hostapi.None{})
 }
 
 // completeSnapshots offers the snapshots on this host. The shell offers files if none of them matches.

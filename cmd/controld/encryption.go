@@ -85,7 +85,7 @@ func printSecretEncryption(out io.Writer, status peer.SecretEncryption) error {
 }
 
 func encryptionRotateCommand() *cobra.Command {
-	return &cobra.Command{
+	return cli.Disruptive(&cobra.Command{
 		Use:   "rotate",
 		Short: "Replace the key and rewrite all Secrets, without downtime",
 		Long: `Create a new key, and wait until all Secrets and application records are
@@ -98,8 +98,13 @@ Keys in encryptionConfig, and the Secrets that they encrypt, are not changed.`,
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			out := c.OutOrStdout()
-			started, err := admin.RotateEncryptionKey(c.Context())
-			if err != nil {
+			var started bool
+			rotate := func(ctx context.Context) (err error) {
+				started, err = admin.RotateEncryptionKey(ctx)
+				return err
+			}
+			plan := cli.Plan{Effects: "This creates a new encryption key, rewrites all Secrets with it, and then removes the old key."}
+			if sent, err := confirmAndSend(c, plan, rotate); !sent {
 				return err
 			}
 			if !started {
@@ -108,10 +113,10 @@ Keys in encryptionConfig, and the Secrets that they encrypt, are not changed.`,
 			if err := awaitSecretsEncrypted(c.Context(), out); err != nil {
 				return err
 			}
-			_, err = fmt.Fprintln(out, "The old key is removed in about ten minutes; `controld encryption status` lists it until then.")
+			_, err := fmt.Fprintln(out, "The old key is removed in about ten minutes; `controld encryption status` lists it until then.")
 			return err
 		},
-	}
+	})
 }
 
 // awaitSecretsEncrypted prints the progress until the leader has rewritten all Secrets with the current key.
@@ -122,7 +127,7 @@ func awaitSecretsEncrypted(ctx context.Context, out io.Writer) error {
 func awaitRewrite(ctx context.Context, out io.Writer, getStatus func(context.Context) (peer.SecretEncryption, error), interval, stallTimeout time.Duration) error {
 	const hint = "the cluster continues by itself; see `controld encryption status` and `controld status`"
 	pending, lastProgress := 0, time.Now()
-	for {
+	for progress := cli.Watch(out, interval); progress.Next(ctx); {
 		status, err := getStatus(ctx)
 		switch {
 		case err != nil: // this peer may be restarting
@@ -136,18 +141,14 @@ func awaitRewrite(ctx context.Context, out io.Writer, getStatus func(context.Con
 			err = fmt.Errorf("%s left", cli.Plural(status.Pending, "object"))
 			if status.Pending != pending {
 				pending, lastProgress = status.Pending, time.Now()
-				_, _ = fmt.Fprintf(out, "encrypting Secrets: %d left\n", pending)
+				progress.Show(fmt.Sprintf("encrypting Secrets: %d left", pending))
 			}
 		}
 		if time.Since(lastProgress) > stallTimeout {
 			return fmt.Errorf("encrypting Secrets made no progress for %v (%w): %s", stallTimeout, err, hint)
 		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("stopped waiting for Secrets to be encrypted (%w): %s", ctx.Err(), hint)
-		case <-time.After(interval):
-		}
 	}
+	return fmt.Errorf("stopped waiting for Secrets to be encrypted (%w): %s", ctx.Err(), hint)
 }
 
 func printRewriteResult(out io.Writer, status peer.SecretEncryption) error {

@@ -25,7 +25,7 @@ func joinCommand(f *flags) *cobra.Command {
 	var name, advertise, tokenFile string
 	var reset, setClock bool
 	var ignored enroll.IgnoredChecks
-	c := &cobra.Command{
+	c := cli.Disruptive(&cobra.Command{
 		Use:   "join TOKEN@HOST",
 		Short: "Join this host to a cluster as a control-plane peer",
 		Long: "Run the preflight checks, fetch the cluster's CAs, start controld, and wait\n" +
@@ -58,13 +58,16 @@ func joinCommand(f *flags) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			o := enroll.JoinOptions{Config: cfg, ConfigPath: f.config, Line: line, Name: name, Advertise: advertise, IgnoredChecks: ignored, Out: out}
+			if proceed, err := confirmJoin(c, o, reset); !proceed {
+				return err
+			}
 			clockSet, err := joinclock.Offer(c.Context(), line, joinclock.Options{SetClock: setClock, Ask: cli.Prompter(c), Out: out})
 			if err != nil {
 				return err
 			}
 			ctx, cancel := context.WithTimeout(c.Context(), enrollTimeout)
 			defer cancel()
-			o := enroll.JoinOptions{Config: cfg, ConfigPath: f.config, Line: line, Name: name, Advertise: advertise, IgnoredChecks: ignored, Out: out}
 			if reset {
 				if err := enroll.CheckJoin(ctx, o); err != nil {
 					return fmt.Errorf("this host was not reset: %w", err)
@@ -92,7 +95,7 @@ func joinCommand(f *flags) *cobra.Command {
 				return err
 			})
 		},
-	}
+	})
 	c.Flags().StringVar(&name, "name", "", "name of this peer (default: the host name in lower case)")
 	cli.AliasFlag(c, "node-name", "name")
 	c.Flags().StringVar(&advertise, "advertise", "", "address at which other hosts reach this one (default: the source address of the route to HOST)")
@@ -102,6 +105,29 @@ func joinCommand(f *flags) *cobra.Command {
 	addIgnoredChecksFlag(c, &ignored)
 	c.Flags().BoolVar(&reset, "reset", false, "first delete this host's data of its current cluster, like 'controld reset --yes'")
 	return c
+}
+
+// confirmJoin asks only before a reset. A real join runs its checks later, after it has offered to correct the clock.
+func confirmJoin(c *cobra.Command, o enroll.JoinOptions, reset bool) (bool, error) {
+	if !reset && !cli.DryRun(c) {
+		return true, nil
+	}
+	plan := cli.Plan{Effects: "This host joins the cluster as a peer."}
+	if reset {
+		plan.Effects += " First, its data of its current cluster is deleted."
+	}
+	plan.Preview = func(io.Writer) error {
+		if !cli.DryRun(c) {
+			return nil
+		}
+		if reset {
+			return enroll.CheckJoin(c.Context(), o)
+		}
+		host := enroll.InitOptions{Config: o.Config, Name: o.Name, Advertise: o.Advertise, IgnoredChecks: o.IgnoredChecks}
+		report, err := enroll.Preflight(c.Context(), host, o.Line)
+		return errors.Join(err, report.Err())
+	}
+	return cli.Confirm(c, plan)
 }
 
 func tokenCommand() *cobra.Command {
@@ -155,7 +181,7 @@ joins with it. That host can still resume an interrupted join.`,
 			return printJoinCommands(c.Context(), c, roles, peer.TokenRequest{TTL: ttl, SingleUse: singleUse})
 		},
 	})
-	c.AddCommand(tokenGenerateCommand(), tokenListCommand())
+	c.AddCommand(tokenGenerateCommand(), tokenListCommand(), tokenDeleteCommand())
 	c.Flags().StringVar(&role, "role", "", "role of the joining host: peer or node (default: print a join command for each)")
 	c.Flags().BoolVar(&singleUse, "single-use", false, "let only one host join with the token (needs --role peer and a hardened cluster)")
 	c.Flags().DurationVar(&ttl, "ttl", 24*time.Hour, "how long the token is valid")

@@ -47,7 +47,7 @@ and those nodes arm their leases when the reported cause is fixed.`,
 	}
 	c.Flags().StringVar(&request.MaxFenced, "max-fenced", "", "number or percentage of nodes that may be fenced at once (default: unchanged, initially 49%)")
 	c.Flags().StringVar(&request.LeaseTime, "lease-time", "", "how long a disconnected node keeps running its pods, from 6s to 300s (default: unchanged, initially 40s)")
-	return withFencingChange(c, &request)
+	return withFencingChange(c, &request, "With fencing, a node that is cut off for longer than the lease time loses its pods.")
 }
 
 func fencingDisableCommand() *cobra.Command {
@@ -58,16 +58,17 @@ func fencingDisableCommand() *cobra.Command {
 pods are not restarted. A fenced node stays fenced until it has returned and
 cleaned up. The exit code is 2 if some nodes have not released their leases.`,
 		Example: "  controld fencing disable",
-	}, &peer.FencingRequest{})
+	}, &peer.FencingRequest{}, "Without fencing, the StatefulSet pods of a failed host are not replaced automatically.")
 }
 
 // withFencingChange makes a command send the request and wait for the nodes.
-func withFencingChange(c *cobra.Command, request *peer.FencingRequest) *cobra.Command {
-	timeout := c.Flags().Duration("timeout", 2*time.Minute, "how long to wait for the nodes; 0 does not wait")
+func withFencingChange(c *cobra.Command, request *peer.FencingRequest, effects string) *cobra.Command {
+	timeout := c.Flags().Duration("wait", 2*time.Minute, "how long to wait for the nodes; 0 does not wait")
+	cli.AliasFlag(c, "timeout", "wait")
 	c.Args = cobra.NoArgs
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if *timeout < 0 {
-			return fmt.Errorf("--timeout %v is negative: use a duration such as 2m, or 0", *timeout)
+			return fmt.Errorf("--wait %v is negative: use a duration such as 2m, or 0", *timeout)
 		}
 		if c.Flags().Changed("max-fenced") && request.MaxFenced == "" {
 			return errors.New("--max-fenced is empty: use a number of nodes or a percentage")
@@ -75,7 +76,8 @@ func withFencingChange(c *cobra.Command, request *peer.FencingRequest) *cobra.Co
 		if c.Flags().Changed("lease-time") && request.LeaseTime == "" {
 			return errors.New("--lease-time is empty: use a duration such as 40s")
 		}
-		if err := admin.SetFencing(c.Context(), *request); err != nil {
+		plan := cli.Plan{Effects: effects}
+		if sent, err := confirmAndSend(c, plan, func(ctx context.Context) error { return admin.SetFencing(ctx, *request) }); !sent {
 			return err
 		}
 		if request.Enabled {
@@ -88,7 +90,7 @@ func withFencingChange(c *cobra.Command, request *peer.FencingRequest) *cobra.Co
 		_, _ = fmt.Fprintln(c.OutOrStdout(), "The setting is stored. Waiting for the nodes.")
 		return awaitFencing(c.Context(), c.OutOrStdout(), admin.Fencing, request.Enabled, *timeout)
 	}
-	return c
+	return cli.Disruptive(c)
 }
 
 // warnAboutFewVoters warns if the failure of one peer would end the quorum. It is silent if it cannot read the status.
@@ -111,10 +113,10 @@ func warnAboutFewVoters(ctx context.Context, out io.Writer, getStatus func(conte
 // awaitFencing waits until the Ready nodes have applied the setting, and reports all nodes that have not.
 func awaitFencing(ctx context.Context, out io.Writer, getStatus func(context.Context) (peer.FencingStatus, error), enabled bool, timeout time.Duration) error {
 	const hint = "the cluster continues by itself; see `controld fencing status`"
-	for deadline := time.Now().Add(timeout); ; {
+	for progress := cli.Watch(out, 500*time.Millisecond); progress.Next(ctx); {
 		status, err := getStatus(ctx)
 		pending, wait := pendingFencingNodes(status)
-		expired := !time.Now().Before(deadline)
+		expired := progress.Elapsed() >= timeout
 		switch {
 		case err != nil && expired:
 			return fmt.Errorf("cannot read the fencing status (%w): %s", err, hint)
@@ -126,13 +128,11 @@ func awaitFencing(ctx context.Context, out io.Writer, getStatus func(context.Con
 				return err
 			}
 			return cli.Exit(cli.ExitDegraded, errors.Join(pending...))
-		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("stopped waiting for the nodes (%w): %s", ctx.Err(), hint)
-		case <-time.After(500 * time.Millisecond):
+		case len(pending) > 0:
+			progress.Show("waiting for " + cli.Plural(len(pending), "node"))
 		}
 	}
+	return fmt.Errorf("stopped waiting for the nodes (%w): %s", ctx.Err(), hint)
 }
 
 // pendingFencingNodes returns an error for each node that has not applied the setting, and whether waiting can help.

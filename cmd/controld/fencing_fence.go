@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"slices"
 	"time"
 
@@ -13,7 +14,7 @@ import (
 )
 
 func fencingFenceCommand() *cobra.Command {
-	c := &cobra.Command{
+	c := cli.Disruptive(&cobra.Command{
 		Use:   "fence NODE",
 		Short: "Replace the pods of a broken node that still renews its lease",
 		Long: `Cordon a node and revoke its lease, for example after its disk or its storage
@@ -27,18 +28,19 @@ lease was revoked, but the node is not fenced when the command ends.`,
 		Example:           "  controld fencing fence worker-3 --yes",
 		ValidArgsFunction: cli.Positional(completeNodes),
 		Args:              cobra.ExactArgs(1),
-	}
-	yes := c.Flags().Bool("yes", false, "confirm that the node's pods are killed")
-	timeout := c.Flags().Duration("timeout", 7*time.Minute, "how long to wait until the node is fenced; 0 does not wait")
+	})
+	timeout := c.Flags().Duration("wait", 7*time.Minute, "how long to wait until the node is fenced; 0 does not wait")
+	cli.AliasFlag(c, "timeout", "wait")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		node := args[0]
 		if *timeout < 0 {
-			return fmt.Errorf("--timeout %v is negative: use a duration such as 2m, or 0", *timeout)
+			return fmt.Errorf("--wait %v is negative: use a duration such as 2m, or 0", *timeout)
 		}
-		if !*yes {
-			return fmt.Errorf("nothing was changed: this kills the pods of node %s; check `controld whatif node %[1]s`, and add --yes", node)
+		plan := cli.Plan{
+			Effects:    "This cordons node " + node + " and kills its pods, which lose their unwritten data.",
+			Unattended: cli.Refuse(fmt.Sprintf("nothing was changed: this kills the pods of node %s; check `controld whatif node %[1]s`, and add --yes", node)),
 		}
-		if err := admin.FenceNode(c.Context(), node); err != nil {
+		if sent, err := confirmAndSend(c, plan, func(ctx context.Context) error { return admin.FenceNode(ctx, node) }); !sent {
 			return err
 		}
 		_, err := fmt.Fprintf(c.OutOrStdout(), "Node %s is cordoned and its lease is revoked. Run `kubectl uncordon %[1]s` when it is repaired.\n", node)
@@ -46,7 +48,7 @@ lease was revoked, but the node is not fenced when the command ends.`,
 			return err
 		}
 		_, _ = fmt.Fprintln(c.OutOrStdout(), "Waiting for the lease to expire.")
-		if err := awaitFenced(c.Context(), admin.Fencing, node, *timeout); err != nil {
+		if err := awaitFenced(c.Context(), c.OutOrStdout(), admin.Fencing, node, *timeout); err != nil {
 			return cli.Exit(cli.ExitDegraded, err)
 		}
 		_, err = fmt.Fprintf(c.OutOrStdout(), "Node %s is fenced, and its pods are being replaced.\n", node)
@@ -56,9 +58,10 @@ lease was revoked, but the node is not fenced when the command ends.`,
 }
 
 // awaitFenced waits for the proof that a revoked lease has expired.
-func awaitFenced(ctx context.Context, getStatus func(context.Context) (peer.FencingStatus, error), node string, timeout time.Duration) error {
-	for deadline := time.Now().Add(timeout); ; time.Sleep(500 * time.Millisecond) {
-		status, err := getStatus(ctx)
+func awaitFenced(ctx context.Context, out io.Writer, getStatus func(context.Context) (peer.FencingStatus, error), node string, timeout time.Duration) (err error) {
+	for progress := cli.Watch(out, 500*time.Millisecond); progress.Next(ctx); {
+		var status peer.FencingStatus
+		status, err = getStatus(ctx)
 		switch i := slices.IndexFunc(status.Nodes, func(n peer.FencingNode) bool { return n.Name == node }); {
 		case err != nil: // This peer may be restarting.
 		case i < 0:
@@ -70,8 +73,10 @@ func awaitFenced(ctx context.Context, getStatus func(context.Context) (peer.Fenc
 		default:
 			return fmt.Errorf("node %s has taken a new lease: check that it is still cordoned and that all peers are upgraded", node)
 		}
-		if ctx.Err() != nil || !time.Now().Before(deadline) {
-			return fmt.Errorf("%w; the cluster continues by itself: see `controld fencing status`", err)
+		if progress.Elapsed() >= timeout {
+			break
 		}
+		progress.ShowDetail(err.Error())
 	}
+	return fmt.Errorf("%w; the cluster continues by itself: see `controld fencing status`", err)
 }

@@ -81,7 +81,7 @@ func TestAwaitFenced_SucceedsOnlyWithTheProof(t *testing.T) {
 	for final, wantError := range map[peer.FencingState]bool{peer.FencingFenced: false, peer.FencingUnproven: true, peer.FencingArmed: true} {
 		synctest.Test(t, func(t *testing.T) {
 			start := time.Now()
-			err := awaitFenced(t.Context(), func(context.Context) (peer.FencingStatus, error) {
+			err := awaitFenced(t.Context(), io.Discard, func(context.Context) (peer.FencingStatus, error) {
 				state := final
 				if time.Since(start) < 10*time.Second {
 					state = peer.FencingRevoked

@@ -2,16 +2,17 @@ package main
 
 import (
 	"context"
+	"io"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/enroll"
 )
 
 func followCommand(f *flags) *cobra.Command {
-	var yes bool
 	var cluster string
-	c := &cobra.Command{
+	c := cli.Disruptive(&cobra.Command{
 		Use:   "follow",
 		Short: "Resolve a split brain by joining the other cluster",
 		Long: "Resolve a split brain, in which two copies of a cluster are running. This can\n" +
@@ -28,12 +29,12 @@ func followCommand(f *flags) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			ctx, cancel := context.WithTimeout(c.Context(), enrollTimeout)
-			defer cancel()
-			return enroll.Follow(ctx, enroll.FollowOptions{Config: cfg, ClusterID: cluster, Yes: yes, Out: c.OutOrStdout()})
+			_, err = confirmAndEnroll(c, func(ctx context.Context, out io.Writer, confirmed, dryRun bool) error {
+				return enroll.Follow(ctx, enroll.FollowOptions{Config: cfg, ClusterID: cluster, Yes: confirmed, DryRun: dryRun, Out: out})
+			})
+			return err
 		},
-	}
+	})
 	c.Flags().StringVar(&cluster, "cluster", "", "ID of the cluster to join, if there is more than one")
-	c.Flags().BoolVar(&yes, "yes", false, "confirm that this peer leaves its current cluster")
 	return c
 }

@@ -17,7 +17,7 @@ import (
 func hardenCommand() *cobra.Command {
 	var q peer.HardenRequest
 	var wait time.Duration
-	c := &cobra.Command{
+	c := cli.Disruptive(&cobra.Command{
 		Use:   "harden",
 		Short: "Apply a security profile to the running cluster",
 		Long: `Change the cluster's security settings. Without flags, the command gives a
@@ -48,27 +48,36 @@ except by restoring an earlier snapshot.`,
 			}
 			return runHarden(c, q, wait)
 		},
-	}
+	})
 	c.Flags().StringVar((*string)(&q.Profile), "profile", "", "security profile: standard or cis")
 	c.Flags().StringVar(&q.TLSMinVersion, "tls-min-version", "", "minimum TLS version on all ports: 1.2 or 1.3")
 	c.Flags().StringVar(&q.PodEncryption, "pod-encryption", "", "encryption of pod traffic between nodes: wireguard or none")
 	completeSecurityFlags(c)
-	c.Flags().BoolVar(&q.DryRun, "dry-run", false, "show the changes and affected workloads, and change nothing")
 	c.Flags().DurationVar(&wait, "wait", 15*time.Minute, "how long to wait for the change to complete")
 	cli.AddOutputFlag(c)
 	return c
 }
 
-func runHarden(c *cobra.Command, q peer.HardenRequest, wait time.Duration) error {
+// previewHarden fails for blockers only in a dry run, because they do not keep the operator from watching a rollout.
+func previewHarden(c *cobra.Command, q peer.HardenRequest) error {
+	q.DryRun = true
 	result, err := admin.Harden(c.Context(), q)
 	if err != nil {
 		return err
 	}
-	if q.DryRun {
-		err := cli.Print(c, result, func(w io.Writer) error { return printHardenPreview(w, result) })
-		if err == nil && len(result.Blockers) > 0 {
-			err = errors.New("the cluster is not ready for this change: resolve the listed blockers")
-		}
+	err = cli.PrintPreview(c, result, func(w io.Writer) error { return printHardenPreview(w, result) })
+	if err == nil && len(result.Blockers) > 0 && cli.DryRun(c) {
+		err = errors.New("the cluster is not ready for this change: resolve the listed blockers")
+	}
+	return err
+}
+
+func runHarden(c *cobra.Command, q peer.HardenRequest, wait time.Duration) error {
+	if proceed, err := cli.Confirm(c, cli.Plan{Preview: func(io.Writer) error { return previewHarden(c, q) }}); !proceed {
+		return err
+	}
+	result, err := admin.Harden(c.Context(), q)
+	if err != nil {
 		return err
 	}
 	progress := cli.ProgressWriter(c)
@@ -101,7 +110,7 @@ func runHarden(c *cobra.Command, q peer.HardenRequest, wait time.Duration) error
 // local peer restarts meanwhile.
 func awaitSecurityRollout(ctx context.Context, status func(context.Context) (peer.SecurityStatus, error), want security.Settings, out io.Writer) (peer.SecurityStatus, error) {
 	pending := "this peer"
-	for {
+	for progress := cli.Watch(out, time.Second); progress.Next(ctx); {
 		s, err := status(ctx)
 		switch {
 		case err != nil:
@@ -109,14 +118,10 @@ func awaitSecurityRollout(ctx context.Context, status func(context.Context) (pee
 			return s, fmt.Errorf("another command has changed the settings to: %s", s.Settings)
 		case len(s.Pending) == 0:
 			return s, nil
-		case summarizeHosts(s.Pending) != pending:
+		default:
 			pending = summarizeHosts(s.Pending)
-			fmt.Fprintf(out, "waiting for %s\n", pending)
-		}
-		select {
-		case <-ctx.Done():
-			return s, fmt.Errorf("the settings are stored, but not yet applied on %s: the rollout continues; see `controld status`, and run this command again to wait for it", pending)
-		case <-time.After(time.Second):
+			progress.Show("waiting for " + pending)
 		}
 	}
+	return peer.SecurityStatus{}, fmt.Errorf("the settings are stored, but not yet applied on %s: the rollout continues; see `controld status`, and run this command again to wait for it", pending)
 }

@@ -66,7 +66,7 @@ func printHardenPreview(w io.Writer, r peer.HardenResult) error {
 	for _, a := range r.Affected {
 		fmt.Fprintf(t, "%s\t%s\t%s/%s\t%s\n", a.Control, a.Namespace, a.Kind, a.Name, a.Effect)
 	}
-	fmt.Fprint(t, "\nThis was a dry run. Nothing was changed.\n")
+	fmt.Fprintln(t)
 	return t.Flush()
 }
 

@@ -1,20 +1,22 @@
 package main
 
 import (
+	"context"
 	"fmt"
-	"net/http"
 	"os"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/kubeconfig"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/auth/admincredential"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 func revokeAdminCommand(f *flags) *cobra.Command {
-	return &cobra.Command{
+	return cli.Disruptive(&cobra.Command{
 		Use:   "revoke-admin",
 		Short: "Revoke all admin kubeconfigs and issue a new one",
 		Long: `Revoke every admin kubeconfig of a hardened cluster, including all copies, and
@@ -35,7 +37,11 @@ before the cluster was hardened. To invalidate those, rotate and retire the CAs.
 			if err != nil {
 				return err
 			}
-			if err := admin.Call(c.Context(), http.MethodPost, admincredential.RevokePath, nil, nil); err != nil {
+			revoke := func(ctx context.Context) error {
+				return hostapi.Do(ctx, admin, admincredential.RevokeRoute, hostapi.None{})
+			}
+			plan := cli.Plan{Effects: "Every copy of the admin kubeconfig stops working, and the peers get new ones."}
+			if sent, err := confirmAndSend(c, plan, revoke); !sent {
 				return err
 			}
 			if _, err = os.Stat(peer.AdminKubeconfig); err == nil {
@@ -49,5 +55,5 @@ before the cluster was hardened. To invalidate those, rotate and retire the CAs.
 			_, err = fmt.Fprintf(c.OutOrStdout(), "The admin kubeconfigs are revoked. %s has a new certificate.\nCertificates in the group system:masters remain valid.\n", peer.AdminKubeconfig)
 			return err
 		},
-	}
+	})
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"time"
@@ -37,7 +36,7 @@ func memberCommand() *cobra.Command {
 			return cli.Print(c, st.Peers, func(w io.Writer) error { return printPeers(w, st.Peers) })
 		},
 	})
-	c.AddCommand(list, &cobra.Command{
+	c.AddCommand(list, cli.Disruptive(&cobra.Command{
 		Use:   "remove NAME|ID",
 		Short: "Remove a peer permanently",
 		Long: "Remove a peer from the cluster permanently. Run this command on a remaining\n" +
@@ -46,19 +45,23 @@ func memberCommand() *cobra.Command {
 		ValidArgsFunction: cli.Positional(completePeers),
 		Args:              cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			if err := admin.RemovePeer(c.Context(), args[0]); err != nil {
+			plan := cli.Plan{Effects: "This removes the peer " + args[0] + " permanently. Its host must be reset before it can join again."}
+			if sent, err := confirmAndSend(c, plan, func(ctx context.Context) error { return admin.RemovePeer(ctx, args[0]) }); !sent {
 				return err
 			}
 			_, err := fmt.Fprintf(c.OutOrStdout(), "%s is removed; run `controld reset --yes` on that host to delete its data\n", args[0])
 			return err
 		},
-	}, replaceCommand(), &cobra.Command{
+	}), replaceCommand(), cli.Disruptive(&cobra.Command{
 		Use:     "step-down",
 		Short:   "Transfer leadership to another peer",
 		Example: "  controld member step-down",
 		Args:    cobra.NoArgs,
-		RunE:    func(c *cobra.Command, _ []string) error { return admin.StepDown(c.Context()) },
-	})
+		RunE: func(c *cobra.Command, _ []string) error {
+			_, err := confirmAndSend(c, cli.Plan{Effects: "Another peer becomes the leader, and writes pause briefly."}, admin.StepDown)
+			return err
+		},
+	}))
 	return c
 }
 
@@ -87,7 +90,7 @@ func printPeers(w io.Writer, peers []peer.PeerStatus) error {
 func replaceCommand() *cobra.Command {
 	var with string
 	var wait time.Duration
-	c := &cobra.Command{
+	c := cli.Disruptive(&cobra.Command{
 		Use:   "replace OLD --with NEW",
 		Short: "Replace one peer with another",
 		Long: `Wait until the peer NEW has joined, caught up and become a voting member, and
@@ -99,11 +102,18 @@ If the command is interrupted, run it again to resume.`,
 		ValidArgsFunction: cli.Positional(completePeers),
 		Args:              cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
+			plan := cli.Plan{
+				Effects: fmt.Sprintf("This waits until %s is a voting peer, and then removes %s permanently.", with, args[0]),
+				Preview: func(io.Writer) error { return enroll.CheckReplace(c.Context(), admin, args[0], with) },
+			}
+			if proceed, err := cli.Confirm(c, plan); !proceed {
+				return err
+			}
 			ctx, cancel := context.WithTimeout(c.Context(), wait)
 			defer cancel()
 			return enroll.Replace(ctx, admin, args[0], with, c.OutOrStdout())
 		},
-	}
+	})
 	c.Flags().StringVar(&with, "with", "", "name or ID of the new peer")
 	cli.CompleteFlag(c, "with", completePeers)
 	c.Flags().DurationVar(&wait, "wait", 15*time.Minute, "how long to wait for the new peer")
@@ -114,8 +124,7 @@ If the command is interrupted, run it again to resume.`,
 }
 
 func resetCommand(f *flags) *cobra.Command {
-	var yes bool
-	c := &cobra.Command{
+	c := cli.Disruptive(&cobra.Command{
 		Use:   "reset",
 		Short: "Stop controld and delete this host's cluster data",
 		Long: "Stop controld and delete this host's copy of the cluster's data and\n" +
@@ -126,11 +135,16 @@ func resetCommand(f *flags) *cobra.Command {
 		Example: "  controld reset --yes",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			if !yes {
-				return errors.New("this deletes the cluster's data on this host: run it with --yes")
-			}
 			cfg, err := f.load()
 			if err != nil {
+				return err
+			}
+			plan := cli.Plan{
+				Effects:    "This stops controld, and deletes the admin kubeconfig and the cluster's data and certificates in " + cfg.StateDir + ".",
+				Preview:    func(io.Writer) error { return enroll.CheckReset() },
+				Unattended: cli.Refuse("this deletes the cluster's data on this host: run it with --yes"),
+			}
+			if proceed, err := cli.Confirm(c, plan); !proceed {
 				return err
 			}
 			if err := enroll.Reset(c.Context(), cfg, c.OutOrStdout()); err != nil {
@@ -138,7 +152,6 @@ func resetCommand(f *flags) *cobra.Command {
 			}
 			return upkeep.RemovePeerPassword()
 		},
-	}
-	c.Flags().BoolVar(&yes, "yes", false, "confirm that the cluster's data on this host is deleted")
+	})
 	return c
 }

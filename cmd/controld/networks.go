@@ -48,10 +48,12 @@ func printNetworks(w io.Writer, s peer.NetworksStatus) error {
 	return t.Flush()
 }
 
+const networkChangeEffects = "The peers restart one at a time, and every noded restarts. The change cannot be undone."
+
 func addFamilyCommand() *cobra.Command {
 	var pods, services string
 	var wait time.Duration
-	c := &cobra.Command{
+	c := cli.Disruptive(&cobra.Command{
 		Use:   "add ipv6|ipv4",
 		Short: "Convert the cluster to dual-stack",
 		Long: `Add the second IP family to a running single-stack cluster. The peers restart
@@ -72,7 +74,8 @@ the progress.`,
 			if q.Ranges, err = networks.Parse(pods, services); err != nil {
 				return err
 			}
-			if err := admin.AddFamily(c.Context(), q); err != nil {
+			plan := cli.Plan{Effects: fmt.Sprintf("This adds %s to the cluster. %s", q.Family, networkChangeEffects)}
+			if sent, err := confirmAndSend(c, plan, func(ctx context.Context) error { return admin.AddFamily(ctx, q) }); !sent {
 				return err
 			}
 			ctx, cancel := context.WithTimeout(c.Context(), wait)
@@ -84,7 +87,7 @@ the progress.`,
 			fmt.Fprintf(c.OutOrStdout(), "The cluster has %s now. Pods get an address in it when they next start, and Services according to their ipFamilyPolicy.\n\n", q.Family)
 			return printNetworks(c.OutOrStdout(), s)
 		},
-	}
+	})
 	c.Flags().StringVar(&pods, "cluster-cidr", "", "pod CIDR of the new IP family "+defaultCIDRHelp(dualStackDefaults.Pods))
 	c.Flags().StringVar(&services, "service-cidr", "", "Service CIDR of the new IP family "+defaultCIDRHelp(dualStackDefaults.Services))
 	c.Flags().DurationVar(&wait, "wait", 10*time.Minute, "how long to wait for peers and nodes")
@@ -93,7 +96,7 @@ the progress.`,
 
 func expandPodNetworkCommand() *cobra.Command {
 	var wait time.Duration
-	c := &cobra.Command{
+	c := cli.Disruptive(&cobra.Command{
 		Use:   "expand CIDR",
 		Short: "Expand the pod network to make room for more nodes",
 		Long: `Replace the pod network with a larger CIDR that contains it. Each node needs a
@@ -111,7 +114,8 @@ progress.`,
 			if err != nil {
 				return err
 			}
-			if err := admin.ExpandPodNetwork(c.Context(), peer.ExpandRequest{Pods: pods}); err != nil {
+			plan := cli.Plan{Effects: fmt.Sprintf("This expands the pod network to %s. %s", pods, networkChangeEffects)}
+			if sent, err := confirmAndSend(c, plan, func(ctx context.Context) error { return admin.ExpandPodNetwork(ctx, peer.ExpandRequest{Pods: pods}) }); !sent {
 				return err
 			}
 			ctx, cancel := context.WithTimeout(c.Context(), wait)
@@ -123,7 +127,7 @@ progress.`,
 			fmt.Fprintf(c.OutOrStdout(), "The pod network is %s, which has room for %d nodes.\n", s.Networks.Pods, s.Networks.NodeCapacity())
 			return nil
 		},
-	}
+	})
 	c.Flags().DurationVar(&wait, "wait", 10*time.Minute, "how long to wait for the peers, and for nodes without a pod CIDR")
 	return c
 }
@@ -136,19 +140,15 @@ func defaultCIDRHelp(r networks.Ranges) string { return fmt.Sprintf("(default %s
 // tolerates errors, because the local peer restarts meanwhile.
 func awaitNetworks(ctx context.Context, admin *peer.Admin, out io.Writer, change string) (peer.NetworksStatus, error) {
 	pending := "this peer"
-	for {
+	for progress := cli.Watch(out, time.Second); progress.Next(ctx); {
 		s, err := admin.Networks(ctx)
 		if err == nil && len(s.Waiting) == 0 {
 			return s, nil
 		}
-		if err == nil && s.Waiting[0] != pending {
+		if err == nil {
 			pending = s.Waiting[0]
-			fmt.Fprintf(out, "waiting for %s\n", pending)
-		}
-		select {
-		case <-ctx.Done():
-			return s, fmt.Errorf("%s, but %s does not use it yet: the rollout continues as long as all peers are running; see `controld status`, `controld networks`, and the journal of a waiting peer", change, pending)
-		case <-time.After(time.Second):
+			progress.Show("waiting for " + pending)
 		}
 	}
+	return peer.NetworksStatus{}, fmt.Errorf("%s, but %s does not use it yet: the rollout continues as long as all peers are running; see `controld status`, `controld networks`, and the journal of a waiting peer", change, pending)
 }

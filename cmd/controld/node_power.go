@@ -69,8 +69,8 @@ func powerSwitchCommand(action, short, long string) *cobra.Command {
 				return errors.New("--wait must not be negative")
 			}
 			request.Node = args[0]
-			submitted, err := admin.RequestPower(c.Context(), request)
-			if err != nil {
+			submitted, sent, err := submitPowerRequest(c, request)
+			if !sent {
 				return err
 			}
 			if _, err := fmt.Fprintf(c.OutOrStdout(), "%s: power %s requested\n", request.Node, action); err != nil || wait == 0 {
@@ -85,17 +85,38 @@ func powerSwitchCommand(action, short, long string) *cobra.Command {
 	}
 	c.Flags().StringVar(&request.Reason, "reason", "", "note to record with the request")
 	c.Flags().DurationVar(&wait, "wait", 20*time.Minute, "how long to wait for the result; 0 returns at once")
-	if action != "on" {
-		c.Flags().BoolVar(&request.Hard, "hard", false, "cut the power without a shutdown")
-		c.Flags().BoolVar(&request.Force, "force", false, "proceed even if the node has workloads")
+	if action == "on" {
+		return cli.Changing(c)
 	}
-	return c
+	c.Flags().BoolVar(&request.Hard, "hard", false, "cut the power without a shutdown")
+	c.Flags().BoolVar(&request.Force, "force", false, "proceed even if the node has workloads")
+	return cli.Disruptive(c)
+}
+
+func submitPowerRequest(c *cobra.Command, request peer.PowerRequest) (submitted peer.PowerProgress, sent bool, err error) {
+	submit := func(ctx context.Context) (err error) {
+		submitted, err = admin.RequestPower(ctx, request)
+		return err
+	}
+	if request.Action == "on" {
+		err = submit(c.Context())
+		return submitted, err == nil, err
+	}
+	plan := cli.Plan{Effects: "This shuts " + request.Node + " down."}
+	if request.Hard {
+		plan.Effects = "This cuts the power of " + request.Node + " without a shutdown."
+	}
+	if request.Action == "cycle" {
+		plan.Effects += " The host is then switched on again."
+	}
+	sent, err = confirmAndSend(c, plan, submit)
+	return submitted, sent, err
 }
 
 // awaitPowerRequest prints the progress of a request until it ends. It outlasts read errors, because switching off the
 // leader causes an election.
 func awaitPowerRequest(ctx context.Context, out io.Writer, node, id string, read func() (peer.PowerStatus, error)) error {
-	for printed := ""; ; {
+	for progress := cli.Watch(out, 500*time.Millisecond); progress.Next(ctx); {
 		var line string
 		status, err := read()
 		switch request := status.Request; {
@@ -115,16 +136,11 @@ func awaitPowerRequest(ctx context.Context, out io.Writer, node, id string, read
 			phases := map[machine.Phase]string{machine.PoweringOff: "powering off", machine.PoweringOn: "powering on"}
 			line = cmp.Or(request.Message, phases[machine.Phase(request.Phase)])
 		}
-		if line != "" && line != printed && ctx.Err() == nil {
-			_, _ = fmt.Fprintf(out, "%s: %s\n", node, line)
-			printed = line
-		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("stopped waiting, but the request was not canceled: see `controld node power status %s`", node)
-		case <-time.After(500 * time.Millisecond):
+		if line != "" && ctx.Err() == nil {
+			progress.Show(node + ": " + line)
 		}
 	}
+	return fmt.Errorf("stopped waiting, but the request was not canceled: see `controld node power status %s`", node)
 }
 
 func powerStatusCommand() *cobra.Command {

@@ -17,8 +17,8 @@ import (
 
 func poweroffCommand() *cobra.Command {
 	var request peer.PoweroffRequest
-	var yes, cancel bool
-	c := &cobra.Command{
+	var cancel bool
+	c := cli.Disruptive(&cobra.Command{
 		Use:   "poweroff",
 		Short: "Power off every host of the site, in order",
 		Long: `Stop the applications, then the databases, then the storage and system pods.
@@ -36,42 +36,55 @@ The exit code is 2 if a host may stay on, or if a phase failed on a host.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if cancel {
-				return cancelPoweroff(c.Context(), c.OutOrStdout(), admin)
+				return cancelPoweroff(c)
 			}
 			if _, err := sitepower.NewSchedule(request.Deadline); err != nil {
 				return err
 			}
-			if !yes && !request.DryRun {
-				return errors.New("this powers off every host of the cluster: see the plan with --dry-run, and confirm with --yes")
+			plan := cli.Plan{
+				Preview:    func(io.Writer) error { return previewPoweroff(c, request) },
+				Unattended: cli.Refuse("this powers off every host of the cluster: see the plan with --dry-run, and confirm with --yes"),
 			}
-			return runPoweroff(c.Context(), c.OutOrStdout(), admin, request)
+			if proceed, err := cli.Confirm(c, plan); !proceed {
+				return err
+			}
+			return runPoweroff(c, request)
 		},
-	}
+	})
 	c.Flags().DurationVar(&request.Deadline, "deadline", 5*time.Minute, "time until all hosts must be off, from 30s to 2h")
-	c.Flags().BoolVar(&request.DryRun, "dry-run", false, "print the plan and change nothing")
-	c.Flags().BoolVar(&yes, "yes", false, "confirm that every host is powered off")
+	cli.AddOutputFlag(c)
 	c.Flags().BoolVar(&cancel, "cancel", false, "cancel a power-off, or stop waiting for hosts after one")
 	c.MarkFlagsMutuallyExclusive("cancel", "dry-run")
 	c.MarkFlagsMutuallyExclusive("cancel", "deadline")
 	return c
 }
 
-func runPoweroff(ctx context.Context, out io.Writer, admin *peer.Admin, request peer.PoweroffRequest) error {
-	ctx, cancel := context.WithTimeout(ctx, request.Deadline)
-	defer cancel()
+func requestPoweroff(ctx context.Context, request peer.PoweroffRequest) (peer.PoweroffPlan, error) {
 	// If controld hangs, a UPS daemon needs the rest of the time for its fallback.
-	starting, cancelStart := context.WithTimeout(ctx, request.Deadline/2)
-	defer cancelStart()
-	plan, err := admin.Poweroff(starting, request)
+	ctx, cancel := context.WithTimeout(ctx, request.Deadline/2)
+	defer cancel()
+	return admin.Poweroff(ctx, request)
+}
+
+func previewPoweroff(c *cobra.Command, request peer.PoweroffRequest) error {
+	request.DryRun = true
+	plan, err := requestPoweroff(c.Context(), request)
 	if err != nil {
 		return err
 	}
-	printPoweroffPlan(out, plan)
-	if request.DryRun {
-		_, err := fmt.Fprintln(out, "This was a dry run. Nothing was changed.")
+	return cli.PrintPreview(c, plan, func(w io.Writer) error { printPoweroffPlan(w, plan); return nil })
+}
+
+func runPoweroff(c *cobra.Command, request peer.PoweroffRequest) error {
+	ctx, cancel := context.WithTimeout(c.Context(), request.Deadline)
+	defer cancel()
+	plan, err := requestPoweroff(ctx, request)
+	if err != nil {
 		return err
 	}
-	return followPoweroff(ctx, out, admin.PoweroffProgress)
+	out := cli.ProgressWriter(c)
+	printPoweroffPlan(out, plan)
+	return errors.Join(cli.Print(c, plan, nil), followPoweroff(ctx, out, admin.PoweroffProgress))
 }
 
 func printPoweroffPlan(out io.Writer, plan peer.PoweroffPlan) {
@@ -88,27 +101,26 @@ func printPoweroffPlan(out io.Writer, plan peer.PoweroffPlan) {
 
 // followPoweroff prints the phases until the last one. It outlasts a restart of controld.
 func followPoweroff(ctx context.Context, out io.Writer, read func(context.Context) (peer.PoweroffProgress, error)) error {
-	began, printed := time.Now(), 0
-	for {
+	printed := 0
+	for watcher := cli.Watch(out, 200*time.Millisecond); watcher.Next(ctx); {
 		progress, err := read(ctx)
 		if err == nil && len(progress.Phases) == 0 {
 			return errors.New("the power-off was cancelled")
 		}
 		for ; printed < len(progress.Phases); printed++ {
-			fmt.Fprintf(out, "%-6v starting the %s phase\n", time.Since(began).Round(time.Second), progress.Phases[printed])
+			watcher.Show("starting the " + progress.Phases[printed] + " phase")
 		}
 		if progress.Done {
 			fmt.Fprintln(out, "The peers are powering off now.")
 			return reportPoweroffProblems(out, progress.Problems)
 		}
-		if !sitepower.Sleep(ctx, 200*time.Millisecond) {
-			return errors.New("stopped waiting, but the power-off continues: to cancel it, run `controld poweroff --cancel`")
-		}
 	}
+	return errors.New("stopped waiting, but the power-off continues: to cancel it, run `controld poweroff --cancel`")
 }
 
-func cancelPoweroff(ctx context.Context, out io.Writer, admin *peer.Admin) error {
-	result, err := admin.CancelPoweroff(ctx)
+func cancelPoweroff(c *cobra.Command) error {
+	out := cli.ProgressWriter(c)
+	result, err := admin.CancelPoweroff(c.Context())
 	if err != nil {
 		return err
 	}
@@ -117,7 +129,7 @@ func cancelPoweroff(ctx context.Context, out io.Writer, admin *peer.Admin) error
 	} else {
 		fmt.Fprintln(out, "No power-off is in progress on this peer. The cancellation was sent to the other hosts.")
 	}
-	return reportPoweroffProblems(out, result.Problems)
+	return errors.Join(cli.Print(c, result, nil), reportPoweroffProblems(out, result.Problems))
 }
 
 func reportPoweroffProblems(out io.Writer, problems []string) error {

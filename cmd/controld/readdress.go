@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -17,6 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/readdress/addressmap"
 )
 
@@ -24,13 +24,13 @@ import (
 const restartWait = 30 * time.Second
 
 type readdressOptions struct {
-	dryRun, cancel bool
-	wait           time.Duration
+	cancel bool
+	wait   time.Duration
 }
 
 func readdressCommand() *cobra.Command {
 	var o readdressOptions
-	c := &cobra.Command{
+	c := cli.Disruptive(&cobra.Command{
 		Use:   "readdress [OLD=NEW...]",
 		Short: "Change the IP addresses of a peer or of the whole site",
 		Long: `Move peers, nodes, the virtual IP and load balancers to new IP addresses. OLD
@@ -49,13 +49,12 @@ command shows the progress, and the objects that you must change yourself.`,
 		ValidArgsFunction: cli.Values(),
 		Args:              cobra.ArbitraryArgs,
 		RunE: func(c *cobra.Command, mapping []string) error {
-			if err := o.validate(mapping); err != nil {
+			if err := o.validate(mapping, cli.DryRun(c)); err != nil {
 				return err
 			}
 			return o.run(c, mapping)
 		},
-	}
-	c.Flags().BoolVar(&o.dryRun, "dry-run", false, "check the mapping and show the changes, but change nothing")
+	})
 	c.Flags().BoolVar(&o.cancel, "cancel", false, "cancel the last change, also if some hosts have moved")
 	c.Flags().DurationVar(&o.wait, "wait", 5*time.Minute, "how long to wait for the change to complete")
 	cli.AddOutputFlag(c)
@@ -80,13 +79,13 @@ controld-readdress.service runs this command.`,
 	})
 }
 
-func (o readdressOptions) validate(mapping []string) error {
+func (o readdressOptions) validate(mapping []string, dryRun bool) error {
 	switch {
 	case o.wait <= 0:
 		return errors.New("--wait must be positive, such as 10m")
-	case o.cancel && (o.dryRun || len(mapping) > 0):
+	case o.cancel && (dryRun || len(mapping) > 0):
 		return errors.New("--cancel cannot be combined with a mapping or with --dry-run")
-	case o.dryRun && len(mapping) == 0:
+	case dryRun && len(mapping) == 0:
 		return errors.New("--dry-run needs a mapping, such as 192.0.2.0/24=198.51.100.0/24")
 	case len(mapping) == 0:
 		return nil
@@ -100,19 +99,21 @@ func (o readdressOptions) run(c *cobra.Command, mapping []string) (err error) {
 	var status peer.ReaddressStatus
 	switch {
 	case o.cancel:
-		err = retryWhileRestarting(ctx, func() error { return admin.Call(ctx, http.MethodDelete, peer.ReaddressPath, nil, &status) })
+		status, err = callWhileRestarting(ctx, peer.CancelReaddressRoute, hostapi.None{})
 	case len(mapping) == 0:
-		err = admin.Call(ctx, http.MethodGet, peer.ReaddressPath+"?manual=true", nil, &status)
+		status, err = hostapi.Call(ctx, admin, peer.ReaddressStatusRoute, peer.ReaddressQuery{Manual: true})
 	default:
-		request := peer.ReaddressRequest{Mapping: mapping, DryRun: o.dryRun}
-		err = retryWhileRestarting(ctx, func() error { return admin.Call(ctx, http.MethodPost, peer.ReaddressPath, request, &status) })
+		if proceed, err := cli.Confirm(c, cli.Plan{Preview: func(io.Writer) error { return previewReaddress(c, mapping) }}); !proceed {
+			return err
+		}
+		status, err = callWhileRestarting(ctx, peer.ReaddressRoute, peer.ReaddressRequest{Mapping: mapping})
 	}
 	if err != nil {
 		return err
 	}
 	// A peer that does not answer may be restarting at its new address.
 	mayHaveMoved := func(c peer.AddressChange) bool { return c.State == peer.AddressUnreachable && c.From != c.To }
-	if len(mapping) > 0 && !o.dryRun && (status.Phase != peer.ReaddressPlanned || slices.ContainsFunc(status.Changes, mayHaveMoved)) {
+	if len(mapping) > 0 && (status.Phase != peer.ReaddressPlanned || slices.ContainsFunc(status.Changes, mayHaveMoved)) {
 		if status.Phase != peer.ReaddressComplete {
 			_, _ = fmt.Fprint(c.ErrOrStderr(), formatAddressChanges(status))
 		}
@@ -126,46 +127,47 @@ func (o readdressOptions) run(c *cobra.Command, mapping []string) (err error) {
 	})
 }
 
-// retryWhileRestarting repeats a request while controld is down, because an address change may be restarting it.
-func retryWhileRestarting(ctx context.Context, call func() error) error {
-	for waited := time.Duration(0); ; waited += time.Second {
-		err := call()
-		_, disconnected := errors.AsType[*url.Error](err)
-		if !disconnected && !errors.Is(err, peer.ErrNotRunning) || ctx.Err() != nil || waited >= restartWait {
-			return err
-		}
-		time.Sleep(time.Second)
+func previewReaddress(c *cobra.Command, mapping []string) error {
+	status, err := callWhileRestarting(c.Context(), peer.ReaddressRoute, peer.ReaddressRequest{Mapping: mapping, DryRun: true})
+	if err != nil {
+		return err
 	}
+	return cli.PrintPreview(c, status, cli.Text("%s", formatAddressChanges(status)))
+}
+
+// callWhileRestarting repeats a request while controld is down, because an address change may be restarting it.
+func callWhileRestarting[Request any](ctx context.Context, route hostapi.Route[Request, peer.ReaddressStatus], request Request) (status peer.ReaddressStatus, err error) {
+	for attempts := cli.Watch(io.Discard, time.Second); attempts.Next(ctx); {
+		status, err = hostapi.Call(ctx, admin, route, request)
+		_, disconnected := errors.AsType[*url.Error](err)
+		if !disconnected && !errors.Is(err, peer.ErrNotRunning) || attempts.Elapsed() >= restartWait {
+			break
+		}
+	}
+	return status, err
 }
 
 // awaitReaddress returns the final status once every reachable host is done. controld may restart meanwhile.
-func awaitReaddress(ctx context.Context, admin *peer.Admin, limit time.Duration, progress io.Writer) (final peer.ReaddressStatus, err error) {
+func awaitReaddress(ctx context.Context, admin *peer.Admin, limit time.Duration, out io.Writer) (final peer.ReaddressStatus, err error) {
 	polling, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	shown, lastActivity := "controld to respond", time.Now()
-	for {
-		var status peer.ReaddressStatus
+	for progress := cli.Watch(out, time.Second); progress.Next(polling); {
 		waiting := "hosts that are unreachable or still have their old address"
-		switch err := admin.Call(polling, http.MethodGet, peer.ReaddressPath, nil, &status); {
+		switch status, err := hostapi.Call(polling, admin, peer.ReaddressStatusRoute, peer.ReaddressQuery{}); {
 		case polling.Err() != nil:
-			return final, fmt.Errorf("stopped waiting for %s: the change continues, and `controld readdress` shows its progress", shown)
+			continue
 		case err != nil:
 			waiting, lastActivity = "controld to restart on this host", time.Now()
 		case status.Phase == peer.ReaddressInProgress:
 			waiting, lastActivity = health.Printable(status.Waiting), time.Now()
 		case status.Phase == peer.ReaddressComplete || time.Since(lastActivity) > restartWait:
-			err := admin.Call(ctx, http.MethodGet, peer.ReaddressPath+"?manual=true", nil, &final)
-			return final, err
+			return hostapi.Call(ctx, admin, peer.ReaddressStatusRoute, peer.ReaddressQuery{Manual: true})
 		}
-		if waiting != shown {
-			shown = waiting
-			_, _ = fmt.Fprintln(progress, "waiting for", waiting)
-		}
-		select {
-		case <-polling.Done():
-		case <-time.After(time.Second):
-		}
+		shown = waiting
+		progress.Show("waiting for " + waiting)
 	}
+	return final, fmt.Errorf("stopped waiting for %s: the change continues, and `controld readdress` shows its progress", shown)
 }
 
 func formatAddressChanges(status peer.ReaddressStatus) string {
@@ -198,8 +200,6 @@ func formatAddressChanges(status peer.ReaddressStatus) string {
 func (o readdressOptions) summary(status peer.ReaddressStatus) string {
 	const outside = "\nUpdate DNS records, /etc/hosts, firewalls and copies of kubeconfigs that name the old addresses."
 	switch {
-	case o.dryRun:
-		return "This was a dry run. Nothing was changed."
 	case o.cancel && status.Phase == peer.ReaddressNone:
 		return "The planned address change is cancelled."
 	case status.Cancelled && status.Phase == peer.ReaddressComplete:

@@ -2,27 +2,28 @@ package main
 
 import (
 	"context"
+	"io"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane"
 	"github.com/tripod-cluster/tripod/controlplane/enroll"
 )
 
 func recoverCommand(f *flags) *cobra.Command {
-	var accept bool
 	var rev *enroll.Revision
-	c := &cobra.Command{
+	c := cli.Disruptive(&cobra.Command{
 		Use:   "recover",
 		Short: "Recover from a permanent loss of quorum",
-		Long: `Show which data this peer has and which writes may be lost. With
---accept-data-loss, create a new cluster from this data, with this host as its
+		Long: `Show which data this peer has and which writes may be lost. After a
+confirmation, create a new cluster from this data, with this host as its
 first peer.
 
 Use it only if the cluster has lost its quorum permanently, and only on one
 peer: the one with the most recent data.`,
 		Example: `  # Show what would be recovered
-  controld recover
+  controld recover --dry-run
 
   # Create the new cluster
   controld recover --accept-data-loss`,
@@ -32,12 +33,16 @@ peer: the one with the most recent data.`,
 			if err != nil {
 				return err
 			}
-			ctx, cancel := context.WithTimeout(c.Context(), enrollTimeout)
-			defer cancel()
-			return enroll.Recover(ctx, enroll.RecoverOptions{Config: cfg, Revision: *rev, AcceptDataLoss: accept, Out: c.OutOrStdout(), Amend: controlplane.ProtectVolumes})
+			_, err = confirmAndEnroll(c, func(ctx context.Context, out io.Writer, confirmed, dryRun bool) error {
+				return enroll.Recover(ctx, enroll.RecoverOptions{
+					Config: cfg, Revision: *rev, AcceptDataLoss: confirmed, DryRun: dryRun, Out: out,
+					Amend: controlplane.ProtectVolumes, ReadLiveState: controlplane.ReadLiveState,
+				})
+			})
+			return err
 		},
-	}
+	})
 	rev = revisionFlags(c)
-	c.Flags().BoolVar(&accept, "accept-data-loss", false, "create the new cluster; writes that this peer never received are lost")
+	cli.AliasFlag(c, "accept-data-loss", "yes")
 	return c
 }

@@ -16,7 +16,7 @@ import (
 
 func recoveryKeyCommand() *cobra.Command {
 	var path string
-	c := &cobra.Command{
+	c := cli.Disruptive(&cobra.Command{
 		Use:   "recovery-key",
 		Short: "Create a new recovery key and print it once",
 		Long: `Create a recovery key. With it, a snapshot can restore the whole cluster on a
@@ -34,6 +34,10 @@ previous key.`,
 			if err != nil {
 				return err
 			}
+			plan := cli.Plan{Preview: func(out io.Writer) error { return previewRecoveryKey(c.Context(), out, file) }}
+			if proceed, err := cli.Confirm(c, plan); !proceed {
+				return err
+			}
 			var result changeResult
 			if err := setRecoveryKey(c.Context(), admin, file, replaceExistingKey, &result); err != nil {
 				return err
@@ -43,7 +47,7 @@ previous key.`,
 			}
 			return cli.Print(c, result, func(w io.Writer) error { return printRecoveryKey(w, result) })
 		},
-	}
+	})
 	c.Flags().StringVar(&path, "recovery-key-file", "", recoveryKeyFileUsage)
 	cli.AddOutputFlag(c)
 	return c
@@ -70,13 +74,11 @@ func setRecoveryKey(ctx context.Context, cluster recoveryKeyStore, file recovery
 	ctx, cancel := context.WithTimeout(ctx, time.Minute) // so that init still gets to print the join commands
 	defer cancel()
 	if policy == keepExistingKey || file.path != "" {
-		current, err := currentRecoveryKey(ctx, cluster)
+		current, err := currentRecoveryKey(ctx, cluster, file)
 		switch {
 		case err != nil:
 			return err
 		case current.RecoveryKeys == 0:
-		case file.publicKey != "" && file.publicKey != current.RecoveryPublicKey: // it may have been replaced after a leak
-			return fmt.Errorf("%s holds a key that is not the cluster's current recovery key: keep it for older snapshots, and name another file", file.path)
 		case file.publicKey != "":
 			result.RecoveryKeyFile = file.path
 			return nil
@@ -95,7 +97,22 @@ func setRecoveryKey(ctx context.Context, cluster recoveryKeyStore, file recovery
 	return nil
 }
 
-func currentRecoveryKey(ctx context.Context, cluster recoveryKeyStore) (peer.AuthoritiesStatus, error) {
+func previewRecoveryKey(ctx context.Context, out io.Writer, file recoveryKeyFile) error {
+	current, err := currentRecoveryKey(ctx, admin, file)
+	switch {
+	case err != nil:
+	case current.RecoveryKeys == 0:
+		fmt.Fprintln(out, "This gives the cluster its first recovery key.")
+	case file.publicKey != "":
+		fmt.Fprintln(out, "The file holds the cluster's recovery key, so the key stays the same.")
+	default:
+		fmt.Fprintln(out, "This replaces the recovery key. The current key will not open new snapshots.")
+	}
+	return err
+}
+
+// currentRecoveryKey fails if the file holds another key, which may have been replaced after a leak.
+func currentRecoveryKey(ctx context.Context, cluster recoveryKeyStore, file recoveryKeyFile) (peer.AuthoritiesStatus, error) {
 	status, err := cluster.Status(ctx)
 	switch {
 	case err != nil:
@@ -103,6 +120,8 @@ func currentRecoveryKey(ctx context.Context, cluster recoveryKeyStore) (peer.Aut
 		err = fmt.Errorf("this peer is waiting for %s: run this again when it serves", status.Waiting)
 	case status.Authorities.Problem != "":
 		err = errors.New(status.Authorities.Problem)
+	case status.Authorities.RecoveryKeys > 0 && file.publicKey != "" && file.publicKey != status.Authorities.RecoveryPublicKey:
+		err = fmt.Errorf("%s holds a key that is not the cluster's current recovery key: keep it for older snapshots, and name another file", file.path)
 	}
 	return status.Authorities, err
 }

@@ -2,9 +2,11 @@ package main
 
 import (
 	"context"
+	"io"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane"
 	"github.com/tripod-cluster/tripod/controlplane/enroll"
 	"github.com/tripod-cluster/tripod/pki"
@@ -22,20 +24,19 @@ func revisionFlags(c *cobra.Command) *enroll.Revision {
 }
 
 func restoreCommand(f *flags) *cobra.Command {
-	var yes, skip, alone, discardSecrets bool
+	var skip, alone, discardSecrets bool
 	var keyFile, name string
 	var place enroll.Place
 	var rev *enroll.Revision
 	var partial namespaceRestore
-	c := &cobra.Command{
+	c := cli.Disruptive(&cobra.Command{
 		Use:   "restore SNAPSHOT",
 		Short: "Restore the cluster or one namespace from a snapshot",
 		Long: "Replace the cluster with a new one that has the snapshot's data and the current\n" +
 			"certificates, and wait until it serves. This host becomes the first peer. The\n" +
 			"other peers set their data aside and rejoin automatically, so run the command on\n" +
 			"one peer only. The snapshot is verified and decrypted before anything is changed.\n" +
-			"Keys, revocations and finished Jobs are not rolled back. Without --yes, the\n" +
-			"command only prints what it would do.\n\n" +
+			"Keys, revocations and finished Jobs are not rolled back.\n\n" +
 			"With --namespace, the cluster keeps running. The namespace's deleted objects are\n" +
 			"created again, its changed objects are reverted, and newer objects are kept.\n" +
 			"PVCs are bound to their old volumes if those still exist. The exit code is then\n" +
@@ -58,7 +59,7 @@ func restoreCommand(f *flags) *cobra.Command {
 			}
 			if isPartial {
 				partial.source.keyFile, partial.source.skipHashCheck, partial.source.discardSecrets = keyFile, skip, discardSecrets
-				return partial.run(c, f, args[0], yes)
+				return partial.run(c, f, args[0])
 			}
 			cfg, err := f.load()
 			if err != nil {
@@ -73,15 +74,17 @@ func restoreCommand(f *flags) *cobra.Command {
 				return err
 			}
 			defer done()
-			ctx, cancel := context.WithTimeout(c.Context(), enrollTimeout)
-			defer cancel()
-			err = enroll.Restore(ctx, enroll.RestoreOptions{
-				Config: cfg, ConfigPath: f.config, Path: path, SkipHashCheck: skip, Revision: *rev, Place: place, RecoveryKey: key, Name: name, Alone: alone, Yes: yes, Out: c.OutOrStdout(),
-				Amend: controlplane.AmendRestoredState, ReadLiveState: controlplane.ReadLiveState, DiscardUnreadableSecrets: discardSecrets,
+			restored, err := confirmAndEnroll(c, func(ctx context.Context, out io.Writer, confirmed, dryRun bool) error {
+				return enroll.Restore(ctx, enroll.RestoreOptions{
+					Config: cfg, ConfigPath: f.config, Path: path, SkipHashCheck: skip, Revision: *rev, Place: place, RecoveryKey: key, Name: name, Alone: alone, Yes: confirmed, DryRun: dryRun, Out: out,
+					Amend: controlplane.AmendRestoredState, ReadLiveState: controlplane.ReadLiveState, DiscardUnreadableSecrets: discardSecrets,
+				})
 			})
-			if err != nil || alone {
+			if !restored || alone {
 				return err
 			}
+			ctx, cancel := context.WithTimeout(c.Context(), enrollTimeout)
+			defer cancel()
 			if err := cancelRestoredUpgrade(ctx, admin, c.OutOrStdout()); err != nil {
 				c.PrintErrf("warning: if `controld status` reports a stopped upgrade, run `controld upgrade cancel`: %v\n", err)
 			}
@@ -90,12 +93,11 @@ func restoreCommand(f *flags) *cobra.Command {
 			}
 			return printJoinLines(ctx, c, []pki.Role{pki.RolePeer, pki.RoleNode}, 0)
 		},
-	}
+	})
 	rev = revisionFlags(c)
 	partial.addFlags(c)
 	c.Flags().BoolVar(&skip, "skip-hash-check", false, "accept a snapshot whose checksum is missing or wrong")
 	c.Flags().BoolVar(&discardSecrets, "discard-unreadable-secrets", false, "restore without the Secrets whose encryption key is lost")
-	c.Flags().BoolVar(&yes, "yes", false, "confirm that the cluster is replaced, or that the namespace is restored")
 	c.Flags().BoolVar(&alone, "alone", false, "test the restore on a spare host, without contacting other peers, nodes or backup destinations")
 	c.Flags().StringVar(&keyFile, "recovery-key", "", "file with the recovery key, or - for standard input; needed on a host that is not a peer")
 	c.Flags().StringVar(&name, "name", "", "name of this peer, with --recovery-key (default: the host name in lower case)")

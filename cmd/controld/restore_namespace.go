@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -16,12 +17,10 @@ import (
 type namespaceRestore struct {
 	source  namespaceSource
 	options namespacerestore.Options
-	dryRun  bool
 }
 
 func (r *namespaceRestore) addFlags(c *cobra.Command) {
 	c.Flags().StringVarP(&r.source.namespace, "namespace", "n", "", "restore only the objects of this namespace, while the cluster keeps running")
-	c.Flags().BoolVar(&r.dryRun, "dry-run", false, "with --namespace: show the plan and change nothing")
 	c.Flags().BoolVar(&r.options.OnlyDeleted, "only-deleted", false, "with --namespace: do not revert objects that have changed")
 	c.Flags().StringSliceVar(&r.options.Exclude, "exclude", nil, "with --namespace: leave out KIND or KIND/NAME; may be repeated")
 	cli.AddOutputFlag(c)
@@ -31,9 +30,9 @@ func (r *namespaceRestore) addFlags(c *cobra.Command) {
 // --namespace, as from an unset shell variable, must never replace the whole cluster.
 func restoresNamespace(c *cobra.Command) (bool, error) {
 	selected := c.Flags().Changed("namespace")
-	for _, name := range []string{"dry-run", "only-deleted", "exclude", "output"} {
+	for _, name := range []string{"only-deleted", "exclude", "output"} {
 		if !selected && c.Flags().Changed(name) {
-			return false, fmt.Errorf("--%s needs --namespace; to preview a restore of the whole cluster, leave out --yes", name)
+			return false, fmt.Errorf("--%s needs --namespace; to preview a restore of the whole cluster, use --dry-run", name)
 		}
 	}
 	for _, name := range []string{"alone", "name", "advertise", "vip", "bump-revision", "mark-compacted"} {
@@ -44,7 +43,7 @@ func restoresNamespace(c *cobra.Command) (bool, error) {
 	return selected, nil
 }
 
-func (r *namespaceRestore) run(c *cobra.Command, f *flags, snapshot string, confirmed bool) error {
+func (r *namespaceRestore) run(c *cobra.Command, f *flags, snapshot string) error {
 	cluster, saved, live, err := r.source.load(c, f, snapshot)
 	if err != nil {
 		return err
@@ -57,11 +56,14 @@ func (r *namespaceRestore) run(c *cobra.Command, f *flags, snapshot string, conf
 		return err
 	}
 	cluster.Preflight(c.Context(), plan)
-	if r.dryRun || !confirmed {
-		err := cli.Print(c, plan, func(w io.Writer) error { plan.PrintPreview(w); return nil })
-		if err == nil && !r.dryRun {
-			return errors.New("nothing was changed: add --yes to restore the namespace")
-		}
+	preview := func(w io.Writer) error { plan.PrintPreview(w); return nil }
+	confirmation := cli.Plan{
+		Preview: func(io.Writer) error { return cli.PrintPreview(c, plan, preview) },
+		Unattended: func() error {
+			return cmp.Or(cli.Print(c, plan, preview), errors.New("nothing was changed: add --yes to restore the namespace"))
+		},
+	}
+	if proceed, err := cli.Confirm(c, confirmation); !proceed {
 		return err
 	}
 	err = cluster.Apply(c.Context(), plan, func(step *namespacerestore.Step, retrying bool) {

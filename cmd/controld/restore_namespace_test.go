@@ -10,7 +10,7 @@ func TestRestore_RejectsAmbiguousFlags(t *testing.T) {
 	for flags, want := range map[string]string{
 		"--namespace=":             "not a valid namespace name",
 		"--namespace=a,b":          "not a valid namespace name",
-		"--dry-run":                "needs --namespace",
+		"--only-deleted":           "needs --namespace",
 		"--exclude=secret":         "needs --namespace",
 		"--namespace=shop --alone": "only to a restore of the whole cluster",
 		"--namespace=shop -o yaml": "is not known",

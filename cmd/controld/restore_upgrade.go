@@ -4,20 +4,19 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/upgrade"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 // cancelRestoredUpgrade cancels an upgrade that was running when the snapshot was taken.
 func cancelRestoredUpgrade(ctx context.Context, admin *peer.Admin, out io.Writer) error {
-	var progress upgrade.CompactProgress
-	err := admin.Call(ctx, http.MethodGet, "/v1/upgrade", nil, &progress)
+	progress, err := hostapi.Call(ctx, admin, upgrade.ProgressRoute, upgrade.ProgressQuery{})
 	if err != nil || !progress.StoppedByRestore() {
 		return err
 	}
-	if err := admin.Call(ctx, http.MethodPost, "/v1/upgrade/cancel", nil, nil); err != nil {
+	if _, err := hostapi.Call(ctx, admin, upgrade.CommandRoute, upgrade.CommandRequest{Command: "cancel"}); err != nil {
 		return err
 	}
 	_, err = fmt.Fprintln(out, "The upgrade that was running at the time of the snapshot is cancelled. The hosts keep their installed packages.")

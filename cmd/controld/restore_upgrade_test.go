@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"net"
 	"net/http"
 	"path/filepath"
@@ -33,7 +34,9 @@ func TestRestore_CancelsRestoredUpgrade(t *testing.T) {
 			requested.Store(true)
 			if c.refused {
 				http.Error(w, "no quorum", http.StatusServiceUnavailable)
+				return
 			}
+			fmt.Fprint(w, "{}")
 		})
 		socket := filepath.Join(t.TempDir(), "s")
 		listener, err := net.Listen("unix", socket)

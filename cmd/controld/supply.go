@@ -46,7 +46,7 @@ space of each peer. The signer is unknown if an earlier release added the item.`
 		},
 	})
 	cli.AddExplicitForm(c, "list", "  controld supply list -o json")
-	c.AddCommand(supplyAddCommand(), supplyInventoryCommand(), supplyKeepCommand(), supplyKeysCommand(), &cobra.Command{
+	c.AddCommand(supplyAddCommand(), supplyInventoryCommand(), supplyKeepCommand(), supplyKeysCommand(), cli.Disruptive(&cobra.Command{
 		Use:   "remove NAME...",
 		Short: "Remove unused packages or images",
 		Long: `Remove images, or packages given as NAME or NAME_VERSION, from the supply. Items
@@ -61,13 +61,25 @@ one suite only, and '*/SUITE' removes all packages of a suite.`,
 			if err != nil {
 				return err
 			}
-			gone, err := client.Remove(c.Context(), args)
-			for _, name := range gone {
-				fmt.Fprintf(c.OutOrStdout(), "removed %s\n", name)
+			remove := func(ctx context.Context, out io.Writer, verb string) error {
+				gone, err := client.Remove(ctx, args)
+				for _, name := range gone {
+					fmt.Fprintln(out, verb, name)
+				}
+				return err
 			}
-			return err
+			plan := cli.Plan{
+				Effects: "Hosts can no longer pull or install the removed items.",
+				Preview: func(out io.Writer) error {
+					return sendDryRun(c, func(ctx context.Context) error { return remove(ctx, out, "would remove") })
+				},
+			}
+			if proceed, err := cli.Confirm(c, plan); !proceed {
+				return err
+			}
+			return remove(c.Context(), c.OutOrStdout(), "removed")
 		},
-	})
+	}))
 	return c
 }
 
@@ -184,11 +196,6 @@ If the command is interrupted, run it again.`,
 	c.Flags().BoolVar(&options.Unsigned, "unsigned", false, "also accept packages and image archives that are not signed")
 	c.Flags().StringVar(&options.Suite, "suite", "", "release for packages whose repository names none, such as debian-trixie, or all (default: the hosts' release, if they all have the same)")
 	return c
-}
-
-// addFilesToSupply adds the files at paths to their default suites.
-func addFilesToSupply(ctx context.Context, out io.Writer, unsigned bool, paths ...string) error {
-	return addBatchToSupply(ctx, out, intake.Batch{Unsigned: unsigned}, paths...)
 }
 
 // addBatchToSupply adds the files at paths. d holds the operator's options.

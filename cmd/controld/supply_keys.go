@@ -80,7 +80,7 @@ revoked key unless you pass --undo-revocation.`,
 }
 
 func supplyKeysRemoveCommand() *cobra.Command {
-	return &cobra.Command{
+	return cli.Disruptive(&cobra.Command{
 		Use:   "remove KEY",
 		Short: "Revoke a signing key in the whole cluster",
 		Long: `Revoke the key with the given name or fingerprint, even if a package installs
@@ -90,17 +90,27 @@ supply.`,
 		ValidArgsFunction: cli.Positional(completeSigningKeys),
 		Args:              cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
+			plan := cli.Plan{
+				Effects: "All peers will refuse bundles that are signed with the key " + args[0] + ".",
+				Preview: func(io.Writer) error {
+					_, err := signingkeys.Store{DryRun: true}.Revoke(args[0])
+					return err
+				},
+			}
+			if proceed, err := cli.Confirm(c, plan); !proceed {
+				return err
+			}
 			old, err := signingkeys.Store{}.Revoke(args[0])
 			if err == nil {
 				storeRevocation(c, old)
 			}
 			return err
 		},
-	}
+	})
 }
 
 func supplyKeysReplaceCommand() *cobra.Command {
-	return &cobra.Command{
+	return cli.Disruptive(&cobra.Command{
 		Use:   "replace KEY FILE",
 		Short: "Replace a signing key on this peer",
 		Long: `Trust the public key in FILE with the scope of KEY, and revoke KEY, which is a
@@ -110,6 +120,18 @@ stay in the supply.`,
 		ValidArgsFunction: cli.Positional(completeSigningKeys, cli.Files),
 		Args:              cobra.ExactArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
+			plan := cli.Plan{
+				Effects: fmt.Sprintf("This peer will trust the key in %s, and all peers will refuse the key %s.", args[1], args[0]),
+				Preview: func(io.Writer) error {
+					keys := hostSigningKeys(c.Context())
+					keys.DryRun = true
+					_, _, err := keys.Replace(args[0], args[1])
+					return err
+				},
+			}
+			if proceed, err := cli.Confirm(c, plan); !proceed {
+				return err
+			}
 			old, added, err := hostSigningKeys(c.Context()).Replace(args[0], args[1])
 			printAddedKeys(c.OutOrStdout(), added)
 			if err == nil {
@@ -117,7 +139,7 @@ stay in the supply.`,
 			}
 			return err
 		},
-	}
+	})
 }
 
 func printAddedKeys(w io.Writer, keys []signingkeys.Key) {

@@ -12,10 +12,9 @@ import (
 
 func tokenListCommand() *cobra.Command {
 	c := cli.Reporting(&cobra.Command{
-		Use:   "list",
-		Short: "List the valid join tokens",
-		Long: `List the join tokens that are neither expired nor revoked, without their secrets.
-To revoke one, delete the Secret bootstrap-token-ID in the namespace kube-system.`,
+		Use:     "list",
+		Short:   "List the valid join tokens",
+		Long:    `List the join tokens that are neither expired nor revoked, without their secrets.`,
 		Example: `  controld token list`,
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {

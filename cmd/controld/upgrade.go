@@ -1,13 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
-	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -18,29 +17,60 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/upgrade"
 	"github.com/tripod-cluster/tripod/internal/host/journal"
-	"github.com/tripod-cluster/tripod/internal/prompt"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/upkeep"
 )
 
-func getUpgrade(ctx context.Context, id string) (p upgrade.Progress, err error) {
-	err = admin.Call(ctx, http.MethodGet, "/v1/upgrade?id="+id, nil, (*upgrade.CompactProgress)(&p))
-	return p, err
+func getUpgrade(ctx context.Context, id string) (upgrade.Progress, error) {
+	p, err := hostapi.Call(ctx, admin, upgrade.ProgressRoute, upgrade.ProgressQuery{ID: id})
+	return upgrade.Progress(p), err
 }
 
-// postAndWatchUpgrade starts, resumes, pauses, cancels or rolls back an upgrade, depending on path, and then prints its
-// progress.
-func postAndWatchUpgrade(c *cobra.Command, path string, request any) error {
-	var p upgrade.Progress
-	if err := admin.Call(c.Context(), http.MethodPost, "/v1/upgrade"+path, request, (*upgrade.CompactProgress)(&p)); err != nil {
+// sendAndWatchUpgrade sends a request about the upgrade, and then prints the progress.
+func sendAndWatchUpgrade[Request any](c *cobra.Command, route hostapi.Route[Request, upgrade.CompactProgress], request Request) error {
+	p, err := hostapi.Call(c.Context(), admin, route, request)
+	if err != nil {
 		return err
 	}
-	return watchUpgrade(c.Context(), c.OutOrStdout(), p)
+	last, err := watchUpgrade(c.Context(), cli.ProgressWriter(c), upgrade.Progress(p))
+	if cli.JSON(c) && last.Check && !last.Runs() {
+		return cmp.Or(err, last.CheckReport().Print(c.OutOrStdout(), "json"))
+	}
+	return errors.Join(err, cli.Print(c, last, nil))
+}
+
+// confirmAndWatchUpgrade is sendAndWatchUpgrade after a confirmation.
+func confirmAndWatchUpgrade[Request any](c *cobra.Command, route hostapi.Route[Request, upgrade.CompactProgress], request Request, effects string) error {
+	preview := func(ctx context.Context) error {
+		p, err := hostapi.Call(ctx, admin, route, request)
+		if err != nil {
+			return err
+		}
+		return cli.PrintPreview(c, upgrade.Progress(p), func(w io.Writer) error { return printUpgradePlan(w, p.Plan) })
+	}
+	if proceed, err := cli.Confirm(c, cli.Plan{Effects: effects, Preview: func(io.Writer) error { return sendDryRun(c, preview) }}); !proceed {
+		return err
+	}
+	return sendAndWatchUpgrade(c, route, request)
+}
+
+// printUpgradePlan prints the remaining steps, unless the plan has ended or is about to be paused or reversed.
+func printUpgradePlan(w io.Writer, p upgrade.Plan) error {
+	if !p.Runs() || p.Then != "" {
+		return nil
+	}
+	var steps []string
+	for _, host := range p.Hosts[min(p.At, len(p.Hosts)):] {
+		steps = append(steps, host.String())
+	}
+	_, err := fmt.Fprintf(w, "install: %s\norder:   %s\ndrain:   %t\nreboot:  %t\n", describeUpgradeTarget(p), summarizeHosts(steps), p.Drain, p.Reboot)
+	return err
 }
 
 func upgradeCommand() *cobra.Command {
 	var q upgrade.Request
 	var noReboot bool
-	c := &cobra.Command{
+	c := cli.Disruptive(&cobra.Command{
 		Use:   "upgrade",
 		Short: "Upgrade all hosts to the newest packages in the supply",
 		Long: `Run a preflight check, take a snapshot, and upgrade one host at a time: first
@@ -48,7 +78,8 @@ the peers, then the nodes. The upgrade stops at the first failure, and the exit
 code is then 2.
 
 The cluster performs the upgrade, and this command shows its progress. Run the
-command again to resume an unfinished upgrade.`,
+command again to resume an unfinished upgrade. --dry-run only shows the plan,
+while --check also downloads the packages to the hosts and checks them.`,
 		Example: `  # Run only the preflight check
   controld upgrade --check
 
@@ -66,18 +97,20 @@ command again to resume an unfinished upgrade.`,
 			case p.Open() && c.Flags().NFlag() > 0 && !flagsMatchRunningUpgrade(c, q, p.Request):
 				return errors.New("another upgrade is in progress: run `controld upgrade` without flags to resume it; see `controld upgrade status`")
 			case p.Open():
-				return postAndWatchUpgrade(c, "/resume?"+url.Values{"skip": q.Skip}.Encode(), nil)
+				resume := upgrade.CommandRequest{Command: "resume", Skip: q.Skip}
+				return confirmAndWatchUpgrade(c, upgrade.CommandRoute, resume, "This resumes the unfinished upgrade or rollback.")
 			}
-			if err := confirmUpgradeAfterRollback(c, p.Plan, prompt.IsTerminal(c.InOrStdin())); err != nil {
-				return err
-			}
+			noteEndedRollback(c, p.Plan)
 			q.Reboot = q.System && !noReboot
 			if !c.Flags().Changed("drain") {
 				q.Drain = q.Reboot
 			}
-			return postAndWatchUpgrade(c, "", q)
+			if q.Check {
+				return sendAndWatchUpgrade(c, upgrade.BeginRoute, q)
+			}
+			return confirmAndWatchUpgrade(c, upgrade.BeginRoute, q, "This starts a new upgrade: the preflight check, a snapshot, and then one host at a time.")
 		},
-	}
+	})
 	f := c.Flags()
 	f.StringVar(&q.To, "to", "", "package version to install (default: the highest in the supply)")
 	f.BoolVar(&q.Check, "check", false, "run only the preflight check")
@@ -85,60 +118,68 @@ command again to resume an unfinished upgrade.`,
 	f.BoolVar(&q.System, "system", false, "upgrade the operating system packages instead of Tripod, and reboot each host that changes")
 	f.BoolVar(&noReboot, "no-reboot", false, "with --system, do not reboot hosts")
 	f.StringSliceVar(&q.Skip, "skip", nil, "comma-separated names of nodes to leave unchanged")
-	c.AddCommand(upgradeStatusCommand())
-	for _, sub := range []*cobra.Command{
-		{
-			Use:     "back",
-			Aliases: []string{"rollback"},
-			Short:   "Roll back the last upgrade",
-			Long: `Reinstall the package versions that the hosts had before the last upgrade,
-starting with the host that was upgraded last.`,
-			Example: "  controld upgrade back",
-		},
-		{
-			Use:   "pause",
-			Short: "Pause the upgrade after the current host",
-			Long: "Pause the upgrade when the current host has finished. Run `controld upgrade` to\n" +
-				"resume.",
-			Example: "  controld upgrade pause",
-		},
-		{
-			Use:   "cancel",
-			Short: "Cancel a stopped upgrade without rolling back",
-			Long: `Cancel an upgrade that is paused or has failed. Every host keeps the packages
-that it has now.`,
-			Example: "  controld upgrade cancel",
-		},
-	} {
-		action := sub.Name()
-		sub.Args = cobra.NoArgs
-		sub.RunE = func(c *cobra.Command, _ []string) error {
-			err := postAndWatchUpgrade(c, "/"+action+"?"+url.Values{"skip": q.Skip}.Encode(), nil)
-			if action == "pause" && errors.Is(err, errUpgradeStopped) {
-				return nil
-			}
-			return err
-		}
-		if action == "back" {
-			sub.Flags().AddFlag(f.Lookup("skip"))
-		}
-		c.AddCommand(sub)
-	}
+	cli.CompleteFlag(c, "skip", completeNodes)
+	cli.AddOutputFlag(c)
+	c.MarkFlagsMutuallyExclusive("check", "dry-run")
+	c.AddCommand(upgradeStatusCommand(), upgradeBackCommand(), upgradePauseCommand(), upgradeCancelCommand())
 	return c
 }
 
-// confirmUpgradeAfterRollback guards `controld upgrade` without flags, with which the operator may only want to watch a
-// rollback that has ended in the meantime. A script gets a note instead of a question.
-func confirmUpgradeAfterRollback(c *cobra.Command, last upgrade.Plan, interactive bool) error {
+func upgradeBackCommand() *cobra.Command {
+	request := upgrade.CommandRequest{Command: "back"}
+	c := cli.Disruptive(&cobra.Command{
+		Use:     "back",
+		Aliases: []string{"rollback"},
+		Short:   "Roll back the last upgrade",
+		Long: `Reinstall the package versions that the hosts had before the last upgrade,
+starting with the host that was upgraded last.`,
+		Example: "  controld upgrade back",
+		Args:    cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			return confirmAndWatchUpgrade(c, upgrade.CommandRoute, request, "This reinstalls the earlier packages, one host at a time.")
+		},
+	})
+	c.Flags().StringSliceVar(&request.Skip, "skip", nil, "comma-separated names of nodes to leave unchanged")
+	cli.CompleteFlag(c, "skip", completeNodes)
+	return c
+}
+
+func upgradePauseCommand() *cobra.Command {
+	return cli.Changing(&cobra.Command{
+		Use:   "pause",
+		Short: "Pause the upgrade after the current host",
+		Long: "Pause the upgrade when the current host has finished. Run `controld upgrade` to\n" +
+			"resume. The exit code is 2 once the upgrade has stopped.",
+		Example: "  controld upgrade pause",
+		Args:    cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			return sendAndWatchUpgrade(c, upgrade.CommandRoute, upgrade.CommandRequest{Command: "pause"})
+		},
+	})
+}
+
+func upgradeCancelCommand() *cobra.Command {
+	return cli.Disruptive(&cobra.Command{
+		Use:   "cancel",
+		Short: "Cancel a stopped upgrade without rolling back",
+		Long: `Cancel an upgrade that is paused or has failed. Every host keeps the packages
+that it has now.`,
+		Example: "  controld upgrade cancel",
+		Args:    cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			return confirmAndWatchUpgrade(c, upgrade.CommandRoute, upgrade.CommandRequest{Command: "cancel"}, "This ends the upgrade, and may leave the hosts with different versions.")
+		},
+	})
+}
+
+// noteEndedRollback explains `controld upgrade` without flags, with which the operator may only want to watch a
+// rollback that has ended in the meantime.
+func noteEndedRollback(c *cobra.Command, last upgrade.Plan) {
 	if !last.Back || c.Flags().NFlag() > 0 {
-		return nil
+		return
 	}
 	last.Back = false // Describe the upgrade, not its rollback.
 	fmt.Fprintf(c.ErrOrStderr(), "note: the rollback of %s has ended; this command starts a new upgrade to the highest version in the supply\n", describeUpgradeTarget(last))
-	if interactive && !prompt.Confirm(c.Context(), c.InOrStdin(), c.ErrOrStderr(), "Start a new upgrade?") {
-		return errors.New("no upgrade was started: `controld upgrade status` shows the result of the rollback, and --to VERSION upgrades without asking")
-	}
-	return nil
 }
 
 // flagsMatchRunningUpgrade reports whether the given flags match those of the upgrade in progress.
@@ -152,15 +193,20 @@ func flagsMatchRunningUpgrade(c *cobra.Command, q, running upgrade.Request) bool
 }
 
 func upgradeStatusCommand() *cobra.Command {
+	var watch bool
 	c := cli.Reporting(&cobra.Command{
 		Use:     "status",
 		Short:   "Show the progress of the last upgrade",
-		Example: "  controld upgrade status",
+		Example: "  controld upgrade status\n  controld upgrade status --watch",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			p, err := getUpgrade(c.Context(), "")
 			if err != nil {
 				return err
+			}
+			if watch && p.ID != "" {
+				p, err = watchUpgrade(c.Context(), cli.ProgressWriter(c), p)
+				return errors.Join(err, cli.Print(c, p, nil))
 			}
 			return cli.Print(c, p, func(w io.Writer) error {
 				if p.ID == "" {
@@ -175,6 +221,7 @@ func upgradeStatusCommand() *cobra.Command {
 			})
 		},
 	})
+	c.Flags().BoolVarP(&watch, "watch", "w", false, "show the progress until the upgrade ends or stops")
 	return c
 }
 
@@ -206,10 +253,10 @@ func describeUpgradeStage(p upgrade.Plan) string {
 	}[p.Stage]
 }
 
-// watchUpgrade prints each stage until the upgrade finishes or stops. It tolerates errors, because the local peer
-// restarts during the upgrade.
-func watchUpgrade(ctx context.Context, out io.Writer, p upgrade.Progress) error {
-	began, lastStage, lastPrinted := time.Now(), "", time.Now()
+// watchUpgrade prints each stage until the upgrade finishes or stops, and returns its last known state. It tolerates
+// errors, because the local peer restarts during the upgrade.
+func watchUpgrade(ctx context.Context, out io.Writer, p upgrade.Progress) (upgrade.Progress, error) {
+	progress := cli.Watch(out, 200*time.Millisecond)
 	noted := map[string]bool{} // notes are printed as they appear, not only at the end
 	for id := strings.TrimSuffix(p.ID, "-back"); p.Runs(); {
 		for _, n := range p.Notes {
@@ -218,28 +265,24 @@ func watchUpgrade(ctx context.Context, out io.Writer, p upgrade.Progress) error 
 				fmt.Fprintf(out, "note: %s\n", n)
 			}
 		}
-		if now := describeUpgradeStage(p.Plan); now != lastStage {
-			lastStage, lastPrinted = now, time.Now()
-			fmt.Fprintf(out, "%4.0fs %s\n", time.Since(began).Seconds(), now)
-		} else if time.Since(lastPrinted) > 30*time.Second && len(p.Waits) > 0 {
-			lastPrinted = time.Now()
-			fmt.Fprintf(out, "%4.0fs   %s\n", time.Since(began).Seconds(), p.Waits[0])
+		progress.Show(describeUpgradeStage(p.Plan))
+		if len(p.Waits) > 0 {
+			progress.ShowDetail(p.Waits[0])
 		}
-		select {
-		case <-ctx.Done():
-			return errors.New("the upgrade continues in the background: `controld upgrade status` shows its progress, and `controld upgrade pause` stops it")
-		case <-time.After(200 * time.Millisecond):
+		if !progress.Pause(ctx) {
+			return p, errors.New("the upgrade continues in the background: `controld upgrade status` shows its progress, and `controld upgrade pause` stops it")
 		}
 		if now, err := getUpgrade(ctx, p.ID); err != nil {
 			p.Waits = []string{"waiting for controld on this host to respond: " + err.Error()}
 		} else if strings.HasPrefix(now.ID, id) {
 			p = now
 		} else if now.Runs() && p.Stage != upgrade.Preflight {
-			return errors.New("this upgrade has ended, and another one has started: see `controld upgrade status`")
+			return p, errors.New("this upgrade has ended, and another one has started: see `controld upgrade status`")
 		}
 	}
-	p.Notes = slices.DeleteFunc(p.Notes, func(n string) bool { return noted[n] })
-	return printOutcome(out, p.Plan)
+	outcome := p.Plan
+	outcome.Notes = slices.DeleteFunc(slices.Clone(p.Notes), func(n string) bool { return noted[n] })
+	return p, printOutcome(out, outcome)
 }
 
 var errUpgradeStopped = errors.New("the upgrade has stopped")

@@ -21,30 +21,22 @@ func TestPrintOutcome_ReportsHostsUnchangedOnlyWithoutRestore(t *testing.T) {
 	}
 }
 
-func TestConfirmUpgradeAfterRollback_AsksOnlyOnATerminal(t *testing.T) {
+func TestUpgrade_AfterRollbackAsksOnlyOnATerminal(t *testing.T) {
 	for name, tc := range map[string]struct {
-		rolledBack, terminal bool
-		flags, answer        string
-		wantStart, wantNote  bool
+		rolledBack          bool
+		flags, answer       string
+		wantStart, wantNote bool
 	}{
-		"declined":         {rolledBack: true, terminal: true, answer: "\n", wantNote: true},
-		"confirmed":        {rolledBack: true, terminal: true, answer: "y\n", wantStart: true, wantNote: true},
+		"declined":         {rolledBack: true, answer: "\n", wantNote: true},
+		"confirmed":        {rolledBack: true, answer: "y\n", wantStart: true, wantNote: true},
 		"script":           {rolledBack: true, wantStart: true, wantNote: true},
-		"explicit version": {rolledBack: true, terminal: true, flags: "--to 2", wantStart: true},
-		"no rollback":      {terminal: true, wantStart: true},
+		"explicit version": {rolledBack: true, answer: "y\n", flags: "--to 2", wantStart: true},
+		"no rollback":      {answer: "y\n", wantStart: true},
 	} {
-		var stderr strings.Builder
-		c := upgradeCommand()
-		c.SetContext(t.Context())
-		c.SetIn(strings.NewReader(tc.answer))
-		c.SetErr(&stderr)
-		if err := c.ParseFlags(strings.Fields(tc.flags)); err != nil {
-			t.Fatal(err)
-		}
-		last := upgrade.Plan{ID: "1", Request: upgrade.Request{To: "2"}, Stage: upgrade.Done, Back: tc.rolledBack}
-		err := confirmUpgradeAfterRollback(c, last, tc.terminal)
-		if (err == nil) != tc.wantStart || strings.Contains(stderr.String(), "rollback of 2") != tc.wantNote {
-			t.Errorf("%s: got %v and output %q, want %+v", name, err, stderr.String(), tc)
+		daemon := &fakeDaemon{plan: upgrade.Plan{ID: "1", Request: upgrade.Request{To: "2"}, Stage: upgrade.Done, Back: tc.rolledBack}}
+		got := daemon.run(t, "upgrade "+tc.flags, tc.answer)
+		if (got.Err == nil) != tc.wantStart || daemon.changed.Load() != tc.wantStart || strings.Contains(got.Stderr, "rollback of 2") != tc.wantNote {
+			t.Errorf("%s: got %+v, want %+v", name, got, tc)
 		}
 	}
 }

@@ -124,8 +124,7 @@ func printFencingLease(out io.Writer, s agentapi.Status) error {
 }
 
 func fencingReleaseCommand(agent *agentapi.Client) *cobra.Command {
-	var force bool
-	c := &cobra.Command{
+	c := cli.Disruptive(&cobra.Command{
 		Use:   "release",
 		Short: "Run the fenced pods without a lease, on a lone surviving node",
 		Long: `Thaw and reconnect the fenced pods of a node that reaches neither the control
@@ -137,8 +136,19 @@ two instances can corrupt a shared volume.`,
 		Example: "  noded fencing release --force",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if !force {
-				return errors.New("nothing was changed: if the control plane is running, this node's pods may already run elsewhere; make sure that it is down, and add --force")
+			plan := cli.Plan{
+				Effects: "This node's pods will run without a lease. If the control plane is running, they may already run elsewhere, and can corrupt shared volumes.",
+				Preview: func(io.Writer) error {
+					s, err := agent.Status(cmd.Context(), "")
+					if err == nil && s.Cleanup != "" {
+						err = errors.New("cannot release the lease: " + s.Summary())
+					}
+					return err
+				},
+				Unattended: cli.Refuse("nothing was changed: if the control plane is running, this node's pods may already run elsewhere; make sure that it is down, and add --force"),
+			}
+			if proceed, err := cli.Confirm(cmd, plan); !proceed {
+				return err
 			}
 			s, err := agent.ForceRelease(cmd.Context())
 			if errors.Is(err, agentapi.ErrNotRunning) {
@@ -150,7 +160,7 @@ two instances can corrupt a shared volume.`,
 			_, err = fmt.Fprintln(cmd.OutOrStdout(), s.Summary())
 			return err
 		},
-	}
-	c.Flags().BoolVar(&force, "force", false, "confirm that this node's pods do not run on other nodes")
+	})
+	cli.AliasFlag(c, "force", "yes")
 	return c
 }

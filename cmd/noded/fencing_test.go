@@ -3,11 +3,14 @@ package main
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/helptest"
 	"github.com/tripod-cluster/tripod/internal/fencing/agentapi"
 )
 
@@ -54,5 +57,28 @@ func TestFencingRelease_NeedsForce(t *testing.T) {
 func TestFencingCommand_IsListedInTheHelp(t *testing.T) {
 	if help := command().UsageString(); !strings.Contains(help, "\n  fencing ") {
 		t.Errorf("the help has no line for fencing:\n%s", help)
+	}
+}
+
+func TestFencingRelease_ChangesNothingUnlessConfirmed(t *testing.T) {
+	socket := t.TempDir() + "/s"
+	listener, err := net.Listen("unix", socket)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var released atomic.Bool
+	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		released.CompareAndSwap(false, r.Method != http.MethodGet)
+		fmt.Fprint(w, "{}")
+	})}
+	go server.Serve(listener)
+	defer server.Close()
+	for _, c := range []struct {
+		flags, typed string
+		want         bool
+	}{{"", "n\n", false}, {"", "y\n", true}, {"--force --dry-run", "", false}, {"--force", "n\n", true}, {"-y", "", true}} {
+		if got := helptest.Run(t, fencingReleaseCommand(agentapi.NewClient(socket)), c.flags, c.typed); released.Swap(false) != c.want {
+			t.Errorf("got release %t and %+v, want %+v", !c.want, got, c)
+		}
 	}
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +18,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/dataplane/modes"
 	"github.com/tripod-cluster/tripod/disks/pools"
 	"github.com/tripod-cluster/tripod/internal/timesync"
@@ -39,8 +39,8 @@ import (
 )
 
 func resetCommand(load func() (config.Config, error)) *cobra.Command {
-	var yes, clear bool
-	c := &cobra.Command{
+	var clear bool
+	c := cli.Disruptive(&cobra.Command{
 		Use:   "reset",
 		Short: "Stop all pods and remove this host from its cluster",
 		Long: "Stop all pods, and remove their volumes, the pod network, the Service rules, the\n" +
@@ -63,21 +63,26 @@ func resetCommand(load func() (config.Config, error)) *cobra.Command {
 			if os.Geteuid() != 0 {
 				return errors.New("noded reset must run as root: use sudo")
 			}
-			if !yes {
-				what := "This stops every pod on this host and removes its node state."
-				if clear {
-					what += " It deletes the local PersistentVolumes and volume snapshots on this host, and ALL DATA in them."
-				}
-				fmt.Fprint(cmd.OutOrStdout(), what+" Continue? [y/N] ")
-				line, _ := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
-				if a := strings.ToLower(strings.TrimSpace(line)); a != "y" && a != "yes" {
-					return errors.New("nothing was changed; use --yes to skip the confirmation")
-				}
+			what := "This stops every pod on this host and removes its node state."
+			if clear {
+				what += " It deletes the local PersistentVolumes and volume snapshots on this host, and ALL DATA in them."
+			}
+			plan := cli.Plan{
+				Effects: what,
+				Preview: func(io.Writer) error { return noded.CheckFencingReset() },
+				Unattended: func() error { // Scripts for earlier releases may send the answer through a pipe.
+					if !cli.Ask(cmd, cmd.OutOrStdout(), what+" Continue?") {
+						return cli.ErrDeclined
+					}
+					return nil
+				},
+			}
+			if proceed, err := cli.Confirm(cmd, plan); !proceed {
+				return err
 			}
 			return reset(cmd.Context(), cfg, clear, cmd.OutOrStdout())
 		},
-	}
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	})
 	c.Flags().BoolVar(&clear, "delete-volumes", false, "also delete the local PersistentVolumes and volume snapshots on this host, with all their data")
 	return c
 }

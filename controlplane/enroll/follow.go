@@ -16,6 +16,7 @@ type FollowOptions struct {
 	Config    peer.Config
 	ClusterID string // may be empty if there is only one other cluster
 	Yes       bool
+	DryRun    bool // only prints the plan, and succeeds
 	Out       io.Writer
 }
 
@@ -29,8 +30,8 @@ func Follow(ctx context.Context, o FollowOptions) error {
 	}
 	if isOwnCluster(st, o.ClusterID) {
 		fmt.Fprintf(o.Out, "%s will stay in its cluster, %s, and serve again. The other cluster must not be started again.\n", st.Name, st.ClusterID)
-		if !o.Yes {
-			return fmt.Errorf("%w: run it with --yes", ErrNotConfirmed)
+		if o.DryRun || !o.Yes {
+			return unconfirmedResult(o.DryRun)
 		}
 		return admin.Follow(ctx, st.ClusterID)
 	}
@@ -39,8 +40,8 @@ func Follow(ctx context.Context, o FollowOptions) error {
 		return err
 	}
 	fmt.Fprintf(o.Out, "%s will leave cluster %s, at revision %d, and join cluster %s, found at %s (%s).\nChanges made only in the current cluster are not carried over. This host's data is set aside and kept.\n", st.Name, st.ClusterID, st.Revision, to.ClusterID, to.Peer, to.Address)
-	if !o.Yes {
-		return fmt.Errorf("%w: run it with --yes", ErrNotConfirmed)
+	if o.DryRun || !o.Yes {
+		return unconfirmedResult(o.DryRun)
 	}
 	svc, err := openService(ctx)
 	if err != nil {

@@ -27,8 +27,8 @@ import (
 // the audit log and the manifests of applications stay, and are reported: this host
 // may have the only copy.
 func Reset(ctx context.Context, c peer.Config, out io.Writer) error {
-	if os.Geteuid() != 0 {
-		return errors.New("this deletes files of the service: run it as root")
+	if err := CheckReset(); err != nil {
+		return err
 	}
 	svc, err := openService(ctx)
 	if err != nil {
@@ -111,5 +111,13 @@ func (s *service) stop(ctx context.Context, out io.Writer) error {
 	// A peer that was removed ends with a failure, which would stay on a host that is no peer. The error is that there is none.
 	_ = s.conn.ResetFailedUnitContext(ctx, unit)
 	_ = s.conn.ReloadContext(ctx) // only spares the operator systemctl's warning about changed unit files
+	return nil
+}
+
+// CheckReset returns the reason why Reset would be refused, if any.
+func CheckReset() error {
+	if os.Geteuid() != 0 {
+		return errors.New("this deletes files of the service: run it as root")
+	}
 	return nil
 }

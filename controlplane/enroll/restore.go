@@ -48,7 +48,9 @@ type RestoreOptions struct {
 	DiscardUnreadableSecrets bool
 	// Yes does it; else it is only said what would be done.
 	Yes bool
-	Out io.Writer
+	// DryRun only prints the plan, and succeeds.
+	DryRun bool
+	Out    io.Writer
 	// Amend, if set, is called unless this is a drill.
 	Amend AmendFunc
 	// ReadLiveState, if set, reads a Raft directory without changing or locking it. Without Yes, the restore then runs
@@ -67,6 +69,14 @@ type AmendFunc func(ctx context.Context, state, replaced *store.Store, encryptio
 var ErrNotConfirmed = errUnchanged
 
 var errUnchanged = errors.New("nothing was changed")
+
+// unconfirmedResult ends a command that has only printed its plan.
+func unconfirmedResult(dryRun bool) error {
+	if dryRun {
+		return nil
+	}
+	return fmt.Errorf("%w: run it with --yes", ErrNotConfirmed)
+}
 
 // Restore makes the peer on this host the first of a new cluster that holds what a
 // snapshot does, and returns when it serves. The other peers of the cluster that is
@@ -133,13 +143,13 @@ func Restore(ctx context.Context, o RestoreOptions) error {
 	if o.Preview != nil && !o.Alone {
 		o.Preview(ctx, s, keys.Active.Path, o.Out)
 	}
-	if !o.Yes {
+	if o.DryRun || !o.Yes {
 		if o.ReadLiveState != nil {
 			if err := o.prepareState(ctx, s, o.readReplacedForPreview(r, say), info.Revision, r, keys, say); err != nil {
 				return err
 			}
 		}
-		return fmt.Errorf("%w: run it with --yes", ErrNotConfirmed)
+		return unconfirmedResult(o.DryRun)
 	}
 	cluster := raftfsm.NewClusterID()
 	if led && !o.Alone {
@@ -254,6 +264,9 @@ type RecoverOptions struct {
 	AcceptDataLoss bool
 	Out            io.Writer
 	Amend          AmendFunc // may be nil
+	// DryRun only prints the plan, and does not stop controld. It needs ReadLiveState, as in RestoreOptions.
+	DryRun        bool
+	ReadLiveState func(dir string) (*raftfsm.Offline, error)
 }
 
 // Recover makes the peer on this host, which has lost the majority of its cluster,
@@ -279,6 +292,11 @@ func Recover(ctx context.Context, o RecoverOptions) error {
 		if l := svc.leader(ctx, o.Config, o.Out); l != "" {
 			return fmt.Errorf("the cluster has a leader, %s: there is nothing to recover; use `controld member replace` to replace a lost peer", l)
 		}
+	}
+	if o.DryRun {
+		return o.preview(ctx)
+	}
+	if running {
 		if err := svc.halt(ctx, o.Out); err != nil {
 			return err
 		}
@@ -302,6 +320,15 @@ func Recover(ctx context.Context, o RecoverOptions) error {
 		o.Amend(ctx, old.Store, nil, o.Config.EncryptionConfig, o.Out)
 	}
 	return begin(ctx, svc, o.Config, id, old, old.Successor(old.Held(), false), old.Store, o.Out, again)
+}
+
+func (o RecoverOptions) preview(ctx context.Context) error {
+	old, err := o.ReadLiveState(raftDir(o.Config))
+	if err != nil {
+		return err
+	}
+	fmt.Fprint(o.Out, RecoverNotice(old))
+	return checkQuorumLost(ctx, old, electionTime(o.Config), o.Out, otherPeersStatusFunc(o.Config, old))
 }
 
 // RecoverNotice says what a recovery from this state may lose.

@@ -46,6 +46,10 @@ var (
 	TokensRoute = hostapi.Define[hostapi.None, []TokenInfo](hostapi.Spec{
 		Method: "GET", Path: "/v1/token", Listener: hostapi.AdminSocket, Store: hostapi.NeedsNothing,
 	})
+	DeleteTokenRoute = hostapi.Define[DeleteTokenRequest, hostapi.None](hostapi.Spec{
+		Method: "DELETE", Path: "/v1/token", Listener: hostapi.AdminSocket, Store: hostapi.NeedsNothing,
+		Timeline: "Revoked a join token", DryRun: true,
+	})
 	CreateTokenRoute = hostapi.Define[TokenRequest, TokenResponse](hostapi.Spec{
 		Method: "POST", Path: "/v1/token", Listener: hostapi.AdminSocket, Store: hostapi.NeedsNothing,
 		Timeline: "Created a join token",
@@ -197,6 +201,11 @@ type WhyQuery struct {
 // SnapshotQuery says whether a peer that cannot catch up saves what it has.
 type SnapshotQuery struct {
 	AllowStale bool `query:"allowStale"`
+}
+
+// DeleteTokenRequest names a join token.
+type DeleteTokenRequest struct {
+	ID string `json:"id"`
 }
 
 // RemovePeerRequest names a peer by its name or ID.

@@ -47,6 +47,9 @@ func Do[Request any](ctx context.Context, target Target, route Route[Request, No
 // Open is like Call, but returns the successful response unread. The caller must limit and close its body. The edits
 // can add headers or a raw body to the request.
 func Open[Request, Response any](ctx context.Context, target Target, route Route[Request, Response], request Request, edits ...func(*http.Request)) (*http.Response, error) {
+	if ctx.Value(sendDryRunKey{}) != nil && route.Method != http.MethodGet {
+		route.Path = dryRunPrefix + route.Path
+	}
 	r, err := route.encode(ctx, request)
 	if err != nil {
 		return nil, fmt.Errorf("encode request: %w", err)

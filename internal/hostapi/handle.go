@@ -76,7 +76,7 @@ type Middleware func(Handler) http.Handler
 // NewMux serves those of the handlers that belong on a listener. The last middleware is the outermost.
 func NewMux(listener Listener, handlers []Handler, middleware ...Middleware) *http.ServeMux {
 	mux := http.NewServeMux()
-	for _, h := range handlers {
+	for _, h := range withDryRuns(handlers) {
 		if h.Listener&listener == 0 {
 			continue
 		}

@@ -60,6 +60,8 @@ type Spec struct {
 	// Timeline describes a successful request on the admin socket, and may contain the wildcards of Path. Every method
 	// except GET must state it.
 	Timeline string
+	// DryRun states that the handler changes nothing if IsDryRun reports true.
+	DryRun bool
 	// Timeout bounds the context of a function given to Handle. By default, only the caller does.
 	Timeout time.Duration
 	// Stream marks a long-running request, which is exempt from the API server's request timeout.

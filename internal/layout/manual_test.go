@@ -80,6 +80,9 @@ func commandLine(name, src string) (commands, flags []string, err error) {
 			if !ok {
 				break
 			}
+			if s.Sel.Name == "AliasFlag" {
+				flags = append(flags, text(n.Args[1]))
+			}
 			for _, kind := range []string{"", "String", "Bool", "Int", "Int64", "Duration", "StringSlice", "StringArray"} {
 				i := -1
 				switch s.Sel.Name {

@@ -68,6 +68,14 @@ func (p Plan) show(out io.Writer) error {
 	return nil
 }
 
+// PrintPreview prints the details in Plan.Preview. They are the result of a dry run, and always text before a prompt.
+func PrintPreview(c *cobra.Command, value any, text func(io.Writer) error) error {
+	if DryRun(c) {
+		return Print(c, value, text)
+	}
+	return text(c.ErrOrStderr())
+}
+
 // Prompter returns a function that asks an optional question, or nil without a terminal or with -o json.
 func Prompter(c *cobra.Command) func(question string) bool {
 	if JSON(c) || !interactive(c) {

@@ -30,6 +30,11 @@ func (w *Watcher) Next(ctx context.Context) bool {
 		w.polled = true
 		return true
 	}
+	return w.Pause(ctx)
+}
+
+// Pause waits for one interval, and returns false if ctx ends first.
+func (w *Watcher) Pause(ctx context.Context) bool {
 	select {
 	case <-ctx.Done():
 		return false

@@ -1,4 +1,4 @@
-// Package helptest checks the help text and the --version flag of a cobra program in tests.
+// Package helptest checks the help text and the conventions of a cobra program in tests.
 package helptest
 
 import (
@@ -19,12 +19,12 @@ const maxSummaryLength = 70
 // not end in s.
 var imperativeSummary = regexp.MustCompile(`^[A-Z][a-z]*[a-rt-z],? .*[^.\n]$`)
 
-// CheckCommands checks the summary, examples and flag help of every command. newRoot must return a new command tree on
+// CheckCommands checks the class, summary, examples and flag help of every command. newRoot must return a new command tree on
 // each call. Examples are parsed and validated, but not run.
 func CheckCommands(t *testing.T, newRoot func() *cobra.Command) {
 	t.Helper()
 	walkCommands(newRoot(), func(c *cobra.Command) {
-		if err := checkCommand(c, newRoot); err != nil {
+		if err := errors.Join(checkCommand(c, newRoot), checkConventions(c)); err != nil {
 			t.Errorf("%s: %v", c.CommandPath(), err)
 		}
 	})

@@ -2,6 +2,7 @@ package membership
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/apiserver"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -45,6 +47,23 @@ func (i *TokenIssuer) List(ctx context.Context) ([]peer.TokenInfo, error) {
 		}
 	}
 	return tokens, nil
+}
+
+// Delete revokes a join token by deleting its Secret.
+func (i *TokenIssuer) Delete(ctx context.Context, id string) error {
+	tokens, err := i.List(ctx)
+	if err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(tokens, func(t peer.TokenInfo) bool { return t.ID == id }) {
+		// The message omits the argument, which may be a whole token.
+		return errors.New("no valid join token has this ID: `controld token list` shows the IDs")
+	}
+	client, err := i.auditedClient()
+	if err != nil || hostapi.IsDryRun(ctx) {
+		return err
+	}
+	return client.CoreV1().Secrets(metav1.NamespaceSystem).Delete(ctx, tokenSecretPrefix+id, metav1.DeleteOptions{})
 }
 
 // describeTokenSecret describes an ordinary bootstrap token. In a hardened cluster, such a token can only join nodes.

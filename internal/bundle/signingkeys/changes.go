@@ -45,6 +45,9 @@ func (s Store) add(file string, scope supply.KeyScope, undoRevocation bool) ([]K
 			return nil, err
 		}
 	}
+	if s.DryRun {
+		return keys, nil
+	}
 	for i := range keys {
 		keys[i].File = filepath.Join(s.Root+scopeDirs[scope], keys[i].Name+managedSuffix(keys[i]))
 		if err := s.install(keys[i]); err != nil {
@@ -113,7 +116,7 @@ func (s Store) install(key Key) error {
 // It can be repeated.
 func (s Store) Revoke(nameOrFingerprint string) (Key, error) {
 	key, err := s.find(nameOrFingerprint)
-	if err != nil || key.Revoked {
+	if err != nil || key.Revoked || s.DryRun {
 		return key, err
 	}
 	if err := os.RemoveAll(filepath.Join(s.Root+reinstatedDir, key.Fingerprint)); err != nil {

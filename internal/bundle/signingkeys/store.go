@@ -36,6 +36,8 @@ type Store struct {
 	Root string // file system root; empty except in tests
 	// RevokedInCluster has the fingerprints of the keys that any peer has revoked.
 	RevokedInCluster []string
+	// DryRun makes the methods that change keys only validate their arguments.
+	DryRun bool
 }
 
 // Key is a trusted or revoked key.

@@ -1,11 +1,11 @@
-package main
+package appinstall
 
 import (
-	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
-	"net/url"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/applications"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
@@ -36,24 +37,35 @@ func simulateDpkgMaintainerScript(t *testing.T, selection string) {
 	t.Setenv("DPKG_MAINTSCRIPT_PACKAGE", "shop")
 }
 
-func fakeApplicationsAPI(s applications.Status) applicationsAPI {
+// fakeDaemon returns the applications for a request with the given method.
+type fakeDaemon func(method string) []applications.Status
+
+func (d fakeDaemon) Send(_ hostapi.Spec, r *http.Request) (*http.Response, error) {
+	response := httptest.NewRecorder()
+	err := json.NewEncoder(response).Encode(d(r.Method))
+	return response.Result(), err
+}
+
+func fakeApplicationsAPI(s applications.Status) fakeDaemon {
 	s.Name = "shop"
-	return func(context.Context, string, url.Values) ([]applications.Status, error) {
-		return []applications.Status{s}, nil
-	}
+	return func(string) []applications.Status { return []applications.Status{s} }
+}
+
+func shopInstaller(daemon fakeDaemon, out io.Writer, file string) Installer {
+	return Installer{Name: "shop", File: file, Daemon: daemon, Out: out}
 }
 
 func TestRemoveApplication_KeepsItWhenControldIsRemoved(t *testing.T) {
 	for selection, wantRemoved := range map[string]bool{"install": true, "hold": true, "deinstall": false, "purge": false} {
 		simulateDpkgMaintainerScript(t, selection)
 		file, posted := writeTestFile(t, t.TempDir()+"/shop.yaml", installedMarker), false
-		api := func(ctx context.Context, method string, query url.Values) ([]applications.Status, error) {
+		api := func(method string) []applications.Status {
 			if posted = posted || method == http.MethodPost; posted {
-				return nil, nil
+				return nil
 			}
-			return fakeApplicationsAPI(applications.Status{State: applications.Applied})(ctx, method, query)
+			return fakeApplicationsAPI(applications.Status{State: applications.Applied})(method)
 		}
-		err := removeApplication(t.Context(), api, io.Discard, "shop", file, false)
+		err := shopInstaller(api, io.Discard, file).Remove(t.Context(), false)
 		if _, statErr := os.Stat(file); err != nil || posted != wantRemoved || (statErr != nil) != wantRemoved {
 			t.Errorf("controld selected for %s: got %v, posted %t, file %v; want removal %t", selection, err, posted, statErr, wantRemoved)
 		}
@@ -70,7 +82,7 @@ func TestRemoveApplication_ExitStatus(t *testing.T) {
 		{applications.Status{State: applications.Failing, FailedHook: "post-delete"}, false},
 		{applications.Status{State: applications.Failing, Peers: []string{"another"}}, false},
 	} {
-		if err := removeApplication(t.Context(), fakeApplicationsAPI(c.status), io.Discard, "shop", t.TempDir()+"/shop.yaml", false); (err != nil) != c.wantErr {
+		if err := shopInstaller(fakeApplicationsAPI(c.status), io.Discard, t.TempDir()+"/shop.yaml").Remove(t.Context(), false); (err != nil) != c.wantErr {
 			t.Errorf("%+v: got %v, want an error: %t", c.status, err, c.wantErr)
 		}
 	}
@@ -80,7 +92,7 @@ func TestInstallApplication_PackageOfEarlierRelease(t *testing.T) {
 	simulateDpkgMaintainerScript(t, "install")
 	dir := t.TempDir()
 	writeTestFile(t, dir+"/manifests.yaml", "---\n")
-	if err := installApplication(t.Context(), fakeApplicationsAPI(applications.Status{State: applications.Applied}), io.Discard, "shop", dir, dir+"/shop.yaml"); err != nil {
+	if err := shopInstaller(fakeApplicationsAPI(applications.Status{State: applications.Applied}), io.Discard, dir+"/shop.yaml").Install(t.Context(), dir); err != nil {
 		t.Fatal(err)
 	}
 	if text, err := os.ReadFile(dir + "/shop.yaml"); err != nil || applications.VersionOf(text) != "1.0" {
@@ -92,15 +104,15 @@ func TestInstallApplication_WaitsForHookAndReportsItsFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, failsAt := t.TempDir(), time.Now().Add(2*applyTimeout)
 		writeTestFile(t, dir+"/manifests.yaml", "---\n")
-		api := func(ctx context.Context, method string, query url.Values) ([]applications.Status, error) {
+		api := func(method string) []applications.Status {
 			if time.Now().Before(failsAt) {
-				return fakeApplicationsAPI(applications.Status{State: applications.Applying, Waiting: "waiting for the hook"})(ctx, method, query)
+				return fakeApplicationsAPI(applications.Status{State: applications.Applying, Waiting: "waiting for the hook"})(method)
 			}
-			return fakeApplicationsAPI(applications.Status{State: applications.Failing, Problem: "the hook failed", FailedHook: "pre-install"})(ctx, method, query)
+			return fakeApplicationsAPI(applications.Status{State: applications.Failing, Problem: "the hook failed", FailedHook: "pre-install"})(method)
 		}
 		var out strings.Builder
-		err := installApplication(t.Context(), api, &out, "shop", dir, dir+"/shop.yaml")
-		if err == nil || !strings.Contains(err.Error(), "the hook failed") || out.String() != "waiting for the hook\n" || time.Since(failsAt) > time.Second {
+		err := shopInstaller(api, &out, dir+"/shop.yaml").Install(t.Context(), dir)
+		if err == nil || !strings.Contains(err.Error(), "the hook failed") || out.String() != "   0s waiting for the hook\n" || time.Since(failsAt) > time.Second {
 			t.Errorf("got %v and output %q, %s after the failure; want the hook's failure at once", err, out.String(), time.Since(failsAt))
 		}
 	})
@@ -109,8 +121,8 @@ func TestInstallApplication_WaitsForHookAndReportsItsFailure(t *testing.T) {
 func TestInstallApplication_FailsIfClusterDoesNotListIt(t *testing.T) {
 	dir := t.TempDir()
 	writeTestFile(t, dir+"/manifests.yaml", "---\n")
-	none := func(context.Context, string, url.Values) ([]applications.Status, error) { return nil, nil }
-	if err := installApplication(t.Context(), none, io.Discard, "shop", dir, dir+"/shop.yaml"); err == nil {
+	none := func(string) []applications.Status { return nil }
+	if err := shopInstaller(none, io.Discard, dir+"/shop.yaml").Install(t.Context(), dir); err == nil {
 		t.Error("got success, want an error")
 	}
 }

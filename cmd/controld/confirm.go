@@ -1,0 +1,55 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+)
+
+// confirmAndSend sends a disruptive request once it is confirmed, and reports whether the daemon made the change. For
+// the preview, it sends the same request as a dry run.
+func confirmAndSend(c *cobra.Command, plan cli.Plan, send func(context.Context) error) (sent bool, err error) {
+	plan.Preview = func(io.Writer) error { return sendDryRun(c, send) }
+	if proceed, err := cli.Confirm(c, plan); !proceed {
+		return false, err
+	}
+	err = send(c.Context())
+	return err == nil, err
+}
+
+// sendDryRun has the daemon validate a request. A daemon without dry runs fails --dry-run, but does not prevent a prompt.
+func sendDryRun(c *cobra.Command, send func(context.Context) error) error {
+	err := send(hostapi.WithDryRun(c.Context()))
+	switch {
+	case !errors.Is(err, hostapi.ErrUnsupported):
+		return err
+	case cli.DryRun(c):
+		return errors.New("nothing was checked or changed: the running controld is too old for this dry run: use an upgraded peer")
+	}
+	return nil
+}
+
+// confirmAndEnroll runs a function of package enroll, which prints its own plan and stops there unless it is confirmed.
+// It reports whether the change was made.
+func confirmAndEnroll(c *cobra.Command, run func(ctx context.Context, out io.Writer, confirmed, dryRun bool) error) (done bool, err error) {
+	runWithTimeout := func(out io.Writer, confirmed, dryRun bool) error {
+		ctx, cancel := context.WithTimeout(c.Context(), enrollTimeout)
+		defer cancel()
+		return run(ctx, out, confirmed, dryRun)
+	}
+	plan := cli.Plan{
+		Preview:    func(out io.Writer) error { return runWithTimeout(out, false, true) },
+		Unattended: func() error { return cmp.Or(runWithTimeout(c.OutOrStdout(), false, false), cli.ErrDeclined) },
+	}
+	if proceed, err := cli.Confirm(c, plan); !proceed {
+		return false, err
+	}
+	err = runWithTimeout(c.OutOrStdout(), true, false)
+	return err == nil, err
+}

@@ -1,0 +1,131 @@
+package main
+
+import (
+	"encoding/json"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/cmd/internal/helptest"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/controlplane/upgrade"
+)
+
+// fakeDaemon records whether it gets a changing request. By default it fails most changes, so that a command ends there.
+type fakeDaemon struct {
+	earlierRelease, acceptsChanges bool
+	plan                           upgrade.Plan
+	changed                        atomic.Bool
+}
+
+func (d *fakeDaemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	path, dryRun := strings.CutPrefix(r.URL.Path, "/dry-run")
+	if dryRun && d.earlierRelease {
+		http.NotFound(w, r)
+		return
+	}
+	// These routes have had the field since their first release.
+	if slices.Contains([]string{peer.HardenRoute.Path, peer.PoweroffPath, peer.ReaddressPath}, path) {
+		var request struct{ DryRun bool }
+		dryRun = json.NewDecoder(r.Body).Decode(&request) == nil && request.DryRun
+	}
+	changes := r.Method != http.MethodGet && !dryRun
+	d.changed.CompareAndSwap(false, changes)
+	switch {
+	case strings.HasPrefix(path, "/v1/upgrade"):
+		_ = json.NewEncoder(w).Encode(upgrade.CompactProgress{Plan: d.plan})
+	case path == "/v1/applications" && !changes:
+		fmt.Fprint(w, `[{"name": "shop"}]`)
+	case path == "/v1/applications":
+		fmt.Fprint(w, `[]`)
+	case changes && !d.acceptsChanges:
+		http.Error(w, "the test ends here", http.StatusConflict)
+	case path == "/v1/status":
+		fmt.Fprint(w, `{"ready": true, "nodes": [{"name": "worker"}], "peers": [{"id": "1", "name": "a", "voter": true, "leader": true, "reachable": true}]}`)
+	default:
+		fmt.Fprint(w, "null")
+	}
+}
+
+// run runs a command line against the daemon, as helptest.Run does.
+func (d *fakeDaemon) run(t *testing.T, line, typed string) helptest.Result {
+	t.Helper()
+	dir := t.TempDir()
+	t.Chdir(dir)
+	listener, err := net.Listen("unix", "socket")
+	if err = errors.Join(err, os.WriteFile("config", []byte("stateDir: "+dir), 0o600), os.WriteFile("peer.json", []byte(`{"format": 1, "id": "1", "name": "a", "address": "192.0.2.1"}`), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	server := &http.Server{Handler: d}
+	go server.Serve(listener)
+	defer server.Close()
+	defer func(original *peer.Admin) { admin = original }(admin)
+	admin = peer.NewAdmin("socket")
+	return helptest.Run(t, root(), "--config=config "+line, typed)
+}
+
+func TestDisruptiveCommands_ChangeNothingUnlessConfirmed(t *testing.T) {
+	arguments := map[string]string{
+		"applications remove": "shop", "certificates import": writeCertificate(t), "certificates names remove": "api.example.com",
+		"fencing fence": "a", "member remove": "a", "member replace": "a --with b", "networks add": "ipv6", "networks expand": "10.240.0.0/12",
+		"node power cycle": "a", "node power off": "a", "readdress": "192.0.2.1=192.0.2.2", "supply remove": "shop", "token delete": "abc123",
+	}
+	refuseInScripts := []string{"certificates retire", "fencing fence", "poweroff"}
+	// These commands use systemd or fixed paths, so a unit test must not run them.
+	actOnHost := []string{"follow", "join", "recover", "reset", "snapshot restore", "supply keys remove", "supply keys replace"}
+	for _, c := range helptest.CommandsOfClass(root(), cli.ClassDisruptive) {
+		name := strings.TrimPrefix(c.CommandPath(), "controld ")
+		if slices.Contains(actOnHost, name) {
+			continue
+		}
+		for _, tc := range []struct {
+			flags, typed          string
+			wantAsked, wantChange bool
+		}{
+			{typed: "n\n", wantAsked: true},
+			{typed: "y\n", wantAsked: true, wantChange: true},
+			{flags: "-y", typed: "n\n", wantChange: true},
+			{flags: "--dry-run", typed: "y\n"},
+			{flags: "--dry-run --yes"},
+			{wantChange: !slices.Contains(refuseInScripts, name)},
+		} {
+			for _, earlier := range []bool{false, true} {
+				daemon := &fakeDaemon{earlierRelease: earlier}
+				got := daemon.run(t, name+" "+arguments[name]+" "+tc.flags, tc.typed)
+				if daemon.changed.Load() != tc.wantChange || got.Asked() != tc.wantAsked {
+					t.Errorf("%s, earlier release %t: got change %t and %+v, want %+v", name, earlier, daemon.changed.Load(), got, tc)
+				}
+				if wantSuccess := tc.flags != ""; !tc.wantChange && !earlier && (got.Err == nil) != wantSuccess {
+					t.Errorf("%s, %+v: got %v, want success %t", name, tc, got.Err, wantSuccess)
+				}
+			}
+		}
+	}
+}
+
+func writeCertificate(t *testing.T) string {
+	server := httptest.NewTLSServer(nil)
+	defer server.Close()
+	path := filepath.Join(t.TempDir(), "ca.crt")
+	if err := os.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+func TestDryRun_FailsIfTheDaemonCannotValidate(t *testing.T) {
+	got := (&fakeDaemon{earlierRelease: true}).run(t, "networks add ipv6 --dry-run", "")
+	if got.Err == nil || !strings.Contains(got.Err.Error(), "too old") {
+		t.Errorf("got %+v, want an error about the daemon's release", got)
+	}
+}
