@@ -7,6 +7,7 @@ import (
 	"syscall"
 
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	clusteroperation "github.com/tripod-cluster/tripod/internal/operation"
 )
 
 // ControldSocket is the admin socket of a peer on this host.
@@ -23,6 +24,7 @@ type peerStatus struct {
 		Voter     bool   `json:"voter"`
 		Reachable bool   `json:"reachable"`
 		Behind    string `json:"behind"`
+		DiskFull  bool   `json:"diskFull"`
 	} `json:"peers"`
 }
 
@@ -37,22 +39,25 @@ func (p LocalPeer) CheckQuorum(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("cannot ask controld whether the quorum needs this peer: %w", err)
 	}
+	const self = "this peer"
 	var isVoter bool
-	var voters, others int
+	var voters []clusteroperation.Peer
 	for _, peer := range status.Peers {
 		if !peer.Voter {
 			continue
 		}
-		if voters++; peer.ID == status.ID {
-			isVoter = true
-		} else if peer.Reachable && peer.Behind == "" {
-			others++
+		voter := clusteroperation.Peer{Name: peer.ID, Voter: true}
+		if peer.ID == status.ID {
+			voter.Name, isVoter = self, true
+		} else if !peer.Reachable || peer.Behind != "" || peer.DiskFull {
+			voter.Problem = "cannot commit"
 		}
+		voters = append(voters, voter)
 	}
-	if isVoter && voters >= 3 && others <= voters/2 {
-		return fmt.Errorf("the quorum needs this peer, because only %d of the %d other voters are up", others, voters-1)
+	if !isVoter || len(voters) < 3 {
+		return nil
 	}
-	return nil
+	return clusteroperation.MayStop(self, clusteroperation.Restart, voters)
 }
 
 // peerStatusRoute repeats peer.StatusRoute, because a node imports nothing of the control plane.

@@ -80,6 +80,8 @@ func TestEncryption_RotateAndRestore(t *testing.T) {
 		h.Await(t, readSecret, encoded)
 	}
 
+	t.Run("harden beside networks expand", func(t *testing.T) { testConcurrentRollouts(t, peers) })
+
 	t.Log("run a drill and a restore on a bare host")
 	for _, path := range []string{"/root/after.db", "/root/recovery.key"} {
 		bare.WriteFile(t, path+".base64", first.Run(t, "base64 "+path))

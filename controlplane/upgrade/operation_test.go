@@ -1,0 +1,68 @@
+package upgrade
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
+	"github.com/tripod-cluster/tripod/internal/operation"
+	"github.com/tripod-cluster/tripod/raftfsm"
+	"github.com/tripod-cluster/tripod/upkeep"
+)
+
+type twoHealthyPeers struct{}
+
+func (twoHealthyPeers) ClusterID() uint64 { return 0 }
+
+func (twoHealthyPeers) Members() []raftfsm.Member {
+	return []raftfsm.Member{{Name: "a", Voter: true}, {Name: "b", Voter: true}}
+}
+
+func (r twoHealthyPeers) Status(context.Context) (s raftfsm.Status) {
+	for _, m := range r.Members() {
+		s.Peers = append(s.Peers, raftfsm.PeerStatus{Member: m, Reachable: true})
+	}
+	return s
+}
+
+func TestRollback_TakesTurnsWithAnotherOperation(t *testing.T) {
+	k, before := newFakeClusterWithDatabase(t, Plan{}).coordinator, upkeep.Versions{"libc": "1"}
+	finished := Plan{ID: "id", Request: Request{System: true}, Stage: Done, At: 2, Hosts: []Host{{Peer, "b", before}, {Peer, "a", before}}}
+	must(t, k.Records.Write(t.Context(), map[string]any{planKey: finished.storedPlan()}))
+	restart := operations.Disruption{Kind: operation.Hardening, Peer: "b", How: operation.Restart, Step: "b"}
+	hardening := []operation.Status{{Kind: operation.Hardening, State: operation.Running, Steps: []string{restart.Step}}}
+	k.Operations = &operations.Registry{Records: k.Records, Raft: twoHealthyPeers{}, Sources: map[operation.Kind]operations.Source{
+		operation.Upgrade:   k.Unfinished,
+		operation.Hardening: func(context.Context) ([]operation.Status, error) { return hardening, nil },
+	}}
+	step := func() Progress {
+		_, err := k.reconcileStep(t.Context(), &stageState{})
+		must(t, err)
+		p, err := k.Progress("")
+		must(t, err)
+		return p
+	}
+	must(t, k.Operations.Lock(t.Context(), restart))
+	if p, err := k.Command(t.Context(), "back", nil); err != nil || !p.Held {
+		t.Fatalf("got %+v, %v, want a rollback that is held", p, err)
+	}
+	if p := step(); !p.Held || !strings.Contains(fmt.Sprint(p.Waits), "security settings") {
+		t.Fatalf("got %+v, want the rollback to wait for the hardening", p)
+	}
+	hardening = nil
+	for _, name := range []string{"a", "b"} {
+		task := step().OrderFor(Peer, name)
+		if task == nil {
+			t.Fatalf("peer %s has no task", name)
+		}
+		must(t, k.StoreReport(t.Context(), Host{Role: Peer, Name: name}, upkeep.Report{Order: task.ID}))
+		step()
+		if err := k.Operations.Lock(t.Context(), restart); !strings.Contains(fmt.Sprint(err), "an upgrade has finished with peer "+name) {
+			t.Fatalf("got %v, want the lock to be held until peer %s has settled", err, name)
+		}
+	}
+	step()
+	must(t, k.Operations.Lock(t.Context(), restart))
+}
