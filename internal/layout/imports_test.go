@@ -38,7 +38,7 @@ var testSupport = []string{"internal/testsupport/...", "cmd/internal/helptest"}
 // rooms says which packages each package may import.
 var rooms = []room{
 	{pkgs: []string{"internal/host/..."}, test: []string{"dataplane/nettest"}, never: kubernetesMachinery, why: "a utility imports only other utilities"},
-	{pkgs: []string{"internal/operation"}, test: []string{"internal/testsupport/docgen"}, only: nothing, why: "its rules do no I/O"},
+	{pkgs: []string{"internal/operation"}, only: nothing, why: "its rules do no I/O"},
 	{pkgs: []string{"internal/kube/..."}, never: kubernetesMachinery, why: "a utility imports only other utilities"},
 	{pkgs: []string{"internal/hostapi/..."}, own: []string{"pki", "internal/security", "internal/sockets"}, never: kubernetesMachinery, why: "it carries calls between hosts and knows no feature"},
 
