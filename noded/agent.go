@@ -9,7 +9,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/nodeagent/providers"
-	"github.com/tripod-cluster/tripod/nodeagent/shutdown"
+	"github.com/tripod-cluster/tripod/noded/internal/feature"
 )
 
 // withPodSettings copies the eviction, resource and pod source settings from noded.yaml into c.
@@ -37,10 +37,13 @@ func loadCredentialProviders(cfg config.Config) ([]*providers.Provider, error) {
 	return list, nil
 }
 
-// handleHostShutdown terminates pods gracefully when the host shuts down.
-func (d *daemon) handleHostShutdown(ctx context.Context) {
-	if grace, _ := d.config().ShutdownGrace(); grace > 0 {
-		shutdown.Run(ctx, shutdown.Config{Grace: grace, Close: d.agent.Close, Open: d.agent.Open, Log: d.node.Log})
+const capacityCheckInterval = 30 * time.Second
+
+// agentFeature runs the node agent, and restarts noded when the host has gained or lost CPUs, memory, huge pages or disk
+// space. Admission, the cgroups and the Node's status all use the capacity measured at startup.
+func agentFeature(n *feature.Node, agent *nodeagent.Agent) feature.Feature {
+	watchCapacity := func(ctx context.Context) error {
+		return n.RestartOnChange(ctx, capacityCheckInterval, "this host's capacity", agent.CapacityChange)
 	}
-	<-ctx.Done()
+	return feature.Feature{Tasks: []feature.Task{{Name: "node agent", Run: agent.Run}, {Name: "node capacity watch", Run: watchCapacity}}}
 }

@@ -23,7 +23,9 @@ import (
 
 	"github.com/tripod-cluster/tripod/announce/services"
 	"github.com/tripod-cluster/tripod/dataplane"
+	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
+	"github.com/tripod-cluster/tripod/noded/internal/feature"
 )
 
 // apiContactTimeout is how long the node trusts its view of the cluster after its last successful write, such as the
@@ -70,9 +72,24 @@ func announcerStateFile(cfg config.Config) string {
 // ResetBalancers removes this host's LoadBalancer IPs and their state.
 func ResetBalancers(cfg config.Config) error { return services.Reset(announcerStateFile(cfg)) }
 
+// loadBalancers announces the IPs of Services of type LoadBalancer.
+type loadBalancers struct {
+	node        *feature.Node
+	cidrs       networks.Networks
+	dataplane   *dataplane.Dataplane
+	events      record.EventBroadcaster
+	l2Announcer *services.L2Announcer
+	bgp         *services.Speaker
+}
+
+func (b *loadBalancers) feature() feature.Feature {
+	return feature.Of(feature.Task{Name: "LoadBalancer IP announcer", Run: b.runBalancers}, feature.Task{Name: "BGP", Run: b.bgp.Run})
+}
+
 // initLoadBalancers creates the L2 announcer and the BGP speaker for Services of type LoadBalancer.
 func (d *daemon) initLoadBalancers(reg prometheus.Registerer) error {
-	d.events = record.NewBroadcaster()
+	b := &loadBalancers{node: d.node, cidrs: d.networks.Active, dataplane: d.dataplane, events: record.NewBroadcaster()}
+	d.loadBalancers = b
 	changed := make(chan struct{}, 1)
 	d.failureDetector.Notify(func() {
 		select {
@@ -82,24 +99,18 @@ func (d *daemon) initLoadBalancers(reg prometheus.Registerer) error {
 	})
 	cluster := services.Cluster{
 		Services: d.serviceInformers.Core().V1().Services(), Slices: d.serviceInformers.Discovery().V1().EndpointSlices(), Nodes: d.node.Informers.Core().V1().Nodes(),
-		NodeName: d.node.Name, Logger: d.node.Log, Events: d.events.NewRecorder(scheme.Scheme, v1.EventSource{Component: "loadbalancer", Host: d.node.Name}),
+		NodeName: d.node.Name, Logger: d.node.Log, Events: b.events.NewRecorder(scheme.Scheme, v1.EventSource{Component: "loadbalancer", Host: d.node.Name}),
 	}
-	d.l2Announcer = services.New(services.Config{Cluster: cluster, Alive: d.failureDetector.Alive, Changed: changed, StateFile: announcerStateFile(d.cfg),
-		Isolated: d.failureDetector.Isolated, Returning: d.failureDetector.Returning, Serves: readyAfterDelay(d.serviceRulesReady, podStatusDelay),
-		Heard: func() bool { return d.apiWrites.wroteRecently(d.agent.Patient()) }})
-	custom, err := dynamic.NewForConfig(d.client.Config("noded/" + version.Get().GitVersion))
+	b.l2Announcer = services.New(services.Config{Cluster: cluster, Alive: d.failureDetector.Alive, Changed: changed, StateFile: announcerStateFile(d.node.Config()),
+		Isolated: d.failureDetector.Isolated, Returning: d.failureDetector.Returning, Serves: readyAfterDelay(b.serviceRulesReady, podStatusDelay),
+		Heard: func() bool { return d.api.writes.wroteRecently(d.agent.Patient()) }})
+	custom, err := dynamic.NewForConfig(d.api.client.Config("noded/" + version.Get().GitVersion))
 	if err != nil {
 		return fmt.Errorf("make the API client for BGPPeers: %w", err)
 	}
-	d.bgp = services.NewSpeaker(services.SpeakerConfig{Cluster: cluster, Client: custom, Serves: d.serviceRulesReady, HostStops: hostShuttingDown,
-		StateFile: filepath.Join(d.cfg.StateDir, "bgp.json")})
-	return reg.Register(d.bgp)
-}
-
-// serviceRulesReady reports whether the Service rules have been programmed. One programmed Service is enough, because
-// the first sync writes all of them.
-func (d *daemon) serviceRulesReady() bool {
-	return slices.ContainsFunc(d.dataplane.Status(), func(s dataplane.Status) bool { return s.State == dataplane.Done })
+	b.bgp = services.NewSpeaker(services.SpeakerConfig{Cluster: cluster, Client: custom, Serves: b.serviceRulesReady, HostStops: hostShuttingDown,
+		StateFile: filepath.Join(d.node.Config().StateDir, "bgp.json")})
+	return reg.Register(b.bgp)
 }
 
 // podStatusDelay is how long after the Service rules are programmed the API may still show pods from before a reboot as
@@ -126,17 +137,23 @@ func hostShuttingDown() bool {
 	return strings.TrimSpace(string(out)) == "stopping"
 }
 
+// serviceRulesReady reports whether the Service rules have been programmed. One programmed Service is enough, because
+// the first sync writes all of them.
+func (b *loadBalancers) serviceRulesReady() bool {
+	return slices.ContainsFunc(b.dataplane.Status(), func(s dataplane.Status) bool { return s.State == dataplane.Done })
+}
+
 // runBalancers runs the L2 announcer, its Node reporter, and the event broadcaster that it shares with the BGP speaker,
 // until ctx is cancelled.
-func (d *daemon) runBalancers(ctx context.Context) error {
-	d.events.StartRecordingToSink(&typedcore.EventSinkImpl{Interface: d.node.Kube.CoreV1().Events("")})
-	defer d.events.Shutdown()
+func (b *loadBalancers) runBalancers(ctx context.Context) error {
+	b.events.StartRecordingToSink(&typedcore.EventSinkImpl{Interface: b.node.Kube.CoreV1().Events("")})
+	defer b.events.Shutdown()
 	bootID, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // if this fails, the Node status has no boot ID either
-	reporter := services.NewReporter(services.ReporterConfig{Keeper: d.l2Announcer, Nodes: d.node.Kube.CoreV1().Nodes(),
-		BootID: strings.TrimSpace(string(bootID)), Ignore: d.networks.Active.All()})
+	reporter := services.NewReporter(services.ReporterConfig{Keeper: b.l2Announcer, Nodes: b.node.Kube.CoreV1().Nodes(),
+		BootID: strings.TrimSpace(string(bootID)), Ignore: b.cidrs.All()})
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { reporter.Watch(ctx); return nil })
 	group.Go(func() error { return reporter.Run(ctx) })
-	group.Go(func() error { return d.l2Announcer.Run(ctx) })
+	group.Go(func() error { return b.l2Announcer.Run(ctx) })
 	return group.Wait()
 }

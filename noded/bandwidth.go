@@ -10,7 +10,7 @@ import (
 // newShaper creates the component that enforces the bandwidth annotations of pods.
 func (d *daemon) newShaper() (*bandwidth.Shaper, error) {
 	return bandwidth.New(bandwidth.Config{Link: d.podNetwork.LinkOf, Other: d.podNetwork.Other, Warn: func(pod *v1.Pod, why string) {
-		events := d.events.NewRecorder(scheme.Scheme, v1.EventSource{Component: "noded", Host: d.node.Name})
+		events := d.loadBalancers.events.NewRecorder(scheme.Scheme, v1.EventSource{Component: "noded", Host: d.node.Name})
 		events.Event(pod, v1.EventTypeWarning, "NotEnforced", "This node cannot enforce the pod's bandwidth limits: "+why)
 	}})
 }

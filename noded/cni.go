@@ -32,3 +32,13 @@ func (d *daemon) withNetworkCallbacks(c network.Config) network.Config {
 	}
 	return c
 }
+
+// apiPort returns the API port, which is the same on all peers, or 0 if no peer is known.
+func apiPort(peers []string) int {
+	for _, p := range peers {
+		if a, err := netip.ParseAddrPort(p); err == nil {
+			return int(a.Port())
+		}
+	}
+	return 0
+}

@@ -10,6 +10,8 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/cgroups"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/nodeagent/node"
+	"github.com/tripod-cluster/tripod/noded/internal/feature"
+	nodenetworks "github.com/tripod-cluster/tripod/noded/internal/networks"
 )
 
 // Check validates a parsed configuration against this host's resources and features. `noded join` fails on its errors.
@@ -40,22 +42,25 @@ func checkNodeName(c config.Config, name string) error {
 	return nil
 }
 
+// configValidator checks noded.yaml against the running node.
+type configValidator struct {
+	node      *feature.Node
+	networks  *nodenetworks.Manager
+	imageDirs func() []string
+}
+
 // checkConfigForNextStart reads the configuration file as the next start would. It returns the keys that differ from the running
 // configuration, warnings about settings that cannot be applied, and any error that would prevent the start.
-func (d *daemon) checkConfigForNextStart() (changed []string, warnings, err error) {
-	c, err := d.loadConfig()
+func (v configValidator) checkConfigForNextStart() (changed []string, warnings, err error) {
+	c, err := v.node.LoadConfig()
 	if err != nil {
 		return nil, nil, err
 	}
-	var imageDirs []string
-	if d.agent != nil {
-		imageDirs = d.agent.ImageDirs()
-	}
-	all := []error{c.Doubts, validateConfig(c, imageDirs)}
-	if nets := d.networks.Reported(); nets != nil {
+	all := []error{c.Doubts, validateConfig(c, v.imageDirs())}
+	if nets := v.networks.Reported(); nets != nil {
 		all = append(all, c.NetworkWarnings(*nets)...)
 	}
-	return config.Changed(d.config(), c), errors.Join(all...), checkStartAs(c, d.node.Name)
+	return config.Changed(v.node.Config(), c), errors.Join(all...), checkStartAs(c, v.node.Name)
 }
 
 // CheckStart returns the errors in a parsed configuration that would prevent noded from starting on this node. It checks

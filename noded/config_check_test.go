@@ -30,7 +30,8 @@ func TestCheckNextStart_ChangedFile(t *testing.T) {
 		"nodeName: other\n":                      {changed: []string{"nodeName"}, problem: "joined as n1"},
 		"labels: {node-role.kubernetes.io/a: x}": {warning: "kubectl label node"},
 	} {
-		d := &daemon{node: testNode(running), networks: &nodenetworks.Manager{}, cfg: running, loadConfig: func() (config.Config, error) { return parse(text) }}
+		d := configValidator{node: testNode(running), networks: &nodenetworks.Manager{}, imageDirs: func() []string { return nil }}
+		d.node.LoadConfig = func() (config.Config, error) { return parse(text) }
 		changed, warnings, err := d.checkConfigForNextStart()
 		if !slices.Equal(changed, want.changed) || !errorMatches(warnings, want.warning) || !errorMatches(err, want.problem) {
 			t.Errorf("%q: got changed %v, warnings %v, error %v, want %+v", text, changed, warnings, err, want)

@@ -1,6 +1,7 @@
 package noded
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -11,7 +12,13 @@ import (
 
 	v1 "k8s.io/api/core/v1"
 
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/netpolicy"
+	"github.com/tripod-cluster/tripod/nodeagent"
+	"github.com/tripod-cluster/tripod/noded/internal/feature"
+	nodenetworks "github.com/tripod-cluster/tripod/noded/internal/networks"
+	"github.com/tripod-cluster/tripod/noded/internal/readdress"
 )
 
 // Connection is the verdict of the network policies on a connection.
@@ -20,42 +27,57 @@ type Connection struct {
 	Why     []string `json:"why"` // one explanation for each endpoint that this node can evaluate
 }
 
+// connectionExplainer evaluates the network policies for one connection.
+type connectionExplainer struct {
+	agent    *nodeagent.Agent
+	networks *nodenetworks.Manager
+	policy   networkPolicyGate
+	security security.Settings
+}
+
+func (e connectionExplainer) feature() feature.Feature {
+	explain := func(_ context.Context, q connectionQuery) (Connection, error) {
+		return e.explainConnection(q.From, q.To)
+	}
+	return feature.Feature{Routes: []hostapi.Handler{hostapi.Handle(connectionRoute, explain)}}
+}
+
 // explainConnection implements `noded why connection`. from and to are IP addresses or local pods as NAMESPACE/NAME. to
 // is followed by :PORT and optionally /PROTOCOL.
-func (d *daemon) explainConnection(from, to string) (c Connection, err error) {
+func (e connectionExplainer) explainConnection(from, to string) (c Connection, err error) {
 	conn, to, err := cutPort(to)
 	if err != nil {
 		return c, err
 	}
-	sources, err := d.resolveEndpoint(from)
+	sources, err := e.resolveEndpoint(from)
 	if err != nil {
 		return c, err
 	}
-	targets, err := d.resolveEndpoint(to)
+	targets, err := e.resolveEndpoint(to)
 	if err != nil {
 		return c, err
 	}
-	dns := conn.Port == 53 && isLocalAddress(targets[0])
-	more, _ := d.networks.ServiceRanges()
-	if !dns && slices.ContainsFunc(append(more, d.networks.Active.Services...), func(p netip.Prefix) bool { return p.Contains(targets[0]) }) {
+	dns := conn.Port == 53 && readdress.IsLocalAddress(targets[0])
+	more, _ := e.networks.ServiceRanges()
+	if !dns && slices.ContainsFunc(append(more, e.networks.Active.Services...), func(p netip.Prefix) bool { return p.Contains(targets[0]) }) {
 		return c, fmt.Errorf("%s is a Service IP, but policies apply to the pods behind it: use the address and port of one of them (kubectl get endpointslices)", to)
 	}
-	st := d.policy.enforcer.Status()
-	if d.policy.disabled {
+	st := e.policy.enforcer.Status()
+	if e.policy.disabled {
 		return c, errors.New(st.Note)
 	}
 	var tunnelled []string
 	kind := "VXLAN"
-	if d.security.PodEncryption != "" {
+	if e.security.PodEncryption != "" {
 		kind = "WireGuard"
 	}
 	for i, from := range sources {
-		if tunnel, ok := d.policy.enforcer.TunnelSource(from); ok && d.networks.Active.Pods.Contains(targets[0]) {
+		if tunnel, ok := e.policy.enforcer.TunnelSource(from); ok && e.networks.Active.Pods.Contains(targets[0]) {
 			sources[i] = tunnel
 			tunnelled = append(tunnelled, fmt.Sprintf("the node at %s reaches this node's pods over %s, from its tunnel address %s", from, kind, tunnel))
 		}
 	}
-	c, err = evaluateConnection(conn, sources, targets, isLocalAddress, d.policy.enforcer.Decide)
+	c, err = evaluateConnection(conn, sources, targets, readdress.IsLocalAddress, e.policy.enforcer.Decide)
 	c.Why = append(c.Why, tunnelled...)
 	if st.Note != "" || st.Problem != "" {
 		c.Why = slices.Insert(c.Why, 0, strings.TrimSpace("network policies: "+st.Note+" "+st.Problem))
@@ -99,14 +121,6 @@ func evaluateConnection(conn netpolicy.Conn, sources, targets []netip.Addr, isLo
 	return c, nil
 }
 
-func isLocalAddress(a netip.Addr) bool {
-	all, _ := net.InterfaceAddrs() // on error, the address counts as remote
-	return slices.ContainsFunc(all, func(has net.Addr) bool {
-		n, ok := has.(*net.IPNet)
-		return ok && n.IP.Equal(a.AsSlice())
-	})
-}
-
 // cutPort parses HOST:PORT[/PROTOCOL]. It returns the port and protocol in conn.
 func cutPort(to string) (conn netpolicy.Conn, host string, err error) {
 	conn.Protocol = netpolicy.TCP
@@ -144,7 +158,7 @@ func cutProtocol(to string) (rest, proto string, ok bool) {
 }
 
 // resolveEndpoint returns the IPs for s, which is an IP address or the name of a local pod.
-func (d *daemon) resolveEndpoint(s string) ([]netip.Addr, error) {
+func (e connectionExplainer) resolveEndpoint(s string) ([]netip.Addr, error) {
 	if a, err := netip.ParseAddr(strings.Trim(s, "[]")); err == nil {
 		if a = a.Unmap(); a.Is6() && a.IsLinkLocalUnicast() {
 			return nil, fmt.Errorf("%s is a link-local address: while a policy selects any pod on this node, link-local traffic between its pods is blocked", a)
@@ -155,7 +169,7 @@ func (d *daemon) resolveEndpoint(s string) ([]netip.Addr, error) {
 		s = "default/" + s
 	}
 	namespace, name, _ := strings.Cut(s, "/")
-	if p, ok := d.agent.Pods().PodByName(namespace, name); ok {
+	if p, ok := e.agent.Pods().PodByName(namespace, name); ok {
 		return currentPodAddresses(p)
 	}
 	return nil, fmt.Errorf("this node has no pod %s: for a pod on another node, use its IP address (kubectl get pod -o wide)", s)

@@ -20,7 +20,7 @@ func TestConnection_UsesTunnelAddressOfNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := &daemon{policy: p, networks: &nodenetworks.Manager{Node: testNode(config.Config{}), Active: networks.Default(networks.IPv4)}}
+	d := connectionExplainer{policy: p, networks: &nodenetworks.Manager{Node: testNode(config.Config{}), Active: networks.Default(networks.IPv4)}}
 	p.enforcer.SetTunnelSources(map[netip.Addr]netip.Addr{netip.MustParseAddr("198.51.100.12"): netip.MustParseAddr("10.244.2.0")})
 	for block, want := range map[string]bool{"198.51.100.0/24": true, "10.244.2.0/32": true, "203.0.113.0/24": false} {
 		p.enforcer.Update(&netpolicy.Update{Any: true,

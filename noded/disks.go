@@ -18,8 +18,10 @@ import (
 	"github.com/tripod-cluster/tripod/disks/driver"
 	"github.com/tripod-cluster/tripod/disks/pools"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
+	"github.com/tripod-cluster/tripod/noded/internal/feature"
 )
 
 // storage provides local PersistentVolumes. It holds the host's storage pools and the built-in CSI driver.
@@ -137,4 +139,14 @@ func ResetStorage(ctx context.Context, cfg config.Config, deleteVolumes bool, ou
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// The CSI driver dispatches the paths below this route.
+var disksRoute = hostapi.Define[hostapi.Raw, hostapi.Raw](hostapi.Spec{Path: disks.Path, Listener: hostapi.KubeletAPI, Caller: hostapi.Authorized})
+
+func (s storage) feature() feature.Feature {
+	return feature.Feature{
+		Tasks:  []feature.Task{{Name: "local volumes", Run: func(ctx context.Context) error { return s.run(ctx, driver.Socket) }}},
+		Routes: []hostapi.Handler{hostapi.HandleRaw(disksRoute, s.driver.Handler().ServeHTTP)},
+	}
 }

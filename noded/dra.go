@@ -20,7 +20,7 @@ func (d *daemon) newDRAManager(reg prometheus.Registerer) (*dra.Claims, error) {
 	if err != nil {
 		return nil, fmt.Errorf("resource claims: %w", err)
 	}
-	claims, err := dra.New(dra.Config{Node: d.node.Name, Client: d.node.Kube, Dir: filepath.Join(d.cfg.StateDir, dra.Folder), Boot: strings.TrimSpace(string(boot)),
+	claims, err := dra.New(dra.Config{Node: d.node.Name, Client: d.node.Kube, Dir: filepath.Join(d.node.Config().StateDir, dra.Folder), Boot: strings.TrimSpace(string(boot)),
 		Changed: func(uid types.UID) { d.agent.PodChanged(uid) }, Log: d.node.Log, Registerer: reg})
 	if err != nil {
 		return nil, err

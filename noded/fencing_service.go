@@ -2,6 +2,7 @@ package noded
 
 import (
 	"context"
+	"log/slog"
 
 	"github.com/tripod-cluster/tripod/internal/fencing/agentapi"
 	"github.com/tripod-cluster/tripod/internal/host/journal"
@@ -31,8 +32,8 @@ func PrepareFencingReset(ctx context.Context) error {
 // ResetFencing stops the fencing agent and removes its packet filter. The pods must have stopped.
 func ResetFencing(ctx context.Context) error { return service.Reset(ctx, agentapi.RuntimeDir) }
 
-func (d *daemon) removeStaleFencingFilter() {
+func removeStaleFencingFilter(log *slog.Logger) {
 	if err := service.RemoveStaleFilter(agentapi.RuntimeDir); err != nil {
-		d.node.Log.Warn("cannot check for a stale nftables table of the fencing agent", "err", err)
+		log.Warn("cannot check for a stale nftables table of the fencing agent", "err", err)
 	}
 }

@@ -58,7 +58,7 @@ func checkResourceManagerPolicies(c config.Config) error {
 // initDeviceManager creates the device manager, and must be called before the agent is created. claimed returns a container's
 // DRA resources and may be nil.
 func (d *daemon) initDeviceManager(claimed func(*v1.Pod, string) []*podresourcesv1.DynamicResource) (*deviceManager, error) {
-	host, err := newPlacement(d.cfg)
+	host, err := newPlacement(d.node.Config())
 	if err != nil {
 		return nil, err
 	}
@@ -67,14 +67,14 @@ func (d *daemon) initDeviceManager(claimed func(*v1.Pod, string) []*podresources
 		return nil, fmt.Errorf("devices: %w", err)
 	}
 	v := &deviceManager{log: d.node.Log}
-	v.plugins = deviceplugins.New(deviceplugins.Config{Dir: filepath.Join(kubeletRoot, devicePluginsDir), StateFile: filepath.Join(d.cfg.StateDir, "device-plugins.json"), Log: d.node.Log,
+	v.plugins = deviceplugins.New(deviceplugins.Config{Dir: filepath.Join(kubeletRoot, devicePluginsDir), StateFile: filepath.Join(d.node.Config().StateDir, "device-plugins.json"), Log: d.node.Log,
 		Changed: func() {
 			d.agent.OfferChanged()
 			v.DevicesChanged()
 		}})
 	d.csi.plugins.Handle(registration.DevicePlugin, v.plugins)
 	active := func() []*v1.Pod { return d.agent.ActivePods() }
-	v.Part = hardware.New(hardware.Config{Dir: filepath.Join(d.cfg.StateDir, "pods"), Boot: strings.TrimSpace(string(boot)), Host: host, Plugins: v.plugins, Log: d.node.Log, Pods: active,
+	v.Part = hardware.New(hardware.Config{Dir: filepath.Join(d.node.Config().StateDir, "pods"), Boot: strings.TrimSpace(string(boot)), Host: host, Plugins: v.plugins, Log: d.node.Log, Pods: active,
 		Wake: func(uid types.UID) { d.agent.PodChanged(uid) },
 		Warn: func(pod *v1.Pod, reason, message string) { d.agent.Warn(pod, reason, message) }})
 	v.podResources = podresources.Config{Socket: filepath.Join(kubeletRoot, podResourcesDir, "kubelet.sock"), Pods: active, Granted: v.Granted, Allocatable: v.Allocatable, DynamicResources: claimed}

@@ -6,10 +6,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
-	"github.com/tripod-cluster/tripod/internal/diagnostics/health/healthmetrics"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/hostdiagnostics"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/noded/internal/feature"
 )
 
 // The groups of a node's health checks.
@@ -29,38 +29,52 @@ const (
 	maxWarningsPerCode = 100
 )
 
-func (d *daemon) healthMetrics() prometheus.Collector {
-	return healthmetrics.Collector{Tracker: &d.health}
+// healthChecker runs the node's health checks, and reports their results to the operator, the peers and systemd.
+type healthChecker struct {
+	statusCollector
+	api             *apiClient
+	featureWarnings func() []health.Warning
+	tracker         health.Tracker
+}
+
+func (h *healthChecker) feature() feature.Feature {
+	return feature.Feature{
+		Tasks: []feature.Task{feature.Forever("systemd", h.notifySystemd), feature.Forever("health checks", h.runHealthChecks)},
+		Routes: []hostapi.Handler{
+			hostapi.Handle(statusRoute, func(ctx context.Context, _ hostapi.None) (Status, error) { return h.fullStatus(ctx), nil }),
+			hostapi.Handle(hostdiagnostics.WarningsRoute, func(context.Context, hostapi.None) ([]health.Warning, error) { return h.tracker.Active(), nil }),
+		},
+	}
 }
 
 // runHealthChecks repeats the checks that may block, until ctx is cancelled. It sends no request to the peers while the
 // node's writes succeed.
-func (d *daemon) runHealthChecks(ctx context.Context) {
+func (h *healthChecker) runHealthChecks(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(hostCheckInterval):
 		}
-		d.checkHost(ctx, &Status{Node: d.node.Name})
-		if last := d.apiWrites.lastWrite.Load(); last == nil || time.Since(*last) >= writeOverdueAfter {
-			d.checkQuorum(ctx)
+		h.checkHost(ctx, &Status{Node: h.node.Name})
+		if last := h.api.writes.lastWrite.Load(); last == nil || time.Since(*last) >= writeOverdueAfter {
+			h.checkQuorum(ctx)
 		} else {
-			d.health.Update(quorumCheck, *last, nil) // The cluster had a quorum when it accepted that write.
+			h.tracker.Update(quorumCheck, *last, nil) // The cluster had a quorum when it accepted that write.
 		}
 	}
 }
 
 // fullStatus runs all checks, including those that need containerd or the peers. It takes at most nine seconds.
-func (d *daemon) fullStatus(ctx context.Context) Status {
+func (h *healthChecker) fullStatus(ctx context.Context) Status {
 	// A client that hangs up must not make the checks fail, because their results are recorded.
 	ctx = context.WithoutCancel(ctx)
 	quorum := make(chan []health.Warning, 1)
-	go func() { quorum <- d.checkQuorum(ctx) }()
-	s := d.checkComponents()
-	host := d.checkHost(ctx, &s)
+	go func() { quorum <- h.checkQuorum(ctx) }()
+	s := h.checkComponents()
+	host := h.checkHost(ctx, &s)
 	if s.Heartbeat == "" && s.Absent == "" { // Otherwise the request would only time out.
-		s.Reachability = d.checkReachability(ctx)
+		s.Reachability = h.checkReachability(ctx)
 	}
 	// Reachability is not recorded here, because the peers monitor it.
 	s.Health = health.Limit(slices.Concat(<-quorum, host, s.Reachability.warnings(s.Node), s.Health), maxWarningsPerCode)
@@ -69,37 +83,37 @@ func (d *daemon) fullStatus(ctx context.Context) Status {
 }
 
 // checkComponents returns the state of the components with their warnings, and records those.
-func (d *daemon) checkComponents() Status {
+func (h *healthChecker) checkComponents() Status {
 	started := time.Now()
-	s := d.status()
-	s.Health = d.health.Update(componentChecks, started, slices.Concat(d.poweroffWarnings(), s.componentWarnings(started), d.timeWarnings()))
+	s := h.status()
+	s.Health = h.tracker.Update(componentChecks, started, slices.Concat(h.featureWarnings(), s.componentWarnings(started)))
 	return s
 }
 
 // checkHost sets the fields of s that come from containerd. It records and returns the warnings about containerd and the
 // host's settings.
-func (d *daemon) checkHost(ctx context.Context, s *Status) []health.Warning {
+func (h *healthChecker) checkHost(ctx context.Context, s *Status) []health.Warning {
 	started := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, hostCheckTimeout)
 	defer cancel()
-	if v, err := d.agent.Pods().Runtime().Version(ctx, ""); err != nil {
+	if v, err := h.agent.Pods().Runtime().Version(ctx, ""); err != nil {
 		s.RuntimeProblem = "containerd does not answer: " + err.Error()
 	} else {
 		s.Runtime = v.RuntimeName + "://" + v.RuntimeVersion
-		s.RuntimeProblem = d.agent.CgroupDriverMismatch(ctx)
-		s.Sandbox, s.SandboxPending = d.agent.SandboxProblem(ctx)
-		s.SandboxFailures = d.agent.SandboxFailures()
+		s.RuntimeProblem = h.agent.CgroupDriverMismatch(ctx)
+		s.Sandbox, s.SandboxPending = h.agent.SandboxProblem(ctx)
+		s.SandboxFailures = h.agent.SandboxFailures()
 	}
-	return d.health.Update(hostChecks, started, append(s.runtimeWarnings(), d.hostWarnings(ctx)...))
+	return h.tracker.Update(hostChecks, started, append(s.runtimeWarnings(), h.hostWarnings(ctx)...))
 }
 
 // checkQuorum records and returns a warning if the peers that this node reaches have no quorum.
-func (d *daemon) checkQuorum(ctx context.Context) []health.Warning {
+func (h *healthChecker) checkQuorum(ctx context.Context) []health.Warning {
 	started := time.Now()
 	var warnings []health.Warning
-	if leaderless := d.client.PeersWithoutQuorum(ctx); len(leaderless) > 0 {
+	if leaderless := h.api.client.PeersWithoutQuorum(ctx); len(leaderless) > 0 {
 		warnings = append(warnings, health.Newf(health.QuorumLost, "",
 			"the control plane has no quorum: controld at %s knows no leader, and this node reaches no peer that is ready; see `controld status` on a peer", strings.Join(leaderless, ", ")))
 	}
-	return d.health.Update(quorumCheck, started, warnings)
+	return h.tracker.Update(quorumCheck, started, warnings)
 }

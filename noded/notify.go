@@ -14,10 +14,10 @@ const healthyStatusInterval = 30 * time.Second
 
 // notifySystemd sends readiness, status and watchdog notifications to systemd. Readiness and the watchdog depend only on the
 // sync loop, because a restart fixes a stuck loop but not an unreachable API or container runtime.
-func (d *daemon) notifySystemd(ctx context.Context) {
+func (h *healthChecker) notifySystemd(ctx context.Context) {
 	interval, err := systemd.SdWatchdogEnabled(false)
 	if err != nil {
-		d.node.Log.Warn("systemd's watchdog setting is unreadable", "err", err)
+		h.node.Log.Warn("systemd's watchdog setting is unreadable", "err", err)
 	}
 	every := 5 * time.Second
 	if interval > 0 {
@@ -28,7 +28,7 @@ func (d *daemon) notifySystemd(ctx context.Context) {
 	ready, last := false, ""
 	var lastHealthy time.Time // when the status last showed no problem
 	for {
-		if err := d.agent.Healthy(); err == nil {
+		if err := h.agent.Healthy(); err == nil {
 			if !ready {
 				ready = true
 				t.Reset(every)
@@ -38,10 +38,10 @@ func (d *daemon) notifySystemd(ctx context.Context) {
 				_, _ = systemd.SdNotify(false, systemd.SdNotifyWatchdog)
 			}
 		} else if ready {
-			d.node.Log.Error("the sync loop is unhealthy; not notifying the systemd watchdog", "err", err)
+			h.node.Log.Error("the sync loop is unhealthy; not notifying the systemd watchdog", "err", err)
 		}
 		if time.Since(lastHealthy) >= healthyStatusInterval {
-			s, healthy := d.systemdStatusLine()
+			s, healthy := h.systemdStatusLine()
 			if healthy {
 				lastHealthy = time.Now()
 			}
@@ -63,8 +63,8 @@ func notifyStopping() {
 }
 
 // systemdStatusLine is what `systemctl status` shows.
-func (d *daemon) systemdStatusLine() (line string, healthy bool) {
-	s := d.checkComponents()
+func (h *healthChecker) systemdStatusLine() (line string, healthy bool) {
+	s := h.checkComponents()
 	line = fmt.Sprintf("node %s, %d pods, API %s, proxy mode %s", s.Node, s.Pods, s.Peer, s.ProxyMode)
 	if p := s.Problems(time.Now()); len(p) > 0 {
 		return line + "; " + p[0], false

@@ -25,11 +25,14 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/nodeagent/network"
 	"github.com/tripod-cluster/tripod/nodeagent/parts"
+	"github.com/tripod-cluster/tripod/noded/internal/feature"
 )
 
 const (
 	// feedReconnectDelay is the pause after the connection to the policy feed closes.
 	feedReconnectDelay = time.Second
+	// policyStreamMinAge is the age from which a stream that the peer ends is reopened without that pause.
+	policyStreamMinAge = 30 * time.Second
 	// feedUnsupportedDelay is the pause after reaching an older peer without a policy feed. The next peer may have one.
 	feedUnsupportedDelay = 15 * time.Second
 	// feedDeniedDelay is the pause after the peer denied access to the policy feed.
@@ -68,7 +71,7 @@ func (p networkPolicyGate) watchPolicyFeed(ctx context.Context, c rest.Interface
 		err := feed.Follow(ctx, func(ctx context.Context) (io.ReadCloser, error) {
 			return c.Get().AbsPath(feed.Path).SetHeader("Accept", "application/json").Stream(ctx)
 		}, p.enforcer.Update)
-		if errors.Is(err, feed.ErrClosed) && time.Since(opened) > time.Minute {
+		if errors.Is(err, feed.ErrClosed) && time.Since(opened) >= policyStreamMinAge {
 			continue // The stream has probably reached its maximum age. Otherwise the next request fails.
 		}
 		pause := feedReconnectDelay
@@ -135,4 +138,11 @@ func (p networkPolicyGate) Pods() []types.UID {
 		out = append(out, types.UID(uid))
 	}
 	return out
+}
+
+func (p networkPolicyGate) feature(api rest.Interface) feature.Feature {
+	return feature.Of(
+		feature.Task{Name: "network policies", Run: p.enforcer.Run},
+		feature.Forever("network policy feed", func(ctx context.Context) { p.watchPolicyFeed(ctx, api) }),
+	)
 }

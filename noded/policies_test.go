@@ -7,9 +7,11 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	v1 "k8s.io/api/core/v1"
@@ -19,6 +21,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/tripod-cluster/tripod/netpolicy"
+	"github.com/tripod-cluster/tripod/netpolicy/guard"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 )
@@ -99,5 +102,31 @@ func TestNetworks_ForbiddenMeansUnsupportedOnlyInFirstRelease(t *testing.T) {
 		if err == nil || errors.Is(err, bootstrap.ErrNetworksUnsupported) != want {
 			t.Errorf("build %d: got %v, want ErrNetworksUnsupported: %v", build, err, want)
 		}
+	}
+}
+
+func TestWatchPolicyFeed_ReopensOnlyAnOldStreamAtOnce(t *testing.T) {
+	enforcer, err := guard.New(guard.Config{File: filepath.Join(t.TempDir(), "policies.json"), Leave: func() string { return "" }, Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for age, want := range map[time.Duration]time.Duration{time.Second: feedReconnectDelay, policyStreamMinAge: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			var ended time.Time
+			client := kubernetes.NewForConfigOrDie(&rest.Config{Host: "http://peer", Transport: handlerTransport(func(http.ResponseWriter, *http.Request) {
+				if ended.IsZero() {
+					time.Sleep(age)
+					ended = time.Now()
+					return
+				}
+				cancel()
+			})})
+			networkPolicyGate{enforcer: enforcer}.watchPolicyFeed(ctx, client.CoreV1().RESTClient())
+			if got := time.Since(ended); got != want {
+				t.Errorf("after a stream of %s: got a pause of %s, want %s", age, got, want)
+			}
+		})
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent/node"
 	"github.com/tripod-cluster/tripod/noded/internal/diagnostics/hostcheck"
 	nodenetworks "github.com/tripod-cluster/tripod/noded/internal/networks"
+	"github.com/tripod-cluster/tripod/noded/internal/readdress"
 )
 
 // Preflight checks whether this host can be a node of a cluster. It needs root, and changes nothing.
@@ -114,11 +115,11 @@ func (p Preflight) checkAddress() health.Result {
 	if p.Config.NodeIP == "" && len(p.Cluster.Peers) == 0 {
 		return health.CheckAddress.Warn("the node's address depends on the route to the peers, and no peer is known", "run `noded preflight HOST` with the address of a peer")
 	}
-	address, reason, err := nodeIP(p.Config, cidrs.First(), p.Cluster.Peers)
+	address, reason, err := readdress.NodeIP(p.Config, cidrs.First(), p.Cluster.Peers)
 	switch {
 	case err != nil:
 		return health.CheckAddress.Fail(err.Error(), "check `ip route get` for the address of a peer")
-	case !isLocalAddress(address):
+	case !readdress.IsLocalAddress(address):
 		return health.CheckAddress.Fail(fmt.Sprintf("no interface of this host has the address %s", address), "correct nodeIP in noded.yaml")
 	}
 	return health.CheckAddress.Pass(fmt.Sprintf("the node uses %s, %s", address, reason))

@@ -5,12 +5,13 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testlink"
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 )
 
 func TestPreflight_HostNetworkInsideTheServiceCIDR(t *testing.T) {
-	configureTestLink(t, "add 10.96.0.77/24")
+	testlink.Configure(t, "add 10.96.0.77/24")
 	var p Preflight
 	if got := p.checkNetworks(); got.Status != health.StatusWarning {
 		t.Errorf("with unknown CIDRs: got %s (%v), want a warning", got.Status, got)
@@ -22,7 +23,7 @@ func TestPreflight_HostNetworkInsideTheServiceCIDR(t *testing.T) {
 }
 
 func TestPreflight_NodeIPThatTheHostLacks(t *testing.T) {
-	configureTestLink(t, "add 203.0.113.17/24")
+	testlink.Configure(t, "add 203.0.113.17/24")
 	for nodeIP, want := range map[string]health.Status{"203.0.113.17": health.StatusOK, "203.0.113.18": health.StatusFailed, "": health.StatusWarning} {
 		if got := (Preflight{Config: config.Config{NodeIP: nodeIP}}).checkAddress(); got.Status != want {
 			t.Errorf("nodeIP %q: got %s (%v), want %s", nodeIP, got.Status, got, want)

@@ -11,8 +11,10 @@ import (
 
 	v1 "k8s.io/api/core/v1"
 
+	"github.com/tripod-cluster/tripod/dataplane"
 	"github.com/tripod-cluster/tripod/dataplane/kube"
 	"github.com/tripod-cluster/tripod/dataplane/modes"
+	"github.com/tripod-cluster/tripod/noded/internal/feature"
 )
 
 // proxyPort is one of kube-proxy's HTTP ports, which noded serves for compatibility.
@@ -26,20 +28,20 @@ type proxyPort struct {
 
 // serveProxyPorts serves the configured health and status ports. If another program uses a port, noded keeps running
 // and retries until the port is free.
-func (d *daemon) serveProxyPorts(ctx context.Context) {
-	health := &proxyPort{configKey: "proxy.healthPort", handler: kube.Healthz(d.dataplane, func() *v1.Node {
-		n, _ := d.node.Object()
+func serveProxyPorts(ctx context.Context, node *feature.Node, rules *dataplane.Dataplane, reloaded <-chan struct{}) {
+	health := &proxyPort{configKey: "proxy.healthPort", handler: kube.Healthz(rules, func() *v1.Node {
+		n, _ := node.Object()
 		return n
 	})}
 	mux := http.NewServeMux()
-	mux.HandleFunc("/proxyMode", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, d.dataplane.Mode()) })
+	mux.HandleFunc("/proxyMode", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, rules.Mode()) })
 	mux.HandleFunc("/healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "ok") })
 	status := &proxyPort{configKey: "proxy.statusPort", host: "127.0.0.1", handler: mux}
 	defer health.close()
 	defer status.close()
 	for {
 		var retry <-chan time.Time
-		cfg := d.config().Proxy
+		cfg := node.Config().Proxy
 		if cfg.Mode == modes.None { // the program that replaces kube-proxy may serve its ports
 			cfg.HealthPort, cfg.StatusPort = 0, 0
 		}
@@ -50,25 +52,25 @@ func (d *daemon) serveProxyPorts(ctx context.Context) {
 				retry = time.After(time.Second)
 			}
 			if err != nil && !alreadyTried {
-				d.node.Log.Warn("cannot listen on a proxy port; retrying: find the program that uses it with `ss -ltnp`, or set the key to another port or to 0", "key", p.configKey, "err", err)
+				node.Log.Warn("cannot listen on a proxy port; retrying: find the program that uses it with `ss -ltnp`, or set the key to another port or to 0", "key", p.configKey, "err", err)
 			}
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-retry:
-		case <-d.configReloaded:
+		case <-reloaded:
 		}
 	}
 }
 
 // proxySettings implements kube.ProxySettings with the configuration that is in effect.
-type proxySettings struct{ d *daemon }
+type proxySettings struct{ node *feature.Node }
 
-func (s proxySettings) OtherProxy() bool { return s.d.config().Proxy.Mode == modes.None }
+func (s proxySettings) OtherProxy() bool { return s.node.Config().Proxy.Mode == modes.None }
 
 func (s proxySettings) NodePortAddresses() []netip.Prefix {
-	return PlaneOptions(s.d.config(), nil, s.d.node.Log).NodePortAddresses
+	return PlaneOptions(s.node.Config(), nil, s.node.Log).NodePortAddresses
 }
 
 // open listens on port and closes any previous port. Port 0 disables the server.

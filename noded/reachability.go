@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"log/slog"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
+	"github.com/tripod-cluster/tripod/noded/internal/readdress"
 )
 
 const (
@@ -52,13 +52,13 @@ func (r *Reachability) result() health.Result {
 }
 
 // checkReachability returns nil if the current peer does not answer, or runs a release without this check.
-func (d *daemon) checkReachability(ctx context.Context) *Reachability {
-	current := d.node.Peers.Current()
-	others := slices.DeleteFunc(slices.Clone(d.node.Peers.Serving()), func(peer string) bool {
+func (h *healthChecker) checkReachability(ctx context.Context) *Reachability {
+	current := h.node.Peers.Current()
+	others := slices.DeleteFunc(slices.Clone(h.node.Peers.Serving()), func(peer string) bool {
 		address, err := netip.ParseAddrPort(peer)
-		return peer == current || err == nil && isLocalAddress(address.Addr()) // A peer on this host says nothing about the network.
+		return peer == current || err == nil && readdress.IsLocalAddress(address.Addr()) // A peer on this host says nothing about the network.
 	})
-	return collectReachability(current, others, func(peer string) *Reachability { return d.askReachability(ctx, peer) })
+	return collectReachability(current, others, func(peer string) *Reachability { return h.askReachability(ctx, peer) })
 }
 
 // collectReachability asks the other peers only if the current one cannot connect, so that a peer that is down does not
@@ -88,19 +88,18 @@ func collectReachability(current string, others []string, ask func(peer string) 
 }
 
 // askReachability asks one peer to connect to this node. It returns nil if there is no valid answer.
-func (d *daemon) askReachability(ctx context.Context, peer string) *Reachability {
+func (h *healthChecker) askReachability(ctx context.Context, peer string) *Reachability {
 	ctx, cancel := context.WithTimeout(ctx, reachabilityTimeout)
 	defer cancel()
-	set, err := peers.New(peer)
+	client, closeConnections, err := h.certs.PeerTransport(peer)
 	if err != nil {
 		return nil
 	}
+	defer closeConnections()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+peers.ServerName+reachabilityPath, nil)
 	if err != nil {
 		return nil
 	}
-	client := peers.NewClient(peers.ClientConfig{Set: set, Roots: d.certs.CAs.Roots, Certificate: d.certs.Client.Certificate, Logger: slog.New(slog.DiscardHandler)})
-	defer client.CloseConnections()
 	response, err := client.RoundTrip(request)
 	if err != nil {
 		return nil

@@ -2,68 +2,75 @@ package noded
 
 import (
 	"context"
+	"os"
 	"strings"
 	"time"
 
+	"github.com/tripod-cluster/tripod/dataplane"
 	"github.com/tripod-cluster/tripod/dataplane/modes"
 	"github.com/tripod-cluster/tripod/internal/host/journal"
+	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
+	"github.com/tripod-cluster/tripod/noded/internal/feature"
 )
 
 // proxyModeSwitchTimeout limits a change of the proxy mode. Traffic keeps flowing during the change.
 const proxyModeSwitchTimeout = 2 * time.Minute
 
+// reloader reloads noded.yaml on SIGHUP.
+type reloader struct {
+	node      *feature.Node
+	config    *configuration
+	dataplane *dataplane.Dataplane
+	podCIDRs  networks.Ranges
+	signals   <-chan os.Signal
+}
+
+func (r reloader) run(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-r.signals:
+			r.reload(ctx)
+		}
+	}
+}
+
 // reload applies the settings that can change at runtime: the log level and the proxy settings. If the file cannot be
 // read, nothing changes.
-func (d *daemon) reload(ctx context.Context) {
+func (r reloader) reload(ctx context.Context) {
 	ctx = journal.WithoutDeduplication(ctx)
-	next, err := d.loadConfig()
+	next, err := r.node.LoadConfig()
 	if err != nil {
-		d.node.Log.ErrorContext(ctx, "configuration not reloaded; the previous one stays in effect", "err", err)
+		r.node.Log.ErrorContext(ctx, "configuration not reloaded; the previous one stays in effect", "err", err)
 		return
 	}
-	old := d.config()
+	old := r.node.Config()
 	if level, err := next.Level(); err == nil {
-		d.logLevel.Set(level)
+		r.config.logLevel.Set(level)
 	}
 	if need := config.NeedRestart(old, next); len(need) > 0 {
-		d.node.Log.WarnContext(ctx, "these keys changed and need `systemctl restart noded` (pods keep running)", "keys", strings.Join(need, ", "))
+		r.node.Log.WarnContext(ctx, "these keys changed and need `systemctl restart noded` (pods keep running)", "keys", strings.Join(need, ", "))
 	}
 	if sameProxyConfig(old.Proxy, next.Proxy) {
-		d.storeReloadedSettings(next)
-		d.node.Log.Info("configuration reloaded")
+		r.config.storeReloadedSettings(next)
+		r.node.Log.Info("configuration reloaded")
 		return
 	}
-	backend, err := modes.Open(PlaneOptions(next, d.networks.Active.Pods, d.node.Log))
+	backend, err := modes.Open(PlaneOptions(next, r.podCIDRs, r.node.Log))
 	if err != nil {
-		d.node.Log.ErrorContext(ctx, "proxy mode not changed; the previous one stays in effect", "mode", next.Proxy.Mode, "err", err)
+		r.node.Log.ErrorContext(ctx, "proxy mode not changed; the previous one stays in effect", "mode", next.Proxy.Mode, "err", err)
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, proxyModeSwitchTimeout)
 	defer cancel()
-	if err := d.dataplane.SetBackend(ctx, backend); err != nil {
-		d.node.Log.ErrorContext(ctx, "proxy mode not changed; the previous one stays in effect", "mode", next.Proxy.Mode, "err", err)
+	if err := r.dataplane.SetBackend(ctx, backend); err != nil {
+		r.node.Log.ErrorContext(ctx, "proxy mode not changed; the previous one stays in effect", "mode", next.Proxy.Mode, "err", err)
 		return
 	}
-	d.storeReloadedSettings(next)
-	d.node.Log.Info("configuration reloaded", "proxyMode", next.Proxy.Mode)
-}
-
-// storeReloadedSettings stores the reloaded proxy settings and log level. All other settings keep their running values.
-func (d *daemon) storeReloadedSettings(next config.Config) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.cfg.Proxy.Mode != next.Proxy.Mode {
-		select {
-		case d.proxyModeChanged <- struct{}{}:
-		default:
-		}
-	}
-	d.cfg.Proxy, d.cfg.LogLevel = next.Proxy, next.LogLevel
-	select {
-	case d.configReloaded <- struct{}{}:
-	default:
-	}
+	r.config.storeReloadedSettings(next)
+	r.node.Log.Info("configuration reloaded", "proxyMode", next.Proxy.Mode)
 }
 
 func sameProxyConfig(a, b config.Proxy) bool {

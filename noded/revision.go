@@ -5,6 +5,8 @@ import (
 	"errors"
 	"strconv"
 
+	"k8s.io/client-go/informers"
+
 	"github.com/tripod-cluster/tripod/noded/internal/feature"
 )
 
@@ -34,30 +36,37 @@ func (w *revisionRollbackDetector) revisionDecreased(written string, watched ...
 	return false
 }
 
+// revisionWatch restarts noded after a rollback of the cluster's revision.
+type revisionWatch struct {
+	node                  *feature.Node
+	serviceInformers      informers.SharedInformerFactory
+	leaseResourceVersions chan string // has room for one
+}
+
 // onLeaseRenewed hands the resource version of the Lease to watchRevisionRollback. It does not block.
-func (d *daemon) onLeaseRenewed(resourceVersion string) {
+func (r revisionWatch) onLeaseRenewed(resourceVersion string) {
 	select {
-	case d.leaseResourceVersions <- resourceVersion:
+	case r.leaseResourceVersions <- resourceVersion:
 	default:
 	}
 }
 
 // watchRevisionRollback returns feature.ErrRestart when the cluster's revision has decreased.
-func (d *daemon) watchRevisionRollback(ctx context.Context) error {
+func (r revisionWatch) watchRevisionRollback(ctx context.Context) error {
 	var watch revisionRollbackDetector
 	for {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case written := <-d.leaseResourceVersions:
-			if !watch.revisionDecreased(written, d.node.Informers.Core().V1().Nodes().Informer().LastSyncResourceVersion(), d.serviceInformers.Core().V1().Services().Informer().LastSyncResourceVersion()) {
+		case written := <-r.leaseResourceVersions:
+			if !watch.revisionDecreased(written, r.node.Informers.Core().V1().Nodes().Informer().LastSyncResourceVersion(), r.serviceInformers.Core().V1().Services().Informer().LastSyncResourceVersion()) {
 				continue
 			}
-			err := d.node.RequestRestart("the cluster's revision has decreased", "from", watch.highestRevision, "to", written)
+			err := r.node.RequestRestart("the cluster's revision has decreased", "from", watch.highestRevision, "to", written)
 			if errors.Is(err, feature.ErrRestart) {
 				return err
 			}
-			d.node.Log.Error("the cluster's revision has decreased, and this node sees no changes until noded restarts; correct noded.yaml", "err", err)
+			r.node.Log.Error("the cluster's revision has decreased, and this node sees no changes until noded restarts; correct noded.yaml", "err", err)
 		}
 	}
 }

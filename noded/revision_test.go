@@ -30,7 +30,7 @@ func TestWatchRevisionRollback_RestartsOnDecrease(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		factory := informers.NewSharedInformerFactory(fake.NewClientset(), 0)
-		d := &daemon{node: testNode(cfg), serviceInformers: factory, leaseResourceVersions: make(chan string, 1)}
+		d := revisionWatch{node: testNode(cfg), serviceInformers: factory, leaseResourceVersions: make(chan string, 1)}
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		ended := make(chan error, 1)

@@ -17,7 +17,16 @@ import (
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/netpolicy/guard"
 	"github.com/tripod-cluster/tripod/networks"
+	"github.com/tripod-cluster/tripod/nodeagent"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
+	"github.com/tripod-cluster/tripod/nodeagent/clusterdns"
+	"github.com/tripod-cluster/tripod/nodeagent/network"
+	"github.com/tripod-cluster/tripod/noded/internal/artifacts"
+	"github.com/tripod-cluster/tripod/noded/internal/failuredetector"
+	"github.com/tripod-cluster/tripod/noded/internal/feature"
+	nodenetworks "github.com/tripod-cluster/tripod/noded/internal/networks"
+	"github.com/tripod-cluster/tripod/noded/internal/readdress"
+	"github.com/tripod-cluster/tripod/noded/internal/security/certs"
 )
 
 // StatusSocket is the Unix socket on which noded serves its status. Only root can connect.
@@ -95,34 +104,53 @@ func (s Status) Problems(now time.Time) []string {
 	return health.Messages(health.Problems(s.HealthWarnings(now)))
 }
 
+// statusCollector reads the components that Status describes.
+type statusCollector struct {
+	node            *feature.Node
+	validator       configValidator
+	certs           *certs.Manager
+	networks        *nodenetworks.Manager
+	addresses       *readdress.Manager
+	supply          *artifacts.Manager
+	agent           *nodeagent.Agent
+	podNetwork      *network.Network
+	failureDetector *failuredetector.Detector
+	policy          networkPolicyGate
+	dataplane       *dataplane.Dataplane
+	loadBalancers   *loadBalancers
+	dns             *clusterdns.Server // nil if another server provides cluster DNS
+	storage         storage
+	csi             *csiDrivers
+}
+
 // status collects the state of every component, without network requests.
-func (d *daemon) status() Status {
+func (sc statusCollector) status() Status {
 	text := func(err error) string {
 		if err == nil {
 			return ""
 		}
 		return err.Error()
 	}
-	s := Status{Running: true, Joined: true, Swaps: bootstrap.Swaps(), Version: version.Get().GitVersion, Node: d.node.Name, IP: d.primaryIP.String(), IPs: d.nodeIPs, Networks: d.networks.Active,
-		Peer: d.node.Peers.Current(), Peers: d.node.Peers.Candidates(), Ready: "Unknown",
-		SyncLoop: text(d.agent.Healthy()), Network: text(d.podNetwork.Ready()), Others: d.podNetwork.Hints(), Proxy: text(d.dataplane.Healthy()), ProxyMode: d.dataplane.Mode(),
-		Pools: d.storage.driver.Pools(context.Background()).Pools, ClientCert: d.certs.Client.Expiry(), ServingCert: d.certs.Serving.Expiry()}
-	s.Others = slices.Concat(d.networks.Conflicts(d.nodeIPs), s.Others)
-	s.Silent, s.Supply = d.failureDetector.Silent(), d.supply.Problem()
-	s.Missing, s.Unstages = d.storage.driver.Missing(), d.csi.volumes.BlockedUnstages()
-	s.Policies = d.policy.enforcer.Status()
-	s.Fencing, s.FrozenPods = d.agent.FencingProblems(), d.agent.FrozenPods()
-	s.Pressures, s.Absent = d.agent.Pressures(), text(d.agent.RegistrationError())
-	s.Heartbeat, s.Archives = text(d.agent.HeartbeatProblem()), d.agent.ImageProblems()
-	s.Static, s.Alone = d.agent.StaticProblems(), d.agent.OfflinePodCount()
-	changed, warnings, err := d.checkConfigForNextStart()
+	s := Status{Running: true, Joined: true, Swaps: bootstrap.Swaps(), Version: version.Get().GitVersion, Node: sc.node.Name, IP: sc.addresses.IPs[0].String(), IPs: sc.addresses.IPs, Networks: sc.networks.Active,
+		Peer: sc.node.Peers.Current(), Peers: sc.node.Peers.Candidates(), Ready: "Unknown",
+		SyncLoop: text(sc.agent.Healthy()), Network: text(sc.podNetwork.Ready()), Others: sc.podNetwork.Hints(), Proxy: text(sc.dataplane.Healthy()), ProxyMode: sc.dataplane.Mode(),
+		Pools: sc.storage.driver.Pools(context.Background()).Pools, ClientCert: sc.certs.Client.Expiry(), ServingCert: sc.certs.Serving.Expiry()}
+	s.Others = slices.Concat(sc.networks.Conflicts(sc.addresses.IPs), s.Others)
+	s.Silent, s.Supply = sc.failureDetector.Silent(), sc.supply.Problem()
+	s.Missing, s.Unstages = sc.storage.driver.Missing(), sc.csi.volumes.BlockedUnstages()
+	s.Policies = sc.policy.enforcer.Status()
+	s.Fencing, s.FrozenPods = sc.agent.FencingProblems(), sc.agent.FrozenPods()
+	s.Pressures, s.Absent = sc.agent.Pressures(), text(sc.agent.RegistrationError())
+	s.Heartbeat, s.Archives = text(sc.agent.HeartbeatProblem()), sc.agent.ImageProblems()
+	s.Static, s.Alone = sc.agent.StaticProblems(), sc.agent.OfflinePodCount()
+	changed, warnings, err := sc.validator.checkConfigForNextStart()
 	s.Changed, s.Doubts, s.Configuration = changed, text(warnings), text(err)
-	s.Balancers, s.Balancing = d.l2Announcer.Addresses(), text(d.l2Announcer.Healthy())
-	s.Routers, s.Routing = d.bgp.Sessions(), strings.ReplaceAll(text(d.bgp.Healthy()), "\n", "; ")
-	if d.dns != nil {
-		s.DNS = text(d.dns.Healthy())
+	s.Balancers, s.Balancing = sc.loadBalancers.l2Announcer.Addresses(), text(sc.loadBalancers.l2Announcer.Healthy())
+	s.Routers, s.Routing = sc.loadBalancers.bgp.Sessions(), strings.ReplaceAll(text(sc.loadBalancers.bgp.Healthy()), "\n", "; ")
+	if sc.dns != nil {
+		s.DNS = text(sc.dns.Healthy())
 	}
-	if n, err := d.node.Object(); err == nil {
+	if n, err := sc.node.Object(); err == nil {
 		s.PodCIDR, s.PodCIDRs = n.Spec.PodCIDR, n.Spec.PodCIDRs
 		if c := kubenode.ReadyCondition(n); c.Type != "" {
 			s.Ready = string(c.Status)
@@ -132,13 +160,13 @@ func (d *daemon) status() Status {
 		}
 		s.Runtime = n.Status.NodeInfo.ContainerRuntimeVersion
 	}
-	for _, p := range d.agent.Pods().AllPods() {
+	for _, p := range sc.agent.Pods().AllPods() {
 		s.Pods++
 		if p.Status.Phase == v1.PodRunning {
 			s.PodsRunning++
 		}
 	}
-	for _, sv := range d.dataplane.Status() {
+	for _, sv := range sc.dataplane.Status() {
 		s.Services++
 		if sv.State == dataplane.Error {
 			s.ServicesBad++

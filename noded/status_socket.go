@@ -2,7 +2,6 @@ package noded
 
 import (
 	"context"
-	"net"
 	"net/http"
 	"time"
 
@@ -24,17 +23,6 @@ var (
 type connectionQuery struct {
 	From string `query:"from"`
 	To   string `query:"to"`
-}
-
-func (d *daemon) serveStatus(ctx context.Context, l net.Listener) error {
-	return hostapi.Serve(ctx, l, hostapi.NewMux(hostapi.NodeSocket, []hostapi.Handler{
-		hostapi.Handle(statusRoute, func(ctx context.Context, _ hostapi.None) (Status, error) {
-			return d.fullStatus(ctx), nil
-		}),
-		hostapi.Handle(connectionRoute, func(_ context.Context, q connectionQuery) (Connection, error) {
-			return d.explainConnection(q.From, q.To)
-		}),
-	}))
 }
 
 var localDaemon = hostapi.Socket{Path: StatusSocket, Daemon: "noded", Timeout: 10 * time.Second}

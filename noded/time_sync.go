@@ -7,21 +7,25 @@ import (
 
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/timesync"
+	"github.com/tripod-cluster/tripod/noded/internal/feature"
 )
 
+func timeSyncFeature(n *feature.Node) feature.Feature {
+	return feature.Feature{
+		Tasks:    []feature.Task{feature.Forever("time synchronization", func(ctx context.Context) { runTimeSync(ctx, n) })},
+		Warnings: func() []health.Warning { return timesync.Local().Warnings("noded", n.Name) },
+	}
+}
+
 // runTimeSync keeps this host's chrony configured. A noded that is not the host's noded.service leaves chrony alone.
-func (d *daemon) runTimeSync(ctx context.Context) {
+func runTimeSync(ctx context.Context, n *feature.Node) {
 	if cgroups, err := os.ReadFile("/proc/self/cgroup"); err != nil || !bytes.Contains(cgroups, []byte("/noded.service")) {
 		<-ctx.Done()
 		return
 	}
 	host := timesync.Local()
 	host.Watch(ctx, func() (*timesync.Settings, error) {
-		settings, _ := d.node.Feed.Settings()
+		settings, _ := n.Feed.Settings()
 		return settings.Time, nil
-	}, func(s *timesync.Settings) error { return host.Reconcile(ctx, s, d.node.Log) }, d.node.Log)
-}
-
-func (d *daemon) timeWarnings() []health.Warning {
-	return timesync.Local().Warnings("noded", d.node.Name)
+	}, func(s *timesync.Settings) error { return host.Reconcile(ctx, s, n.Log) }, n.Log)
 }

@@ -32,7 +32,7 @@ func (s Status) runtimeWarnings() []health.Warning {
 	)
 }
 
-// componentWarnings evaluates the fields that daemon.status sets. Likely causes come before their consequences.
+// componentWarnings evaluates the fields that statusCollector sets. Likely causes come before their consequences.
 func (s Status) componentWarnings(now time.Time) []health.Warning {
 	var w []health.Warning
 	add := func(code health.Code, messages ...string) {

@@ -3,6 +3,7 @@ package feature
 import (
 	"context"
 	"log/slog"
+	"path/filepath"
 	"time"
 
 	v1 "k8s.io/api/core/v1"
@@ -22,6 +23,8 @@ type Node struct {
 	Log  *slog.Logger
 	// Config returns the configuration that is in effect.
 	Config func() config.Config
+	// LoadConfig reads noded.yaml as the next start would.
+	LoadConfig func() (config.Config, error)
 	// CheckNextStart returns the error with which noded.yaml would make the next start fail.
 	CheckNextStart func() error
 
@@ -49,3 +52,6 @@ func (n *Node) ScaledInterval() time.Duration {
 	nodes := len(n.Informers.Core().V1().Nodes().Informer().GetStore().ListKeys())
 	return min(max(15*time.Second, time.Duration(nodes)*60*time.Millisecond), 5*time.Minute)
 }
+
+// ConfigFile returns the path of noded.yaml.
+func (n *Node) ConfigFile() string { return filepath.Join(n.Config().Dir, filepath.Base(config.Path)) }

@@ -1,5 +1,5 @@
-// Package readdress is a node's part in `controld readdress`. The leader sends the new addresses to the node, which
-// updates its list of peers and noded.yaml, and restarts if its own address has changed.
+// Package readdress chooses the node IPs and follows their changes. In `controld readdress`, the leader sends the new
+// addresses to the node, which updates its list of peers and noded.yaml, and restarts if its own address has changed.
 package readdress
 
 import (

@@ -4,7 +4,9 @@ package certs
 import (
 	"context"
 	"encoding/json"
+	"log/slog"
 	"math"
+	"net/http"
 	"sync/atomic"
 	"time"
 
@@ -12,6 +14,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/internal/nodefeed"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
+	"github.com/tripod-cluster/tripod/nodeagent/peers"
 	"github.com/tripod-cluster/tripod/noded/internal/feature"
 	"github.com/tripod-cluster/tripod/pki"
 )
@@ -108,4 +111,14 @@ func (m *Manager) Metrics() []prometheus.Collector {
 			prometheus.NewCounterFunc(prometheus.CounterOpts{Name: c.errors, Help: "Number of failed certificate renewals."}, func() float64 { return float64(c.manager.Failures.Load()) }))
 	}
 	return out
+}
+
+// PeerTransport returns a transport that does not fail over to another peer, and a function that closes its connections.
+func (m *Manager) PeerTransport(peer string) (http.RoundTripper, func(), error) {
+	set, err := peers.New(peer)
+	if err != nil {
+		return nil, nil, err
+	}
+	client := peers.NewClient(peers.ClientConfig{Set: set, Roots: m.CAs.Roots, Certificate: m.Client.Certificate, Logger: slog.New(slog.DiscardHandler)})
+	return client, client.CloseConnections, nil
 }

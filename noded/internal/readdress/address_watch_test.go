@@ -1,4 +1,4 @@
-package noded
+package readdress
 
 import (
 	"context"
@@ -12,8 +12,6 @@ import (
 	"time"
 
 	"github.com/vishvananda/netlink"
-	"k8s.io/client-go/informers"
-	"k8s.io/client-go/kubernetes/fake"
 
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
@@ -58,23 +56,6 @@ func TestReplacementAddress_FollowsTheHost(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestRestartOnChange_NeedsALastingChange(t *testing.T) {
-	cfg, err := config.Parse([]byte("stateDir: " + t.TempDir()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	synctest.Test(t, func(t *testing.T) {
-		d := &daemon{node: testNode(cfg)}
-		seen, checks := []string{"", "", "", "", "a", "a", "", "a", "b", "b", "b"}, 0
-		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
-		defer cancel()
-		err := d.node.RestartOnChange(ctx, time.Second, "something", func() string { checks++; return seen[min(checks, len(seen))-1] })
-		if !errors.Is(err, feature.ErrRestart) || checks != len(seen) {
-			t.Errorf("got %v after %d checks, want a restart after %d", err, checks, len(seen))
-		}
-	})
 }
 
 func TestAnyPeerAnswers_NeedsOneThatListens(t *testing.T) {
@@ -122,11 +103,11 @@ func TestWatchPrimaryIP_RestartsOnlyIfAPeerAnswers(t *testing.T) {
 	}
 	follow := func(when string, want error) {
 		synctest.Test(t, func(t *testing.T) {
-			d := &daemon{node: testNode(cfg), primaryIP: netip.MustParseAddr("203.0.113.13")}
-			d.node.Peers = set
+			n := &feature.Node{Log: slog.New(slog.DiscardHandler), CheckNextStart: func() error { return nil }, Config: func() config.Config { return cfg }, Peers: set}
+			m := &Manager{Node: n, IPs: []netip.Addr{netip.MustParseAddr("203.0.113.13")}}
 			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 			defer cancel()
-			if got := d.watchPrimaryIP(ctx); !errors.Is(got, want) {
+			if got := m.watchPrimaryIP(ctx, func() []netip.Addr { return nil }); !errors.Is(got, want) {
 				t.Errorf("%s: got %v, want %v", when, got, want)
 			}
 		})
@@ -136,10 +117,4 @@ func TestWatchPrimaryIP_RestartsOnlyIfAPeerAnswers(t *testing.T) {
 		t.Fatal(err)
 	}
 	follow("no peer answers", context.DeadlineExceeded)
-}
-
-// testNode returns a node that may restart.
-func testNode(cfg config.Config) *feature.Node {
-	return &feature.Node{Name: "n1", Log: slog.New(slog.DiscardHandler), Informers: informers.NewSharedInformerFactory(&fake.Clientset{}, 0),
-		Config: func() config.Config { return cfg }, CheckNextStart: func() error { return nil }}
 }

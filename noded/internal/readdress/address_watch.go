@@ -1,4 +1,4 @@
-package noded
+package readdress
 
 import (
 	"context"
@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"k8s.io/client-go/tools/cache"
+
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
@@ -15,28 +17,22 @@ import (
 )
 
 const (
-	addressCheckInterval  = 5 * time.Second
-	capacityCheckInterval = 30 * time.Second
-	peerDialTimeout       = time.Second
+	addressCheckInterval = 5 * time.Second
+	peerDialTimeout      = time.Second
 )
 
 // watchPrimaryIP returns feature.ErrRestart when the detected primary IP is no longer the address from which the host
 // reaches the API peers. The restart updates the Node, the serving certificate, the routes and the Service rules.
-func (d *daemon) watchPrimaryIP(ctx context.Context) error {
-	subnet := subnetOf(d.primaryIP)
-	return d.node.RestartOnChange(ctx, addressCheckInterval, "this host's address", func() string {
-		peers := d.node.Peers.Candidates()
-		next := replacementAddress(d.config(), d.primaryIP, subnet, peers)
-		if next.IsValid() && !d.announces(next) && anyPeerAnswers(ctx, peers) {
+func (m *Manager) watchPrimaryIP(ctx context.Context, announced func() []netip.Addr) error {
+	subnet := subnetOf(m.IPs[0])
+	return m.Node.RestartOnChange(ctx, addressCheckInterval, "this host's address", func() string {
+		peers := m.Node.Peers.Candidates()
+		next := replacementAddress(m.Node.Config(), m.IPs[0], subnet, peers)
+		if next.IsValid() && !slices.Contains(announced(), next) && anyPeerAnswers(ctx, peers) {
 			return next.String()
 		}
 		return ""
 	})
-}
-
-// announces reports whether ip is a LoadBalancer IP that this node holds.
-func (d *daemon) announces(ip netip.Addr) bool {
-	return d.l2Announcer != nil && slices.Contains(d.l2Announcer.Addresses(), ip)
 }
 
 // subnetOf returns the subnet of one of this host's addresses. If that is unknown, it returns the whole address space.
@@ -82,7 +78,7 @@ func replacementAddress(c config.Config, current netip.Addr, subnet netip.Prefix
 	var next netip.Addr
 	for _, source := range sources {
 		here, err := interfaceAddresses(source, f)
-		if err != nil && isRoutedLoopbackAddress(source) && !isLocalAddress(current) {
+		if err != nil && isRoutedLoopbackAddress(source) && !IsLocalAddress(current) {
 			here, err = []netip.Prefix{netip.PrefixFrom(source, source.BitLen())}, nil
 		}
 		if err != nil || slices.ContainsFunc(here, func(p netip.Prefix) bool { return p.Addr() == current }) {
@@ -105,41 +101,35 @@ func isPeerAddress(ip netip.Addr, peers []string) bool {
 	})
 }
 
-// watchHostCapacity returns feature.ErrRestart when the host has gained or lost CPUs, memory, huge pages or disk space. Admission,
-// the cgroups and the Node's status all use the capacity measured at startup.
-func (d *daemon) watchHostCapacity(ctx context.Context) error {
-	return d.node.RestartOnChange(ctx, capacityCheckInterval, "this host's capacity", d.agent.CapacityChange)
-}
-
 // refreshMachineIdentity records the identity of a repaired or reinstalled host, so that a later change of its address does
 // not make it look like a clone. It returns when ctx ends.
-func (d *daemon) refreshMachineIdentity(ctx context.Context) {
-	if d.awaitNodeAddresses(ctx) != nil {
+func (m *Manager) refreshMachineIdentity(ctx context.Context) {
+	if m.AwaitNodeAddresses(ctx) != nil {
 		return
 	}
-	if err := (bootstrap.Paths{Root: d.config().StateDir}).RefreshIdentity(); err != nil {
-		d.node.Log.Warn("cannot record this machine's new identity", "err", err)
+	if err := (bootstrap.Paths{Root: m.Node.Config().StateDir}).RefreshIdentity(); err != nil {
+		m.Node.Log.Warn("cannot record this machine's new identity", "err", err)
 	}
 	<-ctx.Done()
 }
 
 // watchSecondaryIP returns feature.ErrRestart when the host's address in the secondary IP family appears, changes or
 // disappears. Routers may assign it a few seconds after boot, and other nodes route pod traffic to it.
-func (d *daemon) watchSecondaryIP(ctx context.Context) error {
+func (m *Manager) watchSecondaryIP(ctx context.Context) error {
 	t := time.NewTicker(10 * time.Second)
 	defer t.Stop()
-	second := secondaryIPTracker{ips: d.nodeIPs}
+	second := secondaryIPTracker{ips: m.IPs}
 	for {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-t.C:
 		}
-		now, err := secondaryIPs(d.config(), d.primaryIP)
+		now, err := secondaryIPs(m.Node.Config(), m.IPs[0])
 		if err != nil || !second.nodeIPsOutdated(now) {
 			continue
 		}
-		if err := d.node.RequestRestart("this host's secondary IP has changed", "addresses", now); errors.Is(err, feature.ErrRestart) {
+		if err := m.Node.RequestRestart("this host's secondary IP has changed", "addresses", now); errors.Is(err, feature.ErrRestart) {
 			return err
 		}
 	}
@@ -158,4 +148,29 @@ func (w *secondaryIPTracker) nodeIPsOutdated(now []netip.Addr) bool {
 	}
 	w.checksWithoutAddress++
 	return len(w.ips) > 1 && w.checksWithoutAddress >= 3 // an interface loses its address briefly while it is reconfigured
+}
+
+// AwaitNodeAddresses blocks until the Node status lists the node IPs. The control plane compares them with the
+// addresses in the serving certificate request.
+func (m *Manager) AwaitNodeAddresses(ctx context.Context) error {
+	inf := m.Node.Informers.Core().V1().Nodes()
+	if !cache.WaitForCacheSync(ctx.Done(), inf.Informer().HasSynced) {
+		return ctx.Err()
+	}
+	t := time.NewTicker(time.Second)
+	defer t.Stop()
+	for {
+		if n, err := inf.Lister().Get(m.Node.Name); err == nil {
+			for _, a := range n.Status.Addresses {
+				if a.Address == m.IPs[len(m.IPs)-1].String() { // all addresses are written in one update
+					return nil
+				}
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-t.C:
+		}
+	}
 }

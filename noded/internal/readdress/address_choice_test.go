@@ -1,34 +1,20 @@
-package noded
+package readdress
 
 import (
 	"errors"
 	"net"
 	"net/netip"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 
 	"k8s.io/client-go/util/cert"
 
-	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testlink"
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
 )
-
-// configureTestLink creates the interface test0 in this package's network namespace, and runs a script.
-func configureTestLink(t *testing.T, script string) {
-	prerequisite.Programs(t, "ip")
-	run := func(script string) {
-		if out, err := exec.Command("sh", "-ec", script).CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v: %s", script, err, out)
-		}
-	}
-	run("ip link add test0 type veth peer name test1; ip link set test0 up; ip link set test1 up")
-	t.Cleanup(func() { run("ip link del test0; ip address flush dev lo to 198.51.100.0/24") })
-	run(`add() { for a; do ip address add $a dev test0; done; }; ` + script)
-}
 
 func TestNodeIP_FollowsTheRouteToThePeer(t *testing.T) {
 	const twoSubnets = "add 198.51.100.7/24 203.0.113.17/24"
@@ -42,7 +28,7 @@ func TestNodeIP_FollowsTheRouteToThePeer(t *testing.T) {
 		{"a /32 on lo", "ip address add 198.51.100.7/32 dev lo; ip route add 203.0.113.11 dev test0 src 198.51.100.7", "", "198.51.100.7"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			configureTestLink(t, c.script)
+			testlink.Configure(t, c.script)
 			cfg := config.Config{StateDir: t.TempDir()}
 			if c.registered != "" {
 				file := bootstrap.Paths{Root: cfg.StateDir}.ServingCert()
@@ -62,7 +48,7 @@ func TestReplacementAddress_SingleAddressMustBeOutsideTheOldSubnet(t *testing.T)
 	old := netip.MustParsePrefix("203.0.113.17/24")
 	for address, want := range map[string]bool{"198.51.100.7": true, "203.0.113.200": false} {
 		t.Run(address, func(t *testing.T) {
-			configureTestLink(t, "add "+address+"/32; ip route add 203.0.113.11 dev test0")
+			testlink.Configure(t, "add "+address+"/32; ip route add 203.0.113.11 dev test0")
 			if got := replacementAddress(config.Config{}, old.Addr(), old, []string{"203.0.113.11:6443"}); got.IsValid() != want {
 				t.Errorf("got %v, want a replacement: %v", got, want)
 			}

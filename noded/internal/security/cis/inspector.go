@@ -1,4 +1,5 @@
-package noded
+// Package cis is a node's part of the CIS profile and of `controld audit cis`.
+package cis
 
 import (
 	"context"
@@ -11,16 +12,16 @@ import (
 
 	"github.com/tripod-cluster/tripod/internal/diagnostics/evidence"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/security"
+	"github.com/tripod-cluster/tripod/netpolicy/guard"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
-	"github.com/tripod-cluster/tripod/nodeagent/config"
+	"github.com/tripod-cluster/tripod/noded/internal/feature"
 	"github.com/tripod-cluster/tripod/noded/internal/security/hardening"
 )
 
 // systemdUnitDirs are the directories that may hold noded.service or its drop-ins. /lib is a link to /usr/lib on the
 // supported distributions.
 var systemdUnitDirs = []string{"/etc/systemd/system", "/run/systemd/system", "/usr/local/lib/systemd/system", "/usr/lib/systemd/system"}
-
-func configFile(cfg config.Config) string { return filepath.Join(cfg.Dir, filepath.Base(config.Path)) }
 
 // serviceFiles inspects noded.service and its drop-ins in dirs.
 func serviceFiles(dirs []string) []evidence.File {
@@ -33,8 +34,12 @@ func serviceFiles(dirs []string) []evidence.File {
 	return slices.DeleteFunc(files, func(f evidence.File) bool { return !f.Mode.IsRegular() })
 }
 
-// restrictServiceFiles makes noded's unit and configuration private to root, for CIS controls 4.1.1 and 4.1.9. The CIS
+// RestrictServiceFiles makes noded's unit and configuration private to root, for CIS controls 4.1.1 and 4.1.9. The CIS
 // profile does this at every start, because a package upgrade resets the unit's mode.
+func RestrictServiceFiles(n *feature.Node) {
+	restrictServiceFiles(systemdUnitDirs, n.ConfigFile(), n.Log)
+}
+
 func restrictServiceFiles(unitDirs []string, configPath string, log *slog.Logger) {
 	for _, f := range append(serviceFiles(unitDirs), evidence.StatExisting(configPath)...) {
 		if !f.Mode.IsRegular() || f.Mode.Perm()&^0o600 == 0 {
@@ -46,20 +51,33 @@ func restrictServiceFiles(unitDirs []string, configPath string, log *slog.Logger
 	}
 }
 
-// serveEvidence reports the state of this host for `controld audit cis`.
-func (d *daemon) serveEvidence(context.Context, hostapi.None) (evidence.Node, error) {
+// Inspector reports the state of this host for `controld audit cis`.
+type Inspector struct {
+	Node       *feature.Node
+	Settings   security.Settings
+	ClientCert *bootstrap.Manager
+	Policies   *guard.Guard
+	OtherCNI   func() string // names the third-party CNI that provides the pod network, if any
+}
+
+// Feature returns the Inspector's route.
+func (i Inspector) Feature() feature.Feature {
+	return feature.Feature{Routes: []hostapi.Handler{hostapi.Handle(evidence.NodeRoute, i.serveEvidence)}}
+}
+
+func (i Inspector) serveEvidence(context.Context, hostapi.None) (evidence.Node, error) {
 	hostname, hostnameErr := os.Hostname()
 	listeners, listenersErr := evidence.Listeners()
-	cert, certErr := d.certs.Client.Certificate()
+	cert, certErr := i.ClientCert.Certificate()
 	if err := errors.Join(hostnameErr, listenersErr, certErr); err != nil {
 		return evidence.Node{}, hostapi.WithStatus(http.StatusInternalServerError, err)
 	}
-	cfg := hardening.WithProfile(d.config(), d.security)
+	cfg := hardening.WithProfile(i.Node.Config(), i.Settings)
 	paths := bootstrap.Paths{Root: cfg.StateDir}
 	return evidence.Node{
 		Hostname:                hostname,
 		UnitFiles:               serviceFiles(systemdUnitDirs),
-		ConfigFiles:             evidence.StatExisting(configFile(cfg)),
+		ConfigFiles:             evidence.StatExisting(i.Node.ConfigFile()),
 		CredentialFiles:         evidence.Stat(paths.ClientCert(), paths.ServingCert()),
 		CAFiles:                 evidence.Stat(paths.CA()),
 		CNIFiles:                evidence.WithoutDirectories(evidence.StatTree(cfg.Network.CNIConfDir)),
@@ -68,7 +86,7 @@ func (d *daemon) serveEvidence(context.Context, hostapi.None) (evidence.Node, er
 		ClientCertificate:       evidence.Validity{NotBefore: cert.Leaf.NotBefore, NotAfter: cert.Leaf.NotAfter},
 		PodPidsLimit:            cfg.PodPidsLimit,
 		SeccompDefault:          cfg.SeccompDefault,
-		EnforcesNetworkPolicies: !d.policy.disabled && d.podNetwork.Other() == "",
-		NetworkPolicyProblem:    d.policy.enforcer.Status().Problem,
+		EnforcesNetworkPolicies: cfg.Network.Policies != "none" && i.OtherCNI() == "",
+		NetworkPolicyProblem:    i.Policies.Status().Problem,
 	}, nil
 }

@@ -1,4 +1,4 @@
-package noded
+package readdress
 
 import (
 	"cmp"
@@ -22,7 +22,7 @@ const loopback = 1
 // nodeIPs returns the node's address in the cluster's primary IP family, followed by its address in the secondary
 // family if the cluster is dual-stack and the host has one.
 func nodeIPs(c config.Config, n networks.Networks, peers []string) ([]netip.Addr, error) {
-	ip, _, err := nodeIP(c, n.First(), peers)
+	ip, _, err := NodeIP(c, n.First(), peers)
 	if err != nil || !n.Has(n.First().Other()) {
 		return []netip.Addr{ip}, err
 	}
@@ -30,9 +30,9 @@ func nodeIPs(c config.Config, n networks.Networks, peers []string) ([]netip.Addr
 	return append([]netip.Addr{ip}, second[:min(1, len(second))]...), nil
 }
 
-// nodeIP returns the configured address of an IP family, or else the address from which this host reaches an API peer.
+// NodeIP returns the configured address of an IP family, or else the address from which this host reaches an API peer.
 // reason explains the choice to the operator.
-func nodeIP(c config.Config, f networks.Family, peers []string) (ip netip.Addr, reason string, err error) {
+func NodeIP(c config.Config, f networks.Family, peers []string) (ip netip.Addr, reason string, err error) {
 	if set, err := c.NodeIPs(); err != nil || set[f].IsValid() {
 		return set[f], "which is nodeIP in noded.yaml", err
 	}
@@ -149,12 +149,11 @@ func firstNonVirtualAddress(all []netip.Prefix) netip.Addr {
 	return all[max(i, 0)].Addr()
 }
 
-// apiPort returns the API port, which is the same on all peers, or 0 if no peer is known.
-func apiPort(peers []string) int {
-	for _, p := range peers {
-		if a, err := netip.ParseAddrPort(p); err == nil {
-			return int(a.Port())
-		}
-	}
-	return 0
+// IsLocalAddress reports whether this host has the address.
+func IsLocalAddress(a netip.Addr) bool {
+	all, _ := net.InterfaceAddrs() // on error, the address counts as remote
+	return slices.ContainsFunc(all, func(has net.Addr) bool {
+		n, ok := has.(*net.IPNet)
+		return ok && n.IP.Equal(a.AsSlice())
+	})
 }

@@ -1,4 +1,4 @@
-package noded
+package failuredetector
 
 import (
 	"context"
@@ -19,7 +19,7 @@ const (
 
 // checkSilentNodes passes to the failure detector the heartbeats of nodes that answer no pings but stay Ready, until ctx is
 // cancelled. A firewall may be the cause, and the node feed does not send routine heartbeats.
-func (d *daemon) checkSilentNodes(ctx context.Context) {
+func (d *Detector) checkSilentNodes(ctx context.Context) {
 	nodes := d.node.Informers.Core().V1().Nodes()
 	var selector silentNodeSelector
 	for {
@@ -28,7 +28,7 @@ func (d *daemon) checkSilentNodes(ctx context.Context) {
 			return
 		case <-time.After(silentNodeCheckInterval):
 		}
-		ready := slices.DeleteFunc(d.failureDetector.Silent(), func(name string) bool {
+		ready := slices.DeleteFunc(d.Silent(), func(name string) bool {
 			n, err := nodes.Lister().Get(name)
 			return err != nil || lastReadyHeartbeat(n).IsZero()
 		})
@@ -41,9 +41,9 @@ func (d *daemon) checkSilentNodes(ctx context.Context) {
 }
 
 // reportHeartbeat tells the failure detector when a node last reported itself Ready.
-func (d *daemon) reportHeartbeat(n *v1.Node) {
+func (d *Detector) reportHeartbeat(n *v1.Node) {
 	if at := lastReadyHeartbeat(n); !at.IsZero() {
-		d.failureDetector.Reported(n.Name, time.Now().Add(at.Sub(d.clock.Now()))) // converted to the local clock
+		d.Reported(n.Name, time.Now().Add(at.Sub(d.clusterTime()))) // converted to the local clock
 	}
 }
 

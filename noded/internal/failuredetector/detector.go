@@ -1,4 +1,5 @@
-package noded
+// Package failuredetector connects package alive to the cluster's Nodes.
+package failuredetector
 
 import (
 	"net/netip"
@@ -13,15 +14,30 @@ import (
 	"github.com/tripod-cluster/tripod/alive"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
+	"github.com/tripod-cluster/tripod/noded/internal/feature"
 )
 
-// newNodeFailureDetector creates the node failure detector and keeps its host list in sync with the Node objects.
-func (d *daemon) newNodeFailureDetector() (*alive.Watch, error) {
-	w, err := alive.New(alive.Config{Self: d.primaryIP, Port: d.cfg.Port, StateFile: filepath.Join(d.cfg.StateDir, "hosts.json"), Logger: d.node.Log})
+// Detector detects unreachable nodes.
+type Detector struct {
+	*alive.Watch
+	node        *feature.Node
+	clusterTime func() time.Time
+}
+
+// Feature returns the Detector's tasks.
+func (d *Detector) Feature() feature.Feature {
+	return feature.Of(feature.Task{Name: "node failure detector", Run: d.Run}, feature.Forever("silent node check", d.checkSilentNodes))
+}
+
+// New creates the node failure detector and keeps its host list in sync with the Node objects.
+func New(node *feature.Node, self netip.Addr, clusterTime func() time.Time) (*Detector, error) {
+	cfg := node.Config()
+	w, err := alive.New(alive.Config{Self: self, Port: cfg.Port, StateFile: filepath.Join(cfg.StateDir, "hosts.json"), Logger: node.Log})
 	if err != nil {
 		return nil, err
 	}
-	inf := d.node.Informers.Core().V1().Nodes().Informer()
+	d := &Detector{Watch: w, node: node, clusterTime: clusterTime}
+	inf := node.Informers.Core().V1().Nodes().Informer()
 	var syncHosts func()
 	syncHosts = coalesceCalls(func() {
 		if !inf.HasSynced() { // the detector needs the complete list
@@ -31,7 +47,7 @@ func (d *daemon) newNodeFailureDetector() (*alive.Watch, error) {
 		nodes := map[string]netip.Addr{}
 		for _, o := range inf.GetStore().List() {
 			// Hosts that are switched off leave the ring, where they could be the only monitors of a running host.
-			if n := o.(*v1.Node); n.Name != d.node.Name && !autoscaling.Suspended(n) {
+			if n := o.(*v1.Node); n.Name != node.Name && !autoscaling.Suspended(n) {
 				nodes[n.Name] = internalIP(n)
 			}
 		}
@@ -50,7 +66,7 @@ func (d *daemon) newNodeFailureDetector() (*alive.Watch, error) {
 			}
 		},
 	})
-	return w, err
+	return d, err
 }
 
 // coalesceCalls returns a trigger that calls f after 100 ms, once for all triggers in that time. At startup the informer
