@@ -60,7 +60,7 @@ func (c Client) Status(ctx context.Context) (s Status, err error) {
 
 // BlobStoreStatus returns the status of the peer's own blob store.
 func (c Client) BlobStoreStatus(ctx context.Context) (s BlobStoreStatus, err error) {
-	s, err = hostapi.Call(ctx, c, blobStoreRoute, hostapi.None{})
+	s, err = hostapi.Call(ctx, c, BlobStoreRoute, hostapi.None{})
 	return s, explainUnsupported(err, supplyUnsupported)
 }
 

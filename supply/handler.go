@@ -29,7 +29,7 @@ func (k *Replicator) Routes() []hostapi.Handler {
 	return []hostapi.Handler{
 		hostapi.Handle(statusRoute, hostapi.NoRequest(k.Status)),
 		hostapi.Handle(inventoryRoute, hostapi.NoRequest(k.inventory)),
-		hostapi.Handle(blobStoreRoute, func(context.Context, hostapi.None) (BlobStoreStatus, error) { return k.localStatusWithKeys(), nil }),
+		hostapi.Handle(BlobStoreRoute, func(context.Context, hostapi.None) (BlobStoreStatus, error) { return k.localStatusWithKeys(), nil }),
 		hostapi.Handle(hostReleasesRoute, hostapi.NoRequest(k.hostReleases)),
 		hostapi.Handle(AddRoute, add),
 		hostapi.Handle(AddToSuitesRoute, add),

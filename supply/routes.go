@@ -15,10 +15,12 @@ var (
 	SubmissionRoute  = defineRoute[hostapi.Raw, *hostapi.None]("POST", AddVerifiedRoute, "Added files to the supply")
 )
 
+// BlobStoreRoute returns the status of one peer's blob store.
+var BlobStoreRoute = defineRoute[hostapi.None, BlobStoreStatus]("GET", "shelf", hostapi.NotRecorded)
+
 var (
 	statusRoute           = defineRoute[hostapi.None, Status]("GET", "status", hostapi.NotRecorded)
 	inventoryRoute        = defineRoute[hostapi.None, inventory.Inventory]("GET", "inventory", hostapi.NotRecorded)
-	blobStoreRoute        = defineRoute[hostapi.None, BlobStoreStatus]("GET", "shelf", hostapi.NotRecorded)
 	hostReleasesRoute     = defineRoute[hostapi.None, []string]("GET", "host-releases", hostapi.NotRecorded)
 	removeRoute           = defineRoute[[]string, []string]("POST", "remove", "Removed files from the supply")
 	keepRoute             = defineRoute[keepRequest, []string]("POST", "keep", "Changed which files the supply keeps")

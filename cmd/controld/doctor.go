@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"net/http"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,6 +12,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 func doctorCommand(f *flags) *cobra.Command {
@@ -42,8 +42,7 @@ Exit codes:
 			if !cli.JSON(c) {
 				fmt.Fprintln(c.ErrOrStderr(), "Checking the hosts and running the probes...")
 			}
-			var report doctor.Report
-			err := admin.Call(c.Context(), http.MethodPost, doctor.AdminPath, options, &report)
+			report, err := hostapi.Call(c.Context(), admin, doctor.RunRoute, options)
 			if errors.Is(err, peer.ErrNotRunning) {
 				cause := notRunningError(f.load, func() string { return enroll.LastError(c.Context()) })
 				return cli.Exit(cli.ExitNotRunning, errors.Join(cause, errors.New("to check the other hosts, run `controld doctor` on another peer")))

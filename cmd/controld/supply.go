@@ -18,6 +18,7 @@ import (
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/internal/bundle/signingkeys"
 	"github.com/tripod-cluster/tripod/internal/host/osrelease"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/supply"
 	"github.com/tripod-cluster/tripod/supply/intake"
 	"github.com/tripod-cluster/tripod/upkeep"
@@ -25,7 +26,8 @@ import (
 
 // supplyClient returns a client for the local peer's supply. It fails if controld is not running on this host.
 func supplyClient(ctx context.Context) (supply.Client, error) {
-	return supply.Client{HTTP: admin.HTTP(), URL: "http://controld"}, admin.Call(ctx, "GET", supply.Path+"shelf", nil, nil)
+	_, err := hostapi.Call(ctx, admin, supply.BlobStoreRoute, hostapi.None{})
+	return supply.Client{HTTP: admin.HTTP(), URL: "http://controld"}, err
 }
 
 func supplyCommand() *cobra.Command {

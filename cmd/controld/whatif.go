@@ -5,15 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
-	"net/url"
-	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/whatif/report"
 )
 
@@ -53,7 +51,11 @@ Run this command on any peer. The exit code is 0 whatever the prediction is.`,
 			if len(args) == 1 && args[0] == "" {
 				return errors.New("the name is empty: give the name of a node or a peer, or omit it for all hosts")
 			}
-			answer, err := fetchWhatif(c.Context(), admin, url.Values{"host": args, "drain": {strconv.FormatBool(drain)}})
+			query := report.Query{Drain: drain}
+			if len(args) > 0 {
+				query.Host = args[0]
+			}
+			answer, err := fetchWhatif(c.Context(), admin, query)
 			if err != nil {
 				return err
 			}
@@ -69,18 +71,18 @@ Run this command on any peer. The exit code is 0 whatever the prediction is.`,
 }
 
 // fetchWhatif returns all pages of a report as one.
-func fetchWhatif(ctx context.Context, admin *peer.Admin, query url.Values) (report.Report, error) {
+func fetchWhatif(ctx context.Context, admin *peer.Admin, query report.Query) (report.Report, error) {
 	hosts := []report.Host{}
 	for {
-		var page report.Report
-		if err := admin.Call(ctx, http.MethodGet, report.Path+"?"+query.Encode(), nil, &page); err != nil {
+		page, err := hostapi.Call(ctx, admin, report.Route, query)
+		if err != nil {
 			return page, err
 		}
 		if hosts = append(hosts, page.Hosts...); page.Continue == "" {
 			page.Hosts = hosts
 			return page, nil
 		}
-		query.Set("after", page.Continue)
+		query.After = page.Continue
 	}
 }
 
@@ -92,8 +94,9 @@ func addHostLossWarnings(ctx context.Context, admin *peer.Admin, status *peer.St
 	}
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
-	status.HostLoss = &peer.HostLossStatus{Messages: []string{}}
-	if err := admin.Call(ctx, http.MethodGet, report.WarningsPath, nil, status.HostLoss); err != nil {
+	warnings, err := hostapi.Call(ctx, admin, report.WarningsRoute, hostapi.None{})
+	status.HostLoss = &peer.HostLossStatus{Messages: append([]string{}, warnings.Messages...), AgeSeconds: warnings.AgeSeconds}
+	if err != nil {
 		status.HostLoss.Error = err.Error()
 	}
 }

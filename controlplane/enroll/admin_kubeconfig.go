@@ -5,12 +5,12 @@ import (
 	"errors"
 	"io"
 	"io/fs"
-	"net/http"
 	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/kubeconfig"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/auth/admincredential"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/security"
 )
 
@@ -24,7 +24,7 @@ func refreshAdminKubeconfig(ctx context.Context, c peer.Config, id peer.Identity
 	if settings.Hardened() {
 		admin := peer.NewAdmin(peer.AdminSocket)
 		err := wait(ctx, out, "the admin certificate series", func(ctx context.Context) (bool, string, error) {
-			if err := admin.Call(ctx, http.MethodPost, admincredential.SyncPath, nil, nil); err != nil {
+			if err := hostapi.Do(ctx, admin, admincredential.SyncRoute, hostapi.None{}); err != nil {
 				return false, err.Error(), nil
 			}
 			return true, "", nil

@@ -27,10 +27,6 @@ const (
 	Key = Prefix + "series"
 	// FileName is the name of a peer's copy of the current Series in its state directory.
 	FileName = "admin-series.json"
-	// SyncPath is the route on the admin socket that brings the peer's copy up to date.
-	SyncPath = "/v1/admin-series/sync"
-	// RevokePath is the route on the admin socket that starts a new series.
-	RevokePath = "/v1/admin-series/revoke"
 )
 
 // Series identifies the admin certificates that were issued between two revocations. The zero value is the first one.

@@ -9,12 +9,6 @@ import (
 	"time"
 )
 
-// The routes of a run. All take POST requests. Only peers may call the routes of peers and nodes.
-const (
-	// AdminPath is on controld's admin socket. It takes Options and returns a Report.
-	AdminPath = "/v1/doctor"
-)
-
 const (
 	// MaxProbedNodes is how many nodes run the active probes in one run.
 	MaxProbedNodes = 50

@@ -111,11 +111,3 @@ type Warnings struct {
 	// AgeSeconds is the time since the leader computed the messages.
 	AgeSeconds int64 `json:"ageSeconds"`
 }
-
-// The routes of the admin socket. The leader serves them to the other peers with the prefix /tripod.
-const (
-	// Path returns a Report. It takes the parameters host, drain and after.
-	Path = "/v1/whatif"
-	// WarningsPath returns Warnings.
-	WarningsPath = "/v1/whatif-warnings"
-)
