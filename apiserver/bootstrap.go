@@ -1,8 +1,12 @@
 package apiserver
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
+	"net/http"
+	"slices"
+	"strings"
 
 	rbacv1 "k8s.io/api/rbac/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -13,16 +17,12 @@ import (
 	genericapiserver "k8s.io/apiserver/pkg/server"
 
 	"github.com/tripod-cluster/tripod/announce/pool"
-	"github.com/tripod-cluster/tripod/internal/security"
-	"github.com/tripod-cluster/tripod/networks"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
 // bootstrapHook is the name of the post-start hook; readyz waits for it.
 const bootstrapHook = "tripod-bootstrap-rbac"
-
-// pathNodeFeed is where nodes receive the projections of all Nodes.
-const pathNodeFeed = "/tripod/v1/nodes"
 
 // passwordsRole reads the passwords of BGPPeers. Nodes have it in kube-system alone.
 const passwordsRole = "tripod:node-bgp-passwords"
@@ -45,24 +45,6 @@ func bootstrapRoles() []rbacv1.ClusterRole {
 		ObjectMeta: meta("tripod:authorities-reader"),
 		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{pki.TrustPath}}},
 	}, {
-		ObjectMeta: meta("tripod:node-networks"),
-		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{networks.Path}}},
-	}, {
-		ObjectMeta: meta("tripod:node-security"),
-		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{security.Path}}},
-	}, {
-		ObjectMeta: meta("tripod:node-policies"),
-		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{PathPolicies}}},
-	}, {
-		ObjectMeta: meta("tripod:node-feed"),
-		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{pathNodeFeed}}},
-	}, {
-		ObjectMeta: meta("tripod:node-fencing"),
-		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"post"}, NonResourceURLs: []string{pathFencingLease, pathFencingSuspects}}},
-	}, {
-		ObjectMeta: meta("tripod:node-reachability"),
-		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{PathReachability}}},
-	}, {
 		ObjectMeta: meta("tripod:kubelet-client-extra"), // the routes of a node that system:kubelet-api-admin lacks
 		Rules: []rbacv1.PolicyRule{{Verbs: []string{"create"}, APIGroups: []string{""}, Resources: []string{"nodes/checkpoint"}},
 			{Verbs: []string{"get"}, APIGroups: []string{""}, Resources: []string{"nodes/supply"}}},
@@ -71,8 +53,7 @@ func bootstrapRoles() []rbacv1.ClusterRole {
 		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{PathSetup}}},
 	}, {
 		ObjectMeta: meta("tripod:node-supply"),
-		Rules: []rbacv1.PolicyRule{{Verbs: []string{"get", "post"}, NonResourceURLs: []string{PathUpkeep}},
-			{Verbs: []string{"get"}, APIGroups: []string{""}, Resources: []string{"nodes/supply"}}},
+		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, APIGroups: []string{""}, Resources: []string{"nodes/supply"}}},
 	}, {
 		ObjectMeta: meta("tripod:image-puller"),
 		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get", "head"}, NonResourceURLs: []string{PathRegistry + "*"}}},
@@ -89,7 +70,7 @@ func bootstrapRoles() []rbacv1.ClusterRole {
 }
 
 // bootstrapBindings: a bootstrap token may ask for a node's certificate and
-// have it approved, a node may renew its own and hear of network policies, and a
+// have it approved, a node may renew its own, and a
 // node's dataplane reads Services, EndpointSlices and the other nodes.
 func bootstrapBindings() []rbacv1.ClusterRoleBinding {
 	const csr = "system:certificates.k8s.io:certificatesigningrequests:"
@@ -99,14 +80,7 @@ func bootstrapBindings() []rbacv1.ClusterRoleBinding {
 		binding("tripod:node-bootstrapper", "system:node-bootstrapper", "system:bootstrappers"),
 		binding("tripod:node-autoapprove-bootstrap", csr+"nodeclient", "system:bootstrappers"),
 		binding("tripod:node-autoapprove-renewal", csr+"selfnodeclient", "system:nodes"),
-		binding("tripod:node-networks", "tripod:node-networks", "system:nodes"),
-		binding("tripod:node-security", "tripod:node-security", "system:nodes"),
-		binding("tripod:node-policies", "tripod:node-policies", "system:nodes"),
-		binding("tripod:node-feed", "tripod:node-feed", "system:nodes"),
-		binding("tripod:node-fencing", "tripod:node-fencing", "system:nodes"),
-		binding("tripod:node-reachability", "tripod:node-reachability", "system:nodes"),
 		binding("tripod:host-setup", "tripod:host-setup", "system:bootstrappers"),
-		binding("tripod:node-supply", "tripod:node-supply", "system:nodes"),
 		binding("tripod:node-images", "tripod:image-puller", "system:nodes"),
 		binding("tripod:node-bgp", "tripod:node-bgp", "system:nodes"),
 		binding("tripod:node-dataplane", "system:node-proxier", "system:nodes"),
@@ -156,7 +130,13 @@ func ensureBootstrap(hook genericapiserver.PostStartHookContext, hardened bool) 
 
 func bootstrapRBAC() rbacObjects {
 	passwords := rbacv1.RoleBinding(binding(passwordsRole, passwordsRole, "system:nodes"))
-	return rbacObjects{bootstrapRoles(), bootstrapBindings(), []rbacv1.RoleBinding{passwords}}
+	objects := rbacObjects{bootstrapRoles(), bootstrapBindings(), []rbacv1.RoleBinding{passwords}}
+	for _, route := range hostapi.Table(hostapi.PeerAPI) {
+		if route.NodeRole != "" {
+			objects.grantToNodes(route)
+		}
+	}
+	return objects
 }
 
 // rbacObjects is a set of roles and their bindings.
@@ -164,6 +144,20 @@ type rbacObjects struct {
 	roles              []rbacv1.ClusterRole
 	clusterBindings    []rbacv1.ClusterRoleBinding
 	kubeSystemBindings []rbacv1.RoleBinding
+}
+
+// grantToNodes adds a route to its role, and binds that role to the nodes.
+func (o *rbacObjects) grantToNodes(route hostapi.Spec) {
+	name, verb := route.NodeRole, strings.ToLower(cmp.Or(route.Method, http.MethodGet))
+	i := slices.IndexFunc(o.roles, func(r rbacv1.ClusterRole) bool { return r.Name == name })
+	if i < 0 {
+		i = len(o.roles)
+		o.roles = append(o.roles, rbacv1.ClusterRole{ObjectMeta: meta(name)})
+	}
+	o.roles[i].Rules = append(o.roles[i].Rules, rbacv1.PolicyRule{Verbs: []string{verb}, NonResourceURLs: []string{route.Path}})
+	if !slices.ContainsFunc(o.clusterBindings, func(b rbacv1.ClusterRoleBinding) bool { return b.Name == name }) {
+		o.clusterBindings = append(o.clusterBindings, binding(name, name, "system:nodes"))
+	}
 }
 
 // reconcileRBAC returns an iterator that writes the objects, and yields the result of each write.

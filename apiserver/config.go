@@ -45,9 +45,6 @@ const (
 	PathSetup = "/tripod/v1/setup"
 	// PathReachability is where a node asks a peer to connect to its kubelet API. Members of system:nodes may GET it.
 	PathReachability = "/tripod/v1/reachability"
-	// Members of system:nodes may POST to the two routes of fencing.
-	pathFencingLease    = "/tripod/v1/fencing/lease"
-	pathFencingSuspects = "/tripod/v1/fencing/suspects"
 	// PathRegistry has the supply's images below it. Nodes may pull.
 	PathRegistry = "/v2/"
 )

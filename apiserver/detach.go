@@ -14,11 +14,12 @@ import (
 	genericapiserver "k8s.io/apiserver/pkg/server"
 
 	"github.com/tripod-cluster/tripod/apiserver/objects"
+	"github.com/tripod-cluster/tripod/internal/peerapi"
 )
 
 // nodeStreamPaths are the routes, other than watches, to which every node keeps a request open. Their handlers need only
 // the user from the request's context.
-var nodeStreamPaths = []string{PathPolicies, PathUpkeep, pathNodeFeed}
+var nodeStreamPaths = []string{PathPolicies, PathUpkeep, peerapi.NodeFeedRoute.Path}
 
 // requestDetacher lets the long-running requests of nodes leave the handler chain after they have passed all of its
 // filters. The chain runs in a temporary goroutine, so its stack and its copies of the request are freed. See

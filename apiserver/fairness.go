@@ -13,6 +13,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/apiserver/internal/fairness"
 	"github.com/tripod-cluster/tripod/internal/auth/controllerauth"
+	"github.com/tripod-cluster/tripod/internal/peerapi"
 )
 
 // UseSchedulerPriority gives the requests of a loopback configuration the scheduler's priority level. Do not use it for
@@ -31,7 +32,7 @@ func installFairness(front, kube *genericapiserver.Config, client kubernetes.Int
 	build := front.BuildHandlerChainFunc
 	front.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler {
 		return fairness.ThrottleNodes(fairness.Filter(build(api, c)), map[string]fairness.Delay{
-			pathNodeFeed: fairness.LongDelay, PathUpkeep: fairness.LongDelay, PathPolicies: fairness.ShortDelay,
+			peerapi.NodeFeedRoute.Path: fairness.LongDelay, PathUpkeep: fairness.LongDelay, PathPolicies: fairness.ShortDelay,
 		})
 	}
 	return kube.AddPostStartHook("tripod-priority-levels", func(hook genericapiserver.PostStartHookContext) error {

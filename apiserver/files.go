@@ -6,12 +6,13 @@ import (
 	"path/filepath"
 
 	"github.com/tripod-cluster/tripod/internal/auth/controllerauth"
+	"github.com/tripod-cluster/tripod/internal/fencing"
 )
 
 // auditPolicy records who changed what, who read Secrets, and who opened a stream into a pod or node. Those streams need a
 // rule of their own because a WebSocket request is a GET. Bodies are left out: they hold Secrets and tokens. Also left out
 // are other reads and the constant routine writes: status, leases, events, endpoints, bindings and access reviews.
-const auditPolicy = `apiVersion: audit.k8s.io/v1
+var auditPolicy = `apiVersion: audit.k8s.io/v1
 kind: Policy
 omitStages: [RequestReceived]
 rules:
@@ -37,7 +38,7 @@ rules:
   - {group: authorization.k8s.io, resources: [subjectaccessreviews, selfsubjectaccessreviews, selfsubjectrulesreviews, localsubjectaccessreviews]}
 - level: None
   userGroups: ["system:nodes"]
-  nonResourceURLs: ["` + pathFencingLease + `", "` + pathFencingSuspects + `"]
+  nonResourceURLs: ["` + fencing.SyncRoute.Path + `", "` + fencing.SuspectsRoute.Path + `"]
 - level: None
   userGroups: ["system:nodes"]
   resources:

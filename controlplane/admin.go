@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/timeline/sources"
+	"github.com/tripod-cluster/tripod/controlplane/internal/membership"
+	"github.com/tripod-cluster/tripod/controlplane/internal/security/cis"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
@@ -31,6 +33,10 @@ func (p *Peer) routes() []hostapi.Handler {
 		p.apps.Routes(),
 		p.powerManager().Routes(),
 		p.poweroff.Routes(),
+		p.problems.Routes(),
+		p.heartbeats.Routes(),
+		p.vip.Routes(),
+		p.tokenIssuer().PublicRoutes(),
 	)
 }
 
@@ -39,7 +45,10 @@ func (p *Peer) coreRoutes() []hostapi.Handler {
 		hostapi.Handle(peer.StatusRoute, func(ctx context.Context, _ hostapi.None) (peer.Status, error) {
 			return p.Status(ctx), nil
 		}),
-		hostapi.HandleRaw(peer.WhyRoute, p.serveWhy),
+		hostapi.Handle(peer.WhyRoute, p.explain),
+		hostapi.Handle(leaderWhyRoute, p.explainLocally),
+		hostapi.HandleRaw(membership.JoinRoute, p.membership.ServeJoin),
+		hostapi.Handle(cis.PeerRoute, hostapi.NoRequest(p.inspectForCIS)),
 		hostapi.Handle(peer.AuditCISRoute, hostapi.NoRequest(p.auditCIS)),
 		hostapi.Handle(peer.TokensRoute, func(ctx context.Context, _ hostapi.None) ([]peer.TokenInfo, error) {
 			return p.tokenIssuer().List(ctx)

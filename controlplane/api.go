@@ -14,18 +14,14 @@ import (
 	"github.com/tripod-cluster/tripod/apiserver"
 	"github.com/tripod-cluster/tripod/controllers"
 	"github.com/tripod-cluster/tripod/controllers/clusternetworkpolicy"
-	"github.com/tripod-cluster/tripod/controlplane/internal/apivip"
-	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/problems"
-	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/reachability"
-	"github.com/tripod-cluster/tripod/controlplane/internal/security/cis"
+	"github.com/tripod-cluster/tripod/controlplane/internal/apiport"
+	"github.com/tripod-cluster/tripod/controlplane/internal/artifacts"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/heap"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/nodefeed"
-	"github.com/tripod-cluster/tripod/internal/power/sitepower"
+	"github.com/tripod-cluster/tripod/internal/peerapi"
 	"github.com/tripod-cluster/tripod/netpolicy/feed"
-	"github.com/tripod-cluster/tripod/networks"
-	"github.com/tripod-cluster/tripod/pki"
 )
 
 // apiOptions is what the operator says about the API.
@@ -76,31 +72,15 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 		PodEvictionWait: (*time.Duration)(&p.cfg.PodEvictionWait),
 		Options:         apiOptions(p.cfg),
 		Security:        p.security.Active(),
-		Handlers:        map[string]http.Handler{peer.JoinPath: http.HandlerFunc(p.membership.ServeJoin), pki.TrustPath: http.HandlerFunc(p.certs.ServeTrust), feed.Path: nodefeed.LimitAge(policies), networks.Path: http.HandlerFunc(p.dualStack.ServeNetworks)},
-		Streams:         []string{feed.Path},
 		ReadyChecks:     map[string]func() error{"raft-leader": p.readiness.CheckLeader, "raft-disk": p.node.CheckDisk},
 		Components:      map[string]func() error{"scheduler": p.leader.SchedulerHealth, "controller-manager": p.leader.ControllersHealth},
 	}
-	conf.Handlers[problems.Path] = p.problems
 	conf.PreinstalledCRDs = map[string]apiserver.ReplacePolicy{clusternetworkpolicy.DefinitionName: clusternetworkpolicy.Replaces}
-	conf.Handlers[apivip.LinkPath] = http.HandlerFunc(p.vip.ServeLink)
-	conf.Handlers[cis.PeerRoute.Path] = http.HandlerFunc(p.serveCISState)
-	conf.Handlers[sitepower.PeerRoute.Path] = apiserver.PeersOnly(hostapi.Handle(sitepower.PeerRoute, p.poweroff.Sequence.Serve))
-	conf.Handlers[whatifPath] = http.HandlerFunc(p.serveLocalWhatif)
-	conf.Handlers[whatifWarningsPath] = http.HandlerFunc(p.serveLocalWhatifWarnings)
-	conf.Handlers[whyPath] = http.HandlerFunc(p.serveLocalWhy)
-	conf.Handlers[reachability.ResultsPath] = http.HandlerFunc(p.problems.Nodes.ServeResults)
-	conf.Handlers[apiserver.PathReachability] = http.HandlerFunc(p.problems.ServeNodeProbe)
-	p.artifacts.RegisterAPI(ctx, &conf)
-	withSupplyRoutes := conf.Before
-	conf.Before = func(next http.Handler) http.Handler { return p.tokenIssuer().WithPublicRoutes(withSupplyRoutes(next)) }
-	p.registerSecurityAPI(&conf)
-	p.registerFencingAPI(&conf)
 	p.recordHeartbeats(ctx, &conf)
-	p.registerTimelineAPI(&conf)
-	p.registerDoctorAPI(&conf)
-	registerDiagnosticsAPI(&conf)
-	startNodeFeed := p.registerNodeFeed(&conf)
+	p.observeAPIForTimeline(&conf)
+	nodeFeed, startNodeFeed := p.newNodeFeed()
+	policyFeed := hostapi.HandleRaw(peerapi.PolicyFeedRoute, nodefeed.LimitAge(policies).ServeHTTP)
+	p.mountRoutes(&conf, append(p.artifacts.APIRoutes(ctx), nodeFeed, policyFeed))
 	if conf.Also, err = p.vip.Listen(); err != nil {
 		return err
 	}
@@ -142,4 +122,14 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 	go p.runAdminAccess(ctx)
 	go p.readiness.WatchAPI(ctx, checkReady)
 	return api.Run(ctx)
+}
+
+// mountRoutes serves the features' routes on the API port, together with the streams that end with the API server.
+func (p *Peer) mountRoutes(conf *apiserver.Config, streams []hostapi.Handler) {
+	routes := apiport.NewRoutes(append(p.routes(), streams...), apiserver.PeersOnly)
+	conf.Handlers, conf.Streams = routes.Handlers, routes.Streams
+	conf.Before = func(next http.Handler) http.Handler {
+		authenticated := p.tokenIssuer().WithPeerTokens(artifacts.WithBasicAuth(next))
+		return p.security.WithWriteDrain(routes.WithAnonymous(authenticated))
+	}
 }

@@ -2,9 +2,7 @@ package controlplane
 
 import (
 	"context"
-	"net/http"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/cis"
 	"github.com/tripod-cluster/tripod/controlplane/kubeconfig"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
@@ -21,12 +19,6 @@ func (p *Peer) auditCIS(ctx context.Context) (peer.AuditReport, error) {
 		auditor.Peers[member.Name] = member.APIURLs
 	}
 	return auditor.Run(ctx)
-}
-
-// serveCISState reports this peer's state to the peer that runs an audit.
-func (p *Peer) serveCISState(w http.ResponseWriter, r *http.Request) {
-	state, err := p.inspectForCIS(r.Context())
-	peerhttp.Reply(w, state, err)
 }
 
 func (p *Peer) inspectForCIS(ctx context.Context) (*cis.PeerState, error) {

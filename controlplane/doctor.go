@@ -3,13 +3,10 @@ package controlplane
 import (
 	"context"
 	"errors"
-	"net/http"
 	"slices"
 	"time"
 
-	"github.com/tripod-cluster/tripod/apiserver"
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/diagnosis"
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/doctor/hostprobe"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
@@ -20,14 +17,11 @@ const doctorQuorumTimeout = 2 * time.Second
 
 func (p *Peer) doctorRoutes() []hostapi.Handler {
 	return []hostapi.Handler{
+		hostapi.Handle(doctor.InspectPeerRoute, func(ctx context.Context, _ hostapi.None) (doctor.Inspection, error) {
+			return p.inspectForDoctor(ctx), nil
+		}),
 		hostapi.Handle(doctor.RunRoute, p.runDoctor),
 	}
-}
-
-func (p *Peer) registerDoctorAPI(conf *apiserver.Config) {
-	conf.Handlers[doctor.InspectPeerRoute.Path] = apiserver.PeersOnly(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		peerhttp.Reply(w, p.inspectForDoctor(r.Context()), nil)
-	}))
 }
 
 func (p *Peer) runDoctor(ctx context.Context, options doctor.Options) (doctor.Report, error) {

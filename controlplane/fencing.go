@@ -4,14 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/apiserver"
 	nodefencing "github.com/tripod-cluster/tripod/controlplane/internal/fencing"
-	"github.com/tripod-cluster/tripod/internal/fencing"
 	"github.com/tripod-cluster/tripod/internal/power"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
@@ -33,14 +31,6 @@ func (p *Peer) newFencingManager(kv records.Store) *nodefencing.Manager {
 		},
 		Operations: p.operations, OutdatedHosts: p.outdatedHosts,
 	})
-}
-
-// registerFencingAPI adds the nodes' routes. As streams they bypass priority and fairness, so that an overloaded API
-// server still renews leases.
-func (p *Peer) registerFencingAPI(conf *apiserver.Config) {
-	conf.Handlers[fencing.SyncRoute.Path] = http.HandlerFunc(p.fencing.ServeSync)
-	conf.Handlers[fencing.SuspectsRoute.Path] = http.HandlerFunc(p.fencing.ServeSuspects)
-	conf.Streams = append(conf.Streams, fencing.SyncRoute.Path, fencing.SuspectsRoute.Path)
 }
 
 // connectFencing must be called after the API server is published and before it runs. Fencing acts as the node

@@ -24,9 +24,8 @@ func (p *Peer) connectHeartbeats(peerClient *http.Client) {
 	p.leader.NodeLiveness = &controllers.NodeLiveness{LastHeartbeat: all.LastHeartbeat, Refresh: all.Refresh, MayBeRunning: reachability.MayBeRunning}
 }
 
-// recordHeartbeats records the heartbeats that reach the API server until ctx ends, and serves them to the leader.
+// recordHeartbeats records the heartbeats that reach the API server until ctx ends.
 func (p *Peer) recordHeartbeats(ctx context.Context, conf *apiserver.Config) {
 	conf.ObserveHeartbeat = p.heartbeats.Record
-	conf.Handlers[heartbeats.Path] = apiserver.PeersOnly(p.heartbeats)
 	go p.heartbeats.Run(ctx)
 }

@@ -2,6 +2,9 @@ package controlplane
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -31,4 +34,25 @@ func (p *Peer) syncedNodes() ([]*corev1.Node, bool) {
 		return nil, false
 	}
 	return p.api.CachedNodes(), true
+}
+
+// onLeader returns a function that calls route on the leader, or local if no other peer is known to lead.
+func onLeader[Request, Response any](p *Peer, route hostapi.Route[Request, Response], timeout time.Duration,
+	local func(context.Context, Request) (Response, error),
+) func(context.Context, Request) (Response, error) {
+	return func(ctx context.Context, request Request) (Response, error) {
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		leader, _ := p.node.Leader()
+		for _, member := range p.node.Members() {
+			if member.ID == leader && leader != p.node.ID() && len(member.APIURLs) > 0 {
+				response, err := hostapi.Call(ctx, hostapi.Endpoint{Client: p.problems.PeerClient, URL: member.APIURLs[0]}, route, request)
+				if errors.Is(err, hostapi.ErrUnreachable) || errors.Is(err, hostapi.ErrUnsupported) {
+					err = fmt.Errorf("cannot ask the leader (%w): run this on %s", err, member.Name)
+				}
+				return response, err
+			}
+		}
+		return local(ctx, request)
+	}
 }

@@ -8,20 +8,21 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/tripod-cluster/tripod/apiserver"
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/internal/apiport"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/nodefeed"
+	"github.com/tripod-cluster/tripod/internal/peerapi"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/store"
 )
 
-// registerNodeFeed adds the route of the node feed. start must be called before the API server runs, and the feed ends with
+// newNodeFeed returns the route of the node feed. start must be called before the API server runs, and the feed ends with
 // its context. It returns the API server's readiness check, extended to send each result to the nodes.
-func (p *Peer) registerNodeFeed(conf *apiserver.Config) (start func(context.Context, *apiserver.Server) (checkReady func() error, err error)) {
-	server := nodefeed.NewServer(nodeFeedStore{p.store, p.node}, peerhttp.NodeName)
-	conf.Handlers[nodefeed.Path] = nodefeed.LimitAge(server)
-	conf.Streams = append(conf.Streams, nodefeed.Path)
-	return func(ctx context.Context, api *apiserver.Server) (func() error, error) {
+func (p *Peer) newNodeFeed() (route hostapi.Handler, start func(context.Context, *apiserver.Server) (checkReady func() error, err error)) {
+	server := nodefeed.NewServer(nodeFeedStore{p.store, p.node}, apiport.NodeName)
+	route = hostapi.HandleRaw(peerapi.NodeFeedRoute, nodefeed.LimitAge(server).ServeHTTP)
+	return route, func(ctx context.Context, api *apiserver.Server) (func() error, error) {
 		if _, err := api.Informers().Core().V1().Nodes().Informer().AddEventHandler(server.EventHandler()); err != nil {
 			return nil, fmt.Errorf("watch the Nodes for the node feed: %w", err)
 		}

@@ -11,7 +11,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/tripod-cluster/tripod/apiserver"
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/internal/apiport"
 	"github.com/tripod-cluster/tripod/netpolicy/feed"
 	"github.com/tripod-cluster/tripod/netpolicy/kube"
 )
@@ -28,7 +28,7 @@ func (p *Peer) startPolicyFeed(ctx context.Context, api *apiserver.Server, s *fe
 		return err
 	}
 	f.LastWrite = api.LastWrite
-	*s = feed.Server{Source: f, Node: peerhttp.NodeName, Current: f.Current, Done: ctx.Done()}
+	*s = feed.Server{Source: f, Node: apiport.NodeName, Current: f.Current, Done: ctx.Done()}
 	go func() {
 		// Wait until the API responds, but not until it is ready: a KMS plugin outage must not delay pods.
 		if cache.WaitForCacheSync(ctx.Done(), api.Informers().Core().V1().Namespaces().Informer().HasSynced) {

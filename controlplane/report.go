@@ -50,6 +50,7 @@ func Report(ctx context.Context, loadConfig func() (peer.Config, error), version
 
 func (p *Peer) reportRoutes() []hostapi.Handler {
 	return []hostapi.Handler{
+		hostapi.Handle(report.TimelineRoute, func(context.Context, hostapi.None) (timeline.History, error) { return p.timelineHistory(), nil }),
 		hostapi.HandleRaw(report.PageRoute, p.serveReport),
 	}
 }

@@ -2,10 +2,8 @@ package controlplane
 
 import (
 	"context"
-	"net/http"
 	"slices"
 
-	"github.com/tripod-cluster/tripod/apiserver"
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/hardening"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/records"
@@ -55,13 +53,6 @@ func (p *Peer) checkNextStartWith(s security.Settings, o Options) (err error) {
 		}
 	}
 	return cfg.CheckPeerAddress(p.id.Address)
-}
-
-// registerSecurityAPI adds the nodes' route and the filter that drains writes before a restart. conf.Before must be set.
-func (p *Peer) registerSecurityAPI(conf *apiserver.Config) {
-	conf.Handlers[security.Path] = http.HandlerFunc(p.security.ServeSettings)
-	inner := conf.Before
-	conf.Before = func(next http.Handler) http.Handler { return p.security.WithWriteDrain(inner(next)) }
 }
 
 // securityStatus returns nil if the status is unavailable, as it is until the node cache has synced.

@@ -16,7 +16,6 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/tripod-cluster/tripod/apiserver"
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/report"
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/supportbundle"
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
@@ -44,14 +43,11 @@ type (
 
 func (p *Peer) supportBundleRoutes() []hostapi.Handler {
 	return []hostapi.Handler{
+		hostdiagnostics.NewHandler(hostdiagnostics.PeerRoute),
 		hostapi.Handle(peerEndpointsRoute, func(context.Context, hostapi.None) ([]hostclient.Host, error) {
 			return hostclient.Peers(p.node.Members(), p.node.ID(), p.cfg.APIPort), nil
 		}),
 	}
-}
-
-func registerDiagnosticsAPI(conf *apiserver.Config) {
-	conf.Handlers[hostdiagnostics.PeerRoute.Path] = apiserver.PeersOnly(hostdiagnostics.NewHandler(hostdiagnostics.PeerRoute))
 }
 
 // WriteSupportBundle writes a support bundle to w. It must run as root on a peer, whose controld may be stopped.

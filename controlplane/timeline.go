@@ -3,17 +3,14 @@ package controlplane
 import (
 	"context"
 	"errors"
-	"net/http"
 	"path/filepath"
 	"sync"
 
 	"k8s.io/apiserver/pkg/apis/audit"
 
 	"github.com/tripod-cluster/tripod/apiserver"
-	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/report"
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/timeline"
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/timeline/sources"
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
@@ -38,12 +35,9 @@ func (p *Peer) runTimeline(ctx context.Context) error {
 	return nil
 }
 
-func (p *Peer) registerTimelineAPI(conf *apiserver.Config) {
+func (p *Peer) observeAPIForTimeline(conf *apiserver.Config) {
 	conf.ObserveLatency = p.apiLatency.Observe
 	conf.ObserveAudit = func(event *audit.Event) { p.timeline.Add(sources.ChangeEntries(event)...) }
-	conf.Handlers[report.TimelineRoute.Path] = apiserver.PeersOnly(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		peerhttp.Reply(w, p.timelineHistory(), nil)
-	}))
 }
 
 func (p *Peer) recordNodesAndPods(api *apiserver.Server) error {

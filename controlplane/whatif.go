@@ -2,12 +2,9 @@ package controlplane
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net/http"
 	"time"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/host/hostport"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -16,9 +13,9 @@ import (
 )
 
 // The routes on which the leader answers `controld whatif` and `controld status` for the other peers.
-const (
-	whatifPath         = "/tripod/v1/whatif"
-	whatifWarningsPath = "/tripod/v1/whatif-warnings"
+var (
+	leaderWhatifRoute         = hostapi.Define[report.Query, report.Report](hostapi.Spec{Path: "/tripod/v1/whatif", Listener: hostapi.PeerAPI, Caller: hostapi.Authorized})
+	leaderWhatifWarningsRoute = hostapi.Define[hostapi.None, report.Warnings](hostapi.Spec{Path: "/tripod/v1/whatif-warnings", Listener: hostapi.PeerAPI, Caller: hostapi.Authorized})
 )
 
 const (
@@ -29,46 +26,25 @@ const (
 
 func (p *Peer) whatifRoutes() []hostapi.Handler {
 	return []hostapi.Handler{
-		hostapi.HandleRaw(report.Route, serveOnLeader[report.Report](p, whatifPath, p.serveLocalWhatif)),
-		hostapi.HandleRaw(report.WarningsRoute, serveOnLeader[report.Warnings](p, whatifWarningsPath, p.serveLocalWhatifWarnings)),
+		hostapi.Handle(report.Route, onLeader(p, leaderWhatifRoute, whatifTimeout, p.localWhatif)),
+		hostapi.Handle(report.WarningsRoute, onLeader(p, leaderWhatifWarningsRoute, whatifTimeout, p.localWhatifWarnings)),
+		hostapi.Handle(leaderWhatifRoute, p.localWhatif),
+		hostapi.Handle(leaderWhatifWarningsRoute, p.localWhatifWarnings),
 	}
 }
 
-// serveOnLeader returns a handler that calls local on the leader, and forwards the query to the leader's path otherwise.
-func serveOnLeader[Answer any](p *Peer, path string, local http.HandlerFunc) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), whatifTimeout)
-		defer cancel()
-		leader, _ := p.node.Leader()
-		for _, member := range p.node.Members() {
-			if member.ID == leader && leader != p.node.ID() && len(member.APIURLs) > 0 {
-				var answer Answer
-				err := peerhttp.Get(ctx, p.problems.PeerClient, member.APIURLs[0]+path+"?"+r.URL.RawQuery, &answer)
-				if errors.Is(err, peerhttp.ErrNoAnswer) {
-					err = fmt.Errorf("cannot ask the leader %s: %w", member.Name, err)
-				}
-				peerhttp.Reply(w, answer, err)
-				return
-			}
-		}
-		local(w, r.WithContext(ctx))
-	}
-}
-
-func (p *Peer) serveLocalWhatif(w http.ResponseWriter, r *http.Request) {
-	query, scenario := r.URL.Query(), report.Failure
-	if query.Get("drain") == "true" {
+func (p *Peer) localWhatif(ctx context.Context, q report.Query) (report.Report, error) {
+	scenario := report.Failure
+	if q.Drain {
 		scenario = report.Drain
 	}
-	page, err := p.whatif.Report(r.Context(), scenario, query.Get("host"), query.Get("after"))
-	peerhttp.Reply(w, page, err)
+	return p.whatif.Report(ctx, scenario, q.Host, q.After)
 }
 
-func (p *Peer) serveLocalWhatifWarnings(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), whatifWarningsWait)
+func (p *Peer) localWhatifWarnings(ctx context.Context, _ hostapi.None) (report.Warnings, error) {
+	ctx, cancel := context.WithTimeout(ctx, whatifWarningsWait)
 	defer cancel()
-	warnings, err := p.whatif.FailureWarnings(ctx)
-	peerhttp.Reply(w, warnings, err)
+	return p.whatif.FailureWarnings(ctx)
 }
 
 // loadWhatifCluster returns the current state for a prediction. It works only on the leader.

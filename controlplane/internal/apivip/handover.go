@@ -11,10 +11,9 @@ import (
 	"github.com/tripod-cluster/tripod/announce"
 	"github.com/tripod-cluster/tripod/controlplane/internal/leader"
 	"github.com/tripod-cluster/tripod/controlplane/internal/membership"
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
-	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/vip"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
@@ -26,8 +25,8 @@ type Raft interface {
 	TransferLeadership(ctx context.Context, to raftfsm.PeerID) error
 }
 
-// LinkPath is where a peer tells the leader whether its interface for the virtual IP has a link.
-const LinkPath = "/tripod/v1/vip-link"
+// linkRoute is where a peer tells the leader whether its interface for the virtual IP has a link.
+var linkRoute = hostapi.Define[hostapi.None, bool](hostapi.Spec{Path: "/tripod/v1/vip-link", Listener: hostapi.PeerAPI, Caller: hostapi.Authorized})
 
 const vipLinkTimeout = time.Second
 
@@ -42,9 +41,11 @@ func (v Address) hasLink() bool {
 	return err == nil && announce.Running(link)
 }
 
-// ServeLink serves LinkPath.
-func (v Address) ServeLink(w http.ResponseWriter, _ *http.Request) {
-	peerhttp.Reply(w, v.hasLink(), nil)
+// Routes returns the route that the leader calls.
+func (v Address) Routes() []hostapi.Handler {
+	return []hostapi.Handler{
+		hostapi.Handle(linkRoute, func(context.Context, hostapi.None) (bool, error) { return v.hasLink(), nil }),
+	}
 }
 
 // handoverTask returns the task that gives up the leadership when holder, the task that holds the virtual IP, has no link.
@@ -93,17 +94,8 @@ func vipCandidates(ctx context.Context, client *http.Client, self raftfsm.PeerID
 }
 
 // peerHasVIPLink asks a peer whether its interface for the virtual IP has a link. It returns false for a peer that does not
-// serve the API, or runs a release without LinkPath.
+// serve the API, or runs a release without linkRoute.
 func peerHasVIPLink(ctx context.Context, client *http.Client, url string) bool {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url+LinkPath, nil)
-	if err != nil {
-		return false
-	}
-	resp, err := client.Do(req)
-	if err != nil {
-		return false
-	}
-	defer func() { _ = resp.Body.Close() }()
-	var linked bool
-	return peer.DecodeAnswer(resp, &linked) == nil && linked
+	linked, err := hostapi.Call(ctx, hostapi.Endpoint{Client: client, URL: url}, linkRoute, hostapi.None{})
+	return err == nil && linked
 }

@@ -1,20 +1,20 @@
 package apivip
 
 import (
+	"encoding/json"
 	"net/http"
 	"net/http/httptest"
 	"slices"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
 func TestVIPCandidates_OnlyPeersThatCanServeTheAddress(t *testing.T) {
 	mux := http.NewServeMux()
-	mux.HandleFunc("/linked"+LinkPath, func(w http.ResponseWriter, _ *http.Request) { peerhttp.Reply(w, true, nil) })
-	mux.HandleFunc("/starting"+LinkPath, func(w http.ResponseWriter, _ *http.Request) { peerhttp.Reply(w, true, nil) })
-	mux.HandleFunc("/without-vip"+LinkPath, Address{}.ServeLink)
+	mux.HandleFunc("/linked"+linkRoute.Path, func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(true) })
+	mux.HandleFunc("/starting"+linkRoute.Path, func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(true) })
+	mux.HandleFunc("/without-vip"+linkRoute.Path, Address{}.Routes()[0].ServeHTTP)
 	for _, ready := range []string{"/linked", "/without-vip", "/not-found"} {
 		mux.HandleFunc(ready+"/readyz", func(http.ResponseWriter, *http.Request) {})
 	}

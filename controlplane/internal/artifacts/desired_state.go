@@ -5,14 +5,13 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
-	"net/http"
 	"reflect"
 	"sync"
 	"time"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
-	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/upgrade"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/peerapi"
 	"github.com/tripod-cluster/tripod/supply"
 	"github.com/tripod-cluster/tripod/upkeep"
 )
@@ -135,24 +134,11 @@ func (d *desiredStateProvider) waitForConfirmedChange(ctx context.Context, h upg
 	}
 }
 
-// serveUpgradeAgent serves a node's upgrade agent: GET waits for the node's desired state, and other methods store its
-// report.
-func (d *desiredStateProvider) serveUpgradeAgent(w http.ResponseWriter, r *http.Request) {
-	name, err := peerhttp.NodeName(r)
-	if err != nil {
-		peer.WriteRefusal(w, http.StatusForbidden, fmt.Errorf("%s is not a node", peerhttp.UserName(r)))
-		return
-	}
-	h := upgrade.Host{Role: upgrade.Node, Name: name}
-	if r.Method == http.MethodGet {
-		state, err := d.waitForConfirmedChange(r.Context(), h, r.URL.Query().Get("after"))
-		peerhttp.Reply(w, state, err)
-		return
-	}
-	var report upkeep.Report
-	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 256<<10)).Decode(&report); err != nil {
-		peer.WriteRefusal(w, http.StatusBadRequest, fmt.Errorf("read the report: %w", err))
-		return
-	}
-	peerhttp.Reply(w, struct{}{}, d.upgrades.StoreReport(r.Context(), h, report))
+// serveDesiredState waits for the calling node's desired state.
+func (d *desiredStateProvider) serveDesiredState(ctx context.Context, q peerapi.DesiredStateQuery) (upkeep.DesiredState, error) {
+	return d.waitForConfirmedChange(ctx, upgrade.Host{Role: upgrade.Node, Name: hostapi.CallingNode(ctx)}, q.After)
+}
+
+func (d *desiredStateProvider) storeNodeReport(ctx context.Context, report upkeep.Report) error {
+	return d.upgrades.StoreReport(ctx, upgrade.Host{Role: upgrade.Node, Name: hostapi.CallingNode(ctx)}, report)
 }

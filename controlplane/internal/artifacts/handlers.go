@@ -9,10 +9,12 @@ import (
 	v1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/apiserver"
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/internal/apiport"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/upgrade"
 	"github.com/tripod-cluster/tripod/internal/host/hostport"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/peerapi"
 	"github.com/tripod-cluster/tripod/supply"
 	"github.com/tripod-cluster/tripod/supply/registry"
 	"github.com/tripod-cluster/tripod/supply/relay"
@@ -20,56 +22,82 @@ import (
 	"github.com/tripod-cluster/tripod/upkeep"
 )
 
-// RegisterAPI adds the registry, the apt repository, replication between peers and the upgrade agent's endpoint to the API
-// server's port. Running requests are cancelled with ctx, and their clients continue with another peer.
-func (s *Server) RegisterAPI(ctx context.Context, c *apiserver.Config) {
-	cancelOnStop := func(h http.Handler) http.Handler {
-		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+// The routes of the registry, the apt repository, its setup script, and replication between peers.
+var (
+	registryRoute = hostapi.Define[hostapi.Raw, hostapi.Raw](hostapi.Spec{
+		Path: registry.Path, Listener: hostapi.PeerAPI, Caller: hostapi.Authorized, Stream: true,
+	})
+	aptRoute   = hostapi.Define[hostapi.None, hostapi.Raw](hostapi.Spec{Path: upkeep.AptPath, Listener: hostapi.PeerAPI, Caller: hostapi.Anonymous})
+	setupRoute = hostapi.Define[hostapi.None, hostapi.Raw](hostapi.Spec{
+		Path: apiserver.PathSetup, Listener: hostapi.PeerAPI, Caller: hostapi.Authorized, Stream: true,
+	})
+	supplyRoute = hostapi.Define[hostapi.Raw, hostapi.Raw](hostapi.Spec{
+		Path: supply.Path, Listener: hostapi.PeerAPI, Caller: hostapi.Authorized, Stream: true,
+	})
+)
+
+// APIRoutes returns the routes for the API port. Running requests are cancelled with ctx, and their clients continue with
+// another peer.
+func (s *Server) APIRoutes(ctx context.Context) []hostapi.Handler {
+	images := &registry.Server{Keeper: s.Supply, Port: s.APIPort, Relay: s.relayURL, User: apiport.UserName, Log: s.Log}
+	routes := []hostapi.Handler{
+		hostapi.HandleRaw(registryRoute, images.ServeHTTP),
+		hostapi.HandleRaw(aptRoute, s.servePackages),
+		hostapi.HandleRaw(setupRoute, s.apt.serveSetupScript),
+		hostapi.HandleRaw(supplyRoute, restrictToReplication(s.hardened, apiserver.IsPeer, s.supplyAPI().Handler()).ServeHTTP),
+		hostapi.Handle(peerapi.DesiredStateRoute, s.desired.serveDesiredState),
+		hostapi.Handle(peerapi.UpkeepReportRoute, hostapi.NoResponse(s.desired.storeNodeReport)),
+	}
+	for i, h := range routes {
+		routes[i].Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			requestCtx, cancel := context.WithCancel(r.Context())
 			defer cancel()
 			defer context.AfterFunc(ctx, cancel)()
 			h.ServeHTTP(w, r.WithContext(requestCtx))
 		})
 	}
-	for path, h := range map[string]http.Handler{
-		registry.Path:       &registry.Server{Keeper: s.Supply, Port: s.APIPort, Relay: s.relayURL, User: peerhttp.UserName, Log: s.Log},
-		supply.Path:         restrictToReplication(s.hardened, apiserver.IsPeer, s.supplyAPI().Handler()),
-		upkeep.Path:         http.HandlerFunc(s.desired.serveUpgradeAgent),
-		apiserver.PathSetup: http.HandlerFunc(s.apt.serveSetupScript),
-	} {
-		c.Handlers[path], c.Streams = cancelOnStop(h), append(c.Streams, path)
+	return routes
+}
+
+// servePackages requires an apt password. Only the peers' password gives access to application packages.
+func (s *Server) servePackages(w http.ResponseWriter, r *http.Request) {
+	packages := repository.Server{Keeper: s.Supply, Key: s.apt.signingKey}
+	switch _, password, _ := r.BasicAuth(); {
+	case s.apt.passwordMatches(purposePassword, password):
+	case s.apt.passwordMatches(purposePeerPassword, password):
+		packages.Applications = true
+	default:
+		requestBasicAuth(w)
+		return
 	}
-	packages := cancelOnStop(http.StripPrefix(upkeep.AptPath, repository.Server{Keeper: s.Supply, Key: s.apt.signingKey}))
-	peerPackages := cancelOnStop(http.StripPrefix(upkeep.AptPath, repository.Server{Keeper: s.Supply, Key: s.apt.signingKey, Applications: true}))
-	c.Before = func(next http.Handler) http.Handler {
-		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if path := r.URL.Path; !strings.HasPrefix(path, upkeep.AptPath) && !strings.HasPrefix(path, registry.Path) && path != apiserver.PathSetup {
-				next.ServeHTTP(w, r)
+	http.StripPrefix(aptRoute.Path, packages).ServeHTTP(w, r)
+}
+
+// WithBasicAuth lets the clients of the registry and of the setup script send an API token as a basic auth password.
+func WithBasicAuth(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasPrefix(r.URL.Path, registryRoute.Path) || r.URL.Path == setupRoute.Path {
+			if r.Header.Get("Authorization") == "" && (r.TLS == nil || len(r.TLS.PeerCertificates) == 0) {
+				requestBasicAuth(w)
 				return
 			}
-			_, password, basic := r.BasicAuth()
-			switch isApt := strings.HasPrefix(r.URL.Path, upkeep.AptPath); {
-			case isApt && s.apt.passwordMatches(purposePassword, password):
-				packages.ServeHTTP(w, r)
-			case isApt && s.apt.passwordMatches(purposePeerPassword, password):
-				peerPackages.ServeHTTP(w, r)
-			case isApt, r.Header.Get("Authorization") == "" && (r.TLS == nil || len(r.TLS.PeerCertificates) == 0):
-				w.Header().Set("WWW-Authenticate", `Basic realm="tripod"`)
-				http.Error(w, "Unauthorized", http.StatusUnauthorized)
-			default:
-				if basic { // registry clients send the API token as a basic auth password
-					r.Header.Set("Authorization", "Bearer "+password)
-				}
-				next.ServeHTTP(w, r)
+			if _, password, basic := r.BasicAuth(); basic {
+				r.Header.Set("Authorization", "Bearer "+password)
 			}
-		})
-	}
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+func requestBasicAuth(w http.ResponseWriter) {
+	w.Header().Set("WWW-Authenticate", `Basic realm="tripod"`)
+	http.Error(w, "Unauthorized", http.StatusUnauthorized)
 }
 
 // relayURL returns the URL at which the requesting node will serve blobs to other nodes, or "" if it is not a relay. The
 // node on this host is not a relay, because its downloads do not use the network.
 func (s *Server) relayURL(r *http.Request) string {
-	name, err := peerhttp.NodeName(r)
+	name, err := apiport.NodeName(r)
 	if err != nil {
 		return ""
 	}
@@ -98,7 +126,7 @@ func (s *Server) Routes() []hostapi.Handler {
 		}),
 		hostapi.Handle(upgrade.BeginRoute, func(ctx context.Context, q upgrade.Request) (upgrade.CompactProgress, error) {
 			if s.Identity.Alone {
-				return upgrade.CompactProgress{}, peerhttp.ErrDrill
+				return upgrade.CompactProgress{}, peer.ErrDrill
 			}
 			plan, err := s.Upgrades.Begin(ctx, q)
 			return upgrade.CompactProgress{Plan: plan}, err

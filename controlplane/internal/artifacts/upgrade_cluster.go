@@ -3,17 +3,18 @@ package artifacts
 import (
 	"context"
 	"fmt"
-	"io"
 	"net/http"
 	"time"
 
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/controlplane/internal/localapi"
 	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/controlplane/upgrade"
 	"github.com/tripod-cluster/tripod/internal/host/hostport"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 // upgradeClusterAdapter implements upgrade.Cluster.
@@ -64,20 +65,7 @@ func (u upgradeClusterAdapter) getFromPeer(ctx context.Context, name, path strin
 		if m.Name != name || len(m.APIURLs) == 0 {
 			continue
 		}
-		req, err := http.NewRequestWithContext(ctx, http.MethodGet, m.APIURLs[0]+path, nil)
-		if err != nil {
-			return "", err
-		}
-		resp, err := u.peerClient.Do(req)
-		if err != nil {
-			return "", err
-		}
-		defer resp.Body.Close()
-		if resp.StatusCode != http.StatusOK {
-			return "", fmt.Errorf("GET %s returned %s", path, resp.Status)
-		}
-		b, err := io.ReadAll(resp.Body)
-		return string(b), err
+		return hostclient.GetText(ctx, hostapi.Endpoint{Client: u.peerClient, URL: m.APIURLs[0]}, path)
 	}
 	return "", fmt.Errorf("%s is not a peer", name)
 }

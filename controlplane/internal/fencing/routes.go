@@ -2,7 +2,6 @@ package fencing
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -15,7 +14,6 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/fencing"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -23,78 +21,52 @@ import (
 
 // The nodes' routes bypass the API server's priority and fairness and its timeout, so they have limits of their own.
 const (
-	maxRequestBytes    = 128 << 10
 	maxRequestsPerNode = 8
-	requestTimeout     = fencing.Duration
 	maxIDLength        = 128
 	maxBonds           = 16
 	maxProblemLength   = 1024
 )
 
-// ServeSync serves fencing.SyncRoute.Path.
-func (m *Manager) ServeSync(w http.ResponseWriter, r *http.Request) {
-	var request fencing.SyncRequest
-	m.serveNode(w, r, &request, func(ctx context.Context, node string) {
-		if err := validateSync(request); err != nil {
-			peer.WriteRefusal(w, http.StatusBadRequest, err)
+// serveSync checks and applies a node's request.
+func (m *Manager) serveSync(ctx context.Context, request fencing.SyncRequest) (fencing.SyncResponse, error) {
+	if err := validateSync(request); err != nil {
+		return fencing.SyncResponse{}, hostapi.WithStatus(http.StatusBadRequest, err)
+	}
+	request.Report.Problem = printable(request.Report.Problem, maxProblemLength)
+	request.Report.Watchdog = printable(request.Report.Watchdog, maxIDLength)
+	request.Report.Bonds = request.Report.Bonds[:min(len(request.Report.Bonds), maxBonds)]
+	for i, bond := range request.Report.Bonds {
+		request.Report.Bonds[i].Name = printable(bond.Name, maxIDLength)
+	}
+	node := hostapi.CallingNode(ctx)
+	response, err := m.sync(ctx, node, request)
+	switch {
+	case errors.Is(err, fencing.ErrStaleRequest):
+		err = hostapi.WithStatus(http.StatusConflict, err)
+	case apierrors.IsNotFound(err):
+		err = hostapi.WithStatus(http.StatusNotFound, fmt.Errorf("node %s is not registered: see `noded status`", node))
+	}
+	return response, err
+}
+
+func (m *Manager) serveSuspects(ctx context.Context, report fencing.SuspectReport) (hostapi.None, error) {
+	m.reportSuspects(hostapi.CallingNode(ctx), report)
+	return hostapi.None{}, nil
+}
+
+// limitPerNode limits the number of a node's requests in progress, and the time for reading each one.
+func (m *Manager) limitPerNode(h hostapi.Handler) hostapi.Handler {
+	return hostapi.Handler{Spec: h.Spec, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		node := hostapi.CallingNode(r.Context())
+		if !m.requests.acquire(node) {
+			h.Errors.Write(w, hostapi.WithStatus(http.StatusTooManyRequests, fmt.Errorf("node %s has too many fencing requests in progress", node)))
 			return
 		}
-		request.Report.Problem = printable(request.Report.Problem, maxProblemLength)
-		request.Report.Watchdog = printable(request.Report.Watchdog, maxIDLength)
-		request.Report.Bonds = request.Report.Bonds[:min(len(request.Report.Bonds), maxBonds)]
-		for i, bond := range request.Report.Bonds {
-			request.Report.Bonds[i].Name = printable(bond.Name, maxIDLength)
-		}
-		switch response, err := m.sync(ctx, node, request); {
-		case errors.Is(err, fencing.ErrStaleRequest):
-			peer.WriteRefusal(w, http.StatusConflict, err)
-		case apierrors.IsNotFound(err):
-			peer.WriteRefusal(w, http.StatusNotFound, fmt.Errorf("node %s is not registered: see `noded status`", node))
-		default:
-			peerhttp.Reply(w, response, err)
-		}
-	})
-}
-
-// ServeSuspects serves fencing.SuspectsRoute.Path.
-func (m *Manager) ServeSuspects(w http.ResponseWriter, r *http.Request) {
-	var report fencing.SuspectReport
-	m.serveNode(w, r, &report, func(_ context.Context, node string) {
-		m.reportSuspects(node, report)
-		peerhttp.Reply(w, struct{}{}, nil)
-	})
-}
-
-// serveNode decodes a node's request into body, and calls handle with the name that the node authenticated as.
-func (m *Manager) serveNode(w http.ResponseWriter, r *http.Request, body any, handle func(ctx context.Context, node string)) {
-	node, err := peerhttp.NodeName(r)
-	switch {
-	case err != nil:
-		peer.WriteRefusal(w, http.StatusForbidden, err)
-		return
-	case r.Method != http.MethodPost:
-		peer.WriteRefusal(w, http.StatusMethodNotAllowed, errors.New("this endpoint accepts only POST"))
-		return
-	case !m.requests.acquire(node):
-		peer.WriteRefusal(w, http.StatusTooManyRequests, fmt.Errorf("node %s has too many fencing requests in progress", node))
-		return
-	}
-	defer m.requests.release(node)
-	// A request whose sender lost power must not hold its slot. Only test recorders lack deadlines.
-	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(requestTimeout))
-	if readRequest(w, r, body) {
-		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
-		defer cancel()
-		handle(ctx, node)
-	}
-}
-
-func readRequest(w http.ResponseWriter, r *http.Request, into any) bool {
-	err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequestBytes)).Decode(into)
-	if err != nil {
-		peer.WriteRefusal(w, http.StatusBadRequest, fmt.Errorf("read request: %w", err))
-	}
-	return err == nil
+		defer m.requests.release(node)
+		// A request whose sender lost power must not hold its slot. Only test recorders lack deadlines.
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(h.Timeout))
+		h.ServeHTTP(w, r)
+	})}
 }
 
 func validateSync(r fencing.SyncRequest) error {
@@ -122,9 +94,11 @@ func printable(text string, maxBytes int) string {
 	}, text[:min(len(text), maxBytes)])
 }
 
-// Routes returns the routes of `controld fencing`.
+// Routes returns the routes of `controld fencing`, and those that other hosts call.
 func (m *Manager) Routes() []hostapi.Handler {
 	return []hostapi.Handler{
+		m.limitPerNode(hostapi.Handle(fencing.SyncRoute, m.serveSync)),
+		m.limitPerNode(hostapi.Handle(fencing.SuspectsRoute, m.serveSuspects)),
 		hostapi.Handle(peer.FencingRoute, func(ctx context.Context, _ hostapi.None) (peer.FencingStatus, error) {
 			stale := m.cfg.Records.ReadIndex(ctx) != nil
 			status, err := m.Status()

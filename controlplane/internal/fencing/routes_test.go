@@ -9,6 +9,7 @@ import (
 	"k8s.io/apiserver/pkg/authentication/user"
 	"k8s.io/apiserver/pkg/endpoints/request"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/apiport"
 	"github.com/tripod-cluster/tripod/internal/fencing"
 )
 
@@ -29,7 +30,7 @@ func TestServeSync_StatusCodes(t *testing.T) {
 			{"system:node:n1", `{"holder":"h","sequence":1}`, http.StatusConflict},
 			{"system:node:n1", `{}`, http.StatusBadRequest},
 			{"system:node:n1", `{"holder":"h","sequence":3,"report":{"witnessPort":65536}}`, http.StatusBadRequest},
-			{"system:node:n1", strings.Repeat(" ", maxRequestBytes) + valid, http.StatusBadRequest},
+			{"system:node:n1", strings.Repeat(" ", 128<<10) + valid, http.StatusBadRequest},
 			{"system:node:n1", `{"holder":"h","sequence":3,"armed":true,"armedForNanoseconds":40000000000}`, http.StatusBadRequest},
 			{"system:node:n2", valid, http.StatusServiceUnavailable},
 			{"system:node:n3", valid, http.StatusTooManyRequests},
@@ -37,7 +38,7 @@ func TestServeSync_StatusCodes(t *testing.T) {
 			{"admin", valid, http.StatusForbidden},
 		} {
 			ctx, w := request.WithUser(t.Context(), &user.DefaultInfo{Name: tc.user, Groups: []string{user.NodesGroup}}), httptest.NewRecorder()
-			m.ServeSync(w, httptest.NewRequestWithContext(ctx, http.MethodPost, fencing.SyncRoute.Path, strings.NewReader(tc.body)))
+			apiport.NewRoutes(m.Routes(), nil).Handlers[fencing.SyncRoute.Path].ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodPost, fencing.SyncRoute.Path, strings.NewReader(tc.body)))
 			if w.Code != tc.want {
 				t.Errorf("%s sent %.60q: got %d %s, want %d", tc.user, tc.body, w.Code, w.Body, tc.want)
 			}

@@ -5,12 +5,11 @@ import (
 	"errors"
 	"maps"
 	"net/http"
-	"net/url"
 	"slices"
 	"sync"
 	"time"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 const (
@@ -107,13 +106,12 @@ func (c *Collector) fetch(ctx context.Context, base string, p *remotePeer) {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	began := time.Now()
-	var got report
-	err := peerhttp.Get(ctx, c.Client, base+Path, &got)
+	got, err := hostapi.Call(ctx, hostapi.Endpoint{Client: c.Client, URL: base}, reportRoute, hostapi.None{})
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Now()
 	p.fetching, p.fetchedAt = false, now
-	if _, unanswered := errors.AsType[*url.Error](err); unanswered {
+	if errors.Is(err, hostapi.ErrUnreachable) {
 		return
 	}
 	// A peer that answers late or with an error, as an earlier release does, may have nodes that the leader cannot see.

@@ -42,7 +42,7 @@ func newCollector(ctx context.Context, other *fakePeer) *Collector {
 func TestCollector_CombinesAllPeersWithOneRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		remote, start := runningRecorder(t.Context()), time.Now()
-		other := &fakePeer{handler: remote}
+		other := &fakePeer{handler: remote.Routes()[0]}
 		c := newCollector(t.Context(), other)
 		c.Local.Record("local")
 		c.Local.Record("moved")
@@ -70,13 +70,13 @@ func TestRefresh_ReportsImpairedPeers(t *testing.T) {
 	}{
 		"healthy":          {func(*Collector, *fakePeer) {}, false, false},
 		"stalled leader":   {func(c *Collector, _ *fakePeer) { c.Local = NewRecorder() }, true, true},
-		"stalled follower": {func(_ *Collector, p *fakePeer) { p.handler = NewRecorder() }, true, true},
+		"stalled follower": {func(_ *Collector, p *fakePeer) { p.handler = NewRecorder().Routes()[0] }, true, true},
 		"slow follower":    {func(_ *Collector, p *fakePeer) { p.delay = 10 * time.Second }, true, true},
 		"earlier release":  {func(_ *Collector, p *fakePeer) { p.handler = http.NotFoundHandler() }, true, true},
 		"dead follower":    {func(_ *Collector, p *fakePeer) { p.delay = time.Hour }, true, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			other := &fakePeer{handler: runningRecorder(t.Context())}
+			other := &fakePeer{handler: runningRecorder(t.Context()).Routes()[0]}
 			c := newCollector(t.Context(), other)
 			tc.change(c, other)
 			for range 2 { // After a long pause, a failure is a new outage.

@@ -5,16 +5,15 @@ package heartbeats
 import (
 	"context"
 	"maps"
-	"net/http"
 	"runtime"
 	"sync"
 	"time"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
-// Path is where a peer serves its report to the leader.
-const Path = "/tripod/v1/heartbeats"
+// reportRoute is where a peer serves its report to the leader.
+var reportRoute = hostapi.Define[hostapi.None, report](hostapi.Spec{Path: "/tripod/v1/heartbeats", Listener: hostapi.PeerAPI, Caller: hostapi.Peers})
 
 const (
 	tickInterval = time.Second
@@ -24,7 +23,7 @@ const (
 	retention = time.Hour
 )
 
-// report is the response at Path. It has ages in nanoseconds, so the peers' clocks need not agree.
+// report is the response of reportRoute. It has ages in nanoseconds, so the peers' clocks need not agree.
 type report struct {
 	HeartbeatAges map[string]time.Duration `json:"heartbeatAges"`
 	StallAge      time.Duration            `json:"stallAge"`
@@ -89,13 +88,17 @@ func (r *Recorder) lastStallLocked() time.Time {
 	return r.stalledAt
 }
 
-// ServeHTTP serves Path.
-func (r *Recorder) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
+// Routes returns the route that the leader calls.
+func (r *Recorder) Routes() []hostapi.Handler {
+	return []hostapi.Handler{hostapi.Handle(reportRoute, r.report)}
+}
+
+func (r *Recorder) report(context.Context, hostapi.None) (report, error) {
 	r.mu.Lock()
 	out := report{HeartbeatAges: make(map[string]time.Duration, len(r.arrivals)), StallAge: time.Since(r.lastStallLocked())}
 	for node, at := range r.arrivals {
 		out.HeartbeatAges[node] = time.Since(at)
 	}
 	r.mu.Unlock()
-	peerhttp.Reply(w, out, nil)
+	return out, nil
 }

@@ -13,9 +13,6 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// bootstrapScriptPath is the URL path of bootstrapScript. The script contains no secret and needs no authentication.
-const bootstrapScriptPath = "/tripod/v1/bootstrap"
-
 // aptHelper returns the command of apt's downloader, which, unlike curl and wget, exists on every Debian and Ubuntu host.
 // Its sandbox user could not write to a private temporary directory. A proxy setting for one host overrides all others.
 func (i *TokenIssuer) aptHelper() string {
@@ -30,7 +27,7 @@ func (i *TokenIssuer) aptSetupCommand(token pki.Token) (string, error) {
 		return "", err
 	}
 	return fmt.Sprintf(`(d=$(mktemp -d) && trap 'rm -r "$d"' EXIT && %s -o Acquire::https::Verify-Peer=false download-file '%s' "$d/s" SHA256:%x && LOGIN=join:%s sh "$d/s")`,
-		i.aptHelper(), i.url(bootstrapScriptPath), sha256.Sum256([]byte(script)), token.Bearer()), nil
+		i.aptHelper(), i.url(bootstrapScriptRoute.Path), sha256.Sum256([]byte(script)), token.Bearer()), nil
 }
 
 // bootstrapScript returns a script that verifies this peer with the cluster's CA, and only then sends the token in $LOGIN

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/apiport"
 	"github.com/tripod-cluster/tripod/controlplane/internal/setupsignature"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
@@ -98,7 +99,7 @@ func TestAptSetupCommand_OnMinimalHost(t *testing.T) {
 			must(t, err)
 			issuer.PKI = tc.served
 			var gotToken atomic.Bool
-			handler := issuer.WithPublicRoutes(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			handler := apiport.NewRoutes(issuer.PublicRoutes(), nil).WithAnonymous(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				_, password, _ := r.BasicAuth()
 				if gotToken.Store(password == token.Bearer()); tc.script == "" {
 					w.WriteHeader(http.StatusUnauthorized)

@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"net/netip"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/pki"
 )
@@ -17,10 +16,6 @@ import (
 // ServeJoin handles the request of a host to join as a peer. The API server's handler chain has already authorized
 // the request. In a hardened cluster that is not enough: joinAuthenticator must have verified a peer token.
 func (m *Manager) ServeJoin(w http.ResponseWriter, r *http.Request) {
-	if r.Method != http.MethodPost {
-		peer.WriteRefusal(w, http.StatusMethodNotAllowed, fmt.Errorf("only POST is allowed"))
-		return
-	}
 	// A peer that lags would hand out old keys, and could accept a token that was revoked.
 	if err := m.Sync.WaitUntilCurrent(r.Context()); err != nil {
 		peer.WriteRefusal(w, http.StatusServiceUnavailable, err)
@@ -90,7 +85,7 @@ func (m *Manager) acceptJoin(r *http.Request, hardened bool) (q peer.JoinRequest
 // checkJoin rejects a request that cannot succeed on a retry, and returns the HTTP status for it.
 func (m *Manager) checkJoin(q peer.JoinRequest) (int, error) {
 	if m.Identity.Alone {
-		return http.StatusForbidden, peerhttp.ErrDrill
+		return http.StatusForbidden, peer.ErrDrill
 	}
 	if q.ID == "" || q.Name == "" || net.ParseIP(q.Address) == nil || q.PeerPort < 1 || q.PeerPort > 65535 {
 		return http.StatusBadRequest, fmt.Errorf("the join request lacks an ID, a name, an address or a port")

@@ -15,7 +15,6 @@ import (
 
 	"github.com/tripod-cluster/tripod/apiserver"
 	"github.com/tripod-cluster/tripod/controlplane/internal/localapi"
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/secretstore"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/records"
@@ -103,7 +102,7 @@ func (i *TokenIssuer) issueToken(ctx context.Context, client kubernetes.Interfac
 // auditedClient returns the client that stores tokens, or an error if this peer cannot store any now.
 func (i *TokenIssuer) auditedClient() (kubernetes.Interface, error) {
 	if i.Identity.Alone {
-		return nil, peerhttp.ErrDrill
+		return nil, peer.ErrDrill
 	}
 	if _, err := i.API.Client(); err != nil {
 		return nil, err

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"net/http"
 	"net/netip"
 	"slices"
 	"strings"
@@ -18,10 +17,10 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/authorities"
 	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/peerapi"
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
@@ -52,21 +51,16 @@ type Manager struct {
 	Log              *slog.Logger
 }
 
-// Routes returns the routes of `controld networks`.
+// Routes returns the routes of `controld networks`, and those that other hosts call.
 func (m *Manager) Routes() []hostapi.Handler {
 	return []hostapi.Handler{
+		hostapi.Handle(peerapi.NetworksRoute, hostapi.NoRequest(m.currentNetworks)),
 		hostapi.Handle(peer.NetworksRoute, hostapi.NoRequest(m.networksStatus)),
 		hostapi.Handle(peer.AddFamilyRoute, hostapi.NoResponse(m.addIPFamily)),
 		hostapi.Handle(peer.ExpandPodNetworkRoute, hostapi.NoResponse(func(ctx context.Context, q peer.ExpandRequest) error {
 			return m.expandPods(ctx, q.Pods)
 		})),
 	}
-}
-
-// ServeNetworks returns the cluster's pod and Service CIDRs to a node.
-func (m *Manager) ServeNetworks(w http.ResponseWriter, r *http.Request) {
-	n, err := m.currentNetworks(r.Context())
-	peerhttp.Reply(w, n, err)
 }
 
 // currentNetworks returns the cluster's current CIDRs, which may have grown since this process started. The

@@ -5,7 +5,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/authorities"
 	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/networks"
@@ -19,7 +19,7 @@ type (
 // change stores larger networks in the sealed document. A request that changes nothing succeeds during any operation.
 func (m *Manager) change(ctx context.Context, grow growFunc, validate validateFunc) error {
 	if m.Identity.Alone {
-		return peerhttp.ErrDrill
+		return peer.ErrDrill
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()

@@ -14,7 +14,6 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/host/hostport"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -196,7 +195,7 @@ func (s *Service) submit(ctx context.Context, request peer.ReaddressRequest) (st
 func (s *Service) checkRequest(request peer.ReaddressRequest) (addressmap.Mapping, error) {
 	self := s.State.identity
 	if self.Alone {
-		return nil, peerhttp.ErrDrill
+		return nil, peer.ErrDrill
 	}
 	if memberAddresses(s.Raft)[self.ID] == "" {
 		return nil, errors.New("this peer does not know the cluster's members: run the command on another peer")

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
@@ -65,14 +67,6 @@ func StepDownTarget(ctx context.Context, client *http.Client, status raftfsm.Sta
 }
 
 func isAPIReady(ctx context.Context, client *http.Client, url string) bool {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url+"/readyz", nil)
-	if err != nil {
-		return false
-	}
-	resp, err := client.Do(req)
-	if err != nil {
-		return false
-	}
-	defer func() { _ = resp.Body.Close() }()
-	return resp.StatusCode == http.StatusOK
+	_, err := hostclient.GetText(ctx, hostapi.Endpoint{Client: client, URL: url}, "/readyz")
+	return err == nil
 }

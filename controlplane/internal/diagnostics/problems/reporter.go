@@ -16,21 +16,18 @@ import (
 
 	"github.com/tripod-cluster/tripod/announce"
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/reachability"
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/host/kerneltables"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
-// Path is where a peer tells the others of problems that only it can see, so that `controld status` reports them on
+// problemsRoute is where a peer tells the others of problems that only it can see, so that `controld status` reports them on
 // every peer.
-const Path = "/tripod/v1/problems"
-
-// warningsQuery asks Path for whole warnings. Without it, and from an earlier release, the answer is a list of messages.
-const warningsQuery = "format=warnings"
+var problemsRoute = hostapi.Define[query, json.RawMessage](hostapi.Spec{Path: "/tripod/v1/problems", Listener: hostapi.PeerAPI, Caller: hostapi.Authorized})
 
 // answerTimeout is how long another peer may take to answer before it counts as not serving.
 const answerTimeout = 2500 * time.Millisecond
@@ -88,17 +85,18 @@ func addressProblems(id peer.Identity, own []net.Addr) []health.Warning {
 	return []health.Warning{health.Newf(health.PeerAddressMissing, id.Name, "the host of peer %[1]s no longer has its address %[2]s: give it back, or run `controld readdress %[2]s=NEW`, with subnets if the whole site has moved; if it is a clone and the original still runs, only run `controld reset --yes` on the clone", id.Name, id.Address)}
 }
 
-// ServeHTTP returns the problems of this host and of its leader tasks to another peer.
-func (r *Reporter) ServeHTTP(w http.ResponseWriter, request *http.Request) {
+// Routes returns the routes for other peers and for nodes.
+func (r *Reporter) Routes() []hostapi.Handler {
+	return append(r.Nodes.Routes(r.PeerClient, func() []string { return r.otherPeerURLs(nil) }), hostapi.Handle(problemsRoute, r.serveProblems))
+}
+
+// serveProblems returns the problems of this host and of its leader tasks to another peer.
+func (r *Reporter) serveProblems(_ context.Context, q query) (json.RawMessage, error) {
 	warnings := r.WithSince(append(r.HostProblems(), failingTasks(r.Identity.Name, r.LeaderTasks())...))
 	if waiting := r.Waiting(); waiting != "" {
 		warnings = append(warnings, health.Newf(health.PeerNotServing, r.Identity.Name, "peer %s is not serving: waiting for %s", r.Identity.Name, waiting))
 	}
-	if request.URL.RawQuery == warningsQuery {
-		peerhttp.Reply(w, warnings, nil)
-		return
-	}
-	peerhttp.Reply(w, health.Messages(health.Problems(warnings)), nil)
+	return encodeWarnings(warnings, q)
 }
 
 // failingTasks returns a warning for each leader task that has failed. It omits tasks that are still starting, as all
@@ -130,39 +128,20 @@ func (r *Reporter) OtherPeerProblems(ctx context.Context, peers []peer.PeerStatu
 	return slices.Concat(found...)
 }
 
-// fetchPeerProblems fetches the problems of one peer. It returns nil if the peer runs a release without Path, or if ctx
+// fetchPeerProblems fetches the problems of one peer. It returns nil if the peer runs a release without the route, or if ctx
 // ends for another reason than errNoAnswer, because neither proves a problem.
 func fetchPeerProblems(ctx context.Context, client *http.Client, name, url string) []health.Warning {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url+Path+"?"+warningsQuery, nil)
-	if err != nil {
-		return nil
+	body, err := hostapi.Call(ctx, hostapi.Endpoint{Client: client, URL: url}, problemsRoute, wholeWarnings)
+	if err == nil {
+		return decodeWarnings(body, name)
 	}
-	notServing := []health.Warning{health.Newf(health.PeerNotServing, name, "peer %s does not serve the Kubernetes API at %s: see `controld status` there", name, url)}
-	resp, err := client.Do(req)
-	if err != nil {
-		// A starting peer opens its port before it answers there.
-		if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(context.Cause(ctx), errNoAnswer) {
-			return notServing
-		}
-		return nil
+	status, responded := errors.AsType[*hostapi.StatusError](err)
+	// A starting peer opens its port before it answers there.
+	silent := errors.Is(err, hostapi.ErrUnreachable) && errors.Is(context.Cause(ctx), errNoAnswer)
+	if silent || errors.Is(err, syscall.ECONNREFUSED) || responded && status.Code == http.StatusServiceUnavailable {
+		return []health.Warning{health.Newf(health.PeerNotServing, name, "peer %s does not serve the Kubernetes API at %s: see `controld status` there", name, url)}
 	}
-	defer func() { _ = resp.Body.Close() }()
-	if resp.StatusCode == http.StatusServiceUnavailable {
-		return notServing
-	}
-	var body json.RawMessage
-	if peer.DecodeAnswer(resp, &body) != nil {
-		return nil
-	}
-	var messages []string
-	if json.Unmarshal(body, &messages) == nil {
-		return health.FromMessages(health.Unclassified, name, messages...)
-	}
-	var problems []health.Warning
-	if json.Unmarshal(body, &problems) != nil {
-		return nil
-	}
-	return problems
+	return nil
 }
 
 // LacksServingCertificate reports whether a node that has been Ready for five minutes lists no valid serving

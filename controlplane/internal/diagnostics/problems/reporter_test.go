@@ -14,9 +14,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -31,7 +31,7 @@ func TestProblems_HostLostItsAddress(t *testing.T) {
 
 func TestProblems_OfAnotherPeer(t *testing.T) {
 	leader := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		peerhttp.Reply(w, failingTasks("a", []peer.DutyStatus{{Name: "starting"}, {Name: "recovered", Healthy: true, LastError: "x"}, {Name: "virtual-address", LastError: "not permitted"}}), nil)
+		_ = json.NewEncoder(w).Encode(failingTasks("a", []peer.DutyStatus{{Name: "starting"}, {Name: "recovered", Healthy: true, LastError: "x"}, {Name: "virtual-address", LastError: "not permitted"}}))
 	}))
 	defer leader.Close()
 	older := httptest.NewServer(http.NotFoundHandler())
@@ -75,21 +75,22 @@ func TestProblems_BetweenMixedVersions(t *testing.T) {
 	since := time.Date(2027, 1, 2, 3, 4, 5, 0, time.UTC)
 	local := []health.Warning{health.New(health.VIPLinkDown, "a", "no link")}
 	want := tracker.Update("host", since, local)[0]
-	current := httptest.NewServer(&Reporter{
+	current := httptest.NewServer(handlerOf(&Reporter{
 		Identity: peer.Identity{Name: "a", Address: "127.0.0.1"}, LeaderTasks: func() []peer.DutyStatus { return nil },
 		Waiting:    func() string { return "" },
 		HostChecks: func() []health.Warning { return local },
 		WithSince:  func(w []health.Warning) []health.Warning { return tracker.WithSince("host", time.Now(), w) },
-	})
+	}))
 	defer current.Close()
 	if got := fetchPeerProblems(t.Context(), current.Client(), "a", current.URL); !slices.Contains(got, want) {
 		t.Errorf("between current peers: got %v, want %v", got, want)
 	}
 	var messages []string
-	if err := peerhttp.Get(t.Context(), current.Client(), current.URL+Path, &messages); err != nil || !slices.Contains(messages, "no link") {
+	body, err := hostapi.Call(t.Context(), hostapi.Endpoint{Client: current.Client(), URL: current.URL}, problemsRoute, query{})
+	if err != nil || json.Unmarshal(body, &messages) != nil || !slices.Contains(messages, "no link") {
 		t.Errorf("to an earlier release: got %q, %v, want the message", messages, err)
 	}
-	earlier := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { peerhttp.Reply(w, []string{"no link"}, nil) }))
+	earlier := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode([]string{"no link"}) }))
 	defer earlier.Close()
 	if got := fetchPeerProblems(t.Context(), earlier.Client(), "b", earlier.URL); !slices.Equal(got, health.FromMessages(health.Unclassified, "b", "no link")) {
 		t.Errorf("from an earlier release: got %v, want one unclassified warning", got)
@@ -105,7 +106,7 @@ func TestProblems_StartingPeerIsNotHealthy(t *testing.T) {
 			return func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }
 		},
 		"it is not ready": func(func()) http.HandlerFunc {
-			return (&Reporter{
+			return handlerOf(&Reporter{
 				Identity: peer.Identity{Name: "a", Address: "127.0.0.1"}, LeaderTasks: func() []peer.DutyStatus { return nil },
 				Waiting:    func() string { return "the API server" },
 				HostChecks: func() []health.Warning { return nil },
@@ -125,3 +126,5 @@ func TestProblems_StartingPeerIsNotHealthy(t *testing.T) {
 		})
 	}
 }
+
+func handlerOf(r *Reporter) http.Handler { return hostapi.NewMux(hostapi.PeerAPI, r.Routes()) }

@@ -2,7 +2,6 @@ package problems
 
 import (
 	"context"
-	"net/http"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -18,11 +17,6 @@ func (r *Reporter) MarkUnreachableNodes(ctx context.Context, peers []peer.PeerSt
 			nodes[i].Unreachable = unreachable[node.Name]
 		}
 	}
-}
-
-// ServeNodeProbe tells a node whether the control plane can connect to it.
-func (r *Reporter) ServeNodeProbe(w http.ResponseWriter, request *http.Request) {
-	r.Nodes.ServeNodeProbe(w, request, r.PeerClient, r.otherPeerURLs(nil))
 }
 
 // otherPeerURLs returns the API URLs of the other peers, except those that known lists as unreachable.

@@ -12,13 +12,13 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
-	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/host/hostport"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/peerapi"
 )
 
-// ResultsPath is the URL path of ServeResults.
-const ResultsPath = "/tripod/v1/node-probes"
+// resultsRoute returns a peer's results to another peer.
+var resultsRoute = hostapi.Define[hostapi.None, results](hostapi.Spec{Path: "/tripod/v1/node-probes", Listener: hostapi.PeerAPI, Caller: hostapi.Authorized})
 
 // results is what one peer has found out.
 type results struct {
@@ -53,7 +53,9 @@ func (m *Monitor) Unreachable(ctx context.Context, client *http.Client, peerURLs
 	others := make([]results, len(peerURLs))
 	var wg sync.WaitGroup
 	for i, url := range peerURLs {
-		wg.Go(func() { _ = peerhttp.Get(ctx, client, url+ResultsPath, &others[i]) })
+		wg.Go(func() {
+			others[i], _ = hostapi.Call(ctx, hostapi.Endpoint{Client: client, URL: url}, resultsRoute, hostapi.None{})
+		})
 	}
 	all := m.results(ctx)
 	wg.Wait()
@@ -67,31 +69,26 @@ func (m *Monitor) Unreachable(ctx context.Context, client *http.Client, peerURLs
 	return all.Unreachable
 }
 
-// ServeResults sends this peer's results to another peer.
-func (m *Monitor) ServeResults(w http.ResponseWriter, r *http.Request) {
-	peerhttp.Reply(w, m.results(r.Context()), nil)
+// Routes returns the routes for peers and nodes. peerURLs returns the API URLs of the other peers.
+func (m *Monitor) Routes(client *http.Client, peerURLs func() []string) []hostapi.Handler {
+	return []hostapi.Handler{
+		hostapi.Handle(resultsRoute, func(ctx context.Context, _ hostapi.None) (results, error) { return m.results(ctx), nil }),
+		hostapi.Handle(peerapi.ReachabilityRoute, func(ctx context.Context, _ hostapi.None) (peerapi.Reachability, error) {
+			return m.probeForNode(ctx, hostapi.CallingNode(ctx), client, peerURLs())
+		}),
+	}
 }
 
-// ServeNodeProbe connects to the node that sent the request, and tells it the result. For a node on this host, the
+// probeForNode connects to a node at its own request. For a node on this host, the
 // results of the peers at peerURLs count too.
-func (m *Monitor) ServeNodeProbe(w http.ResponseWriter, r *http.Request, client *http.Client, peerURLs []string) {
-	name, err := peerhttp.NodeName(r)
-	if err != nil {
-		peer.WriteRefusal(w, http.StatusForbidden, err)
-		return
-	}
+func (m *Monitor) probeForNode(ctx context.Context, name string, client *http.Client, peerURLs []string) (peerapi.Reachability, error) {
 	nodes := m.nodes()
 	i := slices.IndexFunc(nodes, func(node *corev1.Node) bool { return node.Name == name })
 	if i < 0 || kubeletAddress(nodes[i]) == "" {
-		peer.WriteRefusal(w, http.StatusServiceUnavailable, fmt.Errorf("node %s has not reported its address yet", name))
-		return
+		return peerapi.Reachability{}, fmt.Errorf("node %s has not reported its address yet", name)
 	}
-	result := struct {
-		Address   string `json:"address"`
-		Reachable bool   `json:"reachable"`
-		Error     string `json:"error,omitempty"`
-	}{Address: kubeletAddress(nodes[i])}
-	ctx, cancel := context.WithTimeout(r.Context(), probeTimeout)
+	result := peerapi.Reachability{Address: kubeletAddress(nodes[i])}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	if err := m.connect(ctx, result.Address); err != nil {
 		result.Error = err.Error()
@@ -99,5 +96,5 @@ func (m *Monitor) ServeNodeProbe(w http.ResponseWriter, r *http.Request, client 
 		result.Error = strings.TrimPrefix(m.Unreachable(ctx, client, peerURLs)[name], result.Address+": ")
 	}
 	result.Reachable = result.Error == ""
-	peerhttp.Reply(w, result, nil)
+	return result, nil
 }

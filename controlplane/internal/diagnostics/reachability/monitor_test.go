@@ -16,6 +16,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apiserver/pkg/authentication/user"
 	"k8s.io/apiserver/pkg/endpoints/request"
+
+	"github.com/tripod-cluster/tripod/controlplane/internal/apiport"
+	"github.com/tripod-cluster/tripod/internal/peerapi"
 )
 
 // newTestMonitor returns a monitor of Ready nodes that opens no connection. The node n0 has the port 1, and answer gives
@@ -94,12 +97,12 @@ func TestUnreachable_AsksTheOtherPeers(t *testing.T) {
 		peer  http.HandlerFunc
 		want  int
 	}{
-		"the other peer reaches the node":      {failing, reaching.ServeResults, 0},
-		"this peer reaches the node":           {reaching, failing.ServeResults, 0},
-		"both fail":                            {failing, failing.ServeResults, 1},
+		"the other peer reaches the node":      {failing, resultsOf(reaching), 0},
+		"this peer reaches the node":           {reaching, resultsOf(failing), 0},
+		"both fail":                            {failing, resultsOf(failing), 1},
 		"the other peer is older":              {failing, http.NotFound, 1},
-		"the node is on the other peer's host": {failing, sameHost.ServeResults, 1},
-		"the node is on this host":             {sameHost, failing.ServeResults, 1},
+		"the node is on the other peer's host": {failing, resultsOf(sameHost), 1},
+		"the node is on this host":             {sameHost, resultsOf(failing), 1},
 		"no other peer has a result":           {sameHost, http.NotFound, 0},
 	} {
 		server := httptest.NewServer(tc.peer)
@@ -119,9 +122,12 @@ func TestServeNodeProbe_ProbesOnlyTheCaller(t *testing.T) {
 		"admin":          "only for nodes",
 	} {
 		ctx, response := request.WithUser(t.Context(), &user.DefaultInfo{Name: caller, Groups: []string{user.NodesGroup}}), httptest.NewRecorder()
-		m.ServeNodeProbe(response, httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil), nil, nil)
+		routes := apiport.NewRoutes(m.Routes(nil, func() []string { return nil }), nil)
+		routes.Handlers[peerapi.ReachabilityRoute.Path].ServeHTTP(response, httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil))
 		if !strings.Contains(response.Body.String(), want) {
 			t.Errorf("%s: got %s, want %s", caller, response.Body, want)
 		}
 	}
 }
+
+func resultsOf(m *Monitor) http.HandlerFunc { return m.Routes(nil, nil)[0].ServeHTTP }

@@ -23,9 +23,10 @@ const (
 
 var errDrill = errors.New("this host is running a test restore (--alone), which does not control the power of hosts")
 
-// Routes returns the routes of `controld poweroff`.
+// Routes returns the routes of `controld poweroff`, and those that other hosts call.
 func (m *Manager) Routes() []hostapi.Handler {
 	return []hostapi.Handler{
+		hostapi.Handle(sitepower.PeerRoute, m.Sequence.Serve),
 		hostapi.Handle(peer.PoweroffRoute, m.start),
 		hostapi.Handle(peer.PoweroffProgressRoute, func(context.Context, hostapi.None) (peer.PoweroffProgress, error) {
 			return m.progress(), nil

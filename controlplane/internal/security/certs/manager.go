@@ -4,9 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"net/http"
 	"os"
 	"slices"
 	"sync/atomic"
@@ -16,11 +14,11 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/authorities"
 	"github.com/tripod-cluster/tripod/controlplane/internal/localapi"
 	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/encryption"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/peerapi"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/store"
@@ -80,16 +78,6 @@ func (m *Manager) onCAChange() error {
 	next := make(chan struct{})
 	defer close(*m.caChanged.Swap(&next))
 	return m.Ensure()
-}
-
-// ServeTrust returns the CA bundle to any authenticated API user.
-func (m *Manager) ServeTrust(w http.ResponseWriter, r *http.Request) {
-	if r.Method != http.MethodGet {
-		peer.WriteRefusal(w, http.StatusMethodNotAllowed, errors.New("only GET is allowed"))
-		return
-	}
-	t, err := m.PKI.Trust()
-	peerhttp.Reply(w, t, err)
 }
 
 // NodeCertificates returns the certificates that each node reports. The list is nil for a node that reports none.
@@ -154,9 +142,10 @@ func (m *Manager) encryptionConfigIfLoaded() []byte {
 	return b
 }
 
-// Routes returns the routes for CAs, certificates and the recovery key.
+// Routes returns the routes for CAs, certificates and the recovery key, and those that other hosts call.
 func (m *Manager) Routes() []hostapi.Handler {
 	return []hostapi.Handler{
+		hostapi.Handle(peerapi.TrustRoute, func(context.Context, hostapi.None) (pki.Trust, error) { return m.PKI.Trust() }),
 		hostapi.Handle(peer.CertificatesRoute, hostapi.NoRequest(m.allCertificates)),
 		hostapi.Handle(peer.CreateCSRRoute, m.createCSR),
 		hostapi.Handle(peer.ImportCertificatesRoute, m.importSiteCertificates),

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/peerhttp"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/auth/admincredential"
 	"github.com/tripod-cluster/tripod/internal/operation"
@@ -17,7 +16,7 @@ import (
 // harden stores the requested settings, or previews their effects. It is idempotent.
 func (m *Manager) harden(ctx context.Context, q peer.HardenRequest) (r peer.HardenResult, err error) {
 	if m.identity.Alone {
-		return r, peerhttp.ErrDrill
+		return r, peer.ErrDrill
 	}
 	if err := m.catchUp(ctx); err != nil {
 		return r, err

@@ -21,6 +21,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/internal/security"
@@ -117,7 +118,7 @@ func (c *fakeCluster) failPrepareAPI(inDryRun bool, message string) {
 
 func (c *fakeCluster) recordForNodes() security.Record {
 	w := httptest.NewRecorder()
-	c.managers[0].ServeSettings(w, httptest.NewRequest(http.MethodGet, security.Path, nil))
+	hostapi.NewMux(hostapi.PeerAPI, c.managers[0].Routes()).ServeHTTP(w, httptest.NewRequest(http.MethodGet, security.Path, nil))
 	r, err := security.Decode(w.Body.Bytes())
 	must(c.t, err)
 	return r
