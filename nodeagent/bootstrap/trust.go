@@ -11,18 +11,13 @@ import (
 	"sync"
 	"time"
 
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/client-go/rest"
 
-	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-const (
-	// caBundleRefreshInterval is how often the CA bundle is fetched. caBundleRetryDelay is the delay after a failure.
-	caBundleRefreshInterval = time.Hour
-	caBundleRetryDelay      = time.Minute
-)
+// caBundleRetryDelay is the delay after a failure to get the current CA bundle, or a certificate from its signing CA.
+const caBundleRetryDelay = time.Minute
 
 // Trust is the node's copy of the cluster's CA bundle. In a CA rotation the old CA cross-signs the new one, so a node
 // that trusts one of them can fetch the others. It is safe for concurrent use.
@@ -90,40 +85,6 @@ func parseCABundle(t pki.Trust) ([]*x509.Certificate, error) {
 		return nil, errors.New("the cluster named a signing CA but did not send its certificate")
 	}
 	return certs, nil
-}
-
-// Run refreshes the CA bundle immediately, every hour, and after a clock jump.
-func (t *Trust) Run(ctx context.Context, c rest.Interface) {
-	var jumps ClockJumpDetector
-	var lastFetch time.Time
-	pause := time.Duration(0)
-	warned := false
-	for {
-		if jumps.Check(t.now()) != 0 {
-			pause = 0
-		}
-		if lastFetch.IsZero() || time.Since(lastFetch) >= pause {
-			bundle, err := AskTrust(ctx, c)
-			if err == nil {
-				err = t.Update(bundle)
-			}
-			lastFetch, pause = time.Now(), caBundleRefreshInterval
-			switch {
-			case ctx.Err() != nil:
-				return
-			case apierrors.IsNotFound(err): // an older peer; others may be newer
-			case err != nil:
-				pause = caBundleRetryDelay
-				if !warned {
-					t.log.Warn("cannot refresh the cluster's CA bundle; keeping the previous one", "err", err)
-				}
-			}
-			warned = err != nil
-		}
-		if !delay.Sleep(ctx, certCheckInterval) {
-			return
-		}
-	}
 }
 
 // Update replaces the trusted CAs, in memory and on disk.

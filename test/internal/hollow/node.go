@@ -118,7 +118,7 @@ func (n *node) followPolicies(ctx context.Context, state *streamState) {
 	opened := time.Now()
 	n.client.send(ctx, get(policiesPath), receiver{onHeader: state.opened, onEnd: func(err error) {
 		reopen := func() { n.followPolicies(ctx, state) }
-		if err == nil && time.Since(opened) > time.Minute { // The stream has reached its maximum age.
+		if err == nil && time.Since(opened) >= 30*time.Second { // The stream has reached its maximum age.
 			after(ctx, 0, reopen)
 			return
 		}
