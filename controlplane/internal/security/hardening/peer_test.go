@@ -21,6 +21,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/nodefeed"
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 	"github.com/tripod-cluster/tripod/pki"
@@ -157,6 +158,24 @@ func TestPeer_AppliesCISProfileAndRestartsForChange(t *testing.T) {
 		if got, err := security.Decode(b); err != nil || got != security.NewRecord(settings) {
 			t.Errorf("got %s, %v; want %s", b, err, settings)
 		}
+	})
+	t.Run("the node feed sends settings, readiness and new CAs", func(t *testing.T) {
+		feed := nodefeed.NewReceiver(slog.Default())
+		go feed.NewInformer(p.client(t, "system:node:n", "system:nodes").CoreV1()).RunWithContext(t.Context())
+		var got nodefeed.Settings
+		poll.Until(t, peerTimeout, "the node has all settings from a ready peer", func() bool {
+			got, _ = feed.Settings()
+			return feed.PeerReadyWithin(0) && got.Security != nil && got.Trust != nil && got.Networks != nil && got.Time != nil && got.Supply != nil
+		})
+		if *got.Security != security.NewRecord(settings) || got.Networks.CheckComplete() != nil || feed.NeedsPolling() {
+			t.Errorf("got %+v, the networks %s and polling %v; want %s without polling", got.Security, got.Networks, feed.NeedsPolling(), settings)
+		}
+		must(t, p.admin.RotateAuthorities(t.Context()))
+		poll.Until(t, peerTimeout, "the node has the new CAs, and the root CA ConfigMap has the same bundle", func() bool {
+			now, _ := feed.Settings()
+			published, err := kube.CoreV1().ConfigMaps("default").Get(t.Context(), "kube-root-ca.crt", metav1.GetOptions{})
+			return err == nil && now.Trust.Generation == got.Trust.Generation+1 && published.Data["ca.crt"] == now.Trust.Bundle
+		})
 	})
 
 	_, err := p.admin.Harden(t.Context(), peer.HardenRequest{TLSMinVersion: "1.3"})

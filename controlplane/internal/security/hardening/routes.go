@@ -31,7 +31,5 @@ func (m *Manager) recordForNodes(ctx context.Context) (security.Record, error) {
 	if err == nil {
 		s, _, err = m.stored()
 	}
-	record := security.NewRecord(s)
-	record.PeersPending = s.Hardened() && !m.AppliedByAllPeers()
-	return record, err
+	return m.nodeRecord(s), err
 }
