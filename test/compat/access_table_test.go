@@ -29,11 +29,18 @@ func TestAccessTable_HasEveryRoute(t *testing.T) {
 			for _, route := range routes {
 				if folder != access.Undeclared {
 					inTable.add(folder, "%s", route.Pattern)
-					anyFolder[route.Pattern[strings.Index(route.Pattern, "/"):]] = true
+					anyFolder[access.PathOf(route.Pattern)] = true
 				}
 			}
 		}
 	}
+	// A row of the route table states its caller itself.
+	inRouteTable := features{}
+	for row := range tableRoutes() {
+		inRouteTable.add(row.section, "%s", access.PathOf(row.text))
+		anyFolder[access.PathOf(row.text)] = true
+	}
+	hasRow := func(f feature) bool { return inRouteTable[feature{f.section, access.PathOf(f.text)}] }
 	for _, p := range packages {
 		folder, _, _ := strings.Cut(p.path(), "/")
 		for _, pattern := range slices.Concat(routePatterns(p), comparedPaths(p)) {
@@ -48,10 +55,10 @@ func TestAccessTable_HasEveryRoute(t *testing.T) {
 			}
 		})
 	}
-	for _, route := range inSource.missingFrom(inTable) {
+	for _, route := range slices.DeleteFunc(inSource.missingFrom(inTable), hasRow) {
 		t.Errorf("the route %s has no row in test/internal/access: add one, and update docs/security/threat-model.md", route)
 	}
-	for _, route := range inTable.missingFrom(inSource) {
+	for _, route := range slices.DeleteFunc(inTable.missingFrom(inSource), hasRow) {
 		t.Errorf("the row %s in test/internal/access has no route in the source", route)
 	}
 }

@@ -7,13 +7,13 @@ import (
 	"strings"
 )
 
-// listHTTPRouteFeatures lists the patterns that the daemons register, by top-level folder.
+// listHTTPRouteFeatures lists the route table and the patterns that the daemons register outside it, by top-level folder.
 func listHTTPRouteFeatures(tree *sourceTree, _ features) (features, error) {
 	packages, err := tree.typeCheck(func(p *sourcePackage) bool { return p.Name != "main" && slices.Contains(p.Imports, "net/http") })
 	if err != nil {
 		return nil, err
 	}
-	out := features{}
+	out := tableRoutes()
 	for _, p := range packages {
 		folder, _, _ := strings.Cut(p.path(), "/")
 		for _, pattern := range routePatterns(p) {

@@ -6,7 +6,8 @@
 //
 //	compat SOURCE OUTPUT
 //
-// SOURCE is a checkout of the release, and OUTPUT is the directory to write, testdata/COMMIT. It must run as root.
+// SOURCE is a checkout of the release, and OUTPUT is the directory to write, testdata/COMMIT. It must run as root, and
+// be built from SOURCE, because it links the route table.
 package main
 
 import (

@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"regexp"
 	"strings"
+
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 // Identities names the columns of Statuses.
@@ -41,7 +43,10 @@ type Listener struct {
 	Protocol Protocol
 	// Optional is set if a cluster of one host need not have the socket.
 	Optional bool
-	// Routes are grouped by the top-level folder of the source that declares them, or by Undeclared.
+	// Table selects the socket's rows in the route table, from which AllRoutes derives the responses.
+	Table hostapi.Listener
+	// Routes lists what is not in the route table, and the rows that need another request or response than the derived
+	// one. They are grouped by the top-level folder of the source that declares them, or by Undeclared.
 	Routes map[string][]Route
 }
 

@@ -3,17 +3,19 @@ package access
 import (
 	"slices"
 	"strings"
+
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 // Listeners has every socket that the daemons open with the default configuration.
 var Listeners = []Listener{
-	{Socket: "tcp *:6443", Protocol: HTTPS, Routes: apiRoutes},
+	{Socket: "tcp *:6443", Protocol: HTTPS, Table: hostapi.PeerAPI, Routes: apiRoutes},
 	{Socket: "tcp *:2379", Protocol: MutualTLS, Routes: etcdRoutes},
 	{Socket: "tcp *:2380", Protocol: MutualTLS, Routes: wholeListener(Refused)},
-	{Socket: "unix /run/controld/admin.sock", Protocol: UnixSocket, Routes: adminRoutes},
+	{Socket: "unix /run/controld/admin.sock", Protocol: UnixSocket, Table: hostapi.AdminSocket},
 	{Socket: "unix /run/controld/etcd.sock", Protocol: UnixSocket, Routes: etcdRoutes},
 
-	{Socket: "tcp *:10250", Protocol: HTTPS, Routes: nodeRoutes},
+	{Socket: "tcp *:10250", Protocol: HTTPS, Table: hostapi.KubeletAPI, Routes: nodeRoutes},
 	{Socket: "tcp *:10256", Protocol: HTTP, Routes: map[string][]Route{"dataplane": rows(all(200), "/healthz", "/livez")}},
 	{Socket: "tcp 127.0.0.1:10248", Protocol: HTTP, Routes: map[string][]Route{"nodeagent": rows(all(200), "GET /healthz")}},
 	{Socket: "tcp 127.0.0.1:10249", Protocol: HTTP, Routes: map[string][]Route{"noded": rows(all(200), "/healthz", "/proxyMode")}},
@@ -21,17 +23,14 @@ var Listeners = []Listener{
 	{Socket: "udp 10.96.0.10:53", Protocol: DNS, Routes: wholeListener(200)},
 	{Socket: "udp *:8472", Protocol: Packets, Optional: true}, // VXLAN
 	{Socket: "raw HOST:1", Protocol: Packets, Optional: true}, // ICMP liveness probes
-	{Socket: "unix /run/noded/status.sock", Protocol: UnixSocket, Routes: map[string][]Route{"noded": rows(all(Refused), "/", "/connection")}},
+	{Socket: "unix /run/noded/status.sock", Protocol: UnixSocket, Table: hostapi.NodeSocket},
 	{Socket: "unix /var/lib/kubelet/plugins/disks.tripod.dev/csi.sock", Protocol: UnixSocket, Routes: wholeListener(Refused)},
 	{Socket: "unix /var/lib/kubelet/device-plugins/kubelet.sock", Protocol: UnixSocket, Routes: wholeListener(Refused)},
 	{Socket: "unix /var/lib/kubelet/pod-resources/kubelet.sock", Protocol: UnixSocket, Routes: wholeListener(Refused)},
 
 	// The fencing agent runs only while fencing is enabled.
-	{Socket: "tcp *:10261", Protocol: HTTPS, Routes: map[string][]Route{"noded": append(
-		rows(Statuses{Refused, Refused, Refused, 400, Refused, Refused, Refused, 403}, "POST /v1/renew"),
-		rows(Statuses{Refused, Refused, Refused, 403, Refused, Refused, Refused, 403}, "POST /v1/status", "POST /v1/revoke")...)}},
-	{Socket: "unix /run/noded-fencing/agent.sock", Protocol: UnixSocket, Routes: map[string][]Route{
-		"noded": rows(all(Refused), "POST /v1/status", "POST /v1/workloads", "POST /v1/cleanup", "POST /v1/release")}},
+	{Socket: "tcp *:10261", Protocol: HTTPS, Table: hostapi.WitnessPort},
+	{Socket: "unix /run/noded-fencing/agent.sock", Protocol: UnixSocket, Table: hostapi.FencingSocket},
 }
 
 // The columns are anonymous, pod, namespace admin, node, node token, peer token, image pusher and cluster-admin. A peer
@@ -43,6 +42,11 @@ func node(s int) Statuses          { return Statuses{401, 403, 403, s, 403, 401,
 func nodeAndAdmin(s int) Statuses  { return Statuses{401, 403, 403, s, 403, 401, 403, s} }
 func pullers(s int) Statuses       { return Statuses{401, 403, 403, s, 403, 401, s, s} }
 func pushers(s int) Statuses       { return Statuses{401, 403, 403, 403, 403, 401, s, s} }
+
+// witness describes a listener that requires a client certificate.
+func witness(s int) Statuses {
+	return Statuses{Refused, Refused, Refused, s, Refused, Refused, Refused, 403}
+}
 
 func rows(want Statuses, patterns ...string) (routes []Route) {
 	for _, pattern := range patterns {
@@ -88,7 +92,7 @@ var apiRoutes = map[string][]Route{
 		rows(admin(200), "/tripod/v1/cis", "/tripod/v1/node-probes", "/tripod/v1/problems", "/tripod/v1/vip-link"),
 		rows(authenticated(403), "/tripod/v1/diagnostics", "/tripod/v1/doctor", "/tripod/v1/heartbeats", "/tripod/v1/poweroff", "/tripod/v1/timeline"), // only for peers
 	),
-	"supply": slices.Concat(rows(authenticated(403), supplyPatterns...), rows(pullers(200), "/v2/", "/v2/_catalog")),
+	"supply": rows(pullers(200), "/v2/", "/v2/_catalog"),
 	"apiserver": slices.Concat(
 		rows(Statuses{200, 200, 200, 200, 200, 401, 200, 200}, "/healthz", "/livez", "/readyz"),
 		rows(authenticated(200), "/apis", "/apis/", "/openapi/v3"),
@@ -107,31 +111,6 @@ var apiRoutes = map[string][]Route{
 	),
 }
 
-var supplyPatterns = []string{
-	"/tripod/v1/supply/", "/tripod/v1/supply/add-verified",
-	"GET /tripod/v1/supply/blobs/{digest}", "PUT /tripod/v1/supply/blobs/{digest}",
-	"GET /tripod/v1/supply/host-releases", "GET /tripod/v1/supply/inventory", "GET /tripod/v1/supply/shelf", "GET /tripod/v1/supply/status",
-	"POST /tripod/v1/supply/add", "POST /tripod/v1/supply/add-to-suites", "POST /tripod/v1/supply/add-verified",
-	"POST /tripod/v1/supply/keep", "POST /tripod/v1/supply/offer", "POST /tripod/v1/supply/remove", "POST /tripod/v1/supply/store-revocations",
-}
-
-var adminRoutes = map[string][]Route{
-	"supply": rows(all(Refused), supplyPatterns...),
-	"controlplane": rows(all(Refused),
-		"GET /v1/status", "GET /v1/why", "/v1/applications", "POST /v1/default-address-pool", "GET /v1/networks", "POST /v1/networks", "POST /v1/networks/expand",
-		"GET /v1/token", "POST /v1/token", "POST /v1/preshared-tokens", "POST /v1/peers/remove", "POST /v1/step-down",
-		"POST /v1/snapshots", "POST /v1/recovery-key", "POST /v1/agree", "POST /v1/follow",
-		"GET /v1/whatif", "GET /v1/whatif-warnings",
-		"GET /v1/certificates", "POST /v1/certificates/retire", "POST /v1/certificates/rotate", "POST /v1/certificates/names",
-		"POST /v1/certificates/csr", "DELETE /v1/certificates/csr", "POST /v1/certificates/import",
-		"GET /v1/encryption", "POST /v1/encryption/rotate", "GET /v1/security", "POST /v1/security", "GET /v1/audit/cis",
-		"GET /v1/power", "POST /v1/power", "GET /v1/poweroff", "POST /v1/poweroff", "DELETE /v1/poweroff",
-		"POST /v1/doctor", "GET /v1/report", "GET /v1/peer-endpoints", "GET /v1/readdress", "POST /v1/readdress", "DELETE /v1/readdress",
-		"GET /v1/fencing", "POST /v1/fencing", "POST /v1/fencing/fence",
-		"GET /v1/upgrade", "POST /v1/upgrade", "POST /v1/upgrade/{word}", "POST /v1/admin-series/revoke", "POST /v1/admin-series/sync",
-	),
-}
-
 var etcdRoutes = map[string][]Route{"etcdapi": rows(all(Refused),
 	"/", "/v3/", "GET /debug/vars", "GET /health", "GET /livez", "GET /livez/*", "GET /metrics", "GET /readyz", "GET /readyz/*", "GET /version",
 )}
@@ -146,25 +125,16 @@ var nodeRoutes = map[string][]Route{
 		streamRows(admin(400), "/attach", "/{container}"),
 		streamRows(admin(404), "/portForward", ""),
 	),
-	"noded": append([]Route{
-		{"GET /configz/cis", admin(200), ""},
+	"noded": {
 		{"GET /supply/", nodeAndAdmin(404), ""},
-		{"POST /poweroff", admin(400), ""},
 		{"/disks/", admin(404), ""},
-	}, operationsRoutes...),
+	},
 	"disks": {
 		{"GET /disks/pools", admin(200), ""},
 		{"GET /disks/volumes", admin(200), ""},
 		{"POST /disks/{method}", admin(501), ""},
 	},
 }
-
-// operationsRoutes need a peer's operations certificate, which none of the identities has.
-var operationsRoutes = rows(all(401),
-	"GET /operations/diagnostics", "GET /operations/warnings", "POST /operations/poweroff", "POST /operations/readdress",
-	"POST /operations/doctor/", "POST /operations/doctor/inspect", "POST /operations/doctor/start", "POST /operations/doctor/probe", "POST /operations/doctor/finish",
-	"/operations/readdress", // the server that replaces the kubelet API while its listen address is missing
-)
 
 // streamRows returns the four routes of a kind of stream: with GET and POST, each with and without the pod's UID.
 func streamRows(want Statuses, prefix, suffix string) (routes []Route) {

@@ -32,14 +32,12 @@ func TestAccess_EveryRouteAndListener(t *testing.T) {
 	})
 	t.Run("the table has every listener", checkListeners)
 	for _, listener := range access.Listeners {
-		for _, routes := range listener.Routes {
-			probe := newProbe(t, listener)
-			for _, route := range routes {
-				method, path := route.Request()
-				for i, identity := range access.Identities {
-					if got, detail := probe(credentials[identity], method, path); got != route.Want[i] {
-						t.Errorf("%s, %s %s, as %s: got %d, want %d: %s", listener.Socket, method, path, identity, got, route.Want[i], detail)
-					}
+		probe := newProbe(t, listener)
+		for _, route := range listener.AllRoutes() {
+			method, path := route.Request()
+			for i, identity := range access.Identities {
+				if got, detail := probe(credentials[identity], method, path); got != route.Want[i] {
+					t.Errorf("%s, %s %s, as %s: got %d, want %d: %s", listener.Socket, method, path, identity, got, route.Want[i], detail)
 				}
 			}
 		}
