@@ -14,6 +14,9 @@ var splitPatterns = map[feature][]string{
 	{"controlplane", "/tripod/v1/fencing/lease"}:    {"POST /tripod/v1/fencing/lease"},
 	{"controlplane", "/tripod/v1/fencing/suspects"}: {"POST /tripod/v1/fencing/suspects"},
 	{"controlplane", "/tripod/v1/poweroff"}:         {"POST /tripod/v1/poweroff"},
+	{"controlplane", "/tripod/v1/join"}:             {"POST /tripod/v1/join"},
+	{"controlplane", "/tripod/v1/authorities"}:      {"GET /tripod/v1/authorities"},
+	{"controlplane", "/tripod/v1/upkeep"}:           {"GET /tripod/v1/upkeep", "POST /tripod/v1/upkeep"},
 	// The releases also record each route below these prefixes.
 	{"supply", "/tripod/v1/supply/"}:      {"GET /tripod/v1/supply/status"},
 	{"noded", "POST /operations/doctor/"}: {"POST /operations/doctor/start"},

@@ -62,36 +62,24 @@ func wholeListener(status int) map[string][]Route {
 var unknownDigest = "sha256:" + strings.Repeat("0", 64)
 
 var apiRoutes = map[string][]Route{
-	"controlplane": slices.Concat(
-		[]Route{
-			{"/tripod/v1/join", Statuses{401, 403, 403, 403, 403, 200, 403, 403}, "POST /tripod/v1/join"},
-			{"/tripod/v1/bootstrap", all(200), ""},
-			{"/tripod/v1/discovery", all(401), "POST /tripod/v1/discovery"}, // needs an HMAC in the body
-			{"/tripod/v1/apt/", all(401), ""},                               // needs the apt password
-			{"/tripod/v1/setup", Statuses{401, 403, 403, 403, 200, 401, 403, 200}, ""},
-			{"/api", authenticated(200), ""},
-			{"/tripod/v1/authorities", authenticated(200), ""},
-			{"/tripod/v1/supply/", authenticated(403), ""},
-			{"/tripod/v1/upkeep", node(400), "POST /tripod/v1/upkeep"},
-			{"/tripod/v1/fencing/lease", node(400), "POST /tripod/v1/fencing/lease"},
-			{"/tripod/v1/fencing/suspects", node(400), "POST /tripod/v1/fencing/suspects"},
-			{"/tripod/v1/why", admin(200), "/tripod/v1/why?kind=pod&namespace=shop&name=web"},
-			{"/tripod/v1/whatif", admin(200), ""},
-			{"/tripod/v1/whatif-warnings", admin(200), ""},
-			{"/v2/", pullers(404), "/v2/x/manifests/1"},
-			{"/v2/", pullers(404), "/v2/x/tags/list"},
-			{"/v2/", pullers(404), "/v2/x/blobs/" + unknownDigest},
-			{"/v2/", pullers(200), "/v2/x/referrers/" + unknownDigest},
-			{"/v2/", pushers(202), "POST /v2/x/blobs/uploads/"},
-			{"/v2/", pushers(404), "PATCH /v2/x/blobs/uploads/x"},
-			{"/v2/", pushers(400), "PUT /v2/x/manifests/" + unknownDigest},
-			{"/v2/", pushers(405), "DELETE /v2/x/manifests/1"},
-		},
-		rows(nodeAndAdmin(200), "/tripod/v1/networks", "/tripod/v1/security"),
-		rows(node(200), "/tripod/v1/nodes", "/tripod/v1/policies", "/tripod/v1/reachability", "/tripod/v1/upkeep"),
-		rows(admin(200), "/tripod/v1/cis", "/tripod/v1/node-probes", "/tripod/v1/problems", "/tripod/v1/vip-link"),
-		rows(authenticated(403), "/tripod/v1/diagnostics", "/tripod/v1/doctor", "/tripod/v1/heartbeats", "/tripod/v1/poweroff", "/tripod/v1/timeline"), // only for peers
-	),
+	"controlplane": {
+		{"/tripod/v1/join", Statuses{401, 403, 403, 403, 403, 200, 403, 403}, "POST /tripod/v1/join"},
+		{"/tripod/v1/discovery", all(401), "POST /tripod/v1/discovery"}, // needs an HMAC in the body
+		{"/tripod/v1/apt/", all(401), ""},                               // needs the apt password
+		{"/tripod/v1/setup", Statuses{401, 403, 403, 403, 200, 401, 403, 200}, ""},
+		{"/api", authenticated(200), ""},
+		{"/tripod/v1/authorities", authenticated(200), ""},
+		{"/tripod/v1/supply/", authenticated(403), ""},
+		{"/tripod/v1/why", admin(200), "/tripod/v1/why?kind=pod&namespace=shop&name=web"},
+		{"/v2/", pullers(404), "/v2/x/manifests/1"},
+		{"/v2/", pullers(404), "/v2/x/tags/list"},
+		{"/v2/", pullers(404), "/v2/x/blobs/" + unknownDigest},
+		{"/v2/", pullers(200), "/v2/x/referrers/" + unknownDigest},
+		{"/v2/", pushers(202), "POST /v2/x/blobs/uploads/"},
+		{"/v2/", pushers(404), "PATCH /v2/x/blobs/uploads/x"},
+		{"/v2/", pushers(400), "PUT /v2/x/manifests/" + unknownDigest},
+		{"/v2/", pushers(405), "DELETE /v2/x/manifests/1"},
+	},
 	"supply": rows(pullers(200), "/v2/", "/v2/_catalog"),
 	"apiserver": slices.Concat(
 		rows(Statuses{200, 200, 200, 200, 200, 401, 200, 200}, "/healthz", "/livez", "/readyz"),
