@@ -15,6 +15,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/singleflight"
 
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
 
@@ -118,7 +119,7 @@ func (k *Replicator) updateCatalog(ctx context.Context, decide func(*Catalog) (m
 			return err
 		}
 		changes, err := decide(c)
-		if err != nil || len(changes) == 0 {
+		if err != nil || len(changes) == 0 || hostapi.IsDryRun(ctx) {
 			return err
 		}
 		values := map[string]any{catalogChangedKey: true}

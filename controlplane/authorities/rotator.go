@@ -15,6 +15,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -324,7 +325,7 @@ func (k *CARotator) Change(ctx context.Context, f func(Observation) (*seal.Conte
 			continue
 		}
 		c, err := f(seen)
-		if err != nil {
+		if err != nil || hostapi.IsDryRun(ctx) {
 			return err
 		}
 		if ok, err := k.writeSealedDocument(ctx, c, rev); ok || err != nil {

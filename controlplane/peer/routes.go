@@ -15,7 +15,7 @@ var (
 	})
 	StepDownRoute = hostapi.Define[hostapi.None, hostapi.None](hostapi.Spec{
 		Method: "POST", Path: "/v1/step-down", Listener: hostapi.AdminSocket, Store: hostapi.NeedsNothing,
-		Timeline: "Transferred the leadership",
+		Timeline: "Transferred the leadership", DryRun: true,
 	})
 	AgreeRoute = hostapi.Define[ClusterIDRequest, hostapi.None](hostapi.Spec{
 		Method: "POST", Path: "/v1/agree", Listener: hostapi.AdminSocket, Store: hostapi.NeedsNothing,
@@ -90,7 +90,7 @@ var (
 	})
 	RemovePeerRoute = hostapi.Define[RemovePeerRequest, hostapi.None](hostapi.Spec{
 		Method: "POST", Path: "/v1/peers/remove", Listener: hostapi.AdminSocket, Store: hostapi.NeedsQuorum,
-		Timeline: "Removed a peer",
+		Timeline: "Removed a peer", DryRun: true,
 	})
 	DefaultAddressPoolRoute = hostapi.Define[[]string, bool](hostapi.Spec{
 		Method: "POST", Path: "/v1/default-address-pool", Listener: hostapi.AdminSocket, Store: hostapi.NeedsQuorum,
@@ -101,11 +101,11 @@ var (
 	})
 	AddFamilyRoute = hostapi.Define[FamilyRequest, hostapi.None](hostapi.Spec{
 		Method: "POST", Path: "/v1/networks", Listener: hostapi.AdminSocket, Store: hostapi.NeedsQuorum,
-		Timeline: "Added an IP family",
+		Timeline: "Added an IP family", DryRun: true,
 	})
 	ExpandPodNetworkRoute = hostapi.Define[ExpandRequest, hostapi.None](hostapi.Spec{
 		Method: "POST", Path: "/v1/networks/expand", Listener: hostapi.AdminSocket, Store: hostapi.NeedsQuorum,
-		Timeline: "Expanded the pod network",
+		Timeline: "Expanded the pod network", DryRun: true,
 	})
 )
 
@@ -117,11 +117,11 @@ var (
 	})
 	RotateCAsRoute = hostapi.Define[RotationQuery, hostapi.None](hostapi.Spec{
 		Method: "POST", Path: "/v1/certificates/rotate", Listener: hostapi.AdminSocket, Store: hostapi.NeedsQuorum,
-		Timeline: "Started a CA rotation",
+		Timeline: "Started a CA rotation", DryRun: true,
 	})
 	RetireCAsRoute = hostapi.Define[hostapi.None, hostapi.None](hostapi.Spec{
 		Method: "POST", Path: "/v1/certificates/retire", Listener: hostapi.AdminSocket, Store: hostapi.NeedsQuorum,
-		Timeline: "Retired the old CAs",
+		Timeline: "Retired the old CAs", DryRun: true,
 	})
 	CreateCSRRoute = hostapi.Define[CSROptions, PEMData](hostapi.Spec{
 		Method: "POST", Path: "/v1/certificates/csr", Listener: hostapi.AdminSocket, Store: hostapi.NeedsQuorum,
@@ -133,18 +133,18 @@ var (
 	})
 	ImportCertificatesRoute = hostapi.Define[PEMData, hostapi.None](hostapi.Spec{
 		Method: "POST", Path: "/v1/certificates/import", Listener: hostapi.AdminSocket, Store: hostapi.NeedsQuorum,
-		Timeline: "Imported a certificate from the site CA", MaxRequestBytes: 2 << 20,
+		Timeline: "Imported a certificate from the site CA", DryRun: true, MaxRequestBytes: 2 << 20,
 	})
 	ChangeAPINamesRoute = hostapi.Define[APINamesChange, hostapi.None](hostapi.Spec{
 		Method: "POST", Path: "/v1/certificates/names", Listener: hostapi.AdminSocket, Store: hostapi.NeedsQuorum,
-		Timeline: "Changed the names in the API certificate", MaxRequestBytes: 2 << 20,
+		Timeline: "Changed the names in the API certificate", DryRun: true, MaxRequestBytes: 2 << 20,
 	})
 	EncryptionRoute = hostapi.Define[hostapi.None, SecretEncryption](hostapi.Spec{
 		Method: "GET", Path: "/v1/encryption", Listener: hostapi.AdminSocket, Store: hostapi.NeedsLoadedStore,
 	})
 	RotateEncryptionKeyRoute = hostapi.Define[hostapi.None, bool](hostapi.Spec{
 		Method: "POST", Path: "/v1/encryption/rotate", Listener: hostapi.AdminSocket, Store: hostapi.NeedsQuorum,
-		Timeline: "Requested a rotation of the encryption key",
+		Timeline: "Requested a rotation of the encryption key", DryRun: true,
 	})
 	SecurityRoute = hostapi.Define[hostapi.None, SecurityStatus](hostapi.Spec{
 		Method: "GET", Path: "/v1/security", Listener: hostapi.AdminSocket, Store: hostapi.NeedsLoadedStore,
@@ -166,18 +166,18 @@ var (
 	})
 	SetFencingRoute = hostapi.Define[FencingRequest, hostapi.None](hostapi.Spec{
 		Method: "POST", Path: FencingPath, Listener: hostapi.AdminSocket, Store: hostapi.NeedsQuorum,
-		Timeline: "Set the fencing settings", Timeout: 30 * time.Second, MaxRequestBytes: 128 << 10,
+		Timeline: "Set the fencing settings", DryRun: true, Timeout: 30 * time.Second, MaxRequestBytes: 128 << 10,
 	})
 	FenceNodeRoute = hostapi.Define[FenceNodeRequest, hostapi.None](hostapi.Spec{
 		Method: "POST", Path: FenceNodePath, Listener: hostapi.AdminSocket, Store: hostapi.NeedsQuorum,
-		Timeline: "Requested the fencing of a node", Timeout: 30 * time.Second, MaxRequestBytes: 128 << 10,
+		Timeline: "Requested the fencing of a node", DryRun: true, Timeout: 30 * time.Second, MaxRequestBytes: 128 << 10,
 	})
 	PowerRoute = hostapi.Define[PowerQuery, PowerStatus](hostapi.Spec{
 		Method: "GET", Path: PowerPath, Listener: hostapi.AdminSocket, Store: hostapi.NeedsLoadedStore,
 	})
 	RequestPowerRoute = hostapi.Define[PowerRequest, PowerProgress](hostapi.Spec{
 		Method: "POST", Path: PowerPath, Listener: hostapi.AdminSocket, Store: hostapi.NeedsQuorum,
-		Timeline: "Requested a power action for a node", MaxRequestBytes: 64 << 10,
+		Timeline: "Requested a power action for a node", DryRun: true, MaxRequestBytes: 64 << 10,
 	})
 )
 

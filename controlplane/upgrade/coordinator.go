@@ -18,6 +18,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/records"
@@ -161,7 +162,7 @@ func (k *Coordinator) updatePlan(ctx context.Context, decide func(p Plan, more m
 		if err != nil {
 			return p, err
 		}
-		if err := k.refuseReleaseWithSmallerQuota(p); err != nil {
+		if err := k.refuseReleaseWithSmallerQuota(p); err != nil || hostapi.IsDryRun(ctx) {
 			return p, err
 		}
 		// The hold is lifted here too, because a leader of an earlier release would never clear Held.

@@ -14,11 +14,11 @@ var (
 	})
 	BeginRoute = hostapi.Define[Request, CompactProgress](hostapi.Spec{
 		Method: "POST", Path: "/v1/upgrade", Listener: hostapi.AdminSocket, Store: hostapi.NeedsQuorum,
-		Timeline: "Started the preflight check of an upgrade", MaxRequestBytes: 1 << 20,
+		Timeline: "Started the preflight check of an upgrade", DryRun: true, MaxRequestBytes: 1 << 20,
 	})
 	CommandRoute = hostapi.Define[CommandRequest, CompactProgress](hostapi.Spec{
 		Method: "POST", Path: "/v1/upgrade/{word}", Listener: hostapi.AdminSocket, Store: hostapi.NeedsQuorum,
-		Timeline: "Sent the command {word} to the upgrade",
+		Timeline: "Sent the command {word} to the upgrade", DryRun: true,
 	})
 )
 

@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/tripod-cluster/tripod/internal/fencing"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
 
@@ -27,6 +28,9 @@ func (m *Manager) FenceNode(ctx context.Context, name string) error {
 		err = m.checkWitnessesAnswer(ctx, n)
 	}
 	if err == nil {
+		if hostapi.IsDryRun(ctx) {
+			return nil
+		}
 		_, err = m.api.Load().client.CoreV1().Nodes().Patch(ctx, name, types.MergePatchType, []byte(`{"spec":{"unschedulable":true}}`), metav1.PatchOptions{})
 	}
 	if err != nil {

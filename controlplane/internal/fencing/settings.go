@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 	"github.com/tripod-cluster/tripod/internal/records"
@@ -98,6 +99,9 @@ func (m *Manager) tryConfigure(ctx context.Context, request peer.FencingRequest,
 }
 
 func (m *Manager) storeSettings(ctx context.Context, current, next settings, guards ...records.Version) error {
+	if hostapi.IsDryRun(ctx) {
+		return nil
+	}
 	values := map[string]any{settingsKey: next}
 	if next.leaseSeconds != current.leaseSeconds {
 		values[leaseTimeKey] = storedLeaseTime{Format: format, Seconds: next.leaseSeconds}

@@ -13,6 +13,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/internal/host/hostport"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
@@ -79,7 +80,7 @@ func (m *Manager) Remove(ctx context.Context, nameOrID string) error {
 		if !slices.ContainsFunc(m.Raft.Members(), func(other raftfsm.Member) bool { return other.Voter && other.ID != member.ID }) {
 			return fmt.Errorf("%s is the only voting peer and cannot be removed: join another peer first, or delete the cluster with `controld reset --yes` on that host", member.Name)
 		}
-		if err := m.CheckRemoval(ctx, member.Name); err != nil {
+		if err := m.CheckRemoval(ctx, member.Name); err != nil || hostapi.IsDryRun(ctx) {
 			return err
 		}
 		ctx, cancel := context.WithTimeout(ctx, ChangeTimeout)
@@ -93,7 +94,7 @@ func (m *Manager) Remove(ctx context.Context, nameOrID string) error {
 // StepDown transfers the leadership to another peer.
 func (m *Manager) StepDown(ctx context.Context) error {
 	target, err := m.StepDownTarget(ctx)
-	if err != nil {
+	if err != nil || hostapi.IsDryRun(ctx) {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, ChangeTimeout)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
@@ -41,6 +42,12 @@ func (r *Registry) Check(ctx context.Context, kind operation.Kind) error {
 // operation that can be refused is admitted on any peer in between.
 func (r *Registry) Admit(ctx context.Context, kind operation.Kind, start func(context.Context) error) error {
 	if r.exempt(ctx, kind) {
+		return start(ctx)
+	}
+	if hostapi.IsDryRun(ctx) { // A dry run starts nothing, so it needs no lock.
+		if err := r.Check(ctx, kind); err != nil {
+			return err
+		}
 		return start(ctx)
 	}
 	own := r.newHolder(kind, r.Self, rand.Text())

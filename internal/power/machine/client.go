@@ -13,6 +13,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/uuid"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/util/retry"
+
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 // ErrOperatorRequest means that an automatic request would replace one of the operator. The caller should leave the
@@ -94,6 +96,9 @@ func (c Client) Submit(ctx context.Context, node *corev1.Node, request Request) 
 		request.Phase, request.PhaseTime = Pending, request.Time
 		if request.Action == ActionOn && previous.Active() && previous.Phase == PoweringOff && previous.Scope == request.Scope {
 			request.Phase, request.PhaseTime, request.BootID = PoweringOff, previous.PhaseTime, previous.BootID
+		}
+		if hostapi.IsDryRun(ctx) {
+			return nil
 		}
 		m.Status.Request = &request
 		return c.UpdateStatus(ctx, m)

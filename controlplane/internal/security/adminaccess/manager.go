@@ -70,6 +70,9 @@ func (m Manager) revoke(ctx context.Context) error {
 	if !m.Security().Hardened() {
 		return errNotHardened
 	}
+	if hostapi.IsDryRun(ctx) {
+		return nil
+	}
 	next := admincredential.Series{ID: rand.Text()}
 	if err := m.Records.Write(ctx, map[string]any{admincredential.Key: next}); err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/authorities"
 	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/operation"
 )
 
@@ -130,7 +131,7 @@ func (m *Manager) changeKeys(ctx context.Context, message string, edit func(seal
 	if errors.Is(err, errUnchanged) {
 		return false, nil
 	}
-	if err != nil {
+	if err != nil || hostapi.IsDryRun(ctx) {
 		return false, err
 	}
 	m.Log.Info(message, "currentKey", document.SecretKeys[0].Name)
