@@ -190,6 +190,11 @@ func (n *Node) Remove(ctx context.Context, id PeerID) error {
 	return n.members.change(ctx, memberOp{Op: "remove", Member: Member{ID: id}})
 }
 
+// CheckRemove returns ErrQuorum if the voters that this peer reaches would be no quorum after Remove.
+func (n *Node) CheckRemove(ctx context.Context, id PeerID) error {
+	return n.members.quorumWithout(ctx, id)
+}
+
 // TransferLeadership hands the leadership to a voter, or with 0 to the one that is nearest. It returns nil
 // when another peer leads.
 func (n *Node) TransferLeadership(ctx context.Context, to PeerID) error {

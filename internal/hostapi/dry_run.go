@@ -21,6 +21,11 @@ func WithDryRun(ctx context.Context) context.Context {
 	return context.WithValue(ctx, sendDryRunKey{}, true)
 }
 
+// ServingDryRun returns the context that a handler gets for a dry run.
+func ServingDryRun(ctx context.Context) context.Context {
+	return context.WithValue(ctx, serveDryRunKey{}, true)
+}
+
 // IsDryRun reports whether a handler is serving a dry run, and must therefore return before its first change.
 func IsDryRun(ctx context.Context) bool { return ctx.Value(serveDryRunKey{}) != nil }
 
@@ -34,7 +39,7 @@ func withDryRuns(handlers []Handler) []Handler {
 		spec := h.Spec
 		spec.Path, spec.Listener, spec.Timeline = dryRunPrefix+h.Path, h.Listener&LocalSockets, NotRecorded
 		all = append(all, Handler{spec, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			h.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), serveDryRunKey{}, true)))
+			h.ServeHTTP(w, r.WithContext(ServingDryRun(r.Context())))
 		})})
 	}
 	return all

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/fencing"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 func TestFenceNode_LiveNodeStaysFencedUntilUncordoned(t *testing.T) {
@@ -49,4 +50,15 @@ func TestFenceNode_RefusalChangesNothing(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestDryRun_LeavesTheNodeArmed(t *testing.T) {
+	withCluster(t, 3, func(t *testing.T, c *testCluster) {
+		ctx := hostapi.ServingDryRun(t.Context())
+		must(t, c.peers[1].FenceNode(ctx, "n1"))
+		must(t, c.peers[1].Configure(ctx, peer.FencingRequest{Enabled: false}))
+		c.advance(time.Minute)
+		c.wantState(peer.FencingArmed, "n1")
+		c.wantPods("db")
+	})
 }

@@ -24,6 +24,7 @@ const ChangeTimeout = 10 * time.Second
 // Raft is the part of raftfsm.Node that this package uses.
 type Raft interface {
 	AddNonvoter(ctx context.Context, m raftfsm.Member) error
+	CheckRemove(ctx context.Context, id raftfsm.PeerID) error
 	Expected() []raftfsm.Member
 	Members() []raftfsm.Member
 	Promote(ctx context.Context, id raftfsm.PeerID) error
@@ -80,11 +81,14 @@ func (m *Manager) Remove(ctx context.Context, nameOrID string) error {
 		if !slices.ContainsFunc(m.Raft.Members(), func(other raftfsm.Member) bool { return other.Voter && other.ID != member.ID }) {
 			return fmt.Errorf("%s is the only voting peer and cannot be removed: join another peer first, or delete the cluster with `controld reset --yes` on that host", member.Name)
 		}
-		if err := m.CheckRemoval(ctx, member.Name); err != nil || hostapi.IsDryRun(ctx) {
+		if err := m.CheckRemoval(ctx, member.Name); err != nil {
 			return err
 		}
 		ctx, cancel := context.WithTimeout(ctx, ChangeTimeout)
 		defer cancel()
+		if hostapi.IsDryRun(ctx) {
+			return m.Raft.CheckRemove(ctx, member.ID)
+		}
 		m.Log.Info("removing a peer", "name", member.Name, "id", member.ID.String())
 		return m.Raft.Remove(ctx, member.ID)
 	}

@@ -12,6 +12,7 @@ import (
 	"k8s.io/client-go/kubernetes/fake"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/power"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
@@ -49,6 +50,9 @@ func TestSubmit_RefusedRequestKeepsThePreviousOne(t *testing.T) {
 		if _, err := m.submit(t.Context(), request); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want an error with %q", err, want)
 		}
+	}
+	if _, err := m.submit(hostapi.ServingDryRun(t.Context()), peer.PowerRequest{Node: "new", Action: "on"}); err != nil {
+		t.Errorf("dry run: got %v, want success", err)
 	}
 	if got, err := m.status(t.Context(), "new", true); err != nil || got.Request.ID != first.ID || !strings.Contains(got.Problem, "password is missing") {
 		t.Errorf("got %+v, %v, want the first request and the missing password", got, err)

@@ -111,6 +111,8 @@ func TestPeer_AppliesCISProfileAndRestartsForChange(t *testing.T) {
 			}
 		}
 	})
+	t.Run("dry runs change nothing", p.checkDryRuns)
+	t.Run("a join token can be deleted", p.checkTokenDeletion)
 	t.Run("only AEAD ciphers", func(t *testing.T) {
 		pair, err := tls.LoadX509KeyPair(p.pki.EtcdClient().Cert, p.pki.EtcdClient().Key)
 		must(t, err)
