@@ -2,9 +2,7 @@ package noded
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -13,15 +11,14 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/peerapi"
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
 	"github.com/tripod-cluster/tripod/noded/internal/readdress"
 )
 
-const (
-	reachabilityPath = "/tripod/v1/reachability"
-	// reachabilityTimeout is longer than a peer waits for its connection. Two rounds fit into the timeout of GetStatus.
-	reachabilityTimeout = 3 * time.Second
-)
+// reachabilityTimeout is longer than a peer waits for its connection. Two rounds fit into the timeout of GetStatus.
+const reachabilityTimeout = 3 * time.Second
 
 // Reachability is the result of the peers' attempts to connect to this node's API.
 type Reachability struct {
@@ -96,18 +93,10 @@ func (h *healthChecker) askReachability(ctx context.Context, peer string) *Reach
 		return nil
 	}
 	defer closeConnections()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+peers.ServerName+reachabilityPath, nil)
-	if err != nil {
+	target := hostapi.Endpoint{Client: &http.Client{Transport: client}, URL: "https://" + peers.ServerName}
+	r, err := hostapi.Call(ctx, target, peerapi.ReachabilityRoute, hostapi.None{})
+	if err != nil || r.Address == "" {
 		return nil
 	}
-	response, err := client.RoundTrip(request)
-	if err != nil {
-		return nil
-	}
-	defer response.Body.Close()
-	var r Reachability
-	if response.StatusCode != http.StatusOK || json.NewDecoder(io.LimitReader(response.Body, 1<<16)).Decode(&r) != nil || r.Address == "" {
-		return nil
-	}
-	return &r
+	return &Reachability{Address: r.Address, Reachable: r.Reachable, Error: r.Error}
 }
