@@ -7,6 +7,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	appsv1 "k8s.io/api/apps/v1"
+	"k8s.io/utils/ptr"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime/runtimetest"
 )
@@ -58,6 +59,28 @@ func TestTakenNameIsACollision(t *testing.T) {
 		one := int32(1)
 		if r, _, err := h.Sync(t.Context(), owner(), template("v1"), nil, &one); err != nil || r.Name == other.Name {
 			t.Errorf("%s, counted: %v, %v", name, r, err)
+		}
+	}
+}
+
+func TestSyncCountingCollisions_SavesTheNextCount(t *testing.T) {
+	foreign, err := New(owner(), kind, template("v1"), 1, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	foreign.OwnerReferences[0].UID = "another owner"
+	h := History{Client: runtimetest.New(t, foreign).Clientset, Kind: kind}
+	var saved *int32
+	save := func(count int32) error {
+		saved = &count
+		return nil
+	}
+	for _, want := range []error{ErrCollision, nil} {
+		if _, _, err := h.SyncCountingCollisions(t.Context(), owner(), template("v1"), nil, saved, save); !errors.Is(err, want) {
+			t.Fatalf("got the error %v, want %v", err, want)
+		}
+		if count := ptr.Deref(saved, 0); count != 1 {
+			t.Fatalf("got the collision count %d, want 1", count)
 		}
 	}
 }
