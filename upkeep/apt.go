@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/host/osrelease"
 )
 
@@ -164,7 +165,7 @@ func AwaitApt(ctx context.Context) bool {
 				return true
 			}
 		}
-		if !sleep(ctx, 100*time.Millisecond) {
+		if !delay.Sleep(ctx, 100*time.Millisecond) {
 			break
 		}
 	}

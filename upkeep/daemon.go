@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 const (
@@ -51,7 +53,7 @@ func (a Agent) waitForHealthyDaemon(ctx context.Context) error {
 		} else if time.Since(since) >= minHealthyTime {
 			return nil
 		}
-		if !sleep(ctx, 500*time.Millisecond) {
+		if !delay.Sleep(ctx, 500*time.Millisecond) {
 			return ctx.Err()
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 // Place locates the files through which a daemon and its Agent communicate.
@@ -147,7 +148,7 @@ func (c TaskRelay) watchDesiredState(ctx context.Context, updates chan<- Desired
 		if err != nil { // no peer is reachable, or it runs the first release; other components report that
 			c.Log.Debug("cannot get this host's desired package state", "err", err)
 			tag = "" // Run then repeats the report, because a restore interrupts the connection but may keep the tag.
-			sleep(ctx, pause)
+			delay.Sleep(ctx, pause)
 			pause = min(2*pause, 30*time.Second)
 			continue
 		}
@@ -158,14 +159,5 @@ func (c TaskRelay) watchDesiredState(ctx context.Context, updates chan<- Desired
 			case <-ctx.Done():
 			}
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"k8s.io/client-go/util/workqueue"
 
 	"github.com/tripod-cluster/tripod/internal/fencing"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/kube/listen"
 	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 	"github.com/tripod-cluster/tripod/internal/records"
@@ -136,7 +137,7 @@ func (c *controller) sweep() {
 		}
 		n := c.leaseOf(node)
 		_, checking := c.incidents.Load(name)
-		if checking || !n.overdue() && readyCondition(node).Status != corev1.ConditionUnknown {
+		if checking || !n.overdue() && kubenode.ReadyCondition(node).Status != corev1.ConditionUnknown {
 			continue
 		}
 		if n.Lease.Revocable() && !autoscaling.Suspended(node) && suspects < maxSuspectsPerSweep {

@@ -17,6 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/fencing"
 	"github.com/tripod-cluster/tripod/internal/fencing/fencednode"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
@@ -39,7 +40,7 @@ func TestLeader_FencesAtExpiryAndUnfencesAfterCleanup(t *testing.T) {
 			t.Errorf("got the node fenced at %v, want %v", got, expiry)
 		}
 		node := c.node("n1")
-		if !slices.Equal(fencednode.ReleasedVolumes(node), []string{"pv"}) || readyCondition(node).Status != corev1.ConditionUnknown {
+		if !slices.Equal(fencednode.ReleasedVolumes(node), []string{"pv"}) || kubenode.ReadyCondition(node).Status != corev1.ConditionUnknown {
 			t.Errorf("got %v, want the taint, a released volume and an unknown status", node)
 		}
 		if got := c.peers[1].Explain(node); !strings.HasPrefix(got, "The node is fenced: at ") {

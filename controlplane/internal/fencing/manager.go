@@ -187,13 +187,3 @@ func fencedAndLimit(s settings, nodes []nodeLease) (fenced, limit int) {
 	limit, _ = limitFor(s.maxFenced(), total) // An invalid limit allows no node.
 	return fenced, limit
 }
-
-// readyCondition returns the node's Ready condition, or an empty one.
-func readyCondition(node *corev1.Node) corev1.NodeCondition {
-	for _, c := range node.Status.Conditions {
-		if c.Type == corev1.NodeReady {
-			return c
-		}
-	}
-	return corev1.NodeCondition{}
-}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/fencing"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
@@ -98,7 +99,7 @@ func needsAttention(n nodeLease, s peer.FencingNode) bool {
 	case peer.FencingOff, peer.FencingSuspended:
 		return false
 	case peer.FencingUnarmed: // A node that is not Ready has a warning already.
-		return n.err != nil || s.Ready && time.Since(readyCondition(n.node).LastTransitionTime.Time) > armingTime
+		return n.err != nil || s.Ready && time.Since(kubenode.ReadyCondition(n.node).LastTransitionTime.Time) > armingTime
 	case peer.FencingRevoked, peer.FencingFenced:
 		return !machine.OffOnPurpose(n.node) || len(n.Pods) > 0
 	}
@@ -107,10 +108,10 @@ func needsAttention(n nodeLease, s peer.FencingNode) bool {
 
 func describeNode(n nodeLease, current settings) peer.FencingNode {
 	s := peer.FencingNode{
-		Name: n.node.Name, Ready: readyCondition(n.node).Status == corev1.ConditionTrue, Lease: n.Lease.ID, Witnesses: witnessNames(n.Lease.Witnesses),
+		Name: n.node.Name, Ready: kubenode.ReadyCondition(n.node).Status == corev1.ConditionTrue, Lease: n.Lease.ID, Witnesses: witnessNames(n.Lease.Witnesses),
 		Watchdog: n.Lease.Report.Watchdog, ExemptPods: len(n.Lease.Exempt), FencedAt: n.FencedAt, Proof: n.Proof,
 	}
-	s.Joining = !s.Ready && readyCondition(n.node).Status != corev1.ConditionUnknown && time.Since(n.node.CreationTimestamp.Time) < 2*armingTime
+	s.Joining = !s.Ready && kubenode.ReadyCondition(n.node).Status != corev1.ConditionUnknown && time.Since(n.node.CreationTimestamp.Time) < 2*armingTime
 	s.State, s.Reason = stateOf(n, current)
 	if n.Lease.IsArmed() {
 		s.LeaseSeconds = int(n.Lease.LeaseTime().Seconds())

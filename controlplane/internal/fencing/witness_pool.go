@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/internal/fencing"
+	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
@@ -75,7 +76,7 @@ func (n nodeLease) witness() (fencing.WitnessRef, bool) {
 func (n nodeLease) seemsDown() bool {
 	// Either sign alone is not enough: all nodes are overdue after an outage of the control plane, and a witness works
 	// while noded is stopped.
-	return n.Obstacle != "" || n.overdue() && readyCondition(n.node).Status == corev1.ConditionUnknown
+	return n.Obstacle != "" || n.overdue() && kubenode.ReadyCondition(n.node).Status == corev1.ConditionUnknown
 }
 
 // announcedWitness returns the node's witness, or false if it has none, has lost its lease or was switched off.

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 )
 
 const (
@@ -182,9 +184,9 @@ func (s *Sequence) saveChanges(ctx context.Context) {
 func (s *Sequence) runPhases(ctx context.Context) {
 	for phase := range PhaseCount {
 		for ctx.Err() == nil && s.Status().Phase < phase {
-			Sleep(ctx, pollInterval)
+			delay.Sleep(ctx, pollInterval)
 		}
-		if ctx.Err() != nil || phase >= Nodes && !Sleep(ctx, powerOffDelay) {
+		if ctx.Err() != nil || phase >= Nodes && !delay.Sleep(ctx, powerOffDelay) {
 			return
 		}
 		s.cfg.Log.Info("the site is powering off", "phase", phase.String())
@@ -194,7 +196,7 @@ func (s *Sequence) runPhases(ctx context.Context) {
 		}
 		s.complete(ctx, phase, err)
 	}
-	if Sleep(ctx, s.Status().Schedule[PhaseCount]+giveUpAfter) {
+	if delay.Sleep(ctx, s.Status().Schedule[PhaseCount]+giveUpAfter) {
 		s.cfg.Log.Error("this host is still on long after the deadline of the site power-off; returning it to service")
 		_ = s.Apply(Request{Cancel: true}) // After the deadline, a cancellation cannot fail.
 	}
@@ -242,13 +244,4 @@ func (s *Sequence) complete(ctx context.Context, phase Phase, err error) {
 		s.cfg.Log.Warn("a phase of the site power-off failed; continuing", "phase", phase.String(), "err", err)
 		s.problems = append(s.problems, fmt.Sprintf("%s phase: %v", phase, err))
 	}
-}
-
-// Sleep waits for d or the end of ctx, and reports whether ctx is still active.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err() == nil
 }

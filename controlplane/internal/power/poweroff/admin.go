@@ -10,6 +10,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
@@ -161,7 +162,7 @@ func (m *Manager) cancel(ctx context.Context) (result peer.PoweroffCancellation,
 	}
 	send := func(ctx context.Context, h hostclient.Host) (_ struct{}, err error) {
 		for range cancelAttempts {
-			if _, err = post(ctx, m.cfg, h, request); !errors.Is(err, hostapi.ErrUnreachable) || presumedOff(h, err) || !sitepower.Sleep(ctx, time.Second) {
+			if _, err = post(ctx, m.cfg, h, request); !errors.Is(err, hostapi.ErrUnreachable) || presumedOff(h, err) || !delay.Sleep(ctx, time.Second) {
 				break
 			}
 		}
