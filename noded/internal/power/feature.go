@@ -10,8 +10,8 @@ import (
 	"github.com/tripod-cluster/tripod/nodeagent"
 	"github.com/tripod-cluster/tripod/nodeagent/shutdown"
 	"github.com/tripod-cluster/tripod/noded/internal/feature"
-	"github.com/tripod-cluster/tripod/noded/internal/power/poweroff"
 	"github.com/tripod-cluster/tripod/noded/internal/power/sitephases"
+	"github.com/tripod-cluster/tripod/noded/internal/power/wakeonlan"
 )
 
 // Feature returns the node's tasks, routes and warning for shutdowns.
@@ -27,7 +27,7 @@ func Feature(n *feature.Node, agent *nodeagent.Agent) feature.Feature {
 		Tasks: []feature.Task{feature.Forever("graceful shutdown", handleHostShutdown), {Name: "site power-off", Run: sequence.Run}},
 		Routes: []hostapi.Handler{
 			hostapi.Handle(sitepower.NodeRoute, sequence.Serve),
-			hostapi.HandleRaw(sitepower.ShutdownRoute, poweroff.NewHandler(n.Log).ServeHTTP),
+			hostapi.HandleRaw(sitepower.ShutdownRoute, wakeonlan.NewHandler(n.Log).ServeHTTP),
 		},
 		Warnings: func() []health.Warning {
 			status := sequence.Status()

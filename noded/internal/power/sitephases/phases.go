@@ -16,7 +16,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/internal/power/sitepower"
-	"github.com/tripod-cluster/tripod/noded/internal/power/poweroff"
+	"github.com/tripod-cluster/tripod/noded/internal/power/wakeonlan"
 )
 
 const (
@@ -111,7 +111,7 @@ func prepareWakeOnLAN(address string) error {
 	if err != nil {
 		return fmt.Errorf("enable Wake-on-LAN: %w", err)
 	}
-	return poweroff.EnableWakeOnLAN(mac)
+	return wakeonlan.Enable(mac)
 }
 
 // startPoweroffTarget bypasses logind, because the pods have had their time, and inhibitor locks must not extend the

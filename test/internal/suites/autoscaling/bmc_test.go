@@ -102,12 +102,12 @@ func (s *site) testUnwakeableHostStaysOn(t *testing.T) {
 // noded's handler runs in its package's test binary, which replaces only the Wake-on-LAN setup.
 func (s *site) testShutdownThroughLogind(t *testing.T) {
 	const host = 5
-	path := filepath.Join(t.TempDir(), "poweroff.test")
-	s.Local(t, `go test -c -vet=off -o "$1" ./noded/internal/power/poweroff`, path)
-	s.Host(host).CopyFile(t, path, "/root/poweroff.test")
+	path := filepath.Join(t.TempDir(), "wakeonlan.test")
+	s.Local(t, `go test -c -vet=off -o "$1" ./noded/internal/power/wakeonlan`, path)
+	s.Host(host).CopyFile(t, path, "/root/wakeonlan.test")
 	// The shutdown may kill the command.
-	out, err := s.Host(host).Try(`chmod +x /root/poweroff.test
-		TRIPOD_SHUTDOWN_BOOT_ID=$(cat /proc/sys/kernel/random/boot_id) /root/poweroff.test -test.v -test.run ShutsDownFleetHost 2>&1`)
+	out, err := s.Host(host).Try(`chmod +x /root/wakeonlan.test
+		TRIPOD_SHUTDOWN_BOOT_ID=$(cat /proc/sys/kernel/random/boot_id) /root/wakeonlan.test -test.v -test.run ShutsDownFleetHost 2>&1`)
 	if !strings.Contains(out, "shutting the host down") {
 		t.Fatalf("got %v and %s, want the start of a shutdown", err, out)
 	}

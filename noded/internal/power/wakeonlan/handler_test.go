@@ -1,4 +1,4 @@
-package poweroff
+package wakeonlan
 
 import (
 	"context"
@@ -45,7 +45,7 @@ func TestHandler_ShutsDownOnlyThisHostAndBoot(t *testing.T) {
 			if address.String() == mac { // No virtual interface supports Wake-on-LAN.
 				return nil
 			}
-			return EnableWakeOnLAN(address)
+			return Enable(address)
 		}
 		h.ServeHTTP(response, httptest.NewRequest(http.MethodPost, "/poweroff?"+query, nil))
 		if response.Code != want || down != (want == http.StatusAccepted) {
@@ -71,7 +71,7 @@ func TestHandler_ShutsDownFleetHost(t *testing.T) {
 	}
 }
 
-func TestEnableWakeOnLAN_NeedsTheNICThatOwnsTheAddress(t *testing.T) {
+func TestEnable_NeedsTheNICThatOwnsTheAddress(t *testing.T) {
 	capable, incapable, generated := net.HardwareAddr{1}, net.HardwareAddr{2}, net.HardwareAddr{3}
 	for _, test := range []struct {
 		bond, requested net.HardwareAddr

@@ -1,4 +1,4 @@
-package poweroff
+package wakeonlan
 
 import (
 	"bytes"
@@ -21,9 +21,9 @@ type wakeSettings struct {
 	_                           [6]byte
 }
 
-// EnableWakeOnLAN does what `ethtool -s INTERFACE wol g` does, which many drivers need after each boot. It fails
+// Enable does what `ethtool -s INTERFACE wol g` does, which many drivers need after each boot. It fails
 // unless a physical interface will wake the host at that address.
-func EnableWakeOnLAN(mac net.HardwareAddr) error {
+func Enable(mac net.HardwareAddr) error {
 	links, err := netlink.LinkList()
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
 		return fmt.Errorf("list the network interfaces: %w", err)

@@ -1,6 +1,6 @@
-// Package poweroff shuts the host down when the control plane asks for it. This is how a host with Wake-on-LAN, which
-// has no BMC, is switched off.
-package poweroff
+// Package wakeonlan switches off a host that has no BMC. When the control plane asks for it, the package enables
+// Wake-on-LAN and shuts the host down.
+package wakeonlan
 
 import (
 	"context"
@@ -26,7 +26,7 @@ type handler struct {
 
 // NewHandler returns the handler of sitepower.ShutdownRoute.
 func NewHandler(log *slog.Logger) http.Handler {
-	return &handler{bootIDPath: "/proc/sys/kernel/random/boot_id", enableWake: EnableWakeOnLAN, shutDown: shutDown, log: log}
+	return &handler{bootIDPath: "/proc/sys/kernel/random/boot_id", enableWake: Enable, shutDown: shutDown, log: log}
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
