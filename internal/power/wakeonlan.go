@@ -13,8 +13,8 @@ import (
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/power/bmc"
+	"github.com/tripod-cluster/tripod/internal/power/hostshutdown"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
-	"github.com/tripod-cluster/tripod/internal/power/sitepower"
 )
 
 const (
@@ -101,7 +101,7 @@ func (s *wakeOnLANSession) Send(ctx context.Context, command bmc.Command) error 
 func (s *wakeOnLANSession) shutDown(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, shutdownRequestTimeout)
 	defer cancel()
-	err := hostapi.Do(ctx, s.target(s.node), sitepower.ShutdownRoute, sitepower.ShutdownRequest{BootID: s.node.Status.NodeInfo.BootID, MAC: s.mac.String()})
+	err := hostapi.Do(ctx, s.target(s.node), hostshutdown.Route, hostshutdown.Request{BootID: s.node.Status.NodeInfo.BootID, MAC: s.mac.String()})
 	status, responded := errors.AsType[*hostapi.StatusError](err)
 	switch {
 	case err == nil:

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/power/hostshutdown"
 	"github.com/tripod-cluster/tripod/internal/power/sitepower"
 	"github.com/tripod-cluster/tripod/nodeagent"
 	"github.com/tripod-cluster/tripod/nodeagent/shutdown"
@@ -27,7 +28,7 @@ func Feature(n *feature.Node, agent *nodeagent.Agent) feature.Feature {
 		Tasks: []feature.Task{feature.Forever("graceful shutdown", handleHostShutdown), {Name: "site power-off", Run: sequence.Run}},
 		Routes: []hostapi.Handler{
 			hostapi.Handle(sitepower.NodeRoute, sequence.Serve),
-			hostapi.HandleRaw(sitepower.ShutdownRoute, wakeonlan.NewHandler(n.Log).ServeHTTP),
+			hostapi.HandleRaw(hostshutdown.Route, wakeonlan.NewHandler(n.Log).ServeHTTP),
 		},
 		Warnings: func() []health.Warning {
 			status := sequence.Status()

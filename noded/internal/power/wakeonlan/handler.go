@@ -14,7 +14,7 @@ import (
 
 	"github.com/godbus/dbus/v5"
 
-	"github.com/tripod-cluster/tripod/internal/power/sitepower"
+	"github.com/tripod-cluster/tripod/internal/power/hostshutdown"
 )
 
 type handler struct {
@@ -24,13 +24,13 @@ type handler struct {
 	log        *slog.Logger
 }
 
-// NewHandler returns the handler of sitepower.ShutdownRoute.
+// NewHandler returns the handler of hostshutdown.Route.
 func NewHandler(log *slog.Logger) http.Handler {
 	return &handler{bootIDPath: "/proc/sys/kernel/random/boot_id", enableWake: Enable, shutDown: shutDown, log: log}
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	request, decodeErr := sitepower.ShutdownRoute.Decode(r)
+	request, decodeErr := hostshutdown.Route.Decode(r)
 	mac, err := net.ParseMAC(request.MAC)
 	if decodeErr != nil || err != nil || request.BootID == "" {
 		http.Error(w, "the parameters bootID and mac are required", http.StatusBadRequest)
