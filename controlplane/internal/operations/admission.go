@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/records"
@@ -85,7 +86,7 @@ func (r *Registry) lockAdmission(ctx context.Context, own holder) error {
 			if err := r.Records.Write(ctx, map[string]any{admissionKey: own}, version); !errors.Is(err, records.ErrChanged) {
 				return err
 			}
-		} else if sleep(ctx, admissionRetryInterval); ctx.Err() != nil {
+		} else if delay.Sleep(ctx, admissionRetryInterval); ctx.Err() != nil {
 			return fmt.Errorf("peer %s is starting %s: try again in a minute", other.Peer, other.Kind.Rule().Title)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/raftfsm"
@@ -94,6 +95,6 @@ func (r *Registry) watchLock(ctx context.Context, key string, expiry time.Durati
 			_ = r.release(attempt, version) // The next pass tries again.
 		}
 		cancel()
-		sleep(ctx, pollInterval)
+		delay.Sleep(ctx, pollInterval)
 	}
 }

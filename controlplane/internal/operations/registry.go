@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/raftfsm"
@@ -77,7 +78,7 @@ func (r *Registry) Suspended(ctx context.Context, kind operation.Kind) bool {
 func (r *Registry) UnlessSuspended(kind operation.Kind, task func(context.Context) error) func(context.Context) error {
 	await := func(ctx context.Context, suspended bool) bool {
 		for ctx.Err() == nil && r.Suspended(ctx, kind) != suspended {
-			sleep(ctx, pollInterval)
+			delay.Sleep(ctx, pollInterval)
 		}
 		return ctx.Err() == nil
 	}
@@ -96,12 +97,5 @@ func (r *Registry) UnlessSuspended(kind operation.Kind, task func(context.Contex
 			}
 		}
 		return nil
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
 	}
 }
