@@ -31,8 +31,8 @@ func (r Report) WriteText(out io.Writer) error {
 	}
 	for _, w := range slices.Concat(r.Notes, r.Findings) {
 		add("")
-		add("%s: %s", cmp.Or(w.Host, "Cluster"), w.Title())
-		lines = append(lines, strings.TrimSuffix(health.Format("  ", []health.Warning{w}), "\n"))
+		prefix := health.Printable(fmt.Sprintf("%s (%s): ", w.Title(), cmp.Or(w.Host, "cluster")))
+		lines = append(lines, strings.TrimSuffix(health.Format(prefix, []health.Warning{w}), "\n"))
 	}
 	add("")
 	for _, code := range slices.Sorted(maps.Keys(r.Omitted)) {
