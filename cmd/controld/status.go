@@ -133,6 +133,9 @@ func printStatus(out io.Writer, st peer.Status) error {
 		}
 	}
 	printSecurityStatus(out, st.Security)
+	for _, o := range st.Operations {
+		fmt.Fprintf(out, "operation: %s\n", o)
+	}
 	printRestores(out, st)
 	printAdvice(out, "note: ", warnings, health.TimeNoSource)
 	printAdvice(out, "note: ", warnings, health.ReaddressPlanned)

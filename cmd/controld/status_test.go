@@ -8,6 +8,7 @@ import (
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/operation"
 )
 
 // During disaster recovery a peer may wait with an empty store. It must not advise creating a new recovery key, because
@@ -60,6 +61,19 @@ func TestStatus_NotesEvenNumberOfVoters(t *testing.T) {
 			t.Errorf("%d voters: got %s, %v; want the note %t", voters, &out, err, want)
 		}
 		st.Peers = append(st.Peers, peer.PeerStatus{Voter: true})
+	}
+}
+
+func TestStatus_ListsOperations(t *testing.T) {
+	var out strings.Builder
+	err := printStatus(&out, peer.Status{Operations: []peer.Operation{
+		{Kind: operation.Upgrade, State: operation.Stopped, Progress: "1 of 3 steps are done", Cancel: "controld upgrade cancel"},
+		{Kind: operation.CARotation, State: operation.Waiting, Progress: "node d remains"},
+	}})
+	const want = "operation: upgrade (stopped): 1 of 3 steps are done; to cancel it, run `controld upgrade cancel`\n" +
+		"operation: ca-rotation (waiting): node d remains; it cannot be cancelled\n"
+	if err != nil || !strings.Contains(out.String(), want) {
+		t.Errorf("got %s, %v; want the lines\n%s", &out, err, want)
 	}
 }
 
