@@ -8,18 +8,16 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tripod-cluster/tripod/controlplane/internal/artifacts"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
-	"github.com/tripod-cluster/tripod/controlplane/internal/snapshots"
 	"github.com/tripod-cluster/tripod/controlplane/upgrade"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/supply"
 )
 
 func TestAdminSocket_Returns503UntilPeerCatchesUp(t *testing.T) {
-	behind := &readiness.StoreSync{ReadIndex: func(context.Context) error { return errors.New("no leader") }}
-	p := &Peer{storeSync: behind, snapshots: &snapshots.Manager{Config: snapshots.Config{Sync: behind}}, artifacts: &artifacts.Server{Supply: &supply.Replicator{}}}
-	admin := hostapi.NewMux(hostapi.AdminSocket, p.routes(), behind.Guard)
+	p := assembledPeer(t)
+	p.local.Sync.ReadIndex = func(context.Context) error { return errors.New("no leader") }
+	admin := hostapi.NewMux(hostapi.AdminSocket, p.features.Routes(), p.local.Sync.Guard)
 	for _, route := range []string{
 		"POST /v1/snapshots", "POST /v1/peers/remove", "GET /v1/upgrade", "POST /v1/upgrade", "POST /v1/upgrade/cancel",
 		"GET " + supply.Path + "status", "POST " + supply.Path + "remove", "POST /v1/certificates/retire",
@@ -57,8 +55,8 @@ func TestStoreSync_QuorumLostAfterCatchingUp(t *testing.T) {
 
 // test/compat proves that the table has every released route, and this test that the socket serves the table.
 func TestAdminSocket_ServesEveryRowOfTheTable(t *testing.T) {
-	p := &Peer{artifacts: &artifacts.Server{Supply: &supply.Replicator{}}}
-	admin := hostapi.NewMux(hostapi.AdminSocket, p.routes())
+	p := assembledPeer(t)
+	admin := hostapi.NewMux(hostapi.AdminSocket, p.features.Routes())
 	for _, row := range hostapi.Table(hostapi.AdminSocket) {
 		if _, got := admin.Handler(httptest.NewRequest(row.Method, row.Path, nil)); got != row.Pattern() {
 			t.Errorf("got the handler of %q, want one for %s", got, row.Pattern())

@@ -34,3 +34,9 @@ func refuseClone(ctx context.Context, cfg peer.Config, id peer.Identity, log *sl
 	}
 	return nil
 }
+
+// answersAt reports whether a server with this peer's Raft ID listens at an address.
+func (p *Peer) answersAt(ctx context.Context, address string) bool {
+	_, client, err := p.hostCerts().PeerTLS()
+	return err == nil && hostidentity.OriginalAnswers(ctx, peer.Identity{ID: p.local.Identity.ID, Address: address}, p.local.Config.PeerPort, client)
+}

@@ -3,7 +3,7 @@
 // runs the scheduler, the controllers and the virtual IP.
 //
 // Peer only connects the components, which are in the packages under internal.
-// createComponents shows what each one depends on, and Run starts them.
+// createFeatures shows what each one depends on, and Run starts them.
 //
 // Start order: certificates, raft (raftfsm), etcd API, admin socket, then
 // systemd is told READY, then the Kubernetes API as soon as the store answers.

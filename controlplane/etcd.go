@@ -26,17 +26,17 @@ var errMemberAddUnsupported = status.Error(codes.Unimplemented, "etcdserver: pee
 // serveEtcd serves the etcd API over gRPC and HTTP. The TCP port requires client certificates. The Unix socket, which
 // is for this process, does not.
 func (p *Peer) serveEtcd(socket string, metrics prometheus.Gatherer, startComponent func(string, func(context.Context) error)) (stop func(), err error) {
-	cluster := members.New(p.node, p.store, members.Options{Rules: raftfsm.Rules{Strict: true}, AddRefused: errMemberAddUnsupported})
+	cluster := members.New(p.local.Raft, p.local.Store, members.Options{Rules: raftfsm.Rules{Strict: true}, AddRefused: errMemberAddUnsupported})
 	srv := etcdapi.New(etcdapi.Config{
 		SnapshotOrigin: p.snapshots.Origin,
-		Store:          p.store, Proposer: p.guard.EtcdProposer(p.writes), Leaser: p.guard.EtcdLeaser(p.node),
-		Cluster: cluster, Members: cluster, Logger: p.log, QuotaBytes: p.space.Quota, Metrics: metrics,
+		Store:          p.local.Store, Proposer: p.guard.EtcdProposer(p.local.Records.Proposer), Leaser: p.guard.EtcdLeaser(p.local.Raft),
+		Cluster: cluster, Members: cluster, Logger: p.local.Log, QuotaBytes: p.space.Quota, Metrics: metrics,
 		// The operator's client certificate on each peer authenticates as the etcd user root.
 		ClientCertAuth: true,
 	})
 	var port net.Listener
-	if !p.cfg.EtcdDisabled() {
-		port, err = net.Listen("tcp", hostport.Join(p.cfg.EtcdAddress(), p.cfg.EtcdPort))
+	if !p.local.Config.EtcdDisabled() {
+		port, err = net.Listen("tcp", hostport.Join(p.local.Config.EtcdAddress(), p.local.Config.EtcdPort))
 		if err != nil {
 			return nil, fmt.Errorf("open the etcd port: %w (another etcd on this host? set etcdPort or etcdListenAddress in %s)", err, peer.DefaultConfigPath)
 		}
@@ -52,9 +52,9 @@ func (p *Peer) serveEtcd(socket string, metrics prometheus.Gatherer, startCompon
 		return nil, fmt.Errorf("restrict the etcd socket: %w", err)
 	}
 	conf := &tls.Config{MinVersion: tls.VersionTLS12, GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		c, _, err := certs.MutualTLS(p.pkiDir().EtcdServer(), p.pkiDir().EtcdCACert()) // reloaded for each connection, to pick up renewals
+		c, _, err := certs.MutualTLS(p.local.PKI.EtcdServer(), p.local.PKI.EtcdCACert()) // reloaded for each connection, to pick up renewals
 		if err == nil {
-			p.security.Active().RestrictTLS(c)
+			p.local.Security().RestrictTLS(c)
 		}
 		return c, err
 	}}

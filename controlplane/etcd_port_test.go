@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -18,8 +19,8 @@ func TestServeEtcd_DisabledPortIsNotOpened(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer occupied.Close()
-	p := &Peer{cfg: peer.Default(), log: slog.New(slog.DiscardHandler), store: store.New(store.Options{})}
-	p.cfg.EtcdListenAddress, p.cfg.EtcdPort = "none", occupied.Addr().(*net.TCPAddr).Port
+	p := &Peer{local: &feature.Peer{Config: peer.Default(), Log: slog.New(slog.DiscardHandler), Store: store.New(store.Options{})}}
+	p.local.Config.EtcdListenAddress, p.local.Config.EtcdPort = "none", occupied.Addr().(*net.TCPAddr).Port
 	var started []string
 	stop, err := p.serveEtcd(filepath.Join(t.TempDir(), "etcd.sock"), nil, func(name string, _ func(context.Context) error) { started = append(started, name) })
 	if err != nil {

@@ -9,14 +9,15 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/store"
 )
 
 // The socket gives full access to the store without authentication, so its mode must be set before it is served.
 func TestServeEtcd_SocketIsOnlyForItsOwner(t *testing.T) {
-	p := &Peer{cfg: peer.Default(), log: slog.New(slog.DiscardHandler), store: store.New(store.Options{})}
-	p.cfg.ListenAddress, p.cfg.EtcdPort = "127.0.0.1", 0
+	p := &Peer{local: &feature.Peer{Config: peer.Default(), Log: slog.New(slog.DiscardHandler), Store: store.New(store.Options{})}}
+	p.local.Config.ListenAddress, p.local.Config.EtcdPort = "127.0.0.1", 0
 	socket := filepath.Join(t.TempDir(), "etcd.sock")
 	var serving sync.WaitGroup
 	var mode fs.FileMode

@@ -18,72 +18,58 @@ import (
 
 	"github.com/tripod-cluster/tripod/controllers"
 	"github.com/tripod-cluster/tripod/controlplane/internal/apivip"
-	"github.com/tripod-cluster/tripod/controlplane/internal/apps"
-	"github.com/tripod-cluster/tripod/controlplane/internal/artifacts"
-	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/problems"
-	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/timeline"
-	"github.com/tripod-cluster/tripod/controlplane/internal/fencing"
+	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/status"
+	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/timeline/sources"
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/controlplane/internal/heartbeats"
+	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/controlplane/internal/leader"
 	"github.com/tripod-cluster/tripod/controlplane/internal/localapi"
 	"github.com/tripod-cluster/tripod/controlplane/internal/membership"
-	"github.com/tripod-cluster/tripod/controlplane/internal/networks"
 	"github.com/tripod-cluster/tripod/controlplane/internal/noproxy"
-	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
-	"github.com/tripod-cluster/tripod/controlplane/internal/power/poweroff"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readdress"
-	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/certs"
+	"github.com/tripod-cluster/tripod/controlplane/internal/security/encryption"
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/hardening"
 	"github.com/tripod-cluster/tripod/controlplane/internal/snapshots"
 	"github.com/tripod-cluster/tripod/controlplane/internal/storespace"
 	"github.com/tripod-cluster/tripod/controlplane/internal/systemd"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
-	"github.com/tripod-cluster/tripod/internal/records"
-	"github.com/tripod-cluster/tripod/internal/whatif"
+	"github.com/tripod-cluster/tripod/internal/security"
+	"github.com/tripod-cluster/tripod/internal/security/podsecurity"
+	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/scheduling/profile"
-	"github.com/tripod-cluster/tripod/store"
 )
 
 // Peer is one running controld. It connects, starts and stops the components, each of which guards its own state. The
 // fields do not change once the components are running.
 type Peer struct {
-	cfg     peer.Config
-	id      peer.Identity
-	log     *slog.Logger
-	version string
+	local    *feature.Peer
+	features feature.List
 
-	node      *raftfsm.Node
-	writes    store.Proposer // node, under the quota
-	store     *store.Store
-	storeSync *readiness.StoreSync
-	space     storespace.Manager
-	guard     storespace.Guard
-	addresses *readdress.State
-
-	readiness  *readiness.Tracker
+	// The components that the store, the servers and Run use directly.
+	addresses  *readdress.State
+	space      storespace.Manager
+	guard      storespace.Guard
 	api        *localapi.Handle
 	vip        apivip.Address
-	snapshots  *snapshots.Manager
-	apps       *apps.Manager
-	artifacts  *artifacts.Server
-	certs      *certs.Manager
-	dualStack  *networks.Manager
 	security   *hardening.Manager
-	whatif     *whatif.Service
-	membership *membership.Manager
-	leader     *leader.Runner
-	problems   *problems.Reporter
-	health     health.Tracker
+	certs      *certs.Manager
+	encryption *encryption.Manager
+	tokens     *membership.TokenIssuer
+	snapshots  *snapshots.Manager
 	heartbeats *heartbeats.Recorder
-	fencing    *fencing.Manager
-	timeline   *timeline.Recorder
-	apiLatency prometheus.Histogram
-	poweroff   *poweroff.Manager
-	operations *operations.Registry
+	timeline   sources.Timeline
+	leader     *leader.Runner
+	status     *status.Collector
+}
+
+// Status is the cluster as this peer sees it. What cannot be had within a few
+// seconds is left out, with the reason.
+func (p *Peer) Status(ctx context.Context) peer.Status {
+	return p.status.Status(ctx)
 }
 
 // Options are what Run needs beside the configuration.
@@ -138,6 +124,52 @@ func (o Options) nextStart() error {
 	return err
 }
 
+// nextStartWith returns the configuration error that would keep this peer from starting with the given settings.
+func (o Options) nextStartWith(p *feature.Peer, s security.Settings) (err error) {
+	cfg := p.Config
+	if o.Load != nil {
+		if cfg, err = o.Load(); err != nil {
+			return err
+		}
+	}
+	if _, err := checked(cfg); err != nil {
+		return err
+	}
+	if s.Profile == security.CIS {
+		if _, err := podsecurity.Merge(cfg.AdmissionConfig); err != nil {
+			return err
+		}
+	}
+	return cfg.CheckPeerAddress(p.Identity.Address)
+}
+
+// startup holds what Run has prepared for the features.
+type startup struct {
+	Options
+	configured    peer.Config // before readdress.FallbackListeners
+	usingFallback bool
+	profiles      *profile.Config
+	metrics       prometheus.Registerer
+	termMetrics   *leader.Metrics
+}
+
+// newPeer prepares the security settings, the certificates and the virtual IP.
+func newPeer(cfg peer.Config, id peer.Identity, o Options) (p *Peer, err error) {
+	log, dir := o.Log.With("peer", id.Name), pki.Dir(filepath.Join(cfg.StateDir, "pki"))
+	p = &Peer{vip: apivip.Address{IP: id.Cluster.VIP, APIPort: cfg.APIPort, Log: log}}
+	if p.security, err = hardening.Open(cfg.StateDir, id, log); err != nil {
+		return nil, err
+	}
+	p.local = &feature.Peer{Config: cfg, Identity: id, Version: o.Version, PKI: dir, Log: log, Security: p.security.Active, Hosts: hostclient.New(dir)}
+	if err := p.hostCerts().Ensure(); err != nil {
+		return nil, err
+	}
+	if err := p.vip.Release(); err != nil {
+		log.Warn("cannot release the virtual IP of an earlier run", "error", err)
+	}
+	return p, nil
+}
+
 // Run runs the peer that this host is, until ctx ends. It returns
 // peer.NoIdentity where the host is none.
 func Run(ctx context.Context, cfg peer.Config, o Options) error {
@@ -163,16 +195,9 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	p := &Peer{cfg: cfg, id: id, log: o.Log.With("peer", id.Name), version: o.Version}
-	p.vip = apivip.Address{IP: id.Cluster.VIP, APIPort: cfg.APIPort, Log: p.log}
-	if p.security, err = hardening.Open(cfg.StateDir, id, p.log); err != nil {
+	p, err := newPeer(cfg, id, o)
+	if err != nil {
 		return err
-	}
-	if err := p.hostCerts().Ensure(); err != nil {
-		return err
-	}
-	if err := p.vip.Release(); err != nil {
-		p.log.Warn("cannot release the virtual IP of an earlier run", "error", err)
 	}
 	starting, started := context.WithCancel(ctx)
 	defer started()
@@ -183,16 +208,17 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	if err := p.openStore(metrics, o.Log); err != nil {
 		return err
 	}
-	defer p.node.Close()
-	p.openTimeline()
-	defer p.timeline.Close()
-	p.operations = &operations.Registry{Self: id.Name, Records: records.Store{Local: p.store, Proposer: p.writes}, Raft: p.node}
-	p.poweroff = p.newPoweroffManager(o.RuntimeDir)
-	if err := p.createComponents(profiles, metrics, termMetrics); err != nil {
+	defer p.local.Raft.Close()
+	p.timeline = sources.Open(p.local)
+	defer p.timeline.Recorder.Close()
+	p.features, err = p.createFeatures(startup{Options: o, configured: configured, usingFallback: usingFallback, profiles: profiles, metrics: metrics, termMetrics: termMetrics})
+	if err != nil {
 		return err
 	}
-	p.connectSecurity(o)
-	p.operations.Sources = p.operationSources()
+	for _, f := range p.features {
+		metrics.MustRegister(f.Metrics...)
+		maps.Copy(p.local.Operations.Sources, f.Operations)
+	}
 
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -215,32 +241,8 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 	if err != nil {
 		return err
 	}
-	part("certificates", p.certs.Renew)
-	part("CA rotation", p.certs.Rotator.Run)
-	part("networks", func(ctx context.Context) error { return p.dualStack.Run(ctx, o.nextStart) })
-	part("security settings", p.security.Run)
-	part("operation locks", p.operations.Run)
-	part("watchdog", func(ctx context.Context) error {
-		return systemd.Watchdog(ctx, func() { p.node.Members(); p.store.Revision() })
-	})
-	part("memory monitor", p.guard.Memory.Run)
-	part("store quota", p.space.Run)
-	part("snapshots", p.snapshots.Run)
-	part("site power-off", p.poweroff.Run)
-	part("cluster check", p.stopOnSplitBrain)
-	part("timeline", p.runTimeline)
-	part("health checks", p.runHealthChecks)
-	if !id.Alone {
-		part("supply", p.artifacts.Supply.Run)
-		part("desired state", p.artifacts.SyncDesiredStates)
-		part("applications", p.apps.PublishManifests)
-		part("fencing", p.fencing.Run)
-		part("node reachability", p.problems.Nodes.Run)
-		p.startReaddress(part, o, configured, usingFallback)
-	}
-	if !id.Alone && o.RuntimeDir == filepath.Dir(peer.AdminSocket) { // another peer than the host's own has no say in its packages
-		part("upkeep", p.artifacts.RelayToLocalAgent)
-		part("time synchronization", p.runTimeSync)
+	for _, task := range p.features.Tasks(taskScope(id, o.RuntimeDir)) {
+		part(task.Name, task.Run)
 	}
 	started()
 	systemd.Notify(daemon.SdNotifyReady)
@@ -258,16 +260,31 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 
 	<-ctx.Done()
 	systemd.Notify(daemon.SdNotifyStopping)
-	p.log.Info("stopping")
+	p.local.Log.Info("stopping")
 	<-leadDone // the virtual address and the tasks of the leader are let go first
 	p.handOver()
 	<-apiDone // its last words are writes: the store is there until then
-	p.node.Close()
+	p.local.Raft.Close()
 	stopEtcd()
-	if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) && !errors.Is(cause, networks.ErrRestart) && !errors.Is(cause, hardening.ErrRestart) {
+	if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) && !errors.Is(cause, feature.ErrRestart) {
 		return cause
 	}
 	return nil
+}
+
+// taskScope returns the narrowest scope that includes this peer.
+func taskScope(id peer.Identity, runtimeDir string) feature.Scope {
+	switch {
+	case id.Alone:
+		return feature.EveryPeer
+	case runtimeDir != filepath.Dir(peer.AdminSocket):
+		return feature.NotInDrill
+	}
+	return feature.HostService
+}
+
+func (p *Peer) runWatchdog(ctx context.Context) error {
+	return systemd.Watchdog(ctx, func() { p.local.Raft.Members(); p.local.Store.Revision() })
 }
 
 // handOver gives the leadership to another peer, so that the writes of the others,
@@ -275,8 +292,8 @@ func Run(ctx context.Context, cfg peer.Config, o Options) error {
 func (p *Peer) handOver() {
 	ctx, cancel := context.WithTimeout(context.Background(), handOverFor)
 	defer cancel()
-	if err := p.node.HandOver(ctx); err != nil {
-		p.log.Warn("stopping without transferring the leadership", "error", err)
+	if err := p.local.Raft.HandOver(ctx); err != nil {
+		p.local.Log.Warn("stopping without transferring the leadership", "error", err)
 	}
 }
 
@@ -286,9 +303,9 @@ const handOverFor = 2 * time.Second
 // fatal exits at once, because a stuck component may prevent a clean shutdown. systemd restarts the process.
 func (p *Peer) fatal(err error) {
 	if errors.Is(err, raftfsm.ErrReplaced) {
-		p.log.Warn("restarting to join the restored cluster", "error", err)
+		p.local.Log.Warn("restarting to join the restored cluster", "error", err)
 	} else {
-		p.log.Error("exiting after a fatal error; systemd will restart this peer", "error", err)
+		p.local.Log.Error("exiting after a fatal error; systemd will restart this peer", "error", err)
 	}
 	os.Exit(1)
 }

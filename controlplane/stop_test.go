@@ -28,37 +28,8 @@ func revision(r *clientv3.GetResponse) int64 {
 // On shutdown the API server removes its peer from the `kubernetes` Service. The store must still accept that write, or
 // clients are sent to the stopped peer until its lease expires.
 func TestShutdown_LeavesKubernetesService(t *testing.T) {
-	dir, err := os.MkdirTemp("", "peer") // t.TempDir is too long for socket paths
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(dir) })
-	cfg := peer.Default()
-	cfg.ListenAddress, cfg.StateDir, cfg.SnapshotDirectory, cfg.AuditLog = "127.0.0.1", dir, filepath.Join(dir, "snapshots"), "none"
-	for _, port := range []*int{&cfg.APIPort, &cfg.EtcdPort, &cfg.PeerPort} {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer l.Close()
-		*port = l.Addr().(*net.TCPAddr).Port
-		l.Close()
-	}
-	bundle, err := pki.NewBundle(time.Now())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := bundle.Write(pki.Dir(filepath.Join(dir, "pki"))); err != nil {
-		t.Fatal(err)
-	}
-	id, err := peer.NewID()
-	if err != nil {
-		t.Fatal(err)
-	}
-	// The API server requires a non-loopback address. Nothing dials it, because there is no other peer.
-	if err := peer.WriteIdentity(dir, peer.Identity{ID: id, Name: "a", Address: "192.0.2.1", First: true, Phase: peer.PhaseInit, Cluster: peer.DefaultCluster()}); err != nil {
-		t.Fatal(err)
-	}
+	cfg := newPeerState(t)
+	dir := cfg.StateDir
 
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -115,4 +86,41 @@ func TestShutdown_LeavesKubernetesService(t *testing.T) {
 	if !left {
 		t.Error("the peer has exited but is still registered")
 	}
+}
+
+// newPeerState writes the identity and the CAs of a new cluster's first peer, which listens on loopback.
+func newPeerState(t *testing.T) peer.Config {
+	t.Helper()
+	dir, err := os.MkdirTemp("", "peer") // t.TempDir is too long for socket paths
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	cfg := peer.Default()
+	cfg.ListenAddress, cfg.StateDir, cfg.SnapshotDirectory, cfg.AuditLog = "127.0.0.1", dir, filepath.Join(dir, "snapshots"), "none"
+	for _, port := range []*int{&cfg.APIPort, &cfg.EtcdPort, &cfg.PeerPort} {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer l.Close()
+		*port = l.Addr().(*net.TCPAddr).Port
+		l.Close()
+	}
+	bundle, err := pki.NewBundle(time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := bundle.Write(pki.Dir(filepath.Join(dir, "pki"))); err != nil {
+		t.Fatal(err)
+	}
+	id, err := peer.NewID()
+	if err != nil {
+		t.Fatal(err)
+	}
+	// The API server requires a non-loopback address. Nothing dials it, because there is no other peer.
+	if err := peer.WriteIdentity(dir, peer.Identity{ID: id, Name: "a", Address: "192.0.2.1", First: true, Phase: peer.PhaseInit, Cluster: peer.DefaultCluster()}); err != nil {
+		t.Fatal(err)
+	}
+	return cfg
 }

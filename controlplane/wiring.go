@@ -2,145 +2,162 @@ package controlplane
 
 import (
 	"context"
-	"net/http"
-	"path/filepath"
+	"errors"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	corev1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/backup"
+	"github.com/tripod-cluster/tripod/controllers"
 	"github.com/tripod-cluster/tripod/controlplane/internal/apps"
 	"github.com/tripod-cluster/tripod/controlplane/internal/artifacts"
-	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/problems"
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/reachability"
+	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/timeline"
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
+	"github.com/tripod-cluster/tripod/controlplane/internal/fencing"
+	"github.com/tripod-cluster/tripod/controlplane/internal/heartbeats"
 	"github.com/tripod-cluster/tripod/controlplane/internal/leader"
 	"github.com/tripod-cluster/tripod/controlplane/internal/localapi"
 	"github.com/tripod-cluster/tripod/controlplane/internal/membership"
 	"github.com/tripod-cluster/tripod/controlplane/internal/networks"
-	"github.com/tripod-cluster/tripod/controlplane/internal/noderole"
+	"github.com/tripod-cluster/tripod/controlplane/internal/power/autoscaler"
+	"github.com/tripod-cluster/tripod/controlplane/internal/power/nodepower"
+	"github.com/tripod-cluster/tripod/controlplane/internal/power/poweroff"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/certs"
+	"github.com/tripod-cluster/tripod/controlplane/internal/security/encryption"
+	"github.com/tripod-cluster/tripod/controlplane/internal/security/hardening"
+	"github.com/tripod-cluster/tripod/controlplane/internal/security/secretstore"
 	"github.com/tripod-cluster/tripod/controlplane/internal/snapshots"
+	"github.com/tripod-cluster/tripod/controlplane/internal/whatif"
 	"github.com/tripod-cluster/tripod/internal/operation"
+	"github.com/tripod-cluster/tripod/internal/power"
+	"github.com/tripod-cluster/tripod/internal/power/sitepower"
 	"github.com/tripod-cluster/tripod/internal/records"
-	"github.com/tripod-cluster/tripod/internal/whatif"
-	"github.com/tripod-cluster/tripod/pki"
+	"github.com/tripod-cluster/tripod/internal/security"
+	"github.com/tripod-cluster/tripod/internal/security/podsecurity"
 	"github.com/tripod-cluster/tripod/raftfsm"
-	"github.com/tripod-cluster/tripod/scheduling/profile"
 )
 
-// createComponents creates the peer's components in dependency order. The store must be open. It starts nothing.
-func (p *Peer) createComponents(profiles *profile.Config, reg prometheus.Registerer, termMetrics *leader.Metrics) (err error) {
-	kv := records.Store{Local: p.store, Proposer: p.writes}
-	keyring := p.newKeyring()
-	secrets := p.newSecretStore(keyring)
-	peerClient := p.hostClient().Peers
+// outdatedHostsFunc returns the hosts whose release does not support a kind of operation.
+type outdatedHostsFunc = func(context.Context, operation.Kind) ([]string, records.Version, error)
 
-	p.readiness = readiness.NewTracker(p.node, p.storeSync, p.cfg.PeerPort, p.log)
-	p.api = &localapi.Handle{Waiting: p.readiness.Waiting}
-	p.snapshots, err = snapshots.New(snapshots.Config{Raft: p.node, Sync: p.storeSync, Version: p.version}, backup.Config{
-		Dir: p.cfg.SnapshotDirectory, Interval: time.Duration(p.cfg.SnapshotInterval), Keep: p.cfg.SnapshotKeep,
-		Store: p.store, Peer: p.id.ID, Destinations: p.cfg.SnapshotDestinations(), Log: p.log, Registerer: reg,
+func newSnapshots(p *feature.Peer, reg prometheus.Registerer) (*snapshots.Manager, error) {
+	return snapshots.New(snapshots.Config{Raft: p.Raft, Sync: p.Sync, Version: p.Version}, backup.Config{
+		Dir: p.Config.SnapshotDirectory, Interval: time.Duration(p.Config.SnapshotInterval), Keep: p.Config.SnapshotKeep,
+		Store: p.Store, Peer: p.Identity.ID, Destinations: p.Config.SnapshotDestinations(), Log: p.Log, Registerer: reg,
 		Verify: func(ctx context.Context, path string) (backup.Report, error) {
-			return VerifySnapshot(ctx, p.cfg, path, false, nil)
+			return VerifySnapshot(ctx, p.Config, path, false, nil)
 		},
 	})
-	if err != nil {
-		return err
-	}
-	p.apps = &apps.Manager{Dir: p.cfg.ApplicationsDir(), PeerID: p.id.ID, MemberNames: p.memberNames, Records: kv, Secrets: secrets, API: p.api, Log: p.log}
-	p.artifacts = artifacts.Open(artifacts.Config{
-		Security: p.security.Active,
-		Dir:      filepath.Join(p.cfg.StateDir, "supply"), Limit: p.cfg.SupplyLimit.Bytes(), Keep: time.Duration(p.cfg.SupplyKeep),
-		Identity: p.id, APIPort: p.cfg.APIPort, PKI: p.pkiDir(), Raft: p.node, Records: kv, API: p.api, Readiness: p.readiness,
-		PeerClient: peerClient, Snapshot: p.snapshotForUpgrade, Applications: p.apps.Status, ApplicationRecords: p.apps.List, Log: p.log,
+}
+
+func (p *Peer) hostCerts() certs.Host {
+	return certs.Host{PKI: p.local.PKI, Identity: p.local.Identity, Log: p.local.Log}
+}
+
+func (p *Peer) newCerts() *certs.Manager {
+	return certs.NewManager(certs.Config{
+		Host: p.hostCerts(), Raft: p.local.Raft, Store: p.local.Store, Proposer: p.local.Records.Proposer, Sync: p.local.Sync, API: p.api,
+		Ready: p.local.Readiness.Ready, MemberNames: p.local.MemberNames, EncryptionConfig: p.local.Config.EncryptionConfig, Operations: p.local.Operations,
 	})
-	reg.MustRegister(p.artifacts.Metrics()...)
-	p.whatif = whatif.NewService(p.loadWhatifCluster)
-	p.artifacts.Upgrades.Drains = p.whatif
-	p.fencing = p.newFencingManager(kv)
-	p.artifacts.Upgrades.Fencing = p.fencing
-	p.artifacts.Upgrades.Operations = p.operations
-	reg.MustRegister(p.fencing.Metrics(), p.powerMetrics(), p.space.Metrics())
-	p.certs = certs.NewManager(certs.Config{
-		Host: p.hostCerts(), Raft: p.node, Store: p.store, Proposer: p.writes, Sync: p.storeSync, API: p.api,
-		Ready: p.readiness.Ready, MemberNames: p.memberNames, EncryptionConfig: p.cfg.EncryptionConfig, Operations: p.operations,
-	})
-	p.api.SecretEncryption = p.newEncryptionManager(keyring)
-	p.dualStack = &networks.Manager{
-		Identity: p.id, StateDir: p.cfg.StateDir, Raft: p.node, ReadIndex: p.writes.ReadIndex, Rotator: p.certs.Rotator,
-		Client: p.api.Client, NodeCertificates: p.certs.NodeCertificates, Operations: p.operations, Log: p.log,
+}
+
+func newEncryption(p *feature.Peer, cas *certs.Manager, quota int64) *encryption.Manager {
+	keyring := &encryption.Keyring{Store: p.Store, Proposer: p.Records.Proposer, PKI: p.PKI, Required: func() bool { return p.Security().Hardened() }}
+	return &encryption.Manager{Keyring: keyring, ChangeDocument: cas.Rotator.Change, Leading: p.Raft.IsLeader, Operations: p.Operations, OperatorConfig: p.Config.EncryptionConfig, Quota: quota, Log: p.Log}
+}
+
+func hardeningDependencies(p *feature.Peer, o Options, cas *certs.Manager, outdatedHosts outdatedHostsFunc) hardening.Dependencies {
+	return hardening.Dependencies{
+		Version: p.Version, Records: p.Records, Raft: p.Raft,
+		Ready: p.Readiness.Ready, Kube: p.API.CachedNodesAndPods, Operations: p.Operations, OutdatedHosts: outdatedHosts,
+		AdmissionConfig: p.Config.AdmissionConfig, PodSecurityDisabled: slices.Contains(p.Config.DisableAdmissionPlugins, podsecurity.Plugin),
+		CheckNextStart: func(s security.Settings) error { return o.nextStartWith(p, s) },
+		PrepareAPI:     p.API.PrepareHardening, HasRecoveryKey: cas.HasRecoveryKey,
 	}
-	p.membership = &membership.Manager{
-		Identity: p.id, PKI: p.pkiDir(), Raft: p.node, Sync: p.storeSync, Secrets: secrets,
-		Document: p.certs.Rotator.Document, CheckRemoval: p.artifacts.Supply.CheckPeerRemoval, Log: p.log,
+}
+
+func newApplications(p *feature.Peer, api *localapi.Handle, secrets *secretstore.Store) *apps.Manager {
+	return &apps.Manager{Dir: p.Config.ApplicationsDir(), PeerID: p.Identity.ID, MemberNames: p.MemberNames, Records: p.Records, Secrets: secrets, API: api, Log: p.Log}
+}
+
+func newNetworks(p *feature.Peer, cas *certs.Manager) *networks.Manager {
+	return &networks.Manager{
+		Identity: p.Identity, StateDir: p.Config.StateDir, Raft: p.Raft, ReadIndex: p.Records.Proposer.ReadIndex, Rotator: cas.Rotator,
+		Client: p.API.Client, NodeCertificates: cas.NodeCertificates, Operations: p.Operations, Log: p.Log,
+	}
+}
+
+func newMembership(p *feature.Peer, cas *certs.Manager, secrets *secretstore.Store, server *artifacts.Server) *membership.Manager {
+	return &membership.Manager{
+		Identity: p.Identity, PKI: p.PKI, Raft: p.Raft, Sync: p.Sync, Secrets: secrets,
+		Document: cas.Rotator.Document, CheckRemoval: server.Supply.CheckPeerRemoval, Log: p.Log,
 		StepDownTarget: func(ctx context.Context) (raftfsm.PeerID, error) {
-			return readiness.StepDownTarget(ctx, peerClient, p.node.Status(ctx))
-		},
-	}
-	p.leader = &leader.Runner{
-		Config: p.cfg, Identity: p.id, Profiles: profiles, PKI: p.pkiDir(), Raft: p.node, API: p.api, Metrics: termMetrics,
-		CAChanged: p.certs.CAChanged, CheckLeader: p.readiness.CheckLeader, Power: p.powerConfig, Autoscaler: p.autoscalerConfig, Paused: p.poweroff.Paused, Fatal: p.fatal, Log: p.log,
-		MayChangeDefaultPool: p.majorityAcceptsPool,
-		NewTasks:             func() []*leader.Task { return p.leaderTasks(peerClient) },
-	}
-	p.problems = &problems.Reporter{Identity: p.id, Raft: p.node, PeerClient: peerClient, LeaderTasks: p.leader.Status, Nodes: reachability.NewMonitor(p.api.CachedNodes)}
-	p.connectHeartbeats(peerClient)
-	p.connectHealth(reg)
-	return nil
-}
-
-// leaderTasks creates the tasks that the leader runs beside the controllers and the scheduler. Their names appear in
-// `controld status`.
-func (p *Peer) leaderTasks(peerClient *http.Client) []*leader.Task {
-	return append([]*leader.Task{
-		leader.NewTask("fencing", p.fencing.Lead),
-		leader.NewTask("store-space", leader.ReadyAtOnce(p.space.Lead)),
-		leader.NewTask("retired-authorities", p.certs.PruneRetiredCAs),
-		leader.NewTask("node-roles", leader.ReadyAtOnce(noderole.Labeler{Members: p.node.Members, API: p.api, PKI: p.pkiDir(), Log: p.log}.Run)),
-		leader.NewTask("applications", p.apps.Apply),
-		leader.NewTask("supply", leader.ReadyAtOnce(p.artifacts.Supply.Collect)),
-		leader.NewTask("upgrade", leader.ReadyAtOnce(p.operations.UnlessSuspended(operation.Upgrade, p.artifacts.Upgrades.Lead))),
-		p.readdressTask(),
-		leader.NewTask("power-on", leader.ReadyAtOnce(p.poweroff.Lead)),
-		leader.NewTask("startup-handover", leader.ReadyAtOnce(p.startupHandover(peerClient).Run)),
-	}, p.vip.LeaderTasks(p.node, p.api, peerClient)...)
-}
-
-func (p *Peer) startupHandover(peerClient *http.Client) readiness.Handover {
-	return readiness.Handover{
-		HasBeenReady: p.api.HasBeenReady, Transfer: p.node.TransferLeadership, Log: p.log,
-		Successors: func(ctx context.Context) []raftfsm.Member {
-			return readiness.Successors(ctx, peerClient, p.node.ID(), p.node.Status(ctx).Peers)
+			return readiness.StepDownTarget(ctx, p.Hosts.Peers, p.Raft.Status(ctx))
 		},
 	}
 }
 
-func (p *Peer) pkiDir() pki.Dir { return pki.Dir(filepath.Join(p.cfg.StateDir, "pki")) }
-
-func (p *Peer) hostCerts() certs.Host { return certs.Host{PKI: p.pkiDir(), Identity: p.id, Log: p.log} }
-
-func (p *Peer) tokenIssuer() *membership.TokenIssuer {
+func newTokenIssuer(p *feature.Peer, api *localapi.Handle, secrets *secretstore.Store, server *artifacts.Server) *membership.TokenIssuer {
 	return &membership.TokenIssuer{
-		Identity: p.id, APIPort: p.cfg.APIPort, PKI: p.pkiDir(), API: p.api, Secrets: p.membership.Secrets,
-		Records: records.Store{Local: p.store, Proposer: p.writes}, Catalog: p.artifacts.Supply.Catalog,
+		Identity: p.Identity, APIPort: p.Config.APIPort, PKI: p.PKI, API: api, Secrets: secrets,
+		Records: p.Records, Catalog: server.Supply.Catalog,
 	}
 }
 
-// memberNames returns the names of the cluster's peers by ID.
-func (p *Peer) memberNames() map[string]string {
-	names := map[string]string{}
-	for _, m := range p.node.Members() {
-		names[m.ID.String()] = m.Name
-	}
-	return names
+func (p *Peer) newPoweroff(hostPower *nodepower.Manager, runtimeDir string) *poweroff.Manager {
+	return poweroff.New(poweroff.Config{
+		StateDir: p.local.Config.StateDir, RuntimeDir: runtimeDir, PKI: p.local.PKI, Boot: sitepower.CurrentBoot(), Drill: p.local.Identity.Alone,
+		Records: p.local.Records, ClusterID: p.local.Raft.ClusterID, Voters: nodepower.Membership{Raft: p.local.Raft}.Voters,
+		ListHosts: p.local.ListHosts, Target: p.local.Hosts.Target, Power: hostPower.Hosts,
+		NodeGracePeriod: time.Duration(p.local.Config.NodeMonitorGracePeriod), Log: p.local.Log,
+		Pods: func() ([]*corev1.Pod, error) {
+			_, _, pods, err := p.api.CachedNodesAndPods()
+			return pods, err
+		},
+		Snapshot: func(ctx context.Context) error {
+			_, err := p.snapshots.Save(ctx, true)
+			return err
+		},
+		Operations: p.local.Operations,
+		Record:     func(message string) { p.timeline.Recorder.Record(timeline.KindPower, "site", message) },
+	})
 }
 
-// snapshotForUpgrade takes a snapshot and returns its path and host, for display.
-func (p *Peer) snapshotForUpgrade() (string, error) {
-	f, err := p.snapshots.SaveCurrent(context.Background())
-	if err != nil {
-		return "", err
+func newFencing(p *feature.Peer, hostPower *nodepower.Manager, sitePower *poweroff.Manager, outdatedHosts outdatedHostsFunc) *fencing.Manager {
+	return fencing.New(fencing.Config{
+		Records: p.Records, ClusterID: p.Raft.ClusterID, AskWitness: fencing.WitnessClient{Target: p.Hosts.Target}.Ask, Log: p.Log,
+		Paused: sitePower.Paused,
+		PeerMatcher: func() func(*corev1.Node) bool {
+			peers := nodepower.Membership{Raft: p.Raft}.Peers()
+			return func(node *corev1.Node) bool { return power.IsPeer(node, peers) }
+		},
+		ConfirmOff: func(ctx context.Context, node string) (bool, error) {
+			off, err := hostPower.ConfirmOff(ctx, node)
+			if errors.Is(err, power.ErrNoBMC) {
+				return false, nil
+			}
+			return off, err
+		},
+		Operations: p.Operations, OutdatedHosts: outdatedHosts,
+	})
+}
+
+func (p *Peer) newLeader(o startup, hostPower *nodepower.Manager, sitePower *poweroff.Manager, predictor *whatif.Predictor, fencer *fencing.Manager) *leader.Runner {
+	members := nodepower.Membership{Raft: p.local.Raft}
+	collector := heartbeats.NewCollector(p.local, p.heartbeats)
+	return &leader.Runner{
+		Config: p.local.Config, Identity: p.local.Identity, Profiles: o.profiles, PKI: p.local.PKI, Raft: p.local.Raft, API: p.api, Metrics: o.termMetrics,
+		CAChanged: p.certs.CAChanged, CheckLeader: p.local.Readiness.CheckLeader, Paused: sitePower.Paused, Fatal: p.fatal, Log: p.local.Log,
+		NodeLiveness: &controllers.NodeLiveness{LastHeartbeat: collector.LastHeartbeat, Refresh: collector.Refresh, MayBeRunning: reachability.MayBeRunning},
+		Power: func() controllers.PowerConfig {
+			return controllers.PowerConfig{ClusterID: p.local.Raft.ClusterID(), NodeTarget: p.local.NodeTarget, Peers: members.Peers, Voters: members.Voters, LockPeer: hostPower.LockPeer}
+		},
+		Autoscaler:           func() (controllers.AutoscalerConfig, error) { return autoscaler.Config(p.local, predictor, fencer) },
+		MayChangeDefaultPool: func(ctx context.Context) bool { return p.addresses.MajorityAcceptsPool(ctx, p.local.Raft) },
+		NewTasks:             func() []*leader.Task { return leader.NewTasks(p.features) },
 	}
-	return filepath.Join(p.cfg.SnapshotDirectory, f.Name) + " on " + p.id.Name, nil
 }

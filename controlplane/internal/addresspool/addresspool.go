@@ -16,6 +16,9 @@ import (
 	"k8s.io/client-go/dynamic"
 
 	"github.com/tripod-cluster/tripod/announce/pool"
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 const (
@@ -75,4 +78,19 @@ func normalize(addresses []string) []string {
 	}
 	slices.Sort(ranges)
 	return ranges
+}
+
+// Feature serves the route with which `controld init` creates the default pool.
+func Feature(api feature.API) feature.Feature {
+	ensure := func(ctx context.Context, addresses []string) (bool, error) {
+		if err := api.AwaitReady(ctx); err != nil {
+			return false, err
+		}
+		client, err := api.Dynamic()
+		if err != nil {
+			return false, fmt.Errorf("make client: %w", err)
+		}
+		return EnsureDefault(ctx, client, addresses)
+	}
+	return feature.Feature{Routes: []hostapi.Handler{hostapi.Handle(peer.DefaultAddressPoolRoute, ensure)}}
 }

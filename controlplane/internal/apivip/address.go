@@ -5,14 +5,13 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"net/http"
 	"net/netip"
 	"strings"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/tripod-cluster/tripod/announce"
-	"github.com/tripod-cluster/tripod/controlplane/internal/leader"
-	"github.com/tripod-cluster/tripod/controlplane/internal/localapi"
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/controlplane/vip"
 	"github.com/tripod-cluster/tripod/internal/sockets"
 )
@@ -24,27 +23,33 @@ type Address struct {
 	Log     *slog.Logger
 }
 
-// LeaderTasks returns the task that announces the address, and the task that transfers the leadership when the address's
-// interface has no link. It returns nil if the cluster has no virtual IP.
-func (v Address) LeaderTasks(raft Raft, api *localapi.Handle, peerClient *http.Client) []*leader.Task {
+// Feature announces the address on the leader, and transfers the leadership when the address's interface has no link.
+// It has no tasks if the cluster has no virtual IP.
+func (v Address) Feature(p *feature.Peer) feature.Feature {
 	if v.IP == "" {
-		return nil
+		return feature.Feature{Routes: v.Routes()}
 	}
-	holder := leader.NewTask("virtual-address", func(ctx context.Context, ready func()) error {
+	var holding atomic.Bool
+	hold := func(ctx context.Context, ready func()) error {
 		h, err := v.newHolder()
 		if err != nil {
 			return err
 		}
-		if _, err := api.Await(ctx); err != nil {
+		if err := p.API.AwaitReady(ctx); err != nil {
 			return nil //nolint:nilerr // ctx has ended
 		}
 		if err := h.AwaitLink(ctx); err != nil {
 			return nil //nolint:nilerr // ctx has ended
 		}
 		ready()
+		holding.Store(true)
+		defer holding.Store(false)
 		return h.Hold(ctx)
-	})
-	return []*leader.Task{holder, v.handoverTask(raft, peerClient, holder)}
+	}
+	return feature.Feature{
+		Routes:      v.Routes(),
+		LeaderTasks: []feature.LeaderTask{{Name: "virtual-address", Run: hold}, v.handoverTask(p.Raft, p.Hosts.Peers, holding.Load)},
+	}
 }
 
 // Release removes the address from this host, where a killed process may have left it.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/announce"
-	"github.com/tripod-cluster/tripod/controlplane/internal/leader"
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/controlplane/internal/membership"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/vip"
@@ -48,10 +48,10 @@ func (v Address) Routes() []hostapi.Handler {
 	}
 }
 
-// handoverTask returns the task that gives up the leadership when holder, the task that holds the virtual IP, has no link.
-func (v Address) handoverTask(raft Raft, peerClient *http.Client, holder *leader.Task) *leader.Task {
+// handoverTask returns the task that gives up the leadership when the interface of the virtual IP has no link.
+func (v Address) handoverTask(raft Raft, peerClient *http.Client, holding func() bool) feature.LeaderTask {
 	handover := vip.Handover{
-		HasLink: func() bool { return holder.Healthy() || v.hasLink() }, // hasLink is slower, because it lists all interfaces
+		HasLink: func() bool { return holding() || v.hasLink() }, // hasLink is slower, because it lists all interfaces
 		Candidates: func(ctx context.Context) []string {
 			return vipCandidates(ctx, peerClient, raft.ID(), raft.Status(ctx).Peers)
 		},
@@ -67,10 +67,10 @@ func (v Address) handoverTask(raft Raft, peerClient *http.Client, holder *leader
 		},
 		Log: v.Log,
 	}
-	return leader.NewTask("virtual-address-handover", leader.ReadyAtOnce(func(ctx context.Context) error {
+	return feature.ReadyAtOnce("virtual-address-handover", func(ctx context.Context) error {
 		handover.Run(ctx)
 		return nil
-	}))
+	})
 }
 
 // vipCandidates returns the possible successors that report a link.

@@ -9,8 +9,8 @@ import (
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/kubernetes"
 
-	"github.com/tripod-cluster/tripod/apiserver"
 	"github.com/tripod-cluster/tripod/applications"
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/controlplane/internal/localapi"
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/secretstore"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -34,7 +34,7 @@ type Manager struct {
 }
 
 // Connect creates the manifest watcher. It must be called before the server is published in m.API.
-func (m *Manager) Connect(server *apiserver.Server) error {
+func (m *Manager) Connect(_ context.Context, server feature.APIServer) error {
 	client, err := kubernetes.NewForConfig(server.LoopbackConfigAs(applicationsUser))
 	if err != nil {
 		return fmt.Errorf("make client: %w", err)
@@ -138,4 +138,14 @@ func (m *Manager) changeApplications(ctx context.Context, q applications.ChangeR
 		return nil, err
 	}
 	return watcher.Status(ctx)
+}
+
+// Feature publishes this peer's manifests, and applies those of all peers on the leader.
+func (m *Manager) Feature() feature.Feature {
+	return feature.Feature{
+		Tasks:       []feature.Task{{Name: "applications", Run: m.PublishManifests, Scope: feature.NotInDrill}},
+		LeaderTasks: []feature.LeaderTask{{Name: "applications", Run: m.Apply}},
+		Routes:      m.Routes(),
+		ConnectAPI:  m.Connect,
+	}
 }

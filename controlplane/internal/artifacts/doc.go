@@ -1,3 +1,4 @@
 // Package artifacts serves the supply, which is the cluster's built-in image registry and apt repository, and
-// connects rolling upgrades to the hosts that install from it.
+// connects rolling upgrades to the hosts that install from it. The files upgrade*.go have that part, and
+// controlplane/upgrade has the plan.
 package artifacts

@@ -10,8 +10,6 @@ import (
 
 	"github.com/tripod-cluster/tripod/apiserver"
 	"github.com/tripod-cluster/tripod/controlplane/internal/apiport"
-	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/controlplane/upgrade"
 	"github.com/tripod-cluster/tripod/internal/host/hostport"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/peerapi"
@@ -39,7 +37,7 @@ var (
 // APIRoutes returns the routes for the API port. Running requests are cancelled with ctx, and their clients continue with
 // another peer.
 func (s *Server) APIRoutes(ctx context.Context) []hostapi.Handler {
-	images := &registry.Server{Keeper: s.Supply, Port: s.APIPort, Relay: s.relayURL, User: apiport.UserName, Log: s.Log}
+	images := &registry.Server{Keeper: s.Supply, Port: s.Config.APIPort, Relay: s.relayURL, User: apiport.UserName, Log: s.Log}
 	routes := []hostapi.Handler{
 		hostapi.HandleRaw(registryRoute, images.ServeHTTP),
 		hostapi.HandleRaw(aptRoute, s.servePackages),
@@ -101,7 +99,7 @@ func (s *Server) relayURL(r *http.Request) string {
 	if err != nil {
 		return ""
 	}
-	nodes := s.API.Server().Informers().Core().V1().Nodes().Lister()
+	nodes := s.API.Informers().Core().V1().Nodes().Lister()
 	n, err := nodes.Get(name)
 	if err != nil {
 		return ""
@@ -115,25 +113,4 @@ func (s *Server) relayURL(r *http.Request) string {
 		}
 	}
 	return ""
-}
-
-// Routes returns the routes of `controld upgrade` and `controld supply`.
-func (s *Server) Routes() []hostapi.Handler {
-	return append(s.supplyAPI().Routes(),
-		hostapi.Handle(upgrade.ProgressRoute, func(ctx context.Context, q upgrade.ProgressQuery) (upgrade.CompactProgress, error) {
-			progress, err := s.Upgrades.CurrentProgress(ctx, q.ID)
-			return upgrade.CompactProgress(progress), err
-		}),
-		hostapi.Handle(upgrade.BeginRoute, func(ctx context.Context, q upgrade.Request) (upgrade.CompactProgress, error) {
-			if s.Identity.Alone {
-				return upgrade.CompactProgress{}, peer.ErrDrill
-			}
-			plan, err := s.Upgrades.Begin(ctx, q)
-			return upgrade.CompactProgress{Plan: plan}, err
-		}),
-		hostapi.Handle(upgrade.CommandRoute, func(ctx context.Context, q upgrade.CommandRequest) (upgrade.CompactProgress, error) {
-			plan, err := s.Upgrades.Command(ctx, q.Command, q.Skip)
-			return upgrade.CompactProgress{Plan: plan}, err
-		}),
-	)
 }

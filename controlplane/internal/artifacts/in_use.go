@@ -28,7 +28,7 @@ func (s *Server) artifactsInUse(ctx context.Context) (supply.Needs, error) {
 	if err != nil {
 		return nil, err
 	}
-	needs, err := artifactsUsedByWorkloads(ctx, kube, pods, s.ApplicationRecords)
+	needs, err := artifactsUsedByWorkloads(ctx, kube, pods, s.apps.List)
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package artifacts
 
 import (
+	"context"
 	"errors"
 
 	"github.com/tripod-cluster/tripod/internal/nodefeed"
@@ -8,7 +9,7 @@ import (
 
 // AddNodeSettings sets the time and supply settings in settings, from the local store. It does nothing unless
 // settings.Trust is set, because their keys are derived from this peer's CAs, which must be current.
-func (s *Server) AddNodeSettings(settings *nodefeed.Settings) error {
+func (s *Server) AddNodeSettings(_ context.Context, settings *nodefeed.Settings) error {
 	if settings.Trust == nil {
 		return nil
 	}

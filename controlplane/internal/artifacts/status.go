@@ -25,7 +25,7 @@ func (s *Server) warnings(ctx context.Context) (warnings []health.Warning) {
 	if !s.Readiness.Ready() {
 		return warnings
 	}
-	all, _ := s.Applications(ctx) // API errors are reported elsewhere in the status
+	all, _ := s.apps.Status(ctx) // API errors are reported elsewhere in the status
 	for _, a := range all {
 		if first, _, _ := strings.Cut(a.Problem, "\n"); a.State == applications.Failing || a.State == applications.Broken {
 			warnings = append(warnings, health.Newf(health.ApplicationFailing, "", "application %s is %s (%s): see `controld applications`", a.Name, a.State, first).WithSubject(a.Name))

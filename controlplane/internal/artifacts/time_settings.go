@@ -1,8 +1,11 @@
 package artifacts
 
 import (
+	"context"
 	"net/netip"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/timesync"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
@@ -41,4 +44,17 @@ func memberAddresses(members []raftfsm.Member) (addresses []netip.Addr) {
 		}
 	}
 	return addresses
+}
+
+// TimeSyncFeature keeps this host's chrony configured, through controld-time.service.
+func (s *Server) TimeSyncFeature() feature.Feature {
+	run := func(ctx context.Context) error {
+		host := timesync.Local()
+		host.Watch(ctx, s.TimeSettings, host.WriteRequest, s.Log)
+		return nil
+	}
+	return feature.Feature{
+		Tasks:        []feature.Task{{Name: "time synchronization", Run: run, Scope: feature.HostService}},
+		HostWarnings: func() []health.Warning { return timesync.Local().Warnings("controld", s.Identity.Name) },
+	}
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
@@ -129,4 +130,16 @@ func later(a, b time.Time) time.Time {
 		return a
 	}
 	return b
+}
+
+// NewCollector returns a Collector of the heartbeats that arrive at any peer.
+func NewCollector(p *feature.Peer, local *Recorder) *Collector {
+	return &Collector{Local: local, Client: p.Hosts.Peers, OtherPeers: func() (urls []string) {
+		for _, m := range p.Raft.Members() {
+			if m.ID != p.Raft.ID() && len(m.APIURLs) > 0 {
+				urls = append(urls, m.APIURLs[0])
+			}
+		}
+		return urls
+	}}
 }

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
@@ -101,4 +102,15 @@ func (r *Recorder) report(context.Context, hostapi.None) (report, error) {
 	}
 	r.mu.Unlock()
 	return out, nil
+}
+
+// Feature runs the Recorder together with the API server, and serves its heartbeats to the leader.
+func (r *Recorder) Feature() feature.Feature {
+	return feature.Feature{
+		Routes: r.Routes(),
+		ConnectAPI: func(ctx context.Context, _ feature.APIServer) error {
+			go r.Run(ctx)
+			return nil
+		},
+	}
 }

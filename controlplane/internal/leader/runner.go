@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/controllers"
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/controlplane/internal/localapi"
+	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/raftfsm"
@@ -191,4 +193,18 @@ func (r *Runner) setTerm(t *Term) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.term = t
+}
+
+// Feature reports a failing standby, and transfers the leadership of a peer that is still starting.
+func (r *Runner) Feature(p *feature.Peer) feature.Feature {
+	handover := readiness.Handover{
+		HasBeenReady: r.API.HasBeenReady, Transfer: p.Raft.TransferLeadership, Log: p.Log,
+		Successors: func(ctx context.Context) []raftfsm.Member {
+			return readiness.Successors(ctx, p.Hosts.Peers, p.Raft.ID(), p.Raft.Status(ctx).Peers)
+		},
+	}
+	return feature.Feature{
+		LeaderTasks:  []feature.LeaderTask{feature.ReadyAtOnce("startup-handover", handover.Run)},
+		HostWarnings: r.StandbyWarnings,
+	}
 }

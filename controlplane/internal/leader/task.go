@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
@@ -37,9 +38,6 @@ type Task struct {
 func NewTask(name string, run func(ctx context.Context, ready func()) error) *Task {
 	return &Task{name: name, run: run}
 }
-
-// Healthy reports whether the task is running and has called ready.
-func (t *Task) Healthy() bool { return t.status().Healthy }
 
 var errPanic = errors.New("panic")
 
@@ -120,10 +118,12 @@ func runningTasks(tasks []*Task) (names []string) {
 	return names
 }
 
-// ReadyAtOnce adapts a function that needs no preparation for NewTask.
-func ReadyAtOnce(run func(context.Context) error) func(context.Context, func()) error {
-	return func(ctx context.Context, ready func()) error {
-		ready()
-		return run(ctx)
+// NewTasks returns the features' tasks for one leadership term.
+func NewTasks(features feature.List) (tasks []*Task) {
+	for _, f := range features {
+		for _, t := range f.LeaderTasks {
+			tasks = append(tasks, NewTask(t.Name, t.Run))
+		}
 	}
+	return tasks
 }

@@ -10,19 +10,19 @@ import (
 
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/client-go/dynamic"
+	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/apiserver"
-	"github.com/tripod-cluster/tripod/controlplane/internal/security/encryption"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/evidence"
 )
 
 // Handle holds the API server and its loopback client once they exist. It is safe for concurrent use.
 type Handle struct {
 	// Waiting returns what the peer is waiting for, for error messages.
 	Waiting func() string
-	// SecretEncryption manages the keys with which the API server encrypts Secrets.
-	SecretEncryption *encryption.Manager
 
 	hasBeenReady atomic.Bool
 
@@ -118,4 +118,34 @@ func (h *Handle) CachedNodesAndPods() (kubernetes.Interface, []*v1.Node, []*v1.P
 	nodes, err := core.Nodes().Lister().List(labels.Everything())
 	pods, podsErr := core.Pods().Lister().List(labels.Everything())
 	return kube, nodes, pods, errors.Join(err, podsErr)
+}
+
+// Published reports whether the API server exists.
+func (h *Handle) Published() bool { return h.Server() != nil }
+
+// Informers returns the API server's informers. It must not be called before Publish.
+func (h *Handle) Informers() informers.SharedInformerFactory { return h.Server().Informers() }
+
+// EffectiveOptions returns the options that the API server runs with. It must not be called before Publish.
+func (h *Handle) EffectiveOptions(ctx context.Context) (evidence.APIServer, error) {
+	return h.Server().EffectiveOptions(ctx)
+}
+
+// Dynamic returns a new loopback client for custom resources. It must not be called before Publish.
+func (h *Handle) Dynamic() (dynamic.Interface, error) {
+	return dynamic.NewForConfig(h.Server().LoopbackConfig())
+}
+
+// AwaitReady is Await without the server.
+func (h *Handle) AwaitReady(ctx context.Context) error {
+	_, err := h.Await(ctx)
+	return err
+}
+
+// PrepareHardening calls the API server's method of that name, or returns an error before Publish.
+func (h *Handle) PrepareHardening(ctx context.Context, dryRun bool) error {
+	if _, err := h.Client(); err != nil {
+		return err
+	}
+	return h.Server().PrepareHardening(ctx, dryRun)
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/secretstore"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
@@ -104,4 +105,25 @@ func (m *Manager) StepDown(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, ChangeTimeout)
 	defer cancel()
 	return m.Raft.TransferLeadership(ctx, target)
+}
+
+// Feature serves join tokens, joins, removals and leadership transfers.
+func (m *Manager) Feature(tokens *TokenIssuer) feature.Feature {
+	return feature.Feature{
+		Routes: append(tokens.PublicRoutes(),
+			hostapi.HandleRaw(JoinRoute, m.ServeJoin),
+			hostapi.Handle(peer.TokensRoute, hostapi.NoRequest(tokens.List)),
+			hostapi.Handle(peer.CreateTokenRoute, tokens.Create),
+			hostapi.Handle(peer.RegisterTokenRoute, tokens.Register),
+			hostapi.Handle(peer.DeleteTokenRoute, hostapi.NoResponse(func(ctx context.Context, q peer.DeleteTokenRequest) error {
+				return tokens.Delete(ctx, q.ID)
+			})),
+			hostapi.Handle(peer.RemovePeerRoute, hostapi.NoResponse(func(ctx context.Context, q peer.RemovePeerRequest) error {
+				return m.Remove(ctx, q.Peer)
+			})),
+			hostapi.Handle(peer.StepDownRoute, hostapi.NoResponse(func(ctx context.Context, _ hostapi.None) error {
+				return m.StepDown(ctx)
+			})),
+		),
+	}
 }

@@ -2,7 +2,6 @@ package networks
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -16,18 +15,16 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/controlplane/authorities"
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/peerapi"
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
-
-// ErrRestart asks for a clean shutdown so that systemd restarts the peer. The API server reads its CIDRs only once per
-// process.
-var ErrRestart = errors.New("this peer is restarting")
 
 // requestTimeout limits a request that reads or changes the cluster's CIDRs, which needs a quorum.
 const requestTimeout = 20 * time.Second
@@ -116,7 +113,7 @@ func hasTurn(name string, all []peerState, n networks.Networks) bool {
 	return !slices.ContainsFunc(all, func(s peerState) bool { return s.name < name && !s.networks.Equal(n) })
 }
 
-// Run returns ErrRestart once the cluster's networks have grown and it is this peer's turn to restart. If
+// Run returns feature.ErrRestart once the cluster's networks have grown and it is this peer's turn to restart. If
 // nextStart reports that the restart would fail, the peer keeps running.
 func (m *Manager) Run(ctx context.Context, nextStart func() error) error {
 	lastError := ""
@@ -160,7 +157,7 @@ func (m *Manager) Run(ctx context.Context, nextStart func() error) error {
 			continue
 		}
 		m.Log.Info("the cluster's networks have grown; restarting this peer to apply them", "networks", n.String())
-		return ErrRestart
+		return feature.ErrRestart
 	}
 }
 
@@ -253,4 +250,14 @@ func (m *Manager) validateNewCIDRs(ctx context.Context, current, grown networks.
 		}
 	}
 	return nil
+}
+
+// Feature rolls out changes of the cluster's networks. It passes nextStart to Run.
+func (m *Manager) Feature(nextStart func() error) feature.Feature {
+	return feature.Feature{
+		Tasks:        []feature.Task{{Name: "networks", Run: func(ctx context.Context) error { return m.Run(ctx, nextStart) }}},
+		Routes:       m.Routes(),
+		NodeSettings: m.AddNodeSettings,
+		Operations:   feature.Operations{operation.NetworkChange: m.Unfinished},
+	}
 }

@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/raftfsm"
@@ -121,4 +122,9 @@ func (l Labeler) patch(ctx context.Context, node *corev1.Node, labels map[string
 		return fmt.Errorf("update the label %s of node %s: %w", roleLabel, node.Name, err)
 	}
 	return nil
+}
+
+// Feature runs the Labeler on the leader.
+func (l Labeler) Feature() feature.Feature {
+	return feature.Feature{LeaderTasks: []feature.LeaderTask{feature.ReadyAtOnce("node-roles", l.Run)}}
 }

@@ -7,8 +7,10 @@ import (
 
 	"github.com/tripod-cluster/tripod/backup"
 	"github.com/tripod-cluster/tripod/backup/etcddb"
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
@@ -109,3 +111,14 @@ func (m *Manager) Save(ctx context.Context, allowStale bool) (peer.SavedSnapshot
 
 // Run takes scheduled snapshots until ctx is cancelled.
 func (m *Manager) Run(ctx context.Context) error { return m.schedule.Run(ctx) }
+
+// Feature takes snapshots on schedule and on request.
+func (m *Manager) Feature() feature.Feature {
+	return feature.Feature{
+		Tasks: []feature.Task{{Name: "snapshots", Run: m.Run}},
+		Routes: []hostapi.Handler{hostapi.Handle(peer.SaveSnapshotRoute, func(ctx context.Context, q peer.SnapshotQuery) (peer.SavedSnapshot, error) {
+			return m.Save(ctx, q.AllowStale)
+		})},
+		Status: func(s *peer.Status) { s.Snapshots = m.Status() },
+	}
+}

@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/store"
@@ -143,4 +144,15 @@ func (m *Manager) Metrics() prometheus.Collector {
 	quota := prometheus.NewGauge(prometheus.GaugeOpts{Name: "controld_store_quota_bytes", Help: "Size of the store at which this peer refuses writes, in bytes."})
 	quota.Set(float64(m.Quota))
 	return quota
+}
+
+// Feature keeps the store within its quota and within the memory of the peers.
+func (m *Manager) Feature() feature.Feature {
+	return feature.Feature{
+		Tasks:       []feature.Task{{Name: "memory monitor", Run: m.Memory.Run}, {Name: "store quota", Run: m.Run}},
+		LeaderTasks: []feature.LeaderTask{feature.ReadyAtOnce("store-space", m.Lead)},
+		Metrics:     append(m.Memory.Metrics(), m.Metrics()),
+		Warnings:    m.Memory.Warnings,
+		Status:      func(s *peer.Status) { s.Space = m.Status() },
+	}
 }

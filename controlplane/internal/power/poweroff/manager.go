@@ -13,6 +13,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
@@ -182,4 +183,15 @@ func (m *Manager) Warnings() []health.Warning {
 		message += fmt.Sprintf("; waiting at most %v more for %s", (maxWait - wait.Elapsed).Round(time.Second), wait.Missing)
 	}
 	return []health.Warning{health.New(health.SitePoweringOn, "", message)}
+}
+
+// Feature powers the site off and on.
+func (m *Manager) Feature() feature.Feature {
+	return feature.Feature{
+		Tasks:       []feature.Task{{Name: "site power-off", Run: m.Run}},
+		LeaderTasks: []feature.LeaderTask{feature.ReadyAtOnce("power-on", m.Lead)},
+		Routes:      m.Routes(),
+		Warnings:    m.Warnings,
+		Operations:  feature.Operations{operation.Poweroff: m.Unfinished},
+	}
 }

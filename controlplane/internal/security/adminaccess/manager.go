@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/internal/auth/admincredential"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/records"
@@ -95,4 +96,16 @@ func (m Manager) copySeries() error {
 		return err
 	}
 	return admincredential.Save(m.StateDir, series)
+}
+
+// Feature serves revocations of the admin certificates, and follows them once the API is ready.
+func Feature(p *feature.Peer) feature.Feature {
+	m := Manager{StateDir: p.Config.StateDir, Records: p.Records, Security: p.Security, Log: p.Log}
+	run := func(ctx context.Context) error {
+		if p.API.AwaitReady(ctx) == nil {
+			m.Run(ctx)
+		}
+		return nil
+	}
+	return feature.Feature{Tasks: []feature.Task{{Name: "admin access", Run: run}}, Routes: m.Routes()}
 }

@@ -12,12 +12,15 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/tripod-cluster/tripod/controlplane/authorities"
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/controlplane/internal/localapi"
 	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/encryption"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/peerapi"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/raftfsm"
@@ -224,4 +227,26 @@ func (m *Manager) Status() peer.AuthoritiesStatus {
 		}
 	}
 	return s
+}
+
+// Feature renews certificates and rotates the CAs.
+func (m *Manager) Feature() feature.Feature {
+	return feature.Feature{
+		Tasks:        []feature.Task{{Name: "certificates", Run: m.Renew}, {Name: "CA rotation", Run: m.Rotator.Run}},
+		LeaderTasks:  []feature.LeaderTask{{Name: "retired-authorities", Run: m.PruneRetiredCAs}},
+		Routes:       m.Routes(),
+		NodeSettings: m.AddNodeSettings,
+		Operations:   feature.Operations{operation.CARotation: m.Unfinished},
+		Status:       func(s *peer.Status) { s.CertificatesExpire = m.FirstExpiry() },
+		Details: func(_ context.Context, s *peer.Status) []health.Warning {
+			s.Authorities = m.Status()
+			return nil
+		},
+	}
+}
+
+// HasRecoveryKey reports whether the cluster's keys are also encrypted for a recovery key.
+func (m *Manager) HasRecoveryKey() bool {
+	document, err := m.Rotator.Document()
+	return err == nil && document != nil && len(document.Recovery) > 0
 }

@@ -1,12 +1,14 @@
 package certs
 
 import (
+	"context"
+
 	"github.com/tripod-cluster/tripod/internal/nodefeed"
 )
 
 // AddNodeSettings sets the CA bundle in s. It fails until this peer has adopted the CAs in the local store, because a node
 // may already have those from another peer.
-func (m *Manager) AddNodeSettings(s *nodefeed.Settings) error {
+func (m *Manager) AddNodeSettings(_ context.Context, s *nodefeed.Settings) error {
 	if err := m.Rotator.CheckAdopted(); err != nil {
 		return err
 	}

@@ -12,8 +12,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/records"
@@ -150,4 +152,20 @@ func (m *Manager) catchUp(ctx context.Context) error {
 		return fmt.Errorf("read the security settings: %w: see `controld status`", err)
 	}
 	return nil
+}
+
+// Feature rolls out changes of the security settings. Connect must have been called.
+func (m *Manager) Feature() feature.Feature {
+	return feature.Feature{
+		Tasks:        []feature.Task{{Name: "security settings", Run: m.Run}},
+		Routes:       m.Routes(),
+		NodeSettings: m.AddNodeSettings,
+		Operations:   feature.Operations{operation.Hardening: m.Unfinished},
+		Check: func(_ context.Context, s *peer.Status) []health.Warning {
+			if current, err := m.Status(); err == nil { // It is unavailable until the node cache has synced.
+				s.Security = &current
+			}
+			return nil
+		},
+	}
 }

@@ -1,12 +1,14 @@
 package hardening
 
 import (
+	"context"
+
 	"github.com/tripod-cluster/tripod/internal/nodefeed"
 	"github.com/tripod-cluster/tripod/internal/security"
 )
 
 // AddNodeSettings sets the security settings in s, from the local store.
-func (m *Manager) AddNodeSettings(s *nodefeed.Settings) error {
+func (m *Manager) AddNodeSettings(_ context.Context, s *nodefeed.Settings) error {
 	stored, _, err := m.stored()
 	if err == nil {
 		s.Security = new(m.nodeRecord(stored))

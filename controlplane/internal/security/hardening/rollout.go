@@ -3,9 +3,11 @@ package hardening
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/records"
@@ -13,7 +15,7 @@ import (
 )
 
 // ErrRestart asks for a clean shutdown, so that systemd starts the peer again with the new settings.
-var ErrRestart = errors.New("this peer is restarting to apply the security settings")
+var ErrRestart = fmt.Errorf("%w to apply the security settings", feature.ErrRestart)
 
 // Run keeps this peer's report current. It returns ErrRestart when the cluster's settings differ from the active ones
 // and this peer has taken the disruption lock.

@@ -1,0 +1,76 @@
+package controlplane
+
+import (
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/timeline/sources"
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/operation"
+)
+
+// assembledPeer returns a peer with all its features. Only Raft runs, and it has no members.
+func assembledPeer(t *testing.T) *Peer {
+	t.Helper()
+	cfg := newPeerState(t)
+	id, err := peer.ReadIdentity(cfg.StateDir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	o := startup{Options: Options{Log: slog.New(slog.DiscardHandler), RuntimeDir: t.TempDir()}, metrics: prometheus.NewRegistry()}
+	p, err := newPeer(cfg, id, o.Options)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := p.openStore(o.metrics, o.Log); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { p.local.Raft.Close() })
+	p.timeline = sources.Open(p.local)
+	t.Cleanup(func() { p.timeline.Recorder.Close() })
+	if p.features, err = p.createFeatures(o); err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
+func TestFeatures_EveryOperationHasOneSource(t *testing.T) {
+	count := map[operation.Kind]int{operation.EnableFencing: 1} // It is complete as soon as it is stored.
+	for _, f := range assembledPeer(t).features {
+		for kind := range f.Operations {
+			count[kind]++
+		}
+	}
+	for _, rule := range operation.Table {
+		if count[rule.Kind] != 1 {
+			t.Errorf("got %d features with the operation %s, want 1", count[rule.Kind], rule.Kind)
+		}
+	}
+}
+
+func TestFeatures_TasksStayInTheirScope(t *testing.T) {
+	features, hostDir := assembledPeer(t).features, filepath.Dir(peer.AdminSocket)
+	hostTasks := []string{"upkeep", "time synchronization"}
+	clusterTasks := []string{"supply", "desired state", "applications", "fencing", "node reachability", "address history", "replacement check", "address changes", "listen addresses"}
+	all := slices.Concat(hostTasks, clusterTasks)
+	for name, c := range map[string]struct {
+		scope feature.Scope
+		want  []string
+	}{
+		"host's service":          {taskScope(peer.Identity{}, hostDir), all},
+		"other runtime directory": {taskScope(peer.Identity{}, t.TempDir()), clusterTasks},
+		"restore drill":           {taskScope(peer.Identity{Alone: true}, hostDir), nil},
+	} {
+		for _, task := range all {
+			got := slices.ContainsFunc(features.Tasks(c.scope), func(other feature.Task) bool { return other.Name == task })
+			if want := slices.Contains(c.want, task); got != want {
+				t.Errorf("%s: task %q runs: got %t, want %t", name, task, got, want)
+			}
+		}
+	}
+}

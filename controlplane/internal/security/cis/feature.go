@@ -1,0 +1,56 @@
+package cis
+
+import (
+	"context"
+
+	"k8s.io/client-go/rest"
+
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
+	"github.com/tripod-cluster/tripod/controlplane/kubeconfig"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+)
+
+// Service connects `controld audit cis` to a running peer. PeerInspector describes its functions.
+type Service struct {
+	*feature.Peer
+	LeaderTasks      func() []peer.DutyStatus
+	ControllerConfig func(name string) (*rest.Config, error)
+}
+
+// Feature serves the operator and the other peers.
+func (s Service) Feature() feature.Feature {
+	return feature.Feature{Routes: []hostapi.Handler{
+		hostapi.Handle(PeerRoute, hostapi.NoRequest(s.inspect)),
+		hostapi.Handle(peer.AuditCISRoute, hostapi.NoRequest(s.audit)),
+	}}
+}
+
+func (s Service) audit(ctx context.Context) (peer.AuditReport, error) {
+	client, _, pods, err := s.API.CachedNodesAndPods()
+	if err != nil {
+		return peer.AuditReport{}, err
+	}
+	auditor := Auditor{PKI: s.PKI, Client: client, Pods: pods, Peers: map[string][]string{}}
+	for _, member := range s.Raft.Members() {
+		auditor.Peers[member.Name] = member.APIURLs
+	}
+	return auditor.Run(ctx)
+}
+
+func (s Service) inspect(ctx context.Context) (*PeerState, error) {
+	client, err := s.API.Client()
+	if err != nil {
+		return nil, err
+	}
+	options, err := s.API.EffectiveOptions(ctx)
+	if err != nil {
+		return nil, err
+	}
+	inspector := PeerInspector{
+		StateDir: s.Config.StateDir, PKI: s.PKI, Kubeconfigs: []string{peer.AdminKubeconfig, kubeconfig.BreakGlassPath},
+		Address: s.Identity.Address, APIPort: s.Config.APIPort, EtcdPort: s.Config.EtcdPort, RaftPort: s.Config.PeerPort,
+		Store: s.Store, Client: client, Options: options, LeaderTasks: s.LeaderTasks, ControllerConfig: s.ControllerConfig,
+	}
+	return inspector.Inspect(ctx)
+}
