@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/tripod-cluster/tripod/controlplane/internal/addresspool"
+	"github.com/tripod-cluster/tripod/controlplane/internal/apps"
 	"github.com/tripod-cluster/tripod/controlplane/internal/artifacts"
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/diagnosis"
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/export"
@@ -45,7 +46,7 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 	p.encryption = newEncryption(local, p.certs, p.space.Quota)
 	p.heartbeats = heartbeats.NewRecorder()
 	secrets := &secretstore.Store{Records: local.Records, Keyring: p.encryption.Keyring, Active: local.Security}
-	applications := newApplications(local, p.api, secrets)
+	applications := &apps.Manager{Peer: local, Secrets: secrets, Server: p.api}
 	hostPower := nodepower.New(local)
 	sitePower := p.newPoweroff(hostPower, o.RuntimeDir)
 	fencer := newFencing(local, hostPower, sitePower, outdatedHosts)

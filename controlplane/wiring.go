@@ -11,7 +11,6 @@ import (
 
 	"github.com/tripod-cluster/tripod/backup"
 	"github.com/tripod-cluster/tripod/controllers"
-	"github.com/tripod-cluster/tripod/controlplane/internal/apps"
 	"github.com/tripod-cluster/tripod/controlplane/internal/artifacts"
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/reachability"
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/timeline"
@@ -45,7 +44,7 @@ import (
 type outdatedHostsFunc = func(context.Context, operation.Kind) ([]string, records.Version, error)
 
 func newSnapshots(p *feature.Peer, reg prometheus.Registerer) (*snapshots.Manager, error) {
-	return snapshots.New(snapshots.Config{Raft: p.Raft, Sync: p.Sync, Version: p.Version}, backup.Config{
+	return snapshots.New(p, backup.Config{
 		Dir: p.Config.SnapshotDirectory, Interval: time.Duration(p.Config.SnapshotInterval), Keep: p.Config.SnapshotKeep,
 		Store: p.Store, Peer: p.Identity.ID, Destinations: p.Config.SnapshotDestinations(), Log: p.Log, Registerer: reg,
 		Verify: func(ctx context.Context, path string) (backup.Report, error) {
@@ -78,10 +77,6 @@ func hardeningDependencies(p *feature.Peer, o Options, cas *certs.Manager, outda
 		CheckNextStart: func(s security.Settings) error { return o.nextStartWith(p, s) },
 		PrepareAPI:     p.API.PrepareHardening, HasRecoveryKey: cas.HasRecoveryKey,
 	}
-}
-
-func newApplications(p *feature.Peer, api *localapi.Handle, secrets *secretstore.Store) *apps.Manager {
-	return &apps.Manager{Dir: p.Config.ApplicationsDir(), PeerID: p.Identity.ID, MemberNames: p.MemberNames, Records: p.Records, Secrets: secrets, API: api, Log: p.Log}
 }
 
 func newNetworks(p *feature.Peer, cas *certs.Manager) *networks.Manager {

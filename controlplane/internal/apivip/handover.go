@@ -17,14 +17,6 @@ import (
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
-// Raft is the part of raftfsm.Node that this package uses.
-type Raft interface {
-	ID() raftfsm.PeerID
-	Members() []raftfsm.Member
-	Status(ctx context.Context) raftfsm.Status
-	TransferLeadership(ctx context.Context, to raftfsm.PeerID) error
-}
-
 // linkRoute is where a peer tells the leader whether its interface for the virtual IP has a link.
 var linkRoute = hostapi.Define[hostapi.None, bool](hostapi.Spec{Path: "/tripod/v1/vip-link", Listener: hostapi.PeerAPI, Caller: hostapi.Authorized})
 
@@ -49,7 +41,7 @@ func (v Address) Routes() []hostapi.Handler {
 }
 
 // handoverTask returns the task that gives up the leadership when the interface of the virtual IP has no link.
-func (v Address) handoverTask(raft Raft, peerClient *http.Client, holding func() bool) feature.LeaderTask {
+func (v Address) handoverTask(raft *raftfsm.Node, peerClient *http.Client, holding func() bool) feature.LeaderTask {
 	handover := vip.Handover{
 		HasLink: func() bool { return holding() || v.hasLink() }, // hasLink is slower, because it lists all interfaces
 		Candidates: func(ctx context.Context) []string {

@@ -3,7 +3,6 @@ package apps
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"sync/atomic"
 
 	"k8s.io/client-go/dynamic"
@@ -14,7 +13,6 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/localapi"
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/secretstore"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
-	"github.com/tripod-cluster/tripod/internal/records"
 )
 
 // applicationsUser is the user name under which the audit log records changes made for applications.
@@ -22,13 +20,9 @@ const applicationsUser = "system:tripod:applications"
 
 // Manager owns this peer's manifest watcher. All exported fields are required.
 type Manager struct {
-	Dir         string // the manifest directory
-	PeerID      string
-	MemberNames func() map[string]string // peer names by ID
-	Records     records.Store
-	Secrets     *secretstore.Store
-	API         *localapi.Handle
-	Log         *slog.Logger
+	*feature.Peer
+	Secrets *secretstore.Store
+	Server  *localapi.Handle
 
 	watcher atomic.Pointer[applications.ManifestWatcher]
 }
@@ -39,7 +33,7 @@ func (m *Manager) Connect(_ context.Context, server feature.APIServer) error {
 	if err != nil {
 		return fmt.Errorf("make client: %w", err)
 	}
-	m.watcher.Store(&applications.ManifestWatcher{Dir: m.Dir, ID: m.PeerID, Store: m.recordStore(client), Jobs: client.BatchV1(), Log: m.Log, Peers: m.MemberNames})
+	m.watcher.Store(&applications.ManifestWatcher{Dir: m.Config.ApplicationsDir(), ID: m.Identity.ID, Store: m.recordStore(client), Jobs: client.BatchV1(), Log: m.Log, Peers: m.MemberNames})
 	return nil
 }
 
@@ -75,7 +69,7 @@ func (m *Manager) manifestWatcher() (*applications.ManifestWatcher, error) {
 
 // PublishManifests publishes the manifests in this peer's applications directory to the cluster until ctx is cancelled.
 func (m *Manager) PublishManifests(ctx context.Context) error {
-	if _, err := m.API.Await(ctx); err != nil {
+	if _, err := m.Server.Await(ctx); err != nil {
 		return err
 	}
 	watcher, err := m.manifestWatcher()
@@ -87,7 +81,7 @@ func (m *Manager) PublishManifests(ctx context.Context) error {
 
 // Apply is the leader task that applies the stored manifests.
 func (m *Manager) Apply(ctx context.Context, ready func()) error {
-	api, err := m.API.Await(ctx)
+	api, err := m.Server.Await(ctx)
 	if err != nil {
 		return err
 	}

@@ -8,40 +8,21 @@ import (
 	"github.com/tripod-cluster/tripod/backup"
 	"github.com/tripod-cluster/tripod/backup/etcddb"
 	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
-	"github.com/tripod-cluster/tripod/controlplane/internal/readiness"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
-// Raft is the part of raftfsm.Node that this package uses.
-type Raft interface {
-	ClusterID() uint64
-	Indexes() (term, commit, applied uint64)
-	IsLeader() bool
-	LocalState(ctx context.Context) (*raftfsm.Offline, error)
-	Members() []raftfsm.Member
-	Removed() []raftfsm.PeerID
-	Replaced() []uint64
-}
-
-// Config holds the dependencies of a Manager. All fields are required.
-type Config struct {
-	Raft    Raft
-	Sync    *readiness.StoreSync
-	Version string // of controld, recorded in each snapshot
-}
-
 // Manager owns the snapshot schedule, and makes sure that the store has caught up before a snapshot is taken.
 type Manager struct {
-	Config
+	*feature.Peer
 	schedule *backup.Schedule
 }
 
 // New returns a Manager. It fills in the Origin, Ready and Uploads fields of schedule.
-func New(c Config, schedule backup.Config) (*Manager, error) {
-	m := &Manager{Config: c}
-	schedule.Origin, schedule.Ready, schedule.Uploads = m.Origin, m.storeCaughtUp, c.Raft.IsLeader
+func New(p *feature.Peer, schedule backup.Config) (*Manager, error) {
+	m := &Manager{Peer: p}
+	schedule.Origin, schedule.Ready, schedule.Uploads = m.Origin, m.storeCaughtUp, p.Raft.IsLeader
 	var err error
 	if m.schedule, err = backup.New(schedule); err != nil {
 		return nil, err
