@@ -26,7 +26,8 @@ func (m *Manager) SetNotReady(reason error) {
 
 // readyConditionError returns the error to report in the Ready condition, given the current check result. It suppresses the error
 // for notReadyGracePeriod if the node was Ready, even across a restart of noded, but not after a reboot, which stops all pods.
-func (m *Manager) readyConditionError(reported *v1.NodeCondition, booted bool, checkErr error) error {
+// A check that timed out only shows that the runtime hung at checkStart, so its duration does not count.
+func (m *Manager) readyConditionError(reported *v1.NodeCondition, booted bool, checkStart time.Time, checkErr error) error {
 	m.mu.Lock()
 	closed := m.closed
 	m.mu.Unlock()
@@ -37,7 +38,7 @@ func (m *Manager) readyConditionError(reported *v1.NodeCondition, booted bool, c
 		m.fine = time.Now()
 		return nil
 	}
-	if !booted && !errors.Is(checkErr, ErrFenced) && reported != nil && reported.Status == v1.ConditionTrue && time.Since(m.fine) < notReadyGracePeriod {
+	if !booted && !errors.Is(checkErr, ErrFenced) && reported != nil && reported.Status == v1.ConditionTrue && checkStart.Sub(m.fine) < notReadyGracePeriod {
 		return nil
 	}
 	return checkErr

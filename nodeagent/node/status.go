@@ -92,12 +92,13 @@ func (m *Manager) status(ctx context.Context, n *v1.Node) {
 	m.info(s)
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
+	checkStart := time.Now()
 	st, err := m.cfg.Runtime.Status(ctx, false)
 	if err == nil { // else there is nothing to learn from it, and what was told of it stays
 		setRuntimeFeatures(st, s)
 		m.runtime(ctx, s)
 	}
-	m.conditions(s, m.readyConditionError(condition(s, v1.NodeReady), booted, m.checkReady(st, err)))
+	m.conditions(s, m.readyConditionError(condition(s, v1.NodeReady), booted, checkStart, m.checkReady(st, err)))
 }
 
 func hostname(fallback string) string {
