@@ -64,18 +64,11 @@ func releasedTypeNames(packages []*types.Package, released features) map[*types.
 	return names
 }
 
-// movedInternalTypes has the released names of the internal types that exported signatures expose. Other modules can use
-// their fields and methods, but cannot name them, so a move breaks no program.
+// movedInternalTypes has the released names of the internal types that have moved to another package. Other modules can
+// use their fields and methods, but cannot name them, so a move breaks no program.
 var movedInternalTypes = map[string]string{
-	"internal/diagnostics/health.Report":      "internal/preflight.Report",
-	"internal/diagnostics/health.Result":      "internal/preflight.Result",
-	"internal/diagnostics/health.Warning":     "internal/health.Warning",
-	"internal/host/containerdinfo.Settings":   "internal/containerdinfo.Settings",
-	"internal/diagnostics/evidence.APIServer": "internal/evidence.APIServer",
-	"internal/bundle/inventory.Inventory":     "internal/inventory.Inventory",
-	"internal/bundle/signingkeys.Key":         "internal/signingkeys.Key",
-	"internal/bundle/signingkeys.Store":       "internal/signingkeys.Store",
-	"internal/whatif/simulation.Simulation":   "internal/simulation.Simulation",
+	"health.Report": "preflight.Report",
+	"health.Result": "preflight.Result",
 }
 
 // isInternal reports whether a package belongs to this module and cannot be imported by other modules.
@@ -260,10 +253,10 @@ func (w *apiWriter) typeName(t *types.Named) string {
 	case !o.Exported():
 		name = "unexported"
 	case isInternal(o.Pkg().Path()): // Other programs cannot name the package, so it may move to another folder.
-		name = "internal/" + o.Pkg().Name() + "." + name
+		name = o.Pkg().Name() + "." + name
+		name = "internal/" + cmp.Or(movedInternalTypes[name], name)
 	case o.Pkg() != w.pkg:
 		name = shortImportPath(o.Pkg()) + "." + name
-		name = cmp.Or(movedInternalTypes[name], name)
 	}
 	var args []string
 	for a := range t.TypeArgs().Types() {
