@@ -11,6 +11,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/timeline/sources"
 	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/operation"
 )
 
@@ -71,6 +72,25 @@ func TestFeatures_TasksStayInTheirScope(t *testing.T) {
 			if want := slices.Contains(c.want, task); got != want {
 				t.Errorf("%s: task %q runs: got %t, want %t", name, task, got, want)
 			}
+		}
+	}
+}
+
+func TestFeatures_EveryRowOfTheAPIPortHasOneHandler(t *testing.T) {
+	count := map[string]int{}
+	for _, f := range assembledPeer(t).features {
+		if f.APIRoutes != nil {
+			f.Routes = slices.Concat(f.Routes, f.APIRoutes(t.Context()))
+		}
+		for _, h := range f.Routes {
+			if h.Listener&hostapi.PeerAPI != 0 {
+				count[h.Pattern()]++
+			}
+		}
+	}
+	for _, row := range hostapi.Table(hostapi.PeerAPI) {
+		if got := count[row.Pattern()]; got != 1 {
+			t.Errorf("got %d handlers for %s, want 1", got, row.Pattern())
 		}
 	}
 }
