@@ -167,8 +167,8 @@ func checkIgnorable(checks []string) error {
 // renew its certificate. Whether a missing sandbox image can be pulled is known only after noded has tried.
 func (f joinFlags) tolerate(report health.Report, joined bool) health.Report {
 	for i, r := range report {
-		if r.Status == health.StatusFailed && (joined || r.Check == "sandbox-image" || slices.Contains(f.ignoredChecks, r.Check)) {
-			report[i].Status = health.StatusWarning
+		if joined || r.Is(health.CheckSandboxImage) || slices.Contains(f.ignoredChecks, r.Check) {
+			report[i] = r.Tolerated()
 		}
 	}
 	return report
@@ -179,6 +179,7 @@ func enforcePreflight(report health.Report, progress io.Writer) error {
 	for _, r := range report.With(health.StatusFailed) {
 		failed = append(failed, r.Check)
 	}
+	report.PrintAddress(progress)
 	if err := report.Enforce(progress); err != nil {
 		return fmt.Errorf("this host has not joined, because preflight checks failed (%s): %w", strings.Join(slices.Compact(failed), ", "), err)
 	}

@@ -80,6 +80,7 @@ func (o InitOptions) createIdentity(ctx context.Context, svc *service) (peer.Ide
 		return peer.Identity{}, err
 	}
 	id, report := o.plan(ctx)
+	report.PrintAddress(o.Out)
 	if err := o.IgnoredChecks.apply(report).Enforce(o.Out); err != nil {
 		return id, err
 	}

@@ -69,6 +69,7 @@ func EnsureJoined(ctx context.Context, o JoinOptions) (Outcome, error) {
 		return Outcome{}, err
 	}
 	plan, report := o.plan(ctx, id)
+	report.PrintAddress(o.Out)
 	if err := report.Enforce(o.Out); err != nil {
 		return Outcome{}, err
 	}

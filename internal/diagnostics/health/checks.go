@@ -65,7 +65,7 @@ var (
 
 	CheckRelease         = defineCheck("release", PhasePeer|PhaseNode, "The OS release is [supported](../install/requirements.md). It only warns.")
 	CheckClock           = defineCheck("clock", PhasePeer|PhaseNode, "A time service synchronizes the clock. It only warns.")
-	CheckFsyncLatency    = defineCheck("fsync-latency", PhasePeer|PhaseNode, fmt.Sprintf("The measurement of `disk-latency` gives at most %v on a peer and %v on a node. It only warns.", PeerRecommendedFsync, NodeMaxFsync))
+	CheckFsyncLatency    = defineCheck("fsync-latency", PhasePeer|PhaseNode, fmt.Sprintf("The 90th percentile of the appends of `disk-latency` is at most %v on a peer and %v on a node. It only warns.", PeerRecommendedFsync, NodeMaxFsync))
 	CheckPort            = defineCheck("port", PhasePeer|PhaseNode, "No other program has one of the daemon's [ports](../networking/ports.md).")
 	CheckNetworks        = defineCheck("networks", PhasePeer|PhaseNode|PhaseStatus, "No address of the host is inside the pod or Service CIDR. It only warns about other overlaps, and on a peer of an existing cluster.")
 	CheckProxy           = defineCheck("proxy", PhasePeer|PhaseNode|PhaseStatus, "kubectl (on a peer) or containerd (on a node) reaches the cluster without a [proxy](../install/proxy.md). It only warns.")

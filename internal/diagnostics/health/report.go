@@ -38,14 +38,17 @@ func (r Report) Err() error {
 	return errors.Join(errs...)
 }
 
-// Enforce writes the chosen address and the warnings to w, and returns Err. The init and join commands call it before
-// they change the host.
-func (r Report) Enforce(w io.Writer) error {
+// PrintAddress writes which address the host will use, if that check has passed.
+func (r Report) PrintAddress(w io.Writer) {
 	for _, result := range r.With(StatusOK) {
 		if result.Is(CheckAddress) {
 			fmt.Fprintln(w, result.Message)
 		}
 	}
+}
+
+// Enforce writes the warnings to w and returns Err. The init and join commands call it before they change the host.
+func (r Report) Enforce(w io.Writer) error {
 	for _, result := range r.With(StatusWarning) {
 		fmt.Fprintf(w, "warning: %s\n", result)
 	}

@@ -1,6 +1,7 @@
 package preflight
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -63,23 +64,40 @@ func describeShortage(stat unix.Statfs_t) string {
 // not exist yet. Preflight and doctor were released with different names for this check.
 func FsyncLatency(check health.Check, host, dir string, limit time.Duration) health.Result {
 	var latencies []time.Duration
+	percentile, statistic := fsyncPercentile(check)
 	for range fsyncAttempts {
-		latency, err := measureFsync(nearestExisting(dir))
+		latency, err := measureFsync(nearestExisting(dir), percentile)
 		if err != nil {
-			return check.Found(health.Newf(health.DiskFailing, host, "cannot write to %s: %v", dir, err).WithSubject(dir))
+			return check.Found(writeFailure(host, dir, err))
 		}
 		if latency <= limit {
-			return check.Pass(fmt.Sprintf("fsync in %s takes %v (median)", dir, latency.Round(time.Microsecond)))
+			return check.Pass(fmt.Sprintf("fsync in %s takes %v (%s)", dir, latency.Round(time.Microsecond), statistic))
 		}
 		latencies = append(latencies, latency)
 	}
-	return check.Found(health.Newf(health.DiskSlow, host, "fsync in %s takes %v (median), and the limit is %v",
-		dir, slices.Min(latencies).Round(time.Millisecond), limit).WithSubject(dir))
+	return check.Found(health.Newf(health.DiskSlow, host, "fsync in %s takes %v (%s), and the limit is %v",
+		dir, slices.Min(latencies).Round(time.Microsecond), statistic, limit).WithSubject(dir))
 }
 
-// measureFsync returns the median time of small synchronous appends to a temporary file in dir. On a busy host, higher
+// fsyncPercentile returns the percentile that a check compares with its limit. Doctor runs on busy hosts, where the higher
 // percentiles measure the wait for a CPU.
-func measureFsync(dir string) (time.Duration, error) {
+func fsyncPercentile(check health.Check) (percentile int, name string) {
+	if check == health.CheckDiskLatency {
+		return 50, "median"
+	}
+	return 90, "90th percentile"
+}
+
+func writeFailure(host, dir string, err error) health.Warning {
+	warning := health.Newf(health.DiskFailing, host, "cannot write to %s: %v", dir, err).WithSubject(dir)
+	if errors.Is(err, os.ErrPermission) {
+		return warning.WithNextStep("Run this as root, and check the permissions of the directory.")
+	}
+	return warning
+}
+
+// measureFsync returns a percentile (0 to 99) of the time of small synchronous appends to a temporary file in dir.
+func measureFsync(dir string, percentile int) (time.Duration, error) {
 	file, err := os.CreateTemp(dir, ".preflight-")
 	if err != nil {
 		return 0, err
@@ -102,7 +120,7 @@ func measureFsync(dir string) (time.Duration, error) {
 		samples, total = append(samples, elapsed), total+elapsed
 	}
 	slices.Sort(samples)
-	return samples[len(samples)/2], nil
+	return samples[len(samples)*percentile/100], nil
 }
 
 // nearestExisting returns dir, or its nearest parent that exists.

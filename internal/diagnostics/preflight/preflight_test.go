@@ -130,3 +130,14 @@ func TestFsyncLatency_ComparesWithTheLimit(t *testing.T) {
 		t.Errorf("got %v and the error %v, want an empty directory", files, err)
 	}
 }
+
+func TestFsyncLatency_PreflightIsStricterThanDoctor(t *testing.T) {
+	expect(t, FsyncLatency(health.CheckFsyncLatency, "", t.TempDir(), time.Hour), health.StatusOK, "90th percentile")
+	expect(t, FsyncLatency(health.CheckDiskLatency, "a", t.TempDir(), time.Hour), health.StatusOK, "median")
+}
+
+func TestWriteFailure_DoesNotBlameTheDiskForMissingPermissions(t *testing.T) {
+	for errno, want := range map[unix.Errno]string{unix.EACCES: "as root", unix.EIO: "replace the disk"} {
+		expect(t, health.CheckFsyncLatency.Found(writeFailure("", "/state", &os.PathError{Err: errno})), health.StatusWarning, want)
+	}
+}
