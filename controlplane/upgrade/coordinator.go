@@ -377,6 +377,9 @@ func (k *Coordinator) reconcileStep(term context.Context, t *stageState) (more b
 	if s.Failure == nil && next.Runs() && !next.Held {
 		if lock, err = k.prepareLock(ctx, p, next, s, values); err != nil {
 			next.Held, waits = true, []string{err.Error()}
+			if p.Held && next.Then == "pause" {
+				next = next.applyPendingCommand()
+			}
 		}
 	}
 	if !reflect.DeepEqual(next, p) {

@@ -51,6 +51,13 @@ func TestRollback_TakesTurnsWithAnotherOperation(t *testing.T) {
 	if p := step(); !p.Held || !strings.Contains(fmt.Sprint(p.Waits), "security settings") {
 		t.Fatalf("got %+v, want the rollback to wait for the hardening", p)
 	}
+	for _, command := range []string{"pause", "resume"} {
+		_, err := k.Command(t.Context(), command, nil)
+		must(t, err)
+		if p := step(); p.Runs() != (command == "resume") || p.OrderFor(Peer, "a") != nil {
+			t.Fatalf("got %+v, want %s to take effect without a task", p, command)
+		}
+	}
 	hardening = nil
 	for _, name := range []string{"a", "b"} {
 		task := step().OrderFor(Peer, name)

@@ -33,8 +33,10 @@ type Rule struct {
 	RefusedUntilDone []Kind
 	// WaitsFor lists the operations that suspend this one in every state.
 	WaitsFor []Kind
-	// WithoutQuorum lets the operation start when the other operations cannot be determined.
+	// WithoutQuorum lets the operation start when the cluster has no quorum.
 	WithoutQuorum bool
+	// IgnoresUnreadable lets the operation start when the state of another one cannot be read, because it may be the remedy.
+	IgnoresUnreadable bool
 }
 
 // Table has a rule for every kind. Operations that restart peers exclude each other. Those that an earlier release may
@@ -42,7 +44,7 @@ type Rule struct {
 var Table = []Rule{
 	{
 		Kind: Upgrade, Title: "an upgrade", Details: "controld upgrade status",
-		RefusedDuring: []Kind{Hardening, NetworkChange, Readdress, PeerPower}, WaitsFor: []Kind{Poweroff},
+		RefusedDuring: []Kind{Hardening, NetworkChange, Readdress, PeerPower}, WaitsFor: []Kind{Poweroff}, IgnoresUnreadable: true,
 	},
 	{
 		Kind: Hardening, Title: "a change of the security settings", Details: "controld status",
@@ -54,7 +56,7 @@ var Table = []Rule{
 	},
 	{
 		Kind: Readdress, Title: "an address change", Details: "controld readdress",
-		RefusedDuring: []Kind{Upgrade, Hardening, NetworkChange, PeerPower}, WithoutQuorum: true,
+		RefusedDuring: []Kind{Upgrade, Hardening, NetworkChange, PeerPower}, WithoutQuorum: true, IgnoresUnreadable: true,
 	},
 	{
 		Kind: PeerPower, Title: "a power-off or power cycle of a peer", Details: "controld status",

@@ -141,13 +141,11 @@ func (m *Manager) Run(ctx context.Context, nextStart func() error) error {
 		if err == nil {
 			err = m.Operations.Lock(ctx, restartOf(m.Identity.Name, n))
 		}
-		var id peer.Identity
 		if err == nil {
-			id, err = peer.ReadIdentity(m.StateDir) // `controld join` may have changed the file since this process started
-		}
-		if err == nil {
-			id.Cluster = extended
-			err = peer.WriteIdentity(m.StateDir, id)
+			err = feature.UpdateIdentity(m.StateDir, func(id *peer.Identity) error {
+				id.Cluster = id.Cluster.WithNetworks(n)
+				return nil
+			})
 		}
 		if err != nil {
 			if err.Error() != lastError {

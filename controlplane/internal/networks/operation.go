@@ -54,9 +54,9 @@ func restartOf(peer string, n networks.Networks) operations.Disruption {
 // Unfinished is the operations.Source of network changes. A change is stopped while it waits for a peer that was rolled
 // back, so that it does not refuse the upgrade of that peer.
 func (m *Manager) Unfinished(context.Context) ([]operation.Status, error) {
-	doc, _ := m.Rotator.Document() // An unreadable document restarts no peer, and an upgrade may be its remedy.
-	if doc == nil {
-		return nil, nil
+	doc, err := m.Rotator.Document()
+	if err != nil || doc == nil {
+		return nil, err
 	}
 	want, err := m.Identity.Cluster.WithGrownNetworks(doc.Cluster).Networks()
 	if err != nil {

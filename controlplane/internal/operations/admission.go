@@ -33,7 +33,7 @@ func (r *Registry) Check(ctx context.Context, kind operation.Kind) error {
 	if err == nil {
 		others, err = r.List(ctx, kind.Rule().RefusedBy()...)
 	}
-	if conflict := operation.Conflict(kind, others); conflict != nil || err == nil || kind.Rule().WithoutQuorum {
+	if conflict := operation.Conflict(kind, others); conflict != nil || err == nil || kind.Rule().IgnoresUnreadable {
 		return conflict
 	}
 	return fmt.Errorf("read the other operations: %w: see `controld status`", err)

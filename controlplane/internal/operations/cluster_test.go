@@ -81,6 +81,7 @@ type testPeer struct {
 	upgrades  *upgrade.Coordinator
 	keys      *encryption.Manager
 	fencing   *fencing.Manager
+	networks  *networks.Manager
 }
 
 func (c *cluster) ID() uint64                                      { return 1 }
@@ -184,8 +185,8 @@ func (c *cluster) addPeer(t *testing.T, member raftfsm.Member) {
 		Operations: registry, ChangeDocument: cas.Rotator.Change, Leading: yes, Quota: 1 << 30, Log: discard,
 		Keyring: &encryption.Keyring{Store: c.records.Local, Proposer: c.records.Proposer, PKI: host.PKI, Required: yes},
 	}
-	ranges := &networks.Manager{
-		Operations: registry, Identity: id, Raft: c, ReadIndex: c.records.ReadIndex, Rotator: cas.Rotator,
+	p.networks = &networks.Manager{
+		Operations: registry, Identity: id, StateDir: dir, Raft: c, ReadIndex: c.records.ReadIndex, Rotator: cas.Rotator, Log: discard,
 		NodeCertificates: func(context.Context) ([]peer.Certificates, error) { return nil, nil },
 	}
 	p.upgrades = &upgrade.Coordinator{Operations: registry, Records: c.records, Supply: &supply.Replicator{Records: c.records}, Cluster: c, Log: discard}
@@ -213,7 +214,7 @@ func (c *cluster) addPeer(t *testing.T, member raftfsm.Member) {
 	registry.Sources = map[operation.Kind]operations.Source{
 		operation.Upgrade:       p.upgrades.Unfinished,
 		operation.Hardening:     settings.Unfinished,
-		operation.NetworkChange: ranges.Unfinished,
+		operation.NetworkChange: p.networks.Unfinished,
 		operation.Readdress:     moves.Unfinished,
 		operation.PeerPower:     nodePower.Unfinished,
 		operation.ScaleDown:     func(context.Context) ([]operation.Status, error) { return autoscaling.ScaleDowns(c.nodes), nil },
@@ -221,6 +222,6 @@ func (c *cluster) addPeer(t *testing.T, member raftfsm.Member) {
 		operation.CARotation:    cas.Unfinished,
 		operation.Poweroff:      site.Unfinished,
 	}
-	p.admin = hostapi.NewMux(hostapi.AdminSocket, slices.Concat(cas.Routes(), ranges.Routes(), settings.Routes(), moves.Routes(), nodePower.Routes(), site.Routes()))
+	p.admin = hostapi.NewMux(hostapi.AdminSocket, slices.Concat(cas.Routes(), p.networks.Routes(), settings.Routes(), moves.Routes(), nodePower.Routes(), site.Routes()))
 	c.peers = append(c.peers, p)
 }

@@ -17,8 +17,7 @@ type Disruption struct {
 	Kind operation.Kind
 	Peer string
 	How  operation.Stop
-	// Step must be among the operation's Status.Steps until the peer is ready again, or off. A later operation must not
-	// reuse it.
+	// Step must be among the operation's Status.Steps until the peer is ready again, or off.
 	Step string
 	// Follows, if it is set, is a step that ends with the same write, and passes the lock on.
 	Follows string
@@ -64,7 +63,8 @@ func (r *Registry) PrepareLock(ctx context.Context, d Disruption, values map[str
 	own := r.newHolder(d.Kind, d.Peer, d.Step)
 	current, version := r.readLock(disruptionKey)
 	passedOn := current.Kind == d.Kind && current.Step == d.Follows
-	heldByOther := current != own && !passedOn && r.holds(ctx, disruptionKey, current)
+	held := r.holds(ctx, disruptionKey, current)
+	heldByOther := held && current != own && !passedOn
 
 	// The health is read after the lock, so that it shows what the previous holder has done.
 	ctx, cancel := context.WithTimeout(ctx, peerStatusTimeout)
@@ -80,7 +80,7 @@ func (r *Registry) PrepareLock(ctx context.Context, d Disruption, values map[str
 		return nil, fmt.Errorf("peer %s waits until %s has finished with peer %s: see `controld status`", d.Peer, current.Kind.Rule().Title, current.Peer)
 	case err != nil, heldByOther: // A rollback or a power cycle may be what brings a peer back, so it needs no lock.
 		return nil, err
-	case current != own:
+	case current != own, !held: // Another peer may be about to take or release a void lock, even one that names this step.
 		values[disruptionKey] = own
 	}
 	return []records.Version{version}, nil

@@ -109,6 +109,16 @@ func TestPrepareLock_WriteFailsIfTheLockWasTakenMeanwhile(t *testing.T) {
 	wantError(t, f.Records.Write(t.Context(), values, guards...), records.ErrChanged.Error())
 }
 
+func TestLock_RepeatedStepRenewsItsVoidLock(t *testing.T) {
+	f, values := newFixture(), map[string]any{}
+	wantError(t, f.Lock(t.Context(), hardenA), "")
+	f.steps = nil
+	guards, err := f.PrepareLock(t.Context(), expandB, values)
+	wantError(t, err, "")
+	wantError(t, f.Lock(t.Context(), hardenA), "")
+	wantError(t, f.Records.Write(t.Context(), values, guards...), records.ErrChanged.Error())
+}
+
 func TestRun_LocksOfADeadPeerExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture()

@@ -11,7 +11,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
+	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/controlplane/upgrade"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/operation"
@@ -175,4 +178,49 @@ func TestPower_RemediesAndWorkersAreNotRefused(t *testing.T) {
 	for _, request := range []peer.PowerRequest{{Node: "c", Action: "on"}, {Node: "c", Action: "cycle"}, {Node: "worker", Action: "off"}} {
 		must(t, call(peer.RequestPowerRoute, request)(t.Context(), p))
 	}
+}
+
+// applyNetworkChange starts a network change, and runs it until the peer restarts. It needs a synctest bubble.
+func (p *testPeer) applyNetworkChange(t *testing.T) {
+	t.Helper()
+	must(t, starters[operation.NetworkChange](t.Context(), p))
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	result := make(chan error, 1)
+	go func() { result <- p.networks.Run(ctx, func() error { return nil }) }()
+	synctest.Wait()
+	must(t, p.networks.Rotator.Settle(ctx, false))
+	if err := <-result; !errors.Is(err, feature.ErrRestart) {
+		t.Fatalf("got %v, want a restart", err)
+	}
+}
+
+func TestNetworkChange_KeepsTheResultOfAnAddressChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newCluster(t).peers[0]
+		moved := p.networks.Identity
+		moved.Cluster.VIP = "192.0.2.100"
+		must(t, peer.WriteIdentity(p.networks.StateDir, moved))
+		p.applyNetworkChange(t)
+		got, err := peer.ReadIdentity(p.networks.StateDir)
+		must(t, err)
+		if got.Cluster.VIP != moved.Cluster.VIP || got.Cluster == moved.Cluster {
+			t.Errorf("got %+v, want the new virtual IP and the new networks", got.Cluster)
+		}
+	})
+}
+
+func TestUnreadableState_KeepsTheLockAndAdmitsAnUpgrade(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		a, b := c.peers[0], c.peers[1]
+		must(t, peer.WriteIdentity(a.networks.StateDir, a.networks.Identity))
+		a.applyNetworkChange(t)
+		must(t, c.records.Write(t.Context(), map[string]any{seal.Key: "damaged", "/tripod/readdress": map[string]int{"version": 99}}))
+		err := b.registry.Lock(t.Context(), operations.Disruption{Kind: operation.PeerPower, Peer: "c", Step: "c"})
+		if !strings.Contains(fmt.Sprint(err), "has finished with peer a") {
+			t.Errorf("got %v, want peer c to wait for peer a", err)
+		}
+		must(t, starters[operation.Upgrade](t.Context(), b))
+	})
 }

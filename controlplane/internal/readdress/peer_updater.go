@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/readdress/addressmap"
 )
@@ -91,15 +92,11 @@ func (u *PeerUpdater) prepareRestart(address, vip string, mappings []addressmap.
 	if err := u.CheckNextStart(); err != nil {
 		return fmt.Errorf("controld would not start again: %w", err)
 	}
-	identity, err := peer.ReadIdentity(u.State.dir) // Other fields may have changed since this process started.
+	err := feature.UpdateIdentity(u.State.dir, func(identity *peer.Identity) error {
+		identity.Address, identity.Cluster.VIP = address, vip
+		return requestEdits(u.State.dir, *identity, u.Config.LoadBalancerAddresses, mappings)
+	})
 	if err != nil {
-		return err
-	}
-	identity.Address, identity.Cluster.VIP = address, vip
-	if err := requestEdits(u.State.dir, identity, u.Config.LoadBalancerAddresses, mappings); err != nil {
-		return err
-	}
-	if err := peer.WriteIdentity(u.State.dir, identity); err != nil {
 		return err
 	}
 	u.State.setCondition(nil, "")
