@@ -25,8 +25,11 @@ type Client struct {
 // Content is the byte stream of a blob.
 type Content = io.ReadCloser
 
-// Send makes Client a target for the rows of the route table. Its errors omit the URL, because callers name the peer.
-func (c Client) Send(route hostapi.Spec, r *http.Request) (*http.Response, error) {
+// target is a Client as a hostapi.Target.
+type target Client
+
+// Send implements hostapi.Target. Its errors omit the URL, because callers name the peer.
+func (c target) Send(route hostapi.Spec, r *http.Request) (*http.Response, error) {
 	response, err := hostapi.Endpoint{Client: c.HTTP, URL: c.URL}.Send(route, r)
 	if urlErr := (*url.Error)(nil); errors.As(err, &urlErr) {
 		return nil, urlErr.Err
@@ -55,12 +58,12 @@ func withBody(body io.Reader) func(*http.Request) {
 
 // Status returns the status of the supply across all peers.
 func (c Client) Status(ctx context.Context) (s Status, err error) {
-	return hostapi.Call(ctx, c, statusRoute, hostapi.None{})
+	return hostapi.Call(ctx, target(c), statusRoute, hostapi.None{})
 }
 
 // BlobStoreStatus returns the status of the peer's own blob store.
 func (c Client) BlobStoreStatus(ctx context.Context) (s BlobStoreStatus, err error) {
-	s, err = hostapi.Call(ctx, c, BlobStoreRoute, hostapi.None{})
+	s, err = hostapi.Call(ctx, target(c), BlobStoreRoute, hostapi.None{})
 	return s, explainUnsupported(err, supplyUnsupported)
 }
 
@@ -74,7 +77,7 @@ func (c Client) checkSuiteSupport(ctx context.Context) error {
 
 // Blob downloads a blob from the peer's blob store. It returns fs.ErrNotExist if the peer lacks the blob.
 func (c Client) Blob(ctx context.Context, d digest.Digest) (Content, error) {
-	response, err := hostapi.Open(ctx, c, getBlobRoute, blobRequest{d})
+	response, err := hostapi.Open(ctx, target(c), getBlobRoute, blobRequest{d})
 	var status *hostapi.StatusError
 	if errors.Is(err, hostapi.ErrUnsupported) || errors.As(err, &status) && status.Code == http.StatusNotFound {
 		return nil, fs.ErrNotExist
@@ -90,7 +93,7 @@ func (c Client) Blob(ctx context.Context, d digest.Digest) (Content, error) {
 func (c Client) PushBlobs(ctx context.Context, blobs map[digest.Digest]int64, open func(digest.Digest) (Content, error)) error {
 	sent := map[digest.Digest]int{}
 	for { // each offer restarts the retention period
-		missing, err := hostapi.Call(ctx, c, offerRoute, blobs)
+		missing, err := hostapi.Call(ctx, target(c), offerRoute, blobs)
 		if err != nil || len(missing) == 0 {
 			return explainUnsupported(err, supplyUnsupported)
 		}
@@ -103,7 +106,7 @@ func (c Client) PushBlobs(ctx context.Context, blobs map[digest.Digest]int64, op
 			if err != nil {
 				return fmt.Errorf("%s: %w", d, err)
 			}
-			response, err := hostapi.Open(ctx, c, putBlobRoute, blobRequest{d}, withBody(content))
+			response, err := hostapi.Open(ctx, target(c), putBlobRoute, blobRequest{d}, withBody(content))
 			if err != nil {
 				return err
 			}
@@ -117,16 +120,16 @@ func (c Client) PushBlobs(ctx context.Context, blobs map[digest.Digest]int64, op
 // Add calls Replicator.Add on the peer.
 func (c Client) Add(ctx context.Context, items []Item) error {
 	if slices.ContainsFunc(items, Item.isSuiteRecord) {
-		_, err := hostapi.Call(ctx, c, AddToSuitesRoute, items)
+		_, err := hostapi.Call(ctx, target(c), AddToSuitesRoute, items)
 		return explainUnsupported(err, "nothing was added: the running controld is too old to keep the packages of each release apart: upgrade or restart it")
 	}
-	_, err := hostapi.Call(ctx, c, AddRoute, items)
+	_, err := hostapi.Call(ctx, target(c), AddRoute, items)
 	return err
 }
 
 // AddVerified sends a request to AddVerifiedRoute.
 func (c Client) AddVerified(ctx context.Context, request io.Reader) error {
-	response, err := hostapi.Open(ctx, c, SubmissionRoute, hostapi.Raw{}, withBody(request))
+	response, err := hostapi.Open(ctx, target(c), SubmissionRoute, hostapi.Raw{}, withBody(request))
 	if err != nil {
 		return err
 	}
@@ -135,10 +138,10 @@ func (c Client) AddVerified(ctx context.Context, request io.Reader) error {
 
 // Remove calls Replicator.Remove on the peer.
 func (c Client) Remove(ctx context.Context, names []string) (gone []string, err error) {
-	return hostapi.Call(ctx, c, removeRoute, names)
+	return hostapi.Call(ctx, target(c), removeRoute, names)
 }
 
 // SetKept calls Replicator.SetKept on the peer.
 func (c Client) SetKept(ctx context.Context, kept bool, names []string) (changed []string, err error) {
-	return hostapi.Call(ctx, c, keepRoute, keepRequest{Names: names, Kept: kept})
+	return hostapi.Call(ctx, target(c), keepRoute, keepRequest{Names: names, Kept: kept})
 }

@@ -33,7 +33,7 @@ func (k *Replicator) hostReleases(ctx context.Context) (releases []string, err e
 
 // CheckSingleRelease returns an error unless all nodes and reachable peers run the same release.
 func (c Client) CheckSingleRelease(ctx context.Context) error {
-	releases, err := hostapi.Call(ctx, c, hostReleasesRoute, hostapi.None{})
+	releases, err := hostapi.Call(ctx, target(c), hostReleasesRoute, hostapi.None{})
 	if err != nil {
 		return fmt.Errorf("the hosts' releases are unknown (%w)", err)
 	}

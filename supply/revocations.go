@@ -65,7 +65,7 @@ func (k *Replicator) keepRevocationsStored(ctx context.Context) {
 
 // StoreRevocations makes the peer add the revocations in its key files to the store.
 func (c Client) StoreRevocations(ctx context.Context) error {
-	_, err := hostapi.Call(ctx, c, storeRevocationsRoute, hostapi.None{})
+	_, err := hostapi.Call(ctx, target(c), storeRevocationsRoute, hostapi.None{})
 	return err
 }
 

@@ -35,7 +35,7 @@ var (
 func defineRoute[Request, Response any](method, name, timeline string) hostapi.Route[Request, Response] {
 	return hostapi.Define[Request, Response](hostapi.Spec{
 		Method: method, Path: Path + name, Listener: hostapi.AdminSocket | hostapi.PeerAPI, Caller: hostapi.Peers, DryRun: name == "remove",
-		Store: hostapi.NeedsLoadedStore, Timeline: timeline, Stream: true, MaxRequestBytes: 256 << 20, MaxResponseBytes: 1 << 30,
+		Store: hostapi.NeedsLoadedStore, Timeline: timeline, Stream: true, OptionalBody: true, MaxRequestBytes: 256 << 20, MaxResponseBytes: 1 << 30,
 		Errors: hostapi.ErrorFormat{PlainText: true, Status: Code, UsesNotFound: name != "offer" && name != "shelf"},
 	})
 }

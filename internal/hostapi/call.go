@@ -63,7 +63,7 @@ func Open[Request, Response any](ctx context.Context, target Target, route Route
 	}
 	if response.StatusCode/100 != 2 {
 		defer response.Body.Close()
-		return nil, route.Errors.read(response)
+		return nil, route.readError(response)
 	}
 	return response, nil
 }

@@ -59,17 +59,22 @@ func (f ErrorFormat) Write(w http.ResponseWriter, err error) {
 	writeJSON(w, code, errorBody{err.Error()})
 }
 
-// read returns the error in a response whose status is not 2xx.
-func (f ErrorFormat) read(response *http.Response) error {
-	body, _ := io.ReadAll(io.LimitReader(response.Body, 64<<10)) // A partial message is still useful.
+// readError returns the error in a response whose status is not 2xx.
+func (s Spec) readError(response *http.Response) error {
+	// A peer's error can list thousands of hosts. A peer keeps the errors of all nodes, so those must be short.
+	limit := int64(4 << 10)
+	if s.Listener&(AdminSocket|PeerAPI) != 0 {
+		limit = 8 << 20
+	}
+	body, _ := io.ReadAll(io.LimitReader(response.Body, limit)) // A partial message is still useful.
 	code, text := response.StatusCode, string(bytes.TrimSpace(body))
 	var decoded errorBody
 	switch {
 	case json.Unmarshal(body, &decoded) == nil && decoded.Error != "":
 		text = decoded.Error
-	case code == http.StatusMethodNotAllowed, code == http.StatusNotFound && (!f.UsesNotFound || text == "404 page not found"):
+	case code == http.StatusMethodNotAllowed, code == http.StatusNotFound && (!s.Errors.UsesNotFound || text == "404 page not found"):
 		return ErrUnsupported
-	case !f.PlainText || text == "":
+	case !s.Errors.PlainText || text == "":
 		text = fmt.Sprintf("%.4096s (HTTP status %d)", text, code)
 	}
 	// The wrapper keeps a handler that returns this error from answering with the other host's status.

@@ -3,7 +3,9 @@ package hostapi
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"net/http"
 )
 
@@ -55,6 +57,9 @@ func HandleRaw[Request, Response any](route Route[Request, Response], serve http
 func (route Route[Request, Response]) Decode(r *http.Request) (request Request, err error) {
 	if hasJSONBody[Request]() {
 		err = json.NewDecoder(http.MaxBytesReader(nil, r.Body, route.MaxRequestBytes)).Decode(&request)
+		if route.OptionalBody && errors.Is(err, io.EOF) {
+			return request, nil
+		}
 	} else {
 		err = decodeParameters(r, &request)
 	}

@@ -88,7 +88,7 @@ func TestCall_LimitsTheResponse(t *testing.T) {
 
 func TestCall_ReturnsTheHandlersError(t *testing.T) {
 	refused := errors.New("refused")
-	forwarded := TextConflict.read(&http.Response{StatusCode: 403, Body: io.NopCloser(strings.NewReader("refused"))})
+	forwarded := Spec{Errors: TextConflict}.readError(&http.Response{StatusCode: 403, Body: io.NopCloser(strings.NewReader("refused"))})
 	for name, c := range map[string]struct {
 		format ErrorFormat
 		err    error
@@ -109,6 +109,25 @@ func TestCall_ReturnsTheHandlersError(t *testing.T) {
 				t.Errorf("got %#v (%v), want status %d with the handler's text", status, err, c.want)
 			}
 		})
+	}
+}
+
+func TestReadError_TruncatesOnlyTheErrorsOfNodes(t *testing.T) {
+	message := strings.Repeat("worker-0000.rack-00.example.com,", 5000)
+	for _, c := range []struct {
+		spec Spec
+		want string
+	}{
+		{Spec{Listener: AdminSocket}, message},
+		{Spec{Listener: PeerAPI}, message},
+		{Spec{Listener: KubeletAPI, Errors: TextConflict}, message[:4<<10]},
+	} {
+		w := httptest.NewRecorder()
+		c.spec.Errors.Write(w, errors.New(message))
+		got := c.spec.readError(&http.Response{StatusCode: w.Code, Body: io.NopCloser(w.Body)}).Error()
+		if got != c.want {
+			t.Errorf("listener %d: got %d bytes that begin with %.40q, want %d bytes of the message", c.spec.Listener, len(got), got, len(c.want))
+		}
 	}
 }
 

@@ -66,6 +66,8 @@ type Spec struct {
 	Timeout time.Duration
 	// Stream marks a long-running request, which is exempt from the API server's request timeout.
 	Stream bool
+	// OptionalBody makes an empty body stand for the zero request.
+	OptionalBody bool
 	// MaxRequestBytes and MaxResponseBytes limit JSON bodies. The defaults are 4 KiB and 8 MiB.
 	MaxRequestBytes, MaxResponseBytes int64
 	Errors                            ErrorFormat
