@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 
@@ -49,6 +50,18 @@ func TestStoreSync_QuorumLostAfterCatchingUp(t *testing.T) {
 		guarded.ServeHTTP(w, httptest.NewRequest(method, "/v1/upgrade", nil))
 		if w.Code != want {
 			t.Errorf("%s: got %d, want %d", method, w.Code, want)
+		}
+	}
+}
+
+func TestAdminSocket_OutageRoutesNeedNoStore(t *testing.T) {
+	outage := []string{
+		"/v1/status", "/v1/step-down", "/v1/agree", "/v1/follow", "/v1/readdress", "/v1/poweroff", "/v1/why", "/v1/token",
+		"/v1/applications", "/v1/snapshots", "/v1/certificates", "/v1/doctor", "/v1/report",
+	}
+	for _, row := range hostapi.Table(hostapi.AdminSocket) {
+		if slices.Contains(outage, row.Path) && row.Store != hostapi.NeedsNothing {
+			t.Errorf("%s: got the store need %d, want NeedsNothing", row.Pattern(), row.Store)
 		}
 	}
 }
