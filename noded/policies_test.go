@@ -106,12 +106,12 @@ func TestNetworks_ForbiddenMeansUnsupportedOnlyInFirstRelease(t *testing.T) {
 }
 
 func TestWatchPolicyFeed_ReopensOnlyAnOldStreamAtOnce(t *testing.T) {
-	enforcer, err := guard.New(guard.Config{File: filepath.Join(t.TempDir(), "policies.json"), Leave: func() string { return "" }, Log: slog.New(slog.DiscardHandler)})
-	if err != nil {
-		t.Fatal(err)
-	}
 	for age, want := range map[time.Duration]time.Duration{time.Second: feedReconnectDelay, policyStreamMinAge: 0} {
 		synctest.Test(t, func(t *testing.T) {
+			enforcer, err := guard.New(guard.Config{File: filepath.Join(t.TempDir(), "policies.json"), Leave: func() string { return "" }, Log: slog.New(slog.DiscardHandler)})
+			if err != nil {
+				t.Fatal(err)
+			}
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			var ended time.Time
