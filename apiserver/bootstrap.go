@@ -49,6 +49,15 @@ func bootstrapRoles() []rbacv1.ClusterRole {
 		Rules: []rbacv1.PolicyRule{{Verbs: []string{"create"}, APIGroups: []string{""}, Resources: []string{"nodes/checkpoint"}},
 			{Verbs: []string{"get"}, APIGroups: []string{""}, Resources: []string{"nodes/supply"}}},
 	}, {
+		ObjectMeta: meta("tripod:cluster-viewer"), // for `kubectl tripod`; nobody has it by default
+		Rules: []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{
+			"/tripod/v1/inspect/status", "/tripod/v1/inspect/why", "/tripod/v1/inspect/whatif",
+			"/tripod/v1/inspect/whatif-warnings", "/tripod/v1/inspect/report",
+		}}},
+	}, {
+		ObjectMeta: meta("tripod:namespaced-why"), // The handler requires the right to get the object.
+		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{"/tripod/v1/namespaced-why"}}},
+	}, {
 		ObjectMeta: meta("tripod:host-setup"),
 		Rules:      []rbacv1.PolicyRule{{Verbs: []string{"get"}, NonResourceURLs: []string{PathSetup}}},
 	}, {
@@ -77,6 +86,7 @@ func bootstrapBindings() []rbacv1.ClusterRoleBinding {
 	return []rbacv1.ClusterRoleBinding{
 		binding("tripod:peer-bootstrapper", "tripod:peer-bootstrapper", GroupPeerBootstrappers),
 		binding("tripod:authorities-reader", "tripod:authorities-reader", "system:authenticated"),
+		binding("tripod:namespaced-why", "tripod:namespaced-why", "system:authenticated"),
 		binding("tripod:node-bootstrapper", "system:node-bootstrapper", "system:bootstrappers"),
 		binding("tripod:node-autoapprove-bootstrap", csr+"nodeclient", "system:bootstrappers"),
 		binding("tripod:node-autoapprove-renewal", csr+"selfnodeclient", "system:nodes"),

@@ -8,6 +8,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/artifacts"
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/diagnosis"
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/export"
+	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/remote"
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/status"
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/why"
 	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
@@ -94,6 +95,10 @@ func (p *Peer) createFeatures(o startup) (_ feature.List, err error) {
 		explainer.Feature(),
 		predictor.Feature(),
 		reporter.Feature(),
+		remote.Server{
+			Client: p.api.Client, Status: p.status.Status, Why: explainer.Explain,
+			Whatif: predictor.Report, Warnings: predictor.Warnings, Report: reporter.Page,
+		}.Feature(),
 		diagnosis.Doctor{Peer: local, Status: p.status.Status, Catalog: supply.Supply.Catalog}.Feature(),
 		cis.Service{Peer: local, LeaderTasks: p.leader.Status, ControllerConfig: p.leader.ControllerConfig}.Feature(),
 	}, nil

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/inspect"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
@@ -28,14 +29,14 @@ func TestStatus_CertificateWarnings(t *testing.T) {
 	} {
 		st := peer.Status{Ready: true, Leader: "host1", CertificatesExpire: now.Add(c.certs), Authorities: peer.AuthoritiesStatus{Generation: 1, Ends: now.Add(c.ca), RecoveryKeys: c.recovery, Problem: c.problem}}
 		var got string
-		if err := statusError(st); err != nil {
+		if err := inspect.StatusError(st); err != nil {
 			got = err.Error()
 		}
 		if c.wantWarning == "" && got != "" || !strings.Contains(got, c.wantWarning) {
 			t.Errorf("%s: got warnings %q, want %q", c.name, got, c.wantWarning)
 		}
 		var out strings.Builder
-		printAdvice(&out, "", st.HealthWarnings(now), health.RecoveryKeyMissing)
+		inspect.PrintAdvice(&out, "", st.HealthWarnings(now), health.RecoveryKeyMissing)
 		if c.wantHint == "" && out.Len() > 0 || !strings.Contains(out.String(), c.wantHint) {
 			t.Errorf("%s: got hint %q, want %q", c.name, out.String(), c.wantHint)
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/tripod-cluster/tripod/applications"
 	"github.com/tripod-cluster/tripod/backup"
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/cmd/internal/inspect"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/bundle/signingkeys"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
@@ -17,7 +18,7 @@ import (
 
 var (
 	completePeers        = cli.Names(listPeers, func(p peer.PeerStatus) string { return cmp.Or(p.Name, p.ID) })
-	completeNodes        = cli.Names(listNodes, func(n peer.NodeStatus) string { return n.Name })
+	completeNodes        = inspect.CompleteNodes(localSource{&flags{config: peer.DefaultConfigPath}})
 	completeSupplyItems  = cli.Names(listSupplyItems, func(i supply.ItemStatus) string { return i.Name })
 	completeSigningKeys  = cli.Names(listSigningKeys, func(k signingkeys.Key) string { return k.Name })
 	completeAPINames     = cli.Names(listAPINames, func(name string) string { return name })
@@ -27,11 +28,6 @@ var (
 func listPeers(ctx context.Context) ([]peer.PeerStatus, error) {
 	status, err := admin.Status(ctx)
 	return status.Peers, err
-}
-
-func listNodes(ctx context.Context) ([]peer.NodeStatus, error) {
-	status, err := admin.Status(ctx)
-	return status.Nodes, err
 }
 
 func listSupplyItems(ctx context.Context) ([]supply.ItemStatus, error) {

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/cmd/internal/inspect"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/security"
 )
@@ -98,7 +99,7 @@ func runHarden(c *cobra.Command, q peer.HardenRequest, wait time.Duration) error
 		result.Warnings = append(result.Warnings, "node "+node+" is not ready, and applies the settings when it returns")
 	}
 	return cli.Print(c, result, func(w io.Writer) error {
-		printSecurityStatus(w, &status)
+		inspect.PrintSecurityStatus(w, &status)
 		if !result.Previous.Hardened() {
 			fmt.Fprint(w, stepsAfterHardening)
 		}
@@ -119,7 +120,7 @@ func awaitSecurityRollout(ctx context.Context, status func(context.Context) (pee
 		case len(s.Pending) == 0:
 			return s, nil
 		default:
-			pending = summarizeHosts(s.Pending)
+			pending = inspect.SummarizeHosts(s.Pending)
 			progress.Show("waiting for " + pending)
 		}
 	}

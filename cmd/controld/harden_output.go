@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
@@ -68,30 +67,4 @@ func printHardenPreview(w io.Writer, r peer.HardenResult) error {
 	}
 	fmt.Fprintln(t)
 	return t.Flush()
-}
-
-// printSecurityStatus prints the security lines of `controld status`. They do not affect its exit code.
-func printSecurityStatus(w io.Writer, s *peer.SecurityStatus) {
-	if s == nil {
-		return
-	}
-	if !s.Settings.Hardened() {
-		fmt.Fprintln(w, "security: this cluster has the defaults of an earlier release: run `controld harden` (preview it with --dry-run)")
-		return
-	}
-	fmt.Fprintf(w, "security: %s\n", s.Settings)
-	if len(s.Pending) > 0 {
-		fmt.Fprintf(w, "note: the security settings are not yet applied on %s\n", summarizeHosts(s.Pending))
-	}
-	if len(s.OfflineNodes) > 0 {
-		fmt.Fprintf(w, "note: these nodes are not ready, and apply the security settings when they return: %s\n", summarizeHosts(s.OfflineNodes))
-	}
-}
-
-func summarizeHosts(hosts []string) string {
-	const shown = 6
-	if len(hosts) > shown {
-		return fmt.Sprintf("%s and %d more", strings.Join(hosts[:shown], ", "), len(hosts)-shown)
-	}
-	return strings.Join(hosts, ", ")
 }

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/inspect"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/security"
 )
@@ -17,7 +18,7 @@ func TestStatus_LegacyClusterNamesHardenWithoutWarning(t *testing.T) {
 	before := len(problemMessages(st))
 	st.Security = &peer.SecurityStatus{}
 	var out strings.Builder
-	if err := printStatus(&out, st); err != nil || !strings.Contains(out.String(), "controld harden") || len(problemMessages(st)) != before {
+	if err := inspect.PrintStatus(&out, st); err != nil || !strings.Contains(out.String(), "controld harden") || len(problemMessages(st)) != before {
 		t.Errorf("got %q, %v and the warnings %v; want the command and no new warning", out.String(), err, problemMessages(st))
 	}
 }

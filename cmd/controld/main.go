@@ -58,8 +58,9 @@ func root() *cobra.Command {
 	}
 	c.PersistentFlags().StringVar(&f.config, "config", peer.DefaultConfigPath, "configuration file")
 	addVersionFlag(c)
+	views := inspectProgram(f)
 	cli.AddGroup(c, "Set up", preflightCommand(f), initCommand(f), joinCommand(f), tokenCommand(), configCommand(f), resetCommand(f))
-	cli.AddGroup(c, "Inspect", statusCommand(f), whyCommand(), whatifCommand(), doctorCommand(f), reportCommand(f), supportBundleCommand(f))
+	cli.AddGroup(c, "Inspect", views.StatusCommand(), views.WhyCommand(), views.WhatifCommand(), doctorCommand(f), views.ReportCommand(), supportBundleCommand(f))
 	cli.AddGroup(c, "Operate", memberCommand(), nodeCommand(), upgradeCommand(), networksCommand(), readdressCommand(), fencingCommand(), poweroffCommand())
 	cli.AddGroup(c, "Run applications", supplyCommand(), applicationsCommand(f), schedulerCommand())
 	cli.AddGroup(c, "Secure", kubeconfigCommand(f), certificatesCommand(), encryptionCommand(), hardenCommand(), auditCommand())

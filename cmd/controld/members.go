@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -10,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/cmd/internal/inspect"
 	"github.com/tripod-cluster/tripod/controlplane/enroll"
-	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/upkeep"
 )
 
@@ -33,7 +32,7 @@ func memberCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return cli.Print(c, st.Peers, func(w io.Writer) error { return printPeers(w, st.Peers) })
+			return cli.Print(c, st.Peers, func(w io.Writer) error { return inspect.PrintPeers(w, st.Peers) })
 		},
 	})
 	c.AddCommand(list, cli.Disruptive(&cobra.Command{
@@ -63,28 +62,6 @@ func memberCommand() *cobra.Command {
 		},
 	}))
 	return c
-}
-
-// printPeers prints the table of peers.
-func printPeers(w io.Writer, peers []peer.PeerStatus) error {
-	t := cli.NewTable(w, "PEER", "ADDRESS", "ROLE", "STATE", "LAG", "VERSION")
-	for _, p := range peers {
-		role, ps := "learner", "up"
-		if p.Voter {
-			role = "voter"
-		}
-		if p.Leader {
-			role = "leader"
-		}
-		if !p.Reachable {
-			ps = "unreachable"
-		}
-		if p.Expected && !p.Reachable {
-			role, ps = "expected", "not back"
-		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%d\t%s\n", cmp.Or(p.Name, p.ID), p.Address, role, ps, p.Lag, p.Version)
-	}
-	return t.Flush()
 }
 
 func replaceCommand() *cobra.Command {

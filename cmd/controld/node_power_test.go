@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/inspect"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
@@ -45,7 +46,7 @@ func TestNodePowerHelp_ShowsEveryMethod(t *testing.T) {
 
 func TestPrintStatus_SwitchedOffNodeIsNotUnreachable(t *testing.T) {
 	var out strings.Builder
-	err := printStatus(&out, peer.Status{Nodes: []peer.NodeStatus{{Name: "host4", SwitchedOff: true, Unreachable: "no route to host"}}})
+	err := inspect.PrintStatus(&out, peer.Status{Nodes: []peer.NodeStatus{{Name: "host4", SwitchedOff: true, Unreachable: "no route to host"}}})
 	if err != nil || !strings.HasSuffix(out.String(), "SwitchedOff\n") {
 		t.Errorf("got %q, %v; want SwitchedOff as the only reason", &out, err)
 	}

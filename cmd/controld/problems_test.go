@@ -5,11 +5,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tripod-cluster/tripod/cmd/internal/inspect"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
 func TestStatus_ReportsProblemsLagAndMissingCertificates(t *testing.T) {
-	got := fmt.Sprint(statusError(peer.Status{
+	got := fmt.Sprint(inspect.StatusError(peer.Status{
 		Leader: "a", Problems: []string{"peer b does not serve"},
 		Peers: []peer.PeerStatus{{Name: "c", Reachable: true, Voter: true, Lag: 50_000}},
 		Nodes: []peer.NodeStatus{{Name: "n", Ready: "True", NoServingCertificate: true}},

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
+	"github.com/tripod-cluster/tripod/cmd/internal/inspect"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/operation"
@@ -18,7 +19,7 @@ func TestStatus_NoRecoveryKeyHintWhileWaiting(t *testing.T) {
 	for ready, wantHint := range map[bool]bool{true: true, false: false} {
 		st.Ready = ready
 		var out strings.Builder
-		if err := printStatus(&out, st); err != nil {
+		if err := inspect.PrintStatus(&out, st); err != nil {
 			t.Fatal(err)
 		}
 		if strings.Contains(out.String(), "recovery key") != wantHint {
@@ -37,18 +38,18 @@ func TestStatus_WarnsOfNodePressure(t *testing.T) {
 	}}
 	before := len(problemMessages(peer.Status{Ready: true, Leader: "host1"}))
 	w := problemMessages(st)
-	if len(w) != before+1 || !strings.Contains(statusError(st).Error(), "node b has DiskPressure (1 MiB free)") {
+	if len(w) != before+1 || !strings.Contains(inspect.StatusError(st).Error(), "node b has DiskPressure (1 MiB free)") {
 		t.Errorf("got %v, want one more warning, about DiskPressure on node b", w)
 	}
 	var out strings.Builder
-	if err := printStatus(&out, st); err != nil || !strings.Contains(out.String(), "KubeletReady, DiskPressure") {
+	if err := inspect.PrintStatus(&out, st); err != nil || !strings.Contains(out.String(), "KubeletReady, DiskPressure") {
 		t.Errorf("got %s, %v, want DiskPressure among the reasons", out.String(), err)
 	}
 }
 
 func TestStatus_WarnsOfUnreachableNode(t *testing.T) {
 	st := peer.Status{Nodes: []peer.NodeStatus{{Name: "a", Ready: "True", Unreachable: "192.0.2.1:10250: i/o timeout"}}}
-	if got := statusError(st).Error(); !strings.Contains(got, "no peer can reach node a (192.0.2.1:10250") {
+	if got := inspect.StatusError(st).Error(); !strings.Contains(got, "no peer can reach node a (192.0.2.1:10250") {
 		t.Errorf("got %s, want a warning about node a", got)
 	}
 }
@@ -57,7 +58,7 @@ func TestStatus_NotesEvenNumberOfVoters(t *testing.T) {
 	st := peer.Status{Peers: []peer.PeerStatus{{Name: "learner"}}}
 	for voters, want := range []bool{false, false, true, false, true} {
 		var out strings.Builder
-		if err := printStatus(&out, st); err != nil || strings.Contains(out.String(), "odd number") != want {
+		if err := inspect.PrintStatus(&out, st); err != nil || strings.Contains(out.String(), "odd number") != want {
 			t.Errorf("%d voters: got %s, %v; want the note %t", voters, &out, err, want)
 		}
 		st.Peers = append(st.Peers, peer.PeerStatus{Voter: true})
@@ -66,7 +67,7 @@ func TestStatus_NotesEvenNumberOfVoters(t *testing.T) {
 
 func TestStatus_ListsOperations(t *testing.T) {
 	var out strings.Builder
-	err := printStatus(&out, peer.Status{Operations: []peer.Operation{
+	err := inspect.PrintStatus(&out, peer.Status{Operations: []peer.Operation{
 		{Kind: operation.Upgrade, State: operation.Stopped, Progress: "1 of 3 steps are done", Cancel: "controld upgrade cancel"},
 		{Kind: operation.CARotation, State: operation.Waiting, Progress: "node d remains"},
 	}})
@@ -83,15 +84,15 @@ func problemMessages(st peer.Status) []string {
 
 func TestStatus_ExitCodeFollowsTheWarnings(t *testing.T) {
 	st := peer.Status{Ready: true, Health: []health.Warning{health.New(health.EvenVoterCount, "", "advice")}}
-	if err := statusError(st); err != nil {
+	if err := inspect.StatusError(st); err != nil {
 		t.Errorf("advice alone: got %v, want no error", err)
 	}
 	st.Health = append(st.Health, health.New(health.PeerDiskFull, "b", "the disk is full"))
-	if err := statusError(st); exitCode(err) != cli.ExitDegraded || !strings.HasPrefix(err.Error(), "the disk is full\n    peer-disk-full (critical)") {
+	if err := inspect.StatusError(st); exitCode(err) != cli.ExitDegraded || !strings.HasPrefix(err.Error(), "the disk is full\n    peer-disk-full (critical)") {
 		t.Errorf("got %v with exit code %d, want the full disk and %d", err, exitCode(err), cli.ExitDegraded)
 	}
 	st.Ready, st.Health = false, append(st.Health, health.New(health.PeerNotServing, "a", "not serving"))
-	if err := statusError(st); exitCode(err) != cli.ExitNotReady || !strings.HasPrefix(err.Error(), "not serving\n") {
+	if err := inspect.StatusError(st); exitCode(err) != cli.ExitNotReady || !strings.HasPrefix(err.Error(), "not serving\n") {
 		t.Errorf("got %v with exit code %d, want the reason first and %d", err, exitCode(err), cli.ExitNotReady)
 	}
 }
@@ -108,7 +109,7 @@ func TestStatus_NamesOnlyALeaderThatHoldsTheVirtualIP(t *testing.T) {
 	} {
 		c.status.Leader, c.status.Cluster.VIP = "host2", "192.0.2.10"
 		var out strings.Builder
-		if err := printStatus(&out, c.status); err != nil || strings.Contains(out.String(), "192.0.2.10 at host2") != c.want {
+		if err := inspect.PrintStatus(&out, c.status); err != nil || strings.Contains(out.String(), "192.0.2.10 at host2") != c.want {
 			t.Errorf("%s: got %s, %v; want the holder named: %t", name, out.String(), err, c.want)
 		}
 	}

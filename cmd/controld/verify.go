@@ -124,24 +124,3 @@ func describeSealedDocument(d backup.Document) string {
 	}
 	return strings.Join(what, ", ")
 }
-
-// printSnapshots prints the newest snapshot and the last verification for each backup location.
-func printSnapshots(out io.Writer, places []backup.PlaceStatus) {
-	if len(places) > 0 {
-		fmt.Fprintln(out)
-	}
-	const date = "2006-01-02 15:04 MST" // with the zone, because one hour repeats when daylight saving time ends
-	for _, p := range places {
-		newest := "none"
-		if !p.Newest.IsZero() {
-			newest = p.Newest.Local().Format(date)
-		}
-		if c := p.Check; c != nil && c.Error == "" {
-			newest += fmt.Sprintf("; last verified %s: %d keys", c.At.Local().Format(date), c.Keys)
-		}
-		if p.Others > 0 {
-			newest += "; " + cli.Plural(p.Others, "snapshot") + " from before a restore or from another cluster"
-		}
-		fmt.Fprintf(out, "newest snapshot (%s): %s\n", p.Place, newest)
-	}
-}

@@ -47,16 +47,23 @@ func listJSONOutputFeatures(tree *sourceTree, _ features) (features, error) {
 	if err != nil {
 		return nil, err
 	}
-	mains, err := tree.typeCheck(func(p *sourcePackage) bool {
-		return programs[strings.TrimPrefix(p.path(), "cmd/")] != nil && p.Name == "main"
+	packages, err := tree.typeCheck(func(p *sourcePackage) bool {
+		return programs[strings.TrimPrefix(p.path(), "cmd/")] != nil && p.Name == "main" || strings.HasPrefix(p.path(), "cmd/internal/")
 	})
 	if err != nil {
 		return nil, err
 	}
+	var commands []command
+	for _, p := range programs {
+		commands = append(commands, p.commands...)
+	}
 	out := features{}
-	for _, p := range mains {
+	for _, p := range packages {
 		functions := p.functions()
-		for _, c := range programs[filepath.Base(p.Dir)].commands {
+		for _, c := range commands {
+			if filepath.Dir(c.File) != p.ImportPath {
+				continue
+			}
 			p.inspect(func(n ast.Node) {
 				switch n.(type) {
 				case *ast.FuncLit, *ast.FuncDecl:

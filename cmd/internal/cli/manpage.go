@@ -22,7 +22,7 @@ func ManPageCommand(program string, section int) *cobra.Command {
 		RunE: func(c *cobra.Command, _ []string) error {
 			root, page := c.Root(), bufio.NewWriter(c.OutOrStdout())
 			root.RemoveCommand(c) // The page lists the other hidden commands, because unit files refer to them.
-			name := escapeRoff(program)
+			name := escapeRoff(root.Name())
 			fmt.Fprintf(page, ".TH %s %d \"\" Tripod\n.ad l\n.nh\n", strings.ToUpper(name), section)
 			fmt.Fprintf(page, ".SH NAME\n%s \\- %s\n", name, escapeRoff(root.Short))
 			fmt.Fprintf(page, ".SH SYNOPSIS\n.B %s\nCOMMAND [flags]\n.SH DESCRIPTION\n", name)

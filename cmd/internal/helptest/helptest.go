@@ -64,7 +64,7 @@ func checkCommand(c *cobra.Command, newRoot func() *cobra.Command) error {
 		examples++
 		if !strings.HasPrefix(line+" ", c.CommandPath()+" ") {
 			errs = append(errs, fmt.Errorf("got example %q, want one for this command", line))
-		} else if err := dryRun(newRoot(), strings.Fields(line)[1:]); err != nil {
+		} else if err := dryRun(newRoot(), strings.Fields(strings.TrimPrefix(line, c.Root().CommandPath()))); err != nil {
 			errs = append(errs, fmt.Errorf("example %q: %w", line, err))
 		}
 	}

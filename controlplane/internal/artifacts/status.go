@@ -28,6 +28,7 @@ func (s *Server) warnings(ctx context.Context) (warnings []health.Warning) {
 	all, _ := s.apps.Status(ctx) // API errors are reported elsewhere in the status
 	for _, a := range all {
 		if first, _, _ := strings.Cut(a.Problem, "\n"); a.State == applications.Failing || a.State == applications.Broken {
+			// The package diagnostics/remote relies on this format to hide the error from API users.
 			warnings = append(warnings, health.Newf(health.ApplicationFailing, "", "application %s is %s (%s): see `controld applications`", a.Name, a.State, first).WithSubject(a.Name))
 		}
 		for _, job := range a.FailedJobs {

@@ -1,4 +1,4 @@
-package main
+package inspect
 
 import (
 	"errors"
@@ -12,12 +12,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/controlplane/enroll"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 )
 
-func statusCommand(f *flags) *cobra.Command {
+// StatusCommand returns the command status.
+func (p Program) StatusCommand() *cobra.Command {
 	c := cli.Reporting(&cobra.Command{
 		Use:   "status",
 		Short: "Show the health of the cluster",
@@ -30,48 +30,28 @@ Exit codes:
   0  the cluster is healthy
   1  the command failed
   2  a problem needs attention
-  3  this peer is running but not serving
-  4  controld is not running on this host`,
-		Example: `  controld status
-  controld status -o json`,
+  3  this peer is running but not serving` + p.StatusHelp,
+		Example: p.examples(`  PROGRAM status
+  PROGRAM status -o json`),
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			st, err := admin.Status(c.Context())
-			if errors.Is(err, peer.ErrNotRunning) && enroll.Stopping(c.Context()) {
-				return cli.Exit(cli.ExitNotRunning, errors.New("controld is not running on this host: it is still stopping; `systemctl status controld` shows when it has stopped"))
-			}
-			if errors.Is(err, peer.ErrNotRunning) {
-				return cli.Exit(cli.ExitNotRunning, notRunningError(f.load, func() string { return enroll.LastError(c.Context()) }))
-			}
+			st, err := p.Source.Status(c.Context())
 			if err != nil {
 				return err
 			}
-			addHostLossWarnings(c.Context(), admin, &st)
-			addCommandWarnings(&st, time.Now())
-			if err := cli.Print(c, st, func(w io.Writer) error { return printStatus(w, st) }); err != nil {
+			addHostLossWarnings(c.Context(), p.Source, &st)
+			health.Sort(st.Health)
+			if err := cli.Print(c, st, func(w io.Writer) error { return PrintStatus(w, st) }); err != nil {
 				return err
 			}
-			return statusError(st)
+			return StatusError(st)
 		},
 	})
 	return c
 }
 
-// addCommandWarnings completes st.Health with the checks that the daemon does not make: it cannot read the admin
-// kubeconfig, and simulating the loss of each host is too expensive to repeat in the background.
-func addCommandWarnings(st *peer.Status, now time.Time) {
-	st.Health = st.HealthWarnings(now)
-	if err := adminKubeconfigWarning(now); err != nil {
-		st.Health = append(st.Health, health.New(health.AdminKubeconfigExpiring, st.Name, err.Error()))
-	}
-	if st.HostLoss != nil {
-		st.Health = append(st.Health, health.FromMessages(health.HostLossRisk, "", st.HostLoss.Messages...)...)
-	}
-	health.Sort(st.Health)
-}
-
-// statusError returns the problems in st with the exit code for them, or nil if there are none.
-func statusError(st peer.Status) error {
+// StatusError returns the problems in st with the exit code for them, or nil if there are none.
+func StatusError(st peer.Status) error {
 	problems := health.Problems(st.HealthWarnings(time.Now()))
 	if st.Ready && len(problems) == 0 {
 		return nil
@@ -87,8 +67,8 @@ func statusError(st peer.Status) error {
 	return cli.Exit(code, errors.New(strings.TrimSuffix(health.Format("", problems), "\n")))
 }
 
-// printAdvice prints the messages of the warnings that have the given code.
-func printAdvice(out io.Writer, prefix string, warnings []health.Warning, code health.Code) {
+// PrintAdvice prints the messages of the warnings that have the given code.
+func PrintAdvice(out io.Writer, prefix string, warnings []health.Warning, code health.Code) {
 	for _, w := range warnings {
 		if w.Code == code {
 			fmt.Fprintln(out, prefix+health.Printable(w.Message))
@@ -103,7 +83,8 @@ func leaderHoldsVIP(st peer.Status) bool {
 	return st.Leader != "" && st.Ready && !slices.ContainsFunc(st.Duties, notHeld)
 }
 
-func printStatus(out io.Writer, st peer.Status) error {
+// PrintStatus prints a status as text, without the problems that StatusError returns.
+func PrintStatus(out io.Writer, st peer.Status) error {
 	state := "serving"
 	if !st.Ready {
 		state = "waiting for " + st.Waiting
@@ -117,30 +98,30 @@ func printStatus(out io.Writer, st peer.Status) error {
 	}
 	// What it waits for may be a sentence or two: nothing follows it on its line.
 	fmt.Fprintf(out, "%s (%s): %s\nterm %d, revision %d, services %s, pods %s%s\n\n", st.Name, st.Address, state, st.Term, st.Revision, st.Cluster.ServiceCIDR, st.Cluster.ClusterCIDR, vip)
-	if err := printPeers(out, st.Peers); err != nil {
+	if err := PrintPeers(out, st.Peers); err != nil {
 		return err
 	}
 	warnings := st.HealthWarnings(time.Now())
-	printAdvice(out, "note: ", warnings, health.EvenVoterCount)
+	PrintAdvice(out, "note: ", warnings, health.EvenVoterCount)
 	printSnapshots(out, st.Snapshots)
 	if s := st.Supply; s != nil && s.Packages+s.Images > 0 {
 		fmt.Fprintf(out, "supply: %s, %s, %s; room for %s\n", cli.Plural(s.Packages, "package"), cli.Plural(s.Images, "image"), cli.Mebibytes(s.Used), cli.Mebibytes(s.Room))
 	}
-	printAdvice(out, "note: ", warnings, health.VersionMismatch)
+	PrintAdvice(out, "note: ", warnings, health.VersionMismatch)
 	if st.Encryption != nil {
 		for _, r := range st.Encryption.Rules {
 			fmt.Fprintf(out, "encrypted at rest: %s\n", r)
 		}
 	}
-	printSecurityStatus(out, st.Security)
+	PrintSecurityStatus(out, st.Security)
 	for _, o := range st.Operations {
 		fmt.Fprintf(out, "operation: %s\n", o)
 	}
 	printRestores(out, st)
-	printAdvice(out, "note: ", warnings, health.TimeNoSource)
-	printAdvice(out, "note: ", warnings, health.ReaddressPlanned)
+	PrintAdvice(out, "note: ", warnings, health.TimeNoSource)
+	PrintAdvice(out, "note: ", warnings, health.ReaddressPlanned)
 	printHostLossWarnings(out, st.HostLoss)
-	printAdvice(out, "", warnings, health.RecoveryKeyMissing)
+	PrintAdvice(out, "", warnings, health.RecoveryKeyMissing)
 	t := cli.NewTable(out)
 	fmt.Fprintln(t, "\nNODE\tADDRESS\tREADY\tREASON")
 	for _, n := range st.Nodes {

@@ -1,4 +1,4 @@
-package main
+package inspect
 
 import (
 	"fmt"
@@ -11,29 +11,34 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 )
 
-func whyCommand() *cobra.Command {
+// WhyCommand returns the command why.
+func (p Program) WhyCommand() *cobra.Command {
 	c := cli.Reporting(&cobra.Command{
 		Use:   "why KIND [NAMESPACE/]NAME",
 		Short: "Explain what an object is waiting for",
 		Long: "Ask the object's controller, or the scheduler for a pod, what the object is\n" +
 			"waiting for. KIND is deployment, statefulset, job, pvc, service, namespace or\n" +
-			"pod. NAMESPACE defaults to \"default\". Run this command on any peer.\n\n" +
+			"pod. " + p.WhyHelp + "\n\n" +
 			"With the KIND node, explain why a host is on, off or fenced.",
-		Example: `  controld why deployment shop/web
-  controld why pvc shop/data-db-0
-  controld why namespace shop
-  controld why node worker-3`,
+		Example: p.examples(`  PROGRAM why deployment shop/web
+  PROGRAM why pvc shop/data-db-0
+  PROGRAM why namespace shop
+  PROGRAM why node worker-3`),
 		ValidArgsFunction: cli.Positional(cli.Values("deployment", "statefulset", "job", "pvc", "service", "namespace", "pod", "node")),
 		Args:              cobra.ExactArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
-			namespace, name := "default", args[1]
+			namespace, err := p.Source.DefaultNamespace()
+			if err != nil {
+				return err
+			}
+			name := args[1]
 			if ns, n, ok := strings.Cut(args[1], "/"); ok {
 				namespace, name = ns, n
 			}
 			if k := strings.ToLower(args[0]); k == "ns" || strings.HasPrefix(k, "namespace") {
 				namespace = ""
 			}
-			why, err := admin.Why(c.Context(), args[0], namespace, name)
+			why, err := p.Source.Why(c.Context(), peer.WhyQuery{Kind: args[0], Namespace: namespace, Name: name})
 			if err != nil {
 				return err
 			}

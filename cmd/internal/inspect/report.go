@@ -1,4 +1,4 @@
-package main
+package inspect
 
 import (
 	"bytes"
@@ -12,11 +12,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
-	"github.com/tripod-cluster/tripod/controlplane"
 	"github.com/tripod-cluster/tripod/internal/host/atomicfile"
 )
 
-func reportCommand(f *flags) *cobra.Command {
+// ReportCommand returns the command report.
+func (p Program) ReportCommand() *cobra.Command {
 	return cli.Reporting(&cobra.Command{
 		Use:   "report [FILE]",
 		Short: "Write an HTML report of the cluster's health and history",
@@ -27,10 +27,9 @@ redacted from it.
 FILE defaults to tripod-report-TIME.html in the current directory, and - means
 standard output. An existing file is replaced only if its name ends in .html.
 
-Run this command on any peer. It also works without a quorum and while controld
-is stopped. The exit code is 0 if the page was written, whatever it shows.`,
-		Example: `  controld report
-  controld report /mnt/usb/site.html`,
+The exit code is 0 if the page was written, whatever it shows.` + p.ReportHelp,
+		Example: p.examples(`  PROGRAM report
+  PROGRAM report /mnt/usb/site.html`),
 		ValidArgsFunction: cli.Files,
 		Args:              cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -44,7 +43,7 @@ is stopped. The exit code is 0 if the page was written, whatever it shows.`,
 			if err := checkReportPath(path); err != nil {
 				return err
 			}
-			page, err := controlplane.Report(c.Context(), f.load, version)
+			page, err := p.Source.Report(c.Context())
 			if err != nil {
 				return err
 			}

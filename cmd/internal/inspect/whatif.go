@@ -1,4 +1,4 @@
-package main
+package inspect
 
 import (
 	"context"
@@ -11,21 +11,22 @@ import (
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
-	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/whatif/report"
 )
 
-func whatifCommand() *cobra.Command {
+// WhatifCommand returns the command whatif.
+func (p Program) WhatifCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:     "whatif",
 		Short:   "Predict the effects of losing a host",
-		Example: "  controld whatif node host2",
+		Example: p.examples("  PROGRAM whatif node host2"),
 	}
-	c.AddCommand(whatifNodeCommand())
+	c.AddCommand(p.whatifNodeCommand())
 	return c
 }
 
-func whatifNodeCommand() *cobra.Command {
+func (p Program) whatifNodeCommand() *cobra.Command {
 	var drain bool
 	c := cli.Reporting(&cobra.Command{
 		Use:     "node [NAME]",
@@ -36,16 +37,16 @@ which pods would move, where and when, which would stop and why, and whether the
 quorum and each workload and Service would survive.
 
 NAME is a node or a peer. Without NAME, summarize the failure of each host.
-Run this command on any peer. The exit code is 0 whatever the prediction is.`,
-		Example: `  # Summarize all hosts
-  controld whatif node
+The exit code is 0 whatever the prediction is.`,
+		Example: p.examples(`  # Summarize all hosts
+  PROGRAM whatif node
 
   # Show the details for one host
-  controld whatif node host2
+  PROGRAM whatif node host2
 
   # Check a drain before maintenance
-  controld whatif node host2 --drain`,
-		ValidArgsFunction: cli.Positional(completeNodes),
+  PROGRAM whatif node host2 --drain`),
+		ValidArgsFunction: cli.Positional(CompleteNodes(p.Source)),
 		Args:              cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) == 1 && args[0] == "" {
@@ -55,7 +56,7 @@ Run this command on any peer. The exit code is 0 whatever the prediction is.`,
 			if len(args) > 0 {
 				query.Host = args[0]
 			}
-			answer, err := fetchWhatif(c.Context(), admin, query)
+			answer, err := fetchWhatif(c.Context(), p.Source, query)
 			if err != nil {
 				return err
 			}
@@ -71,10 +72,10 @@ Run this command on any peer. The exit code is 0 whatever the prediction is.`,
 }
 
 // fetchWhatif returns all pages of a report as one.
-func fetchWhatif(ctx context.Context, admin *peer.Admin, query report.Query) (report.Report, error) {
+func fetchWhatif(ctx context.Context, source Source, query report.Query) (report.Report, error) {
 	hosts := []report.Host{}
 	for {
-		page, err := hostapi.Call(ctx, admin, report.Route, query)
+		page, err := source.Whatif(ctx, query)
 		if err != nil {
 			return page, err
 		}
@@ -88,14 +89,15 @@ func fetchWhatif(ctx context.Context, admin *peer.Admin, query report.Query) (re
 
 // addHostLossWarnings completes a status. It is a request of its own, so that programs that poll the admin socket for
 // the status start no simulation.
-func addHostLossWarnings(ctx context.Context, admin *peer.Admin, status *peer.Status) {
+func addHostLossWarnings(ctx context.Context, source Source, status *peer.Status) {
 	if !status.Ready || status.Alone || len(status.Nodes) == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
-	warnings, err := hostapi.Call(ctx, admin, report.WarningsRoute, hostapi.None{})
+	warnings, err := source.HostLossWarnings(ctx)
 	status.HostLoss = &peer.HostLossStatus{Messages: append([]string{}, warnings.Messages...), AgeSeconds: warnings.AgeSeconds}
+	status.Health = append(status.Health, health.FromMessages(health.HostLossRisk, "", warnings.Messages...)...)
 	if err != nil {
 		status.HostLoss.Error = err.Error()
 	}

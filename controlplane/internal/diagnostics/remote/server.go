@@ -1,0 +1,62 @@
+// Package remote answers `kubectl tripod` on the API port.
+package remote
+
+import (
+	"context"
+	"errors"
+	"net/http"
+
+	"golang.org/x/time/rate"
+	"k8s.io/client-go/kubernetes"
+
+	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
+	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/diagnostics/inspectapi"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/whatif/report"
+)
+
+// Server offers the read-only views of the admin socket to API users.
+type Server struct {
+	Client   func() (kubernetes.Interface, error)
+	Status   func(context.Context) peer.Status
+	Why      func(context.Context, peer.WhyQuery) (peer.Why, error)
+	Whatif   func(context.Context, report.Query) (report.Report, error)
+	Warnings func(context.Context, hostapi.None) (report.Warnings, error)
+	Report   func(context.Context) ([]byte, error)
+}
+
+// Feature serves the routes. Each has its own limit, so that namespace users cannot block the cluster's viewers.
+func (s Server) Feature() feature.Feature {
+	return feature.Feature{Routes: []hostapi.Handler{
+		hostapi.Handle(inspectapi.StatusRoute, limit(4, s.status)),
+		hostapi.Handle(inspectapi.WhyRoute, limit(4, s.Why)),
+		hostapi.Handle(inspectapi.WhatifRoute, limit(2, s.Whatif)),
+		hostapi.Handle(inspectapi.WarningsRoute, limit(4, s.Warnings)),
+		hostapi.Handle(inspectapi.ReportRoute, limit(1, s.report)),
+		hostapi.Handle(inspectapi.NamespacedWhyRoute, s.requireObjectAccess(limit(4, s.filteredWhy))),
+	}}
+}
+
+func (s Server) report(ctx context.Context, _ hostapi.None) (inspectapi.Report, error) {
+	page, err := s.Report(ctx)
+	return inspectapi.Report{HTML: page}, err
+}
+
+// limit allows n calls at a time, and starts n per second, because explaining a pod holds the scheduler's lock. It
+// refuses further calls, which would occupy seats of priority and fairness while they wait.
+func limit[Request, Response any](n int, serve func(context.Context, Request) (Response, error)) func(context.Context, Request) (Response, error) {
+	slots, starts := make(chan struct{}, n), rate.NewLimiter(rate.Limit(n), n)
+	return func(ctx context.Context, q Request) (response Response, err error) {
+		select {
+		case slots <- struct{}{}:
+			defer func() { <-slots }()
+		default:
+			return response, hostapi.WithStatus(http.StatusTooManyRequests, errors.New("the peer is busy with other requests of this kind: try again shortly"))
+		}
+		if err := starts.Wait(ctx); err != nil {
+			return response, err
+		}
+		return serve(ctx, q)
+	}
+}
