@@ -26,13 +26,10 @@ func confirmAndSend(c *cobra.Command, plan cli.Plan, send func(context.Context) 
 // sendDryRun has the daemon validate a request. A daemon without dry runs fails --dry-run, but does not prevent a prompt.
 func sendDryRun(c *cobra.Command, send func(context.Context) error) error {
 	err := send(hostapi.WithDryRun(c.Context()))
-	switch {
-	case !errors.Is(err, hostapi.ErrUnsupported):
-		return err
-	case cli.DryRun(c):
-		return errors.New("nothing was checked or changed: the running controld is too old for this dry run: use an upgraded peer")
+	if errors.Is(err, hostapi.ErrUnsupported) {
+		return cli.PreviewUnavailable(errors.New("the running controld is too old for a dry run, which needs an upgraded peer"))
 	}
-	return nil
+	return err
 }
 
 // confirmAndEnroll runs a function of package enroll, which prints its own plan and stops there unless it is confirmed.

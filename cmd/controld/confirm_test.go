@@ -23,9 +23,9 @@ import (
 
 // fakeDaemon records whether it gets a changing request. By default it fails most changes, so that a command ends there.
 type fakeDaemon struct {
-	earlierRelease, acceptsChanges bool
-	plan                           upgrade.Plan
-	changed                        atomic.Bool
+	earlierRelease, acceptsChanges, failsPreviews bool
+	plan                                          upgrade.Plan
+	changed                                       atomic.Bool
 }
 
 func (d *fakeDaemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -42,6 +42,8 @@ func (d *fakeDaemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	changes := r.Method != http.MethodGet && !dryRun
 	d.changed.CompareAndSwap(false, changes)
 	switch {
+	case d.failsPreviews && !changes:
+		http.Error(w, "no preview", http.StatusInternalServerError)
 	case strings.HasPrefix(path, "/v1/upgrade"):
 		_ = json.NewEncoder(w).Encode(upgrade.CompactProgress{Plan: d.plan})
 	case path == "/v1/applications" && !changes:
@@ -127,5 +129,17 @@ func TestDryRun_FailsIfTheDaemonCannotValidate(t *testing.T) {
 	got := (&fakeDaemon{earlierRelease: true}).run(t, "networks add ipv6 --dry-run", "")
 	if got.Err == nil || !strings.Contains(got.Err.Error(), "too old") {
 		t.Errorf("got %+v, want an error about the daemon's release", got)
+	}
+}
+
+func TestUnavailablePreview_FailsOnlyTheDryRun(t *testing.T) {
+	for _, line := range []string{"harden --profile cis", "recovery-key"} {
+		daemon := &fakeDaemon{failsPreviews: true}
+		if got := daemon.run(t, line+" --dry-run", ""); got.Err == nil || daemon.changed.Load() {
+			t.Errorf("%s --dry-run: got %+v, want an error and no change", line, got)
+		}
+		if got := daemon.run(t, line, "y\n"); !got.Asked() || !strings.Contains(got.Stderr, "no preview") || !daemon.changed.Load() {
+			t.Errorf("%s: got %+v, want a warning, a question and the change", line, got)
+		}
 	}
 }

@@ -128,7 +128,7 @@ func awaitFencing(ctx context.Context, out io.Writer, getStatus func(context.Con
 				return err
 			}
 			return cli.Exit(cli.ExitDegraded, errors.Join(pending...))
-		case len(pending) > 0:
+		case len(pending) > 0 && cli.IsTerminal(out):
 			progress.Show("waiting for " + cli.Plural(len(pending), "node"))
 		}
 	}

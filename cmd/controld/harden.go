@@ -64,7 +64,7 @@ func previewHarden(c *cobra.Command, q peer.HardenRequest) error {
 	q.DryRun = true
 	result, err := admin.Harden(c.Context(), q)
 	if err != nil {
-		return err
+		return cli.PreviewUnavailable(err) // Only a dry run fails if the workloads cannot be checked.
 	}
 	err = cli.PrintPreview(c, result, func(w io.Writer) error { return printHardenPreview(w, result) })
 	if err == nil && len(result.Blockers) > 0 && cli.DryRun(c) {

@@ -102,7 +102,9 @@ func printPoweroffPlan(out io.Writer, plan peer.PoweroffPlan) {
 // followPoweroff prints the phases until the last one. It outlasts a restart of controld.
 func followPoweroff(ctx context.Context, out io.Writer, read func(context.Context) (peer.PoweroffProgress, error)) error {
 	printed := 0
-	for watcher := cli.Watch(out, 200*time.Millisecond); watcher.Next(ctx); {
+	watcher := cli.Watch(out, 200*time.Millisecond)
+	watcher.ScriptPrefix = func(elapsed time.Duration) string { return fmt.Sprintf("%-6v ", elapsed.Round(time.Second)) }
+	for watcher.Next(ctx) {
 		progress, err := read(ctx)
 		if err == nil && len(progress.Phases) == 0 {
 			return errors.New("the power-off was cancelled")

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"io"
 
 	"github.com/spf13/cobra"
@@ -34,10 +35,14 @@ peer: the one with the most recent data.`,
 				return err
 			}
 			_, err = confirmAndEnroll(c, func(ctx context.Context, out io.Writer, confirmed, dryRun bool) error {
-				return enroll.Recover(ctx, enroll.RecoverOptions{
+				err := enroll.Recover(ctx, enroll.RecoverOptions{
 					Config: cfg, Revision: *rev, AcceptDataLoss: confirmed, DryRun: dryRun, Out: out,
 					Amend: controlplane.ProtectVolumes, ReadLiveState: controlplane.ReadLiveState,
 				})
+				if errors.Is(err, enroll.ErrNoLiveState) {
+					return cli.PreviewUnavailable(err)
+				}
+				return err
 			})
 			return err
 		},

@@ -100,6 +100,8 @@ func setRecoveryKey(ctx context.Context, cluster recoveryKeyStore, file recovery
 func previewRecoveryKey(ctx context.Context, out io.Writer, file recoveryKeyFile) error {
 	current, err := currentRecoveryKey(ctx, admin, file)
 	switch {
+	case err != nil && file.path == "": // Without a file, the change does not depend on the status.
+		return cli.PreviewUnavailable(err)
 	case err != nil:
 	case current.RecoveryKeys == 0:
 		fmt.Fprintln(out, "This gives the cluster its first recovery key.")

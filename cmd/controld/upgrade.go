@@ -150,11 +150,20 @@ func upgradePauseCommand() *cobra.Command {
 		Use:   "pause",
 		Short: "Pause the upgrade after the current host",
 		Long: "Pause the upgrade when the current host has finished. Run `controld upgrade` to\n" +
-			"resume. The exit code is 2 once the upgrade has stopped.",
+			"resume. The exit code is 2 if a failure has stopped the upgrade instead.",
 		Example: "  controld upgrade pause",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return sendAndWatchUpgrade(c, upgrade.CommandRoute, upgrade.CommandRequest{Command: "pause"})
+			p, err := hostapi.Call(c.Context(), admin, upgrade.CommandRoute, upgrade.CommandRequest{Command: "pause"})
+			if err != nil {
+				return err
+			}
+			last, err := watchUpgrade(c.Context(), c.OutOrStdout(), upgrade.Progress(p))
+			if last.Paused() {
+				c.PrintErrf("the upgrade is paused after %d of %d steps: `controld upgrade` resumes it\n", last.At, len(last.Hosts))
+				return nil
+			}
+			return err
 		},
 	})
 }
@@ -258,6 +267,7 @@ func describeUpgradeStage(p upgrade.Plan) string {
 // errors, because the local peer restarts during the upgrade.
 func watchUpgrade(ctx context.Context, out io.Writer, p upgrade.Progress) (upgrade.Progress, error) {
 	progress := cli.Watch(out, 200*time.Millisecond)
+	progress.ScriptPrefix = cli.ElapsedPrefix
 	noted := map[string]bool{} // notes are printed as they appear, not only at the end
 	for id := strings.TrimSuffix(p.ID, "-back"); p.Runs(); {
 		for _, n := range p.Notes {

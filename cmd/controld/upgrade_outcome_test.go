@@ -40,3 +40,12 @@ func TestUpgrade_AfterRollbackAsksOnlyOnATerminal(t *testing.T) {
 		}
 	}
 }
+
+func TestUpgradePause_FailsOnlyAfterAFailure(t *testing.T) {
+	for reason, wantError := range map[string]bool{"an operator has paused it": false, "the disk is full": true} {
+		daemon := &fakeDaemon{plan: upgrade.Plan{ID: "1", Stage: upgrade.Install, Stopped: []string{reason}}}
+		if got := daemon.run(t, "upgrade pause", ""); (got.Err != nil) != wantError || wantError && exitCode(got.Err) != cli.ExitDegraded {
+			t.Errorf("%s: got %+v, want exit code 2: %t", reason, got, wantError)
+		}
+	}
+}

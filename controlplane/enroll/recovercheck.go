@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
@@ -80,10 +81,8 @@ func checkQuorumLost(ctx context.Context, local *raftfsm.Offline, electionWait t
 			_, err := io.WriteString(out, report.String())
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !delay.Sleep(ctx, 500*time.Millisecond) {
 			return ctx.Err()
-		case <-time.After(500 * time.Millisecond):
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -54,10 +55,8 @@ func Replace(ctx context.Context, a Members, old, with string, out io.Writer) er
 				fmt.Fprintf(out, "run on its host: controld join --name %s %s@%s\n", with, t.Word, t.Host)
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !delay.Sleep(ctx, time.Second) {
 			return fmt.Errorf("gave up waiting until %s; run this again to go on", said)
-		case <-time.After(time.Second):
 		}
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/timeline"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/preflight"
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/raftfsm"
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -241,10 +242,8 @@ func awaitLeader(ctx context.Context, within time.Duration, out io.Writer, ask f
 		if !said {
 			fmt.Fprintf(out, "no leader is known: waiting up to %v for an election\n", within)
 		}
-		select {
-		case <-ctx.Done():
+		if !delay.Sleep(ctx, 500*time.Millisecond) {
 			return ""
-		case <-time.After(500 * time.Millisecond):
 		}
 	}
 }
@@ -322,10 +321,13 @@ func Recover(ctx context.Context, o RecoverOptions) error {
 	return begin(ctx, svc, o.Config, id, old, old.Successor(old.Held(), false), old.Store, o.Out, again)
 }
 
+// ErrNoLiveState means that the dry run of a recovery failed, for example for lack of memory. A recovery needs no copy.
+var ErrNoLiveState = errors.New("cannot read a copy of this peer's data")
+
 func (o RecoverOptions) preview(ctx context.Context) error {
 	old, err := o.ReadLiveState(raftDir(o.Config))
 	if err != nil {
-		return err
+		return fmt.Errorf("%w: %w; `controld recover </dev/null` stops controld briefly to show which writes a recovery may lose", ErrNoLiveState, err)
 	}
 	fmt.Fprint(o.Out, RecoverNotice(old))
 	return checkQuorumLost(ctx, old, electionTime(o.Config), o.Out, otherPeersStatusFunc(o.Config, old))

@@ -350,6 +350,12 @@ func (p Plan) advanceToHost(at int) Plan {
 	return p
 }
 
+// pausedReason must not change, because earlier releases store it too.
+const pausedReason = "an operator has paused it"
+
+// Paused reports whether an operator stopped the plan.
+func (p Plan) Paused() bool { return slices.Contains(p.Stopped, pausedReason) }
+
 // applyPendingCommand applies a pending pause or rollback. No host may be in the middle of a task.
 func (p Plan) applyPendingCommand() Plan {
 	then := p.Then
@@ -357,7 +363,7 @@ func (p Plan) applyPendingCommand() Plan {
 	case then == "back":
 		return p.rollbackPlan()
 	case p.Runs():
-		p.Stopped = []string{"an operator has paused it"}
+		p.Stopped = []string{pausedReason}
 	}
 	return p
 }

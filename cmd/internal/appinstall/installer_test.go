@@ -112,7 +112,7 @@ func TestInstallApplication_WaitsForHookAndReportsItsFailure(t *testing.T) {
 		}
 		var out strings.Builder
 		err := shopInstaller(api, &out, dir+"/shop.yaml").Install(t.Context(), dir)
-		if err == nil || !strings.Contains(err.Error(), "the hook failed") || out.String() != "   0s waiting for the hook\n" || time.Since(failsAt) > time.Second {
+		if err == nil || !strings.Contains(err.Error(), "the hook failed") || out.String() != "waiting for the hook\n" || time.Since(failsAt) > time.Second {
 			t.Errorf("got %v and output %q, %s after the failure; want the hook's failure at once", err, out.String(), time.Since(failsAt))
 		}
 	})

@@ -8,22 +8,35 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 )
+
+// answerTimeout ends a question on a terminal that nobody watches, such as one from `ssh -t`. It also keeps a late
+// answer from confirming an outdated plan.
+const answerTimeout = 5 * time.Minute
 
 // A Plan describes a disruptive change before it is made.
 type Plan struct {
 	// Effects says in whole sentences what the change does. It may be empty if Preview prints that.
 	Effects string
 	// Preview, if set, validates the change and may print details. It must change nothing, and runs only for --dry-run
-	// and before a prompt.
+	// and before a prompt. Its error ends the command, unless it comes from PreviewUnavailable.
 	Preview func(out io.Writer) error
 	// Unattended, if set, is called when there is neither a terminal nor --yes, and refuses the change with an error.
 	// By default the change proceeds, because scripts for earlier releases do not pass --yes.
 	Unattended func() error
 }
+
+type previewUnavailableError struct{ error }
+
+func (e previewUnavailableError) Unwrap() error { return e.error }
+
+// PreviewUnavailable marks an error that prevents a preview, although the change itself may succeed. It fails a dry run,
+// but is only a warning before a prompt.
+func PreviewUnavailable(err error) error { return previewUnavailableError{err} }
 
 // Refuse returns a value for Plan.Unattended that always fails with the message.
 func Refuse(message string) func() error {
@@ -41,13 +54,13 @@ func DryRun(c *cobra.Command) bool { return isSet(c, "dry-run") }
 func Confirm(c *cobra.Command, plan Plan) (proceed bool, err error) {
 	switch {
 	case DryRun(c):
-		if err = plan.show(ProgressWriter(c)); err == nil {
+		if err = plan.show(c, ProgressWriter(c)); err == nil {
 			fmt.Fprintln(ProgressWriter(c), "This was a dry run. Nothing was changed.")
 		}
 		return false, err
 	case isSet(c, "yes"):
 	case interactive(c):
-		if err = plan.show(c.ErrOrStderr()); err == nil && !Ask(c, c.ErrOrStderr(), "Continue?") {
+		if err = plan.show(c, c.ErrOrStderr()); err == nil && !Ask(c, c.ErrOrStderr(), "Continue?") {
 			err = ErrDeclined
 		}
 	case plan.Unattended != nil:
@@ -56,9 +69,12 @@ func Confirm(c *cobra.Command, plan Plan) (proceed bool, err error) {
 	return err == nil, err
 }
 
-func (p Plan) show(out io.Writer) error {
+func (p Plan) show(c *cobra.Command, out io.Writer) error {
 	if p.Preview != nil {
-		if err := p.Preview(out); err != nil {
+		err := p.Preview(out)
+		if errors.As(err, new(previewUnavailableError)) && !DryRun(c) {
+			fmt.Fprintln(out, "warning: the change cannot be previewed:", err)
+		} else if err != nil {
 			return err
 		}
 	}
@@ -84,7 +100,7 @@ func Prompter(c *cobra.Command) func(question string) bool {
 	return func(question string) bool { return Ask(c, c.ErrOrStderr(), question) }
 }
 
-// Ask prints a question and reports whether the answer on standard input is yes. An interrupt means no.
+// Ask prints a question and reports whether the answer on standard input is yes. An interrupt or a timeout means no.
 func Ask(c *cobra.Command, out io.Writer, question string) bool {
 	fmt.Fprint(out, question+" [y/N] ")
 	answers := make(chan string, 1)
@@ -96,8 +112,10 @@ func Ask(c *cobra.Command, out io.Writer, question string) bool {
 	case answer := <-answers:
 		return answer == "y" || answer == "yes"
 	case <-c.Context().Done():
-		return false
+	case <-time.After(answerTimeout):
 	}
+	fmt.Fprintln(out)
+	return false
 }
 
 // interactive reports whether an operator can see and answer a question. apt gives maintainer scripts a terminal even
@@ -107,11 +125,12 @@ func interactive(c *cobra.Command) bool {
 		return false
 	}
 	in, _ := c.InOrStdin().(*os.File)
-	out, _ := c.ErrOrStderr().(*os.File)
-	return isTerminal(in) && isTerminal(out)
+	return IsTerminal(in) && IsTerminal(c.ErrOrStderr())
 }
 
-func isTerminal(file *os.File) bool {
+// IsTerminal reports whether w is a terminal.
+func IsTerminal(w io.Writer) bool {
+	file, _ := w.(*os.File)
 	_, err := unix.IoctlGetTermios(int(file.Fd()), unix.TCGETS) // A nil file has an invalid descriptor.
 	return err == nil
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/spf13/cobra"
 
@@ -53,4 +54,17 @@ func TestConfirm_Decision(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAsk_DeclinesWithoutAnAnswer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		silent, keyboard := io.Pipe()
+		defer keyboard.Close()
+		c := &cobra.Command{}
+		c.SetContext(t.Context())
+		c.SetIn(silent)
+		if cli.Ask(c, io.Discard, "Continue?") {
+			t.Error("got yes, want no")
+		}
+	})
 }

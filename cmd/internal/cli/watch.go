@@ -10,8 +10,12 @@ import (
 // detailInterval is how long a state must last before ShowDetail explains it.
 const detailInterval = 30 * time.Second
 
-// A Watcher paces the loop in which a command polls a long operation, and prints the progress with the elapsed time.
+// A Watcher paces the loop in which a command polls a long operation, and prints the progress. On a terminal, each line
+// starts with the elapsed time.
 type Watcher struct {
+	// ScriptPrefix, if set, returns the start of each line without a terminal, where released output must not change.
+	ScriptPrefix func(elapsed time.Duration) string
+
 	out              io.Writer
 	interval         time.Duration
 	polled           bool
@@ -63,5 +67,13 @@ func (w *Watcher) ShowDetail(detail string) {
 
 func (w *Watcher) print(line string) {
 	w.lastPrint = time.Now()
-	fmt.Fprintf(w.out, "%4.0fs %s\n", w.Elapsed().Seconds(), line)
+	if IsTerminal(w.out) {
+		line = ElapsedPrefix(w.Elapsed()) + line
+	} else if w.ScriptPrefix != nil {
+		line = w.ScriptPrefix(w.Elapsed()) + line
+	}
+	fmt.Fprintln(w.out, line)
 }
+
+// ElapsedPrefix returns the start of a progress line on a terminal.
+func ElapsedPrefix(elapsed time.Duration) string { return fmt.Sprintf("%4.0fs ", elapsed.Seconds()) }
