@@ -105,7 +105,7 @@ func (d *desiredStateProvider) waitForChange(ctx context.Context, h upgrade.Host
 		}
 		select {
 		case <-ctx.Done():
-			return upkeep.DesiredState{}, fmt.Errorf("this peer is stopping: %w", ctx.Err())
+			return upkeep.DesiredState{}, fmt.Errorf("the peer has ended the request: %w", context.Cause(ctx))
 		case <-changed:
 		}
 	}

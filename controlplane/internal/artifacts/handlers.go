@@ -12,6 +12,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/apiport"
 	"github.com/tripod-cluster/tripod/internal/host/hostport"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/nodefeed"
 	"github.com/tripod-cluster/tripod/internal/peerapi"
 	"github.com/tripod-cluster/tripod/supply"
 	"github.com/tripod-cluster/tripod/supply/registry"
@@ -38,12 +39,13 @@ var (
 // another peer.
 func (s *Server) APIRoutes(ctx context.Context) []hostapi.Handler {
 	images := &registry.Server{Keeper: s.Supply, Port: s.Config.APIPort, Relay: s.relayURL, User: apiport.UserName, Log: s.Log}
+	desiredState := hostapi.Handle(peerapi.DesiredStateRoute, s.desired.serveDesiredState)
 	routes := []hostapi.Handler{
 		hostapi.HandleRaw(registryRoute, images.ServeHTTP),
 		hostapi.HandleRaw(aptRoute, s.servePackages),
 		hostapi.HandleRaw(setupRoute, s.apt.serveSetupScript),
 		hostapi.HandleRaw(supplyRoute, restrictToReplication(s.hardened, apiserver.IsPeer, s.supplyAPI().Handler()).ServeHTTP),
-		hostapi.Handle(peerapi.DesiredStateRoute, s.desired.serveDesiredState),
+		hostapi.HandleRaw(peerapi.DesiredStateRoute, nodefeed.LimitAge(desiredState).ServeHTTP),
 		hostapi.Handle(peerapi.UpkeepReportRoute, hostapi.NoResponse(s.desired.storeNodeReport)),
 	}
 	for i, h := range routes {
