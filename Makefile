@@ -316,6 +316,9 @@ upgrade: repo images ## test a rolling upgrade from each release under write loa
 	@$(call suite,./test/upgrade,135m,-run '^TestUpgrade_UnderWrites$$')
 	@grep -h 'longest time' $(T)/logs/upgrade.log
 
+upgrade-rollback: repo images bundle ## test mixed versions and a rollback to the last release under write load
+	@$(call suite,./test/upgrade,45m,-run '^TestUpgrade_RunsMixedAndRollsBack$$')
+
 upgrade-flat: bundle ## test `controld upgrade` from 5edfa3c and its flat repository
 	@$(call suite,./test/upgrade,45m,-run '^TestUpgrade_FromFlatBundle$$')
 
