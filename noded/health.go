@@ -86,7 +86,7 @@ func (h *healthChecker) fullStatus(ctx context.Context) Status {
 func (h *healthChecker) checkComponents() Status {
 	started := time.Now()
 	s := h.status()
-	s.Health = h.tracker.Update(componentChecks, started, slices.Concat(h.featureWarnings(), s.componentWarnings(started)))
+	s.Health = h.tracker.Update(componentChecks, started, mergeWarnings(s.componentWarnings(started), h.featureWarnings()))
 	return s
 }
 

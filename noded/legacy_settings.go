@@ -29,7 +29,7 @@ func legacySettingsFeature(n *feature.Node, cidrs *nodenetworks.Manager, supply 
 		return err != nil, nil
 	}
 	run := func(ctx context.Context) error {
-		changed, err := cidrs.WatchServiceCIDRs(ctx)
+		changed, err := cidrs.WatchServiceCIDRs()
 		if err != nil {
 			return err
 		}

@@ -3,14 +3,22 @@ package noded
 import (
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
+	"github.com/tripod-cluster/tripod/internal/nodefeed"
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/networks"
+	"github.com/tripod-cluster/tripod/noded/internal/artifacts"
+	"github.com/tripod-cluster/tripod/noded/internal/feature"
+	nodenetworks "github.com/tripod-cluster/tripod/noded/internal/networks"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -38,4 +46,27 @@ func TestFetchLegacySettings_TakesCAsOnlyFromAPeerWithAQuorum(t *testing.T) {
 			t.Errorf("%s: got %+v, %v; want security settings %v, and networks and CAs %v", name, got, err, complete, quorum)
 		}
 	}
+}
+
+func TestLegacySettings_PollsWithoutSyncedServiceCIDRs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client := kubernetes.NewForConfigOrDie(&rest.Config{Host: "http://peer", Transport: handlerTransport(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path != security.Path {
+				w.WriteHeader(http.StatusForbidden)
+				return
+			}
+			fmt.Fprint(w, `{"format":1,"profile":"cis"}`)
+		})})
+		log := slog.New(slog.DiscardHandler)
+		n := &feature.Node{Log: log, Kube: client, Feed: nodefeed.NewReceiver(log), Informers: informers.NewSharedInformerFactory(client, 0)}
+		if err := n.Feed.Follow(t.Context(), client.CoreV1().RESTClient(), &nodefeed.Position{}, nil); !n.Feed.NeedsPolling() {
+			t.Fatalf("got %v, want a denied feed", err)
+		}
+		poller := legacySettingsFeature(n, &nodenetworks.Manager{Node: n}, &artifacts.Manager{Node: n}).Tasks[0]
+		go func() { _ = poller.Run(t.Context()) }()
+		time.Sleep(n.ScaledInterval())
+		if got, _ := n.Feed.Settings(); got.Security == nil || got.Security.Profile != security.CIS {
+			t.Errorf("got %+v, want the CIS profile", got.Security)
+		}
+	})
 }

@@ -23,6 +23,20 @@ func (s Status) HealthWarnings(now time.Time) []health.Warning {
 	)...)
 }
 
+// mergeWarnings orders the warnings for `systemctl status`, which shows only the first. A site power-off explains why
+// components fail, and the features' other warnings must not hide such a failure.
+func mergeWarnings(components, features []health.Warning) []health.Warning {
+	var first, last []health.Warning
+	for _, w := range features {
+		if w.Code == health.SitePoweringOff {
+			first = append(first, w)
+		} else {
+			last = append(last, w)
+		}
+	}
+	return slices.Concat(first, components, last)
+}
+
 // runtimeWarnings evaluates the fields that come from containerd.
 func (s Status) runtimeWarnings() []health.Warning {
 	return slices.Concat(

@@ -19,11 +19,12 @@ import (
 // syncServiceCIDRRoutes keeps the pod network's routes in sync with the ServiceCIDR objects, because an administrator can add
 // more ranges.
 func (m *Manager) syncServiceCIDRRoutes(ctx context.Context, setRoutes func([]netip.Prefix)) error {
-	changed, err := m.WatchServiceCIDRs(ctx)
+	changed, err := m.WatchServiceCIDRs()
 	if err != nil {
 		return err
 	}
-	if !cache.WaitForCacheSync(ctx.Done(), m.Node.Informers.Core().V1().Nodes().Informer().HasSynced) {
+	cidrs, nodes := m.Node.Informers.Networking().V1().ServiceCIDRs().Informer(), m.Node.Informers.Core().V1().Nodes().Informer()
+	if !cache.WaitForCacheSync(ctx.Done(), cidrs.HasSynced, nodes.HasSynced) {
 		return ctx.Err()
 	}
 	t := time.NewTicker(10 * time.Second) // rechecks for overlaps with new hosts
@@ -40,8 +41,8 @@ func (m *Manager) syncServiceCIDRRoutes(ctx context.Context, setRoutes func([]ne
 	}
 }
 
-// WatchServiceCIDRs waits for the ServiceCIDR cache to sync, and returns a channel that signals each change.
-func (m *Manager) WatchServiceCIDRs(ctx context.Context) (changed <-chan struct{}, err error) {
+// WatchServiceCIDRs returns a channel that signals each change of a ServiceCIDR.
+func (m *Manager) WatchServiceCIDRs() (changed <-chan struct{}, err error) {
 	c := make(chan struct{}, 1)
 	notify := func(any) {
 		select {
@@ -52,9 +53,6 @@ func (m *Manager) WatchServiceCIDRs(ctx context.Context) (changed <-chan struct{
 	cidrs := m.Node.Informers.Networking().V1().ServiceCIDRs().Informer()
 	_, err = cidrs.AddEventHandler(cache.ResourceEventHandlerFuncs{
 		AddFunc: notify, DeleteFunc: notify, UpdateFunc: func(_, o any) { notify(o) }})
-	if err == nil && !cache.WaitForCacheSync(ctx.Done(), cidrs.HasSynced) {
-		err = ctx.Err()
-	}
 	return c, err
 }
 

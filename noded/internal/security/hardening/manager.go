@@ -58,25 +58,37 @@ type Manager struct {
 	ProbeSourceChecks func(context.Context) error
 
 	applyError atomic.Pointer[error] // the result of the last attempt to apply the settings
+	attempted  chan struct{}         // signals each such attempt to runReports
 }
 
 // Feature returns the Manager's tasks.
 func (m *Manager) Feature() feature.Feature {
+	m.attempted = make(chan struct{}, 1)
 	applier := feature.Applier[security.Record]{
 		Name: "security settings", Staggered: true,
 		Field: func(s nodefeed.Settings) *security.Record { return s.Security },
-		Apply: func(_ context.Context, record *security.Record) error {
-			err := m.applySecurity(*record)
-			m.applyError.Store(&err)
-			return err
-		},
+		Apply: m.applyAndReport,
 	}
 	return feature.Feature{Tasks: []feature.Task{applier.Task(m.Node), {Name: "security report", Run: m.runReports}}}
 }
 
+// applyAndReport applies the settings, and has the result reported at once, because `controld harden` waits for it.
+func (m *Manager) applyAndReport(_ context.Context, record *security.Record) error {
+	err := m.applySecurity(*record)
+	if errors.Is(err, feature.ErrRestart) {
+		return err
+	}
+	m.applyError.Store(&err)
+	select {
+	case m.attempted <- struct{}{}:
+	default:
+	}
+	return err
+}
+
 // runReports keeps the Node's annotation current. It sends a request only if the cached annotation is outdated.
 func (m *Manager) runReports(ctx context.Context) error {
-	return feature.PollWithRetries(ctx, m.Node.ScaledInterval, nil, func(ctx context.Context) (retry bool, _ error) {
+	return feature.PollWithRetries(ctx, m.Node.ScaledInterval, m.attempted, func(ctx context.Context) (retry bool, _ error) {
 		err := m.reportSecurity(ctx)
 		if err != nil && ctx.Err() == nil {
 			m.Node.Log.Warn("cannot report the security settings; retrying", "err", err)
@@ -107,7 +119,7 @@ func (m *Manager) reportSecurity(ctx context.Context) error {
 	}
 	cfg := WithProfile(m.Node.Config(), m.Active)
 	report := security.NodeReport{Settings: m.Active, SeccompDefault: cfg.SeccompDefault, PodPidsLimit: cfg.PodPidsLimit}
-	if problem := m.applyError.Load(); problem != nil && *problem != nil && !errors.Is(*problem, feature.ErrRestart) {
+	if problem := m.applyError.Load(); problem != nil && *problem != nil {
 		report.Problem = (*problem).Error()
 	}
 	if err := m.ProbeSourceChecks(ctx); err != nil {

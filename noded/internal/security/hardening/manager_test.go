@@ -1,19 +1,28 @@
 package hardening
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
+	"testing/synctest"
 
+	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/kubernetes/fake"
 	"k8s.io/client-go/rest"
+	clienttesting "k8s.io/client-go/testing"
 
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/nodeagent/config"
+	"github.com/tripod-cluster/tripod/noded/internal/feature"
 )
 
 func TestStartupSecurity_PrefersPeerThenSavedCopy(t *testing.T) {
@@ -63,4 +72,27 @@ func TestWithSecurityProfile_KeepsConfiguredPIDLimit(t *testing.T) {
 			t.Errorf("got the limit %d and seccompDefault %t, want %+v", got.PodPidsLimit, got.SeccompDefault, tc)
 		}
 	}
+}
+
+func TestManager_ReportsAFailureToApplyAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client := &fake.Clientset{}
+		n := &feature.Node{Name: "a", Log: slog.New(slog.DiscardHandler), Kube: client, Informers: informers.NewSharedInformerFactory(client, 0),
+			Config: func() config.Config { return config.Config{} }}
+		if err := n.Informers.Core().V1().Nodes().Informer().GetStore().Add(&v1.Node{ObjectMeta: metav1.ObjectMeta{Name: n.Name}}); err != nil {
+			t.Fatal(err)
+		}
+		m := &Manager{Node: n, ProbeSourceChecks: func(context.Context) error { return nil }}
+		reporter := m.Feature().Tasks[1]
+		go func() { _ = reporter.Run(t.Context()) }()
+		err := m.applyAndReport(t.Context(), &security.Record{Format: security.Format + 1})
+		synctest.Wait()
+		requests := client.Actions()
+		if err == nil || len(requests) != 1 {
+			t.Fatalf("got the error %v and %d requests, want an error and one patch", err, len(requests))
+		}
+		if patch := string(requests[0].(clienttesting.PatchAction).GetPatch()); !strings.Contains(patch, err.Error()) {
+			t.Errorf("got the patch %s, want it to report %q", patch, err)
+		}
+	})
 }
