@@ -85,7 +85,7 @@ func upgradeSomeHosts(t *testing.T, bed *testbed.Testbed, daemon, version string
 		}
 		return nil
 	})
-	// The peer may be restarting, and a paused upgrade has a nonzero exit code.
+	// The peer may be restarting, and the release exits with 2 after a pause.
 	bed.Host(1).Await(t, "controld upgrade pause 2>&1 || true", "paused")
 	hosts := upgraded()
 	if len(hosts) == 0 || len(hosts) == len(bed.Peers()) {
