@@ -95,7 +95,7 @@ while --check also downloads the packages to the hosts and checks them.`,
 			switch {
 			case err != nil:
 				return err
-			case p.Open() && c.Flags().NFlag() > 0 && !flagsMatchRunningUpgrade(c, q, p.Request):
+			case p.Open() && !flagsMatchRunningUpgrade(c, q, p.Request):
 				return errors.New("another upgrade is in progress: run `controld upgrade` without flags to resume it; see `controld upgrade status`")
 			case p.Open():
 				resume := upgrade.CommandRequest{Command: "resume", Skip: q.Skip}
@@ -185,7 +185,7 @@ that it has now.`,
 // noteEndedRollback explains `controld upgrade` without flags, with which the operator may only want to watch a
 // rollback that has ended in the meantime.
 func noteEndedRollback(c *cobra.Command, last upgrade.Plan) {
-	if !last.Back || c.Flags().NFlag() > 0 {
+	if !last.Back || slices.ContainsFunc([]string{"to", "system", "check"}, c.Flags().Changed) {
 		return
 	}
 	last.Back = false // Describe the upgrade, not its rollback.

@@ -68,7 +68,7 @@ func TestFencingRelease_ChangesNothingUnlessConfirmed(t *testing.T) {
 	}
 	var released atomic.Bool
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		released.CompareAndSwap(false, r.Method != http.MethodGet)
+		released.CompareAndSwap(false, r.URL.Path != agentapi.StatusRoute.Path)
 		fmt.Fprint(w, "{}")
 	})}
 	go server.Serve(listener)

@@ -43,7 +43,7 @@ func validateOutput(c *cobra.Command) error {
 	}
 	annotations := c.Flag("output").Annotations
 	if formats := annotations[formatsAnnotation]; formats != nil && !slices.Contains(formats, value) {
-		return fmt.Errorf("-o %s is not known (known: %s)", value, strings.Join(formats, ", "))
+		return fmt.Errorf("-o %s is not known: use -o %s", value, strings.Join(formats, " or -o "))
 	}
 	if slices.Contains(annotations[fileAnnotation], value) {
 		return fmt.Errorf("-o names a file in this command, not a format: omit it for standard output, or use -o ./%s", value)
