@@ -16,7 +16,10 @@ var clientOnlyRows = []string{"nodeagent/internal/podfence.peerStatusRoute"}
 // The other tests take a row as proof that its route is served.
 func TestRouteTable_EveryRowHasAHandler(t *testing.T) {
 	const api = module + "internal/hostapi"
-	packages, err := currentTree(t).typeCheck(func(p *sourcePackage) bool { return slices.Contains(p.Imports, api) })
+	packages, err := currentTree(t).typeCheck(func(p *sourcePackage) bool {
+		isFeature := slices.ContainsFunc(p.Imports, func(path string) bool { return strings.HasSuffix(path, "/internal/feature") })
+		return isFeature || slices.Contains(p.Imports, api)
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
