@@ -28,6 +28,9 @@ func (a *Agent) OfflinePodCount() int {
 // Pressures describes the pressure conditions reported in the Node's status, and how much of each resource is free now.
 func (a *Agent) Pressures() []string { return a.node.Pressures() }
 
+// Node returns the whole Node as the API last reported it. It has no UID before it is registered, and must not be modified.
+func (a *Agent) Node() *v1.Node { return a.node.Node() }
+
 // ImageDirs returns the runtime's image directories. It is empty until the runtime has reported them.
 func (a *Agent) ImageDirs() []string { return a.node.ImageDirs() }
 

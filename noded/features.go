@@ -41,7 +41,7 @@ func (d *daemon) features(reloads <-chan os.Signal) (list feature.List) {
 		d.diagnosticsFeature(checker),
 		d.serviceProxyFeature(),
 		d.loadBalancers.feature(),
-		d.certs.Feature(),
+		d.certs.Feature(d.agent.Node),
 		d.api.feature(),
 		d.supply.Feature(),
 		artifacts.BlobRelay(d.api.client, d.agent.ImageDirs),

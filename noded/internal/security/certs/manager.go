@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	v1 "k8s.io/api/core/v1"
 
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/internal/nodefeed"
 	"github.com/tripod-cluster/tripod/nodeagent/bootstrap"
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
@@ -28,12 +30,12 @@ type Manager struct {
 	trust atomic.Pointer[pki.Trust] // nil until a peer has sent it
 }
 
-// Feature returns the Manager's tasks.
-func (m *Manager) Feature() feature.Feature {
+// Feature returns the Manager's tasks. The node feed omits the certificate report, so ownNode must return the whole Node.
+func (m *Manager) Feature(ownNode func() *v1.Node) feature.Feature {
 	applier := feature.Applier[pki.Trust]{Name: "CA bundle", Staggered: true, Field: func(s nodefeed.Settings) *pki.Trust { return s.Trust }, Apply: m.applyTrust}
 	return feature.Feature{Tasks: []feature.Task{
 		applier.Task(m.Node),
-		feature.Forever("certificate report", m.reportCertificates),
+		feature.Forever("certificate report", func(ctx context.Context) { m.reportCertificates(ctx, ownNode) }),
 		feature.Forever("client certificate", func(ctx context.Context) { m.Client.Run(ctx, m.Node.Kube) }),
 		feature.Forever("serving certificate", func(ctx context.Context) { m.Serving.Run(ctx, m.Node.Kube) }),
 	}}
@@ -68,27 +70,31 @@ func nodeCertificates(client, serving *bootstrap.Manager) []pki.Certificate {
 
 // reportCertificates publishes the node's certificates in a Node annotation until ctx is cancelled. `controld
 // certificates` displays them, and the control plane does not retire a CA that signed one of them.
-func (m *Manager) reportCertificates(ctx context.Context) {
-	var reported string
-	for {
-		if n, err := m.Node.Object(); err == nil {
-			b, err := json.Marshal(nodeCertificates(m.Client, m.Serving))
-			// The UID is part of the comparison, because a re-created Node has lost the annotation.
-			if now := string(n.UID) + string(b); err == nil && now != reported {
-				patch, _ := json.Marshal(map[string]any{"metadata": map[string]any{"uid": n.UID, "annotations": map[string]string{pki.CertificatesAnnotation: string(b)}}})
-				if err = m.Node.Patch(ctx, patch); err == nil {
-					reported = now
-				} else if ctx.Err() == nil {
-					m.Node.Log.Warn("cannot report the node's certificates; retrying", "err", err)
-				}
-			}
+func (m *Manager) reportCertificates(ctx context.Context, ownNode func() *v1.Node) {
+	// `controld networks` takes a Node without the report for an earlier release, so a new Node gets it at once.
+	for interval := 250 * time.Millisecond; delay.Sleep(ctx, interval); {
+		node := ownNode()
+		if node.UID == "" {
+			continue
 		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(10 * time.Second):
+		interval = 10 * time.Second
+		if err := m.updateReport(ctx, node); err != nil && ctx.Err() == nil {
+			m.Node.Log.Warn("cannot report the node's certificates; retrying", "err", err)
 		}
 	}
+}
+
+// updateReport compares with the Node instead of the last report, because a restore reverts the annotation.
+func (m *Manager) updateReport(ctx context.Context, node *v1.Node) error {
+	report, err := json.Marshal(nodeCertificates(m.Client, m.Serving))
+	if err != nil || node.Annotations[pki.CertificatesAnnotation] == string(report) {
+		return err
+	}
+	patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"uid": node.UID, "annotations": map[string]string{pki.CertificatesAnnotation: string(report)}}})
+	if err != nil {
+		return err
+	}
+	return m.Node.Patch(ctx, patch)
 }
 
 // Metrics returns the certificate metrics. They use kubelet's names, so that existing alerts work.
