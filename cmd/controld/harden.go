@@ -74,7 +74,11 @@ func previewHarden(c *cobra.Command, q peer.HardenRequest) error {
 }
 
 func runHarden(c *cobra.Command, q peer.HardenRequest, wait time.Duration) error {
-	if proceed, err := cli.Confirm(c, cli.Plan{Preview: func(io.Writer) error { return previewHarden(c, q) }}); !proceed {
+	plan := cli.Plan{Preview: func(io.Writer) error { return previewHarden(c, q) }}
+	if !cli.DryRun(c) {
+		plan.Effects = "A change restarts the peers one at a time, and then every noded. Pods keep running. Only a restore undoes the first hardening of a cluster."
+	}
+	if proceed, err := cli.Confirm(c, plan); !proceed {
 		return err
 	}
 	result, err := admin.Harden(c.Context(), q)

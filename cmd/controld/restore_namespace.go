@@ -32,7 +32,7 @@ func restoresNamespace(c *cobra.Command) (bool, error) {
 	selected := c.Flags().Changed("namespace")
 	for _, name := range []string{"only-deleted", "exclude", "output"} {
 		if !selected && c.Flags().Changed(name) {
-			return false, fmt.Errorf("--%s needs --namespace; to preview a restore of the whole cluster, use --dry-run", name)
+			return false, fmt.Errorf("--%s needs --namespace: leave it out for a restore of the whole cluster or its dry run", name)
 		}
 	}
 	for _, name := range []string{"alone", "name", "advertise", "vip", "bump-revision", "mark-compacted"} {

@@ -156,7 +156,9 @@ func (i Installer) PreviewRemoval(ctx context.Context, out io.Writer) error {
 	if err := checkInstalledByPackage(i.File); err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "This deletes %s.\n", i.File)
+	if _, err := os.Stat(i.File); err == nil {
+		fmt.Fprintf(out, "This deletes %s.\n", i.File)
+	}
 	all, err := i.list(ctx)
 	switch s := i.find(all); {
 	case err != nil:

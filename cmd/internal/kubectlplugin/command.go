@@ -18,13 +18,15 @@ import (
 const programName = "kubectl tripod"
 
 // Arguments returns the plugin's arguments if a command line is for the plugin. Another vendor's kubectl runs this
-// program through a link named kubectl-tripod.
+// program through a link named kubectl-tripod. Every kubectl gets completions through the link kubectl_complete-tripod.
 func Arguments(argv []string) ([]string, bool) {
 	switch {
 	case strings.TrimSuffix(filepath.Base(argv[0]), ".exe") == "kubectl-tripod":
 		return argv[1:], true
 	case len(argv) > 1 && argv[1] == "tripod":
 		return argv[2:], true
+	case filepath.Base(argv[0]) == "kubectl_complete-tripod":
+		return append([]string{cobra.ShellCompRequestCmd}, argv[1:]...), true
 	}
 	return nil, false
 }

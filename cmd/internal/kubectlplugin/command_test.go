@@ -27,6 +27,12 @@ func TestArguments_SelectThePlugin(t *testing.T) {
 	}
 }
 
+func TestArguments_RequestCompletions(t *testing.T) {
+	if args, ok := Arguments([]string{"/usr/bin/kubectl_complete-tripod", "wh"}); !ok || !slices.Equal(args, []string{"__complete", "wh"}) {
+		t.Errorf("got %q, %t, want a completion request", args, ok)
+	}
+}
+
 func runAgainst(t *testing.T, handler http.HandlerFunc, args ...string) (string, error) {
 	t.Helper()
 	server := httptest.NewServer(handler)

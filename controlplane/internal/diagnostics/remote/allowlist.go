@@ -28,7 +28,8 @@ var allowedWaits = compileAllowlist(`(claim NAME waits for )?`,
 	// Deployments, StatefulSets and Jobs
 	`the controller to observe its latest generation`,
 	`(its rollout )?to be resumed: spec\.(paused|suspend) is set( \(kubectl rollout resume\))?`,
-	`its pods to (be admitted|terminate)|its stalled rollout to progress|its new replica set to be created`,
+	`(a step that failed and is being retried(: create (pod|claim NAME))?|its pods to be admitted)(: `+exceededQuota+`)?`,
+	`its pods to terminate|its stalled rollout to progress|its new replica set to be created`,
 	`the pods of its old replica sets to terminate \(strategy Recreate\)`,
 	`\d+ pods? of (old )?replica set NAME to be (created|deleted as new pods become available)`,
 	`\d+ pods? to be (created|deleted)( manually|: pods are (created|deleted) in order, and NAME is not available)?`,
@@ -50,6 +51,9 @@ var allowedWaits = compileAllowlist(`(claim NAME waits for )?`,
 	`an address(: (the cluster has no AddressPool|no AddressPool matches its loadBalancerClass))?`,
 	`a router|a node|a ready pod`,
 )
+
+// exceededQuota matches the refusal by a ResourceQuota, which belongs to the object's own namespace.
+const exceededQuota = `NAME "NAME" is forbidden: exceeded quota: NAME(, (requested|used|limited): NAME=NAME(,NAME=NAME)*)*`
 
 // nodeRefusals lists the reasons that the scheduler's own filters give.
 var nodeRefusals = []string{

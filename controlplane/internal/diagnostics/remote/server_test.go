@@ -75,6 +75,8 @@ func TestFilter_KeepsKnownMessages(t *testing.T) {
 		"smallest fix: needs 500m more cpu and 1Gi more memory on any of 3 nodes",
 		"claim data waits for node a, which is not ready and has its data",
 		"pod web to start: container app: ImagePullBackOff",
+		`a step that failed and is being retried: create claim shop/data-2: persistentvolumeclaims "data-2" is forbidden: ` +
+			"exceeded quota: q, requested: requests.storage=64Mi, used: requests.storage=128Mi, limited: requests.storage=150Mi",
 	} {
 		if got := filterMessage(want); got != want {
 			t.Errorf("got %q, want %q", got, want)
@@ -88,6 +90,7 @@ func TestFilter_OmitsOtherNamespaces(t *testing.T) {
 		"claim data waits for volume pv1, which is bound to bank/data",
 		"pod web to be scheduled: the budget bank/db allows no eviction",
 		"1 of 3: node(s) run bank/db",
+		`a step that failed and is being retried: create pod: failed calling webhook "check.bank.svc"`,
 		"smallest fix: needs a toleration of tenant=bank:NoSchedule on 1 node",
 		`persistentvolumeclaim "bank" is unreadable`,
 	} {

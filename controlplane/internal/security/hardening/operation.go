@@ -27,6 +27,7 @@ func (m *Manager) Unfinished(context.Context) ([]operation.Status, error) {
 		r, reported := reports[member.ID.String()] // A new peer starts with the current settings.
 		if r.Restarting {
 			s.Steps = append(s.Steps, member.ID.String())
+			s.Progress = "waiting for peer " + member.Name + " to restart"
 		}
 		if r.Restarting || reported && r.Settings != want {
 			s.State = operation.Running
