@@ -48,17 +48,21 @@ A cluster under a site CA does not: use the csr and import commands instead.`,
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			rotate := admin.RotateAuthorities
-			plan := cli.Plan{Effects: "This creates new CAs and a new ServiceAccount signing key. Every host renews its certificates."}
+			plan := cli.Plan{Effects: "This creates new CAs and a new ServiceAccount signing key, unless a rotation began within the last hour. Every host renews its certificates."}
 			if selfSigned {
 				plan.Effects += " Clients that trust only the site's root can no longer connect."
 				rotate = admin.RotateToSelfSigned
 			}
+			before, _ := admin.Certificates(c.Context()) // The rotation reports an unavailable peer.
 			if sent, err := confirmAndSend(c, plan, rotate); !sent {
 				return err
 			}
 			all, err := admin.Certificates(c.Context())
 			if err != nil {
 				return err
+			}
+			if len(before.Authorities) > 0 && before.Authorities[0].Generation == all.Authorities[0].Generation {
+				c.PrintErrln("warning: no new keys were created, because a rotation began within the last hour: to replace its keys now, run `controld certificates retire` and rotate again")
 			}
 			_, err = fmt.Fprintf(c.OutOrStdout(), "CA generation %d now issues all certificates. Peers and nodes renew theirs automatically\nwithin an hour; `controld certificates` shows the progress. Existing copies of kubeconfigs\nkeep working until their certificates expire.\n", all.Authorities[0].Generation)
 			return err

@@ -143,3 +143,9 @@ func TestUnavailablePreview_FailsOnlyTheDryRun(t *testing.T) {
 		}
 	}
 }
+
+func TestCertificatesRotate_WarnsIfTheGenerationStaysTheSame(t *testing.T) {
+	if got := new(fakeDaemon).run(t, "certificates rotate", ""); got.Err != nil || !strings.Contains(got.Stderr, "no new keys were created") {
+		t.Errorf("got %+v, want success with a warning", got)
+	}
+}

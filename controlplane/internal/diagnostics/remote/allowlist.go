@@ -11,7 +11,7 @@ import (
 var allowedWaits = compileAllowlist(`(claim NAME waits for )?`,
 	// Scheduler
 	`(also on )?\d+ of \d+: (`+strings.Join(nodeRefusals, "|")+`)`,
-	`smallest fix: needs ((( and )?([\d.]+\w* more NAME|room for one more pod))+|the cordon removed|a toleration)( on (1 node|any of \d+ nodes))?`,
+	`smallest fix: needs ((( and )?(more NAME|room for one more pod))+|the cordon removed|a toleration)( on (1 node|any of \d+ nodes))?`,
 	`its binding to NAME to be written, and its volumes to be bound`,
 	`a scheduler named NAME|scheduling gate NAME to be removed`,
 	`preempted pods to terminate on its nominated node NAME`,

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -33,7 +34,11 @@ func (s Server) filteredWhy(ctx context.Context, q peer.WhyQuery) (peer.Why, err
 	return filtered, nil
 }
 
+// missingAmount matches how much of a resource a node lacks, which reveals the requests of other namespaces.
+var missingAmount = regexp.MustCompile(`\b(needs|and) [\d.]+\w* more `)
+
 func filterMessage(message string) string {
+	message = missingAmount.ReplaceAllString(message, "$1 more ")
 	allowed := allowedWaits.FindString(message)
 	if allowed == message {
 		return allowed

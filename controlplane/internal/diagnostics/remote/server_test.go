@@ -72,7 +72,6 @@ func TestFilter_KeepsKnownMessages(t *testing.T) {
 	for _, want := range []string{
 		"also on 2 of 3: Insufficient example.com/gpu",
 		"3 of 3: node(s) didn't match Pod's node affinity/selector",
-		"smallest fix: needs 500m more cpu and 1Gi more memory on any of 3 nodes",
 		"claim data waits for node a, which is not ready and has its data",
 		"pod web to start: container app: ImagePullBackOff",
 		`a step that failed and is being retried: create claim shop/data-2: persistentvolumeclaims "data-2" is forbidden: ` +
@@ -81,6 +80,13 @@ func TestFilter_KeepsKnownMessages(t *testing.T) {
 		if got := filterMessage(want); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
+	}
+}
+
+func TestFilter_OmitsTheFreeResourcesOfNodes(t *testing.T) {
+	const want = "smallest fix: needs more cpu and more memory on any of 3 nodes"
+	if got := filterMessage("smallest fix: needs 500m more cpu and 1Gi more memory on any of 3 nodes"); got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
