@@ -52,6 +52,8 @@ func (d *fakeDaemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, `[]`)
 	case changes && !d.acceptsChanges:
 		http.Error(w, "the test ends here", http.StatusConflict)
+	case path == peer.CertificatesRoute.Path:
+		_ = json.NewEncoder(w).Encode(peer.AllCertificates{Authorities: []peer.Authority{{Generation: 2}}})
 	case path == "/v1/status":
 		fmt.Fprint(w, `{"ready": true, "nodes": [{"name": "worker"}], "peers": [{"id": "1", "name": "a", "voter": true, "leader": true, "reachable": true}]}`)
 	default:
@@ -145,7 +147,7 @@ func TestUnavailablePreview_FailsOnlyTheDryRun(t *testing.T) {
 }
 
 func TestCertificatesRotate_WarnsIfTheGenerationStaysTheSame(t *testing.T) {
-	if got := new(fakeDaemon).run(t, "certificates rotate", ""); got.Err != nil || !strings.Contains(got.Stderr, "no new keys were created") {
+	if got := (&fakeDaemon{acceptsChanges: true}).run(t, "certificates rotate", ""); got.Err != nil || !strings.Contains(got.Stderr, "no new keys were created") {
 		t.Errorf("got %+v, want success with a warning", got)
 	}
 }
