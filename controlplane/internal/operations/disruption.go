@@ -10,7 +10,11 @@ import (
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
-const peerStatusTimeout = 4 * time.Second
+const (
+	peerStatusTimeout = 4 * time.Second
+	// silenceUntilDown is how long the leader must have had no Raft message from a peer that counts as down.
+	silenceUntilDown = 5 * time.Second
+)
 
 // Disruption is a step of an operation that stops a peer.
 type Disruption struct {
@@ -35,6 +39,12 @@ func PeerHealth(s raftfsm.PeerStatus) operation.Peer {
 		p.Problem = "has a full disk"
 	}
 	return p
+}
+
+// isDown distinguishes a peer that no longer votes from one that was too busy to report its status. Only the leader knows
+// the last contact, and only the leader stops other peers.
+func isDown(s raftfsm.PeerStatus) bool {
+	return !s.Reachable && time.Since(s.LastContact) >= silenceUntilDown
 }
 
 // Lock takes the disruption lock, or returns why the peer must not stop now. It does not wait, and may be repeated.
@@ -73,7 +83,7 @@ func (r *Registry) PrepareLock(ctx context.Context, d Disruption, values map[str
 	alreadyDown := false
 	for _, s := range r.Raft.Status(ctx).Peers {
 		peers = append(peers, PeerHealth(s))
-		alreadyDown = alreadyDown || s.Member.Name == d.Peer && !s.Reachable
+		alreadyDown = alreadyDown || s.Member.Name == d.Peer && isDown(s)
 	}
 	switch err := operation.MayStop(d.Peer, d.How, peers); {
 	case heldByOther && !alreadyDown:
