@@ -92,6 +92,16 @@ func (k Keyring) decrypt(ctx context.Context, kv *mvccpb.KeyValue) ([]byte, erro
 	return k.Snapshot.decrypt(ctx, kv)
 }
 
+// sameValue also compares the plaintexts, because a key rotation rewrites every encrypted value. other may be nil.
+func (k Keyring) sameValue(ctx context.Context, kv, other *mvccpb.KeyValue) bool {
+	if other == nil || bytes.Equal(kv.Value, other.Value) {
+		return other != nil
+	}
+	plain, err := k.decrypt(ctx, kv)
+	otherPlain, otherErr := k.decrypt(ctx, other)
+	return err == nil && otherErr == nil && bytes.Equal(plain, otherPlain)
+}
+
 // put stores plain in place of kv, encrypted as the restored cluster would do it.
 func (k Keyring) put(ctx context.Context, s *store.Store, kv *mvccpb.KeyValue, plain []byte) (err error) {
 	stored := plain

@@ -1,7 +1,6 @@
 package restorestate
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"slices"
@@ -90,7 +89,7 @@ func (r keyRule) apply(ctx context.Context, restored, replaced *store.Store, sna
 	}
 	// Changed keys are deleted too, so that a token whose current value cannot be read does not keep its old one.
 	deleteErr := forEachKey(restored, r.prefix, func(kv *mvccpb.KeyValue) error {
-		if r.policy != onlyCurrent || bytes.Equal(kv.Value, getKey(replaced, string(kv.Key)).GetValue()) {
+		if r.policy != onlyCurrent || keys.sameValue(ctx, kv, getKey(replaced, string(kv.Key))) {
 			return nil
 		}
 		return deleteKey(restored, kv.Key)
@@ -100,7 +99,7 @@ func (r keyRule) apply(ctx context.Context, restored, replaced *store.Store, sna
 	}
 	return errors.Join(deleteErr, forEachKey(replaced, r.prefix, func(kv *mvccpb.KeyValue) error {
 		// After the restore of an earlier snapshot, replaced has a higher revision but may have older values.
-		if kv.ModRevision <= snapshotRevision || bytes.Equal(kv.Value, getKey(restored, string(kv.Key)).GetValue()) {
+		if kv.ModRevision <= snapshotRevision || keys.sameValue(ctx, kv, getKey(restored, string(kv.Key))) {
 			return nil
 		}
 		plain, err := keys.decrypt(ctx, kv)

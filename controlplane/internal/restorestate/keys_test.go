@@ -62,3 +62,25 @@ func TestCarryForward_MarksFinishedHooksInBothRecordFormats(t *testing.T) {
 		}
 	}
 }
+
+func TestCarryForward_KeyRotationIsNoChangeOfAToken(t *testing.T) {
+	const key = peerTokensPrefix + "abc123"
+	keys := Keyring{Cluster: seal.SecretKeys{seal.NewSecretKey(time.Now()), seal.NewSecretKey(time.Now().Add(-time.Hour))}}
+	encrypted := func(keyIndex int, plain string) map[string][]byte {
+		value, err := keys.Cluster[keyIndex].Encrypt(key, []byte(plain))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return map[string][]byte{key: value}
+	}
+	for current, want := range map[string][]string{"unused": nil, "used": {"join tokens"}} {
+		restored := newStoreWithValues(t, encrypted(1, "unused"))
+		kept, err := CarryForward(t.Context(), restored, newStoreWithValues(t, encrypted(0, current)), 0, keys)
+		if err != nil || !slices.Equal(kept, want) {
+			t.Fatalf("%s: got %q, %v, want %q", current, kept, err, want)
+		}
+		if got, err := keys.decrypt(t.Context(), getKey(restored, key)); err != nil || string(got) != current {
+			t.Errorf("got the token %q, %v, want %q", got, err, current)
+		}
+	}
+}
