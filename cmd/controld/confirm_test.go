@@ -92,6 +92,11 @@ func TestDisruptiveCommands_ChangeNothingUnlessConfirmed(t *testing.T) {
 		if slices.Contains(actOnHost, name) {
 			continue
 		}
+		if c.Flag("output") != nil {
+			if got := (&fakeDaemon{}).run(t, name+" "+arguments[name]+" --dry-run -o json", ""); got.Err != nil || !json.Valid([]byte(got.Stdout)) {
+				t.Errorf("%s --dry-run -o json: got %+v, want one JSON value", name, got)
+			}
+		}
 		for _, tc := range []struct {
 			flags, typed          string
 			wantAsked, wantChange bool

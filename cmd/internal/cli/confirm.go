@@ -54,7 +54,7 @@ func DryRun(c *cobra.Command) bool { return isSet(c, "dry-run") }
 func Confirm(c *cobra.Command, plan Plan) (proceed bool, err error) {
 	switch {
 	case DryRun(c):
-		if err = plan.show(c, ProgressWriter(c)); err == nil {
+		if err = plan.showDryRun(c); err == nil {
 			fmt.Fprintln(ProgressWriter(c), "This was a dry run. Nothing was changed.")
 		}
 		return false, err
@@ -67,6 +67,21 @@ func Confirm(c *cobra.Command, plan Plan) (proceed bool, err error) {
 		err = plan.Unattended()
 	}
 	return err == nil, err
+}
+
+// showDryRun makes the plan's text the JSON result, unless the preview prints a result of its own.
+func (p Plan) showDryRun(c *cobra.Command) error {
+	if !JSON(c) {
+		return p.show(c, c.OutOrStdout())
+	}
+	var text, result strings.Builder
+	stdout := c.OutOrStdout()
+	c.SetOut(io.MultiWriter(stdout, &result))
+	defer c.SetOut(stdout)
+	if err := p.show(c, io.MultiWriter(c.ErrOrStderr(), &text)); err != nil || result.Len() > 0 {
+		return err
+	}
+	return Print(c, map[string]string{"plan": strings.TrimSpace(text.String())}, nil)
 }
 
 func (p Plan) show(c *cobra.Command, out io.Writer) error {
