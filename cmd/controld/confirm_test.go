@@ -70,6 +70,7 @@ func (d *fakeDaemon) run(t *testing.T, line, typed string) helptest.Result {
 	if err = errors.Join(err, os.WriteFile("config", []byte("stateDir: "+dir), 0o600), os.WriteFile("peer.json", []byte(`{"format": 1, "id": "1", "name": "a", "address": "192.0.2.1"}`), 0o600)); err != nil {
 		t.Fatal(err)
 	}
+	defer listener.Close() // If Serve closed it later, that would remove the next run's socket, which has the same relative path.
 	server := &http.Server{Handler: d}
 	go server.Serve(listener)
 	defer server.Close()
