@@ -81,7 +81,7 @@ func hardeningDependencies(p *feature.Peer, o Options, cas *certs.Manager, outda
 
 func newNetworks(p *feature.Peer, cas *certs.Manager) *networks.Manager {
 	return &networks.Manager{
-		Identity: p.Identity, StateDir: p.Config.StateDir, Raft: p.Raft, ReadIndex: p.Records.Proposer.ReadIndex, Rotator: cas.Rotator,
+		Identity: p.Identity, StateDir: p.Config.StateDir, Raft: p.Raft, ReadIndex: p.Records.ReadIndex, Rotator: cas.Rotator,
 		Client: p.API.Client, NodeCertificates: cas.NodeCertificates, Operations: p.Operations, Log: p.Log,
 	}
 }
