@@ -36,6 +36,7 @@ import (
 	"github.com/tripod-cluster/tripod/apiserver/splice"
 	"github.com/tripod-cluster/tripod/apiserver/storage"
 	"github.com/tripod-cluster/tripod/internal/kube/intern"
+	"github.com/tripod-cluster/tripod/internal/kubelog"
 )
 
 // Server is the Kubernetes API of one peer.
@@ -63,7 +64,7 @@ func New(c Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	logToSlog()
+	kubelog.RedirectToDefault()
 	backend, err := storage.New(storage.Options{Store: s.Store, Proposer: s.Proposer, Leaser: s.Leaser, MayBePartitioned: s.MayBePartitioned, MayBeSlow: s.MayBeSlow, Schemes: schemes})
 	if err != nil {
 		return nil, err

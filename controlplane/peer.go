@@ -36,6 +36,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/systemd"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/kubelog"
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/internal/security/podsecurity"
 	"github.com/tripod-cluster/tripod/pki"
@@ -173,6 +174,7 @@ func newPeer(cfg peer.Config, id peer.Identity, o Options) (p *Peer, err error) 
 // Run runs the peer that this host is, until ctx ends. It returns
 // peer.NoIdentity where the host is none.
 func Run(ctx context.Context, cfg peer.Config, o Options) error {
+	kubelog.RedirectToDefault()
 	id, err := peer.ReadIdentity(cfg.StateDir)
 	if err != nil {
 		return err

@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/kubelog"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -34,6 +35,7 @@ func TestShutdown_LeavesKubernetesService(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	done := make(chan error, 1)
+	kubelog.RedirectToDefault() // The test's clients log too, and start at the same time as the peer.
 	go func() {
 		done <- Run(ctx, cfg, Options{Version: "test", Log: slog.New(slog.DiscardHandler), RuntimeDir: filepath.Join(dir, "run")})
 	}()

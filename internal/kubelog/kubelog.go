@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/go-logr/logr"
 	"k8s.io/klog/v2"
@@ -18,6 +19,10 @@ func Redirect(h slog.Handler) {
 	filtered := logr.FromSlogHandler(handler{h})
 	klog.SetLoggerWithOptions(filtered, klog.ContextualLogger(true), klog.WriteKlogBuffer(unstructuredWriter(filtered, slog.New(h))))
 }
+
+// RedirectToDefault calls Redirect with the default logger, once for the process. klog does not lock its logger, so the
+// first call must precede every goroutine that uses gRPC or a Kubernetes library.
+var RedirectToDefault = sync.OnceFunc(func() { Redirect(slog.Default().Handler()) })
 
 // routine is in what the libraries log as errors and then mend by themselves, or what the going away of a client or the
 // end of the process brings. They format errors into text, so there is no type to look for.

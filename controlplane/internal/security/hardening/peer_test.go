@@ -21,6 +21,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/kubelog"
 	"github.com/tripod-cluster/tripod/internal/nodefeed"
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
@@ -67,6 +68,7 @@ func startPeer(t *testing.T, s security.Settings) runningPeer {
 	must(t, peer.WriteIdentity(dir, peer.Identity{ID: id, Name: "a", Address: "192.0.2.1", First: true, Phase: peer.PhaseInit, Cluster: peer.DefaultCluster()}))
 	ctx, stop := context.WithCancel(t.Context())
 	t.Cleanup(func() { stop(); <-p.exited })
+	kubelog.RedirectToDefault() // The test's clients log too, and start at the same time as the peer.
 	go func() {
 		defer close(p.exited)
 		if err := controlplane.Run(ctx, p.cfg, controlplane.Options{Version: "test", Log: slog.New(slog.DiscardHandler), RuntimeDir: filepath.Join(dir, "run")}); err != nil {

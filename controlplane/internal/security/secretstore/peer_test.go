@@ -23,6 +23,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/auth/jointoken"
+	"github.com/tripod-cluster/tripod/internal/kubelog"
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 	"github.com/tripod-cluster/tripod/pki"
@@ -68,6 +69,7 @@ func startLegacyPeer(t *testing.T) legacyPeer {
 	must(t, peer.WriteIdentity(dir, peer.Identity{ID: id, Name: "a", Address: "192.0.2.1", First: true, Phase: peer.PhaseInit, Cluster: peer.DefaultCluster()}))
 	exited := make(chan error)
 	t.Cleanup(func() { must(t, <-exited) })
+	kubelog.RedirectToDefault() // The test's clients log too, and start at the same time as the peer.
 	go func(ctx context.Context) {
 		exited <- controlplane.Run(ctx, p.Config, controlplane.Options{
 			Version: "test", Log: slog.New(slog.DiscardHandler), RuntimeDir: p.path("run"),
