@@ -2,6 +2,7 @@ package systemd
 
 import (
 	"context"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,15 +11,19 @@ import (
 // The timeout is extended while the process reads or computes, and not while it hangs.
 func TestStartTimeout_ExtendedOnlyWhileBusy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		var mu sync.Mutex // The test releases it only while it waits.
 		var w resourceUsage
 		var sent []string
+		usage := func() (resourceUsage, error) { mu.Lock(); defer mu.Unlock(); return w, nil }
+		notify := func(s string) { mu.Lock(); defer mu.Unlock(); sent = append(sent, s) }
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			extendWhileBusy(ctx, func() (resourceUsage, error) { return w, nil }, func(s string) { sent = append(sent, s) })
+			extendWhileBusy(ctx, usage, notify)
 		}()
 		synctest.Wait()
+		mu.Lock()
 		for _, phase := range []struct {
 			name  string
 			cpu   time.Duration // CPU time used per second
@@ -34,8 +39,10 @@ func TestStartTimeout_ExtendedOnlyWhileBusy(t *testing.T) {
 			for range 600 {
 				w.cpuTime += phase.cpu
 				w.blocksRead += phase.read
+				mu.Unlock()
 				time.Sleep(time.Second)
 				synctest.Wait()
+				mu.Lock()
 			}
 			// One notification may belong to the previous phase.
 			if n := len(sent); phase.wants && n < 59 || !phase.wants && n > 1 {
@@ -45,6 +52,7 @@ func TestStartTimeout_ExtendedOnlyWhileBusy(t *testing.T) {
 				t.Errorf("got notification %q, want an extension by two minutes", sent[0])
 			}
 		}
+		mu.Unlock()
 		cancel()
 		<-done
 	})

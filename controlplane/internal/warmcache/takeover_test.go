@@ -18,10 +18,12 @@ import (
 func (f *fixture) startScheduler(t testing.TB, view *View) <-chan string {
 	t.Helper()
 	bound := make(chan string, 10)
+	f.client.Lock() // The informers are running, and PrependReactor does not lock.
 	f.client.PrependReactor("create", "pods", func(action clienttesting.Action) (bool, runtime.Object, error) {
 		bound <- action.(clienttesting.CreateAction).GetObject().(*corev1.Binding).Target.Name
 		return true, nil, nil
 	})
+	f.client.Unlock()
 	s, err := scheduling.New(scheduling.Config{Client: f.client, Informers: view, Recorder: &record.FakeRecorder{}, Log: slog.New(slog.DiscardHandler)})
 	noError(t, err)
 	go func() {

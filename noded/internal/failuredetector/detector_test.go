@@ -1,6 +1,7 @@
 package failuredetector
 
 import (
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -8,16 +9,16 @@ import (
 
 func TestCoalesce_OneCallPerBurst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		calls := 0
-		trigger := coalesceCalls(func() { calls++ })
+		var calls atomic.Int32
+		trigger := coalesceCalls(func() { calls.Add(1) })
 		for range 5000 {
 			trigger()
 		}
 		time.Sleep(time.Second)
 		trigger()
 		time.Sleep(time.Second)
-		if calls != 2 {
-			t.Errorf("got %d calls, want 2: one for the burst and one for the later trigger", calls)
+		if got := calls.Load(); got != 2 {
+			t.Errorf("got %d calls, want 2: one for the burst and one for the later trigger", got)
 		}
 	})
 }
