@@ -162,9 +162,11 @@ func TestFetchDebs_RejectsAnotherKeyDespiteTheCache(t *testing.T) {
 func TestDebianSources_UsesTheMachinesMirrors(t *testing.T) {
 	prerequisite.Programs(t, "apt-get", "dpkg-deb")
 	suite, err := runScript([]string{"FETCH_RELEASE="}, "./debian-sources", "--suite")
-	must(t, err)
 	_, own, _ := strings.Cut(strings.TrimSpace(suite), "-")
 	other := map[string]string{"bookworm": "trixie", "trixie": "bookworm"}[own]
+	if err != nil || other == "" {
+		prerequisite.Missing(t, "Debian 12 or 13: got %q (%v)", suite, err)
+	}
 	expand := strings.NewReplacer("OWN", own, "OTHER", other).Replace
 	etc, dir := t.TempDir(), t.TempDir()
 	writeFile(t, etc+"/config", fmt.Sprintf("Dir::Etc %q;\n", etc))

@@ -12,7 +12,7 @@ import (
 
 func TestNodedPostrm_MountsInKubeletDirectory(t *testing.T) {
 	prerequisite.Namespaces(t)
-	prerequisite.Programs(t, "unshare", "mount")
+	prerequisite.Programs(t, "unshare", "mount", "umount", "dpkg")
 	postrm, err := os.ReadFile("deb/noded.postrm")
 	if err != nil {
 		t.Fatal(err)

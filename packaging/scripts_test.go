@@ -110,6 +110,7 @@ fake_invoke() { [ "$1" != start ] || echo started >>%[1]s; }
 }
 
 func TestAptCache_ApplicationPackagesAreForRootOnly(t *testing.T) {
+	prerequisite.Programs(t, "apt-config")
 	cache := t.TempDir()
 	writeFile(t, cache+"/apt.conf", `Dir::Etc::Parts "`+t.TempDir()+`"; Dir::Cache::Archives "`+cache+"\";\n")
 	buildPackage(t, cache+"/shop_1_all.deb", "Tripod-Application: kubernetes 1.37\n", nil)

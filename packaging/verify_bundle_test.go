@@ -64,6 +64,7 @@ func TestVerifyBundle_ScriptAndManual(t *testing.T) {
 	}
 
 	t.Run("replaced key", func(t *testing.T) {
+		prerequisite.Root(t)
 		h := newAptHost(t, bundle, "noble", testPackage{"tripod-archive-keyring", "0.3", ""})
 		h.run(`"${setup%/*}/../.tripod/bin/tripod-pack" key /etc/old; cp /etc/old.gpg /usr/share/keyrings/tripod-archive-keyring.gpg`)
 		check := func(when string, want bool) {

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"sync/atomic"
@@ -10,6 +11,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"golang.org/x/sys/unix"
+
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 // withoutFallback disables the busy timeout and the library's timers, so that only a detected failure causes an election.
@@ -48,10 +51,13 @@ func (c *cluster) dropPackets(p *peer) {
 			c.t.Fatal(err)
 		}
 		_ = raw.Control(func(fd uintptr) { // A closed connection needs no filter.
-			if err := unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &dropAll); err != nil {
-				c.t.Error(err)
-			}
+			err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &dropAll)
 		})
+		if errors.Is(err, unix.EPERM) {
+			prerequisite.Missing(c.t, "root, to attach a filter to a TCP socket: %v", err)
+		} else if err != nil {
+			c.t.Error(err)
+		}
 	}
 }
 

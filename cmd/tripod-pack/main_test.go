@@ -5,9 +5,12 @@ import (
 	"testing"
 
 	pt "github.com/tripod-cluster/tripod/pack/packtest"
+
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 func TestCommands_ManifestsToBundle(t *testing.T) {
+	prerequisite.Programs(t, "dpkg-deb")
 	t.Chdir(pt.Dir(t, map[string]string{"app.yaml": "{apiVersion: v1, kind: ConfigMap, metadata: {name: c}}"}))
 	t.Setenv("SOURCE_DATE_EPOCH", "1700000000")
 	run := func(line string) (string, error) {

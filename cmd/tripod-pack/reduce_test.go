@@ -13,6 +13,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 	pt "github.com/tripod-cluster/tripod/pack/packtest"
 	"github.com/tripod-cluster/tripod/supply"
 	"github.com/tripod-cluster/tripod/supply/intake"
@@ -164,6 +165,7 @@ func TestUpdate_StaleInventory(t *testing.T) {
 }
 
 func TestUpdate_FindsLayersInApplicationPackages(t *testing.T) {
+	prerequisite.Programs(t, "dpkg-deb")
 	compressible := bytes.Repeat([]byte("base"), 1<<18)
 	prepareSite(t, compressible)
 	buildShop(t, compressible, "1", "")
@@ -204,6 +206,7 @@ func TestUpdate_RejectsDamage(t *testing.T) {
 }
 
 func TestUpdate_NamesLackingImages(t *testing.T) {
+	prerequisite.Programs(t, "dpkg-deb")
 	prepareSite(t, baseLayer)
 	source := podManifest(t, "example.com/operator:1", "'--a=example.com/web:1', '--b=example.com/web:2', '--c=example.com/agent:1'")
 	out, err := tryPack(t, "application --name shop --version 1 --inventory site.json", source)

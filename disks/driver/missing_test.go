@@ -10,10 +10,12 @@ import (
 	"github.com/container-storage-interface/spec/lib/go/csi"
 
 	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 // The wrong disk, or none, may be mounted. Each error must name the volume, its location and the remedy.
 func TestMissingVolume_ReportedWithRemedy(t *testing.T) {
+	prerequisite.LoopDevices(t)
 	dir, staging := t.TempDir(), t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		d := newDriver(dir)

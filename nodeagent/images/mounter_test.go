@@ -19,6 +19,8 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 	internalapi "k8s.io/cri-api/pkg/apis"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 // runtime is a containerd with one image, "x", that its snapshotter "second" has
@@ -76,6 +78,7 @@ func (r *runtime) Remove(_ context.Context, q *snapshotsapi.RemoveSnapshotReques
 }
 
 func TestMountShowsAllLayersReadOnly(t *testing.T) {
+	prerequisite.Root(t)
 	for _, layers := range []int{1, 2, 120} {
 		t.Run(fmt.Sprint(layers), func(t *testing.T) {
 			// The names of so many layers do not fit the page that mount(2) reads.

@@ -7,9 +7,12 @@ import (
 
 	"golang.org/x/sys/unix"
 	v1 "k8s.io/api/core/v1"
+
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 func TestMountRestrictions_ParsedLikeMountCommand(t *testing.T) {
+	prerequisite.Root(t) // A user namespace cannot change the atime options of an inherited mount.
 	for options, want := range map[string]string{
 		"noatime nofail":         "map[]",
 		"nosuid,noexec":          "map[/v:[noexec nosuid]]",

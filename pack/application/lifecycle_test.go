@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/applications"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 	pt "github.com/tripod-cluster/tripod/pack/packtest"
 )
 
@@ -109,6 +110,7 @@ func TestPackage_DoesNotDependOnControld(t *testing.T) {
 }
 
 func TestPackage_ProtectsCopyInAptCache(t *testing.T) {
+	prerequisite.Programs(t, "apt-config")
 	m := build(t, Recipe{Source: pt.File(t, "app.yaml", manifest("Secret", "s", ""))})
 	dir := pt.Dir(t, map[string]string{"bin/controld": "#!/bin/sh\n", "the cache/shop_1%3a1.0_all.deb": "", "the cache/shop-db_1_all.deb": ""})
 	pt.Run(t, "chmod", "-R", "755", dir)

@@ -152,6 +152,7 @@ func TestServer_NarrowerKeyMayRepeatButNotUpdateBasePackage(t *testing.T) {
 }
 
 func TestServer_RecordsSigners(t *testing.T) {
+	prerequisite.Programs(t, "/usr/lib/apt/apt-helper")
 	for _, hardened := range []bool{false, true} {
 		p := newVerifyingPeer(t, hardened)
 		image := func(name string) []byte {

@@ -1,6 +1,7 @@
 package prerequisite
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -63,7 +64,8 @@ func NamespacesForPackage() {
 
 // Rerun runs the test binary again with the given attributes and additional environment, and exits with its status.
 func Rerun(attributes *syscall.SysProcAttr, env ...string) {
-	cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
+	self, _ := os.Executable() // The child gets its process name from this path.
+	cmd := exec.Command(cmp.Or(self, "/proc/self/exe"), os.Args[1:]...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	cmd.Env = append(os.Environ(), env...)
 	cmd.SysProcAttr = attributes

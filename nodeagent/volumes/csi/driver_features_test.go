@@ -112,6 +112,7 @@ func TestMount_FSGroupPolicy(t *testing.T) {
 }
 
 func TestMount_RawBlockVolume(t *testing.T) {
+	prerequisite.LoopDevices(t)
 	r := newFixture(t)
 	a, b := r.newPodVolume("a", "v", setBlockMode), r.newPodVolume("b", "v", setBlockMode)
 	place := r.mustMountVolume(a)
@@ -136,6 +137,7 @@ func TestMount_RawBlockVolume(t *testing.T) {
 
 // Some drivers leave files in the staging path of a block volume.
 func TestRelease_RemovesFilesInBlockStagingPath(t *testing.T) {
+	prerequisite.LoopDevices(t)
 	r := newFixture(t)
 	v := r.newPodVolume("a", "v", setBlockMode)
 	r.mustMountVolume(v)

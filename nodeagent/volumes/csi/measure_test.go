@@ -5,6 +5,7 @@ import (
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 	"github.com/tripod-cluster/tripod/nodeagent/volumes/kind"
 )
 
@@ -33,6 +34,7 @@ func TestMeasure_FileSystemVolume(t *testing.T) {
 
 // The capacity of a block volume is the size of the device, not that of the file system that holds its device node.
 func TestMeasure_RawBlockVolume(t *testing.T) {
+	prerequisite.LoopDevices(t)
 	r := newFixture(t, withoutCapability(spec.NodeServiceCapability_RPC_GET_VOLUME_STATS))
 	v := r.newPodVolume("a", "v", setBlockMode)
 	r.mustMountVolume(v)

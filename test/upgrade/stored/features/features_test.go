@@ -6,10 +6,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 	"github.com/tripod-cluster/tripod/test/upgrade/stored/internal/archive"
 )
 
 func TestReleasedFeatures_OpenWhole(t *testing.T) {
+	prerequisite.LoopDevices(t)
 	files, err := filepath.Glob("testdata/*.tar.gz")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no archives in testdata: %v", err)

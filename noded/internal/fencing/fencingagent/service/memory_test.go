@@ -6,9 +6,11 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 )
 
 func TestLockProgram_LoadsCodeThatHasNotRun(t *testing.T) {
+	prerequisite.Root(t) // The program is larger than the usual RLIMIT_MEMLOCK.
 	if nettest.ParallelProcess(t) {
 		return
 	}

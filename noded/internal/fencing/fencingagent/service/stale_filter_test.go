@@ -7,10 +7,12 @@ import (
 	"testing"
 
 	"github.com/tripod-cluster/tripod/dataplane/nettest"
+	"github.com/tripod-cluster/tripod/internal/testsupport/prerequisite"
 	"github.com/tripod-cluster/tripod/noded/internal/fencing/fencingagent/packetfilter"
 )
 
 func TestRemoveStaleFilter_OnlyWithoutAgentState(t *testing.T) {
+	prerequisite.Programs(t, "nft")
 	if nettest.ParallelProcess(t) {
 		return
 	}
