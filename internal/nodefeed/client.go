@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"compress/flate"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -29,11 +28,19 @@ type Update struct {
 // complete batch, after advancing pos. If apply is nil, the Nodes are not decoded. A peer without the feed causes a
 // NotFound or Forbidden error. A stream that reaches its maximum age is reopened at once.
 func (r *Receiver) Follow(ctx context.Context, api rest.Interface, pos *Position, apply func(Update) error) error {
+	return r.follow(ctx, api, pos, true, apply)
+}
+
+// follow opens a session for the extensions only if the stream is a lasting one.
+func (r *Receiver) follow(ctx context.Context, api rest.Interface, pos *Position, lasting bool, apply func(Update) error) error {
 	defer r.setReady(false)
 	for {
-		err := r.readStream(ctx, api, pos, apply)
+		err := r.readStream(ctx, api, pos, lasting, apply)
 		if lacksFeed(err) {
 			r.setLegacyPeer(true)
+			unusable := newUplink(ctx, r.currentExtensions())
+			unusable.open("")
+			unusable.close()
 		}
 		if !errors.Is(err, errMaxAge) {
 			return err
@@ -41,7 +48,7 @@ func (r *Receiver) Follow(ctx context.Context, api rest.Interface, pos *Position
 	}
 }
 
-func (r *Receiver) readStream(ctx context.Context, api rest.Interface, pos *Position, apply func(Update) error) error {
+func (r *Receiver) readStream(ctx context.Context, api rest.Interface, pos *Position, lasting bool, apply func(Update) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	watchdog := time.AfterFunc(idleTimeout, func() { cancel(fmt.Errorf("no data received for %s", idleTimeout)) })
@@ -50,52 +57,58 @@ func (r *Receiver) readStream(ctx context.Context, api rest.Interface, pos *Posi
 	if *pos != (Position{}) {
 		request.SetHeader(positionHeader, pos.encode())
 	}
+	uplink := newUplink(ctx, nil)
+	defer uplink.close()
+	if extensions := r.currentExtensions(); lasting && len(extensions) > 0 {
+		uplink.extensions = extensions
+		request.Body(&uplink.body)
+	}
 	body, err := request.Stream(ctx)
 	if err == nil {
 		defer body.Close()
-		err = r.readBatches(bufio.NewReader(body), pos, apply, func() { watchdog.Reset(idleTimeout) })
+		err = r.readBatches(bufio.NewReader(body), uplink, pos, apply, func() { watchdog.Reset(idleTimeout) })
 	}
 	return fmt.Errorf("receive the Nodes: %w", cmp.Or(context.Cause(ctx), err))
 }
 
 // readBatches reads frames until there is an error. An incomplete batch has no effect.
-func (r *Receiver) readBatches(in *bufio.Reader, pos *Position, apply func(Update) error, onFrame func()) error {
+func (r *Receiver) readBatches(in *bufio.Reader, uplink *Uplink, pos *Position, apply func(Update) error, onFrame func()) error {
 	var update Update
-	var header [frameHeaderBytes]byte
 	next := *pos
 	for first := true; ; first = false {
-		if _, err := io.ReadFull(in, header[:]); err != nil {
+		f, length, err := readFrameHeader(in, maxPayloadBytes)
+		if err != nil {
 			return err
 		}
 		onFrame()
-		kind, bucket, value, length := header[0], header[1], binary.BigEndian.Uint64(header[2:]), binary.BigEndian.Uint32(header[10:])
-		if length > maxPayloadBytes {
-			return fmt.Errorf("a frame has %d bytes, and the limit is %d", length, maxPayloadBytes)
-		}
+		kind, bucket, value, handler := f.Kind, f.Bucket, f.Value, uplink.handlerOf(f.Kind)
 		isChange := kind == frameBucket || kind == frameSet || kind == frameDelete
-		if first {
-			r.setLegacyPeer(kind != frameReadiness)
-		}
-		var payload []byte
-		var err error
 		switch {
 		case isChange && apply != nil:
 			err = update.readChange(in, kind, bucket, length)
-		case kind == frameSettings:
-			payload = make([]byte, length)
-			_, err = io.ReadFull(in, payload)
+		case kind == frameSettings, kind == frameReadiness, handler != nil:
+			err = f.readPayload(in, length)
 		default:
 			_, err = in.Discard(int(length))
 		}
-		switch {
-		case err != nil:
+		if err != nil {
 			return err
+		}
+		if first {
+			r.setLegacyPeer(kind != frameReadiness)
+			uplink.open(string(f.Payload))
+		}
+		switch {
+		case handler != nil:
+			if err := handler.Receive(f); err != nil {
+				return err
+			}
 		case kind == frameMaxAge:
 			return errMaxAge
 		case kind == frameReadiness:
 			r.setReady(value == 1)
 		case kind == frameSettings:
-			r.receiveSettings(value, payload)
+			r.receiveSettings(value, f.Payload)
 		case isChange:
 			next.digests[bucket] = value
 		case kind == frameCommit:

@@ -206,7 +206,7 @@ func (w blockedWriter) Write(b []byte) (int, error) {
 }
 
 func (r *replica) read(data []byte) (batches int) {
-	_ = newReceiver().readBatches(bufio.NewReader(bytes.NewReader(data)), &r.position, func(u Update) error { // It always ends with an error.
+	_ = newReceiver().readBatches(bufio.NewReader(bytes.NewReader(data)), &Uplink{}, &r.position, func(u Update) error { // It always ends with an error.
 		r.apply(u)
 		batches++
 		return nil
@@ -226,7 +226,7 @@ func TestServer_SlowNodeSkipsBatches(t *testing.T) {
 		time.Sleep(time.Second)
 		close(w.unblocked)
 		time.Sleep(2 * heartbeatInterval)
-		_, unregister := p.register(context.Background(), "node-0", &nodeStream{}) // A second stream of the node ends the first.
+		_, unregister := p.register(context.Background(), "node-0", &Session{}) // A second stream of the node ends the first.
 		unregister()
 		stream.Wait()
 		r := &replica{}

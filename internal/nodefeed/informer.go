@@ -58,7 +58,7 @@ func lacksFeed(err error) bool { return apierrors.IsNotFound(err) || apierrors.I
 func (s *source) fetch(ctx context.Context, resourceVersion string) (*replica, error) {
 	r := &replica{}
 	r.position.revision, _ = strconv.ParseInt(resourceVersion, 10, 64) // An empty version sets no lower bound.
-	err := s.receiver.Follow(ctx, s.api.RESTClient(), &r.position, func(u Update) error {
+	err := s.receiver.follow(ctx, s.api.RESTClient(), &r.position, false, func(u Update) error {
 		r.apply(u)
 		return errFirstBatchRead
 	})

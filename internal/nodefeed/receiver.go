@@ -13,6 +13,7 @@ type Receiver struct {
 	log *slog.Logger
 
 	mu         sync.Mutex
+	extensions nodeExtensions
 	settings   Settings
 	digest     uint64        // of the last settings frame; zero if the settings may differ from it
 	changed    chan struct{} // closed when settings are received

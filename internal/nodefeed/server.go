@@ -32,17 +32,11 @@ type Server struct {
 	subscribed chan struct{} // signals that a new stream waits for the settings
 	ready      atomic.Bool
 
-	mu      sync.Mutex
-	streams map[string]*nodeStream // by node
-}
+	extensions    []serverExtension
+	acceptedKinds []byte
 
-// nodeStream is the open request of one node.
-type nodeStream struct {
-	cancel     context.CancelFunc
-	subscribes bool                            // the node has asked for settings and readiness
-	changed    chan struct{}                   // signals a change of the settings or the readiness
-	settings   atomic.Pointer[encodedSettings] // nil until a read has begun and ended during this stream
-	sentDigest uint64                          // of the settings that the node has; used only by the request's goroutine
+	mu      sync.Mutex
+	streams map[string]*Session // by node
 }
 
 // NewServer returns a Server. nodeName returns the name of the requesting node, or an error if the client is not a node.
@@ -50,7 +44,7 @@ type nodeStream struct {
 func NewServer(store Store, nodeName func(*http.Request) (string, error)) *Server {
 	p := newPublisher(store.Revision)
 	return &Server{store: store, nodeName: nodeName, publisher: p, barrier: &barrier{store: store, publisher: p},
-		stopped: make(chan struct{}), subscribed: make(chan struct{}, 1), streams: map[string]*nodeStream{}}
+		stopped: make(chan struct{}), subscribed: make(chan struct{}, 1), streams: map[string]*Session{}}
 }
 
 // EventHandler returns the receiver of Node events. It neither changes nor retains the objects.
@@ -81,8 +75,9 @@ func (s *Server) batchPause() time.Duration {
 }
 
 // register ends the node's previous stream. Streams bypass priority and fairness, so each node may have only one.
-func (s *Server) register(ctx context.Context, node string, stream *nodeStream) (_ context.Context, unregister func()) {
+func (s *Server) register(ctx context.Context, node string, stream *Session) (_ context.Context, unregister func()) {
 	ctx, stream.cancel = context.WithCancel(ctx)
+	stream.ctx = ctx
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if previous := s.streams[node]; previous != nil {
@@ -117,7 +112,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	digest, err := strconv.ParseUint(r.Header.Get(settingsHeader), 10, 64)
-	stream := &nodeStream{subscribes: err == nil, changed: make(chan struct{}, 1), sentDigest: digest}
+	stream := &Session{Node: node, woken: make(chan struct{}, 1), subscribes: err == nil, changed: make(chan struct{}, 1), sentDigest: digest}
 	ctx, unregister := s.register(r.Context(), node, stream)
 	defer unregister()
 	if err := s.barrier.wait(position.revision); err != nil {
@@ -129,11 +124,14 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case <-ctx.Done():
 	case <-s.stopped:
 	case <-s.publisher.published():
+		if r.ProtoMajor == 2 && r.ContentLength < 0 {
+			defer s.startHandlers(stream, r.Body)()
+		}
 		s.stream(ctx, w, stream, position)
 	}
 }
 
-func (s *Server) stream(ctx context.Context, w http.ResponseWriter, stream *nodeStream, from *Position) {
+func (s *Server) stream(ctx context.Context, w http.ResponseWriter, stream *Session, from *Position) {
 	if stream.subscribes && s.sendReadinessAndSettings(w, stream) != nil {
 		return
 	}
@@ -152,6 +150,8 @@ func (s *Server) stream(ctx context.Context, w http.ResponseWriter, stream *node
 			return
 		case <-stream.changed:
 			err = s.sendReadinessAndSettings(w, stream)
+		case <-stream.woken:
+			err = stream.writePending(w)
 		case <-heartbeat.C:
 			_, err = w.Write(appendFrame(nil, frameHeartbeat, 0, 0, nil))
 		case <-sent.superseded:
@@ -167,12 +167,16 @@ func (s *Server) stream(ctx context.Context, w http.ResponseWriter, stream *node
 }
 
 // sendReadinessAndSettings writes the peer's readiness, and the settings if the node lacks them.
-func (s *Server) sendReadinessAndSettings(w io.Writer, stream *nodeStream) error {
+func (s *Server) sendReadinessAndSettings(w io.Writer, stream *Session) error {
 	var ready uint64
 	if s.ready.Load() {
 		ready = 1
 	}
-	_, err := w.Write(appendFrame(nil, frameReadiness, 0, ready, nil))
+	var accepted []byte
+	if len(stream.handlers) > 0 {
+		accepted = s.acceptedKinds
+	}
+	_, err := w.Write(appendFrame(nil, frameReadiness, 0, ready, accepted))
 	if settings := stream.settings.Load(); err == nil && settings != nil && settings.digest != stream.sentDigest {
 		stream.sentDigest = settings.digest
 		_, err = w.Write(settings.frame)

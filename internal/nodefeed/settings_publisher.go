@@ -92,10 +92,10 @@ func (s *Server) SetReady(ready bool) {
 }
 
 // subscribers returns the streams of the nodes that have asked for settings and readiness.
-func (s *Server) subscribers() []*nodeStream {
+func (s *Server) subscribers() []*Session {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out := make([]*nodeStream, 0, len(s.streams))
+	out := make([]*Session, 0, len(s.streams))
 	for _, stream := range s.streams {
 		if stream.subscribes {
 			out = append(out, stream)

@@ -106,7 +106,7 @@ func TestSettings_OlderValuesNeedAQuorum(t *testing.T) {
 
 func TestSettings_NewStreamGetsNoResultOfAnEarlierRead(t *testing.T) {
 	p := newTestPeer(t, 0)
-	early, late := &nodeStream{subscribes: true}, &nodeStream{subscribes: true}
+	early, late := &Session{subscribes: true}, &Session{subscribes: true}
 	p.register(t.Context(), "early", early)
 	err := p.publishSettingsOnce(t.Context(), func(context.Context) (Settings, error) {
 		p.register(t.Context(), "late", late)

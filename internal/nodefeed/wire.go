@@ -5,6 +5,8 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"errors"
+	"fmt"
+	"io"
 	"time"
 )
 
@@ -23,7 +25,11 @@ const (
 	idleTimeout       = 2 * heartbeatInterval // a node disconnects after this long without a frame
 )
 
-// The response is a sequence of frames. A frame has a kind (1 byte), a bucket (1), a value (8), the length of its payload
+// MaxUplinkPayloadBytes limits the payload of a frame from a node.
+const MaxUplinkPayloadBytes = 256 << 10
+
+// The response and the optional request body are sequences of frames.
+// A frame has a kind (1 byte), a bucket (1), a value (8), the length of its payload
 // (4) and the payload. Numbers are big-endian. Frames of an unknown kind are skipped.
 const (
 	frameHeaderBytes = 14
@@ -38,11 +44,40 @@ const (
 	frameCommit    = 'C'
 	frameHeartbeat = 'H'
 
-	// These frames are not part of a batch.
+	// These frames are not part of a batch. The payload of frameReadiness lists the kinds that the node may send.
 	frameReadiness = 'R' // the value is 1 if the peer is ready; a peer that sends settings begins with this frame
 	frameSettings  = 'T' // the payload is Settings in JSON, and the value is its digest
 	frameMaxAge    = 'E' // ends the stream; the node reconnects at once
 )
+
+// Frame is one message in either direction. Its kind defines the meaning of the other fields.
+type Frame struct {
+	Kind, Bucket byte
+	Value        uint64
+	Payload      []byte
+}
+
+// Append appends the encoded frame to b.
+func (f Frame) Append(b []byte) []byte { return appendFrame(b, f.Kind, f.Bucket, f.Value, f.Payload) }
+
+// readFrameHeader returns a frame without its payload, and the length of the payload.
+func readFrameHeader(r io.Reader, limit uint32) (Frame, uint32, error) {
+	var header [frameHeaderBytes]byte
+	if _, err := io.ReadFull(r, header[:]); err != nil {
+		return Frame{}, 0, err
+	}
+	length := binary.BigEndian.Uint32(header[10:])
+	if length > limit {
+		return Frame{}, 0, fmt.Errorf("a frame has %d bytes, and the limit is %d", length, limit)
+	}
+	return Frame{Kind: header[0], Bucket: header[1], Value: binary.BigEndian.Uint64(header[2:])}, length, nil
+}
+
+func (f *Frame) readPayload(r io.Reader, length uint32) error {
+	f.Payload = make([]byte, length)
+	_, err := io.ReadFull(r, f.Payload)
+	return err
+}
 
 func appendFrame(b []byte, kind, bucket byte, value uint64, payload []byte) []byte {
 	b = binary.BigEndian.AppendUint64(append(b, kind, bucket), value)
