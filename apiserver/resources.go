@@ -19,7 +19,7 @@ import (
 // creates it.
 type builtInResources struct {
 	next   generic.RESTOptionsGetter
-	byName sync.Map // schema.GroupResource to *objects.Resource
+	byName sync.Map // schema.GroupResource to kstorage.Interface
 }
 
 // capture returns a getter that passes requests on to next.
@@ -38,8 +38,8 @@ func (b *builtInResources) GetRESTOptions(name schema.GroupResource, example run
 		attrs kstorage.AttrFunc, triggers kstorage.IndexerFuncs, indexers *cache.Indexers,
 	) (kstorage.Interface, factory.DestroyFunc, error) {
 		s, destroy, err := decorate(c, prefix, key, one, list, attrs, triggers, indexers)
-		if r, ok := s.(*objects.Resource); ok {
-			b.byName.Store(name, r) // Upstream replaces some storages, such as that of ServiceAccounts, so the last one counts.
+		if err == nil {
+			b.byName.Store(name, s) // Upstream replaces some storages, such as that of ServiceAccounts, so the last one counts.
 		}
 		return s, destroy, err
 	}
@@ -47,11 +47,28 @@ func (b *builtInResources) GetRESTOptions(name schema.GroupResource, example run
 }
 
 func (b *builtInResources) get(name schema.GroupResource) (*objects.Resource, error) {
-	r, ok := b.byName.Load(name)
+	s, _ := b.byName.Load(name)
+	r, ok := s.(*objects.Resource)
 	if !ok {
 		return nil, fmt.Errorf("%s is not served from memory", name)
 	}
-	return r.(*objects.Resource), nil
+	return r, nil
+}
+
+// sharedStorage is a RESTOptionsGetter that gives a second registry of a resource the storage of the first.
+type sharedStorage struct{ resources *builtInResources }
+
+func (s sharedStorage) GetRESTOptions(name schema.GroupResource, example runtime.Object) (generic.RESTOptions, error) {
+	o, err := s.resources.next.GetRESTOptions(name, example)
+	o.CountMetricPollPeriod = 0
+	if existing, ok := s.resources.byName.Load(name); ok {
+		o.Decorator = func(*storagebackend.ConfigForResource, string, func(runtime.Object) (string, error), func() runtime.Object, func() runtime.Object,
+			kstorage.AttrFunc, kstorage.IndexerFuncs, *cache.Indexers,
+		) (kstorage.Interface, factory.DestroyFunc, error) {
+			return existing.(kstorage.Interface), func() {}, nil
+		}
+	}
+	return o, err
 }
 
 // LastWrite returns the resource version at which an unfiltered informer has every write to a resource that this peer

@@ -21,6 +21,7 @@ import (
 	"github.com/tripod-cluster/tripod/apiserver"
 	"github.com/tripod-cluster/tripod/apiserver/internal/localleaser"
 	"github.com/tripod-cluster/tripod/etcdapi"
+	"github.com/tripod-cluster/tripod/internal/nodefeed"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/store"
 )
@@ -39,6 +40,7 @@ type cluster struct {
 	joined   chan string // users that the join handler has seen
 	outside  *outside
 	early    *startupPollingClient
+	sessions *sessionPeer
 }
 
 var (
@@ -66,7 +68,7 @@ func TestMain(m *testing.M) {
 }
 
 // start gives the process's cluster, once it is ready.
-func start(t *testing.T) *cluster {
+func start(t testing.TB) *cluster {
 	t.Helper()
 	startOnce.Do(func() { running, startErr = newCluster(processTemp) })
 	if startErr != nil {
@@ -131,6 +133,7 @@ func newCluster(temp string) (*cluster, error) {
 	if c.early, err = newStartupPollingClient(c, proposer); err != nil {
 		return nil, err
 	}
+	c.sessions = newSessionPeer(c.store)
 	begin := time.Now()
 	c.server, err = apiserver.New(apiserver.Config{
 		Store: c.store, Proposer: proposer, Leaser: leaser,
@@ -155,8 +158,10 @@ func newCluster(temp string) (*cluster, error) {
 				return
 			}
 			_ = json.NewEncoder(w).Encode(t)
-		}), apiserver.PathPolicies: http.HandlerFunc(streamingHandler), peerOnlyPath: http.HandlerFunc(peerOnlyHandler)},
-		Streams: []string{apiserver.PathPolicies},
+		}), apiserver.PathPolicies: http.HandlerFunc(streamingHandler), peerOnlyPath: http.HandlerFunc(peerOnlyHandler), nodefeed.Path: c.sessions.feed},
+		Streams: []string{apiserver.PathPolicies, nodefeed.Path},
+
+		ObserveHeartbeat: func(node string) { c.sessions.heard.Store(node, true) },
 
 		PreinstalledCRDs: preinstalledCRDs,
 	})
@@ -165,6 +170,8 @@ func newCluster(temp string) (*cluster, error) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	c.stop = cancel
+	c.sessions.feed.Connect(c.server.NodeSessions())
+	go c.sessions.feed.Run(ctx)
 	defer c.early.poll()()
 	go func() { c.done <- c.server.Run(ctx) }()
 	deadline := time.Now().Add(3 * time.Minute)
@@ -205,7 +212,7 @@ func (c *cluster) anonymous() *rest.Config {
 }
 
 // as is the configuration of a client with a certificate.
-func (c *cluster) as(t *testing.T, user string, groups ...string) *rest.Config {
+func (c *cluster) as(t testing.TB, user string, groups ...string) *rest.Config {
 	t.Helper()
 	ca, err := c.dir.Authority()
 	if err != nil {
@@ -232,7 +239,7 @@ func (c *cluster) bearer(token string) *rest.Config {
 	return cfg
 }
 
-func client(t *testing.T, cfg *rest.Config) *kubernetes.Clientset {
+func client(t testing.TB, cfg *rest.Config) *kubernetes.Clientset {
 	t.Helper()
 	cs, err := kubernetes.NewForConfig(cfg)
 	if err != nil {

@@ -32,7 +32,6 @@ import (
 	"github.com/tripod-cluster/tripod/apiserver/internal/coalesce"
 	"github.com/tripod-cluster/tripod/apiserver/internal/crdpaths"
 	"github.com/tripod-cluster/tripod/apiserver/internal/handshake"
-	"github.com/tripod-cluster/tripod/apiserver/internal/leasebatch"
 	"github.com/tripod-cluster/tripod/apiserver/internal/nodestream"
 	"github.com/tripod-cluster/tripod/apiserver/splice"
 	"github.com/tripod-cluster/tripod/apiserver/storage"
@@ -52,6 +51,7 @@ type Server struct {
 	alike      intern.Objects
 	resources  builtInResources
 	gate       *startupGate
+	direct     *directAPI
 	toNodes    nodestream.Transports
 	endStreams context.CancelFunc
 	ready      chan struct{} // closed when the start-up hooks have been started
@@ -131,7 +131,6 @@ func (s *Server) build() error {
 	inside(front, withCheaperWatches)
 	inside(front, s.closeWhenCutOff)
 	inside(front, s.withVersionHooks)
-	beforeFilters(front, leasebatch.Filter)
 	var stopping context.Context
 	stopping, s.endStreams = context.WithCancel(context.Background())
 	inside(front, nodestream.Filter(stopping))
@@ -157,6 +156,9 @@ func (s *Server) build() error {
 	kube.Handler.GoRestfulContainer.Router(&cachingRouter{})
 	if err := usage.install(s.front, kube, s.gate.informers, s.settings.PKI); err != nil {
 		return fmt.Errorf("serve metrics.k8s.io: %w", err)
+	}
+	if s.direct, err = s.newDirectAPI(front); err != nil {
+		return err
 	}
 	for path, h := range s.settings.Handlers {
 		if mux := s.front.GenericAPIServer.Handler.NonGoRestfulMux; strings.HasSuffix(path, "/") {
@@ -186,12 +188,6 @@ func (s *Server) shareCaches() error {
 func inside(c *genericapiserver.Config, filter func(http.Handler) http.Handler) {
 	build := c.BuildHandlerChainFunc
 	c.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler { return build(filter(api), c) }
-}
-
-// beforeFilters puts a filter in front of all of upstream's.
-func beforeFilters(c *genericapiserver.Config, filter func(http.Handler) http.Handler) {
-	build := c.BuildHandlerChainFunc
-	c.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler { return filter(build(api, c)) }
 }
 
 // closeWhenCutOff has a client whose watch is refused open a new connection, which can reach another peer. It would
@@ -396,6 +392,7 @@ func failedChecks(body string) string {
 func (s *Server) LoopbackConfig() *rest.Config {
 	c := rest.CopyConfig(s.front.GenericAPIServer.LoopbackClientConfig)
 	c.QPS, c.Burst = -1, 0
+	c.Wrap(s.direct.wrapLoopback)
 	return c
 }
 

@@ -13,6 +13,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/component-base/version"
 
+	"github.com/tripod-cluster/tripod/internal/nodefeed"
 	"github.com/tripod-cluster/tripod/nodeagent/clustertime"
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
 	"github.com/tripod-cluster/tripod/noded/internal/feature"
@@ -55,7 +56,8 @@ type apiClient struct {
 func newAPIClient(n *feature.Node, certificates *certs.Manager) (a *apiClient, err error) {
 	a = &apiClient{node: n}
 	peerCheck := peerCheckPolicy{node: n, writes: &a.writes, readyWithin: n.Feed.PeerReadyWithin, jitter: rand.Float64()}
-	a.client = peers.NewClient(peers.ClientConfig{Set: n.Peers, Roots: certificates.CAs.Roots, Certificate: certificates.Client.Certificate, SkipCheck: peerCheck.maySkip, Logger: n.Log})
+	a.client = peers.NewClient(peers.ClientConfig{Set: n.Peers, Roots: certificates.CAs.Roots, Certificate: certificates.Client.Certificate, SkipCheck: peerCheck.maySkip, Logger: n.Log,
+		Wrap: nodefeed.NewWriteClient(n.Feed).Wrap})
 	conf := a.client.Config("noded/" + version.Get().GitVersion)
 	// Starting a pod takes about seven requests, and a hundred pods should not be throttled on the client. API Priority
 	// and Fairness protects the server.

@@ -58,9 +58,9 @@ var rooms = []room{
 	{pkgs: []string{"apiserver/inprocess", "apiserver/splice"}, why: "they know HTTP, and nothing of the store"},
 	{pkgs: []string{"apiserver/objects"}, own: []string{"internal/auth/controllerauth", "apiserver/splice", "store"}, test: []string{"apiserver/..."}, why: "lists and watches are made of the store's bytes"},
 	{pkgs: []string{"apiserver/storage"}, own: []string{"apiserver/objects", "internal/heap", "store"}, test: []string{"apiserver/..."}, why: "the API's storage is over the store"},
-	{pkgs: []string{"apiserver/internal/..."}, own: []string{"store"}, test: []string{"apiserver/..."}, why: "the API's storage is over the store"},
+	{pkgs: []string{"apiserver/internal/..."}, own: []string{"internal/nodefeed", "store"}, test: []string{"apiserver/..."}, why: "the API's storage is over the store"},
 	{pkgs: []string{"metricsapi"}, why: "it knows nodes by what they serve"},
-	{pkgs: []string{"apiserver"}, own: []string{"internal/sitebackup", "internal/peerapi", "internal/fencing", "internal/security/podsecurity", "internal/diagnostics/evidence", "internal/auth/controllerauth", "internal/security", "internal/records", "internal/auth/admincredential", "announce/pool", "apiserver/...", "internal/kubelog", "metricsapi", "store", "pki", "networks"}, test: []string{"internal/power/machine", "etcdapi"}, why: "apiserver is a front door of the store, beside etcdapi"},
+	{pkgs: []string{"apiserver"}, own: []string{"internal/nodefeed", "internal/sitebackup", "internal/peerapi", "internal/fencing", "internal/security/podsecurity", "internal/diagnostics/evidence", "internal/auth/controllerauth", "internal/security", "internal/records", "internal/auth/admincredential", "announce/pool", "apiserver/...", "internal/kubelog", "metricsapi", "store", "pki", "networks"}, test: []string{"internal/power/machine", "etcdapi"}, why: "apiserver is a front door of the store, beside etcdapi"},
 
 	{pkgs: []string{"controllers/runtime/..."}, own: []string{"controllers/runtime/...", "controllers/internal/podbackoff"}, never: kubernetesMachinery, why: "controllers see Kubernetes clients only"},
 	{pkgs: []string{"controllers/internal/podbackoff"}, never: kubernetesMachinery, why: "it only looks at pods"},

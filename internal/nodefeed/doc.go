@@ -13,6 +13,9 @@
 // A node receives Settings only from a linearizable read that began after it connected. A stale or partitioned peer
 // therefore sends none, and a restored cluster is followed without comparing revisions.
 //
+// A stream whose request has a body is a session, in which the node also sends frames. WriteClient sends Lease renewals and
+// Events that way, and falls back to ordinary requests.
+//
 // Server is the peer's side. NewInformer is the node's side, and uses an ordinary watch if the peer has no feed.
 // wire.go describes the format.
 package nodefeed

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/tripod-cluster/tripod/internal/host/aligned"
 )
 
 // The first change is sent at once. The pause before the next batch grows with the number of streams, because each batch
@@ -34,6 +36,10 @@ type Server struct {
 
 	extensions    []serverExtension
 	acceptedKinds []byte
+	api           API // nil without Connect
+
+	heartbeats                 aligned.Scheduler
+	leaseBatches, eventBatches writeBatcher
 
 	mu      sync.Mutex
 	streams map[string]*Session // by node
@@ -69,9 +75,13 @@ func (s *Server) Run(ctx context.Context) {
 }
 
 func (s *Server) batchPause() time.Duration {
+	return min(max(time.Duration(s.sessionCount())*batchPausePerStream, minBatchPause), maxBatchPause)
+}
+
+func (s *Server) sessionCount() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return min(max(time.Duration(len(s.streams))*batchPausePerStream, minBatchPause), maxBatchPause)
+	return len(s.streams)
 }
 
 // register ends the node's previous stream. Streams bypass priority and fairness, so each node may have only one.
@@ -112,7 +122,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	digest, err := strconv.ParseUint(r.Header.Get(settingsHeader), 10, 64)
-	stream := &Session{Node: node, woken: make(chan struct{}, 1), subscribes: err == nil, changed: make(chan struct{}, 1), sentDigest: digest}
+	stream := &Session{Node: node, request: r, accessChecked: time.Now(),
+		woken: make(chan struct{}, 1), subscribes: err == nil, changed: make(chan struct{}, 1), sentDigest: digest}
 	ctx, unregister := s.register(r.Context(), node, stream)
 	defer unregister()
 	if err := s.barrier.wait(position.revision); err != nil {
@@ -135,7 +146,8 @@ func (s *Server) stream(ctx context.Context, w http.ResponseWriter, stream *Sess
 	if stream.subscribes && s.sendReadinessAndSettings(w, stream) != nil {
 		return
 	}
-	heartbeat := time.NewTicker(heartbeatInterval)
+	schedule := s.heartbeats.Join(heartbeatInterval)
+	heartbeat := time.NewTimer(schedule.UntilNext())
 	defer heartbeat.Stop()
 	sent := s.publisher.current.Load()
 	err := s.sendBuckets(w, sent, from)
@@ -153,6 +165,8 @@ func (s *Server) stream(ctx context.Context, w http.ResponseWriter, stream *Sess
 		case <-stream.woken:
 			err = stream.writePending(w)
 		case <-heartbeat.C:
+			heartbeat.Reset(schedule.UntilNext())
+			s.checkAccessIfDue(stream)
 			_, err = w.Write(appendFrame(nil, frameHeartbeat, 0, 0, nil))
 		case <-sent.superseded:
 			current := s.publisher.current.Load()

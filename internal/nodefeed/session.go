@@ -3,8 +3,10 @@ package nodefeed
 import (
 	"context"
 	"io"
+	"net/http"
 	"strings"
 	"sync/atomic"
+	"time"
 )
 
 // Session is the open request of one node, on the peer.
@@ -12,6 +14,7 @@ type Session struct {
 	// Node is the name of the authenticated node.
 	Node string
 
+	request  *http.Request
 	ctx      context.Context
 	cancel   context.CancelFunc
 	woken    chan struct{}
@@ -21,6 +24,8 @@ type Session struct {
 	changed    chan struct{}                   // signals a change of the settings or the readiness
 	settings   atomic.Pointer[encodedSettings] // nil until a read has begun and ended during this session
 	sentDigest uint64                          // of the settings that the node has; used only by the request's goroutine
+
+	accessChecked time.Time // used only by the request's goroutine
 }
 
 // Context has the values of the node's request, such as its user, and ends with the session.

@@ -20,9 +20,12 @@ const (
 	settingsHeader = "Tripod-Node-Settings"
 	contentType    = "application/vnd.tripod.nodes"
 
-	bucketCount       = 256
-	heartbeatInterval = time.Minute           // HTTP/2 pings detect a dead connection much sooner.
-	idleTimeout       = 2 * heartbeatInterval // a node disconnects after this long without a frame
+	bucketCount = 256
+	// heartbeatInterval is shorter than the silence after which noded sends an HTTP/2 PING. Heartbeats to a group of
+	// nodes cost a peer much less than answers to PINGs that arrive one by one.
+	heartbeatInterval = 1800 * time.Millisecond
+	// A node disconnects after idleTimeout without a frame. Earlier releases send a heartbeat only once a minute.
+	idleTimeout = 2 * time.Minute
 )
 
 // MaxUplinkPayloadBytes limits the payload of a frame from a node.

@@ -17,6 +17,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/tripod-cluster/tripod/internal/host/aligned"
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 
@@ -28,6 +29,8 @@ const (
 	heartbeatInterval = 15 * time.Second
 	idleTimeout       = 4 * heartbeatInterval // a node disconnects after this long without data
 )
+
+var heartbeats aligned.Scheduler
 
 // ErrClosed means that the peer has ended the stream, because it is stopping or the stream has reached its maximum age.
 var ErrClosed = errors.New("the peer closed the connection")
@@ -74,7 +77,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		return out.Flush() == nil
 	}
-	tick := time.NewTicker(heartbeatInterval)
+	schedule := heartbeats.Join(heartbeatInterval)
+	tick := time.NewTimer(schedule.UntilNext())
 	defer tick.Stop()
 	var sent *netpolicy.State
 	var lastRead time.Time
@@ -85,6 +89,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		case <-r.Context().Done():
 			return
 		case <-tick.C:
+			tick.Reset(schedule.UntilNext())
 			if !write(nil) {
 				return
 			}

@@ -36,6 +36,7 @@ type Client struct {
 	set       *Set
 	log       *slog.Logger
 	transport *http.Transport
+	wrapped   http.RoundTripper // transport, inside ClientConfig.Wrap
 	prober    *prober
 	pacer     pacer
 
@@ -60,6 +61,8 @@ type ClientConfig struct {
 	Logger      *slog.Logger
 	// SkipCheck reports whether Run may omit a periodic check, given the number that it has omitted in a row. Optional.
 	SkipCheck func(skipped int) bool
+	// Wrap can serve requests in another way. The Client paces them and reacts to their errors as usual. Optional.
+	Wrap func(http.RoundTripper) http.RoundTripper
 }
 
 // NewClient makes a Client. It opens no connection.
@@ -82,7 +85,7 @@ func NewClient(c ClientConfig) *Client {
 		return t, t.HandshakeContext(ctx)
 	}
 	var dials sharedDial
-	return &Client{
+	client := &Client{
 		set: c.Set, log: c.Logger, skipCheck: c.SkipCheck, suspicions: newProbeLimiter(),
 		prober: &prober{handshake: handshake},
 		transport: &http.Transport{
@@ -99,6 +102,10 @@ func NewClient(c ClientConfig) *Client {
 			HTTP2:                 &http.HTTP2Config{SendPingTimeout: PingAfter, PingTimeout: PingTimeout},
 		},
 	}
+	if client.wrapped = client.transport; c.Wrap != nil {
+		client.wrapped = c.Wrap(client.transport)
+	}
+	return client
 }
 
 // trusting is c with the authorities that are trusted now.
@@ -126,7 +133,7 @@ func (c *Client) Config(userAgent string) *rest.Config {
 // RoundTrip sends one request. An answer or error that speaks for a peer that
 // cannot serve makes the Set look at its health.
 func (c *Client) RoundTrip(r *http.Request) (*http.Response, error) {
-	resp, err := c.pacer.roundTrip(c.transport, r)
+	resp, err := c.pacer.roundTrip(c.wrapped, r)
 	switch {
 	case err != nil && r.Context().Err() == nil:
 		c.suspect()

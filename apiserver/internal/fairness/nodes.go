@@ -1,6 +1,7 @@
 package fairness
 
 import (
+	"context"
 	"net"
 	"net/http"
 	"runtime"
@@ -69,10 +70,21 @@ func ThrottleNodes(next http.Handler, streams map[string]Delay) http.Handler {
 	return throttleNodes(next, streams, runtime.GOMAXPROCS(0), runnableGoroutines)
 }
 
+// NewEventThrottle is ThrottleNodes for the Events in the nodes' sessions. The function returns false to reject an Event.
+func NewEventThrottle() func(ctx context.Context, client string) bool {
+	queue := newQueue(eventDelay.priority, runtime.GOMAXPROCS(0), runnableGoroutines)
+	return func(ctx context.Context, client string) bool { return queue.wait(ctx, client, eventDelay.limit) }
+}
+
+func newQueue(p priority, cpus int, runnable func() int) *throttle {
+	limits := queueLimits[p]
+	return newThrottle(func() int { return limits.maxRunnable*cpus - runnable() }, limits.guaranteedPerSecond*cpus)
+}
+
 func throttleNodes(next http.Handler, streams map[string]Delay, cpus int, runnable func() int) http.Handler {
 	var queues [len(queueLimits)]*throttle
-	for i, limits := range queueLimits {
-		queues[i] = newThrottle(func() int { return limits.maxRunnable*cpus - runnable() }, limits.guaranteedPerSecond*cpus)
+	for i := range queues {
+		queues[i] = newQueue(priority(i), cpus, runnable)
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if delay := delayOf(r, streams); delay.limit > 0 {

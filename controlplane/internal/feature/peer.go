@@ -17,6 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/evidence"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/nodefeed"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/internal/security"
 	"github.com/tripod-cluster/tripod/pki"
@@ -62,6 +63,7 @@ type API interface {
 // APIServer is the part of apiserver.Server that the features' hooks use.
 type APIServer interface {
 	Informers() informers.SharedInformerFactory
+	NodeSessions() nodefeed.API
 	LoopbackConfig() *rest.Config
 	LoopbackConfigAs(user string) *rest.Config
 	LastWrite(schema.GroupResource) (revision int64, err error)

@@ -26,6 +26,7 @@ func Nodes(p *feature.Peer, features func() feature.List) feature.Feature {
 			if _, err := api.Informers().Core().V1().Nodes().Informer().AddEventHandler(server.EventHandler()); err != nil {
 				return fmt.Errorf("watch the Nodes for the node feed: %w", err)
 			}
+			server.Connect(api.NodeSessions())
 			go server.Run(ctx)
 			go server.PublishSettings(ctx, features().NodeSettings, p.Records.Changes(ctx, "/tripod/"), p.Log)
 			return nil

@@ -8,9 +8,11 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/tripod-cluster/tripod/internal/host/delay"
+	"github.com/tripod-cluster/tripod/internal/nodefeed"
 )
 
 const (
@@ -31,6 +33,7 @@ type client struct {
 	userAgent string
 	pingAfter func() time.Duration
 	stats     *Stats
+	writes    atomic.Pointer[nodefeed.WriteClient] // nil if the node has no feed
 
 	mu     sync.Mutex
 	conn   *conn
@@ -99,14 +102,29 @@ func (c *client) call(ctx context.Context, kind string, r request) ([]byte, erro
 func (c *client) attempt(ctx context.Context, kind string, r request) (body []byte, err error) {
 	limited, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	began, done := time.Now(), make(chan error, 1)
-	c.send(limited, r, receiver{onData: func(b []byte) { body = append(body, b...) }, onEnd: func(err error) { done <- err }})
-	if err = <-done; err != nil {
+	began := time.Now()
+	if body, err = c.roundTrip(limited, r); err != nil {
 		err = fmt.Errorf("%s %s: %w", r.method, r.path, err)
 	}
 	if ctx.Err() == nil {
 		c.stats.Record(r.method, kind, time.Since(began), err)
 	}
+	return body, err
+}
+
+// roundTrip prefers the node's session, as noded does.
+func (c *client) roundTrip(ctx context.Context, r request) (body []byte, err error) {
+	if write, ok := nodefeed.NewWrite(r.method, r.path, r.contentType, r.body); ok && c.writes.Load() != nil {
+		switch result, err := c.writes.Load().Send(ctx, write); {
+		case result.Status >= http.StatusMultipleChoices:
+			return nil, &statusError{result.Status, result.Body}
+		case err != nil || !result.Declined():
+			return result.Body, err
+		}
+	}
+	done := make(chan error, 1)
+	c.send(ctx, r, receiver{onData: func(b []byte) { body = append(body, b...) }, onEnd: func(err error) { done <- err }})
+	err = <-done
 	return body, err
 }
 

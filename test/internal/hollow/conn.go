@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"net"
 	"net/http"
@@ -32,6 +33,7 @@ type request struct {
 	accept                    string // by default, protobuf or JSON
 	body                      []byte
 	header                    http.Header // additional fields
+	upload                    io.Reader   // replaces body if the request never ends
 }
 
 func get(path string) request { return request{method: http.MethodGet, path: path} }
@@ -158,7 +160,10 @@ func (c *conn) send(ctx context.Context, r request, to receiver) {
 			_ = c.encoder.WriteField(hpack.HeaderField{Name: strings.ToLower(name), Value: r.header.Get(name)})
 		}
 		left := len(r.body)
-		err := c.framer.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: c.header.Bytes(), EndHeaders: true, EndStream: left == 0})
+		err := c.framer.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: c.header.Bytes(), EndHeaders: true, EndStream: left == 0 && r.upload == nil})
+		if r.upload != nil {
+			go c.upload(id, r.upload)
+		}
 		for chunk := range slices.Chunk(r.body, maxFrameSize) {
 			left -= len(chunk)
 			err = errors.Join(err, c.framer.WriteData(id, left == 0, chunk))
@@ -167,6 +172,17 @@ func (c *conn) send(ctx context.Context, r request, to receiver) {
 	})
 	if closed != nil {
 		to.onEnd(closed)
+	}
+}
+
+// upload sends a request's body until reading it fails.
+func (c *conn) upload(id uint32, body io.Reader) {
+	for buffer := make([]byte, 1<<10); ; {
+		n, err := body.Read(buffer)
+		if err != nil {
+			return
+		}
+		c.write(func() error { return c.framer.WriteData(id, false, buffer[:n]) })
 	}
 }
 

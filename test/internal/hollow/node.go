@@ -61,7 +61,7 @@ func (n *node) start(ctx context.Context, from snapshot) error {
 		n.pollUpgrades(running, newState(), "")
 	}
 	if n.behavior.nodeFeed {
-		go n.followNodeFeed(running, newState(), &from.nodeFeed)
+		go n.followNodeFeed(running, n.newReceiver(), newState(), &from.nodeFeed)
 	}
 	for _, poll := range n.behavior.polls {
 		repeat(running, rand.N(poll.interval), func() time.Duration {

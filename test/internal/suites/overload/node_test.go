@@ -56,6 +56,7 @@ func (n *simulatedNode) start(t *testing.T, addresses []string, roots *x509.Cert
 	transport := peers.NewClient(peers.ClientConfig{
 		Set: n.peers, Logger: log, Certificate: func() (*tls.Certificate, error) { return &certificate, nil },
 		Roots: func() *x509.CertPool { n.handshakes.Add(1); return roots },
+		Wrap:  nodefeed.NewWriteClient(feed).Wrap,
 		SkipCheck: func(int) bool { // as noded does with up to 250 nodes
 			last := lastRenewal.Load()
 			return last != nil && time.Since(*last) < 25*time.Second && len(n.peers.InUse()) <= 1 && feed.PeerReadyWithin(0)
