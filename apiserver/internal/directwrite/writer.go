@@ -13,10 +13,10 @@ import (
 	"net/http"
 	"net/url"
 	"path"
-	"reflect"
 	"runtime/debug"
 	"time"
 
+	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -166,7 +166,7 @@ func (w *Writer) mutate(ctx context.Context, a admission.Attributes, meta *metav
 			return err
 		}
 	}
-	if len(meta.OwnerReferences) > 1 || !reflect.DeepEqual(meta.ManagedFields, before.ManagedFields) {
+	if len(meta.OwnerReferences) > 1 || !equality.Semantic.DeepEqual(meta.ManagedFields, before.ManagedFields) {
 		return errDeclined
 	}
 	return nil
