@@ -14,7 +14,7 @@ import (
 const (
 	// minSessionsForBatches is the number of nodes on a peer below which writes rarely coincide.
 	minSessionsForBatches = 30
-	leaseBatchInterval    = time.Second
+	leaseBatchInterval    = 500 * time.Millisecond // The SLO for a write is one second.
 	eventBatchInterval    = 250 * time.Millisecond
 	// A node sends one Event at a time. Only so many of them wait for a batch, so that its queue does not grow.
 	delayedEventsPerSecond, delayedEventsBurst = 1, 6
