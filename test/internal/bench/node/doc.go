@@ -19,7 +19,8 @@
 //   - Memory is the PSS of noded, or of the kubelet plus kube-proxy, averaged over ten samples.
 //   - CPU time includes the agents' child processes. containerd's is reported separately, without its shims.
 //   - Writes are create, update, patch and delete requests, counted by the API servers. The benchmark creates a
-//     FlowSchema per node and kind of write, and reads apiserver_flowcontrol_dispatched_requests_total.
+//     FlowSchema per node and kind of write, and reads apiserver_flowcontrol_dispatched_requests_total. It counts
+//     Leases and Events with a watch.
 //
 // Writes are reported per hour. Five minutes contain 30 kubelet Lease renewals and about one node status update, so one
 // write more or less changes the result by 12 per hour. They contain no pod token renewal, which both agents request

@@ -7,12 +7,18 @@ import (
 	"fmt"
 	"regexp"
 	"strconv"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	coordinationv1 "k8s.io/api/coordination/v1"
+	corev1 "k8s.io/api/core/v1"
 	flowv1 "k8s.io/api/flowcontrol/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/tools/cache"
 
 	"github.com/tripod-cluster/tripod/test/cluster"
 	"github.com/tripod-cluster/tripod/test/figure"
@@ -24,6 +30,7 @@ const (
 	leaseWrites = iota
 	statusWrites
 	tokenWrites
+	eventWrites
 	otherWrites
 	kindsOfWrites
 )
@@ -32,6 +39,7 @@ var writeKinds = [kindsOfWrites]struct{ what, resource string }{
 	leaseWrites:  {"the Lease", "leases"},
 	statusWrites: {"the node's status", "nodes/status"},
 	tokenWrites:  {"tokens", "serviceaccounts/token"},
+	eventWrites:  {"Events", "events"},
 	otherWrites:  {"all else", flowv1.ResourceAll},
 }
 
@@ -39,18 +47,23 @@ var writeKinds = [kindsOfWrites]struct{ what, resource string }{
 type writeCounts [kindsOfWrites]float64
 
 // writeCounter counts the nodes' API writes. The audit log omits the writes of an idle node and the metrics have no
-// user label, so it uses the metrics of one FlowSchema per node and kind of write.
+// user label, so it uses the metrics of one FlowSchema per node and kind of write. Leases and Events are watched
+// instead, because noded's session bypasses FlowSchemas.
 type writeCounter struct {
-	nodes []node
-	peers []*kubernetes.Clientset
+	nodes   []node
+	peers   []*kubernetes.Clientset
+	watched []watchedWrites // by node
 }
+
+type watchedWrites struct{ leases, events atomic.Int64 }
 
 func flowSchemaName(n node, kind int) string { return fmt.Sprintf("bench-%s-%d", n.agentName, kind) }
 
 // newWriteCounter creates the FlowSchemas, which exist until the subtest ends.
 func (r *benchFixture) newWriteCounter(t *testing.T) writeCounter {
 	t.Helper()
-	c := writeCounter{nodes: r.nodes}
+	c := writeCounter{nodes: r.nodes, watched: make([]watchedWrites, len(r.nodes))}
+	c.watch(t, r.client)
 	for i := 1; i <= cluster.Hosts; i++ {
 		peer, err := bed.Cluster().Client(bed.Fleet.Addr(i))
 		testbed.Must(t, err)
@@ -86,13 +99,32 @@ func (r *benchFixture) newWriteCounter(t *testing.T) writeCounter {
 	for _, peer := range c.peers {
 		eventually(t, "a peer counts the nodes' writes", func() error {
 			err := peer.CoreV1().RESTClient().Delete().Resource("namespaces").Name("bench-none").SetHeader("Impersonate-User", last.apiUsers[0]).Do(t.Context()).Error()
-			if (writeCounter{[]node{last}, []*kubernetes.Clientset{peer}}).read(t)[0][otherWrites] == 0 {
+			if (writeCounter{[]node{last}, []*kubernetes.Clientset{peer}, c.watched}).read(t)[0][otherWrites] == 0 {
 				return fmt.Errorf("the probe request was not counted: %w", err)
 			}
 			return nil
 		})
 	}
 	return c
+}
+
+func (c writeCounter) watch(t *testing.T, client kubernetes.Interface) {
+	count := func(o any) {
+		for k, n := range c.nodes {
+			if lease, ok := o.(*coordinationv1.Lease); ok && lease.Name == n.name() {
+				c.watched[k].leases.Add(1)
+			} else if event, ok := o.(*corev1.Event); ok && (event.Source.Host == n.name() || strings.HasSuffix(event.ReportingInstance, n.name())) {
+				c.watched[k].events.Add(1)
+			}
+		}
+	}
+	factory := informers.NewSharedInformerFactory(client, 0)
+	for _, informer := range []cache.SharedIndexInformer{factory.Coordination().V1().Leases().Informer(), factory.Core().V1().Events().Informer()} {
+		handler, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{AddFunc: count, UpdateFunc: func(_, o any) { count(o) }})
+		testbed.Must(t, err)
+		go informer.RunWithContext(t.Context())
+		cache.WaitForCacheSync(t.Context().Done(), handler.HasSynced)
+	}
 }
 
 var dispatchedMetricPattern = regexp.MustCompile(`(?m)^apiserver_flowcontrol_dispatched_requests_total\{flow_schema="(bench-[^"]+)".*\} (\S+)$`)
@@ -115,6 +147,7 @@ func (c writeCounter) read(t *testing.T) []writeCounts {
 		for kind := range writeKinds {
 			all[k][kind] = sums[flowSchemaName(n, kind)]
 		}
+		all[k][leaseWrites], all[k][eventWrites] = float64(c.watched[k].leases.Load()), float64(c.watched[k].events.Load())
 	}
 	return all
 }
