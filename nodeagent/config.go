@@ -93,6 +93,9 @@ type Config struct {
 	HeartbeatClient kubernetes.Interface
 	// LeaseRenewed, if set, is called with the Lease's resource version after each renewal. It must not block.
 	LeaseRenewed func(resourceVersion string)
+	// PoliciesPossible reports whether the cluster may have network policies, which need a new pod's IP without delay.
+	// If it is nil, the agent assumes so.
+	PoliciesPossible func() bool
 	// RootCA, if set, returns the cluster's CA bundle in PEM, or "" if it is unknown. A copy of the ConfigMap
 	// kube-root-ca.crt is read again after 30 minutes if it has this bundle, and otherwise at the next refresh.
 	RootCA func() string

@@ -15,6 +15,7 @@ type statusReporter struct {
 	pods           *podCache
 	statusManager  *status.Manager
 	syncMirrorPods func()
+	needsIPEarly   func(*v1.Pod) bool
 	metrics        *metrics
 }
 
@@ -26,7 +27,7 @@ func (r *statusReporter) report(pod *v1.Pod, st v1.PodStatus, onStaticUpdate fun
 	switch {
 	case checkpoint.Offline(pod): // The pod's status in the API is unknown, so nothing is sent.
 	case !pods.Static(pod):
-		r.statusManager.Set(pod, st)
+		r.statusManager.SetWithin(pod, st, statusDelay(pod, &st, r.needsIPEarly))
 	case !status.Equal(pod.Status, st):
 		onStaticUpdate(r.pods.update(withStatus(pod, st)))
 		r.syncMirrorPods()

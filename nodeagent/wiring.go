@@ -243,7 +243,7 @@ func (a *Agent) newWorkerDeps(b *hostDependencies, sources *podSources, checkpoi
 
 		allocations: a.workers.allocations, checkpoints: checkpoints, outcomes: sources.outcomes, terminations: sources.terminations,
 
-		status: &statusReporter{pods: a.workers.pods, statusManager: a.status, syncMirrorPods: a.mirrors.Trigger, metrics: b.metrics},
+		status: &statusReporter{pods: a.workers.pods, statusManager: a.status, syncMirrorPods: a.mirrors.Trigger, needsIPEarly: cfg.needsIPEarly, metrics: b.metrics},
 		onWake: func() { a.workers.wokenSinceQoSUpdate.Store(true) },
 		events: a.events, metrics: b.metrics, log: cfg.Logger, now: cfg.Now,
 	}

@@ -438,3 +438,25 @@ func TestAdmit_WaitsForABusyPeer(t *testing.T) {
 		})
 	}
 }
+
+func TestPoliciesPossible_UnlessTheFeedSaysThatThereAreNone(t *testing.T) {
+	otherCNI := ""
+	g := &Guard{cfg: Config{Leave: func() string { return otherCNI }}, changed: make(chan struct{})}
+	none := func() { g.Update(&netpolicy.Update{Whole: true}) }
+	for _, c := range []struct {
+		what string
+		do   func()
+		want bool
+	}{
+		{"before the first update", func() {}, true},
+		{"without policies", none, false},
+		{"while disconnected", func() { g.Disconnected(errors.New("closed"), false) }, true},
+		{"with a policy", func() { g.Update(defaultDeny("p")) }, true},
+		{"with a third-party CNI", func() { none(); otherCNI = "calico" }, true},
+	} {
+		c.do()
+		if got := g.PoliciesPossible(); got != c.want {
+			t.Errorf("%s: got %t, want %t", c.what, got, c.want)
+		}
+	}
+}

@@ -127,3 +127,11 @@ func (g *Guard) snapshotStateToEnforce() *netpolicy.State {
 	defer g.mu.Unlock()
 	return g.stateToEnforce()
 }
+
+// PoliciesPossible returns false only if the cluster is known to have no policy. A third-party enforcer may have its own
+// kinds of policy.
+func (g *Guard) PoliciesPossible() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return !g.synced || g.feedErr != nil || g.state.Any || g.cfg.Off || g.cfg.Leave() != ""
+}

@@ -62,7 +62,10 @@ func NewManager(client kubernetes.Interface, log *slog.Logger, sent func(*v1.Pod
 }
 
 // Set wants pod to have the given status. pod is as the API last told.
-func (m *Manager) Set(pod *v1.Pod, st v1.PodStatus) {
+func (m *Manager) Set(pod *v1.Pod, st v1.PodStatus) { m.SetWithin(pod, st, 0) }
+
+// SetWithin is like Set, but waits up to delay for a newer status to send instead. Later calls never extend the wait.
+func (m *Manager) SetWithin(pod *v1.Pod, st v1.PodStatus, delay time.Duration) {
 	w := *pod
 	w.Status = st
 	m.mu.Lock()
@@ -76,7 +79,7 @@ func (m *Manager) Set(pod *v1.Pod, st v1.PodStatus) {
 	m.mu.Unlock()
 	awaitsRetry := unchanged && m.queue.NumRequeues(pod.UID) > 0
 	if !awaitsRetry && !Equal(pod.Status, w.Status) && !last.has(pod, w.Status) {
-		m.queue.Add(pod.UID)
+		m.queue.AddAfter(pod.UID, delay)
 	}
 }
 

@@ -65,3 +65,34 @@ func TestManager_UnchangedStatusKeepsItsBackoff(t *testing.T) {
 		}
 	})
 }
+
+func TestManager_DelayedStatusesShareAWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := pod(v1.RestartPolicyAlways)
+		p.ResourceVersion = "7"
+		c := fake.NewClientset(p)
+		m := NewManager(c, slog.New(slog.DiscardHandler), nil)
+		go m.Run(t.Context())
+		for _, step := range []struct {
+			what         string
+			delay, sleep time.Duration
+			writes       int
+		}{
+			{"a delayed status waits", time.Second, time.Second / 2, 0},
+			{"a second one does not extend the wait", time.Second, time.Second / 2, 1},
+			{"the next one waits again", time.Second, time.Second / 2, 1},
+			{"an urgent status ends the wait", 0, 0, 2},
+		} {
+			m.SetWithin(p, v1.PodStatus{Message: step.what}, step.delay)
+			<-time.After(step.sleep)
+			synctest.Wait()
+			if got := len(c.Actions()); got != step.writes {
+				t.Fatalf("%s: got %d writes, want %d", step.what, got, step.writes)
+			}
+		}
+		<-time.After(time.Minute)
+		if got := len(c.Actions()); got != 2 {
+			t.Errorf("got %d writes after all delays, want 2", got)
+		}
+	})
+}

@@ -49,6 +49,8 @@ func TestHollowNodes_MatchNoded(t *testing.T) {
 	in(t, host, "systemctl stop noded")
 	o.Since = time.Now()
 	in(t, host, "systemctl start noded")
+	whole(t) // Until noded has the Services and the network policies, it reports the IP of a pod separately.
+	created := time.Now()
 	apply(t, o.Namespace, `apiVersion: v1
 kind: Pod
 metadata: {name: observed, labels: {app: observed}}
@@ -58,6 +60,7 @@ spec:
   containers: [{name: c, image: "tripod.local/client:1", command: [sleep, "3600"], readinessProbe: {exec: {command: [sh, -c, ":"]}, timeoutSeconds: 30}}]
 `)
 	waitReady(t, o.Namespace, "app=observed", 1)
+	o.PodStart = time.Since(created)
 	readAuditLogs := func() (log string) {
 		for i := 1; i <= hosts; i++ {
 			log += in(t, i, "test ! -e "+auditLog+" || cat "+auditLog)

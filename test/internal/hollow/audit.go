@@ -26,8 +26,9 @@ type Observation struct {
 	Node      string
 	Since     time.Time // when the agent started; earlier requests are ignored
 	Duration  time.Duration
-	Namespace string // of the new pod, which is alone in it
-	OtherPods int    // pods that the node had before
+	Namespace string        // of the new pod, which is alone in it
+	PodStart  time.Duration // from the creation of the new pod until it was ready
+	OtherPods int           // pods that the node had before
 }
 
 // allowance is the range in which the count of a request must be.
@@ -77,7 +78,12 @@ func (b Behavior) allowances(o Observation) map[string]allowance {
 
 	// A real node combines status updates that follow each other closely, and retries while node authorization lags.
 	reads := 1 + int(o.Duration/max(b.rootCACacheTime, volumeRefreshInterval*3/4))
-	add("patch pods/status"+forNewPod, 1, statusPatchesPerPod+transientPodStates)
+	patches := statusPatchesPerPod + transientPodStates
+	if b.combinesStatuses {
+		// The start of the container is reported separately if the first probe is slow, and so is each slow step before it.
+		patches = min(patches, 2+int(o.PodStart/time.Second))
+	}
+	add("patch pods/status"+forNewPod, 1, patches)
 	add("create events"+forNewPod, len(containerEvents), len(containerEvents)+1)
 	add("create serviceaccounts/token"+forNewPod, 1, 3)
 	add("get configmaps"+forNewPod, 1, reads+2)

@@ -49,6 +49,8 @@ type Behavior struct {
 	// rootCACacheTime is how long a namespace's CA ConfigMap is cached. If it is zero, the ConfigMap is watched instead.
 	rootCACacheTime     time.Duration
 	readsPodBeforePatch bool
+	// combinesStatuses reports a quick pod start in one status update.
+	combinesStatuses bool
 	// readsNodeAfterFailure avoids the status update after a failed Lease renewal if the Node is still ready.
 	readsNodeAfterFailure bool
 }
@@ -90,6 +92,7 @@ var (
 
 // Noded is the noded of this source tree with default settings. TestHollowNodes_MatchNoded in test/e2e compares the two.
 var Noded = Behavior{
+	combinesStatuses:  true,
 	clearsLeaseFields: true,
 	userAgent:         "noded/hollow", leaseInterval: 20 * time.Second, pingAfter: 2 * time.Second,
 	watches:       nodedWatches,

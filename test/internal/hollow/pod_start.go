@@ -15,7 +15,8 @@ import (
 	"github.com/tripod-cluster/tripod/internal/testsupport/testpods"
 )
 
-// startPod sends the requests of a node that starts a pod with a token volume and a readiness probe.
+// startPod sends the requests of a node that starts a pod with a token volume and a readiness probe. The pod
+// starts at once, and passes its first probe.
 func (n *node) startPod(ctx context.Context, ref podRef, encoded []byte, slot int) error {
 	var pod corev1.Pod
 	err := pod.Unmarshal(encoded)
@@ -30,13 +31,17 @@ func (n *node) startPod(ctx context.Context, ref podRef, encoded []byte, slot in
 		}
 		call("pods/status", patchStatus(ref.path(), status))
 	}
-	patches := statusPatches(testpods.RunningStatus(&pod, testpods.NodeIP(n.index), testpods.PodIP(n.index, slot), time.Now()))
-	report(patches[0])
+	ready := testpods.RunningStatus(&pod, testpods.NodeIP(n.index), testpods.PodIP(n.index, slot), time.Now())
+	patches, reportProgress := statusPatches(ready), report
+	if n.behavior.combinesStatuses {
+		patches[3], reportProgress = ready, func(corev1.PodStatus) {}
+	}
+	reportProgress(patches[0])
 	call("serviceaccounts/token", tokenRequest(ref))
 	if n.behavior.rootCACacheTime > 0 {
 		call("configmaps", rootCARequest(ref))
 	}
-	report(patches[1])
+	reportProgress(patches[1])
 	go func() { // A pod does not wait for its Events, and also starts without them.
 		for _, container := range pod.Spec.Containers {
 			for _, reason := range containerEvents {
@@ -44,7 +49,7 @@ func (n *node) startPod(ctx context.Context, ref podRef, encoded []byte, slot in
 			}
 		}
 	}()
-	report(patches[2])
+	reportProgress(patches[2])
 	report(patches[3])
 	return err
 }

@@ -1,6 +1,7 @@
 package hollow
 
 import (
+	"encoding/json"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -161,4 +162,21 @@ func TestPodStart_NewListRepeatsTheDeletion(t *testing.T) {
 	pods.beginList()
 	pods.onPod(encodedPod(terminating), false)
 	poll.Until(t, time.Minute, "the node deletes the pod again", func() bool { return deletions.Load() == 2 })
+}
+
+func TestPodStart_CombinedStatusIsComplete(t *testing.T) {
+	patches := make(chan corev1.Pod, statusPatchesPerPod)
+	pods := newTestPodManager(t, func(_ http.ResponseWriter, r *http.Request) {
+		var patch corev1.Pod
+		if strings.HasSuffix(r.URL.Path, "/status") && json.NewDecoder(r.Body).Decode(&patch) == nil {
+			patches <- patch
+		}
+	})
+	pods.node.behavior.combinesStatuses = true
+	if err := pods.node.startPod(t.Context(), podRef{"n", "p", "u"}, encodedPod(podInPhase(0, corev1.PodPending)), 0); err != nil || len(patches) != 1 {
+		t.Fatalf("got %d status updates and error %v, want one update", len(patches), err)
+	}
+	if got := (<-patches).Status; got.StartTime == nil || got.PodIP == "" || got.Phase != corev1.PodRunning || !got.ContainerStatuses[0].Ready {
+		t.Errorf("got %+v, want the status of a ready pod", got)
+	}
 }
