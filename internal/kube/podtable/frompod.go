@@ -27,8 +27,9 @@ func FromPod(pod *corev1.Pod) *Row {
 		r.StartTime = *pod.Status.StartTime
 	}
 	for _, c := range pod.Status.Conditions {
-		if c.Type == corev1.PodReady && r.ReadyStatus == "" {
+		if c.Type == corev1.PodReady {
 			r.ReadyStatus, r.ReadyTransitionTime = c.Status, c.LastTransitionTime
+			break
 		}
 	}
 	r.decoded.Store(pod)
@@ -49,7 +50,7 @@ func sharedMetaOf(meta metav1.ObjectMeta) *sharedMeta {
 
 // isRowAnnotation excludes the annotations of other programs, which are often large or different in each replica.
 func isRowAnnotation(key string) bool {
-	return strings.Contains(key, "kubernetes.io/") && !strings.HasPrefix(key, "kubectl.")
+	return strings.Contains(key, "tripod.dev/") || strings.Contains(key, "kubernetes.io/") && !strings.HasPrefix(key, "kubectl.")
 }
 
 func isTemplateCondition(t corev1.PodConditionType) bool {
@@ -63,9 +64,11 @@ func templateOf(pod *corev1.Pod) *corev1.Pod {
 		Resources: status.Resources, AllocatedResources: status.AllocatedResources,
 		ResourceClaimStatuses: status.ResourceClaimStatuses, ExtendedResourceClaimStatus: status.ExtendedResourceClaimStatus,
 		NodeAllocatableResourceClaimStatuses: status.NodeAllocatableResourceClaimStatuses,
-		ContainerStatuses:                    templateStatuses(status.ContainerStatuses), InitContainerStatuses: templateStatuses(status.InitContainerStatuses),
+		ContainerStatuses:                    templateStatuses(status.ContainerStatuses),
+		InitContainerStatuses:                templateStatuses(status.InitContainerStatuses),
+		EphemeralContainerStatuses:           templateStatuses(status.EphemeralContainerStatuses),
 	}}
-	t.Spec.NodeName, t.Spec.Hostname, t.Spec.Volumes, t.Spec.EphemeralContainers = "", "", nil, nil
+	t.Spec.NodeName, t.Spec.Hostname, t.Spec.Volumes = "", "", nil
 	t.Spec.Containers, t.Spec.InitContainers = templateContainers(pod.Spec.Containers), templateContainers(pod.Spec.InitContainers)
 	if a := pod.Spec.Affinity; a != nil {
 		t.Spec.Affinity = &corev1.Affinity{PodAffinity: a.PodAffinity, PodAntiAffinity: a.PodAntiAffinity}
@@ -81,7 +84,7 @@ func templateOf(pod *corev1.Pod) *corev1.Pod {
 func templateContainers(containers []corev1.Container) (reduced []corev1.Container) {
 	for i := range containers {
 		c := &containers[i]
-		reduced = append(reduced, corev1.Container{Name: c.Name, Ports: c.Ports, Resources: c.Resources, RestartPolicy: c.RestartPolicy})
+		reduced = append(reduced, corev1.Container{Name: c.Name, Image: c.Image, Ports: c.Ports, Resources: c.Resources, RestartPolicy: c.RestartPolicy})
 	}
 	return reduced
 }
@@ -89,7 +92,16 @@ func templateContainers(containers []corev1.Container) (reduced []corev1.Contain
 func templateStatuses(statuses []corev1.ContainerStatus) (reduced []corev1.ContainerStatus) {
 	for i := range statuses {
 		s := &statuses[i]
-		reduced = append(reduced, corev1.ContainerStatus{Name: s.Name, Resources: s.Resources, AllocatedResources: s.AllocatedResources})
+		reduced = append(reduced, corev1.ContainerStatus{Name: s.Name, RestartCount: s.RestartCount, ImageID: s.ImageID, Resources: s.Resources, AllocatedResources: s.AllocatedResources})
 	}
 	return reduced
+}
+
+// FromPods calls FromPod for each pod.
+func FromPods(pods []*corev1.Pod) []*Row {
+	rows := make([]*Row, len(pods))
+	for i, pod := range pods {
+		rows[i] = FromPod(pod)
+	}
+	return rows
 }

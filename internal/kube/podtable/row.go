@@ -1,6 +1,7 @@
 package podtable
 
 import (
+	"sync"
 	"sync/atomic"
 
 	corev1 "k8s.io/api/core/v1"
@@ -17,7 +18,7 @@ type sharedMeta = metav1.ObjectMeta
 // implements metav1.Object, whose setters must not be called.
 type Row struct {
 	// sharedMeta has the metadata that is not listed below, except for the managed fields. Of the annotations, it has only
-	// those under kubernetes.io that kubectl does not own.
+	// those under tripod.dev and kubernetes.io, without kubectl's.
 	*sharedMeta
 	Name              string
 	UID               types.UID
@@ -25,11 +26,11 @@ type Row struct {
 	CreationTimestamp metav1.Time
 
 	// Template has the fields that are usually equal in replicas, which then share it. It has no metadata.
-	//   - The spec lacks NodeName, Hostname, Volumes, EphemeralContainers and the node affinity.
-	//   - Containers and init containers have only Name, Ports, Resources and RestartPolicy.
+	//   - The spec lacks NodeName, Hostname, Volumes and the node affinity.
+	//   - Containers and init containers have only Name, Image, Ports, Resources and RestartPolicy.
 	//   - The status has only QOSClass, Reason, NominatedNodeName, the resources, the resource claims, and the type, status
 	//     and reason of the conditions PodResizePending and DisruptionTarget.
-	//   - Statuses of containers and init containers have only Name, Resources and AllocatedResources.
+	//   - Container statuses have only Name, RestartCount, ImageID, Resources and AllocatedResources.
 	Template *corev1.Pod
 
 	NodeName, Hostname string
@@ -45,21 +46,31 @@ type Row struct {
 	ReadyStatus         corev1.ConditionStatus
 	ReadyTransitionTime metav1.Time
 
-	decoded atomic.Pointer[corev1.Pod]
+	// encoding and recent are nil in a row from FromPod, which always has its decoded pod.
+	encoding Encoding
+	recent   *recentPods
+	decoding sync.Mutex
+	decoded  atomic.Pointer[corev1.Pod]
 }
 
-// Pod returns the whole pod, which must not be modified. It may lack the managed fields. Unless the pod was used
-// recently, it has to be decoded, so two calls can return different pointers.
-func (r *Row) Pod() *corev1.Pod {
-	return r.decoded.Load()
+func (r *Row) objectMeta() metav1.ObjectMeta {
+	meta := *r.sharedMeta
+	meta.Name, meta.UID, meta.ResourceVersion, meta.CreationTimestamp = r.Name, r.UID, r.ResourceVersion, r.CreationTimestamp
+	return meta
 }
 
 // Partial returns a pod that has only the fields of the row, and is much cheaper than Pod. It shares the row's memory,
 // and must never be sent in an update.
 func (r *Row) Partial() *corev1.Pod {
-	pod := new(*r.Template)
-	pod.ObjectMeta = *r.sharedMeta
-	pod.Name, pod.UID, pod.ResourceVersion, pod.CreationTimestamp = r.Name, r.UID, r.ResourceVersion, r.CreationTimestamp
+	pod := &corev1.Pod{}
+	r.PartialInto(pod)
+	return pod
+}
+
+// PartialInto overwrites pod with the result of Partial.
+func (r *Row) PartialInto(pod *corev1.Pod) {
+	*pod = *r.Template
+	pod.ObjectMeta = r.objectMeta()
 	pod.Spec.NodeName, pod.Spec.Hostname, pod.Spec.Volumes = r.NodeName, r.Hostname, r.Volumes
 	pod.Status.Phase, pod.Status.PodIPs = r.Phase, r.PodIPs
 	if len(r.PodIPs) > 0 {
@@ -72,7 +83,6 @@ func (r *Row) Partial() *corev1.Pod {
 		ready := corev1.PodCondition{Type: corev1.PodReady, Status: r.ReadyStatus, LastTransitionTime: r.ReadyTransitionTime}
 		pod.Status.Conditions = append([]corev1.PodCondition{ready}, pod.Status.Conditions...)
 	}
-	return pod
 }
 
 // Ready reports whether the condition Ready is true.
