@@ -126,7 +126,7 @@ func TestControllerRoles_MatchTheCallsInTheSource(t *testing.T) {
 			calls := neededCalls(t, graph, controller, dir)
 			for _, resource := range []string{"pods", "pods/status"} {
 				if function := calls[apiCall{"update", "", resource}]; function != "" {
-					t.Errorf("%s updates %s, want a patch: cached pods have a masked volume name", function, resource)
+					t.Errorf("%s updates %s, want a patch: a pod from a row lacks most fields", function, resource)
 				}
 			}
 			poll.UntilNoError(t, within, "the roles allow every call", func() error { return c.checkAllowed(t, user, calls) })

@@ -13,18 +13,18 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/tripod-cluster/tripod/apiserver/objects"
-	"github.com/tripod-cluster/tripod/internal/kube/intern"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // addDirectInformers adds the informers that read from the storage rather than through the API. They are those of the
 // most frequently written resources. It must be called before anything else asks the factory for them.
-func addDirectInformers(factory informers.SharedInformerFactory, resources *builtInResources, interned *intern.Objects) {
+func addDirectInformers(factory informers.SharedInformerFactory, resources *builtInResources) {
 	for resource, example := range map[schema.GroupVersionResource]runtime.Object{
 		corev1.SchemeGroupVersion.WithResource("pods"):                &corev1.Pod{},
 		corev1.SchemeGroupVersion.WithResource("nodes"):               &corev1.Node{},
 		discoveryv1.SchemeGroupVersion.WithResource("endpointslices"): &discoveryv1.EndpointSlice{},
 	} {
-		addDirectInformer(factory, resource, example, resources, interned)
+		addDirectInformer(factory, resource, example, resources)
 	}
 }
 
@@ -34,24 +34,28 @@ func addDirectInformers(factory informers.SharedInformerFactory, resources *buil
 func (s *Server) UseDirectInformer(factory informers.SharedInformerFactory, resource schema.GroupVersionResource) {
 	switch resource {
 	case appsv1.SchemeGroupVersion.WithResource("deployments"):
-		addDirectInformer(factory, resource, &appsv1.Deployment{}, &s.resources, &s.alike)
+		addDirectInformer(factory, resource, &appsv1.Deployment{}, &s.resources)
 	case appsv1.SchemeGroupVersion.WithResource("replicasets"):
-		addDirectInformer(factory, resource, &appsv1.ReplicaSet{}, &s.resources, &s.alike)
+		addDirectInformer(factory, resource, &appsv1.ReplicaSet{}, &s.resources)
 	}
 }
 
-func addDirectInformer(factory informers.SharedInformerFactory, resource schema.GroupVersionResource, example runtime.Object, resources *builtInResources, interned *intern.Objects) {
+func addDirectInformer(factory informers.SharedInformerFactory, resource schema.GroupVersionResource, example runtime.Object, resources *builtInResources) {
 	source := &objects.InformerSource{
 		Resource: func() (*objects.Resource, error) { return resources.get(resource.GroupResource()) },
-		Version:  resource.GroupVersion(), DecodePod: interned.DecodeMaskedPod,
+		Version:  resource.GroupVersion(),
 	}
-	factory.InformerFor(example, func(_ kubernetes.Interface, resync time.Duration) cache.SharedIndexInformer {
-		if resource.Resource == "pods" {
-			resync = 0 // No handler needs it, and each would queue an event for every pod.
-		}
-		return cache.NewSharedIndexInformerWithOptions(source.ListerWatcher(), example, cache.SharedIndexInformerOptions{
+	newInformer := func(cached runtime.Object, resync time.Duration) cache.SharedIndexInformer {
+		return cache.NewSharedIndexInformerWithOptions(source.ListerWatcher(), cached, cache.SharedIndexInformerOptions{
 			ResyncPeriod: resync, Indexers: cache.Indexers{cache.NamespaceIndex: cache.MetaNamespaceIndexFunc},
 			Identifier: factory.InformerName().WithResource(resource),
 		})
+	}
+	factory.InformerFor(example, func(_ kubernetes.Interface, resync time.Duration) cache.SharedIndexInformer {
+		if resource.Resource != "pods" {
+			return newInformer(example, resync)
+		}
+		source.PodTable = &podtable.Table{}
+		return podtable.Pods(newInformer(&podtable.Row{}, 0)) // No handler needs a resync, which queues an event for every pod.
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strings"
 
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -20,6 +21,7 @@ import (
 	"k8s.io/metrics/pkg/apis/metrics"
 	"k8s.io/metrics/pkg/apis/metrics/install"
 
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/metricsapi"
 	"github.com/tripod-cluster/tripod/pki"
 )
@@ -64,7 +66,8 @@ func (u *metricsAPI) install(aggregator *aggregatorapiserver.APIAggregator, kube
 	if err != nil {
 		return fmt.Errorf("create the transport for scraping nodes: %w", err)
 	}
-	nodes, pods := metricsapi.New(metricsapi.Config{Nodes: f.Core().V1().Nodes().Lister(), Pods: f.Core().V1().Pods().Lister(), Transport: toNodes})
+	podLister := podtable.NewLister(f.Core().V1().Pods().Informer()).PodLister(podForMetrics)
+	nodes, pods := metricsapi.New(metricsapi.Config{Nodes: f.Core().V1().Nodes().Lister(), Pods: podLister, Transport: toNodes})
 	group := genericapiserver.NewDefaultAPIGroupInfo(metrics.GroupName, u.scheme, metav1.ParameterCodec, serializer.NewCodecFactory(u.scheme))
 	for _, v := range u.versions {
 		group.VersionedResourcesStorageMap[v.Version] = map[string]rest.Storage{"nodes": nodes, "pods": pods}
@@ -73,4 +76,19 @@ func (u *metricsAPI) install(aggregator *aggregatorapiserver.APIAggregator, kube
 		return err
 	}
 	return u.watchAPIServices(aggregator, kube)
+}
+
+// podForMetrics adds the states of the containers to the row's fields. A list of all whole pods would take five times
+// the memory.
+func podForMetrics(row *podtable.Row) *corev1.Pod {
+	states := func(statuses []corev1.ContainerStatus) (reduced []corev1.ContainerStatus) {
+		for i := range statuses {
+			reduced = append(reduced, corev1.ContainerStatus{Name: statuses[i].Name, State: statuses[i].State})
+		}
+		return reduced
+	}
+	pod, whole := row.Partial(), &row.Pod().Status
+	pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses = states(whole.InitContainerStatuses), states(whole.ContainerStatuses)
+	pod.Status.EphemeralContainerStatuses = states(whole.EphemeralContainerStatuses)
+	return pod
 }

@@ -107,7 +107,7 @@ func (s *Server) build() error {
 		return err
 	}
 	var config *app.Config
-	addInformers := func(f informers.SharedInformerFactory) { addDirectInformers(f, &s.resources, &s.alike) }
+	addInformers := func(f informers.SharedInformerFactory) { addDirectInformers(f, &s.resources) }
 	if config, s.loopback, err = buildUpstreamConfig(completed, addInformers); err != nil {
 		return err
 	}
@@ -174,7 +174,7 @@ func (s *Server) build() error {
 func (s *Server) shareCaches() error {
 	core := s.gate.informers.Core().V1()
 	for _, i := range []cache.SharedIndexInformer{
-		core.Pods().Informer(), core.Nodes().Informer(), core.Secrets().Informer(), core.ServiceAccounts().Informer(), core.Services().Informer(),
+		core.Nodes().Informer(), core.Secrets().Informer(), core.ServiceAccounts().Informer(), core.Services().Informer(),
 		core.PersistentVolumes().Informer(), s.gate.informers.Discovery().V1().EndpointSlices().Informer(),
 	} {
 		if err := i.SetTransform(s.Share); err != nil {

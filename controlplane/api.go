@@ -35,7 +35,7 @@ func apiOptions(c peer.Config) apiserver.Options {
 
 // expectPodCaches tells the garbage collector how much the heap will grow while the API server loads the pods.
 func (p *Peer) expectPodCaches() {
-	const minBytesPerPod = 4 << 10 // the decoded pod and its index entries
+	const minBytesPerPod = 2 << 10 // the row and its index entries
 	pods, err := p.local.Store.Range(&pb.RangeRequest{Key: []byte("/registry/pods/"), RangeEnd: []byte("/registry/pods0"), CountOnly: true})
 	if err == nil { // The API server reports a store that cannot be read.
 		heap.ExpectGrowth(pods.Count * minBytesPerPod)

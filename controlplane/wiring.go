@@ -35,6 +35,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/security/secretstore"
 	"github.com/tripod-cluster/tripod/controlplane/internal/snapshots"
 	"github.com/tripod-cluster/tripod/controlplane/internal/whatif"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/power"
 	"github.com/tripod-cluster/tripod/internal/power/sitepower"
@@ -127,7 +128,7 @@ func (p *Peer) newPoweroff(hostPower *nodepower.Manager, runtimeDir string) *pow
 		Records: p.local.Records, ClusterID: p.local.Raft.ClusterID, Voters: nodepower.Membership{Raft: p.local.Raft}.Voters,
 		ListHosts: p.local.ListHosts, Target: p.local.Hosts.Target, Power: hostPower.Hosts,
 		NodeGracePeriod: time.Duration(p.local.Config.NodeMonitorGracePeriod), Log: p.local.Log,
-		Pods: func() ([]*corev1.Pod, error) {
+		Pods: func() ([]*podtable.Row, error) {
 			_, _, pods, err := p.api.CachedNodesAndPods()
 			return pods, err
 		},

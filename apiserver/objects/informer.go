@@ -13,6 +13,9 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/apiserver/pkg/storage"
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
+	"github.com/tripod-cluster/tripod/store"
 )
 
 // InformerSource feeds an in-process informer with all objects of a built-in resource, without encoding them. It
@@ -23,8 +26,10 @@ type InformerSource struct {
 	// Version is the API version of the informer's objects.
 	Version schema.GroupVersion
 	// DecodePod turns the protobuf of a pod, which has all its defaults, into the pod to cache. It is called
-	// concurrently, and must not keep raw. Only the source of pods needs it.
+	// concurrently, and must not keep raw. The source of pods needs either this or PodTable.
 	DecodePod func(raw []byte, resourceVersion string) (*corev1.Pod, error)
+	// PodTable, if not nil, makes the source of pods deliver rows of that table instead of pods.
+	PodTable *podtable.Table
 }
 
 // ListerWatcher returns the source in the form that an informer needs.
@@ -84,18 +89,17 @@ func (s *InformerSource) watch(ctx context.Context, o metav1.ListOptions) (watch
 
 // decode returns v as an object that the informer owns.
 func (s *InformerSource) decode(r *Resource, v *version) (runtime.Object, error) {
-	resourceVersion := strconv.FormatInt(v.rev, 10)
-	var pod *corev1.Pod
+	var cached runtime.Object
 	if r.readStoredPod(v, func(p storedPod) bool {
 		if !r.verifyPod(v, &p) {
 			return false
 		}
 		v.setPodAttributes(&p) // The index by node would otherwise read all pods again, under the resource's lock.
 		var err error
-		pod, err = s.DecodePod(p.object, resourceVersion)
+		cached, err = s.podToCache(p.object, storedPodEncoding{v.stored}, v.rev)
 		return err == nil
 	}) {
-		return pod, nil
+		return cached, nil
 	}
 	f, err := r.decodedRepresentation(v)
 	if err != nil {
@@ -106,11 +110,39 @@ func (s *InformerSource) decode(r *Resource, v *version) (runtime.Object, error)
 	if !isPod {
 		return o, err
 	}
+	// The stored bytes are encrypted, are JSON or lack a default, so a row needs an encoding of its own.
+	if s.PodTable != nil {
+		pod.ManagedFields = nil
+	}
 	raw, err := pod.Marshal()
 	if err != nil {
 		return nil, fmt.Errorf("encode %s: %w", v.stored.Key(), err)
 	}
-	return s.DecodePod(raw, resourceVersion)
+	return s.podToCache(raw, podtable.Bytes(raw), v.rev)
+}
+
+func (s *InformerSource) podToCache(raw []byte, encoding podtable.Encoding, rev int64) (runtime.Object, error) {
+	if s.PodTable != nil {
+		return s.PodTable.NewRow(raw, encoding, rev)
+	}
+	return s.DecodePod(raw, strconv.FormatInt(rev, 10))
+}
+
+// storedPodEncoding gives a row the bytes that the store holds. They stay valid after a compaction or a restore.
+type storedPodEncoding struct{ stored *store.Version }
+
+func (e storedPodEncoding) Protobuf(buffer *[]byte) []byte {
+	p, _ := splitStoredProto(e.stored.ValueUsing(buffer)) // This succeeded when the row was created.
+	return p.object
+}
+
+// bookmark converts the object of a bookmark to the informer's type.
+func (s *InformerSource) bookmark(r *Resource, o runtime.Object) (runtime.Object, error) {
+	o, err := s.convert(r, o)
+	if pod, ok := o.(*corev1.Pod); ok && s.PodTable != nil {
+		return podtable.FromPod(pod), nil
+	}
+	return o, err
 }
 
 // convert returns a deep copy of o in the informer's API version.

@@ -10,20 +10,23 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
+	storagetesting "k8s.io/apiserver/pkg/storage/testing"
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/kubernetes/pkg/api/legacyscheme"
 	"k8s.io/kubernetes/pkg/apis/core"
 
 	"github.com/tripod-cluster/tripod/apiserver/objects"
-	"github.com/tripod-cluster/tripod/internal/kube/intern"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
+	"github.com/tripod-cluster/tripod/internal/testsupport/testpods"
 )
 
 func podSource(pods *objects.Resource) *objects.InformerSource {
 	return &objects.InformerSource{
-		Resource: func() (*objects.Resource, error) { return pods, nil }, Version: corev1.SchemeGroupVersion, DecodePod: new(intern.Objects).DecodePod,
+		Resource: func() (*objects.Resource, error) { return pods, nil }, Version: corev1.SchemeGroupVersion, PodTable: &podtable.Table{},
 	}
 }
 
@@ -32,7 +35,7 @@ func listForInformer(ctx context.Context, s *objects.InformerSource) (runtime.Ob
 }
 
 func startPodInformer(ctx context.Context, pods *objects.Resource) cache.SharedIndexInformer {
-	informer := cache.NewSharedIndexInformer(podSource(pods).ListerWatcher(), &corev1.Pod{}, 0, cache.Indexers{})
+	informer := podtable.Pods(cache.NewSharedIndexInformer(podSource(pods).ListerWatcher(), &podtable.Row{}, 0, cache.Indexers{}))
 	go informer.RunWithContext(ctx)
 	return informer
 }
@@ -101,8 +104,53 @@ func TestInformerSource_SendsBookmarks(t *testing.T) {
 		w := must(source.WatchWithContext(t.Context(), metav1.ListOptions{ResourceVersion: "1", AllowWatchBookmarks: true}))
 		want := fmt.Sprint(r.applyRaftRequest(putToOtherResource))
 		e := <-w.ResultChan()
-		if pod, ok := e.Object.(*corev1.Pod); !ok || pod.ResourceVersion != want {
-			t.Errorf("got %#v, want a v1.Pod with resource version %s", e.Object, want)
+		if pod, ok := e.Object.(*podtable.Row); !ok || pod.ResourceVersion != want {
+			t.Errorf("got %#v, want a row with resource version %s", e.Object, want)
 		}
 	})
+}
+
+func TestInformerSource_RowsOutliveTheStoredPods(t *testing.T) {
+	for _, encryptionPrefix := range []string{"", "k8s:enc:"} {
+		r := podRig(t)
+		r.config.Transformer = storagetesting.NewPrefixTransformer([]byte(encryptionPrefix), false)
+		want := map[string][]byte{}
+		for pod := range testpods.Pods(10, 2) {
+			legacyscheme.Scheme.Default(pod)
+			rev := r.putRawValue(pod.Namespace+"/"+pod.Name, append([]byte(encryptionPrefix), testpods.Encode(pod)...))
+			pod.ResourceVersion, pod.ManagedFields = fmt.Sprint(rev), nil
+			want[pod.Namespace+"/"+pod.Name] = must(pod.Marshal())
+		}
+		rows := must(meta.ExtractList(must(listForInformer(t.Context(), podSource(r.newResource())))))
+		if decoded := r.codec.decodeCalls.Load(); len(rows) != len(want) || encryptionPrefix == "" && decoded > 0 {
+			t.Fatalf("got %d rows and %d decoded pods, want %d rows, and no decoding without encryption", len(rows), decoded, len(want))
+		}
+		for name := range want {
+			r.remove(name)
+		}
+		r.compact(r.store.Revision())
+		r.restoreFrom(r)
+		r.codec.failDecode.Store(true)
+		for _, item := range rows {
+			if row := item.(*podtable.Row); !bytes.Equal(must(row.Pod().Marshal()), want[row.String()]) {
+				t.Fatalf("prefix %q: got %v, want the pod that was stored", encryptionPrefix, row.Pod())
+			}
+		}
+	}
+}
+
+func TestInformerSource_UsesDecodePodWithoutATable(t *testing.T) {
+	r := podRig(t)
+	rev := r.putPod("here", "a", "1", nil)
+	source := podSource(r.newResource())
+	source.PodTable, source.DecodePod = nil, func(raw []byte, resourceVersion string) (*corev1.Pod, error) {
+		pod := &corev1.Pod{}
+		err := pod.Unmarshal(raw)
+		pod.ResourceVersion = resourceVersion
+		return pod, err
+	}
+	got := must(meta.ExtractList(must(listForInformer(t.Context(), source))))
+	if pod := got[0].(*corev1.Pod); pod.Name != "a" || pod.ResourceVersion != fmt.Sprint(rev) {
+		t.Errorf("got %v, want the pod a at revision %d", pod, rev)
+	}
 }

@@ -349,7 +349,7 @@ func (w *watcher) sendBookmark(rev int64, endsState bool) error {
 	}
 	if w.informer != nil {
 		var err error
-		if o, err = w.informer.convert(w.r, o); err != nil {
+		if o, err = w.informer.bookmark(w.r, o); err != nil {
 			return err
 		}
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/kube/apisupport"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/pki"
@@ -44,7 +45,8 @@ type Cluster interface {
 	ID() uint64
 	// Peers returns all peers. Their Package field is not set.
 	Peers(context.Context) []Member
-	// Kube returns an API client, and all nodes and pods from the informer caches.
+	// Kube returns an API client, and all nodes and pods from the informer caches. A Cluster that is also a
+	// podtable.Source need not return the pods.
 	Kube() (kube kubernetes.Interface, nodes []*v1.Node, pods []*v1.Pod, err error)
 	// Metrics returns the /metrics page of the named peer. The Coordinator does not call it.
 	Metrics(ctx context.Context, peer string) (string, error)
@@ -511,6 +513,13 @@ func (k *Coordinator) preflight(ctx context.Context, p Plan, members []Member, k
 		budgets, err := kube.PolicyV1().PodDisruptionBudgets("").List(ctx, metav1.ListOptions{})
 		if err != nil {
 			return fmt.Errorf("list disruption budgets: %w", err)
+		}
+		if source, ok := k.Cluster.(podtable.Source); ok {
+			rows, err := source.PodRows()
+			if err != nil {
+				return err
+			}
+			pods = podtable.ToPods(rows, (*podtable.Row).Partial)
 		}
 		problems, t.warnings = checkDrain(pods, budgets.Items, func(node string) bool { return !slices.Contains(p.Skip, node) })
 		t.warnings = append(t.warnings, k.simulateDrains(ctx, p, p.Hosts)...)

@@ -15,6 +15,8 @@ import (
 	"k8s.io/dynamic-resource-allocation/resourceclaim"
 	pvutil "k8s.io/kubernetes/pkg/api/v1/persistentvolume"
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
+
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 const (
@@ -28,7 +30,7 @@ type podFinder struct{ pods, volumes cache.Indexer }
 
 func newPodFinder(factory informers.SharedInformerFactory) (*podFinder, error) {
 	core := factory.Core().V1()
-	f := &podFinder{pods: core.Pods().Informer().GetIndexer(), volumes: core.PersistentVolumes().Informer().GetIndexer()}
+	f := &podFinder{pods: podtable.Rows(core.Pods().Informer()).GetIndexer(), volumes: core.PersistentVolumes().Informer().GetIndexer()}
 	if err := errors.Join(f.pods.AddIndexers(cache.Indexers{podsByNode: nodeOfPod}), f.volumes.AddIndexers(cache.Indexers{volumesByClaim: claimOfVolume})); err != nil {
 		return nil, fmt.Errorf("add the indexes of the node authorizer: %w", err)
 	}
@@ -36,8 +38,8 @@ func newPodFinder(factory informers.SharedInformerFactory) (*podFinder, error) {
 }
 
 func nodeOfPod(o any) ([]string, error) {
-	if pod, ok := o.(*corev1.Pod); ok && pod.Spec.NodeName != "" {
-		return []string{pod.Spec.NodeName}, nil
+	if pod, ok := o.(*podtable.Row); ok && pod.NodeName != "" {
+		return []string{pod.NodeName}, nil
 	}
 	return nil, nil
 }
@@ -50,11 +52,11 @@ func claimOfVolume(o any) ([]string, error) {
 }
 
 // find returns a pod of the node that matches, or nil.
-func (f *podFinder) find(node string, matches func(*corev1.Pod) bool) *corev1.Pod {
+func (f *podFinder) find(node string, matches func(*podtable.Row) bool) *corev1.Pod {
 	pods, _ := f.pods.ByIndex(podsByNode, node) // fails only for an unknown index
 	for _, o := range pods {
-		if pod := o.(*corev1.Pod); matches(pod) {
-			return pod
+		if pod := o.(*podtable.Row); matches(pod) {
+			return pod.Pod()
 		}
 	}
 	return nil
@@ -63,77 +65,84 @@ func (f *podFinder) find(node string, matches func(*corev1.Pod) bool) *corev1.Po
 // get returns the pod with the informer's key, or nil.
 func (f *podFinder) get(key string) *corev1.Pod {
 	o, _, _ := f.pods.GetByKey(key) // cannot fail
-	pod, _ := o.(*corev1.Pod)
-	return pod
+	if row, ok := o.(*podtable.Row); ok {
+		return row.Pod()
+	}
+	return nil
 }
 
 // matcher returns a function that reports whether a pod relates its node to the object of a request. It returns nil if
 // pods have no bearing on the request.
-func (f *podFinder) matcher(request authorizer.Attributes) func(*corev1.Pod) bool {
+func (f *podFinder) matcher(request authorizer.Attributes) func(*podtable.Row) bool {
 	namespace, name := request.GetNamespace(), request.GetName()
 	if !request.IsResourceRequest() || name == "" {
 		return nil
 	}
-	var refers func(*corev1.Pod) bool
+	var refers func(*podtable.Row) bool
 	switch (schema.GroupResource{Group: request.GetAPIGroup(), Resource: request.GetResource()}) {
 	case corev1.Resource("pods"):
 		if !request.IsReadOnly() { // Admission restricts the writes.
 			return nil
 		}
-		return func(pod *corev1.Pod) bool { return pod.Name == name && pod.Namespace == namespace }
+		return func(pod *podtable.Row) bool { return pod.Name == name && pod.Namespace == namespace }
 	case corev1.Resource("serviceaccounts"):
-		refers = func(pod *corev1.Pod) bool { return pod.Namespace == namespace && pod.Spec.ServiceAccountName == name }
+		refers = func(pod *podtable.Row) bool {
+			return pod.Namespace == namespace && pod.Template.Spec.ServiceAccountName == name
+		}
 	case corev1.Resource("configmaps"):
-		refers = func(pod *corev1.Pod) bool {
+		refers = func(pod *podtable.Row) bool {
 			return pod.Namespace == namespace && hasReference(pod, podutil.VisitPodConfigmapNames, name)
 		}
 	case corev1.Resource("secrets"):
-		refers = func(pod *corev1.Pod) bool {
+		refers = func(pod *podtable.Row) bool {
 			return pod.Namespace == namespace && hasReference(pod, podutil.VisitPodSecretNames, name) ||
 				f.hasVolume(pod, func(pv *corev1.PersistentVolume) bool { return needsSecretOnNode(pv, namespace, name) })
 		}
 	case corev1.Resource("persistentvolumeclaims"):
-		refers = func(pod *corev1.Pod) bool {
+		refers = func(pod *podtable.Row) bool {
 			return pod.Namespace == namespace && slices.Contains(claimNames(pod), name)
 		}
 	case corev1.Resource("persistentvolumes"):
-		refers = func(pod *corev1.Pod) bool {
+		refers = func(pod *podtable.Row) bool {
 			return f.hasVolume(pod, func(pv *corev1.PersistentVolume) bool { return pv.Name == name })
 		}
 	case resourcev1.Resource("resourceclaims"):
-		refers = func(pod *corev1.Pod) bool { return pod.Namespace == namespace && usesResourceClaim(pod, name) }
+		refers = func(pod *podtable.Row) bool { return pod.Namespace == namespace && usesResourceClaim(pod, name) }
 	default:
 		return nil
 	}
-	return func(pod *corev1.Pod) bool {
+	return func(pod *podtable.Row) bool {
 		_, isMirror := pod.Annotations[corev1.MirrorPodAnnotationKey] // Nodes create these, so their references do not count.
 		return !isMirror && refers(pod)
 	}
 }
 
 // hasVolume reports whether a PV that is bound to one of the pod's PVCs matches.
-func (f *podFinder) hasVolume(pod *corev1.Pod, matches func(*corev1.PersistentVolume) bool) bool {
+func (f *podFinder) hasVolume(pod *podtable.Row, matches func(*corev1.PersistentVolume) bool) bool {
 	return slices.ContainsFunc(claimNames(pod), func(claim string) bool {
 		volumes, _ := f.volumes.ByIndex(volumesByClaim, pod.Namespace+"/"+claim) // fails only for an unknown index
 		return slices.ContainsFunc(volumes, func(o any) bool { return matches(o.(*corev1.PersistentVolume)) })
 	})
 }
 
-func claimNames(pod *corev1.Pod) (names []string) {
-	for i := range pod.Spec.Volumes {
-		switch v := &pod.Spec.Volumes[i]; {
+func claimNames(pod *podtable.Row) (names []string) {
+	for i := range pod.Volumes {
+		switch v := &pod.Volumes[i]; {
 		case v.PersistentVolumeClaim != nil:
 			names = append(names, v.PersistentVolumeClaim.ClaimName)
 		case v.Ephemeral != nil:
-			names = append(names, ephemeral.VolumeClaimName(pod, v))
+			names = append(names, ephemeral.VolumeClaimName(pod.Partial(), v))
 		}
 	}
 	return names
 }
 
 // hasReference reports whether visit comes across name. The result of visit cannot tell, because it ignores containers.
-func hasReference(pod *corev1.Pod, visit func(*corev1.Pod, podutil.Visitor) bool, name string) (found bool) {
-	visit(pod, func(reference string) bool {
+func hasReference(pod *podtable.Row, visit func(*corev1.Pod, podutil.Visitor) bool, name string) (found bool) {
+	if !pod.MayContain(name) {
+		return false
+	}
+	visit(pod.Pod(), func(reference string) bool {
 		found = found || reference == name
 		return !found
 	})
@@ -148,8 +157,8 @@ func needsSecretOnNode(pv *corev1.PersistentVolume, namespace, name string) (fou
 	return found
 }
 
-func usesResourceClaim(pod *corev1.Pod, name string) bool {
-	for claim := range resourceclaim.PodClaims(pod) {
+func usesResourceClaim(pod *podtable.Row, name string) bool {
+	for claim := range resourceclaim.PodClaims(pod.Partial()) {
 		if claim == name {
 			return true
 		}

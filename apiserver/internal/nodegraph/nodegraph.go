@@ -18,6 +18,8 @@ import (
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/kubernetes/pkg/auth/nodeidentifier"
+
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // NewAuthorizer returns the authorizer that build makes, which must include upstream's node authorizer. build must use
@@ -72,7 +74,7 @@ func (a *loadingAuthorizer) ConditionsAwareAuthorize(ctx context.Context, reques
 // withRelatedPod calls decide while the graph has a pod that relates the requesting node to the object, if there is such
 // a pod. If that pod is deleted meanwhile, another one may still refer to the object, so it calls decide again.
 func (a *loadingAuthorizer) withRelatedPod(request authorizer.Attributes, decide func()) {
-	var matches func(*corev1.Pod) bool
+	var matches func(*podtable.Row) bool
 	node, isNode := a.identifier.NodeIdentity(request.GetUser())
 	if isNode {
 		matches = a.finder.matcher(request)

@@ -14,6 +14,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 
 	"github.com/tripod-cluster/tripod/applications"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/supply"
 )
 
@@ -40,7 +41,7 @@ func (s *Server) artifactsInUse(ctx context.Context) (supply.Needs, error) {
 }
 
 // artifactsUsedByWorkloads returns what applications, pods and pod templates need. It fails unless it has read all of them.
-func artifactsUsedByWorkloads(ctx context.Context, kube kubernetes.Interface, pods []*v1.Pod, listApplications func(context.Context) (map[string]*applications.Record, error)) (supply.Needs, error) {
+func artifactsUsedByWorkloads(ctx context.Context, kube kubernetes.Interface, pods []*podtable.Row, listApplications func(context.Context) (map[string]*applications.Record, error)) (supply.Needs, error) {
 	needs := supply.Needs{}
 	apps, err := listApplications(ctx)
 	for name, r := range apps {
@@ -74,7 +75,8 @@ func artifactsUsedByWorkloads(ctx context.Context, kube kubernetes.Interface, po
 		visit("controllerrevision", &r, &revision.Spec.Template.Spec)
 	}
 	err = visitPodTemplates(ctx, kube, visit)
-	for _, pod := range pods {
+	for _, row := range pods {
+		pod := row.Partial()
 		visit("pod", pod, &pod.Spec)
 		for _, all := range [][]v1.ContainerStatus{pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses, pod.Status.EphemeralContainerStatuses} {
 			for _, s := range all {

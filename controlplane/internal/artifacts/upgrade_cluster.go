@@ -16,6 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/upgrade"
 	"github.com/tripod-cluster/tripod/internal/host/hostport"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // upgradeClusterAdapter implements upgrade.Cluster.
@@ -26,8 +27,17 @@ type upgradeClusterAdapter struct {
 
 func (u upgradeClusterAdapter) ID() uint64 { return u.Raft.ClusterID() }
 
+// Kube returns no pods, because the Coordinator calls it at every step. It gets them from PodRows.
 func (u upgradeClusterAdapter) Kube() (kubernetes.Interface, []*v1.Node, []*v1.Pod, error) {
-	return u.API.CachedNodesAndPods()
+	kube, nodes, _, err := u.API.CachedNodesAndPods()
+	return kube, nodes, nil, err
+}
+
+var _ podtable.Source = upgradeClusterAdapter{}
+
+func (u upgradeClusterAdapter) PodRows() ([]*podtable.Row, error) {
+	_, _, pods, err := u.API.CachedNodesAndPods()
+	return pods, err
 }
 
 // Snapshot takes a snapshot and returns its path and host, for display.

@@ -17,6 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/evidence"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/nodefeed"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/internal/security"
@@ -54,7 +55,7 @@ type API interface {
 	Dynamic() (dynamic.Interface, error)
 	Informers() informers.SharedInformerFactory
 	CachedNodes() []*corev1.Node
-	CachedNodesAndPods() (kubernetes.Interface, []*corev1.Node, []*corev1.Pod, error)
+	CachedNodesAndPods() (kubernetes.Interface, []*corev1.Node, []*podtable.Row, error)
 	Encryption() *peer.EncryptionStatus
 	EffectiveOptions(context.Context) (evidence.APIServer, error)
 	PrepareHardening(ctx context.Context, dryRun bool) error

@@ -20,6 +20,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/fencing"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
 	"github.com/tripod-cluster/tripod/internal/kube/listen"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 	"github.com/tripod-cluster/tripod/internal/records"
 )
@@ -78,7 +79,7 @@ func (m *Manager) Lead(ctx context.Context, ready func()) error {
 	c.queue = workqueue.NewTypedRateLimitingQueue(workqueue.NewTypedItemExponentialFailureRateLimiter[string](10*time.Millisecond, 5*time.Second))
 	defer c.queue.ShutDown()
 	c.background = newSpawner(ctx, &running)
-	c.watchPods = sync.OnceFunc(func() { running.Go(func() { cancel(subscribe(ctx, c.kube.pods.Informer(), c.onPod)) }) })
+	c.watchPods = sync.OnceFunc(func() { running.Go(func() { cancel(subscribe(ctx, podtable.Rows(c.kube.pods.Informer()), c.onPod)) }) })
 	m.leader.Store(c)
 	defer m.leader.Store(nil)
 	running.Go(func() { cancel(subscribe(ctx, c.kube.nodes.Informer(), c.onNode)) })
@@ -115,8 +116,8 @@ func (c *controller) onNode(object any) {
 }
 
 func (c *controller) onPod(object any) {
-	if pod, ok := object.(*corev1.Pod); ok && c.leases.get(pod.Spec.NodeName).Lease.State == fencing.Fenced {
-		c.queue.Add(pod.Spec.NodeName)
+	if pod, ok := object.(*podtable.Row); ok && c.leases.get(pod.NodeName).Lease.State == fencing.Fenced {
+		c.queue.Add(pod.NodeName)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"k8s.io/kubernetes/pkg/quota/v1/evaluator/core"
 
 	"github.com/tripod-cluster/tripod/controllers"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // resourcesWithQuotaEvaluator are the resources whose quota usage needs an evaluator. For all other resources, the controller
@@ -32,6 +33,9 @@ func newQuotaUsageFunc(f informers.SharedInformerFactory) (controllers.QuotaUsag
 		}
 		if !i.Informer().HasSynced() {
 			return nil, fmt.Errorf("the cache of %s has not caught up yet", gvr.Resource)
+		}
+		if gvr.GroupResource() == corev1.Resource("pods") { // The evaluator reads only fields that a row has.
+			return cache.NewGenericLister(podtable.PartialPods(i.Informer()).GetIndexer(), gvr.GroupResource()), nil
 		}
 		return i.Lister(), nil
 	}

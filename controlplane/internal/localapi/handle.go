@@ -17,6 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/apiserver"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/evidence"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // Handle holds the API server and its loopback client once they exist. It is safe for concurrent use.
@@ -106,7 +107,7 @@ func (h *Handle) CachedNodes() []*v1.Node {
 }
 
 // CachedNodesAndPods returns a client, and all nodes and pods from the API server's informer caches.
-func (h *Handle) CachedNodesAndPods() (kubernetes.Interface, []*v1.Node, []*v1.Pod, error) {
+func (h *Handle) CachedNodesAndPods() (kubernetes.Interface, []*v1.Node, []*podtable.Row, error) {
 	kube, err := h.Client()
 	if err != nil {
 		return nil, nil, nil, err
@@ -116,7 +117,7 @@ func (h *Handle) CachedNodesAndPods() (kubernetes.Interface, []*v1.Node, []*v1.P
 		return nil, nil, nil, errors.New("this peer has not synced its node and pod caches yet")
 	}
 	nodes, err := core.Nodes().Lister().List(labels.Everything())
-	pods, podsErr := core.Pods().Lister().List(labels.Everything())
+	pods, podsErr := podtable.NewLister(core.Pods().Informer()).List(labels.Everything())
 	return kube, nodes, pods, errors.Join(err, podsErr)
 }
 

@@ -42,6 +42,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/kube/apisupport"
 	"github.com/tripod-cluster/tripod/internal/kube/kubeversion"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/power"
 	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
@@ -101,6 +102,10 @@ func (c *cluster) Metrics(context.Context, string) (string, error) { return "", 
 func (c *cluster) Peers(context.Context) []upgrade.Member          { return nil }
 
 func (c *cluster) Kube() (kubernetes.Interface, []*corev1.Node, []*corev1.Pod, error) {
+	return c.hosts.Kube, nil, nil, nil
+}
+
+func (c *cluster) cachedNodesAndPods() (kubernetes.Interface, []*corev1.Node, []*podtable.Row, error) {
 	return c.hosts.Kube, nil, nil, nil
 }
 
@@ -206,7 +211,7 @@ func (c *cluster) addPeer(t *testing.T, member raftfsm.Member) {
 	settings, err := hardening.Open(dir, id, discard)
 	must(t, err)
 	settings.Connect(hardening.Dependencies{
-		Operations: registry, Records: c.records, Raft: c, Kube: c.Kube, OutdatedHosts: outdated, HasRecoveryKey: yes,
+		Operations: registry, Records: c.records, Raft: c, Kube: c.cachedNodesAndPods, OutdatedHosts: outdated, HasRecoveryKey: yes,
 		CheckNextStart: func(security.Settings) error { return nil }, PrepareAPI: func(context.Context, bool) error { return nil },
 	})
 	p.addresses, err = readdress.Open(dir, id)
@@ -218,7 +223,7 @@ func (c *cluster) addPeer(t *testing.T, member raftfsm.Member) {
 	nodePower := &nodepower.Manager{Operations: registry, Hosts: c.powerHosts}
 	site := poweroff.New(poweroff.Config{
 		Operations: registry, StateDir: dir, RuntimeDir: dir, Records: c.records, ClusterID: c.ClusterID, Voters: c.hosts.Voters, ListHosts: c.listHosts,
-		Boot: sitepower.CurrentBoot(), Power: c.powerHosts, Pods: func() ([]*corev1.Pod, error) { return nil, nil }, Log: discard,
+		Boot: sitepower.CurrentBoot(), Power: c.powerHosts, Pods: func() ([]*podtable.Row, error) { return nil, nil }, Log: discard,
 	})
 	minor := minorupgrade.New(minorupgrade.Config{
 		Operations: registry, Records: c.records, Raft: c, UpgradePlan: p.upgrades.PlanVersion, CheckNextStart: func() error { return nil },

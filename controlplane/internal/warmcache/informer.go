@@ -8,15 +8,26 @@ import (
 	"time"
 
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // termInformer is a long-lived informer as one View presents it. It shares the store and the indexes, but has its own
 // handlers and sync state.
 type termInformer struct {
 	cache.SharedIndexInformer
-	view   *View
-	events *broadcaster
-	fresh  syncState
+	view    *View
+	events  *broadcaster
+	fresh   syncState
+	hasRows bool
+}
+
+// presented returns the informer with the type of objects that the users of a factory expect.
+func (i *termInformer) presented() cache.SharedIndexInformer {
+	if i.hasRows {
+		return podtable.Pods(i)
+	}
+	return i
 }
 
 // Run and RunWithContext do nothing, because the informer is already running.

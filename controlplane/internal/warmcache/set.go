@@ -20,6 +20,7 @@ import (
 	"k8s.io/client-go/kubernetes/scheme"
 
 	"github.com/tripod-cluster/tripod/internal/kube/listen"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // warmTypes are the types that every peer caches: all that the scheduler reads, the workloads, and the large ones that
@@ -61,6 +62,7 @@ type warmResource struct {
 	name    schema.GroupVersionResource
 	example runtime.Object
 	events  *broadcaster
+	hasRows bool // the informer holds rows of the pod table
 }
 
 // Start starts the informers that the API server lacks. They run until ctx ends.
@@ -92,11 +94,12 @@ func Start(ctx context.Context, config Config) (*Set, error) {
 		if err != nil {
 			return nil, fmt.Errorf("cache %s: %w", name.Resource, err)
 		}
-		events := newBroadcaster(generic.Informer())
+		informer, hasRows := podtable.Unwrap(generic.Informer())
+		events := newBroadcaster(informer)
 		if events.registration, err = listen.Add(ctx, events.informer, events); err != nil {
 			return nil, fmt.Errorf("watch %s: %w", name.Resource, err)
 		}
-		s.resources = append(s.resources, warmResource{name, example, events})
+		s.resources = append(s.resources, warmResource{name, example, events, hasRows})
 	}
 	own.StartWithContext(ctx)
 	return s, nil

@@ -29,9 +29,9 @@ type View struct {
 func (s *Set) NewView(ctx context.Context, fail func(error)) *View {
 	v := &View{SharedInformerFactory: s.config.NewFactory(), ctx: ctx, fail: fail, config: s.config, warm: map[schema.GroupVersionResource]*termInformer{}}
 	for _, r := range s.resources {
-		informer := &termInformer{SharedIndexInformer: r.events.informer, view: v, events: r.events, fresh: syncState{r.name.Resource, make(chan struct{})}}
+		informer := &termInformer{SharedIndexInformer: r.events.informer, view: v, events: r.events, hasRows: r.hasRows, fresh: syncState{r.name.Resource, make(chan struct{})}}
 		v.warm[r.name] = informer
-		v.InformerFor(r.example, func(kubernetes.Interface, time.Duration) cache.SharedIndexInformer { return informer })
+		v.InformerFor(r.example, func(kubernetes.Interface, time.Duration) cache.SharedIndexInformer { return informer.presented() })
 	}
 	return v
 }
@@ -98,7 +98,7 @@ func (v *View) startIfDue() {
 // WarmInformer returns the long-lived informer of a resource, or nil if there is none.
 func (v *View) WarmInformer(name schema.GroupVersionResource) cache.SharedIndexInformer {
 	if informer := v.warm[name]; informer != nil {
-		return informer
+		return informer.presented()
 	}
 	return nil
 }

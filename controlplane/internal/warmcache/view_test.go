@@ -18,9 +18,12 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/informers"
+	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/kubernetes/fake"
 	clienttesting "k8s.io/client-go/testing"
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // fixture is a Set on a fake API. The test decides when a write of a pod reaches the watch.
@@ -38,7 +41,7 @@ func newFixture(t testing.TB, objects ...runtime.Object) *fixture {
 	f.client.PrependWatchReactor("pods", clienttesting.DefaultWatchReactor(f.podWatch, nil))
 	newFactory := func() informers.SharedInformerFactory { return informers.NewSharedInformerFactory(f.client, 0) }
 	api := newFactory()
-	api.Core().V1().Pods().Informer()
+	api.InformerFor(&corev1.Pod{}, newPodTableInformer)
 	api.StartWithContext(t.Context())
 	var err error
 	f.Set, err = Start(t.Context(), Config{
@@ -55,6 +58,23 @@ func newFixture(t testing.TB, objects ...runtime.Object) *fixture {
 		t.Fatal(err)
 	}
 	return f
+}
+
+// newPodTableInformer returns an informer that holds rows, as that of the API server does.
+func newPodTableInformer(client kubernetes.Interface, _ time.Duration) cache.SharedIndexInformer {
+	table, rows := &podtable.Table{}, informers.NewSharedInformerFactory(client, 0).Core().V1().Pods().Informer()
+	_ = rows.SetTransform(func(item any) (any, error) { // It fails only after the start.
+		pod, ok := item.(*corev1.Pod)
+		if !ok {
+			return item, nil
+		}
+		raw, err := pod.DeepCopy().Marshal()
+		if err != nil {
+			return nil, err
+		}
+		return table.NewRow(raw, podtable.Bytes(raw), parseRevision(pod.ResourceVersion))
+	})
+	return podtable.Pods(rows)
 }
 
 // commit gives the pod the next revision, which is higher than those of the fake's lists.
@@ -119,6 +139,9 @@ func TestView_SyncsOnlyWithTheWritesBeforeOpen(t *testing.T) {
 
 		f.readIndexErr = nil
 		deleted := f.commit(newPod("a"))
+		if podtable.Rows(core.Pods().Informer()).HasSynced() {
+			t.Error("got synced rows before the term, want the View's sync state")
+		}
 		noError(t, view.Open())
 		expect("while the watch lags", [4]bool{true, true, false, false})
 		f.podWatch.Delete(deleted)

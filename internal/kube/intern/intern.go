@@ -1,28 +1,21 @@
 // Package intern lets the objects in a process's informer caches share memory.
 //
-// Every peer caches all pods. Cached objects are immutable, so equal fields can share one copy. For example, the pods of
-// a Deployment differ in names, IPs and timestamps, but have the same environment, tolerations and labels.
-//
-// DecodePod finds the equal fields in the encoded pod, and never decodes them. Transform works on decoded objects of
-// any type, and is slower. Both drop the managed fields, which no cache reads.
+// Cached objects are immutable, so equal fields can share one copy. For example, the ReplicaSets of a Deployment have
+// nearly the same pod template. The package also drops the managed fields, which no cache reads.
 package intern
 
 import (
 	"reflect"
 	"sync"
-	"sync/atomic"
 	"unsafe"
 	"weak"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Objects remembers the objects with which later ones can share memory. Apart from a fixed number of recent pods, it
-// holds weak references. The zero value is ready to use, and it is safe for concurrent use.
+// Objects remembers the objects with which later ones can share memory. It holds weak references. The zero value is
+// ready to use, and it is safe for concurrent use.
 type Objects struct {
-	recentPods [recentPodGroups]atomic.Pointer[referencePod] // indexed by a hash of the group
-	lastPod    atomic.Pointer[referencePod]
-
 	mu          sync.Mutex
 	siblings    map[groupKey]weak.Pointer[byte] // one object of each group
 	pruneAtSize int                             // the table size that triggers the next prune

@@ -14,6 +14,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/announce/pool"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 func TestIsOOMLoop_NeedsRepeatedAndRecentKills(t *testing.T) {
@@ -43,7 +44,7 @@ func TestWorkloadWarnings_GroupsPodsByImage(t *testing.T) {
 	}
 	pods[0].Status.Phase = corev1.PodFailed
 	const want = "shop/a, shop/b, shop/c and 1 more"
-	if got := workloadWarnings(pods, time.Now()); len(got) != 1 || got[0].Subject != "app:1" || !strings.Contains(got[0].Message, want) {
+	if got := workloadWarnings(podtable.FromPods(pods), time.Now()); len(got) != 1 || got[0].Subject != "app:1" || !strings.Contains(got[0].Message, want) {
 		t.Errorf("got %+v, want one warning for app:1 with %q", got, want)
 	}
 }
@@ -88,10 +89,10 @@ func TestStuckPodNotes_CountsByCause(t *testing.T) {
 	}
 	large := waiting("large", "", 0)
 	large.Status.Conditions = []corev1.PodCondition{{Type: corev1.PodScheduled, Reason: corev1.PodReasonUnschedulable}}
-	notes := StuckPodNotes([]*corev1.Pod{
+	notes := StuckPodNotes(podtable.FromPods([]*corev1.Pod{
 		large, waiting("a", "CrashLoopBackOff", 0), waiting("env", "CreateContainerConfigError", 0),
 		waiting("volume", "ContainerCreating", time.Hour), waiting("new", "ContainerCreating", time.Second),
-	}, now)
+	}), now)
 	const want = "crashing: 1 of 5 pods (shop/a); still pending: 1 of 5 pods (shop/volume); " +
 		"unable to start a container: 1 of 5 pods (shop/env); unschedulable: 1 of 5 pods (shop/large)"
 	if got := strings.Join(health.Messages(notes), "; "); got != want || len(health.Problems(notes)) > 0 {

@@ -8,16 +8,20 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // podStartTime is how long a pod may be pending without a known cause.
 const podStartTime = 2 * time.Minute
 
 // StuckPodNotes counts the pods that do not run, in one note for each cause. The notes quote no message of a workload.
-func StuckPodNotes(pods []*corev1.Pod, now time.Time) (notes []health.Warning) {
+func StuckPodNotes(pods []*podtable.Row, now time.Time) (notes []health.Warning) {
 	byCause := map[string][]string{}
 	for _, pod := range pods {
-		if cause := stuckCause(pod, now); cause != "" {
+		if pod.Ready() || pod.Terminal() {
+			continue
+		}
+		if cause := stuckCause(pod.Pod(), now); cause != "" {
 			byCause[cause] = append(byCause[cause], pod.Namespace+"/"+pod.Name)
 		}
 	}
@@ -29,7 +33,7 @@ func StuckPodNotes(pods []*corev1.Pod, now time.Time) (notes []health.Warning) {
 }
 
 func stuckCause(pod *corev1.Pod, now time.Time) string {
-	if pod.DeletionTimestamp != nil || pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed || len(pod.Spec.SchedulingGates) > 0 {
+	if pod.DeletionTimestamp != nil || len(pod.Spec.SchedulingGates) > 0 {
 		return ""
 	}
 	if slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {

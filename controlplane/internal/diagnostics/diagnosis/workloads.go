@@ -9,9 +9,11 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 const (
+	oomReason      = "OOMKilled"
 	minOOMRestarts = 2
 	// oomRecoveryTime is how long a container must run to count as recovered. Its restart backoff is reset after as long.
 	oomRecoveryTime = 10 * time.Minute
@@ -23,7 +25,7 @@ func (a *API) checkWorkloads() []health.Result {
 	if a == nil {
 		return skipOn("", apiNotStarted, health.CheckWorkloads)
 	}
-	pods, _ := a.Informers.Core().V1().Pods().Lister().List(labels.Everything()) // Listing a cache cannot fail.
+	pods, _ := podtable.NewLister(a.Informers.Core().V1().Pods().Informer()).List(labels.Everything()) // Listing a cache cannot fail.
 	results := health.CheckWorkloads.FromWarnings(workloadWarnings(pods, time.Now()))
 	for _, note := range StuckPodNotes(pods, time.Now()) {
 		results = append(results, health.CheckWorkloads.Found(note))
@@ -33,16 +35,17 @@ func (a *API) checkWorkloads() []health.Result {
 
 // workloadWarnings returns one warning for each unavailable image, and one for each container of a workload that keeps
 // running out of memory.
-func workloadWarnings(pods []*corev1.Pod, now time.Time) (warnings []health.Warning) {
+func workloadWarnings(pods []*podtable.Row, now time.Time) (warnings []health.Warning) {
 	type key struct {
 		code    health.Code
 		subject string
 	}
 	examples, affectedPods := map[key]health.Warning{}, map[key][]string{}
-	for _, pod := range pods {
-		if pod.DeletionTimestamp != nil || pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed {
+	for _, row := range pods {
+		if row.DeletionTimestamp != nil || row.Terminal() || row.Ready() && !row.MayContain(oomReason) {
 			continue
 		}
+		pod := row.Pod()
 		for _, status := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
 			if w, found := containerWarning(pod, status, now); found {
 				k := key{w.Code, w.Subject}
@@ -81,7 +84,7 @@ func isOOMLoop(status corev1.ContainerStatus, now time.Time) bool {
 	if last == nil {
 		last = status.LastTerminationState.Terminated
 	}
-	return status.RestartCount >= minOOMRestarts && last != nil && last.Reason == "OOMKilled" &&
+	return status.RestartCount >= minOOMRestarts && last != nil && last.Reason == oomReason &&
 		(status.State.Running == nil || now.Sub(status.State.Running.StartedAt.Time) < oomRecoveryTime)
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/hostdiagnostics"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 const (
@@ -38,7 +39,7 @@ type Collector struct {
 	LocalHistory func() timeline.History
 	// Kube is nil while the API server is not running. Pods are then unknown too.
 	Kube kubernetes.Interface
-	Pods []*corev1.Pod
+	Pods []*podtable.Row
 }
 
 // Complete adds the nodes, their usage and warnings, and the peers' timelines to in. It lists what it cannot get within
@@ -115,8 +116,8 @@ func (c Collector) addUsage(ctx context.Context, in *Input) (gaps []string) {
 	}
 	in.PodCounts = map[string]int{}
 	for _, pod := range c.Pods {
-		if pod.Status.Phase != corev1.PodSucceeded && pod.Status.Phase != corev1.PodFailed {
-			in.PodCounts[pod.Spec.NodeName]++
+		if !pod.Terminal() {
+			in.PodCounts[pod.NodeName]++
 		}
 	}
 	var list metricsv1beta1.NodeMetricsList

@@ -11,12 +11,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
-
 	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/power"
 	"github.com/tripod-cluster/tripod/internal/power/sitepower"
@@ -46,7 +45,7 @@ type Config struct {
 	Target    hostclient.TargetFunc
 	// Power and Pods return an error until this peer's API server is ready.
 	Power      func() (*power.Hosts, error)
-	Pods       func() ([]*corev1.Pod, error)
+	Pods       func() ([]*podtable.Row, error)
 	Snapshot   func(context.Context) error
 	Operations *operations.Registry
 	// NodeGracePeriod is how long a silent node keeps its Ready condition.

@@ -20,6 +20,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/internal/hostapi/hostapitest"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/power"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
@@ -45,7 +46,7 @@ func testConfig(t *testing.T, nodes ...*corev1.Node) Config {
 		ClusterID: func() uint64 { return 1 },
 		Voters:    func(context.Context) map[string]bool { return nil },
 		Power:     func() (*power.Hosts, error) { return nil, errors.New("no API server") },
-		Pods:      func() ([]*corev1.Pod, error) { return nil, nil },
+		Pods:      func() ([]*podtable.Row, error) { return nil, nil },
 		Snapshot:  func(context.Context) error { return nil },
 		ListHosts: func(context.Context) (hostclient.Hosts, error) {
 			return hostclient.Hosts{Peers: []hostclient.Host{{Name: "self", Self: true}}, Nodes: hostclient.Nodes(nodes)}, nil

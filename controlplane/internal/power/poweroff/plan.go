@@ -9,16 +9,18 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/power/sitepower"
 )
 
 const maxListedNames = 5
 
 // describePlan says what each phase applies to, and what the operator should know beforehand.
-func describePlan(schedule sitepower.Schedule, hosts []host, pods []*corev1.Pod) peer.PoweroffPlan {
+func describePlan(schedule sitepower.Schedule, hosts []host, pods []*podtable.Row) peer.PoweroffPlan {
 	var subjects [sitepower.PhaseCount][]string
 	var failing, slow, invalid, down, manual []string
-	for _, pod := range pods {
+	for _, row := range pods {
+		pod := row.Partial()
 		if pod.Spec.NodeName == "" || pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed {
 			continue
 		}

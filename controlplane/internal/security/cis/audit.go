@@ -20,6 +20,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/hostclient"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -36,7 +37,7 @@ type Auditor struct {
 	// Peers maps the name of every peer, including this one, to the URLs of its API.
 	Peers map[string][]string
 	// Pods are all pods. They come from a cache, because listing them would double the memory that they take.
-	Pods []*corev1.Pod
+	Pods []*podtable.Row
 }
 
 // host is the state of a peer or node, or the error that prevented its inspection.
@@ -51,7 +52,7 @@ type clusterState struct {
 	peers []host[PeerState]
 	nodes []host[nodeState]
 
-	pods                []*corev1.Pod
+	pods                []*podtable.Row
 	namespaces          []*corev1.Namespace
 	services            []*corev1.Service
 	serviceAccounts     []*corev1.ServiceAccount

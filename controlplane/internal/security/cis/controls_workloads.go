@@ -112,7 +112,7 @@ func (c *clusterState) namespaceNames() (names []string) {
 
 func (c *clusterState) describePods(matches func(*corev1.Pod) bool) (items []string) {
 	for _, pod := range c.pods {
-		if matches(pod) {
+		if matches(pod.Pod()) {
 			items = append(items, "Pod "+pod.Namespace+"/"+pod.Name)
 		}
 	}
@@ -161,7 +161,12 @@ func podsWithoutSeccomp(c *clusterState) finding {
 }
 
 func defaultNamespaceUse(c *clusterState) finding {
-	items := c.describePods(func(pod *corev1.Pod) bool { return pod.Namespace == metav1.NamespaceDefault })
+	var items []string
+	for _, pod := range c.pods {
+		if pod.Namespace == metav1.NamespaceDefault {
+			items = append(items, "Pod "+pod.String())
+		}
+	}
 	for _, s := range c.services {
 		if s.Namespace == metav1.NamespaceDefault && s.Name != "kubernetes" {
 			items = append(items, "Service default/"+s.Name)

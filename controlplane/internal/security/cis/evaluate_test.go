@@ -15,6 +15,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/evidence"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // compliantCluster has the hosts a and b, each of which is a peer and a node.
@@ -201,7 +202,7 @@ func TestEvaluate_OmitsOnlyDefaultControllerRoles(t *testing.T) {
 
 func TestEvaluate_ListsPods(t *testing.T) {
 	c := compliantCluster()
-	c.pods = []*corev1.Pod{
+	c.pods = podtable.FromPods([]*corev1.Pod{
 		{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "lax"}, Spec: corev1.PodSpec{
 			InitContainers: []corev1.Container{{EnvFrom: []corev1.EnvFromSource{{SecretRef: &corev1.SecretEnvSource{}}}}},
 		}},
@@ -209,7 +210,7 @@ func TestEvaluate_ListsPods(t *testing.T) {
 			SecurityContext: &corev1.PodSecurityContext{SeccompProfile: &corev1.SeccompProfile{Type: corev1.SeccompProfileTypeRuntimeDefault}},
 			Containers:      []corev1.Container{{SecurityContext: &corev1.SecurityContext{RunAsNonRoot: new(true)}}},
 		}},
-	}
+	})
 	for pod, want := range map[string]string{"default/lax": "5.4.1 5.6.2 5.6.3 5.6.4", "shop/strict": ""} {
 		if got := controlIDs(c, mentions(pod)); got != want {
 			t.Errorf("%s: got %q, want %q", pod, got, want)
@@ -221,7 +222,7 @@ func TestPodsWithTokens_TokenSecret(t *testing.T) {
 	volume := corev1.Volume{VolumeSource: corev1.VolumeSource{Secret: &corev1.SecretVolumeSource{SecretName: "token"}}}
 	pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop"}, Spec: corev1.PodSpec{Volumes: []corev1.Volume{volume}}}
 	for secret, want := range map[string]peer.AuditStatus{"shop/token": peer.AuditManual, "other/token": peer.AuditPass} {
-		if got := podsWithTokens(&clusterState{pods: []*corev1.Pod{pod}, tokenSecrets: []string{secret}}).Status; got != want {
+		if got := podsWithTokens(&clusterState{pods: []*podtable.Row{podtable.FromPod(pod)}, tokenSecrets: []string{secret}}).Status; got != want {
 			t.Errorf("with a token in %s: got %s, want %s", secret, got, want)
 		}
 	}

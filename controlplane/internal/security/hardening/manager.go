@@ -17,6 +17,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/host/delay"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/internal/security"
@@ -44,7 +45,7 @@ type Dependencies struct {
 	// Ready reports whether this peer serves the Kubernetes API.
 	Ready func() bool
 	// Kube returns an API client, and all nodes and pods from the informer caches.
-	Kube       func() (kubernetes.Interface, []*corev1.Node, []*corev1.Pod, error)
+	Kube       func() (kubernetes.Interface, []*corev1.Node, []*podtable.Row, error)
 	Operations *operations.Registry
 	// OutdatedHosts describes the hosts whose package predates hardening. The returned version guards the write of the settings.
 	OutdatedHosts func(context.Context, operation.Kind) ([]string, records.Version, error)

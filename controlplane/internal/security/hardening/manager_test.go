@@ -22,6 +22,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/operations"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/internal/security"
@@ -80,7 +81,9 @@ func (c *fakeCluster) start(i int, stateDir string, phase peer.Phase) {
 	must(c.t, err)
 	m.Connect(Dependencies{
 		Version: "new", Records: c.records, Raft: c, Ready: func() bool { return true },
-		Kube:           func() (kubernetes.Interface, []*corev1.Node, []*corev1.Pod, error) { return c.kube, c.nodes, nil, nil },
+		Kube: func() (kubernetes.Interface, []*corev1.Node, []*podtable.Row, error) {
+			return c.kube, c.nodes, nil, nil
+		},
 		CheckNextStart: func(security.Settings) error { return nil },
 		PrepareAPI:     func(context.Context, bool) error { return nil },
 		HasRecoveryKey: func() bool { return true },

@@ -13,6 +13,7 @@ import (
 	podsecurityapi "k8s.io/pod-security-admission/api"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/security/podsecurity"
 )
 
@@ -51,7 +52,7 @@ func (m *Manager) previewCIS(ctx context.Context, r *peer.HardenResult) error {
 }
 
 // affectedWorkloads returns at most one entry for each control and top-level workload, sorted.
-func affectedWorkloads(index workloadIndex, pods []*corev1.Pod, checks map[string]workloadCheck) (affected []peer.AffectedWorkload) {
+func affectedWorkloads(index workloadIndex, pods []*podtable.Row, checks map[string]workloadCheck) (affected []peer.AffectedWorkload) {
 	inspect := func(w workload) {
 		owner := index.topOwner(w)
 		for control, check := range checks {
@@ -68,8 +69,8 @@ func affectedWorkloads(index workloadIndex, pods []*corev1.Pod, checks map[strin
 		}
 	}
 	for _, p := range pods {
-		if p.Status.Phase != corev1.PodSucceeded && p.Status.Phase != corev1.PodFailed {
-			inspect(podWorkload(p))
+		if !p.Terminal() {
+			inspect(podWorkload(p.Pod()))
 		}
 	}
 	compare := func(a, b peer.AffectedWorkload) int {

@@ -15,6 +15,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/security"
 )
 
@@ -57,12 +58,12 @@ container_threads{namespace="shop",pod="good"} 12
 	defer api.Close()
 
 	c := newFakeCluster(t, 3)
-	c.managers[0].deps.Kube = func() (kube kubernetes.Interface, nodes []*corev1.Node, cached []*corev1.Pod, err error) {
+	c.managers[0].deps.Kube = func() (kube kubernetes.Interface, nodes []*corev1.Node, cached []*podtable.Row, err error) {
 		for _, name := range []string{"up", "down"} {
 			nodes = append(nodes, reportingNode(t, name, corev1.ConditionTrue, security.NodeReport{PodPidsLimit: -1}))
 		}
 		for _, p := range pods.Items {
-			cached = append(cached, &p)
+			cached = append(cached, podtable.FromPod(&p))
 		}
 		kube, err = kubernetes.NewForConfig(&rest.Config{Host: api.URL})
 		return kube, nodes, cached, err

@@ -17,6 +17,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/disks"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/records"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/catalog"
@@ -108,7 +109,7 @@ func (f *fixture) put(name, content string) {
 }
 
 func (*fixture) inventory(context.Context) (inventory, error)                  { return newInventory("data"), nil }
-func (*fixture) pods() ([]*corev1.Pod, error)                                  { return nil, nil }
+func (*fixture) pods() ([]*podtable.Row, error)                                { return nil, nil }
 func (*fixture) stageHosts(context.Context, string) (map[string]string, error) { return nil, nil }
 
 func (f *fixture) stageState(_ context.Context, dir string) ([]string, error) {

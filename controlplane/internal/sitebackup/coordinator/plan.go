@@ -10,6 +10,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/restoreclaim"
 )
@@ -20,7 +21,7 @@ type inventory struct {
 	pvs        map[string]*corev1.PersistentVolume
 	namespaces map[string]metav1.ObjectMeta
 	nodes      map[string]*corev1.Node
-	pods       []*corev1.Pod
+	pods       []*podtable.Row
 }
 
 // volume is an entry of a new set. Its Outcome is empty if its node has yet to back it up.
@@ -49,8 +50,8 @@ func (in inventory) volumes() (all []*volume) {
 		all = append(all, in.classify(&in.claims[i]))
 	}
 	for _, pod := range in.pods {
-		for _, inline := range pod.Spec.Volumes {
-			if !mayHoldData(pod, inline) || hasEnded(pod) || in.optsOut(pod.ObjectMeta) {
+		for _, inline := range pod.Volumes {
+			if inline.PersistentVolumeClaim != nil || pod.Terminal() || !mayHoldData(pod.Pod(), inline) || in.optsOut(pod.Pod().ObjectMeta) {
 				continue
 			}
 			v := &volume{Volume: sitebackup.Volume{Claim: sitebackup.Claim{Namespace: pod.Namespace, Name: pod.Name + ":" + inline.Name}}}
@@ -107,10 +108,6 @@ func isDown(node *corev1.Node) bool {
 	return kubenode.ReadyCondition(node).Status == corev1.ConditionUnknown
 }
 
-func hasEnded(pod *corev1.Pod) bool {
-	return pod.Status.Phase == corev1.PodSucceeded || pod.Status.Phase == corev1.PodFailed
-}
-
 func nodeOf(pv *corev1.PersistentVolume) string {
 	if affinity := pv.Spec.NodeAffinity; affinity != nil && affinity.Required != nil {
 		for _, term := range affinity.Required.NodeSelectorTerms {
@@ -124,18 +121,18 @@ func nodeOf(pv *corev1.PersistentVolume) string {
 	return ""
 }
 
-func (v *volume) usedBy(pod *corev1.Pod) bool {
-	return pod.Namespace == v.Namespace && slices.ContainsFunc(pod.Spec.Volumes, func(used corev1.Volume) bool {
+func (v *volume) usedBy(pod *podtable.Row) bool {
+	return pod.Namespace == v.Namespace && slices.ContainsFunc(pod.Volumes, func(used corev1.Volume) bool {
 		return used.PersistentVolumeClaim != nil && used.PersistentVolumeClaim.ClaimName == v.Name || used.Ephemeral != nil && pod.Name+"-"+used.Name == v.Name
 	})
 }
 
 // nextGroup splits off the first of a node's volumes, with all volumes that pods connect to it, and names those pods.
-func nextGroup(volumes []*volume, pods []*corev1.Pod) (group, rest []*volume, podUIDs []string) {
+func nextGroup(volumes []*volume, pods []*podtable.Row) (group, rest []*volume, podUIDs []string) {
 	group, rest = []*volume{volumes[0]}, slices.Clone(volumes[1:])
 	for i := 0; i < len(group); i++ {
 		for _, pod := range pods {
-			if pod.Spec.NodeName != group[i].Node || hasEnded(pod) || !group[i].usedBy(pod) || slices.Contains(podUIDs, string(pod.UID)) {
+			if pod.NodeName != group[i].Node || pod.Terminal() || !group[i].usedBy(pod) || slices.Contains(podUIDs, string(pod.UID)) {
 				continue
 			}
 			podUIDs = append(podUIDs, string(pod.UID))

@@ -8,6 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/restoreclaim"
 )
@@ -43,8 +44,9 @@ func TestVolumes_Outcomes(t *testing.T) {
 			in.claims[0].Spec.VolumeName = "data"
 		}},
 		"inline NFS": {sitebackup.Unsupported, func(in *inventory) {
-			in.pods = []*corev1.Pod{newPod("a")}
-			in.pods[0].Spec.Volumes = []corev1.Volume{{VolumeSource: corev1.VolumeSource{NFS: &corev1.NFSVolumeSource{}}}}
+			pod := newPod("a")
+			pod.Spec.Volumes = []corev1.Volume{{VolumeSource: corev1.VolumeSource{NFS: &corev1.NFSVolumeSource{}}}}
+			in.pods = []*podtable.Row{podtable.FromPod(pod)}
 		}},
 	} {
 		in := newInventory("data")
@@ -57,7 +59,7 @@ func TestNextGroup_FollowsSharedVolumes(t *testing.T) {
 	pods := []*corev1.Pod{newPod("p", "b", "c"), newPod("q", "a", "c"), newPod("ended", "a", "d"), newPod("foreign", "a", "d")}
 	pods[0].Spec.Volumes = append(pods[0].Spec.Volumes, corev1.Volume{Name: "tmp", VolumeSource: corev1.VolumeSource{Ephemeral: &corev1.EphemeralVolumeSource{}}})
 	pods[2].Status.Phase, pods[3].Namespace = corev1.PodSucceeded, "other"
-	group, rest, uids := nextGroup(newInventory("a", "b", "c", "d", "p-tmp").volumes(), pods)
+	group, rest, uids := nextGroup(newInventory("a", "b", "c", "d", "p-tmp").volumes(), podtable.FromPods(pods))
 	wantEqual(t, "pods", fmt.Sprint(uids), "[q p]")
 	wantEqual(t, "sizes", [2]int{len(group), len(rest)}, [2]int{4, 1})
 	wantEqual(t, "remaining volume", rest[0].Name, "d")
@@ -87,6 +89,6 @@ func TestVolumes_ListsInlineVolumesThatMayHoldData(t *testing.T) {
 		pod.OwnerReferences = []metav1.OwnerReference{{Kind: c.owner, Controller: new(true)}}
 		pod.Spec.Volumes = []corev1.Volume{{Name: "v", VolumeSource: c.source}}
 		pod.Spec.Containers = []corev1.Container{{VolumeMounts: []corev1.VolumeMount{{Name: "v", ReadOnly: c.readOnly}}}}
-		wantEqual(t, name, len(inventory{pods: []*corev1.Pod{pod}}.volumes()) == 1, c.want)
+		wantEqual(t, name, len(inventory{pods: []*podtable.Row{podtable.FromPod(pod)}}.volumes()) == 1, c.want)
 	}
 }

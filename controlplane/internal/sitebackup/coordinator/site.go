@@ -19,6 +19,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/backup/etcddb"
 	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 	"github.com/tripod-cluster/tripod/supply"
 )
@@ -33,7 +34,7 @@ type Site struct {
 	ConfigPath string
 }
 
-func (s Site) pods() ([]*corev1.Pod, error) {
+func (s Site) pods() ([]*podtable.Row, error) {
 	_, _, pods, err := s.API.CachedNodesAndPods()
 	return pods, err
 }
