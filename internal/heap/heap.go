@@ -1,11 +1,13 @@
 // Package heap bounds the garbage of a process with a large heap.
 //
-// By default, Go lets the heap grow to twice its live size before it collects. This package lowers the GC percent as far
-// as that is cheap: a process that allocates little keeps little garbage, and a busy one gets more room. It sets no
-// memory limit, because Go collects continuously when the live heap approaches one.
+// By default, Go lets the heap grow to twice its live size before it collects. The cost of a collection depends only on
+// the part of the heap with pointers, so this package allows as much garbage as that part. The allowance does not depend
+// on the load, because a burst can begin at any time. There is no memory limit, because Go collects continuously when
+// the live heap approaches one.
 package heap
 
 import (
+	"math"
 	"os"
 	"runtime"
 	"runtime/debug"
@@ -15,41 +17,41 @@ import (
 )
 
 const (
-	// A heap may always hold minGarbage bytes or minPercent of its live size as garbage, even if memory is short.
-	minGarbage = 128 << 20
+	// Even if memory is short, a heap may hold minGarbage bytes of garbage, as much as its live size up to smallHeap, and
+	// minPercent of its live size.
+	minGarbage = 64 << 20
+	smallHeap  = 128 << 20
 	minPercent = 10
-	// targetCPUs is how much the collector may use in order to save memory.
-	targetCPUs = 0.2
+	// maxPercent limits a tiny heap, because Go also scales its minimum heap size by the percentage.
+	maxPercent = 400
+	// runway is the room for allocations during a collection, as a share of the scannable heap. After a quiet period, Go
+	// leaves only 5% of the allowance. If a burst exhausts that, every allocating goroutine must help to finish the marking.
+	runway = 1.0 / 3
 )
 
-// cycle describes the time between the ends of two collections. Sizes are in bytes.
-type cycle struct {
-	live      float64 // includes the goroutines' stacks, because Go applies the percentage to them too
-	scannable float64 // the part of the heap with pointers, which determines the cost of a collection
-	allocated float64
-	gcCPUs    float64 // the mean number of CPUs that the collector used
-}
+// size describes the heap after a collection, in bytes. Both fields include the stacks, as Go's percentage does.
+type size struct{ live, scannable float64 }
 
-// nextPercent returns the GC percent after a cycle. limit is the result of heapLimit.
-func nextPercent(c cycle, limit float64) int {
-	if c.live <= minGarbage {
-		return 100
-	}
-	// The collector's CPU use is inversely proportional to the bytes allocated between collections.
-	garbage := c.allocated * c.gcCPUs / targetCPUs
-	// With as much garbage as scannable heap, an allocation costs no more than it can under Go's default.
-	garbage = min(garbage, c.scannable)
+func (s size) floor() float64 { return max(minGarbage, min(s.live, smallHeap), s.live*minPercent/100) }
+
+// garbage returns the number of allocated bytes at which the next collection starts.
+func (s size) garbage() float64 { return max(s.floor(), s.scannable) }
+
+// percent returns the GC percent at which the next collection must end. limit is the result of heapLimit.
+func (s size) percent(limit float64) int {
+	room := s.scannable * (1 + runway)
 	if limit > 0 {
-		garbage = min(garbage, limit-c.live)
+		room = min(room, limit-s.live)
 	}
-	return int(min(100, max(minPercent, 100*max(garbage, minGarbage)/c.live)))
+	return int(min(maxPercent, math.Round(100*max(room, s.floor())/s.live)))
 }
 
-// Bound adjusts the GC percent after each collection, for the life of the process. It does nothing if the environment
-// sets GOGC.
+// Bound adjusts the GC percent after each collection, for the life of the process, and returns a small heap's garbage to
+// the kernel when the process is idle. It does nothing if the environment sets GOGC.
 func Bound() {
 	if os.Getenv("GOGC") == "" {
 		runtime.SetFinalizer(&tuner{percent: 100}, (*tuner).afterCollection)
+		go triggerCollections()
 	}
 }
 
@@ -74,7 +76,7 @@ func (e *expectedHeap) percent(live, limit float64, now time.Time) int {
 	if e == nil || now.After(e.until) {
 		return 0
 	}
-	return int(max(0, 100*(min(e.bytes, limit)-live)/max(live, minGarbage)))
+	return int(max(0, 100*(min(e.bytes, limit)-live)/max(live, smallHeap)))
 }
 
 // heapLimit returns how many bytes the heap objects and the used parts of the stacks may take, or 0 if capacity is 0. That is
@@ -96,32 +98,25 @@ func heapLimit(capacity uint64) float64 {
 
 // tuner is unreachable, so its finalizer runs after every collection.
 type tuner struct {
-	percent int
-	// These are the runtime's totals at the previous collection.
-	allocated, gcSeconds, availableSeconds float64
+	percent  int
+	progress progressReader
 }
 
 func (t *tuner) afterCollection() {
 	defer runtime.SetFinalizer(t, (*tuner).afterCollection)
-	samples := []metrics.Sample{
-		{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/heap:bytes"}, {Name: "/gc/heap/allocs:bytes"},
-		{Name: "/cpu/classes/gc/total:cpu-seconds"}, {Name: "/cpu/classes/total:cpu-seconds"}, {Name: "/gc/scan/stack:bytes"},
-	}
+	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/heap:bytes"}, {Name: "/gc/scan/stack:bytes"}}
 	metrics.Read(samples)
-	allocated, gcSeconds, availableSeconds := float64(samples[2].Value.Uint64()), samples[3].Value.Float64(), samples[4].Value.Float64()
-	elapsed := (availableSeconds - t.availableSeconds) / float64(runtime.GOMAXPROCS(0))
-	if elapsed <= 0 {
-		return
+	live, scannable, stacks := samples[0].Value.Uint64(), samples[1].Value.Uint64(), samples[2].Value.Uint64()
+	// The scannable size also counts what was allocated since the collection.
+	s, limit := size{float64(live + stacks), float64(min(scannable, live) + stacks)}, heapLimit(MemoryCapacity())
+	percent, start := s.percent(limit), new(t.progress.read())
+	start.allocated += uint64(s.garbage())
+	if growing := growth.Load().percent(s.live, limit, time.Now()); growing > percent {
+		percent, start = growing, nil
 	}
-	stacks := float64(samples[5].Value.Uint64())
-	live, limit := float64(samples[0].Value.Uint64())+stacks, heapLimit(MemoryCapacity())
-	percent := nextPercent(cycle{
-		live: live, scannable: float64(samples[1].Value.Uint64()) + stacks,
-		allocated: allocated - t.allocated, gcCPUs: (gcSeconds - t.gcSeconds) / elapsed,
-	}, limit)
-	percent = max(percent, growth.Load().percent(live, limit, time.Now()))
+	earlyStart.Store(start)
 	if percent != t.percent {
 		debug.SetGCPercent(percent)
+		t.percent = percent
 	}
-	t.percent, t.allocated, t.gcSeconds, t.availableSeconds = percent, allocated, gcSeconds, availableSeconds
 }

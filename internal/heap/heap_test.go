@@ -9,27 +9,56 @@ import (
 	"time"
 )
 
-func TestNextPercent_Cycles(t *testing.T) {
+func TestSize_GarbageAndPercent(t *testing.T) {
 	const mib, gib = 1 << 20, 1 << 30
 	for _, c := range []struct {
-		name  string
-		cycle cycle
-		limit float64
-		want  int
+		name           string
+		size           size
+		limit, garbage float64
+		percent        int
 	}{
-		{"empty", cycle{}, 0, 100},
-		{"small", cycle{live: 100 * mib}, 0, 100},
-		{"medium and idle", cycle{256 * mib, 256 * mib, mib, 0.01}, 0, 50},
-		{"large and idle", cycle{8 * gib, 6 * gib, gib, 0.01}, 0, 10},
-		{"twice the target CPU", cycle{gib, gib, 256 * mib, 2 * targetCPUs}, 0, 50},
-		{"busy", cycle{gib, gib, gib, 1}, 0, 100},
-		{"busy with few pointers", cycle{gib, 256 * mib, gib, 1}, 0, 25},
-		{"large and busy", cycle{8 * gib, 4 * gib, 4 * gib, 1}, 64 * gib, 50},
-		{"short of memory", cycle{5 * gib, 5 * gib, gib, 1}, 6 * gib, 20},
-		{"out of memory", cycle{8 * gib, 8 * gib, gib, 1}, 6 * gib, 10},
+		{"empty", size{}, 0, 64 * mib, 400},
+		{"tiny", size{32 * mib, 16 * mib}, 0, 64 * mib, 200},
+		{"small", size{100 * mib, 60 * mib}, 0, 100 * mib, 100},
+		{"medium with few pointers", size{256 * mib, mib}, 0, 128 * mib, 50},
+		{"large with few pointers", size{10 * gib, mib}, 0, gib, 10},
+		{"large", size{8 * gib, 3 * gib}, 64 * gib, 3 * gib, 50},
+		{"short of memory", size{5 * gib, 5 * gib}, 6 * gib, 5 * gib, 20},
+		{"out of memory", size{8 * gib, 8 * gib}, 6 * gib, 8 * gib, 10},
 	} {
-		if got := nextPercent(c.cycle, c.limit); got != c.want {
-			t.Errorf("%s: got %d, want %d", c.name, got, c.want)
+		if garbage, percent := c.size.garbage(), c.size.percent(c.limit); garbage != c.garbage || percent != c.percent {
+			t.Errorf("%s: got %.0f bytes and %d%%, want %.0f and %d%%", c.name, garbage, percent, c.garbage, c.percent)
+		}
+	}
+}
+
+var sink []byte
+
+func TestProgress_ReachesAStartOnlyBeforeTheNextCollection(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	var reader progressReader
+	start := reader.read()
+	start.allocated += 4 << 20
+	before := reader.read().reached(&start)
+	sink = make([]byte, 4<<20)
+	allocated := reader.read().reached(&start)
+	sink = nil
+	runtime.GC()
+	if collected := reader.read().reached(&start); before || !allocated || collected {
+		t.Errorf("got %t at first, %t after allocating and %t after a collection, want false, true and false", before, allocated, collected)
+	}
+}
+
+func TestReleaseGarbage_OnlyIfThereIsEnough(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	debug.FreeOSMemory()
+	sink = make([]byte, idleGarbage+(4<<20))
+	sink = nil
+	for _, want := range []uint64{1, 0} {
+		_, before := Live()
+		releaseGarbage()
+		if _, after := Live(); after-before != want {
+			t.Errorf("got %d collections, want %d", after-before, want)
 		}
 	}
 }
@@ -107,9 +136,9 @@ func TestBound(t *testing.T) {
 	large := make([]byte, 300<<20)
 	until("with 300 MiB", func(p int) bool { return p < 50 })
 	runtime.KeepAlive(large)
-	until("with nothing", func(p int) bool { return p == 100 })
-	ExpectGrowth(300 << 20)
-	until("before a growth", func(p int) bool { return p > 100 })
+	until("with nothing", func(p int) bool { return p == maxPercent })
+	ExpectGrowth(700 << 20)
+	until("before a growth", func(p int) bool { return p > maxPercent })
 	ExpectGrowth(0)
-	until("after the growth", func(p int) bool { return p == 100 })
+	until("after the growth", func(p int) bool { return p == maxPercent })
 }
