@@ -15,6 +15,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/internal/kube/kubeversion"
 	"github.com/tripod-cluster/tripod/internal/security"
+	"github.com/tripod-cluster/tripod/internal/security/auditpolicy"
 	"github.com/tripod-cluster/tripod/networks"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/store"
@@ -44,7 +45,7 @@ const (
 	// PathUpkeep is where nodes hear what is wished of their packages, and answer.
 	PathUpkeep = "/tripod/v1/upkeep"
 	// PathSetup is where a host with a join token GETs what sets its apt up.
-	PathSetup = "/tripod/v1/setup"
+	PathSetup = auditpolicy.SetupPath
 	// PathReachability is where a node asks a peer to connect to its kubelet API. Members of system:nodes may GET it.
 	PathReachability = "/tripod/v1/reachability"
 	// PathRegistry has the supply's images below it. Nodes may pull.

@@ -13,10 +13,8 @@ import (
 	"k8s.io/client-go/rest"
 
 	"github.com/tripod-cluster/tripod/internal/auth/controllerauth"
+	"github.com/tripod-cluster/tripod/internal/security/auditpolicy"
 )
-
-// internalGroup is the group of all internal users. The audit policy matches on it.
-const internalGroup = "system:tripod:internal"
 
 // internalUsers authenticates clients of this process that act under a name of their own. Impersonation would not do:
 // audit policies match the authenticated user, which would still be system:apiserver.
@@ -43,7 +41,7 @@ func (u internalUsers) wrapAuthenticator(next authenticator.Request) authenticat
 		if len(token) <= n || subtle.ConstantTimeCompare([]byte(token[:n]), []byte(u.secret)) != 1 {
 			return next.AuthenticateRequest(r)
 		}
-		return &authenticator.Response{User: &user.DefaultInfo{Name: token[n:], Groups: []string{internalGroup, user.SystemPrivilegedGroup, user.AllAuthenticated}}}, true, nil
+		return &authenticator.Response{User: &user.DefaultInfo{Name: token[n:], Groups: []string{auditpolicy.InternalGroup, user.SystemPrivilegedGroup, user.AllAuthenticated}}}, true, nil
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 	"k8s.io/kubernetes/cmd/kube-apiserver/app/options"
 
 	"github.com/tripod-cluster/tripod/internal/security"
+	"github.com/tripod-cluster/tripod/internal/security/auditpolicy"
 	"github.com/tripod-cluster/tripod/internal/security/podsecurity"
 )
 
@@ -63,12 +64,12 @@ const cisAuditRules = `- level: Metadata
   - {group: rbac.authorization.k8s.io}
 `
 
-// auditPolicyFor returns a profile's built-in audit policy. The CIS rules follow the leading rules of auditPolicy, which
+// auditPolicyFor returns a profile's built-in audit policy. The CIS rules follow the leading rules of the default, which
 // omit the control plane's own reads.
 func auditPolicyFor(s security.Settings) string {
 	if s.Profile != security.CIS {
-		return auditPolicy
+		return auditpolicy.Default
 	}
 	const firstLoggingRule = "- level: Metadata\n"
-	return strings.Replace(auditPolicy, firstLoggingRule, cisAuditRules+firstLoggingRule, 1)
+	return strings.Replace(auditpolicy.Default, firstLoggingRule, cisAuditRules+firstLoggingRule, 1)
 }

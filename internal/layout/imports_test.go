@@ -60,7 +60,7 @@ var rooms = []room{
 	{pkgs: []string{"apiserver/storage"}, own: []string{"apiserver/objects", "internal/heap", "store"}, test: []string{"apiserver/..."}, why: "the API's storage is over the store"},
 	{pkgs: []string{"apiserver/internal/..."}, own: []string{"internal/nodefeed", "store"}, test: []string{"apiserver/..."}, why: "the API's storage is over the store"},
 	{pkgs: []string{"metricsapi"}, why: "it knows nodes by what they serve"},
-	{pkgs: []string{"apiserver"}, own: []string{"internal/nodefeed", "internal/sitebackup", "internal/peerapi", "internal/fencing", "internal/security/podsecurity", "internal/diagnostics/evidence", "internal/auth/controllerauth", "internal/security", "internal/records", "internal/auth/admincredential", "announce/pool", "apiserver/...", "internal/kubelog", "metricsapi", "store", "pki", "networks"}, test: []string{"internal/power/machine", "etcdapi"}, why: "apiserver is a front door of the store, beside etcdapi"},
+	{pkgs: []string{"apiserver"}, own: []string{"internal/security/auditpolicy", "internal/nodefeed", "internal/sitebackup", "internal/peerapi", "internal/fencing", "internal/security/podsecurity", "internal/diagnostics/evidence", "internal/auth/controllerauth", "internal/security", "internal/records", "internal/auth/admincredential", "announce/pool", "apiserver/...", "internal/kubelog", "metricsapi", "store", "pki", "networks"}, test: []string{"internal/power/machine", "etcdapi"}, why: "apiserver is a front door of the store, beside etcdapi"},
 
 	{pkgs: []string{"controllers/runtime/..."}, own: []string{"controllers/runtime/...", "controllers/internal/podbackoff"}, never: kubernetesMachinery, why: "controllers see Kubernetes clients only"},
 	{pkgs: []string{"controllers/internal/podbackoff"}, never: kubernetesMachinery, why: "it only looks at pods"},
@@ -199,6 +199,7 @@ var rooms = []room{
 	{pkgs: []string{"images/*", "examples/*"}, only: nothing, why: "programs of images need the standard library alone"},
 	{pkgs: []string{"internal/testsupport/docgen"}, only: nothing, why: "it compares and formats text"},
 	{pkgs: []string{"internal/bundle/inventory", "internal/bundle/updatebundle"}, own: []string{"internal/imagearchive", "supply/archive", "supply/oci"}, never: everythingOfK8s, why: "these are file formats that controld and tripod-pack share"},
+	{pkgs: []string{"internal/security/auditpolicy"}, own: []string{"internal/auth/controllerauth", "internal/fencing", "internal/sitebackup"}, why: "it names the users and routes whose requests are routine"},
 	{pkgs: []string{"internal/auth/jointoken"}, own: []string{"pki"}, never: kubernetesMachinery, why: "both daemons read join tokens before they are part of a cluster"},
 	{pkgs: []string{"internal/diagnostics/preflight"}, never: everythingOfK8s, why: "the shared checks inspect only the host"},
 	{pkgs: []string{"internal/bundle/signingkeys"}, own: []string{"supply", "supply/apt"}, test: []string{"supply/supplytest"}, never: everythingOfK8s, why: "the command and the daemon read the same key files"},

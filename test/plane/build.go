@@ -17,7 +17,7 @@ import (
 type program struct{ name, pkg, file string }
 
 var (
-	controld  = program{name: "controld", pkg: "github.com/tripod-cluster/tripod/cmd/controld"}
+	controld  = program{name: "controld", pkg: "github.com/tripod-cluster/tripod/cmd/controld", file: os.Getenv("TRIPOD_BENCH_CONTROLD")}
 	etcd      = program{name: "etcd", pkg: "go.etcd.io/etcd/server/v3"}
 	apiserver = program{name: "kube-apiserver", pkg: "k8s.io/kubernetes/cmd/kube-apiserver"}
 	manager   = program{name: "kube-controller-manager", pkg: "k8s.io/kubernetes/cmd/kube-controller-manager"}
@@ -58,6 +58,10 @@ func (p program) path() string {
 // build makes the program anew where it is not up to date. Only one process does at a time: two packages' tests may want
 // the same.
 func (p program) build() error {
+	if p.file != "" {
+		_, err := exec.LookPath(p.file)
+		return err
+	}
 	if err := os.MkdirAll(filepath.Dir(p.path()), 0o755); err != nil {
 		return fmt.Errorf("build %s: %w", p.name, err)
 	}
@@ -69,7 +73,9 @@ func (p program) build() error {
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
 		return fmt.Errorf("build %s: wait for a concurrent build: %w", p.name, err)
 	}
-	c := exec.Command("go", "build", "-ldflags", "-s -w", "-o", p.path(), p.pkg)
+	// These are the Makefile's settings. With others, a plain `go test` would compile Kubernetes a second time.
+	c := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-ldflags", "-s -w", "-o", p.path(), p.pkg)
+	c.Env = append(os.Environ(), "CGO_ENABLED=0", "GOGC=400", "GOMEMLIMIT=2GiB")
 	if out, err := c.CombinedOutput(); err != nil {
 		return fmt.Errorf("build %s: %w\n%s", p.name, err, out)
 	}

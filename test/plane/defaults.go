@@ -11,11 +11,10 @@ import (
 	"github.com/tripod-cluster/tripod/internal/security"
 )
 
-// The control planes in this file keep the default grace period for nodes, so their nodes must send heartbeats. Tripod
-// also keeps its audit log.
+// The control planes in this file keep the default grace period for nodes, so their nodes must send heartbeats.
 
 func defaultKeys(more map[string]any) map[string]any {
-	keys := map[string]any{"auditLog": nil, "nodeMonitorGracePeriod": nil}
+	keys := map[string]any{"nodeMonitorGracePeriod": nil}
 	maps.Copy(keys, more)
 	return keys
 }

@@ -135,6 +135,20 @@ func (p *Plane) Usage(i int) (sum Usage, err error) {
 	return sum, nil
 }
 
+// AnonymousMiB returns the resident memory of host i that is not backed by files, so that the kernel cannot drop it.
+func (p *Plane) AnonymousMiB(i int) (sum float64, err error) {
+	p.hostControl.Lock()
+	defer p.hostControl.Unlock()
+	for _, c := range p.processesOn(i) {
+		mib, err := load.Memory(c.cmd.Process.Pid, "RssAnon")
+		if err != nil {
+			return 0, err
+		}
+		sum += mib
+	}
+	return sum, nil
+}
+
 // StoreDiskMiB returns the disk space that the store of host i occupies.
 func (p *Plane) StoreDiskMiB(i int) (sum float64) {
 	for _, dir := range []string{"raft", "etcd"} {

@@ -58,7 +58,7 @@ func startTripod(t testing.TB, daemon program, name string, peers int, profile s
 		must(t, peer.WriteIdentity(h.dir, id))
 		must(t, security.Sync(h.dir, security.Settings{Profile: profile}))
 		keys := map[string]any{
-			"name": h.name, "listenAddress": h.addr, "advertiseAddress": h.addr, "stateDir": h.dir, "auditLog": "none",
+			"name": h.name, "listenAddress": h.addr, "advertiseAddress": h.addr, "stateDir": h.dir,
 			"snapshotDirectory": filepath.Join(h.dir, "snapshots"), "nodeMonitorGracePeriod": silence.String(),
 		}
 		maps.Copy(keys, more)

@@ -3,10 +3,13 @@ package plane
 import (
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/tripod-cluster/tripod/internal/auth/controllerauth"
+	"github.com/tripod-cluster/tripod/internal/security/auditpolicy"
 	"github.com/tripod-cluster/tripod/pki"
 	"github.com/tripod-cluster/tripod/test/fleet"
 )
@@ -92,7 +95,22 @@ func (p *Plane) startAPIServer(t testing.TB, h *host) {
 		"--service-account-issuer=https://kubernetes.default.svc.cluster.local",
 		"--service-account-key-file="+h.pki.SAPub(), "--service-account-signing-key-file="+h.pki.SAKey(),
 		"--service-cluster-ip-range="+cluster.ServiceCIDR, "--service-node-port-range="+cluster.NodePortRange,
+		"--audit-policy-file="+h.writeAuditPolicy(t), "--audit-log-path="+h.auditLog(), "--audit-log-mode=batch",
+		"--audit-log-maxsize=100", "--audit-log-maxbackup=10",
 	)
+}
+
+// writeAuditPolicy writes Tripod's default policy, adapted so that it omits the same routine requests of upstream's
+// components. The controllers use ServiceAccounts, and the scheduler uses the administrator's certificate.
+func (h *host) writeAuditPolicy(t testing.TB) string {
+	t.Helper()
+	policy := strings.NewReplacer(
+		controllerauth.Group, "system:serviceaccounts:kube-system",
+		"\nrules:\n", "\nrules:\n- {level: None, resources: [{resources: [pods/binding]}]}\n",
+	).Replace(auditpolicy.Default)
+	path := filepath.Join(h.dir, "audit-policy.yaml")
+	must(t, errors.Join(os.WriteFile(path, []byte(policy), 0o600), os.MkdirAll(filepath.Dir(h.auditLog()), 0o700)))
+	return path
 }
 
 func (p *Plane) startControllerManager(t testing.TB, h *host, flags []string) {
