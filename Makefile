@@ -454,15 +454,19 @@ bench-api: ## benchmark the Kubernetes API against upstream's control plane, thr
 	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test $(TAGS) -vet=off ./test/benchapi -count=1 -v -run '^TestBench/$(PART)' -timeout 90m
 
 # test/internal/bench/scale/doc.go describes these variables.
-SCALE_OPTIONS := SIDES NODES MILLION_NODES PARTS FILL WINDOW STALL LIMIT APPEND
-bench-scale: ## benchmark up to 5000 simulated nodes against the last release and upstream, and a million pods; SIDES=tripod NODES=100,1000; .tripod/bench/scale.json
-	@mkdir -p $(T)/bench $(T)/plane
-ifneq ($(findstring 5edfa3c,$(or $(SIDES),5edfa3c)),)
+SCALE_OPTIONS := SIDES NODES MILLION_NODES PARTS FILL QUIET WINDOW STALL LIMIT APPEND
+SCALE_DIR := $(CURDIR)/$(T)/bench
+bench-cost: ## count the requests, writes and bytes for each pod and node, in two minutes; NODES=200 CONTROLD=file PROFILES=1; .tripod/bench/cost/scale.json
+	@$(MAKE) bench-scale SIDES=cost SCALE_DIR=$(SCALE_DIR)/cost
+
+bench-scale: ## benchmark up to 5000 simulated nodes against upstream, and a million pods; SIDES=tripod NODES=100,1000; .tripod/bench/scale.json
+	@mkdir -p $(SCALE_DIR) $(T)/plane
+ifneq ($(findstring 5edfa3c,$(SIDES)),)
 	@packages=$$(RELEASE=5edfa3c test/upgrade/released packages) && dpkg-deb -x "$$packages"/controld_*.deb $(T)/plane/release
 endif
 	@echo "building the control planes (a first build takes about 10 minutes on 2 cores)"
-	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench TRIPOD_SCALE_RELEASE=$(CURDIR)/$(T)/plane/release/usr/bin/controld \
-	  $(foreach v,$(SCALE_OPTIONS),TRIPOD_SCALE_$(v)='$($(v))') $(if $(filter 1,$(PROFILES)),TRIPOD_BENCH_PROFILES=$(CURDIR)/$(T)/bench/scale-profiles) \
+	@TRIPOD_BENCH=$(SCALE_DIR) TRIPOD_BENCH_CONTROLD=$(abspath $(CONTROLD)) TRIPOD_SCALE_RELEASE=$(CURDIR)/$(T)/plane/release/usr/bin/controld \
+	  $(foreach v,$(SCALE_OPTIONS),TRIPOD_SCALE_$(v)='$($(v))') $(if $(filter 1,$(PROFILES)),TRIPOD_BENCH_PROFILES=$(SCALE_DIR)/scale-profiles) \
 	  go test $(TAGS) -vet=off ./test/internal/bench/scale -count=1 -v -run '^TestBench$$' -timeout 0
 
 bench-scheduling: ## benchmark the scheduler against kube-scheduler, on one API server; PART=growth (plain, spread, …); .tripod/bench/scheduling.json

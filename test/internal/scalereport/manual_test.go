@@ -12,6 +12,8 @@ import (
 // earlier releases or error messages.
 func (all Results) manualTable(name string) (string, error) {
 	switch name {
+	case "cost":
+		return all.cost(), nil
 	case "sizing":
 		return all.sizing(), nil
 	case "objectives":
@@ -27,7 +29,7 @@ func (all Results) manualTable(name string) (string, error) {
 			Restart, Scheduling, SchedulingAlone, DisruptedPods, FailedProbes) + runs.saturationNote(), nil
 	case "million":
 		runs := Results{all.largest(Tripod, 1)}.withQuiet()
-		return runs.figureTable(Services, Policies, Memory, PeakMemory, StoreSize, Disk, IdleCPU, IdleCPUOfNodes,
+		return runs.figureTable(Services, Policies, Memory, PeakMemory, LiveHeap, StoreSize, Disk, IdleCPU, IdleCPUOfNodes,
 			IdleMachineLoad, Bind, Restart, RestartBind, DisruptedPods) + runs.saturationNote(), nil
 	}
 	return "", errors.New("the manual has no such table")

@@ -17,6 +17,8 @@ const (
 	Tripod   = "tripod"
 	Release  = "5edfa3c"
 	Upstream = "upstream"
+	// Cost is Tripod with one peer, in which the benchmark forces garbage collections.
+	Cost = "cost"
 )
 
 // Run has the measurements of one control plane at one size.
@@ -92,6 +94,11 @@ func (all Results) series(side string, peers int) Results {
 	runs := slices.DeleteFunc(slices.Clone(all), func(r *Run) bool { return r.Side != side || r.Peers != peers })
 	slices.SortFunc(runs, func(a, b *Run) int { return a.Nodes - b.Nodes })
 	return runs
+}
+
+// measured omits the empty runs that find returns.
+func (all Results) measured() Results {
+	return slices.DeleteFunc(slices.Clone(all), func(r *Run) bool { return len(r.Values)+len(r.Stalls) == 0 })
 }
 
 // withQuiet adds the runs with quiet nodes after the others.

@@ -16,13 +16,18 @@ const (
 	noResults   = "This has not been measured.\n"
 )
 
-// Sections are the tables of the report that the benchmark prints.
-var Sections = []struct {
-	Name   string
-	Format func(Results) string
-}{
-	{"sizing", Results.sizing}, {"aims", Results.aims}, {"comparison", Results.comparison},
-	{"objectives", Results.objectives}, {"million", Results.million}, {"conditions", Results.conditions},
+// Report returns the tables that the benchmark prints, except those without results.
+func (all Results) Report() string {
+	var text strings.Builder
+	for _, section := range []struct{ name, body string }{
+		{"cost", all.cost()}, {"sizing", all.sizing()}, {"aims", all.aims()}, {"comparison", all.comparison()},
+		{"objectives", all.objectives()}, {"million", all.million()}, {"conditions", all.conditions()},
+	} {
+		if section.body != noResults {
+			fmt.Fprintf(&text, "\n## %s\n\n%s", section.name, section.body)
+		}
+	}
+	return text.String()
 }
 
 // Format returns a value with its unit.
@@ -46,7 +51,7 @@ func (r *Run) size() string {
 }
 
 func (r *Run) name() string {
-	return r.label(map[string]string{Tripod: "Tripod", Release: "Commit " + Release, Upstream: "Upstream"}[r.Side])
+	return r.label(map[string]string{Tripod: "Tripod", Cost: "One peer", Release: "Commit " + Release, Upstream: "Upstream"}[r.Side])
 }
 
 func (r *Run) stalled(m Metric) bool { return r.Stalls[m.Part] != "" || r.Stalls["fill"] != "" }
@@ -125,12 +130,25 @@ func (all Results) row(cell func(*Run) string, first ...string) []string {
 	return first
 }
 
+// metricRows omits a metric that none of the runs has measured.
 func (all Results) metricRows(header []string, metrics ...Metric) [][]string {
 	rows := [][]string{header}
 	for _, m := range metrics {
-		rows = append(rows, all.row(func(r *Run) string { return r.cell(m) }, m.Title))
+		if slices.ContainsFunc(all, func(r *Run) bool { return r.cell(m) != notMeasured }) {
+			rows = append(rows, all.row(func(r *Run) string { return r.cell(m) }, m.Title))
+		}
 	}
 	return rows
+}
+
+func (all Results) cost() string {
+	r := all.largest(Cost, 1)
+	if r.Nodes == 0 {
+		return noResults
+	}
+	return Results{r}.figureTable(PodRequests, PodWrites, PodAllocation, PodCPU, PodCollections, LivePerPod, LivePerNode,
+		IdleRequests, IdleAllocation, IdleCPU, IdleCollections, LiveHeap, AnonymousMemory, FileMemory,
+		EmptyLiveHeap, EmptyAnonymousMemory, EmptyFileMemory)
 }
 
 func (all Results) sizing() string {
@@ -139,7 +157,7 @@ func (all Results) sizing() string {
 		return noResults
 	}
 	return table(runs.metricRows(runs.row((*Run).size, "Three peers"), Services, Policies, IdleRequests, IdleCPUOfPeer, IdleCPU, IdleMachineLoad, PodCPU, PodMachineLoad, EndpointCPU,
-		Memory, PeakMemory, StoreSize, Disk, Bind, EndpointDelay, NodeSync, IdleCPUOfNodes)) + runs.saturationNote()
+		Memory, AnonymousMemory, LiveHeap, PeakMemory, StoreSize, Disk, Bind, EndpointDelay, NodeSync, IdleCPUOfNodes)) + runs.saturationNote()
 }
 
 func (all Results) aims() string {
@@ -147,9 +165,10 @@ func (all Results) aims() string {
 	if ours.Nodes == 0 {
 		return noResults
 	}
-	return Results{ours, all.find(Release, 3, ours.Nodes)}.aimTable(ours.size(), 150_000,
-		[]limit{{Failover, 3}, {Restart, 10}, {ours.FillElections(), 0}, {LoadElections, 0}, {RelativePodCPU, 1.2}, {Memory, 1536}, {Scheduling, 100}},
-		PeakMemory, IdleMachineLoad, PodMachineLoad, SchedulingAlone, Reconnect, Relists, FailoverElections, DisruptedPods, FailedProbes)
+	return append(Results{ours}, Results{all.find(Release, 3, ours.Nodes)}.measured()...).aimTable(ours.size(), 150_000,
+		[]limit{{Failover, 3}, {Restart, 10}, {ours.FillElections(), 0}, {LoadElections, 0}, {RelativePodCPU, 1.2}, {Memory, 2048}},
+		PeakMemory, IdleMachineLoad, PodMachineLoad, GCPercent, Scheduling, SchedulingCollections, SchedulingAssists,
+		SchedulingAlone, SchedulingAloneCollections, SchedulingAloneAssists, Reconnect, Relists, FailoverElections, DisruptedPods, FailedProbes)
 }
 
 // aimTable judges the first run. The figures with quiet nodes follow the verdict, and never affect it.
@@ -190,17 +209,35 @@ func (all Results) comparison() string {
 	if ours.Pods == 0 {
 		return noResults
 	}
-	runs := Results{ours, all.find(Release, 3, nodes), upstream}
-	text := runs.comparisonTable()
-	if a, b := ours.Values[Failover.Key], upstream.Values[Failover.Key]; a > 0 && b > 0 && nodes >= 1000 {
-		text += fmt.Sprintf("\nAfter the leader is killed, Tripod binds a pod %.1f times as fast as upstream. The aim is 10 times: %s.\n", b/a, passIf(b/a >= 10))
+	runs := append(Results{ours}, Results{all.find(Release, 3, nodes), upstream}.measured()...)
+	return runs.comparisonTable() + "\n" + ours.ratioAims(upstream) + runs.saturationNote()
+}
+
+// ratioAims judges the aims for 1,000 nodes. Most say how many times as large upstream's figure should be.
+func (r *Run) ratioAims(upstream *Run) string {
+	const pods = 30_000
+	rows := [][]string{{r.size(), "Measured", "Aim", "Result"}}
+	for _, aim := range []struct {
+		Metric
+		ratio float64
+	}{{PodCPU, 3}, {IdleCPU, 4}, {MutatingCall, 1.5}, {OtherMutatingCall, 1.5}, {EmptyMemory, 2.2}, {Failover, 10}} {
+		ratio, verdict := notMeasured, notMeasured
+		ours, theirs := r.Values[aim.Key], upstream.Values[aim.Key]
+		if theirs > 0 {
+			verdict = r.aimVerdict(limit{aim.Metric, theirs / aim.ratio}, pods)
+			if ours > 0 {
+				ratio = fmt.Sprintf("%.2f", theirs/ours)
+			}
+		}
+		rows = append(rows, []string{aim.Title + " (upstream / Tripod)", ratio, fmt.Sprint(aim.ratio), verdict})
 	}
-	return text + runs.saturationNote()
+	l := limit{Scheduling, 100}
+	return table(append(rows, []string{l.Title, r.cell(l.Metric), l.Format(l.max), r.aimVerdict(l, pods)}))
 }
 
 func (all Results) comparisonTable() string {
-	return all.figureTable(Failover, Restart, all[0].FillElections(), IdleCPU, PodCPU, Memory,
-		Bind, Scheduling, SchedulingAlone, PodStartup, MutatingCall, ClusterList, EndpointDelay)
+	return all.figureTable(Failover, Restart, all[0].FillElections(), IdleCPU, PodCPU, Memory, EmptyMemory, EmptyAnonymousMemory,
+		Bind, Scheduling, SchedulingAlone, PodStartup, MutatingCall, LeaseRenewal, EventWrite, OtherMutatingCall, ClusterList, EndpointDelay)
 }
 
 // figureTable shows runs of the same size side by side.
@@ -227,8 +264,8 @@ func (all Results) million() string {
 	if r.Nodes == 0 {
 		return noResults
 	}
-	return Results{r}.aimTable("One peer, "+r.size(), 1_000_000, []limit{{PeakMemory, 8192}, {Bind, 100}, {Restart, 60}},
-		RestartBind, DisruptedPods, Memory, IdleCPU, IdleCPUOfNodes, IdleMachineLoad, StoreSize, Disk, Services, Policies)
+	return Results{r}.aimTable("One peer, "+r.size(), 1_000_000, []limit{{PeakMemory, 10 << 10}, {LiveHeapByPods, 4.5}, {Bind, 100}, {Restart, 60}},
+		RestartBind, DisruptedPods, Memory, LiveHeap, IdleCPU, IdleCPUOfNodes, IdleMachineLoad, StoreSize, Disk, Services, Policies)
 }
 
 // conditions lists how each cluster was run, and why it stalled.

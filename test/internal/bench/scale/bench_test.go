@@ -87,12 +87,13 @@ func TestBench(t *testing.T) {
 			c := startSide(t, side, selected.forSide(side), file)
 			defer c.plane.SaveLogs(t, filepath.Join(outputDir, "scale-logs", side))
 			go guardMachine(c.ctx, c.abort)
+			if side != millionSide {
+				c.measureEmpty()
+			}
 			c.growAndMeasure()
 		})
 	}
-	for _, section := range report.Sections {
-		fmt.Printf("\n## %s\n\n%s", section.Name, section.Format(file.results))
-	}
+	fmt.Print(file.results.Report())
 }
 
 func startSide(t *testing.T, side string, o options, file *resultFile) *cluster {
@@ -107,6 +108,8 @@ func startSide(t *testing.T, side string, o options, file *resultFile) *cluster 
 		c := newCluster(t, side, plane.UpstreamWithDefaults(t, 3), hollow.Kubelet, o, file)
 		c.authorizeKubeProxy()
 		return c
+	case report.Cost: // Only the profiling routes can force a garbage collection.
+		return newCluster(t, side, plane.OursWithProfiling(t, 1, map[string]any{"nodeMonitorGracePeriod": nil}), hollow.Noded, o, file)
 	case millionSide:
 		return newCluster(t, report.Tripod, plane.OursWithDefaults(t, 1, nil), hollow.Noded, o, file)
 	}
@@ -120,6 +123,7 @@ func (c *cluster) growAndMeasure() {
 	for _, size := range c.sizes {
 		c.run = &report.Run{Side: c.side, Peers: c.plane.Peers(), Nodes: size, Pods: size * c.podsPerNode, BulkLoad: c.bulkLoad, Conditions: c.conditions(),
 			Values: map[string]float64{}, Stalls: map[string]string{}}
+		maps.Copy(c.run.Values, c.empty)
 		c.file.results.Add(c.run)
 		if abandoned != nil {
 			c.recordStall("fill", abandoned)
@@ -132,7 +136,7 @@ func (c *cluster) growAndMeasure() {
 // measureSize reports whether the cluster can grow further.
 func (c *cluster) measureSize() bool {
 	var abandoned error
-	if full := c.run; full.Nodes > c.quietAbove {
+	if full := c.run; c.quiet && full.Nodes == slices.Max(c.sizes) {
 		// Quiet nodes come first, because the cluster may not recover from the full load.
 		quiet := *full
 		quiet.QuietNodes, quiet.Values, quiet.Stalls = true, maps.Clone(full.Values), map[string]string{}
@@ -232,6 +236,11 @@ func (c *cluster) conditions() string {
 	text := fmt.Sprintf("%d CPUs and %.0f GiB of memory, `FILL=%s WINDOW=%s`", runtime.NumCPU(), memoryGiB("MemTotal"), fill, c.window)
 	if profileDir != "" {
 		text += ", with profiling and the legacy security profile"
+	} else if c.side == report.Cost {
+		text += ", with the legacy security profile"
+	}
+	if binary := os.Getenv("TRIPOD_BENCH_CONTROLD"); binary != "" {
+		text += ", `CONTROLD=" + binary + "`"
 	}
 	return text
 }
@@ -264,7 +273,7 @@ func (c *cluster) recordStall(part string, err error) {
 	c.run.Stalls[part] = err.Error()
 	c.logf("stalled in the part %s: %v (last error of a node: %v)", part, err, c.nodes.LastError())
 	c.save()
-	if c.side == report.Tripod && (!c.run.Saturated() || c.ctx.Err() != nil) {
+	if c.side == report.Cost || c.side == report.Tripod && (!c.run.Saturated() || c.ctx.Err() != nil) {
 		c.t.Fail()
 	}
 }

@@ -50,6 +50,8 @@ type cluster struct {
 	fillElections      uint64
 	lastTerm           uint64 // the Raft term after the last part, or 0 if it is unknown
 	podCPUAt100Nodes   float64
+	idle               counters           // of the current size
+	empty              map[string]float64 // the measurements before the first node, by key
 }
 
 func newCluster(t *testing.T, side string, p *plane.Plane, behavior hollow.Behavior, o options, file *resultFile) *cluster {

@@ -37,25 +37,13 @@ func (c *cluster) fill(ctx context.Context) error {
 	if err := c.deleteProbePods(ctx); err != nil {
 		return err
 	}
-	if c.bulkLoad {
-		c.nodes.SetQuiet(true)
-		c.nodes.Pause()
-		if err := c.nodes.Load(ctx, c.run.Nodes); err != nil {
-			return fmt.Errorf("load the nodes: %w", err)
-		}
-		c.logf("loaded the nodes in %.1f s", time.Since(began).Seconds())
+	if c.side == report.Cost {
+		err = c.fillInStages(ctx)
+	} else {
+		err = c.fillTo(ctx, c.run.Nodes, c.run.Pods)
 	}
-	started := c.nodes.StartedPods.Load()
-	for c.pods < c.run.Pods {
-		if err := c.grow(ctx, min(c.run.Nodes, c.pods/c.podsPerNode+nodesPerStep)); err != nil {
-			return err
-		}
-	}
-	if err := sequence(ctx, c.awaitEndpointSlices, c.resumeNodes, c.awaitSchedulableNodes, c.awaitWorkloadPods, c.awaitStreams); err != nil {
+	if err != nil {
 		return err
-	}
-	if n := c.nodes.StartedPods.Load() - started; c.bulkLoad && n > 0 {
-		return fmt.Errorf("the controllers replaced %d of the loaded pods", n)
 	}
 	if c.lastTerm, err = c.raftTerm(ctx); err != nil {
 		return err
@@ -65,6 +53,32 @@ func (c *cluster) fill(ctx context.Context) error {
 	c.record(c.run.FillElections(), float64(c.fillElections))
 	c.record(report.Services, float64(c.services.Load()))
 	c.record(report.Policies, float64(c.policies.Load()))
+	return nil
+}
+
+// fillTo adds nodes and pods up to the given numbers, and waits until the nodes are running.
+func (c *cluster) fillTo(ctx context.Context, nodes, pods int) error {
+	if c.bulkLoad {
+		began := time.Now()
+		c.nodes.SetQuiet(true)
+		c.nodes.Pause()
+		if err := c.nodes.Load(ctx, nodes); err != nil {
+			return fmt.Errorf("load the nodes: %w", err)
+		}
+		c.logf("loaded the nodes in %.1f s", time.Since(began).Seconds())
+	}
+	started := c.nodes.StartedPods.Load()
+	for c.pods < pods {
+		if err := c.grow(ctx, min(nodes, c.pods/c.podsPerNode+nodesPerStep)); err != nil {
+			return err
+		}
+	}
+	if err := sequence(ctx, c.awaitEndpointSlices, c.resumeNodes, c.awaitSchedulableNodes, c.awaitWorkloadPods, c.awaitStreams); err != nil {
+		return err
+	}
+	if n := c.nodes.StartedPods.Load() - started; c.bulkLoad && n > 0 {
+		return fmt.Errorf("the controllers replaced %d of the loaded pods", n)
+	}
 	return nil
 }
 

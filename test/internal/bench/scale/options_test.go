@@ -27,7 +27,7 @@ type options struct {
 	sides, parts []string
 	sizes        []int
 	millionNodes int
-	quietAbove   int // Larger sizes are also measured with quiet nodes.
+	quiet        bool // The largest size is also measured with quiet nodes.
 	podsPerNode  int
 	bulkLoad     bool
 	window       time.Duration // of a measurement
@@ -43,8 +43,8 @@ func parseOptions(getenv func(string) string) (options, error) {
 			errs = append(errs, fmt.Errorf("%s has the invalid value %q: use %s", name, got, want))
 		}
 	}
-	subset := func(name string, all ...string) []string {
-		chosen := strings.Split(value(name, strings.Join(all, ",")), ",")
+	subset := func(name string, byDefault []string, others ...string) []string {
+		all, chosen := slices.Concat(byDefault, others), strings.Split(value(name, strings.Join(byDefault, ",")), ",")
 		for _, c := range chosen {
 			check(slices.Contains(all, c), name, c, "one or more of "+strings.Join(all, ","))
 		}
@@ -62,9 +62,11 @@ func parseOptions(getenv func(string) string) (options, error) {
 	}
 	fill := value("FILL", "store")
 	check(fill == "store" || fill == "api", "FILL", fill, "store or api")
+	quiet := value("QUIET", "0")
+	check(quiet == "0" || quiet == "1", "QUIET", quiet, "0 or 1")
 	o := options{
-		sides: subset("SIDES", report.Tripod, report.Release, report.Upstream, millionSide), parts: subset("PARTS", partNames()...),
-		millionNodes: nodeCount("MILLION_NODES", value("MILLION_NODES", "10000")), quietAbove: upstreamNodes, podsPerNode: 30, bulkLoad: fill == "store",
+		sides: subset("SIDES", []string{report.Cost, report.Tripod, report.Upstream, millionSide}, report.Release), parts: subset("PARTS", partNames()),
+		millionNodes: nodeCount("MILLION_NODES", value("MILLION_NODES", "10000")), quiet: quiet == "1", podsPerNode: 30, bulkLoad: fill == "store",
 		window: duration("WINDOW", "20s"), stallTimeout: duration("STALL", "3m"), timeLimit: duration("LIMIT", "3h"),
 	}
 	for size := range strings.SplitSeq(value("NODES", "10,100,1000,5000"), ",") {
@@ -82,6 +84,8 @@ func (o options) forSide(side string) options {
 		o.sizes = slices.DeleteFunc(slices.Clone(o.sizes), func(n int) bool { return n != 100 && n != upstreamNodes && n != largest })
 	case report.Upstream:
 		o.sizes = []int{min(slices.Max(o.sizes), upstreamNodes)}
+	case report.Cost:
+		o.sizes, o.parts, o.bulkLoad, o.quiet = []int{min(slices.Max(o.sizes), upstreamNodes)}, []string{"pods"}, true, false
 	case millionSide:
 		o.sizes, o.podsPerNode, o.bulkLoad = []int{o.millionNodes}, 100, true
 		o.parts = slices.DeleteFunc([]string{"idle", "bind", "restart"}, func(part string) bool { return !slices.Contains(o.parts, part) })
@@ -90,7 +94,7 @@ func (o options) forSide(side string) options {
 }
 
 func TestParseOptions_NamesTheInvalidVariable(t *testing.T) {
-	for name, value := range map[string]string{"SIDES": "ours", "PARTS": "idle,", "NODES": "100,1k", "MILLION_NODES": "0", "FILL": "quick", "WINDOW": "20", "STALL": "-1m"} {
+	for name, value := range map[string]string{"SIDES": "ours", "PARTS": "idle,", "NODES": "100,1k", "MILLION_NODES": "0", "FILL": "quick", "QUIET": "yes", "WINDOW": "20", "STALL": "-1m"} {
 		_, err := parseOptions(func(variable string) string { return map[string]string{"TRIPOD_SCALE_" + name: value}[variable] })
 		if err == nil || !strings.HasPrefix(err.Error(), name+" has the invalid value") {
 			t.Errorf("%s=%s: got %v, want an error about %[1]s", name, value, err)

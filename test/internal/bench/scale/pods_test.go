@@ -19,11 +19,15 @@ import (
 
 	"github.com/tripod-cluster/tripod/internal/testsupport/testpods"
 	"github.com/tripod-cluster/tripod/test/figure"
+	"github.com/tripod-cluster/tripod/test/internal/hollow"
 	report "github.com/tripod-cluster/tripod/test/internal/scalereport"
 )
 
 // probeNamespace has the pods that are timed. They belong to no Service, and are deleted after each measurement.
 const probeNamespace = "probes"
+
+// eventDelay is how long after the start of a pod its Events still count towards its cost.
+const eventDelay = 2 * time.Second
 
 // probePods makes pods and receives their progress from the nodes.
 type probePods struct {
@@ -121,18 +125,24 @@ func (c *cluster) measureBind(ctx context.Context) error {
 func (c *cluster) measurePodStarts(ctx context.Context) (err error) {
 	var times podTimes
 	var u usage
-	requests := c.nodes.During(func() {
+	var requests map[string]*hollow.Calls
+	startPods := func() (err error) {
 		defer c.readPeriodically(ctx)()
-		u, err = c.usageDuring(func() (err error) {
-			times, err = c.runPods(ctx, 10, c.cpuWindow(), true)
+		if times, err = c.runPods(ctx, 10, c.cpuWindow(), true); err != nil {
 			return err
-		})
+		}
+		return sleep(ctx, min(c.window, eventDelay))
+	}
+	counts, err := c.countDuring(ctx, func() (err error) {
+		requests = c.nodes.During(func() { u, err = c.usageDuring(startPods) })
+		return err
 	})
 	if err != nil {
 		return err
 	}
 	c.record(report.PodStartup, quantileMs(times.ready, 0.99))
 	c.recordCPUAboveIdle(report.PodCPU, u, len(times.ready))
+	c.recordPodCounters(counts, len(times.ready))
 	c.record(report.PodMachineLoad, 100*u.machineLoad())
 	cost := c.run.Values[report.PodCPU.Key]
 	if c.run.Nodes == 100 {
@@ -141,16 +151,29 @@ func (c *cluster) measurePodStarts(ctx context.Context) (err error) {
 	if cost > 0 && c.podCPUAt100Nodes > 0 {
 		c.record(report.RelativePodCPU, cost/c.podCPUAt100Nodes)
 	}
-	// The SLOs apply to each verb and resource separately, so the slowest one counts.
+	c.recordLatencies(requests)
+	return c.resetProbes(ctx)
+}
+
+// recordLatencies records the slowest verb and resource of each class, because the SLOs apply to each separately.
+func (c *cluster) recordLatencies(requests map[string]*hollow.Calls) {
 	slowest, failedProbes := map[report.Metric]float64{}, 0
 	for kind, calls := range requests {
-		m, p99 := report.ReadCall, quantileMs(calls.Latencies, 0.99)
-		if calls.Mutating {
-			m = report.MutatingCall
-		}
-		if strings.Contains(kind, " /") { // The SLOs cover only resources.
+		var classes []report.Metric
+		switch {
+		case strings.Contains(kind, " /"): // The SLOs cover only resources.
 			failedProbes += calls.Failures
-		} else {
+		case !calls.Mutating:
+			classes = []report.Metric{report.ReadCall}
+		case strings.HasSuffix(kind, " leases"):
+			classes = []report.Metric{report.MutatingCall, report.LeaseRenewal}
+		case strings.HasSuffix(kind, " events"):
+			classes = []report.Metric{report.MutatingCall, report.EventWrite}
+		default:
+			classes = []report.Metric{report.MutatingCall, report.OtherMutatingCall}
+		}
+		p99 := quantileMs(calls.Latencies, 0.99)
+		for _, m := range classes {
 			slowest[m] = max(slowest[m], p99)
 		}
 		c.logf("pods: %s: %d requests, %d failed, p99 %.0f ms", kind, len(calls.Latencies), calls.Failures, p99)
@@ -159,7 +182,6 @@ func (c *cluster) measurePodStarts(ctx context.Context) (err error) {
 	for m, p99 := range slowest {
 		c.record(m, p99)
 	}
-	return c.resetProbes(ctx)
 }
 
 // readPeriodically adds a user's reads of one object to the nodes' requests.
@@ -180,16 +202,27 @@ func (c *cluster) readPeriodically(ctx context.Context) (stop func()) {
 }
 
 func (c *cluster) measureScheduling(ctx context.Context) error {
-	for _, m := range []report.Metric{report.SchedulingAlone, report.Scheduling} {
-		start, duration := m == report.Scheduling, c.window/3
-		if start { // A backlog of the nodes' requests takes seconds to build up.
-			duration = c.window
-		}
-		times, err := c.runPods(ctx, 100, duration, start)
+	for _, load := range []struct {
+		latency, collections, assists report.Metric
+		perSecond                     int
+		duration                      time.Duration
+		start                         bool
+	}{
+		{report.SchedulingAlone, report.SchedulingAloneCollections, report.SchedulingAloneAssists, 100, c.window / 3, false},
+		// A backlog of the nodes' requests takes seconds to build up.
+		{report.Scheduling, report.SchedulingCollections, report.SchedulingAssists, 40, c.window, true},
+	} {
+		var times podTimes
+		counts, err := c.countDuring(ctx, func() (err error) {
+			times, err = c.runPods(ctx, load.perSecond, load.duration, load.start)
+			return err
+		})
 		if err != nil {
 			return err
 		}
-		c.record(m, quantileMs(times.bound, 0.99))
+		c.record(load.latency, quantileMs(times.bound, 0.99))
+		c.recordCounter(load.collections, counts.collections)
+		c.recordCounter(load.assists, 1000*counts.assistSeconds)
 		if err := c.resetProbes(ctx); err != nil {
 			return err
 		}

@@ -24,14 +24,15 @@ func smokeTest(t *testing.T) {
 	if err := os.WriteFile(policy, []byte(hollow.AuditPolicy(testpods.NodeName(0))), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	o := options{sizes: []int{3}, quietAbove: 3, podsPerNode: 3, window: 200 * time.Millisecond, stallTimeout: 3 * time.Minute, timeLimit: 20 * time.Minute}
+	o := options{sizes: []int{3}, podsPerNode: 3, window: 200 * time.Millisecond, stallTimeout: 3 * time.Minute, timeLimit: 20 * time.Minute}
 	c := newCluster(t, report.Tripod, plane.OursWithDefaults(t, 3, map[string]any{"auditPolicy": policy}), hollow.Noded, o, &resultFile{path: filepath.Join(t.TempDir(), "scale.json")})
+	c.measureEmpty()
 	checkHollowRequests(t, c)
 	c.growAndMeasure()
-	c.sizes, c.bulkLoad, c.parts = []int{6}, true, partNames()
+	c.sizes, c.bulkLoad, c.quiet, c.parts = []int{6}, true, true, partNames()
 	c.growAndMeasure()
 
-	for _, m := range []report.Metric{report.Memory, report.Disk, report.Services, report.Bind, report.PodStartup, report.MutatingCall, report.ReadCall,
+	for _, m := range []report.Metric{report.EmptyMemory, report.LiveHeap, report.Memory, report.Disk, report.Services, report.Bind, report.PodStartup, report.MutatingCall, report.ReadCall,
 		report.ClusterList, report.Scheduling, report.EndpointDelay, report.Failover, report.Restart} {
 		for _, run := range []*report.Run{c.run, c.run.Quiet} {
 			if got := run.Values[m.Key]; got <= 0 {

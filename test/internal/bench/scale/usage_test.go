@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/tripod-cluster/tripod/test/figure"
+	"github.com/tripod-cluster/tripod/test/internal/hollow"
 	report "github.com/tripod-cluster/tripod/test/internal/scalereport"
 	"github.com/tripod-cluster/tripod/test/load"
 )
@@ -25,6 +26,7 @@ type usage struct {
 	totalCPU             time.Duration
 	ownCPU               time.Duration // of the benchmark and its hollow nodes
 	residentMiB, peakMiB float64
+	largestHost          int
 	elapsed              time.Duration // set by usageDuring
 }
 
@@ -38,6 +40,9 @@ func (c *cluster) usage() (u usage, err error) {
 			return u, err
 		}
 		u.cpuByHost[host], u.totalCPU = h.CPU, u.totalCPU+h.CPU
+		if h.ResidentMiB > u.residentMiB {
+			u.largestHost = host
+		}
 		u.residentMiB, u.peakMiB = max(u.residentMiB, h.ResidentMiB), max(u.peakMiB, h.PeakMiB)
 	}
 	u.ownCPU, err = load.CPU(os.Getpid())
@@ -103,9 +108,10 @@ func (c *cluster) awaitSpareCPU(ctx context.Context) error {
 }
 
 // cpuWindow returns the duration of the two measurements whose difference is the CPU time of pods. One garbage collection
-// of a large heap costs as much as hundreds of pods, so both must span the two minutes after which Go forces one.
+// of a large heap costs as much as hundreds of pods, so both must span the two minutes after which Go forces one. The
+// cluster with a million pods needs that collection to report its live heap.
 func (c *cluster) cpuWindow() time.Duration {
-	if c.run.Nodes > c.quietAbove && slices.Contains(c.parts, "pods") && !c.run.Saturated() {
+	if c.run.Nodes >= upstreamNodes && c.side != report.Cost && (slices.Contains(c.parts, "pods") || c.plane.Peers() == 1) && !c.run.Saturated() {
 		return 6 * c.window
 	}
 	return c.window
@@ -122,6 +128,34 @@ func (c *cluster) idleUsage(ctx context.Context) (usage, error) {
 	})
 }
 
+// recordMemory records the resident memory and its two parts.
+func (c *cluster) recordMemory(u usage, resident, anonymous, file report.Metric) error {
+	anonymousMiB, err := c.plane.AnonymousMiB(u.largestHost)
+	if err != nil {
+		return err
+	}
+	c.record(resident, u.residentMiB)
+	c.record(anonymous, anonymousMiB)
+	c.record(file, u.residentMiB-anonymousMiB)
+	return nil
+}
+
+// measureEmpty measures the memory one window after the start. The runs of all sizes include the result.
+func (c *cluster) measureEmpty() {
+	c.empty = map[string]float64{}
+	c.run = &report.Run{Side: c.side, Values: c.empty}
+	u, err := c.wait(c.ctx, c.window)
+	if err == nil {
+		err = c.recordMemory(u, report.EmptyMemory, report.EmptyAnonymousMemory, report.EmptyFileMemory)
+	}
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	if c.side == report.Cost {
+		c.record(report.EmptyLiveHeap, c.collectGarbage())
+	}
+}
+
 func (c *cluster) measureIdle(ctx context.Context) error {
 	err := c.settle(ctx)
 	if err != nil {
@@ -129,7 +163,12 @@ func (c *cluster) measureIdle(ctx context.Context) error {
 	}
 	var u usage
 	requests := 0
-	for kind, calls := range c.nodes.During(func() { u, err = c.idleUsage(ctx) }) {
+	var byKind map[string]*hollow.Calls
+	c.idle, err = c.countDuring(ctx, func() (err error) {
+		byKind = c.nodes.During(func() { u, err = c.idleUsage(ctx) })
+		return err
+	})
+	for kind, calls := range byKind {
 		requests += len(calls.Latencies)
 		c.logf("idle: %s: %d requests, %d failed", kind, len(calls.Latencies), calls.Failures)
 	}
@@ -145,7 +184,10 @@ func (c *cluster) measureIdle(ctx context.Context) error {
 	c.record(report.IdleCPUOfNodes, u.cpus(u.ownCPU))
 	c.record(report.IdleMachineLoad, 100*u.machineLoad())
 	c.record(report.IdleRequests, float64(requests)/u.elapsed.Seconds())
-	c.record(report.Memory, u.residentMiB)
+	c.recordIdleCounters()
+	if err := c.recordMemory(u, report.Memory, report.AnonymousMemory, report.FileMemory); err != nil {
+		return err
+	}
 	c.record(report.Disk, disk)
 	status, err := storeStatus(ctx, c.store())
 	if err == nil {

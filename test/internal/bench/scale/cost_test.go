@@ -1,0 +1,57 @@
+//go:build system
+
+package scale
+
+import (
+	"context"
+	"path/filepath"
+	"testing"
+	"time"
+
+	report "github.com/tripod-cluster/tripod/test/internal/scalereport"
+)
+
+// costLimits are a little above the values that TestCost_StaysWithinLimits prints. Lower them after an improvement.
+var costLimits = map[report.Metric]float64{
+	report.PodRequests:   12.7,
+	report.PodWrites:     10.7,
+	report.PodAllocation: 3300, // KiB
+	report.LivePerPod:    12,   // KiB
+	report.LivePerNode:   220,  // KiB
+	report.EmptyLiveHeap: 120,  // MiB
+}
+
+func TestCost_StaysWithinLimits(t *testing.T) {
+	o := options{sizes: []int{200}, podsPerNode: 30, window: 10 * time.Second, stallTimeout: 3 * time.Minute, timeLimit: 10 * time.Minute}
+	c := startSide(t, report.Cost, o.forSide(report.Cost), &resultFile{path: filepath.Join(t.TempDir(), "scale.json")})
+	c.measureEmpty()
+	c.growAndMeasure()
+	for m, limit := range costLimits {
+		if got := c.run.Values[m.Key]; got <= 0 || got > limit {
+			t.Errorf("%s: got %s, want more than 0 and at most %s", m.Title, m.Format(got), m.Format(limit))
+		}
+	}
+}
+
+// fillInStages adds first the nodes and then the pods, to measure their memory separately. It begins with two full nodes,
+// so that what a peer allocates on first use counts for neither.
+func (c *cluster) fillInStages(ctx context.Context) error {
+	const firstNodes = 2
+	firstPods := firstNodes * c.podsPerNode
+	var liveKiB []float64
+	for _, stage := range []struct{ nodes, pods int }{{firstNodes, firstPods}, {c.run.Nodes, firstPods}, {c.run.Nodes, c.run.Pods}} {
+		if err := c.fillTo(ctx, stage.nodes, stage.pods); err != nil {
+			return err
+		}
+		liveKiB = append(liveKiB, 1024*c.collectGarbage())
+	}
+	c.record(report.LivePerNode, (liveKiB[1]-liveKiB[0])/float64(c.run.Nodes-firstNodes))
+	c.record(report.LivePerPod, (liveKiB[2]-liveKiB[1])/float64(c.run.Pods-firstPods))
+	return nil
+}
+
+// collectGarbage returns the first peer's heap and stacks in MiB. It takes two collections to empty a sync.Pool.
+func (c *cluster) collectGarbage() float64 {
+	c.plane.API(0).Live(c.t)
+	return c.plane.API(0).Live(c.t)
+}
