@@ -67,6 +67,8 @@ type State struct {
 	BackupRetry time.Time `json:"backupRetry,omitzero"`
 	// RecoveryKeyOutdated is set if restic alone cannot open the destination with the current recovery key.
 	RecoveryKeyOutdated bool `json:"recoveryKeyOutdated,omitempty"`
+	// Owner is the ID of the cluster that could write to the destination when a leader last read its marker.
+	Owner string `json:"owner,omitempty"`
 }
 
 // VolumeStatus describes the backups of a PVC. Outcome and Reason are from the newest set, and empty before the first.

@@ -68,7 +68,7 @@ func (m *Manager) tryInitialize(ctx context.Context, request sitebackup.InitRequ
 			return err
 		}
 	}
-	return m.setKeyOutdated(ctx, false)
+	return errors.Join(m.setOwner(ctx, marker.Cluster), m.setKeyOutdated(ctx, false))
 }
 
 // findMarker returns the destination's marker and password. It creates them if the destination is empty.

@@ -111,11 +111,11 @@ func (p *testPeer) openError(t *testing.T, a sitebackup.Access) error {
 	return err
 }
 
-func (p *testPeer) keyOutdated(t *testing.T) bool {
+func (p *testPeer) state(t *testing.T) sitebackup.State {
 	var state sitebackup.State
 	_, err := p.peer.Records.Get(sitebackup.StateKey, &state)
 	must(t, err)
-	return state.RecoveryKeyOutdated
+	return state
 }
 
 // The steps share a destination, because restic takes seconds to create its keys.
@@ -172,7 +172,11 @@ func TestDestination_Lifecycle(t *testing.T) {
 		wantError(t, p.initialize(ctx, sitebackup.InitRequest{RecoveryKey: p.key}), "--take-over")
 		wantError(t, p.openError(t, sitebackup.ReadWrite), "--take-over")
 		wantSet(t, p, sitebackup.ReadOnly)
+		before := p.state(t).Owner
 		must(t, p.initialize(ctx, sitebackup.InitRequest{RecoveryKey: p.key, TakeOver: true}))
+		if after := p.state(t).Owner; before == "" || before == after || after != clusterID(p.raft) {
+			t.Errorf("got the owners %q and then %q, want the previous ID and then %s", before, after, clusterID(p.raft))
+		}
 		wantSet(t, p, sitebackup.ReadWrite)
 	})
 	t.Run("a full destination can be taken over", func(t *testing.T) {
@@ -201,15 +205,15 @@ func TestDestination_Lifecycle(t *testing.T) {
 			p.replaceRecoveryKey(t)
 			go func() { p.followKeys(t.Context()); close(stopped) }()
 			t.Cleanup(func() { <-stopped })
-			poll.Until(t, time.Minute, "the key is reported as outdated", func() bool { return p.keyOutdated(t) })
+			poll.Until(t, time.Minute, "the key is reported as outdated", func() bool { return p.state(t).RecoveryKeyOutdated })
 			identity, err := seal.ParseRecoveryKey(string(p.key))
 			must(t, err)
 			_, _, err = catalog.Open(ctx, p.store, identity)
 			must(t, err)
 			must(t, p.initialize(ctx, sitebackup.InitRequest{RecoveryKey: p.key}))
 			must(t, resticAlone(p.key))
-			if err := resticAlone(old); err == nil || p.keyOutdated(t) {
-				t.Errorf("got %v for the old key and outdated=%t, want an error and false", err, p.keyOutdated(t))
+			if err := resticAlone(old); err == nil || p.state(t).RecoveryKeyOutdated {
+				t.Errorf("got %v for the old key and outdated=%t, want an error and false", err, p.state(t).RecoveryKeyOutdated)
 			}
 		})
 	})

@@ -2,8 +2,10 @@ package access
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/tripod-cluster/tripod/controlplane/seal"
@@ -91,7 +93,7 @@ func (m *Manager) prepareWriting(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := checkOwner(marker, m.cluster); err != nil {
+	if err := cmp.Or(checkOwner(marker, m.cluster), m.setOwner(ctx, marker.Cluster)); err != nil {
 		return err
 	}
 	if marker.RecoveryKey == "" {
@@ -117,14 +119,23 @@ func (m *Manager) prepareWriting(ctx context.Context) error {
 }
 
 func (m *Manager) setKeyOutdated(ctx context.Context, outdated bool) error {
+	return setStateField(ctx, m.peer.Records, func(s *sitebackup.State) *bool { return &s.RecoveryKeyOutdated }, outdated)
+}
+
+// setOwner lets the status report a missing take-over even while the destination is detached. The caller holds markerMu.
+func (m *Manager) setOwner(ctx context.Context, cluster string) error {
+	return setStateField(ctx, m.peer.Records, func(s *sitebackup.State) *string { return &s.Owner }, fmt.Sprintf("%.16s", cluster))
+}
+
+func setStateField[T comparable](ctx context.Context, store records.Store, field func(*sitebackup.State) *T, value T) error {
 	for {
 		var state sitebackup.State
-		version, err := m.peer.Records.Get(sitebackup.StateKey, &state)
-		if err != nil || state.RecoveryKeyOutdated == outdated {
+		version, err := store.Get(sitebackup.StateKey, &state)
+		if err != nil || *field(&state) == value {
 			return err
 		}
-		state.RecoveryKeyOutdated = outdated
-		if err := m.peer.Records.Write(ctx, map[string]any{sitebackup.StateKey: state}, version); !errors.Is(err, records.ErrChanged) {
+		*field(&state) = value
+		if err := store.Write(ctx, map[string]any{sitebackup.StateKey: state}, version); !errors.Is(err, records.ErrChanged) {
 			return err
 		}
 	}

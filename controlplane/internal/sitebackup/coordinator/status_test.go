@@ -23,9 +23,20 @@ func TestStatus_ListsPVCWithoutDataUntilItIsBound(t *testing.T) {
 		must(t, f.summary.writeVolumes(t.Context(), map[string]sitebackup.VolumeStatus{v.Key(): v}))
 		return f.await(sitebackup.Run{}, nil)
 	}
-	s := update(sourceWithoutData{f}, sitebackup.VolumeStatus{Claim: sitebackup.Claim{Namespace: "shop", Name: "data"}, UID: "data", LastGoodSet: "older"})
+	s := update(sourceWithoutData{f}, sitebackup.VolumeStatus{Claim: sitebackup.Claim{Namespace: "shop", Name: "data"}, UID: "before-the-restore", LastGoodSet: "older"})
 	wantEqual(t, "restores", len(s.Restores), 1)
 	wantText(t, s.Restores[0].Error, "restore older -n shop --pvc data")
 	wantText(t, f.reporter().warnings()[0].NextStep, "restore older")
 	wantEqual(t, "restores after binding", len(update(f, s.Volumes[0]).Restores), 0)
+}
+
+func TestWarnings_NameAMissingTakeOverBeforeABackupFails(t *testing.T) {
+	f := newFixtureWithoutRestic(t)
+	must(t, f.runs.update(t.Context(), func(s *sitebackup.State) { s.Owner = f.runs.cluster() }))
+	r := f.reporter()
+	wantEqual(t, "warnings of the owner", len(r.warnings()), 0)
+	r.runs.ClusterID = func() uint64 { return f.runs.ClusterID() + 1 }
+	warnings := r.warnings()
+	wantEqual(t, "warnings after a restore", len(warnings), 1)
+	wantText(t, warnings[0].NextStep, "--take-over")
 }

@@ -116,8 +116,12 @@ func (m *summary) writeVolumes(ctx context.Context, known map[string]sitebackup.
 		return err
 	}
 	history := map[[2]string]sitebackup.VolumeStatus{}
+	lastGoodByName := map[string]sitebackup.VolumeStatus{}
 	for _, s := range known {
 		history[[2]string{s.Key(), s.UID}] = s
+		if newest := lastGoodByName[s.Key()]; newest.LastGoodSet == "" || s.LastGood.After(newest.LastGood) {
+			lastGoodByName[s.Key()] = s
+		}
 	}
 	changes := map[string]any{}
 	for key := range stored {
@@ -134,6 +138,11 @@ func (m *summary) writeVolumes(ctx context.Context, known map[string]sitebackup.
 		}
 		if v.lacksData {
 			s.Outcome, s.Reason = sitebackup.Failed, lacksDataReason
+			// The restore of a namespace gives the PVC a new UID.
+			s.LastGoodSet, s.LastGood = lastGoodByName[v.Key()].LastGoodSet, lastGoodByName[v.Key()].LastGood
+			if previous := stored[v.Key()]; previous.UID != v.UID && s.LastGoodSet == "" {
+				m.lastRead = time.Time{} // Only the destination knows the sets of a deleted PVC.
+			}
 		} else if s.Reason == lacksDataReason {
 			s.Reason = "the PVC was restored after that backup: run `controld backup create`"
 		}

@@ -96,6 +96,7 @@ func (s site) upgradeApplication(t *testing.T) {
 
 // takeOverDestination checks that the restored cluster writes backups, but only once the operator says so.
 func (s site) takeOverDestination(t *testing.T) {
+	s.operator.ExpectFailure(t, "controld status", "--take-over")
 	s.operator.ExpectFailure(t, createCommand, "--take-over")
 	s.operator.Run(t, "controld backup init --take-over --recovery-key "+recoveryKey)
 	expectOneInstant(t, s.backUp(t), "database/data-postgres-0", "database/wal-postgres-0")
