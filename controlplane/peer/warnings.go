@@ -49,11 +49,7 @@ func (s Status) BasicWarnings() []health.Warning {
 	for _, n := range s.Nodes {
 		w = append(w, n.warnings()...)
 	}
-	for _, d := range s.Duties {
-		if !d.Healthy {
-			w = append(w, health.Newf(health.LeaderTaskFailing, s.Name, "%s is not healthy: %s %s", d.Name, d.Message, d.LastError).WithSubject(d.Name))
-		}
-	}
+	w = append(w, s.leaderTaskWarnings()...)
 	if err := s.Space.Problem(); err != nil {
 		w = append(w, health.New(health.StoreSpaceLow, "", err.Error()))
 	}
@@ -162,4 +158,25 @@ func (s Status) splitBrainWarnings() (out []health.Warning) {
 		out = append(out, health.Newf(health.SplitBrain, "", "split brain: cluster %s on %s (%s) %s. Choose one cluster: to keep that one, %s; to keep this one, run `controld follow` on each peer of that one", r.ClusterID, r.Peer, r.Address, state, advice).WithSubject(r.ClusterID))
 	}
 	return out
+}
+
+// leaderTaskWarnings combines many tasks that wait for the same thing without an error, as the controllers of a new leader do.
+func (s Status) leaderTaskWarnings() (w []health.Warning) {
+	const maxSeparate = 5
+	waiting := map[string][]string{}
+	for _, d := range s.Duties {
+		if !d.Healthy && d.LastError == "" {
+			waiting[d.Message] = append(waiting[d.Message], d.Name)
+		}
+	}
+	for _, d := range s.Duties {
+		switch alike := waiting[d.Message]; {
+		case d.Healthy:
+		case d.LastError != "" || len(alike) <= maxSeparate:
+			w = append(w, health.Newf(health.LeaderTaskFailing, s.Name, "%s is not healthy: %s %s", d.Name, d.Message, d.LastError).WithSubject(d.Name))
+		case d.Name == alike[0]:
+			w = append(w, health.Newf(health.LeaderTaskFailing, s.Name, "%s is not healthy: %s (the same holds for %d more tasks)", d.Name, d.Message, len(alike)-1).WithSubject(d.Name))
+		}
+	}
+	return w
 }
