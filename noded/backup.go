@@ -12,7 +12,7 @@ import (
 
 func (d *daemon) backupFeature() feature.Feature {
 	return nodebackup.New(nodebackup.Config{
-		Node: d.node, Drivers: map[string]sitebackup.VolumeDriver{disks.Driver: d.storage.capture}, PeerTransport: d.certs.PeerTransport,
+		Node: d.node, Drivers: map[string]sitebackup.VolumeDriver{disks.Driver: d.storage.capture}, PeerTransport: d.certs.BulkTransport,
 		Pods: d.agent.Pods().AllPods, Runtime: d.agent.Pods().Runtime(), Warn: d.agent.Warn,
 		PodCgroup: func(uid types.UID) (string, error) {
 			manager, err := cgroups.New(d.agent.CgroupDriver())
