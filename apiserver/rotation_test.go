@@ -91,6 +91,9 @@ func TestCARotation_ClientsKeepWorking(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if err := next.Bundle.GenerateTokenKey("RS256"); err != nil {
+		t.Fatal(err)
+	}
 	c.installCAs(t, next, first)
 
 	newUser := trustOnly(c.as(t, "ben", "system:masters"), next)
@@ -132,6 +135,10 @@ func TestCARotation_ClientsKeepWorking(t *testing.T) {
 	body, err := c.admin(t).RESTClient().Get().AbsPath("/openid/v1/jwks").DoRaw(ctx)
 	if err != nil || strings.Count(string(body), `"kid"`) != 2 {
 		t.Errorf("got published keys %s, %v; want two", body, err)
+	}
+	body, err = c.admin(t).RESTClient().Get().AbsPath("/.well-known/openid-configuration").DoRaw(ctx)
+	if err != nil || !strings.Contains(string(body), `["ES256","RS256"]`) {
+		t.Errorf("got the discovery document %s, %v; want both algorithms", body, err)
 	}
 	var trust pki.Trust
 	body, err = client(t, c.as(t, "nobody")).RESTClient().Get().AbsPath(pki.TrustPath).DoRaw(ctx)

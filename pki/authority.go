@@ -6,7 +6,6 @@ import (
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
-	"crypto/rsa"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
@@ -294,14 +293,6 @@ func ParseKey(p []byte) (crypto.Signer, error) {
 		return nil, fmt.Errorf("private key of type %T cannot sign", k)
 	}
 	return s, nil
-}
-
-func newServiceAccountKey() (crypto.Signer, error) {
-	k, err := rsa.GenerateKey(rand.Reader, 2048)
-	if err != nil {
-		return nil, fmt.Errorf("generate ServiceAccount key: %w", err)
-	}
-	return k, nil
 }
 
 func newSerial() (*big.Int, error) {

@@ -70,9 +70,9 @@ func newBundle(number int, before *Bundle, now time.Time) (*Bundle, error) {
 
 // newBundleWithSiteKey is like newBundle, but uses site for the cluster CA unless it is nil.
 func newBundleWithSiteKey(number int, before *Bundle, site *siteCertifiedKey, now time.Time) (*Bundle, error) {
-	b := &Bundle{}
+	b, tokenAlgorithm := &Bundle{}, defaultTokenAlgorithm
 	if before != nil {
-		b.APINames = before.APINames
+		b.APINames, tokenAlgorithm = before.APINames, before.TokenAlgorithm()
 	}
 	for _, k := range kinds {
 		name := k.name
@@ -115,12 +115,7 @@ func newBundleWithSiteKey(number int, before *Bundle, site *siteCertifiedKey, no
 		}
 		p.Cross = append(p.Cross, encodeCerts(old.Cross)...)
 	}
-	sa, err := newServiceAccountKey()
-	if err != nil {
-		return nil, err
-	}
-	b.SAKey, err = EncodeKey(sa)
-	return b, err
+	return b, b.GenerateTokenKey(tokenAlgorithm)
 }
 
 func (p *Pair) authority() (*Authority, error) {

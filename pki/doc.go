@@ -19,8 +19,8 @@
 // certificates of the site therefore never authenticate, and the site's path length limit and expiry dates do not
 // affect the cluster.
 //
-// All keys are ECDSA P-256 but the ServiceAccount key, which is RSA 2048 because
-// token verifiers outside the cluster commonly expect RS256. A cluster CA under a
+// All keys are ECDSA P-256 by default. The ServiceAccount key may be RSA 2048,
+// for token verifiers outside the cluster that need RS256. A cluster CA under a
 // site CA may have another type: see CAKeyForRequest. Private keys are
 // written 0600, by rename, and never logged.
 package pki

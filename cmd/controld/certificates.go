@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"time"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 )
 
 func certificatesCommand() *cobra.Command {
@@ -33,7 +35,7 @@ peers and nodes, with their expiry dates and the component that renews each.`,
 }
 
 func rotateCommand() *cobra.Command {
-	var selfSigned bool
+	var query peer.RotationQuery
 	c := cli.Disruptive(&cobra.Command{
 		Use:   "rotate",
 		Short: "Rotate the CAs without downtime",
@@ -47,11 +49,10 @@ A cluster under a site CA does not: use the csr and import commands instead.`,
 		Example: "  controld certificates rotate",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			rotate := admin.RotateAuthorities
+			rotate := func(ctx context.Context) error { return hostapi.Do(ctx, admin, peer.RotateCAsRoute, query) }
 			plan := cli.Plan{Effects: "This creates new CAs and a new ServiceAccount signing key, unless a rotation began within the last hour. Every host renews its certificates."}
-			if selfSigned {
+			if query.SelfSigned {
 				plan.Effects += " Clients that trust only the site's root can no longer connect."
-				rotate = admin.RotateToSelfSigned
 			}
 			before, _ := admin.Certificates(c.Context()) // The rotation reports an unavailable peer.
 			if sent, err := confirmAndSend(c, plan, rotate); !sent {
@@ -69,8 +70,14 @@ A cluster under a site CA does not: use the csr and import commands instead.`,
 			return err
 		},
 	})
-	c.Flags().BoolVar(&selfSigned, "self-signed", false, "leave the site's PKI: clients that trust only the site's root can no longer connect")
+	c.Flags().BoolVar(&query.SelfSigned, "self-signed", false, "leave the site's PKI: clients that trust only the site's root can no longer connect")
+	addTokenAlgorithmFlag(c, &query.TokenAlgorithm)
 	return c
+}
+
+func addTokenAlgorithmFlag(c *cobra.Command, algorithm *string) {
+	c.Flags().StringVar(algorithm, "service-account-algorithm", "", "signature algorithm of the new ServiceAccount key: ES256 or RS256 (default: that of the current key)")
+	cli.CompleteFlag(c, "service-account-algorithm", cli.Values("ES256", "RS256"))
 }
 
 func retireCommand() *cobra.Command {

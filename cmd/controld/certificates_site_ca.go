@@ -12,6 +12,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/cmd/internal/cli"
 	"github.com/tripod-cluster/tripod/controlplane/peer"
+	"github.com/tripod-cluster/tripod/internal/hostapi"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
@@ -88,7 +89,8 @@ func holdsOtherThanCSR(path string) bool {
 }
 
 func importCertificateCommand() *cobra.Command {
-	return cli.Disruptive(&cobra.Command{
+	var request peer.PEMData
+	c := cli.Disruptive(&cobra.Command{
 		Use:   "import FILE...",
 		Short: "Install the certificate that the site's CA issued for the cluster CA",
 		Long: `Validate and install the certificate for the cluster's CSR. The files must also
@@ -106,8 +108,9 @@ the current key only replaces the chain that the API sends.`,
 			if err != nil {
 				return err
 			}
+			request.PEM = string(certs)
 			plan := cli.Plan{Effects: "This installs the certificate and its chain. If it is for a new key, the CAs are rotated."}
-			if sent, err := confirmAndSend(c, plan, func(ctx context.Context) error { return admin.ImportSiteCertificates(ctx, certs) }); !sent {
+			if sent, err := confirmAndSend(c, plan, func(ctx context.Context) error { return hostapi.Do(ctx, admin, peer.ImportCertificatesRoute, request) }); !sent {
 				return err
 			}
 			all, err := admin.Certificates(c.Context())
@@ -118,6 +121,8 @@ the current key only replaces the chain that the API sends.`,
 			return nil
 		},
 	})
+	addTokenAlgorithmFlag(c, &request.TokenAlgorithm)
+	return c
 }
 
 func printImportResult(out io.Writer, all peer.AllCertificates) {

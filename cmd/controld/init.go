@@ -34,7 +34,9 @@ func (f *clusterFlags) register(c *cobra.Command) {
 	fl.StringVar(&o.Security.PodEncryption, "pod-encryption", "", "encryption of pod traffic between nodes: wireguard or none (default: none)")
 	fl.StringSliceVar(&o.PKI.APINames, "api-name", nil, "extra DNS names or IP addresses for the API certificate, separated by commas (repeatable)")
 	fl.StringArrayVar(&o.PKI.CACertFiles, "ca-cert", nil, "file with the certificate that the site CA issued for the cluster CA, or with its chain up to the root (repeatable)")
+	fl.StringVar(&o.PKI.TokenAlgorithm, "service-account-algorithm", "", "signature algorithm of ServiceAccount tokens: ES256, or RS256 for external verifiers that need it (default: ES256)")
 	fl.StringVar(&o.EmulatedVersion, "emulated-version", "", "previous Kubernetes minor version, to serve until \"controld upgrade finish\" (default: the version of this release)")
+	cli.CompleteFlag(c, "service-account-algorithm", cli.Values("ES256", "RS256"))
 	completeSecurityFlags(c)
 	addIgnoredChecksFlag(c, &o.IgnoredChecks)
 }

@@ -33,7 +33,7 @@ func preflightCommand(global *flags) *cobra.Command {
 			}
 			var joinLine string
 			if len(args) > 0 || tokenFile != "" {
-				for _, flag := range []string{"vip", "service-cidr", "cluster-cidr", "dual-stack", "node-ports", "load-balancer-addresses", "profile", "tls-min-version", "pod-encryption", "api-name", "ca-cert"} {
+				for _, flag := range []string{"vip", "service-cidr", "cluster-cidr", "dual-stack", "node-ports", "load-balancer-addresses", "profile", "tls-min-version", "pod-encryption", "api-name", "ca-cert", "service-account-algorithm"} {
 					if c.Flags().Changed(flag) {
 						return fmt.Errorf("--%s applies only to a new cluster: omit it when you check a join", flag)
 					}

@@ -13,13 +13,15 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
-// PKIOptions are the flags of `controld init` for the cluster CA and the API certificate.
+// PKIOptions are the flags of `controld init` for the cluster CA, the API certificate and the ServiceAccount key.
 type PKIOptions struct {
 	// CACertFiles hold the certificate that the site CA issued for the CSR of CreateCARequest, and its chain. Without
 	// files, the cluster CA is self-signed.
 	CACertFiles []string
 	// APINames are extra DNS names and IP addresses for the API certificate.
 	APINames []string
+	// TokenAlgorithm signs ServiceAccount tokens: ES256 or RS256. Empty means ES256.
+	TokenAlgorithm string
 }
 
 // pendingCAKeyPath is outside the PKI directory, which every attempt of init clears.
@@ -66,7 +68,15 @@ func removePendingCAKey(stateDir string) error {
 }
 
 // firstGeneration validates the options and creates the CAs of the new cluster in memory.
-func (o PKIOptions) firstGeneration(stateDir string, now time.Time) (g pki.Generation, err error) {
+func (o PKIOptions) firstGeneration(stateDir string, now time.Time) (pki.Generation, error) {
+	g, err := o.createCAs(stateDir, now)
+	if err == nil && o.TokenAlgorithm != "" {
+		err = g.Bundle.GenerateTokenKey(o.TokenAlgorithm)
+	}
+	return g, err
+}
+
+func (o PKIOptions) createCAs(stateDir string, now time.Time) (g pki.Generation, err error) {
 	names, err := pki.NormalizeAPINames(o.APINames)
 	if err != nil {
 		return g, fmt.Errorf("--api-name: %w", err)
@@ -95,7 +105,7 @@ func (o PKIOptions) firstGeneration(stateDir string, now time.Time) (g pki.Gener
 // CA certificate, which may have been renewed or rotated since.
 func (o PKIOptions) checkRepeat(stateDir string) error {
 	names, err := pki.NormalizeAPINames(o.APINames)
-	if err != nil || len(names)+len(o.CACertFiles) == 0 {
+	if err != nil || len(names)+len(o.CACertFiles) == 0 && o.TokenAlgorithm == "" {
 		return err
 	}
 	all, err := pki.Dir(filepath.Join(stateDir, "pki")).Generations()
@@ -104,6 +114,9 @@ func (o PKIOptions) checkRepeat(stateDir string) error {
 	}
 	if len(o.CACertFiles) > 0 && !all[0].UnderSiteCA() {
 		return errors.New("the cluster exists already, but its CA is self-signed: `controld certificates csr` starts the move to a site CA")
+	}
+	if current := all[0].Bundle.TokenAlgorithm(); o.TokenAlgorithm != "" && o.TokenAlgorithm != current {
+		return fmt.Errorf("the cluster exists already, but its ServiceAccount tokens use %s: change that with `controld certificates rotate --service-account-algorithm`", current)
 	}
 	for _, name := range names {
 		if !slices.Contains(all[0].Bundle.APINames, name) {

@@ -58,3 +58,12 @@ func TestInit_SecuritySettings(t *testing.T) {
 		expectErrorText(t, o.validate(), "is not known")
 	}
 }
+
+func TestInit_TokenAlgorithm(t *testing.T) {
+	for _, c := range []struct{ requested, want, other string }{{"", "ES256", "RS256"}, {"RS256", "RS256", "ES256"}} {
+		dir := t.TempDir()
+		expectErrorText(t, writeFirstPeer(dir, InitOptions{PKI: PKIOptions{TokenAlgorithm: "none"}}), "use ES256 or RS256")
+		must(t, writeFirstPeer(dir, InitOptions{PKI: PKIOptions{TokenAlgorithm: c.requested}}), PKIOptions{TokenAlgorithm: c.want}.checkRepeat(dir))
+		expectErrorText(t, PKIOptions{TokenAlgorithm: c.other}.checkRepeat(dir), "tokens use "+c.want)
+	}
+}

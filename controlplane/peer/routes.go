@@ -218,9 +218,12 @@ type RecoveryKeyRequest struct {
 	Public string `json:"public"`
 }
 
-// RotationQuery says whether the new CA is self-signed although the site CA signed the current one.
+// RotationQuery has the options of a CA rotation.
 type RotationQuery struct {
+	// SelfSigned makes the new CA self-signed although the site CA signed the current one.
 	SelfSigned bool `query:"selfSigned"`
+	// TokenAlgorithm is ES256 or RS256, for the new ServiceAccount key. Empty keeps the current algorithm.
+	TokenAlgorithm string `query:"tokenAlgorithm"`
 }
 
 // PowerQuery has the arguments of Admin.Power.

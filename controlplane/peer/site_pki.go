@@ -28,6 +28,8 @@ type CSROptions struct {
 // PEMData is a request or response that carries a CSR or certificates.
 type PEMData struct {
 	PEM string `json:"pem"`
+	// TokenAlgorithm is as in RotationQuery. Only an import of certificates uses it.
+	TokenAlgorithm string `json:"tokenAlgorithm,omitempty"`
 }
 
 // APINamesChange lists extra DNS names and IP addresses to add to the API certificate or to remove from it.

@@ -20,7 +20,7 @@ const (
 	routinePriority priority = iota
 	// Pod writes rank with the routine requests, but in the same queue they would expire behind watches that wait longer.
 	podWritePriority
-	tokenPriority // A token costs an RSA signature, and most tokens replace one that is still valid.
+	tokenPriority // Most tokens replace one that is still valid.
 	eventPriority
 )
 

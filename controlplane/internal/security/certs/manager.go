@@ -161,9 +161,9 @@ func (m *Manager) Routes() []hostapi.Handler {
 		})),
 		hostapi.Handle(peer.RotateCAsRoute, hostapi.NoResponse(func(ctx context.Context, q peer.RotationQuery) error {
 			if q.SelfSigned {
-				return m.startRotation(ctx, authorities.SelfSignedRotation)
+				return m.startRotation(ctx, q.TokenAlgorithm, authorities.SelfSignedRotation)
 			}
-			return m.startRotation(ctx, authorities.Rotation)
+			return m.startRotation(ctx, q.TokenAlgorithm, authorities.Rotation)
 		})),
 		hostapi.Handle(peer.RetireCAsRoute, hostapi.NoResponse(func(ctx context.Context, _ hostapi.None) error {
 			return m.Rotator.Change(ctx, authorities.Retirement)

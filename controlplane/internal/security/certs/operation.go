@@ -5,14 +5,13 @@ import (
 	"encoding/json"
 	"slices"
 
-	"github.com/tripod-cluster/tripod/controlplane/authorities"
-	"github.com/tripod-cluster/tripod/controlplane/seal"
 	"github.com/tripod-cluster/tripod/internal/operation"
 	"github.com/tripod-cluster/tripod/pki"
 )
 
 // startRotation applies an operator's change that may add a CA generation. Automatic rotations are never refused.
-func (m *Manager) startRotation(ctx context.Context, change func(authorities.Observation) (*seal.Contents, error)) error {
+func (m *Manager) startRotation(ctx context.Context, tokenAlgorithm string, change documentChange) error {
+	change = withTokenAlgorithm(tokenAlgorithm, change)
 	return m.Operations.Admit(ctx, operation.CARotation, func(ctx context.Context) error { return m.Rotator.Change(ctx, change) })
 }
 

@@ -32,7 +32,7 @@ func (m *Manager) createCSR(ctx context.Context, o peer.CSROptions) (peer.PEMDat
 }
 
 func (m *Manager) importSiteCertificates(ctx context.Context, certs peer.PEMData) (struct{}, error) {
-	return struct{}{}, m.startRotation(ctx, func(s authorities.Observation) (*seal.Contents, error) {
+	return struct{}{}, m.startRotation(ctx, certs.TokenAlgorithm, func(s authorities.Observation) (*seal.Contents, error) {
 		return authorities.SiteCertificateImport(s, []byte(certs.PEM))
 	})
 }
