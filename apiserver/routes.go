@@ -7,6 +7,9 @@ import (
 
 	"github.com/emicklei/go-restful/v3"
 	"k8s.io/apiserver/pkg/endpoints/request"
+	genericapiserver "k8s.io/apiserver/pkg/server"
+
+	"github.com/tripod-cluster/tripod/apiserver/internal/writeroutes"
 )
 
 // maxCachedRoutes limits the cache, because clients control the media types in its keys.
@@ -16,6 +19,8 @@ const maxCachedRoutes = 4096
 // API group, about 300 in the core group, although the result does not depend on the namespace or name.
 type cachingRouter struct {
 	restful.CurlyRouter
+	writes writeroutes.Routes
+
 	mu    sync.RWMutex
 	cache map[routeKey]selectedRoute
 }
@@ -31,6 +36,15 @@ type selectedRoute struct {
 	route   *restful.Route
 }
 
+func (s *Server) installRouter(builtIn *genericapiserver.GenericAPIServer) error {
+	writes, err := writeroutes.New(s.generic, sharedStorage{&s.resources})
+	if err != nil {
+		return err
+	}
+	builtIn.Handler.GoRestfulContainer.Router(&cachingRouter{writes: writes})
+	return nil
+}
+
 func (r *cachingRouter) SelectRoute(services []*restful.WebService, req *http.Request) (*restful.WebService, *restful.Route, error) {
 	key, cacheable := routeKeyOf(req)
 	if !cacheable {
@@ -44,6 +58,7 @@ func (r *cachingRouter) SelectRoute(services []*restful.WebService, req *http.Re
 	}
 	service, route, err := r.CurlyRouter.SelectRoute(services, req)
 	if err == nil {
+		route = r.writes.Replace(route, key.contentType)
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		if r.cache == nil || len(r.cache) >= maxCachedRoutes {

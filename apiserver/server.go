@@ -153,7 +153,9 @@ func (s *Server) build() error {
 	if !ok {
 		return fmt.Errorf("the aggregator's delegate has the unexpected type %T", s.front.GenericAPIServer.NextDelegate())
 	}
-	kube.Handler.GoRestfulContainer.Router(&cachingRouter{})
+	if err := s.installRouter(kube); err != nil {
+		return err
+	}
 	if err := usage.install(s.front, kube, s.gate.informers, s.settings.PKI); err != nil {
 		return fmt.Errorf("serve metrics.k8s.io: %w", err)
 	}
