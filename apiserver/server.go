@@ -145,6 +145,8 @@ func (s *Server) build() error {
 	if err != nil {
 		return err
 	}
+	// Complete has put the loopback authenticator first, and its requests need the stack too.
+	front.Authentication.Authenticator = withGrownStack(front.Authentication.Authenticator)
 	if s.front, err = app.CreateServerChain(chain); err != nil {
 		return err
 	}
@@ -237,7 +239,7 @@ func customize(config *app.Config, s *settings, backend *storage.Backend) error 
 			return path == info.Path || strings.HasSuffix(path, "/") && strings.HasPrefix(info.Path, path)
 		})
 	}
-	front.Authentication.Authenticator = withGrownStack(clientcert.New(front.Authentication.Authenticator, front.SecureServing.ClientCA))
+	front.Authentication.Authenticator = clientcert.New(front.Authentication.Authenticator, front.SecureServing.ClientCA)
 
 	client, err := kubernetes.NewForConfig(kube.LoopbackClientConfig)
 	if err != nil {
