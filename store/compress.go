@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	defaultCompressAbove = 64 << 20
+	defaultCompressAbove = 8 << 20
 	// minCompressedLen is the shortest value that is worth compressing.
 	minCompressedLen = 384
 

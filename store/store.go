@@ -22,7 +22,7 @@ type Options struct {
 	// call the store.
 	OnLease func(LeaseChange)
 	// CompressAbove is the Size, in bytes, from which new values are compressed
-	// in memory. Zero means 64 MiB. Peers need not agree on it.
+	// in memory. Zero means 8 MiB. Peers need not agree on it.
 	CompressAbove int64
 }
 
