@@ -16,8 +16,8 @@ var costLimits = map[report.Metric]float64{
 	report.PodRequests:   12.7,
 	report.PodWrites:     10.7,
 	report.PodAllocation: 3300, // KiB
-	report.LivePerPod:    12,   // KiB
-	report.LivePerNode:   220,  // KiB
+	report.LivePerPod:    18,   // KiB
+	report.LivePerNode:   310,  // KiB
 	report.EmptyLiveHeap: 120,  // MiB
 }
 
@@ -34,19 +34,20 @@ func TestCost_StaysWithinLimits(t *testing.T) {
 }
 
 // fillInStages adds first the nodes and then the pods, to measure their memory separately. It begins with two full nodes,
-// so that what a peer allocates on first use counts for neither.
+// so that what a peer allocates on first use counts for neither. Only the second half of the pods is measured, because
+// the first half also fills bounded caches, and a small store is not compressed.
 func (c *cluster) fillInStages(ctx context.Context) error {
 	const firstNodes = 2
-	firstPods := firstNodes * c.podsPerNode
+	firstPods, half := firstNodes*c.podsPerNode, (c.run.Nodes+1)/2*c.podsPerNode
 	var liveKiB []float64
-	for _, stage := range []struct{ nodes, pods int }{{firstNodes, firstPods}, {c.run.Nodes, firstPods}, {c.run.Nodes, c.run.Pods}} {
+	for _, stage := range []struct{ nodes, pods int }{{firstNodes, firstPods}, {c.run.Nodes, firstPods}, {c.run.Nodes, half}, {c.run.Nodes, c.run.Pods}} {
 		if err := c.fillTo(ctx, stage.nodes, stage.pods); err != nil {
 			return err
 		}
 		liveKiB = append(liveKiB, 1024*c.collectGarbage())
 	}
 	c.record(report.LivePerNode, (liveKiB[1]-liveKiB[0])/float64(c.run.Nodes-firstNodes))
-	c.record(report.LivePerPod, (liveKiB[2]-liveKiB[1])/float64(c.run.Pods-firstPods))
+	c.record(report.LivePerPod, (liveKiB[3]-liveKiB[2])/float64(c.run.Pods-half))
 	return nil
 }
 

@@ -86,6 +86,11 @@ func (c *cluster) readCounters(ctx context.Context) (n counters, err error) {
 
 // countDuring returns the increase of the totals while f ran, and the state of the heap at its end.
 func (c *cluster) countDuring(ctx context.Context, f func() error) (counters, error) {
+	// A page of metrics itself allocates megabytes. Two readings in a row show how many.
+	first, err := c.readCounters(ctx)
+	if err != nil {
+		return counters{}, err
+	}
 	began := time.Now()
 	before, err := c.readCounters(ctx)
 	if err == nil {
@@ -99,7 +104,7 @@ func (c *cluster) countDuring(ctx context.Context, f func() error) (counters, er
 	n.elapsed = elapsed
 	n.requests -= before.requests
 	n.writes -= before.writes
-	n.allocatedKiB -= before.allocatedKiB
+	n.allocatedKiB -= before.allocatedKiB + (before.allocatedKiB - first.allocatedKiB)
 	n.collections -= before.collections
 	n.assistSeconds -= before.assistSeconds
 	return n, err

@@ -69,7 +69,7 @@ func (c *cluster) fillTo(ctx context.Context, nodes, pods int) error {
 	}
 	started := c.nodes.StartedPods.Load()
 	for c.pods < pods {
-		if err := c.grow(ctx, min(nodes, c.pods/c.podsPerNode+nodesPerStep)); err != nil {
+		if err := c.grow(ctx, min(pods/c.podsPerNode, c.pods/c.podsPerNode+nodesPerStep)); err != nil {
 			return err
 		}
 	}
