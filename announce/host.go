@@ -144,9 +144,18 @@ func (w *HostWatcher) Read() (*Host, error) {
 
 // Watch calls changed whenever Read may have a new result, until ctx ends. changed must not block.
 func (w *HostWatcher) Watch(ctx context.Context, changed func()) {
+	var lastBridgeUpdate string
 	rtnetlink.Watch(ctx, rtnetlink.Watcher{
-		Began: changed,
+		Began: func() { lastBridgeUpdate = ""; changed() },
 		Link: func(u netlink.LinkUpdate) {
+			// The kernel repeats the state of a bridge for each pod that joins or leaves it.
+			if b, ok := u.Link.(*netlink.Bridge); ok {
+				update := fmt.Sprintln(u.Header.Type, b.Index, b.Name, b.RawFlags, b.OperState, b.HardwareAddr, b.MTU, b.MasterIndex)
+				if update == lastBridgeUpdate {
+					return
+				}
+				lastBridgeUpdate = update
+			}
 			h := w.lastSnapshot.Load()
 			if h == nil || slices.ContainsFunc(h.Networks, func(n Network) bool { return n.Link.Attrs().Index == int(u.Index) }) {
 				changed()

@@ -197,14 +197,17 @@ func (n *Network) keepRunningPodsConnected(ctx context.Context, ups uplinks, tun
 // others. It must run before the built-in configuration is written.
 func (n *Network) adoptSandboxes(p plan) (hints []string, err error) {
 	bridge := indexes{}.of(cniBridge)
-	for _, s := range n.orphanedSandboxes() {
+	old := n.orphanedSandboxes()
+	for _, s := range old {
 		a := s.attachment()
 		outside := func(ip netip.Addr) bool { return !firstPrefixOfFamily(familyOf(ip), p.blocks).Contains(ip) }
 		if a.hostVeth != nil && a.hostVeth.Attrs().MasterIndex == bridge && !slices.ContainsFunc(a.ips, outside) {
 			err = errors.Join(err, n.reserveSandboxIPs(s))
 		}
 	}
-	old := n.orphanedSandboxes()
+	if len(old) > 0 {
+		old = n.orphanedSandboxes()
+	}
 	if len(old) == 0 {
 		return nil, errors.Join(err, removeIfExists(filepath.Join(n.cfg.CNIConfDir, cniSwitchMarkerFile)))
 	}

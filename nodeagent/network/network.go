@@ -55,6 +55,9 @@ type Network struct {
 	configuredAt time.Time
 
 	change cniSwitch
+	bridge bridgeEvents
+	// podByCacheFile maps the path of a CNI result, which contains the sandbox ID, to the UID of its pod.
+	podByCacheFile sync.Map
 
 	podFilter   *podFilter
 	vxlanFilter []*filterTable
@@ -175,7 +178,7 @@ func (n *Network) Run(ctx context.Context) error {
 			}
 			was := cni
 			cni = n.cniFingerprint(ctx)
-			if cni != was || time.Since(n.configuredAt) < sandboxSetup || slices.ContainsFunc(n.firewalls, (*firewall).lost) ||
+			if n.bridge.settled(time.Now()) || cni != was || time.Since(n.configuredAt) < sandboxSetup || slices.ContainsFunc(n.firewalls, (*firewall).lost) ||
 				n.podFilter.lost() || slices.ContainsFunc(n.vxlanFilter, (*filterTable).lost) || n.encryption.publishFailed {
 				n.Kick()
 			}
@@ -250,7 +253,7 @@ func (n *Network) listen(ctx context.Context) {
 			}
 		},
 		Link: func(u netlink.LinkUpdate) {
-			if n.owns(u.Attrs()) {
+			if n.owns(u.Attrs()) && (u.Attrs().Name != cniBridge || n.bridge.record(u, time.Now())) {
 				n.Kick()
 			}
 		},

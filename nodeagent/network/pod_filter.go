@@ -65,9 +65,9 @@ func (n *Network) FilterPod(ctx context.Context, pod types.UID) error {
 	if !n.cfg.CheckSources && !n.cfg.Encrypt || n.Other() != "" {
 		return nil
 	}
-	sandboxes := slices.DeleteFunc(n.readCachedSandboxes(string(pod)), func(s sandbox) bool {
+	sandboxes := slices.DeleteFunc(n.readPodSandboxes(pod), func(s sandbox) bool {
 		a := s.attachment()
-		return s.cniArg(podUIDArg) != string(pod) || a.hostVeth == nil || len(a.mac) != 6
+		return a.hostVeth == nil || len(a.mac) != 6
 	})
 	if len(sandboxes) == 0 {
 		return fmt.Errorf("cannot check the pod's source addresses: the runtime's CNI results in %s do not have its interface: delete the pod if this persists", n.cfg.resultsDir)

@@ -48,6 +48,7 @@ func removeCorruptCNIResults(dir string, seen map[string]bool) (bad map[string]b
 func (n *Network) cleanCNIResultCache() {
 	bad, removed, err := removeCorruptCNIResults(n.cfg.resultsDir, n.badResults)
 	n.badResults = bad
+	n.forgetRemovedCacheFiles()
 	if err != nil {
 		n.log.Warn("cannot remove corrupt CNI results; their pods cannot be torn down", "err", err)
 	}

@@ -43,8 +43,39 @@ func (n *Network) runningSandboxes() []sandbox {
 }
 
 // readCachedSandboxes reads the cache entries whose files contain substr. Some may date from before a reboot.
-func (n *Network) readCachedSandboxes(substr string) (out []sandbox) {
+func (n *Network) readCachedSandboxes(substr string) []sandbox {
+	return readSandboxFiles(n.cniCacheFiles(), substr)
+}
+
+// readPodSandboxes reads the cache entries of one pod. It skips the files that are known to belong to other pods.
+func (n *Network) readPodSandboxes(pod types.UID) []sandbox {
+	files := slices.DeleteFunc(n.cniCacheFiles(), func(file string) bool {
+		owner, known := n.podByCacheFile.Load(file)
+		return known && owner != pod
+	})
+	return slices.DeleteFunc(readSandboxFiles(files, podUIDArg), func(s sandbox) bool {
+		owner := types.UID(s.cniArg(podUIDArg))
+		n.podByCacheFile.Store(s.cniCacheFile, owner)
+		return owner != pod
+	})
+}
+
+// forgetRemovedCacheFiles bounds podByCacheFile.
+func (n *Network) forgetRemovedCacheFiles() {
+	files := n.cniCacheFiles()
+	for file := range n.podByCacheFile.Range {
+		if !slices.Contains(files, file.(string)) {
+			n.podByCacheFile.Delete(file)
+		}
+	}
+}
+
+func (n *Network) cniCacheFiles() []string {
 	files, _ := filepath.Glob(filepath.Join(n.cfg.resultsDir, "*-eth0")) // The pattern is valid.
+	return files
+}
+
+func readSandboxFiles(files []string, substr string) (out []sandbox) {
 	for _, file := range files {
 		s := sandbox{cniCacheFile: file}
 		if b, err := os.ReadFile(file); err == nil && bytes.Contains(b, []byte(substr)) && json.Unmarshal(b, &s) == nil {
@@ -71,6 +102,9 @@ func (s sandbox) attachment() (a attachment) {
 		return a
 	}
 	for _, i := range result.Interfaces {
+		if i.Name == cniBridge {
+			continue
+		}
 		if i.Sandbox != "" {
 			a.netnsPath = i.Sandbox
 			if i.Name == "eth0" {
@@ -88,8 +122,8 @@ func (s sandbox) attachment() (a attachment) {
 
 // LinkOf returns the host end of a pod's veth pair, or nil. It is safe for concurrent use.
 func (n *Network) LinkOf(pod types.UID) netlink.Link {
-	for _, s := range n.readCachedSandboxes(string(pod)) {
-		if l := s.attachment().hostVeth; l != nil && slices.Contains(s.CNIArgs, [2]string{podUIDArg, string(pod)}) {
+	for _, s := range n.readPodSandboxes(pod) {
+		if l := s.attachment().hostVeth; l != nil {
 			return l
 		}
 	}
