@@ -270,10 +270,11 @@ func (m *Manager) workingSet(dir string) (int64, error) {
 // processes left in it.
 func (m *Manager) Remove(uid types.UID) error {
 	var errs []error
+	roots := m.roots()
 	for _, qos := range []v1.PodQOSClass{v1.PodQOSGuaranteed, v1.PodQOSBurstable, v1.PodQOSBestEffort} {
 		dir := m.dir(uid, qos)
 		found := false
-		for _, root := range m.roots() {
+		for _, root := range roots {
 			if _, err := os.Stat(filepath.Join(root, dir)); err == nil {
 				found = true
 			}
@@ -287,7 +288,7 @@ func (m *Manager) Remove(uid types.UID) error {
 			}
 		}
 		var trees []string
-		for _, root := range m.roots() {
+		for _, root := range roots {
 			trees = append(trees, filepath.Join(root, dir))
 		}
 		errs = append(errs, removeCgroupTrees(trees))

@@ -61,13 +61,7 @@ func Restrict(target string, options []string) error {
 // Memory mounts a tmpfs on dir, unless dir is already a mount point. Swapping is disabled if the kernel supports that.
 // size is the limit in bytes; 0 means half of the host's memory.
 func Memory(dir string, size int64) error {
-	// Try statx first, because this runs at every token refresh and the mount table grows with the number of pods. dir
-	// is local, so statx cannot hang.
-	var st unix.Statx_t
-	if unix.Statx(unix.AT_FDCWD, dir, 0, 0, &st) == nil && st.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0 {
-		return nil
-	}
-	mounted, err := Is(dir)
+	mounted, err := IsLocal(dir)
 	if err != nil || mounted {
 		return err
 	}

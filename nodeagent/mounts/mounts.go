@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
@@ -36,6 +37,16 @@ func Is(path string) (bool, error) {
 		return false, fmt.Errorf("read the mount table: %w", err)
 	}
 	return len(infos) > 0, nil
+}
+
+// IsLocal is like Is, for a path that is known to be on a local file system. It accesses the path instead of reading
+// the mount table, which grows with the number of pods.
+func IsLocal(path string) (bool, error) {
+	var st unix.Statx_t
+	if unix.Statx(unix.AT_FDCWD, path, 0, 0, &st) != nil || st.Attributes_mask&unix.STATX_ATTR_MOUNT_ROOT == 0 {
+		return Is(path)
+	}
+	return st.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0, nil
 }
 
 // Below returns the mount points at and below path in mount table order, parents first. A path with stacked mounts
@@ -148,9 +159,50 @@ func Remove(path string) error {
 // The kernel allows removing a path that is not a mount point in the caller's namespace. It then detaches the mounts on
 // that path in all other namespaces, without propagation.
 func enterEmptyNamespace(dir int) error {
-	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
+	namespace, err := openEmptyNamespace()
+	if err != nil {
 		return err
 	}
+	if err := unix.Unshare(unix.CLONE_FS); err != nil {
+		return err
+	}
+	if err := unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNS); err != nil {
+		return err
+	}
+	return unix.Fchdir(dir)
+}
+
+// emptyNamespace is kept for the life of the process, because creating it copies every mount of the host.
+var emptyNamespace struct {
+	sync.Mutex
+	file *os.File
+}
+
+func openEmptyNamespace() (*os.File, error) {
+	emptyNamespace.Lock()
+	defer emptyNamespace.Unlock()
+	if emptyNamespace.file != nil {
+		return emptyNamespace.file, nil
+	}
+	err := onDisposableThread(func() error {
+		if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
+			return err
+		}
+		file, err := os.Open("/proc/thread-self/ns/mnt")
+		if err != nil {
+			return err
+		}
+		if err := detachAllMounts(); err != nil {
+			return errors.Join(err, file.Close())
+		}
+		emptyNamespace.file = file
+		return nil
+	})
+	return emptyNamespace.file, err
+}
+
+// detachAllMounts empties the mount namespace that this thread has just created.
+func detachAllMounts() error {
 	if err := unix.Mount("", "/", "", unix.MS_PRIVATE|unix.MS_REC, ""); err != nil {
 		return err
 	}
@@ -168,7 +220,7 @@ func enterEmptyNamespace(dir int) error {
 			}
 		}
 	}
-	return errors.Join(err, unix.Fchdir(dir))
+	return err
 }
 
 // onDisposableThread runs f on an OS thread that exits afterwards, which discards the thread state that f changed. It

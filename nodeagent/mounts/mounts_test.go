@@ -41,6 +41,11 @@ func TestMountLookup_SymlinksAndEscapedPaths(t *testing.T) {
 		if is, err := mounts.Is(p + "/mm"); err != nil || is {
 			t.Errorf("%q: plain directory: got mounted %v, %v, want false", p, is, err)
 		}
+		for name, want := range map[string]bool{"/m": true, "/mm": false, "/none": false} {
+			if is, err := mounts.IsLocal(p + name); err != nil || is != want {
+				t.Errorf("IsLocal(%q): got %v, %v, want %v", p+name, is, err, want)
+			}
+		}
 		if list, err := mounts.Below(p + "/m"); err != nil || !slices.Equal(list, []string{real + "/m"}) {
 			t.Errorf("%q: got %q, %v, want the resolved mount point", p, list, err)
 		}

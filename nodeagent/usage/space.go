@@ -23,8 +23,15 @@ func Space(ctx context.Context, path string) (kind.Space, error) {
 	if err != nil {
 		return kind.Space{}, err
 	}
+	return space(ctx, path, slices.Contains(remoteFSTypes, typ))
+}
+
+// LocalSpace is like Space, for a path that is known to be on a local file system. It does not read the mount table.
+func LocalSpace(ctx context.Context, path string) (kind.Space, error) { return space(ctx, path, false) }
+
+func space(ctx context.Context, path string, remote bool) (kind.Space, error) {
 	var size, blocks, free, available, inodes, inodesFree int64
-	if slices.Contains(remoteFSTypes, typ) {
+	if remote {
 		out, err := hosttool.Tool{Name: "stat", Package: "coreutils"}.Run(ctx, "--file-system", "--format=%S %b %f %a %c %d", path)
 		if err == nil {
 			_, err = fmt.Sscan(out, &size, &blocks, &free, &available, &inodes, &inodesFree)

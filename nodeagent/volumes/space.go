@@ -29,14 +29,18 @@ func (m *Manager) Space(ctx context.Context, pod *v1.Pod, v *v1.Volume, maxBytes
 	if k, ok := m.findPlugin(vol).(kind.Measurer); ok {
 		return k.Measure(ctx, vol)
 	}
-	mounted, err := mounts.Is(vol.Dir)
+	isMounted, space := mounts.Is, usage.Space
+	if mirrors(v) { // An emptyDir need not be local, because a sidecar can mount a remote file system on it.
+		isMounted, space = mounts.IsLocal, usage.LocalSpace
+	}
+	mounted, err := isMounted(vol.Dir)
 	if err != nil {
 		return kind.Space{}, err
 	}
 	if claimed(v) && !mounted {
 		return kind.Space{}, ErrNotMeasured
 	}
-	s, err := usage.Space(ctx, vol.Dir)
+	s, err := space(ctx, vol.Dir)
 	if err != nil || mounted {
 		return s, err
 	}
