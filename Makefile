@@ -474,11 +474,13 @@ bench-scheduling: ## benchmark the scheduler against kube-scheduler, on one API 
 	@echo "building kube-scheduler $(KUBE) (a first build takes minutes)"
 	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test $(TAGS) -vet=off ./test/benchscheduling -count=1 -v -run '^TestBench/$(PART)' -timeout 120m
 
-bench-node: test-fleet ## benchmark noded against upstream's kubelet and kube-proxy, on two hosts of the fleet; PART=pods (rest, volumes); .tripod/bench/node.json
+bench-node: test-fleet ## benchmark noded against upstream's kubelet and kube-proxy, on two hosts of the fleet; PART=pods (rest, volumes); BASELINE=5edfa3c: against that release instead; .tripod/bench/node.json
 	@mkdir -p $(T)/bench $(T)/plane
+ifeq ($(BASELINE),)
 	@echo "building kubelet and kube-proxy $(KUBE) (a first build takes minutes)"
 	@go build -ldflags '-s -w' -o $(T)/plane/ k8s.io/kubernetes/cmd/kubelet k8s.io/kubernetes/cmd/kube-proxy
-	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench go test $(TAGS) -vet=off ./test/internal/bench/node -count=1 -v -run '^TestBench/$(PART)' -timeout 150m
+endif
+	@TRIPOD_BENCH=$(CURDIR)/$(T)/bench TRIPOD_BENCH_BASELINE=$(BASELINE) go test $(TAGS) -vet=off ./test/internal/bench/node -count=1 -v -run '^TestBench/$(PART)' -timeout 150m
 
 bench-supply: check-history bundle ## benchmark ten 200 MB image pulls from the supply against a single registry, and idle peers with up to 250 nodes
 	@$(call suite,./test/internal/suites/site,60m,-run '^TestSite_' -pulls)

@@ -101,13 +101,17 @@ type benchFixture struct {
 func TestBench(t *testing.T) {
 	eventually(t, "the cluster is healthy", bed.CheckHealthy)
 	r := &benchFixture{scale: smokeScale, client: bed.Client(t)}
+	switchAgent, resultName := r.switchToKubelet, "node"
+	if baselineRelease != "" {
+		switchAgent, resultName = switchToBaseline, "node-"+baselineRelease
+	}
 	if out != "" {
 		r.scale = fullScale(t)
 		for _, host := range []int{nodedHost, kubeletHost} {
 			drainNode(t, host)
 			bed.Host(host).Run(t, "systemctl restart containerd noded") // start fresh, like the kubelet
 		}
-		r.nodes = []node{r.switchToKubelet(t, kubeletHost)}
+		r.nodes = []node{switchAgent(t, kubeletHost)}
 	}
 	r.nodes = append([]node{newNode(t, "noded", nodedHost, "noded")}, r.nodes...)
 	var all []figure.Figure
@@ -130,7 +134,7 @@ func TestBench(t *testing.T) {
 	if out == "" || len(all) == 0 {
 		return
 	}
-	if err := figure.Publish(out, "node", all); err != nil {
+	if err := figure.Publish(out, resultName, all); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -11,6 +11,8 @@
 // that host replaces noded's other work: cluster DNS, routes to other nodes' pods, network policies and failure
 // detection.
 //
+// BASELINE=5edfa3c runs the noded of that release in place of the kubelet and kube-proxy, and writes node-5edfa3c.json.
+//
 // # rest
 //
 // Both nodes are measured at the same time: for 2 minutes without pods, then for 5 minutes with 100 pods each, starting
