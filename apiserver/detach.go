@@ -4,16 +4,20 @@ import (
 	"context"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/apiserver/pkg/audit"
 	"k8s.io/apiserver/pkg/authentication/user"
+	"k8s.io/apiserver/pkg/endpoints/filters"
 	"k8s.io/apiserver/pkg/endpoints/metrics"
 	"k8s.io/apiserver/pkg/endpoints/request"
 	genericapiserver "k8s.io/apiserver/pkg/server"
 
 	"github.com/tripod-cluster/tripod/apiserver/objects"
+	"github.com/tripod-cluster/tripod/internal/kube/watchmux"
 	"github.com/tripod-cluster/tripod/internal/peerapi"
 )
 
@@ -27,6 +31,7 @@ var nodeStreamPaths = []string{PathPolicies, PathUpkeep, peerapi.NodeFeedRoute.P
 type requestDetacher struct {
 	config   *genericapiserver.Config
 	handlers map[string]http.Handler
+	sessions *watchSessions
 }
 
 // detachment holds what a request needs from the handler chain. It stays empty unless the request was authorized.
@@ -41,12 +46,15 @@ type detachment struct {
 type detachmentKey struct{}
 
 // detachNodeRequests must be called after all other filters have been added to c.
-func detachNodeRequests(c *genericapiserver.Config, handlers map[string]http.Handler) {
+func detachNodeRequests(c *genericapiserver.Config, handlers map[string]http.Handler) *watchSessions {
+	sessions := &watchSessions{byConnection: map[connectionKey]*watchSession{}}
 	build := c.BuildHandlerChainFunc
 	c.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler {
-		d := &requestDetacher{config: c, handlers: handlers}
+		sessions.config = c
+		d := &requestDetacher{config: c, handlers: handlers, sessions: sessions}
 		return d.beforeChain(build(d.afterChain(api), c))
 	}
+	return sessions
 }
 
 // mayDetach spares other requests the extra goroutine. The certificate is not verified yet, so this grants nothing.
@@ -103,6 +111,9 @@ func (d *requestDetacher) afterChain(api http.Handler) http.Handler {
 		result.info, _ = request.RequestInfoFrom(ctx)
 		if h := d.handlers[r.URL.Path]; h != nil && slices.Contains(nodeStreamPaths, r.URL.Path) {
 			result.stream = h
+			if r.URL.Path == peerapi.NodeFeedRoute.Path {
+				result.stream = d.sessions.serve(result.user.GetName(), h)
+			}
 			return
 		}
 		if signal := request.ServerShutdownSignalFrom(ctx); signal != nil && result.info.Verb == "watch" {
@@ -126,6 +137,11 @@ type detachedWatch struct {
 	shutdown   <-chan struct{}
 	stop       func()
 	unregister func()
+
+	// These fields are set if the watch can move to a session.
+	move      func() bool
+	deadline  time.Time
+	cancelled <-chan struct{}
 }
 
 // resumeWatch repeats the registrations that the chain has undone: for the gradual end of watches at shutdown, and for the
@@ -138,19 +154,47 @@ func (d *requestDetacher) resumeWatch(w http.ResponseWriter, r *http.Request, fr
 	if d.config.FlowControl != nil {
 		forget = d.config.FlowControl.RegisterWatch(r.WithContext(request.WithRequestInfo(r.Context(), from.info)))
 	}
-	ended, stop := from.watch.Resume(r.Context(), w)
-	return &detachedWatch{ended: ended, stop: stop, shutdown: from.shutdown, unregister: func() {
-		forget()
-		d.config.WatchRequestWaitGroup.Done()
-	}}
+	detached := &detachedWatch{shutdown: from.shutdown}
+	id, err := strconv.ParseUint(r.Header.Get(watchmux.WatchHeader), 10, 64)
+	if err != nil {
+		detached.ended, detached.stop = from.watch.Resume(r.Context(), w)
+		detached.unregister = func() {
+			forget()
+			d.config.WatchRequestWaitGroup.Done()
+		}
+		return detached
+	}
+	attributes, _ := filters.GetAuthorizerAttributes(request.WithRequestInfo(request.WithUser(r.Context(), from.user), from.info)) // It fails only without the info.
+	movable := &movableWatch{id: id, authorizer: d.config.Authorization.Authorizer, connection: connectionKey{r.RemoteAddr, from.user.GetName()},
+		attributes: attributes, checked: time.Now(), forget: forget}
+	movable.Source, detached.ended, detached.deadline = from.watch.ResumeMovable(w)
+	detached.stop, detached.unregister, detached.cancelled = movable.Stop, d.config.WatchRequestWaitGroup.Done, r.Context().Done()
+	detached.move = func() bool { return d.sessions.move(movable, w.Header(), from.shutdown) }
+	return detached
 }
 
+// wait returns when the watch no longer uses its response.
 func (w *detachedWatch) wait() {
-	select {
-	case <-w.ended:
-	case <-w.shutdown:
+	defer w.unregister()
+	for delay := moveDelay; ; delay = min(2*delay, maxMoveDelay) {
+		var attempt <-chan time.Time
+		if w.move != nil {
+			attempt = time.After(delay)
+		}
+		select {
+		case <-attempt:
+			if w.move() {
+				return
+			}
+			if time.Now().Before(w.deadline) {
+				continue
+			}
+		case <-w.ended:
+		case <-w.cancelled:
+		case <-w.shutdown:
+		}
 		w.stop()
 		<-w.ended
+		return
 	}
-	w.unregister()
 }

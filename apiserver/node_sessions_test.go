@@ -52,6 +52,7 @@ func newSessionPeer(s *store.Store) *sessionPeer {
 		u, _ := request.UserFrom(r.Context())
 		return strings.TrimPrefix(u.GetName(), "system:node:"), nil
 	})
+	p.feed.CarryWatches()
 	p.feed.SetReady(true)
 	return p
 }

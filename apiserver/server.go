@@ -52,6 +52,7 @@ type Server struct {
 	resources  builtInResources
 	gate       *startupGate
 	direct     *directAPI
+	sessions   *watchSessions
 	toNodes    nodestream.Transports
 	endStreams context.CancelFunc
 	ready      chan struct{} // closed when the start-up hooks have been started
@@ -140,7 +141,7 @@ func (s *Server) build() error {
 		build := front.BuildHandlerChainFunc
 		front.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler { return before(build(api, c)) }
 	}
-	detachNodeRequests(front, s.settings.Handlers)
+	s.sessions = detachNodeRequests(front, s.settings.Handlers)
 	chain, err := config.Complete()
 	if err != nil {
 		return err
@@ -300,6 +301,7 @@ func (s *Server) Run(ctx context.Context) error {
 }
 
 func (s *Server) run(ctx context.Context) error {
+	s.sessions.running = ctx
 	prepared, err := s.front.PrepareRun()
 	if err != nil {
 		return fmt.Errorf("prepare the API server: %w", err)

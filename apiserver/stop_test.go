@@ -7,6 +7,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/watch"
 
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
@@ -37,8 +38,19 @@ func TestStopIsGraceful(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer detached.Stop()
+	moved, err := newWatchingNode(t, "moved").watchPods(t, "moved")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer moved.Stop()
+	removePod := c.storeRaw(t, "pods/moved/a", `{"apiVersion":"v1","kind":"Pod","metadata":{"namespace":"moved","name":"a"},"spec":{"nodeName":"moved"}}`)
+	<-moved.ResultChan()
 	awaitDetachedWatches(t, 1)
 	c.stop()
+	removePod()
+	if e := <-moved.ResultChan(); e.Type != watch.Deleted {
+		t.Errorf("a watch on a session: got %v, want it to last as long as other watches", e)
+	}
 	select {
 	case err := <-c.done:
 		c.done <- nil // for TestMain

@@ -8,6 +8,7 @@ import (
 	"k8s.io/apiserver/pkg/endpoints/request"
 
 	"github.com/tripod-cluster/tripod/apiserver/objects"
+	"github.com/tripod-cluster/tripod/internal/kube/relist"
 )
 
 // withCheaperWatches lowers the cost of the watches that every node has.
@@ -23,6 +24,7 @@ func withCheaperWatches(next http.Handler) http.Handler {
 		// node, and costs several times as much as sending the event, which is encoded only once.
 		if u, ok := request.UserFrom(r.Context()); ok && slices.Contains(u.GetGroups(), user.NodesGroup) {
 			r.Header.Del("Accept-Encoding")
+			r = relist.Accept(r)
 		}
 		if info.APIGroup == "" && info.Resource == "services" {
 			batched.ServeHTTP(w, r)

@@ -104,7 +104,9 @@ func (d *daemon) initLoadBalancers(reg prometheus.Registerer) error {
 	b.l2Announcer = services.New(services.Config{Cluster: cluster, Alive: d.failureDetector.Alive, Changed: changed, StateFile: announcerStateFile(d.node.Config()),
 		Isolated: d.failureDetector.Isolated, Returning: d.failureDetector.Returning, Serves: readyAfterDelay(b.serviceRulesReady, podStatusDelay),
 		Heard: func() bool { return d.api.writes.wroteRecently(d.agent.Patient()) }})
-	custom, err := dynamic.NewForConfig(d.api.client.Config("noded/" + version.Get().GitVersion))
+	conf := d.api.client.Config("noded/" + version.Get().GitVersion)
+	conf.Wrap(d.api.watches.Wrap)
+	custom, err := dynamic.NewForConfig(conf)
 	if err != nil {
 		return fmt.Errorf("make the API client for BGPPeers: %w", err)
 	}

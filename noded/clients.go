@@ -13,6 +13,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/component-base/version"
 
+	"github.com/tripod-cluster/tripod/internal/kube/watchmux"
 	"github.com/tripod-cluster/tripod/internal/nodefeed"
 	"github.com/tripod-cluster/tripod/nodeagent/clustertime"
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
@@ -49,6 +50,7 @@ type apiClient struct {
 	clock             clustertime.Clock
 	writes            apiWriteTracker
 	metrics           requestMetrics
+	watches           watchmux.Demux
 	endpointInformers informers.SharedInformerFactory // the EndpointSlices of the API server
 }
 
@@ -62,6 +64,8 @@ func newAPIClient(n *feature.Node, certificates *certs.Manager) (a *apiClient, e
 	// Starting a pod takes about seven requests, and a hundred pods should not be throttled on the client. API Priority
 	// and Fairness protects the server.
 	conf.QPS, conf.Burst = 200, 800
+	n.Feed.CarryWatches(&a.watches)
+	conf.Wrap(a.watches.Wrap)
 	conf.Wrap(a.clock.Watch)
 	conf.Wrap(a.writes.wrap)
 	a.metrics = newRequestMetrics()

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	v1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
@@ -25,6 +26,7 @@ import (
 	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/disks/driver"
 	"github.com/tripod-cluster/tripod/internal/host/journal"
+	"github.com/tripod-cluster/tripod/internal/kube/relist"
 	"github.com/tripod-cluster/tripod/internal/kubelog"
 	"github.com/tripod-cluster/tripod/internal/nodefeed"
 	"github.com/tripod-cluster/tripod/internal/security"
@@ -198,8 +200,12 @@ func (d *daemon) initComponents(cfg config.Config) error {
 	}
 
 	d.serviceInformers = informers.NewSharedInformerFactoryWithOptions(d.node.Kube, 0, informers.WithTransform(kube.Slim))
-	d.serviceInformers.Core().V1().Services().Informer() // a factory starts only the informers that were requested before Start
-	d.serviceInformers.Discovery().V1().EndpointSlices().Informer()
+	d.serviceInformers.InformerFor(&v1.Service{}, func(api kubernetes.Interface, _ time.Duration) cache.SharedIndexInformer {
+		return relist.NewInformer(api.CoreV1().RESTClient(), "services", &v1.Service{})
+	})
+	d.serviceInformers.InformerFor(&discoveryv1.EndpointSlice{}, func(api kubernetes.Interface, _ time.Duration) cache.SharedIndexInformer {
+		return relist.NewInformer(api.DiscoveryV1().RESTClient(), "endpointslices", &discoveryv1.EndpointSlice{})
+	})
 	d.revision = revisionWatch{node: d.node, serviceInformers: d.serviceInformers, leaseResourceVersions: make(chan string, 1)}
 
 	var err error

@@ -24,7 +24,8 @@
 //
 // # Watches of nodes
 //
-// A WatchHandoff lets upstream's handler return once a watch has caught up. This package then encodes and writes the events.
+// A WatchHandoff lets upstream's handler return once a watch has caught up. This package then encodes and writes the events,
+// to the response or to the node's session.
 //
 // # Freshness
 //

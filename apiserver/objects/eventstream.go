@@ -7,11 +7,14 @@ import (
 
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/watch"
+
+	"github.com/tripod-cluster/tripod/internal/kube/watchmux"
 )
 
 // eventStream writes the events of a watch to its response, after the handoff.
 type eventStream struct {
 	response   http.ResponseWriter
+	session    *watchmux.Writer // replaces response when the watch has moved
 	encoder    *eventEncoder
 	buffer     eventBuffer
 	writeBegan atomic.Pointer[time.Time] // nil unless a write is in progress
@@ -35,11 +38,18 @@ func (s *eventStream) flush() error {
 	}
 	s.writeBegan.Store(new(time.Now()))
 	defer s.writeBegan.Store(nil)
-	if s.buffer.drainTo(s.response) != nil || http.NewResponseController(s.response).Flush() != nil {
+	if s.hasMoved() {
+		defer s.session.Flush()
+		if s.buffer.drainTo(s.session) != nil {
+			return errClosed
+		}
+	} else if s.buffer.drainTo(s.response) != nil || http.NewResponseController(s.response).Flush() != nil {
 		return errClosed
 	}
 	return nil
 }
+
+func (s *eventStream) hasMoved() bool { return s != nil && s.session != nil }
 
 // isStalled reports whether a write has been blocked for stallTimeout. Any goroutine may call it.
 func (s *eventStream) isStalled() bool {

@@ -52,15 +52,20 @@ func (h *WatchHandoff) Ready() bool { return h.ready }
 // Resume writes the remaining events to the response in the background, until ctx ends, stop is called or the watch ends.
 // No value is sent on ended. It is closed after the last write, and the HTTP handler must not return before that.
 func (h *WatchHandoff) Resume(ctx context.Context, response http.ResponseWriter) (ended <-chan watch.Event, stop func()) {
+	ctx, cancel := context.WithDeadline(ctx, h.deadline)
+	return h.resume(ctx, cancel, response).out, cancel
+}
+
+func (h *WatchHandoff) resume(ctx context.Context, cancel context.CancelFunc, response http.ResponseWriter) *watcher {
 	r := h.resource
 	w := &watcher{r: r, keys: h.keys, selector: h.selector, externalClient: true, out: make(chan watch.Event), running: true}
 	w.stream = newEventStream(response, r.eventEncoderFor(h.version, response.Header().Get("Content-Type")))
-	w.ctx, w.cancel = context.WithDeadline(ctx, h.deadline)
+	w.ctx, w.cancel = ctx, cancel
 	if err := r.registerWatcher(w.ctx, w, h.rev, storage.ListOptions{ResourceVersion: strconv.FormatInt(h.rev, 10)}); err != nil {
 		w.finish(err)
 	}
 	w.start()
-	return w.out, w.cancel
+	return w
 }
 
 // handOff ends a watcher that has sent its backlog, if its request has a WatchHandoff. Otherwise it returns nil.

@@ -96,7 +96,7 @@ func (w *watcher) scheduleBookmark() {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !w.selector.AllowWatchBookmarks || w.finished || delay <= 0 {
+	if !w.selector.AllowWatchBookmarks || w.finished || delay <= 0 || w.stream.hasMoved() {
 		return
 	}
 	w.bookmarkTimer = time.AfterFunc(delay, func() {
@@ -200,6 +200,9 @@ func (w *watcher) run(first func() error) {
 	w.mu.Lock()
 	w.queue = nil // the client's handler may hold the watcher for a long time yet
 	w.mu.Unlock()
+	if w.stream.hasMoved() {
+		w.stream.session.Close()
+	}
 	close(w.out)
 }
 
@@ -210,6 +213,7 @@ func (w *watcher) sendBacklog() error {
 	defer func() { w.inBacklog = false }()
 	state, missed := w.initialState, w.missedChanges
 	w.initialState, w.missedChanges = nil, nil
+	state, omitted := w.omitUnchanged(state)
 	w.r.metrics.initialEvents.Add(float64(len(state)))
 	for i, v := range state {
 		if i%prefetchWindow == 0 {
@@ -224,7 +228,7 @@ func (w *watcher) sendBacklog() error {
 		}
 	}
 	if w.bookmarkAfterState {
-		if err := w.sendBookmark(w.startAfterRev, true); err != nil {
+		if err := w.sendBookmark(w.startAfterRev, true, omitted); err != nil {
 			return err
 		}
 	}
@@ -267,7 +271,7 @@ func (w *watcher) sendChanges(changes []*change, backlog bool) error {
 func (w *watcher) sendChange(c *change, backlog bool) error {
 	w.sendingRev = c.rev
 	if c.after == nil && c.before == nil {
-		return w.sendBookmark(c.rev, false)
+		return w.sendBookmark(c.rev, false, nil)
 	}
 	kind, v, err := w.eventFor(c)
 	if v != nil {
@@ -337,12 +341,15 @@ func (w *watcher) sendVersion(kind watch.EventType, v *version, backlog, initial
 	return w.send(kind, f.object.DeepCopyObject())
 }
 
-func (w *watcher) sendBookmark(rev int64, endsState bool) error {
+func (w *watcher) sendBookmark(rev int64, endsState bool, omitted []byte) error {
 	o := w.r.c.New()
 	if err := w.r.Versioner().UpdateObject(o, uint64(rev)); err != nil {
 		return err
 	}
 	if endsState {
+		if err := annotateOmitted(o, omitted); err != nil {
+			return err
+		}
 		if err := storage.AnnotateInitialEventsEndBookmark(o); err != nil {
 			return err
 		}

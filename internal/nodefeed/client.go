@@ -86,6 +86,8 @@ func (r *Receiver) readBatches(in *bufio.Reader, uplink *Uplink, pos *Position, 
 		switch {
 		case isChange && apply != nil:
 			err = update.readChange(in, kind, bucket, length)
+		case kind == frameWatch && handler != nil:
+			err, handler = readWatchFrame(in, f, length, handler), nil
 		case kind == frameSettings, kind == frameReadiness, handler != nil:
 			err = f.readPayload(in, length)
 		default:

@@ -19,6 +19,7 @@ import (
 // Nodes serves the node feed. features is a function, because the list includes the result.
 func Nodes(p *feature.Peer, features func() feature.List) feature.Feature {
 	server := nodefeed.NewServer(nodeFeedStore{p.Store, p.Raft}, apiport.NodeName)
+	server.CarryWatches()
 	return feature.Feature{
 		Routes:   []hostapi.Handler{hostapi.HandleRaw(peerapi.NodeFeedRoute, nodefeed.LimitAge(server).ServeHTTP)},
 		APIReady: server.SetReady,

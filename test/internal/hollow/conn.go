@@ -54,9 +54,10 @@ func hasStatus(err error, code int) bool {
 // receiver gets a response. Its functions are never called concurrently, and they delay the whole connection while they
 // run. Only onEnd is required, and only onEnd is called for an error status.
 type receiver struct {
-	onHeader func()
-	onData   func([]byte) // must not keep the slice
-	onEnd    func(error)
+	onHeader  func()
+	onData    func([]byte) // must not keep the slice
+	onTrailer func(name, value string)
+	onEnd     func(error)
 }
 
 // stream is a request in progress.
@@ -201,6 +202,10 @@ func (c *conn) readFrames() error {
 					s.failure = &statusError{code: code}
 				} else if code != 0 && s.onHeader != nil {
 					s.onHeader()
+				} else if code == 0 && s.onTrailer != nil {
+					for _, field := range f.Fields {
+						s.onTrailer(field.Name, field.Value)
+					}
 				}
 			})
 		case *http2.DataFrame:

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/runtime"
+
+	"github.com/tripod-cluster/tripod/internal/kube/watchmux"
 )
 
 // node is one hollow node.
@@ -35,8 +37,12 @@ func (n *node) start(ctx context.Context, from snapshot) error {
 	}
 	var opening sync.WaitGroup
 	newState := func() *streamState { return newStreamState(running, n.client.stats, &opening) }
+	var demux *watchmux.Demux
+	if n.behavior.nodeFeed {
+		demux = &watchmux.Demux{}
+	}
 	for _, spec := range n.behavior.watches {
-		w := &watcher{client: n.client, state: newState(), path: spec.path + "?", json: spec.custom}
+		w := &watcher{client: n.client, state: newState(), path: spec.path + "?", json: spec.custom, demux: demux}
 		if from.resourceVersion != "" { // The watches of a long-running node have used up some of their time.
 			w.nextTimeout = 5 + rand.N(minWatchSeconds*3/2)
 		}
@@ -44,7 +50,7 @@ func (n *node) start(ctx context.Context, from snapshot) error {
 			w.path += n.expand(spec.selectors) + "&"
 		}
 		if spec.clusterWide {
-			w.version = []byte(from.resourceVersion)
+			w.version, w.listsChanges = []byte(from.resourceVersion), n.behavior.nodeFeed
 		}
 		switch {
 		case spec == ownNodeWatch:
@@ -61,7 +67,9 @@ func (n *node) start(ctx context.Context, from snapshot) error {
 		n.pollUpgrades(running, newState(), "")
 	}
 	if n.behavior.nodeFeed {
-		go n.followNodeFeed(running, n.newReceiver(), newState(), &from.nodeFeed)
+		feed := n.newReceiver()
+		feed.CarryWatches(demux)
+		go n.followNodeFeed(running, feed, newState(), &from.nodeFeed)
 	}
 	for _, poll := range n.behavior.polls {
 		repeat(running, rand.N(poll.interval), func() time.Duration {

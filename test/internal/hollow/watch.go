@@ -8,10 +8,14 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"strings"
 	"sync"
 	"time"
 
 	"k8s.io/apimachinery/pkg/runtime"
+
+	"github.com/tripod-cluster/tripod/internal/kube/relist"
+	"github.com/tripod-cluster/tripod/internal/kube/watchmux"
 )
 
 // streamState keeps Stats.BrokenStreams up to date for one long-running request.
@@ -48,6 +52,16 @@ func (s *streamState) opened() {
 	s.onFirstOpen()
 }
 
+// interrupted counts the stream as broken until it has opened again.
+func (s *streamState) interrupted() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.stopped && !s.broken {
+		s.broken = true
+		s.stats.BrokenStreams.Add(1)
+	}
+}
+
 // failed calls retry after a backoff.
 func (s *streamState) failed(ctx context.Context, path string, err error, retry func()) {
 	s.mu.Lock()
@@ -76,6 +90,10 @@ type watcher struct {
 	json        bool   // The events are JSON, and onObject is not called.
 	nextTimeout int    // in seconds; zero selects a random timeout
 
+	demux          *watchmux.Demux // nil if the watch stays in its request
+	listsChanges   bool            // A list omits the objects up to expiredVersion.
+	expiredVersion string
+
 	// The following functions are optional.
 	onList   func() // called before the initial events
 	onListed func() // called after them
@@ -94,6 +112,10 @@ func (w *watcher) open(ctx context.Context) {
 	timeout := cmp.Or(w.nextTimeout, minWatchSeconds+rand.N(minWatchSeconds))
 	w.nextTimeout = 0
 	r := get(fmt.Sprintf("%swatch=true&allowWatchBookmarks=true&timeoutSeconds=%d&%s", w.path, timeout, from))
+	r.header = http.Header{}
+	if w.listsChanges && len(w.version) == 0 && w.expiredVersion != "" {
+		r.header.Set(relist.Header, w.expiredVersion)
+	}
 	split, handle := splitter.write, w.handleProtobuf
 	if w.json {
 		r.accept, split, handle = runtime.ContentTypeJSON, splitter.writeLines, w.handleJSON
@@ -105,7 +127,7 @@ func (w *watcher) open(ctx context.Context) {
 			failure = err
 		}
 	}
-	w.client.send(ctx, r, receiver{
+	w.send(ctx, r, receiver{
 		onHeader: func() {
 			if len(w.version) > 0 {
 				w.state.opened()
@@ -118,13 +140,47 @@ func (w *watcher) open(ctx context.Context) {
 				return
 			}
 			if len(w.version) > 0 && (failure != nil || hasStatus(err, http.StatusGone)) {
-				w.version = nil
+				w.expiredVersion, w.version = string(w.version), nil
 				// Like upstream, a restarted peer refuses earlier versions of a custom resource whose CRD is new.
 				if !w.json {
 					w.client.stats.Relists.Add(1)
 				}
 			}
 			w.state.failed(ctx, w.path, cmp.Or(failure, err), func() { w.open(ctx) })
+		},
+	})
+}
+
+// send lets the response continue on the node's session, as the transport of package watchmux does.
+func (w *watcher) send(ctx context.Context, r request, to receiver) {
+	if w.demux == nil {
+		w.client.send(ctx, r, to)
+		return
+	}
+	rest, session := w.demux.NewWatch(), "" // A Behavior has fewer watches than a session has slots.
+	r.header.Set(watchmux.WatchHeader, rest.ID())
+	w.client.send(ctx, r, receiver{
+		onHeader: to.onHeader, onData: to.onData,
+		onTrailer: func(name, value string) {
+			if strings.EqualFold(name, watchmux.SessionTrailer) {
+				session = value
+			}
+		},
+		onEnd: func(err error) {
+			if err != nil || session == "" {
+				rest.Close()
+				to.onEnd(err)
+				return
+			}
+			rest.MovedTo(session)
+			rest.Notify(func(events []byte) {
+				if ctx.Err() == nil {
+					to.onData(events)
+				}
+			}, func() {
+				w.state.interrupted()
+				to.onEnd(nil)
+			})
 		},
 	})
 }

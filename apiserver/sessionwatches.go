@@ -1,0 +1,159 @@
+package apiserver
+
+import (
+	"context"
+	"net/http"
+	"sync"
+	"time"
+
+	"k8s.io/apiserver/pkg/authorization/authorizer"
+	genericapiserver "k8s.io/apiserver/pkg/server"
+
+	"github.com/tripod-cluster/tripod/internal/kube/watchmux"
+)
+
+const (
+	// moveDelay is the time before the first attempt to move a watch to a session. It exceeds one second, because an informer lists
+	// again if its watch ends sooner without an event.
+	moveDelay    = 1500 * time.Millisecond
+	maxMoveDelay = 30 * time.Second
+	// sessionRefreshInterval is the time between the bookmarks of a session's watches.
+	sessionRefreshInterval = time.Minute
+	// accessCheckInterval equals the shortest timeout of an informer's watch, after which it would be authorized again.
+	accessCheckInterval = 5 * time.Minute
+	accessCheckTimeout  = 10 * time.Second
+)
+
+// watchSessions holds the node sessions to which watches can move. See internal/kube/watchmux.
+type watchSessions struct {
+	config  *genericapiserver.Config
+	running context.Context // ends when the server begins to stop
+
+	mu           sync.Mutex
+	byConnection map[connectionKey]*watchSession
+}
+
+// connectionKey keeps a watch from moving to another user's session, or to one on a connection that the node has left.
+type connectionKey struct{ remoteAddr, user string }
+
+type watchSession struct {
+	mux      *watchmux.Mux
+	shutdown <-chan struct{} // closed when watches must end; nil until a watch has moved; guarded by watchSessions.mu
+}
+
+// serve wraps the handler of a session that was authorized for the user.
+func (s *watchSessions) serve(user string, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		ctx, mux := watchmux.WithMux(r.Context())
+		defer mux.Close()
+		key, session := connectionKey{r.RemoteAddr, user}, &watchSession{mux: mux}
+		s.mu.Lock()
+		s.byConnection[key] = session
+		s.mu.Unlock()
+		defer s.remove(key, session)
+		refreshUntilDone(ctx.Done(), mux)
+		next.ServeHTTP(w, r.WithContext(ctx))
+		if s.running.Err() != nil {
+			s.serveUntilShutdown(ctx, w, session)
+		}
+	})
+}
+
+func (s *watchSessions) remove(key connectionKey, session *watchSession) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.byConnection[key] == session {
+		delete(s.byConnection, key)
+	}
+}
+
+func refreshUntilDone(done <-chan struct{}, mux *watchmux.Mux) {
+	time.AfterFunc(sessionRefreshInterval, func() {
+		select {
+		case <-done:
+		default:
+			mux.Refresh()
+			refreshUntilDone(done, mux)
+		}
+	})
+}
+
+// serveUntilShutdown lets a session take part in the gradual end of watches. If all sessions ended when the server begins
+// to stop, the nodes would reopen their watches on this server at once.
+func (s *watchSessions) serveUntilShutdown(ctx context.Context, w http.ResponseWriter, session *watchSession) {
+	s.mu.Lock()
+	shutdown := session.shutdown
+	s.mu.Unlock()
+	if shutdown == nil || s.config.WatchRequestWaitGroup.Add(1) != nil {
+		return
+	}
+	defer s.config.WatchRequestWaitGroup.Done()
+	pending := make(chan struct{}, 1)
+	session.mux.OnPending(func() {
+		select {
+		case pending <- struct{}{}:
+		default:
+		}
+	})
+	for session.mux.Drain(w) == nil && http.NewResponseController(w).Flush() == nil {
+		select {
+		case <-ctx.Done():
+			return
+		case <-shutdown:
+			return
+		case <-pending:
+		}
+	}
+}
+
+// move reports whether the watch has moved to the session of its connection. Its handler must then return.
+func (s *watchSessions) move(watch *movableWatch, response http.Header, shutdown <-chan struct{}) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	session := s.byConnection[watch.connection]
+	if session == nil {
+		return false
+	}
+	id, moved := session.mux.Add(watch.id, watch)
+	if moved {
+		session.shutdown = shutdown
+		response.Set(http.TrailerPrefix+watchmux.SessionTrailer, id)
+	}
+	return moved
+}
+
+// movableWatch is a watch that can outlast its request. Since it has no timeout, it is authorized again
+// periodically. The session repeats the authentication.
+type movableWatch struct {
+	watchmux.Source
+	id         uint64
+	authorizer authorizer.Authorizer
+	connection connectionKey
+	attributes authorizer.Attributes
+	checked    time.Time
+	forget     func() // undoes the registration with priority and fairness
+	forgetOnce sync.Once
+}
+
+func (w *movableWatch) Stop() {
+	w.Source.Stop()
+	w.forgetOnce.Do(w.forget)
+}
+
+func (w *movableWatch) Refresh() {
+	if time.Since(w.checked) >= accessCheckInterval {
+		if !w.isAllowed() {
+			w.Stop() // The node learns the reason when it reopens the watch.
+			return
+		}
+		w.checked = time.Now()
+	}
+	w.Source.Refresh()
+}
+
+func (w *movableWatch) isAllowed() bool {
+	ctx, cancel := context.WithTimeout(context.Background(), accessCheckTimeout)
+	defer cancel()
+	decision, _, _ := w.authorizer.Authorize(ctx, w.attributes) // As upstream, an error does not override an approval.
+	return decision == authorizer.DecisionAllow
+}
