@@ -297,6 +297,9 @@ func (m *Volumes) unstageUnused(ctx context.Context) bool {
 		m.cfg.Log.Warn("cannot list unused CSI volumes", "err", err)
 		return false
 	}
+	if len(all) == 0 {
+		return true
+	}
 	used, err := m.volumeKeysInUse()
 	if err != nil {
 		m.cfg.Log.Warn("cannot list unused CSI volumes", "err", err)
