@@ -146,7 +146,7 @@ func (p *placer) preemptAsking(ctx context.Context, asked []*extender.Extender, 
 		for _, v := range all {
 			t := &extenderv1.Victims{NumPDBViolations: int64(v.Violations)}
 			for _, q := range v.Pods {
-				t.Pods = append(t.Pods, q.Pod)
+				t.Pods = append(t.Pods, q.Whole())
 			}
 			thought[v.Node.Name] = t
 		}
@@ -191,7 +191,7 @@ func (p *placer) named(said map[string]*extenderv1.MetaVictims) []*engine.Victim
 		}
 		v := &engine.Victims{Node: n, Violations: int(m.NumPDBViolations)}
 		for _, q := range m.Pods {
-			if x := n.Pods[types.UID(q.UID)]; x != nil {
+			if x, on := p.cluster.Lookup(types.UID(q.UID)); on == n {
 				v.Pods = append(v.Pods, x)
 			}
 		}

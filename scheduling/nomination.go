@@ -5,8 +5,7 @@ import (
 	"sync"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
-
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/scheduling/cluster"
 	"github.com/tripod-cluster/tripod/scheduling/plugin"
 )
@@ -48,9 +47,9 @@ func (n *nominationStatus) observe(node string) (foreign bool) {
 // syncNomination updates the nomination of a queued pod after a watch event. The pod's
 // status counts when the pod is new to the queue, or when another client changed it.
 // The caller holds the lock.
-func (s *Scheduler) syncNomination(e *pending, old *corev1.Pod) {
+func (s *Scheduler) syncNomination(e *pending, old *podtable.Row) {
 	node, status := s.cluster.NominatedOn(e.pod.UID), e.pod.Status.NominatedNodeName
-	if (old == nil || old.Status.NominatedNodeName != status) && e.nomination.observe(status) {
+	if (old == nil || old.Template.Status.NominatedNodeName != status) && e.nomination.observe(status) {
 		node = status
 	}
 	s.setNomination(e.pod, node)

@@ -20,7 +20,8 @@ func (p *placer) evict(ctx context.Context, e *pending, pod *cluster.Pod, v *eng
 	for _, q := range cleared {
 		p.writeStatus(ctx, q, nil)
 	}
-	for _, q := range v.Pods {
+	for _, victim := range v.Pods {
+		q := victim.Whole()
 		if q.DeletionTimestamp != nil {
 			continue
 		}
@@ -41,12 +42,12 @@ func (p *placer) evict(ctx context.Context, e *pending, pod *cluster.Pod, v *eng
 }
 
 // evictOne says on the victim why it goes, and deletes it.
-func (p *placer) evictOne(ctx context.Context, pod, victim *cluster.Pod, node string) error {
+func (p *placer) evictOne(ctx context.Context, pod *cluster.Pod, victim *corev1.Pod, node string) error {
 	const kind = corev1.DisruptionTarget
-	ok := p.patchStatus(ctx, victim.Pod, map[string]any{"conditions": []map[string]any{{
+	ok := p.patchStatus(ctx, victim, map[string]any{"conditions": []map[string]any{{
 		"type": kind, "status": corev1.ConditionTrue, "reason": corev1.PodReasonPreemptionByScheduler,
 		"message":            pod.Spec.SchedulerName + ": preempting to accommodate a higher priority pod",
-		"lastTransitionTime": since(victim.Pod, kind, corev1.ConditionTrue), "observedGeneration": victim.Generation,
+		"lastTransitionTime": since(victim, kind, corev1.ConditionTrue), "observedGeneration": victim.Generation,
 	}}})
 	if !ok {
 		return fmt.Errorf("the condition %s of %s/%s cannot be written", kind, victim.Namespace, victim.Name)
@@ -57,6 +58,6 @@ func (p *placer) evictOne(ctx context.Context, pod, victim *cluster.Pod, node st
 	if err != nil && !apierrors.IsNotFound(err) && !apierrors.IsConflict(err) {
 		return fmt.Errorf("delete %s/%s: %w", victim.Namespace, victim.Name, err)
 	}
-	p.recorder.Eventf(victim.Pod, corev1.EventTypeNormal, "Preempted", "Preempted by pod %v on node %v", pod.UID, node)
+	p.recorder.Eventf(victim, corev1.EventTypeNormal, "Preempted", "Preempted by pod %v on node %v", pod.UID, node)
 	return nil
 }

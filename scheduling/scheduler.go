@@ -19,6 +19,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/client-go/tools/record"
 
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/scheduling/cluster"
 	"github.com/tripod-cluster/tripod/scheduling/engine"
 	"github.com/tripod-cluster/tripod/scheduling/plugin"
@@ -47,6 +48,8 @@ type Scheduler struct {
 	metrics  *metrics
 	profiles map[string]*engine.Profile // by schedulerName
 	objects  *objects
+	// usesPodTable is true in controld. Other programs can have plugins of their own, which need whole pods.
+	usesPodTable bool
 
 	mu      sync.Mutex
 	cluster *cluster.Cluster
@@ -84,6 +87,7 @@ func New(cfg Config) (*Scheduler, error) {
 		cfg: cfg, log: cfg.Log.With("component", "scheduler"), profiles: map[string]*engine.Profile{}, preparedKeys: map[string]bool{},
 		cluster: c, objects: o, engine: engine.New(c, o), queue: newQueue(cfg.Profiles.BackoffFirst, cfg.Profiles.BackoffMost, c.NominatedOn), wake: [2]chan struct{}{make(chan struct{}, 1), make(chan struct{}, 1)},
 	}
+	_, s.usesPodTable = podtable.Unwrap(cfg.Informers.Core().V1().Pods().Informer())
 	o.extended.AddEventHandler(cache.ResourceEventHandlerFuncs{
 		AddFunc: func(any) { s.objectsChanged(plugin.ClaimsChanged) }, UpdateFunc: func(any, any) { s.objectsChanged(plugin.ClaimsChanged) }, DeleteFunc: func(any) { s.objectsChanged(0) },
 	})

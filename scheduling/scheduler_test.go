@@ -21,6 +21,7 @@ import (
 	k8stesting "k8s.io/client-go/testing"
 	"k8s.io/client-go/tools/record"
 
+	"github.com/tripod-cluster/tripod/internal/testsupport/podtabletest"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 	"github.com/tripod-cluster/tripod/scheduling/profile"
 	. "github.com/tripod-cluster/tripod/scheduling/schedtest"
@@ -104,7 +105,9 @@ func startWith(t *testing.T, profiles *profile.Config, objects ...runtime.Object
 func (r *rig) run(t *testing.T, profiles *profile.Config) {
 	t.Helper()
 	r.metrics = prometheus.NewRegistry()
-	s, err := New(Config{Client: r.client, Informers: informers.NewSharedInformerFactory(r.client, 0), Recorder: r.events, Profiles: profiles, Registerer: r.metrics})
+	factory := informers.NewSharedInformerFactory(r.client, 0)
+	new(podtabletest.Table).Install(factory)
+	s, err := New(Config{Client: r.client, Informers: factory, Recorder: r.events, Profiles: profiles, Registerer: r.metrics})
 	if err != nil {
 		t.Fatal(err)
 	}

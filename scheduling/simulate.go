@@ -5,6 +5,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/whatif/simulation"
 )
 
@@ -18,8 +19,9 @@ func (s *Scheduler) Simulate() (*simulation.Simulation, error) {
 	all := labels.Everything()
 	state := simulation.State{
 		Namespaces: listed(core.Namespaces().Lister().List(all)), Nodes: listed(core.Nodes().Lister().List(all)),
-		Pods: listed(core.Pods().Lister().List(all)), DaemonSets: listed(daemonSets.Lister().List(all)),
-		Budgets: s.objects.Budgets(), Objects: s.objects, Profiles: s.cfg.Profiles, ControllerOf: s.controllerOf,
+		Rows: listed(podtable.NewLister(core.Pods().Informer()).List(all)), KeepWholePods: !s.usesPodTable,
+		DaemonSets: listed(daemonSets.Lister().List(all)),
+		Budgets:    s.objects.Budgets(), Objects: s.objects, Profiles: s.cfg.Profiles, ControllerOf: s.controllerOf,
 		Services: listed(s.objects.services.List(all)), DisruptionBudgets: listed(s.objects.budgets.List(all)),
 	}
 	s.addAssumptions(&state)
@@ -31,14 +33,14 @@ func (s *Scheduler) addAssumptions(state *simulation.State) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	state.Held = simulation.CopyHeld(s.objects.Held())
-	for i, pod := range state.Pods {
-		if pod.Spec.NodeName != "" {
+	for i, pod := range state.Rows {
+		if pod.NodeName != "" {
 			continue
 		}
 		if _, node := s.cluster.Lookup(pod.UID); node != nil {
-			bound := *pod
+			bound := *pod.Pod()
 			bound.Spec.NodeName = node.Name
-			state.Pods[i] = &bound
+			state.Rows[i] = podtable.FromPod(&bound)
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/tools/record"
 
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/scheduling/schedtest"
 )
 
@@ -63,13 +64,13 @@ func TestSetPod_StatusChangeReleasesTheOldVersion(t *testing.T) {
 	old := schedtest.Pod("p", "1", "1Gi", schedtest.On("a"))
 	running := old.DeepCopy()
 	running.Status.PodIP = "10.0.0.1"
-	s.setPod(nil, old)
-	s.setPod(old, running)
+	s.setPod(nil, podtable.FromPod(old))
+	s.setPod(podtable.FromPod(old), podtable.FromPod(running))
 	cached, node := s.cluster.Lookup(old.UID)
 	if cached.Pod != running {
 		t.Error("the cache holds the old version, want the new one")
 	}
-	if s.removePod(running); node.Requested.MilliCPU != 0 {
+	if s.removePod(podtable.FromPod(running)); node.Requested.MilliCPU != 0 {
 		t.Errorf("got %dm requested after the deletion, want 0", node.Requested.MilliCPU)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"k8s.io/component-helpers/storage/volume"
 
 	"github.com/tripod-cluster/tripod/internal/kube/listen"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/scheduling/cluster"
 	"github.com/tripod-cluster/tripod/scheduling/plugin"
 )
@@ -57,10 +58,10 @@ func (s *Scheduler) watch(ctx context.Context) (stop func(), err error) {
 			UpdateFunc: func(old, o any) { s.setNode(old.(*corev1.Node), o.(*corev1.Node)) },
 			DeleteFunc: func(o any) { s.removeNode(deleted[*corev1.Node](o)) },
 		}),
-		add(core.Pods().Informer(), cache.ResourceEventHandlerFuncs{
-			AddFunc:    func(o any) { s.setPod(nil, o.(*corev1.Pod)) },
-			UpdateFunc: func(old, o any) { s.setPod(old.(*corev1.Pod), o.(*corev1.Pod)) },
-			DeleteFunc: func(o any) { s.removePod(deleted[*corev1.Pod](o)) },
+		add(podtable.Rows(core.Pods().Informer()), cache.ResourceEventHandlerFuncs{
+			AddFunc:    func(o any) { s.setPod(nil, o.(*podtable.Row)) },
+			UpdateFunc: func(old, o any) { s.setPod(old.(*podtable.Row), o.(*podtable.Row)) },
+			DeleteFunc: func(o any) { s.removePod(deleted[*podtable.Row](o)) },
 		}))
 	err = errors.Join(err, add(core.PersistentVolumeClaims().Informer(), cache.ResourceEventHandlerFuncs{
 		AddFunc: func(o any) { s.claimed(claimKey(o)) },
@@ -207,7 +208,7 @@ func ended(p *corev1.Pod) bool {
 	return p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed
 }
 
-func (s *Scheduler) setPod(old, p *corev1.Pod) {
+func (s *Scheduler) setPod(old, p *podtable.Row) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if old != nil && old.UID != p.UID { // deleted and made anew between two looks
@@ -217,37 +218,35 @@ func (s *Scheduler) setPod(old, p *corev1.Pod) {
 	s.takePod(p, old)
 }
 
-func (s *Scheduler) takePod(p, old *corev1.Pod) {
+func (s *Scheduler) takePod(p, old *podtable.Row) {
 	switch {
-	case ended(p):
+	case p.Terminal():
 		s.forgetPod(p)
-	case p.Spec.NodeName != "":
+	case p.NodeName != "":
 		s.takePlaced(p, old)
-	case p.DeletionTimestamp != nil || s.profiles[p.Spec.SchedulerName] == nil:
+	case p.DeletionTimestamp != nil || s.profiles[p.Template.Spec.SchedulerName] == nil:
 		s.forgetPending(p)
 	case !s.cluster.Counted(p.UID): // else it is assumed, and being bound
 		if s.queue.byUID[p.UID] == nil {
 			s.metrics.came("active", "PodAdd")
 			old = nil
 		}
-		s.queue.set(cluster.NewPod(p), time.Now())
+		s.queue.set(cluster.NewPod(p.Pod()), time.Now())
 		s.syncNomination(s.queue.byUID[p.UID], old)
 		s.kick()
 	}
 }
 
-func (s *Scheduler) takePlaced(p, old *corev1.Pod) {
-	before, assumedOn := s.cluster.Lookup(p.UID)
-	known := before != nil
-	if known && old != nil && old.Spec.NodeName == p.Spec.NodeName && sameToOthers(before, p) {
-		s.cluster.SetPodStatus(p)
+func (s *Scheduler) takePlaced(p, old *podtable.Row) {
+	q := s.boundPod(p)
+	if s.cluster.ReplaceEquivalent(q) {
 		return
 	}
+	before, assumedOn := s.cluster.Lookup(p.UID)
 	s.forgetPending(p)
-	q := cluster.NewPod(p)
 	s.cluster.SetPod(q)
-	n := s.cluster.Get(p.Spec.NodeName)
-	if !known || old == nil || old.Spec.NodeName == "" {
+	n := s.cluster.Get(p.NodeName)
+	if before == nil || old == nil || old.NodeName == "" {
 		s.tell(plugin.Change{Kind: plugin.PodPlaced, Node: n, Pod: q})
 		if assumedOn != nil && assumedOn != n { // another client has bound it elsewhere
 			s.tell(plugin.Change{Kind: plugin.PodRemoved, Node: assumedOn, Pod: q})
@@ -261,20 +260,20 @@ func (s *Scheduler) takePlaced(p, old *corev1.Pod) {
 	}
 }
 
-// sameToOthers says whether a placed pod is to the others what it was: its room,
-// its labels, and whether it is being deleted.
-func sameToOthers(old *cluster.Pod, p *corev1.Pod) bool {
-	return old.Generation == p.Generation && maps.Equal(old.Labels, p.Labels) && (old.DeletionTimestamp == nil) == (p.DeletionTimestamp == nil) &&
-		equality.Semantic.DeepEqual(old.Requests, cluster.OfPod(p))
+func (s *Scheduler) boundPod(p *podtable.Row) *cluster.Pod {
+	if s.usesPodTable {
+		return s.cluster.PodOfRow(p)
+	}
+	return cluster.NewPod(p.Pod())
 }
 
-func (s *Scheduler) removePod(p *corev1.Pod) {
+func (s *Scheduler) removePod(p *podtable.Row) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.forgetPod(p)
 }
 
-func (s *Scheduler) forgetPod(p *corev1.Pod) {
+func (s *Scheduler) forgetPod(p *podtable.Row) {
 	s.forgetPending(p)
 	if q, n := s.cluster.Lookup(p.UID); q != nil {
 		s.cluster.RemovePod(p.UID)
@@ -283,11 +282,11 @@ func (s *Scheduler) forgetPod(p *corev1.Pod) {
 }
 
 // forgetPending ends the wait of a pod, and what it was promised.
-func (s *Scheduler) forgetPending(p *corev1.Pod) {
+func (s *Scheduler) forgetPending(p *podtable.Row) {
 	s.queue.remove(p.UID)
 	if name := s.cluster.NominatedOn(p.UID); name != "" {
-		s.cluster.Nominate(&cluster.Pod{Pod: p}, "")
-		if p.Spec.NodeName != name { // it will not come: the room is free for others
+		s.cluster.Nominate(&cluster.Pod{Pod: p.Partial()}, "")
+		if p.NodeName != name { // it will not come: the room is free for others
 			s.releaseReservation(name)
 		}
 	}

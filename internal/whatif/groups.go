@@ -40,9 +40,11 @@ func newGroupIndex(sim *simulation.Simulation) *groupIndex {
 	for _, service := range sim.Initial().Services {
 		index.addService(service)
 	}
-	for _, pod := range sim.Initial().Pods {
-		if pod.DeletionTimestamp == nil && pod.Status.Phase != v1.PodSucceeded && pod.Status.Phase != v1.PodFailed {
-			index.addPod(pod)
+	var pod v1.Pod
+	for _, row := range sim.Initial().Rows {
+		if row.DeletionTimestamp == nil && !row.Terminal() {
+			row.PartialInto(&pod)
+			index.addPod(&pod)
 		}
 	}
 	return index

@@ -23,6 +23,7 @@ type Cluster struct {
 	sorted    []*Node              // nodes that exist, by name; nil when out of date
 	claims    map[string]int       // pods that use a claim, by namespace/name
 	images    map[string]int       // nodes that have an image, by its name
+	groups    map[replicaKey]*replicaGroup
 
 	epoch   uint64
 	journal journal
@@ -40,7 +41,7 @@ func New() *Cluster {
 	return &Cluster{
 		nodes: map[string]*Node{}, where: map[types.UID]string{}, assumed: map[types.UID]bool{}, nominated: map[types.UID]string{}, images: map[string]int{}, claims: map[string]int{},
 		namespaces: map[string]labels.Set{}, topologies: map[string]*Topology{}, labelKeys: map[string]bool{}, kinds: map[string]map[string]*Kind{}, counters: map[string]*Counter{},
-		termKeys: [2]map[string]int{{}, {}}, epoch: 1,
+		termKeys: [2]map[string]int{{}, {}}, epoch: 1, groups: map[replicaKey]*replicaGroup{},
 	}
 }
 
@@ -80,7 +81,7 @@ func (c *Cluster) ImageNodes(image string) int { return c.images[image] }
 func (c *Cluster) node(name string) *Node {
 	n := c.nodes[name]
 	if n == nil {
-		n = &Node{Pods: map[types.UID]*Pod{}}
+		n = &Node{Pods: map[types.UID]*Pod{}, packed: map[types.UID]packedPod{}}
 		if k := len(c.free); k > 0 {
 			n.slot, c.free = c.free[k-1], c.free[:k-1]
 			c.slots[n.slot] = n
@@ -165,7 +166,7 @@ func (c *Cluster) RemoveNode(name string) {
 }
 
 func (c *Cluster) drop(name string) {
-	if n := c.nodes[name]; n.Node == nil && len(n.Pods) == 0 && len(n.Nominated) == 0 {
+	if n := c.nodes[name]; n.Node == nil && len(n.Pods)+len(n.packed) == 0 && len(n.Nominated) == 0 {
 		delete(c.nodes, name)
 		c.slots[n.slot] = nil
 		c.free = append(c.free, n.slot)
@@ -192,12 +193,12 @@ func (c *Cluster) NamespaceLabels(name string) labels.Set { return c.namespaces[
 // SetPod counts a pod that the API server says is bound (and has not ended) on
 // its node; it confirms or corrects an assumption.
 func (c *Cluster) SetPod(p *Pod) {
-	c.take(p.UID)
-	c.put(p, p.Spec.NodeName)
+	c.take(p.Meta().GetUID())
+	c.put(p, p.nodeName())
 }
 
 // SetPodStatus replaces a counted pod by a version with the same spec, labels and requests. Keeping the old version would
-// double the pod's memory, because the informer holds only the new one.
+// double the pod's memory, because the informer holds only the new one. The counted pod must come from NewPod.
 func (c *Cluster) SetPodStatus(p *corev1.Pod) {
 	name, ok := c.where[p.UID]
 	if !ok {
@@ -239,7 +240,7 @@ func (c *Cluster) Lookup(uid types.UID) (*Pod, *Node) {
 		return nil, nil
 	}
 	n := c.nodes[name]
-	return n.Pods[uid], c.Get(name)
+	return n.pod(uid), c.Get(name)
 }
 
 // Assumed says whether the pod stands on a node by assumption alone.
@@ -290,9 +291,10 @@ func (c *Cluster) Fragmentation() Fragments {
 func (c *Cluster) put(p *Pod, node string) {
 	c.countTerms(p.Terms, 1)
 	n := c.node(node)
-	n.place(p, 1)
-	c.where[p.UID] = node
 	c.enter(p, n)
+	n.place(p, 1)
+	c.countReplica(p.group, 1)
+	c.where[p.Meta().GetUID()] = node
 	c.journal.add(n.slot)
 }
 
@@ -302,7 +304,8 @@ func (c *Cluster) take(uid types.UID) {
 		return
 	}
 	n := c.nodes[name]
-	p := n.Pods[uid]
+	p := n.pod(uid)
+	c.countReplica(p.group, -1)
 	n.place(p, -1)
 	c.leave(p, n)
 	c.countTerms(p.Terms, -1)
@@ -359,8 +362,8 @@ func (c *Cluster) suppose(n *Node, pods []*Pod, sign int64, f func()) {
 // journal tells of it, and the caller undoes it before anybody else reads.
 func (c *Cluster) Suppose(n *Node, p *Pod, present bool) {
 	if present {
-		n.place(p, 1)
 		c.enter(p, n)
+		n.place(p, 1)
 	} else {
 		n.place(p, -1)
 		c.leave(p, n)

@@ -76,8 +76,10 @@ func (c *Cluster) LookAtTerms(t *Terms) {
 
 // kindOf finds or makes the kind of a pod.
 func (c *Cluster) kindOf(p *Pod) *Kind {
-	text := c.appendLabelsInUse(make([]byte, 0, 256), p.Labels)
-	if p.DeletionTimestamp != nil {
+	meta := p.Meta()
+	namespace, terminating := meta.GetNamespace(), meta.GetDeletionTimestamp() != nil
+	text := c.appendLabelsInUse(make([]byte, 0, 256), meta.GetLabels())
+	if terminating {
 		text = append(text, '!')
 	}
 	if p.Terms != nil {
@@ -88,18 +90,18 @@ func (c *Cluster) kindOf(p *Pod) *Kind {
 			}
 		}
 	}
-	k := c.kinds[p.Namespace][string(text)]
+	k := c.kinds[namespace][string(text)]
 	if k == nil {
 		id := string(text)
-		set, _ := c.LabelsInUse(p.Labels)
-		k = &Kind{Namespace: p.Namespace, Labels: set, Terms: p.Terms, Terminating: p.DeletionTimestamp != nil, id: id, nodes: map[int32]int32{}}
+		set, _ := c.LabelsInUse(meta.GetLabels())
+		k = &Kind{Namespace: namespace, Labels: set, Terms: p.Terms, Terminating: terminating, id: id, nodes: map[int32]int32{}}
 		for _, x := range c.counters {
 			k.match(x)
 		}
-		if c.kinds[p.Namespace] == nil {
-			c.kinds[p.Namespace] = map[string]*Kind{}
+		if c.kinds[namespace] == nil {
+			c.kinds[namespace] = map[string]*Kind{}
 		}
-		c.kinds[p.Namespace][id] = k
+		c.kinds[namespace][id] = k
 	}
 	return k
 }
@@ -200,9 +202,17 @@ func (c *Cluster) rekind(keys []string) {
 	c.epoch++
 	for _, n := range c.nodes {
 		for _, p := range n.Pods {
-			if slices.ContainsFunc(keys, labels.Set(p.Labels).Has) {
+			if slices.ContainsFunc(keys, labels.Set(p.Meta().GetLabels()).Has) {
 				c.leave(p, n)
 				c.enter(p, n)
+			}
+		}
+		for uid, packed := range n.packed {
+			if slices.ContainsFunc(keys, labels.Set(packed.row.Labels).Has) {
+				p := packed.unpack()
+				c.leave(p, n)
+				c.enter(p, n)
+				n.packed[uid] = p.packedPod
 			}
 		}
 	}

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"iter"
 	"maps"
 	"slices"
 
@@ -16,13 +17,15 @@ type Node struct {
 	Requested    Resources        // what the pods on it ask for
 	ForScore     Resources        // the same, with a small amount for containers that ask for nothing
 	Images       map[string]int64 // size in bytes, by name
-	Pods         map[types.UID]*Pod
+	// Pods lacks those from PodOfRow that have neither host ports nor volumes. PodsBelow includes them.
+	Pods map[types.UID]*Pod
 	// Nominated are pods that have been promised room here by preemption and wait
 	// for it; they are not in Pods and in no sum.
 	Nominated []*Pod
 
-	slot  int32 // its place in Cluster.slots and in every Topology
-	ports int   // pods with host ports
+	packed map[types.UID]packedPod
+	slot   int32 // its place in Cluster.slots and in every Topology
+	ports  int   // pods with host ports
 }
 
 // Slot is a small number that the node has while it exists; another node may have
@@ -72,10 +75,39 @@ func (n *Node) place(p *Pod, sign int64) {
 	if len(p.Ports) > 0 {
 		n.ports += int(sign)
 	}
-	if sign > 0 {
-		n.Pods[p.UID] = p
-	} else {
-		delete(n.Pods, p.UID)
+	switch uid := p.Meta().GetUID(); {
+	case sign > 0 && p.isPackable():
+		n.packed[uid] = p.packedPod
+	case sign > 0:
+		n.Pods[uid] = p
+	case p.isPackable():
+		p.kind = n.packed[uid].kind // p is a copy, and the pods may have been regrouped since it was made.
+		delete(n.packed, uid)
+	default:
+		delete(n.Pods, uid)
+	}
+}
+
+func (n *Node) pod(uid types.UID) *Pod {
+	if p, ok := n.packed[uid]; ok {
+		return p.unpack()
+	}
+	return n.Pods[uid]
+}
+
+// PodsBelow iterates over the node's pods that have a lower priority. The node must not change meanwhile.
+func (n *Node) PodsBelow(priority int64) iter.Seq[*Pod] {
+	return func(yield func(*Pod) bool) {
+		for _, p := range n.Pods {
+			if int64(p.Priority) < priority && !yield(p) {
+				return
+			}
+		}
+		for _, p := range n.packed {
+			if int64(p.group.priority) < priority && !yield(p.unpack()) {
+				return
+			}
+		}
 	}
 }
 

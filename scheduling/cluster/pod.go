@@ -13,6 +13,8 @@ import (
 
 // Pod is a pod with what the scheduler asks of it, worked out once.
 type Pod struct {
+	// Pod is nil in the result of PodOfRow. Built-in plugins must therefore not read it for other pods than the one that
+	// they place.
 	*corev1.Pod
 	Priority int32
 	Requests Resources
@@ -30,8 +32,8 @@ type Pod struct {
 	// Features are those that the node's agent has to declare for the pod.
 	Features []string
 
-	kind     *Kind // while it counts on a node
-	template string
+	packedPod // kind is set while the pod counts on a node, and the rest by PodOfRow
+	template  string
 }
 
 // HostPort is a port of the host that a pod takes.

@@ -76,6 +76,10 @@ func singleContainerRequests(p *corev1.Pod) (corev1.ResourceList, bool) {
 	return requests, !differs(p.Status.AllocatedResources) && (p.Status.Resources == nil || !differs(p.Status.Resources.Requests))
 }
 
+func (r *Resources) equal(o *Resources) bool {
+	return r.MilliCPU == o.MilliCPU && r.Memory == o.Memory && r.EphemeralStorage == o.EphemeralStorage && r.Pods == o.Pods && maps.Equal(r.Scalars, o.Scalars)
+}
+
 // add adds o, times sign (1 or -1).
 func (r *Resources) add(o *Resources, sign int64) {
 	r.MilliCPU += sign * o.MilliCPU

@@ -132,10 +132,12 @@ func ClaimName(p *corev1.Pod, v *corev1.Volume) string {
 
 // Disks are the volumes of a pod that name a disk themselves, which only one pod of
 // a node may write to.
-func Disks(p *corev1.Pod) []*corev1.Volume {
+func Disks(p *corev1.Pod) []*corev1.Volume { return disksAmong(p.Spec.Volumes) }
+
+func disksAmong(volumes []corev1.Volume) []*corev1.Volume {
 	var out []*corev1.Volume
-	for i := range p.Spec.Volumes {
-		if v := &p.Spec.Volumes[i]; v.ISCSI != nil || v.RBD != nil || v.GCEPersistentDisk != nil || v.AWSElasticBlockStore != nil {
+	for i := range volumes {
+		if v := &volumes[i]; v.ISCSI != nil || v.RBD != nil || v.GCEPersistentDisk != nil || v.AWSElasticBlockStore != nil {
 			out = append(out, v)
 		}
 	}

@@ -138,8 +138,8 @@ func (e *Engine) AwaitsVictims(p *cluster.Pod, prof *Profile) bool {
 	if n == nil {
 		return false
 	}
-	for _, q := range n.Pods {
-		if q.Priority < p.Priority && leaves(q) {
+	for q := range n.PodsBelow(int64(p.Priority)) {
+		if leaves(q) {
 			s := e.prepare(p, prof)
 			defer e.release(s)
 			why := s.refused
@@ -154,10 +154,10 @@ func (e *Engine) AwaitsVictims(p *cluster.Pod, prof *Profile) bool {
 
 // leaves says whether a pod is going away for preemption already.
 func leaves(q *cluster.Pod) bool {
-	if q.DeletionTimestamp == nil {
+	if q.Meta().GetDeletionTimestamp() == nil {
 		return false
 	}
-	for _, c := range q.Status.Conditions {
+	for _, c := range q.Whole().Status.Conditions {
 		if c.Type == corev1.DisruptionTarget {
 			return c.Status == corev1.ConditionTrue && c.Reason == corev1.PodReasonPreemptionByScheduler
 		}
@@ -214,12 +214,7 @@ func (s *shape) preempt(p *cluster.Pod, helpless map[string]int) {
 // ones all go, and come back, the most important and those with a budget first, if
 // the pod still fits beside them.
 func (s *shape) victimsOn(n *cluster.Node, p *cluster.Pod) (*Victims, []string) {
-	var gone []*cluster.Pod
-	for _, q := range n.Pods {
-		if q.Priority < p.Priority {
-			gone = append(gone, q)
-		}
-	}
+	gone := slices.Collect(n.PodsBelow(int64(p.Priority)))
 	if len(gone) == 0 {
 		return nil, []string{textNoVictims}
 	}
@@ -268,13 +263,13 @@ func moreImportant(a, b *cluster.Pod) int {
 	if c := started(a).Compare(started(b)); c != 0 {
 		return c
 	}
-	return cmp.Compare(a.UID, b.UID)
+	return cmp.Compare(a.Meta().GetUID(), b.Meta().GetUID())
 }
 
 // started is when the pod started; one that has not counts as starting last.
 func started(p *cluster.Pod) time.Time {
-	if p.Status.StartTime != nil {
-		return p.Status.StartTime.Time
+	if start := p.StartTime(); !start.IsZero() {
+		return start
 	}
 	return time.Unix(math.MaxInt32*2, 0)
 }
@@ -287,10 +282,11 @@ func byBudget(pods []*cluster.Pod, budgets []Budget) (kept, free []*cluster.Pod)
 		left[i] = budgets[i].Allowed
 	}
 	for _, p := range pods {
-		breaks := false
+		meta := p.Meta()
+		namespace, podLabels, breaks := meta.GetNamespace(), meta.GetLabels(), false
 		for i := range budgets {
 			b := &budgets[i]
-			if b.Namespace != p.Namespace || len(p.Labels) == 0 || b.Selector.Empty() || !b.Selector.Matches(labels.Set(p.Labels)) || b.Disrupted[p.Name] {
+			if b.Namespace != namespace || len(podLabels) == 0 || b.Selector.Empty() || !b.Selector.Matches(labels.Set(podLabels)) || b.Disrupted[meta.GetName()] {
 				continue
 			}
 			if left[i]--; left[i] < 0 {

@@ -10,6 +10,8 @@ import (
 	v1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // PodSecurityCheck returns why Pod Security admission would reject a new pod, or "".
@@ -35,7 +37,7 @@ func (s *Simulation) NeverRecreated(pod *v1.Pod) (Placement, bool) {
 	}
 	failed := job.Status.Failed + 1
 	for _, sibling := range s.initialPodsOf(job) {
-		if sibling.UID != pod.UID && sibling.Spec.NodeName == pod.Spec.NodeName {
+		if sibling.UID != pod.UID && sibling.NodeName == pod.Spec.NodeName {
 			failed++
 		}
 	}
@@ -68,7 +70,7 @@ func (s *Simulation) WaitsForPredecessor(pod *v1.Pod, isLost func(types.UID) boo
 		return Placement{}, false
 	}
 	for _, sibling := range s.initialPodsOf(set) {
-		if compareOrdinals(sibling, pod) < 0 && (!IsPodReady(sibling) || sibling.DeletionTimestamp != nil || isLost(sibling.UID)) {
+		if compareOrdinals(sibling, pod) < 0 && (!sibling.Ready() || sibling.DeletionTimestamp != nil || isLost(sibling.UID)) {
 			return Placement{Reason: OrderedStart, Message: "its StatefulSet starts pods in order, and " + sibling.Name + " would not be ready"}, true
 		}
 	}
@@ -76,8 +78,8 @@ func (s *Simulation) WaitsForPredecessor(pod *v1.Pod, isLost func(types.UID) boo
 }
 
 // compareOrdinals orders the pods of one StatefulSet, whose names differ only in their final number.
-func compareOrdinals(a, b *v1.Pod) int {
-	first, second := strings.TrimRight(a.Name, replacementSuffix), strings.TrimRight(b.Name, replacementSuffix)
+func compareOrdinals(a, b metav1.Object) int {
+	first, second := strings.TrimRight(a.GetName(), replacementSuffix), strings.TrimRight(b.GetName(), replacementSuffix)
 	return cmp.Or(cmp.Compare(len(first), len(second)), cmp.Compare(first, second))
 }
 
@@ -87,11 +89,11 @@ func IsPodReady(pod *v1.Pod) bool {
 }
 
 // initialPodsOf returns the unfinished pods that a controller had at the start of the simulation.
-func (s *Simulation) initialPodsOf(controller metav1.Object) []*v1.Pod {
+func (s *Simulation) initialPodsOf(controller metav1.Object) []*podtable.Row {
 	if s.podsByController == nil {
-		s.podsByController = map[types.UID][]*v1.Pod{}
-		for _, pod := range s.initial.Pods {
-			if owner := metav1.GetControllerOfNoCopy(pod); owner != nil && pod.Status.Phase != v1.PodSucceeded && pod.Status.Phase != v1.PodFailed {
+		s.podsByController = map[types.UID][]*podtable.Row{}
+		for _, pod := range s.initial.Rows {
+			if owner := metav1.GetControllerOfNoCopy(pod); owner != nil && !pod.Terminal() {
 				s.podsByController[owner.UID] = append(s.podsByController[owner.UID], pod)
 			}
 		}

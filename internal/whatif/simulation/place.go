@@ -130,7 +130,7 @@ func (s *Simulation) decide(pod *cluster.Pod, profile *engine.Profile, options O
 		if victims := s.engine.Preempt(pod, profile, &refusal); victims != nil {
 			placement := Placement{Node: victims.Node.Name}
 			for _, victim := range victims.Pods {
-				placement.Victims = append(placement.Victims, victim.Pod)
+				placement.Victims = append(placement.Victims, victim.Whole())
 			}
 			return placement
 		}

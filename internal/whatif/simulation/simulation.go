@@ -16,6 +16,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/scheduling/cluster"
 	"github.com/tripod-cluster/tripod/scheduling/engine"
 	"github.com/tripod-cluster/tripod/scheduling/plugin"
@@ -29,10 +30,14 @@ var ErrNotReady = errors.New("the scheduler has not loaded the cluster's state y
 type State struct {
 	Namespaces []*v1.Namespace
 	Nodes      []*v1.Node
-	// Pods count if they are bound or nominated to a node and have not finished.
-	Pods       []*v1.Pod
-	DaemonSets []*appsv1.DaemonSet
-	Budgets    []engine.Budget
+	// Rows are the pods. They count if they are bound or nominated to a node and have not finished.
+	Rows []*podtable.Row
+	// Pods are further pods, which New adds to Rows.
+	Pods []*v1.Pod
+	// KeepWholePods is needed if Profiles may have other plugins than the built-in ones.
+	KeepWholePods bool
+	DaemonSets    []*appsv1.DaemonSet
+	Budgets       []engine.Budget
 	// Objects supplies volumes, devices and selectors. Its Held method is not called.
 	Objects plugin.Objects
 	// Held is what the scheduler has reserved for pods that it is still binding.
@@ -54,7 +59,7 @@ type Simulation struct {
 	objects          *objectOverlay
 	profiles         *profile.Config
 	initial          State
-	podsByController map[types.UID][]*v1.Pod // It is built on first use.
+	podsByController map[types.UID][]*podtable.Row // It is built on first use.
 	lowestPriority   int32
 	undo             []func()
 	podSecurity      PodSecurityCheck
@@ -62,6 +67,7 @@ type Simulation struct {
 
 // New creates a simulation. It takes time and memory in proportion to the number of pods.
 func New(state State) *Simulation {
+	state.Rows = append(slices.Clip(state.Rows), podtable.FromPods(state.Pods)...)
 	s := &Simulation{
 		cluster: cluster.New(), objects: newObjectOverlay(state.Objects, state.Held), profiles: state.Profiles,
 		initial: state, lowestPriority: math.MaxInt32,
@@ -77,13 +83,15 @@ func New(state State) *Simulation {
 	for _, node := range state.Nodes {
 		s.cluster.SetNode(node)
 	}
-	for _, pod := range state.Pods {
-		switch {
-		case pod.Status.Phase == v1.PodSucceeded || pod.Status.Phase == v1.PodFailed:
-		case pod.Spec.NodeName != "":
-			s.count(cluster.NewPod(pod))
-		case pod.Status.NominatedNodeName != "" && pod.DeletionTimestamp == nil:
-			s.cluster.Nominate(cluster.NewPod(pod), pod.Status.NominatedNodeName)
+	for _, pod := range state.Rows {
+		switch nominated := pod.Template.Status.NominatedNodeName; {
+		case pod.Terminal():
+		case pod.NodeName != "" && state.KeepWholePods:
+			s.count(cluster.NewPod(pod.Pod()))
+		case pod.NodeName != "":
+			s.count(s.cluster.PodOfRow(pod))
+		case nominated != "" && pod.DeletionTimestamp == nil:
+			s.cluster.Nominate(cluster.NewPod(pod.Pod()), nominated)
 		}
 	}
 	return s
@@ -143,18 +151,37 @@ func (s *Simulation) Node(name string) *v1.Node {
 
 // PodsOn returns the pods on a node, highest priority first. Pods of equal priority are sorted by name, with shorter
 // names first, so that the pods of a StatefulSet are in the order of their ordinals.
-func (s *Simulation) PodsOn(name string) []*v1.Pod {
+func (s *Simulation) PodsOn(name string) []*v1.Pod { return s.PodsBelow(name, math.MaxInt64) }
+
+// PodsBelow is like PodsOn, but decodes only the pods whose priority is below the limit.
+func (s *Simulation) PodsBelow(name string, limit int64) []*v1.Pod {
 	node := s.cluster.Get(name)
 	if node == nil {
 		return nil
 	}
-	pods := make([]*v1.Pod, 0, len(node.Pods))
-	for _, pod := range node.Pods {
-		pods = append(pods, pod.Pod)
+	var pods []*v1.Pod
+	for pod := range node.PodsBelow(limit) {
+		pods = append(pods, pod.Whole())
 	}
 	slices.SortFunc(pods, func(a, b *v1.Pod) int {
 		return cmp.Or(cmp.Compare(priority(b), priority(a)), cmp.Compare(a.Namespace, b.Namespace), compareOrdinals(a, b))
 	})
+	return pods
+}
+
+// PartialPodsOn returns the pods on a node in no order. They may have only the fields of a podtable.Row.
+func (s *Simulation) PartialPodsOn(name string) (pods []*v1.Pod) {
+	node := s.cluster.Get(name)
+	if node == nil {
+		return nil
+	}
+	for pod := range node.PodsBelow(math.MaxInt64) {
+		if row, ok := pod.Meta().(*podtable.Row); ok {
+			pods = append(pods, row.Partial())
+		} else {
+			pods = append(pods, pod.Pod)
+		}
+	}
 	return pods
 }
 

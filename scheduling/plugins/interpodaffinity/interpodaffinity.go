@@ -35,7 +35,7 @@ func (Plugin) Helps(p *cluster.Pod, c plugin.Change) bool {
 		return true
 	}
 	match := func(ts []cluster.Term) bool {
-		return slices.ContainsFunc(ts, func(t cluster.Term) bool { return t.MayMatch(c.Pod.Namespace, c.Pod.Labels) })
+		return slices.ContainsFunc(ts, func(t cluster.Term) bool { return t.MayMatch(c.Pod.Meta().GetNamespace(), c.Pod.Meta().GetLabels()) })
 	}
 	switch c.Kind {
 	case plugin.PodPlaced:

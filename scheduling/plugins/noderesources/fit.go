@@ -39,10 +39,8 @@ func (f Fit) Helps(p *cluster.Pod, c plugin.Change) bool {
 	if c.Node == nil || f.lacks(p, c.Node, func(corev1.ResourceName) bool { return true }) == nil {
 		return true
 	}
-	for _, q := range c.Node.Pods {
-		if q.Priority < p.Priority {
-			return true // preemption may free enough now
-		}
+	for range c.Node.PodsBelow(int64(p.Priority)) {
+		return true // preemption may free enough now
 	}
 	return false
 }

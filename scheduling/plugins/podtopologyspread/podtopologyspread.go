@@ -43,9 +43,9 @@ func (f Plugin) Helps(p *cluster.Pod, c plugin.Change) bool {
 	if c.Pod == nil || len(p.Spec.TopologySpreadConstraints) == 0 {
 		return true
 	}
-	return c.Pod.Namespace == p.Namespace && slices.ContainsFunc(p.Spec.TopologySpreadConstraints, func(x corev1.TopologySpreadConstraint) bool {
+	return c.Pod.Meta().GetNamespace() == p.Namespace && slices.ContainsFunc(p.Spec.TopologySpreadConstraints, func(x corev1.TopologySpreadConstraint) bool {
 		s, err := selector(&x, p.Pod)
-		return err == nil && s.Matches(labels.Set(c.Pod.Labels))
+		return err == nil && s.Matches(labels.Set(c.Pod.Meta().GetLabels()))
 	})
 }
 

@@ -37,7 +37,7 @@ var diskTaken = plugin.Refuse(name, "node(s) had no available disk")
 
 // share says whether the pod mounts one of the disks, and not both only read it.
 func share(disks []*corev1.Volume, p *cluster.Pod) bool {
-	return len(disks) > 0 && slices.ContainsFunc(cluster.Disks(p.Pod), func(a *corev1.Volume) bool {
+	return len(disks) > 0 && slices.ContainsFunc(p.Disks(), func(a *corev1.Volume) bool {
 		return slices.ContainsFunc(disks, func(b *corev1.Volume) bool { return conflict(a, b) })
 	})
 }
