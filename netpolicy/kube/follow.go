@@ -15,6 +15,8 @@ import (
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // Follower is an Index that informers keep up to date.
@@ -44,8 +46,8 @@ type watchedResource struct {
 // Run.
 func Follow(shared informers.SharedInformerFactory, custom dynamic.Interface, marks Marks) (*Follower, error) {
 	core := shared.Core().V1()
-	pods := core.Pods().Lister()
-	f := &Follower{watermarks: marks, Index: NewIndex(func() []*v1.Pod {
+	pods := podtable.NewLister(core.Pods().Informer())
+	f := &Follower{watermarks: marks, Index: newIndex(func() []*podtable.Row {
 		all, _ := pods.List(labels.Everything()) // Listing a cache cannot fail.
 		return all
 	})}
@@ -54,7 +56,7 @@ func Follow(shared informers.SharedInformerFactory, custom dynamic.Interface, ma
 		addHandlers(f, networkingv1.Resource("networkpolicies"), shared.Networking().V1().NetworkPolicies().Informer(), f.SetPolicy, func(o *networkingv1.NetworkPolicy) { f.DeletePolicy(o.Namespace, o.Name) }),
 		addHandlers(f, v1.Resource("namespaces"), core.Namespaces().Informer(), f.SetNamespace, func(o *v1.Namespace) { f.DeleteNamespace(o.Name) }),
 		addHandlers(f, v1.Resource("nodes"), core.Nodes().Informer(), f.SetNode, func(o *v1.Node) { f.DeleteNode(o.Name) }),
-		addHandlers(f, v1.Resource("pods"), core.Pods().Informer(), f.SetPod, f.DeletePod),
+		addHandlers(f, v1.Resource("pods"), podtable.Rows(core.Pods().Informer()), f.setRow, f.deleteRow),
 	)
 	if err != nil {
 		return nil, fmt.Errorf("watch network policies: %w", err)
@@ -77,8 +79,8 @@ func addHandlers[T metav1.Object](f *Follower, resource schema.GroupResource, in
 			if was == o { // A periodic resync of the policies would recompute the state of every node many times.
 				return
 			}
-			if old, ok := was.(*v1.Pod); ok && old.UID != o.(T).GetUID() { // The pod was deleted and recreated while the watch was down.
-				f.DeletePod(old)
+			if old, ok := was.(*podtable.Row); ok && old.UID != o.(T).GetUID() { // The pod was deleted and recreated while the watch was down.
+				f.deleteRow(old)
 			}
 			dispatch(onUpdate, o, 0)
 		},

@@ -10,12 +10,14 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/labels"
+
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // Index tracks which pods and addresses the policies select. It is safe for concurrent use.
 type Index struct {
 	// listPods lists all pods. It is called when the first policy is created.
-	listPods func() []*v1.Pod
+	listPods func() []*podtable.Row
 
 	mu                          sync.Mutex
 	namespaceLabels             map[string]labels.Set
@@ -46,6 +48,10 @@ func (s nestedMap[T]) put(outer, key string, v *T) {
 
 // NewIndex returns an empty Index. listPods must return only pods that the caller has passed or will pass to SetPod.
 func NewIndex(listPods func() []*v1.Pod) *Index {
+	return newIndex(func() []*podtable.Row { return podtable.FromPods(listPods()) })
+}
+
+func newIndex(listPods func() []*podtable.Row) *Index {
 	return &Index{
 		listPods: listPods, namespaceLabels: map[string]labels.Set{}, nodes: map[string]*v1.Node{}, watchersByNode: map[string]*nodeSubscription{}, policies: nestedMap[policy]{},
 		podsByNode: nestedMap[pod]{}, podsByNamespace: nestedMap[pod]{}, sets: map[string]*addressSet{}, populatedSets: map[string]*addressSet{},
@@ -96,7 +102,7 @@ func (x *Index) putPolicy(namespace, name string, updated *policy) {
 		clear(x.podsByNamespace)
 	case first:
 		for _, o := range x.listPods() {
-			x.putPod(o, convertPod(o))
+			x.putPod(o, isSubjectToPolicies(o))
 		}
 	default:
 		return
@@ -109,9 +115,9 @@ func (x *Index) putPolicy(namespace, name string, updated *policy) {
 // invalidateSelectedPods marks the pods that a policy selects for recomputation and wakes their nodes.
 func (x *Index) invalidateSelectedPods(pol *policy) {
 	for p := range x.podsInMatchingNamespaces(pol.subject) {
-		if pol.subject.pods.Matches(p.labels) {
+		if pol.subject.pods.Matches(labels.Set(p.Labels)) {
 			p.cachedStateEntry = nil
-			x.wakeNodeSubscription(p.node)
+			x.wakeNodeSubscription(p.NodeName)
 		}
 	}
 }
@@ -135,28 +141,45 @@ func (x *Index) podsInMatchingNamespaces(selectors ...selector) iter.Seq2[*pod, 
 
 // SetPod adds or updates a pod.
 func (x *Index) SetPod(o *v1.Pod) {
+	if x.Any() {
+		x.setRow(podtable.FromPod(o))
+	}
+}
+
+func (x *Index) setRow(o *podtable.Row) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if len(x.policies) > 0 {
-		x.putPod(o, convertPod(o))
+		x.putPod(o, isSubjectToPolicies(o))
 	}
 }
 
 // DeletePod removes a pod.
-func (x *Index) DeletePod(o *v1.Pod) {
+func (x *Index) DeletePod(o *v1.Pod) { x.deleteRow(podtable.FromPod(o)) }
+
+func (x *Index) deleteRow(o *podtable.Row) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.putPod(o, nil)
+	x.putPod(o, false)
 }
 
-func (x *Index) putPod(o *v1.Pod, updated *pod) {
-	old := x.podsByNode[o.Spec.NodeName][string(o.UID)]
-	if old == updated || old != nil && updated != nil && maps.Equal(old.labels, updated.labels) && slices.Equal(old.addrs, updated.addrs) { // The other relevant fields are immutable.
+// putPod stores a pod, or removes it if present is false.
+func (x *Index) putPod(o *podtable.Row, present bool) {
+	old := x.podsByNode[o.NodeName][string(o.UID)]
+	var updated *pod
+	switch {
+	case !present:
+	case old != nil && maps.Equal(old.Labels, o.Labels) && slices.Equal(old.PodIPs, o.PodIPs): // The other relevant fields are immutable.
+		old.Row, updated = o, old // Neither the entry nor its keys may keep the old version in memory.
+	default:
+		updated = &pod{Row: o}
+	}
+	x.podsByNode.put(o.NodeName, string(o.UID), updated)
+	x.podsByNamespace.put(o.Namespace, string(o.UID), updated)
+	if old == updated {
 		return
 	}
-	x.podsByNode.put(o.Spec.NodeName, string(o.UID), updated)
-	x.podsByNamespace.put(o.Namespace, string(o.UID), updated)
-	x.wakeNodeSubscription(o.Spec.NodeName)
+	x.wakeNodeSubscription(o.NodeName)
 	nsLabels := x.namespaceLabels[o.Namespace]
 	for _, s := range x.setsForNamespace(o.Namespace) {
 		x.replaceMembers(s, s.podMembers(old, nsLabels), s.podMembers(updated, nsLabels))
@@ -186,7 +209,7 @@ func (x *Index) updateNamespaceLabels(namespace string, updated labels.Set) {
 	old := x.namespaceLabels[namespace]
 	for _, p := range x.podsByNamespace[namespace] {
 		p.cachedStateEntry = nil
-		x.wakeNodeSubscription(p.node)
+		x.wakeNodeSubscription(p.NodeName)
 		for _, s := range x.populatedSets {
 			x.replaceMembers(s, s.podMembers(p, old), s.podMembers(p, updated))
 		}

@@ -8,63 +8,65 @@ import (
 	v1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/kube/staticpod"
 	"github.com/tripod-cluster/tripod/netpolicy"
 )
 
-// pod holds the fields of a Pod that policies depend on.
+// pod is a pod that policies apply to.
 type pod struct {
-	uid, namespace, name, node string
-	labels                     labels.Set
-	addrs                      []netip.Addr
-	namedPorts                 []namedPort
+	*podtable.Row
 
 	cachedStateEntry *netpolicy.Pod // the entry sent to the pod's node; nil if it must be recomputed
 	policies         []*policy      // the policies listed in cachedStateEntry
 }
 
-type namedPort struct {
-	name     string
-	protocol uint8
-	number   uint16
+// isSubjectToPolicies is false for a pod that uses hostNetwork, is unscheduled or has terminated.
+func isSubjectToPolicies(row *podtable.Row) bool {
+	return !row.Template.Spec.HostNetwork && row.NodeName != "" && !row.Terminal()
 }
 
-// convertPod converts a Pod. It returns nil if policies do not apply: the pod uses hostNetwork, is unscheduled or has
-// terminated.
-func convertPod(o *v1.Pod) *pod {
-	if o.Spec.HostNetwork || o.Spec.NodeName == "" || o.Status.Phase == v1.PodSucceeded || o.Status.Phase == v1.PodFailed {
-		return nil
+// uidOnNode returns the UID by which the node knows the pod. For a static pod, that is not the mirror pod's.
+func (p *pod) uidOnNode() string {
+	if uid := p.Annotations[v1.MirrorPodAnnotationKey]; staticpod.Is(uid, p.Namespace, p.Name) {
+		return uid
 	}
-	p := &pod{uid: string(o.UID), namespace: o.Namespace, name: o.Name, node: o.Spec.NodeName, labels: o.Labels}
-	if uid := o.Annotations[v1.MirrorPodAnnotationKey]; staticpod.Is(uid, o.Namespace, o.Name) {
-		p.uid = uid // The node knows a static pod by this UID, not by the mirror pod's.
-	}
-	for _, ip := range o.Status.PodIPs {
-		if a, err := netip.ParseAddr(ip.IP); err == nil {
-			p.addrs = append(p.addrs, a.Unmap())
+	return string(p.UID)
+}
+
+// addrs iterates over the pod's valid addresses.
+func (p *pod) addrs(yield func(netip.Addr) bool) {
+	for _, ip := range p.PodIPs {
+		if a, err := netip.ParseAddr(ip.IP); err == nil && !yield(a.Unmap()) {
+			return
 		}
 	}
-	addNamedPorts := func(c *v1.Container) {
+}
+
+// portsNamed returns the ports of that name in the pod's containers and sidecars.
+func (p *pod) portsNamed(name string) (ports []v1.ContainerPort) {
+	collect := func(c *v1.Container) {
 		for _, port := range c.Ports {
-			if port.Name != "" {
-				p.namedPorts = append(p.namedPorts, namedPort{port.Name, protocolNumber(port.Protocol), uint16(port.ContainerPort)})
+			if port.Name == name {
+				ports = append(ports, port)
 			}
 		}
 	}
-	for i := range o.Spec.Containers {
-		addNamedPorts(&o.Spec.Containers[i])
+	spec := &p.Template.Spec
+	for i := range spec.Containers {
+		collect(&spec.Containers[i])
 	}
-	for i := range o.Spec.InitContainers {
-		if c := &o.Spec.InitContainers[i]; c.RestartPolicy != nil && *c.RestartPolicy == v1.ContainerRestartPolicyAlways {
-			addNamedPorts(c)
+	for i := range spec.InitContainers {
+		if c := &spec.InitContainers[i]; c.RestartPolicy != nil && *c.RestartPolicy == v1.ContainerRestartPolicyAlways {
+			collect(c)
 		}
 	}
-	return p
+	return ports
 }
 
 // matchPolicies rebuilds the pod's record from the policies that select it.
 func (p *pod) matchPolicies(nsLabels labels.Set, among ...map[string]*policy) {
-	p.cachedStateEntry, p.policies = &netpolicy.Pod{Name: p.namespace + "/" + p.name, Addrs: p.addrs}, nil
+	p.cachedStateEntry, p.policies = &netpolicy.Pod{Name: p.Namespace + "/" + p.Name, Addrs: slices.Collect(p.addrs)}, nil
 	for _, policies := range among {
 		for _, pol := range policies {
 			if pol.subject.selects(p, nsLabels) {

@@ -56,7 +56,7 @@ func (s selector) matchesNamespace(namespace string, nsLabels labels.Set) bool {
 }
 
 func (s selector) selects(p *pod, nsLabels labels.Set) bool {
-	return s.matchesNamespace(p.namespace, nsLabels) && s.pods.Matches(p.labels)
+	return s.matchesNamespace(p.Namespace, nsLabels) && s.pods.Matches(labels.Set(p.Labels))
 }
 
 func (s selector) key() string {
@@ -76,20 +76,20 @@ func selectorString(s labels.Selector) string {
 
 // podMembers returns the members that a pod contributes to the set.
 func (f *addressSetQuery) podMembers(p *pod, namespace labels.Set) (out []netpolicy.Member) {
-	if p == nil || len(p.addrs) == 0 || f.portName != "" && len(p.namedPorts) == 0 {
+	if p == nil || len(p.PodIPs) == 0 {
 		return nil
 	}
 	if !slices.ContainsFunc(f.selectors, func(s selector) bool { return s.selects(p, namespace) }) {
 		return nil
 	}
-	for _, a := range p.addrs {
+	for a := range p.addrs {
 		if f.portName == "" {
 			out = append(out, netpolicy.Member{Addr: a})
 			continue
 		}
-		for _, port := range p.namedPorts {
-			if port.name == f.portName && (f.protocol == 0 || port.protocol == f.protocol) {
-				out = append(out, netpolicy.Member{Addr: a, Protocol: port.protocol, Port: port.number})
+		for _, port := range p.portsNamed(f.portName) {
+			if protocol := protocolNumber(port.Protocol); f.protocol == 0 || protocol == f.protocol {
+				out = append(out, netpolicy.Member{Addr: a, Protocol: protocol, Port: uint16(port.ContainerPort)})
 			}
 		}
 	}

@@ -61,12 +61,12 @@ func (x *Index) State(node string) *netpolicy.State {
 	defer x.mu.Unlock()
 	st := &netpolicy.State{Any: len(x.policies) > 0, Pods: map[string]*netpolicy.Pod{}, Policies: map[string]*netpolicy.Policy{}, Sets: map[string]*netpolicy.Set{}}
 	for _, p := range x.podsByNode[node] {
-		nsLabels, known := x.namespaceLabels[p.namespace]
+		nsLabels, known := x.namespaceLabels[p.Namespace]
 		if !known && len(x.policies[clusterScopeNamespace]) > 0 {
 			continue // The pod waits until its namespace's labels are known, because they determine its policies.
 		}
 		if p.cachedStateEntry == nil {
-			p.matchPolicies(nsLabels, x.policies[clusterScopeNamespace], x.policies[p.namespace])
+			p.matchPolicies(nsLabels, x.policies[clusterScopeNamespace], x.policies[p.Namespace])
 		}
 		for _, pol := range p.policies {
 			if _, ok := st.Policies[pol.name]; ok {
@@ -77,7 +77,7 @@ func (x *Index) State(node string) *netpolicy.State {
 				st.Sets[set] = x.currentSet(set)
 			}
 		}
-		st.Pods[p.uid] = p.cachedStateEntry
+		st.Pods[p.uidOnNode()] = p.cachedStateEntry
 	}
 	if w := x.watchersByNode[node]; w != nil {
 		x.subscribeToSets(node, w, st.Sets)
