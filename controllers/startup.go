@@ -3,13 +3,13 @@ package controllers
 import (
 	"errors"
 
-	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/tripod-cluster/tripod/controllers/podgc"
 	"github.com/tripod-cluster/tripod/controllers/resourceclaim"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // startRank orders the start of the controllers. A new term often follows the loss of a host, so the controllers that
@@ -25,7 +25,7 @@ var startRank = map[string]int{
 // when they first start, which blocks the informer's readers until every pod is indexed.
 func IndexPods(pods cache.SharedIndexInformer) error {
 	_, err := runtime.NewPodIndex(pods)
-	_, labelErr := cacheindex.ByLabel[*corev1.Pod](pods)
+	_, labelErr := cacheindex.ByLabel[*podtable.Row](podtable.Rows(pods))
 	_, endingErr := podgc.IndexPods(pods)
 	_, _, claimErr := resourceclaim.IndexPods(pods)
 	return errors.Join(err, labelErr, endingErr, claimErr)

@@ -26,10 +26,11 @@ import (
 	"k8s.io/klog/v2"
 	"k8s.io/utils/clock"
 
+	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
-	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
 	"github.com/tripod-cluster/tripod/internal/fencing/fencednode"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 const (
@@ -47,7 +48,7 @@ type controller struct {
 	claims  corelisters.PersistentVolumeClaimLister
 	volumes corelisters.PersistentVolumeLister
 	drivers storagelisters.CSIDriverLister
-	pods    runtime.PodIndex
+	pods    podindex.Index
 	onNode  runtime.Index[*storagev1.VolumeAttachment]
 	ofPV    runtime.Index[*storagev1.VolumeAttachment]
 	events  record.EventRecorder
@@ -75,7 +76,7 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 		events: d.Recorder, clock: d.Clock, queue: q, idle: map[types.UID]time.Time{}, told: map[string]string{},
 	}
 	var err error
-	if c.pods, err = runtime.NewPodIndex(core.Pods().Informer()); err != nil {
+	if c.pods, err = podindex.New(core.Pods().Informer()); err != nil {
 		return runtime.Controller{}, err
 	}
 	if c.onNode, err = runtime.NewIndex(attachments, "node", func(va *storagev1.VolumeAttachment) []string { return []string{va.Spec.NodeName} }); err != nil {
@@ -106,14 +107,14 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 					}
 				},
 			}),
-			runtime.On(core.Pods().Informer(), runtime.Handlers[*corev1.Pod]{
+			runtime.On(podtable.Rows(core.Pods().Informer()), runtime.Handlers[*podtable.Row]{
 				Add: c.seePod,
-				Update: func(o, n *corev1.Pod) {
-					if o.Spec.NodeName != n.Spec.NodeName || podstate.Terminal(o) != podstate.Terminal(n) {
+				Update: func(o, n *podtable.Row) {
+					if o.NodeName != n.NodeName || o.Terminal() != n.Terminal() {
 						c.seePod(n)
 					}
 				},
-				Delete: func(pod *corev1.Pod) {
+				Delete: func(pod *podtable.Row) {
 					c.tell(pod, "", "", "")
 					c.seePod(pod)
 				},
@@ -149,9 +150,9 @@ func (c *controller) forgetIdle(va *storagev1.VolumeAttachment) {
 	delete(c.idle, va.UID)
 }
 
-func (c *controller) seePod(pod *corev1.Pod) {
-	if pod.Spec.NodeName != "" && len(runtime.ClaimNames(pod)) > 0 {
-		c.queue.Add(pod.Spec.NodeName)
+func (c *controller) seePod(pod *podtable.Row) {
+	if pod.NodeName != "" && len(podindex.ClaimNames(pod)) > 0 {
+		c.queue.Add(pod.NodeName)
 	}
 }
 
@@ -246,10 +247,10 @@ func (c *controller) waitFor(node *corev1.Node, want map[string]attachable) ([]s
 func (c *controller) wanted(node *corev1.Node) map[string]attachable {
 	want := map[string]attachable{}
 	for _, pod := range c.pods.OnNode(node.Name) {
-		if podstate.Terminal(pod) && node.Annotations[keepTerminated] != "true" {
+		if pod.Terminal() && node.Annotations[keepTerminated] != "true" {
 			continue
 		}
-		for _, name := range runtime.ClaimNames(pod) {
+		for _, name := range podindex.ClaimNames(pod) {
 			claim, err := c.claims.PersistentVolumeClaims(pod.Namespace).Get(name)
 			if err != nil || claim.Spec.VolumeName == "" || claim.Status.Phase != corev1.ClaimBound {
 				continue // its binding brings the pod back
@@ -440,7 +441,7 @@ func (c *controller) tellBlocked(v attachable, other string) {
 
 // tell makes an event on a pod, unless it was the last one on that matter; an
 // empty message forgets the pod.
-func (c *controller) tell(pod *corev1.Pod, kind, reason, message string) {
+func (c *controller) tell(pod *podtable.Row, kind, reason, message string) {
 	key := string(pod.UID)
 	c.mu.Lock()
 	again := strings.Contains(c.told[key], "\n"+message+"\n")
@@ -454,7 +455,7 @@ func (c *controller) tell(pod *corev1.Pod, kind, reason, message string) {
 	}
 	c.mu.Unlock()
 	// A pod that runs already was told by an earlier leader.
-	if message != "" && !again && pod.Status.Phase == corev1.PodPending {
+	if message != "" && !again && pod.Phase == corev1.PodPending {
 		c.events.Event(pod, kind, reason, message)
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/internal/fencing/fencednode"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // maxWaitForUnmount is how long a node that is not ready keeps a volume that no
@@ -26,7 +27,7 @@ type attachable struct {
 	driver     string
 	handle     string
 	several    bool // may be attached to several nodes
-	pod        *corev1.Pod
+	pod        *podtable.Row
 }
 
 // unique is the name of the volume in the node's status.

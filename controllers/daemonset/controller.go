@@ -20,10 +20,12 @@ import (
 	"k8s.io/client-go/util/flowcontrol"
 	"k8s.io/utils/clock"
 
+	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/elapsed"
 	"github.com/tripod-cluster/tripod/controllers/runtime/revision"
 	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 )
 
@@ -40,7 +42,7 @@ type controller struct {
 	client   kubernetes.Interface
 	sets     appslisters.DaemonSetLister
 	nodes    corelisters.NodeLister
-	pods     runtime.PodIndex
+	pods     podindex.Index
 	history  revision.History
 	writer   runtime.PodWriter
 	inFlight *runtime.Expectations
@@ -54,7 +56,7 @@ type controller struct {
 // New builds the controller.
 func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 	apps, core := d.Informers.Apps().V1(), d.Informers.Core().V1()
-	index, err := runtime.NewPodIndex(core.Pods().Informer())
+	index, err := podindex.New(core.Pods().Informer())
 	if err != nil {
 		return runtime.Controller{}, err
 	}
@@ -230,12 +232,17 @@ func surplus(ds *appsv1.DaemonSet, revisions []*appsv1.ControllerRevision, curre
 	}, ds.Spec.RevisionHistoryLimit)
 }
 
-// claim returns the pods of ds, adopting and releasing where that is due.
+// claim returns the pods of ds, adopting and releasing where that is due. The bound ones are partial.
 func (c *controller) claim(ctx context.Context, ds *appsv1.DaemonSet, selector labels.Selector) ([]*corev1.Pod, error) {
-	candidates := slices.Concat(c.pods.OwnedBy(ds.UID), c.pods.Orphans(ds.Namespace))
-	return runtime.Dependents(ctx, &runtime.Claim{
+	rows, err := runtime.Dependents(ctx, &runtime.Claim{
 		Owner: ds, Kind: kind, Selector: selector, Fresh: c.fresh(ds), Patch: runtime.PatchPods(c.client, ds.Namespace),
-	}, candidates)
+	}, c.pods.Claimable(ds))
+	return podtable.ToPods(rows, func(row *podtable.Row) *corev1.Pod {
+		if row.NodeName == "" {
+			return row.Pod() // Only its node affinity names its node.
+		}
+		return row.Partial()
+	}), err
 }
 
 // manage creates and deletes pods. It returns when to look again, 0 for never.

@@ -19,9 +19,10 @@ import (
 	"k8s.io/client-go/tools/record"
 	"k8s.io/utils/clock"
 
+	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
-	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
 	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 var (
@@ -34,7 +35,7 @@ type controller struct {
 	deployments appslisters.DeploymentLister
 	sets        appslisters.ReplicaSetLister
 	setsByOwner cacheindex.Owners[*appsv1.ReplicaSet]
-	pods        runtime.PodIndex
+	pods        podindex.Index
 	events      record.EventRecorder
 	clock       clock.PassiveClock
 	queue       runtime.Queue
@@ -43,7 +44,7 @@ type controller struct {
 // New builds the controller.
 func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 	apps, pods := d.Informers.Apps().V1(), d.Informers.Core().V1().Pods()
-	index, err := runtime.NewPodIndex(pods.Informer())
+	index, err := podindex.New(pods.Informer())
 	if err != nil {
 		return runtime.Controller{}, err
 	}
@@ -58,7 +59,7 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 		Sources: []runtime.Source{
 			runtime.Own(q, apps.Deployments().Informer()),
 			runtime.Each(apps.ReplicaSets().Informer(), c.setChanged),
-			runtime.On(pods.Informer(), runtime.Handlers[*corev1.Pod]{Delete: c.podDeleted}),
+			runtime.On(podtable.Rows(pods.Informer()), runtime.Handlers[*podtable.Row]{Delete: c.podDeleted}),
 		},
 		Reconcile: c.reconcile,
 		Explain:   c.explain,
@@ -87,7 +88,7 @@ func (c *controller) setChanged(rs *appsv1.ReplicaSet) {
 
 // podDeleted wakes a Deployment of the strategy Recreate, which waits for the
 // end of its old pods.
-func (c *controller) podDeleted(pod *corev1.Pod) {
+func (c *controller) podDeleted(pod *podtable.Row) {
 	key, uid, ok := runtime.ControllerKey(pod, setKind.GroupKind())
 	if !ok {
 		return
@@ -187,7 +188,7 @@ func (c *controller) podsLeft(sets []*appsv1.ReplicaSet, keep *appsv1.ReplicaSet
 			continue
 		}
 		for _, pod := range c.pods.OwnedBy(rs.UID) {
-			if !podstate.Terminal(pod) {
+			if !pod.Terminal() {
 				return true
 			}
 		}

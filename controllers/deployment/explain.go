@@ -2,12 +2,14 @@ package deployment
 
 import (
 	"fmt"
+	"slices"
+
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
-	"slices"
 
+	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
 )
@@ -31,11 +33,11 @@ func (c *controller) explain(namespace, name string) ([]runtime.Wait, error) {
 	r := observe(d, sets, func(keep *appsv1.ReplicaSet) bool { return c.podsLeft(sets, keep) })
 	waits := append(runtime.DeletionWaits(d), r.waits()...)
 	if r.new != nil {
-		waits = append(waits, runtime.PodsWait(c.pods.OwnedBy(r.new.UID))...)
+		waits = append(waits, runtime.PodsWait(podindex.Whole(c.pods.OwnedBy(r.new.UID)))...)
 	}
 	if r.oldPods {
 		for _, rs := range r.old {
-			waits = append(waits, runtime.PodsWait(slices.DeleteFunc(c.pods.OwnedBy(rs.UID), podstate.Terminal))...)
+			waits = append(waits, runtime.PodsWait(slices.DeleteFunc(podindex.Whole(c.pods.OwnedBy(rs.UID)), podstate.Terminal))...)
 		}
 	}
 	return waits, nil

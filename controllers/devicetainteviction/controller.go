@@ -22,6 +22,7 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/elapsed"
 	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 const (
@@ -80,10 +81,10 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 					}
 				},
 			}),
-			runtime.On(pods.Informer(), runtime.Handlers[*corev1.Pod]{
+			runtime.On(podtable.Rows(pods.Informer()), runtime.Handlers[*podtable.Row]{
 				Add: c.seePod, // the claim may have been judged before the pod was in the cache
-				Update: func(o, n *corev1.Pod) {
-					if o.Spec.NodeName != n.Spec.NodeName {
+				Update: func(o, n *podtable.Row) {
+					if o.NodeName != n.NodeName {
 						c.seePod(n)
 					}
 				},
@@ -111,13 +112,13 @@ func (c *controller) seeRule(r *resourcev1.DeviceTaintRule) {
 	}
 }
 
-func (c *controller) seePod(pod *corev1.Pod) {
-	for _, s := range pod.Status.ResourceClaimStatuses {
+func (c *controller) seePod(pod *podtable.Row) {
+	for _, s := range pod.Template.Status.ResourceClaimStatuses {
 		if s.ResourceClaimName != nil {
 			c.queue.Add(pod.Namespace + "/" + *s.ResourceClaimName)
 		}
 	}
-	for _, pc := range pod.Spec.ResourceClaims {
+	for _, pc := range pod.Template.Spec.ResourceClaims {
 		if pc.ResourceClaimName != nil {
 			c.queue.Add(pod.Namespace + "/" + *pc.ResourceClaimName)
 		}

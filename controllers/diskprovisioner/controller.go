@@ -19,10 +19,12 @@ import (
 	"k8s.io/component-helpers/storage/volume"
 	"k8s.io/utils/clock"
 
+	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/elapsed"
 	"github.com/tripod-cluster/tripod/disks"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/restoreclaim"
 )
 
@@ -186,11 +188,11 @@ func NewWithRestorer(d runtime.Deps, q runtime.Queue, nodes Nodes, custom dynami
 				},
 			}),
 			runtime.On(classes.Informer(), runtime.Handlers[*storagev1.StorageClass]{Add: c.onClassChange, Delete: c.onClassChange}),
-			runtime.On(core.Pods().Informer(), runtime.Handlers[*corev1.Pod]{Add: c.enqueuePodClaims, Update: func(o, n *corev1.Pod) {
-				if unschedulable(o) != unschedulable(n) {
+			runtime.On(podtable.Rows(core.Pods().Informer()), runtime.Handlers[*podtable.Row]{Add: c.enqueuePodClaims, Update: func(o, n *podtable.Row) {
+				if isPendingWithClaims(n) && unschedulable(o.Pod()) != unschedulable(n.Pod()) {
 					c.enqueuePodClaims(n)
 				}
-			}, Delete: func(pod *corev1.Pod) { c.events.Forget(pod.UID) }}),
+			}, Delete: func(pod *podtable.Row) { c.events.Forget(pod.UID) }}),
 		},
 		Synced:    []cache.InformerSynced{storage.CSIStorageCapacities().Informer().HasSynced, storage.CSIDrivers().Informer().HasSynced},
 		Reconcile: c.reconcile,
@@ -231,16 +233,20 @@ func (c *controller) onClassChange(class *storagev1.StorageClass) {
 
 // enqueuePodClaims queues the PVCs of an unschedulable pod, which may be short of disk space. It also queues PVCs that
 // already have a warning, so that the pod gets the event too.
-func (c *controller) enqueuePodClaims(pod *corev1.Pod) {
-	if pod.Status.Phase != corev1.PodPending {
+func (c *controller) enqueuePodClaims(pod *podtable.Row) {
+	if pod.Phase != corev1.PodPending {
 		return
 	}
-	for _, name := range runtime.ClaimNames(pod) {
+	for _, name := range podindex.ClaimNames(pod) {
 		claim, err := c.claims.PersistentVolumeClaims(pod.Namespace).Get(name)
-		if unschedulable(pod) || err == nil && c.events.Warning(claim.UID) != "" {
+		if unschedulable(pod.Pod()) || err == nil && c.events.Warning(claim.UID) != "" {
 			c.queue.Add(pod.Namespace + "/" + name)
 		}
 	}
+}
+
+func isPendingWithClaims(pod *podtable.Row) bool {
+	return pod.Phase == corev1.PodPending && len(podindex.ClaimNames(pod)) > 0
 }
 
 func unschedulable(pod *corev1.Pod) bool {

@@ -27,8 +27,10 @@ import (
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/elapsed"
+	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
 	"github.com/tripod-cluster/tripod/controllers/runtime/scales"
 	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // podKey marks queue keys of pods, against those of budgets.
@@ -39,7 +41,7 @@ type controller struct {
 	scales      *scales.Client
 	budgets     policylisters.PodDisruptionBudgetLister
 	pods        corelisters.PodLister
-	podsByLabel cacheindex.Labels[*corev1.Pod]
+	podsByLabel cacheindex.Labels[*podtable.Row]
 	selectors   cacheindex.Selectors[*policyv1.PodDisruptionBudget]
 	deployments appslisters.DeploymentLister
 	sets        appslisters.ReplicaSetLister
@@ -62,7 +64,7 @@ func New(d runtime.Deps, q runtime.Queue, s *scales.Client) (runtime.Controller,
 		events: d.Recorder, clock: d.Clock, ran: d.Elapsed, queue: q,
 	}
 	var err error
-	if c.podsByLabel, err = cacheindex.ByLabel[*corev1.Pod](core.Pods().Informer()); err != nil {
+	if c.podsByLabel, err = cacheindex.ByLabel[*podtable.Row](podtable.Rows(core.Pods().Informer())); err != nil {
 		return runtime.Controller{}, err
 	}
 	if c.selectors, err = cacheindex.BudgetsBySelector(budgets.Informer()); err != nil {
@@ -71,9 +73,9 @@ func New(d runtime.Deps, q runtime.Queue, s *scales.Client) (runtime.Controller,
 	return runtime.Controller{
 		Sources: []runtime.Source{
 			runtime.Own(q, budgets.Informer()),
-			runtime.On(core.Pods().Informer(), runtime.Handlers[*corev1.Pod]{
+			runtime.On(podtable.Rows(core.Pods().Informer()), runtime.Handlers[*podtable.Row]{
 				Add: c.podSeen, Delete: c.podChanged,
-				Update: func(o, n *corev1.Pod) {
+				Update: func(o, n *podtable.Row) {
 					if !maps.Equal(o.Labels, n.Labels) {
 						c.podChanged(o)
 					}
@@ -90,15 +92,18 @@ func New(d runtime.Deps, q runtime.Queue, s *scales.Client) (runtime.Controller,
 }
 
 // podChanged queues the budgets that select a pod.
-func (c *controller) podChanged(pod *corev1.Pod) {
+func (c *controller) podChanged(pod *podtable.Row) {
 	for _, b := range c.selectors.Selecting(pod.Namespace, pod.Labels) {
 		c.queue.Add(b.Namespace + "/" + b.Name)
 	}
 }
 
-func (c *controller) podSeen(pod *corev1.Pod) {
+func (c *controller) podSeen(pod *podtable.Row) {
 	c.podChanged(pod)
-	if _, ok := stale(pod, c.ran.Since); ok {
+	if podstate.Condition(pod.Template, corev1.DisruptionTarget) == nil || pod.Terminal() {
+		return
+	}
+	if _, ok := stale(pod.Pod(), c.ran.Since); ok {
 		c.queue.Add(podKey + pod.Namespace + "/" + pod.Name)
 	}
 }
@@ -149,7 +154,7 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 
 // scale adds up how many pods the controllers of the pods want, each controller
 // once. Pods without a controller count one each.
-func (c *controller) scale(ctx context.Context, pdb *policyv1.PodDisruptionBudget, pods []*corev1.Pod) (int, error) {
+func (c *controller) scale(ctx context.Context, pdb *policyv1.PodDisruptionBudget, pods []*podtable.Row) (int, error) {
 	wanted := map[types.UID]int32{}
 	known := map[types.UID]bool{} // direct controllers
 	total := 0

@@ -21,6 +21,7 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime/runtimetest"
 	"github.com/tripod-cluster/tripod/controllers/runtime/scales"
 	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 func start(t *testing.T, c *runtimetest.Cluster, s *scales.Client) {
@@ -138,7 +139,7 @@ func TestMarkOfAPodThatStaysIsTakenBack(t *testing.T) {
 func newController(t *testing.T, c *runtimetest.Cluster) *controller {
 	t.Helper()
 	core, apps, budgets := c.Informers.Core().V1(), c.Informers.Apps().V1(), c.Informers.Policy().V1().PodDisruptionBudgets()
-	byLabel, err := cacheindex.ByLabel[*corev1.Pod](core.Pods().Informer())
+	byLabel, err := cacheindex.ByLabel[*podtable.Row](podtable.Rows(core.Pods().Informer()))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,6 +11,7 @@ import (
 	"k8s.io/component-helpers/apps/poddisruptionbudget"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // grantTimeout is how long a granted eviction may take to delete its pod, and
@@ -24,7 +25,7 @@ const (
 // state is what is seen of a budget.
 type state struct {
 	pdb  *policyv1.PodDisruptionBudget
-	pods []*corev1.Pod // that it selects
+	pods []*podtable.Row // that it selects
 	// scale is how many pods their controllers want; scaleErr why that is unknown.
 	// They count where scaled says so.
 	scale    int
@@ -94,7 +95,7 @@ func (s state) status() (out policyv1.PodDisruptionBudgetStatus, again time.Dura
 			}
 			expired = append(expired, p.Name)
 		}
-		if podstate.Ready(p) {
+		if p.Ready() {
 			healthy++
 		}
 	}

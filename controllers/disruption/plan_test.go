@@ -11,6 +11,8 @@ import (
 	policyv1 "k8s.io/api/policy/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 var now = time.Unix(1e9, 0)
@@ -82,7 +84,7 @@ func TestStatus(t *testing.T) {
 			}
 			pdb.Status.DisruptedPods[name] = metav1.NewTime(now.Add(-ago))
 		}
-		s, again, _ := state{pdb: pdb, pods: parsePods(c.pods), scale: c.scale, now: now, since: now.Sub}.status()
+		s, again, _ := state{pdb: pdb, pods: podtable.FromPods(parsePods(c.pods)), scale: c.scale, now: now, since: now.Sub}.status()
 		got := fmt.Sprintf("%d: %d of %d of %d, %d", s.DisruptionsAllowed, s.CurrentHealthy, s.DesiredHealthy, s.ExpectedPods, len(s.DisruptedPods))
 		if got != c.want || again != c.again || s.ObservedGeneration != 3 {
 			t.Errorf("%s: %q again after %s, want %q after %s", c.name, got, again, c.want, c.again)
@@ -96,7 +98,7 @@ func TestStatus(t *testing.T) {
 func TestUnknownScaleAllowsNothing(t *testing.T) {
 	pdb := newBudget("", "1")
 	pdb.Status.DisruptionsAllowed = 2
-	s, _, _ := state{pdb: pdb, pods: parsePods("a b c"), scaleErr: errors.New("who knows"), now: now, since: now.Sub}.status()
+	s, _, _ := state{pdb: pdb, pods: podtable.FromPods(parsePods("a b c")), scaleErr: errors.New("who knows"), now: now, since: now.Sub}.status()
 	if s.DisruptionsAllowed != 0 || len(s.Conditions) != 1 || s.Conditions[0].Reason != policyv1.SyncFailedReason || s.Conditions[0].Message != "who knows" {
 		t.Errorf("%+v", s)
 	}

@@ -17,8 +17,10 @@ import (
 	corelisters "k8s.io/client-go/listers/core/v1"
 	endpointsliceutil "k8s.io/endpointslice/util"
 
+	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // Label that tells whose Endpoints these are, and its value.
@@ -30,7 +32,7 @@ const (
 type controller struct {
 	client    kubernetes.Interface
 	services  corelisters.ServiceLister
-	pods      cacheindex.Labels[*corev1.Pod]
+	pods      cacheindex.Labels[*podtable.Row]
 	selectors cacheindex.Selectors[*corev1.Service]
 	endpoints corelisters.EndpointsLister
 	triggers  *endpointsliceutil.TriggerTimeTracker
@@ -50,7 +52,7 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 		triggers: endpointsliceutil.NewTriggerTimeTracker(), queue: q, gone: map[string]bool{}, superseded: map[string]string{},
 	}
 	var err error
-	if c.pods, err = cacheindex.ByLabel[*corev1.Pod](core.Pods().Informer()); err != nil {
+	if c.pods, err = cacheindex.ByLabel[*podtable.Row](podtable.Rows(core.Pods().Informer())); err != nil {
 		return runtime.Controller{}, err
 	}
 	if c.selectors, err = cacheindex.ServicesBySelector(core.Services().Informer()); err != nil {
@@ -69,10 +71,12 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 					q.Add(key)
 				},
 			}),
-			runtime.On(core.Pods().Informer(), runtime.Handlers[*corev1.Pod]{
-				Add:    func(p *corev1.Pod) { c.podChanged(endpointsliceutil.GetPodUpdateProjectionKey(nil, p)) },
-				Update: func(o, n *corev1.Pod) { c.podChanged(endpointsliceutil.GetPodUpdateProjectionKey(o, n)) },
-				Delete: func(p *corev1.Pod) { c.podChanged(endpointsliceutil.GetPodUpdateProjectionKey(p, nil)) },
+			runtime.On(podtable.Rows(core.Pods().Informer()), runtime.Handlers[*podtable.Row]{
+				Add: func(p *podtable.Row) { c.podChanged(endpointsliceutil.GetPodUpdateProjectionKey(nil, p.Partial())) },
+				Update: func(o, n *podtable.Row) {
+					c.podChanged(endpointsliceutil.GetPodUpdateProjectionKey(o.Partial(), n.Partial()))
+				},
+				Delete: func(p *podtable.Row) { c.podChanged(endpointsliceutil.GetPodUpdateProjectionKey(p.Partial(), nil)) },
 			}).SkipInitialList(),
 			runtime.On(core.Endpoints().Informer(), runtime.Handlers[*corev1.Endpoints]{
 				// Left over from a Service that was deleted while nobody looked.
@@ -116,7 +120,7 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	if svc.Spec.Type == corev1.ServiceTypeExternalName || svc.Spec.Selector == nil {
 		return 0, nil
 	}
-	pods := c.pods.List(namespace, labels.SelectorFromSet(svc.Spec.Selector))
+	pods := podindex.Partial(c.pods.List(namespace, labels.SelectorFromSet(svc.Spec.Selector)))
 	trigger := c.triggers.ComputeEndpointLastChangeTriggerTime(namespace, svc, pods)
 	current, err := c.endpoints.Endpoints(namespace).Get(name)
 	exists := err == nil

@@ -17,9 +17,11 @@ import (
 	endpointsliceutil "k8s.io/endpointslice/util"
 	"k8s.io/klog/v2"
 
+	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 const (
@@ -35,8 +37,8 @@ const (
 
 type controller struct {
 	services   corelisters.ServiceLister
-	pods       cacheindex.Labels[*corev1.Pod]
-	podsByNode cacheindex.Index[*corev1.Pod]
+	pods       cacheindex.Labels[*podtable.Row]
+	podsByNode cacheindex.Index[*podtable.Row]
 	selectors  cacheindex.Selectors[*corev1.Service]
 	nodes      corelisters.NodeLister
 	slices     cacheindex.Index[*discoveryv1.EndpointSlice]
@@ -62,10 +64,10 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 	c.reconciler = library.NewReconciler(d.Client, c.nodes, maxPerSlice, c.tracker, c.topology, d.Recorder, managedBy,
 		library.WithPreferSameTrafficDistributionEnabled(true))
 	var err error
-	if c.pods, err = cacheindex.ByLabel[*corev1.Pod](core.Pods().Informer()); err != nil {
+	if c.pods, err = cacheindex.ByLabel[*podtable.Row](podtable.Rows(core.Pods().Informer())); err != nil {
 		return runtime.Controller{}, err
 	}
-	if c.podsByNode, err = cacheindex.PodsByNode(core.Pods().Informer()); err != nil {
+	if c.podsByNode, err = cacheindex.RowsByNode(core.Pods().Informer()); err != nil {
 		return runtime.Controller{}, err
 	}
 	if c.selectors, err = cacheindex.ServicesBySelector(core.Services().Informer()); err != nil {
@@ -77,10 +79,12 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 	return runtime.Controller{
 		Sources: []runtime.Source{
 			runtime.Own(q, core.Services().Informer()),
-			runtime.On(core.Pods().Informer(), runtime.Handlers[*corev1.Pod]{
-				Add:    func(p *corev1.Pod) { c.podChanged(endpointsliceutil.GetPodUpdateProjectionKey(nil, p)) },
-				Update: func(o, n *corev1.Pod) { c.podChanged(endpointsliceutil.GetPodUpdateProjectionKey(o, n)) },
-				Delete: func(p *corev1.Pod) { c.podChanged(endpointsliceutil.GetPodUpdateProjectionKey(p, nil)) },
+			runtime.On(podtable.Rows(core.Pods().Informer()), runtime.Handlers[*podtable.Row]{
+				Add: func(p *podtable.Row) { c.podChanged(endpointsliceutil.GetPodUpdateProjectionKey(nil, p.Partial())) },
+				Update: func(o, n *podtable.Row) {
+					c.podChanged(endpointsliceutil.GetPodUpdateProjectionKey(o.Partial(), n.Partial()))
+				},
+				Delete: func(p *podtable.Row) { c.podChanged(endpointsliceutil.GetPodUpdateProjectionKey(p.Partial(), nil)) },
 			}).SkipInitialList(),
 			runtime.On(discovery.EndpointSlices().Informer(), runtime.Handlers[*discoveryv1.EndpointSlice]{
 				Add: c.sliceAdded, Update: c.sliceUpdated, Delete: c.sliceDeleted,
@@ -117,7 +121,7 @@ func (c *controller) podChanged(key *endpointsliceutil.PodProjectionKey) {
 // drop their routes to a deleted Node and stop monitoring it at once, long before its pods are garbage collected.
 func (c *controller) queueServicesOnNode(n *corev1.Node) {
 	for _, p := range c.podsByNode.Get(n.Name) {
-		c.podChanged(endpointsliceutil.GetPodUpdateProjectionKey(nil, p))
+		c.podChanged(endpointsliceutil.GetPodUpdateProjectionKey(nil, p.Partial()))
 	}
 }
 
@@ -172,7 +176,7 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	if svc.Spec.Type == corev1.ServiceTypeExternalName || svc.Spec.Selector == nil || svc.DeletionTimestamp != nil {
 		return 0, nil
 	}
-	pods := c.pods.List(namespace, labels.SelectorFromSet(svc.Spec.Selector))
+	pods := podindex.Partial(c.pods.List(namespace, labels.SelectorFromSet(svc.Spec.Selector)))
 	existing := slices.DeleteFunc(c.slices.Get(key), func(s *discoveryv1.EndpointSlice) bool {
 		return s.Labels[discoveryv1.LabelManagedBy] != managedBy || s.DeletionTimestamp != nil
 	})

@@ -15,6 +15,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 type controller struct {
@@ -35,9 +36,9 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 	return runtime.Controller{
 		Sources: []runtime.Source{
 			// A pod's volumes never change.
-			runtime.On(core.Pods().Informer(), runtime.Handlers[*corev1.Pod]{Add: func(pod *corev1.Pod) {
-				for i := range pod.Spec.Volumes {
-					if pod.Spec.Volumes[i].Ephemeral != nil && !podstate.Terminal(pod) {
+			runtime.On(podtable.Rows(core.Pods().Informer()), runtime.Handlers[*podtable.Row]{Add: func(pod *podtable.Row) {
+				for i := range pod.Volumes {
+					if pod.Volumes[i].Ephemeral != nil && !pod.Terminal() {
 						q.Add(pod.Namespace + "/" + pod.Name)
 						return
 					}

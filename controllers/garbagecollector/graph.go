@@ -32,8 +32,8 @@ type job struct {
 type graph struct {
 	mu       sync.Mutex
 	objects  map[types.UID]*object
-	children map[types.UID]map[types.UID]struct{} // by the owner's UID, observed or not
-	gone     *lru.Cache                           // UIDs known to be gone for ever
+	children map[types.UID]map[*object]struct{} // by the owner's UID, observed or not
+	gone     *lru.Cache                         // UIDs known to be gone for ever
 }
 
 // goneSize bounds the memory of UIDs that are gone; one that is forgotten costs
@@ -41,7 +41,7 @@ type graph struct {
 const goneSize = 10000
 
 func newGraph() *graph {
-	return &graph{objects: map[types.UID]*object{}, children: map[types.UID]map[types.UID]struct{}{}, gone: lru.New(goneSize)}
+	return &graph{objects: map[types.UID]*object{}, children: map[types.UID]map[*object]struct{}{}, gone: lru.New(goneSize)}
 }
 
 // put takes in an object's present state.
@@ -49,12 +49,17 @@ func (g *graph) put(o object) []job {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	before, known := g.getLocked(o.uid)
-	g.objects[o.uid] = &o
+	stored := g.objects[o.uid]
+	if !known {
+		stored = new(object)
+	}
+	*stored = o
+	g.objects[o.uid] = stored // This also replaces the key, which is a string of the old version.
 	var jobs []job
 	if !known || !sameOwners(before.owners, o.owners) {
 		for _, ref := range before.owners {
 			if !hasOwner(o.owners, ref.UID) {
-				g.unlink(ref.UID, o.uid)
+				g.unlink(ref.UID, stored)
 			}
 			// It may have been what a foreground deletion waited for.
 			if owner, _ := g.getLocked(ref.UID); owner.foreground {
@@ -63,9 +68,9 @@ func (g *graph) put(o object) []job {
 		}
 		for _, ref := range o.owners {
 			if g.children[ref.UID] == nil {
-				g.children[ref.UID] = map[types.UID]struct{}{}
+				g.children[ref.UID] = map[*object]struct{}{}
 			}
-			g.children[ref.UID][o.uid] = struct{}{}
+			g.children[ref.UID][stored] = struct{}{}
 		}
 		if len(o.owners) > 0 {
 			jobs = append(jobs, job{uid: o.uid})
@@ -74,7 +79,7 @@ func (g *graph) put(o object) []job {
 	if o.foreground && !before.foreground {
 		jobs = append(jobs, job{uid: o.uid})
 		for child := range g.children[o.uid] {
-			jobs = append(jobs, job{uid: child})
+			jobs = append(jobs, job{uid: child.uid})
 		}
 	}
 	if o.orphan && !before.orphan {
@@ -95,13 +100,13 @@ func (g *graph) remove(uid types.UID) []job {
 	delete(g.objects, uid)
 	var jobs []job
 	for _, ref := range o.owners {
-		g.unlink(ref.UID, uid)
+		g.unlink(ref.UID, o)
 		if owner, _ := g.getLocked(ref.UID); owner.foreground {
 			jobs = append(jobs, job{uid: ref.UID})
 		}
 	}
 	for child := range g.children[uid] {
-		jobs = append(jobs, job{uid: child})
+		jobs = append(jobs, job{uid: child.uid})
 	}
 	return jobs
 }
@@ -117,12 +122,12 @@ func (g *graph) drop(resource schema.GroupVersionResource) {
 		}
 		delete(g.objects, uid)
 		for _, ref := range o.owners {
-			g.unlink(ref.UID, uid)
+			g.unlink(ref.UID, o)
 		}
 	}
 }
 
-func (g *graph) unlink(owner, child types.UID) {
+func (g *graph) unlink(owner types.UID, child *object) {
 	delete(g.children[owner], child)
 	if len(g.children[owner]) == 0 {
 		delete(g.children, owner)
@@ -148,9 +153,7 @@ func (g *graph) dependents(uid types.UID) []object {
 	defer g.mu.Unlock()
 	var out []object
 	for child := range g.children[uid] {
-		if o, ok := g.objects[child]; ok {
-			out = append(out, *o)
-		}
+		out = append(out, *child)
 	}
 	return out
 }

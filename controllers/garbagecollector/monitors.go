@@ -14,6 +14,8 @@ import (
 	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/metadata/metadatainformer"
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 const (
@@ -146,6 +148,7 @@ func (m *monitors) follow(ctx context.Context) error {
 func (m *monitors) informerFor(ctx context.Context, r resource) (cache.SharedIndexInformer, error) {
 	if m.warm != nil {
 		if informer := m.warm.WarmInformer(r.name); informer != nil {
+			informer, _ = podtable.Unwrap(informer) // The rows of pods have all the metadata that the graph needs.
 			return informer, nil
 		}
 	}

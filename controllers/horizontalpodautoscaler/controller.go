@@ -22,10 +22,12 @@ import (
 	"k8s.io/client-go/tools/record"
 	"k8s.io/utils/clock"
 
+	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
 	"github.com/tripod-cluster/tripod/controllers/runtime/scales"
 	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // period is how often each autoscaler is looked at; upstream's default.
@@ -36,7 +38,7 @@ type controller struct {
 	scales  *scales.Client
 	metrics Metrics
 	scalers autoscalinglisters.HorizontalPodAutoscalerLister
-	pods    cacheindex.Labels[*corev1.Pod]
+	pods    cacheindex.Labels[*podtable.Row]
 	events  record.EventRecorder
 	clock   clock.PassiveClock
 
@@ -49,7 +51,7 @@ type controller struct {
 // New builds the controller.
 func New(d runtime.Deps, q runtime.Queue, s *scales.Client, m Metrics) (runtime.Controller, error) {
 	scalers, pods := d.Informers.Autoscaling().V2().HorizontalPodAutoscalers(), d.Informers.Core().V1().Pods()
-	byLabel, err := cacheindex.ByLabel[*corev1.Pod](pods.Informer())
+	byLabel, err := cacheindex.ByLabel[*podtable.Row](podtable.Rows(pods.Informer()))
 	if err != nil {
 		return runtime.Controller{}, err
 	}
@@ -254,7 +256,7 @@ func (c *controller) observe(hpa *autoscalingv2.HorizontalPodAutoscaler, selecto
 	if err != nil {
 		return target{}, fmt.Errorf("selector %q: %w", selector, err)
 	}
-	return target{namespace: hpa.Namespace, current: current, selector: s, pods: c.pods.List(hpa.Namespace, s)}, nil
+	return target{namespace: hpa.Namespace, current: current, selector: s, pods: podindex.Partial(c.pods.List(hpa.Namespace, s))}, nil
 }
 
 // rival returns the name of another autoscaler of the same target or of some of

@@ -24,6 +24,7 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime/runtimetest"
 	"github.com/tripod-cluster/tripod/controllers/runtime/scales"
 	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // rig is an autoscaler whose looks the test makes itself.
@@ -108,7 +109,7 @@ func newRig(t *testing.T, size int32, pods string, scalers ...*autoscalingv2.Hor
 		return true, s, nil
 	})
 	informers := r.c.Informers
-	byLabel, err := cacheindex.ByLabel[*corev1.Pod](informers.Core().V1().Pods().Informer())
+	byLabel, err := cacheindex.ByLabel[*podtable.Row](podtable.Rows(informers.Core().V1().Pods().Informer()))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -22,8 +22,10 @@ import (
 	"k8s.io/client-go/tools/record"
 	"k8s.io/utils/clock"
 
+	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/elapsed"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 var kind = batchv1.SchemeGroupVersion.WithKind("Job")
@@ -42,8 +44,9 @@ const (
 type controller struct {
 	client   kubernetes.Interface
 	jobs     batchlisters.JobLister
+	ended    endedPodCache
 	lister   corelisters.PodLister
-	pods     runtime.PodIndex
+	pods     podindex.Index
 	writer   runtime.PodWriter
 	inFlight *runtime.Expectations
 	stripped *strippedPods
@@ -62,7 +65,7 @@ func (b batching) Add(key string) { b.AddAfter(key, batch) }
 // New builds the controller.
 func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 	jobs, pods := d.Informers.Batch().V1().Jobs(), d.Informers.Core().V1().Pods()
-	index, err := runtime.NewPodIndex(pods.Informer())
+	index, err := podindex.New(pods.Informer())
 	if err != nil {
 		return runtime.Controller{}, err
 	}
@@ -90,10 +93,10 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 			runtime.OwnWithExpectations[*batchv1.Job](q, jobs.Informer(), inFlight),
 			runtime.On(jobs.Informer(), runtime.Handlers[*batchv1.Job]{Delete: c.jobDeleted}),
 			events.Source(pods.Informer()),
-			runtime.On(pods.Informer(), runtime.Handlers[*corev1.Pod]{
+			runtime.On(podtable.Rows(pods.Informer()), runtime.Handlers[*podtable.Row]{
 				Add:    c.podSeen,
-				Update: func(_, pod *corev1.Pod) { c.podSeen(pod) },
-				Delete: func(pod *corev1.Pod) { c.stripped.forget(pod.UID) },
+				Update: func(_, pod *podtable.Row) { c.podSeen(pod) },
+				Delete: func(pod *podtable.Row) { c.stripped.forget(pod.UID) },
 			}),
 		},
 		Reconcile: c.reconcile,
@@ -110,12 +113,12 @@ func (c *controller) jobDeleted(job *batchv1.Job) {
 
 // podSeen notes what the cache shows of a pod, and queues one with the finalizer
 // whose Job is gone.
-func (c *controller) podSeen(pod *corev1.Pod) {
-	if !hasFinalizer(pod) {
+func (c *controller) podSeen(pod *podtable.Row) {
+	if !slices.Contains(pod.Finalizers, batchv1.JobTrackingFinalizer) {
 		c.stripped.forget(pod.UID)
 		return
 	}
-	if c.orphaned(pod) {
+	if c.orphaned(pod.Partial()) {
 		c.queue.Add(orphanKey + pod.Namespace + "/" + pod.Name)
 	}
 }
@@ -148,6 +151,7 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	job, err := c.jobs.Jobs(namespace).Get(name)
 	if apierrors.IsNotFound(err) {
 		c.inFlight.Forget(key)
+		c.ended.forget(key)
 		return 0, nil
 	}
 	if err != nil {
@@ -164,16 +168,17 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	settled := c.inFlight.Satisfied(key)
 	// So is this: what is forgotten from here on may still be in pods as it was.
 	stripped := c.stripped.clone()
-	pods, err := c.claim(ctx, job, selector)
+	rows, err := c.claim(ctx, job, selector)
 	if err != nil {
 		return 0, err
 	}
 	if finished(&job.Status) {
-		return 0, c.strip(ctx, slices.DeleteFunc(pods, func(p *corev1.Pod) bool {
+		c.ended.forget(key)
+		return 0, c.strip(ctx, slices.DeleteFunc(podindex.Partial(rows), func(p *corev1.Pod) bool {
 			return !hasFinalizer(p) || p.DeletionTimestamp == nil && p.Status.Phase != corev1.PodSucceeded && p.Status.Phase != corev1.PodFailed
 		}))
 	}
-	s := state{job: job, pods: pods, stripped: stripped.has, now: c.clock.Now(), since: c.ran.Since, incomplete: !settled}
+	s := state{job: job, pods: c.ended.podsForPlan(key, rows), stripped: stripped.has, now: c.clock.Now(), since: c.ran.Since, incomplete: !settled}
 	if err := c.verify(ctx, s, stripped); err != nil {
 		return 0, err
 	}
@@ -190,14 +195,14 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 }
 
 // claim returns the pods of job, adopting and releasing where that is due.
-func (c *controller) claim(ctx context.Context, job *batchv1.Job, selector labels.Selector) ([]*corev1.Pod, error) {
+func (c *controller) claim(ctx context.Context, job *batchv1.Job, selector labels.Selector) ([]*podtable.Row, error) {
 	return runtime.Dependents(ctx, &runtime.Claim{
 		Owner: job, Kind: kind, Selector: selector,
 		Fresh: func(ctx context.Context) (metav1.Object, error) {
 			return c.client.BatchV1().Jobs(job.Namespace).Get(ctx, job.Name, metav1.GetOptions{})
 		},
 		Patch: runtime.PatchPods(c.client, job.Namespace),
-	}, slices.Concat(c.pods.OwnedBy(job.UID), c.pods.Orphans(job.Namespace)))
+	}, c.pods.Claimable(job))
 }
 
 // verify reads the pods that are about to be counted from the API server, as

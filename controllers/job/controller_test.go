@@ -16,8 +16,10 @@ import (
 	"k8s.io/client-go/util/retry"
 	"k8s.io/utils/clock"
 
+	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/runtimetest"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 func start(t *testing.T, c *runtimetest.Cluster) {
@@ -179,7 +181,7 @@ func TestCountedOnceWhileTheCacheChanges(t *testing.T) {
 	job.Status.UncountedTerminatedPods = &batchv1.UncountedTerminatedPods{Succeeded: []types.UID{stale[0].UID}}
 	c := runtimetest.New(t, job, fresh[0], fresh[1])
 	jobs, pods := c.Informers.Batch().V1().Jobs(), c.Informers.Core().V1().Pods()
-	index, err := runtime.NewPodIndex(pods.Informer())
+	index, err := podindex.New(pods.Informer())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -194,7 +196,7 @@ func TestCountedOnceWhileTheCacheChanges(t *testing.T) {
 	}
 	ctl.writer = runtime.PodWriter{Client: c.Clientset, Events: c.Events, InFlight: ctl.inFlight}
 	ctl.stripped.add(stale[0].UID)
-	ctl.clock = interrupted{c.Clock, func() { ctl.podSeen(fresh[0]) }}
+	ctl.clock = interrupted{c.Clock, func() { ctl.podSeen(podtable.FromPod(fresh[0])) }}
 	if _, err := ctl.reconcile(t.Context(), "default/work"); err != nil {
 		t.Fatal(err)
 	}

@@ -7,6 +7,7 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
 )
@@ -22,7 +23,7 @@ func (c *controller) explain(namespace, name string) ([]runtime.Wait, error) {
 		return append(waits, runtime.Wait{For: "its own controller: spec.managedBy is " + *m, By: *m}), nil
 	}
 	stripped := c.stripped.clone() // before the pods, see there
-	pods := c.pods.OwnedBy(job.UID)
+	pods := podindex.Whole(c.pods.OwnedBy(job.UID))
 	s := state{job: job, pods: pods, stripped: stripped.has, now: c.clock.Now(), since: c.ran.Since}
 	return append(append(waits, s.waits()...), runtime.PodsWait(unended(pods))...), nil
 }

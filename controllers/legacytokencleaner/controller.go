@@ -20,6 +20,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/elapsed"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 const (
@@ -33,7 +34,7 @@ const (
 type controller struct {
 	client   kubernetes.Interface
 	accounts corelisters.ServiceAccountLister
-	pods     corelisters.PodLister
+	pods     podtable.Lister
 	clock    clock.PassiveClock
 	ran      *elapsed.Record
 	log      *slog.Logger
@@ -42,7 +43,7 @@ type controller struct {
 // New builds the controller.
 func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 	core := d.Informers.Core().V1()
-	c := &controller{d.Client, core.ServiceAccounts().Lister(), core.Pods().Lister(), d.Clock, d.Elapsed, d.Log}
+	c := &controller{d.Client, core.ServiceAccounts().Lister(), podtable.NewLister(core.Pods().Informer()), d.Clock, d.Elapsed, d.Log}
 	q.Add(roundKey)
 	return runtime.Controller{
 		Workers:   1,
@@ -66,7 +67,7 @@ func (c *controller) reconcile(ctx context.Context, _ string) (time.Duration, er
 	if err != nil {
 		return 0, fmt.Errorf("list service account tokens: %w", err)
 	}
-	mounted, err := c.mounted()
+	mounted, err := c.mounted(secrets.Items)
 	if err != nil {
 		return 0, err
 	}
@@ -117,15 +118,21 @@ func (c *controller) trackedSince(ctx context.Context) (time.Time, error) {
 	return since.AddDate(0, 0, 1), nil // it began in the course of that day
 }
 
-// mounted returns the Secrets that pods name.
-func (c *controller) mounted() (map[string]bool, error) {
+// mounted returns the Secrets that pods name. It decodes only the pods in the namespaces of the tokens.
+func (c *controller) mounted(tokens []corev1.Secret) (map[string]bool, error) {
 	pods, err := c.pods.List(labels.Everything())
 	if err != nil {
 		return nil, err
 	}
-	out := map[string]bool{}
+	out, hasToken := map[string]bool{}, map[string]bool{}
+	for i := range tokens {
+		hasToken[tokens[i].Namespace] = true
+	}
 	for _, pod := range pods {
-		for _, name := range named(pod) {
+		if !hasToken[pod.Namespace] {
+			continue
+		}
+		for _, name := range named(pod.Pod()) {
 			out[pod.Namespace+"/"+name] = true
 		}
 	}

@@ -25,13 +25,14 @@ import (
 	"k8s.io/client-go/tools/record"
 	"k8s.io/utils/clock"
 
+	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 )
 
 type controller struct {
 	client kubernetes.Interface
 	nodes  corelisters.NodeLister
-	pods   runtime.PodIndex
+	pods   podindex.Index
 	events record.EventRecorder
 	clock  clock.PassiveClock
 	log    *slog.Logger
@@ -61,7 +62,7 @@ func New(d runtime.Deps, q runtime.Queue, grace time.Duration) (runtime.Controll
 // NewWithLiveness is like New, but also considers the given evidence before a node counts as lost. liveness may be nil.
 func NewWithLiveness(d runtime.Deps, q runtime.Queue, grace time.Duration, liveness *Liveness) (runtime.Controller, error) {
 	core := d.Informers.Core().V1()
-	index, err := runtime.NewPodIndex(core.Pods().Informer())
+	index, err := podindex.New(core.Pods().Informer())
 	if err != nil {
 		return runtime.Controller{}, err
 	}

@@ -3,7 +3,6 @@ package nodelifecycle
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -12,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
-	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 const (
@@ -46,9 +45,9 @@ func (c *controller) markPods(ctx context.Context, n *corev1.Node) (time.Duratio
 	if repeat && (ready.Status == corev1.ConditionFalse || c.clock.Since(pass.finishedAt) < c.grace) {
 		return 0, nil
 	}
-	var pods []*corev1.Pod
+	var pods []*podtable.Row
 	for _, pod := range c.pods.OnNode(n.Name) {
-		if podstate.Ready(pod) && !pass.marked.Has(pod.UID) && !reportedReadySince(pod, ready) {
+		if pod.Ready() && !pass.marked.Has(pod.UID) && !reportedReadySince(pod, ready) {
 			pods = append(pods, pod)
 		}
 	}
@@ -66,7 +65,7 @@ func (c *controller) markPods(ctx context.Context, n *corev1.Node) (time.Duratio
 		allowed++
 	}
 	errs := make([]error, allowed)
-	runtime.Parallel(allowed, 16, func(i int) { errs[i] = c.markPod(ctx, pods[i]) })
+	runtime.Parallel(allowed, 16, func(i int) { errs[i] = c.markPod(ctx, pods[i].Partial()) })
 	for i, err := range errs {
 		if err == nil {
 			pass.marked.Insert(pods[i].UID)
@@ -82,11 +81,9 @@ func (c *controller) markPods(ctx context.Context, n *corev1.Node) (time.Duratio
 
 // reportedReadySince reports whether the node has made the pod ready after it reported itself as not ready. A new leader
 // must not mark such a pod again. Both times come from the node's clock.
-func reportedReadySince(pod *corev1.Pod, nodeReady *corev1.NodeCondition) bool {
+func reportedReadySince(pod *podtable.Row, nodeReady *corev1.NodeCondition) bool {
 	since := nodeReady.LastTransitionTime
-	return nodeReady.Status == corev1.ConditionFalse && !since.IsZero() && slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
-		return c.Type == corev1.PodReady && c.LastTransitionTime.After(since.Time)
-	})
+	return nodeReady.Status == corev1.ConditionFalse && !since.IsZero() && pod.ReadyTransitionTime.After(since.Time)
 }
 
 func (c *controller) markPod(ctx context.Context, pod *corev1.Pod) error {

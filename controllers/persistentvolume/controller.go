@@ -18,8 +18,9 @@ import (
 	storagelisters "k8s.io/client-go/listers/storage/v1"
 	"k8s.io/component-helpers/storage/volume"
 
+	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
-	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/restoreclaim"
 )
 
@@ -29,7 +30,7 @@ type controller struct {
 	volumes corelisters.PersistentVolumeLister
 	claims  corelisters.PersistentVolumeClaimLister
 	classes storagelisters.StorageClassLister
-	pods    runtime.PodIndex
+	pods    podindex.Index
 	queue   runtime.Queue
 	said    *runtime.DedupRecorder
 
@@ -47,7 +48,7 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 		queue: q, said: runtime.NewDedupRecorder(d.Recorder),
 	}
 	var err error
-	if c.pods, err = runtime.NewPodIndex(core.Pods().Informer()); err != nil {
+	if c.pods, err = podindex.New(core.Pods().Informer()); err != nil {
 		return runtime.Controller{}, err
 	}
 	if c.volumesFor, err = runtime.NewIndex(volumes.Informer(), "claim", func(v *corev1.PersistentVolume) []string {
@@ -104,9 +105,9 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 				c.wake(class.Name)
 				c.wake("")
 			}),
-			runtime.Each(core.Pods().Informer(), func(pod *corev1.Pod) {
-				if pod.Spec.NodeName == "" || podstate.Terminal(pod) {
-					for _, name := range runtime.ClaimNames(pod) {
+			runtime.Each(podtable.Rows(core.Pods().Informer()), func(pod *podtable.Row) {
+				if pod.NodeName == "" || pod.Terminal() {
+					for _, name := range podindex.ClaimNames(pod) {
 						c.touch(pod.Namespace, name)
 					}
 				}
@@ -207,8 +208,8 @@ func (c *controller) surroundings(claim *corev1.PersistentVolumeClaim) (s surrou
 	}
 	for _, pod := range c.pods.Naming(claim.Namespace, claim.Name) {
 		switch {
-		case podstate.Terminal(pod):
-		case pod.Spec.NodeName == "":
+		case pod.Terminal():
+		case pod.NodeName == "":
 			s.unscheduled = append(s.unscheduled, pod.Name)
 		default:
 			s.placed = append(s.placed, pod.Name)

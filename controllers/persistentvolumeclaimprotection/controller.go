@@ -13,8 +13,10 @@ import (
 	corelisters "k8s.io/client-go/listers/core/v1"
 	"k8s.io/utils/clock"
 
+	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 const finalizer = "kubernetes.io/pvc-protection"
@@ -22,33 +24,33 @@ const finalizer = "kubernetes.io/pvc-protection"
 type controller struct {
 	client kubernetes.Interface
 	claims corelisters.PersistentVolumeClaimLister
-	pods   runtime.PodIndex
+	pods   podindex.Index
 	clock  clock.PassiveClock
 }
 
 // New builds the controller.
 func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 	core := d.Informers.Core().V1()
-	pods, err := runtime.NewPodIndex(core.Pods().Informer())
+	pods, err := podindex.New(core.Pods().Informer())
 	if err != nil {
 		return runtime.Controller{}, err
 	}
 	c := &controller{d.Client, core.PersistentVolumeClaims().Lister(), pods, d.Clock}
-	used := func(pod *corev1.Pod) {
-		for _, name := range runtime.ClaimNames(pod) {
+	used := func(pod *podtable.Row) {
+		for _, name := range podindex.ClaimNames(pod) {
 			q.Add(pod.Namespace + "/" + name)
 		}
 	}
 	return runtime.Controller{
 		Sources: []runtime.Source{
 			runtime.Own(q, core.PersistentVolumeClaims().Informer()),
-			runtime.On(core.Pods().Informer(), runtime.Handlers[*corev1.Pod]{
+			runtime.On(podtable.Rows(core.Pods().Informer()), runtime.Handlers[*podtable.Row]{
 				Add: used, Delete: used,
-				Update: func(o, n *corev1.Pod) {
+				Update: func(o, n *podtable.Row) {
 					if o.UID != n.UID {
 						used(o)
 					}
-					if o.UID != n.UID || o.Spec.NodeName != n.Spec.NodeName || podstate.Terminal(o) != podstate.Terminal(n) || shutDown(o) != shutDown(n) {
+					if o.UID != n.UID || o.NodeName != n.NodeName || o.Terminal() != n.Terminal() || shutDown(o) != shutDown(n) {
 						used(n)
 					}
 				},
@@ -71,7 +73,7 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 		return 0, err
 	}
 	api := c.client.CoreV1().PersistentVolumeClaims(namespace)
-	pods := c.pods.Naming(namespace, name)
+	pods := podindex.Partial(c.pods.Naming(namespace, name))
 	next := claim.DeepCopy()
 	switch runtime.Protect(claim, finalizer) {
 	case runtime.ProtectionMissing:
@@ -141,8 +143,9 @@ func names(pod *corev1.Pod, claim *corev1.PersistentVolumeClaim) bool {
 }
 
 // shutDown reports whether the pod is deleted and its node has let go of it.
-func shutDown(pod *corev1.Pod) bool {
-	return pod.DeletionTimestamp != nil && pod.DeletionGracePeriodSeconds != nil && *pod.DeletionGracePeriodSeconds == 0
+func shutDown(pod metav1.Object) bool {
+	grace := pod.GetDeletionGracePeriodSeconds()
+	return pod.GetDeletionTimestamp() != nil && grace != nil && *grace == 0
 }
 
 // setUnused brings the condition Unused up to date and reports whether it was

@@ -9,6 +9,7 @@ import (
 	apiruntime "k8s.io/apimachinery/pkg/runtime"
 	clienttesting "k8s.io/client-go/testing"
 
+	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/runtimetest"
 )
@@ -31,7 +32,7 @@ func TestReconcile_PodIsNotInTheCacheYet(t *testing.T) {
 				return tc.listErr != nil, &corev1.PodList{}, tc.listErr
 			})
 			core := cluster.Informers.Core().V1()
-			pods, err := runtime.NewPodIndex(core.Pods().Informer())
+			pods, err := podindex.New(core.Pods().Informer())
 			if err := errors.Join(err, core.PersistentVolumeClaims().Informer().GetStore().Add(deleted)); err != nil {
 				t.Fatal(err)
 			}

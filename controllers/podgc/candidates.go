@@ -7,15 +7,15 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
-	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 const endingValue = "ending"
 
 // IndexPods adds the index of the pods that have terminated or are being deleted.
 func IndexPods(pods cache.SharedIndexInformer) (runtime.Index[*corev1.Pod], error) {
-	return runtime.NewIndex(pods, "ending", func(pod *corev1.Pod) []string {
-		if pod.DeletionTimestamp == nil && !podstate.Terminal(pod) {
+	return runtime.NewRowIndex(pods, "ending", func(pod *podtable.Row) []string {
+		if pod.DeletionTimestamp == nil && !pod.Terminal() {
 			return nil
 		}
 		return []string{endingValue}

@@ -19,6 +19,7 @@ import (
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
 	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // Upstream's values.
@@ -51,19 +52,20 @@ func New(d runtime.Deps, q runtime.Queue, threshold int) (runtime.Controller, er
 		client: d.Client, nodes: core.Nodes().Lister(), clock: d.Clock,
 		threshold: threshold, missing: map[string]time.Time{},
 	}
+	pods := podtable.PartialPods(core.Pods().Informer())
 	var err error
-	if c.endingPods, err = IndexPods(core.Pods().Informer()); err != nil {
+	if c.endingPods, err = IndexPods(pods); err != nil {
 		return runtime.Controller{}, err
 	}
-	if c.podsByNode, err = cacheindex.PodsByNode(core.Pods().Informer()); err != nil {
+	if c.podsByNode, err = cacheindex.PodsByNode(pods); err != nil {
 		return runtime.Controller{}, err
 	}
 	q.Add(roundKey)
 	return runtime.Controller{
 		Workers: 1,
 		Sources: []runtime.Source{
-			runtime.Each(core.Pods().Informer(), func(p *corev1.Pod) {
-				if p.DeletionTimestamp != nil && p.Spec.NodeName == "" {
+			runtime.Each(podtable.Rows(core.Pods().Informer()), func(p *podtable.Row) {
+				if p.DeletionTimestamp != nil && p.NodeName == "" {
 					q.AddAfter(roundKey, time.Second)
 				}
 			}),

@@ -22,6 +22,7 @@ import (
 	"k8s.io/client-go/tools/record"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 const (
@@ -70,12 +71,12 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 	}
 	return runtime.Controller{
 		Sources: []runtime.Source{
-			runtime.On(pods.Informer(), runtime.Handlers[*corev1.Pod]{
-				Add:    c.seePod,
-				Update: func(_, n *corev1.Pod) { c.seePod(n) },
-				Delete: func(pod *corev1.Pod) {
+			runtime.On(podtable.Rows(pods.Informer()), runtime.Handlers[*podtable.Row]{
+				Add:    c.seeRow,
+				Update: func(_, n *podtable.Row) { c.seeRow(n) },
+				Delete: func(pod *podtable.Row) {
 					c.forget(pod.UID)
-					c.seeClaims(pod)
+					c.seeClaims(pod.Partial())
 				},
 			}),
 			runtime.Each(claims.Informer(), func(claim *resourcev1.ResourceClaim) {
@@ -103,11 +104,11 @@ func IndexPods(pods cache.SharedIndexInformer) (byClaim, byTemplate runtime.Inde
 		}
 		return names
 	}
-	if byClaim, err = runtime.NewIndex(pods, "resource-claim", func(p *corev1.Pod) []string { return prefixed(p.Namespace, claimNames(p)) }); err != nil {
+	if byClaim, err = runtime.NewRowIndex(pods, "resource-claim", func(p *podtable.Row) []string { return prefixed(p.Namespace, claimNames(p.Template)) }); err != nil {
 		return byClaim, byTemplate, err
 	}
-	if byTemplate, err = runtime.NewIndex(pods, "resource-claim-template", func(p *corev1.Pod) (names []string) {
-		for _, pc := range p.Spec.ResourceClaims {
+	if byTemplate, err = runtime.NewRowIndex(pods, "resource-claim-template", func(p *podtable.Row) (names []string) {
+		for _, pc := range p.Template.Spec.ResourceClaims {
 			if pc.ResourceClaimTemplateName != nil {
 				names = append(names, *pc.ResourceClaimTemplateName)
 			}
@@ -120,7 +121,7 @@ func IndexPods(pods cache.SharedIndexInformer) (byClaim, byTemplate runtime.Inde
 }
 
 func (c *controller) seePod(pod *corev1.Pod) {
-	if len(pod.Spec.ResourceClaims) == 0 && pod.Status.ExtendedResourceClaimStatus == nil {
+	if !hasClaims(pod) {
 		return
 	}
 	if done(pod) {
@@ -128,6 +129,16 @@ func (c *controller) seePod(pod *corev1.Pod) {
 	} else {
 		c.queue.Add(podKey + pod.Namespace + "/" + pod.Name)
 	}
+}
+
+func (c *controller) seeRow(row *podtable.Row) {
+	if hasClaims(row.Template) {
+		c.seePod(row.Partial())
+	}
+}
+
+func hasClaims(pod *corev1.Pod) bool {
+	return len(pod.Spec.ResourceClaims) > 0 || pod.Status.ExtendedResourceClaimStatus != nil
 }
 
 // seeClaims queues the claims that the pod had.

@@ -23,6 +23,7 @@ import (
 	"k8s.io/utils/clock"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // batch is how long changes of objects are gathered before they are counted.
@@ -58,7 +59,7 @@ func New(d runtime.Deps, q runtime.Queue, m metadata.Interface, mapper meta.REST
 			runtime.On(core.ResourceQuotas().Informer(), runtime.Handlers[*corev1.ResourceQuota]{
 				Add: func(o *corev1.ResourceQuota) { q.Add(keyOf(o)) }, Update: c.quotaUpdated, Delete: c.quotaDeleted,
 			}),
-			c.watch(core.Pods().Informer()),
+			c.watch(podtable.Rows(core.Pods().Informer())),
 			c.watch(core.Services().Informer()),
 			c.watch(core.PersistentVolumeClaims().Informer()),
 			c.watch(core.ConfigMaps().Informer()),

@@ -1,9 +1,11 @@
 package runtime
 
 import (
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // Index finds the objects of an informer by a value made of each. The objects
@@ -17,6 +19,12 @@ type Index[T any] struct{ index cacheindex.Index[T] }
 func NewIndex[T any](informer cache.SharedIndexInformer, name string, f func(T) []string) (Index[T], error) {
 	index, err := cacheindex.Add(informer, "tripod-"+name, f)
 	return Index[T]{index}, err
+}
+
+// NewRowIndex is like NewIndex for a pod informer, but computes the values without decoding the pods.
+func NewRowIndex(pods cache.SharedIndexInformer, name string, f func(*podtable.Row) []string) (Index[*corev1.Pod], error) {
+	index, err := cacheindex.AddForRows(pods, "tripod-"+name, f)
+	return Index[*corev1.Pod]{index}, err
 }
 
 // Get returns the objects with the value.

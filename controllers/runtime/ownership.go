@@ -49,7 +49,7 @@ func Dependents[T metav1.Object](ctx context.Context, c *Claim, all []T) ([]T, e
 }
 
 func (c *Claim) settle(ctx context.Context, obj metav1.Object) (mine bool, err error) {
-	ref := metav1.GetControllerOf(obj)
+	ref := metav1.GetControllerOfNoCopy(obj)
 	matches := c.Selector.Matches(labels.Set(obj.GetLabels()))
 	switch {
 	case ref != nil && ref.UID != c.Owner.GetUID():
@@ -128,7 +128,7 @@ func (c *Claim) release(ctx context.Context, obj metav1.Object) error {
 // ControllerKey returns the queue key of obj's controller when that is of the
 // given group and kind.
 func ControllerKey(obj metav1.Object, gk schema.GroupKind) (key string, uid types.UID, ok bool) {
-	ref := metav1.GetControllerOf(obj)
+	ref := metav1.GetControllerOfNoCopy(obj)
 	if ref == nil || ref.Kind != gk.Kind {
 		return "", "", false
 	}

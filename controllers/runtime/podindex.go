@@ -2,71 +2,44 @@ package runtime
 
 import (
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/tools/cache"
 
-	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
+	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
 )
 
 // PodIndex finds pods by their controller, their node or their claims without a
-// walk through all of them. The pods are shared and must not be changed.
-type PodIndex struct{ owner, node, claim Index[*corev1.Pod] }
+// walk through all of them. The pods are shared and must not be changed. In
+// controld, each lookup has to decode them.
+type PodIndex struct{ rows podindex.Index }
 
 // NewPodIndex adds the indexes to the pod informer, once for all its users.
 func NewPodIndex(pods cache.SharedIndexInformer) (x PodIndex, err error) {
-	if x.owner, err = NewIndex(pods, "owner", func(pod *corev1.Pod) []string {
-		if ref := metav1.GetControllerOfNoCopy(pod); ref != nil {
-			return []string{string(ref.UID)}
-		}
-		return []string{orphans(pod.Namespace)}
-	}); err != nil {
-		return x, err
-	}
-	if x.node.index, err = cacheindex.PodsByNode(pods); err != nil {
-		return x, err
-	}
-	x.claim, err = NewIndex(pods, "claim", func(pod *corev1.Pod) []string {
-		names := ClaimNames(pod)
-		for i := range names {
-			names[i] = pod.Namespace + "/" + names[i]
-		}
-		return names
-	})
+	x.rows, err = podindex.New(pods)
 	return x, err
 }
 
-// orphans is an index value that no UID can have.
-func orphans(namespace string) string { return "orphans/" + namespace }
-
 // OwnedBy returns the pods whose controller has the UID.
-func (x PodIndex) OwnedBy(uid types.UID) []*corev1.Pod { return x.owner.Get(string(uid)) }
+func (x PodIndex) OwnedBy(uid types.UID) []*corev1.Pod { return podindex.Whole(x.rows.OwnedBy(uid)) }
 
 // Orphans returns the namespace's pods without a controller.
-func (x PodIndex) Orphans(namespace string) []*corev1.Pod { return x.owner.Get(orphans(namespace)) }
+func (x PodIndex) Orphans(namespace string) []*corev1.Pod {
+	return podindex.Whole(x.rows.Orphans(namespace))
+}
 
 // OnNode returns the pods bound to the node.
-func (x PodIndex) OnNode(node string) []*corev1.Pod { return x.node.Get(node) }
+func (x PodIndex) OnNode(node string) []*corev1.Pod { return podindex.Whole(x.rows.OnNode(node)) }
 
 // Naming returns the pods that name the PersistentVolumeClaim, be it the claim
 // of an ephemeral volume.
 func (x PodIndex) Naming(namespace, claim string) []*corev1.Pod {
-	return x.claim.Get(namespace + "/" + claim)
+	return podindex.Whole(x.rows.Naming(namespace, claim))
 }
 
 // ClaimNames returns the names of the PersistentVolumeClaims that a pod names,
 // those of its ephemeral volumes too.
 func ClaimNames(pod *corev1.Pod) []string {
-	var names []string
-	for i := range pod.Spec.Volumes {
-		switch v := &pod.Spec.Volumes[i]; {
-		case v.PersistentVolumeClaim != nil:
-			names = append(names, v.PersistentVolumeClaim.ClaimName)
-		case v.Ephemeral != nil:
-			names = append(names, EphemeralClaimName(pod, v))
-		}
-	}
-	return names
+	return podindex.VolumeClaimNames(pod.Name, pod.Spec.Volumes)
 }
 
 // EphemeralClaimName returns the name of the claim of a pod's ephemeral volume.

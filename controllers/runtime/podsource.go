@@ -6,6 +6,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // PodEvents turn what happens to pods into keys of their owners.
@@ -23,24 +25,27 @@ type PodEvents struct {
 
 // Source makes a source of the pod informer.
 func (e PodEvents) Source(pods cache.SharedInformer) Source {
-	return On(pods, Handlers[*corev1.Pod]{Add: e.added, Update: e.updated, Delete: e.deleted}).SkipInitialList()
+	if indexed, ok := pods.(cache.SharedIndexInformer); ok {
+		pods, _ = podtable.Unwrap(indexed)
+	}
+	return On(pods, Handlers[metav1.Object]{Add: e.added, Update: e.updated, Delete: e.deleted}).SkipInitialList()
 }
 
 // key returns the key of the owner that controls pod, if it exists.
-func (e PodEvents) key(pod *corev1.Pod) (string, bool) {
+func (e PodEvents) key(pod metav1.Object) (string, bool) {
 	key, uid, ok := ControllerKey(pod, e.Kind)
 	if !ok {
 		return "", false
 	}
-	owner, err := e.Owner(pod.Namespace, key[len(pod.Namespace)+1:])
+	owner, err := e.Owner(pod.GetNamespace(), key[len(pod.GetNamespace())+1:])
 	if err != nil || owner.GetUID() != uid {
 		return "", false
 	}
 	return key, true
 }
 
-func (e PodEvents) added(pod *corev1.Pod) {
-	if pod.DeletionTimestamp != nil {
+func (e PodEvents) added(pod metav1.Object) {
+	if pod.GetDeletionTimestamp() != nil {
 		e.deleted(pod)
 		return
 	}
@@ -54,8 +59,8 @@ func (e PodEvents) added(pod *corev1.Pod) {
 	}
 }
 
-func (e PodEvents) updated(o, n *corev1.Pod) {
-	if o.ResourceVersion == n.ResourceVersion && o.ResourceVersion != "" {
+func (e PodEvents) updated(o, n metav1.Object) {
+	if o.GetResourceVersion() == n.GetResourceVersion() && o.GetResourceVersion() != "" {
 		return
 	}
 	oldKey, hadOwner := e.key(o)
@@ -63,28 +68,32 @@ func (e PodEvents) updated(o, n *corev1.Pod) {
 	if hadOwner && (!hasOwner || oldKey != key) {
 		e.Queue.Add(oldKey)
 	}
-	if n.DeletionTimestamp != nil {
+	if n.GetDeletionTimestamp() != nil {
 		// The grace period may be long: the replacement does not wait for it.
 		e.deleted(n)
 		return
 	}
 	if hasOwner {
 		e.Queue.Add(key)
-	} else if metav1.GetControllerOf(n) == nil && (metav1.GetControllerOf(o) != nil || !equality.Semantic.DeepEqual(o.Labels, n.Labels)) {
+	} else if metav1.GetControllerOf(n) == nil && (metav1.GetControllerOf(o) != nil || !equality.Semantic.DeepEqual(o.GetLabels(), n.GetLabels())) {
 		e.offer(n)
 	}
 }
 
-func (e PodEvents) deleted(pod *corev1.Pod) {
+func (e PodEvents) deleted(pod metav1.Object) {
 	if key, ok := e.key(pod); ok {
 		if e.InFlight != nil {
-			e.InFlight.DeletionObserved(key, pod.UID)
+			e.InFlight.DeletionObserved(key, pod.GetUID())
 		}
 		e.Queue.Add(key)
 	}
 }
 
-func (e PodEvents) offer(pod *corev1.Pod) {
+func (e PodEvents) offer(object metav1.Object) {
+	pod, isWhole := object.(*corev1.Pod)
+	if !isWhole {
+		pod = object.(*podtable.Row).Pod()
+	}
 	for _, o := range e.Adopters(pod) {
 		e.Queue.Add(o.GetNamespace() + "/" + o.GetName())
 	}

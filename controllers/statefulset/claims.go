@@ -45,7 +45,7 @@ func (c *controller) keep(ctx context.Context, set *appsv1.StatefulSet, n number
 }
 
 // patchIdentityLabels sets the labels with a pod's name and ordinal, unless the pod has changed since it was cached. An
-// update would be rejected, because a cached pod lacks the real name of its token volume.
+// update is not possible, because the pod may be partial.
 func (c *controller) patchIdentityLabels(ctx context.Context, n numbered) error {
 	change := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: n.pod.Name, UID: n.pod.UID, ResourceVersion: n.pod.ResourceVersion}}
 	identify(change, n.ordinal)

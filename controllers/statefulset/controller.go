@@ -20,10 +20,12 @@ import (
 	"k8s.io/client-go/tools/record"
 
 	"github.com/tripod-cluster/tripod/controllers/internal/podbackoff"
+	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/elapsed"
 	"github.com/tripod-cluster/tripod/controllers/runtime/revision"
 	"github.com/tripod-cluster/tripod/internal/kube/cacheindex"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 var kind = appsv1.SchemeGroupVersion.WithKind("StatefulSet")
@@ -32,7 +34,7 @@ type controller struct {
 	client   kubernetes.Interface
 	sets     appslisters.StatefulSetLister
 	claims   corelisters.PersistentVolumeClaimLister
-	pods     runtime.PodIndex
+	pods     podindex.Index
 	history  revision.History
 	writer   runtime.PodWriter
 	inFlight *runtime.Expectations
@@ -46,7 +48,7 @@ type controller struct {
 // New builds the controller.
 func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 	apps, core := d.Informers.Apps().V1(), d.Informers.Core().V1()
-	index, err := runtime.NewPodIndex(core.Pods().Informer())
+	index, err := podindex.New(core.Pods().Informer())
 	if err != nil {
 		return runtime.Controller{}, err
 	}
@@ -114,7 +116,7 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	}
 	// Asked before the cache is read: what is satisfied now is in it.
 	settled := c.inFlight.Satisfied(key)
-	pods, err := c.claim(ctx, set, selector)
+	rows, err := c.claim(ctx, set, selector)
 	if err != nil {
 		return 0, err
 	}
@@ -126,9 +128,10 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	if i := slices.IndexFunc(revisions, func(r *appsv1.ControllerRevision) bool { return r.Name == set.Status.CurrentRevision }); i >= 0 {
 		current = revisions[i]
 	}
+	pods := podsForPlan(rows, update.Name)
 	s := observe(set, current.Name, update.Name, pods, c.ran.Lasted)
 	var again, delay time.Duration
-	s.delayed, delay = c.backoff.Observe(key, set, set, pods)
+	s.delayed, delay = c.backoff.Observe(key, set, set, rows)
 	var manageErr error
 	if settled && set.DeletionTimestamp == nil {
 		again, manageErr = c.manage(ctx, key, s, current, update)
@@ -152,6 +155,17 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	return after, manageErr
 }
 
+// podsForPlan returns partial pods, except for those that are outdated and not ready. The state of their containers
+// decides whether an update waits for them.
+func podsForPlan(rows []*podtable.Row, updateRevision string) []*corev1.Pod {
+	return podtable.ToPods(rows, func(row *podtable.Row) *corev1.Pod {
+		if pod := row.Partial(); row.Ready() || revisionOf(pod) == updateRevision {
+			return pod
+		}
+		return row.Pod()
+	})
+}
+
 func (c *controller) fresh(set *appsv1.StatefulSet) func(context.Context) (metav1.Object, error) {
 	return func(ctx context.Context) (metav1.Object, error) {
 		return c.client.AppsV1().StatefulSets(set.Namespace).Get(ctx, set.Name, metav1.GetOptions{})
@@ -160,9 +174,8 @@ func (c *controller) fresh(set *appsv1.StatefulSet) func(context.Context) (metav
 
 // claim returns the pods of the set, adopting and releasing where that is due.
 // Pods whose names are not of the set are none of its.
-func (c *controller) claim(ctx context.Context, set *appsv1.StatefulSet, selector labels.Selector) ([]*corev1.Pod, error) {
-	candidates := slices.Concat(c.pods.OwnedBy(set.UID), c.pods.Orphans(set.Namespace))
-	candidates = slices.DeleteFunc(candidates, func(p *corev1.Pod) bool { return !isOfSet(set, p.Name) })
+func (c *controller) claim(ctx context.Context, set *appsv1.StatefulSet, selector labels.Selector) ([]*podtable.Row, error) {
+	candidates := slices.DeleteFunc(c.pods.Claimable(set), func(p *podtable.Row) bool { return !isOfSet(set, p.Name) })
 	return runtime.Dependents(ctx, &runtime.Claim{
 		Owner: set, Kind: kind, Selector: selector, Fresh: c.fresh(set), Patch: runtime.PatchPods(c.client, set.Namespace),
 	}, candidates)

@@ -7,6 +7,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 )
 
@@ -16,7 +17,7 @@ func (c *controller) explain(namespace, name string) ([]runtime.Wait, error) {
 	if err != nil {
 		return nil, err
 	}
-	pods := slices.DeleteFunc(c.pods.OwnedBy(set.UID), func(p *corev1.Pod) bool { return !isOfSet(set, p.Name) })
+	pods := slices.DeleteFunc(podindex.Whole(c.pods.OwnedBy(set.UID)), func(p *corev1.Pod) bool { return !isOfSet(set, p.Name) })
 	s := observe(set, set.Status.CurrentRevision, set.Status.UpdateRevision, pods, c.ran.Lasted)
 	waits := append(runtime.DeletionWaits(set), s.waits()...)
 	for _, n := range s.replicas {

@@ -17,8 +17,10 @@ import (
 	"k8s.io/client-go/tools/record"
 	"k8s.io/utils/clock"
 
+	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // settle is what a node has beyond its grace period until what it reported is in its
@@ -27,7 +29,7 @@ const settle = 10 * time.Second
 
 type controller struct {
 	client kubernetes.Interface
-	pods   corelisters.PodLister
+	pods   podtable.Lister
 	nodes  corelisters.NodeLister
 	events record.EventRecorder
 	clock  clock.PassiveClock
@@ -54,12 +56,12 @@ type seenTaint struct {
 // node that is silent.
 func New(d runtime.Deps, q runtime.Queue, grace time.Duration) (runtime.Controller, error) {
 	core := d.Informers.Core().V1()
-	index, err := runtime.NewPodIndex(core.Pods().Informer())
+	index, err := podindex.New(core.Pods().Informer())
 	if err != nil {
 		return runtime.Controller{}, err
 	}
 	c := &controller{
-		client: d.Client, pods: core.Pods().Lister(), nodes: core.Nodes().Lister(), events: d.Recorder, clock: d.Clock,
+		client: d.Client, pods: podtable.NewLister(core.Pods().Informer()), nodes: core.Nodes().Lister(), events: d.Recorder, clock: d.Clock,
 		judged: d.Clock.Now().Add(grace + settle), met: map[string]*meeting{},
 	}
 	onNode := func(n *corev1.Node) {
@@ -70,19 +72,19 @@ func New(d runtime.Deps, q runtime.Queue, grace time.Duration) (runtime.Controll
 	return runtime.Controller{
 		Workers: 8,
 		Sources: []runtime.Source{
-			runtime.On(core.Pods().Informer(), runtime.Handlers[*corev1.Pod]{
-				Add: func(p *corev1.Pod) {
+			runtime.On(podtable.Rows(core.Pods().Informer()), runtime.Handlers[*podtable.Row]{
+				Add: func(p *podtable.Row) {
 					// If the node or its taint reaches the cache later, the node's event queues the pod.
-					if n, err := c.nodes.Get(p.Spec.NodeName); err == nil && len(noExecute(n)) > 0 {
+					if n, err := c.nodes.Get(p.NodeName); err == nil && len(noExecute(n)) > 0 {
 						q.Add(p.Namespace + "/" + p.Name)
 					}
 				},
-				Update: func(o, n *corev1.Pod) {
-					if o.Spec.NodeName != n.Spec.NodeName || !equality.Semantic.DeepEqual(o.Spec.Tolerations, n.Spec.Tolerations) {
+				Update: func(o, n *podtable.Row) {
+					if o.NodeName != n.NodeName || o.Template != n.Template && !equality.Semantic.DeepEqual(o.Template.Spec.Tolerations, n.Template.Spec.Tolerations) {
 						q.Add(n.Namespace + "/" + n.Name)
 					}
 				},
-				Delete: func(p *corev1.Pod) { q.Add(p.Namespace + "/" + p.Name) },
+				Delete: func(p *podtable.Row) { q.Add(p.Namespace + "/" + p.Name) },
 			}),
 			runtime.On(core.Nodes().Informer(), runtime.Handlers[*corev1.Node]{
 				Add: func(n *corev1.Node) {
@@ -153,15 +155,15 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	if err != nil {
 		return 0, err
 	}
-	pod, err := c.pods.Pods(namespace).Get(name)
-	if apierrors.IsNotFound(err) || (err == nil && (pod.Spec.NodeName == "" || pod.DeletionTimestamp != nil)) {
+	row, err := c.pods.Pods(namespace).Get(name)
+	if apierrors.IsNotFound(err) || (err == nil && (row.NodeName == "" || row.DeletionTimestamp != nil)) {
 		c.meet(key, nil, nil)
 		return 0, nil
 	}
 	if err != nil {
 		return 0, err
 	}
-	node, err := c.nodes.Get(pod.Spec.NodeName)
+	node, err := c.nodes.Get(row.NodeName)
 	if apierrors.IsNotFound(err) {
 		c.meet(key, nil, nil)
 		return 0, nil // pod garbage collection's
@@ -169,7 +171,7 @@ func (c *controller) reconcile(ctx context.Context, key string) (time.Duration, 
 	if err != nil {
 		return 0, err
 	}
-	taints := noExecute(node)
+	pod, taints := row.Partial(), noExecute(node)
 	met := c.meet(key, pod, taints)
 	now := c.clock.Now()
 	what, at := judge(pod, taints, met, c.judged, now)

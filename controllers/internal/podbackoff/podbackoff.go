@@ -17,6 +17,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/client-go/tools/record"
 	"k8s.io/utils/clock"
+
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 const (
@@ -52,8 +54,8 @@ func New(clock clock.PassiveClock, events record.EventRecorder) *Tracker {
 
 // Observe takes all pods of an owner, including the terminal ones. It returns the names of the pods that must not be
 // replaced yet, and the remaining delay. A change of the owner's spec ends the delay. Events are recorded on object.
-func (t *Tracker) Observe(key string, owner metav1.Object, object runtime.Object, pods []*corev1.Pod) (sets.Set[string], time.Duration) {
-	var failed []*corev1.Pod
+func (t *Tracker) Observe(key string, owner metav1.Object, object runtime.Object, pods []*podtable.Row) (sets.Set[string], time.Duration) {
+	var failed []*podtable.Row
 	for _, pod := range pods {
 		if hasFailed(pod) && t.clock.Since(pod.CreationTimestamp.Time) < earlyFailure {
 			failed = append(failed, pod)
@@ -95,16 +97,16 @@ func (t *Tracker) Forget(key string) {
 
 // hasFailed reports whether a node has rejected or evicted the pod, or whether the pod was deleted for a taint before it
 // ran. The latter repeats if the template sets nodeName.
-func hasFailed(pod *corev1.Pod) bool {
+func hasFailed(pod *podtable.Row) bool {
 	if pod.DeletionTimestamp == nil {
-		return pod.Status.Phase == corev1.PodFailed
+		return pod.Phase == corev1.PodFailed
 	}
-	return pod.Status.Phase != corev1.PodRunning && slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
+	return pod.Phase != corev1.PodRunning && slices.ContainsFunc(pod.Template.Status.Conditions, func(c corev1.PodCondition) bool {
 		return c.Type == corev1.DisruptionTarget && c.Reason == "DeletionByTaintManager"
 	})
 }
 
-func uids(pods []*corev1.Pod) sets.Set[types.UID] {
+func uids(pods []*podtable.Row) sets.Set[types.UID] {
 	set := sets.New[types.UID]()
 	for _, pod := range pods {
 		set.Insert(pod.UID)

@@ -11,6 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/uuid"
 	"k8s.io/client-go/tools/record"
 	testingclock "k8s.io/utils/clock/testing"
+
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 type fixture struct {
@@ -33,7 +35,7 @@ func (f *fixture) fail(edits ...func(*fixture, *corev1.Pod)) time.Duration {
 		edit(f, pod)
 	}
 	f.pods = append(f.pods, pod)
-	if names, delay := f.tracker.Observe("key", &f.owner, &f.owner, f.pods); names.Has(pod.Name) {
+	if names, delay := f.tracker.Observe("key", &f.owner, &f.owner, podtable.FromPods(f.pods)); names.Has(pod.Name) {
 		return delay
 	}
 	return 0

@@ -20,9 +20,10 @@ import (
 	"k8s.io/utils/clock"
 
 	"github.com/tripod-cluster/tripod/controllers/internal/podbackoff"
+	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
 	"github.com/tripod-cluster/tripod/controllers/runtime/elapsed"
-	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // Owner is what the engine must know of a kind of owners. What the functions
@@ -48,7 +49,7 @@ type Owner struct {
 type engine struct {
 	owner    Owner
 	client   kubernetes.Interface
-	pods     runtime.PodIndex
+	pods     podindex.Index
 	writer   runtime.PodWriter
 	clock    clock.PassiveClock
 	ran      *elapsed.Record
@@ -59,7 +60,7 @@ type engine struct {
 // New builds a controller of owners, which are of type T in the informer.
 func New[T metav1.Object](d runtime.Deps, q runtime.Queue, owners cache.SharedInformer, o Owner) (runtime.Controller, error) {
 	pods := d.Informers.Core().V1().Pods()
-	index, err := runtime.NewPodIndex(pods.Informer())
+	index, err := podindex.New(pods.Informer())
 	if err != nil {
 		return runtime.Controller{}, err
 	}
@@ -134,9 +135,9 @@ func (e *engine) reconcile(ctx context.Context, key string) (time.Duration, erro
 }
 
 // claim returns the pods of rs, adopting and releasing where that is due.
-func (e *engine) claim(ctx context.Context, rs *appsv1.ReplicaSet, selector labels.Selector, owned []*corev1.Pod) (active, terminating []*corev1.Pod, err error) {
+func (e *engine) claim(ctx context.Context, rs *appsv1.ReplicaSet, selector labels.Selector, owned []*podtable.Row) (active, terminating []*podtable.Row, err error) {
 	candidates := slices.Concat(owned, e.pods.Orphans(rs.Namespace))
-	candidates = slices.DeleteFunc(candidates, podstate.Terminal)
+	candidates = slices.DeleteFunc(candidates, (*podtable.Row).Terminal)
 	mine, err := runtime.Dependents(ctx, &runtime.Claim{
 		Owner: rs, Kind: e.owner.Kind, Selector: selector,
 		Fresh: func(ctx context.Context) (metav1.Object, error) { return e.owner.Fresh(ctx, rs.Namespace, rs.Name) },
@@ -146,8 +147,8 @@ func (e *engine) claim(ctx context.Context, rs *appsv1.ReplicaSet, selector labe
 	return active, terminating, err
 }
 
-func (e *engine) manage(ctx context.Context, key string, rs *appsv1.ReplicaSet, object apiruntime.Object, active []*corev1.Pod, delayed int, now time.Time) error {
-	var related []*corev1.Pod
+func (e *engine) manage(ctx context.Context, key string, rs *appsv1.ReplicaSet, object apiruntime.Object, active []*podtable.Row, delayed int, now time.Time) error {
+	var related []*podtable.Row
 	if len(active) > int(*rs.Spec.Replicas) {
 		for _, s := range e.owner.Siblings(rs) {
 			related = append(related, e.pods.OwnedBy(s.UID)...)
@@ -159,5 +160,5 @@ func (e *engine) manage(ctx context.Context, key string, rs *appsv1.ReplicaSet, 
 		create[i] = runtime.PodFrom(&rs.Spec.Template, rs, e.owner.Kind)
 	}
 	_, err := e.writer.Create(ctx, key, object, create)
-	return errors.Join(err, e.writer.Delete(ctx, key, object, p.delete))
+	return errors.Join(err, e.writer.Delete(ctx, key, object, podindex.Partial(p.delete)))
 }

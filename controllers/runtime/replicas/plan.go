@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 
 	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // burst bounds the pods created or deleted in one reconcile; upstream's value.
@@ -21,13 +22,13 @@ const burst = 500
 // plan is what a ReplicaSet needs.
 type plan struct {
 	create int
-	delete []*corev1.Pod
+	delete []*podtable.Row
 }
 
 // decide compares the wanted replicas with the active pods. related are the
 // active pods of all ReplicaSets of the same Deployment: of two equal pods the
 // one that shares its node with more of them goes first.
-func decide(rs *appsv1.ReplicaSet, active, related []*corev1.Pod, now time.Time) plan {
+func decide(rs *appsv1.ReplicaSet, active, related []*podtable.Row, now time.Time) plan {
 	want := int(*rs.Spec.Replicas)
 	switch {
 	case len(active) < want:
@@ -40,18 +41,18 @@ func decide(rs *appsv1.ReplicaSet, active, related []*corev1.Pod, now time.Time)
 }
 
 // victims returns the n pods whose loss hurts least.
-func victims(active, related []*corev1.Pod, n int, now time.Time) []*corev1.Pod {
+func victims(active, related []*podtable.Row, n int, now time.Time) []*podtable.Row {
 	if n == len(active) {
 		return active
 	}
 	onNode := map[string]int{}
 	for _, p := range related {
-		if podstate.Active(p) {
-			onNode[p.Spec.NodeName]++
+		if isActive(p) {
+			onNode[p.NodeName]++
 		}
 	}
 	sorted := slices.Clone(active)
-	slices.SortStableFunc(sorted, func(a, b *corev1.Pod) int { return compare(a, b, onNode, now) })
+	slices.SortStableFunc(sorted, func(a, b *podtable.Row) int { return compare(a, b, onNode, now) })
 	return sorted[:n]
 }
 
@@ -59,15 +60,15 @@ func victims(active, related []*corev1.Pod, n int, now time.Time) []*corev1.Pod 
 // running, then not ready, then by deletion cost, crowded node, short time
 // ready, many restarts, youth. The order is that of the ReplicaSet controller
 // as documented for the annotation controller.kubernetes.io/pod-deletion-cost.
-func compare(a, b *corev1.Pod, onNode map[string]int, now time.Time) int {
+func compare(a, b *podtable.Row, onNode map[string]int, now time.Time) int {
 	return cmp.Or(
-		falseFirst(a.Spec.NodeName != "", b.Spec.NodeName != ""),
+		falseFirst(a.NodeName != "", b.NodeName != ""),
 		cmp.Compare(phaseOrder(a), phaseOrder(b)),
-		falseFirst(podstate.Ready(a), podstate.Ready(b)),
+		falseFirst(a.Ready(), b.Ready()),
 		cmp.Compare(deletionCost(a), deletionCost(b)),
-		-cmp.Compare(onNode[a.Spec.NodeName], onNode[b.Spec.NodeName]),
+		-cmp.Compare(onNode[a.NodeName], onNode[b.NodeName]),
 		cmp.Compare(magnitude(readySince(a), now), magnitude(readySince(b), now)),
-		-cmp.Compare(podstate.Restarts(a), podstate.Restarts(b)),
+		-cmp.Compare(podstate.Restarts(a.Template), podstate.Restarts(b.Template)),
 		cmp.Compare(magnitude(a.CreationTimestamp, now), magnitude(b.CreationTimestamp, now)),
 		cmp.Compare(a.UID, b.UID),
 	)
@@ -83,8 +84,8 @@ func falseFirst(a, b bool) int {
 	return 1
 }
 
-func phaseOrder(p *corev1.Pod) int {
-	switch p.Status.Phase {
+func phaseOrder(p *podtable.Row) int {
+	switch p.Phase {
 	case corev1.PodPending, "":
 		return 0
 	case corev1.PodUnknown:
@@ -93,7 +94,7 @@ func phaseOrder(p *corev1.Pod) int {
 	return 2
 }
 
-func deletionCost(p *corev1.Pod) int32 {
+func deletionCost(p *podtable.Row) int32 {
 	n, err := strconv.ParseInt(p.Annotations[corev1.PodDeletionCost], 10, 32)
 	if err != nil {
 		return 0
@@ -101,9 +102,9 @@ func deletionCost(p *corev1.Pod) int32 {
 	return int32(n)
 }
 
-func readySince(p *corev1.Pod) metav1.Time {
-	if c := podstate.Condition(p, corev1.PodReady); c != nil && c.Status == corev1.ConditionTrue {
-		return c.LastTransitionTime
+func readySince(p *podtable.Row) metav1.Time {
+	if p.Ready() {
+		return p.ReadyTransitionTime
 	}
 	return metav1.Time{}
 }
@@ -118,13 +119,15 @@ func magnitude(t metav1.Time, now time.Time) int {
 	return int(math.Log2(float64(age)))
 }
 
+func isActive(p *podtable.Row) bool { return !p.Terminal() && p.DeletionTimestamp == nil }
+
 // split sorts pods into replicas and pods on their way out.
-func split(pods []*corev1.Pod) (active, terminating []*corev1.Pod) {
+func split(pods []*podtable.Row) (active, terminating []*podtable.Row) {
 	for _, p := range pods {
 		switch {
-		case podstate.Active(p):
+		case isActive(p):
 			active = append(active, p)
-		case !podstate.Terminal(p):
+		case !p.Terminal():
 			terminating = append(terminating, p)
 		}
 	}
@@ -134,7 +137,7 @@ func split(pods []*corev1.Pod) (active, terminating []*corev1.Pod) {
 // status computes the status of rs. manageErr is why pods could not be created
 // or deleted. It also returns when a pod that is ready now becomes available,
 // or 0.
-func status(rs *appsv1.ReplicaSet, active, terminating []*corev1.Pod, manageErr error, now time.Time, since func(time.Time) time.Duration) (appsv1.ReplicaSetStatus, time.Duration) {
+func status(rs *appsv1.ReplicaSet, active, terminating []*podtable.Row, manageErr error, now time.Time, since func(time.Time) time.Duration) (appsv1.ReplicaSetStatus, time.Duration) {
 	s := *rs.Status.DeepCopy()
 	s.ObservedGeneration = rs.Generation
 	s.Replicas = int32(len(active))
@@ -142,12 +145,14 @@ func status(rs *appsv1.ReplicaSet, active, terminating []*corev1.Pod, manageErr 
 	going := int32(len(terminating))
 	s.TerminatingReplicas = &going
 	var next time.Duration
+	readiness := corev1.Pod{Status: corev1.PodStatus{Conditions: make([]corev1.PodCondition, 1)}} // reused for all rows
 	template := labels.SelectorFromSet(rs.Spec.Template.Labels)
 	for _, p := range active {
 		if template.Matches(labels.Set(p.Labels)) {
 			s.FullyLabeledReplicas++
 		}
-		wait, ready := podstate.AvailableIn(p, time.Duration(rs.Spec.MinReadySeconds)*time.Second, since)
+		readiness.Status.Conditions[0] = corev1.PodCondition{Type: corev1.PodReady, Status: p.ReadyStatus, LastTransitionTime: p.ReadyTransitionTime}
+		wait, ready := podstate.AvailableIn(&readiness, time.Duration(rs.Spec.MinReadySeconds)*time.Second, since)
 		if !ready {
 			continue
 		}

@@ -10,13 +10,15 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 var now = time.Unix(1e9, 0)
 
 type podOption func(*corev1.Pod)
 
-func pod(name string, options ...podOption) *corev1.Pod {
+func pod(name string, options ...podOption) *podtable.Row {
 	p := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Name: name, Namespace: "default", UID: types.UID(name), CreationTimestamp: metav1.NewTime(now.Add(-time.Hour))},
 		Spec:       corev1.PodSpec{NodeName: "n-" + name},
@@ -27,7 +29,7 @@ func pod(name string, options ...podOption) *corev1.Pod {
 	for _, o := range options {
 		o(p)
 	}
-	return p
+	return podtable.FromPod(p)
 }
 
 func unbound(p *corev1.Pod) {
@@ -47,12 +49,12 @@ func restarted(p *corev1.Pod) {
 func young(p *corev1.Pod) { p.CreationTimestamp = metav1.NewTime(now.Add(-time.Second)) }
 
 func TestVictimsInOrder(t *testing.T) {
-	order := []*corev1.Pod{
+	order := []*podtable.Row{
 		pod("unbound", unbound), pod("pending", pending), pod("not-ready", notReady), pod("cheap", cheap),
 		pod("crowded", crowded), pod("fresh", fresh), pod("restarted", restarted), pod("young", young), pod("old"),
 	}
-	related := append([]*corev1.Pod{pod("other", crowded)}, order...)
-	shuffled := []*corev1.Pod{order[8], order[3], order[0], order[5], order[1], order[7], order[2], order[4], order[6]}
+	related := append([]*podtable.Row{pod("other", crowded)}, order...)
+	shuffled := []*podtable.Row{order[8], order[3], order[0], order[5], order[1], order[7], order[2], order[4], order[6]}
 	for n := 1; n < len(order); n++ {
 		got := victims(shuffled, related, n, now)
 		for i := range n {
@@ -65,7 +67,7 @@ func TestVictimsInOrder(t *testing.T) {
 
 func TestDecide(t *testing.T) {
 	set := func(n int32) *appsv1.ReplicaSet { return &appsv1.ReplicaSet{Spec: appsv1.ReplicaSetSpec{Replicas: &n}} }
-	var many []*corev1.Pod
+	var many []*podtable.Row
 	for i := range 600 {
 		many = append(many, pod(fmt.Sprint(i)))
 	}
@@ -91,7 +93,7 @@ func TestStatus(t *testing.T) {
 			Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"a": "b"}}}},
 	}
 	labelled := func(p *corev1.Pod) { p.Labels = map[string]string{"a": "b"} }
-	s, next := status(rs, []*corev1.Pod{pod("1", labelled), pod("2", fresh), pod("3", notReady)}, []*corev1.Pod{pod("4")}, nil, now, now.Sub)
+	s, next := status(rs, []*podtable.Row{pod("1", labelled), pod("2", fresh), pod("3", notReady)}, []*podtable.Row{pod("4")}, nil, now, now.Sub)
 	if s.Replicas != 3 || s.FullyLabeledReplicas != 1 || s.ReadyReplicas != 2 || s.AvailableReplicas != 1 || *s.TerminatingReplicas != 1 || s.ObservedGeneration != 7 {
 		t.Errorf("status %+v", s)
 	}

@@ -11,6 +11,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // Index finds the objects of an informer by the values that an index function returns for them.
@@ -43,6 +45,12 @@ func Add[T any](informer cache.SharedIndexInformer, name string, values func(T) 
 	return x, nil
 }
 
+// AddForRows is like Add for a pod informer, but computes the values without decoding the pods.
+func AddForRows(pods cache.SharedIndexInformer, name string, values func(*podtable.Row) []string) (Index[*corev1.Pod], error) {
+	_, err := Add(podtable.Rows(pods), name, values)
+	return Index[*corev1.Pod]{pods.GetIndexer(), name}, err
+}
+
 // Get returns the objects with the value.
 func (x Index[T]) Get(value string) []T {
 	return typed[T](x.indexer.ByIndex(x.name, value))
@@ -67,14 +75,20 @@ func typed[T any](items []any, err error) []T {
 	return objects
 }
 
-// PodsByNode indexes the bound pods by node name. The API server's node authorizer uses the same index.
-func PodsByNode(pods cache.SharedIndexInformer) (Index[*corev1.Pod], error) {
-	return Add(pods, "nodeName", func(pod *corev1.Pod) []string {
-		if pod.Spec.NodeName == "" {
+// RowsByNode indexes the bound pods of a pod informer by node name. The API server's node authorizer uses the same index.
+func RowsByNode(pods cache.SharedIndexInformer) (Index[*podtable.Row], error) {
+	return Add(podtable.Rows(pods), "nodeName", func(pod *podtable.Row) []string {
+		if pod.NodeName == "" {
 			return nil
 		}
-		return []string{pod.Spec.NodeName}
+		return []string{pod.NodeName}
 	})
+}
+
+// PodsByNode is like RowsByNode, but a lookup returns the informer's pods.
+func PodsByNode(pods cache.SharedIndexInformer) (Index[*corev1.Pod], error) {
+	rows, err := RowsByNode(pods)
+	return Index[*corev1.Pod]{pods.GetIndexer(), rows.name}, err
 }
 
 // SlicesByService indexes EndpointSlices by the NAMESPACE/NAME of their Service.

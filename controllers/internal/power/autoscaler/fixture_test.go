@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 	"github.com/tripod-cluster/tripod/internal/whatif/simulation"
@@ -113,7 +114,7 @@ func (f *fixture) scanAfter(d time.Duration) *hostPlan {
 	f.now, f.uptime, f.hosts, f.pending = f.now.Add(d), f.uptime+d, nil, f.podsOn("")
 	nodes := slices.Clone(f.fixed)
 	for _, h := range f.managed {
-		h.pods = f.podsOn(h.node.Name)
+		h.setRows(podtable.FromPods(f.podsOn(h.node.Name)))
 		f.hosts, nodes = append(f.hosts, *h), append(nodes, h.node)
 	}
 	f.cluster = simulation.New(simulation.State{Nodes: nodes, Pods: f.pods, DaemonSets: f.daemonSets, Objects: &schedtest.Objects{}})

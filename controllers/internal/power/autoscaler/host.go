@@ -9,6 +9,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
@@ -16,8 +18,9 @@ import (
 // host is a Node that the autoscaler manages, or that still has its record.
 type host struct {
 	node    *corev1.Node
-	machine *machine.Machine // the zero Machine if there is none
-	pods    []*corev1.Pod    // sorted by namespace and name
+	machine *machine.Machine              // the zero Machine if there is none
+	pods    []*corev1.Pod                 // sorted by namespace and name
+	rows    map[*corev1.Pod]*podtable.Row // of the pods that are partial
 
 	isPeer, isWitness, hasDRADevices bool
 }
@@ -76,4 +79,20 @@ func (h *hostPlan) desiredNode(now time.Time) (*corev1.Node, error) {
 	record, err := json.Marshal(h.state)
 	metav1.SetMetaDataAnnotation(&node.ObjectMeta, autoscaling.StateAnnotation, string(record))
 	return node, err
+}
+
+// setRows sets the host's pods without decoding them.
+func (h *host) setRows(rows []*podtable.Row) {
+	h.pods, h.rows = podindex.Partial(rows), make(map[*corev1.Pod]*podtable.Row, len(rows))
+	for i, pod := range h.pods {
+		h.rows[pod] = rows[i]
+	}
+}
+
+// wholePod returns one of the host's pods with all of its fields.
+func (h *host) wholePod(pod *corev1.Pod) *corev1.Pod {
+	if row := h.rows[pod]; row != nil {
+		return row.Pod()
+	}
+	return pod
 }

@@ -17,8 +17,9 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/tripod-cluster/tripod/announce/pool"
+	"github.com/tripod-cluster/tripod/controllers/internal/podindex"
 	"github.com/tripod-cluster/tripod/controllers/runtime"
-	"github.com/tripod-cluster/tripod/controllers/runtime/podstate"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
@@ -31,7 +32,7 @@ type observer struct {
 	config       Config
 	machines     machine.Client
 	machineCache *machine.Cache
-	pods         runtime.PodIndex
+	pods         podindex.Index
 	owners       map[metav1.TypeMeta]cache.Store
 	synced       []cache.InformerSynced
 	startedAt    time.Time
@@ -58,7 +59,7 @@ func newObserver(d runtime.Deps, config Config, machines machine.Client, machine
 		{APIVersion: "batch/v1", Kind: "Job"}:             use(d.Informers.Batch().V1().Jobs().Informer()),
 	}
 	var err error
-	o.pods, err = runtime.NewPodIndex(core.Pods().Informer())
+	o.pods, err = podindex.New(core.Pods().Informer())
 	return o, err
 }
 
@@ -84,7 +85,7 @@ func (o *observer) hosts(ctx context.Context) (hosts []host, err error) {
 		if !h.machine.Spec.Autoscale && !hasRecord(node) && !o.uncached[node.Name] {
 			continue
 		}
-		h.pods = o.pods.OnNode(node.Name)
+		h.setRows(o.pods.OnNode(node.Name))
 		if err := o.refresh(ctx, &h); apierrors.IsNotFound(err) {
 			continue
 		} else if err != nil {
@@ -140,9 +141,9 @@ func (o *observer) cluster(ctx context.Context, hosts []host) (observation, erro
 		hosts: hosts, caGeneration: o.config.CAGeneration, ownerExists: o.ownerExists,
 		budgets: listAll(o.Informers.Policy().V1().PodDisruptionBudgets().Lister().List),
 		volumes: listAll(core.PersistentVolumes().Lister().List),
-		pending: slices.DeleteFunc(listAll(core.Pods().Lister().List), func(pod *corev1.Pod) bool {
-			return pod.Spec.NodeName != "" || !podstate.Active(pod)
-		}),
+		pending: podindex.Whole(slices.DeleteFunc(listAll(podtable.NewLister(core.Pods().Informer()).List), func(pod *podtable.Row) bool {
+			return pod.NodeName != "" || pod.Terminal() || pod.DeletionTimestamp != nil
+		})),
 	}
 	slices.SortFunc(result.pending, func(a, b *corev1.Pod) int { return cmp.Or(comparePriorities(b, a), comparePodNames(a, b)) })
 	slices.SortFunc(result.volumes, func(a, b *corev1.PersistentVolume) int { return cmp.Compare(a.Name, b.Name) })

@@ -57,9 +57,13 @@ func (p *planner) isExpendable(pod *corev1.Pod) bool {
 
 // podsToMove returns the pods of a host that need a place elsewhere.
 func (p *planner) podsToMove(h *hostPlan) []*corev1.Pod {
-	return slices.DeleteFunc(slices.Clone(h.pods), func(pod *corev1.Pod) bool {
+	pods := slices.DeleteFunc(slices.Clone(h.pods), func(pod *corev1.Pod) bool {
 		return belongsToNode(pod) || !podstate.Active(pod) || p.isExpendable(pod)
 	})
+	for i, pod := range pods {
+		pods[i] = h.wholePod(pod)
+	}
+	return pods
 }
 
 // evictionBlocker says why a pod must not be evicted, as a predicate of the pod, or returns "".

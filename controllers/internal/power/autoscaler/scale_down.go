@@ -23,10 +23,8 @@ const otherHostsFirst = "other hosts are being switched off first"
 // removeExpendablePods frees the room that evicted pods can take by preemption.
 func (p *planner) removeExpendablePods() {
 	for _, node := range p.cluster.Nodes() {
-		for _, pod := range p.cluster.PodsOn(node.Name) {
-			if p.isExpendable(pod) {
-				p.cluster.RemovePod(pod)
-			}
+		for _, pod := range p.cluster.PodsBelow(node.Name, int64(p.settings.expendableCutoff)) {
+			p.cluster.RemovePod(pod)
 		}
 	}
 }
@@ -82,7 +80,7 @@ func (p *planner) candidates() (candidates []candidate) {
 		if h.state.Reason = cmp.Or(p.clusterBlocker(), p.hostBlocker(h)); h.state.Reason != "" {
 			continue
 		}
-		used := p.settings.utilizationOf(h.node, p.cluster.PodsOn(h.node.Name))
+		used := p.settings.utilizationOf(h.node, p.cluster.PartialPodsOn(h.node.Name))
 		switch {
 		case p.isInitializing(h):
 			h.state.Reason = "it is still initializing"
