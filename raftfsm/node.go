@@ -87,6 +87,10 @@ func (n *Node) serve(c net.Conn, from PeerID) {
 			st.Seen, st.SeenIn = n.watermark.progressOf(from)
 			done(json.Marshal(st))
 		case rpcReadIndex:
+			if index, ok := n.confirms.indexConfirmedBy(from, body); ok {
+				done(binary.BigEndian.AppendUint64(nil, index), nil)
+				return
+			}
 			go func() {
 				ctx, cancel := context.WithTimeout(ctx, n.env.cfg.RequestTimeout)
 				defer cancel()

@@ -138,6 +138,26 @@ func (c *confirmer) confirm() (uint64, error) {
 	return index, nil
 }
 
+// ownConfirmation returns the body of a follower's read index request: its current term, or nothing if it must not count
+// towards a quorum. Call it after the reads have arrived. Leaders of older releases ignore the body.
+func (c *confirmer) ownConfirmation() []byte {
+	if !c.active() {
+		return nil
+	}
+	return binary.BigEndian.AppendUint64(nil, c.raft.CurrentTerm())
+}
+
+// indexConfirmedBy returns the commit index without a round if the follower's ownConfirmation names this leader's term and
+// the two peers are a quorum. The index is valid only for that follower's request.
+func (c *confirmer) indexConfirmedBy(follower PeerID, confirmation []byte) (index uint64, ok bool) {
+	term := c.lead.readyTerm()
+	if term == 0 || len(confirmation) != 8 || binary.BigEndian.Uint64(confirmation) != term {
+		return 0, false
+	}
+	index = c.storage.logs.commitCap(c.raft.CommitIndex())
+	return index, c.raft.hasQuorum(func(id PeerID) bool { return id == follower }) && c.lead.readyTerm() == term
+}
+
 // confirmHere answers a leader that asks whether its term is still ours.
 func (c *confirmer) confirmHere(body []byte) error {
 	if len(body) != 8 {
@@ -297,7 +317,7 @@ func (r *reader) index(ctx context.Context, who leader) (uint64, error) {
 		case <-ctx.Done():
 		}
 	}()
-	b, err := r.peers.rpc.call(ctx, who.id, classControl, rpcReadIndex, nil)
+	b, err := r.peers.rpc.call(ctx, who.id, classControl, rpcReadIndex, r.confirms.ownConfirmation())
 	if err != nil {
 		return 0, err
 	}

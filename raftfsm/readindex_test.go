@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"net"
 	"sync"
@@ -158,7 +159,7 @@ func withStallLog(c *Config) {
 // A leader that has not yet applied an entry of its own term does not know what was committed before.
 func TestReadWaitsForTheLeadersOwnEntry(t *testing.T) {
 	c := newCluster(t, 3, nil)
-	l := c.leader()
+	l, follower := c.leader(), c.followers()[0]
 	l.lead.mu.Lock()
 	ready := l.lead.ready
 	l.lead.ready = 0
@@ -166,8 +167,52 @@ func TestReadWaitsForTheLeadersOwnEntry(t *testing.T) {
 	if _, err := l.confirms.confirm(); !errors.Is(err, errNotReady) {
 		t.Fatalf("a leader without an entry of its term confirmed: %v", err)
 	}
+	if _, ok := l.confirms.indexConfirmedBy(follower.id, binary.BigEndian.AppendUint64(nil, ready)); ok {
+		t.Fatal("a leader without an entry of its term accepted a follower's confirmation")
+	}
 	l.lead.applied(ready)
 	if err := c.followers()[0].ReadIndex(c.ctx()); err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestReadIndex_CountsTheAskingFollower(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3, nil)
+	l, f := c.leader(), c.followers()[0]
+	l.put(t, "x", "1")
+	c.sameState()
+	term, _, written := l.Indexes()
+	for _, tc := range []struct {
+		name         string
+		from         PeerID
+		confirmation []byte
+		want         bool
+	}{
+		{"a voter in the leader's term", f.id, f.confirms.ownConfirmation(), true},
+		{"a voter in a later term", f.id, binary.BigEndian.AppendUint64(nil, term+1), false},
+		{"a voter in an earlier term", f.id, binary.BigEndian.AppendUint64(nil, term-1), false},
+		{"a voter of an older release", f.id, nil, false},
+		{"a voter that has lost its log", f.id, (&confirmer{raft: f.raft, active: func() bool { return false }}).ownConfirmation(), false},
+		{"a peer that does not vote", 0xff, f.confirms.ownConfirmation(), false},
+	} {
+		if index, ok := l.confirms.indexConfirmedBy(tc.from, tc.confirmation); ok != tc.want || ok && index < written {
+			t.Errorf("%s: got %t with index %d, want %t with at least %d", tc.name, ok, index, tc.want, written)
+		}
+	}
+	if b, err := f.peers.rpc.call(c.ctx(), l.id, classControl, rpcReadIndex, nil); err != nil || binary.BigEndian.Uint64(b) < written {
+		t.Errorf("a request without a term: got %x, %v; want an index of at least %d", b, err, written)
+	}
+}
+
+func TestReadIndex_TwoOfFourVotersAreNoQuorum(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 4, nil)
+	l, f := c.leader(), c.followers()[0]
+	if err := f.ReadIndex(c.ctx()); err != nil {
+		t.Fatal(err)
+	}
+	if _, ok := l.confirms.indexConfirmedBy(f.id, f.confirms.ownConfirmation()); ok {
+		t.Error("got an index from the leader and one follower, want a round")
 	}
 }

@@ -179,6 +179,6 @@ func (n *Node) IsLeader() bool { return n.lead.isLeader() }
 // Indexes returns the raft term, the commit index that this peer knows, and the last index applied to the
 // local store.
 func (n *Node) Indexes() (term, commit, applied uint64) {
-	st := n.state()
-	return st.Term, st.Commit, st.Applied
+	applied, _ = n.fsm.applied()
+	return n.raft.CurrentTerm(), n.raft.CommitIndex(), applied
 }
