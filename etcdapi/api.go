@@ -46,6 +46,12 @@ const (
 
 	// requestOverhead is what a message may be larger than the request in it.
 	requestOverhead = 512 << 10
+
+	// These are the HTTP/2 flow control windows for requests. gRPC extends a stream's window for a larger message.
+	streamWindowBytes = 256 << 10
+	connWindowBytes   = 16 << 20
+	// minStreamWorkers is far above the number of CPUs, because a call keeps its worker while it waits for a quorum.
+	minStreamWorkers = 64
 )
 
 // Member is one member of the cluster.
@@ -198,7 +204,10 @@ func (s *Server) ServerOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.ForceServerCodecV2(newCodec()),
 		// A call on a goroutine that exists has its stack grown already. Calls beyond these get goroutines of their own.
-		grpc.NumStreamWorkers(uint32(4 * runtime.GOMAXPROCS(0))),
+		grpc.NumStreamWorkers(uint32(max(minStreamWorkers, 4*runtime.GOMAXPROCS(0)))),
+		// With dynamic windows, gRPC answers nearly every batch of requests with a PING to estimate the bandwidth.
+		grpc.StaticStreamWindowSize(streamWindowBytes),
+		grpc.StaticConnWindowSize(connWindowBytes),
 		grpc.MaxRecvMsgSize(s.cfg.MaxRequestBytes + requestOverhead),
 		grpc.MaxSendMsgSize(math.MaxInt32),
 		grpc.MaxConcurrentStreams(math.MaxUint32),

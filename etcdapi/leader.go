@@ -20,11 +20,10 @@ const maxLeaderless = 3
 // checkMetadata checks what a client says of itself in ctx, and returns
 // whether it requires a leader.
 func checkMetadata(ctx context.Context) (needsLeader bool, err error) {
-	md, _ := metadata.FromIncomingContext(ctx)
-	if v := md.Get(rpctypes.MetadataClientAPIVersionKey); len(v) > 0 && !utf8.ValidString(v[0]) {
+	if v := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey); len(v) > 0 && !utf8.ValidString(v[0]) {
 		return false, rpctypes.ErrGRPCInvalidClientAPIVersion
 	}
-	v := md.Get(rpctypes.MetadataRequireLeaderKey)
+	v := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey)
 	return len(v) > 0 && v[0] == rpctypes.MetadataHasLeader, nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"testing"
 	"time"
 
@@ -73,23 +74,44 @@ func reads(t *testing.T, s scale) []figure.Figure {
 		opts []clientv3.OpOption
 	}{{"linearizable read", nil}, {"serializable read", []clientv3.OpOption{clientv3.WithSerializable()}}} {
 		for _, n := range s.readers {
+			clientCPU := map[*cluster][]load.Result{}
 			round := func(c *cluster) func() load.Result {
 				conns := c.clients(t, connections(n))
 				return func() load.Result {
 					defer c.profile(t, fmt.Sprintf("%s %d", kind.name, n), s.limits.Time)()
-					return load.Drive(t, n, s.limits, func() time.Duration { return c.cpu(t) }, func(i int, call int64) error {
+					var before, after time.Duration // Drive's last two samples enclose the measurement.
+					sample := func() time.Duration {
+						before, after = after, ownCPU(t)
+						return c.cpu(t)
+					}
+					result := load.Drive(t, n, s.limits, sample, func(i int, call int64) error {
 						ctx, cancel := context.WithTimeout(context.Background(), patience)
 						defer cancel()
 						_, err := conns[i%len(conns)].Get(ctx, fillKey(int(call)%s.preload), kind.opts...)
 						return err
 					})
+					clientCPU[c] = append(clientCPU[c], load.Result{Ops: result.Ops, CPU: after - before})
+					return result
 				}
 			}
 			x, y := load.InTurn(s.rounds, round(a), round(b))
-			figures = append(figures, load.Compared(fmt.Sprintf("%s, 256 B, %d clients", kind.name, n), x, y)...)
+			name := fmt.Sprintf("%s, 256 B, %d clients", kind.name, n)
+			figures = append(figures, load.Compared(name, x, y)...)
+			figures = append(figures, figure.Less(name+", client CPU time per operation", "µs",
+				load.Median(clientCPU[a], load.Result.CPUPerOp), load.Median(clientCPU[b], load.Result.CPUPerOp)))
 		}
 	}
 	return figures
+}
+
+// ownCPU returns the CPU time of this process. Its clients share the CPUs with the servers, which limits the throughput.
+func ownCPU(t testing.TB) time.Duration {
+	t.Helper()
+	d, err := load.CPU(os.Getpid())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return d
 }
 
 func fillKey(i int) string { return fmt.Sprintf("/fill/key-%08d", i) }
