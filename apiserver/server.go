@@ -33,6 +33,7 @@ import (
 	"github.com/tripod-cluster/tripod/apiserver/internal/crdpaths"
 	"github.com/tripod-cluster/tripod/apiserver/internal/handshake"
 	"github.com/tripod-cluster/tripod/apiserver/internal/nodestream"
+	"github.com/tripod-cluster/tripod/apiserver/internal/openapidocs"
 	"github.com/tripod-cluster/tripod/apiserver/splice"
 	"github.com/tripod-cluster/tripod/apiserver/storage"
 	"github.com/tripod-cluster/tripod/internal/kube/intern"
@@ -142,6 +143,7 @@ func (s *Server) build() error {
 		front.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler { return before(build(api, c)) }
 	}
 	s.sessions = detachNodeRequests(front, s.settings.Handlers)
+	s.generic.SkipOpenAPIInstallation = true // openapidocs replaces it
 	chain, err := config.Complete()
 	if err != nil {
 		return err
@@ -163,6 +165,9 @@ func (s *Server) build() error {
 		return fmt.Errorf("serve metrics.k8s.io: %w", err)
 	}
 	if s.direct, err = s.newDirectAPI(front); err != nil {
+		return err
+	}
+	if err := openapidocs.Install(kube.Handler.NonGoRestfulMux, kube.Handler.GoRestfulContainer.RegisteredWebServices(), s.generic.OpenAPIConfig, s.generic.OpenAPIV3Config); err != nil {
 		return err
 	}
 	for path, h := range s.settings.Handlers {
@@ -306,6 +311,7 @@ func (s *Server) run(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("prepare the API server: %w", err)
 	}
+	s.generic.OpenAPIV3Config.Definitions = nil // This cache takes 6 MiB, and everything that reads it has been built.
 	// The backend outlives the server's requests.
 	background, stop := context.WithCancel(context.WithoutCancel(ctx))
 	var wg sync.WaitGroup
