@@ -11,6 +11,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/timeline"
 	"github.com/tripod-cluster/tripod/controlplane/internal/feature"
 	"github.com/tripod-cluster/tripod/controlplane/upgrade"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // Timeline connects a peer's recorder to all sources.
@@ -56,7 +57,7 @@ func (t Timeline) run(ctx context.Context, upgrades *upgrade.Coordinator) error 
 func (t Timeline) recordNodesAndPods(_ context.Context, api feature.APIServer) error {
 	core := api.Informers().Core().V1()
 	_, nodesErr := core.Nodes().Informer().AddEventHandler(NodeHandler(t.Recorder))
-	_, podsErr := core.Pods().Informer().AddEventHandler(PodHandler(t.Recorder))
+	_, podsErr := podtable.Rows(core.Pods().Informer()).AddEventHandler(PodHandler(t.Recorder))
 	return errors.Join(nodesErr, podsErr)
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/internal/diagnostics/timeline"
 	"github.com/tripod-cluster/tripod/internal/fencing/fencednode"
 	"github.com/tripod-cluster/tripod/internal/kube/kubenode"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/power/machine"
 )
 
@@ -69,14 +70,21 @@ func nodeEntries(before, after *corev1.Node) []timeline.Entry {
 	return entries
 }
 
-// PodHandler records evictions and OOM kills.
+// PodHandler records evictions and OOM kills. It needs an informer of rows.
 func PodHandler(recorder *timeline.Recorder) cache.ResourceEventHandler {
 	return cache.ResourceEventHandlerFuncs{
-		UpdateFunc: func(before, after any) { recorder.Add(podEntries(before.(*corev1.Pod), after.(*corev1.Pod))...) },
+		UpdateFunc: func(before, after any) { recorder.Add(rowEntries(before.(*podtable.Row), after.(*podtable.Row))...) },
 	}
 }
 
-// podEntries runs for every pod update, and does not allocate unless there is something to record.
+// rowEntries runs for every pod update, and decodes the pods only if there may be something to record.
+func rowEntries(before, after *podtable.Row) []timeline.Entry {
+	if reason, _ := evictionReason(after.Template); reason == "" && !after.MayContain(oomReason) {
+		return nil
+	}
+	return podEntries(before.Pod(), after.Pod())
+}
+
 func podEntries(before, after *corev1.Pod) []timeline.Entry {
 	var entries []timeline.Entry
 	add := func(kind timeline.Kind, warning bool, key, message string) {
@@ -123,6 +131,8 @@ func evictionCause(message string) string {
 	return ""
 }
 
+const oomReason = "OOMKilled"
+
 type oomKill struct {
 	container string
 	finished  int64 // Unix seconds
@@ -134,7 +144,7 @@ func oomKills(pod *corev1.Pod) []oomKill {
 		for i := range statuses {
 			s := &statuses[i]
 			for _, end := range []*corev1.ContainerStateTerminated{s.LastTerminationState.Terminated, s.State.Terminated} {
-				if end != nil && end.Reason == "OOMKilled" {
+				if end != nil && end.Reason == oomReason {
 					kills = append(kills, oomKill{s.Name, end.FinishedAt.Unix()})
 				}
 			}

@@ -23,6 +23,7 @@ import (
 	"github.com/tripod-cluster/tripod/internal/diagnostics/health"
 	"github.com/tripod-cluster/tripod/internal/fencing/fencednode"
 	"github.com/tripod-cluster/tripod/internal/hostapi"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/raftfsm"
 )
 
@@ -69,20 +70,32 @@ func TestPodEntries_EachKillAndEvictionOnce(t *testing.T) {
 		p.Status.ContainerStatuses = []corev1.ContainerStatus{{Name: "c", LastTerminationState: last, State: current}}
 		return p
 	}
+	toRow := func(p *corev1.Pod) *podtable.Row {
+		raw, err := p.Marshal()
+		if err != nil {
+			t.Fatal(err)
+		}
+		row, err := new(podtable.Table).NewRow(raw, podtable.Bytes(raw), 1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return row
+	}
+	update := func(before, after *corev1.Pod) []timeline.Entry { return rowEntries(toRow(before), toRow(after)) }
 	var none corev1.ContainerState
 	const killed = "oom|pod ns/p|Container c was OOM-killed on n"
 	running, evicted := pod(none, none), pod(none, none)
-	wantEntries(t, podEntries(running, pod(none, oom(1))), killed)
-	wantEntries(t, podEntries(pod(none, oom(1)), pod(oom(1), none)))
-	wantEntries(t, podEntries(pod(oom(1), none), pod(oom(2), none)), killed)
+	wantEntries(t, update(running, pod(none, oom(1))), killed)
+	wantEntries(t, update(pod(none, oom(1)), pod(oom(1), none)))
+	wantEntries(t, update(pod(oom(1), none), pod(oom(2), none)), killed)
 
 	evicted.Status.Conditions = []corev1.PodCondition{{Type: corev1.DisruptionTarget, Status: "True", Reason: "Why", Message: "detail"}}
-	wantEntries(t, podEntries(running, evicted), "eviction|pod ns/p|The pod was evicted from n (Why)|")
+	wantEntries(t, update(running, evicted), "eviction|pod ns/p|The pod was evicted from n (Why)|")
 	evicted.Status.Conditions[0].Reason = corev1.PodReasonTerminationByKubelet
-	wantEntries(t, podEntries(running, evicted), "eviction|pod ns/p|The pod was evicted from n (TerminationByKubelet)|")
+	wantEntries(t, update(running, evicted), "eviction|pod ns/p|The pod was evicted from n (TerminationByKubelet)|")
 	evicted.Status.Conditions[0].Message = "The node was low on resource: memory. detail"
-	wantEntries(t, podEntries(running, evicted), "eviction|pod ns/p|The pod was evicted from n (TerminationByKubelet): the node was low on memory|")
-	wantEntries(t, podEntries(evicted, evicted))
+	wantEntries(t, update(running, evicted), "eviction|pod ns/p|The pod was evicted from n (TerminationByKubelet): the node was low on memory|")
+	wantEntries(t, update(evicted, evicted))
 	if got := testing.AllocsPerRun(10, func() { podEntries(running, running) }); got != 0 {
 		t.Errorf("got %v allocations for an ordinary update, want 0", got)
 	}
