@@ -103,7 +103,7 @@ func neededCalls(t *testing.T, graph callGraph, controller, dir string) map[apiC
 func TestControllerRoles_MatchTheCallsInTheSource(t *testing.T) {
 	graph, c := loadCallGraph(t), startWithHardenedRoles(t)
 	dirs := map[string]string{"scheduler": "scheduling", "clock": "controllers/runtime/elapsed"}
-	libraries := []string{"runtime", "podbackoff"} // Their calls count for the controllers that use them.
+	libraries := []string{"runtime", "podbackoff", "podindex"} // Their calls count for the controllers that use them.
 	for _, f := range graph {
 		name := path.Base(f.pkg)
 		if (path.Dir(f.pkg) == "controllers" || strings.HasPrefix(f.pkg, "controllers/internal/")) && !slices.Contains(libraries, name) {

@@ -23,7 +23,7 @@ func TestDrain_EvictsInOrderAndThenPowersOff(t *testing.T) {
 		t.Fatalf("got %d evictions and cordoned=%v, want only the cordon at first", len(got.evict), h.node.Spec.Unschedulable)
 	}
 	for _, want := range []*corev1.Pod{web, ingress, network} {
-		if got := f.scanAfter(time.Minute); len(got.evict) != 1 || got.evict[0] != want {
+		if got := f.scanAfter(time.Minute); len(got.evict) != 1 || got.evict[0].UID != want.UID {
 			t.Fatalf("got the evictions %v, want only %s", got.evict, want.Name)
 		}
 		f.pods = f.pods[1:]
