@@ -190,7 +190,12 @@ func (p *placer) named(said map[string]*extenderv1.MetaVictims) []*engine.Victim
 			continue
 		}
 		v := &engine.Victims{Node: n, Violations: int(m.NumPDBViolations)}
+		seen := map[string]bool{} // A pod can be taken off its node only once.
 		for _, q := range m.Pods {
+			if q == nil || seen[q.UID] {
+				continue
+			}
+			seen[q.UID] = true
 			if x, on := p.cluster.Lookup(types.UID(q.UID)); on == n {
 				v.Pods = append(v.Pods, x)
 			}

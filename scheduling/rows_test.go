@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes/fake"
+	extenderv1 "k8s.io/kube-scheduler/extender/v1"
 
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/testsupport/podtabletest"
@@ -110,6 +111,21 @@ func TestPodTable_SameDecisionsAsWholePodsWithoutDecoding(t *testing.T) {
 		if got := table.Decoded.Load(); got != 0 {
 			t.Fatalf("seed %d: decoded %d bound pods, want 0", seed, got)
 		}
+	}
+}
+
+func TestExtenderVictims_RepeatedNullAndUnknownPodsAreIgnored(t *testing.T) {
+	s, running := stoppedScheduler(t, 1, true), schedtest.Pod("running", "4", "1Gi", schedtest.On("0"))
+	s.setPod(nil, new(podtabletest.Table).Row(running))
+	victim := &extenderv1.MetaPod{UID: string(running.UID)}
+	got := (&placer{Scheduler: s}).named(map[string]*extenderv1.MetaVictims{"0": {Pods: []*extenderv1.MetaPod{victim, nil, {UID: "unknown"}, victim}}})
+	if len(got) != 1 || len(got[0].Pods) != 1 {
+		t.Fatal("want exactly one node with one victim")
+	}
+	urgent := schedtest.Pod("urgent", "4", "1Gi")
+	urgent.Spec.Priority = new(int32(1))
+	if !s.engine.Suffices(cluster.NewPod(urgent), s.cfg.Profiles.Profiles[0], got[0]) {
+		t.Error("the preemptor does not fit without the victim")
 	}
 }
 
