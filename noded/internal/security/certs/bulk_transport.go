@@ -3,41 +3,50 @@ package certs
 import (
 	"context"
 	"crypto/tls"
-	"errors"
 	"net"
 	"net/http"
-	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"k8s.io/client-go/util/connrotation"
 
+	"github.com/tripod-cluster/tripod/internal/host/delay"
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
 )
 
-// bulkTimeout is how long a peer may take to accept a connection or more data.
-const bulkTimeout = time.Minute
+const bulkProbeInterval = 5 * time.Second
 
-// BulkTransport returns a transport for large transfers to and from one peer, and a function that closes its idle
-// connections. It uses HTTP/1.1, because HTTP/2 copies each frame and passes it between goroutines on both sides.
+// BulkTransport returns a transport for large transfers to and from one peer, and a function that closes it. It uses
+// HTTP/1.1, because HTTP/2 copies each frame and passes it between goroutines on both sides.
 func (m *Manager) BulkTransport(peer string) (http.RoundTripper, func(), error) {
-	transport := &http.Transport{
-		MaxIdleConnsPerHost: 8,
-		IdleConnTimeout:     bulkTimeout,
-		DialTLSContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
-			dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: bulkTimeout, Control: limitStall}, Config: &tls.Config{
-				ServerName: peers.ServerName, MinVersion: tls.VersionTLS12, RootCAs: m.CAs.Roots(), DynamicRecordSizingDisabled: true,
-				GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return m.Client.Certificate() },
-			}}
-			return dialer.DialContext(ctx, network, peer)
-		},
-	}
-	return transport, transport.CloseIdleConnections, nil
+	transport, closeTransport := newBulkTransport(func(ctx context.Context) (net.Conn, error) {
+		dialer := tls.Dialer{Config: &tls.Config{
+			ServerName: peers.ServerName, MinVersion: tls.VersionTLS12, RootCAs: m.CAs.Roots(), DynamicRecordSizingDisabled: true,
+			GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return m.Client.Certificate() },
+		}}
+		return dialer.DialContext(ctx, "tcp", peer)
+	})
+	return transport, closeTransport, nil
 }
 
-// limitStall ends the connection to a peer that has lost power. The kernel would otherwise retransmit for 15 minutes.
-func limitStall(_, _ string, conn syscall.RawConn) (err error) {
-	controlErr := conn.Control(func(fd uintptr) {
-		err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(bulkTimeout.Milliseconds()))
+// newBulkTransport ends all transfers when the peer has completed no handshake for peers.PingTimeout. HTTP/1.1 has no
+// PING, and a timeout on the transfer cannot distinguish a slow backup destination from a peer that hangs.
+func newBulkTransport(dialTLS func(context.Context) (net.Conn, error)) (http.RoundTripper, func()) {
+	dialer := connrotation.NewDialer(func(ctx context.Context, _, _ string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, peers.PingTimeout)
+		defer cancel()
+		return dialTLS(ctx)
 	})
-	return errors.Join(controlErr, err)
+	ctx, cancel := context.WithCancel(context.Background())
+	go func() {
+		defer dialer.CloseAll()
+		for answered := time.Now(); delay.Sleep(ctx, bulkProbeInterval); {
+			if conn, err := dialer.DialContext(ctx, "", ""); err == nil {
+				answered = time.Now()
+				_ = conn.Close()
+			} else if time.Since(answered) >= peers.PingTimeout {
+				dialer.CloseAll()
+			}
+		}
+	}()
+	return &http.Transport{MaxIdleConnsPerHost: 8, IdleConnTimeout: time.Minute, DialTLSContext: dialer.DialContext}, cancel
 }
