@@ -3,6 +3,7 @@ package coordinator
 import (
 	"context"
 	"testing"
+	"time"
 
 	"github.com/tripod-cluster/tripod/internal/sitebackup"
 	"github.com/tripod-cluster/tripod/internal/sitebackup/restoreclaim"
@@ -28,6 +29,17 @@ func TestStatus_ListsPVCWithoutDataUntilItIsBound(t *testing.T) {
 	wantText(t, s.Restores[0].Error, "restore older -n shop --pvc data")
 	wantText(t, f.reporter().warnings()[0].NextStep, "restore older")
 	wantEqual(t, "restores after binding", len(update(f, s.Volumes[0]).Restores), 0)
+}
+
+func TestStatus_PrefersOwnSetToThatOfALaterPVCWithTheSameName(t *testing.T) {
+	f := newFixtureWithoutRestic(t)
+	f.summary.source = sourceWithoutData{f}
+	claim := sitebackup.Claim{Namespace: "shop", Name: "data"}
+	must(t, f.summary.writeVolumes(t.Context(), map[string]sitebackup.VolumeStatus{
+		"own":   {Claim: claim, UID: "data", LastGoodSet: "own", LastGood: time.Unix(1, 0)},
+		"later": {Claim: claim, UID: "later", LastGoodSet: "later", LastGood: time.Unix(2, 0)},
+	}))
+	wantText(t, f.reporter().warnings()[0].NextStep, "restore own")
 }
 
 func TestWarnings_NameAMissingTakeOverBeforeABackupFails(t *testing.T) {

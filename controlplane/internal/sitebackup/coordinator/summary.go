@@ -138,8 +138,9 @@ func (m *summary) writeVolumes(ctx context.Context, known map[string]sitebackup.
 		}
 		if v.lacksData {
 			s.Outcome, s.Reason = sitebackup.Failed, lacksDataReason
-			// The restore of a namespace gives the PVC a new UID.
-			s.LastGoodSet, s.LastGood = lastGoodByName[v.Key()].LastGoodSet, lastGoodByName[v.Key()].LastGood
+			if s.LastGoodSet == "" { // The restore of a namespace gives the PVC a new UID.
+				s.LastGoodSet, s.LastGood = lastGoodByName[v.Key()].LastGoodSet, lastGoodByName[v.Key()].LastGood
+			}
 			if previous := stored[v.Key()]; previous.UID != v.UID && s.LastGoodSet == "" {
 				m.lastRead = time.Time{} // Only the destination knows the sets of a deleted PVC.
 			}
