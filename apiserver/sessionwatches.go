@@ -41,10 +41,12 @@ type watchSession struct {
 	shutdown <-chan struct{} // closed when watches must end; nil until a watch has moved; guarded by watchSessions.mu
 }
 
-// serve wraps the handler of a session that was authorized for the user.
+// serve wraps the handler of a session that was authorized for the user, and ends the session when the server stops.
 func (s *watchSessions) serve(user string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		ctx, mux := watchmux.WithMux(r.Context())
+		ctx, end := context.WithCancel(r.Context())
+		defer end()
+		ctx, mux := watchmux.WithMux(ctx)
 		defer mux.Close()
 		key, session := connectionKey{r.RemoteAddr, user}, &watchSession{mux: mux}
 		s.mu.Lock()
@@ -52,10 +54,11 @@ func (s *watchSessions) serve(user string, next http.Handler) http.Handler {
 		s.mu.Unlock()
 		defer s.remove(key, session)
 		refreshUntilDone(ctx.Done(), mux)
+		defer context.AfterFunc(s.running, func() {
+			s.awaitWatchShutdown(ctx, session)
+			end()
+		})()
 		next.ServeHTTP(w, r.WithContext(ctx))
-		if s.running.Err() != nil {
-			s.serveUntilShutdown(ctx, w, session)
-		}
 	})
 }
 
@@ -78,32 +81,20 @@ func refreshUntilDone(done <-chan struct{}, mux *watchmux.Mux) {
 	})
 }
 
-// serveUntilShutdown lets a session take part in the gradual end of watches. If all sessions ended when the server begins
+// awaitWatchShutdown lets a session take part in the gradual end of watches. If all sessions ended when the server begins
 // to stop, the nodes would reopen their watches on this server at once.
-func (s *watchSessions) serveUntilShutdown(ctx context.Context, w http.ResponseWriter, session *watchSession) {
+func (s *watchSessions) awaitWatchShutdown(ctx context.Context, session *watchSession) {
 	s.mu.Lock()
 	shutdown := session.shutdown
 	s.mu.Unlock()
 	if shutdown == nil || s.config.WatchRequestWaitGroup.Add(1) != nil {
 		return
 	}
-	defer s.config.WatchRequestWaitGroup.Done()
-	pending := make(chan struct{}, 1)
-	session.mux.OnPending(func() {
-		select {
-		case pending <- struct{}{}:
-		default:
-		}
-	})
-	for session.mux.Drain(w) == nil && http.NewResponseController(w).Flush() == nil {
-		select {
-		case <-ctx.Done():
-			return
-		case <-shutdown:
-			return
-		case <-pending:
-		}
+	select {
+	case <-ctx.Done():
+	case <-shutdown:
 	}
+	s.config.WatchRequestWaitGroup.Done() // It waits for this session's turn.
 }
 
 // move reports whether the watch has moved to the session of its connection. Its handler must then return.

@@ -38,9 +38,6 @@ func (r *Receiver) follow(ctx context.Context, api rest.Interface, pos *Position
 		err := r.readStream(ctx, api, pos, lasting, apply)
 		if lacksFeed(err) {
 			r.setLegacyPeer(true)
-			unusable := newUplink(ctx, r.currentExtensions())
-			unusable.open("")
-			unusable.close()
 		}
 		if !errors.Is(err, errMaxAge) {
 			return err
@@ -57,7 +54,7 @@ func (r *Receiver) readStream(ctx context.Context, api rest.Interface, pos *Posi
 	if *pos != (Position{}) {
 		request.SetHeader(positionHeader, pos.encode())
 	}
-	uplink := newUplink(ctx, nil)
+	uplink := newUplink(ctx)
 	defer uplink.close()
 	if extensions := r.currentExtensions(); lasting && len(extensions) > 0 {
 		uplink.extensions = extensions

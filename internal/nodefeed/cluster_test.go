@@ -39,6 +39,7 @@ func testNode(i int) *v1.Node {
 // testPeer is a Server with a store in memory.
 type testPeer struct {
 	*Server
+	stop     context.CancelFunc
 	noQuorum atomic.Bool
 	denial   atomic.Int32 // if not zero, the status with which the feed is refused
 	watches  atomic.Int32 // open ordinary watches
@@ -60,7 +61,9 @@ func newTestPeer(t testing.TB, nodes int) *testPeer {
 		p.set(testNode(i))
 	}
 	p.publisher.publish()
-	go p.Run(t.Context())
+	var ctx context.Context
+	ctx, p.stop = context.WithCancel(t.Context())
+	go p.Run(ctx)
 	return p
 }
 

@@ -14,6 +14,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 
 	"github.com/tripod-cluster/tripod/internal/host/aligned"
+	"github.com/tripod-cluster/tripod/internal/kube/watchmux"
 )
 
 // The first change is sent at once. The pause before the next batch grows with the number of streams, because each batch
@@ -56,8 +57,10 @@ func NewServer(store Store, nodeName func(*http.Request) (string, error)) *Serve
 // EventHandler returns the receiver of Node events. It neither changes nor retains the objects.
 func (s *Server) EventHandler() cache.ResourceEventHandler { return s.publisher }
 
-// Run publishes batches until ctx is cancelled, and then ends all streams.
+// Run publishes batches until ctx is cancelled, and then ends the streams that cannot carry watches. The API server ends
+// the others gradually, and they serve writes until then.
 func (s *Server) Run(ctx context.Context) {
+	defer s.SetReady(false)
 	defer close(s.stopped)
 	for {
 		select {
@@ -105,7 +108,7 @@ func (s *Server) register(ctx context.Context, node string, stream *Session) (_ 
 	}
 }
 
-// ServeHTTP streams to one node until it disconnects or Run returns.
+// ServeHTTP streams to one node until it disconnects or the peer stops.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method != http.MethodGet {
 		http.Error(w, "only GET is allowed", http.StatusMethodNotAllowed)
@@ -149,6 +152,10 @@ func (s *Server) stream(ctx context.Context, w http.ResponseWriter, stream *Sess
 	schedule := s.heartbeats.Join(heartbeatInterval)
 	heartbeat := time.NewTimer(schedule.UntilNext())
 	defer heartbeat.Stop()
+	stopped := s.stopped
+	if watchmux.From(ctx) != nil {
+		stopped = nil
+	}
 	sent := s.publisher.current.Load()
 	err := s.sendBuckets(w, sent, from)
 	for err == nil && http.NewResponseController(w).Flush() == nil {
@@ -158,7 +165,7 @@ func (s *Server) stream(ctx context.Context, w http.ResponseWriter, stream *Sess
 				_, _ = w.Write(appendFrame(nil, frameMaxAge, 0, 0, nil)) // Without it, the node reconnects after a delay.
 			}
 			return
-		case <-s.stopped:
+		case <-stopped:
 			return
 		case <-stream.changed:
 			err = s.sendReadinessAndSettings(w, stream)

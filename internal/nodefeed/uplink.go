@@ -11,7 +11,7 @@ var errSessionEnded = errors.New("the session with the peer has ended")
 
 // NodeHandler is the node's side of one extension. Its methods run on the goroutine that reads the stream, and must not block.
 type NodeHandler interface {
-	// Opened is called whenever a peer answers. The Uplink to a peer of an earlier release accepts no frames.
+	// Opened is called at the first frame of a stream. The Uplink to a peer of an earlier release accepts no frames.
 	Opened(*Uplink)
 	// Receive gets the peer's frames in order, and may keep them. An error ends the session.
 	Receive(Frame) error
@@ -47,9 +47,9 @@ type Uplink struct {
 	opened     bool
 }
 
-func newUplink(ctx context.Context, extensions nodeExtensions) *Uplink {
+func newUplink(ctx context.Context) *Uplink {
 	ctx, cancel := context.WithCancel(ctx)
-	return &Uplink{body: uplinkBody{frames: make(chan []byte), ended: ctx.Done(), end: cancel}, extensions: extensions}
+	return &Uplink{body: uplinkBody{frames: make(chan []byte), ended: ctx.Done(), end: cancel}}
 }
 
 // Accepts reports whether the peer handles frames of a kind.

@@ -20,6 +20,7 @@ import (
 	typedcore "k8s.io/client-go/kubernetes/typed/core/v1"
 	"k8s.io/client-go/rest"
 
+	"github.com/tripod-cluster/tripod/internal/kube/watchmux"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
 )
 
@@ -105,6 +106,22 @@ func TestSession_EndsWithTheNodesRightsAndDeclinesOpenWrites(t *testing.T) {
 			t.Fatalf("got %+v, %v, want a declined write", got, err)
 		}
 		<-ended
+	})
+}
+
+func TestSession_ServesWritesWhileThePeerDrainsItsWatches(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newWritePeer(t)
+		ctx, mux := watchmux.WithMux(t.Context())
+		defer mux.Close()
+		c, ended := openSession(ctx, t, "peer", p)
+		p.stop()
+		if synctest.Wait(); p.ready.Load() {
+			t.Error("a stopping peer reports that it is ready")
+		}
+		if got, err := c.Send(ctx, testRenewal); err != nil || got.Declined() || len(ended) > 0 {
+			t.Errorf("got %+v, %v, want a result and an open session", got, err)
+		}
 	})
 }
 
