@@ -92,7 +92,7 @@ func TestKeysAreRotatedOnline(t *testing.T) {
 		t.Errorf("what was stored before encryption: %v, %v", s.Data, err)
 	}
 	want := "secrets: written with aesgcm key3, read also with secretbox key2, no encryption"
-	if rules := c.server.Encryption().Rules; len(rules) != 2 || rules[0] != want || rules[1] != "configmaps: written with kms reversing, read also with no encryption" {
+	if rules := c.server.Encryption().Rules; len(rules) != 3 || rules[0] != want || rules[1] != "configmaps: written with kms reversing, read also with no encryption" {
 		t.Errorf("the rules are told as %q", rules)
 	}
 

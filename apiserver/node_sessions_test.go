@@ -187,6 +187,39 @@ func TestSession_EventsEqualThoseOfOrdinaryRequests(t *testing.T) {
 	}
 }
 
+func TestSession_EventsAreEncrypted(t *testing.T) {
+	c, n, e := start(t), newSessionNode(t), podEvent("default")
+	_, err := createEvent(t, n.session, e)
+	n.wantWrite(t, "create an Event", err, "", 0)
+	if got := string(c.stored(t, "/registry/events/default/"+e.Name)); !strings.HasPrefix(got, "k8s:enc:aesgcm:v1:key0:") || strings.Contains(got, e.Message) {
+		t.Errorf("got %.60q in the store, want ciphertext", got)
+	}
+	if got, err := c.admin(t).CoreV1().Events("default").Get(t.Context(), e.Name, metav1.GetOptions{}); err != nil || got.Message != e.Message {
+		t.Errorf("got %v, %v, want the message %q", got, err, e.Message)
+	}
+}
+
+func TestSession_FullStoreRefusesWrites(t *testing.T) {
+	c, n := start(t), newSessionNode(t)
+	setAlarm := func(action pb.AlarmRequest_AlarmAction) {
+		result, err := c.proposer.Propose(t.Context(), &pb.InternalRaftRequest{Alarm: &pb.AlarmRequest{Action: action, MemberID: 1, Alarm: pb.AlarmType_NOSPACE}})
+		if err != nil || result.Err != nil {
+			t.Fatalf("%s the alarm: %v, %v", action, err, result.Err)
+		}
+	}
+	write := func(api *kubernetes.Clientset) []error {
+		_, err := createEvent(t, api, podEvent("default"))
+		return []error{err, n.renew(t, api)}
+	}
+	setAlarm(pb.AlarmRequest_ACTIVATE)
+	got, want := write(n.session), write(n.ordinary)
+	setAlarm(pb.AlarmRequest_DEACTIVATE)
+	if got[0] == nil || got[1] == nil || fmt.Sprint(got) != fmt.Sprint(want) {
+		t.Errorf("got %v, want the errors of ordinary requests, %v", got, want)
+	}
+	n.wantWrite(t, "renew after the alarm", n.renew(t, n.session), "", 0)
+}
+
 func TestSession_EventsAreValidatedAndAdmitted(t *testing.T) {
 	admin, n := start(t).admin(t), newSessionNode(t)
 	_, err := createEvent(t, n.session, podEvent("missing"))

@@ -114,6 +114,7 @@ func (o *outside) writeEncryption(keys ...string) error {
 		fmt.Fprintf(b, "  - %s: {keys: [{name: %s, secret: %s}]}\n", keys[i], keys[i+1], localKey(keys[i+1]))
 	}
 	fmt.Fprintf(b, "  - identity: {}\n- resources: [configmaps]\n  providers:\n  - kms: {apiVersion: v2, name: reversing, endpoint: \"unix://%s\"}\n  - identity: {}\n", o.path("kms.sock"))
+	fmt.Fprintf(b, "- resources: [events]\n  providers:\n  - aesgcm: {keys: [{name: key0, secret: %s}]}\n  - identity: {}\n", localKey("key0"))
 	return o.write("encryption.yaml", b.String())
 }
 
