@@ -21,6 +21,7 @@ import (
 	internalapi "k8s.io/cri-api/pkg/apis"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"github.com/tripod-cluster/tripod/internal/kube/watchmux"
 	"github.com/tripod-cluster/tripod/internal/nodefeed"
 	"github.com/tripod-cluster/tripod/nodeagent/node"
 	"github.com/tripod-cluster/tripod/nodeagent/peers"
@@ -69,7 +70,10 @@ func (n *simulatedNode) start(t *testing.T, addresses []string, roots *x509.Cert
 		transport.CloseConnections()
 	}
 	t.Cleanup(n.kill)
-	client, err := kubernetes.NewForConfig(transport.Config("noded/simulated"))
+	conf, watches := transport.Config("noded/simulated"), &watchmux.Demux{}
+	feed.CarryWatches(watches)
+	conf.Wrap(watches.Wrap)
+	client, err := kubernetes.NewForConfig(conf)
 	must(t, err)
 	manager, err := node.New(node.Config{
 		Name: n.name, Client: client, IPs: func() []netip.Addr { return []netip.Addr{nodeAddress} }, DaemonPort: int32(kubelet.Addr().(*net.TCPAddr).Port),
