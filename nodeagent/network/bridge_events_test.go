@@ -9,6 +9,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+func TestBridgeEvents_ConstantChurnStillSyncs(t *testing.T) {
+	var events bridgeEvents
+	now, syncs := time.Now(), 0
+	for range 30 {
+		events.record(netlink.LinkUpdate{Link: &netlink.Bridge{}}, now)
+		if now = now.Add(portsSettleTime / 10); events.settled(now) {
+			syncs++
+		}
+	}
+	if syncs != 3 {
+		t.Errorf("got %d syncs in %v, want 3", syncs, 3*portsSettleTime)
+	}
+}
+
 func TestBridgeEvents_PodsShareOneLaterSync(t *testing.T) {
 	var events bridgeEvents
 	bridge, now := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Index: 5, MTU: 1500, Flags: net.FlagUp}}, time.Now()
@@ -26,7 +40,7 @@ func TestBridgeEvents_PodsShareOneLaterSync(t *testing.T) {
 		{"the bridge is deleted", func() { update.Header.Type = unix.RTM_DELLINK }, true},
 	} {
 		c.change()
-		now = now.Add(portsSettleTime / 2)
+		now = now.Add(portsSettleTime / 10)
 		if got := events.settled(now) || events.record(update, now); got != c.syncs {
 			t.Errorf("%s: got sync %t, want %t", c.what, got, c.syncs)
 		}
