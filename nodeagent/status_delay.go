@@ -13,6 +13,9 @@ import (
 const (
 	// progressDelay is how long a status that nothing depends on waits to be replaced by the next one.
 	progressDelay = time.Second
+	// laterProgressDelay applies instead once the API shows that the node is starting the pod. On a busy node, more than a
+	// second passes between the sandbox and the first container.
+	laterProgressDelay = 5 * time.Second
 	// firstProbeDelay lets the start of a container share a write with the result of its first readiness probe.
 	firstProbeDelay = 25 * time.Millisecond
 )
@@ -39,6 +42,9 @@ func statusDelay(pod *v1.Pod, st *v1.PodStatus, needsIPEarly func(*v1.Pod) bool)
 		return 0
 	}
 	delay := progressDelay
+	if pod.Status.StartTime != nil {
+		delay = laterProgressDelay
+	}
 	for _, c := range slices.Concat(st.InitContainerStatuses, st.ContainerStatuses, st.EphemeralContainerStatuses) {
 		switch waiting := c.State.Waiting; {
 		case c.LastTerminationState.Terminated != nil, c.State.Terminated != nil && c.State.Terminated.ExitCode != 0:

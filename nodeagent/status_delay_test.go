@@ -39,6 +39,9 @@ func TestStatusDelay_OnlyOrdinaryProgressWaits(t *testing.T) {
 	}{
 		"accepted":             {nil, progressDelay},
 		"has an IP":            {[]step{sandbox}, progressDelay},
+		"has an IP late":       {[]step{sent, sandbox}, laterProgressDelay},
+		"has a needed IP late": {[]step{gated, sent, sandbox}, 0},
+		"running late":         {[]step{sent, running}, firstProbeDelay},
 		"has a needed IP":      {[]step{gated, sandbox}, 0},
 		"has lost its IP":      {[]step{sandbox, sent, func(in *status.Input) { in.Observed.Sandboxes = nil }}, 0},
 		"running":              {[]step{running}, firstProbeDelay},
@@ -61,6 +64,23 @@ func TestStatusDelay_OnlyOrdinaryProgressWaits(t *testing.T) {
 		if got := statusDelay(in.Pod, new(status.Compute(in)), func(p *v1.Pod) bool { return len(p.Spec.ReadinessGates) > 0 }); got != c.want {
 			t.Errorf("%s: got a delay of %v, want %v", name, got, c.want)
 		}
+	}
+}
+
+func TestWorker_FinishedPodKeepsAnIPThatWasNeverSent(t *testing.T) {
+	const address = "10.0.0.2"
+	n, p := agentOn(t, newHost(t), t.TempDir()), podOf("p", "-/-/-/-")
+	p.Spec.RestartPolicy, p.Status.Phase = v1.RestartPolicyNever, v1.PodPending
+	n.watch.onPodAddedOrChanged(p)
+	w, in := n.workers.get(p.UID), pods.Input{Pod: p}
+
+	in.Sandboxes = []pods.Sandbox{{ID: "s", Ready: true, IPs: []string{address}}}
+	w.publish(p, in, pods.Decision{}, status.Resize{})
+	in.Sandboxes = []pods.Sandbox{{ID: "s"}}
+	in.Containers = []pods.Container{{ID: "1", SandboxID: "s", Name: "a", State: pods.Exited}}
+	w.publish(p, in, pods.Decision{Done: true}, status.Resize{})
+	if got := n.workers.pods.get(p.UID).Status; got.Phase != v1.PodSucceeded || got.PodIP != address {
+		t.Errorf("got the phase %s and the IP %q, want Succeeded and %s", got.Phase, got.PodIP, address)
 	}
 }
 

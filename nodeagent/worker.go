@@ -60,7 +60,7 @@ type worker struct {
 	limits       cgroups.Limits // of the pod's cgroup, once it is prepared
 	checkpointed **v1.Pod       // the last checkpointed pod, or a nil pod after deletion; nil before the first update
 	resizes      bool           // the pod was told to be getting other resources
-	lastIPs      []v1.PodIP     // the last addresses that the pod had in the API
+	lastIPs      []v1.PodIP     // the last addresses that the pod had
 
 	images    map[string]*runtimeapi.Image // checked for the next start, by container name
 	born      time.Time                    // when the pod was first seen; zero once a container of it started
@@ -441,11 +441,14 @@ func (w *worker) publish(inAPI *v1.Pod, in pods.Input, d pods.Decision, change s
 	for id, s := range w.deps.probes.States(w.ref.UID) {
 		ready[id] = status.Readiness{Started: s.Started, Ready: s.Ready && in.Pause == nil}
 	}
-	if ips := in.Pod.Status.PodIPs; len(ips) > 0 {
-		w.lastIPs = ips
+	if len(w.lastIPs) == 0 {
+		w.lastIPs = in.Pod.Status.PodIPs
 	}
 	st := status.Compute(status.Input{Pod: in.Pod, Observed: in.Observed, Waiting: d.Waiting, Probes: ready, Done: d.Done, Stop: in.Stop, Resize: change,
 		HostIPs: w.deps.network.hostIPs(), Now: w.deps.now(), DelayTerminalPhase: holdsClaims(in), LastIPs: w.lastIPs})
+	if len(st.PodIPs) > 0 { // A short pod can finish before the API has its addresses.
+		w.lastIPs = st.PodIPs
+	}
 	w.setDeviceHealth(in.Pod, &st)
 	if w.resizes && !change.Running && in.Stop == nil && !d.Done {
 		w.deps.events.resize(in.Pod, v1.EventTypeNormal, "ResizeCompleted", "completed", "")
