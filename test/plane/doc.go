@@ -4,6 +4,7 @@
 // authorize by Node and RBAC, speak TLS on every connection between processes, and write an audit log with Tripod's default
 // policy. Clients' rates are limited on neither side, where upstream's controllers would make 20 requests a second each.
 // Tripod has the standard security profile, as a new cluster does. The administrator is in system:masters on both sides.
+// Each side signs tokens with its default type of key: ECDSA P-256 in Tripod, and kubeadm's RSA 2048 in upstream.
 //
 // Nodes are hollow: objects in the API, for which goroutines report what kubelets would.
 //
@@ -11,5 +12,5 @@
 // the tests in a network namespace without a way out. Several hosts are a network namespace each, on a bridge in that one;
 // they share the machine's processors and its disk. Each process has its own /run. Nothing outlives the test.
 //
-// TRIPOD_BENCH_CONTROLD names a controld binary to run instead of this tree's.
+// TRIPOD_BENCH_CONTROLD names a controld binary to run instead of this tree's. It gets this tree's type of token key.
 package plane

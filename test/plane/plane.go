@@ -62,6 +62,9 @@ func (p *Plane) issueCredentials(t testing.TB) []peer.Identity {
 	t.Helper()
 	authorities, err := pki.NewBundle(time.Now())
 	must(t, err)
+	if p.Name == "upstream" || p.Name == "release" { // RSA is the default of kubeadm and of those releases.
+		must(t, authorities.GenerateTokenKey("RS256"))
+	}
 	var ids []peer.Identity
 	for _, h := range p.hosts {
 		ids = append(ids, h.writeCredentials(t, authorities))

@@ -49,7 +49,8 @@ type Behavior struct {
 	// rootCACacheTime is how long a namespace's CA ConfigMap is cached. If it is zero, the ConfigMap is watched instead.
 	rootCACacheTime     time.Duration
 	readsPodBeforePatch bool
-	// combinesStatuses reports a quick pod start in one status update.
+	// combinesStatuses reports a pod start in two status updates, as noded does in a cluster with network policies: the
+	// first has the pod's IP, and the second its readiness.
 	combinesStatuses bool
 	// readsNodeAfterFailure avoids the status update after a failed Lease renewal if the Node is still ready.
 	readsNodeAfterFailure bool

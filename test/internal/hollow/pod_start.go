@@ -34,14 +34,15 @@ func (n *node) startPod(ctx context.Context, ref podRef, encoded []byte, slot in
 	ready := testpods.RunningStatus(&pod, testpods.NodeIP(n.index), testpods.PodIP(n.index, slot), time.Now())
 	patches, reportProgress := statusPatches(ready), report
 	if n.behavior.combinesStatuses {
-		patches[3], reportProgress = ready, func(corev1.PodStatus) {}
+		patches[1], patches[3].Phase = withSandbox(patches[0], patches[1]), ready.Phase
+		reportProgress = func(corev1.PodStatus) {}
 	}
 	reportProgress(patches[0])
 	call("serviceaccounts/token", tokenRequest(ref))
 	if n.behavior.rootCACacheTime > 0 {
 		call("configmaps", rootCARequest(ref))
 	}
-	reportProgress(patches[1])
+	report(patches[1])
 	go func() { // A pod does not wait for its Events, and also starts without them.
 		for _, container := range pod.Spec.Containers {
 			for _, reason := range containerEvents {
@@ -77,6 +78,13 @@ func statusPatches(ready corev1.PodStatus) [statusPatchesPerPod]corev1.PodStatus
 			VolumeMounts: c.VolumeMounts, State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: "ContainerCreating"}}})
 	}
 	return [...]corev1.PodStatus{accepted, sandbox, running, probed}
+}
+
+// withSandbox combines the first two results of statusPatches.
+func withSandbox(accepted, sandbox corev1.PodStatus) corev1.PodStatus {
+	others := slices.DeleteFunc(slices.Clone(accepted.Conditions), func(c corev1.PodCondition) bool { return c.Type == corev1.PodReadyToStartContainers })
+	accepted.PodIP, accepted.PodIPs, accepted.Conditions = sandbox.PodIP, sandbox.PodIPs, slices.Concat(sandbox.Conditions, others)
+	return accepted
 }
 
 func rootCARequest(p podRef) request {

@@ -164,7 +164,7 @@ func TestPodStart_NewListRepeatsTheDeletion(t *testing.T) {
 	poll.Until(t, time.Minute, "the node deletes the pod again", func() bool { return deletions.Load() == 2 })
 }
 
-func TestPodStart_CombinedStatusIsComplete(t *testing.T) {
+func TestPodStart_CombinedStatusesSendTheIPFirst(t *testing.T) {
 	patches := make(chan corev1.Pod, statusPatchesPerPod)
 	pods := newTestPodManager(t, func(_ http.ResponseWriter, r *http.Request) {
 		var patch corev1.Pod
@@ -173,10 +173,13 @@ func TestPodStart_CombinedStatusIsComplete(t *testing.T) {
 		}
 	})
 	pods.node.behavior.combinesStatuses = true
-	if err := pods.node.startPod(t.Context(), podRef{"n", "p", "u"}, encodedPod(podInPhase(0, corev1.PodPending)), 0); err != nil || len(patches) != 1 {
-		t.Fatalf("got %d status updates and error %v, want one update", len(patches), err)
+	if err := pods.node.startPod(t.Context(), podRef{"n", "p", "u"}, encodedPod(podInPhase(0, corev1.PodPending)), 0); err != nil || len(patches) != 2 {
+		t.Fatalf("got %d status updates and error %v, want two updates", len(patches), err)
 	}
-	if got := (<-patches).Status; got.StartTime == nil || got.PodIP == "" || got.Phase != corev1.PodRunning || !got.ContainerStatuses[0].Ready {
+	if got := (<-patches).Status; got.StartTime == nil || got.PodIP == "" || got.ContainerStatuses[0].State.Waiting == nil {
+		t.Errorf("got %+v, want the status of a pod with an IP whose container waits", got)
+	}
+	if got := (<-patches).Status; got.Phase != corev1.PodRunning || !got.ContainerStatuses[0].Ready {
 		t.Errorf("got %+v, want the status of a ready pod", got)
 	}
 }

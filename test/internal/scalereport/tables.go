@@ -220,7 +220,7 @@ func (r *Run) ratioAims(upstream *Run) string {
 	for _, aim := range []struct {
 		Metric
 		ratio float64
-	}{{PodCPU, 3}, {IdleCPU, 4}, {MutatingCall, 1.5}, {OtherMutatingCall, 1.5}, {EmptyMemory, 2.2}, {Failover, 10}} {
+	}{{PodCPU, 3}, {IdleCPU, 4}, {MutatingCall, 1.5}, {EmptyMemory, 2.2}, {Failover, 10}} {
 		ratio, verdict := notMeasured, notMeasured
 		ours, theirs := r.Values[aim.Key], upstream.Values[aim.Key]
 		if theirs > 0 {

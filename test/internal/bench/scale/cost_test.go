@@ -13,12 +13,12 @@ import (
 
 // costLimits are a little above the values that TestCost_StaysWithinLimits prints. Lower them after an improvement.
 var costLimits = map[report.Metric]float64{
-	report.PodRequests:   12.7,
-	report.PodWrites:     10.7,
-	report.PodAllocation: 3300, // KiB
-	report.LivePerPod:    18,   // KiB
-	report.LivePerNode:   310,  // KiB
-	report.EmptyLiveHeap: 120,  // MiB
+	report.PodRequests:   10.8,
+	report.PodWrites:     8.7,
+	report.PodAllocation: 2200, // KiB
+	report.LivePerPod:    12,   // KiB
+	report.LivePerNode:   250,  // KiB
+	report.EmptyLiveHeap: 95,   // MiB
 }
 
 func TestCost_StaysWithinLimits(t *testing.T) {
