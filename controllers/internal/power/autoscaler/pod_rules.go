@@ -55,18 +55,15 @@ func (p *planner) isExpendable(pod *corev1.Pod) bool {
 	return corehelpers.PodPriority(pod) < p.settings.expendableCutoff
 }
 
-// podsToMove returns the pods of a host that need a place elsewhere.
+// podsToMove returns the pods of a host that need a place elsewhere. They may be partial.
 func (p *planner) podsToMove(h *hostPlan) []*corev1.Pod {
-	pods := slices.DeleteFunc(slices.Clone(h.pods), func(pod *corev1.Pod) bool {
+	return slices.DeleteFunc(slices.Clone(h.pods), func(pod *corev1.Pod) bool {
 		return belongsToNode(pod) || !podstate.Active(pod) || p.isExpendable(pod)
 	})
-	for i, pod := range pods {
-		pods[i] = h.wholePod(pod)
-	}
-	return pods
 }
 
-// evictionBlocker says why a pod must not be evicted, as a predicate of the pod, or returns "".
+// evictionBlocker says why a pod must not be evicted, as a predicate of the pod, or returns "". It needs the whole pod,
+// because a row lacks the emptyDir volumes.
 func (p *planner) evictionBlocker(pod *corev1.Pod) string {
 	switch safe, kind := pod.Annotations[safeToEvictAnnotation], ownerKind(pod); {
 	case p.settings.skipCustomOwners && !p.ownerExists(pod):

@@ -153,7 +153,7 @@ func (p *planner) hostBlocker(h *hostPlan) string {
 func (p *planner) simulateRemoval(h *hostPlan) string {
 	name, pods := h.node.Name, p.podsToMove(h)
 	for _, pod := range pods {
-		if blocker := p.evictionBlocker(pod); blocker != "" {
+		if blocker := p.evictionBlocker(h.wholePod(pod)); blocker != "" {
 			return "pod " + podName(pod) + " " + blocker
 		}
 	}

@@ -11,7 +11,9 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	"github.com/tripod-cluster/tripod/announce/pool"
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/internal/power/autoscaling"
+	"github.com/tripod-cluster/tripod/internal/testsupport/podtabletest"
 )
 
 func localVolumeOn(node string) *corev1.PersistentVolume {
@@ -164,5 +166,21 @@ func TestScaleDown_HostsShareRoomBudgetsAndTheDrainLimit(t *testing.T) {
 		f.scanUntilDue()
 		f.expect(first, autoscaling.Draining, "")
 		f.expect(second, autoscaling.On, reason)
+	}
+}
+
+// Every scan visits all hosts with low utilization, which can be most of the cluster.
+func TestScaleDown_DecodesNoPodOfHostsThatItDoesNotSimulate(t *testing.T) {
+	f := newFixture(t)
+	h, pod := f.addHost("a", "4"), f.addPod("1", "a")
+	f.addBudget(0)
+	f.scanAfter(0)
+	f.expect(h, autoscaling.On, "disruption budget")
+
+	var table podtabletest.Table
+	f.hosts[0].setRows([]*podtable.Row{table.Row(pod)})
+	makePlan(f.observation, f.last.timers)
+	if got := table.Decoded.Load(); got != 0 {
+		t.Errorf("decoded %d pods, want 0", got)
 	}
 }
