@@ -10,6 +10,7 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
+	resourcev1 "k8s.io/api/resource/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	apiruntime "k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
@@ -20,7 +21,7 @@ import (
 )
 
 // runningWorkloads returns four workloads with one ready pod each. The Service, the PodDisruptionBudget and the PVC that
-// are named "all" concern all of those pods.
+// are named "all" concern all of those pods. The pod "claims" lacks its ResourceClaim and the PVC of its ephemeral volume.
 func runningWorkloads() []apiruntime.Object {
 	all := map[string]string{"all": "true"}
 	meta := func(name string) metav1.ObjectMeta {
@@ -50,6 +51,13 @@ func runningWorkloads() []apiruntime.Object {
 		&corev1.Service{ObjectMeta: meta("all"), Spec: corev1.ServiceSpec{Selector: all, ClusterIP: corev1.ClusterIPNone, IPFamilies: []corev1.IPFamily{corev1.IPv4Protocol}}},
 		&policyv1.PodDisruptionBudget{ObjectMeta: meta("all"), Spec: policyv1.PodDisruptionBudgetSpec{Selector: selector}},
 		&corev1.PersistentVolumeClaim{ObjectMeta: meta("all")},
+		&resourcev1.ResourceClaimTemplate{ObjectMeta: meta("gpu")},
+		&corev1.Pod{ObjectMeta: meta("claims"), Status: corev1.PodStatus{Phase: corev1.PodRunning}, Spec: corev1.PodSpec{
+			NodeName: "node", ResourceClaims: []corev1.PodResourceClaim{{Name: "gpu", ResourceClaimTemplateName: new("gpu")}},
+			Volumes: []corev1.Volume{{Name: "scratch", VolumeSource: corev1.VolumeSource{
+				Ephemeral: &corev1.EphemeralVolumeSource{VolumeClaimTemplate: &corev1.PersistentVolumeClaimTemplate{}},
+			}}},
+		}},
 	}
 }
 
@@ -87,6 +95,11 @@ func TestStart_DecodesNoRunningPod(t *testing.T) {
 		got := fmt.Sprint(web.Status.ReadyReplicas, db.Status.ReadyReplicas, agent.Status.NumberReady, job.Status.Active, budget.Status.CurrentHealthy, len(slices.Items[0].Endpoints))
 		if want := "1 1 1 1 4 4"; got != want {
 			return fmt.Sprintf("got the pod counts %s, want %s", got, want)
+		}
+		_, pvcErr := c.CoreV1().PersistentVolumeClaims("default").Get(ctx, "claims-scratch", get)
+		claims, claimsErr := c.ResourceV1().ResourceClaims("default").List(ctx, metav1.ListOptions{})
+		if err := errors.Join(pvcErr, claimsErr); err != nil || len(claims.Items) == 0 {
+			return fmt.Sprintf("got the error %v, want the ephemeral volume's PVC and a ResourceClaim", err)
 		}
 		return runtimetest.Unhealthy(manager.Health())
 	})

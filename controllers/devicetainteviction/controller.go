@@ -50,7 +50,8 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 	resource, pods := d.Informers.Resource().V1(), d.Informers.Core().V1().Pods()
 	c := &controller{
 		client: d.Client, claims: resource.ResourceClaims().Lister(), slices: resource.ResourceSlices().Lister(),
-		rules: resource.DeviceTaintRules().Lister(), pods: pods.Lister(), events: d.Recorder, clock: d.Clock, ran: d.Elapsed, queue: q,
+		rules: resource.DeviceTaintRules().Lister(), pods: podtable.NewLister(pods.Informer()).PodLister((*podtable.Row).Partial),
+		events: d.Recorder, clock: d.Clock, ran: d.Elapsed, queue: q,
 	}
 	var err error
 	if c.of, err = runtime.NewIndex(resource.ResourceClaims().Informer(), "pool", func(claim *resourcev1.ResourceClaim) (pools []string) {

@@ -32,7 +32,8 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 	if err != nil {
 		return runtime.Controller{}, err
 	}
-	c := &controller{d.Client, core.Pods().Lister(), core.PersistentVolumeClaims().Lister(), d.Recorder}
+	pods := podtable.NewLister(core.Pods().Informer()).PodLister((*podtable.Row).Partial)
+	c := &controller{d.Client, pods, core.PersistentVolumeClaims().Lister(), d.Recorder}
 	return runtime.Controller{
 		Sources: []runtime.Source{
 			// A pod's volumes never change.

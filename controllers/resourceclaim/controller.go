@@ -51,14 +51,14 @@ type controller struct {
 
 // New builds the controller.
 func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
-	pods, resource := d.Informers.Core().V1().Pods(), d.Informers.Resource().V1()
+	pods, resource := podtable.PartialPods(d.Informers.Core().V1().Pods().Informer()), d.Informers.Resource().V1()
 	claims, templates := resource.ResourceClaims(), resource.ResourceClaimTemplates()
 	c := &controller{
-		client: d.Client, pods: pods.Lister(), claims: claims.Lister(), templates: templates.Lister(),
+		client: d.Client, pods: corelisters.NewPodLister(pods.GetIndexer()), claims: claims.Lister(), templates: templates.Lister(),
 		events: d.Recorder, queue: q, made: map[types.UID]map[string]string{},
 	}
 	var err error
-	if c.podsOf, c.podsFrom, err = IndexPods(pods.Informer()); err != nil {
+	if c.podsOf, c.podsFrom, err = IndexPods(pods); err != nil {
 		return runtime.Controller{}, err
 	}
 	if c.claimsOwned, err = runtime.NewIndex(claims.Informer(), "pod", func(claim *resourcev1.ResourceClaim) []string {
@@ -71,7 +71,7 @@ func New(d runtime.Deps, q runtime.Queue) (runtime.Controller, error) {
 	}
 	return runtime.Controller{
 		Sources: []runtime.Source{
-			runtime.On(podtable.Rows(pods.Informer()), runtime.Handlers[*podtable.Row]{
+			runtime.On(podtable.Rows(pods), runtime.Handlers[*podtable.Row]{
 				Add:    c.seeRow,
 				Update: func(_, n *podtable.Row) { c.seeRow(n) },
 				Delete: func(pod *podtable.Row) {

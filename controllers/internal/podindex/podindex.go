@@ -15,7 +15,9 @@ import (
 )
 
 // Index returns rows in new slices, which the caller may modify.
-type Index struct{ owner, node, claim cacheindex.Index[*podtable.Row] }
+type Index struct {
+	owner, node, claim cacheindex.Index[*podtable.Row]
+}
 
 // New adds the indexes to a pod informer, unless it has them.
 func New(pods cache.SharedIndexInformer) (Index, error) {
