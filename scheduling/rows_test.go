@@ -129,6 +129,20 @@ func TestExtenderVictims_RepeatedNullAndUnknownPodsAreIgnored(t *testing.T) {
 	}
 }
 
+func TestPendingPods_ShareMemoryInLongQueue(t *testing.T) {
+	s, table := stoppedScheduler(t, 0, true), new(podtabletest.Table)
+	var previous, last *corev1.Pod
+	for i := range longQueue + 2 {
+		pod := schedtest.Pod(fmt.Sprint("web", i), "1", "1Gi")
+		pod.Spec.Containers[0].Args = []string{"serve"}
+		s.setPod(nil, table.Row(pod))
+		previous, last = last, s.queue.byUID[pod.UID].pod.Pod
+	}
+	if &previous.Spec.Containers[0].Args[0] != &last.Spec.Containers[0].Args[0] {
+		t.Error("two pending replicas have their own copies of equal arguments, want one copy")
+	}
+}
+
 // BenchmarkLoadBoundPods measures a new scheduler. The live bytes exclude the informer's pods or rows.
 func BenchmarkLoadBoundPods(b *testing.B) {
 	const pods, nodes = 50_000, 500

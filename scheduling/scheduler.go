@@ -19,6 +19,7 @@ import (
 	"k8s.io/client-go/tools/cache"
 	"k8s.io/client-go/tools/record"
 
+	"github.com/tripod-cluster/tripod/internal/kube/intern"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 	"github.com/tripod-cluster/tripod/scheduling/cluster"
 	"github.com/tripod-cluster/tripod/scheduling/engine"
@@ -50,6 +51,7 @@ type Scheduler struct {
 	objects  *objects
 	// usesPodTable is true in controld. Other programs can have plugins of their own, which need whole pods.
 	usesPodTable bool
+	interned     intern.Objects // see pendingPod
 
 	mu      sync.Mutex
 	cluster *cluster.Cluster

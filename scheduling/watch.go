@@ -231,7 +231,7 @@ func (s *Scheduler) takePod(p, old *podtable.Row) {
 			s.metrics.came("active", "PodAdd")
 			old = nil
 		}
-		s.queue.set(cluster.NewPod(p.Pod()), time.Now())
+		s.queue.set(s.pendingPod(p), time.Now())
 		s.syncNomination(s.queue.byUID[p.UID], old)
 		s.kick()
 	}
@@ -258,6 +258,19 @@ func (s *Scheduler) takePlaced(p, old *podtable.Row) {
 	if !maps.Equal(old.Labels, p.Labels) {
 		s.tell(plugin.Change{Kind: plugin.PodPlaced, Node: n, Pod: q})
 	}
+}
+
+// longQueue is the number of pending pods from which saving their memory is worth the time.
+const longQueue = 256
+
+// pendingPod returns the whole pod. In a long queue, replicas share their equal fields.
+func (s *Scheduler) pendingPod(p *podtable.Row) *cluster.Pod {
+	pod := p.Pod()
+	if s.usesPodTable && len(s.queue.byUID) >= longQueue {
+		pod = pod.DeepCopy()             // The row's pod has other readers.
+		_, _ = s.interned.Transform(pod) // It works in place and never fails.
+	}
+	return cluster.NewPod(pod)
 }
 
 func (s *Scheduler) boundPod(p *podtable.Row) *cluster.Pod {
