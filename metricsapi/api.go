@@ -43,20 +43,31 @@ type metricsSource struct {
 // Destroy implements rest.Storage.
 func (s metricsSource) Destroy() { s.cancel() }
 
+type lister[T metav1.Object] interface {
+	List(labels.Selector) ([]T, error)
+}
+
+// filteringLister is implemented by the pod table's lister, which then does not decode the excluded pods.
+type filteringLister[T metav1.Object] interface {
+	ListExcept(selector labels.Selector, excluded func(metav1.Object) bool) ([]T, error)
+}
+
 // listMatching lists the objects that match o. The only selectable fields are the name and namespace; the API server
 // rejects others.
-func listMatching[T metav1.Object](list func(labels.Selector) ([]T, error), o *metainternalversion.ListOptions) ([]T, error) {
+func listMatching[T metav1.Object](source lister[T], o *metainternalversion.ListOptions) ([]T, error) {
 	byLabel := o.LabelSelector
 	if byLabel == nil {
 		byLabel = labels.Everything()
 	}
-	all, err := list(byLabel)
-	if o.FieldSelector != nil && !o.FieldSelector.Empty() {
-		all = slices.DeleteFunc(all, func(x T) bool {
-			return !o.FieldSelector.Matches(fields.Set{"metadata.name": x.GetName(), "metadata.namespace": x.GetNamespace()})
-		})
+	excluded := func(x metav1.Object) bool {
+		return o.FieldSelector != nil && !o.FieldSelector.Empty() &&
+			!o.FieldSelector.Matches(fields.Set{"metadata.name": x.GetName(), "metadata.namespace": x.GetNamespace()})
 	}
-	return all, err
+	if filtering, ok := source.(filteringLister[T]); ok {
+		return filtering.ListExcept(byLabel, excluded)
+	}
+	all, err := source.List(byLabel)
+	return slices.DeleteFunc(all, func(x T) bool { return excluded(x) }), err
 }
 
 func objectMeta(of metav1.Object) metav1.ObjectMeta {

@@ -26,6 +26,8 @@ import (
 	"k8s.io/apiserver/pkg/registry/rest"
 	corelisters "k8s.io/client-go/listers/core/v1"
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/tripod-cluster/tripod/internal/kube/podtable"
 )
 
 // fakeProcess has used a constant number of cores since it started, and 1 MiB of memory.
@@ -337,4 +339,22 @@ func TestScrape_RateLimitedWithThousandsOfNodes(t *testing.T) {
 			t.Errorf("%d nodes after %s, want %d after %s", got, took, nodes-dead, least)
 		}
 	})
+}
+
+func TestListMatching_DecodesOnlySelectedPods(t *testing.T) {
+	informer := cache.NewSharedIndexInformer(&cache.ListWatch{}, &v1.Pod{}, 0, nil)
+	for _, name := range []string{"web", "db"} {
+		if err := informer.GetIndexer().Add(&v1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	decoded := 0
+	source := podtable.NewLister(informer).PodLister(func(row *podtable.Row) *v1.Pod {
+		decoded++
+		return row.Pod()
+	})
+	pods, err := listMatching(source.Pods(""), &metainternalversion.ListOptions{FieldSelector: fields.OneTermEqualSelector("metadata.name", "db")})
+	if err != nil || len(pods) != 1 || pods[0].Name != "db" || decoded != 1 {
+		t.Errorf("got %v and the error %v after decoding %d pods, want only db", pods, err, decoded)
+	}
 }

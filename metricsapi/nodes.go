@@ -47,7 +47,7 @@ func (r *Nodes) Get(ctx context.Context, name string, _ *metav1.GetOptions) (run
 
 // List implements rest.Lister. Nodes without metrics are omitted.
 func (r *Nodes) List(ctx context.Context, o *metainternalversion.ListOptions) (runtime.Object, error) {
-	nodes, err := listMatching(r.nodes.List, o)
+	nodes, err := listMatching(r.nodes, o)
 	if err != nil {
 		return nil, err
 	}

@@ -54,7 +54,7 @@ func (r *Pods) Get(ctx context.Context, name string, _ *metav1.GetOptions) (runt
 
 // List implements rest.Lister. Pods without metrics are omitted.
 func (r *Pods) List(ctx context.Context, o *metainternalversion.ListOptions) (runtime.Object, error) {
-	pods, err := listMatching(r.pods.Pods(request.NamespaceValue(ctx)).List, o)
+	pods, err := listMatching(r.pods.Pods(request.NamespaceValue(ctx)), o)
 	if err != nil {
 		return nil, err
 	}

@@ -1,7 +1,10 @@
 package podtable
 
 import (
+	"slices"
+
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/client-go/listers"
 	corelisters "k8s.io/client-go/listers/core/v1"
@@ -43,6 +46,12 @@ func (l podLister) Pods(namespace string) corelisters.PodNamespaceLister {
 func (l podLister) List(selector labels.Selector) ([]*corev1.Pod, error) {
 	rows, err := l.rows.List(selector)
 	return ToPods(rows, l.toPod), err
+}
+
+// ListExcept is like List, but also drops the excluded rows before it converts them.
+func (l podLister) ListExcept(selector labels.Selector, excluded func(metav1.Object) bool) ([]*corev1.Pod, error) {
+	rows, err := l.rows.List(selector)
+	return ToPods(slices.DeleteFunc(rows, func(row *Row) bool { return excluded(row) }), l.toPod), err
 }
 
 func (l podLister) Get(name string) (*corev1.Pod, error) {
