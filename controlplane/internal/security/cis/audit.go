@@ -63,6 +63,8 @@ type clusterState struct {
 	clusterRoleBindings []*rbacv1.ClusterRoleBinding
 	// tokenSecrets and bootstrapTokens hold the names of Secrets, as NAMESPACE/NAME.
 	tokenSecrets, bootstrapTokens []string
+
+	podsByProperty map[podProperty][]string // It is built on first use.
 }
 
 // Run evaluates every control. It returns an error if the API objects cannot be listed. A host that cannot be

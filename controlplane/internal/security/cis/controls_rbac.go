@@ -213,7 +213,7 @@ func defaultServiceAccounts(c *clusterState) finding {
 }
 
 func podsWithTokens(c *clusterState) finding {
-	return reviewIfAny("pods that mount a ServiceAccount token", c.describePods(c.mountsToken))
+	return mountedToken.review(c)
 }
 
 // mountsToken reports whether a pod has a volume with a projected token, or with a Secret that holds a long-lived one.

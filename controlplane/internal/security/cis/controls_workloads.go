@@ -32,7 +32,7 @@ var workloadControls = []control{
 		"Set network.policies to auto in noded.yaml and check `noded status`, or use a CNI plugin that enforces policies."},
 	{"5.3.2", manual, "Every namespace has a NetworkPolicy", onCluster(namespacesWithoutPolicies),
 		"Add a NetworkPolicy to each listed namespace, unless a ClusterNetworkPolicy covers it."},
-	{"5.4.1", manual, "Pods read Secrets from files", reviewPods("have Secrets in environment variables", hasSecretInEnvironment),
+	{"5.4.1", manual, "Pods read Secrets from files", onCluster(secretInEnvironment.review),
 		"Mount the Secrets as volumes."},
 	{"5.4.2", manual, "The site has considered an external secret store", onPeers(externalSecretStore),
 		"If the site requires it, use a secret store's CSI driver or a KMS provider in encryptionConfig."},
@@ -40,9 +40,9 @@ var workloadControls = []control{
 		fixEnablePlugin + " The plugin needs a backend in the admissionConfig file."},
 	{"5.6.1", manual, "Namespaces separate teams and applications", onCluster(namespaceBoundaries),
 		"Create a namespace for each team or application."},
-	{"5.6.2", manual, "Pods run with a seccomp profile", onCluster(podsWithoutSeccomp),
+	{"5.6.2", manual, "Pods run with a seccomp profile", onCluster(noSeccompProfile.review),
 		"Set seccompProfile.type to RuntimeDefault in the pods' securityContext, and avoid privileged containers."},
-	{"5.6.3", manual, "Pods set a security context", reviewPods("have a container without a security context", lacksSecurityContext),
+	{"5.6.3", manual, "Pods set a security context", onCluster(noSecurityContext.review),
 		"Set securityContext in each container."},
 	{"5.6.4", manual, "The default namespace has no workloads", onCluster(defaultNamespaceUse),
 		"Move the listed objects to other namespaces."},
@@ -110,17 +110,39 @@ func (c *clusterState) namespaceNames() (names []string) {
 	return names
 }
 
-func (c *clusterState) describePods(matches func(*corev1.Pod) bool) (items []string) {
-	for _, pod := range c.pods {
-		if matches(pod.Pod()) {
-			items = append(items, "Pod "+pod.Namespace+"/"+pod.Name)
+// podProperty is something that a control looks for in whole pods. It completes the phrase "pods that".
+type podProperty string
+
+const (
+	mountedToken        podProperty = "mount a ServiceAccount token"
+	secretInEnvironment podProperty = "have Secrets in environment variables"
+	noSeccompProfile    podProperty = "are privileged or ask for no seccomp profile"
+	noSecurityContext   podProperty = "have a container without a security context"
+)
+
+// classifyPods checks all properties together, so that each pod is decoded once.
+func (c *clusterState) classifyPods() map[podProperty][]string {
+	predicates := map[podProperty]func(*corev1.Pod) bool{
+		mountedToken: c.mountsToken, secretInEnvironment: hasSecretInEnvironment,
+		noSeccompProfile: lacksSeccompProfile, noSecurityContext: lacksSecurityContext,
+	}
+	items := map[podProperty][]string{}
+	for _, row := range c.pods {
+		pod, item := row.Pod(), "Pod "+row.String()
+		for property, matches := range predicates {
+			if matches(pod) {
+				items[property] = append(items[property], item)
+			}
 		}
 	}
 	return items
 }
 
-func reviewPods(predicate string, matches func(*corev1.Pod) bool) check {
-	return onCluster(func(c *clusterState) finding { return reviewIfAny("pods that "+predicate, c.describePods(matches)) })
+func (p podProperty) review(c *clusterState) finding {
+	if c.podsByProperty == nil {
+		c.podsByProperty = c.classifyPods()
+	}
+	return reviewIfAny("pods that "+string(p), slices.Clone(c.podsByProperty[p]))
 }
 
 func anyContainer(pod *corev1.Pod, matches func(corev1.Container) bool) bool {
@@ -149,15 +171,13 @@ func namespaceBoundaries(c *clusterState) finding {
 	return review("confirm that these namespaces match the site's teams and applications", c.namespaceNames()...)
 }
 
-// podsWithoutSeccomp ignores the node's default profile, which a container lacks if it started before the default was set.
-func podsWithoutSeccomp(c *clusterState) finding {
-	return reviewIfAny("pods that are privileged or ask for no seccomp profile", c.describePods(func(pod *corev1.Pod) bool {
-		return anyContainer(pod, func(c corev1.Container) bool {
-			own := cmp.Or(c.SecurityContext, &corev1.SecurityContext{})
-			profile := cmp.Or(own.SeccompProfile, cmp.Or(pod.Spec.SecurityContext, &corev1.PodSecurityContext{}).SeccompProfile)
-			return profile == nil || profile.Type == corev1.SeccompProfileTypeUnconfined || own.Privileged != nil && *own.Privileged
-		})
-	}))
+// lacksSeccompProfile ignores the node's default profile, which a container lacks if it started before the default was set.
+func lacksSeccompProfile(pod *corev1.Pod) bool {
+	return anyContainer(pod, func(c corev1.Container) bool {
+		own := cmp.Or(c.SecurityContext, &corev1.SecurityContext{})
+		profile := cmp.Or(own.SeccompProfile, cmp.Or(pod.Spec.SecurityContext, &corev1.PodSecurityContext{}).SeccompProfile)
+		return profile == nil || profile.Type == corev1.SeccompProfileTypeUnconfined || own.Privileged != nil && *own.Privileged
+	})
 }
 
 func defaultNamespaceUse(c *clusterState) finding {

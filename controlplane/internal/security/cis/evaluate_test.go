@@ -16,6 +16,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/diagnostics/evidence"
 	"github.com/tripod-cluster/tripod/internal/kube/podtable"
+	"github.com/tripod-cluster/tripod/internal/testsupport/podtabletest"
 )
 
 // compliantCluster has the hosts a and b, each of which is a peer and a node.
@@ -215,6 +216,16 @@ func TestEvaluate_ListsPods(t *testing.T) {
 		if got := controlIDs(c, mentions(pod)); got != want {
 			t.Errorf("%s: got %q, want %q", pod, got, want)
 		}
+	}
+}
+
+func TestEvaluate_DecodesEachPodOnce(t *testing.T) {
+	c, table := compliantCluster(), new(podtabletest.Table)
+	large := &corev1.Pod{Status: corev1.PodStatus{Message: strings.Repeat("x", 1<<20)}} // The table cannot cache three of these.
+	c.pods = []*podtable.Row{table.Row(large), table.Row(large), table.Row(large)}
+	evaluate(c, time.Now())
+	if got := table.Decoded.Load(); got != 3 {
+		t.Errorf("decoded %d pods, want 3", got)
 	}
 }
 
