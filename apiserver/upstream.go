@@ -20,6 +20,7 @@ import (
 	serveroptions "k8s.io/kubernetes/pkg/controlplane/apiserver/options"
 	"k8s.io/kubernetes/pkg/generated/openapi"
 
+	"github.com/tripod-cluster/tripod/apiserver/internal/admissionpods"
 	"github.com/tripod-cluster/tripod/apiserver/internal/nodegraph"
 )
 
@@ -45,10 +46,11 @@ func buildUpstreamConfig(o options.CompletedOptions, addInformers func(informers
 	if err != nil {
 		return nil, nil, err
 	}
-	builtIn, resolver, initializers, err := app.CreateKubeAPIServerConfig(o, generic, informers, storage)
+	builtIn, resolver, initializers, err := app.CreateKubeAPIServerConfig(o, generic, admissionpods.Factory{SharedInformerFactory: informers}, storage)
 	if err != nil {
 		return nil, nil, err
 	}
+	builtIn.ControlPlane.VersionedInformers = informers // Only the admission plugins may keep their factory.
 	c, kube := &app.Config{Options: o, KubeAPIs: builtIn}, builtIn.ControlPlane
 	kube.ProxyTransport.Proxy = nil // the proxy subresources lead to pods and Services, so they ignore the site's HTTP proxy
 	credentials := webhook.NewDefaultAuthenticationInfoResolverWrapper(kube.ProxyTransport, kube.Generic.EgressSelector, kube.Generic.LoopbackClientConfig, kube.Generic.TracerProvider)
