@@ -91,11 +91,11 @@ var apiRoutes = map[string][]Route{
 			{"/api/v1/", Statuses{401, 403, 200, 403, 403, 401, 403, 200}, "/api/v1/namespaces/shop/secrets"},
 			{"/api/v1/nodes", nodeAndAdmin(200), ""},
 			{"/api/v1/pods", admin(200), ""},
-			{"/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/", admin(404), "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/other"},
 			{"/apis/metrics.k8s.io/", authenticated(200), "/apis/metrics.k8s.io/v1beta1"},
 		},
 	),
 	Undeclared: slices.Concat(
+		[]Route{{"/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/other", admin(404), ""}},
 		rows(authenticated(200), "/version"),
 		rows(admin(200), "/api/v1/namespaces/kube-system/secrets", "/metrics"),
 		rows(admin(404), "/debug/pprof/", "/debug/flags/v", "/logs/", "/v1/status", "POST /v1/token"),
