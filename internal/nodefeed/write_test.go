@@ -105,7 +105,9 @@ func TestSession_EndsWithTheNodesRightsAndDeclinesOpenWrites(t *testing.T) {
 		if got, err := c.Send(ctx, testRenewal); err != nil || !got.Declined() {
 			t.Fatalf("got %+v, %v, want a declined write", got, err)
 		}
-		<-ended
+		if err := <-ended; err == nil {
+			t.Error("got no error, want the end of the session to be reported")
+		}
 	})
 }
 
