@@ -14,6 +14,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/resourceversion"
 	"k8s.io/apimachinery/pkg/util/strategicpatch"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/util/workqueue"
@@ -51,7 +52,16 @@ type answer struct {
 // has says whether to send a status of pod would change nothing, since just that was sent.
 func (a answer) has(pod *v1.Pod, st v1.PodStatus) bool {
 	v := pod.ResourceVersion
-	return (v != "" && v == a.from || a.partly && v == a.to) && Equal(a.sent, st)
+	return (v != "" && v == a.from || a.partly && v == a.to || !a.partly && a.supersedes(v)) && Equal(a.sent, st)
+}
+
+// supersedes reports whether a version of the pod lies between the one that the status was made from and the write.
+func (a answer) supersedes(version string) bool {
+	older := func(x, y string) bool {
+		order, err := resourceversion.CompareResourceVersion(x, y)
+		return err == nil && order < 0
+	}
+	return older(a.from, version) && older(version, a.to)
 }
 
 // NewManager makes a Manager. sent is called with what the API answered, from

@@ -96,3 +96,36 @@ func TestManager_DelayedStatusesShareAWrite(t *testing.T) {
 		}
 	})
 }
+
+// A status is often sent before the worker has seen the response to the previous one.
+func TestManager_VersionBeforeTheLastWriteCausesNoSecondWrite(t *testing.T) {
+	ready := v1.PodStatus{Message: "ready"}
+	for name, c := range map[string]struct {
+		stored  v1.PodStatus // by the write from version 8 to version 10
+		version string       // of the pod that the worker sees next
+		writes  int
+	}{
+		"older than the write":             {ready, "9", 1},
+		"overwritten after the write":      {ready, "11", 2},
+		"changed by another writer before": {v1.PodStatus{Message: "ready", Reason: "NodeLost"}, "9", 2},
+		"of unknown age":                   {ready, "", 2},
+	} {
+		at := func(version string, st v1.PodStatus) *v1.Pod {
+			p := pod(v1.RestartPolicyAlways)
+			p.ResourceVersion, p.Status = version, st
+			return p
+		}
+		client := fake.NewClientset()
+		client.PrependReactor("patch", "pods", func(ktesting.Action) (bool, runtime.Object, error) { return true, at("10", c.stored), nil })
+		m := NewManager(client, slog.New(slog.DiscardHandler), nil)
+		for _, seen := range []*v1.Pod{at("8", v1.PodStatus{}), at(c.version, v1.PodStatus{Message: "running"})} {
+			m.Set(seen, ready)
+			if err := m.Flush(t.Context(), seen.UID); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := len(client.Actions()); got != c.writes {
+			t.Errorf("%s: got %d writes, want %d", name, got, c.writes)
+		}
+	}
+}
