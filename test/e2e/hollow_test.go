@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	hollownode "github.com/tripod-cluster/tripod/test/internal/hollow"
@@ -50,6 +51,7 @@ func TestHollowNodes_MatchNoded(t *testing.T) {
 	o.Since = time.Now()
 	in(t, host, "systemctl start noded")
 	whole(t) // Until noded has the Services and the network policies, it reports the IP of a pod separately.
+	defer logPodStatuses(t, o.Namespace)()
 	created := time.Now()
 	apply(t, o.Namespace, `apiVersion: v1
 kind: Pod
@@ -83,4 +85,30 @@ spec:
 		o.AuditLog = readAuditLogs()
 		return hollownode.Noded.Compare(o)
 	})
+}
+
+// logPodStatuses logs each status of a namespace's pods until stop is called. The audit log only counts them.
+func logPodStatuses(t *testing.T, ns string) (stop func()) {
+	t.Helper()
+	w, err := client(t, "").CoreV1().Pods(ns).Watch(t.Context(), metav1.ListOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	began, done := time.Now(), make(chan struct{})
+	go func() {
+		defer close(done)
+		for event := range w.ResultChan() {
+			if pod, ok := event.Object.(*corev1.Pod); ok {
+				line := fmt.Sprintf("after %v: phase %s, IP %q", time.Since(began).Round(time.Millisecond), pod.Status.Phase, pod.Status.PodIP)
+				for _, c := range pod.Status.ContainerStatuses {
+					line += fmt.Sprintf(", started %t, ready %t", c.Started != nil && *c.Started, c.Ready)
+				}
+				t.Log(line)
+			}
+		}
+	}()
+	return func() {
+		w.Stop()
+		<-done
+	}
 }
