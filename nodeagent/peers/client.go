@@ -81,8 +81,10 @@ func NewClient(c ClientConfig) *Client {
 		}
 	}
 	handshake := func(ctx context.Context, raw net.Conn) (net.Conn, error) {
-		t := tls.Client(raw, trusting(tc, c.Roots))
-		return t, t.HandshakeContext(ctx)
+		t, began := tls.Client(raw, trusting(tc, c.Roots)), time.Now()
+		err := t.HandshakeContext(ctx)
+		c.Logger.Debug("TLS handshake with an API peer", "peer", raw.RemoteAddr(), "took", time.Since(began), "err", err)
+		return t, err
 	}
 	var dials sharedDial
 	client := &Client{

@@ -70,6 +70,7 @@ func (s *Set) dial(ctx context.Context, shake func(context.Context, net.Conn) (n
 
 	type result struct {
 		c    net.Conn
+		raw  *conn // below c
 		peer string
 		err  error
 	}
@@ -81,13 +82,13 @@ func (s *Set) dial(ctx context.Context, shake func(context.Context, net.Conn) (n
 		peer := list[started]
 		started++
 		go func() {
-			c, err := s.attempt(ctx, peer, func(ctx context.Context, c net.Conn) (net.Conn, error) {
+			c, raw, err := s.attempt(ctx, peer, func(ctx context.Context, c net.Conn) (net.Conn, error) {
 				return gate.run(ctx, func(exclusive time.Duration) (net.Conn, error) {
 					connected <- exclusive
 					return shake(ctx, c)
 				})
 			})
-			results <- result{c, peer, err}
+			results <- result{c, raw, peer, err}
 		}()
 	}
 	start()
@@ -112,7 +113,8 @@ func (s *Set) dial(ctx context.Context, shake func(context.Context, net.Conn) (n
 				if s.current != "" && s.current != r.peer {
 					s.failedOverAt = time.Now()
 				}
-				s.current = r.peer
+				// These change together. Otherwise a check would find two peers in use, and open a connection to probe each.
+				s.current, r.raw.up = r.peer, true
 				if s.bad == r.peer {
 					s.bad = ""
 				}
@@ -152,10 +154,10 @@ func (s *Set) settling() bool {
 }
 
 // attempt connects to one peer.
-func (s *Set) attempt(ctx context.Context, peer string, shake func(context.Context, net.Conn) (net.Conn, error)) (net.Conn, error) {
+func (s *Set) attempt(ctx context.Context, peer string, shake func(context.Context, net.Conn) (net.Conn, error)) (net.Conn, *conn, error) {
 	raw, err := dialTCP(ctx, peer)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	c := s.track(raw, peer)
 	hctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
@@ -163,12 +165,9 @@ func (s *Set) attempt(ctx context.Context, peer string, shake func(context.Conte
 	up, err := shake(hctx, c)
 	if err != nil {
 		c.Close()
-		return nil, fmt.Errorf("peer %s: %w", peer, err)
+		return nil, nil, fmt.Errorf("peer %s: %w", peer, err)
 	}
-	s.mu.Lock()
-	c.up = true
-	s.mu.Unlock()
-	return up, nil
+	return up, c, nil
 }
 
 // dialTCP opens a connection that the kernel closes within seconds if the peer's host disappears.

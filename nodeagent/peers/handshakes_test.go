@@ -74,6 +74,35 @@ func TestClient_ElectionAfterAFailoverCostsNoFurtherHandshake(t *testing.T) {
 	}
 }
 
+func TestClient_LingeringConnectionToTheLostPeerCostsNoHandshake(t *testing.T) {
+	c := newCluster(t, 3)
+	client, handshakes := countingClient(t, c, 0)
+	lost := client.set.Current()
+	unread, _ := net.Pipe()
+	lingering := client.set.track(unread, lost)
+	client.set.mu.Lock()
+	lingering.up = true
+	client.set.mu.Unlock()
+	c.peer(lost).srv.CloseClientConnections()
+	c.peer(lost).srv.Close()
+	getAnyhow(t, client)
+	if client.Check(t.Context()); handshakes.Load() != 1 {
+		t.Errorf("got %d handshakes, want only that of the failover", handshakes.Load())
+	}
+}
+
+func TestClient_FailoverEndsARunningComparison(t *testing.T) {
+	c := newCluster(t, 3)
+	client, handshakes := countingClient(t, c, 0)
+	lost := client.set.Current()
+	c.peer(lost).srv.CloseClientConnections()
+	c.peer(lost).srv.Close()
+	getAnyhow(t, client)
+	if client.replace(t.Context(), lost, client.transport, io.EOF, c.addrs()); handshakes.Load() != 1 {
+		t.Errorf("got %d handshakes, want only that of the failover", handshakes.Load())
+	}
+}
+
 func TestHandshakeGate_SpacesConnectionsThatArriveTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gate, began, starts := newHandshakeGate(), time.Now(), make(chan time.Duration, 3)

@@ -54,6 +54,9 @@ func (c *Client) check(ctx context.Context, alternatives []string) {
 	for _, peer := range inUse {
 		var transport http.RoundTripper = c.transport
 		if len(inUse) > 1 {
+			if c.set.settling() { // The connection to the lost peer may not have been closed yet.
+				return
+			}
 			transport = c.prober.transport(peer)
 		}
 		err := probe(ctx, transport, readyPath, probeTimeout)
@@ -62,7 +65,7 @@ func (c *Client) check(ctx context.Context, alternatives []string) {
 			// The probe may have connected to another peer. Without a connection, the next dial chooses one.
 			peer, _ = c.set.mostSilent()
 		}
-		if err != nil && peer != "" && !c.set.settling() {
+		if err != nil && peer != "" {
 			c.replace(ctx, peer, transport, err, alternatives)
 		}
 	}
@@ -75,6 +78,9 @@ func (c *Client) replace(ctx context.Context, peer string, transport http.RoundT
 		timeout = comparisonTime // A switch reopens every watch, so the other peer must be much faster.
 	}
 	for _, other := range alternatives {
+		if c.set.settling() { // A request may have failed over during the previous probe.
+			return
+		}
 		if other == peer || probe(ctx, c.prober.transport(other), readyPath, timeout) != nil {
 			continue
 		}
