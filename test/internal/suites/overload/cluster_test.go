@@ -147,13 +147,23 @@ func (c *cluster) awaitRenewals(t *testing.T) {
 	})
 }
 
-// takeHandshakes returns the TLS handshakes since its last call: those of all nodes, and the most of one node.
-func (c *cluster) takeHandshakes() (total, most int64) {
+// takeHandshakes returns the TLS handshakes since its last call: those of all nodes, and the most of one node, with its log.
+//
+// It omits those with the killed peers, which burden no server. The kernel closes the connections of a killed process before
+// its listening socket, so a node that reconnects at once can still start a handshake there.
+func (c *cluster) takeHandshakes(killed ...string) (total, most int, log string) {
 	for _, n := range c.nodes {
-		count := n.handshakes.Swap(0)
-		total, most = total+count, max(most, count)
+		const prefix = `msg="TLS handshake with an API peer" peer=`
+		text := n.peerLog.take()
+		count := strings.Count(text, prefix)
+		for _, peer := range killed {
+			count -= strings.Count(text, prefix+peer+" ")
+		}
+		if total += count; count > most {
+			most, log = count, text
+		}
 	}
-	return total, most
+	return total, most, log
 }
 
 // writeLatency returns the 90th percentile of a series of writes through all peers.

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -38,9 +39,30 @@ type simulatedNode struct {
 	peers *peers.Set
 	kill  func()
 
-	killed     atomic.Bool
-	handshakes atomic.Int64
-	renewals   atomic.Int64
+	killed   atomic.Bool
+	renewals atomic.Int64
+	peerLog  lockedBuffer // the handshakes and the changes of the peer
+}
+
+type lockedBuffer struct {
+	mu   sync.Mutex
+	text []byte
+}
+
+func (b *lockedBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.text = append(b.text, p...)
+	return len(p), nil
+}
+
+// take returns and removes the text.
+func (b *lockedBuffer) take() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	text := string(b.text)
+	b.text = nil
+	return text
 }
 
 func (n *simulatedNode) start(t *testing.T, addresses []string, roots *x509.CertPool, certificate tls.Certificate) {
@@ -55,9 +77,10 @@ func (n *simulatedNode) start(t *testing.T, addresses []string, roots *x509.Cert
 	feed := nodefeed.NewReceiver(log)
 	var lastRenewal atomic.Pointer[time.Time]
 	transport := peers.NewClient(peers.ClientConfig{
-		Set: n.peers, Logger: log, Certificate: func() (*tls.Certificate, error) { return &certificate, nil },
-		Roots: func() *x509.CertPool { n.handshakes.Add(1); return roots },
-		Wrap:  nodefeed.NewWriteClient(feed).Wrap,
+		Set: n.peers, Certificate: func() (*tls.Certificate, error) { return &certificate, nil },
+		Logger: slog.New(slog.NewTextHandler(&n.peerLog, &slog.HandlerOptions{Level: slog.LevelDebug})),
+		Roots:  func() *x509.CertPool { return roots },
+		Wrap:   nodefeed.NewWriteClient(feed).Wrap,
 		SkipCheck: func(int) bool { // as noded does with up to 250 nodes
 			last := lastRenewal.Load()
 			return last != nil && time.Since(*last) < 25*time.Second && len(n.peers.InUse()) <= 1 && feed.PeerReadyWithin(0)

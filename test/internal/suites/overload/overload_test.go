@@ -113,7 +113,7 @@ func (c *cluster) testStarvedPeers(t *testing.T) {
 	found := c.marked.Has(c.nodes[1].name)
 	c.mu.Unlock()
 	throttles.Wait()
-	total, most := c.takeHandshakes()
+	total, most, _ := c.takeHandshakes()
 	usual := int64(len(c.nodes)) * int64(*phase*5/6) / int64(gracePeriod/2)
 	t.Logf("while starved: %d of the usual %d renewals; %d handshakes, at most %d of one node; dead node already marked: %v", renewals, usual, total, most, found)
 	if renewals > usual*9/10 {
@@ -145,9 +145,9 @@ func (c *cluster) testFailover(t *testing.T) {
 			t.Errorf("%s still uses the killed peer", n.name)
 		}
 	}
-	total, most := c.takeHandshakes()
-	t.Logf("%d handshakes, at most %d of one node", total, most)
+	total, most, log := c.takeHandshakes(c.peerAddress(leader))
+	t.Logf("%d handshakes with the remaining peers, at most %d of one node", total, most)
 	if total == 0 || most > 2 {
-		t.Errorf("got up to %d handshakes of one node, want 1 or 2", most)
+		t.Errorf("got up to %d handshakes of one node, want 1 or 2; its log:\n%s", most, log)
 	}
 }
