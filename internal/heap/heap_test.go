@@ -1,6 +1,8 @@
 package heap
 
 import (
+	"os"
+	"os/exec"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
@@ -114,9 +116,15 @@ func TestMemoryCapacity_Cgroups(t *testing.T) {
 
 // The percent follows the heap up and down.
 func TestBound(t *testing.T) {
-	t.Setenv("GOGC", "")
-	before := debug.SetGCPercent(100)
-	defer debug.SetGCPercent(before)
+	const inChild = "TRIPOD_TEST_HEAP_CHILD"
+	if os.Getenv(inChild) == "" { // Bound controls the collector until the process ends, which would disturb other tests.
+		child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
+		child.Env = append(os.Environ(), inChild+"=1", "GOGC=")
+		if output, err := child.CombinedOutput(); err != nil {
+			t.Fatalf("%v\n%s", err, output)
+		}
+		return
+	}
 	Bound()
 	percent := func() int {
 		sample := []metrics.Sample{{Name: "/gc/gogc:percent"}}
