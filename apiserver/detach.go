@@ -166,7 +166,7 @@ func (d *requestDetacher) resumeWatch(w http.ResponseWriter, r *http.Request, fr
 	}
 	attributes, _ := filters.GetAuthorizerAttributes(request.WithRequestInfo(request.WithUser(r.Context(), from.user), from.info)) // It fails only without the info.
 	movable := &movableWatch{id: id, authorizer: d.config.Authorization.Authorizer, connection: connectionKey{r.RemoteAddr, from.user.GetName()},
-		attributes: attributes, checked: time.Now(), forget: forget}
+		attributes: attributes, info: from.info, checked: time.Now(), forget: forget}
 	movable.Source, detached.ended, detached.deadline = from.watch.ResumeMovable(w)
 	detached.stop, detached.unregister, detached.cancelled = movable.Stop, d.config.WatchRequestWaitGroup.Done, r.Context().Done()
 	detached.move = func() bool { return d.sessions.move(movable, w.Header(), from.shutdown) }

@@ -7,8 +7,10 @@ import (
 	"time"
 
 	"k8s.io/apiserver/pkg/authorization/authorizer"
+	"k8s.io/apiserver/pkg/endpoints/request"
 	genericapiserver "k8s.io/apiserver/pkg/server"
 
+	"github.com/tripod-cluster/tripod/apiserver/internal/watchmetrics"
 	"github.com/tripod-cluster/tripod/internal/kube/watchmux"
 )
 
@@ -121,14 +123,29 @@ type movableWatch struct {
 	authorizer authorizer.Authorizer
 	connection connectionKey
 	attributes authorizer.Attributes
+	info       *request.RequestInfo // nil once the watch has moved
 	checked    time.Time
 	forget     func() // undoes the registration with priority and fairness
-	forgetOnce sync.Once
+	uncount    func() // nil until the watch has moved
+	stopOnce   sync.Once
+}
+
+func (w *movableWatch) MoveTo(out *watchmux.Writer) bool {
+	if !w.Source.MoveTo(out) {
+		return false
+	}
+	w.uncount, w.info = watchmetrics.CountMoved(w.info), nil
+	return true
 }
 
 func (w *movableWatch) Stop() {
 	w.Source.Stop()
-	w.forgetOnce.Do(w.forget)
+	w.stopOnce.Do(func() {
+		w.forget()
+		if w.uncount != nil {
+			w.uncount()
+		}
+	})
 }
 
 func (w *movableWatch) Refresh() {

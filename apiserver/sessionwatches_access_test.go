@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"k8s.io/apiserver/pkg/authorization/authorizerfactory"
+	"k8s.io/apiserver/pkg/endpoints/request"
 
 	"github.com/tripod-cluster/tripod/internal/kube/watchmux"
 )
@@ -22,8 +23,8 @@ func TestSessionWatch_EndsWhenNoLongerAuthorized(t *testing.T) {
 		allowed, denied := make(recordingSource, 1), make(recordingSource, 1)
 		ctx, mux := watchmux.WithMux(t.Context())
 		mux.Open(1, func(b []byte, _ uint64, _ []byte) []byte { return b })
-		mux.Add(0, &movableWatch{Source: allowed, authorizer: authorizerfactory.NewAlwaysAllowAuthorizer(), checked: time.Now()})
-		mux.Add(1, &movableWatch{Source: denied, authorizer: authorizerfactory.NewAlwaysDenyAuthorizer(), checked: time.Now(), forget: func() {}})
+		mux.Add(0, &movableWatch{Source: allowed, info: &request.RequestInfo{}, authorizer: authorizerfactory.NewAlwaysAllowAuthorizer(), checked: time.Now()})
+		mux.Add(1, &movableWatch{Source: denied, info: &request.RequestInfo{}, authorizer: authorizerfactory.NewAlwaysDenyAuthorizer(), checked: time.Now(), forget: func() {}})
 		refreshUntilDone(ctx.Done(), mux)
 		for i, want := range []string{"bookmark", "bookmark", "bookmark", "bookmark", "stop"} {
 			if a, d := <-allowed, <-denied; a != "bookmark" || d != want {

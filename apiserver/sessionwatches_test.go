@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"net/http"
 	"slices"
+	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -143,4 +145,55 @@ func TestSessionWatch_ExpiredInformerListsOnlyChanges(t *testing.T) {
 	if e := <-w.ResultChan(); e.Type != watch.Bookmark {
 		t.Errorf("got %v for a current cache, want only the bookmark", e)
 	}
+}
+
+// awaitSeries waits until a series has a value. A missing series counts as 0.
+func awaitSeries(t *testing.T, series string, want int) {
+	t.Helper()
+	api := start(t).admin(t).CoreV1().RESTClient()
+	poll.UntilNoError(t, within, series, func() error {
+		page, err := api.Get().AbsPath("/metrics").DoRaw(t.Context())
+		if err != nil {
+			return err
+		}
+		got := "0"
+		if _, rest, found := strings.Cut(string(page), "\n"+series+" "); found {
+			got, _, _ = strings.Cut(rest, "\n")
+		}
+		if got != strconv.Itoa(want) {
+			return fmt.Errorf("got %s, want %d", got, want)
+		}
+		return nil
+	})
+}
+
+// No other test watches a single Node, so these series count only the watches of watchOwnNode.
+const (
+	nodeWatchesSeries      = `apiserver_longrunning_requests{component="apiserver",group="",resource="nodes",scope="resource",subresource="",verb="WATCH",version="v1"}`
+	movedNodeWatchesSeries = `tripod_apiserver_session_watches{group="",resource="nodes",scope="resource"}`
+)
+
+func (n *watchingNode) watchOwnNode(t *testing.T, name string, movable bool) watch.Interface {
+	t.Helper()
+	w, err := n.CoreV1().Nodes().Watch(testContext(t), metav1.ListOptions{FieldSelector: "metadata.name=" + name, AllowWatchBookmarks: movable})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(w.Stop)
+	return w
+}
+
+func TestSessionWatch_CountsAsLongRunningUntilItEnds(t *testing.T) {
+	node := newWatchingNode(t, "counted")
+	ordinary := node.watchOwnNode(t, "counted", false)
+	node.watchOwnNode(t, "counted", true)
+	awaitSeries(t, movedNodeWatchesSeries, 1)
+	awaitDetachedWatches(t, 1)
+	awaitSeries(t, nodeWatchesSeries, 2)
+
+	node.endSession()
+	awaitSeries(t, movedNodeWatchesSeries, 0)
+	awaitSeries(t, nodeWatchesSeries, 1)
+	ordinary.Stop()
+	awaitSeries(t, nodeWatchesSeries, 0)
 }

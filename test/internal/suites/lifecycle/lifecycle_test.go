@@ -97,7 +97,9 @@ func (s site) upgrade(t *testing.T) {
 
 // podWatchesScript counts the local peer's ordinary watches of pods in all namespaces.
 const podWatchesScript = `kubectl --server https://127.0.0.1:6443 get --raw /metrics |
-awk '/^apiserver_longrunning_requests.*resource="pods",scope="cluster"/ { n += $2 } END { print NR ? n + 0 : "no metrics" }'`
+awk '/^apiserver_longrunning_requests.*resource="pods",scope="cluster"/ { n += $2 }
+/^tripod_apiserver_session_watches.*resource="pods",scope="cluster"/ { n -= $2 }
+END { print NR ? n + 0 : "no metrics" }'`
 
 // endToEndScript replaces its shell with the test binary, so that the tests cannot outlive this process.
 const endToEndScript = `
