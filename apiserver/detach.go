@@ -37,6 +37,7 @@ type requestDetacher struct {
 // detachment holds what a request needs from the handler chain. It stays empty unless the request was authorized.
 type detachment struct {
 	user     user.Info
+	origin   requestOrigin
 	stream   http.Handler
 	watch    *objects.WatchHandoff
 	info     *request.RequestInfo
@@ -47,7 +48,7 @@ type detachmentKey struct{}
 
 // detachNodeRequests must be called after all other filters have been added to c.
 func detachNodeRequests(c *genericapiserver.Config, handlers map[string]http.Handler) *watchSessions {
-	sessions := &watchSessions{byConnection: map[connectionKey]*watchSession{}}
+	sessions := &watchSessions{byUser: map[string]*watchSession{}}
 	build := c.BuildHandlerChainFunc
 	c.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler {
 		sessions.config = c
@@ -109,10 +110,12 @@ func (d *requestDetacher) afterChain(api http.Handler) http.Handler {
 		}
 		result.user, _ = request.UserFrom(ctx)
 		result.info, _ = request.RequestInfoFrom(ctx)
+		received, _ := request.ReceivedTimestampFrom(ctx)
+		result.origin = requestOrigin{user: result.user.GetName(), remoteAddr: r.RemoteAddr, received: received}
 		if h := d.handlers[r.URL.Path]; h != nil && slices.Contains(nodeStreamPaths, r.URL.Path) {
 			result.stream = h
 			if r.URL.Path == peerapi.NodeFeedRoute.Path {
-				result.stream = d.sessions.serve(result.user.GetName(), h)
+				result.stream = d.sessions.serve(result.origin, h)
 			}
 			return
 		}
@@ -165,7 +168,7 @@ func (d *requestDetacher) resumeWatch(w http.ResponseWriter, r *http.Request, fr
 		return detached
 	}
 	attributes, _ := filters.GetAuthorizerAttributes(request.WithRequestInfo(request.WithUser(r.Context(), from.user), from.info)) // It fails only without the info.
-	movable := &movableWatch{id: id, authorizer: d.config.Authorization.Authorizer, connection: connectionKey{r.RemoteAddr, from.user.GetName()},
+	movable := &movableWatch{id: id, authorizer: d.config.Authorization.Authorizer, origin: from.origin,
 		attributes: attributes, info: from.info, checked: time.Now(), forget: forget}
 	movable.Source, detached.ended, detached.deadline = from.watch.ResumeMovable(w)
 	detached.stop, detached.unregister, detached.cancelled = movable.Stop, d.config.WatchRequestWaitGroup.Done, r.Context().Done()

@@ -11,8 +11,12 @@ import (
 	"github.com/tripod-cluster/tripod/apiserver"
 )
 
-// streamingHandler responds immediately and stays open until the client disconnects.
+// streamingHandler responds immediately and stays open until the client disconnects. The parameter goaway makes
+// the server send a GOAWAY frame.
 func streamingHandler(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Query().Has("goaway") {
+		w.Header().Set("Connection", "close")
+	}
 	_, limited := r.Context().Deadline()
 	fmt.Fprintln(w, "limited:", limited)
 	if err := http.NewResponseController(w).Flush(); err != nil {

@@ -31,30 +31,35 @@ type watchSessions struct {
 	config  *genericapiserver.Config
 	running context.Context // ends when the server begins to stop
 
-	mu           sync.Mutex
-	byConnection map[connectionKey]*watchSession
+	mu     sync.Mutex
+	byUser map[string]*watchSession // the feed allows each node one session
 }
 
-// connectionKey keeps a watch from moving to another user's session, or to one on a connection that the node has left.
-type connectionKey struct{ remoteAddr, user string }
+// requestOrigin keeps a watch from moving to another user's session, or to one on a connection that the node has left.
+type requestOrigin struct {
+	user, remoteAddr string
+	received         time.Time
+}
 
 type watchSession struct {
+	origin   requestOrigin
+	end      context.CancelFunc
 	mux      *watchmux.Mux
 	shutdown <-chan struct{} // closed when watches must end; nil until a watch has moved; guarded by watchSessions.mu
 }
 
-// serve wraps the handler of a session that was authorized for the user, and ends the session when the server stops.
-func (s *watchSessions) serve(user string, next http.Handler) http.Handler {
+// serve wraps the handler of a session that was authorized, and ends the session when the server stops.
+func (s *watchSessions) serve(origin requestOrigin, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx, end := context.WithCancel(r.Context())
 		defer end()
 		ctx, mux := watchmux.WithMux(ctx)
 		defer mux.Close()
-		key, session := connectionKey{r.RemoteAddr, user}, &watchSession{mux: mux}
+		session := &watchSession{origin: origin, end: end, mux: mux}
 		s.mu.Lock()
-		s.byConnection[key] = session
+		s.byUser[origin.user] = session
 		s.mu.Unlock()
-		defer s.remove(key, session)
+		defer s.remove(session)
 		refreshUntilDone(ctx.Done(), mux)
 		defer context.AfterFunc(s.running, func() {
 			s.awaitWatchShutdown(ctx, session)
@@ -64,11 +69,11 @@ func (s *watchSessions) serve(user string, next http.Handler) http.Handler {
 	})
 }
 
-func (s *watchSessions) remove(key connectionKey, session *watchSession) {
+func (s *watchSessions) remove(session *watchSession) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.byConnection[key] == session {
-		delete(s.byConnection, key)
+	if s.byUser[session.origin.user] == session {
+		delete(s.byUser, session.origin.user)
 	}
 }
 
@@ -103,8 +108,16 @@ func (s *watchSessions) awaitWatchShutdown(ctx context.Context, session *watchSe
 func (s *watchSessions) move(watch *movableWatch, response http.Header, shutdown <-chan struct{}) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	session := s.byConnection[watch.connection]
+	session := s.byUser[watch.origin.user]
 	if session == nil {
+		return false
+	}
+	if session.origin.remoteAddr != watch.origin.remoteAddr {
+		// After a GOAWAY frame, a node sends new requests on a new connection. Its session must follow them, or the node
+		// would keep both connections, and ordinary watches, until the session reaches its maximum age.
+		if watch.origin.received.After(session.origin.received) {
+			session.end()
+		}
 		return false
 	}
 	id, moved := session.mux.Add(watch.id, watch)
@@ -121,7 +134,7 @@ type movableWatch struct {
 	watchmux.Source
 	id         uint64
 	authorizer authorizer.Authorizer
-	connection connectionKey
+	origin     requestOrigin
 	attributes authorizer.Attributes
 	info       *request.RequestInfo // nil once the watch has moved
 	checked    time.Time

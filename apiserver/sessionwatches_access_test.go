@@ -1,6 +1,7 @@
 package apiserver
 
 import (
+	"net/http"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -32,4 +33,31 @@ func TestSessionWatch_EndsWhenNoLongerAuthorized(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestWatchSessions_OnlyANewerWatchOnAnotherConnectionEndsASession(t *testing.T) {
+	opened := time.Now()
+	earlier, later := opened.Add(-time.Second), opened.Add(time.Second)
+	for name, c := range map[string]struct {
+		watch        requestOrigin
+		moved, ended bool
+	}{
+		"earlier on the same connection": {requestOrigin{"node", "a:1", earlier}, true, false},
+		"later on the same connection":   {requestOrigin{"node", "a:1", later}, true, false},
+		"earlier on another connection":  {requestOrigin{"node", "a:2", earlier}, false, false},
+		"later on another connection":    {requestOrigin{"node", "a:2", later}, false, true},
+		"of another user":                {requestOrigin{"other", "a:1", later}, false, false},
+	} {
+		ended := false
+		_, mux := watchmux.WithMux(t.Context())
+		mux.Open(1, func(b []byte, _ uint64, _ []byte) []byte { return b })
+		sessions := &watchSessions{byUser: map[string]*watchSession{
+			"node": {origin: requestOrigin{"node", "a:1", opened}, end: func() { ended = true }, mux: mux},
+		}}
+		watch := &movableWatch{Source: make(recordingSource, 1), origin: c.watch, info: &request.RequestInfo{}, forget: func() {}}
+		if moved := sessions.move(watch, http.Header{}, nil); moved != c.moved || ended != c.ended {
+			t.Errorf("%s: got moved %t and ended %t, want %t and %t", name, moved, ended, c.moved, c.ended)
+		}
+		mux.Close()
+	}
 }

@@ -18,6 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/tripod-cluster/tripod/apiserver"
 	"github.com/tripod-cluster/tripod/internal/kube/relist"
 	"github.com/tripod-cluster/tripod/internal/kube/watchmux"
 	"github.com/tripod-cluster/tripod/internal/nodefeed"
@@ -28,6 +29,7 @@ import (
 type watchingNode struct {
 	*kubernetes.Clientset
 	next         http.RoundTripper
+	feed         *nodefeed.Receiver
 	endSession   context.CancelFunc
 	expired      atomic.Bool
 	partialLists atomic.Int64
@@ -35,8 +37,8 @@ type watchingNode struct {
 }
 
 func newWatchingNode(t *testing.T, name string) *watchingNode {
-	n, watches, feed := &watchingNode{}, &watchmux.Demux{}, nodefeed.NewReceiver(slog.Default())
-	feed.CarryWatches(watches)
+	n, watches := &watchingNode{feed: nodefeed.NewReceiver(slog.Default())}, &watchmux.Demux{}
+	n.feed.CarryWatches(watches)
 	cfg := start(t).as(t, "system:node:"+name, "system:nodes")
 	cfg.ContentType = runtime.ContentTypeProtobuf
 	cfg.Wrap(func(next http.RoundTripper) http.RoundTripper {
@@ -44,11 +46,15 @@ func newWatchingNode(t *testing.T, name string) *watchingNode {
 		return n
 	})
 	n.Clientset = client(t, cfg)
+	n.openSession(t)
+	return n
+}
+
+func (n *watchingNode) openSession(t *testing.T) {
 	var ctx context.Context
 	ctx, n.endSession = context.WithCancel(t.Context())
-	go func() { _ = feed.Follow(ctx, n.CoreV1().RESTClient(), &nodefeed.Position{}, nil) }() // It ends with ctx.
-	poll.Until(t, within, "the session is open", func() bool { return feed.PeerReadyWithin(0) })
-	return n
+	go func() { _ = n.feed.Follow(ctx, n.CoreV1().RESTClient(), &nodefeed.Position{}, nil) }() // It ends with ctx.
+	poll.Until(t, within, "the session is open", func() bool { return n.feed.PeerReadyWithin(0) })
 }
 
 // RoundTrip counts lists, and answers each attempt to resume a watch as after a compaction.
@@ -167,7 +173,7 @@ func awaitSeries(t *testing.T, series string, want int) {
 	})
 }
 
-// No other test watches a single Node, so these series count only the watches of watchOwnNode.
+// The server itself does not watch single Nodes, so these series count only the watches of the running test.
 const (
 	nodeWatchesSeries      = `apiserver_longrunning_requests{component="apiserver",group="",resource="nodes",scope="resource",subresource="",verb="WATCH",version="v1"}`
 	movedNodeWatchesSeries = `tripod_apiserver_session_watches{group="",resource="nodes",scope="resource"}`
@@ -196,4 +202,21 @@ func TestSessionWatch_CountsAsLongRunningUntilItEnds(t *testing.T) {
 	awaitSeries(t, nodeWatchesSeries, 1)
 	ordinary.Stop()
 	awaitSeries(t, nodeWatchesSeries, 0)
+}
+
+func TestSession_FollowsWatchesToTheConnectionAfterGoAway(t *testing.T) {
+	node := newWatchingNode(t, "redialing")
+	body, err := node.RESTClient().Get().AbsPath(apiserver.PathPolicies).Param("goaway", "true").Stream(testContext(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := body.Close(); err != nil {
+		t.Fatal(err)
+	}
+	node.watchOwnNode(t, "redialing", true)
+	poll.Until(t, within, "the session on the old connection has ended", func() bool { return !node.feed.PeerReadyWithin(0) })
+	node.openSession(t)
+	awaitSeries(t, movedNodeWatchesSeries, 1)
+	node.endSession()
+	awaitSeries(t, movedNodeWatchesSeries, 0)
 }
