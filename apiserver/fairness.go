@@ -23,6 +23,10 @@ func UseSchedulerPriority(c *rest.Config) { c.Wrap(fairness.Scheduler.Mark) }
 // UseControllerPriority is like UseSchedulerPriority, for the controllers' priority level.
 func UseControllerPriority(c *rest.Config) { c.Wrap(fairness.Controllers.Mark) }
 
+var nodeStreamDelays = map[string]fairness.Delay{
+	peerapi.NodeFeedRoute.Path: fairness.LongDelay, PathUpkeep: fairness.LongDelay, PathPolicies: fairness.ShortDelay,
+}
+
 // installFairness applies priority and fairness to the scheduler and the controllers, and throttles the nodes.
 func installFairness(front, kube *genericapiserver.Config, client kubernetes.Interface) error {
 	if front.FlowControl == nil {
@@ -31,9 +35,7 @@ func installFairness(front, kube *genericapiserver.Config, client kubernetes.Int
 	front.FlowControl = fairness.Classifier{Interface: front.FlowControl, ControllerGroup: controllerauth.Group}
 	build := front.BuildHandlerChainFunc
 	front.BuildHandlerChainFunc = func(api http.Handler, c *genericapiserver.Config) http.Handler {
-		return fairness.ThrottleNodes(fairness.Filter(build(api, c)), map[string]fairness.Delay{
-			peerapi.NodeFeedRoute.Path: fairness.LongDelay, PathUpkeep: fairness.LongDelay, PathPolicies: fairness.ShortDelay,
-		})
+		return fairness.ThrottleNodes(fairness.Filter(build(api, c)), nodeStreamDelays)
 	}
 	return kube.AddPostStartHook("tripod-priority-levels", func(hook genericapiserver.PostStartHookContext) error {
 		go createPriorityLevels(hook, client) // A full store or a failing webhook must not keep the server from starting.

@@ -136,7 +136,7 @@ func (s *Server) build() error {
 	var stopping context.Context
 	stopping, s.endStreams = context.WithCancel(context.Background())
 	inside(front, nodestream.Filter(stopping))
-	s.gate = newStartupGate(front, config.KubeAPIs.ControlPlane.VersionedInformers)
+	s.gate = newStartupGate(front, config.KubeAPIs.ControlPlane.VersionedInformers, s.settings.HoldNodes)
 	config.Aggregator.GenericConfig.SharedInformerFactory = &syncCachingFactory{SharedInformerFactory: s.gate.informers, started: s.gate.open}
 	if before := s.settings.Before; before != nil {
 		build := front.BuildHandlerChainFunc

@@ -10,6 +10,8 @@ import (
 	genericapiserver "k8s.io/apiserver/pkg/server"
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/tripod-cluster/tripod/apiserver/internal/fairness"
 )
 
 // maxStartupHold is the longest that a starting server delays requests. An operator must still get in if a cache cannot
@@ -28,13 +30,16 @@ type startupGate struct {
 	synced    []cache.InformerSynced
 	open      chan struct{}
 
+	holdNodes   func(context.Context) // see Config.HoldNodes
+	openToNodes chan struct{}
+
 	podsSynced cache.InformerSynced
 	podsFailed atomic.Bool
 }
 
 // newStartupGate installs a gate in front of the handler chain of c.
-func newStartupGate(c *genericapiserver.Config, f informers.SharedInformerFactory) *startupGate {
-	g := &startupGate{informers: f, open: make(chan struct{})}
+func newStartupGate(c *genericapiserver.Config, f informers.SharedInformerFactory, holdNodes func(context.Context)) *startupGate {
+	g := &startupGate{informers: f, open: make(chan struct{}), holdNodes: holdNodes, openToNodes: make(chan struct{})}
 	rbac, core := f.Rbac().V1(), f.Core().V1()
 	for _, i := range []cache.SharedIndexInformer{
 		rbac.Roles().Informer(), rbac.RoleBindings().Informer(), rbac.ClusterRoles().Informer(), rbac.ClusterRoleBindings().Informer(),
@@ -53,9 +58,18 @@ func newStartupGate(c *genericapiserver.Config, f informers.SharedInformerFactor
 	return g
 }
 
-// run opens the gate when the caches have synced, or when it has waited long enough.
+// run opens the gate, for the nodes' routine requests last.
 func (g *startupGate) run(ctx context.Context) {
-	defer close(g.open)
+	g.awaitCaches(ctx)
+	close(g.open)
+	if g.holdNodes != nil {
+		g.holdNodes(ctx)
+	}
+	close(g.openToNodes)
+}
+
+// awaitCaches returns when the caches have synced, or when it has waited long enough.
+func (g *startupGate) awaitCaches(ctx context.Context) {
 	forPods, cancel := context.WithTimeout(ctx, maxPodLoadHold)
 	defer cancel()
 	forAll, cancel := context.WithTimeout(ctx, maxStartupHold)
@@ -68,8 +82,12 @@ func (g *startupGate) wrap(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		inProcess := r.TLS != nil && r.TLS.ServerName == genericapiserver.LoopbackClientServerNameOverride
 		if !inProcess && !strings.HasPrefix(r.URL.Path, "/livez") && !strings.HasPrefix(r.URL.Path, "/readyz") && !strings.HasPrefix(r.URL.Path, "/healthz") {
+			open := g.open
+			if fairness.IsThrottled(r, nodeStreamDelays) {
+				open = g.openToNodes
+			}
 			select {
-			case <-g.open:
+			case <-open:
 			case <-r.Context().Done():
 				return
 			}

@@ -1,6 +1,12 @@
 package apiserver
 
 import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"net/http"
+	"net/http/httptest"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -24,11 +30,39 @@ func TestStartupGate_WaitsLongerOnlyForLoadingPods(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
 			after := func(d time.Duration) cache.InformerSynced { return func() bool { return time.Since(began) >= d } }
-			g := &startupGate{open: make(chan struct{}), synced: []cache.InformerSynced{after(c.pods), after(c.others)}, podsSynced: after(c.pods)}
+			g := &startupGate{open: make(chan struct{}), openToNodes: make(chan struct{}), synced: []cache.InformerSynced{after(c.pods), after(c.others)}, podsSynced: after(c.pods)}
 			g.podsFailed.Store(c.podsFail)
 			if g.run(t.Context()); time.Since(began).Round(time.Second) != c.want {
 				t.Errorf("%s: got an open gate after %s, want %s", name, time.Since(began), c.want)
 			}
+		})
+	}
+}
+
+func TestStartupGate_HoldsOnlyRoutineRequestsOfNodes(t *testing.T) {
+	const hold = time.Minute
+	for name, c := range map[string]struct {
+		group, method, path string
+		want                time.Duration
+	}{
+		"watch of a node":  {"system:nodes", http.MethodGet, "/api/v1/pods?watch=true", hold},
+		"stream of a node": {"system:nodes", http.MethodGet, PathPolicies, hold},
+		"heartbeat":        {"system:nodes", http.MethodPut, "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/a", 0},
+		"readiness check":  {"system:nodes", http.MethodGet, "/readyz", 0},
+		"watch of a user":  {"users", http.MethodGet, "/api/v1/pods?watch=true", 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			g := &startupGate{open: make(chan struct{}), openToNodes: make(chan struct{}), podsSynced: func() bool { return true },
+				holdNodes: func(context.Context) { <-time.After(hold) }}
+			go g.run(t.Context())
+			r, began := httptest.NewRequest(c.method, c.path, nil), time.Now()
+			r.TLS = &tls.ConnectionState{PeerCertificates: []*x509.Certificate{{Subject: pkix.Name{Organization: []string{c.group}}}}}
+			response := httptest.NewRecorder()
+			g.wrap(http.NotFoundHandler()).ServeHTTP(response, r)
+			if got := time.Since(began); got != c.want || response.Code != http.StatusNotFound {
+				t.Errorf("%s: got status %d after %v, want the handler's 404 after %v", name, response.Code, got, c.want)
+			}
+			<-g.openToNodes
 		})
 	}
 }

@@ -72,6 +72,7 @@ func (p *Peer) runAPI(ctx context.Context, socket, runtimeDir string) error {
 		Options:         apiOptions(p.local.Config),
 		Security:        p.local.Security(),
 		ReadyChecks:     map[string]func() error{"raft-leader": p.local.Readiness.CheckLeader, "raft-disk": p.local.Raft.CheckDisk},
+		HoldNodes:       p.leader.AwaitFirstScheduling,
 		Components:      map[string]func() error{"scheduler": p.leader.SchedulerHealth, "controller-manager": p.leader.ControllersHealth},
 
 		EmulatedVersion: minor, ObservePrerelease: p.version.ObserveRequest, DefersWrite: p.version.DefersWrite,

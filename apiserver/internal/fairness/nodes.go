@@ -104,6 +104,11 @@ func throttleNodes(next http.Handler, streams map[string]Delay, cpus int, runnab
 	})
 }
 
+// IsThrottled reports whether ThrottleNodes applies to the request.
+func IsThrottled(r *http.Request, streams map[string]Delay) bool {
+	return delayOf(r, streams).limit > 0
+}
+
 // delayOf reads a certificate that has not been verified yet. A client that poses as a node gains no access, but it can
 // use up the burst, and it takes one turn for each of its addresses.
 func delayOf(r *http.Request, streams map[string]Delay) Delay {
