@@ -26,6 +26,13 @@ import (
 // act carries out one transition, or begins one that takes long. An error is
 // one the step cannot take into account: the worker waits and looks again.
 func (w *worker) act(ctx context.Context, in pods.Input, a pods.Action) error {
+	if a.Kind == pods.StopSandbox || a.Kind == pods.RemoveContainers || a.Kind == pods.RemoveSandbox {
+		done, err := w.deps.teardownLimiter.acquire(ctx)
+		if err != nil {
+			return err
+		}
+		defer done()
+	}
 	switch a.Kind {
 	case pods.Prepare:
 		w.prepare(ctx, in)

@@ -231,7 +231,7 @@ func (a *Agent) newSyncLoop(b *hostDependencies, sources *podSources) *syncLoop 
 func (a *Agent) newWorkerDeps(b *hostDependencies, sources *podSources, checkpoints *checkpoint.Store) *workerDeps {
 	cfg := a.cfg
 	return &workerDeps{
-		runtime: a.runtime, sandboxCreationLimiter: newCreationLimiter(), containerCreationLimiter: newCreationLimiter(),
+		runtime: a.runtime, sandboxCreationLimiter: newCreationLimiter(), containerCreationLimiter: newCreationLimiter(), teardownLimiter: newTeardownLimiter(),
 		cgroups: b.cgroups, parts: b.parts, volumes: b.volumes, images: a.images, env: a.env, network: b.network, logs: a.logs, probes: a.probes,
 		userNamespaceRanges: &userns.Ranges{Pods: cfg.podsDir(), Etc: "/etc", PerPod: max(cfg.IDsPerPod, userns.Unit)},
 		limits:              &limitCalculator{host: b.host, hasExclusiveCPUs: b.parts.Exclusive},

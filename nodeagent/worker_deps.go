@@ -26,7 +26,8 @@ import (
 type workerDeps struct {
 	// Creating and running sandboxes and containers.
 	runtime                                          *cri.Client
-	sandboxCreationLimiter, containerCreationLimiter creationLimiter
+	sandboxCreationLimiter, containerCreationLimiter callLimiter
+	teardownLimiter                                  callLimiter
 
 	sandboxFailures     sandboxcheck.FailureTracker
 	cgroups             podCgroups

@@ -67,8 +67,8 @@ func TestWorker_ContainerNotQueuedBehindSandboxes(t *testing.T) {
 	h.run(p)
 	clear(h.containers)
 	n := agentOn(t, h, t.TempDir())
-	for range cap(n.workers.deps.sandboxCreationLimiter) {
-		n.workers.deps.sandboxCreationLimiter <- struct{}{}
+	for range cap(n.workers.deps.sandboxCreationLimiter.slots) {
+		n.workers.deps.sandboxCreationLimiter.slots <- struct{}{}
 	}
 	n.watch.onPodAddedOrChanged(q)
 	short, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
