@@ -11,18 +11,27 @@ import (
 	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
-// baselineRelease is the released commit whose noded takes the place of the kubelet. It is usually empty.
-var baselineRelease = os.Getenv("TRIPOD_BENCH_BASELINE")
+// baseline selects the noded that takes the place of the kubelet: a released commit, or the absolute path of a binary.
+// It is usually empty.
+var baseline = os.Getenv("TRIPOD_BENCH_BASELINE")
 
-// switchToBaseline runs the noded of baselineRelease on a drained node until the test ends.
+func baselineBinary(t *testing.T) string {
+	t.Helper()
+	if filepath.IsAbs(baseline) {
+		return baseline
+	}
+	dir := t.TempDir()
+	extract := exec.CommandContext(t.Context(), "bash", "-euc", `packages=$(RELEASE=$0 ../../../upgrade/released packages); dpkg-deb -x "$packages"/noded_*.deb "$1"`, baseline, dir)
+	if output, err := extract.CombinedOutput(); err != nil {
+		t.Fatalf("extract the noded of %s: %v\n%s", baseline, err, output)
+	}
+	return filepath.Join(dir, "usr/bin/noded")
+}
+
+// switchToBaseline runs the baseline's noded on a drained node until the test ends.
 func switchToBaseline(t *testing.T, host int) node {
 	t.Helper()
-	dir := t.TempDir()
-	extract := exec.CommandContext(t.Context(), "bash", "-euc", `packages=$(RELEASE=$0 ../../../upgrade/released packages); dpkg-deb -x "$packages"/noded_*.deb "$1"`, baselineRelease, dir)
-	if output, err := extract.CombinedOutput(); err != nil {
-		t.Fatalf("extract the noded of %s: %v\n%s", baselineRelease, err, output)
-	}
-	program, err := os.Open(filepath.Join(dir, "usr/bin/noded"))
+	program, err := os.Open(baselineBinary(t))
 	testbed.Must(t, err)
 	defer program.Close()
 

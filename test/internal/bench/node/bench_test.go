@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -102,8 +103,8 @@ func TestBench(t *testing.T) {
 	eventually(t, "the cluster is healthy", bed.CheckHealthy)
 	r := &benchFixture{scale: smokeScale, client: bed.Client(t)}
 	switchAgent, resultName := r.switchToKubelet, "node"
-	if baselineRelease != "" {
-		switchAgent, resultName = switchToBaseline, "node-"+baselineRelease
+	if baseline != "" {
+		switchAgent, resultName = switchToBaseline, "node-"+filepath.Base(baseline)
 	}
 	if out != "" {
 		r.scale = fullScale(t)

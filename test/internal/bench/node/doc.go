@@ -12,6 +12,7 @@
 // detection.
 //
 // BASELINE=5edfa3c runs the noded of that release in place of the kubelet and kube-proxy, and writes node-5edfa3c.json.
+// BASELINE can also be the absolute path of a noded binary.
 //
 // # rest
 //
