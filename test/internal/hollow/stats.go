@@ -15,6 +15,7 @@ type Stats struct {
 	SliceEvents   atomic.Int64 // EndpointSlice changes received, summed over the nodes
 	Relists       atomic.Int64 // watches of built-in resources that could not resume
 	BrokenStreams atomic.Int64 // watches and streams that are waiting to be opened
+	MovingWatches atomic.Int64 // watches that are still in their requests, but will move to a session
 
 	mu        sync.Mutex
 	calls     map[string]*Calls

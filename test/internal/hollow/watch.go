@@ -159,6 +159,7 @@ func (w *watcher) send(ctx context.Context, r request, to receiver) {
 	}
 	rest, session := w.demux.NewWatch(), "" // A Behavior has fewer watches than a session has slots.
 	r.header.Set(watchmux.WatchHeader, rest.ID())
+	w.client.stats.MovingWatches.Add(1)
 	w.client.send(ctx, r, receiver{
 		onHeader: to.onHeader, onData: to.onData,
 		onTrailer: func(name, value string) {
@@ -167,6 +168,7 @@ func (w *watcher) send(ctx context.Context, r request, to receiver) {
 			}
 		},
 		onEnd: func(err error) {
+			w.client.stats.MovingWatches.Add(-1)
 			if err != nil || session == "" {
 				rest.Close()
 				to.onEnd(err)

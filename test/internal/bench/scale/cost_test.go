@@ -44,6 +44,10 @@ func (c *cluster) fillInStages(ctx context.Context) error {
 		if err := c.fillTo(ctx, stage.nodes, stage.pods); err != nil {
 			return err
 		}
+		// A watch takes several times as much memory in its first seconds, until it has moved to its node's session.
+		if err := c.awaitCount(ctx, "watches outside a session", c.nodes.MovingWatches.Load, 0); err != nil {
+			return err
+		}
 		liveKiB = append(liveKiB, 1024*c.collectGarbage())
 	}
 	c.record(report.LivePerNode, (liveKiB[1]-liveKiB[0])/float64(c.run.Nodes-firstNodes))
