@@ -85,6 +85,9 @@ func (d *requestDetacher) beforeChain(chain http.Handler) http.Handler {
 		case result.stream != nil:
 			result.stream.ServeHTTP(w, r.WithContext(request.WithUser(r.Context(), result.user)))
 		}
+		if w.Header().Get("Connection") == "close" { // In HTTP/2, net/http has sent a GOAWAY frame for it.
+			d.sessions.recordGoAway(result.origin)
+		}
 	})
 }
 
@@ -110,8 +113,7 @@ func (d *requestDetacher) afterChain(api http.Handler) http.Handler {
 		}
 		result.user, _ = request.UserFrom(ctx)
 		result.info, _ = request.RequestInfoFrom(ctx)
-		received, _ := request.ReceivedTimestampFrom(ctx)
-		result.origin = requestOrigin{user: result.user.GetName(), remoteAddr: r.RemoteAddr, received: received}
+		result.origin = requestOrigin{user: result.user.GetName(), remoteAddr: r.RemoteAddr}
 		if h := d.handlers[r.URL.Path]; h != nil && slices.Contains(nodeStreamPaths, r.URL.Path) {
 			result.stream = h
 			if r.URL.Path == peerapi.NodeFeedRoute.Path {

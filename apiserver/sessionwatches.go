@@ -36,16 +36,14 @@ type watchSessions struct {
 }
 
 // requestOrigin keeps a watch from moving to another user's session, or to one on a connection that the node has left.
-type requestOrigin struct {
-	user, remoteAddr string
-	received         time.Time
-}
+type requestOrigin struct{ user, remoteAddr string }
 
 type watchSession struct {
 	origin   requestOrigin
 	end      context.CancelFunc
 	mux      *watchmux.Mux
 	shutdown <-chan struct{} // closed when watches must end; nil until a watch has moved; guarded by watchSessions.mu
+	goneAway bool            // its connection takes no new requests; guarded by watchSessions.mu
 }
 
 // serve wraps the handler of a session that was authorized, and ends the session when the server stops.
@@ -74,6 +72,14 @@ func (s *watchSessions) remove(session *watchSession) {
 	defer s.mu.Unlock()
 	if s.byUser[session.origin.user] == session {
 		delete(s.byUser, session.origin.user)
+	}
+}
+
+func (s *watchSessions) recordGoAway(origin requestOrigin) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if session := s.byUser[origin.user]; session != nil && session.origin == origin {
+		session.goneAway = true
 	}
 }
 
@@ -112,10 +118,10 @@ func (s *watchSessions) move(watch *movableWatch, response http.Header, shutdown
 	if session == nil {
 		return false
 	}
-	if session.origin.remoteAddr != watch.origin.remoteAddr {
+	if session.origin != watch.origin {
 		// After a GOAWAY frame, a node sends new requests on a new connection. Its session must follow them, or the node
 		// would keep both connections, and ordinary watches, until the session reaches its maximum age.
-		if watch.origin.received.After(session.origin.received) {
+		if session.goneAway {
 			session.end()
 		}
 		return false

@@ -35,25 +35,26 @@ func TestSessionWatch_EndsWhenNoLongerAuthorized(t *testing.T) {
 	})
 }
 
-func TestWatchSessions_OnlyANewerWatchOnAnotherConnectionEndsASession(t *testing.T) {
-	opened := time.Now()
-	earlier, later := opened.Add(-time.Second), opened.Add(time.Second)
+func TestWatchSessions_ASessionFollowsWatchesOnlyAfterGoAway(t *testing.T) {
+	first, second := requestOrigin{"node", "a:1"}, requestOrigin{"node", "a:2"}
 	for name, c := range map[string]struct {
-		watch        requestOrigin
-		moved, ended bool
+		goAway, watch requestOrigin
+		moved, ended  bool
 	}{
-		"earlier on the same connection": {requestOrigin{"node", "a:1", earlier}, true, false},
-		"later on the same connection":   {requestOrigin{"node", "a:1", later}, true, false},
-		"earlier on another connection":  {requestOrigin{"node", "a:2", earlier}, false, false},
-		"later on another connection":    {requestOrigin{"node", "a:2", later}, false, true},
-		"of another user":                {requestOrigin{"other", "a:1", later}, false, false},
+		"same connection":                   {requestOrigin{}, first, true, false},
+		"same connection after GOAWAY":      {first, first, true, false},
+		"second connection of a busy node":  {requestOrigin{}, second, false, false},
+		"second connection after GOAWAY":    {first, second, false, true},
+		"late watch on a closed connection": {second, second, false, false},
+		"another user":                      {first, requestOrigin{"other", "a:1"}, false, false},
 	} {
 		ended := false
 		_, mux := watchmux.WithMux(t.Context())
 		mux.Open(1, func(b []byte, _ uint64, _ []byte) []byte { return b })
 		sessions := &watchSessions{byUser: map[string]*watchSession{
-			"node": {origin: requestOrigin{"node", "a:1", opened}, end: func() { ended = true }, mux: mux},
+			"node": {origin: first, end: func() { ended = true }, mux: mux},
 		}}
+		sessions.recordGoAway(c.goAway)
 		watch := &movableWatch{Source: make(recordingSource, 1), origin: c.watch, info: &request.RequestInfo{}, forget: func() {}}
 		if moved := sessions.move(watch, http.Header{}, nil); moved != c.moved || ended != c.ended {
 			t.Errorf("%s: got moved %t and ended %t, want %t and %t", name, moved, ended, c.moved, c.ended)
