@@ -26,7 +26,8 @@ import (
 // act carries out one transition, or begins one that takes long. An error is
 // one the step cannot take into account: the worker waits and looks again.
 func (w *worker) act(ctx context.Context, in pods.Input, a pods.Action) error {
-	if a.Kind == pods.StopSandbox || a.Kind == pods.RemoveContainers || a.Kind == pods.RemoveSandbox {
+	// The worker of a pod with running containers must stay free for its probes and its status.
+	if !in.Live() && (a.Kind == pods.StopSandbox || a.Kind == pods.RemoveContainers || a.Kind == pods.RemoveSandbox) {
 		done, err := w.deps.teardownLimiter.acquire(ctx)
 		if err != nil {
 			return err

@@ -68,4 +68,8 @@ func TestWorker_OnlyTeardownWaitsForTheTeardownLimiter(t *testing.T) {
 			t.Errorf("%s without a free slot: got %v, want it to wait: %t", kind, err, waits)
 		}
 	}
+	running := pods.Input{Pod: p, Observed: pods.Observed{Containers: []pods.Container{{State: pods.Running}}}}
+	if err := w.act(cancelled, running, pods.Action{Kind: pods.RemoveContainers}); err != nil {
+		t.Errorf("removing the old containers of a running pod without a free slot: got %v, want no wait", err)
+	}
 }
