@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/client-go/kubernetes/fake"
 	ktesting "k8s.io/client-go/testing"
+	"k8s.io/client-go/tools/cache"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
@@ -336,5 +337,31 @@ func TestOfflineStart_SkipsPodsWithDuplicateName(t *testing.T) {
 	n.offline.startCheckpointedPods(t.Context(), last)
 	if got := n.OfflinePodCount(); len(last) != 2 || got != 0 {
 		t.Errorf("%d of %d remembered pods run, want 0 of 2", got, len(last))
+	}
+}
+
+func TestOnPodUpdate_RestoreUndoesAWriteThatTheWatchMissed(t *testing.T) {
+	for name, c := range map[string]struct{ stored, revision, want string }{
+		"restore":           {"120", "1000", "120"},
+		"watch is behind":   {"120", "120", "150"},
+		"handler is behind": {"150", "150", "150"},
+	} {
+		n, p := agentOn(t, newHost(t), t.TempDir()), podOf("p", "-/-/-/-")
+		at := func(version string) *v1.Pod {
+			pod := p.DeepCopy()
+			pod.ResourceVersion = version
+			return pod
+		}
+		informer := cache.NewSharedIndexInformer(&cache.ListWatch{}, &v1.Pod{}, 0, cache.Indexers{})
+		if err := informer.GetStore().Replace([]any{at(c.stored)}, c.revision); err != nil {
+			t.Fatal(err)
+		}
+		n.watch.informer.Store(&informer)
+		n.watch.onPodAddedOrChanged(at("100"))
+		n.workers.onStatusResponse(at("150"))
+		n.watch.onPodUpdate(at("100"), at("120"))
+		if got := n.workers.pods.get(p.UID).ResourceVersion; got != c.want {
+			t.Errorf("%s: got version %s, want %s", name, got, c.want)
+		}
 	}
 }

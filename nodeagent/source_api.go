@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/resourceversion"
 	"k8s.io/client-go/informers"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
@@ -99,11 +100,24 @@ func (aw *apiWatch) onPodUpdate(old, p *v1.Pod) {
 		aw.onPodDelete(old)
 	case old.DeletionTimestamp != nil && p.DeletionTimestamp == nil:
 		aw.onPodDelete(old) // Termination cannot be undone. The pod starts again after it has terminated.
-	case older(p, old):
+	case older(p, old), aw.cachedWriteWasLost(p):
 		aw.pods.rewind(p.UID)
 		aw.status.Forget(p.UID) // The API no longer has the status that was last sent.
 	}
 	aw.onPodAddedOrChanged(p)
+}
+
+// cachedWriteWasLost reports whether the informer has passed the version of the cached pod without seeing that version.
+// A restore has then undone a write of which only the response had arrived.
+func (aw *apiWatch) cachedWriteWasLost(p *v1.Pod) bool {
+	cached, informer := aw.pods.get(p.UID), aw.informer.Load()
+	if cached == nil || informer == nil || !older(p, cached) {
+		return false
+	}
+	store := (*informer).GetStore() // It may be ahead of this event, so its revision is read before its pod.
+	order, err := resourceversion.CompareResourceVersion(store.LastStoreSyncResourceVersion(), cached.ResourceVersion)
+	current, ok, _ := store.Get(p) // The store is in memory and returns no errors.
+	return err == nil && order >= 0 && ok && older(current.(*v1.Pod), cached)
 }
 
 func (aw *apiWatch) onPodDelete(p *v1.Pod) {
