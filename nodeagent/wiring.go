@@ -85,6 +85,7 @@ func newUnwiredAgent(cfg Config) (*Agent, *hostDependencies, error) {
 		Runtime: a.runtime, Health: a.canStartPods, Network: b.network.ready,
 		Sandboxes:    func() error { return a.checkSandboxes(context.Background()) },
 		VolumesInUse: cfg.VolumesInUse, Offer: b.parts.Offer, Offered: b.parts.Offered, Log: cfg.Logger,
+		Event: func(kind, reason, message string) { a.events.node(kind, reason, message) },
 	}); err != nil {
 		return nil, nil, fmt.Errorf("node agent: %w", err)
 	}

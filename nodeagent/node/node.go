@@ -80,7 +80,9 @@ type Config struct {
 	Offered func([]v1.ResourceName)
 	// LeaseRenewed is called with the Lease's resource version after each renewal; may be nil.
 	LeaseRenewed func(resourceVersion string)
-	Log          *slog.Logger
+	// Event records an Event about the Node. It must not block, and may be nil.
+	Event func(kind, reason, message string)
+	Log   *slog.Logger
 }
 
 // Manager keeps one Node object.
@@ -390,6 +392,7 @@ func (m *Manager) tell(ctx context.Context, base, want *v1.Node) error {
 	m.mu.Lock()
 	m.node, m.told = got, time.Now()
 	m.mu.Unlock()
+	m.recordChanges(&base.Status, &got.Status)
 	return nil
 }
 

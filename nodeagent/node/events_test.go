@@ -1,0 +1,39 @@
+package node
+
+import (
+	"errors"
+	"slices"
+	"testing"
+
+	v1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/client-go/kubernetes/fake"
+	ktesting "k8s.io/client-go/testing"
+)
+
+func TestUpdate_RecordsARebootAndARecoveryOnce(t *testing.T) {
+	lost := &v1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}, Status: v1.NodeStatus{NodeInfo: v1.NodeSystemInfo{BootID: "earlier"},
+		Conditions: []v1.NodeCondition{{Type: v1.NodeReady, Status: v1.ConditionUnknown}}}}
+	c, refuse := fake.NewClientset(lost), true
+	c.PrependReactor("patch", "nodes", func(a ktesting.Action) (bool, runtime.Object, error) {
+		return refuse && a.GetSubresource() == "status", nil, errors.New("unreachable")
+	})
+	m := manager(t, c, &runtimeFake{}, func() error { return nil })
+	var reasons []string
+	m.cfg.Event = func(_, reason, _ string) { reasons = append(reasons, reason) }
+	if err := m.register(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if err := m.update(t.Context()); err == nil || len(reasons) > 0 {
+		t.Fatalf("refused update: got error %v and Events %q, want an error and none", err, reasons)
+	}
+	refuse = false
+	if err := m.update(t.Context()); err != nil || !slices.Contains(reasons, "Rebooted") || !slices.Contains(reasons, "NodeReady") {
+		t.Fatalf("accepted update: got error %v and Events %q, want Rebooted and NodeReady", err, reasons)
+	}
+	reasons, m.untold = nil, true
+	if err := m.update(t.Context()); err != nil || slices.Contains(reasons, "Rebooted") || slices.Contains(reasons, "NodeReady") {
+		t.Errorf("repeated update: got error %v and Events %q, want neither Event again", err, reasons)
+	}
+}
