@@ -18,6 +18,9 @@ import (
 	"github.com/tripod-cluster/tripod/pki"
 )
 
+// bridgeAddress is the test's own address on the network of several hosts.
+const bridgeAddress = "198.51.100.254"
+
 // host is where one peer's processes run.
 type host struct {
 	name, addr       string
@@ -53,7 +56,7 @@ func createHosts(t testing.TB, name string, n int) []*host {
 	bridge := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "hosts", Flags: net.FlagUp}}
 	must(t, netlink.LinkAdd(bridge))
 	t.Cleanup(func() { must(t, netlink.LinkDel(bridge)) })
-	must(t, netlink.AddrAdd(bridge, address(t, "198.51.100.254/24")))
+	must(t, netlink.AddrAdd(bridge, address(t, bridgeAddress+"/24")))
 	for i, h := range all {
 		h.attachToBridge(t, bridge, fmt.Sprintf("host%d", i+1))
 	}

@@ -27,6 +27,9 @@ func NodeName(node int) string { return fmt.Sprintf("node-%05d", node) }
 // NodeIP returns a node's address, which is in the range that RFC 2544 reserves for benchmarks.
 func NodeIP(node int) string { return fmt.Sprintf("198.18.%d.%d", node/250, 1+node%250) }
 
+// NodeNetwork contains every NodeIP.
+const NodeNetwork = "198.18.0.0/16"
+
 // PodCIDR returns a node's part of 10.128.0.0/9.
 func PodCIDR(node int) string { return fmt.Sprintf("10.%d.%d.0/24", 128+node/256, node%256) }
 

@@ -18,6 +18,7 @@ import (
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 
+	"github.com/tripod-cluster/tripod/internal/testsupport/testpods"
 	"github.com/tripod-cluster/tripod/test/internal/hollow"
 	report "github.com/tripod-cluster/tripod/test/internal/scalereport"
 	"github.com/tripod-cluster/tripod/test/plane"
@@ -60,6 +61,7 @@ func newCluster(t *testing.T, side string, p *plane.Plane, behavior hollow.Behav
 	t.Cleanup(cancel)
 	c.ctx, c.abort = context.WithCancelCause(limited)
 
+	p.AnswerNodeProbes(t, testpods.NodeNetwork)
 	trust, err := rest.TLSConfigFor(p.Config(t))
 	if err != nil {
 		t.Fatal(err)

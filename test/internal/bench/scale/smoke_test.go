@@ -5,6 +5,7 @@ package scale
 import (
 	"context"
 	"errors"
+	"net"
 	"os"
 	"path/filepath"
 	"testing"
@@ -28,6 +29,11 @@ func smokeTest(t *testing.T) {
 	c := newCluster(t, report.Tripod, plane.OursWithDefaults(t, 3, map[string]any{"auditPolicy": policy}), hollow.Noded, o, &resultFile{path: filepath.Join(t.TempDir(), "scale.json")})
 	c.measureEmpty()
 	checkHollowRequests(t, c)
+	probe, err := net.DialTimeout("tcp", net.JoinHostPort(testpods.NodeIP(9999), "10250"), time.Minute)
+	if err != nil {
+		t.Fatalf("probe of a node's host: %v", err)
+	}
+	defer probe.Close()
 	c.growAndMeasure()
 	c.sizes, c.bulkLoad, c.quiet, c.parts = []int{6}, true, true, partNames()
 	c.growAndMeasure()
