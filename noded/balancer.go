@@ -40,7 +40,20 @@ type apiWriteTracker struct{ lastWrite atomic.Pointer[time.Time] }
 
 func (t *apiWriteTracker) wroteRecently(slowHeartbeat bool) bool {
 	last := t.lastWrite.Load()
-	return last != nil && (time.Since(*last) < apiContactTimeout || slowHeartbeat && time.Since(*last) < slowHeartbeatContactTimeout)
+	return last != nil && time.Since(*last) < contactTimeout(slowHeartbeat)
+}
+
+// viewIsCurrent reports whether the node may trust its caches. Writes alone do not prove that, because a starting or
+// overloaded peer accepts heartbeats long before it resumes the node feed.
+func (t *apiWriteTracker) viewIsCurrent(feedOutage time.Duration, slowHeartbeat bool) bool {
+	return t.wroteRecently(slowHeartbeat) && feedOutage < contactTimeout(slowHeartbeat)
+}
+
+func contactTimeout(slowHeartbeat bool) time.Duration {
+	if slowHeartbeat {
+		return slowHeartbeatContactTimeout
+	}
+	return apiContactTimeout
 }
 
 // wrap returns a transport that records successful writes in t.
@@ -103,7 +116,7 @@ func (d *daemon) initLoadBalancers(reg prometheus.Registerer) error {
 	}
 	b.l2Announcer = services.New(services.Config{Cluster: cluster, Alive: d.failureDetector.Alive, Changed: changed, StateFile: announcerStateFile(d.node.Config()),
 		Isolated: d.failureDetector.Isolated, Returning: d.failureDetector.Returning, Serves: readyAfterDelay(b.serviceRulesReady, podStatusDelay),
-		Heard: func() bool { return d.api.writes.wroteRecently(d.agent.Patient()) }})
+		Heard: func() bool { return d.api.writes.viewIsCurrent(d.node.Feed.Outage(), d.agent.Patient()) }})
 	conf := d.api.client.Config("noded/" + version.Get().GitVersion)
 	conf.Wrap(d.api.watches.Wrap)
 	custom, err := dynamic.NewForConfig(conf)

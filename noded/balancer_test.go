@@ -37,3 +37,24 @@ func TestReadyAfterDelay_StartsWhenFirstReady(t *testing.T) {
 		}
 	})
 }
+
+func TestViewIsCurrent_NeedsWritesAndTheFeed(t *testing.T) {
+	for name, c := range map[string]struct {
+		sinceWrite, feedOutage time.Duration
+		slowHeartbeat, want    bool
+	}{
+		"healthy":                      {want: true},
+		"failover":                     {sinceWrite: 11 * time.Second, feedOutage: 20 * time.Second, want: true},
+		"partition with the peer":      {sinceWrite: 30 * time.Second},
+		"peer accepts only heartbeats": {feedOutage: 30 * time.Second},
+		"slow heartbeats":              {sinceWrite: 30 * time.Second, feedOutage: 30 * time.Second, slowHeartbeat: true, want: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var tracker apiWriteTracker
+			tracker.lastWrite.Store(new(time.Now().Add(-c.sinceWrite)))
+			if got := tracker.viewIsCurrent(c.feedOutage, c.slowHeartbeat); got != c.want {
+				t.Errorf("%s: got %v, want %v", name, got, c.want)
+			}
+		})
+	}
+}

@@ -39,6 +39,7 @@ func (r *Receiver) follow(ctx context.Context, api rest.Interface, pos *Position
 		if lacksFeed(err) {
 			r.setLegacyPeer(true)
 		}
+		r.setInterrupted(!lacksFeed(err))
 		if !errors.Is(err, errMaxAge) {
 			return err
 		}
@@ -113,6 +114,7 @@ func (r *Receiver) readBatches(in *bufio.Reader, uplink *Uplink, pos *Position, 
 		case kind == frameCommit:
 			next.revision, update.revision = int64(value), int64(value)
 			*pos = next
+			r.setInterrupted(false)
 			if apply != nil {
 				if err := apply(update); err != nil {
 					return err

@@ -20,6 +20,7 @@ type Receiver struct {
 	ready      bool
 	readyUntil time.Time // when ready last became false
 	legacyPeer bool      // the last peer that answered sends no settings
+	outageAt   time.Time // when a stream ended that no later one has replaced; zero otherwise
 }
 
 // NewReceiver returns a Receiver that knows no settings.
@@ -48,6 +49,27 @@ func (r *Receiver) setReady(ready bool) {
 		r.readyUntil = time.Now()
 	}
 	r.ready = ready
+}
+
+// Outage returns for how long the feed has been interrupted. It is zero once a new stream has caught up, and while the peer
+// offers no feed.
+func (r *Receiver) Outage() time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.outageAt.IsZero() {
+		return 0
+	}
+	return time.Since(r.outageAt)
+}
+
+func (r *Receiver) setInterrupted(interrupted bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !interrupted {
+		r.outageAt = time.Time{}
+	} else if r.outageAt.IsZero() {
+		r.outageAt = time.Now()
+	}
 }
 
 func (r *Receiver) settingsDigest() uint64 {

@@ -150,6 +150,42 @@ func TestReceiver_FollowsThePeersReadiness(t *testing.T) {
 	})
 }
 
+func TestReceiver_OutageLastsUntilAStreamHasCaughtUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, r := newSettingsPeer(t, 1), newReceiver()
+		wantOutageAfterAMinute := func(when string, want time.Duration) {
+			t.Helper()
+			if <-time.After(time.Minute); r.Outage() != want {
+				t.Errorf("%s: got an outage of %v, want %v", when, r.Outage(), want)
+			}
+		}
+		refuse := func(status statusTransport) {
+			api := typedcore.NewForConfigOrDie(&rest.Config{Host: "http://peer", QPS: -1, Transport: status}).RESTClient()
+			if err := r.Follow(t.Context(), api, &Position{}, nil); err == nil {
+				t.Fatalf("got no error for status %d", status)
+			}
+		}
+		disconnect := p.serve(t, r)
+		wantOutageAfterAMinute("connected", 0)
+		disconnect()
+		wantOutageAfterAMinute("disconnected", time.Minute)
+		refuse(http.StatusServiceUnavailable)
+		wantOutageAfterAMinute("after a failed attempt", 2*time.Minute)
+		disconnect = p.serve(t, r)
+		wantOutageAfterAMinute("connected again", 0)
+		disconnect()
+		refuse(http.StatusNotFound)
+		wantOutageAfterAMinute("on a peer without the feed", 0)
+	})
+}
+
+// statusTransport answers every request with an HTTP status.
+type statusTransport int
+
+func (s statusTransport) RoundTrip(*http.Request) (*http.Response, error) {
+	return &http.Response{StatusCode: int(s), Body: http.NoBody}, nil
+}
+
 func TestReceiver_AcceptsPollsOnlyOnAnOlderPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		newer, older, r := newSettingsPeer(t, 1), newSettingsPeer(t, 2), newReceiver()
