@@ -15,13 +15,20 @@ var conditionReasons = map[v1.NodeConditionType]map[v1.ConditionStatus]string{
 	v1.NodePIDPressure:    {v1.ConditionTrue: "NodeHasInsufficientPID", v1.ConditionFalse: "NodeHasSufficientPID"},
 }
 
+// recordReboot records the Event at registration, because the response to the first status update may be lost. Alerts
+// also match kubelet's message.
+func (m *Manager) recordReboot(storedBootID, bootID string) {
+	if m.cfg.Event != nil && storedBootID != "" && storedBootID != bootID {
+		m.rebootEvent.Do(func() {
+			m.cfg.Event(v1.EventTypeWarning, "Rebooted", fmt.Sprintf("Node %s has been rebooted, boot id: %s", m.cfg.Name, bootID))
+		})
+	}
+}
+
 // recordChanges records the Events for a status update that the API has accepted.
 func (m *Manager) recordChanges(before, after *v1.NodeStatus) {
 	if m.cfg.Event == nil {
 		return
-	}
-	if id := before.NodeInfo.BootID; id != "" && id != after.NodeInfo.BootID {
-		m.cfg.Event(v1.EventTypeWarning, "Rebooted", fmt.Sprintf("Node %s has rebooted; its boot ID is now %s", m.cfg.Name, after.NodeInfo.BootID))
 	}
 	for _, c := range after.Conditions {
 		unchanged := slices.ContainsFunc(before.Conditions, func(old v1.NodeCondition) bool { return old.Type == c.Type && old.Status == c.Status })

@@ -22,15 +22,15 @@ func TestUpdate_RecordsARebootAndARecoveryOnce(t *testing.T) {
 	m := manager(t, c, &runtimeFake{}, func() error { return nil })
 	var reasons []string
 	m.cfg.Event = func(_, reason, _ string) { reasons = append(reasons, reason) }
-	if err := m.register(t.Context()); err != nil {
+	if err := errors.Join(m.register(t.Context()), m.register(t.Context())); err != nil {
 		t.Fatal(err)
 	}
-	if err := m.update(t.Context()); err == nil || len(reasons) > 0 {
-		t.Fatalf("refused update: got error %v and Events %q, want an error and none", err, reasons)
+	if err := m.update(t.Context()); err == nil || !slices.Equal(reasons, []string{"Rebooted"}) {
+		t.Fatalf("refused update: got error %v and Events %q, want an error and only Rebooted", err, reasons)
 	}
-	refuse = false
-	if err := m.update(t.Context()); err != nil || !slices.Contains(reasons, "Rebooted") || !slices.Contains(reasons, "NodeReady") {
-		t.Fatalf("accepted update: got error %v and Events %q, want Rebooted and NodeReady", err, reasons)
+	refuse, reasons = false, nil
+	if err := m.update(t.Context()); err != nil || slices.Contains(reasons, "Rebooted") || !slices.Contains(reasons, "NodeReady") {
+		t.Fatalf("accepted update: got error %v and Events %q, want NodeReady without Rebooted", err, reasons)
 	}
 	reasons, m.untold = nil, true
 	if err := m.update(t.Context()); err != nil || slices.Contains(reasons, "Rebooted") || slices.Contains(reasons, "NodeReady") {

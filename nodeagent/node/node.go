@@ -104,6 +104,8 @@ type Manager struct {
 
 	heartbeat heartbeat
 
+	rebootEvent sync.Once
+
 	volumes sync.Mutex // held while the API is told which are in use
 
 	imageDirs []string // on the file systems of the images, as the runtime last told; run's goroutine alone changes them, under mu
@@ -309,6 +311,7 @@ func (m *Manager) enter(ctx context.Context) error {
 		}
 		got = cur
 		m.restoreDeviceResources(cur)
+		m.recordReboot(cur.Status.NodeInfo.BootID, want.Status.NodeInfo.BootID)
 		if grace, asks := cur.Annotations[lostAfterAnnotation]; !asks || len(missing) > 0 || cur.Annotations[controllerManagedAttachAnnotation] != "true" {
 			patch, merr := json.Marshal(map[string]any{"metadata": map[string]any{"labels": missing, "annotations": map[string]string{controllerManagedAttachAnnotation: "true", lostAfterAnnotation: grace}}})
 			if merr != nil {
