@@ -43,7 +43,7 @@ func (t *apiWriteTracker) wroteRecently(slowHeartbeat bool) bool {
 	return last != nil && time.Since(*last) < contactTimeout(slowHeartbeat)
 }
 
-// viewIsCurrent reports whether the node may trust its caches. Writes alone do not prove that, because a starting or
+// viewIsCurrent reports whether the node may trust its cache of Nodes. Writes alone do not prove that, because a starting or
 // overloaded peer accepts heartbeats long before it resumes the node feed.
 func (t *apiWriteTracker) viewIsCurrent(feedOutage time.Duration, slowHeartbeat bool) bool {
 	return t.wroteRecently(slowHeartbeat) && feedOutage < contactTimeout(slowHeartbeat)

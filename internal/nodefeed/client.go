@@ -114,12 +114,12 @@ func (r *Receiver) readBatches(in *bufio.Reader, uplink *Uplink, pos *Position, 
 		case kind == frameCommit:
 			next.revision, update.revision = int64(value), int64(value)
 			*pos = next
-			r.setInterrupted(false)
 			if apply != nil {
 				if err := apply(update); err != nil {
 					return err
 				}
 			}
+			r.setInterrupted(false)
 			update = Update{}
 		}
 	}

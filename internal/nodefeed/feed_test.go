@@ -143,6 +143,22 @@ func TestInformer_WatchesOnlyWhileThePeerLacksTheFeed(t *testing.T) {
 	}
 }
 
+func TestSource_OrdinaryWatchEndsTheOutage(t *testing.T) {
+	t.Parallel()
+	p := newTestPeer(t, 3)
+	p.denial.Store(http.StatusServiceUnavailable)
+	api, _ := connect(t, p)
+	s := &source{api: api, receiver: newReceiver(), usesWatch: true, hasWatched: true}
+	w, err := s.watch(t.Context(), metav1.ListOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer w.Stop()
+	if got := s.receiver.Outage(); got != 0 {
+		t.Errorf("got an outage of %v, want none", got)
+	}
+}
+
 func TestFollow_ResumesOnAnotherPeer(t *testing.T) {
 	a, b, r := newTestPeer(t, 500), newTestPeer(t, 500), &replica{}
 	if got, err := resume(t, r, a); got != 500 || err != nil {

@@ -101,7 +101,11 @@ func (s *source) watch(ctx context.Context, options metav1.ListOptions) (watch.I
 		}
 	}
 	s.hasWatched = true
-	return s.api.Nodes().Watch(ctx, options)
+	w, err := s.api.Nodes().Watch(ctx, options)
+	if err == nil {
+		s.receiver.setInterrupted(false)
+	}
+	return w, err
 }
 
 // follow sends the changes of r as events, across reconnects, until ctx is cancelled or it reaches a peer without the feed.

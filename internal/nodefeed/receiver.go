@@ -20,7 +20,7 @@ type Receiver struct {
 	ready      bool
 	readyUntil time.Time // when ready last became false
 	legacyPeer bool      // the last peer that answered sends no settings
-	outageAt   time.Time // when a stream ended that no later one has replaced; zero otherwise
+	outageAt   time.Time // when the feed was interrupted; zero while it is current
 }
 
 // NewReceiver returns a Receiver that knows no settings.
