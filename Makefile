@@ -60,7 +60,7 @@ only_goals = $(if $(filter-out $(1) down clean,$(MAKECMDGOALS)),,1)
 # DEPS is the smallest set of packaging/build-deps that serves the targets on the command line.
 BUILD_GOALS := build deb repo bundle images examples
 DEPS := $(strip $(if $(call only_goals,$(BUILD_GOALS)),build,$(if $(call only_goals,$(BUILD_GOALS) up redeploy),fleet,\
-  $(if $(filter deps automation-test,$(MAKECMDGOALS)),full,test))))
+  $(if $(filter deps automation-test ceph-test,$(MAKECMDGOALS)),full,test))))
 
 # The demo needs one image besides those of `make deb`, and only the packages of the hosts' Debian release.
 # Releases that are already in the repository stay there, because running hosts may use them.
@@ -244,6 +244,9 @@ linearizability: ## check three or five store servers under faults with etcd's r
 CUTS ?= 100
 backup-destinations: deps ## back up with restic to MinIO, OpenSSH and a directory, also when they are full; needs micromamba
 	@$(call suite,./internal/sitebackup/destination,15m)
+
+ceph-test: deps ## manage volumes on a real Ceph cluster, and shut out stale writers; RUN=pattern
+	@$(call suite,./internal/ceph,30m,-run '$(RUN)')
 
 powercuts: ## check that simulated power cuts under load lose no acknowledged write; CUTS=100 SEED=n
 	@RAFTFSM_CUTS=$(CUTS) RAFTFSM_SEED=$(or $(SEED),$$SRANDOM) $(call suite,./raftfsm,60m,-run '^TestPowerCut')

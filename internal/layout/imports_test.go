@@ -206,6 +206,8 @@ var rooms = []room{
 	{pkgs: []string{"internal/auth/admincredential", "internal/security"}, why: "they define a record and its copy on disk"},
 	{pkgs: []string{"internal/peerapi"}, own: []string{"internal/security", "networks", "pki", "upkeep"}, never: everythingOfK8s, why: "it has only routes and their types"},
 	{pkgs: []string{"internal/nodefeed"}, own: []string{"internal/sitedns", "announce/pool", "internal/power/autoscaling", "internal/security", "internal/timesync", "networks", "pki", "upkeep"}, never: kubernetesMachinery, why: "both daemons use it, and it needs only the names of annotations and taints, and the types of the settings"},
+	{pkgs: []string{"internal/ceph"}, only: nothing, test: []string{"internal/ceph/cephtest"}, why: "it only runs Ceph's programs"},
+	{pkgs: []string{"internal/ceph/cephtest"}, own: []string{"internal/ceph", "internal/testsupport/..."}, never: kubernetesMachinery, why: "it runs Ceph without a Kubernetes cluster"},
 	{pkgs: []string{"internal/records"}, own: []string{"store"}, never: everythingOfK8s, why: "it is JSON in the store, whoever's"},
 	{pkgs: []string{"packaging"}, test: []string{"supply/apt"}, why: "its tests sign a bundle for setup"},
 	{pkgs: []string{"packaging/internal/manual"}, only: []string{"github.com/yuin/goldmark/..."}, why: "the manual's generator needs only a Markdown library"},

@@ -1,0 +1,171 @@
+//go:build system
+
+package ceph_test
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/tripod-cluster/tripod/internal/ceph"
+	"github.com/tripod-cluster/tripod/internal/ceph/cephtest"
+)
+
+// lastingBlocks counts the entries on the blocklist that outlast Ceph's own by far.
+func lastingBlocks(t *testing.T, c *cephtest.Cluster) (count int) {
+	t.Helper()
+	var osdMap struct{ Blocklist map[string]string }
+	must(t, json.Unmarshal([]byte(c.Run(t, "ceph", "osd", "dump", "--format=json")), &osdMap))
+	for _, until := range osdMap.Blocklist {
+		if until > time.Now().AddDate(1, 0, 0).Format(time.DateOnly) {
+			count++
+		}
+	}
+	return count
+}
+
+func wantLastingBlocks(t *testing.T, c *cephtest.Cluster, want int) {
+	t.Helper()
+	if got := lastingBlocks(t, c); got != want {
+		t.Errorf("got %d lasting entries on the blocklist, want %d", got, want)
+	}
+}
+
+// wantShutOut resumes a frozen client, which must not overwrite the text of its successor. If ceph-fuse has missed a
+// failover of the metadata server, its write hangs instead of failing.
+func wantShutOut(t *testing.T, old, successor nodeClient) {
+	t.Helper()
+	must(t, successor.write("new"))
+	must(t, old.signal(syscall.SIGCONT))
+	defer time.AfterFunc(10*time.Second, func() { _ = old.signal(syscall.SIGKILL) }).Stop()
+	_, mayHang := old.(*fuseClient)
+	if err := old.write("stale"); err == nil || !mayHang && !strings.Contains(err.Error(), fmt.Sprintf("errno %d", syscall.ESHUTDOWN)) {
+		t.Errorf("the old client's write: got %v, want it refused by the blocklist", err)
+	}
+	wantText(t, successor, "new")
+}
+
+func testRevoke(t *testing.T, c *cephtest.Cluster, v ceph.Volumes, prefix string) {
+	ctx, blocks := t.Context(), lastingBlocks(t, c)
+	revoked, other := attachment(prefix+"-revoked", "a"), attachment(prefix+"-other", "a")
+	must(t, errors.Join(v.Create(ctx, revoked.Volume, mib, nil), v.Create(ctx, other.Volume, mib, nil)))
+	old, bystander := attach(t, v, revoked), attach(t, v, other)
+	must(t, old.write("acknowledged"))
+	must(t, old.signal(syscall.SIGSTOP))
+	twice(t, func() error { return v.Revoke(ctx, revoked) })
+	successor := attach(t, v, attachment(revoked.Volume, "a.b"))
+	wantText(t, successor, "acknowledged")
+	wantShutOut(t, old, successor)
+	must(t, bystander.write("the node's other volume still works"))
+	wantLastingBlocks(t, c, blocks+1)
+
+	old.close()
+	must(t, c.Admin.Release(ctx, revoked))
+	wantLastingBlocks(t, c, blocks)
+	must(t, successor.write("last"))
+	wantText(t, attach(t, v, attachment(revoked.Volume, revoked.Node)), "last")
+}
+
+func testOneWriter(t *testing.T, c *cephtest.Cluster) {
+	ctx, pool, blocks := t.Context(), c.BlockPool, lastingBlocks(t, c)
+	earlier, first, second := attachment("moving", "a"), attachment("moving", "a"), attachment("moving", "b")
+	must(t, pool.Create(ctx, first.Volume, mib, nil))
+	old := attach(t, pool, first)
+	must(t, c.Admin.Release(ctx, earlier)) // This is the late call of a deposed leader.
+	must(t, old.write("old"))
+	must(t, old.signal(syscall.SIGSTOP))
+	wantShutOut(t, old, attach(t, pool, second))
+	wantLastingBlocks(t, c, blocks+1)
+	if got, err := c.Admin.Attachments(ctx, first.Volume); err != nil || !slices.Equal(got, []ceph.Attachment{second, first}) {
+		t.Errorf("got the attachments %v and error %v, want %v and the revoked %v", got, err, second, first)
+	}
+}
+
+func testRevokeDuringRegister(t *testing.T, c *cephtest.Cluster) {
+	ctx, a := t.Context(), attachment("registering", "a")
+	must(t, c.BlockPool.Create(ctx, a.Volume, mib, nil))
+	access, err := c.BlockPool.Grant(ctx, a)
+	must(t, err)
+	register := func() error { return access.Register(ctx, a, "127.0.0.1:0/1") }
+	if interleave(t, "ceph", "set", register, func() { must(t, c.BlockPool.Revoke(ctx, a)) }) == nil {
+		t.Error("Register has succeeded after the attachment was revoked")
+	}
+	wantError(t, "delete a volume before the release", c.BlockPool.Delete(ctx, a.Volume), ceph.ErrInUse)
+}
+
+func testNodeRights(t *testing.T, c *cephtest.Cluster) {
+	ctx := t.Context()
+	own, foreign := attachment("own", "a"), attachment("own-2", "a")
+	must(t, errors.Join(c.BlockPool.Create(ctx, own.Volume, mib, nil), c.BlockPool.Create(ctx, foreign.Volume, mib, nil)))
+	access, err := c.BlockPool.Grant(ctx, own)
+	must(t, err)
+	_, err = cephtest.Run(t, access.Client, "rbd", "info", access.Path)
+	must(t, err)
+	records := "tripod/clients/" + own.String()
+	for _, command := range []string{
+		"rbd info " + c.BlockPool.Name + "/own-2/data", "ceph auth ls", "ceph config-key dump", "ceph osd blocklist rm 127.0.0.1:0/1",
+		"ceph config-key rm " + records + "/x", "ceph config-key set " + records + "b/127.0.0.1:0/1",
+	} {
+		words := strings.Fields(command)
+		if _, err := cephtest.Run(t, access.Client, words[0], words[1:]...); err == nil || !strings.Contains(err.Error(), "denied") && !strings.Contains(err.Error(), "not permitted") {
+			t.Errorf("%s: got %v, want it denied", command, err)
+		}
+	}
+	blocks := lastingBlocks(t, c)
+	_, err = cephtest.Run(t, access.Client, "ceph", "config-key", "set", records+"/127.0.0.1:0/0")
+	must(t, errors.Join(err, c.BlockPool.Revoke(ctx, own)))
+	wantLastingBlocks(t, c, blocks) // That address would stand for the whole host.
+}
+
+func testEncryption(t *testing.T, c *cephtest.Cluster) {
+	log := t.TempDir() + "/log"
+	c.Run(t, "rbd", "--debug-ms=1", "--log-file="+log, "namespace", "ls", c.BlockPool.Name)
+	text, err := os.ReadFile(log)
+	must(t, err)
+	connections := regexp.MustCompile(`(?m)^.*\.ready entity=(mon|osd).*$`).FindAllString(string(text), -1)
+	if !strings.Contains(strings.Join(connections, ""), "entity=osd") {
+		t.Fatalf("got no connection to an OSD in the log:\n%s", text)
+	}
+	for _, line := range connections {
+		if !strings.Contains(line, " secure ") {
+			t.Errorf("got an unencrypted connection: %s", line)
+		}
+	}
+}
+
+func testMarkDead(t *testing.T, c *cephtest.Cluster) {
+	ctx, old := t.Context(), attachment("failover", "a")
+	must(t, c.FileSystem.Create(ctx, old.Volume, mib, nil))
+	client := attach(t, c.FileSystem, old)
+	must(t, client.write("acknowledged"))
+	var fs struct {
+		MDSMap struct {
+			Info map[string]struct{ Name string }
+		}
+	}
+	must(t, json.Unmarshal([]byte(c.Run(t, "ceph", "fs", "get", c.FileSystem.Name, "--format=json")), &fs))
+	if len(fs.MDSMap.Info) != 1 {
+		t.Fatalf("got the active metadata servers %v, want one", fs.MDSMap.Info)
+	}
+	must(t, c.Admin.MarkDead(ctx, "host-without-daemons"))
+	blocks := lastingBlocks(t, c)
+	must(t, client.signal(syscall.SIGSTOP))
+	began := time.Now()
+	for _, active := range fs.MDSMap.Info {
+		c.Freeze(t, active.Name)
+		twice(t, func() error { return c.Admin.MarkDead(ctx, active.Name) })
+	}
+	must(t, c.FileSystem.Revoke(ctx, old))
+	successor := attach(t, c.FileSystem, attachment(old.Volume, "b"))
+	wantText(t, successor, "acknowledged")
+	t.Logf("another node read the volume %v after the host froze", time.Since(began).Round(100*time.Millisecond))
+	wantShutOut(t, client, successor)
+	wantLastingBlocks(t, c, blocks+1)
+}

@@ -1,0 +1,93 @@
+package ceph
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"syscall"
+)
+
+// imageSnapshot is a snapshot of an RBD image. Ceph never uses an ID twice in a pool, and never the ID 0.
+type imageSnapshot struct {
+	ID   uint64
+	Name string
+}
+
+// listSnapshots returns none for an image whose removal was interrupted. rbd still lists such an image, but cannot open it.
+func (p BlockPool) listSnapshots(ctx context.Context, image string) ([]imageSnapshot, error) {
+	snapshots, err := query[[]imageSnapshot](ctx, p.Client, "rbd", "snap", "ls", image)
+	return snapshots, except(syscall.ENOENT, err)
+}
+
+// findSnapshot returns the path of the image that holds the snapshots of s's volume, and the ID of s, or 0.
+func (p BlockPool) findSnapshot(ctx context.Context, s Snapshot) (image string, id uint64, _ error) {
+	if err := s.check(); err != nil {
+		return "", 0, err
+	}
+	images, err := p.images(ctx, s.Volume)
+	i := slices.IndexFunc(images, func(image string) bool { return image == dataImage || image == deletedImage })
+	if i < 0 {
+		return "", 0, err
+	}
+	image = p.path(s.Volume, images[i])
+	snapshots, err := p.listSnapshots(ctx, image)
+	if err != nil {
+		return "", 0, fmt.Errorf("list the snapshots of the volume %s: %w", s.Volume, err)
+	}
+	for _, found := range snapshots {
+		if found.Name == s.Name {
+			id = found.ID
+		}
+	}
+	return image, id, nil
+}
+
+// copySnapshot fills an image in a volume's namespace. rbd does not protect the snapshot meanwhile, and would copy zeros
+// after its deletion.
+func (p BlockPool) copySnapshot(ctx context.Context, s Snapshot, volume, target string) error {
+	image, id, err := p.findSnapshot(ctx, s)
+	if err != nil || id == 0 {
+		return cmp.Or(err, snapshotNotFound(s))
+	}
+	if err := p.createNamespace(ctx, volume); err != nil {
+		return err
+	}
+	if err := p.Client.rbd(ctx, "cp", "--no-progress", imageFeatures, image+"@"+s.Name, target); err != nil {
+		return err
+	}
+	if _, idNow, err := p.findSnapshot(ctx, s); err != nil || idNow != id {
+		return cmp.Or(err, snapshotNotFound(s))
+	}
+	return nil
+}
+
+// CreateSnapshot implements Volumes.
+func (p BlockPool) CreateSnapshot(ctx context.Context, s Snapshot) error {
+	image, id, err := p.findSnapshot(ctx, s)
+	if err != nil || id != 0 {
+		return err
+	}
+	if image != p.path(s.Volume, dataImage) {
+		return volumeError(s.Volume, ErrNotFound)
+	}
+	if err := p.Client.rbd(ctx, "snap", "create", "--no-progress", image+"@"+s.Name); err != nil {
+		return fmt.Errorf("create the snapshot %s: %w", s, err)
+	}
+	return nil
+}
+
+// DeleteSnapshot implements Volumes.
+func (p BlockPool) DeleteSnapshot(ctx context.Context, s Snapshot) error {
+	image, id, err := p.findSnapshot(ctx, s)
+	if id != 0 {
+		err = p.Client.rbd(ctx, "snap", "rm", "--no-progress", image+"@"+s.Name)
+	}
+	if err == nil {
+		err = p.removeDeletedImage(ctx, s.Volume)
+	}
+	if err != nil {
+		return fmt.Errorf("delete the snapshot %s: %w", s, err)
+	}
+	return nil
+}

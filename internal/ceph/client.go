@@ -1,0 +1,95 @@
+package ceph
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/netip"
+	"strings"
+	"syscall"
+
+	"github.com/tripod-cluster/tripod/internal/host/hosttool"
+)
+
+var (
+	// ErrNotFound means that a volume or snapshot does not exist.
+	ErrNotFound = errors.New("does not exist")
+	// ErrInUse means that a volume still has an attachment or a client. The caller must release it first.
+	ErrInUse = errors.New("is still in use")
+	// ErrCopying means that Ceph is still filling a volume from a snapshot. The caller should try again later.
+	ErrCopying = errors.New("is still being copied")
+)
+
+// Key is a cephx secret. It is hidden when it is printed, logged or encoded.
+type Key string
+
+// String implements fmt.Stringer.
+func (Key) String() string { return "(hidden)" }
+
+// GoString implements fmt.GoStringer.
+func (k Key) GoString() string { return k.String() }
+
+// MarshalText hides the key from structured logs. Code that must store or send it converts it to a string.
+func (k Key) MarshalText() ([]byte, error) { return []byte(k.String()), nil }
+
+// Client calls a Ceph cluster as one user.
+type Client struct {
+	Monitors []netip.AddrPort // with the ports of protocol version 2, usually 3300
+	User     string           // without the prefix "client."
+	Key      Key
+}
+
+// Options returns the command-line options with which one of Ceph's programs connects as this user. The program ignores
+// the host's Ceph configuration, refuses unencrypted connections, and reads the key from its standard input.
+func (c Client) Options() []string {
+	addresses := make([]string, len(c.Monitors))
+	for i, m := range c.Monitors {
+		addresses[i] = "v2:" + m.String()
+	}
+	return []string{
+		"--conf=/dev/null", "--mon-host=" + strings.Join(addresses, ","), "--id=" + c.User, "--keyring=/dev/null", "--keyfile=-",
+		"--auth-client-required=cephx", "--ms-client-mode=secure", "--ms-mon-client-mode=secure", "--client-mount-timeout=20",
+	}
+}
+
+func (c Client) run(ctx context.Context, program string, args ...string) (string, error) {
+	out, err := hosttool.Tool{Name: program, Package: "ceph-common", Input: string(c.Key)}.Run(ctx, append(c.Options(), args...)...)
+	if exit, ok := errors.AsType[*hosttool.ExitError](err); ok {
+		exit.Output = strings.TrimSuffix(exit.Output, out) // The standard output may hold keys.
+	}
+	return out, err
+}
+
+func (c Client) ceph(ctx context.Context, args ...string) error {
+	_, err := c.run(ctx, "ceph", args...)
+	return err
+}
+
+func (c Client) rbd(ctx context.Context, args ...string) error {
+	_, err := c.run(ctx, "rbd", args...)
+	return err
+}
+
+// query runs a command, and decodes its JSON output.
+func query[T any](ctx context.Context, c Client, program string, args ...string) (result T, _ error) {
+	out, err := c.run(ctx, program, append(args, "--format=json")...)
+	if err != nil {
+		return result, err
+	}
+	if err := json.Unmarshal([]byte(out), &result); err != nil {
+		return result, fmt.Errorf("decode the output of %s %s: %w", program, args[0], err)
+	}
+	return result, nil
+}
+
+// failedWith reports whether a program has failed with an error number, which Ceph's programs return as their exit code.
+func failedWith(err error, number syscall.Errno) bool { return hosttool.Code(err) == int(number) }
+
+// except returns err, unless the program has failed with the given error number.
+func except(number syscall.Errno, err error) error {
+	if failedWith(err, number) {
+		return nil
+	}
+	return err
+}

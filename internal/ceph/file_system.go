@@ -1,0 +1,210 @@
+package ceph
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+	"syscall"
+)
+
+const subvolumeGroup = "tripod"
+
+// FileSystem stores volumes as CephFS subvolumes. Many nodes can have access to a volume. It needs a running manager.
+//
+// Ceph keeps a copy in the RADOS namespace of its source. A node with access to either volume can therefore reach the
+// file contents of both at the OSDs, although it can mount only its own.
+type FileSystem struct {
+	Client Client
+	Name   string
+}
+
+var _ Volumes = FileSystem{}
+
+// command returns the arguments of a command for a subvolume. verb may have several words.
+func (f FileSystem) command(verb, volume string, args ...string) []string {
+	return append(append(strings.Fields("fs "+verb), f.Name, volume, "--group_name="+subvolumeGroup), args...)
+}
+
+type subvolume struct {
+	State     string
+	Path      string
+	Quota     json.RawMessage `json:"bytes_quota"` // a number, or "infinite"
+	Pool      string          `json:"data_pool"`
+	Namespace string          `json:"pool_namespace"`
+}
+
+// subvolume returns a complete volume, or ErrNotFound or ErrCopying.
+func (f FileSystem) subvolume(ctx context.Context, volume string) (subvolume, error) {
+	if err := checkLocation(f.Name, volume); err != nil {
+		return subvolume{}, err
+	}
+	s, err := query[subvolume](ctx, f.Client, "ceph", f.command("subvolume info", volume)...)
+	switch {
+	case failedWith(err, syscall.ENOENT): // Ceph returns the same error for a missing file system.
+		if err := f.Client.ceph(ctx, "fs", "get", f.Name); err != nil {
+			return s, fmt.Errorf("look for the volume %s in the file system %s: %w", volume, f.Name, err)
+		}
+		return s, volumeError(volume, ErrNotFound)
+	case failedWith(err, syscall.EAGAIN):
+		return s, volumeError(volume, ErrCopying)
+	case err != nil:
+		return s, fmt.Errorf("look for the volume %s in the file system %s: %w", volume, f.Name, err)
+	case s.State == "snapshot-retained":
+		return s, volumeError(volume, ErrNotFound)
+	}
+	return s, nil
+}
+
+// Create implements Volumes. The manager makes a copy in the background.
+func (f FileSystem) Create(ctx context.Context, volume string, size int64, from *Snapshot) error {
+	if err := checkVolume(volume, size); err != nil {
+		return err
+	}
+	_, err := f.subvolume(ctx, volume)
+	switch {
+	case errors.Is(err, ErrCopying):
+		err = f.checkCopy(ctx, volume)
+	case errors.Is(err, ErrNotFound) && from != nil:
+		err = f.startCopy(ctx, volume, *from)
+	case errors.Is(err, ErrNotFound):
+		if err = f.Client.ceph(ctx, "fs", "subvolumegroup", "create", f.Name, subvolumeGroup); err == nil {
+			err = f.Client.ceph(ctx, f.command("subvolume create", volume, "--size="+strconv.FormatInt(size, 10), "--namespace-isolated")...)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("create the volume %s: %w", volume, err)
+	}
+	return f.Expand(ctx, volume, size)
+}
+
+func (f FileSystem) startCopy(ctx context.Context, volume string, from Snapshot) error {
+	if err := from.check(); err != nil {
+		return err
+	}
+	err := f.Client.ceph(ctx, f.command("subvolume snapshot clone", from.Volume, from.Name, volume, "--target_group_name="+subvolumeGroup)...)
+	if failedWith(err, syscall.ENOENT) {
+		return snapshotNotFound(from)
+	}
+	if failedWith(err, syscall.EAGAIN) { // Newer managers queue no copies.
+		return volumeError(volume, ErrCopying)
+	}
+	return err
+}
+
+// checkCopy returns an error if a copy has ended without success. It does not start again, because a deposed leader's late
+// removal of the failed copy could hit the successful one.
+func (f FileSystem) checkCopy(ctx context.Context, volume string) error {
+	clone, err := query[struct{ Status struct{ State string } }](ctx, f.Client, "ceph", f.command("clone status", volume)...)
+	if state := clone.Status.State; state == "failed" || state == "canceled" {
+		return fmt.Errorf("the copy has the state %s: see the log of Ceph's active manager, and then delete the volume", state)
+	}
+	return err
+}
+
+// Size implements Volumes.
+func (f FileSystem) Size(ctx context.Context, volume string) (int64, error) {
+	s, err := f.subvolume(ctx, volume)
+	if err != nil {
+		return 0, err
+	}
+	if string(s.Quota) == `"infinite"` { // An administrator has removed the quota.
+		return math.MaxInt64, nil
+	}
+	return strconv.ParseInt(string(s.Quota), 10, 64)
+}
+
+// Expand implements Volumes.
+func (f FileSystem) Expand(ctx context.Context, volume string, size int64) error {
+	if current, err := f.Size(ctx, volume); err != nil || current >= size {
+		return err
+	}
+	if err := f.Client.ceph(ctx, f.command("subvolume resize", volume, strconv.FormatInt(size, 10))...); err != nil {
+		return fmt.Errorf("expand the volume %s: %w", volume, err)
+	}
+	return nil
+}
+
+// Delete implements Volumes. It cancels an unfinished copy.
+func (f FileSystem) Delete(ctx context.Context, volume string) error {
+	_, err := f.subvolume(ctx, volume)
+	switch {
+	case errors.Is(err, ErrNotFound):
+		return nil
+	case errors.Is(err, ErrCopying): // Ceph refuses to cancel a copy that has ended.
+		err = except(syscall.EINVAL, f.Client.ceph(ctx, f.command("clone cancel", volume)...))
+	case err == nil:
+		if err := f.Client.checkUnused(ctx, volume); err != nil {
+			return err
+		}
+	}
+	if err == nil {
+		err = f.Client.ceph(ctx, f.command("subvolume rm", volume, "--force", "--retain-snapshots")...)
+	}
+	if failedWith(err, syscall.EAGAIN) {
+		return volumeError(volume, ErrCopying)
+	}
+	if err != nil {
+		return fmt.Errorf("delete the volume %s: %w", volume, err)
+	}
+	return nil
+}
+
+// CreateSnapshot implements Volumes.
+func (f FileSystem) CreateSnapshot(ctx context.Context, s Snapshot) error {
+	if err := cmp.Or(checkLocation(f.Name, s.Volume), s.check()); err != nil {
+		return err
+	}
+	err := except(syscall.EEXIST, f.Client.ceph(ctx, f.command("subvolume snapshot create", s.Volume, s.Name)...))
+	if failedWith(err, syscall.ENOENT) {
+		if _, volumeErr := f.subvolume(ctx, s.Volume); volumeErr != nil {
+			return volumeErr
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("create the snapshot %s: %w", s, err)
+	}
+	return nil
+}
+
+// DeleteSnapshot implements Volumes.
+func (f FileSystem) DeleteSnapshot(ctx context.Context, s Snapshot) error {
+	if err := cmp.Or(checkLocation(f.Name, s.Volume), s.check()); err != nil {
+		return err
+	}
+	err := f.Client.ceph(ctx, f.command("subvolume snapshot rm", s.Volume, s.Name)...)
+	if failedWith(err, syscall.ENOENT) {
+		err = f.Client.ceph(ctx, "fs", "get", f.Name)
+	}
+	if err != nil {
+		return fmt.Errorf("delete the snapshot %s: %w", s, err)
+	}
+	return nil
+}
+
+// Grant implements Volumes.
+func (f FileSystem) Grant(ctx context.Context, a Attachment) (Access, error) {
+	if err := a.check(); err != nil {
+		return Access{}, err
+	}
+	s, err := f.subvolume(ctx, a.Volume)
+	if err != nil {
+		return Access{}, err
+	}
+	user, err := f.Client.createUser(ctx, a, "allow r fsname="+f.Name, "mds", fmt.Sprintf("allow rw fsname=%s path=%q", f.Name, s.Path),
+		"osd", fmt.Sprintf("allow rw pool=%q namespace=%q", s.Pool, s.Namespace))
+	return Access{Client: user, Path: s.Path}, err
+}
+
+// Revoke implements Volumes. The metadata servers drop a session as soon as its client is on the blocklist.
+func (f FileSystem) Revoke(ctx context.Context, a Attachment) error {
+	if err := f.Client.deleteUser(ctx, a); err != nil {
+		return err
+	}
+	_, err := f.Client.block(ctx, a.Volume, a.is)
+	return err
+}

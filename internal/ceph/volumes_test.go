@@ -1,0 +1,115 @@
+//go:build system
+
+package ceph_test
+
+import (
+	"bufio"
+	"errors"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tripod-cluster/tripod/internal/ceph"
+	"github.com/tripod-cluster/tripod/internal/ceph/cephtest"
+	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
+)
+
+func testLifecycle(t *testing.T, c *cephtest.Cluster, v ceph.Volumes, prefix string) {
+	ctx := t.Context()
+	original, copied := attachment(prefix+"-original", "a.example"), attachment(prefix+"-copy", "a.example")
+	snapshot := ceph.Snapshot{Volume: original.Volume, Name: "monday"}
+	must(t, v.Create(ctx, original.Volume, 8*mib, nil))
+	client := attach(t, v, original)
+	must(t, client.write("monday"))
+	twice(t, func() error { return v.CreateSnapshot(ctx, snapshot) })
+	must(t, client.write("tuesday"))
+
+	must(t, v.Expand(ctx, original.Volume, 12*mib))
+	must(t, v.Create(ctx, original.Volume, 8*mib, nil))
+	wantSize(t, v, original.Volume, 12*mib)
+	wantError(t, "delete an attached volume", v.Delete(ctx, original.Volume), ceph.ErrInUse)
+	wantText(t, client, "tuesday")
+
+	client.close()
+	twice(t, func() error { return c.Admin.Release(ctx, original) })
+	twice(t, func() error { return v.Delete(ctx, original.Volume) })
+	_, err := v.Grant(ctx, original)
+	wantError(t, "attach a deleted volume", err, ceph.ErrNotFound)
+	wantError(t, "snapshot a deleted volume", v.CreateSnapshot(ctx, ceph.Snapshot{Volume: original.Volume, Name: "later"}), ceph.ErrNotFound)
+	wantError(t, "copy a missing snapshot", v.Create(ctx, copied.Volume, mib, &ceph.Snapshot{Volume: original.Volume, Name: "later"}), ceph.ErrNotFound)
+
+	poll.Until(t, cephtest.Timeout, "the copy has ended", func() bool {
+		err = v.Create(ctx, copied.Volume, 16*mib, &snapshot)
+		return !errors.Is(err, ceph.ErrCopying)
+	}, poll.Every(time.Second))
+	must(t, err)
+	wantSize(t, v, copied.Volume, 16*mib)
+	twice(t, func() error { return v.DeleteSnapshot(ctx, snapshot) })
+	client = attach(t, v, copied)
+	wantText(t, client, "monday")
+	client.close()
+	must(t, c.Admin.Release(ctx, copied))
+	must(t, v.Delete(ctx, copied.Volume))
+
+	left := c.Run(t, "rbd", "namespace", "ls", c.BlockPool.Name) + c.Run(t, "ceph", "config-key", "ls") + c.Run(t, "ceph", "auth", "ls")
+	if _, shared := v.(ceph.FileSystem); shared {
+		left += c.Run(t, "ceph", "fs", "subvolume", "ls", c.FileSystem.Name, "tripod")
+	}
+	if strings.Contains(left, original.Volume) || strings.Contains(left, copied.Volume) {
+		t.Errorf("got remains of the deleted volumes in:\n%s", left)
+	}
+}
+
+func testMissingPool(t *testing.T, v ceph.Volumes) {
+	_, err := v.Size(t.Context(), "a")
+	for i, err := range []error{err, v.Delete(t.Context(), "a"), v.DeleteSnapshot(t.Context(), ceph.Snapshot{Volume: "a", Name: "b"})} {
+		if err == nil || errors.Is(err, ceph.ErrNotFound) || !strings.Contains(err.Error(), "missing") {
+			t.Errorf("call %d: got %v, want an error that names the pool or file system", i, err)
+		}
+	}
+}
+
+func testSnapshotDeletedDuringCopy(t *testing.T, c *cephtest.Cluster) {
+	ctx, pool, snapshot := t.Context(), c.BlockPool, ceph.Snapshot{Volume: "source", Name: "gone"}
+	must(t, errors.Join(pool.Create(ctx, snapshot.Volume, mib, nil), pool.CreateSnapshot(ctx, snapshot)))
+	err := interleave(t, "rbd", "cp", func() error { return pool.Create(ctx, "target", mib, &snapshot) }, func() {
+		must(t, errors.Join(pool.DeleteSnapshot(ctx, snapshot), pool.CreateSnapshot(ctx, snapshot)))
+	})
+	wantError(t, "copy a snapshot that is replaced meanwhile", err, ceph.ErrNotFound)
+	_, err = pool.Size(ctx, "target")
+	wantError(t, "look for the copy", err, ceph.ErrNotFound)
+}
+
+func testInterruptedRemoval(t *testing.T, c *cephtest.Cluster) {
+	namespace := c.BlockPool.Name + "/removing"
+	c.Run(t, "rbd", "namespace", "create", namespace)
+	c.Run(t, "rbd", "create", "--size=4G", "--image-feature=layering", namespace+"/deleted")
+	remove := exec.CommandContext(t.Context(), "rbd", append(c.Admin.Options(), "--rbd-concurrent-management-ops=1", "rm", namespace+"/deleted")...)
+	remove.Stdin = strings.NewReader(string(c.Admin.Key))
+	progress, err := remove.StderrPipe()
+	must(t, errors.Join(err, remove.Start()))
+	_, err = bufio.NewReader(progress).ReadString('%')
+	must(t, errors.Join(err, remove.Process.Kill()))
+	if remove.Wait() == nil {
+		t.Fatal("the removal was not interrupted")
+	}
+	poll.UntilNoError(t, cephtest.Timeout, "the volume is deleted, after the watch of the killed program has expired",
+		func() error { return c.BlockPool.Delete(t.Context(), "removing") }, poll.Every(5*time.Second))
+	if left := c.Run(t, "rbd", "namespace", "ls", c.BlockPool.Name); strings.Contains(left, "removing") {
+		t.Errorf("got the namespaces %q, want the deleted volume's gone", left)
+	}
+}
+
+func testUnfinishedCopy(t *testing.T, c *cephtest.Cluster) {
+	c.Run(t, "rbd", "namespace", "create", c.BlockPool.Name+"/interrupted")
+	c.Run(t, "rbd", "create", "--size=1M", c.BlockPool.Name+"/interrupted/partial-X")
+	_, err := c.BlockPool.Grant(t.Context(), attachment("interrupted", "a"))
+	wantError(t, "attach an unfinished copy", err, ceph.ErrNotFound)
+	must(t, c.BlockPool.Create(t.Context(), "interrupted", mib+1, nil))
+	wantSize(t, c.BlockPool, "interrupted", 2*mib)
+	if got := strings.Fields(c.Run(t, "rbd", "ls", c.BlockPool.Name+"/interrupted")); !slices.Equal(got, []string{"data"}) {
+		t.Errorf("got the images %q, want only data", got)
+	}
+}
