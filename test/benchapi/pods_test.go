@@ -89,7 +89,6 @@ func run(t *testing.T, p *plane.Plane, ns string, n, nodes int) load.Result {
 // rest measures while nothing happens but that the nodes, if there are any, renew their leases.
 func rest(t *testing.T, p *plane.Plane, s scale, with string) []measurement {
 	settle(t, p)
-	time.Sleep(s.rest / 2) // A peer that has become idle returns its garbage to the kernel once, within ten seconds.
 	defer p.Profile(t, "rest "+with, s.rest)()
 	began, spent := time.Now(), p.CPU(t)
 	time.Sleep(s.rest)
