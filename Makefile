@@ -245,7 +245,7 @@ CUTS ?= 100
 backup-destinations: deps ## back up with restic to MinIO, OpenSSH and a directory, also when they are full; needs micromamba
 	@$(call suite,./internal/sitebackup/destination,15m)
 
-ceph-test: deps ## manage volumes on a real Ceph cluster, and shut out stale writers; RUN=pattern
+ceph-test: deps ## test volumes and the blocklist on a Ceph cluster on loopback, with librbd and ceph-fuse; RUN=pattern
 	@$(call suite,./internal/ceph,30m,-run '$(RUN)')
 
 powercuts: ## check that simulated power cuts under load lose no acknowledged write; CUTS=100 SEED=n

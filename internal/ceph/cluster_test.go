@@ -17,7 +17,7 @@ const mib = 1 << 20
 
 func TestMain(m *testing.M) { cephtest.Main(m) }
 
-// TestCluster shares one cluster among its subtests. The last one loses a host for good.
+// TestCluster shares one cluster among its subtests. The last one stops a host permanently.
 func TestCluster(t *testing.T) {
 	c := cephtest.Start(t)
 	for _, kind := range []struct {
