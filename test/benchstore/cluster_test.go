@@ -291,6 +291,9 @@ func (c *cluster) profile(t testing.TB, name string, d time.Duration) (wait func
 			defer resp.Body.Close()
 			b, err := io.ReadAll(resp.Body)
 			if err == nil {
+				err = os.MkdirAll(profiles, 0o755)
+			}
+			if err == nil {
 				err = os.WriteFile(filepath.Join(profiles, strings.ReplaceAll(name, " ", "-")+"-"+c.name+"-"+m.name+".pprof"), b, 0o644)
 			}
 			if err != nil {
