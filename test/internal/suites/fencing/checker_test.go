@@ -8,6 +8,7 @@ import (
 
 	v1 "k8s.io/api/core/v1"
 
+	"github.com/tripod-cluster/tripod/test/internal/pgwriters"
 	"github.com/tripod-cluster/tripod/test/internal/suites/fencing/internal/storage"
 	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
@@ -21,8 +22,8 @@ func TestChecker_FindsTwoWritersWithoutFencing(t *testing.T) {
 	victim, survivor := firstHost, nextHost(firstHost)
 	survivor.Run(t, "controld fencing disable")
 	volume := deployWorkloads(t)
-	writers := startWriters(t, failoverRequestTimeout)
-	writers.waitForProgress(t)
+	writers := pgwriters.Start(t, bed, failoverRequestTimeout)
+	writers.WaitForProgress(t)
 	makeLeader(t, survivor)
 	startAttacher(t, survivor)
 	old := waitForPod(t, survivor.Client(t), "db", victim)
@@ -30,7 +31,7 @@ func TestChecker_FindsTwoWritersWithoutFencing(t *testing.T) {
 	victim.Cut(t)
 	survivor.Kubectl(t, "taint", "node", victim.Name(), v1.TaintNodeOutOfService+"=nodeshutdown:NoExecute")
 	survivor.Kubectl(t, "-n", namespace, "delete", "pod", "--force", "--field-selector=spec.nodeName="+victim.Name(), "--selector=app=db")
-	writers.waitForCommit(t, "a commit by a new instance", func(c commit) bool { return c.instance != old.UID })
+	writers.WaitForCommit(t, "a commit by a new instance", func(c pgwriters.Commit) bool { return c.Instance != old.UID })
 	testbed.Must(t, volume.Check())
 
 	victim.Heal(t)

@@ -18,6 +18,7 @@ import (
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/fencing/agentapi"
 	"github.com/tripod-cluster/tripod/internal/testsupport/poll"
+	"github.com/tripod-cluster/tripod/test/internal/pgwriters"
 	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
@@ -41,7 +42,7 @@ type fault struct {
 func TestFailover_MovesTheDatabaseWithoutLosingRows(t *testing.T) {
 	bed.Host(1).Run(t, "controld fencing enable --lease-time 6s")
 	volume := deployWorkloads(t)
-	writers := startWriters(t, failoverRequestTimeout)
+	writers := pgwriters.Start(t, bed, failoverRequestTimeout)
 
 	faults := []fault{
 		// This fault is first because the database has not yet left the host of the exempt pods.
@@ -106,7 +107,7 @@ func continueDaemons(ctx context.Context, i int) error {
 type failover struct {
 	fault
 	volume  *sharedVolume
-	writers *writers
+	writers *pgwriters.Writers
 
 	victim, survivor testbed.Host
 	// client uses the survivor's peer.
@@ -134,7 +135,7 @@ func (f *failover) prepare(t *testing.T) {
 		makeLeader(t, f.survivor)
 	}
 	startAttacher(t, f.survivor)
-	f.writers.waitForProgress(t)
+	f.writers.WaitForProgress(t)
 	f.leases = bed.AwaitFencingState(t, peer.FencingArmed)
 	f.pods = podsOn(t, f.client, f.victim)
 	testbed.Must(t, requestPod(f.victim, f.pods["web"], 60))
@@ -166,10 +167,10 @@ func (f *failover) injectAndMeasure(t *testing.T) {
 	testbed.Must(t, f.inject(t.Context(), f.victim.Number))
 
 	timeline.waitFor(t, eventTainted)
-	first := f.writers.waitForCommit(t, "a commit by a new instance", func(c commit) bool {
-		return c.at.After(start) && c.instance != f.pods["db"].UID
+	first := f.writers.WaitForCommit(t, "a commit by a new instance", func(c pgwriters.Commit) bool {
+		return c.At.After(start) && c.Instance != f.pods["db"].UID
 	})
-	timeline.add(eventDBAnswers, first.at)
+	timeline.add(eventDBAnswers, first.At)
 	timeline.waitFor(t, eventWebAnswers)
 
 	mounts := f.volume.Mounts()[earlierMounts-1:]
@@ -182,7 +183,7 @@ func (f *failover) injectAndMeasure(t *testing.T) {
 
 func (f *failover) checkFenced(t *testing.T) {
 	testbed.Must(t, f.volume.Check())
-	f.writers.checkNoRowLost(t, f.survivor)
+	f.writers.CheckNoRowLost(t, f.survivor)
 	node, err := f.client.CoreV1().Nodes().Get(t.Context(), f.victim.Name(), metav1.GetOptions{})
 	testbed.Must(t, err)
 	for _, condition := range node.Status.Conditions {
@@ -268,7 +269,7 @@ func (f *failover) checkReturn(t *testing.T) {
 		}
 	}
 	f.volume.waitForNoPendingData(t, f.victim)
-	f.writers.waitForProgress(t)
+	f.writers.WaitForProgress(t)
 	testbed.Must(t, f.volume.Check())
-	f.writers.checkNoRowLost(t, f.victim)
+	f.writers.CheckNoRowLost(t, f.victim)
 }

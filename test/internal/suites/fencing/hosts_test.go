@@ -11,8 +11,11 @@ import (
 
 	v1 "k8s.io/api/core/v1"
 
+	"github.com/tripod-cluster/tripod/test/internal/pgwriters"
 	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
+
+const requestInterval = pgwriters.RequestInterval
 
 var (
 	bed *testbed.Testbed

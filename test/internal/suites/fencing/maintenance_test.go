@@ -14,6 +14,7 @@ import (
 
 	"github.com/tripod-cluster/tripod/controlplane/peer"
 	"github.com/tripod-cluster/tripod/internal/fencing"
+	"github.com/tripod-cluster/tripod/test/internal/pgwriters"
 	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
@@ -103,19 +104,19 @@ func upgradeCluster(t *testing.T) {
 }
 
 // stopControlPlane also restarts the node daemons of the database's host while no peer runs.
-func stopControlPlane(t *testing.T, writers *writers) {
+func stopControlPlane(t *testing.T, writers *pgwriters.Writers) {
 	runOnAllHostsAtOnce(t, "systemctl stop controld")
 	defer runOnAllHostsAtOnce(t, "systemctl start controld")
 	time.Sleep(controlPlaneOutage / 2)
 	firstHost.Run(t, "systemctl restart --no-block noded noded-fencing")
 	time.Sleep(controlPlaneOutage / 2)
-	writers.waitForProgress(t)
+	writers.WaitForProgress(t)
 }
 
 // baseline is the state of the workloads before any maintenance.
 type baseline struct {
 	volume   *sharedVolume
-	writers  *writers
+	writers  *pgwriters.Writers
 	monitors []*podMonitor
 	pods     []v1.Pod
 	// startupFailures counts the writers' attempts before the database was up.
@@ -123,15 +124,15 @@ type baseline struct {
 }
 
 func startBaseline(t *testing.T) *baseline {
-	b := &baseline{volume: deployWorkloads(t), writers: startWriters(t, testbed.Timeout)}
+	b := &baseline{volume: deployWorkloads(t), writers: pgwriters.Start(t, bed, testbed.Timeout)}
 	apply(t, namespace, "spread.yaml")
 	client := bed.Host(1).Client(t)
 	for _, h := range bed.Hosts() {
 		waitForPod(t, client, "daemon", h)
 		b.monitors = append(b.monitors, startPodMonitor(t, waitForPod(t, client, "spread", h)))
 	}
-	b.writers.waitForProgress(t)
-	b.startupFailures, _ = b.writers.failed()
+	b.writers.WaitForProgress(t)
+	b.startupFailures, _ = b.writers.Failed()
 	b.pods = listPods(t, client, metav1.ListOptions{})
 	return b
 }
@@ -153,11 +154,11 @@ func (b *baseline) check(t *testing.T) {
 	for _, monitor := range b.monitors {
 		monitor.checkNoPacketLost(t)
 	}
-	b.writers.waitForProgress(t)
-	if failures, last := b.writers.failed(); failures != b.startupFailures {
+	b.writers.WaitForProgress(t)
+	if failures, last := b.writers.Failed(); failures != b.startupFailures {
 		t.Errorf("got %d failed writes, want none; the last error was: %v", failures-b.startupFailures, last)
 	}
-	b.writers.checkNoRowLost(t, firstHost)
+	b.writers.CheckNoRowLost(t, firstHost)
 	if mounts := b.volume.Mounts(); len(mounts) != 1 {
 		t.Errorf("the storage server saw the mounts %+v, want only the first", mounts)
 	}

@@ -19,6 +19,7 @@ import (
 	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/client-go/kubernetes"
 
+	"github.com/tripod-cluster/tripod/test/internal/pgwriters"
 	"github.com/tripod-cluster/tripod/test/internal/testbed"
 )
 
@@ -72,7 +73,10 @@ func isOutOfService(node *v1.Node) bool {
 
 // getWebPage requests the stateless pod's page, which contains the pod's name, through a host's NodePort.
 func getWebPage(via testbed.Host) (string, error) {
-	client := http.Client{Timeout: 2 * time.Second, Transport: &http.Transport{DialContext: dialNodePort, DisableKeepAlives: true}}
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		return pgwriters.DialNodePort(ctx, bed, network, address)
+	}
+	client := http.Client{Timeout: 2 * time.Second, Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
 	response, err := client.Get("http://" + net.JoinHostPort(via.Addr(), "30080"))
 	if err != nil {
 		return "", err

@@ -1,6 +1,4 @@
-//go:build cluster
-
-package fencing
+package pgwriters
 
 import (
 	"bufio"
@@ -23,16 +21,16 @@ type postgresConn struct {
 	timeout time.Duration
 }
 
-// dialNodePort gives up quickly, because the retransmission of a lost SYN would add seconds to the measured outage.
-func dialNodePort(ctx context.Context, network, address string) (net.Conn, error) {
+// DialNodePort gives up quickly, because the retransmission of a lost SYN would add seconds to the measured outage.
+func DialNodePort(ctx context.Context, bed *testbed.Testbed, network, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, 250*time.Millisecond)
 	defer cancel()
 	return bed.Fleet.Dial(ctx, network, address)
 }
 
-// connectPostgres connects to the database's Service through a host. The timeout applies to each request.
-func connectPostgres(ctx context.Context, via testbed.Host, timeout time.Duration) (*postgresConn, error) {
-	conn, err := dialNodePort(ctx, "tcp", net.JoinHostPort(via.Addr(), "30432"))
+// connect connects to the database's Service through a host. The timeout applies to each request.
+func (w *Writers) connect(ctx context.Context, via testbed.Host, timeout time.Duration) (*postgresConn, error) {
+	conn, err := DialNodePort(ctx, w.bed, "tcp", net.JoinHostPort(via.Addr(), "30432"))
 	if err != nil {
 		return nil, err
 	}
